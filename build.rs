@@ -11,7 +11,12 @@ const ARCHIVED: &str = "$Format:%H$";
 /// Runs git on the repository rooted at this package. By default git would also search parent
 /// directories and the environment, and might find another project's repository.
 fn git(words: &[&str]) -> Option<String> {
-    let output = Command::new("git").arg("--git-dir=.git").args(words).env_remove("GIT_COMMON_DIR").output().ok()?;
+    let output = Command::new("git")
+        .arg("--git-dir=.git")
+        .args(words)
+        .env_remove("GIT_COMMON_DIR")
+        .output()
+        .ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| text.trim_end().to_owned())
 }
@@ -19,12 +24,25 @@ fn git(words: &[&str]) -> Option<String> {
 /// Makes cargo run this script again when HEAD moves. Cargo treats a missing file as changed, so
 /// only paths that exist are named.
 fn watch_head() -> Option<()> {
-    let (own, common) = (git(&["rev-parse", "--git-dir"])?, git(&["rev-parse", "--git-common-dir"])?);
+    let (own, common) = (
+        git(&["rev-parse", "--git-dir"])?,
+        git(&["rev-parse", "--git-common-dir"])?,
+    );
     let (own, common) = (Path::new(&own), Path::new(&common));
-    let mut paths = vec![own.join("HEAD"), own.join("reftable"), common.join("reftable")];
+    let mut paths = vec![
+        own.join("HEAD"),
+        own.join("reftable"),
+        common.join("reftable"),
+    ];
     if let Some(branch) = git(&["symbolic-ref", "--quiet", "HEAD"]) {
         // A packed ref has no file, so watch the directory in which the next commit creates it.
-        paths.extend(common.join(branch).ancestors().find(|path| path.exists()).map(Path::to_owned));
+        paths.extend(
+            common
+                .join(branch)
+                .ancestors()
+                .find(|path| path.exists())
+                .map(Path::to_owned),
+        );
     }
     for path in paths.iter().filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
@@ -55,5 +73,8 @@ fn main() {
     // Without a `rerun-if-changed` line, cargo would rebuild after any file change.
     println!("cargo::rerun-if-changed=build.rs");
     link_debug_program_without_pie();
-    println!("cargo::rustc-env=OTTLA_COMMIT={:.12}", commit().unwrap_or_default());
+    println!(
+        "cargo::rustc-env=OTTLA_COMMIT={:.12}",
+        commit().unwrap_or_default()
+    );
 }

@@ -28,10 +28,15 @@ use ottla::protocol::codec::{Message, Reader};
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::frame::{decode_request_header, encode_response};
 use ottla::protocol::messages::api_versions_response::ApiVersion;
-use ottla::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use ottla::protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
+use ottla::protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use ottla::protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use ottla::protocol::messages::{
-    ApiVersionsResponse, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    ApiVersionsResponse, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse,
+    MetadataRequest, MetadataResponse,
 };
 
 /// The served APIs and version ranges. Each range ends before the flexible versions.
@@ -78,19 +83,28 @@ fn send_file(stream: &TcpStream, file: &File, position: &mut u64, len: usize) ->
 /// Unsupported: copying through memory would not be a lower bound.
 #[cfg(not(target_os = "linux"))]
 fn send_file(_: &TcpStream, _: &File, _: &mut u64, _: usize) -> io::Result<usize> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "the baseline fetch requires Linux sendfile"))
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "the baseline fetch requires Linux sendfile",
+    ))
 }
 
 fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let [port, dir, rest @ ..] = &words[..] else { anyhow::bail!("floor PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]") };
+    let [port, dir, rest @ ..] = &words[..] else {
+        anyhow::bail!("floor PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]")
+    };
     let partitions = rest.first().map_or(Ok(6), |word| word.parse())?;
     std::fs::create_dir_all(dir)?;
     let floor = Arc::new(BaselineServer {
         port: port.parse()?,
         dir: dir.into(),
         partitions,
-        follower_ports: rest.iter().skip(1).map(|word| word.parse()).collect::<Result<_, _>>()?,
+        follower_ports: rest
+            .iter()
+            .skip(1)
+            .map(|word| word.parse())
+            .collect::<Result<_, _>>()?,
         open: Mutex::default(),
         appends: Mutex::default(),
         appended: Condvar::new(),
@@ -108,7 +122,9 @@ struct FieldReader<'a>(&'a mut [u8]);
 impl<'a> FieldReader<'a> {
     fn take(&mut self, len: usize) -> io::Result<&'a mut [u8]> {
         let bytes = std::mem::take(&mut self.0);
-        let (taken, rest) = bytes.split_at_mut_checked(len).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let (taken, rest) = bytes
+            .split_at_mut_checked(len)
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
         self.0 = rest;
         Ok(taken)
     }
@@ -139,8 +155,13 @@ impl<'a> FieldReader<'a> {
 
 impl BaselineServer {
     fn serve(&self, mut stream: TcpStream) {
-        if let Err(error) = stream.set_nodelay(true).and_then(|()| self.requests(&mut stream))
-            && !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+        if let Err(error) = stream
+            .set_nodelay(true)
+            .and_then(|()| self.requests(&mut stream))
+            && !matches!(
+                error.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+            )
         {
             let _ = writeln!(io::stderr(), "floor: {error}");
         }
@@ -148,10 +169,17 @@ impl BaselineServer {
 
     fn requests(&self, stream: &mut TcpStream) -> io::Result<()> {
         let mut buffer = Vec::new();
-        let mut followers = self.follower_ports.iter().map(|&port| Follower::connect(port)).collect::<io::Result<Vec<_>>>()?;
+        let mut followers = self
+            .follower_ports
+            .iter()
+            .map(|&port| Follower::connect(port))
+            .collect::<io::Result<Vec<_>>>()?;
         loop {
             let frame = receive(stream, &mut buffer)?;
-            match frame.first_chunk::<2>().map(|key| ApiKey::from_code(i16::from_be_bytes(*key))) {
+            match frame
+                .first_chunk::<2>()
+                .map(|key| ApiKey::from_code(i16::from_be_bytes(*key)))
+            {
                 Some(Some(ApiKey::Produce)) => self.produce(stream, frame, &mut followers)?,
                 Some(Some(ApiKey::Fetch)) => self.fetch(stream, frame)?,
                 _ => self.other(stream, Bytes::copy_from_slice(frame))?,
@@ -169,13 +197,26 @@ impl BaselineServer {
             return Ok(Arc::clone(known));
         }
         let path = self.dir.join(format!("{topic}-{partition}"));
-        let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
-        let new = Arc::new(Partition { file, log: Mutex::default() });
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(path)?;
+        let new = Arc::new(Partition {
+            file,
+            log: Mutex::default(),
+        });
         open.insert((topic.to_owned(), partition), Arc::clone(&new));
         Ok(new)
     }
 
-    fn produce(&self, stream: &mut TcpStream, frame: &mut [u8], followers: &mut [Follower]) -> io::Result<()> {
+    fn produce(
+        &self,
+        stream: &mut TcpStream,
+        frame: &mut [u8],
+        followers: &mut [Follower],
+    ) -> io::Result<()> {
         let mut request = FieldReader(&mut *frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
         let (_client_id, _transactional_id) = (request.string()?, request.string()?);
@@ -206,7 +247,9 @@ impl BaselineServer {
         *self.appends() += 1;
         self.appended.notify_all();
         response.extend(0i32.to_be_bytes());
-        followers.iter_mut().try_for_each(|follower| follower.send(frame))?;
+        followers
+            .iter_mut()
+            .try_for_each(|follower| follower.send(frame))?;
         if acks == 0 {
             return Ok(());
         }
@@ -217,8 +260,10 @@ impl BaselineServer {
     fn fetch(&self, stream: &mut TcpStream, frame: &mut [u8]) -> io::Result<()> {
         let mut request = FieldReader(frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
-        let (_client_id, _replica_id, max_wait_ms) = (request.string()?, request.i32()?, request.i32()?);
-        let (_min_bytes, max_bytes, _isolation) = (request.i32()?, request.i32()?, request.take(1)?);
+        let (_client_id, _replica_id, max_wait_ms) =
+            (request.string()?, request.i32()?, request.i32()?);
+        let (_min_bytes, max_bytes, _isolation) =
+            (request.i32()?, request.i32()?, request.take(1)?);
         if version >= 7 {
             request.take(8)?;
         }
@@ -244,7 +289,8 @@ impl BaselineServer {
             let mut found = Vec::with_capacity(wanted.len());
             for &(topic, id, offset, at_most) in &wanted {
                 let partition = self.partition(topic, id)?;
-                let (position, len, next_offset) = partition.find(offset, left.min(u64::try_from(at_most).unwrap_or(0)));
+                let (position, len, next_offset) =
+                    partition.find(offset, left.min(u64::try_from(at_most).unwrap_or(0)));
                 left = left.saturating_sub(len);
                 found.push((partition, position, len, next_offset));
             }
@@ -252,7 +298,10 @@ impl BaselineServer {
             if found.iter().any(|(_, _, len, _)| *len > 0) || max_wait.is_zero() {
                 break found;
             }
-            drop(self.appended.wait_timeout_while(self.appends(), max_wait, |appends| *appends == seen));
+            drop(
+                self.appended
+                    .wait_timeout_while(self.appends(), max_wait, |appends| *appends == seen),
+            );
         };
         let mut piece = vec![0; 4];
         piece.extend(correlation_id.to_be_bytes());
@@ -262,10 +311,17 @@ impl BaselineServer {
         }
         piece.extend((wanted.len() as i32).to_be_bytes());
         let header = 2 + 4 + 4 + 2 + 8 + 8 + if version >= 5 { 8 } else { 0 } + 4 + 4;
-        let body: u64 = wanted.iter().zip(&found).map(|((topic, ..), (_, _, len, _))| header + topic.len() as u64 + len).sum();
-        let size = u32::try_from(piece.len() as u64 - 4 + body).map_err(|_| io::ErrorKind::InvalidInput)?;
+        let body: u64 = wanted
+            .iter()
+            .zip(&found)
+            .map(|((topic, ..), (_, _, len, _))| header + topic.len() as u64 + len)
+            .sum();
+        let size = u32::try_from(piece.len() as u64 - 4 + body)
+            .map_err(|_| io::ErrorKind::InvalidInput)?;
         piece[..4].copy_from_slice(&size.to_be_bytes());
-        for ((topic, id, ..), (partition, mut position, len, next_offset)) in wanted.iter().zip(found) {
+        for ((topic, id, ..), (partition, mut position, len, next_offset)) in
+            wanted.iter().zip(found)
+        {
             piece.extend((topic.len() as i16).to_be_bytes());
             piece.extend(topic.as_bytes());
             piece.extend(1i32.to_be_bytes());
@@ -295,7 +351,9 @@ impl BaselineServer {
 
     /// Handles the rare requests with the project's own message types.
     fn other(&self, stream: &mut TcpStream, frame: Bytes) -> io::Result<()> {
-        let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
+        let invalid = |error: &dyn std::fmt::Display| {
+            io::Error::new(io::ErrorKind::InvalidData, error.to_string())
+        };
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader).map_err(|error| invalid(&error))?;
         let (id, version) = (header.correlation_id, header.request_api_version);
@@ -309,22 +367,39 @@ impl BaselineServer {
                     max_version: max,
                     ..ApiVersion::default()
                 };
-                let code = if version > 3 { ErrorCode::UnsupportedVersion } else { ErrorCode::None };
+                let code = if version > 3 {
+                    ErrorCode::UnsupportedVersion
+                } else {
+                    ErrorCode::None
+                };
                 let api_keys = SERVED_APIS.into_iter().map(range).collect();
-                let response = ApiVersionsResponse { error_code: code.code(), api_keys, ..ApiVersionsResponse::default() };
+                let response = ApiVersionsResponse {
+                    error_code: code.code(),
+                    api_keys,
+                    ..ApiVersionsResponse::default()
+                };
                 encode_response(id, key, &response, if version > 3 { 0 } else { version })
             }
             ApiKey::Metadata => {
-                let request = MetadataRequest::from_bytes(body, version).map_err(|error| invalid(&error))?;
+                let request =
+                    MetadataRequest::from_bytes(body, version).map_err(|error| invalid(&error))?;
                 encode_response(id, key, &self.metadata(&request), version)
             }
             ApiKey::ListOffsets => {
-                let request = ListOffsetsRequest::from_bytes(body, version).map_err(|error| invalid(&error))?;
+                let request = ListOffsetsRequest::from_bytes(body, version)
+                    .map_err(|error| invalid(&error))?;
                 encode_response(id, key, &self.offsets(&request)?, version)
             }
-            ApiKey::InitProducerId => {
-                encode_response(id, key, &InitProducerIdResponse { producer_id: 1, producer_epoch: 0, ..Default::default() }, version)
-            }
+            ApiKey::InitProducerId => encode_response(
+                id,
+                key,
+                &InitProducerIdResponse {
+                    producer_id: 1,
+                    producer_epoch: 0,
+                    ..Default::default()
+                },
+                version,
+            ),
             other => return Err(invalid(&format!("{other:?} is not served"))),
         };
         stream.write_all(&frame.map_err(|error| invalid(&error))?.to_bytes())
@@ -343,11 +418,21 @@ impl BaselineServer {
             partitions: (0..self.partitions).map(partition).collect(),
             ..MetadataResponseTopic::default()
         };
-        let node = MetadataResponseBroker { node_id: 1, host: "127.0.0.1".to_owned(), port: self.port.into(), ..Default::default() };
+        let node = MetadataResponseBroker {
+            node_id: 1,
+            host: "127.0.0.1".to_owned(),
+            port: self.port.into(),
+            ..Default::default()
+        };
         MetadataResponse {
             brokers: vec![node],
             controller_id: 1,
-            topics: request.topics.iter().flatten().map(|asked| topic(asked.name.clone())).collect(),
+            topics: request
+                .topics
+                .iter()
+                .flatten()
+                .map(|asked| topic(asked.name.clone()))
+                .collect(),
             ..MetadataResponse::default()
         }
     }
@@ -358,13 +443,29 @@ impl BaselineServer {
             let mut partitions = Vec::new();
             for asked in &topic.partitions {
                 let partition = self.partition(&topic.name, asked.partition_index)?;
-                let offset = if asked.timestamp == -2 { 0 } else { partition.log().next_offset };
+                let offset = if asked.timestamp == -2 {
+                    0
+                } else {
+                    partition.log().next_offset
+                };
                 let partition_index = asked.partition_index;
-                partitions.push(ListOffsetsPartitionResponse { partition_index, offset, timestamp: -1, ..Default::default() });
+                partitions.push(ListOffsetsPartitionResponse {
+                    partition_index,
+                    offset,
+                    timestamp: -1,
+                    ..Default::default()
+                });
             }
-            topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions, ..Default::default() });
+            topics.push(ListOffsetsTopicResponse {
+                name: topic.name.clone(),
+                partitions,
+                ..Default::default()
+            });
         }
-        Ok(ListOffsetsResponse { topics, ..Default::default() })
+        Ok(ListOffsetsResponse {
+            topics,
+            ..Default::default()
+        })
     }
 }
 
@@ -376,15 +477,24 @@ impl Partition {
     /// Checks, stamps and writes batches. Returns the offset of the first one.
     fn append(&self, records: &mut [u8]) -> io::Result<i64> {
         let mut log = self.log();
-        let (base_offset, mut next_offset, mut rest) = (log.next_offset, log.next_offset, &mut *records);
+        let (base_offset, mut next_offset, mut rest) =
+            (log.next_offset, log.next_offset, &mut *records);
         while !rest.is_empty() {
-            let header = rest.first_chunk::<BATCH_HEADER>().ok_or(io::ErrorKind::InvalidData)?;
-            let int = |at: usize| i32::from_be_bytes(header[at..at + 4].try_into().expect("four bytes"));
+            let header = rest
+                .first_chunk::<BATCH_HEADER>()
+                .ok_or(io::ErrorKind::InvalidData)?;
+            let int =
+                |at: usize| i32::from_be_bytes(header[at..at + 4].try_into().expect("four bytes"));
             let (len, crc, last_offset_delta) = (int(8), int(17) as u32, int(23));
             let len = usize::try_from(len).map_err(|_| io::ErrorKind::InvalidData)? + 12;
-            let (batch, after) = rest.split_at_mut_checked(len).ok_or(io::ErrorKind::InvalidData)?;
+            let (batch, after) = rest
+                .split_at_mut_checked(len)
+                .ok_or(io::ErrorKind::InvalidData)?;
             if crc32c::crc32c(&batch[21..]) != crc {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch's CRC differs"));
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "a batch's CRC differs",
+                ));
             }
             batch[..8].copy_from_slice(&next_offset.to_be_bytes());
             batch[12..16].fill(0);
@@ -406,10 +516,17 @@ impl Partition {
         if offset >= log.next_offset {
             return (log.size, 0, log.next_offset);
         }
-        let n = log.index.partition_point(|(first, _)| *first <= offset).saturating_sub(1);
+        let n = log
+            .index
+            .partition_point(|(first, _)| *first <= offset)
+            .saturating_sub(1);
         let position = log.index[n].1;
         let whole = log.index.get(n + 1).map_or(log.size, |(_, next)| *next);
-        (position, (log.size - position).min(max_bytes).max(whole - position), log.next_offset)
+        (
+            position,
+            (log.size - position).min(max_bytes).max(whole - position),
+            log.next_offset,
+        )
     }
 }
 
@@ -423,7 +540,10 @@ impl Follower {
     fn connect(port: u16) -> io::Result<Follower> {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
-        Ok(Follower { stream, buffer: Vec::new() })
+        Ok(Follower {
+            stream,
+            buffer: Vec::new(),
+        })
     }
 
     /// Sends a request and its size in one system call.

@@ -44,22 +44,36 @@ use ottla::protocol::messages::create_topics_request::{CreatableTopic, Creatable
 use ottla::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, FetchRequest, MetadataRequest, ProduceRequest};
+use ottla::protocol::messages::{
+    ApiVersionsRequest, CreateTopicsRequest, FetchRequest, MetadataRequest, ProduceRequest,
+};
 use ottla::protocol::records::Records;
 use serde_json::{Value, json};
 
 /// The maximum API versions: the last ones that use topic names instead of ids.
-const MAX_API_VERSIONS: [(ApiKey, i16); 4] =
-    [(ApiKey::Produce, 12), (ApiKey::Fetch, 12), (ApiKey::Metadata, 12), (ApiKey::CreateTopics, 7)];
+const MAX_API_VERSIONS: [(ApiKey, i16); 4] = [
+    (ApiKey::Produce, 12),
+    (ApiKey::Fetch, 12),
+    (ApiKey::Metadata, 12),
+    (ApiKey::CreateTopics, 7),
+];
 /// The send interval at high rates. More frequent requests would overload the client on two CPUs.
 const SEND_EVERY: Duration = Duration::from_micros(200);
 const MAX_FRAME_BYTES: usize = 256 << 20;
 
 fn main() -> anyhow::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let [what, address, settings @ ..] = &words[..] else { bail!("load WHAT HOST:PORT [NAME=VALUE ...]") };
-    let settings = settings.iter().map(|word| word.split_once('=').context("settings are NAME=VALUE")).collect::<Result<_, _>>()?;
-    let load = Load { address: address.clone(), settings };
+    let [what, address, settings @ ..] = &words[..] else {
+        bail!("load WHAT HOST:PORT [NAME=VALUE ...]")
+    };
+    let settings = settings
+        .iter()
+        .map(|word| word.split_once('=').context("settings are NAME=VALUE"))
+        .collect::<Result<_, _>>()?;
+    let load = Load {
+        address: address.clone(),
+        settings,
+    };
     let result = match what.as_str() {
         "produce" => load.produce(),
         "fetch" => load.fetch(),
@@ -89,12 +103,19 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&to, Duration::from_secs(30))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        let mut connection = Connection { stream, versions: HashMap::new(), buffer: Bytes::new() };
+        let mut connection = Connection {
+            stream,
+            versions: HashMap::new(),
+            buffer: Bytes::new(),
+        };
         let served = connection.call_version(&ApiVersionsRequest::default(), 0)?;
         connection.versions = MAX_API_VERSIONS
             .into_iter()
             .filter_map(|(key, newest)| {
-                let served = served.api_keys.iter().find(|api| api.api_key == key.code())?;
+                let served = served
+                    .api_keys
+                    .iter()
+                    .find(|api| api.api_key == key.code())?;
                 Some((key, served.max_version.min(newest)))
             })
             .collect();
@@ -102,7 +123,10 @@ impl Connection {
     }
 
     fn frame<R: Request>(&self, request: &R) -> anyhow::Result<Bytes> {
-        let version = *self.versions.get(&R::KEY).with_context(|| format!("the broker does not serve {}", R::KEY.name()))?;
+        let version = *self
+            .versions
+            .get(&R::KEY)
+            .with_context(|| format!("the broker does not serve {}", R::KEY.name()))?;
         Ok(encode_request(0, Some("load"), request, version)?.to_bytes())
     }
 
@@ -117,7 +141,10 @@ impl Connection {
         self.stream.read_exact(&mut length)?;
         let length = usize::try_from(i32::from_be_bytes(length))?;
         ensure!(length <= MAX_FRAME_BYTES, "a response of {length} bytes");
-        let reusable = std::mem::take(&mut self.buffer).try_into_mut().ok().filter(|buffer| buffer.len() >= length);
+        let reusable = std::mem::take(&mut self.buffer)
+            .try_into_mut()
+            .ok()
+            .filter(|buffer| buffer.len() >= length);
         let mut buffer = reusable.unwrap_or_else(|| BytesMut::zeroed(length));
         self.stream.read_exact(&mut buffer[..length])?;
         self.buffer = buffer.freeze();
@@ -134,8 +161,13 @@ impl Connection {
         self.receive_as::<R>()
     }
 
-    fn call_version<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<R::Response> {
-        self.stream.write_all(&encode_request(0, Some("load"), request, version)?.to_bytes())?;
+    fn call_version<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> anyhow::Result<R::Response> {
+        self.stream
+            .write_all(&encode_request(0, Some("load"), request, version)?.to_bytes())?;
         decode::<R>(self.receive()?, version)
     }
 }
@@ -147,7 +179,9 @@ fn decode<R: Request>(body: Bytes, version: i16) -> anyhow::Result<R::Response> 
 }
 
 fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64)
 }
 
 fn check_error_code(code: i16) -> anyhow::Result<()> {
@@ -160,7 +194,9 @@ fn text(len: usize, seed: u64) -> Vec<u8> {
     let mut state = seed | 1;
     let mut text = Vec::with_capacity(len + 8);
     while text.len() < len {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         text.extend_from_slice(&format!("{:05x} the ", state >> 44).as_bytes()[..10]);
     }
     text.truncate(len);
@@ -169,13 +205,27 @@ fn text(len: usize, seed: u64) -> Vec<u8> {
 
 /// Returns a batch of at most `batch_bytes` before compression, and its number of records. If
 /// `keys` is not zero, the records have that number of different keys.
-fn batch(codec: &str, record_bytes: usize, batch_bytes: usize, keys: u64) -> anyhow::Result<(Bytes, u64)> {
-    let codec: Compression = codec.parse().ok().with_context(|| format!("no such codec: {codec}"))?;
+fn batch(
+    codec: &str,
+    record_bytes: usize,
+    batch_bytes: usize,
+    keys: u64,
+) -> anyhow::Result<(Bytes, u64)> {
+    let codec: Compression = codec
+        .parse()
+        .ok()
+        .with_context(|| format!("no such codec: {codec}"))?;
     let mut builder = BatchBuilder::new(codec);
     let mut seed = 7_u64;
-    while builder.is_empty() || builder.uncompressed_size_bytes() + record_bytes + 10 <= batch_bytes {
+    while builder.is_empty() || builder.uncompressed_size_bytes() + record_bytes + 10 <= batch_bytes
+    {
         let key = seed.checked_rem(keys).map(|key| key.to_be_bytes());
-        builder.append(now_ms(), key.as_ref().map(|key| &key[..]), Some(&text(record_bytes, seed)), &[])?;
+        builder.append(
+            now_ms(),
+            key.as_ref().map(|key| &key[..]),
+            Some(&text(record_bytes, seed)),
+            &[],
+        )?;
         seed = seed.wrapping_mul(31).wrapping_add(11);
     }
     let records = builder.record_count();
@@ -185,17 +235,35 @@ fn batch(codec: &str, record_bytes: usize, batch_bytes: usize, keys: u64) -> any
 fn produce_request(topic: &str, batches: impl IntoIterator<Item = (i32, Bytes)>) -> ProduceRequest {
     let partition_data = batches
         .into_iter()
-        .map(|(index, batch)| PartitionProduceData { index, records: Some(Records::Bytes(batch)), ..Default::default() })
+        .map(|(index, batch)| PartitionProduceData {
+            index,
+            records: Some(Records::Bytes(batch)),
+            ..Default::default()
+        })
         .collect();
-    let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
-    ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }
+    let topic_data = vec![TopicProduceData {
+        name: topic.to_owned(),
+        partition_data,
+        ..Default::default()
+    }];
+    ProduceRequest {
+        acks: -1,
+        timeout_ms: 30_000,
+        topic_data,
+        ..Default::default()
+    }
 }
 
 /// Returns a fetch request for every partition, with the defaults of Kafka's consumer.
 fn fetch_request(topic: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest {
     let partitions = (0..)
         .zip(offsets)
-        .map(|(partition, &fetch_offset)| FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() })
+        .map(|(partition, &fetch_offset)| FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        })
         .collect();
     FetchRequest {
         replica_id: -1,
@@ -204,7 +272,11 @@ fn fetch_request(topic: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest
         max_bytes: 50 << 20,
         session_id: 0,
         session_epoch: -1,
-        topics: vec![FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() }],
+        topics: vec![FetchTopic {
+            topic: topic.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..Default::default()
     }
 }
@@ -219,9 +291,20 @@ fn read_fetch_response(
     let response = connection.receive_as::<FetchRequest>()?;
     check_error_code(response.error_code)?;
     let mut total = 0;
-    for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+    for partition in response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+    {
         check_error_code(partition.error_code)?;
-        let Some(mut rest) = partition.records.as_ref().and_then(Records::as_bytes).map(|bytes| &bytes[..]) else { continue };
+        let Some(mut rest) = partition
+            .records
+            .as_ref()
+            .and_then(Records::as_bytes)
+            .map(|bytes| &bytes[..])
+        else {
+            continue;
+        };
         total += rest.len();
         let offset = &mut offsets[usize::try_from(partition.partition_index)?];
         while let Ok(header) = BatchHeader::parse(rest) {
@@ -271,15 +354,25 @@ impl Load<'_> {
         if !self.create_topics(connection, &[self.topic()], self.partitions()?)? {
             return Ok(());
         }
-        let topics = vec![MetadataRequestTopic { name: Some(self.topic()), ..Default::default() }];
-        let request = MetadataRequest { topics: Some(topics), ..Default::default() };
+        let topics = vec![MetadataRequestTopic {
+            name: Some(self.topic()),
+            ..Default::default()
+        }];
+        let request = MetadataRequest {
+            topics: Some(topics),
+            ..Default::default()
+        };
         let end = Instant::now() + Duration::from_secs(30);
         loop {
             let response = connection.call(&request)?;
-            let led = |topic: &ottla::protocol::messages::metadata_response::MetadataResponseTopic| {
-                !topic.partitions.is_empty()
-                    && topic.partitions.iter().all(|partition| partition.error_code == 0 && partition.leader_id >= 0)
-            };
+            let led =
+                |topic: &ottla::protocol::messages::metadata_response::MetadataResponseTopic| {
+                    !topic.partitions.is_empty()
+                        && topic
+                            .partitions
+                            .iter()
+                            .all(|partition| partition.error_code == 0 && partition.leader_id >= 0)
+                };
             if response.topics.iter().all(led) && self.can_be_read(connection)? {
                 return Ok(());
             }
@@ -293,16 +386,32 @@ impl Load<'_> {
         let offsets = vec![0; usize::try_from(self.partitions()?)?];
         connection.send(&fetch_request(&self.topic(), &offsets, 0))?;
         let response = connection.receive_as::<FetchRequest>()?;
-        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let mut partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         Ok(response.error_code == 0 && partitions.all(|partition| partition.error_code == 0))
     }
 
     /// Creates topics. Returns whether none of them existed before.
-    fn create_topics(&self, connection: &mut Connection, names: &[String], partitions: i32) -> anyhow::Result<bool> {
-        let configs = self.settings.get("config").into_iter().flat_map(|configs| configs.split(','));
+    fn create_topics(
+        &self,
+        connection: &mut Connection,
+        names: &[String],
+        partitions: i32,
+    ) -> anyhow::Result<bool> {
+        let configs = self
+            .settings
+            .get("config")
+            .into_iter()
+            .flat_map(|configs| configs.split(','));
         let configs = configs.map(|config| {
             let (name, value) = config.split_once(':').context("config=NAME:VALUE,...")?;
-            Ok(CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() })
+            Ok(CreatableTopicConfig {
+                name: name.to_owned(),
+                value: Some(value.to_owned()),
+                ..Default::default()
+            })
         });
         let configs = configs.collect::<anyhow::Result<Vec<_>>>()?;
         let replication_factor = self.setting("replicas", 1)?;
@@ -316,9 +425,16 @@ impl Load<'_> {
                 ..Default::default()
             })
             .collect();
-        let response = connection.call(&CreateTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() })?;
-        let (old, new): (Vec<_>, Vec<_>) =
-            response.topics.iter().map(|topic| topic.error_code).partition(|code| *code == ErrorCode::TopicAlreadyExists.code());
+        let response = connection.call(&CreateTopicsRequest {
+            topics,
+            timeout_ms: 60_000,
+            ..Default::default()
+        })?;
+        let (old, new): (Vec<_>, Vec<_>) = response
+            .topics
+            .iter()
+            .map(|topic| topic.error_code)
+            .partition(|code| *code == ErrorCode::TopicAlreadyExists.code());
         new.into_iter().try_for_each(check_error_code)?;
         Ok(old.is_empty())
     }
@@ -326,13 +442,20 @@ impl Load<'_> {
     fn produce(&self) -> anyhow::Result<Value> {
         let gigabytes: f64 = self.setting("gigabytes", 1.0)?;
         let codec: String = self.setting("codec", "none".to_owned())?;
-        let (batch, records) =
-            batch(&codec, self.setting("record_bytes", 1024)?, self.setting("batch_bytes", 16_384)?, self.setting("keys", 0)?)?;
+        let (batch, records) = batch(
+            &codec,
+            self.setting("record_bytes", 1024)?,
+            self.setting("batch_bytes", 16_384)?,
+            self.setting("keys", 0)?,
+        )?;
         let depth: u64 = self.setting("depth", 5)?;
         let mut connection = self.connect()?;
         self.make_topic(&mut connection)?;
         let partitions = self.partitions()?;
-        let request = produce_request(&self.topic(), (0..partitions).map(|index| (index, batch.clone())));
+        let request = produce_request(
+            &self.topic(),
+            (0..partitions).map(|index| (index, batch.clone())),
+        );
         let frame = connection.frame(&request)?;
         let wire_bytes = batch.len() as u64 * u64::try_from(partitions)?;
         let requests = ((gigabytes * 1e9) as u64).div_ceil(wire_bytes);
@@ -341,7 +464,12 @@ impl Load<'_> {
         for sent in 1..=requests {
             connection.stream.write_all(&frame)?;
             while sent - answered >= depth || (sent == requests && answered < requests) {
-                for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
+                for partition in connection
+                    .receive_as::<ProduceRequest>()?
+                    .responses
+                    .iter()
+                    .flat_map(|topic| &topic.partition_responses)
+                {
                     check_error_code(partition.error_code)?;
                 }
                 answered += 1;
@@ -349,7 +477,9 @@ impl Load<'_> {
         }
         let bytes = requests * wire_bytes;
         let records = requests * records * u64::try_from(partitions)?;
-        Ok(json!({"bytes": bytes, "records": records, "requests": requests, "seconds": start.elapsed().as_secs_f64()}))
+        Ok(
+            json!({"bytes": bytes, "records": records, "requests": requests, "seconds": start.elapsed().as_secs_f64()}),
+        )
     }
 
     fn fetch(&self) -> anyhow::Result<Value> {
@@ -374,7 +504,9 @@ impl Load<'_> {
         thread::scope(|scope| -> anyhow::Result<()> {
             let readers: Vec<_> = (0..consumers).map(|_| scope.spawn(read)).collect();
             for reader in readers {
-                let read = reader.join().unwrap_or_else(|_| bail!("a consumer panicked"))?;
+                let read = reader
+                    .join()
+                    .unwrap_or_else(|_| bail!("a consumer panicked"))?;
                 (bytes, requests) = (bytes + read.0, requests + read.1);
             }
             Ok(())
@@ -395,7 +527,10 @@ impl Load<'_> {
                 self.make_topic(&mut connection)?;
             }
             let partition = i32::try_from(n)? % partitions;
-            let frame = connection.frame(&produce_request(&self.topic(), [(partition, batch.clone())]))?;
+            let frame = connection.frame(&produce_request(
+                &self.topic(),
+                [(partition, batch.clone())],
+            ))?;
             open.push((connection, frame));
         }
         // A single thread first sends to all connections and then reads from all. Each connection
@@ -407,7 +542,12 @@ impl Load<'_> {
         }
         while start.elapsed() < length && requests < at_most {
             for (connection, frame) in &mut open {
-                for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
+                for partition in connection
+                    .receive_as::<ProduceRequest>()?
+                    .responses
+                    .iter()
+                    .flat_map(|topic| &topic.partition_responses)
+                {
                     check_error_code(partition.error_code)?;
                 }
                 requests += 1;
@@ -419,15 +559,39 @@ impl Load<'_> {
 
     /// Connects to a partition's leader and produces `request` to all in-sync replicas. Fails if
     /// the partition is not ready.
-    fn connect_to_leader(&self, partition: i32, request: &ProduceRequest) -> anyhow::Result<Connection> {
-        let topics = vec![MetadataRequestTopic { name: Some(self.topic()), ..Default::default() }];
-        let metadata = self.connect()?.call(&MetadataRequest { topics: Some(topics), ..Default::default() })?;
-        let found = metadata.topics.iter().flat_map(|topic| &topic.partitions).find(|it| it.partition_index == partition);
-        let found = found.filter(|it| it.isr_nodes.len() == it.replica_nodes.len()).context("not all replicas are in sync")?;
-        let leader = metadata.brokers.iter().find(|broker| broker.node_id == found.leader_id).context("the partition has no leader")?;
+    fn connect_to_leader(
+        &self,
+        partition: i32,
+        request: &ProduceRequest,
+    ) -> anyhow::Result<Connection> {
+        let topics = vec![MetadataRequestTopic {
+            name: Some(self.topic()),
+            ..Default::default()
+        }];
+        let metadata = self.connect()?.call(&MetadataRequest {
+            topics: Some(topics),
+            ..Default::default()
+        })?;
+        let found = metadata
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .find(|it| it.partition_index == partition);
+        let found = found
+            .filter(|it| it.isr_nodes.len() == it.replica_nodes.len())
+            .context("not all replicas are in sync")?;
+        let leader = metadata
+            .brokers
+            .iter()
+            .find(|broker| broker.node_id == found.leader_id)
+            .context("the partition has no leader")?;
         let mut connection = Connection::open(&format!("{}:{}", leader.host, leader.port))?;
         let response = connection.call(request)?;
-        response.responses.iter().flat_map(|topic| &topic.partition_responses).try_for_each(|it| check_error_code(it.error_code))?;
+        response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .try_for_each(|it| check_error_code(it.error_code))?;
         Ok(connection)
     }
 
@@ -435,7 +599,12 @@ impl Load<'_> {
     fn producers(&self) -> anyhow::Result<Value> {
         let (partitions, depth): (i32, usize) = (self.partitions()?, self.setting("depth", 5)?);
         let length = Duration::from_secs_f64(self.setting("seconds", 5.0)?);
-        let (batch, records) = batch("none", self.setting("record_bytes", 1024)?, self.setting("batch_bytes", 16_384)?, 0)?;
+        let (batch, records) = batch(
+            "none",
+            self.setting("record_bytes", 1024)?,
+            self.setting("batch_bytes", 16_384)?,
+            0,
+        )?;
         self.create_topics(&mut self.connect()?, &[self.topic()], partitions)?;
         let gives_up = Instant::now() + Duration::from_secs(30);
         let mut open = Vec::new();
@@ -452,11 +621,16 @@ impl Load<'_> {
         writeln!(io::stderr(), "ready")?;
         let start = Instant::now();
         let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
-            let producers =
-                open.iter_mut().map(|(frame, connection)| scope.spawn(|| keep_producing(connection, frame, depth, start + length)));
+            let producers = open.iter_mut().map(|(frame, connection)| {
+                scope.spawn(|| keep_producing(connection, frame, depth, start + length))
+            });
             let mut latencies = Vec::new();
             for producer in producers.collect::<Vec<_>>() {
-                latencies.extend(producer.join().unwrap_or_else(|_| bail!("a producer panicked"))?);
+                latencies.extend(
+                    producer
+                        .join()
+                        .unwrap_or_else(|_| bail!("a producer panicked"))?,
+                );
             }
             Ok(latencies)
         })?;
@@ -473,9 +647,9 @@ impl Load<'_> {
     /// coordinated omission). Records that are due at the same time are sent together, spread over
     /// the partitions.
     ///
-    /// Like a producer with `linger.ms=0`, this sends at once unless `depth` requests are in flight,
-    /// and otherwise batches what becomes due meanwhile. Apache Kafka handles one request of a
-    /// connection at a time, so without that limit small requests would pile up in the socket.
+    /// Like a producer with `linger.ms=0`, this sends at once unless `depth` requests are in
+    /// flight, and otherwise batches what becomes due meanwhile. Apache Kafka handles one request
+    /// of a connection at a time, so without that limit small requests would pile up in the socket.
     ///
     /// To show whether the load was sustained, the result also has the achieved rate, the medians
     /// of the first and last thirds, the fraction of records delayed by the in-flight limit, and
@@ -505,7 +679,11 @@ impl Load<'_> {
         let most_at_once = (partitions * (100_000 / (record_bytes + 20)).max(1)) as u64;
         let unmeasured = (rate * warm_up) as u64;
         let was_refused = AtomicBool::new(false);
-        let mut answers = Connection { stream: producer.stream.try_clone()?, versions: producer.versions.clone(), buffer: Bytes::new() };
+        let mut answers = Connection {
+            stream: producer.stream.try_clone()?,
+            versions: producer.versions.clone(),
+            buffer: Bytes::new(),
+        };
         let (in_flight, answered) = mpsc::sync_channel(depth);
         let (mut lateness, mut held_back) = (Vec::new(), 0u64);
         let start = Instant::now() + Duration::from_millis(20);
@@ -514,9 +692,16 @@ impl Load<'_> {
             let heard = scope.spawn(move || -> anyhow::Result<()> {
                 // Ends when the sender closes the connection, after the last response's deadline.
                 while let Ok(response) = answers.receive_as::<ProduceRequest>() {
-                    answered.try_recv().context("a response without a request")?;
-                    for partition in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
-                        check_error_code(partition.error_code).inspect_err(|_| was_refused.store(true, Ordering::Relaxed))?;
+                    answered
+                        .try_recv()
+                        .context("a response without a request")?;
+                    for partition in response
+                        .responses
+                        .iter()
+                        .flat_map(|topic| &topic.partition_responses)
+                    {
+                        check_error_code(partition.error_code)
+                            .inspect_err(|_| was_refused.store(true, Ordering::Relaxed))?;
                     }
                 }
                 Ok(())
@@ -526,7 +711,9 @@ impl Load<'_> {
                 while count < total && !was_refused.load(Ordering::Relaxed) {
                     consumer.send(&fetch_request(&topic, &offsets, 500))?;
                     let mut batches = Vec::new();
-                    read_fetch_response(&mut consumer, &mut offsets, |_, batch| batches.push(batch.to_vec()))?;
+                    read_fetch_response(&mut consumer, &mut offsets, |_, batch| {
+                        batches.push(batch.to_vec())
+                    })?;
                     let now = u64::try_from(start.elapsed().as_micros())?;
                     for batch in batches {
                         for due in due_times(&batch)? {
@@ -555,13 +742,19 @@ impl Load<'_> {
                     break;
                 }
                 sent_at = Instant::now();
-                let due_now = ((start.elapsed().as_secs_f64() * rate) as u64 + 1).min(total).clamp(sent + 1, sent + most_at_once);
-                let mut builders: Vec<_> = (0..partitions).map(|_| BatchBuilder::new(Compression::None)).collect();
+                let due_now = ((start.elapsed().as_secs_f64() * rate) as u64 + 1)
+                    .min(total)
+                    .clamp(sent + 1, sent + most_at_once);
+                let mut builders: Vec<_> = (0..partitions)
+                    .map(|_| BatchBuilder::new(Compression::None))
+                    .collect();
                 for n in sent..due_now {
                     let due = (n as f64 / rate * 1e6) as u64;
                     value[..8].copy_from_slice(&due.to_be_bytes());
                     if n >= unmeasured {
-                        let late = woke_at.saturating_duration_since(wake_at.max(start + Duration::from_micros(due)));
+                        let late = woke_at.saturating_duration_since(
+                            wake_at.max(start + Duration::from_micros(due)),
+                        );
                         lateness.push(u64::try_from(late.as_micros())?);
                         held_back += u64::from(must_wait);
                     }
@@ -577,12 +770,19 @@ impl Load<'_> {
                 }
                 producer.send(&produce_request(&topic, batches))?;
             }
-            let latencies = received.join().unwrap_or_else(|_| bail!("the consumer panicked"));
+            let latencies = received
+                .join()
+                .unwrap_or_else(|_| bail!("the consumer panicked"));
             let _ = producer.stream.shutdown(std::net::Shutdown::Both);
-            heard.join().unwrap_or_else(|_| bail!("the producer's reader panicked"))?;
+            heard
+                .join()
+                .unwrap_or_else(|_| bail!("the producer's reader panicked"))?;
             latencies
         })?;
-        ensure!(!was_refused.into_inner(), "the producer's connection ended before the last record");
+        ensure!(
+            !was_refused.into_inner(),
+            "the producer's connection ended before the last record"
+        );
         let received_rate = latencies.len() as f64 / (start.elapsed().as_secs_f64() - warm_up);
         let third = latencies.len() / 3;
         let [first_third, last_third] = [0, latencies.len() - third].map(|from| {
@@ -606,9 +806,14 @@ impl Load<'_> {
         let length = Duration::from_secs_f64(self.setting("seconds", 10.0)?);
         let partitions = usize::try_from(self.partitions()?)?;
         self.make_topic(&mut self.connect()?)?;
-        let mut open = (0..consumers).map(|_| self.connect()).collect::<anyhow::Result<Vec<_>>>()?;
+        let mut open = (0..consumers)
+            .map(|_| self.connect())
+            .collect::<anyhow::Result<Vec<_>>>()?;
         let mut offsets = vec![0; partitions];
-        let request = open.first().context("at least one consumer is required")?.frame(&fetch_request(&self.topic(), &offsets, 500))?;
+        let request = open
+            .first()
+            .context("at least one consumer is required")?
+            .frame(&fetch_request(&self.topic(), &offsets, 500))?;
         writeln!(io::stderr(), "ready")?;
         let start = Instant::now();
         let mut requests = 0u64;
@@ -628,7 +833,9 @@ impl Load<'_> {
         let connections: usize = self.setting("connections", 10_000)?;
         let length = Duration::from_secs_f64(self.setting("seconds", 5.0)?);
         let start = Instant::now();
-        let open = (0..connections).map(|_| self.connect()).collect::<anyhow::Result<Vec<_>>>()?;
+        let open = (0..connections)
+            .map(|_| self.connect())
+            .collect::<anyhow::Result<Vec<_>>>()?;
         let opened = start.elapsed().as_secs_f64();
         writeln!(io::stderr(), "ready")?;
         thread::sleep(length);
@@ -650,7 +857,10 @@ impl Load<'_> {
     fn metadata(&self) -> anyhow::Result<Value> {
         let times: u32 = self.setting("times", 100)?;
         let mut connection = self.connect()?;
-        let request = connection.frame(&MetadataRequest { topics: None, ..Default::default() })?;
+        let request = connection.frame(&MetadataRequest {
+            topics: None,
+            ..Default::default()
+        })?;
         let start = Instant::now();
         let mut bytes = 0;
         for _ in 0..times {
@@ -662,19 +872,33 @@ impl Load<'_> {
 }
 
 fn percentile_ms(sorted_us: &[u64], share: f64) -> Option<f64> {
-    sorted_us.get(((sorted_us.len() as f64 * share) as usize).min(sorted_us.len().saturating_sub(1))).map(|&us| us as f64 / 1e3)
+    sorted_us
+        .get(((sorted_us.len() as f64 * share) as usize).min(sorted_us.len().saturating_sub(1)))
+        .map(|&us| us as f64 / 1e3)
 }
 
 /// Keeps `depth` produce requests in flight until `end`. Returns their latencies in microseconds.
-fn keep_producing(connection: &mut Connection, frame: &[u8], depth: usize, end: Instant) -> anyhow::Result<Vec<u64>> {
+fn keep_producing(
+    connection: &mut Connection,
+    frame: &[u8],
+    depth: usize,
+    end: Instant,
+) -> anyhow::Result<Vec<u64>> {
     let (mut sent, mut latencies) = (VecDeque::new(), Vec::new());
     loop {
         while sent.len() < depth && Instant::now() < end {
             sent.push_back(Instant::now());
             connection.stream.write_all(frame)?;
         }
-        let Some(oldest) = sent.pop_front() else { return Ok(latencies) };
-        for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
+        let Some(oldest) = sent.pop_front() else {
+            return Ok(latencies);
+        };
+        for partition in connection
+            .receive_as::<ProduceRequest>()?
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+        {
             check_error_code(partition.error_code)?;
         }
         latencies.push(u64::try_from(oldest.elapsed().as_micros())?);
@@ -687,7 +911,11 @@ fn due_times(batch: &[u8]) -> anyhow::Result<Vec<u64>> {
     for view in ottla::protocol::batch::Batches::new(batch) {
         for record in view?.records() {
             let value = record?.value.context("a benchmark record has no value")?;
-            due.push(u64::from_be_bytes(*value.first_chunk().context("the value lacks its due time")?));
+            due.push(u64::from_be_bytes(
+                *value
+                    .first_chunk()
+                    .context("the value lacks its due time")?,
+            ));
         }
     }
     Ok(due)

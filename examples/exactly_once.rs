@@ -6,21 +6,30 @@
 //! killed at any point: consumers that read only committed records still find each doubled number
 //! once. `tests/interop/run` tests this.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "an example prints what it does")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "an example prints what it does"
+)]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use ottla::client::consumer::{Consumer, OffsetAndMetadata};
-use ottla::client::{ClientConfig, ClientError, ClientKind, Producer, ProducerRecord, TransactionError};
+use ottla::client::{
+    ClientConfig, ClientError, ClientKind, Producer, ProducerRecord, TransactionError,
+};
 use ottla::common::topic_partition::TopicPartition;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [servers, from, to, group, transactional_id, properties @ ..] = arguments.as_slice() else {
-        return Err(anyhow!("usage: exactly_once BOOTSTRAP_SERVERS FROM TO GROUP TRANSACTIONAL_ID [PROPERTY=VALUE ...]"));
+        return Err(anyhow!(
+            "usage: exactly_once BOOTSTRAP_SERVERS FROM TO GROUP TRANSACTIONAL_ID [PROPERTY=VALUE \
+             ...]"
+        ));
     };
     loop {
         let producer = Producer::connect(
@@ -40,7 +49,9 @@ async fn main() -> anyhow::Result<()> {
             .property("auto.offset.reset", "earliest")
             .property("isolation.level", "read_committed");
         for property in properties {
-            let (key, value) = property.split_once('=').context("a property is PROPERTY=VALUE")?;
+            let (key, value) = property
+                .split_once('=')
+                .context("a property is PROPERTY=VALUE")?;
             config = config.property(key, value);
         }
         let consumer = Consumer::new(&config.build()?).await?;
@@ -57,7 +68,12 @@ async fn main() -> anyhow::Result<()> {
 
 /// Returns whether the error is abortable, so that the program can continue.
 fn may_go_on(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Transaction(TransactionError::Abortable(_)) | ClientError::TimedOut { .. }))
+    matches!(
+        error.downcast_ref(),
+        Some(
+            ClientError::Transaction(TransactionError::Abortable(_)) | ClientError::TimedOut { .. }
+        )
+    )
 }
 
 async fn copy(consumer: &Consumer, producer: &Producer, to: &str) -> anyhow::Result<()> {
@@ -69,13 +85,27 @@ async fn copy(consumer: &Consumer, producer: &Producer, to: &str) -> anyhow::Res
         producer.begin_transaction()?;
         let mut offsets: BTreeMap<TopicPartition, OffsetAndMetadata> = BTreeMap::new();
         for record in &records {
-            let number: i64 = std::str::from_utf8(record.value.as_deref().unwrap_or_default())?.trim().parse()?;
+            let number: i64 = std::str::from_utf8(record.value.as_deref().unwrap_or_default())?
+                .trim()
+                .parse()?;
             let value = (2 * number).to_string();
             let key = record.key.as_deref();
-            producer.send(ProducerRecord { topic: to, key, value: Some(value.as_bytes()), ..Default::default() }).await?;
-            offsets.insert(TopicPartition::new(&*record.topic, record.partition), OffsetAndMetadata::from(record.offset + 1));
+            producer
+                .send(ProducerRecord {
+                    topic: to,
+                    key,
+                    value: Some(value.as_bytes()),
+                    ..Default::default()
+                })
+                .await?;
+            offsets.insert(
+                TopicPartition::new(&*record.topic, record.partition),
+                OffsetAndMetadata::from(record.offset + 1),
+            );
         }
-        producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata()?).await?;
+        producer
+            .send_offsets_to_transaction(&offsets, &consumer.group_metadata()?)
+            .await?;
         producer.commit_transaction().await?;
         println!("{}", records.len());
     }

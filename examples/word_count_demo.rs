@@ -27,7 +27,9 @@ fn word_count(app: &Topology) {
 
 #[tokio::main]
 async fn main() -> Result<(), StreamsError> {
-    let mut streams = Streams::new("streams-wordcount", word_count).bootstrap("localhost:9092").property("statestore.cache.max.bytes", 0);
+    let mut streams = Streams::new("streams-wordcount", word_count)
+        .bootstrap("localhost:9092")
+        .property("statestore.cache.max.bytes", 0);
     if let Some(file) = std::env::args_os().nth(1) {
         streams = streams.properties(file);
     }

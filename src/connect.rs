@@ -20,9 +20,15 @@ const JDBC_DRIVERS: &[&dyn ottla_connector_jdbc::Driver] = &[
 pub fn main(own: Vec<Plugin>) -> ExitCode {
     let mut words = std::env::args_os();
     let called = words.next().unwrap_or_default();
-    let program = Path::new(&called).file_name().unwrap_or_default().to_string_lossy();
+    let program = Path::new(&called)
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy();
     let mut all = plugins();
-    all.retain(|built_in| own.iter().all(|plugin| plugin.facts().class != built_in.facts().class));
+    all.retain(|built_in| {
+        own.iter()
+            .all(|plugin| plugin.facts().class != built_in.facts().class)
+    });
     all.extend(own);
     ottla_connect_start::main(&program, words.collect(), all)
 }

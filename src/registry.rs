@@ -24,16 +24,30 @@ impl TemporaryRegistry {
             ..ServiceContext::default()
         });
         let (sender, receiver) = mpsc::channel();
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()?;
         runtime.spawn(async move {
             let running = starting.await;
-            let _ = sender.send(running.as_ref().map(|running| running.ready.url.clone()).map_err(String::clone));
+            let _ = sender.send(
+                running
+                    .as_ref()
+                    .map(|running| running.ready.url.clone())
+                    .map_err(String::clone),
+            );
             drop(sender);
             // Never finish: dropping the registry would stop it.
             std::future::pending::<()>().await;
         });
-        let mut registry = TemporaryRegistry { url: String::new(), runtime: Some(runtime) };
-        registry.url = receiver.recv().map_err(io::Error::other)?.map_err(io::Error::other)?;
+        let mut registry = TemporaryRegistry {
+            url: String::new(),
+            runtime: Some(runtime),
+        };
+        registry.url = receiver
+            .recv()
+            .map_err(io::Error::other)?
+            .map_err(io::Error::other)?;
         Ok(registry)
     }
 

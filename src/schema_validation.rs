@@ -4,20 +4,31 @@
 
 use std::collections::BTreeMap;
 
-use ottla_node::internal::schema_validation::{Rule, SchemaCheck, Strategy, TopicValidator, ValidationAttempt, ValidationRules, Validator};
+use ottla_node::internal::schema_validation::{
+    Rule, SchemaCheck, Strategy, TopicValidator, ValidationAttempt, ValidationRules, Validator,
+};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::validation as serdes;
 use ottla_wire::protocol::batch::{BatchError, BatchView};
 
-pub(crate) fn open(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String> {
-    Ok(Box::new(BrokerAdapter(serdes::Validator::new(settings, warn)?)))
+pub(crate) fn open(
+    settings: &BTreeMap<String, String>,
+    warn: fn(&str),
+) -> Result<Box<dyn Validator>, String> {
+    Ok(Box::new(BrokerAdapter(serdes::Validator::new(
+        settings, warn,
+    )?)))
 }
 
 struct BrokerAdapter<T>(T);
 
 impl Validator for BrokerAdapter<serdes::Validator> {
     fn for_topic(&self, topic: &str, rules: ValidationRules) -> Box<dyn TopicValidator> {
-        Box::new(BrokerAdapter(self.0.for_topic(topic, rules.key.map(to_serdes_rule), rules.value.map(to_serdes_rule))))
+        Box::new(BrokerAdapter(self.0.for_topic(
+            topic,
+            rules.key.map(to_serdes_rule),
+            rules.value.map(to_serdes_rule),
+        )))
     }
 
     fn lookups(&self) -> (u64, u64) {
@@ -35,14 +46,37 @@ fn to_serdes_rule(Rule { strategy, is_full }: Rule) -> serdes::Rule {
 }
 
 impl TopicValidator for BrokerAdapter<serdes::TopicValidator> {
-    fn check(&self, batch: &BatchView<'_>, attempt: &ValidationAttempt) -> Result<SchemaCheck, BatchError> {
-        let &ValidationAttempt { arrived, limits, max_errors, is_brief, may_wait } = attempt;
-        Ok(match self.0.check(batch, &serdes::Attempt { arrived, limits, max_errors, is_brief, may_wait })? {
-            serdes::BatchValidity::Valid => SchemaCheck::Valid,
-            serdes::BatchValidity::Invalid { count, errors } => SchemaCheck::Invalid { count, errors },
-            serdes::BatchValidity::Pending(lookups) => SchemaCheck::Pending(lookups),
-            serdes::BatchValidity::Unavailable(reason) => SchemaCheck::Unavailable(reason),
-            serdes::BatchValidity::TooLong => SchemaCheck::TooLong,
-        })
+    fn check(
+        &self,
+        batch: &BatchView<'_>,
+        attempt: &ValidationAttempt,
+    ) -> Result<SchemaCheck, BatchError> {
+        let &ValidationAttempt {
+            arrived,
+            limits,
+            max_errors,
+            is_brief,
+            may_wait,
+        } = attempt;
+        Ok(
+            match self.0.check(
+                batch,
+                &serdes::Attempt {
+                    arrived,
+                    limits,
+                    max_errors,
+                    is_brief,
+                    may_wait,
+                },
+            )? {
+                serdes::BatchValidity::Valid => SchemaCheck::Valid,
+                serdes::BatchValidity::Invalid { count, errors } => {
+                    SchemaCheck::Invalid { count, errors }
+                }
+                serdes::BatchValidity::Pending(lookups) => SchemaCheck::Pending(lookups),
+                serdes::BatchValidity::Unavailable(reason) => SchemaCheck::Unavailable(reason),
+                serdes::BatchValidity::TooLong => SchemaCheck::TooLong,
+            },
+        )
     }
 }

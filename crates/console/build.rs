@@ -9,7 +9,11 @@ fn files_below(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         let path = entry?.path();
         if path.is_dir() && !path.ends_with("node_modules") {
             files_below(&path, files)?;
-        } else if path.extension().is_some_and(|ending| ["html", "js", "mjs", "css", "svg"].iter().any(|served| ending == *served)) {
+        } else if path.extension().is_some_and(|ending| {
+            ["html", "js", "mjs", "css", "svg"]
+                .iter()
+                .any(|served| ending == *served)
+        }) {
             files.push(path);
         }
     }
@@ -19,7 +23,9 @@ fn files_below(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
 /// Removes the type annotations, which browsers need not download. Line numbers stay the same.
 fn without_jsdoc(mut script: &str) -> String {
     let mut code = String::new();
-    while let Some((before, (comment, after))) = script.split_once("/**").and_then(|(before, rest)| Some((before, rest.split_once("*/")?)))
+    while let Some((before, (comment, after))) = script
+        .split_once("/**")
+        .and_then(|(before, rest)| Some((before, rest.split_once("*/")?)))
     {
         code.extend([before].into_iter().chain(comment.matches('\n')));
         script = after;
@@ -34,9 +40,19 @@ fn main() -> io::Result<()> {
     files.sort_unstable();
     let mut list = String::from("&[\n");
     for file in files {
-        let (name, text) = (&file.display().to_string()["assets/".len()..], fs::read_to_string(&file)?);
-        let text = if name.ends_with(".js") && !name.starts_with("vendor") { without_jsdoc(&text) } else { text };
+        let (name, text) = (
+            &file.display().to_string()["assets/".len()..],
+            fs::read_to_string(&file)?,
+        );
+        let text = if name.ends_with(".js") && !name.starts_with("vendor") {
+            without_jsdoc(&text)
+        } else {
+            text
+        };
         let _ = writeln!(list, "({name:?}, {text:?}),");
     }
-    fs::write(PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default()).join("assets.rs"), list + "]")
+    fs::write(
+        PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default()).join("assets.rs"),
+        list + "]",
+    )
 }

@@ -15,10 +15,12 @@ use serde_json::{Value, json};
 /// A random uuid in either of its text forms, with the characters around it.
 static RANDOM_ID: LazyLock<Regex> = LazyLock::new(|| {
     let hexadecimal = "[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}";
-    let pattern = format!("({hexadecimal})|(^|[^A-Za-z0-9_-])([A-Za-z0-9_-]{{22}})($|[^A-Za-z0-9_-])");
+    let pattern =
+        format!("({hexadecimal})|(^|[^A-Za-z0-9_-])([A-Za-z0-9_-]{{22}})($|[^A-Za-z0-9_-])");
     Regex::new(&pattern).unwrap_or_else(|error| panic!("{error}"))
 });
-static MARKED_ID: LazyLock<Regex> = LazyLock::new(|| Regex::new("<id [^>]*>").unwrap_or_else(|error| panic!("{error}")));
+static MARKED_ID: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("<id [^>]*>").unwrap_or_else(|error| panic!("{error}")));
 const ZERO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -53,7 +55,10 @@ pub(crate) struct BrokerNormalizer {
 
 impl BrokerNormalizer {
     pub(crate) fn new(port: u16, directory: &str) -> BrokerNormalizer {
-        BrokerNormalizer { port, directory: directory.to_owned() }
+        BrokerNormalizer {
+            port,
+            directory: directory.to_owned(),
+        }
     }
 
     /// Normalizes broker-specific values, marks ids as `<id …>`, and sorts objects in arrays.
@@ -65,9 +70,18 @@ impl BrokerNormalizer {
 
     fn rename_value(&self, field: &str, value: &Value) -> Value {
         match value {
-            Value::Array(elements) => elements.iter().map(|element| self.rename_value(field, element)).collect(),
-            Value::Object(map) => Value::Object(map.iter().map(|(key, value)| (key.clone(), self.rename_value(key, value))).collect()),
-            Value::String(text) if field == "hmac" && !text.is_empty() => json!(format!("<id {text}>")),
+            Value::Array(elements) => elements
+                .iter()
+                .map(|element| self.rename_value(field, element))
+                .collect(),
+            Value::Object(map) => Value::Object(
+                map.iter()
+                    .map(|(key, value)| (key.clone(), self.rename_value(key, value)))
+                    .collect(),
+            ),
+            Value::String(text) if field == "hmac" && !text.is_empty() => {
+                json!(format!("<id {text}>"))
+            }
             Value::String(text) => json!(self.rename_text(text)),
             Value::Number(number) => match number.as_i64() {
                 Some(id) if field == "sessionId" && id != 0 => json!(format!("<id {id}>")),
@@ -81,13 +95,17 @@ impl BrokerNormalizer {
     }
 
     fn rename_text(&self, text: &str) -> String {
-        let text = text.replace(&self.directory, "<dir>").replace(&format!(":{}", self.port), ":<port>");
+        let text = text
+            .replace(&self.directory, "<dir>")
+            .replace(&format!(":{}", self.port), ":<port>");
         let text = text.replace(&format!(":{}", self.port + 1), ":<controller port>");
         let mark = |found: &Captures<'_>| {
             let part = |group: usize| found.get(group).map_or("", |part| part.as_str());
             let id = if part(1).is_empty() { part(3) } else { part(1) };
             // An all-lower-case string is a word from the scenario, not a random id.
-            match id == ZERO_ID || !id.contains(|c: char| c.is_ascii_uppercase() || c.is_ascii_digit()) {
+            match id == ZERO_ID
+                || !id.contains(|c: char| c.is_ascii_uppercase() || c.is_ascii_digit())
+            {
                 true => found[0].to_owned(),
                 false => format!("{}<id {id}>{}", part(2), part(4)),
             }
@@ -101,8 +119,14 @@ fn sort(value: &mut Value) {
     match value {
         Value::Array(elements) => {
             elements.iter_mut().for_each(sort);
-            if elements.iter().all(Value::is_object) && !elements.iter().any(|element| element.get("crc").is_some()) {
-                elements.sort_by_cached_key(|element| MARKED_ID.replace_all(&element.to_string(), "<id>").into_owned());
+            if elements.iter().all(Value::is_object)
+                && !elements.iter().any(|element| element.get("crc").is_some())
+            {
+                elements.sort_by_cached_key(|element| {
+                    MARKED_ID
+                        .replace_all(&element.to_string(), "<id>")
+                        .into_owned()
+                });
             }
         }
         Value::Object(map) => map.values_mut().for_each(sort),
@@ -123,23 +147,28 @@ impl IdMapping {
         if MARKED_ID.replace_all(ours, "<id>") != MARKED_ID.replace_all(apache, "<id>") {
             return false;
         }
-        MARKED_ID.find_iter(ours).zip(MARKED_ID.find_iter(apache)).all(|(ours, apache)| {
-            let (ours, apache) = (ours.as_str(), apache.as_str());
-            match (self.ours.get(ours), self.apache.get(apache)) {
-                (Some(is_apache), Some(is_ours)) => is_apache == apache && is_ours == ours,
-                (None, None) => {
-                    self.ours.insert(ours.to_owned(), apache.to_owned());
-                    self.apache.insert(apache.to_owned(), ours.to_owned());
-                    true
+        MARKED_ID
+            .find_iter(ours)
+            .zip(MARKED_ID.find_iter(apache))
+            .all(|(ours, apache)| {
+                let (ours, apache) = (ours.as_str(), apache.as_str());
+                match (self.ours.get(ours), self.apache.get(apache)) {
+                    (Some(is_apache), Some(is_ours)) => is_apache == apache && is_ours == ours,
+                    (None, None) => {
+                        self.ours.insert(ours.to_owned(), apache.to_owned());
+                        self.apache.insert(apache.to_owned(), ours.to_owned());
+                        true
+                    }
+                    _ => false,
                 }
-                _ => false,
-            }
-        })
+            })
     }
 }
 
 fn is_now(time: i64) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64);
     u64::try_from(time).is_ok_and(|time| time.abs_diff(now) < DAY_MS)
 }
 
@@ -157,15 +186,28 @@ pub(crate) fn differences(ours: &Value, apache: &Value, pairs: &mut IdMapping) -
     found
 }
 
-fn collect_differences(path: String, ours: Option<&Value>, apache: Option<&Value>, pairs: &mut IdMapping, found: &mut Vec<Difference>) {
+fn collect_differences(
+    path: String,
+    ours: Option<&Value>,
+    apache: Option<&Value>,
+    pairs: &mut IdMapping,
+    found: &mut Vec<Difference>,
+) {
     match (ours, apache) {
         (Some(Value::String(ours)), Some(Value::String(apache))) if pairs.same(ours, apache) => {}
-        (Some(ours), Some(apache)) if ours == apache && !ours.is_string() && !ours.is_array() && !ours.is_object() => {}
+        (Some(ours), Some(apache))
+            if ours == apache && !ours.is_string() && !ours.is_array() && !ours.is_object() => {}
         (Some(Value::Object(ours)), Some(Value::Object(apache))) => {
             let fields: BTreeSet<&String> = ours.keys().chain(apache.keys()).collect();
             for field in fields {
                 let dot = if path.is_empty() { "" } else { "." };
-                collect_differences(format!("{path}{dot}{field}"), ours.get(field), apache.get(field), pairs, found);
+                collect_differences(
+                    format!("{path}{dot}{field}"),
+                    ours.get(field),
+                    apache.get(field),
+                    pairs,
+                    found,
+                );
             }
         }
         (Some(Value::Array(ours)), Some(Value::Array(apache))) => {
@@ -179,10 +221,20 @@ fn collect_differences(path: String, ours: Option<&Value>, apache: Option<&Value
             };
             let keys: BTreeSet<&String> = ours.keys().chain(apache.keys()).collect();
             for key in keys {
-                collect_differences(format!("{path}[{key}]"), ours.get(key).copied(), apache.get(key).copied(), pairs, found);
+                collect_differences(
+                    format!("{path}[{key}]"),
+                    ours.get(key).copied(),
+                    apache.get(key).copied(),
+                    pairs,
+                    found,
+                );
             }
         }
-        _ => found.push(Difference { path, ours: ours.cloned(), apache: apache.cloned() }),
+        _ => found.push(Difference {
+            path,
+            ours: ours.cloned(),
+            apache: apache.cloned(),
+        }),
     }
 }
 
@@ -191,7 +243,11 @@ fn align_elements(ours: &[Value], apache: &[Value], pairs: &IdMapping) -> Vec<Va
     let mut left: Vec<&Value> = apache.iter().collect();
     let mut places: Vec<Option<Value>> = vec![None; ours.len()];
     let mut known = pairs.clone();
-    for (place, ours) in places.iter_mut().zip(ours).filter(|(_, ours)| ours.is_object()) {
+    for (place, ours) in places
+        .iter_mut()
+        .zip(ours)
+        .filter(|(_, ours)| ours.is_object())
+    {
         let same = left.iter().position(|apache| {
             let mut trial = known.clone();
             let same = differences(ours, apache, &mut trial).is_empty();
@@ -203,22 +259,40 @@ fn align_elements(ours: &[Value], apache: &[Value], pairs: &IdMapping) -> Vec<Va
         *place = same.map(|at| left.remove(at).clone());
     }
     let mut rest = left.into_iter().cloned();
-    let mut all: Vec<Value> = places.into_iter().filter_map(|place| place.or_else(|| rest.next())).collect();
+    let mut all: Vec<Value> = places
+        .into_iter()
+        .filter_map(|place| place.or_else(|| rest.next()))
+        .collect();
     all.extend(rest);
     all
 }
 
 fn by_key(elements: &[Value]) -> Option<BTreeMap<String, &Value>> {
     // Random ids differ between the brokers, so they cannot serve as keys.
-    let tells = |value: Option<&Value>| value.is_some_and(|value| value.as_str().is_none_or(|text| !MARKED_ID.is_match(text)));
-    let key = KEYS.iter().find(|key| elements.iter().all(|element| tells(element.get(**key))))?;
-    let show = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let map: BTreeMap<String, &Value> = elements.iter().map(|element| (show(&element[*key]), element)).collect();
+    let tells = |value: Option<&Value>| {
+        value.is_some_and(|value| value.as_str().is_none_or(|text| !MARKED_ID.is_match(text)))
+    };
+    let key = KEYS
+        .iter()
+        .find(|key| elements.iter().all(|element| tells(element.get(**key))))?;
+    let show = |value: &Value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+    };
+    let map: BTreeMap<String, &Value> = elements
+        .iter()
+        .map(|element| (show(&element[*key]), element))
+        .collect();
     (map.len() == elements.len()).then_some(map)
 }
 
 fn by_position(elements: &[Value]) -> BTreeMap<String, &Value> {
-    elements.iter().enumerate().map(|(at, element)| (format!("{at:03}"), element)).collect()
+    elements
+        .iter()
+        .enumerate()
+        .map(|(at, element)| (format!("{at:03}"), element))
+        .collect()
 }
 
 /// The contents of `differences.txt`: the differences that are allowed, and why.
@@ -242,7 +316,9 @@ impl AllowedDifferences {
     pub(crate) fn read(folders: &[PathBuf]) -> Result<AllowedDifferences, String> {
         let mut entries = Vec::new();
         for folder in folders {
-            entries.extend(AllowedDifferences::entries(&folder.join("differences.txt"))?);
+            entries.extend(AllowedDifferences::entries(
+                &folder.join("differences.txt"),
+            )?);
         }
         Ok(AllowedDifferences { entries })
     }
@@ -250,12 +326,20 @@ impl AllowedDifferences {
     /// Reads lines of the form `API [SECTION] | path | ours | apache | reason`, with `*` for any
     /// text. If a reason begins with `sometimes`, the difference need not occur.
     fn entries(path: &Path) -> Result<Vec<Entry>, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| format!("{}: {error}", path.display()))?;
         let mut entries = Vec::new();
-        for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#')) {
+        for (number, line) in text
+            .lines()
+            .enumerate()
+            .filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'))
+        {
             let columns: Vec<&str> = line.split(" | ").map(str::trim).collect();
             let [request, path, ours, apache, reason] = columns[..] else {
-                return Err(format!("differences.txt:{}: expected five columns", number + 1));
+                return Err(format!(
+                    "differences.txt:{}: expected five columns",
+                    number + 1
+                ));
             };
             let (api, section) = request.split_once(' ').unwrap_or((request, "*"));
             entries.push(Entry {
@@ -273,8 +357,17 @@ impl AllowedDifferences {
     }
 
     /// Returns whether the difference is allowed. With `count`, also records the occurrence.
-    pub(crate) fn covers(&mut self, api: &str, section: &str, difference: &Difference, count: bool) -> bool {
-        let (ours, apache) = (show(difference.ours.as_ref()), show(difference.apache.as_ref()));
+    pub(crate) fn covers(
+        &mut self,
+        api: &str,
+        section: &str,
+        difference: &Difference,
+        count: bool,
+    ) -> bool {
+        let (ours, apache) = (
+            show(difference.ours.as_ref()),
+            show(difference.apache.as_ref()),
+        );
         let found = self.entries.iter_mut().find(|entry| {
             glob(&entry.api, api)
                 && glob(&entry.section, section)
@@ -282,7 +375,9 @@ impl AllowedDifferences {
                 && glob(&entry.ours, &ours)
                 && glob(&entry.apache, &apache)
         });
-        found.map(|entry| entry.seen += usize::from(count)).is_some()
+        found
+            .map(|entry| entry.seen += usize::from(count))
+            .is_some()
     }
 
     pub(crate) fn seen(&self) -> usize {
@@ -291,8 +386,18 @@ impl AllowedDifferences {
 
     /// Returns a message for each listed difference that no longer occurs.
     pub(crate) fn unseen(&self) -> Vec<String> {
-        let unseen = self.entries.iter().filter(|entry| entry.seen == 0 && !entry.sometimes);
-        unseen.map(|entry| format!("differences.txt:{}: {} {} is listed but no longer occurs", entry.line, entry.api, entry.path)).collect()
+        let unseen = self
+            .entries
+            .iter()
+            .filter(|entry| entry.seen == 0 && !entry.sometimes);
+        unseen
+            .map(|entry| {
+                format!(
+                    "differences.txt:{}: {} {} is listed but no longer occurs",
+                    entry.line, entry.api, entry.path
+                )
+            })
+            .collect()
     }
 }
 
@@ -309,7 +414,9 @@ pub(crate) fn show(value: Option<&Value>) -> String {
 fn glob(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
+    let Some(mut rest) = text.strip_prefix(first) else {
+        return false;
+    };
     let mut parts = parts.peekable();
     if parts.peek().is_none() {
         return rest.is_empty();

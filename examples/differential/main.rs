@@ -85,18 +85,40 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--only" => only = arguments.next(),
-            "--users" => users = arguments.next().unwrap_or_default().split(',').map(str::to_owned).collect(),
+            "--users" => {
+                users = arguments
+                    .next()
+                    .unwrap_or_default()
+                    .split(',')
+                    .map(str::to_owned)
+                    .collect()
+            }
             "--verbose" => verbose = true,
             _ => places.push(argument),
         }
     }
-    let [ours, apache] = &places[..] else { return Err("expected two PORT=DIRECTORY arguments: ours, then Apache's".into()) };
+    let [ours, apache] = &places[..] else {
+        return Err("expected two PORT=DIRECTORY arguments: ours, then Apache's".into());
+    };
     let folder = message::repo_path("tests/interop/differential");
     let is_secured = !users.is_empty();
     let messages = Messages::read()?;
     let apache = BrokerUnderTest::new(&messages, apache, is_secured)?;
-    let release = folder.join(if apache.served.contains_key(&Api::UnregisterController.code()) { "4.4" } else { "4.3" });
-    let folders = if is_secured { vec![folder.join("authorizer"), folder, release] } else { vec![folder, release] };
+    let release = folder.join(
+        if apache
+            .served
+            .contains_key(&Api::UnregisterController.code())
+        {
+            "4.4"
+        } else {
+            "4.3"
+        },
+    );
+    let folders = if is_secured {
+        vec![folder.join("authorizer"), folder, release]
+    } else {
+        vec![folder, release]
+    };
     let mut test = Test {
         ours: BrokerUnderTest::new(&messages, ours, is_secured)?,
         apache,
@@ -112,14 +134,23 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         verbose,
     };
     // An unresponsive port, which scenarios use as the address of a dead node.
-    let silent = TcpListener::bind("127.0.0.1:0").and_then(|listener| Ok((listener.local_addr()?.port(), listener)));
+    let silent = TcpListener::bind("127.0.0.1:0")
+        .and_then(|listener| Ok((listener.local_addr()?.port(), listener)));
     let (silent_port, _listener) = silent.map_err(|error| error.to_string())?;
     for side in [&mut test.ours, &mut test.apache] {
-        side.variables.insert("silentPort".to_owned(), silent_port.into());
+        side.variables
+            .insert("silentPort".to_owned(), silent_port.into());
     }
-    for file in folders.iter().map(|folder| scenario_files(folder)).collect::<Result<Vec<_>, _>>()?.concat() {
+    for file in folders
+        .iter()
+        .map(|folder| scenario_files(folder))
+        .collect::<Result<Vec<_>, _>>()?
+        .concat()
+    {
         for step in scenario::read(&file)? {
-            if only.as_ref().is_none_or(|only| step.place.starts_with(only.as_str()) || step.section.contains(only.as_str())) {
+            if only.as_ref().is_none_or(|only| {
+                step.place.starts_with(only.as_str()) || step.section.contains(only.as_str())
+            }) {
                 match test.step(&step) {
                     // The step needs the response of an API that one of the brokers does not serve.
                     Err(error) if test.unknown.contains(&error) => {}
@@ -132,9 +163,15 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
 }
 
 fn scenario_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    let entries = std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    let mut files: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "txt") && !file.ends_with("differences.txt"));
+    let entries =
+        std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let mut files: Vec<PathBuf> = entries
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .collect();
+    files.retain(|file| {
+        file.extension().is_some_and(|extension| extension == "txt")
+            && !file.ends_with("differences.txt")
+    });
     files.sort();
     Ok(files)
 }
@@ -167,16 +204,32 @@ impl Test<'_> {
                 self.apache.close(&step.connection);
             }
             Action::Receive => {
-                let (api, version) = self.under_way.remove(&step.connection).ok_or("no request is in flight")?;
-                let answers = (self.ours.receive(&step.connection)?, self.apache.receive(&step.connection)?);
+                let (api, version) = self
+                    .under_way
+                    .remove(&step.connection)
+                    .ok_or("no request is in flight")?;
+                let answers = (
+                    self.ours.receive(&step.connection)?,
+                    self.apache.receive(&step.connection)?,
+                );
                 self.judge(step, &api, version, &answers)?;
             }
             // Skip SASL requests, which would re-authenticate the connection.
-            Action::Ask { request, .. } if !self.users.is_empty() && request.api.starts_with("Sasl") => {}
-            Action::Ask { request, only_send, now, until } => {
+            Action::Ask { request, .. }
+                if !self.users.is_empty() && request.api.starts_with("Sasl") => {}
+            Action::Ask {
+                request,
+                only_send,
+                now,
+                until,
+            } => {
                 let key = api_key(&request.api).ok_or_else(|| format!("no API {}", request.api))?;
                 let Some(common) = self.common(key) else {
-                    self.unknown.extend(step.captures.iter().map(|(name, _)| format!("no variable ${name}")));
+                    self.unknown.extend(
+                        step.captures
+                            .iter()
+                            .map(|(name, _)| format!("no variable ${name}")),
+                    );
                     return Ok(());
                 };
                 for version in versions(request.versions, common) {
@@ -185,9 +238,12 @@ impl Test<'_> {
                     if let Some(path) = until {
                         self.ask_until(step, request, version, path)?;
                     } else if *only_send {
-                        self.ours.send(&step.connection, &request.api, version, &request.body)?;
-                        self.apache.send(&step.connection, &request.api, version, &request.body)?;
-                        self.under_way.insert(step.connection.clone(), (request.api.clone(), version));
+                        self.ours
+                            .send(&step.connection, &request.api, version, &request.body)?;
+                        self.apache
+                            .send(&step.connection, &request.api, version, &request.body)?;
+                        self.under_way
+                            .insert(step.connection.clone(), (request.api.clone(), version));
                     } else if !self.ask_as_users(step, request, version, *now)? {
                         let answers = self.ask(step, request, version, *now)?;
                         self.judge(step, &request.api, version, &answers)?;
@@ -200,14 +256,27 @@ impl Test<'_> {
 
     /// Returns the versions that both brokers serve.
     fn common(&self, key: Api) -> Option<(i16, i16)> {
-        let (ours, apache) = (self.ours.served.get(&key.code())?, self.apache.served.get(&key.code())?);
+        let (ours, apache) = (
+            self.ours.served.get(&key.code())?,
+            self.apache.served.get(&key.code())?,
+        );
         Some((ours.0.max(apache.0), ours.1.min(apache.1)))
     }
 
     /// Sends a request to both brokers, retrying where a client would, and returns both responses.
-    fn ask(&mut self, step: &Step, request: &Request, version: i16, now: bool) -> Result<(Value, Value), String> {
+    fn ask(
+        &mut self,
+        step: &Step,
+        request: &Request,
+        version: i16,
+        now: bool,
+    ) -> Result<(Value, Value), String> {
         let begin = Instant::now();
-        let (connection, api, body) = (step.connection.as_str(), request.api.as_str(), &request.body);
+        let (connection, api, body) = (
+            step.connection.as_str(),
+            request.api.as_str(),
+            &request.body,
+        );
         let pause = || std::thread::sleep(Duration::from_millis(40));
         self.ours.send(connection, api, version, body)?;
         self.apache.send(connection, api, version, body)?;
@@ -215,9 +284,15 @@ impl Test<'_> {
         if has_no_response(request) {
             return Ok(self.without_answer(connection));
         }
-        let mut answers = (self.ours.receive(connection)?, self.apache.receive(connection)?);
+        let mut answers = (
+            self.ours.receive(connection)?,
+            self.apache.receive(connection)?,
+        );
         while !now && begin.elapsed() < COORDINATOR_TIMEOUT {
-            let again = (has_error(&answers.0, LOADING_ERRORS), has_error(&answers.1, LOADING_ERRORS));
+            let again = (
+                has_error(&answers.0, LOADING_ERRORS),
+                has_error(&answers.1, LOADING_ERRORS),
+            );
             if again == (false, false) {
                 break;
             }
@@ -225,8 +300,14 @@ impl Test<'_> {
             self.again(connection, api, version, body, again, &mut answers)?;
         }
         let begin = Instant::now();
-        while !now && begin.elapsed() < CONVERGENCE_TIMEOUT && !self.unlisted(step, api, &answers, false).is_empty() {
-            let early = (has_error(&answers.0, PROPAGATION_ERRORS), has_error(&answers.1, PROPAGATION_ERRORS));
+        while !now
+            && begin.elapsed() < CONVERGENCE_TIMEOUT
+            && !self.unlisted(step, api, &answers, false).is_empty()
+        {
+            let early = (
+                has_error(&answers.0, PROPAGATION_ERRORS),
+                has_error(&answers.1, PROPAGATION_ERRORS),
+            );
             let again = match is_read_only(api) {
                 true => (true, true),
                 false if early.0 != early.1 => early,
@@ -239,7 +320,13 @@ impl Test<'_> {
     }
 
     /// Repeats the request on each side until the response has a value at `path`.
-    fn ask_until(&mut self, step: &Step, request: &Request, version: i16, path: &str) -> Result<(), String> {
+    fn ask_until(
+        &mut self,
+        step: &Step,
+        request: &Request,
+        version: i16,
+        path: &str,
+    ) -> Result<(), String> {
         for side in [&mut self.ours, &mut self.apache] {
             let begin = Instant::now();
             loop {
@@ -267,7 +354,10 @@ impl Test<'_> {
         sides: (bool, bool),
         answers: &mut (Value, Value),
     ) -> Result<(), String> {
-        for (side, chosen, answer) in [(&mut self.ours, sides.0, &mut answers.0), (&mut self.apache, sides.1, &mut answers.1)] {
+        for (side, chosen, answer) in [
+            (&mut self.ours, sides.0, &mut answers.0),
+            (&mut self.apache, sides.1, &mut answers.1),
+        ] {
             if chosen {
                 side.send(connection, api, version, body)?;
                 *answer = side.receive(connection)?;
@@ -283,15 +373,34 @@ impl Test<'_> {
     }
 
     /// Returns the differences not on the allow list. With `keep`, new id mappings are saved.
-    fn unlisted(&mut self, step: &Step, api: &str, answers: &(Value, Value), keep: bool) -> Vec<Difference> {
+    fn unlisted(
+        &mut self,
+        step: &Step,
+        api: &str,
+        answers: &(Value, Value),
+        keep: bool,
+    ) -> Vec<Difference> {
         let mut pairs = self.pairs.clone();
-        let (mut ours, mut apache) = (self.ours.names.rename(&answers.0), self.apache.names.rename(&answers.1));
+        let (mut ours, mut apache) = (
+            self.ours.names.rename(&answers.0),
+            self.apache.names.rename(&answers.1),
+        );
         if api == "ApiVersions" {
             // APIs that only one broker serves are reported at the end.
-            let common: BTreeSet<i16> = self.ours.served.keys().filter(|key| self.apache.served.contains_key(key)).copied().collect();
+            let common: BTreeSet<i16> = self
+                .ours
+                .served
+                .keys()
+                .filter(|key| self.apache.served.contains_key(key))
+                .copied()
+                .collect();
             for answer in [&mut ours, &mut apache] {
                 if let Some(apis) = answer.get_mut("apiKeys").and_then(Value::as_array_mut) {
-                    apis.retain(|api| api["apiKey"].as_i64().is_some_and(|key| common.contains(&(key as i16))));
+                    apis.retain(|api| {
+                        api["apiKey"]
+                            .as_i64()
+                            .is_some_and(|key| common.contains(&(key as i16)))
+                    });
                 }
             }
         }
@@ -299,12 +408,24 @@ impl Test<'_> {
         if keep {
             self.pairs = pairs;
         }
-        found.into_iter().filter(|difference| !self.listed.covers(api, &step.section, difference, keep)).collect()
+        found
+            .into_iter()
+            .filter(|difference| !self.listed.covers(api, &step.section, difference, keep))
+            .collect()
     }
 
-    fn judge(&mut self, step: &Step, api: &str, version: i16, answers: &(Value, Value)) -> Result<(), String> {
+    fn judge(
+        &mut self,
+        step: &Step,
+        api: &str,
+        version: i16,
+        answers: &(Value, Value),
+    ) -> Result<(), String> {
         if self.verbose {
-            println!("{} {api} {version}\n    ours   {}\n    apache {}", step.place, answers.0, answers.1);
+            println!(
+                "{} {api} {version}\n    ours   {}\n    apache {}",
+                step.place, answers.0, answers.1
+            );
         }
         let mut first = true;
         for difference in self.unlisted(step, api, answers, true) {
@@ -330,9 +451,15 @@ impl Test<'_> {
     }
 
     fn report(&self, partial: bool) -> bool {
-        let unseen = if partial { Vec::new() } else { self.listed.unseen() };
+        let unseen = if partial {
+            Vec::new()
+        } else {
+            self.listed.unseen()
+        };
         unseen.iter().for_each(|line| println!("{line}"));
-        let name = |key: i16| Api::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned());
+        let name = |key: i16| {
+            Api::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned())
+        };
         for (key, (min, max)) in &self.ours.served {
             let asked = self.asked.get(key);
             let missing: Vec<String> = (*min..=*max)
@@ -349,13 +476,19 @@ impl Test<'_> {
             match self.ours.served.get(key) {
                 None => println!("served by Apache, not here: {}", name(*key)),
                 Some(ours) if ours != &(*min, *max) => {
-                    println!("versions of {}: {}-{} here, {min}-{max} at Apache's", name(*key), ours.0, ours.1)
+                    println!(
+                        "versions of {}: {}-{} here, {min}-{max} at Apache's",
+                        name(*key),
+                        ours.0,
+                        ours.1
+                    )
                 }
                 Some(_) => {}
             }
         }
         println!(
-            "{} requests, {} not authorized, {} fields differ as listed, {} otherwise, {} listed no longer",
+            "{} requests, {} not authorized, {} fields differ as listed, {} otherwise, {} listed \
+             no longer",
             self.requests,
             self.refused,
             self.listed.seen(),
@@ -367,7 +500,9 @@ impl Test<'_> {
 }
 
 fn is_read_only(api: &str) -> bool {
-    READ_ONLY_API_PREFIXES.iter().any(|question| api.starts_with(question))
+    READ_ONLY_API_PREFIXES
+        .iter()
+        .any(|question| api.starts_with(question))
 }
 
 fn has_no_response(request: &Request) -> bool {
@@ -399,8 +534,9 @@ fn has_error(answer: &Value, codes: &[i64]) -> bool {
 
 /// Returns the value at a path such as `topics.0.topicId`.
 fn find<'v>(answer: &'v Value, path: &str) -> Option<&'v Value> {
-    path.split('.').try_fold(answer, |value, part| match part.parse::<usize>() {
-        Ok(at) => value.get(at),
-        Err(_) => value.get(part),
-    })
+    path.split('.')
+        .try_fold(answer, |value, part| match part.parse::<usize>() {
+            Ok(at) => value.get(at),
+            Err(_) => value.get(part),
+        })
 }

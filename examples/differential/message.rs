@@ -22,7 +22,11 @@ type Result<T> = std::result::Result<T, String>;
 /// Resolves a path against the repository root, which is not the package root in `.ci/examples`.
 pub(crate) fn repo_path(path: &str) -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    package.ancestors().find(|folder| folder.join("Cargo.lock").exists()).unwrap_or(package).join(path)
+    package
+        .ancestors()
+        .find(|folder| folder.join("Cargo.lock").exists())
+        .unwrap_or(package)
+        .join(path)
 }
 
 /// All messages of the protocol by name.
@@ -31,7 +35,12 @@ pub(crate) struct Messages(BTreeMap<String, Message>);
 impl Messages {
     pub(crate) fn read() -> Result<Messages> {
         let folder = repo_path("crates/base/wire/src/protocol/definitions");
-        Ok(Messages(definition::read(&folder)?.into_iter().map(|message| (message.name.clone(), message)).collect()))
+        Ok(Messages(
+            definition::read(&folder)?
+                .into_iter()
+                .map(|message| (message.name.clone(), message))
+                .collect(),
+        ))
     }
 
     pub(crate) fn message(&self, name: &str) -> Result<&Message> {
@@ -47,26 +56,60 @@ impl Messages {
         Ok(writer.into_bytes())
     }
 
-    fn encode_fields(&self, message: &Message, fields: &[Field], version: i16, value: &Value, writer: &mut Writer) -> Result<()> {
-        let given = value.as_object().ok_or_else(|| format!("{}: expected an object, not {value}", message.name))?;
-        if let Some(unknown) = given.keys().find(|key| !fields.iter().any(|field| json_name(field) == **key)) {
+    fn encode_fields(
+        &self,
+        message: &Message,
+        fields: &[Field],
+        version: i16,
+        value: &Value,
+        writer: &mut Writer,
+    ) -> Result<()> {
+        let given = value
+            .as_object()
+            .ok_or_else(|| format!("{}: expected an object, not {value}", message.name))?;
+        if let Some(unknown) = given
+            .keys()
+            .find(|key| !fields.iter().any(|field| json_name(field) == **key))
+        {
             return Err(format!("{} has no field {unknown}", message.name));
         }
         let flexible = includes_version(message.flexible, version);
         let mut tagged = Vec::new();
-        for field in fields.iter().filter(|field| includes_version(field.versions, version)) {
+        for field in fields
+            .iter()
+            .filter(|field| includes_version(field.versions, version))
+        {
             let default = default_of(field, &message.structs);
             let value = given.get(&json_name(field)).unwrap_or(&default);
             let compact = flexible && !field.never_flexible;
-            match field.tag.filter(|(_, versions)| includes_version(*versions, version)) {
+            match field
+                .tag
+                .filter(|(_, versions)| includes_version(*versions, version))
+            {
                 Some((tag, _)) if *value != default => {
                     let mut inner = Writer::new();
-                    self.encode_value(message, &field.type_, nullable_struct(field, version), compact, version, value, &mut inner)?;
+                    self.encode_value(
+                        message,
+                        &field.type_,
+                        nullable_struct(field, version),
+                        compact,
+                        version,
+                        value,
+                        &mut inner,
+                    )?;
                     tagged.push((tag, inner.into_bytes()));
                 }
                 Some(_) => {}
                 None => self
-                    .encode_value(message, &field.type_, nullable_struct(field, version), compact, version, value, writer)
+                    .encode_value(
+                        message,
+                        &field.type_,
+                        nullable_struct(field, version),
+                        compact,
+                        version,
+                        value,
+                        writer,
+                    )
                     .map_err(|error| format!("{}: {error}", field.name))?,
             }
         }
@@ -81,7 +124,10 @@ impl Messages {
         Ok(())
     }
 
-    #[allow(clippy::too_many_arguments, reason = "all these arguments are needed to locate a field")]
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "all these arguments are needed to locate a field"
+    )]
     fn encode_value(
         &self,
         message: &Message,
@@ -96,7 +142,9 @@ impl Messages {
             Type::Scalar(kind) => return encode_scalar(kind, value, writer),
             Type::String if value.is_null() => put_len(writer, None, compact, 2),
             Type::String => {
-                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                let text = value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned);
                 put_len(writer, Some(text.len()), compact, 2);
                 writer.raw(text.as_bytes());
             }
@@ -115,7 +163,9 @@ impl Messages {
             }
             Type::Array(_) if value.is_null() => put_len(writer, None, compact, 4),
             Type::Array(element) => {
-                let elements = value.as_array().ok_or_else(|| format!("expected an array, not {value}"))?;
+                let elements = value
+                    .as_array()
+                    .ok_or_else(|| format!("expected an array, not {value}"))?;
                 put_len(writer, Some(elements.len()), compact, 4);
                 for value in elements {
                     self.encode_value(message, element, false, compact, version, value, writer)?;
@@ -132,24 +182,45 @@ impl Messages {
         let value = self.decode_fields(message, &message.fields, version, &mut reader)?;
         match reader.remaining() {
             0 => Ok(value),
-            left => Err(format!("{left} trailing bytes after {name} version {version}")),
+            left => Err(format!(
+                "{left} trailing bytes after {name} version {version}"
+            )),
         }
     }
 
-    fn decode_fields(&self, message: &Message, fields: &[Field], version: i16, reader: &mut Reader) -> Result<Value> {
+    fn decode_fields(
+        &self,
+        message: &Message,
+        fields: &[Field],
+        version: i16,
+        reader: &mut Reader,
+    ) -> Result<Value> {
         let flexible = includes_version(message.flexible, version);
         let mut map = Map::new();
         let mut tagged = BTreeMap::new();
-        for field in fields.iter().filter(|field| includes_version(field.versions, version)) {
+        for field in fields
+            .iter()
+            .filter(|field| includes_version(field.versions, version))
+        {
             let compact = flexible && !field.never_flexible;
-            match field.tag.filter(|(_, versions)| includes_version(*versions, version)) {
+            match field
+                .tag
+                .filter(|(_, versions)| includes_version(*versions, version))
+            {
                 Some((tag, _)) => {
                     map.insert(json_name(field), default_of(field, &message.structs));
                     tagged.insert(tag, (field, compact));
                 }
                 None => {
                     let value = self
-                        .decode_value(message, &field.type_, nullable_struct(field, version), compact, version, reader)
+                        .decode_value(
+                            message,
+                            &field.type_,
+                            nullable_struct(field, version),
+                            compact,
+                            version,
+                            reader,
+                        )
                         .map_err(|error| format!("{}: {error}", field.name))?;
                     map.insert(json_name(field), value);
                 }
@@ -157,11 +228,24 @@ impl Messages {
         }
         if flexible {
             for _ in 0..reader.uvarint().map_err(text)? {
-                let (tag, len) = (reader.uvarint().map_err(text)?, reader.uvarint().map_err(text)?);
+                let (tag, len) = (
+                    reader.uvarint().map_err(text)?,
+                    reader.uvarint().map_err(text)?,
+                );
                 let mut inner = Reader::new(reader.take(len as usize).map_err(text)?);
                 if let Some((field, compact)) = tagged.get(&tag) {
                     let nullable = nullable_struct(field, version);
-                    map.insert(json_name(field), self.decode_value(message, &field.type_, nullable, *compact, version, &mut inner)?);
+                    map.insert(
+                        json_name(field),
+                        self.decode_value(
+                            message,
+                            &field.type_,
+                            nullable,
+                            *compact,
+                            version,
+                            &mut inner,
+                        )?,
+                    );
                 } else {
                     map.insert(format!("tag{tag}"), show_bytes(&inner.into_rest()));
                 }
@@ -183,7 +267,9 @@ impl Messages {
             Type::Scalar(kind) => decode_scalar(kind, reader)?,
             Type::String => match take_len(reader, compact, 2)? {
                 None => Value::Null,
-                Some(len) => Value::String(String::from_utf8_lossy(&reader.take(len).map_err(text)?).into_owned()),
+                Some(len) => Value::String(
+                    String::from_utf8_lossy(&reader.take(len).map_err(text)?).into_owned(),
+                ),
             },
             Type::Bytes => match take_len(reader, compact, 4)? {
                 None => Value::Null,
@@ -194,12 +280,14 @@ impl Messages {
                 Some(len) => show_records(&reader.take(len).map_err(text)?),
             },
             Type::Struct(_) if nullable_struct && reader.i8().map_err(text)? < 0 => Value::Null,
-            Type::Struct(name) => self.decode_fields(message, structure(message, name)?, version, reader)?,
+            Type::Struct(name) => {
+                self.decode_fields(message, structure(message, name)?, version, reader)?
+            }
             Type::Array(element) => match take_len(reader, compact, 4)? {
                 None => Value::Null,
-                Some(len) => {
-                    (0..len).map(|_| self.decode_value(message, element, false, compact, version, reader)).collect::<Result<_>>()?
-                }
+                Some(len) => (0..len)
+                    .map(|_| self.decode_value(message, element, false, compact, version, reader))
+                    .collect::<Result<_>>()?,
             },
         })
     }
@@ -214,7 +302,11 @@ fn includes_version(versions: Versions, version: i16) -> bool {
 }
 
 fn structure<'a>(message: &'a Message, name: &str) -> Result<&'a [Field]> {
-    message.structs.get(name).map(Vec::as_slice).ok_or_else(|| format!("{}: no structure {name}", message.name))
+    message
+        .structs
+        .get(name)
+        .map(Vec::as_slice)
+        .ok_or_else(|| format!("{}: no structure {name}", message.name))
 }
 
 /// Returns whether the structure is nullable, and so is preceded by a presence byte.
@@ -225,7 +317,10 @@ fn nullable_struct(field: &Field, version: i16) -> bool {
 /// Returns the field's name in JSON, for example `topicId` for `TopicId`.
 fn json_name(field: &Field) -> String {
     let mut letters = field.name.chars();
-    letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
+    letters
+        .next()
+        .map(|first| first.to_lowercase().chain(letters).collect())
+        .unwrap_or_default()
 }
 
 fn default_of(field: &Field, structs: &BTreeMap<String, Vec<Field>>) -> Value {
@@ -243,21 +338,44 @@ fn default_of(field: &Field, structs: &BTreeMap<String, Vec<Field>>) -> Value {
         (Type::Array(_), _) => json!([]),
         (Type::Struct(name), _) => {
             let fields = structs.get(name).map_or(&[][..], Vec::as_slice);
-            Value::Object(fields.iter().map(|field| (json_name(field), default_of(field, structs))).collect())
+            Value::Object(
+                fields
+                    .iter()
+                    .map(|field| (json_name(field), default_of(field, structs)))
+                    .collect(),
+            )
         }
     }
 }
 
 fn encode_scalar(kind: &str, value: &Value, writer: &mut Writer) -> Result<()> {
-    let number = || value.as_i64().or_else(|| value.as_u64().map(|n| n as i64)).ok_or_else(|| format!("expected a number, not {value}"));
+    let number = || {
+        value
+            .as_i64()
+            .or_else(|| value.as_u64().map(|n| n as i64))
+            .ok_or_else(|| format!("expected a number, not {value}"))
+    };
     match kind {
-        "bool" => writer.bool(value.as_bool().ok_or_else(|| format!("expected true or false, not {value}"))?),
+        "bool" => writer.bool(
+            value
+                .as_bool()
+                .ok_or_else(|| format!("expected true or false, not {value}"))?,
+        ),
         "int8" => writer.i8(number()? as i8),
         "int16" | "uint16" => writer.i16(number()? as i16),
         "int32" | "uint32" => writer.i32(number()? as i32),
         "int64" => writer.i64(number()?),
-        "float64" => writer.f64(value.as_f64().ok_or_else(|| format!("expected a number, not {value}"))?),
-        "uuid" => writer.uuid(value.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| format!("expected a uuid, not {value}"))?),
+        "float64" => writer.f64(
+            value
+                .as_f64()
+                .ok_or_else(|| format!("expected a number, not {value}"))?,
+        ),
+        "uuid" => writer.uuid(
+            value
+                .as_str()
+                .and_then(|text| text.parse().ok())
+                .ok_or_else(|| format!("expected a uuid, not {value}"))?,
+        ),
         other => return Err(format!("no type {other}")),
     }
     Ok(())
@@ -293,7 +411,10 @@ fn take_len(reader: &mut Reader, compact: bool, width: usize) -> Result<Option<u
         (false, _) => i64::from(reader.i32().map_err(text)?),
     };
     match usize::try_from(len) {
-        Ok(len) if len > reader.remaining() => Err(format!("length {len} exceeds the {} remaining bytes", reader.remaining())),
+        Ok(len) if len > reader.remaining() => Err(format!(
+            "length {len} exceeds the {} remaining bytes",
+            reader.remaining()
+        )),
         Ok(len) => Ok(Some(len)),
         Err(_) => Ok(None),
     }
@@ -302,7 +423,13 @@ fn take_len(reader: &mut Reader, compact: bool, width: usize) -> Result<Option<u
 fn show_bytes(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(char::is_control) => json!(text),
-        _ => json!(format!("hex:{}", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>())),
+        _ => json!(format!(
+            "hex:{}",
+            bytes
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect::<String>()
+        )),
     }
 }
 
@@ -315,7 +442,11 @@ fn show_records(bytes: &Bytes) -> Value {
                 record.timestamp,
                 record.key.as_deref().map(show_bytes),
                 record.value.as_deref().map(show_bytes),
-                record.headers.iter().map(|h| json!([show_bytes(&h.key), h.value.as_deref().map(show_bytes)])).collect::<Vec<_>>()
+                record
+                    .headers
+                    .iter()
+                    .map(|h| json!([show_bytes(&h.key), h.value.as_deref().map(show_bytes)]))
+                    .collect::<Vec<_>>()
             ]),
             Err(error) => json!(format!("{error}")),
         };
@@ -329,5 +460,12 @@ fn show_records(bytes: &Bytes) -> Value {
             "records": batch.records().map(show).collect::<Vec<_>>(),
         })
     };
-    Batches::new(bytes).map(|batch| batch.map_or_else(|error| json!(format!("{error}")), |batch| show_batch(&batch))).collect()
+    Batches::new(bytes)
+        .map(|batch| {
+            batch.map_or_else(
+                |error| json!(format!("{error}")),
+                |batch| show_batch(&batch),
+            )
+        })
+        .collect()
 }

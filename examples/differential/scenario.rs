@@ -65,8 +65,11 @@ pub(crate) enum VersionChoice {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<Step>, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let name = path.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
+    let text =
+        std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let name = path
+        .file_name()
+        .map_or_else(String::new, |name| name.to_string_lossy().into_owned());
     let mut section = String::new();
     let mut defaults: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     let mut steps = Vec::new();
@@ -83,22 +86,37 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Step>, String> {
         if let Some(title) = whole.strip_prefix("== ") {
             section = title.trim().to_owned();
         } else if let Some(rest) = whole.strip_prefix("defaults ") {
-            let (api, body) = rest.split_once(' ').ok_or_else(|| format!("{place}: expected an API and its fields"))?;
+            let (api, body) = rest
+                .split_once(' ')
+                .ok_or_else(|| format!("{place}: expected an API and its fields"))?;
             let body = Parser::whole(body).map_err(|error| format!("{place}: {error}"))?;
-            defaults.insert(api.to_owned(), body.as_object().cloned().unwrap_or_default());
+            defaults.insert(
+                api.to_owned(),
+                body.as_object().cloned().unwrap_or_default(),
+            );
         } else {
-            steps.push(step(&whole, &place, &section, &defaults).map_err(|error| format!("{place}: {error}"))?);
+            steps.push(
+                step(&whole, &place, &section, &defaults)
+                    .map_err(|error| format!("{place}: {error}"))?,
+            );
         }
     }
     Ok(steps)
 }
 
-fn step(line: &str, place: &str, section: &str, defaults: &BTreeMap<String, Map<String, Value>>) -> Result<Step, String> {
+fn step(
+    line: &str,
+    place: &str,
+    section: &str,
+    defaults: &BTreeMap<String, Map<String, Value>>,
+) -> Result<Step, String> {
     let (connection, rest) = match line.split_once(": ") {
         Some((name, rest)) if name.chars().all(char::is_alphanumeric) => (name, rest),
         _ => ("main", line),
     };
-    let mut parser = Parser { rest: rest.trim_start() };
+    let mut parser = Parser {
+        rest: rest.trim_start(),
+    };
     let action = match parser.word() {
         "receive" => Action::Receive,
         "close" => Action::Close,
@@ -108,7 +126,11 @@ fn step(line: &str, place: &str, section: &str, defaults: &BTreeMap<String, Map<
             if parser.rest.starts_with('{') {
                 body.extend(parser.value()?.as_object().cloned().unwrap_or_default());
             }
-            let request = Request { api: api.to_owned(), versions, body: Value::Object(body) };
+            let request = Request {
+                api: api.to_owned(),
+                versions,
+                body: Value::Object(body),
+            };
             let (mut only_send, mut now, mut until) = (false, false, None);
             loop {
                 parser.blanks();
@@ -122,28 +144,48 @@ fn step(line: &str, place: &str, section: &str, defaults: &BTreeMap<String, Map<
                     other => return Err(format!("what is {other}?")),
                 }
             }
-            Action::Ask { request, only_send, now, until }
+            Action::Ask {
+                request,
+                only_send,
+                now,
+                until,
+            }
         }
     };
     parser.blanks();
     let captures = match parser.rest.strip_prefix("=>") {
         Some(captures) => captures
             .split_whitespace()
-            .map(|capture| capture.split_once('=').map(|(name, path)| (name.to_owned(), path.to_owned())))
+            .map(|capture| {
+                capture
+                    .split_once('=')
+                    .map(|(name, path)| (name.to_owned(), path.to_owned()))
+            })
             .collect::<Option<_>>()
             .ok_or("a capture is NAME=PATH")?,
         None => Vec::new(),
     };
-    Ok(Step { place: place.to_owned(), section: section.to_owned(), connection: connection.to_owned(), action, captures })
+    Ok(Step {
+        place: place.to_owned(),
+        section: section.to_owned(),
+        connection: connection.to_owned(),
+        action,
+        captures,
+    })
 }
 
 fn versions(text: &str) -> Result<VersionChoice, String> {
-    let number = |text: &str| text.parse::<i16>().map_err(|_| format!("not a version: {text}"));
+    let number = |text: &str| {
+        text.parse::<i16>()
+            .map_err(|_| format!("not a version: {text}"))
+    };
     Ok(match text {
         "*" => VersionChoice::All,
         "min" => VersionChoice::Lowest,
         "max" => VersionChoice::Highest,
-        _ if text.ends_with('+') => VersionChoice::Range(number(text.trim_end_matches('+'))?, i16::MAX),
+        _ if text.ends_with('+') => {
+            VersionChoice::Range(number(text.trim_end_matches('+'))?, i16::MAX)
+        }
         _ => match text.split_once('-') {
             Some((low, high)) => VersionChoice::Range(number(low)?, number(high)?),
             None => VersionChoice::Range(number(text)?, number(text)?),
@@ -152,7 +194,10 @@ fn versions(text: &str) -> Result<VersionChoice, String> {
 }
 
 /// Substitutes variables for `$name` in `value`; as text, if inside a longer string.
-pub(crate) fn substitute(value: &Value, variables: &BTreeMap<String, Value>) -> Result<Value, String> {
+pub(crate) fn substitute(
+    value: &Value,
+    variables: &BTreeMap<String, Value>,
+) -> Result<Value, String> {
     Ok(match value {
         Value::String(text) if text.contains('$') => {
             if let Some(value) = text.strip_prefix('$').and_then(|name| variables.get(name)) {
@@ -161,16 +206,30 @@ pub(crate) fn substitute(value: &Value, variables: &BTreeMap<String, Value>) -> 
             let mut parts = text.split('$');
             let mut all = parts.next().unwrap_or_default().to_owned();
             for part in parts {
-                let end = part.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(part.len());
-                let value = variables.get(&part[..end]).ok_or_else(|| format!("no variable ${}", &part[..end]))?;
-                all.push_str(&value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+                let end = part
+                    .find(|c: char| !c.is_ascii_alphanumeric())
+                    .unwrap_or(part.len());
+                let value = variables
+                    .get(&part[..end])
+                    .ok_or_else(|| format!("no variable ${}", &part[..end]))?;
+                all.push_str(
+                    &value
+                        .as_str()
+                        .map_or_else(|| value.to_string(), str::to_owned),
+                );
                 all.push_str(&part[end..]);
             }
             Value::String(all)
         }
-        Value::Array(elements) => elements.iter().map(|element| substitute(element, variables)).collect::<Result<_, _>>()?,
+        Value::Array(elements) => elements
+            .iter()
+            .map(|element| substitute(element, variables))
+            .collect::<Result<_, _>>()?,
         Value::Object(map) => {
-            let map = map.iter().map(|(key, value)| Ok((key.clone(), substitute(value, variables)?))).collect::<Result<_, String>>()?;
+            let map = map
+                .iter()
+                .map(|(key, value)| Ok((key.clone(), substitute(value, variables)?)))
+                .collect::<Result<_, String>>()?;
             let object = Value::Object(map);
             special::text(&object).map_or(object, Value::String)
         }
@@ -193,7 +252,10 @@ impl<'a> Parser<'a> {
 
     /// Consumes and returns the next whitespace-delimited word.
     fn word(&mut self) -> &'a str {
-        let end = self.rest.find(char::is_whitespace).unwrap_or(self.rest.len());
+        let end = self
+            .rest
+            .find(char::is_whitespace)
+            .unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest.trim_start();
         word
@@ -215,11 +277,17 @@ impl<'a> Parser<'a> {
         self.blanks();
         if self.rest.starts_with('"') {
             let mut stream = serde_json::Deserializer::from_str(self.rest).into_iter::<String>();
-            let text = stream.next().ok_or("a text is wanted")?.map_err(|error| error.to_string())?;
+            let text = stream
+                .next()
+                .ok_or("a text is wanted")?
+                .map_err(|error| error.to_string())?;
             self.rest = &self.rest[stream.byte_offset()..];
             return Ok((text, true));
         }
-        let end = self.rest.find(|c: char| c.is_whitespace() || ",:[]{}\"".contains(c)).unwrap_or(self.rest.len());
+        let end = self
+            .rest
+            .find(|c: char| c.is_whitespace() || ",:[]{}\"".contains(c))
+            .unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         if word.is_empty() {
             return Err(format!("expected a value at: {rest}"));
@@ -258,7 +326,11 @@ impl<'a> Parser<'a> {
             (false, "true") => Value::Bool(true),
             (false, "false") => Value::Bool(false),
             (false, number) if number.starts_with(|c: char| c.is_ascii_digit() || c == '-') => {
-                number.parse::<i64>().map(Value::from).or_else(|_| number.parse::<f64>().map(Value::from)).unwrap_or(Value::String(word))
+                number
+                    .parse::<i64>()
+                    .map(Value::from)
+                    .or_else(|_| number.parse::<f64>().map(Value::from))
+                    .unwrap_or(Value::String(word))
             }
             (false, _) => Value::String(word),
             (true, _) => Value::String(word),

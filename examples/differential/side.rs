@@ -38,7 +38,11 @@ struct Connection {
 
 impl<'a> BrokerUnderTest<'a> {
     /// Connects to a broker on this host. `place` has the form `PORT=DIRECTORY`.
-    pub(crate) fn new(messages: &'a Messages, place: &str, needs_login: bool) -> Result<BrokerUnderTest<'a>, String> {
+    pub(crate) fn new(
+        messages: &'a Messages,
+        place: &str,
+        needs_login: bool,
+    ) -> Result<BrokerUnderTest<'a>, String> {
         let (port, directory) = place.split_once('=').ok_or("PORT=DIRECTORY is wanted")?;
         let port = port.parse().map_err(|_| format!("not a port: {port}"))?;
         let mut side = BrokerUnderTest {
@@ -53,12 +57,21 @@ impl<'a> BrokerUnderTest<'a> {
         let answer = side.ask("main", "ApiVersions", 0, &json!({}))?;
         for api in answer["apiKeys"].as_array().ok_or("no API versions")? {
             let number = |name: &str| api[name].as_i64().unwrap_or(-1) as i16;
-            side.served.insert(number("apiKey"), (number("minVersion"), number("maxVersion")));
+            side.served.insert(
+                number("apiKey"),
+                (number("minVersion"), number("maxVersion")),
+            );
         }
         Ok(side)
     }
 
-    fn ask(&mut self, connection: &str, api: &str, version: i16, body: &Value) -> Result<Value, String> {
+    fn ask(
+        &mut self,
+        connection: &str,
+        api: &str,
+        version: i16,
+        body: &Value,
+    ) -> Result<Value, String> {
         self.send(connection, api, version, body)?;
         self.receive(connection)
     }
@@ -66,17 +79,42 @@ impl<'a> BrokerUnderTest<'a> {
     /// Logs in as USER on a connection named `USER@…`, and as `admin` on all others.
     fn log_in(&mut self, connection: &str) -> Result<(), String> {
         let user = connection.split_once('@').map_or("admin", |(user, _)| user);
-        self.ask(connection, "SaslHandshake", 1, &json!({"mechanism": "PLAIN"}))?;
-        let answer = self.ask(connection, "SaslAuthenticate", 2, &json!({"authBytes": format!("\0{user}\0{user}-secret")}))?;
-        if answer["errorCode"] == 0 { Ok(()) } else { Err(format!("{user} cannot log in on port {}: {answer}", self.port)) }
+        self.ask(
+            connection,
+            "SaslHandshake",
+            1,
+            &json!({"mechanism": "PLAIN"}),
+        )?;
+        let answer = self.ask(
+            connection,
+            "SaslAuthenticate",
+            2,
+            &json!({"authBytes": format!("\0{user}\0{user}-secret")}),
+        )?;
+        if answer["errorCode"] == 0 {
+            Ok(())
+        } else {
+            Err(format!(
+                "{user} cannot log in on port {}: {answer}",
+                self.port
+            ))
+        }
     }
 
     /// Substitutes this broker's variables into a request and sends it.
-    pub(crate) fn send(&mut self, connection: &str, api: &str, version: i16, body: &Value) -> Result<(), String> {
+    pub(crate) fn send(
+        &mut self,
+        connection: &str,
+        api: &str,
+        version: i16,
+        body: &Value,
+    ) -> Result<(), String> {
         let key = api_key(api).ok_or_else(|| format!("no API {api}"))?;
         self.variables.insert("version".to_owned(), json!(version));
         let body = scenario::substitute(body, &self.variables)?;
-        let body = self.messages.encode(&format!("{api}Request"), version, &body)?;
+        let body = self
+            .messages
+            .encode(&format!("{api}Request"), version, &body)?;
         let header = RequestHeader {
             request_api_key: key.code(),
             request_api_version: version,
@@ -85,20 +123,36 @@ impl<'a> BrokerUnderTest<'a> {
             ..RequestHeader::default()
         };
         let mut writer = Writer::new();
-        header.encode(&mut writer, key.request_header_version(version)).map_err(|error| error.to_string())?;
+        header
+            .encode(&mut writer, key.request_header_version(version))
+            .map_err(|error| error.to_string())?;
         writer.raw(&body);
         let frame = writer.into_bytes();
         if !self.connections.contains_key(connection) {
-            let stream = TcpStream::connect(("localhost", self.port)).map_err(|error| format!("port {}: {error}", self.port))?;
-            stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).and_then(|()| stream.set_nodelay(true)).map_err(|error| error.to_string())?;
-            self.connections.insert(connection.to_owned(), Connection { stream, waiting: None });
+            let stream = TcpStream::connect(("localhost", self.port))
+                .map_err(|error| format!("port {}: {error}", self.port))?;
+            stream
+                .set_read_timeout(Some(RESPONSE_TIMEOUT))
+                .and_then(|()| stream.set_nodelay(true))
+                .map_err(|error| error.to_string())?;
+            self.connections.insert(
+                connection.to_owned(),
+                Connection {
+                    stream,
+                    waiting: None,
+                },
+            );
             if self.needs_login {
                 self.log_in(connection)?;
             }
         }
-        let Some(open) = self.connections.get_mut(connection) else { return Err(format!("no connection {connection}")) };
+        let Some(open) = self.connections.get_mut(connection) else {
+            return Err(format!("no connection {connection}"));
+        };
         if open.waiting.is_some() {
-            return Err(format!("a response is still pending on connection {connection}"));
+            return Err(format!(
+                "a response is still pending on connection {connection}"
+            ));
         }
         open.waiting = Some((key, version));
         let mut whole = (frame.len() as u32).to_be_bytes().to_vec();
@@ -110,8 +164,14 @@ impl<'a> BrokerUnderTest<'a> {
 
     /// Returns the last request's response. A disconnect or timeout is a result too.
     pub(crate) fn receive(&mut self, connection: &str) -> Result<Value, String> {
-        let open = self.connections.get_mut(connection).ok_or_else(|| format!("no connection {connection}"))?;
-        let (key, version) = open.waiting.take().ok_or_else(|| format!("nothing was sent on connection {connection}"))?;
+        let open = self
+            .connections
+            .get_mut(connection)
+            .ok_or_else(|| format!("no connection {connection}"))?;
+        let (key, version) = open
+            .waiting
+            .take()
+            .ok_or_else(|| format!("nothing was sent on connection {connection}"))?;
         let frame = match read_frame(&mut open.stream) {
             Ok(frame) => frame,
             Err(error) => {
@@ -121,13 +181,20 @@ impl<'a> BrokerUnderTest<'a> {
             }
         };
         let mut reader = Reader::new(frame);
-        frame::decode_response_header(&mut reader, key.key(), version).map_err(|error| error.to_string())?;
+        frame::decode_response_header(&mut reader, key.key(), version)
+            .map_err(|error| error.to_string())?;
         let name = format!("{}Response", key.name());
         let body = reader.into_rest();
         // A broker responds to an unsupported ApiVersions version in version 0.
         let known = self.messages.message(&name)?.versions;
-        let version = if key == Api::ApiVersions && version > known.max { 0 } else { version };
-        self.messages.decode(&name, version, body).map_err(|error| format!("{name} version {version} of port {}: {error}", self.port))
+        let version = if key == Api::ApiVersions && version > known.max {
+            0
+        } else {
+            version
+        };
+        self.messages
+            .decode(&name, version, body)
+            .map_err(|error| format!("{name} version {version} of port {}: {error}", self.port))
     }
 
     /// Records that the last request has no response.

@@ -11,9 +11,16 @@ const AUTHORIZATION_ERRORS: &[i64] = &[29, 30, 31, 53, 65];
 
 impl Test<'_> {
     /// Tries the users with limited permissions. Returns whether the request was executed.
-    pub(crate) fn ask_as_users(&mut self, step: &Step, request: &Request, version: i16, now: bool) -> Result<bool, String> {
+    pub(crate) fn ask_as_users(
+        &mut self,
+        step: &Step,
+        request: &Request,
+        version: i16,
+        now: bool,
+    ) -> Result<bool, String> {
         // Apache Kafka never responds when it denies this request.
-        let is_lost = request.api == "DescribeUserScramCredentials" && request.body["users"].is_null();
+        let is_lost =
+            request.api == "DescribeUserScramCredentials" && request.body["users"].is_null();
         // On our broker only the user who began a fetch session can continue it.
         let is_in_session = request.api == "Fetch" && request.body.get("sessionId").is_some();
         if self.users.is_empty() || is_lost || is_in_session || has_no_response(request) {
@@ -24,10 +31,14 @@ impl Test<'_> {
             others.rotate_left(others.len().min(1));
         }
         for user in self.users.clone() {
-            let mut step =
-                Step { connection: format!("{user}@{}", step.connection), place: format!("{} as {user}", step.place), ..step.clone() };
+            let mut step = Step {
+                connection: format!("{user}@{}", step.connection),
+                place: format!("{} as {user}", step.place),
+                ..step.clone()
+            };
             let answers = self.ask(&step, request, version, now)?;
-            let is_refused = has_error(&answers.0, AUTHORIZATION_ERRORS) || has_error(&answers.1, AUTHORIZATION_ERRORS);
+            let is_refused = has_error(&answers.0, AUTHORIZATION_ERRORS)
+                || has_error(&answers.1, AUTHORIZATION_ERRORS);
             let is_done = !is_refused && !is_read_only(&request.api);
             if !is_done {
                 step.captures.clear();

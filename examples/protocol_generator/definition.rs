@@ -31,15 +31,27 @@ impl Versions {
     pub(crate) const NONE: Versions = Versions { min: 0, max: -1 };
 
     fn parse(text: &str) -> Result<Versions, String> {
-        let number = |text: &str| text.parse::<i16>().map_err(|_| format!("not a version: {text}"));
+        let number = |text: &str| {
+            text.parse::<i16>()
+                .map_err(|_| format!("not a version: {text}"))
+        };
         if text == "none" {
             Ok(Versions::NONE)
         } else if let Some(min) = text.strip_suffix('+') {
-            Ok(Versions { min: number(min)?, max: i16::MAX })
+            Ok(Versions {
+                min: number(min)?,
+                max: i16::MAX,
+            })
         } else if let Some((min, max)) = text.split_once('-') {
-            Ok(Versions { min: number(min)?, max: number(max)? })
+            Ok(Versions {
+                min: number(min)?,
+                max: number(max)?,
+            })
         } else {
-            number(text).map(|only| Versions { min: only, max: only })
+            number(text).map(|only| Versions {
+                min: only,
+                max: only,
+            })
         }
     }
 
@@ -52,7 +64,10 @@ impl Versions {
     }
 
     pub(crate) fn intersect(self, other: Versions) -> Versions {
-        Versions { min: self.min.max(other.min), max: self.max.min(other.max) }
+        Versions {
+            min: self.min.max(other.min),
+            max: self.max.min(other.max),
+        }
     }
 }
 
@@ -102,7 +117,9 @@ impl Type {
             "string" => Type::String,
             "bytes" => Type::Bytes,
             "records" => Type::Records,
-            name if name.starts_with(|c: char| c.is_ascii_uppercase()) => Type::Struct(name.to_owned()),
+            name if name.starts_with(|c: char| c.is_ascii_uppercase()) => {
+                Type::Struct(name.to_owned())
+            }
             scalar => Type::Scalar(scalar.to_owned()),
         }
     }
@@ -119,11 +136,13 @@ impl Type {
 /// Returns all messages in a folder of definitions, sorted by name.
 pub(crate) fn read(folder: &Path) -> Result<Vec<Message>, String> {
     let mut messages = Vec::new();
-    let entries = std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let entries =
+        std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     for entry in entries {
         let path = entry.map_err(|error| error.to_string())?.path();
         if path.extension().is_some_and(|extension| extension == "def") {
-            let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let text = std::fs::read_to_string(&path)
+                .map_err(|error| format!("{}: {error}", path.display()))?;
             messages.extend(parse(&text).map_err(|error| format!("{}: {error}", path.display()))?);
         }
     }
@@ -153,7 +172,9 @@ fn parse(text: &str) -> Result<Vec<Message>, String> {
     while let Some((head, after)) = rest.split_first() {
         let body_len = after.iter().take_while(|line| line.indent > 0).count();
         let (body, next) = after.split_at(body_len);
-        messages.push(message(head, body).map_err(|(number, error)| format!("line {number}: {error}"))?);
+        messages.push(
+            message(head, body).map_err(|(number, error)| format!("line {number}: {error}"))?,
+        );
         rest = next;
     }
     Ok(messages)
@@ -163,7 +184,9 @@ type LineError = (usize, String);
 
 fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
     let at = |error: String| (head.number, error);
-    let [kind, name, attributes @ ..] = head.words.as_slice() else { return Err(at("expected a kind and a name".into())) };
+    let [kind, name, attributes @ ..] = head.words.as_slice() else {
+        return Err(at("expected a kind and a name".into()));
+    };
     let mut message = Message {
         kind: (*kind).to_owned(),
         name: (*name).to_owned(),
@@ -178,11 +201,21 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
     };
     for attribute in attributes {
         match attribute.split_once('=') {
-            Some(("key", key)) => message.api_key = Some(key.parse().map_err(|_| at(format!("not a key: {key}")))?),
-            Some(("versions", versions)) => message.versions = Versions::parse(versions).map_err(at)?,
-            Some(("flexible", versions)) => message.flexible = Versions::parse(versions).map_err(at)?,
-            Some(("listeners", names)) => message.listeners = names.split(',').map(str::to_owned).collect(),
-            Some(("opt-in", version)) => message.opt_in = Some(Versions::parse(version).map_err(at)?.min),
+            Some(("key", key)) => {
+                message.api_key = Some(key.parse().map_err(|_| at(format!("not a key: {key}")))?)
+            }
+            Some(("versions", versions)) => {
+                message.versions = Versions::parse(versions).map_err(at)?
+            }
+            Some(("flexible", versions)) => {
+                message.flexible = Versions::parse(versions).map_err(at)?
+            }
+            Some(("listeners", names)) => {
+                message.listeners = names.split(',').map(str::to_owned).collect()
+            }
+            Some(("opt-in", version)) => {
+                message.opt_in = Some(Versions::parse(version).map_err(at)?.min)
+            }
             None if *attribute == "unstable" => message.unstable = true,
             _ => return Err(at(format!("unknown attribute {attribute}"))),
         }
@@ -193,9 +226,16 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
 }
 
 /// Parses the fields at one indentation level, and adds nested structures to `structs`.
-fn fields(lines: &mut &[Line<'_>], indent: usize, structs: &mut BTreeMap<String, Vec<Field>>) -> Result<Vec<Field>, LineError> {
+fn fields(
+    lines: &mut &[Line<'_>],
+    indent: usize,
+    structs: &mut BTreeMap<String, Vec<Field>>,
+) -> Result<Vec<Field>, LineError> {
     let mut result = Vec::new();
-    while let Some((line, rest)) = lines.split_first().filter(|(line, _)| line.indent == indent) {
+    while let Some((line, rest)) = lines
+        .split_first()
+        .filter(|(line, _)| line.indent == indent)
+    {
         *lines = rest;
         if let ["struct", name, ..] = line.words.as_slice() {
             let inner = fields(lines, indent + 1, structs)?;
@@ -219,7 +259,10 @@ fn field(line: &Line<'_>) -> Result<Field, String> {
         return Err("expected a name, a type and versions".into());
     };
     let mut field = Field {
-        name: name.strip_suffix(':').ok_or("expected a colon after the name")?.to_owned(),
+        name: name
+            .strip_suffix(':')
+            .ok_or("expected a colon after the name")?
+            .to_owned(),
         type_: Type::parse(type_),
         versions: Versions::parse(versions)?,
         nullable: Versions::NONE,
@@ -232,8 +275,12 @@ fn field(line: &Line<'_>) -> Result<Field, String> {
         match attribute.split_once('=') {
             Some(("nullable", versions)) => field.nullable = Versions::parse(versions)?,
             Some(("tag", tag)) => {
-                let (number, versions) = tag.split_once('@').ok_or("expected tag=NUMBER@VERSIONS")?;
-                field.tag = Some((number.parse().map_err(|_| "not a tag number")?, Versions::parse(versions)?));
+                let (number, versions) =
+                    tag.split_once('@').ok_or("expected tag=NUMBER@VERSIONS")?;
+                field.tag = Some((
+                    number.parse().map_err(|_| "not a tag number")?,
+                    Versions::parse(versions)?,
+                ));
             }
             Some(("default", text)) => field.default = Some(text.trim_matches('"').to_owned()),
             Some(("as", name)) => field.name = name.to_owned(),

@@ -22,7 +22,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         std::fs::write(&path, text)?;
         paths.push(path);
     }
-    let status = Command::new("rustfmt").args(["--edition", "2024", "--config-path"]).arg(root).args(&paths).status()?;
+    let status = Command::new("rustfmt")
+        .args(["--edition", "2024", "--config-path"])
+        .arg(root)
+        .args(&paths)
+        .status()?;
     if !status.success() {
         return Err("rustfmt failed".into());
     }

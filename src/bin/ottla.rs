@@ -9,7 +9,9 @@ use ottla::connect::plugins;
 use ottla::tools::internal::read_topics_file;
 use ottla::tools::{self, OwnCommand};
 use ottla_connect_start::{internal_topics, mirror_maker};
-use ottla_node::internal::{ColocatedService, check_start, child, serve_command, serve_main, service_command};
+use ottla_node::internal::{
+    ColocatedService, check_start, child, serve_command, serve_main, service_command,
+};
 
 /// The services of `ottla serve --with`, in the order in which they start.
 const SERVICES: &[ColocatedService] = &[
@@ -30,15 +32,42 @@ const SERVICES: &[ColocatedService] = &[
 ];
 
 const SERVERS: [OwnCommand; 9] = [
-    OwnCommand { command: || serve_command(SERVICES), run: |words| serve_main(words, SERVICES, schema_validation::open, read_topics_file) },
-    OwnCommand { command: service_command, run: |words| child::main(&words, SERVICES) },
-    OwnCommand { command: container::command, run: container::main },
-    OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
-    OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_start::main("ottla connect", words, plugins()) },
-    OwnCommand { command: internal_topics::command, run: internal_topics::main },
-    OwnCommand { command: ottla_console::command, run: ottla_console::main },
-    OwnCommand { command: mirror_maker::command, run: |words| mirror_maker::main(words, plugins()) },
-    OwnCommand { command: ottla_sql_cli::command, run: ottla_sql_cli::main },
+    OwnCommand {
+        command: || serve_command(SERVICES),
+        run: |words| serve_main(words, SERVICES, schema_validation::open, read_topics_file),
+    },
+    OwnCommand {
+        command: service_command,
+        run: |words| child::main(&words, SERVICES),
+    },
+    OwnCommand {
+        command: container::command,
+        run: container::main,
+    },
+    OwnCommand {
+        command: ottla_registry::command,
+        run: ottla_registry::main,
+    },
+    OwnCommand {
+        command: ottla_connect_cli::command,
+        run: |words| ottla_connect_start::main("ottla connect", words, plugins()),
+    },
+    OwnCommand {
+        command: internal_topics::command,
+        run: internal_topics::main,
+    },
+    OwnCommand {
+        command: ottla_console::command,
+        run: ottla_console::main,
+    },
+    OwnCommand {
+        command: mirror_maker::command,
+        run: |words| mirror_maker::main(words, plugins()),
+    },
+    OwnCommand {
+        command: ottla_sql_cli::command,
+        run: ottla_sql_cli::main,
+    },
 ];
 
 ottla::executable!(tools::internal::ottla_with_node(

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ottla::connect::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Offsets, Plugin, Result, SourceBatch, SourceConnector,
-    SourceTask, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Offsets, Plugin,
+    Result, SourceBatch, SourceConnector, SourceTask, async_trait,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -21,7 +21,11 @@ fn sink_config(file: &Path, tasks: usize) -> Value {
 }
 
 fn tasks_in_state<'a>(status: &'a Value, state: &'a str) -> impl Iterator<Item = &'a Value> {
-    status["tasks"].as_array().into_iter().flatten().filter(move |task| task["state"] == state)
+    status["tasks"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(move |task| task["state"] == state)
 }
 
 #[test]
@@ -29,21 +33,38 @@ fn tasks_beyond_the_budget_fail_and_leave_room_for_other_connectors() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
     let limits = ["worker.tasks.max=8", "connector.tasks.max=20"];
-    for worker in [Worker::standalone(&broker, &limits), Worker::distributed(&broker, &limits)] {
+    for worker in [
+        Worker::standalone(&broker, &limits),
+        Worker::distributed(&broker, &limits),
+    ] {
         let await_tasks = |name, running, failed| {
             worker.wait_for_status(name, |status| {
-                [tasks_in_state(status, "RUNNING").count(), tasks_in_state(status, "FAILED").count()] == [running, failed]
+                [
+                    tasks_in_state(status, "RUNNING").count(),
+                    tasks_in_state(status, "FAILED").count(),
+                ] == [running, failed]
             })
         };
         worker.put("greedy", &sink_config(&worker.path("greedy"), 20));
         let status = await_tasks("greedy", 4, 16);
-        assert!(tasks_in_state(&status, "FAILED").all(|task| task["trace"].as_str().unwrap().contains("worker.tasks.max")), "{status}");
+        assert!(
+            tasks_in_state(&status, "FAILED")
+                .all(|task| task["trace"].as_str().unwrap().contains("worker.tasks.max")),
+            "{status}"
+        );
         worker.put("modest", &sink_config(&worker.path("modest"), 3));
         await_tasks("modest", 2, 1);
 
         worker.put("endless", &sink_config(&worker.path("endless"), 10_000));
-        let status = worker.wait_for_status("endless", |status| status["connector"]["state"] == "FAILED");
-        assert!(status["connector"]["trace"].as_str().unwrap().contains("connector.tasks.max"), "{status}");
+        let status =
+            worker.wait_for_status("endless", |status| status["connector"]["state"] == "FAILED");
+        assert!(
+            status["connector"]["trace"]
+                .as_str()
+                .unwrap()
+                .contains("connector.tasks.max"),
+            "{status}"
+        );
         worker.ask("DELETE", "/connectors/greedy", None);
         await_tasks("modest", 3, 0);
     }
@@ -53,13 +74,18 @@ fn tasks_beyond_the_budget_fail_and_leave_room_for_other_connectors() {
 fn a_failed_task_frees_its_slot() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
-    let worker = Worker::standalone(&broker, &["worker.tasks.max=3", "errors.restart.enable=false"]);
+    let worker = Worker::standalone(
+        &broker,
+        &["worker.tasks.max=3", "errors.restart.enable=false"],
+    );
     for name in ["first", "second"] {
         worker.put(name, &sink_config(&worker.path("missing/file"), 1));
         worker.wait_for_status(name, |status| tasks_in_state(status, "FAILED").count() == 1);
     }
     worker.put("sound", &sink_config(&worker.path("sound"), 2));
-    worker.wait_for_status("sound", |status| tasks_in_state(status, "RUNNING").count() == 2);
+    worker.wait_for_status("sound", |status| {
+        tasks_in_state(status, "RUNNING").count() == 2
+    });
 }
 
 #[test]
@@ -68,12 +94,26 @@ fn a_sink_waits_for_the_reader_of_a_named_pipe_and_stops_without_one() {
     broker.produce("in", &["a"]);
     let mut worker = Worker::standalone(&broker, &["task.shutdown.graceful.timeout.ms=3600000"]);
     for name in ["read", "unread"] {
-        assert!(Command::new("mkfifo").arg(worker.path(name)).status().expect("it runs").success());
+        assert!(
+            Command::new("mkfifo")
+                .arg(worker.path(name))
+                .status()
+                .expect("it runs")
+                .success()
+        );
         worker.put(name, &sink_config(&worker.path(name), 1));
-        worker.wait_for_status(name, |status| status["tasks"][0]["last_error"].to_string().contains("has no reader"));
+        worker.wait_for_status(name, |status| {
+            status["tasks"][0]["last_error"]
+                .to_string()
+                .contains("has no reader")
+        });
     }
     let mut line = [0; 2];
-    std::io::Read::read_exact(&mut std::fs::File::open(worker.path("read")).expect("opened"), &mut line).expect("read");
+    std::io::Read::read_exact(
+        &mut std::fs::File::open(worker.path("read")).expect("opened"),
+        &mut line,
+    )
+    .expect("read");
     assert_eq!(&line, b"a\n");
     assert_eq!(worker.process.end(Signal::TERM), Some(0));
 }
@@ -83,26 +123,56 @@ fn chained_router_transforms_cannot_exhaust_memory() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
     let worker = Worker::standalone(&broker, &[]);
-    let regex = [("type", "org.apache.kafka.connect.transforms.RegexRouter"), ("regex", ".+"), ("replacement", "$0$0")];
-    let timestamp = [("type", "org.apache.kafka.connect.transforms.TimestampRouter"), ("topic.format", "${topic}${topic}")];
+    let regex = [
+        ("type", "org.apache.kafka.connect.transforms.RegexRouter"),
+        ("regex", ".+"),
+        ("replacement", "$0$0"),
+    ];
+    let timestamp = [
+        (
+            "type",
+            "org.apache.kafka.connect.transforms.TimestampRouter",
+        ),
+        ("topic.format", "${topic}${topic}"),
+    ];
     for (name, router) in [("regex", &regex[..]), ("timestamp", &timestamp)] {
-        let (mut config, aliases) = (sink_config(&worker.path(name), 1), Vec::from_iter((0..20).map(|number| format!("r{number}"))));
+        let (mut config, aliases) = (
+            sink_config(&worker.path(name), 1),
+            Vec::from_iter((0..20).map(|number| format!("r{number}"))),
+        );
         config["transforms"] = json!(aliases.join(","));
-        for (alias, (key, value)) in aliases.iter().flat_map(|alias| router.iter().map(move |setting| (alias, setting))) {
+        for (alias, (key, value)) in aliases
+            .iter()
+            .flat_map(|alias| router.iter().map(move |setting| (alias, setting)))
+        {
             config[format!("transforms.{alias}.{key}")] = json!(value);
         }
         worker.put(name, &config);
-        assert!(worker.wait_for_failure(name).contains("limit of 65536 bytes"));
+        assert!(
+            worker
+                .wait_for_failure(name)
+                .contains("limit of 65536 bytes")
+        );
     }
 }
 
 #[test]
 fn no_error_of_a_sink_repeats_a_password_of_its_config() {
     let stage = Harness::new(&[]);
-    stage.script().judge = Some(Box::new(|_| Err(ConnectError::failed(r"got hunter2/hunter2, or hunter2\/hunter2"))));
+    stage.script().judge = Some(Box::new(|_| {
+        Err(ConnectError::failed(
+            r"got hunter2/hunter2, or hunter2\/hunter2",
+        ))
+    }));
     stage.broker.produce("in", &["a"]);
-    stage.create(json!({"topics": "in", "pin": "hunter2/hunter2", "errors.restart.enable": "false"}));
-    assert!(stage.trace().contains("got [hidden], or [hidden]"), "{}", stage.trace());
+    stage.create(
+        json!({"topics": "in", "pin": "hunter2/hunter2", "errors.restart.enable": "false"}),
+    );
+    assert!(
+        stage.trace().contains("got [hidden], or [hidden]"),
+        "{}",
+        stage.trace()
+    );
 }
 
 /// A source whose task injects the fault in its `harm` config while the file `armed` exists.
@@ -112,13 +182,22 @@ impl Connector for FaultySource {}
 
 #[async_trait]
 impl SourceConnector for FaultySource {
-    async fn start_task(&self, config: &Config, _: Context, _: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        _: Context,
+        _: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         Ok(Box::new(FaultySource(config.string("harm").to_owned())))
     }
 }
 
 fn recurse(depth: u64) -> u64 {
-    if std::hint::black_box(depth) == u64::MAX { 0 } else { std::hint::black_box(recurse(depth + 1)) + 1 }
+    if std::hint::black_box(depth) == u64::MAX {
+        0
+    } else {
+        std::hint::black_box(recurse(depth + 1)) + 1
+    }
 }
 
 #[async_trait]
@@ -161,36 +240,92 @@ struct FaultyWorker {
 impl FaultyWorker {
     /// Runs the worker's main function if this process was re-executed as a worker.
     fn run_if_asked() {
-        let Ok(arguments) = std::env::var(ARGUMENTS) else { return };
-        let none = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
+        let Ok(arguments) = std::env::var(ARGUMENTS) else {
+            return;
+        };
+        let none = rustix::process::Rlimit {
+            current: Some(0),
+            maximum: Some(0),
+        };
         rustix::process::setrlimit(rustix::process::Resource::Core, none).expect("no core dumps");
-        let keys = || ConfigDef::new(&[ConfigKey::new("harm", ConfigType::String, "What it does.")]);
-        let plugins = vec![Plugin::source("test.HarmfulConnector", keys, || Box::new(FaultySource(String::new())))];
-        let exit = ottla_connect_start::main("worker", arguments.split(' ').map(Into::into).collect(), plugins);
+        let keys =
+            || ConfigDef::new(&[ConfigKey::new("harm", ConfigType::String, "What it does.")]);
+        let plugins = vec![Plugin::source("test.HarmfulConnector", keys, || {
+            Box::new(FaultySource(String::new()))
+        })];
+        let exit = ottla_connect_start::main(
+            "worker",
+            arguments.split(' ').map(Into::into).collect(),
+            plugins,
+        );
         std::process::exit(i32::from(exit != std::process::ExitCode::SUCCESS));
     }
 
     /// Starts the worker process. It has no URL if it exits before becoming ready.
     fn start(broker: &Broker, dir: &Path, threads: &str) -> FaultyWorker {
         let properties = "state.dir=. session.timeout.ms=3000 heartbeat.interval.ms=100 task.shutdown.graceful.timeout.ms=200";
-        let overrides: String = properties.split(' ').map(|property| format!(" --override {property}")).collect();
+        let overrides: String = properties
+            .split(' ')
+            .map(|property| format!(" --override {property}"))
+            .collect();
         let mut command = Command::new(std::env::current_exe().expect("this program"));
-        command.args(["--exact", std::thread::current().name().expect("the test's name"), "--nocapture"]);
-        command.env(ARGUMENTS, format!("--bootstrap-server {} --port 0{overrides}", broker.address)).env("TOKIO_WORKER_THREADS", threads);
-        let (process, url) = Process::try_start(command.current_dir(dir).env("KAFKA_LOG", "off").stdin(Stdio::null()), "connect ready on ");
-        FaultyWorker { process, url: url.unwrap_or_default() }
+        command.args([
+            "--exact",
+            std::thread::current().name().expect("the test's name"),
+            "--nocapture",
+        ]);
+        command
+            .env(
+                ARGUMENTS,
+                format!("--bootstrap-server {} --port 0{overrides}", broker.address),
+            )
+            .env("TOKIO_WORKER_THREADS", threads);
+        let (process, url) = Process::try_start(
+            command
+                .current_dir(dir)
+                .env("KAFKA_LOG", "off")
+                .stdin(Stdio::null()),
+            "connect ready on ",
+        );
+        FaultyWorker {
+            process,
+            url: url.unwrap_or_default(),
+        }
     }
 
     fn create(&self, harm: &str) {
-        let (path, config) = (format!("/connectors/{harm}/config"), json!({"connector.class": "Harmful", "harm": harm}));
-        eventually("the connector", || http(&self.url, "PUT", &path, &[], Some(&config)).filter(|(status, _)| *status < 300));
+        let (path, config) = (
+            format!("/connectors/{harm}/config"),
+            json!({"connector.class": "Harmful", "harm": harm}),
+        );
+        eventually("the connector", || {
+            http(&self.url, "PUT", &path, &[], Some(&config)).filter(|(status, _)| *status < 300)
+        });
         self.await_task(harm, "RUNNING");
     }
 
     fn await_task(&self, name: &str, state: &str) -> Value {
-        let task = || Some(http(&self.url, "GET", &format!("/connectors/{name}/status"), &[], None)?.1["tasks"][0].clone());
-        let is_here = |task: &Value| task["worker_id"].as_str().is_some_and(|id| self.url.ends_with(id));
-        eventually(format!("{name} is {state}"), || task().filter(|task| task["state"] == state && is_here(task)))
+        let task = || {
+            Some(
+                http(
+                    &self.url,
+                    "GET",
+                    &format!("/connectors/{name}/status"),
+                    &[],
+                    None,
+                )?
+                .1["tasks"][0]
+                    .clone(),
+            )
+        };
+        let is_here = |task: &Value| {
+            task["worker_id"]
+                .as_str()
+                .is_some_and(|id| self.url.ends_with(id))
+        };
+        eventually(format!("{name} is {state}"), || {
+            task().filter(|task| task["state"] == state && is_here(task))
+        })
     }
 }
 
@@ -207,36 +342,71 @@ fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path
         worker = FaultyWorker::start(&broker, dir.path(), "2");
     }
     let task = worker.await_task(harm, "FAILED");
-    assert!(task["trace"].as_str().is_some_and(|trace| trace.contains("set aside") && trace.contains(reason)), "{task}");
+    assert!(
+        task["trace"]
+            .as_str()
+            .is_some_and(|trace| trace.contains("set aside") && trace.contains(reason)),
+        "{task}"
+    );
     worker.await_task("none", "RUNNING");
     std::fs::remove_file(dir.path().join("armed")).expect("removed");
-    let restart = || http(&worker.url, "POST", &format!("/connectors/{harm}/restart?includeTasks=true"), &[], None);
-    eventually("the restart", || restart().filter(|(status, _)| *status == 202));
+    let restart = || {
+        http(
+            &worker.url,
+            "POST",
+            &format!("/connectors/{harm}/restart?includeTasks=true"),
+            &[],
+            None,
+        )
+    };
+    eventually("the restart", || {
+        restart().filter(|(status, _)| *status == 202)
+    });
     worker.await_task(harm, "RUNNING");
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_that_aborts_twice_is_quarantined_until_restarted() {
-    assert_quarantined("abort", "it aborted", |process, _, _| _ = process.wait_for_exit());
+    assert_quarantined("abort", "it aborted", |process, _, _| {
+        _ = process.wait_for_exit()
+    });
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_whose_stack_overflows_twice_is_quarantined() {
-    assert_quarantined("overflow", "it aborted", |process, _, _| _ = process.wait_for_exit());
+    assert_quarantined("overflow", "it aborted", |process, _, _| {
+        _ = process.wait_for_exit()
+    });
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
-    assert_quarantined("memory", "its memory had just grown", |process, dir, ends| {
-        let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        let is_written = |mark: &std::path::PathBuf| mark.metadata().is_ok_and(|file| file.len() > 0);
-        let marks = || entries(&dir.join("ottla-marks")).flat_map(|job| entries(&job)).filter(is_written).count();
-        eventually("the mark", || (marks() == ends).then_some(()));
-        process.end(Signal::KILL);
-    });
+    assert_quarantined(
+        "memory",
+        "its memory had just grown",
+        |process, dir, ends| {
+            let entries = |folder: &Path| {
+                std::fs::read_dir(folder)
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .map(|entry| entry.path())
+            };
+            let is_written =
+                |mark: &std::path::PathBuf| mark.metadata().is_ok_and(|file| file.len() > 0);
+            let marks = || {
+                entries(&dir.join("ottla-marks"))
+                    .flat_map(|job| entries(&job))
+                    .filter(is_written)
+                    .count()
+            };
+            eventually("the mark", || (marks() == ends).then_some(()));
+            process.end(Signal::KILL);
+        },
+    );
 }
 
 #[test]
@@ -261,6 +431,9 @@ fn a_task_that_blocks_for_ever_holds_up_neither_requests_nor_the_stop() {
     worker.create("block");
     std::fs::write(dir.path().join("armed"), "").expect("written");
     wait_for_lines(&dir.path().join("blocked"), 1);
-    assert_eq!(http(&worker.url, "GET", "/connectors", &[], None), Some((200, json!(["block"]))));
+    assert_eq!(
+        http(&worker.url, "GET", "/connectors", &[], None),
+        Some((200, json!(["block"])))
+    );
     assert_eq!(worker.process.end(Signal::TERM), Some(0));
 }

@@ -18,7 +18,10 @@ fn config(root: &Path, more: Value) -> Value {
         "value.converter": "org.apache.kafka.connect.json.JsonConverter",
         "value.converter.schemas.enable": "false",
     });
-    config.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    config
+        .as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
     config
 }
 
@@ -28,7 +31,11 @@ fn files(folder: &Path) -> Vec<String> {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         match entry.path().is_dir() {
-            true => found.extend(files(&entry.path()).into_iter().map(|below| format!("{name}/{below}"))),
+            true => found.extend(
+                files(&entry.path())
+                    .into_iter()
+                    .map(|below| format!("{name}/{below}")),
+            ),
             false => found.push(format!("{name}: {}", lines_of(&entry.path()).join(" "))),
         }
     }
@@ -37,35 +44,54 @@ fn files(folder: &Path) -> Vec<String> {
 }
 
 fn wait_for_files(root: &Path, expected: &[&str]) {
-    eventually(format!("the files are {expected:?}"), || (files(root) == expected).then_some(()));
+    eventually(format!("the files are {expected:?}"), || {
+        (files(root) == expected).then_some(())
+    });
 }
 
 #[test]
 fn a_worker_that_is_killed_with_an_open_file_loses_and_repeats_nothing() {
     let (broker, root) = (Broker::start(), tempfile::tempdir().unwrap());
-    let mut worker = Worker::standalone(&broker, &["consumer.session.timeout.ms=1000", "consumer.heartbeat.interval.ms=100"]);
+    let mut worker = Worker::standalone(
+        &broker,
+        &[
+            "consumer.session.timeout.ms=1000",
+            "consumer.heartbeat.interval.ms=100",
+        ],
+    );
     let config = config(root.path(), json!({}));
     broker.produce("t", &["1", "2", "3"]);
     worker.put("files", &config);
     let first = "topics/t/partition=0/t+0+0000000000.json: 1 2";
     wait_for_files(root.path(), &[first]);
     eventually("the cut is committed", || {
-        (worker.get("/connectors/files/offsets")["offsets"][0]["offset"]["kafka_offset"] == 2).then_some(())
+        (worker.get("/connectors/files/offsets")["offsets"][0]["offset"]["kafka_offset"] == 2)
+            .then_some(())
     });
     worker.restart(Signal::KILL);
     broker.produce("t", &["4"]);
     worker.put("files", &config);
-    wait_for_files(root.path(), &[first, "topics/t/partition=0/t+0+0000000002.json: 3 4"]);
+    wait_for_files(
+        root.path(),
+        &[first, "topics/t/partition=0/t+0+0000000002.json: 3 4"],
+    );
 }
 
 #[test]
 fn a_missing_directory_or_bad_record_fails_the_task_and_paths_cannot_escape() {
     let (broker, outside) = (Broker::start(), tempfile::tempdir().unwrap());
-    let (worker, root) = (Worker::standalone(&broker, &["errors.restart.delay.max.ms=100"]), outside.path().join("root"));
+    let (worker, root) = (
+        Worker::standalone(&broker, &["errors.restart.delay.max.ms=100"]),
+        outside.path().join("root"),
+    );
     let by_field = json!({"partitioner.class": "FieldPartitioner", "partition.field.name": "f", "topics.dir": ""});
     let mut config = config(&root, by_field);
     broker.produce("t", &[r#"{"f":"/../../../x"}"#, "{}", r#"{"f":".."}"#]);
-    let fails_with = |words: &str| worker.wait_for_status("files", |status| status["tasks"][0]["trace"].to_string().contains(words));
+    let fails_with = |words: &str| {
+        worker.wait_for_status("files", |status| {
+            status["tasks"][0]["trace"].to_string().contains(words)
+        })
+    };
     worker.put("files", &config);
     fails_with("No such file or directory");
     std::fs::create_dir(&root).unwrap();
@@ -74,6 +100,9 @@ fn a_missing_directory_or_bad_record_fails_the_task_and_paths_cannot_escape() {
     worker.put("files", &config);
     wait_for_files(
         outside.path(),
-        &[r#"root/t/f=%2F..%2F..%2F..%2Fx/t+0+0000000000.json: {"f":"/../../../x"}"#, r#"root/t/f=../t+0+0000000002.json: {"f":".."}"#],
+        &[
+            r#"root/t/f=%2F..%2F..%2F..%2Fx/t+0+0000000000.json: {"f":"/../../../x"}"#,
+            r#"root/t/f=../t+0+0000000002.json: {"f":".."}"#,
+        ],
     );
 }

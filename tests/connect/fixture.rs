@@ -26,9 +26,15 @@ impl Broker {
     }
 
     pub(crate) fn start_with(properties: &[&str]) -> Broker {
-        let quick = ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=100"];
+        let quick = [
+            "group.initial.rebalance.delay.ms=0",
+            "group.min.session.timeout.ms=100",
+        ];
         let broker = test_support::broker::Broker::with_properties(properties.iter().chain(&quick));
-        Broker { address: broker.address.to_string(), process: broker.process }
+        Broker {
+            address: broker.address.to_string(),
+            process: broker.process,
+        }
     }
 
     /// Runs a tool, such as `["topics", "--list"]`, on this broker, and returns its output.
@@ -38,7 +44,13 @@ impl Broker {
 
     /// Produces one keyless record per value.
     pub(crate) fn produce(&self, topic: &str, values: &[&str]) {
-        let mut command = ottla(&["console-producer", "--bootstrap-server", &self.address, "--topic", topic]);
+        let mut command = ottla(&[
+            "console-producer",
+            "--bootstrap-server",
+            &self.address,
+            "--topic",
+            topic,
+        ]);
         let lines: String = values.iter().map(|value| format!("{value}\n")).collect();
         output_of(command.stdin(programs::input(lines.as_bytes())));
     }
@@ -46,8 +58,24 @@ impl Broker {
     /// Waits for the first `count` committed records of a topic, and returns their values.
     pub(crate) fn consume(&self, topic: &str, count: usize) -> Vec<String> {
         let (count, timeout) = (count.to_string(), TIMEOUT.as_millis().to_string());
-        let from = ["console-consumer", "--topic", topic, "--from-beginning", "--isolation-level", "read_committed"];
-        self.tool(&[&from[..], &["--max-messages", &count, "--timeout-ms", &timeout]].concat()).lines().map(str::to_owned).collect()
+        let from = [
+            "console-consumer",
+            "--topic",
+            topic,
+            "--from-beginning",
+            "--isolation-level",
+            "read_committed",
+        ];
+        self.tool(
+            &[
+                &from[..],
+                &["--max-messages", &count, "--timeout-ms", &timeout],
+            ]
+            .concat(),
+        )
+        .lines()
+        .map(str::to_owned)
+        .collect()
     }
 }
 
@@ -64,7 +92,10 @@ impl Worker {
     /// string converters and an offset flush every 100 ms.
     pub(crate) fn standalone(broker: &Broker, properties: &[&str]) -> Worker {
         let dir = tempfile::tempdir().expect("a directory");
-        let offsets = format!("offset.storage.file.filename={}", dir.path().join("offsets").display());
+        let offsets = format!(
+            "offset.storage.file.filename={}",
+            dir.path().join("offsets").display()
+        );
         Worker::start(broker, dir, &[&[offsets.as_str()], properties].concat())
     }
 
@@ -77,7 +108,11 @@ impl Worker {
             "offset.storage.partitions=2",
             "status.storage.partitions=2",
         ];
-        Worker::start(broker, tempfile::tempdir().expect("a directory"), &[&quick, properties].concat())
+        Worker::start(
+            broker,
+            tempfile::tempdir().expect("a directory"),
+            &[&quick, properties].concat(),
+        )
     }
 
     fn start(broker: &Broker, dir: TempDir, properties: &[&str]) -> Worker {
@@ -86,18 +121,44 @@ impl Worker {
              offset.flush.interval.ms=100",
             broker.address
         );
-        let is_replaced = |line: &str| properties.iter().any(|own| own.split('=').next() == line.split('=').next());
-        let lines: Vec<&str> = defaults.lines().filter(|line| !is_replaced(line)).chain(properties.iter().copied()).collect();
+        let is_replaced = |line: &str| {
+            properties
+                .iter()
+                .any(|own| own.split('=').next() == line.split('=').next())
+        };
+        let lines: Vec<&str> = defaults
+            .lines()
+            .filter(|line| !is_replaced(line))
+            .chain(properties.iter().copied())
+            .collect();
         std::fs::write(dir.path().join("worker.properties"), lines.join("\n")).expect("written");
         let (process, url) = Worker::launch(dir.path());
         Worker { process, url, dir }
     }
 
     fn launch(dir: &Path) -> (Process, String) {
-        let log = std::fs::File::options().create(true).append(true).open(dir.join("log")).expect("a log");
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(dir.join("log"))
+            .expect("a log");
         let mut command = ottla(&["connect", "worker.properties"]);
-        let (process, url) = Process::try_start(command.current_dir(dir).env("KAFKA_LOG", "info").stderr(log), "connect ready on ");
-        (process, url.unwrap_or_else(|| panic!("the worker is not ready:\n{}", lines_of(&dir.join("log")).join("\n"))))
+        let (process, url) = Process::try_start(
+            command
+                .current_dir(dir)
+                .env("KAFKA_LOG", "info")
+                .stderr(log),
+            "connect ready on ",
+        );
+        (
+            process,
+            url.unwrap_or_else(|| {
+                panic!(
+                    "the worker is not ready:\n{}",
+                    lines_of(&dir.join("log")).join("\n")
+                )
+            }),
+        )
     }
 
     /// Ends the worker with a signal, such as `Signal::KILL`, and starts it again.
@@ -121,9 +182,16 @@ impl Worker {
 
     /// Sends a request that must succeed, retrying during rebalances. Returns the response body.
     pub(crate) fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Value {
-        let is_final = |(status, body): &(u16, Value)| *status != 409 || body.to_string().contains("already exists");
-        let (status, body) = eventually("the rebalance ends", || Some(self.call(method, path, body)).filter(is_final));
-        assert!((200..300).contains(&status), "{method} {path}: {status} {body}");
+        let is_final = |(status, body): &(u16, Value)| {
+            *status != 409 || body.to_string().contains("already exists")
+        };
+        let (status, body) = eventually("the rebalance ends", || {
+            Some(self.call(method, path, body)).filter(is_final)
+        });
+        assert!(
+            (200..300).contains(&status),
+            "{method} {path}: {status} {body}"
+        );
         body
     }
 
@@ -139,27 +207,42 @@ impl Worker {
         let began = Instant::now();
         eventually(name, || {
             let (code, status) = self.call("GET", &format!("/connectors/{name}/status"), None);
-            assert!(began.elapsed() < TIMEOUT / 2, "the status of {name} stays {status}");
+            assert!(
+                began.elapsed() < TIMEOUT / 2,
+                "the status of {name} stays {status}"
+            );
             (code == 200 && condition(&status)).then_some(status)
         })
     }
 
     pub(crate) fn wait_for_state(&self, name: &str, state: &str, tasks: usize) -> Value {
-        let has_tasks = |all: &Vec<Value>| all.len() == tasks && all.iter().all(|task| task["state"] == state);
-        self.wait_for_status(name, |status| status["connector"]["state"] == state && status["tasks"].as_array().is_some_and(has_tasks))
+        let has_tasks =
+            |all: &Vec<Value>| all.len() == tasks && all.iter().all(|task| task["state"] == state);
+        self.wait_for_status(name, |status| {
+            status["connector"]["state"] == state
+                && status["tasks"].as_array().is_some_and(has_tasks)
+        })
     }
 
     /// Waits until the first task of a connector has failed, and returns its trace.
     pub(crate) fn wait_for_failure(&self, name: &str) -> String {
         let status = self.wait_for_status(name, |status| status["tasks"][0]["state"] == "FAILED");
-        status["tasks"][0]["trace"].as_str().expect("a trace").to_owned()
+        status["tasks"][0]["trace"]
+            .as_str()
+            .expect("a trace")
+            .to_owned()
     }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let _ = writeln!(std::io::stderr(), "The log of {}:\n{}", self.url, self.log());
+            let _ = writeln!(
+                std::io::stderr(),
+                "The log of {}:\n{}",
+                self.url,
+                self.log()
+            );
         }
     }
 }
@@ -167,13 +250,25 @@ impl Drop for Worker {
 /// Returns the value of a worker's metric, such as `task_failures_total{connector="c",task="0"}`.
 pub(crate) fn metric(url: &str, series: &str) -> Option<f64> {
     let (_, text) = http(url, "GET", "/metrics", &[], None)?;
-    text.as_str()?.lines().find_map(|line| line.strip_prefix("kafka_connect_")?.strip_prefix(series)?.trim().parse().ok())
+    text.as_str()?.lines().find_map(|line| {
+        line.strip_prefix("kafka_connect_")?
+            .strip_prefix(series)?
+            .trim()
+            .parse()
+            .ok()
+    })
 }
 
 pub(crate) fn lines_of(file: &Path) -> Vec<String> {
-    std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
+    std::fs::read_to_string(file)
+        .unwrap_or_default()
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
 pub(crate) fn wait_for_lines(file: &Path, count: usize) -> Vec<String> {
-    eventually(format!("{} has {count} lines", file.display()), || Some(lines_of(file)).filter(|lines| lines.len() >= count))
+    eventually(format!("{} has {count} lines", file.display()), || {
+        Some(lines_of(file)).filter(|lines| lines.len() >= count)
+    })
 }

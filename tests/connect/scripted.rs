@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla::connect::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, JsonMap, Offsets, Plugin, Properties, PutProgress,
-    Record, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask, Written,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, JsonMap,
+    Offsets, Plugin, Properties, PutProgress, Record, Rejection, Result, SinkConnector,
+    SinkOffsets, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask, Written,
     async_trait,
 };
 use ottla_connect::{Server, Settings};
@@ -61,9 +62,15 @@ impl ScriptedPlugin {
 /// Returns a batch of strings for the topic `out`, and the position after it.
 pub(crate) fn batch(values: &[&str], position: Option<i64>) -> SourceBatch {
     let mut batch = SourceBatch::default();
-    batch.records = values.iter().map(|value| Record::new("out", Data::default(), Data::schemaless(*value))).collect();
+    batch.records = values
+        .iter()
+        .map(|value| Record::new("out", Data::default(), Data::schemaless(*value)))
+        .collect();
     if let Some(position) = position {
-        batch.offsets.insert(JsonMap::new(), JsonMap::from_iter([("position".to_owned(), json!(position))]));
+        batch.offsets.insert(
+            JsonMap::new(),
+            JsonMap::from_iter([("position".to_owned(), json!(position))]),
+        );
     }
     batch
 }
@@ -74,16 +81,27 @@ fn position(offsets: &Offsets) -> Option<i64> {
 
 #[async_trait]
 impl Connector for ScriptedPlugin {
-    async fn task_configs(&mut self, config: &Config, _: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        config: &Config,
+        _: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![config.originals().clone(); max_tasks])
     }
 }
 
 #[async_trait]
 impl SourceConnector for ScriptedPlugin {
-    async fn start_task(&self, _: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        _: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let mut script = self.script();
-        (script.starts, script.started_at, script.context) = (script.starts + 1, position(&offsets), Some(context));
+        (script.starts, script.started_at, script.context) =
+            (script.starts + 1, position(&offsets), Some(context));
         Ok(Box::new(self.clone()))
     }
 
@@ -131,10 +149,20 @@ impl SinkConnector for ScriptedPlugin {
 #[async_trait]
 impl SinkTask for ScriptedPlugin {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let values: Vec<String> = records.iter().map(|record| record.record.value.value.to_string()).collect();
+        let values: Vec<String> = records
+            .iter()
+            .map(|record| record.record.value.value.to_string())
+            .collect();
         let mut script = self.script();
-        let rejections = script.judge.as_mut().filter(|_| !values.is_empty()).map_or(Ok(Vec::new()), |judge| judge(&values))?;
-        let kept = values.into_iter().enumerate().filter(|(index, _)| rejections.iter().all(|rejection| rejection.index != *index));
+        let rejections = script
+            .judge
+            .as_mut()
+            .filter(|_| !values.is_empty())
+            .map_or(Ok(Vec::new()), |judge| judge(&values))?;
+        let kept = values
+            .into_iter()
+            .enumerate()
+            .filter(|(index, _)| rejections.iter().all(|rejection| rejection.index != *index));
         script.written.extend(kept.map(|(_, value)| value));
         Ok(rejections)
     }
@@ -173,7 +201,11 @@ pub(crate) struct Harness {
 impl Harness {
     /// Starts a worker that is distributed if `properties` have a `group.id`.
     pub(crate) fn new(properties: &[(&str, &str)]) -> Harness {
-        let (broker, dir, scripted) = (Broker::start(), tempfile::tempdir().expect("a directory"), ScriptedPlugin::default());
+        let (broker, dir, scripted) = (
+            Broker::start(),
+            tempfile::tempdir().expect("a directory"),
+            ScriptedPlugin::default(),
+        );
         let is_standalone = properties.iter().all(|(key, _)| *key != "group.id");
         let offsets = dir.path().join("offsets").display().to_string();
         let usual = [
@@ -194,9 +226,15 @@ impl Harness {
         let (source, sink) = (scripted.clone(), scripted.clone());
         let settings = Settings {
             is_standalone,
-            properties: usual.iter().chain(properties).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            properties: usual
+                .iter()
+                .chain(properties)
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+                .collect(),
             plugins: vec![
-                Plugin::source("test.SourceConnector", keys, move || Box::new(source.clone())),
+                Plugin::source("test.SourceConnector", keys, move || {
+                    Box::new(source.clone())
+                }),
                 Plugin::sink("test.SinkConnector", keys, move || Box::new(sink.clone())),
             ],
             users: None,
@@ -204,15 +242,30 @@ impl Harness {
             kafka_version: "4.3.0",
             like_kafka: false,
         };
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("a runtime");
         let (server, line) = runtime.block_on(async {
             let mut server = Server::start(settings, &[]).await.expect("it starts");
             server.ready().await.expect("it gets ready");
             let line = server.ready_line().await;
             (server, line)
         });
-        let url = line.split(' ').find(|word| word.starts_with("http")).expect("an address").to_owned();
-        Harness { _runtime: runtime, _server: server, scripted, url, broker, dir }
+        let url = line
+            .split(' ')
+            .find(|word| word.starts_with("http"))
+            .expect("an address")
+            .to_owned();
+        Harness {
+            _runtime: runtime,
+            _server: server,
+            scripted,
+            url,
+            broker,
+            dir,
+        }
     }
 
     pub(crate) fn script(&self) -> MutexGuard<'_, Script> {
@@ -225,8 +278,16 @@ impl Harness {
 
     /// Sends a REST request for the connector, retrying while a rebalance is in progress.
     pub(crate) fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Value {
-        let call =
-            || http(&self.url, method, &format!("/connectors/c{path}"), &[], body).filter(|(status, _)| ![404, 409].contains(status));
+        let call = || {
+            http(
+                &self.url,
+                method,
+                &format!("/connectors/c{path}"),
+                &[],
+                body,
+            )
+            .filter(|(status, _)| ![404, 409].contains(status))
+        };
         let (status, body) = eventually(path, call);
         assert!(status < 300, "{method} {path}: {status} {body}");
         body
@@ -234,18 +295,28 @@ impl Harness {
 
     /// Creates the connector: a sink if `config` has `topics`, otherwise a source.
     pub(crate) fn create(&self, mut config: Value) {
-        config["connector.class"] = json!(if config.get("topics").is_some() { "Sink" } else { "Source" });
+        config["connector.class"] = json!(if config.get("topics").is_some() {
+            "Sink"
+        } else {
+            "Source"
+        });
         self.ask("PUT", "/config", Some(&config));
     }
 
     /// Waits until the first task has a state, and returns its status.
     pub(crate) fn task(&self, state: &str) -> Value {
-        eventually(state, || Some(self.ask("GET", "/status", None)["tasks"][0].clone()).filter(|task| task["state"] == state))
+        eventually(state, || {
+            Some(self.ask("GET", "/status", None)["tasks"][0].clone())
+                .filter(|task| task["state"] == state)
+        })
     }
 
     /// Waits until the first task has failed, and returns its trace.
     pub(crate) fn trace(&self) -> String {
-        self.task("FAILED")["trace"].as_str().expect("a trace").to_owned()
+        self.task("FAILED")["trace"]
+            .as_str()
+            .expect("a trace")
+            .to_owned()
     }
 
     /// Returns the first of the connector's offsets, or null.

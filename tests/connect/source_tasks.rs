@@ -6,10 +6,17 @@ use test_support::wait::eventually;
 
 use crate::scripted::{Harness, Step, batch};
 
-const EXACTLY_ONCE: [(&str, &str); 2] = [("group.id", "g"), ("exactly.once.source.support", "enabled")];
+const EXACTLY_ONCE: [(&str, &str); 2] = [
+    ("group.id", "g"),
+    ("exactly.once.source.support", "enabled"),
+];
 
 fn enqueue_batches(stage: &Harness, batches: &[(&[&str], Option<i64>)]) {
-    stage.script().steps.extend(batches.iter().map(|(values, position)| Step::Batch(batch(values, *position))));
+    stage.script().steps.extend(
+        batches
+            .iter()
+            .map(|(values, position)| Step::Batch(batch(values, *position))),
+    );
 }
 
 #[test]
@@ -20,9 +27,22 @@ fn a_panicked_task_resumes_after_the_delivered_records() {
     stage.create(json!({"topic.creation.default.partitions": "3", "topic.creation.default.replication.factor": "1"}));
     stage.wait_until("it has restarted", |script| script.starts == 2);
     assert_eq!(stage.script().started_at, Some(2));
-    assert!(stage.task("RUNNING").to_string().contains("has panicked, which is a bug in it: as the script says"));
-    assert!(stage.broker.tool(&["topics", "--describe", "--topic", "out"]).contains("PartitionCount: 3"));
-    assert_eq!(stage.ask("GET", "/topics", None), json!({"c": {"topics": ["out"]}}));
+    assert!(
+        stage
+            .task("RUNNING")
+            .to_string()
+            .contains("has panicked, which is a bug in it: as the script says")
+    );
+    assert!(
+        stage
+            .broker
+            .tool(&["topics", "--describe", "--topic", "out"])
+            .contains("PartitionCount: 3")
+    );
+    assert_eq!(
+        stage.ask("GET", "/topics", None),
+        json!({"c": {"topics": ["out"]}})
+    );
 }
 
 #[test]
@@ -30,7 +50,14 @@ fn only_the_initial_source_offset_is_stored_immediately() {
     let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
     enqueue_batches(
         &stage,
-        &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))],
+        &[
+            (&["definition"], None),
+            (&[], Some(1)),
+            (&[], Some(2)),
+            (&["a"], Some(3)),
+            (&[], Some(4)),
+            (&["b"], Some(5)),
+        ],
     );
     stage.create(json!({}));
     assert_eq!(stage.broker.consume("out", 3), ["definition", "a", "b"]);
@@ -40,18 +67,33 @@ fn only_the_initial_source_offset_is_stored_immediately() {
 #[test]
 fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
     let stage = Harness::new(&[]);
-    stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);
+    stage.broker.tool(&[
+        "topics",
+        "--create",
+        "--topic",
+        "out",
+        "--config",
+        "max.message.bytes=500",
+    ]);
     let large = "x".repeat(1000);
-    enqueue_batches(&stage, &[(&["a"], Some(1)), (&[&large], Some(2)), (&["b"], Some(3))]);
+    enqueue_batches(
+        &stage,
+        &[(&["a"], Some(1)), (&[&large], Some(2)), (&["b"], Some(3))],
+    );
     stage.create(json!({}));
-    assert!(stage.trace().ends_with("it does not restart by itself, because each try would write the same records again"));
+    assert!(stage.trace().ends_with(
+        "it does not restart by itself, because each try would write the same records again"
+    ));
     assert_eq!(stage.offset(), json!({"position": 1}));
 
     stage.script().places.clear();
     enqueue_batches(&stage, &[(&[&large, "c"], Some(4))]);
     stage.create(json!({"errors.tolerance": "all"}));
     stage.wait_until("it is skipped", |script| script.committed == Some(4));
-    assert!(matches!(stage.script().places[..], [.., None, Some(Written { partition: 0, .. })]));
+    assert!(matches!(
+        stage.script().places[..],
+        [.., None, Some(Written { partition: 0, .. })]
+    ));
 }
 
 #[test]
@@ -100,25 +142,53 @@ fn a_hung_task_is_abandoned() {
 #[test]
 fn a_transaction_ends_only_where_offsets_cover_its_records() {
     let stage = Harness::new(&EXACTLY_ONCE);
-    enqueue_batches(&stage, &[(&["a"], None), (&["b"], Some(2)), (&["lost"], None), (&[], None)]);
+    enqueue_batches(
+        &stage,
+        &[
+            (&["a"], None),
+            (&["b"], Some(2)),
+            (&["lost"], None),
+            (&[], None),
+        ],
+    );
     stage.script().steps.push_back(Step::Panic);
     enqueue_batches(&stage, &[(&["c"], Some(3))]);
     stage.create(json!({}));
-    stage.wait_until("the second task commits", |script| script.committed == Some(3));
+    stage.wait_until("the second task commits", |script| {
+        script.committed == Some(3)
+    });
     assert_eq!(stage.broker.consume("out", 3), ["a", "b", "c"]);
-    assert_eq!(stage.broker.consume("offsets", 2), [r#"{"position":2}"#, r#"{"position":3}"#]);
+    assert_eq!(
+        stage.broker.consume("offsets", 2),
+        [r#"{"position":2}"#, r#"{"position":3}"#]
+    );
     let script = stage.script();
     assert_eq!((script.started_at, script.places.len()), (Some(2), 3));
 }
 
 #[test]
 fn a_transaction_with_a_bad_record_is_not_tried_again() {
-    let stage = Harness::new(&[EXACTLY_ONCE[0], EXACTLY_ONCE[1], ("offset.flush.timeout.ms", "600000")]);
-    stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);
+    let stage = Harness::new(&[
+        EXACTLY_ONCE[0],
+        EXACTLY_ONCE[1],
+        ("offset.flush.timeout.ms", "600000"),
+    ]);
+    stage.broker.tool(&[
+        "topics",
+        "--create",
+        "--topic",
+        "out",
+        "--config",
+        "max.message.bytes=500",
+    ]);
     enqueue_batches(&stage, &[(&[&"x".repeat(1000)], Some(1))]);
     stage.create(json!({}));
     let trace = stage.trace();
-    assert!(trace.contains("raise the topic's max.message.bytes") && trace.contains("it does not restart by itself"), "{trace}");
+    assert!(
+        trace.contains("raise the topic's max.message.bytes")
+            && trace.contains("it does not restart by itself"),
+        "{trace}"
+    );
 }
 
 #[test]
@@ -126,13 +196,27 @@ fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
     let stage = Harness::new(&EXACTLY_ONCE);
     let mut last = batch(&["b"], Some(2));
     last.ends_transaction = true;
-    stage.script().steps.extend([Step::Batch(batch(&["a"], Some(1))), Step::Batch(last), Step::Batch(batch(&["open"], Some(3)))]);
+    stage.script().steps.extend([
+        Step::Batch(batch(&["a"], Some(1))),
+        Step::Batch(last),
+        Step::Batch(batch(&["open"], Some(3))),
+    ]);
     stage.create(json!({"transaction.boundary": "connector", "offsets.storage.topic": "own"}));
-    stage.wait_until("all is polled", |script| script.steps.is_empty() && script.committed == Some(2));
+    stage.wait_until("all is polled", |script| {
+        script.steps.is_empty() && script.committed == Some(2)
+    });
     stage.ask("PUT", "/stop", None);
-    eventually("the task is gone", || (stage.ask("GET", "/status", None)["tasks"] == json!([])).then_some(()));
+    eventually("the task is gone", || {
+        (stage.ask("GET", "/status", None)["tasks"] == json!([])).then_some(())
+    });
     assert_eq!(stage.offset(), json!({"position": 2}));
-    assert_eq!([stage.broker.consume("own", 1), stage.broker.consume("offsets", 1)], [[r#"{"position":2}"#]; 2]);
+    assert_eq!(
+        [
+            stage.broker.consume("own", 1),
+            stage.broker.consume("offsets", 1)
+        ],
+        [[r#"{"position":2}"#]; 2]
+    );
 
     stage.ask("DELETE", "/offsets", None);
     assert!(stage.offset().is_null());
@@ -141,12 +225,20 @@ fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
 #[test]
 fn a_failing_tasks_offsets_are_copied_to_the_worker_offsets_topic() {
     for support in ["enabled", "disabled"] {
-        let stage = Harness::new(&[("group.id", "g"), ("exactly.once.source.support", support), ("offset.flush.interval.ms", "600000")]);
+        let stage = Harness::new(&[
+            ("group.id", "g"),
+            ("exactly.once.source.support", support),
+            ("offset.flush.interval.ms", "600000"),
+        ]);
         enqueue_batches(&stage, &[(&["a"], Some(1))]);
         stage.script().steps.push_back(Step::Panic);
         stage.create(json!({"transaction.boundary": "interval", "offsets.storage.topic": "own"}));
         stage.wait_until("it has restarted", |script| script.starts == 2);
-        assert_eq!(stage.broker.consume("offsets", 1), [r#"{"position":1}"#], "{support}");
+        assert_eq!(
+            stage.broker.consume("offsets", 1),
+            [r#"{"position":1}"#],
+            "{support}"
+        );
     }
 }
 
@@ -156,16 +248,26 @@ fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() 
     enqueue_batches(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);
     stage.create(json!({"producer.override.bootstrap.servers": stage.broker.address.replace("127.0.0.1", "localhost")}));
     stage.wait_until("the last commit", |script| script.committed == Some(2));
-    assert_eq!(stage.broker.consume("offsets", 2), [r#"{"position":1}"#, r#"{"position":2}"#]);
+    assert_eq!(
+        stage.broker.consume("offsets", 2),
+        [r#"{"position":1}"#, r#"{"position":2}"#]
+    );
 }
 
 #[test]
 fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
     let stage = Harness::new(&EXACTLY_ONCE);
     enqueue_batches(&stage, &[(&["a"], Some(1))]);
-    stage.create(json!({"transaction.boundary": "interval", "transaction.boundary.interval.ms": "10"}));
+    stage.create(
+        json!({"transaction.boundary": "interval", "transaction.boundary.interval.ms": "10"}),
+    );
     stage.wait_until("the first commit", |script| script.committed == Some(1));
-    stage.broker.tool(&["transactions", "forceTerminateTransaction", "--transactionalId", "g-c-0"]);
+    stage.broker.tool(&[
+        "transactions",
+        "forceTerminateTransaction",
+        "--transactionalId",
+        "g-c-0",
+    ]);
     enqueue_batches(&stage, &[(&["fenced"], Some(2))]);
     stage.wait_until("it has restarted", |script| script.starts == 2);
     assert_eq!(stage.script().started_at, Some(1));
@@ -176,7 +278,10 @@ fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
 #[test]
 fn polls_are_retried_regardless_of_the_retry_timeout() {
     let stage = Harness::new(&[]);
-    stage.script().steps.extend([(); 3].map(|()| Step::Fail(ConnectError::retriable("away"))));
+    stage
+        .script()
+        .steps
+        .extend([(); 3].map(|()| Step::Fail(ConnectError::retriable("away"))));
     enqueue_batches(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({"errors.retry.timeout": "0", "errors.retry.delay.max.ms": "10"}));
     stage.wait_until("it goes on", |script| script.committed == Some(1));
@@ -186,12 +291,24 @@ fn polls_are_retried_regardless_of_the_retry_timeout() {
 #[test]
 fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
     for mode in [&[][..], &[("group.id", "g")]] {
-        let stage = Harness::new(&[&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")], mode].concat());
-        let keep = |name: &str, text: &str| std::fs::write(stage.dir.path().join(name), text).expect("written");
+        let stage = Harness::new(
+            &[
+                &[
+                    ("config.providers", "d"),
+                    ("config.providers.d.class", "DirectoryConfigProvider"),
+                ],
+                mode,
+            ]
+            .concat(),
+        );
+        let keep = |name: &str, text: &str| {
+            std::fs::write(stage.dir.path().join(name), text).expect("written")
+        };
         let reference = |name: &str| format!("${{d:{}:{name}}}", stage.dir.path().display());
         keep("pin", "first");
         keep("restarts", "false");
-        let config = json!({"pin": reference("pin"), "errors.restart.enable": reference("restarts")});
+        let config =
+            json!({"pin": reference("pin"), "errors.restart.enable": reference("restarts")});
         stage.create(config.clone());
         stage.task("RUNNING");
         keep("pin", "second");
@@ -202,8 +319,14 @@ fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
         stage.wait_until("it has restarted again", |script| script.starts == 3);
 
         stage.create(config);
-        stage.script().steps.push_back(Step::Fail(ConnectError::failed("down")));
-        assert!(stage.trace().ends_with("down"), "a reference can turn restarts off");
+        stage
+            .script()
+            .steps
+            .push_back(Step::Fail(ConnectError::failed("down")));
+        assert!(
+            stage.trace().ends_with("down"),
+            "a reference can turn restarts off"
+        );
         assert_eq!(stage.script().starts, 3);
     }
 }
@@ -215,5 +338,9 @@ fn transactional_offsets_stay_in_one_partition_with_any_partitioner() {
     stage.create(json!({"producer.override.partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner"}));
     stage.wait_until("the last commit", |script| script.committed == Some(3));
     let ends = stage.broker.tool(&["get-offsets", "--topic", "offsets"]);
-    assert_eq!(ends.lines().filter(|line| line.ends_with(":0")).count(), 1, "{ends}");
+    assert_eq!(
+        ends.lines().filter(|line| line.ends_with(":0")).count(),
+        1,
+        "{ends}"
+    );
 }

@@ -19,24 +19,48 @@ fn run(command: &str) -> String {
 #[test]
 fn every_command_in_the_sources_of_advice_runs() {
     let serve = Process::serve(&["--nodes", "2", "--data", "data"]);
-    serve.tool(&["topics", "--create", "--topic", "t", "--replica-assignment", "1"]);
-    let (crates, mut commands) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("crates"), BTreeSet::new());
-    for folder in ["tools/commands/src/health", "base/balance/src", "server/control-plane/src/balancing"] {
+    serve.tool(&[
+        "topics",
+        "--create",
+        "--topic",
+        "t",
+        "--replica-assignment",
+        "1",
+    ]);
+    let (crates, mut commands) = (
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("crates"),
+        BTreeSet::new(),
+    );
+    for folder in [
+        "tools/commands/src/health",
+        "base/balance/src",
+        "server/control-plane/src/balancing",
+    ] {
         for file in std::fs::read_dir(crates.join(folder))
             .expect("a folder")
             .flatten()
             .filter(|it| it.path().is_file() && it.file_name() != "tests.rs")
         {
             let source = std::fs::read_to_string(file.path()).expect("text");
-            commands.extend(complete_advice(&source, &format!(" --bootstrap-server {}", serve.broker())).1);
+            commands.extend(
+                complete_advice(&source, &format!(" --bootstrap-server {}", serve.broker())).1,
+            );
         }
     }
     assert!(commands.len() > 15, "{commands:?}");
     for command in commands {
-        let command = command.replace("{id}", "2").replace('#', "2").replace("{topics}", " --topic t").replace("{wanted}", "2");
+        let command = command
+            .replace("{id}", "2")
+            .replace('#', "2")
+            .replace("{topics}", " --topic t")
+            .replace("{wanted}", "2");
         if command.contains("--continuous") {
             let running = Process::start(ottla(&[]).args(command.split(' ').skip(1)).arg("--yes"));
-            eventually("it runs", || (running.read("log") + &running.read("out")).contains("watching the cluster").then_some(()));
+            eventually("it runs", || {
+                (running.read("log") + &running.read("out"))
+                    .contains("watching the cluster")
+                    .then_some(())
+            });
         } else {
             // Decommissioning would wait until the broker is stopped.
             run(&command.replace("decommission", "decommission --dry-run"));
@@ -47,54 +71,117 @@ fn every_command_in_the_sources_of_advice_runs() {
 #[test]
 fn advice_reaches_the_secured_cluster_that_was_checked() {
     let serve = Process::serve(&["--nodes", "2", "--data", "data", "--secure"]);
-    let (broker, file) = (serve.broker(), admin_file(serve.folder.path()).expect("generated"));
-    let to = format!("--bootstrap-server {broker} --command-config {}", file.display());
+    let (broker, file) = (
+        serve.broker(),
+        admin_file(serve.folder.path()).expect("generated"),
+    );
+    let to = format!(
+        "--bootstrap-server {broker} --command-config {}",
+        file.display()
+    );
     run(&format!("ottla cluster balancer pause {to}"));
     let suggested = |report: Value| {
-        let balance = report["checks"].as_array()?.iter().find(|check| check["name"] == "balance")?;
-        balance["findings"][0]["commands"][0].as_str().map(str::to_owned)
+        let balance = report["checks"]
+            .as_array()?
+            .iter()
+            .find(|check| check["name"] == "balance")?;
+        balance["findings"][0]["commands"][0]
+            .as_str()
+            .map(str::to_owned)
     };
     let console = Process::start(ottla(&["ui", "--port", "0"]).args(to.split(' ')));
     let browser = Browser::open(&console, None);
-    let command = eventually("the pause is reported", || suggested(browser.ask("overview", json!({}))));
-    assert_eq!(browser.ask("brokers", json!({}))["balancer"]["commands"][0], command);
-    assert!(run(&format!("ottla health --wait 1m {to}")).contains(&format!("'{command}'")), "{command}");
+    let command = eventually("the pause is reported", || {
+        suggested(browser.ask("overview", json!({})))
+    });
+    assert_eq!(
+        browser.ask("brokers", json!({}))["balancer"]["commands"][0],
+        command
+    );
+    assert!(
+        run(&format!("ottla health --wait 1m {to}")).contains(&format!("'{command}'")),
+        "{command}"
+    );
     assert!(!run(&command).contains("is paused"));
 }
 
 #[test]
 fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
-    let serve = Process::serve(&["--data", "data", "--secure", "--with", "all", "--override", "ui.allow.connectors=true"]);
+    let serve = Process::serve(&[
+        "--data",
+        "data",
+        "--secure",
+        "--with",
+        "all",
+        "--override",
+        "ui.allow.connectors=true",
+    ]);
     serve.address("ui");
     let file = admin_file(serve.folder.path()).expect("generated");
     let home = file.parent().expect("a folder");
     let mut browser = Browser::open(&serve, Some(&home.join("ca.pem")));
     browser.log_in(&json!({"user": "admin", "password": read_password(&file)}));
     let shell = |line: &str| {
-        output_of(Command::new("/bin/sh").args(["-c", line]).env_clear().env("PATH", directory()).env("HOME", home).current_dir(home))
+        output_of(
+            Command::new("/bin/sh")
+                .args(["-c", line])
+                .env_clear()
+                .env("PATH", directory())
+                .env("HOME", home)
+                .current_dir(home),
+        )
     };
-    shell(&format!("ottla profile create team -b {} --command-config client.properties --use", serve.broker()));
+    shell(&format!(
+        "ottla profile create team -b {} --command-config client.properties --use",
+        serve.broker()
+    ));
     browser.change("subject/register", record_schema(json!([])));
     let sink = json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"});
     let command_of = |route: &str, mut request: Value| {
         request["preview"] = true.into();
-        browser.ask(route, request)["command"].as_str().expect("a command").to_owned()
+        browser.ask(route, request)["command"]
+            .as_str()
+            .expect("a command")
+            .to_owned()
     };
     for (route, request) in [
         ("topic/create", json!({"topic": "t"})),
-        ("subject/level", json!({"subject": "typed-value", "level": "FULL"})),
-        ("connector/configure", json!({"connector": "sink", "isNew": true, "changes": sink})),
-        ("sql/execute", json!({"sql": "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');"})),
+        (
+            "subject/level",
+            json!({"subject": "typed-value", "level": "FULL"}),
+        ),
+        (
+            "connector/configure",
+            json!({"connector": "sink", "isNew": true, "changes": sink}),
+        ),
+        (
+            "sql/execute",
+            json!({"sql": "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');"}),
+        ),
     ] {
         shell(&command_of(route, request));
     }
     eventually("the task runs", || {
-        (browser.post("connector", &json!({"connector": "sink"})).json()["connector"]["tasks"][0]["state"] == "RUNNING").then_some(())
+        (browser
+            .post("connector", &json!({"connector": "sink"}))
+            .json()["connector"]["tasks"][0]["state"]
+            == "RUNNING")
+            .then_some(())
     });
-    let restart = command_of("connector/control", json!({"connector": "sink", "action": "restart", "task": 0}));
+    let restart = command_of(
+        "connector/control",
+        json!({"connector": "sink", "action": "restart", "task": 0}),
+    );
     assert_eq!(shell(&restart), "Restarting task 0 of connector sink.\n");
     // On a terminal, this command prompts for the password.
-    let add_user = command_of("user/set", json!({"user": "bob", "mechanism": "SCRAM-SHA-256", "password": "p"}));
-    shell(&format!("echo p > password && {add_user} --password-file password"));
-    eventually("the user exists", || (shell("ottla users") == "admin\nbob\n").then_some(()));
+    let add_user = command_of(
+        "user/set",
+        json!({"user": "bob", "mechanism": "SCRAM-SHA-256", "password": "p"}),
+    );
+    shell(&format!(
+        "echo p > password && {add_user} --password-file password"
+    ));
+    eventually("the user exists", || {
+        (shell("ottla users") == "admin\nbob\n").then_some(())
+    });
 }

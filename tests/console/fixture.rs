@@ -16,7 +16,11 @@ use test_support::wait::{TIMEOUT, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime")
+        .block_on(future)
 }
 
 /// Returns an address that refuses connections, and the sockets that reserve it.
@@ -35,13 +39,25 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn start(command: &mut Command) -> Process {
         let folder = tempfile::tempdir().expect("a folder");
-        let [out, log] = ["out", "log"].map(|name| File::create(folder.path().join(name)).expect("a file"));
-        Process { child: test_support::process::Process::spawn(command.current_dir(&folder).stdout(out).stderr(log)), folder }
+        let [out, log] =
+            ["out", "log"].map(|name| File::create(folder.path().join(name)).expect("a file"));
+        Process {
+            child: test_support::process::Process::spawn(
+                command.current_dir(&folder).stdout(out).stderr(log),
+            ),
+            folder,
+        }
     }
 
     /// Starts a broker with no initial rebalance delay.
     pub(crate) fn serve(words: &[&str]) -> Process {
-        let mut command = ottla(&["serve", "--listen", "127.0.0.1:0", "--override", "group.initial.rebalance.delay.ms=0"]);
+        let mut command = ottla(&[
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--override",
+            "group.initial.rebalance.delay.ms=0",
+        ]);
         Process::start(command.args(words))
     }
 
@@ -51,12 +67,25 @@ impl Process {
 
     /// Waits for the line that begins with `name`, and returns the address in it.
     pub(crate) fn address(&self, name: &str) -> String {
-        eventually(ReadyLine { name, process: self }, || {
-            let out = self.read("out");
-            let line =
-                out.split_inclusive('\n').find(|line| line.starts_with(name) && line.contains(" ready on ") && line.ends_with('\n'))?;
-            Some(line.split_once(" ready on ")?.1.split([' ', ',', '\n']).next()?.to_owned())
-        })
+        eventually(
+            ReadyLine {
+                name,
+                process: self,
+            },
+            || {
+                let out = self.read("out");
+                let line = out.split_inclusive('\n').find(|line| {
+                    line.starts_with(name) && line.contains(" ready on ") && line.ends_with('\n')
+                })?;
+                Some(
+                    line.split_once(" ready on ")?
+                        .1
+                        .split([' ', ',', '\n'])
+                        .next()?
+                        .to_owned(),
+                )
+            },
+        )
     }
 
     pub(crate) fn broker(&self) -> String {
@@ -70,11 +99,18 @@ impl Process {
     /// Produces in a transaction, which is committed, aborted or (if `commits` is `None`) left
     /// open.
     pub(crate) fn transaction(&self, id: &str, topic: &str, value: &str, commits: Option<bool>) {
-        block_on(test_support::records::write_transaction(&self.broker(), id, topic, value, commits));
+        block_on(test_support::records::write_transaction(
+            &self.broker(),
+            id,
+            topic,
+            value,
+            commits,
+        ));
     }
 }
 
-/// Describes a missing ready line with the first problems in the log, which usually include the cause.
+/// Describes a missing ready line with the first problems in the log, which usually include the
+/// cause.
 struct ReadyLine<'a> {
     name: &'a str,
     process: &'a Process,
@@ -83,14 +119,28 @@ struct ReadyLine<'a> {
 impl std::fmt::Display for ReadyLine<'_> {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "'{} ready on'; the log says:", self.name)?;
-        self.process.read("log").lines().filter(|line| !line.contains(" INFO ")).take(5).try_for_each(|line| write!(out, "\n{line}"))
+        self.process
+            .read("log")
+            .lines()
+            .filter(|line| !line.contains(" INFO "))
+            .take(5)
+            .try_for_each(|line| write!(out, "\n{line}"))
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let _ = writeln!(std::io::stderr(), "{}", self.read("log").lines().rev().take(5).collect::<Vec<_>>().join("\n"));
+            let _ = writeln!(
+                std::io::stderr(),
+                "{}",
+                self.read("log")
+                    .lines()
+                    .rev()
+                    .take(5)
+                    .collect::<Vec<_>>()
+                    .join("\n")
+            );
         }
     }
 }
@@ -103,21 +153,33 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        self.head
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 
     pub(crate) fn events(&self) -> Vec<Value> {
-        self.body.lines().filter_map(|line| line.strip_prefix("data: ")).map(|event| serde_json::from_str(event).expect("JSON")).collect()
+        self.body
+            .lines()
+            .filter_map(|line| line.strip_prefix("data: "))
+            .map(|event| serde_json::from_str(event).expect("JSON"))
+            .collect()
     }
 
     /// Returns the JSON body, or the last event if the response is an event stream.
     pub(crate) fn json(&self) -> Value {
-        self.events().pop().or_else(|| serde_json::from_str(&self.body).ok()).unwrap_or_default()
+        self.events()
+            .pop()
+            .or_else(|| serde_json::from_str(&self.body).ok())
+            .unwrap_or_default()
     }
 
     /// Returns the error kind, or "" on success.
     pub(crate) fn problem(&self) -> String {
-        self.json()["problem"]["kind"].as_str().unwrap_or_default().to_owned()
+        self.json()["problem"]["kind"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
     }
 }
 
@@ -138,10 +200,15 @@ impl Browser {
         let link = console.address("ui");
         let (url, token) = link.split_once("/#token=").unwrap_or((&link, ""));
         let trust = |path: &Path| {
-            [("ssl.truststore.type", "PEM"), ("ssl.truststore.location", path.to_str().expect("text"))]
-                .map(|(k, v)| (k.to_owned(), v.to_owned()))
+            [
+                ("ssl.truststore.type", "PEM"),
+                ("ssl.truststore.location", path.to_str().expect("text")),
+            ]
+            .map(|(k, v)| (k.to_owned(), v.to_owned()))
         };
-        let tls = authority.map(|path| Arc::new(ClientTls::new(&trust(path).into_iter().collect()).expect("valid")));
+        let tls = authority.map(|path| {
+            Arc::new(ClientTls::new(&trust(path).into_iter().collect()).expect("valid"))
+        });
         let mut browser = Browser {
             address: url.split_once("://").expect("a URL").1.to_owned(),
             cookie: String::new(),
@@ -157,7 +224,11 @@ impl Browser {
 
     pub(crate) fn log_in(&mut self, request: &Value) -> Reply {
         let reply = self.post("login", request);
-        self.cookie = reply.header("set-cookie").and_then(|cookie| cookie.split(';').next()).unwrap_or_default().to_owned();
+        self.cookie = reply
+            .header("set-cookie")
+            .and_then(|cookie| cookie.split(';').next())
+            .unwrap_or_default()
+            .to_owned();
         self.key = reply.json()["key"].as_str().unwrap_or_default().to_owned();
         reply
     }
@@ -171,9 +242,17 @@ impl Browser {
             ("X-Ottla-Key", &self.key),
             ("X-Ottla-Cluster", self.cluster),
         ];
-        let all = usual.iter().filter(|(name, _)| !headers.iter().any(|(own, _)| own == name)).chain(headers);
-        let head: String = all.map(|(name, value)| [name, ": ", value, "\r\n"].concat()).collect();
-        format!("{line} HTTP/1.0\r\n{head}Content-Length: {}\r\n\r\n{body}", body.len())
+        let all = usual
+            .iter()
+            .filter(|(name, _)| !headers.iter().any(|(own, _)| own == name))
+            .chain(headers);
+        let head: String = all
+            .map(|(name, value)| [name, ": ", value, "\r\n"].concat())
+            .collect();
+        format!(
+            "{line} HTTP/1.0\r\n{head}Content-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
     }
 
     fn connect(&self, request: &str) -> TcpStream {
@@ -186,10 +265,18 @@ impl Browser {
     pub(crate) fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Reply {
         let (request, mut bytes) = (self.request(line, headers, body), Vec::new());
         match &self.tls {
-            None => drop(self.connect(&request).read_to_end(&mut bytes).expect("answered")),
+            None => drop(
+                self.connect(&request)
+                    .read_to_end(&mut bytes)
+                    .expect("answered"),
+            ),
             Some(tls) => block_on(async {
-                let socket = tokio::net::TcpStream::connect(&self.address).await.expect("connected");
-                let mut stream = TlsStream::connect(socket, "127.0.0.1", tls).await.expect("a handshake");
+                let socket = tokio::net::TcpStream::connect(&self.address)
+                    .await
+                    .expect("connected");
+                let mut stream = TlsStream::connect(socket, "127.0.0.1", tls)
+                    .await
+                    .expect("a handshake");
                 stream.write_all(request.as_bytes()).await.expect("sent");
                 stream.flush().await.expect("sent");
                 let _ = stream.read_to_end(&mut bytes).await;
@@ -197,7 +284,11 @@ impl Browser {
         }
         let text = String::from_utf8(bytes).expect("text");
         let (head, body) = text.split_once("\r\n\r\n").expect("a response");
-        Reply { status: head[9..12].parse().expect("a status"), head: head.to_owned(), body: body.to_owned() }
+        Reply {
+            status: head[9..12].parse().expect("a status"),
+            head: head.to_owned(),
+            body: body.to_owned(),
+        }
     }
 
     pub(crate) fn post(&self, route: &str, request: &Value) -> Reply {
@@ -207,7 +298,11 @@ impl Browser {
     /// Sends a request that must succeed, and returns the response.
     pub(crate) fn ask(&self, route: &str, request: Value) -> Value {
         let reply = self.post(route, &request);
-        assert!(reply.status == 200 && reply.problem().is_empty(), "{route}: {}", reply.body);
+        assert!(
+            reply.status == 200 && reply.problem().is_empty(),
+            "{route}: {}",
+            reply.body
+        );
         reply.json()
     }
 
@@ -231,17 +326,31 @@ impl Browser {
 
     /// Returns a topic's records by partition and offset.
     pub(crate) fn records(&self, topic: &str, mut request: Value) -> Vec<Value> {
-        (request["topic"], request["from"], request["limit"]) = (topic.into(), "oldest".into(), 500.into());
+        (request["topic"], request["from"], request["limit"]) =
+            (topic.into(), "oldest".into(), 500.into());
         let reply = self.post("records/scan", &request);
         assert_eq!(reply.json()["isLast"], true, "{}", reply.body);
-        let mut records: Vec<Value> = reply.events().iter().flat_map(|it| it["records"].as_array().cloned().unwrap_or_default()).collect();
+        let mut records: Vec<Value> = reply
+            .events()
+            .iter()
+            .flat_map(|it| it["records"].as_array().cloned().unwrap_or_default())
+            .collect();
         records.sort_by_key(|it| it["partition"].as_i64());
         records
     }
 
     /// Opens an event stream and yields its events as they arrive.
-    pub(crate) fn follow(&self, route: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
-        let lines = BufReader::new(self.connect(&self.request(&format!("POST /api/{route}"), &[], &request.to_string()))).lines();
+    pub(crate) fn follow(
+        &self,
+        route: &str,
+        request: &Value,
+    ) -> impl Iterator<Item = Value> + use<> {
+        let lines = BufReader::new(self.connect(&self.request(
+            &format!("POST /api/{route}"),
+            &[],
+            &request.to_string(),
+        )))
+        .lines();
         lines.filter_map(|line| {
             let line = line.expect("a line");
             Some(line.trim_start_matches("data: "))
@@ -260,32 +369,48 @@ pub(crate) struct Ksql {
 impl Ksql {
     pub(crate) fn start(needs_login: bool) -> Ksql {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let ksql = Ksql { url: format!("http://{}", listener.local_addr().expect("bound")), requests: Arc::default() };
+        let ksql = Ksql {
+            url: format!("http://{}", listener.local_addr().expect("bound")),
+            requests: Arc::default(),
+        };
         let requests = Arc::clone(&ksql.requests);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let (mut reader, mut request) = (BufReader::new(&stream), String::new());
-                while !request.ends_with("\r\n\r\n") && reader.read_line(&mut request).is_ok_and(|count| count > 0) {}
-                let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+                while !request.ends_with("\r\n\r\n")
+                    && reader.read_line(&mut request).is_ok_and(|count| count > 0)
+                {}
+                let length = request
+                    .lines()
+                    .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+                    .unwrap_or(0);
                 let _ = reader.take(length).read_to_string(&mut request);
                 let (status, body) = match &request {
                     it if needs_login && !it.contains("authorization: ") => (401, ""),
-                    it if it.contains("/query-stream") => {
-                        (200, "{\"columnNames\":[\"N\",\"S\"],\"columnTypes\":[\"BIGINT\",\"STRING\"]}\n[9223372036854775807,null]\n")
-                    }
-                    it if it.contains("SHOW STREAMS") => {
-                        (200, r#"[{"@type":"streams","streams":[{"name":"S","topic":"s","valueFormat":"JSON"}]}]"#)
-                    }
-                    it if !needs_login && it.contains("SHOW QUERIES") => {
-                        (200, r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}}]}]"#)
-                    }
-                    it if it.contains("EXPLAIN") => {
-                        (200, r#"[{"queryDescription":{"id":"Q","overriddenProperties":{"sasl.jaas.config":"hunter2"}}}]"#)
-                    }
+                    it if it.contains("/query-stream") => (
+                        200,
+                        "{\"columnNames\":[\"N\",\"S\"],\"columnTypes\":[\"BIGINT\",\"STRING\"]}\n[9223372036854775807,null]\n",
+                    ),
+                    it if it.contains("SHOW STREAMS") => (
+                        200,
+                        r#"[{"@type":"streams","streams":[{"name":"S","topic":"s","valueFormat":"JSON"}]}]"#,
+                    ),
+                    it if !needs_login && it.contains("SHOW QUERIES") => (
+                        200,
+                        r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}}]}]"#,
+                    ),
+                    it if it.contains("EXPLAIN") => (
+                        200,
+                        r#"[{"queryDescription":{"id":"Q","overriddenProperties":{"sasl.jaas.config":"hunter2"}}}]"#,
+                    ),
                     _ => (200, "[]"),
                 };
                 requests.lock().expect("not poisoned").push(request);
-                let _ = write!(&stream, "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                let _ = write!(
+                    &stream,
+                    "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                );
             }
         });
         ksql

@@ -25,21 +25,48 @@ fn each_format_is_written_shown_and_searched() {
         ("hex", "0xff00ff", "0xff00ff"),
     ] {
         let part = json!({"text": text, "as": format});
-        browser.change("records/produce", json!({"topic": "typed", "key": part, "value": part}));
-        let found = browser.records("typed", json!({"keyFormat": format, "valueFormat": "hex", "filter": {"key": text}}));
-        assert_eq!(found.iter().map(|it| [&it["key"]["text"], &it["value"]["text"]]).collect::<Vec<_>>(), [[text, hex]], "{format}");
+        browser.change(
+            "records/produce",
+            json!({"topic": "typed", "key": part, "value": part}),
+        );
+        let found = browser.records(
+            "typed",
+            json!({"keyFormat": format, "valueFormat": "hex", "filter": {"key": text}}),
+        );
+        assert_eq!(
+            found
+                .iter()
+                .map(|it| [&it["key"]["text"], &it["value"]["text"]])
+                .collect::<Vec<_>>(),
+            [[text, hex]],
+            "{format}"
+        );
         if format != "hex" {
             let filter = json!({"where": format!(". == {text} and $key == .")});
             assert_eq!(
-                browser.records("typed", json!({"keyFormat": format, "valueFormat": format, "filter": filter})).len(),
+                browser
+                    .records(
+                        "typed",
+                        json!({"keyFormat": format, "valueFormat": format, "filter": filter})
+                    )
+                    .len(),
                 1,
                 "{format}"
             );
         }
     }
-    assert_eq!(browser.records("typed", json!({}))[0]["undecoded"], Value::Null);
+    assert_eq!(
+        browser.records("typed", json!({}))[0]["undecoded"],
+        Value::Null
+    );
     let misfit = &browser.records("typed", json!({"valueFormat": "long"}))[1];
-    assert_eq!([&misfit["value"]["text"], &misfit["undecoded"]], ["0xfffffffe", "its value of 4 bytes does not fit the format long"]);
+    assert_eq!(
+        [&misfit["value"]["text"], &misfit["undecoded"]],
+        [
+            "0xfffffffe",
+            "its value of 4 bytes does not fit the format long"
+        ]
+    );
     let word = json!({"topic": "typed", "keyFormat": "long", "filter": {"key": "three"}});
     assert_eq!(browser.post("records/scan", &word).problem(), "invalid");
 }
@@ -48,19 +75,54 @@ fn each_format_is_written_shown_and_searched() {
 fn a_search_matches_the_displayed_text_and_the_meaning_of_json() {
     let (_serve, browser) = start();
     let spaced = r#"{"status": "paid", "city": "Z\u00fcrich \ud83d\ude00", "note": "say \"a\/b\"", "n": [1, 2]}"#;
-    let values = [json!(spaced), json!(r#"{"status":"paid","note":"x,y","bad":"\ud83d"}"#), json!("a:b\nc"), json!({"base64": "AP8Q"})];
-    let lines = values.map(|value| json!({"offset": 0, "key": r#"{"id": 1}"#, "value": value}).to_string());
-    browser.change("records/import", json!({"topic": "typed", "lines": lines.join("\n")}));
+    let values = [
+        json!(spaced),
+        json!(r#"{"status":"paid","note":"x,y","bad":"\ud83d"}"#),
+        json!("a:b\nc"),
+        json!({"base64": "AP8Q"}),
+    ];
+    let lines =
+        values.map(|value| json!({"offset": 0, "key": r#"{"id": 1}"#, "value": value}).to_string());
+    browser.change(
+        "records/import",
+        json!({"topic": "typed", "lines": lines.join("\n")}),
+    );
     let hits = |filter: Value| browser.records("typed", json!({"filter": filter})).len();
     for record in browser.records("typed", json!({})) {
-        assert_eq!([hits(json!({"text": record["value"]["text"]})), hits(json!({"key": record["key"]["text"]}))], [1, 4], "{record}");
+        assert_eq!(
+            [
+                hits(json!({"text": record["value"]["text"]})),
+                hits(json!({"key": record["key"]["text"]}))
+            ],
+            [1, 4],
+            "{record}"
+        );
     }
     for (count, texts) in [
-        (2, &[r#""status":"paid""#, r#""status": "paid""#, r#"{  "status" : "pa"#][..]),
-        (1, &["Zürich 😀", "zürich", r"Z\u00fc", r#"say "a/b""#, "[ 1,2 ]", "ff10"]),
+        (
+            2,
+            &[
+                r#""status":"paid""#,
+                r#""status": "paid""#,
+                r#"{  "status" : "pa"#,
+            ][..],
+        ),
+        (
+            1,
+            &[
+                "Zürich 😀",
+                "zürich",
+                r"Z\u00fc",
+                r#"say "a/b""#,
+                "[ 1,2 ]",
+                "ff10",
+            ],
+        ),
         (0, &["x, y", "a: b", "pa id", "ZÜRICH"]),
     ] {
-        texts.iter().for_each(|text| assert_eq!(hits(json!({"text": text})), count, "{text}"));
+        texts
+            .iter()
+            .for_each(|text| assert_eq!(hits(json!({"text": text})), count, "{text}"));
     }
     assert_eq!(hits(json!({"regex": r#""city":"Z.rich"#})), 1);
 }
@@ -70,23 +132,53 @@ fn protobuf_needs_no_registry() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": "t", "partitions": 1}));
-    let file = "\u{feff}syntax = 'proto3';\r\nmessage Item { int32 n = 1; } message Order { string id = 1; repeated Item items = 2; }";
-    let (proto, order) = (json!({"text": file, "message": "Order"}), r#"{"id":"hi","items":[{"n":-1},{"n":2}]}"#);
+    let file = "\u{feff}syntax = 'proto3';\r\nmessage Item { int32 n = 1; } message Order { string \
+                id = 1; repeated Item items = 2; }";
+    let (proto, order) = (
+        json!({"text": file, "message": "Order"}),
+        r#"{"id":"hi","items":[{"n":-1},{"n":2}]}"#,
+    );
     let hex = |text: &str| json!({"text": text, "as": "hex"});
-    for value in [json!({"text": order, "as": "protobuf", "proto": proto}), hex("00 00000007 00 0a0161"), hex("ff")] {
+    for value in [
+        json!({"text": order, "as": "protobuf", "proto": proto}),
+        hex("00 00000007 00 0a0161"),
+        hex("ff"),
+    ] {
         browser.change("records/produce", json!({"topic": "t", "value": value}));
     }
-    let request = |proto: Value| json!({"topic": "t", "valueFormat": "protobuf", "valueProto": proto});
-    let shown = |proto| browser.records("t", request(proto)).iter().map(|it| it["value"]["text"].clone()).collect::<Vec<_>>();
-    assert_eq!(shown(Value::Null), [r#"{"1":"hi","2":[{"1":-1},{"1":2}]}"#, r#"{"1":"a"}"#, "0xff"]);
+    let request =
+        |proto: Value| json!({"topic": "t", "valueFormat": "protobuf", "valueProto": proto});
+    let shown = |proto| {
+        browser
+            .records("t", request(proto))
+            .iter()
+            .map(|it| it["value"]["text"].clone())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        shown(Value::Null),
+        [
+            r#"{"1":"hi","2":[{"1":-1},{"1":2}]}"#,
+            r#"{"1":"a"}"#,
+            "0xff"
+        ]
+    );
     assert_eq!(shown(proto), [order, r#"{"id":"a","items":[]}"#, "0xff"]);
-    assert!(browser.post("records/scan", &request(json!({"text": file}))).body.contains("one of Item, Order"));
+    assert!(
+        browser
+            .post("records/scan", &request(json!({"text": file})))
+            .body
+            .contains("one of Item, Order")
+    );
 }
 
 #[test]
 fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
     let (_serve, browser) = start();
-    browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));
+    browser.change(
+        "subject/register",
+        record_schema(json!([{"name": "n", "type": "long"}])),
+    );
     let produce = |key: &str, text: &str, format: &str| {
         browser.change(
             "records/produce",
@@ -95,10 +187,22 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
     };
     produce("-5", r#"{"n":9223372036854775807}"#, "schema");
     produce("NaN", "00 00000063 00", "hex");
-    let export = |kind: &str| browser.post("records/export", &json!({"topic": "typed", "as": kind, "keyFormat": "double"}));
+    let export = |kind: &str| {
+        browser.post(
+            "records/export",
+            &json!({"topic": "typed", "as": kind, "keyFormat": "double"}),
+        )
+    };
     let file = export("decoded");
-    let lines: Vec<Value> = file.body.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-    assert_eq!(json!([lines[0]["key"], lines[0]["value"], lines[1]["key"]]), json!([-5.0, {"n": i64::MAX}, "NaN"]));
+    let lines: Vec<Value> = file
+        .body
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
+    assert_eq!(
+        json!([lines[0]["key"], lines[0]["value"], lines[1]["key"]]),
+        json!([-5.0, {"n": i64::MAX}, "NaN"])
+    );
     assert_eq!(file.header("x-ottla-undecoded"), Some("1"));
 
     let texts = [
@@ -113,10 +217,22 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
         ("a;b", r#""a;b""#),
         ("", r#""""#),
     ];
-    texts.iter().for_each(|(text, _)| produce("1", text, "text"));
+    texts
+        .iter()
+        .for_each(|(text, _)| produce("1", text, "text"));
     let file = export("csv").body;
-    let rows: Vec<&str> = file.lines().map(|line| line.splitn(4, ',').last().expect("cells")).collect();
-    assert_eq!(rows[..3], ["key,value,headers", r#"-5.0,"{""n"":9223372036854775807}","#, r#""NaN","0x000000006300","#]);
+    let rows: Vec<&str> = file
+        .lines()
+        .map(|line| line.splitn(4, ',').last().expect("cells"))
+        .collect();
+    assert_eq!(
+        rows[..3],
+        [
+            "key,value,headers",
+            r#"-5.0,"{""n"":9223372036854775807}","#,
+            r#""NaN","0x000000006300","#
+        ]
+    );
     assert_eq!(rows[3..], texts.map(|(_, cell)| format!("1.0,{cell},")));
 }
 
@@ -124,11 +240,17 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
 fn record_headers_and_live_bursts_are_not_truncated() {
     let (_serve, browser) = start();
     let mut views = [json!({}), json!({"text": "v"})].map(|filter| {
-        let mut events = browser.follow("records/scan", &json!({"topic": "typed", "from": "live", "filter": filter}));
+        let mut events = browser.follow(
+            "records/scan",
+            &json!({"topic": "typed", "from": "live", "filter": filter}),
+        );
         events.next();
         events
     });
-    browser.change("records/import", json!({"topic": "typed", "lines": "{\"value\":\"v\"}\n".repeat(60)}));
+    browser.change(
+        "records/import",
+        json!({"topic": "typed", "lines": "{\"value\":\"v\"}\n".repeat(60)}),
+    );
     for events in &mut views {
         let mut shown = 0;
         while shown < 60 {
@@ -139,6 +261,12 @@ fn record_headers_and_live_bursts_are_not_truncated() {
     }
     let trace = "Exception\n\tat somewhere".repeat(200);
     browser.change("records/produce", json!({"topic": "typed", "value": {"text": "v"}, "headers": [{"name": "trace", "value": trace}]}));
-    let page = browser.ask("record", json!({"topic": "typed", "partition": 0, "offset": "60"}));
-    assert!(page["record"]["headers"][0]["value"]["text"] == trace && page["isCut"] == false, "{page}");
+    let page = browser.ask(
+        "record",
+        json!({"topic": "typed", "partition": 0, "offset": "60"}),
+    );
+    assert!(
+        page["record"]["headers"][0]["value"]["text"] == trace && page["isCut"] == false,
+        "{page}"
+    );
 }

@@ -8,8 +8,20 @@ use crate::fixture::{Browser, Process};
 
 fn create_lagging_group(serve: &Process, browser: &Browser, name: &str) {
     browser.change("topic/create", json!({"topic": name, "partitions": 1}));
-    browser.change("records/import", json!({"topic": name, "lines": "{\"value\":\"v\"}\n".repeat(3)}));
-    serve.tool(&["consumer-groups", "--reset-offsets", "--group", name, "--topic", name, "--to-earliest", "--execute"]);
+    browser.change(
+        "records/import",
+        json!({"topic": name, "lines": "{\"value\":\"v\"}\n".repeat(3)}),
+    );
+    serve.tool(&[
+        "consumer-groups",
+        "--reset-offsets",
+        "--group",
+        name,
+        "--topic",
+        name,
+        "--to-earliest",
+        "--execute",
+    ]);
 }
 
 #[test]
@@ -19,7 +31,9 @@ fn expired_records_of_one_group_do_not_hide_the_time_lag_of_others() {
     create_lagging_group(&serve, &browser, "expired");
     create_lagging_group(&serve, &browser, "late");
     browser.change("topic/truncate", json!({"topic": "expired"}));
-    eventually("its age is known", || browser.ask("groups", json!({"search": "late"}))["rows"][0]["lagSeconds"].as_f64());
+    eventually("its age is known", || {
+        browser.ask("groups", json!({"search": "late"}))["rows"][0]["lagSeconds"].as_f64()
+    });
 }
 
 #[test]
@@ -27,12 +41,28 @@ fn the_first_page_load_does_not_rule_out_stalled_groups() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     create_lagging_group(&serve, &browser, "stuck");
-    let mut consumer =
-        ottla(&["console-consumer", "--group", "stuck", "--topic", "stuck", "--command-property", "enable.auto.commit=false"]);
+    let mut consumer = ottla(&[
+        "console-consumer",
+        "--group",
+        "stuck",
+        "--topic",
+        "stuck",
+        "--command-property",
+        "enable.auto.commit=false",
+    ]);
     let member = Process::start(consumer.args(["--bootstrap-server", &serve.broker()]));
-    eventually("it reads", || member.read("out").contains('v').then_some(()));
-    let overview = eventually("it is whole", || Some(browser.ask("overview", json!({}))).filter(|it| it["isPartial"] == false));
-    assert!(overview["checks"][8]["notChecked"].to_string().contains("1 group with lag may be stalled"), "{overview}");
+    eventually("it reads", || {
+        member.read("out").contains('v').then_some(())
+    });
+    let overview = eventually("it is whole", || {
+        Some(browser.ask("overview", json!({}))).filter(|it| it["isPartial"] == false)
+    });
+    assert!(
+        overview["checks"][8]["notChecked"]
+            .to_string()
+            .contains("1 group with lag may be stalled"),
+        "{overview}"
+    );
 }
 
 #[test]
@@ -40,15 +70,31 @@ fn a_group_has_the_same_status_as_in_ottla_lag() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);
     create_lagging_group(&serve, &browser, "g");
-    serve.tool(&["groups", "reset", "g", "--to-latest", "--execute", "--quiet"]);
+    serve.tool(&[
+        "groups",
+        "reset",
+        "g",
+        "--to-latest",
+        "--execute",
+        "--quiet",
+    ]);
     serve.transaction("aborted", "g", "x", Some(false));
     let group = || browser.post("group", &json!({"group": "g"})).json();
-    let idle =
-        eventually("the marker is written", || Some(group()).filter(|it| it["offsets"][0]["end"] == "5" && it["group"]["lag"] == "0"));
+    let idle = eventually("the marker is written", || {
+        Some(group()).filter(|it| it["offsets"][0]["end"] == "5" && it["group"]["lag"] == "0")
+    });
     assert_eq!(idle["group"]["status"], "caught-up");
     serve.transaction("job-7", "g", "x", None);
-    eventually("the transaction is named", || group()["notes"].to_string().contains("transaction 'job-7' in g-0").then_some(()));
-    let preview = browser.ask("group/reset", json!({"group": "g", "to": "earliest", "preview": true}));
+    eventually("the transaction is named", || {
+        group()["notes"]
+            .to_string()
+            .contains("transaction 'job-7' in g-0")
+            .then_some(())
+    });
+    let preview = browser.ask(
+        "group/reset",
+        json!({"group": "g", "to": "earliest", "preview": true}),
+    );
     assert!(preview.to_string().contains("such as Flink"), "{preview}");
 }
 
@@ -57,9 +103,23 @@ fn deleting_a_share_group_names_the_config_that_decides_where_it_starts_again() 
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": "jobs"}));
-    serve.tool(&["share-groups", "--reset-offsets", "--group", "workers", "--topic", "jobs", "--to-earliest", "--execute"]);
+    serve.tool(&[
+        "share-groups",
+        "--reset-offsets",
+        "--group",
+        "workers",
+        "--topic",
+        "jobs",
+        "--to-earliest",
+        "--execute",
+    ]);
     let preview = browser.change("group/delete", json!({"group": "workers"}));
-    assert!(preview["warnings"][0].to_string().contains("share.auto.offset.reset"), "{preview}");
+    assert!(
+        preview["warnings"][0]
+            .to_string()
+            .contains("share.auto.offset.reset"),
+        "{preview}"
+    );
 }
 
 #[test]
@@ -69,14 +129,43 @@ fn an_active_group_loses_only_the_offsets_of_a_topic_that_it_no_longer_reads() {
     create_lagging_group(&serve, &browser, "g");
     browser.change("topic/create", json!({"topic": "old"}));
     for (tool, group) in [("consumer-groups", "g"), ("share-groups", "shared")] {
-        serve.tool(&[tool, "--reset-offsets", "--group", group, "--topic", "old", "--to-earliest", "--execute"]);
+        serve.tool(&[
+            tool,
+            "--reset-offsets",
+            "--group",
+            group,
+            "--topic",
+            "old",
+            "--to-earliest",
+            "--execute",
+        ]);
     }
-    let member = Process::start(&mut ottla(&["console-consumer", "--group", "g", "--topic", "g", "--bootstrap-server", &serve.broker()]));
-    eventually("it reads", || member.read("out").contains('v').then_some(()));
-    let preview = |group, topic| browser.post("group/delete-offsets", &json!({"group": group, "topic": topic, "preview": true})).body;
+    let member = Process::start(&mut ottla(&[
+        "console-consumer",
+        "--group",
+        "g",
+        "--topic",
+        "g",
+        "--bootstrap-server",
+        &serve.broker(),
+    ]));
+    eventually("it reads", || {
+        member.read("out").contains('v').then_some(())
+    });
+    let preview = |group, topic| {
+        browser
+            .post(
+                "group/delete-offsets",
+                &json!({"group": group, "topic": topic, "preview": true}),
+            )
+            .body
+    };
     assert!(preview("g", "g").contains("is reading"));
     for group in ["g", "shared"] {
-        browser.change("group/delete-offsets", json!({"group": group, "topic": "old"}));
+        browser.change(
+            "group/delete-offsets",
+            json!({"group": group, "topic": "old"}),
+        );
         assert!(preview(group, "old").contains("has no offsets"), "{group}");
     }
 }

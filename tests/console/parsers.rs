@@ -7,11 +7,18 @@ use serde_json::{Value, json};
 use crate::examples::SECRET;
 
 fn matches_comparison(path: &str, is: &str, typed: &str, value: &Value) -> Result<bool, String> {
-    filter_matches(&json!({"field": {"path": path, "is": is, "value": typed}}), b"", value.to_string().as_bytes())
+    filter_matches(
+        &json!({"field": {"path": path, "is": is, "value": typed}}),
+        b"",
+        value.to_string().as_bytes(),
+    )
 }
 
 fn text_of(topic: &str, key: &str, value: &Value) -> String {
-    String::from_utf8_lossy(&redact_record(topic, key.as_bytes(), value.to_string().as_bytes()).concat()).into_owned()
+    String::from_utf8_lossy(
+        &redact_record(topic, key.as_bytes(), value.to_string().as_bytes()).concat(),
+    )
+    .into_owned()
 }
 
 proptest! {
@@ -70,32 +77,83 @@ proptest! {
 #[test]
 fn a_path_may_have_indexes_in_brackets() {
     let record = json!({"items": [{"sku": "a"}, {"sku": "b"}], "grid": [[1, 2]], "odd[0]": 3});
-    for (path, typed) in [("items[1].sku", "b"), ("grid[0][1]", "2"), ("odd[0]", "3"), ("grid.[0].[0]", "1")] {
-        assert_eq!([typed, "9"].map(|typed| matches_comparison(path, "==", typed, &record)), [Ok(true), Ok(false)], "{path}");
+    for (path, typed) in [
+        ("items[1].sku", "b"),
+        ("grid[0][1]", "2"),
+        ("odd[0]", "3"),
+        ("grid.[0].[0]", "1"),
+    ] {
+        assert_eq!(
+            [typed, "9"].map(|typed| matches_comparison(path, "==", typed, &record)),
+            [Ok(true), Ok(false)],
+            "{path}"
+        );
     }
 }
 
 #[test]
 fn a_path_may_end_with_a_name_that_has_dots() {
-    let record = json!({"http.status": 1, "spans": [{"db.system.name": "a"}], "a": {"b": 2}, "a.b": 3});
-    for (path, typed) in [("http.status", "1"), ("spans[0].db.system.name", "a"), ("a.b", "2")] {
-        assert_eq!([typed, "3"].map(|typed| matches_comparison(path, "==", typed, &record)), [Ok(true), Ok(false)], "{path}");
+    let record =
+        json!({"http.status": 1, "spans": [{"db.system.name": "a"}], "a": {"b": 2}, "a.b": 3});
+    for (path, typed) in [
+        ("http.status", "1"),
+        ("spans[0].db.system.name", "a"),
+        ("a.b", "2"),
+    ] {
+        assert_eq!(
+            [typed, "3"].map(|typed| matches_comparison(path, "==", typed, &record)),
+            [Ok(true), Ok(false)],
+            "{path}"
+        );
     }
 }
 
 #[test]
 fn service_records_are_redacted_and_user_records_are_not() {
-    let (commands, url) = ("_confluent-ksql-a__command_topic", format!("jdbc:x://ann:{SECRET}@db/shop"));
+    let (commands, url) = (
+        "_confluent-ksql-a__command_topic",
+        format!("jdbc:x://ann:{SECRET}@db/shop"),
+    );
     for (topic, key, value) in [
-        ("connect-configs", "session-key".to_owned(), json!({"key": SECRET, "algorithm": "HmacSHA256", "creation-timestamp": 1})),
-        ("connect-status", "status-task-a-0".to_owned(), json!({"state": "FAILED", "worker_id": "w", "trace": url})),
-        ("connect-offsets", json!(["a", {"url": url}]).to_string(), json!({"position": 1})),
-        (commands, "k".to_owned(), json!({"streamsProperties": {"ssl.key.password": SECRET}})),
-        (commands, "k".to_owned(), json!({"statement": format!("CREATE SINK CONNECTOR c WITH ('a'='{SECRET}');")})),
+        (
+            "connect-configs",
+            "session-key".to_owned(),
+            json!({"key": SECRET, "algorithm": "HmacSHA256", "creation-timestamp": 1}),
+        ),
+        (
+            "connect-status",
+            "status-task-a-0".to_owned(),
+            json!({"state": "FAILED", "worker_id": "w", "trace": url}),
+        ),
+        (
+            "connect-offsets",
+            json!(["a", {"url": url}]).to_string(),
+            json!({"position": 1}),
+        ),
+        (
+            commands,
+            "k".to_owned(),
+            json!({"streamsProperties": {"ssl.key.password": SECRET}}),
+        ),
+        (
+            commands,
+            "k".to_owned(),
+            json!({"statement": format!("CREATE SINK CONNECTOR c WITH ('a'='{SECRET}');")}),
+        ),
     ] {
-        assert!(!text_of(topic, &key, &value).contains(SECRET), "{key} {value}");
+        assert!(
+            !text_of(topic, &key, &value).contains(SECRET),
+            "{key} {value}"
+        );
         assert!(text_of("orders", &key, &value).contains(SECRET));
     }
-    assert!(text_of("jobs", "task-1", &json!({"properties": {"password": SECRET}})).contains(SECRET));
+    assert!(
+        text_of(
+            "jobs",
+            "task-1",
+            &json!({"properties": {"password": SECRET}})
+        )
+        .contains(SECRET)
+    );
     assert!(text_of(commands, "k", &json!({"token": "identifies it"})).contains("identifies it"));
 }

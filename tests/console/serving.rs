@@ -17,36 +17,71 @@ fn an_unused_console_sends_no_requests_to_the_cluster() {
     let cluster = TcpListener::bind("127.0.0.1:0").expect("a port");
     cluster.set_nonblocking(true).expect("set");
     let address = cluster.local_addr().expect("bound").to_string();
-    let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &address]));
+    let console = Process::start(&mut ottla(&[
+        "ui",
+        "--port",
+        "0",
+        "--bootstrap-server",
+        &address,
+    ]));
     let browser = Browser::open(&console, None);
     assert_eq!(browser.ask("session", json!({}))["cluster"], address);
-    assert_eq!(cluster.accept().map(drop).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
+    assert_eq!(
+        cluster.accept().map(drop).map_err(|error| error.kind()),
+        Err(ErrorKind::WouldBlock)
+    );
 }
 
 #[test]
 fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
     let serve = Process::serve(&["--ephemeral"]);
-    let start = || Process::start(&mut ottla(&["ui", "--port", "0", "--timeout", "1000", "--bootstrap-server", &serve.broker()]));
+    let start = || {
+        Process::start(&mut ottla(&[
+            "ui",
+            "--port",
+            "0",
+            "--timeout",
+            "1000",
+            "--bootstrap-server",
+            &serve.broker(),
+        ]))
+    };
     let (console, unvisited) = (start(), start());
     let browser = Browser::open(&console, None);
-    let overview = eventually("it is checked", || Some(browser.post("overview", &json!({})).json()).filter(|it| it["isPartial"] == false));
-    assert_eq!((&overview["topics"], &overview["brokers"]), (&json!(0), &json!(1)));
+    let overview = eventually("it is checked", || {
+        Some(browser.post("overview", &json!({})).json()).filter(|it| it["isPartial"] == false)
+    });
+    assert_eq!(
+        (&overview["topics"], &overview["brokers"]),
+        (&json!(0), &json!(1))
+    );
     let problem = |route: &str| browser.post(route, &json!({})).json()["problem"].clone();
     assert!(
         problem("subjects")["kind"] == "absent"
-            && problem("subjects")["advice"].as_str().is_some_and(|it| it.contains("--schema-registry"))
+            && problem("subjects")["advice"]
+                .as_str()
+                .is_some_and(|it| it.contains("--schema-registry"))
     );
-    let acls = eventually("the broker answers in time", || Some(problem("acls")).filter(|it| it["kind"] != "unreachable"));
+    let acls = eventually("the broker answers in time", || {
+        Some(problem("acls")).filter(|it| it["kind"] != "unreachable")
+    });
     assert_eq!(acls["kind"], "unsupported");
 
     kill_process(Pid::from_child(&serve.child), Signal::KILL).expect("signalled");
     browser.post("group", &json!({"group": "wakes the sampler"}));
-    eventually("the list says why it is old", || (browser.ask("topics", json!({}))["stale"]["kind"] == "unreachable").then_some(()));
+    eventually("the list says why it is old", || {
+        (browser.ask("topics", json!({}))["stale"]["kind"] == "unreachable").then_some(())
+    });
     let late = Browser::open(&unvisited, None);
-    for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() != Kind::Change && route.name != "sql/kind") {
+    for (route, request) in authenticated_routes()
+        .filter(|(route, _)| route.kind() != Kind::Change && route.name != "sql/kind")
+    {
         let problem = late.post(route.name, &request).json()["problem"].clone();
         assert!(
-            ["unreachable", "absent"].iter().any(|kind| problem["kind"] == *kind) && problem["advice"] != "",
+            ["unreachable", "absent"]
+                .iter()
+                .any(|kind| problem["kind"] == *kind)
+                && problem["advice"] != "",
             "{}: {problem}",
             route.name
         );

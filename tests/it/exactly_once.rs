@@ -27,7 +27,10 @@ pub(crate) struct CrashCountdown {
 
 impl CrashCountdown {
     pub(crate) fn new(steps: i64) -> Arc<CrashCountdown> {
-        Arc::new(CrashCountdown { steps: AtomicI64::new(steps), over: Notify::new() })
+        Arc::new(CrashCountdown {
+            steps: AtomicI64::new(steps),
+            over: Notify::new(),
+        })
     }
 
     /// Counts down one step. At zero, the client hangs here until it is dropped.
@@ -41,22 +44,42 @@ impl CrashCountdown {
 
 fn config(kind: ClientKind, servers: &str, properties: &[(&str, &str)]) -> ClientConfig {
     let builder = ClientConfig::builder(kind).flag("bootstrap.servers", servers);
-    properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build().expect("valid")
+    properties
+        .iter()
+        .fold(builder, |builder, (key, value)| {
+            builder.property(*key, *value)
+        })
+        .build()
+        .expect("valid")
 }
 
 /// Runs one instance of the application until it crashes.
-pub(crate) async fn run_application(servers: String, group: Vec<(&'static str, &'static str)>, life: Arc<CrashCountdown>) {
+pub(crate) async fn run_application(
+    servers: String,
+    group: Vec<(&'static str, &'static str)>,
+    life: Arc<CrashCountdown>,
+) {
     loop {
         match copy(&servers, &group, &life).await {
             Ok(never) => never,
-            Err(ClientError::Transaction(TransactionError::Abortable(_)) | ClientError::TimedOut { .. }) => {}
+            Err(
+                ClientError::Transaction(TransactionError::Abortable(_))
+                | ClientError::TimedOut { .. },
+            ) => {}
             Err(error) => panic!("{error}"),
         }
     }
 }
 
-async fn copy(servers: &str, group: &[(&str, &str)], life: &CrashCountdown) -> Result<(), ClientError> {
-    let properties = [("transactional.id", "copier"), ("transaction.timeout.ms", "10000")];
+async fn copy(
+    servers: &str,
+    group: &[(&str, &str)],
+    life: &CrashCountdown,
+) -> Result<(), ClientError> {
+    let properties = [
+        ("transactional.id", "copier"),
+        ("transaction.timeout.ms", "10000"),
+    ];
     let producer = Producer::connect(&config(ClientKind::Producer, servers, &properties)).await?;
     producer.init_transactions().await?;
     let mut properties = vec![
@@ -67,10 +90,15 @@ async fn copy(servers: &str, group: &[(&str, &str)], life: &CrashCountdown) -> R
         ("max.poll.records", "10"),
     ];
     properties.extend_from_slice(group);
-    let consumer = Consumer::new(&config(ClientKind::Consumer, servers, &properties)).await.expect("connects");
+    let consumer = Consumer::new(&config(ClientKind::Consumer, servers, &properties))
+        .await
+        .expect("connects");
     consumer.subscribe(["in"]).expect("a group");
     loop {
-        let records = consumer.poll(Duration::from_millis(100)).await.expect("records");
+        let records = consumer
+            .poll(Duration::from_millis(100))
+            .await
+            .expect("records");
         life.step().await;
         if records.is_empty() {
             continue;
@@ -78,16 +106,31 @@ async fn copy(servers: &str, group: &[(&str, &str)], life: &CrashCountdown) -> R
         producer.begin_transaction()?;
         let mut offsets = BTreeMap::new();
         for record in &records {
-            let number: i64 = std::str::from_utf8(record.value.as_deref().expect("a value")).expect("text").parse().expect("a number");
+            let number: i64 = std::str::from_utf8(record.value.as_deref().expect("a value"))
+                .expect("text")
+                .parse()
+                .expect("a number");
             let value = (2 * number).to_string();
             let key = record.key.as_deref();
-            producer.send(ProducerRecord { topic: "out", key, value: Some(value.as_bytes()), ..Default::default() }).await?;
-            offsets.insert(TopicPartition::new(&*record.topic, record.partition), OffsetAndMetadata::from(record.offset + 1));
+            producer
+                .send(ProducerRecord {
+                    topic: "out",
+                    key,
+                    value: Some(value.as_bytes()),
+                    ..Default::default()
+                })
+                .await?;
+            offsets.insert(
+                TopicPartition::new(&*record.topic, record.partition),
+                OffsetAndMetadata::from(record.offset + 1),
+            );
             life.step().await;
         }
         producer.flush().await;
         life.step().await;
-        producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata().expect("a group")).await?;
+        producer
+            .send_offsets_to_transaction(&offsets, &consumer.group_metadata().expect("a group"))
+            .await?;
         life.step().await;
         let dies_during_the_commit = async {
             tokio::task::yield_now().await;
@@ -103,18 +146,34 @@ async fn copy(servers: &str, group: &[(&str, &str)], life: &CrashCountdown) -> R
 }
 
 pub(crate) async fn create_topics(servers: &str) {
-    let admin = Admin::connect(&config(ClientKind::Admin, servers, &[])).await.expect("connects");
-    let topic = |name: &str| NewTopic { name: name.to_owned(), num_partitions: Some(PARTITIONS), ..Default::default() };
-    for (name, outcome) in admin.create_topics(&[topic("in"), topic("out")], false).await {
+    let admin = Admin::connect(&config(ClientKind::Admin, servers, &[]))
+        .await
+        .expect("connects");
+    let topic = |name: &str| NewTopic {
+        name: name.to_owned(),
+        num_partitions: Some(PARTITIONS),
+        ..Default::default()
+    };
+    for (name, outcome) in admin
+        .create_topics(&[topic("in"), topic("out")], false)
+        .await
+    {
         outcome.unwrap_or_else(|error| panic!("{name}: {error}"));
     }
 }
 
 pub(crate) async fn write_input(servers: &str, numbers: RangeInclusive<i64>) {
-    let producer = Producer::connect(&config(ClientKind::Producer, servers, &[])).await.expect("connects");
+    let producer = Producer::connect(&config(ClientKind::Producer, servers, &[]))
+        .await
+        .expect("connects");
     for number in numbers {
         let text = number.to_string();
-        let record = ProducerRecord { topic: "in", key: Some(text.as_bytes()), value: Some(text.as_bytes()), ..Default::default() };
+        let record = ProducerRecord {
+            topic: "in",
+            key: Some(text.as_bytes()),
+            value: Some(text.as_bytes()),
+            ..Default::default()
+        };
         producer.send(record).await.expect("accepted");
     }
     assert!(producer.close(Duration::from_secs(60)).await);
@@ -122,16 +181,33 @@ pub(crate) async fn write_input(servers: &str, numbers: RangeInclusive<i64>) {
 
 /// Returns the committed values in the topic `out`, sorted.
 pub(crate) async fn committed_output(servers: &str) -> Vec<i64> {
-    let consumer = Consumer::new(&config(ClientKind::Consumer, servers, &[("isolation.level", "read_committed")])).await.expect("connects");
-    let partitions: Vec<TopicPartition> = (0..PARTITIONS).map(|partition| TopicPartition::new("out", partition)).collect();
+    let consumer = Consumer::new(&config(
+        ClientKind::Consumer,
+        servers,
+        &[("isolation.level", "read_committed")],
+    ))
+    .await
+    .expect("connects");
+    let partitions: Vec<TopicPartition> = (0..PARTITIONS)
+        .map(|partition| TopicPartition::new("out", partition))
+        .collect();
     consumer.assign(partitions.clone());
     consumer.seek_to_beginning(&partitions).expect("assigned");
     let mut numbers = Vec::new();
     for (partition, end) in consumer.end_offsets(&partitions).await {
         let end = end.expect("an end").offset;
         while consumer.position(&partition).await.expect("a position") < end {
-            for record in consumer.poll(Duration::from_millis(100)).await.expect("records") {
-                numbers.push(std::str::from_utf8(record.value.as_deref().expect("a value")).expect("text").parse().expect("a number"));
+            for record in consumer
+                .poll(Duration::from_millis(100))
+                .await
+                .expect("records")
+            {
+                numbers.push(
+                    std::str::from_utf8(record.value.as_deref().expect("a value"))
+                        .expect("text")
+                        .parse()
+                        .expect("a number"),
+                );
             }
         }
     }
@@ -149,7 +225,11 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
         "group.initial.rebalance.delay.ms=0",
     ];
     let mut options = vec!["--data".to_owned(), dir.display().to_string()];
-    options.extend(overrides.iter().flat_map(|it| ["--override".to_owned(), (*it).to_owned()]));
+    options.extend(
+        overrides
+            .iter()
+            .flat_map(|it| ["--override".to_owned(), (*it).to_owned()]),
+    );
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     let mut broker = Broker::start_with(&options);
     create_topics(&broker.address.to_string()).await;
@@ -161,16 +241,28 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
             broker = Broker::start_with(&options);
         }
         let life = CrashCountdown::new(random.below(60) as i64);
-        let running = tokio::spawn(run_application(broker.address.to_string(), group.clone(), Arc::clone(&life)));
+        let running = tokio::spawn(run_application(
+            broker.address.to_string(),
+            group.clone(),
+            Arc::clone(&life),
+        ));
         life.over.notified().await;
         running.abort();
         assert!(running.await.is_err_and(|error| error.is_cancelled()));
     }
     let servers = broker.address.to_string();
-    let running = tokio::spawn(run_application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
+    let running = tokio::spawn(run_application(
+        servers.clone(),
+        group,
+        CrashCountdown::new(i64::MAX),
+    ));
     wait_until_copied(&servers, &running).await;
     running.abort();
-    assert_eq!(committed_output(&servers).await, expected_output(RECORD_COUNT), "seed {seed}");
+    assert_eq!(
+        committed_output(&servers).await,
+        expected_output(RECORD_COUNT),
+        "seed {seed}"
+    );
 }
 
 pub(crate) fn expected_output(count: i64) -> Vec<i64> {
@@ -179,18 +271,37 @@ pub(crate) fn expected_output(count: i64) -> Vec<i64> {
 
 /// Waits until all current input has been copied and is visible to consumers.
 pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>) {
-    let admin = Admin::connect(&config(ClientKind::Admin, servers, &[])).await.expect("connects");
-    let inputs: Vec<TopicPartition> = (0..PARTITIONS).map(|partition| TopicPartition::new("in", partition)).collect();
-    let specs = inputs.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
-    let ends = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+    let admin = Admin::connect(&config(ClientKind::Admin, servers, &[]))
+        .await
+        .expect("connects");
+    let inputs: Vec<TopicPartition> = (0..PARTITIONS)
+        .map(|partition| TopicPartition::new("in", partition))
+        .collect();
+    let specs = inputs
+        .iter()
+        .map(|partition| (partition.clone(), OffsetSpec::Latest))
+        .collect();
+    let ends = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await;
     loop {
-        let offsets = admin.list_group_offsets("copiers", Some(&inputs), true).await.expect("offsets");
+        let offsets = admin
+            .list_group_offsets("copiers", Some(&inputs), true)
+            .await
+            .expect("offsets");
         let done = inputs.iter().all(|partition| {
             let end = ends[partition].as_ref().expect("an end").offset;
-            offsets.get(partition).is_some_and(|it| it.as_ref().is_ok_and(|it| it.as_ref().is_some_and(|it| it.offset == end)) || end == 0)
+            offsets.get(partition).is_some_and(|it| {
+                it.as_ref()
+                    .is_ok_and(|it| it.as_ref().is_some_and(|it| it.offset == end))
+                    || end == 0
+            })
         });
         // Check the output too, because the commit marker can reach the offsets topic first.
-        if done && output_ends(&admin, IsolationLevel::ReadCommitted).await == output_ends(&admin, IsolationLevel::ReadUncommitted).await {
+        if done
+            && output_ends(&admin, IsolationLevel::ReadCommitted).await
+                == output_ends(&admin, IsolationLevel::ReadUncommitted).await
+        {
             return;
         }
         assert!(!running.is_finished(), "the application ended");
@@ -199,14 +310,26 @@ pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>)
 }
 
 async fn output_ends(admin: &Admin, isolation_level: IsolationLevel) -> Vec<i64> {
-    let specs = (0..PARTITIONS).map(|partition| (TopicPartition::new("out", partition), OffsetSpec::Latest)).collect();
-    admin.list_offsets(&specs, isolation_level).await.into_values().map(|end| end.expect("an end").offset).collect()
+    let specs = (0..PARTITIONS)
+        .map(|partition| (TopicPartition::new("out", partition), OffsetSpec::Latest))
+        .collect();
+    admin
+        .list_offsets(&specs, isolation_level)
+        .await
+        .into_values()
+        .map(|end| end.expect("an end").offset)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_record_counts_once_with_a_classic_group() {
     let dir = tempfile::tempdir().expect("a directory");
-    run_with_crashes(dir.path(), vec![("group.instance.id", "one"), ("session.timeout.ms", "6000")], 11).await;
+    run_with_crashes(
+        dir.path(),
+        vec![("group.instance.id", "one"), ("session.timeout.ms", "6000")],
+        11,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -28,8 +28,13 @@ fn no_bytes_make_a_served_request_panic_or_allocate_much() {
             for _ in 0..ROUNDS {
                 let body = Bytes::from(bytes(&mut random, 200));
                 let len = body.len() as u64;
-                let held = allocation_counter::measure(|| drop((api.check)(body, version))).bytes_max;
-                assert!(held <= 64 * len + 1024, "{} v{version}: {held} bytes held for {len}", api.api.name());
+                let held =
+                    allocation_counter::measure(|| drop((api.check)(body, version))).bytes_max;
+                assert!(
+                    held <= 64 * len + 1024,
+                    "{} v{version}: {held} bytes held for {len}",
+                    api.api.name()
+                );
             }
         }
     }

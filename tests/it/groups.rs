@@ -6,9 +6,15 @@ use ottla::protocol::batch::Batches;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla::protocol::messages::leave_group_request::MemberIdentity;
-use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use ottla::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
+use ottla::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla::protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla::protocol::messages::*;
 use test_support::broker::Broker;
@@ -16,7 +22,12 @@ use test_support::connection::Connection;
 use test_support::files::data_dir;
 use test_support::wait::eventually;
 
-const OPTIONS: [&str; 4] = ["--override", "group.initial.rebalance.delay.ms=0", "--override", "offsets.topic.num.partitions=4"];
+const OPTIONS: [&str; 4] = [
+    "--override",
+    "group.initial.rebalance.delay.ms=0",
+    "--override",
+    "offsets.topic.num.partitions=4",
+];
 
 fn start() -> Broker {
     Broker::start_with(&[&["--ephemeral"], &OPTIONS[..]].concat())
@@ -31,7 +42,10 @@ fn start_in(dir: &std::path::Path) -> Broker {
 fn connect(broker: &Broker, group: &str) -> Connection {
     let mut connection = broker.connect();
     retry(|| {
-        let request = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
+        let request = FindCoordinatorRequest {
+            coordinator_keys: vec![group.to_owned()],
+            ..Default::default()
+        };
         connection.call(&request, 6).coordinators[0].error_code
     });
     retry(|| connection.call(&describe(group), 5).groups[0].error_code);
@@ -40,10 +54,14 @@ fn connect(broker: &Broker, group: &str) -> Connection {
 
 /// Retries while the coordinator is unavailable, like a real client.
 fn retry(mut ask: impl FnMut() -> i16) {
-    eventually("the coordinator is there", || match ErrorCode::from_code(ask()) {
-        ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => None,
-        ErrorCode::None => Some(()),
-        other => panic!("{other}"),
+    eventually("the coordinator is there", || {
+        match ErrorCode::from_code(ask()) {
+            ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::NotCoordinator => None,
+            ErrorCode::None => Some(()),
+            other => panic!("{other}"),
+        }
     });
 }
 
@@ -55,12 +73,16 @@ pub(crate) fn list_groups(
 ) -> Vec<list_groups_response::ListedGroup> {
     eventually("all groups are loaded", || {
         let response = connection.call(request, version);
-        (response.error_code != ErrorCode::CoordinatorLoadInProgress.code()).then_some(response.groups)
+        (response.error_code != ErrorCode::CoordinatorLoadInProgress.code())
+            .then_some(response.groups)
     })
 }
 
 fn describe(group: &str) -> DescribeGroupsRequest {
-    DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() }
+    DescribeGroupsRequest {
+        groups: vec![group.to_owned()],
+        ..Default::default()
+    }
 }
 
 struct Member {
@@ -73,7 +95,13 @@ struct Member {
 
 impl Member {
     fn new(broker: &Broker, group: &'static str, instance: Option<&'static str>) -> Member {
-        Member { connection: connect(broker, group), group, instance, member_id: String::new(), generation: -1 }
+        Member {
+            connection: connect(broker, group),
+            group,
+            instance,
+            member_id: String::new(),
+            generation: -1,
+        }
     }
 
     fn join_request(&self) -> JoinGroupRequest {
@@ -86,7 +114,11 @@ impl Member {
             session_timeout_ms: 30_000,
             rebalance_timeout_ms: 30_000,
             protocol_type: "consumer".to_owned(),
-            protocols: vec![JoinGroupRequestProtocol { name: "range".to_owned(), metadata, ..Default::default() }],
+            protocols: vec![JoinGroupRequestProtocol {
+                name: "range".to_owned(),
+                metadata,
+                ..Default::default()
+            }],
             ..Default::default()
         }
     }
@@ -97,7 +129,10 @@ impl Member {
     }
 
     fn receive_join(&mut self) -> JoinGroupResponse {
-        let response = self.connection.receive::<JoinGroupRequest>(9).expect("a response");
+        let response = self
+            .connection
+            .receive::<JoinGroupRequest>(9)
+            .expect("a response");
         if response.error_code == ErrorCode::MemberIdRequired.code() {
             self.member_id = response.member_id;
             self.send_join();
@@ -134,8 +169,13 @@ impl Member {
     }
 
     fn receive_sync(&mut self) -> Result<Bytes, ErrorCode> {
-        let response = self.connection.receive::<SyncGroupRequest>(5).expect("a response");
-        ErrorCode::from_code(response.error_code).into_result().map(|()| response.assignment)
+        let response = self
+            .connection
+            .receive::<SyncGroupRequest>(5)
+            .expect("a response");
+        ErrorCode::from_code(response.error_code)
+            .into_result()
+            .map(|()| response.assignment)
     }
 
     /// Joins as the group's only member, and receives the assignment.
@@ -158,18 +198,39 @@ impl Member {
     }
 
     fn commit(&mut self, topic: &str, partition: i32, offset: i64) -> ErrorCode {
-        let request = commit_request(self.group, &self.member_id, self.generation, topic, partition, offset);
+        let request = commit_request(
+            self.group,
+            &self.member_id,
+            self.generation,
+            topic,
+            partition,
+            offset,
+        );
         ErrorCode::from_code(self.connection.call(&request, 8).topics[0].partitions[0].error_code)
     }
 
     fn leave(&mut self) -> ErrorCode {
-        let member = MemberIdentity { member_id: self.member_id.clone(), ..Default::default() };
-        let request = LeaveGroupRequest { group_id: self.group.to_owned(), members: vec![member], ..Default::default() };
+        let member = MemberIdentity {
+            member_id: self.member_id.clone(),
+            ..Default::default()
+        };
+        let request = LeaveGroupRequest {
+            group_id: self.group.to_owned(),
+            members: vec![member],
+            ..Default::default()
+        };
         ErrorCode::from_code(self.connection.call(&request, 5).members[0].error_code)
     }
 }
 
-fn commit_request(group: &str, member_id: &str, generation: i32, topic: &str, partition: i32, offset: i64) -> OffsetCommitRequest {
+fn commit_request(
+    group: &str,
+    member_id: &str,
+    generation: i32,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition {
         partition_index: partition,
         committed_offset: offset,
@@ -177,7 +238,11 @@ fn commit_request(group: &str, member_id: &str, generation: i32, topic: &str, pa
         committed_metadata: Some("note".to_owned()),
         ..Default::default()
     };
-    let topic = OffsetCommitRequestTopic { name: topic.to_owned(), partitions: vec![partition], ..Default::default() };
+    let topic = OffsetCommitRequestTopic {
+        name: topic.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
     OffsetCommitRequest {
         group_id: group.to_owned(),
         member_id: member_id.to_owned(),
@@ -188,12 +253,28 @@ fn commit_request(group: &str, member_id: &str, generation: i32, topic: &str, pa
 }
 
 fn offsets(connection: &mut Connection, group: &str) -> Vec<(String, i32, i64)> {
-    let group = OffsetFetchRequestGroup { group_id: group.to_owned(), topics: None, ..Default::default() };
-    let response = connection.call(&OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() }, 9);
+    let group = OffsetFetchRequestGroup {
+        group_id: group.to_owned(),
+        topics: None,
+        ..Default::default()
+    };
+    let response = connection.call(
+        &OffsetFetchRequest {
+            groups: vec![group],
+            require_stable: true,
+            ..Default::default()
+        },
+        9,
+    );
     assert_eq!(response.groups[0].error_code, 0);
     let topics = response.groups.into_iter().flat_map(|group| group.topics);
-    let mut all: Vec<_> =
-        topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.name.clone(), p.partition_index, p.committed_offset))).collect();
+    let mut all: Vec<_> = topics
+        .flat_map(|t| {
+            t.partitions
+                .into_iter()
+                .map(move |p| (t.name.clone(), p.partition_index, p.committed_offset))
+        })
+        .collect();
     all.sort();
     all
 }
@@ -223,7 +304,10 @@ fn two_members_share_a_group() {
     first.send_sync(&[(&ids.0, "one"), (&ids.1, "two")]);
     assert_eq!(first.receive_sync(), Ok(Bytes::from_static(b"one")));
     assert_eq!(second.receive_sync(), Ok(Bytes::from_static(b"two")));
-    assert_eq!((first.heartbeat(), second.heartbeat()), (ErrorCode::None, ErrorCode::None));
+    assert_eq!(
+        (first.heartbeat(), second.heartbeat()),
+        (ErrorCode::None, ErrorCode::None)
+    );
     assert_eq!(second.leave(), ErrorCode::None);
     assert_eq!(first.heartbeat(), ErrorCode::RebalanceInProgress);
     assert_eq!(first.join().members.len(), 1);
@@ -243,10 +327,17 @@ fn groups_and_offsets_survive_a_kill() {
 
     let broker = start_in(&dir);
     member.connection = connect(&broker, "g");
-    assert_eq!(member.heartbeat(), ErrorCode::None, "the member is still one, of the same generation");
+    assert_eq!(
+        member.heartbeat(),
+        ErrorCode::None,
+        "the member is still one, of the same generation"
+    );
     member.send_sync(&[]);
     assert_eq!(member.receive_sync(), Ok(Bytes::from_static(b"all")));
-    assert_eq!(offsets(&mut member.connection, "g"), [("t".to_owned(), 0, 11), ("t".to_owned(), 1, 20)]);
+    assert_eq!(
+        offsets(&mut member.connection, "g"),
+        [("t".to_owned(), 0, 11), ("t".to_owned(), 1, 20)]
+    );
     assert_eq!(member.commit("t", 1, 21), ErrorCode::None);
     assert_eq!(member.leave(), ErrorCode::None);
     broker.kill();
@@ -254,8 +345,14 @@ fn groups_and_offsets_survive_a_kill() {
     let broker = start_in(&dir);
     let mut connection = connect(&broker, "g");
     let group = connection.call(&describe("g"), 6).groups.remove(0);
-    assert_eq!((group.group_state.as_str(), group.protocol_type.as_str()), ("Empty", "consumer"));
-    assert_eq!(offsets(&mut connection, "g"), [("t".to_owned(), 0, 11), ("t".to_owned(), 1, 21)]);
+    assert_eq!(
+        (group.group_state.as_str(), group.protocol_type.as_str()),
+        ("Empty", "consumer")
+    );
+    assert_eq!(
+        offsets(&mut connection, "g"),
+        [("t".to_owned(), 0, 11), ("t".to_owned(), 1, 21)]
+    );
 }
 
 #[test]
@@ -270,16 +367,28 @@ fn a_torn_offsets_log_loses_only_its_tail() {
             assert_eq!(response.topics[0].partitions[0].error_code, 0);
         }
         broker.kill();
-        let mut logs = (0..4).map(|n| dir.join(format!("__consumer_offsets-{n}/00000000000000000000.log")));
-        let log = logs.find(|log| std::fs::metadata(log).is_ok_and(|log| log.len() > 0)).expect("one holds the group");
+        let mut logs =
+            (0..4).map(|n| dir.join(format!("__consumer_offsets-{n}/00000000000000000000.log")));
+        let log = logs
+            .find(|log| std::fs::metadata(log).is_ok_and(|log| log.len() > 0))
+            .expect("one holds the group");
         let mut content = std::fs::read(&log).expect("read");
-        let last = Batches::new(&content).map_while(Result::ok).last().expect("a batch").header().size_bytes();
+        let last = Batches::new(&content)
+            .map_while(Result::ok)
+            .last()
+            .expect("a batch")
+            .header()
+            .size_bytes();
         let (size, tear) = (content.len(), content.len() - last / 2);
         content.truncate(tear);
         content.resize(if is_zeroed { size } else { tear }, 0);
         std::fs::write(&log, content).expect("written");
         broker = start_in(&dir);
-        assert_eq!(offsets(&mut connect(&broker, "g"), "g"), [("t".to_owned(), 0, 4)], "zeroed: {is_zeroed}");
+        assert_eq!(
+            offsets(&mut connect(&broker, "g"), "g"),
+            [("t".to_owned(), 0, 4)],
+            "zeroed: {is_zeroed}"
+        );
     }
 }
 
@@ -296,14 +405,25 @@ fn a_static_member_keeps_its_place_over_its_own_and_the_brokers_restart() {
     let mut successor = Member::new(&broker, "g", Some("i1"));
     let response = successor.join();
     assert_eq!(response.generation_id, 1, "no rebalance");
-    assert!(response.skip_assignment && response.leader == response.member_id && response.member_id != old_id);
+    assert!(
+        response.skip_assignment
+            && response.leader == response.member_id
+            && response.member_id != old_id
+    );
     successor.send_sync(&[]);
     assert_eq!(successor.receive_sync(), Ok(Bytes::from_static(b"all")));
     member.connection = connect(&broker, "g");
     assert_eq!(member.heartbeat(), ErrorCode::FencedInstanceId);
     // An operator removes the static member by its instance id.
-    let identity = MemberIdentity { group_instance_id: Some("i1".to_owned()), ..Default::default() };
-    let request = LeaveGroupRequest { group_id: "g".to_owned(), members: vec![identity], ..Default::default() };
+    let identity = MemberIdentity {
+        group_instance_id: Some("i1".to_owned()),
+        ..Default::default()
+    };
+    let request = LeaveGroupRequest {
+        group_id: "g".to_owned(),
+        members: vec![identity],
+        ..Default::default()
+    };
     assert_eq!(member.connection.call(&request, 5).members[0].error_code, 0);
     assert_eq!(successor.heartbeat(), ErrorCode::UnknownMemberId);
 }
@@ -320,7 +440,11 @@ fn every_version_of_membership_is_served() {
             member.member_id = response.member_id;
             response = member.connection.call(&member.join_request(), version);
         }
-        assert_eq!((response.error_code, response.members.len()), (0, 1), "JoinGroup {version}");
+        assert_eq!(
+            (response.error_code, response.members.len()),
+            (0, 1),
+            "JoinGroup {version}"
+        );
         assert_eq!(response.protocol_name.as_deref(), Some("range"));
         (member.member_id, member.generation) = (response.member_id, response.generation_id);
         let sync = SyncGroupRequest {
@@ -331,35 +455,83 @@ fn every_version_of_membership_is_served() {
             protocol_name: (version >= 5).then(|| "range".to_owned()),
             ..Default::default()
         };
-        assert_eq!(member.connection.call(&sync, version.min(5)).error_code, 0, "SyncGroup {version}");
+        assert_eq!(
+            member.connection.call(&sync, version.min(5)).error_code,
+            0,
+            "SyncGroup {version}"
+        );
         let heartbeat = HeartbeatRequest {
             group_id: "g".to_owned(),
             generation_id: member.generation,
             member_id: member.member_id.clone(),
             ..Default::default()
         };
-        assert_eq!(member.connection.call(&heartbeat, version.min(4)).error_code, 0, "Heartbeat {version}");
-        let group = member.connection.call(&describe("g"), version.min(6)).groups.remove(0);
-        assert_eq!((group.group_state.as_str(), group.members.len()), ("Stable", 1), "DescribeGroups {version}");
+        assert_eq!(
+            member
+                .connection
+                .call(&heartbeat, version.min(4))
+                .error_code,
+            0,
+            "Heartbeat {version}"
+        );
+        let group = member
+            .connection
+            .call(&describe("g"), version.min(6))
+            .groups
+            .remove(0);
+        assert_eq!(
+            (group.group_state.as_str(), group.members.len()),
+            ("Stable", 1),
+            "DescribeGroups {version}"
+        );
         assert_eq!(group.members[0].client_host, "/127.0.0.1");
-        let listed = list_groups(&mut member.connection, &ListGroupsRequest::default(), version.min(5));
+        let listed = list_groups(
+            &mut member.connection,
+            &ListGroupsRequest::default(),
+            version.min(5),
+        );
         assert_eq!(listed.len(), 1, "ListGroups {version}");
         let leave_version = version.min(5);
         let leave = match leave_version {
-            0..=2 => LeaveGroupRequest { group_id: "g".to_owned(), member_id: member.member_id.clone(), ..Default::default() },
+            0..=2 => LeaveGroupRequest {
+                group_id: "g".to_owned(),
+                member_id: member.member_id.clone(),
+                ..Default::default()
+            },
             _ => {
-                let identity = MemberIdentity { member_id: member.member_id.clone(), ..Default::default() };
-                LeaveGroupRequest { group_id: "g".to_owned(), members: vec![identity], ..Default::default() }
+                let identity = MemberIdentity {
+                    member_id: member.member_id.clone(),
+                    ..Default::default()
+                };
+                LeaveGroupRequest {
+                    group_id: "g".to_owned(),
+                    members: vec![identity],
+                    ..Default::default()
+                }
             }
         };
-        assert_eq!(member.connection.call(&leave, leave_version).error_code, 0, "LeaveGroup {version}");
+        assert_eq!(
+            member.connection.call(&leave, leave_version).error_code,
+            0,
+            "LeaveGroup {version}"
+        );
         // Versions without a member list report the member's error at the top level.
         let again = member.connection.call(&leave, leave_version);
-        let code = if leave_version < 3 { again.error_code } else { again.members[0].error_code };
+        let code = if leave_version < 3 {
+            again.error_code
+        } else {
+            again.members[0].error_code
+        };
         assert_eq!(ErrorCode::from_code(code), ErrorCode::UnknownMemberId);
     }
-    let nameless = SyncGroupRequest { group_id: "g".to_owned(), ..Default::default() };
-    assert_eq!(member.connection.call(&nameless, 5).error_code, ErrorCode::InconsistentGroupProtocol.code());
+    let nameless = SyncGroupRequest {
+        group_id: "g".to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(
+        member.connection.call(&nameless, 5).error_code,
+        ErrorCode::InconsistentGroupProtocol.code()
+    );
 }
 
 #[test]
@@ -372,42 +544,113 @@ fn every_version_of_offsets_is_served() {
         let mut request = commit_request("g", "", -1, "t", 0, i64::from(version));
         request.topics[0].topic_id = topic_id;
         let response = connection.call(&request, version);
-        assert_eq!(response.topics[0].partitions[0].error_code, 0, "OffsetCommit {version}");
-        assert_eq!(response.topics[0].topic_id, if version >= 10 { topic_id } else { Uuid::ZERO });
+        assert_eq!(
+            response.topics[0].partitions[0].error_code, 0,
+            "OffsetCommit {version}"
+        );
+        assert_eq!(
+            response.topics[0].topic_id,
+            if version >= 10 { topic_id } else { Uuid::ZERO }
+        );
     }
     for version in 1..=7 {
-        let topic = OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0, 1], ..Default::default() };
-        let request =
-            OffsetFetchRequest { group_id: "g".to_owned(), topics: Some(vec![topic]), require_stable: version >= 7, ..Default::default() };
+        let topic = OffsetFetchRequestTopic {
+            name: "t".to_owned(),
+            partition_indexes: vec![0, 1],
+            ..Default::default()
+        };
+        let request = OffsetFetchRequest {
+            group_id: "g".to_owned(),
+            topics: Some(vec![topic]),
+            require_stable: version >= 7,
+            ..Default::default()
+        };
         let response = connection.call(&request, version);
-        let found: Vec<_> = response.topics[0].partitions.iter().map(|p| (p.committed_offset, p.error_code)).collect();
+        let found: Vec<_> = response.topics[0]
+            .partitions
+            .iter()
+            .map(|p| (p.committed_offset, p.error_code))
+            .collect();
         assert_eq!(found, [(10, 0), (-1, 0)], "OffsetFetch {version}");
         if version >= 2 {
-            let all = connection.call(&OffsetFetchRequest { topics: None, ..request }, version);
-            assert_eq!((all.error_code, all.topics.len(), all.topics[0].partitions.len()), (0, 1, 1), "OffsetFetch {version}");
+            let all = connection.call(
+                &OffsetFetchRequest {
+                    topics: None,
+                    ..request
+                },
+                version,
+            );
+            assert_eq!(
+                (
+                    all.error_code,
+                    all.topics.len(),
+                    all.topics[0].partitions.len()
+                ),
+                (0, 1, 1),
+                "OffsetFetch {version}"
+            );
         }
     }
     for version in 8..=10 {
-        let topic = OffsetFetchRequestTopics { name: "t".to_owned(), topic_id, partition_indexes: vec![0], ..Default::default() };
-        let group = |group: &str, topics: Option<Vec<OffsetFetchRequestTopics>>| OffsetFetchRequestGroup {
-            group_id: group.to_owned(),
-            topics,
+        let topic = OffsetFetchRequestTopics {
+            name: "t".to_owned(),
+            topic_id,
+            partition_indexes: vec![0],
             ..Default::default()
         };
-        let groups = vec![group("g", Some(vec![topic.clone()])), group("g", None), group("other", Some(vec![topic]))];
-        let response = connection.call(&OffsetFetchRequest { groups, ..Default::default() }, version);
-        let found: Vec<_> = response.groups.iter().map(|g| g.topics[0].partitions[0].committed_offset).collect();
+        let group =
+            |group: &str, topics: Option<Vec<OffsetFetchRequestTopics>>| OffsetFetchRequestGroup {
+                group_id: group.to_owned(),
+                topics,
+                ..Default::default()
+            };
+        let groups = vec![
+            group("g", Some(vec![topic.clone()])),
+            group("g", None),
+            group("other", Some(vec![topic])),
+        ];
+        let response = connection.call(
+            &OffsetFetchRequest {
+                groups,
+                ..Default::default()
+            },
+            version,
+        );
+        let found: Vec<_> = response
+            .groups
+            .iter()
+            .map(|g| g.topics[0].partitions[0].committed_offset)
+            .collect();
         assert_eq!(found, [10, 10, -1], "OffsetFetch {version}");
         let first = &response.groups[1].topics[0];
-        assert_eq!((first.name.as_str(), first.topic_id), if version >= 10 { ("", topic_id) } else { ("t", Uuid::ZERO) });
+        assert_eq!(
+            (first.name.as_str(), first.topic_id),
+            if version >= 10 {
+                ("", topic_id)
+            } else {
+                ("t", Uuid::ZERO)
+            }
+        );
         assert_eq!(first.partitions[0].metadata.as_deref(), Some("note"));
         assert_eq!(first.partitions[0].committed_leader_epoch, 3);
     }
 }
 
 fn topic_id(connection: &mut Connection, name: &str) -> Uuid {
-    let topic = metadata_request::MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
-    connection.call(&MetadataRequest { topics: Some(vec![topic]), ..Default::default() }, 12).topics[0].topic_id
+    let topic = metadata_request::MetadataRequestTopic {
+        name: Some(name.to_owned()),
+        ..Default::default()
+    };
+    connection
+        .call(
+            &MetadataRequest {
+                topics: Some(vec![topic]),
+                ..Default::default()
+            },
+            12,
+        )
+        .topics[0]
+        .topic_id
 }
 
 #[test]
@@ -419,25 +662,51 @@ fn commits_for_unknown_partitions_fail_individually() {
     let mut second = request.topics[0].partitions[0].clone();
     second.partition_index = 7;
     request.topics[0].partitions.push(second);
-    request.topics.extend(commit_request("g", "", -1, "nope", 0, 1).topics);
+    request
+        .topics
+        .extend(commit_request("g", "", -1, "nope", 0, 1).topics);
     let response = connection.call(&request, 9);
     let mut codes: Vec<_> = response
         .topics
         .iter()
-        .flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p.partition_index, ErrorCode::from_code(p.error_code))))
+        .flat_map(|t| {
+            t.partitions.iter().map(|p| {
+                (
+                    t.name.as_str(),
+                    p.partition_index,
+                    ErrorCode::from_code(p.error_code),
+                )
+            })
+        })
         .collect();
     codes.sort_by_key(|&(name, partition, _)| (name, partition));
     let unknown = ErrorCode::UnknownTopicOrPartition;
-    assert_eq!(codes, [("nope", 0, unknown), ("t", 0, ErrorCode::None), ("t", 7, unknown)]);
+    assert_eq!(
+        codes,
+        [
+            ("nope", 0, unknown),
+            ("t", 0, ErrorCode::None),
+            ("t", 7, unknown)
+        ]
+    );
     // Since version 10, commits identify topics by id.
     let mut by_id = commit_request("g", "", -1, "", 0, 1);
     by_id.topics[0].topic_id = Uuid::from_u128(5);
     let response = connection.call(&by_id, 10);
-    assert_eq!(ErrorCode::from_code(response.topics[0].partitions[0].error_code), ErrorCode::UnknownTopicId);
+    assert_eq!(
+        ErrorCode::from_code(response.topics[0].partitions[0].error_code),
+        ErrorCode::UnknownTopicId
+    );
     // A commit with a generation for an unknown group.
-    for (version, error) in [(8, ErrorCode::IllegalGeneration), (9, ErrorCode::GroupIdNotFound)] {
+    for (version, error) in [
+        (8, ErrorCode::IllegalGeneration),
+        (9, ErrorCode::GroupIdNotFound),
+    ] {
         let response = connection.call(&commit_request("nobody", "m", 3, "t", 0, 1), version);
-        assert_eq!(ErrorCode::from_code(response.topics[0].partitions[0].error_code), error);
+        assert_eq!(
+            ErrorCode::from_code(response.topics[0].partitions[0].error_code),
+            error
+        );
     }
 }
 
@@ -448,33 +717,87 @@ fn groups_are_listed_described_and_deleted() {
     member.connection.create_topic("t", 1);
     member.join_alone();
     let mut connection = connect(&broker, "idle");
-    assert_eq!(connection.call(&commit_request("idle", "", -1, "t", 0, 1), 9).topics[0].partitions[0].error_code, 0);
+    assert_eq!(
+        connection
+            .call(&commit_request("idle", "", -1, "t", 0, 1), 9)
+            .topics[0]
+            .partitions[0]
+            .error_code,
+        0
+    );
     let list = |connection: &mut Connection, states: &[&str], types: &[&str]| {
         let owned = |list: &[&str]| list.iter().map(|&s| s.to_owned()).collect();
-        let request = ListGroupsRequest { states_filter: owned(states), types_filter: owned(types), ..Default::default() };
+        let request = ListGroupsRequest {
+            states_filter: owned(states),
+            types_filter: owned(types),
+            ..Default::default()
+        };
         let mut groups = list_groups(connection, &request, 5);
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        groups.into_iter().map(|g| format!("{} {} {} {}", g.group_id, g.protocol_type, g.group_state, g.group_type)).collect::<Vec<_>>()
+        groups
+            .into_iter()
+            .map(|g| {
+                format!(
+                    "{} {} {} {}",
+                    g.group_id, g.protocol_type, g.group_state, g.group_type
+                )
+            })
+            .collect::<Vec<_>>()
     };
-    assert_eq!(list(&mut connection, &[], &[]), ["active consumer Stable classic", "idle  Empty classic"]);
-    assert_eq!(list(&mut connection, &["stable"], &["CLASSIC"]), ["active consumer Stable classic"]);
+    assert_eq!(
+        list(&mut connection, &[], &[]),
+        ["active consumer Stable classic", "idle  Empty classic"]
+    );
+    assert_eq!(
+        list(&mut connection, &["stable"], &["CLASSIC"]),
+        ["active consumer Stable classic"]
+    );
     assert_eq!(list(&mut connection, &[], &["consumer"]), [""; 0]);
     let mut request = describe("active");
     request.include_authorized_operations = true;
     request.groups.push("nobody".to_owned());
     let groups = connection.call(&request, 6).groups;
-    assert_eq!((groups[0].protocol_data.as_str(), groups[0].authorized_operations), ("range", 3400));
-    assert_eq!((groups[1].group_state.as_str(), groups[1].error_code), ("Dead", ErrorCode::GroupIdNotFound.code()));
+    assert_eq!(
+        (
+            groups[0].protocol_data.as_str(),
+            groups[0].authorized_operations
+        ),
+        ("range", 3400)
+    );
+    assert_eq!(
+        (groups[1].group_state.as_str(), groups[1].error_code),
+        ("Dead", ErrorCode::GroupIdNotFound.code())
+    );
     for version in 0..=2 {
         let names = ["active", "nobody", "active"].map(str::to_owned).to_vec();
-        let results = connection.call(&DeleteGroupsRequest { groups_names: names, ..Default::default() }, version).results;
-        let codes: Vec<_> = results.iter().map(|r| ErrorCode::from_code(r.error_code)).collect();
-        assert_eq!(codes, [ErrorCode::NonEmptyGroup, ErrorCode::GroupIdNotFound]);
+        let results = connection
+            .call(
+                &DeleteGroupsRequest {
+                    groups_names: names,
+                    ..Default::default()
+                },
+                version,
+            )
+            .results;
+        let codes: Vec<_> = results
+            .iter()
+            .map(|r| ErrorCode::from_code(r.error_code))
+            .collect();
+        assert_eq!(
+            codes,
+            [ErrorCode::NonEmptyGroup, ErrorCode::GroupIdNotFound]
+        );
     }
-    let request = DeleteGroupsRequest { groups_names: vec!["idle".to_owned()], ..Default::default() };
+    let request = DeleteGroupsRequest {
+        groups_names: vec!["idle".to_owned()],
+        ..Default::default()
+    };
     assert_eq!(connection.call(&request, 2).results[0].error_code, 0);
     assert_eq!(offsets(&mut connection, "idle"), []);
-    assert_eq!(list(&mut connection, &[], &[]), ["active consumer Stable classic"]);
+    assert_eq!(
+        list(&mut connection, &[], &[]),
+        ["active consumer Stable classic"]
+    );
 }
 
 #[test]
@@ -489,7 +812,10 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
     }
     let topic = |name: &str| OffsetDeleteRequestTopic {
         name: name.to_owned(),
-        partitions: vec![OffsetDeleteRequestPartition { partition_index: 0, ..Default::default() }],
+        partitions: vec![OffsetDeleteRequestPartition {
+            partition_index: 0,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     let delete = |group: &str| OffsetDeleteRequest {
@@ -498,15 +824,44 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
         ..Default::default()
     };
     let response = member.connection.call(&delete("g"), 0);
-    let mut codes: Vec<_> = response.topics.iter().map(|t| (t.name.as_str(), ErrorCode::from_code(t.partitions[0].error_code))).collect();
+    let mut codes: Vec<_> = response
+        .topics
+        .iter()
+        .map(|t| {
+            (
+                t.name.as_str(),
+                ErrorCode::from_code(t.partitions[0].error_code),
+            )
+        })
+        .collect();
     codes.sort_by_key(|&(name, _)| name);
-    let expected = [("nope", ErrorCode::UnknownTopicOrPartition), ("t", ErrorCode::GroupSubscribedToTopic), ("u", ErrorCode::None)];
+    let expected = [
+        ("nope", ErrorCode::UnknownTopicOrPartition),
+        ("t", ErrorCode::GroupSubscribedToTopic),
+        ("u", ErrorCode::None),
+    ];
     assert_eq!(codes, expected);
-    assert_eq!(member.connection.call(&delete("nobody"), 0).error_code, ErrorCode::GroupIdNotFound.code());
-    assert_eq!(offsets(&mut member.connection, "g"), [("t".to_owned(), 0, 5)]);
-    let state = delete_topics_request::DeleteTopicState { name: Some("t".to_owned()), ..Default::default() };
-    let request = DeleteTopicsRequest { topics: vec![state], timeout_ms: 30_000, ..Default::default() };
-    assert_eq!(member.connection.call(&request, 6).responses[0].error_code, 0);
+    assert_eq!(
+        member.connection.call(&delete("nobody"), 0).error_code,
+        ErrorCode::GroupIdNotFound.code()
+    );
+    assert_eq!(
+        offsets(&mut member.connection, "g"),
+        [("t".to_owned(), 0, 5)]
+    );
+    let state = delete_topics_request::DeleteTopicState {
+        name: Some("t".to_owned()),
+        ..Default::default()
+    };
+    let request = DeleteTopicsRequest {
+        topics: vec![state],
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    assert_eq!(
+        member.connection.call(&request, 6).responses[0].error_code,
+        0
+    );
     // The offsets are deleted asynchronously after the topic is deleted.
     while !offsets(&mut member.connection, "g").is_empty() {
         std::thread::yield_now();
@@ -517,22 +872,54 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
 fn every_kind_of_coordinator_is_found() {
     let broker = start();
     let mut connection = broker.connect();
-    let node = |response: &FindCoordinatorResponse| (response.error_code, response.host.clone(), response.port);
+    let node = |response: &FindCoordinatorResponse| {
+        (response.error_code, response.host.clone(), response.port)
+    };
     let here = (0, "127.0.0.1".to_owned(), i32::from(broker.address.port()));
     for version in 0..=3 {
-        let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
+        let request = FindCoordinatorRequest {
+            key: "g".to_owned(),
+            ..Default::default()
+        };
         assert_eq!(node(&connection.call(&request, version)), here);
     }
-    let bad = FindCoordinatorRequest { key: "g".to_owned(), key_type: 9, ..Default::default() };
-    assert_eq!(node(&connection.call(&bad, 3)), (ErrorCode::InvalidRequest.code(), String::new(), -1));
-    for (key_type, keys, version) in
-        [(0, ["a", "b"], 4), (1, ["a", "b"], 5), (2, ["g:AAAAAAAAAAAAAAAAAAAAAQ:0", "h:i:AAAAAAAAAAAAAAAAAAAAAQ:1"], 6)]
-    {
-        let request = FindCoordinatorRequest { coordinator_keys: keys.map(str::to_owned).to_vec(), key_type, ..Default::default() };
+    let bad = FindCoordinatorRequest {
+        key: "g".to_owned(),
+        key_type: 9,
+        ..Default::default()
+    };
+    assert_eq!(
+        node(&connection.call(&bad, 3)),
+        (ErrorCode::InvalidRequest.code(), String::new(), -1)
+    );
+    for (key_type, keys, version) in [
+        (0, ["a", "b"], 4),
+        (1, ["a", "b"], 5),
+        (
+            2,
+            ["g:AAAAAAAAAAAAAAAAAAAAAQ:0", "h:i:AAAAAAAAAAAAAAAAAAAAAQ:1"],
+            6,
+        ),
+    ] {
+        let request = FindCoordinatorRequest {
+            coordinator_keys: keys.map(str::to_owned).to_vec(),
+            key_type,
+            ..Default::default()
+        };
         let found = connection.call(&request, version).coordinators;
-        let keys_found: Vec<_> = found.iter().map(|c| (c.key.as_str(), c.error_code, c.port)).collect();
+        let keys_found: Vec<_> = found
+            .iter()
+            .map(|c| (c.key.as_str(), c.error_code, c.port))
+            .collect();
         assert_eq!(keys_found, keys.map(|key| (key, 0, here.2)));
     }
-    let request = FindCoordinatorRequest { coordinator_keys: vec!["no partition".to_owned()], key_type: 2, ..Default::default() };
-    assert_eq!(connection.call(&request, 6).coordinators[0].error_code, ErrorCode::InvalidRequest.code());
+    let request = FindCoordinatorRequest {
+        coordinator_keys: vec!["no partition".to_owned()],
+        key_type: 2,
+        ..Default::default()
+    };
+    assert_eq!(
+        connection.call(&request, 6).coordinators[0].error_code,
+        ErrorCode::InvalidRequest.code()
+    );
 }

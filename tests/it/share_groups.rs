@@ -14,13 +14,18 @@ use ottla::protocol::messages::alter_share_group_offsets_request::{
 use ottla::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use ottla::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use ottla::protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
-use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla::protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
+use ottla::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla::protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
 use ottla::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use ottla::protocol::messages::share_fetch_response::PartitionData;
 use ottla::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
-    FindCoordinatorRequest, IncrementalAlterConfigsRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
+    AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use test_support::broker::Broker;
@@ -38,14 +43,25 @@ const RENEW: i8 = 4;
 
 /// Starts a broker that assigns share group partitions without delay.
 fn start(dir: &Path) -> Broker {
-    Broker::start_with(&["--data", &dir.display().to_string(), "--override", "group.share.assignment.interval.ms=0"])
+    Broker::start_with(&[
+        "--data",
+        &dir.display().to_string(),
+        "--override",
+        "group.share.assignment.interval.ms=0",
+    ])
 }
 
 /// Creates a one-partition topic with `records` records, and a group that starts at the earliest.
 fn create_topic_and_group(broker: &Broker, records: usize) -> Connection {
     let mut connection = broker.connect();
     // Creates `__consumer_offsets`.
-    connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
+    connection.call(
+        &FindCoordinatorRequest {
+            key: GROUP.to_owned(),
+            ..Default::default()
+        },
+        3,
+    );
     connection.create_topic("t", 1);
     let values: Vec<String> = (0..records).map(|at| format!("value {at}")).collect();
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
@@ -55,15 +71,29 @@ fn create_topic_and_group(broker: &Broker, records: usize) -> Connection {
 }
 
 fn set_group_config(connection: &mut Connection, name: &str, value: &str) {
-    let config = AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() };
+    let config = AlterableConfig {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        ..Default::default()
+    };
     let resource = AlterConfigsResource {
         resource_type: GROUP_RESOURCE,
         resource_name: GROUP.to_owned(),
         configs: vec![config],
         ..Default::default()
     };
-    let altered = connection.call(&IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() }, 1);
-    assert_eq!(altered.responses[0].error_code, 0, "{:?}", altered.responses[0].error_message);
+    let altered = connection.call(
+        &IncrementalAlterConfigsRequest {
+            resources: vec![resource],
+            ..Default::default()
+        },
+        1,
+    );
+    assert_eq!(
+        altered.responses[0].error_code, 0,
+        "{:?}",
+        altered.responses[0].error_message
+    );
 }
 
 struct Member {
@@ -78,7 +108,14 @@ struct Member {
 impl Member {
     fn join(broker: &Broker, member_id: &'static str) -> Member {
         let connection = broker.connect();
-        let mut member = Member { connection, member_id, member_epoch: 0, session_epoch: 0, topic_id: Uuid::ZERO, is_renew_ack: false };
+        let mut member = Member {
+            connection,
+            member_id,
+            member_epoch: 0,
+            session_epoch: 0,
+            topic_id: Uuid::ZERO,
+            is_renew_ack: false,
+        };
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut topics = Some(vec!["t".to_owned()]);
         while member.topic_id == Uuid::ZERO {
@@ -86,10 +123,16 @@ impl Member {
             // A member receives its assignment only in its own heartbeat response.
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => member.member_epoch = response.member_epoch,
-                ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => topics = Some(vec!["t".to_owned()]),
+                ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
+                    topics = Some(vec!["t".to_owned()])
+                }
                 error => panic!("{error:?}: {:?}", response.error_message),
             }
-            if let Some(topic) = response.assignment.as_ref().and_then(|it| it.topic_partitions.first()) {
+            if let Some(topic) = response
+                .assignment
+                .as_ref()
+                .and_then(|it| it.topic_partitions.first())
+            {
                 member.topic_id = topic.topic_id;
             }
             assert!(Instant::now() < deadline, "no assignment");
@@ -98,7 +141,11 @@ impl Member {
         member
     }
 
-    fn send_heartbeat(&mut self, member_epoch: i32, topics: Option<Vec<String>>) -> ShareGroupHeartbeatResponse {
+    fn send_heartbeat(
+        &mut self,
+        member_epoch: i32,
+        topics: Option<Vec<String>>,
+    ) -> ShareGroupHeartbeatResponse {
         let request = ShareGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: self.member_id.to_owned(),
@@ -116,7 +163,11 @@ impl Member {
 
     fn fetch_request(&mut self, max_records: i32) -> ShareFetchRequest {
         let partitions = vec![FetchPartition::default()];
-        let topics = vec![FetchTopic { topic_id: self.topic_id, partitions, ..Default::default() }];
+        let topics = vec![FetchTopic {
+            topic_id: self.topic_id,
+            partitions,
+            ..Default::default()
+        }];
         let request = ShareFetchRequest {
             group_id: Some(GROUP.to_owned()),
             member_id: Some(self.member_id.to_owned()),
@@ -127,7 +178,11 @@ impl Member {
             max_records,
             batch_size: max_records,
             share_acquire_mode: 1,
-            topics: if self.session_epoch == 0 { topics } else { Vec::new() },
+            topics: if self.session_epoch == 0 {
+                topics
+            } else {
+                Vec::new()
+            },
             ..Default::default()
         };
         self.session_epoch += 1;
@@ -148,39 +203,90 @@ impl Member {
         data
     }
 
-    fn acknowledge(&mut self, first_offset: i64, last_offset: i64, acknowledge_type: i8) -> ErrorCode {
+    fn acknowledge(
+        &mut self,
+        first_offset: i64,
+        last_offset: i64,
+        acknowledge_type: i8,
+    ) -> ErrorCode {
         let epoch = self.session_epoch;
         self.session_epoch += 1;
-        self.acknowledge_in(epoch, first_offset, last_offset, &[acknowledge_type]).remove(0)
+        self.acknowledge_in(epoch, first_offset, last_offset, &[acknowledge_type])
+            .remove(0)
     }
 
-    fn acknowledge_in(&mut self, share_session_epoch: i32, first_offset: i64, last_offset: i64, types: &[i8]) -> Vec<ErrorCode> {
-        let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec(), ..Default::default() };
-        let partition = AcknowledgePartition { acknowledgement_batches: vec![batch], ..Default::default() };
-        let topic = AcknowledgeTopic { topic_id: self.topic_id, partitions: vec![partition], ..Default::default() };
+    fn acknowledge_in(
+        &mut self,
+        share_session_epoch: i32,
+        first_offset: i64,
+        last_offset: i64,
+        types: &[i8],
+    ) -> Vec<ErrorCode> {
+        let batch = AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: types.to_vec(),
+            ..Default::default()
+        };
+        let partition = AcknowledgePartition {
+            acknowledgement_batches: vec![batch],
+            ..Default::default()
+        };
+        let topic = AcknowledgeTopic {
+            topic_id: self.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
         let request = ShareAcknowledgeRequest {
             group_id: Some(GROUP.to_owned()),
             member_id: Some(self.member_id.to_owned()),
             share_session_epoch,
             is_renew_ack: self.is_renew_ack,
-            topics: if types.is_empty() { Vec::new() } else { vec![topic] },
+            topics: if types.is_empty() {
+                Vec::new()
+            } else {
+                vec![topic]
+            },
             ..Default::default()
         };
         let response = self.connection.call(&request, 2);
         assert_eq!(response.error_code, 0);
-        response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| ErrorCode::from_code(it.error_code)).collect()
+        response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|it| ErrorCode::from_code(it.error_code))
+            .collect()
     }
 }
 
 fn acquired_ranges(data: &PartitionData) -> Vec<(i64, i64, i16)> {
-    data.acquired_records.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
+    data.acquired_records
+        .iter()
+        .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
+        .collect()
 }
 
 fn describe(connection: &mut Connection) -> Option<DescribeShareGroupOffsetsResponsePartition> {
-    let group = DescribeShareGroupOffsetsRequestGroup { group_id: GROUP.to_owned(), topics: None, ..Default::default() };
-    let mut response = connection.call(&DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() }, 1);
+    let group = DescribeShareGroupOffsetsRequestGroup {
+        group_id: GROUP.to_owned(),
+        topics: None,
+        ..Default::default()
+    };
+    let mut response = connection.call(
+        &DescribeShareGroupOffsetsRequest {
+            groups: vec![group],
+            ..Default::default()
+        },
+        1,
+    );
     assert_eq!(response.groups[0].error_code, 0);
-    response.groups.remove(0).topics.pop().map(|mut topic| topic.partitions.remove(0))
+    response
+        .groups
+        .remove(0)
+        .topics
+        .pop()
+        .map(|mut topic| topic.partitions.remove(0))
 }
 
 #[test]
@@ -188,16 +294,35 @@ fn a_backlog_in_an_older_segment_does_not_wait_for_min_bytes() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     let mut connection = broker.connect();
-    connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
-    connection.create_topic_with("t", 1, &[("internal.segment.bytes", "1024"), ("retention.ms", "-1")]);
+    connection.call(
+        &FindCoordinatorRequest {
+            key: GROUP.to_owned(),
+            ..Default::default()
+        },
+        3,
+    );
+    connection.create_topic_with(
+        "t",
+        1,
+        &[("internal.segment.bytes", "1024"), ("retention.ms", "-1")],
+    );
     set_group_config(&mut connection, "share.auto.offset.reset", "earliest");
     for _ in 0..2 {
-        assert_eq!(connection.produce("t", 0, batch(&[&"x".repeat(600)]), -1).error_code, 0);
+        assert_eq!(
+            connection
+                .produce("t", 0, batch(&[&"x".repeat(600)]), -1)
+                .error_code,
+            0
+        );
     }
 
     // The wait is far longer than the test's timeout.
     let mut member = Member::join(&broker, "a");
-    let request = ShareFetchRequest { min_bytes: 100_000, max_wait_ms: i32::MAX, ..member.fetch_request(10) };
+    let request = ShareFetchRequest {
+        min_bytes: 100_000,
+        max_wait_ms: i32::MAX,
+        ..member.fetch_request(10)
+    };
     assert_eq!(acquired_ranges(&member.fetched(&request)), [(0, 0, 1)]);
 }
 
@@ -206,23 +331,62 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     let mut connection = broker.connect();
-    connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
+    connection.call(
+        &FindCoordinatorRequest {
+            key: GROUP.to_owned(),
+            ..Default::default()
+        },
+        3,
+    );
     connection.create_topic("t", 2);
     set_group_config(&mut connection, "share.auto.offset.reset", "earliest");
     let mut member = Member::join(&broker, "a");
     let next_partition = |member: &mut Member| {
-        let partitions = [0, 1].map(|partition_index| FetchPartition { partition_index, ..Default::default() }).into();
-        let topics = vec![FetchTopic { topic_id: member.topic_id, partitions, ..Default::default() }];
-        let request = ShareFetchRequest { topics, max_bytes: 1, ..member.fetch_request(1) };
-        let partitions = member.connection.call(&request, 2).responses.into_iter().flat_map(|topic| topic.partitions);
-        partitions.filter(|it| !it.acquired_records.is_empty()).map(|it| it.partition_index).next()
+        let partitions = [0, 1]
+            .map(|partition_index| FetchPartition {
+                partition_index,
+                ..Default::default()
+            })
+            .into();
+        let topics = vec![FetchTopic {
+            topic_id: member.topic_id,
+            partitions,
+            ..Default::default()
+        }];
+        let request = ShareFetchRequest {
+            topics,
+            max_bytes: 1,
+            ..member.fetch_request(1)
+        };
+        let partitions = member
+            .connection
+            .call(&request, 2)
+            .responses
+            .into_iter()
+            .flat_map(|topic| topic.partitions);
+        partitions
+            .filter(|it| !it.acquired_records.is_empty())
+            .map(|it| it.partition_index)
+            .next()
     };
     // Deliver one record from each partition, so that both share states are loaded.
     for partition in [0, 1] {
-        assert_eq!(connection.produce("t", partition, batch(&["first"]), -1).error_code, 0);
+        assert_eq!(
+            connection
+                .produce("t", partition, batch(&["first"]), -1)
+                .error_code,
+            0
+        );
         assert_eq!(next_partition(&mut member), Some(partition));
     }
-    (0..20).for_each(|at| assert_eq!(connection.produce("t", at % 2, batch(&["more"]), -1).error_code, 0));
+    (0..20).for_each(|at| {
+        assert_eq!(
+            connection
+                .produce("t", at % 2, batch(&["more"]), -1)
+                .error_code,
+            0
+        )
+    });
     // With an acknowledgement after each fetch, the fetch epochs are all even, then all odd.
     for _ in 0..2 {
         let mut served = [0; 2];
@@ -244,7 +408,11 @@ fn members_share_the_records_of_one_partition() {
     let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
     assert_eq!(a.fetch(4), [(0, 3, 1)]);
     assert_eq!(b.fetch(4), [(4, 7, 1)]);
-    assert_eq!(b.acknowledge(0, 3, ACCEPT), ErrorCode::InvalidRecordState, "they are a's");
+    assert_eq!(
+        b.acknowledge(0, 3, ACCEPT),
+        ErrorCode::InvalidRecordState,
+        "they are a's"
+    );
     assert_eq!(a.acknowledge(0, 1, ACCEPT), ErrorCode::None);
     assert_eq!(a.acknowledge(2, 3, RELEASE), ErrorCode::None);
     assert_eq!(b.fetch(4), [(2, 3, 2), (8, 9, 1)]);
@@ -262,11 +430,19 @@ fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() 
     let deadline = Instant::now() + Duration::from_secs(60);
     while describe(&mut connection).is_none_or(|it| it.start_offset != 2) {
         assert!(Instant::now() < deadline, "the start is not stored");
-        let request = ShareFetchRequest { max_wait_ms: 20, ..a.fetch_request(10) };
+        let request = ShareFetchRequest {
+            max_wait_ms: 20,
+            ..a.fetch_request(10)
+        };
         assert_eq!(a.connection.call(&request, 2).error_code, 0);
     }
     a.leave();
-    assert_eq!(connection.produce("t", 0, batch(&["meanwhile"]), -1).error_code, 0);
+    assert_eq!(
+        connection
+            .produce("t", 0, batch(&["meanwhile"]), -1)
+            .error_code,
+        0
+    );
     assert_eq!(Member::join(&broker, "b").fetch(10), [(2, 2, 1)]);
 }
 
@@ -280,14 +456,31 @@ fn a_fetch_waits_for_new_or_released_records() {
     let request = b.fetch_request(10);
     b.connection.send(&request, 2);
     assert_eq!(a.acknowledge(0, 2, RELEASE), ErrorCode::None);
-    let response = b.connection.receive::<ShareFetchRequest>(2).expect("an answer");
-    assert_eq!(acquired_ranges(&response.responses[0].partitions[0]), [(0, 2, 2)]);
+    let response = b
+        .connection
+        .receive::<ShareFetchRequest>(2)
+        .expect("an answer");
+    assert_eq!(
+        acquired_ranges(&response.responses[0].partitions[0]),
+        [(0, 2, 2)]
+    );
 
     let request = a.fetch_request(10);
     a.connection.send(&request, 2);
-    assert_eq!(connection.produce("t", 0, batch(&["one more"]), -1).error_code, 0);
-    let response = a.connection.receive::<ShareFetchRequest>(2).expect("an answer");
-    assert_eq!(acquired_ranges(&response.responses[0].partitions[0]), [(3, 3, 1)]);
+    assert_eq!(
+        connection
+            .produce("t", 0, batch(&["one more"]), -1)
+            .error_code,
+        0
+    );
+    let response = a
+        .connection
+        .receive::<ShareFetchRequest>(2)
+        .expect("an answer");
+    assert_eq!(
+        acquired_ranges(&response.responses[0].partitions[0]),
+        [(3, 3, 1)]
+    );
 }
 
 #[test]
@@ -308,14 +501,22 @@ fn a_member_that_needs_longer_renews_its_locks() {
     create_topic_and_group(&broker, 5);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 4, 1)]);
-    assert_eq!(a.acknowledge(0, 4, RENEW), ErrorCode::InvalidRequest, "the request does not say that it renews");
+    assert_eq!(
+        a.acknowledge(0, 4, RENEW),
+        ErrorCode::InvalidRequest,
+        "the request does not say that it renews"
+    );
     a.is_renew_ack = true;
     assert_eq!(a.acknowledge(0, 4, RENEW), ErrorCode::None);
     a.is_renew_ack = false;
     assert_eq!(a.acknowledge(0, 4, ACCEPT), ErrorCode::None);
     let mut request = a.fetch_request(10);
     request.is_renew_ack = true;
-    assert_eq!(ErrorCode::from_code(a.connection.call(&request, 2).error_code), ErrorCode::InvalidRequest, "it fetches as well");
+    assert_eq!(
+        ErrorCode::from_code(a.connection.call(&request, 2).error_code),
+        ErrorCode::InvalidRequest,
+        "it fetches as well"
+    );
 }
 
 #[test]
@@ -333,7 +534,11 @@ fn acknowledgements_survive_a_crash() {
     let mut b = Member::join(&broker, "b");
     // Acquisitions without an acknowledgement do not count as deliveries after the crash.
     assert_eq!(b.fetch(10), [(5, 6, 1), (8, 9, 1)]);
-    assert_eq!(b.acknowledge(5, 9, ACCEPT), ErrorCode::InvalidRecordState, "it does not have 7");
+    assert_eq!(
+        b.acknowledge(5, 9, ACCEPT),
+        ErrorCode::InvalidRecordState,
+        "it does not have 7"
+    );
     assert_eq!(b.acknowledge(5, 6, ACCEPT), ErrorCode::None);
     assert_eq!(b.acknowledge(8, 9, ACCEPT), ErrorCode::None);
     let described = describe(&mut b.connection).expect("a partition");
@@ -364,7 +569,10 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
     let request = a.fetch_request(20);
     a.connection.send(&request, 2);
     producer.finish(true);
-    let response = a.connection.receive::<ShareFetchRequest>(2).expect("an answer");
+    let response = a
+        .connection
+        .receive::<ShareFetchRequest>(2)
+        .expect("an answer");
     let first = acquired_ranges(&response.responses[0].partitions[0]).remove(0);
     assert_eq!((first.0, first.2), (6, 1));
 }
@@ -377,13 +585,22 @@ fn sessions_are_counted() {
     let mut a = Member::join(&broker, "a");
     let mut request = a.fetch_request(10);
     request.share_session_epoch = 5;
-    assert_eq!(ErrorCode::from_code(a.connection.call(&request, 2).error_code), ErrorCode::ShareSessionNotFound);
+    assert_eq!(
+        ErrorCode::from_code(a.connection.call(&request, 2).error_code),
+        ErrorCode::ShareSessionNotFound
+    );
     request.share_session_epoch = 0;
     a.fetched(&request);
     request.share_session_epoch = 7;
-    assert_eq!(ErrorCode::from_code(a.connection.call(&request, 2).error_code), ErrorCode::InvalidShareSessionEpoch);
+    assert_eq!(
+        ErrorCode::from_code(a.connection.call(&request, 2).error_code),
+        ErrorCode::InvalidShareSessionEpoch
+    );
     request.member_id = Some("m".repeat(37));
-    assert_eq!(ErrorCode::from_code(a.connection.call(&request, 2).error_code), ErrorCode::InvalidRequest);
+    assert_eq!(
+        ErrorCode::from_code(a.connection.call(&request, 2).error_code),
+        ErrorCode::InvalidRequest
+    );
 }
 
 #[test]
@@ -394,23 +611,54 @@ fn offsets_of_a_group_are_set_and_deleted_while_it_is_empty() {
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 9, 1)]);
     assert_eq!(a.acknowledge(0, 9, ACCEPT), ErrorCode::None);
-    let partition = AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 6, ..Default::default() };
-    let topic = AlterShareGroupOffsetsRequestTopic { topic_name: "t".to_owned(), partitions: vec![partition], ..Default::default() };
-    let alter = AlterShareGroupOffsetsRequest { group_id: GROUP.to_owned(), topics: vec![topic], ..Default::default() };
-    assert_eq!(ErrorCode::from_code(connection.call(&alter, 0).error_code), ErrorCode::NonEmptyGroup);
+    let partition = AlterShareGroupOffsetsRequestPartition {
+        partition_index: 0,
+        start_offset: 6,
+        ..Default::default()
+    };
+    let topic = AlterShareGroupOffsetsRequestTopic {
+        topic_name: "t".to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let alter = AlterShareGroupOffsetsRequest {
+        group_id: GROUP.to_owned(),
+        topics: vec![topic],
+        ..Default::default()
+    };
+    assert_eq!(
+        ErrorCode::from_code(connection.call(&alter, 0).error_code),
+        ErrorCode::NonEmptyGroup
+    );
     a.leave();
     let response = connection.call(&alter, 0);
-    assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, 0));
+    assert_eq!(
+        (
+            response.error_code,
+            response.responses[0].partitions[0].error_code
+        ),
+        (0, 0)
+    );
     let described = describe(&mut connection).expect("a partition");
     assert_eq!((described.start_offset, described.lag), (6, 4));
     let mut b = Member::join(&broker, "b");
     assert_eq!(b.fetch(10), [(6, 9, 1)]);
     b.leave();
 
-    let topic = DeleteShareGroupOffsetsRequestTopic { topic_name: "t".to_owned(), ..Default::default() };
-    let delete = DeleteShareGroupOffsetsRequest { group_id: GROUP.to_owned(), topics: vec![topic], ..Default::default() };
+    let topic = DeleteShareGroupOffsetsRequestTopic {
+        topic_name: "t".to_owned(),
+        ..Default::default()
+    };
+    let delete = DeleteShareGroupOffsetsRequest {
+        group_id: GROUP.to_owned(),
+        topics: vec![topic],
+        ..Default::default()
+    };
     let response = connection.call(&delete, 0);
-    assert_eq!((response.error_code, response.responses[0].error_code), (0, 0));
+    assert_eq!(
+        (response.error_code, response.responses[0].error_code),
+        (0, 0)
+    );
     assert!(describe(&mut connection).is_none());
 }
 
@@ -421,15 +669,37 @@ fn a_group_is_described_and_deleted() {
     let mut connection = create_topic_and_group(&broker, 1);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 0, 1)]);
-    let describe_request = ShareGroupDescribeRequest { group_ids: vec![GROUP.to_owned()], ..Default::default() };
+    let describe_request = ShareGroupDescribeRequest {
+        group_ids: vec![GROUP.to_owned()],
+        ..Default::default()
+    };
     let group = connection.call(&describe_request, 1).groups.remove(0);
-    assert_eq!((group.error_code, group.group_state.as_str(), group.members.len()), (0, "Stable", 1));
-    assert_eq!(group.members[0].assignment.topic_partitions[0].topic_name, "t");
-    let delete = DeleteGroupsRequest { groups_names: vec![GROUP.to_owned()], ..Default::default() };
-    assert_eq!(ErrorCode::from_code(connection.call(&delete, 2).results[0].error_code), ErrorCode::NonEmptyGroup);
+    assert_eq!(
+        (
+            group.error_code,
+            group.group_state.as_str(),
+            group.members.len()
+        ),
+        (0, "Stable", 1)
+    );
+    assert_eq!(
+        group.members[0].assignment.topic_partitions[0].topic_name,
+        "t"
+    );
+    let delete = DeleteGroupsRequest {
+        groups_names: vec![GROUP.to_owned()],
+        ..Default::default()
+    };
+    assert_eq!(
+        ErrorCode::from_code(connection.call(&delete, 2).results[0].error_code),
+        ErrorCode::NonEmptyGroup
+    );
     a.leave();
     assert_eq!(connection.call(&delete, 2).results[0].error_code, 0);
     let group = connection.call(&describe_request, 1).groups.remove(0);
-    assert_eq!(ErrorCode::from_code(group.error_code), ErrorCode::GroupIdNotFound);
+    assert_eq!(
+        ErrorCode::from_code(group.error_code),
+        ErrorCode::GroupIdNotFound
+    );
     assert!(describe(&mut connection).is_none());
 }

@@ -9,20 +9,27 @@
 /// The crate `ottla`. With a glob import, rustdoc would omit modules that it reaches twice.
 pub mod ottla {
     #[doc(inline)]
-    pub use ::ottla::{client, common, connect, executable, protocol, registry, serdes, streams, tools};
+    pub use ::ottla::{
+        client, common, connect, executable, protocol, registry, serdes, streams, tools,
+    };
     #[doc(inline)]
     pub use ::ottla::{controller, coordinator, metadata, raft, replication, storage};
 
     /// `ottla::broker`, with its hidden modules.
     pub mod broker {
         #[doc(inline)]
-        pub use ::ottla::broker::{TemporaryBroker, config, dispatch, quorum, request_context, serve, server};
+        pub use ::ottla::broker::{
+            TemporaryBroker, config, dispatch, quorum, request_context, serve, server,
+        };
     }
 
     /// `ottla::security`, with its hidden modules.
     pub mod security {
         #[doc(inline)]
-        pub use ::ottla::security::{acl, certificates, delegation_token, jaas, oauth, principal, sasl, stores, transport, x509};
+        pub use ::ottla::security::{
+            acl, certificates, delegation_token, jaas, oauth, principal, sasl, stores, transport,
+            x509,
+        };
         #[doc(inline)]
         pub use ::ottla::security::{allow_commands, secret, security_protocol, settings, tls};
     }

@@ -20,14 +20,36 @@ fn records(lines: &str) -> Vec<[String; 5]> {
 fn a_file_of_version_1_opens_whole() {
     let (broker, state) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     let address = broker.address.to_string();
-    let run = |words: &[&str]| output_of(ottla(words).args(["--bootstrap-server", &address]).env("XDG_STATE_HOME", state.path()));
-    run(&["copy", "--from-file", &stored("copy/version-1.ottla").to_string_lossy()]);
+    let run = |words: &[&str]| {
+        output_of(
+            ottla(words)
+                .args(["--bootstrap-server", &address])
+                .env("XDG_STATE_HOME", state.path()),
+        )
+    };
+    run(&[
+        "copy",
+        "--from-file",
+        &stored("copy/version-1.ottla").to_string_lossy(),
+    ]);
 
-    let found = records(&run(&["console-consumer", "--topic=orders", "--from-beginning", "--exit-at-end", "--output=json"]));
+    let found = records(&run(&[
+        "console-consumer",
+        "--topic=orders",
+        "--from-beginning",
+        "--exit-at-end",
+        "--output=json",
+    ]));
     let expected = records(&std::fs::read_to_string(stored("copy/version-1.jsonl")).expect("text"));
     assert_eq!((found.len(), found), (9, expected));
     let topic = run(&["topics", "--describe", "--topic=orders"]);
     assert!(topic.contains("retention.ms=-1"), "{topic}");
     let group = run(&["consumer-groups", "--describe", "--group=billing"]);
-    assert!(group.lines().any(|line| line.split_whitespace().take(4).eq(["billing", "orders", "0", "2"])), "{group}");
+    assert!(
+        group.lines().any(|line| line
+            .split_whitespace()
+            .take(4)
+            .eq(["billing", "orders", "0", "2"])),
+        "{group}"
+    );
 }

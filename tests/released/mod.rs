@@ -44,7 +44,9 @@ mod release_a6ca858b;
 mod release_b98e06e;
 
 fn stored(path: &str) -> PathBuf {
-    test_support::files::repository().join("tests/released").join(path)
+    test_support::files::repository()
+        .join("tests/released")
+        .join(path)
 }
 
 /// Copies a stored directory. The copy is deleted when the returned `TempDir` is dropped.
@@ -78,8 +80,14 @@ async fn a_program_written_for_3fbdede_works() {
 /// Returns the command that serves `data` on free ports, with the settings that b98e06e needs.
 fn command_b98e06e(data: &Path, options: &[&str]) -> std::process::Command {
     let mut command = command(options);
-    command.args(["--listen", "127.0.0.1:0", "--data"]).arg(data);
-    command.args(release_b98e06e::OVERRIDES.into_iter().flat_map(|setting| ["--override", setting]));
+    command
+        .args(["--listen", "127.0.0.1:0", "--data"])
+        .arg(data);
+    command.args(
+        release_b98e06e::OVERRIDES
+            .into_iter()
+            .flat_map(|setting| ["--override", setting]),
+    );
     command
 }
 
@@ -94,8 +102,18 @@ fn anybody(broker: &Broker) -> release_b98e06e::Client {
 
 /// Returns the client properties that `--secure` generated for the user `name`.
 fn user(broker: &Broker, certificates: &Path, name: &str) -> release_b98e06e::Client {
-    let text = std::fs::read_to_string(certificates.join("users").join(name).join("client.properties")).expect("a readable file");
-    ottla::common::properties::parse(&text).expect("properties").into_iter().chain(anybody(broker)).collect()
+    let text = std::fs::read_to_string(
+        certificates
+            .join("users")
+            .join(name)
+            .join("client.properties"),
+    )
+    .expect("a readable file");
+    ottla::common::properties::parse(&text)
+        .expect("properties")
+        .into_iter()
+        .chain(anybody(broker))
+        .collect()
 }
 
 async fn output_of(line: &str) -> String {
@@ -125,12 +143,16 @@ async fn the_cluster_of_b98e06e_opens_whole() {
         output_of(&format!("ottla check {}", directory.display())).await;
         let errors = tempfile::NamedTempFile::new().expect("a file");
         let stderr = errors.reopen().expect("it opens");
-        let cluster = Broker::start_command(command_b98e06e(&directory, &["--nodes", "3"]).stderr(stderr));
+        let cluster =
+            Broker::start_command(command_b98e06e(&directory, &["--nodes", "3"]).stderr(stderr));
         release_b98e06e::check(&anybody(&cluster), 3).await;
         assert_eq!(cluster.terminate(), Some(0));
         // The node that stopped last is still recorded as the leader at startup.
         let errors = std::fs::read_to_string(errors.path()).expect("text");
-        assert!(!errors.contains("could not load the coordinator's partition"), "{errors}");
+        assert!(
+            !errors.contains("could not load the coordinator's partition"),
+            "{errors}"
+        );
     }
     output_of(&format!("ottla check {}", directory.display())).await;
 }
@@ -143,9 +165,23 @@ async fn the_secured_node_of_b98e06e_opens_whole_and_takes_the_old_files_of_its_
     for _ in 0..OPENINGS {
         let broker = serve_b98e06e(&directory.join("data"), &["--secure"]);
         release_b98e06e::check_secured(&user(&broker, &handed_out, "admin")).await;
-        let list = call(&format!("kafka-topics --list --bootstrap-server {} --command-config", broker.address));
-        let listed = list.argument(&handed_out.join("users/alice/client.properties").to_string_lossy()).output().await;
-        assert_eq!(String::from_utf8_lossy(&listed.stdout), "orders\norders-eu\n", "{listed:?}");
+        let list = call(&format!(
+            "kafka-topics --list --bootstrap-server {} --command-config",
+            broker.address
+        ));
+        let listed = list
+            .argument(
+                &handed_out
+                    .join("users/alice/client.properties")
+                    .to_string_lossy(),
+            )
+            .output()
+            .await;
+        assert_eq!(
+            String::from_utf8_lossy(&listed.stdout),
+            "orders\norders-eu\n",
+            "{listed:?}"
+        );
         assert_eq!(broker.terminate(), Some(0));
     }
 }
@@ -155,20 +191,40 @@ async fn the_secured_node_of_b98e06e_does_not_start_without_security() {
     let (_keep, directory) = copy_of("b98e06e/secure");
     let mut node = tokio::process::Command::from(command(&["--listen", "127.0.0.1:0", "--data"]));
     let ended = node.arg(directory.join("data")).kill_on_drop(true).output();
-    let output = tokio::time::timeout(Duration::from_secs(60), ended).await.expect("it does not serve").expect("it runs");
-    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("start it with --secure"), "{output:?}");
+    let output = tokio::time::timeout(Duration::from_secs(60), ended)
+        .await
+        .expect("it does not serve")
+        .expect("it runs");
+    assert!(
+        !output.status.success()
+            && String::from_utf8_lossy(&output.stderr).contains("start it with --secure"),
+        "{output:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_profiles_of_b98e06e_keep_their_logins_and_guards() {
     let (keep, directory) = copy_of("b98e06e/secure");
-    std::fs::copy(stored("b98e06e/profiles.json"), keep.path().join("profiles.json")).expect("copied");
-    let run = async |line: &str| call(line).variable("KAFKA_CONFIG_DIR", &keep.path().to_string_lossy()).output().await;
+    std::fs::copy(
+        stored("b98e06e/profiles.json"),
+        keep.path().join("profiles.json"),
+    )
+    .expect("copied");
+    let run = async |line: &str| {
+        call(line)
+            .variable("KAFKA_CONFIG_DIR", &keep.path().to_string_lossy())
+            .output()
+            .await
+    };
 
     let listed = run("ottla profile list --output json").await;
-    let mut profiles: Value = serde_json::from_slice(&listed.stdout).unwrap_or_else(|error| panic!("{error}: {listed:?}"));
+    let mut profiles: Value = serde_json::from_slice(&listed.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {listed:?}"));
     // The login below verifies the rest of bob's properties.
-    assert_eq!(profiles[1]["properties"].take()["bootstrap.servers"], "127.0.0.1:26110");
+    assert_eq!(
+        profiles[1]["properties"].take()["bootstrap.servers"],
+        "127.0.0.1:26110"
+    );
     let file = "/srv/secure/data-certificates/users/admin/client.properties";
     let node = json!({ "bootstrap.servers": "127.0.0.1:26110" });
     let cluster = json!({ "bootstrap.servers": "127.0.0.1:26100,127.0.0.1:26101,127.0.0.1:26102" });
@@ -181,18 +237,37 @@ async fn the_profiles_of_b98e06e_keep_their_logins_and_guards() {
 
     // Nothing listens on the profiles' stored addresses, so each command overrides the address.
     let secured = serve_b98e06e(&directory.join("data"), &["--secure"]);
-    let topics = run(&format!("kafka-topics --list --profile bob --bootstrap-server {}", secured.address)).await;
-    assert_eq!(String::from_utf8_lossy(&topics.stdout), "orders\norders-eu\n", "{topics:?}");
+    let topics = run(&format!(
+        "kafka-topics --list --profile bob --bootstrap-server {}",
+        secured.address
+    ))
+    .await;
+    assert_eq!(
+        String::from_utf8_lossy(&topics.stdout),
+        "orders\norders-eu\n",
+        "{topics:?}"
+    );
     let open = Broker::start();
-    let refused = run(&format!("kafka-topics --create --topic t --profile prod --bootstrap-server {}", open.address)).await;
-    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("read-only"), "{refused:?}");
+    let refused = run(&format!(
+        "kafka-topics --create --topic t --profile prod --bootstrap-server {}",
+        open.address
+    ))
+    .await;
+    assert!(
+        !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("read-only"),
+        "{refused:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_written_for_a6ca858b_works() {
     let state = tempfile::tempdir().expect("a directory");
-    release_a6ca858b::streams(&state.path().to_string_lossy()).await.expect("it counts");
-    release_a6ca858b::serializers().await.expect("the values come back");
+    release_a6ca858b::streams(&state.path().to_string_lossy())
+        .await
+        .expect("it counts");
+    release_a6ca858b::serializers()
+        .await
+        .expect("the values come back");
     let _: fn() -> std::process::ExitCode = release_a6ca858b::worker;
 }
 

@@ -7,20 +7,30 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Server};
 
-const READINGS: &str = "CREATE STREAM readings (room STRING, taken BIGINT) \
-                        WITH (KAFKA_TOPIC='readings', VALUE_FORMAT='JSON', PARTITIONS=1, TIMESTAMP='taken');";
+const READINGS: &str = "CREATE STREAM readings (room STRING, taken BIGINT) WITH \
+                        (KAFKA_TOPIC='readings', VALUE_FORMAT='JSON', PARTITIONS=1, \
+                        TIMESTAMP='taken');";
 
 /// Writes three readings. The second has a timestamp one day ahead.
 fn send_readings(broker: &Broker) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_millis() as i64;
     let readings = [("hall", now), ("attic", now + 86_400_000), ("hall", now)];
-    let lines: String = readings.iter().map(|(room, taken)| format!("{}\n", json!({ "room": room, "taken": taken }))).collect();
+    let lines: String = readings
+        .iter()
+        .map(|(room, taken)| format!("{}\n", json!({ "room": room, "taken": taken })))
+        .collect();
     broker.tool("console-producer --topic readings", &lines);
 }
 
 /// Returns the id of the query that a statement starts.
 fn start(server: &Server, statement: &str) -> String {
-    server.run(statement)["commandStatus"]["queryId"].as_str().unwrap().to_owned()
+    server.run(statement)["commandStatus"]["queryId"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 fn await_state(server: &Server, id: &str, state: &str, error: &str) {
@@ -34,7 +44,9 @@ fn await_state(server: &Server, id: &str, state: &str, error: &str) {
 fn a_time_far_ahead_is_counted_like_any_other() {
     let broker = Broker::start();
     let server = broker.server(&[]);
-    server.run(&format!("{READINGS} CREATE TABLE counts AS SELECT room, COUNT(*) n FROM readings GROUP BY room;"));
+    server.run(&format!(
+        "{READINGS} CREATE TABLE counts AS SELECT room, COUNT(*) n FROM readings GROUP BY room;"
+    ));
     send_readings(&broker);
     server.await_rows("SELECT * FROM counts;", &json!([["attic", 1], ["hall", 2]]));
 }
@@ -42,16 +54,35 @@ fn a_time_far_ahead_is_counted_like_any_other() {
 #[test]
 fn a_stuck_query_reports_the_blocking_record_and_its_lag() {
     let broker = Broker::start();
-    let server = broker.server(&["processing.guarantee=exactly_once_v2", "ksql.query.retry.backoff.max.ms=500"]);
+    let server = broker.server(&[
+        "processing.guarantee=exactly_once_v2",
+        "ksql.query.retry.backoff.max.ms=500",
+    ]);
     broker.tool("topics --create --topic strict --partitions 1", "");
     server.run(READINGS);
-    let id = start(&server, "CREATE STREAM copies WITH (KAFKA_TOPIC='strict') AS SELECT * FROM readings;");
+    let id = start(
+        &server,
+        "CREATE STREAM copies WITH (KAFKA_TOPIC='strict') AS SELECT * FROM readings;",
+    );
     send_readings(&broker);
-    await_state(&server, &id, "ERROR", "offset 1 of readings-0: strict refuses the record");
-    eventually("the lag", || (server.metric(&format!("ottla_sql_query_lag{{query=\"{id}\"}}")) >= 2.0).then_some(()));
+    await_state(
+        &server,
+        &id,
+        "ERROR",
+        "offset 1 of readings-0: strict refuses the record",
+    );
+    eventually("the lag", || {
+        (server.metric(&format!("ottla_sql_query_lag{{query=\"{id}\"}}")) >= 2.0).then_some(())
+    });
 
-    broker.tool("configs --alter --topic strict --add-config message.timestamp.after.max.ms=172800000", "");
-    server.await_rows("SELECT room FROM copies;", &json!([["attic"], ["hall"], ["hall"]]));
+    broker.tool(
+        "configs --alter --topic strict --add-config message.timestamp.after.max.ms=172800000",
+        "",
+    );
+    server.await_rows(
+        "SELECT room FROM copies;",
+        &json!([["attic"], ["hall"], ["hall"]]),
+    );
 }
 
 #[test]
@@ -62,14 +93,31 @@ fn a_query_whose_topic_is_gone_is_not_running() {
     let id = start(&server, "CREATE STREAM copies AS SELECT * FROM readings;");
     broker.tool("topics --delete --topic COPIES", "");
     send_readings(&broker);
-    await_state(&server, &id, "UNRESPONSIVE", "the topic COPIES does not exist");
+    await_state(
+        &server,
+        &id,
+        "UNRESPONSIVE",
+        "the topic COPIES does not exist",
+    );
     assert_eq!(server.send("GET /ready", &[], "").status, 503);
-    assert_eq!(server.metric("ottla_sql_persistent_queries{state=\"UNRESPONSIVE\"}"), 1.0);
-    eventually("the lag", || (server.metric(&format!("ottla_sql_query_lag{{query=\"{id}\"}}")) == 3.0).then_some(()));
+    assert_eq!(
+        server.metric("ottla_sql_persistent_queries{state=\"UNRESPONSIVE\"}"),
+        1.0
+    );
+    eventually("the lag", || {
+        (server.metric(&format!("ottla_sql_query_lag{{query=\"{id}\"}}")) == 3.0).then_some(())
+    });
 
-    broker.tool("topics --create --topic COPIES --partitions 1 --config message.timestamp.type=LogAppendTime", "");
+    broker.tool(
+        "topics --create --topic COPIES --partitions 1 --config \
+         message.timestamp.type=LogAppendTime",
+        "",
+    );
     await_state(&server, &id, "RUNNING", "");
-    server.await_rows("SELECT room FROM copies;", &json!([["attic"], ["hall"], ["hall"]]));
+    server.await_rows(
+        "SELECT room FROM copies;",
+        &json!([["attic"], ["hall"], ["hall"]]),
+    );
 }
 
 #[test]
@@ -77,11 +125,18 @@ fn the_brokers_do_not_create_the_deleted_topic_of_a_table() {
     let broker = Broker::start();
     let server = broker.server(&["ksql.query.retry.backoff.max.ms=500"]);
     server.run(READINGS);
-    let id = start(&server, "CREATE TABLE counts AS SELECT room, COUNT(*) n FROM readings GROUP BY room;");
+    let id = start(
+        &server,
+        "CREATE TABLE counts AS SELECT room, COUNT(*) n FROM readings GROUP BY room;",
+    );
     broker.tool("topics --delete --topic COUNTS", "");
     send_readings(&broker);
     await_state(&server, &id, "ERROR", "with cleanup.policy=compact");
 
-    broker.tool("topics --create --topic COUNTS --config cleanup.policy=compact --config message.timestamp.type=LogAppendTime", "");
+    broker.tool(
+        "topics --create --topic COUNTS --config cleanup.policy=compact --config \
+         message.timestamp.type=LogAppendTime",
+        "",
+    );
     server.await_rows("SELECT * FROM counts;", &json!([["attic", 1], ["hall", 2]]));
 }

@@ -13,7 +13,8 @@ const IMPORTS: &str = r#"syntax = "proto3"; import "google/protobuf/struct.proto
 fn produce(place: &TestEnv, target: &str, extension: &str, schema: &str, lines: &str) {
     let start = if extension == "proto" { IMPORTS } else { "" };
     place.ok(&format!(
-        "printf %s '{start}{schema}' >s.{extension}; ottla produce {target} --create --value-schema s.{extension} <<'END'\n{lines}\nEND"
+        "printf %s '{start}{schema}' >s.{extension}; ottla produce {target} --create \
+         --value-schema s.{extension} <<'END'\n{lines}\nEND"
     ));
 }
 
@@ -25,38 +26,92 @@ fn avro(name: &str, fields: &str) -> String {
 type Typed = (Value, String, Value, Value);
 
 fn random_leaf(random: &mut Random) -> Typed {
-    let (number, open) = (random.next_u64(), json!({"type": "map", "values": "double"}));
+    let (number, open) = (
+        random.next_u64(),
+        json!({"type": "map", "values": "double"}),
+    );
     let micros = json!({"type": "long", "logicalType": "timestamp-micros"});
     let (avro, proto, schema, value) = match random.below(8) {
-        0 => (json!("int"), "sint32", json!({"type": "integer"}), json!(number as i32)),
-        1 => (json!(["null", "long"]), "google.protobuf.Int64Value", json!({"type": ["null", "integer"]}), json!(number as i64)),
-        2 => (json!({"type": "bytes", "logicalType": "decimal", "precision": 20}), "uint64", json!({"type": "integer"}), json!(number)),
-        3 => (json!("float"), "float", json!({"type": "number"}), json!(1.1)),
-        4 => (json!("string"), "string", json!({"type": ["string", "boolean"]}), json!(format!("é\"\n{number}"))),
-        5 => (json!("boolean"), "google.protobuf.Value", json!({}), json!(number % 2 == 0)),
-        6 => (open, "google.protobuf.Struct", json!({"type": "object"}), json!({"anyName": 2.5})),
-        _ => (micros, "google.protobuf.Timestamp", json!({"type": "string", "format": "date-time"}), json!("1969-05-01T12:00:00.123456Z")),
+        0 => (
+            json!("int"),
+            "sint32",
+            json!({"type": "integer"}),
+            json!(number as i32),
+        ),
+        1 => (
+            json!(["null", "long"]),
+            "google.protobuf.Int64Value",
+            json!({"type": ["null", "integer"]}),
+            json!(number as i64),
+        ),
+        2 => (
+            json!({"type": "bytes", "logicalType": "decimal", "precision": 20}),
+            "uint64",
+            json!({"type": "integer"}),
+            json!(number),
+        ),
+        3 => (
+            json!("float"),
+            "float",
+            json!({"type": "number"}),
+            json!(1.1),
+        ),
+        4 => (
+            json!("string"),
+            "string",
+            json!({"type": ["string", "boolean"]}),
+            json!(format!("é\"\n{number}")),
+        ),
+        5 => (
+            json!("boolean"),
+            "google.protobuf.Value",
+            json!({}),
+            json!(number % 2 == 0),
+        ),
+        6 => (
+            open,
+            "google.protobuf.Struct",
+            json!({"type": "object"}),
+            json!({"anyName": 2.5}),
+        ),
+        _ => (
+            micros,
+            "google.protobuf.Timestamp",
+            json!({"type": "string", "format": "date-time"}),
+            json!("1969-05-01T12:00:00.123456Z"),
+        ),
     };
     (avro, proto.to_owned(), schema, value)
 }
 
 /// Returns a random record, and appends its Protobuf messages to `file`, the outermost first.
 fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String) -> Typed {
-    let (mut fields, mut message, mut properties, mut record) = (Vec::new(), String::new(), json!({}), json!({}));
+    let (mut fields, mut message, mut properties, mut record) =
+        (Vec::new(), String::new(), json!({}), json!({}));
     for number in 1..=4 {
         let field = format!("{}_f{number}", name.to_lowercase());
         let is_nested = depth > 0 && random.below(3) == 0;
-        let (mut avro, proto, mut schema, mut value) =
-            if is_nested { random_record(random, &format!("{name}{number}"), depth - 1, file) } else { random_leaf(random) };
+        let (mut avro, proto, mut schema, mut value) = if is_nested {
+            random_record(random, &format!("{name}{number}"), depth - 1, file)
+        } else {
+            random_leaf(random)
+        };
         let member = format!("{proto} {field} = {number};");
         message += &match random.below(3) {
             0 => {
-                (avro, schema, value) =
-                    (json!({"type": "array", "items": avro}), json!({"type": "array", "items": schema}), json!([value]));
+                (avro, schema, value) = (
+                    json!({"type": "array", "items": avro}),
+                    json!({"type": "array", "items": schema}),
+                    json!([value]),
+                );
                 format!("repeated {member}")
             }
             1 => {
-                avro = if is_nested { json!(["int", avro]) } else { avro };
+                avro = if is_nested {
+                    json!(["int", avro])
+                } else {
+                    avro
+                };
                 format!("oneof choice{number} {{ {member} }}")
             }
             _ => member,
@@ -76,9 +131,21 @@ fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String)
 /// Returns the SQL path and the text of each scalar. Protobuf prints 64-bit integers in quotes.
 fn leaves(path: &str, value: &Value) -> Vec<(String, String)> {
     match value {
-        Value::Object(members) => members.iter().flat_map(|(name, value)| leaves(&format!("{path}.{name}"), value)).collect(),
-        Value::Array(items) => items.iter().zip(1..).flat_map(|(item, index)| leaves(&format!("{path}[{index}]"), item)).collect(),
-        _ => vec![(path.to_owned(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))],
+        Value::Object(members) => members
+            .iter()
+            .flat_map(|(name, value)| leaves(&format!("{path}.{name}"), value))
+            .collect(),
+        Value::Array(items) => items
+            .iter()
+            .zip(1..)
+            .flat_map(|(item, index)| leaves(&format!("{path}[{index}]"), item))
+            .collect(),
+        _ => vec![(
+            path.to_owned(),
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned),
+        )],
     }
 }
 
@@ -89,19 +156,43 @@ fn whatever_consume_prints_select_can_return() {
     for name in ["A", "B", "C", "D", "E", "F", "G", "H"] {
         let mut file = String::new();
         let (avro, _, schema, record) = random_record(&mut random, name, 2, &mut file);
-        for (format, schema) in [("avsc", avro.to_string()), ("proto", file), ("json", schema.to_string())] {
-            produce(&place, &format!("in_{format} --value-subject {format}-{name}"), format, &schema, &record.to_string());
+        for (format, schema) in [
+            ("avsc", avro.to_string()),
+            ("proto", file),
+            ("json", schema.to_string()),
+        ] {
+            produce(
+                &place,
+                &format!("in_{format} --value-subject {format}-{name}"),
+                format,
+                &schema,
+                &record.to_string(),
+            );
         }
     }
     for topic in ["in_avsc", "in_proto", "in_json"] {
         let printed = place.ok(&format!("ottla consume {topic}"));
         assert_eq!(printed.lines().count(), 8);
         for (offset, line) in printed.lines().enumerate() {
-            let (paths, expected): (Vec<_>, Vec<_>) = leaves("t", &serde_json::from_str(line).unwrap()).into_iter().unzip();
-            let items = Vec::from_iter(paths.iter().zip(100..).map(|(path, number)| format!("{path} c{number}"))).join(", ");
-            let ran = place.ask(&format!("SELECT {items} FROM {topic} t WHERE ROWOFFSET = {offset}"));
+            let (paths, expected): (Vec<_>, Vec<_>) =
+                leaves("t", &serde_json::from_str(line).unwrap())
+                    .into_iter()
+                    .unzip();
+            let items = Vec::from_iter(
+                paths
+                    .iter()
+                    .zip(100..)
+                    .map(|(path, number)| format!("{path} c{number}")),
+            )
+            .join(", ");
+            let ran = place.ask(&format!(
+                "SELECT {items} FROM {topic} t WHERE ROWOFFSET = {offset}"
+            ));
             assert_eq!(ran.err, "", "{line}");
-            let (_, returned): (Vec<_>, Vec<_>) = leaves("", &serde_json::from_str(&ran.out).unwrap()).into_iter().unzip();
+            let (_, returned): (Vec<_>, Vec<_>) =
+                leaves("", &serde_json::from_str(&ran.out).unwrap())
+                    .into_iter()
+                    .unzip();
             assert_eq!(returned, expected, "{line}");
         }
     }
@@ -110,40 +201,95 @@ fn whatever_consume_prints_select_can_return() {
 #[test]
 fn an_undeclared_topic_has_the_columns_and_values_of_the_stream_that_wrote_it() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
-    let columns = "i INT, b BYTES, n DECIMAL(4, 2), d DATE, t TIME, ts TIMESTAMP, m MAP<STRING, DOUBLE>, s STRUCT<a ARRAY<BIGINT>>";
-    let values = "1, TO_BYTES('é', 'utf8'), -1.50, '1969-02-03', '04:05:06', '9999-12-31T23:59:59.999', MAP('z' := 1e0, 'a' := 2e0), STRUCT(a := ARRAY[1])";
+    let columns = "i INT, b BYTES, n DECIMAL(4, 2), d DATE, t TIME, ts TIMESTAMP, m MAP<STRING, \
+                   DOUBLE>, s STRUCT<a ARRAY<BIGINT>>";
+    let values = "1, TO_BYTES('é', 'utf8'), -1.50, '1969-02-03', '04:05:06', \
+                  '9999-12-31T23:59:59.999', MAP('z' := 1e0, 'a' := 2e0), STRUCT(a := ARRAY[1])";
     for format in ["AVRO", "PROTOBUF", "JSON_SR"] {
-        let create =
-            format!("CREATE STREAM in_{format} ({columns}) WITH (KAFKA_TOPIC='in_{format}', PARTITIONS=1, VALUE_FORMAT='{format}');");
-        place.ok(&format!("ottla sql $SERVER \"{create} INSERT INTO in_{format} VALUES ({values})\""));
+        let create = format!(
+            "CREATE STREAM in_{format} ({columns}) WITH (KAFKA_TOPIC='in_{format}', PARTITIONS=1, \
+             VALUE_FORMAT='{format}');"
+        );
+        place.ok(&format!(
+            "ottla sql $SERVER \"{create} INSERT INTO in_{format} VALUES ({values})\""
+        ));
         let query = format!("SELECT * FROM in_{format}");
-        assert_eq!(place.rows(&query), place.rows(&format!("{create} {query}")), "{format}");
+        assert_eq!(
+            place.rows(&query),
+            place.rows(&format!("{create} {query}")),
+            "{format}"
+        );
     }
 }
 
 #[test]
 fn unions_and_well_known_types_keep_the_names_that_ksqldb_gives_them() {
     let place = TestEnv::start_with(&["schema-registry"]);
-    let message =
-        "message M { oneof way { string card = 1; M next = 2; } google.protobuf.Duration took = 3; google.protobuf.Any detail = 4; }";
-    produce(&place, "p", "proto", message, r#"{"card": "c", "took": "1.5s", "detail": {"@type": "x/M", "card": "d"}}"#);
-    assert_eq!(place.rows("SELECT way_0.card a, took.nanos b, detail.type_url c, detail.card d FROM p"), ["{A:c,B:500000000,C:x/M,D:d}"]);
-    assert_eq!(place.rows("SELECT * EXCLUDE (took, detail) FROM p WHERE card = 'c'"), ["{WAY_0:{CARD:c,NEXT:null}}"]);
-    produce(&place, "a", "avsc", &avro("R", r#"{"name": "u", "type": "int"}"#), r#"{"u": 1}"#);
-    produce(&place, "a", "avsc", &avro("R", r#"{"name": "u", "type": ["string", "long"]}"#), r#"{"u": "x"}"#);
-    assert_eq!(place.rows("SELECT * FROM a"), ["{U:{STRING:null,LONG:1}}", "{U:{STRING:x,LONG:null}}"]);
-    produce(&place, "j", "json", r#"{"type": "object", "properties": {"u": {"type": ["string", "integer"]}}}"#, r#"{"u": 1}"#);
-    assert_eq!(place.rows("SELECT u->`IO.CONFLUENT.CONNECT.JSON.ONEOF.FIELD.1` + 1 n FROM j"), ["{N:2}"]);
+    let message = "message M { oneof way { string card = 1; M next = 2; } google.protobuf.Duration \
+                   took = 3; google.protobuf.Any detail = 4; }";
+    produce(
+        &place,
+        "p",
+        "proto",
+        message,
+        r#"{"card": "c", "took": "1.5s", "detail": {"@type": "x/M", "card": "d"}}"#,
+    );
+    assert_eq!(
+        place.rows("SELECT way_0.card a, took.nanos b, detail.type_url c, detail.card d FROM p"),
+        ["{A:c,B:500000000,C:x/M,D:d}"]
+    );
+    assert_eq!(
+        place.rows("SELECT * EXCLUDE (took, detail) FROM p WHERE card = 'c'"),
+        ["{WAY_0:{CARD:c,NEXT:null}}"]
+    );
+    produce(
+        &place,
+        "a",
+        "avsc",
+        &avro("R", r#"{"name": "u", "type": "int"}"#),
+        r#"{"u": 1}"#,
+    );
+    produce(
+        &place,
+        "a",
+        "avsc",
+        &avro("R", r#"{"name": "u", "type": ["string", "long"]}"#),
+        r#"{"u": "x"}"#,
+    );
+    assert_eq!(
+        place.rows("SELECT * FROM a"),
+        ["{U:{STRING:null,LONG:1}}", "{U:{STRING:x,LONG:null}}"]
+    );
+    produce(
+        &place,
+        "j",
+        "json",
+        r#"{"type": "object", "properties": {"u": {"type": ["string", "integer"]}}}"#,
+        r#"{"u": 1}"#,
+    );
+    assert_eq!(
+        place.rows("SELECT u->`IO.CONFLUENT.CONNECT.JSON.ONEOF.FIELD.1` + 1 n FROM j"),
+        ["{N:2}"]
+    );
 }
 
 #[test]
 fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
     let place = TestEnv::start_with(&["schema-registry"]);
-    let (old, many) = (avro("Sale", r#"{"name": "amt", "type": "int"}"#), [r#"{"amt":1}"#; 10_100].join("\n"));
+    let (old, many) = (
+        avro("Sale", r#"{"name": "amt", "type": "int"}"#),
+        [r#"{"amt":1}"#; 10_100].join("\n"),
+    );
     let new = r#"{"name": "amount", "type": "long", "aliases": ["amt"]}, {"name": "currency", "type": "string", "default": "EUR"}"#;
     // The other types are in the middle, which the sample leaves out.
     produce(&place, "t", "avsc", &old, &many);
-    produce(&place, "t", "avsc", &avro("Sale", new), r#"{"amount": 7, "currency": "USD"}"#);
+    produce(
+        &place,
+        "t",
+        "avsc",
+        &avro("Sale", new),
+        r#"{"amount": 7, "currency": "USD"}"#,
+    );
     produce(
         &place,
         "t --value-subject refunds",
@@ -154,34 +300,85 @@ fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
     place.ok(r#"echo '{"amount": 2}' | ottla produce t"#);
     produce(&place, "t", "avsc", &old, &many);
     let totals = "SELECT currency c, SUM(amount) s, MAX(reason) r FROM t GROUP BY currency";
-    assert_eq!(place.rows(totals), ["{C:EUR,S:20200,R:null}", "{C:USD,S:7,R:null}", "{C:null,S:2,R:late}"]);
-    assert_eq!(place.rows(&format!("{totals} EMIT CHANGES LIMIT 2")), ["{C:EUR,S:20200,R:null}", "{C:USD,S:7,R:null}"]);
+    assert_eq!(
+        place.rows(totals),
+        [
+            "{C:EUR,S:20200,R:null}",
+            "{C:USD,S:7,R:null}",
+            "{C:null,S:2,R:late}"
+        ]
+    );
+    assert_eq!(
+        place.rows(&format!("{totals} EMIT CHANGES LIMIT 2")),
+        ["{C:EUR,S:20200,R:null}", "{C:USD,S:7,R:null}"]
+    );
 }
 
 #[test]
 fn an_aggregation_with_emit_changes_warns_that_it_truncates_times() {
     let place = TestEnv::start_with(&["schema-registry"]);
-    produce(&place, "t", "proto", "message M { google.protobuf.Timestamp ts = 1; }", r#"{"ts": "1970-01-01T00:00:01.002003Z"}"#);
-    let ran = place.ask("SELECT UNIX_TIMESTAMP(ts) ms, COUNT(*) n FROM t GROUP BY UNIX_TIMESTAMP(ts) EMIT CHANGES LIMIT 1");
-    assert!(ran.out == "{\"MS\":1002,\"N\":1}\n" && ran.err.contains("truncated to milliseconds"), "{ran:?}");
+    produce(
+        &place,
+        "t",
+        "proto",
+        "message M { google.protobuf.Timestamp ts = 1; }",
+        r#"{"ts": "1970-01-01T00:00:01.002003Z"}"#,
+    );
+    let ran = place.ask(
+        "SELECT UNIX_TIMESTAMP(ts) ms, COUNT(*) n FROM t GROUP BY UNIX_TIMESTAMP(ts) EMIT CHANGES \
+         LIMIT 1",
+    );
+    assert!(
+        ran.out == "{\"MS\":1002,\"N\":1}\n" && ran.err.contains("truncated to milliseconds"),
+        "{ran:?}"
+    );
 }
 
 #[test]
 fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
     let place = TestEnv::start_with(&["schema-registry"]);
-    let time = |name: &str, unit: &str| format!(r#"{{"name": "{name}", "type": {{"type": "long", "logicalType": "timestamp-{unit}"}}}}"#);
+    let time = |name: &str, unit: &str| {
+        format!(
+            r#"{{"name": "{name}", "type": {{"type": "long", "logicalType": "timestamp-{unit}"}}}}"#
+        )
+    };
     let (micros, nanos) = (time("us", "micros"), time("ns", "nanos"));
-    produce(&place, "t", "avsc", &avro("R", &format!(r#"{{"name": "us", "type": "long"}}, {nanos}"#)), r#"{"us": -1, "ns": 2}"#);
-    produce(&place, "t", "avsc", &avro("R", &format!("{micros}, {nanos}")), r#"{"us": 2000001, "ns": 1}"#);
+    produce(
+        &place,
+        "t",
+        "avsc",
+        &avro(
+            "R",
+            &format!(r#"{{"name": "us", "type": "long"}}, {nanos}"#),
+        ),
+        r#"{"us": -1, "ns": 2}"#,
+    );
+    produce(
+        &place,
+        "t",
+        "avsc",
+        &avro("R", &format!("{micros}, {nanos}")),
+        r#"{"us": 2000001, "ns": 1}"#,
+    );
     for (query, row) in [
-        ("us, us + 3 a, ns::BIGINT b FROM t WHERE us < 0", "{US:1969-12-31T23:59:59.999999Z,A:2,B:2}"),
         (
-            "FROM_UNIXTIME(us / 1000) a, YEAR(us) b FROM t WHERE FROM_UNIXTIME(us) = '1970-01-01 00:00:02'",
+            "us, us + 3 a, ns::BIGINT b FROM t WHERE us < 0",
+            "{US:1969-12-31T23:59:59.999999Z,A:2,B:2}",
+        ),
+        (
+            "FROM_UNIXTIME(us / 1000) a, YEAR(us) b FROM t WHERE FROM_UNIXTIME(us) = '1970-01-01 \
+             00:00:02'",
             "{A:1970-01-01T00:00:02.000,B:1970}",
         ),
-        ("d, d < INTERVAL '3 seconds' b FROM (SELECT MAX(us) - MIN(us) d FROM t) s", "{D:2000002,B:true}"),
+        (
+            "d, d < INTERVAL '3 seconds' b FROM (SELECT MAX(us) - MIN(us) d FROM t) s",
+            "{D:2000002,B:true}",
+        ),
         ("COUNT(DISTINCT ns) n, SUM(ns) s FROM t", "{N:2,S:3}"),
-        ("ns, MAX(us / 1000) m FROM t WHERE us > 0 GROUP BY ns EMIT CHANGES LIMIT 1", "{NS:1,M:2000}"),
+        (
+            "ns, MAX(us / 1000) m FROM t WHERE us > 0 GROUP BY ns EMIT CHANGES LIMIT 1",
+            "{NS:1,M:2000}",
+        ),
     ] {
         assert_eq!(place.rows(&format!("SELECT {query}")), [row], "{query}");
     }
@@ -199,27 +396,48 @@ fn warnings_about_inferred_values_appear_only_where_they_matter() {
         ("o->>'a-b'", "upper case"),
         ("ROWRAW LIKE '%n%'", "FROM_BYTES"),
     ] {
-        assert!(place.ask(&format!("SELECT {item} FROM t")).err.contains(message), "{item}");
+        assert!(
+            place
+                .ask(&format!("SELECT {item} FROM t"))
+                .err
+                .contains(message),
+            "{item}"
+        );
     }
 }
 
 #[test]
 fn every_kind_of_query_reads_a_schema_id_in_a_header() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
-    let (schema, serializer) =
-        (avro("R", r#"{"name": "n", "type": "int"}"#), "io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer");
+    let (schema, serializer) = (
+        avro("R", r#"{"name": "n", "type": "int"}"#),
+        "io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer",
+    );
     // Avro writes 16 as a space.
     place.ok(&format!(
         r#"ottla topics create t; echo '{{"n": 16}}' |
         kafka-avro-console-producer --topic t --property value.schema='{schema}' --property value.schema.id.serializer={serializer}"#
     ));
     let create = "CREATE STREAM s WITH (KAFKA_TOPIC='t', VALUE_FORMAT='AVRO');";
-    for query in ["SELECT * FROM t", "SELECT * FROM t EMIT CHANGES LIMIT 1", &format!("{create} SELECT * FROM s")] {
+    for query in [
+        "SELECT * FROM t",
+        "SELECT * FROM t EMIT CHANGES LIMIT 1",
+        &format!("{create} SELECT * FROM s"),
+    ] {
         assert_eq!(place.rows(query), ["{N:16}"], "{query}");
     }
-    let copy = "SET 'auto.offset.reset'='earliest'; CREATE STREAM copied AS SELECT n + 1 AS m FROM s;";
-    assert!(place.ok(&format!("ottla sql $SERVER --output json \"{create} {copy} SELECT * FROM s\"")).ends_with("{\"N\":16}\n"));
-    wait_until("a copy that names its own schema", || place.ok("ottla consume COPIED") == "{\"M\":17}\n");
+    let copy =
+        "SET 'auto.offset.reset'='earliest'; CREATE STREAM copied AS SELECT n + 1 AS m FROM s;";
+    assert!(
+        place
+            .ok(&format!(
+                "ottla sql $SERVER --output json \"{create} {copy} SELECT * FROM s\""
+            ))
+            .ends_with("{\"N\":16}\n")
+    );
+    wait_until("a copy that names its own schema", || {
+        place.ok("ottla consume COPIED") == "{\"M\":17}\n"
+    });
 }
 
 #[test]
@@ -227,13 +445,35 @@ fn tombstones_headers_and_raw_values_can_be_queried() {
     let place = TestEnv::start_with(&[]);
     place.topic("t", 1, &[r#"a|{"n":1}"#]);
     place.ok(r#"echo '{"n":2}' | ottla produce t -k b -H via:app -H via:web; echo b | ottla produce t --tombstone"#);
-    assert_eq!(place.rows("SELECT *, ROWSIZE FROM t WHERE ROWTOMBSTONE"), ["{ROWKEY:b,N:null,ROWSIZE:null}"]);
-    assert_eq!(place.rows("SELECT n, ARRAY_LENGTH(ROWHEADERLIST) h FROM t WHERE ROWHEADERS['via'] = 'web'"), ["{N:2,H:2}"]);
-    let create = "CREATE STREAM s (rowsize INT, h BYTES HEADER('via')) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');";
-    assert_eq!(place.rows(&format!("{create} SELECT COUNT(*) n, MAX(rowsize) s FROM s")), ["{N:2,S:null}"]);
+    assert_eq!(
+        place.rows("SELECT *, ROWSIZE FROM t WHERE ROWTOMBSTONE"),
+        ["{ROWKEY:b,N:null,ROWSIZE:null}"]
+    );
+    assert_eq!(
+        place
+            .rows("SELECT n, ARRAY_LENGTH(ROWHEADERLIST) h FROM t WHERE ROWHEADERS['via'] = 'web'"),
+        ["{N:2,H:2}"]
+    );
+    let create = "CREATE STREAM s (rowsize INT, h BYTES HEADER('via')) WITH (KAFKA_TOPIC='t', \
+                  VALUE_FORMAT='JSON');";
+    assert_eq!(
+        place.rows(&format!(
+            "{create} SELECT COUNT(*) n, MAX(rowsize) s FROM s"
+        )),
+        ["{N:2,S:null}"]
+    );
     for condition in ["h = 'web'", "h IN ('web')"] {
-        assert!(place.ask(&format!("{create} SELECT * FROM s WHERE {condition}")).err.contains("TO_BYTES"), "{condition}");
+        assert!(
+            place
+                .ask(&format!("{create} SELECT * FROM s WHERE {condition}"))
+                .err
+                .contains("TO_BYTES"),
+            "{condition}"
+        );
     }
     place.ok("echo junk | ottla produce t");
-    assert_eq!(place.rows("SELECT FROM_BYTES(ROWRAW, 'utf8') v FROM t WHERE ROWSIZE = 4"), ["{V:junk}"]);
+    assert_eq!(
+        place.rows("SELECT FROM_BYTES(ROWRAW, 'utf8') v FROM t WHERE ROWSIZE = 4"),
+        ["{V:junk}"]
+    );
 }

@@ -7,23 +7,37 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Broker, CLICKS, TOTALS};
 
-const SHORT_SESSIONS: [&str; 2] = ["group.streams.session.timeout.ms=3000", "group.streams.heartbeat.interval.ms=100"];
+const SHORT_SESSIONS: [&str; 2] = [
+    "group.streams.session.timeout.ms=3000",
+    "group.streams.heartbeat.interval.ms=100",
+];
 
 #[test]
 fn both_servers_agree_on_the_winner_of_conflicting_statements() {
     let broker = Broker::start();
     let servers = [broker.server(&[]), broker.server(&[])];
     for round in 0..10 {
-        let create =
-            |column: &str| format!("CREATE STREAM s{round} ({column} INT) WITH (KAFKA_TOPIC='t{round}', FORMAT='JSON', PARTITIONS=1);");
+        let create = |column: &str| {
+            format!(
+                "CREATE STREAM s{round} ({column} INT) WITH (KAFKA_TOPIC='t{round}', \
+                 FORMAT='JSON', PARTITIONS=1);"
+            )
+        };
         let results = std::thread::scope(|scope| {
             let first = scope.spawn(|| servers[0].try_run(&create("A")));
-            (servers[1].try_run(&create("B")).is_ok(), first.join().unwrap().is_ok())
+            (
+                servers[1].try_run(&create("B")).is_ok(),
+                first.join().unwrap().is_ok(),
+            )
         });
         assert_ne!(results.0, results.1);
         for server in &servers {
-            let described = &server.run(&format!("DESCRIBE s{round} EXTENDED;"))["sourceDescription"];
-            assert_eq!((&described["fields"][0]["name"], &described["partitions"]), (&json!(if results.0 { "B" } else { "A" }), &json!(1)));
+            let described =
+                &server.run(&format!("DESCRIBE s{round} EXTENDED;"))["sourceDescription"];
+            assert_eq!(
+                (&described["fields"][0]["name"], &described["partitions"]),
+                (&json!(if results.0 { "B" } else { "A" }), &json!(1))
+            );
         }
     }
 }
@@ -31,24 +45,55 @@ fn both_servers_agree_on_the_winner_of_conflicting_statements() {
 #[test]
 fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
     let broker = Broker::start();
-    let (stays, dies) = (broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS));
+    let (stays, dies) = (
+        broker.server(&SHORT_SESSIONS),
+        broker.server(&SHORT_SESSIONS),
+    );
     let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
-    stays.run(&format!("{CLICKS} {TOTALS} {}", names.map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);")).concat()));
+    stays.run(&format!(
+        "{CLICKS} {TOTALS} {}",
+        names
+            .map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);"))
+            .concat()
+    ));
     let all: Value = names.iter().map(|name| json!([name, 1])).collect();
     eventually("rows from both servers", || {
         let before = stays.metric("ottla_sql_forwarded_pull_queries_total");
-        (stays.rows("SELECT * FROM totals;") == Ok(all.clone()) && stays.metric("ottla_sql_forwarded_pull_queries_total") > before)
+        (stays.rows("SELECT * FROM totals;") == Ok(all.clone())
+            && stays.metric("ottla_sql_forwarded_pull_queries_total") > before)
             .then_some(())
     });
-    let alive = || stays.get("/clusterStatus")["clusterStatus"].as_object().unwrap().values().filter(|it| it["hostAlive"] == true).count();
-    eventually("two servers that answer the probe in time", || (alive() == 2).then_some(()));
+    let alive = || {
+        stays.get("/clusterStatus")["clusterStatus"]
+            .as_object()
+            .unwrap()
+            .values()
+            .filter(|it| it["hostAlive"] == true)
+            .count()
+    };
+    eventually("two servers that answer the probe in time", || {
+        (alive() == 2).then_some(())
+    });
     drop(dies);
     assert_eq!(alive(), 1);
     eventually("the other server's partitions", || {
-        let lookups = names.map(|name| (stays.rows(&format!("SELECT * FROM totals WHERE name = '{name}';")), json!([[name, 1]])));
-        let answers = lookups.into_iter().chain([(stays.rows("SELECT * FROM totals;"), all.clone())]);
+        let lookups = names.map(|name| {
+            (
+                stays.rows(&format!("SELECT * FROM totals WHERE name = '{name}';")),
+                json!([[name, 1]]),
+            )
+        });
+        let answers = lookups
+            .into_iter()
+            .chain([(stays.rows("SELECT * FROM totals;"), all.clone())]);
         let errors = answers.filter(|(answer, expected)| {
-            assert!(answer.as_ref().map_or_else(|error| error["error_code"] == 50302, |rows| rows == expected), "{answer:?}");
+            assert!(
+                answer.as_ref().map_or_else(
+                    |error| error["error_code"] == 50302,
+                    |rows| rows == expected
+                ),
+                "{answer:?}"
+            );
             answer.is_err()
         });
         (errors.count() == 0).then_some(())
@@ -58,14 +103,31 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
 #[test]
 fn a_row_is_the_same_from_the_server_that_has_it_and_from_another() {
     let broker = Broker::start();
-    let servers = [broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS)];
-    servers[0].run(&format!("{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);"));
+    let servers = [
+        broker.server(&SHORT_SESSIONS),
+        broker.server(&SHORT_SESSIONS),
+    ];
+    servers[0].run(&format!(
+        "{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);"
+    ));
     let sql = "SELECT ROUND(9.9) d, FROM_UNIXTIME(-70000000000000) t FROM totals;";
-    let forwarded = || servers.iter().map(|server| server.metric("ottla_sql_forwarded_pull_queries_total")).collect::<Vec<_>>();
+    let forwarded = || {
+        servers
+            .iter()
+            .map(|server| server.metric("ottla_sql_forwarded_pull_queries_total"))
+            .collect::<Vec<_>>()
+    };
     eventually("the row through both servers", || {
         let before = forwarded();
-        let is_same = servers.iter().all(|server| server.rows(sql) == Ok(json!([[10, "-0249-10-15T19:33:20.000"]])));
-        (is_same && forwarded().iter().zip(before).all(|(now, before)| *now > before)).then_some(())
+        let is_same = servers
+            .iter()
+            .all(|server| server.rows(sql) == Ok(json!([[10, "-0249-10-15T19:33:20.000"]])));
+        (is_same
+            && forwarded()
+                .iter()
+                .zip(before)
+                .all(|(now, before)| *now > before))
+        .then_some(())
     });
 }
 
@@ -76,10 +138,14 @@ fn a_new_query_sees_the_rows_that_follow_its_statement_on_all_servers() {
     let servers = [broker.server(&latest), broker.server(&latest)];
     servers[0].run(CLICKS);
     let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
-    let inserts = names.map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);")).concat();
+    let inserts = names
+        .map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);"))
+        .concat();
     let all: Value = names.iter().map(|name| json!([name, 1])).collect();
     for (round, server) in servers.iter().cycle().take(4).enumerate() {
-        server.run(&format!("CREATE STREAM copy{round} AS SELECT * FROM clicks; {inserts}"));
+        server.run(&format!(
+            "CREATE STREAM copy{round} AS SELECT * FROM clicks; {inserts}"
+        ));
         server.await_rows(&format!("SELECT * FROM copy{round};"), &all);
         server.run(&format!("DROP STREAM copy{round};"));
     }
@@ -88,13 +154,24 @@ fn a_new_query_sees_the_rows_that_follow_its_statement_on_all_servers() {
 #[test]
 fn termination_ends_all_servers_and_deletes_only_results() {
     let broker = Broker::start();
-    let mut servers = [broker.server(&SHORT_SESSIONS), broker.server(&SHORT_SESSIONS)];
+    let mut servers = [
+        broker.server(&SHORT_SESSIONS),
+        broker.server(&SHORT_SESSIONS),
+    ];
     servers[0].run(&format!("{CLICKS} {TOTALS}"));
-    assert_eq!(servers[1].send("POST /ksql/terminate", &[], r#"{"deleteTopicList":[".*"]}"#).status, 200);
+    assert_eq!(
+        servers[1]
+            .send("POST /ksql/terminate", &[], r#"{"deleteTopicList":[".*"]}"#)
+            .status,
+        200
+    );
     for server in &mut servers {
         assert!(eventually("the end", || server.process.try_wait().unwrap()).success());
     }
-    assert_eq!(broker.tool("topics --list --exclude-internal", ""), "clicks\n");
+    assert_eq!(
+        broker.tool("topics --list --exclude-internal", ""),
+        "clicks\n"
+    );
     assert_eq!(broker.server(&[]).listed("streams", "name"), json!([]));
 }
 
@@ -103,49 +180,83 @@ fn two_servers_may_run_the_same_script_at_once() {
     let broker = Broker::start();
     let servers = [broker.server(&[]), broker.server(&[])];
     for round in 0..10 {
-        let create = format!("CREATE STREAM IF NOT EXISTS s{round} (a INT) WITH (KAFKA_TOPIC='t{round}', FORMAT='JSON', PARTITIONS=1);");
+        let create = format!(
+            "CREATE STREAM IF NOT EXISTS s{round} (a INT) WITH (KAFKA_TOPIC='t{round}', \
+             FORMAT='JSON', PARTITIONS=1);"
+        );
         std::thread::scope(|scope| {
             scope.spawn(|| servers[0].run(&create));
             servers[1].run(&create);
         });
     }
-    assert_eq!(servers[0].listed("topics", "name").as_array().unwrap().len(), 10);
+    assert_eq!(
+        servers[0]
+            .listed("topics", "name")
+            .as_array()
+            .unwrap()
+            .len(),
+        10
+    );
 }
 
 #[test]
 fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
     let broker = Broker::start();
-    let (stays, dies) = (broker.server(&SHORT_SESSIONS[1..]), broker.server(&SHORT_SESSIONS[1..]));
+    let (stays, dies) = (
+        broker.server(&SHORT_SESSIONS[1..]),
+        broker.server(&SHORT_SESSIONS[1..]),
+    );
     let setup = format!("{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);");
     stays.run(&setup);
     eventually("rows from both servers", || {
         let before = stays.metric("ottla_sql_forwarded_pull_queries_total");
-        (stays.rows("SELECT * FROM totals;").is_ok() && stays.metric("ottla_sql_forwarded_pull_queries_total") > before).then_some(())
+        (stays.rows("SELECT * FROM totals;").is_ok()
+            && stays.metric("ottla_sql_forwarded_pull_queries_total") > before)
+            .then_some(())
     });
     let listeners = format!("listeners={}", dies.url);
     drop(dies);
     let other = broker.server(&[&listeners, "ksql.service.id=other"]);
     other.run(&setup);
     other.await_rows("SELECT * FROM totals;", &json!([["a", 2]]));
-    assert_eq!(stays.rows("SELECT * FROM totals;").unwrap_err()["error_code"], 50302);
+    assert_eq!(
+        stays.rows("SELECT * FROM totals;").unwrap_err()["error_code"],
+        50302
+    );
 }
 
 #[test]
 fn a_scan_streams_more_rows_than_a_server_would_buffer() {
     const ROWS: usize = 140;
     let broker = Broker::start();
-    let servers = [broker.server(&SHORT_SESSIONS[1..]), broker.server(&SHORT_SESSIONS[1..])];
+    let servers = [
+        broker.server(&SHORT_SESSIONS[1..]),
+        broker.server(&SHORT_SESSIONS[1..]),
+    ];
     servers[0].run(&format!("{CLICKS} {TOTALS}"));
-    let records: String = (0..ROWS).map(|key| format!("{key}\t{{\"N\":1}}\n")).collect();
-    broker.tool("console-producer --topic clicks --reader-property parse.key=true", &records);
+    let records: String = (0..ROWS)
+        .map(|key| format!("{key}\t{{\"N\":1}}\n"))
+        .collect();
+    broker.tool(
+        "console-producer --topic clicks --reader-property parse.key=true",
+        &records,
+    );
     let forwarded = || servers[0].metric("ottla_sql_forwarded_pull_queries_total");
     eventually("rows from both servers", || {
-        let (before, rows) = (forwarded(), servers[0].rows("SELECT name FROM totals;").ok()?);
+        let (before, rows) = (
+            forwarded(),
+            servers[0].rows("SELECT name FROM totals;").ok()?,
+        );
         (rows.as_array()?.len() == ROWS && forwarded() > before).then_some(())
     });
     let sizes = |width: usize| {
-        let reply = servers[0].query(&format!("SELECT LPAD('', {width}, LPAD('', 1000, 'x')) FROM totals;"));
-        BufReader::new(reply).lines().skip(1).map(|line| line.unwrap().len() - r#"[""]"#.len())
+        let reply = servers[0].query(&format!(
+            "SELECT LPAD('', {width}, LPAD('', 1000, 'x')) FROM totals;"
+        ));
+        BufReader::new(reply)
+            .lines()
+            .skip(1)
+            .map(|line| line.unwrap().len() - r#"[""]"#.len())
     };
     assert_eq!(sizes(25_000).collect::<Vec<_>>(), [25_000; ROWS]);
     // The other server has about 100 MB of rows. They must arrive first, before it has sent them

@@ -8,7 +8,9 @@ use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
+use crate::fixture::{
+    CHANGELOG, Fixture, WORDS, assert_contains, run_until_error, start_and_wait, word_count,
+};
 use crate::group::count_by_key;
 use crate::topics::grow;
 
@@ -25,31 +27,59 @@ fn copy(app: &Topology) {
 }
 
 fn streams_from_latest(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
-    kafka.streams(topology).property("auto.offset.reset", "latest")
+    kafka
+        .streams(topology)
+        .property("auto.offset.reset", "latest")
 }
 
 async fn send_to_partition(kafka: &Fixture, partition: i32, word: &str) {
-    kafka.send([ProducerRecord { topic: "words", partition: Some(partition), value: Some(word.as_bytes()), ..Default::default() }]).await;
+    kafka
+        .send([ProducerRecord {
+            topic: "words",
+            partition: Some(partition),
+            value: Some(word.as_bytes()),
+            ..Default::default()
+        }])
+        .await;
 }
 
 async fn await_offsets(kafka: &Fixture, count: usize) {
-    wait_until_async("the first offsets", async || kafka.committed().await.len() == count).await;
+    wait_until_async("the first offsets", async || {
+        kafka.committed().await.len() == count
+    })
+    .await;
 }
 
 /// Deletes the group, which is also what brokers do once all its offsets have expired.
 async fn delete_group(kafka: &Fixture) {
-    wait_until_async("the deletion", async || kafka.admin.delete_groups(&["app".to_owned()]).await.values().all(Result::is_ok)).await;
+    wait_until_async("the deletion", async || {
+        kafka
+            .admin
+            .delete_groups(&["app".to_owned()])
+            .await
+            .values()
+            .all(Result::is_ok)
+    })
+    .await;
 }
 
 fn warnings(app: &RunningStreams) -> String {
-    app.tasks().into_iter().flat_map(|task| task.warnings).collect()
+    app.tasks()
+        .into_iter()
+        .flat_map(|task| task.warnings)
+        .collect()
 }
 
 #[tokio::test]
 async fn without_the_groups_offsets_each_record_still_counts_once() {
     for (guarantee, reset) in GUARANTEES.into_iter().zip(["earliest", "latest"]) {
         let kafka = Fixture::new(1).await;
-        let streams = || kafka.streams(word_count).property("processing.guarantee", guarantee).property("auto.offset.reset", reset);
+        let streams = || {
+            kafka
+                .streams(word_count)
+                .property("processing.guarantee", guarantee)
+                .property("auto.offset.reset", reset)
+        };
         let app = start_and_wait(streams()).await;
         kafka.say("a a").await;
         kafka.counts(2).await;
@@ -57,9 +87,15 @@ async fn without_the_groups_offsets_each_record_still_counts_once() {
         delete_group(&kafka).await;
         kafka.say("b").await;
 
-        assert_contains(&run_until_error(streams().property("auto.offset.reset", "none")).await, "no committed offset for words-0");
+        assert_contains(
+            &run_until_error(streams().property("auto.offset.reset", "none")).await,
+            "no committed offset for words-0",
+        );
         let app = start_and_wait(streams()).await;
-        assert_contains(&warnings(&app), "at this process's copy of them: words-0 at 2");
+        assert_contains(
+            &warnings(&app),
+            "at this process's copy of them: words-0 at 2",
+        );
         kafka.say("c").await;
         assert_eq!(kafka.counts(4).await, "a1 a2 b1 c1", "{reset}");
     }
@@ -75,7 +111,10 @@ async fn without_the_groups_offsets_a_program_without_state_starts_over_and_says
     delete_group(&kafka).await;
     kafka.say("b").await;
     let app = start_and_wait(kafka.streams(copy)).await;
-    assert_contains(&warnings(&app), "resuming from words-0 at 0. This process had committed words-0 at 1");
+    assert_contains(
+        &warnings(&app),
+        "resuming from words-0 at 0. This process had committed words-0 at 1",
+    );
     assert_eq!(kafka.texts("out", 3).await, ["a", "a", "b"]);
 }
 
@@ -117,14 +156,18 @@ async fn a_task_that_has_state_and_finds_its_offsets_nowhere_says_so() {
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     kafka.streams(count_by_key).clean_up().expect("deleted");
-    assert_contains(&warnings(&start_and_wait(kafka.streams(count_by_key)).await), "has state but no committed offset");
+    assert_contains(
+        &warnings(&start_and_wait(kafka.streams(count_by_key)).await),
+        "has state but no committed offset",
+    );
 }
 
 #[tokio::test]
 async fn latest_skips_nothing_of_a_partition_that_was_added_while_the_application_was_down() {
     for guarantee in GUARANTEES {
         let kafka = fixture_with_output(1).await;
-        let streams = || streams_from_latest(&kafka, copy).property("processing.guarantee", guarantee);
+        let streams =
+            || streams_from_latest(&kafka, copy).property("processing.guarantee", guarantee);
         kafka.say("old").await;
         let app = start_and_wait(streams()).await;
         await_offsets(&kafka, 1).await;
@@ -142,13 +185,21 @@ async fn latest_skips_nothing_of_a_partition_that_was_added_while_the_applicatio
 #[tokio::test]
 async fn the_copy_of_the_offsets_also_tells_which_partitions_were_added() {
     fn copy_with_store(app: &Topology) {
-        app.stream(Topic::<String, String>::new("known")).group_by_key().count("seen");
+        app.stream(Topic::<String, String>::new("known"))
+            .group_by_key()
+            .count("seen");
         copy(app);
     }
     let kafka = fixture_with_output(1).await;
     kafka.create("known", 1, &[]).await;
     let app = start_and_wait(streams_from_latest(&kafka, copy_with_store)).await;
-    wait_until_async("the first offset", async || kafka.committed().await.contains_key(&TopicPartition::new("words", 0))).await;
+    wait_until_async("the first offset", async || {
+        kafka
+            .committed()
+            .await
+            .contains_key(&TopicPartition::new("words", 0))
+    })
+    .await;
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     grow(&kafka, "words").await;
@@ -165,7 +216,10 @@ async fn latest_skips_nothing_of_an_input_that_was_created_again_while_the_appli
     await_offsets(&kafka, 1).await;
     app.stop().await.expect("stopped");
     kafka.delete("words").await;
-    wait_until_async("the end of the offsets", async || kafka.committed().await.is_empty()).await;
+    wait_until_async("the end of the offsets", async || {
+        kafka.committed().await.is_empty()
+    })
+    .await;
     kafka.create("words", 1, &[]).await;
     kafka.say("new").await;
     let _app = start_and_wait(streams_from_latest(&kafka, copy)).await;
@@ -176,7 +230,12 @@ async fn latest_skips_nothing_of_an_input_that_was_created_again_while_the_appli
 async fn a_partition_behind_the_offsets_of_another_program_counts_as_added() {
     let kafka = fixture_with_output(2).await;
     let offsets = [(TopicPartition::new("words", 0), 0.into())].into();
-    kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
+    kafka
+        .admin
+        .alter_group_offsets("app", &offsets)
+        .await
+        .into_values()
+        .for_each(|set| set.expect("set"));
     send_to_partition(&kafka, 1, "new").await;
     let _app = start_and_wait(streams_from_latest(&kafka, copy)).await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
@@ -193,7 +252,12 @@ async fn latest_still_holds_for_a_partition_whose_task_starts_after_the_others()
     let mut offsets = kafka.committed().await;
     offsets.remove(&TopicPartition::new("words", 1));
     delete_group(&kafka).await;
-    kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
+    kafka
+        .admin
+        .alter_group_offsets("app", &offsets)
+        .await
+        .into_values()
+        .for_each(|set| set.expect("set"));
     kafka.streams(copy).clean_up().expect("deleted");
 
     let _app = start_and_wait(streams_from_latest(&kafka, copy)).await;
@@ -206,7 +270,10 @@ async fn latest_skips_nothing_of_a_topic_that_is_created_while_the_application_r
     let kafka = fixture_with_output(1).await;
     kafka.create("in-1", 1, &[]).await;
     kafka.send_words_to("in-1", "old").await;
-    let streams = streams_from_latest(&kafka, |app| app.stream(Topic::<(), String>::pattern("in-.*")).to(Topic::new("out")));
+    let streams = streams_from_latest(&kafka, |app| {
+        app.stream(Topic::<(), String>::pattern("in-.*"))
+            .to(Topic::new("out"))
+    });
     // Refresh metadata rarely, so that the record is written before its partition is discovered.
     let _app = start_and_wait(streams.property("metadata.max.age.ms", 2000)).await;
     kafka.create("in-2", 1, &[]).await;
@@ -226,7 +293,14 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
     let app = start_and_wait(kafka.streams(copy)).await;
     kafka.send_words_at(&app, &[("old", 1)]).await;
     app.stop().await.expect("stopped");
-    wait_until_async("the offset", async || kafka.committed().await.values().any(|committed| committed.offset == 1)).await;
+    wait_until_async("the offset", async || {
+        kafka
+            .committed()
+            .await
+            .values()
+            .any(|committed| committed.offset == 1)
+    })
+    .await;
     let offsets = kafka.committed().await;
     let partitions = Vec::from_iter(offsets.keys().cloned());
     wait_until_async("no offset", async || {
@@ -234,15 +308,26 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
         kafka.committed().await.is_empty()
     })
     .await;
-    let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", kafka.broker.address());
-    let slow = Producer::connect(&config.property("transactional.id", "slow").build().expect("valid")).await.expect("connected");
+    let config = ClientConfig::builder(ClientKind::Producer)
+        .property("bootstrap.servers", kafka.broker.address());
+    let slow = Producer::connect(
+        &config
+            .property("transactional.id", "slow")
+            .build()
+            .expect("valid"),
+    )
+    .await
+    .expect("connected");
     slow.init_transactions().await.expect("started");
     slow.begin_transaction().expect("begun");
-    slow.send_offsets_to_transaction(&offsets, &ConsumerGroupMetadata::new("app")).await.expect("sent");
+    slow.send_offsets_to_transaction(&offsets, &ConsumerGroupMetadata::new("app"))
+        .await
+        .expect("sent");
 
     let copy_both = |app: &Topology| {
         copy(app);
-        app.stream(Topic::<String, String>::new("more")).to(Topic::new("out"));
+        app.stream(Topic::<String, String>::new("more"))
+            .to(Topic::new("out"));
     };
     let commit_late = async {
         // This delay only exposes a bug. A correct implementation passes with any delay.

@@ -56,11 +56,22 @@ pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Fault>>) -> TemporaryBroker {
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let loses = Arc::clone(&loses);
-            tokio::spawn(async move { forward_traffic(client, TcpStream::connect(target).await?, &loses).await });
+            tokio::spawn(async move {
+                forward_traffic(client, TcpStream::connect(target).await?, &loses).await
+            });
         }
     });
-    TemporaryBroker::start_with(&[&FAST_REBALANCE[..], &[("listeners", &listeners), ("advertised.listeners", &announced)]].concat())
-        .expect("a broker")
+    TemporaryBroker::start_with(
+        &[
+            &FAST_REBALANCE[..],
+            &[
+                ("listeners", &listeners),
+                ("advertised.listeners", &announced),
+            ],
+        ]
+        .concat(),
+    )
+    .expect("a broker")
 }
 
 async fn frame(from: &mut TcpStream) -> io::Result<Vec<u8>> {
@@ -70,14 +81,23 @@ async fn frame(from: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-async fn forward_traffic(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Fault>) -> io::Result<()> {
+async fn forward_traffic(
+    mut client: TcpStream,
+    mut broker: TcpStream,
+    loses: &Mutex<Fault>,
+) -> io::Result<()> {
     client.set_nodelay(true)?;
     loop {
         let request = frame(&mut client).await?;
-        let (key, version) = (i16::from_be_bytes([request[4], request[5]]), i16::from_be_bytes([request[6], request[7]]));
+        let (key, version) = (
+            i16::from_be_bytes([request[4], request[5]]),
+            i16::from_be_bytes([request[6], request[7]]),
+        );
         let lost = match (key, &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
-            (FETCH, Fault::Fetches) | (STREAMS_GROUP_HEARTBEAT, Fault::Heartbeats) => Fault::Requests,
+            (FETCH, Fault::Fetches) | (STREAMS_GROUP_HEARTBEAT, Fault::Heartbeats) => {
+                Fault::Requests
+            }
             (INIT_PRODUCER_ID, loses) => {
                 *loses = Fault::Nothing;
                 Fault::Nothing
@@ -89,7 +109,10 @@ async fn forward_traffic(mut client: TcpStream, mut broker: TcpStream, loses: &M
         }
         broker.write_all(&request).await?;
         let mut response = frame(&mut broker).await?;
-        if lost == Fault::Responses || key == STREAMS_GROUP_HEARTBEAT && should_drop_heartbeat(&request, &mut response, version, loses) {
+        if lost == Fault::Responses
+            || key == STREAMS_GROUP_HEARTBEAT
+                && should_drop_heartbeat(&request, &mut response, version, loses)
+        {
             return Ok(());
         }
         let is_late = match (key, &mut *loses.lock().expect("a lock")) {
@@ -107,9 +130,20 @@ async fn forward_traffic(mut client: TcpStream, mut broker: TcpStream, loses: &M
 }
 
 /// Returns whether to drop a heartbeat response. Otherwise strips the parts to be lost.
-fn should_drop_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Fault>) -> bool {
-    let mut body = StreamsGroupHeartbeatResponse::from_bytes(response[HEADER_BYTES..].to_vec().into(), version).expect("a response");
-    let is_joining = request.windows(JOIN_TAG.len()).any(|bytes| bytes == JOIN_TAG);
+fn should_drop_heartbeat(
+    request: &[u8],
+    response: &mut Vec<u8>,
+    version: i16,
+    loses: &Mutex<Fault>,
+) -> bool {
+    let mut body = StreamsGroupHeartbeatResponse::from_bytes(
+        response[HEADER_BYTES..].to_vec().into(),
+        version,
+    )
+    .expect("a response");
+    let is_joining = request
+        .windows(JOIN_TAG.len())
+        .any(|bytes| bytes == JOIN_TAG);
     let mut loses = loses.lock().expect("a lock");
     if *loses == Fault::Assignment && body.active_tasks.is_some() {
         *loses = Fault::Repetitions;

@@ -15,9 +15,18 @@ use crate::proxy::{Fault, broker_behind_proxy};
 /// Returns the status and the body of the response, such as `200 ok`.
 async fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("connected");
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes()).await.expect("sent");
+    stream
+        .write_all(
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+                .as_bytes(),
+        )
+        .await
+        .expect("sent");
     let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("a response");
+    stream
+        .read_to_string(&mut response)
+        .await
+        .expect("a response");
     let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     format!("{} {}", &head[9..12], body.trim_end())
 }
@@ -43,36 +52,74 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
         assert_contains(&metrics, sample);
     }
     let manual = include_str!("../../docs/rust/streams-running.md");
-    for name in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ottla_streams_")?.split(' ').next()) {
-        assert!(manual.contains(&format!("`{name}")), "the manual lacks {name}");
+    for name in metrics.lines().filter_map(|line| {
+        line.strip_prefix("# TYPE ottla_streams_")?
+            .split(' ')
+            .next()
+    }) {
+        assert!(
+            manual.contains(&format!("`{name}")),
+            "the manual lacks {name}"
+        );
     }
 
-    assert_contains(&run_until_error(kafka.streams(count_by_key).metrics_listener(&address)).await, "cannot serve metrics at");
-    assert_contains(&run_until_error(kafka.streams(count_by_key).metrics_listener("9404")).await, "must be HOST:PORT");
+    assert_contains(
+        &run_until_error(kafka.streams(count_by_key).metrics_listener(&address)).await,
+        "cannot serve metrics at",
+    );
+    assert_contains(
+        &run_until_error(kafka.streams(count_by_key).metrics_listener("9404")).await,
+        "must be HOST:PORT",
+    );
     app.stop().await.expect("stopped");
     start_and_wait(kafka.streams(count_by_key).metrics_listener(&address)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_that_hangs_is_a_stall_with_a_lag() {
-    let (loses, address) = (Arc::new(Mutex::new(Fault::Nothing)), free_address().to_string());
+    let (loses, address) = (
+        Arc::new(Mutex::new(Fault::Nothing)),
+        free_address().to_string(),
+    );
     let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
-    let app = start_and_wait(kafka.streams(count_by_key).property("max.block.ms", 600_000).metrics_listener(&address)).await;
+    let app = start_and_wait(
+        kafka
+            .streams(count_by_key)
+            .property("max.block.ms", 600_000)
+            .metrics_listener(&address),
+    )
+    .await;
     *loses.lock().expect("a lock") = Fault::Responses;
     kafka.say("a a").await;
-    wait_until_async("the stall", async || app.state() == StreamsState::Stalled && app.lag() == 2).await;
-    assert_contains(&get(&address, "/ready").await, "503 a commit has been waiting");
+    wait_until_async("the stall", async || {
+        app.state() == StreamsState::Stalled && app.lag() == 2
+    })
+    .await;
+    assert_contains(
+        &get(&address, "/ready").await,
+        "503 a commit has been waiting",
+    );
     assert_eq!(get(&address, "/health").await, "200 ok");
     *loses.lock().expect("a lock") = Fault::Nothing;
-    wait_until_async("the stall's end", async || app.state() == StreamsState::Running && app.lag() == 0).await;
+    wait_until_async("the stall's end", async || {
+        app.state() == StreamsState::Running && app.lag() == 0
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_deleted_output_does_not_wait_for_the_timeouts_of_the_producer() {
     for guarantee in ["exactly_once_v2", "at_least_once"] {
         let kafka = Fixture::new(1).await;
-        let streams = kafka.streams(count_by_key).property("processing.guarantee", guarantee);
-        let app = start_and_wait(streams.property("max.block.ms", 600_000).property("delivery.timeout.ms", 600_000)).await;
+        let streams = kafka
+            .streams(count_by_key)
+            .property("processing.guarantee", guarantee);
+        let app = start_and_wait(
+            streams
+                .property("max.block.ms", 600_000)
+                .property("delivery.timeout.ms", 600_000),
+        )
+        .await;
         kafka.send_words_at(&app, &[("a", 1)]).await;
         kafka.delete("counts").await;
         kafka.send_words_at(&app, &[("a", 2)]).await;

@@ -8,34 +8,69 @@ use ottla::streams::prelude::*;
 use ottla::streams::{StreamsPool, StreamsState};
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{Fixture, TEXTS, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
+use crate::fixture::{
+    Fixture, TEXTS, WORDS, assert_contains, run_until_error, start_and_wait, word_count,
+};
 
 const OUT: Topic<(), String> = Topic::new("out");
 
 #[tokio::test]
 async fn counts_go_on_after_a_restart_with_either_guarantee() {
     let kafka = Fixture::new(2).await;
-    let streams = |guarantee| kafka.streams(word_count).property("processing.guarantee", guarantee).property("num.stream.threads", 2);
-    for (round, guarantee) in ["exactly_once_v2", "at_least_once", "exactly_once_v2"].into_iter().enumerate() {
+    let streams = |guarantee| {
+        kafka
+            .streams(word_count)
+            .property("processing.guarantee", guarantee)
+            .property("num.stream.threads", 2)
+    };
+    for (round, guarantee) in ["exactly_once_v2", "at_least_once", "exactly_once_v2"]
+        .into_iter()
+        .enumerate()
+    {
         let app = start_and_wait(streams(guarantee)).await;
         kafka.say("a d a").await;
         kafka.counts(3 * (round + 1)).await;
         app.stop().await.expect("stopped");
-        assert_eq!((app.state(), app.counters().processed), (StreamsState::Stopped, 6));
+        assert_eq!(
+            (app.state(), app.counters().processed),
+            (StreamsState::Stopped, 6)
+        );
     }
     assert_eq!(kafka.counts(9).await, "a1 a2 a3 a4 a5 a6 d1 d2 d3");
-    assert_eq!(kafka.topics().await, ["app-counts-changelog", "app-counts-repartition", "counts", "words"]);
+    assert_eq!(
+        kafka.topics().await,
+        [
+            "app-counts-changelog",
+            "app-counts-repartition",
+            "counts",
+            "words"
+        ]
+    );
 }
 
 #[tokio::test]
 async fn processed_records_of_a_repartition_topic_are_deleted() {
     let kafka = Fixture::new(1).await;
-    let app = start_and_wait(kafka.streams(word_count).property("repartition.purge.interval.ms", 20)).await;
+    let app = start_and_wait(
+        kafka
+            .streams(word_count)
+            .property("repartition.purge.interval.ms", 20),
+    )
+    .await;
     kafka.say("a b c").await;
-    wait_until_async("the purge", async || kafka.offset("app-counts-repartition", 0, OffsetSpec::Earliest).await >= 3).await;
+    wait_until_async("the purge", async || {
+        kafka
+            .offset("app-counts-repartition", 0, OffsetSpec::Earliest)
+            .await
+            >= 3
+    })
+    .await;
     assert_eq!(kafka.counts(3).await, "a1 b1 c1");
     assert_eq!(kafka.offset("words", 0, OffsetSpec::Earliest).await, 0);
-    wait_until_async("no lag", async || app.lag() == 0 && app.tasks().iter().all(|task| task.stream_time.is_some())).await;
+    wait_until_async("no lag", async || {
+        app.lag() == 0 && app.tasks().iter().all(|task| task.stream_time.is_some())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -46,8 +81,18 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
     }
     let numbers: Vec<String> = (0..3000).map(|number| number.to_string()).collect();
     // Use long runs from one topic, so that the other topic's fetch responses stay buffered.
-    let topic = |number: usize| if (number / 700).is_multiple_of(2) { "words" } else { "other" };
-    for (time, chunk) in numbers.chunks(100).enumerate().map(|(at, chunk)| (at * 100, chunk)) {
+    let topic = |number: usize| {
+        if (number / 700).is_multiple_of(2) {
+            "words"
+        } else {
+            "other"
+        }
+    };
+    for (time, chunk) in numbers
+        .chunks(100)
+        .enumerate()
+        .map(|(at, chunk)| (at * 100, chunk))
+    {
         let record = |(time, text): (usize, &'_ String)| (topic(time), time as i64, text.clone());
         let records: Vec<_> = (time..).zip(chunk).map(record).collect();
         kafka
@@ -59,9 +104,17 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
             }))
             .await;
     }
-    let merged = |app: &Topology| app.stream(WORDS).merge(&app.stream(Topic::new("other"))).merge(&app.stream(Topic::new("empty"))).to(OUT);
+    let merged = |app: &Topology| {
+        app.stream(WORDS)
+            .merge(&app.stream(Topic::new("other")))
+            .merge(&app.stream(Topic::new("empty")))
+            .to(OUT)
+    };
     // Each fetch returns one batch, and a fetch of the empty topic would block for minutes.
-    let streams = kafka.streams(merged).property("max.partition.fetch.bytes", 1).property("fetch.max.wait.ms", 600_000);
+    let streams = kafka
+        .streams(merged)
+        .property("max.partition.fetch.bytes", 1)
+        .property("fetch.max.wait.ms", 600_000);
     let _app = start_and_wait(streams).await;
     assert_eq!(kafka.texts("out", numbers.len()).await, numbers);
 }
@@ -74,7 +127,9 @@ async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_no
     }
     let joined = |app: &Topology| {
         let known = app.table(Topic::<String, String>::new("known"));
-        let found = app.stream(TEXTS).left_join("joined", &known, |word, row| format!("{word} {}", row.is_some()));
+        let found = app.stream(TEXTS).left_join("joined", &known, |word, row| {
+            format!("{word} {}", row.is_some())
+        });
         found.to(Topic::new("out"));
     };
     let app = start_and_wait(kafka.streams(joined)).await;
@@ -100,14 +155,26 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
     kafka.send_words_to("known", "a b c").await;
     let joined = |app: &Topology| {
         let known = app.global_table(Topic::<String, String>::new("known"), "known");
-        app.stream(WORDS).join_global(&known, |(), word| Some(word.clone()), |_, known| known.to_uppercase()).to(OUT);
+        app.stream(WORDS)
+            .join_global(
+                &known,
+                |(), word| Some(word.clone()),
+                |_, known| known.to_uppercase(),
+            )
+            .to(OUT);
     };
-    let streams = || kafka.streams(joined).property("statestore.memory.max.bytes", 1);
+    let streams = || {
+        kafka
+            .streams(joined)
+            .property("statestore.memory.max.bytes", 1)
+    };
     let app = start_and_wait(streams()).await;
     assert_eq!(kafka.texts("out", 3).await, ["A", "B", "C"]);
     kafka.send_words_to("known", "x").await;
     wait_until_async("the new row", async || {
-        app.store::<String, String>("known").and_then(|rows| rows.get(&"x".into())) == Ok(Some("x".into()))
+        app.store::<String, String>("known")
+            .and_then(|rows| rows.get(&"x".into()))
+            == Ok(Some("x".into()))
     })
     .await;
     app.stop().await.expect("stopped");
@@ -148,10 +215,19 @@ async fn results_of_asynchronous_calls_keep_their_order_and_a_stop_waits_for_the
 async fn applications_in_a_pool_read_one_topic_independently() {
     let kafka = Fixture::new(1).await;
     kafka.create("out", 1, &[]).await;
-    let properties = [("bootstrap.servers", kafka.broker.address()), ("state.dir", &kafka.state.path().display().to_string())];
-    let pool = StreamsPool::connect(properties, 1).await.expect("connected");
+    let properties = [
+        ("bootstrap.servers", kafka.broker.address()),
+        ("state.dir", &kafka.state.path().display().to_string()),
+    ];
+    let pool = StreamsPool::connect(properties, 1)
+        .await
+        .expect("connected");
     let copy = |number: usize| {
-        let streams = Streams::new(format!("copy-{number}"), |app| app.stream(WORDS).map(move |word| format!("{word}{number}")).to(OUT));
+        let streams = Streams::new(format!("copy-{number}"), |app| {
+            app.stream(WORDS)
+                .map(move |word| format!("{word}{number}"))
+                .to(OUT)
+        });
         streams.pool(&pool).property("fetch.max.wait.ms", 600_000)
     };
     let mut apps = Vec::new();
@@ -166,17 +242,29 @@ async fn applications_in_a_pool_read_one_topic_independently() {
     let mut copies = kafka.texts("out", 7).await;
     copies.sort();
     assert_eq!(copies, ["a0", "a1", "a2", "a3", "b1", "b2", "b3"]);
-    assert_contains(&run_until_error(copy(9).property("request.timeout.ms", 1)).await, "request.timeout.ms belongs to the connections");
+    assert_contains(
+        &run_until_error(copy(9).property("request.timeout.ms", 1)).await,
+        "request.timeout.ms belongs to the connections",
+    );
 }
 
 #[tokio::test]
 async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
     for guarantee in ["exactly_once_v2", "at_least_once"] {
         let kafka = Fixture::new(1).await;
-        let streams = kafka.streams(word_count).property("processing.guarantee", guarantee);
+        let streams = kafka
+            .streams(word_count)
+            .property("processing.guarantee", guarantee);
         let _app = start_and_wait(streams.property("max.poll.interval.ms", 500)).await;
-        wait_until_async("the offsets of both tasks", async || kafka.committed().await.len() == 2).await;
-        let written = async || kafka.offset("__consumer_offsets", 0, OffsetSpec::Latest).await;
+        wait_until_async("the offsets of both tasks", async || {
+            kafka.committed().await.len() == 2
+        })
+        .await;
+        let written = async || {
+            kafka
+                .offset("__consumer_offsets", 0, OffsetSpec::Latest)
+                .await
+        };
         // More records than the commit in progress can still write.
         let enough = written().await + 2;
         wait_until_async("the next commit", async || written().await >= enough).await;
@@ -187,17 +275,45 @@ async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
 async fn a_short_run_without_records_commits_its_offsets_again() {
     let kafka = Fixture::new(1).await;
     let streams = || {
-        let streams = kafka.streams(|app| drop(app.stream(WORDS).group_by(|word| word.clone()).count("counts")));
-        streams.property("processing.guarantee", "at_least_once").property("repartition.purge.interval.ms", 50)
+        let streams = kafka.streams(|app| {
+            drop(
+                app.stream(WORDS)
+                    .group_by(|word| word.clone())
+                    .count("counts"),
+            )
+        });
+        streams
+            .property("processing.guarantee", "at_least_once")
+            .property("repartition.purge.interval.ms", 50)
     };
     let app = start_and_wait(streams()).await;
     kafka.say("a").await;
-    wait_until_async("the commit of both tasks", async || app.counters().processed == 2).await;
+    wait_until_async("the commit of both tasks", async || {
+        app.counters().processed == 2
+    })
+    .await;
     app.stop().await.expect("stopped");
     // Strip the offset metadata, which only the application's own commits add.
-    let bare = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
-    kafka.admin.alter_group_offsets("app", &bare).await.into_values().for_each(|set| set.expect("set"));
+    let bare = kafka
+        .committed()
+        .await
+        .into_iter()
+        .map(|(partition, committed)| (partition, committed.offset.into()))
+        .collect();
+    kafka
+        .admin
+        .alter_group_offsets("app", &bare)
+        .await
+        .into_values()
+        .for_each(|set| set.expect("set"));
 
     let _app = start_and_wait(streams()).await;
-    wait_until_async("the next commit", async || kafka.committed().await.values().all(|committed| !committed.metadata.is_empty())).await;
+    wait_until_async("the next commit", async || {
+        kafka
+            .committed()
+            .await
+            .values()
+            .all(|committed| !committed.metadata.is_empty())
+    })
+    .await;
 }

@@ -36,8 +36,15 @@ impl Broker {
 
     /// Starts a temporary broker with these properties, each as `KEY=VALUE`.
     pub fn with_properties<'a>(properties: impl IntoIterator<Item = &'a &'a str>) -> Broker {
-        let overrides = properties.into_iter().flat_map(|property| ["--override", property]);
-        Broker::start_with(&["--ephemeral"].into_iter().chain(overrides).collect::<Vec<_>>())
+        let overrides = properties
+            .into_iter()
+            .flat_map(|property| ["--override", property]);
+        Broker::start_with(
+            &["--ephemeral"]
+                .into_iter()
+                .chain(overrides)
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Runs `command`, and waits until its broker serves clients.
@@ -46,7 +53,13 @@ impl Broker {
         const READY: &str = " ready on ";
         let (process, address) = Process::start(command, READY);
         let ready = process.line_with(READY).expect("it was printed");
-        Broker { process, address: address.parse().unwrap_or_else(|_| panic!("no address in {ready:?}")), ready }
+        Broker {
+            process,
+            address: address
+                .parse()
+                .unwrap_or_else(|_| panic!("no address in {ready:?}")),
+            ready,
+        }
     }
 
     pub fn connect(&self) -> Connection {
@@ -56,8 +69,14 @@ impl Broker {
     /// Returns a field of `/proc/PID/status`.
     #[cfg(target_os = "linux")]
     fn status(&self, field: &str) -> String {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).expect("it runs");
-        status.split_whitespace().skip_while(|word| *word != field).nth(1).expect("the field").to_owned()
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))
+            .expect("it runs");
+        status
+            .split_whitespace()
+            .skip_while(|word| *word != field)
+            .nth(1)
+            .expect("the field")
+            .to_owned()
     }
 
     #[cfg(target_os = "linux")]

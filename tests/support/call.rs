@@ -19,7 +19,10 @@ pub fn call(line: &str) -> Call {
     let mut words = line.split(' ');
     let mut command = Command::from(programs::program(words.next().expect("a program")));
     command.args(words);
-    Call { command, line: line.to_owned() }
+    Call {
+        command,
+        line: line.to_owned(),
+    }
 }
 
 pub fn copy_variables(from: &std::process::Command, to: &mut Command) {
@@ -53,7 +56,11 @@ impl Call {
     /// Builds the command with default signal handling, in case the test process ignores signals.
     pub fn with_default_signals(&self) -> Command {
         let (wanted, mut command) = (self.command.as_std(), Command::new("env"));
-        command.args(default_signals()).arg(wanted.get_program()).args(wanted.get_args()).stdin(Stdio::null());
+        command
+            .args(default_signals())
+            .arg(wanted.get_program())
+            .args(wanted.get_args())
+            .stdin(Stdio::null());
         copy_variables(wanted, &mut command);
         command
     }
@@ -70,10 +77,20 @@ impl Call {
     /// Returns the command line, stdout, stderr (prefixed with `! `) and any non-zero exit code.
     pub async fn transcript(mut self) -> String {
         let output = self.output().await;
-        let mut text = format!("$ {}\n{}", self.line, String::from_utf8_lossy(&output.stdout));
+        let mut text = format!(
+            "$ {}\n{}",
+            self.line,
+            String::from_utf8_lossy(&output.stdout)
+        );
         // Omit the trailing exception line, which the `recognition` tests cover.
-        for line in String::from_utf8_lossy(&output.stderr).lines().filter(|line| !line.starts_with("Caused by: ")) {
-            let end = [" (org.apache.kafka.", " (java."].iter().find_map(|start| line.find(start)).unwrap_or(line.len());
+        for line in String::from_utf8_lossy(&output.stderr)
+            .lines()
+            .filter(|line| !line.starts_with("Caused by: "))
+        {
+            let end = [" (org.apache.kafka.", " (java."]
+                .iter()
+                .find_map(|start| line.find(start))
+                .unwrap_or(line.len());
             text.push_str(&format!("! {}\n", &line[..end]));
         }
         if let Some(code) = output.status.code().filter(|code| *code != 0) {

@@ -63,17 +63,25 @@ impl Cluster {
     /// Like [`Cluster::start`], with more lines of properties for every node.
     pub fn start_with(properties: &str) -> Cluster {
         let cluster = Cluster::new_unformatted();
-        cluster.nodes.iter().for_each(|node| node.add_properties(properties));
+        cluster
+            .nodes
+            .iter()
+            .for_each(|node| node.add_properties(properties));
         cluster.started()
     }
 
     pub fn new_unformatted() -> Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let ports = [(); 6].map(|()| free_address().port());
-        let voters: Vec<String> = (1..=3).map(|id| format!("{id}@127.0.0.1:{}", ports[id + 2])).collect();
+        let voters: Vec<String> = (1..=3)
+            .map(|id| format!("{id}@127.0.0.1:{}", ports[id + 2]))
+            .collect();
         let node = |id: u16| {
             let (port, controller_port) = (ports[usize::from(id) - 1], ports[usize::from(id) + 2]);
-            let (properties, data) = (dir.path().join(format!("{id}.properties")), dir.path().join(format!("data-{id}")));
+            let (properties, data) = (
+                dir.path().join(format!("{id}.properties")),
+                dir.path().join(format!("data-{id}")),
+            );
             let text = format!(
                 "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\nlog.dirs={}\n\
                  listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\ncontroller.listener.names=CONTROLLER\n\
@@ -84,10 +92,19 @@ impl Cluster {
                 data.display(),
             );
             std::fs::write(&properties, text).expect("written");
-            Node { id, port, properties, process: None }
+            Node {
+                id,
+                port,
+                properties,
+                process: None,
+            }
         };
         let nodes = (1..=3).map(node).collect();
-        Cluster { dir, nodes, credentials: BTreeMap::new() }
+        Cluster {
+            dir,
+            nodes,
+            credentials: BTreeMap::new(),
+        }
     }
 
     /// Formats and starts the nodes of an unformatted cluster.
@@ -99,7 +116,10 @@ impl Cluster {
 
     pub fn format(&self, id: usize) {
         let file = self.nodes[id - 1].properties.display().to_string();
-        tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
+        tool(
+            "kafka-storage",
+            &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file],
+        );
     }
 
     /// Starts these nodes concurrently, and waits until all running brokers see them as ready.
@@ -120,55 +140,110 @@ impl Cluster {
 
     /// Removes a node's process from the cluster, so that the caller can kill, pause or stop it.
     pub fn take(&mut self, id: i32) -> Broker {
-        let node = self.nodes.iter_mut().find(|node| i32::from(node.id) == id).expect("a node of the cluster");
+        let node = self
+            .nodes
+            .iter_mut()
+            .find(|node| i32::from(node.id) == id)
+            .expect("a node of the cluster");
         node.process.take().expect("it runs")
     }
 
     pub fn bootstrap(&self) -> String {
-        self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect::<Vec<_>>().join(",")
+        self.nodes
+            .iter()
+            .map(|node| format!("127.0.0.1:{}", node.port))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     pub fn config(&self, kind: ClientKind, properties: &[(&str, &str)]) -> ClientConfig {
-        let builder = ClientConfig::builder(kind).file(&self.credentials).flag("bootstrap.servers", self.bootstrap());
-        properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build().expect("valid")
+        let builder = ClientConfig::builder(kind)
+            .file(&self.credentials)
+            .flag("bootstrap.servers", self.bootstrap());
+        properties
+            .iter()
+            .fold(builder, |builder, (key, value)| {
+                builder.property(*key, *value)
+            })
+            .build()
+            .expect("valid")
     }
 
     pub async fn admin(&self) -> Admin {
-        Admin::connect(&self.config(ClientKind::Admin, &[])).await.expect("connects")
+        Admin::connect(&self.config(ClientKind::Admin, &[]))
+            .await
+            .expect("connects")
     }
 
     /// Creates a topic with a replica on each node, and waits until all are in sync.
     pub async fn create(&self, topic: &str, partitions: i32) {
-        let new = NewTopic { name: topic.to_owned(), num_partitions: Some(partitions), replication_factor: Some(3), ..Default::default() };
-        self.admin().await.create_topics(&[new], false).await.remove(topic).expect("an outcome").expect("created");
+        let new = NewTopic {
+            name: topic.to_owned(),
+            num_partitions: Some(partitions),
+            replication_factor: Some(3),
+            ..Default::default()
+        };
+        self.admin()
+            .await
+            .create_topics(&[new], false)
+            .await
+            .remove(topic)
+            .expect("an outcome")
+            .expect("created");
         self.whole(topic).await;
     }
 
     /// Waits until all running brokers have caught up to the newest current metadata.
     pub fn sync_metadata(&self) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime");
         // Use a new thread, because `block_on` panics if the caller is already inside a runtime.
-        std::thread::scope(|scope| drop(scope.spawn(move || runtime.block_on(self.await_same_metadata()))));
+        std::thread::scope(|scope| {
+            drop(scope.spawn(move || runtime.block_on(self.await_same_metadata())))
+        });
     }
 
     async fn await_same_metadata(&self) {
         let config = self.config(ClientKind::Admin, &[]);
         let options = ConnectionOptions::new(&config, "test");
         let mut brokers = Vec::new();
-        for node in self.nodes.iter().filter(|node| node.process.is_some() && node.is_broker()) {
+        for node in self
+            .nodes
+            .iter()
+            .filter(|node| node.process.is_some() && node.is_broker())
+        {
             let address = ([127, 0, 0, 1], node.port).into();
-            brokers.push(Connection::connect_as(config.credentials(), "127.0.0.1", address, &options).await.expect("connects"));
+            brokers.push(
+                Connection::connect_as(config.credentials(), "127.0.0.1", address, &options)
+                    .await
+                    .expect("connects"),
+            );
         }
         let (client_software_name, client_software_version) = ("test".to_owned(), "1".to_owned());
-        let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+        let request = ApiVersionsRequest {
+            client_software_name,
+            client_software_version,
+            ..Default::default()
+        };
         // The finalized features epoch equals the broker's metadata offset.
-        let offset = async |broker: &Connection| broker.send(&request).await.expect("a response").finalized_features_epoch;
+        let offset = async |broker: &Connection| {
+            broker
+                .send(&request)
+                .await
+                .expect("a response")
+                .finalized_features_epoch
+        };
         let mut newest = -1;
         for broker in &brokers {
             newest = newest.max(offset(broker).await);
         }
         for broker in &brokers {
-            wait_until_async("every broker has the metadata", async || offset(broker).await >= newest).await;
+            wait_until_async("every broker has the metadata", async || {
+                offset(broker).await >= newest
+            })
+            .await;
         }
     }
 
@@ -177,8 +252,19 @@ impl Cluster {
         let (admin, mut leaders) = (self.admin().await, None);
         wait_until_async(format!("all replicas of {topic} are in sync"), async || {
             self.await_same_metadata().await;
-            let Ok(found) = admin.describe_topics(&[topic.to_owned()]).await.remove(topic).expect("an outcome") else { return false };
-            leaders = found.partitions.iter().map(|it| Some((it.partition, it.leader.filter(|_| it.isr.len() == 3)?))).collect();
+            let Ok(found) = admin
+                .describe_topics(&[topic.to_owned()])
+                .await
+                .remove(topic)
+                .expect("an outcome")
+            else {
+                return false;
+            };
+            leaders = found
+                .partitions
+                .iter()
+                .map(|it| Some((it.partition, it.leader.filter(|_| it.isr.len() == 3)?)))
+                .collect();
             leaders.is_some()
         })
         .await;
@@ -194,18 +280,30 @@ impl Cluster {
                 assert_eq!(process.terminate(), Some(0), "node {}", node.id);
             }
         }
-        let directories: Vec<PathBuf> = (1..=3).map(|id| self.dir.path().join(format!("data-{id}"))).collect();
+        let directories: Vec<PathBuf> = (1..=3)
+            .map(|id| self.dir.path().join(format!("data-{id}")))
+            .collect();
         let notes = replicas_are_equal(&directories);
-        let unequal: Vec<&Value> = notes.iter().filter(|note| idle.iter().any(|topic| note["topic"] == *topic)).collect();
+        let unequal: Vec<&Value> = notes
+            .iter()
+            .filter(|note| idle.iter().any(|topic| note["topic"] == *topic))
+            .collect();
         assert!(unequal.is_empty(), "{unequal:#?}");
     }
 }
 
 /// Asserts that `ottla check` passes on stopped nodes' directories, and returns its notes.
 pub fn replicas_are_equal(directories: &[PathBuf]) -> Vec<Value> {
-    let output = ottla(&["check", "--output", "json"]).args(directories).output().expect("runs");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    let output = ottla(&["check", "--output", "json"])
+        .args(directories)
+        .output()
+        .expect("runs");
+    let report: Value = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {output:?}"));
     assert!(output.status.success(), "{report:#}");
-    assert!(report["comparedPartitions"].as_u64() > Some(0), "{report:#}");
+    assert!(
+        report["comparedPartitions"].as_u64() > Some(0),
+        "{report:#}"
+    );
     report["notes"].as_array().expect("notes").clone()
 }

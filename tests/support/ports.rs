@@ -12,7 +12,10 @@ pub fn free_address() -> SocketAddr {
     loop {
         // Offset by process id, so that concurrent test binaries use different port ranges.
         let number = std::process::id() % 20 * 1000 + TAKEN.fetch_add(1, Ordering::Relaxed);
-        let address = SocketAddr::from(([127, 0, 0, 1], 11_000 + u16::try_from(number % 20_000).expect("a port")));
+        let address = SocketAddr::from((
+            [127, 0, 0, 1],
+            11_000 + u16::try_from(number % 20_000).expect("a port"),
+        ));
         if is_free(address) {
             return address;
         }
@@ -23,5 +26,7 @@ pub fn free_address() -> SocketAddr {
 /// until `exec`, and a listening socket would keep the port in use.
 fn is_free(address: SocketAddr) -> bool {
     let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
-    sockopt::set_socket_reuseaddr(&probe, true).and_then(|()| bind(&probe, &address)).is_ok()
+    sockopt::set_socket_reuseaddr(&probe, true)
+        .and_then(|()| bind(&probe, &address))
+        .is_ok()
 }

@@ -25,14 +25,19 @@ struct Lines {
 impl Process {
     pub fn spawn(command: &mut Command) -> Process {
         crate::watchdog::watch();
-        Process { child: command.spawn().expect("it starts"), stdout: None }
+        Process {
+            child: command.spawn().expect("it starts"),
+            stdout: None,
+        }
     }
 
     /// Starts a server, and waits until it prints `text`. Also returns the word that follows.
     #[track_caller]
     pub fn start(command: &mut Command, text: &str) -> (Process, String) {
         let (process, word) = Process::try_start(command, text);
-        let Some(word) = word else { panic!("{:?} did not print {text:?}", command.get_args()) };
+        let Some(word) = word else {
+            panic!("{:?} did not print {text:?}", command.get_args())
+        };
         (process, word)
     }
 
@@ -41,15 +46,28 @@ impl Process {
         let mut process = Process::spawn(command.stdout(Stdio::piped()));
         let stdout = BufReader::new(process.child.stdout.take().expect("a piped stdout"));
         let (sender, unseen) = mpsc::channel();
-        std::thread::spawn(move || stdout.lines().map_while(Result::ok).for_each(|line| drop(sender.send(line))));
-        process.stdout = Some(Mutex::new(Lines { seen: Vec::new(), unseen }));
+        std::thread::spawn(move || {
+            stdout
+                .lines()
+                .map_while(Result::ok)
+                .for_each(|line| drop(sender.send(line)))
+        });
+        process.stdout = Some(Mutex::new(Lines {
+            seen: Vec::new(),
+            unseen,
+        }));
         let word = process.word_after(text);
         (process, word)
     }
 
     /// Waits for the first output line with `text`. Returns `None` if the server exits or hangs.
     pub fn line_with(&self, text: &str) -> Option<String> {
-        let mut lines = self.stdout.as_ref().expect("a process from `start`").lock().expect("not poisoned");
+        let mut lines = self
+            .stdout
+            .as_ref()
+            .expect("a process from `start`")
+            .lock()
+            .expect("not poisoned");
         loop {
             if let Some(line) = lines.seen.iter().find(|line| line.contains(text)) {
                 return Some(line.clone());
@@ -61,7 +79,14 @@ impl Process {
 
     /// Like [`Process::line_with`], but returns only the word after `text`, such as an address.
     pub fn word_after(&self, text: &str) -> Option<String> {
-        Some(self.line_with(text)?.split_once(text)?.1.split([' ', ',']).next()?.to_owned())
+        Some(
+            self.line_with(text)?
+                .split_once(text)?
+                .1
+                .split([' ', ','])
+                .next()?
+                .to_owned(),
+        )
     }
 
     /// Sends a signal. After SIGSTOP it waits until the process has stopped, because its other
@@ -70,13 +95,20 @@ impl Process {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, signal).expect("signalled");
         if signal == Signal::STOP {
-            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).expect("stopped");
+            waitid(
+                WaitId::Pid(pid),
+                WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT,
+            )
+            .expect("stopped");
         }
     }
 
     #[track_caller]
     pub fn wait_for_exit(&mut self) -> Option<i32> {
-        eventually("the process exits", || self.child.try_wait().expect("a status")).code()
+        eventually("the process exits", || {
+            self.child.try_wait().expect("a status")
+        })
+        .code()
     }
 
     /// Sends a signal that ends the process, and returns its exit code.
@@ -114,16 +146,28 @@ impl Drop for Process {
 /// that a run under `nohup` still survives its terminal.
 pub fn default_signals() -> &'static [&'static str] {
     const RESET: &str = "--default-signal";
-    static CAN_RESET: LazyLock<bool> =
-        LazyLock::new(|| Command::new("env").args([RESET, "true"]).output().is_ok_and(|output| output.status.success()));
+    static CAN_RESET: LazyLock<bool> = LazyLock::new(|| {
+        Command::new("env")
+            .args([RESET, "true"])
+            .output()
+            .is_ok_and(|output| output.status.success())
+    });
     if *CAN_RESET {
         return &[RESET];
     }
-    assert!(exits_on_sighup(&mut Command::new("env")), "SIGHUP is ignored, and this `env` has no {RESET}; run the tests without nohup");
+    assert!(
+        exits_on_sighup(&mut Command::new("env")),
+        "SIGHUP is ignored, and this `env` has no {RESET}; run the tests without nohup"
+    );
     &[]
 }
 
 /// Returns whether SIGHUP ends a program that `starter` runs.
 pub fn exits_on_sighup(starter: &mut Command) -> bool {
-    !starter.args(["sh", "-c", "kill -HUP $$"]).output().expect("it runs").status.success()
+    !starter
+        .args(["sh", "-c", "kill -HUP $$"])
+        .output()
+        .expect("it runs")
+        .status
+        .success()
 }

@@ -13,7 +13,11 @@ pub fn directory() -> PathBuf {
     // Older cargo versions lack this variable, and put tests in `deps`, next to `ottla`.
     let sibling = env::var_os("CARGO_BIN_EXE_ottla").map(PathBuf::from);
     let sibling = sibling.or_else(|| Some(env::current_exe().ok()?.parent()?.to_owned()));
-    sibling.as_ref().and_then(|path| path.parent()).expect("the directory of the programs").to_owned()
+    sibling
+        .as_ref()
+        .and_then(|path| path.parent())
+        .expect("the directory of the programs")
+        .to_owned()
 }
 
 pub fn path(name: &str) -> PathBuf {
@@ -26,10 +30,14 @@ pub fn path(name: &str) -> PathBuf {
 pub fn program(name: &str) -> Command {
     crate::watchdog::watch();
     let mut command = Command::new(path(name));
-    command.stdin(Stdio::null()).env("XDG_CONFIG_HOME", "/nonexistent");
+    command
+        .stdin(Stdio::null())
+        .env("XDG_CONFIG_HOME", "/nonexistent");
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
-        let is_setting = ["AWS_", "OAUTH_", "KAFKA_", "CLICOLOR", "NO_COLOR"].iter().any(|prefix| text.starts_with(prefix));
+        let is_setting = ["AWS_", "OAUTH_", "KAFKA_", "CLICOLOR", "NO_COLOR"]
+            .iter()
+            .any(|prefix| text.starts_with(prefix));
         if is_setting || text.to_uppercase().ends_with("_PROXY") {
             command.env_remove(&name);
         }
@@ -57,12 +65,18 @@ pub fn tool(name: &str, arguments: &[&str]) -> String {
 #[track_caller]
 pub fn output_of(command: &mut Command) -> String {
     let output = command.output().expect("it runs");
-    assert!(output.status.success(), "{:?}: {output:?}", command.get_args());
+    assert!(
+        output.status.success(),
+        "{:?}: {output:?}",
+        command.get_args()
+    );
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 pub fn input(content: &[u8]) -> Stdio {
     let mut file = tempfile::tempfile().expect("a temporary file");
-    file.write_all(content).and_then(|()| file.rewind()).expect("room for the input");
+    file.write_all(content)
+        .and_then(|()| file.rewind())
+        .expect("room for the input");
     file.into()
 }

@@ -24,11 +24,16 @@ impl DelayingProxy {
     /// Forwards connections to `target`, and adds `round_trip` to each request.
     pub fn start(target: SocketAddr, round_trip: Duration) -> DelayingProxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let proxy = DelayingProxy { address: listener.local_addr().expect("bound"), rounds: Arc::default() };
+        let proxy = DelayingProxy {
+            address: listener.local_addr().expect("bound"),
+            rounds: Arc::default(),
+        };
         let rounds = Arc::downgrade(&proxy.rounds);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let Some(rounds) = rounds.upgrade() else { return };
+                let Some(rounds) = rounds.upgrade() else {
+                    return;
+                };
                 if let Ok(server) = TcpStream::connect(target) {
                     serve(client, server, round_trip / 2, lock(&rounds).clone());
                 }
@@ -38,22 +43,52 @@ impl DelayingProxy {
     }
 
     /// Starts a proxy, and a temporary broker that advertises the proxy's port on `host`.
-    pub fn with_broker(host: &str, round_trip: Duration, properties: &[&str]) -> (DelayingProxy, Broker) {
+    pub fn with_broker(
+        host: &str,
+        round_trip: Duration,
+        properties: &[&str],
+    ) -> (DelayingProxy, Broker) {
         let address = free_address();
         let proxy = DelayingProxy::start(address, round_trip);
-        let advertised = format!("advertised.listeners=PLAINTEXT://{host}:{}", proxy.address.port());
-        let mut command = command(&["--ephemeral", "--listen", &address.to_string(), "--override", &advertised]);
-        command.args(properties.iter().flat_map(|property| ["--override", property]));
+        let advertised = format!(
+            "advertised.listeners=PLAINTEXT://{host}:{}",
+            proxy.address.port()
+        );
+        let mut command = command(&[
+            "--ephemeral",
+            "--listen",
+            &address.to_string(),
+            "--override",
+            &advertised,
+        ]);
+        command.args(
+            properties
+                .iter()
+                .flat_map(|property| ["--override", property]),
+        );
 
         let (process, _) = crate::process::Process::start(&mut command, " ready on ");
         let ready = process.line_with(" ready on ").expect("it was printed");
-        (proxy, Broker { process, address, ready })
+        (
+            proxy,
+            Broker {
+                process,
+                address,
+                ready,
+            },
+        )
     }
 
     /// Makes new connections follow `rounds`, which lists the requests of each round trip.
     pub fn expect_rounds(&self, rounds: &[&[ApiKey]]) -> Arc<Rounds> {
-        let mismatches = Mismatches { missing: rounds.iter().map(|round| round.to_vec()).collect(), unexpected_api_keys: Vec::new() };
-        let rounds = Arc::new(Rounds { mismatches: Mutex::new(mismatches), arrived: Condvar::new() });
+        let mismatches = Mismatches {
+            missing: rounds.iter().map(|round| round.to_vec()).collect(),
+            unexpected_api_keys: Vec::new(),
+        };
+        let rounds = Arc::new(Rounds {
+            mismatches: Mutex::new(mismatches),
+            arrived: Condvar::new(),
+        });
         *lock(&self.rounds) = Some(Arc::clone(&rounds));
         rounds
     }
@@ -93,7 +128,8 @@ impl Rounds {
             }
         }
 
-        // A consumer may prefetch and send heartbeats at any time, but must not wait for a prefetch.
+        // A consumer may prefetch and send heartbeats at any time, but must not wait for a
+        // prefetch.
         if api_key == ApiKey::Fetch.api().code() {
             return None;
         }
@@ -104,15 +140,27 @@ impl Rounds {
     }
 
     fn wait_for(&self, count: usize) {
-        let is_incomplete = |mismatches: &mut Mismatches| mismatches.missing[..count].iter().any(|round| !round.is_empty());
-        drop(self.arrived.wait_while(lock(&self.mismatches), is_incomplete).expect("not poisoned"));
+        let is_incomplete = |mismatches: &mut Mismatches| {
+            mismatches.missing[..count]
+                .iter()
+                .any(|round| !round.is_empty())
+        };
+        drop(
+            self.arrived
+                .wait_while(lock(&self.mismatches), is_incomplete)
+                .expect("not poisoned"),
+        );
     }
 
     /// Asserts that exactly the expected requests have arrived.
     #[track_caller]
     pub fn assert_complete(&self, what: &str) {
         let mismatches = lock(&self.mismatches);
-        assert!(mismatches.missing.iter().all(Vec::is_empty) && mismatches.unexpected_api_keys.is_empty(), "{what}: {mismatches:?}");
+        assert!(
+            mismatches.missing.iter().all(Vec::is_empty)
+                && mismatches.unexpected_api_keys.is_empty(),
+            "{what}: {mismatches:?}"
+        );
     }
 }
 
@@ -132,22 +180,35 @@ fn serve(client: TcpStream, server: TcpStream, delay: Duration, rounds: Option<A
     let by_correlation_id = Arc::new(Mutex::new(HashMap::new()));
     let (request_rounds, requests) = (Arc::clone(&rounds), Arc::clone(&by_correlation_id));
     forward(&client, &server, delay, move |request| {
-        let Some(count) = request_rounds.on_request(i16::from_be_bytes([request[0], request[1]])) else { return false };
+        let Some(count) = request_rounds.on_request(i16::from_be_bytes([request[0], request[1]]))
+        else {
+            return false;
+        };
         lock(&requests).insert(request[4..8].to_vec(), count);
         true
     });
     forward(&server, &client, delay, move |response| {
-        let count = lock(&by_correlation_id).remove(&response[..4]).expect("a request");
+        let count = lock(&by_correlation_id)
+            .remove(&response[..4])
+            .expect("a request");
         rounds.wait_for(count);
         true
     });
 }
 
 /// Copies each frame whose content `admit` accepts, `delay` after it has arrived.
-fn forward(from: &Arc<TcpStream>, to: &Arc<TcpStream>, delay: Duration, admit: impl Fn(&[u8]) -> bool + Send + 'static) {
+fn forward(
+    from: &Arc<TcpStream>,
+    to: &Arc<TcpStream>,
+    delay: Duration,
+    admit: impl Fn(&[u8]) -> bool + Send + 'static,
+) {
     let (from, to) = (Arc::clone(from), Arc::clone(to));
     let (sender, frames) = mpsc::channel();
-    thread::spawn(move || std::iter::from_fn(|| read_frame(&from)).try_for_each(|frame| sender.send((Instant::now() + delay, frame))));
+    thread::spawn(move || {
+        std::iter::from_fn(|| read_frame(&from))
+            .try_for_each(|frame| sender.send((Instant::now() + delay, frame)))
+    });
     thread::spawn(move || {
         let _ = to.set_nodelay(true);
         for (due, frame) in frames {

@@ -13,14 +13,21 @@ pub fn batch(values: &[&str]) -> Bytes {
 
 pub fn batch_of(mut builder: BatchBuilder, values: &[&str]) -> Bytes {
     for value in values {
-        builder.append(1_700_000_000_000, None, Some(value.as_bytes()), &[]).expect("a small record");
+        builder
+            .append(1_700_000_000_000, None, Some(value.as_bytes()), &[])
+            .expect("a small record");
     }
     builder.finish().expect("a batch")
 }
 
 /// Returns the offsets and values of the fetched records. The last batch may be truncated.
 pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
-    let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+    let bytes = data
+        .records
+        .as_ref()
+        .and_then(Records::as_bytes)
+        .cloned()
+        .unwrap_or_default();
     let mut all = Vec::new();
     for batch in Batches::new(&bytes) {
         let batch = match batch {
@@ -31,7 +38,10 @@ pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
         for record in batch.records() {
             let record = record.expect("a record");
             if record.offset >= 0 {
-                all.push((record.offset, String::from_utf8(record.value.unwrap_or_default().to_vec()).expect("text")));
+                all.push((
+                    record.offset,
+                    String::from_utf8(record.value.unwrap_or_default().to_vec()).expect("text"),
+                ));
             }
         }
     }
@@ -39,13 +49,40 @@ pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
 }
 
 /// Writes one record to partition 0 in a transaction, which stays open if `commits` is `None`.
-pub async fn write_transaction(servers: &str, id: &str, topic: &str, value: &str, commits: Option<bool>) {
-    let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", servers).flag("transactional.id", id);
-    let producer = Producer::connect(&config.flag("transaction.timeout.ms", "900000").build().expect("valid")).await.expect("connected");
+pub async fn write_transaction(
+    servers: &str,
+    id: &str,
+    topic: &str,
+    value: &str,
+    commits: Option<bool>,
+) {
+    let config = ClientConfig::builder(ClientKind::Producer)
+        .flag("bootstrap.servers", servers)
+        .flag("transactional.id", id);
+    let producer = Producer::connect(
+        &config
+            .flag("transaction.timeout.ms", "900000")
+            .build()
+            .expect("valid"),
+    )
+    .await
+    .expect("connected");
     producer.init_transactions().await.expect("initialized");
     producer.begin_transaction().expect("begun");
-    let record = ProducerRecord { topic, partition: Some(0), key: Some(b"k"), value: Some(value.as_bytes()), ..Default::default() };
-    producer.send(record).await.expect("sent").wait().await.expect("stored");
+    let record = ProducerRecord {
+        topic,
+        partition: Some(0),
+        key: Some(b"k"),
+        value: Some(value.as_bytes()),
+        ..Default::default()
+    };
+    producer
+        .send(record)
+        .await
+        .expect("sent")
+        .wait()
+        .await
+        .expect("stored");
     match commits {
         Some(true) => producer.commit_transaction().await.expect("committed"),
         Some(false) => producer.abort_transaction().await.expect("aborted"),

@@ -13,7 +13,9 @@ struct Backoff {
 
 impl Backoff {
     fn new() -> Backoff {
-        Backoff { started: Instant::now() }
+        Backoff {
+            started: Instant::now(),
+        }
     }
 
     #[track_caller]

@@ -21,7 +21,9 @@ const LIMIT_SECONDS: u64 = 600;
 /// Starts the watchdog, and tells it that the calling test has begun.
 pub fn watch() {
     static TEST_STARTS: LazyLock<Sender<String>> = LazyLock::new(|| {
-        let seconds = std::env::var(LIMIT_VARIABLE).map_or(LIMIT_SECONDS, |text| text.parse().expect("a number of seconds"));
+        let seconds = std::env::var(LIMIT_VARIABLE).map_or(LIMIT_SECONDS, |text| {
+            text.parse().expect("a number of seconds")
+        });
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || exit_after_inactivity(&receiver, Duration::from_secs(seconds)));
         sender
@@ -43,7 +45,8 @@ fn exit_after_inactivity(begun: &Receiver<String>, limit: Duration) {
     // Write to stderr directly, because the harness would capture and discard `eprintln!`.
     let _ = writeln!(
         std::io::stderr(),
-        "\nerror: no test has begun for {} s, so those without a result above hang; {LIMIT_VARIABLE} sets the limit",
+        "\nerror: no test has begun for {} s, so those without a result above hang; \
+         {LIMIT_VARIABLE} sets the limit",
         limit.as_secs()
     );
     for process in descendants() {
@@ -54,8 +57,15 @@ fn exit_after_inactivity(begun: &Receiver<String>, limit: Duration) {
 
 /// Returns the tests' descendant processes, which must be killed because no destructors will run.
 fn descendants() -> Vec<Pid> {
-    let table = Command::new("ps").args(["-A", "-o", "pid=", "-o", "ppid="]).output().map(|output| output.stdout).unwrap_or_default();
-    let ids: Vec<i32> = String::from_utf8_lossy(&table).split_whitespace().filter_map(|id| id.parse().ok()).collect();
+    let table = Command::new("ps")
+        .args(["-A", "-o", "pid=", "-o", "ppid="])
+        .output()
+        .map(|output| output.stdout)
+        .unwrap_or_default();
+    let ids: Vec<i32> = String::from_utf8_lossy(&table)
+        .split_whitespace()
+        .filter_map(|id| id.parse().ok())
+        .collect();
     let mut found = Vec::new();
     let mut parents = vec![std::process::id() as i32];
     while let Some(parent) = parents.pop() {

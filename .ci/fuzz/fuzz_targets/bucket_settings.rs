@@ -6,7 +6,14 @@ use ottla_object_storage::Bucket;
 
 fuzz_target!(|text: &str| {
     let _ = Bucket::from_url(text);
-    for (url, key) in [("az://b", "storage.azure.connection.string"), ("gs://b", "storage.gcs.credentials.json")] {
-        let _ = Bucket::from_settings(&[("storage.url", url), (key, text)].map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+    for (url, key) in [
+        ("az://b", "storage.azure.connection.string"),
+        ("gs://b", "storage.gcs.credentials.json"),
+    ] {
+        let _ = Bucket::from_settings(
+            &[("storage.url", url), (key, text)]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+        );
     }
 });

@@ -12,13 +12,25 @@ fuzz_target!(|bytes: &[u8]| {
     let mut converters = Vec::new();
     for plugin in ottla_connect_converters::plugins() {
         if let Factory::HeaderConverter(make) = plugin.facts().factory {
-            converters.push(make(&(plugin.facts().config_def)().parse(&Properties::new()).unwrap()).unwrap());
+            converters.push(
+                make(
+                    &(plugin.facts().config_def)()
+                        .parse(&Properties::new())
+                        .unwrap(),
+                )
+                .unwrap(),
+            );
         }
     }
     let input = Bytes::copy_from_slice(bytes);
-    let read: Vec<Data> = converters.iter_mut().filter_map(|converter| converter.decode(Some(&input)).ok()).collect();
+    let read: Vec<Data> = converters
+        .iter_mut()
+        .filter_map(|converter| converter.decode(Some(&input)).ok())
+        .collect();
     for data in &read {
-        converters.iter_mut().for_each(|converter| drop(converter.encode(data)));
+        converters
+            .iter_mut()
+            .for_each(|converter| drop(converter.encode(data)));
     }
     // Skip long inputs: a number near the length limit may exceed it when written back.
     if let (Ok(value), ..900) = (read_plain(bytes), bytes.len()) {

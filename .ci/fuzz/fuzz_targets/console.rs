@@ -23,7 +23,11 @@ fuzz_target!(|bytes: &[u8]| {
             filter_matches(&filter, key, value).expect("a comparison is data");
         }
     }
-    for topic in ["connect-configs", "connect-offsets", "_confluent-ksql-default__command_topic"] {
+    for topic in [
+        "connect-configs",
+        "connect-offsets",
+        "_confluent-ksql-default__command_topic",
+    ] {
         redact_record(topic, key, value);
     }
 });

@@ -7,7 +7,10 @@ use ottla_kerberos::Principal;
 
 fuzz_target!(|input: (&str, &str)| {
     let (rule, principal) = input;
-    if let (Ok(namer), Ok(principal)) = (ShortNamer::parse(&[&format!("RULE:[{rule}")], None), Principal::parse(principal, Some("R"))) {
+    if let (Ok(namer), Ok(principal)) = (
+        ShortNamer::parse(&[&format!("RULE:[{rule}")], None),
+        Principal::parse(principal, Some("R")),
+    ) {
         let _ = namer.short_name(&principal);
     }
 });

@@ -11,12 +11,20 @@ use ottla_record_tools::to_print::{AS_BYTES, PrintableRecord};
 
 fuzz_target!(|bytes: &[u8]| {
     let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
-    let (filter, value) = (String::from_utf8_lossy(lines.next().unwrap_or_default()), lines.next());
+    let (filter, value) = (
+        String::from_utf8_lossy(lines.next().unwrap_or_default()),
+        lines.next(),
+    );
     readable::render_tokens(value.unwrap_or_default(), Layout::Indented, &mut |_, _| {});
-    readable::render_tokens(value.unwrap_or_default(), Layout::OneLine, &mut |_, text| {
-        assert!(!text.contains(escape::is_terminal_control))
-    });
-    let (Ok(mut some), Ok(mut all)) = (Query::compile_selection(&filter), Query::compile_selection(&format!(". | {filter}"))) else {
+    readable::render_tokens(
+        value.unwrap_or_default(),
+        Layout::OneLine,
+        &mut |_, text| assert!(!text.contains(escape::is_terminal_control)),
+    );
+    let (Ok(mut some), Ok(mut all)) = (
+        Query::compile_selection(&filter),
+        Query::compile_selection(&format!(". | {filter}")),
+    ) else {
         return;
     };
     let record = PrintableRecord {
@@ -32,8 +40,14 @@ fuzz_target!(|bytes: &[u8]| {
         headers: &[],
         shown: AS_BYTES,
     };
-    let (Ok(of_some), Ok(of_all)) = (some.select(&record, false), all.select(&record, false)) else { return };
+    let (Ok(of_some), Ok(of_all)) = (some.select(&record, false), all.select(&record, false))
+    else {
+        return;
+    };
     // Partial decoding skips data that may be too deeply nested or invalid.
-    let is_too_deep = all.notices("").iter().any(|notice| notice.ends_with("levels"));
+    let is_too_deep = all
+        .notices("")
+        .iter()
+        .any(|notice| notice.ends_with("levels"));
     assert!(of_some == of_all || is_too_deep || !some.reads()[1] || filter.contains("now"));
 });

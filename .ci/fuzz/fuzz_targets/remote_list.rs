@@ -11,7 +11,10 @@ fuzz_target!(|values: Vec<Vec<u8>>| {
     for value in values {
         let _ = OwnerMarker::parse(&value);
         if let Some((key, value)) = String::from_utf8_lossy(&value).split_once('=') {
-            notes.apply(&OwnerRecord { key: key.to_owned(), value: Some(value.to_owned()) });
+            notes.apply(&OwnerRecord {
+                key: key.to_owned(),
+                value: Some(value.to_owned()),
+            });
         }
         if let Ok(Some(event)) = Event::decode(value.into()) {
             list.apply(&event);
@@ -26,6 +29,10 @@ fuzz_target!(|values: Vec<Vec<u8>>| {
         without: &[],
     };
     assert!(view.highest_remote_offset() < 99);
-    assert!(view.expiry(Retention { ms: 5, bytes: 5 }, &[], 9).log_start_offset <= 99);
+    assert!(
+        view.expiry(Retention { ms: 5, bytes: 5 }, &[], 9)
+            .log_start_offset
+            <= 99
+    );
     let _ = (view.garbage(2, true), view.proven_log_start_offset());
 });

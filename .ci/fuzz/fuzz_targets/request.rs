@@ -6,7 +6,9 @@ use libfuzzer_sys::fuzz_target;
 use ottla::broker::dispatch::SERVED;
 
 fuzz_target!(|data: &[u8]| {
-    let [api, version, body @ ..] = data else { return };
+    let [api, version, body @ ..] = data else {
+        return;
+    };
     let api = &SERVED[usize::from(*api) % SERVED.len()];
     let version = api.min + i16::from(*version) % (api.max - api.min + 1);
     let _ = (api.check)(Bytes::copy_from_slice(body), version);

@@ -27,34 +27,78 @@ impl Users for Node {
 
 static NODE: LazyLock<Node> = LazyLock::new(|| {
     let prefixed = [
-        ("plain.sasl.jaas.config", "plain.PlainLoginModule required username=u password=p user_u=p;"),
-        ("scram-sha-256.sasl.jaas.config", "scram.ScramLoginModule required username=u password=p;"),
-        ("oauthbearer.sasl.jaas.config", "oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=u;"),
-        ("oauthbearer.sasl.server.callback.handler.class", "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"),
+        (
+            "plain.sasl.jaas.config",
+            "plain.PlainLoginModule required username=u password=p user_u=p;",
+        ),
+        (
+            "scram-sha-256.sasl.jaas.config",
+            "scram.ScramLoginModule required username=u password=p;",
+        ),
+        (
+            "oauthbearer.sasl.jaas.config",
+            "oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=u;",
+        ),
+        (
+            "oauthbearer.sasl.server.callback.handler.class",
+            "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+        ),
     ]
-    .map(|(key, class)| (format!("listener.name.x.{key}"), format!("org.apache.kafka.common.security.{class}")));
-    let enabled = ("sasl.enabled.mechanisms".to_owned(), "PLAIN,SCRAM-SHA-256,OAUTHBEARER".to_owned());
+    .map(|(key, class)| {
+        (
+            format!("listener.name.x.{key}"),
+            format!("org.apache.kafka.common.security.{class}"),
+        )
+    });
+    let enabled = (
+        "sasl.enabled.mechanisms".to_owned(),
+        "PLAIN,SCRAM-SHA-256,OAUTHBEARER".to_owned(),
+    );
     let settings = Settings::from_iter(prefixed.into_iter().chain([enabled])).of_listener("x");
     let server = ready(SaslServer::new(&settings, "x")).unwrap();
-    let clients = server.mechanisms().iter().map(|mechanism| SaslClient::of_node(&settings, "x", mechanism).unwrap()).collect();
-    let keys = Verifiers::of_salted_password(Mechanism::ScramSha256, &Mechanism::ScramSha256.salted_password("p", b"s", 4096));
-    let user = ScramUser { salt: "s".into(), stored_key: keys.stored_key.into(), server_key: keys.server_key.into(), iterations: 4096 };
-    Node { server, clients, user }
+    let clients = server
+        .mechanisms()
+        .iter()
+        .map(|mechanism| SaslClient::of_node(&settings, "x", mechanism).unwrap())
+        .collect();
+    let keys = Verifiers::of_salted_password(
+        Mechanism::ScramSha256,
+        &Mechanism::ScramSha256.salted_password("p", b"s", 4096),
+    );
+    let user = ScramUser {
+        salt: "s".into(),
+        stored_key: keys.stored_key.into(),
+        server_key: keys.server_key.into(),
+        iterations: 4096,
+    };
+    Node {
+        server,
+        clients,
+        user,
+    }
 });
 
 /// Resolves a future immediately. None is ever pending, because no token issuer is configured.
 fn ready<T>(future: impl Future<Output = T>) -> T {
-    let Poll::Ready(value) = std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) else { unreachable!() };
+    let Poll::Ready(value) = std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+    else {
+        unreachable!()
+    };
     value
 }
 
 fuzz_target!(|data: &[u8]| {
-    let &[mechanism, changed, at, len, ref bytes @ ..] = data else { return };
+    let &[mechanism, changed, at, len, ref bytes @ ..] = data else {
+        return;
+    };
     let mut numbers = 0..;
     let mut carry = |mut message: Vec<u8>| {
         if numbers.next() == Some(changed % 4) {
             let at = message.len().min(at.into());
-            message.splice(at..message.len().min(at + usize::from(len)), bytes.iter().copied());
+            message.splice(
+                at..message.len().min(at + usize::from(len)),
+                bytes.iter().copied(),
+            );
         }
         message
     };
@@ -64,7 +108,9 @@ fuzz_target!(|data: &[u8]| {
     let mut next = Some(first);
     while let Some(message) = next.take() {
         match server.step(&carry(message), &*NODE, 0) {
-            Step::Challenge(reply) | Step::Done { reply, .. } => next = client.step(&carry(reply)).unwrap_or(None),
+            Step::Challenge(reply) | Step::Done { reply, .. } => {
+                next = client.step(&carry(reply)).unwrap_or(None)
+            }
             Step::Refused(refusal) => assert!(!refusal.reason.contains(char::is_control)),
         }
     }

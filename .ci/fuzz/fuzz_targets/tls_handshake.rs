@@ -10,21 +10,31 @@ use ottla::security::tls::ServerTls;
 
 static LISTENER: LazyLock<ServerTls> = LazyLock::new(|| {
     let settings = Settings::from_iter([
-        ("ssl.keystore.key", include_str!("../../../tests/golden/tls/ed25519.pem")),
-        ("ssl.truststore.certificates", include_str!("../../../tests/golden/tls/ca.pem")),
+        (
+            "ssl.keystore.key",
+            include_str!("../../../tests/golden/tls/ed25519.pem"),
+        ),
+        (
+            "ssl.truststore.certificates",
+            include_str!("../../../tests/golden/tls/ca.pem"),
+        ),
         ("ssl.client.auth", "required"),
     ]);
     ServerTls::new(&settings, SecurityProtocol::Ssl).expect("usable stores")
 });
 
 /// A TLS 1.2 ClientHello. In that version the client's certificates are sent unencrypted.
-const HELLO: &[u8] = b"\x16\x03\x03\0\x3f\x01\0\0\x3b\x03\x0301234567890123456789012345678901\0\0\x02\xc0\x2b\x01\0\
+const HELLO: &[u8] =
+    b"\x16\x03\x03\0\x3f\x01\0\0\x3b\x03\x0301234567890123456789012345678901\0\0\x02\xc0\x2b\x01\0\
     \0\x10\0\x0a\0\x04\0\x02\0\x1d\0\x0d\0\x04\0\x02\x08\x07";
 
 /// Feeds bytes to the listener, and returns whether it expects more.
 fn feed(mut bytes: &[u8]) -> bool {
     let mut connection = rustls::ServerConnection::new(LISTENER.config()).expect("a valid config");
-    while connection.read_tls(&mut bytes).is_ok_and(|length| length > 0) {
+    while connection
+        .read_tls(&mut bytes)
+        .is_ok_and(|length| length > 0)
+    {
         if let Err(error) = connection.process_new_packets() {
             assert!(!LISTENER.explain(&error).contains('\n'));
             return false;

@@ -14,17 +14,23 @@ pub struct AddressMap(pub(crate) Arc<BTreeMap<Address, Address>>);
 
 impl AddressMap {
     pub(crate) fn get(&self, host: &str, port: i32) -> Option<&Address> {
-        self.0.get(&(host.to_ascii_lowercase(), u16::try_from(port).ok()?))
+        self.0
+            .get(&(host.to_ascii_lowercase(), u16::try_from(port).ok()?))
     }
 
     pub(crate) fn actual(&self, server: &Address) -> Address {
-        self.get(&server.0, server.1.into()).unwrap_or(server).clone()
+        self.get(&server.0, server.1.into())
+            .unwrap_or(server)
+            .clone()
     }
 
     /// Maps a bootstrap server's forwarded address back to its advertised address, which the
     /// broker's certificate and Kerberos principal use.
     pub(crate) fn advertised(&self, server: Address) -> Address {
-        let found = self.0.iter().find(|(_, (host, port))| host.eq_ignore_ascii_case(&server.0) && *port == server.1);
+        let found = self
+            .0
+            .iter()
+            .find(|(_, (host, port))| host.eq_ignore_ascii_case(&server.0) && *port == server.1);
         found.map_or(server, |(advertised, _)| advertised.clone())
     }
 }

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 
 /// An offset to commit, with its leader epoch and metadata string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,12 +22,21 @@ pub struct OffsetAndMetadata {
 
 impl From<i64> for OffsetAndMetadata {
     fn from(offset: i64) -> OffsetAndMetadata {
-        OffsetAndMetadata { offset, ..OffsetAndMetadata::default() }
+        OffsetAndMetadata {
+            offset,
+            ..OffsetAndMetadata::default()
+        }
     }
 }
 
-pub(super) fn offset_commit_topics(offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) -> Vec<OffsetCommitRequestTopic> {
-    offset_commit_topics_by_id(offsets.iter().map(|(partition, offset)| (partition, Uuid::ZERO, offset)))
+pub(super) fn offset_commit_topics(
+    offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+) -> Vec<OffsetCommitRequestTopic> {
+    offset_commit_topics_by_id(
+        offsets
+            .iter()
+            .map(|(partition, offset)| (partition, Uuid::ZERO, offset)),
+    )
 }
 
 /// Groups offsets by topic for OffsetCommit, with both the name and the id (version 10 and later).
@@ -44,6 +55,11 @@ pub fn offset_commit_topics_by_id<'a>(
     }));
     let topics = topics.into_iter();
     topics
-        .map(|((name, topic_id), partitions)| OffsetCommitRequestTopic { name: name.clone(), topic_id, partitions, ..Default::default() })
+        .map(|((name, topic_id), partitions)| OffsetCommitRequestTopic {
+            name: name.clone(),
+            topic_id,
+            partitions,
+            ..Default::default()
+        })
         .collect()
 }

@@ -81,22 +81,38 @@ impl ReadPosition {
 impl CompactedTopic {
     /// Opens the topic, creating it with one partition if needed. The replication factor is capped
     /// at the broker count. A single replica fsyncs every write, to survive a power failure.
-    pub fn open(cluster: &Cluster, mut topic: NewTopic) -> BoxFuture<'_, Result<CompactedTopic, ClientError>> {
+    pub fn open(
+        cluster: &Cluster,
+        mut topic: NewTopic,
+    ) -> BoxFuture<'_, Result<CompactedTopic, ClientError>> {
         Box::pin(async move {
             let name = topic.name.clone();
             let is_missing = |error: &ClientError| error.is(ErrorCode::UnknownTopicOrPartition);
             let mut found = cluster.topic(&name, AutoCreate::Never).await;
             let mut is_new = false;
             if found.as_ref().is_err_and(is_missing) {
-                let brokers = i16::try_from(cluster.metadata().brokers.len().max(1)).unwrap_or(i16::MAX);
-                topic.replication_factor = topic.replication_factor.map(|wanted| wanted.min(brokers));
+                let brokers =
+                    i16::try_from(cluster.metadata().brokers.len().max(1)).unwrap_or(i16::MAX);
+                topic.replication_factor =
+                    topic.replication_factor.map(|wanted| wanted.min(brokers));
                 topic.num_partitions = Some(1);
-                topic.configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+                topic
+                    .configs
+                    .insert("cleanup.policy".to_owned(), "compact".to_owned());
                 if topic.replication_factor == Some(1) {
-                    topic.configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
+                    topic
+                        .configs
+                        .entry("flush.messages".to_owned())
+                        .or_insert_with(|| "1".to_owned());
                 }
-                match Admin::new(cluster.clone()).create_topics(&[topic], false).await.remove(&name) {
-                    Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => return Err(error),
+                match Admin::new(cluster.clone())
+                    .create_topics(&[topic], false)
+                    .await
+                    .remove(&name)
+                {
+                    Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {
+                        return Err(error);
+                    }
                     created => is_new = matches!(created, Some(Ok(_))),
                 }
                 // Brokers learn of a new topic a moment after the controller.
@@ -110,21 +126,43 @@ impl CompactedTopic {
                 }
             }
             let found = found?;
-            let (partitions, replication_factor) = (found.partitions.len(), found.partition(0).map_or(0, |it| it.replicas.len()));
+            let (partitions, replication_factor) = (
+                found.partitions.len(),
+                found.partition(0).map_or(0, |it| it.replicas.len()),
+            );
             let partition = TopicPartition::new(name, 0);
-            Ok(CompactedTopic { cluster: cluster.clone(), partition, id: found.id, partitions, replication_factor, is_new })
+            Ok(CompactedTopic {
+                cluster: cluster.clone(),
+                partition,
+                id: found.id,
+                partitions,
+                replication_factor,
+                is_new,
+            })
         })
     }
 
     /// Returns the topic's `cleanup.policy`.
     pub fn cleanup_policy(&self) -> BoxFuture<'_, Result<String, ClientError>> {
         Box::pin(async move {
-            let (admin, resources) = (Admin::new(self.cluster.clone()), [ConfigResource::topic(self.partition.topic.as_str())]);
+            let (admin, resources) = (
+                Admin::new(self.cluster.clone()),
+                [ConfigResource::topic(self.partition.topic.as_str())],
+            );
             let mut attempts = self.cluster.attempts("describing the topic");
             loop {
-                match admin.describe_configs(&resources, None, false, false).await.remove(&resources[0]).unwrap_or(Ok(Vec::new())) {
+                match admin
+                    .describe_configs(&resources, None, false, false)
+                    .await
+                    .remove(&resources[0])
+                    .unwrap_or(Ok(Vec::new()))
+                {
                     Ok(entries) => {
-                        return Ok(entries.into_iter().find(|it| it.name == "cleanup.policy").and_then(|it| it.value).unwrap_or_default());
+                        return Ok(entries
+                            .into_iter()
+                            .find(|it| it.name == "cleanup.policy")
+                            .and_then(|it| it.value)
+                            .unwrap_or_default());
                     }
                     Err(error) => attempts.pause(error).await?,
                 }
@@ -135,7 +173,11 @@ impl CompactedTopic {
     /// Fetches the high watermark once. `offset` must be a position that a reader has reached.
     pub fn end(&self, offset: i64) -> BoxFuture<'_, Result<i64, ReadError>> {
         Box::pin(async move {
-            let wanted = FetchPartition { fetch_offset: offset, partition_max_bytes: 1, ..Default::default() };
+            let wanted = FetchPartition {
+                fetch_offset: offset,
+                partition_max_bytes: 1,
+                ..Default::default()
+            };
             let data = self.fetch(Use::General, wanted, Duration::ZERO).await?;
             ApiError::check(data.error_code, None)?;
             Ok(data.high_watermark)
@@ -165,22 +207,53 @@ impl CompactedTopic {
                 return Ok(());
             }
             if data.error_code != 0 || data.diverging_epoch.end_offset >= 0 {
-                return Err(ReadError::Broken(format!("has lost records: it no longer continues at offset {}", position.offset())));
+                return Err(ReadError::Broken(format!(
+                    "has lost records: it no longer continues at offset {}",
+                    position.offset()
+                )));
             }
-            (position.next, position.start, position.end) = (Some(position.offset()), data.log_start_offset, data.high_watermark);
-            apply_batches(&data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default(), position, apply)
-                .map_err(|error| ReadError::Broken(format!("cannot be read at offset {}: {error}", position.offset())))
+            (position.next, position.start, position.end) = (
+                Some(position.offset()),
+                data.log_start_offset,
+                data.high_watermark,
+            );
+            apply_batches(
+                &data
+                    .records
+                    .as_ref()
+                    .and_then(Records::as_bytes)
+                    .cloned()
+                    .unwrap_or_default(),
+                position,
+                apply,
+            )
+            .map_err(|error| {
+                ReadError::Broken(format!(
+                    "cannot be read at offset {}: {error}",
+                    position.offset()
+                ))
+            })
         })
     }
 
     async fn first_offset(&self) -> Result<i64, ClientError> {
         let wanted = [(self.partition.clone(), OffsetSpec::Earliest)].into();
-        let mut listed = Admin::new(self.cluster.clone()).list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
-        Ok(listed.remove(&self.partition).ok_or(ErrorCode::UnknownTopicOrPartition)??.offset)
+        let mut listed = Admin::new(self.cluster.clone())
+            .list_offsets(&wanted, IsolationLevel::ReadUncommitted)
+            .await;
+        Ok(listed
+            .remove(&self.partition)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)??
+            .offset)
     }
 
     /// Returns the partition's data, whose error code is none or OFFSET_OUT_OF_RANGE.
-    async fn fetch(&self, use_: Use, wanted: FetchPartition, wait: Duration) -> Result<PartitionData, ReadError> {
+    async fn fetch(
+        &self,
+        use_: Use,
+        wanted: FetchPartition,
+        wait: Duration,
+    ) -> Result<PartitionData, ReadError> {
         let fetched = self.try_fetch(use_, wanted, wait).await;
         if fetched.is_err() {
             self.cluster.expire_topic(&self.partition.topic);
@@ -188,28 +261,74 @@ impl CompactedTopic {
         fetched
     }
 
-    async fn try_fetch(&self, use_: Use, wanted: FetchPartition, wait: Duration) -> Result<PartitionData, ReadError> {
+    async fn try_fetch(
+        &self,
+        use_: Use,
+        wanted: FetchPartition,
+        wait: Duration,
+    ) -> Result<PartitionData, ReadError> {
         let name = &self.partition.topic;
         let (leader, current_leader_epoch) = self.cluster.leader(&self.partition).await?;
-        if !self.id.is_zero() && self.cluster.metadata().topic(name).is_some_and(|topic| !topic.id.is_zero() && topic.id != self.id) {
-            return Err(ReadError::Broken("was deleted and created again".to_owned()));
+        if !self.id.is_zero()
+            && self
+                .cluster
+                .metadata()
+                .topic(name)
+                .is_some_and(|topic| !topic.id.is_zero() && topic.id != self.id)
+        {
+            return Err(ReadError::Broken(
+                "was deleted and created again".to_owned(),
+            ));
         }
         let connection = self.cluster.connection(leader, use_).await?;
-        let newest = if self.id.is_zero() { MAX_TOPIC_NAME_VERSION } else { i16::MAX };
-        let version = connection.version_up_to::<FetchRequest>(newest).map_err(ClientError::from)?;
-        let last_fetched_epoch = if version >= MAX_TOPIC_NAME_VERSION { wanted.last_fetched_epoch } else { -1 };
-        let partitions = vec![FetchPartition { current_leader_epoch, last_fetched_epoch, ..wanted }];
+        let newest = if self.id.is_zero() {
+            MAX_TOPIC_NAME_VERSION
+        } else {
+            i16::MAX
+        };
+        let version = connection
+            .version_up_to::<FetchRequest>(newest)
+            .map_err(ClientError::from)?;
+        let last_fetched_epoch = if version >= MAX_TOPIC_NAME_VERSION {
+            wanted.last_fetched_epoch
+        } else {
+            -1
+        };
+        let partitions = vec![FetchPartition {
+            current_leader_epoch,
+            last_fetched_epoch,
+            ..wanted
+        }];
         let topic = match version > MAX_TOPIC_NAME_VERSION {
-            true => FetchTopic { topic_id: self.id, partitions, ..Default::default() },
-            false => FetchTopic { topic: name.clone(), partitions, ..Default::default() },
+            true => FetchTopic {
+                topic_id: self.id,
+                partitions,
+                ..Default::default()
+            },
+            false => FetchTopic {
+                topic: name.clone(),
+                partitions,
+                ..Default::default()
+            },
         };
         let max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-        let request = FetchRequest { max_wait_ms, min_bytes: 1, topics: vec![topic], ..Default::default() };
-        let pending = connection.start_at(&request, version, wait + FETCH_GRACE, true).map_err(ClientError::from)?;
+        let request = FetchRequest {
+            max_wait_ms,
+            min_bytes: 1,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let pending = connection
+            .start_at(&request, version, wait + FETCH_GRACE, true)
+            .map_err(ClientError::from)?;
         let response = pending.answer().await.map_err(ClientError::from)?;
         ApiError::check(response.error_code, None)?;
         // A broker that throttles a client leaves the partition out.
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let data = response
+            .responses
+            .into_iter()
+            .flat_map(|topic| topic.partitions)
+            .next();
         let data = data.ok_or(ClientError::from(ErrorCode::ThrottlingQuotaExceeded))?;
         match ErrorCode::from_code(data.error_code) {
             ErrorCode::None | ErrorCode::OffsetOutOfRange => Ok(data),
@@ -218,7 +337,11 @@ impl CompactedTopic {
     }
 }
 
-fn apply_batches(bytes: &Bytes, position: &mut ReadPosition, apply: &mut dyn FnMut(&BatchHeader, &[Record])) -> Result<(), BatchError> {
+fn apply_batches(
+    bytes: &Bytes,
+    position: &mut ReadPosition,
+    apply: &mut dyn FnMut(&BatchHeader, &[Record]),
+) -> Result<(), BatchError> {
     for batch in Batches::new(bytes) {
         let batch = match batch {
             Err(BatchError::Truncated { position: 1.., .. }) => break,
@@ -229,12 +352,18 @@ fn apply_batches(bytes: &Bytes, position: &mut ReadPosition, apply: &mut dyn FnM
             continue;
         }
         batch.verify_crc()?;
-        let mut records = if header.is_control() { Vec::new() } else { batch.records_shared(bytes).collect::<Result<Vec<_>, _>>()? };
+        let mut records = if header.is_control() {
+            Vec::new()
+        } else {
+            batch.records_shared(bytes).collect::<Result<Vec<_>, _>>()?
+        };
         records.retain(|record| record.offset >= position.offset());
         apply(header, &records);
         position.next = Some(header.next_offset());
         // A broker may have dropped the epochs of old batches, and would then report divergence.
-        position.epoch = position.is_at_end().then_some(header.partition_leader_epoch);
+        position.epoch = position
+            .is_at_end()
+            .then_some(header.partition_leader_epoch);
     }
     Ok(())
 }

@@ -32,21 +32,36 @@ pub(super) enum Mechanism {
 
 impl Credentials {
     /// Reads a client's properties, and the files that they name.
-    pub fn new(protocol: SecurityProtocol, settings: &Settings) -> Result<Credentials, SettingError> {
+    pub fn new(
+        protocol: SecurityProtocol,
+        settings: &Settings,
+    ) -> Result<Credentials, SettingError> {
         Credentials::with(protocol, settings, || {
-            Ok(if lacks_mechanism(settings)? { Mechanism::Missing } else { Mechanism::Supported(Arc::new(SaslClient::new(settings)?)) })
+            Ok(if lacks_mechanism(settings)? {
+                Mechanism::Missing
+            } else {
+                Mechanism::Supported(Arc::new(SaslClient::new(settings)?))
+            })
         })
     }
 
     /// Returns a node's credentials for inter-node connections to `listener`. `mechanism_key` is
     /// the config that holds the SASL mechanism.
-    pub fn of_node(protocol: SecurityProtocol, node: &Settings, listener: &str, mechanism_key: &str) -> Result<Credentials, SettingError> {
+    pub fn of_node(
+        protocol: SecurityProtocol,
+        node: &Settings,
+        listener: &str,
+        mechanism_key: &str,
+    ) -> Result<Credentials, SettingError> {
         let settings = node.of_listener(listener);
         Credentials::with(protocol, &settings, || {
             let client = match node.text(mechanism_key) {
                 Some(name) => SaslClient::of_node(&settings, listener, name)?,
                 None => SaslClient::of_node(&settings, listener, GSSAPI).map_err(|error| {
-                    SettingError(format!("{mechanism_key} is not set, so this node logs in to listener {listener} by GSSAPI: {error}"))
+                    SettingError(format!(
+                        "{mechanism_key} is not set, so this node logs in to listener {listener} \
+                         by GSSAPI: {error}"
+                    ))
                 })?,
             };
             Ok(Mechanism::Supported(Arc::new(client)))
@@ -59,7 +74,11 @@ impl Credentials {
         mechanism: impl FnOnce() -> Result<Mechanism, SettingError>,
     ) -> Result<Credentials, SettingError> {
         Ok(Credentials {
-            tls: protocol.uses_tls().then(|| ClientTls::new(settings)).transpose()?.map(Arc::new),
+            tls: protocol
+                .uses_tls()
+                .then(|| ClientTls::new(settings))
+                .transpose()?
+                .map(Arc::new),
             mechanism: protocol.uses_sasl().then(mechanism).transpose()?,
             address_map: AddressMap::default(),
         })

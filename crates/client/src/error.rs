@@ -24,7 +24,11 @@ pub enum ClientError {
     Api(#[from] ApiError),
     /// The call timed out. `last` is the most recent retriable error.
     #[error("{call} did not finish within {} ms{}", timeout.as_millis(), DisplayCause(last.as_deref()))]
-    TimedOut { call: &'static str, timeout: Duration, last: Option<Box<ClientError>> },
+    TimedOut {
+        call: &'static str,
+        timeout: Duration,
+        last: Option<Box<ClientError>>,
+    },
     /// A transaction cannot continue, or the call is not allowed in its current state.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
@@ -46,7 +50,9 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ClientError::Api(error) => Some(error.code),
-            ClientError::TimedOut { last: Some(last), .. } => last.code(),
+            ClientError::TimedOut {
+                last: Some(last), ..
+            } => last.code(),
             ClientError::Transaction(error) => error.code(),
             _ => None,
         }
@@ -61,7 +67,10 @@ impl ClientError {
     pub fn authentication(&self) -> Option<&AuthenticationError> {
         match self {
             ClientError::Connect(failures) => failures.authentication(),
-            ClientError::Request(RequestError::Disconnected { reason: Disconnect::Authentication(error), .. }) => Some(error),
+            ClientError::Request(RequestError::Disconnected {
+                reason: Disconnect::Authentication(error),
+                ..
+            }) => Some(error),
             _ => None,
         }
     }
@@ -73,14 +82,21 @@ impl ClientError {
 
     /// Returns whether the broker is too old for the request.
     pub fn is_unsupported_version(&self) -> bool {
-        matches!(self, ClientError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }))
-            || self.is(ErrorCode::UnsupportedVersion)
+        matches!(
+            self,
+            ClientError::Request(
+                RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }
+            )
+        ) || self.is(ErrorCode::UnsupportedVersion)
     }
 }
 
 impl From<ErrorCode> for ClientError {
     fn from(code: ErrorCode) -> ClientError {
-        ClientError::Api(ApiError { code, message: None })
+        ClientError::Api(ApiError {
+            code,
+            message: None,
+        })
     }
 }
 
@@ -89,10 +105,14 @@ impl From<ErrorCode> for ClientError {
 pub enum TransactionError {
     /// A newer producer has the same transactional id, so this one can only be closed.
     #[error(
-        "Producer with transactionalId '{transactional_id}' and {} has been fenced by another producer with the same transactionalId",
+        "Producer with transactionalId '{transactional_id}' and {} has been fenced by another \
+         producer with the same transactionalId",
         DisplayProducerId(*producer)
     )]
-    Fenced { transactional_id: String, producer: Option<(i64, i16)> },
+    Fenced {
+        transactional_id: String,
+        producer: Option<(i64, i16)>,
+    },
     /// The transaction can only be aborted; after that the next one may begin.
     #[error("the transaction must be aborted: {0}")]
     Abortable(Box<ClientError>),
@@ -138,12 +158,17 @@ pub struct ApiError {
 
 impl ApiError {
     pub fn new(code: ErrorCode, message: Option<String>) -> ApiError {
-        ApiError { code, message: message.filter(|message| !message.is_empty()) }
+        ApiError {
+            code,
+            message: message.filter(|message| !message.is_empty()),
+        }
     }
 
     /// Returns the broker's message, or Kafka's standard message for the code.
     pub fn message(&self) -> &str {
-        self.message.as_deref().unwrap_or_else(|| self.code.message())
+        self.message
+            .as_deref()
+            .unwrap_or_else(|| self.code.message())
     }
 
     /// Returns `Ok` if the code means success, otherwise the error. A [`LaterErrorCode`] becomes
@@ -153,7 +178,9 @@ impl ApiError {
             ErrorCode::None => Ok(()),
             known => {
                 let mut error = ApiError::new(known, message);
-                error.message = error.message.or_else(|| LaterErrorCode::from_code(code).map(|later| later.message().to_owned()));
+                error.message = error.message.or_else(|| {
+                    LaterErrorCode::from_code(code).map(|later| later.message().to_owned())
+                });
                 Err(ClientError::Api(error))
             }
         }

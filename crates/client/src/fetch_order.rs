@@ -16,7 +16,10 @@ pub struct FetchOrder<K> {
 
 impl<K> Default for FetchOrder<K> {
     fn default() -> FetchOrder<K> {
-        FetchOrder { turns: BTreeMap::new(), last_turn: 0 }
+        FetchOrder {
+            turns: BTreeMap::new(),
+            last_turn: 0,
+        }
     }
 }
 
@@ -44,7 +47,9 @@ impl<K: Ord + Clone> FetchOrder<K> {
 
     /// Queues a request's new partitions, and sorts its entries.
     pub fn arrange<T>(&mut self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
-        entries.iter().for_each(|entry| self.join(partition_of(entry)));
+        entries
+            .iter()
+            .for_each(|entry| self.join(partition_of(entry)));
         self.sort(entries, partition_of);
     }
 
@@ -65,12 +70,18 @@ mod tests {
     fn a_partition_without_records_reaches_the_front() {
         let mut order = FetchOrder::default();
         let mut arranged = |served: &[i32], mut all: Vec<i32>| {
-            served.iter().for_each(|partition| order.move_to_end(partition));
+            served
+                .iter()
+                .for_each(|partition| order.move_to_end(partition));
             order.arrange(&mut all, |partition| partition);
             all
         };
         assert_eq!(arranged(&[], vec![1, 2, 3]), [1, 2, 3]);
         assert_eq!(arranged(&[1, 3], vec![1, 2, 3]), [2, 1, 3]);
-        assert_eq!(arranged(&[1], vec![0, 1, 2, 3]), [2, 3, 1, 0], "a new one does not jump the queue");
+        assert_eq!(
+            arranged(&[1], vec![0, 1, 2, 3]),
+            [2, 3, 1, 0],
+            "a new one does not jump the queue"
+        );
     }
 }

@@ -34,14 +34,24 @@ impl ChangeGuard {
 
     /// Like [`ChangeGuard::new`], but `ask` can also distinguish APIs newer than Kafka 4.3.
     pub fn by_api(ask: impl Fn(Api) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
-        ChangeGuard { ask: Arc::new(ask), meet: None, purpose: None }
+        ChangeGuard {
+            ask: Arc::new(ask),
+            meet: None,
+            purpose: None,
+        }
     }
 
     /// Calls `meet` with the cluster id and node addresses after each metadata fetch. The first
     /// call precedes any modifying request.
     #[doc(hidden)]
-    pub fn with_cluster_observer(self, meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static) -> ChangeGuard {
-        ChangeGuard { meet: Some(Arc::new(meet)), ..self }
+    pub fn with_cluster_observer(
+        self,
+        meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static,
+    ) -> ChangeGuard {
+        ChangeGuard {
+            meet: Some(Arc::new(meet)),
+            ..self
+        }
     }
 
     pub(crate) fn with_purpose(self, purpose: Option<ApiKey>) -> ChangeGuard {
@@ -49,10 +59,18 @@ impl ChangeGuard {
     }
 
     /// Reports the connected cluster to the guard. Returns the API and the reason if it is denied.
-    pub(crate) fn report_cluster(&self, cluster_id: Option<&str>, nodes: impl Iterator<Item = String>) -> Result<(), (ApiKey, String)> {
-        let Some(meet) = &self.meet else { return Ok(()) };
+    pub(crate) fn report_cluster(
+        &self,
+        cluster_id: Option<&str>,
+        nodes: impl Iterator<Item = String>,
+    ) -> Result<(), (ApiKey, String)> {
+        let Some(meet) = &self.meet else {
+            return Ok(());
+        };
         meet(cluster_id, nodes.collect());
-        self.purpose.map_or(Ok(()), |api| self.allows(api).map_err(|reason| (api, reason)))
+        self.purpose.map_or(Ok(()), |api| {
+            self.allows(api).map_err(|reason| (api, reason))
+        })
     }
 
     /// Fails if the guard forbids this modifying API.
@@ -62,7 +80,9 @@ impl ChangeGuard {
 
     pub(crate) fn check<R: Request>(&self, request: &R, version: i16) -> Result<(), String> {
         // The constant keeps the compiler from generating `to_json` for all other requests.
-        if is_read_only(R::API) || (const { has_validate_only_flag(R::API) } && is_validate_only(request, version)) {
+        if is_read_only(R::API)
+            || (const { has_validate_only_flag(R::API) } && is_validate_only(request, version))
+        {
             return Ok(());
         }
         (self.ask)(R::API)
@@ -121,20 +141,32 @@ const fn has_validate_only_flag(api: Api) -> bool {
 }
 
 fn is_validate_only<R: Request>(request: &R, version: i16) -> bool {
-    request.to_json(version).get("validateOnly").and_then(serde_json::Value::as_bool) == Some(true)
+    request
+        .to_json(version)
+        .get("validateOnly")
+        .and_then(serde_json::Value::as_bool)
+        == Some(true)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_wire::protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
+    use ottla_wire::protocol::messages::{
+        CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
+    };
 
     #[test]
     fn guard_checks_only_modifying_requests() {
         let guard = ChangeGuard::new(|api| Err(api.name().to_owned()));
         assert_eq!(guard.check(&MetadataRequest::default(), 12), Ok(()));
-        assert_eq!(guard.check(&DeleteTopicsRequest::default(), 6), Err("DeleteTopics".to_owned()));
-        let mut create = CreateTopicsRequest { validate_only: true, ..Default::default() };
+        assert_eq!(
+            guard.check(&DeleteTopicsRequest::default(), 6),
+            Err("DeleteTopics".to_owned())
+        );
+        let mut create = CreateTopicsRequest {
+            validate_only: true,
+            ..Default::default()
+        };
         assert_eq!(guard.check(&create, 7), Ok(()));
         create.validate_only = false;
         assert_eq!(guard.check(&create, 7), Err("CreateTopics".to_owned()));

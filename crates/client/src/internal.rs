@@ -22,8 +22,12 @@ pub use crate::consumer::peek::{PeekRequest, PeekedBatches, fetch_existing, peek
 use crate::error::ClientError;
 pub use crate::fetch_order::FetchOrder;
 pub use crate::group::WakeReason;
-pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep};
-pub use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error};
+pub use crate::group::classic::{
+    BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep,
+};
+pub use crate::group::heartbeat::{
+    HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error,
+};
 pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
@@ -58,9 +62,18 @@ pub async fn connect(
     let (connection, _) = crate::pool::connect_any(&servers, options, credentials)
         .await
         .inspect_err(|failures| cluster.note_failure(&servers[0], failures))?;
-    if let Err(error) = cluster.check_cluster_id(&connection, options.setup_timeout).await {
-        let failure = ConnectFailure { server: crate::pool::format_address(&servers[0]), address: Some(connection.peer()), error };
-        return Err(ConnectFailures { failures: vec![failure] });
+    if let Err(error) = cluster
+        .check_cluster_id(&connection, options.setup_timeout)
+        .await
+    {
+        let failure = ConnectFailure {
+            server: crate::pool::format_address(&servers[0]),
+            address: Some(connection.peer()),
+            error,
+        };
+        return Err(ConnectFailures {
+            failures: vec![failure],
+        });
     }
     Ok(connection)
 }
@@ -68,7 +81,10 @@ pub async fn connect(
 /// Calls `observer` with the partition, the fetch offset and the response whenever the consumer
 /// accepts records or resets an offset that is out of range. It runs under the consumer's lock, so
 /// it must not call the consumer. Only a consumer's first observer counts.
-pub fn observe_fetches(consumer: &Consumer, observer: impl Fn(&TopicPartition, i64, &PartitionData) + Send + Sync + 'static) {
+pub fn observe_fetches(
+    consumer: &Consumer,
+    observer: impl Fn(&TopicPartition, i64, &PartitionData) + Send + Sync + 'static,
+) {
     consumer.set_fetch_observer(Box::new(observer));
 }
 
@@ -80,7 +96,9 @@ pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool
         return Ok(false);
     }
     let levels = admin.describe_features(None).await?.finalized;
-    Ok(levels.get("metadata.version").is_some_and(|level| level.max >= MIN_VERSION_WITH_CIDR))
+    Ok(levels
+        .get("metadata.version")
+        .is_some_and(|level| level.max >= MIN_VERSION_WITH_CIDR))
 }
 
 /// Returns a topic's replication factor, without the replicas that a reassignment is adding.
@@ -88,14 +106,31 @@ pub async fn replication_factor(admin: &Admin, topic: &TopicDescription) -> usiz
     const LIST_TIMEOUT: Duration = Duration::from_secs(5);
     // A reassignment ends once all replicas are in sync. Otherwise the smallest partition is the
     // best estimate for a user who may not list reassignments.
-    let settled = topic.partitions.iter().find(|it| it.isr.len() == it.replicas.len());
-    let Some(partition) = settled.or_else(|| topic.partitions.iter().min_by_key(|it| it.replicas.len())) else { return 0 };
-    let wanted = [TopicPartition::new(topic.name.as_str(), partition.partition)];
+    let settled = topic
+        .partitions
+        .iter()
+        .find(|it| it.isr.len() == it.replicas.len());
+    let Some(partition) =
+        settled.or_else(|| topic.partitions.iter().min_by_key(|it| it.replicas.len()))
+    else {
+        return 0;
+    };
+    let wanted = [TopicPartition::new(
+        topic.name.as_str(),
+        partition.partition,
+    )];
     if settled.is_none()
-        && let Ok(Ok(moves)) = tokio::time::timeout(LIST_TIMEOUT, admin.list_partition_reassignments(Some(&wanted))).await
+        && let Ok(Ok(moves)) = tokio::time::timeout(
+            LIST_TIMEOUT,
+            admin.list_partition_reassignments(Some(&wanted)),
+        )
+        .await
         && let Some(moving) = moves.get(&wanted[0])
     {
-        return moving.replicas.len().saturating_sub(moving.adding_replicas.len());
+        return moving
+            .replicas
+            .len()
+            .saturating_sub(moving.adding_replicas.len());
     }
     partition.replicas.len()
 }

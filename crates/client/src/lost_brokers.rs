@@ -44,7 +44,8 @@ impl LostBrokerTracker {
 
     pub(super) fn found(&self, server: &str) {
         self.reachability.reached(server);
-        self.now.send_if_modified(|lost| lost.remove(server).is_some());
+        self.now
+            .send_if_modified(|lost| lost.remove(server).is_some());
     }
 }
 
@@ -54,7 +55,9 @@ pub(super) fn reason(failures: &ConnectFailures) -> String {
     for failure in &failures.failures {
         let reason = match &failure.error {
             // The default message blames the configuration, but this client has connected before.
-            ConnectError::Disconnected(Disconnect::ClosedAtOnce) => "closes every connection at once".to_owned(),
+            ConnectError::Disconnected(Disconnect::ClosedAtOnce) => {
+                "closes every connection at once".to_owned()
+            }
             error => error.to_string(),
         };
         if !reasons.contains(&reason) {

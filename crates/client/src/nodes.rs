@@ -14,7 +14,10 @@ use ottla_wire::protocol::codec::Request;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
+use super::conn::{
+    ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials,
+    Disconnect, RequestError,
+};
 use super::outage_log::OutageLog;
 use super::pool::{self, connect_any};
 
@@ -70,12 +73,26 @@ impl NodeConnections {
         NodeConnections::with_credentials(options, watch::channel(Ok(Credentials::default())).1)
     }
 
-    pub fn with_credentials(options: ConnectionOptions, credentials: NodeCredentials) -> NodeConnections {
-        NodeConnections { options, credentials, warned_at: Mutex::default(), unreachable: OutageLog::default(), slots: Mutex::default() }
+    pub fn with_credentials(
+        options: ConnectionOptions,
+        credentials: NodeCredentials,
+    ) -> NodeConnections {
+        NodeConnections {
+            options,
+            credentials,
+            warned_at: Mutex::default(),
+            unreachable: OutageLog::default(),
+            slots: Mutex::default(),
+        }
     }
 
     /// Returns the open connection to `host:port` for this purpose, or makes one.
-    pub async fn connection(&self, purpose: Purpose, host: &str, port: u16) -> Result<Connection, ConnectFailures> {
+    pub async fn connection(
+        &self,
+        purpose: Purpose,
+        host: &str,
+        port: u16,
+    ) -> Result<Connection, ConnectFailures> {
         let slot = {
             let mut slots = self.slots.lock();
             Arc::clone(slots.entry((purpose, host.to_owned(), port)).or_default())
@@ -91,17 +108,26 @@ impl NodeConnections {
 
     async fn connect(&self, server: (String, u16)) -> Result<Connection, ConnectFailures> {
         let credentials = self.credentials.borrow().clone().map_err(|error| {
-            let failure = ConnectFailure { server: pool::format_address(&server), address: None, error: ConnectError::Io(error.0) };
-            self.warned(ConnectFailures { failures: vec![failure] })
+            let failure = ConnectFailure {
+                server: pool::format_address(&server),
+                address: None,
+                error: ConnectError::Io(error.0),
+            };
+            self.warned(ConnectFailures {
+                failures: vec![failure],
+            })
         })?;
         match connect_any(std::slice::from_ref(&server), &self.options, &credentials).await {
             Ok((connection, _)) => {
                 self.unreachable.succeeded((&server.0, server.1));
                 Ok(connection)
             }
-            Err(failures) if failures.failures.iter().any(is_security_failure) => Err(self.warned(failures)),
+            Err(failures) if failures.failures.iter().any(is_security_failure) => {
+                Err(self.warned(failures))
+            }
             Err(failures) => {
-                self.unreachable.failed((&server.0, server.1), format!("this node {failures}"));
+                self.unreachable
+                    .failed((&server.0, server.1), format!("this node {failures}"));
                 Err(failures)
             }
         }
@@ -132,5 +158,10 @@ impl NodeConnections {
 
 /// Returns whether the node is up, but TLS or SASL failed.
 fn is_security_failure(failure: &ConnectFailure) -> bool {
-    matches!(failure.error, ConnectError::Disconnected(Disconnect::Authentication(_) | Disconnect::AnswersTls | Disconnect::Io(_)))
+    matches!(
+        failure.error,
+        ConnectError::Disconnected(
+            Disconnect::Authentication(_) | Disconnect::AnswersTls | Disconnect::Io(_)
+        )
+    )
 }

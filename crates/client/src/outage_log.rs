@@ -25,7 +25,12 @@ impl OutageLog {
     /// Notes a failed attempt. `warning` names the node and the cause.
     pub fn failed(&self, (host, port): (&str, u16), warning: String) {
         let mut all = self.0.lock();
-        let trouble = all.entry(format!("{host}:{port}")).or_insert_with(|| Outage { since: Instant::now(), logged: BTreeSet::new() });
+        let trouble = all
+            .entry(format!("{host}:{port}"))
+            .or_insert_with(|| Outage {
+                since: Instant::now(),
+                logged: BTreeSet::new(),
+            });
         let is_new = trouble.since.elapsed() >= MIN_LOGGED_OUTAGE
             && trouble.logged.len() < MAX_LOGGED_CAUSES
             && trouble.logged.insert(warning.clone());
@@ -39,7 +44,11 @@ impl OutageLog {
 
     pub fn succeeded(&self, (host, port): (&str, u16)) {
         let mut all = self.0.lock();
-        let ended = if all.is_empty() { None } else { all.remove(&format!("{host}:{port}")) };
+        let ended = if all.is_empty() {
+            None
+        } else {
+            all.remove(&format!("{host}:{port}"))
+        };
         drop(all);
         if ended.is_some_and(|trouble| !trouble.logged.is_empty()) {
             tracing::info!("the node at {host}:{port} is reachable again");

@@ -25,7 +25,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::config::ClientConfig;
-use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
+use super::conn::{
+    ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials,
+};
 use super::dns::resolve;
 use super::lost_brokers::LostBrokerTracker;
 use super::metadata::Broker;
@@ -68,7 +70,10 @@ struct Slot {
 impl Slot {
     /// Returns the open connection, or closes it if the broker's address has changed.
     fn open_at(&self, host: &str, port: i32) -> Option<&Connection> {
-        let connection = self.connection.as_ref().filter(|connection| !connection.is_closed())?;
+        let connection = self
+            .connection
+            .as_ref()
+            .filter(|connection| !connection.is_closed())?;
         if i32::from(self.server.1) != port || !self.server.0.eq_ignore_ascii_case(host) {
             connection.close();
             return None;
@@ -88,10 +93,22 @@ impl Slots {
     fn contact(&self, broker: i32) -> BrokerConnections {
         let mut contact = BrokerConnections::default();
         for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
-            let slot = self.lock().get(&(broker, use_)).map(|slot| (slot.connection.clone(), slot.timed_out_at));
-            let Some((connection, earlier)) = slot else { continue };
-            contact.timed_out_at = contact.timed_out_at.max(earlier).max(connection.as_ref().and_then(Connection::timed_out_at));
-            contact.open.extend(connection.filter(|connection| !connection.is_closed()).map(|connection| (use_, connection)));
+            let slot = self
+                .lock()
+                .get(&(broker, use_))
+                .map(|slot| (slot.connection.clone(), slot.timed_out_at));
+            let Some((connection, earlier)) = slot else {
+                continue;
+            };
+            contact.timed_out_at = contact
+                .timed_out_at
+                .max(earlier)
+                .max(connection.as_ref().and_then(Connection::timed_out_at));
+            contact.open.extend(
+                connection
+                    .filter(|connection| !connection.is_closed())
+                    .map(|connection| (use_, connection)),
+            );
         }
         contact
     }
@@ -105,7 +122,8 @@ struct BrokerConnections {
 
 impl BrokerConnections {
     fn is_suspect(&self, connection: &Connection) -> bool {
-        self.timed_out_at.is_some_and(|at| !connection.has_answered_since(at))
+        self.timed_out_at
+            .is_some_and(|at| !connection.has_answered_since(at))
     }
 
     /// Closes the connection for `use_` if it is suspect, and otherwise returns it.
@@ -147,8 +165,13 @@ impl Pool {
         let options = ConnectionOptions::new(config, client_id);
         Pool {
             reconnects: Backoff::for_reconnects(config),
-            setup_timeouts: Backoff::new(options.setup_timeout, config.millis("socket.connection.setup.timeout.max.ms")),
-            max_idle: u64::try_from(config.long("connections.max.idle.ms")).ok().map(Duration::from_millis),
+            setup_timeouts: Backoff::new(
+                options.setup_timeout,
+                config.millis("socket.connection.setup.timeout.max.ms"),
+            ),
+            max_idle: u64::try_from(config.long("connections.max.idle.ms"))
+                .ok()
+                .map(Duration::from_millis),
             slots: Arc::default(),
             losses: Arc::default(),
             options,
@@ -170,21 +193,35 @@ impl Pool {
 
     /// Returns the connection to a broker at `host:port` if it is open.
     pub(super) fn open(&self, broker: i32, use_: Use, host: &str, port: i32) -> Option<Connection> {
-        self.slots.lock().get(&(broker, use_))?.open_at(host, port).cloned()
+        self.slots
+            .lock()
+            .get(&(broker, use_))?
+            .open_at(host, port)
+            .cloned()
     }
 
     /// Closes connections to former broker addresses, which a producer would keep using.
     pub(super) fn close_stale_addresses<'a>(&self, brokers: impl Iterator<Item = &'a Broker>) {
         let slots = self.slots.lock();
         for broker in brokers {
-            for slot in [Use::General, Use::Coordinator, Use::Fetch].iter().filter_map(|use_| slots.get(&(broker.id, *use_))) {
+            for slot in [Use::General, Use::Coordinator, Use::Fetch]
+                .iter()
+                .filter_map(|use_| slots.get(&(broker.id, *use_)))
+            {
                 slot.open_at(&broker.host, broker.port);
             }
         }
     }
 
     fn attempts(&self, broker: i32, use_: Use) -> Arc<tokio::sync::Mutex<ConnectAttempts>> {
-        Arc::clone(&self.slots.lock().entry((broker, use_)).or_default().attempts)
+        Arc::clone(
+            &self
+                .slots
+                .lock()
+                .entry((broker, use_))
+                .or_default()
+                .attempts,
+        )
     }
 
     /// Returns the open connection to a broker at `host:port`, or opens one. A new connection must
@@ -207,12 +244,21 @@ impl Pool {
             sleep_until(at).await;
         }
         let server = (host.to_owned(), port);
-        let options = ConnectionOptions { setup_timeout: self.setup_timeouts.base(attempts.timeouts), ..self.options.clone() };
-        let outcome = match connect_any(std::slice::from_ref(&server), &options, &self.credentials).await {
+        let options = ConnectionOptions {
+            setup_timeout: self.setup_timeouts.base(attempts.timeouts),
+            ..self.options.clone()
+        };
+        let outcome = match connect_any(std::slice::from_ref(&server), &options, &self.credentials)
+            .await
+        {
             Ok((connection, _)) => match check(connection.clone(), options.setup_timeout).await {
                 Ok(()) => Ok(connection),
                 Err(error) => Err(ConnectFailures {
-                    failures: vec![ConnectFailure { server: format_address(&server), address: Some(connection.peer()), error }],
+                    failures: vec![ConnectFailure {
+                        server: format_address(&server),
+                        address: Some(connection.peer()),
+                        error,
+                    }],
                 }),
             },
             Err(failures) => Err(failures),
@@ -224,12 +270,20 @@ impl Pool {
                 Ok(connection)
             }
             Err(failures) => {
-                attempts.not_before = Some(Instant::now() + self.reconnects.pause(attempts.failures));
+                attempts.not_before =
+                    Some(Instant::now() + self.reconnects.pause(attempts.failures));
                 attempts.failures += 1;
-                let timed_out = failures.failures.iter().any(|failure| matches!(failure.error, ConnectError::TimedOut(_)));
+                let timed_out = failures
+                    .failures
+                    .iter()
+                    .any(|failure| matches!(failure.error, ConnectError::TimedOut(_)));
                 attempts.timeouts = if timed_out { attempts.timeouts + 1 } else { 0 };
                 if timed_out {
-                    self.slots.lock().entry((broker, use_)).or_default().timed_out_at = Some(Instant::now());
+                    self.slots
+                        .lock()
+                        .entry((broker, use_))
+                        .or_default()
+                        .timed_out_at = Some(Instant::now());
                 }
                 self.losses.lost(&format_address(&server), &failures);
                 Err(failures)
@@ -273,10 +327,20 @@ impl Pool {
     pub(super) fn rank_broker(&self, broker: i32) -> BrokerRank {
         let contact = self.slots.contact(broker);
         if let Some(general) = contact.close_if_suspect(Use::General) {
-            return if general.throttled_until().is_some() { BrokerRank::Throttling } else { BrokerRank::InUse(general.in_flight()) };
+            return if general.throttled_until().is_some() {
+                BrokerRank::Throttling
+            } else {
+                BrokerRank::InUse(general.in_flight())
+            };
         }
         match contact.timed_out_at {
-            _ if contact.open.iter().any(|(_, connection)| !contact.is_suspect(connection)) => BrokerRank::InUse(0),
+            _ if contact
+                .open
+                .iter()
+                .any(|(_, connection)| !contact.is_suspect(connection)) =>
+            {
+                BrokerRank::InUse(0)
+            }
             Some(_) => BrokerRank::Unresponsive,
             None => BrokerRank::Unused,
         }
@@ -307,7 +371,9 @@ impl Drop for Pool {
 
 /// Returns the result of the first attempt that succeeds, or all errors. Each attempt starts when
 /// the one before has failed, or has not succeeded within [`CONNECT_STAGGER_DELAY`].
-pub(super) async fn first_success<T, E, F>(attempts: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
+pub(super) async fn first_success<T, E, F>(
+    attempts: impl IntoIterator<Item = F>,
+) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>> + Send + 'static,
     T: Send + 'static,
@@ -362,7 +428,11 @@ pub(super) fn connect_any_except<'a>(
         let limit = options.setup_timeout;
         let mut failures = Vec::new();
         let mut lookups = JoinSet::new();
-        for (index, (host, port)) in servers.iter().map(|server| credentials.address_map.actual(server)).enumerate() {
+        for (index, (host, port)) in servers
+            .iter()
+            .map(|server| credentials.address_map.actual(server))
+            .enumerate()
+        {
             lookups.spawn(async move { (index, resolve(&host, port, limit).await) });
         }
         // The addresses still to try, ordered by server and then by address.
@@ -426,22 +496,36 @@ pub(super) fn connect_any_except<'a>(
 }
 
 /// Waits up to `limit` for any server's host name to resolve (KIP-909).
-pub(super) async fn await_address(servers: &[(String, u16)], limit: Duration, pause: Duration) -> Result<(), ConnectFailures> {
+pub(super) async fn await_address(
+    servers: &[(String, u16)],
+    limit: Duration,
+    pause: Duration,
+) -> Result<(), ConnectFailures> {
     let start = Instant::now();
     let mut lookups = Vec::new();
     for server in servers {
         let server = server.clone();
         lookups.push(async move {
             loop {
-                let Err(error) = resolve(&server.0, server.1, limit.saturating_sub(start.elapsed())).await else { return Ok(()) };
+                let Err(error) =
+                    resolve(&server.0, server.1, limit.saturating_sub(start.elapsed())).await
+                else {
+                    return Ok(());
+                };
                 sleep(pause.min(limit.saturating_sub(start.elapsed()))).await;
                 if start.elapsed() >= limit {
-                    return Err(ConnectFailure { server: format_address(&server), address: None, error });
+                    return Err(ConnectFailure {
+                        server: format_address(&server),
+                        address: None,
+                        error,
+                    });
                 }
             }
         });
     }
-    first_success(lookups).await.map_err(|failures| ConnectFailures { failures })
+    first_success(lookups)
+        .await
+        .map_err(|failures| ConnectFailures { failures })
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.

@@ -69,7 +69,9 @@ impl Reachability {
     pub(crate) fn failed(&self, server: String, reason: String, brokers: Brokers) {
         let mut state = self.0.lock();
         state.failed.entry(server).or_insert(reason);
-        state.failed.retain(|server, _| brokers.unmapped.contains(server));
+        state
+            .failed
+            .retain(|server, _| brokers.unmapped.contains(server));
         state.brokers = brokers;
     }
 
@@ -84,7 +86,11 @@ impl Reachability {
         let state = self.0.lock();
         let bootstrap = state.bootstrap.clone()?;
         let (advertised, reason) = state.failed.first_key_value()?;
-        let Brokers { unmapped, mapped, total } = &state.brokers;
+        let Brokers {
+            unmapped,
+            mapped,
+            total,
+        } = &state.brokers;
         let has_worked = unmapped.contains(&bootstrap) || !unmapped.is_disjoint(&state.reached);
         // The bootstrap broker is up, so if all addresses failed, its advertised one is wrong.
         let have_all_failed = state.failed.len() == unmapped.len() && state.reached.is_empty();
@@ -99,6 +105,7 @@ impl Reachability {
 
     /// Like [`Reachability::diagnosis`], but returns the diagnosis only once.
     pub fn unreported_diagnosis(&self) -> Option<UnreachableListeners> {
-        self.diagnosis().filter(|_| !std::mem::replace(&mut self.0.lock().is_reported, true))
+        self.diagnosis()
+            .filter(|_| !std::mem::replace(&mut self.0.lock().is_reported, true))
     }
 }

@@ -74,7 +74,11 @@ impl ClientError {
             // Refresh metadata, because leadership may have moved. Malformed responses are
             // retriable too: they can come from a proxy or load balancer whose broker is
             // restarting.
-            ClientError::Request(RequestError::Disconnected { .. } | RequestError::TimedOut { .. } | RequestError::Decode { .. })
+            ClientError::Request(
+                RequestError::Disconnected { .. }
+                | RequestError::TimedOut { .. }
+                | RequestError::Decode { .. },
+            )
             | ClientError::Connect(_) => Recovery::RefreshMetadata,
             ClientError::Request(_)
             | ClientError::Config(_)
@@ -94,17 +98,26 @@ pub struct Backoff {
 
 impl Backoff {
     pub fn new(initial: Duration, max: Duration) -> Backoff {
-        Backoff { pauses: ottla_wire::internal::Backoff::new(initial, max), random: Mutex::new(Random::from_entropy()) }
+        Backoff {
+            pauses: ottla_wire::internal::Backoff::new(initial, max),
+            random: Mutex::new(Random::from_entropy()),
+        }
     }
 
     /// Returns the backoff from `retry.backoff.ms` to `retry.backoff.max.ms`.
     pub fn for_retries(config: &ClientConfig) -> Backoff {
-        Backoff::new(config.millis("retry.backoff.ms"), config.millis("retry.backoff.max.ms"))
+        Backoff::new(
+            config.millis("retry.backoff.ms"),
+            config.millis("retry.backoff.max.ms"),
+        )
     }
 
     /// Returns the backoff from `reconnect.backoff.ms` to `reconnect.backoff.max.ms`.
     pub fn for_reconnects(config: &ClientConfig) -> Backoff {
-        Backoff::new(config.millis("reconnect.backoff.ms"), config.millis("reconnect.backoff.max.ms"))
+        Backoff::new(
+            config.millis("reconnect.backoff.ms"),
+            config.millis("reconnect.backoff.max.ms"),
+        )
     }
 
     /// Returns the backoff after this many failures, without jitter.
@@ -125,11 +138,17 @@ pub(crate) struct RetryTimer(Option<(RetryKind, Instant)>);
 impl RetryTimer {
     pub(crate) fn failed(&mut self, error: &ClientError) {
         match error {
-            ClientError::TimedOut { last: Some(last), .. } => self.failed(last),
+            ClientError::TimedOut {
+                last: Some(last), ..
+            } => self.failed(last),
             ClientError::Connect(_) => self.report(RetryKind::UnreachableBroker, error),
             // The user has already waited for the request timeout.
-            ClientError::Request(RequestError::TimedOut { .. }) => report_retry(RetryKind::Other, error, Duration::MAX),
-            _ if error.is(ErrorCode::UnknownTopicOrPartition) => self.report(RetryKind::MissingTopic, error),
+            ClientError::Request(RequestError::TimedOut { .. }) => {
+                report_retry(RetryKind::Other, error, Duration::MAX)
+            }
+            _ if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                self.report(RetryKind::MissingTopic, error)
+            }
             _ => self.report(RetryKind::Other, error),
         }
     }
@@ -137,7 +156,10 @@ impl RetryTimer {
     /// Notes a topic that cannot be used for lack of a leader, or that there is none.
     pub(crate) fn set_leaderless(&mut self, topic: Option<&String>) {
         match topic {
-            Some(topic) => self.report(RetryKind::Other, &format_args!("a partition of topic '{topic}' has no leader")),
+            Some(topic) => self.report(
+                RetryKind::Other,
+                &format_args!("a partition of topic '{topic}' has no leader"),
+            ),
             None => self.reset(),
         }
     }
@@ -147,8 +169,10 @@ impl RetryTimer {
     }
 
     fn report(&mut self, kind: RetryKind, cause: &dyn std::fmt::Display) {
-        // Errors such as a loading coordinator are normal just after an outage, so restart the timer.
-        self.0.take_if(|(last, _)| *last == RetryKind::UnreachableBroker && kind != *last);
+        // Errors such as a loading coordinator are normal just after an outage, so restart the
+        // timer.
+        self.0
+            .take_if(|(last, _)| *last == RetryKind::UnreachableBroker && kind != *last);
         let since = self.0.map_or_else(Instant::now, |(_, since)| since);
         self.0 = Some((kind, since));
         report_retry(kind, cause, since.elapsed());
@@ -182,7 +206,11 @@ impl<'a> Attempts<'a> {
 
     /// Caps the retries at `retries`, and the deadline at `deadline`.
     pub(super) fn limited(self, retries: u32, deadline: Option<Instant>) -> Attempts<'a> {
-        Attempts { retries, deadline: deadline.map_or(self.deadline, |earlier| earlier.min(self.deadline)), ..self }
+        Attempts {
+            retries,
+            deadline: deadline.map_or(self.deadline, |earlier| earlier.min(self.deadline)),
+            ..self
+        }
     }
 
     /// Backs off before the next attempt. Fails if no retry is allowed.
@@ -194,7 +222,11 @@ impl<'a> Attempts<'a> {
         self.failures += 1;
         let now = Instant::now();
         if now + pause >= self.deadline {
-            return Err(ClientError::TimedOut { call: self.call, timeout: self.timeout, last: Some(Box::new(error)) });
+            return Err(ClientError::TimedOut {
+                call: self.call,
+                timeout: self.timeout,
+                last: Some(Box::new(error)),
+            });
         }
         tracing::debug!(call = self.call, %error, ?pause, "retrying");
         self.timer.failed(&error);
@@ -221,23 +253,39 @@ mod tests {
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(1000));
         for (failures, expected) in [(0, 100), (1, 200), (2, 400), (3, 800), (40, 1000)] {
             let pause = backoff.pause(failures).as_millis();
-            assert!((expected * 8 / 10..=(expected * 12 / 10).min(1000)).contains(&pause), "{failures}: {pause}");
+            assert!(
+                (expected * 8 / 10..=(expected * 12 / 10).min(1000)).contains(&pause),
+                "{failures}: {pause}"
+            );
         }
     }
 
     #[test]
     fn errors_map_to_their_recovery() {
-        assert_eq!(recovery(ErrorCode::NotLeaderOrFollower), Recovery::RefreshMetadata);
-        assert_eq!(recovery(ErrorCode::NotCoordinator), Recovery::FindCoordinator);
-        assert_eq!(recovery(ErrorCode::CoordinatorLoadInProgress), Recovery::Retry);
-        assert_eq!(recovery(ErrorCode::TopicAuthorizationFailed), Recovery::Fatal);
+        assert_eq!(
+            recovery(ErrorCode::NotLeaderOrFollower),
+            Recovery::RefreshMetadata
+        );
+        assert_eq!(
+            recovery(ErrorCode::NotCoordinator),
+            Recovery::FindCoordinator
+        );
+        assert_eq!(
+            recovery(ErrorCode::CoordinatorLoadInProgress),
+            Recovery::Retry
+        );
+        assert_eq!(
+            recovery(ErrorCode::TopicAuthorizationFailed),
+            Recovery::Fatal
+        );
         assert_eq!(recovery(ErrorCode::ElectionNotNeeded), Recovery::Fatal);
     }
 
     #[tokio::test]
     async fn after_the_last_retry_the_error_itself_comes_back() {
         let backoff = Backoff::new(Duration::ZERO, Duration::ZERO);
-        let mut attempts = Attempts::new("call", Duration::from_secs(60), &backoff).limited(1, None);
+        let mut attempts =
+            Attempts::new("call", Duration::from_secs(60), &backoff).limited(1, None);
         let error = ClientError::from(ErrorCode::NotController);
         assert_eq!(attempts.pause(error.clone()).await, Ok(()));
         assert_eq!(attempts.pause(error.clone()).await, Err(error));

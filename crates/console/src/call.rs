@@ -37,7 +37,11 @@ impl Fields for ApiCall {
 
 impl ApiCall {
     pub(crate) fn new(body: Value, sampler: Arc<Sampler>) -> ApiCall {
-        ApiCall { body, sampler, first_ids: Mutex::default() }
+        ApiCall {
+            body,
+            sampler,
+            first_ids: Mutex::default(),
+        }
     }
 
     pub(crate) fn clients(&self) -> &Clients {
@@ -53,11 +57,20 @@ impl ApiCall {
         topic_name::validate(name).map_err(|reason| Cause::Invalid.because(reason))?;
         let cluster = self.admin().await?.cluster();
         cluster.expire_topic(name);
-        let topic = cluster.topic(name, AutoCreate::Never).await.map_err(|error| match Problem::from(error) {
-            Problem { cause: Cause::NotFound, .. } => Cause::NotFound.because(format!("there is no topic '{name}'")),
-            other => other,
-        })?;
-        self.first_ids.lock().entry(name.to_owned()).or_insert_with(|| topic.id.to_string());
+        let topic = cluster
+            .topic(name, AutoCreate::Never)
+            .await
+            .map_err(|error| match Problem::from(error) {
+                Problem {
+                    cause: Cause::NotFound,
+                    ..
+                } => Cause::NotFound.because(format!("there is no topic '{name}'")),
+                other => other,
+            })?;
+        self.first_ids
+            .lock()
+            .entry(name.to_owned())
+            .or_insert_with(|| topic.id.to_string());
         Ok(topic)
     }
 
@@ -72,7 +85,10 @@ impl ApiCall {
             return Ok(Some(offset));
         }
         let name = partition.to_string();
-        pinned.get(&name).map(|_| Ok(pinned.offset(&name)?.min(offset))).transpose()
+        pinned
+            .get(&name)
+            .map(|_| Ok(pinned.offset(&name)?.min(offset)))
+            .transpose()
     }
 
     /// Returns the start of a Kafka CLI command with this cluster's connection flags.
@@ -82,7 +98,14 @@ impl ApiCall {
 
     /// Returns a short-form CLI command, such as `topics create`, with the connection flags.
     pub(crate) fn short(&self, command: &str, operands: &[&str], flags: &str) -> String {
-        let (words, connection) = (operands.iter().map(|it| shell_word(it)).collect::<Vec<_>>().join(" "), self.clients().cli_flags());
+        let (words, connection) = (
+            operands
+                .iter()
+                .map(|it| shell_word(it))
+                .collect::<Vec<_>>()
+                .join(" "),
+            self.clients().cli_flags(),
+        );
         if operands.iter().any(|operand| operand.starts_with('-')) {
             return format!("ottla {command}{flags}{connection} -- {words}");
         }
@@ -99,7 +122,10 @@ impl EventStream {
     }
 
     pub(crate) async fn send(&self, event: Value) -> Result<()> {
-        let sent = self.0.send_timeout(format!("data: {event}\n\n").into(), STALL_TIMEOUT).await;
+        let sent = self
+            .0
+            .send_timeout(format!("data: {event}\n\n").into(), STALL_TIMEOUT)
+            .await;
         sent.map_err(|_| Cause::Limit.because("the browser has stopped reading"))
     }
 }

@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 
 use ottla_client::cluster::AutoCreate;
 use ottla_client::conn::AuthenticationError;
-use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster, Consumer, Producer, Profile};
+use ottla_client::{
+    Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster,
+    Consumer, Producer, Profile,
+};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
 use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_user_credentials};
@@ -42,12 +45,28 @@ pub(crate) struct Clients {
     sql: Option<RestClient>,
 }
 
-pub(crate) fn registry_client(service: &Service, login: Option<&Credentials>) -> std::result::Result<Registry, SerdesError> {
-    let mut properties: Properties = service.trust.iter().map(|(key, value)| (format!("schema.registry.{key}"), value.clone())).collect();
-    properties.extend([(URL.to_owned(), service.url.clone()), ("max.retries".to_owned(), "1".to_owned())]);
+pub(crate) fn registry_client(
+    service: &Service,
+    login: Option<&Credentials>,
+) -> std::result::Result<Registry, SerdesError> {
+    let mut properties: Properties = service
+        .trust
+        .iter()
+        .map(|(key, value)| (format!("schema.registry.{key}"), value.clone()))
+        .collect();
+    properties.extend([
+        (URL.to_owned(), service.url.clone()),
+        ("max.retries".to_owned(), "1".to_owned()),
+    ]);
     if let Some(Credentials { user, password }) = login {
-        properties.insert("basic.auth.credentials.source".to_owned(), "USER_INFO".to_owned());
-        properties.insert(USER_INFO.to_owned(), format!("{user}:{}", password.expose()));
+        properties.insert(
+            "basic.auth.credentials.source".to_owned(),
+            "USER_INFO".to_owned(),
+        );
+        properties.insert(
+            USER_INFO.to_owned(),
+            format!("{user}:{}", password.expose()),
+        );
     }
     Ok(Registry::new(RegistryConfig::new(&properties)?, None))
 }
@@ -55,13 +74,23 @@ pub(crate) fn registry_client(service: &Service, login: Option<&Credentials>) ->
 impl Clients {
     /// Returns the console's own clients. They connect when they are first used.
     pub(crate) fn new_for_console(settings: &Arc<Settings>) -> Clients {
-        Clients::new(settings, None, settings.client.clone(), settings.registry.as_ref().map(|(own, _)| own.clone()))
+        Clients::new(
+            settings,
+            None,
+            settings.client.clone(),
+            settings.registry.as_ref().map(|(own, _)| own.clone()),
+        )
     }
 
     /// Creates a user's clients without verifying the password.
-    pub(crate) fn from_credentials(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
-        let of_user =
-            |(own, service): &(Registry, Service)| registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
+    pub(crate) fn from_credentials(
+        settings: &Arc<Settings>,
+        login: &Credentials,
+        mechanism: &str,
+    ) -> Result<Clients> {
+        let of_user = |(own, service): &(Registry, Service)| {
+            registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()))
+        };
         let registry = settings.registry.as_ref().map(of_user).transpose()?;
         Ok(Clients::new(
             settings,
@@ -71,12 +100,30 @@ impl Clients {
         ))
     }
 
-    fn new(settings: &Arc<Settings>, login: Option<Credentials>, properties: Properties, registry: Option<Registry>) -> Clients {
-        let rest = |name, service: &Service| RestClient::new(name, service, login.as_ref().or(service.own_login.as_ref()));
+    fn new(
+        settings: &Arc<Settings>,
+        login: Option<Credentials>,
+        properties: Properties,
+        registry: Option<Registry>,
+    ) -> Clients {
+        let rest = |name, service: &Service| {
+            RestClient::new(name, service, login.as_ref().or(service.own_login.as_ref()))
+        };
         Clients {
-            registry: registry.zip(settings.registry.as_ref().map(|(_, service)| rest("the schema registry", service))),
-            connect: settings.connect.as_ref().map(|service| rest("Kafka Connect", service)),
-            sql: settings.sql.as_ref().map(|service| rest("the SQL server", service)),
+            registry: registry.zip(
+                settings
+                    .registry
+                    .as_ref()
+                    .map(|(_, service)| rest("the schema registry", service)),
+            ),
+            connect: settings
+                .connect
+                .as_ref()
+                .map(|service| rest("Kafka Connect", service)),
+            sql: settings
+                .sql
+                .as_ref()
+                .map(|service| rest("the SQL server", service)),
             settings: Arc::clone(settings),
             queries: Arc::new(Semaphore::new(MAX_QUERIES)),
             admin: OnceCell::new(),
@@ -89,10 +136,16 @@ impl Clients {
 
     /// Returns the flags that connect a command to this cluster, with a leading space.
     pub(crate) fn cli_flags(&self) -> String {
-        let Settings { profile, given_flags, .. } = &*self.settings;
+        let Settings {
+            profile,
+            given_flags,
+            ..
+        } = &*self.settings;
         let servers = shell_word(self.settings.bootstrap_servers());
         match (&self.login, profile) {
-            (Some(_), _) => format!(" --bootstrap-server {servers} --command-config client.properties"),
+            (Some(_), _) => {
+                format!(" --bootstrap-server {servers} --command-config client.properties")
+            }
             (None, Some(profile)) => format!(" --profile {}{given_flags}", shell_word(profile)),
             (None, None) => format!(" --bootstrap-server {servers}{given_flags}"),
         }
@@ -101,8 +154,18 @@ impl Clients {
     /// Returns the flags that connect a command to a service. The credentials and the CA come from
     /// the console's profile, or from a logged-in user's current profile.
     pub(crate) fn service_flags(&self, name: &str, url: &str) -> String {
-        let profile = self.settings.profile.as_ref().filter(|_| self.login.is_none());
-        format!(" --{name} {}{}", shell_word(url), profile.map(|it| format!(" --profile {}", shell_word(it))).unwrap_or_default())
+        let profile = self
+            .settings
+            .profile
+            .as_ref()
+            .filter(|_| self.login.is_none());
+        format!(
+            " --{name} {}{}",
+            shell_word(url),
+            profile
+                .map(|it| format!(" --profile {}", shell_word(it)))
+                .unwrap_or_default()
+        )
     }
 
     /// Returns a user's clients if the brokers accept the password.
@@ -110,41 +173,60 @@ impl Clients {
         let mut refusal = None;
         for mechanism in mechanisms(&settings.client) {
             let mut clients = Clients::from_credentials(settings, login, mechanism)?;
-            let error = match Cluster::connect(&clients.config(ClientKind::Admin, &[])?, CLIENT_ID).await {
-                Ok(cluster) => {
-                    clients.admin = OnceCell::from(Admin::new(cluster));
-                    return Ok(clients);
-                }
-                Err(error) => error,
-            };
+            let error =
+                match Cluster::connect(&clients.config(ClientKind::Admin, &[])?, CLIENT_ID).await {
+                    Ok(cluster) => {
+                        clients.admin = OnceCell::from(Admin::new(cluster));
+                        return Ok(clients);
+                    }
+                    Err(error) => error,
+                };
             match error.authentication() {
                 Some(AuthenticationError::Login(_)) => {
-                    refusal = Some(Cause::Login.because("the brokers refuse this user or password").advise("check both, and try again"));
+                    refusal = Some(
+                        Cause::Login
+                            .because("the brokers refuse this user or password")
+                            .advise("check both, and try again"),
+                    );
                 }
-                Some(AuthenticationError::Mechanism(_)) => _ = refusal.get_or_insert_with(|| error.into()),
+                Some(AuthenticationError::Mechanism(_)) => {
+                    _ = refusal.get_or_insert_with(|| error.into())
+                }
                 _ => return Err(error.into()),
             }
         }
-        Err(refusal.unwrap_or_else(|| Cause::Login.because("the brokers do not support password authentication")))
+        Err(refusal.unwrap_or_else(|| {
+            Cause::Login.because("the brokers do not support password authentication")
+        }))
     }
 
     /// Rechecks the password on a new connection, because brokers do not revoke existing ones.
     pub(crate) async fn check_login(&self) -> Result<()> {
         let mut checked = self.login_checked.lock().await;
         if self.login.is_some() && checked.elapsed() > LOGIN_CACHE_TTL {
-            let (config, is_revoked) = (self.config(ClientKind::Admin, &[])?, Arc::clone(&self.is_revoked));
+            let (config, is_revoked) = (
+                self.config(ClientKind::Admin, &[])?,
+                Arc::clone(&self.is_revoked),
+            );
             let check = tokio::spawn(async move {
                 match Cluster::connect(&config, CLIENT_ID).await {
                     Ok(cluster) => cluster.close(),
                     Err(error) => {
-                        is_revoked.fetch_or(matches!(error.authentication(), Some(AuthenticationError::Login(_))), Ordering::Relaxed);
+                        is_revoked.fetch_or(
+                            matches!(error.authentication(), Some(AuthenticationError::Login(_))),
+                            Ordering::Relaxed,
+                        );
                     }
                 }
             });
             let _ = tokio::time::timeout(LOGIN_CHECK_TIMEOUT, check).await;
             *checked = Instant::now();
         }
-        if self.is_revoked() { Err(Cause::Login.because("the brokers no longer accept your password")) } else { Ok(()) }
+        if self.is_revoked() {
+            Err(Cause::Login.because("the brokers no longer accept your password"))
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn is_revoked(&self) -> bool {
@@ -154,27 +236,52 @@ impl Clients {
     /// Builds a client config. `own` holds properties set by the console itself.
     pub(crate) fn config(&self, kind: ClientKind, own: &[(&str, &str)]) -> Result<ClientConfig> {
         let config = self.builder(kind, own).build().map_err(ClientError::from)?;
-        Ok(if kind == ClientKind::Producer { config } else { config.with_call_timeout(self.settings.call_timeout) })
+        Ok(if kind == ClientKind::Producer {
+            config
+        } else {
+            config.with_call_timeout(self.settings.call_timeout)
+        })
     }
 
     fn builder(&self, kind: ClientKind, own: &[(&str, &str)]) -> ClientConfigBuilder {
-        let refusing = self.settings.is_read_only.then(|| ChangeGuard::new(|_| Err(READ_ONLY.to_owned())));
-        let profile = Profile { guard: refusing.or_else(|| self.settings.guard.clone()), ..Profile::default() };
+        let refusing = self
+            .settings
+            .is_read_only
+            .then(|| ChangeGuard::new(|_| Err(READ_ONLY.to_owned())));
+        let profile = Profile {
+            guard: refusing.or_else(|| self.settings.guard.clone()),
+            ..Profile::default()
+        };
         let mut properties = self.properties.clone();
         properties.retain(|key, _| key != "group.id" && key != "transactional.id");
-        own.iter().fold(ClientConfig::builder(kind).profile(profile).file(properties), |builder, (key, value)| builder.flag(*key, *value))
+        own.iter().fold(
+            ClientConfig::builder(kind)
+                .profile(profile)
+                .file(properties),
+            |builder, (key, value)| builder.flag(*key, *value),
+        )
     }
 
     pub(crate) async fn admin(&self) -> Result<&Admin> {
-        let connect = || async { Ok(Admin::new(Cluster::connect(&self.config(ClientKind::Admin, &[])?, CLIENT_ID).await?)) };
+        let connect = || async {
+            Ok(Admin::new(
+                Cluster::connect(&self.config(ClientKind::Admin, &[])?, CLIENT_ID).await?,
+            ))
+        };
         self.admin.get_or_try_init(connect).await
     }
 
     /// Creates a consumer without a group, for an ad-hoc query.
     pub(crate) async fn consumer(&self) -> Result<Consumer> {
-        let client_id = self.properties.get("client.id").map_or(CLIENT_ID, String::as_str);
+        let client_id = self
+            .properties
+            .get("client.id")
+            .map_or(CLIENT_ID, String::as_str);
         // Limit the fetch size, because the consumer buffers one response per broker.
-        let builder = self.builder(ClientKind::Consumer, &[("client.id", client_id), ("fetch.max.bytes", "8388608")]);
+        let builder = self.builder(
+            ClientKind::Consumer,
+            &[("client.id", client_id), ("fetch.max.bytes", "8388608")],
+        );
         let config = consumer_config(builder).map_err(ClientError::from)?;
         Ok(Consumer::new(&config.with_call_timeout(self.settings.call_timeout)).await?)
     }
@@ -192,22 +299,43 @@ impl Clients {
         ];
         own.extend(transactional_id.map(|id| ("transactional.id", id)));
         let config = self.config(ClientKind::Producer, &own)?;
-        Ok(Producer::start(&config, Cluster::connect(&config, CLIENT_ID).await?, AutoCreate::Never, SystemClock::shared())?)
+        Ok(Producer::start(
+            &config,
+            Cluster::connect(&config, CLIENT_ID).await?,
+            AutoCreate::Never,
+            SystemClock::shared(),
+        )?)
     }
 
     pub(crate) fn require_writable(&self) -> Result<()> {
-        if self.settings.is_read_only { Err(Cause::ReadOnly.because(READ_ONLY)) } else { Ok(()) }
+        if self.settings.is_read_only {
+            Err(Cause::ReadOnly.because(READ_ONLY))
+        } else {
+            Ok(())
+        }
     }
 
     async fn allow_service_change(&self) -> Result<()> {
         self.require_writable()?;
-        let Some(guard) = &self.settings.service_guard else { return Ok(()) };
-        let cluster_id = self.admin().await?.cluster().metadata().cluster_id.clone().unwrap_or_default();
+        let Some(guard) = &self.settings.service_guard else {
+            return Ok(());
+        };
+        let cluster_id = self
+            .admin()
+            .await?
+            .cluster()
+            .metadata()
+            .cluster_id
+            .clone()
+            .unwrap_or_default();
         guard(&cluster_id).map_err(|reason| Cause::ReadOnly.because(reason))
     }
 
     pub(crate) fn registry(&self) -> Result<&Registry> {
-        self.registry.as_ref().map(|(registry, _)| registry).ok_or_else(|| service_not_configured("a schema registry", "schema-registry"))
+        self.registry
+            .as_ref()
+            .map(|(registry, _)| registry)
+            .ok_or_else(|| service_not_configured("a schema registry", "schema-registry"))
     }
 
     pub(crate) async fn writable_registry(&self) -> Result<&Registry> {
@@ -219,14 +347,30 @@ impl Clients {
     }
 
     pub(crate) async fn connect(&self) -> Result<&RestClient> {
-        self.require_access(self.connect.as_ref().ok_or_else(|| service_not_configured("Kafka Connect", "connect"))?, "/connectors").await
+        self.require_access(
+            self.connect
+                .as_ref()
+                .ok_or_else(|| service_not_configured("Kafka Connect", "connect"))?,
+            "/connectors",
+        )
+        .await
     }
 
     pub(crate) async fn sql(&self) -> Result<&RestClient> {
-        self.require_access(self.sql.as_ref().ok_or_else(|| service_not_configured("an SQL server", "sql"))?, "/status").await
+        self.require_access(
+            self.sql
+                .as_ref()
+                .ok_or_else(|| service_not_configured("an SQL server", "sql"))?,
+            "/status",
+        )
+        .await
     }
 
-    async fn require_access<'a>(&self, rest: &'a RestClient, probe: &str) -> Result<&'a RestClient> {
+    async fn require_access<'a>(
+        &self,
+        rest: &'a RestClient,
+        probe: &str,
+    ) -> Result<&'a RestClient> {
         if self.login.is_some() {
             rest.require_login_at(probe).await?;
         }
@@ -242,8 +386,13 @@ impl Clients {
         if self.settings.allows_connectors {
             return Ok(());
         }
-        let problem = Cause::ReadOnly.because("the configs of connectors name files and hosts, so this console does not change them");
-        Err(problem.advise("start it with --allow-connectors, or beside a broker with --override ui.allow.connectors=true"))
+        let problem = Cause::ReadOnly.because(
+            "the configs of connectors name files and hosts, so this console does not change them",
+        );
+        Err(problem.advise(
+            "start it with --allow-connectors, or beside a broker with --override \
+             ui.allow.connectors=true",
+        ))
     }
 }
 
@@ -255,5 +404,7 @@ impl Drop for Clients {
 
 fn service_not_configured(what: &str, flag: &str) -> Problem {
     let advice = format!("run 'ottla serve --with all', or start 'ottla ui' with --{flag} URL");
-    Cause::Absent.because(format!("this console was started without {what}")).advise(advice)
+    Cause::Absent
+        .because(format!("this console was started without {what}"))
+        .advise(advice)
 }

@@ -25,15 +25,26 @@ pub const SERVICE: ColocatedService = ColocatedService {
 #[inline(never)]
 fn start_boxed(context: ServiceContext) -> Pending<'static, Result<RunningService, String>> {
     Box::pin(async {
-        start(context).await.map_err(|error| match error.downcast_ref() {
-            Some(BindError::InUse(_)) => format!("{error}; stop it, or choose another port with --with ui=PORT"),
-            _ => one_line(&error),
-        })
+        start(context)
+            .await
+            .map_err(|error| match error.downcast_ref() {
+                Some(BindError::InUse(_)) => {
+                    format!("{error}; stop it, or choose another port with --with ui=PORT")
+                }
+                _ => one_line(&error),
+            })
     })
 }
 
 async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
-    let ServiceContext { bootstrap_servers, listen, security, properties, token, .. } = context.clone();
+    let ServiceContext {
+        bootstrap_servers,
+        listen,
+        security,
+        properties,
+        token,
+        ..
+    } = context.clone();
     let mut keys = Keys(properties);
     if keys.is_empty("read.only") {
         bail!("ui.read.only is empty, which would allow changes; it must be true or false");
@@ -42,24 +53,43 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         (None | Some("password"), Some(_)) => Login::Password,
         (None | Some("token"), None) => Login::Token,
         (Some("none"), None) => Login::None,
-        (Some(other), Some(_)) => bail!("ui.login is {other:?}, but under --secure users log in with their passwords"),
-        (Some(other), None) => bail!("ui.login is {other:?}; it takes token or none, and --secure gives a login with passwords"),
+        (Some(other), Some(_)) => {
+            bail!("ui.login is {other:?}, but under --secure users log in with their passwords")
+        }
+        (Some(other), None) => bail!(
+            "ui.login is {other:?}; it takes token or none, and --secure gives a login with \
+             passwords"
+        ),
     };
     // `--secure` gives the console no credentials of its own, so it cannot act as the admin.
-    let (mut client, tls) = security.map(|security| (security.client, security.tls)).unwrap_or_default();
+    let (mut client, tls) = security
+        .map(|security| (security.client, security.tls))
+        .unwrap_or_default();
     client.retain(|key, _| !key.starts_with("sasl.") || key == "sasl.mechanism");
     client.insert("bootstrap.servers".to_owned(), bootstrap_servers);
     let sibling = |name: &str| {
         let url = context.sibling(name)?;
-        Some(Service::new(&url, settings::truststore_properties(&client, ""), None))
+        Some(Service::new(
+            &url,
+            settings::truststore_properties(&client, ""),
+            None,
+        ))
     };
     let registry = sibling("schema-registry").transpose()?;
     let ignores_rules = keys.boolean(RULES_DISABLED)?.unwrap_or(false);
-    let own_registry = registry.as_ref().map(|service| registry_client(service, None)).transpose()?;
+    let own_registry = registry
+        .as_ref()
+        .map(|service| registry_client(service, None))
+        .transpose()?;
     let settings = Settings {
         endpoint: settings::endpoint(&listen, tls)?,
         login,
-        origins: keys.list("origins").unwrap_or_default().iter().map(|url| settings::origin_of(url)).collect::<anyhow::Result<_>>()?,
+        origins: keys
+            .list("origins")
+            .unwrap_or_default()
+            .iter()
+            .map(|url| settings::origin_of(url))
+            .collect::<anyhow::Result<_>>()?,
         call_timeout: CALL_TIMEOUT,
         profile: None,
         given_flags: String::new(),
@@ -68,13 +98,18 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         asks_first: false,
         is_read_only: keys.boolean("read.only")?.unwrap_or(false),
         allows_connectors: keys.boolean("allow.connectors")?.unwrap_or(false),
-        registry: own_registry.map(|own| own.ignoring_rules(ignores_rules)).zip(registry),
+        registry: own_registry
+            .map(|own| own.ignoring_rules(ignores_rules))
+            .zip(registry),
         connect: sibling("connect").transpose()?,
         sql: sibling("sql").transpose()?,
         client,
     };
     if let Some(key) = keys.0.keys().next() {
-        bail!("ui.{key} is unknown; the console has ui.login, ui.origins, ui.read.only and ui.allow.connectors");
+        bail!(
+            "ui.{key} is unknown; the console has ui.login, ui.origins, ui.read.only and \
+             ui.allow.connectors"
+        );
     }
     settings.check("--secure", "--override ui.login=none")?;
     server::start(settings, Vec::new(), token).await

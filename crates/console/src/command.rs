@@ -21,17 +21,31 @@ use ottla_service::loggers::{self, LogFormat};
 use ottla_service::signals::StopSignals;
 
 use crate::server;
-use crate::settings::{self, CALL_TIMEOUT, Credentials, DEFAULT_PORT, Login, Properties, Service, ServiceGuard, Settings};
+use crate::settings::{
+    self, CALL_TIMEOUT, Credentials, DEFAULT_PORT, Login, Properties, Service, ServiceGuard,
+    Settings,
+};
 
-const CONNECT_FLAGS: [&str; 4] = ["connect", "connect-user", "connect-password-file", "connect-ca"];
+const CONNECT_FLAGS: [&str; 4] = [
+    "connect",
+    "connect-user",
+    "connect-password-file",
+    "connect-ca",
+];
 const SQL_FLAGS: [&str; 4] = ["sql", "sql-user", "sql-password-file", "sql-ca"];
 
-fn service_args([url, user, password, authority]: [&'static str; 4], what: &'static str) -> [Arg; 4] {
+fn service_args(
+    [url, user, password, authority]: [&'static str; 4],
+    what: &'static str,
+) -> [Arg; 4] {
     [
         value(url, "URL", what),
         value(user, "USER", "Username for that service"),
         file(password, "Read the password from a file"),
-        file(authority, "CA certificate (PEM) for that service [default: system trust store]"),
+        file(
+            authority,
+            "CA certificate (PEM) for that service [default: system trust store]",
+        ),
     ]
     .map(|arg| arg.help_heading("Connection"))
 }
@@ -42,33 +56,68 @@ pub fn command() -> Command {
             value(
                 "listen",
                 "HOST:PORT",
-                "Address to listen on. Any host other than localhost requires --login with --tls-config, or --no-login",
+                "Address to listen on. Any host other than localhost requires --login with \
+                 --tls-config, or --no-login",
             ),
-            value("port", "PORT", "Port to listen on [default: 8080]. Binds to localhost; use 0 to pick a free port"),
-            flag("login", "Require users to log in. They use their SCRAM or PLAIN password and their own permissions"),
-            flag("no-login", "Disable authentication. Anyone who can reach the port gets the console's permissions"),
-            file("tls-config", "Properties file with ssl.keystore.* settings for HTTPS"),
-            value("origin", "URL", "Public URL of a reverse proxy in front of the console. May be repeated"),
+            value(
+                "port",
+                "PORT",
+                "Port to listen on [default: 8080]. Binds to localhost; use 0 to pick a free port",
+            ),
+            flag(
+                "login",
+                "Require users to log in. They use their SCRAM or PLAIN password and their own \
+                 permissions",
+            ),
+            flag(
+                "no-login",
+                "Disable authentication. Anyone who can reach the port gets the console's \
+                 permissions",
+            ),
+            file(
+                "tls-config",
+                "Properties file with ssl.keystore.* settings for HTTPS",
+            ),
+            value(
+                "origin",
+                "URL",
+                "Public URL of a reverse proxy in front of the console. May be repeated",
+            ),
             flag("read-only", "Disable all changes"),
-            flag("allow-connectors", "Allow users to create, configure and delete connectors. Connectors can access files and hosts"),
-            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
+            flag(
+                "allow-connectors",
+                "Allow users to create, configure and delete connectors. Connectors can access \
+                 files and hosts",
+            ),
+            flag(
+                "until-stdin-ends",
+                "Exit when standard input is closed. Use it to stop together with a parent process",
+            ),
         ])
         .args(connection_args())
         .args(schema_registry::args())
         .args(service_args(CONNECT_FLAGS, "Kafka Connect URL"))
-        .args(service_args(SQL_FLAGS, "URL of an ottla SQL or ksqlDB server"))
+        .args(service_args(
+            SQL_FLAGS,
+            "URL of an ottla SQL or ksqlDB server",
+        ))
         .arg(args::wait_limit("Request timeout [default: 10000]").help_heading("Connection"))
         .after_help(
-            "Examples:\n  \
-             ottla ui\n  \
-             ottla ui --profile prod --read-only\n  \
-             ottla ui --profile prod --profile test --connect test=http://kafka:8083\n  \
-             ottla ui --bootstrap-server kafka:9092 --schema-registry http://kafka:8081 --connect http://kafka:8083\n  \
-             ottla ui --profile prod --listen 0.0.0.0:8443 --login --tls-config tls.properties",
+            "Examples:\n  ottla ui\n  ottla ui --profile prod --read-only\n  ottla ui --profile \
+             prod --profile test --connect test=http://kafka:8083\n  ottla ui --bootstrap-server \
+             kafka:9092 --schema-registry http://kafka:8081 --connect http://kafka:8083\n  ottla \
+             ui --profile prod --listen 0.0.0.0:8443 --login --tls-config tls.properties",
         );
-    let help = "Use a saved connection. Repeat it for several clusters; the console opens on the last, and each connection option then \
-         takes NAME=VALUE [default: KAFKA_PROFILE, or the current profile]";
-    args::with_general_args(command).mut_args(|arg| if arg.get_id() == "profile" { arg.help(help) } else { arg })
+    let help = "Use a saved connection. Repeat it for several clusters; the console opens on the \
+                last, and each connection option then takes NAME=VALUE [default: KAFKA_PROFILE, or \
+                the current profile]";
+    args::with_general_args(command).mut_args(|arg| {
+        if arg.get_id() == "profile" {
+            arg.help(help)
+        } else {
+            arg
+        }
+    })
 }
 
 pub fn main(words: Vec<OsString>) -> ExitCode {
@@ -106,20 +155,34 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         let own = Options::parse(command(), &words, false)?;
         session.choose(&own);
         let settings = read_settings(session, &own, words)?;
-        settings.check("--login with --tls-config FILE", "--no-login").map_err(|error| Usage(error.to_string()))?;
+        settings
+            .check("--login with --tls-config FILE", "--no-login")
+            .map_err(|error| Usage(error.to_string()))?;
         others.push(settings);
     }
     let settings = others.pop().context("no cluster is configured")?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(serve(settings, others, options.has("until-stdin-ends")));
     runtime.shutdown_background();
-    result.map(|()| Exit::SUCCESS).map_err(|error| match error.downcast_ref() {
-        Some(BindError::InUse(_)) => Failure::new(error.to_string()).advise("stop it, or choose another port with --port PORT").into(),
-        _ => error,
-    })
+    result
+        .map(|()| Exit::SUCCESS)
+        .map_err(|error| match error.downcast_ref() {
+            Some(BindError::InUse(_)) => Failure::new(error.to_string())
+                .advise("stop it, or choose another port with --port PORT")
+                .into(),
+            _ => error,
+        })
 }
 
-async fn serve(settings: Settings, others: Vec<Settings>, until_stdin_ends: bool) -> anyhow::Result<()> {
+async fn serve(
+    settings: Settings,
+    others: Vec<Settings>,
+    until_stdin_ends: bool,
+) -> anyhow::Result<()> {
     let mut signals = StopSignals::new(until_stdin_ends)?;
     let running = server::start(settings, others, None).await?;
     let _ = writeln!(std::io::stdout(), "{}", running.ready.line);
@@ -132,25 +195,54 @@ async fn serve(settings: Settings, others: Vec<Settings>, until_stdin_ends: bool
 }
 
 /// Splits the arguments into a standalone command line for each cluster.
-fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) -> Result<Vec<Vec<String>>, Usage> {
+fn args_per_cluster(
+    session: &Session,
+    options: &Options,
+    words: Vec<String>,
+) -> Result<Vec<Vec<String>>, Usage> {
     const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
     let named = options.values("profile");
-    let profiles: Vec<&str> = (0..named.len()).filter(|at| !named[at + 1..].contains(&named[*at])).map(|at| named[at]).collect();
+    let profiles: Vec<&str> = (0..named.len())
+        .filter(|at| !named[at + 1..].contains(&named[*at]))
+        .map(|at| named[at])
+        .collect();
     if profiles.len() < 2 {
         return Ok(vec![words]);
     }
     // One registry URL cannot serve several clusters, because schema ids differ between them.
-    if session.variable(VARIABLE).is_some_and(|url| !url.trim().is_empty()) {
-        return Err(Usage(format!("{VARIABLE} names the registry of one cluster; unset it, and write --schema-registry PROFILE=URL")));
+    if session
+        .variable(VARIABLE)
+        .is_some_and(|url| !url.trim().is_empty())
+    {
+        return Err(Usage(format!(
+            "{VARIABLE} names the registry of one cluster; unset it, and write --schema-registry \
+             PROFILE=URL"
+        )));
     }
-    let of_one = [&["bootstrap-server", "command-config", "connect-to"][..], &schema_registry::FLAGS, &CONNECT_FLAGS, &SQL_FLAGS].concat();
-    let mut lines: Vec<Vec<String>> = profiles.iter().map(|name| vec![format!("--profile={name}")]).collect();
+    let of_one = [
+        &["bootstrap-server", "command-config", "connect-to"][..],
+        &schema_registry::FLAGS,
+        &CONNECT_FLAGS,
+        &SQL_FLAGS,
+    ]
+    .concat();
+    let mut lines: Vec<Vec<String>> = profiles
+        .iter()
+        .map(|name| vec![format!("--profile={name}")])
+        .collect();
     for word in options.given() {
         match word.trim_start_matches('-').split_once('=') {
             Some(("profile", _)) => {}
             Some((flag, value)) if of_one.contains(&flag) => {
-                let own = profiles.iter().enumerate().find_map(|(at, name)| Some((at, value.strip_prefix(name)?.strip_prefix('=')?)));
-                let unowned = || Usage(format!("with several profiles, --{flag} must say whose it is, as in --{flag} {}=…", profiles[0]));
+                let own = profiles.iter().enumerate().find_map(|(at, name)| {
+                    Some((at, value.strip_prefix(name)?.strip_prefix('=')?))
+                });
+                let unowned = || {
+                    Usage(format!(
+                        "with several profiles, --{flag} must say whose it is, as in --{flag} {}=…",
+                        profiles[0]
+                    ))
+                };
                 let (at, value) = own.ok_or_else(unowned)?;
                 lines[at].push(format!("--{flag}={value}"));
             }
@@ -160,33 +252,67 @@ fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) ->
     Ok(lines)
 }
 
-fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow::Result<Settings> {
-    options.conflict("login", &["no-login", CONNECT_FLAGS[1], SQL_FLAGS[1], "schema-registry-user"])?;
+fn read_settings(
+    session: &mut Session,
+    options: &Options,
+    words: Vec<String>,
+) -> anyhow::Result<Settings> {
+    options.conflict(
+        "login",
+        &[
+            "no-login",
+            CONNECT_FLAGS[1],
+            SQL_FLAGS[1],
+            "schema-registry-user",
+        ],
+    )?;
     options.conflict("listen", &["port"])?;
     options.conflict("read-only", &["allow-connectors"])?;
     let listen = match options.value("listen")? {
-        Some(address) if address.contains("://") || address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) => {
+        Some(address)
+            if address.contains("://")
+                || address
+                    .rsplit_once(':')
+                    .is_none_or(|(_, port)| port.parse::<u16>().is_err()) =>
+        {
             return Err(Usage(format!("--listen takes HOST:PORT, not '{address}'")).into());
         }
         Some(address) => address.to_owned(),
-        None => format!("localhost:{}", options.parsed::<u16>("port")?.unwrap_or(DEFAULT_PORT)),
+        None => format!(
+            "localhost:{}",
+            options.parsed::<u16>("port")?.unwrap_or(DEFAULT_PORT)
+        ),
     };
-    let tls = options.value("tls-config")?.map(|path| connect::properties_file(session, path)).transpose()?;
+    let tls = options
+        .value("tls-config")?
+        .map(|path| connect::properties_file(session, path))
+        .transpose()?;
     if tls.as_ref().is_some_and(Properties::is_empty) {
         return Err(Usage::new("the --tls-config file has no properties").into());
     }
-    let Profile { name, properties: client, guard, .. } = connect::resolve_profile(session, options)?;
-    let entry = Profiles::load(session)?.profiles.remove(&name).unwrap_or_default();
+    let Profile {
+        name,
+        properties: client,
+        guard,
+        ..
+    } = connect::resolve_profile(session, options)?;
+    let entry = Profiles::load(session)?
+        .profiles
+        .remove(&name)
+        .unwrap_or_default();
     let registry = match schema_registry::find(session, options, &Properties::new())? {
         None => None,
         Some(own) => {
-            let mut trust = settings::truststore_properties(&schema_registry::flag_properties(options)?, "schema.registry.");
+            let mut trust = settings::truststore_properties(
+                &schema_registry::flag_properties(options)?,
+                "schema.registry.",
+            );
             if trust.is_empty() && options.has("login") {
                 trust = settings::truststore_properties(&client, "schema.registry.");
             }
             let url = own.url().to_string();
-            if let Some(service) =
-                ProfileService::from_properties(&client, "schema-registry").filter(|it| trust.is_empty() && it.is_at(&url))
+            if let Some(service) = ProfileService::from_properties(&client, "schema-registry")
+                .filter(|it| trust.is_empty() && it.is_at(&url))
             {
                 trust = settings::truststore_properties(&service.tls()?, "");
             }
@@ -200,10 +326,17 @@ fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -
             (_, true) => Login::None,
             _ => Login::Token,
         },
-        origins: options.values("origin").into_iter().map(settings::origin_of).collect::<anyhow::Result<_>>()?,
+        origins: options
+            .values("origin")
+            .into_iter()
+            .map(settings::origin_of)
+            .collect::<anyhow::Result<_>>()?,
         call_timeout: session.wait_limit().unwrap_or(CALL_TIMEOUT),
         profile: Some(name).filter(|name| !name.is_empty()),
-        given_flags: ottla_tools::internal::repeat_flags(options, &["command-config", "connect-to"]),
+        given_flags: ottla_tools::internal::repeat_flags(
+            options,
+            &["command-config", "connect-to"],
+        ),
         service_guard: Some(service_guard(session, words)),
         asks_first: entry.ask_first,
         is_read_only: options.has("read-only") || entry.read_only,
@@ -221,7 +354,8 @@ fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
     Box::new(move |cluster_id| {
         let mut session = Session::for_test(variables.clone());
         session.choose(&Options::parse(command(), &words, false).map_err(|usage| usage.0)?);
-        profile::allows_service_change(&session, cluster_id, "its services").map_err(|error| error.to_string())
+        profile::allows_service_change(&session, cluster_id, "its services")
+            .map_err(|error| error.to_string())
     })
 }
 
@@ -234,20 +368,52 @@ fn read_service_options(
         options.require_used_with(flag, &[url])?;
     }
     let Some(address) = options.value(url)? else {
-        let Some(service) = profile::service(session, options, url)? else { return Ok(None) };
-        let login = if options.has("login") { None } else { service.login()? };
-        let login = login.map(|(user, password)| Credentials { user, password: Secret::new(password) });
-        return Service::new(&service.url, settings::truststore_properties(&service.tls()?, ""), login).map(Some);
+        let Some(service) = profile::service(session, options, url)? else {
+            return Ok(None);
+        };
+        let login = if options.has("login") {
+            None
+        } else {
+            service.login()?
+        };
+        let login = login.map(|(user, password)| Credentials {
+            user,
+            password: Secret::new(password),
+        });
+        return Service::new(
+            &service.url,
+            settings::truststore_properties(&service.tls()?, ""),
+            login,
+        )
+        .map(Some);
     };
     let login = match (options.value(user)?, options.value(password)?) {
         (None, None) => None,
-        (Some(user), Some(path)) => Some(Credentials { user: user.to_owned(), password: Secret::new(secret::from_file(path)?) }),
-        _ => return Err(Usage(format!("give --{user} USER together with --{password} FILE")).into()),
+        (Some(user), Some(path)) => Some(Credentials {
+            user: user.to_owned(),
+            password: Secret::new(secret::from_file(path)?),
+        }),
+        _ => {
+            return Err(Usage(format!(
+                "give --{user} USER together with --{password} FILE"
+            ))
+            .into());
+        }
     };
-    let trust = options.value(authority)?.into_iter().flat_map(|path| [("location", path), ("type", "PEM")]);
-    let trust: Properties = trust.map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())).collect();
+    let trust = options
+        .value(authority)?
+        .into_iter()
+        .flat_map(|path| [("location", path), ("type", "PEM")]);
+    let trust: Properties = trust
+        .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned()))
+        .collect();
     if !trust.is_empty() && !address.starts_with("https://") {
-        return Err(Usage(format!("--{authority} needs a URL that begins with https://")).into());
+        return Err(Usage(format!(
+            "--{authority} needs a URL that begins with https://"
+        ))
+        .into());
     }
-    Ok(Some(Service::new(address, trust, login).with_context(|| format!("--{url}"))?))
+    Ok(Some(
+        Service::new(address, trust, login).with_context(|| format!("--{url}"))?,
+    ))
 }

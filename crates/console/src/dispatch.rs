@@ -45,7 +45,10 @@ pub(crate) struct Dispatcher {
 
 fn response(body: impl Into<Bytes>, headers: &[(HeaderName, &str)]) -> Response<Bytes> {
     let mut response = Response::new(body.into());
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/json"),
+    );
     for (name, value) in headers {
         if let Ok(value) = HeaderValue::from_str(value) {
             response.headers_mut().insert(name, value);
@@ -73,32 +76,72 @@ fn count_json_items(json: &[u8]) -> usize {
 
 fn parse(route: &Route, body: &[u8]) -> Result<Value> {
     if body.len() > route.body_bytes || count_json_items(body) > MAX_JSON_VALUES {
-        return Err(Cause::Limit.because(format!("the request has more than {} bytes or {MAX_JSON_VALUES} items", route.body_bytes)));
+        return Err(Cause::Limit.because(format!(
+            "the request has more than {} bytes or {MAX_JSON_VALUES} items",
+            route.body_bytes
+        )));
     }
-    let body: Value = serde_json::from_slice(body).map_err(|error| Cause::Invalid.because(format!("the request is not JSON: {error}")))?;
-    let fields = body.as_object().ok_or_else(|| Cause::Invalid.because("the request is not an object"))?;
-    match fields.keys().find(|field| !route.fields().any(|known| known == *field)) {
-        Some(field) => Err(Cause::Invalid.because(format!("this route does not accept the field '{}'", excerpt(field)))),
+    let body: Value = serde_json::from_slice(body)
+        .map_err(|error| Cause::Invalid.because(format!("the request is not JSON: {error}")))?;
+    let fields = body
+        .as_object()
+        .ok_or_else(|| Cause::Invalid.because("the request is not an object"))?;
+    match fields
+        .keys()
+        .find(|field| !route.fields().any(|known| known == *field))
+    {
+        Some(field) => Err(Cause::Invalid.because(format!(
+            "this route does not accept the field '{}'",
+            excerpt(field)
+        ))),
         None => Ok(body),
     }
 }
 
 impl Dispatcher {
     pub(crate) fn new(clusters: Vec<Sessions>, work: ThreadSpawner) -> Dispatcher {
-        let (scans, live_views) = (Permits::new(MAX_STREAMS, "scans"), Permits::new(MAX_STREAMS, "live views and SQL queries"));
-        Dispatcher { clusters, work, requests: Permits::new(MAX_REQUESTS, "requests"), scans, live_views }
+        let (scans, live_views) = (
+            Permits::new(MAX_STREAMS, "scans"),
+            Permits::new(MAX_STREAMS, "live views and SQL queries"),
+        );
+        Dispatcher {
+            clusters,
+            work,
+            requests: Permits::new(MAX_REQUESTS, "requests"),
+            scans,
+            live_views,
+        }
     }
 
     fn cluster(&self, headers: &HeaderMap) -> Result<&Sessions> {
-        let named = headers.get("x-ottla-cluster").filter(|name| !name.is_empty());
-        let found = self.clusters.iter().find(|it| named.is_none_or(|named| *named == encode_segment(it.settings.name())));
-        found.ok_or_else(|| Cause::NotFound.because("this console has no such cluster").advise("open its address without ?cluster="))
+        let named = headers
+            .get("x-ottla-cluster")
+            .filter(|name| !name.is_empty());
+        let found = self
+            .clusters
+            .iter()
+            .find(|it| named.is_none_or(|named| *named == encode_segment(it.settings.name())));
+        found.ok_or_else(|| {
+            Cause::NotFound
+                .because("this console has no such cluster")
+                .advise("open its address without ?cluster=")
+        })
     }
 
-    pub(crate) async fn answer(&self, route: &'static Route, request: Request<Bytes>) -> Result<Response<Bytes>> {
+    pub(crate) async fn answer(
+        &self,
+        route: &'static Route,
+        request: Request<Bytes>,
+    ) -> Result<Response<Bytes>> {
         let sessions = self.cluster(request.headers())?;
-        let (visitor, caller) = (sessions.visitor(request.headers()), Caller::from_request(&request));
-        if let Some(login) = visitor.as_ref().and_then(|visitor| visitor.sampler.clients.login.as_ref()) {
+        let (visitor, caller) = (
+            sessions.visitor(request.headers()),
+            Caller::from_request(&request),
+        );
+        if let Some(login) = visitor
+            .as_ref()
+            .and_then(|visitor| visitor.sampler.clients.login.as_ref())
+        {
             caller.set_user(&login.user);
         }
         if let Handler::Entry = route.handler {
@@ -110,10 +153,21 @@ impl Dispatcher {
         let taker = permit_owner(&call, &caller, request.headers());
         drop(request);
         if let Handler::Stream(stream) = route.handler {
-            let turns = if call.body["from"] == "live" || route.name == "sql/query" { &self.live_views } else { &self.scans };
-            let turn = turns.take(&taker).map_err(|problem| problem.advise("stop one of yours or close its tab, and try again"))?;
-            let mut response =
-                response("", &[(header::CONTENT_TYPE, "text/event-stream"), (HeaderName::from_static("x-accel-buffering"), "no")]);
+            let turns = if call.body["from"] == "live" || route.name == "sql/query" {
+                &self.live_views
+            } else {
+                &self.scans
+            };
+            let turn = turns.take(&taker).map_err(|problem| {
+                problem.advise("stop one of yours or close its tab, and try again")
+            })?;
+            let mut response = response(
+                "",
+                &[
+                    (header::CONTENT_TYPE, "text/event-stream"),
+                    (HeaderName::from_static("x-accel-buffering"), "no"),
+                ],
+            );
             let events = EventStream(continue_body(&mut response));
             self.work.start(Box::new(move || {
                 Box::pin(async move {
@@ -139,7 +193,9 @@ impl Dispatcher {
             return Ok(response);
         }
         let turn = tokio::time::timeout(QUEUE_TIMEOUT, self.requests.wait_for(&taker)).await;
-        let turn = turn.or_else(|_| self.requests.take(&taker)).map_err(|problem| problem.advise("try again"))?;
+        let turn = turn
+            .or_else(|_| self.requests.take(&taker))
+            .map_err(|problem| problem.advise("try again"))?;
         let (mut answer, answered) = oneshot::channel();
         let is_change = matches!(route.handler, Handler::Change(_));
         let make = Box::new(move || -> LocalFuture<'static, ()> {
@@ -157,7 +213,11 @@ impl Dispatcher {
         } else {
             self.work.start(make)
         }
-        answered.await.unwrap_or_else(|_| Err(Cause::Failed.because("the console has cancelled the request").advise("read its log")))
+        answered.await.unwrap_or_else(|_| {
+            Err(Cause::Failed
+                .because("the console has cancelled the request")
+                .advise("read its log"))
+        })
     }
 
     async fn entry(
@@ -170,12 +230,20 @@ impl Dispatcher {
         let body = parse(route, request.body())?;
         Ok(match route.name {
             "login" => {
-                let ticket = sessions.log_in(&body, &Caller::from_request(request)).await?;
+                let ticket = sessions
+                    .log_in(&body, &Caller::from_request(request))
+                    .await?;
                 let mut session = self.session(sessions, Some(&ticket.visitor));
                 session["key"] = ticket.key.into();
-                response(session.to_string(), &[(header::SET_COOKIE, &ticket.set_cookie)])
+                response(
+                    session.to_string(),
+                    &[(header::SET_COOKIE, &ticket.set_cookie)],
+                )
             }
-            "logout" => response("{}", &[(header::SET_COOKIE, &sessions.log_out(request.headers()))]),
+            "logout" => response(
+                "{}",
+                &[(header::SET_COOKIE, &sessions.log_out(request.headers()))],
+            ),
             _ => response(self.session(sessions, visitor.as_ref()).to_string(), &[]),
         })
     }
@@ -184,7 +252,13 @@ impl Dispatcher {
     fn session(&self, sessions: &Sessions, visitor: Option<&SessionUser>) -> Value {
         let (settings, is_in) = (&sessions.settings, visitor.is_some());
         let has_choice = self.clusters.len() > 1;
-        let told = |text: &str| if is_in { text.to_owned() } else { String::new() };
+        let told = |text: &str| {
+            if is_in {
+                text.to_owned()
+            } else {
+                String::new()
+            }
+        };
         let login = match settings.login {
             Login::Token => "token",
             Login::Password => "password",
@@ -212,16 +286,26 @@ impl Dispatcher {
 
 fn not_logged_in(sessions: &Sessions) -> Problem {
     let problem = Cause::Login.because("you are not logged in");
-    if sessions.settings.login == Login::Token { problem.advise("open the link that ottla printed at its start") } else { problem }
+    if sessions.settings.login == Login::Token {
+        problem.advise("open the link that ottla printed at its start")
+    } else {
+        problem
+    }
 }
 
 fn permit_owner(call: &ApiCall, caller: &Caller, headers: &HeaderMap) -> PermitOwner {
     let settings = &call.clients().settings;
     // The session key is verified only in token mode.
-    let key = headers.get("x-ottla-key").filter(|_| settings.login == Login::Token).and_then(|key| key.to_str().ok());
+    let key = headers
+        .get("x-ottla-key")
+        .filter(|_| settings.login == Login::Token)
+        .and_then(|key| key.to_str().ok());
     match &call.clients().login {
         Some(login) => PermitOwner::User(settings.name().to_owned(), login.user.clone()),
-        None => key.map_or_else(|| PermitOwner::Anybody(caller.address()), |key| PermitOwner::Session(key.to_owned())),
+        None => key.map_or_else(
+            || PermitOwner::Anybody(caller.address()),
+            |key| PermitOwner::Session(key.to_owned()),
+        ),
     }
 }
 
@@ -232,25 +316,51 @@ async fn run(route: &Route, call: &ApiCall, caller: &Caller) -> Result<Response<
             let file = download(call).await?;
             let headers = [
                 (header::CONTENT_TYPE, "application/octet-stream"),
-                (header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{}\"", file.name)),
-                (HeaderName::from_static("x-ottla-records"), &file.records.to_string()),
-                (HeaderName::from_static("x-ottla-undecoded"), &file.undecoded.to_string()),
-                (HeaderName::from_static("x-ottla-cut"), &file.is_cut.to_string()),
+                (
+                    header::CONTENT_DISPOSITION,
+                    &format!("attachment; filename=\"{}\"", file.name),
+                ),
+                (
+                    HeaderName::from_static("x-ottla-records"),
+                    &file.records.to_string(),
+                ),
+                (
+                    HeaderName::from_static("x-ottla-undecoded"),
+                    &file.undecoded.to_string(),
+                ),
+                (
+                    HeaderName::from_static("x-ottla-cut"),
+                    &file.is_cut.to_string(),
+                ),
             ];
             Ok(response(file.content, &headers))
         }
         Handler::Change(plan) => {
             call.clients().require_writable()?;
             pins::check_cluster(call).await?;
-            Ok(response(preview_or_apply(route, call, caller, plan(call).await?).await?.to_string(), &[]))
+            Ok(response(
+                preview_or_apply(route, call, caller, plan(call).await?)
+                    .await?
+                    .to_string(),
+                &[],
+            ))
         }
-        Handler::Entry | Handler::Stream(_) => Err(Cause::Failed.because("this route has no JSON response")),
+        Handler::Entry | Handler::Stream(_) => {
+            Err(Cause::Failed.because("this route has no JSON response"))
+        }
     }
 }
 
-async fn preview_or_apply(route: &Route, call: &ApiCall, caller: &Caller, mut plan: ChangePlan<'_>) -> Result<Value> {
+async fn preview_or_apply(
+    route: &Route,
+    call: &ApiCall,
+    caller: &Caller,
+    mut plan: ChangePlan<'_>,
+) -> Result<Value> {
     let settings = &call.clients().settings;
-    plan.confirm = plan.confirm.or_else(|| settings.profile.clone().filter(|_| settings.asks_first));
+    plan.confirm = plan
+        .confirm
+        .or_else(|| settings.profile.clone().filter(|_| settings.asks_first));
     let mut effect = plan.to_json();
     if call.flag("preview")? {
         pins::add(call, &plan.topics, &mut effect["pinned"]).await?;
@@ -258,17 +368,34 @@ async fn preview_or_apply(route: &Route, call: &ApiCall, caller: &Caller, mut pl
     }
     pins::check_topics(call, &plan.topics).await?;
     if let Some(name) = plan.confirm.filter(|name| call.body["confirm"] != **name) {
-        return Err(Cause::Invalid.because("this change needs a confirmation").advise(format!("type '{name}'")));
+        return Err(Cause::Invalid
+            .because("this change needs a confirmation")
+            .advise(format!("type '{name}'")));
     }
     let done = plan.apply.await;
-    let principal = call.clients().login.as_ref().map_or_else(|| "the console's principal".to_owned(), |it| format!("User:{}", it.user));
+    let principal = call.clients().login.as_ref().map_or_else(
+        || "the console's principal".to_owned(),
+        |it| format!("User:{}", it.user),
+    );
     // Log only the plan's description, as commands and errors may contain records or secrets.
-    let outcome = done.as_ref().map_or_else(|problem| format!("failed ({:?})", problem.cause), |_| "done".to_owned());
-    let profile = settings.profile.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
-    let line =
-        format!("{profile}{} by {principal}, {outcome}: {} (from {})", route.name, excerpt(plan.sentences.join(" ")), caller.address());
+    let outcome = done.as_ref().map_or_else(
+        |problem| format!("failed ({:?})", problem.cause),
+        |_| "done".to_owned(),
+    );
+    let profile = settings
+        .profile
+        .as_ref()
+        .map(|name| format!("[{name}] "))
+        .unwrap_or_default();
+    let line = format!(
+        "{profile}{} by {principal}, {outcome}: {} (from {})",
+        route.name,
+        excerpt(plan.sentences.join(" ")),
+        caller.address()
+    );
     tracing::info!("{}", escape::line(&line));
     call.sampler.mark_changed().await;
-    (effect["sentences"], effect["warnings"], effect["isDone"]) = (json!([done?]), json!([]), true.into());
+    (effect["sentences"], effect["warnings"], effect["isDone"]) =
+        (json!([done?]), json!([]), true.into());
     Ok(effect)
 }

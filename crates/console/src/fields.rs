@@ -20,23 +20,30 @@ pub(crate) trait Fields {
     fn maybe_text(&self, field: &str) -> Result<Option<&str>> {
         match self.value(field) {
             Value::Null => Ok(None),
-            value => value.as_str().map(Some).ok_or_else(|| invalid_field(field, "text")),
+            value => value
+                .as_str()
+                .map(Some)
+                .ok_or_else(|| invalid_field(field, "text")),
         }
     }
 
     fn text(&self, field: &str) -> Result<&str> {
-        self.maybe_text(field)?.ok_or_else(|| invalid_field(field, "given"))
+        self.maybe_text(field)?
+            .ok_or_else(|| invalid_field(field, "given"))
     }
 
     fn maybe_name(&self, field: &str) -> Result<Option<&str>> {
         match self.maybe_text(field)? {
-            Some(name) if name.is_empty() || name.len() > MAX_NAME_BYTES => Err(invalid_field(field, "a name of 1 to 32,767 bytes")),
+            Some(name) if name.is_empty() || name.len() > MAX_NAME_BYTES => {
+                Err(invalid_field(field, "a name of 1 to 32,767 bytes"))
+            }
             name => Ok(name),
         }
     }
 
     fn name(&self, field: &str) -> Result<&str> {
-        self.maybe_name(field)?.ok_or_else(|| invalid_field(field, "given"))
+        self.maybe_name(field)?
+            .ok_or_else(|| invalid_field(field, "given"))
     }
 
     /// Reads an optional integer, given as a JSON number or string.
@@ -53,21 +60,31 @@ pub(crate) trait Fields {
 
     /// Reads an offset or a time.
     fn offset(&self, field: &str) -> Result<i64> {
-        self.maybe_long(field)?.filter(|offset| *offset >= 0).ok_or_else(|| invalid_field(field, "a number from 0 on"))
+        self.maybe_long(field)?
+            .filter(|offset| *offset >= 0)
+            .ok_or_else(|| invalid_field(field, "a number from 0 on"))
     }
 
     fn maybe_int(&self, field: &str) -> Result<Option<i32>> {
-        let int =
-            |long| i32::try_from(long).ok().filter(|int| *int >= 0).ok_or_else(|| invalid_field(field, "a number from 0 to 2,147,483,647"));
+        let int = |long| {
+            i32::try_from(long)
+                .ok()
+                .filter(|int| *int >= 0)
+                .ok_or_else(|| invalid_field(field, "a number from 0 to 2,147,483,647"))
+        };
         self.maybe_long(field)?.map(int).transpose()
     }
 
     fn int(&self, field: &str) -> Result<i32> {
-        self.maybe_int(field)?.ok_or_else(|| invalid_field(field, "given"))
+        self.maybe_int(field)?
+            .ok_or_else(|| invalid_field(field, "given"))
     }
 
     fn count(&self, field: &str, default: usize, most: usize) -> Result<usize> {
-        match self.maybe_int(field)?.map_or(default, |count| count as usize) {
+        match self
+            .maybe_int(field)?
+            .map_or(default, |count| count as usize)
+        {
             count if count > most => Err(invalid_field(field, &format!("at most {most}"))),
             count => Ok(count),
         }
@@ -76,15 +93,21 @@ pub(crate) trait Fields {
     fn flag(&self, field: &str) -> Result<bool> {
         match self.value(field) {
             Value::Null => Ok(false),
-            value => value.as_bool().ok_or_else(|| invalid_field(field, "true or false")),
+            value => value
+                .as_bool()
+                .ok_or_else(|| invalid_field(field, "true or false")),
         }
     }
 
     /// Reads a field that must be one of `words`. The first is the default.
     fn choice(&self, field: &str, words: &[&'static str]) -> Result<&'static str> {
         let given = self.maybe_text(field)?;
-        let found = words.iter().find(|word| given.is_none_or(|given| given == **word));
-        found.copied().ok_or_else(|| invalid_field(field, &format!("one of {}", words.join(", "))))
+        let found = words
+            .iter()
+            .find(|word| given.is_none_or(|given| given == **word));
+        found
+            .copied()
+            .ok_or_else(|| invalid_field(field, &format!("one of {}", words.join(", "))))
     }
 
     /// Like `choice`, but the field is required.
@@ -96,13 +119,19 @@ pub(crate) trait Fields {
     fn items(&self, field: &str) -> Result<&[Value]> {
         match self.value(field) {
             Value::Null => Ok(&[]),
-            value => value.as_array().map(Vec::as_slice).ok_or_else(|| invalid_field(field, "a list")),
+            value => value
+                .as_array()
+                .map(Vec::as_slice)
+                .ok_or_else(|| invalid_field(field, "a list")),
         }
     }
 
     fn ints(&self, field: &str) -> Result<Vec<i32>> {
-        let int =
-            |item: &Value| item.as_u64().and_then(|it| i32::try_from(it).ok()).ok_or_else(|| invalid_field(field, "a list of numbers"));
+        let int = |item: &Value| {
+            item.as_u64()
+                .and_then(|it| i32::try_from(it).ok())
+                .ok_or_else(|| invalid_field(field, "a list of numbers"))
+        };
         self.items(field)?.iter().map(int).collect()
     }
 

@@ -31,12 +31,18 @@ pub fn round_trip_cursor(text: &str) -> Option<String> {
 
 /// Returns whether a filter matches a record, or why the filter is invalid.
 pub fn filter_matches(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, String> {
-    let (searches, record) = (filter::parse_searches(filter, Format::AUTO).map_err(|problem| problem.message)?, record("t", key, value));
-    Ok(searches.iter().all(|search| RecordInspector::new(None, Some(search)).matches_search(&record)))
+    let (searches, record) = (
+        filter::parse_searches(filter, Format::AUTO).map_err(|problem| problem.message)?,
+        record("t", key, value),
+    );
+    Ok(searches
+        .iter()
+        .all(|search| RecordInspector::new(None, Some(search)).matches_search(&record)))
 }
 
 pub fn redact_record(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
     let record = record(topic, key, value);
-    let record = secrets::hidden(TopicOwner::from_name(topic, &|_| true), &record).unwrap_or(record);
+    let record =
+        secrets::hidden(TopicOwner::from_name(topic, &|_| true), &record).unwrap_or(record);
     [record.key, record.value].map(|part| part.unwrap_or_default().into())
 }

@@ -22,7 +22,9 @@ pub(crate) enum SortKey<'a> {
 
 impl SortKey<'_> {
     pub(crate) fn from_number(number: Option<f64>) -> SortKey<'static> {
-        number.filter(|number| !number.is_nan()).map_or(SortKey::Unknown, SortKey::Number)
+        number
+            .filter(|number| !number.is_nan())
+            .map_or(SortKey::Unknown, SortKey::Number)
     }
 
     pub(crate) fn count(count: usize) -> SortKey<'static> {
@@ -39,24 +41,47 @@ pub(crate) struct Page<'a, T> {
 }
 
 /// Returns the requested page of `rows` (given in default order). Searches match on `name`.
-pub(crate) fn paginate<'a, T>(call: &ApiCall, mut rows: Vec<&'a T>, key: SortKeyFn<T>) -> Result<Page<'a, T>> {
-    if let Some(search) = call.maybe_text("search")?.map(|search| search.trim().to_lowercase()).filter(|search| !search.is_empty()) {
+pub(crate) fn paginate<'a, T>(
+    call: &ApiCall,
+    mut rows: Vec<&'a T>,
+    key: SortKeyFn<T>,
+) -> Result<Page<'a, T>> {
+    if let Some(search) = call
+        .maybe_text("search")?
+        .map(|search| search.trim().to_lowercase())
+        .filter(|search| !search.is_empty())
+    {
         rows.retain(|row| matches!(key(row, "name"), Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)));
     }
     let is_descending = call.flag("descending")?;
     if let Some(field) = call.maybe_text("sort")? {
-        let keyed = rows.iter().map(|row| Some((key(row, field)?, *row))).collect::<Option<Vec<_>>>();
+        let keyed = rows
+            .iter()
+            .map(|row| Some((key(row, field)?, *row)))
+            .collect::<Option<Vec<_>>>();
         let mut keyed = keyed.ok_or_else(|| invalid_field("sort", "a column of the list"))?;
         keyed.shared_sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
-            (*one == SortKey::Unknown).cmp(&(*other == SortKey::Unknown)).then(if is_descending { order.reverse() } else { order })
+            (*one == SortKey::Unknown)
+                .cmp(&(*other == SortKey::Unknown))
+                .then(if is_descending {
+                    order.reverse()
+                } else {
+                    order
+                })
         });
         rows = keyed.into_iter().map(|(_, row)| row).collect();
     } else if is_descending {
         rows.reverse();
     }
-    let (offset, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
-    Ok(Page { total: rows.len(), rows: rows.into_iter().skip(offset).take(limit).collect() })
+    let (offset, limit) = (
+        call.count("offset", 0, usize::MAX)?,
+        call.count("limit", DEFAULT_ROWS, MAX_ROWS)?,
+    );
+    Ok(Page {
+        total: rows.len(),
+        rows: rows.into_iter().skip(offset).take(limit).collect(),
+    })
 }
 
 impl<T> Page<'_, T> {

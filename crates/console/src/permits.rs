@@ -1,6 +1,7 @@
 //! Limits how much work of one kind runs at once.
 //!
-//! Invariant: each user can always get [`GUARANTEED_PER_USER`] permits, so nobody can starve the others.
+//! Invariant: each user can always get [`GUARANTEED_PER_USER`] permits, so nobody can starve the
+//! others.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -38,22 +39,46 @@ pub(crate) struct Permit(Arc<HeldPermits>, PermitOwner);
 
 impl Permits {
     pub(crate) fn new(most: usize, what: &'static str) -> Permits {
-        Permits { most, what, held: Arc::default() }
+        Permits {
+            most,
+            what,
+            held: Arc::default(),
+        }
     }
 
     pub(crate) fn take(&self, taker: &PermitOwner) -> Result<Permit> {
         let (Permits { most, what, .. }, mut refusal) = (self, None);
         self.held.send_if_modified(|held| {
-            let (own, all) = (held.get(taker).copied().unwrap_or(0), held.values().sum::<usize>());
-            let most_own = if matches!(taker, PermitOwner::User(..)) { most / 2 } else { *most };
-            if own >= most_own || all >= most + if own < GUARANTEED_PER_USER { GUARANTEED_PER_USER * MAX_GUARANTEED_USERS } else { 0 } {
-                refusal = Some(format!("too many {what} are running: {all} in total, and {own} of yours"));
+            let (own, all) = (
+                held.get(taker).copied().unwrap_or(0),
+                held.values().sum::<usize>(),
+            );
+            let most_own = if matches!(taker, PermitOwner::User(..)) {
+                most / 2
+            } else {
+                *most
+            };
+            if own >= most_own
+                || all
+                    >= most
+                        + if own < GUARANTEED_PER_USER {
+                            GUARANTEED_PER_USER * MAX_GUARANTEED_USERS
+                        } else {
+                            0
+                        }
+            {
+                refusal = Some(format!(
+                    "too many {what} are running: {all} in total, and {own} of yours"
+                ));
             } else {
                 held.insert(taker.clone(), own + 1);
             }
             false
         });
-        refusal.map_or_else(|| Ok(Permit(Arc::clone(&self.held), taker.clone())), |refusal| Err(Cause::Limit.because(refusal)))
+        refusal.map_or_else(
+            || Ok(Permit(Arc::clone(&self.held), taker.clone())),
+            |refusal| Err(Cause::Limit.because(refusal)),
+        )
     }
 
     pub(crate) async fn wait_for(&self, taker: &PermitOwner) -> Permit {
@@ -83,10 +108,19 @@ mod tests {
     #[test]
     fn each_user_gets_the_guaranteed_permits() {
         let turns = Permits::new(16, "scans");
-        let all_of =
-            |name: &str| std::iter::from_fn(|| turns.take(&PermitOwner::User("c".to_owned(), name.to_owned())).ok()).collect::<Vec<_>>();
+        let all_of = |name: &str| {
+            std::iter::from_fn(|| {
+                turns
+                    .take(&PermitOwner::User("c".to_owned(), name.to_owned()))
+                    .ok()
+            })
+            .collect::<Vec<_>>()
+        };
         let held = ["ann", "bob", "cy", "dee"].map(all_of);
-        assert_eq!(held.each_ref().map(Vec::len), [8, 8, GUARANTEED_PER_USER, GUARANTEED_PER_USER]);
+        assert_eq!(
+            held.each_ref().map(Vec::len),
+            [8, 8, GUARANTEED_PER_USER, GUARANTEED_PER_USER]
+        );
         drop(held);
         assert_eq!(all_of("dee").len(), 8);
     }

@@ -14,25 +14,46 @@ use crate::problem::{Cause, Problem, Result};
 const NO_TOPIC_ID: &str = "none";
 
 fn stale_preview_error(what: String) -> Problem {
-    Cause::NotFound.because(what).advise("nothing was changed; look at a new preview")
+    Cause::NotFound
+        .because(what)
+        .advise("nothing was changed; look at a new preview")
 }
 
 /// Identifies the cluster by both profile and cluster id, because neither is unique by itself.
 async fn cluster_identity(call: &ApiCall) -> Result<String> {
-    let id = call.admin().await?.cluster().metadata().cluster_id.clone().unwrap_or_default();
+    let id = call
+        .admin()
+        .await?
+        .cluster()
+        .metadata()
+        .cluster_id
+        .clone()
+        .unwrap_or_default();
     Ok(format!("{} {id}", call.clients().settings.name()))
 }
 
-async fn fetch_topic_ids(call: &ApiCall, names: impl Iterator<Item = &String>) -> Result<Map<String, Value>> {
-    let mut ids: Map<String, Value> = names.map(|name| (name.clone(), NO_TOPIC_ID.into())).collect();
-    let valid: Vec<String> = ids.keys().filter(|name| topic_name::validate(name).is_ok()).cloned().collect();
+async fn fetch_topic_ids(
+    call: &ApiCall,
+    names: impl Iterator<Item = &String>,
+) -> Result<Map<String, Value>> {
+    let mut ids: Map<String, Value> = names
+        .map(|name| (name.clone(), NO_TOPIC_ID.into()))
+        .collect();
+    let valid: Vec<String> = ids
+        .keys()
+        .filter(|name| topic_name::validate(name).is_ok())
+        .cloned()
+        .collect();
     if valid.is_empty() {
         return Ok(ids);
     }
     for (name, described) in call.admin().await?.describe_topics(&valid).await {
         match described.map_err(Problem::from) {
             Ok(topic) => ids[&name] = topic.topic_id.to_string().into(),
-            Err(Problem { cause: Cause::NotFound | Cause::Denied, .. }) => {}
+            Err(Problem {
+                cause: Cause::NotFound | Cause::Denied,
+                ..
+            }) => {}
             Err(problem) => return Err(problem),
         }
     }
@@ -40,29 +61,55 @@ async fn fetch_topic_ids(call: &ApiCall, names: impl Iterator<Item = &String>) -
 }
 
 /// Adds the ids of the cluster and these topics to a preview's `pinned`.
-pub(crate) async fn add(call: &ApiCall, topics: &BTreeSet<String>, pinned: &mut Value) -> Result<()> {
-    let mut found = fetch_topic_ids(call, topics.iter().filter(|name| call.first_id(name).is_none())).await?;
-    found.extend(topics.iter().filter_map(|name| Some((name.clone(), call.first_id(name)?.into()))));
+pub(crate) async fn add(
+    call: &ApiCall,
+    topics: &BTreeSet<String>,
+    pinned: &mut Value,
+) -> Result<()> {
+    let mut found = fetch_topic_ids(
+        call,
+        topics.iter().filter(|name| call.first_id(name).is_none()),
+    )
+    .await?;
+    found.extend(
+        topics
+            .iter()
+            .filter_map(|name| Some((name.clone(), call.first_id(name)?.into()))),
+    );
     (pinned["cluster"], pinned["topics"]) = (cluster_identity(call).await?.into(), found.into());
     Ok(())
 }
 
 pub(crate) async fn check_cluster(call: &ApiCall) -> Result<()> {
     match call.body["pinned"].get("cluster") {
-        Some(shown) if *shown != cluster_identity(call).await? => Err(stale_preview_error("the preview was of another cluster".to_owned())),
+        Some(shown) if *shown != cluster_identity(call).await? => Err(stale_preview_error(
+            "the preview was of another cluster".to_owned(),
+        )),
         _ => Ok(()),
     }
 }
 
 /// Checks that all `topics` were previewed, and that no previewed topic's id has changed.
 pub(crate) async fn check_topics(call: &ApiCall, topics: &BTreeSet<String>) -> Result<()> {
-    let Some(shown) = call.body["pinned"]["topics"].as_object() else { return Ok(()) };
+    let Some(shown) = call.body["pinned"]["topics"].as_object() else {
+        return Ok(());
+    };
     if let Some(other) = topics.iter().find(|name| !shown.contains_key(*name)) {
-        return Err(stale_preview_error(format!("the change would now touch topic '{other}', which its preview did not")));
+        return Err(stale_preview_error(format!(
+            "the change would now touch topic '{other}', which its preview did not"
+        )));
     }
-    match fetch_topic_ids(call, shown.keys()).await?.iter().find(|(name, id)| shown[*name] != **id) {
-        Some((name, _)) if shown[name] == NO_TOPIC_ID => Err(stale_preview_error(format!("topic '{name}' was created after the preview"))),
-        Some((name, _)) => Err(stale_preview_error(format!("the topic '{name}' of the preview was deleted, and may have been recreated"))),
+    match fetch_topic_ids(call, shown.keys())
+        .await?
+        .iter()
+        .find(|(name, id)| shown[*name] != **id)
+    {
+        Some((name, _)) if shown[name] == NO_TOPIC_ID => Err(stale_preview_error(format!(
+            "topic '{name}' was created after the preview"
+        ))),
+        Some((name, _)) => Err(stale_preview_error(format!(
+            "the topic '{name}' of the preview was deleted, and may have been recreated"
+        ))),
         None => Ok(()),
     }
 }

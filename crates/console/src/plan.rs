@@ -31,18 +31,45 @@ pub(crate) struct ChangePlan<'a> {
 }
 
 impl<'a> ChangePlan<'a> {
-    pub(crate) fn new(effect: String, command: String, apply: LocalFuture<'a, Result<String>>) -> ChangePlan<'a> {
+    pub(crate) fn new(
+        effect: String,
+        command: String,
+        apply: LocalFuture<'a, Result<String>>,
+    ) -> ChangePlan<'a> {
         let (sentences, topics) = (vec![effect], BTreeSet::new());
-        ChangePlan { sentences, warnings: Vec::new(), command, confirm: None, table: Value::Null, pinned: json!({}), topics, apply }
+        ChangePlan {
+            sentences,
+            warnings: Vec::new(),
+            command,
+            confirm: None,
+            table: Value::Null,
+            pinned: json!({}),
+            topics,
+            apply,
+        }
     }
 
-    pub(crate) fn warn(mut self, warnings: impl IntoIterator<Item = impl AsRef<str>>) -> ChangePlan<'a> {
-        self.warnings.extend(warnings.into_iter().take(20).map(|warning| to_sentence(warning.as_ref())));
+    pub(crate) fn warn(
+        mut self,
+        warnings: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> ChangePlan<'a> {
+        self.warnings.extend(
+            warnings
+                .into_iter()
+                .take(20)
+                .map(|warning| to_sentence(warning.as_ref())),
+        );
         self
     }
 
-    pub(crate) fn require_confirmation<'n>(self, name: impl Into<Option<&'n str>>) -> ChangePlan<'a> {
-        ChangePlan { confirm: name.into().map(str::to_owned), ..self }
+    pub(crate) fn require_confirmation<'n>(
+        self,
+        name: impl Into<Option<&'n str>>,
+    ) -> ChangePlan<'a> {
+        ChangePlan {
+            confirm: name.into().map(str::to_owned),
+            ..self
+        }
     }
 
     /// Pins the change to the ids of these topics.
@@ -60,18 +87,35 @@ impl<'a> ChangePlan<'a> {
         self.about([topic])
     }
 
-    pub(crate) fn with_table(mut self, columns: &[&str], mut rows: Vec<Vec<String>>) -> ChangePlan<'a> {
+    pub(crate) fn with_table(
+        mut self,
+        columns: &[&str],
+        mut rows: Vec<Vec<String>>,
+    ) -> ChangePlan<'a> {
         if rows.len() > MAX_ROWS {
-            self.sentences.push(format!("The table has the first {MAX_ROWS} of {} rows.", rows.len()));
+            self.sentences.push(format!(
+                "The table has the first {MAX_ROWS} of {} rows.",
+                rows.len()
+            ));
             rows.truncate(MAX_ROWS);
         }
-        ChangePlan { table: json!({"columns": columns, "rows": rows}), ..self }
+        ChangePlan {
+            table: json!({"columns": columns, "rows": rows}),
+            ..self
+        }
     }
 
     /// Pins the previewed offsets. The browser sends them back for `ApiCall::pinned` to read.
     pub(crate) fn pin_offsets(self, offsets: Vec<(TopicPartition, i64)>) -> ChangePlan<'a> {
-        let pinned = offsets.iter().map(|(partition, offset)| (partition.to_string(), long_as_string(*offset))).collect();
-        ChangePlan { pinned, ..self }.about(offsets.iter().map(|(partition, _)| partition.topic.as_str()))
+        let pinned = offsets
+            .iter()
+            .map(|(partition, offset)| (partition.to_string(), long_as_string(*offset)))
+            .collect();
+        ChangePlan { pinned, ..self }.about(
+            offsets
+                .iter()
+                .map(|(partition, _)| partition.topic.as_str()),
+        )
     }
 
     /// Pins another previewed value that may change before the plan is applied.
@@ -81,7 +125,15 @@ impl<'a> ChangePlan<'a> {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let ChangePlan { sentences, warnings, command, confirm, table, pinned, .. } = self;
+        let ChangePlan {
+            sentences,
+            warnings,
+            command,
+            confirm,
+            table,
+            pinned,
+            ..
+        } = self;
         json!({
             "sentences": sentences, "warnings": warnings, "command": command, "confirm": confirm, "table": table, "pinned": pinned, "isDone": false,
         })
@@ -91,7 +143,11 @@ impl<'a> ChangePlan<'a> {
 /// Formats a CLI flag and its value, with a leading space.
 pub(crate) fn flag(name: &str, value: impl ToString) -> String {
     let value = value.to_string();
-    format!(" --{name}{}{}", if value.starts_with('-') { "=" } else { " " }, shell_word(&value))
+    format!(
+        " --{name}{}{}",
+        if value.starts_with('-') { "=" } else { " " },
+        shell_word(&value)
+    )
 }
 
 pub(crate) fn pluralize(count: impl ToString, noun: &str) -> String {
@@ -104,5 +160,9 @@ pub(crate) fn pluralize(count: impl ToString, noun: &str) -> String {
 }
 
 pub(crate) fn join_with_commas(items: impl IntoIterator<Item = impl ToString>) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
+    items
+        .into_iter()
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
 }

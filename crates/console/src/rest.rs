@@ -18,8 +18,11 @@ use crate::fields::str_or_empty;
 use crate::problem::{Cause, Problem, Result};
 use crate::settings::{Credentials, Service};
 
-const LIMITS: Limits =
-    Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(25), response_bytes: 16 << 20 };
+const LIMITS: Limits = Limits {
+    connect_timeout: Duration::from_secs(5),
+    response_timeout: Duration::from_secs(25),
+    response_bytes: 16 << 20,
+};
 const REBALANCE_RETRIES: usize = 25;
 
 pub(crate) struct RestClient {
@@ -34,7 +37,12 @@ pub(crate) struct RestClient {
 pub(crate) struct WriteAccess<'a>(pub(crate) &'a RestClient);
 
 impl WriteAccess<'_> {
-    pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value> {
         self.0.send(method, path, body).await
     }
 }
@@ -46,8 +54,17 @@ pub(crate) struct LineStream {
 }
 
 impl RestClient {
-    pub(crate) fn new(name: &'static str, service: &Service, login: Option<&Credentials>) -> RestClient {
-        let authorization = login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.user, it.password.expose()))));
+    pub(crate) fn new(
+        name: &'static str,
+        service: &Service,
+        login: Option<&Credentials>,
+    ) -> RestClient {
+        let authorization = login.map(|it| {
+            format!(
+                "Basic {}",
+                STANDARD.encode(format!("{}:{}", it.user, it.password.expose()))
+            )
+        });
         RestClient {
             name,
             service: service.clone(),
@@ -64,11 +81,22 @@ impl RestClient {
     /// Fails if the service serves `path` unauthenticated, as every user would get its permissions.
     pub(crate) async fn require_login_at(&self, path: &str) -> Result<()> {
         let probe = || async {
-            let request = Request::get(format!("{}{path}", self.url())).body(Bytes::new()).map_err(|error| self.unreachable(&error))?;
-            match self.http.send(request).await.map_err(|error| self.unreachable(&error))?.status() {
+            let request = Request::get(format!("{}{path}", self.url()))
+                .body(Bytes::new())
+                .map_err(|error| self.unreachable(&error))?;
+            match self
+                .http
+                .send(request)
+                .await
+                .map_err(|error| self.unreachable(&error))?
+                .status()
+            {
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Ok(()),
                 _ => Err(Cause::Denied
-                    .because(format!("{} asks for no login, so it cannot enforce your permissions", self.name))
+                    .because(format!(
+                        "{} asks for no login, so it cannot enforce your permissions",
+                        self.name
+                    ))
                     .advise("give it a password file with the users who may use it")),
             }
         };
@@ -85,23 +113,48 @@ impl RestClient {
     }
 
     fn request(&self, method: Method, url: String, accept: &str) -> hyper::http::request::Builder {
-        let request = Request::builder().method(method).uri(url).header(ACCEPT, accept).header(CONTENT_TYPE, "application/json");
-        self.authorization.iter().fold(request, |request, login| request.header(AUTHORIZATION, login))
+        let request = Request::builder()
+            .method(method)
+            .uri(url)
+            .header(ACCEPT, accept)
+            .header(CONTENT_TYPE, "application/json");
+        self.authorization.iter().fold(request, |request, login| {
+            request.header(AUTHORIZATION, login)
+        })
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        let (body, mut retries) = (body.map(|body| Bytes::from(body.to_string())).unwrap_or_default(), 0);
+        let (body, mut retries) = (
+            body.map(|body| Bytes::from(body.to_string()))
+                .unwrap_or_default(),
+            0,
+        );
         loop {
-            let request = self.request(method.clone(), format!("{}{path}", self.url()), "application/json").body(body.clone());
+            let request = self
+                .request(
+                    method.clone(),
+                    format!("{}{path}", self.url()),
+                    "application/json",
+                )
+                .body(body.clone());
             let request = request.map_err(|_| Cause::Invalid.because("the name is too long"))?;
-            let response = self.http.send(request).await.map_err(|error| self.unreachable(&error))?;
-            let (status, answer) = (response.status(), serde_json::from_slice::<Value>(response.body()));
+            let response = self
+                .http
+                .send(request)
+                .await
+                .map_err(|error| self.unreachable(&error))?;
+            let (status, answer) = (
+                response.status(),
+                serde_json::from_slice::<Value>(response.body()),
+            );
             if status.is_success() && (answer.is_ok() || response.body().is_empty()) {
                 return Ok(answer.unwrap_or_default());
             }
             let answer = answer.unwrap_or_default();
             retries += 1;
-            if status != StatusCode::CONFLICT || str_or_empty(&answer["message"]).contains("already exists") || retries > REBALANCE_RETRIES
+            if status != StatusCode::CONFLICT
+                || str_or_empty(&answer["message"]).contains("already exists")
+                || retries > REBALANCE_RETRIES
             {
                 return Err(self.refusal(status, &answer));
             }
@@ -111,7 +164,11 @@ impl RestClient {
 
     fn unreachable(&self, error: &dyn std::fmt::Display) -> Problem {
         Cause::Unreachable
-            .because(format!("{} at {} does not answer: {error}", self.name, self.url()))
+            .because(format!(
+                "{} at {} does not answer: {error}",
+                self.name,
+                self.url()
+            ))
             .advise("start it, or check its address")
     }
 
@@ -131,16 +188,40 @@ impl RestClient {
     }
 
     /// Sends a read-only POST request and streams the response, which may be unbounded.
-    pub(crate) async fn stream(&self, path: &str, accept: &str, body: &Value) -> Result<LineStream> {
-        let request = self.request(Method::POST, format!("{}{path}", self.url()), accept).body(Bytes::from(body.to_string()));
-        let response =
-            self.http.open(request.map_err(|error| self.unreachable(&error))?).await.map_err(|error| self.unreachable(&error))?;
+    pub(crate) async fn stream(
+        &self,
+        path: &str,
+        accept: &str,
+        body: &Value,
+    ) -> Result<LineStream> {
+        let request = self
+            .request(Method::POST, format!("{}{path}", self.url()), accept)
+            .body(Bytes::from(body.to_string()));
+        let response = self
+            .http
+            .open(request.map_err(|error| self.unreachable(&error))?)
+            .await
+            .map_err(|error| self.unreachable(&error))?;
         let (status, body) = (response.status(), response.into_body());
         if status.is_success() {
-            return Ok(LineStream { body, rest: Vec::new() });
+            return Ok(LineStream {
+                body,
+                rest: Vec::new(),
+            });
         }
-        let text = timeout(LIMITS.connect_timeout, Limited::new(body, 1 << 20).collect()).await.ok().and_then(|body| body.ok());
-        Err(self.refusal(status, &text.and_then(|text| serde_json::from_slice(&text.to_bytes()).ok()).unwrap_or_default()))
+        let text = timeout(
+            LIMITS.connect_timeout,
+            Limited::new(body, 1 << 20).collect(),
+        )
+        .await
+        .ok()
+        .and_then(|body| body.ok());
+        Err(self.refusal(
+            status,
+            &text
+                .and_then(|text| serde_json::from_slice(&text.to_bytes()).ok())
+                .unwrap_or_default(),
+        ))
     }
 }
 
@@ -148,9 +229,14 @@ impl LineStream {
     /// Returns the next complete lines, or `None` at the end. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(frame) = self.body.frame().await {
-            let broken =
-                |_| Cause::Unreachable.because("the service closed the response early").advise("check that the service is still running");
-            let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
+            let broken = |_| {
+                Cause::Unreachable
+                    .because("the service closed the response early")
+                    .advise("check that the service is still running")
+            };
+            let Ok(data) = frame.map_err(broken)?.into_data() else {
+                continue;
+            };
             let before = self.rest.len();
             self.rest.extend_from_slice(&data);
             if let Some(end) = data.iter().rposition(|byte| *byte == b'\n') {
@@ -158,7 +244,9 @@ impl LineStream {
                 return Ok(Some(std::mem::replace(&mut self.rest, rest)));
             }
             if self.rest.len() > LIMITS.response_bytes {
-                return Err(Cause::Limit.because("a row is larger than 16 MB").advise("select fewer columns"));
+                return Err(Cause::Limit
+                    .because("a row is larger than 16 MB")
+                    .advise("select fewer columns"));
             }
         }
         Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))

@@ -6,7 +6,10 @@ use hyper::Method;
 use ottla_service::routes::{self, MAY_CHANGE, NoRoute, READS};
 use serde_json::Value;
 
-use crate::api::{access, brokers, configs, connect, groups, overview, produce, records, schemas, sql, topics, transactions};
+use crate::api::{
+    access, brokers, configs, connect, groups, overview, produce, records, schemas, sql, topics,
+    transactions,
+};
 use crate::call::{ApiCall, Download, EventStream};
 use crate::plan::ChangePlan;
 use crate::problem::Result;
@@ -52,7 +55,11 @@ impl Route {
 
     /// Returns the allowed request fields. Requests with other fields are rejected.
     pub fn fields(&self) -> impl Iterator<Item = &'static str> {
-        let of_changes = if self.kind() == Kind::Change { "preview confirm pinned" } else { "" };
+        let of_changes = if self.kind() == Kind::Change {
+            "preview confirm pinned"
+        } else {
+            ""
+        };
         let expanded = self.fields.split_whitespace().map(|field| match field {
             "PAGING" => "search sort descending offset limit",
             "FORMATS" => "format keyFormat valueFormat keyProto valueProto",
@@ -63,24 +70,52 @@ impl Route {
 
     /// Raises the body size limit, for requests with records, schemas or many offsets.
     const fn with_large_body(self) -> Route {
-        Route { body_bytes: 24 << 20, ..self }
+        Route {
+            body_bytes: 24 << 20,
+            ..self
+        }
     }
 }
 
 /// The server's routing table. Each route's name is its path under `/api/`.
 static TABLE: LazyLock<Vec<routes::Route<&Route>>> = LazyLock::new(|| {
     // `dispatch` logs changes itself, because the same route also serves previews.
-    let rules = |route: &Route| if matches!(route.kind(), Kind::Change | Kind::Entry) { MAY_CHANGE } else { READS };
-    ROUTES.iter().map(|route| routes::route("POST", route.name, rules(route), route)).collect()
+    let rules = |route: &Route| {
+        if matches!(route.kind(), Kind::Change | Kind::Entry) {
+            MAY_CHANGE
+        } else {
+            READS
+        }
+    };
+    ROUTES
+        .iter()
+        .map(|route| routes::route("POST", route.name, rules(route), route))
+        .collect()
 });
 
-pub(crate) fn find(method: &Method, path: &str) -> std::result::Result<&'static routes::Route<&'static Route>, NoRoute> {
-    routes::find(&TABLE, method, &path.strip_prefix("/api/").ok_or(NoRoute::Path)?.split('/').collect::<Vec<_>>())
+pub(crate) fn find(
+    method: &Method,
+    path: &str,
+) -> std::result::Result<&'static routes::Route<&'static Route>, NoRoute> {
+    routes::find(
+        &TABLE,
+        method,
+        &path
+            .strip_prefix("/api/")
+            .ok_or(NoRoute::Path)?
+            .split('/')
+            .collect::<Vec<_>>(),
+    )
 }
 
 macro_rules! route {
     (Entry $name:literal, $fields:expr) => {
-        Route { name: $name, body_bytes: 16 << 10, fields: $fields, handler: Handler::Entry }
+        Route {
+            name: $name,
+            body_bytes: 16 << 10,
+            fields: $fields,
+            handler: Handler::Entry,
+        }
     };
     (Stream $name:literal, $handler:path, $fields:expr) => {
         Route {
@@ -91,7 +126,12 @@ macro_rules! route {
         }
     };
     ($kind:ident $name:literal, $handler:path, $fields:expr) => {
-        Route { name: $name, body_bytes: 1 << 20, fields: $fields, handler: Handler::$kind(|call| Box::pin($handler(call))) }
+        Route {
+            name: $name,
+            body_bytes: 1 << 20,
+            fields: $fields,
+            handler: Handler::$kind(|call| Box::pin($handler(call))),
+        }
     };
 }
 

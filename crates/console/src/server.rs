@@ -29,11 +29,22 @@ struct Console {
 
 /// Starts listening, even if the cluster is down. `others` are additional clusters, and `token` is
 /// the login link's token, if one has been printed already.
-pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: Option<Secret>) -> anyhow::Result<RunningService> {
-    let socket = http_server::bind(&settings.endpoint.host, settings.endpoint.port, &settings.endpoint.url()).await?;
+pub(crate) async fn start(
+    mut settings: Settings,
+    others: Vec<Settings>,
+    token: Option<Secret>,
+) -> anyhow::Result<RunningService> {
+    let socket = http_server::bind(
+        &settings.endpoint.host,
+        settings.endpoint.port,
+        &settings.endpoint.url(),
+    )
+    .await?;
     settings.endpoint.port = socket.local_addr()?.port();
     let (settings, work) = (Arc::new(settings), ThreadSpawner::default());
-    let token = token.map_or_else(sessions::random_secret, Ok).map_err(|problem| anyhow::Error::msg(problem.message))?;
+    let token = token
+        .map_or_else(sessions::random_secret, Ok)
+        .map_err(|problem| anyhow::Error::msg(problem.message))?;
     let sessions = create_sessions(&settings, others, &work, &token)?;
     let url = settings.endpoint.url();
     let line = match settings.login {
@@ -41,47 +52,112 @@ pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: 
         Login::Password => format!("ui ready on {url} (log in as a user of the cluster)"),
         Login::None => format!("ui ready on {url} (no login)"),
     };
-    let listener = Listener { socket, tls: settings.endpoint.tls.clone() };
+    let listener = Listener {
+        socket,
+        tls: settings.endpoint.tls.clone(),
+    };
     let options = options(&settings);
-    let console = Arc::new(Console { dispatcher: Dispatcher::new(sessions, work.clone()) });
+    let console = Arc::new(Console {
+        dispatcher: Dispatcher::new(sessions, work.clone()),
+    });
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = Box::pin(async move { _ = stopped.await });
-    let serving = tokio::spawn(http_server::serve(console, options, vec![listener], stopped));
+    let serving = tokio::spawn(http_server::serve(
+        console,
+        options,
+        vec![listener],
+        stopped,
+    ));
     let stop = Box::pin(async move {
         drop(stop);
         work.stop().await;
         let _ = serving.await;
     });
-    Ok(RunningService::until_stopped(ReadyInfo { line, url, token: Some(token), ..ReadyInfo::default() }, stop))
+    Ok(RunningService::until_stopped(
+        ReadyInfo {
+            line,
+            url,
+            token: Some(token),
+            ..ReadyInfo::default()
+        },
+        stop,
+    ))
 }
 
 /// Returns the HTTP options. Other ports of localhost count as foreign origins.
-fn options(Settings { endpoint, origins, login, .. }: &Settings) -> Options {
-    let own = origins.iter().filter_map(|origin| origin.parse::<Uri>().ok()?.host().map(str::to_owned)).chain([endpoint.host.clone()]);
-    let pages = Pages { origins: origins.clone(), are_guarded: *login == Login::Password && endpoint.tls.is_some() };
-    let names = AllowedHosts { own: own.collect(), key: "--origin URL", include_private: false, pages: Some(pages) };
+fn options(
+    Settings {
+        endpoint,
+        origins,
+        login,
+        ..
+    }: &Settings,
+) -> Options {
+    let own = origins
+        .iter()
+        .filter_map(|origin| origin.parse::<Uri>().ok()?.host().map(str::to_owned))
+        .chain([endpoint.host.clone()]);
+    let pages = Pages {
+        origins: origins.clone(),
+        are_guarded: *login == Login::Password && endpoint.tls.is_some(),
+    };
+    let names = AllowedHosts {
+        own: own.collect(),
+        key: "--origin URL",
+        include_private: false,
+        pages: Some(pages),
+    };
     let usual = Limits::with_fd_fraction(4);
-    let limits =
-        Limits { connections: usual.connections.min(1000), body_bytes: MAX_BODY_BYTES, all_bodies_bytes: 3 * MAX_BODY_BYTES, ..usual };
-    Options { name: "ui", names, logins: None, cors: None, limits }
+    let limits = Limits {
+        connections: usual.connections.min(1000),
+        body_bytes: MAX_BODY_BYTES,
+        all_bodies_bytes: 3 * MAX_BODY_BYTES,
+        ..usual
+    };
+    Options {
+        name: "ui",
+        names,
+        logins: None,
+        cors: None,
+        limits,
+    }
 }
 
-fn create_sessions(first: &Arc<Settings>, others: Vec<Settings>, work: &ThreadSpawner, token: &Secret) -> anyhow::Result<Vec<Sessions>> {
+fn create_sessions(
+    first: &Arc<Settings>,
+    others: Vec<Settings>,
+    work: &ThreadSpawner,
+    token: &Secret,
+) -> anyhow::Result<Vec<Sessions>> {
     let (mut all, is_alone) = (Vec::new(), others.is_empty());
     let others = others.into_iter().map(|mut other| {
         other.endpoint.port = first.endpoint.port;
         Arc::new(other)
     });
     for settings in [Arc::clone(first)].into_iter().chain(others) {
-        let sessions = check_client(&settings).and_then(|()| Sessions::new(Arc::clone(&settings), work.clone(), token.clone(), all.len()));
-        let profile = if is_alone { String::new() } else { format!("profile '{}': ", settings.name()) };
+        let sessions = check_client(&settings).and_then(|()| {
+            Sessions::new(
+                Arc::clone(&settings),
+                work.clone(),
+                token.clone(),
+                all.len(),
+            )
+        });
+        let profile = if is_alone {
+            String::new()
+        } else {
+            format!("profile '{}': ", settings.name())
+        };
         all.push(sessions.map_err(|problem| anyhow::anyhow!("{profile}{}", problem.message))?);
     }
     Ok(all)
 }
 
 fn check_client(settings: &Arc<Settings>) -> Result<()> {
-    let anybody = Credentials { user: "user".to_owned(), password: Secret::new("password") };
+    let anybody = Credentials {
+        user: "user".to_owned(),
+        password: Secret::new("password"),
+    };
     let clients = if settings.login == Login::Password {
         Clients::from_credentials(settings, &anybody, "PLAIN")?
     } else {
@@ -93,29 +169,51 @@ fn check_client(settings: &Arc<Settings>) -> Result<()> {
 impl Console {
     async fn route(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let path = request.uri().path();
-        let media_type = request.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok()?.split(';').next());
+        let media_type = request
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .and_then(|it| it.to_str().ok()?.split(';').next());
         match routes::find(request.method(), path) {
-            Ok(route) if media_type == Some("application/json") => return self.dispatcher.answer(route.handler, request).await,
-            Ok(_) | Err(NoRoute::Method(_)) => return Err(Cause::Invalid.because("the API takes only POST with application/json")),
+            Ok(route) if media_type == Some("application/json") => {
+                return self.dispatcher.answer(route.handler, request).await;
+            }
+            Ok(_) | Err(NoRoute::Method(_)) => {
+                return Err(Cause::Invalid.because("the API takes only POST with application/json"));
+            }
             Err(NoRoute::Path) => {}
         }
-        let (media_type, content) =
-            assets::file(path).filter(|_| matches!(*request.method(), Method::GET | Method::HEAD)).ok_or_else(not_found)?;
+        let (media_type, content) = assets::file(path)
+            .filter(|_| matches!(*request.method(), Method::GET | Method::HEAD))
+            .ok_or_else(not_found)?;
         let mut response = Response::new(content);
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+        response
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
         Ok(response)
     }
 }
 
 fn not_found() -> Problem {
-    Cause::NotFound.because("the console has nothing at this path").advise("open the console's home page")
+    Cause::NotFound
+        .because("the console has nothing at this path")
+        .advise("open the console's home page")
 }
 
 fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
-    let is_page = response.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
-    let policy = HeaderValue::try_from(assets::content_security_policy(if is_page { &response.body()[..] } else { &[] }));
+    let is_page = response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+    let policy = HeaderValue::try_from(assets::content_security_policy(if is_page {
+        &response.body()[..]
+    } else {
+        &[]
+    }));
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_SECURITY_POLICY, policy.unwrap_or(HeaderValue::from_static("default-src 'none'")));
+    headers.insert(
+        header::CONTENT_SECURITY_POLICY,
+        policy.unwrap_or(HeaderValue::from_static("default-src 'none'")),
+    );
     for (name, value) in [
         ("cache-control", "no-store"),
         ("cross-origin-opener-policy", "same-origin"),
@@ -130,7 +228,13 @@ fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
 
 impl Api for Console {
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
-        Box::pin(async move { with_security_headers(self.route(request).await.unwrap_or_else(|problem| error_response(&problem))) })
+        Box::pin(async move {
+            with_security_headers(
+                self.route(request)
+                    .await
+                    .unwrap_or_else(|problem| error_response(&problem)),
+            )
+        })
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
@@ -147,7 +251,8 @@ impl Api for Console {
     /// Returns a path's route rules. The metrics path is not special here: the console has no
     /// metrics.
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
-        (!endpoint::is_probe(path)).then(|| routes::find(method, path).map_or(READS, |route| route.rules))
+        (!endpoint::is_probe(path))
+            .then(|| routes::find(method, path).map_or(READS, |route| route.rules))
     }
 
     fn streams(&self) -> bool {
@@ -175,7 +280,9 @@ impl MonitoredServer for Console {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => tracing::warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => tracing::debug!("the handshake with {address} failed: {error}"),
+            Failure::Handshake(address, error) => {
+                tracing::debug!("the handshake with {address} failed: {error}")
+            }
             _ => {}
         }
     }

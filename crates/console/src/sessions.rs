@@ -49,7 +49,11 @@ struct Session {
 impl Session {
     /// Returns the user name. One user can have several samplers, one for each password.
     fn user(&self) -> Option<&str> {
-        self.sampler.clients.login.as_ref().map(|login| login.user.as_str())
+        self.sampler
+            .clients
+            .login
+            .as_ref()
+            .map(|login| login.user.as_str())
     }
 
     fn holds(&self) -> bool {
@@ -78,18 +82,37 @@ pub(crate) struct Sessions {
 
 pub(crate) fn random_secret() -> Result<Secret> {
     let mut bytes = [0; 20];
-    getrandom::fill(&mut bytes).map_err(|error| Cause::Failed.because(format!("failed to get random bytes from the system: {error}")))?;
-    Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Cause::Failed.because(format!(
+            "failed to get random bytes from the system: {error}"
+        ))
+    })?;
+    Ok(Secret::new(
+        bytes
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<String>(),
+    ))
 }
 
 impl Sessions {
     /// `number` is the cluster's index in this console. Clusters share only the token.
-    pub(crate) fn new(settings: Arc<Settings>, work: ThreadSpawner, token: Secret, number: usize) -> Result<Sessions> {
-        let number = if number == 0 { String::new() } else { format!("-{number}") };
+    pub(crate) fn new(
+        settings: Arc<Settings>,
+        work: ThreadSpawner,
+        token: Secret,
+        number: usize,
+    ) -> Result<Sessions> {
+        let number = if number == 0 {
+            String::new()
+        } else {
+            format!("-{number}")
+        };
         Ok(Sessions {
             token,
             cookie_name: format!("ottla-session-{}{number}", settings.endpoint.port),
-            own: (settings.login != Login::Password).then(|| Sampler::new(Clients::new_for_console(&settings), work.clone())),
+            own: (settings.login != Login::Password)
+                .then(|| Sampler::new(Clients::new_for_console(&settings), work.clone())),
             open: Mutex::default(),
             throttle: Throttle::default(),
             settings,
@@ -98,46 +121,89 @@ impl Sessions {
     }
 
     fn matches_headers(&self, session: &Session, headers: &HeaderMap) -> bool {
-        let cookies = headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-        let mut own = cookies.filter_map(|cookie| cookie.trim_ascii().strip_prefix(self.cookie_name.as_bytes())?.strip_prefix(b"="));
-        headers.get("x-ottla-key").is_some_and(|key| session.key.matches(key.as_bytes()))
+        let cookies = headers
+            .get_all(COOKIE)
+            .into_iter()
+            .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let mut own = cookies.filter_map(|cookie| {
+            cookie
+                .trim_ascii()
+                .strip_prefix(self.cookie_name.as_bytes())?
+                .strip_prefix(b"=")
+        });
+        headers
+            .get("x-ottla-key")
+            .is_some_and(|key| session.key.matches(key.as_bytes()))
             && own.any(|cookie| session.cookie.matches(cookie))
     }
 
     pub(crate) fn visitor(&self, headers: &HeaderMap) -> Option<SessionUser> {
         if self.settings.login == Login::None {
-            return self.own.clone().map(|sampler| SessionUser { sampler, session: None });
+            return self.own.clone().map(|sampler| SessionUser {
+                sampler,
+                session: None,
+            });
         }
         let mut open = self.open.lock();
         open.retain(Session::holds);
-        let session = open.iter_mut().find(|session| self.matches_headers(session, headers))?;
+        let session = open
+            .iter_mut()
+            .find(|session| self.matches_headers(session, headers))?;
         session.used = Instant::now();
-        Some(SessionUser { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) })
+        Some(SessionUser {
+            sampler: Arc::clone(&session.sampler),
+            session: Some(session.alive.subscribe()),
+        })
     }
 
     pub(crate) async fn log_in(&self, request: &Value, caller: &Caller) -> Result<LoginTokens> {
         let text = |name: &str| request[name].as_str().unwrap_or_default();
         // Ignore `user` in token mode, or varying it would bypass the login throttle.
-        let (user, secret) = if self.own.is_some() { ("", text("token")) } else { (text("user"), text("password")) };
+        let (user, secret) = if self.own.is_some() {
+            ("", text("token"))
+        } else {
+            (text("user"), text("password"))
+        };
         if !user.is_empty() {
             caller.set_user(user);
         }
-        let admitted = self.throttle.attempt(caller.address(), (user.as_bytes(), secret.as_bytes()), self.admit(request)).await;
+        let admitted = self
+            .throttle
+            .attempt(
+                caller.address(),
+                (user.as_bytes(), secret.as_bytes()),
+                self.admit(request),
+            )
+            .await;
         let sampler = admitted.inspect_err(|problem| caller.refused(&problem.message))?;
-        let session =
-            Session { cookie: random_secret()?, key: random_secret()?, used: Instant::now(), sampler, alive: watch::Sender::new(()) };
+        let session = Session {
+            cookie: random_secret()?,
+            key: random_secret()?,
+            used: Instant::now(),
+            sampler,
+            alive: watch::Sender::new(()),
+        };
         let ticket = LoginTokens {
             set_cookie: self.cookie(session.cookie.expose()),
             key: session.key.expose().to_owned(),
-            visitor: SessionUser { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) },
+            visitor: SessionUser {
+                sampler: Arc::clone(&session.sampler),
+                session: Some(session.alive.subscribe()),
+            },
         };
         let mut open = self.open.lock();
         open.retain(Session::holds);
         open.shared_sort_by_key(|session| session.used);
-        let own: Vec<usize> = (0..open.len()).filter(|at| open[*at].user() == session.user()).collect();
-        let users = (0..open.len()).filter(|at| !open[..*at].iter().any(|it| it.user() == open[*at].user())).count();
+        let own: Vec<usize> = (0..open.len())
+            .filter(|at| open[*at].user() == session.user())
+            .collect();
+        let users = (0..open.len())
+            .filter(|at| !open[..*at].iter().any(|it| it.user() == open[*at].user()))
+            .count();
         match own.first() {
-            Some(oldest) if own.len() >= MAX_SESSIONS_PER_USER || open.len() >= MAX_SESSIONS => drop(open.remove(*oldest)),
+            Some(oldest) if own.len() >= MAX_SESSIONS_PER_USER || open.len() >= MAX_SESSIONS => {
+                drop(open.remove(*oldest))
+            }
             None if users >= MAX_USERS || open.len() >= MAX_SESSIONS => {
                 return Err(Cause::Limit
                     .because("too many users are logged in")
@@ -151,16 +217,23 @@ impl Sessions {
 
     async fn admit(&self, request: &Value) -> Result<Arc<Sampler>> {
         if let Some(own) = &self.own {
-            if self.settings.login == Login::None || self.token.matches(request.text("token")?.as_bytes()) {
+            if self.settings.login == Login::None
+                || self.token.matches(request.text("token")?.as_bytes())
+            {
                 return Ok(Arc::clone(own));
             }
             return Err(Cause::Login
                 .because("this link's token is not valid for this console")
                 .advise("open the link that ottla printed at its last start"));
         }
-        let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
+        let login = Credentials {
+            user: request.name("user")?.to_owned(),
+            password: Secret::new(request.name("password")?),
+        };
         let clients = Clients::log_in(&self.settings, &login).await?;
-        let is_same = |other: &Credentials| other.user == login.user && other.password.matches(login.password.expose().as_bytes());
+        let is_same = |other: &Credentials| {
+            other.user == login.user && other.password.matches(login.password.expose().as_bytes())
+        };
         let known = self
             .open
             .lock()
@@ -174,13 +247,22 @@ impl Sessions {
 
     /// Ends a session, and returns the `Set-Cookie` that removes its cookie.
     pub(crate) fn log_out(&self, headers: &HeaderMap) -> String {
-        self.open.lock().retain(|session| !self.matches_headers(session, headers));
+        self.open
+            .lock()
+            .retain(|session| !self.matches_headers(session, headers));
         self.cookie("; Max-Age=0")
     }
 
     /// Formats the cookie. Omitting `Path` scopes it to the API path, even behind a proxy prefix.
     fn cookie(&self, value: &str) -> String {
-        let secure = if self.settings.endpoint.tls.is_some() { "; Secure" } else { "" };
-        format!("{}={value}; HttpOnly; SameSite=Strict{secure}", self.cookie_name)
+        let secure = if self.settings.endpoint.tls.is_some() {
+            "; Secure"
+        } else {
+            ""
+        };
+        format!(
+            "{}={value}; HttpOnly; SameSite=Strict{secure}",
+            self.cookie_name
+        )
     }
 }

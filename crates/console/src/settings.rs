@@ -50,13 +50,25 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(url: &str, trust: Properties, own_login: Option<Credentials>) -> anyhow::Result<Service> {
+    pub(crate) fn new(
+        url: &str,
+        trust: Properties,
+        own_login: Option<Credentials>,
+    ) -> anyhow::Result<Service> {
         if url.contains('@') {
             bail!("pass a service's credentials with its user and password flags, not in its URL");
         }
         origin_of(url)?;
-        let tls = (!trust.is_empty()).then(|| ClientTls::new(&trust.clone().into_iter().collect())).transpose()?.map(Arc::new);
-        Ok(Service { url: url.trim_end_matches('/').to_owned(), trust, tls, own_login })
+        let tls = (!trust.is_empty())
+            .then(|| ClientTls::new(&trust.clone().into_iter().collect()))
+            .transpose()?
+            .map(Arc::new);
+        Ok(Service {
+            url: url.trim_end_matches('/').to_owned(),
+            trust,
+            tls,
+            own_login,
+        })
     }
 }
 
@@ -90,21 +102,37 @@ impl Settings {
     }
 
     pub(crate) fn bootstrap_servers(&self) -> &str {
-        self.client.get("bootstrap.servers").map_or("", String::as_str)
+        self.client
+            .get("bootstrap.servers")
+            .map_or("", String::as_str)
     }
 
     /// Rejects unauthenticated network access, and sending passwords over a network in plain text.
     /// `login` and `no_login` are the option names to suggest in error messages.
     pub(crate) fn check(&self, login: &str, no_login: &str) -> anyhow::Result<()> {
-        let is_safe = self.login == Login::None || (self.login == Login::Password && self.endpoint.tls.is_some());
+        let is_safe = self.login == Login::None
+            || (self.login == Login::Password && self.endpoint.tls.is_some());
         if !is_safe && !is_loopback(&self.endpoint.host) {
-            bail!("{} is reachable from other machines; use {login}, or {no_login} to allow anonymous access", self.endpoint.url());
+            bail!(
+                "{} is reachable from other machines; use {login}, or {no_login} to allow \
+                 anonymous access",
+                self.endpoint.url()
+            );
         }
-        let services = self.registry.iter().map(|(_, service)| service).chain(&self.connect).chain(&self.sql);
+        let services = self
+            .registry
+            .iter()
+            .map(|(_, service)| service)
+            .chain(&self.connect)
+            .chain(&self.sql);
         for service in services.filter(|_| self.login == Login::Password) {
             let url: Uri = service.url.parse()?;
             if url.scheme_str() != Some("https") && !is_loopback(url.host().unwrap_or_default()) {
-                bail!("the users' passwords would go to {} as plain text; give it an https:// address", service.url);
+                bail!(
+                    "the users' passwords would go to {} as plain text; give it an https:// \
+                     address",
+                    service.url
+                );
             }
         }
         Ok(())
@@ -112,24 +140,40 @@ impl Settings {
 }
 
 fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host.eq_ignore_ascii_case("localhost")
+        || host
+            .trim_matches(['[', ']'])
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 /// Normalizes a URL to the form that browsers send in the `Origin` header.
 pub(crate) fn origin_of(url: &str) -> anyhow::Result<String> {
-    let parts = url.parse::<Uri>().ok().and_then(|url| Some((url.scheme_str()?.to_owned(), url.authority()?.as_str().to_lowercase())));
+    let parts = url.parse::<Uri>().ok().and_then(|url| {
+        Some((
+            url.scheme_str()?.to_owned(),
+            url.authority()?.as_str().to_lowercase(),
+        ))
+    });
     let parts = parts.filter(|(scheme, _)| scheme == "http" || scheme == "https");
-    let (scheme, address) = parts.with_context(|| format!("'{url}' is not a URL such as https://HOST:PORT"))?;
-    Ok(format!("{scheme}://{}", address.trim_end_matches(if scheme == "http" { ":80" } else { ":443" })))
+    let (scheme, address) =
+        parts.with_context(|| format!("'{url}' is not a URL such as https://HOST:PORT"))?;
+    Ok(format!(
+        "{scheme}://{}",
+        address.trim_end_matches(if scheme == "http" { ":80" } else { ":443" })
+    ))
 }
 
 /// Returns the listener at `HOST:PORT`, which has TLS if there are `ssl.*` properties.
 pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint> {
     let scheme = if tls.is_empty() { "http" } else { "https" };
     let mut keys = Keys(tls);
-    keys.0.insert("listeners".to_owned(), format!("{scheme}://{listen}"));
+    keys.0
+        .insert("listeners".to_owned(), format!("{scheme}://{listen}"));
     let mut warnings = Vec::new();
-    let endpoint = listeners::read(&mut keys, "localhost", DEFAULT_PORT, &mut warnings)?.pop().context("the address has no port")?;
+    let endpoint = listeners::read(&mut keys, "localhost", DEFAULT_PORT, &mut warnings)?
+        .pop()
+        .context("the address has no port")?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -141,6 +185,9 @@ pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint
 
 /// Returns the `ssl.truststore.*` properties under `prefix`, with the prefix stripped.
 pub(crate) fn truststore_properties(properties: &Properties, prefix: &str) -> Properties {
-    let own = properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
-    own.filter(|(key, _)| key.starts_with("ssl.truststore.")).collect()
+    let own = properties
+        .iter()
+        .filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
+    own.filter(|(key, _)| key.starts_with("ssl.truststore."))
+        .collect()
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::cluster::CoordinatorKind;
-use ottla_client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep};
+use ottla_client::internal::{
+    BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep,
+};
 use ottla_client::{ClientError, Cluster, ErrorCode};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -19,8 +21,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info};
 
-pub(crate) const ELECTION_PENDING_REASON: &str = "the instances are electing their leader; if this lasts, check that the topic __consumer_offsets is \
-                                   available, which needs as many brokers as offsets.topic.replication.factor says";
+pub(crate) const ELECTION_PENDING_REASON: &str = "the instances are electing their leader; if this lasts, check that the topic \
+     __consumer_offsets is available, which needs as many brokers as \
+     offsets.topic.replication.factor says";
 /// The assignment error code for two members that advertise the same URL.
 const DUPLICATE_URLS: i64 = 1;
 const REJOIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -54,7 +57,9 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn url(&self) -> String {
-        let Identity { scheme, host, port, .. } = self;
+        let Identity {
+            scheme, host, port, ..
+        } = self;
         if host.contains(':') && !host.starts_with('[') {
             format!("{scheme}://[{host}]:{port}")
         } else {
@@ -63,11 +68,21 @@ impl Identity {
     }
 
     fn is_on_loopback(&self) -> bool {
-        self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+        self.host.eq_ignore_ascii_case("localhost")
+            || self
+                .host
+                .parse::<IpAddr>()
+                .is_ok_and(|address| address.is_loopback())
     }
 
     fn to_json(&self) -> Value {
-        let Identity { scheme, host, port, is_eligible, is_leader } = self;
+        let Identity {
+            scheme,
+            host,
+            port,
+            is_eligible,
+            is_leader,
+        } = self;
         json!({"host": host, "port": port, "master_eligibility": is_eligible, "scheme": scheme, "version": 1, "leader": is_leader})
     }
 
@@ -85,7 +100,12 @@ impl Identity {
     /// member triggers no rebalance.
     fn instance_id(&self) -> String {
         let role = if self.is_eligible { "" } else { "-follower" };
-        format!("{}-{}-{}{role}", self.scheme, self.host.replace(':', "_"), self.port)
+        format!(
+            "{}-{}-{}{role}",
+            self.scheme,
+            self.host.replace(':', "_"),
+            self.port
+        )
     }
 }
 
@@ -94,12 +114,22 @@ impl Identity {
 /// because they may be a developer's laptop connected to the cluster.
 fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     let eligible = || members.iter().filter(|(_, identity)| identity.is_eligible);
-    let leader = match eligible().filter(|(_, identity)| is_sticky && identity.is_leader).collect::<Vec<_>>()[..] {
+    let leader = match eligible()
+        .filter(|(_, identity)| is_sticky && identity.is_leader)
+        .collect::<Vec<_>>()[..]
+    {
         [only] => Some(only),
         _ => eligible().min_by_key(|(_, identity)| (identity.is_on_loopback(), identity.url())),
     };
-    let urls: BTreeSet<String> = members.iter().map(|(_, identity)| identity.url()).collect_set();
-    let error = if urls.len() < members.len() { DUPLICATE_URLS } else { 0 };
+    let urls: BTreeSet<String> = members
+        .iter()
+        .map(|(_, identity)| identity.url())
+        .collect_set();
+    let error = if urls.len() < members.len() {
+        DUPLICATE_URLS
+    } else {
+        0
+    };
     json!({"error": error, "master": leader.map(|it| it.0), "master_identity": leader.map(|it| it.1.to_json()), "version": 1})
 }
 
@@ -114,9 +144,21 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    pub(crate) fn new(identity: Identity, mut settings: GroupSettings, is_sticky: bool, leader: watch::Sender<Leader>) -> Candidate {
+    pub(crate) fn new(
+        identity: Identity,
+        mut settings: GroupSettings,
+        is_sticky: bool,
+        leader: watch::Sender<Leader>,
+    ) -> Candidate {
         settings.group_instance_id = Some(identity.instance_id());
-        Candidate { identity, is_sticky, settings, leader, term: 0, wake: Notify::new() }
+        Candidate {
+            identity,
+            is_sticky,
+            settings,
+            leader,
+            term: 0,
+            wake: Notify::new(),
+        }
     }
 
     /// Takes part in elections until `stop` returns, and then leaves the group.
@@ -127,18 +169,42 @@ impl Candidate {
             () = group.work(&mut self) => return,
             () = stop => {}
         }
-        self.leader.send_replace(Leader::Nobody("this instance has left the group".to_owned()));
-        if !matches!(timeout(LEAVE_TIMEOUT, self.leave(&cluster)).await, Ok(Ok(()))) {
+        self.leader.send_replace(Leader::Nobody(
+            "this instance has left the group".to_owned(),
+        ));
+        if !matches!(
+            timeout(LEAVE_TIMEOUT, self.leave(&cluster)).await,
+            Ok(Ok(()))
+        ) {
             debug!("cannot leave the group; the other instances will wait for the session timeout");
         }
     }
 
     /// Leaves the group using the static instance id, which [`Group::leave`] does not send.
     async fn leave(&self, cluster: &Cluster) -> Result<(), ClientError> {
-        let GroupSettings { group_id, group_instance_id, .. } = self.settings.clone();
-        let coordinator = cluster.coordinator(CoordinatorKind::Group, &group_id).await?;
-        let members = vec![MemberIdentity { group_instance_id, ..Default::default() }];
-        cluster.send_to(coordinator, &LeaveGroupRequest { group_id, members, ..Default::default() }).await.map(drop)
+        let GroupSettings {
+            group_id,
+            group_instance_id,
+            ..
+        } = self.settings.clone();
+        let coordinator = cluster
+            .coordinator(CoordinatorKind::Group, &group_id)
+            .await?;
+        let members = vec![MemberIdentity {
+            group_instance_id,
+            ..Default::default()
+        }];
+        cluster
+            .send_to(
+                coordinator,
+                &LeaveGroupRequest {
+                    group_id,
+                    members,
+                    ..Default::default()
+                },
+            )
+            .await
+            .map(drop)
     }
 
     fn publish_leader(&mut self, leader: Leader) {
@@ -146,7 +212,9 @@ impl Candidate {
         if self.leader.send_replace(leader.clone()) != leader {
             match leader {
                 Leader::Pending => {}
-                Leader::This { .. } => info!("this instance, {}, is the leader", self.identity.url()),
+                Leader::This { .. } => {
+                    info!("this instance, {}, is the leader", self.identity.url())
+                }
                 Leader::Other { url } => info!("the leader is {url}"),
                 Leader::Nobody(reason) => error!("the registry cannot accept writes: {reason}"),
             }
@@ -155,7 +223,10 @@ impl Candidate {
 
     fn duplicate_url_state(&self) -> Leader {
         let group = &self.settings.group_id;
-        Leader::Nobody(format!("two instances in the group {group} have the same URL; give each its own host.name, and restart it"))
+        Leader::Nobody(format!(
+            "two instances in the group {group} have the same URL; give each its own host.name, \
+             and restart it"
+        ))
     }
 }
 
@@ -174,7 +245,10 @@ impl GroupProtocol for Candidate {
         })
     }
 
-    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
+    fn on_join_prepare<'a>(
+        &'a mut self,
+        _group: &'a mut Group,
+    ) -> BoxFuture<'a, Result<(), NextStep>> {
         if !matches!(*self.leader.borrow(), Leader::Nobody(_)) {
             self.leader.send_replace(Leader::Pending);
         }
@@ -182,7 +256,10 @@ impl GroupProtocol for Candidate {
     }
 
     fn metadata(&self, _group: &Group) -> Result<Vec<(String, Bytes)>, ClientError> {
-        Ok(vec![("v0".to_owned(), self.identity.to_json().to_string().into())])
+        Ok(vec![(
+            "v0".to_owned(),
+            self.identity.to_json().to_string().into(),
+        )])
     }
 
     fn on_leader_elected<'a>(
@@ -190,11 +267,21 @@ impl GroupProtocol for Candidate {
         _group: &'a mut Group,
         response: &'a JoinGroupResponse,
     ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, JoinInterruption>> {
-        let identity = |metadata: &[u8]| Identity::from_json(&serde_json::from_slice(metadata).ok()?);
-        let members: Vec<_> = response.members.iter().filter_map(|it| Some((it.member_id.as_str(), identity(&it.metadata)?))).collect();
+        let identity =
+            |metadata: &[u8]| Identity::from_json(&serde_json::from_slice(metadata).ok()?);
+        let members: Vec<_> = response
+            .members
+            .iter()
+            .filter_map(|it| Some((it.member_id.as_str(), identity(&it.metadata)?)))
+            .collect();
         let assignment = Bytes::from(elect(&members, self.is_sticky).to_string());
-        let assigned = response.members.iter().filter(|_| !response.skip_assignment);
-        let assignments = assigned.map(|member| (member.member_id.clone(), assignment.clone())).collect();
+        let assigned = response
+            .members
+            .iter()
+            .filter(|_| !response.skip_assignment);
+        let assignments = assigned
+            .map(|member| (member.member_id.clone(), assignment.clone()))
+            .collect();
         Box::pin(async { Ok(assignments) })
     }
 
@@ -207,12 +294,14 @@ impl GroupProtocol for Candidate {
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
         self.term += 1;
         // Compare URLs, because a rejoined static member's assignment has its old member id.
-        self.publish_leader(match Identity::from_json(&assignment["master_identity"]).map(|leader| leader.url()) {
-            _ if assignment["error"] == DUPLICATE_URLS => self.duplicate_url_state(),
-            Some(url) if url == self.identity.url() => Leader::This { term: self.term },
-            Some(url) => Leader::Other { url },
-            None => Leader::Nobody("no instance has leader.eligibility=true".to_owned()),
-        });
+        self.publish_leader(
+            match Identity::from_json(&assignment["master_identity"]).map(|leader| leader.url()) {
+                _ if assignment["error"] == DUPLICATE_URLS => self.duplicate_url_state(),
+                Some(url) if url == self.identity.url() => Leader::This { term: self.term },
+                Some(url) => Leader::Other { url },
+                None => Leader::Nobody("no instance has leader.eligibility=true".to_owned()),
+            },
+        );
         Box::pin(async { Ok(()) })
     }
 
@@ -226,9 +315,13 @@ impl GroupProtocol for Candidate {
 
     fn on_error(&mut self, error: ClientError) {
         let advice = match error.code() {
-            Some(ErrorCode::FencedInstanceId) => return self.publish_leader(self.duplicate_url_state()),
+            Some(ErrorCode::FencedInstanceId) => {
+                return self.publish_leader(self.duplicate_url_state());
+            }
             Some(ErrorCode::GroupAuthorizationFailed) => "; allow this user Read on the group",
-            Some(ErrorCode::InconsistentGroupProtocol) => "; other programs use the group, so set schema.registry.group.id",
+            Some(ErrorCode::InconsistentGroupProtocol) => {
+                "; other programs use the group, so set schema.registry.group.id"
+            }
             _ => "",
         };
         let error = error.to_string();
@@ -245,22 +338,51 @@ mod tests {
     use super::*;
 
     fn member(host: &'static str, is_eligible: bool, is_leader: bool) -> (&'static str, Identity) {
-        (host, Identity { scheme: "http".to_owned(), host: host.to_owned(), port: 8081, is_eligible, is_leader })
+        (
+            host,
+            Identity {
+                scheme: "http".to_owned(),
+                host: host.to_owned(),
+                port: 8081,
+                is_eligible,
+                is_leader,
+            },
+        )
     }
 
     #[test]
     fn the_eligible_member_with_the_smallest_url_leads() {
-        let members = [member("c", true, true), member("a", false, false), member("b", true, false)];
+        let members = [
+            member("c", true, true),
+            member("a", false, false),
+            member("b", true, false),
+        ];
         assert_eq!(elect(&members, false)["master"], "b");
         assert_eq!(elect(&members, true)["master"], "c");
-        assert_eq!(Identity::from_json(&elect(&members, false)["master_identity"]).as_ref(), Some(&members[2].1));
-        assert_eq!(elect(&members[1..2], false), json!({"error": 0, "master": null, "master_identity": null, "version": 1}));
-        assert_eq!(elect(&[member("a", true, false), member("a", false, false)], false)["error"], DUPLICATE_URLS);
+        assert_eq!(
+            Identity::from_json(&elect(&members, false)["master_identity"]).as_ref(),
+            Some(&members[2].1)
+        );
+        assert_eq!(
+            elect(&members[1..2], false),
+            json!({"error": 0, "master": null, "master_identity": null, "version": 1})
+        );
+        assert_eq!(
+            elect(
+                &[member("a", true, false), member("a", false, false)],
+                false
+            )["error"],
+            DUPLICATE_URLS
+        );
     }
 
     #[test]
     fn a_member_on_loopback_leads_only_if_no_other_can() {
-        let members = [member("localhost", true, false), member("127.0.0.1", true, false), member("registry", true, false)];
+        let members = [
+            member("localhost", true, false),
+            member("127.0.0.1", true, false),
+            member("registry", true, false),
+        ];
         assert_eq!(elect(&members, false)["master"], "registry");
         assert_eq!(elect(&members[..2], false)["master"], "127.0.0.1");
     }

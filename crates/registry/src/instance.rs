@@ -24,7 +24,13 @@ const FORWARD_BACKOFF: Duration = Duration::from_millis(250);
 /// How long a leader may skip catching up. It is below the session timeout, so a leader that was
 /// paused and replaced catches up before it responds.
 const CAUGHT_UP_TTL: Duration = Duration::from_millis(500);
-const HOP_BY_HOP_HEADERS: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
+const HOP_BY_HOP_HEADERS: [HeaderName; 5] = [
+    header::CONNECTION,
+    header::TRANSFER_ENCODING,
+    header::EXPECT,
+    header::UPGRADE,
+    header::TE,
+];
 /// The header that carries the target cluster and topic of a forwarded request.
 const TOPIC_HEADER: &str = "x-schemas-topic";
 
@@ -48,7 +54,15 @@ struct HeldWriteLock<'a> {
 
 impl WriteLock for HeldWriteLock<'_> {
     fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>> {
-        Box::pin(async move { if records.is_empty() { Ok(()) } else { self.writer.write(self.topic, &mut self.stamp, &records).await } })
+        Box::pin(async move {
+            if records.is_empty() {
+                Ok(())
+            } else {
+                self.writer
+                    .write(self.topic, &mut self.stamp, &records)
+                    .await
+            }
+        })
     }
 }
 
@@ -75,8 +89,16 @@ impl Instance {
         }
         let deadline = Instant::now() + WRITE_LOCK_TIMEOUT;
         let mut leader = self.leader.clone();
-        let elected = timeout_at(deadline, leader.wait_for(|leader| *leader != Leader::Pending)).await;
-        let term = match elected.ok().and_then(Result::ok).map(|leader| leader.clone()) {
+        let elected = timeout_at(
+            deadline,
+            leader.wait_for(|leader| *leader != Leader::Pending),
+        )
+        .await;
+        let term = match elected
+            .ok()
+            .and_then(Result::ok)
+            .map(|leader| leader.clone())
+        {
             Some(Leader::This { term }) => term,
             Some(Leader::Other { url }) => return Err(WriteError::NotLeader(url)),
             Some(_) => return Err(WriteError::UnknownLeader),
@@ -85,9 +107,15 @@ impl Instance {
                 return Err(WriteError::UnknownLeader);
             }
         };
-        let mut writer = timeout_at(deadline, self.writer.lock()).await.map_err(|_| WriteError::Timeout)?;
+        let mut writer = timeout_at(deadline, self.writer.lock())
+            .await
+            .map_err(|_| WriteError::Timeout)?;
         let stamp = writer.catch_up_and_fence(&self.topic, term).await?;
-        Ok(HeldWriteLock { topic: &self.topic, writer, stamp })
+        Ok(HeldWriteLock {
+            topic: &self.topic,
+            writer,
+            stamp,
+        })
     }
 
     fn topic_header(&self) -> Option<HeaderValue> {
@@ -95,25 +123,47 @@ impl Instance {
     }
 
     pub(crate) fn is_from_other_registry(&self, request: &Request<Bytes>) -> bool {
-        request.headers().get(TOPIC_HEADER).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
+        request
+            .headers()
+            .get(TOPIC_HEADER)
+            .is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
     }
 
     /// Forwards a request. If it cannot be sent, tries the next leader, which may be this instance.
-    async fn send_to_leader(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
-        HOP_BY_HOP_HEADERS.iter().for_each(|name| _ = request.headers_mut().remove(name));
+    async fn send_to_leader(
+        &self,
+        url: &str,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Bytes>, String> {
+        HOP_BY_HOP_HEADERS
+            .iter()
+            .for_each(|name| _ = request.headers_mut().remove(name));
         if let Some(topic) = self.topic_header() {
             request.headers_mut().insert(TOPIC_HEADER, topic);
         }
-        let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + WRITE_LOCK_TIMEOUT);
+        let path = request
+            .uri()
+            .path_and_query()
+            .map_or("/", |path| path.as_str())
+            .to_owned();
+        let (mut url, mut leader, deadline) = (
+            url.to_owned(),
+            self.leader.clone(),
+            Instant::now() + WRITE_LOCK_TIMEOUT,
+        );
         loop {
-            *request.uri_mut() = format!("{url}{path}").parse().map_err(|_| format!("the leader's URL {url:?} is not valid"))?;
+            *request.uri_mut() = format!("{url}{path}")
+                .parse()
+                .map_err(|_| format!("the leader's URL {url:?} is not valid"))?;
             match self.client.send(request.clone()).await {
                 Ok(mut response) => {
-                    HOP_BY_HOP_HEADERS.iter().for_each(|name| _ = response.headers_mut().remove(name));
+                    HOP_BY_HOP_HEADERS
+                        .iter()
+                        .for_each(|name| _ = response.headers_mut().remove(name));
                     return Ok(response);
                 }
-                Err(error) if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
+                Err(error)
+                    if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
                 Err(error) => {
                     tracing::warn!("cannot forward a request to the leader at {url}: {error}");
                     return Err(format!("{url}: {error}"));
@@ -138,7 +188,9 @@ impl Backend<Store> for Instance {
     }
 
     fn turn(&self) -> Pending<'_, Result<Box<dyn WriteLock + '_>, WriteError>> {
-        Box::pin(async move { Ok(Box::new(self.acquire_write_lock().await?) as Box<dyn WriteLock + '_>) })
+        Box::pin(async move {
+            Ok(Box::new(self.acquire_write_lock().await?) as Box<dyn WriteLock + '_>)
+        })
     }
 
     fn catch_up(&self) -> Pending<'_, ()> {
@@ -150,14 +202,19 @@ impl Backend<Store> for Instance {
             // The leader wrote all changes of its term itself, so it rarely needs to catch up.
             let now = Instant::now();
             let last_caught_up = *self.last_caught_up.lock();
-            let is_informed = last_caught_up.is_some_and(|(known, at)| Some(known) == term && now < at + CAUGHT_UP_TTL);
+            let is_informed = last_caught_up
+                .is_some_and(|(known, at)| Some(known) == term && now < at + CAUGHT_UP_TTL);
             if !is_informed && self.topic.catch_up().await {
                 *self.last_caught_up.lock() = term.map(|term| (term, now));
             }
         })
     }
 
-    fn forward<'a>(&'a self, url: &'a str, request: Request<Bytes>) -> Pending<'a, Result<Response<Bytes>, String>> {
+    fn forward<'a>(
+        &'a self,
+        url: &'a str,
+        request: Request<Bytes>,
+    ) -> Pending<'a, Result<Response<Bytes>, String>> {
         Box::pin(self.send_to_leader(url, request))
     }
 

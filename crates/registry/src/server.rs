@@ -32,16 +32,29 @@ const CONNECT_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Starts an instance. Returns once it serves lookups, possibly before a leader is elected.
 pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> {
-    config.warnings.iter().for_each(|warning| warn!("{warning}"));
+    config
+        .warnings
+        .iter()
+        .for_each(|warning| warn!("{warning}"));
     // Bind the ports first, so that a failed start creates no topic.
     let mut listeners = Vec::new();
     for endpoint in &mut config.listeners {
         let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
         endpoint.port = socket.local_addr()?.port();
-        if config.http.logins.is_none() && !endpoint.requires_certificates() && !socket.local_addr()?.ip().is_loopback() {
-            warn!("{} has no login, so all who reach it can change and delete schemas; set authentication.password.file", endpoint.url());
+        if config.http.logins.is_none()
+            && !endpoint.requires_certificates()
+            && !socket.local_addr()?.ip().is_loopback()
+        {
+            warn!(
+                "{} has no login, so all who reach it can change and delete schemas; set \
+                 authentication.password.file",
+                endpoint.url()
+            );
         }
-        listeners.push(Listener { socket, tls: endpoint.tls.clone() });
+        listeners.push(Listener {
+            socket,
+            tls: endpoint.tls.clone(),
+        });
     }
     let cluster = connect(&config).await?;
     let (topic, position) = Topic::load(cluster.clone(), &config).await?;
@@ -56,9 +69,18 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
     let schemas = topic.store.read().counts().schemas;
     let plural = if schemas == 1 { "" } else { "s" };
-    let line = format!("schema-registry ready on {} ({schemas} schema{plural} in the topic {})", urls.join(","), topic.name());
+    let line = format!(
+        "schema-registry ready on {} ({schemas} schema{plural} in the topic {})",
+        urls.join(","),
+        topic.name()
+    );
     let topics = [(topic.name().to_owned(), "kafkastore.topic".to_owned())].into();
-    let ready = ReadyInfo { line, url: urls[0].clone(), topics, token: None };
+    let ready = ReadyInfo {
+        line,
+        url: urls[0].clone(),
+        topics,
+        token: None,
+    };
 
     let (elected, leader) = watch::channel(Leader::Pending);
     let instance = Arc::new(Instance {
@@ -71,10 +93,18 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),
     });
     let candidate = Candidate::new(identity, config.group, config.is_sticky, elected);
-    let api =
-        Arc::new(Registry { router: rest::Router::new(instance.clone()), instance: Arc::clone(&instance), responses: Default::default() });
+    let api = Arc::new(Registry {
+        router: rest::Router::new(instance.clone()),
+        instance: Arc::clone(&instance),
+        responses: Default::default(),
+    });
     let (stop_serving, stopped_serving) = oneshot::channel::<()>();
-    let serving = tokio::spawn(http_server::serve(api, config.http, listeners, Box::pin(async { _ = stopped_serving.await })));
+    let serving = tokio::spawn(http_server::serve(
+        api,
+        config.http,
+        listeners,
+        Box::pin(async { _ = stopped_serving.await }),
+    ));
     let (leave, left) = oneshot::channel::<()>();
     let electing = tokio::spawn(candidate.run(cluster.clone(), Box::pin(async { _ = left.await })));
     // If this task fails, the instance leaves the group so that another can become leader.
@@ -106,7 +136,10 @@ async fn connect(config: &Config) -> anyhow::Result<Cluster> {
                 bail!("{error}; name the brokers with --bootstrap-server or {BOOTSTRAP_SERVERS}")
             }
             Err(error) if !std::mem::replace(&mut has_warned, true) => {
-                warn!("{error}; trying again for up to {} ms", config.init_timeout.as_millis());
+                warn!(
+                    "{error}; trying again for up to {} ms",
+                    config.init_timeout.as_millis()
+                );
             }
             Err(_) => sleep(CONNECT_BACKOFF).await,
         }
@@ -122,7 +155,8 @@ struct Registry {
 
 impl Registry {
     fn count(&self, status: StatusCode) {
-        self.responses[usize::from(status.as_u16() / 100).clamp(2, 5) - 2].fetch_add(1, Ordering::Relaxed);
+        self.responses[usize::from(status.as_u16() / 100).clamp(2, 5) - 2]
+            .fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -134,8 +168,9 @@ impl Api for Registry {
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
         Box::pin(async move {
             if self.instance.is_from_other_registry(&request) {
-                let message = "The leader keeps its schemas in another topic; give each registry its own schema.registry.group.id, and \
-                               each instance its own host.name";
+                let message = "The leader keeps its schemas in another topic; give each registry \
+                               its own schema.registry.group.id, and each instance its own \
+                               host.name";
                 return self.refusal(StatusCode::INTERNAL_SERVER_ERROR, message);
             }
             let response = self.router.answer(request).await;
@@ -146,9 +181,16 @@ impl Api for Registry {
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
         self.count(status);
-        let mut response = Response::new(json!({"error_code": status.as_u16(), "message": message}).to_string().into());
+        let mut response = Response::new(
+            json!({"error_code": status.as_u16(), "message": message})
+                .to_string()
+                .into(),
+        );
         *response.status_mut() = status;
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/vnd.schemaregistry.v1+json"));
+        response.headers_mut().insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/vnd.schemaregistry.v1+json"),
+        );
         response
     }
 }
@@ -163,17 +205,56 @@ impl MonitoredServer for Registry {
             (progress.offset, progress.fetch_error.is_none())
         };
         let mut out = Exposition::new(format);
-        out.value("schema_registry_leader", "1 if this instance is the one that writes.", f64::from(is_leader));
-        out.value("schema_registry_schemas", "The schema ids in all contexts.", counts.schemas as f64);
-        out.value("schema_registry_subjects", "The subjects, with soft-deleted ones.", counts.subjects as f64);
-        out.value("schema_registry_versions", "The versions of all subjects, with soft-deleted ones.", counts.versions as f64);
-        out.value("schema_registry_topic_readable", "1 if the last fetch from the topic has succeeded.", f64::from(is_readable));
-        out.value("schema_registry_topic_offset", "The offset up to which this instance has read the topic.", offset as f64);
+        out.value(
+            "schema_registry_leader",
+            "1 if this instance is the one that writes.",
+            f64::from(is_leader),
+        );
+        out.value(
+            "schema_registry_schemas",
+            "The schema ids in all contexts.",
+            counts.schemas as f64,
+        );
+        out.value(
+            "schema_registry_subjects",
+            "The subjects, with soft-deleted ones.",
+            counts.subjects as f64,
+        );
+        out.value(
+            "schema_registry_versions",
+            "The versions of all subjects, with soft-deleted ones.",
+            counts.versions as f64,
+        );
+        out.value(
+            "schema_registry_topic_readable",
+            "1 if the last fetch from the topic has succeeded.",
+            f64::from(is_readable),
+        );
+        out.value(
+            "schema_registry_topic_offset",
+            "The offset up to which this instance has read the topic.",
+            offset as f64,
+        );
         let skipped = topic.skipped.load(Ordering::Relaxed) as f64;
-        out.count("schema_registry_skipped_records", "The records of the topic that could not be applied.", skipped);
-        let responses = ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(&self.responses);
-        let responses = responses.map(|(status, count)| (Labels::one("status", status), count.load(Ordering::Relaxed) as f64));
-        out.counter("schema_registry_responses", "The responses of the REST API.", responses);
+        out.count(
+            "schema_registry_skipped_records",
+            "The records of the topic that could not be applied.",
+            skipped,
+        );
+        let responses = ["2xx", "3xx", "4xx", "5xx"]
+            .into_iter()
+            .zip(&self.responses);
+        let responses = responses.map(|(status, count)| {
+            (
+                Labels::one("status", status),
+                count.load(Ordering::Relaxed) as f64,
+            )
+        });
+        out.counter(
+            "schema_registry_responses",
+            "The responses of the REST API.",
+            responses,
+        );
         Box::pin(std::future::ready(out.into_text()))
     }
 
@@ -198,9 +279,15 @@ impl MonitoredServer for Registry {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => tracing::info!("the TLS handshake with {address} failed: {error}"),
-            Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
-            Failure::TooLong(address) | Failure::Evicted(address) => debug!("closed the stalled connection from {address}"),
+            Failure::Handshake(address, error) => {
+                tracing::info!("the TLS handshake with {address} failed: {error}")
+            }
+            Failure::Connection(address, error) => {
+                debug!("the connection from {address} has ended: {error}")
+            }
+            Failure::TooLong(address) | Failure::Evicted(address) => {
+                debug!("closed the stalled connection from {address}")
+            }
         }
     }
 }

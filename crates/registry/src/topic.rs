@@ -71,21 +71,42 @@ pub(crate) struct Topic {
 
 impl Topic {
     /// Creates or checks the topic, and reads it to its end.
-    pub(crate) async fn load(cluster: Cluster, config: &Config) -> anyhow::Result<(Topic, ReadPosition)> {
+    pub(crate) async fn load(
+        cluster: Cluster,
+        config: &Config,
+    ) -> anyhow::Result<(Topic, ReadPosition)> {
         let name = &config.topic.name;
-        let log = CompactedTopic::open(&cluster, NewTopic::clone(&config.topic)).await.map_err(|error| {
-            let is_denied = error.is(ErrorCode::TopicAuthorizationFailed);
-            let advice = if is_denied { "; allow this user Read, Write and DescribeConfigs on it, and Create if it is new" } else { "" };
-            anyhow!("cannot open the topic {name}: {}{advice}", error.to_string().trim_end_matches('.'))
-        })?;
+        let log = CompactedTopic::open(&cluster, NewTopic::clone(&config.topic))
+            .await
+            .map_err(|error| {
+                let is_denied = error.is(ErrorCode::TopicAuthorizationFailed);
+                let advice = if is_denied {
+                    "; allow this user Read, Write and DescribeConfigs on it, and Create if it is \
+                     new"
+                } else {
+                    ""
+                };
+                anyhow!(
+                    "cannot open the topic {name}: {}{advice}",
+                    error.to_string().trim_end_matches('.')
+                )
+            })?;
         if log.is_new {
-            info!("created the topic {name} with the replication factor {}; ids begin at 1", log.replication_factor);
+            info!(
+                "created the topic {name} with the replication factor {}; ids begin at 1",
+                log.replication_factor
+            );
         } else if config.validates_topic {
             check_topic_config(&log).await?;
         }
-        if let Some(wanted) = config.topic.replication_factor.filter(|wanted| usize::from(wanted.unsigned_abs()) > log.replication_factor) {
+        if let Some(wanted) = config
+            .topic
+            .replication_factor
+            .filter(|wanted| usize::from(wanted.unsigned_abs()) > log.replication_factor)
+        {
             let replicas = log.replication_factor;
-            let text = format!("the topic {name} has the replication factor {replicas}, not {wanted}");
+            let text =
+                format!("the topic {name} has the replication factor {replicas}, not {wanted}");
             match cluster.metadata().brokers.len() {
                 1 => info!("{text}, because the cluster has one broker"),
                 _ => warn!("{text}; kafka-reassign-partitions adds replicas"),
@@ -93,15 +114,23 @@ impl Topic {
         }
         let store = RwLock::new(Store::new(config.settings.clone()));
         let caught_up = Mutex::new((Instant::now(), false));
-        let topic = Topic { cluster, log, store, progress: watch::Sender::default(), skipped: AtomicU64::new(0), caught_up };
+        let topic = Topic {
+            cluster,
+            log,
+            store,
+            progress: watch::Sender::default(),
+            skipped: AtomicU64::new(0),
+            caught_up,
+        };
         let mut position = ReadPosition::default();
         let mut attempts = topic.cluster.attempts("reading");
         while !position.is_at_end() {
             match topic.read(&mut position, Duration::ZERO).await {
                 Ok(()) => attempts = topic.cluster.attempts("reading"),
-                Err(ReadError::Unavailable(error)) => {
-                    attempts.pause(error).await.with_context(|| format!("cannot read the topic {name}"))?
-                }
+                Err(ReadError::Unavailable(error)) => attempts
+                    .pause(error)
+                    .await
+                    .with_context(|| format!("cannot read the topic {name}"))?,
                 Err(broken) => bail!("the topic {name} {broken}"),
             }
         }
@@ -117,8 +146,9 @@ impl Topic {
 
     fn warn_of_deletion(&self, start: i64) {
         warn!(
-            "the topic {} begins at offset {start}; if retention or kafka-delete-records has removed schemas, import them again from \
-             a backup or from a running instance, or their ids may be given again",
+            "the topic {} begins at offset {start}; if retention or kafka-delete-records has \
+             removed schemas, import them again from a backup or from a running instance, or their \
+             ids may be given again",
             self.name()
         );
     }
@@ -128,14 +158,25 @@ impl Topic {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {
             let start = position.start();
-            match self.read(&mut position, if failures == 0 { FETCH_MAX_WAIT } else { Duration::ZERO }).await {
+            match self
+                .read(
+                    &mut position,
+                    if failures == 0 {
+                        FETCH_MAX_WAIT
+                    } else {
+                        Duration::ZERO
+                    },
+                )
+                .await
+            {
                 Ok(()) => {
                     if position.start() > start {
                         self.warn_of_deletion(position.start());
                     }
                     if std::mem::take(&mut failures) > 0 {
                         info!("resumed reading the topic {name}");
-                        self.progress.send_modify(|progress| progress.fetch_error = None);
+                        self.progress
+                            .send_modify(|progress| progress.fetch_error = None);
                     }
                 }
                 Err(ReadError::Unavailable(error)) => {
@@ -147,30 +188,43 @@ impl Topic {
                     if failures == 2 {
                         warn!("{fetch_error}; look-ups continue from memory");
                     }
-                    self.progress.send_modify(|progress| progress.fetch_error = Some(fetch_error));
+                    self.progress
+                        .send_modify(|progress| progress.fetch_error = Some(fetch_error));
                     sleep(self.cluster.backoff().pause(failures)).await;
                     failures = failures.saturating_add(1);
                 }
                 Err(broken) => {
                     let fetch_error = format!(
-                        "the topic {name} {broken}. This instance still answers look-ups from memory, but refuses changes, because \
-                         ids could be given twice. Save its schemas before you restart it, and then import them"
+                        "the topic {name} {broken}. This instance still answers look-ups from \
+                         memory, but refuses changes, because ids could be given twice. Save its \
+                         schemas before you restart it, and then import them"
                     );
                     error!("{fetch_error}");
-                    return self.progress.send_modify(|progress| (progress.fetch_error, progress.is_broken) = (Some(fetch_error), true));
+                    return self.progress.send_modify(|progress| {
+                        (progress.fetch_error, progress.is_broken) = (Some(fetch_error), true)
+                    });
                 }
             }
         }
     }
 
     async fn read(&self, position: &mut ReadPosition, wait: Duration) -> Result<(), ReadError> {
-        self.log.read(position, wait, &mut |header, records| self.apply(header, records)).await
+        self.log
+            .read(position, wait, &mut |header, records| {
+                self.apply(header, records)
+            })
+            .await
     }
 
     fn apply(&self, header: &BatchHeader, records: &[Record]) {
         let mut store = self.store.write();
         for record in records {
-            let applied = store.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), record.offset, record.timestamp);
+            let applied = store.apply(
+                record.key.as_deref().unwrap_or_default(),
+                record.value.as_deref(),
+                record.offset,
+                record.timestamp,
+            );
             if let Err(skip) = applied
                 && self.skipped.fetch_add(1, Ordering::Relaxed) < MAX_LOGGED_SKIPS
             {
@@ -181,13 +235,22 @@ impl Topic {
         self.progress.send_modify(|progress| {
             progress.offset = header.next_offset();
             if header.producer_id == PRODUCER_ID {
-                progress.next_stamp =
-                    EpochSequence { epoch: header.producer_epoch, sequence: increment_sequence(header.last_sequence(), 1) };
-                let contents = records.iter().map(|record| (record.key.as_deref().unwrap_or_default(), record.value.as_deref()));
+                progress.next_stamp = EpochSequence {
+                    epoch: header.producer_epoch,
+                    sequence: increment_sequence(header.last_sequence(), 1),
+                };
+                let contents = records.iter().map(|record| {
+                    (
+                        record.key.as_deref().unwrap_or_default(),
+                        record.value.as_deref(),
+                    )
+                });
                 if progress.batches.len() == REMEMBERED_BATCHES {
                     progress.batches.pop_front();
                 }
-                progress.batches.push_back((header.base_offset, digest(contents)));
+                progress
+                    .batches
+                    .push_back((header.base_offset, digest(contents)));
             }
         });
     }
@@ -200,7 +263,11 @@ impl Topic {
 
     /// Waits until the store has all records before `offset`, or the reader has stopped.
     pub(crate) async fn wait_for_offset(&self, offset: i64) {
-        let _ = self.progress.subscribe().wait_for(|progress| progress.offset >= offset || progress.is_broken).await;
+        let _ = self
+            .progress
+            .subscribe()
+            .wait_for(|progress| progress.offset >= offset || progress.is_broken)
+            .await;
     }
 
     /// Waits until the store has caught up to the topic's current high watermark.
@@ -234,17 +301,19 @@ async fn check_topic_config(log: &CompactedTopic) -> anyhow::Result<()> {
     let name = &log.partition.topic;
     if log.partitions != 1 {
         bail!(
-            "the topic {name} has {} partitions, but must have exactly one; delete the topic if it is empty, or set kafkastore.topic \
-             to another",
+            "the topic {name} has {} partitions, but must have exactly one; delete the topic if it \
+             is empty, or set kafkastore.topic to another",
             log.partitions
         );
     }
-    let policy =
-        log.cleanup_policy().await.with_context(|| format!("cannot read the config of the topic {name} (it needs DescribeConfigs)"))?;
+    let policy = log.cleanup_policy().await.with_context(|| {
+        format!("cannot read the config of the topic {name} (it needs DescribeConfigs)")
+    })?;
     if policy.split(',').any(|policy| policy.trim() != "compact") {
         bail!(
-            "the topic {name} has cleanup.policy={policy}, so the brokers would delete old schemas; change it with: ottla configs \
-             --alter --topic {} --add-config cleanup.policy=compact",
+            "the topic {name} has cleanup.policy={policy}, so the brokers would delete old \
+             schemas; change it with: ottla configs --alter --topic {} --add-config \
+             cleanup.policy=compact",
             shell_word(name)
         );
     }

@@ -52,42 +52,76 @@ enum AppendOutcome {
 
 impl Writer {
     pub(crate) fn new(timeout: Duration) -> Writer {
-        Writer { timeout, settled: None }
+        Writer {
+            timeout,
+            settled: None,
+        }
     }
 
     /// Catches up and fences in-flight writes. Returns the epoch and sequence for the next write.
-    pub(crate) async fn catch_up_and_fence(&mut self, topic: &Topic, term: u64) -> Result<EpochSequence, WriteError> {
-        if self.settled.is_none_or(|(settled, at)| settled != term || at.elapsed() >= NOOP_INTERVAL) {
+    pub(crate) async fn catch_up_and_fence(
+        &mut self,
+        topic: &Topic,
+        term: u64,
+    ) -> Result<EpochSequence, WriteError> {
+        if self
+            .settled
+            .is_none_or(|(settled, at)| settled != term || at.elapsed() >= NOOP_INTERVAL)
+        {
             self.settled = None;
-            timeout(self.timeout, fence(topic, self.timeout)).await.map_err(|_| timeout_error(topic))??;
+            timeout(self.timeout, fence(topic, self.timeout))
+                .await
+                .map_err(|_| timeout_error(topic))??;
             self.settled = Some((term, Instant::now()));
         }
         Ok(topic.progress.borrow().next_stamp)
     }
 
     /// Writes the records as one batch, and advances `stamp` past it.
-    pub(crate) async fn write(&mut self, topic: &Topic, stamp: &mut EpochSequence, records: &[Record]) -> Result<(), WriteError> {
+    pub(crate) async fn write(
+        &mut self,
+        topic: &Topic,
+        stamp: &mut EpochSequence,
+        records: &[Record],
+    ) -> Result<(), WriteError> {
         let settled = self.settled.take();
-        match timeout(self.timeout, append(topic, *stamp, records, self.timeout)).await.map_err(|_| timeout_error(topic))?? {
+        match timeout(self.timeout, append(topic, *stamp, records, self.timeout))
+            .await
+            .map_err(|_| timeout_error(topic))??
+        {
             AppendOutcome::Written => {
-                stamp.sequence = increment_sequence(stamp.sequence, i32::try_from(records.len()).unwrap_or(i32::MAX));
+                stamp.sequence = increment_sequence(
+                    stamp.sequence,
+                    i32::try_from(records.len()).unwrap_or(i32::MAX),
+                );
                 self.settled = settled.map(|(term, _)| (term, Instant::now()));
                 Ok(())
             }
-            _ => Err(WriteError::Failed("the topic was modified concurrently, probably by another instance; try again".to_owned())),
+            _ => Err(WriteError::Failed(
+                "the topic was modified concurrently, probably by another instance; try again"
+                    .to_owned(),
+            )),
         }
     }
 }
 
 fn timeout_error(topic: &Topic) -> WriteError {
     let fetch_error = topic.progress.borrow().fetch_error.clone();
-    tracing::warn!("a write timed out{}", fetch_error.map(|fetch_error| format!(": {fetch_error}")).unwrap_or_default());
+    tracing::warn!(
+        "a write timed out{}",
+        fetch_error
+            .map(|fetch_error| format!(": {fetch_error}"))
+            .unwrap_or_default()
+    );
     WriteError::Timeout
 }
 
 /// Writes a NOOP and reads it back. Another instance's NOOP with the same sequence also suffices.
 async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
-    let noop = [Record { key: Key::Noop.to_bytes(), value: None }];
+    let noop = [Record {
+        key: Key::Noop.to_bytes(),
+        value: None,
+    }];
     let mut stamp = topic.progress.borrow().next_stamp;
     loop {
         let known = topic.progress.borrow().next_stamp;
@@ -103,14 +137,28 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
             }
         }
         let next = topic.progress.borrow().next_stamp;
-        let exhausted = || WriteError::Failed("the topic's producer epochs are exhausted".to_owned());
-        stamp = if next == known { EpochSequence { epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?, sequence: 0 } } else { next };
+        let exhausted =
+            || WriteError::Failed("the topic's producer epochs are exhausted".to_owned());
+        stamp = if next == known {
+            EpochSequence {
+                epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?,
+                sequence: 0,
+            }
+        } else {
+            next
+        };
     }
 }
 
 /// Sends a batch, retrying until the broker responds, then reads up to the returned offset.
-async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: Duration) -> Result<AppendOutcome, WriteError> {
-    let batch = build_batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
+async fn append(
+    topic: &Topic,
+    stamp: EpochSequence,
+    records: &[Record],
+    limit: Duration,
+) -> Result<AppendOutcome, WriteError> {
+    let batch =
+        build_batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
     let mut failures = 0;
     let offset = loop {
         if let Some(broken) = topic.broken() {
@@ -128,10 +176,19 @@ async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: 
                 | ErrorCode::UnknownProducerId,
             ) => return Ok(AppendOutcome::Refused),
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
-                return Err(WriteError::TooLarge(format!("{} bytes exceed max.message.bytes of the topic {}", batch.len(), topic.name())));
+                return Err(WriteError::TooLarge(format!(
+                    "{} bytes exceed max.message.bytes of the topic {}",
+                    batch.len(),
+                    topic.name()
+                )));
             }
             _ if error.recovery().is_retriable() => topic.cluster.expire_topic(topic.name()),
-            _ => return Err(WriteError::Failed(format!("cannot write to the topic {}: {error}", topic.name()))),
+            _ => {
+                return Err(WriteError::Failed(format!(
+                    "cannot write to the topic {}: {error}",
+                    topic.name()
+                )));
+            }
         }
         sleep(topic.cluster.backoff().pause(failures)).await;
         failures += 1;
@@ -140,12 +197,24 @@ async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: 
     if let Some(broken) = topic.broken() {
         return Err(WriteError::Failed(broken));
     }
-    let own = (offset, digest(records.iter().map(|record| (record.key.as_slice(), record.value.as_deref()))));
-    Ok(if topic.progress.borrow().batches.contains(&own) { AppendOutcome::Written } else { AppendOutcome::Overtaken })
+    let own = (
+        offset,
+        digest(
+            records
+                .iter()
+                .map(|record| (record.key.as_slice(), record.value.as_deref())),
+        ),
+    );
+    Ok(if topic.progress.borrow().batches.contains(&own) {
+        AppendOutcome::Written
+    } else {
+        AppendOutcome::Overtaken
+    })
 }
 
 fn build_batch(stamp: EpochSequence, records: &[Record]) -> Result<Bytes, BatchError> {
-    let mut builder = BatchBuilder::new(Compression::None).producer(PRODUCER_ID, stamp.epoch, stamp.sequence);
+    let mut builder =
+        BatchBuilder::new(Compression::None).producer(PRODUCER_ID, stamp.epoch, stamp.sequence);
     let now = SystemClock::new().now_ms();
     for record in records {
         builder.append(now, Some(&record.key), record.value.as_deref(), &[])?;
@@ -157,16 +226,45 @@ fn build_batch(stamp: EpochSequence, records: &[Record]) -> Result<Bytes, BatchE
 async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, ClientError> {
     let (leader, _) = topic.cluster.leader(&topic.log.partition).await?;
     let connection = topic.cluster.connection(leader, Use::General).await?;
-    let version = connection.version_up_to::<ProduceRequest>(if topic.log.id.is_zero() { LAST_PRODUCE_WITH_NAMES } else { i16::MAX })?;
-    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.into()), ..Default::default() }];
+    let version = connection.version_up_to::<ProduceRequest>(if topic.log.id.is_zero() {
+        LAST_PRODUCE_WITH_NAMES
+    } else {
+        i16::MAX
+    })?;
+    let partition_data = vec![PartitionProduceData {
+        index: 0,
+        records: Some(batch.into()),
+        ..Default::default()
+    }];
     let data = match version > LAST_PRODUCE_WITH_NAMES {
-        true => TopicProduceData { topic_id: topic.log.id, partition_data, ..Default::default() },
-        false => TopicProduceData { name: topic.name().to_owned(), partition_data, ..Default::default() },
+        true => TopicProduceData {
+            topic_id: topic.log.id,
+            partition_data,
+            ..Default::default()
+        },
+        false => TopicProduceData {
+            name: topic.name().to_owned(),
+            partition_data,
+            ..Default::default()
+        },
     };
     let timeout_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX);
-    let response =
-        connection.send_at(&ProduceRequest { acks: -1, timeout_ms, topic_data: vec![data], ..Default::default() }, version).await?;
-    let partition = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+    let response = connection
+        .send_at(
+            &ProduceRequest {
+                acks: -1,
+                timeout_ms,
+                topic_data: vec![data],
+                ..Default::default()
+            },
+            version,
+        )
+        .await?;
+    let partition = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partition_responses)
+        .next();
     let partition = partition.ok_or(ErrorCode::UnknownServerError)?;
     ApiError::check(partition.error_code, partition.error_message)?;
     Ok(partition.base_offset)

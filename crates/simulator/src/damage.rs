@@ -58,12 +58,26 @@ impl Damage {
 
     /// Returns whether this is a bad block that no intact batch follows, at which recovery fails.
     pub(crate) fn is_unreadable_log_end(&self) -> bool {
-        let Some((block, directory)) = self.bad_block.as_ref().zip(self.path.parent()) else { return false };
-        let files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-        let last = files.filter(|path| path.extension().is_some_and(|it| it == "log")).max();
+        let Some((block, directory)) = self.bad_block.as_ref().zip(self.path.parent()) else {
+            return false;
+        };
+        let files = std::fs::read_dir(directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        let last = files
+            .filter(|path| path.extension().is_some_and(|it| it == "log"))
+            .max();
         let content = std::fs::read(&self.path).unwrap_or_default();
-        let intact = Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()).count();
-        let later = batches(&content).into_iter().take(intact).filter(|(bytes, _)| bytes.start >= block.position as usize + BLOCK_BYTES);
+        let intact = Batches::new(&content)
+            .map_while(Result::ok)
+            .take_while(|batch| batch.verify_crc().is_ok())
+            .count();
+        let later = batches(&content)
+            .into_iter()
+            .take(intact)
+            .filter(|(bytes, _)| bytes.start >= block.position as usize + BLOCK_BYTES);
         // Recovery cannot always tell one batch from a record's value.
         last.as_ref() == Some(&self.path) && later.count() < 2
     }
@@ -86,22 +100,45 @@ impl Damage {
 
 /// Returns a corrupted copy of `sound`: a zeroed block, a flipped bit, or a block or batch
 /// misplaced from elsewhere in `log`. Blocks are scaled down to suit the small files.
-pub(crate) fn corrupt(sound: &[u8], log: &[u8], has_checksums: bool, random: &mut Random) -> Vec<u8> {
+pub(crate) fn corrupt(
+    sound: &[u8],
+    log: &[u8],
+    has_checksums: bool,
+    random: &mut Random,
+) -> Vec<u8> {
     let mut damaged = sound.to_vec();
-    let (at, size) = (random.below(sound.len() as u64) as usize, pick(random, &[64, 128, 512]));
+    let (at, size) = (
+        random.below(sound.len() as u64) as usize,
+        pick(random, &[64, 128, 512]),
+    );
     let block = at / size * size..(at / size * size + size).min(sound.len());
     match random.below(if has_checksums { 4 } else { 2 }) {
         0 => damaged[block].fill(0),
         1 => {
-            let other = log.iter().cycle().skip(random.below((log.len() / size + 1) as u64) as usize * size);
-            damaged[block].iter_mut().zip(other).for_each(|(byte, other)| *byte = *other);
+            let other = log
+                .iter()
+                .cycle()
+                .skip(random.below((log.len() / size + 1) as u64) as usize * size);
+            damaged[block]
+                .iter_mut()
+                .zip(other)
+                .for_each(|(byte, other)| *byte = *other);
         }
         2 => damaged[at] ^= 1 << random.below(8),
         _ => {
-            if let Some((place, _)) = batches(sound).into_iter().find(|(place, _)| place.contains(&at)) {
-                let mut others: Vec<_> = batches(log).into_iter().filter(|(other, _)| other.len() == place.len()).collect();
+            if let Some((place, _)) = batches(sound)
+                .into_iter()
+                .find(|(place, _)| place.contains(&at))
+            {
+                let mut others: Vec<_> = batches(log)
+                    .into_iter()
+                    .filter(|(other, _)| other.len() == place.len())
+                    .collect();
                 random.shuffle(&mut others);
-                others.pop().into_iter().for_each(|(other, _)| damaged[place.clone()].copy_from_slice(&log[other]));
+                others
+                    .pop()
+                    .into_iter()
+                    .for_each(|(other, _)| damaged[place.clone()].copy_from_slice(&log[other]));
             }
         }
     }
@@ -114,7 +151,10 @@ pub(crate) fn batches(segment: &[u8]) -> Vec<(Range<usize>, RangeInclusive<i64>)
     let located = Batches::new(segment).map_while(Result::ok).map(|batch| {
         let start = end;
         end += batch.bytes().len();
-        (start..end, batch.header().base_offset..=batch.header().last_offset())
+        (
+            start..end,
+            batch.header().base_offset..=batch.header().last_offset(),
+        )
     });
     located.collect()
 }
@@ -124,10 +164,14 @@ pub(crate) fn batches(segment: &[u8]) -> Vec<(Range<usize>, RangeInclusive<i64>)
 pub(crate) fn damaged_range(sound: &[u8], damaged: &[u8]) -> Option<(usize, RangeInclusive<i64>)> {
     const LENGTH: Range<usize> = 8..12;
     const MAGIC_POSITION: usize = 16;
-    let hit: Vec<_> = batches(sound).into_iter().filter(|(place, _)| sound[place.clone()] != damaged[place.clone()]).collect();
+    let hit: Vec<_> = batches(sound)
+        .into_iter()
+        .filter(|(place, _)| sound[place.clone()] != damaged[place.clone()])
+        .collect();
     let ((first, from), (last, to)) = (hit.first()?, hit.last()?);
     let (was, is) = (&sound[first.clone()], &damaged[first.clone()]);
-    (was[LENGTH] != is[LENGTH] || was[MAGIC_POSITION..] != is[MAGIC_POSITION..]).then(|| (last.end, *from.start()..=*to.end()))
+    (was[LENGTH] != is[LENGTH] || was[MAGIC_POSITION..] != is[MAGIC_POSITION..])
+        .then(|| (last.end, *from.start()..=*to.end()))
 }
 
 #[cfg(test)]
@@ -141,19 +185,35 @@ mod tests {
     fn all_damage_to_a_segment_can_be_noticed_and_undone() {
         let batch = |offset: i64| {
             let mut batch = BatchBuilder::new(Compression::None).base_offset(offset);
-            batch.append(0, None, Some(&offset.to_be_bytes()), &[]).expect("appended");
+            batch
+                .append(0, None, Some(&offset.to_be_bytes()), &[])
+                .expect("appended");
             batch.finish_vec().expect("a batch")
         };
         let sound: Vec<u8> = (0..10).flat_map(batch).collect();
         let spoiled = (0..500).map(|seed| corrupt(&sound, &sound, true, &mut Random::new(seed)));
-        let made: Vec<_> = spoiled.filter_map(|content| Some((damaged_range(&sound, &content)?, content))).collect();
+        let made: Vec<_> = spoiled
+            .filter_map(|content| Some((damaged_range(&sound, &content)?, content)))
+            .collect();
         assert!(made.len() > 300, "{}", made.len());
         for ((end, offsets), mut content) in made {
-            let valid = Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());
-            let in_order = (0..).zip(valid).take_while(|(offset, batch)| batch.header().base_offset == *offset).count();
+            let valid = Batches::new(&content)
+                .map_while(Result::ok)
+                .take_while(|batch| batch.verify_crc().is_ok());
+            let in_order = (0..)
+                .zip(valid)
+                .take_while(|(offset, batch)| batch.header().base_offset == *offset)
+                .count();
             assert_eq!(in_order as i64, *offsets.start());
             let (path, damaged) = (PathBuf::from("0.log"), content[..end].to_vec());
-            let damage = Damage { part: FileKind::Segment, path, sound: sound[..end].to_vec(), damaged, offsets: None, bad_block: None };
+            let damage = Damage {
+                part: FileKind::Segment,
+                path,
+                sound: sound[..end].to_vec(),
+                damaged,
+                offsets: None,
+                bad_block: None,
+            };
             damage.undo(&damage.path, &mut content);
             assert_eq!(content, sound);
         }

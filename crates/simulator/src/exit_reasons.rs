@@ -21,10 +21,19 @@ pub(crate) const EXIT_MESSAGES: &[(&str, ExitCause)] = &[
     ("read-only file system", ExitCause::DiskFault),
     ("Input/output error", ExitCause::DiskFault),
     ("No space left on device", ExitCause::DiskFault),
-    ("no active controller could be reached", ExitCause::NoController),
-    ("the active controller has no space", ExitCause::FullController),
+    (
+        "no active controller could be reached",
+        ExitCause::NoController,
+    ),
+    (
+        "the active controller has no space",
+        ExitCause::FullController,
+    ),
     ("has the same node.id", ExitCause::SecondProcess),
-    ("is damaged or incomplete at offset", ExitCause::DamagedMetadata),
+    (
+        "is damaged or incomplete at offset",
+        ExitCause::DamagedMetadata,
+    ),
     ("without --standalone", ExitCause::WrongFormat),
 ];
 
@@ -33,7 +42,10 @@ mod tests {
     #[test]
     fn every_exit_reason_is_documented() {
         let page = include_str!("../../../docs/broker/troubleshooting.md");
-        let missing: Vec<_> = super::EXIT_MESSAGES.iter().filter(|(words, _)| !page.contains(&format!("`{words}`"))).collect();
+        let missing: Vec<_> = super::EXIT_MESSAGES
+            .iter()
+            .filter(|(words, _)| !page.contains(&format!("`{words}`")))
+            .collect();
         assert!(missing.is_empty(), "{missing:?}");
     }
 }

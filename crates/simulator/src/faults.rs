@@ -237,7 +237,13 @@ impl FaultRound {
     pub(crate) fn new(world: &mut World<'_>, old_disks: Vec<DiskImage>) -> FaultRound {
         let topic = &TOPICS[world.random.below(TOPICS.len() as u64) as usize];
         let partition = world.random.below(topic.partitions as u64) as i32;
-        let mut round = FaultRound { victim: 0, topic: topic.name, partition, old_disks, reverts: Vec::new() };
+        let mut round = FaultRound {
+            victim: 0,
+            topic: topic.name,
+            partition,
+            old_disks,
+            reverts: Vec::new(),
+        };
         round.victim = round.pick_machine(world);
         round
     }
@@ -250,46 +256,82 @@ impl FaultRound {
             _ => None,
         };
         let all = active_machines(world);
-        chosen.filter(|index| all.contains(index)).unwrap_or_else(|| pick(&mut world.random, &all))
+        chosen
+            .filter(|index| all.contains(index))
+            .unwrap_or_else(|| pick(&mut world.random, &all))
     }
 
     pub(crate) fn inject(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
-        let mut index = if world.random.one_in(4) { self.pick_machine(world) } else { self.victim };
+        let mut index = if world.random.one_in(4) {
+            self.pick_machine(world)
+        } else {
+            self.victim
+        };
         // Only the active controller can have an uncommitted metadata tail to truncate, and only a
         // controller can bootstrap another cluster.
-        if matches!(fault, Fault::Ambush(NodeActivity::Truncation | NodeActivity::Installation) | Fault::MissingDisk)
-            && world.random.one_in(2)
+        if matches!(
+            fault,
+            Fault::Ambush(NodeActivity::Truncation | NodeActivity::Installation)
+                | Fault::MissingDisk
+        ) && world.random.one_in(2)
         {
             index = active_controller(world).unwrap_or(index);
         }
         // Target the leader, since only it writes to the object store.
         if let Fault::Ambush(work @ (NodeActivity::Upload | NodeActivity::Expiry)) = fault {
-            index = leader_of(world, self.tiered_partition(world, work == NodeActivity::Expiry)).unwrap_or(index);
+            index = leader_of(
+                world,
+                self.tiered_partition(world, work == NodeActivity::Expiry),
+            )
+            .unwrap_or(index);
         }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
-        world.log_event("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
+        world.log_event(
+            "fault",
+            &format!(
+                "{fault:?} at node {host}, {}-{}",
+                self.topic, self.partition
+            ),
+        );
         let mut everybody = active_machines(world);
         world.random.shuffle(&mut everybody);
         everybody.shared_sort_by_key(|&other| other == index);
         let client = world.random.below(world.clients.len() as u64) as usize;
-        let topic = if may_delete_records(self.topic) { self.topic } else { pick(&mut world.random, &["compacted", "plain", "single"]) };
+        let topic = if may_delete_records(self.topic) {
+            self.topic
+        } else {
+            pick(&mut world.random, &["compacted", "plain", "single"])
+        };
         match fault {
             Fault::Kill | Fault::Stop | Fault::PowerCut => {
                 self.bring_down(world, fault, index)?;
                 if world.random.one_in(2) {
-                    world.machines[index].starts_at_ns = Some(world.kernel.now_ns + world.random.below(2 * SECOND));
+                    world.machines[index].starts_at_ns =
+                        Some(world.kernel.now_ns + world.random.below(2 * SECOND));
                 }
             }
             Fault::StopOthers => {
-                everybody.retain(|&other| other != index && world.plan.brokers.contains(&world.machines[other].node_id));
-                everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
+                everybody.retain(|&other| {
+                    other != index && world.plan.brokers.contains(&world.machines[other].node_id)
+                });
+                everybody
+                    .into_iter()
+                    .try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
             }
             Fault::StopAll => {
-                everybody.shared_sort_by_key(|&other| !world.plan.brokers.contains(&world.machines[other].node_id));
-                everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
+                everybody.shared_sort_by_key(|&other| {
+                    !world.plan.brokers.contains(&world.machines[other].node_id)
+                });
+                everybody
+                    .into_iter()
+                    .try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
             }
-            Fault::KillAll => everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Kill, other))?,
-            Fault::PowerCutAll => everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::PowerCut, other))?,
+            Fault::KillAll => everybody
+                .into_iter()
+                .try_for_each(|other| self.bring_down(world, Fault::Kill, other))?,
+            Fault::PowerCutAll => everybody
+                .into_iter()
+                .try_for_each(|other| self.bring_down(world, Fault::PowerCut, other))?,
             Fault::Pause => self.pause(world, world.machines[index].process()),
             Fault::ShortLife => {
                 self.bring_down(world, Fault::Stop, index)?;
@@ -298,22 +340,35 @@ impl FaultRound {
                 world.stop(index, STOP_TIMEOUT_NS)?;
             }
             Fault::Ambush(work) => self.trigger(world, index, work)?,
-            Fault::Twin | Fault::Successor => self.duplicate(world, index, fault == Fault::Successor)?,
+            Fault::Twin | Fault::Successor => {
+                self.duplicate(world, index, fault == Fault::Successor)?
+            }
             Fault::Disk(health) => self.fail_disk(world, index, health),
             Fault::StoragePause => pause_storage(world)?,
             Fault::BadDiskAtStart => {
                 self.bring_down(world, Fault::Stop, index)?;
-                let health = pick(&mut world.random, &[Health::ReadOnly, Health::Broken, Health::Full(0)]);
+                let health = pick(
+                    &mut world.random,
+                    &[Health::ReadOnly, Health::Broken, Health::Full(0)],
+                );
                 self.fail_disk(world, index, health);
                 world.start(index)?;
             }
-            Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
+            Fault::MissingDisk
+            | Fault::UnlistedDisk
+            | Fault::EmptyDisk
+            | Fault::OldDisk
+            | Fault::DeletedReplica => {
                 self.change_disk(world, index, fault)?;
             }
             Fault::EmptyDiskAfterCrash => {
-                everybody.iter().try_for_each(|&other| self.bring_down(world, Fault::Kill, other))?;
+                everybody
+                    .iter()
+                    .try_for_each(|&other| self.bring_down(world, Fault::Kill, other))?;
                 everybody.retain(|&other| other != index && !world.random.one_in(4));
-                everybody.into_iter().try_for_each(|other| world.start(other))?;
+                everybody
+                    .into_iter()
+                    .try_for_each(|other| world.start(other))?;
                 wait_random_time(world)?;
                 self.change_disk(world, index, Fault::EmptyDisk)?;
             }
@@ -323,49 +378,113 @@ impl FaultRound {
                 if world.random.one_in(3) {
                     self.bring_down(world, Fault::Kill, index)?;
                 }
-                let part = pick(&mut world.random, &[Segment, Segment, Segment, CoordinatorSegment, Index, ProducerSnapshot, Checkpoint]);
+                let part = pick(
+                    &mut world.random,
+                    &[
+                        Segment,
+                        Segment,
+                        Segment,
+                        CoordinatorSegment,
+                        Index,
+                        ProducerSnapshot,
+                        Checkpoint,
+                    ],
+                );
                 self.damage(world, index, part, true)?;
             }
             Fault::Isolation => self.cut(world, host, (1..=Host::MAX).collect(), true),
-            Fault::CutFromControllers => self.cut(world, host, world.plan.controllers.clone(), true),
-            Fault::OneWayCut if world.random.one_in(3) => self.cut(world, host, world.clients.iter().map(|it| it.host).collect(), false),
-            Fault::OneWayCut => self.cut(world, host, vec![world.machines[everybody[0]].host], false),
+            Fault::CutFromControllers => {
+                self.cut(world, host, world.plan.controllers.clone(), true)
+            }
+            Fault::OneWayCut if world.random.one_in(3) => self.cut(
+                world,
+                host,
+                world.clients.iter().map(|it| it.host).collect(),
+                false,
+            ),
+            Fault::OneWayCut => {
+                self.cut(world, host, vec![world.machines[everybody[0]].host], false)
+            }
             Fault::Firewall => {
-                let pairs: Vec<_> = world.plan.controllers.iter().map(|&controller| (controller, host)).collect();
+                let pairs: Vec<_> = world
+                    .plan
+                    .controllers
+                    .iter()
+                    .map(|&controller| (controller, host))
+                    .collect();
                 world.kernel.network.rejecting.extend(&pairs);
                 self.reverts.push(RevertAction::Connect(host, pairs));
             }
-            Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => self.stall(world, fault, host, client),
+            Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => {
+                self.stall(world, fault, host, client)
+            }
             Fault::Reassignment => {
-                let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, OFFSETS_TOPIC, "__transaction_state"]);
-                let topic = if world.plan.tiering.is_some() && world.random.one_in(6) { REMOTE_METADATA } else { topic };
-                world.reassign(topic, if topic == self.topic { self.partition } else { 0 }, node_id)?;
+                let topic = pick(
+                    &mut world.random,
+                    &[
+                        self.topic,
+                        self.topic,
+                        self.topic,
+                        OFFSETS_TOPIC,
+                        "__transaction_state",
+                    ],
+                );
+                let topic = if world.plan.tiering.is_some() && world.random.one_in(6) {
+                    REMOTE_METADATA
+                } else {
+                    topic
+                };
+                world.reassign(
+                    topic,
+                    if topic == self.topic {
+                        self.partition
+                    } else {
+                        0
+                    },
+                    node_id,
+                )?;
             }
             Fault::Move => self.move_replicas(world, index)?,
-            Fault::Compaction => drop(world.toggle_topic_config(topic, "cleanup.policy", "compact")?),
+            Fault::Compaction => {
+                drop(world.toggle_topic_config(topic, "cleanup.policy", "compact")?)
+            }
             Fault::Retention => drop(world.toggle_topic_config(topic, "retention.ms", "2000")?),
             Fault::DeleteRecords => world.delete_records(topic, 0, false)?,
             Fault::TopicMadeAgain => {
                 let tool = world.delete(topic)?;
                 world.run_until(2 * SECOND, |world| !world.kernel.is_running(tool))?;
-                TOPICS.iter().filter(|it| it.name == topic).try_for_each(|it| world.create(it).map(drop))?;
+                TOPICS
+                    .iter()
+                    .filter(|it| it.name == topic)
+                    .try_for_each(|it| world.create(it).map(drop))?;
             }
             Fault::Churn => drop(world.toggle_large_topic()?),
             Fault::Crowd => self.crowd(world, index)?,
-            Fault::PreferredElection | Fault::UncleanElection => drop(world.elect(fault == Fault::UncleanElection)?),
+            Fault::PreferredElection | Fault::UncleanElection => {
+                drop(world.elect(fault == Fault::UncleanElection)?)
+            }
             Fault::ClientKill => {
                 world.kill_client(client);
                 world.start_client(client)?;
             }
             Fault::ClientPause => self.pause(world, world.clients[client].process),
-            Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
+            Fault::ClientIsolation => self.cut(
+                world,
+                world.clients[client].host,
+                (1..=Host::MAX).collect(),
+                true,
+            ),
             Fault::MalformedBatches => world.run_once(Role::Forger, vec![(topic.to_owned(), 1)])?,
             Fault::Latecomer => world.run_once(Role::Latecomer, topics())?,
             Fault::Store(store_fault) => self.fail_store(world, store_fault, host)?,
             Fault::Tiering => switch_tiering(world, topic)?,
             Fault::Copying => {
                 let (topic, _) = self.tiered_partition(world, false);
-                let mode = if world.is_config_enabled(topic, "remote.log.copy.disable") { TierMode::On } else { TierMode::ReadOnly };
+                let mode = if world.is_config_enabled(topic, "remote.log.copy.disable") {
+                    TierMode::On
+                } else {
+                    TierMode::ReadOnly
+                };
                 world.tier(topic, mode)?;
             }
             Fault::RetentionBytes | Fault::DeleteRemoteRecords => self.expire(world, fault)?,
@@ -374,8 +493,15 @@ impl FaultRound {
                 self.elect_stale_replica(world, topic, partition)?;
             }
             Fault::Laggards => {
-                let readers: Vec<_> = world.clients.iter().filter(|it| it.role != Role::Writer).map(|it| it.process).collect();
-                readers.into_iter().for_each(|process| self.pause(world, process));
+                let readers: Vec<_> = world
+                    .clients
+                    .iter()
+                    .filter(|it| it.role != Role::Writer)
+                    .map(|it| it.process)
+                    .collect();
+                readers
+                    .into_iter()
+                    .for_each(|process| self.pause(world, process));
                 await_offload(world, (INPUT_TOPIC, 0))?;
             }
             Fault::StaleList => {
@@ -388,24 +514,41 @@ impl FaultRound {
 
     /// Returns the round's target partition if tiered, or else one from a normally tiered topic.
     fn tiered_partition(&self, world: &World<'_>, loses_records: bool) -> (&'static str, i32) {
-        let fits = world.is_config_enabled(self.topic, "remote.storage.enable") && (may_delete_records(self.topic) || !loses_records);
-        if fits { (self.topic, self.partition) } else { ("plain", 0) }
+        let fits = world.is_config_enabled(self.topic, "remote.storage.enable")
+            && (may_delete_records(self.topic) || !loses_records);
+        if fits {
+            (self.topic, self.partition)
+        } else {
+            ("plain", 0)
+        }
     }
 
     /// Triggers the deletion of remote segments, or reverts a setting that does.
     fn expire(&self, world: &mut World<'_>, how: Fault) -> Result<()> {
         let (topic, partition) = self.tiered_partition(world, true);
         match how {
-            Fault::Retention => world.toggle_topic_config(topic, "retention.ms", "12000").map(drop),
-            Fault::RetentionBytes => world.toggle_topic_config(topic, "retention.bytes", "4000").map(drop),
+            Fault::Retention => world
+                .toggle_topic_config(topic, "retention.ms", "12000")
+                .map(drop),
+            Fault::RetentionBytes => world
+                .toggle_topic_config(topic, "retention.bytes", "4000")
+                .map(drop),
             _ => world.delete_records(topic, partition, true),
         }
     }
 
     /// Injects an object store fault, and provokes requests that hit it.
-    fn fail_store(&mut self, world: &mut World<'_>, store_fault: StoreFault, host: Host) -> Result<()> {
-        let illness =
-            ActiveFault { store_fault, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
+    fn fail_store(
+        &mut self,
+        world: &mut World<'_>,
+        store_fault: StoreFault,
+        host: Host,
+    ) -> Result<()> {
+        let illness = ActiveFault {
+            store_fault,
+            one_in: pick(&mut world.random, &[1, 2, 5]),
+            only_for: world.random.one_in(4).then_some(host),
+        };
         world.log_event("fault", &format!("{illness:?}"));
         world.store.illnesses.push(illness);
         world.checker.store_was_disturbed = true;
@@ -426,7 +569,12 @@ impl FaultRound {
 
     /// Once or twice, elects a replica that lags behind remote storage. The partition is first
     /// reduced to two replicas, so that the quorum survives losing each in turn.
-    fn elect_stale_replica(&mut self, world: &mut World<'_>, topic: &str, partition: i32) -> Result<()> {
+    fn elect_stale_replica(
+        &mut self,
+        world: &mut World<'_>,
+        topic: &str,
+        partition: i32,
+    ) -> Result<()> {
         let mut pair = world.plan.brokers.clone();
         world.random.shuffle(&mut pair);
         pair.shared_sort_by_key(|id| world.plan.controllers.contains(id));
@@ -436,18 +584,29 @@ impl FaultRound {
         world.min_isr_changes.insert(topic.to_owned());
         world.run_for(2 * SECOND)?;
         let image = world.checker.image();
-        let machines: Vec<usize> = pair.iter().filter_map(|&id| find_registered_machine(&world.machines, &image, id.into())).collect();
-        let [mut stale, mut fresh] = machines[..] else { return Ok(()) };
+        let machines: Vec<usize> = pair
+            .iter()
+            .filter_map(|&id| find_registered_machine(&world.machines, &image, id.into()))
+            .collect();
+        let [mut stale, mut fresh] = machines[..] else {
+            return Ok(());
+        };
         for _ in 0..=world.random.below(2) {
             self.lag_behind_remote_storage(world, stale)?;
             self.bring_down(world, Fault::Kill, fresh)?;
             world.start(stale)?;
-            world.run_until(10 * SECOND, |world| world.machines[stale].is_ready() && leader_of(world, (topic, partition)).is_none())?;
+            world.run_until(10 * SECOND, |world| {
+                world.machines[stale].is_ready() && leader_of(world, (topic, partition)).is_none()
+            })?;
             world.elect(true)?;
-            world.run_until(3 * SECOND, |world| leader_of(world, (topic, partition)).is_some())?;
+            world.run_until(3 * SECOND, |world| {
+                leader_of(world, (topic, partition)).is_some()
+            })?;
             (stale, fresh) = (fresh, stale);
         }
-        world.set(topic, &format!("min.insync.replicas={MIN_INSYNC_REPLICAS}")).map(drop)
+        world
+            .set(topic, &format!("min.insync.replicas={MIN_INSYNC_REPLICAS}"))
+            .map(drop)
     }
 
     /// Checks the cluster's availability while the current faults persist.
@@ -455,43 +614,82 @@ impl FaultRound {
         let suspects: Vec<Host> = self
             .reverts
             .iter()
-            .filter_map(|suggested_fix| if let RevertAction::Connect(host, _) = suggested_fix { Some(*host) } else { None })
+            .filter_map(|suggested_fix| {
+                if let RevertAction::Connect(host, _) = suggested_fix {
+                    Some(*host)
+                } else {
+                    None
+                }
+            })
             .collect();
         service::probe_availability(world, &suspects, duration_ns)
     }
 
     /// Corrupts a file, and usually makes the cluster read it.
-    fn damage(&mut self, world: &mut World<'_>, index: usize, part: FileKind, is_unreadable: bool) -> Result<()> {
+    fn damage(
+        &mut self,
+        world: &mut World<'_>,
+        index: usize,
+        part: FileKind,
+        is_unreadable: bool,
+    ) -> Result<()> {
         let image = world.checker.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
         if part == FileKind::CoordinatorSegment {
-            let mut all =
-                vec![(OFFSETS_TOPIC, 0), (OFFSETS_TOPIC, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
+            let mut all = vec![
+                (OFFSETS_TOPIC, 0),
+                (OFFSETS_TOPIC, 1),
+                ("__transaction_state", 0),
+                ("__share_group_state", 0),
+                (REMOTE_METADATA, 0),
+            ];
             all.retain(|(name, _)| image.topics.topic(name).is_some());
             if !all.is_empty() {
                 (topic, partition) = pick(&mut world.random, &all);
             }
         }
-        let Some(state) = image.topics.topic(topic).and_then(|it| it.partition(partition)) else { return Ok(()) };
+        let Some(state) = image
+            .topics
+            .topic(topic)
+            .and_then(|it| it.partition(partition))
+        else {
+            return Ok(());
+        };
         let machine_of = |id: &i32| find_registered_machine(&world.machines, &image, *id);
         let leader = machine_of(&state.leader);
-        let heir = state.replicas.iter().find(|id| **id != state.leader && state.isr.contains(id)).and_then(machine_of);
+        let heir = state
+            .replicas
+            .iter()
+            .find(|id| **id != state.leader && state.isr.contains(id))
+            .and_then(machine_of);
         let hands_over = part != FileKind::Metadata && world.random.one_in(2);
-        let mut candidates: Vec<usize> = heir.filter(|_| hands_over).into_iter().chain([index]).collect();
+        let mut candidates: Vec<usize> = heir
+            .filter(|_| hands_over)
+            .into_iter()
+            .chain([index])
+            .collect();
         candidates.extend(state.replicas.iter().filter_map(machine_of));
         for index in candidates {
-            if world.machines[index].is_retired || !world.damage(index, part, is_unreadable, topic, partition)? {
+            if world.machines[index].is_retired
+                || !world.damage(index, part, is_unreadable, topic, partition)?
+            {
                 continue;
             }
-            self.reverts.extend((part == FileKind::Metadata).then_some(RevertAction::Restore(index)));
+            self.reverts
+                .extend((part == FileKind::Metadata).then_some(RevertAction::Restore(index)));
             // Read right away, or startup or the scrubber would nearly always find the corruption
             // first.
             if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
                 self.watch(world, 0)?;
             }
-            return match (leader.filter(|&leader| hands_over && leader != index), world.random.below(6)) {
+            return match (
+                leader.filter(|&leader| hands_over && leader != index),
+                world.random.below(6),
+            ) {
                 (Some(leader), _) => self.bring_down(world, Fault::Stop, leader),
-                (_, 0) if part.is_segment() => world.reassign(topic, partition, world.machines[index].node_id),
+                (_, 0) if part.is_segment() => {
+                    world.reassign(topic, partition, world.machines[index].node_id)
+                }
                 (_, 1) if part.is_segment() => world.move_replicas(index, &[(topic, partition)]),
                 (_, 2) => Ok(()),
                 _ => {
@@ -506,13 +704,25 @@ impl FaultRound {
 
     /// Makes a broker lead many partitions, produces to them, and often then stops the broker.
     fn crowd(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
-        let leader = |world: &World<'_>| Some(world.checker.image().topics.topic(WIDE_TOPIC)?.partition(0)?.leader);
+        let leader = |world: &World<'_>| {
+            Some(
+                world
+                    .checker
+                    .image()
+                    .topics
+                    .topic(WIDE_TOPIC)?
+                    .partition(0)?
+                    .leader,
+            )
+        };
         if leader(world).is_none() {
             world.crowd(world.machines[index].node_id)?;
             world.run_until(2 * SECOND, |world| leader(world).is_some())?;
         }
         self.watch(world, 0)?;
-        match leader(world).and_then(|id| find_registered_machine(&world.machines, &world.checker.image(), id)) {
+        match leader(world)
+            .and_then(|id| find_registered_machine(&world.machines, &world.checker.image(), id))
+        {
             Some(index) if world.random.one_in(2) => self.bring_down(world, Fault::Stop, index),
             _ => Ok(()),
         }
@@ -529,7 +739,9 @@ impl FaultRound {
     }
 
     fn pause(&mut self, world: &mut World<'_>, process: Option<ProcessId>) {
-        process.into_iter().for_each(|process| world.kernel.set_paused(process, true));
+        process
+            .into_iter()
+            .for_each(|process| world.kernel.set_paused(process, true));
         self.reverts.extend(process.map(RevertAction::Resume));
     }
 
@@ -542,17 +754,29 @@ impl FaultRound {
                 let how = if work == NodeActivity::Stop {
                     Fault::Stop
                 } else {
-                    pick(&mut world.random, &[Fault::Stop, Fault::Kill, Fault::PowerCut])
+                    pick(
+                        &mut world.random,
+                        &[Fault::Stop, Fault::Kill, Fault::PowerCut],
+                    )
                 };
                 self.bring_down(world, how, index)?;
             }
             NodeActivity::Truncation | NodeActivity::Installation => {
                 // Isolate the node from other nodes but not from clients, so it appends
                 // unreplicated records.
-                self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
+                self.cut(
+                    world,
+                    world.machines[index].host,
+                    world.machines.iter().map(|machine| machine.host).collect(),
+                    true,
+                );
                 // The leader chooses between truncating a divergent tail and a snapshot.
                 if work == NodeActivity::Truncation {
-                    world.triggers.push(FaultTrigger::new(index, NodeActivity::Installation, &mut world.random));
+                    world.triggers.push(FaultTrigger::new(
+                        index,
+                        NodeActivity::Installation,
+                        &mut world.random,
+                    ));
                 }
                 if world.random.one_in(4) {
                     world.toggle_large_topic()?;
@@ -564,22 +788,38 @@ impl FaultRound {
             NodeActivity::Move => self.move_replicas(world, index)?,
             NodeActivity::Snapshot => drop(world.toggle_large_topic()?),
             NodeActivity::Expiry => {
-                let how = pick(&mut world.random, &[Fault::Retention, Fault::RetentionBytes, Fault::DeleteRemoteRecords]);
+                let how = pick(
+                    &mut world.random,
+                    &[
+                        Fault::Retention,
+                        Fault::RetentionBytes,
+                        Fault::DeleteRemoteRecords,
+                    ],
+                );
                 self.expire(world, how)?;
             }
             NodeActivity::Rebuild => {
                 self.lag_behind_remote_storage(world, index)?;
                 world.start(index)?;
             }
-            NodeActivity::Roll | NodeActivity::Compaction | NodeActivity::Deletion | NodeActivity::Upload => {}
+            NodeActivity::Roll
+            | NodeActivity::Compaction
+            | NodeActivity::Deletion
+            | NodeActivity::Upload => {}
         }
         Ok(())
     }
 
     /// Moves the round's partition, or all workload partitions, to another disk.
     fn move_replicas(&self, world: &mut World<'_>, index: usize) -> Result<()> {
-        let all = TOPICS.iter().flat_map(|topic| (0..topic.partitions).map(|partition| (topic.name, partition)));
-        let chosen: Vec<_> = if world.random.one_in(2) { all.collect() } else { vec![(self.topic, self.partition)] };
+        let all = TOPICS
+            .iter()
+            .flat_map(|topic| (0..topic.partitions).map(|partition| (topic.name, partition)));
+        let chosen: Vec<_> = if world.random.one_in(2) {
+            all.collect()
+        } else {
+            vec![(self.topic, self.partition)]
+        };
         world.move_replicas(index, &chosen)
     }
 
@@ -588,24 +828,49 @@ impl FaultRound {
         let is_free = |&other: &usize| {
             let id = world.machines[other].node_id;
             !world.plan.controllers.contains(&id)
-                && active_machines(world).iter().filter(|&&it| world.machines[it].node_id == id).count() == 1
+                && active_machines(world)
+                    .iter()
+                    .filter(|&&it| world.machines[it].node_id == id)
+                    .count()
+                    == 1
         };
-        let Some(index) = [index].into_iter().chain(active_machines(world)).find(is_free) else { return Ok(()) };
+        let Some(index) = [index]
+            .into_iter()
+            .chain(active_machines(world))
+            .find(is_free)
+        else {
+            return Ok(());
+        };
         if replaces {
             self.pause(world, world.machines[index].process());
             world.run_for(4 * SECOND)?;
         }
-        world.checker.note_data_loss(world.machines[index].id(), DataLoss::Noticed);
-        let twin = world.add_machine(20 + world.machines.len() as Host, world.machines[index].node_id)?;
+        world
+            .checker
+            .note_data_loss(world.machines[index].id(), DataLoss::Noticed);
+        let twin = world.add_machine(
+            20 + world.machines.len() as Host,
+            world.machines[index].node_id,
+        )?;
         world.start(twin)
     }
 
     /// Picks a disk index, usually that of the disk with the round's partition.
     fn disk(&self, world: &mut World<'_>, index: usize) -> usize {
         let machine = &world.machines[index];
-        let has_it = |log_dir: std::path::PathBuf| log_dir.join(format!("{}-{}", self.topic, self.partition)).exists();
-        let with_partition = machine.log_dirs().into_iter().position(has_it).map(|at| machine.data_disks[at]);
-        with_partition.filter(|_| !world.random.one_in(3)).unwrap_or_else(|| world.random.below(machine.disks.len() as u64) as usize)
+        let has_it = |log_dir: std::path::PathBuf| {
+            log_dir
+                .join(format!("{}-{}", self.topic, self.partition))
+                .exists()
+        };
+        let with_partition = machine
+            .log_dirs()
+            .into_iter()
+            .position(has_it)
+            .map(|at| machine.data_disks[at]);
+        with_partition
+            .filter(|_| !world.random.one_in(3))
+            .unwrap_or_else(|| world.random.below(machine.disks.len() as u64) as usize)
     }
 
     fn fail_disk(&mut self, world: &mut World<'_>, index: usize, health: Health) {
@@ -616,7 +881,11 @@ impl FaultRound {
 
     /// Modifies a disk's content while its node is down.
     fn change_disk(&mut self, world: &mut World<'_>, index: usize, fault: Fault) -> Result<()> {
-        let place = if fault == Fault::MissingDisk && world.random.one_in(3) { 0 } else { self.disk(world, index) };
+        let place = if fault == Fault::MissingDisk && world.random.one_in(3) {
+            0
+        } else {
+            self.disk(world, index)
+        };
         let machine = &world.machines[index];
         let (disk, id) = (machine.disks[place], machine.id());
         let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
@@ -638,10 +907,15 @@ impl FaultRound {
             Fault::MissingDisk => {
                 // Sometimes unmount all disks, which is harder for a node to detect than one
                 // missing disk.
-                let places = if world.random.one_in(2) { 0..world.machines[index].disks.len() } else { place..place + 1 };
+                let places = if world.random.one_in(2) {
+                    0..world.machines[index].disks.len()
+                } else {
+                    place..place + 1
+                };
                 for place in places {
                     let disk = &mut world.kernel.disks[world.machines[index].disks[place]];
-                    self.reverts.push(RevertAction::Mount(index, place, disk.image()?));
+                    self.reverts
+                        .push(RevertAction::Mount(index, place, disk.image()?));
                     disk.restore(&DiskImage::default())?;
                     world.machines[index].missing_disks.insert(place);
                 }
@@ -649,7 +923,9 @@ impl FaultRound {
             }
             Fault::UnlistedDisk => {
                 world.checker.on_log_dir_removed(id);
-                world.machines[index].data_disks.retain(|&other| other != place);
+                world.machines[index]
+                    .data_disks
+                    .retain(|&other| other != place);
                 world.configure(index)?;
                 self.reverts.push(RevertAction::List(index, place));
             }
@@ -663,9 +939,13 @@ impl FaultRound {
                 world.kernel.disks[disk].restore(&self.old_disks[disk])?;
             }
             _ => {
-                world.checker.mark_replica_damaged(id, self.topic, self.partition);
+                world
+                    .checker
+                    .mark_replica_damaged(id, self.topic, self.partition);
                 world.checker.stopped_cleanly.remove(&id);
-                let directory = world.kernel.disks[disk].root.join(format!("data/{}-{}", self.topic, self.partition));
+                let directory = world.kernel.disks[disk]
+                    .root
+                    .join(format!("data/{}-{}", self.topic, self.partition));
                 if directory.exists() {
                     std::fs::remove_dir_all(directory)?;
                     let image = world.kernel.disks[disk].image()?;
@@ -673,30 +953,58 @@ impl FaultRound {
                 }
             }
         }
-        if world.random.one_in(3) { Ok(()) } else { world.start(index) }
+        if world.random.one_in(3) {
+            Ok(())
+        } else {
+            world.start(index)
+        }
     }
 
     fn cut(&mut self, world: &mut World<'_>, host: Host, others: Vec<Host>, is_both_ways: bool) {
         world.checker.store_was_disturbed |= others.contains(&STORE);
         let others = others.into_iter().filter(|&other| other != host);
-        let pairs: Vec<_> =
-            others.flat_map(|other| [(host, other), (other, host)].into_iter().take(1 + usize::from(is_both_ways))).collect();
+        let pairs: Vec<_> = others
+            .flat_map(|other| {
+                [(host, other), (other, host)]
+                    .into_iter()
+                    .take(1 + usize::from(is_both_ways))
+            })
+            .collect();
         world.kernel.network.cut.extend(&pairs);
         self.reverts.push(RevertAction::Connect(host, pairs));
     }
 
     fn stall(&mut self, world: &mut World<'_>, fault: Fault, host: Host, client: usize) {
-        let sender = if world.random.one_in(2) { host } else { world.clients[client].host };
+        let sender = if world.random.one_in(2) {
+            host
+        } else {
+            world.clients[client].host
+        };
         let only_controllers = world.random.one_in(3);
         let mut chosen = world.kernel.network.connections();
         chosen.retain(|connection| match fault {
-            Fault::LateAnswers if world.clients.iter().any(|client| client.host == connection.from) => connection.to == host,
+            Fault::LateAnswers
+                if world
+                    .clients
+                    .iter()
+                    .any(|client| client.host == connection.from) =>
+            {
+                connection.to == host
+            }
             Fault::LateAnswers => connection.to == host && only_controllers,
             Fault::LateRequests => connection.from == sender && world.random.one_in(2),
-            _ if only_controllers => connection.from == host && connection.port == CONTROLLER_PORT && world.random.one_in(2),
+            _ if only_controllers => {
+                connection.from == host
+                    && connection.port == CONTROLLER_PORT
+                    && world.random.one_in(2)
+            }
             _ => [connection.from, connection.to].contains(&host) && world.random.one_in(3),
         });
-        let until_ns = if fault == Fault::SilentConnections { u64::MAX } else { world.kernel.now_ns + world.random.below(12 * SECOND) };
+        let until_ns = if fault == Fault::SilentConnections {
+            u64::MAX
+        } else {
+            world.kernel.now_ns + world.random.below(12 * SECOND)
+        };
         world.checker.store_was_disturbed |= chosen.iter().any(|connection| connection.to == STORE);
         for connection in &chosen {
             if fault != Fault::LateAnswers {
@@ -715,31 +1023,56 @@ impl FaultRound {
         if self.reverts.is_empty() {
             return Ok(());
         }
-        match self.reverts.swap_remove(world.random.below(self.reverts.len() as u64) as usize) {
+        match self
+            .reverts
+            .swap_remove(world.random.below(self.reverts.len() as u64) as usize)
+        {
             RevertAction::Start(index) => world.start(index)?,
             RevertAction::Resume(process) => {
                 world.log_event("cure", "a paused process wakes up");
                 world.kernel.set_paused(process, false);
             }
             RevertAction::Repair(index, place) => {
-                world.log_event("cure", &format!("disk {place} of node {} works again", world.machines[index].host));
+                world.log_event(
+                    "cure",
+                    &format!(
+                        "disk {place} of node {} works again",
+                        world.machines[index].host
+                    ),
+                );
                 world.repair_disk(index, place);
             }
             RevertAction::Mount(index, place, image) => {
                 self.bring_down(world, Fault::Stop, index)?;
-                world.log_event("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
+                world.log_event(
+                    "cure",
+                    &format!(
+                        "disk {place} of node {} is mounted",
+                        world.machines[index].host
+                    ),
+                );
                 world.kernel.disks[world.machines[index].disks[place]].restore(&image)?;
                 world.machines[index].missing_disks.remove(&place);
             }
             RevertAction::List(index, place) => {
                 self.bring_down(world, Fault::Stop, index)?;
-                world.log_event("cure", &format!("disk {place} of node {} is in log.dirs again", world.machines[index].host));
+                world.log_event(
+                    "cure",
+                    &format!(
+                        "disk {place} of node {} is in log.dirs again",
+                        world.machines[index].host
+                    ),
+                );
                 world.machines[index].data_disks.push(place);
                 world.machines[index].data_disks.sort_unstable();
-                world.checker.stopped_cleanly.remove(&world.machines[index].id());
+                world
+                    .checker
+                    .stopped_cleanly
+                    .remove(&world.machines[index].id());
                 world.configure(index)?;
             }
-            RevertAction::Restore(index) => world.undo_damage(|_, of, damage| of == index && damage.part == FileKind::Metadata)?,
+            RevertAction::Restore(index) => world
+                .undo_damage(|_, of, damage| of == index && damage.part == FileKind::Metadata)?,
             RevertAction::Connect(_, pairs) => {
                 world.log_event("cure", "a link works again");
                 for pair in pairs {
@@ -748,10 +1081,15 @@ impl FaultRound {
                 }
             }
             RevertAction::Store(illness) => {
-                world.log_event("cure", &format!("the store is rid of {:?}", illness.store_fault));
+                world.log_event(
+                    "cure",
+                    &format!("the store is rid of {:?}", illness.store_fault),
+                );
                 world.store.illnesses.retain(|other| *other != illness);
             }
-            RevertAction::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
+            RevertAction::Reset(connections) => connections
+                .into_iter()
+                .for_each(|connection| world.kernel.network.reset(connection)),
         }
         Ok(())
     }
@@ -763,20 +1101,34 @@ impl FaultRound {
         if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
             return Ok(());
         }
-        world.log_event("fault", &format!("the voter {} gets new disks", world.machines[index].host));
-        world.checker.note_data_loss(world.machines[index].id(), DataLoss::Noticed);
+        world.log_event(
+            "fault",
+            &format!("the voter {} gets new disks", world.machines[index].host),
+        );
+        world
+            .checker
+            .note_data_loss(world.machines[index].id(), DataLoss::Noticed);
         if world.random.one_in(2) {
             world.log_event("fault", "all nodes crash first");
             let everybody = active_machines(world);
             everybody.iter().for_each(|&other| world.kill(other));
-            everybody.into_iter().filter(|&other| other != index).try_for_each(|other| world.start(other))?;
+            everybody
+                .into_iter()
+                .filter(|&other| other != index)
+                .try_for_each(|other| world.start(other))?;
         }
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
-        for format in [FormatMode::Standalone, FormatMode::Joining].into_iter().skip(usize::from(!is_mistaken)) {
+        for format in [FormatMode::Standalone, FormatMode::Joining]
+            .into_iter()
+            .skip(usize::from(!is_mistaken))
+        {
             world.kill(index);
             // Let the other voters replicate all committed records before the wiped voter can vote.
             world.run_for(8 * SECOND)?;
-            world.machines[index].disks.iter().try_for_each(|&disk| world.kernel.disks[disk].restore(&DiskImage::default()))?;
+            world.machines[index]
+                .disks
+                .iter()
+                .try_for_each(|&disk| world.kernel.disks[disk].restore(&DiskImage::default()))?;
             world.machines[index].is_misformatted = format == FormatMode::Standalone;
             world.format(index, format)?;
             world.start(index)?;
@@ -787,12 +1139,29 @@ impl FaultRound {
 }
 
 fn pause_storage(world: &mut World<'_>) -> Result<()> {
-    let (least_ns, spread_ns) = pick(&mut world.random, &[(0, SECOND), (SECOND, 8 * SECOND), (31 * SECOND, 15 * SECOND)]);
+    let (least_ns, spread_ns) = pick(
+        &mut world.random,
+        &[
+            (0, SECOND),
+            (SECOND, 8 * SECOND),
+            (31 * SECOND, 15 * SECOND),
+        ],
+    );
     let duration_ns = least_ns + world.random.below(spread_ns);
-    let health = |world: &World<'_>, (index, place): (usize, usize)| world.kernel.disks[world.machines[index].disks[place]].health;
-    let all = world.machines.iter().enumerate().flat_map(|(index, machine)| (0..machine.disks.len()).map(move |place| (index, place)));
-    let mut disks: Vec<_> = all.filter(|&disk| health(world, disk) == Health::Good).collect();
-    disks.iter().for_each(|&(index, place)| world.fail_disk(index, place, Health::Hung));
+    let health = |world: &World<'_>, (index, place): (usize, usize)| {
+        world.kernel.disks[world.machines[index].disks[place]].health
+    };
+    let all = world
+        .machines
+        .iter()
+        .enumerate()
+        .flat_map(|(index, machine)| (0..machine.disks.len()).map(move |place| (index, place)));
+    let mut disks: Vec<_> = all
+        .filter(|&disk| health(world, disk) == Health::Good)
+        .collect();
+    disks
+        .iter()
+        .for_each(|&(index, place)| world.fail_disk(index, place, Health::Hung));
     world.run_for(duration_ns)?;
     // A crash point may have failed a disk meanwhile.
     disks.retain(|&disk| health(world, disk) == Health::Hung);
@@ -800,15 +1169,35 @@ fn pause_storage(world: &mut World<'_>) -> Result<()> {
         world.repair_disk(index, place);
     }
     world.log_event("cure", "the storage works again");
-    world.checker.record_coverage(if duration_ns > 30 * SECOND { "long pauses of all disks" } else { "short pauses of all disks" });
+    world.checker.record_coverage(if duration_ns > 30 * SECOND {
+        "long pauses of all disks"
+    } else {
+        "short pauses of all disks"
+    });
     Ok(())
 }
 
 /// Waits for a partition to offload its next few records to remote storage.
 fn await_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Result<()> {
-    let Some(key) = world.checker.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
+    let Some(key) = world
+        .checker
+        .image()
+        .topics
+        .topic(topic)
+        .map(|it| (it.id, partition))
+    else {
+        return Ok(());
+    };
     let end = world.checker.offset_after(key, true).unwrap_or(0);
-    world.run_until(20 * SECOND, |world| world.checker.offloaded().get(&key).is_some_and(|offsets| offsets.end > end + 3)).map(drop)
+    world
+        .run_until(20 * SECOND, |world| {
+            world
+                .checker
+                .offloaded()
+                .get(&key)
+                .is_some_and(|offsets| offsets.end > end + 3)
+        })
+        .map(drop)
 }
 
 fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
@@ -827,15 +1216,24 @@ fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
 
 fn leader_of(world: &World<'_>, (topic, partition): (&str, i32)) -> Option<usize> {
     let image = world.checker.image();
-    find_registered_machine(&world.machines, &image, image.topics.topic(topic)?.partition(partition)?.leader)
+    find_registered_machine(
+        &world.machines,
+        &image,
+        image.topics.topic(topic)?.partition(partition)?.leader,
+    )
 }
 
 fn active_controller(world: &World<'_>) -> Option<usize> {
-    world.machines.iter().position(|machine| Some(machine.id()) == world.checker.active_controller())
+    world
+        .machines
+        .iter()
+        .position(|machine| Some(machine.id()) == world.checker.active_controller())
 }
 
 pub(crate) fn active_machines(world: &World<'_>) -> Vec<usize> {
-    (0..world.machines.len()).filter(|&index| !world.machines[index].is_retired).collect()
+    (0..world.machines.len())
+        .filter(|&index| !world.machines[index].is_retired)
+        .collect()
 }
 
 /// Waits either briefly or for longer than a session timeout.

@@ -18,7 +18,8 @@ use crate::checker::balancer::find_throttle;
 use crate::checker::segments::list_dir;
 use crate::damage::FileKind;
 use crate::faults::{
-    BACKGROUND_FAULTS, FAULTS, Fault, FaultRound, RevertAction, STOP_TIMEOUT_NS, TIER_FAULTS, active_machines, wait_random_time,
+    BACKGROUND_FAULTS, FAULTS, Fault, FaultRound, RevertAction, STOP_TIMEOUT_NS, TIER_FAULTS,
+    active_machines, wait_random_time,
 };
 use crate::kernel::disk::{DiskImage, Health};
 use crate::kernel::{MILLISECOND, SECOND};
@@ -41,10 +42,17 @@ pub(crate) fn runs_for_all_fault_pairs() -> u64 {
     (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
 }
 
-pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<Fault>) -> Result<()> {
+pub(crate) fn run_simulation(
+    world: &mut World<'_>,
+    seed: u64,
+    rounds: u64,
+    focus: Option<Fault>,
+) -> Result<()> {
     bootstrap(world)?;
     let mut old_disks = copy_disks(world)?;
-    let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, BACKGROUND_FAULTS)).collect();
+    let habits: Vec<_> = (0..world.random.below(4))
+        .map(|_| pick(&mut world.random, BACKGROUND_FAULTS))
+        .collect();
     let answers_late = world.random.one_in(3);
     for number in 0..rounds {
         let mut round = FaultRound::new(world, old_disks.clone());
@@ -55,10 +63,16 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
         // A stride coprime to the number of fault pairs visits every pair, in a scattered order.
         let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
         let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
-        let (count, more) =
-            if world.plan.tiering.is_some() { (1 + world.random.below(3), TIER_FAULTS) } else { (world.random.below(4), FAULTS) };
+        let (count, more) = if world.plan.tiering.is_some() {
+            (1 + world.random.below(3), TIER_FAULTS)
+        } else {
+            (world.random.below(4), FAULTS)
+        };
         for _ in 0..count {
-            faults.insert(world.random.below(faults.len() as u64 + 1) as usize, pick(&mut world.random, more));
+            faults.insert(
+                world.random.below(faults.len() as u64 + 1) as usize,
+                pick(&mut world.random, more),
+            );
         }
         if let Some(fault) = focus {
             faults.insert(world.random.below(faults.len() as u64 + 1) as usize, fault);
@@ -75,7 +89,9 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
                 // timeout fires.
                 Fault::Disk(Health::Hung) => round.watch(world, 6 * SECOND)?,
                 Fault::StoragePause => round.watch(world, 0)?,
-                Fault::Damage(_) | Fault::BadBlock if !world.random.one_in(3) => round.watch(world, 0)?,
+                Fault::Damage(_) | Fault::BadBlock if !world.random.one_in(3) => {
+                    round.watch(world, 0)?
+                }
                 _ if world.random.one_in(4) => round.watch(world, 0)?,
                 _ => {}
             }
@@ -94,7 +110,13 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
             // Prefer long network partitions, because an isolated node serves stale data, and long
             // object store faults, which must outlast retention and grace periods.
             if let [last] = &round.reverts[..]
-                && world.random.one_in(if matches!(last, RevertAction::Connect(..) | RevertAction::Store(_)) { 2 } else { 10 })
+                && world.random.one_in(
+                    if matches!(last, RevertAction::Connect(..) | RevertAction::Store(_)) {
+                        2
+                    } else {
+                        10
+                    },
+                )
             {
                 world.run_for(LONG_OUTAGE_NS)?;
             }
@@ -110,7 +132,12 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
 }
 
 fn copy_disks(world: &World<'_>) -> Result<Vec<DiskImage>> {
-    world.kernel.disks.iter().map(|disk| Ok(disk.image()?)).collect()
+    world
+        .kernel
+        .disks
+        .iter()
+        .map(|disk| Ok(disk.image()?))
+        .collect()
 }
 
 fn bootstrap(world: &mut World<'_>) -> Result<()> {
@@ -128,7 +155,12 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
             for disk in world.machines[index].disks.clone() {
                 let log_dir = world.kernel.disks[disk].root.join("data");
                 for (topic, partitions) in topics() {
-                    (0..partitions).try_for_each(|it| set_log_start(&log_dir.join(format!("{topic}-{it}")), world.plan.first_offset))?;
+                    (0..partitions).try_for_each(|it| {
+                        set_log_start(
+                            &log_dir.join(format!("{topic}-{it}")),
+                            world.plan.first_offset,
+                        )
+                    })?;
                 }
                 let image = world.kernel.disks[disk].image()?;
                 world.kernel.disks[disk].restore(&image)?;
@@ -137,10 +169,24 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
     }
     let roles = world.plan.clients.clone();
     let starts_at_ns = Some(world.kernel.now_ns);
-    world.clients.extend((101..).zip(roles).map(|(host, role)| Client { role, host, process: None, starts_at_ns }));
+    world
+        .clients
+        .extend((101..).zip(roles).map(|(host, role)| Client {
+            role,
+            host,
+            process: None,
+            starts_at_ns,
+        }));
     recover_and_verify(world)?;
     world.run_for(3 * SECOND)?;
-    for topic in world.plan.tiering.clone().filter(|tiering| tiering.has_backlog).into_iter().flat_map(|tiering| tiering.topics) {
+    for topic in world
+        .plan
+        .tiering
+        .clone()
+        .filter(|tiering| tiering.has_backlog)
+        .into_iter()
+        .flat_map(|tiering| tiering.topics)
+    {
         let tool = world.tier(topic, TierMode::On)?;
         let failure = world.wait_for_tool_error(tool)?;
         ensure!(failure.is_none(), "{topic} cannot be tiered: {failure:?}");
@@ -151,8 +197,14 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
 /// Sets an empty log's start offset, as if earlier records had been deleted.
 fn set_log_start(directory: &Path, offset: i64) -> Result<()> {
     if directory.exists() {
-        let is_segment = |path: &std::path::PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('0'));
-        list_dir(directory).into_iter().filter(is_segment).try_for_each(std::fs::remove_file)?;
+        let is_segment = |path: &std::path::PathBuf| {
+            path.file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with('0'))
+        };
+        list_dir(directory)
+            .into_iter()
+            .filter(is_segment)
+            .try_for_each(std::fs::remove_file)?;
         std::fs::write(directory.join(format!("{offset:020}.log")), "")?;
     }
     Ok(())
@@ -164,7 +216,13 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         world.run_until(4 * SECOND, |world| world.triggers.is_empty())?;
         world.triggers.clear();
     }
-    world.run_until(LONG_OUTAGE_NS, |world| world.machines.iter().flat_map(|it| &it.life).all(|life| life.wakes_at_ns.is_none()))?;
+    world.run_until(LONG_OUTAGE_NS, |world| {
+        world
+            .machines
+            .iter()
+            .flat_map(|it| &it.life)
+            .all(|life| life.wakes_at_ns.is_none())
+    })?;
     for index in 0..world.machines.len() {
         (0..world.machines[index].disks.len()).for_each(|place| world.repair_disk(index, place));
     }
@@ -173,7 +231,11 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
     for index in active_machines(world) {
         // A log directory that has failed comes back only with a restart, as in Kafka. One that
         // was hung or full must recover by itself.
-        if world.machines[index].life.as_ref().is_some_and(|life| !life.failed_disks.is_empty() || life.had_damaged_metadata()) {
+        if world.machines[index]
+            .life
+            .as_ref()
+            .is_some_and(|life| !life.failed_disks.is_empty() || life.had_damaged_metadata())
+        {
             world.stop(index, STOP_TIMEOUT_NS)?;
         }
         world.start(index)?;
@@ -188,13 +250,21 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         }
         let is_idle = world.tools.values().all(|(end, _)| end.is_some());
         let image = world.checker.image();
-        if let Some(topic) = TOPICS.iter().find(|topic| image.topics.topic(topic.name).is_none())
+        if let Some(topic) = TOPICS
+            .iter()
+            .find(|topic| image.topics.topic(topic.name).is_none())
             && is_idle
-            && active_machines(world).iter().all(|&index| world.machines[index].is_ready())
+            && active_machines(world)
+                .iter()
+                .all(|&index| world.machines[index].is_ready())
         {
             world.create(topic)?;
         }
-        if is_idle && active_machines(world).iter().all(|&index| world.machines[index].is_ready()) {
+        if is_idle
+            && active_machines(world)
+                .iter()
+                .all(|&index| world.machines[index].is_ready())
+        {
             world.reclaim_bucket()?;
             world.elect_after_min_isr_change()?;
         }
@@ -209,7 +279,11 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
     check_invariants(world)?;
     world.undo_damage(|_, _, _| true)?;
     let image = world.checker.image();
-    world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()).for_each(|life| life.converged_image = Some(image.clone()));
+    world
+        .machines
+        .iter_mut()
+        .filter_map(|machine| machine.life.as_mut())
+        .for_each(|life| life.converged_image = Some(image.clone()));
     // Delete the large topic, whose many partitions would slow down the rest of the run.
     if image.topics.topic(WIDE_TOPIC).is_some() {
         let tool = world.delete(WIDE_TOPIC)?;
@@ -220,10 +294,18 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
 
 /// Restores unrepairable segments. Returns the invariant that does not hold yet, and why.
 fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
-    let all_run = active_machines(world).iter().all(|&index| world.machines[index].life.is_some());
-    world.undo_damage(|world, index, damage| damage.part.is_segment() && all_run && !world.can_repair(index, damage, |_| true))?;
+    let all_run = active_machines(world)
+        .iter()
+        .all(|&index| world.machines[index].life.is_some());
+    world.undo_damage(|world, index, damage| {
+        damage.part.is_segment() && all_run && !world.can_repair(index, damage, |_| true)
+    })?;
     for index in active_machines(world) {
-        if world.machines[index].life.as_ref().is_some_and(|life| life.needs_restart) {
+        if world.machines[index]
+            .life
+            .as_ref()
+            .is_some_and(|life| life.needs_restart)
+        {
             world.stop(index, STOP_TIMEOUT_NS)?;
             world.start(index)?;
         }
@@ -232,11 +314,17 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
     let left = damage
         .find(|damage| damage.part.is_segment() && damage.is_still_on_disk())
         .map(|it| format!("{} is still damaged", it.path.display()));
-    Ok(why_not_converged(world).map(|detail| ("a_healed_cluster_serves", detail)).or(left.map(|detail| ("damage_is_mended", detail))))
+    Ok(why_not_converged(world)
+        .map(|detail| ("a_healed_cluster_serves", detail))
+        .or(left.map(|detail| ("damage_is_mended", detail))))
 }
 
 fn check_invariants(world: &mut World<'_>) -> Result<()> {
-    let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
+    let nodes: Vec<_> = world
+        .machines
+        .iter()
+        .filter_map(|machine| machine.node())
+        .collect();
     world.checker.calm(&nodes)
 }
 
@@ -260,16 +348,29 @@ fn why_not_converged(world: &World<'_>) -> Option<String> {
         if !machine.is_ready() || (is_broker && !image.cluster.is_active(machine.id())) {
             return Some(format!("node {} is not in service", machine.host));
         }
-        if machine.node().is_some_and(|node| !world.checker.follows_the_quorum(&node)) {
-            return Some(format!("node {} does not follow the active controller", machine.host));
+        if machine
+            .node()
+            .is_some_and(|node| !world.checker.follows_the_quorum(&node))
+        {
+            return Some(format!(
+                "node {} does not follow the active controller",
+                machine.host
+            ));
         }
     }
-    if world.checker.voters().is_some_and(|voters| voters.len() < world.plan.controllers.len()) {
+    if world
+        .checker
+        .voters()
+        .is_some_and(|voters| voters.len() < world.plan.controllers.len())
+    {
         return Some("a voter is missing".to_owned());
     }
     for topic in image.topics.iter() {
         for (index, partition) in &topic.partitions {
-            if !partition.has_leader() || partition.isr.len() < partition.replicas.len() || partition.is_reassigning() {
+            if !partition.has_leader()
+                || partition.isr.len() < partition.replicas.len()
+                || partition.is_reassigning()
+            {
                 return Some(format!("{}-{index} is {partition:?}", topic.name));
             }
         }
@@ -280,7 +381,10 @@ fn why_not_converged(world: &World<'_>) -> Option<String> {
     if let Some((_, (_, output))) = world.tools.iter().find(|(_, (end, _))| end.is_none()) {
         return Some(format!("a tool has not ended: {output}"));
     }
-    let is_written = world.clients.iter().any(|client| client.role == Role::Writer);
+    let is_written = world
+        .clients
+        .iter()
+        .any(|client| client.role == Role::Writer);
     for topic in &TOPICS {
         if image.topics.topic(topic.name).is_none() {
             return Some(format!("the topic {} cannot be created", topic.name));
@@ -289,8 +393,12 @@ fn why_not_converged(world: &World<'_>) -> Option<String> {
             return Some(format!("{} acknowledges nothing", topic.name));
         }
     }
-    let is_shared = world.clients.iter().any(|client| client.role == Role::Sharer);
-    (is_shared && !world.checker.has_share_progress()).then(|| "the share group accepts nothing".to_owned())
+    let is_shared = world
+        .clients
+        .iter()
+        .any(|client| client.role == Role::Sharer);
+    (is_shared && !world.checker.has_share_progress())
+        .then(|| "the share group accepts nothing".to_owned())
 }
 
 /// Waits until the bucket has all closed segments, and nothing else.
@@ -298,7 +406,11 @@ fn verify_bucket(world: &mut World<'_>) -> Result<()> {
     let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
     loop {
         world.reclaim_bucket()?;
-        let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
+        let nodes: Vec<_> = world
+            .machines
+            .iter()
+            .filter_map(|machine| machine.node())
+            .collect();
         match world.checker.unfinished_tiering(&nodes) {
             None => return check_invariants(world),
             Some(violation) if world.kernel.now_ns > deadline_ns => return Err(violation.into()),
@@ -312,19 +424,41 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
     world.run_for(SECOND)?;
     if world.plan.clients.contains(&Role::Copier(1)) {
-        world.run_until(RECOVERY_TIMEOUT_NS, |world| world.checker.not_copied().is_none())?;
+        world.run_until(RECOVERY_TIMEOUT_NS, |world| {
+            world.checker.not_copied().is_none()
+        })?;
         let left = world.checker.not_copied();
-        require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
+        require!(
+            left.is_none(),
+            "exactly_once",
+            "the copiers never copy {left:?}"
+        );
         world.run_for(SECOND)?;
     }
-    world.run_until(RECOVERY_TIMEOUT_NS, |world| world.checker.find_undelivered_share_record().is_none())?;
+    world.run_until(RECOVERY_TIMEOUT_NS, |world| {
+        world.checker.find_undelivered_share_record().is_none()
+    })?;
     let left = world.checker.find_undelivered_share_record();
-    require!(left.is_none(), "share_groups_skip_nothing", "the share group never gets {left:?} of {INPUT_TOPIC}");
+    require!(
+        left.is_none(),
+        "share_groups_skip_nothing",
+        "the share group never gets {left:?} of {INPUT_TOPIC}"
+    );
     (0..world.clients.len()).for_each(|index| world.kill_client(index));
-    world.clients = vec![Client { role: Role::Auditor, host: 110, process: None, starts_at_ns: Some(world.kernel.now_ns) }];
-    let has_read =
-        world.run_until(RECOVERY_TIMEOUT_NS, |world| world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none())?;
-    require!(has_read, "a_healed_cluster_serves", "the auditor cannot read all topics");
+    world.clients = vec![Client {
+        role: Role::Auditor,
+        host: 110,
+        process: None,
+        starts_at_ns: Some(world.kernel.now_ns),
+    }];
+    let has_read = world.run_until(RECOVERY_TIMEOUT_NS, |world| {
+        world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none()
+    })?;
+    require!(
+        has_read,
+        "a_healed_cluster_serves",
+        "the auditor cannot read all topics"
+    );
     check_invariants(world)?;
     world.checker.run_final_checks(&topics())?;
     if world.plan.tiering.is_some() {
@@ -336,23 +470,49 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         let deadline_ns = world.kernel.now_ns + STOP_TIMEOUT_NS;
         world.stop(index, STOP_TIMEOUT_NS)?;
         let machine = &world.machines[index];
-        killed.extend((world.kernel.now_ns >= deadline_ns).then(|| format!("host{}/", machine.host)));
-        directories.extend((0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)));
+        killed
+            .extend((world.kernel.now_ns >= deadline_ns).then(|| format!("host{}/", machine.host)));
+        directories.extend(
+            (0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)),
+        );
     }
-    let tool = world.tool(world.root.clone(), &format!("check {}", directories.join(" ")))?;
+    let tool = world.tool(
+        world.root.clone(),
+        &format!("check {}", directories.join(" ")),
+    )?;
     let output = world.wait_for_tool_error(tool)?.unwrap_or_default();
     // Tolerate offset gaps: nothing on disk shows that a topic was compacted before replication.
-    let is_old_gap =
-        |line: &str| line.contains("not compacted") && world.checker.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
-    // A node that was killed while it waited for a controller may list a replica on its former disk.
-    let is_old_entry = |line: &str| line.contains("has no directory") && killed.iter().any(|host| line.starts_with(host));
+    let is_old_gap = |line: &str| {
+        line.contains("not compacted")
+            && world
+                .checker
+                .ever_compacted()
+                .any(|it| line.contains(&format!("/{it}-")))
+    };
+    // A node that was killed while it waited for a controller may list a replica on its former
+    // disk.
+    let is_old_entry = |line: &str| {
+        line.contains("has no directory") && killed.iter().any(|host| line.starts_with(host))
+    };
     let losses = world.checker.permitted_losses();
-    let is_of_loss = |line: &str| line.split(['/', ':', ' ']).any(|word| losses.iter().any(|name| name == word));
-    let is_harmless = |line: &&str| is_old_gap(line) || is_old_entry(line) || is_of_loss(line) || line.starts_with("note: ");
+    let is_of_loss = |line: &str| {
+        line.split(['/', ':', ' '])
+            .any(|word| losses.iter().any(|name| name == word))
+    };
+    let is_harmless = |line: &&str| {
+        is_old_gap(line) || is_old_entry(line) || is_of_loss(line) || line.starts_with("note: ")
+    };
     let lines: Vec<&str> = output.lines().collect();
     // Skip the last line, which is only a summary count.
     let are_harmless = lines.len() > 1 && lines[..lines.len() - 1].iter().all(is_harmless);
-    require!(output.is_empty() || are_harmless, "replicas_are_equal", "{output}");
-    ensure!(world.checker.committed_records() > 0, "the witness has seen no record");
+    require!(
+        output.is_empty() || are_harmless,
+        "replicas_are_equal",
+        "{output}"
+    );
+    ensure!(
+        world.checker.committed_records() > 0,
+        "the witness has seen no record"
+    );
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Runs a cluster of unmodified `ottla` processes, with ottla's tools and clients, on simulated
-//! time, sockets and disks, under faults that a seed chooses. `docs/internals/simulator.md` is its manual,
-//! and `.ci/simulator` has its `main`.
+//! time, sockets and disks, under faults that a seed chooses. `docs/internals/simulator.md` is its
+//! manual, and `.ci/simulator` has its `main`.
 //!
 //! | Module | Contents |
 //! |---|---|

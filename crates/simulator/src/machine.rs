@@ -45,7 +45,10 @@ pub(crate) struct Incarnation {
 impl Incarnation {
     /// Returns the names of the metadata log files that were corrupt while this process ran.
     pub(crate) fn damaged_metadata(&self) -> impl Iterator<Item = &str> {
-        self.damage.iter().filter(|damage| damage.part == FileKind::Metadata).filter_map(|damage| damage.path.file_name()?.to_str())
+        self.damage
+            .iter()
+            .filter(|damage| damage.part == FileKind::Metadata)
+            .filter_map(|damage| damage.path.file_name()?.to_str())
     }
 
     pub(crate) fn had_damaged_metadata(&self) -> bool {
@@ -91,7 +94,9 @@ impl Machine {
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.life.as_ref().is_some_and(|life| life.is_ready && !life.is_stopping)
+        self.life
+            .as_ref()
+            .is_some_and(|life| life.is_ready && !life.is_stopping)
     }
 
     pub(crate) fn is_starting(&self) -> bool {
@@ -99,26 +104,46 @@ impl Machine {
     }
 
     pub(crate) fn log_dirs(&self) -> Vec<PathBuf> {
-        self.data_disks.iter().map(|&place| self.directory.join(Machine::log_dir(place))).collect()
+        self.data_disks
+            .iter()
+            .map(|&place| self.directory.join(Machine::log_dir(place)))
+            .collect()
     }
 
     /// Writes the machine's simulated `fstab` and `mountinfo` files.
     pub(crate) fn write_mount_tables(&self, has_fstab: bool) -> std::io::Result<()> {
-        let point = |place: usize| self.directory.join(format!("disk{place}")).display().to_string();
-        let wanted = (0..self.disks.len()).filter(|_| has_fstab).map(|place| format!("/dev/disk{place} {} xfs nofail 0 0\n", point(place)));
-        let mounted = (0..self.disks.len()).filter(|place| !self.missing_disks.contains(place)).map(point);
-        let present =
-            (1..).zip(["/".to_owned()].into_iter().chain(mounted)).map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
-        for (name, table) in [(FSTAB, wanted.collect::<String>()), (MOUNTINFO, present.collect())] {
+        let point = |place: usize| {
+            self.directory
+                .join(format!("disk{place}"))
+                .display()
+                .to_string()
+        };
+        let wanted = (0..self.disks.len())
+            .filter(|_| has_fstab)
+            .map(|place| format!("/dev/disk{place} {} xfs nofail 0 0\n", point(place)));
+        let mounted = (0..self.disks.len())
+            .filter(|place| !self.missing_disks.contains(place))
+            .map(point);
+        let present = (1..)
+            .zip(["/".to_owned()].into_iter().chain(mounted))
+            .map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
+        for (name, table) in [
+            (FSTAB, wanted.collect::<String>()),
+            (MOUNTINFO, present.collect()),
+        ] {
             let path = self.directory.join(name.trim_start_matches('/'));
-            path.parent().into_iter().try_for_each(std::fs::create_dir_all)?;
+            path.parent()
+                .into_iter()
+                .try_for_each(std::fs::create_dir_all)?;
             std::fs::write(path, table)?;
         }
         Ok(())
     }
 
     pub(crate) fn metadata_log(&self) -> PathBuf {
-        self.directory.join(Machine::log_dir(0)).join("__cluster_metadata-0")
+        self.directory
+            .join(Machine::log_dir(0))
+            .join("__cluster_metadata-0")
     }
 
     pub(crate) fn node(&self) -> Option<Node> {
@@ -126,7 +151,13 @@ impl Machine {
             id: self.id(),
             process: self.process().filter(|_| !self.is_misformatted)?,
             log_dirs: self.log_dirs(),
-            hung_log_dirs: self.life.as_ref()?.hung_disks.iter().map(|&place| self.directory.join(Machine::log_dir(place))).collect(),
+            hung_log_dirs: self
+                .life
+                .as_ref()?
+                .hung_disks
+                .iter()
+                .map(|&place| self.directory.join(Machine::log_dir(place)))
+                .collect(),
             metadata_log: self.metadata_log(),
             damage: self.damage.clone(),
         })

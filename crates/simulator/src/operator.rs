@@ -44,11 +44,20 @@ impl World<'_> {
     pub(crate) fn add_machine(&mut self, host: Host, node_id: Host) -> Result<usize> {
         let is_broker = self.plan.brokers.contains(&node_id);
         let first = usize::from(is_broker && self.plan.has_metadata_disk);
-        let data_disks: Vec<usize> = (first..first + if is_broker { self.plan.data_disks } else { 1 }).collect();
+        let data_disks: Vec<usize> =
+            (first..first + if is_broker { self.plan.data_disks } else { 1 }).collect();
         let directory = self.root.join(format!("host{host}"));
-        let disks = (0..first + data_disks.len()).map(|place| self.kernel.add_disk(directory.join(format!("disk{place}"))));
+        let disks = (0..first + data_disks.len())
+            .map(|place| self.kernel.add_disk(directory.join(format!("disk{place}"))));
         let disks = disks.collect::<Result<_>>()?;
-        self.machines.push(Machine { host, node_id, directory, disks, data_disks, ..Default::default() });
+        self.machines.push(Machine {
+            host,
+            node_id,
+            directory,
+            disks,
+            data_disks,
+            ..Default::default()
+        });
         let index = self.machines.len() - 1;
         self.configure(index)?;
         self.format(index, FormatMode::Bootstrapping)?;
@@ -58,19 +67,41 @@ impl World<'_> {
     /// Writes a machine's `server.properties`.
     pub(crate) fn configure(&self, index: usize) -> Result<()> {
         let machine = &self.machines[index];
-        let log_dirs: Vec<String> = machine.data_disks.iter().map(|&place| Machine::log_dir(place)).collect();
-        let properties = self.plan.properties(machine.node_id, machine.host, &log_dirs, &Machine::log_dir(0));
-        Ok(std::fs::write(machine.directory.join("server.properties"), properties)?)
+        let log_dirs: Vec<String> = machine
+            .data_disks
+            .iter()
+            .map(|&place| Machine::log_dir(place))
+            .collect();
+        let properties = self.plan.properties(
+            machine.node_id,
+            machine.host,
+            &log_dirs,
+            &Machine::log_dir(0),
+        );
+        Ok(std::fs::write(
+            machine.directory.join("server.properties"),
+            properties,
+        )?)
     }
 
     /// Formats the empty disks of a machine.
     pub(crate) fn format(&mut self, index: usize, format: FormatMode) -> Result<()> {
         let machine = &self.machines[index];
-        let mut command = format!("storage format --ignore-formatted --config server.properties --cluster-id={}", self.plan.cluster_id);
-        command.extend(self.plan.features.iter().map(|feature| format!(" --feature {feature}")));
+        let mut command = format!(
+            "storage format --ignore-formatted --config server.properties --cluster-id={}",
+            self.plan.cluster_id
+        );
+        command.extend(
+            self.plan
+                .features
+                .iter()
+                .map(|feature| format!(" --feature {feature}")),
+        );
         if self.plan.dynamic_quorum.is_some() && self.plan.controllers.contains(&machine.node_id) {
             command += &match format {
-                FormatMode::Bootstrapping => format!(" --initial-controllers {}", self.plan.voters()),
+                FormatMode::Bootstrapping => {
+                    format!(" --initial-controllers {}", self.plan.voters())
+                }
                 FormatMode::Joining => " --no-initial-controllers".to_owned(),
                 FormatMode::Standalone => " --standalone".to_owned(),
             };
@@ -85,26 +116,47 @@ impl World<'_> {
     /// Starts a tool that talks to the cluster.
     fn ask(&mut self, tool: &str, options: &str) -> Result<ProcessId> {
         let servers = self.bootstrap_servers();
-        self.tool(self.root.clone(), &format!("{tool} --bootstrap-server {servers} {options}"))
+        self.tool(
+            self.root.clone(),
+            &format!("{tool} --bootstrap-server {servers} {options}"),
+        )
     }
 
     /// Writes a JSON partition list as input for an admin tool, and returns the file name.
     fn file(&self, partitions: &[Value]) -> Result<String> {
         let name = format!("{}.json", self.tools.len());
-        std::fs::write(self.root.join(&name), json!({ "version": 1, "partitions": partitions }).to_string())?;
+        std::fs::write(
+            self.root.join(&name),
+            json!({ "version": 1, "partitions": partitions }).to_string(),
+        )?;
         Ok(name)
     }
 
     pub(crate) fn create(&mut self, topic: &Topic) -> Result<ProcessId> {
-        let Topic { name, partitions, replication_factor, config } = topic;
+        let Topic {
+            name,
+            partitions,
+            replication_factor,
+            config,
+        } = topic;
         let mut config = config.map_or(String::new(), |config| format!(" --config {config}"));
-        if let Some(tiering) = self.plan.tiering.as_ref().filter(|it| it.topics.contains(name))
+        if let Some(tiering) = self
+            .plan
+            .tiering
+            .as_ref()
+            .filter(|it| it.topics.contains(name))
             && !(tiering.has_backlog && self.clients.is_empty())
         {
             let (limit, value) = tiering.local_retention;
             config += &format!(" --config remote.storage.enable=true --config {limit}={value}");
         }
-        self.ask("topics", &format!("--create --topic {name} --partitions {partitions} --replication-factor {replication_factor}{config}"))
+        self.ask(
+            "topics",
+            &format!(
+                "--create --topic {name} --partitions {partitions} --replication-factor \
+                 {replication_factor}{config}"
+            ),
+        )
     }
 
     pub(crate) fn delete(&mut self, topic: &str) -> Result<ProcessId> {
@@ -115,7 +167,12 @@ impl World<'_> {
     pub(crate) fn toggle_large_topic(&mut self) -> Result<ProcessId> {
         match self.checker.image().topics.topic("wide") {
             Some(_) => self.delete("wide"),
-            None => self.create(&Topic { name: "wide", partitions: 20, replication_factor: 2, config: None }),
+            None => self.create(&Topic {
+                name: "wide",
+                partitions: 20,
+                replication_factor: 2,
+                config: None,
+            }),
         }
     }
 
@@ -125,12 +182,25 @@ impl World<'_> {
         self.random.shuffle(&mut brokers);
         brokers.shared_sort_by_key(|&id| id != leader);
         let assignment = vec![format!("{}:{}", brokers[0], brokers[1]); WIDE_PARTITIONS].join(",");
-        self.ask("topics", &format!("--create --topic {WIDE_TOPIC} --replica-assignment {assignment}"))
+        self.ask(
+            "topics",
+            &format!("--create --topic {WIDE_TOPIC} --replica-assignment {assignment}"),
+        )
     }
 
     /// Sets a config of a topic, or removes it if it is set.
-    pub(crate) fn toggle_topic_config(&mut self, topic: &str, name: &str, value: &str) -> Result<ProcessId> {
-        let change = match self.checker.image().configs.value(&ConfigResource::topic(topic), name) {
+    pub(crate) fn toggle_topic_config(
+        &mut self,
+        topic: &str,
+        name: &str,
+        value: &str,
+    ) -> Result<ProcessId> {
+        let change = match self
+            .checker
+            .image()
+            .configs
+            .value(&ConfigResource::topic(topic), name)
+        {
             Some(_) => format!("--delete-config {name}"),
             None => format!("--add-config {name}={value}"),
         };
@@ -138,15 +208,28 @@ impl World<'_> {
     }
 
     pub(crate) fn is_config_enabled(&self, topic: &str, name: &str) -> bool {
-        self.checker.image().configs.value(&ConfigResource::topic(topic), name) == Some("true")
+        self.checker
+            .image()
+            .configs
+            .value(&ConfigResource::topic(topic), name)
+            == Some("true")
     }
 
     pub(crate) fn tier(&mut self, topic: &str, mode: TierMode) -> Result<ProcessId> {
-        let (limit, value) = self.plan.tiering.as_ref().context("the history has no store")?.local_retention;
+        let (limit, value) = self
+            .plan
+            .tiering
+            .as_ref()
+            .context("the history has no store")?
+            .local_retention;
         let configs = match mode {
-            TierMode::On => format!("remote.storage.enable=true,remote.log.copy.disable=false,{limit}={value}"),
+            TierMode::On => {
+                format!("remote.storage.enable=true,remote.log.copy.disable=false,{limit}={value}")
+            }
             TierMode::ReadOnly => format!("remote.log.copy.disable=true,{limit}=-2"),
-            TierMode::Off => "remote.storage.enable=false,remote.log.delete.on.disable=true".to_owned(),
+            TierMode::Off => {
+                "remote.storage.enable=false,remote.log.delete.on.disable=true".to_owned()
+            }
         };
         self.set(topic, &configs)
     }
@@ -155,29 +238,57 @@ impl World<'_> {
     /// token. This must be necessary only after a permitted data loss.
     pub(crate) fn reclaim_bucket(&mut self) -> Result<()> {
         if let Some(config) = self.takeover.take()
-            && self.checker.permitted_losses().contains(&format!("{REMOTE_OWNER_TOPIC}-0"))
+            && self
+                .checker
+                .permitted_losses()
+                .contains(&format!("{REMOTE_OWNER_TOPIC}-0"))
         {
             self.checker.record_coverage("takeovers of the store");
-            self.ask("configs", &format!("--alter --entity-type brokers --entity-default --add-config {config}"))?;
+            self.ask(
+                "configs",
+                &format!("--alter --entity-type brokers --entity-default --add-config {config}"),
+            )?;
         }
         Ok(())
     }
 
     pub(crate) fn set(&mut self, topic: &str, configs: &str) -> Result<ProcessId> {
-        self.ask("configs", &format!("--alter --topic {topic} --add-config {configs}"))
+        self.ask(
+            "configs",
+            &format!("--alter --topic {topic} --add-config {configs}"),
+        )
     }
 
     /// Runs DeleteRecords for most or all records, or up to a remote offset if `is_in_store`.
-    pub(crate) fn delete_records(&mut self, topic: &str, partition: i32, is_in_store: bool) -> Result<()> {
+    pub(crate) fn delete_records(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        is_in_store: bool,
+    ) -> Result<()> {
         let of_all = self.random.below(2) == 0;
-        let Some(key) = self.checker.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
-        let offset = match self.checker.offloaded().remove(&key).filter(|_| is_in_store) {
+        let Some(key) = self
+            .checker
+            .image()
+            .topics
+            .topic(topic)
+            .map(|it| (it.id, partition))
+        else {
+            return Ok(());
+        };
+        let offset = match self
+            .checker
+            .offloaded()
+            .remove(&key)
+            .filter(|_| is_in_store)
+        {
             Some(offsets) => Some(random_in(&mut self.random, offsets)),
             None => self.checker.offset_after(key, of_all),
         };
         if let Some(offset) = offset {
             self.checker.allow_deletion(key, offset);
-            let file = self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
+            let file =
+                self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
             self.ask("delete-records", &format!("--offset-json-file {file}"))?;
         }
         Ok(())
@@ -186,36 +297,83 @@ impl World<'_> {
     /// Starts a reassignment of the partition, or cancels the ongoing one.
     pub(crate) fn reassign(&mut self, topic: &str, partition: i32, to: Host) -> Result<()> {
         let image = self.checker.image();
-        let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
+        let Some(now) = image
+            .topics
+            .topic(topic)
+            .and_then(|topic| topic.partition(partition))
+        else {
+            return Ok(());
+        };
         let mut replicas = self.plan.brokers.clone();
         self.random.shuffle(&mut replicas);
         replicas.shared_sort_by_key(|&id| id != to);
-        replicas.truncate(if now.replicas.len() == 1 { 1 } else { pick(&mut self.random, &[2, 3, 3]) });
+        replicas.truncate(if now.replicas.len() == 1 {
+            1
+        } else {
+            pick(&mut self.random, &[2, 3, 3])
+        });
         self.assign(topic, partition, &replicas)
     }
 
     /// Reassigns the partition to `replicas`, or cancels the ongoing reassignment.
     pub(crate) fn assign(&mut self, topic: &str, partition: i32, replicas: &[Host]) -> Result<()> {
         let image = self.checker.image();
-        let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
-        let file = self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
-        let action = if now.is_reassigning() { "--cancel" } else { "--execute --additional" };
-        self.ask("reassign-partitions", &format!("--reassignment-json-file {file} {action}")).map(drop)
+        let Some(now) = image
+            .topics
+            .topic(topic)
+            .and_then(|topic| topic.partition(partition))
+        else {
+            return Ok(());
+        };
+        let file =
+            self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
+        let action = if now.is_reassigning() {
+            "--cancel"
+        } else {
+            "--execute --additional"
+        };
+        self.ask(
+            "reassign-partitions",
+            &format!("--reassignment-json-file {file} {action}"),
+        )
+        .map(drop)
     }
 
     /// Moves a machine's replicas of `partitions` to another of its disks.
     pub(crate) fn move_replicas(&mut self, index: usize, partitions: &[(&str, i32)]) -> Result<()> {
         let (image, machine) = (self.checker.image(), &self.machines[index]);
         let plan = |&(topic, partition): &(&str, i32)| {
-            let now = image.topics.topic(topic)?.partition(partition).filter(|now| now.replicas.contains(&machine.id()))?;
-            let other = machine.log_dirs().into_iter().find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists())?;
-            let log_dirs: Vec<_> = now.replicas.iter().map(|&id| if id == machine.id() { json!(other) } else { json!("any") }).collect();
-            Some(json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }))
+            let now = image
+                .topics
+                .topic(topic)?
+                .partition(partition)
+                .filter(|now| now.replicas.contains(&machine.id()))?;
+            let other = machine
+                .log_dirs()
+                .into_iter()
+                .find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists())?;
+            let log_dirs: Vec<_> = now
+                .replicas
+                .iter()
+                .map(|&id| {
+                    if id == machine.id() {
+                        json!(other)
+                    } else {
+                        json!("any")
+                    }
+                })
+                .collect();
+            Some(
+                json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }),
+            )
         };
         let plans: Vec<Value> = partitions.iter().filter_map(plan).collect();
         if !plans.is_empty() {
             let file = self.file(&plans)?;
-            self.ask("reassign-partitions", &format!("--reassignment-json-file {file} --execute --additional"))?;
+            self.ask(
+                "reassign-partitions",
+                &format!("--reassignment-json-file {file} --execute --additional"),
+            )?;
         }
         Ok(())
     }
@@ -223,18 +381,35 @@ impl World<'_> {
     pub(crate) fn elect(&mut self, is_unclean: bool) -> Result<ProcessId> {
         self.checker.elects_uncleanly |= is_unclean;
         let kind = if is_unclean { "unclean" } else { "preferred" };
-        self.ask("leader-election", &format!("--election-type {kind} --all-topic-partitions"))
+        self.ask(
+            "leader-election",
+            &format!("--election-type {kind} --all-topic-partitions"),
+        )
     }
 
-    /// Elects leaders for the partitions that were offline when their `min.insync.replicas` changed.
-    /// As in Kafka, that change clears the eligible replicas and the last known leader.
+    /// Elects leaders for the partitions that were offline when their `min.insync.replicas`
+    /// changed. As in Kafka, that change clears the eligible replicas and the last known leader.
     pub(crate) fn elect_after_min_isr_change(&mut self) -> Result<()> {
         let image = self.checker.image();
-        for topic in self.min_isr_changes.clone().iter().filter_map(|name| image.topics.topic(name)) {
+        for topic in self
+            .min_isr_changes
+            .clone()
+            .iter()
+            .filter_map(|name| image.topics.topic(name))
+        {
             for (index, partition) in &topic.partitions {
-                if partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_elr.is_empty() {
+                if partition.isr.is_empty()
+                    && partition.elr.is_empty()
+                    && partition.last_known_elr.is_empty()
+                {
                     self.checker.elects_uncleanly = true;
-                    self.ask("leader-election", &format!("--election-type unclean --topic {} --partition {index}", topic.name))?;
+                    self.ask(
+                        "leader-election",
+                        &format!(
+                            "--election-type unclean --topic {} --partition {index}",
+                            topic.name
+                        ),
+                    )?;
                 }
             }
         }

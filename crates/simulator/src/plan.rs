@@ -24,12 +24,42 @@ pub(crate) struct Topic {
 }
 
 pub(crate) const TOPICS: [Topic; 6] = [
-    Topic { name: INPUT_TOPIC, partitions: 2, replication_factor: 3, config: None },
-    Topic { name: OUTPUT_TOPIC, partitions: 2, replication_factor: 3, config: None },
-    Topic { name: "compacted", partitions: 1, replication_factor: 3, config: Some("cleanup.policy=compact") },
-    Topic { name: "synced", partitions: 1, replication_factor: 3, config: Some("flush.messages=1") },
-    Topic { name: "plain", partitions: 1, replication_factor: 3, config: None },
-    Topic { name: "single", partitions: 1, replication_factor: 1, config: None },
+    Topic {
+        name: INPUT_TOPIC,
+        partitions: 2,
+        replication_factor: 3,
+        config: None,
+    },
+    Topic {
+        name: OUTPUT_TOPIC,
+        partitions: 2,
+        replication_factor: 3,
+        config: None,
+    },
+    Topic {
+        name: "compacted",
+        partitions: 1,
+        replication_factor: 3,
+        config: Some("cleanup.policy=compact"),
+    },
+    Topic {
+        name: "synced",
+        partitions: 1,
+        replication_factor: 3,
+        config: Some("flush.messages=1"),
+    },
+    Topic {
+        name: "plain",
+        partitions: 1,
+        replication_factor: 3,
+        config: None,
+    },
+    Topic {
+        name: "single",
+        partitions: 1,
+        replication_factor: 1,
+        config: None,
+    },
 ];
 
 const CLIENTS: [Role; 4] = [Role::Writer, Role::Reader, Role::Copier(1), Role::Copier(2)];
@@ -53,24 +83,53 @@ impl Tiering {
         Tiering {
             topics: [INPUT_TOPIC, OUTPUT_TOPIC, "plain"]
                 .into_iter()
-                .chain(["synced", "single"].into_iter().filter(|_| random.one_in(2)))
+                .chain(
+                    ["synced", "single"]
+                        .into_iter()
+                        .filter(|_| random.one_in(2)),
+                )
                 .collect(),
             // A tiered log's start offset is not taken from segment names, so enable tiering later
             // if nonzero.
             has_backlog: random.one_in(5) || first_offset > 0,
-            local_retention: pick(random, &[("local.retention.ms", 1), ("local.retention.ms", 2000), ("local.retention.bytes", 1000)]),
+            local_retention: pick(
+                random,
+                &[
+                    ("local.retention.ms", 1),
+                    ("local.retention.ms", 2000),
+                    ("local.retention.bytes", 1000),
+                ],
+            ),
             settings: vec![
-                ("rsm.config.chunk.size", pick(random, &["300", "2000", "4194304"])),
+                (
+                    "rsm.config.chunk.size",
+                    pick(random, &["300", "2000", "4194304"]),
+                ),
                 ("rsm.config.fetch.manifest.cache.retention.ms", cache_ms),
                 ("rsm.config.fetch.indexes.cache.retention.ms", cache_ms),
                 ("rsm.config.fetch.chunk.cache.retention.ms", cache_ms),
                 ("remote.log.index.file.cache.ttl.ms", cache_ms),
-                ("rsm.config.compression.enabled", pick(random, &["false", "false", "true"])),
-                ("rlmm.config.remote.log.metadata.topic.num.partitions", pick(random, &["1", "2"])),
-                ("remote.log.index.file.cache.total.size.bytes", pick(random, &["2000", "1000000"])),
+                (
+                    "rsm.config.compression.enabled",
+                    pick(random, &["false", "false", "true"]),
+                ),
+                (
+                    "rlmm.config.remote.log.metadata.topic.num.partitions",
+                    pick(random, &["1", "2"]),
+                ),
+                (
+                    "remote.log.index.file.cache.total.size.bytes",
+                    pick(random, &["2000", "1000000"]),
+                ),
                 ("remote.log.delete.delay.ms", pick(random, &["0", "4000"])),
-                ("follower.fetch.last.tiered.offset.enable", pick(random, &["false", "true"])),
-                ("remote.backup.enable", pick(random, &["false", "false", "true"])),
+                (
+                    "follower.fetch.last.tiered.offset.enable",
+                    pick(random, &["false", "true"]),
+                ),
+                (
+                    "remote.backup.enable",
+                    pick(random, &["false", "false", "true"]),
+                ),
             ],
         }
     }
@@ -107,21 +166,34 @@ pub(crate) struct ClusterPlan {
 
 impl ClusterPlan {
     pub(crate) fn new(random: &mut Random) -> ClusterPlan {
-        let layouts: [(&[Host], &[Host]); 5] =
-            [(&[1], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3, 4]), (&[9], &[1, 2, 3]), (&[7, 8, 9], &[1, 2, 3])];
+        let layouts: [(&[Host], &[Host]); 5] = [
+            (&[1], &[1, 2, 3]),
+            (&[1, 2, 3], &[1, 2, 3]),
+            (&[1, 2, 3], &[1, 2, 3, 4]),
+            (&[9], &[1, 2, 3]),
+            (&[7, 8, 9], &[1, 2, 3]),
+        ];
         let (controllers, brokers) = pick(random, &layouts);
         let checkpoint_ms = pick(random, &[3000, 20_000, 60_000]);
         let mut clients = CLIENTS[..pick(random, &[1, 2, 4, 4])].to_vec();
         clients.extend(random.one_in(3).then_some(Role::Sharer));
         ClusterPlan {
             cluster_id: Uuid::random(random),
-            dynamic_quorum: random.one_in(2).then(|| controllers.iter().map(|_| Uuid::random(random)).collect()),
+            dynamic_quorum: random
+                .one_in(2)
+                .then(|| controllers.iter().map(|_| Uuid::random(random)).collect()),
             controllers: controllers.to_vec(),
             brokers: brokers.to_vec(),
             data_disks: pick(random, &[1, 2, 2, 2]),
             has_metadata_disk: !random.one_in(3),
             has_fstab: random.one_in(2),
-            features: ["eligible.leader.replicas.version=0", "transaction.version=1"].into_iter().filter(|_| random.one_in(3)).collect(),
+            features: [
+                "eligible.leader.replicas.version=0",
+                "transaction.version=1",
+            ]
+            .into_iter()
+            .filter(|_| random.one_in(3))
+            .collect(),
             syncs_all: random.one_in(5),
             has_hang_timeout: random.one_in(8),
             first_offset: pick(random, &[0, 0, 0, 0, (1 << 31) - 40, (1 << 32) - 40]),
@@ -134,17 +206,44 @@ impl ClusterPlan {
             settings: vec![
                 ("log.roll.ms", pick(random, &[1500, 5000, 15_000])),
                 ("log.flush.offset.checkpoint.interval.ms", checkpoint_ms),
-                ("log.flush.start.offset.checkpoint.interval.ms", checkpoint_ms),
-                ("replica.high.watermark.checkpoint.interval.ms", pick(random, &[2000, 5000])),
-                ("log.cleaner.backoff.ms", pick(random, &[3000, 8000, 15_000])),
-                ("metadata.log.max.record.bytes.between.snapshots", pick(random, &[1000, 4000])),
-                ("metadata.max.retention.bytes", pick(random, &[1, 1, 20_000])),
+                (
+                    "log.flush.start.offset.checkpoint.interval.ms",
+                    checkpoint_ms,
+                ),
+                (
+                    "replica.high.watermark.checkpoint.interval.ms",
+                    pick(random, &[2000, 5000]),
+                ),
+                (
+                    "log.cleaner.backoff.ms",
+                    pick(random, &[3000, 8000, 15_000]),
+                ),
+                (
+                    "metadata.log.max.record.bytes.between.snapshots",
+                    pick(random, &[1000, 4000]),
+                ),
+                (
+                    "metadata.max.retention.bytes",
+                    pick(random, &[1, 1, 20_000]),
+                ),
                 ("metadata.max.idle.interval.ms", pick(random, &[500, 2000])),
-                ("initial.broker.registration.timeout.ms", pick(random, &[8000, 20_000])),
-                ("replica.fetch.max.bytes", pick(random, &[SMALL_FETCH_BYTES as u64, 1 << 20])),
-                ("replica.fetch.response.max.bytes", pick(random, &[2 * SMALL_FETCH_BYTES as u64, 10 << 20, 10 << 20])),
+                (
+                    "initial.broker.registration.timeout.ms",
+                    pick(random, &[8000, 20_000]),
+                ),
+                (
+                    "replica.fetch.max.bytes",
+                    pick(random, &[SMALL_FETCH_BYTES as u64, 1 << 20]),
+                ),
+                (
+                    "replica.fetch.response.max.bytes",
+                    pick(random, &[2 * SMALL_FETCH_BYTES as u64, 10 << 20, 10 << 20]),
+                ),
                 ("log.scrub.interval.ms", pick(random, &[10_000, 25_000])),
-                ("share.coordinator.snapshot.update.records.per.snapshot", pick(random, &[5, 500])),
+                (
+                    "share.coordinator.snapshot.update.records.per.snapshot",
+                    pick(random, &[5, 500]),
+                ),
             ],
         }
     }
@@ -152,31 +251,70 @@ impl ClusterPlan {
     pub(crate) fn add_tiering(&mut self, random: &mut Random) {
         self.tiering = Some(Tiering::new(random, self.first_offset));
         // Shorter rolls waste time on fault-free uploads; longer ones rarely overlap a fault.
-        self.settings.iter_mut().filter(|(name, _)| *name == "log.roll.ms").for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
+        self.settings
+            .iter_mut()
+            .filter(|(name, _)| *name == "log.roll.ms")
+            .for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
     }
 
     /// Returns whether a node may take a disk in this state offline until a restart.
     pub(crate) fn is_disk_failure(&self, health: Health) -> bool {
-        matches!(health, Health::ReadOnly | Health::Broken) || (health == Health::Hung && self.has_hang_timeout)
+        matches!(health, Health::ReadOnly | Health::Broken)
+            || (health == Health::Hung && self.has_hang_timeout)
     }
 
     /// Formats the voters for `controller.quorum.voters` or `--initial-controllers`.
     pub(crate) fn voters(&self) -> String {
         let voter = |(index, &id): (usize, &Host)| {
-            let directory = self.dynamic_quorum.as_ref().map_or(String::new(), |ids| format!(":{}", ids[index]));
+            let directory = self
+                .dynamic_quorum
+                .as_ref()
+                .map_or(String::new(), |ids| format!(":{}", ids[index]));
             format!("{id}@{}:{CONTROLLER_PORT}{directory}", address_of(id))
         };
-        self.controllers.iter().enumerate().map(voter).collect::<Vec<_>>().join(",")
+        self.controllers
+            .iter()
+            .enumerate()
+            .map(voter)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Returns the `server.properties` of the node `id` on a host.
-    pub(crate) fn properties(&self, id: Host, host: Host, log_dirs: &[String], metadata_dir: &str) -> String {
-        let roles = [(&self.brokers, "broker", "PLAINTEXT", BROKER_PORT), (&self.controllers, "controller", "CONTROLLER", CONTROLLER_PORT)];
-        let roles: Vec<_> = roles.into_iter().filter(|(ids, ..)| ids.contains(&id)).collect();
-        let listeners: Vec<String> = roles.iter().map(|(_, _, name, port)| format!("{name}://{}:{port}", address_of(host))).collect();
+    pub(crate) fn properties(
+        &self,
+        id: Host,
+        host: Host,
+        log_dirs: &[String],
+        metadata_dir: &str,
+    ) -> String {
+        let roles = [
+            (&self.brokers, "broker", "PLAINTEXT", BROKER_PORT),
+            (
+                &self.controllers,
+                "controller",
+                "CONTROLLER",
+                CONTROLLER_PORT,
+            ),
+        ];
+        let roles: Vec<_> = roles
+            .into_iter()
+            .filter(|(ids, ..)| ids.contains(&id))
+            .collect();
+        let listeners: Vec<String> = roles
+            .iter()
+            .map(|(_, _, name, port)| format!("{name}://{}:{port}", address_of(host)))
+            .collect();
         let mut lines = vec![
             format!("node.id={id}"),
-            format!("process.roles={}", roles.iter().map(|role| role.1).collect::<Vec<_>>().join(",")),
+            format!(
+                "process.roles={}",
+                roles
+                    .iter()
+                    .map(|role| role.1)
+                    .collect::<Vec<_>>()
+                    .join(",")
+            ),
             format!("listeners={}", listeners.join(",")),
             format!("log.dirs={}", log_dirs.join(",")),
             format!("metadata.log.dir={metadata_dir}"),
@@ -185,25 +323,55 @@ impl ClusterPlan {
             format!("group.share.delivery.count.limit={DELIVERY_COUNT_LIMIT}"),
         ];
         if self.dynamic_quorum.is_some() {
-            lines.push(format!("controller.quorum.bootstrap.servers={}", servers(&self.controllers, CONTROLLER_PORT)));
-            lines.push(format!("controller.quorum.auto.join.enable={}", self.controllers.contains(&id)));
+            lines.push(format!(
+                "controller.quorum.bootstrap.servers={}",
+                servers(&self.controllers, CONTROLLER_PORT)
+            ));
+            lines.push(format!(
+                "controller.quorum.auto.join.enable={}",
+                self.controllers.contains(&id)
+            ));
         } else {
             lines.push(format!("controller.quorum.voters={}", self.voters()));
         }
-        lines.extend(self.has_hang_timeout.then(|| "log.dir.hang.timeout.ms=5000".to_owned()));
-        lines.extend(self.syncs_all.then(|| "log.flush.interval.messages=1".to_owned()));
-        lines.extend((self.balances && self.controllers.contains(&id)).then(|| BALANCER_SETTINGS.to_owned()));
-        lines.extend(self.settings.iter().map(|(name, value)| format!("{name}={value}")));
+        lines.extend(
+            self.has_hang_timeout
+                .then(|| "log.dir.hang.timeout.ms=5000".to_owned()),
+        );
+        lines.extend(
+            self.syncs_all
+                .then(|| "log.flush.interval.messages=1".to_owned()),
+        );
+        lines.extend(
+            (self.balances && self.controllers.contains(&id)).then(|| BALANCER_SETTINGS.to_owned()),
+        );
+        lines.extend(
+            self.settings
+                .iter()
+                .map(|(name, value)| format!("{name}={value}")),
+        );
         if let Some(tiering) = &self.tiering {
-            lines.extend(tiering.settings.iter().map(|(name, value)| format!("{name}={value}")));
-            lines.push(format!("rsm.config.storage.s3.endpoint.url=http://{}:{STORE_PORT}{TIERED_SETTINGS}", address_of(STORE)));
+            lines.extend(
+                tiering
+                    .settings
+                    .iter()
+                    .map(|(name, value)| format!("{name}={value}")),
+            );
+            lines.push(format!(
+                "rsm.config.storage.s3.endpoint.url=http://{}:{STORE_PORT}{TIERED_SETTINGS}",
+                address_of(STORE)
+            ));
         }
         lines.join("\n") + SETTINGS
     }
 }
 
 pub(crate) fn servers(hosts: &[Host], port: u16) -> String {
-    hosts.iter().map(|&host| format!("{}:{port}", address_of(host))).collect::<Vec<_>>().join(",")
+    hosts
+        .iter()
+        .map(|&host| format!("{}:{port}", address_of(host)))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 const SETTINGS: &str = "

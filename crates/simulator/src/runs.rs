@@ -35,7 +35,9 @@ impl Seeds {
     /// Returns the seed of the `index`th simulation run, or `None` past the last run.
     fn get(&self, index: u64) -> Option<u64> {
         match self {
-            Seeds::Consecutive { first, count } => first.checked_add(index).filter(|_| index < *count),
+            Seeds::Consecutive { first, count } => {
+                first.checked_add(index).filter(|_| index < *count)
+            }
             Seeds::Listed(seeds) => seeds.get(index as usize).copied(),
         }
     }
@@ -73,7 +75,11 @@ struct Outcome {
 /// Saves the output of a failed run, because a failure may not recur.
 fn save_output(seed: u64, output: &str, options: &Options) -> Result<PathBuf> {
     let parent = options.keep.clone().unwrap_or_else(std::env::temp_dir);
-    let (mut file, path) = tempfile::Builder::new().prefix(&format!("ottla-seed-{seed}-")).suffix(".log").tempfile_in(parent)?.keep()?;
+    let (mut file, path) = tempfile::Builder::new()
+        .prefix(&format!("ottla-seed-{seed}-"))
+        .suffix(".log")
+        .tempfile_in(parent)?
+        .keep()?;
     file.write_all(output.as_bytes())?;
     Ok(path)
 }
@@ -82,12 +88,23 @@ fn save_output(seed: u64, output: &str, options: &Options) -> Result<PathBuf> {
 fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
     // Keep the disks on tmpfs if possible. Path lengths are fixed, for determinism.
     let memory = Path::new("/dev/shm");
-    let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
-    let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
-    let is_tiered = options.tiered == TieredRuns::Always || (options.tiered == TieredRuns::EveryThird && seed % 3 == 1);
+    let parent = options.keep.clone().unwrap_or_else(|| {
+        if memory.is_dir() {
+            memory.to_owned()
+        } else {
+            std::env::temp_dir()
+        }
+    });
+    let root = tempfile::Builder::new()
+        .prefix("ottla-")
+        .disable_cleanup(options.keep.is_some())
+        .tempdir_in(parent.canonicalize()?)?;
+    let is_tiered = options.tiered == TieredRuns::Always
+        || (options.tiered == TieredRuns::EveryThird && seed % 3 == 1);
     let mut world = World::new(seed, is_tiered, &options.programs, root.path());
-    let failure =
-        history::run_simulation(&mut world, seed, options.rounds, options.focus).err().map(|error| match error.downcast::<Violation>() {
+    let failure = history::run_simulation(&mut world, seed, options.rounds, options.focus)
+        .err()
+        .map(|error| match error.downcast::<Violation>() {
             Ok(Violation { invariant, detail }) => (invariant, detail),
             Err(error) => ("the simulator failed", format!("{error:#}")),
         });
@@ -109,7 +126,10 @@ fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
 /// Runs the simulations and returns whether all passed.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
-    let processors: Vec<usize> = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu).unwrap_or(false)).take(options.jobs).collect();
+    let processors: Vec<usize> = (0..CpuSet::count())
+        .filter(|&cpu| allowed.is_set(cpu).unwrap_or(false))
+        .take(options.jobs)
+        .collect();
     let (started, next, is_stopped) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
     let outcomes = Mutex::new(BTreeMap::new());
     let work = |processor: usize| -> Result<()> {
@@ -126,10 +146,18 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
             if options.repeats && outcome.failure.is_none() {
                 let (again, second_output) = run_seed(seed, options)?;
                 output += &second_output;
-                outcome.failure = (again != outcome).then(|| ("the simulator failed", format!("{outcome:?} became {again:?}")));
+                outcome.failure = (again != outcome).then(|| {
+                    (
+                        "the simulator failed",
+                        format!("{outcome:?} became {again:?}"),
+                    )
+                });
             }
             if let Some((invariant, detail)) = &outcome.failure {
-                let failure = format!("seed {seed}, at {} s: {invariant}: {detail}\n", outcome.simulated_ns / SECOND);
+                let failure = format!(
+                    "seed {seed}, at {} s: {invariant}: {detail}\n",
+                    outcome.simulated_ns / SECOND
+                );
                 std::io::stdout().write_all(failure.as_bytes())?;
                 writeln!(
                     std::io::stdout(),
@@ -145,8 +173,13 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         Ok(())
     };
     std::thread::scope(|scope| {
-        let workers: Vec<_> = processors.iter().map(|&processor| scope.spawn(move || work(processor))).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().ok().context("the simulator has panicked")?)
+        let workers: Vec<_> = processors
+            .iter()
+            .map(|&processor| scope.spawn(move || work(processor)))
+            .collect();
+        workers
+            .into_iter()
+            .try_for_each(|worker| worker.join().ok().context("the simulator has panicked")?)
     })?;
     summarize(&outcomes.into_inner(), started.elapsed())
 }
@@ -156,7 +189,8 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
     let mut out = std::io::stdout();
     writeln!(
         out,
-        "{} minutes simulated in {} s: {} system calls, {} committed records, {} partitions with a permitted loss",
+        "{} minutes simulated in {} s: {} system calls, {} committed records, {} partitions with a \
+         permitted loss",
         sum(|it| it.simulated_ns) / SECOND / 60,
         elapsed.as_secs(),
         sum(|it| it.calls),
@@ -164,12 +198,29 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
         sum(|it| it.permitted_losses as u64),
     )?;
     let mut reached: BTreeMap<&str, u64> = BTreeMap::new();
-    outcomes.values().flat_map(|outcome| &outcome.reached).for_each(|(place, count)| *reached.entry(place).or_default() += count);
-    reached.iter().try_for_each(|(place, count)| writeln!(out, "{place}: {count}"))?;
-    let failed: Vec<u64> = outcomes.iter().filter(|(_, outcome)| outcome.failure.is_some()).map(|(&seed, _)| seed).collect();
+    outcomes
+        .values()
+        .flat_map(|outcome| &outcome.reached)
+        .for_each(|(place, count)| *reached.entry(place).or_default() += count);
+    reached
+        .iter()
+        .try_for_each(|(place, count)| writeln!(out, "{place}: {count}"))?;
+    let failed: Vec<u64> = outcomes
+        .iter()
+        .filter(|(_, outcome)| outcome.failure.is_some())
+        .map(|(&seed, _)| seed)
+        .collect();
     if let Some(seed) = failed.first() {
-        writeln!(out, "to see a history, add: --seed {seed} --histories 1 --tell")?;
+        writeln!(
+            out,
+            "to see a history, add: --seed {seed} --histories 1 --tell"
+        )?;
     }
-    writeln!(out, "histories: {} passed, {} failed", outcomes.len() - failed.len(), failed.len())?;
+    writeln!(
+        out,
+        "histories: {} passed, {} failed",
+        outcomes.len() - failed.len(),
+        failed.len()
+    )?;
     Ok(failed.is_empty())
 }

@@ -40,16 +40,23 @@ pub(crate) enum NodeActivity {
 
 impl NodeActivity {
     /// Infers the node's activity from a file operation and its path, if possible.
-    pub(crate) fn from_file_operation(operation: FileOperation, path: &Path) -> Option<NodeActivity> {
+    pub(crate) fn from_file_operation(
+        operation: FileOperation,
+        path: &Path,
+    ) -> Option<NodeActivity> {
         let name = path.file_name()?.to_str()?;
         Some(match operation {
-            FileOperation::Create if name.starts_with("log-start-offset-checkpoint") => NodeActivity::Expiry,
+            FileOperation::Create if name.starts_with("log-start-offset-checkpoint") => {
+                NodeActivity::Expiry
+            }
             FileOperation::Create if name.ends_with(".part") => NodeActivity::Snapshot,
             FileOperation::Create if name.ends_with(".cleaned") => NodeActivity::Compaction,
             FileOperation::Create if name.ends_with("-future") => NodeActivity::Move,
             FileOperation::Create if name.ends_with(".log") => NodeActivity::Roll,
             FileOperation::Truncate if name.ends_with(".log") => NodeActivity::Truncation,
-            FileOperation::Rename if name.ends_with(".deleted") || name.ends_with("-delete") => NodeActivity::Deletion,
+            FileOperation::Rename if name.ends_with(".deleted") || name.ends_with("-delete") => {
+                NodeActivity::Deletion
+            }
             _ => return None,
         })
     }
@@ -94,27 +101,62 @@ impl FaultTrigger {
     pub(crate) fn new(machine: usize, work: NodeActivity, random: &mut Random) -> FaultTrigger {
         let (spared, most_operations) = match work {
             NodeActivity::Roll | NodeActivity::Deletion => (random.below(6), 12),
-            NodeActivity::Upload | NodeActivity::Expiry => (random.below(2), pick(random, &[4, 16])),
+            NodeActivity::Upload | NodeActivity::Expiry => {
+                (random.below(2), pick(random, &[4, 16]))
+            }
             NodeActivity::Rebuild => (0, pick(random, &[10, 40])),
             NodeActivity::Start | NodeActivity::Stop | NodeActivity::Move => (0, 80),
-            NodeActivity::Truncation | NodeActivity::Compaction | NodeActivity::Snapshot | NodeActivity::Installation => {
-                (0, pick(random, &[10, 20]))
-            }
+            NodeActivity::Truncation
+            | NodeActivity::Compaction
+            | NodeActivity::Snapshot
+            | NodeActivity::Installation => (0, pick(random, &[10, 20])),
         };
-        let delay_ns = if random.one_in(4) { random.below(5000 * MILLISECOND) } else { 0 };
+        let delay_ns = if random.one_in(4) {
+            random.below(5000 * MILLISECOND)
+        } else {
+            0
+        };
         let operations = random.below(most_operations);
-        let disk = TriggerAction::Disk(pick(random, &[Health::Broken, Health::Broken, Health::ReadOnly, Health::Full(0)]));
-        let blow = pick(random, &[TriggerAction::Kill, TriggerAction::PowerCut, disk]);
-        let blow = if matches!(work, NodeActivity::Upload | NodeActivity::Expiry | NodeActivity::Rebuild) && random.one_in(3) {
+        let disk = TriggerAction::Disk(pick(
+            random,
+            &[
+                Health::Broken,
+                Health::Broken,
+                Health::ReadOnly,
+                Health::Full(0),
+            ],
+        ));
+        let blow = pick(
+            random,
+            &[TriggerAction::Kill, TriggerAction::PowerCut, disk],
+        );
+        let blow = if matches!(
+            work,
+            NodeActivity::Upload | NodeActivity::Expiry | NodeActivity::Rebuild
+        ) && random.one_in(3)
+        {
             TriggerAction::Pause
         } else {
             blow
         };
-        let once = FaultTrigger { machine, work, blow, spared, operations, counted: None, repeats: 0, delay_ns, strikes_at_ns: None };
+        let once = FaultTrigger {
+            machine,
+            work,
+            blow,
+            spared,
+            operations,
+            counted: None,
+            repeats: 0,
+            delay_ns,
+            strikes_at_ns: None,
+        };
         match blow {
-            TriggerAction::Kill | TriggerAction::PowerCut if random.one_in(2) => {
-                FaultTrigger { operations: operations.saturating_sub(MAX_REARMS), repeats: MAX_REARMS, delay_ns: 0, ..once }
-            }
+            TriggerAction::Kill | TriggerAction::PowerCut if random.one_in(2) => FaultTrigger {
+                operations: operations.saturating_sub(MAX_REARMS),
+                repeats: MAX_REARMS,
+                delay_ns: 0,
+                ..once
+            },
             _ => once,
         }
     }
@@ -122,7 +164,13 @@ impl FaultTrigger {
     /// Returns the re-armed trigger to use after this one has fired.
     pub(crate) fn rearm(&self) -> Option<FaultTrigger> {
         let repeats = self.repeats.checked_sub(1)?;
-        Some(FaultTrigger { operations: self.operations + 1, counted: None, repeats, strikes_at_ns: None, ..*self })
+        Some(FaultTrigger {
+            operations: self.operations + 1,
+            counted: None,
+            repeats,
+            strikes_at_ns: None,
+            ..*self
+        })
     }
 
     pub(crate) fn on_activity_start(&mut self, work: NodeActivity) {
@@ -144,6 +192,9 @@ impl FaultTrigger {
 mod tests {
     #[test]
     fn a_log_announces_its_rebuild() {
-        assert!(include_str!("../../server/log/src/storage/log/continuation.rs").contains(super::REBUILD_LOG_MESSAGE));
+        assert!(
+            include_str!("../../server/log/src/storage/log/continuation.rs")
+                .contains(super::REBUILD_LOG_MESSAGE)
+        );
     }
 }

@@ -17,7 +17,9 @@ use crate::exit_reasons::{EXIT_MESSAGES, ExitCause};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
 use crate::kernel::tracee::Program;
-use crate::kernel::{Event, FileOperation, Kernel, MILLISECOND, ProcessExit, ProcessId, SECOND, WALL_OFFSET_NS};
+use crate::kernel::{
+    Event, FileOperation, Kernel, MILLISECOND, ProcessExit, ProcessId, SECOND, WALL_OFFSET_NS,
+};
 use crate::load::{ClientTask, Role};
 use crate::machine::{Incarnation, Machine};
 use crate::plan::{BROKER_PORT, ClusterPlan, TOPICS, servers};
@@ -67,17 +69,31 @@ pub(crate) struct World<'a> {
 
 /// Returns the workload's topics with their partition counts.
 pub(crate) fn topics() -> Vec<(String, i32)> {
-    TOPICS.iter().map(|topic| (topic.name.to_owned(), topic.partitions)).collect()
+    TOPICS
+        .iter()
+        .map(|topic| (topic.name.to_owned(), topic.partitions))
+        .collect()
 }
 
 /// Returns the index of the machine whose process is registered as this broker.
-pub(crate) fn find_registered_machine(machines: &[Machine], image: &MetadataImage, id: i32) -> Option<usize> {
+pub(crate) fn find_registered_machine(
+    machines: &[Machine],
+    image: &MetadataImage,
+    id: i32,
+) -> Option<usize> {
     let host = &image.cluster.broker(id)?.listeners.first()?.host;
-    machines.iter().position(|machine| address_of(machine.host).to_string() == *host)
+    machines
+        .iter()
+        .position(|machine| address_of(machine.host).to_string() == *host)
 }
 
 impl<'a> World<'a> {
-    pub(crate) fn new(seed: u64, is_tiered: bool, programs: &'a Programs, root: &Path) -> World<'a> {
+    pub(crate) fn new(
+        seed: u64,
+        is_tiered: bool,
+        programs: &'a Programs,
+        root: &Path,
+    ) -> World<'a> {
         let mut random = Random::new(seed);
         let mut plan = ClusterPlan::new(&mut random);
         plan.balances = seed.is_multiple_of(2);
@@ -111,16 +127,31 @@ impl<'a> World<'a> {
     }
 
     pub(crate) fn log_event(&self, who: &str, what: &str) {
-        let line = format!("{:9.4} {who:10} {what}\n", self.kernel.now_ns as f64 / SECOND as f64);
+        let line = format!(
+            "{:9.4} {who:10} {what}\n",
+            self.kernel.now_ns as f64 / SECOND as f64
+        );
         if self.programs.log_filter.is_some() {
             let _ = std::io::stdout().write_all(line.as_bytes());
         }
         self.output.borrow_mut().push_str(&line);
     }
 
-    fn spawn(&mut self, host: Host, path: &Path, directory: PathBuf, arguments: Vec<String>, max_open_files: u64) -> Result<ProcessId> {
+    fn spawn(
+        &mut self,
+        host: Host,
+        path: &Path,
+        directory: PathBuf,
+        arguments: Vec<String>,
+        max_open_files: u64,
+    ) -> Result<ProcessId> {
         // Use the same level whether or not logs are shown, because logging affects scheduling.
-        let level = self.programs.log_filter.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
+        let level = self
+            .programs
+            .log_filter
+            .clone()
+            .filter(|filter| !filter.is_empty())
+            .unwrap_or_else(|| "info".to_owned());
         let variables = [
             ("RUST_LOG", &*level),
             ("TZ", "UTC0"),
@@ -128,15 +159,38 @@ impl<'a> World<'a> {
             ("HOME", "."),
             ("AWS_EC2_METADATA_DISABLED", "true"),
         ];
-        let mut variables: Vec<_> = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        variables.extend((!self.plan.has_fstab).then(|| ("XDG_STATE_HOME".to_owned(), directory.join("state").display().to_string())));
-        self.kernel.spawn(host, &Program { path: path.to_owned(), arguments, directory, variables, max_open_files })
+        let mut variables: Vec<_> = variables
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        variables.extend((!self.plan.has_fstab).then(|| {
+            (
+                "XDG_STATE_HOME".to_owned(),
+                directory.join("state").display().to_string(),
+            )
+        }));
+        self.kernel.spawn(
+            host,
+            &Program {
+                path: path.to_owned(),
+                arguments,
+                directory,
+                variables,
+                max_open_files,
+            },
+        )
     }
 
     /// Starts one of ottla's tools in a directory.
     pub(crate) fn tool(&mut self, directory: PathBuf, command: &str) -> Result<ProcessId> {
         self.log_event("operator", command);
-        let process = self.spawn(OPERATOR_HOST, &self.programs.ottla, directory, command.split(' ').map(str::to_owned).collect(), 4096)?;
+        let process = self.spawn(
+            OPERATOR_HOST,
+            &self.programs.ottla,
+            directory,
+            command.split(' ').map(str::to_owned).collect(),
+            4096,
+        )?;
         self.tools.insert(process, (None, String::new()));
         Ok(process)
     }
@@ -151,7 +205,10 @@ impl<'a> World<'a> {
 
     /// Returns the brokers' addresses in a random order.
     pub(crate) fn bootstrap_servers(&mut self) -> String {
-        let brokers = self.machines.iter().filter(|machine| !machine.is_retired && self.plan.brokers.contains(&machine.node_id));
+        let brokers = self
+            .machines
+            .iter()
+            .filter(|machine| !machine.is_retired && self.plan.brokers.contains(&machine.node_id));
         let mut hosts: Vec<Host> = brokers.map(|machine| machine.host).collect();
         self.random.shuffle(&mut hosts);
         servers(&hosts, BROKER_PORT)
@@ -159,28 +216,51 @@ impl<'a> World<'a> {
 
     pub(crate) fn bad_disks(&self, index: usize) -> BTreeSet<usize> {
         let machine = &self.machines[index];
-        let is_bad = |place: &usize| self.kernel.disks[machine.disks[*place]].health != Health::Good;
-        (0..machine.disks.len()).filter(is_bad).chain(machine.missing_disks.iter().copied()).collect()
+        let is_bad =
+            |place: &usize| self.kernel.disks[machine.disks[*place]].health != Health::Good;
+        (0..machine.disks.len())
+            .filter(is_bad)
+            .chain(machine.missing_disks.iter().copied())
+            .collect()
     }
 
     pub(crate) fn fail_disk(&mut self, index: usize, place: usize, health: Health) {
-        self.log_event("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
-        self.kernel.set_health(self.machines[index].disks[place], health);
+        self.log_event(
+            "fault",
+            &format!(
+                "disk {place} of node {} is {health:?}",
+                self.machines[index].host
+            ),
+        );
+        self.kernel
+            .set_health(self.machines[index].disks[place], health);
         if let Some(life) = &mut self.machines[index].life {
             life.bad_disks.insert(place);
-            life.hung_disks.extend((health == Health::Hung).then_some(place));
-            life.failed_disks.extend(self.plan.is_disk_failure(health).then_some(place));
-            life.filled_disks.extend(matches!(health, Health::Full(_)).then_some(place));
+            life.hung_disks
+                .extend((health == Health::Hung).then_some(place));
+            life.failed_disks
+                .extend(self.plan.is_disk_failure(health).then_some(place));
+            life.filled_disks
+                .extend(matches!(health, Health::Full(_)).then_some(place));
         }
-        for life in self.machines.iter_mut().filter_map(|machine| machine.life.as_mut()) {
+        for life in self
+            .machines
+            .iter_mut()
+            .filter_map(|machine| machine.life.as_mut())
+        {
             life.saw_full_disk |= matches!(health, Health::Full(_));
         }
-        self.checker.stopped_cleanly.remove(&self.machines[index].id());
+        self.checker
+            .stopped_cleanly
+            .remove(&self.machines[index].id());
     }
 
     pub(crate) fn repair_disk(&mut self, index: usize, place: usize) {
-        self.kernel.set_health(self.machines[index].disks[place], Health::Good);
-        let Some(life) = &mut self.machines[index].life else { return };
+        self.kernel
+            .set_health(self.machines[index].disks[place], Health::Good);
+        let Some(life) = &mut self.machines[index].life else {
+            return;
+        };
         life.hung_disks.remove(&place);
         if !life.failed_disks.contains(&place) {
             life.bad_disks.remove(&place);
@@ -198,19 +278,51 @@ impl<'a> World<'a> {
         let (host, directory) = (machine.host, machine.directory.clone());
         self.undo_damage(|_, of, damage| of == index && damage.is_unreadable_log_end())?;
         self.log_event(&format!("node {host}"), "is started");
-        let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
-        let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
-        let damage = self.machines[index].damage.iter().filter(|damage| damage.is_still_on_disk()).cloned().collect();
-        let saw_full_disk =
-            self.machines.iter().flat_map(|it| &it.disks).any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
+        let arguments = ["serve", "--config", "server.properties"]
+            .map(str::to_owned)
+            .to_vec();
+        let process = self.spawn(
+            host,
+            &self.programs.ottla,
+            directory,
+            arguments,
+            self.plan.max_open_files,
+        )?;
+        let damage = self.machines[index]
+            .damage
+            .iter()
+            .filter(|damage| damage.is_still_on_disk())
+            .cloned()
+            .collect();
+        let saw_full_disk = self
+            .machines
+            .iter()
+            .flat_map(|it| &it.disks)
+            .any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
         let (machine, bad_disks) = (&self.machines[index], self.bad_disks(index));
         let health = |place: &usize| self.kernel.disks[machine.disks[*place]].health;
-        let filled_disks = bad_disks.iter().copied().filter(|place| matches!(health(place), Health::Full(_))).collect();
-        let has_failed = |place: &usize| machine.missing_disks.contains(place) || self.plan.is_disk_failure(health(place));
+        let filled_disks = bad_disks
+            .iter()
+            .copied()
+            .filter(|place| matches!(health(place), Health::Full(_)))
+            .collect();
+        let has_failed = |place: &usize| {
+            machine.missing_disks.contains(place) || self.plan.is_disk_failure(health(place))
+        };
         let failed_disks = bad_disks.iter().copied().filter(has_failed).collect();
-        self.machines[index].life =
-            Some(Incarnation { process, bad_disks, failed_disks, filled_disks, saw_full_disk, damage, ..Default::default() });
-        self.machines[index].node().iter().for_each(|node| self.checker.on_node_start(node));
+        self.machines[index].life = Some(Incarnation {
+            process,
+            bad_disks,
+            failed_disks,
+            filled_disks,
+            saw_full_disk,
+            damage,
+            ..Default::default()
+        });
+        self.machines[index]
+            .node()
+            .iter()
+            .for_each(|node| self.checker.on_node_start(node));
         self.on_activity_start(index, NodeActivity::Start);
         Ok(())
     }
@@ -220,7 +332,9 @@ impl<'a> World<'a> {
         self.machines[index].starts_at_ns = None;
         if let Some(life) = self.machines[index].life.take() {
             self.log_event(&format!("node {}", self.machines[index].host), "is killed");
-            self.checker.stopped_cleanly.remove(&self.machines[index].id());
+            self.checker
+                .stopped_cleanly
+                .remove(&self.machines[index].id());
             self.kernel.kill(life.process);
         }
     }
@@ -229,7 +343,8 @@ impl<'a> World<'a> {
         self.kill(index);
         let machine = &self.machines[index];
         self.log_event(&format!("node {}", machine.host), "loses its power");
-        self.checker.note_data_loss(machine.id(), DataLoss::PowerCut);
+        self.checker
+            .note_data_loss(machine.id(), DataLoss::PowerCut);
         self.kernel.cut_power(machine.host, &machine.disks)
     }
 
@@ -238,26 +353,58 @@ impl<'a> World<'a> {
         if let Some(life) = &mut self.machines[index].life {
             life.is_stopping = true;
             let process = life.process;
-            self.log_event(&format!("node {}", self.machines[index].host), "is sent SIGTERM");
+            self.log_event(
+                &format!("node {}", self.machines[index].host),
+                "is sent SIGTERM",
+            );
             self.kernel.terminate(process)?;
             self.on_activity_start(index, NodeActivity::Stop);
-            self.run_until(timeout_ns, |world| world.machines[index].process() != Some(process))?;
+            self.run_until(timeout_ns, |world| {
+                world.machines[index].process() != Some(process)
+            })?;
         }
         self.kill(index);
         Ok(())
     }
 
-    fn spawn_client(&mut self, role: Role, host: Host, topics: Vec<(String, i32)>) -> Result<ProcessId> {
+    fn spawn_client(
+        &mut self,
+        role: Role,
+        host: Host,
+        topics: Vec<(String, i32)>,
+    ) -> Result<ProcessId> {
         self.started_clients += 1;
-        let (name, group_protocol) = (format!("c{}", self.started_clients), self.plan.group_protocol.to_owned());
-        self.log_event(&format!("{role:?}"), &format!("is started as {name} on {host}"));
-        let task = ClientTask { role, name, servers: self.bootstrap_servers(), topics, group_protocol };
+        let (name, group_protocol) = (
+            format!("c{}", self.started_clients),
+            self.plan.group_protocol.to_owned(),
+        );
+        self.log_event(
+            &format!("{role:?}"),
+            &format!("is started as {name} on {host}"),
+        );
+        let task = ClientTask {
+            role,
+            name,
+            servers: self.bootstrap_servers(),
+            topics,
+            group_protocol,
+        };
         let arguments = vec!["load".to_owned(), serde_json::to_string(&task)?];
-        self.spawn(host, &self.programs.simulator, self.root.clone(), arguments, 4096)
+        self.spawn(
+            host,
+            &self.programs.simulator,
+            self.root.clone(),
+            arguments,
+            4096,
+        )
     }
 
     pub(crate) fn start_client(&mut self, index: usize) -> Result<()> {
-        self.clients[index].process = Some(self.spawn_client(self.clients[index].role, self.clients[index].host, topics())?);
+        self.clients[index].process = Some(self.spawn_client(
+            self.clients[index].role,
+            self.clients[index].host,
+            topics(),
+        )?);
         self.clients[index].starts_at_ns = None;
         Ok(())
     }
@@ -272,15 +419,26 @@ impl<'a> World<'a> {
     /// Kills a client, and leaves it down.
     pub(crate) fn kill_client(&mut self, index: usize) {
         self.clients[index].starts_at_ns = None;
-        self.clients[index].process.take().into_iter().for_each(|process| self.kernel.kill(process));
+        self.clients[index]
+            .process
+            .take()
+            .into_iter()
+            .for_each(|process| self.kernel.kill(process));
     }
 
     fn on_activity_start(&mut self, index: usize, work: NodeActivity) {
-        self.triggers.iter_mut().filter(|trigger| trigger.machine == index).for_each(|trigger| trigger.on_activity_start(work));
+        self.triggers
+            .iter_mut()
+            .filter(|trigger| trigger.machine == index)
+            .for_each(|trigger| trigger.on_activity_start(work));
     }
 
     /// Runs until a condition holds, and returns whether it did in time.
-    pub(crate) fn run_until(&mut self, timeout_ns: u64, mut holds: impl FnMut(&mut Self) -> bool) -> Result<bool> {
+    pub(crate) fn run_until(
+        &mut self,
+        timeout_ns: u64,
+        mut holds: impl FnMut(&mut Self) -> bool,
+    ) -> Result<bool> {
         let deadline_ns = self.kernel.now_ns + timeout_ns;
         while !holds(self) {
             if self.kernel.now_ns >= deadline_ns {
@@ -294,12 +452,25 @@ impl<'a> World<'a> {
     pub(crate) fn run_for(&mut self, duration_ns: u64) -> Result<()> {
         let deadline_ns = self.kernel.now_ns + duration_ns;
         loop {
-            let on_node_start = self.machines.iter().map(|it| it.starts_at_ns).chain(self.clients.iter().map(|it| it.starts_at_ns));
-            let blows = self.triggers.iter().map(|it| it.strikes_at_ns).chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
-            let due_ns = on_node_start.chain(blows).chain([self.store.next_due_ns()]).flatten().fold(deadline_ns, u64::min);
+            let on_node_start = self
+                .machines
+                .iter()
+                .map(|it| it.starts_at_ns)
+                .chain(self.clients.iter().map(|it| it.starts_at_ns));
+            let blows = self
+                .triggers
+                .iter()
+                .map(|it| it.strikes_at_ns)
+                .chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
+            let due_ns = on_node_start
+                .chain(blows)
+                .chain([self.store.next_due_ns()])
+                .flatten()
+                .fold(deadline_ns, u64::min);
             let event = self.kernel.run_until(due_ns)?;
             if self.plan.tiering.is_some() {
-                self.checker.advance_time(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
+                self.checker
+                    .advance_time(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
             }
             match event {
                 Some(event) => self.handle(event)?,
@@ -312,7 +483,11 @@ impl<'a> World<'a> {
     fn run_due_actions(&mut self) -> Result<()> {
         let now_ns = self.kernel.now_ns;
         let is_due = |at_ns: Option<u64>| at_ns.is_some_and(|at_ns| at_ns <= now_ns);
-        if let Some(index) = self.triggers.iter().position(|trigger| is_due(trigger.strikes_at_ns)) {
+        if let Some(index) = self
+            .triggers
+            .iter()
+            .position(|trigger| is_due(trigger.strikes_at_ns))
+        {
             let trigger = self.triggers.remove(index);
             self.log_event("fault", &format!("{trigger:?}"));
             match trigger.work {
@@ -324,7 +499,8 @@ impl<'a> World<'a> {
             match trigger.blow {
                 TriggerAction::Pause => {
                     if let Some(life) = &mut self.machines[trigger.machine].life {
-                        life.wakes_at_ns = Some(now_ns + 4 * SECOND + self.random.below(16 * SECOND));
+                        life.wakes_at_ns =
+                            Some(now_ns + 4 * SECOND + self.random.below(16 * SECOND));
                         self.kernel.set_paused(life.process, true);
                     }
                     return Ok(());
@@ -332,22 +508,42 @@ impl<'a> World<'a> {
                 TriggerAction::Kill => self.kill(trigger.machine),
                 TriggerAction::PowerCut => self.cut_power(trigger.machine)?,
                 TriggerAction::Disk(health) => {
-                    let place = self.random.below(self.machines[trigger.machine].disks.len() as u64) as usize;
+                    let place = self
+                        .random
+                        .below(self.machines[trigger.machine].disks.len() as u64)
+                        as usize;
                     self.fail_disk(trigger.machine, place, health);
                     return Ok(());
                 }
             }
             let rearm = trigger.rearm();
-            let most_ns = if rearm.is_some() { 100 * MILLISECOND } else { 3 * SECOND };
+            let most_ns = if rearm.is_some() {
+                100 * MILLISECOND
+            } else {
+                3 * SECOND
+            };
             self.machines[trigger.machine].starts_at_ns = Some(now_ns + self.random.below(most_ns));
             self.triggers.extend(rearm);
-        } else if let Some(index) = self.machines.iter().position(|machine| is_due(machine.starts_at_ns)) {
+        } else if let Some(index) = self
+            .machines
+            .iter()
+            .position(|machine| is_due(machine.starts_at_ns))
+        {
             self.start(index)?;
-        } else if let Some(index) = self.clients.iter().position(|client| is_due(client.starts_at_ns)) {
+        } else if let Some(index) = self
+            .clients
+            .iter()
+            .position(|client| is_due(client.starts_at_ns))
+        {
             self.start_client(index)?;
         } else if let Some(exchange) = self.store.serve(&mut self.kernel.network, now_ns)? {
             self.on_store_request(exchange);
-        } else if let Some(life) = self.machines.iter_mut().filter_map(|it| it.life.as_mut()).find(|life| is_due(life.wakes_at_ns)) {
+        } else if let Some(life) = self
+            .machines
+            .iter_mut()
+            .filter_map(|it| it.life.as_mut())
+            .find(|life| is_due(life.wakes_at_ns))
+        {
             life.wakes_at_ns = None;
             self.kernel.set_paused(life.process, false);
             self.log_event("cure", "a paused process wakes up");
@@ -356,62 +552,131 @@ impl<'a> World<'a> {
     }
 
     /// Passes an executed object store request to the invariant checker and the fault triggers.
-    fn on_store_request(&mut self, CompletedRequest { from, operation, keys, store_fault, status }: CompletedRequest) {
+    fn on_store_request(
+        &mut self,
+        CompletedRequest {
+            from,
+            operation,
+            keys,
+            store_fault,
+            status,
+        }: CompletedRequest,
+    ) {
         let ill = store_fault.map_or(String::new(), |store_fault| format!(", {store_fault:?}"));
-        self.log_event("store", &format!("{operation:?} {} from node {from}: {status:?}{ill}", keys.join(" ")));
+        self.log_event(
+            "store",
+            &format!(
+                "{operation:?} {} from node {from}: {status:?}{ill}",
+                keys.join(" ")
+            ),
+        );
         if store_fault.is_some() {
-            self.checker.record_coverage("requests that met a fault of the store");
+            self.checker
+                .record_coverage("requests that met a fault of the store");
         }
-        for key in keys.iter().filter(|_| matches!(operation, Operation::Put | Operation::Delete)) {
+        for key in keys
+            .iter()
+            .filter(|_| matches!(operation, Operation::Put | Operation::Delete))
+        {
             self.checker.object_changed(key, self.store.object(key));
         }
-        if let Some(index) = self.machines.iter().position(|machine| machine.host == from && machine.life.is_some()) {
-            self.on_node_operation(index, keys.first().and_then(|key| NodeActivity::from_store_request(operation, key)));
+        if let Some(index) = self
+            .machines
+            .iter()
+            .position(|machine| machine.host == from && machine.life.is_some())
+        {
+            self.on_node_operation(
+                index,
+                keys.first()
+                    .and_then(|key| NodeActivity::from_store_request(operation, key)),
+            );
         }
     }
 
     fn on_node_operation(&mut self, index: usize, work: Option<NodeActivity>) {
-        work.into_iter().for_each(|work| self.on_activity_start(index, work));
-        self.triggers.iter_mut().filter(|it| it.machine == index).for_each(|it| it.count_operation(self.kernel.now_ns));
+        work.into_iter()
+            .for_each(|work| self.on_activity_start(index, work));
+        self.triggers
+            .iter_mut()
+            .filter(|it| it.machine == index)
+            .for_each(|it| it.count_operation(self.kernel.now_ns));
     }
 
     fn machine_of(&self, process: ProcessId) -> Option<usize> {
-        self.machines.iter().position(|machine| machine.process() == Some(process))
+        self.machines
+            .iter()
+            .position(|machine| machine.process() == Some(process))
     }
 
     fn handle(&mut self, event: Event) -> Result<()> {
         match event {
-            Event::Arrived(socket) => self.store.receive(&mut self.kernel.network, socket, self.kernel.now_ns)?,
-            Event::Sent { connection, .. } if self.kernel.network.remote_host(connection) == Some(STORE) => {}
-            Event::Sent { process, connection, is_server, bytes } => {
+            Event::Arrived(socket) => {
+                self.store
+                    .receive(&mut self.kernel.network, socket, self.kernel.now_ns)?
+            }
+            Event::Sent { connection, .. }
+                if self.kernel.network.remote_host(connection) == Some(STORE) => {}
+            Event::Sent {
+                process,
+                connection,
+                is_server,
+                bytes,
+            } => {
                 let index = self.machine_of(process);
                 let node = index.and_then(|index| self.machines[index].node());
-                if self.checker.sent(node.as_ref(), connection, is_server, &bytes)? {
-                    index.into_iter().for_each(|index| self.on_activity_start(index, NodeActivity::Installation));
+                if self
+                    .checker
+                    .sent(node.as_ref(), connection, is_server, &bytes)?
+                {
+                    index.into_iter().for_each(|index| {
+                        self.on_activity_start(index, NodeActivity::Installation)
+                    });
                 }
                 let machines = &self.machines;
                 let running = |image: &MetadataImage, id| {
-                    Some(&machines[find_registered_machine(machines, image, id)?]).filter(|it| it.is_ready())?.node()
+                    Some(&machines[find_registered_machine(machines, image, id)?])
+                        .filter(|it| it.is_ready())?
+                        .node()
                 };
                 self.checker.check_new_isr_members(running);
             }
-            Event::Changed { process, operation, path } => {
-                let Some(index) = self.machine_of(process) else { return Ok(()) };
+            Event::Changed {
+                process,
+                operation,
+                path,
+            } => {
+                let Some(index) = self.machine_of(process) else {
+                    return Ok(());
+                };
                 self.on_file_change(index, operation, &path)?;
                 self.on_node_operation(index, NodeActivity::from_file_operation(operation, &path));
             }
-            Event::Printed { process, is_error, line } => self.on_process_output(process, is_error, line)?,
+            Event::Printed {
+                process,
+                is_error,
+                line,
+            } => self.on_process_output(process, is_error, line)?,
             Event::Ended { process, end } => self.on_process_exit(process, end)?,
         }
         Ok(())
     }
 
     /// Passes a node's file change to the invariant checker.
-    fn on_file_change(&mut self, index: usize, operation: FileOperation, path: &Path) -> Result<()> {
+    fn on_file_change(
+        &mut self,
+        index: usize,
+        operation: FileOperation,
+        path: &Path,
+    ) -> Result<()> {
         let machine = &self.machines[index];
-        let Some(node) = machine.node() else { return Ok(()) };
+        let Some(node) = machine.node() else {
+            return Ok(());
+        };
         let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
-        let is_under_mount = machine.missing_disks.iter().any(|&place| path.starts_with(&self.kernel.disks[machine.disks[place]].root));
+        let is_under_mount = machine
+            .missing_disks
+            .iter()
+            .any(|&place| path.starts_with(&self.kernel.disks[machine.disks[place]].root));
         require!(
             !(is_under_mount && has_suffix("/meta.properties")),
             "a_missing_disk_is_not_new",
@@ -422,23 +687,39 @@ impl<'a> World<'a> {
         match operation {
             _ if self.plan.tiering.is_none() => {}
             FileOperation::Write if has_suffix(".log") => self.checker.record_segment_stats(path),
-            FileOperation::Rename if has_suffix(".log.deleted") => self.checker.segment_removed(&node, path),
-            FileOperation::Remove if has_suffix(".log") => self.checker.segment_removed(&node, path),
-            FileOperation::Create if has_suffix(".log") => self.checker.segment_created(&node, path),
+            FileOperation::Rename if has_suffix(".log.deleted") => {
+                self.checker.segment_removed(&node, path)
+            }
+            FileOperation::Remove if has_suffix(".log") => {
+                self.checker.segment_removed(&node, path)
+            }
+            FileOperation::Create if has_suffix(".log") => {
+                self.checker.segment_created(&node, path)
+            }
             _ => {}
         }
         match operation {
             FileOperation::SyncAll => self.checker.record_coverage("syncs of a whole file system"),
             FileOperation::Rename if has_suffix("-delete") => {
                 let disks = machine.disks.iter().map(|&disk| &self.kernel.disks[disk]);
-                let failed: Vec<_> = disks.filter(|disk| disk.health == Health::Broken).map(|disk| disk.root.clone()).collect();
+                let failed: Vec<_> = disks
+                    .filter(|disk| disk.health == Health::Broken)
+                    .map(|disk| disk.root.clone())
+                    .collect();
                 self.checker.check_discarded_dir(&node, path, &failed)?;
             }
             FileOperation::Rename => self.checker.renamed(&node, path)?,
             // A write to a corrupted segment is a repair, not an append.
-            FileOperation::Write if machine.life.iter().flat_map(|life| &life.damage).any(|damage| damage.path == path) => {}
+            FileOperation::Write
+                if machine
+                    .life
+                    .iter()
+                    .flat_map(|life| &life.damage)
+                    .any(|damage| damage.path == path) => {}
             FileOperation::Write if has_suffix(".log") => files::check_append(&node, path)?,
-            FileOperation::Truncate | FileOperation::Remove if has_suffix(".log") && machine.is_starting() => {
+            FileOperation::Truncate | FileOperation::Remove
+                if has_suffix(".log") && machine.is_starting() =>
+            {
                 self.checker.check_recovered_segment(&node, path);
             }
             _ => {}
@@ -446,61 +727,132 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    fn on_process_output(&mut self, process: ProcessId, is_error: bool, line: String) -> Result<()> {
-        let role = self.clients.iter().find(|client| client.process == Some(process)).map(|client| client.role);
+    fn on_process_output(
+        &mut self,
+        process: ProcessId,
+        is_error: bool,
+        line: String,
+    ) -> Result<()> {
+        let role = self
+            .clients
+            .iter()
+            .find(|client| client.process == Some(process))
+            .map(|client| client.role);
         let index = self.machine_of(process);
-        let who = index.map(|index| format!("node {}", self.machines[index].host)).or(role.map(|role| format!("{role:?}")));
+        let who = index
+            .map(|index| format!("node {}", self.machines[index].host))
+            .or(role.map(|role| format!("{role:?}")));
         // Strip the node's timestamp, which duplicates the simulator's.
-        self.log_event(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
-        require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
+        self.log_event(
+            who.as_deref().unwrap_or("tool"),
+            line.split_once("Z ")
+                .filter(|_| line.starts_with("20"))
+                .map_or(&line, |it| it.1),
+        );
+        require!(
+            !line.contains("panicked at"),
+            "nothing_panics",
+            "{}: {line}",
+            who.unwrap_or_default()
+        );
         index
             .filter(|_| line.contains(REBUILD_LOG_MESSAGE))
             .into_iter()
             .for_each(|index| self.on_activity_start(index, NodeActivity::Rebuild));
         if line.contains("another cluster with the same id") {
-            self.takeover = line.split(' ').find(|word| word.starts_with("remote.log.storage.takeover=")).map(str::to_owned);
+            self.takeover = line
+                .split(' ')
+                .find(|word| word.starts_with("remote.log.storage.takeover="))
+                .map(str::to_owned);
         }
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
-            life.is_ending |= !life.failed_disks.is_empty() && line.contains("serve: ") && line.ends_with(" shutting down");
+            life.is_ending |= !life.failed_disks.is_empty()
+                && line.contains("serve: ")
+                && line.ends_with(" shutting down");
             life.last_error = line;
         } else if let Some((_, output)) = self.tools.get_mut(&process) {
             *output += &(line + "\n");
         } else if let Some(role) = role.filter(|_| !is_error) {
-            self.checker.on_client_report(role, serde_json::from_str(&line).context("a client's report")?)?;
+            self.checker.on_client_report(
+                role,
+                serde_json::from_str(&line).context("a client's report")?,
+            )?;
         }
         Ok(())
     }
 
     fn on_process_exit(&mut self, process: ProcessId, end: ProcessExit) -> Result<()> {
-        require!(end != ProcessExit::Signal(Signal::SIGXCPU), "nothing_spins", "a program loops without a system call");
+        require!(
+            end != ProcessExit::Signal(Signal::SIGXCPU),
+            "nothing_spins",
+            "a program loops without a system call"
+        );
         let again_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {
             *tool = Some(end);
-        } else if let Some(client) = self.clients.iter_mut().find(|client| client.process == Some(process)) {
-            (client.process, client.starts_at_ns) = (None, again_ns.filter(|_| end != ProcessExit::Exit(0)));
+        } else if let Some(client) = self
+            .clients
+            .iter_mut()
+            .find(|client| client.process == Some(process))
+        {
+            (client.process, client.starts_at_ns) =
+                (None, again_ns.filter(|_| end != ProcessExit::Exit(0)));
         } else if let Some(index) = self.machine_of(process) {
-            let has_twin = self.machines.iter().filter(|other| other.node_id == self.machines[index].node_id).count() > 1;
+            let has_twin = self
+                .machines
+                .iter()
+                .filter(|other| other.node_id == self.machines[index].node_id)
+                .count()
+                > 1;
             let machine = &mut self.machines[index];
-            let (life, id, host) = (machine.life.take().context("a life")?, machine.id(), machine.host);
-            let is_unfenced = self.checker.image().cluster.broker(id).is_some_and(|broker| !broker.fenced);
+            let (life, id, host) = (
+                machine.life.take().context("a life")?,
+                machine.id(),
+                machine.host,
+            );
+            let is_unfenced = self
+                .checker
+                .image()
+                .cluster
+                .broker(id)
+                .is_some_and(|broker| !broker.fenced);
             // A start must write, and so must a voter on its metadata disk.
-            let needs_space = |&place: &usize| !life.is_ready || (place == 0 && self.plan.controllers.contains(&machine.node_id));
+            let needs_space = |&place: &usize| {
+                !life.is_ready || (place == 0 && self.plan.controllers.contains(&machine.node_id))
+            };
             let is_true = |cause: ExitCause| match cause {
-                ExitCause::DiskFault => !life.failed_disks.is_empty() || life.filled_disks.iter().any(needs_space),
+                ExitCause::DiskFault => {
+                    !life.failed_disks.is_empty() || life.filled_disks.iter().any(needs_space)
+                }
                 ExitCause::DamagedMetadata => life.had_damaged_metadata(),
                 ExitCause::NoController => !life.is_ready,
                 ExitCause::FullController => !life.is_ready && life.saw_full_disk,
                 // A new active controller grants a fresh session to a process that was killed or
                 // stopped while isolated, so the restarted node can look like a duplicate.
-                ExitCause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.checker.stopped_cleanly.contains(&id))),
+                ExitCause::SecondProcess => {
+                    has_twin
+                        || (!life.is_ready
+                            && (is_unfenced || !self.checker.stopped_cleanly.contains(&id)))
+                }
                 ExitCause::WrongFormat => machine.is_misformatted,
             };
-            let is_named = EXIT_MESSAGES
-                .iter()
-                .any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
-            let is_named = is_named || life.damaged_metadata().any(|file| life.last_error.contains(file));
-            let was_asked = life.is_stopping && matches!(end, ProcessExit::Exit(0) | ProcessExit::Signal(Signal::SIGTERM));
+            let is_named = EXIT_MESSAGES.iter().any(|&(words, cause)| {
+                is_true(cause)
+                    && life
+                        .last_error
+                        .to_lowercase()
+                        .contains(&words.to_lowercase())
+            });
+            let is_named = is_named
+                || life
+                    .damaged_metadata()
+                    .any(|file| life.last_error.contains(file));
+            let was_asked = life.is_stopping
+                && matches!(
+                    end,
+                    ProcessExit::Exit(0) | ProcessExit::Signal(Signal::SIGTERM)
+                );
             require!(
                 was_asked || (end == ProcessExit::Exit(1) && is_named),
                 "nodes_end_for_a_named_cause",
@@ -508,7 +860,11 @@ impl<'a> World<'a> {
                 life.last_error
             );
             machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
-            if !life.bad_disks.is_empty() || life.had_damaged_metadata() || has_twin || (life.is_ready && !was_asked) {
+            if !life.bad_disks.is_empty()
+                || life.had_damaged_metadata()
+                || has_twin
+                || (life.is_ready && !was_asked)
+            {
                 self.checker.stopped_cleanly.remove(&id);
             } else if life.is_ready {
                 self.checker.stopped_cleanly.insert(id);

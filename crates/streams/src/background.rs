@@ -11,8 +11,17 @@ use crate::error::StreamsError;
 /// Returns the lazily started, single-threaded background runtime.
 pub(crate) fn handle() -> Result<&'static Handle, StreamsError> {
     static RUNTIME: OnceLock<std::io::Result<Runtime>> = OnceLock::new();
-    let runtime = RUNTIME.get_or_init(|| Builder::new_multi_thread().worker_threads(1).thread_name("streams-calls").enable_all().build());
-    runtime.as_ref().map(Runtime::handle).map_err(|error| StreamsError::Unavailable(format!("cannot start a thread: {error}")))
+    let runtime = RUNTIME.get_or_init(|| {
+        Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("streams-calls")
+            .enable_all()
+            .build()
+    });
+    runtime
+        .as_ref()
+        .map(Runtime::handle)
+        .map_err(|error| StreamsError::Unavailable(format!("cannot start a thread: {error}")))
 }
 
 struct Unpark(Thread);

@@ -42,26 +42,64 @@ impl Batch {
     ) -> Result<Batch, StreamsError> {
         let (plan, mut settings) = (Topology::build("batch", topology)?, Settings::default());
         let description = plan.description.clone();
-        if description.sinks.iter().any(|sink| !sink.internal) || description.subtopologies.iter().any(|part| part.global) {
-            return Err(StreamsError::Topology("a batch can neither write a topic nor have a global table".into()));
+        if description.sinks.iter().any(|sink| !sink.internal)
+            || description.subtopologies.iter().any(|part| part.global)
+        {
+            return Err(StreamsError::Topology(
+                "a batch can neither write a topic nor have a global table".into(),
+            ));
         }
         for (name, value) in properties {
             settings.set(name, value)?;
         }
-        let settings = Arc::new(Settings { cache_bytes: 0, logged: false, max_task_idle_ms: -1, ..settings });
+        let settings = Arc::new(Settings {
+            cache_bytes: 0,
+            logged: false,
+            max_task_idle_ms: -1,
+            ..settings
+        });
         let task = |subtopology| {
             let store = Arc::new(MemoryStore::default());
-            let mut task = Task::new(plan.clone(), subtopology, 0, settings.clone(), store.clone(), None);
+            let mut task = Task::new(
+                plan.clone(),
+                subtopology,
+                0,
+                settings.clone(),
+                store.clone(),
+                None,
+            );
             task.set_async(None, thread_waker());
             (task, store)
         };
-        Ok(Batch { tasks: (0..description.subtopologies.len()).map(task).collect(), plan, pending: VecDeque::new(), stored_bytes: 0 })
+        Ok(Batch {
+            tasks: (0..description.subtopologies.len()).map(task).collect(),
+            plan,
+            pending: VecDeque::new(),
+            stored_bytes: 0,
+        })
     }
 
     /// Processes a record through the whole topology.
     pub fn process(&mut self, record: &ConsumerRecord) -> Result<(), StreamsError> {
-        let ConsumerRecord { offset, timestamp, key, value, headers, .. } = record.clone();
-        self.deliver(&record.topic, record.partition, Record { offset, timestamp, key, value, headers })?;
+        let ConsumerRecord {
+            offset,
+            timestamp,
+            key,
+            value,
+            headers,
+            ..
+        } = record.clone();
+        self.deliver(
+            &record.topic,
+            record.partition,
+            Record {
+                offset,
+                timestamp,
+                key,
+                value,
+                headers,
+            },
+        )?;
         self.repartition()
     }
 
@@ -80,15 +118,30 @@ impl Batch {
 
     /// Estimates the state's memory usage. `Batch` itself enforces no limit.
     pub fn state_bytes(&self) -> usize {
-        self.stored_bytes + self.tasks.iter().map(|(task, _)| task.written_bytes()).sum::<usize>()
+        self.stored_bytes
+            + self
+                .tasks
+                .iter()
+                .map(|(task, _)| task.written_bytes())
+                .sum::<usize>()
     }
 
     fn deliver(&mut self, topic: &str, partition: i32, record: Record) -> Result<(), StreamsError> {
         let mut subtopologies = self.plan.description.subtopologies.iter().enumerate();
-        let reader = subtopologies.find_map(|(id, part)| Some((id, part.inputs.iter().position(|input| input.name == topic)?)));
-        let reader = if reader.is_some() { reader } else { self.plan.description.matching(topic)? };
-        let (subtopology, source) =
-            reader.ok_or_else(|| StreamsError::Topology(format!("the topology does not read the topic {topic}")))?;
+        let reader = subtopologies.find_map(|(id, part)| {
+            Some((
+                id,
+                part.inputs.iter().position(|input| input.name == topic)?,
+            ))
+        });
+        let reader = if reader.is_some() {
+            reader
+        } else {
+            self.plan.description.matching(topic)?
+        };
+        let (subtopology, source) = reader.ok_or_else(|| {
+            StreamsError::Topology(format!("the topology does not read the topic {topic}"))
+        })?;
         let task = &mut self.tasks[subtopology].0;
         let input = task.input_for(source, topic);
         task.push_from(partition, input, record);
@@ -108,9 +161,20 @@ impl Batch {
             let is_done = task.process(0, usize::MAX)? == 0 && task.flush(0)?;
             for output in task.outputs().iter() {
                 if let Destination::Sink(sink) = output.destination {
-                    let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
-                    self.pending
-                        .push_back((sink, Record { offset: 0, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() }));
+                    let (key, value) = (
+                        output.key.map(Bytes::copy_from_slice),
+                        output.value.map(Bytes::copy_from_slice),
+                    );
+                    self.pending.push_back((
+                        sink,
+                        Record {
+                            offset: 0,
+                            timestamp: output.timestamp,
+                            key,
+                            value,
+                            headers: output.headers.to_vec(),
+                        },
+                    ));
                 }
             }
             task.outputs().clear();
@@ -121,7 +185,9 @@ impl Batch {
             }
         }
         if task.written_bytes() > BUFFERED_BYTES {
-            self.stored_bytes = self.stored_bytes.saturating_add_signed(store.apply(task.take_writes()));
+            self.stored_bytes = self
+                .stored_bytes
+                .saturating_add_signed(store.apply(task.take_writes()));
         }
         Ok(())
     }

@@ -59,7 +59,11 @@ impl Buffer {
     /// Like `find`, but skips hashing if `key` is the most recently looked-up key.
     fn find_cached(&self, key: &[u8]) -> Option<usize> {
         let at = self.found.get();
-        if self.slots.get(at).is_some_and(|slot| *slot.key == *key) { Some(at) } else { self.find(key) }
+        if self.slots.get(at).is_some_and(|slot| *slot.key == *key) {
+            Some(at)
+        } else {
+            self.find(key)
+        }
     }
 
     fn replace(&mut self, at: usize, value: Option<Blob>) -> Option<Blob> {
@@ -80,9 +84,19 @@ impl Buffer {
 }
 
 enum Undo {
-    Created { store: usize },
-    Replaced { store: usize, at: usize, value: Option<Blob> },
-    Held { store: usize, at: usize, held: Option<CachedChange> },
+    Created {
+        store: usize,
+    },
+    Replaced {
+        store: usize,
+        at: usize,
+        value: Option<Blob>,
+    },
+    Held {
+        store: usize,
+        at: usize,
+        held: Option<CachedChange>,
+    },
     Register(Register, i64),
 }
 
@@ -119,8 +133,16 @@ impl State {
     pub(crate) fn new(description: &Description, committed: Arc<dyn ByteStore>) -> State {
         State {
             committed,
-            buffers: description.stores.iter().map(|_| Buffer::default()).collect(),
-            registers: description.registers.iter().map(|register| register.initial).collect(),
+            buffers: description
+                .stores
+                .iter()
+                .map(|_| Buffer::default())
+                .collect(),
+            registers: description
+                .registers
+                .iter()
+                .map(|register| register.initial)
+                .collect(),
             journal: Vec::new(),
             order: 0,
             written_bytes: 0,
@@ -160,7 +182,13 @@ impl State {
 
     /// Writes or deletes. `may_exist` is false if the caller knows that the key has no value.
     /// Returns the key's slot.
-    pub(crate) fn put(&mut self, store: usize, key: &[u8], value: Option<Blob>, may_exist: bool) -> usize {
+    pub(crate) fn put(
+        &mut self,
+        store: usize,
+        key: &[u8],
+        value: Option<Blob>,
+        may_exist: bool,
+    ) -> usize {
         let buffer = &mut self.buffers[store];
         let size = |value: &Option<Blob>| value.as_ref().map_or(0, |value| value.len());
         self.written_bytes += size(&value);
@@ -174,7 +202,15 @@ impl State {
             buffer.slots.reserve(buffer.expected);
             buffer.by_key.reserve(buffer.expected);
         }
-        let (at, slot) = (buffer.slots.len(), Slot { key: key.into(), value, committed: may_exist, held: None });
+        let (at, slot) = (
+            buffer.slots.len(),
+            Slot {
+                key: key.into(),
+                value,
+                committed: may_exist,
+                held: None,
+            },
+        );
         self.written_bytes += key.len() + size_of::<Slot>() + 64;
         buffer.by_key.insert(slot.key.clone(), at);
         if let Some(ordered) = buffer.ordered.as_mut().filter(|_| slot.needs_write()) {
@@ -186,7 +222,13 @@ impl State {
     }
 
     /// Marks a slot as dirty in the cache: not yet written to the changelog or forwarded.
-    pub(crate) fn hold(&mut self, store: usize, at: usize, old: Option<Blob>, record: RecordContext) {
+    pub(crate) fn hold(
+        &mut self,
+        store: usize,
+        at: usize,
+        old: Option<Blob>,
+        record: RecordContext,
+    ) {
         let buffer = &mut self.buffers[store];
         let slot = &mut buffer.slots[at];
         let held = slot.held.take();
@@ -204,7 +246,12 @@ impl State {
             }
         };
         self.order += 1;
-        slot.held = Some(CachedChange { old, new: slot.value.clone(), record, order: self.order });
+        slot.held = Some(CachedChange {
+            old,
+            new: slot.value.clone(),
+            record,
+            order: self.order,
+        });
         self.journal.push(Undo::Held { store, at, held });
     }
 
@@ -215,39 +262,73 @@ impl State {
     /// Drains one store's cached changes, in the order of their last writes.
     pub(crate) fn release(&mut self, store: usize) -> Vec<(Blob, CachedChange)> {
         let Buffer { slots, holding, .. } = &mut self.buffers[store];
-        let take = |at: usize| slots.get_mut(at).and_then(|slot| Some((slot.key.clone(), slot.held.take()?)));
+        let take = |at: usize| {
+            slots
+                .get_mut(at)
+                .and_then(|slot| Some((slot.key.clone(), slot.held.take()?)))
+        };
         let mut all: Vec<_> = holding.drain(..).filter_map(take).collect();
         all.sort_unstable_by_key(|(_, held)| held.order);
         all
     }
 
     /// Reads up to `limit` entries of the range, starting from its end if `reverse`.
-    pub(crate) fn page(&mut self, store: usize, span: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
+    pub(crate) fn page(
+        &mut self,
+        store: usize,
+        span: &KeyRange,
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<(Blob, Blob)>, StreamsError> {
         let mut page = Vec::new();
         if span.is_empty() {
             return Ok(page);
         }
         let Buffer { slots, ordered, .. } = &mut self.buffers[store];
         let ordered = ordered.get_or_insert_with(|| {
-            slots.iter().enumerate().filter(|(_, slot)| slot.needs_write()).map(|(at, slot)| (slot.key.clone(), at)).collect()
+            slots
+                .iter()
+                .enumerate()
+                .filter(|(_, slot)| slot.needs_write())
+                .map(|(at, slot)| (slot.key.clone(), at))
+                .collect()
         });
         let mut range = ordered.range::<[u8], _>(bounds(&span.from, span.to.as_deref()));
-        let mut written =
-            std::iter::from_fn(|| if reverse { range.next_back() } else { range.next() }).map(|(_, at)| &slots[*at]).peekable();
+        let mut written = std::iter::from_fn(|| {
+            if reverse {
+                range.next_back()
+            } else {
+                range.next()
+            }
+        })
+        .map(|(_, at)| &slots[*at])
+        .peekable();
         let entry = |slot: &Slot| Some((slot.key.clone(), slot.value.clone()?));
-        self.committed.scan(store, &span.from, span.to.as_deref(), reverse, &mut |key, value| {
-            let mut replaced = false;
-            while page.len() < limit
-                && let Some(slot) = written.next_if(|slot| if reverse { *slot.key >= *key } else { *slot.key <= *key })
-            {
-                replaced = *slot.key == *key;
-                page.extend(entry(slot));
-            }
-            if !replaced && page.len() < limit {
-                page.push((key.into(), value.into()));
-            }
-            page.len() < limit
-        })?;
+        self.committed.scan(
+            store,
+            &span.from,
+            span.to.as_deref(),
+            reverse,
+            &mut |key, value| {
+                let mut replaced = false;
+                while page.len() < limit
+                    && let Some(slot) = written.next_if(|slot| {
+                        if reverse {
+                            *slot.key >= *key
+                        } else {
+                            *slot.key <= *key
+                        }
+                    })
+                {
+                    replaced = *slot.key == *key;
+                    page.extend(entry(slot));
+                }
+                if !replaced && page.len() < limit {
+                    page.push((key.into(), value.into()));
+                }
+                page.len() < limit
+            },
+        )?;
         let room = limit - page.len();
         page.extend(written.filter_map(entry).take(room));
         Ok(page)
@@ -265,7 +346,10 @@ impl State {
                     let buffer = &mut self.buffers[store];
                     if let Some(slot) = buffer.slots.pop() {
                         buffer.by_key.remove(&slot.key);
-                        buffer.ordered.as_mut().map(|ordered| ordered.remove(&slot.key));
+                        buffer
+                            .ordered
+                            .as_mut()
+                            .map(|ordered| ordered.remove(&slot.key));
                     }
                 }
                 Undo::Replaced { store, at, value } => drop(self.buffers[store].replace(at, value)),
@@ -285,11 +369,19 @@ impl State {
     pub(crate) fn take_writes(&mut self) -> Vec<StoreWrites> {
         self.journal.clear();
         self.written_bytes = 0;
-        let written = self.buffers.iter_mut().enumerate().filter(|(_, buffer)| !buffer.slots.is_empty());
+        let written = self
+            .buffers
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, buffer)| !buffer.slots.is_empty());
         let take = |(store, buffer): (usize, &mut Buffer)| {
             let slots = std::mem::take(buffer).slots;
             buffer.expected = slots.len();
-            let mut writes: Vec<_> = slots.into_iter().filter(Slot::needs_write).map(|slot| (slot.key, slot.value)).collect();
+            let mut writes: Vec<_> = slots
+                .into_iter()
+                .filter(Slot::needs_write)
+                .map(|slot| (slot.key, slot.value))
+                .collect();
             writes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
             StoreWrites { store, writes }
         };

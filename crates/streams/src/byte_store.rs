@@ -25,11 +25,24 @@ pub(crate) trait ByteStore: Send + Sync {
     fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError>;
 
     /// Visits keys in `from..to`, ascending unless `reverse`. Requires `from < to`.
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError>;
+    fn scan(
+        &self,
+        store: usize,
+        from: &[u8],
+        to: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut ScanVisitor<'_>,
+    ) -> Result<(), StreamsError>;
 }
 
-pub(crate) fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
-    (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded))
+pub(crate) fn bounds<'a>(
+    from: &'a [u8],
+    to: Option<&'a [u8]>,
+) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
+    (
+        Bound::Included(from),
+        to.map_or(Bound::Unbounded, Bound::Excluded),
+    )
 }
 
 /// The per-entry memory overhead of a [`MemoryStore`].
@@ -49,7 +62,9 @@ impl MemoryStore {
             }
             for (key, value) in writes {
                 let fixed = key.len() + ENTRY_BYTES;
-                let bytes = |value: &Option<Blob>| value.as_ref().map_or(0, |value| fixed + value.len()) as isize;
+                let bytes = |value: &Option<Blob>| {
+                    value.as_ref().map_or(0, |value| fixed + value.len()) as isize
+                };
                 growth += bytes(&value);
                 growth -= bytes(&match value {
                     Some(value) => maps[store].insert(key, value),
@@ -63,14 +78,28 @@ impl MemoryStore {
 
 impl ByteStore for MemoryStore {
     fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
-        Ok(self.0.read().get(store).and_then(|map| map.get(key).cloned()))
+        Ok(self
+            .0
+            .read()
+            .get(store)
+            .and_then(|map| map.get(key).cloned()))
     }
 
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError> {
+    fn scan(
+        &self,
+        store: usize,
+        from: &[u8],
+        to: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut ScanVisitor<'_>,
+    ) -> Result<(), StreamsError> {
         if let Some(map) = self.0.read().get(store) {
             let mut range = map.range::<[u8], _>(bounds(from, to));
-            while let Some((key, value)) = if reverse { range.next_back() } else { range.next() }
-                && visit(key, value)
+            while let Some((key, value)) = if reverse {
+                range.next_back()
+            } else {
+                range.next()
+            } && visit(key, value)
             {}
         }
         Ok(())

@@ -24,7 +24,9 @@ pub trait Json: Serialize + DeserializeOwned {}
 
 /// Serializes a type from another crate, which cannot implement [`Json`], as JSON.
 /// `AsJson<Vec<String>>` reads and writes `["a","b"]`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize,
+)]
 #[serde(transparent)]
 pub struct AsJson<T>(T);
 
@@ -69,7 +71,8 @@ impl<T: Serialize + DeserializeOwned> Json for AsJson<T> {}
 /// verifies that a format is supplied wherever required.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no format, so it cannot be written to a topic or a store",
-    note = "for a type of your own, also in a tuple or a collection, derive Clone, Serialize and Deserialize, and implement Json",
+    note = "for a type of your own, also in a tuple or a collection, derive Clone, Serialize and \
+            Deserialize, and implement Json",
     note = "for a type of another crate, use `AsJson<{Self}>`; for a `&str`, use `String`"
 )]
 pub trait Data: Clone + Send + Sync + 'static {
@@ -92,7 +95,10 @@ pub trait Data: Clone + Send + Sync + 'static {
 #[diagnostic::do_not_recommend]
 impl<T: Codec + Clone + Send + Sync + 'static> Data for T {
     fn format() -> Option<Format<T>> {
-        let mut format = Format::new(|_, value: &T, out| value.encode(out), |_, bytes| T::decode(bytes));
+        let mut format = Format::new(
+            |_, value: &T, out| value.encode(out),
+            |_, bytes| T::decode(bytes),
+        );
         format.order = Order::for_type::<T>();
         Some(format)
     }
@@ -101,7 +107,10 @@ impl<T: Codec + Clone + Send + Sync + 'static> Data for T {
 /// Serializes as null, and ignores the bytes when deserializing.
 impl Data for () {
     fn format() -> Option<Format<()>> {
-        Some(Format::with_nulls(|_, (), _| Ok(false), |_, _| Ok(Some(()))))
+        Some(Format::with_nulls(
+            |_, (), _| Ok(false),
+            |_, _| Ok(Some(())),
+        ))
     }
 
     fn is_null(&self) -> bool {
@@ -125,7 +134,9 @@ impl<T: Data> Data for Option<T> {
 
 impl<K: Data> Data for Windowed<K> {
     fn format_with(shape: KeyWindowing) -> Option<Format<Self>> {
-        K::format().filter(|_| shape != KeyWindowing::Plain).map(|format| format.shaped(shape))
+        K::format()
+            .filter(|_| shape != KeyWindowing::Plain)
+            .map(|format| format.shaped(shape))
     }
 }
 

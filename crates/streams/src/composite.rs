@@ -24,7 +24,12 @@ fn malformed_error() -> BoxError {
     "invalid encoding of a tuple or collection; if the data is JSON, wrap the type in AsJson".into()
 }
 
-fn write_element<T: 'static>(format: &Format<T>, topic: &str, element: &T, out: &mut Vec<u8>) -> Flow {
+fn write_element<T: 'static>(
+    format: &Format<T>,
+    topic: &str,
+    element: &T,
+    out: &mut Vec<u8>,
+) -> Flow {
     match format.encode(topic, element)? {
         None => out.push(NULL),
         Some(mut bytes) if format.order.width().is_some() => {
@@ -40,7 +45,11 @@ fn write_element<T: 'static>(format: &Format<T>, topic: &str, element: &T, out: 
     Ok(())
 }
 
-fn read_element<T: 'static>(format: &Format<T>, topic: &str, fields: &mut FieldReader<'_>) -> Flow<T> {
+fn read_element<T: 'static>(
+    format: &Format<T>,
+    topic: &str,
+    fields: &mut FieldReader<'_>,
+) -> Flow<T> {
     let bytes = match (fields.array(), format.order.width()) {
         (Ok([NULL]), _) => None,
         (Ok([PRESENT]), None) => Some(fields.escaped().map_err(|_| malformed_error())?),
@@ -51,16 +60,25 @@ fn read_element<T: 'static>(format: &Format<T>, topic: &str, fields: &mut FieldR
         }
         _ => return Err(malformed_error()),
     };
-    format.decode(topic, bytes.as_deref())?.ok_or_else(malformed_error)
+    format
+        .decode(topic, bytes.as_deref())?
+        .ok_or_else(malformed_error)
 }
 
-fn read_entries<C: FromIterator<T>, T>(bytes: &[u8], mut take: impl FnMut(&mut FieldReader<'_>) -> Flow<T>) -> Flow<C> {
+fn read_entries<C: FromIterator<T>, T>(
+    bytes: &[u8],
+    mut take: impl FnMut(&mut FieldReader<'_>) -> Flow<T>,
+) -> Flow<C> {
     let mut fields = FieldReader(bytes);
     std::iter::from_fn(|| (fields.0 != [END]).then(|| take(&mut fields))).collect()
 }
 
 /// Writes entries sorted by their serialized bytes.
-fn put_sorted<T>(entries: impl IntoIterator<Item = T>, out: &mut Vec<u8>, put: impl Fn(T, &mut Vec<u8>) -> Flow) -> Flow {
+fn put_sorted<T>(
+    entries: impl IntoIterator<Item = T>,
+    out: &mut Vec<u8>,
+    put: impl Fn(T, &mut Vec<u8>) -> Flow,
+) -> Flow {
     let mut all = Vec::new();
     for entry in entries {
         let mut bytes = Vec::new();
@@ -79,7 +97,8 @@ where
     let (written, read) = (T::format()?, T::format()?);
     Some(Format::new(
         move |topic, list: &C, out| {
-            list.into_iter().try_for_each(|element| write_element(&written, topic, element, out))?;
+            list.into_iter()
+                .try_for_each(|element| write_element(&written, topic, element, out))?;
             out.push(END);
             Ok(())
         },
@@ -93,7 +112,11 @@ where
 {
     let (written, read) = (T::format()?, T::format()?);
     Some(Format::new(
-        move |topic, set: &C, out| put_sorted(set, out, |element, out| write_element(&written, topic, element, out)),
+        move |topic, set: &C, out| {
+            put_sorted(set, out, |element, out| {
+                write_element(&written, topic, element, out)
+            })
+        },
         move |topic, bytes| read_entries(bytes, |fields| read_element(&read, topic, fields)),
     ))
 }
@@ -107,11 +130,17 @@ where
     Some(Format::new(
         move |topic, map: &C, out| {
             put_sorted(map, out, |(key, value), out| {
-                write_element(&written.0, topic, key, out).and_then(|()| write_element(&written.1, topic, value, out))
+                write_element(&written.0, topic, key, out)
+                    .and_then(|()| write_element(&written.1, topic, value, out))
             })
         },
         move |topic, bytes| {
-            read_entries(bytes, |fields| Ok((read_element(&read.0, topic, fields)?, read_element(&read.1, topic, fields)?)))
+            read_entries(bytes, |fields| {
+                Ok((
+                    read_element(&read.0, topic, fields)?,
+                    read_element(&read.1, topic, fields)?,
+                ))
+            })
         },
     ))
 }
@@ -135,7 +164,9 @@ impl<T: Data + Ord> Data for BTreeSet<T> {
     }
 }
 
-impl<T: Data + Eq + Hash, S: BuildHasher + Default + Clone + Send + Sync + 'static> Data for HashSet<T, S> {
+impl<T: Data + Eq + Hash, S: BuildHasher + Default + Clone + Send + Sync + 'static> Data
+    for HashSet<T, S>
+{
     fn format() -> Option<Format<Self>> {
         set::<Self, T>()
     }
@@ -147,7 +178,9 @@ impl<K: Data + Ord, V: Data> Data for BTreeMap<K, V> {
     }
 }
 
-impl<K: Data + Eq + Hash, V: Data, S: BuildHasher + Default + Clone + Send + Sync + 'static> Data for HashMap<K, V, S> {
+impl<K: Data + Eq + Hash, V: Data, S: BuildHasher + Default + Clone + Send + Sync + 'static> Data
+    for HashMap<K, V, S>
+{
     fn format() -> Option<Format<Self>> {
         map::<Self, K, V>()
     }
@@ -205,14 +238,25 @@ mod tests {
 
     fn key() -> impl Strategy<Value = Key> {
         let float = prop::sample::select(vec![f64::NEG_INFINITY, -2.5, -0.1, 0.0, 0.1, 1e300]);
-        ("[\\x00a]{0,2}", prop::option::of(-1..2_i16), prop::collection::vec(0..2_u64, 0..3), float)
+        (
+            "[\\x00a]{0,2}",
+            prop::option::of(-1..2_i16),
+            prop::collection::vec(0..2_u64, 0..3),
+            float,
+        )
     }
 
     #[test]
     fn encoding_is_stable() {
-        assert_eq!(bytes(&("a\0".to_owned(), -2_i16, None::<bool>)), b"\x02a\0\xff\0\0\x02\x7f\xfe\x01\0");
+        assert_eq!(
+            bytes(&("a\0".to_owned(), -2_i16, None::<bool>)),
+            b"\x02a\0\xff\0\0\x02\x7f\xfe\x01\0"
+        );
         assert_eq!(bytes(&vec![1_u16, 0]), b"\x02\0\x01\x02\0\0\0");
-        assert_eq!(bytes(&HashMap::from([(2_i8, 'b'), (-1, 'a')])), b"\x02\x7f\x02a\0\0\x02\x82\x02b\0\0\0");
+        assert_eq!(
+            bytes(&HashMap::from([(2_i8, 'b'), (-1, 'a')])),
+            b"\x02\x7f\x02a\0\0\x02\x82\x02b\0\0\0"
+        );
         assert_eq!(bytes(&Vec::<String>::new()), [0]);
         assert_eq!(bytes(&vec![0_u8, 1]), [0, 1]);
     }

@@ -59,7 +59,10 @@ pub(crate) struct Panic(String);
 
 impl Panic {
     pub(crate) fn from_payload(payload: Box<dyn std::any::Any + Send>) -> Panic {
-        let text = payload.downcast_ref::<&str>().copied().or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+        let text = payload
+            .downcast_ref::<&str>()
+            .copied()
+            .or_else(|| payload.downcast_ref::<String>().map(String::as_str));
         Panic(text.unwrap_or("without a message").to_owned())
     }
 }
@@ -157,22 +160,43 @@ impl Cx {
     /// Fails the task if processing one record has exceeded the host's memory limit.
     #[inline]
     pub(crate) fn check_memory(&mut self) -> Result<(), StreamsError> {
-        if self.outputs.size_bytes() + self.state.written_bytes <= self.settings.max_held_bytes { Ok(()) } else { self.fail_memory_limit() }
+        if self.outputs.size_bytes() + self.state.written_bytes <= self.settings.max_held_bytes {
+            Ok(())
+        } else {
+            self.fail_memory_limit()
+        }
     }
 
     #[cold]
     fn fail_memory_limit(&mut self) -> Result<(), StreamsError> {
-        let Some((name, bytes)) = self.settings.host.as_ref().map(|host| host.memory_limit()) else { return Ok(()) };
-        let RecordContext { topic, partition, offset, .. } = &self.record;
+        let Some((name, bytes)) = self.settings.host.as_ref().map(|host| host.memory_limit())
+        else {
+            return Ok(());
+        };
+        let RecordContext {
+            topic,
+            partition,
+            offset,
+            ..
+        } = &self.record;
         let place = format!("the record at offset {offset} of {topic}-{partition}");
-        Err(self
-            .stop(StreamsError::State(format!("the results of {place} take more than {bytes} bytes; emit fewer results, or raise {name}"))))
+        Err(self.stop(StreamsError::State(format!(
+            "the results of {place} take more than {bytes} bytes; emit fewer results, or raise \
+             {name}"
+        ))))
     }
 
     /// Stops the task if the host has cancelled it partway through a record.
     pub(crate) fn check_host(&mut self) -> Result<(), StreamsError> {
-        match self.settings.host.as_ref().is_some_and(|host| host.has_given_up()) {
-            true => Err(self.stop(StreamsError::State("the task was cancelled in the middle of a record".to_owned()))),
+        match self
+            .settings
+            .host
+            .as_ref()
+            .is_some_and(|host| host.has_given_up())
+        {
+            true => Err(self.stop(StreamsError::State(
+                "the task was cancelled in the middle of a record".to_owned(),
+            ))),
             false => Ok(()),
         }
     }
@@ -181,16 +205,31 @@ impl Cx {
         self.state.get(store, key).map_err(|error| self.stop(error))
     }
 
-    pub(crate) fn page(&mut self, store: usize, span: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
-        self.state.page(store, span, reverse, limit).map_err(|error| self.stop(error))
+    pub(crate) fn page(
+        &mut self,
+        store: usize,
+        span: &KeyRange,
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<(Blob, Blob)>, StreamsError> {
+        self.state
+            .page(store, span, reverse, limit)
+            .map_err(|error| self.stop(error))
     }
 
     /// Updates a row from `old` to `new`, and either writes the changelog or caches the change.
     /// Returns true if the caller must forward the change.
-    pub(crate) fn write(&mut self, store: usize, key: &[u8], old: Option<Blob>, new: Option<Blob>) -> Result<bool, StreamsError> {
+    pub(crate) fn write(
+        &mut self,
+        store: usize,
+        key: &[u8],
+        old: Option<Blob>,
+        new: Option<Blob>,
+    ) -> Result<bool, StreamsError> {
         let description = &self.description.stores[store];
         // Like Java, write a suppression buffer's changelog only on commit, even with no cache.
-        let held = description.cached && self.settings.cache_bytes > 0 || description.kind == StoreKind::Suppression;
+        let held = description.cached && self.settings.cache_bytes > 0
+            || description.kind == StoreKind::Suppression;
         if !held {
             self.log(store, key, new.as_deref())?;
         }
@@ -202,7 +241,12 @@ impl Cx {
     }
 
     /// Appends a row to the store's changelog. `key` and `stored` use the store's encoding.
-    pub(crate) fn log(&mut self, store: usize, key: &[u8], stored: Option<&[u8]>) -> Result<(), StreamsError> {
+    pub(crate) fn log(
+        &mut self,
+        store: usize,
+        key: &[u8],
+        stored: Option<&[u8]>,
+    ) -> Result<(), StreamsError> {
         let description = &self.description.stores[store];
         if !self.settings.logged || !matches!(description.changelog, Changelog::Own(_)) {
             return Ok(());
@@ -211,15 +255,38 @@ impl Cx {
         let (mut timestamp, mut version) = (row.map_or(self.record.timestamp, |row| row.0), None);
         if description.kind == StoreKind::Suppression {
             timestamp = self.now_ms;
-            version = row.and_then(|_| headers(vec![RecordHeader { key: "v".into(), value: Some(Bytes::from_static(&[3])) }]));
+            version = row.and_then(|_| {
+                headers(vec![RecordHeader {
+                    key: "v".into(),
+                    value: Some(Bytes::from_static(&[3])),
+                }])
+            });
         }
-        let to = (Destination::Changelog(store), Placement::Exact(self.partition));
-        self.outputs.push(to, Some(&changelog_key(description.kind, key)?), row.map(|row| row.1), timestamp, version, self.record.origin());
+        let to = (
+            Destination::Changelog(store),
+            Placement::Exact(self.partition),
+        );
+        self.outputs.push(
+            to,
+            Some(&changelog_key(description.kind, key)?),
+            row.map(|row| row.1),
+            timestamp,
+            version,
+            self.record.origin(),
+        );
         Ok(())
     }
 
-    pub(crate) fn defer(&mut self, blocks_commit: bool, work: impl FnOnce(&mut Cx) -> Flow + Send + 'static) {
-        self.deferred.push_back(Deferred { record: self.record.clone(), blocks_commit, work: Box::new(work) });
+    pub(crate) fn defer(
+        &mut self,
+        blocks_commit: bool,
+        work: impl FnOnce(&mut Cx) -> Flow + Send + 'static,
+    ) {
+        self.deferred.push_back(Deferred {
+            record: self.record.clone(),
+            blocks_commit,
+            work: Box::new(work),
+        });
     }
 
     /// Logs a warning at most once per task and `subject`.
@@ -234,10 +301,15 @@ impl Cx {
     pub(crate) fn drop_null(&mut self) -> Flow {
         self.counters.nulls += 1;
         self.warn_once("null key or value", |cx| {
-            let RecordContext { topic, partition, offset, .. } = &cx.record;
+            let RecordContext {
+                topic,
+                partition,
+                offset,
+                ..
+            } = &cx.record;
             format!(
-                "the record at offset {offset} of {topic}-{partition} is dropped, because a required key or value is null. Further \
-                 drops are counted but not logged"
+                "the record at offset {offset} of {topic}-{partition} is dropped, because a \
+                 required key or value is null. Further drops are counted but not logged"
             )
         });
         Ok(())
@@ -247,10 +319,16 @@ impl Cx {
     pub(crate) fn drop_keyless(&mut self) -> Flow {
         self.counters.nulls += 1;
         self.warn_once("no key", |cx| {
-            let RecordContext { topic, partition, offset, .. } = &cx.record;
+            let RecordContext {
+                topic,
+                partition,
+                offset,
+                ..
+            } = &cx.record;
             format!(
-                "the record at offset {offset} of {topic}-{partition} has no key, and is dropped by an operator that needs one. To keep \
-                 such records in a stream, call key_by first, or read the keys as an Option. Further ones are only counted"
+                "the record at offset {offset} of {topic}-{partition} has no key, and is dropped \
+                 by an operator that needs one. To keep such records in a stream, call key_by \
+                 first, or read the keys as an Option. Further ones are only counted"
             )
         });
         Ok(())
@@ -261,14 +339,21 @@ impl Cx {
         let description = self.description.clone();
         let name = &description.stores[store].name;
         self.warn_once(name, |cx| {
-            let RecordContext { topic, partition, offset, timestamp, .. } = &cx.record;
+            let RecordContext {
+                topic,
+                partition,
+                offset,
+                timestamp,
+                ..
+            } = &cx.record;
             let cause = match &cx.advanced_by {
                 (_, -1) => "before this task started".to_owned(),
                 (topic, offset) => format!("by offset {offset} of {topic}-{partition}"),
             };
             format!(
-                "{name} drops the late record at offset {offset} of {topic}-{partition}: it has the timestamp {timestamp}, and stream \
-                 time was moved to {} {cause}. A longer grace period keeps such records. Further ones are only counted",
+                "{name} drops the late record at offset {offset} of {topic}-{partition}: it has \
+                 the timestamp {timestamp}, and stream time was moved to {} {cause}. A longer \
+                 grace period keeps such records. Further ones are only counted",
                 cx.stream_time
             )
         });
@@ -276,14 +361,31 @@ impl Cx {
 
     /// Runs `work`. On error or panic, rolls it back and calls the error handler. `row` is the
     /// failing key and value, if not the source record's.
-    pub(crate) fn attempt(&mut self, row: Option<(&[u8], Option<&[u8]>)>, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
-        let mark = (self.state.mark(), self.outputs.len(), self.deferred.len(), self.calls.len());
+    pub(crate) fn attempt(
+        &mut self,
+        row: Option<(&[u8], Option<&[u8]>)>,
+        work: impl FnOnce(&mut Cx) -> Flow,
+    ) -> Result<(), StreamsError> {
+        let mark = (
+            self.state.mark(),
+            self.outputs.len(),
+            self.deferred.len(),
+            self.calls.len(),
+        );
         let (timestamp, headers) = (self.record.timestamp, self.record.headers.clone());
         let error = match catch_unwind(AssertUnwindSafe(|| work(self))) {
-            Ok(Ok(())) => return self.fatal.as_ref().map_or(Ok(()), |fatal| Err(fatal.clone())),
+            Ok(Ok(())) => {
+                return self
+                    .fatal
+                    .as_ref()
+                    .map_or(Ok(()), |fatal| Err(fatal.clone()));
+            }
             Ok(Err(error)) => error,
             // Infallible closures can signal an error by unwinding with a `BoxError`.
-            Err(payload) => payload.downcast::<BoxError>().map_or_else(|payload| Panic::from_payload(payload).into(), |error| *error),
+            Err(payload) => payload.downcast::<BoxError>().map_or_else(
+                |payload| Panic::from_payload(payload).into(),
+                |error| *error,
+            ),
         };
         if let Some(fatal) = &self.fatal {
             return Err(fatal.clone());
@@ -301,7 +403,13 @@ impl Cx {
 
     /// Forwards a row emitted by a store, and handles its errors separately. Rolling back the
     /// triggering record would keep the row, and fail every later record too.
-    pub(crate) fn release(&mut self, record: RecordContext, key: &[u8], value: Option<&[u8]>, work: impl FnOnce(&mut Cx) -> Flow) -> Flow {
+    pub(crate) fn release(
+        &mut self,
+        record: RecordContext,
+        key: &[u8],
+        value: Option<&[u8]>,
+        work: impl FnOnce(&mut Cx) -> Flow,
+    ) -> Flow {
         let before = std::mem::replace(&mut self.record, record);
         let result = self.attempt(Some((key, value)), work);
         self.record = before;
@@ -310,27 +418,58 @@ impl Cx {
 
     /// Returns a copy of the current record's context with the given timestamp.
     pub(crate) fn record_at(&self, timestamp: i64) -> RecordContext {
-        RecordContext { timestamp, ..self.record.clone() }
+        RecordContext {
+            timestamp,
+            ..self.record.clone()
+        }
     }
 
     /// Calls the stage's error handler. Returns an error unless the handler skips the record.
-    pub(crate) fn handle(&mut self, stage: Stage, row: Option<(&[u8], Option<&[u8]>)>, error: &BoxError) -> Result<(), StreamsError> {
+    pub(crate) fn handle(
+        &mut self,
+        stage: Stage,
+        row: Option<(&[u8], Option<&[u8]>)>,
+        error: &BoxError,
+    ) -> Result<(), StreamsError> {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));
         }
         let (source, settings) = (self.source.clone(), self.settings.clone());
         let (key, value) = row.map_or(source.pair(), |(key, value)| (Some(key), value));
-        let failure = Failure { stage, record: &self.record, key, value, error: &**error };
+        let failure = Failure {
+            stage,
+            record: &self.record,
+            key,
+            value,
+            error: &**error,
+        };
         let (handler, skipped) = match stage {
-            Stage::Deserialization => (&settings.on_deserialization_error, &mut self.counters.unreadable),
+            Stage::Deserialization => (
+                &settings.on_deserialization_error,
+                &mut self.counters.unreadable,
+            ),
             Stage::Processing => (&settings.on_processing_error, &mut self.counters.failed),
             Stage::Production => (&settings.on_production_error, &mut self.counters.unwritten),
         };
-        let RecordContext { topic, partition, offset, timestamp, .. } = self.record.clone();
+        let RecordContext {
+            topic,
+            partition,
+            offset,
+            timestamp,
+            ..
+        } = self.record.clone();
         let message = error.to_string();
         match catch_unwind(AssertUnwindSafe(|| handler(&failure))).unwrap_or(Response::Fail) {
             Response::Resume => *skipped += 1,
-            Response::Fail => return Err(self.stop(StreamsError::Record { stage, topic: topic.to_string(), partition, offset, message })),
+            Response::Fail => {
+                return Err(self.stop(StreamsError::Record {
+                    stage,
+                    topic: topic.to_string(),
+                    partition,
+                    offset,
+                    message,
+                }));
+            }
         }
         tracing::warn!(
             application = self.description.application_id,
@@ -338,20 +477,47 @@ impl Cx {
             escape::line(&message)
         );
         if settings.dead_letter_topic.is_some() {
-            let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| error.source());
+            let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| {
+                error.source()
+            });
             let fields = [
                 ("exception", format!("{stage:?}Error")),
                 ("message", message),
-                ("stacktrace", causes.map(ToString::to_string).collect::<Vec<_>>().join("\nCaused by: ")),
+                (
+                    "stacktrace",
+                    causes
+                        .map(ToString::to_string)
+                        .collect::<Vec<_>>()
+                        .join("\nCaused by: "),
+                ),
                 ("topic", topic.to_string()),
                 ("partition", partition.to_string()),
                 ("offset", offset.to_string()),
             ];
-            let added =
-                fields.map(|(name, text)| RecordHeader { key: format!("__streams.errors.{name}").into(), value: Some(text.into()) });
+            let added = fields.map(|(name, text)| RecordHeader {
+                key: format!("__streams.errors.{name}").into(),
+                value: Some(text.into()),
+            });
             let all = self.record.headers().iter().cloned().chain(added).collect();
-            let to = (Destination::DeadLetters, Placement::ByKey { ignored: 0, otherwise: self.partition });
-            self.outputs.push(to, key, value, if timestamp < 0 { self.now_ms } else { timestamp }, headers(all), self.record.origin());
+            let to = (
+                Destination::DeadLetters,
+                Placement::ByKey {
+                    ignored: 0,
+                    otherwise: self.partition,
+                },
+            );
+            self.outputs.push(
+                to,
+                key,
+                value,
+                if timestamp < 0 {
+                    self.now_ms
+                } else {
+                    timestamp
+                },
+                headers(all),
+                self.record.origin(),
+            );
         }
         Ok(())
     }

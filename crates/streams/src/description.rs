@@ -70,10 +70,15 @@ impl Subtopology {
 
     /// Rejects inputs that share state but have different partitioners.
     pub(crate) fn check_partitioners(&self) -> Result<(), String> {
-        match self.inputs.iter().find(|input| input.partitioner.as_ref() != self.partitioner()) {
+        match self
+            .inputs
+            .iter()
+            .find(|input| input.partitioner.as_ref() != self.partitioner())
+        {
             Some(other) if !self.stores.is_empty() => Err(format!(
-                "{} and {} share a join or a store, but have different partitioners; use clones of the same partitioner, with \
-                 Topic::partitioner or repartition_by, or repartition both",
+                "{} and {} share a join or a store, but have different partitioners; use clones of \
+                 the same partitioner, with Topic::partitioner or repartition_by, or repartition \
+                 both",
                 self.inputs[0].name, other.name
             )),
             _ => Ok(()),
@@ -84,13 +89,25 @@ impl Subtopology {
 impl TopicDescription {
     /// A user topic with the default partitioner.
     pub(crate) fn external(name: &str, shape: KeyWindowing) -> TopicDescription {
-        TopicDescription { name: name.to_owned(), naming: Naming::Fixed, internal: false, partitions: None, shape, partitioner: None }
+        TopicDescription {
+            name: name.to_owned(),
+            naming: Naming::Fixed,
+            internal: false,
+            partitions: None,
+            shape,
+            partitioner: None,
+        }
     }
 
     pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
-        [("cleanup.policy", "delete"), ("message.timestamp.type", "CreateTime"), ("retention.ms", "-1"), ("segment.bytes", "52428800")]
-            .map(|(name, value)| (name, value.to_owned()))
-            .into()
+        [
+            ("cleanup.policy", "delete"),
+            ("message.timestamp.type", "CreateTime"),
+            ("retention.ms", "-1"),
+            ("segment.bytes", "52428800"),
+        ]
+        .map(|(name, value)| (name, value.to_owned()))
+        .into()
     }
 }
 
@@ -114,7 +131,10 @@ pub(crate) enum StoreKind {
 impl StoreKind {
     /// Returns whether rows expire as stream time advances.
     pub(crate) fn expires(self) -> bool {
-        matches!(self, StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows)
+        matches!(
+            self,
+            StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows
+        )
     }
 }
 
@@ -148,16 +168,26 @@ impl StoreDescription {
     /// The configs of the store's own changelog, except its retention.
     pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
         let policy = match self.kind {
-            StoreKind::KeyValue | StoreKind::Unmatched | StoreKind::Suppression | StoreKind::Versioned => "compact",
+            StoreKind::KeyValue
+            | StoreKind::Unmatched
+            | StoreKind::Suppression
+            | StoreKind::Versioned => "compact",
             StoreKind::Windows { .. } | StoreKind::Sessions => "compact,delete",
             StoreKind::JoinWindows => "delete",
         };
-        vec![("cleanup.policy", policy.to_owned()), ("message.timestamp.type", "CreateTime".to_owned())]
+        vec![
+            ("cleanup.policy", policy.to_owned()),
+            ("message.timestamp.type", "CreateTime".to_owned()),
+        ]
     }
 
     /// Returns the name of the topic config that controls the changelog's retention.
     pub(crate) fn retention_config(&self) -> Option<&'static str> {
-        if self.kind == StoreKind::Versioned { Some("min.compaction.lag.ms") } else { self.kind.expires().then_some("retention.ms") }
+        if self.kind == StoreKind::Versioned {
+            Some("min.compaction.lag.ms")
+        } else {
+            self.kind.expires().then_some("retention.ms")
+        }
     }
 }
 
@@ -174,27 +204,58 @@ pub(crate) struct RegisterDescription {
 
 impl Description {
     /// Derives every topic's partition count from those of the external topics, as a broker does.
-    pub(crate) fn partition_counts(&self, external: impl Fn(&str) -> usize) -> Result<HashMap<String, usize>, StreamsError> {
-        let topics = || self.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).chain(&self.sinks);
-        let fixed = |topic: &TopicDescription| {
-            if topic.internal { topic.partitions.map(|count| count as usize) } else { Some(external(&topic.name)) }
+    pub(crate) fn partition_counts(
+        &self,
+        external: impl Fn(&str) -> usize,
+    ) -> Result<HashMap<String, usize>, StreamsError> {
+        let topics = || {
+            self.subtopologies
+                .iter()
+                .flat_map(|subtopology| &subtopology.inputs)
+                .chain(&self.sinks)
         };
-        let mut counts: HashMap<_, _> = topics().filter_map(|topic| Some((topic.name.clone(), fixed(topic)?))).collect();
+        let fixed = |topic: &TopicDescription| {
+            if topic.internal {
+                topic.partitions.map(|count| count as usize)
+            } else {
+                Some(external(&topic.name))
+            }
+        };
+        let mut counts: HashMap<_, _> = topics()
+            .filter_map(|topic| Some((topic.name.clone(), fixed(topic)?)))
+            .collect();
         // Sinks are in dependency order, so upstream partition counts are already known.
-        for (at, topic) in self.sinks.iter().enumerate().filter(|(_, topic)| fixed(topic).is_none()) {
-            let writers = self.subtopologies.iter().filter(|subtopology| subtopology.sinks.contains(&at));
-            let count = writers.flat_map(|writer| &writer.inputs).filter_map(|input| counts.get(&input.name).copied()).max();
+        for (at, topic) in self
+            .sinks
+            .iter()
+            .enumerate()
+            .filter(|(_, topic)| fixed(topic).is_none())
+        {
+            let writers = self
+                .subtopologies
+                .iter()
+                .filter(|subtopology| subtopology.sinks.contains(&at));
+            let count = writers
+                .flat_map(|writer| &writer.inputs)
+                .filter_map(|input| counts.get(&input.name).copied())
+                .max();
             counts.insert(topic.name.clone(), count.unwrap_or(1));
         }
         for subtopology in &self.subtopologies {
             for group in &subtopology.copartitioned {
                 let members = || group.iter().map(|input| &subtopology.inputs[*input]);
-                let count = members().find_map(fixed).or(members().map(|topic| counts[&topic.name]).max()).unwrap_or(1);
+                let count = members()
+                    .find_map(fixed)
+                    .or(members().map(|topic| counts[&topic.name]).max())
+                    .unwrap_or(1);
                 if members().filter_map(fixed).any(|other| other != count) {
-                    let list: Vec<_> = members().filter_map(|topic| Some(format!("{} has {}", topic.name, fixed(topic)?))).collect();
+                    let list: Vec<_> = members()
+                        .filter_map(|topic| Some(format!("{} has {}", topic.name, fixed(topic)?)))
+                        .collect();
                     let list = list.join(", ");
                     return Err(StreamsError::Topology(format!(
-                        "joined topics need the same number of partitions, but {list}; repartition one"
+                        "joined topics need the same number of partitions, but {list}; repartition \
+                         one"
                     )));
                 }
                 counts.extend(members().map(|topic| (topic.name.clone(), count)));
@@ -205,19 +266,39 @@ impl Description {
 
     /// The indexes of the store with this name, and of its sub-topology.
     pub(crate) fn store(&self, name: &str) -> Option<(usize, usize)> {
-        self.subtopologies.iter().enumerate().find_map(|(id, subtopology)| {
-            subtopology.stores.iter().find(|store| self.stores[**store].name == name).map(|store| (*store, id))
-        })
+        self.subtopologies
+            .iter()
+            .enumerate()
+            .find_map(|(id, subtopology)| {
+                subtopology
+                    .stores
+                    .iter()
+                    .find(|store| self.stores[**store].name == name)
+                    .map(|store| (*store, id))
+            })
     }
 }
 
 impl fmt::Display for Description {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (id, subtopology) in self.subtopologies.iter().enumerate() {
-            writeln!(f, "Sub-topology: {id}{}", if subtopology.global { " (global)" } else { "" })?;
-            subtopology.inputs.iter().try_for_each(|input| writeln!(f, "  Source: {}", input.name))?;
-            subtopology.stores.iter().try_for_each(|store| writeln!(f, "  Store: {}", self.stores[*store].name))?;
-            subtopology.sinks.iter().try_for_each(|sink| writeln!(f, "  Sink: {}", self.sinks[*sink].name))?;
+            writeln!(
+                f,
+                "Sub-topology: {id}{}",
+                if subtopology.global { " (global)" } else { "" }
+            )?;
+            subtopology
+                .inputs
+                .iter()
+                .try_for_each(|input| writeln!(f, "  Source: {}", input.name))?;
+            subtopology
+                .stores
+                .iter()
+                .try_for_each(|store| writeln!(f, "  Store: {}", self.stores[*store].name))?;
+            subtopology
+                .sinks
+                .iter()
+                .try_for_each(|sink| writeln!(f, "  Sink: {}", self.sinks[*sink].name))?;
         }
         Ok(())
     }

@@ -48,7 +48,12 @@ pub struct RawRecord {
 impl RawRecord {
     /// Creates a record without headers, to be partitioned by its key.
     pub fn new(key: Option<Bytes>, value: Option<Bytes>, timestamp: i64) -> RawRecord {
-        RawRecord { key, value, timestamp, ..RawRecord::default() }
+        RawRecord {
+            key,
+            value,
+            timestamp,
+            ..RawRecord::default()
+        }
     }
 }
 
@@ -123,10 +128,16 @@ impl TestDriver {
     }
 
     /// Like [`new`](Self::new), with an application id. Returns an error for an invalid topology.
-    pub fn named(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<TestDriver, StreamsError> {
+    pub fn named(
+        application_id: &str,
+        topology: impl FnOnce(&Topology),
+    ) -> Result<TestDriver, StreamsError> {
         Ok(TestDriver {
             plan: Topology::build(application_id, topology)?,
-            settings: Settings { cache_bytes: 0, ..Settings::default() },
+            settings: Settings {
+                cache_bytes: 0,
+                ..Settings::default()
+            },
             default_partitions: 1,
             partitions: HashMap::new(),
             commit_every: 1,
@@ -177,14 +188,20 @@ impl TestDriver {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), StreamsError> {
         self.check_unstarted()?;
         if name == "max.task.idle.ms" || !self.settings.set(name, value)? {
-            return Err(StreamsError::Config(format!("the test driver has no property {name}")));
+            return Err(StreamsError::Config(format!(
+                "the test driver has no property {name}"
+            )));
         }
         Ok(())
     }
 
     /// Sets the error handler of a stage.
     #[track_caller]
-    pub fn on_error(mut self, stage: Stage, handler: impl Fn(&Failure<'_>) -> Response + Send + Sync + 'static) -> TestDriver {
+    pub fn on_error(
+        mut self,
+        stage: Stage,
+        handler: impl Fn(&Failure<'_>) -> Response + Send + Sync + 'static,
+    ) -> TestDriver {
         or_panic(self.check_unstarted());
         *self.settings.handler(stage) = Arc::new(handler);
         self
@@ -192,13 +209,24 @@ impl TestDriver {
 
     /// Sends a record, timestamped with the mock clock.
     #[track_caller]
-    pub fn send<K: Data, V: Data>(&mut self, topic: Topic<K, V>, key: impl Into<K>, value: impl Into<V>) {
+    pub fn send<K: Data, V: Data>(
+        &mut self,
+        topic: Topic<K, V>,
+        key: impl Into<K>,
+        value: impl Into<V>,
+    ) {
         self.send_at(topic, key, value, self.now_ms);
     }
 
     /// Sends a record with this timestamp.
     #[track_caller]
-    pub fn send_at<K: Data, V: Data>(&mut self, topic: Topic<K, V>, key: impl Into<K>, value: impl Into<V>, timestamp: i64) {
+    pub fn send_at<K: Data, V: Data>(
+        &mut self,
+        topic: Topic<K, V>,
+        key: impl Into<K>,
+        value: impl Into<V>,
+        timestamp: i64,
+    ) {
         self.send_typed(&topic, &key.into(), Some(&value.into()), timestamp);
     }
 
@@ -215,12 +243,18 @@ impl TestDriver {
         self.run_recording_error(|driver| driver.subscribe(topic))?;
         let partitions = self.partitions_in(topic);
         let Some(ignored) = self.input(topic).map(|input| input.shape.size_bytes()) else {
-            return Err(StreamsError::Topology(format!("the topology does not read the topic {topic}")));
+            return Err(StreamsError::Topology(format!(
+                "the topology does not read the topic {topic}"
+            )));
         };
-        let by_key = record.key.as_ref().map_or(0, |key| partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions));
+        let by_key = record.key.as_ref().map_or(0, |key| {
+            partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions)
+        });
         let partition = *record.partition.get_or_insert(by_key);
         if !(0..partitions as i32).contains(&partition) {
-            return Err(StreamsError::Config(format!("{topic} has no partition {partition}")));
+            return Err(StreamsError::Config(format!(
+                "{topic} has no partition {partition}"
+            )));
         }
         self.append(topic, record);
         self.run_recording_error(TestDriver::work)
@@ -232,7 +266,9 @@ impl TestDriver {
     pub fn advance_clock(&mut self, by: Duration) {
         or_panic(self.commit());
         self.now_ms = self.now_ms.saturating_add(millis(by));
-        or_panic(self.run_recording_error(|driver| (0..driver.slots.len()).try_for_each(|task| driver.run(task))));
+        or_panic(self.run_recording_error(|driver| {
+            (0..driver.slots.len()).try_for_each(|task| driver.run(task))
+        }));
         or_panic(self.commit());
     }
 
@@ -242,8 +278,15 @@ impl TestDriver {
     pub fn end_input(&mut self) {
         or_panic(self.commit());
         for turn in 0..self.plan.endings {
-            let end = |driver: &mut TestDriver, task: usize| driver.slots[task].task.end_input(turn).and_then(|()| driver.run(task));
-            or_panic(self.run_recording_error(|driver| (0..driver.slots.len()).try_for_each(|task| end(driver, task))));
+            let end = |driver: &mut TestDriver, task: usize| {
+                driver.slots[task]
+                    .task
+                    .end_input(turn)
+                    .and_then(|()| driver.run(task))
+            };
+            or_panic(self.run_recording_error(|driver| {
+                (0..driver.slots.len()).try_for_each(|task| end(driver, task))
+            }));
             or_panic(self.commit());
         }
     }
@@ -299,16 +342,33 @@ impl TestDriver {
 
     /// The names of the topics that have records.
     pub fn topics(&self) -> Vec<&str> {
-        self.topics.iter().filter(|(_, log)| !log.records.is_empty()).map(|(name, _)| name.as_str()).collect()
+        self.topics
+            .iter()
+            .filter(|(_, log)| !log.records.is_empty())
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     /// Commits, and opens all partitions of a store for queries.
-    pub fn store<K: Data, V: Data>(&mut self, store: impl Into<Store<K, V>>) -> Result<StoreReader<K, V>, StreamsError> {
+    pub fn store<K: Data, V: Data>(
+        &mut self,
+        store: impl Into<Store<K, V>>,
+    ) -> Result<StoreReader<K, V>, StreamsError> {
         self.commit()?;
         StoreReader::new(&self.plan.description, store.into(), |subtopology| {
-            let slots = self.slots.iter().filter(|slot| slot.subtopology == subtopology);
-            let count = if self.plan.description.subtopologies[subtopology].global { 1 } else { usize::MAX };
-            Ok(slots.take(count).map(|slot| (slot.partition, slot.store.clone() as Arc<dyn ByteStore>)).collect())
+            let slots = self
+                .slots
+                .iter()
+                .filter(|slot| slot.subtopology == subtopology);
+            let count = if self.plan.description.subtopologies[subtopology].global {
+                1
+            } else {
+                usize::MAX
+            };
+            Ok(slots
+                .take(count)
+                .map(|slot| (slot.partition, slot.store.clone() as Arc<dyn ByteStore>))
+                .collect())
         })
     }
 
@@ -319,63 +379,137 @@ impl TestDriver {
 
     /// The warnings that the tasks have logged since the last crash.
     pub fn warnings(&self) -> Vec<&str> {
-        self.slots.iter().flat_map(|slot| slot.task.warnings()).collect()
+        self.slots
+            .iter()
+            .flat_map(|slot| slot.task.warnings())
+            .collect()
     }
 
     fn check_unstarted(&self) -> Result<(), StreamsError> {
-        if self.slots.is_empty() { Ok(()) } else { Err(StreamsError::Config("set up the test driver before its first record".into())) }
+        if self.slots.is_empty() {
+            Ok(())
+        } else {
+            Err(StreamsError::Config(
+                "set up the test driver before its first record".into(),
+            ))
+        }
     }
 
     /// Finds the input that subscribes to `topic`, by name or pattern.
     fn input(&self, topic: &str) -> Option<&TopicDescription> {
         let description = &self.plan.description;
-        let named = description.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).find(|input| input.name == topic);
-        named.or_else(|| description.matching(topic).ok()?.map(|(id, input)| &description.subtopologies[id].inputs[input]))
+        let named = description
+            .subtopologies
+            .iter()
+            .flat_map(|subtopology| &subtopology.inputs)
+            .find(|input| input.name == topic);
+        named.or_else(|| {
+            description
+                .matching(topic)
+                .ok()?
+                .map(|(id, input)| &description.subtopologies[id].inputs[input])
+        })
     }
 
     #[track_caller]
     fn formats<K: Data, V: Data>(&self, topic: &Topic<K, V>) -> (Format<K>, Format<V>) {
-        let written = self.plan.description.sinks.iter().find(|sink| sink.name == topic.name());
+        let written = self
+            .plan
+            .description
+            .sinks
+            .iter()
+            .find(|sink| sink.name == topic.name());
         let (key, value) = topic.formats(written.map_or(KeyWindowing::Plain, |sink| sink.shape));
-        or_panic(key.zip(value).ok_or_else(|| format!("the topic {} lacks a format", topic.name())))
+        or_panic(
+            key.zip(value)
+                .ok_or_else(|| format!("the topic {} lacks a format", topic.name())),
+        )
     }
 
     #[track_caller]
-    fn send_typed<K: Data, V: Data>(&mut self, topic: &Topic<K, V>, key: &K, value: Option<&V>, timestamp: i64) {
+    fn send_typed<K: Data, V: Data>(
+        &mut self,
+        topic: &Topic<K, V>,
+        key: &K,
+        value: Option<&V>,
+        timestamp: i64,
+    ) {
         let ((keys, values), name) = (self.formats(topic), topic.name());
-        let partitioner = topic.partitioner.as_ref().or_else(|| self.input(name)?.partitioner.as_ref());
+        let partitioner = topic
+            .partitioner
+            .as_ref()
+            .or_else(|| self.input(name)?.partitioner.as_ref());
         let number = partitioner.and_then(|partitioner| partitioner.number(key));
         let partition = number.map(|number| partition_for_number(number, self.partitions_in(name)));
-        let (key, value) = (or_panic(keys.encode(name, key)), or_panic(value.map_or(Ok(None), |value| values.encode(name, value))));
-        or_panic(self.pipe(name, RawRecord { partition, ..RawRecord::new(key.map(Bytes::from), value.map(Bytes::from), timestamp) }));
+        let (key, value) = (
+            or_panic(keys.encode(name, key)),
+            or_panic(value.map_or(Ok(None), |value| values.encode(name, value))),
+        );
+        or_panic(self.pipe(
+            name,
+            RawRecord {
+                partition,
+                ..RawRecord::new(key.map(Bytes::from), value.map(Bytes::from), timestamp)
+            },
+        ));
     }
 
     #[track_caller]
-    fn decode<K: Data, V: Data>(&self, topic: &Topic<K, V>, from: usize) -> Vec<(K, Option<V>, i64)> {
+    fn decode<K: Data, V: Data>(
+        &self,
+        topic: &Topic<K, V>,
+        from: usize,
+    ) -> Vec<(K, Option<V>, i64)> {
         let ((keys, values), name) = (self.formats(topic), topic.name());
         let decode = |record: &RawRecord| {
-            let key =
-                or_panic(keys.decode(name, record.key.as_deref())).ok_or_else(|| format!("{name} has a null key; read it as an Option"));
-            (or_panic(key), or_panic(values.decode(name, record.value.as_deref())), record.timestamp)
+            let key = or_panic(keys.decode(name, record.key.as_deref()))
+                .ok_or_else(|| format!("{name} has a null key; read it as an Option"));
+            (
+                or_panic(key),
+                or_panic(values.decode(name, record.value.as_deref())),
+                record.timestamp,
+            )
         };
         self.records(name)[from..].iter().map(decode).collect()
     }
 
     /// Starts the tasks if need be, runs `work`, and remembers its error.
-    fn run_recording_error(&mut self, work: impl FnOnce(&mut TestDriver) -> Result<(), StreamsError>) -> Result<(), StreamsError> {
+    fn run_recording_error(
+        &mut self,
+        work: impl FnOnce(&mut TestDriver) -> Result<(), StreamsError>,
+    ) -> Result<(), StreamsError> {
         self.failure.clone().map_or(Ok(()), Err)?;
-        let started = if self.slots.is_empty() { self.start() } else { Ok(()) };
-        started.and_then(|()| work(self)).inspect_err(|error| self.failure = Some(error.clone()))
+        let started = if self.slots.is_empty() {
+            self.start()
+        } else {
+            Ok(())
+        };
+        started
+            .and_then(|()| work(self))
+            .inspect_err(|error| self.failure = Some(error.clone()))
     }
 
     fn partitions_in(&self, topic: &str) -> usize {
-        self.partitions.get(topic).copied().unwrap_or(self.default_partitions)
+        self.partitions
+            .get(topic)
+            .copied()
+            .unwrap_or(self.default_partitions)
     }
 
     fn new_task(&self, subtopology: usize, partition: i32, store: &Arc<MemoryStore>) -> Task {
-        let mut task =
-            Task::new(self.plan.clone(), subtopology, partition, Arc::new(self.settings.clone()), store.clone(), Some(self.global.clone()));
-        for (input, topic) in self.plan.description.subtopologies[subtopology].inputs.iter().enumerate() {
+        let mut task = Task::new(
+            self.plan.clone(),
+            subtopology,
+            partition,
+            Arc::new(self.settings.clone()),
+            store.clone(),
+            Some(self.global.clone()),
+        );
+        for (input, topic) in self.plan.description.subtopologies[subtopology]
+            .inputs
+            .iter()
+            .enumerate()
+        {
             task.set_lag(input, Some(0));
             task.set_partitions(input, self.partitions_in(&topic.name));
         }
@@ -389,20 +523,47 @@ impl TestDriver {
         self.partitions.extend(counts);
         for (id, subtopology) in description.subtopologies.iter().enumerate() {
             let first = self.slots.len();
-            for partition in 0..subtopology.inputs.iter().map(|topic| self.partitions_in(&topic.name)).max().unwrap_or(0) as i32 {
-                let store = if subtopology.global { self.global.clone() } else { Arc::default() };
-                let (task, queues) = (self.new_task(id, partition, &store), vec![None; subtopology.inputs.len()]);
-                self.slots.push(TaskSlot { subtopology: id, partition, store, task, queues });
+            for partition in 0..subtopology
+                .inputs
+                .iter()
+                .map(|topic| self.partitions_in(&topic.name))
+                .max()
+                .unwrap_or(0) as i32
+            {
+                let store = if subtopology.global {
+                    self.global.clone()
+                } else {
+                    Arc::default()
+                };
+                let (task, queues) = (
+                    self.new_task(id, partition, &store),
+                    vec![None; subtopology.inputs.len()],
+                );
+                self.slots.push(TaskSlot {
+                    subtopology: id,
+                    partition,
+                    store,
+                    task,
+                    queues,
+                });
             }
             for (input, topic) in subtopology.inputs.iter().enumerate() {
                 self.topics.entry(topic.name.clone()).or_default().queues = Some(self.queues.len());
                 for task in first..first + self.partitions_in(&topic.name) {
                     self.slots[task].queues[input] = Some(self.queues.len());
-                    self.queues.push(Queue { task, input, records: Vec::new(), next: 0, committed: None });
+                    self.queues.push(Queue {
+                        task,
+                        input,
+                        records: Vec::new(),
+                        next: 0,
+                        committed: None,
+                    });
                 }
             }
         }
-        Vec::from_iter(self.topics.keys().cloned()).iter().try_for_each(|topic| self.subscribe(topic))?;
+        Vec::from_iter(self.topics.keys().cloned())
+            .iter()
+            .try_for_each(|topic| self.subscribe(topic))?;
         (0..self.slots.len()).try_for_each(|task| self.run(task))
     }
 
@@ -411,8 +572,16 @@ impl TestDriver {
         self.uncommitted.clear();
         self.heap.clear();
         for at in 0..self.slots.len() {
-            let TaskSlot { subtopology, partition, .. } = self.slots[at];
-            let store = if description.subtopologies[subtopology].global { self.global.clone() } else { Arc::default() };
+            let TaskSlot {
+                subtopology,
+                partition,
+                ..
+            } = self.slots[at];
+            let store = if description.subtopologies[subtopology].global {
+                self.global.clone()
+            } else {
+                Arc::default()
+            };
             let mut task = self.new_task(subtopology, partition, &store);
             self.resubscribe(at, &mut task);
             for &id in &description.subtopologies[subtopology].stores {
@@ -420,12 +589,28 @@ impl TestDriver {
                     Changelog::None => continue,
                     Changelog::Own(topic) => (topic, i64::MAX),
                     Changelog::Source(topic) => {
-                        let queue = self.topics[topic].queues.and_then(|first| self.queues.get(first + partition as usize));
-                        (topic, queue.and_then(|queue| queue.committed.as_ref()).map_or(0, |(offset, _)| *offset))
+                        let queue = self.topics[topic]
+                            .queues
+                            .and_then(|first| self.queues.get(first + partition as usize));
+                        (
+                            topic,
+                            queue
+                                .and_then(|queue| queue.committed.as_ref())
+                                .map_or(0, |(offset, _)| *offset),
+                        )
                     }
                 };
-                for record in self.records(topic).iter().filter(|record| record.partition == Some(partition) && record.offset < end) {
-                    task.restore(id, record.key.as_deref(), record.value.as_deref(), record.timestamp)?;
+                for record in self
+                    .records(topic)
+                    .iter()
+                    .filter(|record| record.partition == Some(partition) && record.offset < end)
+                {
+                    task.restore(
+                        id,
+                        record.key.as_deref(),
+                        record.value.as_deref(),
+                        record.timestamp,
+                    )?;
                 }
             }
             store.apply(task.take_writes());
@@ -433,8 +618,15 @@ impl TestDriver {
         }
         for at in 0..self.queues.len() {
             let queue = &mut self.queues[at];
-            queue.next = queue.committed.as_ref().map_or(0, |(offset, _)| *offset as usize);
-            queue.committed.iter().for_each(|(offset, metadata)| self.slots[queue.task].task.resume(queue.input, *offset, metadata));
+            queue.next = queue
+                .committed
+                .as_ref()
+                .map_or(0, |(offset, _)| *offset as usize);
+            queue.committed.iter().for_each(|(offset, metadata)| {
+                self.slots[queue.task]
+                    .task
+                    .resume(queue.input, *offset, metadata)
+            });
             if queue.next < queue.records.len() {
                 self.offer(at);
             }
@@ -448,11 +640,29 @@ impl TestDriver {
         let partition = record.partition.unwrap_or(0);
         let end = log.ends.entry(partition).or_default();
         record.offset = std::mem::replace(end, *end + 1);
-        let Some(first) = log.queues else { return log.records.push(record) };
+        let Some(first) = log.queues else {
+            return log.records.push(record);
+        };
         log.records.push(record.clone());
-        let (at, RawRecord { key, value, timestamp, headers, offset, .. }) = (first + partition as usize, record);
+        let (
+            at,
+            RawRecord {
+                key,
+                value,
+                timestamp,
+                headers,
+                offset,
+                ..
+            },
+        ) = (first + partition as usize, record);
         let queue = &mut self.queues[at];
-        queue.records.push(Record { offset, timestamp, key, value, headers });
+        queue.records.push(Record {
+            offset,
+            timestamp,
+            key,
+            value,
+            headers,
+        });
         if queue.next + 1 == queue.records.len() {
             self.offer(at);
         }
@@ -474,8 +684,13 @@ impl TestDriver {
     }
 
     fn poll(&mut self) -> Option<usize> {
-        let (first, mut place) = ((!self.heap.is_empty()).then(|| self.heap.swap_remove(0))?, 0);
-        while let Some(child) = (2 * place + 1..self.heap.len()).take(2).min_by_key(|child| self.head_time(*child))
+        let (first, mut place) = (
+            (!self.heap.is_empty()).then(|| self.heap.swap_remove(0))?,
+            0,
+        );
+        while let Some(child) = (2 * place + 1..self.heap.len())
+            .take(2)
+            .min_by_key(|child| self.head_time(*child))
             && self.head_time(child) < self.head_time(place)
         {
             self.heap.swap(place, child);
@@ -489,7 +704,9 @@ impl TestDriver {
         while let Some(at) = self.poll() {
             let queue = &mut self.queues[at];
             let task = queue.task;
-            self.slots[task].task.push(queue.input, queue.records[queue.next].clone());
+            self.slots[task]
+                .task
+                .push(queue.input, queue.records[queue.next].clone());
             queue.next += 1;
             if queue.next < queue.records.len() {
                 self.offer(at);
@@ -497,7 +714,9 @@ impl TestDriver {
             self.run(task)?;
             self.since_commit += 1;
             // Joins see a global table's row only when it is committed.
-            if self.since_commit >= self.commit_every || self.plan.description.subtopologies[self.slots[task].subtopology].global {
+            if self.since_commit >= self.commit_every
+                || self.plan.description.subtopologies[self.slots[task].subtopology].global
+            {
                 self.commit_once()?;
             }
         }
@@ -524,19 +743,46 @@ impl TestDriver {
         self.counters += task.take_counters();
         for output in task.outputs().iter() {
             let topic = match output.destination {
-                Destination::Sink(sink) => output.chosen.unwrap_or(&self.plan.description.sinks[sink].name).to_owned(),
-                Destination::Changelog(store) => self.plan.description.stores[store].format_topic.clone(),
-                Destination::DeadLetters => self.settings.dead_letter_topic.clone().unwrap_or_default(),
+                Destination::Sink(sink) => output
+                    .chosen
+                    .unwrap_or(&self.plan.description.sinks[sink].name)
+                    .to_owned(),
+                Destination::Changelog(store) => {
+                    self.plan.description.stores[store].format_topic.clone()
+                }
+                Destination::DeadLetters => {
+                    self.settings.dead_letter_topic.clone().unwrap_or_default()
+                }
             };
-            let partition = Some(output.partition(self.partitions.get(&topic).copied().unwrap_or(self.default_partitions)));
-            let record = RawRecord::new(output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice), output.timestamp);
-            self.uncommitted.push((topic, RawRecord { headers: output.headers.to_vec(), partition, ..record }));
+            let partition = Some(
+                output.partition(
+                    self.partitions
+                        .get(&topic)
+                        .copied()
+                        .unwrap_or(self.default_partitions),
+                ),
+            );
+            let record = RawRecord::new(
+                output.key.map(Bytes::copy_from_slice),
+                output.value.map(Bytes::copy_from_slice),
+                output.timestamp,
+            );
+            self.uncommitted.push((
+                topic,
+                RawRecord {
+                    headers: output.headers.to_vec(),
+                    partition,
+                    ..record
+                },
+            ));
         }
         task.outputs().clear();
     }
 
     fn commit_once(&mut self) -> Result<(), StreamsError> {
-        let changed: Vec<_> = (0..self.slots.len()).filter(|at| self.slots[*at].task.needs_commit()).collect();
+        let changed: Vec<_> = (0..self.slots.len())
+            .filter(|at| self.slots[*at].task.needs_commit())
+            .collect();
         for &at in &changed {
             self.slots[at].task.set_async(None, thread_waker());
             while !self.slots[at].task.flush(self.now_ms)? {
@@ -550,9 +796,9 @@ impl TestDriver {
         for &at in &changed {
             let slot = &mut self.slots[at];
             for offset in slot.task.offsets() {
-                slot.queues[offset.input]
-                    .iter()
-                    .for_each(|queue| self.queues[*queue].committed = Some((offset.offset, offset.metadata.clone())));
+                slot.queues[offset.input].iter().for_each(|queue| {
+                    self.queues[*queue].committed = Some((offset.offset, offset.metadata.clone()))
+                });
             }
             slot.store.apply(slot.task.take_writes());
         }
@@ -562,6 +808,10 @@ impl TestDriver {
         }
         // Resume any deferred work that the commit interrupted.
         changed.into_iter().try_for_each(|at| self.run(at))?;
-        if self.uncommitted.is_empty() { Ok(()) } else { self.commit_once() }
+        if self.uncommitted.is_empty() {
+            Ok(())
+        } else {
+            self.commit_once()
+        }
     }
 }

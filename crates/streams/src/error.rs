@@ -18,7 +18,10 @@ pub enum StreamsError {
     #[error("{0}")]
     Config(String),
     /// A record failed, and its handler did not skip it.
-    #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", escape::line(message))]
+    #[error(
+        "cannot {stage} the record at offset {offset} of {topic}-{partition}: {}",
+        escape::line(message)
+    )]
     #[non_exhaustive]
     Record {
         /// The stage at which the record failed.

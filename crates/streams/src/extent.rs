@@ -20,12 +20,22 @@ impl Extent {
         buffer.extend_from_slice(key.unwrap_or_default());
         let middle = buffer.len();
         buffer.extend_from_slice(value.unwrap_or_default());
-        Extent { start, middle, end: buffer.len(), has_key: key.is_some(), has_value: value.is_some() }
+        Extent {
+            start,
+            middle,
+            end: buffer.len(),
+            has_key: key.is_some(),
+            has_value: value.is_some(),
+        }
     }
 
     /// Like `append`, but `write` serializes the value. If it returns false, nothing is appended.
     #[inline]
-    pub(crate) fn append_with(buffer: &mut Vec<u8>, key: Option<&[u8]>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> Option<Extent> {
+    pub(crate) fn append_with(
+        buffer: &mut Vec<u8>,
+        key: Option<&[u8]>,
+        write: impl FnOnce(&mut Vec<u8>) -> bool,
+    ) -> Option<Extent> {
         let start = buffer.len();
         buffer.extend_from_slice(key.unwrap_or_default());
         let middle = buffer.len();
@@ -33,11 +43,20 @@ impl Extent {
             buffer.truncate(start);
             return None;
         }
-        Some(Extent { start, middle, end: buffer.len(), has_key: key.is_some(), has_value: true })
+        Some(Extent {
+            start,
+            middle,
+            end: buffer.len(),
+            has_key: key.is_some(),
+            has_value: true,
+        })
     }
 
     #[inline]
     pub(crate) fn of<'a>(&self, buffer: &'a [u8]) -> Pair<'a> {
-        (self.has_key.then(|| &buffer[self.start..self.middle]), self.has_value.then(|| &buffer[self.middle..self.end]))
+        (
+            self.has_key.then(|| &buffer[self.start..self.middle]),
+            self.has_value.then(|| &buffer[self.middle..self.end]),
+        )
     }
 }

@@ -78,7 +78,12 @@ impl<T: 'static> Format<T> {
         write: impl Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync + 'static,
         read: impl Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync + 'static,
     ) -> Format<T> {
-        Format { write: Arc::new(write), read: Arc::new(read), shape: KeyWindowing::Plain, order: Order::Bytes }
+        Format {
+            write: Arc::new(write),
+            read: Arc::new(read),
+            shape: KeyWindowing::Plain,
+            order: Order::Bytes,
+        }
     }
 
     /// Adapts the format to another type. Windowed keys are still partitioned by the key alone.
@@ -87,17 +92,38 @@ impl<T: 'static> Format<T> {
         into: impl Fn(T) -> U + Send + Sync + 'static,
         from: impl Fn(&U) -> T + Send + Sync + 'static,
     ) -> Format<U> {
-        let Format { write, read, shape, .. } = self;
-        let write = move |topic: &str, value: &U, out: &mut Vec<u8>| write(topic, &from(value), out);
-        Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.map(&into))) }
+        let Format {
+            write, read, shape, ..
+        } = self;
+        let write =
+            move |topic: &str, value: &U, out: &mut Vec<u8>| write(topic, &from(value), out);
+        Format {
+            shape,
+            ..Format::with_nulls(
+                write,
+                move |topic, bytes| Ok(read(topic, bytes)?.map(&into)),
+            )
+        }
     }
 
     /// Wraps the format in `Option`, mapping null to `None`.
     pub fn nullable(self) -> Format<Option<T>> {
-        let Format { write, read, shape, order } = self;
-        let write =
-            move |topic: &str, value: &Option<T>, out: &mut Vec<u8>| value.as_ref().map_or(Ok(false), |value| write(topic, value, out));
-        Format { shape, order, ..Format::with_nulls(write, move |topic, bytes| read(topic, bytes).map(Some)) }
+        let Format {
+            write,
+            read,
+            shape,
+            order,
+        } = self;
+        let write = move |topic: &str, value: &Option<T>, out: &mut Vec<u8>| {
+            value
+                .as_ref()
+                .map_or(Ok(false), |value| write(topic, value, out))
+        };
+        Format {
+            shape,
+            order,
+            ..Format::with_nulls(write, move |topic, bytes| read(topic, bytes).map(Some))
+        }
     }
 
     /// The format of keys in tumbling, hopping or sliding windows of this size.
@@ -127,11 +153,17 @@ impl<T: 'static> Format<T> {
             let start = i64::from_be_bytes(*start);
             let (rest, end) = match shape {
                 KeyWindowing::Time(size) => (rest, start.saturating_add(size)),
-                _ => rest.split_last_chunk().map(|(rest, end)| (rest, i64::from_be_bytes(*end))).ok_or_else(short)?,
+                _ => rest
+                    .split_last_chunk()
+                    .map(|(rest, end)| (rest, i64::from_be_bytes(*end)))
+                    .ok_or_else(short)?,
             };
             Ok(read(topic, Some(rest))?.map(|key| Windowed { key, start, end }))
         };
-        Format { shape, ..Format::with_nulls(write, read) }
+        Format {
+            shape,
+            ..Format::with_nulls(write, read)
+        }
     }
 
     /// Serializes a value. Returns `None` for null.
@@ -145,7 +177,12 @@ impl<T: 'static> Format<T> {
         (self.read)(topic, bytes)
     }
 
-    pub(crate) fn append(&self, topic: &str, value: &T, out: &mut Vec<u8>) -> Result<bool, BoxError> {
+    pub(crate) fn append(
+        &self,
+        topic: &str,
+        value: &T,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, BoxError> {
         (self.write)(topic, value, out)
     }
 }
@@ -153,15 +190,31 @@ impl<T: 'static> Format<T> {
 impl<T: Clone + 'static> Format<Option<T>> {
     /// Undoes `nullable`.
     pub(crate) fn required(self) -> Format<T> {
-        let Format { write, read, shape, order } = self;
-        let write = move |topic: &str, value: &T, out: &mut Vec<u8>| write(topic, &Some(value.clone()), out);
-        Format { shape, order, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.flatten())) }
+        let Format {
+            write,
+            read,
+            shape,
+            order,
+        } = self;
+        let write = move |topic: &str, value: &T, out: &mut Vec<u8>| {
+            write(topic, &Some(value.clone()), out)
+        };
+        Format {
+            shape,
+            order,
+            ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.flatten()))
+        }
     }
 }
 
 impl<T> Clone for Format<T> {
     fn clone(&self) -> Format<T> {
-        Format { write: self.write.clone(), read: self.read.clone(), shape: self.shape, order: self.order }
+        Format {
+            write: self.write.clone(),
+            read: self.read.clone(),
+            shape: self.shape,
+            order: self.order,
+        }
     }
 }
 

@@ -19,38 +19,75 @@ type KeyBound = Bound<Vec<u8>>;
 
 impl Order {
     /// Returns the byte ranges for a key range, in key order. An unbounded range is in byte order.
-    pub(crate) fn scan_ranges(self, from: KeyBound, to: KeyBound, versioned: bool) -> Vec<ScanRange> {
-        let stretch = |(from, to, reverse)| ScanRange { span: to_key_range(from, to, versioned), reverse };
-        self.split_at_zero(from, to).into_iter().map(stretch).filter(|stretch| !stretch.span.is_empty()).collect()
+    pub(crate) fn scan_ranges(
+        self,
+        from: KeyBound,
+        to: KeyBound,
+        versioned: bool,
+    ) -> Vec<ScanRange> {
+        let stretch = |(from, to, reverse)| ScanRange {
+            span: to_key_range(from, to, versioned),
+            reverse,
+        };
+        self.split_at_zero(from, to)
+            .into_iter()
+            .map(stretch)
+            .filter(|stretch| !stretch.span.is_empty())
+            .collect()
     }
 
     fn split_at_zero(self, from: KeyBound, to: KeyBound) -> Vec<(KeyBound, KeyBound, bool)> {
-        let (Order::Signed(width) | Order::Float(width)) = self else { return vec![(from, to, false)] };
+        let (Order::Signed(width) | Order::Float(width)) = self else {
+            return vec![(from, to, false)];
+        };
         // A null key bound serializes to empty bytes.
-        let has_null = [&from, &to].into_iter().any(|bound| matches!(bound, Included(key) | Excluded(key) if key.len() != width));
+        let has_null = [&from, &to]
+            .into_iter()
+            .any(|bound| matches!(bound, Included(key) | Excluded(key) if key.len() != width));
         if has_null || (from == Unbounded && to == Unbounded) {
             return vec![(from, to, false)];
         }
-        let is_negative = |bound: &KeyBound| matches!(bound, Included(key) | Excluded(key) if key[0] >= SIGN);
+        let is_negative =
+            |bound: &KeyBound| matches!(bound, Included(key) | Excluded(key) if key[0] >= SIGN);
         let or = |bound: KeyBound, limit: KeyBound| if bound == Unbounded { limit } else { bound };
-        let (starts_negative, ends_negative) = (from == Unbounded || is_negative(&from), is_negative(&to));
+        let (starts_negative, ends_negative) =
+            (from == Unbounded || is_negative(&from), is_negative(&to));
         let mut parts = Vec::new();
         if starts_negative {
-            let (smallest, largest) = (from.clone(), if ends_negative { to.clone() } else { Unbounded });
+            let (smallest, largest) = (
+                from.clone(),
+                if ends_negative { to.clone() } else { Unbounded },
+            );
             let reverse = matches!(self, Order::Float(_));
-            let (first, last) = if reverse { (largest, smallest) } else { (smallest, largest) };
+            let (first, last) = if reverse {
+                (largest, smallest)
+            } else {
+                (smallest, largest)
+            };
             parts.push((or(first, Included(vec![SIGN])), last, reverse));
         }
         if !ends_negative {
-            parts.push((if starts_negative { Unbounded } else { from }, or(to, Excluded(vec![SIGN])), false));
+            parts.push((
+                if starts_negative { Unbounded } else { from },
+                or(to, Excluded(vec![SIGN])),
+                false,
+            ));
         }
         parts
     }
 }
 
 fn to_key_range(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
-    let rows =
-        |key: Vec<u8>| if versioned { prefix_range(row_prefix(&key)) } else { KeyRange { to: Some([&key[..], &[0]].concat()), from: key } };
+    let rows = |key: Vec<u8>| {
+        if versioned {
+            prefix_range(row_prefix(&key))
+        } else {
+            KeyRange {
+                to: Some([&key[..], &[0]].concat()),
+                from: key,
+            }
+        }
+    };
     let from = match from {
         Included(key) => rows(key).from,
         Excluded(key) => rows(key).to.unwrap_or_default(),
@@ -64,7 +101,10 @@ fn to_key_range(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
     KeyRange { from, to }
 }
 
-pub(crate) fn encode_bound<K, E>(bound: Bound<&K>, encode: impl FnOnce(&K) -> Result<Vec<u8>, E>) -> Result<KeyBound, E> {
+pub(crate) fn encode_bound<K, E>(
+    bound: Bound<&K>,
+    encode: impl FnOnce(&K) -> Result<Vec<u8>, E>,
+) -> Result<KeyBound, E> {
     Ok(match bound {
         Included(key) => Included(encode(key)?),
         Excluded(key) => Excluded(encode(key)?),

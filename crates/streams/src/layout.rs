@@ -17,8 +17,8 @@ pub(crate) struct FieldReader<'a>(pub &'a [u8]);
 
 pub(crate) fn malformed() -> StreamsError {
     StreamsError::State(
-        "the data in a store or an internal topic does not match its operator's format; if the topology has changed, reset the \
-         application"
+        "the data in a store or an internal topic does not match its operator's format; if the \
+         topology has changed, reset the application"
             .into(),
     )
 }
@@ -48,7 +48,10 @@ impl<'a> FieldReader<'a> {
 
     /// Reads length-prefixed bytes. A negative length is null.
     pub(crate) fn sized(&mut self) -> Result<Option<&'a [u8]>, StreamsError> {
-        usize::try_from(self.i32()?).ok().map(|length| self.take(length)).transpose()
+        usize::try_from(self.i32()?)
+            .ok()
+            .map(|length| self.take(length))
+            .transpose()
     }
 
     fn time(&mut self) -> Result<i64, StreamsError> {
@@ -96,7 +99,10 @@ pub(crate) fn split_timestamp(stored: &[u8]) -> Result<(i64, &[u8]), StreamsErro
 }
 
 pub(crate) fn prefix_range(prefix: Vec<u8>) -> KeyRange {
-    let to = prefix.iter().rposition(|byte| *byte != 0xff).map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
+    let to = prefix
+        .iter()
+        .rposition(|byte| *byte != 0xff)
+        .map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
     KeyRange { from: prefix, to }
 }
 
@@ -130,7 +136,16 @@ impl<B: AsRef<[u8]>> TimedKey<B> {
     /// The changelog key, as `WindowKeySchema` and `SessionKeySchema` write it.
     pub(crate) fn logged(&self, kind: StoreKind) -> Vec<u8> {
         let extra = self.extra.to_be_bytes();
-        [self.key.as_ref(), &self.time.to_be_bytes(), if kind == StoreKind::Sessions { &extra } else { &extra[4..] }].concat()
+        [
+            self.key.as_ref(),
+            &self.time.to_be_bytes(),
+            if kind == StoreKind::Sessions {
+                &extra
+            } else {
+                &extra[4..]
+            },
+        ]
+        .concat()
     }
 }
 
@@ -139,20 +154,38 @@ impl TimedKey {
     pub(crate) fn parse(stored: &[u8]) -> Result<TimedKey, StreamsError> {
         let mut fields = FieldReader(stored);
         if fields.array()? == [ROW] {
-            Ok(TimedKey { key: fields.escaped()?, time: fields.time()?, extra: fields.time()? })
+            Ok(TimedKey {
+                key: fields.escaped()?,
+                time: fields.time()?,
+                extra: fields.time()?,
+            })
         } else {
-            Ok(TimedKey { time: fields.time()?, key: fields.escaped()?, extra: fields.time()? })
+            Ok(TimedKey {
+                time: fields.time()?,
+                key: fields.escaped()?,
+                extra: fields.time()?,
+            })
         }
     }
 }
 
 impl<'a> TimedKey<&'a [u8]> {
-    pub(crate) fn from_changelog_key(kind: StoreKind, logged: &'a [u8]) -> Result<Self, StreamsError> {
+    pub(crate) fn from_changelog_key(
+        kind: StoreKind,
+        logged: &'a [u8],
+    ) -> Result<Self, StreamsError> {
         let mut fields = FieldReader(logged);
-        let extra =
-            if kind == StoreKind::Sessions { i64::from_be_bytes(fields.last()?) } else { i32::from_be_bytes(fields.last()?).into() };
+        let extra = if kind == StoreKind::Sessions {
+            i64::from_be_bytes(fields.last()?)
+        } else {
+            i32::from_be_bytes(fields.last()?).into()
+        };
         let time = i64::from_be_bytes(fields.last()?);
-        Ok(TimedKey { key: fields.0, time, extra })
+        Ok(TimedKey {
+            key: fields.0,
+            time,
+            extra,
+        })
     }
 }
 
@@ -165,7 +198,10 @@ pub(crate) fn row_prefix(key: &[u8]) -> Vec<u8> {
 
 /// Returns the range of keys made of `prefix` and a timestamp in `first..=last`.
 pub(crate) fn time_range(prefix: &[u8], first: i64, last: i64) -> KeyRange {
-    KeyRange { from: [prefix, &sortable_time(first)].concat(), to: prefix_range([prefix, &sortable_time(last)].concat()).to }
+    KeyRange {
+        from: [prefix, &sortable_time(first)].concat(),
+        to: prefix_range([prefix, &sortable_time(last)].concat()).to,
+    }
 }
 
 /// Reads the timestamp that follows a key's one-byte prefix.
@@ -173,14 +209,25 @@ pub(crate) fn leading_time(stored: &[u8]) -> Result<i64, StreamsError> {
     FieldReader(stored.get(1..).unwrap_or_default()).time()
 }
 
-pub(crate) fn changelog_key(kind: StoreKind, stored: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
+pub(crate) fn changelog_key(
+    kind: StoreKind,
+    stored: &[u8],
+) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
     Ok(match kind {
         StoreKind::KeyValue => stored.into(),
         StoreKind::Suppression => stored[1..].into(),
         StoreKind::Versioned => TimedKey::parse(stored)?.key.into(),
-        StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows => TimedKey::parse(stored)?.logged(kind).into(),
+        StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows => {
+            TimedKey::parse(stored)?.logged(kind).into()
+        }
         // The store has `left:1 timestamp:8 key`, because each side has its own deadline.
-        StoreKind::Unmatched => [&leading_time(stored)?.to_be_bytes(), &stored[..1], &stored[9..]].concat().into(),
+        StoreKind::Unmatched => [
+            &leading_time(stored)?.to_be_bytes(),
+            &stored[..1],
+            &stored[9..],
+        ]
+        .concat()
+        .into(),
     })
 }
 

@@ -20,8 +20,8 @@
 //! `byte_store`. The runtime and the test `driver` both drive tasks.
 //!
 //! Invariant: a task is synchronous, and gets the clock from its owner. Invariant: a record that
-//! fails leaves nothing behind. Invariant: an operator's state is in a store with a changelog, or in
-//! a register that is committed with the offsets.
+//! fails leaves nothing behind. Invariant: an operator's state is in a store with a changelog, or
+//! in a register that is committed with the offsets.
 
 #![warn(missing_docs)]
 
@@ -77,7 +77,9 @@ pub use self::dsl::process::{KeyValueStore, Processed, ProcessorContext, Stores,
 pub use self::dsl::stream::Stream;
 pub use self::dsl::suppress::Buffer;
 pub use self::dsl::table::Table;
-pub use self::dsl::windowed::{Hopping, SessionStream, Sessions, Sliding, TimeWindows, Tumbling, WindowedStream, WindowedTable};
+pub use self::dsl::windowed::{
+    Hopping, SessionStream, Sessions, Sliding, TimeWindows, Tumbling, WindowedStream, WindowedTable,
+};
 pub use self::dsl::within::Within;
 pub use self::error::{BoxError, Stage, StreamsError, Unavailable};
 pub use self::format::{Format, Windowed};
@@ -85,7 +87,8 @@ pub use self::partitioner::Partitioner;
 pub use self::query::{Entries, Entry, StoreReader};
 pub use self::record::RecordContext;
 pub use self::runtime::{
-    Endpoint, InputStatus, OffsetReset, Owner, RunningStreams, Streams, StreamsPool, StreamsState, TaskId, TaskRole, TaskStatus,
+    Endpoint, InputStatus, OffsetReset, Owner, RunningStreams, Streams, StreamsPool, StreamsState,
+    TaskId, TaskRole, TaskStatus,
 };
 pub use self::settings::{Counters, Failure, Response};
 pub use self::time::TimeUnits;
@@ -104,7 +107,8 @@ pub mod internal {
 /// What most applications need: `use crate::prelude::*`.
 pub mod prelude {
     pub use crate::{
-        AsJson, BoxError, Buffer, Codec, Either, Format, Hopping, Json, Partitioner, Response, Sessions, Sliding, Stage, Store, Stream,
-        Streams, StreamsError, Table, TestDriver, TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
+        AsJson, BoxError, Buffer, Codec, Either, Format, Hopping, Json, Partitioner, Response,
+        Sessions, Sliding, Stage, Store, Stream, Streams, StreamsError, Table, TestDriver,
+        TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
     };
 }

@@ -24,17 +24,36 @@ pub(crate) fn encode(partition_time: i64, numbers: &[(&str, i64)]) -> String {
 /// Adds a named number to the metadata, whether or not it has stream times.
 pub(crate) fn add_entry(metadata: &str, name: &str, number: i64) -> String {
     let (time, numbers) = parse(metadata).unwrap_or((NO_TIMES, Vec::new()));
-    encode(time, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number)).chain([(name, number)])))
+    encode(
+        time,
+        &Vec::from_iter(
+            numbers
+                .iter()
+                .map(|(name, number)| (name.as_str(), *number))
+                .chain([(name, number)]),
+        ),
+    )
 }
 
 pub(crate) fn get_entry(metadata: &str, name: &str) -> Option<i64> {
-    parse(metadata)?.1.into_iter().find(|(known, _)| known == name).map(|(_, number)| number)
+    parse(metadata)?
+        .1
+        .into_iter()
+        .find(|(known, _)| known == name)
+        .map(|(_, number)| number)
 }
 
 /// Adds a fresh task's initial stream times to metadata that has none.
 pub(crate) fn init_stream_times(metadata: &str) -> String {
     let (_, numbers) = parse(metadata).unwrap_or_default();
-    encode(-1, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number))))
+    encode(
+        -1,
+        &Vec::from_iter(
+            numbers
+                .iter()
+                .map(|(name, number)| (name.as_str(), *number)),
+        ),
+    )
 }
 
 /// Returns the partition time and the named numbers, or `None` without stream times.
@@ -45,10 +64,15 @@ pub(crate) fn decode(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
 fn parse(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
     let bytes = STANDARD.decode(metadata).ok()?;
     let mut fields = FieldReader(&bytes);
-    let [1 | 2] = fields.array().ok()? else { return None };
+    let [1 | 2] = fields.array().ok()? else {
+        return None;
+    };
     let (time, mut numbers) = (fields.i64().ok()?, Vec::new());
     for _ in 0..fields.i32().unwrap_or(0) {
-        numbers.push((String::from_utf8(fields.sized().ok()??.to_vec()).ok()?, fields.i64().ok()?));
+        numbers.push((
+            String::from_utf8(fields.sized().ok()??.to_vec()).ok()?,
+            fields.i64().ok()?,
+        ));
     }
     Some((time, numbers))
 }
@@ -61,9 +85,15 @@ mod tests {
 
     #[test]
     fn encoding_matches_java() {
-        assert_eq!(STANDARD.decode(encode(5, &[])).unwrap(), [2, 0, 0, 0, 0, 0, 0, 0, 5]);
+        assert_eq!(
+            STANDARD.decode(encode(5, &[])).unwrap(),
+            [2, 0, 0, 0, 0, 0, 0, 0, 5]
+        );
         let text = encode(5, &[("s", 7)]);
-        assert_eq!(STANDARD.decode(&text).unwrap()[9..], [0, 0, 0, 1, 0, 0, 0, 1, b's', 0, 0, 0, 0, 0, 0, 0, 7]);
+        assert_eq!(
+            STANDARD.decode(&text).unwrap()[9..],
+            [0, 0, 0, 1, 0, 0, 0, 1, b's', 0, 0, 0, 0, 0, 0, 0, 7]
+        );
         assert_eq!(decode(&text), Some((5, vec![("s".to_owned(), 7)])));
         assert_eq!(decode(""), None);
     }
@@ -73,7 +103,10 @@ mod tests {
         let bare = add_entry("", "n", 3);
         assert_eq!((decode(&bare), get_entry(&bare, "n")), (None, Some(3)));
         assert_eq!(init_stream_times(&bare), encode(-1, &[("n", 3)]));
-        assert_eq!(add_entry(&encode(5, &[("s", 7)]), "n", 3), encode(5, &[("s", 7), ("n", 3)]));
+        assert_eq!(
+            add_entry(&encode(5, &[("s", 7)]), "n", 3),
+            encode(5, &[("s", 7), ("n", 3)])
+        );
     }
 
     proptest! {

@@ -32,7 +32,10 @@ impl Order {
             (TypeId::of::<f32>(), Order::Float(4)),
             (TypeId::of::<f64>(), Order::Float(8)),
         ];
-        numbers.into_iter().find(|(number, _)| *number == TypeId::of::<T>()).map_or(Order::Bytes, |(_, order)| order)
+        numbers
+            .into_iter()
+            .find(|(number, _)| *number == TypeId::of::<T>())
+            .map_or(Order::Bytes, |(_, order)| order)
     }
 
     pub(crate) fn width(self) -> Option<usize> {
@@ -55,7 +58,9 @@ impl Order {
     /// `negative` is the sign bit of a negative number before the flip.
     fn flip(self, bytes: &mut [u8], negative: u8) {
         match self {
-            Order::Float(_) if bytes[0] & SIGN == negative => bytes.iter_mut().for_each(|byte| *byte = !*byte),
+            Order::Float(_) if bytes[0] & SIGN == negative => {
+                bytes.iter_mut().for_each(|byte| *byte = !*byte)
+            }
             Order::Float(_) | Order::Signed(_) => bytes[0] ^= SIGN,
             Order::Bytes | Order::Unsigned(_) => {}
         }

@@ -20,14 +20,22 @@ impl<K: 'static> Partitioner<K> {
     /// `number` must give a key the same number in every process and every release. The hashers of
     /// the standard library do not promise that.
     pub fn new(number: impl Fn(&K) -> u32 + Send + Sync + 'static) -> Partitioner<K> {
-        let untyped = AnyPartitioner(Arc::new(move |key: &dyn Any| key.downcast_ref().map(&number)));
-        Partitioner { untyped, keys: PhantomData }
+        let untyped = AnyPartitioner(Arc::new(move |key: &dyn Any| {
+            key.downcast_ref().map(&number)
+        }));
+        Partitioner {
+            untyped,
+            keys: PhantomData,
+        }
     }
 }
 
 impl<K> Clone for Partitioner<K> {
     fn clone(&self) -> Self {
-        Partitioner { untyped: self.untyped.clone(), keys: PhantomData }
+        Partitioner {
+            untyped: self.untyped.clone(),
+            keys: PhantomData,
+        }
     }
 }
 

@@ -9,11 +9,14 @@ use crate::record::{FramingHeaders, RecordContext};
 /// Processes a source record's raw key and value.
 pub(crate) type Reader = Box<dyn Fn(&mut Cx, Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
 /// Extracts a source record's timestamp.
-pub(crate) type TimeReader = Box<dyn Fn(&RecordContext, Option<&[u8]>, Option<&[u8]>) -> Flow<i64> + Send + Sync>;
+pub(crate) type TimeReader =
+    Box<dyn Fn(&RecordContext, Option<&[u8]>, Option<&[u8]>) -> Flow<i64> + Send + Sync>;
 /// Forwards a cached change, given its serialized key, old value and new value.
-pub(crate) type Forwarder = Box<dyn Fn(&mut Cx, &[u8], Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
+pub(crate) type Forwarder =
+    Box<dyn Fn(&mut Cx, &[u8], Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
 /// Converts a source record to a store row. Returns `None` for records that the table skips.
-pub(crate) type RowReader = Box<dyn Fn(&[u8], Option<&[u8]>) -> Flow<Option<(Vec<u8>, Option<Vec<u8>>)>> + Send + Sync>;
+pub(crate) type RowReader =
+    Box<dyn Fn(&[u8], Option<&[u8]>) -> Flow<Option<(Vec<u8>, Option<Vec<u8>>)>> + Send + Sync>;
 pub(crate) type TimeHook = Box<dyn Fn(&mut Cx, i64) -> Flow + Send + Sync>;
 
 #[derive(Default)]

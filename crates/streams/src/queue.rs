@@ -50,19 +50,38 @@ impl Queue {
     #[inline]
     pub(crate) fn push(&mut self, offset: i64, timestamp: i64, pair: Pair<'_>, headers: Headers) {
         let extent = Extent::append(&mut self.back, pair);
-        self.records.push_back(QueuedRecord { offset, timestamp, extent, has_headers: headers.is_some() });
+        self.records.push_back(QueuedRecord {
+            offset,
+            timestamp,
+            extent,
+            has_headers: headers.is_some(),
+        });
         if let Some(headers) = headers {
             self.headers.push_back(headers);
         }
     }
 
     pub(crate) fn first(&self) -> Option<(&QueuedRecord, Pair<'_>)> {
-        let (record, buffer) = (self.records.front()?, if self.in_front > 0 { &*self.front } else { &self.back });
+        let (record, buffer) = (
+            self.records.front()?,
+            if self.in_front > 0 {
+                &*self.front
+            } else {
+                &self.back
+            },
+        );
         Some((record, record.extent.of(buffer)))
     }
 
     pub(crate) fn first_headers(&self) -> Headers {
-        self.headers.front().filter(|_| self.records.front().is_some_and(|record| record.has_headers)).cloned()
+        self.headers
+            .front()
+            .filter(|_| {
+                self.records
+                    .front()
+                    .is_some_and(|record| record.has_headers)
+            })
+            .cloned()
     }
 
     /// Takes the first record, whose bytes stay in [`Queue::front`] until the next call or `trim`.
@@ -74,7 +93,14 @@ impl Queue {
         } else {
             self.swap_buffers();
         }
-        Some((record, if record.has_headers { self.headers.pop_front() } else { None }))
+        Some((
+            record,
+            if record.has_headers {
+                self.headers.pop_front()
+            } else {
+                None
+            },
+        ))
     }
 
     fn swap_buffers(&mut self) {
@@ -96,7 +122,9 @@ impl Queue {
 
     /// Frees the large buffers of an empty queue, whose task may stay idle for long.
     pub(crate) fn trim(&mut self) {
-        if self.is_empty() && self.front.capacity().max(self.back.capacity()) > MAX_IDLE_BUFFER_BYTES {
+        if self.is_empty()
+            && self.front.capacity().max(self.back.capacity()) > MAX_IDLE_BUFFER_BYTES
+        {
             (self.front, self.back) = (Arc::default(), Vec::new());
         }
     }
@@ -113,13 +141,20 @@ impl SourceBytes {
     pub(crate) fn copy_of(pair: Pair<'_>) -> SourceBytes {
         let mut buffer = Vec::new();
         let extent = Extent::append(&mut buffer, pair);
-        SourceBytes { buffer: Some(Arc::new(buffer)), extent }
+        SourceBytes {
+            buffer: Some(Arc::new(buffer)),
+            extent,
+        }
     }
 
     /// Avoids a reference count update if the buffer is unchanged, as it usually is.
     #[inline]
     pub(crate) fn set(&mut self, buffer: &Arc<Vec<u8>>, extent: Extent) {
-        if !self.buffer.as_ref().is_some_and(|own| Arc::ptr_eq(own, buffer)) {
+        if !self
+            .buffer
+            .as_ref()
+            .is_some_and(|own| Arc::ptr_eq(own, buffer))
+        {
             self.buffer = Some(Arc::clone(buffer));
         }
         self.extent = extent;
@@ -131,7 +166,9 @@ impl SourceBytes {
     }
 
     pub(crate) fn pair(&self) -> Pair<'_> {
-        self.buffer.as_ref().map_or((None, None), |buffer| self.extent.of(buffer))
+        self.buffer
+            .as_ref()
+            .map_or((None, None), |buffer| self.extent.of(buffer))
     }
 }
 
@@ -144,7 +181,13 @@ mod tests {
     use super::*;
 
     fn headers_of(offset: i64) -> Headers {
-        (offset % 3 == 0).then(|| [RecordHeader { key: offset.to_string().into(), value: None }].into())
+        (offset % 3 == 0).then(|| {
+            [RecordHeader {
+                key: offset.to_string().into(),
+                value: None,
+            }]
+            .into()
+        })
     }
 
     proptest! {

@@ -35,12 +35,20 @@ pub(crate) fn apply_framing<'a>(
 ) -> ([Option<Cow<'a, [u8]>>; 2], Headers) {
     let mut parts = parts.map(|part| part.map(Cow::Borrowed));
     for (part, framing) in parts.iter_mut().zip(framing) {
-        let Some((name, is_prefix)) = *framing else { continue };
-        let Some(header) = list.iter().rfind(|header| header.key == name.as_bytes()) else { continue };
+        let Some((name, is_prefix)) = *framing else {
+            continue;
+        };
+        let Some(header) = list.iter().rfind(|header| header.key == name.as_bytes()) else {
+            continue;
+        };
         if let (Some(bytes), Some(prefix), true) = (part, &header.value, is_prefix) {
             *bytes = Cow::Owned([&prefix[..], &bytes[..]].concat());
         }
-        list = list.iter().filter(|header| header.key != name.as_bytes()).cloned().collect();
+        list = list
+            .iter()
+            .filter(|header| header.key != name.as_bytes())
+            .cloned()
+            .collect();
     }
     (parts, (!list.is_empty()).then_some(list))
 }
@@ -52,11 +60,20 @@ pub(crate) fn headers(list: Vec<RecordHeader>) -> Headers {
 impl RecordContext {
     /// Creates the context for timer callbacks, which have no input record.
     pub(crate) fn for_timer(partition: i32, timestamp: i64) -> RecordContext {
-        RecordContext { topic: "".into(), partition, offset: -1, timestamp, headers: None }
+        RecordContext {
+            topic: "".into(),
+            partition,
+            offset: -1,
+            timestamp,
+            headers: None,
+        }
     }
 
     pub(crate) fn origin(&self) -> Origin<'_> {
-        Origin { topic: &self.topic, offset: self.offset }
+        Origin {
+            topic: &self.topic,
+            offset: self.offset,
+        }
     }
 
     /// The topic that the task read the record from. After a repartition it is the internal topic,
@@ -154,7 +171,9 @@ impl Output<'_> {
         match (self.placement, self.key) {
             (Placement::Exact(partition), _) => partition,
             (Placement::Number(number), _) => partition_for_number(number, partitions),
-            (Placement::ByKey { ignored, .. }, Some(key)) => partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions),
+            (Placement::ByKey { ignored, .. }, Some(key)) => {
+                partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions)
+            }
             (Placement::ByKey { otherwise, .. }, None) => otherwise % partitions.max(1) as i32,
         }
     }
@@ -173,8 +192,14 @@ struct Envelope {
 impl Envelope {
     #[inline]
     fn fits(&self, to: OutputAddress<'_>, headers: &Headers, source: &Arc<str>) -> bool {
-        let own = OutputAddress { destination: self.destination, chosen: self.chosen.as_deref(), placement: self.placement };
-        own == to && self.headers.as_ref().map(Arc::as_ptr) == headers.as_ref().map(Arc::as_ptr) && Arc::ptr_eq(&self.source, source)
+        let own = OutputAddress {
+            destination: self.destination,
+            chosen: self.chosen.as_deref(),
+            placement: self.placement,
+        };
+        own == to
+            && self.headers.as_ref().map(Arc::as_ptr) == headers.as_ref().map(Arc::as_ptr)
+            && Arc::ptr_eq(&self.source, source)
     }
 }
 
@@ -205,13 +230,34 @@ impl Outputs {
         origin: Origin<'_>,
     ) {
         let extent = Extent::append(&mut self.bytes, (key, value));
-        self.add(OutputAddress { destination, chosen: None, placement }, extent, timestamp, &headers, origin);
+        self.add(
+            OutputAddress {
+                destination,
+                chosen: None,
+                placement,
+            },
+            extent,
+            timestamp,
+            &headers,
+            origin,
+        );
     }
 
     /// Adds an output that inherits the timestamp and headers of the input `record`.
-    pub(crate) fn push_result(&mut self, to: OutputAddress<'_>, pair: Pair<'_>, record: &RecordContext) {
+    pub(crate) fn push_result(
+        &mut self,
+        to: OutputAddress<'_>,
+        pair: Pair<'_>,
+        record: &RecordContext,
+    ) {
         let extent = Extent::append(&mut self.bytes, pair);
-        self.add(to, extent, record.timestamp, &record.headers, record.origin());
+        self.add(
+            to,
+            extent,
+            record.timestamp,
+            &record.headers,
+            record.origin(),
+        );
     }
 
     /// Like `push_result`, but `write` serializes the value, and may return false to cancel.
@@ -223,24 +269,72 @@ impl Outputs {
         write: impl FnOnce(&mut Vec<u8>) -> bool,
         record: &RecordContext,
     ) -> bool {
-        let Some(extent) = Extent::append_with(&mut self.bytes, key, write) else { return false };
-        self.add(to, extent, record.timestamp, &record.headers, record.origin());
+        let Some(extent) = Extent::append_with(&mut self.bytes, key, write) else {
+            return false;
+        };
+        self.add(
+            to,
+            extent,
+            record.timestamp,
+            &record.headers,
+            record.origin(),
+        );
         true
     }
 
     #[inline]
-    fn add(&mut self, to: OutputAddress<'_>, extent: Extent, timestamp: i64, headers: &Headers, origin: Origin<'_>) {
-        if !self.envelopes.last().is_some_and(|last| last.fits(to, headers, origin.topic)) {
-            let OutputAddress { destination, chosen, placement } = to;
-            let (chosen, headers, source) = (chosen.map(Box::from), headers.clone(), Arc::clone(origin.topic));
-            self.envelopes.push(Envelope { destination, chosen, placement, headers, source });
+    fn add(
+        &mut self,
+        to: OutputAddress<'_>,
+        extent: Extent,
+        timestamp: i64,
+        headers: &Headers,
+        origin: Origin<'_>,
+    ) {
+        if !self
+            .envelopes
+            .last()
+            .is_some_and(|last| last.fits(to, headers, origin.topic))
+        {
+            let OutputAddress {
+                destination,
+                chosen,
+                placement,
+            } = to;
+            let (chosen, headers, source) = (
+                chosen.map(Box::from),
+                headers.clone(),
+                Arc::clone(origin.topic),
+            );
+            self.envelopes.push(Envelope {
+                destination,
+                chosen,
+                placement,
+                headers,
+                source,
+            });
         }
-        self.records.push(OutputRecord { envelope: self.envelopes.len() - 1, extent, timestamp, offset: origin.offset });
+        self.records.push(OutputRecord {
+            envelope: self.envelopes.len() - 1,
+            extent,
+            timestamp,
+            offset: origin.offset,
+        });
     }
 
     pub(crate) fn append(&mut self, output: &Output<'_>) {
-        let (to, list) = ((output.destination, output.placement), headers(output.headers.to_vec()));
-        self.push(to, output.key, output.value, output.timestamp, list, output.origin);
+        let (to, list) = (
+            (output.destination, output.placement),
+            headers(output.headers.to_vec()),
+        );
+        self.push(
+            to,
+            output.key,
+            output.value,
+            output.timestamp,
+            list,
+            output.origin,
+        );
     }
 
     #[inline]
@@ -255,7 +349,8 @@ impl Outputs {
 
     /// Returns whether most of its memory is unused.
     pub(crate) fn is_oversized(&self) -> bool {
-        let lists = self.records.capacity() * size_of::<OutputRecord>() + self.envelopes.capacity() * size_of::<Envelope>();
+        let lists = self.records.capacity() * size_of::<OutputRecord>()
+            + self.envelopes.capacity() * size_of::<Envelope>();
         self.bytes.capacity() + lists > 4 * self.size_bytes()
     }
 
@@ -263,7 +358,8 @@ impl Outputs {
         if let Some(first) = self.records.get(len) {
             self.bytes.truncate(first.extent.start);
             self.records.truncate(len);
-            self.envelopes.truncate(self.records.last().map_or(0, |last| last.envelope + 1));
+            self.envelopes
+                .truncate(self.records.last().map_or(0, |last| last.envelope + 1));
         }
     }
 
@@ -279,7 +375,10 @@ impl Outputs {
     #[inline(always)]
     pub(crate) fn get(&self, index: usize) -> Output<'_> {
         let record = &self.records[index];
-        let (envelope, (key, value)) = (&self.envelopes[record.envelope], record.extent.of(&self.bytes));
+        let (envelope, (key, value)) = (
+            &self.envelopes[record.envelope],
+            record.extent.of(&self.bytes),
+        );
         Output {
             destination: envelope.destination,
             chosen: envelope.chosen.as_deref(),
@@ -288,7 +387,10 @@ impl Outputs {
             value,
             timestamp: record.timestamp,
             headers: envelope.headers.as_deref().unwrap_or_default(),
-            origin: Origin { topic: &envelope.source, offset: record.offset },
+            origin: Origin {
+                topic: &envelope.source,
+                offset: record.offset,
+            },
         }
     }
 }

@@ -16,21 +16,39 @@ impl<T: 'static> Format<T> {
         Deserializer<T>: Send + Sync,
     {
         let write = move |topic: &str, value: &T, out: &mut Vec<u8>| {
-            let written = wait(serializer.serialize(topic, value)).map_err(Unavailable::new)?.map_err(classify)?;
+            let written = wait(serializer.serialize(topic, value))
+                .map_err(Unavailable::new)?
+                .map_err(classify)?;
             if !written.headers.is_empty() {
-                return Err("a store has no headers, so Streams cannot use a serializer with id_in_header".into());
+                return Err(
+                    "a store has no headers, so Streams cannot use a serializer with id_in_header"
+                        .into(),
+                );
             }
             out.extend(written.bytes);
             Ok(true)
         };
         Format::with_nulls(write, move |topic, bytes| {
-            wait(deserializer.deserialize(topic, &[], bytes)).map_err(Unavailable::new)?.map_err(classify)
+            wait(deserializer.deserialize(topic, &[], bytes))
+                .map_err(Unavailable::new)?
+                .map_err(classify)
         })
     }
 }
 
 /// Marks registry outages and authentication failures so that the record is not skipped.
 fn classify(error: SerdesError) -> BoxError {
-    let refused = matches!(error, SerdesError::Protocol(_) | SerdesError::Registry { status: 401 | 403, .. });
-    if refused || error.is_retriable() { Unavailable::new(error).into() } else { error.into() }
+    let refused = matches!(
+        error,
+        SerdesError::Protocol(_)
+            | SerdesError::Registry {
+                status: 401 | 403,
+                ..
+            }
+    );
+    if refused || error.is_retriable() {
+        Unavailable::new(error).into()
+    } else {
+        error.into()
+    }
 }

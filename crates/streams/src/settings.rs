@@ -82,13 +82,18 @@ impl Default for Settings {
 impl Settings {
     /// Sets a property by its Java name. Returns false if it is not a task-level property.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, StreamsError> {
-        let wrong = |expected: &str| StreamsError::Config(format!("{name} must be {expected}, not {value:?}"));
+        let wrong = |expected: &str| {
+            StreamsError::Config(format!("{name} must be {expected}, not {value:?}"))
+        };
         let value = value.trim();
         let handler = || -> Result<Handler, StreamsError> {
             let class = value.rsplit('.').next().unwrap_or_default();
             if class == "resume" || class.starts_with("LogAndContinue") {
                 Ok(Arc::new(|_| Response::Resume))
-            } else if class == "fail" || class.starts_with("LogAndFail") || class == "DefaultProductionExceptionHandler" {
+            } else if class == "fail"
+                || class.starts_with("LogAndFail")
+                || class == "DefaultProductionExceptionHandler"
+            {
                 Ok(Arc::new(|_| Response::Fail))
             } else {
                 Err(wrong("fail, resume or one of Kafka's own handlers"))
@@ -99,16 +104,30 @@ impl Settings {
                 self.cache_bytes = value.parse().map_err(|_| wrong("a number of bytes"))?;
             }
             "max.task.idle.ms" => {
-                self.max_task_idle_ms = value.parse().ok().filter(|ms| *ms >= -1).ok_or_else(|| wrong("-1 or more"))?;
+                self.max_task_idle_ms = value
+                    .parse()
+                    .ok()
+                    .filter(|ms| *ms >= -1)
+                    .ok_or_else(|| wrong("-1 or more"))?;
             }
             "emit.final.compat" => {
                 self.compat_in_memory = value == "in_memory";
-                self.compat = self.compat_in_memory || value.to_ascii_lowercase().parse().map_err(|_| wrong("true, false or in_memory"))?;
+                self.compat = self.compat_in_memory
+                    || value
+                        .to_ascii_lowercase()
+                        .parse()
+                        .map_err(|_| wrong("true, false or in_memory"))?;
             }
-            "errors.dead.letter.queue.topic.name" => self.dead_letter_topic = (!value.is_empty()).then(|| value.to_owned()),
-            "deserialization.exception.handler" | "default.deserialization.exception.handler" => self.on_deserialization_error = handler()?,
+            "errors.dead.letter.queue.topic.name" => {
+                self.dead_letter_topic = (!value.is_empty()).then(|| value.to_owned())
+            }
+            "deserialization.exception.handler" | "default.deserialization.exception.handler" => {
+                self.on_deserialization_error = handler()?
+            }
             "processing.exception.handler" => self.on_processing_error = handler()?,
-            "production.exception.handler" | "default.production.exception.handler" => self.on_production_error = handler()?,
+            "production.exception.handler" | "default.production.exception.handler" => {
+                self.on_production_error = handler()?
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -145,8 +164,21 @@ pub struct Counters {
 
 /// Returns the dropped record counts, labeled by reason.
 pub fn dropped_by_reason(counters: Counters) -> [(&'static str, u64); 5] {
-    let Counters { unreadable, late, nulls, failed, unwritten, .. } = counters;
-    [("unreadable", unreadable), ("late", late), ("null", nulls), ("failed", failed), ("unwritten", unwritten)]
+    let Counters {
+        unreadable,
+        late,
+        nulls,
+        failed,
+        unwritten,
+        ..
+    } = counters;
+    [
+        ("unreadable", unreadable),
+        ("late", late),
+        ("null", nulls),
+        ("failed", failed),
+        ("unwritten", unwritten),
+    ]
 }
 
 impl std::ops::AddAssign for Counters {

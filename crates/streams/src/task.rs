@@ -2,8 +2,8 @@
 //!
 //! A task's only I/O is reading its committed `ByteStore`. Its owner drives it as follows:
 //!
-//! 1. `load_store_times`, and `restore` each changelog record, with `take_writes` now and then. A standby
-//!    stays here.
+//! 1. `load_store_times`, and `restore` each changelog record, with `take_writes` now and then. A
+//!    standby stays here.
 //! 2. `resume` each input from its committed offset's metadata.
 //! 3. `push` records, `set_lag`, call `process`, and send `outputs`; again and again.
 //! 4. To commit, call `flush` and send `outputs` until it returns true; commit `offsets`; then
@@ -134,10 +134,21 @@ impl Task {
         store: Arc<dyn ByteStore>,
         global: Option<Arc<dyn ByteStore>>,
     ) -> Task {
-        let inputs = plan.description.subtopologies[subtopology].inputs.iter().enumerate();
+        let inputs = plan.description.subtopologies[subtopology]
+            .inputs
+            .iter()
+            .enumerate();
         Task {
-            inputs: inputs.map(|(source, topic)| Input::new(source, &topic.name)).collect(),
-            cx: Cx::new(plan.description.clone(), settings, (subtopology, partition), store, global),
+            inputs: inputs
+                .map(|(source, topic)| Input::new(source, &topic.name))
+                .collect(),
+            cx: Cx::new(
+                plan.description.clone(),
+                settings,
+                (subtopology, partition),
+                store,
+                global,
+            ),
             idle_given: vec![0; plan.entries[subtopology].waiting.len()],
             plan,
             subtopology,
@@ -158,38 +169,70 @@ impl Task {
     /// Returns the index of the input for a topic that matches the pattern `source`. A new input
     /// has no lag, because the topic may lack this task's partition.
     pub(crate) fn input_for(&mut self, source: usize, topic: &str) -> usize {
-        self.inputs.iter().position(|input| *input.topic == *topic).unwrap_or_else(|| {
-            self.inputs.push(Input { lag: Some(0), ..Input::new(source, topic) });
-            self.inputs.len() - 1
-        })
+        self.inputs
+            .iter()
+            .position(|input| *input.topic == *topic)
+            .unwrap_or_else(|| {
+                self.inputs.push(Input {
+                    lag: Some(0),
+                    ..Input::new(source, topic)
+                });
+                self.inputs.len() - 1
+            })
     }
 
     pub(crate) fn sources(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.inputs.iter().map(|input| (input.source, &*input.topic))
+        self.inputs
+            .iter()
+            .map(|input| (input.source, &*input.topic))
     }
 
     /// Sets an input's partition count, which enables the warning about misplaced keys.
     pub(crate) fn set_partitions(&mut self, input: usize, partitions: usize) {
         let subtopology = &self.plan.description.subtopologies[self.subtopology];
-        let meets_murmur2 = |group: &Vec<usize>| group.contains(&input) && group.iter().any(|other| subtopology.inputs[*other].internal);
+        let meets_murmur2 = |group: &Vec<usize>| {
+            group.contains(&input)
+                && group
+                    .iter()
+                    .any(|other| subtopology.inputs[*other].internal)
+        };
         let topic = &subtopology.inputs[self.inputs[input].source];
-        if partitions > 1 && !topic.internal && topic.partitioner.is_none() && subtopology.copartitioned.iter().any(meets_murmur2) {
-            (self.inputs[input].partitions, self.inputs[input].to_sample) = (partitions, PARTITIONING_SAMPLE_KEYS);
+        if partitions > 1
+            && !topic.internal
+            && topic.partitioner.is_none()
+            && subtopology.copartitioned.iter().any(meets_murmur2)
+        {
+            (self.inputs[input].partitions, self.inputs[input].to_sample) =
+                (partitions, PARTITIONING_SAMPLE_KEYS);
         }
     }
 
     /// Applies one record of a store's changelog. `store` is an index into `Description::stores`.
-    pub(crate) fn restore(&mut self, store: usize, key: Option<&[u8]>, value: Option<&[u8]>, timestamp: i64) -> Result<(), StreamsError> {
+    pub(crate) fn restore(
+        &mut self,
+        store: usize,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        timestamp: i64,
+    ) -> Result<(), StreamsError> {
         let Some(key) = key else { return Ok(()) };
         let result = match &self.plan.stores[store].read_source {
             None => stores::restore(&mut self.cx, store, key, value, timestamp),
-            Some(read) => match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| read(key, value))).unwrap_or(Ok(None)) {
-                Ok(Some((key, value))) if timestamp >= 0 => stores::restore(&mut self.cx, store, &key, value.as_deref(), timestamp),
-                Err(error) if error.is::<crate::error::Unavailable>() => Err(StreamsError::Unavailable(error.to_string())),
-                // The record precedes the committed offset, so the error handler already skipped
-                // it.
-                _ => Ok(()),
-            },
+            Some(read) => {
+                match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| read(key, value)))
+                    .unwrap_or(Ok(None))
+                {
+                    Ok(Some((key, value))) if timestamp >= 0 => {
+                        stores::restore(&mut self.cx, store, &key, value.as_deref(), timestamp)
+                    }
+                    Err(error) if error.is::<crate::error::Unavailable>() => {
+                        Err(StreamsError::Unavailable(error.to_string()))
+                    }
+                    // The record precedes the committed offset, so the error handler already
+                    // skipped it.
+                    _ => Ok(()),
+                }
+            }
         };
         self.cx.state.keep();
         result
@@ -218,9 +261,19 @@ impl Task {
     /// rows. Versioned stores are excluded, because they need their old rows.
     pub(crate) fn load_store_times(&mut self, metadata: &str) {
         let description = &self.plan.description;
-        for (name, time) in offset_metadata::decode(metadata).into_iter().flat_map(|(_, numbers)| numbers) {
-            let is_named = |store: &&StoreDescription| description.registers[store.time.0].name.as_ref() == Some(&name);
-            if let Some(store) = description.stores.iter().filter(|store| store.kind.expires()).find(is_named) {
+        for (name, time) in offset_metadata::decode(metadata)
+            .into_iter()
+            .flat_map(|(_, numbers)| numbers)
+        {
+            let is_named = |store: &&StoreDescription| {
+                description.registers[store.time.0].name.as_ref() == Some(&name)
+            };
+            if let Some(store) = description
+                .stores
+                .iter()
+                .filter(|store| store.kind.expires())
+                .find(is_named)
+            {
                 self.cx.state.raise(store.time, time);
             }
         }
@@ -230,19 +283,32 @@ impl Task {
     /// Warns and returns true if the changelog's retention, `kept_ms`, is too short for the store.
     pub(crate) fn check_retention(&mut self, store: usize, kept_ms: i64, now_ms: i64) -> bool {
         let plan = self.plan.clone();
-        let StoreDescription { name, kind, changelog, retention_ms, time, .. } = &plan.description.stores[store];
-        let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else { return false };
+        let StoreDescription {
+            name,
+            kind,
+            changelog,
+            retention_ms,
+            time,
+            ..
+        } = &plan.description.stores[store];
+        let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else {
+            return false;
+        };
         let newest = self.cx.state.register(*time);
         let suggested_fix = if !kind.expires() {
             "Set its cleanup.policy to compact"
-        } else if newest >= 0 && (self.cx.stream_time.max(newest) - retention_ms).max(0) < now_ms - kept_ms {
-            "The store's windows outlive that retention: raise windowstore.changelog.additional.retention.ms"
+        } else if newest >= 0
+            && (self.cx.stream_time.max(newest) - retention_ms).max(0) < now_ms - kept_ms
+        {
+            "The store's windows outlive that retention: raise \
+             windowstore.changelog.additional.retention.ms"
         } else {
             return false;
         };
         self.cx.warn_once(&format!("{topic} retention"), |_| {
             format!(
-                "a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {suggested_fix}"
+                "a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms \
+                 after their timestamps. {suggested_fix}"
             )
         });
         true
@@ -251,11 +317,19 @@ impl Task {
     /// Sets an input's committed offset, and stream times from its metadata. Call after `restore`.
     pub(crate) fn resume(&mut self, input: usize, offset: i64, metadata: &str) {
         self.inputs[input].position = Some(offset);
-        let Some((time, numbers)) = offset_metadata::decode(metadata) else { return };
+        let Some((time, numbers)) = offset_metadata::decode(metadata) else {
+            return;
+        };
         (self.inputs[input].time, self.cx.knows_times) = (time, true);
         self.cx.stream_time = self.cx.stream_time.max(time);
         for (name, number) in numbers {
-            if let Some(at) = self.plan.description.registers.iter().position(|register| register.name.as_ref() == Some(&name)) {
+            if let Some(at) = self
+                .plan
+                .description
+                .registers
+                .iter()
+                .position(|register| register.name.as_ref() == Some(&name))
+            {
                 self.cx.state.raise(Register(at), number);
             }
         }
@@ -263,13 +337,32 @@ impl Task {
     }
 
     pub(crate) fn push(&mut self, input: usize, record: Record) {
-        let Record { offset, timestamp, key, value, headers: list } = record;
-        self.push_copy(input, offset, timestamp, (key.as_deref(), value.as_deref()), headers(list));
+        let Record {
+            offset,
+            timestamp,
+            key,
+            value,
+            headers: list,
+        } = record;
+        self.push_copy(
+            input,
+            offset,
+            timestamp,
+            (key.as_deref(), value.as_deref()),
+            headers(list),
+        );
     }
 
     /// Like `push`, for borrowed bytes.
     #[inline(always)]
-    pub(crate) fn push_copy(&mut self, input: usize, offset: i64, timestamp: i64, (key, value): Pair<'_>, headers: Headers) {
+    pub(crate) fn push_copy(
+        &mut self,
+        input: usize,
+        offset: i64,
+        timestamp: i64,
+        (key, value): Pair<'_>,
+        headers: Headers,
+    ) {
         let input = &mut self.inputs[input];
         (input.position, input.empty_since) = (Some(offset + 1), None);
         match headers {
@@ -277,7 +370,12 @@ impl Task {
             Some(list) => {
                 let framing = &self.plan.entries[self.subtopology].sources[input.source].framing;
                 let ([key, value], headers) = apply_framing(framing, [key, value], list);
-                input.queue.push(offset, timestamp, (key.as_deref(), value.as_deref()), headers);
+                input.queue.push(
+                    offset,
+                    timestamp,
+                    (key.as_deref(), value.as_deref()),
+                    headers,
+                );
             }
         }
     }
@@ -307,7 +405,9 @@ impl Task {
 
     /// Whether any input has queued records, or may have unfetched ones.
     pub(crate) fn is_behind(&self) -> bool {
-        self.inputs.iter().any(|input| !input.queue.is_empty() || input.lag != Some(0))
+        self.inputs
+            .iter()
+            .any(|input| !input.queue.is_empty() || input.lag != Some(0))
     }
 
     pub(crate) fn queued(&self, input: usize) -> usize {
@@ -335,14 +435,26 @@ impl Task {
             }
         }
         // Suppression defers its changelog writes even when caching is off, so keep a limit.
-        let cache_bytes = if self.cx.settings.cache_bytes == 0 { OUTPUT_BYTES } else { self.cx.settings.cache_bytes };
-        let has_timers = plan.entries[self.subtopology].timers.iter().any(|timer| !timer.by_clock);
+        let cache_bytes = if self.cx.settings.cache_bytes == 0 {
+            OUTPUT_BYTES
+        } else {
+            self.cx.settings.cache_bytes
+        };
+        let has_timers = plan.entries[self.subtopology]
+            .timers
+            .iter()
+            .any(|timer| !timer.by_clock);
         let mut steps = 0;
         while steps < limit && (steps == 0 || self.cx.outputs.size_bytes() < OUTPUT_BYTES) {
             let may_have_work = !self.cx.deferred.is_empty() || !self.calls.is_empty();
             if !(may_have_work && self.continue_work()?) {
-                let full = self.calls.iter().any(|calls| calls.running.len() >= calls.limit.max(1));
-                let Some(input) = (!full).then(|| self.choose(&plan)).flatten() else { break };
+                let full = self
+                    .calls
+                    .iter()
+                    .any(|calls| calls.running.len() >= calls.limit.max(1));
+                let Some(input) = (!full).then(|| self.choose(&plan)).flatten() else {
+                    break;
+                };
                 self.take_record(&plan, input)?;
                 if has_timers {
                     self.fire_timers(&plan, false)?;
@@ -361,12 +473,30 @@ impl Task {
     /// The next time at which `process` has timer work.
     pub(crate) fn deadline(&self) -> Option<i64> {
         let entries = &self.plan.entries[self.subtopology];
-        let timers = entries.timers.iter().filter(|timer| timer.by_clock).map(|timer| self.cx.state.register(timer.next));
+        let timers = entries
+            .timers
+            .iter()
+            .filter(|timer| timer.by_clock)
+            .map(|timer| self.cx.state.register(timer.next));
         let idle = entries.waiting.iter().zip(&self.idle_given);
-        let idle = idle.filter_map(|(waiting, given)| Some(self.busy_at.saturating_add(waiting.idle_ms?.max(given + IDLE_STEP_MS))));
+        let idle = idle.filter_map(|(waiting, given)| {
+            Some(
+                self.busy_at
+                    .saturating_add(waiting.idle_ms?.max(given + IDLE_STEP_MS)),
+            )
+        });
         let has_records = self.has_records();
-        let max_wait = self.inputs.iter().filter_map(|input| Some(input.empty_since?.saturating_add(self.cx.settings.max_task_idle_ms)));
-        timers.chain(idle).chain(max_wait.filter(|end| has_records && *end > self.cx.now_ms)).min()
+        let max_wait = self.inputs.iter().filter_map(|input| {
+            Some(
+                input
+                    .empty_since?
+                    .saturating_add(self.cx.settings.max_task_idle_ms),
+            )
+        });
+        timers
+            .chain(idle)
+            .chain(max_wait.filter(|end| has_records && *end > self.cx.now_ms))
+            .min()
     }
 
     /// Completes in-flight records and flushes the cache. If it returns false, send the outputs and
@@ -388,8 +518,14 @@ impl Task {
 
     /// Whether the only remaining work is in-flight `map_async` calls.
     pub(crate) fn is_waiting(&self) -> bool {
-        let mut firsts = self.calls.iter().filter_map(|calls| calls.running.front()).peekable();
-        self.cx.deferred.is_empty() && firsts.peek().is_some() && firsts.all(|call| !call.handle.is_finished())
+        let mut firsts = self
+            .calls
+            .iter()
+            .filter_map(|calls| calls.running.front())
+            .peekable();
+        self.cx.deferred.is_empty()
+            && firsts.peek().is_some()
+            && firsts.all(|call| !call.handle.is_finished())
     }
 
     /// Returns the output buffer, which the owner must send and clear.
@@ -399,11 +535,25 @@ impl Task {
 
     /// Calls the production handler for a rejected output, and writes its dead-letter record. Never
     /// call it for changelog or dead-letter records, which must not be skipped.
-    pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError) -> Result<(), StreamsError> {
+    pub(crate) fn refused(
+        &mut self,
+        topic: &str,
+        output: &Output<'_>,
+        error: BoxError,
+    ) -> Result<(), StreamsError> {
         let record = RecordContext::for_timer(self.cx.partition, output.timestamp);
         let offset = output.origin.offset;
-        let topic = if offset < 0 { topic.into() } else { Arc::clone(output.origin.topic) };
-        self.cx.record = RecordContext { topic, offset, headers: headers(output.headers.to_vec()), ..record };
+        let topic = if offset < 0 {
+            topic.into()
+        } else {
+            Arc::clone(output.origin.topic)
+        };
+        self.cx.record = RecordContext {
+            topic,
+            offset,
+            headers: headers(output.headers.to_vec()),
+            ..record
+        };
         self.cx.source = SourceBytes::copy_of((output.key, output.value));
         self.cx.handle(Stage::Production, None, &error)
     }
@@ -415,17 +565,35 @@ impl Task {
 
     /// The offsets to commit after `flush`, for each input whose position is known.
     pub(crate) fn offsets(&self) -> Vec<Offset> {
-        let registers = self.plan.description.registers.iter().enumerate().filter_map(|(at, register)| {
-            let number = self.cx.state.register(Register(at));
-            Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
-        });
+        let registers = self
+            .plan
+            .description
+            .registers
+            .iter()
+            .enumerate()
+            .filter_map(|(at, register)| {
+                let number = self.cx.state.register(Register(at));
+                Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
+            });
         let numbers: Vec<_> = registers.collect();
         let offset = |(at, input): (usize, &Input)| {
-            let offset = input.queue.first().map(|(record, _)| record.offset).or(input.position)?;
+            let offset = input
+                .queue
+                .first()
+                .map(|(record, _)| record.offset)
+                .or(input.position)?;
             // Missing stream times are recovered from the stores only once the task has started.
             let has_times = self.started || self.cx.knows_times;
-            let metadata = if has_times { offset_metadata::encode(input.time, &numbers) } else { String::new() };
-            Some(Offset { input: at, offset, metadata })
+            let metadata = if has_times {
+                offset_metadata::encode(input.time, &numbers)
+            } else {
+                String::new()
+            };
+            Some(Offset {
+                input: at,
+                offset,
+                metadata,
+            })
         };
         self.inputs.iter().enumerate().filter_map(offset).collect()
     }
@@ -463,7 +631,11 @@ impl Task {
     }
 
     fn is_unfinished(&self) -> bool {
-        self.cx.deferred.iter().any(|deferred| deferred.blocks_commit) || self.calls.iter().any(|calls| !calls.running.is_empty())
+        self.cx
+            .deferred
+            .iter()
+            .any(|deferred| deferred.blocks_commit)
+            || self.calls.iter().any(|calls| !calls.running.is_empty())
     }
 
     /// Picks the input with the oldest head record. `None` while waiting for an empty input.
@@ -476,36 +648,75 @@ impl Task {
         for (at, input) in self.inputs.iter_mut().enumerate() {
             if let Some((record, (key, value))) = input.queue.first() {
                 let time = *input.head_time.get_or_insert_with(|| {
-                    let Some(read) = &plan.entries[self.subtopology].sources[input.source].time else { return record.timestamp };
-                    let QueuedRecord { offset, timestamp, .. } = *record;
+                    let Some(read) = &plan.entries[self.subtopology].sources[input.source].time
+                    else {
+                        return record.timestamp;
+                    };
+                    let QueuedRecord {
+                        offset, timestamp, ..
+                    } = *record;
                     let (topic, headers) = (Arc::clone(&input.topic), input.queue.first_headers());
-                    let context = RecordContext { topic, partition: self.cx.partition, offset, timestamp, headers };
+                    let context = RecordContext {
+                        topic,
+                        partition: self.cx.partition,
+                        offset,
+                        timestamp,
+                        headers,
+                    };
                     let read = std::panic::AssertUnwindSafe(|| read(&context, key, value));
                     // If timestamp extraction fails, sort the record first; processing reports the
                     // error.
-                    std::panic::catch_unwind(read).ok().and_then(Result::ok).unwrap_or(-1)
+                    std::panic::catch_unwind(read)
+                        .ok()
+                        .and_then(Result::ok)
+                        .unwrap_or(-1)
                 });
-                oldest = Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
+                oldest =
+                    Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
             } else if max_wait >= 0 && input.lag.is_none_or(|lag| lag > 0) {
                 (input.empty_since, waits) = (None, true);
             }
         }
         let (_, chosen) = oldest.filter(|_| !waits)?;
-        for input in self.inputs.iter_mut().filter(|input| max_wait > 0 && input.queue.is_empty()) {
-            waits |= now_ms < input.empty_since.get_or_insert(now_ms).saturating_add(max_wait);
+        for input in self
+            .inputs
+            .iter_mut()
+            .filter(|input| max_wait > 0 && input.queue.is_empty())
+        {
+            waits |= now_ms
+                < input
+                    .empty_since
+                    .get_or_insert(now_ms)
+                    .saturating_add(max_wait);
         }
         (!waits).then_some(chosen)
     }
 
     fn take_record(&mut self, plan: &Plan, at: usize) -> Result<(), StreamsError> {
         let input = &mut self.inputs[at];
-        let Some((QueuedRecord { offset, timestamp, extent, .. }, headers)) = input.queue.pop() else { return Ok(()) };
+        let Some((
+            QueuedRecord {
+                offset,
+                timestamp,
+                extent,
+                ..
+            },
+            headers,
+        )) = input.queue.pop()
+        else {
+            return Ok(());
+        };
         input.head_time = None;
         let record = &mut self.cx.record;
         if !Arc::ptr_eq(&record.topic, &input.topic) {
             record.topic = Arc::clone(&input.topic);
         }
-        (record.partition, record.offset, record.timestamp, record.headers) = (self.cx.partition, offset, timestamp, headers);
+        (
+            record.partition,
+            record.offset,
+            record.timestamp,
+            record.headers,
+        ) = (self.cx.partition, offset, timestamp, headers);
         if input.to_sample > 0
             && let (Some(key), _) = extent.of(input.queue.front())
         {
@@ -541,19 +752,35 @@ impl Task {
     /// Flushes the `turn`-th end-of-input operator. The previous one must be fully processed.
     pub(crate) fn end_input(&mut self, turn: usize) -> Result<(), StreamsError> {
         let plan = self.plan.clone();
-        let mut hooks = plan.entries[self.subtopology].endings.iter().filter(|(own, _)| *own == turn);
-        hooks.try_for_each(|(_, hook)| self.step_without_record(self.cx.stream_time, |cx| hook(cx, i64::MAX)))
+        let mut hooks = plan.entries[self.subtopology]
+            .endings
+            .iter()
+            .filter(|(own, _)| *own == turn);
+        hooks.try_for_each(|(_, hook)| {
+            self.step_without_record(self.cx.stream_time, |cx| hook(cx, i64::MAX))
+        })
     }
 
-    fn step_without_record(&mut self, timestamp: i64, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
-        (self.cx.record, self.cx.source) = (RecordContext::for_timer(self.cx.partition, timestamp), SourceBytes::default());
+    fn step_without_record(
+        &mut self,
+        timestamp: i64,
+        work: impl FnOnce(&mut Cx) -> Flow,
+    ) -> Result<(), StreamsError> {
+        (self.cx.record, self.cx.source) = (
+            RecordContext::for_timer(self.cx.partition, timestamp),
+            SourceBytes::default(),
+        );
         self.step(work)
     }
 
     #[inline(always)]
     fn finish_step(&mut self) -> Result<(), StreamsError> {
         self.changed |= self.cx.state.keep() || self.cx.outputs.len() > 0;
-        if self.cx.calls.is_empty() && self.calls.is_empty() { Ok(()) } else { self.start_calls() }
+        if self.cx.calls.is_empty() && self.calls.is_empty() {
+            Ok(())
+        } else {
+            self.start_calls()
+        }
     }
 
     /// Starts the step's `map_async` calls, now that it can no longer be rolled back.
@@ -569,10 +796,22 @@ impl Task {
         }
         for calls in &mut self.calls {
             while calls.running.len() < calls.limit
-                && let Some(PendingAsyncCall { record, source, future, .. }) = calls.waiting.pop_front()
+                && let Some(PendingAsyncCall {
+                    record,
+                    source,
+                    future,
+                    ..
+                }) = calls.waiting.pop_front()
             {
-                let runtime = self.runtime.as_ref().map_or_else(|| background::handle(), Ok)?;
-                calls.running.push_back(RunningCall { record, source, handle: runtime.spawn(future) });
+                let runtime = self
+                    .runtime
+                    .as_ref()
+                    .map_or_else(|| background::handle(), Ok)?;
+                calls.running.push_back(RunningCall {
+                    record,
+                    source,
+                    handle: runtime.spawn(future),
+                });
             }
         }
         Ok(())
@@ -585,15 +824,25 @@ impl Task {
             return self.step(deferred.work).map(|()| true);
         }
         for calls in &mut self.calls {
-            let Some(first) = calls.running.front_mut() else { continue };
+            let Some(first) = calls.running.front_mut() else {
+                continue;
+            };
             let mut polled = tokio::task::unconstrained(&mut first.handle);
-            let Poll::Ready(result) = Pin::new(&mut polled).poll(&mut Context::from_waker(&self.waker)) else { continue };
+            let Poll::Ready(result) =
+                Pin::new(&mut polled).poll(&mut Context::from_waker(&self.waker))
+            else {
+                continue;
+            };
             (self.cx.record, self.cx.source) = (first.record.clone(), first.source.clone());
             calls.running.pop_front();
             let work: DeferredWork = match result.map_err(|error| error.try_into_panic()) {
                 Ok(work) => work,
                 Err(Ok(payload)) => Box::new(|_| Err(Panic::from_payload(payload).into())),
-                Err(Err(_)) => return Err(StreamsError::Unavailable("the runtime of map_async has shut down".into())),
+                Err(Err(_)) => {
+                    return Err(StreamsError::Unavailable(
+                        "the runtime of map_async has shut down".into(),
+                    ));
+                }
             };
             return self.step(work).map(|()| true);
         }
@@ -601,17 +850,32 @@ impl Task {
     }
 
     fn fire_timers(&mut self, plan: &Plan, by_clock: bool) -> Result<(), StreamsError> {
-        let now = if by_clock { self.cx.now_ms } else { self.cx.stream_time };
-        let timers = plan.entries[self.subtopology].timers.iter().filter(|timer| timer.by_clock == by_clock);
-        let mut due: Vec<_> = timers.map(|timer| (self.cx.state.register(timer.next), timer)).filter(|(next, _)| *next <= now).collect();
+        let now = if by_clock {
+            self.cx.now_ms
+        } else {
+            self.cx.stream_time
+        };
+        let timers = plan.entries[self.subtopology]
+            .timers
+            .iter()
+            .filter(|timer| timer.by_clock == by_clock);
+        let mut due: Vec<_> = timers
+            .map(|timer| (self.cx.state.register(timer.next), timer))
+            .filter(|(next, _)| *next <= now)
+            .collect();
         due.shared_sort_by_key(|(next, _)| *next);
         for (next, timer) in due {
             if next < 0 {
-                self.cx.state.set(timer.next, now.saturating_add(timer.interval_ms));
+                self.cx
+                    .state
+                    .set(timer.next, now.saturating_add(timer.interval_ms));
                 self.finish_step()?;
             } else {
                 // Missed intervals are skipped.
-                self.cx.state.set(timer.next, (now - (now - next) % timer.interval_ms).saturating_add(timer.interval_ms));
+                self.cx.state.set(
+                    timer.next,
+                    (now - (now - next) % timer.interval_ms).saturating_add(timer.interval_ms),
+                );
                 self.step_without_record(now, |cx| (timer.fire)(cx, now))?;
             }
         }
@@ -628,9 +892,14 @@ impl Task {
         let idle_ms = self.cx.now_ms - self.busy_at;
         for (at, waiting) in plan.entries[self.subtopology].waiting.iter().enumerate() {
             let given = self.idle_given[at];
-            if waiting.idle_ms.is_some_and(|least| idle_ms >= least && idle_ms > given) {
+            if waiting
+                .idle_ms
+                .is_some_and(|least| idle_ms >= least && idle_ms > given)
+            {
                 self.idle_given[at] = idle_ms;
-                self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, idle_ms - given))?;
+                self.step_without_record(self.cx.stream_time, |cx| {
+                    (waiting.advance)(cx, idle_ms - given)
+                })?;
             }
         }
         Ok(())
@@ -650,8 +919,14 @@ impl Task {
                     self.cx.record = held.record;
                     self.cx.log(store, &key, new)?;
                     if let Some(forward) = &plan.stores[store].forward {
-                        let value = new.map(split_timestamp).transpose()?.map(|(_, value)| value);
-                        self.cx.attempt(Some((&changelog_key(kind, &key)?, value)), |cx| forward(cx, &key, old, new))?;
+                        let value = new
+                            .map(split_timestamp)
+                            .transpose()?
+                            .map(|(_, value)| value);
+                        self.cx
+                            .attempt(Some((&changelog_key(kind, &key)?, value)), |cx| {
+                                forward(cx, &key, old, new)
+                            })?;
                     }
                     self.finish_step()?;
                 }
@@ -664,14 +939,23 @@ impl Task {
 
 fn check_key_partition(cx: &mut Cx, key: &[u8], partitions: usize) {
     // Windowed keys are partitioned without their 8- or 16-byte window suffix.
-    let fits = |ignored: usize| key.len() >= ignored && partition_for_key(&key[..key.len() - ignored], partitions) == cx.partition;
+    let fits = |ignored: usize| {
+        key.len() >= ignored
+            && partition_for_key(&key[..key.len() - ignored], partitions) == cx.partition
+    };
     if ![0, 8, 16].into_iter().any(fits) {
         cx.counters.misplaced += 1;
-        let RecordContext { topic, partition, offset, .. } = cx.record.clone();
+        let RecordContext {
+            topic,
+            partition,
+            offset,
+            ..
+        } = cx.record.clone();
         cx.warn_once(&format!("{topic} placement"), |_| {
             format!(
-                "the key at offset {offset} of {topic}-{partition} belongs in partition {} by murmur2, so a join misses it. If \
-                 librdkafka writes the topic, set partitioner=murmur2_random there and write the records again",
+                "the key at offset {offset} of {topic}-{partition} belongs in partition {} by \
+                 murmur2, so a join misses it. If librdkafka writes the topic, set \
+                 partitioner=murmur2_random there and write the records again",
                 partition_for_key(key, partitions)
             )
         });

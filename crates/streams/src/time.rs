@@ -57,5 +57,9 @@ impl TimeUnits for u64 {
 /// Converts to milliseconds, capped at 36 million years so that sums cannot overflow.
 pub(crate) const fn millis(duration: Duration) -> i64 {
     const MAX: i64 = i64::MAX / 8;
-    if duration.as_millis() > MAX as u128 { MAX } else { duration.as_millis() as i64 }
+    if duration.as_millis() > MAX as u128 {
+        MAX
+    } else {
+        duration.as_millis() as i64
+    }
 }

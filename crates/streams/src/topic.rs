@@ -13,8 +13,11 @@ use crate::record::{FramingHeaders, RecordContext};
 use crate::time::millis;
 
 /// A timestamp extractor. Returns `None` if it needs the key and the key is null.
-pub(crate) type Extractor<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>, &RecordContext) -> Result<Option<i64>, BoxError> + Send + Sync>;
-pub(crate) type RawTimestampExtractor = Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
+pub(crate) type Extractor<K, V> = Arc<
+    dyn Fn(Option<&K>, Option<&V>, &RecordContext) -> Result<Option<i64>, BoxError> + Send + Sync,
+>;
+pub(crate) type RawTimestampExtractor =
+    Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
 
 /// A topic with keys of type `K` and values of type `V`.
 ///
@@ -58,14 +61,20 @@ impl<K: Data, V: Data> Topic<K, V> {
 
     /// Like [`new`](Self::new), for a name that is known only at run time.
     pub fn named(name: impl Into<String>) -> Topic<K, V> {
-        Topic { name: Cow::Owned(name.into()), ..Topic::new("") }
+        Topic {
+            name: Cow::Owned(name.into()),
+            ..Topic::new("")
+        }
     }
 
     /// Subscribes to all current and future topics that fully match a Java-syntax regex. Valid only
     /// for streams. Their partition counts may differ, so the first key-based operator
     /// repartitions.
     pub fn pattern(expression: impl Into<String>) -> Topic<K, V> {
-        Topic { is_pattern: true, ..Topic::named(expression) }
+        Topic {
+            is_pattern: true,
+            ..Topic::named(expression)
+        }
     }
 
     /// A topic with formats that are made at run time.
@@ -75,23 +84,40 @@ impl<K: Data, V: Data> Topic<K, V> {
 
     /// Overrides the key type's default format.
     pub fn key_format(self, format: Format<K>) -> Topic<K, V> {
-        Topic { key: Some(format), ..self }
+        Topic {
+            key: Some(format),
+            ..self
+        }
     }
 
     /// Overrides the value type's default format.
     pub fn value_format(self, format: Format<V>) -> Topic<K, V> {
-        Topic { value: Some(format), ..self }
+        Topic {
+            value: Some(format),
+            ..self
+        }
     }
 
     /// Sets a custom partitioner. Writes, joins and queries by key all use it.
     pub fn partitioner(self, partitioner: &Partitioner<K>) -> Topic<K, V> {
-        Topic { partitioner: Some(partitioner.untyped.clone()), ..self }
+        Topic {
+            partitioner: Some(partitioner.untyped.clone()),
+            ..self
+        }
     }
 
     /// Sets a timestamp extractor. Errors and negative results go to the deserialization handler.
     #[doc(alias = "TimestampExtractor")]
-    pub fn timestamps(self, time: impl Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync + 'static) -> Topic<K, V> {
-        Topic { extractor: Some(Arc::new(move |key, value, record| key.map(|key| time(key, value, record)).transpose())), ..self }
+    pub fn timestamps(
+        self,
+        time: impl Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync + 'static,
+    ) -> Topic<K, V> {
+        Topic {
+            extractor: Some(Arc::new(move |key, value, record| {
+                key.map(|key| time(key, value, record)).transpose()
+            })),
+            ..self
+        }
     }
 
     /// Sets a cheaper [timestamp](Self::timestamps) extractor for ordering a task's inputs, to
@@ -101,7 +127,10 @@ impl<K: Data, V: Data> Topic<K, V> {
         self,
         time: impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync + 'static,
     ) -> Topic<K, V> {
-        Topic { preview: Some(Arc::new(time)), ..self }
+        Topic {
+            preview: Some(Arc::new(time)),
+            ..self
+        }
     }
 
     /// Removes these headers from the records that are read, so that results do not inherit them.
@@ -117,8 +146,15 @@ impl<K: Data, V: Data> Topic<K, V> {
 
     /// Returns the key and value formats. `shape` is the key windowing if the topic sets none.
     pub(crate) fn formats(&self, shape: KeyWindowing) -> (Option<Format<K>>, Option<Format<V>>) {
-        let shape = if self.shape == KeyWindowing::Plain { shape } else { self.shape };
-        (self.key.clone().or_else(|| K::format_with(shape)), self.value.clone().or_else(V::format))
+        let shape = if self.shape == KeyWindowing::Plain {
+            shape
+        } else {
+            self.shape
+        };
+        (
+            self.key.clone().or_else(|| K::format_with(shape)),
+            self.value.clone().or_else(V::format),
+        )
     }
 }
 
@@ -181,17 +217,28 @@ pub(crate) struct StoreOptions {
 impl<K, V> Store<K, V> {
     /// A store with the default options.
     pub fn named(name: impl Into<String>) -> Store<K, V> {
-        Store { name: name.into(), key: None, value: None, options: StoreOptions::default() }
+        Store {
+            name: name.into(),
+            key: None,
+            value: None,
+            options: StoreOptions::default(),
+        }
     }
 
     /// Sets the key format for the store and its changelog.
     pub fn key_format(self, format: Format<K>) -> Store<K, V> {
-        Store { key: Some(format), ..self }
+        Store {
+            key: Some(format),
+            ..self
+        }
     }
 
     /// Sets the value format for the store and its changelog.
     pub fn value_format(self, format: Format<V>) -> Store<K, V> {
-        Store { value: Some(format), ..self }
+        Store {
+            value: Some(format),
+            ..self
+        }
     }
 
     /// Sets how long windows stay queryable, counted from their start (for sessions, their end).
@@ -248,12 +295,20 @@ impl<K, V> From<String> for Store<K, V> {
 
 impl<K, V> Clone for Store<K, V> {
     fn clone(&self) -> Self {
-        Store { name: self.name.clone(), key: self.key.clone(), value: self.value.clone(), options: self.options }
+        Store {
+            name: self.name.clone(),
+            key: self.key.clone(),
+            value: self.value.clone(),
+            options: self.options,
+        }
     }
 }
 
 impl<K, V> fmt::Debug for Store<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Store").field(&self.name).field(&self.options).finish()
+        f.debug_tuple("Store")
+            .field(&self.name)
+            .field(&self.options)
+            .finish()
     }
 }

@@ -11,7 +11,8 @@ use ottla_client::producer::murmur2;
 use ottla_wire::common::topic_name;
 
 use crate::description::{
-    Changelog, Description, Register, RegisterDescription, StoreDescription, StoreKind, Subtopology, TopicDescription,
+    Changelog, Description, Register, RegisterDescription, StoreDescription, StoreKind,
+    Subtopology, TopicDescription,
 };
 use crate::error::StreamsError;
 use crate::plan::{BufferingHook, EntryPoints, Plan, Source, StoreHooks, Timer};
@@ -93,14 +94,31 @@ pub struct TopologyDescription(Arc<Description>);
 
 impl Topology {
     /// Checks a topology without running it.
-    pub fn describe(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<TopologyDescription, StreamsError> {
-        Ok(TopologyDescription(Topology::build(application_id, topology)?.description.clone()))
+    pub fn describe(
+        application_id: &str,
+        topology: impl FnOnce(&Topology),
+    ) -> Result<TopologyDescription, StreamsError> {
+        Ok(TopologyDescription(
+            Topology::build(application_id, topology)?
+                .description
+                .clone(),
+        ))
     }
 
-    pub(crate) fn build(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<Arc<Plan>, StreamsError> {
-        let app = Topology(Rc::new(RefCell::new(Builder { application_id: application_id.to_owned(), ..Builder::default() })));
+    pub(crate) fn build(
+        application_id: &str,
+        topology: impl FnOnce(&Topology),
+    ) -> Result<Arc<Plan>, StreamsError> {
+        let app = Topology(Rc::new(RefCell::new(Builder {
+            application_id: application_id.to_owned(),
+            ..Builder::default()
+        })));
         topology(&app);
-        app.0.take().finish().map(Arc::new).map_err(StreamsError::Topology)
+        app.0
+            .take()
+            .finish()
+            .map(Arc::new)
+            .map_err(StreamsError::Topology)
     }
 
     pub(crate) fn share(&self) -> Topology {
@@ -126,7 +144,11 @@ impl Builder {
 
     pub(crate) fn node(&mut self, parents: &[usize]) -> usize {
         let node = self.nodes.len();
-        self.nodes.push(Node { parents: parents.to_vec(), leader: node, ..Node::default() });
+        self.nodes.push(Node {
+            parents: parents.to_vec(),
+            leader: node,
+            ..Node::default()
+        });
         parents.iter().for_each(|parent| self.link(node, *parent));
         node
     }
@@ -155,7 +177,12 @@ impl Builder {
         let (mut found, mut open) = (HashSet::new(), vec![node]);
         while let Some(node) = open.pop() {
             if found.insert(node) {
-                open.extend(self.nodes[node].parents.iter().chain(self.nodes[node].writers.iter().filter(|_| across)));
+                open.extend(
+                    self.nodes[node]
+                        .parents
+                        .iter()
+                        .chain(self.nodes[node].writers.iter().filter(|_| across)),
+                );
             }
         }
         found
@@ -164,11 +191,15 @@ impl Builder {
     /// Disables caches upstream of a joined table. Otherwise the join could read a row before
     /// receiving its change event, making results depend on commit timing.
     pub(crate) fn disable_upstream_caches(&mut self, node: usize) {
-        self.ancestors(node, false).into_iter().for_each(|node| self.nodes[node].uncached = true);
+        self.ancestors(node, false)
+            .into_iter()
+            .for_each(|node| self.nodes[node].uncached = true);
     }
 
     pub(crate) fn keep_null_keys(&mut self, node: usize) {
-        self.ancestors(node, true).into_iter().for_each(|node| self.nodes[node].keeps_null_keys.set());
+        self.ancestors(node, true)
+            .into_iter()
+            .for_each(|node| self.nodes[node].keeps_null_keys.set());
     }
 
     pub(crate) fn internal_name(&self, name: &str) -> String {
@@ -177,22 +208,37 @@ impl Builder {
 
     /// Adds a register that resets to `initial` on restart.
     pub(crate) fn volatile_register(&mut self, initial: i64) -> Register {
-        self.registers.push(RegisterDescription { name: None, initial });
+        self.registers.push(RegisterDescription {
+            name: None,
+            initial,
+        });
         Register(self.registers.len() - 1)
     }
 
     /// Adds a register that is committed in the offset metadata under this name, as in Java.
     pub(crate) fn named(&mut self, name: String, initial: i64) -> Register {
-        self.registers.push(RegisterDescription { name: Some(name), initial });
+        self.registers.push(RegisterDescription {
+            name: Some(name),
+            initial,
+        });
         Register(self.registers.len() - 1)
     }
 
     /// Adds a committed register. Its name is hashed, because offset metadata is limited to 4 KB.
     pub(crate) fn durable_register(&mut self, owner: &str, role: &str, initial: i64) -> Register {
-        self.named(format!("@{:08x}", murmur2(format!("{owner}/{role}").as_bytes())), initial)
+        self.named(
+            format!("@{:08x}", murmur2(format!("{owner}/{role}").as_bytes())),
+            initial,
+        )
     }
 
-    pub(crate) fn store(&mut self, node: usize, name: &str, kind: StoreKind, retention_ms: i64) -> usize {
+    pub(crate) fn store(
+        &mut self,
+        node: usize,
+        name: &str,
+        kind: StoreKind,
+        retention_ms: i64,
+    ) -> usize {
         let topic = self.internal_name(&format!("{name}-changelog"));
         let description = StoreDescription {
             name: name.to_owned(),
@@ -205,24 +251,48 @@ impl Builder {
             time: self.durable_register(name, "store", -1),
             oldest: self.volatile_register(i64::MIN),
         };
-        self.stores.push(StoreSpec { node, description, used: Flag::new(true), problem: None, hooks: StoreHooks::default() });
+        self.stores.push(StoreSpec {
+            node,
+            description,
+            used: Flag::new(true),
+            problem: None,
+            hooks: StoreHooks::default(),
+        });
         self.stores.len() - 1
     }
 
     /// Returns the input index for a topic. External topics may have several readers.
     pub(crate) fn input(&mut self, topic: TopicDescription, global: bool) -> usize {
-        if let Some(at) = self.inputs.iter().position(|input| input.topic.name == topic.name) {
+        if let Some(at) = self
+            .inputs
+            .iter()
+            .position(|input| input.topic.name == topic.name)
+        {
             if topic.internal || self.inputs[at].topic.internal {
-                self.refuse(format!("two operators repartition through {}; give them different names", topic.name));
+                self.refuse(format!(
+                    "two operators repartition through {}; give them different names",
+                    topic.name
+                ));
             } else if global || self.inputs[at].global {
-                self.refuse(format!("{} fills a global table, so nothing else can read it", topic.name));
+                self.refuse(format!(
+                    "{} fills a global table, so nothing else can read it",
+                    topic.name
+                ));
             } else if topic.partitioner != self.inputs[at].topic.partitioner {
-                self.refuse(format!("{} is read with different partitioners; use clones of the same partitioner", topic.name));
+                self.refuse(format!(
+                    "{} is read with different partitioners; use clones of the same partitioner",
+                    topic.name
+                ));
             }
             return at;
         }
         let node = self.node(&[]);
-        self.inputs.push(Input { node, topic, global, source: Source::default() });
+        self.inputs.push(Input {
+            node,
+            topic,
+            global,
+            source: Source::default(),
+        });
         self.inputs.len() - 1
     }
 
@@ -237,77 +307,165 @@ impl Builder {
             let name = &store.description.name;
             store.problem.clone().map_or(Ok(()), Err)?;
             if !names.insert(name) {
-                return Err(format!("two stores are named {name:?}; give them different names"));
+                return Err(format!(
+                    "two stores are named {name:?}; give them different names"
+                ));
             }
-            if self.inputs.iter().all(|input| self.leader(input.node) != self.leader(store.node)) {
-                return Err(format!("no processor uses the store {name:?}; pass it to process"));
+            if self
+                .inputs
+                .iter()
+                .all(|input| self.leader(input.node) != self.leader(store.node))
+            {
+                return Err(format!(
+                    "no processor uses the store {name:?}; pass it to process"
+                ));
             }
         }
-        let topics = self.inputs.iter().map(|input| &input.topic).chain(self.sinks.iter().map(|(_, topic)| topic));
-        let topics = topics.filter(|topic| topic.is_fixed()).map(|topic| &topic.name);
-        topics.chain(stores().map(|store| &store.description.format_topic)).try_for_each(|name| topic_name::validate(name))
+        let topics = self
+            .inputs
+            .iter()
+            .map(|input| &input.topic)
+            .chain(self.sinks.iter().map(|(_, topic)| topic));
+        let topics = topics
+            .filter(|topic| topic.is_fixed())
+            .map(|topic| &topic.name);
+        topics
+            .chain(stores().map(|store| &store.description.format_topic))
+            .try_for_each(|name| topic_name::validate(name))
     }
 
     fn finish(self) -> Result<Plan, String> {
         self.check()?;
-        let mut leaders: Vec<_> = self.inputs.iter().map(|input| self.leader(input.node)).collect();
+        let mut leaders: Vec<_> = self
+            .inputs
+            .iter()
+            .map(|input| self.leader(input.node))
+            .collect();
         leaders.sort_unstable();
         leaders.dedup();
-        let ids: Vec<_> = (0..self.nodes.len()).map(|node| leaders.binary_search(&self.leader(node)).unwrap_or(0)).collect();
+        let ids: Vec<_> = (0..self.nodes.len())
+            .map(|node| leaders.binary_search(&self.leader(node)).unwrap_or(0))
+            .collect();
         let mut subtopologies = vec![Subtopology::default(); leaders.len()];
         for [a, b] in &self.copartitioned {
             let above = &self.ancestors(*a, false) | &self.ancestors(*b, false);
-            let inputs = self.inputs.iter().filter(|input| ids[input.node] == ids[*a]).enumerate();
-            let mut group: Vec<_> = inputs.filter(|(_, input)| above.contains(&input.node)).map(|(at, _)| at).collect();
+            let inputs = self
+                .inputs
+                .iter()
+                .filter(|input| ids[input.node] == ids[*a])
+                .enumerate();
+            let mut group: Vec<_> = inputs
+                .filter(|(_, input)| above.contains(&input.node))
+                .map(|(at, _)| at)
+                .collect();
             let groups = &mut subtopologies[ids[*a]].copartitioned;
-            let overlapping: Vec<_> = groups.extract_if(.., |other| other.iter().any(|input| group.contains(input))).flatten().collect();
+            let overlapping: Vec<_> = groups
+                .extract_if(.., |other| other.iter().any(|input| group.contains(input)))
+                .flatten()
+                .collect();
             group.extend(overlapping);
             group.sort_unstable();
             group.dedup();
             groups.extend(Some(group).filter(|group| group.len() > 1));
         }
         let mut entries: Vec<_> = leaders.iter().map(|_| EntryPoints::default()).collect();
-        for Input { node, topic, global, source } in self.inputs {
+        for Input {
+            node,
+            topic,
+            global,
+            source,
+        } in self.inputs
+        {
             subtopologies[ids[node]].global = global;
             subtopologies[ids[node]].inputs.push(topic);
             entries[ids[node]].sources.push(source);
         }
-        self.timers.into_iter().for_each(|(node, timer)| entries[ids[node]].timers.push(timer));
+        self.timers
+            .into_iter()
+            .for_each(|(node, timer)| entries[ids[node]].timers.push(timer));
         let endings = self.endings.len();
-        self.endings.into_iter().enumerate().for_each(|(turn, (node, hook))| entries[ids[node]].endings.push((turn, hook)));
-        self.waiting.into_iter().for_each(|(node, waiting)| entries[ids[node]].waiting.push(waiting));
-        self.sinks.iter().enumerate().for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
+        self.endings
+            .into_iter()
+            .enumerate()
+            .for_each(|(turn, (node, hook))| entries[ids[node]].endings.push((turn, hook)));
+        self.waiting
+            .into_iter()
+            .for_each(|(node, waiting)| entries[ids[node]].waiting.push(waiting));
+        self.sinks
+            .iter()
+            .enumerate()
+            .for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
         let (mut stores, mut hooks) = (Vec::new(), Vec::new());
         for (at, mut store) in self.stores.into_iter().enumerate() {
-            subtopologies[ids[store.node]].stores.extend(store.used.is_set().then_some(at));
+            subtopologies[ids[store.node]]
+                .stores
+                .extend(store.used.is_set().then_some(at));
             store.description.cached &= !self.nodes[store.node].uncached;
             stores.push(store.description);
             hooks.push(store.hooks);
         }
         let sinks = self.sinks.into_iter().map(|(_, topic)| topic).collect();
-        let description = Description { application_id: self.application_id, subtopologies, sinks, stores, registers: self.registers };
+        let description = Description {
+            application_id: self.application_id,
+            subtopologies,
+            sinks,
+            stores,
+            registers: self.registers,
+        };
         description.check_patterns()?;
-        description.subtopologies.iter().try_for_each(Subtopology::check_partitioners)?;
-        Ok(Plan { description: Arc::new(description), entries, stores: hooks, endings })
+        description
+            .subtopologies
+            .iter()
+            .try_for_each(Subtopology::check_partitioners)?;
+        Ok(Plan {
+            description: Arc::new(description),
+            entries,
+            stores: hooks,
+            endings,
+        })
     }
 }
 
 impl TopologyDescription {
     /// Returns the external input topics, excluding patterns.
     pub fn source_topics(&self) -> Vec<&str> {
-        let inputs = self.0.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs);
-        distinct(inputs.filter(|topic| !topic.internal && topic.is_fixed()).map(|topic| &*topic.name))
+        let inputs = self
+            .0
+            .subtopologies
+            .iter()
+            .flat_map(|subtopology| &subtopology.inputs);
+        distinct(
+            inputs
+                .filter(|topic| !topic.internal && topic.is_fixed())
+                .map(|topic| &*topic.name),
+        )
     }
 
     /// Returns the external output topics, excluding dynamically routed ones.
     pub fn sink_topics(&self) -> Vec<&str> {
-        distinct(self.0.sinks.iter().filter(|topic| !topic.internal && topic.is_fixed()).map(|topic| &*topic.name))
+        distinct(
+            self.0
+                .sinks
+                .iter()
+                .filter(|topic| !topic.internal && topic.is_fixed())
+                .map(|topic| &*topic.name),
+        )
     }
 
     /// The repartition topics and changelogs.
     pub fn internal_topics(&self) -> Vec<&str> {
-        let changelogs = self.used().filter(|store| matches!(store.changelog, Changelog::Own(_))).map(|store| &*store.format_topic);
-        distinct(self.0.sinks.iter().filter(|topic| topic.internal).map(|topic| &*topic.name).chain(changelogs))
+        let changelogs = self
+            .used()
+            .filter(|store| matches!(store.changelog, Changelog::Own(_)))
+            .map(|store| &*store.format_topic);
+        distinct(
+            self.0
+                .sinks
+                .iter()
+                .filter(|topic| topic.internal)
+                .map(|topic| &*topic.name)
+                .chain(changelogs),
+        )
     }
 
     /// The names of the stores.
@@ -316,12 +474,19 @@ impl TopologyDescription {
     }
 
     fn used(&self) -> impl Iterator<Item = &StoreDescription> {
-        self.0.subtopologies.iter().flat_map(|subtopology| &subtopology.stores).map(|store| &self.0.stores[*store])
+        self.0
+            .subtopologies
+            .iter()
+            .flat_map(|subtopology| &subtopology.stores)
+            .map(|store| &self.0.stores[*store])
     }
 }
 
 fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-    names.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+    names
+        .collect::<std::collections::BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 impl fmt::Display for TopologyDescription {

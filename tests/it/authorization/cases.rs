@@ -12,9 +12,18 @@ use test_support::records::batch_of;
 use super::*;
 
 const C: Resource = Resource::CLUSTER;
-const T: Resource = Resource { resource_type: ResourceType::Topic, name: "t" };
-const G: Resource = Resource { resource_type: ResourceType::Group, name: "g" };
-const X: Resource = Resource { resource_type: ResourceType::TransactionalId, name: "x" };
+const T: Resource = Resource {
+    resource_type: ResourceType::Topic,
+    name: "t",
+};
+const G: Resource = Resource {
+    resource_type: ResourceType::Group,
+    name: "g",
+};
+const X: Resource = Resource {
+    resource_type: ResourceType::TransactionalId,
+    name: "x",
+};
 
 /// Sends the request at the given API version, and returns the response's error codes.
 type SendRequest = Box<dyn Fn(&mut Connection, i16) -> Vec<ErrorCode>>;
@@ -35,30 +44,63 @@ impl Case {
     }
 
     fn on_controller(self) -> Case {
-        Case { is_on_brokers: false, ..self }
+        Case {
+            is_on_brokers: false,
+            ..self
+        }
     }
 
     fn denied_with(self, error: ErrorCode) -> Case {
-        Case { denial: Some(error), ..self }
+        Case {
+            denial: Some(error),
+            ..self
+        }
     }
 }
 
 fn case<R: Request + 'static>(rights: &[Permission], request: R) -> Case {
-    let api = ottla::broker::dispatch::SERVED.iter().find(|api| api.api == R::API).expect("served");
-    let call = Box::new(move |connection: &mut Connection, version| connection.errors(&request, version));
-    Case { key: R::API, versions: api.min..=api.max, is_on_brokers: api.is_on_brokers(), rights: rights.to_vec(), denial: None, call }
+    let api = ottla::broker::dispatch::SERVED
+        .iter()
+        .find(|api| api.api == R::API)
+        .expect("served");
+    let call =
+        Box::new(move |connection: &mut Connection, version| connection.errors(&request, version));
+    Case {
+        key: R::API,
+        versions: api.min..=api.max,
+        is_on_brokers: api.is_on_brokers(),
+        rights: rights.to_vec(),
+        denial: None,
+        call,
+    }
 }
 
 /// Returns the test cases for all APIs. `id` is the topic id of `t`.
 pub(super) fn all(id: Uuid) -> Vec<Case> {
-    [no_acl_cases(), inter_node_cases(id), admin_cases(), config_cases(), topic_cases(id), group_cases(id), transaction_cases(id)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        no_acl_cases(),
+        inter_node_cases(id),
+        admin_cases(),
+        config_cases(),
+        topic_cases(id),
+        group_cases(id),
+        transaction_cases(id),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 pub(super) fn transactional_records(producer_id: i64) -> Option<Records> {
-    Some(batch_of(BatchBuilder::new(Compression::None).producer(producer_id, 0, 0).transactional(true), &["x"]).into())
+    Some(
+        batch_of(
+            BatchBuilder::new(Compression::None)
+                .producer(producer_id, 0, 0)
+                .transactional(true),
+            &["x"],
+        )
+        .into(),
+    )
 }
 
 /// Requests that need no ACL: lists are filtered, and tokens are restricted to their owners.
@@ -165,7 +207,14 @@ fn admin_cases() -> Vec<Case> {
 }
 
 fn config_cases() -> Vec<Case> {
-    let resources = [(2, "t", T), (4, "1", C), (4, "", C), (8, "1", C), (16, "metrics", C), (32, "g", G)];
+    let resources = [
+        (2, "t", T),
+        (4, "1", C),
+        (4, "", C),
+        (8, "1", C),
+        (16, "metrics", C),
+        (32, "g", G),
+    ];
     let cases = resources.map(|(code, name, resource)| {
         let (describe, alter) = ([(DescribeConfigs, resource)], [(AlterConfigs, resource)]);
         [

@@ -12,7 +12,11 @@ fn a_decision_allocates_nothing() {
         let acl = Acl {
             resource_type: ResourceType::Topic,
             resource_name: format!("team-{number}"),
-            pattern_type: if number % 2 == 0 { PatternType::Literal } else { PatternType::Prefixed },
+            pattern_type: if number % 2 == 0 {
+                PatternType::Literal
+            } else {
+                PatternType::Prefixed
+            },
             principal: format!("User:{number}"),
             host: "*".to_owned(),
             operation: AclOperation::Read,
@@ -21,7 +25,21 @@ fn a_decision_allocates_nothing() {
         authorizer.insert(Uuid::from_u128(number), acl);
     }
     let user = Principal::user("77");
-    let may_read = |topic| authorizer.decide(&user, "192.0.2.1", AclOperation::Read, Resource::topic(topic)).is_allowed();
-    let allocations = allocation_counter::measure(|| assert_eq!(["team-7778", "team-78", "other"].map(may_read), [true, false, false]));
+    let may_read = |topic| {
+        authorizer
+            .decide(
+                &user,
+                "192.0.2.1",
+                AclOperation::Read,
+                Resource::topic(topic),
+            )
+            .is_allowed()
+    };
+    let allocations = allocation_counter::measure(|| {
+        assert_eq!(
+            ["team-7778", "team-78", "other"].map(may_read),
+            [true, false, false]
+        )
+    });
     assert_eq!(allocations.count_total, 0);
 }

@@ -51,8 +51,9 @@ impl Node {
     fn new_unstarted(controller: SocketAddr, user: &str, properties: &str) -> Node {
         let dir = tempfile::tempdir().expect("a directory");
         let jaas = format!(
-            "plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" \
-             password=\"secret\" user_admin=\"secret\" user_alice=\"secret\" user_node=\"secret\";"
+            "plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+             required username=\"{user}\" password=\"secret\" user_admin=\"secret\" \
+             user_alice=\"secret\" user_node=\"secret\";"
         );
         let text = format!(
             "log.dirs={}\nlisteners=CLIENTS://127.0.0.1:0,CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
@@ -67,21 +68,42 @@ impl Node {
              group.consumer.assignment.interval.ms=0\n{properties}",
             dir.path().join("data").display(),
         );
-        let node = Node { process: None, controller, dir };
+        let node = Node {
+            process: None,
+            controller,
+            dir,
+        };
         std::fs::write(node.properties(), text).expect("written");
-        test_support::programs::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &node.properties()]);
+        test_support::programs::tool(
+            "kafka-storage",
+            &[
+                "format",
+                "-t",
+                "Mk3OEYBSD34fcwNTJENDM2",
+                "-c",
+                &node.properties(),
+            ],
+        );
         node
     }
 
     fn properties(&self) -> String {
-        self.dir.path().join("server.properties").display().to_string()
+        self.dir
+            .path()
+            .join("server.properties")
+            .display()
+            .to_string()
     }
 
     /// Starts the node's process, killing the previous process if there is one.
     fn run(mut self) -> Node {
         self.process = None;
         let log = File::create(self.dir.path().join("log")).expect("a file");
-        self.process = Some(Broker::start_command(command(&["--config", &self.properties()]).env("KAFKA_LOG", "info").stderr(log)));
+        self.process = Some(Broker::start_command(
+            command(&["--config", &self.properties()])
+                .env("KAFKA_LOG", "info")
+                .stderr(log),
+        ));
         self
     }
 
@@ -99,12 +121,18 @@ impl Node {
         }
         admin.await_producer_ids();
         let summary = request!(ReadShareGroupStateSummaryRequest { group_id: "g", topics[{ topic_id = id, partitions[{}] }] });
-        let (group, transaction) =
-            (request!(DescribeGroupsRequest { groups: "g" }), request!(DescribeTransactionsRequest { transactional_ids: "x" }));
+        let (group, transaction) = (
+            request!(DescribeGroupsRequest { groups: "g" }),
+            request!(DescribeTransactionsRequest {
+                transactional_ids: "x"
+            }),
+        );
         wait_until("the group and share coordinators have loaded", || {
             admin.errors(&summary, 1).is_empty() && admin.errors(&group, 5).is_empty()
         });
-        wait_until("the transaction coordinator has loaded", || admin.errors(&transaction, 0) == [ErrorCode::TransactionalIdNotFound]);
+        wait_until("the transaction coordinator has loaded", || {
+            admin.errors(&transaction, 0) == [ErrorCode::TransactionalIdNotFound]
+        });
         node
     }
 
@@ -113,15 +141,26 @@ impl Node {
     }
 
     fn topic_id(&self, name: &str) -> Uuid {
-        let request = request!(MetadataRequest { allow_auto_topic_creation = false, topics[{ name: name }] });
+        let request =
+            request!(MetadataRequest { allow_auto_topic_creation = false, topics[{ name: name }] });
         self.connect("admin").call(&request, 12).topics[0].topic_id
     }
 
     /// Replaces `alice`'s ACLs with exactly these permissions.
     fn allow(&self, rights: &[Permission]) {
-        let hers = DeleteAclsFilter { principal_filter: Some("User:alice".to_owned()), ..any_acl() };
-        assert_eq!(self.connect("admin").errors(&request!(DeleteAclsRequest { filters = vec![hers] }), 3), []);
-        assert_eq!(create_acls(&mut self.connect("admin"), rights.iter().copied().map(acl)), []);
+        let hers = DeleteAclsFilter {
+            principal_filter: Some("User:alice".to_owned()),
+            ..any_acl()
+        };
+        assert_eq!(
+            self.connect("admin")
+                .errors(&request!(DeleteAclsRequest { filters = vec![hers] }), 3),
+            []
+        );
+        assert_eq!(
+            create_acls(&mut self.connect("admin"), rights.iter().copied().map(acl)),
+            []
+        );
     }
 
     fn log(&self) -> String {
@@ -139,8 +178,17 @@ fn start_with_alice_acls(rights: &[Permission]) -> (Node, Connection) {
 
 fn log_in(address: SocketAddr, user: &str) -> Connection {
     let mut connection = Connection::open(address);
-    assert_eq!(connection.errors(&request!(SaslHandshakeRequest { mechanism: "PLAIN" }), 1), []);
-    assert_eq!(connection.errors(&request!(SaslAuthenticateRequest { auth_bytes = format!("\0{user}\0secret").into() }), 2), []);
+    assert_eq!(
+        connection.errors(&request!(SaslHandshakeRequest { mechanism: "PLAIN" }), 1),
+        []
+    );
+    assert_eq!(
+        connection.errors(
+            &request!(SaslAuthenticateRequest { auth_bytes = format!("\0{user}\0secret").into() }),
+            2
+        ),
+        []
+    );
     connection
 }
 
@@ -151,8 +199,14 @@ fn acl((operation, resource): Permission) -> AclCreation {
     })
 }
 
-fn create_acls(connection: &mut Connection, acls: impl IntoIterator<Item = AclCreation>) -> Vec<ErrorCode> {
-    connection.errors(&request!(CreateAclsRequest { creations = acls.into_iter().collect() }), 3)
+fn create_acls(
+    connection: &mut Connection,
+    acls: impl IntoIterator<Item = AclCreation>,
+) -> Vec<ErrorCode> {
+    connection.errors(
+        &request!(CreateAclsRequest { creations = acls.into_iter().collect() }),
+        3,
+    )
 }
 
 fn any_acl() -> DeleteAclsFilter {

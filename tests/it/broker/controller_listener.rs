@@ -20,7 +20,11 @@ pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
          inter.broker.listener.name=PLAINTEXT\n"
     );
     std::fs::write(&file, text).expect("written");
-    let broker = Broker::start_command(&mut command(&["--ephemeral", "--config", &file.display().to_string()]));
+    let broker = Broker::start_command(&mut command(&[
+        "--ephemeral",
+        "--config",
+        &file.display().to_string(),
+    ]));
     (dir, broker, controller)
 }
 
@@ -28,35 +32,73 @@ pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
 fn the_controller_advertises_itself_and_serves_admin_requests() {
     let (_dir, broker, address) = node();
     let mut controller = Connection::open(address);
-    let described = controller.call(&DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1);
-    let [node] = &described.brokers[..] else { panic!("{described:?}") };
-    assert_eq!((node.broker_id, node.host.as_str(), node.port), (1, "127.0.0.1", i32::from(address.port())));
+    let described = controller.call(
+        &DescribeClusterRequest {
+            endpoint_type: 2,
+            ..Default::default()
+        },
+        1,
+    );
+    let [node] = &described.brokers[..] else {
+        panic!("{described:?}")
+    };
+    assert_eq!(
+        (node.broker_id, node.host.as_str(), node.port),
+        (1, "127.0.0.1", i32::from(address.port()))
+    );
     assert_eq!((described.endpoint_type, described.controller_id), (2, 1));
     controller.create_topic("made-by-the-controller", 1);
-    let written = broker.connect().produce("made-by-the-controller", 0, batch(&["x"]), -1);
+    let written = broker
+        .connect()
+        .produce("made-by-the-controller", 0, batch(&["x"]), -1);
     assert_eq!(written.base_offset, 0);
 }
 
 #[test]
 fn a_second_node_starts_with_the_same_properties_file() {
     let (dir, _first, address) = node();
-    let second =
-        Broker::start_command(&mut command(&["--ephemeral", "--config", &dir.path().join("server.properties").display().to_string()]));
+    let second = Broker::start_command(&mut command(&[
+        "--ephemeral",
+        "--config",
+        &dir.path().join("server.properties").display().to_string(),
+    ]));
     second.connect().create_topic("of-the-second", 1);
     let mut controller = Connection::open(address);
-    let described = controller.call(&DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1);
-    assert_eq!(described.brokers[0].port, i32::from(address.port()), "the first still has it");
+    let described = controller.call(
+        &DescribeClusterRequest {
+            endpoint_type: 2,
+            ..Default::default()
+        },
+        1,
+    );
+    assert_eq!(
+        described.brokers[0].port,
+        i32::from(address.port()),
+        "the first still has it"
+    );
 }
 
 #[test]
 fn each_listener_lists_and_serves_its_own_apis() {
     let (_dir, broker, address) = node();
-    let request =
-        ApiVersionsRequest { client_software_name: "test".to_owned(), client_software_version: "1".to_owned(), ..Default::default() };
-    let lists =
-        |connection: &mut Connection, key: ApiKey| connection.call(&request, 4).api_keys.iter().any(|api| api.api_key == key.code());
+    let request = ApiVersionsRequest {
+        client_software_name: "test".to_owned(),
+        client_software_version: "1".to_owned(),
+        ..Default::default()
+    };
+    let lists = |connection: &mut Connection, key: ApiKey| {
+        connection
+            .call(&request, 4)
+            .api_keys
+            .iter()
+            .any(|api| api.api_key == key.code())
+    };
     let (mut controller, mut clients) = (Connection::open(address), broker.connect());
-    for (key, is_controllers) in [(ApiKey::DescribeQuorum, true), (ApiKey::UpdateFeatures, true), (ApiKey::Metadata, false)] {
+    for (key, is_controllers) in [
+        (ApiKey::DescribeQuorum, true),
+        (ApiKey::UpdateFeatures, true),
+        (ApiKey::Metadata, false),
+    ] {
         assert!(lists(&mut clients, key), "{key:?}");
         assert_eq!(lists(&mut controller, key), is_controllers, "{key:?}");
     }

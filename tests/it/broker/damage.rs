@@ -52,7 +52,10 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 fn partition_files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = files(&dir.join("t-0")).into_keys().filter(|path| path.display().to_string().ends_with(suffix)).collect();
+    let mut found: Vec<PathBuf> = files(&dir.join("t-0"))
+        .into_keys()
+        .filter(|path| path.display().to_string().ends_with(suffix))
+        .collect();
     found.sort();
     found
 }
@@ -74,29 +77,70 @@ fn assert_log_has(dir: &Path, count: i64, what: &str) {
     let mut connection = broker.connect();
     let found = connection.everything("t");
     assert_eq!(found.len() as i64, count, "{what}");
-    assert!(found.iter().all(|(offset, text)| *text == value(*offset)), "{what}");
-    assert_eq!(connection.produce("t", 0, batch(&["next"]), -1).base_offset, count, "{what}");
+    assert!(
+        found.iter().all(|(offset, text)| *text == value(*offset)),
+        "{what}"
+    );
+    assert_eq!(
+        connection.produce("t", 0, batch(&["next"]), -1).base_offset,
+        count,
+        "{what}"
+    );
     assert_eq!(offset_at(&mut connection, 1_700_000_000_000), 0, "{what}");
     assert_eq!(broker.terminate(), Some(0), "{what}");
 }
 
 fn offset_at(connection: &mut Connection, timestamp: i64) -> i64 {
-    let partitions = vec![ListOffsetsPartition { partition_index: 0, timestamp, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions, ..Default::default() }];
-    connection.call(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 7).topics[0].partitions[0].offset
+    let partitions = vec![ListOffsetsPartition {
+        partition_index: 0,
+        timestamp,
+        ..Default::default()
+    }];
+    let topics = vec![ListOffsetsTopic {
+        name: "t".to_owned(),
+        partitions,
+        ..Default::default()
+    }];
+    connection
+        .call(
+            &ListOffsetsRequest {
+                replica_id: -1,
+                topics,
+                ..Default::default()
+            },
+            7,
+        )
+        .topics[0]
+        .partitions[0]
+        .offset
 }
 
 /// Asserts that `ottla serve` rejects a directory without changing it. Returns the error.
 fn expect_startup_error(dir: &Path) -> String {
     let before = files(dir);
-    let mut command = command(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
+    let mut command = command(&[
+        "--data",
+        &dir.display().to_string(),
+        "--listen",
+        "127.0.0.1:0",
+    ]);
     let Output { status, stderr, .. } = command.env("KAFKA_LOG", "off").output().expect("it runs");
     let stderr = String::from_utf8(stderr).expect("text");
-    assert_eq!((status.code(), stderr.lines().count()), (Some(1), 1), "{stderr}");
-    let changed: Vec<PathBuf> =
-        files(dir).into_iter().filter(|(path, content)| before.get(path) != Some(content)).map(|(path, _)| path).collect();
+    assert_eq!(
+        (status.code(), stderr.lines().count()),
+        (Some(1), 1),
+        "{stderr}"
+    );
+    let changed: Vec<PathBuf> = files(dir)
+        .into_iter()
+        .filter(|(path, content)| before.get(path) != Some(content))
+        .map(|(path, _)| path)
+        .collect();
     let expected = |path: &PathBuf| path.ends_with(".lock");
-    assert!(changed.iter().all(expected) && before.keys().all(|path| path.exists()), "{changed:?}");
+    assert!(
+        changed.iter().all(expected) && before.keys().all(|path| path.exists()),
+        "{changed:?}"
+    );
     stderr
 }
 
@@ -109,22 +153,36 @@ fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
         let mut random = Random::new(seed);
         let damaged = dir.with_file_name(format!("damaged-{seed}"));
         copy_dir(&dir, &damaged);
-        let log = damaged.join("t-0").join(logs[random.below(2) as usize].file_name().expect("a name"));
+        let log = damaged
+            .join("t-0")
+            .join(logs[random.below(2) as usize].file_name().expect("a name"));
         let batches = batches(&log);
         let size = batches.last().expect("a batch").0.end;
         let position = random.below(size);
-        let whole = batches.iter().find(|(place, _)| place.contains(&position)).expect("some batch holds it").1;
+        let whole = batches
+            .iter()
+            .find(|(place, _)| place.contains(&position))
+            .expect("some batch holds it")
+            .1;
         let mut content = fs::read(&log).expect("read");
         match seed % 4 {
             0 => content.truncate(position as usize),
             // Simulate a crash in which the file size reached the disk but the data did not.
             1 => content[position as usize..].fill(0),
-            2 => content.iter_mut().skip(position as usize).take(512).for_each(|byte| *byte = 0),
+            2 => content
+                .iter_mut()
+                .skip(position as usize)
+                .take(512)
+                .for_each(|byte| *byte = 0),
             _ => content[position as usize] ^= 1 << random.below(8),
         }
         fs::write(&log, content).expect("written");
         // The CRC does not cover a batch's offset and epoch, but offsets must be consecutive.
-        assert_log_has(&damaged, whole, &format!("seed {seed}: {} at {position}", log.display()));
+        assert_log_has(
+            &damaged,
+            whole,
+            &format!("seed {seed}: {} at {position}", log.display()),
+        );
         fs::remove_dir_all(damaged).expect("removed");
     }
 }
@@ -138,7 +196,13 @@ fn all_files_except_the_log_are_rebuilt() {
         if clean {
             assert_eq!(Broker::start_in(&whole).terminate(), Some(0));
         }
-        let in_log = [".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"].map(|suffix| partition_files(&whole, suffix));
+        let in_log = [
+            ".index",
+            ".timeindex",
+            ".snapshot",
+            "leader-epoch-checkpoint",
+        ]
+        .map(|suffix| partition_files(&whole, suffix));
         let of_dir = [
             "recovery-point-offset-checkpoint",
             "replication-offset-checkpoint",
@@ -146,11 +210,17 @@ fn all_files_except_the_log_are_rebuilt() {
             "cleaner-offset-checkpoint",
             ".kafka_cleanshutdown",
         ];
-        let names = in_log.concat().into_iter().chain(of_dir.map(|name| whole.join(name)));
+        let names = in_log
+            .concat()
+            .into_iter()
+            .chain(of_dir.map(|name| whole.join(name)));
         for name in names.map(|path| path.strip_prefix(&whole).expect("below").to_owned()) {
-            for (how, content) in
-                [("deleted", None), ("empty", Some(&b""[..])), ("garbled", Some(b"\xff\x00 no such thing\n7")), ("zeroed", Some(&[0; 48]))]
-            {
+            for (how, content) in [
+                ("deleted", None),
+                ("empty", Some(&b""[..])),
+                ("garbled", Some(b"\xff\x00 no such thing\n7")),
+                ("zeroed", Some(&[0; 48])),
+            ] {
                 if name.ends_with(".kafka_cleanshutdown") && how != "deleted" {
                     continue;
                 }
@@ -160,7 +230,11 @@ fn all_files_except_the_log_are_rebuilt() {
                     None => drop(fs::remove_file(damaged.join(&name))),
                     Some(content) => fs::write(damaged.join(&name), content).expect("written"),
                 }
-                assert_log_has(&damaged, RECORDS, &format!("{} {how}, clean: {clean}", name.display()));
+                assert_log_has(
+                    &damaged,
+                    RECORDS,
+                    &format!("{} {how}, clean: {clean}", name.display()),
+                );
                 fs::remove_dir_all(damaged).expect("removed");
             }
         }
@@ -173,29 +247,52 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
     let broker = Broker::start_in(&dir);
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    let builder = || BatchBuilder::new(Compression::None).producer(7, 0, 0).transactional(true);
-    assert_eq!(connection.produce("t", 0, batch(&["before"]), -1).base_offset, 0);
+    let builder = || {
+        BatchBuilder::new(Compression::None)
+            .producer(7, 0, 0)
+            .transactional(true)
+    };
+    assert_eq!(
+        connection
+            .produce("t", 0, batch(&["before"]), -1)
+            .base_offset,
+        0
+    );
     let fetched = |dir: &Path| {
         let broker = Broker::start_in(dir);
         let mut request = fetch_request("t", 0, 0);
         request.isolation_level = 1;
         let data = only_partition(broker.connect().call(&request, 12));
-        (data.aborted_transactions.unwrap_or_default().len(), data.last_stable_offset)
+        (
+            data.aborted_transactions.unwrap_or_default().len(),
+            data.last_stable_offset,
+        )
     };
     drop(connection);
     assert_eq!(broker.terminate(), Some(0));
     // Write a transactional batch and its abort marker directly to the log.
     let log = partition_files(&dir, ".log").remove(0);
     let mut content = fs::read(&log).expect("read");
-    let mut control = BatchBuilder::new(Compression::None).producer(7, 0, -1).transactional(true).control(true);
-    control.append_control(1_700_000_000_000, &ControlRecord::end_transaction(false, 1)).expect("a marker");
-    for (offset, mut batch) in [(1i64, batch_of(builder(), &["aborted"]).to_vec()), (2, control.finish().expect("a batch").to_vec())] {
+    let mut control = BatchBuilder::new(Compression::None)
+        .producer(7, 0, -1)
+        .transactional(true)
+        .control(true);
+    control
+        .append_control(1_700_000_000_000, &ControlRecord::end_transaction(false, 1))
+        .expect("a marker");
+    for (offset, mut batch) in [
+        (1i64, batch_of(builder(), &["aborted"]).to_vec()),
+        (2, control.finish().expect("a batch").to_vec()),
+    ] {
         batch[..8].copy_from_slice(&offset.to_be_bytes());
         batch[12..16].fill(0);
         content.extend(batch);
     }
     fs::write(&log, content).expect("written");
-    for name in partition_files(&dir, "index").into_iter().chain(partition_files(&dir, ".snapshot")) {
+    for name in partition_files(&dir, "index")
+        .into_iter()
+        .chain(partition_files(&dir, ".snapshot"))
+    {
         fs::remove_file(name).expect("removed");
     }
     fs::remove_file(dir.join(".kafka_cleanshutdown")).expect("removed");
@@ -220,26 +317,47 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
             let cut = (place.start + 70).min(place.end - 1) as usize;
             let mut torn = content[..cut].to_vec();
             torn.resize(if zeroed { content.len() } else { cut }, 0);
-            fs::write(damaged.join("__cluster_metadata-0/00000000000000000000.log"), torn).expect("written");
+            fs::write(
+                damaged.join("__cluster_metadata-0/00000000000000000000.log"),
+                torn,
+            )
+            .expect("written");
             // Simulate a partially written snapshot.
-            fs::write(damaged.join("__cluster_metadata-0/00000000000000000009-0000000001.checkpoint.part"), b"half").expect("written");
+            fs::write(
+                damaged
+                    .join("__cluster_metadata-0/00000000000000000009-0000000001.checkpoint.part"),
+                b"half",
+            )
+            .expect("written");
             let error = expect_startup_error(&damaged);
-            assert!(error.contains("delete its file committed-offset"), "{error}");
+            assert!(
+                error.contains("delete its file committed-offset"),
+                "{error}"
+            );
             // Without `committed-offset`, the corruption looks like a torn write before the fsync.
-            fs::remove_file(damaged.join("__cluster_metadata-0/committed-offset")).expect("removed");
+            fs::remove_file(damaged.join("__cluster_metadata-0/committed-offset"))
+                .expect("removed");
             let broker = Broker::start_in(&damaged);
             let mut connection = broker.connect();
             let known = connection
-                .call(&MetadataRequest { topics: None, ..Default::default() }, 9)
+                .call(
+                    &MetadataRequest {
+                        topics: None,
+                        ..Default::default()
+                    },
+                    9,
+                )
                 .topics
                 .iter()
                 .any(|topic| topic.name.as_deref() == Some("t"));
             if known {
                 assert_eq!(connection.everything("t").len() as i64, RECORDS);
             } else {
-                let strays = fs::read_dir(&damaged)
-                    .expect("listed")
-                    .filter(|entry| entry.as_ref().is_ok_and(|entry| entry.file_name().to_string_lossy().ends_with("-stray")));
+                let strays = fs::read_dir(&damaged).expect("listed").filter(|entry| {
+                    entry
+                        .as_ref()
+                        .is_ok_and(|entry| entry.file_name().to_string_lossy().ends_with("-stray"))
+                });
                 assert_eq!(strays.count(), 1);
             }
             connection.create_topic("after", 1);

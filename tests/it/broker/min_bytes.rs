@@ -9,21 +9,35 @@ use test_support::wait::TIMEOUT;
 
 /// Returns a fetch whose wait is far longer than the test's timeout.
 fn long_poll(offset: i64, min_bytes: i32) -> FetchRequest {
-    FetchRequest { min_bytes, max_wait_ms: 10 * TIMEOUT.as_millis() as i32, ..fetch_request("t", 0, offset) }
+    FetchRequest {
+        min_bytes,
+        max_wait_ms: 10 * TIMEOUT.as_millis() as i32,
+        ..fetch_request("t", 0, offset)
+    }
 }
 
 #[test]
 fn only_a_fetch_from_the_last_segment_waits() {
     let broker = Broker::start();
     let (mut reader, mut writer) = (broker.connect(), broker.connect());
-    writer.create_topic_with("t", 1, &[("internal.segment.bytes", "1024"), ("retention.ms", "-1")]);
+    writer.create_topic_with(
+        "t",
+        1,
+        &[("internal.segment.bytes", "1024"), ("retention.ms", "-1")],
+    );
     let value = "x".repeat(600);
     for _ in 0..3 {
         assert_eq!(writer.produce("t", 0, batch(&[&value]), -1).error_code, 0);
     }
 
     for (offset, isolation_level) in [(0, 0), (1, 1)] {
-        let response = reader.call(&FetchRequest { isolation_level, ..long_poll(offset, 100_000) }, 12);
+        let response = reader.call(
+            &FetchRequest {
+                isolation_level,
+                ..long_poll(offset, 100_000)
+            },
+            12,
+        );
         assert_eq!(values(&only_partition(response)), [(offset, value.clone())]);
     }
 
@@ -32,7 +46,10 @@ fn only_a_fetch_from_the_last_segment_waits() {
     writer.produce("t", 0, batch(&["small"]), -1);
     writer.produce("t", 0, batch(&[&value]), -1);
     let response = reader.receive::<FetchRequest>(12).expect("a response");
-    assert_eq!(values(&only_partition(response)), [(2, value), (3, "small".to_owned())]);
+    assert_eq!(
+        values(&only_partition(response)),
+        [(2, value), (3, "small".to_owned())]
+    );
 }
 
 #[test]
@@ -44,7 +61,17 @@ fn a_batch_that_does_not_fit_into_the_response_counts_towards_min_bytes() {
     connection.produce("t", 1, batch(&[&"x".repeat(5000)]), -1);
 
     let mut request = long_poll(0, 1000);
-    request.topics[0].partitions.push(FetchPartition { partition: 1, partition_max_bytes: 2000, ..Default::default() });
+    request.topics[0].partitions.push(FetchPartition {
+        partition: 1,
+        partition_max_bytes: 2000,
+        ..Default::default()
+    });
     let partitions = connection.call(&request, 12).responses.remove(0).partitions;
-    assert_eq!(partitions.iter().map(|data| values(data).len()).collect::<Vec<_>>(), [1, 0]);
+    assert_eq!(
+        partitions
+            .iter()
+            .map(|data| values(data).len())
+            .collect::<Vec<_>>(),
+        [1, 0]
+    );
 }

@@ -21,7 +21,11 @@ impl Machine {
     fn new() -> Machine {
         let machine = Machine(tempfile::tempdir().expect("a directory"));
         fs::create_dir(machine.path("home")).expect("created");
-        fs::write(machine.path("server.properties"), "log.dirs=disk/data,disk/more\n").expect("written");
+        fs::write(
+            machine.path("server.properties"),
+            "log.dirs=disk/data,disk/more\n",
+        )
+        .expect("written");
         machine
     }
 
@@ -35,8 +39,13 @@ impl Machine {
 
     fn serve(&self, options: &[&str]) -> Command {
         let mut command = command(options);
-        command.args(["--listen", "127.0.0.1:0"]).current_dir(&self.0);
-        command.env("HOME", self.path("home")).env_remove("XDG_STATE_HOME").env_remove("XDG_DATA_HOME");
+        command
+            .args(["--listen", "127.0.0.1:0"])
+            .current_dir(&self.0);
+        command
+            .env("HOME", self.path("home"))
+            .env_remove("XDG_STATE_HOME")
+            .env_remove("XDG_DATA_HOME");
         command
     }
 
@@ -48,13 +57,22 @@ impl Machine {
     fn try_start(&self, options: &[&str]) -> (bool, String) {
         let mut node = self.serve(options);
         let log = fs::File::create(self.path("log")).expect("a file");
-        node.arg("--until-stdin-ends").env("KAFKA_LOG", "warn").stderr(log);
-        let mut node = node.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it runs");
+        node.arg("--until-stdin-ends")
+            .env("KAFKA_LOG", "warn")
+            .stderr(log);
+        let mut node = node
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("it runs");
         let mut ready = String::new();
         let mut out = BufReader::new(node.stdout.take().expect("a pipe"));
         out.read_line(&mut ready).expect("text");
         node.wait().expect("it ends with its input");
-        (!ready.is_empty(), fs::read_to_string(self.path("log")).expect("the log"))
+        (
+            !ready.is_empty(),
+            fs::read_to_string(self.path("log")).expect("the log"),
+        )
     }
 
     fn refuses(&self, options: &[&str], words: &str) {
@@ -69,10 +87,19 @@ fn a_node_waits_for_its_disk_unless_a_new_cluster_is_asked_for() {
         let machine = Machine::new();
         let broker = machine.start(options);
         broker.connect().create_topic("t", 1);
-        assert_eq!(broker.connect().produce("t", 0, batch(&["kept"]), -1).error_code, 0);
+        assert_eq!(
+            broker
+                .connect()
+                .produce("t", 0, batch(&["kept"]), -1)
+                .error_code,
+            0
+        );
         broker.kill();
         machine.rename("disk", "unmounted");
-        machine.refuses(options, "disk/data is not formatted, and its data was moved or hidden");
+        machine.refuses(
+            options,
+            "disk/data is not formatted, and its data was moved or hidden",
+        );
         assert!(!machine.path("disk").exists());
         fs::create_dir_all(machine.path("disk/data")).expect("created");
         machine.refuses(options, "run 'ottla serve' once with --new-cluster");
@@ -81,7 +108,10 @@ fn a_node_waits_for_its_disk_unless_a_new_cluster_is_asked_for() {
         fs::remove_dir_all(machine.path("disk")).expect("removed");
         machine.rename("unmounted", "disk");
         let on_purpose = [options, &["--new-cluster"]].concat();
-        assert_eq!(machine.start(&on_purpose).connect().everything("t"), [(0, "kept".to_owned())]);
+        assert_eq!(
+            machine.start(&on_purpose).connect().everything("t"),
+            [(0, "kept".to_owned())]
+        );
         machine.rename("disk", "unmounted");
         let (is_ready, said) = machine.try_start(&on_purpose);
         assert!(is_ready && said.contains("holds cluster"), "{said}");
@@ -99,29 +129,67 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
     machine.start(CONFIG_FILE_ARGS).kill();
     machine.rename("disk", "unmounted");
     machine.refuses(
-        &[CONFIG_FILE_ARGS, &["--override", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2"]].concat(),
+        &[
+            CONFIG_FILE_ARGS,
+            &[
+                "--override",
+                "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2",
+            ],
+        ]
+        .concat(),
         "or format it with",
     );
     let mut storage = program("ottla");
-    storage.args(["storage", "format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", "server.properties"]).current_dir(&machine.0);
+    storage
+        .args([
+            "storage",
+            "format",
+            "-t",
+            "Mk3OEYBSD34fcwNTJENDM2",
+            "-c",
+            "server.properties",
+        ])
+        .current_dir(&machine.0);
     let format = storage.output().expect("it runs");
     assert!(format.status.success(), "{format:?}");
-    assert!(machine.start(CONFIG_FILE_ARGS).ready.contains("Mk3OEYBSD34fcwNTJENDM2"));
+    assert!(
+        machine
+            .start(CONFIG_FILE_ARGS)
+            .ready
+            .contains("Mk3OEYBSD34fcwNTJENDM2")
+    );
 }
 
 #[test]
 fn a_wiped_directory_is_formatted_again() {
     let machine = Machine::new();
-    for wipe in ["true", "rm -rf disk", "rm -rf disk/data/* disk/more/*", "rm -rf disk/*; mkdir disk/data", "rm -rf disk home/.local"] {
-        assert!(Command::new("sh").args(["-c", wipe]).current_dir(&machine.0).status().expect("it runs").success());
-        machine.start(CONFIG_FILE_ARGS).connect().create_topic("t", 1);
+    for wipe in [
+        "true",
+        "rm -rf disk",
+        "rm -rf disk/data/* disk/more/*",
+        "rm -rf disk/*; mkdir disk/data",
+        "rm -rf disk home/.local",
+    ] {
+        assert!(
+            Command::new("sh")
+                .args(["-c", wipe])
+                .current_dir(&machine.0)
+                .status()
+                .expect("it runs")
+                .success()
+        );
+        machine
+            .start(CONFIG_FILE_ARGS)
+            .connect()
+            .create_topic("t", 1);
     }
 }
 
 #[test]
 fn data_location_markers_follow_moves_and_do_not_accumulate() {
     let machine = Machine::new();
-    let notes = || fs::read_dir(machine.path("home/.local/state/ottla/disks")).map_or(0, Iterator::count);
+    let notes =
+        || fs::read_dir(machine.path("home/.local/state/ottla/disks")).map_or(0, Iterator::count);
     assert_eq!(machine.start(&["--ephemeral"]).terminate(), Some(0));
     assert_eq!(notes(), 0);
     machine.start(&["--data", "a"]).kill();
@@ -157,12 +225,18 @@ fn no_ca_is_created_for_a_missing_disk_and_a_new_ca_is_announced() {
     machine.rename("unmounted", "disk");
     fs::remove_dir_all(machine.path("disk/data-certificates")).expect("removed");
     let (is_ready, said) = machine.try_start(&options);
-    assert!(is_ready && said.contains("it has a new authority and new passwords"), "{said}");
+    assert!(
+        is_ready && said.contains("it has a new authority and new passwords"),
+        "{said}"
+    );
 }
 
 #[test]
 fn a_local_cluster_is_not_bootstrapped_while_its_disk_is_missing() {
-    let (machine, options) = (Machine::new(), [CLI_OPTION_ARGS, &["--nodes", "3"]].concat());
+    let (machine, options) = (
+        Machine::new(),
+        [CLI_OPTION_ARGS, &["--nodes", "3"]].concat(),
+    );
     assert!(machine.try_start(&options).0);
     machine.rename("disk", "unmounted");
     machine.refuses(&options, "its data was moved or hidden");
@@ -170,7 +244,10 @@ fn a_local_cluster_is_not_bootstrapped_while_its_disk_is_missing() {
     for node in ["node-1", "node-2"] {
         fs::remove_dir_all(machine.path("disk/data").join(node)).expect("removed");
     }
-    machine.refuses(&options, "node-1/data is missing, but other nodes have data");
+    machine.refuses(
+        &options,
+        "node-1/data is missing, but other nodes have data",
+    );
     fs::remove_dir_all(machine.path("disk/data")).expect("removed");
     assert!(machine.try_start(&options).0);
 }

@@ -7,15 +7,25 @@ use std::time::Duration;
 use ottla::client::consumer::{Consumer, ConsumerError};
 use ottla::common::uuid::Uuid;
 use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{HeartbeatRequest, JoinGroupRequest, MetadataRequest, OffsetCommitRequest, OffsetCommitResponse};
+use ottla::protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, MetadataRequest, OffsetCommitRequest, OffsetCommitResponse,
+};
 
-use super::consumer::{LONG_TIMEOUT, commit_response, consumer, coordinator, partition, read, rebalancing_heartbeats};
+use super::consumer::{
+    LONG_TIMEOUT, commit_response, consumer, coordinator, partition, read, rebalancing_heartbeats,
+};
 use super::fake_broker::{Action, FakeBroker, Gate, metadata, metadata_for};
 
-const MANUAL_COMMIT_CONFIG: [(&str, &str); 2] = [("group.id", "g"), ("enable.auto.commit", "false")];
+const MANUAL_COMMIT_CONFIG: [(&str, &str); 2] =
+    [("group.id", "g"), ("enable.auto.commit", "false")];
 
-async fn start_coordinator(script: impl FnMut(OffsetCommitRequest, i16) -> Action<OffsetCommitResponse> + Send + 'static) -> FakeBroker {
-    coordinator(vec![vec![0]], |_| ErrorCode::None).await.on::<OffsetCommitRequest>(script).start()
+async fn start_coordinator(
+    script: impl FnMut(OffsetCommitRequest, i16) -> Action<OffsetCommitResponse> + Send + 'static,
+) -> FakeBroker {
+    coordinator(vec![vec![0]], |_| ErrorCode::None)
+        .await
+        .on::<OffsetCommitRequest>(script)
+        .start()
 }
 
 async fn reader(broker: &FakeBroker, offset: i64) -> Consumer {
@@ -27,7 +37,10 @@ async fn reader(broker: &FakeBroker, offset: i64) -> Consumer {
 
 fn offsets(broker: &FakeBroker) -> Vec<i64> {
     let commits = broker.requests::<OffsetCommitRequest>();
-    commits.iter().map(|(_, request)| request.topics[0].partitions[0].committed_offset).collect()
+    commits
+        .iter()
+        .map(|(_, request)| request.topics[0].partitions[0].committed_offset)
+        .collect()
 }
 
 #[tokio::test]
@@ -43,8 +56,14 @@ async fn an_asynchronous_commit_is_not_retried_after_a_newer_one() {
     consumer.seek(&partition(), 10).expect("assigned");
     consumer.commit_sync().await.expect("commits");
     let outcome = older.await.expect("no panic");
-    assert_eq!(outcome.map_err(|error| error.code()), Err(Some(ErrorCode::CoordinatorLoadInProgress)));
-    consumer.close(LONG_TIMEOUT).await.expect("nothing is left to do");
+    assert_eq!(
+        outcome.map_err(|error| error.code()),
+        Err(Some(ErrorCode::CoordinatorLoadInProgress))
+    );
+    consumer
+        .close(LONG_TIMEOUT)
+        .await
+        .expect("nothing is left to do");
     assert_eq!(offsets(&broker), [5, 10]);
 }
 
@@ -53,7 +72,14 @@ async fn a_synchronous_commit_is_retried_before_later_ones() {
     let mut refusals = 2;
     let broker = start_coordinator(move |request, _| {
         refusals -= i32::from(refusals > 0);
-        commit_response(&request, if refusals > 0 { ErrorCode::CoordinatorLoadInProgress } else { ErrorCode::None })
+        commit_response(
+            &request,
+            if refusals > 0 {
+                ErrorCode::CoordinatorLoadInProgress
+            } else {
+                ErrorCode::None
+            },
+        )
     });
     let broker = broker.await;
     let consumer = reader(&broker, 5).await;
@@ -71,10 +97,13 @@ async fn a_synchronous_commit_is_retried_before_later_ones() {
 async fn closing_waits_for_the_commits_under_way() {
     let gate = Gate::new();
     let closed = gate.clone();
-    let broker = start_coordinator(move |request, _| match commit_response(&request, ErrorCode::None) {
-        Action::Answer(response) => Action::AnswerAfter(closed.clone(), response),
-        other => other,
-    });
+    let broker =
+        start_coordinator(
+            move |request, _| match commit_response(&request, ErrorCode::None) {
+                Action::Answer(response) => Action::AnswerAfter(closed.clone(), response),
+                other => other,
+            },
+        );
     let broker = broker.await;
     let consumer = reader(&broker, 5).await;
     let commit = consumer.commit_async();
@@ -92,8 +121,16 @@ async fn close_reports_the_failed_commit() {
     let broker = start_coordinator(|_, _| Action::Silence).await;
     let consumer = reader(&broker, 5).await;
     drop(consumer.commit_async());
-    let error = consumer.close(Duration::from_millis(200)).await.expect_err("the commit was not answered");
-    assert!(error.to_string().starts_with("commit did not finish within"), "{error}");
+    let error = consumer
+        .close(Duration::from_millis(200))
+        .await
+        .expect_err("the commit was not answered");
+    assert!(
+        error
+            .to_string()
+            .starts_with("commit did not finish within"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -103,17 +140,32 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     let rebalance = Arc::new(AtomicBool::new(false));
     let is_rebalancing = Arc::clone(&rebalance);
     let mut told = rebalancing_heartbeats(1);
-    let bound = coordinator(vec![vec![0]], move |request: &HeartbeatRequest| match is_rebalancing.load(Ordering::SeqCst) {
-        true => told(request),
-        false => ErrorCode::None,
-    });
+    let bound = coordinator(
+        vec![vec![0]],
+        move |request: &HeartbeatRequest| match is_rebalancing.load(Ordering::SeqCst) {
+            true => told(request),
+            false => ErrorCode::None,
+        },
+    );
     let bound = bound.await.on::<OffsetCommitRequest>(move |request, _| {
         rebalance.store(true, Ordering::SeqCst);
         let joined = has_joined.load(Ordering::SeqCst);
-        commit_response(&request, if joined { ErrorCode::IllegalGeneration } else { ErrorCode::CoordinatorLoadInProgress })
+        commit_response(
+            &request,
+            if joined {
+                ErrorCode::IllegalGeneration
+            } else {
+                ErrorCode::CoordinatorLoadInProgress
+            },
+        )
     });
     let broker = bound.start();
-    let properties = [MANUAL_COMMIT_CONFIG[0], MANUAL_COMMIT_CONFIG[1], ("auto.offset.reset", "earliest"), ("heartbeat.interval.ms", "5")];
+    let properties = [
+        MANUAL_COMMIT_CONFIG[0],
+        MANUAL_COMMIT_CONFIG[1],
+        ("auto.offset.reset", "earliest"),
+        ("heartbeat.interval.ms", "5"),
+    ];
     let consumer = consumer(&broker, &properties).await;
     consumer.subscribe(["t"]).expect("a group");
     read(&consumer, 5).await;
@@ -135,7 +187,11 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     };
     assert_eq!(outcome, Err(ConsumerError::CommitFailed));
     let generations = broker.requests::<OffsetCommitRequest>();
-    assert!(generations.iter().all(|(_, request)| request.generation_id_or_member_epoch == 1));
+    assert!(
+        generations
+            .iter()
+            .all(|(_, request)| request.generation_id_or_member_epoch == 1)
+    );
 }
 
 #[tokio::test]
@@ -147,19 +203,32 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let mut all = metadata(&[(1, port)], &[("t", &[1])], 0);
-        all.topics[0].topic_id = if is_replaced.load(Ordering::SeqCst) { new } else { old };
+        all.topics[0].topic_id = if is_replaced.load(Ordering::SeqCst) {
+            new
+        } else {
+            old
+        };
         metadata_for(&request, all)
     });
     let bound = bound.on::<OffsetCommitRequest>(move |request, _| {
         replaced.store(true, Ordering::SeqCst);
-        let code = if request.topics[0].topic_id == old { ErrorCode::UnknownTopicId } else { ErrorCode::None };
+        let code = if request.topics[0].topic_id == old {
+            ErrorCode::UnknownTopicId
+        } else {
+            ErrorCode::None
+        };
         commit_response(&request, code)
     });
     let broker = bound.start();
     let consumer = reader(&broker, 5).await;
     // Wait for a fetch, which proves that the client has the topic's metadata.
-    broker.wait_for::<ottla::protocol::messages::FetchRequest>(1).await;
+    broker
+        .wait_for::<ottla::protocol::messages::FetchRequest>(1)
+        .await;
     let outcome = consumer.commit_sync().await;
-    assert_eq!(outcome.map_err(|error| error.code()), Err(Some(ErrorCode::UnknownTopicId)));
+    assert_eq!(
+        outcome.map_err(|error| error.code()),
+        Err(Some(ErrorCode::UnknownTopicId))
+    );
     assert_eq!(broker.requests::<OffsetCommitRequest>().len(), 1);
 }

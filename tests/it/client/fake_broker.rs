@@ -10,8 +10,12 @@ use ottla::protocol::codec::{Reader, Request, VersionRange};
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::frame::{decode_request_header, encode_response};
 use ottla::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey};
-use ottla::protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
-use ottla::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse};
+use ottla::protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla::protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -88,9 +92,16 @@ impl Drop for FakeBroker {
 impl FakeBrokerBuilder {
     pub(crate) async fn new() -> FakeBrokerBuilder {
         test_support::watchdog::watch();
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
-        let state =
-            State { scripts: BTreeMap::new(), versions: BTreeMap::new(), features: Vec::new(), api_versions_max: 4, seen: Vec::new() };
+        let listener = TcpListener::bind(("127.0.0.1", 0))
+            .await
+            .expect("a free port");
+        let state = State {
+            scripts: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            features: Vec::new(),
+            api_versions_max: 4,
+            seen: Vec::new(),
+        };
         FakeBrokerBuilder { listener, state }
     }
 
@@ -100,10 +111,17 @@ impl FakeBrokerBuilder {
 
     /// Sets an API's handler. All versions are supported unless [`FakeBrokerBuilder::versions`] is
     /// set.
-    pub(crate) fn on<R: Request>(mut self, mut script: impl FnMut(R, i16) -> Action<R::Response> + Send + 'static) -> FakeBrokerBuilder {
+    pub(crate) fn on<R: Request>(
+        mut self,
+        mut script: impl FnMut(R, i16) -> Action<R::Response> + Send + 'static,
+    ) -> FakeBrokerBuilder {
         let script: Script = Box::new(move |version, correlation_id, body| {
             let request = R::from_bytes(body, version).expect("a well-formed request");
-            let encode = |response: &R::Response| encode_response(correlation_id, R::KEY, response, version).expect("encodes").to_bytes();
+            let encode = |response: &R::Response| {
+                encode_response(correlation_id, R::KEY, response, version)
+                    .expect("encodes")
+                    .to_bytes()
+            };
             match script(request, version) {
                 Action::Answer(response) => Action::Answer(encode(&response)),
                 Action::AnswerAfter(gate, response) => Action::AnswerAfter(gate, encode(&response)),
@@ -112,13 +130,18 @@ impl FakeBrokerBuilder {
                 Action::Raw(bytes) => Action::Raw(bytes),
             }
         });
-        self.state.versions.entry(R::API).or_insert(R::API.default_versions());
+        self.state
+            .versions
+            .entry(R::API)
+            .or_insert(R::API.default_versions());
         self.state.scripts.insert(R::API, script);
         self
     }
 
     pub(crate) fn versions(mut self, key: ApiKey, min: i16, max: i16) -> FakeBrokerBuilder {
-        self.state.versions.insert(key.api(), VersionRange::new(min, max));
+        self.state
+            .versions
+            .insert(key.api(), VersionRange::new(min, max));
         self
     }
 
@@ -136,8 +159,14 @@ impl FakeBrokerBuilder {
         let address = self.listener.local_addr().expect("bound");
         let state = Arc::new(Mutex::new(self.state));
         let (counter, count) = watch::channel(0);
-        let task = tokio::spawn(accept(self.listener, Arc::clone(&state), Arc::new(counter))).abort_handle();
-        FakeBroker { address, state, count, task }
+        let task = tokio::spawn(accept(self.listener, Arc::clone(&state), Arc::new(counter)))
+            .abort_handle();
+        FakeBroker {
+            address,
+            state,
+            count,
+            task,
+        }
     }
 }
 
@@ -152,7 +181,13 @@ impl FakeBroker {
 
     pub(crate) fn requests<R: Request>(&self) -> Vec<(i16, R)> {
         let seen = self.seen().into_iter().filter(|seen| seen.api == R::API);
-        seen.map(|seen| (seen.version, R::from_bytes(seen.body, seen.version).expect("well-formed"))).collect()
+        seen.map(|seen| {
+            (
+                seen.version,
+                R::from_bytes(seen.body, seen.version).expect("well-formed"),
+            )
+        })
+        .collect()
     }
 
     pub(crate) async fn wait_for<R: Request>(&self, count: usize) {
@@ -163,15 +198,31 @@ impl FakeBroker {
     }
 }
 
-async fn accept(listener: TcpListener, state: Arc<Mutex<State>>, counter: Arc<watch::Sender<usize>>) {
+async fn accept(
+    listener: TcpListener,
+    state: Arc<Mutex<State>>,
+    counter: Arc<watch::Sender<usize>>,
+) {
     let mut connections = tokio::task::JoinSet::new();
     for connection in 0.. {
-        let Ok((stream, _)) = listener.accept().await else { return };
-        connections.spawn(serve(stream, connection, Arc::clone(&state), Arc::clone(&counter)));
+        let Ok((stream, _)) = listener.accept().await else {
+            return;
+        };
+        connections.spawn(serve(
+            stream,
+            connection,
+            Arc::clone(&state),
+            Arc::clone(&counter),
+        ));
     }
 }
 
-async fn serve(stream: TcpStream, connection: usize, state: Arc<Mutex<State>>, counter: Arc<watch::Sender<usize>>) {
+async fn serve(
+    stream: TcpStream,
+    connection: usize,
+    state: Arc<Mutex<State>>,
+    counter: Arc<watch::Sender<usize>>,
+) {
     let (mut reader, mut writer) = stream.into_split();
     let (answers, mut queue) = mpsc::unbounded_channel::<Action<Bytes>>();
     let writing = tokio::spawn(async move {
@@ -213,7 +264,13 @@ fn handle_request(frame: Bytes, connection: usize, state: &Mutex<State>) -> Acti
     let header = decode_request_header(&mut reader).expect("a request header");
     let key = Api::from_code(header.request_api_key).expect("a known API");
     let body = reader.into_rest();
-    state.seen.push(ReceivedRequest { api: key, key: key.key(), version, connection, body: body.clone() });
+    state.seen.push(ReceivedRequest {
+        api: key,
+        key: key.key(),
+        version,
+        connection,
+        body: body.clone(),
+    });
     if key == Api::ApiVersions && !state.scripts.contains_key(&key) {
         return Action::Answer(api_versions(&state, header.correlation_id, version));
     }
@@ -232,8 +289,13 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
     };
     if version > state.api_versions_max {
         // Like brokers before Kafka 2.4, do not list the supported versions.
-        let response = ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), ..Default::default() };
-        return encode_response(correlation_id, ApiKey::ApiVersions, &response, 0).expect("encodes").to_bytes();
+        let response = ApiVersionsResponse {
+            error_code: ErrorCode::UnsupportedVersion.code(),
+            ..Default::default()
+        };
+        return encode_response(correlation_id, ApiKey::ApiVersions, &response, 0)
+            .expect("encodes")
+            .to_bytes();
     }
     let feature = |(name, level): &(&str, i16)| FinalizedFeatureKey {
         name: (*name).to_owned(),
@@ -242,16 +304,34 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
         ..Default::default()
     };
     let response = ApiVersionsResponse {
-        api_keys: state.versions.iter().map(|(key, it)| range(key, it)).collect(),
-        finalized_features_epoch: if state.features.is_empty() || version < 3 { -1 } else { 1 },
-        finalized_features: if version < 3 { Vec::new() } else { state.features.iter().map(feature).collect() },
+        api_keys: state
+            .versions
+            .iter()
+            .map(|(key, it)| range(key, it))
+            .collect(),
+        finalized_features_epoch: if state.features.is_empty() || version < 3 {
+            -1
+        } else {
+            1
+        },
+        finalized_features: if version < 3 {
+            Vec::new()
+        } else {
+            state.features.iter().map(feature).collect()
+        },
         ..Default::default()
     };
-    encode_response(correlation_id, ApiVersionsRequest::KEY, &response, version).expect("encodes").to_bytes()
+    encode_response(correlation_id, ApiVersionsRequest::KEY, &response, version)
+        .expect("encodes")
+        .to_bytes()
 }
 
 /// Builds metadata from brokers (id, port) and topics (name, partition leaders, or -1 for none).
-pub(crate) fn metadata(brokers: &[(i32, i32)], topics: &[(&str, &[i32])], leader_epoch: i32) -> MetadataResponse {
+pub(crate) fn metadata(
+    brokers: &[(i32, i32)],
+    topics: &[(&str, &[i32])],
+    leader_epoch: i32,
+) -> MetadataResponse {
     let broker = |(node_id, port): &(i32, i32)| MetadataResponseBroker {
         node_id: *node_id,
         host: "127.0.0.1".to_owned(),
@@ -280,18 +360,28 @@ pub(crate) fn metadata(brokers: &[(i32, i32)], topics: &[(&str, &[i32])], leader
 }
 
 /// Filters `all` to the requested topics, and returns errors for unknown topics.
-pub(crate) fn metadata_for(request: &MetadataRequest, mut all: MetadataResponse) -> Action<MetadataResponse> {
+pub(crate) fn metadata_for(
+    request: &MetadataRequest,
+    mut all: MetadataResponse,
+) -> Action<MetadataResponse> {
     if let Some(wanted) = &request.topics {
-        let wanted: Vec<String> = wanted.iter().filter_map(|topic| topic.name.clone()).collect();
+        let wanted: Vec<String> = wanted
+            .iter()
+            .filter_map(|topic| topic.name.clone())
+            .collect();
         let known = all.topics.clone();
         all.topics = wanted
             .into_iter()
             .map(|name| {
-                known.iter().find(|topic| topic.name.as_ref() == Some(&name)).cloned().unwrap_or_else(|| MetadataResponseTopic {
-                    name: Some(name),
-                    error_code: ErrorCode::UnknownTopicOrPartition.code(),
-                    ..Default::default()
-                })
+                known
+                    .iter()
+                    .find(|topic| topic.name.as_ref() == Some(&name))
+                    .cloned()
+                    .unwrap_or_else(|| MetadataResponseTopic {
+                        name: Some(name),
+                        error_code: ErrorCode::UnknownTopicOrPartition.code(),
+                        ..Default::default()
+                    })
             })
             .collect();
     }
@@ -305,7 +395,9 @@ pub(crate) async fn closed_port() -> i32 {
 
 /// Starts a server that replies `says` to any input (a whole line if `after_a_line`), and closes.
 pub(crate) async fn non_kafka_server(says: &'static [u8], after_a_line: bool) -> SocketAddr {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+    let listener = TcpListener::bind(("127.0.0.1", 0))
+        .await
+        .expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {

@@ -15,8 +15,12 @@ use ottla::common::uuid::Uuid;
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::batch::{BatchHeader, Batches};
 use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::produce_response::{LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse};
-use ottla::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest, ProduceResponse};
+use ottla::protocol::messages::produce_response::{
+    LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse,
+};
+use ottla::protocol::messages::{
+    InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest, ProduceResponse,
+};
 
 use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, Gate, metadata, metadata_for};
 
@@ -36,7 +40,10 @@ struct FakeLog {
 
 impl FakeLog {
     fn values(&self) -> Vec<String> {
-        self.taken.iter().flat_map(|batch| batch.values.clone()).collect()
+        self.taken
+            .iter()
+            .flat_map(|batch| batch.values.clone())
+            .collect()
     }
 
     /// Validates and appends a batch. Returns the error code and base offset.
@@ -44,22 +51,25 @@ impl FakeLog {
         let end = self.values().len() as i64;
         if header.has_producer_id() {
             // A leader remembers the last five batches of a producer.
-            if self
-                .taken
-                .iter()
-                .rev()
-                .take(5)
-                .any(|batch| (batch.epoch, batch.base_sequence) == (header.producer_epoch, header.base_sequence))
-            {
+            if self.taken.iter().rev().take(5).any(|batch| {
+                (batch.epoch, batch.base_sequence) == (header.producer_epoch, header.base_sequence)
+            }) {
                 return (ErrorCode::DuplicateSequenceNumber, -1);
             }
-            let same_epoch = self.taken.iter().filter(|batch| batch.epoch == header.producer_epoch);
+            let same_epoch = self
+                .taken
+                .iter()
+                .filter(|batch| batch.epoch == header.producer_epoch);
             let next: i32 = same_epoch.map(|batch| batch.values.len() as i32).sum();
             if header.base_sequence != next {
                 return (ErrorCode::OutOfOrderSequenceNumber, -1);
             }
         }
-        self.taken.push(StoredBatch { epoch: header.producer_epoch, base_sequence: header.base_sequence, values });
+        self.taken.push(StoredBatch {
+            epoch: header.producer_epoch,
+            base_sequence: header.base_sequence,
+            values,
+        });
         (ErrorCode::None, end)
     }
 }
@@ -68,31 +78,60 @@ impl FakeLog {
 type RejectFn = Box<dyn FnMut(usize, &BatchHeader) -> Option<PartitionProduceResponse> + Send>;
 
 fn refuse(code: ErrorCode) -> Option<PartitionProduceResponse> {
-    Some(PartitionProduceResponse { error_code: code.code(), base_offset: -1, log_start_offset: -1, ..Default::default() })
+    Some(PartitionProduceResponse {
+        error_code: code.code(),
+        base_offset: -1,
+        log_start_offset: -1,
+        ..Default::default()
+    })
 }
 
 /// Handles a Produce request for topic `t`. All its partitions share one fake log.
-fn produce(log: &Mutex<FakeLog>, request: &ProduceRequest, refusal: &mut RejectFn) -> ProduceResponse {
+fn produce(
+    log: &Mutex<FakeLog>,
+    request: &ProduceRequest,
+    refusal: &mut RejectFn,
+) -> ProduceResponse {
     let mut log = log.lock().expect("no panic");
     let number = log.requests;
     log.requests += 1;
-    let mut response = TopicProduceResponse { name: "t".to_owned(), ..Default::default() };
+    let mut response = TopicProduceResponse {
+        name: "t".to_owned(),
+        ..Default::default()
+    };
     for partition in &request.topic_data[0].partition_data {
-        let bytes = partition.records.as_ref().and_then(|records| records.as_bytes()).expect("records");
-        let batch = Batches::new(bytes).next().expect("a batch").expect("a whole batch");
+        let bytes = partition
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .expect("records");
+        let batch = Batches::new(bytes)
+            .next()
+            .expect("a batch")
+            .expect("a whole batch");
         batch.verify_crc().expect("a good checksum");
-        let values = batch.records().map(|it| String::from_utf8(it.expect("a record").value.expect("a value").to_vec()).expect("text"));
+        let values = batch.records().map(|it| {
+            String::from_utf8(it.expect("a record").value.expect("a value").to_vec()).expect("text")
+        });
         let mut answer = match refusal(number, batch.header()) {
             Some(answer) => answer,
             None => {
                 let (code, base_offset) = log.append(batch.header(), values.collect());
-                PartitionProduceResponse { error_code: code.code(), base_offset, log_append_time_ms: -1, ..Default::default() }
+                PartitionProduceResponse {
+                    error_code: code.code(),
+                    base_offset,
+                    log_append_time_ms: -1,
+                    ..Default::default()
+                }
             }
         };
         answer.index = partition.index;
         response.partition_responses.push(answer);
     }
-    ProduceResponse { responses: vec![response], ..Default::default() }
+    ProduceResponse {
+        responses: vec![response],
+        ..Default::default()
+    }
 }
 
 struct Fixture {
@@ -104,28 +143,40 @@ struct Fixture {
 async fn broker(leaders: &'static [i32], mut refusal: RejectFn) -> Fixture {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, bound) = (Arc::clone(&log), FakeBrokerBuilder::new().await);
-    let bound =
-        with_metadata(bound, leaders).on::<ProduceRequest>(move |request, _| Action::Answer(produce(&appending, &request, &mut refusal)));
-    Fixture { broker: bound.start(), log }
+    let bound = with_metadata(bound, leaders).on::<ProduceRequest>(move |request, _| {
+        Action::Answer(produce(&appending, &request, &mut refusal))
+    });
+    Fixture {
+        broker: bound.start(),
+        log,
+    }
 }
 
 fn with_metadata(bound: FakeBrokerBuilder, leaders: &'static [i32]) -> FakeBrokerBuilder {
     let port = bound.port();
     bound
         .versions(ApiKey::Produce, 3, 12)
-        .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", leaders)], 0)))
+        .on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&[(1, port)], &[("t", leaders)], 0))
+        })
         .on::<InitProducerIdRequest>(|_, _| {
-            Action::Answer(InitProducerIdResponse { producer_id: 7, producer_epoch: 0, ..Default::default() })
+            Action::Answer(InitProducerIdResponse {
+                producer_id: 7,
+                producer_epoch: 0,
+                ..Default::default()
+            })
         })
 }
 
 async fn producer(servers: &str, properties: &[(&str, &str)]) -> Producer {
-    let mut builder = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", servers).file([
-        ("retry.backoff.ms", "1"),
-        ("retry.backoff.max.ms", "1"),
-        ("linger.ms", "0"),
-        ("reconnect.backoff.ms", "1"),
-    ]);
+    let mut builder = ClientConfig::builder(ClientKind::Producer)
+        .flag("bootstrap.servers", servers)
+        .file([
+            ("retry.backoff.ms", "1"),
+            ("retry.backoff.max.ms", "1"),
+            ("linger.ms", "0"),
+            ("reconnect.backoff.ms", "1"),
+        ]);
     for (key, value) in properties {
         builder = builder.property(*key, *value);
     }
@@ -135,7 +186,11 @@ async fn producer(servers: &str, properties: &[(&str, &str)]) -> Producer {
 }
 
 async fn send(producer: &Producer, value: &str) -> Delivery {
-    let record = ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() };
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(value.as_bytes()),
+        ..Default::default()
+    };
     producer.send(record).await.expect("accepted")
 }
 
@@ -168,50 +223,109 @@ async fn a_producer_that_was_denied_an_id_works_after_the_grant() {
     let broker = with_metadata(FakeBrokerBuilder::new().await, &[1])
         .on::<InitProducerIdRequest>(move |_, _| {
             let error_code = answered.lock().expect("no panic").code();
-            Action::Answer(InitProducerIdResponse { error_code, producer_id: 7, ..Default::default() })
+            Action::Answer(InitProducerIdResponse {
+                error_code,
+                producer_id: 7,
+                ..Default::default()
+            })
         })
         .on::<ProduceRequest>(move |request, _| Action::Answer(produce(&log, &request, &mut none)))
         .start();
     let producer = producer(&broker.servers(), &[]).await;
-    assert!(send(&producer, "denied").await.wait().await.is_err_and(|error| error.is(ErrorCode::ClusterAuthorizationFailed)));
+    assert!(
+        send(&producer, "denied")
+            .await
+            .wait()
+            .await
+            .is_err_and(|error| error.is(ErrorCode::ClusterAuthorizationFailed))
+    );
     *code.lock().expect("no panic") = ErrorCode::None;
     // One denial may still be in flight.
     let _ = send(&producer, "either").await.wait().await;
-    send(&producer, "granted").await.wait().await.expect("delivered");
+    send(&producer, "granted")
+        .await
+        .wait()
+        .await
+        .expect("delivered");
 }
 
 #[tokio::test]
 async fn records_get_offsets_and_batches_share_them() {
     let fixture = broker(&[1], Box::new(|_, _| None)).await;
-    let producer = producer(&fixture.broker.servers(), &[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).await;
+    let producer = producer(
+        &fixture.broker.servers(),
+        &[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")],
+    )
+    .await;
     let deliveries = send_all(&producer, 100).await;
     producer.flush().await;
-    assert_eq!(offsets(deliveries).await, (0..100).map(Some).collect::<Vec<_>>());
-    assert_eq!(fixture.log.lock().expect("no panic").taken.len(), 1, "one batch, as nothing was full and nothing had lingered");
+    assert_eq!(
+        offsets(deliveries).await,
+        (0..100).map(Some).collect::<Vec<_>>()
+    );
+    assert_eq!(
+        fixture.log.lock().expect("no panic").taken.len(),
+        1,
+        "one batch, as nothing was full and nothing had lingered"
+    );
     assert!(producer.close(Duration::from_secs(60)).await);
-    let record = ProducerRecord { topic: "t", value: Some(b"late"), ..Default::default() };
-    assert_eq!(producer.send(record).await.expect_err("closed").to_string(), "the producer was closed");
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(b"late"),
+        ..Default::default()
+    };
+    assert_eq!(
+        producer.send(record).await.expect_err("closed").to_string(),
+        "the producer was closed"
+    );
 }
 
 #[tokio::test]
 async fn keys_choose_partitions_as_javas_do() {
     let fixture = broker(&[1, 1, 1], Box::new(|_, _| None)).await;
-    let producer = producer(&fixture.broker.servers(), &[("enable.idempotence", "false")]).await;
+    let producer = producer(
+        &fixture.broker.servers(),
+        &[("enable.idempotence", "false")],
+    )
+    .await;
     for (key, partition) in [("abc", 0), ("UA", 1), ("abcd", 2)] {
-        let record = ProducerRecord { topic: "t", key: Some(key.as_bytes()), value: Some(b"v"), ..Default::default() };
+        let record = ProducerRecord {
+            topic: "t",
+            key: Some(key.as_bytes()),
+            value: Some(b"v"),
+            ..Default::default()
+        };
         let delivery = producer.send(record).await.expect("accepted");
-        assert_eq!(delivery.wait().await.expect("delivered").topic_partition.partition, partition, "{key}");
+        assert_eq!(
+            delivery
+                .wait()
+                .await
+                .expect("delivered")
+                .topic_partition
+                .partition,
+            partition,
+            "{key}"
+        );
     }
 }
 
 #[tokio::test]
 async fn order_survives_retries_with_five_requests_in_flight() {
     // The first two attempts fail retriably, so the in-flight batches after them are out of order.
-    let refusal: RejectFn = Box::new(|number, _| if number < 2 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
+    let refusal: RejectFn = Box::new(|number, _| {
+        if number < 2 {
+            refuse(ErrorCode::NotEnoughReplicas)
+        } else {
+            None
+        }
+    });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[("batch.size", "1")]).await;
     let deliveries = send_all(&producer, 50).await;
-    assert_eq!(offsets(deliveries).await, (0..50).map(Some).collect::<Vec<_>>());
+    assert_eq!(
+        offsets(deliveries).await,
+        (0..50).map(Some).collect::<Vec<_>>()
+    );
     let log = fixture.log.lock().expect("no panic");
     assert_eq!(log.values(), numbers(50));
     assert!(log.requests > 50, "some were sent again");
@@ -219,9 +333,19 @@ async fn order_survives_retries_with_five_requests_in_flight() {
 
 #[tokio::test]
 async fn order_without_idempotence_takes_one_request_in_flight() {
-    let refusal: RejectFn = Box::new(|number, _| if number % 3 == 0 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
+    let refusal: RejectFn = Box::new(|number, _| {
+        if number % 3 == 0 {
+            refuse(ErrorCode::NotEnoughReplicas)
+        } else {
+            None
+        }
+    });
     let fixture = broker(&[1], refusal).await;
-    let properties = [("batch.size", "1"), ("enable.idempotence", "false"), ("max.in.flight.requests.per.connection", "1")];
+    let properties = [
+        ("batch.size", "1"),
+        ("enable.idempotence", "false"),
+        ("max.in.flight.requests.per.connection", "1"),
+    ];
     let producer = producer(&fixture.broker.servers(), &properties).await;
     let deliveries = send_all(&producer, 20).await;
     assert_eq!(offsets(deliveries).await.len(), 20);
@@ -232,24 +356,36 @@ async fn order_without_idempotence_takes_one_request_in_flight() {
 async fn a_lost_response_causes_no_duplicates() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let mut none: RejectFn = Box::new(|_, _| None);
-        let response = produce(&appending, &request, &mut none);
-        let first = appending.lock().expect("no panic").requests == 1;
-        if first { Action::Close } else { Action::Answer(response) }
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            let mut none: RejectFn = Box::new(|_, _| None);
+            let response = produce(&appending, &request, &mut none);
+            let first = appending.lock().expect("no panic").requests == 1;
+            if first {
+                Action::Close
+            } else {
+                Action::Answer(response)
+            }
+        },
+    );
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[("batch.size", "1")]).await;
     let deliveries = send_all(&producer, 5).await;
     let offsets = offsets(deliveries).await;
-    assert_eq!(offsets[0], None, "the log has it, but where is not known any more");
+    assert_eq!(
+        offsets[0], None,
+        "the log has it, but where is not known any more"
+    );
     assert_eq!(offsets[1..], [Some(1), Some(2), Some(3), Some(4)]);
     assert_eq!(log.lock().expect("no panic").values(), numbers(5));
 }
 
 #[tokio::test]
 async fn a_new_leader_is_found() {
-    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let (old, new) = (
+        FakeBrokerBuilder::new().await,
+        FakeBrokerBuilder::new().await,
+    );
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let moved = Arc::new(Mutex::new(false));
@@ -258,12 +394,25 @@ async fn a_new_leader_is_found() {
         bound
             .versions(ApiKey::Produce, 3, 9)
             .on::<MetadataRequest>(move |request, _| {
-                let leader: (&[i32], i32) = if *moved.lock().expect("no panic") { (&[2], 6) } else { (&[1], 5) };
+                let leader: (&[i32], i32) = if *moved.lock().expect("no panic") {
+                    (&[2], 6)
+                } else {
+                    (&[1], 5)
+                };
                 metadata_for(&request, metadata(&ports, &[("t", leader.0)], leader.1))
             })
-            .on::<InitProducerIdRequest>(|_, _| Action::Answer(InitProducerIdResponse { producer_id: 7, ..Default::default() }))
+            .on::<InitProducerIdRequest>(|_, _| {
+                Action::Answer(InitProducerIdResponse {
+                    producer_id: 7,
+                    ..Default::default()
+                })
+            })
     };
-    let (moving, unused, appending) = (Arc::clone(&moved), Arc::new(Mutex::new(FakeLog::default())), Arc::clone(&log));
+    let (moving, unused, appending) = (
+        Arc::clone(&moved),
+        Arc::new(Mutex::new(FakeLog::default())),
+        Arc::clone(&log),
+    );
     let old = script(old, &moved).on::<ProduceRequest>(move |request, _| {
         *moving.lock().expect("no panic") = true;
         let mut refusal: RejectFn = Box::new(|_, _| refuse(ErrorCode::NotLeaderOrFollower));
@@ -282,20 +431,37 @@ async fn a_new_leader_is_found() {
 
 #[tokio::test]
 async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
-    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let (old, new) = (
+        FakeBrokerBuilder::new().await,
+        FakeBrokerBuilder::new().await,
+    );
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let script = |bound: FakeBrokerBuilder| {
         bound
             .versions(ApiKey::Produce, 3, 12)
-            .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&ports, &[("t", &[1])], 5)))
-            .on::<InitProducerIdRequest>(|_, _| Action::Answer(InitProducerIdResponse { producer_id: 7, ..Default::default() }))
+            .on::<MetadataRequest>(move |request, _| {
+                metadata_for(&request, metadata(&ports, &[("t", &[1])], 5))
+            })
+            .on::<InitProducerIdRequest>(|_, _| {
+                Action::Answer(InitProducerIdResponse {
+                    producer_id: 7,
+                    ..Default::default()
+                })
+            })
     };
     let (unused, appending) = (Arc::new(Mutex::new(FakeLog::default())), Arc::clone(&log));
     let old = script(old).on::<ProduceRequest>(move |request, _| {
         let mut refusal: RejectFn = Box::new(|_, _| {
-            let current_leader = LeaderIdAndEpoch { leader_id: 2, leader_epoch: 6, ..Default::default() };
-            refuse(ErrorCode::NotLeaderOrFollower).map(|answer| PartitionProduceResponse { current_leader, ..answer })
+            let current_leader = LeaderIdAndEpoch {
+                leader_id: 2,
+                leader_epoch: 6,
+                ..Default::default()
+            };
+            refuse(ErrorCode::NotLeaderOrFollower).map(|answer| PartitionProduceResponse {
+                current_leader,
+                ..answer
+            })
         });
         Action::Answer(produce(&unused, &request, &mut refusal))
     });
@@ -305,49 +471,97 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
     });
     let (old, _new) = (old.start(), new.start());
     let producer = producer(&old.servers(), &[]).await;
-    assert_eq!(send(&producer, "x").await.wait().await.expect("delivered").offset, Some(0));
+    assert_eq!(
+        send(&producer, "x")
+            .await
+            .wait()
+            .await
+            .expect("delivered")
+            .offset,
+        Some(0)
+    );
 }
 
 #[tokio::test]
 async fn a_recreated_topic_uses_its_new_leader() {
     for newest_version in [12, 13] {
-        let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+        let (old, new) = (
+            FakeBrokerBuilder::new().await,
+            FakeBrokerBuilder::new().await,
+        );
         let ports = [(1, old.port()), (2, new.port())];
         let (deleted, successor) = (Uuid::from_u128(7), Uuid::from_u128(8));
         let (is_replaced, answer_is_due) = (Arc::new(AtomicBool::new(false)), Gate::new());
         let script = |bound: FakeBrokerBuilder| {
             let is_replaced = Arc::clone(&is_replaced);
-            bound.versions(ApiKey::Produce, 3, newest_version).on::<MetadataRequest>(move |request, _| {
-                let (id, leader, epoch) = if is_replaced.load(Ordering::SeqCst) { (successor, 2, 0) } else { (deleted, 1, 3) };
-                let mut all = metadata(&ports, &[("t", &[leader])], epoch);
-                all.topics[0].topic_id = id;
-                metadata_for(&request, all)
-            })
+            bound
+                .versions(ApiKey::Produce, 3, newest_version)
+                .on::<MetadataRequest>(move |request, _| {
+                    let (id, leader, epoch) = if is_replaced.load(Ordering::SeqCst) {
+                        (successor, 2, 0)
+                    } else {
+                        (deleted, 1, 3)
+                    };
+                    let mut all = metadata(&ports, &[("t", &[leader])], epoch);
+                    all.topics[0].topic_id = id;
+                    metadata_for(&request, all)
+                })
         };
         let answer = |request: &ProduceRequest, refusal: Option<PartitionProduceResponse>| {
-            let mut response = produce(&Mutex::default(), request, &mut (Box::new(move |_, _: &_| refusal.clone()) as RejectFn));
+            let mut response = produce(
+                &Mutex::default(),
+                request,
+                &mut (Box::new(move |_, _: &_| refusal.clone()) as RejectFn),
+            );
             response.responses[0].topic_id = request.topic_data[0].topic_id;
             response
         };
         let gate = answer_is_due.clone();
         let old = script(old).on::<ProduceRequest>(move |request, _| {
-            let (leader_id, leader_epoch) = if request.topic_data[0].topic_id == successor { (2, 0) } else { (1, 4) };
-            let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
-            let refusal = refuse(ErrorCode::NotLeaderOrFollower).map(|answer| PartitionProduceResponse { current_leader, ..answer });
+            let (leader_id, leader_epoch) = if request.topic_data[0].topic_id == successor {
+                (2, 0)
+            } else {
+                (1, 4)
+            };
+            let current_leader = LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+                ..Default::default()
+            };
+            let refusal =
+                refuse(ErrorCode::NotLeaderOrFollower).map(|answer| PartitionProduceResponse {
+                    current_leader,
+                    ..answer
+                });
             Action::AnswerAfter(gate.clone(), answer(&request, refusal))
         });
-        let new = script(new).on::<ProduceRequest>(move |request, _| Action::Answer(answer(&request, None)));
+        let new = script(new)
+            .on::<ProduceRequest>(move |request, _| Action::Answer(answer(&request, None)));
         let (old, _new) = (old.start(), new.start());
-        let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", old.servers());
-        let config = config.property("enable.idempotence", "false").property("retries", "20").build().expect("valid");
+        let config =
+            ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", old.servers());
+        let config = config
+            .property("enable.idempotence", "false")
+            .property("retries", "20")
+            .build()
+            .expect("valid");
         let cluster = Cluster::connect(&config, "test").await.expect("connects");
-        let producer = Producer::start(&config, cluster.clone(), AutoCreate::Never, SystemClock::shared()).expect("starts");
+        let producer = Producer::start(
+            &config,
+            cluster.clone(),
+            AutoCreate::Never,
+            SystemClock::shared(),
+        )
+        .expect("starts");
         let delivery = send(&producer, "x").await;
         old.wait_for::<ProduceRequest>(1).await;
         is_replaced.store(true, Ordering::SeqCst);
         // The connection to the old leader is blocked, so requests must go to the new leader.
         cluster.connection(2, Use::General).await.expect("connects");
-        cluster.refresh(Topics::All, AutoCreate::Never).await.expect("answered");
+        cluster
+            .refresh(Topics::All, AutoCreate::Never)
+            .await
+            .expect("answered");
         answer_is_due.open();
         assert_eq!(delivery.wait().await.expect("delivered").offset, Some(0));
     }
@@ -357,26 +571,52 @@ async fn a_recreated_topic_uses_its_new_leader() {
 async fn a_panicking_callback_does_not_affect_other_records() {
     let fixture = broker(&[1], Box::new(|_, _| None)).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
-    let record = ProducerRecord { topic: "t", value: Some(b"0"), ..Default::default() };
-    producer.send_with(record, |_| panic!("a bug of the caller")).await.expect("accepted");
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(b"0"),
+        ..Default::default()
+    };
+    producer
+        .send_with(record, |_| panic!("a bug of the caller"))
+        .await
+        .expect("accepted");
     for number in 1..3 {
-        assert_eq!(send(&producer, "x").await.wait().await.expect("delivered").offset, Some(number));
+        assert_eq!(
+            send(&producer, "x")
+                .await
+                .wait()
+                .await
+                .expect("delivered")
+                .offset,
+            Some(number)
+        );
     }
 }
 
 #[tokio::test]
 async fn a_broker_that_forgot_the_producer_gets_a_new_epoch() {
     let refusal: RejectFn = Box::new(|number, _| match number {
-        1 => refuse(ErrorCode::UnknownProducerId).map(|answer| PartitionProduceResponse { log_start_offset: 1, ..answer }),
+        1 => refuse(ErrorCode::UnknownProducerId).map(|answer| PartitionProduceResponse {
+            log_start_offset: 1,
+            ..answer
+        }),
         _ => None,
     });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
     for number in 0..3 {
-        send(&producer, &number.to_string()).await.wait().await.expect("delivered");
+        send(&producer, &number.to_string())
+            .await
+            .wait()
+            .await
+            .expect("delivered");
     }
     let log = fixture.log.lock().expect("no panic");
-    let stamps: Vec<(i16, i32)> = log.taken.iter().map(|batch| (batch.epoch, batch.base_sequence)).collect();
+    let stamps: Vec<(i16, i32)> = log
+        .taken
+        .iter()
+        .map(|batch| (batch.epoch, batch.base_sequence))
+        .collect();
     assert_eq!(stamps, [(0, 0), (1, 0), (1, 1)]);
     assert_eq!(log.values(), numbers(3));
 }
@@ -384,49 +624,93 @@ async fn a_broker_that_forgot_the_producer_gets_a_new_epoch() {
 #[tokio::test]
 async fn a_batch_that_is_too_large_is_split() {
     for (idempotent, most) in [("true", 3), ("false", 1)] {
-        let refusal: RejectFn =
-            Box::new(move |_, header| if header.record_count > most { refuse(ErrorCode::MessageTooLarge) } else { None });
+        let refusal: RejectFn = Box::new(move |_, header| {
+            if header.record_count > most {
+                refuse(ErrorCode::MessageTooLarge)
+            } else {
+                None
+            }
+        });
         let fixture = broker(&[1], refusal).await;
-        let properties =
-            [("linger.ms", "60000"), ("delivery.timeout.ms", "120000"), ("batch.size", "100000"), ("enable.idempotence", idempotent)];
+        let properties = [
+            ("linger.ms", "60000"),
+            ("delivery.timeout.ms", "120000"),
+            ("batch.size", "100000"),
+            ("enable.idempotence", idempotent),
+        ];
         let producer = producer(&fixture.broker.servers(), &properties).await;
         let outcomes = Arc::new(Mutex::new(BTreeMap::new()));
         for number in 0..20_i64 {
             let outcomes = Arc::clone(&outcomes);
             let value = number.to_string();
-            let record = ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() };
+            let record = ProducerRecord {
+                topic: "t",
+                value: Some(value.as_bytes()),
+                ..Default::default()
+            };
             let note = move |outcome: Result<ottla::client::producer::RecordMetadata, _>| {
-                outcomes.lock().expect("no panic").insert(number, outcome.expect("delivered").offset);
+                outcomes
+                    .lock()
+                    .expect("no panic")
+                    .insert(number, outcome.expect("delivered").offset);
             };
             producer.send_with(record, note).await.expect("accepted");
         }
         producer.flush().await;
         assert_eq!(fixture.log.lock().expect("no panic").values(), numbers(20));
-        assert_eq!(*outcomes.lock().expect("no panic"), (0..20).map(|number| (number, Some(number))).collect());
+        assert_eq!(
+            *outcomes.lock().expect("no panic"),
+            (0..20).map(|number| (number, Some(number))).collect()
+        );
     }
 }
 
 #[tokio::test]
 async fn a_delivery_timeout_reports_its_cause() {
     let fixture = broker(&[1], Box::new(|_, _| refuse(ErrorCode::NotEnoughReplicas))).await;
-    let properties =
-        [("delivery.timeout.ms", "4000"), ("request.timeout.ms", "4000"), ("retry.backoff.ms", "50"), ("retry.backoff.max.ms", "50")];
+    let properties = [
+        ("delivery.timeout.ms", "4000"),
+        ("request.timeout.ms", "4000"),
+        ("retry.backoff.ms", "50"),
+        ("retry.backoff.max.ms", "50"),
+    ];
     let producer = producer(&fixture.broker.servers(), &properties).await;
-    let error = send(&producer, "x").await.wait().await.expect_err("never enough replicas").to_string();
+    let error = send(&producer, "x")
+        .await
+        .wait()
+        .await
+        .expect_err("never enough replicas")
+        .to_string();
     let reason = ErrorCode::NotEnoughReplicas.message();
     assert!(error.contains(reason), "{error}");
 }
 
 #[tokio::test]
 async fn a_non_retriable_error_fails_at_once_and_other_records_continue() {
-    let refusal: RejectFn = Box::new(|number, _| if number == 0 { refuse(ErrorCode::TopicAuthorizationFailed) } else { None });
+    let refusal: RejectFn = Box::new(|number, _| {
+        if number == 0 {
+            refuse(ErrorCode::TopicAuthorizationFailed)
+        } else {
+            None
+        }
+    });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
-    let error = send(&producer, "x").await.wait().await.expect_err("not allowed");
+    let error = send(&producer, "x")
+        .await
+        .wait()
+        .await
+        .expect_err("not allowed");
     assert!(error.is(ErrorCode::TopicAuthorizationFailed), "{error}");
     send(&producer, "y").await.wait().await.expect("delivered");
     let log = fixture.log.lock().expect("no panic");
-    assert_eq!(log.taken.iter().map(|batch| (batch.epoch, batch.base_sequence)).collect::<Vec<_>>(), [(1, 0)]);
+    assert_eq!(
+        log.taken
+            .iter()
+            .map(|batch| (batch.epoch, batch.base_sequence))
+            .collect::<Vec<_>>(),
+        [(1, 0)]
+    );
 }
 
 #[tokio::test]
@@ -435,41 +719,73 @@ async fn a_full_buffer_holds_senders_back() {
     let held = gate.clone();
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let mut none: RejectFn = Box::new(|_, _| None);
-        Action::AnswerAfter(held.clone(), produce(&appending, &request, &mut none))
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            let mut none: RejectFn = Box::new(|_, _| None);
+            Action::AnswerAfter(held.clone(), produce(&appending, &request, &mut none))
+        },
+    );
     let broker = bound.start();
-    let properties = [("batch.size", "100"), ("buffer.memory", "250"), ("max.block.ms", "4000")];
+    let properties = [
+        ("batch.size", "100"),
+        ("buffer.memory", "250"),
+        ("max.block.ms", "4000"),
+    ];
     let producer = producer(&broker.servers(), &properties).await;
     let value = "v".repeat(90);
     let first = send(&producer, &value).await;
-    let record = ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() };
-    let error = producer.send(record).await.expect_err("no room").to_string();
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(value.as_bytes()),
+        ..Default::default()
+    };
+    let error = producer
+        .send(record)
+        .await
+        .expect_err("no room")
+        .to_string();
     assert!(error.starts_with("Failed to allocate "), "{error}");
     gate.open();
     first.wait().await.expect("delivered");
-    send(&producer, &value).await.wait().await.expect("there is room again");
+    send(&producer, &value)
+        .await
+        .wait()
+        .await
+        .expect("there is room again");
 }
 
 #[tokio::test]
 async fn a_record_beyond_the_largest_request_is_refused() {
     let fixture = broker(&[1], Box::new(|_, _| None)).await;
     let producer = producer(&fixture.broker.servers(), &[("max.request.size", "1000")]).await;
-    let record = ProducerRecord { topic: "t", value: Some(&[0; 1000]), ..Default::default() };
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(&[0; 1000]),
+        ..Default::default()
+    };
     let error = producer.send(record).await.expect_err("too large");
     assert!(error.is(ErrorCode::MessageTooLarge), "{error}");
-    assert!(error.to_string().contains("which is the value of the max.request.size configuration."), "{error}");
+    assert!(
+        error
+            .to_string()
+            .contains("which is the value of the max.request.size configuration."),
+        "{error}"
+    );
 }
 
 #[tokio::test]
 async fn closing_with_zero_timeout_fails_pending_records() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence);
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1])
+        .on::<ProduceRequest>(|_, _| Action::Silence);
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[]).await;
     let called = Arc::clone(&log);
-    let record = ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() };
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(b"x"),
+        ..Default::default()
+    };
     let note = move |outcome: Result<_, _>| {
         assert!(outcome.is_err());
         called.lock().expect("no panic").requests += 1;
@@ -477,33 +793,54 @@ async fn closing_with_zero_timeout_fails_pending_records() {
     let delivery = producer.send_with(record, note).await.expect("accepted");
     broker.wait_for::<ProduceRequest>(1).await;
     assert!(!producer.close(Duration::ZERO).await);
-    assert_eq!(delivery.wait().await.expect_err("closed").to_string(), "the producer was closed");
-    assert_eq!(log.lock().expect("no panic").requests, 1, "the callback was called once");
+    assert_eq!(
+        delivery.wait().await.expect_err("closed").to_string(),
+        "the producer was closed"
+    );
+    assert_eq!(
+        log.lock().expect("no panic").requests,
+        1,
+        "the callback was called once"
+    );
 }
 
 #[tokio::test]
 async fn a_producer_that_is_dropped_while_it_closes_sends_no_more() {
-    let broker = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence).start();
+    let broker = with_metadata(FakeBrokerBuilder::new().await, &[1])
+        .on::<ProduceRequest>(|_, _| Action::Silence)
+        .start();
     let producer = producer(&broker.servers(), &[]).await;
-    let delivery = producer.send(ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() }).await.expect("accepted");
+    let delivery = producer
+        .send(ProducerRecord {
+            topic: "t",
+            value: Some(b"x"),
+            ..Default::default()
+        })
+        .await
+        .expect("accepted");
     tokio::select! {
         _ = producer.close(Duration::from_secs(600)) => panic!("the broker has not answered"),
         _ = broker.wait_for::<ProduceRequest>(1) => {}
     }
     drop(producer);
-    assert_eq!(delivery.wait().await.expect_err("closed").to_string(), "the producer was closed");
+    assert_eq!(
+        delivery.wait().await.expect_err("closed").to_string(),
+        "the producer was closed"
+    );
 }
 
 #[tokio::test]
 async fn acks_0_waits_for_no_response() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        assert_eq!(request.acks, 0);
-        let mut none: RejectFn = Box::new(|_, _| None);
-        produce(&appending, &request, &mut none);
-        Action::Silence
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            assert_eq!(request.acks, 0);
+            let mut none: RejectFn = Box::new(|_, _| None);
+            produce(&appending, &request, &mut none);
+            Action::Silence
+        },
+    );
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[("acks", "0"), ("batch.size", "1")]).await;
     let deliveries = send_all(&producer, 20).await;
@@ -527,12 +864,29 @@ async fn a_broker_of_kafka_2_1_is_spoken_to_in_its_versions() {
         });
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[("compression.type", "zstd")]).await;
-    assert_eq!(send(&producer, "x").await.wait().await.expect("delivered").offset, Some(0));
-    let mut versions: Vec<(ApiKey, i16)> = broker.seen().iter().map(|seen| (seen.key, seen.version)).collect();
+    assert_eq!(
+        send(&producer, "x")
+            .await
+            .wait()
+            .await
+            .expect("delivered")
+            .offset,
+        Some(0)
+    );
+    let mut versions: Vec<(ApiKey, i16)> = broker
+        .seen()
+        .iter()
+        .map(|seen| (seen.key, seen.version))
+        .collect();
     versions.sort();
     versions.dedup();
-    let expected =
-        [(ApiKey::Produce, 7), (ApiKey::Metadata, 7), (ApiKey::ApiVersions, 0), (ApiKey::ApiVersions, 4), (ApiKey::InitProducerId, 1)];
+    let expected = [
+        (ApiKey::Produce, 7),
+        (ApiKey::Metadata, 7),
+        (ApiKey::ApiVersions, 0),
+        (ApiKey::ApiVersions, 4),
+        (ApiKey::InitProducerId, 1),
+    ];
     assert_eq!(versions, expected);
     assert_eq!(log.lock().expect("no panic").values(), ["x"]);
 }
@@ -540,54 +894,112 @@ async fn a_broker_of_kafka_2_1_is_spoken_to_in_its_versions() {
 #[tokio::test]
 async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
     let mut requests = 0;
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        requests += 1;
-        if requests > 1 {
-            return Action::Silence;
-        }
-        let refusal = refuse(ErrorCode::NotEnoughReplicas);
-        Action::Answer(produce(&Mutex::default(), &request, &mut (Box::new(move |_, _: &BatchHeader| refusal.clone()) as RejectFn)))
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            requests += 1;
+            if requests > 1 {
+                return Action::Silence;
+            }
+            let refusal = refuse(ErrorCode::NotEnoughReplicas);
+            Action::Answer(produce(
+                &Mutex::default(),
+                &request,
+                &mut (Box::new(move |_, _: &BatchHeader| refusal.clone()) as RejectFn),
+            ))
+        },
+    );
     let broker = bound.start();
     // The retry starts 500 ms later, so its request timeout ends 500 ms after the record's.
-    let times =
-        [("request.timeout.ms", "1000"), ("delivery.timeout.ms", "1000"), ("retry.backoff.ms", "500"), ("retry.backoff.max.ms", "500")];
+    let times = [
+        ("request.timeout.ms", "1000"),
+        ("delivery.timeout.ms", "1000"),
+        ("retry.backoff.ms", "500"),
+        ("retry.backoff.max.ms", "500"),
+    ];
     let producer = producer(&broker.servers(), &times).await;
-    let record = ProducerRecord { topic: "t", value: Some(b"v"), ..Default::default() };
-    let error = producer.send(record).await.expect("accepted").wait().await.expect_err("it was not delivered");
-    assert!(error.to_string().starts_with("Expiring 1 record(s) for t-0"), "{error}");
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(b"v"),
+        ..Default::default()
+    };
+    let error = producer
+        .send(record)
+        .await
+        .expect("accepted")
+        .wait()
+        .await
+        .expect_err("it was not delivered");
+    assert!(
+        error
+            .to_string()
+            .starts_with("Expiring 1 record(s) for t-0"),
+        "{error}"
+    );
 }
 
 fn store(log: &Mutex<FakeLog>, request: &ProduceRequest) -> ProduceResponse {
-    produce(log, request, &mut (Box::new(|_, _: &BatchHeader| None) as RejectFn))
+    produce(
+        log,
+        request,
+        &mut (Box::new(|_, _: &BatchHeader| None) as RejectFn),
+    )
 }
 
 fn first_value(request: &ProduceRequest) -> String {
-    let bytes = request.topic_data[0].partition_data[0].records.as_ref().and_then(|records| records.as_bytes()).expect("records");
-    let batch = Batches::new(bytes).next().expect("a batch").expect("a whole batch");
-    let record = batch.records().next().expect("a record").expect("a whole record");
+    let bytes = request.topic_data[0].partition_data[0]
+        .records
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .expect("records");
+    let batch = Batches::new(bytes)
+        .next()
+        .expect("a batch")
+        .expect("a whole batch");
+    let record = batch
+        .records()
+        .next()
+        .expect("a record")
+        .expect("a whole record");
     String::from_utf8(record.value.expect("a value").to_vec()).expect("text")
 }
 
 async fn hang_up(producer: &Producer, broker: i32) {
-    producer.cluster().connection(broker, Use::General).await.expect("open").close();
+    producer
+        .cluster()
+        .connection(broker, Use::General)
+        .await
+        .expect("open")
+        .close();
 }
 
 #[tokio::test]
 async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, mut has_closed) = (Arc::clone(&log), false);
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let response = store(&appending, &request);
-        match first_value(&request).as_str() {
-            "expires" => Action::Silence,
-            "younger" if !std::mem::replace(&mut has_closed, true) => Action::Close,
-            _ => Action::Answer(response),
-        }
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            let response = store(&appending, &request);
+            match first_value(&request).as_str() {
+                "expires" => Action::Silence,
+                "younger" if !std::mem::replace(&mut has_closed, true) => Action::Close,
+                _ => Action::Answer(response),
+            }
+        },
+    );
     let broker = bound.start();
-    let producer = producer(&broker.servers(), &[("request.timeout.ms", "10000"), ("delivery.timeout.ms", "10000")]).await;
-    send(&producer, "first").await.wait().await.expect("delivered");
+    let producer = producer(
+        &broker.servers(),
+        &[
+            ("request.timeout.ms", "10000"),
+            ("delivery.timeout.ms", "10000"),
+        ],
+    )
+    .await;
+    send(&producer, "first")
+        .await
+        .wait()
+        .await
+        .expect("delivered");
     let expires = send(&producer, "expires").await;
     // Delay the retry, so that it is in flight when the record expires.
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -595,35 +1007,71 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
     expires.wait().await.expect_err("never answered");
     hang_up(&producer, 1).await;
     let _ = younger.wait().await;
-    send(&producer, "last").await.wait().await.expect("delivered");
-    assert_eq!(log.lock().expect("no panic").values(), ["first", "expires", "younger", "last"]);
+    send(&producer, "last")
+        .await
+        .wait()
+        .await
+        .expect("delivered");
+    assert_eq!(
+        log.lock().expect("no panic").values(),
+        ["first", "expires", "younger", "last"]
+    );
 }
 
 #[tokio::test]
 async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_next() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, mut delayed) = (Arc::clone(&log), BTreeMap::new());
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let value = first_value(&request);
-        if value == "expires" || (value == "younger" && !delayed.contains_key(&value)) {
-            delayed.insert(value, request);
-            return Action::Silence;
-        }
-        let response = store(&appending, &request);
-        delayed.values().for_each(|late| drop(store(&appending, late)));
-        Action::Answer(response)
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            let value = first_value(&request);
+            if value == "expires" || (value == "younger" && !delayed.contains_key(&value)) {
+                delayed.insert(value, request);
+                return Action::Silence;
+            }
+            let response = store(&appending, &request);
+            delayed
+                .values()
+                .for_each(|late| drop(store(&appending, late)));
+            Action::Answer(response)
+        },
+    );
     let broker = bound.start();
-    let producer = producer(&broker.servers(), &[("request.timeout.ms", "10000"), ("delivery.timeout.ms", "10000")]).await;
-    send(&producer, "first").await.wait().await.expect("delivered");
+    let producer = producer(
+        &broker.servers(),
+        &[
+            ("request.timeout.ms", "10000"),
+            ("delivery.timeout.ms", "10000"),
+        ],
+    )
+    .await;
+    send(&producer, "first")
+        .await
+        .wait()
+        .await
+        .expect("delivered");
     let expires = send(&producer, "expires").await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let younger = send(&producer, "younger").await;
     expires.wait().await.expect_err("never answered");
-    assert_eq!(younger.wait().await.expect_err("its result is unknown").code(), Some(ErrorCode::RequestTimedOut));
-    send(&producer, "last").await.wait().await.expect("delivered");
+    assert_eq!(
+        younger
+            .wait()
+            .await
+            .expect_err("its result is unknown")
+            .code(),
+        Some(ErrorCode::RequestTimedOut)
+    );
+    send(&producer, "last")
+        .await
+        .wait()
+        .await
+        .expect("delivered");
     let values = log.lock().expect("no panic").values();
-    assert!(values.iter().filter(|value| *value == "younger").count() < 2, "{values:?}");
+    assert!(
+        values.iter().filter(|value| *value == "younger").count() < 2,
+        "{values:?}"
+    );
 }
 
 /// Starts a leader that appends the value `older` but returns an error for it, delayed until the
@@ -631,49 +1079,88 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
 async fn with_ambiguous_first_write() -> (Fixture, Producer) {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, gate, mut has_doubted) = (Arc::clone(&log), Gate::new(), false);
-    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let value = first_value(&request);
-        if has_doubted {
-            gate.open();
-        }
-        if value == "invalid" {
-            return Action::Answer(produce(
-                &appending,
-                &request,
-                &mut (Box::new(|_, _: &BatchHeader| refuse(ErrorCode::InvalidRecord)) as RejectFn),
-            ));
-        }
-        let mut response = store(&appending, &request);
-        if value == "older" && !std::mem::replace(&mut has_doubted, true) {
-            response.responses[0].partition_responses[0].error_code = ErrorCode::NotEnoughReplicasAfterAppend.code();
-            return Action::AnswerAfter(gate.clone(), response);
-        }
-        Action::Answer(response)
-    });
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
+        move |request, _| {
+            let value = first_value(&request);
+            if has_doubted {
+                gate.open();
+            }
+            if value == "invalid" {
+                return Action::Answer(produce(
+                    &appending,
+                    &request,
+                    &mut (Box::new(|_, _: &BatchHeader| refuse(ErrorCode::InvalidRecord))
+                        as RejectFn),
+                ));
+            }
+            let mut response = store(&appending, &request);
+            if value == "older" && !std::mem::replace(&mut has_doubted, true) {
+                response.responses[0].partition_responses[0].error_code =
+                    ErrorCode::NotEnoughReplicasAfterAppend.code();
+                return Action::AnswerAfter(gate.clone(), response);
+            }
+            Action::Answer(response)
+        },
+    );
     let broker = bound.start();
-    let producer = producer(&broker.servers(), &[("batch.size", "1"), ("retry.backoff.ms", "300"), ("retry.backoff.max.ms", "300")]).await;
-    send(&producer, "first").await.wait().await.expect("delivered");
+    let producer = producer(
+        &broker.servers(),
+        &[
+            ("batch.size", "1"),
+            ("retry.backoff.ms", "300"),
+            ("retry.backoff.max.ms", "300"),
+        ],
+    )
+    .await;
+    send(&producer, "first")
+        .await
+        .wait()
+        .await
+        .expect("delivered");
     (Fixture { broker, log }, producer)
 }
 
 #[tokio::test]
 async fn a_refused_batch_does_not_duplicate_an_older_one_that_may_be_stored() {
     let (fixture, producer) = with_ambiguous_first_write().await;
-    let (older, invalid, last) = (send(&producer, "older").await, send(&producer, "invalid").await, send(&producer, "last").await);
+    let (older, invalid, last) = (
+        send(&producer, "older").await,
+        send(&producer, "invalid").await,
+        send(&producer, "last").await,
+    );
     invalid.wait().await.expect_err("refused");
     older.wait().await.expect("delivered");
     last.wait().await.expect("delivered");
-    assert_eq!(fixture.log.lock().expect("no panic").values(), ["first", "older", "last"]);
+    assert_eq!(
+        fixture.log.lock().expect("no panic").values(),
+        ["first", "older", "last"]
+    );
 }
 
 #[tokio::test]
 async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
-    let refusal: RejectFn =
-        Box::new(|number, header| if number > 0 && header.producer_epoch < 2 { refuse(ErrorCode::OutOfOrderSequenceNumber) } else { None });
+    let refusal: RejectFn = Box::new(|number, header| {
+        if number > 0 && header.producer_epoch < 2 {
+            refuse(ErrorCode::OutOfOrderSequenceNumber)
+        } else {
+            None
+        }
+    });
     let fixture = broker(&[1], refusal).await;
-    let producer = producer(&fixture.broker.servers(), &[("request.timeout.ms", "20000"), ("delivery.timeout.ms", "20000")]).await;
+    let producer = producer(
+        &fixture.broker.servers(),
+        &[
+            ("request.timeout.ms", "20000"),
+            ("delivery.timeout.ms", "20000"),
+        ],
+    )
+    .await;
     for number in 0..2 {
-        send(&producer, &number.to_string()).await.wait().await.expect("delivered");
+        send(&producer, &number.to_string())
+            .await
+            .wait()
+            .await
+            .expect("delivered");
     }
     assert_eq!(fixture.log.lock().expect("no panic").values(), numbers(2));
 }
@@ -682,9 +1169,16 @@ async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
 async fn callback_order(producer: &Producer, values: &[String]) -> Vec<String> {
     let order = Arc::new(Mutex::new(Vec::new()));
     for value in values {
-        let record = ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() };
+        let record = ProducerRecord {
+            topic: "t",
+            value: Some(value.as_bytes()),
+            ..Default::default()
+        };
         let (order, value) = (Arc::clone(&order), value.clone());
-        producer.send_with(record, move |_| order.lock().expect("no panic").push(value)).await.expect("accepted");
+        producer
+            .send_with(record, move |_| order.lock().expect("no panic").push(value))
+            .await
+            .expect("accepted");
     }
     assert!(producer.close(Duration::from_secs(60)).await);
     order.lock().expect("no panic").clone()
@@ -708,27 +1202,44 @@ async fn a_callback_waits_for_that_of_an_older_batch_which_is_sent_again() {
 
 #[tokio::test]
 async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer() {
-    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let (old, new) = (
+        FakeBrokerBuilder::new().await,
+        FakeBrokerBuilder::new().await,
+    );
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let script = |bound: FakeBrokerBuilder, is_old: bool| {
         let (watched, appending) = (Arc::clone(&log), Arc::clone(&log));
         let bound = with_metadata(bound, &[1]).on::<MetadataRequest>(move |request, _| {
-            let (leader, epoch) = if watched.lock().expect("no panic").requests < 2 { (1, 0) } else { (2, 1) };
+            let (leader, epoch) = if watched.lock().expect("no panic").requests < 2 {
+                (1, 0)
+            } else {
+                (2, 1)
+            };
             metadata_for(&request, metadata(&ports, &[("t", &[leader])], epoch))
         });
-        let bound = bound.on::<ProduceRequest>(move |request, _| match store(&appending, &request) {
-            _ if is_old && first_value(&request) != "0" => Action::Silence,
-            response => Action::Answer(response),
-        });
+        let bound =
+            bound.on::<ProduceRequest>(move |request, _| match store(&appending, &request) {
+                _ if is_old && first_value(&request) != "0" => Action::Silence,
+                response => Action::Answer(response),
+            });
         bound.start()
     };
     let (old, new) = (script(old, true), script(new, false));
-    let properties =
-        [("batch.size", "1"), ("metadata.max.age.ms", "10"), ("request.timeout.ms", "20000"), ("delivery.timeout.ms", "20000")];
+    let properties = [
+        ("batch.size", "1"),
+        ("metadata.max.age.ms", "10"),
+        ("request.timeout.ms", "20000"),
+        ("delivery.timeout.ms", "20000"),
+    ];
     let producer = producer(&old.servers(), &properties).await;
     let mut deliveries = send_all(&producer, 2).await;
-    while producer.cluster().metadata().leader(&TopicPartition::new("t", 0)) != Some((2, 1)) {
+    while producer
+        .cluster()
+        .metadata()
+        .leader(&TopicPartition::new("t", 0))
+        != Some((2, 1))
+    {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     for value in &numbers(10)[2..] {
@@ -752,7 +1263,17 @@ async fn a_flush_waits_for_a_callback_that_is_still_running() {
         began.send(()).expect("the test waits");
         may_end.recv().expect("the test runs");
     };
-    producer.send_with(ProducerRecord { topic: "t", value: Some(b"a"), ..Default::default() }, callback).await.expect("accepted");
+    producer
+        .send_with(
+            ProducerRecord {
+                topic: "t",
+                value: Some(b"a"),
+                ..Default::default()
+            },
+            callback,
+        )
+        .await
+        .expect("accepted");
     has_begun.recv().expect("a result");
     let is_flushed = tokio::select! {
         biased;

@@ -62,7 +62,9 @@ impl Proxy {
 
     /// Starts the proxy. It closes every connection until [`Proxy::forward_to`] is called.
     pub(crate) async fn start() -> Proxy {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+        let listener = TcpListener::bind(("127.0.0.1", 0))
+            .await
+            .expect("a free port");
         let address = listener.local_addr().expect("bound");
         let mood = watch::Sender::new((ProxyMode::Close, None));
         let moods = mood.clone();
@@ -81,7 +83,12 @@ impl Proxy {
                 });
             }
         });
-        Proxy { address, mood, requests, task: task.abort_handle() }
+        Proxy {
+            address,
+            mood,
+            requests,
+            task: task.abort_handle(),
+        }
     }
 
     pub(crate) fn forward_to(&self, broker: SocketAddr) {
@@ -98,22 +105,35 @@ impl Proxy {
     }
 }
 
-async fn serve(mut client: TcpStream, (mood, broker): (ProxyMode, Option<SocketAddr>), recorded: &Mutex<Vec<RecordedRequest>>) {
+async fn serve(
+    mut client: TcpStream,
+    (mood, broker): (ProxyMode, Option<SocketAddr>),
+    recorded: &Mutex<Vec<RecordedRequest>>,
+) {
     if let ProxyMode::Say(words) = mood {
         let mut request = [0; 4];
         if client.read_exact(&mut request).await.is_ok() {
             let _ = client.write_all(words).await;
         }
     }
-    let (ProxyMode::Forward | ProxyMode::Record | ProxyMode::Cut(_), Some(broker)) = (mood, broker) else { return };
-    let Ok(mut upstream) = TcpStream::connect(broker).await else { return };
+    let (ProxyMode::Forward | ProxyMode::Record | ProxyMode::Cut(_), Some(broker)) = (mood, broker)
+    else {
+        return;
+    };
+    let Ok(mut upstream) = TcpStream::connect(broker).await else {
+        return;
+    };
     if mood == ProxyMode::Forward {
         let _ = copy_bidirectional(&mut client, &mut upstream).await;
         return;
     }
     let (mut requests, mut to_client) = client.split();
     let (answers, mut to_broker) = upstream.split();
-    let mut answers = answers.take(if let ProxyMode::Cut(bytes) = mood { bytes } else { u64::MAX });
+    let mut answers = answers.take(if let ProxyMode::Cut(bytes) = mood {
+        bytes
+    } else {
+        u64::MAX
+    });
     let forwarding = async {
         match mood {
             ProxyMode::Record => record(&mut requests, &mut to_broker, recorded).await,
@@ -138,7 +158,11 @@ async fn record(
         let frame = Bytes::from(frame);
         let mut reader = Reader::new(frame.clone());
         let header = decode_request_header(&mut reader).expect("a request header");
-        let request = RecordedRequest { api_key: header.request_api_key, version: header.request_api_version, body: reader.into_rest() };
+        let request = RecordedRequest {
+            api_key: header.request_api_key,
+            version: header.request_api_version,
+            body: reader.into_rest(),
+        };
         recorded.lock().expect("no panic").push(request);
         to.write_u32(frame.len() as u32).await?;
         to.write_all(&frame).await?;

@@ -9,10 +9,15 @@ use ottla::client::consumer::{ConsumerError, OffsetAndMetadata};
 use ottla::protocol::codec::{Message, Writer};
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::join_group_response::JoinGroupResponseMember;
-use ottla::protocol::messages::{ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, MetadataRequest};
+use ottla::protocol::messages::{
+    ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    MetadataRequest,
+};
 use tokio::time::{sleep, timeout};
 
-use super::consumer::{LONG_TIMEOUT, await_events, consumer, coordinator, member, partition, partitions, read};
+use super::consumer::{
+    LONG_TIMEOUT, await_events, consumer, coordinator, member, partition, partitions, read,
+};
 use super::fake_broker::{Action, metadata, metadata_for};
 
 #[tokio::test]
@@ -20,11 +25,20 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
     for code in [ErrorCode::UnknownMemberId, ErrorCode::IllegalGeneration] {
         let throws_out = Arc::new(AtomicBool::new(false));
         let is_out = Arc::clone(&throws_out);
-        let bound = coordinator(vec![vec![0]], move |_| if is_out.swap(false, Ordering::SeqCst) { code } else { ErrorCode::None });
+        let bound = coordinator(vec![vec![0]], move |_| {
+            if is_out.swap(false, Ordering::SeqCst) {
+                code
+            } else {
+                ErrorCode::None
+            }
+        });
         let broker = bound.await.start();
         let (consumer, events) = member(&broker, "range").await;
         read(&consumer, 5).await;
-        let (before, joins) = (consumer.group_metadata().expect("a group"), broker.requests::<JoinGroupRequest>().len());
+        let (before, joins) = (
+            consumer.group_metadata().expect("a group"),
+            broker.requests::<JoinGroupRequest>().len(),
+        );
         throws_out.store(true, Ordering::SeqCst);
         while events.lock().expect("no panic").len() < 2 {
             sleep(Duration::from_millis(5)).await;
@@ -32,31 +46,63 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
         // Wait, so that an incorrect early rejoin would be detected.
         sleep(Duration::from_millis(200)).await;
         assert_eq!(broker.requests::<JoinGroupRequest>().len(), joins);
-        assert_eq!(consumer.group_metadata(), Ok(before), "a coordinator does not check a commit without a generation");
+        assert_eq!(
+            consumer.group_metadata(),
+            Ok(before),
+            "a coordinator does not check a commit without a generation"
+        );
         let offsets = BTreeMap::from([(partition(), OffsetAndMetadata::from(5))]);
-        assert_eq!(consumer.commit_sync_offsets(&offsets).await, Err(ConsumerError::CommitFailed));
-        assert_eq!(consumer.commit_sync().await, Err(ConsumerError::CommitFailed));
+        assert_eq!(
+            consumer.commit_sync_offsets(&offsets).await,
+            Err(ConsumerError::CommitFailed)
+        );
+        assert_eq!(
+            consumer.commit_sync().await,
+            Err(ConsumerError::CommitFailed)
+        );
         await_events(&consumer, &events, 3).await;
-        assert_eq!(consumer.group_metadata().map(|group| group.generation_id), Ok(2));
+        assert_eq!(
+            consumer.group_metadata().map(|group| group.generation_id),
+            Ok(2)
+        );
     }
 }
 
 #[tokio::test]
 async fn subscribing_right_after_unsubscribing_joins_again() {
-    let broker = coordinator(vec![vec![0]], |_| ErrorCode::None).await.start();
+    let broker = coordinator(vec![vec![0]], |_| ErrorCode::None)
+        .await
+        .start();
     let (consumer, events) = member(&broker, "range").await;
     await_events(&consumer, &events, 1).await;
     consumer.unsubscribe();
     consumer.subscribe(["t"]).expect("a group");
-    timeout(LONG_TIMEOUT, await_events(&consumer, &events, 2)).await.expect("another assignment");
-    assert_eq!((consumer.assignment(), broker.requests::<LeaveGroupRequest>().len()), (partitions(&[0]), 1));
+    timeout(LONG_TIMEOUT, await_events(&consumer, &events, 2))
+        .await
+        .expect("another assignment");
+    assert_eq!(
+        (
+            consumer.assignment(),
+            broker.requests::<LeaveGroupRequest>().len()
+        ),
+        (partitions(&[0]), 1)
+    );
 }
 
 fn member_with_subscription(member_id: &str, topic: &str) -> JoinGroupResponseMember {
     let mut writer = Writer::new();
     writer.i16(0);
-    ConsumerProtocolSubscription { topics: vec![topic.to_owned()], ..Default::default() }.encode(&mut writer, 0).expect("encodes");
-    JoinGroupResponseMember { member_id: member_id.to_owned(), metadata: writer.into_bytes(), ..Default::default() }
+    ConsumerProtocolSubscription {
+        topics: vec![topic.to_owned()],
+        ..Default::default()
+    }
+    .encode(&mut writer, 0)
+    .expect("encodes");
+    JoinGroupResponseMember {
+        member_id: member_id.to_owned(),
+        metadata: writer.into_bytes(),
+        ..Default::default()
+    }
 }
 
 #[tokio::test]
@@ -81,13 +127,24 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
                 protocol_name: Some("range".to_owned()),
                 leader: "m-1".to_owned(),
                 member_id: "m-1".to_owned(),
-                members: vec![member_with_subscription("m-1", "t"), member_with_subscription("m-2", "other")],
+                members: vec![
+                    member_with_subscription("m-1", "t"),
+                    member_with_subscription("m-2", "other"),
+                ],
                 skip_assignment,
                 ..Default::default()
             })
         });
         let broker = bound.start();
-        let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "earliest"), ("metadata.max.age.ms", "20")]).await;
+        let consumer = consumer(
+            &broker,
+            &[
+                ("group.id", "g"),
+                ("auto.offset.reset", "earliest"),
+                ("metadata.max.age.ms", "20"),
+            ],
+        )
+        .await;
         consumer.subscribe(["t"]).expect("a group");
         read(&consumer, 5).await;
         assert_eq!(broker.requests::<JoinGroupRequest>().len(), 1);
@@ -101,18 +158,24 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
 
 #[tokio::test]
 async fn a_member_that_reads_by_a_pattern_never_has_a_topic_created() {
-    let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await.on::<JoinGroupRequest>(|request, _| {
-        Action::Answer(JoinGroupResponse {
-            generation_id: 1,
-            protocol_name: Some(request.protocols[0].name.clone()),
-            leader: "m-1".to_owned(),
-            member_id: "m-1".to_owned(),
-            members: vec![member_with_subscription("m-1", "t")],
-            ..Default::default()
-        })
-    });
+    let bound = coordinator(vec![vec![0]], |_| ErrorCode::None)
+        .await
+        .on::<JoinGroupRequest>(|request, _| {
+            Action::Answer(JoinGroupResponse {
+                generation_id: 1,
+                protocol_name: Some(request.protocols[0].name.clone()),
+                leader: "m-1".to_owned(),
+                member_id: "m-1".to_owned(),
+                members: vec![member_with_subscription("m-1", "t")],
+                ..Default::default()
+            })
+        });
     let broker = bound.start();
-    let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "earliest")]).await;
+    let consumer = consumer(
+        &broker,
+        &[("group.id", "g"), ("auto.offset.reset", "earliest")],
+    )
+    .await;
     consumer.subscribe_pattern("t.*").expect("a group");
     read(&consumer, 5).await;
     // A fetch from a deleted topic has the same effect.
@@ -120,5 +183,10 @@ async fn a_member_that_reads_by_a_pattern_never_has_a_topic_created() {
     consumer.cluster().expire_topic("t");
     consumer.poll(Duration::ZERO).await.expect("no error");
     broker.wait_for::<MetadataRequest>(asked + 1).await;
-    assert!(broker.requests::<MetadataRequest>().iter().all(|(_, request)| !request.allow_auto_topic_creation));
+    assert!(
+        broker
+            .requests::<MetadataRequest>()
+            .iter()
+            .all(|(_, request)| !request.allow_auto_topic_creation)
+    );
 }

@@ -12,8 +12,8 @@ use ottla::client::pool::Use;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::find_coordinator_response::Coordinator;
 use ottla::protocol::messages::{
-    FetchRequest, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, MetadataRequest,
-    OffsetCommitRequest,
+    FetchRequest, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest,
+    HeartbeatResponse, JoinGroupRequest, MetadataRequest, OffsetCommitRequest,
 };
 
 use super::consumer::{consumer, coordinator, read};
@@ -21,18 +21,41 @@ use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 #[tokio::test]
 async fn a_broker_that_left_a_fetch_unanswered_is_not_asked_for_metadata() {
-    let (frozen, healthy) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let (frozen, healthy) = (
+        FakeBrokerBuilder::new().await,
+        FakeBrokerBuilder::new().await,
+    );
     let brokers = [(1, frozen.port()), (2, healthy.port())];
-    let about = move |request: MetadataRequest, _| metadata_for(&request, metadata(&brokers, &[], 0));
-    let frozen = frozen.on::<MetadataRequest>(about).on::<FetchRequest>(|_, _| Action::Silence).start();
+    let about =
+        move |request: MetadataRequest, _| metadata_for(&request, metadata(&brokers, &[], 0));
+    let frozen = frozen
+        .on::<MetadataRequest>(about)
+        .on::<FetchRequest>(|_, _| Action::Silence)
+        .start();
     let _healthy = healthy.on::<MetadataRequest>(about).start();
-    let config = ClientConfig::with_servers(ClientKind::Consumer, &frozen.servers()).expect("valid");
+    let config =
+        ClientConfig::with_servers(ClientKind::Consumer, &frozen.servers()).expect("valid");
     let cluster = Cluster::connect(&config, "test").await.expect("connects");
     let fetches = cluster.connection(1, Use::Fetch).await.expect("connects");
-    fetches.send_within(&FetchRequest::default(), Duration::from_millis(20)).await.expect_err("no answer");
-    cluster.refresh(Topics::None, AutoCreate::Never).await.expect("answered");
-    let asked: Vec<usize> = frozen.seen().iter().map(|seen| seen.connection).filter(|connection| *connection == 0).collect();
-    assert_eq!(asked.len(), 2, "the first connection has only carried the versions and the first metadata");
+    fetches
+        .send_within(&FetchRequest::default(), Duration::from_millis(20))
+        .await
+        .expect_err("no answer");
+    cluster
+        .refresh(Topics::None, AutoCreate::Never)
+        .await
+        .expect("answered");
+    let asked: Vec<usize> = frozen
+        .seen()
+        .iter()
+        .map(|seen| seen.connection)
+        .filter(|connection| *connection == 0)
+        .collect();
+    assert_eq!(
+        asked.len(),
+        2,
+        "the first connection has only carried the versions and the first metadata"
+    );
 }
 
 #[tokio::test]
@@ -44,26 +67,52 @@ async fn a_fetch_that_times_out_ends_the_other_requests_to_its_broker() {
         None => Action::Silence,
     });
     let frozen = bound.on::<FetchRequest>(|_, _| Action::Silence).start();
-    let config = ClientConfig::with_servers(ClientKind::Consumer, &frozen.servers()).expect("valid");
+    let config =
+        ClientConfig::with_servers(ClientKind::Consumer, &frozen.servers()).expect("valid");
     let cluster = Cluster::connect(&config, "test").await.expect("connects");
-    let (fetches, fetch) = (cluster.connection(1, Use::Fetch).await.expect("connects"), FetchRequest::default());
-    let (refreshed, _) =
-        tokio::join!(cluster.refresh(Topics::All, AutoCreate::Never), fetches.send_within(&fetch, Duration::from_millis(50)));
-    assert!(matches!(refreshed, Err(ClientError::Request(RequestError::Disconnected { .. }))), "{refreshed:?}");
+    let (fetches, fetch) = (
+        cluster.connection(1, Use::Fetch).await.expect("connects"),
+        FetchRequest::default(),
+    );
+    let (refreshed, _) = tokio::join!(
+        cluster.refresh(Topics::All, AutoCreate::Never),
+        fetches.send_within(&fetch, Duration::from_millis(50))
+    );
+    assert!(
+        matches!(
+            refreshed,
+            Err(ClientError::Request(RequestError::Disconnected { .. }))
+        ),
+        "{refreshed:?}"
+    );
 }
 
 #[tokio::test]
 async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_session_timeout() {
-    let (old, new) = (coordinator(vec![vec![0]], |_| ErrorCode::None).await, coordinator(vec![vec![0]], |_| ErrorCode::None).await);
+    let (old, new) = (
+        coordinator(vec![vec![0]], |_| ErrorCode::None).await,
+        coordinator(vec![vec![0]], |_| ErrorCode::None).await,
+    );
     let brokers = [(1, old.port()), (2, new.port())];
     let frozen = Arc::new(AtomicBool::new(false));
     let script = |bound: FakeBrokerBuilder| {
         let frozen = Arc::clone(&frozen);
-        let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers, &[("t", &[2])], 0)));
+        let bound = bound.on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&brokers, &[("t", &[2])], 0))
+        });
         bound.on::<FindCoordinatorRequest>(move |_, _| {
             let (node_id, port) = brokers[usize::from(frozen.load(Ordering::SeqCst))];
-            let found = Coordinator { key: "g".to_owned(), node_id, host: "127.0.0.1".to_owned(), port, ..Default::default() };
-            Action::Answer(FindCoordinatorResponse { coordinators: vec![found], ..Default::default() })
+            let found = Coordinator {
+                key: "g".to_owned(),
+                node_id,
+                host: "127.0.0.1".to_owned(),
+                port,
+                ..Default::default()
+            };
+            Action::Answer(FindCoordinatorResponse {
+                coordinators: vec![found],
+                ..Default::default()
+            })
         })
     };
     let (freezes, is_frozen) = (Arc::clone(&frozen), Arc::clone(&frozen));
@@ -87,7 +136,13 @@ async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_ses
     let consumer = consumer(&old, &properties).await;
     consumer.subscribe(["t"]).expect("a group");
     read(&consumer, 5).await;
-    consumer.commit_sync().await.expect("the new coordinator takes it");
+    consumer
+        .commit_sync()
+        .await
+        .expect("the new coordinator takes it");
     new.wait_for::<HeartbeatRequest>(1).await;
-    assert!(new.requests::<JoinGroupRequest>().is_empty(), "the member stays in its generation");
+    assert!(
+        new.requests::<JoinGroupRequest>().is_empty(),
+        "the member stays in its generation"
+    );
 }

@@ -13,30 +13,49 @@ use ottla::protocol::messages::fetch_response::PartitionData;
 use ottla::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla::protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
+use ottla::protocol::messages::offset_for_leader_epoch_response::{
+    EpochEndOffset, OffsetForLeaderTopicResult,
+};
 use ottla::protocol::messages::{
-    FetchRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    FetchRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse,
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 
-use super::consumer::{batch, broker_with_log, consumer, coordinator, fetch_response, from_log, partition, read};
+use super::consumer::{
+    batch, broker_with_log, consumer, coordinator, fetch_response, from_log, partition, read,
+};
 use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, Gate, metadata, metadata_for};
 
 async fn connect(broker: &FakeBroker) -> Cluster {
-    let config = ClientConfig::with_servers(ClientKind::Consumer, &broker.servers()).expect("valid");
+    let config =
+        ClientConfig::with_servers(ClientKind::Consumer, &broker.servers()).expect("valid");
     Cluster::connect(&config, "test").await.expect("connects")
 }
 
 async fn refresh(cluster: &Cluster) {
-    cluster.refresh(Topics::Named(&["t".to_owned()]), AutoCreate::Never).await.expect("answered");
+    cluster
+        .refresh(Topics::Named(&["t".to_owned()]), AutoCreate::Never)
+        .await
+        .expect("answered");
 }
 
 #[tokio::test]
 async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() {
-    let (stale, healthy) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let (stale, healthy) = (
+        FakeBrokerBuilder::new().await,
+        FakeBrokerBuilder::new().await,
+    );
     let brokers = [(1, stale.port()), (2, healthy.port())];
-    let stale = stale.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers, &[("t", &[1])], 0))).start();
-    let _healthy =
-        healthy.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers[1..], &[("t", &[2])], 1))).start();
+    let stale = stale
+        .on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&brokers, &[("t", &[1])], 0))
+        })
+        .start();
+    let _healthy = healthy
+        .on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&brokers[1..], &[("t", &[2])], 1))
+        })
+        .start();
     let cluster = connect(&stale).await;
     cluster.connection(2, Use::Fetch).await.expect("connects");
     // Repeat, because each request has only a 50% chance of reaching the healthy broker.
@@ -53,20 +72,35 @@ async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() 
 
 #[tokio::test]
 async fn connections_follow_a_broker_to_its_new_address() {
-    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let (old, new) = (
+        FakeBrokerBuilder::new().await,
+        FakeBrokerBuilder::new().await,
+    );
     let (old_port, new_port) = (old.port(), new.port());
     let has_moved = Arc::new(AtomicBool::new(false));
     let answer = |has_moved: Arc<AtomicBool>| {
         move |request: MetadataRequest, _: i16| {
-            let port = if has_moved.load(Ordering::SeqCst) { new_port } else { old_port };
+            let port = if has_moved.load(Ordering::SeqCst) {
+                new_port
+            } else {
+                old_port
+            };
             metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))
         }
     };
-    let (old, new) = (old.on(answer(Arc::clone(&has_moved))).start(), new.on(answer(Arc::clone(&has_moved))).start());
+    let (old, new) = (
+        old.on(answer(Arc::clone(&has_moved))).start(),
+        new.on(answer(Arc::clone(&has_moved))).start(),
+    );
     let cluster = connect(&old).await;
     let config = ClientConfig::with_servers(ClientKind::Consumer, &old.servers()).expect("valid");
     let apart = cluster.with_own_connections(Use::Fetch, &config, "test");
-    let uses = [(&cluster, Use::General), (&cluster, Use::Coordinator), (&cluster, Use::Fetch), (&apart, Use::Fetch)];
+    let uses = [
+        (&cluster, Use::General),
+        (&cluster, Use::Coordinator),
+        (&cluster, Use::Fetch),
+        (&apart, Use::Fetch),
+    ];
     let mut held = Vec::new();
     for (handle, use_) in uses {
         held.push(handle.connection(1, use_).await.expect("connects"));
@@ -78,7 +112,18 @@ async fn connections_follow_a_broker_to_its_new_address() {
     refresh(&cluster).await;
     assert!(held[0].is_closed(), "a producer would go on with it");
     for (handle, use_) in uses {
-        assert_eq!(i32::from(handle.connection(1, use_).await.expect("connects").peer().port()), new_port, "{use_:?}");
+        assert_eq!(
+            i32::from(
+                handle
+                    .connection(1, use_)
+                    .await
+                    .expect("connects")
+                    .peer()
+                    .port()
+            ),
+            new_port,
+            "{use_:?}"
+        );
     }
     refresh(&cluster).await;
     assert_eq!(new.requests::<MetadataRequest>().len(), 1);
@@ -97,7 +142,9 @@ async fn an_error_does_not_make_the_client_believe_older_metadata() {
     let broker = bound.start();
     let cluster = connect(&broker).await;
     assert_eq!(cluster.leader(&partition()).await, Ok((1, 5)));
-    cluster.recover(&ErrorCode::NotLeaderOrFollower.into(), Some("t"), None).await;
+    cluster
+        .recover(&ErrorCode::NotLeaderOrFollower.into(), Some("t"), None)
+        .await;
     assert_eq!(cluster.leader(&partition()).await, Ok((1, 5)));
     assert_eq!(broker.requests::<MetadataRequest>().len(), 3);
 }
@@ -111,29 +158,67 @@ async fn broker_with_stale_epoch() -> FakeBroker {
     let told = Arc::clone(&since_told);
     let bound = bound.on::<OffsetFetchRequest>(move |_, _| {
         told.fetch_max(1, Ordering::SeqCst);
-        let partitions = vec![OffsetFetchResponsePartitions { committed_offset: 3, committed_leader_epoch: 1, ..Default::default() }];
-        let topics = vec![OffsetFetchResponseTopics { name: "t".to_owned(), partitions, ..Default::default() }];
-        let groups = vec![OffsetFetchResponseGroup { group_id: "g".to_owned(), topics, ..Default::default() }];
-        Action::Answer(OffsetFetchResponse { groups, ..Default::default() })
+        let partitions = vec![OffsetFetchResponsePartitions {
+            committed_offset: 3,
+            committed_leader_epoch: 1,
+            ..Default::default()
+        }];
+        let topics = vec![OffsetFetchResponseTopics {
+            name: "t".to_owned(),
+            partitions,
+            ..Default::default()
+        }];
+        let groups = vec![OffsetFetchResponseGroup {
+            group_id: "g".to_owned(),
+            topics,
+            ..Default::default()
+        }];
+        Action::Answer(OffsetFetchResponse {
+            groups,
+            ..Default::default()
+        })
     });
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let asked = since_told.load(Ordering::SeqCst);
         since_told.store(asked + usize::from(asked > 0), Ordering::SeqCst);
-        metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], i32::from(asked > 5)))
+        metadata_for(
+            &request,
+            metadata(&[(1, port)], &[("t", &[1])], i32::from(asked > 5)),
+        )
     });
     let bound = bound.on::<OffsetForLeaderEpochRequest>(|request, _| {
-        let (leader_epoch, end_offset) = if request.topics[0].partitions[0].current_leader_epoch == 0 { (-1, -1) } else { (1, 5) };
-        let partitions = vec![EpochEndOffset { leader_epoch, end_offset, ..Default::default() }];
-        let topics = vec![OffsetForLeaderTopicResult { topic: "t".to_owned(), partitions, ..Default::default() }];
-        Action::Answer(OffsetForLeaderEpochResponse { topics, ..Default::default() })
+        let (leader_epoch, end_offset) =
+            if request.topics[0].partitions[0].current_leader_epoch == 0 {
+                (-1, -1)
+            } else {
+                (1, 5)
+            };
+        let partitions = vec![EpochEndOffset {
+            leader_epoch,
+            end_offset,
+            ..Default::default()
+        }];
+        let topics = vec![OffsetForLeaderTopicResult {
+            topic: "t".to_owned(),
+            partitions,
+            ..Default::default()
+        }];
+        Action::Answer(OffsetForLeaderEpochResponse {
+            topics,
+            ..Default::default()
+        })
     });
-    let log = [(0, 2, batch(0, &["a", "b"])), (2, 5, batch(2, &["c", "d", "e"]))];
+    let log = [
+        (0, 2, batch(0, &["a", "b"])),
+        (2, 5, batch(2, &["c", "d", "e"])),
+    ];
     let bound = bound.on::<FetchRequest>(move |request, _| {
         let asked = &request.topics[0].partitions[0];
         match (asked.current_leader_epoch, asked.fetch_offset) {
-            (0, 3..) => {
-                fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() })
-            }
+            (0, 3..) => fetch_response(&request, |_| PartitionData {
+                error_code: ErrorCode::OffsetOutOfRange.code(),
+                ..Default::default()
+            }),
             (0, 2) | (_, 5) => Action::Silence,
             _ => fetch_response(&request, |offset| from_log(&log, offset)),
         }
@@ -154,10 +239,16 @@ async fn a_committed_offset_waits_for_metadata_that_is_as_new_as_its_epoch() {
 #[tokio::test]
 async fn a_seek_without_an_epoch_waits_for_the_epoch_of_an_offset_that_the_caller_has_read() {
     let broker = broker_with_stale_epoch().await;
-    let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "earliest")]).await;
+    let consumer = consumer(
+        &broker,
+        &[("group.id", "g"), ("auto.offset.reset", "earliest")],
+    )
+    .await;
     let committed = consumer.committed(&[partition()]).await.expect("answered");
     consumer.assign([partition()]);
-    consumer.seek(&partition(), committed[&partition()].offset).expect("assigned");
+    consumer
+        .seek(&partition(), committed[&partition()].offset)
+        .expect("assigned");
     assert_eq!(read(&consumer, 1).await[0].0, 3);
 }
 
@@ -175,13 +266,27 @@ async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_know
         all.topics[0].topic_id = if is_stale { former } else { present };
         metadata_for(&request, all)
     });
-    let log = [(0, 3, batch(0, &["a", "b", "c"])), (3, 5, batch(3, &["d", "e"]))];
+    let log = [
+        (0, 3, batch(0, &["a", "b", "c"])),
+        (3, 5, batch(3, &["d", "e"])),
+    ];
     let bound = bound.on::<FetchRequest>(move |request, _| {
-        let end = if stale_answers.load(Ordering::SeqCst) > 3 { 2 } else { 1 };
+        let end = if stale_answers.load(Ordering::SeqCst) > 3 {
+            2
+        } else {
+            1
+        };
         fetch_response(&request, |offset| from_log(&log[..end], offset))
     });
     let broker = bound.start();
-    let consumer = consumer(&broker, &[("auto.offset.reset", "earliest"), ("metadata.max.age.ms", "20")]).await;
+    let consumer = consumer(
+        &broker,
+        &[
+            ("auto.offset.reset", "earliest"),
+            ("metadata.max.age.ms", "20"),
+        ],
+    )
+    .await;
     consumer.assign([partition()]);
     read(&consumer, 3).await;
     is_stale.store(true, Ordering::SeqCst);
@@ -208,10 +313,27 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
         }
     };
     let (late, later) = (Gate::new(), Gate::new());
-    let out_of_range = PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() };
-    let old = script(old).on::<FetchRequest>(after(&late, out_of_range)).start();
-    let new = script(new).on::<FetchRequest>(after(&later, from_log(&[(0, 4, batch(0, &["a", "b", "c", "d"]))], 0))).start();
-    let consumer = consumer(&old, &[("auto.offset.reset", "earliest"), ("metadata.max.age.ms", "20")]).await;
+    let out_of_range = PartitionData {
+        error_code: ErrorCode::OffsetOutOfRange.code(),
+        ..Default::default()
+    };
+    let old = script(old)
+        .on::<FetchRequest>(after(&late, out_of_range))
+        .start();
+    let new = script(new)
+        .on::<FetchRequest>(after(
+            &later,
+            from_log(&[(0, 4, batch(0, &["a", "b", "c", "d"]))], 0),
+        ))
+        .start();
+    let consumer = consumer(
+        &old,
+        &[
+            ("auto.offset.reset", "earliest"),
+            ("metadata.max.age.ms", "20"),
+        ],
+    )
+    .await;
     consumer.assign([partition()]);
     consumer.seek(&partition(), 3).expect("assigned");
     old.wait_for::<FetchRequest>(1).await;
@@ -232,7 +354,10 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
     let script = |bound: FakeBrokerBuilder| {
         let alive = Arc::clone(&alive);
         bound.on::<MetadataRequest>(move |request, _| {
-            metadata_for(&request, metadata(&brokers[..alive.load(Ordering::SeqCst)], &[("t", &[1])], 0))
+            metadata_for(
+                &request,
+                metadata(&brokers[..alive.load(Ordering::SeqCst)], &[("t", &[1])], 0),
+            )
         })
     };
     let after = |gate: &Gate, action| match action {
@@ -242,22 +367,47 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
     let (late, later) = (Gate::new(), Gate::new());
     let (gate, is_alive) = (later.clone(), Arc::clone(&alive));
     let log = [(0, 4, batch(0, &["a", "b", "c", "d"]))];
-    let leader = script(leader).on::<FetchRequest>(move |request, _| match is_alive.load(Ordering::SeqCst) {
-        2 => fetch_response(&request, |_| PartitionData { high_watermark: 4, preferred_read_replica: 2, ..Default::default() }),
-        _ => after(&gate, fetch_response(&request, |offset| from_log(&log, offset))),
+    let leader = script(leader).on::<FetchRequest>(move |request, _| {
+        match is_alive.load(Ordering::SeqCst) {
+            2 => fetch_response(&request, |_| PartitionData {
+                high_watermark: 4,
+                preferred_read_replica: 2,
+                ..Default::default()
+            }),
+            _ => after(
+                &gate,
+                fetch_response(&request, |offset| from_log(&log, offset)),
+            ),
+        }
     });
     let gate = late.clone();
     let follower = script(follower).on::<FetchRequest>(move |request, _| {
-        after(&gate, fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }))
+        after(
+            &gate,
+            fetch_response(&request, |_| PartitionData {
+                error_code: ErrorCode::OffsetOutOfRange.code(),
+                ..Default::default()
+            }),
+        )
     });
     let (leader, follower) = (leader.start(), follower.start());
-    let consumer = consumer(&leader, &[("client.rack", "b"), ("auto.offset.reset", "earliest")]).await;
+    let consumer = consumer(
+        &leader,
+        &[("client.rack", "b"), ("auto.offset.reset", "earliest")],
+    )
+    .await;
     consumer.assign([partition()]);
     consumer.seek(&partition(), 3).expect("assigned");
     follower.wait_for::<FetchRequest>(1).await;
     alive.store(1, Ordering::SeqCst);
     refresh(consumer.cluster()).await;
-    assert!(consumer.poll(Duration::ZERO).await.expect("no error").is_empty());
+    assert!(
+        consumer
+            .poll(Duration::ZERO)
+            .await
+            .expect("no error")
+            .is_empty()
+    );
     leader.wait_for::<FetchRequest>(2).await;
     late.open();
     // Let the follower's response arrive first.
@@ -279,13 +429,35 @@ async fn a_deleted_topics_offset_is_not_used_after_recreation() {
     let bound = bound.on::<OffsetFetchRequest>(move |request, _| {
         let asked = request.groups[0].topics.clone().expect("topics").remove(0);
         let committed_offset = if asked.topic_id == successor { 2 } else { 500 };
-        let partitions = vec![OffsetFetchResponsePartitions { committed_offset, ..Default::default() }];
-        let topics = vec![OffsetFetchResponseTopics { name: asked.name, topic_id: asked.topic_id, partitions, ..Default::default() }];
-        let groups = vec![OffsetFetchResponseGroup { group_id: "g".to_owned(), topics, ..Default::default() }];
-        Action::Answer(OffsetFetchResponse { groups, ..Default::default() })
+        let partitions = vec![OffsetFetchResponsePartitions {
+            committed_offset,
+            ..Default::default()
+        }];
+        let topics = vec![OffsetFetchResponseTopics {
+            name: asked.name,
+            topic_id: asked.topic_id,
+            partitions,
+            ..Default::default()
+        }];
+        let groups = vec![OffsetFetchResponseGroup {
+            group_id: "g".to_owned(),
+            topics,
+            ..Default::default()
+        }];
+        Action::Answer(OffsetFetchResponse {
+            groups,
+            ..Default::default()
+        })
     });
     let broker = bound.start();
-    let consumer = consumer(&broker, &[("group.id", "g"), ("group.protocol", "consumer")]).await;
+    let consumer = consumer(
+        &broker,
+        &[("group.id", "g"), ("group.protocol", "consumer")],
+    )
+    .await;
     consumer.partitions_for("t").await.expect("known");
-    assert_eq!(consumer.committed(&[partition()]).await.expect("answered")[&partition()].offset, 2);
+    assert_eq!(
+        consumer.committed(&[partition()]).await.expect("answered")[&partition()].offset,
+        2
+    );
 }

@@ -21,32 +21,65 @@ fn lines() -> String {
 }
 
 fn segment_paths(dir: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(dir).expect("listed").map(|entry| entry.expect("an entry").path());
-    let mut paths: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
+    let files = std::fs::read_dir(dir)
+        .expect("listed")
+        .map(|entry| entry.expect("an entry").path());
+    let mut paths: Vec<PathBuf> = files
+        .filter(|path| path.extension().is_some_and(|it| it == "log"))
+        .collect();
     paths.sort();
     paths
 }
 
 pub(super) fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
-    std::fs::OpenOptions::new().write(true).open(path).and_then(|file| file.write_all_at(bytes, position)).expect("written");
+    std::fs::OpenOptions::new()
+        .write(true)
+        .open(path)
+        .and_then(|file| file.write_all_at(bytes, position))
+        .expect("written");
 }
 
 async fn run_tool_json(line: &str) -> (Option<i32>, Value) {
     let output = call(&format!("{line} --output json")).output().await;
-    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
+    (
+        output.status.code(),
+        serde_json::from_slice(&output.stdout)
+            .unwrap_or_else(|error| panic!("{error}: {output:?}")),
+    )
 }
 
 /// Returns a cluster with [`lines`] in `t-0`, which node 1 leads.
 async fn start_with_records() -> Cluster {
     let cluster = Cluster::start();
     let servers = cluster.bootstrap();
-    let create = ["--create", "--topic", "t", "--replica-assignment", "1:2:3", "--config", "segment.bytes=1048576"];
-    tool("kafka-topics", &[&["--bootstrap-server", &servers][..], &create].concat());
+    let create = [
+        "--create",
+        "--topic",
+        "t",
+        "--replica-assignment",
+        "1:2:3",
+        "--config",
+        "segment.bytes=1048576",
+    ];
+    tool(
+        "kafka-topics",
+        &[&["--bootstrap-server", &servers][..], &create].concat(),
+    );
     cluster.whole("t").await;
-    let line = format!("kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all");
-    assert!(call(&line).input(lines().as_bytes()).output().await.status.success());
+    let line = format!(
+        "kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all"
+    );
+    assert!(
+        call(&line)
+            .input(lines().as_bytes())
+            .output()
+            .await
+            .status
+            .success()
+    );
     wait_until_async("all have the segments", async || {
-        (1..=3).all(|id| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 4)
+        (1..=3)
+            .all(|id| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 4)
     })
     .await;
     cluster
@@ -56,17 +89,31 @@ async fn start_with_records() -> Cluster {
 async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_followers() {
     let cluster = start_with_records().await;
     let servers = cluster.bootstrap();
-    let first = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
+    let first =
+        |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
     // Corrupt the same block on two nodes, and a second block on the leader.
     for (id, position) in [(1, 0), (2, 0), (1, 400_000)] {
         overwrite(&first(id), position, &[0; 4096]);
     }
-    let read =
-        call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
-    assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
+    let read = call(&format!(
+        "kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning \
+         --exit-at-end"
+    ))
+    .output()
+    .await;
+    assert!(
+        read.status.success() && read.stdout == lines().as_bytes(),
+        "{}",
+        String::from_utf8_lossy(&read.stderr)
+    );
     overwrite(&first(3), 800_000, &[0; 4096]);
-    let (code, outcome) = run_tool_json(&format!("kafka-cluster scrub --bootstrap-server {servers}")).await;
-    assert_eq!((code, &outcome[2]["found"], &outcome[2]["repaired"]), (Some(0), &1.into(), &1.into()), "{outcome:#}");
+    let (code, outcome) =
+        run_tool_json(&format!("kafka-cluster scrub --bootstrap-server {servers}")).await;
+    assert_eq!(
+        (code, &outcome[2]["found"], &outcome[2]["repaired"]),
+        (Some(0), &1.into(), &1.into()),
+        "{outcome:#}"
+    );
     cluster.stop_and_compare(&["t"]);
 }
 
@@ -77,51 +124,106 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let data = cluster.dir.path().join(format!("data-{leader}"));
     let aside = block_repairs(&cluster, leader);
     overwrite(&segment_paths(&data.join("t-0"))[0], 0, &[0; 4096]);
-    let read =
-        call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
-    assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
+    let read = call(&format!(
+        "kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning \
+         --exit-at-end"
+    ))
+    .output()
+    .await;
+    assert!(
+        read.status.success() && read.stdout == lines().as_bytes(),
+        "{}",
+        String::from_utf8_lossy(&read.stderr)
+    );
     assert_ne!(cluster.whole("t").await[&0], leader);
     let (code, report) = run_tool_json(&format!("ottla health --bootstrap-server {servers}")).await;
-    assert!(code == Some(1) && report.to_string().contains("logDamaged"), "{report:#}");
+    assert!(
+        code == Some(1) && report.to_string().contains("logDamaged"),
+        "{report:#}"
+    );
     std::fs::remove_file(aside).expect("removed");
-    assert_eq!(run_tool_json(&format!("ottla health --bootstrap-server {servers} --wait 60s")).await.0, Some(0));
+    assert_eq!(
+        run_tool_json(&format!(
+            "ottla health --bootstrap-server {servers} --wait 60s"
+        ))
+        .await
+        .0,
+        Some(0)
+    );
     cluster.stop_and_compare(&["t"]);
 }
 
 fn remove_segment(cluster: &Cluster, id: i32, index: usize) {
     let lost = segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(index);
-    ["log", "index", "timeindex"].iter().for_each(|suffix| std::fs::remove_file(lost.with_extension(suffix)).expect("removed"));
+    ["log", "index", "timeindex"]
+        .iter()
+        .for_each(|suffix| std::fs::remove_file(lost.with_extension(suffix)).expect("removed"));
 }
 
-/// Makes repairs of `t-0` fail, with a file where they must quarantine the damage. Returns that file.
+/// Makes repairs of `t-0` fail, with a file where they must quarantine the damage. Returns that
+/// file.
 fn block_repairs(cluster: &Cluster, id: i32) -> PathBuf {
     let data = cluster.dir.path().join(format!("data-{id}"));
-    let topic_id = ottla::storage::partition_metadata::read(&data.join("t-0")).expect("read").expect("a topic id");
-    let entry = data.join(format!("t-0.{:032x}-stray", u128::from_be_bytes(topic_id.0)));
-    std::fs::create_dir_all(&entry).and_then(|()| std::fs::write(entry.join("damaged"), "in the way")).expect("written");
+    let topic_id = ottla::storage::partition_metadata::read(&data.join("t-0"))
+        .expect("read")
+        .expect("a topic id");
+    let entry = data.join(format!(
+        "t-0.{:032x}-stray",
+        u128::from_be_bytes(topic_id.0)
+    ));
+    std::fs::create_dir_all(&entry)
+        .and_then(|()| std::fs::write(entry.join("damaged"), "in the way"))
+        .expect("written");
     entry.join("damaged")
 }
 
 /// Returns the number of bytes that a consumer gets from `t`.
 async fn consumed_bytes(cluster: &Cluster) -> usize {
-    let line = format!("kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end", cluster.bootstrap());
+    let line = format!(
+        "kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end",
+        cluster.bootstrap()
+    );
     call(&line).output().await.stdout.len()
 }
 
 fn await_two_in_sync(cluster: &Cluster) {
-    await_output(cluster, "kafka-topics --describe --topic t", |said| said.contains("Isr: 1,2\t") || said.contains("Isr: 2,1\t"));
+    await_output(cluster, "kafka-topics --describe --topic t", |said| {
+        said.contains("Isr: 1,2\t") || said.contains("Isr: 2,1\t")
+    });
 }
 
-/// Returns a cluster where node 2 leads `t-0` without its fourth segment. The other replica, 1, is down.
+/// Returns a cluster where node 2 leads `t-0` without its fourth segment. The other replica, 1, is
+/// down.
 async fn start_with_hole_in_leader() -> Cluster {
     let mut cluster = start_with_records().await;
     let servers = cluster.bootstrap();
     let plan = cluster.dir.path().join("plan.json");
-    std::fs::write(&plan, r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}"#).expect("written");
-    tool("kafka-reassign-partitions", &["--bootstrap-server", &servers, "--execute", "--reassignment-json-file", &plan.to_string_lossy()]);
+    std::fs::write(
+        &plan,
+        r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}"#,
+    )
+    .expect("written");
+    tool(
+        "kafka-reassign-partitions",
+        &[
+            "--bootstrap-server",
+            &servers,
+            "--execute",
+            "--reassignment-json-file",
+            &plan.to_string_lossy(),
+        ],
+    );
     tool(
         "kafka-configs",
-        &["--bootstrap-server", &servers, "--alter", "--topic", "t", "--add-config", "unclean.leader.election.enable=true"],
+        &[
+            "--bootstrap-server",
+            &servers,
+            "--alter",
+            "--topic",
+            "t",
+            "--add-config",
+            "unclean.leader.election.enable=true",
+        ],
     );
     // A clean stop syncs the segments and the high watermark.
     assert_eq!(cluster.take(1).terminate(), Some(0));
@@ -132,8 +234,14 @@ async fn start_with_hole_in_leader() -> Cluster {
     remove_segment(&cluster, 2, 3);
     cluster.start_nodes(&[2]);
     let describe = format!("kafka-topics --bootstrap-server {servers} --describe --topic t");
-    wait_until_async("node 2 leads", async || String::from_utf8_lossy(&call(&describe).output().await.stdout).contains("Leader: 2")).await;
-    assert!((1..lines().len()).contains(&consumed_bytes(&cluster).await), "the leader serves what it has");
+    wait_until_async("node 2 leads", async || {
+        String::from_utf8_lossy(&call(&describe).output().await.stdout).contains("Leader: 2")
+    })
+    .await;
+    assert!(
+        (1..lines().len()).contains(&consumed_bytes(&cluster).await),
+        "the leader serves what it has"
+    );
     cluster
 }
 
@@ -142,7 +250,10 @@ async fn a_leader_and_a_follower_fill_each_others_holes() {
     let mut cluster = start_with_hole_in_leader().await;
     remove_segment(&cluster, 1, 1);
     cluster.start_nodes(&[1]);
-    wait_until_async("the hole is filled", async || consumed_bytes(&cluster).await == lines().len()).await;
+    wait_until_async("the hole is filled", async || {
+        consumed_bytes(&cluster).await == lines().len()
+    })
+    .await;
     await_two_in_sync(&cluster);
     cluster.stop_and_compare(&["t"]);
 }
@@ -154,7 +265,14 @@ async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_rep
     block_repairs(&cluster, 2);
     cluster.start_nodes(&[1]);
     let health = format!("ottla health --bootstrap-server {}", cluster.bootstrap());
-    wait_until_async("the hole is found", async || run_tool_json(&health).await.1.to_string().contains("segment is missing")).await;
+    wait_until_async("the hole is found", async || {
+        run_tool_json(&health)
+            .await
+            .1
+            .to_string()
+            .contains("segment is missing")
+    })
+    .await;
     assert_eq!(cluster.take(1).terminate(), Some(0));
     assert!(consumed_bytes(&cluster).await >= readable);
     cluster.start_nodes(&[1]);
@@ -170,30 +288,78 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();
     cluster.create("t", 1).await;
-    let create =
-        ["--create", "--topic", "__consumer_offsets", "--replica-assignment", "1:2:3,1:2:3,1:2:3", "--config", "cleanup.policy=compact"];
-    tool("kafka-topics", &[&["--bootstrap-server", &servers][..], &create].concat());
-    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    let create = [
+        "--create",
+        "--topic",
+        "__consumer_offsets",
+        "--replica-assignment",
+        "1:2:3,1:2:3,1:2:3",
+        "--config",
+        "cleanup.policy=compact",
+    ];
+    tool(
+        "kafka-topics",
+        &[&["--bootstrap-server", &servers][..], &create].concat(),
+    );
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
+        .await
+        .expect("connects");
     for offset in ["1", "2"] {
         send(&producer, "t", 0, offset).await;
-        let reset = ["--group", "readers", "--topic", "t", "--reset-offsets", "--to-offset", offset, "--execute"];
-        tool("kafka-consumer-groups", &[&["--bootstrap-server", &servers][..], &reset].concat());
+        let reset = [
+            "--group",
+            "readers",
+            "--topic",
+            "t",
+            "--reset-offsets",
+            "--to-offset",
+            offset,
+            "--execute",
+        ];
+        tool(
+            "kafka-consumer-groups",
+            &[&["--bootstrap-server", &servers][..], &reset].concat(),
+        );
     }
     let partition = ottla::coordinator::java_hash::partition_for("readers", 3);
     let leader = cluster.whole("__consumer_offsets").await[&partition];
     // Corrupt a different byte on each follower, so the new leader needs the other's copy.
     for (id, is_first) in (1..=3).filter(|id| *id != leader).zip([true, false]) {
-        let path = segment_paths(&cluster.dir.path().join(format!("data-{id}/__consumer_offsets-{partition}"))).swap_remove(0);
+        let path = segment_paths(
+            &cluster
+                .dir
+                .path()
+                .join(format!("data-{id}/__consumer_offsets-{partition}")),
+        )
+        .swap_remove(0);
         let names = || -> Vec<u64> {
             let content = std::fs::read(&path).expect("read");
-            (0..).zip(content.windows(7)).filter(|(_, bytes)| *bytes == b"readers").map(|(position, _)| position).collect()
+            (0..)
+                .zip(content.windows(7))
+                .filter(|(_, bytes)| *bytes == b"readers")
+                .map(|(position, _)| position)
+                .collect()
         };
         wait_until_async("both commits are copied", async || names().len() >= 2).await;
-        overwrite(&path, if is_first { names()[0] } else { names().pop().expect("a name") }, b"l");
+        overwrite(
+            &path,
+            if is_first {
+                names()[0]
+            } else {
+                names().pop().expect("a name")
+            },
+            b"l",
+        );
     }
     assert_eq!(cluster.take(leader).terminate(), Some(0));
-    let (code, groups) = run_tool_json(&format!("kafka-consumer-groups --bootstrap-server {servers} --describe --group readers")).await;
-    assert!(code == Some(0) && groups.to_string().contains(r#""currentOffset":2"#), "{groups:#}");
+    let (code, groups) = run_tool_json(&format!(
+        "kafka-consumer-groups --bootstrap-server {servers} --describe --group readers"
+    ))
+    .await;
+    assert!(
+        code == Some(0) && groups.to_string().contains(r#""currentOffset":2"#),
+        "{groups:#}"
+    );
 }
 
 #[tokio::test]
@@ -203,42 +369,126 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[("segment.bytes", "1048576")]);
     let value = "x".repeat(300_000);
-    (0..6).for_each(|_| assert_eq!(connection.produce("t", 0, batch(&[&value]), -1).error_code, 0));
+    (0..6).for_each(|_| {
+        assert_eq!(
+            connection.produce("t", 0, batch(&[&value]), -1).error_code,
+            0
+        )
+    });
     overwrite(&segment_paths(&data.join("t-0"))[0], 400_000, b"y");
-    assert_eq!(connection.fetch("t", 0, 1).error_code, ErrorCode::CorruptMessage.code());
-    assert_eq!([0, 2].map(|offset| connection.fetch("t", 0, offset).error_code), [0, 0]);
-    let from_start = ["--alter", "--group", "queue", "--add-config", "share.auto.offset.reset=earliest"];
-    tool("kafka-configs", &[&["--bootstrap-server", &broker.address.to_string()][..], &from_start].concat());
-    let share = format!("kafka-console-share-consumer --bootstrap-server {} --topic t --group queue --timeout-ms 30000", broker.address);
+    assert_eq!(
+        connection.fetch("t", 0, 1).error_code,
+        ErrorCode::CorruptMessage.code()
+    );
+    assert_eq!(
+        [0, 2].map(|offset| connection.fetch("t", 0, offset).error_code),
+        [0, 0]
+    );
+    let from_start = [
+        "--alter",
+        "--group",
+        "queue",
+        "--add-config",
+        "share.auto.offset.reset=earliest",
+    ];
+    tool(
+        "kafka-configs",
+        &[
+            &["--bootstrap-server", &broker.address.to_string()][..],
+            &from_start,
+        ]
+        .concat(),
+    );
+    let share = format!(
+        "kafka-console-share-consumer --bootstrap-server {} --topic t --group queue --timeout-ms \
+         30000",
+        broker.address
+    );
     let shared = call(&share).output().await;
-    assert_eq!((shared.status.code(), shared.stdout.len()), (Some(1), value.len() + 1), "{}", String::from_utf8_lossy(&shared.stderr));
+    assert_eq!(
+        (shared.status.code(), shared.stdout.len()),
+        (Some(1), value.len() + 1),
+        "{}",
+        String::from_utf8_lossy(&shared.stderr)
+    );
     let health = format!("ottla health --bootstrap-server {}", broker.address);
     let advice = format!("ottla check --accept-loss t-0 {}", data.display());
-    wait_until_async("health gives advice", async || run_tool_json(&health).await.1.to_string().contains(&advice)).await;
+    wait_until_async("health gives advice", async || {
+        run_tool_json(&health).await.1.to_string().contains(&advice)
+    })
+    .await;
     let (code, report) = run_tool_json(&health).await;
-    assert!(code == Some(1) && report.to_string().contains("offsets 1 to 1 cannot be read"), "{report:#}");
+    assert!(
+        code == Some(1) && report.to_string().contains("offsets 1 to 1 cannot be read"),
+        "{report:#}"
+    );
     assert_eq!(broker.terminate(), Some(0));
 
     let output = call(&advice).output().await;
     assert!(output.status.success(), "{output:?}");
     let broker = Broker::start_in(&data);
-    let line = format!("kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end", broker.address);
-    assert_eq!(call(&line).output().await.stdout.len(), 5 * (value.len() + 1));
+    let line = format!(
+        "kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end",
+        broker.address
+    );
+    assert_eq!(
+        call(&line).output().await.stdout.len(),
+        5 * (value.len() + 1)
+    );
 }
 
 #[tokio::test]
 async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partition_over() {
-    let cluster = Cluster::start_with("broker.session.timeout.ms=60000\nreplica.lag.time.max.ms=60000");
-    tool("kafka-topics", &["--bootstrap-server", &cluster.bootstrap(), "--create", "--topic", "t", "--replica-assignment", "1:2"]);
+    let cluster =
+        Cluster::start_with("broker.session.timeout.ms=60000\nreplica.lag.time.max.ms=60000");
+    tool(
+        "kafka-topics",
+        &[
+            "--bootstrap-server",
+            &cluster.bootstrap(),
+            "--create",
+            "--topic",
+            "t",
+            "--replica-assignment",
+            "1:2",
+        ],
+    );
     let [leader, follower] = [0, 1].map(|n| cluster.nodes[n].process.as_ref().expect("it runs"));
     let mut connection = leader.connect();
-    wait_until_async("node 1 leads", async || leader.connect().produce("t", 0, batch(&["committed"]), -1).error_code == 0).await;
+    wait_until_async("node 1 leads", async || {
+        leader
+            .connect()
+            .produce("t", 0, batch(&["committed"]), -1)
+            .error_code
+            == 0
+    })
+    .await;
     follower.signal(rustix::process::Signal::STOP);
     // The pending fetch gets the first batch, so none is in flight when the second is written.
     let path = segment_paths(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);
-    assert_eq!(connection.produce("t", 0, batch(&["sent"]), 1).error_code, 0);
-    assert_eq!(connection.produce("t", 0, batch(&["uncommitted"]), 1).error_code, 0);
-    overwrite(&path, std::fs::metadata(&path).expect("there").len() - 3, b"x");
+    assert_eq!(
+        connection.produce("t", 0, batch(&["sent"]), 1).error_code,
+        0
+    );
+    assert_eq!(
+        connection
+            .produce("t", 0, batch(&["uncommitted"]), 1)
+            .error_code,
+        0
+    );
+    overwrite(
+        &path,
+        std::fs::metadata(&path).expect("there").len() - 3,
+        b"x",
+    );
     follower.signal(rustix::process::Signal::CONT);
-    send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "later").await;
+    send(
+        &Producer::connect(&cluster.config(ClientKind::Producer, &[]))
+            .await
+            .expect("connects"),
+        "t",
+        0,
+        "later",
+    )
+    .await;
 }

@@ -17,7 +17,9 @@ const PARTITIONS: i32 = 3;
 
 /// Produces numbers to every partition until `is_over`. Returns the count per partition.
 async fn write(cluster: &Cluster, topic: &str, written: &AtomicU32, is_over: &AtomicBool) -> u32 {
-    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[("linger.ms", "0")])).await.expect("connects");
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[("linger.ms", "0")]))
+        .await
+        .expect("connects");
     let mut number = 0;
     while !is_over.load(Ordering::SeqCst) {
         for partition in 0..PARTITIONS {
@@ -39,14 +41,20 @@ async fn wait_for_count(written: &AtomicU32, rounds: u32) {
 }
 
 async fn values(cluster: &Cluster, topic: &str, partition: i32, count: u32) -> Vec<String> {
-    let consumer = Consumer::new(&cluster.config(ClientKind::Consumer, &[])).await.expect("connects");
+    let consumer = Consumer::new(&cluster.config(ClientKind::Consumer, &[]))
+        .await
+        .expect("connects");
     let partition = TopicPartition::new(topic, partition);
     consumer.assign([partition.clone()]);
     consumer.seek_to_beginning(&[partition]).expect("assigned");
     let (mut found, end) = (Vec::new(), Instant::now() + TIMEOUT);
     while found.len() < count as usize {
         assert!(Instant::now() < end, "{} of {count} records", found.len());
-        for record in consumer.poll(Duration::from_millis(200)).await.expect("records") {
+        for record in consumer
+            .poll(Duration::from_millis(200))
+            .await
+            .expect("records")
+        {
             found.push(String::from_utf8(record.value.expect("a value").to_vec()).expect("text"));
         }
     }
@@ -58,7 +66,11 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
     let mut cluster = Cluster::start();
     cluster.create("t", PARTITIONS).await;
     let leaders = cluster.whole("t").await;
-    assert_eq!(leaders.values().collect::<BTreeSet<_>>().len(), 3, "the partitions are spread: {leaders:?}");
+    assert_eq!(
+        leaders.values().collect::<BTreeSet<_>>().len(),
+        3,
+        "the partitions are spread: {leaders:?}"
+    );
     let (written, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
     let victim = leaders[&0];
     let process = cluster.take(victim);
@@ -72,7 +84,11 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
     cluster.whole("t").await;
     let expected: Vec<String> = (0..count).map(|number| number.to_string()).collect();
     for partition in 0..PARTITIONS {
-        assert_eq!(values(&cluster, "t", partition, count).await, expected, "partition {partition}");
+        assert_eq!(
+            values(&cluster, "t", partition, count).await,
+            expected,
+            "partition {partition}"
+        );
     }
     cluster.stop_and_compare(&["t"]);
 }
@@ -91,14 +107,22 @@ async fn a_rolling_restart_loses_nothing() {
         cluster.create(&topic, PARTITIONS).await;
         let (count, ()) = tokio::join!(write(&cluster, &topic, &written, &is_over), async {
             wait_for_count(&written, 10).await;
-            assert_eq!(tokio::task::spawn_blocking(|| process.terminate()).await.expect("ended"), Some(0));
+            assert_eq!(
+                tokio::task::spawn_blocking(|| process.terminate())
+                    .await
+                    .expect("ended"),
+                Some(0)
+            );
             wait_for_count(&written, 10).await;
             is_over.store(true, Ordering::SeqCst);
         });
         cluster.start_nodes(&[u16::try_from(id).expect("a small id")]);
         cluster.whole(&topic).await;
         for partition in 0..PARTITIONS {
-            assert_eq!(values(&cluster, &topic, partition, count).await.len(), count as usize);
+            assert_eq!(
+                values(&cluster, &topic, partition, count).await.len(),
+                count as usize
+            );
         }
         total += count;
     }
@@ -107,13 +131,23 @@ async fn a_rolling_restart_loses_nothing() {
 }
 
 /// Produces numbers to these partitions of `t` concurrently until `is_over` is set.
-async fn write_concurrently(config: &ClientConfig, partitions: &[i32], written: &AtomicU32, is_over: &AtomicBool) {
+async fn write_concurrently(
+    config: &ClientConfig,
+    partitions: &[i32],
+    written: &AtomicU32,
+    is_over: &AtomicBool,
+) {
     let producer = Producer::connect(config).await.expect("connects");
     while !is_over.load(Ordering::SeqCst) {
         let text = written.load(Ordering::SeqCst).to_string();
         let mut deliveries = Vec::new();
         for &partition in partitions {
-            let record = ProducerRecord { topic: "t", partition: Some(partition), value: Some(text.as_bytes()), ..Default::default() };
+            let record = ProducerRecord {
+                topic: "t",
+                partition: Some(partition),
+                value: Some(text.as_bytes()),
+                ..Default::default()
+            };
             deliveries.push(producer.send(record).await.expect("accepted"));
         }
         for delivery in deliveries {
@@ -131,16 +165,28 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     cluster.create("t", MANY_PARTITIONS).await;
     cluster.whole("t").await;
     let busy: Vec<i32> = (0..MANY_PARTITIONS).step_by(20).collect();
-    let (written, is_over) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicBool::new(false)));
+    let (written, is_over) = (
+        Arc::new(AtomicU32::new(0)),
+        Arc::new(AtomicBool::new(false)),
+    );
     // Write from a separate thread, because stopping or starting a node blocks this thread.
     let writer = {
-        let (runtime, config) = (tokio::runtime::Handle::current(), cluster.config(ClientKind::Producer, &[]));
+        let (runtime, config) = (
+            tokio::runtime::Handle::current(),
+            cluster.config(ClientKind::Producer, &[]),
+        );
         let (busy, written, is_over) = (busy.clone(), Arc::clone(&written), Arc::clone(&is_over));
-        std::thread::spawn(move || runtime.block_on(write_concurrently(&config, &busy, &written, &is_over)))
+        std::thread::spawn(move || {
+            runtime.block_on(write_concurrently(&config, &busy, &written, &is_over))
+        })
     };
     wait_for_count(&written, 2).await;
     for id in 1..=3_u16 {
-        assert_eq!(cluster.take(i32::from(id)).terminate(), Some(0), "node {id}");
+        assert_eq!(
+            cluster.take(i32::from(id)).terminate(),
+            Some(0),
+            "node {id}"
+        );
         wait_for_count(&written, 2).await;
         cluster.start_nodes(&[id]);
         cluster.whole("t").await;
@@ -149,16 +195,34 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     writer.join().expect("all records were delivered");
     cluster.whole("t").await;
 
-    let expected: Vec<String> = (0..written.load(Ordering::SeqCst)).map(|number| number.to_string()).collect();
-    let partitions: Vec<TopicPartition> = busy.iter().map(|&partition| TopicPartition::new("t", partition)).collect();
-    let consumer = Consumer::new(&cluster.config(ClientKind::Consumer, &[])).await.expect("connects");
+    let expected: Vec<String> = (0..written.load(Ordering::SeqCst))
+        .map(|number| number.to_string())
+        .collect();
+    let partitions: Vec<TopicPartition> = busy
+        .iter()
+        .map(|&partition| TopicPartition::new("t", partition))
+        .collect();
+    let consumer = Consumer::new(&cluster.config(ClientKind::Consumer, &[]))
+        .await
+        .expect("connects");
     consumer.assign(partitions.clone());
     consumer.seek_to_beginning(&partitions).expect("assigned");
-    let mut found: BTreeMap<i32, Vec<String>> = busy.iter().map(|&partition| (partition, Vec::new())).collect();
+    let mut found: BTreeMap<i32, Vec<String>> = busy
+        .iter()
+        .map(|&partition| (partition, Vec::new()))
+        .collect();
     let end = Instant::now() + TIMEOUT;
     while found.values().any(|texts| texts.len() < expected.len()) {
-        assert!(Instant::now() < end, "not all have {} records: {found:?}", expected.len());
-        for record in consumer.poll(Duration::from_millis(200)).await.expect("records") {
+        assert!(
+            Instant::now() < end,
+            "not all have {} records: {found:?}",
+            expected.len()
+        );
+        for record in consumer
+            .poll(Duration::from_millis(200))
+            .await
+            .expect("records")
+        {
             let text = String::from_utf8(record.value.expect("a value").to_vec()).expect("text");
             found.entry(record.partition).or_default().push(text);
         }
@@ -184,7 +248,13 @@ async fn a_node_that_lost_its_disk_can_lead_again() {
         // Fails until the controller knows the new directory.
         run(
             "kafka-leader-election",
-            &["--bootstrap-server", &cluster.bootstrap(), "--election-type", "preferred", "--all-topic-partitions"],
+            &[
+                "--bootstrap-server",
+                &cluster.bootstrap(),
+                "--election-type",
+                "preferred",
+                "--all-topic-partitions",
+            ],
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -194,18 +264,40 @@ async fn a_node_that_lost_its_disk_can_lead_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fetch_response_names_only_the_leaders_that_exist() {
     let mut cluster = Cluster::start();
-    let new = NewTopic { name: "t".to_owned(), replicas_assignments: [(0, vec![2]), (1, vec![3])].into(), ..Default::default() };
+    let new = NewTopic {
+        name: "t".to_owned(),
+        replicas_assignments: [(0, vec![2]), (1, vec![3])].into(),
+        ..Default::default()
+    };
     let admin = cluster.admin().await;
-    let topic_id = admin.create_topics(&[new], false).await.remove("t").expect("an outcome").expect("created").topic_id;
+    let topic_id = admin
+        .create_topics(&[new], false)
+        .await
+        .remove("t")
+        .expect("an outcome")
+        .expect("created")
+        .topic_id;
     assert_eq!(cluster.take(3).terminate(), Some(0));
     let mut request = fetch_request("", 0, 0);
     request.topics[0].topic_id = topic_id;
-    request.topics[0].partitions.append(&mut fetch_request("", 1, 0).topics[0].partitions);
-    let mut connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
+    request.topics[0]
+        .partitions
+        .append(&mut fetch_request("", 1, 0).topics[0].partitions);
+    let mut connection = cluster.nodes[0]
+        .process
+        .as_ref()
+        .expect("it runs")
+        .connect();
     let mut leaders = Vec::new();
     wait_until("broker 1 knows that only partition 0 has a leader", || {
-        let partitions = connection.call(&request, 16).responses.into_iter().flat_map(|topic| topic.partitions);
-        leaders = partitions.map(|it| (it.current_leader.leader_id, it.current_leader.leader_epoch)).collect();
+        let partitions = connection
+            .call(&request, 16)
+            .responses
+            .into_iter()
+            .flat_map(|topic| topic.partitions);
+        leaders = partitions
+            .map(|it| (it.current_leader.leader_id, it.current_leader.leader_epoch))
+            .collect();
         matches!(leaders[..], [(2, _), (-1, _)])
     });
     assert_eq!(leaders[1], (-1, -1));

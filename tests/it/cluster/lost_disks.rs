@@ -10,7 +10,9 @@ use super::*;
 const DESCRIBE: &str = "kafka-topics --describe --topic t";
 
 async fn write(cluster: &Cluster, text: &str) {
-    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
+        .await
+        .expect("connects");
     send(&producer, "t", 0, text).await;
 }
 
@@ -74,12 +76,24 @@ async fn assert_survivor_leads(mut cluster: Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_election_that_health_recommends_keeps_the_survivors_records() {
     let cluster = lose_the_leaders_disk(false).await;
-    let report: Value = serde_json::from_str(&run_tool(&cluster, "ottla health --output json").1).expect("JSON");
+    let report: Value =
+        serde_json::from_str(&run_tool(&cluster, "ottla health --output json").1).expect("JSON");
     let offline = &report["checks"][2]["findings"][0];
-    assert!(offline["advice"].as_str().is_some_and(|advice| advice.contains("bring back broker 2.")), "{report}");
+    assert!(
+        offline["advice"]
+            .as_str()
+            .is_some_and(|advice| advice.contains("bring back broker 2.")),
+        "{report}"
+    );
 
-    let command: Vec<&str> = offline["commands"][0].as_str().expect("a command").split(' ').collect();
+    let command: Vec<&str> = offline["commands"][0]
+        .as_str()
+        .expect("a command")
+        .split(' ')
+        .collect();
     tool(command[0], &command[1..]);
-    await_output(&cluster, "ottla consume t", |said| said == "first\nsecond\n");
+    await_output(&cluster, "ottla consume t", |said| {
+        said == "first\nsecond\n"
+    });
     write(&cluster, "third").await;
 }

@@ -33,6 +33,17 @@ use test_support::broker::{Broker, command};
 use test_support::ports::free_address;
 
 async fn send(producer: &Producer, topic: &str, partition: i32, text: &str) {
-    let record = ProducerRecord { topic, partition: Some(partition), value: Some(text.as_bytes()), ..Default::default() };
-    producer.send(record).await.expect("accepted").wait().await.expect("delivered");
+    let record = ProducerRecord {
+        topic,
+        partition: Some(partition),
+        value: Some(text.as_bytes()),
+        ..Default::default()
+    };
+    producer
+        .send(record)
+        .await
+        .expect("accepted")
+        .wait()
+        .await
+        .expect("delivered");
 }

@@ -12,43 +12,78 @@ fn with_listener(name: &str, protocol: &str) -> Container {
 }
 
 fn can_connect(container: &Container, properties: &str) -> bool {
-    let file = container.mount("client.properties", &format!("{properties}\ndefault.api.timeout.ms=5000\nrequest.timeout.ms=5000"));
-    let words = ["topics", "--list", "--bootstrap-server", &container.clients, "--command-config", &file];
-    container.ottla(&words).output().expect("runs").status.success()
+    let file = container.mount(
+        "client.properties",
+        &format!("{properties}\ndefault.api.timeout.ms=5000\nrequest.timeout.ms=5000"),
+    );
+    let words = [
+        "topics",
+        "--list",
+        "--bootstrap-server",
+        &container.clients,
+        "--command-config",
+        &file,
+    ];
+    container
+        .ottla(&words)
+        .output()
+        .expect("runs")
+        .status
+        .success()
 }
 
 fn can_log_in(container: &Container, mechanism: &str, user: &str, password: &str) -> bool {
     can_connect(
         container,
-        &format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}"),
+        &format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}"
+        ),
     )
 }
 
 #[test]
 fn bitnamis_users_log_in_and_its_default_user_does_not() {
     let container = with_listener("CLIENT", "SASL_PLAINTEXT").with(
-        "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS_FILE={dir}/passwords KAFKA_INTER_BROKER_USER=node \
-         KAFKA_INTER_BROKER_PASSWORD=a\"b,c] KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512",
+        "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS_FILE={dir}/passwords \
+         KAFKA_INTER_BROKER_USER=node KAFKA_INTER_BROKER_PASSWORD=a\"b,c] \
+         KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512",
     );
     container.mount("passwords", "one,two\n");
     let _node = container.start();
     assert!(container.is_healthy());
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
-        assert!(can_log_in(&container, mechanism, "bob", "two") && can_log_in(&container, mechanism, "node", "a\"b,c]"), "{mechanism}");
-        assert!(!can_log_in(&container, mechanism, "bob", "one") && !can_log_in(&container, mechanism, "user", "bitnami"), "{mechanism}");
+        assert!(
+            can_log_in(&container, mechanism, "bob", "two")
+                && can_log_in(&container, mechanism, "node", "a\"b,c]"),
+            "{mechanism}"
+        );
+        assert!(
+            !can_log_in(&container, mechanism, "bob", "one")
+                && !can_log_in(&container, mechanism, "user", "bitnami"),
+            "{mechanism}"
+        );
     }
 }
 
 #[test]
 fn a_password_may_have_dollars_and_braces() {
-    let users = [("a", "a$b$$c"), ("b", "pa${ss}word"), ("c", "x9${k:2}z"), ("d", "a${b")];
+    let users = [
+        ("a", "a$b$$c"),
+        ("b", "pa${ss}word"),
+        ("c", "x9${k:2}z"),
+        ("d", "a${b"),
+    ];
     let container = with_listener("CLIENT", "SASL_PLAINTEXT")
         .with("KAFKA_CLIENT_USERS=a,b,c,d KAFKA_INTER_BROKER_PASSWORD=${é}1 KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN")
         .with("KAFKA_INTER_BROKER_USER=node")
         .set("KAFKA_CLIENT_PASSWORDS", &users.map(|(_, password)| password).join(","));
     let _node = container.start();
     for (user, password) in users {
-        assert!(can_log_in(&container, "PLAIN", user, password) && can_log_in(&container, "SCRAM-SHA-256", user, password), "{password}");
+        assert!(
+            can_log_in(&container, "PLAIN", user, password)
+                && can_log_in(&container, "SCRAM-SHA-256", user, password),
+            "{password}"
+        );
     }
 }
 
@@ -64,7 +99,10 @@ fn a_literal_config_reference_is_not_a_valid_scram_password() {
     with_password("${APP}").refuses("has not been replaced");
     let container = with_password("${env:APP}");
     let _node = container.start();
-    assert!(can_log_in(&container, "SCRAM-SHA-256", "app", "real") && !can_log_in(&container, "SCRAM-SHA-256", "app", "${env:APP}"));
+    assert!(
+        can_log_in(&container, "SCRAM-SHA-256", "app", "real")
+            && !can_log_in(&container, "SCRAM-SHA-256", "app", "${env:APP}")
+    );
 }
 
 #[test]
@@ -73,49 +111,118 @@ fn bitnamis_mounted_file_alone_says_whether_clients_need_a_certificate() {
     for file in ["certs/kafka.keystore.jks", "certs/kafka.truststore.jks"] {
         container.mount(&format!("bitnami/{file}"), "");
     }
-    assert!(container.configure().expect("configured").contains("ssl.client.auth=required"));
+    assert!(
+        container
+            .configure()
+            .expect("configured")
+            .contains("ssl.client.auth=required")
+    );
     container.mount("bitnami/server.properties", "");
-    assert!(!container.configure().expect("configured").contains("ssl.client.auth"));
+    assert!(
+        !container
+            .configure()
+            .expect("configured")
+            .contains("ssl.client.auth")
+    );
 }
 
 #[test]
 fn bitnamis_certificates_keep_out_clients_without_one() {
     let authority = Authority::new("CN=ca", Validity::days(9)).expect("an authority");
-    let keystore = authority.issue("CN=broker", &["127.0.0.1"], Validity::days(9)).expect("a certificate").keystore();
-    let trusting = "security.protocol=SSL\nssl.ca.location={dir}/bitnami/certs/kafka.truststore.pem";
+    let keystore = authority
+        .issue("CN=broker", &["127.0.0.1"], Validity::days(9))
+        .expect("a certificate")
+        .keystore();
+    let trusting =
+        "security.protocol=SSL\nssl.ca.location={dir}/bitnami/certs/kafka.truststore.pem";
     for (variables, needs_certificate) in [
         ("", true),
         ("KAFKA_TLS_CLIENT_AUTH=required", true),
         ("KAFKA_TLS_CLIENT_AUTH=none", false),
-        ("KAFKA_TLS_CLIENT_AUTH=none KAFKA_TLS_OUT_SIDE_CLIENT_AUTH=required", true),
-        ("KAFKA_TLS_CLIENT_AUTH=none KAFKA_LISTENER_NAME_OUT_SIDE_SSL_CLIENT_AUTH=required", true),
+        (
+            "KAFKA_TLS_CLIENT_AUTH=none KAFKA_TLS_OUT_SIDE_CLIENT_AUTH=required",
+            true,
+        ),
+        (
+            "KAFKA_TLS_CLIENT_AUTH=none KAFKA_LISTENER_NAME_OUT_SIDE_SSL_CLIENT_AUTH=required",
+            true,
+        ),
     ] {
-        let container = with_listener("OUT_SIDE", "SSL").with("KAFKA_TLS_TYPE=PEM").with(variables);
+        let container = with_listener("OUT_SIDE", "SSL")
+            .with("KAFKA_TLS_TYPE=PEM")
+            .with(variables);
         container.mount("bitnami/certs/kafka.keystore.key", &keystore);
         let store = container.mount("bitnami/certs/kafka.keystore.pem", &keystore);
         if !variables.contains("LISTENER_NAME") && needs_certificate {
             container.refuses("has no truststore");
         }
-        container.mount("bitnami/certs/kafka.truststore.pem", authority.certificate());
+        container.mount(
+            "bitnami/certs/kafka.truststore.pem",
+            authority.certificate(),
+        );
         let _node = container.start();
-        assert!(can_connect(&container, &format!("{trusting}\nssl.keystore.type=PEM\nssl.keystore.location={store}")), "{variables}");
-        assert_eq!(can_connect(&container, trusting), !needs_certificate, "{variables}");
+        assert!(
+            can_connect(
+                &container,
+                &format!("{trusting}\nssl.keystore.type=PEM\nssl.keystore.location={store}")
+            ),
+            "{variables}"
+        );
+        assert_eq!(
+            can_connect(&container, trusting),
+            !needs_certificate,
+            "{variables}"
+        );
     }
 }
 
 #[test]
 fn an_unsupported_security_variable_is_rejected() {
     for (protocol, variables, words) in [
-        ("SASL_PLAINTEXT", "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS=one", "give each user a password"),
-        ("SASL_PLAINTEXT", "KAFKA_CONTROLLER_USER=node", "KAFKA_CONTROLLER_PASSWORD is not"),
-        ("SASL_PLAINTEXT", "KAFKA_BROKER_USER=ann", "set KAFKA_CLIENT_USERS instead"),
-        ("SSL", "KAFKA_TLS_CLIENT_AUTH=yes", "KAFKA_TLS_CLIENT_AUTH=yes"),
-        ("SSL", "KAFKA_TLS_CLEINT_CLIENT_AUTH=required", "listener.name.cleint.ssl.client.auth would keep nobody out"),
-        ("SSL", "KAFKA_SSL_CLIENT_AUTH=required KAFKA_CFG_SSL_CLIENT_AUTH=none", "different values"),
-        ("PLAINTEXT", "ALLOW_PLAINTEXT_LISTENER=no", "ALLOW_PLAINTEXT_LISTENER"),
-        ("PLAINTEXT", "KAFKA_AUTHORIZER_CLASSNAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "authorizer.class.name"),
+        (
+            "SASL_PLAINTEXT",
+            "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS=one",
+            "give each user a password",
+        ),
+        (
+            "SASL_PLAINTEXT",
+            "KAFKA_CONTROLLER_USER=node",
+            "KAFKA_CONTROLLER_PASSWORD is not",
+        ),
+        (
+            "SASL_PLAINTEXT",
+            "KAFKA_BROKER_USER=ann",
+            "set KAFKA_CLIENT_USERS instead",
+        ),
+        (
+            "SSL",
+            "KAFKA_TLS_CLIENT_AUTH=yes",
+            "KAFKA_TLS_CLIENT_AUTH=yes",
+        ),
+        (
+            "SSL",
+            "KAFKA_TLS_CLEINT_CLIENT_AUTH=required",
+            "listener.name.cleint.ssl.client.auth would keep nobody out",
+        ),
+        (
+            "SSL",
+            "KAFKA_SSL_CLIENT_AUTH=required KAFKA_CFG_SSL_CLIENT_AUTH=none",
+            "different values",
+        ),
+        (
+            "PLAINTEXT",
+            "ALLOW_PLAINTEXT_LISTENER=no",
+            "ALLOW_PLAINTEXT_LISTENER",
+        ),
+        (
+            "PLAINTEXT",
+            "KAFKA_AUTHORIZER_CLASSNAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "authorizer.class.name",
+        ),
     ] {
-        with_listener("CLIENT", protocol).with(variables).refuses(words);
+        with_listener("CLIENT", protocol)
+            .with(variables)
+            .refuses(words);
     }
 }
 
@@ -134,6 +241,9 @@ fn variables_and_files_reach_the_listener_that_they_mean() {
         "sasl.oauthbearer.client.secret=M required;",
         "super.users=User:admin",
     ] {
-        assert!(properties.lines().any(|written| written == line), "{line}\n{properties}");
+        assert!(
+            properties.lines().any(|written| written == line),
+            "{line}\n{properties}"
+        );
     }
 }

@@ -44,12 +44,15 @@ fn huge_counts_allocate_little() {
 
 #[test]
 fn damaged_messages_allocate_little_and_never_panic() {
-    let entries: BTreeMap<&str, &Entry> = MESSAGES.iter().map(|entry| (entry.name, entry)).collect();
+    let entries: BTreeMap<&str, &Entry> =
+        MESSAGES.iter().map(|entry| (entry.name, entry)).collect();
     let mut random = Random::new(42);
     for line in include_str!("../../golden/wire/messages.jsonl").lines() {
         let sample: Value = serde_json::from_str(line).expect("a line of JSON");
         let hex = sample["hex"].as_str().expect("hex");
-        let bytes: Vec<u8> = (0..hex.len() / 2).map(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).expect("hex")).collect();
+        let bytes: Vec<u8> = (0..hex.len() / 2)
+            .map(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).expect("hex"))
+            .collect();
         let version = sample["version"].as_i64().expect("a version") as i16;
         let entry = entries[sample["name"].as_str().expect("a name")];
         for _ in 0..20 {
@@ -57,7 +60,8 @@ fn damaged_messages_allocate_little_and_never_panic() {
             for _ in 0..=random.below(3) {
                 if !damaged.is_empty() {
                     let at = random.below(damaged.len() as u64) as usize;
-                    damaged[at] = [0x00, 0x01, 0x7f, 0x80, 0xff, random.next_u64() as u8][random.below(6) as usize];
+                    damaged[at] = [0x00, 0x01, 0x7f, 0x80, 0xff, random.next_u64() as u8]
+                        [random.below(6) as usize];
                 }
             }
             assert_small(entry, version, &Bytes::from(damaged));

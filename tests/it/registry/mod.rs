@@ -29,7 +29,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Starts a registry on a free port. `properties` are `KEY=VALUE`, and may name other listeners.
+    /// Starts a registry on a free port. `properties` are `KEY=VALUE`, and may name other
+    /// listeners.
     pub(crate) fn start(broker: &Broker, properties: &[&str]) -> Registry {
         Registry::start_command(&mut command(&broker.address.to_string(), properties))
     }
@@ -54,7 +55,11 @@ impl Registry {
     /// Registers a schema of the type `AVRO`, `PROTOBUF` or `JSON`, and returns its id.
     pub(crate) fn register(&self, subject: &str, schema_type: &str, schema: &str) -> i64 {
         let request = json!({"schemaType": schema_type, "schema": schema});
-        let (status, body) = self.call("POST", &format!("/subjects/{subject}/versions"), Some(&request));
+        let (status, body) = self.call(
+            "POST",
+            &format!("/subjects/{subject}/versions"),
+            Some(&request),
+        );
         assert_eq!(status, 200, "{subject}: {body}");
         body["id"].as_i64().expect("an id")
     }
@@ -71,8 +76,21 @@ impl Registry {
 /// Builds an `ottla schema-registry` command on a free port, with stderr silenced.
 pub(crate) fn command(bootstrap_server: &str, properties: &[&str]) -> Command {
     let mut command = program("ottla");
-    command.args(["schema-registry", "--bootstrap-server", bootstrap_server, "--listeners", "http://127.0.0.1:0"]);
-    command.args(properties.iter().flat_map(|property| ["--override", *property]));
-    command.env("KAFKA_LOG", "off").env_remove("SCHEMA_REGISTRY_OPTS").stdin(Stdio::null());
+    command.args([
+        "schema-registry",
+        "--bootstrap-server",
+        bootstrap_server,
+        "--listeners",
+        "http://127.0.0.1:0",
+    ]);
+    command.args(
+        properties
+            .iter()
+            .flat_map(|property| ["--override", *property]),
+    );
+    command
+        .env("KAFKA_LOG", "off")
+        .env_remove("SCHEMA_REGISTRY_OPTS")
+        .stdin(Stdio::null());
     command
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla::security::internal::{AwsCredentials, is_no_proxy_host, parse_aws_profiles, region_of_host, split_command, xml_text};
+use ottla::security::internal::{
+    AwsCredentials, is_no_proxy_host, parse_aws_profiles, region_of_host, split_command, xml_text,
+};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 

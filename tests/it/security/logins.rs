@@ -5,7 +5,9 @@ use ottla::broker::dispatch::SERVED;
 use ottla::client::{Producer, ProducerRecord};
 use ottla::protocol::api_key::Api;
 use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use ottla::protocol::messages::{
+    MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
 use test_support::connection::{Connection, produce_request};
 use test_support::records::batch;
 use test_support::wait::TIMEOUT;
@@ -18,14 +20,28 @@ fn login(mechanism: &str, user: &str, password: &str) -> String {
 
 pub(super) fn handshake(connection: &mut Connection, mechanism: &str, version: i16) -> ErrorCode {
     ErrorCode::from_code(
-        connection.call(&SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() }, version).error_code,
+        connection
+            .call(
+                &SaslHandshakeRequest {
+                    mechanism: mechanism.to_owned(),
+                    ..Default::default()
+                },
+                version,
+            )
+            .error_code,
     )
 }
 
 fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
     assert_eq!(handshake(connection, "PLAIN", 1), ErrorCode::None);
     let auth_bytes = format!("\0{user}\0s3cret-{}", &user[..1]).into();
-    connection.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2)
+    connection.call(
+        &SaslAuthenticateRequest {
+            auth_bytes,
+            ..Default::default()
+        },
+        2,
+    )
 }
 
 fn logged_in(node: &SecuredBroker, user: &str) -> Connection {
@@ -46,13 +62,28 @@ pub(super) fn length_prefixed(bytes: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
     let node = SecuredBroker::start("");
-    node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]").await.expect("a user");
+    node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]")
+        .await
+        .expect("a user");
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
-        node.connect("SASL_SSL", &login(mechanism, "alice", "s3cret-a")).await.expect("accepted");
-        let refusal = async |user| node.connect("SASL_SSL", &login(mechanism, user, "s3cret-x")).await.map(drop).expect_err("refused");
+        node.connect("SASL_SSL", &login(mechanism, "alice", "s3cret-a"))
+            .await
+            .expect("accepted");
+        let refusal = async |user| {
+            node.connect("SASL_SSL", &login(mechanism, user, "s3cret-x"))
+                .await
+                .map(drop)
+                .expect_err("refused")
+        };
         assert_eq!(refusal("alice").await, refusal("eve").await);
-        assert!(node.logged(&format!("the login by {mechanism} failed: wrong password")).contains("alice"));
-        assert!(node.logged(&format!("the login by {mechanism} failed: unknown user")).contains("eve"));
+        assert!(
+            node.logged(&format!("the login by {mechanism} failed: wrong password"))
+                .contains("alice")
+        );
+        assert!(
+            node.logged(&format!("the login by {mechanism} failed: unknown user"))
+                .contains("eve")
+        );
     }
 }
 
@@ -60,31 +91,76 @@ async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
 async fn an_unsupported_mechanism_error_lists_the_enabled_ones() {
     let node = SecuredBroker::start("listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN");
     let scram = login("SCRAM-SHA-256", "alice", "s3cret-a");
-    node.refuses("SASL_SSL", &scram, "enabled mechanisms are [PLAIN]", "\"SCRAM-SHA-256\", but the listener offers PLAIN").await;
-    node.refuses("SASL_SSL", "", "sasl.mechanism is not set; the broker offers PLAIN", "\"GSSAPI\"").await;
+    node.refuses(
+        "SASL_SSL",
+        &scram,
+        "enabled mechanisms are [PLAIN]",
+        "\"SCRAM-SHA-256\", but the listener offers PLAIN",
+    )
+    .await;
+    node.refuses(
+        "SASL_SSL",
+        "",
+        "sasl.mechanism is not set; the broker offers PLAIN",
+        "\"GSSAPI\"",
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn a_scram_password_changes_at_once_and_survives_a_restart() {
     let node = SecuredBroker::start("");
-    let [old, new] = ["s3cret-1", "s3cret-2"].map(|password| login("SCRAM-SHA-256", "carol", password));
-    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-1]").await.expect("a user");
-    node.connect("SASL_PLAINTEXT", &old).await.expect("accepted");
-    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-2]").await.expect("changed");
-    node.refuses("SASL_PLAINTEXT", &old, "invalid credentials", "wrong password").await;
+    let [old, new] =
+        ["s3cret-1", "s3cret-2"].map(|password| login("SCRAM-SHA-256", "carol", password));
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-1]")
+        .await
+        .expect("a user");
+    node.connect("SASL_PLAINTEXT", &old)
+        .await
+        .expect("accepted");
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-2]")
+        .await
+        .expect("changed");
+    node.refuses(
+        "SASL_PLAINTEXT",
+        &old,
+        "invalid credentials",
+        "wrong password",
+    )
+    .await;
     let node = node.restart();
-    node.connect("SASL_PLAINTEXT", &new).await.expect("accepted");
-    node.configs("--alter --user carol --delete-config SCRAM-SHA-256").await.expect("deleted");
-    node.refuses("SASL_PLAINTEXT", &new, "invalid credentials", "unknown user").await;
+    node.connect("SASL_PLAINTEXT", &new)
+        .await
+        .expect("accepted");
+    node.configs("--alter --user carol --delete-config SCRAM-SHA-256")
+        .await
+        .expect("deleted");
+    node.refuses(
+        "SASL_PLAINTEXT",
+        &new,
+        "invalid credentials",
+        "unknown user",
+    )
+    .await;
 }
 
 #[test]
 fn no_api_is_served_before_the_login_is_complete() {
     let node = SecuredBroker::start("connection.failed.authentication.delay.ms=0");
     let address = node.address("SASL_PLAINTEXT");
-    for api in SERVED.iter().filter(|api| ![Api::ApiVersions, Api::SaslHandshake].contains(&api.api)) {
+    for api in SERVED
+        .iter()
+        .filter(|api| ![Api::ApiVersions, Api::SaslHandshake].contains(&api.api))
+    {
         let mut connection = Connection::open(address);
-        connection.write(&length_prefixed(&[&api.api.code().to_be_bytes()[..], &api.min.to_be_bytes(), &[0; 100]].concat()));
+        connection.write(&length_prefixed(
+            &[
+                &api.api.code().to_be_bytes()[..],
+                &api.min.to_be_bytes(),
+                &[0; 100],
+            ]
+            .concat(),
+        ));
         assert!(connection.is_closed());
         node.logged(&format!(": {} came before the login", api.api.name()));
     }
@@ -92,7 +168,10 @@ fn no_api_is_served_before_the_login_is_complete() {
     assert_eq!(handshake(&mut halfway, "PLAIN", 1), ErrorCode::None);
     assert!(!is_served(&mut halfway));
     let mut refused = Connection::open(address);
-    assert_eq!(log_in(&mut refused, "eve").error_code, ErrorCode::SaslAuthenticationFailed.code());
+    assert_eq!(
+        log_in(&mut refused, "eve").error_code,
+        ErrorCode::SaslAuthenticationFailed.code()
+    );
     assert!(!is_served(&mut refused));
     let mut greedy = Connection::open(address);
     greedy.write(&600_000u32.to_be_bytes());
@@ -102,7 +181,10 @@ fn no_api_is_served_before_the_login_is_complete() {
 #[test]
 fn old_clients_can_send_raw_sasl_tokens() {
     let node = SecuredBroker::start("");
-    for (message, reply) in [("\0alice\0s3cret-a", Some(Bytes::new())), ("\0alice\0s3cret-b", None)] {
+    for (message, reply) in [
+        ("\0alice\0s3cret-a", Some(Bytes::new())),
+        ("\0alice\0s3cret-b", None),
+    ] {
         let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
         assert_eq!(handshake(&mut connection, "PLAIN", 0), ErrorCode::None);
         connection.write(&length_prefixed(message.as_bytes()));
@@ -113,13 +195,17 @@ fn old_clients_can_send_raw_sasl_tokens() {
 
 #[test]
 fn a_session_is_renewed_only_by_the_same_user_in_the_same_way() {
-    let node = SecuredBroker::start("listener.name.sasl_plaintext.plain.connections.max.reauth.ms=600000");
+    let node =
+        SecuredBroker::start("listener.name.sasl_plaintext.plain.connections.max.reauth.ms=600000");
     let mut same = logged_in(&node, "alice");
     assert_eq!(log_in(&mut same, "alice").session_lifetime_ms, 600_000);
     assert!(is_served(&mut same));
     let mut other_user = logged_in(&node, "alice");
     let told = log_in(&mut other_user, "bob").error_message;
-    assert_eq!(told.as_deref(), Some("Cannot change principals during re-authentication from User.alice: User.bob"));
+    assert_eq!(
+        told.as_deref(),
+        Some("Cannot change principals during re-authentication from User.alice: User.bob")
+    );
     assert!(other_user.is_closed());
     let mut other_mechanism = logged_in(&node, "alice");
     handshake(&mut other_mechanism, "SCRAM-SHA-256", 1);
@@ -129,7 +215,10 @@ fn a_session_is_renewed_only_by_the_same_user_in_the_same_way() {
 #[test]
 fn a_session_ends_only_if_it_has_a_limit() {
     let unlimited = SecuredBroker::start("");
-    assert_eq!(handshake(&mut logged_in(&unlimited, "alice"), "PLAIN", 1), ErrorCode::IllegalSaslState);
+    assert_eq!(
+        handshake(&mut logged_in(&unlimited, "alice"), "PLAIN", 1),
+        ErrorCode::IllegalSaslState
+    );
     let node = SecuredBroker::start("connections.max.reauth.ms=1");
     let mut connection = logged_in(&node, "alice");
     std::thread::sleep(Duration::from_millis(5));
@@ -144,7 +233,10 @@ fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
     plain.create_topic_with("t", 1, &[("flush.messages", "1")]);
     assert_eq!(plain.produce("t", 0, batch(&["before"]), -1).error_code, 0);
     assert_eq!(node.broker.terminate(), Some(0));
-    let node = SecuredBroker { broker: serve(&node.dir), ..node };
+    let node = SecuredBroker {
+        broker: serve(&node.dir),
+        ..node
+    };
     // The first fsync after startup opens partition.metadata, so making it a FIFO blocks the sync.
     let pipe = node.dir.path().join("data/t-0/partition.metadata");
     std::fs::remove_file(&pipe).expect("removed");
@@ -156,14 +248,19 @@ fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
     std::thread::sleep(Duration::from_millis(3100));
     connection.send(&request, 9);
     node.logged("the session of \"alice\" has ended");
-    assert!(connection.read_frame().is_some(), "the first request gets its timeout");
+    assert!(
+        connection.read_frame().is_some(),
+        "the first request gets its timeout"
+    );
     assert!(connection.is_closed());
 }
 
 #[tokio::test]
 async fn clients_renew_their_sessions_until_their_user_is_deleted() {
     let node = SecuredBroker::start("connections.max.reauth.ms=1500");
-    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret]").await.expect("a user");
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret]")
+        .await
+        .expect("a user");
     let carol = login("SCRAM-SHA-256", "carol", "s3cret");
     let admin = node.connect("SASL_SSL", &carol).await.expect("connects");
     let config = node.config(ClientKind::Producer, "SASL_SSL", &carol);
@@ -173,12 +270,29 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
     while node.metric(renewals) < 2.0 {
         assert!(Instant::now() < end, "the sessions do not end");
         tokio::time::sleep(Duration::from_millis(50)).await;
-        let record = ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() };
-        producer.send(record).await.expect("accepted").wait().await.expect("delivered");
+        let record = ProducerRecord {
+            topic: "t",
+            value: Some(b"x"),
+            ..Default::default()
+        };
+        producer
+            .send(record)
+            .await
+            .expect("accepted")
+            .wait()
+            .await
+            .expect("delivered");
     }
-    node.configs("--alter --user carol --delete-config SCRAM-SHA-256").await.expect("deleted");
+    node.configs("--alter --user carol --delete-config SCRAM-SHA-256")
+        .await
+        .expect("deleted");
     // The idle admin client's session has expired: it is older than those the producer renewed.
-    let error = admin.describe_topics(&["t".to_owned()]).await.remove("t").expect("an outcome").expect_err("refused");
+    let error = admin
+        .describe_topics(&["t".to_owned()])
+        .await
+        .remove("t")
+        .expect("an outcome")
+        .expect_err("refused");
     assert!(error.authentication().is_some(), "{error}");
 }
 
@@ -186,17 +300,32 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
 async fn quotas_apply_to_the_authenticated_user() {
     let node = SecuredBroker::start("");
     node.broker.connect().create_topic("t", 1);
-    node.configs("--alter --user alice --add-config producer_byte_rate=10").await.expect("a quota");
+    node.configs("--alter --user alice --add-config producer_byte_rate=10")
+        .await
+        .expect("a quota");
     let request = produce_request("t", 0, batch(&[&"x".repeat(10_000)]), 1);
-    assert_eq!(["alice", "bob"].map(|user| logged_in(&node, user).call(&request, 9).throttle_time_ms > 0), [true, false]);
+    assert_eq!(
+        ["alice", "bob"].map(|user| logged_in(&node, user).call(&request, 9).throttle_time_ms > 0),
+        [true, false]
+    );
 }
 
 #[tokio::test]
 async fn describe_configs_hides_secrets() {
-    let node = SecuredBroker::start("delegation.token.secret.key=s3cret\nssl.keystore.pasword=s3cret");
-    node.configs("--alter --broker 1 --add-config listener.name.later.ssl.key.password=s3cret").await.expect("set");
-    let described = node.configs("--describe --broker 1 --all").await.expect("described");
-    assert!(described.contains("listener.name.later.ssl.key.password=null") && !described.contains(SECRET), "{described}");
+    let node =
+        SecuredBroker::start("delegation.token.secret.key=s3cret\nssl.keystore.pasword=s3cret");
+    node.configs("--alter --broker 1 --add-config listener.name.later.ssl.key.password=s3cret")
+        .await
+        .expect("set");
+    let described = node
+        .configs("--describe --broker 1 --all")
+        .await
+        .expect("described");
+    assert!(
+        described.contains("listener.name.later.ssl.key.password=null")
+            && !described.contains(SECRET),
+        "{described}"
+    );
     node.logged("ssl.keystore.pasword");
 }
 
@@ -208,20 +337,51 @@ fn only_the_first_message_of_a_login_has_a_short_time_limit() {
     // Once this newer connection times out, the timeout has also passed for the older connection.
     assert!(Connection::open(node.address("SASL_PLAINTEXT")).is_closed());
     let auth_bytes = Bytes::from_static(b"\0alice\0s3cret-a");
-    assert_eq!(slow.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2).error_code, 0);
+    assert_eq!(
+        slow.call(
+            &SaslAuthenticateRequest {
+                auth_bytes,
+                ..Default::default()
+            },
+            2
+        )
+        .error_code,
+        0
+    );
     assert!(is_served(&mut slow));
 }
 
 #[test]
 fn scram_accepts_gs2_flag_y_and_checks_the_repeated_header() {
     let node = SecuredBroker::start("");
-    for (header, binding, reason) in [("y,,", "eSws", "unknown user \"eve\""), ("n,,", "eSws", "did not repeat the GS2 header")] {
+    for (header, binding, reason) in [
+        ("y,,", "eSws", "unknown user \"eve\""),
+        ("n,,", "eSws", "did not repeat the GS2 header"),
+    ] {
         let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
-        assert_eq!(handshake(&mut connection, "SCRAM-SHA-256", 1), ErrorCode::None);
-        let mut say =
-            |text: String| connection.call(&SaslAuthenticateRequest { auth_bytes: text.into(), ..Default::default() }, 2).auth_bytes;
+        assert_eq!(
+            handshake(&mut connection, "SCRAM-SHA-256", 1),
+            ErrorCode::None
+        );
+        let mut say = |text: String| {
+            connection
+                .call(
+                    &SaslAuthenticateRequest {
+                        auth_bytes: text.into(),
+                        ..Default::default()
+                    },
+                    2,
+                )
+                .auth_bytes
+        };
         let challenge = say(format!("{header}n=eve,r=1"));
-        say(format!("c={binding},{},p=AA==", String::from_utf8_lossy(&challenge).split(',').next().expect("a nonce")));
+        say(format!(
+            "c={binding},{},p=AA==",
+            String::from_utf8_lossy(&challenge)
+                .split(',')
+                .next()
+                .expect("a nonce")
+        ));
         node.logged(reason);
     }
 }

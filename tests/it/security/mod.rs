@@ -43,7 +43,9 @@ struct SecuredBroker {
 
 impl SecuredBroker {
     fn start(more: &str) -> SecuredBroker {
-        SecuredBroker::with_certificate(more, |authority| server_certificate(authority, Validity::days(90)))
+        SecuredBroker::with_certificate(more, |authority| {
+            server_certificate(authority, Validity::days(90))
+        })
     }
 
     fn with_certificate(more: &str, issue: impl FnOnce(&Authority) -> Issued) -> SecuredBroker {
@@ -58,15 +60,26 @@ impl SecuredBroker {
              group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n{more}"
         );
         let keystore = issue(&authority).keystore();
-        for (name, text) in [("ca.pem", authority.certificate()), ("server.pem", &keystore), ("server.properties", &properties)] {
+        for (name, text) in [
+            ("ca.pem", authority.certificate()),
+            ("server.pem", &keystore),
+            ("server.properties", &properties),
+        ] {
             std::fs::write(dir.path().join(name), text).expect("written");
         }
-        SecuredBroker { broker: serve(&dir), authority, dir }
+        SecuredBroker {
+            broker: serve(&dir),
+            authority,
+            dir,
+        }
     }
 
     fn restart(self) -> SecuredBroker {
         self.broker.kill();
-        SecuredBroker { broker: serve(&self.dir), ..self }
+        SecuredBroker {
+            broker: serve(&self.dir),
+            ..self
+        }
     }
 
     fn write(&self, name: &str, text: &str) -> String {
@@ -81,7 +94,10 @@ impl SecuredBroker {
         loop {
             let log = std::fs::read_to_string(self.dir.path().join("log")).expect("the log");
             assert!(!log.contains(SECRET), "{log}");
-            if let Some((rest, _)) = log.split_once(text).and_then(|(_, rest)| rest.split_once('\n')) {
+            if let Some((rest, _)) = log
+                .split_once(text)
+                .and_then(|(_, rest)| rest.split_once('\n'))
+            {
                 return rest.to_owned();
             }
             assert!(Instant::now() < end, "no {text:?} in\n{log}");
@@ -92,7 +108,13 @@ impl SecuredBroker {
     fn address(&self, protocol: &str) -> SocketAddr {
         match protocol {
             "PLAINTEXT" => self.broker.address,
-            _ => ([127, 0, 0, 1], self.logged(&format!("listener {protocol} speaks {protocol} on port ")).parse().expect("a port")).into(),
+            _ => (
+                [127, 0, 0, 1],
+                self.logged(&format!("listener {protocol} speaks {protocol} on port "))
+                    .parse()
+                    .expect("a port"),
+            )
+                .into(),
         }
     }
 
@@ -105,8 +127,12 @@ impl SecuredBroker {
     }
 
     fn config(&self, kind: ClientKind, protocol: &str, more: &str) -> ClientConfig {
-        let properties = ottla::common::properties::parse(&self.properties(protocol, more)).expect("properties");
-        ClientConfig::builder(kind).file(properties).build().expect("valid")
+        let properties =
+            ottla::common::properties::parse(&self.properties(protocol, more)).expect("properties");
+        ClientConfig::builder(kind)
+            .file(properties)
+            .build()
+            .expect("valid")
     }
 
     async fn connect(&self, protocol: &str, more: &str) -> Result<Admin, ClientError> {
@@ -115,24 +141,43 @@ impl SecuredBroker {
 
     /// Asserts that a client is rejected with the error `told`, and that the broker logs `logged`.
     async fn refuses(&self, protocol: &str, more: &str, told: &str, logged: &str) {
-        let error = self.connect(protocol, more).await.map(drop).expect_err("refused").to_string();
+        let error = self
+            .connect(protocol, more)
+            .await
+            .map(drop)
+            .expect_err("refused")
+            .to_string();
         assert!(error.contains(told) && !error.contains(SECRET), "{error}");
         self.logged(logged);
     }
 
     fn tool(&self, protocol: &str, more: &str, line: &str) -> Call {
-        call(&format!("{line} --command-config {}", self.write("client.properties", &self.properties(protocol, more))))
+        call(&format!(
+            "{line} --command-config {}",
+            self.write("client.properties", &self.properties(protocol, more))
+        ))
     }
 
     /// Runs `kafka-configs` over the PLAINTEXT listener, and returns its output or error.
     async fn configs(&self, words: &str) -> Result<String, String> {
-        let output = self.tool("PLAINTEXT", "", &format!("kafka-configs {words}")).output().await;
+        let output = self
+            .tool("PLAINTEXT", "", &format!("kafka-configs {words}"))
+            .output()
+            .await;
         let text = |bytes| String::from_utf8(bytes).expect("text");
-        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+        if output.status.success() {
+            Ok(text(output.stdout))
+        } else {
+            Err(text(output.stderr))
+        }
     }
 
     fn metric(&self, series: &str) -> f64 {
-        crate::broker::metrics::value(self.logged("metrics on http://").trim_end_matches("/metrics"), series)
+        crate::broker::metrics::value(
+            self.logged("metrics on http://")
+                .trim_end_matches("/metrics"),
+            series,
+        )
     }
 }
 
@@ -146,13 +191,24 @@ async fn run_ok(mut call: Call) -> String {
 async fn assert_fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);
-    let lines = said.lines().filter(|line| !line.starts_with("Try '")).count();
-    assert!(!output.status.success() && said.contains(words) && lines == 1 && !said.contains(SECRET), "not {words}: {said}");
+    let lines = said
+        .lines()
+        .filter(|line| !line.starts_with("Try '"))
+        .count();
+    assert!(
+        !output.status.success() && said.contains(words) && lines == 1 && !said.contains(SECRET),
+        "not {words}: {said}"
+    );
 }
 
 fn serve(dir: &TempDir) -> Broker {
     let log = std::fs::File::create(dir.path().join("log")).expect("a file");
-    Broker::start_command(command(&["server.properties", "--data", "data"]).current_dir(dir).env("KAFKA_LOG", "debug").stderr(log))
+    Broker::start_command(
+        command(&["server.properties", "--data", "data"])
+            .current_dir(dir)
+            .env("KAFKA_LOG", "debug")
+            .stderr(log),
+    )
 }
 
 fn new_authority(subject: &str) -> Authority {
@@ -160,5 +216,7 @@ fn new_authority(subject: &str) -> Authority {
 }
 
 fn server_certificate(authority: &Authority, validity: Validity) -> Issued {
-    authority.issue("CN=broker", &["127.0.0.1"], validity).expect("a certificate")
+    authority
+        .issue("CN=broker", &["127.0.0.1"], validity)
+        .expect("a certificate")
 }

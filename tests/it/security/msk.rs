@@ -17,17 +17,28 @@ const OAUTH: &str = "sasl.mechanism=OAUTHBEARER\n\
     sasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler\n\
     sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 
-const CREDENTIALS: &str = "\u{feff}[default]\r\naws_access_key_id = default ; a comment\r\naws_secret_access_key = s3cret/default\r\n\
-    [work]\r\n  AWS_ACCESS_KEY_ID=work\r\n  aws_secret_access_key=s3cret/work\r\n[wrong]\naws_access_key_id=wrong\naws_secret_access_key=s3cret";
-const CONFIG: &str = "[default]\nregion = eu-west-1\ns3 =\n  region = us-west-1\n[profile work]\nregion = us-east-2\n\
-    [profile process]\nregion = eu-west-1\ncredential_process = sh 'HOME/process'\n\
-    [profile failing]\ncredential_process = sh -c 'echo expired >&2; exit 255'\n\
-    [profile first]\nrole_arn = arn:aws:iam::1:role/first\nsource_profile = work\nexternal_id = x\n\
-    [profile second]\nregion = eu-west-1\nrole_arn = arn:aws:iam::1:role/second\nsource_profile = first\n\
-    [profile circle]\nrole_arn = r\nsource_profile = round\n[profile round]\nrole_arn = r\nsource_profile = circle\n\
-    [profile sso]\nsso_session = company\n[sso-session company]\nsso_region = eu-west-1\n\
-    [profile instance]\nrole_arn = r\ncredential_source = Ec2InstanceMetadata\n[profile mfa]\nrole_arn = r\nmfa_serial = m\n";
-const KEYS: &[(&str, &str)] = &[("AWS_ACCESS_KEY_ID", "variable"), ("AWS_SECRET_ACCESS_KEY", "s3cret/variable")];
+const CREDENTIALS: &str = "\u{feff}[default]\r\naws_access_key_id = default ; a \
+                           comment\r\naws_secret_access_key = s3cret/default\r\n\
+                           [work]\r\n  AWS_ACCESS_KEY_ID=work\r\n  aws_secret_access_key=s3cret/work\r\n[wrong]\naws_access_key_id=wrong\naws_secret_access_key=s3cret";
+const CONFIG: &str = "[default]\nregion = eu-west-1\ns3 =\n  region = us-west-1\n[profile \
+                      work]\nregion = us-east-2\n\
+                      [profile process]\nregion = eu-west-1\ncredential_process = sh \
+                      'HOME/process'\n\
+                      [profile failing]\ncredential_process = sh -c 'echo expired >&2; exit 255'\n\
+                      [profile first]\nrole_arn = arn:aws:iam::1:role/first\nsource_profile = \
+                      work\nexternal_id = x\n\
+                      [profile second]\nregion = eu-west-1\nrole_arn = \
+                      arn:aws:iam::1:role/second\nsource_profile = first\n\
+                      [profile circle]\nrole_arn = r\nsource_profile = round\n[profile \
+                      round]\nrole_arn = r\nsource_profile = circle\n\
+                      [profile sso]\nsso_session = company\n[sso-session company]\nsso_region = \
+                      eu-west-1\n\
+                      [profile instance]\nrole_arn = r\ncredential_source = \
+                      Ec2InstanceMetadata\n[profile mfa]\nrole_arn = r\nmfa_serial = m\n";
+const KEYS: &[(&str, &str)] = &[
+    ("AWS_ACCESS_KEY_ID", "variable"),
+    ("AWS_SECRET_ACCESS_KEY", "s3cret/variable"),
+];
 
 struct User {
     home: tempfile::TempDir,
@@ -37,10 +48,17 @@ struct User {
 
 impl User {
     async fn new() -> User {
-        let user = User { home: tempfile::tempdir().expect("a directory"), msk: Msk::start(0, || ()).await, sts: aws_mock::sts() };
+        let user = User {
+            home: tempfile::tempdir().expect("a directory"),
+            msk: Msk::start(0, || ()).await,
+            sts: aws_mock::sts(),
+        };
         std::fs::create_dir(user.home.path().join(".aws")).expect("a directory");
         user.write(".aws/credentials", CREDENTIALS);
-        user.write(".aws/config", &CONFIG.replace("HOME", &user.home.path().display().to_string()));
+        user.write(
+            ".aws/config",
+            &CONFIG.replace("HOME", &user.home.path().display().to_string()),
+        );
         user.process("ASIA-process", "2999-01-01T00:00:00+00:00");
         user
     }
@@ -52,26 +70,53 @@ impl User {
     }
 
     fn process(&self, id: &str, expiration: &str) {
-        let keys = format!(r#""AccessKeyId": "{id}", "SecretAccessKey": "s3cret/{id}", "SessionToken": "{SESSION_TOKEN}""#);
-        self.write("process", &format!(r#"echo '{{"Version": 1, {keys}, "Expiration": "{expiration}"}}'"#));
+        let keys = format!(
+            r#""AccessKeyId": "{id}", "SecretAccessKey": "s3cret/{id}", "SessionToken": "{SESSION_TOKEN}""#
+        );
+        self.write(
+            "process",
+            &format!(r#"echo '{{"Version": 1, {keys}, "Expiration": "{expiration}"}}'"#),
+        );
     }
 
     fn list(&self, form: &str, options: &str, variables: &[(&str, &str)]) -> Call {
-        let file = self.write("client.properties", &format!("security.protocol=SASL_PLAINTEXT\n{form} {options};"));
-        let call = call(&format!("kafka-topics --list --bootstrap-server {} --command-config {file}", self.msk.broker.address));
+        let file = self.write(
+            "client.properties",
+            &format!("security.protocol=SASL_PLAINTEXT\n{form} {options};"),
+        );
+        let call = call(&format!(
+            "kafka-topics --list --bootstrap-server {} --command-config {file}",
+            self.msk.broker.address
+        ));
         let call = call.variable("HOME", &self.home.path().display().to_string());
-        let call = call.variable("AWS_ENDPOINT_URL_STS", &format!("http://{}", self.sts.address));
-        variables.iter().fold(call, |call, (name, value)| call.variable(name, value))
+        let call = call.variable(
+            "AWS_ENDPOINT_URL_STS",
+            &format!("http://{}", self.sts.address),
+        );
+        variables
+            .iter()
+            .fold(call, |call, (name, value)| call.variable(name, value))
     }
 
     /// Returns the signer and body of each STS request.
     fn asked(&self) -> Vec<String> {
-        let line = |asked: HttpRequest| format!("{} {}", aws_mock::verify_request(&asked).unwrap_or_default(), asked.body);
+        let line = |asked: HttpRequest| {
+            format!(
+                "{} {}",
+                aws_mock::verify_request(&asked).unwrap_or_default(),
+                asked.body
+            )
+        };
         self.sts
             .take()
             .into_iter()
             .map(line)
-            .map(|line| line.replace("&Version=2011-06-15&RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2F", " "))
+            .map(|line| {
+                line.replace(
+                    "&Version=2011-06-15&RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2F",
+                    " ",
+                )
+            })
             .collect()
     }
 }
@@ -79,27 +124,62 @@ impl User {
 #[tokio::test]
 async fn credentials_come_in_the_order_of_the_sdk() {
     let user = User::new().await;
-    let other = user.write("other", "[default]\raws_access_key_id=other\raws_secret_access_key=s3cret/other");
+    let other = user.write(
+        "other",
+        "[default]\raws_access_key_id=other\raws_secret_access_key=s3cret/other",
+    );
     let cases: [(_, &[(&str, &str)], _); 8] = [
         ("", &[], "default eu-west-1"),
         ("", &[("AWS_PROFILE", "work")], "work us-east-2"),
-        ("", &[("AWS_SHARED_CREDENTIALS_FILE", &other), ("AWS_REGION", "ap-south-1")], "other ap-south-1"),
-        ("", &[KEYS[0], KEYS[1], ("AWS_PROFILE", "work")], "variable us-east-2"),
-        ("", &[("KAFKA_OPTS", "-Daws.accessKeyId=java -Daws.secretAccessKey=s3cret/java")], "java eu-west-1"),
+        (
+            "",
+            &[
+                ("AWS_SHARED_CREDENTIALS_FILE", &other),
+                ("AWS_REGION", "ap-south-1"),
+            ],
+            "other ap-south-1",
+        ),
+        (
+            "",
+            &[KEYS[0], KEYS[1], ("AWS_PROFILE", "work")],
+            "variable us-east-2",
+        ),
+        (
+            "",
+            &[(
+                "KAFKA_OPTS",
+                "-Daws.accessKeyId=java -Daws.secretAccessKey=s3cret/java",
+            )],
+            "java eu-west-1",
+        ),
         ("awsProfileName=\"work\"", KEYS, "work us-east-2"),
-        ("awsProfileName=\"work\" awsAddDefaultProviders=\"false\" awsDebugCreds=true", &[], "work us-east-2"),
+        (
+            "awsProfileName=\"work\" awsAddDefaultProviders=\"false\" awsDebugCreds=true",
+            &[],
+            "work us-east-2",
+        ),
         ("awsProfileName=\"process\"", &[], "ASIA-process eu-west-1"),
     ];
     for (options, variables, who) in cases {
         for form in [IAM, OAUTH] {
-            assert_eq!(run_ok(user.list(form, options, variables)).await, "orders\n");
+            assert_eq!(
+                run_ok(user.list(form, options, variables)).await,
+                "orders\n"
+            );
             assert_eq!(user.msk.take(), [who], "{options} {variables:?}");
         }
     }
     assert_eq!(user.asked(), [""; 0]);
-    let debug = user.list(IAM, "awsDebugCreds=true", &[("KAFKA_LOG", "debug")]).output().await;
+    let debug = user
+        .list(IAM, "awsDebugCreds=true", &[("KAFKA_LOG", "debug")])
+        .output()
+        .await;
     let log = String::from_utf8_lossy(&debug.stderr);
-    assert!(log.contains("The identity of the credentials is arn:aws:iam::1:user/caller") && !log.contains("s3cret"), "{log}");
+    assert!(
+        log.contains("The identity of the credentials is arn:aws:iam::1:user/caller")
+            && !log.contains("s3cret"),
+        "{log}"
+    );
 }
 
 #[tokio::test]
@@ -111,16 +191,34 @@ async fn roles_are_assumed() {
         assert_eq!(user.asked(), asked);
     };
     let role = "awsRoleArn=\"arn:aws:iam::1:role/msk\"";
-    check(role, KEYS, "msk", &["variable us-east-1 Action=AssumeRole msk&RoleSessionName=aws-msk-iam-auth"]).await;
-    let all =
-        "awsRoleSessionName=p awsRoleExternalId=e awsStsRegion=\"us-west-2\" awsRoleAccessKeyId=own awsRoleSecretAccessKey=\"s3cret/own\"";
-    check(&format!("{role} {all}"), &[], "msk", &["own us-west-2 Action=AssumeRole msk&RoleSessionName=p&ExternalId=e"]).await;
+    check(
+        role,
+        KEYS,
+        "msk",
+        &["variable us-east-1 Action=AssumeRole msk&RoleSessionName=aws-msk-iam-auth"],
+    )
+    .await;
+    let all = "awsRoleSessionName=p awsRoleExternalId=e awsStsRegion=\"us-west-2\" \
+               awsRoleAccessKeyId=own awsRoleSecretAccessKey=\"s3cret/own\"";
+    check(
+        &format!("{role} {all}"),
+        &[],
+        "msk",
+        &["own us-west-2 Action=AssumeRole msk&RoleSessionName=p&ExternalId=e"],
+    )
+    .await;
     let chain = [
         "work eu-west-1 Action=AssumeRole first&RoleSessionName=ottla&ExternalId=x",
         "ASIA-first eu-west-1 Action=AssumeRole second&RoleSessionName=ottla",
     ];
     check("awsProfileName=second", &[], "second", &chain).await;
-    let pod = [("AWS_ROLE_ARN", "arn:aws:iam::1:role/pod"), ("AWS_WEB_IDENTITY_TOKEN_FILE", &user.write("token", "s3cret.jwt\n"))];
+    let pod = [
+        ("AWS_ROLE_ARN", "arn:aws:iam::1:role/pod"),
+        (
+            "AWS_WEB_IDENTITY_TOKEN_FILE",
+            &user.write("token", "s3cret.jwt\n"),
+        ),
+    ];
     check("", &pod, "pod", &[" Action=AssumeRoleWithWebIdentity pod&RoleSessionName=ottla&WebIdentityToken=s3cret.jwt"]).await;
 }
 
@@ -129,30 +227,108 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
     let user = User::new().await;
     user.process("ASIA-old", "2001-01-01T00:00:00Z");
     let (none, damaged) = ("/nonexistent", user.write("damaged", "[default]\n\ns3cret"));
-    let pasted = user.write("pasted", "[default]\nexport AWS_ACCESS_KEY_ID=\"id\"\nexport AWS_SECRET_ACCESS_KEY=\"s3cret\"");
+    let pasted = user.write(
+        "pasted",
+        "[default]\nexport AWS_ACCESS_KEY_ID=\"id\"\nexport AWS_SECRET_ACCESS_KEY=\"s3cret\"",
+    );
     let cases: [(_, &[(&str, &str)], _); 22] = [
-        ("awsProfileName=missing", KEYS, "there is no AWS profile \"missing\" in /"),
+        (
+            "awsProfileName=missing",
+            KEYS,
+            "there is no AWS profile \"missing\" in /",
+        ),
         ("awsProfileName=\"\"", KEYS, "awsProfileName is empty"),
         ("awsProfilName=work", KEYS, "did you mean awsProfileName?"),
-        ("awsProfileName=wrong", &[("AWS_REGION", "eu-west-1")], "Access denied"),
-        ("awsProfileName=failing", KEYS, "credential_process: \"sh\" failed with exit code 255: \"expired\""),
-        ("awsProfileName=process", KEYS, "printed credentials that expired"),
-        ("awsProfileName=sso", KEYS, "credential_process = aws configure export-credentials --format process --profile sso"),
-        ("awsProfileName=instance", KEYS, "the credential_source \"Ec2InstanceMetadata\" is not supported"),
+        (
+            "awsProfileName=wrong",
+            &[("AWS_REGION", "eu-west-1")],
+            "Access denied",
+        ),
+        (
+            "awsProfileName=failing",
+            KEYS,
+            "credential_process: \"sh\" failed with exit code 255: \"expired\"",
+        ),
+        (
+            "awsProfileName=process",
+            KEYS,
+            "printed credentials that expired",
+        ),
+        (
+            "awsProfileName=sso",
+            KEYS,
+            "credential_process = aws configure export-credentials --format process --profile sso",
+        ),
+        (
+            "awsProfileName=instance",
+            KEYS,
+            "the credential_source \"Ec2InstanceMetadata\" is not supported",
+        ),
         ("awsProfileName=mfa", KEYS, "mfa_serial is not supported"),
         ("awsProfileName=circle", KEYS, "forms a cycle"),
-        ("awsProfileName=work awsRoleArn=r", KEYS, "name two identities"),
-        ("awsProfileName=work awsAddDefaultProviders=true", KEYS, "falls back to another identity"),
-        ("awsRoleSessionName=s", KEYS, "awsRoleSessionName needs awsRoleArn"),
-        ("awsRoleArn=\"role/denied\"", KEYS, "403 Forbidden: \"AccessDenied\": \"You may not 'denied'\""),
-        ("awsMskRegionProvider=x", KEYS, "is not supported: set AWS_REGION"),
-        ("", &KEYS[..1], "only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set"),
-        ("", &[("AWS_PROFILE", "missing")], "there is no AWS profile \"missing\""),
-        ("", &[("AWS_SHARED_CREDENTIALS_FILE", &damaged)], "damaged: line 3 is neither"),
-        ("", &[("AWS_SHARED_CREDENTIALS_FILE", &pasted)], "its keys are written for a shell"),
-        ("", &[("AWS_SHARED_CREDENTIALS_FILE", none)], "there are no AWS credentials"),
-        ("", &[("AWS_SHARED_CREDENTIALS_FILE", none), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "x")], "the container role of"),
-        ("", &[("AWS_CONFIG_FILE", none)], "contains no AWS region: set AWS_REGION"),
+        (
+            "awsProfileName=work awsRoleArn=r",
+            KEYS,
+            "name two identities",
+        ),
+        (
+            "awsProfileName=work awsAddDefaultProviders=true",
+            KEYS,
+            "falls back to another identity",
+        ),
+        (
+            "awsRoleSessionName=s",
+            KEYS,
+            "awsRoleSessionName needs awsRoleArn",
+        ),
+        (
+            "awsRoleArn=\"role/denied\"",
+            KEYS,
+            "403 Forbidden: \"AccessDenied\": \"You may not 'denied'\"",
+        ),
+        (
+            "awsMskRegionProvider=x",
+            KEYS,
+            "is not supported: set AWS_REGION",
+        ),
+        (
+            "",
+            &KEYS[..1],
+            "only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set",
+        ),
+        (
+            "",
+            &[("AWS_PROFILE", "missing")],
+            "there is no AWS profile \"missing\"",
+        ),
+        (
+            "",
+            &[("AWS_SHARED_CREDENTIALS_FILE", &damaged)],
+            "damaged: line 3 is neither",
+        ),
+        (
+            "",
+            &[("AWS_SHARED_CREDENTIALS_FILE", &pasted)],
+            "its keys are written for a shell",
+        ),
+        (
+            "",
+            &[("AWS_SHARED_CREDENTIALS_FILE", none)],
+            "there are no AWS credentials",
+        ),
+        (
+            "",
+            &[
+                ("AWS_SHARED_CREDENTIALS_FILE", none),
+                ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "x"),
+            ],
+            "the container role of",
+        ),
+        (
+            "",
+            &[("AWS_CONFIG_FILE", none)],
+            "contains no AWS region: set AWS_REGION",
+        ),
     ];
     for (options, variables, said) in cases {
         assert_fails(user.list(IAM, options, variables), said).await;
@@ -164,12 +340,26 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
 async fn a_connection_logs_in_again_with_new_keys() {
     let mut user = User::new().await;
     let file = user.home.path().join(".aws/credentials");
-    let rotate = move || std::fs::write(&file, "[default]\naws_access_key_id=new\naws_secret_access_key=s3cret/new").expect("written");
+    let rotate = move || {
+        std::fs::write(
+            &file,
+            "[default]\naws_access_key_id=new\naws_secret_access_key=s3cret/new",
+        )
+        .expect("written")
+    };
     // With a 1 ms lifetime, each session expires before its first request.
     user.msk = Msk::start(1, rotate).await;
     assert_eq!(run_ok(user.list(IAM, "", &[])).await, "orders\n");
     assert_eq!(user.msk.take(), ["default eu-west-1", "new eu-west-1"]);
-    assert!(user.msk.broker.seen().iter().filter(|seen| seen.key == ApiKey::SaslAuthenticate && seen.connection == 0).count() > 1);
+    assert!(
+        user.msk
+            .broker
+            .seen()
+            .iter()
+            .filter(|seen| seen.key == ApiKey::SaslAuthenticate && seen.connection == 0)
+            .count()
+            > 1
+    );
 }
 
 #[test]
@@ -180,32 +370,66 @@ fn the_signer_gives_the_signatures_that_aws_publishes() {
         session_token: None,
         expires_at_ms: None,
     };
-    let signer = Signer { credentials: &credentials, region: "us-east-1", service: "service", now_ms: 1_440_938_160_999 };
+    let signer = Signer {
+        credentials: &credentials,
+        region: "us-east-1",
+        service: "service",
+        now_ms: 1_440_938_160_999,
+    };
     let request = |method, query: &[(&'static str, &str)]| SignedRequest {
         method,
         path: "/",
-        query: query.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
+        query: query
+            .iter()
+            .map(|(name, value)| (*name, (*value).to_owned()))
+            .collect(),
         headers: vec![("host", "example.amazonaws.com".to_owned())],
         body: b"",
     };
     // Cases from AWS's SigV4 suite: get-vanilla, post-vanilla and get-vanilla-query-order-key-case.
     let unordered = [("Param2", "value2"), ("Param1", "value1")];
     for (signed, signature) in [
-        (signer.sign(request("GET", &[])), "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"),
-        (signer.sign(request("POST", &[])), "5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b"),
-        (signer.sign(request("GET", &unordered)), "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500"),
-        (signer.presign(request("GET", &[]), 3600), "e93c787ed7f371d5c6b165c1b38ede9550f4dce4144713e844b25b7192d3865d"),
+        (
+            signer.sign(request("GET", &[])),
+            "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31",
+        ),
+        (
+            signer.sign(request("POST", &[])),
+            "5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b",
+        ),
+        (
+            signer.sign(request("GET", &unordered)),
+            "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500",
+        ),
+        (
+            signer.presign(request("GET", &[]), 3600),
+            "e93c787ed7f371d5c6b165c1b38ede9550f4dce4144713e844b25b7192d3865d",
+        ),
     ] {
-        assert!(signed.last().is_some_and(|(_, value)| value.ends_with(signature)), "{signed:?}");
+        assert!(
+            signed
+                .last()
+                .is_some_and(|(_, value)| value.ends_with(signature)),
+            "{signed:?}"
+        );
     }
 }
 
 #[test]
 fn regions_and_endpoints_have_the_names_that_aws_gives_them() {
     for (host, region) in [
-        ("b-1.us-west-2.x7a.c2.kafka.eu-central-1.amazonaws.com", Some("eu-central-1")),
-        ("boot-x.c1.kafka-serverless.US-GOV-WEST-1.amazonaws.com.", Some("us-gov-west-1")),
-        ("b-2.a.c3.kafka.cn-northwest-1.amazonaws.com.cn", Some("cn-northwest-1")),
+        (
+            "b-1.us-west-2.x7a.c2.kafka.eu-central-1.amazonaws.com",
+            Some("eu-central-1"),
+        ),
+        (
+            "boot-x.c1.kafka-serverless.US-GOV-WEST-1.amazonaws.com.",
+            Some("us-gov-west-1"),
+        ),
+        (
+            "b-2.a.c3.kafka.cn-northwest-1.amazonaws.com.cn",
+            Some("cn-northwest-1"),
+        ),
         ("my-broker-1.example.com", None),
     ] {
         assert_eq!(region_of_host(host).as_deref(), region);
@@ -213,7 +437,11 @@ fn regions_and_endpoints_have_the_names_that_aws_gives_them() {
     for (region, uses_fips, host) in [
         (None, false, "sts.amazonaws.com"),
         (Some("us-east-2"), true, "sts-fips.us-east-2.amazonaws.com"),
-        (Some("us-gov-west-1"), true, "sts.us-gov-west-1.amazonaws.com"),
+        (
+            Some("us-gov-west-1"),
+            true,
+            "sts.us-gov-west-1.amazonaws.com",
+        ),
         (Some("cn-north-1"), false, "sts.cn-north-1.amazonaws.com.cn"),
     ] {
         assert_eq!(sts_url(region, uses_fips), format!("https://{host}"));

@@ -22,24 +22,43 @@ pub(super) struct Issuer {
 impl Issuer {
     pub(super) fn start() -> Arc<Issuer> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let issuer = Arc::new(Issuer { url: format!("http://{}", listener.local_addr().expect("bound")), key: AtomicU8::new(1) });
+        let issuer = Arc::new(Issuer {
+            url: format!("http://{}", listener.local_addr().expect("bound")),
+            key: AtomicU8::new(1),
+        });
         let serving = Arc::clone(&issuer);
-        std::thread::spawn(move || listener.incoming().flatten().for_each(|socket| drop(serving.answer(&socket))));
+        std::thread::spawn(move || {
+            listener
+                .incoming()
+                .flatten()
+                .for_each(|socket| drop(serving.answer(&socket)))
+        });
         issuer
     }
 
     fn answer(&self, mut socket: &TcpStream) -> std::io::Result<usize> {
-        let head: String = BufReader::new(socket).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let head: String = BufReader::new(socket)
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.is_empty())
+            .collect();
         let key = self.key.load(Ordering::SeqCst);
         let (status, body) = if head.starts_with("GET /keys ") {
-            (200, json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": encode(key_pair(key).public_key())}]}))
+            (
+                200,
+                json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": encode(key_pair(key).public_key())}]}),
+            )
         } else if head.contains(&BASE64_STANDARD.encode(format!("orders:{SECRET}"))) {
             (200, json!({"access_token": token(key, "kafka", 3600)}))
         } else {
             (401, json!({"error": "invalid_client"}))
         };
         let body = body.to_string();
-        write!(socket, "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
+        write!(
+            socket,
+            "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        )?;
         // Closing a socket with unread bytes would reset the connection.
         socket.read_to_end(&mut Vec::new())
     }
@@ -72,28 +91,55 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 }
 
 pub(super) fn token(key: u8, audience: &str, seconds_left: i64) -> String {
-    let now = UNIX_EPOCH.elapsed().expect("a clock").as_secs().cast_signed();
-    sign_token(key, &json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left}))
+    let now = UNIX_EPOCH
+        .elapsed()
+        .expect("a clock")
+        .as_secs()
+        .cast_signed();
+    sign_token(
+        key,
+        &json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left}),
+    )
 }
 
 pub(super) fn sign_token(key: u8, claims: &Value) -> String {
-    let signed = [&json!({"alg": "EdDSA", "kid": key.to_string()}), claims].map(|part| encode(part.to_string())).join(".");
+    let signed = [&json!({"alg": "EdDSA", "kid": key.to_string()}), claims]
+        .map(|part| encode(part.to_string()))
+        .join(".");
     format!("{signed}.{}", encode(key_pair(key).sign(signed.as_bytes())))
 }
 
 pub(super) fn with_token_file(secured: &SecuredBroker, token: &str) -> String {
-    format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}", secured.write("token", token))
+    format!(
+        "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}",
+        secured.write("token", token)
+    )
 }
 
 #[tokio::test]
 async fn a_tool_acts_as_the_subject_of_its_token() {
     let issuer = Issuer::start();
     let secured = issuer.broker();
-    let create = async |id| secured.tool("SASL_SSL", &issuer.client(id), "kafka-topics --create --topic t").output().await;
+    let create = async |id| {
+        secured
+            .tool(
+                "SASL_SSL",
+                &issuer.client(id),
+                "kafka-topics --create --topic t",
+            )
+            .output()
+            .await
+    };
     let refused = String::from_utf8(create("stranger").await.stderr).expect("text");
-    assert!(refused.contains("401 Unauthorized: \"invalid_client\"") && refused.lines().count() == 1, "{refused}");
+    assert!(
+        refused.contains("401 Unauthorized: \"invalid_client\"") && refused.lines().count() == 1,
+        "{refused}"
+    );
     let created = create("orders").await;
-    assert!(created.status.success() && created.stderr.is_empty(), "{created:?}");
+    assert!(
+        created.status.success() && created.stderr.is_empty(),
+        "{created:?}"
+    );
 }
 
 #[tokio::test]
@@ -101,23 +147,58 @@ async fn the_log_says_what_is_wrong_with_a_token() {
     let secured = Issuer::start().broker();
     let unsigned = "sasl.mechanism=OAUTHBEARER\nsasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
                     required unsecuredLoginStringClaim_sub=orders;";
-    secured.refuses("SASL_SSL", unsigned, "invalid_token", "algorithm is \"none\"").await;
-    for (token, reason) in [(token(1, "mail", 3600), "audience is \"mail\""), (token(1, "kafka", -60), "the token of \"orders\" expired")] {
-        secured.refuses("SASL_SSL", &with_token_file(&secured, &token), "invalid_token", reason).await;
+    secured
+        .refuses(
+            "SASL_SSL",
+            unsigned,
+            "invalid_token",
+            "algorithm is \"none\"",
+        )
+        .await;
+    for (token, reason) in [
+        (token(1, "mail", 3600), "audience is \"mail\""),
+        (token(1, "kafka", -60), "the token of \"orders\" expired"),
+    ] {
+        secured
+            .refuses(
+                "SASL_SSL",
+                &with_token_file(&secured, &token),
+                "invalid_token",
+                reason,
+            )
+            .await;
     }
 }
 
 #[tokio::test]
 async fn any_audience_is_accepted_only_on_request() {
     let issuer = Issuer::start();
-    let keys =
-        format!("listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys", issuer.url);
-    let (allowed, of_mail) = (format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true"), token(1, "mail", 3600));
+    let keys = format!(
+        "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys",
+        issuer.url
+    );
+    let (allowed, of_mail) = (
+        format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true"),
+        token(1, "mail", 3600),
+    );
     let secured = SecuredBroker::start(&allowed);
-    secured.connect("SASL_SSL", &with_token_file(&secured, &of_mail)).await.expect("logs in");
-    for properties in [keys, format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka")] {
+    secured
+        .connect("SASL_SSL", &with_token_file(&secured, &of_mail))
+        .await
+        .expect("logs in");
+    for properties in [
+        keys,
+        format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka"),
+    ] {
         let secured = SecuredBroker::start(&properties);
-        secured.refuses("SASL_SSL", &with_token_file(&secured, &of_mail), "invalid_token", "audience is \"mail\"").await;
+        secured
+            .refuses(
+                "SASL_SSL",
+                &with_token_file(&secured, &of_mail),
+                "invalid_token",
+                "audience is \"mail\"",
+            )
+            .await;
     }
 }
 
@@ -132,7 +213,14 @@ async fn the_broker_picks_up_a_rotated_issuer_key() {
     while let Err(error) = secured.connect("SASL_SSL", &issuer.client("orders")).await {
         assert!(Instant::now() < end, "{error}");
     }
-    secured.refuses("SASL_SSL", &old, "invalid_token", "the key \"1\", which the JWKS does not have").await;
+    secured
+        .refuses(
+            "SASL_SSL",
+            &old,
+            "invalid_token",
+            "the key \"1\", which the JWKS does not have",
+        )
+        .await;
 }
 
 #[tokio::test]
@@ -145,11 +233,18 @@ async fn the_files_of_librdkafka_and_of_strimzis_handler_work() {
     );
     let strimzi = format!(
         "sasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler\n\
-             sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required oauth.client.id=\"orders\" \
-             oauth.client.secret=\"{SECRET}\" oauth.token.endpoint.uri=\"{url}\";"
+         sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
+         required oauth.client.id=\"orders\" oauth.client.secret=\"{SECRET}\" \
+         oauth.token.endpoint.uri=\"{url}\";"
     );
     for properties in [librdkafka, strimzi] {
-        let output = node.tool("SASL_SSL", &properties, "kafka-topics --list").output().await;
-        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+        let output = node
+            .tool("SASL_SSL", &properties, "kafka-topics --list")
+            .output()
+            .await;
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{output:?}"
+        );
     }
 }

@@ -13,14 +13,26 @@ use super::{assert_fails, run_ok};
 /// Starts a proxy that requires authentication and connects every tunnel to `target`.
 fn proxy(target: String) -> MockHttpServer {
     MockHttpServer::serve(move |asked, mut client| {
-        if asked.header("proxy-authorization") != format!("Basic {}", BASE64_STANDARD.encode("ann:s3cret@")) {
+        if asked.header("proxy-authorization")
+            != format!("Basic {}", BASE64_STANDARD.encode("ann:s3cret@"))
+        {
             return drop(client.write_all(b"HTTP/1.1 407 Who\r\n\r\n"));
         }
         let server = TcpStream::connect(&target).expect("connects");
-        client.write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n").expect("written");
+        client
+            .write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n")
+            .expect("written");
         for (from, to) in [(&client, &server), (&server, &client)] {
-            let (mut from, mut to) = (from.try_clone().expect("a socket"), to.try_clone().expect("a socket"));
-            std::thread::spawn(move || (std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Write)));
+            let (mut from, mut to) = (
+                from.try_clone().expect("a socket"),
+                to.try_clone().expect("a socket"),
+            );
+            std::thread::spawn(move || {
+                (
+                    std::io::copy(&mut from, &mut to),
+                    to.shutdown(Shutdown::Write),
+                )
+            });
         }
     })
 }
@@ -30,37 +42,88 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
     let issuer = Issuer::start();
     let (node, address) = (issuer.broker(), issuer.url.trim_start_matches("http://"));
     // The broker's TLS listener acts as an untrusted server.
-    let (to_stranger, proxy) = (proxy(node.address("SSL").to_string()), proxy(address.to_owned()));
+    let (to_stranger, proxy) = (
+        proxy(node.address("SSL").to_string()),
+        proxy(address.to_owned()),
+    );
     // Nothing listens there, so the port refuses connections, as a firewall would.
     let closed = test_support::ports::free_address().to_string();
     let list_at = |url: &str| {
-        let properties = issuer.client("orders").replace(&issuer.url, url) + "\nsasl.login.retry.backoff.max.ms=0";
+        let properties = issuer.client("orders").replace(&issuer.url, url)
+            + "\nsasl.login.retry.backoff.max.ms=0";
         node.tool("SASL_SSL", &properties, "kafka-topics --list")
     };
     let list = |at: &str| list_at(&format!("http://{at}"));
-    let by_variable = |url: &str| list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", url).variable("NO_PROXY", "<-loopback>");
-    let tunnels = || proxy.take().into_iter().map(|asked| asked.line).collect::<Vec<_>>();
+    let by_variable = |url: &str| {
+        list_at(&format!("https://{closed}"))
+            .variable("HTTPS_PROXY", url)
+            .variable("NO_PROXY", "<-loopback>")
+    };
+    let tunnels = || {
+        proxy
+            .take()
+            .into_iter()
+            .map(|asked| asked.line)
+            .collect::<Vec<_>>()
+    };
     let url = format!("http://ann:s3cret%40@{}/", proxy.address);
 
     // This hint comes from the TLS handshake, so it proves that the tunnel was established.
-    assert_fails(by_variable(&url.replace(&proxy.address, &to_stranger.address)), "ssl.* options for this URL").await;
-    assert_fails(by_variable(&proxy.address), "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user").await;
+    assert_fails(
+        by_variable(&url.replace(&proxy.address, &to_stranger.address)),
+        "ssl.* options for this URL",
+    )
+    .await;
+    assert_fails(
+        by_variable(&proxy.address),
+        "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user",
+    )
+    .await;
     assert_eq!(tunnels()[0], format!("CONNECT {closed}"));
-    assert_fails(by_variable("socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
-    assert_fails(list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url), "refused").await;
-    assert_fails(by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
+    assert_fails(
+        by_variable("socks5://s3cret@127.0.0.1:0"),
+        "SOCKS and TLS to a proxy are not supported",
+    )
+    .await;
+    assert_fails(
+        list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url),
+        "refused",
+    )
+    .await;
+    assert_fails(
+        by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"),
+        "refused",
+    )
+    .await;
     // Proxy variables must never cause a secret to be sent through a proxy without TLS.
-    assert_fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused")
-        .await;
+    assert_fails(
+        list(&closed)
+            .variable("HTTP_PROXY", &url)
+            .variable("HTTPS_PROXY", &url)
+            .variable("NO_PROXY", "<-loopback>"),
+        "refused",
+    )
+    .await;
 
-    let options = format!("-Dhttp.proxyHost={} -Dhttp.proxyUser=ann", proxy.address.replace(':', " -Dhttp.proxyPort="));
+    let options = format!(
+        "-Dhttp.proxyHost={} -Dhttp.proxyUser=ann",
+        proxy.address.replace(':', " -Dhttp.proxyPort=")
+    );
     run_ok(list(address).variable("KAFKA_OPTS", &options)).await;
     assert_eq!(tunnels(), [""; 0]);
-    run_ok(list(&closed).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="))).await;
+    run_ok(list(&closed).variable(
+        "KAFKA_OPTS",
+        &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="),
+    ))
+    .await;
     assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
     // With Java's options the proxy is tried first, then a direct connection if it refuses.
     for password in ["s3cret@", "wrong"] {
-        run_ok(list(address).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="))).await;
+        run_ok(list(address).variable(
+            "KAFKA_OPTS",
+            &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="),
+        ))
+        .await;
         assert_eq!(tunnels(), [format!("CONNECT {address}")]);
     }
 }
@@ -68,12 +131,31 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
 #[test]
 fn no_proxy_names_domains_addresses_and_networks() {
     let list = "corp.example, .in.example,*.star.example,port.example:8443,10.0.0.0/8,192.0.2.7,[2001:db8::1],fd00::/8";
-    let exempt = ["corp.example", "A.Corp.Example.", "in.example", "a.star.example", "10.9.8.7", "192.0.2.7", "2001:db8::1", "fd12::1"];
+    let exempt = [
+        "corp.example",
+        "A.Corp.Example.",
+        "in.example",
+        "a.star.example",
+        "10.9.8.7",
+        "192.0.2.7",
+        "2001:db8::1",
+        "fd12::1",
+    ];
     for host in exempt.into_iter().chain(["localhost", "127.0.0.2", "::1"]) {
         assert!(is_no_proxy_host(list, host, 443), "{host}");
     }
-    for host in ["mycorp.example", "corp.example.org", "port.example", "11.0.0.1", "192.0.2.6", "2001:db8::2"] {
-        assert!(!is_no_proxy_host(list, host, 443) && is_no_proxy_host("*", host, 443), "{host}");
+    for host in [
+        "mycorp.example",
+        "corp.example.org",
+        "port.example",
+        "11.0.0.1",
+        "192.0.2.6",
+        "2001:db8::2",
+    ] {
+        assert!(
+            !is_no_proxy_host(list, host, 443) && is_no_proxy_host("*", host, 443),
+            "{host}"
+        );
     }
     assert!(is_no_proxy_host(list, "port.example", 8443));
 }

@@ -11,7 +11,8 @@ const BOB: &str = "sasl.mechanism=PLAIN\nsasl.username=bob\nsasl.password=s3cret
 fn login(token: &Value) -> String {
     format!(
         "sasl.mechanism=SCRAM-SHA-256\n\
-         sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username={} password={} tokenauth=true;",
+         sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
+         username={} password={} tokenauth=true;",
         token[0]["tokenId"], token[0]["hmac"]
     )
 }
@@ -23,7 +24,14 @@ fn hmac(token: &Value) -> &str {
 impl SecuredBroker {
     async fn tokens(&self, login: &str, words: &str) -> Result<Value, String> {
         let protocol = if login.is_empty() { "SSL" } else { "SASL_SSL" };
-        let output = self.tool(protocol, login, &format!("kafka-delegation-tokens {words} --output json")).output().await;
+        let output = self
+            .tool(
+                protocol,
+                login,
+                &format!("kafka-delegation-tokens {words} --output json"),
+            )
+            .output()
+            .await;
         if output.status.success() {
             Ok(serde_json::from_slice(&output.stdout).expect("JSON"))
         } else {
@@ -37,7 +45,14 @@ impl SecuredBroker {
     }
 
     async fn allow(&self, words: &str) {
-        let output = self.tool("PLAINTEXT", "", &format!("kafka-acls --add --allow-principal {words}")).output().await;
+        let output = self
+            .tool(
+                "PLAINTEXT",
+                "",
+                &format!("kafka-acls --add --allow-principal {words}"),
+            )
+            .output()
+            .await;
         assert!(output.status.success(), "{output:?}");
     }
 }
@@ -45,28 +60,54 @@ impl SecuredBroker {
 #[tokio::test]
 async fn a_token_logs_in_after_a_restart_and_until_it_is_expired() {
     let secured = SecuredBroker::start(KEY);
-    let token = secured.tokens(ALICE, "--create --renewer-principal User:bob").await.expect("created");
+    let token = secured
+        .tokens(ALICE, "--create --renewer-principal User:bob")
+        .await
+        .expect("created");
     let secured = secured.restart();
     assert_eq!(secured.tokens(BOB, "--describe").await, Ok(token.clone()));
-    secured.connect("SASL_PLAINTEXT", &login(&token)).await.expect("logs in");
+    secured
+        .connect("SASL_PLAINTEXT", &login(&token))
+        .await
+        .expect("logs in");
 
     let renew = format!("--renew --renew-time-period -1 --hmac {}", hmac(&token));
     let expire = format!("--expire --expiry-time-period -1 --hmac {}", hmac(&token));
     for words in ["--create", "--describe", &renew, &expire] {
-        secured.tokens_fail(&login(&token), words, "requests are not allowed").await;
-        secured.tokens_fail("", words, "requests are not allowed").await;
+        secured
+            .tokens_fail(&login(&token), words, "requests are not allowed")
+            .await;
+        secured
+            .tokens_fail("", words, "requests are not allowed")
+            .await;
     }
     secured.tokens(BOB, &renew).await.expect("renewed");
     secured.tokens(ALICE, &expire).await.expect("expired");
-    secured.refuses("SASL_SSL", &login(&token), "invalid credentials", "unknown delegation token").await;
-    assert!(!std::fs::read_to_string(secured.dir.path().join("log")).expect("the log").contains(hmac(&token)));
+    secured
+        .refuses(
+            "SASL_SSL",
+            &login(&token),
+            "invalid credentials",
+            "unknown delegation token",
+        )
+        .await;
+    assert!(
+        !std::fs::read_to_string(secured.dir.path().join("log"))
+            .expect("the log")
+            .contains(hmac(&token))
+    );
 }
 
 #[tokio::test]
 async fn the_controller_removes_expired_tokens() {
-    let secured = SecuredBroker::start(&format!("{KEY}\ndelegation.token.expiry.check.interval.ms=10"));
+    let secured = SecuredBroker::start(&format!(
+        "{KEY}\ndelegation.token.expiry.check.interval.ms=10"
+    ));
     let lasting = secured.tokens(ALICE, "--create").await.expect("created");
-    secured.tokens(ALICE, "--create --max-life-time-period 1").await.expect("created");
+    secured
+        .tokens(ALICE, "--create --max-life-time-period 1")
+        .await
+        .expect("created");
     secured.logged("removed expired delegation tokens");
     assert_eq!(secured.tokens(ALICE, "--describe").await, Ok(lasting));
 }
@@ -74,7 +115,11 @@ async fn the_controller_removes_expired_tokens() {
 #[tokio::test]
 async fn there_are_no_tokens_without_a_key() {
     let secured = SecuredBroker::start("");
-    for words in ["--create", "--describe", "--renew --renew-time-period -1 --hmac aGk="] {
+    for words in [
+        "--create",
+        "--describe",
+        "--renew --renew-time-period -1 --hmac aGk=",
+    ] {
         secured.tokens_fail(ALICE, words, "not enabled").await;
     }
 }
@@ -85,22 +130,65 @@ async fn acls_guard_the_tokens_of_others() {
         "{KEY}\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS"
     ));
     let own = secured.tokens(ALICE, "--create").await.expect("created");
-    secured.tokens_fail(ALICE, "--create --renewer-principal Group:g", "not supported").await;
-    secured.tokens_fail(ALICE, "--create --owner-principal User:carol", "authorization failed").await;
-    secured.allow("User:alice --operation CreateTokens --user-principal User:carol").await;
-    let carols = secured.tokens(ALICE, "--create --owner-principal User:carol").await.expect("created");
-    assert_eq!(secured.tokens(ALICE, "--describe --owner-principal User:carol").await, Ok(carols.clone()));
+    secured
+        .tokens_fail(
+            ALICE,
+            "--create --renewer-principal Group:g",
+            "not supported",
+        )
+        .await;
+    secured
+        .tokens_fail(
+            ALICE,
+            "--create --owner-principal User:carol",
+            "authorization failed",
+        )
+        .await;
+    secured
+        .allow("User:alice --operation CreateTokens --user-principal User:carol")
+        .await;
+    let carols = secured
+        .tokens(ALICE, "--create --owner-principal User:carol")
+        .await
+        .expect("created");
+    assert_eq!(
+        secured
+            .tokens(ALICE, "--describe --owner-principal User:carol")
+            .await,
+        Ok(carols.clone())
+    );
 
     assert_eq!(secured.tokens(BOB, "--describe").await, Ok(json!([])));
-    secured.allow(&format!("User:bob --operation Describe --delegation-token {}", own[0]["tokenId"].as_str().expect("an id"))).await;
+    secured
+        .allow(&format!(
+            "User:bob --operation Describe --delegation-token {}",
+            own[0]["tokenId"].as_str().expect("an id")
+        ))
+        .await;
     assert_eq!(secured.tokens(BOB, "--describe").await, Ok(own.clone()));
-    secured.allow("User:bob --operation DescribeTokens --user-principal User:carol").await;
-    assert_eq!(secured.tokens(BOB, "--describe --owner-principal User:carol").await, Ok(carols.clone()));
+    secured
+        .allow("User:bob --operation DescribeTokens --user-principal User:carol")
+        .await;
+    assert_eq!(
+        secured
+            .tokens(BOB, "--describe --owner-principal User:carol")
+            .await,
+        Ok(carols.clone())
+    );
 
     // A token has its owner's permissions, not its creator's.
-    secured.allow("User:carol --operation Create --cluster").await;
+    secured
+        .allow("User:carol --operation Create --cluster")
+        .await;
     for (token, may) in [(own, false), (carols, true)] {
-        let output = secured.tool("SASL_SSL", &login(&token), "kafka-topics --create --topic t").output().await;
+        let output = secured
+            .tool(
+                "SASL_SSL",
+                &login(&token),
+                "kafka-topics --create --topic t",
+            )
+            .output()
+            .await;
         assert_eq!(output.status.success(), may, "{output:?}");
     }
 }

@@ -40,22 +40,50 @@ impl Node {
     fn start_with_command(mut command: Command, with: &str, more: &[&str]) -> Node {
         let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address());
         let file = |name: &str| std::fs::File::create(dir.path().join(name)).expect("a file");
-        command.args(["serve", "--listen", "127.0.0.1:0", "--with", with, "--data"]).arg(dir.path().join("data")).args(more);
+        command
+            .args(["serve", "--listen", "127.0.0.1:0", "--with", with, "--data"])
+            .arg(dir.path().join("data"))
+            .args(more);
         if !more.contains(&"--nodes") {
             command.args(["--override", &format!("metrics.listener={metrics}")]);
         }
-        command.env("KAFKA_LOG", "info").env("XDG_STATE_HOME", dir.path()).env("TMPDIR", dir.path());
-        let process = Process::spawn(command.stdin(Stdio::piped()).stdout(file("out")).stderr(file("log")));
-        let mut node = Node { process, dir, urls: BTreeMap::new() };
-        let wanted = 1 + if with == "all" { SERVICES.len() } else { with.split(',').count() };
+        command
+            .env("KAFKA_LOG", "info")
+            .env("XDG_STATE_HOME", dir.path())
+            .env("TMPDIR", dir.path());
+        let process = Process::spawn(
+            command
+                .stdin(Stdio::piped())
+                .stdout(file("out"))
+                .stderr(file("log")),
+        );
+        let mut node = Node {
+            process,
+            dir,
+            urls: BTreeMap::new(),
+        };
+        let wanted = 1 + if with == "all" {
+            SERVICES.len()
+        } else {
+            with.split(',').count()
+        };
         node.urls = eventually("all are ready", || {
-            assert!(node.process.try_wait().expect("a state").is_none(), "{}", node.log());
+            assert!(
+                node.process.try_wait().expect("a state").is_none(),
+                "{}",
+                node.log()
+            );
             let text = node.read("out");
-            let lines = text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')?.split_once(" ready on "));
-            let urls: BTreeMap<_, _> = lines.map(|(name, rest)| (name.to_owned(), rest.split(' ').next().unwrap().to_owned())).collect();
+            let lines = text
+                .split_inclusive('\n')
+                .filter_map(|line| line.strip_suffix('\n')?.split_once(" ready on "));
+            let urls: BTreeMap<_, _> = lines
+                .map(|(name, rest)| (name.to_owned(), rest.split(' ').next().unwrap().to_owned()))
+                .collect();
             (urls.len() == wanted).then_some(urls)
         });
-        node.urls.insert("metrics".to_owned(), format!("http://{metrics}"));
+        node.urls
+            .insert("metrics".to_owned(), format!("http://{metrics}"));
         node
     }
 
@@ -72,7 +100,12 @@ impl Node {
     }
 
     fn logs(&self, parts: &[&str]) {
-        eventually(format!("the log has {parts:?}"), || self.log().lines().find(|line| parts.iter().all(|it| line.contains(it))).map(drop));
+        eventually(format!("the log has {parts:?}"), || {
+            self.log()
+                .lines()
+                .find(|line| parts.iter().all(|it| line.contains(it)))
+                .map(drop)
+        });
     }
 
     fn address(&self, name: &str) -> &str {
@@ -81,27 +114,52 @@ impl Node {
 
     fn tool(&self, words: &[&str]) -> Output {
         let mut command = program("ottla");
-        command.args(words).args(["--bootstrap-server", &self.urls["ottla"]]).env("HOME", self.dir.path()).env_remove("KAFKA_CLI_COMPAT");
+        command
+            .args(words)
+            .args(["--bootstrap-server", &self.urls["ottla"]])
+            .env("HOME", self.dir.path())
+            .env_remove("KAFKA_CLI_COMPAT");
         command.stdin(Stdio::null()).output().expect("it runs")
     }
 
     /// Sends `METHOD PATH [BODY]` and header lines without TLS. Returns status and raw response.
     fn ask(&self, name: &str, request: &str, headers: &[&str]) -> Option<(u16, String)> {
         let (mut parts, address) = (request.splitn(3, ' '), self.address(name));
-        let (method, path, body) = (parts.next()?, parts.next()?, parts.next().unwrap_or_default());
+        let (method, path, body) = (
+            parts.next()?,
+            parts.next()?,
+            parts.next().unwrap_or_default(),
+        );
         let has = |name: &str| headers.iter().any(|line| line.starts_with(name));
-        let usual = [format!("Host: {address}"), format!("Content-Length: {}", body.len()), "Content-Type: application/json".to_owned()];
-        let usual = usual.iter().map(String::as_str).filter(|line| !has(line.split(' ').next().unwrap()));
-        let head: String = usual.chain(headers.iter().copied()).map(|line| format!("{line}\r\n")).collect();
+        let usual = [
+            format!("Host: {address}"),
+            format!("Content-Length: {}", body.len()),
+            "Content-Type: application/json".to_owned(),
+        ];
+        let usual = usual
+            .iter()
+            .map(String::as_str)
+            .filter(|line| !has(line.split(' ').next().unwrap()));
+        let head: String = usual
+            .chain(headers.iter().copied())
+            .map(|line| format!("{line}\r\n"))
+            .collect();
         let (mut stream, mut response) = (TcpStream::connect(address).ok()?, String::new());
         stream.set_read_timeout(Some(TIMEOUT)).ok()?;
-        stream.write_all(format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n{head}\r\n{body}").as_bytes()).ok()?;
+        stream
+            .write_all(
+                format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n{head}\r\n{body}")
+                    .as_bytes(),
+            )
+            .ok()?;
         let _ = stream.read_to_string(&mut response);
         Some((response.split(' ').nth(1)?.parse().ok()?, response))
     }
 
     fn status(&self, name: &str, request: &str, headers: &[&str]) -> u16 {
-        self.ask(name, request, headers).unwrap_or_else(|| panic!("{name} does not answer {request}")).0
+        self.ask(name, request, headers)
+            .unwrap_or_else(|| panic!("{name} does not answer {request}"))
+            .0
     }
 }
 

@@ -26,13 +26,25 @@ struct Team {
 impl Team {
     /// Runs the page until alice has been added.
     fn start() -> Team {
-        let (dir, addresses) = (tempfile::tempdir().expect("a directory"), PORTS.map(|_| free_address().to_string()));
+        let (dir, addresses) = (
+            tempfile::tempdir().expect("a directory"),
+            PORTS.map(|_| free_address().to_string()),
+        );
         let mut page = include_str!("../../../docs/security/team.md").replace("/srv/", "");
         for (port, address) in PORTS.iter().zip(&addresses) {
             page = page.replace(&format!("kafka.example.com:{port}"), address);
         }
-        let steps = page.split("```").filter_map(|block| block.strip_prefix("sh\n")).map(str::to_owned).collect();
-        let mut team = Team { node: None, dir, addresses, steps };
+        let steps = page
+            .split("```")
+            .filter_map(|block| block.strip_prefix("sh\n"))
+            .map(str::to_owned)
+            .collect();
+        let mut team = Team {
+            node: None,
+            dir,
+            addresses,
+            steps,
+        };
         team.restart();
         team.ok(&team.steps[1]);
         team
@@ -42,12 +54,26 @@ impl Team {
         if let Some(mut node) = self.node.take() {
             assert_eq!(node.end(rustix::process::Signal::TERM), Some(0));
         }
-        self.node = Some(Process::start(&mut self.shell(&format!("exec 2>>log {}", self.steps[0])), "ui ready on").0);
+        self.node = Some(
+            Process::start(
+                &mut self.shell(&format!("exec 2>>log {}", self.steps[0])),
+                "ui ready on",
+            )
+            .0,
+        );
     }
 
     fn shell(&self, script: &str) -> Command {
-        let (mut command, path) = (Command::new("sh"), format!("{}:/usr/bin:/bin", programs::directory().display()));
-        command.args(["-ec", script]).current_dir(&self.dir).env_clear().env("HOME", self.dir.path()).env("PATH", path);
+        let (mut command, path) = (
+            Command::new("sh"),
+            format!("{}:/usr/bin:/bin", programs::directory().display()),
+        );
+        command
+            .args(["-ec", script])
+            .current_dir(&self.dir)
+            .env_clear()
+            .env("HOME", self.dir.path())
+            .env("PATH", path);
         command
     }
 
@@ -57,11 +83,16 @@ impl Team {
 
     fn fails(&self, script: &str, cause: &str) {
         let output = self.shell(script).output().expect("it runs");
-        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause), "{script}: {output:?}");
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause),
+            "{script}: {output:?}"
+        );
     }
 
     fn password_in(&self, file: &str) -> String {
-        self.ok(&self.steps[3].replace("alice.properties", file)).trim().to_owned()
+        self.ok(&self.steps[3].replace("alice.properties", file))
+            .trim()
+            .to_owned()
     }
 
     /// Returns how many of the five ports accept the password.
@@ -70,19 +101,51 @@ impl Team {
             "(grep -v ^sasl alice.properties; printf 'sasl.%s\\n' mechanism=PLAIN username={user} password={password}) > plain
              ottla topics --command-config plain"
         );
-        let tls = ClientTls::new(&[("ssl.ca.pem", self.ok("cat certs/server/ca.pem"))].into_iter().collect()).expect("valid");
+        let tls = ClientTls::new(
+            &[("ssl.ca.pem", self.ok("cat certs/server/ca.pem"))]
+                .into_iter()
+                .collect(),
+        )
+        .expect("valid");
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let client = HttpClient::new(Some(Arc::new(tls)), Limits::default());
         let login = serde_json::json!({"user": user, "password": password}).to_string();
-        let requests =
-            [("GET", "subjects", ""), ("GET", "connector-plugins", ""), ("GET", "info", ""), ("POST", "api/login", login.as_str())];
-        let accepted = self.addresses[1..].iter().zip(requests).filter(|(address, (method, path, body))| {
-            let request = hyper::Request::builder().method(*method).uri(format!("https://{address}/{path}"));
-            let request = request.header("authorization", basic_auth_header(&format!("{user}:{password}")));
-            let request = request.header("content-type", "application/json").body(body.to_string().into()).expect("valid");
-            runtime.block_on(client.send(request)).expect("a response").status().is_success()
-        });
-        accepted.count() + usize::from(self.shell(&script).output().expect("it runs").status.success())
+        let requests = [
+            ("GET", "subjects", ""),
+            ("GET", "connector-plugins", ""),
+            ("GET", "info", ""),
+            ("POST", "api/login", login.as_str()),
+        ];
+        let accepted =
+            self.addresses[1..]
+                .iter()
+                .zip(requests)
+                .filter(|(address, (method, path, body))| {
+                    let request = hyper::Request::builder()
+                        .method(*method)
+                        .uri(format!("https://{address}/{path}"));
+                    let request = request.header(
+                        "authorization",
+                        basic_auth_header(&format!("{user}:{password}")),
+                    );
+                    let request = request
+                        .header("content-type", "application/json")
+                        .body(body.to_string().into())
+                        .expect("valid");
+                    runtime
+                        .block_on(client.send(request))
+                        .expect("a response")
+                        .status()
+                        .is_success()
+                });
+        accepted.count()
+            + usize::from(
+                self.shell(&script)
+                    .output()
+                    .expect("it runs")
+                    .status
+                    .success(),
+            )
     }
 }
 
@@ -96,14 +159,34 @@ fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
     team.ok("ottla profile create safe --command-config alice.properties --read-only");
     team.fails("ottla sql 'DROP STREAM orders' --profile safe", "read-only");
     // Another URL gets neither the profile's CA nor its password.
-    team.fails(&format!("ottla connect status --url https://{} --ca certs/server/ca.pem", team.addresses[1]), "needs a login");
+    team.fails(
+        &format!(
+            "ottla connect status --url https://{} --ca certs/server/ca.pem",
+            team.addresses[1]
+        ),
+        "needs a login",
+    );
     // Streams rejects unknown keys, but not the URLs in a client file.
-    let server = format!("exec ottla sql server --port 0 -b {} --command-config certs/users/admin/client.properties", team.addresses[0]);
-    drop(Process::start(&mut team.shell(&(server + " --override ksql.service.id=other")), "ready on"));
+    let server = format!(
+        "exec ottla sql server --port 0 -b {} --command-config certs/users/admin/client.properties",
+        team.addresses[0]
+    );
+    drop(Process::start(
+        &mut team.shell(&(server + " --override ksql.service.id=other")),
+        "ready on",
+    ));
     team.ok(&team.steps[4]);
-    wait_until("the old password is rejected", || team.open_ports("alice", &password) == 0);
-    assert_eq!(team.open_ports("alice", &team.password_in("alice-new.properties")), 0);
-    assert_eq!(team.ok("ottla users --profile admin; ottla acls --profile admin"), "admin\n");
+    wait_until("the old password is rejected", || {
+        team.open_ports("alice", &password) == 0
+    });
+    assert_eq!(
+        team.open_ports("alice", &team.password_in("alice-new.properties")),
+        0
+    );
+    assert_eq!(
+        team.ok("ottla users --profile admin; ottla acls --profile admin"),
+        "admin\n"
+    );
 }
 
 #[test]
@@ -111,26 +194,57 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
     let mut team = Team::start();
     team.ok("ottla certificates certs --user bob --user alice");
     team.restart();
-    let [admin, bob, alice] = ["admin", "bob", "alice"].map(|user| team.password_in(&format!("certs/users/{user}/client.properties")));
+    let [admin, bob, alice] = ["admin", "bob", "alice"]
+        .map(|user| team.password_in(&format!("certs/users/{user}/client.properties")));
     // Alice has two passwords, like a user of an earlier release.
     let second = team.password_in("alice.properties");
-    let old = [("admin", admin), ("bob", bob), ("alice", alice), ("alice", second)];
-    assert_eq!(old.each_ref().map(|(user, password)| team.open_ports(user, password)), [5; 4]);
+    let old = [
+        ("admin", admin),
+        ("bob", bob),
+        ("alice", alice),
+        ("alice", second),
+    ];
+    assert_eq!(
+        old.each_ref()
+            .map(|(user, password)| team.open_ports(user, password)),
+        [5; 4]
+    );
     team.fails("ottla users remove admin", "last super user");
     team.fails("ottla users add ottla-node", "reserved");
-    team.fails("ottla users password admin --file missing/file", "cannot write");
-    team.ok("ottla users remove bob; kafka-configs --alter --user alice --add-config 'SCRAM-SHA-256=[password=new]'");
-    assert!(team.ok("ottla users password admin --file new.properties 2>&1").contains("still has the old password"));
-    wait_until("the old password is rejected", || team.open_ports("admin", &old[0].1) == 0);
+    team.fails(
+        "ottla users password admin --file missing/file",
+        "cannot write",
+    );
+    team.ok(
+        "ottla users remove bob; kafka-configs --alter --user alice --add-config \
+         'SCRAM-SHA-256=[password=new]'",
+    );
+    assert!(
+        team.ok("ottla users password admin --file new.properties 2>&1")
+            .contains("still has the old password")
+    );
+    wait_until("the old password is rejected", || {
+        team.open_ports("admin", &old[0].1) == 0
+    });
     // The services still reach the broker and each other.
-    assert!(team.ok(&team.steps[2].replace("alice.properties", "new.properties")).contains("lamp"));
+    assert!(
+        team.ok(&team.steps[2].replace("alice.properties", "new.properties"))
+            .contains("lamp")
+    );
     team.restart();
-    assert_eq!(old.each_ref().map(|(user, password)| team.open_ports(user, password)), [0; 4]);
+    assert_eq!(
+        old.each_ref()
+            .map(|(user, password)| team.open_ports(user, password)),
+        [0; 4]
+    );
     assert_eq!(team.open_ports("alice", "new"), 5);
 
     team.ok("ottla certificates certs --revoke admin --revoke alice");
     team.restart();
-    assert_eq!(team.open_ports("admin", &team.password_in("new.properties")), 0);
+    assert_eq!(
+        team.open_ports("admin", &team.password_in("new.properties")),
+        0
+    );
     assert_eq!(team.ok("ottla profile use admin; ottla users"), "admin\n");
     let leaked = team.password_in("certs/users/admin/client.properties");
     team.ok("rm -r certs");
@@ -146,10 +260,19 @@ fn changing_one_mechanism_never_drops_the_other_silently() {
     alter("--add-config 'SCRAM-SHA-256=[iterations=8192,password=old]'");
     alter("--add-config 'SCRAM-SHA-512=[password=new]'");
     let described = team.ok("kafka-configs --describe --user app");
-    assert!(described.contains("SCRAM-SHA-256=iterations=8192") && described.contains("SCRAM-SHA-512"), "{described}");
-    assert_eq!(["old", "new"].map(|password| team.open_ports("app", password)), [0, 5]);
+    assert!(
+        described.contains("SCRAM-SHA-256=iterations=8192") && described.contains("SCRAM-SHA-512"),
+        "{described}"
+    );
+    assert_eq!(
+        ["old", "new"].map(|password| team.open_ports("app", password)),
+        [0, 5]
+    );
     assert!(alter("--delete-config SCRAM-SHA-256").contains("deletes SCRAM-SHA-512 too"));
-    team.fails("kafka-configs --alter --user alice --delete-config SCRAM-SHA-256", "does not exist");
+    team.fails(
+        "kafka-configs --alter --user alice --delete-config SCRAM-SHA-256",
+        "does not exist",
+    );
     assert_eq!(team.ok("ottla users"), "admin\nalice\n");
 }
 
@@ -157,8 +280,17 @@ fn changing_one_mechanism_never_drops_the_other_silently() {
 fn the_node_prints_how_to_recover_a_lost_admin_password() {
     let mut team = Team::start();
     team.ok("ottla users password admin");
-    assert_eq!(team.node.take().expect("a node").end(rustix::process::Signal::TERM), Some(0));
-    let (node, _) = Process::start(&mut team.shell(&format!("exec 2>>log {}", team.steps[0])), "admin no longer has");
+    assert_eq!(
+        team.node
+            .take()
+            .expect("a node")
+            .end(rustix::process::Signal::TERM),
+        Some(0)
+    );
+    let (node, _) = Process::start(
+        &mut team.shell(&format!("exec 2>>log {}", team.steps[0])),
+        "admin no longer has",
+    );
     let line = node.line_with("admin no longer has").expect("a line");
     team.node = Some(node);
     team.ok(line.split_once("restart: ").expect("a command").1);
@@ -181,13 +313,32 @@ fn the_documented_acls_suffice_for_each_task() {
         echo '{"item": "lamp"}' | ottla produce orders --create --value-schema order.proto --profile producer
         printf '%s\n' name=ARCHIVE connector.class=FileStreamSink topics=idle file=/dev/null > sink.properties
         ottla connect create sink.properties"#);
-    assert!(team.ok("ottla sql 'SELECT item FROM orders' --profile analyst").contains("lamp"));
+    assert!(
+        team.ok("ottla sql 'SELECT item FROM orders' --profile analyst")
+            .contains("lamp")
+    );
     team.fails("echo x | ottla produce orders --profile analyst", "uthoriz");
-    eventually("the connector runs", || team.ok("ottla connect status").contains("RUNNING").then_some(()));
-    for command in ["connect status", "connect status ARCHIVE", "sql 'SHOW SINK CONNECTORS'", "sql 'DESCRIBE CONNECTOR ARCHIVE'"] {
-        assert!(team.ok(&format!("ottla {command} --profile oncall")).contains("RUNNING"), "{command}");
+    eventually("the connector runs", || {
+        team.ok("ottla connect status")
+            .contains("RUNNING")
+            .then_some(())
+    });
+    for command in [
+        "connect status",
+        "connect status ARCHIVE",
+        "sql 'SHOW SINK CONNECTORS'",
+        "sql 'DESCRIBE CONNECTOR ARCHIVE'",
+    ] {
+        assert!(
+            team.ok(&format!("ottla {command} --profile oncall"))
+                .contains("RUNNING"),
+            "{command}"
+        );
     }
     team.ok("! grep 'refused.*GET /connectors:' log");
-    team.fails("ottla connect show ARCHIVE --profile oncall", "lacks DescribeConfigs");
+    team.fails(
+        "ottla connect show ARCHIVE --profile oncall",
+        "lacks DescribeConfigs",
+    );
     team.fails("ottla users add friend --profile oncall", "uthoriz");
 }

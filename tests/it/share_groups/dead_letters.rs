@@ -25,20 +25,42 @@ struct Fixture {
 }
 
 fn launch(dir: &Path, metrics: &str) -> Broker {
-    let mut command = command(&["--data", &dir.join("data").display().to_string(), "--listen", "127.0.0.1:0"]);
+    let mut command = command(&[
+        "--data",
+        &dir.join("data").display().to_string(),
+        "--listen",
+        "127.0.0.1:0",
+    ]);
     let registry = format!("confluent.schema.registry.url=http://{}", free_address());
     let locks = "group.share.min.record.lock.duration.ms=1000";
-    for setting in ["group.share.assignment.interval.ms=0", locks, &registry, &format!("metrics.listener={metrics}")] {
+    for setting in [
+        "group.share.assignment.interval.ms=0",
+        locks,
+        &registry,
+        &format!("metrics.listener={metrics}"),
+    ] {
         command.args(["--override", setting]);
     }
-    Broker::start_command(command.env("KAFKA_LOG", "warn").stderr(std::fs::File::create(dir.join("log")).expect("a file")))
+    Broker::start_command(
+        command
+            .env("KAFKA_LOG", "warn")
+            .stderr(std::fs::File::create(dir.join("log")).expect("a file")),
+    )
 }
 
 impl Fixture {
     fn new(records: usize) -> Fixture {
-        let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address().to_string());
+        let (dir, metrics) = (
+            tempfile::tempdir().expect("a directory"),
+            free_address().to_string(),
+        );
         let broker = launch(dir.path(), &metrics);
-        let mut it = Fixture { connection: create_topic_and_group(&broker, records), broker, metrics, dir };
+        let mut it = Fixture {
+            connection: create_topic_and_group(&broker, records),
+            broker,
+            metrics,
+            dir,
+        };
         it.run("kafka-features", "upgrade --feature share.version=2");
         it.set(NAME, "dlq.g");
         it
@@ -47,11 +69,20 @@ impl Fixture {
     fn kill_and_restart(self) -> Fixture {
         self.broker.kill();
         let broker = launch(self.dir.path(), &self.metrics);
-        Fixture { connection: broker.connect(), broker, ..self }
+        Fixture {
+            connection: broker.connect(),
+            broker,
+            ..self
+        }
     }
 
     fn run(&self, name: &str, words: &str) {
-        tool(name, &format!("--bootstrap-server {} {words}", self.broker.address).split(' ').collect::<Vec<_>>());
+        tool(
+            name,
+            &format!("--bootstrap-server {} {words}", self.broker.address)
+                .split(' ')
+                .collect::<Vec<_>>(),
+        );
     }
 
     fn set(&mut self, name: &str, value: &str) {
@@ -67,12 +98,19 @@ impl Fixture {
     }
 
     fn await_log(&self, text: &str) {
-        wait_until(text, || std::fs::read_to_string(self.dir.path().join("log")).expect("a log").contains(text));
+        wait_until(text, || {
+            std::fs::read_to_string(self.dir.path().join("log"))
+                .expect("a log")
+                .contains(text)
+        });
     }
 
     fn assert_metric(&self, name: &str, value: u32) {
         let page = metrics::get(&self.metrics, "GET /metrics").1;
-        assert!(page.contains(&format!("{name}{{group=\"g\"}} {value}.0\n")), "{name} is not {value}: {page}");
+        assert!(
+            page.contains(&format!("{name}{{group=\"g\"}} {value}.0\n")),
+            "{name} is not {value}: {page}"
+        );
     }
 
     fn lag(&mut self) -> i64 {
@@ -89,11 +127,27 @@ impl Fixture {
             if letters.len() as i64 >= data.high_watermark {
                 return letters;
             }
-            let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).expect("records");
-            for record in Batches::new(bytes).map_while(Result::ok).flat_map(|batch| batch.records()) {
+            let bytes = data
+                .records
+                .as_ref()
+                .and_then(|records| records.as_bytes())
+                .expect("records");
+            for record in Batches::new(bytes)
+                .map_while(Result::ok)
+                .flat_map(|batch| batch.records())
+            {
                 let record = record.expect("a record");
-                let headers = record.headers.iter().map(|it| format!("{}={}", text(&it.key), text(it.value.as_deref().expect("a value"))));
-                letters.push((record.value.as_deref().map(text), headers.collect::<Vec<_>>().join(" ")));
+                let headers = record.headers.iter().map(|it| {
+                    format!(
+                        "{}={}",
+                        text(&it.key),
+                        text(it.value.as_deref().expect("a value"))
+                    )
+                });
+                letters.push((
+                    record.value.as_deref().map(text),
+                    headers.collect::<Vec<_>>().join(" "),
+                ));
             }
         }
     }
@@ -101,17 +155,27 @@ impl Fixture {
 
 fn headers(offset: usize, delivery_count: i16, message: &str) -> String {
     format!(
-        "__dlq.errors.topic=t __dlq.errors.partition=0 __dlq.errors.offset={offset} __dlq.errors.group=g \
-         __dlq.errors.delivery.count={delivery_count} __dlq.errors.message={message}"
+        "__dlq.errors.topic=t __dlq.errors.partition=0 __dlq.errors.offset={offset} \
+         __dlq.errors.group=g __dlq.errors.delivery.count={delivery_count} \
+         __dlq.errors.message={message}"
     )
 }
 
 fn rejected_dlq_record(offset: usize, value: Option<&str>) -> (Option<String>, String) {
-    (value.map(str::to_owned), headers(offset, 1, "Offset rejected by client."))
+    (
+        value.map(str::to_owned),
+        headers(offset, 1, "Offset rejected by client."),
+    )
 }
 
 fn uncopied_dlq_record(offset: usize, reason: &str) -> (Option<String>, String) {
-    (None, format!("{} ottla.dlq.copy.error={reason}", rejected_dlq_record(offset, None).1))
+    (
+        None,
+        format!(
+            "{} ottla.dlq.copy.error={reason}",
+            rejected_dlq_record(offset, None).1
+        ),
+    )
 }
 
 #[test]
@@ -131,21 +195,52 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
     it.set("share.record.lock.duration.ms", "1000");
     let mut b = Member::join(&it.broker, "b");
     assert_eq!(b.fetch(1), [(4, 4, 2)]);
-    let exceeded = |offset| (None, headers(offset, 2, "Offset delivery count exceeded the threshold."));
-    assert_eq!(it.letters(), [rejected_dlq_record(1, None), exceeded(2), exceeded(3), exceeded(4)]);
-    it.assert_metric("kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total", 4);
+    let exceeded = |offset| {
+        (
+            None,
+            headers(offset, 2, "Offset delivery count exceeded the threshold."),
+        )
+    };
+    assert_eq!(
+        it.letters(),
+        [
+            rejected_dlq_record(1, None),
+            exceeded(2),
+            exceeded(3),
+            exceeded(4)
+        ]
+    );
+    it.assert_metric(
+        "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total",
+        4,
+    );
 }
 
 #[test]
 fn copies_that_need_several_rounds_are_complete_and_in_order() {
     let mut it = Fixture::new(1);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    it.connection
+        .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     it.set(COPY, "true");
     let values: Vec<String> = (1..1500).map(|number| format!("{number:2000}")).collect();
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
-    assert_eq!(it.connection.produce("t", 0, batch_of(BatchBuilder::new(Compression::Lz4), &values), -1).error_code, 0);
+    assert_eq!(
+        it.connection
+            .produce(
+                "t",
+                0,
+                batch_of(BatchBuilder::new(Compression::Lz4), &values),
+                -1
+            )
+            .error_code,
+        0
+    );
     it.reject(1499);
-    let expected = ["value 0"].into_iter().chain(values).enumerate().map(|(offset, value)| rejected_dlq_record(offset, Some(value)));
+    let expected = ["value 0"]
+        .into_iter()
+        .chain(values)
+        .enumerate()
+        .map(|(offset, value)| rejected_dlq_record(offset, Some(value)));
     assert!(it.letters().into_iter().eq(expected));
 }
 
@@ -155,21 +250,32 @@ fn records_wait_until_their_queue_is_usable() {
     it.set(NAME, "t");
     it.reject(1);
     it.await_log("the name of queue t must begin with 'dlq.'");
-    it.connection.create_topic_with("dlq.g", 1, &[("cleanup.policy", "compact")]);
+    it.connection
+        .create_topic_with("dlq.g", 1, &[("cleanup.policy", "compact")]);
     it.set(NAME, "dlq.g");
     it.await_log("topic dlq.g is not a dead letter queue");
-    it.run("kafka-configs", "--alter --topic dlq.g --add-config errors.deadletterqueue.group.enable=true");
+    it.run(
+        "kafka-configs",
+        "--alter --topic dlq.g --add-config errors.deadletterqueue.group.enable=true",
+    );
     it.await_log("writing to topic dlq.g fails with INVALID_RECORD");
     it.assert_metric("ottla_share_dead_letters_waiting", 2);
     assert_eq!(it.lag(), 2);
     let address = it.broker.address.to_string();
     let is_reported = || {
-        let health = test_support::programs::run("ottla", &["health", "--bootstrap-server", &address]);
+        let health =
+            test_support::programs::run("ottla", &["health", "--bootstrap-server", &address]);
         String::from_utf8_lossy(&health.stdout).contains("1 group unable to write dead letters: g")
     };
     wait_until("health names the group", is_reported);
-    it.run("kafka-configs", "--alter --topic dlq.g --delete-config cleanup.policy");
-    assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]);
+    it.run(
+        "kafka-configs",
+        "--alter --topic dlq.g --delete-config cleanup.policy",
+    );
+    assert_eq!(
+        it.letters(),
+        [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]
+    );
     it.assert_metric("ottla_share_dead_letters_waiting", 0);
     wait_until("health no longer names the group", || !is_reported());
 }
@@ -181,45 +287,104 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
     it.reject(2);
     it.await_log("topic dlq.g does not exist");
     let mut it = it.kill_and_restart();
-    assert_eq!(it.connection.produce("t", 0, batch(&["deleted", "kept"]), -1).error_code, 0);
+    assert_eq!(
+        it.connection
+            .produce("t", 0, batch(&["deleted", "kept"]), -1)
+            .error_code,
+        0
+    );
     let plan = it.dir.path().join("plan.json");
-    std::fs::write(&plan, r#"{"partitions": [{"topic": "t", "partition": 0, "offset": 4}], "version": 1}"#).expect("written");
-    it.run("kafka-delete-records", &format!("--offset-json-file {}", plan.display()));
+    std::fs::write(
+        &plan,
+        r#"{"partitions": [{"topic": "t", "partition": 0, "offset": 4}], "version": 1}"#,
+    )
+    .expect("written");
+    it.run(
+        "kafka-delete-records",
+        &format!("--offset-json-file {}", plan.display()),
+    );
     let mut b = Member::join(&it.broker, "b");
     assert_eq!(b.fetch(10), [(4, 4, 1)]);
     assert_eq!(b.acknowledge(4, 4, REJECT), ErrorCode::None);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    it.connection
+        .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let deleted = |offset| uncopied_dlq_record(offset, "the record was deleted from its topic");
-    assert_eq!(it.letters(), [deleted(0), deleted(1), deleted(2), rejected_dlq_record(4, Some("kept"))]);
+    assert_eq!(
+        it.letters(),
+        [
+            deleted(0),
+            deleted(1),
+            deleted(2),
+            rejected_dlq_record(4, Some("kept"))
+        ]
+    );
 }
 
 #[test]
 fn an_oversized_record_gets_an_explanatory_dead_letter() {
     let mut it = Fixture::new(1);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG, ("max.message.bytes", "1000")]);
+    it.connection.create_topic_with(
+        "dlq.g",
+        1,
+        &[DLQ_TOPIC_CONFIG, ("max.message.bytes", "1000")],
+    );
     it.set(COPY, "true");
-    assert_eq!(it.connection.produce("t", 0, batch(&[&"x".repeat(2000), &"x".repeat(990), "small"]), -1).error_code, 0);
+    assert_eq!(
+        it.connection
+            .produce(
+                "t",
+                0,
+                batch(&[&"x".repeat(2000), &"x".repeat(990), "small"]),
+                -1
+            )
+            .error_code,
+        0
+    );
     it.reject(3);
     let alone = uncopied_dlq_record(1, "its 2000 bytes exceed the queue's max.message.bytes");
     let with_headers = uncopied_dlq_record(2, "the queue refused the copy with MESSAGE_TOO_LARGE");
-    assert_eq!(it.letters(), [rejected_dlq_record(0, Some("value 0")), alone, with_headers, rejected_dlq_record(3, Some("small"))]);
+    assert_eq!(
+        it.letters(),
+        [
+            rejected_dlq_record(0, Some("value 0")),
+            alone,
+            with_headers,
+            rejected_dlq_record(3, Some("small"))
+        ]
+    );
     it.assert_metric("ottla_share_dead_letters_uncopied_total", 2);
 }
 
 #[test]
 fn a_queue_validates_the_schemas_of_copies() {
     let mut it = Fixture::new(3);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG, ("confluent.value.schema.validation", "true")]);
+    it.connection.create_topic_with(
+        "dlq.g",
+        1,
+        &[
+            DLQ_TOPIC_CONFIG,
+            ("confluent.value.schema.validation", "true"),
+        ],
+    );
     it.set(COPY, "true");
     it.reject(2);
-    assert_eq!(it.letters(), [0, 1, 2].map(|offset| uncopied_dlq_record(offset, "the queue refused the copy with INVALID_RECORD")));
+    assert_eq!(
+        it.letters(),
+        [0, 1, 2].map(|offset| uncopied_dlq_record(
+            offset,
+            "the queue refused the copy with INVALID_RECORD"
+        ))
+    );
 }
 
 #[test]
 fn an_operator_can_discard_pending_dead_letters() {
     let mut it = Fixture::new(2);
     it.reject(1);
-    it.run("kafka-share-groups", "--group g --reset-offsets --topic t --to-earliest --execute");
+    it.run(
+        "kafka-share-groups",
+        "--group g --reset-offsets --topic t --to-earliest --execute",
+    );
     it.await_log("are dropped, because its offsets were reset or deleted");
     it.reject(1);
     it.set(NAME, "");
@@ -233,10 +398,20 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
     it.run("kafka-features", "downgrade --feature share.version=1");
     it.await_log("its dead letter queue dlq.g needs share.version 2");
     it.set(COPY, "true");
-    for (name, reason) in [("dlq.other", "--feature share.version=2"), ("__dlq", "must not start with '__'"), ("dlq.a/b", "is invalid")] {
-        let line = format!("kafka-configs --bootstrap-server {} --alter --group g --add-config {NAME}={name}", it.broker.address);
+    for (name, reason) in [
+        ("dlq.other", "--feature share.version=2"),
+        ("__dlq", "must not start with '__'"),
+        ("dlq.a/b", "is invalid"),
+    ] {
+        let line = format!(
+            "kafka-configs --bootstrap-server {} --alter --group g --add-config {NAME}={name}",
+            it.broker.address
+        );
         let output = test_support::call::call(&line).output().await;
-        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason),
+            "{output:?}"
+        );
     }
     // A Kafka 4.3 node would leave a record in the archiving state forever.
     it.reject(0);
@@ -246,14 +421,26 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
 #[tokio::test]
 async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
     let mut it = Fixture::new(3);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
-    let words = "--topic t --group-id g --max-messages 4 --acknowledgement-mode sync --ack-pattern accept,renew,reject";
-    let line = format!("kafka-verifiable-share-consumer --bootstrap-server {} {words}", it.broker.address);
-    let events = String::from_utf8(test_support::call::call(&line).output().await.stdout).expect("text");
-    assert!(events.contains(r#""ackTypeCounts":{"ACCEPT":1,"REJECT":1,"RENEW":1}"#), "{events}");
+    it.connection
+        .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    let words = "--topic t --group-id g --max-messages 4 --acknowledgement-mode sync --ack-pattern \
+                 accept,renew,reject";
+    let line = format!(
+        "kafka-verifiable-share-consumer --bootstrap-server {} {words}",
+        it.broker.address
+    );
+    let events =
+        String::from_utf8(test_support::call::call(&line).output().await.stdout).expect("text");
+    assert!(
+        events.contains(r#""ackTypeCounts":{"ACCEPT":1,"REJECT":1,"RENEW":1}"#),
+        "{events}"
+    );
     let mut letters = it.letters();
     letters.sort();
-    assert_eq!(letters, [rejected_dlq_record(1, None), rejected_dlq_record(2, None)]);
+    assert_eq!(
+        letters,
+        [rejected_dlq_record(1, None), rejected_dlq_record(2, None)]
+    );
 }
 
 #[test]
@@ -265,7 +452,8 @@ fn pending_dead_letters_do_not_advance_a_recreated_group() {
     it.await_log("topic dlq.g does not exist");
     it.run("kafka-share-groups", "--group g --delete");
     it.run("kafka-share-groups", reset);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    it.connection
+        .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     it.await_log("are dropped, because its offsets were reset or deleted");
     assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
 }
@@ -273,27 +461,40 @@ fn pending_dead_letters_do_not_advance_a_recreated_group() {
 #[test]
 fn a_transaction_marker_is_not_dead_lettered() {
     let mut it = Fixture::new(1);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    it.connection
+        .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let mut producer = Producer::new(&mut it.connection, "a-transaction", true);
     assert_eq!(producer.send("t", 0, "committed"), ErrorCode::None);
     producer.finish(true);
     it.reject(2);
-    assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]);
+    assert_eq!(
+        it.letters(),
+        [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]
+    );
 }
 
 #[test]
 fn a_record_deleted_while_acquired_is_dead_lettered() {
     let mut it = Fixture::new(2);
-    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    it.connection
+        .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let mut a = Member::join(&it.broker, "a");
     assert_eq!(a.fetch(1), [(0, 0, 1)]);
     it.run("kafka-delete-records", "--topic t --all --yes");
-    assert_eq!(it.connection.produce("t", 0, batch(&["kept"]), -1).error_code, 0);
+    assert_eq!(
+        it.connection
+            .produce("t", 0, batch(&["kept"]), -1)
+            .error_code,
+        0
+    );
     assert_eq!(a.fetch(1), [(2, 2, 1)]);
     for offset in [0, 2] {
         assert_eq!(a.acknowledge(offset, offset, REJECT), ErrorCode::None);
     }
-    assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(2, None)]);
+    assert_eq!(
+        it.letters(),
+        [rejected_dlq_record(0, None), rejected_dlq_record(2, None)]
+    );
 }
 
 #[test]
@@ -337,15 +538,25 @@ fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the
     let it = Fixture::new(3);
     let mut left = Vec::new();
     for (name, gains_it_later) in [("a", false), ("b", false), ("c", true)] {
-        it.run("kafka-share-groups", "--group g --reset-offsets --topic t --to-earliest --execute");
+        it.run(
+            "kafka-share-groups",
+            "--group g --reset-offsets --topic t --to-earliest --execute",
+        );
         let mut member = Member::join(&it.broker, name);
         let mut request = member.fetch_request(3);
         if gains_it_later {
             let topics = std::mem::take(&mut request.topics);
             assert_eq!(member.connection.call(&request, 2).error_code, 0);
-            request = ShareFetchRequest { topics, ..member.fetch_request(3) };
+            request = ShareFetchRequest {
+                topics,
+                ..member.fetch_request(3)
+            };
         }
-        assert_eq!(acquired_ranges(&member.fetched(&request)), [(0, 2, 1)], "member {name}");
+        assert_eq!(
+            acquired_ranges(&member.fetched(&request)),
+            [(0, 2, 1)],
+            "member {name}"
+        );
         // A single write leaves the stored start offset at 0.
         assert_eq!(member.acknowledge(0, 2, ACCEPT), ErrorCode::None);
         assert_eq!(member.send_heartbeat(-1, None).error_code, 0);

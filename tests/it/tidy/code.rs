@@ -30,7 +30,9 @@ pub(super) fn tokens(source: &str) -> impl Iterator<Item = (Kind, &str)> {
 
 /// Returns the size of `source` in words. Layout, comments and literals do not count.
 pub(super) fn count_words(source: &str) -> usize {
-    tokens(source).filter(|(kind, _)| *kind == Kind::Word).count()
+    tokens(source)
+        .filter(|(kind, _)| *kind == Kind::Word)
+        .count()
 }
 
 /// Returns the kind and the length of the token that begins at `start`, if there is one.
@@ -84,7 +86,13 @@ fn raw_string_length(text: &str) -> Option<usize> {
 #[test]
 fn layout_comments_and_literals_do_not_count() {
     assert_eq!(count_words("let a = f(1, b);"), 5);
-    assert_eq!(count_words("// Two words.\nlet a = f(\n    1,\n\n    b,\n);"), 5);
-    assert_eq!(count_words(r##"f("a \" b // c", '"', '\'', r#"d " e"#, g)"##), 2);
+    assert_eq!(
+        count_words("// Two words.\nlet a = f(\n    1,\n\n    b,\n);"),
+        5
+    );
+    assert_eq!(
+        count_words(r##"f("a \" b // c", '"', '\'', r#"d " e"#, g)"##),
+        2
+    );
     assert_eq!(count_words("fn f<'a>(é: &'a str)"), 5);
 }

@@ -27,15 +27,27 @@ struct Source {
 /// Returns a crate's import cycles as sorted `src`-relative paths, without `.rs` or `/mod.rs`.
 pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
     let sources = read(src, files);
-    let edges: BTreeMap<&Module, BTreeSet<&Module>> =
-        sources.iter().map(|(module, source)| (module, used_modules(&sources, module, source))).collect();
+    let edges: BTreeMap<&Module, BTreeSet<&Module>> = sources
+        .iter()
+        .map(|(module, source)| (module, used_modules(&sources, module, source)))
+        .collect();
     let mut cycles = Vec::new();
     let mut rest = vec![edges.keys().copied().collect::<BTreeSet<_>>()];
     while let Some(modules) = rest.pop() {
         for cycle in strongly_connected(&edges, &modules) {
-            let outermost = cycle.iter().copied().min_by_key(|module| module.len()).expect("a cycle has files");
+            let outermost = cycle
+                .iter()
+                .copied()
+                .min_by_key(|module| module.len())
+                .expect("a cycle has files");
             if cycle.iter().all(|module| module.starts_with(outermost)) {
-                rest.push(cycle.iter().copied().filter(|&module| module != outermost).collect());
+                rest.push(
+                    cycle
+                        .iter()
+                        .copied()
+                        .filter(|&module| module != outermost)
+                        .collect(),
+                );
             } else {
                 cycles.push(cycle.iter().map(|module| module.join("/")).collect());
             }
@@ -47,20 +59,36 @@ pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
 
 fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
     let module_of = |file: &Path| -> Module {
-        let path = file.strip_prefix(src).expect("below the sources").with_extension("");
-        let mut names: Module = path.iter().map(|name| name.to_string_lossy().into_owned()).collect();
-        if names.last().is_some_and(|last| last == "mod" || last == "lib") {
+        let path = file
+            .strip_prefix(src)
+            .expect("below the sources")
+            .with_extension("");
+        let mut names: Module = path
+            .iter()
+            .map(|name| name.to_string_lossy().into_owned())
+            .collect();
+        if names
+            .last()
+            .is_some_and(|last| last == "mod" || last == "lib")
+        {
             names.pop();
         }
         names
     };
-    let test_module =
-        Regex::new(r#"#\[cfg\(test\)\]\s*(?:#\[path = "([^"]+)\.rs"\]\s*)?(?:pub(?:\([a-z]+\))? )?mod (\w+);"#).expect("valid");
-    let not_code = Regex::new(r##"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|"(?:\\.|[^"\\])*"|'(?:\\[^']+|[^'\\])'"##).expect("valid");
+    let test_module = Regex::new(
+        r#"#\[cfg\(test\)\]\s*(?:#\[path = "([^"]+)\.rs"\]\s*)?(?:pub(?:\([a-z]+\))? )?mod (\w+);"#,
+    )
+    .expect("valid");
+    let not_code =
+        Regex::new(r##"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|"(?:\\.|[^"\\])*"|'(?:\\[^']+|[^'\\])'"##)
+            .expect("valid");
     let mut tests: BTreeSet<Module> = BTreeSet::new();
     let mut texts = BTreeMap::new();
     for file in files {
-        let (module, text) = (module_of(file), std::fs::read_to_string(file).expect("a readable file"));
+        let (module, text) = (
+            module_of(file),
+            std::fs::read_to_string(file).expect("a readable file"),
+        );
         for found in test_module.captures_iter(&text) {
             tests.insert(match found.get(1) {
                 // A `#[path]` attribute is relative to the file's directory.
@@ -77,17 +105,25 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
         let (scope, globs) = imports(&text);
         Source { text, scope, globs }
     };
-    texts.iter().map(|(module, text)| (module.clone(), source(text))).collect()
+    texts
+        .iter()
+        .map(|(module, text)| (module.clone(), source(text)))
+        .collect()
 }
 
 /// Returns a file's named imports and glob imports.
 fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
     let (mut scope, mut globs) = (Scope::new(), Vec::new());
-    static DECLARATION: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid"));
+    static DECLARATION: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid")
+    });
     for found in DECLARATION.captures_iter(text) {
         for import in expand_use_tree(&found[1]) {
             let (path, name) = import.split_once(" as ").unwrap_or((&import, ""));
-            let mut names: Vec<String> = path.split("::").map(|name| name.trim().to_owned()).collect();
+            let mut names: Vec<String> = path
+                .split("::")
+                .map(|name| name.trim().to_owned())
+                .collect();
             if names.last().is_some_and(|last| last == "self") {
                 names.pop();
             }
@@ -96,7 +132,14 @@ fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
                 names.pop();
                 globs.push(names);
             } else {
-                scope.insert(if name.is_empty() { last } else { name.trim().to_owned() }, names);
+                scope.insert(
+                    if name.is_empty() {
+                        last
+                    } else {
+                        name.trim().to_owned()
+                    },
+                    names,
+                );
             }
         }
     }
@@ -105,7 +148,9 @@ fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
 
 /// Returns `a::b` and `a::c` for `a::{b, c}`.
 fn expand_use_tree(tree: &str) -> Vec<String> {
-    let Some((before, rest)) = tree.split_once('{') else { return vec![tree.trim().to_owned()] };
+    let Some((before, rest)) = tree.split_once('{') else {
+        return vec![tree.trim().to_owned()];
+    };
     let inner = &rest[..rest.rfind('}').unwrap_or(rest.len())];
     let (mut depth, mut start, mut parts) = (0, 0, Vec::new());
     for (at, letter) in inner.char_indices() {
@@ -121,19 +166,43 @@ fn expand_use_tree(tree: &str) -> Vec<String> {
     }
     parts.push(&inner[start..]);
     let parts = parts.into_iter().filter(|part| !part.trim().is_empty());
-    parts.flat_map(expand_use_tree).map(|part| format!("{}{part}", before.trim())).collect()
+    parts
+        .flat_map(expand_use_tree)
+        .map(|part| format!("{}{part}", before.trim()))
+        .collect()
 }
 
-fn used_modules<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, source: &Source) -> BTreeSet<&'a Module> {
-    static IN_CODE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid"));
-    static CHOSEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"((?:\w+::)+)\$").expect("valid"));
-    let names = |path: &str| path.split("::").filter(|name| !name.is_empty()).map(str::to_owned).collect::<Vec<_>>();
-    let paths = IN_CODE.find_iter(&source.text).map(|path| names(path.as_str()));
-    let paths = paths.chain(source.scope.values().cloned()).chain(source.globs.iter().cloned());
-    let mut used: BTreeSet<&Module> = paths.filter_map(|path| resolve(sources, module, &path, 0)).collect();
+fn used_modules<'a>(
+    sources: &'a BTreeMap<Module, Source>,
+    module: &Module,
+    source: &Source,
+) -> BTreeSet<&'a Module> {
+    static IN_CODE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid"));
+    static CHOSEN: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"((?:\w+::)+)\$").expect("valid"));
+    let names = |path: &str| {
+        path.split("::")
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    let paths = IN_CODE
+        .find_iter(&source.text)
+        .map(|path| names(path.as_str()));
+    let paths = paths
+        .chain(source.scope.values().cloned())
+        .chain(source.globs.iter().cloned());
+    let mut used: BTreeSet<&Module> = paths
+        .filter_map(|path| resolve(sources, module, &path, 0))
+        .collect();
     for found in CHOSEN.captures_iter(&source.text) {
         if let Some(parent) = resolve(sources, module, &names(&found[1]), 0) {
-            used.extend(sources.keys().filter(|child| child.len() == parent.len() + 1 && child.starts_with(parent)));
+            used.extend(
+                sources
+                    .keys()
+                    .filter(|child| child.len() == parent.len() + 1 && child.starts_with(parent)),
+            );
         }
     }
     used.remove(module);
@@ -141,7 +210,12 @@ fn used_modules<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, sour
 }
 
 /// Resolves a path used in `module` to its file. Returns `None` if it is in another crate.
-fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[String], depth: usize) -> Option<&'a Module> {
+fn resolve<'a>(
+    sources: &'a BTreeMap<Module, Source>,
+    module: &Module,
+    path: &[String],
+    depth: usize,
+) -> Option<&'a Module> {
     // Limit the depth, because a self-referential import would recurse forever.
     const MAX_DEPTH: usize = 16;
     let (first, mut rest) = path.split_first().filter(|_| depth < MAX_DEPTH)?;
@@ -159,7 +233,11 @@ fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[S
         name => {
             at.push(name.to_owned());
             if !sources.contains_key(&at) {
-                let imported = sources.get(module)?.scope.get(name).filter(|imported| imported[0] != *name)?;
+                let imported = sources
+                    .get(module)?
+                    .scope
+                    .get(name)
+                    .filter(|imported| imported[0] != *name)?;
                 return resolve(sources, module, &[imported, rest].concat(), depth + 1);
             }
         }
@@ -169,7 +247,12 @@ fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[S
         if !sources.contains_key(&at) {
             at.pop();
             if let Some(exported) = sources.get(&at).and_then(|source| source.scope.get(name)) {
-                return resolve(sources, &at, &[exported, &rest[index + 1..]].concat(), depth + 1);
+                return resolve(
+                    sources,
+                    &at,
+                    &[exported, &rest[index + 1..]].concat(),
+                    depth + 1,
+                );
             }
             break;
         }
@@ -178,19 +261,34 @@ fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[S
 }
 
 /// Returns the strongly connected components of the module graph.
-fn strongly_connected<'a>(edges: &BTreeMap<&'a Module, BTreeSet<&'a Module>>, modules: &BTreeSet<&'a Module>) -> Vec<BTreeSet<&'a Module>> {
+fn strongly_connected<'a>(
+    edges: &BTreeMap<&'a Module, BTreeSet<&'a Module>>,
+    modules: &BTreeSet<&'a Module>,
+) -> Vec<BTreeSet<&'a Module>> {
     // The graph is small, so a naive mutual reachability check is fast enough.
     let reaches = |from: &'a Module| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
         while let Some(module) = next.pop() {
-            next.extend(edges[module].iter().copied().filter(|used| modules.contains(used) && seen.insert(*used)));
+            next.extend(
+                edges[module]
+                    .iter()
+                    .copied()
+                    .filter(|used| modules.contains(used) && seen.insert(*used)),
+            );
         }
         seen
     };
-    let reached: BTreeMap<&Module, BTreeSet<&Module>> = modules.iter().map(|&module| (module, reaches(module))).collect();
+    let reached: BTreeMap<&Module, BTreeSet<&Module>> = modules
+        .iter()
+        .map(|&module| (module, reaches(module)))
+        .collect();
     let mut knots = BTreeSet::new();
     for (&module, others) in &reached {
-        let knot: BTreeSet<&Module> = others.iter().copied().filter(|other| reached[other].contains(module)).collect();
+        let knot: BTreeSet<&Module> = others
+            .iter()
+            .copied()
+            .filter(|other| reached[other].contains(module))
+            .collect();
         if knot.len() > 1 {
             knots.insert(knot);
         }

@@ -9,7 +9,8 @@ use super::{files_below, root};
 
 /// Returns a page's lines outside code blocks.
 fn prose(page: &Path) -> Vec<String> {
-    let text = std::fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()));
+    let text =
+        std::fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()));
     let mut is_code = false;
     let is_prose = |line: &&str| {
         let is_fence = line.trim_start().starts_with("```");
@@ -24,10 +25,21 @@ fn anchors(page: &Path) -> BTreeSet<String> {
     let mut seen = BTreeMap::<String, usize>::new();
     let mut anchors = BTreeSet::new();
     for heading in prose(page).iter().filter(|line| line.starts_with('#')) {
-        let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        let anchor: String = title.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect();
+        let title = heading
+            .trim_start_matches('#')
+            .trim()
+            .to_lowercase()
+            .replace(' ', "-");
+        let anchor: String = title
+            .chars()
+            .filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_'))
+            .collect();
         let earlier = seen.entry(anchor.clone()).or_default();
-        anchors.insert(if *earlier == 0 { anchor } else { format!("{anchor}-{earlier}") });
+        anchors.insert(if *earlier == 0 {
+            anchor
+        } else {
+            format!("{anchor}-{earlier}")
+        });
         *earlier += 1;
     }
     anchors
@@ -39,8 +51,18 @@ fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
     let mut links = Vec::new();
     for line in prose(page) {
         for found in code_or_link.captures_iter(&line) {
-            let Some(path) = found.get(1).map(|path| path.as_str()).filter(|path| !path.contains("://")) else { continue };
-            let file = if path.is_empty() { page.to_owned() } else { page.with_file_name(path) };
+            let Some(path) = found
+                .get(1)
+                .map(|path| path.as_str())
+                .filter(|path| !path.contains("://"))
+            else {
+                continue;
+            };
+            let file = if path.is_empty() {
+                page.to_owned()
+            } else {
+                page.with_file_name(path)
+            };
             links.push((file, found.get(2).map(|anchor| anchor.as_str().to_owned())));
         }
     }
@@ -55,8 +77,17 @@ fn every_link_leads_to_a_file_and_a_heading() {
     for page in pages {
         for (file, anchor) in links(&page) {
             checked += 1;
-            if !file.is_file() || anchor.as_ref().is_some_and(|anchor| !anchors(&file).contains(anchor)) {
-                broken.push(format!("{}: {}#{}", page.display(), file.display(), anchor.unwrap_or_default()));
+            if !file.is_file()
+                || anchor
+                    .as_ref()
+                    .is_some_and(|anchor| !anchors(&file).contains(anchor))
+            {
+                broken.push(format!(
+                    "{}: {}#{}",
+                    page.display(),
+                    file.display(),
+                    anchor.unwrap_or_default()
+                ));
             }
         }
     }
@@ -77,9 +108,15 @@ fn the_table_of_contents_has_every_page() {
 fn the_pages_that_the_source_names_exist() {
     let named = Regex::new(r"\bdocs/[a-z0-9/-]+\.md\b").expect("valid");
     let mut missing = Vec::new();
-    for file in ["src", "crates", "examples"].iter().flat_map(|folder| files_below(&root().join(folder), "rs")) {
+    for file in ["src", "crates", "examples"]
+        .iter()
+        .flat_map(|folder| files_below(&root().join(folder), "rs"))
+    {
         let text = std::fs::read_to_string(&file).expect("a readable file");
-        let pages = named.find_iter(&text).map(|page| page.as_str()).filter(|page| !root().join(page).exists());
+        let pages = named
+            .find_iter(&text)
+            .map(|page| page.as_str())
+            .filter(|page| !root().join(page).exists());
         missing.extend(pages.map(|page| format!("{}: {page}", file.display())));
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));

@@ -6,44 +6,126 @@ use super::{files_below, root};
 
 /// The files and directories allowed to use Linux-only paths, each with its fallback behavior.
 const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
-    ("crates/base/resource-limits/src/limits.rs", "only the process's own limits count"),
-    ("crates/base/resource-limits/src/threads.rs", "there is no evidence against a job"),
-    ("crates/base/resource-limits/src/watcher.rs", "the watcher does not start"),
-    ("crates/base/security/src/http/progress.rs", "only writes to the socket count as progress"),
-    ("crates/connectors/file/src/sink.rs", "the test runs only on Linux"),
-    ("crates/server/log/src/storage/fs/calls.rs", "the calling thread asks for the file's name"),
-    ("crates/server/log/src/storage/fs/faults.rs", "the tests use an ordinary temporary directory"),
-    ("crates/server/log/src/storage/log/tests/files.rs", "only Linux counts the descriptors"),
-    ("crates/server/node/src/metrics/scrape/node.rs", "the metrics are absent"),
-    ("crates/server/node/src/node/missing_disk/mounts.rs", "the mounts are unknown, and only a hard link is evidence"),
-    ("crates/server/replication/src/replicas/tests.rs", "the test runs only on Linux"),
-    ("crates/base/service/src/colocated/child.rs", "only Linux takes these steps"),
+    (
+        "crates/base/resource-limits/src/limits.rs",
+        "only the process's own limits count",
+    ),
+    (
+        "crates/base/resource-limits/src/threads.rs",
+        "there is no evidence against a job",
+    ),
+    (
+        "crates/base/resource-limits/src/watcher.rs",
+        "the watcher does not start",
+    ),
+    (
+        "crates/base/security/src/http/progress.rs",
+        "only writes to the socket count as progress",
+    ),
+    (
+        "crates/connectors/file/src/sink.rs",
+        "the test runs only on Linux",
+    ),
+    (
+        "crates/server/log/src/storage/fs/calls.rs",
+        "the calling thread asks for the file's name",
+    ),
+    (
+        "crates/server/log/src/storage/fs/faults.rs",
+        "the tests use an ordinary temporary directory",
+    ),
+    (
+        "crates/server/log/src/storage/log/tests/files.rs",
+        "only Linux counts the descriptors",
+    ),
+    (
+        "crates/server/node/src/metrics/scrape/node.rs",
+        "the metrics are absent",
+    ),
+    (
+        "crates/server/node/src/node/missing_disk/mounts.rs",
+        "the mounts are unknown, and only a hard link is evidence",
+    ),
+    (
+        "crates/server/replication/src/replicas/tests.rs",
+        "the test runs only on Linux",
+    ),
+    (
+        "crates/base/service/src/colocated/child.rs",
+        "only Linux takes these steps",
+    ),
     ("crates/simulator", "it is built only for Linux"),
-    ("crates/sql/topics/src/confinement.rs", "only time limits the temporary files of a query in the console"),
-    ("crates/tools/commands/src/environment/volumes.rs", "it runs in the image"),
-    ("crates/tools/admin-tools/src/server/processes.rs", "ps lists the processes"),
-    ("crates/base/wire/src/common/process.rs", "a child shows whether SIGHUP is ignored"),
-    ("tests/it/broker/hung_disks.rs", "the test runs only on Linux"),
+    (
+        "crates/sql/topics/src/confinement.rs",
+        "only time limits the temporary files of a query in the console",
+    ),
+    (
+        "crates/tools/commands/src/environment/volumes.rs",
+        "it runs in the image",
+    ),
+    (
+        "crates/tools/admin-tools/src/server/processes.rs",
+        "ps lists the processes",
+    ),
+    (
+        "crates/base/wire/src/common/process.rs",
+        "a child shows whether SIGHUP is ignored",
+    ),
+    (
+        "tests/it/broker/hung_disks.rs",
+        "the test runs only on Linux",
+    ),
     ("tests/it/broker/start.rs", "the test runs only on Linux"),
-    ("tests/it/services/processes.rs", "the tests run only on Linux"),
-    ("tests/it/tools/recognition.rs", "those tests run only on Linux"),
-    ("tests/support/broker.rs", "only tests for Linux call these functions"),
+    (
+        "tests/it/services/processes.rs",
+        "the tests run only on Linux",
+    ),
+    (
+        "tests/it/tools/recognition.rs",
+        "those tests run only on Linux",
+    ),
+    (
+        "tests/support/broker.rs",
+        "only tests for Linux call these functions",
+    ),
 ];
 
 /// The files allowed to call `current_exe`, which on macOS can return a tool's symlink.
 const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
     ("crates/simulator", "it is built only for Linux"),
-    ("crates/tools/commands/src/quickstart", "it was started as ottla"),
-    ("crates/base/wire/src/common/process.rs", "it follows the link, and all others call it"),
-    ("src/launcher.rs", "it follows the link itself, because it has no library"),
+    (
+        "crates/tools/commands/src/quickstart",
+        "it was started as ottla",
+    ),
+    (
+        "crates/base/wire/src/common/process.rs",
+        "it follows the link, and all others call it",
+    ),
+    (
+        "src/launcher.rs",
+        "it follows the link itself, because it has no library",
+    ),
 ];
 
 /// Asserts that exactly the files in `list` have content that satisfies `is_found`.
-fn assert_only_listed(list: &[(&str, &str)], folders: &[&str], is_found: impl Fn(&str) -> bool, advice: &str) {
-    let (mut unused, mut unlisted) = (BTreeSet::from_iter(list.iter().map(|(place, _)| *place)), Vec::new());
-    for file in folders.iter().flat_map(|folder| files_below(&root().join(folder), "rs")) {
+fn assert_only_listed(
+    list: &[(&str, &str)],
+    folders: &[&str],
+    is_found: impl Fn(&str) -> bool,
+    advice: &str,
+) {
+    let (mut unused, mut unlisted) = (
+        BTreeSet::from_iter(list.iter().map(|(place, _)| *place)),
+        Vec::new(),
+    );
+    for file in folders
+        .iter()
+        .flat_map(|folder| files_below(&root().join(folder), "rs"))
+    {
         let path = file.strip_prefix(root()).expect("below the root");
-        if !path.ends_with("tidy/platforms.rs") && is_found(&std::fs::read_to_string(&file).expect("a readable file")) {
+        if !path.ends_with("tidy/platforms.rs")
+            && is_found(&std::fs::read_to_string(&file).expect("a readable file"))
+        {
             match list.iter().find(|(place, _)| path.starts_with(place)) {
                 Some((place, _)) => _ = unused.remove(place),
                 None => unlisted.push(path.to_owned()),
@@ -56,26 +138,74 @@ fn assert_only_listed(list: &[(&str, &str)], folders: &[&str], is_found: impl Fn
 
 #[test]
 fn only_listed_files_name_paths_of_linux() {
-    let is_found = |text: &str| ["\"/proc\"", "\"/proc/", "\"/sys/", "\"/dev/shm", "\"/dev/full"].iter().any(|path| text.contains(path));
+    let is_found = |text: &str| {
+        [
+            "\"/proc\"",
+            "\"/proc/",
+            "\"/sys/",
+            "\"/dev/shm",
+            "\"/dev/full",
+        ]
+        .iter()
+        .any(|path| text.contains(path))
+    };
     let folders = ["src", "crates", "tests", "examples", "benches"];
-    assert_only_listed(MAY_NAME_LINUX_PATHS, &folders, is_found, "macOS lacks this path; give it a fallback, and add the file to the list");
+    assert_only_listed(
+        MAY_NAME_LINUX_PATHS,
+        &folders,
+        is_found,
+        "macOS lacks this path; give it a fallback, and add the file to the list",
+    );
 }
 
 #[test]
 fn only_listed_files_call_current_exe() {
-    let is_found = |text: &str| text.split("#[cfg(test)]\nmod tests {").next().is_some_and(|code| code.contains("current_exe()"));
-    assert_only_listed(MAY_CALL_CURRENT_EXE, &["src", "crates"], is_found, "call ottla_wire::internal::process::program");
+    let is_found = |text: &str| {
+        text.split("#[cfg(test)]\nmod tests {")
+            .next()
+            .is_some_and(|code| code.contains("current_exe()"))
+    };
+    assert_only_listed(
+        MAY_CALL_CURRENT_EXE,
+        &["src", "crates"],
+        is_found,
+        "call ottla_wire::internal::process::program",
+    );
 }
 
 #[test]
 fn a_mac_can_check_out_every_file() {
-    let mut folders = Vec::from(["src", "crates", "tests", "examples", "docs", "man", "completions"].map(|name| root().join(name)));
+    let mut folders = Vec::from(
+        [
+            "src",
+            "crates",
+            "tests",
+            "examples",
+            "docs",
+            "man",
+            "completions",
+        ]
+        .map(|name| root().join(name)),
+    );
     while let Some(folder) = folders.pop() {
         let mut seen = BTreeMap::new();
-        for entry in std::fs::read_dir(folder).expect("a readable folder").map(|entry| entry.expect("a readable folder")) {
+        for entry in std::fs::read_dir(folder)
+            .expect("a readable folder")
+            .map(|entry| entry.expect("a readable folder"))
+        {
             let twin = seen.insert(entry.file_name().to_ascii_lowercase(), entry.path());
-            assert_eq!(twin, None, "{} differs from it only in case", entry.path().display());
-            folders.extend(entry.file_type().is_ok_and(|found| found.is_dir()).then(|| entry.path()));
+            assert_eq!(
+                twin,
+                None,
+                "{} differs from it only in case",
+                entry.path().display()
+            );
+            folders.extend(
+                entry
+                    .file_type()
+                    .is_ok_and(|found| found.is_dir())
+                    .then(|| entry.path()),
+            );
         }
     }
 }

@@ -14,7 +14,8 @@ const DELAY: &str = "remote.log.delete.delay.ms=3600000";
 const ONE_LIST: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
 const LIST: &str = "__remote_log_metadata-0";
 const UNCLEAN: &str = "unclean.leader.election.enable=true";
-pub(super) const DISABLE_TIERING: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
+pub(super) const DISABLE_TIERING: &str =
+    "remote.storage.enable=false,remote.log.delete.on.disable=true";
 
 pub(super) fn break_store(tiered: &TieredCluster) {
     std::fs::rename(tiered.store(), tiered.dir.path().join("away")).expect("renamed");
@@ -27,7 +28,9 @@ pub(super) fn repair_store(tiered: &TieredCluster) {
 }
 
 fn lose(tiered: &TieredCluster, directories: &[&str]) {
-    directories.iter().for_each(|name| std::fs::remove_dir_all(tiered.data(1).join(name)).expect("removed"));
+    directories
+        .iter()
+        .for_each(|name| std::fs::remove_dir_all(tiered.data(1).join(name)).expect("removed"));
 }
 
 /// Creates a topic whose 35 records stay on the disk, and waits until 30 are uploaded.
@@ -39,8 +42,16 @@ fn upload(tiered: &TieredCluster, topic: &str, configs: &[&str]) {
 
 /// Removes the segments from offset 20 on.
 fn remove_log_tail(tiered: &TieredCluster, topic: &str) {
-    for (offset, suffix) in [20, 30].into_iter().flat_map(|offset| ["log", "index", "timeindex"].map(|suffix| (offset, suffix))) {
-        std::fs::remove_file(tiered.data(1).join(format!("{topic}-0/{offset:020}.{suffix}"))).expect("removed");
+    for (offset, suffix) in [20, 30]
+        .into_iter()
+        .flat_map(|offset| ["log", "index", "timeindex"].map(|suffix| (offset, suffix)))
+    {
+        std::fs::remove_file(
+            tiered
+                .data(1)
+                .join(format!("{topic}-0/{offset:020}.{suffix}")),
+        )
+        .expect("removed");
     }
 }
 
@@ -50,13 +61,24 @@ fn offsets(tiered: &TieredCluster, topic: &str) -> (i64, i64) {
 
 pub(super) fn remote_log_starts(tiered: &TieredCluster) -> Vec<i64> {
     let names = files(&tiered.store().join("ottla/log-starts"));
-    names.iter().filter_map(|path| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok()).collect()
+    names
+        .iter()
+        .filter_map(|path| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok())
+        .collect()
 }
 
 /// Waits until the leader serves or reports waiting for the store. Returns `true` if it waits.
 fn is_waiting_for_store(tiered: &TieredCluster, topic: &str) -> bool {
-    let refuses = || tiered.node(1).connect().fetch(topic, 0, 0).error_code == ErrorCode::NotLeaderOrFollower.code();
-    wait_until("the leader has decided", || tiered.log(1).contains("serves nobody until it knows the remote records") || !refuses());
+    let refuses = || {
+        tiered.node(1).connect().fetch(topic, 0, 0).error_code
+            == ErrorCode::NotLeaderOrFollower.code()
+    };
+    wait_until("the leader has decided", || {
+        tiered
+            .log(1)
+            .contains("serves nobody until it knows the remote records")
+            || !refuses()
+    });
     refuses()
 }
 
@@ -79,7 +101,10 @@ fn an_empty_leader_brings_no_deleted_record_back_and_reuses_no_offset() {
 
     lose(&tiered, &["cut-0", "expired-0", "gone-0", LIST]);
     tiered.start_node(1);
-    assert_eq!(["cut", "expired", "gone"].map(|topic| offsets(&tiered, topic)), [(25, 30), (10, 30), (35, 35)]);
+    assert_eq!(
+        ["cut", "expired", "gone"].map(|topic| offsets(&tiered, topic)),
+        [(25, 30), (10, 30), (35, 35)]
+    );
     tiered.assert_has("cut", 25..30);
     tiered.produce("gone", 35..37);
     tiered.assert_has("gone", 35..37);
@@ -91,9 +116,16 @@ fn a_reader_of_the_bucket_skips_deleted_records() {
     tiered.fill("t", "1");
     for (start, numbers) in [(15, 15..30), (32, 0..0)] {
         assert_eq!(tiered.delete_records("t", start), ErrorCode::None);
-        let output = program("ottla").args(["consume", "t", "--remote"]).arg(tiered.store()).output().expect("runs");
+        let output = program("ottla")
+            .args(["consume", "t", "--remote"])
+            .arg(tiered.store())
+            .output()
+            .expect("runs");
         assert!(output.status.success(), "{output:?}");
-        let read: Vec<i64> = String::from_utf8_lossy(&output.stdout).lines().map(|line| line.parse().expect("a number")).collect();
+        let read: Vec<i64> = String::from_utf8_lossy(&output.stdout)
+            .lines()
+            .map(|line| line.parse().expect("a number"))
+            .collect();
         assert_eq!(read, Vec::from_iter(numbers));
     }
 }
@@ -107,9 +139,13 @@ fn a_deletion_is_confirmed_only_when_the_store_knows_it() {
     assert_eq!(tiered.delete_records("t", 15), ErrorCode::KafkaStorageError);
     assert_eq!(tiered.offset("t", EARLIEST), 15);
     repair_store(&tiered);
-    wait_until("the leader has told the store", || remote_log_starts(&tiered) == [15]);
+    wait_until("the leader has told the store", || {
+        remote_log_starts(&tiered) == [15]
+    });
     tiered.tool("kafka-topics --delete --topic t");
-    wait_until("the start has gone with its topic", || remote_log_starts(&tiered).is_empty());
+    wait_until("the start has gone with its topic", || {
+        remote_log_starts(&tiered).is_empty()
+    });
 }
 
 #[test]
@@ -154,7 +190,9 @@ fn an_empty_leader_distrusts_truncated_segment_metadata() {
         if is_store_down {
             break_store(&tiered);
             tiered.start_node(1);
-            assert!(is_waiting_for_store(&tiered, "empty") && is_waiting_for_store(&tiered, "short"));
+            assert!(
+                is_waiting_for_store(&tiered, "empty") && is_waiting_for_store(&tiered, "short")
+            );
             // After this clean shutdown, only the logs themselves still record the loss.
             stop(&mut tiered, 1);
             repair_store(&tiered);
@@ -209,7 +247,11 @@ fn a_lost_log_tail_is_detected_after_a_crash_before_the_first_checkpoint() {
     upload(&tiered, "t", &[]);
     tiered.take(1).kill();
     remove_log_tail(&tiered, "t");
-    std::fs::write(tiered.data(1).join("recovery-point-offset-checkpoint"), "0\n0\n").expect("written");
+    std::fs::write(
+        tiered.data(1).join("recovery-point-offset-checkpoint"),
+        "0\n0\n",
+    )
+    .expect("written");
     tiered.start_node(1);
     assert_eq!(offsets(&tiered, "t"), (0, 30));
 }
@@ -230,7 +272,13 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
         tiered.produce(topic, 15..35);
         tiered.await_offset(topic, LATEST_TIERED, 29);
     }
-    assert_eq!([tiered.delete_records("cut", 5), tiered.delete_records("expired", 32)], [ErrorCode::None; 2]);
+    assert_eq!(
+        [
+            tiered.delete_records("cut", 5),
+            tiered.delete_records("expired", 32)
+        ],
+        [ErrorCode::None; 2]
+    );
     tiered.await_remote_segments("expired", &[]);
     stop(&mut tiered, 1);
 
@@ -239,20 +287,36 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
         lose(&tiered, &[&log]);
         copy_dir(&snapshot.join(&log), &tiered.data(1).join(&log));
     }
-    for name in ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "replication-offset-checkpoint"] {
+    for name in [
+        "recovery-point-offset-checkpoint",
+        "log-start-offset-checkpoint",
+        "replication-offset-checkpoint",
+    ] {
         std::fs::copy(snapshot.join(name), tiered.data(1).join(name)).expect("copied");
     }
     tiered.start_node(1);
-    assert_eq!([offsets(&tiered, "longer"), offsets(&tiered, "expired")], [(0, 30), (32, 32)]);
+    assert_eq!(
+        [offsets(&tiered, "longer"), offsets(&tiered, "expired")],
+        [(0, 30), (32, 32)]
+    );
     tiered.assert_has("longer", 0..30);
     tiered.await_offset("cut", EARLIEST, 5);
 }
 
 #[test]
 fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
-    let mut tiered = TieredCluster::start(2, &[ONE_LIST, "rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
+    let mut tiered = TieredCluster::start(
+        2,
+        &[
+            ONE_LIST,
+            "rlmm.config.remote.log.metadata.topic.replication.factor=1",
+        ],
+    );
     tiered.fill("first", "1");
-    let lister = tiered.partition("__remote_log_metadata").expect("it exists").leader_id as usize;
+    let lister = tiered
+        .partition("__remote_log_metadata")
+        .expect("it exists")
+        .leader_id as usize;
     let other = 3 - lister;
     tiered.fill("t", &other.to_string());
     tiered.take(other).kill();
@@ -264,7 +328,11 @@ fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
     tiered.take(other).kill();
     tiered.start_node(other);
     tiered.produce("t", 36..37);
-    assert!(tiered.log(other).contains("leads without comparing its end"));
+    assert!(
+        tiered
+            .log(other)
+            .contains("leads without comparing its end")
+    );
 }
 
 #[test]
@@ -275,7 +343,10 @@ fn a_replica_that_is_elected_before_its_backfill_loses_nothing() {
 #[test]
 fn a_replica_drains_even_if_the_disable_flag_was_removed_while_it_was_down() {
     elect_before_backfill(|tiered| {
-        tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable,remote.storage.enable");
+        tiered.tool(
+            "kafka-configs --alter --topic t --delete-config \
+             remote.log.delete.on.disable,remote.storage.enable",
+        );
     });
 }
 
@@ -289,7 +360,9 @@ fn elect_before_backfill(after_switch: impl Fn(&TieredCluster)) {
     stop(&mut tiered, 2);
     // The leader keeps its whole log, which is more than local retention requires of its successor.
     tiered.alter("t", &format!("{DISABLE_TIERING},local.retention.bytes=1"));
-    wait_until("the leader has decided", || tiered.log(1).contains("may still need them") || tiered.remote_segments("t").is_empty());
+    wait_until("the leader has decided", || {
+        tiered.log(1).contains("may still need them") || tiered.remote_segments("t").is_empty()
+    });
     after_switch(&tiered);
     stop(&mut tiered, 1);
 
@@ -311,7 +384,9 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     let mut tiered = TieredCluster::start(3, &[]);
     tiered.fill("t", "1:2");
     tiered.alter("t", UNCLEAN);
-    wait_until("the follower has let go", || tiered.local_segments(2, "t") == [30]);
+    wait_until("the follower has let go", || {
+        tiered.local_segments(2, "t") == [30]
+    });
     stop(&mut tiered, 2);
     stop(&mut tiered, 1);
     tiered.alter("t", DISABLE_TIERING);
@@ -320,7 +395,11 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     tiered.alter("t", "remote.storage.enable=true");
     reassign(&tiered, &[2, 3]);
     await_isr(&tiered, "t", &[2, 3]);
-    wait_until("the lost replica is replaced", || tiered.partition("t").is_some_and(|it| it.replica_nodes == [2, 3]));
+    wait_until("the lost replica is replaced", || {
+        tiered
+            .partition("t")
+            .is_some_and(|it| it.replica_nodes == [2, 3])
+    });
     tiered.assert_has("t", 0..35);
     tiered.alter("t", DISABLE_TIERING);
     tiered.await_remote_segments("t", &[]);
@@ -350,7 +429,9 @@ fn a_fully_offloaded_replica_resumes_at_the_remote_end_offset() {
     let mut tiered = TieredCluster::start(3, &[DELAY]);
     tiered.create("t", "2:3", &[UNCLEAN, "local.retention.ms=1"]);
     tiered.produce("t", 0..10);
-    wait_until("the follower's disk is empty", || tiered.local_segments(3, "t") == [10]);
+    wait_until("the follower's disk is empty", || {
+        tiered.local_segments(3, "t") == [10]
+    });
     stop(&mut tiered, 3);
     tiered.produce("t", 10..30);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -384,7 +465,14 @@ fn a_stale_survivor_continues_after_the_uploads_of_a_lost_disk() {
 
 #[test]
 fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_back() {
-    let mut tiered = TieredCluster::start(3, &[DELAY, "remote.backup.enable=true", "remote.backup.interval.ms=200"]);
+    let mut tiered = TieredCluster::start(
+        3,
+        &[
+            DELAY,
+            "remote.backup.enable=true",
+            "remote.backup.interval.ms=200",
+        ],
+    );
     // The first upload creates the remote log metadata topic, which needs all brokers to be up.
     tiered.fill("first", "1");
     tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
@@ -400,14 +488,28 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
     tiered.start_node(3);
     assert_eq!(offsets(&tiered, "t"), (6, 6));
 
-    let ottla = |line: &str| program("ottla").args(line.split(' ')).arg(tiered.store()).output().expect("runs");
+    let ottla = |line: &str| {
+        program("ottla")
+            .args(line.split(' '))
+            .arg(tiered.store())
+            .output()
+            .expect("runs")
+    };
     let read = ottla("consume t --remote");
     assert!(read.stdout.is_empty(), "{read:?}");
     let restored = eventually("a backup that has the topic", || {
-        let report: Value = serde_json::from_slice(&ottla("restore --dry-run --output json --from").stdout).ok()?;
-        report["partitions"].as_array()?.iter().find(|it| it["topic"] == "t").cloned()
+        let report: Value =
+            serde_json::from_slice(&ottla("restore --dry-run --output json --from").stdout).ok()?;
+        report["partitions"]
+            .as_array()?
+            .iter()
+            .find(|it| it["topic"] == "t")
+            .cloned()
     });
-    assert_eq!((&restored["source"], &restored["startOffset"]), (&"none".into(), &restored["endOffset"]));
+    assert_eq!(
+        (&restored["source"], &restored["startOffset"]),
+        (&"none".into(), &restored["endOffset"])
+    );
 }
 
 #[test]

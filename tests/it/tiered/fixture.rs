@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla::protocol::messages::metadata_response::MetadataResponsePartition;
 use ottla::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest, MetadataRequest};
@@ -22,7 +24,12 @@ pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const LATEST_TIERED: i64 = -5;
 
 /// Topic configs for ten-record segments that are deleted locally as soon as they are uploaded.
-const TOPIC: [&str; 4] = ["remote.storage.enable=true", "internal.segment.bytes=11000", "local.retention.bytes=1", "retention.ms=-1"];
+const TOPIC: [&str; 4] = [
+    "remote.storage.enable=true",
+    "internal.segment.bytes=11000",
+    "local.retention.bytes=1",
+    "retention.ms=-1",
+];
 
 const NODE: &str = "controller.listener.names=CONTROLLER
 remote.log.storage.system.enable=true
@@ -65,12 +72,18 @@ impl TieredCluster {
     }
 
     pub(crate) fn formatted(brokers: usize, settings: &[&str]) -> TieredCluster {
-        let tiered = TieredCluster { processes: (0..=brokers).map(|_| None).collect(), dir: tempfile::tempdir().expect("a directory") };
+        let tiered = TieredCluster {
+            processes: (0..=brokers).map(|_| None).collect(),
+            dir: tempfile::tempdir().expect("a directory"),
+        };
         let (first, controller) = (usize::from(brokers == 1), free_address());
         for id in first..=brokers {
             let (roles, listeners) = match (id, brokers) {
                 (0, _) => ("controller", format!("CONTROLLER://{controller}")),
-                (_, 1) => ("broker,controller", format!("PLAINTEXT://{},CONTROLLER://{controller}", free_address())),
+                (_, 1) => (
+                    "broker,controller",
+                    format!("PLAINTEXT://{},CONTROLLER://{controller}", free_address()),
+                ),
                 _ => ("broker", format!("PLAINTEXT://{}", free_address())),
             };
             let text = format!(
@@ -88,11 +101,24 @@ impl TieredCluster {
     }
 
     pub(crate) fn format(&self, id: usize) {
-        tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &self.properties(id)]);
+        tool(
+            "kafka-storage",
+            &[
+                "format",
+                "-t",
+                "Mk3OEYBSD34fcwNTJENDM2",
+                "-c",
+                &self.properties(id),
+            ],
+        );
     }
 
     pub(crate) fn properties(&self, id: usize) -> String {
-        self.dir.path().join(format!("{id}.properties")).display().to_string()
+        self.dir
+            .path()
+            .join(format!("{id}.properties"))
+            .display()
+            .to_string()
     }
 
     pub(crate) fn data(&self, id: usize) -> PathBuf {
@@ -106,13 +132,24 @@ impl TieredCluster {
     /// Changes a node's properties for its next start.
     pub(crate) fn configure(&self, id: usize, settings: &[&str]) {
         let old = std::fs::read_to_string(self.properties(id)).expect("read");
-        std::fs::write(self.properties(id), merge_properties(old.lines(), settings).join("\n")).expect("written");
+        std::fs::write(
+            self.properties(id),
+            merge_properties(old.lines(), settings).join("\n"),
+        )
+        .expect("written");
     }
 
     pub(crate) fn start_node(&mut self, id: usize) {
-        let log = std::fs::File::options().create(true).append(true).open(self.dir.path().join(format!("{id}.log"))).expect("opened");
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.dir.path().join(format!("{id}.log")))
+            .expect("opened");
         let mut command = command(&["--config", &self.properties(id)]);
-        command.env("KAFKA_LOG", "info").env("AWS_EC2_METADATA_DISABLED", "true").stderr(log);
+        command
+            .env("KAFKA_LOG", "info")
+            .env("AWS_EC2_METADATA_DISABLED", "true")
+            .stderr(log);
         self.processes[id] = Some(Broker::start_command(&mut command));
     }
 
@@ -130,7 +167,12 @@ impl TieredCluster {
     }
 
     fn any_broker(&self) -> &Broker {
-        self.processes.iter().skip(1).flatten().next().expect("a broker runs")
+        self.processes
+            .iter()
+            .skip(1)
+            .flatten()
+            .next()
+            .expect("a broker runs")
     }
 
     pub(crate) fn bootstrap(&self) -> String {
@@ -140,7 +182,11 @@ impl TieredCluster {
     pub(crate) fn try_tool(&self, line: &str) -> Output {
         let mut words = line.split_whitespace();
         let name = words.next().expect("a tool");
-        program(name).args(words).args(["--bootstrap-server", &self.bootstrap()]).output().expect("runs")
+        program(name)
+            .args(words)
+            .args(["--bootstrap-server", &self.bootstrap()])
+            .output()
+            .expect("runs")
     }
 
     /// Runs a tool that must succeed, and returns its output.
@@ -153,15 +199,22 @@ impl TieredCluster {
     /// Creates a tiered topic. `assignment` is as for `kafka-topics`, such as `1:2`.
     pub(crate) fn create(&self, topic: &str, assignment: &str, configs: &[&str]) {
         let configs = merge_properties(TOPIC.into_iter(), configs).join(" --config ");
-        self.tool(&format!("kafka-topics --create --topic {topic} --replica-assignment {assignment} --config {configs}"));
+        self.tool(&format!(
+            "kafka-topics --create --topic {topic} --replica-assignment {assignment} --config \
+             {configs}"
+        ));
     }
 
     pub(crate) fn alter(&self, topic: &str, configs: &str) {
-        self.tool(&format!("kafka-configs --alter --topic {topic} --add-config {configs}"));
+        self.tool(&format!(
+            "kafka-configs --alter --topic {topic} --add-config {configs}"
+        ));
     }
 
     pub(crate) fn alter_brokers(&self, configs: &str) {
-        self.tool(&format!("kafka-configs --alter --broker-defaults --add-config {configs}"));
+        self.tool(&format!(
+            "kafka-configs --alter --broker-defaults --add-config {configs}"
+        ));
     }
 
     /// Creates a topic with 35 records, and waits until the leader has offloaded the first 30.
@@ -173,31 +226,70 @@ impl TieredCluster {
 
     /// Deletes records of partition 0, without waiting for followers.
     pub(crate) fn delete_records(&self, topic: &str, offset: i64) -> ErrorCode {
-        let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
-        let topics = vec![DeleteRecordsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
-        let response = self.leader(topic).call(&DeleteRecordsRequest { topics, ..Default::default() }, 2);
+        let partitions = vec![DeleteRecordsPartition {
+            offset,
+            ..Default::default()
+        }];
+        let topics = vec![DeleteRecordsTopic {
+            name: topic.to_owned(),
+            partitions,
+            ..Default::default()
+        }];
+        let response = self.leader(topic).call(
+            &DeleteRecordsRequest {
+                topics,
+                ..Default::default()
+            },
+            2,
+        );
         ErrorCode::from_code(response.topics[0].partitions[0].error_code)
     }
 
     pub(crate) fn await_log(&self, id: usize, text: &str) {
-        wait_until(format!("node {id} logs '{text}'"), || self.log(id).contains(text));
+        wait_until(format!("node {id} logs '{text}'"), || {
+            self.log(id).contains(text)
+        });
     }
 
     /// Waits until the store has the three objects of each of these segments, and no others.
     pub(crate) fn await_remote_segments(&self, topic: &str, first_offsets: &[i64]) {
-        let has_them = || self.remote_segments(topic) == first_offsets && self.objects(topic).len() == 3 * first_offsets.len();
-        wait_until(format!("the store has {first_offsets:?} of {topic}"), has_them);
+        let has_them = || {
+            self.remote_segments(topic) == first_offsets
+                && self.objects(topic).len() == 3 * first_offsets.len()
+        };
+        wait_until(
+            format!("the store has {first_offsets:?} of {topic}"),
+            has_them,
+        );
     }
 
     pub(crate) fn partition(&self, topic: &str) -> Option<MetadataResponsePartition> {
-        let topics = self.any_broker().connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
-        topics.into_iter().find(|it| it.name.as_deref() == Some(topic))?.partitions.into_iter().find(|it| it.partition_index == 0)
+        let topics = self
+            .any_broker()
+            .connect()
+            .call(
+                &MetadataRequest {
+                    topics: None,
+                    ..Default::default()
+                },
+                12,
+            )
+            .topics;
+        topics
+            .into_iter()
+            .find(|it| it.name.as_deref() == Some(topic))?
+            .partitions
+            .into_iter()
+            .find(|it| it.partition_index == 0)
     }
 
     /// Waits until a running broker leads partition 0, and connects to it.
     pub(crate) fn leader(&self, topic: &str) -> Connection {
         eventually("a leader", || {
-            let mut leader = self.processes[usize::try_from(self.partition(topic)?.leader_id).ok()?].as_ref()?.connect();
+            let mut leader = self.processes
+                [usize::try_from(self.partition(topic)?.leader_id).ok()?]
+            .as_ref()?
+            .connect();
             list_offset(&mut leader, topic, -1).map(|_| leader)
         })
     }
@@ -206,16 +298,28 @@ impl TieredCluster {
     pub(crate) fn produce(&self, topic: &str, numbers: Range<i64>) {
         let mut leader = self.leader(topic);
         for number in numbers {
-            assert_eq!(ErrorCode::from_code(leader.produce(topic, 0, batch(&[&value(number)]), -1).error_code), ErrorCode::None);
+            assert_eq!(
+                ErrorCode::from_code(
+                    leader
+                        .produce(topic, 0, batch(&[&value(number)]), -1)
+                        .error_code
+                ),
+                ErrorCode::None
+            );
         }
     }
 
     pub(crate) fn offset(&self, topic: &str, timestamp: i64) -> i64 {
-        eventually("an offset", || list_offset(&mut self.leader(topic), topic, timestamp))
+        eventually("an offset", || {
+            list_offset(&mut self.leader(topic), topic, timestamp)
+        })
     }
 
     pub(crate) fn await_offset(&self, topic: &str, timestamp: i64, offset: i64) {
-        wait_until(format!("ListOffsets {timestamp} of {topic} gives {offset}"), || self.offset(topic, timestamp) == offset);
+        wait_until(
+            format!("ListOffsets {timestamp} of {topic} gives {offset}"),
+            || self.offset(topic, timestamp) == offset,
+        );
     }
 
     /// Returns the numbers at these offsets of partition 0, retrying like a consumer.
@@ -223,8 +327,15 @@ impl TieredCluster {
         let (mut numbers, mut next) = (Vec::new(), offsets.start);
         wait_until(format!("{offsets:?} of {topic} are read"), || {
             let (data, from) = (self.leader(topic).fetch(topic, 0, next), next);
-            assert_ne!(ErrorCode::from_code(data.error_code), ErrorCode::OffsetOutOfRange, "offset {next}");
-            for (offset, value) in values(&data).into_iter().filter(|(offset, _)| (from..offsets.end).contains(offset)) {
+            assert_ne!(
+                ErrorCode::from_code(data.error_code),
+                ErrorCode::OffsetOutOfRange,
+                "offset {next}"
+            );
+            for (offset, value) in values(&data)
+                .into_iter()
+                .filter(|(offset, _)| (from..offsets.end).contains(offset))
+            {
                 assert_eq!(offset, next);
                 numbers.push(value.parse().expect("a number"));
                 next += 1;
@@ -242,7 +353,10 @@ impl TieredCluster {
     /// Returns the sorted remote objects of every topic that has had this name.
     pub(crate) fn objects(&self, topic: &str) -> Vec<PathBuf> {
         let prefix = format!("{}/{topic}-", self.store().display());
-        files(&self.store()).into_iter().filter(|path| path.to_string_lossy().starts_with(&prefix)).collect()
+        files(&self.store())
+            .into_iter()
+            .filter(|path| path.to_string_lossy().starts_with(&prefix))
+            .collect()
     }
 
     /// Returns the base offsets of the topic's remote segments.
@@ -257,37 +371,87 @@ impl TieredCluster {
 }
 
 impl Drop for TieredCluster {
-    #[expect(clippy::print_stderr, reason = "a failed test shows what its nodes have logged")]
+    #[expect(
+        clippy::print_stderr,
+        reason = "a failed test shows what its nodes have logged"
+    )]
     fn drop(&mut self) {
         for id in (0..self.processes.len()).filter(|_| std::thread::panicking()) {
             let log = self.log(id);
             let lines: Vec<&str> = log.lines().collect();
-            eprintln!("node {id}:\n{}", lines[lines.len().saturating_sub(25)..].join("\n"));
+            eprintln!(
+                "node {id}:\n{}",
+                lines[lines.len().saturating_sub(25)..].join("\n")
+            );
         }
     }
 }
 
 pub(crate) fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) -> Option<i64> {
-    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, timeout_ms: 30_000, ..Default::default() };
-    let found = broker.call(&request, 11).topics.remove(0).partitions.remove(0);
+    let partitions = vec![ListOffsetsPartition {
+        timestamp,
+        ..Default::default()
+    }];
+    let topics = vec![ListOffsetsTopic {
+        name: topic.to_owned(),
+        partitions,
+        ..Default::default()
+    }];
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics,
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    let found = broker
+        .call(&request, 11)
+        .topics
+        .remove(0)
+        .partitions
+        .remove(0);
     (found.error_code == 0).then_some(found.offset)
 }
 
 /// Merges `KEY=VALUE` lists. Entries in `new` override entries in `old`.
 fn merge_properties<'a>(old: impl Iterator<Item = &'a str>, new: &[&'a str]) -> Vec<&'a str> {
-    old.filter(|old| new.iter().all(|new| new.split('=').next() != old.split('=').next())).chain(new.iter().copied()).collect()
+    old.filter(|old| {
+        new.iter()
+            .all(|new| new.split('=').next() != old.split('=').next())
+    })
+    .chain(new.iter().copied())
+    .collect()
 }
 
 /// Lists a directory's files recursively in sorted order, tolerating concurrent changes.
 pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut found: Vec<PathBuf> = paths.flat_map(|path| if path.is_file() { vec![path] } else { files(&path) }).collect();
+    let paths = std::fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    let mut found: Vec<PathBuf> = paths
+        .flat_map(|path| {
+            if path.is_file() {
+                vec![path]
+            } else {
+                files(&path)
+            }
+        })
+        .collect();
     found.sort();
     found
 }
 
 fn base_offsets(files: &[PathBuf]) -> Vec<i64> {
-    files.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".log")?.get(..20)?.parse().ok()).collect()
+    files
+        .iter()
+        .filter_map(|path| {
+            path.file_name()?
+                .to_str()?
+                .strip_suffix(".log")?
+                .get(..20)?
+                .parse()
+                .ok()
+        })
+        .collect()
 }

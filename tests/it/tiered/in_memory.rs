@@ -37,7 +37,11 @@ impl Node {
             ("transaction.state.log.num.partitions", "1"),
             ("metrics.listener", metrics.as_str()),
         ];
-        Node { broker: TemporaryBroker::start_with(&[&own[..], settings].concat()).expect("a broker"), store, metrics }
+        Node {
+            broker: TemporaryBroker::start_with(&[&own[..], settings].concat()).expect("a broker"),
+            store,
+            metrics,
+        }
     }
 
     pub(super) fn connect(&self) -> Connection {
@@ -47,8 +51,15 @@ impl Node {
     pub(super) fn run(&self, line: &str) -> (Option<i32>, String) {
         let mut words = line.split_whitespace();
         let name = words.next().expect("a tool");
-        let output = program(name).args(words).args(["--bootstrap-server", self.broker.address()]).output().expect("runs");
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+        let output = program(name)
+            .args(words)
+            .args(["--bootstrap-server", self.broker.address()])
+            .output()
+            .expect("runs");
+        (
+            output.status.code(),
+            String::from_utf8([output.stdout, output.stderr].concat()).expect("text"),
+        )
     }
 
     pub(super) fn tool(&self, line: &str) -> String {
@@ -59,27 +70,44 @@ impl Node {
 
     /// Creates `t`, which is not tiered yet. A segment holds ten records of [`Node::produce`].
     pub(super) fn create(&self, partitions: i32) {
-        self.connect().create_topic_with("t", partitions, &[("internal.segment.bytes", "11000"), ("retention.ms", "-1")]);
+        self.connect().create_topic_with(
+            "t",
+            partitions,
+            &[("internal.segment.bytes", "11000"), ("retention.ms", "-1")],
+        );
     }
 
     pub(super) fn alter(&self, configs: &str) {
-        self.tool(&format!("kafka-configs --alter --topic t --add-config {configs}"));
+        self.tool(&format!(
+            "kafka-configs --alter --topic t --add-config {configs}"
+        ));
     }
 
     pub(super) fn produce(&self, partition: i32, numbers: Range<i64>) {
         let mut connection = self.connect();
-        numbers.for_each(|number| assert_eq!(connection.produce("t", partition, batch(&[&value(number)]), -1).error_code, 0));
+        numbers.for_each(|number| {
+            assert_eq!(
+                connection
+                    .produce("t", partition, batch(&[&value(number)]), -1)
+                    .error_code,
+                0
+            )
+        });
     }
 
     /// Enables tiering for `t`, and waits until these partitions have no local data below `offset`.
     pub(super) fn offload(&self, partitions: Range<i32>, offset: i64) {
         self.alter("remote.storage.enable=true,local.retention.bytes=1");
         for partition in partitions {
-            wait_until("the records leave the disk", || self.list(partition, EARLIEST_LOCAL, 0).is_ok_and(|found| found.0 >= offset));
+            wait_until("the records leave the disk", || {
+                self.list(partition, EARLIEST_LOCAL, 0)
+                    .is_ok_and(|found| found.0 >= offset)
+            });
         }
     }
 
-    /// Returns a node whose partitions have the offsets below 30 in the bucket, and five more on disk.
+    /// Returns a node whose partitions have the offsets below 30 in the bucket, and five more on
+    /// disk.
     pub(super) fn start_with_records(partitions: i32, settings: &[(&str, &str)]) -> Node {
         let node = Node::start(settings);
         node.create(partitions);
@@ -89,22 +117,52 @@ impl Node {
     }
 
     /// Returns the offset, the timestamp and the epoch that ListOffsets finds in `t`.
-    pub(super) fn list(&self, partition_index: i32, timestamp: i64, timeout_ms: i32) -> Result<(i64, i64, i32), ErrorCode> {
-        let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
-        let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions, ..Default::default() }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, timeout_ms, ..Default::default() };
-        let found = self.connect().call(&request, 11).topics.remove(0).partitions.remove(0);
-        ErrorCode::from_code(found.error_code).into_result().map(|()| (found.offset, found.timestamp, found.leader_epoch))
+    pub(super) fn list(
+        &self,
+        partition_index: i32,
+        timestamp: i64,
+        timeout_ms: i32,
+    ) -> Result<(i64, i64, i32), ErrorCode> {
+        let partitions = vec![ListOffsetsPartition {
+            partition_index,
+            timestamp,
+            ..Default::default()
+        }];
+        let topics = vec![ListOffsetsTopic {
+            name: "t".to_owned(),
+            partitions,
+            ..Default::default()
+        }];
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics,
+            timeout_ms,
+            ..Default::default()
+        };
+        let found = self
+            .connect()
+            .call(&request, 11)
+            .topics
+            .remove(0)
+            .partitions
+            .remove(0);
+        ErrorCode::from_code(found.error_code)
+            .into_result()
+            .map(|()| (found.offset, found.timestamp, found.leader_epoch))
     }
 
     /// Injects a fault into one operation on the objects whose keys contain `part`.
     pub(super) fn inject_fault(&self, disturbed: Operation, part: &'static str, fault: Fault) {
-        self.store.set_faults(move |operation, key| (operation == disturbed && key.contains(part)).then_some(fault));
+        self.store.set_faults(move |operation, key| {
+            (operation == disturbed && key.contains(part)).then_some(fault)
+        });
     }
 
     pub(super) fn metric(&self, series: &str) -> f64 {
         let page = metrics::get(&self.metrics, "GET /metrics").1;
-        let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok());
+        let value = page
+            .lines()
+            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok());
         value.unwrap_or_else(|| panic!("there is no {series}"))
     }
 }

@@ -16,11 +16,22 @@ fn uploaded_and_on_disk(brokers: usize) -> TieredCluster {
 #[test]
 fn a_new_replica_copies_the_records_that_the_store_has_lost() {
     let tiered = uploaded_and_on_disk(2);
-    tiered.objects("t")[3..6].iter().for_each(|object| std::fs::remove_file(object).expect("removed"));
+    tiered.objects("t")[3..6]
+        .iter()
+        .for_each(|object| std::fs::remove_file(object).expect("removed"));
     let plan = tiered.dir.path().join("plan.json");
-    std::fs::write(&plan, r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}"#).expect("written");
-    tiered.tool(&format!("kafka-reassign-partitions --execute --reassignment-json-file {}", plan.display()));
-    wait_until("the old replica has gone", || tiered.local_segments(1, "t").is_empty());
+    std::fs::write(
+        &plan,
+        r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}"#,
+    )
+    .expect("written");
+    tiered.tool(&format!(
+        "kafka-reassign-partitions --execute --reassignment-json-file {}",
+        plan.display()
+    ));
+    wait_until("the old replica has gone", || {
+        tiered.local_segments(1, "t").is_empty()
+    });
     tiered.assert_has("t", 0..35);
 }
 
@@ -28,14 +39,20 @@ fn a_new_replica_copies_the_records_that_the_store_has_lost() {
 fn readers_wait_at_a_lost_segment_until_the_store_answers() {
     let mut tiered = uploaded_and_on_disk(1);
     tiered.take(1).terminate();
-    for file in files(&tiered.data(1).join("t-0")).iter().filter(|it| it.to_string_lossy().contains("/00000000000000000010.")) {
+    for file in files(&tiered.data(1).join("t-0"))
+        .iter()
+        .filter(|it| it.to_string_lossy().contains("/00000000000000000010."))
+    {
         std::fs::remove_file(file).expect("removed");
     }
     let away = tiered.dir.path().join("away");
     std::fs::rename(tiered.store(), &away).expect("renamed");
     tiered.start_node(1);
     tiered.assert_has("t", 0..10);
-    assert_eq!(ErrorCode::from_code(tiered.leader("t").fetch("t", 0, 10).error_code), ErrorCode::KafkaStorageError);
+    assert_eq!(
+        ErrorCode::from_code(tiered.leader("t").fetch("t", 0, 10).error_code),
+        ErrorCode::KafkaStorageError
+    );
     std::fs::rename(&away, tiered.store()).expect("renamed");
     tiered.assert_has("t", 0..35);
 }
@@ -46,8 +63,16 @@ fn whitespace_does_not_bypass_the_check_on_disabling_tiering() {
     tiered.fill("t", "1");
     let file = tiered.dir.path().join("padded.properties");
     std::fs::write(&file, "remote.storage.enable=true \n").expect("written");
-    tiered.tool(&format!("kafka-configs --alter --topic t --add-config-file {}", file.display()));
-    assert!(!tiered.try_tool("kafka-configs --alter --topic t --delete-config remote.storage.enable").status.success());
+    tiered.tool(&format!(
+        "kafka-configs --alter --topic t --add-config-file {}",
+        file.display()
+    ));
+    assert!(
+        !tiered
+            .try_tool("kafka-configs --alter --topic t --delete-config remote.storage.enable")
+            .status
+            .success()
+    );
     assert_eq!(tiered.offset("t", EARLIEST), 0);
 }
 

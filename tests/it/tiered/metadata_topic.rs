@@ -7,7 +7,9 @@ use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::SegmentList;
-use ottla_tiered_storage::records::{Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key};
+use ottla_tiered_storage::records::{
+    Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key,
+};
 use test_support::ports::free_address;
 use test_support::records::batch;
 use test_support::wait::wait_until;
@@ -30,11 +32,20 @@ fn a_segment_takes_less_than_150_bytes() {
         let held = allocation_counter::measure(|| {
             for offset in 0..count {
                 let (id, leader_epochs) = (Uuid::from_u128(offset as u128), vec![(0, offset)]);
-                let segment = SegmentMetadata { id, start_offset: offset, end_offset: offset, leader_epochs, ..Default::default() };
+                let segment = SegmentMetadata {
+                    id,
+                    start_offset: offset,
+                    end_offset: offset,
+                    leader_epochs,
+                    ..Default::default()
+                };
                 list.apply(&Event::new(&segment, SegmentState::CopyStarted));
             }
         });
-        assert!((count * 64..count * 150).contains(&held.bytes_current), "{count}: {held:?}");
+        assert!(
+            (count * 64..count * 150).contains(&held.bytes_current),
+            "{count}: {held:?}"
+        );
     }
 }
 
@@ -50,10 +61,20 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
             "kafka-configs --alter --delete-config retention.ms",
         ] {
             let refused = tiered.try_tool(&format!("{line} --topic {topic}"));
-            assert!(!refused.status.success() && format!("{refused:?}").contains("Tiered storage needs topic"), "{line}: {refused:?}");
+            assert!(
+                !refused.status.success()
+                    && format!("{refused:?}").contains("Tiered storage needs topic"),
+                "{line}: {refused:?}"
+            );
         }
         assert_eq!(tiered.delete_records(topic, -1), ErrorCode::PolicyViolation);
-        assert_eq!(tiered.leader(topic).produce(topic, 0, batch(&["a copy"]), -1).error_code, ErrorCode::InvalidTopicException.code());
+        assert_eq!(
+            tiered
+                .leader(topic)
+                .produce(topic, 0, batch(&["a copy"]), -1)
+                .error_code,
+            ErrorCode::InvalidTopicException.code()
+        );
     }
     tiered.alter_brokers("log.retention.ms=1000,log.retention.bytes=1000");
 }
@@ -70,12 +91,28 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
     writer.client_id = "__remote_log_metadata_client_7_producer";
     let mut events = BatchBuilder::new(Compression::None);
     for id in 0..2500 {
-        let segment = SegmentMetadata { id: Uuid::from_u128(id), leader_epochs: vec![(0, 0)], ..Default::default() };
+        let segment = SegmentMetadata {
+            id: Uuid::from_u128(id),
+            leader_epochs: vec![(0, 0)],
+            ..Default::default()
+        };
         for state in [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished] {
-            events.append(0, None, Some(&Event::new(&segment, state).encode().expect("valid")[..]), &[]).expect("appended");
+            events
+                .append(
+                    0,
+                    None,
+                    Some(&Event::new(&segment, state).encode().expect("valid")[..]),
+                    &[],
+                )
+                .expect("appended");
         }
     }
-    assert_eq!(writer.produce(METADATA_TOPIC, 0, events.finish().expect("a batch"), -1).error_code, 0);
+    assert_eq!(
+        writer
+            .produce(METADATA_TOPIC, 0, events.finish().expect("a batch"), -1)
+            .error_code,
+        0
+    );
     tiered.fill("t", "1:2");
     assert_eq!(tiered.offset(METADATA_TOPIC, EARLIEST), 0);
     tiered.tool("kafka-topics --delete --topic oldest");
@@ -84,7 +121,11 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
     tiered.await_offset(METADATA_TOPIC, -1, 10_018 + 6 + 6 + 4);
     tiered.take(1).terminate();
     tiered.assert_has("t", 0..35);
-    assert!([1, 2].iter().all(|&id| !tiered.log(id).contains("segments of the store")));
+    assert!(
+        [1, 2]
+            .iter()
+            .all(|&id| !tiered.log(id).contains("segments of the store"))
+    );
 }
 
 /// Returns a filled cluster whose controller, like Apache Kafka's, does not guard the topic.
@@ -103,7 +144,10 @@ fn assert_rebuilt(mut tiered: TieredCluster) {
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.take(1).terminate();
     tiered.assert_has("t", 0..45);
-    assert_eq!((tiered.offset("t", EARLIEST), tiered.remote_segments("t")), (0, vec![0, 10, 20, 30]));
+    assert_eq!(
+        (tiered.offset("t", EARLIEST), tiered.remote_segments("t")),
+        (0, vec![0, 10, 20, 30])
+    );
 }
 
 #[test]
@@ -117,7 +161,9 @@ fn a_deleted_topic_is_rebuilt_from_the_manifests() {
 fn a_topic_that_retention_has_cut_is_rebuilt() {
     let tiered = start_unprotected();
     tiered.alter(METADATA_TOPIC, "retention.ms=1");
-    wait_until("the topic is cut", || tiered.offset(METADATA_TOPIC, EARLIEST) > 0);
+    wait_until("the topic is cut", || {
+        tiered.offset(METADATA_TOPIC, EARLIEST) > 0
+    });
     tiered.alter(METADATA_TOPIC, "retention.ms=-1");
     assert_rebuilt(tiered);
 }
@@ -126,17 +172,31 @@ fn a_topic_that_retention_has_cut_is_rebuilt() {
 fn a_repartitioned_topic_is_rebuilt() {
     let tiered = start_unprotected();
     let description = tiered.tool("kafka-topics --describe --topic t");
-    let id = description.split_whitespace().skip_while(|word| *word != "TopicId:").nth(1).expect("an id");
+    let id = description
+        .split_whitespace()
+        .skip_while(|word| *word != "TopicId:")
+        .nth(1)
+        .expect("an id");
     let key = partitioning_key(id.parse().expect("an id"), 0);
-    let count = (2..99).find(|&count| partition_for_key(&key, count) != 0).expect("a count that moves the records");
-    tiered.tool(&format!("kafka-topics --alter --topic {METADATA_TOPIC} --partitions {count}"));
+    let count = (2..99)
+        .find(|&count| partition_for_key(&key, count) != 0)
+        .expect("a count that moves the records");
+    tiered.tool(&format!(
+        "kafka-topics --alter --topic {METADATA_TOPIC} --partitions {count}"
+    ));
     assert_rebuilt(tiered);
 }
 
 #[test]
 fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
     let tiered = start_unprotected();
-    let (folder, aside) = (tiered.objects("t")[0].parent().expect("a folder").to_owned(), tiered.dir.path().join("aside"));
+    let (folder, aside) = (
+        tiered.objects("t")[0]
+            .parent()
+            .expect("a folder")
+            .to_owned(),
+        tiered.dir.path().join("aside"),
+    );
     std::fs::rename(&folder, &aside).expect("moved");
     tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
     tiered.await_log(1, "lacks the offsets 0 to 29 of t-0");
@@ -148,18 +208,32 @@ fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
 #[test]
 fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
     let mut tiered = TieredCluster::start(2, &[]);
-    tiered.tool(&format!("kafka-topics --create --topic {METADATA_TOPIC} --replica-assignment 2 --config retention.ms=-1"));
+    tiered.tool(&format!(
+        "kafka-topics --create --topic {METADATA_TOPIC} --replica-assignment 2 --config \
+         retention.ms=-1"
+    ));
     let mut apache = tiered.leader(METADATA_TOPIC);
     apache.client_id = "__remote_log_metadata_client_7_producer";
-    assert_eq!(apache.produce(METADATA_TOPIC, 0, batch(&["not a record of Kafka's"]), -1).error_code, 0);
+    assert_eq!(
+        apache
+            .produce(METADATA_TOPIC, 0, batch(&["not a record of Kafka's"]), -1)
+            .error_code,
+        0
+    );
     tiered.fill("t", "1");
     tiered.take(2).terminate();
     tiered.take(1).terminate();
     tiered.start_node(1);
     tiered.produce("t", 35..45);
     tiered.await_log(1, "__remote_log_metadata-0 has no leader");
-    assert_eq!(ErrorCode::from_code(tiered.leader("t").fetch("t", 0, 0).error_code), ErrorCode::ReplicaNotAvailable);
-    assert_eq!((tiered.offset("t", EARLIEST), tiered.local_segments(1, "t")), (0, vec![30, 40]));
+    assert_eq!(
+        ErrorCode::from_code(tiered.leader("t").fetch("t", 0, 0).error_code),
+        ErrorCode::ReplicaNotAvailable
+    );
+    assert_eq!(
+        (tiered.offset("t", EARLIEST), tiered.local_segments(1, "t")),
+        (0, vec![30, 40])
+    );
     tiered.start_node(2);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.assert_has("t", 0..45);
@@ -167,7 +241,8 @@ fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
 
 #[test]
 fn brokers_log_in_as_themselves_or_as_the_configured_client() {
-    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required password=\"p\" user_node=\"p\" user_list=\"p\" username=";
+    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required password=\"p\" \
+                 user_node=\"p\" user_list=\"p\" username=";
     let mut tiered = TieredCluster::formatted(
         2,
         &[
@@ -177,22 +252,52 @@ fn brokers_log_in_as_themselves_or_as_the_configured_client() {
         ],
     );
     for id in 1..=2 {
-        let listeners = format!("listeners=PLAINTEXT://{},INNER://{}", free_address(), free_address());
-        tiered.configure(id, &[&listeners, &format!("listener.name.inner.plain.sasl.jaas.config={login}\"node\";")]);
+        let listeners = format!(
+            "listeners=PLAINTEXT://{},INNER://{}",
+            free_address(),
+            free_address()
+        );
         tiered.configure(
             id,
-            &["inter.broker.listener.name=INNER", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN"],
+            &[
+                &listeners,
+                &format!("listener.name.inner.plain.sasl.jaas.config={login}\"node\";"),
+            ],
+        );
+        tiered.configure(
+            id,
+            &[
+                "inter.broker.listener.name=INNER",
+                "sasl.enabled.mechanisms=PLAIN",
+                "sasl.mechanism.inter.broker.protocol=PLAIN",
+            ],
         );
     }
-    for setting in ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", &format!("sasl.jaas.config={login}\"list\";")] {
-        tiered.configure(2, &[&format!("rlmm.config.remote.log.metadata.common.client.{setting}")]);
+    for setting in [
+        "security.protocol=SASL_PLAINTEXT",
+        "sasl.mechanism=PLAIN",
+        &format!("sasl.jaas.config={login}\"list\";"),
+    ] {
+        tiered.configure(
+            2,
+            &[&format!(
+                "rlmm.config.remote.log.metadata.common.client.{setting}"
+            )],
+        );
     }
     (0..=2).for_each(|id| tiered.start_node(id));
     // The first upload needs every metadata partition, and each broker leads some of them.
     tiered.fill("t", "1");
     tiered.await_log(2, "may not use the topic __remote_log_metadata");
-    tiered.tool(&format!("kafka-acls --add --allow-principal User:list --operation Read --operation Write --topic {METADATA_TOPIC}"));
+    tiered.tool(&format!(
+        "kafka-acls --add --allow-principal User:list --operation Read --operation Write --topic \
+         {METADATA_TOPIC}"
+    ));
     tiered.create("u", "2:1", &[]);
     tiered.produce("u", 0..15);
-    wait_until("both disks have let go", || [1, 2].iter().all(|&id| tiered.local_segments(id, "u") == [10]));
+    wait_until("both disks have let go", || {
+        [1, 2]
+            .iter()
+            .all(|&id| tiered.local_segments(id, "u") == [10])
+    });
 }

@@ -16,7 +16,13 @@ use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, reported
 const RENEWS_SOON: &str = "remote.log.sweep.interval.ms=200";
 
 fn start_sharing_store(other: &TieredCluster) -> TieredCluster {
-    TieredCluster::formatted(1, &[&format!("rsm.config.storage.url={}", other.store().display())])
+    TieredCluster::formatted(
+        1,
+        &[&format!(
+            "rsm.config.storage.url={}",
+            other.store().display()
+        )],
+    )
 }
 
 /// Gives `loser` segments to upload and delete, and asserts that it does not modify the store.
@@ -66,14 +72,20 @@ fn a_clone_is_fenced_by_the_original_that_kept_running() {
 async fn a_cluster_is_fenced_by_its_restored_successor() {
     let old = TieredCluster::start(1, &[]);
     old.fill("t", "1");
-    let storage = RemoteStorage::from_url(&old.store().display().to_string(), &BTreeMap::new()).expect("a directory");
-    marker::transfer_ownership(&storage, "successor").await.expect("written");
+    let storage = RemoteStorage::from_url(&old.store().display().to_string(), &BTreeMap::new())
+        .expect("a directory");
+    marker::transfer_ownership(&storage, "successor")
+        .await
+        .expect("written");
     assert_fenced(&old, &old, "belongs to cluster successor");
 }
 
 #[test]
 fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
-    let mut tiered = TieredCluster::start(1, &["remote.backup.enable=true", "remote.backup.interval.ms=200"]);
+    let mut tiered = TieredCluster::start(
+        1,
+        &["remote.backup.enable=true", "remote.backup.interval.ms=200"],
+    );
     tiered.fill("t", "1");
     tiered.take(1).terminate();
     let original = tiered.dir.path().join("original");
@@ -89,7 +101,13 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
     let store = tiered.store();
     // Every start removes the clean shutdown marker, which only makes a restore more cautious.
     let is_kept = |path: &PathBuf| !path.ends_with("stopped/1");
-    let contents = || files(&store).into_iter().filter(is_kept).map(|path| (std::fs::read(&path).ok(), path)).collect::<Vec<_>>();
+    let contents = || {
+        files(&store)
+            .into_iter()
+            .filter(is_kept)
+            .map(|path| (std::fs::read(&path).ok(), path))
+            .collect::<Vec<_>>()
+    };
     let before = contents();
     tiered.start_node(1);
     tiered.produce("t", 35..45);
@@ -102,14 +120,33 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
 
 #[test]
 fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
-    let mut tiered = TieredCluster::start(1, &["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT,CONTROLLER:PLAINTEXT"]);
+    let mut tiered = TieredCluster::start(
+        1,
+        &["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT,CONTROLLER:PLAINTEXT"],
+    );
     tiered.fill("t", "1");
-    let (properties, first) = (std::fs::read_to_string(tiered.properties(1)).expect("read"), tiered.bootstrap());
-    let listeners = properties.lines().find(|line| line.starts_with("listeners=")).expect("set");
+    let (properties, first) = (
+        std::fs::read_to_string(tiered.properties(1)).expect("read"),
+        tiered.bootstrap(),
+    );
+    let listeners = properties
+        .lines()
+        .find(|line| line.starts_with("listeners="))
+        .expect("set");
     tiered.configure(1, &[&format!("{listeners},B://{}", free_address())]);
-    for (host, end) in [("a.invalid", 45), ("127.0.0.1", 55), ("b.invalid", 65), ("clone.invalid", 75)] {
+    for (host, end) in [
+        ("a.invalid", 45),
+        ("127.0.0.1", 55),
+        ("b.invalid", 65),
+        ("clone.invalid", 75),
+    ] {
         tiered.take(1).terminate();
-        tiered.configure(1, &[&format!("advertised.listeners=PLAINTEXT://{first},B://{host}:1")]);
+        tiered.configure(
+            1,
+            &[&format!(
+                "advertised.listeners=PLAINTEXT://{first},B://{host}:1"
+            )],
+        );
         tiered.start_node(1);
         tiered.produce("t", end - 10..end);
         if host != "clone.invalid" {
@@ -126,16 +163,32 @@ fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
     for id in [1, 2] {
         tiered.take(id).terminate();
         let places = |tiered: &TieredCluster| {
-            let log = std::fs::read(tiered.data(3 - id).join("__remote_log_owner-0/00000000000000000000.log")).expect("read");
-            String::from_utf8_lossy(&log).matches("broker places").count()
+            let log = std::fs::read(
+                tiered
+                    .data(3 - id)
+                    .join("__remote_log_owner-0/00000000000000000000.log"),
+            )
+            .expect("read");
+            String::from_utf8_lossy(&log)
+                .matches("broker places")
+                .count()
         };
-        let (before, moved) = (places(&tiered), tiered.dir.path().join(format!("moved-{id}")));
+        let (before, moved) = (
+            places(&tiered),
+            tiered.dir.path().join(format!("moved-{id}")),
+        );
         std::fs::rename(tiered.data(id), &moved).expect("renamed");
         std::os::unix::fs::symlink(&moved, tiered.data(id)).expect("linked");
         tiered.start_node(id);
-        wait_until("the other broker has vouched for it", || places(&tiered) > before);
+        wait_until("the other broker has vouched for it", || {
+            places(&tiered) > before
+        });
         wait_until("both are in sync", || {
-            ["t", "__remote_log_owner"].iter().all(|it| tiered.partition(it).is_some_and(|it| it.isr_nodes.len() == 2))
+            ["t", "__remote_log_owner"].iter().all(|it| {
+                tiered
+                    .partition(it)
+                    .is_some_and(|it| it.isr_nodes.len() == 2)
+            })
         });
     }
     tiered.produce("t", 35..45);
@@ -169,7 +222,11 @@ fn a_missing_object_is_uploaded_again_before_local_deletion() {
     std::fs::remove_file(&tiered.objects("t")[4]).expect("removed");
     assert_eq!(tiered.remote_segments("t"), [0, 20]);
     tiered.alter("t", "local.retention.bytes=1");
-    wait_until("both disks have let go", || [1, 2].iter().all(|&id| tiered.local_segments(id, "t") == [30]));
+    wait_until("both disks have let go", || {
+        [1, 2]
+            .iter()
+            .all(|&id| tiered.local_segments(id, "t") == [30])
+    });
     tiered.await_remote_segments("t", &[0, 10, 20]);
     tiered.assert_has("t", 0..35);
 }
@@ -178,7 +235,11 @@ fn a_missing_object_is_uploaded_again_before_local_deletion() {
 fn leftovers_of_a_late_upload_are_swept() {
     let tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
-    std::fs::write(tiered.objects("t")[0].with_file_name("00000000000000000015-e9zgLXAPQ4WIEAODV1D62g.log"), "late").expect("written");
+    std::fs::write(
+        tiered.objects("t")[0].with_file_name("00000000000000000015-e9zgLXAPQ4WIEAODV1D62g.log"),
+        "late",
+    )
+    .expect("written");
     tiered.alter_brokers("remote.log.sweep.interval.ms=1");
     tiered.await_remote_segments("t", &[0, 10, 20]);
 }
@@ -191,19 +252,41 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
             concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/aiven")
         )
     };
-    let mut tiered =
-        TieredCluster::formatted(1, &["rsm.config.encryption.enabled=true", &file("old"), &file("new"), "remote.log.sweep.interval.ms=1"]);
-    tiered.configure(1, &["rsm.config.encryption.key.pair.id=old", "rsm.config.encryption.key.pairs=old"]);
+    let mut tiered = TieredCluster::formatted(
+        1,
+        &[
+            "rsm.config.encryption.enabled=true",
+            &file("old"),
+            &file("new"),
+            "remote.log.sweep.interval.ms=1",
+        ],
+    );
+    tiered.configure(
+        1,
+        &[
+            "rsm.config.encryption.key.pair.id=old",
+            "rsm.config.encryption.key.pairs=old",
+        ],
+    );
     tiered.start_node(1);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
     tiered.await_offset("t", EARLIEST_LOCAL, 10);
     tiered.take(1).terminate();
-    tiered.configure(1, &["rsm.config.encryption.key.pair.id=new", "rsm.config.encryption.key.pairs=new"]);
+    tiered.configure(
+        1,
+        &[
+            "rsm.config.encryption.key.pair.id=new",
+            "rsm.config.encryption.key.pairs=new",
+        ],
+    );
     tiered.start_node(1);
     tiered.produce("t", 15..25);
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
-    wait_until("a read names the key", || tiered.leader("t").fetch("t", 0, 0).error_code != 0 && tiered.log(1).contains("the key 'old'"));
+    wait_until("a read names the key", || {
+        tiered.leader("t").fetch("t", 0, 0).error_code != 0
+            && tiered.log(1).contains("the key 'old'")
+    });
     tiered.take(1).terminate();
     tiered.configure(1, &["rsm.config.encryption.key.pairs=old,new"]);
     tiered.start_node(1);
@@ -227,7 +310,11 @@ fn start_old_copy(tiered: &mut TieredCluster, go_on: impl Fn(&TieredCluster)) {
 pub(super) fn take_over(tiered: &TieredCluster) {
     tiered.await_log(1, "remote.log.storage.takeover=");
     let log = tiered.log(1);
-    tiered.alter_brokers(log.split([' ', ';', '\n']).find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    tiered.alter_brokers(
+        log.split([' ', ';', '\n'])
+            .find(|word| word.starts_with("remote.log.storage.takeover="))
+            .expect("the advice"),
+    );
 }
 
 #[test]
@@ -245,7 +332,10 @@ fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
             tiered.await_offset("t", LATEST_TIERED, 49);
         });
         take_over(&tiered);
-        tiered.await_log(1, &format!("has continued t-0 in the store near offset {uploaded}"));
+        tiered.await_log(
+            1,
+            &format!("has continued t-0 in the store near offset {uploaded}"),
+        );
         assert_eq!(tiered.remote_segments("t"), [0, 10, 20, 30, 40]);
     }
 }
@@ -270,10 +360,16 @@ fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
             Clients::new(tiered.bootstrap()).write("state", own, true);
         }
         take_over(&tiered);
-        tiered.await_log(1, &format!("has continued state-0 in the store near offset {offset}"));
+        tiered.await_log(
+            1,
+            &format!("has continued state-0 in the store near offset {offset}"),
+        );
 
         let log = tiered.log(1);
-        let folder = log.split_whitespace().find(|word| word.contains("backup/logs/")).expect("the advice");
+        let folder = log
+            .split_whitespace()
+            .find(|word| word.contains("backup/logs/"))
+            .expect("the advice");
         std::fs::remove_dir_all(folder.trim_start_matches("file://")).expect("removed");
         tiered.await_log(1, "takes the store over");
     }
@@ -291,7 +387,11 @@ fn a_takeover_leaves_no_deletion_of_the_other_cluster_behind() {
     take_over(&tiered);
     tiered.await_log(1, "takes the store over");
     assert_eq!(remote_log_starts(&tiered), [5]);
-    assert!(tiered.log(1).contains("the store had the log start 25, and gets this cluster's, 5"));
+    assert!(
+        tiered
+            .log(1)
+            .contains("the store had the log start 25, and gets this cluster's, 5")
+    );
     tiered.produce("t", 35..45);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.assert_has("t", 5..45);
@@ -315,8 +415,16 @@ fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
     await_renewal(&tiered);
     tiered.take(1).terminate();
     // Keep the directory itself, so that its creation time is unchanged.
-    for entry in std::fs::read_dir(tiered.data(1)).expect("listed").map(|entry| entry.expect("an entry").path()) {
-        if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) }.expect("removed");
+    for entry in std::fs::read_dir(tiered.data(1))
+        .expect("listed")
+        .map(|entry| entry.expect("an entry").path())
+    {
+        if entry.is_dir() {
+            std::fs::remove_dir_all(entry)
+        } else {
+            std::fs::remove_file(entry)
+        }
+        .expect("removed");
     }
     copy_dir(&image, &tiered.data(1));
     tiered.start_node(1);
@@ -328,15 +436,21 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
     let tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..5);
-    wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ErrorCode::None);
+    wait_until("the deletion is confirmed", || {
+        tiered.delete_records("t", 3) == ErrorCode::None
+    });
 }
 
 /// Stops brokers 1 and 2, and restarts them without their logs.
 fn lose_all_logs(tiered: &mut TieredCluster, meanwhile: impl Fn(&mut TieredCluster)) {
     for id in [1, 2] {
         tiered.take(id).terminate();
-        let folders = std::fs::read_dir(tiered.data(id)).expect("listed").map(|entry| entry.expect("an entry").path());
-        folders.filter(|path| path.is_dir()).for_each(|log| std::fs::remove_dir_all(log).expect("removed"));
+        let folders = std::fs::read_dir(tiered.data(id))
+            .expect("listed")
+            .map(|entry| entry.expect("an entry").path());
+        folders
+            .filter(|path| path.is_dir())
+            .for_each(|log| std::fs::remove_dir_all(log).expect("removed"));
     }
     meanwhile(tiered);
     [1, 2].into_iter().for_each(|id| tiered.start_node(id));
@@ -348,11 +462,19 @@ fn wiped_brokers_do_not_overwrite_the_group_backup() {
     tiered.fill("t", "1");
     Clients::new(tiered.bootstrap()).commit("g", "t", 20);
     wait_until("the groups' backup", || {
-        files(&tiered.store().join("ottla/backup/logs")).iter().any(|it| it.to_string_lossy().contains("-index-"))
+        files(&tiered.store().join("ottla/backup/logs"))
+            .iter()
+            .any(|it| it.to_string_lossy().contains("-index-"))
     });
     lose_all_logs(&mut tiered, |_| {});
     take_over(&tiered);
-    wait_until("the refusal", || [1, 2].iter().any(|&id| tiered.log(id).contains("has continued __consumer_offsets-0")));
+    wait_until("the refusal", || {
+        [1, 2].iter().any(|&id| {
+            tiered
+                .log(id)
+                .contains("has continued __consumer_offsets-0")
+        })
+    });
 }
 
 #[test]
@@ -374,8 +496,15 @@ fn empty_brokers_with_an_old_controller_reuse_no_offset() {
     });
     take_over(&tiered);
     // Either the takeover or the leader detects the conflict, depending on the last upload's epoch.
-    wait_until("a refusal", || ["does not know yet", "has continued t-0"].iter().any(|text| tiered.log(1).contains(text)));
-    assert_eq!(tiered.node(1).connect().fetch("t", 0, 0).error_code, ErrorCode::NotLeaderOrFollower.code());
+    wait_until("a refusal", || {
+        ["does not know yet", "has continued t-0"]
+            .iter()
+            .any(|text| tiered.log(1).contains(text))
+    });
+    assert_eq!(
+        tiered.node(1).connect().fetch("t", 0, 0).error_code,
+        ErrorCode::NotLeaderOrFollower.code()
+    );
     assert!(!tiered.log(1).contains("give its records up"));
 }
 
@@ -412,7 +541,9 @@ fn a_deletion_does_not_hide_that_another_cluster_has_continued_a_partition() {
 fn a_takeover_does_not_guess_which_cluster_deleted_a_lost_logs_records() {
     let mut tiered = TieredCluster::start(1, &["remote.log.delete.delay.ms=3600000"]);
     tiered.fill("t", "1");
-    start_old_copy(&mut tiered, |tiered| assert_eq!(tiered.delete_records("t", 25), ErrorCode::None));
+    start_old_copy(&mut tiered, |tiered| {
+        assert_eq!(tiered.delete_records("t", 25), ErrorCode::None)
+    });
     tiered.take(1).terminate();
     std::fs::remove_dir_all(tiered.dir.path().join("copy/t-0")).expect("removed");
     tiered.start_node(1);
@@ -421,7 +552,10 @@ fn a_takeover_does_not_guess_which_cluster_deleted_a_lost_logs_records() {
     assert_eq!(remote_log_starts(&tiered), [25]);
 
     let log = tiered.log(1);
-    let folder = log.split([' ', ',']).find(|word| word.contains("log-starts/")).expect("the advice");
+    let folder = log
+        .split([' ', ','])
+        .find(|word| word.contains("log-starts/"))
+        .expect("the advice");
     std::fs::remove_dir_all(folder).expect("removed");
     tiered.assert_has("t", 0..30);
 }

@@ -11,19 +11,31 @@ pub(super) const KEEPS_ALL: &str = "local.retention.bytes=-2";
 pub(super) const ALWAYS_SKIPS: &str = "replica.lag.time.max.ms=600000";
 
 pub(super) fn await_isr(tiered: &TieredCluster, topic: &str, isr: &[i32]) {
-    let is_it = |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
-    wait_until(format!("the ISR of {topic} is {isr:?}"), || tiered.partition(topic).is_some_and(|it| is_it(it.isr_nodes)));
+    let is_it =
+        |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
+    wait_until(format!("the ISR of {topic} is {isr:?}"), || {
+        tiered
+            .partition(topic)
+            .is_some_and(|it| is_it(it.isr_nodes))
+    });
 }
 
 fn await_offline(tiered: &TieredCluster, topic: &str, offline: &[i32]) {
-    wait_until(format!("{offline:?} of {topic} are offline"), || tiered.partition(topic).is_some_and(|it| it.offline_replicas == offline));
+    wait_until(format!("{offline:?} of {topic} are offline"), || {
+        tiered
+            .partition(topic)
+            .is_some_and(|it| it.offline_replicas == offline)
+    });
 }
 
 pub(super) fn reassign(tiered: &TieredCluster, replicas: &[i32]) {
     let path = tiered.dir.path().join("plan.json");
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":{replicas:?}}}]}}"#))
         .expect("written");
-    tiered.tool(&format!("kafka-reassign-partitions --execute --reassignment-json-file {}", path.display()));
+    tiered.tool(&format!(
+        "kafka-reassign-partitions --execute --reassignment-json-file {}",
+        path.display()
+    ));
 }
 
 pub(super) fn stop(tiered: &mut TieredCluster, id: usize) {
@@ -48,7 +60,13 @@ fn a_new_replica_continues_at_the_leaders_local_start_and_then_serves_all_epochs
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
     reassign(&tiered, &[2]);
     await_isr(&tiered, "t", &[2]);
-    assert_eq!((tiered.offset("t", EARLIEST), tiered.local_segments(2, "t")[0]), (0, 20));
+    assert_eq!(
+        (
+            tiered.offset("t", EARLIEST),
+            tiered.local_segments(2, "t")[0]
+        ),
+        (0, 20)
+    );
     tiered.take(2).kill();
     tiered.start_node(2);
     tiered.assert_has("t", 0..35);
@@ -110,7 +128,9 @@ fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() 
     stop(&mut tiered, 1);
     tiered.start_node(2);
     tiered.produce("t", 15..35);
-    wait_until("the new history has left the disk", || tiered.offset("t", EARLIEST_LOCAL) > 20);
+    wait_until("the new history has left the disk", || {
+        tiered.offset("t", EARLIEST_LOCAL) > 20
+    });
     tiered.start_node(1);
     await_isr(&tiered, "t", &[1, 2]);
     stop(&mut tiered, 2);
@@ -128,7 +148,10 @@ fn an_elected_empty_replica_resumes_at_the_remote_end_offset() {
     tiered.await_offset("t", EARLIEST_LOCAL, 30);
     stop(&mut tiered, 1);
     tiered.start_node(2);
-    assert_eq!((tiered.offset("t", EARLIEST), tiered.offset("t", -1)), (0, 30));
+    assert_eq!(
+        (tiered.offset("t", EARLIEST), tiered.offset("t", -1)),
+        (0, 30)
+    );
     tiered.produce("t", 30..33);
     tiered.start_node(1);
     await_isr(&tiered, "t", &[1, 2]);
@@ -154,8 +177,14 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
     tiered.produce("empty", 0..1);
     tiered.await_log(1, "the leader may lack its last records");
     // The error must not be OFFSET_OUT_OF_RANGE, which would reset the consumer's position.
-    assert_eq!(tiered.node(1).connect().fetch("t", 0, 20).error_code, ErrorCode::NotLeaderOrFollower.code());
-    tiered.alter("given-up", "remote.storage.enable=false,remote.log.delete.on.disable=true");
+    assert_eq!(
+        tiered.node(1).connect().fetch("t", 0, 20).error_code,
+        ErrorCode::NotLeaderOrFollower.code()
+    );
+    tiered.alter(
+        "given-up",
+        "remote.storage.enable=false,remote.log.delete.on.disable=true",
+    );
     assert_eq!(tiered.offset("given-up", -1), 0);
 
     std::fs::remove_file(tiered.store()).expect("removed");
@@ -166,7 +195,13 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
 
 #[test]
 fn the_only_replica_resumes_at_the_remote_end_without_segment_metadata() {
-    let mut tiered = TieredCluster::start(1, &["rlmm.config.remote.log.metadata.topic.num.partitions=1", "remote.log.sweep.interval.ms=1"]);
+    let mut tiered = TieredCluster::start(
+        1,
+        &[
+            "rlmm.config.remote.log.metadata.topic.num.partitions=1",
+            "remote.log.sweep.interval.ms=1",
+        ],
+    );
     tiered.fill("t", "1");
     stop(&mut tiered, 1);
     for lost in ["t-0", "__remote_log_metadata-0"] {
@@ -212,7 +247,10 @@ fn the_store_stands_in_for_a_damaged_segment_of_the_only_replica() {
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
-    let file = std::fs::File::options().write(true).open(tiered.data(1).join("t-0/00000000000000000010.log")).expect("opened");
+    let file = std::fs::File::options()
+        .write(true)
+        .open(tiered.data(1).join("t-0/00000000000000000010.log"))
+        .expect("opened");
     std::os::unix::fs::FileExt::write_all_at(&file, b"x", 500).expect("written");
     tiered.assert_has("t", 0..35);
     assert_eq!(tiered.offset("t", EARLIEST_LOCAL), 20);
@@ -231,7 +269,9 @@ fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
     for topic in ["t", "later"] {
         await_offline(&tiered, topic, &[2]);
         await_isr(&tiered, topic, &[1]);
-        assert!(tiered.log(2).contains(&format!("topic '{topic}' has remote.storage.enable=true and this broker has no remote storage")));
+        assert!(tiered.log(2).contains(&format!(
+            "topic '{topic}' has remote.storage.enable=true and this broker has no remote storage"
+        )));
     }
     tiered.produce("later", 5..8);
     restart(&mut tiered, 2, &[]);
@@ -240,7 +280,10 @@ fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
     assert!(!tiered.data(2).join("t-0").exists());
     assert!(!tiered.log(2).contains("does not count as clean"));
 
-    tiered.alter("later", "remote.storage.enable=false,remote.log.delete.on.disable=true");
+    tiered.alter(
+        "later",
+        "remote.storage.enable=false,remote.log.delete.on.disable=true",
+    );
     await_isr(&tiered, "later", &[1, 2]);
     await_offline(&tiered, "later", &[]);
 }
@@ -249,19 +292,43 @@ fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
 fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
     let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &["local.retention.bytes=-2"]);
-    tiered.create("plain", "1", &["remote.storage.enable=false", "retention.bytes=1"]);
+    tiered.create(
+        "plain",
+        "1",
+        &["remote.storage.enable=false", "retention.bytes=1"],
+    );
     tiered.produce("t", 0..35);
     tiered.alter("t", "local.retention.bytes=15000");
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
-    restart(&mut tiered, 1, &["remote.log.storage.system.enable=false", "log.retention.bytes=1"]);
+    restart(
+        &mut tiered,
+        1,
+        &[
+            "remote.log.storage.system.enable=false",
+            "log.retention.bytes=1",
+        ],
+    );
     await_offline(&tiered, "t", &[1]);
-    let check = program("ottla").args(["check", "--config", &tiered.properties(1)]).output();
+    let check = program("ottla")
+        .args(["check", "--config", &tiered.properties(1)])
+        .output();
     let check = check.expect("runs");
-    assert!(!check.status.success() && String::from_utf8_lossy(&check.stdout).contains("its replicas would be offline"), "{check:?}");
+    assert!(
+        !check.status.success()
+            && String::from_utf8_lossy(&check.stdout).contains("its replicas would be offline"),
+        "{check:?}"
+    );
     // The untiered topic is a control that shows when retention has run.
     tiered.produce("plain", 0..11);
     tiered.await_offset("plain", EARLIEST, 10);
-    restart(&mut tiered, 1, &["remote.log.storage.system.enable=true", "log.retention.bytes=-1"]);
+    restart(
+        &mut tiered,
+        1,
+        &[
+            "remote.log.storage.system.enable=true",
+            "log.retention.bytes=-1",
+        ],
+    );
     assert_eq!(tiered.local_segments(1, "t"), [20, 30]);
     tiered.assert_has("t", 0..35);
 }
@@ -277,7 +344,8 @@ fn a_follower_relies_on_remote_storage_for_a_gap_and_keeps_other_records() {
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
     tiered.alter("t", "local.retention.bytes=-2,remote.log.copy.disable=true");
     for suffix in ["log", "index", "timeindex"] {
-        std::fs::remove_file(tiered.data(2).join(format!("t-0/{:020}.{suffix}", 10))).expect("removed");
+        std::fs::remove_file(tiered.data(2).join(format!("t-0/{:020}.{suffix}", 10)))
+            .expect("removed");
     }
     tiered.start_node(2);
     await_isr(&tiered, "t", &[1, 2]);
@@ -302,7 +370,10 @@ fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
         if is_away {
             stop(&mut tiered, 2);
         }
-        tiered.alter("t", "remote.storage.enable=false,remote.log.delete.on.disable=true");
+        tiered.alter(
+            "t",
+            "remote.storage.enable=false,remote.log.delete.on.disable=true",
+        );
         if is_away {
             tiered.start_node(2);
         }
@@ -325,14 +396,33 @@ fn check_drops_no_record_that_the_store_may_have() {
     stop(&mut tiered, 1);
     let data = tiered.data(1);
     let damage = |offset: i64| {
-        let file = std::fs::File::options().write(true).open(data.join(format!("t-0/{offset:020}.log"))).expect("opened");
+        let file = std::fs::File::options()
+            .write(true)
+            .open(data.join(format!("t-0/{offset:020}.log")))
+            .expect("opened");
         std::os::unix::fs::FileExt::write_all_at(&file, b"x", 500).expect("written");
     };
-    let check = |words: &str| program("ottla").arg("check").arg(&data).args(words.split(' ')).output().expect("runs");
+    let check = |words: &str| {
+        program("ottla")
+            .arg("check")
+            .arg(&data)
+            .args(words.split(' '))
+            .output()
+            .expect("runs")
+    };
     damage(10);
-    for words in ["--repair", "--accept-loss t-0", "--accept-loss t-0 --uploads-end t-0:30", "--repair --uploads-end t-1:0"] {
+    for words in [
+        "--repair",
+        "--accept-loss t-0",
+        "--accept-loss t-0 --uploads-end t-0:30",
+        "--repair --uploads-end t-1:0",
+    ] {
         let output = check(words);
-        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("--uploads-end t-0:10"), "{output:?}");
+        assert!(
+            !output.status.success()
+                && String::from_utf8_lossy(&output.stderr).contains("--uploads-end t-0:10"),
+            "{output:?}"
+        );
     }
     tiered.start_node(1);
     tiered.assert_has("t", 0..35);
@@ -353,7 +443,12 @@ fn the_store_stands_in_for_segments_that_the_only_replica_has_lost() {
     stop(&mut tiered, 1);
     for (topic, offset) in [("middle", 10), ("end", 20), ("end", 30), ("active", 30)] {
         for suffix in ["log", "index", "timeindex"] {
-            std::fs::remove_file(tiered.data(1).join(format!("{topic}-0/{offset:020}.{suffix}"))).expect("removed");
+            std::fs::remove_file(
+                tiered
+                    .data(1)
+                    .join(format!("{topic}-0/{offset:020}.{suffix}")),
+            )
+            .expect("removed");
         }
     }
     tiered.start_node(1);

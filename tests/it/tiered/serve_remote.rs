@@ -24,29 +24,75 @@ fn start(dir: &Path, options: &str) -> Broker {
 
 fn assert_refuses(dir: &Path, options: &str, words: &str) {
     let output = serve(dir, options).output().unwrap();
-    assert!(output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(words), "{options}: {output:?}");
+    assert!(
+        output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(words),
+        "{options}: {output:?}"
+    );
 }
 
 fn uploads_and_stays_with_its_store(data: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let (dir, store) = (dir.path(), dir.path().canonicalize().unwrap().join("store").display().to_string());
+    let (dir, store) = (
+        dir.path(),
+        dir.path()
+            .canonicalize()
+            .unwrap()
+            .join("store")
+            .display()
+            .to_string(),
+    );
     let node = start(dir, &format!("{data} --remote store"));
     let address = node.address.to_string();
-    tool("kafka-topics", &["--bootstrap-server", &address, "--create", "--topic", "t", "--config", "segment.bytes=1048576"]);
-    let records = ["--num-records", "3", "--record-size", "600000", "--throughput", "-1"];
-    tool("kafka-producer-perf-test", &[["--bootstrap-server", &address, "--topic", "t"].as_slice(), &records].concat());
+    tool(
+        "kafka-topics",
+        &[
+            "--bootstrap-server",
+            &address,
+            "--create",
+            "--topic",
+            "t",
+            "--config",
+            "segment.bytes=1048576",
+        ],
+    );
+    let records = [
+        "--num-records",
+        "3",
+        "--record-size",
+        "600000",
+        "--throughput",
+        "-1",
+    ];
+    tool(
+        "kafka-producer-perf-test",
+        &[
+            ["--bootstrap-server", &address, "--topic", "t"].as_slice(),
+            &records,
+        ]
+        .concat(),
+    );
     wait_until("the store has two records", || {
-        let read = program("ottla").args(["consume", "--remote", &store, "t"]).output().unwrap();
+        let read = program("ottla")
+            .args(["consume", "--remote", &store, "t"])
+            .output()
+            .unwrap();
         read.stdout.len() >= 1_200_000
     });
     assert_eq!(node.terminate(), Some(0));
 
     assert_refuses(dir, data, &format!("start it with --remote {store}"));
     assert_refuses(dir, &format!("{data} --remote other"), "in another store");
-    assert_refuses(dir, &format!("{data}-new --remote store"), &format!("ottla restore --from {store}"));
+    assert_refuses(
+        dir,
+        &format!("{data}-new --remote store"),
+        &format!("ottla restore --from {store}"),
+    );
     // A missing store does not block startup, and is not replaced by an empty one.
     std::fs::rename(&store, dir.join("away")).unwrap();
-    assert_eq!(start(dir, &format!("{data} --remote file://{store}/")).terminate(), Some(0));
+    assert_eq!(
+        start(dir, &format!("{data} --remote file://{store}/")).terminate(),
+        Some(0)
+    );
     assert!(!Path::new(&store).exists());
 }
 
@@ -63,30 +109,96 @@ fn the_nodes_of_a_cluster_share_the_store() {
 #[test]
 fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
     let dir = tempfile::tempdir().unwrap();
-    let node = start(dir.path(), "--data data --remote store --override log.local.retention.ms=3600000");
-    for (topic, config) in
-        [("usual", ("retention.ms", "1")), ("off", ("remote.storage.enable", "false")), ("table", ("cleanup.policy", "compact"))]
-    {
+    let node = start(
+        dir.path(),
+        "--data data --remote store --override log.local.retention.ms=3600000",
+    );
+    for (topic, config) in [
+        ("usual", ("retention.ms", "1")),
+        ("off", ("remote.storage.enable", "false")),
+        ("table", ("cleanup.policy", "compact")),
+    ] {
         node.connect().create_topic_with(topic, 1, &[config]);
-        let described = tool("kafka-configs", &["--bootstrap-server", &node.address.to_string(), "--describe", "--topic", topic]);
-        assert_eq!(described.contains(" remote.storage.enable=true"), topic == "usual", "{described}");
+        let described = tool(
+            "kafka-configs",
+            &[
+                "--bootstrap-server",
+                &node.address.to_string(),
+                "--describe",
+                "--topic",
+                topic,
+            ],
+        );
+        assert_eq!(
+            described.contains(" remote.storage.enable=true"),
+            topic == "usual",
+            "{described}"
+        );
     }
-    wait_until("a backup", || dir.path().join("store/ottla/backup").exists());
+    wait_until("a backup", || {
+        dir.path().join("store/ottla/backup").exists()
+    });
 }
 
 #[test]
 fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
-    let tiered = TieredCluster::start(1, &["log.remote.storage.enable=true", "log.local.retention.ms=3600000"]);
+    let tiered = TieredCluster::start(
+        1,
+        &[
+            "log.remote.storage.enable=true",
+            "log.local.retention.ms=3600000",
+        ],
+    );
     tiered.tool("kafka-topics --create --topic t --config retention.ms=1000");
-    let has = |config: &str| tiered.tool("kafka-configs --describe --topic t").contains(&format!(" {config} "));
-    let alter = "kafka-configs --alter --topic t --delete-config remote.storage.enable,local.retention.ms --add-config";
-    tiered.tool(&format!("{alter} retention.ms=2000,remote.log.delete.on.disable=true"));
-    assert_eq!(["retention.ms=2000", "remote.storage.enable=true", "local.retention.ms=-2"].map(has), [true; 3]);
-    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), ..Default::default() }];
-    assert!(tiered.node(1).connect().errors(&AlterConfigsRequest { resources, ..Default::default() }, 2).is_empty());
-    assert_eq!(["retention.ms=2000", "remote.storage.enable=true", "local.retention.ms=-2"].map(has), [false, true, false]);
+    let has = |config: &str| {
+        tiered
+            .tool("kafka-configs --describe --topic t")
+            .contains(&format!(" {config} "))
+    };
+    let alter = "kafka-configs --alter --topic t --delete-config \
+                 remote.storage.enable,local.retention.ms --add-config";
+    tiered.tool(&format!(
+        "{alter} retention.ms=2000,remote.log.delete.on.disable=true"
+    ));
+    assert_eq!(
+        [
+            "retention.ms=2000",
+            "remote.storage.enable=true",
+            "local.retention.ms=-2"
+        ]
+        .map(has),
+        [true; 3]
+    );
+    let resources = vec![AlterConfigsResource {
+        resource_type: 2,
+        resource_name: "t".to_owned(),
+        ..Default::default()
+    }];
+    assert!(
+        tiered
+            .node(1)
+            .connect()
+            .errors(
+                &AlterConfigsRequest {
+                    resources,
+                    ..Default::default()
+                },
+                2
+            )
+            .is_empty()
+    );
+    assert_eq!(
+        [
+            "retention.ms=2000",
+            "remote.storage.enable=true",
+            "local.retention.ms=-2"
+        ]
+        .map(has),
+        [false, true, false]
+    );
     // The default does not cover compacted topics.
-    let compact = "kafka-configs --alter --topic t --delete-config remote.storage.enable --add-config cleanup.policy=compact";
+    let compact = "kafka-configs --alter --topic t --delete-config remote.storage.enable \
+                   --add-config cleanup.policy=compact";
     assert!(!tiered.try_tool(compact).status.success());
     tiered.tool(&format!("{compact},remote.log.delete.on.disable=true"));
     assert!(!has("remote.storage.enable=true"));
@@ -95,36 +207,83 @@ fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
 #[test]
 fn remote_storage_can_be_added_and_removed() {
     let dir = tempfile::tempdir().unwrap();
-    assert_refuses(dir.path(), "--data data --remote data/store", "inside the data directory");
-    assert_refuses(dir.path(), "--data data --remote s3:/bucket", "expected s3://BUCKET/PREFIX");
-    assert_refuses(dir.path(), "--data data --remote store --override rsm.config.storage.url=other", "would have no effect");
-    for options in ["", " --remote store", " --override remote.log.storage.system.enable=false", ""] {
-        assert_eq!(start(dir.path(), &format!("--data data{options}")).terminate(), Some(0));
+    assert_refuses(
+        dir.path(),
+        "--data data --remote data/store",
+        "inside the data directory",
+    );
+    assert_refuses(
+        dir.path(),
+        "--data data --remote s3:/bucket",
+        "expected s3://BUCKET/PREFIX",
+    );
+    assert_refuses(
+        dir.path(),
+        "--data data --remote store --override rsm.config.storage.url=other",
+        "would have no effect",
+    );
+    for options in [
+        "",
+        " --remote store",
+        " --override remote.log.storage.system.enable=false",
+        "",
+    ] {
+        assert_eq!(
+            start(dir.path(), &format!("--data data{options}")).terminate(),
+            Some(0)
+        );
     }
 }
 
-const SHORT_INTERVALS: &str = "--override remote.backup.interval.ms=100 --override log.remote.upload.interval.ms=1000";
+const SHORT_INTERVALS: &str =
+    "--override remote.backup.interval.ms=100 --override log.remote.upload.interval.ms=1000";
 
 /// Returns a tool's stdout and stderr, with white space collapsed.
 fn tool_output(dir: &Path, line: &str) -> String {
-    let output = program("ottla").args(line.split(' ')).current_dir(dir).output().unwrap();
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).split_whitespace().collect::<Vec<_>>().join(" ")
+    let output = program("ottla")
+        .args(line.split(' '))
+        .current_dir(dir)
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn await_dry_run(dir: &Path, words: &str) {
-    wait_until(words, || tool_output(dir, "restore --from store --dry-run").contains(words));
+    wait_until(words, || {
+        tool_output(dir, "restore --from store --dry-run").contains(words)
+    });
 }
 
 #[test]
 fn a_backup_that_vanishes_is_stored_again() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS} --override remote.log.sweep.interval.ms=500"));
-    node.connect().create_topic_with("table", 1, &[("remote.storage.enable", "false"), ("min.compaction.lag.ms", "9000000000000")]);
+    let node = start(
+        dir,
+        &format!(
+            "--data data --remote store {SHORT_INTERVALS} --override \
+             remote.log.sweep.interval.ms=500"
+        ),
+    );
+    node.connect().create_topic_with(
+        "table",
+        1,
+        &[
+            ("remote.storage.enable", "false"),
+            ("min.compaction.lag.ms", "9000000000000"),
+        ],
+    );
     node.connect().produce("table", 0, batch(&["a"]), -1);
     tool_output(
         dir,
-        &format!("configs --bootstrap-server {} --alter --topic table --add-config cleanup.policy=compact --yes", node.address),
+        &format!(
+            "configs --bootstrap-server {} --alter --topic table --add-config \
+             cleanup.policy=compact --yes",
+            node.address
+        ),
     );
     await_dry_run(dir, "table 0 0 1 0 backup");
     std::fs::rename(dir.join("store/ottla/backup"), dir.join("expired")).unwrap();
@@ -135,15 +294,21 @@ fn a_backup_that_vanishes_is_stored_again() {
 fn neither_a_long_name_nor_a_stray_file_stops_a_restore() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS}"));
+    let node = start(
+        dir,
+        &format!("--data data --remote store {SHORT_INTERVALS}"),
+    );
     node.connect().create_topic(&"x".repeat(249), 1);
-    node.connect().produce(&"x".repeat(249), 0, batch(&["a"]), -1);
+    node.connect()
+        .produce(&"x".repeat(249), 0, batch(&["a"]), -1);
     await_dry_run(dir, " 1 none");
     node.kill();
     let before = tool_output(dir, "restore --from store --dry-run");
     for file in files(&dir.join("store/ottla/backup")) {
         for folder in file.ancestors().skip(1).take(3) {
-            [".DS_Store", "Thumbs.db"].iter().for_each(|name| std::fs::write(folder.join(name), "x").unwrap());
+            [".DS_Store", "Thumbs.db"]
+                .iter()
+                .for_each(|name| std::fs::write(folder.join(name), "x").unwrap());
         }
     }
     assert_eq!(tool_output(dir, "restore --from store --dry-run"), before);
@@ -153,13 +318,20 @@ fn neither_a_long_name_nor_a_stray_file_stops_a_restore() {
 fn a_restored_cluster_does_not_claim_a_mistyped_store() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS}"));
+    let node = start(
+        dir,
+        &format!("--data data --remote store {SHORT_INTERVALS}"),
+    );
     await_dry_run(dir, "Would restore");
     node.kill();
-    assert!(tool_output(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store"));
+    assert!(
+        tool_output(dir, "restore --from store --data new --yes")
+            .ends_with("ottla serve --data new --remote store")
+    );
     let node = start(dir, &format!("--data new --remote stor {SHORT_INTERVALS}"));
     wait_until("it is refused", || {
-        tool_output(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another")
+        tool_output(dir, &format!("health --bootstrap-server {}", node.address))
+            .contains("restored from another")
     });
     assert!(!dir.join("stor/ottla").exists());
 }
@@ -168,8 +340,14 @@ fn a_restored_cluster_does_not_claim_a_mistyped_store() {
 fn a_restore_does_not_advise_to_open_a_secured_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --secure --remote store {SHORT_INTERVALS}"));
+    let node = start(
+        dir,
+        &format!("--data data --secure --remote store {SHORT_INTERVALS}"),
+    );
     await_dry_run(dir, "lets everybody in");
     node.kill();
-    assert!(tool_output(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store --secure"));
+    assert!(
+        tool_output(dir, "restore --from store --data new --yes")
+            .ends_with("ottla serve --data new --remote store --secure")
+    );
 }

@@ -3,11 +3,13 @@
 use std::sync::{Arc, Mutex};
 
 use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use ottla::protocol::messages::delete_acls_response::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
 use ottla::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use ottla::protocol::messages::{
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
-    MetadataRequest, create_acls_response,
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+    DescribeAclsRequest, DescribeAclsResponse, MetadataRequest, create_acls_response,
 };
 use test_support::broker::Broker;
 use test_support::call::call;
@@ -18,9 +20,15 @@ use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata
 type Binding = DeleteAclsMatchingAcl;
 
 /// Returns whether a filter selects the binding, by equality instead of pattern matching.
-fn filter_matches(resource: (i8, &Option<String>), entry: (&Option<String>, i8), binding: &Binding) -> bool {
+fn filter_matches(
+    resource: (i8, &Option<String>),
+    entry: (&Option<String>, i8),
+    binding: &Binding,
+) -> bool {
     const ANY: i8 = 1;
-    let is = |wanted: &Option<String>, actual: &str| wanted.as_ref().is_none_or(|wanted| wanted == actual);
+    let is = |wanted: &Option<String>, actual: &str| {
+        wanted.as_ref().is_none_or(|wanted| wanted == actual)
+    };
     (resource.0 == ANY || resource.0 == binding.resource_type)
         && is(resource.1, &binding.resource_name)
         && is(entry.0, &binding.principal)
@@ -34,47 +42,76 @@ async fn broker() -> FakeBroker {
     let (described, created, deleted) = (Arc::clone(&kept), Arc::clone(&kept), kept);
     bound
         .versions(ApiKey::ApiVersions, 0, 4)
-        .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
+        .on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&[(1, port)], &[], 0))
+        })
         .on::<DescribeAclsRequest>(move |it, _| {
             let kept = described.lock().expect("unharmed");
-            let (resource, entry) = ((it.resource_type_filter, &it.resource_name_filter), (&it.principal_filter, it.operation));
-            let resources = kept.iter().filter(|binding| filter_matches(resource, entry, binding)).map(|binding| DescribeAclsResource {
-                resource_type: binding.resource_type,
-                resource_name: binding.resource_name.clone(),
-                pattern_type: binding.pattern_type,
-                acls: vec![AclDescription {
-                    principal: binding.principal.clone(),
-                    host: binding.host.clone(),
-                    operation: binding.operation,
-                    permission_type: binding.permission_type,
+            let (resource, entry) = (
+                (it.resource_type_filter, &it.resource_name_filter),
+                (&it.principal_filter, it.operation),
+            );
+            let resources = kept
+                .iter()
+                .filter(|binding| filter_matches(resource, entry, binding))
+                .map(|binding| DescribeAclsResource {
+                    resource_type: binding.resource_type,
+                    resource_name: binding.resource_name.clone(),
+                    pattern_type: binding.pattern_type,
+                    acls: vec![AclDescription {
+                        principal: binding.principal.clone(),
+                        host: binding.host.clone(),
+                        operation: binding.operation,
+                        permission_type: binding.permission_type,
+                        ..Default::default()
+                    }],
                     ..Default::default()
-                }],
+                });
+            Action::Answer(DescribeAclsResponse {
+                resources: resources.collect(),
                 ..Default::default()
-            });
-            Action::Answer(DescribeAclsResponse { resources: resources.collect(), ..Default::default() })
+            })
         })
         .on::<CreateAclsRequest>(move |request, _| {
-            let results = vec![create_acls_response::AclCreationResult::default(); request.creations.len()];
-            created.lock().expect("unharmed").extend(request.creations.into_iter().map(|it| Binding {
-                resource_type: it.resource_type,
-                resource_name: it.resource_name,
-                pattern_type: it.resource_pattern_type,
-                principal: it.principal,
-                host: it.host,
-                operation: it.operation,
-                permission_type: it.permission_type,
+            let results =
+                vec![create_acls_response::AclCreationResult::default(); request.creations.len()];
+            created
+                .lock()
+                .expect("unharmed")
+                .extend(request.creations.into_iter().map(|it| Binding {
+                    resource_type: it.resource_type,
+                    resource_name: it.resource_name,
+                    pattern_type: it.resource_pattern_type,
+                    principal: it.principal,
+                    host: it.host,
+                    operation: it.operation,
+                    permission_type: it.permission_type,
+                    ..Default::default()
+                }));
+            Action::Answer(CreateAclsResponse {
+                results,
                 ..Default::default()
-            }));
-            Action::Answer(CreateAclsResponse { results, ..Default::default() })
+            })
         })
         .on::<DeleteAclsRequest>(move |request, _| {
             let mut kept = deleted.lock().expect("unharmed");
             let filter_results = request.filters.iter().map(|it| {
-                let (resource, entry) = ((it.resource_type_filter, &it.resource_name_filter), (&it.principal_filter, it.operation));
-                let matching_acls = kept.extract_if(.., |binding| filter_matches(resource, entry, binding)).collect();
-                DeleteAclsFilterResult { matching_acls, ..Default::default() }
+                let (resource, entry) = (
+                    (it.resource_type_filter, &it.resource_name_filter),
+                    (&it.principal_filter, it.operation),
+                );
+                let matching_acls = kept
+                    .extract_if(.., |binding| filter_matches(resource, entry, binding))
+                    .collect();
+                DeleteAclsFilterResult {
+                    matching_acls,
+                    ..Default::default()
+                }
             });
-            Action::Answer(DeleteAclsResponse { filter_results: filter_results.collect(), ..Default::default() })
+            Action::Answer(DeleteAclsResponse {
+                filter_results: filter_results.collect(),
+                ..Default::default()
+            })
         })
         .start()
 }
@@ -84,7 +121,12 @@ async fn run_commands(broker: &FakeBroker, lines: &[&str]) -> String {
     let server = format!("--bootstrap-server {} ", broker.address);
     let mut transcripts = String::new();
     for line in lines {
-        transcripts.push_str(&call(&format!("kafka-acls {server}{line}")).transcript().await.replace(&format!("kafka-acls {server}"), ""));
+        transcripts.push_str(
+            &call(&format!("kafka-acls {server}{line}"))
+                .transcript()
+                .await
+                .replace(&format!("kafka-acls {server}"), ""),
+        );
     }
     transcripts
 }
@@ -143,17 +185,44 @@ async fn acls_are_added_and_removed() {
 #[tokio::test]
 async fn a_removal_of_some_acls_never_takes_all() {
     let broker = broker().await;
-    run_commands(&broker, &["--add --deny-principal User:b --operation Read --topic t"]).await;
-    for some in ["--operation Write", "--allow-host 127.0.0.1", "--deny-host 127.0.0.1", "--producer", "--consumer --group g"] {
+    run_commands(
+        &broker,
+        &["--add --deny-principal User:b --operation Read --topic t"],
+    )
+    .await;
+    for some in [
+        "--operation Write",
+        "--allow-host 127.0.0.1",
+        "--deny-host 127.0.0.1",
+        "--producer",
+        "--consumer --group g",
+    ] {
         let line = format!("--remove --force --topic t {some}");
         let said = run_commands(&broker, &[line.as_str(), "--list"]).await;
-        assert!(said.contains("selects nothing without a principal") && said.contains("permissionType=DENY"), "{said}");
+        assert!(
+            said.contains("selects nothing without a principal")
+                && said.contains("permissionType=DENY"),
+            "{said}"
+        );
     }
-    let said =
-        run_commands(&broker, &["--remove --force --topic t --deny-principal User:b --operation Read --allow-host 127.0.0.1", "--list"])
-            .await;
-    assert!(said.contains("--allow-host has no effect") && said.contains("permissionType=DENY"), "{said}");
-    let said = run_commands(&broker, &["--remove --force --topic t --operation All", "--list"]).await;
+    let said = run_commands(
+        &broker,
+        &[
+            "--remove --force --topic t --deny-principal User:b --operation Read --allow-host \
+             127.0.0.1",
+            "--list",
+        ],
+    )
+    .await;
+    assert!(
+        said.contains("--allow-host has no effect") && said.contains("permissionType=DENY"),
+        "{said}"
+    );
+    let said = run_commands(
+        &broker,
+        &["--remove --force --topic t --operation All", "--list"],
+    )
+    .await;
     assert!(said.ends_with("$ --list\n"), "{said}");
 }
 
@@ -161,17 +230,31 @@ async fn a_removal_of_some_acls_never_takes_all() {
 async fn a_broker_without_an_authorizer_says_so() {
     let broker = Broker::start();
     assert_eq!(
-        session(&broker, &["kafka-acls --list", "kafka-acls --add --allow-principal User:a --topic t --operation read"]).await,
+        session(
+            &broker,
+            &[
+                "kafka-acls --list",
+                "kafka-acls --add --allow-principal User:a --topic t --operation read"
+            ]
+        )
+        .await,
         "$ kafka-acls --list\n\
-         ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have full access\n\
+         ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have \
+         full access\n\
          exit code 1\n\
          $ kafka-acls --add --allow-principal User:a --topic t --operation read\n\
-         ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have full access\n\
+         ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have \
+         full access\n\
          exit code 1\n"
     );
-    let kafkas = call(&format!("kafka-acls --bootstrap-server {} --list", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");
-    let printed = "\nError while executing ACL command: org.apache.kafka.common.errors.SecurityDisabledException: \
-                   No Authorizer is configured on the broker\nexit code 1\n";
+    let kafkas = call(&format!(
+        "kafka-acls --bootstrap-server {} --list",
+        broker.address
+    ))
+    .variable("KAFKA_CLI_COMPAT", "4.3");
+    let printed = "\nError while executing ACL command: \
+                   org.apache.kafka.common.errors.SecurityDisabledException: No Authorizer is \
+                   configured on the broker\nexit code 1\n";
     assert!(kafkas.transcript().await.ends_with(printed));
 }
 
@@ -179,9 +262,12 @@ async fn a_broker_without_an_authorizer_says_so() {
 async fn an_explanation_names_the_acls_that_nearly_match() {
     let broker = broker().await;
     let mistakes = [
-        "--add --allow-principal User:alice --operation Read --topic orders-* --topic orders --topic Orders-eu --topic unrelated",
-        "--add --allow-principal user:alice --allow-principal User:a* --allow-principal User:bob --topic orders-eu",
-        "--add --allow-principal User:alice --allow-host ::1 --allow-host 192.0.2.0/24 --allow-host 192.0.2.1 --topic orders-eu",
+        "--add --allow-principal User:alice --operation Read --topic orders-* --topic orders \
+         --topic Orders-eu --topic unrelated",
+        "--add --allow-principal user:alice --allow-principal User:a* --allow-principal User:bob \
+         --topic orders-eu",
+        "--add --allow-principal User:alice --allow-host ::1 --allow-host 192.0.2.0/24 \
+         --allow-host 192.0.2.1 --topic orders-eu",
         "--add --allow-principal User:alice --operation Write --topic orders-eu",
     ];
     run_commands(&broker, &mistakes).await;
@@ -225,21 +311,57 @@ async fn the_suggested_commands_grant_the_permission() {
     let broker = broker().await;
     run_commands(
         &broker,
-        &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"],
+        &[
+            "--add --deny-principal User:* --deny-principal User:a --operation Read --topic t \
+             --resource-pattern-type prefixed",
+        ],
     )
     .await;
-    let line = format!("kafka-acls --bootstrap-server {} --explain --principal User:a --consumer --topic top --group g", broker.address);
+    let line = format!(
+        "kafka-acls --bootstrap-server {} --explain --principal User:a --consumer --topic top \
+         --group g",
+        broker.address
+    );
     let answers = async || -> Vec<serde_json::Value> {
-        serde_json::from_slice(&call(&format!("{line} --output json")).output().await.stdout).expect("JSON")
+        serde_json::from_slice(&call(&format!("{line} --output json")).output().await.stdout)
+            .expect("JSON")
     };
     let before = answers().await;
-    assert_eq!((&before[0]["decidedBy"]["permissionType"], &before[2]["resourceHasAcls"]), (&"DENY".into(), &false.into()));
-    for command in before.iter().flat_map(|answer| answer["commands"].as_array().expect("commands")) {
-        let command = command.as_str().expect("a text").replace("'User:*'", "User:*");
-        assert!(call(&command).argument("--yes").output().await.status.success(), "{command}");
+    assert_eq!(
+        (
+            &before[0]["decidedBy"]["permissionType"],
+            &before[2]["resourceHasAcls"]
+        ),
+        (&"DENY".into(), &false.into())
+    );
+    for command in before
+        .iter()
+        .flat_map(|answer| answer["commands"].as_array().expect("commands"))
+    {
+        let command = command
+            .as_str()
+            .expect("a text")
+            .replace("'User:*'", "User:*");
+        assert!(
+            call(&command)
+                .argument("--yes")
+                .output()
+                .await
+                .status
+                .success(),
+            "{command}"
+        );
     }
-    let allowed = |answers: Vec<serde_json::Value>| answers.iter().map(|answer| answer["allowed"] == true).collect::<Vec<_>>();
-    assert_eq!([allowed(before), allowed(answers().await)], [[false; 3], [true; 3]]);
+    let allowed = |answers: Vec<serde_json::Value>| {
+        answers
+            .iter()
+            .map(|answer| answer["allowed"] == true)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        [allowed(before), allowed(answers().await)],
+        [[false; 3], [true; 3]]
+    );
 }
 
 #[tokio::test]
@@ -248,8 +370,14 @@ async fn an_incomplete_access_query_is_rejected() {
     for (line, expected) in [
         ("--explain --topic t", "--explain needs a --principal"),
         ("--explain --topic t --principal a", "did you mean User:a?"),
-        ("--explain --topic t --principal User:a --host laptop", "--host takes the client's IP address"),
-        ("--add --topic t --allow-principal User:a --host ::1", "--host works only with --explain"),
+        (
+            "--explain --topic t --principal User:a --host laptop",
+            "--host takes the client's IP address",
+        ),
+        (
+            "--add --topic t --allow-principal User:a --host ::1",
+            "--host works only with --explain",
+        ),
         ("-h", "Usage:"),
     ] {
         let transcript = run_commands(&broker, &[line]).await;
@@ -259,14 +387,41 @@ async fn an_incomplete_access_query_is_rejected() {
 
 #[tokio::test]
 async fn an_authorization_error_includes_a_hint() {
-    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let broker = Broker::start_with(&["--override", authorizer, "--override", "super.users=User:admin"]);
-    for tool in ["topics --describe", "topics --delete", "get-offsets", "configs --describe", "console-consumer --partition 0"] {
-        let line = format!("kafka-{tool} --topic t --bootstrap-server {}", broker.address);
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let broker = Broker::start_with(&[
+        "--override",
+        authorizer,
+        "--override",
+        "super.users=User:admin",
+    ]);
+    for tool in [
+        "topics --describe",
+        "topics --delete",
+        "get-offsets",
+        "configs --describe",
+        "console-consumer --partition 0",
+    ] {
+        let line = format!(
+            "kafka-{tool} --topic t --bootstrap-server {}",
+            broker.address
+        );
         let transcript = call(&line).transcript().await;
-        assert!(transcript.contains("with 'kafka-acls --explain --principal User:NAME --topic NAME'\n"), "{transcript}");
+        assert!(
+            transcript.contains("with 'kafka-acls --explain --principal User:NAME --topic NAME'\n"),
+            "{transcript}"
+        );
     }
-    let as_kafka = call(&format!("kafka-metadata-quorum --bootstrap-server {} describe --status", broker.address));
-    let transcript = as_kafka.variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
-    assert!(transcript.contains("authorization failed") && !transcript.contains("--explain"), "{transcript}");
+    let as_kafka = call(&format!(
+        "kafka-metadata-quorum --bootstrap-server {} describe --status",
+        broker.address
+    ));
+    let transcript = as_kafka
+        .variable("KAFKA_CLI_COMPAT", "4.3")
+        .transcript()
+        .await;
+    assert!(
+        transcript.contains("authorization failed") && !transcript.contains("--explain"),
+        "{transcript}"
+    );
 }

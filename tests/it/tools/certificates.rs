@@ -14,18 +14,32 @@ use test_support::call::call;
 use super::check::contents;
 
 async fn certificates(within: &Path, words: &str) -> String {
-    call(&format!("ottla certificates {words}")).within(within).transcript().await
+    call(&format!("ottla certificates {words}"))
+        .within(within)
+        .transcript()
+        .await
 }
 
 fn settings(file: &Path) -> Settings {
-    Settings::from_iter(properties::read(&fs::read(file).expect("readable")).expect("properties").properties)
+    Settings::from_iter(
+        properties::read(&fs::read(file).expect("readable"))
+            .expect("properties")
+            .properties,
+    )
 }
 
 #[tokio::test]
 async fn it_lists_the_files_to_copy_and_makes_secrets_owner_only() {
     let dir = tempfile::tempdir().expect("a directory");
     let said = certificates(dir.path(), "c --host kafka-1 --user alice").await;
-    let said = said.replace(&dir.path().canonicalize().expect("a path").display().to_string(), "");
+    let said = said.replace(
+        &dir.path()
+            .canonicalize()
+            .expect("a path")
+            .display()
+            .to_string(),
+        "",
+    );
     assert_eq!(
         said.split_once("kafka-1\n").expect("the hosts").1,
         "Users: admin, alice (only admin needs no ACLs)\n\n\
@@ -35,32 +49,67 @@ async fn it_lists_the_files_to_copy_and_makes_secrets_owner_only() {
          Start a node:\n  ottla serve --config /c/server/server.properties\n\
          Connect to it:\n  ottla topics --list --bootstrap-server kafka-1:9092 --command-config /c/users/admin/client.properties\n"
     );
-    let modes: Vec<u32> = contents(dir.path()).keys().map(|file| file.metadata().expect("a file").permissions().mode() & 0o777).collect();
+    let modes: Vec<u32> = contents(dir.path())
+        .keys()
+        .map(|file| file.metadata().expect("a file").permissions().mode() & 0o777)
+        .collect();
     assert_eq!(modes, [0o600; 16]);
 }
 
 #[tokio::test]
 async fn a_second_run_renews_and_adds_and_old_copies_still_work() {
-    let dir = tempfile::Builder::new().prefix("für \\ ").tempdir().expect("a directory");
+    let dir = tempfile::Builder::new()
+        .prefix("für \\ ")
+        .tempdir()
+        .expect("a directory");
     let file = |name: &str| dir.path().join(name);
     certificates(dir.path(), ". --host kafka-1 --user alice --days 1").await;
-    let (before, node) = (contents(dir.path()), settings(&file("server/server.properties")).of_listener("SSL"));
+    let (before, node) = (
+        contents(dir.path()),
+        settings(&file("server/server.properties")).of_listener("SSL"),
+    );
     let listener = ServerTls::new(&node, SecurityProtocol::Ssl).expect("usable");
     let copy = settings(&file("users/alice/client-mtls.properties"));
 
-    let output = call("ottla certificates . --host 10.0.0.2 --user bob --output json").within(dir.path()).output().await;
+    let output = call("ottla certificates . --host 10.0.0.2 --user bob --output json")
+        .within(dir.path())
+        .output()
+        .await;
     let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    assert!(json["created"] == false && json["hosts"].to_string().ends_with(r#""kafka-1","10.0.0.2"]"#), "{json}");
-    for kept in ["server/ca.pem", "server/server.properties", "users/alice/client.properties"].map(file) {
+    assert!(
+        json["created"] == false
+            && json["hosts"]
+                .to_string()
+                .ends_with(r#""kafka-1","10.0.0.2"]"#),
+        "{json}"
+    );
+    for kept in [
+        "server/ca.pem",
+        "server/server.properties",
+        "users/alice/client.properties",
+    ]
+    .map(file)
+    {
         assert_eq!(fs::read(&kept).expect("readable"), before[&kept]);
     }
     assert_eq!(listener.reload(&node), Ok(true));
-    assert_eq!(json["validUntilMs"], listener.certificates()[0].not_after_ms);
+    assert_eq!(
+        json["validUntilMs"],
+        listener.certificates()[0].not_after_ms
+    );
 
-    let users = [("alice", copy), ("bob", settings(&file("users/bob/client-mtls.properties")))];
+    let users = [
+        ("alice", copy),
+        ("bob", settings(&file("users/bob/client-mtls.properties"))),
+    ];
     drop(dir);
     for (user, settings) in users {
-        assert_eq!(handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener).expect("accepted").name, user);
+        assert_eq!(
+            handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener)
+                .expect("accepted")
+                .name,
+            user
+        );
     }
 }
 
@@ -68,13 +117,28 @@ async fn a_second_run_renews_and_adds_and_old_copies_still_work() {
 async fn server_properties_follow_the_hosts_until_they_are_edited() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("server/server.properties");
-    for (words, listener) in [(".", "SASL_SSL://localhost:9092,"), (". --host *.example --host fd00::1", "SASL_SSL://[fd00::1]:9092,")] {
+    for (words, listener) in [
+        (".", "SASL_SSL://localhost:9092,"),
+        (
+            ". --host *.example --host fd00::1",
+            "SASL_SSL://[fd00::1]:9092,",
+        ),
+    ] {
         certificates(dir.path(), words).await;
-        assert!(settings(&file).text("advertised.listeners").expect("set").starts_with(listener));
+        assert!(
+            settings(&file)
+                .text("advertised.listeners")
+                .expect("set")
+                .starts_with(listener)
+        );
     }
     fs::write(&file, "node.id=2").expect("written");
     for _ in 0..2 {
-        assert!(certificates(dir.path(), ".").await.contains("your server.properties are unchanged"));
+        assert!(
+            certificates(dir.path(), ".")
+                .await
+                .contains("your server.properties are unchanged")
+        );
         assert_eq!(fs::read(&file).expect("readable"), b"node.id=2");
     }
 }
@@ -109,29 +173,67 @@ async fn a_mistake_changes_no_file() {
 #[tokio::test]
 async fn revoking_a_user_ends_the_certificates_of_all_runs() {
     let dir = tempfile::tempdir().expect("a directory");
-    let of = |user: &str| settings(&dir.path().join(format!("users/{user}/client-mtls.properties")));
+    let of = |user: &str| {
+        settings(
+            &dir.path()
+                .join(format!("users/{user}/client-mtls.properties")),
+        )
+    };
     certificates(dir.path(), ". --user alice --user bob").await;
     // Earlier releases kept no list of issued certificates.
     let state = dir.path().join("authority.json");
-    let mut json: Value = serde_json::from_slice(&fs::read(&state).expect("readable")).expect("JSON");
-    json.as_object_mut().expect("an object").remove("issued").expect("a ledger");
+    let mut json: Value =
+        serde_json::from_slice(&fs::read(&state).expect("readable")).expect("JSON");
+    json.as_object_mut()
+        .expect("an object")
+        .remove("issued")
+        .expect("a ledger");
     fs::write(state, json.to_string()).expect("written");
-    let (first, bob, password) = (of("alice"), of("bob"), fs::read(dir.path().join("users/admin/client.properties")).expect("readable"));
+    let (first, bob, password) = (
+        of("alice"),
+        of("bob"),
+        fs::read(dir.path().join("users/admin/client.properties")).expect("readable"),
+    );
     certificates(dir.path(), ".").await;
-    let (second, admin, node) = (of("alice"), of("admin"), settings(&dir.path().join("server/server.properties")).of_listener("SSL"));
+    let (second, admin, node) = (
+        of("alice"),
+        of("admin"),
+        settings(&dir.path().join("server/server.properties")).of_listener("SSL"),
+    );
     let listener = ServerTls::new(&node, SecurityProtocol::Ssl).expect("usable");
 
     let before = contents(dir.path());
-    assert!(certificates(dir.path(), ". --revoke alice --revoke alcie").await.contains("'alcie' has no certificate"));
+    assert!(
+        certificates(dir.path(), ". --revoke alice --revoke alcie")
+            .await
+            .contains("'alcie' has no certificate")
+    );
     assert_eq!(contents(dir.path()), before);
-    assert!(certificates(dir.path(), ". --revoke alice --revoke admin").await.contains("an older release issued certificates for alice"));
+    assert!(
+        certificates(dir.path(), ". --revoke alice --revoke admin")
+            .await
+            .contains("an older release issued certificates for alice")
+    );
     certificates(dir.path(), ".").await;
     assert_eq!(listener.reload(&node), Ok(true));
-    let verdict = |settings| handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener).map(|principal| principal.name);
+    let verdict = |settings| {
+        handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener)
+            .map(|principal| principal.name)
+    };
     for revoked in [first, second, admin] {
-        assert!(verdict(revoked).expect_err("refused").ends_with("is revoked"));
+        assert!(
+            verdict(revoked)
+                .expect_err("refused")
+                .ends_with("is revoked")
+        );
     }
-    assert_eq!([verdict(bob), verdict(of("admin"))], [Ok("bob".to_owned()), Ok("admin".to_owned())]);
-    assert_ne!(fs::read(dir.path().join("users/admin/client.properties")).expect("readable"), password);
+    assert_eq!(
+        [verdict(bob), verdict(of("admin"))],
+        [Ok("bob".to_owned()), Ok("admin".to_owned())]
+    );
+    assert_ne!(
+        fs::read(dir.path().join("users/admin/client.properties")).expect("readable"),
+        password
+    );
     assert!(!dir.path().join("users/alice").exists());
 }

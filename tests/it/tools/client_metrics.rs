@@ -12,8 +12,10 @@ async fn a_subscription_is_made_shown_changed_and_deleted() {
         session(
             &broker,
             &[
-                "kafka-client-metrics --alter --name m --metrics org.apache.kafka.producer. --interval 30s",
-                "kafka-client-metrics --alter --name m --match client_id=mine,client_software_name=x --interval=",
+                "kafka-client-metrics --alter --name m --metrics org.apache.kafka.producer. \
+                 --interval 30s",
+                "kafka-client-metrics --alter --name m --match \
+                 client_id=mine,client_software_name=x --interval=",
                 "kafka-client-metrics --describe --name m",
                 "kafka-client-metrics --alter --name m --interval 5",
                 "kafka-client-metrics --alter --name m --interval 60000 --dry-run",
@@ -79,13 +81,15 @@ async fn typos_and_missing_subscriptions_are_reported() {
          ! kafka-client-metrics: unknown client selector clientid; did you mean client_id?\n\
          exit code 1\n\
          $ kafka-client-metrics --alter --name producers --interval soon\n\
-         ! kafka-client-metrics: --interval takes milliseconds or a duration such as 30s, not 'soon'\n\
+         ! kafka-client-metrics: --interval takes milliseconds or a duration such as 30s, not \
+         'soon'\n\
          ! Try 'kafka-client-metrics --help' for the options.\n\
          exit code 1\n\
          $ kafka-client-metrics --alter --name producers --metrics a.\n\
          Altered client metrics config for producers.\n\
          $ kafka-client-metrics --describe --name producer\n\
-         ! kafka-client-metrics: subscription 'producer' does not exist; did you mean 'producers'?\n\
+         ! kafka-client-metrics: subscription 'producer' does not exist; did you mean \
+         'producers'?\n\
          exit code 1\n\
          $ kafka-client-metrics --delete --name consumers\n\
          Deleted client metrics config for consumers.\n\
@@ -101,13 +105,27 @@ async fn typos_and_missing_subscriptions_are_reported() {
 async fn compat_mode_handles_errors_and_missing_subscriptions_like_kafka() {
     let broker = Broker::start();
     let run = async |line: &str| {
-        let line = format!("kafka-client-metrics --bootstrap-server {} {line}", broker.address);
-        call(&line).variable("KAFKA_CLI_COMPAT", "4.3").transcript().await.split_once('\n').expect("a line").1.to_owned()
+        let line = format!(
+            "kafka-client-metrics --bootstrap-server {} {line}",
+            broker.address
+        );
+        call(&line)
+            .variable("KAFKA_CLI_COMPAT", "4.3")
+            .transcript()
+            .await
+            .split_once('\n')
+            .expect("a line")
+            .1
+            .to_owned()
     };
-    assert_eq!(run("--describe --name m").await, "The client metric resource m doesn't exist and doesn't have dynamic config.\n");
+    assert_eq!(
+        run("--describe --name m").await,
+        "The client metric resource m doesn't exist and doesn't have dynamic config.\n"
+    );
     assert_eq!(
         run("--alter --name m --interval 5").await,
-        "Error while executing client metrics command : Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)\n\
+        "Error while executing client metrics command : Invalid value 5 for interval.ms, interval \
+         must be between 100 and 3600000 (1 hour)\n\
          ! Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)\n\
          exit code 1\n"
     );

@@ -19,7 +19,11 @@ const CASES: &str = include_str!("../../golden/completion.json");
 
 pub(super) fn installed_shells(shells: &[&'static str]) -> Vec<&'static str> {
     let is_installed = |shell: &&str| {
-        let runs = std::process::Command::new(shell).arg("--version").stdout(Stdio::null()).status().is_ok();
+        let runs = std::process::Command::new(shell)
+            .arg("--version")
+            .stdout(Stdio::null())
+            .status()
+            .is_ok();
         if !runs {
             // Write to stderr directly, because the test harness captures `eprintln!`.
             let _ = writeln!(std::io::stderr(), "skipped: {shell} is not installed");
@@ -30,7 +34,10 @@ pub(super) fn installed_shells(shells: &[&'static str]) -> Vec<&'static str> {
 }
 
 fn golden<T: serde::de::DeserializeOwned>(key: &str) -> T {
-    serde_json::from_value(serde_json::from_str::<serde_json::Value>(CASES).expect("JSON")[key].take()).expect("of this type")
+    serde_json::from_value(
+        serde_json::from_str::<serde_json::Value>(CASES).expect("JSON")[key].take(),
+    )
+    .expect("of this type")
 }
 
 /// A broker with the topic `orders` and the groups of [`CASES`], and a home configured for it.
@@ -41,39 +48,90 @@ struct User {
 
 impl User {
     async fn new() -> User {
-        let user = User { broker: Broker::start(), home: tempfile::tempdir().expect("a directory") };
+        let user = User {
+            broker: Broker::start(),
+            home: tempfile::tempdir().expect("a directory"),
+        };
         user.broker.connect().create_topic("orders", 1);
         let address = &user.broker.address;
-        let reset =
-            call(&format!("kafka-consumer-groups --bootstrap-server {address} --topic orders --reset-offsets --to-earliest --execute"));
-        let output =
-            golden::<Vec<String>>("groups").iter().fold(reset, |call, group| call.argument(&format!("--group={group}"))).output().await;
+        let reset = call(&format!(
+            "kafka-consumer-groups --bootstrap-server {address} --topic orders --reset-offsets \
+             --to-earliest --execute"
+        ));
+        let output = golden::<Vec<String>>("groups")
+            .iter()
+            .fold(reset, |call, group| {
+                call.argument(&format!("--group={group}"))
+            })
+            .output()
+            .await;
         assert!(output.status.success(), "{output:?}");
         for name in ["client.properties", "with blank.properties"] {
-            std::fs::write(user.home.path().join(name), format!("bootstrap.servers={address}\n")).expect("written");
+            std::fs::write(
+                user.home.path().join(name),
+                format!("bootstrap.servers={address}\n"),
+            )
+            .expect("written");
         }
         std::fs::create_dir(user.home.path().join("folder")).expect("a directory");
-        let create = ["profile", "create", "production", "--bootstrap-server", &address.to_string()];
-        assert!(user.program("ottla").args(create).output().await.expect("runs").status.success());
+        let create = [
+            "profile",
+            "create",
+            "production",
+            "--bootstrap-server",
+            &address.to_string(),
+        ];
+        assert!(
+            user.program("ottla")
+                .args(create)
+                .output()
+                .await
+                .expect("runs")
+                .status
+                .success()
+        );
         user
     }
 
     fn program(&self, name: &str) -> Command {
-        let programs = programs::path("ottla").parent().expect("a directory").display().to_string();
+        let programs = programs::path("ottla")
+            .parent()
+            .expect("a directory")
+            .display()
+            .to_string();
         let path = format!("{programs}:{}", std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new(name);
-        command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LC_ALL", "C.UTF-8").current_dir(self.home.path());
+        command
+            .env_clear()
+            .env("PATH", path)
+            .env("HOME", self.home.path())
+            .env("LC_ALL", "C.UTF-8")
+            .current_dir(self.home.path());
         command
     }
 
     /// Returns the completions listed by a double Tab. The test broker is the default cluster.
     async fn listed(&self, line: &str) -> String {
         let mut command = self.program("ottla");
-        command.args(["complete", "bash"]).env("OTTLA_COMPLETE_LINE", line).env("OTTLA_COMPLETE_TYPE", "63");
-        let output = command.env("KAFKA_BOOTSTRAP_SERVERS", self.broker.address.to_string()).output().await.expect("runs");
-        assert!(output.status.success() && output.stderr.is_empty(), "{line}: {output:?}");
+        command
+            .args(["complete", "bash"])
+            .env("OTTLA_COMPLETE_LINE", line)
+            .env("OTTLA_COMPLETE_TYPE", "63");
+        let output = command
+            .env("KAFKA_BOOTSTRAP_SERVERS", self.broker.address.to_string())
+            .output()
+            .await
+            .expect("runs");
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{line}: {output:?}"
+        );
         let answer = String::from_utf8(output.stdout).expect("text");
-        answer.lines().filter(|line| !["names", "open"].contains(line)).collect::<Vec<_>>().join(" ")
+        answer
+            .lines()
+            .filter(|line| !["names", "open"].contains(line))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     async fn expect(&self, cases: &[(&str, &str)]) {
@@ -100,16 +158,48 @@ async fn every_argument_has_its_completion() {
     let table = String::from_utf8(output.stdout).expect("text");
     let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split('\t').collect()).collect();
     let commands: BTreeSet<&str> = rows.iter().map(|row| row[0]).collect();
-    assert!(["kafka-topics", "ottla serve", "ottla topics create", "ottla consume"].iter().all(|it| commands.contains(it)), "{commands:?}");
-    let undecided: Vec<String> = rows.iter().filter(|row| row[2] == "?").map(|row| row[..2].join(" ")).collect();
-    assert!(undecided.is_empty(), "say in crates/tools/commands/src/names/kinds.rs what these take: {undecided:#?}");
+    assert!(
+        [
+            "kafka-topics",
+            "ottla serve",
+            "ottla topics create",
+            "ottla consume"
+        ]
+        .iter()
+        .all(|it| commands.contains(it)),
+        "{commands:?}"
+    );
+    let undecided: Vec<String> = rows
+        .iter()
+        .filter(|row| row[2] == "?")
+        .map(|row| row[..2].join(" "))
+        .collect();
+    assert!(
+        undecided.is_empty(),
+        "say in crates/tools/commands/src/names/kinds.rs what these take: {undecided:#?}"
+    );
 
     // Test one flag for each completion kind that needs no other arguments.
     let user = User::new().await;
-    let needs_more = ["Free", "Cluster", "Partitions", "Subjects", "Versions", "References", "Certified", "Entities", "Addresses"];
-    let tried = rows.iter().filter(|row| row[1].starts_with("--") && !needs_more.iter().any(|kind| row[2].starts_with(kind)));
+    let needs_more = [
+        "Free",
+        "Cluster",
+        "Partitions",
+        "Subjects",
+        "Versions",
+        "References",
+        "Certified",
+        "Entities",
+        "Addresses",
+    ];
+    let tried = rows.iter().filter(|row| {
+        row[1].starts_with("--") && !needs_more.iter().any(|kind| row[2].starts_with(kind))
+    });
     user.expect(&[("ottla consume or", "orders")]).await;
-    for (kind, line) in tried.map(|row| (row[2], format!("{} {} ", row[0], row[1]))).collect::<BTreeMap<_, _>>() {
+    for (kind, line) in tried
+        .map(|row| (row[2], format!("{} {} ", row[0], row[1])))
+        .collect::<BTreeMap<_, _>>()
+    {
         assert_ne!(user.listed(&line).await, "", "{line}: {kind}");
     }
 }
@@ -126,23 +216,45 @@ async fn flags_and_operands_get_the_names_that_they_take() {
     session(&user.broker, &setup).await;
     user.expect(&[
         ("kafka-topics --describe --topic ", "orders payments"),
-        ("/opt/bin/kafka-topics.sh --desc -topic __c", "__consumer_offsets"),
-        ("kafka-run-class kafka.tools.GetOffsetShell --topic p", "payments"),
+        (
+            "/opt/bin/kafka-topics.sh --desc -topic __c",
+            "__consumer_offsets",
+        ),
+        (
+            "kafka-run-class kafka.tools.GetOffsetShell --topic p",
+            "payments",
+        ),
         ("kafka-log-dirs --topic-list orders,", "payments"),
         ("kafka-log-dirs --broker-list ", "1"),
         ("kafka-get-offsets --topic payments --partitions 1,", "0 2"),
-        ("kafka-get-offsets --topic-partitions orders:0,payments:", "0 1 2"),
+        (
+            "kafka-get-offsets --topic-partitions orders:0,payments:",
+            "0 1 2",
+        ),
         ("kafka-consumer-groups --topic payments:0,", "0 1 2"),
         ("kafka-share-groups --group ni", ""),
         ("kafka-streams-groups --list --state N", "NotReady"),
         ("kafka-acls --allow-principal ", "User:alice"),
         ("kafka-client-metrics --name ", "all"),
         ("kafka-metadata-quorum remove-controller -i ", "1"),
-        ("kafka-configs --entity-type users --entity-name alice --entity-type clients --entity-name ", "shop"),
-        ("kafka-configs --topic t --add-config cleanup.policy=[compact,d", "delete"),
-        ("kafka-configs --topic t --add-config cleanup.policy=[compact,delete],preal", "preallocate="),
+        (
+            "kafka-configs --entity-type users --entity-name alice --entity-type clients \
+             --entity-name ",
+            "shop",
+        ),
+        (
+            "kafka-configs --topic t --add-config cleanup.policy=[compact,d",
+            "delete",
+        ),
+        (
+            "kafka-configs --topic t --add-config cleanup.policy=[compact,delete],preal",
+            "preallocate=",
+        ),
         ("kafka-configs --broker-logger 1 --add-config roo", "root="),
-        ("kafka-configs --broker-logger 1 --add-config root=D", "DEBUG"),
+        (
+            "kafka-configs --broker-logger 1 --add-config root=D",
+            "DEBUG",
+        ),
         ("kafka-features upgrade --feature group.version=", "0 1"),
         ("kafka-features disable --feature group", "group.version"),
         ("kafka-console-producer --property parse.k", "parse.key="),
@@ -150,7 +262,10 @@ async fn flags_and_operands_get_the_names_that_they_take() {
         ("kafka-console-consumer --command-property ack", ""),
         ("kafka-console-consumer --key-deserializer lo", "long"),
         ("kafka-dump-log --files a.log,fo", "folder/"),
-        ("ottla serve --override auto.create.topics.enable=", "true false"),
+        (
+            "ottla serve --override auto.create.topics.enable=",
+            "true false",
+        ),
         ("ottla help topics cr", "create"),
     ])
     .await;
@@ -159,7 +274,10 @@ async fn flags_and_operands_get_the_names_that_they_take() {
         ("ottla topic rm orders p", "payments"),
         ("ottla topics create o", ""),
         ("ottla topics create orders --p", "--partitions --profile"),
-        ("ottla topics --list --under-r", "--under-replicated-partitions"),
+        (
+            "ottla topics --list --under-r",
+            "--under-replicated-partitions",
+        ),
         ("ottla consume payments -fp ", "0 1 2"),
         ("ottla produce orders < cl", "files"),
         ("ottla produce 2> log or", "orders"),
@@ -167,17 +285,32 @@ async fn flags_and_operands_get_the_names_that_they_take() {
         ("ottla groups delete -- --a", "--all-groups"),
         ("ottla configs set to", "topic"),
         ("ottla configs set topic ", "orders payments"),
-        ("ottla configs set topic orders retention.ms=1 cleanup.policy=compact,d", "delete"),
-        ("ottla configs unset ip-defaults ", "connection_creation_rate"),
+        (
+            "ottla configs set topic orders retention.ms=1 cleanup.policy=compact,d",
+            "delete",
+        ),
+        (
+            "ottla configs unset ip-defaults ",
+            "connection_creation_rate",
+        ),
         ("ottla configs get user ", "alice"),
         ("ottla acls allow ", "alice"),
         ("ottla acls allow alice read,w", "write"),
         ("ottla acls allow alice consume topic orders gr", "group"),
-        ("ottla acls allow alice consume topic orders group ni", "night shift"),
+        (
+            "ottla acls allow alice consume topic orders group ni",
+            "night shift",
+        ),
         ("ottla acls list topic p", "payments"),
     ])
     .await;
-    assert!(!user.listed("ottla groups delete ").await.contains("--all-groups"), "the command would take this group for its flag");
+    assert!(
+        !user
+            .listed("ottla groups delete ")
+            .await
+            .contains("--all-groups"),
+        "the command would take this group for its flag"
+    );
 }
 
 #[tokio::test]
@@ -189,7 +322,10 @@ async fn browse_and_copy_get_the_names_of_the_cluster_that_they_belong_to() {
         ("ottla browse ", "orders"),
         ("ottla copy --from-group ni", "night shift"),
         ("ottla copy orders --to-profile ", "production"),
-        ("ottla copy orders --group x --config cleanup.policy=c", "compact"),
+        (
+            "ottla copy orders --group x --config cleanup.policy=c",
+            "compact",
+        ),
         (&format!("ottla copy {to} "), "orders"),
         (&format!("ottla copy {to} orders "), "archive"),
         (&format!("ottla copy {to} --from-file f "), "archive"),
@@ -200,13 +336,25 @@ async fn browse_and_copy_get_the_names_of_the_cluster_that_they_belong_to() {
 #[tokio::test]
 async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
     let user = User::new().await;
-    assert!(user.program("mkfifo").arg("pipe").status().await.expect("runs").success());
+    assert!(
+        user.program("mkfifo")
+            .arg("pipe")
+            .status()
+            .await
+            .expect("runs")
+            .success()
+    );
     // A server that accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let to_silent = format!("ottla consume -b {} ", silent.local_addr().expect("an address"));
+    let to_silent = format!(
+        "ottla consume -b {} ",
+        silent.local_addr().expect("an address")
+    );
     // Test this case first, because cached completions would skip authentication.
-    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=a -X 'sasl.password.command=touch ran'";
-    user.expect(&[(&format!("ottla consume {login} "), "")]).await;
+    let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=a -X \
+                 'sasl.password.command=touch ran'";
+    user.expect(&[(&format!("ottla consume {login} "), "")])
+        .await;
     user.expect(&[
         ("ottla consume ", "orders"),
         ("ottla consume -b ${UNSET:-$OTHER} ", ""),
@@ -221,8 +369,16 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
         ("ottla consume missing -p ", ""),
     ])
     .await;
-    assert!(!user.has_executed_injection(), "a completion has run a command of the line");
-    assert!(!session(&user.broker, &["kafka-topics --list"]).await.contains("missing"), "a completion has created a topic");
+    assert!(
+        !user.has_executed_injection(),
+        "a completion has run a command of the line"
+    );
+    assert!(
+        !session(&user.broker, &["kafka-topics --list"])
+            .await
+            .contains("missing"),
+        "a completion has created a topic"
+    );
 }
 
 /// The bash of macOS is too old for `source <(…)`.
@@ -231,26 +387,45 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
 async fn tab_inserts_a_name_and_runs_nothing() {
     let user = User::new().await;
     // Warm the cache, which completion falls back to if it times out on a busy machine.
-    user.expect(&[("ottla consume ", "orders"), ("ottla lag ni", "night shift"), ("ottla consume orders -p ", "0")]).await;
+    user.expect(&[
+        ("ottla consume ", "orders"),
+        ("ottla lag ni", "night shift"),
+        ("ottla consume orders -p ", "0"),
+    ])
+    .await;
     let cases = [golden::<Vec<(String, String)>>("released"), golden("cases")].concat();
     for name in installed_shells(&["bash"]) {
         // Stub each program to record its last argument. The variables are not exported.
         let setup = format!(
-            "source <(ottla completion bash)\nBROKERS={}\nOPTIONS='--describe --profile production'\n\
+            "source <(ottla completion bash)\nBROKERS={}\nOPTIONS='--describe --profile \
+             production'\n\
              note() {{ printf '%s\\n' \"${{@: -1}}\" >> got; }}\n\
-             for tool in topics topics.sh configs consumer-groups console-consumer console-producer; do\n\
+             for tool in topics topics.sh configs consumer-groups console-consumer \
+             console-producer; do\n\
              eval \"kafka-$tool() {{ note \\\"\\$@\\\"; }}\"; done\n\
              ottla() {{ if [ $1 = complete ]; then command ottla \"$@\"; else note \"$@\"; fi; }}\n\
              alias kt='kafka-topics --profile production'; complete -F _ottla kt\n",
             user.broker.address
         );
         std::fs::write(user.home.path().join("setup"), setup).expect("written");
-        let keys: String = cases.iter().map(|(typed, _)| format!("{typed}\t\n")).collect();
+        let keys: String = cases
+            .iter()
+            .map(|(typed, _)| format!("{typed}\t\n"))
+            .collect();
         let mut command = user.program(name);
         command.args(["--norc", "+m", "-i"]);
-        let shown = super::terminal::on_terminal(command, 200, &format!(". ./setup\n{keys}kt --topic o\t\nexit\n")).await;
+        let shown = super::terminal::on_terminal(
+            command,
+            200,
+            &format!(". ./setup\n{keys}kt --topic o\t\nexit\n"),
+        )
+        .await;
         let got = std::fs::read_to_string(user.home.path().join("got")).unwrap_or_default();
-        let expected: Vec<&str> = cases.iter().map(|(_, expected)| expected.as_str()).chain(["orders"]).collect();
+        let expected: Vec<&str> = cases
+            .iter()
+            .map(|(_, expected)| expected.as_str())
+            .chain(["orders"])
+            .collect();
         assert_eq!(got.lines().collect::<Vec<_>>(), expected, "{shown}");
         assert!(!user.has_executed_injection());
     }
@@ -258,12 +433,33 @@ async fn tab_inserts_a_name_and_runs_nothing() {
 
 #[test]
 fn each_shell_has_its_own_quotes_and_variables() {
-    let variables = [("HOME", "/h"), ("B", "b:1"), ("TWO", "x y"), ("OTTLA_COMPLETE_VARIABLE_LIST", "p q\x1fr")];
-    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let read = |line: &str| words_in_each_shell(line, &variables).iter().map(|words| words.join("|")).collect::<Vec<_>>();
-    assert_eq!(read(r#"$B "${B}x" '$B' $env:B ~/c ${NO:-d} $(a (b)) "#), ["b:1|b:1x|$B|b:1|/h/c|d|\0|"; 4]);
-    assert_eq!(read(r#"$TWO "${LIST[@]}""#), ["x|y|p q|r", "x y|p q|r", "x y|p q|r", "x y|p q|r"]);
-    assert_eq!(read(r"a\ b 'c\'' d'"), [r"a b|c\ d", r"a b|c\ d", "a b|c'|d", r"a\|b|c\' d"]);
+    let variables = [
+        ("HOME", "/h"),
+        ("B", "b:1"),
+        ("TWO", "x y"),
+        ("OTTLA_COMPLETE_VARIABLE_LIST", "p q\x1fr"),
+    ];
+    let variables = variables
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
+    let read = |line: &str| {
+        words_in_each_shell(line, &variables)
+            .iter()
+            .map(|words| words.join("|"))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        read(r#"$B "${B}x" '$B' $env:B ~/c ${NO:-d} $(a (b)) "#),
+        ["b:1|b:1x|$B|b:1|/h/c|d|\0|"; 4]
+    );
+    assert_eq!(
+        read(r#"$TWO "${LIST[@]}""#),
+        ["x|y|p q|r", "x y|p q|r", "x y|p q|r", "x y|p q|r"]
+    );
+    assert_eq!(
+        read(r"a\ b 'c\'' d'"),
+        [r"a b|c\ d", r"a b|c\ d", "a b|c'|d", r"a\|b|c\' d"]
+    );
 }
 
 proptest! {

@@ -15,14 +15,18 @@ async fn topic_configs_are_set_described_and_deleted() {
             &broker,
             &[
                 "kafka-topics --create --topic a --topic b",
-                "kafka-configs --entity-type topics --entity-name a --alter --add-config retention.ms=1000,cleanup.policy=[compact,delete]",
+                "kafka-configs --entity-type topics --entity-name a --alter --add-config \
+                 retention.ms=1000,cleanup.policy=[compact,delete]",
                 "kafka-configs --entity-type topics --entity-name a --describe",
-                "kafka-configs --topic a --topic b --alter --add-config segment.bytes=1g,retention.ms=7d --delete-config cleanup.policy",
+                "kafka-configs --topic a --topic b --alter --add-config \
+                 segment.bytes=1g,retention.ms=7d --delete-config cleanup.policy",
                 "kafka-configs --topic b --alter --append-config cleanup.policy=compact",
-                "kafka-configs --topic b --alter --delete-config segment.bytes --add-config retention.ms=1h --dry-run",
+                "kafka-configs --topic b --alter --delete-config segment.bytes --add-config \
+                 retention.ms=1h --dry-run",
                 "kafka-configs --entity-type topics --describe",
                 "kafka-configs --topic b --describe --output table",
-                "kafka-configs --topic b --alter --delete-config retention.ms,segment.bytes,cleanup.policy --output json",
+                "kafka-configs --topic b --alter --delete-config \
+                 retention.ms,segment.bytes,cleanup.policy --output json",
                 "kafka-configs --topic b --describe --output json",
             ]
         )
@@ -104,10 +108,12 @@ async fn mistakes_are_found_before_anything_is_sent() {
          ! kafka-configs: Unknown topic config name: retention.sm; did you mean 'retention.ms'?\n\
          exit code 1\n\
          $ kafka-configs --topic orders --alter --add-config cleanup.policy=compact,delete\n\
-         ! kafka-configs: 'delete' is not NAME=VALUE; a value with commas needs brackets, as in cleanup.policy=[compact,delete]\n\
+         ! kafka-configs: 'delete' is not NAME=VALUE; a value with commas needs brackets, as in \
+         cleanup.policy=[compact,delete]\n\
          exit code 1\n\
          $ kafka-configs --topic orders --alter --add-config segment.bytes=1GB\n\
-         ! kafka-configs: segment.bytes=1GB can mean 1000000000 or 1073741824; write the number, or 1g for 1073741824\n\
+         ! kafka-configs: segment.bytes=1GB can mean 1000000000 or 1073741824; write the number, \
+         or 1g for 1073741824\n\
          exit code 1\n\
          $ kafka-configs --topic oders --describe\n\
          ! kafka-configs: topic 'oders' does not exist; did you mean 'orders'?\n\
@@ -121,11 +127,13 @@ async fn mistakes_are_found_before_anything_is_sent() {
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --entity-type partition --describe\n\
-         ! kafka-configs: --entity-type takes topics, clients, users, brokers, ips, client-metrics, groups or broker-loggers, not 'partition'\n\
+         ! kafka-configs: --entity-type takes topics, clients, users, brokers, ips, \
+         client-metrics, groups or broker-loggers, not 'partition'\n\
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --broker= --alter --add-config log.retention.ms=1\n\
-         ! kafka-configs: the value of --broker is empty; is a variable unset? Use --broker-defaults to select the defaults\n\
+         ! kafka-configs: the value of --broker is empty; is a variable unset? Use \
+         --broker-defaults to select the defaults\n\
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --ip 10.0.0.0/8 --alter --add-config connection_creation_rate=1\n\
@@ -137,7 +145,8 @@ async fn mistakes_are_found_before_anything_is_sent() {
          exit code 1\n\
          $ kafka-configs --broker-defaults --describe\n\
          Default configs for brokers in the cluster are:\n\
-         \x20 min.insync.replicas=1 sensitive=false synonyms={DYNAMIC_DEFAULT_BROKER_CONFIG:min.insync.replicas=1}\n\
+         \x20 min.insync.replicas=1 sensitive=false \
+         synonyms={DYNAMIC_DEFAULT_BROKER_CONFIG:min.insync.replicas=1}\n\
          $ kafka-configs --topic orders --describe\n\
          Dynamic configs for topic orders are:\n"
     );
@@ -149,20 +158,35 @@ async fn quotas_and_credentials_belong_to_users() {
     let directory = tempfile::tempdir().expect("a directory");
     let password = directory.path().join("password");
     fs::write(&password, "\u{feff}geheim\r\n").expect("written");
-    let line = format!("kafka-configs --bootstrap-server {} --user alice --alter --add-config SCRAM-SHA-256,SCRAM-SHA-512", broker.address);
-    let transcript = call(&line).argument("--password-file").argument(password.to_str().expect("UTF-8")).transcript().await;
-    assert!(transcript.ends_with("\nCompleted updating config for user alice.\n"), "{transcript}");
+    let line = format!(
+        "kafka-configs --bootstrap-server {} --user alice --alter --add-config \
+         SCRAM-SHA-256,SCRAM-SHA-512",
+        broker.address
+    );
+    let transcript = call(&line)
+        .argument("--password-file")
+        .argument(password.to_str().expect("UTF-8"))
+        .transcript()
+        .await;
+    assert!(
+        transcript.ends_with("\nCompleted updating config for user alice.\n"),
+        "{transcript}"
+    );
     assert_eq!(
         session(
             &broker,
             &[
                 "kafka-configs --user alice --alter --add-config SCRAM-SHA-256",
-                "kafka-configs --user alice --alter --add-config SCRAM-SHA-256=[password=secret,iterations=8192]",
+                "kafka-configs --user alice --alter --add-config \
+                 SCRAM-SHA-256=[password=secret,iterations=8192]",
                 "kafka-configs --user alice --alter --delete-config SCRAM-SHA-512",
                 "kafka-configs --user alice --alter --delete-config SCRAM-SHA-512 --dry-run",
-                "kafka-configs --user alice --alter --add-config producer_byte_rate=10m,request_percentage=50",
-                "kafka-configs --user alice --client-defaults --alter --add-config consumer_byte_rate=2048 --dry-run",
-                "kafka-configs --user alice --client-defaults --alter --add-config consumer_byte_rate=2048",
+                "kafka-configs --user alice --alter --add-config \
+                 producer_byte_rate=10m,request_percentage=50",
+                "kafka-configs --user alice --client-defaults --alter --add-config \
+                 consumer_byte_rate=2048 --dry-run",
+                "kafka-configs --user alice --client-defaults --alter --add-config \
+                 consumer_byte_rate=2048",
                 "kafka-configs --user alice --describe",
                 "kafka-configs --user alice --entity-type clients --describe",
                 "kafka-configs --user alice --client-defaults --describe",
@@ -222,17 +246,40 @@ async fn config_files_are_read_leniently_except_in_compat_mode() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t"]).await;
     let directory = tempfile::tempdir().expect("a directory");
-    fs::write(directory.path().join("new.properties"), "\u{feff}retention.ms = 1h\r\n# why\r\ncleanup.policy=[compact,delete]\r\n")
-        .expect("written");
-    let line = format!("kafka-configs --bootstrap-server {} --topic t --alter --add-config-file new.properties", broker.address);
+    fs::write(
+        directory.path().join("new.properties"),
+        "\u{feff}retention.ms = 1h\r\n# why\r\ncleanup.policy=[compact,delete]\r\n",
+    )
+    .expect("written");
+    let line = format!(
+        "kafka-configs --bootstrap-server {} --topic t --alter --add-config-file new.properties",
+        broker.address
+    );
     let transcript = call(&line).within(directory.path()).transcript().await;
-    assert!(transcript.ends_with("\nCompleted updating config for topic t.\n"), "{transcript}");
-    let transcript = call(&line).within(directory.path()).variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
-    assert!(transcript.ends_with("\n! Invalid character found for config key: ï»¿retention.ms\nexit code 1\n"), "{transcript}");
+    assert!(
+        transcript.ends_with("\nCompleted updating config for topic t.\n"),
+        "{transcript}"
+    );
+    let transcript = call(&line)
+        .within(directory.path())
+        .variable("KAFKA_CLI_COMPAT", "4.3")
+        .transcript()
+        .await;
+    assert!(
+        transcript.ends_with(
+            "\n! Invalid character found for config key: ï»¿retention.ms\nexit code 1\n"
+        ),
+        "{transcript}"
+    );
     assert_eq!(
-        session(&broker, &["kafka-topics --describe --topic t --topics-with-overrides"]).await,
+        session(
+            &broker,
+            &["kafka-topics --describe --topic t --topics-with-overrides"]
+        )
+        .await,
         "$ kafka-topics --describe --topic t --topics-with-overrides\n\
-         Topic: t\tTopicId: ID\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: min.insync.replicas=1,cleanup.policy=compact,delete,retention.ms=3600000\n"
+         Topic: t\tTopicId: ID\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: \
+         min.insync.replicas=1,cleanup.policy=compact,delete,retention.ms=3600000\n"
     );
 }
 
@@ -242,38 +289,61 @@ async fn compat_mode_has_kafkas_messages_and_no_passwords() {
     let address = broker.address.to_string();
     let run = async |line: &str| {
         let line = format!("kafka-configs --bootstrap-server {address} {line}");
-        let transcript = call(&line).variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
-        transcript.split_once('\n').expect("a line").1.replace(&address, "BROKER")
+        let transcript = call(&line)
+            .variable("KAFKA_CLI_COMPAT", "4.3")
+            .transcript()
+            .await;
+        transcript
+            .split_once('\n')
+            .expect("a line")
+            .1
+            .replace(&address, "BROKER")
     };
     for (line, expected) in [
-        ("--topic t --describe", "The topic 't' doesn't exist and doesn't have dynamic config.\n"),
+        (
+            "--topic t --describe",
+            "The topic 't' doesn't exist and doesn't have dynamic config.\n",
+        ),
         (
             "--topic t --describe --all",
             "All configs for topic t are:\n\
-             ! Error while executing config command with args '--bootstrap-server BROKER --topic t --describe --all'\n\
-             ! java.util.concurrent.ExecutionException: org.apache.kafka.common.errors.UnknownTopicOrPartitionException: \
-             This server does not host this topic-partition.\nexit code 1\n",
+             ! Error while executing config command with args '--bootstrap-server BROKER --topic t \
+             --describe --all'\n\
+             ! java.util.concurrent.ExecutionException: \
+             org.apache.kafka.common.errors.UnknownTopicOrPartitionException: This server does not \
+             host this topic-partition.\nexit code 1\n",
         ),
         (
             "--user u --alter --add-config SCRAM-SHA-256=[iterations=99999,password=secret]",
-            "! Error while executing config command with args '--bootstrap-server BROKER --user u --alter --add-config \
-             SCRAM-SHA-256=[iterations=99999,password=[hidden]]'\n\
-             ! java.util.concurrent.ExecutionException: org.apache.kafka.common.errors.UnacceptableCredentialException: Too many iterations\n\
+            "! Error while executing config command with args '--bootstrap-server BROKER --user u \
+             --alter --add-config SCRAM-SHA-256=[iterations=99999,password=[hidden]]'\n\
+             ! java.util.concurrent.ExecutionException: \
+             org.apache.kafka.common.errors.UnacceptableCredentialException: Too many iterations\n\
              exit code 1\n",
         ),
         (
             "--user u --alter --add-config a=1",
-            "! Only quota and SCRAM credential configs can be added for 'users' using --bootstrap-server. Unexpected config names: Set(a)\nexit code 1\n",
+            "! Only quota and SCRAM credential configs can be added for 'users' using \
+             --bootstrap-server. Unexpected config names: Set(a)\nexit code 1\n",
         ),
         (
             "--client c --alter --add-config producer_byte_rate=1m",
             "! Cannot parse quota configuration value for producer_byte_rate: 1m\nexit code 1\n",
         ),
-        ("--topic a --topic b --describe", "! Found multiple arguments for option topic, but you asked for only one\nexit code 1\n"),
-        ("--entity-type topics --entity-type topics --describe", "! Duplicate entity type(s) specified: topics\nexit code 1\n"),
+        (
+            "--topic a --topic b --describe",
+            "! Found multiple arguments for option topic, but you asked for only one\nexit code \
+             1\n",
+        ),
+        (
+            "--entity-type topics --entity-type topics --describe",
+            "! Duplicate entity type(s) specified: topics\nexit code 1\n",
+        ),
         (
             "--topic t --alter --add-config a",
-            "! requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or  \"key=[val1,val2]\" to group values which contain commas.\nexit code 1\n",
+            "! requirement failed: Invalid entity config: all configs to be added must be in the \
+             format \"key=val\" or  \"key=[val1,val2]\" to group values which contain \
+             commas.\nexit code 1\n",
         ),
     ] {
         assert_eq!(run(line).await, expected, "{line}");
@@ -284,16 +354,40 @@ async fn compat_mode_has_kafkas_messages_and_no_passwords() {
 async fn shell_completion_suggests_the_next_argument() {
     let cache = tempfile::tempdir().expect("a directory");
     let names = async |kind: &str, line: &str| {
-        let call = call(&format!("ottla complete {kind}")).argument(line).variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));
+        let call = call(&format!("ottla complete {kind}"))
+            .argument(line)
+            .variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));
         let transcript = call.transcript().await;
-        transcript.lines().skip(1).map(str::to_owned).collect::<Vec<_>>()
+        transcript
+            .lines()
+            .skip(1)
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     };
-    let of_topics = names("new-configs", "kafka-configs --alter --topic orders --add-config ").await;
-    assert!(of_topics.contains(&"retention.ms=".to_owned()) && !of_topics.contains(&"log.retention.ms=".to_owned()), "{of_topics:?}");
-    assert_eq!(names("configs", "kafka-configs --ip-defaults --delete-config ").await, ["connection_creation_rate"]);
+    let of_topics = names(
+        "new-configs",
+        "kafka-configs --alter --topic orders --add-config ",
+    )
+    .await;
+    assert!(
+        of_topics.contains(&"retention.ms=".to_owned())
+            && !of_topics.contains(&"log.retention.ms=".to_owned()),
+        "{of_topics:?}"
+    );
+    assert_eq!(
+        names("configs", "kafka-configs --ip-defaults --delete-config ").await,
+        ["connection_creation_rate"]
+    );
     let broker = Broker::start();
-    session(&broker, &["kafka-configs --user alice --alter --add-config producer_byte_rate=1"]).await;
-    let line = format!("kafka-configs --bootstrap-server {} --entity-type users --entity-name ", broker.address);
+    session(
+        &broker,
+        &["kafka-configs --user alice --alter --add-config producer_byte_rate=1"],
+    )
+    .await;
+    let line = format!(
+        "kafka-configs --bootstrap-server {} --entity-type users --entity-name ",
+        broker.address
+    );
     assert_eq!(names("entities", &line).await, ["alice"]);
 }
 
@@ -301,6 +395,13 @@ async fn shell_completion_suggests_the_next_argument() {
 async fn a_logger_is_set_by_the_name_that_the_broker_lists() {
     let broker = Broker::start();
     let set = "kafka-configs --broker-logger 1 --alter --add-config ottla::coordinator=DEBUG";
-    let transcript = session(&broker, &[set, "kafka-configs --broker-logger 1 --describe"]).await;
-    assert!(transcript.contains("  ottla::coordinator=DEBUG sensitive=false"), "{transcript}");
+    let transcript = session(
+        &broker,
+        &[set, "kafka-configs --broker-logger 1 --describe"],
+    )
+    .await;
+    assert!(
+        transcript.contains("  ottla::coordinator=DEBUG sensitive=false"),
+        "{transcript}"
+    );
 }

@@ -9,14 +9,25 @@ const TOPICS: &str = "offset.storage.topic=o\nconfig.storage.topic=c\nstatus.sto
 
 fn worker_file(broker: &Broker, properties: &str) -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, format!("bootstrap.servers={}\n{properties}", broker.address)).expect("written");
+    std::fs::write(
+        &file,
+        format!("bootstrap.servers={}\n{properties}", broker.address),
+    )
+    .expect("written");
     file
 }
 
 async fn create(file: &tempfile::NamedTempFile, format: &str) -> (Option<i32>, String) {
-    let output =
-        call(&format!("connect-internal-topics create --output {format} --worker-config {}", file.path().display())).output().await;
-    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+    let output = call(&format!(
+        "connect-internal-topics create --output {format} --worker-config {}",
+        file.path().display()
+    ))
+    .output()
+    .await;
+    (
+        output.status.code(),
+        String::from_utf8([output.stdout, output.stderr].concat()).expect("text"),
+    )
 }
 
 #[tokio::test]
@@ -25,17 +36,38 @@ async fn the_tool_creates_what_the_worker_may_not() {
     let more = "group.id=g\nlisteners=http://localhost:0\ninternal.topics.automatic.creation.enable=false\n\
                 offset.storage.partitions=2\noffset.storage.segment.ms=12345";
     let file = worker_file(&broker, &format!("{TOPICS}{more}"));
-    let worker = call(&format!("connect-distributed {}", file.path().display())).transcript().await;
-    assert!(worker.contains("create it with: connect-internal-topics create") && worker.ends_with("exit code 1\n"), "{worker}");
+    let worker = call(&format!("connect-distributed {}", file.path().display()))
+        .transcript()
+        .await;
+    assert!(
+        worker.contains("create it with: connect-internal-topics create")
+            && worker.ends_with("exit code 1\n"),
+        "{worker}"
+    );
 
     let kafkas = "Parsed arguments and loaded worker properties\nSubcommand: create\n\
-                  Running create command for internal topics\nAdmin properties loaded for topic admin\n\
-                  Created internal topic: o\nCreated internal topic: c\nCreated internal topic: s\nCommand executed successfully\n";
+                  Running create command for internal topics\nAdmin properties loaded for topic \
+                  admin\n\
+                  Created internal topic: o\nCreated internal topic: c\nCreated internal topic: \
+                  s\nCommand executed successfully\n";
     assert_eq!(create(&file, "plain").await, (Some(0), kafkas.to_owned()));
     let described = session(&broker, &["kafka-topics --describe --topic o"]).await;
-    assert!(["PartitionCount: 2\t", "cleanup.policy=compact", "segment.ms=12345"].iter().all(|it| described.contains(it)), "{described}");
-    let again: serde_json::Value = serde_json::from_str(&create(&file, "json").await.1).expect("JSON");
-    assert_eq!(again[2], serde_json::json!({"topic": "s", "created": false}));
+    assert!(
+        [
+            "PartitionCount: 2\t",
+            "cleanup.policy=compact",
+            "segment.ms=12345"
+        ]
+        .iter()
+        .all(|it| described.contains(it)),
+        "{described}"
+    );
+    let again: serde_json::Value =
+        serde_json::from_str(&create(&file, "json").await.1).expect("JSON");
+    assert_eq!(
+        again[2],
+        serde_json::json!({"topic": "s", "created": false})
+    );
 }
 
 #[tokio::test]
@@ -45,9 +77,16 @@ async fn the_exit_code_tells_a_wrong_file_from_a_refusal() {
     for (properties, expected, cause) in [
         ("offset.storage.topic=o", 2, "config.storage.topic"),
         ("offset.storage.file.filename=f", 2, "standalone"),
-        (too_many.as_str(), 3, "lower or remove offset.storage.replication.factor"),
+        (
+            too_many.as_str(),
+            3,
+            "lower or remove offset.storage.replication.factor",
+        ),
     ] {
         let (code, text) = create(&worker_file(&broker, properties), "plain").await;
-        assert!(code == Some(expected) && text.contains(cause), "{code:?}: {text}");
+        assert!(
+            code == Some(expected) && text.contains(cause),
+            "{code:?}: {text}"
+        );
     }
 }

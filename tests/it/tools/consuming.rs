@@ -9,40 +9,116 @@ use super::{assert_fails, call_at, produce, run_ok};
 
 /// Returns the notices of `ottla consume t`, without their advice.
 async fn notices(broker: &Broker, flags: &str) -> String {
-    let output = call_at(broker, format!("ottla consume t {flags}").trim_end()).output().await;
+    let output = call_at(broker, format!("ottla consume t {flags}").trim_end())
+        .output()
+        .await;
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stderr).lines().filter_map(|line| line.strip_prefix("ottla consume: ")?.split(';').next()).collect()
+    String::from_utf8_lossy(&output.stderr)
+        .lines()
+        .filter_map(|line| line.strip_prefix("ottla consume: ")?.split(';').next())
+        .collect()
 }
 
 #[tokio::test]
 async fn verbose_prints_metadata_above_each_value() {
     let broker = Broker::start();
-    run_ok(call_at(&broker, "ottla produce t --create -k a\nb -H h=1 --timestamp 5").input(b"[1]")).await;
+    run_ok(
+        call_at(
+            &broker,
+            "ottla produce t --create -k a\nb -H h=1 --timestamp 5",
+        )
+        .input(b"[1]"),
+    )
+    .await;
     let verbose = || call_at(&broker, "ottla consume t -v -q --color never").variable("TZ", "UTC0");
-    let metadata = "t  partition 0  offset 0  1970-01-01T00:00:00.005+00:00\nkey: a\\nb\nheader: h=1\n";
+    let metadata =
+        "t  partition 0  offset 0  1970-01-01T00:00:00.005+00:00\nkey: a\\nb\nheader: h=1\n";
     assert_eq!(run_ok(verbose()).await, format!("{metadata}[1]\n\n"));
-    assert_eq!(on_terminal(verbose().command, 80, "").await, format!("{metadata}[\n  1\n]\n\n"));
+    assert_eq!(
+        on_terminal(verbose().command, 80, "").await,
+        format!("{metadata}[\n  1\n]\n\n")
+    );
 }
 
 #[tokio::test]
 async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
     let broker = Broker::start();
-    broker.connect().create_topic_with("t", 2, &[("retention.ms", "-1")]);
-    let send =
-        |lines: &str| run_ok(call_at(&broker, "ottla produce t -f %p,%T,%k,%s --reader-property null.marker=-").input(lines.as_bytes()));
+    broker
+        .connect()
+        .create_topic_with("t", 2, &[("retention.ms", "-1")]);
+    let send = |lines: &str| {
+        run_ok(
+            call_at(
+                &broker,
+                "ottla produce t -f %p,%T,%k,%s --reader-property null.marker=-",
+            )
+            .input(lines.as_bytes()),
+        )
+    };
     send("0,9,a,old\n0,1,b,old\n0,1,c,old\n0,1,a,new\n0,1,b,-\n0,1,-,x\n1,1,moved,old\n0,2,moved,-\n").await;
-    assert_eq!(run_ok(call_at(&broker, "kafka-console-consumer --topic t --latest")).await, "c\told\na\tnew\n");
-    assert_eq!(run_ok(call_at(&broker, "ottla consume t --latest --filter-value old")).await, "c\told\n");
-    assert!(notices(&broker, "--latest").await.ends_with("skipped 1 record without a key"));
-    assert_fails(call_at(&broker, "kafka-console-consumer --topic t --latest --group g"), "cannot use a group").await;
+    assert_eq!(
+        run_ok(call_at(
+            &broker,
+            "kafka-console-consumer --topic t --latest"
+        ))
+        .await,
+        "c\told\na\tnew\n"
+    );
+    assert_eq!(
+        run_ok(call_at(
+            &broker,
+            "ottla consume t --latest --filter-value old"
+        ))
+        .await,
+        "c\told\n"
+    );
+    assert!(
+        notices(&broker, "--latest")
+            .await
+            .ends_with("skipped 1 record without a key")
+    );
+    assert_fails(
+        call_at(
+            &broker,
+            "kafka-console-consumer --topic t --latest --group g",
+        ),
+        "cannot use a group",
+    )
+    .await;
     send(&"0,1,a,again\n".repeat(5000)).await;
-    assert_eq!(run_ok(call_at(&broker, "ottla consume t --latest --latest-memory 1")).await, "c\told\na\tagain\n");
-    send(&(0..5000).map(|key| format!("0,1,{key},v\n")).collect::<String>()).await;
-    assert_fails(call_at(&broker, "ottla consume t --latest --latest-memory 1"), "more than 1 MB").await;
+    assert_eq!(
+        run_ok(call_at(
+            &broker,
+            "ottla consume t --latest --latest-memory 1"
+        ))
+        .await,
+        "c\told\na\tagain\n"
+    );
+    send(
+        &(0..5000)
+            .map(|key| format!("0,1,{key},v\n"))
+            .collect::<String>(),
+    )
+    .await;
+    assert_fails(
+        call_at(&broker, "ottla consume t --latest --latest-memory 1"),
+        "more than 1 MB",
+    )
+    .await;
     // Put the newest value in each partition in turn, the second time after a later record.
-    for (records, value) in [("0,10,k,one\n", "one"), ("1,1700000000000,later,x\n1,11,k,two\n", "two")] {
+    for (records, value) in [
+        ("0,10,k,one\n", "one"),
+        ("1,1700000000000,later,x\n1,11,k,two\n", "two"),
+    ] {
         send(records).await;
-        assert_eq!(run_ok(call_at(&broker, "ottla consume t --latest -k k --to 2020-01-01")).await, format!("k\t{value}\n"));
+        assert_eq!(
+            run_ok(call_at(
+                &broker,
+                "ottla consume t --latest -k k --to 2020-01-01"
+            ))
+            .await,
+            format!("k\t{value}\n")
+        );
     }
 }
 
@@ -50,14 +126,28 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
 async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", broker.address.to_string());
-    let producer = Producer::connect(&config.flag("transactional.id", "x").build().expect("valid")).await.expect("connects");
+    let config = ClientConfig::builder(ClientKind::Producer)
+        .flag("bootstrap.servers", broker.address.to_string());
+    let producer = Producer::connect(&config.flag("transactional.id", "x").build().expect("valid"))
+        .await
+        .expect("connects");
     producer.init_transactions().await.expect("ready");
     for value in ["committed", "aborted", "open"] {
         producer.begin_transaction().expect("begins");
         for _ in 0..5 {
-            let record = ProducerRecord { topic: "t", key: Some(b"k"), value: Some(value.as_bytes()), ..Default::default() };
-            producer.send(record).await.expect("sent").wait().await.expect("stored");
+            let record = ProducerRecord {
+                topic: "t",
+                key: Some(b"k"),
+                value: Some(value.as_bytes()),
+                ..Default::default()
+            };
+            producer
+                .send(record)
+                .await
+                .expect("sent")
+                .wait()
+                .await
+                .expect("stored");
         }
         match value {
             "committed" => producer.commit_transaction().await.expect("commits"),
@@ -66,14 +156,28 @@ async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
         }
     }
     for flags in ["", "-g g", "--tail 10"] {
-        assert_eq!(notices(&broker, flags).await, "the output includes 5 records from aborted transactions and 5 from uncommitted ones");
+        assert_eq!(
+            notices(&broker, flags).await,
+            "the output includes 5 records from aborted transactions and 5 from uncommitted ones"
+        );
     }
     // With one batch in each fetch, reading stops before the marker.
-    assert_eq!(notices(&broker, "-n 6 -X max.partition.fetch.bytes=1").await, "the output includes 1 record from aborted transactions");
-    for flags in ["-n 1 -X max.partition.fetch.bytes=1", "-n 5", "--filter-value committed", "--isolation-level read_uncommitted"] {
+    assert_eq!(
+        notices(&broker, "-n 6 -X max.partition.fetch.bytes=1").await,
+        "the output includes 1 record from aborted transactions"
+    );
+    for flags in [
+        "-n 1 -X max.partition.fetch.bytes=1",
+        "-n 5",
+        "--filter-value committed",
+        "--isolation-level read_uncommitted",
+    ] {
         assert_eq!(notices(&broker, flags).await, "", "{flags}");
     }
-    assert_eq!(run_ok(call_at(&broker, "ottla consume t --latest")).await, "k\tcommitted\n");
+    assert_eq!(
+        run_ok(call_at(&broker, "ottla consume t --latest")).await,
+        "k\tcommitted\n"
+    );
 }
 
 #[tokio::test]
@@ -81,8 +185,15 @@ async fn a_group_is_told_of_records_that_were_deleted_unread() {
     let broker = Broker::start();
     produce(&broker, "t", &"x\n".repeat(10)).await;
     assert_eq!(notices(&broker, "-g slow -n 1").await, "");
-    run_ok(call_at(&broker, "kafka-delete-records --topic t --before-offset 8 --yes")).await;
-    assert_eq!(notices(&broker, "-g slow").await, "7 records were deleted before this group read them (t-0)");
+    run_ok(call_at(
+        &broker,
+        "kafka-delete-records --topic t --before-offset 8 --yes",
+    ))
+    .await;
+    assert_eq!(
+        notices(&broker, "-g slow").await,
+        "7 records were deleted before this group read them (t-0)"
+    );
     for flags in ["-g slow", "-g new", "-o 50"] {
         assert_eq!(notices(&broker, flags).await, "", "{flags}");
     }
@@ -93,11 +204,25 @@ async fn a_group_is_told_of_records_that_were_deleted_unread() {
 async fn empty_output_on_a_terminal_is_explained() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let screen = |flags: &str| super::screen::Screen::start(call_at(&broker, &format!("kafka-console-consumer --topic t{flags}")));
-    screen(" --from-beginning --exit-at-end").shows(&["there are no records in t-0"]).await;
+    let screen = |flags: &str| {
+        super::screen::Screen::start(call_at(
+            &broker,
+            &format!("kafka-console-consumer --topic t{flags}"),
+        ))
+    };
+    screen(" --from-beginning --exit-at-end")
+        .shows(&["there are no records in t-0"])
+        .await;
     produce(&broker, "t", "x\n").await;
-    assert_eq!(on_terminal(call_at(&broker, "ottla consume t -g g").command, 80, "").await, "x\nProcessed a total of 1 messages\n");
+    assert_eq!(
+        on_terminal(call_at(&broker, "ottla consume t -g g").command, 80, "").await,
+        "x\nProcessed a total of 1 messages\n"
+    );
     screen("").shows(&["reading starts at the end"]).await;
-    screen(" --group g --from-beginning").shows(&["group 'g' has no records"]).await;
-    screen(" --group h").shows(&["the new group 'h' starts"]).await;
+    screen(" --group g --from-beginning")
+        .shows(&["group 'g' has no records"])
+        .await;
+    screen(" --group h")
+        .shows(&["the new group 'h' starts"])
+        .await;
 }

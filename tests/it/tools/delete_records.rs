@@ -13,8 +13,15 @@ async fn records_are_deleted_by_file_and_by_flags() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("offsets.json");
     // With a byte order mark and CRLF, as PowerShell saves it.
-    let text = "\u{feff}{\"Partitions\":[\r\n{\"topic\":\"t\",\"partition\":\"0\",\"offset\":1}]}\r\n";
-    std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).expect("room");
+    let text =
+        "\u{feff}{\"Partitions\":[\r\n{\"topic\":\"t\",\"partition\":\"0\",\"offset\":1}]}\r\n";
+    std::fs::write(
+        &file,
+        text.encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<u8>>(),
+    )
+    .expect("room");
     let by_file = format!("kafka-delete-records --offset-json-file {}", file.display());
     let transcript = session(
         &broker,
@@ -60,29 +67,44 @@ async fn records_are_deleted_by_file_and_by_flags() {
 #[tokio::test]
 async fn a_mistake_in_one_partition_deletes_nothing() {
     let broker = Broker::start();
-    session(&broker, &["kafka-topics --create --topic t", "kafka-topics --create --topic log --config cleanup.policy=compact"]).await;
+    session(
+        &broker,
+        &[
+            "kafka-topics --create --topic t",
+            "kafka-topics --create --topic log --config cleanup.policy=compact",
+        ],
+    )
+    .await;
     produce(&broker, "t", "1\n2\n").await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("offsets.json");
     let text = r#"{"partitions":[{"topic":"t","partition":0,"offset":1},{"topic":"T","partition":0,"offset":900},{"topic":"t","partition":1,"offset":1},{"topic":"log","partition":0,"offset":-1}],"version":1}"#;
     std::fs::write(&file, text).expect("room");
     let by_file = format!("kafka-delete-records --offset-json-file {}", file.display());
-    let transcript = session(&broker, &[&by_file, "kafka-get-offsets --topic t --time earliest"]).await;
+    let transcript = session(
+        &broker,
+        &[&by_file, "kafka-get-offsets --topic t --time earliest"],
+    )
+    .await;
     assert_eq!(
         transcript.replace(&file.display().to_string(), "FILE"),
         "$ kafka-delete-records --offset-json-file FILE\n\
          ! kafka-delete-records: topic 't' has no partition 1; the last partition is 0\n\
          ! kafka-delete-records: topic 'T' does not exist; did you mean 't'?\n\
-         ! kafka-delete-records: topic 'log' is compacted, so its records cannot be deleted; first set cleanup.policy=compact,delete, \
-         which also enables retention\n\
+         ! kafka-delete-records: topic 'log' is compacted, so its records cannot be deleted; first \
+         set cleanup.policy=compact,delete, which also enables retention\n\
          ! kafka-delete-records: nothing was deleted\n\
          exit code 1\n\
          $ kafka-get-offsets --topic t --time earliest\n\
          t:0:0\n"
     );
     // Kafka's tool reports success even if only some deletions succeed.
-    let as_kafka = call(&format!("{by_file} --bootstrap-server {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");
+    let as_kafka = call(&format!("{by_file} --bootstrap-server {}", broker.address))
+        .variable("KAFKA_CLI_COMPAT", "4.3");
     let transcript = as_kafka.transcript().await;
-    assert!(transcript.contains("partition: t-0\tlow_watermark: 1\n"), "{transcript}");
+    assert!(
+        transcript.contains("partition: t-0\tlow_watermark: 1\n"),
+        "{transcript}"
+    );
     assert!(!transcript.contains("exit code"), "{transcript}");
 }

@@ -9,16 +9,20 @@ use ottla::protocol::messages::describe_topic_partitions_response::{
 };
 use ottla::protocol::messages::find_coordinator_response::Coordinator;
 use ottla::protocol::messages::list_groups_response::ListedGroup;
-use ottla::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use ottla::protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
 use ottla::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
 use ottla::protocol::messages::registry::MESSAGES;
 use ottla::protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse,
-    MetadataRequest, OffsetFetchRequest, OffsetFetchResponse, create_topics_response, delete_topics_response, describe_cluster_response,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeClusterRequest,
+    DescribeClusterResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest, ListGroupsResponse,
+    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, OffsetFetchRequest,
+    OffsetFetchResponse, create_topics_response, delete_topics_response, describe_cluster_response,
 };
 use test_support::call::call;
 use test_support::records::batch;
@@ -38,8 +42,12 @@ async fn broker() -> FakeBroker {
     bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, topics()))
         .on::<DescribeClusterRequest>(move |_, _| {
-            let broker =
-                describe_cluster_response::DescribeClusterBroker { broker_id: 1, host: "127.0.0.1".into(), port, ..Default::default() };
+            let broker = describe_cluster_response::DescribeClusterBroker {
+                broker_id: 1,
+                host: "127.0.0.1".into(),
+                port,
+                ..Default::default()
+            };
             Action::Answer(DescribeClusterResponse {
                 cluster_id: "c".into(),
                 controller_id: 1,
@@ -48,25 +56,47 @@ async fn broker() -> FakeBroker {
             })
         })
         .on::<DescribeTopicPartitionsRequest>(|request, _| {
-            let partition =
-                DescribeTopicPartitionsResponsePartition { leader_id: 1, replica_nodes: vec![1], isr_nodes: vec![1], ..Default::default() };
-            let topics = request.topics.into_iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-                name: Some(topic.name),
-                partitions: vec![partition.clone()],
+            let partition = DescribeTopicPartitionsResponsePartition {
+                leader_id: 1,
+                replica_nodes: vec![1],
+                isr_nodes: vec![1],
                 ..Default::default()
-            });
-            Action::Answer(DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() })
+            };
+            let topics =
+                request
+                    .topics
+                    .into_iter()
+                    .map(|topic| DescribeTopicPartitionsResponseTopic {
+                        name: Some(topic.name),
+                        partitions: vec![partition.clone()],
+                        ..Default::default()
+                    });
+            Action::Answer(DescribeTopicPartitionsResponse {
+                topics: topics.collect(),
+                ..Default::default()
+            })
         })
         .on::<ListOffsetsRequest>(|request, _| {
             let topics = request.topics.into_iter().map(|topic| {
-                let partitions = topic.partitions.iter().map(|partition| ListOffsetsPartitionResponse {
-                    partition_index: partition.partition_index,
-                    offset: if partition.timestamp == -2 { 0 } else { 10 },
+                let partitions =
+                    topic
+                        .partitions
+                        .iter()
+                        .map(|partition| ListOffsetsPartitionResponse {
+                            partition_index: partition.partition_index,
+                            offset: if partition.timestamp == -2 { 0 } else { 10 },
+                            ..Default::default()
+                        });
+                ListOffsetsTopicResponse {
+                    name: topic.name,
+                    partitions: partitions.collect(),
                     ..Default::default()
-                });
-                ListOffsetsTopicResponse { name: topic.name, partitions: partitions.collect(), ..Default::default() }
+                }
             });
-            Action::Answer(ListOffsetsResponse { topics: topics.collect(), ..Default::default() })
+            Action::Answer(ListOffsetsResponse {
+                topics: topics.collect(),
+                ..Default::default()
+            })
         })
         .on::<ListGroupsRequest>(|_, _| {
             let groups = ["g", "h"].map(|group| ListedGroup {
@@ -76,7 +106,10 @@ async fn broker() -> FakeBroker {
                 group_type: "Consumer".into(),
                 ..Default::default()
             });
-            Action::Answer(ListGroupsResponse { groups: groups.into(), ..Default::default() })
+            Action::Answer(ListGroupsResponse {
+                groups: groups.into(),
+                ..Default::default()
+            })
         })
         .on::<FindCoordinatorRequest>(move |request, _| {
             let coordinators = request.coordinator_keys.into_iter().map(|key| Coordinator {
@@ -86,36 +119,74 @@ async fn broker() -> FakeBroker {
                 port,
                 ..Default::default()
             });
-            Action::Answer(FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() })
+            Action::Answer(FindCoordinatorResponse {
+                coordinators: coordinators.collect(),
+                ..Default::default()
+            })
         })
         .on::<ConsumerGroupDescribeRequest>(|request, _| {
-            let groups = request.group_ids.into_iter().map(|group_id| DescribedGroup {
-                group_id,
-                group_state: "Empty".into(),
-                assignor_name: "uniform".into(),
+            let groups = request
+                .group_ids
+                .into_iter()
+                .map(|group_id| DescribedGroup {
+                    group_id,
+                    group_state: "Empty".into(),
+                    assignor_name: "uniform".into(),
+                    ..Default::default()
+                });
+            Action::Answer(ConsumerGroupDescribeResponse {
+                groups: groups.collect(),
                 ..Default::default()
-            });
-            Action::Answer(ConsumerGroupDescribeResponse { groups: groups.collect(), ..Default::default() })
+            })
         })
         .on::<OffsetFetchRequest>(|request, _| {
             let groups = request.groups.into_iter().map(|group| {
-                let partition = OffsetFetchResponsePartitions { committed_offset: 4, ..Default::default() };
-                let topic = OffsetFetchResponseTopics { name: "a.b".into(), partitions: vec![partition], ..Default::default() };
-                OffsetFetchResponseGroup { group_id: group.group_id, topics: vec![topic], ..Default::default() }
+                let partition = OffsetFetchResponsePartitions {
+                    committed_offset: 4,
+                    ..Default::default()
+                };
+                let topic = OffsetFetchResponseTopics {
+                    name: "a.b".into(),
+                    partitions: vec![partition],
+                    ..Default::default()
+                };
+                OffsetFetchResponseGroup {
+                    group_id: group.group_id,
+                    topics: vec![topic],
+                    ..Default::default()
+                }
             });
-            Action::Answer(OffsetFetchResponse { groups: groups.collect(), ..Default::default() })
+            Action::Answer(OffsetFetchResponse {
+                groups: groups.collect(),
+                ..Default::default()
+            })
         })
         .on::<CreateTopicsRequest>(|request, _| {
-            let topics = request
-                .topics
-                .into_iter()
-                .map(|topic| create_topics_response::CreatableTopicResult { name: topic.name, ..Default::default() });
-            Action::Answer(CreateTopicsResponse { topics: topics.collect(), ..Default::default() })
+            let topics = request.topics.into_iter().map(|topic| {
+                create_topics_response::CreatableTopicResult {
+                    name: topic.name,
+                    ..Default::default()
+                }
+            });
+            Action::Answer(CreateTopicsResponse {
+                topics: topics.collect(),
+                ..Default::default()
+            })
         })
         .on::<DeleteTopicsRequest>(|request, _| {
-            let names = request.topics.into_iter().map(|topic| topic.name).chain(request.topic_names.into_iter().map(Some));
-            let responses = names.map(|name| delete_topics_response::DeletableTopicResult { name, ..Default::default() });
-            Action::Answer(DeleteTopicsResponse { responses: responses.collect(), ..Default::default() })
+            let names = request
+                .topics
+                .into_iter()
+                .map(|topic| topic.name)
+                .chain(request.topic_names.into_iter().map(Some));
+            let responses = names.map(|name| delete_topics_response::DeletableTopicResult {
+                name,
+                ..Default::default()
+            });
+            Action::Answer(DeleteTopicsResponse {
+                responses: responses.collect(),
+                ..Default::default()
+            })
         })
         .start()
 }
@@ -127,8 +198,17 @@ fn was_requested(broker: &FakeBroker, key: Api) -> bool {
 /// Returns the transcript without its first line, which has the port.
 async fn run(broker: &FakeBroker, line: &str) -> String {
     let (program, rest) = line.split_once(' ').expect("arguments");
-    let transcript = call(&format!("{program} --bootstrap-server {} {rest}", broker.servers())).transcript().await;
-    transcript.split_once('\n').expect("a line").1.replace(&broker.servers(), "BROKER")
+    let transcript = call(&format!(
+        "{program} --bootstrap-server {} {rest}",
+        broker.servers()
+    ))
+    .transcript()
+    .await;
+    transcript
+        .split_once('\n')
+        .expect("a line")
+        .1
+        .replace(&broker.servers(), "BROKER")
 }
 
 #[tokio::test]
@@ -163,9 +243,18 @@ async fn a_pattern_deletes_nothing_without_a_yes() {
 async fn a_dry_run_changes_nothing() {
     let broker = broker().await;
     for (line, expected) in [
-        ("kafka-topics --delete --topic a.+ --dry-run", "Topic a.b would be deleted.\nTopic axb would be deleted.\n"),
-        ("kafka-topics --create --topic new --dry-run", "Topic new can be created.\n"),
-        ("kafka-consumer-groups --delete --all-groups --dry-run", "Group 'g' would be deleted.\nGroup 'h' would be deleted.\n"),
+        (
+            "kafka-topics --delete --topic a.+ --dry-run",
+            "Topic a.b would be deleted.\nTopic axb would be deleted.\n",
+        ),
+        (
+            "kafka-topics --create --topic new --dry-run",
+            "Topic new can be created.\n",
+        ),
+        (
+            "kafka-consumer-groups --delete --all-groups --dry-run",
+            "Group 'g' would be deleted.\nGroup 'h' would be deleted.\n",
+        ),
         (
             "kafka-consumer-groups --delete-offsets --group g --topic a.b --dry-run",
             "The offset 4 of a.b-0 would be deleted from group 'g'.\n",
@@ -181,18 +270,26 @@ async fn a_dry_run_changes_nothing() {
              ! kafka-consumer-groups: this is a dry run; add --execute to change the offsets\n",
         ),
         (
-            "kafka-streams-application-reset --application-id g --input-topics a.b --to-offset 7 --dry-run",
-            "----Dry run displays the actions which will be performed when running Streams Reset Tool----\n\
+            "kafka-streams-application-reset --application-id g --input-topics a.b --to-offset 7 \
+             --dry-run",
+            "----Dry run displays the actions which will be performed when running Streams Reset \
+             Tool----\n\
              Reset-offsets for input topics [a.b]\n\
              Following input topics offsets will be reset to (for consumer group g)\n\
-             Topic: a.b Partition: 0 Offset: 7\nDone.\nDeleting inferred internal topics []\nDone.\n",
+             Topic: a.b Partition: 0 Offset: 7\nDone.\nDeleting inferred internal topics \
+             []\nDone.\n",
         ),
     ] {
         assert_eq!(run(&broker, line).await, expected, "{line}");
     }
     // Any other mutating request would have made the fake broker panic.
     assert!(!was_requested(&broker, DeleteTopicsRequest::API));
-    assert!(broker.requests::<CreateTopicsRequest>().iter().all(|(_, request)| request.validate_only));
+    assert!(
+        broker
+            .requests::<CreateTopicsRequest>()
+            .iter()
+            .all(|(_, request)| request.validate_only)
+    );
 }
 
 /// Every command that can change the test cluster, without `--dry-run`.
@@ -219,7 +316,8 @@ const MUTATING_COMMANDS: &[&str] = &[
     "kafka-leader-election --election-type preferred --all-topic-partitions",
     "kafka-leader-election --election-type unclean --topic t",
     "kafka-metadata-quorum add-controller --command-config CONTROLLER",
-    "kafka-metadata-quorum remove-controller --controller-id 1 --controller-directory-id DIRECTORY --force",
+    "kafka-metadata-quorum remove-controller --controller-id 1 --controller-directory-id DIRECTORY \
+     --force",
     "kafka-reassign-partitions --execute --topic t --to-brokers 1",
     "kafka-reassign-partitions --execute --reassignment-json-file PLAN",
     "kafka-reassign-partitions --cancel --reassignment-json-file PLAN",
@@ -256,25 +354,44 @@ const MUTATING_COMMANDS: &[&str] = &[
 fn is_mutation(request: &RecordedRequest) -> bool {
     let api = Api::from_code(request.api_key).expect("a known API");
     let name = api.name();
-    let reads = name.starts_with("Describe") || name.starts_with("List") || name.ends_with("Describe");
-    if reads || matches!(api, Api::ApiVersions | Api::Metadata | Api::FindCoordinator | Api::OffsetFetch | Api::Fetch) {
+    let reads =
+        name.starts_with("Describe") || name.starts_with("List") || name.ends_with("Describe");
+    if reads
+        || matches!(
+            api,
+            Api::ApiVersions | Api::Metadata | Api::FindCoordinator | Api::OffsetFetch | Api::Fetch
+        )
+    {
         return false;
     }
-    let entry = MESSAGES.iter().find(|entry| entry.name == format!("{name}Request")).expect("a request");
-    let request = (entry.decode)(request.body.clone(), request.version).expect("well-formed").to_json(request.version);
+    let entry = MESSAGES
+        .iter()
+        .find(|entry| entry.name == format!("{name}Request"))
+        .expect("a request");
+    let request = (entry.decode)(request.body.clone(), request.version)
+        .expect("well-formed")
+        .to_json(request.version);
     request.get("validateOnly") != Some(&true.into())
 }
 
 // The proxy needs its own thread, because the test blocks while waiting for responses.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_tools_dry_run_sends_a_change() {
-    let prompt = ["group.share.assignment.interval.ms=0", "group.streams.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4"];
-    let (proxy, broker) = Proxy::with_broker(&prompt.map(|setting| ["--override", setting]).concat()).await;
+    let prompt = [
+        "group.share.assignment.interval.ms=0",
+        "group.streams.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=4",
+    ];
+    let (proxy, broker) =
+        Proxy::with_broker(&prompt.map(|setting| ["--override", setting]).concat()).await;
     let server = format!("--bootstrap-server {}", proxy.address);
     let run = async |line: &str| {
         let (program, rest) = line.split_once(' ').expect("arguments");
         let output = call(&format!("{program} {rest} {server}")).output().await;
-        (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
     };
 
     let mut connection = streams::connect(&broker);
@@ -294,7 +411,10 @@ async fn no_tools_dry_run_sends_a_change() {
         let (is_done, output) = run(line).await;
         assert!(is_done, "{line}: {output}");
     }
-    assert_eq!(Producer::new(&mut connection, "x", true).send("t", 0, "open"), ErrorCode::None);
+    assert_eq!(
+        Producer::new(&mut connection, "x", true).send("t", 0, "open"),
+        ErrorCode::None
+    );
 
     let files = tempfile::tempdir().expect("a directory");
     let file = |name: &str, text: &str| {
@@ -302,10 +422,19 @@ async fn no_tools_dry_run_sends_a_change() {
         std::fs::write(&path, text).expect("written");
         path.display().to_string()
     };
-    let plan = file("plan.json", r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#);
-    let topics = file("topics.yaml", "topics: [{name: new}, {name: t, partitions: 9, configs: {retention.ms: 1h}}]");
+    let plan = file(
+        "plan.json",
+        r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#,
+    );
+    let topics = file(
+        "topics.yaml",
+        "topics: [{name: new}, {name: t, partitions: 9, configs: {retention.ms: 1h}}]",
+    );
     let directory = "AAAAAAAAAAAAAAAAAAAABw";
-    file("meta.properties", &format!("version=1\nnode.id=2\ndirectory.id={directory}\n"));
+    file(
+        "meta.properties",
+        &format!("version=1\nnode.id=2\ndirectory.id={directory}\n"),
+    );
     let controller = format!(
         "process.roles=controller\nnode.id=2\ncontroller.listener.names=CONTROLLER\nlisteners=CONTROLLER://localhost:1\nlog.dirs={}\n",
         files.path().display()
@@ -316,26 +445,51 @@ async fn no_tools_dry_run_sends_a_change() {
 
     proxy.turn(ProxyMode::Record);
     for change in MUTATING_COMMANDS {
-        let line = change.replace("TOPICS", &topics).replace("PLAN", &plan).replace("CONTROLLER", &controller).replace("DIRECTORY", &voter);
+        let line = change
+            .replace("TOPICS", &topics)
+            .replace("PLAN", &plan)
+            .replace("CONTROLLER", &controller)
+            .replace("DIRECTORY", &voter);
         let (is_done, output) = run(&format!("{line} --dry-run")).await;
-        assert!(is_done || output.contains("No Authorizer is configured"), "{line}: {output}");
+        assert!(
+            is_done || output.contains("No Authorizer is configured"),
+            "{line}: {output}"
+        );
         let requests = proxy.take_requests();
         assert!(!requests.is_empty(), "{line} asks the cluster");
-        let sent: Vec<&str> =
-            requests.iter().filter(|it| is_mutation(it)).map(|it| Api::from_code(it.api_key).map_or("", Api::name)).collect();
+        let sent: Vec<&str> = requests
+            .iter()
+            .filter(|it| is_mutation(it))
+            .map(|it| Api::from_code(it.api_key).map_or("", Api::name))
+            .collect();
         assert!(sent.is_empty(), "{line} sends {sent:?}");
     }
     assert!(run("kafka-topics --delete --topic t").await.0);
-    assert!(proxy.take_requests().iter().any(is_mutation), "a change is seen");
+    assert!(
+        proxy.take_requests().iter().any(is_mutation),
+        "a change is seen"
+    );
     let manual = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("man");
-    for page in std::fs::read_dir(manual).expect("a directory").map(|page| page.expect("readable").path()) {
-        let tool = page.file_stem().and_then(std::ffi::OsStr::to_str).expect("a name");
-        let has_dry_run = std::fs::read_to_string(&page).expect("readable").contains("dry\\-run");
+    for page in std::fs::read_dir(manual)
+        .expect("a directory")
+        .map(|page| page.expect("readable").path())
+    {
+        let tool = page
+            .file_stem()
+            .and_then(std::ffi::OsStr::to_str)
+            .expect("a name");
+        let has_dry_run = std::fs::read_to_string(&page)
+            .expect("readable")
+            .contains("dry\\-run");
         // Skip tools that need a registry, worker or bucket. Their dry runs are tested in
         // tests/it/registry/schemas.rs, tests/connect/commands.rs and tests/it/tiered/restore.
-        let has_dry_run = has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
+        let has_dry_run =
+            has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
         assert!(
-            !has_dry_run || MUTATING_COMMANDS.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))),
+            !has_dry_run
+                || MUTATING_COMMANDS
+                    .iter()
+                    .any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))),
             "{tool} has --dry-run"
         );
     }
@@ -369,7 +523,11 @@ async fn missing_topics_are_named_beside_those_that_are_there() {
 async fn offsets_are_json_on_request() {
     let broker = broker().await;
     assert_eq!(
-        run(&broker, "kafka-consumer-groups --describe --group g --output json").await,
+        run(
+            &broker,
+            "kafka-consumer-groups --describe --group g --output json"
+        )
+        .await,
         "[{\"group\":\"g\",\"state\":\"Empty\",\"totalLag\":6,\"partitions\":[{\"topic\":\"a.b\",\"partition\":0,\"leaderEpoch\":null,\
          \"currentOffset\":4,\"logEndOffset\":10,\"lag\":6,\"consumerId\":null,\"host\":null,\"clientId\":null}]}]\n"
     );

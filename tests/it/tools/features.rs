@@ -18,7 +18,8 @@ async fn levels_are_shown_and_changed() {
             "kafka-features upgrade",
             "kafka-features upgrade --release-version 4.3 --feature group.version=1",
             "kafka-features version-mapping --release-version 3.3",
-            "kafka-features feature-dependencies --feature eligible.leader.replicas.version=1 --feature group.version=9",
+            "kafka-features feature-dependencies --feature eligible.leader.replicas.version=1 \
+             --feature group.version=9",
         ],
     )
     .await;

@@ -9,13 +9,35 @@ use super::{assert_fails, call_at, run_ok};
 
 /// Produces `input` to a new topic. Returns the tool's messages, then `key=value|` per record.
 async fn produce_and_read(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
-    let topic = format!("t{}", run_ok(call_at(broker, "ottla topics list")).await.split_whitespace().count());
+    let topic = format!(
+        "t{}",
+        run_ok(call_at(broker, "ottla topics list"))
+            .await
+            .split_whitespace()
+            .count()
+    );
     broker.connect().create_topic(&topic, 1);
-    let output = call_at(broker, &format!("ottla produce {topic} {flags}")).input(input.as_ref()).output().await;
+    let output = call_at(broker, &format!("ottla produce {topic} {flags}"))
+        .input(input.as_ref())
+        .output()
+        .await;
     let schema = flags.find(" --value-schema").map_or("", |at| &flags[at..]);
-    let records = run_ok(call_at(broker, &format!("ottla consume {topic} --format %k=%s\\x7c{schema}"))).await;
-    let failed = if output.status.success() { "" } else { "failed " };
-    format!("{}{failed}{records}", String::from_utf8_lossy(&output.stderr).replace("ottla produce: ", "").replace(&topic, "T"))
+    let records = run_ok(call_at(
+        broker,
+        &format!("ottla consume {topic} --format %k=%s\\x7c{schema}"),
+    ))
+    .await;
+    let failed = if output.status.success() {
+        ""
+    } else {
+        "failed "
+    };
+    format!(
+        "{}{failed}{records}",
+        String::from_utf8_lossy(&output.stderr)
+            .replace("ottla produce: ", "")
+            .replace(&topic, "T")
+    )
 }
 
 #[track_caller]
@@ -26,57 +48,128 @@ fn assert_ends(text: &str, start: &str, end: &str) {
 #[tokio::test]
 async fn each_file_is_one_record_and_all_are_checked_first() {
     let (broker, folder) = (Broker::start(), tempfile::tempdir().expect("a folder"));
-    for (name, bytes) in [("a", &b"{\n \"id\": 7\n}\n"[..]), ("b", b"\xff\xfe\0\r\n"), ("empty", b""), ("large", &vec![0; 2 << 20])] {
+    for (name, bytes) in [
+        ("a", &b"{\n \"id\": 7\n}\n"[..]),
+        ("b", b"\xff\xfe\0\r\n"),
+        ("empty", b""),
+        ("large", &vec![0; 2 << 20]),
+    ] {
         std::fs::write(folder.path().join(name), bytes).expect("written");
     }
-    let produce = |flags: &str| call_at(&broker, &format!("ottla produce t --create {flags}")).within(folder.path());
+    let produce = |flags: &str| {
+        call_at(&broker, &format!("ottla produce t --create {flags}")).within(folder.path())
+    };
     assert_fails(produce("--file a missing"), "cannot read missing").await;
     assert_fails(produce("--file a large"), "large has 2097152 bytes").await;
-    for flags in ["--file b --file empty", "--file a --key-field id", "--file a --input lines"] {
+    for flags in [
+        "--file b --file empty",
+        "--file a --key-field id",
+        "--file a --input lines",
+    ] {
         run_ok(produce(flags)).await;
     }
-    let stored = call_at(&broker, "ottla consume t --format %k=%s;").output().await.stdout;
-    assert_eq!(stored, b"=\xff\xfe\0\r\n;=;7={\n \"id\": 7\n}\n;={;= \"id\": 7;=};");
+    let stored = call_at(&broker, "ottla consume t --format %k=%s;")
+        .output()
+        .await
+        .stdout;
+    assert_eq!(
+        stored,
+        b"=\xff\xfe\0\r\n;=;7={\n \"id\": 7\n}\n;={;= \"id\": 7;=};"
+    );
 }
 
 #[tokio::test]
 async fn a_delimiter_replaces_line_breaks() {
     let broker = Broker::start();
-    assert_eq!(produce_and_read(&broker, "--delimiter \\n--\\n", "\u{feff}a\nb\r\n--\r\nc\n").await, "=a\nb|=c|");
-    assert_eq!(produce_and_read(&broker, "--delimiter \\0 -f %k:%s", "a:1\0b:2\n").await, "a=1|b=2\n|");
+    assert_eq!(
+        produce_and_read(&broker, "--delimiter \\n--\\n", "\u{feff}a\nb\r\n--\r\nc\n").await,
+        "=a\nb|=c|"
+    );
+    assert_eq!(
+        produce_and_read(&broker, "--delimiter \\0 -f %k:%s", "a:1\0b:2\n").await,
+        "a=1|b=2\n|"
+    );
     let almost_one_read = "x".repeat((64 << 10) - 1);
-    assert_eq!(produce_and_read(&broker, "--delimiter <>", format!("{almost_one_read}<>y<>\n")).await, format!("={almost_one_read}|=y|"));
+    assert_eq!(
+        produce_and_read(
+            &broker,
+            "--delimiter <>",
+            format!("{almost_one_read}<>y<>\n")
+        )
+        .await,
+        format!("={almost_one_read}|=y|")
+    );
 }
 
 #[tokio::test]
 async fn json_values_keep_their_text_and_errors_name_their_line() {
     let broker = Broker::start();
-    let input = "\u{feff}[\r\n {\"z\": 1.10, \"a\": {\"id\": 12345678901234567890123}}\r\n]\n{\"a.id\": \"\\u0041 ]\"}";
+    let input = "\u{feff}[\r\n {\"z\": 1.10, \"a\": {\"id\": \
+                 12345678901234567890123}}\r\n]\n{\"a.id\": \"\\u0041 ]\"}";
     let expected = r#"12345678901234567890123={"z":1.10,"a":{"id":12345678901234567890123}}|A ]={"a.id":"\u0041 ]"}|"#;
-    assert_eq!(produce_and_read(&broker, "--input values --key-field a.id", input).await, expected);
+    assert_eq!(
+        produce_and_read(&broker, "--input values --key-field a.id", input).await,
+        expected
+    );
     for (input, error) in [
         ("[1,\n01067]", "line 2 is not valid JSON"),
         ("1\r{\r\"a\" 1}", "line 3 is not valid JSON"),
         ("[1", "the array that starts on line 1 has no closing ]"),
-        ("1\n{\"a\":\n", "the JSON value that starts on line 2 is incomplete"),
-        (&format!("1\n{}", "[".repeat(200_000)), "the record on line 2 is larger than max.request.size"),
+        (
+            "1\n{\"a\":\n",
+            "the JSON value that starts on line 2 is incomplete",
+        ),
+        (
+            &format!("1\n{}", "[".repeat(200_000)),
+            "the record on line 2 is larger than max.request.size",
+        ),
     ] {
-        let result = produce_and_read(&broker, "--input values -X max.request.size=1000", input).await;
-        assert_ends(&result, &format!("Sent 1 record to T before the error.\n{error}"), "failed =1|");
+        let result =
+            produce_and_read(&broker, "--input values -X max.request.size=1000", input).await;
+        assert_ends(
+            &result,
+            &format!("Sent 1 record to T before the error.\n{error}"),
+            "failed =1|",
+        );
     }
     let document = "{\n\"id\":7\n}\n";
-    assert_ends(&produce_and_read(&broker, "-k k", document).await, "the input looks like multi-line JSON", "\nk={|k=\"id\":7|k=}|");
-    assert_ends(&produce_and_read(&broker, "--input json", document).await, "line 1: unknown field", "use --input values\nfailed ");
+    assert_ends(
+        &produce_and_read(&broker, "-k k", document).await,
+        "the input looks like multi-line JSON",
+        "\nk={|k=\"id\":7|k=}|",
+    );
+    assert_ends(
+        &produce_and_read(&broker, "--input json", document).await,
+        "line 1: unknown field",
+        "use --input values\nfailed ",
+    );
 }
 
 #[tokio::test]
 async fn a_value_is_sent_while_its_pipe_stays_open() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let mut child =
-        call_at(&broker, "ottla produce t --input values").command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
-    child.stdin.as_mut().expect("a pipe").write_all(b"[{ }").await.expect("written");
-    assert_eq!(run_ok(call_at(&broker, "ottla consume t -f -n 1 --timeout-ms 60000")).await, "{}\n");
+    let mut child = call_at(&broker, "ottla produce t --input values")
+        .command
+        .stdin(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
+    child
+        .stdin
+        .as_mut()
+        .expect("a pipe")
+        .write_all(b"[{ }")
+        .await
+        .expect("written");
+    assert_eq!(
+        run_ok(call_at(
+            &broker,
+            "ottla consume t -f -n 1 --timeout-ms 60000"
+        ))
+        .await,
+        "{}\n"
+    );
 }
 
 #[tokio::test]
@@ -84,7 +177,8 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     let broker = Broker::start();
     let clean = "zip,name\n01067,é\n2,\"a\n\"\"b\"\"\"\n";
     let records = r#"01067={"zip":"01067","name":"é"}|2={"zip":"2","name":"a\n\"b\""}|"#;
-    let csv = async |input: &[u8]| produce_and_read(&broker, "--input csv --key-field zip", input).await;
+    let csv =
+        async |input: &[u8]| produce_and_read(&broker, "--input csv --key-field zip", input).await;
     for input in [
         clean,
         &format!("\u{feff}sep=:\r\n{}", clean.replace(',', ":")),
@@ -93,14 +187,44 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     ] {
         assert_eq!(csv(input.as_bytes()).await, records, "{input}");
     }
-    let utf16: Vec<u8> = format!("\u{feff}{}", clean.replace(',', "\t")).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = format!("\u{feff}{}", clean.replace(',', "\t"))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     assert_eq!(csv(&utf16).await, records);
-    assert_ends(&csv(&clean.chars().map(|letter| letter as u8).collect::<Vec<_>>()).await, "line 2 is not UTF-8", records);
-    assert_ends(&csv(format!("Towns, 2026;\n{}", clean.replace(',', ";")).as_bytes()).await, "skipped the title on line 1", records);
-    assert_ends(&csv(b"zip\nTotal\n").await, "line 2 looks like a row of totals", r#"Total={"zip":"Total"}|"#);
-    assert_ends(&produce_and_read(&broker, "--input csv", "Towns\na,b \n 1 , 2 \n").await, "skipped the title", r#"={"a":" 1 ","b":"2"}|"#);
-    assert_eq!(produce_and_read(&broker, "--input csv --header-line 1", "name\nDoe, Jane\n").await, r#"={"name":"Doe, Jane"}|"#);
-    assert_eq!(produce_and_read(&broker, "--input csv --header-line 2", "by,me\r\nn\r\na;b\r\n").await, r#"={"n":"a;b"}|"#);
+    assert_ends(
+        &csv(&clean.chars().map(|letter| letter as u8).collect::<Vec<_>>()).await,
+        "line 2 is not UTF-8",
+        records,
+    );
+    assert_ends(
+        &csv(format!("Towns, 2026;\n{}", clean.replace(',', ";")).as_bytes()).await,
+        "skipped the title on line 1",
+        records,
+    );
+    assert_ends(
+        &csv(b"zip\nTotal\n").await,
+        "line 2 looks like a row of totals",
+        r#"Total={"zip":"Total"}|"#,
+    );
+    assert_ends(
+        &produce_and_read(&broker, "--input csv", "Towns\na,b \n 1 , 2 \n").await,
+        "skipped the title",
+        r#"={"a":" 1 ","b":"2"}|"#,
+    );
+    assert_eq!(
+        produce_and_read(&broker, "--input csv --header-line 1", "name\nDoe, Jane\n").await,
+        r#"={"name":"Doe, Jane"}|"#
+    );
+    assert_eq!(
+        produce_and_read(
+            &broker,
+            "--input csv --header-line 2",
+            "by,me\r\nn\r\na;b\r\n"
+        )
+        .await,
+        r#"={"n":"a;b"}|"#
+    );
     for (input, error) in [
         ("a,b\r\n\r\n1,\"x\r\n2,y\r\n", "line 3, column 2: unclosed"),
         ("a,b\n1,\"x\n2,\"y\"\n", "line 2, column 2: unclosed"),
@@ -110,13 +234,26 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         ("a,a\n1,2\n", "line 1: two columns are named 'a'"),
         ("a,,c\n1,2,3\n", "line 2 has a value in column 2"),
         ("1,x\n2,y\n", "line 1 looks like data"),
-        (",city\nalice,Bonn\nbob,Ulm\n", "cannot tell whether line 1 is a title"),
-        ("name\nSmith, John\nDoe, Jane\n", "cannot tell whether line 1 is a title"),
-        ("id;tags;note\n1;a,b,c\n2;d,e,f\n", "cannot tell whether line 1 is a title"),
+        (
+            ",city\nalice,Bonn\nbob,Ulm\n",
+            "cannot tell whether line 1 is a title",
+        ),
+        (
+            "name\nSmith, John\nDoe, Jane\n",
+            "cannot tell whether line 1 is a title",
+        ),
+        (
+            "id;tags;note\n1;a,b,c\n2;d,e,f\n",
+            "cannot tell whether line 1 is a title",
+        ),
         ("a, b;c, d\nA, B;1,5\n", "cannot tell whether ',' or ';'"),
         ("a,b;c\n1,2;3\n", "cannot tell whether ',' or ';'"),
     ] {
-        assert_ends(&produce_and_read(&broker, "--input csv", input).await, error, "failed ");
+        assert_ends(
+            &produce_and_read(&broker, "--input csv", input).await,
+            error,
+            "failed ",
+        );
     }
 }
 
@@ -135,7 +272,11 @@ async fn a_schema_gives_csv_cells_their_types() {
         )
         .await;
         let records = r#"failed ={"s":"1","n":2,"b":true}|={"s":"","n":null,"b":false}|"#;
-        assert_ends(&result, "Sent 2 records to T before the error.\nline 4: the value does not fit its schema", records);
+        assert_ends(
+            &result,
+            "Sent 2 records to T before the error.\nline 4: the value does not fit its schema",
+            records,
+        );
     }
 }
 
@@ -145,9 +286,20 @@ async fn a_terminal_gets_progress_and_then_a_summary() {
     let (broker, folder) = (Broker::start(), tempfile::tempdir().expect("a folder"));
     let script = r#"for i in $(seq 600); do [ -e stop ] && break; seq 2000; sleep .1; done | "$0" produce t --create -b "$1""#;
     let mut shell = std::process::Command::new("sh");
-    shell.args(["-c", script]).arg(test_support::programs::path("ottla")).arg(broker.address.to_string());
-    let screen = super::screen::Screen::from_command(shell.current_dir(folder.path()).env("XDG_CONFIG_HOME", "/nonexistent"));
+    shell
+        .args(["-c", script])
+        .arg(test_support::programs::path("ottla"))
+        .arg(broker.address.to_string());
+    let screen = super::screen::Screen::from_command(
+        shell
+            .current_dir(folder.path())
+            .env("XDG_CONFIG_HOME", "/nonexistent"),
+    );
     screen.shows(&[" records, ", "B/s"]).await;
     std::fs::write(folder.path().join("stop"), "").expect("written");
-    screen.shows(&["Sent ", ",000 records to t."]).await.lacks("B/s").await;
+    screen
+        .shows(&["Sent ", ",000 records to t."])
+        .await
+        .lacks("B/s")
+        .await;
 }

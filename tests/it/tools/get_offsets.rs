@@ -7,7 +7,14 @@ use super::{produce, session};
 #[tokio::test]
 async fn offsets_are_chosen_by_place_time_and_partition() {
     let broker = Broker::start();
-    session(&broker, &["kafka-topics --create --topic a --partitions 2", "kafka-topics --create --topic b --partitions 11"]).await;
+    session(
+        &broker,
+        &[
+            "kafka-topics --create --topic a --partitions 2",
+            "kafka-topics --create --topic b --partitions 11",
+        ],
+    )
+    .await;
     produce(&broker, "a", "1\n2\n3\n").await;
     let transcript = session(
         &broker,
@@ -73,16 +80,18 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
          ! kafka-get-offsets: topic 'orders' has no partition 7; the last partition is 0\n\
          exit code 1\n\
          $ kafka-get-offsets --topic-partitions orders:x\n\
-         ! kafka-get-offsets: --topic-partitions: 'orders:x' is not TOPIC:PARTITION, as in orders:0, orders:0-3 or orders\n\
+         ! kafka-get-offsets: --topic-partitions: 'orders:x' is not TOPIC:PARTITION, as in \
+         orders:0, orders:0-3 or orders\n\
          ! Try 'kafka-get-offsets --help' for the options.\n\
          exit code 1\n\
          $ kafka-get-offsets --topic orders --time yesterday\n\
-         ! kafka-get-offsets: --time: 'yesterday' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z or +02:00, or \
-         now; or one of latest, earliest, max-timestamp, earliest-local, latest-tiered or earliest-pending-upload\n\
+         ! kafka-get-offsets: --time: 'yesterday' is not a time; try -2h, 2026-01-31, \
+         2026-01-31T08:30:00, the same with Z or +02:00, or now; or one of latest, earliest, \
+         max-timestamp, earliest-local, latest-tiered or earliest-pending-upload\n\
          ! Try 'kafka-get-offsets --help' for the options.\n\
          exit code 1\n\
          $ kafka-get-offsets --topic orders --time 1769848200\n\
-         ! kafka-get-offsets: 1769848200 looks like seconds, but a number counts milliseconds since 1970; did you mean 1769848200000 \
-         (2026-01-31T08:30:00Z)?\n"
+         ! kafka-get-offsets: 1769848200 looks like seconds, but a number counts milliseconds \
+         since 1970; did you mean 1769848200000 (2026-01-31T08:30:00Z)?\n"
     );
 }

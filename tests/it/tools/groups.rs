@@ -13,7 +13,8 @@ async fn groups_of_every_type_are_listed_and_chosen() {
             &[
                 "kafka-groups --list",
                 "kafka-topics --create --topic t",
-                "kafka-consumer-groups --reset-offsets --group simple --topic t --to-earliest --execute --quiet",
+                "kafka-consumer-groups --reset-offsets --group simple --topic t --to-earliest \
+                 --execute --quiet",
                 "kafka-console-share-consumer --topic t --group sharing --timeout-ms 1500 --quiet",
                 "kafka-groups --list",
                 "kafka-groups --list --share",

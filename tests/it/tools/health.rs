@@ -27,67 +27,162 @@ fn assert_has(said: &str, parts: &[&str]) {
 
 /// Writes a transactional record with a years-old timestamp to topic `t`.
 fn write_long_ago(broker: &Broker, transactional_id: &str, partition: i32, builder: BatchBuilder) {
-    let mut request = produce_request("t", partition, batch_of(builder.transactional(true), &["old"]), -1);
+    let mut request = produce_request(
+        "t",
+        partition,
+        batch_of(builder.transactional(true), &["old"]),
+        -1,
+    );
     request.transactional_id = Some(transactional_id.to_owned());
-    assert_eq!(broker.connect().call(&request, 11).responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(
+        broker.connect().call(&request, 11).responses[0].partition_responses[0].error_code,
+        0
+    );
 }
 
 #[tokio::test]
 async fn only_a_transaction_without_a_coordinator_hangs() {
-    let broker = Broker::start_with(&["--ephemeral", "--override", "transaction.partition.verification.enable=false"]);
+    let broker = Broker::start_with(&[
+        "--ephemeral",
+        "--override",
+        "transaction.partition.verification.enable=false",
+    ]);
     let to = format!("--bootstrap-server {}", broker.address);
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
     let mut live = Producer::new(&mut connection, "x", true);
     assert_eq!(live.send("t", 0, "open"), ErrorCode::None);
-    write_long_ago(&broker, "x", 0, BatchBuilder::new(Compression::None).producer(live.producer_id, live.epoch, 1));
+    write_long_ago(
+        &broker,
+        "x",
+        0,
+        BatchBuilder::new(Compression::None).producer(live.producer_id, live.epoch, 1),
+    );
     let said = health(&format!("{to} --wait 30s")).await;
-    assert!(said.contains("transactions     ok       none hangs") && !said.contains("exit code"), "{said}");
+    assert!(
+        said.contains("transactions     ok       none hangs") && !said.contains("exit code"),
+        "{said}"
+    );
 
-    write_long_ago(&broker, "nobody", 1, BatchBuilder::new(Compression::None).producer(4711, 0, 0));
-    assert_has(&health(&to).await, &["problem  1 transaction hanging: t-1\n", "find-hanging", "exit code 1"]);
+    write_long_ago(
+        &broker,
+        "nobody",
+        1,
+        BatchBuilder::new(Compression::None).producer(4711, 0, 0),
+    );
+    assert_has(
+        &health(&to).await,
+        &[
+            "problem  1 transaction hanging: t-1\n",
+            "find-hanging",
+            "exit code 1",
+        ],
+    );
     assert_has(
         &health(&format!("{to} --can-stop 1")).await,
-        &["Do not stop node 1", "lose its majority", "would go offline", "exit code 1"],
+        &[
+            "Do not stop node 1",
+            "lose its majority",
+            "would go offline",
+            "exit code 1",
+        ],
     );
     let said = health(&format!("{to} --can-stop 1 --wait 5s")).await;
-    assert!(said.contains("waiting does not help") && !said.contains("waiting: "), "{said}");
-    assert_has(&health(&format!("{to} --can-stop 7")).await, &["the cluster has no node 7", "exit code 1"]);
+    assert!(
+        said.contains("waiting does not help") && !said.contains("waiting: "),
+        "{said}"
+    );
+    assert_has(
+        &health(&format!("{to} --can-stop 7")).await,
+        &["the cluster has no node 7", "exit code 1"],
+    );
 }
 
 #[tokio::test]
 async fn certificates_are_read_and_missing_rights_are_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().display();
-    run_ok(call(&format!("ottla certificates {dir} --user bob --days 2"))).await;
-    let mut command = command(&["--ephemeral", &format!("{dir}/server/server.properties"), "--listen", "127.0.0.1:0"]);
-    command.args(["--override", "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
-    let broker = Broker::start_command(command.args(["--override", "controller.quorum.voters=1@127.0.0.1:0"]));
-    let [admin, bob] = ["admin", "bob"]
-        .map(|user| format!("--bootstrap-server {} --command-config {dir}/users/{user}/client-mtls.properties", broker.address));
+    run_ok(call(&format!(
+        "ottla certificates {dir} --user bob --days 2"
+    )))
+    .await;
+    let mut command = command(&[
+        "--ephemeral",
+        &format!("{dir}/server/server.properties"),
+        "--listen",
+        "127.0.0.1:0",
+    ]);
+    command.args([
+        "--override",
+        "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+    ]);
+    let broker = Broker::start_command(
+        command.args(["--override", "controller.quorum.voters=1@127.0.0.1:0"]),
+    );
+    let [admin, bob] = ["admin", "bob"].map(|user| {
+        format!(
+            "--bootstrap-server {} --command-config {dir}/users/{user}/client-mtls.properties",
+            broker.address
+        )
+    });
     run_ok(call(&format!("kafka-topics --create --topic t {admin}"))).await;
 
     let said = health(&format!("{admin} --wait 30s")).await;
-    assert!(said.contains("warning  2 certificates expiring within 30 days") && !said.contains("exit code"), "{said}");
-    assert_has(&health(&format!("{admin} --fail-on-warning --output json")).await, &["of broker 1", "client's keystore", "exit code 1"]);
+    assert!(
+        said.contains("warning  2 certificates expiring within 30 days")
+            && !said.contains("exit code"),
+        "{said}"
+    );
+    assert_has(
+        &health(&format!("{admin} --fail-on-warning --output json")).await,
+        &["of broker 1", "client's keystore", "exit code 1"],
+    );
 
-    let hidden = "partitions       unknown  not checked, because this user lacks Describe on some topics";
-    let refused = "quorum           unknown  not checked, because this user lacks Describe on the cluster";
-    assert_has(&health(&format!("{bob} --wait")).await, &[hidden, refused, "exit code 3"]);
+    let hidden =
+        "partitions       unknown  not checked, because this user lacks Describe on some topics";
+    let refused =
+        "quorum           unknown  not checked, because this user lacks Describe on the cluster";
+    assert_has(
+        &health(&format!("{bob} --wait")).await,
+        &[hidden, refused, "exit code 3"],
+    );
     // With this ACL the log directories reveal the topic, which is still not describable.
-    run_ok(call(&format!("kafka-acls --add --allow-principal User:bob --operation Describe --cluster {admin}"))).await;
-    assert_has(&health(&bob).await, &[hidden, "quorum           ok", "exit code 3"]);
+    run_ok(call(&format!(
+        "kafka-acls --add --allow-principal User:bob --operation Describe --cluster {admin}"
+    )))
+    .await;
+    assert_has(
+        &health(&bob).await,
+        &[hidden, "quorum           ok", "exit code 3"],
+    );
 }
 
 #[tokio::test]
 async fn a_silent_address_is_a_problem_and_mistakes_are_refused() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let to = format!("--bootstrap-server {}", silent.local_addr().expect("bound"));
-    assert_has(&health(&format!("{to} --timeout 200")).await, &["problem  no broker answers: ", "not checked, because", "exit code 1"]);
-    for (options, cause) in [("--wait soon", "not a duration"), ("--can-stop one", "takes a number"), ("2", "unexpected argument '2'")] {
-        assert_has(&health(&format!("{to} {options}")).await, &[cause, "exit code 2"]);
+    assert_has(
+        &health(&format!("{to} --timeout 200")).await,
+        &[
+            "problem  no broker answers: ",
+            "not checked, because",
+            "exit code 1",
+        ],
+    );
+    for (options, cause) in [
+        ("--wait soon", "not a duration"),
+        ("--can-stop one", "takes a number"),
+        ("2", "unexpected argument '2'"),
+    ] {
+        assert_has(
+            &health(&format!("{to} {options}")).await,
+            &[cause, "exit code 2"],
+        );
     }
-    let unnamed = call("ottla health --wait").variable("KAFKA_BOOTSTRAP_SERVERS", "").transcript().await;
+    let unnamed = call("ottla health --wait")
+        .variable("KAFKA_BOOTSTRAP_SERVERS", "")
+        .transcript()
+        .await;
     assert_has(&unnamed, &["KAFKA_BOOTSTRAP_SERVERS is empty", "exit code"]);
 }
 
@@ -97,13 +192,23 @@ async fn producers_are_listed_only_where_a_transaction_is_open() {
     let (proxy, broker) = Proxy::with_broker(&[]).await;
     proxy.turn(ProxyMode::Record);
     let requests = async || {
-        assert_has(&health(&format!("-b {} --wait 30s", proxy.address)).await, &["none hangs"]);
-        proxy.take_requests().iter().filter(|request| request.api_key == Api::DescribeProducers.code()).count()
+        assert_has(
+            &health(&format!("-b {} --wait 30s", proxy.address)).await,
+            &["none hangs"],
+        );
+        proxy
+            .take_requests()
+            .iter()
+            .filter(|request| request.api_key == Api::DescribeProducers.code())
+            .count()
     };
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
     connection.produce("t", 0, test_support::records::batch(&["plain"]), -1);
     assert_eq!(requests().await, 0);
-    assert_eq!(Producer::new(&mut connection, "x", true).send("t", 0, "open"), ErrorCode::None);
+    assert_eq!(
+        Producer::new(&mut connection, "x", true).send("t", 0, "open"),
+        ErrorCode::None
+    );
     assert_ne!(requests().await, 0);
 }

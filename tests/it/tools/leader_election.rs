@@ -18,9 +18,11 @@ async fn a_sole_broker_leads_already() {
                 "kafka-leader-election --election-type preferred --all-topic-partitions",
                 "kafka-leader-election --election-type preferred --all-topic-partitions --dry-run",
                 "kafka-leader-election --election-type unclean --topic t --dry-run",
-                "kafka-leader-election --election-type preferred --topic t --partition 1 --output json",
+                "kafka-leader-election --election-type preferred --topic t --partition 1 --output \
+                 json",
                 "kafka-leader-election --election-type preferred --topic t --partition 7",
-                "kafka-leader-election --election-type preferred --topic none --dry-run --partition 0",
+                "kafka-leader-election --election-type preferred --topic none --dry-run \
+                 --partition 0",
             ]
         )
         .await,
@@ -50,11 +52,16 @@ async fn a_sole_broker_leads_already() {
 #[tokio::test]
 async fn usage_errors_name_the_missing_argument() {
     let said = async |arguments: &str| {
-        let transcript = call(&format!("kafka-leader-election {arguments}")).transcript().await;
+        let transcript = call(&format!("kafka-leader-election {arguments}"))
+            .transcript()
+            .await;
         transcript.lines().nth(1).unwrap_or_default().to_owned()
     };
     for (arguments, message) in [
-        ("--topic t", "--bootstrap-server and --election-type are missing"),
+        (
+            "--topic t",
+            "--bootstrap-server and --election-type are missing",
+        ),
         (
             "--bootstrap-server h:1 --election-type preferred",
             "select partitions with one of --topic, --all-topic-partitions or --path-to-json-file",
@@ -63,8 +70,14 @@ async fn usage_errors_name_the_missing_argument() {
             "--bootstrap-server h:1 --election-type prefered --topic t",
             "--election-type takes preferred or unclean, not 'prefered'; did you mean preferred?",
         ),
-        ("--bootstrap-server h:1 --election-type preferred --all-topic-partitions --partition 1", "--partition works only with --topic"),
+        (
+            "--bootstrap-server h:1 --election-type preferred --all-topic-partitions --partition 1",
+            "--partition works only with --topic",
+        ),
     ] {
-        assert_eq!(said(arguments).await, format!("! kafka-leader-election: {message}"));
+        assert_eq!(
+            said(arguments).await,
+            format!("! kafka-leader-election: {message}")
+        );
     }
 }

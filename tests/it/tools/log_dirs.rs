@@ -9,8 +9,14 @@ use super::session;
 /// Returns the commands' transcript, with the broker's directory and disk sizes masked.
 async fn transcript(broker: &Broker, lines: &[&str]) -> String {
     let text = session(broker, lines).await;
-    let text = Regex::new("\"logDir\":\"[^\"]+\"").expect("a pattern").replace_all(&text, "\"logDir\":\"DIR\"").into_owned();
-    Regex::new("Bytes\":[0-9]+").expect("a pattern").replace_all(&text, "Bytes\":N").into_owned()
+    let text = Regex::new("\"logDir\":\"[^\"]+\"")
+        .expect("a pattern")
+        .replace_all(&text, "\"logDir\":\"DIR\"")
+        .into_owned();
+    Regex::new("Bytes\":[0-9]+")
+        .expect("a pattern")
+        .replace_all(&text, "Bytes\":N")
+        .into_owned()
 }
 
 #[tokio::test]
@@ -63,16 +69,39 @@ async fn json_follows_kafkas_lines_and_stands_alone_on_request() {
 #[tokio::test]
 async fn tables_have_totals() {
     let broker = Broker::start();
-    session(&broker, &["kafka-topics --create --topic small --partitions 2", "kafka-topics --create --topic large"]).await;
+    session(
+        &broker,
+        &[
+            "kafka-topics --create --topic small --partitions 2",
+            "kafka-topics --create --topic large",
+        ],
+    )
+    .await;
     super::produce(&broker, "large", &"a line of some length\n".repeat(50)).await;
-    let table = call(&format!("kafka-log-dirs --bootstrap-server {} --output table", broker.address)).output().await;
+    let table = call(&format!(
+        "kafka-log-dirs --bootstrap-server {} --output table",
+        broker.address
+    ))
+    .output()
+    .await;
     let table = String::from_utf8(table.stdout).expect("UTF-8");
-    let lines: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
-    assert_eq!(lines[0], ["BROKER", "LOG-DIR", "REPLICAS", "SIZE", "FREE", "STATE"], "{table}");
+    let lines: Vec<Vec<&str>> = table
+        .lines()
+        .map(|line| line.split_whitespace().collect())
+        .collect();
+    assert_eq!(
+        lines[0],
+        ["BROKER", "LOG-DIR", "REPLICAS", "SIZE", "FREE", "STATE"],
+        "{table}"
+    );
     assert_eq!((lines[1][0], lines[1][2]), ("1", "3"), "{table}");
     assert_eq!(lines[2][..2], ["TOTAL", "3"], "{table}");
     assert_eq!(lines[4], ["TOPIC", "REPLICAS", "SIZE"], "{table}");
     // The largest topic is listed first, and its size equals the total.
-    assert_eq!((&lines[5][..2], &lines[5][2..]), (&["large", "1"][..], &lines[2][2..]), "{table}");
+    assert_eq!(
+        (&lines[5][..2], &lines[5][2..]),
+        (&["large", "1"][..], &lines[2][2..]),
+        "{table}"
+    );
     assert_eq!(lines[6], ["small", "2", "0", "B"], "{table}");
 }

@@ -15,30 +15,80 @@ const FILTERS: [&str; 3] = ["--filter-key a", "--filter-value a", "--filter-head
 const MEMBER: &str = "kafka-console-consumer --topic t --group g --from-beginning";
 
 fn signal(child: &Child, signal: Signal) {
-    kill_process(child.id().and_then(|id| Pid::from_raw(id as i32)).expect("it runs"), signal).expect("signalled");
+    kill_process(
+        child
+            .id()
+            .and_then(|id| Pid::from_raw(id as i32))
+            .expect("it runs"),
+        signal,
+    )
+    .expect("signalled");
 }
 
 #[tokio::test]
 async fn a_consumer_group_keeps_what_was_not_printed() {
     let broker = Broker::start();
-    broker.connect().create_topic_with("t", 1, &[("message.timestamp.after.max.ms", &i64::MAX.to_string())]);
+    broker.connect().create_topic_with(
+        "t",
+        1,
+        &[("message.timestamp.after.max.ms", &i64::MAX.to_string())],
+    );
     produce(&broker, "t", "b\na\n").await;
-    run_ok(call_at(&broker, "kafka-console-producer --topic t --timestamp 2200-01-01").input(b"later\n")).await;
+    run_ok(
+        call_at(
+            &broker,
+            "kafka-console-producer --topic t --timestamp 2200-01-01",
+        )
+        .input(b"later\n"),
+    )
+    .await;
     for filter in FILTERS {
-        assert_fails(call_at(&broker, &format!("{MEMBER} --exit-at-end {filter}")), "would never get the records").await;
+        assert_fails(
+            call_at(&broker, &format!("{MEMBER} --exit-at-end {filter}")),
+            "would never get the records",
+        )
+        .await;
     }
-    assert_fails(call_at(&broker, "kafka-console-consumer --topic t --exit-at-end --filter-header a=1"), "did you mean 'a:1'?").await;
-    let look = format!("{MEMBER} --exit-at-end --filter-value ^a --command-property enable.auto.commit=false");
+    assert_fails(
+        call_at(
+            &broker,
+            "kafka-console-consumer --topic t --exit-at-end --filter-header a=1",
+        ),
+        "did you mean 'a:1'?",
+    )
+    .await;
+    let look = format!(
+        "{MEMBER} --exit-at-end --filter-value ^a --command-property enable.auto.commit=false"
+    );
     assert_eq!(run_ok(call_at(&broker, &look)).await, "a\n");
 
-    let mut head =
-        call_at(&broker, MEMBER).command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
-    let first = BufReader::new(head.stdout.take().expect("a pipe")).lines().next_line().await.expect("text");
+    let mut head = call_at(&broker, MEMBER)
+        .command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
+    let first = BufReader::new(head.stdout.take().expect("a pipe"))
+        .lines()
+        .next_line()
+        .await
+        .expect("text");
     assert_eq!(first.as_deref(), Some("b"));
     assert!(head.wait().await.expect("ends").success());
 
-    assert_eq!(run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end --to 2100-01-01"))).await, "b\na\n");
-    assert_eq!(run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await, "later\n");
+    assert_eq!(
+        run_ok(call_at(
+            &broker,
+            &format!("{MEMBER} --exit-at-end --to 2100-01-01")
+        ))
+        .await,
+        "b\na\n"
+    );
+    assert_eq!(
+        run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await,
+        "later\n"
+    );
 }
 
 #[tokio::test]
@@ -48,16 +98,34 @@ async fn a_share_group_keeps_the_deliveries_of_what_was_not_printed() {
     for group in ["takes", "looks"] {
         set_reset_to_earliest(&broker, group).await;
     }
-    let read = |rest: &str| call_at(&broker, &format!("kafka-console-share-consumer --topic t --timeout-ms 20000 --group {rest}"));
+    let read = |rest: &str| {
+        call_at(
+            &broker,
+            &format!("kafka-console-share-consumer --topic t --timeout-ms 20000 --group {rest}"),
+        )
+    };
     for filter in FILTERS {
-        assert_fails(read(&format!("takes {filter}")), "the group would lose them").await;
+        assert_fails(
+            read(&format!("takes {filter}")),
+            "the group would lose them",
+        )
+        .await;
     }
     for value in 1..=3 {
-        let printed = run_ok(read("takes --max-messages 1 --formatter-property print.delivery=true")).await;
+        let printed = run_ok(read(
+            "takes --max-messages 1 --formatter-property print.delivery=true",
+        ))
+        .await;
         assert_eq!(printed, format!("Delivery:1\t{value}\n"));
     }
-    assert_eq!(run_ok(read("looks --release")).await, "1\n2\n3\n4\n5\n6\n7\n");
-    assert_eq!(run_ok(read("looks --max-messages 7")).await, "1\n2\n3\n4\n5\n6\n7\n");
+    assert_eq!(
+        run_ok(read("looks --release")).await,
+        "1\n2\n3\n4\n5\n6\n7\n"
+    );
+    assert_eq!(
+        run_ok(read("looks --max-messages 7")).await,
+        "1\n2\n3\n4\n5\n6\n7\n"
+    );
 }
 
 #[tokio::test]
@@ -69,20 +137,46 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
     }
     for (line, describe, last) in [
         (MEMBER, "kafka-consumer-groups --group g", "a"),
-        ("kafka-verifiable-consumer --topic t --group-id v", "kafka-consumer-groups --group v", "records_consumed"),
-        ("kafka-console-share-consumer --topic t --group s", "kafka-share-groups --group s", "a"),
-        ("kafka-verifiable-share-consumer --topic t --group-id vs", "kafka-share-groups --group vs", "records_consumed"),
+        (
+            "kafka-verifiable-consumer --topic t --group-id v",
+            "kafka-consumer-groups --group v",
+            "records_consumed",
+        ),
+        (
+            "kafka-console-share-consumer --topic t --group s",
+            "kafka-share-groups --group s",
+            "a",
+        ),
+        (
+            "kafka-verifiable-share-consumer --topic t --group-id vs",
+            "kafka-share-groups --group vs",
+            "records_consumed",
+        ),
     ] {
         let mut command = call_at(&broker, line).with_default_signals();
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
+        let mut child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("starts");
         let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-        while !lines.next_line().await.expect("text").expect("a record").contains(last) {}
+        while !lines
+            .next_line()
+            .await
+            .expect("text")
+            .expect("a record")
+            .contains(last)
+        {}
         signal(&child, Signal::HUP);
         assert!(child.wait().await.expect("ends").code().is_some(), "{line}");
         let state = run_ok(call_at(&broker, &format!("{describe} --describe --state"))).await;
         assert!(state.contains("Empty"), "{line}: {state}");
     }
-    assert_eq!(run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await, "");
+    assert_eq!(
+        run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await,
+        ""
+    );
 }
 
 #[tokio::test]
@@ -92,9 +186,22 @@ async fn a_tool_under_nohup_outlives_its_terminal() {
     // Emulate nohup with `sh`, because nohup fails on macOS outside a login session.
     let mut command = Command::new("sh");
     command.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
-    command.arg(programs::path("kafka-console-consumer")).env("XDG_CONFIG_HOME", "/nonexistent");
-    command.args(["--topic=t", "--from-beginning", "--max-messages=2", &format!("--bootstrap-server={}", broker.address)]);
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
+    command
+        .arg(programs::path("kafka-console-consumer"))
+        .env("XDG_CONFIG_HOME", "/nonexistent");
+    command.args([
+        "--topic=t",
+        "--from-beginning",
+        "--max-messages=2",
+        &format!("--bootstrap-server={}", broker.address),
+    ]);
+    let mut child = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.next_line().await.expect("text").as_deref(), Some("a"));
     signal(&child, Signal::HUP);

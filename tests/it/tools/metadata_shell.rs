@@ -8,7 +8,11 @@ use test_support::call::call;
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/metadata_shell");
 
 async fn shell(words: &str) -> String {
-    let transcript = call(&format!("kafka-metadata-shell --snapshot {GOLDEN}/metadata.log {words}")).transcript().await;
+    let transcript = call(&format!(
+        "kafka-metadata-shell --snapshot {GOLDEN}/metadata.log {words}"
+    ))
+    .transcript()
+    .await;
     transcript.split_once('\n').expect("a line").1.to_owned()
 }
 
@@ -17,19 +21,36 @@ async fn the_metadata_tree_matches_kafkas() {
     let tree = std::fs::read_to_string(Path::new(GOLDEN).join("tree.txt")).expect("a golden tree");
     assert_eq!(shell("tree /").await, tree);
     // `--snapshot` accepts the log directory as well as a file.
-    let printed = call(&format!("kafka-metadata-shell --snapshot {GOLDEN} tree /")).transcript().await;
+    let printed = call(&format!("kafka-metadata-shell --snapshot {GOLDEN} tree /"))
+        .transcript()
+        .await;
     assert_eq!(printed.split_once('\n').expect("a line").1, tree);
 }
 
 #[tokio::test]
 async fn commands_answer_in_json() {
     for (words, expected) in [
-        ("ls", r#"[{"path":"/","isDirectory":true,"names":["image","local"]}]"#),
-        ("cat image/features/metadataVersion", r#"[{"path":"/image/features/metadataVersion","content":"Optional[4.3-IV0]"}]"#),
-        ("find image/features/metadataVersion", r#"[{"path":"/image/features/metadataVersion","isDirectory":false}]"#),
-        ("tree none", "! kafka-metadata-shell: none: no such file or directory\nexit code 1"),
+        (
+            "ls",
+            r#"[{"path":"/","isDirectory":true,"names":["image","local"]}]"#,
+        ),
+        (
+            "cat image/features/metadataVersion",
+            r#"[{"path":"/image/features/metadataVersion","content":"Optional[4.3-IV0]"}]"#,
+        ),
+        (
+            "find image/features/metadataVersion",
+            r#"[{"path":"/image/features/metadataVersion","isDirectory":false}]"#,
+        ),
+        (
+            "tree none",
+            "! kafka-metadata-shell: none: no such file or directory\nexit code 1",
+        ),
     ] {
-        assert_eq!(shell(&format!("--output json {words}")).await, format!("{expected}\n"));
+        assert_eq!(
+            shell(&format!("--output json {words}")).await,
+            format!("{expected}\n")
+        );
     }
 }
 
@@ -39,7 +60,8 @@ async fn commands_answer_as_kafkas() {
         ("ls", "image\nlocal\n"),
         (
             "ls / image/topics image/topics/by{Name,Id}/* nope",
-            "ls: nope: no such file or directory.\n/:\nimage\nlocal\n\ntopics:\nbyId\nbyName\n\nRwtwa9DkTMKLt2Cr2BxkLA:\n0\n1\nid\nname\n\n\
+            "ls: nope: no such file or \
+             directory.\n/:\nimage\nlocal\n\ntopics:\nbyId\nbyName\n\nRwtwa9DkTMKLt2Cr2BxkLA:\n0\n1\nid\nname\n\n\
              orders:\n0\n1\nid\nname\n",
         ),
         (
@@ -51,7 +73,10 @@ async fn commands_answer_as_kafkas() {
             "image/configs\nimage/configs/BROKER\nimage/configs/BROKER/min.insync.replicas\nimage/configs/TOPIC:orders\n\
              image/configs/TOPIC:orders/retention.ms\n",
         ),
-        ("foo", "invalid choice: 'foo' (choose from 'cat', 'find', 'ls', 'tree')\n"),
+        (
+            "foo",
+            "invalid choice: 'foo' (choose from 'cat', 'find', 'ls', 'tree')\n",
+        ),
         ("tr /", "invalid choice: 'tr': did you mean 'tree'?\n"),
         ("cat", "too few arguments\n"),
     ] {
@@ -61,8 +86,12 @@ async fn commands_answer_as_kafkas() {
 
 #[tokio::test]
 async fn commands_are_read_from_piped_stdin() {
-    let input = b"ls\ncd image\npwd\nfoo\nhistory\ncd nope\ncat features/metadataVersion\nexit\nls\n";
-    let call = call(&format!("kafka-metadata-shell --snapshot {GOLDEN}/metadata.log")).input(input);
+    let input =
+        b"ls\ncd image\npwd\nfoo\nhistory\ncd nope\ncat features/metadataVersion\nexit\nls\n";
+    let call = call(&format!(
+        "kafka-metadata-shell --snapshot {GOLDEN}/metadata.log"
+    ))
+    .input(input);
     assert_eq!(
         call.transcript().await.split_once('\n').expect("a line").1,
         "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n\
@@ -79,8 +108,19 @@ async fn a_broker_may_be_using_the_directory() {
     let data = dir.path().join("data");
     let broker = Broker::start_in(&data);
     broker.connect().create_topic("t", 1);
-    let line = format!("kafka-metadata-shell --snapshot {} ls /image/topics/byName", data.display());
+    let line = format!(
+        "kafka-metadata-shell --snapshot {} ls /image/topics/byName",
+        data.display()
+    );
     assert_eq!(call(&line).transcript().await, format!("$ {line}\nt\n"));
-    let line = format!("kafka-metadata-shell --snapshot {} ls", dir.path().display());
-    assert!(call(&line).transcript().await.contains(" contains no cluster metadata; specify a data directory"));
+    let line = format!(
+        "kafka-metadata-shell --snapshot {} ls",
+        dir.path().display()
+    );
+    assert!(
+        call(&line)
+            .transcript()
+            .await
+            .contains(" contains no cluster metadata; specify a data directory")
+    );
 }

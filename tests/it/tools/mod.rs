@@ -90,18 +90,27 @@ async fn session(broker: &Broker, lines: &[&str]) -> String {
     let mut transcripts = String::new();
     for line in lines {
         let (program, rest) = line.split_once(' ').expect("arguments");
-        let transcript = call(&format!("{program} --bootstrap-server {address} {rest}")).transcript().await;
-        let transcript = transcript.replace(&format!(" --bootstrap-server {address}"), "").replace(&address, "BROKER");
+        let transcript = call(&format!("{program} --bootstrap-server {address} {rest}"))
+            .transcript()
+            .await;
+        let transcript = transcript
+            .replace(&format!(" --bootstrap-server {address}"), "")
+            .replace(&address, "BROKER");
         transcripts.push_str(&transcript);
     }
-    let ids = regex::Regex::new("(TopicId: |id |\"topicId\":\")[A-Za-z0-9_-]{22}").expect("a pattern");
+    let ids =
+        regex::Regex::new("(TopicId: |id |\"topicId\":\")[A-Za-z0-9_-]{22}").expect("a pattern");
     ids.replace_all(&transcripts, "${1}ID").into_owned()
 }
 
 /// Returns a call against the broker. Arguments are separated by `|`, so they may have spaces.
 fn call_at(broker: &Broker, words: &str) -> Call {
     let mut words = words.split('|');
-    let call = call(&format!("{} --bootstrap-server {}", words.next().expect("a command"), broker.address));
+    let call = call(&format!(
+        "{} --bootstrap-server {}",
+        words.next().expect("a command"),
+        broker.address
+    ));
     words.fold(call, Call::argument)
 }
 
@@ -114,11 +123,18 @@ async fn run_ok(mut call: Call) -> String {
 async fn assert_fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(1) && said.contains(words) && said.len() < 1000, "{}: not '{words}': {said:.1000}", call.line);
+    assert!(
+        output.status.code() == Some(1) && said.contains(words) && said.len() < 1000,
+        "{}: not '{words}': {said:.1000}",
+        call.line
+    );
 }
 
 async fn produce(broker: &Broker, topic: &str, lines: &str) {
-    let producer = call(&format!("kafka-console-producer --bootstrap-server {} --topic {topic}", broker.address));
+    let producer = call(&format!(
+        "kafka-console-producer --bootstrap-server {} --topic {topic}",
+        broker.address
+    ));
     let output = producer.input(lines.as_bytes()).output().await;
     assert!(output.status.success(), "{output:?}");
 }

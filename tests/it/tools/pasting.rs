@@ -25,7 +25,12 @@ async fn prompt(broker: &Broker, line: &str) -> Screen {
 }
 
 fn values(broker: &Broker) -> Vec<String> {
-    broker.connect().everything("t").into_iter().map(|(_, value)| value).collect()
+    broker
+        .connect()
+        .everything("t")
+        .into_iter()
+        .map(|(_, value)| value)
+        .collect()
 }
 
 async fn await_values(broker: &Broker, expected: &[&str]) {
@@ -44,7 +49,9 @@ async fn pasted_lines_are_shown_and_sent_without_another_key() {
         let broker = broker();
         let mut screen = prompt(&broker, line).await;
         screen.keys("one\rOlá\r\r😀\r\n\x1b[200~five\runfinished\x1b[201~");
-        screen.shows(&[" >one \n >Olá \n > \n >😀 \n >five \n >unfinished \n"]).await;
+        screen
+            .shows(&[" >one \n >Olá \n > \n >😀 \n >five \n >unfinished \n"])
+            .await;
         await_values(&broker, &["one", "Olá", "", "😀", "five"]).await;
         screen.keys(&format!("\r{UP}!\rlast\x04\x04"));
         assert_eq!(screen.ends().await, Some(0));
@@ -56,31 +63,54 @@ async fn pasted_lines_are_shown_and_sent_without_another_key() {
 async fn thousands_of_lines_and_long_lines_arrive_whole_before_ctrl_d() {
     let broker = broker();
     let long = format!(r#"{{"text": "{}"}}"#, "日本語 é😀".repeat(5000));
-    let lines: Vec<String> = (0..3000).map(|number| if number % 1000 == 500 { long.clone() } else { format!("é{number}") }).collect();
+    let lines: Vec<String> = (0..3000)
+        .map(|number| {
+            if number % 1000 == 500 {
+                long.clone()
+            } else {
+                format!("é{number}")
+            }
+        })
+        .collect();
     let pasted = lines.join("\r") + "\r\x04";
     let mut screen = prompt(&broker, "kafka-console-producer --topic t").await;
     screen.keys(&pasted);
     assert_eq!(screen.ends().await, Some(0));
-    assert!(values(&broker) == lines, "{} records", values(&broker).len());
-    assert!(screen.bytes().len() < 3 * pasted.len(), "a long line is not redrawn for each row");
+    assert!(
+        values(&broker) == lines,
+        "{} records",
+        values(&broker).len()
+    );
+    assert!(
+        screen.bytes().len() < 3 * pasted.len(),
+        "a long line is not redrawn for each row"
+    );
 }
 
 #[tokio::test]
 async fn input_from_before_the_prompt_is_not_lost() {
     let broker = broker();
-    on_terminal(producer(&broker, "kafka-console-producer --topic t").command, 80, "one\rtwo\x04\x04").await;
+    on_terminal(
+        producer(&broker, "kafka-console-producer --topic t").command,
+        80,
+        "one\rtwo\x04\x04",
+    )
+    .await;
     assert_eq!(values(&broker), ["one", "two"]);
 }
 
 #[tokio::test]
 async fn a_delivery_error_appears_above_the_unfinished_line() {
     let broker = Broker::start();
-    broker.connect().create_topic_with("t", 1, &[("max.message.bytes", "100")]);
+    broker
+        .connect()
+        .create_topic_with("t", 1, &[("max.message.bytes", "100")]);
     let mut screen = prompt(&broker, "kafka-console-producer --topic t").await;
     screen.keys(&format!("{}\rhalf", "x".repeat(200)));
     let is_above = |screen: &vt100::Screen| {
         let text = screen.contents();
-        text.contains("\nkafka-console-producer: line 1 was not delivered") && text.trim_end().ends_with("\n>half")
+        text.contains("\nkafka-console-producer: line 1 was not delivered")
+            && text.trim_end().ends_with("\n>half")
     };
     screen.until("the error above the prompt", is_above).await;
     screen.keys(" done\r\x04");
@@ -91,7 +121,11 @@ async fn a_delivery_error_appears_above_the_unfinished_line() {
 #[tokio::test]
 async fn a_line_above_the_limit_fails_alone() {
     let broker = broker();
-    let mut screen = prompt(&broker, "kafka-console-producer --topic t --command-property max.request.size=1000").await;
+    let mut screen = prompt(
+        &broker,
+        "kafka-console-producer --topic t --command-property max.request.size=1000",
+    )
+    .await;
     screen.keys(&format!("one\r{}\rthree\r\x04", "x".repeat(100_000)));
     assert_eq!(screen.ends().await, Some(1));
     screen.shows(&["line 2 was not delivered"]).await;
@@ -112,14 +146,21 @@ async fn ctrl_c_ends_the_producer_and_restores_the_terminal() {
     let mut screen = prompt(&broker, "kafka-console-producer --topic t --sync").await;
     broker.kill();
     screen.keys("three\r").shows(&[">three"]).await;
-    screen.until("the finished line", |screen| screen.cursor_position().1 == 0).await.keys("\x03");
+    screen
+        .until("the finished line", |screen| {
+            screen.cursor_position().1 == 0
+        })
+        .await
+        .keys("\x03");
     assert_eq!(screen.ends().await, Some(130));
 }
 
 #[tokio::test]
 async fn a_dumb_terminal_gets_no_escape_sequences() {
     let broker = broker();
-    let mut screen = Screen::start(producer(&broker, "kafka-console-producer --topic t").variable("TERM", "dumb"));
+    let mut screen = Screen::start(
+        producer(&broker, "kafka-console-producer --topic t").variable("TERM", "dumb"),
+    );
     screen.shows(&[" > "]).await.keys("one\rtwo\r\x04");
     assert_eq!(screen.ends().await, Some(0));
     assert_eq!(values(&broker), ["one", "two"]);

@@ -13,9 +13,16 @@ async fn topics_and_records_are_chosen_as_in_java() {
     let mut connection = broker.connect();
     connection.create_topic("a", 1);
     connection.produce("a", 0, batch(&["a b", "abc", "x y", "é", "e"]), -1);
-    assert_fails(call_at(&broker, r"kafka-topics|--delete|--topic|\h+"), "does not exist").await;
+    assert_fails(
+        call_at(&broker, r"kafka-topics|--delete|--topic|\h+"),
+        "does not exist",
+    )
+    .await;
     for (regex, values) in [(r"\h", "a b\nx y\n"), (r"^\w$", "e\n")] {
-        let consumer = call_at(&broker, "kafka-console-consumer|--topic|a|--from-beginning|--exit-at-end|--filter-value");
+        let consumer = call_at(
+            &broker,
+            "kafka-console-consumer|--topic|a|--from-beginning|--exit-at-end|--filter-value",
+        );
         assert_eq!(run_ok(consumer.argument(regex)).await, values);
     }
 }
@@ -28,7 +35,12 @@ async fn clients_are_matched_to_metrics_as_in_java() {
     }
     let mut connection = broker.connect();
     let metrics = eventually("a subscription matches", || {
-        Some(connection.call(&GetTelemetrySubscriptionsRequest::default(), 0).requested_metrics).filter(|metrics| !metrics.is_empty())
+        Some(
+            connection
+                .call(&GetTelemetrySubscriptionsRequest::default(), 0)
+                .requested_metrics,
+        )
+        .filter(|metrics| !metrics.is_empty())
     });
     assert_eq!(metrics, ["java"]);
 }

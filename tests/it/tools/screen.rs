@@ -54,19 +54,33 @@ impl Screen {
     pub(super) fn from_command(wanted: &std::process::Command) -> Screen {
         let (terminal, inside) = pseudo_terminal(80, 24);
         let mut command = Command::new("setsid");
-        command.args(["--ctty", "env"]).args(default_signals()).arg(wanted.get_program()).args(wanted.get_args()).env("TERM", "xterm");
+        command
+            .args(["--ctty", "env"])
+            .args(default_signals())
+            .arg(wanted.get_program())
+            .args(wanted.get_args())
+            .env("TERM", "xterm");
         copy_variables(wanted, &mut command);
         if let Some(directory) = wanted.get_current_dir() {
             command.current_dir(directory);
         }
         let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));
-        let child = command.stdin(stream()).stdout(stream()).stderr(stream()).kill_on_drop(true).spawn().expect("setsid starts");
+        let child = command
+            .stdin(stream())
+            .stdout(stream())
+            .stderr(stream())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("setsid starts");
         let shown = watch::Sender::new(ScreenState {
             parser: vt100::Parser::new(dimension(24), dimension(80), 0),
             bytes: Vec::new(),
             is_closed: false,
         });
-        let (mut output, sender) = (terminal.try_clone().expect("another descriptor"), shown.clone());
+        let (mut output, sender) = (
+            terminal.try_clone().expect("another descriptor"),
+            shown.clone(),
+        );
         std::thread::spawn(move || {
             let mut bytes = [0; 16 << 10];
             // On Linux, reading a closed pseudo-terminal returns an error instead of EOF.
@@ -78,25 +92,48 @@ impl Screen {
             }
             sender.send_modify(|shown| shown.is_closed = true);
         });
-        Screen { child, terminal, shown }
+        Screen {
+            child,
+            terminal,
+            shown,
+        }
     }
 
     /// Sends keystrokes. After Escape, wait for its effect, or the next key forms an escape
     /// sequence.
     pub(crate) fn keys(&self, keys: &str) -> &Screen {
-        (&self.terminal).write_all(keys.as_bytes()).expect("it takes keys");
+        (&self.terminal)
+            .write_all(keys.as_bytes())
+            .expect("it takes keys");
         self
     }
 
     /// Changes the size, and waits until the program has cleared the screen and drawn it again.
     pub(super) async fn resize(&self, columns: u16, rows: u16) {
         let before = self.shown.borrow().bytes.len();
-        self.shown.send_modify(|shown| shown.parser.screen_mut().set_size(dimension(rows), dimension(columns)));
-        let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+        self.shown.send_modify(|shown| {
+            shown
+                .parser
+                .screen_mut()
+                .set_size(dimension(rows), dimension(columns))
+        });
+        let size = Winsize {
+            ws_row: rows,
+            ws_col: columns,
+            ws_xpixel: 0,
+            ws_ypixel: 0,
+        };
         rustix::termios::tcsetwinsize(&self.terminal, size).expect("a size");
-        let is_drawn =
-            |shown: &ScreenState| shown.bytes[before..].windows(4).any(|code| code == b"\x1b[2J") && shown.bytes.ends_with(END_OF_FRAME);
-        timeout(TIMEOUT, self.shown.subscribe().wait_for(is_drawn)).await.map(drop).expect("it draws");
+        let is_drawn = |shown: &ScreenState| {
+            shown.bytes[before..]
+                .windows(4)
+                .any(|code| code == b"\x1b[2J")
+                && shown.bytes.ends_with(END_OF_FRAME)
+        };
+        timeout(TIMEOUT, self.shown.subscribe().wait_for(is_drawn))
+            .await
+            .map(drop)
+            .expect("it draws");
     }
 
     pub(super) fn signal(&self, signal: Signal) {
@@ -104,33 +141,54 @@ impl Screen {
         kill_process(pid.expect("it runs"), signal).expect("signalled");
     }
 
-    pub(crate) async fn until(&self, what: &str, is_met: impl Fn(&vt100::Screen) -> bool) -> &Screen {
+    pub(crate) async fn until(
+        &self,
+        what: &str,
+        is_met: impl Fn(&vt100::Screen) -> bool,
+    ) -> &Screen {
         let mut was_met = false;
         let is_decided = |shown: &ScreenState| {
             // Ratatui ends each frame with this code. Ignore partial frames.
-            let is_whole = !shown.parser.screen().alternate_screen() || shown.bytes.ends_with(END_OF_FRAME);
+            let is_whole =
+                !shown.parser.screen().alternate_screen() || shown.bytes.ends_with(END_OF_FRAME);
             was_met = is_whole && is_met(shown.parser.screen());
             was_met || shown.is_closed
         };
         let _ = timeout(TIMEOUT, self.shown.subscribe().wait_for(is_decided)).await;
-        assert!(was_met, "the screen does not show {what}:\n{}", text(self.shown.borrow().parser.screen()));
+        assert!(
+            was_met,
+            "the screen does not show {what}:\n{}",
+            text(self.shown.borrow().parser.screen())
+        );
         self
     }
 
     /// Waits until the screen contains all these strings. Runs of spaces are collapsed.
     pub(crate) async fn shows(&self, texts: &[&str]) -> &Screen {
-        self.until(&format!("{texts:?}"), |screen| texts.iter().all(|wanted| text(screen).contains(wanted))).await
+        self.until(&format!("{texts:?}"), |screen| {
+            texts.iter().all(|wanted| text(screen).contains(wanted))
+        })
+        .await
     }
 
     pub(super) async fn lacks(&self, unwanted: &str) -> &Screen {
-        self.until(&format!("the end of {unwanted:?}"), |screen| !text(screen).contains(unwanted)).await
+        self.until(&format!("the end of {unwanted:?}"), |screen| {
+            !text(screen).contains(unwanted)
+        })
+        .await
     }
 
     /// Waits until the highlighted row contains `wanted`.
     pub(super) async fn selects(&self, wanted: &str) -> &Screen {
-        let is_selected = |screen: &vt100::Screen, row: usize| row > 0 && screen.cell(row as u16, 0).is_some_and(vt100::Cell::inverse);
-        let has =
-            |screen: &vt100::Screen| text(screen).lines().enumerate().any(|(row, line)| is_selected(screen, row) && line.contains(wanted));
+        let is_selected = |screen: &vt100::Screen, row: usize| {
+            row > 0 && screen.cell(row as u16, 0).is_some_and(vt100::Cell::inverse)
+        };
+        let has = |screen: &vt100::Screen| {
+            text(screen)
+                .lines()
+                .enumerate()
+                .any(|(row, line)| is_selected(screen, row) && line.contains(wanted))
+        };
         self.until(&format!("{wanted:?} as selected"), has).await
     }
 
@@ -141,11 +199,25 @@ impl Screen {
     /// Waits for the program to exit, checks that it restored the terminal, and returns its exit
     /// code.
     pub(crate) async fn ends(&mut self) -> Option<i32> {
-        let status = timeout(TIMEOUT, self.child.wait()).await.expect("it ends").expect("a status");
-        timeout(TIMEOUT, self.shown.subscribe().wait_for(|shown| shown.is_closed)).await.map(drop).expect("the terminal is closed");
+        let status = timeout(TIMEOUT, self.child.wait())
+            .await
+            .expect("it ends")
+            .expect("a status");
+        timeout(
+            TIMEOUT,
+            self.shown.subscribe().wait_for(|shown| shown.is_closed),
+        )
+        .await
+        .map(drop)
+        .expect("the terminal is closed");
         self.until("its normal state", is_normal).await;
-        let modes = rustix::termios::tcgetattr(&self.terminal).expect("the settings").local_modes;
-        assert!(modes.contains(LocalModes::ICANON | LocalModes::ECHO), "{modes:?}");
+        let modes = rustix::termios::tcgetattr(&self.terminal)
+            .expect("the settings")
+            .local_modes;
+        assert!(
+            modes.contains(LocalModes::ICANON | LocalModes::ECHO),
+            "{modes:?}"
+        );
         status.code()
     }
 }
@@ -156,5 +228,13 @@ pub(crate) fn is_normal(screen: &vt100::Screen) -> bool {
 
 /// Returns the screen's text, with exactly one space around each word.
 pub(crate) fn text(screen: &vt100::Screen) -> String {
-    screen.rows(0, screen.size().1.get()).map(|row| format!(" {} \n", row.split_whitespace().collect::<Vec<_>>().join(" "))).collect()
+    screen
+        .rows(0, screen.size().1.get())
+        .map(|row| {
+            format!(
+                " {} \n",
+                row.split_whitespace().collect::<Vec<_>>().join(" ")
+            )
+        })
+        .collect()
 }

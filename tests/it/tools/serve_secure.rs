@@ -12,13 +12,24 @@ use tokio::process::{Child, Command};
 /// Starts `ottla serve --secure`, and returns it with the command that it prints.
 async fn serve(options: &[&str]) -> (Child, String) {
     let (node, advice) = serve_with_advice(options).await;
-    (node, advice.strip_prefix("connect with: ").expect("a command").to_owned())
+    (
+        node,
+        advice
+            .strip_prefix("connect with: ")
+            .expect("a command")
+            .to_owned(),
+    )
 }
 
 /// Starts `ottla serve --secure`, and returns it with the line after its ready line.
 async fn serve_with_advice(options: &[&str]) -> (Child, String) {
     let mut command = Command::from(command(&["--secure", "--listen", "127.0.0.1:0"]));
-    let mut node = command.args(options).stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
+    let mut node = command
+        .args(options)
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("it starts");
     let mut lines = BufReader::new(node.stdout.take().expect("a pipe")).lines();
     let mut next = async || lines.next_line().await.expect("text").expect("a line");
     assert!(next().await.starts_with("ottla ready on "));
@@ -26,7 +37,10 @@ async fn serve_with_advice(options: &[&str]) -> (Child, String) {
 }
 
 async fn stop(mut node: Child) {
-    let pid = node.id().and_then(|id| rustix::process::Pid::from_raw(id as i32)).expect("it runs");
+    let pid = node
+        .id()
+        .and_then(|id| rustix::process::Pid::from_raw(id as i32))
+        .expect("it runs");
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("signalled");
     assert!(node.wait().await.expect("it ends").success());
 }
@@ -41,7 +55,10 @@ async fn succeeds(line: &str) -> String {
 async fn the_printed_command_connects_and_nothing_ephemeral_stays() {
     for options in [&["--ephemeral"][..], &["--ephemeral", "--nodes", "3"]] {
         let (node, list) = serve(options).await;
-        assert_eq!(succeeds(&list.replace("--list", "--create --topic t")).await, "Created topic t.\n");
+        assert_eq!(
+            succeeds(&list.replace("--list", "--create --topic t")).await,
+            "Created topic t.\n"
+        );
         stop(node).await;
         assert!(!Path::new(list.rsplit(' ').next().expect("a file")).exists());
     }
@@ -51,21 +68,41 @@ async fn the_printed_command_connects_and_nothing_ephemeral_stays() {
 async fn startup_topics_exist_when_a_secure_cluster_is_ready() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "topics: [{name: orders}]").expect("written");
-    let (node, list) = serve(&["--ephemeral", "--nodes", "3", "--topics", &file.path().to_string_lossy()]).await;
+    let (node, list) = serve(&[
+        "--ephemeral",
+        "--nodes",
+        "3",
+        "--topics",
+        &file.path().to_string_lossy(),
+    ])
+    .await;
     assert_eq!(succeeds(&list).await, "orders\n");
     stop(node).await;
 }
 
 #[tokio::test]
 async fn a_failed_handshake_names_both_of_javas_exceptions() {
-    let ((node, list), (other, list_other)) = (serve(&["--ephemeral"]).await, serve(&["--ephemeral"]).await);
-    let address = list.split(' ').skip_while(|word| *word != "--bootstrap-server").nth(1).expect("an address");
+    let ((node, list), (other, list_other)) =
+        (serve(&["--ephemeral"]).await, serve(&["--ephemeral"]).await);
+    let address = list
+        .split(' ')
+        .skip_while(|word| *word != "--bootstrap-server")
+        .nth(1)
+        .expect("an address");
     let foreign = list_other.rsplit(' ').next().expect("a file");
     for compat in ["", "4.3"] {
-        let line = format!("kafka-topics --list --bootstrap-server {address} --command-config {foreign}");
-        let output = call(&line).variable("KAFKA_CLI_COMPAT", compat).output().await;
+        let line =
+            format!("kafka-topics --list --bootstrap-server {address} --command-config {foreign}");
+        let output = call(&line)
+            .variable("KAFKA_CLI_COMPAT", compat)
+            .output()
+            .await;
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.contains("SslAuthenticationException") && said.contains("javax.net.ssl.SSLHandshakeException"), "{said}");
+        assert!(
+            said.contains("SslAuthenticationException")
+                && said.contains("javax.net.ssl.SSLHandshakeException"),
+            "{said}"
+        );
     }
     stop(node).await;
     stop(other).await;
@@ -77,13 +114,28 @@ async fn an_added_user_gets_in_after_a_restart_and_has_no_rights() {
     let data = data.display().to_string();
     let (node, list) = serve(&["--data", &data]).await;
     succeeds(&list.replace("--list", "--create --topic t")).await;
-    succeeds(&format!("ottla certificates {data}-certificates --user a.b-c")).await;
+    succeeds(&format!(
+        "ottla certificates {data}-certificates --user a.b-c"
+    ))
+    .await;
     stop(node).await;
     let (_node, list) = serve(&["--data", &data]).await;
     assert_eq!(succeeds(&list).await, "t\n");
-    assert_eq!(succeeds(&list.replace("/admin/", "/a.b-c/")).await.trim(), "");
-    let hidden = call(&list.replace("/admin/", "/a.b-c/").replace("--list", "--describe --topic t")).transcript().await;
-    assert!(hidden.contains("not authorized to access topic 't'"), "{hidden}");
+    assert_eq!(
+        succeeds(&list.replace("/admin/", "/a.b-c/")).await.trim(),
+        ""
+    );
+    let hidden = call(
+        &list
+            .replace("/admin/", "/a.b-c/")
+            .replace("--list", "--describe --topic t"),
+    )
+    .transcript()
+    .await;
+    assert!(
+        hidden.contains("not authorized to access topic 't'"),
+        "{hidden}"
+    );
 }
 
 #[tokio::test]
@@ -91,11 +143,25 @@ async fn the_server_properties_let_a_certificate_in() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().display();
     succeeds(&format!("ottla certificates {dir}")).await;
-    let mut command = command(&["--ephemeral", &format!("{dir}/server/server.properties"), "--listen", "127.0.0.1:0"]);
-    command.args(["--override", "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
-    let broker = Broker::start_command(command.args(["--override", "controller.quorum.voters=1@127.0.0.1:0"]));
+    let mut command = command(&[
+        "--ephemeral",
+        &format!("{dir}/server/server.properties"),
+        "--listen",
+        "127.0.0.1:0",
+    ]);
+    command.args([
+        "--override",
+        "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+    ]);
+    let broker = Broker::start_command(
+        command.args(["--override", "controller.quorum.voters=1@127.0.0.1:0"]),
+    );
     let file = format!("{dir}/users/admin/client-mtls.properties");
-    succeeds(&format!("kafka-topics --create --topic t --bootstrap-server {} --command-config {file}", broker.address)).await;
+    succeeds(&format!(
+        "kafka-topics --create --topic t --bootstrap-server {} --command-config {file}",
+        broker.address
+    ))
+    .await;
 }
 
 #[tokio::test]
@@ -109,17 +175,28 @@ async fn overrides_can_set_another_ca_and_other_listeners() {
         "inter.broker.listener.name=OURS",
         "listener.security.protocol.map=OURS:SASL_SSL,CONTROLLER:SSL",
         "listener.name.ours.ssl.client.auth=required",
-        &format!("listener.name.ours.plain.sasl.jaas.config=${{file:{dir}/server/logins.properties:plain}}"),
+        &format!(
+            "listener.name.ours.plain.sasl.jaas.config=${{file:{dir}/server/logins.properties:plain}}"
+        ),
         &format!("ssl.keystore.location={dir}/server/server.pem"),
         &format!("ssl.truststore.location={dir}/server/ca.pem"),
     ] {
         command.args(["--override", setting]);
     }
     let broker = Broker::start_command(&mut command);
-    let login = std::fs::read_to_string(format!("{dir}/users/admin/client.properties")).expect("read");
+    let login =
+        std::fs::read_to_string(format!("{dir}/users/admin/client.properties")).expect("read");
     let file = format!("{dir}/both.properties");
-    std::fs::write(&file, format!("{login}\nssl.keystore.location={dir}/users/admin/client.pem")).expect("written");
-    succeeds(&format!("kafka-topics --create --topic t --bootstrap-server {} --command-config {file}", broker.address)).await;
+    std::fs::write(
+        &file,
+        format!("{login}\nssl.keystore.location={dir}/users/admin/client.pem"),
+    )
+    .expect("written");
+    succeeds(&format!(
+        "kafka-topics --create --topic t --bootstrap-server {} --command-config {file}",
+        broker.address
+    ))
+    .await;
 }
 
 #[tokio::test]
@@ -127,12 +204,28 @@ async fn a_revoked_user_stays_out_with_another_truststore() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().display();
     succeeds(&format!("ottla certificates {dir}/c --user bob")).await;
-    std::fs::copy(format!("{dir}/c/users/bob/client-mtls.properties"), format!("{dir}/bob")).expect("copied");
+    std::fs::copy(
+        format!("{dir}/c/users/bob/client-mtls.properties"),
+        format!("{dir}/bob"),
+    )
+    .expect("copied");
     succeeds(&format!("ottla certificates {dir}/c --revoke bob")).await;
     let store = format!("ssl.truststore.location={dir}/c/server/ca.pem");
-    let mut command = command(&["--ephemeral", "--secure", &format!("{dir}/c"), "--override", &store]);
-    let broker = Broker::start_command(command.args(["--override", "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0"]));
-    let list = format!("kafka-topics --list --timeout 5000 --bootstrap-server {} --command-config {dir}", broker.address);
+    let mut command = command(&[
+        "--ephemeral",
+        "--secure",
+        &format!("{dir}/c"),
+        "--override",
+        &store,
+    ]);
+    let broker = Broker::start_command(command.args([
+        "--override",
+        "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
+    ]));
+    let list = format!(
+        "kafka-topics --list --timeout 5000 --bootstrap-server {} --command-config {dir}",
+        broker.address
+    );
     succeeds(&format!("{list}/c/users/admin/client-mtls.properties")).await;
     assert!(!call(&format!("{list}/bob")).output().await.status.success());
 }
@@ -140,19 +233,35 @@ async fn a_revoked_user_stays_out_with_another_truststore() {
 #[tokio::test]
 async fn certificates_stay_out_of_the_data_directory() {
     let dir = tempfile::tempdir().expect("a directory");
-    let said = call("ottla serve --listen 127.0.0.1:0 --data d --secure d/c").within(dir.path()).transcript().await;
-    assert!(said.contains("is in the data directory") && !dir.path().join("d").exists(), "{said}");
+    let said = call("ottla serve --listen 127.0.0.1:0 --data d --secure d/c")
+        .within(dir.path())
+        .transcript()
+        .await;
+    assert!(
+        said.contains("is in the data directory") && !dir.path().join("d").exists(),
+        "{said}"
+    );
 }
 
 #[tokio::test]
 async fn a_user_is_added_while_the_node_runs() {
     let (_node, list) = serve(&["--ephemeral"]).await;
     for mechanism in ["SCRAM-SHA-512", "SCRAM-SHA-256"] {
-        succeeds(&list.replace("topics --list", &format!("configs --alter --user alice --add-config {mechanism}=[password=p]"))).await;
+        succeeds(&list.replace(
+            "topics --list",
+            &format!("configs --alter --user alice --add-config {mechanism}=[password=p]"),
+        ))
+        .await;
         let (line, admin) = list.rsplit_once(' ').expect("a file");
-        let login = format!("sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=alice\nsasl.password=p");
+        let login = format!(
+            "sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=alice\nsasl.password=p"
+        );
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, std::fs::read_to_string(admin).expect("read") + &login).expect("written");
+        std::fs::write(
+            &file,
+            std::fs::read_to_string(admin).expect("read") + &login,
+        )
+        .expect("written");
         succeeds(&format!("{line} {}", file.path().display())).await;
     }
 }
@@ -160,15 +269,36 @@ async fn a_user_is_added_while_the_node_runs() {
 #[tokio::test]
 async fn a_password_change_reaches_every_node_and_mechanism() {
     let (node, list) = serve(&["--ephemeral", "--nodes", "3"]).await;
-    let both = "configs --alter --user admin --add-config SCRAM-SHA-256=[password=p],SCRAM-SHA-512=[password=p]";
+    let both = "configs --alter --user admin --add-config \
+                SCRAM-SHA-256=[password=p],SCRAM-SHA-512=[password=p]";
     succeeds(&list.replace("topics --list", both)).await;
-    let [.., addresses, _, old] = list.split(' ').collect::<Vec<_>>()[..] else { panic!("{list}") };
-    for (address, mechanism) in addresses.trim_matches('\'').split(',').zip(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]) {
+    let [.., addresses, _, old] = list.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{list}")
+    };
+    for (address, mechanism) in
+        addresses
+            .trim_matches('\'')
+            .split(',')
+            .zip(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
+    {
         let words = ["users", "-b", address, "--command-config", old];
-        test_support::wait::wait_until("the old password is rejected", || !test_support::programs::run("ottla", &words).status.success());
-        let login = format!("sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=admin\nsasl.password=p");
-        std::fs::write(format!("{old}.new"), std::fs::read_to_string(old).expect("read") + &login).expect("written");
-        assert_eq!(succeeds(&format!("ottla {}.new", words.join(" "))).await, "admin\n");
+        test_support::wait::wait_until("the old password is rejected", || {
+            !test_support::programs::run("ottla", &words)
+                .status
+                .success()
+        });
+        let login = format!(
+            "sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=admin\nsasl.password=p"
+        );
+        std::fs::write(
+            format!("{old}.new"),
+            std::fs::read_to_string(old).expect("read") + &login,
+        )
+        .expect("written");
+        assert_eq!(
+            succeeds(&format!("ottla {}.new", words.join(" "))).await,
+            "admin\n"
+        );
     }
     stop(node).await;
 }
@@ -179,10 +309,20 @@ async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
         let (_keep, data) = data_dir();
         let options = [&["--data", data.to_str().expect("text")], nodes].concat();
         let (node, list) = serve(&options).await;
-        succeeds(&list.replace("topics --list", "configs --alter --user admin --add-config SCRAM-SHA-512=[password=p]")).await;
+        succeeds(&list.replace(
+            "topics --list",
+            "configs --alter --user admin --add-config SCRAM-SHA-512=[password=p]",
+        ))
+        .await;
         stop(node).await;
         let (node, advice) = serve_with_advice(&options).await;
-        succeeds(advice.split_once("run this and restart: ").expect(&advice).1).await;
+        succeeds(
+            advice
+                .split_once("run this and restart: ")
+                .expect(&advice)
+                .1,
+        )
+        .await;
         stop(node).await;
         let (node, list) = serve(&options).await;
         succeeds(&list).await;
@@ -194,17 +334,41 @@ async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
 async fn data_that_was_secured_opens_only_on_request() {
     for (nodes, elsewhere) in [(false, false), (false, true), (true, false), (true, true)] {
         let dir = tempfile::tempdir().expect("a directory");
-        let [data, certificates, file] = ["data", "keys", "open.properties"].map(|name| dir.path().join(name).display().to_string());
-        let place = if nodes { vec!["--data", &data, "--nodes", "2"] } else { vec!["--data", &data] };
-        let mut secured = Command::from(command(&[&place[..], &["--listen", "127.0.0.1:0", "--secure"]].concat()));
+        let [data, certificates, file] = ["data", "keys", "open.properties"]
+            .map(|name| dir.path().join(name).display().to_string());
+        let place = if nodes {
+            vec!["--data", &data, "--nodes", "2"]
+        } else {
+            vec!["--data", &data]
+        };
+        let mut secured = Command::from(command(
+            &[&place[..], &["--listen", "127.0.0.1:0", "--secure"]].concat(),
+        ));
         secured.args(elsewhere.then_some(&certificates));
         run_until_ready(secured).await;
 
-        let open = |more: &[&str]| Command::from(command(&[&place[..], &["--listen", "127.0.0.1:0"], more].concat()));
+        let open = |more: &[&str]| {
+            Command::from(command(
+                &[&place[..], &["--listen", "127.0.0.1:0"], more].concat(),
+            ))
+        };
         let refuses = async |mut command: Command| {
-            let mut node = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
-            assert_eq!(BufReader::new(node.stdout.take().expect("a pipe")).lines().next_line().await.expect("text"), None);
-            let error = String::from_utf8(node.wait_with_output().await.expect("it ends").stderr).expect("text");
+            let mut node = command
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped())
+                .kill_on_drop(true)
+                .spawn()
+                .expect("it starts");
+            assert_eq!(
+                BufReader::new(node.stdout.take().expect("a pipe"))
+                    .lines()
+                    .next_line()
+                    .await
+                    .expect("text"),
+                None
+            );
+            let error = String::from_utf8(node.wait_with_output().await.expect("it ends").stderr)
+                .expect("text");
             assert!(error.contains("start it with --secure"), "{error}");
         };
         refuses(open(&[])).await;
@@ -213,20 +377,37 @@ async fn data_that_was_secured_opens_only_on_request() {
             refuses(open(&["--config", &file])).await;
         }
         // Earlier releases wrote no marker file.
-        let marks: Vec<_> = super::check::contents(dir.path()).into_keys().filter(|file| file.ends_with("served-with-secure")).collect();
+        let marks: Vec<_> = super::check::contents(dir.path())
+            .into_keys()
+            .filter(|file| file.ends_with("served-with-secure"))
+            .collect();
         assert_eq!(marks.len(), if nodes { 2 } else { 1 });
-        let hidden: Vec<_> =
-            marks.iter().map(|mark| std::fs::read(mark).and_then(|text| std::fs::remove_file(mark).map(|()| text))).collect();
+        let hidden: Vec<_> = marks
+            .iter()
+            .map(|mark| {
+                std::fs::read(mark).and_then(|text| std::fs::remove_file(mark).map(|()| text))
+            })
+            .collect();
         refuses(open(&[])).await;
-        marks.iter().zip(hidden).for_each(|(mark, text)| std::fs::write(mark, text.expect("removed")).expect("written"));
+        marks.iter().zip(hidden).for_each(|(mark, text)| {
+            std::fs::write(mark, text.expect("removed")).expect("written")
+        });
         run_until_ready(open(&["--insecure"])).await;
         run_until_ready(open(&[])).await;
     }
 }
 
 async fn run_until_ready(mut command: Command) {
-    let mut node = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
-    let line = BufReader::new(node.stdout.take().expect("a pipe")).lines().next_line().await.expect("text");
+    let mut node = command
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("it starts");
+    let line = BufReader::new(node.stdout.take().expect("a pipe"))
+        .lines()
+        .next_line()
+        .await
+        .expect("text");
     assert!(line.expect("a line").starts_with("ottla ready on "));
     stop(node).await;
 }

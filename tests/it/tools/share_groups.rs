@@ -10,19 +10,26 @@ async fn groups_are_described_reset_and_deleted() {
     let broker = start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    assert_eq!(connection.produce("t", 0, batch(&["a", "b", "c"]), -1).error_code, 0);
+    assert_eq!(
+        connection
+            .produce("t", 0, batch(&["a", "b", "c"]), -1)
+            .error_code,
+        0
+    );
     set_reset_to_earliest(&broker, "workers").await;
     let shown = session(
         &broker,
         &[
-            "kafka-console-share-consumer --topic t --group workers --max-messages 3 --command-property max.poll.records=3 --quiet",
+            "kafka-console-share-consumer --topic t --group workers --max-messages 3 \
+             --command-property max.poll.records=3 --quiet",
             "kafka-share-groups --list --state",
             "kafka-share-groups --list --state stable",
             "kafka-share-groups --describe --group workers --output json",
             "kafka-share-groups --describe --group workers --members",
             "kafka-share-groups --reset-offsets --group workers --topic t --to-earliest --dry-run",
             "kafka-share-groups --describe --group workers",
-            "kafka-share-groups --reset-offsets --group workers --all-topics --to-earliest --execute",
+            "kafka-share-groups --reset-offsets --group workers --all-topics --to-earliest \
+             --execute",
             "kafka-share-groups --describe --group workers --group none --output table",
             "kafka-share-groups --delete-offsets --group workers --topic t --dry-run",
             "kafka-share-groups --delete-offsets --group workers --topic t",
@@ -94,7 +101,8 @@ async fn a_group_of_another_kind_is_left_alone() {
             &broker,
             &[
                 "kafka-topics --create --topic t",
-                "kafka-consumer-groups --reset-offsets --group readers --topic t --to-earliest --execute",
+                "kafka-consumer-groups --reset-offsets --group readers --topic t --to-earliest \
+                 --execute",
                 "kafka-share-groups --delete --group readers",
                 "kafka-streams-groups --delete --group readers",
                 "kafka-consumer-groups --list",
@@ -123,14 +131,33 @@ async fn a_share_group_starts_from_a_consumer_groups_offsets() {
     let broker = start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    assert_eq!(connection.produce("t", 0, batch(&["a", "b", "c"]), -1).error_code, 0);
-    let reset = |words: &str| run_ok(call_at(&broker, &format!("kafka-share-groups|--reset-offsets|--group|workers|--export|{words}")));
+    assert_eq!(
+        connection
+            .produce("t", 0, batch(&["a", "b", "c"]), -1)
+            .error_code,
+        0
+    );
+    let reset = |words: &str| {
+        run_ok(call_at(
+            &broker,
+            &format!("kafka-share-groups|--reset-offsets|--group|workers|--export|{words}"),
+        ))
+    };
     assert_eq!(reset("--topic|t|--to-current|--dry-run").await, "t,0,3\n\n");
     let exported =
         run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, exported).expect("written");
-    assert_eq!(reset(&format!("--from-file|{}|--execute", file.path().display())).await, "t,0,2\n\n");
-    assert_eq!(reset("--topic|t|--to-offset|1|--dry-run").await, "t,0,1\n\n");
-    assert_eq!(reset("--all-topics|--to-current|--dry-run").await, "t,0,2\n\n");
+    assert_eq!(
+        reset(&format!("--from-file|{}|--execute", file.path().display())).await,
+        "t,0,2\n\n"
+    );
+    assert_eq!(
+        reset("--topic|t|--to-offset|1|--dry-run").await,
+        "t,0,1\n\n"
+    );
+    assert_eq!(
+        reset("--all-topics|--to-current|--dry-run").await,
+        "t,0,2\n\n"
+    );
 }

@@ -30,7 +30,11 @@ async fn run_stdout(broker: &Broker, words: &str) -> String {
 async fn fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.lines().next().is_some_and(|line| line.contains(words)), "{}: {said}", call.line);
+    assert!(
+        !output.status.success() && said.lines().next().is_some_and(|line| line.contains(words)),
+        "{}: {said}",
+        call.line
+    );
 }
 
 fn sorted(text: &str) -> Vec<&str> {
@@ -40,27 +44,58 @@ fn sorted(text: &str) -> Vec<&str> {
 }
 
 fn commands_after(help: &str, heading: &str) -> Vec<String> {
-    let part = help.split_once(heading).expect(heading).1.replace("\\\n", "");
-    part.lines().filter(|line| line.starts_with("  ")).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+    let part = help
+        .split_once(heading)
+        .expect(heading)
+        .1
+        .replace("\\\n", "");
+    part.lines()
+        .filter(|line| line.starts_with("  "))
+        .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+        .collect()
 }
 
 #[tokio::test]
 async fn every_example_does_the_same_in_both_forms() {
-    let brokers = [Broker::start_with(&AUTHORIZER), Broker::start_with(&AUTHORIZER)];
-    let ids = regex::Regex::new(r"TopicId: \S+|localhost:\d+ *|127\.0\.0\.1:\d+ *").expect("a pattern");
+    let brokers = [
+        Broker::start_with(&AUTHORIZER),
+        Broker::start_with(&AUTHORIZER),
+    ];
+    let ids =
+        regex::Regex::new(r"TopicId: \S+|localhost:\d+ *|127\.0\.0\.1:\d+ *").expect("a pattern");
     let on_both = async |lines: [&str; 2]| {
         let run = async |at: usize| {
-            let line = lines[at].replace(" --bootstrap-server localhost:9092", "").replace('\'', "");
-            let call = call(&line).variable("KAFKA_BOOTSTRAP_SERVERS", &brokers[at].address.to_string());
-            ids.replace_all(&run_ok(call.input(b"k:a\nk:b\n")).await, "").into_owned()
+            let line = lines[at]
+                .replace(" --bootstrap-server localhost:9092", "")
+                .replace('\'', "");
+            let call =
+                call(&line).variable("KAFKA_BOOTSTRAP_SERVERS", &brokers[at].address.to_string());
+            ids.replace_all(&run_ok(call.input(b"k:a\nk:b\n")).await, "")
+                .into_owned()
         };
         let (short, long) = tokio::join!(run(0), run(1));
         assert_eq!(sorted(&short), sorted(&long), "{}", lines[0]);
     };
     let mut names = Vec::new();
-    for tool in ["topics", "console-producer", "console-consumer", "consumer-groups", "groups", "configs", "acls"] {
-        for usage in commands_after(&run_ok(call(&format!("ottla {tool} --help"))).await, "\nShort forms") {
-            let name = usage.split(|letter: char| letter.is_uppercase() || letter == '[').next().expect("a name").trim().to_owned();
+    for tool in [
+        "topics",
+        "console-producer",
+        "console-consumer",
+        "consumer-groups",
+        "groups",
+        "configs",
+        "acls",
+    ] {
+        for usage in commands_after(
+            &run_ok(call(&format!("ottla {tool} --help"))).await,
+            "\nShort forms",
+        ) {
+            let name = usage
+                .split(|letter: char| letter.is_uppercase() || letter == '[')
+                .next()
+                .expect("a name")
+                .trim()
+                .to_owned();
             if !names.contains(&name) {
                 names.push(name);
             }
@@ -71,11 +106,24 @@ async fn every_example_does_the_same_in_both_forms() {
     names.retain(|name| !["ottla topics export", "ottla topics apply"].contains(&name.as_str()));
     for name in names {
         let help = run_ok(call(&name.replace("ottla", "ottla help"))).await;
-        assert!(help.split_once("\nExamples").expect("examples").1.lines().all(|line| line.len() <= 80), "{help}");
+        assert!(
+            help.split_once("\nExamples")
+                .expect("examples")
+                .1
+                .lines()
+                .all(|line| line.len() <= 80),
+            "{help}"
+        );
         let examples = commands_after(&help, "\nExamples");
-        assert!(examples.len() >= 2 && examples[0].starts_with(&name), "{help}");
+        assert!(
+            examples.len() >= 2 && examples[0].starts_with(&name),
+            "{help}"
+        );
         // Skip the follow and watch examples, which never exit.
-        for pair in examples.chunks(2).filter(|pair| !pair[0].ends_with(" -f") && !pair[0].ends_with(" --watch")) {
+        for pair in examples
+            .chunks(2)
+            .filter(|pair| !pair[0].ends_with(" -f") && !pair[0].ends_with(" --watch"))
+        {
             on_both([&pair[0], &pair[1]]).await;
         }
         if name == "ottla produce" {
@@ -84,7 +132,8 @@ async fn every_example_does_the_same_in_both_forms() {
     }
     for state in [
         "kafka-topics --describe --topic orders",
-        "kafka-console-consumer --topic orders --from-beginning --exit-at-end --format %p,%k,%s,%h\\n",
+        "kafka-console-consumer --topic orders --from-beginning --exit-at-end --format \
+         %p,%k,%s,%h\\n",
         "kafka-consumer-groups --describe --all-groups",
         "kafka-configs --describe --client-defaults",
         "kafka-acls --list",
@@ -101,15 +150,35 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
         "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n"
     );
     for verb in ["delete", "describe", "alter -p 3"] {
-        fails(ottla(&broker, &format!("topics {verb} a.b")), "topic 'a.b' does not exist").await;
-        fails(ottla(&broker, &format!("topics {verb} a.*")), "is not a valid topic name; for a pattern use 'ottla topics --").await;
+        fails(
+            ottla(&broker, &format!("topics {verb} a.b")),
+            "topic 'a.b' does not exist",
+        )
+        .await;
+        fails(
+            ottla(&broker, &format!("topics {verb} a.*")),
+            "is not a valid topic name; for a pattern use 'ottla topics --",
+        )
+        .await;
     }
-    fails(ottla(&broker, "topics delete a.b").variable("KAFKA_CLI_COMPAT", "4.3"), "topic 'a.b' does not exist").await;
-    fails(ottla(&broker, "topics delete a-b gone"), "topic 'gone' does not exist").await;
+    fails(
+        ottla(&broker, "topics delete a.b").variable("KAFKA_CLI_COMPAT", "4.3"),
+        "topic 'a.b' does not exist",
+    )
+    .await;
+    fails(
+        ottla(&broker, "topics delete a-b gone"),
+        "topic 'gone' does not exist",
+    )
+    .await;
     run_stdout(&broker, "topics delete a-b --dry-run").await;
     run_stdout(&broker, "topics alter a-b -p 3 -c retention.ms=1h").await;
     let described = run_stdout(&broker, "topic describe a-b --output json").await;
-    assert!(described.contains("\"partitionCount\":3") && described.contains("\"retention.ms\":\"3600000\""), "{described}");
+    assert!(
+        described.contains("\"partitionCount\":3")
+            && described.contains("\"retention.ms\":\"3600000\""),
+        "{described}"
+    );
     assert_eq!(run_stdout(&broker, "topics").await, "-x\na-b\nlist\n");
     run_stdout(&broker, "topic rm list -- -x").await;
     assert_eq!(run_stdout(&broker, "topics ls").await, "a-b\n");
@@ -120,30 +189,85 @@ async fn errors_use_the_command_syntax_that_was_typed() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     for (line, words) in [
-        ("topics craete u -p 3", "ottla topics: unknown command 'craete'; did you mean 'create'?"),
-        ("topics orders", "unknown command 'orders'; choose list, create, describe, alter, delete, purge, export or apply"),
+        (
+            "topics craete u -p 3",
+            "ottla topics: unknown command 'craete'; did you mean 'create'?",
+        ),
+        (
+            "topics orders",
+            "unknown command 'orders'; choose list, create, describe, alter, delete, purge, export \
+             or apply",
+        ),
         ("topics create", "ottla topics create: TOPIC is missing"),
         ("topics delete ", "TOPIC is empty; is a variable unset?"),
-        ("topics create -xy", "unknown option -x; put '--' before a name that starts with '-'"),
-        ("topics -q create u -p 3 --frobnicate", "ottla topics create: unknown option --frobnicate"),
-        ("topics create t --delete", "--delete cannot be used with 'create'"),
-        ("topics delete t --partitions 2", "--partitions cannot be used with 'delete'; it is an option of 'ottla topics create'"),
-        ("topics alter t", "ottla topics alter: name something to change"),
-        ("produce t hello", "expected one topic; send a file with --file"),
-        ("produce t -p 4", "add partitions with ottla topics alter t --partitions 5"),
-        ("consume t -f --exit-at-end", "--follow and --exit-at-end cannot be used together"),
-        ("consume t -o 1 --tail 1", "--offset and --tail cannot be used together"),
+        (
+            "topics create -xy",
+            "unknown option -x; put '--' before a name that starts with '-'",
+        ),
+        (
+            "topics -q create u -p 3 --frobnicate",
+            "ottla topics create: unknown option --frobnicate",
+        ),
+        (
+            "topics create t --delete",
+            "--delete cannot be used with 'create'",
+        ),
+        (
+            "topics delete t --partitions 2",
+            "--partitions cannot be used with 'delete'; it is an option of 'ottla topics create'",
+        ),
+        (
+            "topics alter t",
+            "ottla topics alter: name something to change",
+        ),
+        (
+            "produce t hello",
+            "expected one topic; send a file with --file",
+        ),
+        (
+            "produce t -p 4",
+            "add partitions with ottla topics alter t --partitions 5",
+        ),
+        (
+            "consume t -f --exit-at-end",
+            "--follow and --exit-at-end cannot be used together",
+        ),
+        (
+            "consume t -o 1 --tail 1",
+            "--offset and --tail cannot be used together",
+        ),
         ("groups reset g", "a reset needs one of --to-offset"),
-        ("groups reset g --to-datetime -1d 12h --execute", "unexpected argument '12h'"),
+        (
+            "groups reset g --to-datetime -1d 12h --execute",
+            "unexpected argument '12h'",
+        ),
         ("groups delete", "GROUP is missing"),
-        ("configs get topik t", "unknown type 'topik'; did you mean 'topic'?"),
-        ("configs set user producer_byte_rate=1 consumer_byte_rate=1", "the name of the user is missing before producer_byte_rate"),
+        (
+            "configs get topik t",
+            "unknown type 'topik'; did you mean 'topic'?",
+        ),
+        (
+            "configs set user producer_byte_rate=1 consumer_byte_rate=1",
+            "the name of the user is missing before producer_byte_rate",
+        ),
         ("configs set topic t", "CONFIG=VALUE is missing"),
-        ("configs set user u SCRAM-SHA-256=password=two words", "expected CONFIG=VALUE"),
+        (
+            "configs set user u SCRAM-SHA-256=password=two words",
+            "expected CONFIG=VALUE",
+        ),
         ("acls allow alice topic t", "OPERATIONS is missing"),
-        ("acls allow alice read", "RESOURCE, such as 'topic orders', is missing"),
-        ("acls allow alice consume topic t", "'consume' needs a topic and a group"),
-        ("acls deny alice read topic shop-*", "use 'shop-' with --prefixed"),
+        (
+            "acls allow alice read",
+            "RESOURCE, such as 'topic orders', is missing",
+        ),
+        (
+            "acls allow alice consume topic t",
+            "'consume' needs a topic and a group",
+        ),
+        (
+            "acls deny alice read topic shop-*",
+            "use 'shop-' with --prefixed",
+        ),
     ] {
         fails(ottla(&broker, line).input(b"a\n"), words).await;
     }
@@ -156,9 +280,18 @@ async fn existing_command_lines_keep_their_behavior() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     for compat in ["", "4.3"] {
-        for line in ["topics delete t --list", "topics create u --describe", "groups delete g --list", "configs set --describe --topic t"] {
+        for line in [
+            "topics delete t --list",
+            "topics create u --describe",
+            "groups delete g --list",
+            "configs set --describe --topic t",
+        ] {
             let output = async |program: &str| {
-                let mut call = call(&format!("{program}{line} --bootstrap-server {}", broker.address)).variable("KAFKA_CLI_COMPAT", compat);
+                let mut call = call(&format!(
+                    "{program}{line} --bootstrap-server {}",
+                    broker.address
+                ))
+                .variable("KAFKA_CLI_COMPAT", compat);
                 let output = call.output().await;
                 (output.status.success(), output.stdout)
             };
@@ -166,8 +299,21 @@ async fn existing_command_lines_keep_their_behavior() {
             assert!(ours.0 && ours == kafkas, "{line}");
         }
     }
-    fails(call("kafka-topics --list"), "--bootstrap-server must be specified").await;
-    assert!(!call(&format!("kafka-topics delete t --bootstrap-server {}", broker.address)).output().await.status.success());
+    fails(
+        call("kafka-topics --list"),
+        "--bootstrap-server must be specified",
+    )
+    .await;
+    assert!(
+        !call(&format!(
+            "kafka-topics delete t --bootstrap-server {}",
+            broker.address
+        ))
+        .output()
+        .await
+        .status
+        .success()
+    );
     assert_eq!(run_stdout(&broker, "topics").await, "t\n");
 }
 
@@ -176,16 +322,32 @@ async fn records_go_only_to_topics_that_exist() {
     let broker = Broker::start();
     broker.connect().create_topic("orders", 1);
     for compat in ["", "4.3"] {
-        for line in ["produce oders", "consume oders", "consume oders -g g", "consume orders oders"] {
+        for line in [
+            "produce oders",
+            "consume oders",
+            "consume oders -g g",
+            "consume orders oders",
+        ] {
             let call = ottla(&broker, line).variable("KAFKA_CLI_COMPAT", compat);
-            fails(call.input(b"a\n"), "topic 'oders' does not exist; did you mean 'orders'?").await;
+            fails(
+                call.input(b"a\n"),
+                "topic 'oders' does not exist; did you mean 'orders'?",
+            )
+            .await;
         }
     }
-    fails(ottla(&broker, "produce --input json").input(br#"{"topic":"oders","value":"a"}"#), "topic 'oders' does not exist").await;
+    fails(
+        ottla(&broker, "produce --input json").input(br#"{"topic":"oders","value":"a"}"#),
+        "topic 'oders' does not exist",
+    )
+    .await;
     assert_eq!(run_stdout(&broker, "topics").await, "orders\n");
     run_ok(ottla(&broker, "produce new --create -k 17 -H a=b -H c:d").input(b"v\n")).await;
     run_ok(ottla(&broker, "produce new -k 18").input(b"w\n")).await;
-    assert_eq!(run_stdout(&broker, "consume new -k 17 --format %k,%s,%h").await, "17,v,a=b,c=d");
+    assert_eq!(
+        run_stdout(&broker, "consume new -k 17 --format %k,%s,%h").await,
+        "17,v,a=b,c=d"
+    );
 }
 
 #[tokio::test]
@@ -206,20 +368,45 @@ async fn consume_reads_as_cat_does() {
         ("--where .>2", "3\n"),
         ("--tail 2", "2\n3\n"),
     ] {
-        assert_eq!(run_stdout(&broker, &format!("consume a.b {flags}")).await, expected, "{flags}");
+        assert_eq!(
+            run_stdout(&broker, &format!("consume a.b {flags}")).await,
+            expected,
+            "{flags}"
+        );
     }
-    assert_eq!(sorted(&run_stdout(&broker, "consume a.b c").await), ["1", "2", "3", "4"]);
+    assert_eq!(
+        sorted(&run_stdout(&broker, "consume a.b c").await),
+        ["1", "2", "3", "4"]
+    );
 
     let file = dir.path().join("application.properties");
     std::fs::write(&file, "group.id=application\nauto.offset.reset=latest\n").expect("room");
-    assert_eq!(run_stdout(&broker, &format!("consume c --command-config {}", file.display())).await, "4\n");
+    assert_eq!(
+        run_stdout(
+            &broker,
+            &format!("consume c --command-config {}", file.display())
+        )
+        .await,
+        "4\n"
+    );
     assert_eq!(run_stdout(&broker, "groups --output json").await, "[]\n");
 
-    let mut following = ottla(&broker, "consume c -f").command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+    let mut following = ottla(&broker, "consume c -f")
+        .command
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
     let mut lines = BufReader::new(following.stdout.take().expect("a pipe")).lines();
-    assert_eq!(lines.next_line().await.expect("a line").as_deref(), Some("4"));
+    assert_eq!(
+        lines.next_line().await.expect("a line").as_deref(),
+        Some("4")
+    );
     run_ok(ottla(&broker, "produce c").input(b"5\n")).await;
-    assert_eq!(lines.next_line().await.expect("a line").as_deref(), Some("5"));
+    assert_eq!(
+        lines.next_line().await.expect("a line").as_deref(),
+        Some("5")
+    );
 }
 
 #[tokio::test]
@@ -230,8 +417,13 @@ async fn groups_are_shown_reset_and_deleted() {
     run_stdout(&broker, "groups reset two -t t --to-latest --execute").await;
     let lags = async |words: &str| {
         let shown = run_stdout(&broker, words).await;
-        let rows = shown.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).filter(|row| row.get(1) == Some(&"t"));
-        rows.map(|row| format!("{}={}", row[0], row[5])).collect::<Vec<_>>().join(" ")
+        let rows = shown
+            .lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>())
+            .filter(|row| row.get(1) == Some(&"t"));
+        rows.map(|row| format!("{}={}", row[0], row[5]))
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     assert_eq!(lags("lag").await, "one=2 two=0");
     run_stdout(&broker, "groups reset two --to-earliest").await;
@@ -240,9 +432,21 @@ async fn groups_are_shown_reset_and_deleted() {
     assert_eq!(lags("group describe two").await, "two=3");
     run_stdout(&broker, "groups delete-offsets two -t t").await;
     assert_eq!(lags("lag").await, "one=2");
-    fails(ottla(&broker, "groups delete o.e"), "group 'o.e' does not exist").await;
-    fails(ottla(&broker, "groups delete one t"), "group 't' does not exist").await;
-    fails(ottla(&broker, "groups reset o.e --to-earliest --execute"), "group 'o.e' does not exist").await;
+    fails(
+        ottla(&broker, "groups delete o.e"),
+        "group 'o.e' does not exist",
+    )
+    .await;
+    fails(
+        ottla(&broker, "groups delete one t"),
+        "group 't' does not exist",
+    )
+    .await;
+    fails(
+        ottla(&broker, "groups reset o.e --to-earliest --execute"),
+        "group 'o.e' does not exist",
+    )
+    .await;
     assert!(run_stdout(&broker, "groups").await.contains("one"));
     run_stdout(&broker, "groups rm one").await;
     assert!(!run_stdout(&broker, "groups list").await.contains("one"));
@@ -261,9 +465,24 @@ async fn configs_are_set_shown_and_unset() {
         ("client app", "consumer_byte_rate=1000"),
     ] {
         run_stdout(&broker, &format!("configs set {entity} {pair}")).await;
-        assert!(run_stdout(&broker, &format!("configs get {entity}")).await.contains(pair), "{entity}");
-        run_stdout(&broker, &format!("configs unset {entity} {}", pair.split('=').next().expect("a name"))).await;
-        let left = ottla(&broker, &format!("configs get {entity}")).output().await.stdout;
+        assert!(
+            run_stdout(&broker, &format!("configs get {entity}"))
+                .await
+                .contains(pair),
+            "{entity}"
+        );
+        run_stdout(
+            &broker,
+            &format!(
+                "configs unset {entity} {}",
+                pair.split('=').next().expect("a name")
+            ),
+        )
+        .await;
+        let left = ottla(&broker, &format!("configs get {entity}"))
+            .output()
+            .await
+            .stdout;
         assert!(!String::from_utf8_lossy(&left).contains(pair), "{entity}");
     }
 }
@@ -276,22 +495,37 @@ async fn removing_an_allow_acl_keeps_a_deny_acl() {
     run_stdout(&broker, "acls allow bob write topic t --host 127.0.0.1").await;
     run_stdout(&broker, "acls remove alice read topic t --yes").await;
     let left = run_stdout(&broker, "acls list alice").await;
-    assert!(left.contains("(principal=User:alice, host=*, operation=READ, permissionType=DENY)") && !left.contains("ALLOW"), "{left}");
+    assert!(
+        left.contains("(principal=User:alice, host=*, operation=READ, permissionType=DENY)")
+            && !left.contains("ALLOW"),
+        "{left}"
+    );
     run_stdout(&broker, "acls remove alice read topic t --deny --yes").await;
     let left = run_stdout(&broker, "acls").await;
     assert!(
-        left.contains("(principal=User:bob, host=127.0.0.1, operation=WRITE, permissionType=ALLOW)") && !left.contains("alice"),
+        left.contains(
+            "(principal=User:bob, host=127.0.0.1, operation=WRITE, permissionType=ALLOW)"
+        ) && !left.contains("alice"),
         "{left}"
     );
 }
 
 #[tokio::test]
 async fn profile_restrictions_apply_to_every_mutating_command() {
-    let (broker, home) = (Broker::start_with(&AUTHORIZER), tempfile::tempdir().expect("a directory"));
+    let (broker, home) = (
+        Broker::start_with(&AUTHORIZER),
+        tempfile::tempdir().expect("a directory"),
+    );
     broker.connect().create_topic("t", 1);
     run_stdout(&broker, "groups reset g -t t --to-latest --execute").await;
-    let at_home = |line: &str| ottla(&broker, line).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
-    run_ok(at_home(&format!("profile create prod --bootstrap-server {} --read-only", broker.address))).await;
+    let at_home = |line: &str| {
+        ottla(&broker, line).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy())
+    };
+    run_ok(at_home(&format!(
+        "profile create prod --bootstrap-server {} --read-only",
+        broker.address
+    )))
+    .await;
     for line in [
         "topics alter t -p 2",
         "topics delete t",
@@ -312,7 +546,10 @@ async fn a_key_may_have_the_name_of_a_deserializer() {
     let broker = Broker::start();
     run_stdout(&broker, "topics create t").await;
     for key in ["long", "short"] {
-        run_ok(ottla(&broker, &format!("produce t -k {key}")).input(format!("{key} one\n").as_bytes())).await;
+        run_ok(
+            ottla(&broker, &format!("produce t -k {key}")).input(format!("{key} one\n").as_bytes()),
+        )
+        .await;
     }
     assert_eq!(run_stdout(&broker, "consume t -k long").await, "long one\n");
 }
@@ -320,28 +557,70 @@ async fn a_key_may_have_the_name_of_a_deserializer() {
 #[tokio::test]
 async fn destructive_commands_prompt_only_on_a_terminal() {
     let broker = Broker::start_with(&["--ephemeral"]);
-    let typed = async |words: &str, keys: &str| on_terminal(ottla(&broker, words).command, 200, keys).await;
+    let typed =
+        async |words: &str, keys: &str| on_terminal(ottla(&broker, words).command, 200, keys).await;
     run_stdout(&broker, "topics create orders _schemas connect-configs").await;
-    run_stdout(&broker, "topics create users -c cleanup.policy=compact -c retention.ms=-1").await;
-    let state = async || [run_stdout(&broker, "topics describe").await, run_stdout(&broker, "configs get broker").await];
+    run_stdout(
+        &broker,
+        "topics create users -c cleanup.policy=compact -c retention.ms=-1",
+    )
+    .await;
+    let state = async || {
+        [
+            run_stdout(&broker, "topics describe").await,
+            run_stdout(&broker, "configs get broker").await,
+        ]
+    };
     let before = state().await;
     for (words, warning) in [
-        ("configs set topic orders retention.ms=7", "7 is in milliseconds, and 7d would be in days"),
-        ("configs set topic orders retention.bytes=1m", "retention.bytes the brokers may delete"),
-        ("configs set topic users cleanup.policy=delete", "has cleanup.policy=compact"),
-        ("configs set topic users --append-config cleanup.policy=delete", "may delete"),
+        (
+            "configs set topic orders retention.ms=7",
+            "7 is in milliseconds, and 7d would be in days",
+        ),
+        (
+            "configs set topic orders retention.bytes=1m",
+            "retention.bytes the brokers may delete",
+        ),
+        (
+            "configs set topic users cleanup.policy=delete",
+            "has cleanup.policy=compact",
+        ),
+        (
+            "configs set topic users --append-config cleanup.policy=delete",
+            "may delete",
+        ),
         ("configs unset topic users retention.ms", "may delete"),
-        ("configs set broker 1 log.retention.ms=1h", "Change broker 1?"),
-        ("configs set broker-defaults log.cleanup.policy=compact", "Change all brokers?"),
-        ("configs set topic _schemas segment.ms=1d", "schema registry keeps"),
-        ("topics alter orders users -c retention.ms=1h", "Change topic 'orders' and topic 'users'?"),
-        ("topics alter users --delete-config cleanup.policy", "may delete"),
+        (
+            "configs set broker 1 log.retention.ms=1h",
+            "Change broker 1?",
+        ),
+        (
+            "configs set broker-defaults log.cleanup.policy=compact",
+            "Change all brokers?",
+        ),
+        (
+            "configs set topic _schemas segment.ms=1d",
+            "schema registry keeps",
+        ),
+        (
+            "topics alter orders users -c retention.ms=1h",
+            "Change topic 'orders' and topic 'users'?",
+        ),
+        (
+            "topics alter users --delete-config cleanup.policy",
+            "may delete",
+        ),
         ("topics alter connect-configs -p 2", "Kafka Connect keeps"),
         ("topics delete _schemas", "can no longer be decoded"),
         ("topics delete connect-configs", "connectors vanish"),
     ] {
         let shown = typed(words, "n\n").await;
-        assert!(shown.contains(warning) && shown.contains("[y/N]") && shown.contains("Nothing was changed"), "{words}: {shown}");
+        assert!(
+            shown.contains(warning)
+                && shown.contains("[y/N]")
+                && shown.contains("Nothing was changed"),
+            "{words}: {shown}"
+        );
     }
     assert_eq!(state().await, before);
     for words in [
@@ -352,9 +631,21 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
         "topics --alter --topic orders --config retention.ms=2d",
     ] {
         let shown = typed(words, "").await;
-        assert!(!shown.contains("[y/N]") && !shown.contains("may delete") && shown.contains("orders"), "{words}: {shown}");
+        assert!(
+            !shown.contains("[y/N]") && !shown.contains("may delete") && shown.contains("orders"),
+            "{words}: {shown}"
+        );
     }
-    assert!(typed("configs set topic orders retention.ms=1d", "y\n").await.contains("Completed updating"));
-    let output = ottla(&broker, "configs set topic orders retention.ms=7").output().await;
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    assert!(
+        typed("configs set topic orders retention.ms=1d", "y\n")
+            .await
+            .contains("Completed updating")
+    );
+    let output = ottla(&broker, "configs set topic orders retention.ms=7")
+        .output()
+        .await;
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
 }

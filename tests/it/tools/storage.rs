@@ -31,40 +31,67 @@ async fn output_and_errors_match_apache_kafka() {
     for line in recording.split_inclusive('\n') {
         match line.strip_prefix("$ kafka-storage ") {
             Some(arguments) => calls.push((arguments.trim_end(), String::new())),
-            None => calls.last_mut().expect("a call comes first").1.push_str(line),
+            None => calls
+                .last_mut()
+                .expect("a call comes first")
+                .1
+                .push_str(line),
         }
     }
     assert!(calls.len() > 70, "{} calls", calls.len());
     let work = fixture_dir();
     for (arguments, expected) in calls {
-        let output = call(&format!("kafka-storage {arguments}")).variable("KAFKA_CLI_COMPAT", "4.3").within(work.path()).output().await;
+        let output = call(&format!("kafka-storage {arguments}"))
+            .variable("KAFKA_CLI_COMPAT", "4.3")
+            .within(work.path())
+            .output()
+            .await;
         let mut printed = String::from_utf8(output.stdout).expect("UTF-8");
         let said = String::from_utf8(output.stderr).expect("UTF-8");
         if let Some(first) = said.lines().next() {
             // Our usage and file errors are worded differently from Kafka's.
-            let own_words = ["usage", "none.properties"].into_iter().find(|theirs| expected.contains(&format!("! {theirs}\n")));
+            let own_words = ["usage", "none.properties"]
+                .into_iter()
+                .find(|theirs| expected.contains(&format!("! {theirs}\n")));
             printed.push_str(&format!("! {}\n", own_words.unwrap_or(first)));
         }
         if let Some(code) = output.status.code().filter(|code| *code != 0) {
             printed.push_str(&format!("exit code {code}\n"));
         }
-        assert_eq!(without_ids(&printed), without_ids(&expected), "kafka-storage {arguments}");
+        assert_eq!(
+            without_ids(&printed),
+            without_ids(&expected),
+            "kafka-storage {arguments}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_formatted_directory_holds_what_apaches_holds() {
     let work = fixture_dir();
-    let format = "kafka-storage format -s -t sB2uZnh5TGWkQnRvM7cFWA -c many.properties --output json";
+    let format =
+        "kafka-storage format -s -t sB2uZnh5TGWkQnRvM7cFWA -c many.properties --output json";
     let formatted = call(format).within(work.path()).transcript().await;
-    assert!(formatted.contains("\"metadataVersion\":\"4.3-IV0\""), "{formatted}");
+    assert!(
+        formatted.contains("\"metadataVersion\":\"4.3-IV0\""),
+        "{formatted}"
+    );
     let mut files: Vec<String> = Vec::new();
     for directory in ["m1", "m2", "m3", "m9"] {
         let mut pending = vec![work.path().join(directory)];
         while let Some(path) = pending.pop() {
             match path.is_dir() {
-                true => pending.extend(fs::read_dir(&path).expect("readable").map(|entry| entry.expect("readable").path())),
-                false => files.push(path.strip_prefix(work.path()).expect("below").display().to_string()),
+                true => pending.extend(
+                    fs::read_dir(&path)
+                        .expect("readable")
+                        .map(|entry| entry.expect("readable").path()),
+                ),
+                false => files.push(
+                    path.strip_prefix(work.path())
+                        .expect("below")
+                        .display()
+                        .to_string(),
+                ),
             }
         }
     }
@@ -83,9 +110,13 @@ async fn a_formatted_directory_holds_what_apaches_holds() {
             "m9/meta.properties",
         ]
     );
-    let dump = "kafka-dump-log --skip-record-metadata --cluster-metadata-decoder --files m9/bootstrap.checkpoint";
+    let dump = "kafka-dump-log --skip-record-metadata --cluster-metadata-decoder --files \
+                m9/bootstrap.checkpoint";
     let dumped = call(dump).within(work.path()).transcript().await;
-    let payloads: Vec<&str> = dumped.lines().filter_map(|line| line.strip_prefix("| payload: ")).collect();
+    let payloads: Vec<&str> = dumped
+        .lines()
+        .filter_map(|line| line.strip_prefix("| payload: "))
+        .collect();
     assert_eq!(payloads.len(), 6, "{dumped}");
     assert_eq!(
         payloads[0],
@@ -93,7 +124,10 @@ async fn a_formatted_directory_holds_what_apaches_holds() {
     );
     let voters = "kafka-dump-log --deep-iteration --files m9/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     let voters = call(voters).within(work.path()).transcript().await;
-    assert!(voters.contains("KRaftVoters {\"version\":0,\"voters\":[{\"voterId\":1,"), "{voters}");
+    assert!(
+        voters.contains("KRaftVoters {\"version\":0,\"voters\":[{\"voterId\":1,"),
+        "{voters}"
+    );
 }
 
 #[tokio::test]
@@ -104,11 +138,19 @@ async fn a_broker_starts_on_what_was_formatted() {
     fs::write(work.path().join("server.properties"), properties).expect("written");
     let format = "kafka-storage format -s -t sB2uZnh5TGWkQnRvM7cFWA -c server.properties -r 4.1";
     let formatted = call(format).within(work.path()).transcript().await;
-    assert!(formatted.ends_with("Formatting dynamic metadata voter directory data with metadata.version 4.1-IV1.\n"), "{formatted}");
+    assert!(
+        formatted.ends_with(
+            "Formatting dynamic metadata voter directory data with metadata.version 4.1-IV1.\n"
+        ),
+        "{formatted}"
+    );
     let data = work.path().join("data");
     let broker = test_support::broker::Broker::start_in(&data);
     drop(broker);
-    let info = call("kafka-storage info -c server.properties").within(work.path()).transcript().await;
+    let info = call("kafka-storage info -c server.properties")
+        .within(work.path())
+        .transcript()
+        .await;
     assert!(info.contains("cluster.id=sB2uZnh5TGWkQnRvM7cFWA"), "{info}");
 }
 
@@ -123,9 +165,18 @@ async fn a_node_with_static_voters_serves_after_its_format() {
         work.path().join("data").display()
     );
     fs::write(&file, properties).expect("written");
-    call("kafka-storage format -t sB2uZnh5TGWkQnRvM7cFWA -c server.properties").within(work.path()).transcript().await;
-    let broker = test_support::broker::Broker::start_with(&["--config", &file.display().to_string()]);
-    let created = call(&format!("kafka-topics --create --topic a --bootstrap-server {}", broker.address)).transcript().await;
+    call("kafka-storage format -t sB2uZnh5TGWkQnRvM7cFWA -c server.properties")
+        .within(work.path())
+        .transcript()
+        .await;
+    let broker =
+        test_support::broker::Broker::start_with(&["--config", &file.display().to_string()]);
+    let created = call(&format!(
+        "kafka-topics --create --topic a --bootstrap-server {}",
+        broker.address
+    ))
+    .transcript()
+    .await;
     assert!(created.contains("Created topic a."), "{created}");
 }
 
@@ -137,11 +188,20 @@ async fn a_misspelt_subcommand_gets_a_suggestion() {
          ! Try 'ottla storage --help' for the options.\nexit code 2\n"
     );
     assert_eq!(
-        call("kafka-storage info --standalone -c x").transcript().await,
+        call("kafka-storage info --standalone -c x")
+            .transcript()
+            .await,
         "$ kafka-storage info --standalone -c x\n! kafka-storage: info does not take --standalone\n\
          ! Try 'kafka-storage --help' for the options.\nexit code 1\n"
     );
-    let both = format!("{}{}", call("kafka-storage random-uuid").transcript().await, call("kafka-storage random-uuid").transcript().await);
+    let both = format!(
+        "{}{}",
+        call("kafka-storage random-uuid").transcript().await,
+        call("kafka-storage random-uuid").transcript().await
+    );
     let ids: Vec<&str> = both.lines().filter(|line| !line.starts_with('$')).collect();
-    assert!(ids.len() == 2 && ids[0] != ids[1] && ids.iter().all(|id| id.len() == 22), "{both}");
+    assert!(
+        ids.len() == 2 && ids[0] != ids[1] && ids.iter().all(|id| id.len() == 22),
+        "{both}"
+    );
 }

@@ -18,7 +18,12 @@ async fn an_application_is_described_reset_and_deleted() {
     let mut connection = streams::connect(&broker);
     connection.create_topic("in", 2);
     let epoch = streams::join(&mut connection).member_epoch;
-    assert_eq!(connection.produce("in", 1, batch(&["x"; 10]), -1).error_code, 0);
+    assert_eq!(
+        connection
+            .produce("in", 1, batch(&["x"; 10]), -1)
+            .error_code,
+        0
+    );
     assert_eq!(streams::commit(&mut connection, epoch), 0);
     let running = session(
         &broker,
@@ -28,7 +33,8 @@ async fn an_application_is_described_reset_and_deleted() {
             "kafka-streams-groups --describe --group app --output table",
             "kafka-streams-groups --describe --group app --members --output table",
             "kafka-streams-groups --delete --group app",
-            "kafka-streams-groups --reset-offsets --group app --all-input-topics --to-earliest --execute",
+            "kafka-streams-groups --reset-offsets --group app --all-input-topics --to-earliest \
+             --execute",
         ],
     )
     .await;
@@ -64,8 +70,10 @@ async fn an_application_is_described_reset_and_deleted() {
         &broker,
         &[
             "kafka-streams-groups --describe --group app",
-            "kafka-streams-groups --reset-offsets --group app --all-input-topics --to-earliest --dry-run",
-            "kafka-streams-groups --reset-offsets --group app --input-topic in:1 --shift-by -2 --execute",
+            "kafka-streams-groups --reset-offsets --group app --all-input-topics --to-earliest \
+             --dry-run",
+            "kafka-streams-groups --reset-offsets --group app --input-topic in:1 --shift-by -2 \
+             --execute",
             "kafka-streams-groups --describe --group app --output json",
             "kafka-streams-groups --delete-offsets --group app --input-topic in:1",
             "kafka-streams-groups --delete --group app --delete-all-internal-topics --dry-run",
@@ -113,12 +121,20 @@ async fn an_application_is_described_reset_and_deleted() {
 async fn a_group_that_does_not_exist_is_an_error() {
     let broker = Broker::start();
     assert_eq!(
-        session(&broker, &["kafka-streams-groups --describe --group none", "kafka-streams-groups --list --state asleep"]).await,
+        session(
+            &broker,
+            &[
+                "kafka-streams-groups --describe --group none",
+                "kafka-streams-groups --list --state asleep"
+            ]
+        )
+        .await,
         "$ kafka-streams-groups --describe --group none\n\
          ! kafka-streams-groups: group 'none' does not exist\n\
          exit code 1\n\
          $ kafka-streams-groups --list --state asleep\n\
-         ! kafka-streams-groups: Invalid state list 'asleep'. Valid states are: Stable, Dead, Empty, Assigning, Reconciling, NotReady\n\
+         ! kafka-streams-groups: Invalid state list 'asleep'. Valid states are: Stable, Dead, \
+         Empty, Assigning, Reconciling, NotReady\n\
          ! Try 'kafka-streams-groups --help' for the options.\n\
          exit code 1\n"
     );
@@ -139,11 +155,23 @@ fn description() -> StreamsGroupTopologyDescriptionUpdateRequest {
         topology_epoch: 1,
         ..Default::default()
     };
-    let nodes = vec![node("read", 1, &["write", "count"]), node("count", 2, &["write"]), node("write", 3, &[])];
+    let nodes = vec![
+        node("read", 1, &["write", "count"]),
+        node("count", 2, &["write"]),
+        node("write", 3, &[]),
+    ];
     let topology = &mut update.topology_description;
-    topology.subtopologies.push(TopologyDescriptionSubtopology { subtopology_id: "0".to_owned(), nodes, ..Default::default() });
+    topology.subtopologies.push(TopologyDescriptionSubtopology {
+        subtopology_id: "0".to_owned(),
+        nodes,
+        ..Default::default()
+    });
     let (source, processor) = (node("all", 1, &["keep"]), node("keep", 2, &[]));
-    topology.global_stores.push(TopologyDescriptionGlobalStore { source, processor, ..Default::default() });
+    topology.global_stores.push(TopologyDescriptionGlobalStore {
+        source,
+        processor,
+        ..Default::default()
+    });
     update
 }
 
@@ -152,17 +180,29 @@ async fn a_topology_is_shown_once_a_member_has_sent_it() {
     let (_keep, dir) = data_dir();
     let plugin = "group.streams.topology.description.plugin.class=org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin";
     let prompt = "group.streams.initial.rebalance.delay.ms=0";
-    let broker = Broker::start_with(&["--data", &dir.display().to_string(), "--override", plugin, "--override", prompt]);
+    let broker = Broker::start_with(&[
+        "--data",
+        &dir.display().to_string(),
+        "--override",
+        plugin,
+        "--override",
+        prompt,
+    ]);
     let mut connection = streams::connect(&broker);
     connection.create_topic("in", 2);
     let epoch = streams::join(&mut connection).member_epoch;
     let command = ["kafka-streams-groups --describe --group app --topology"];
     let missing = session(&broker, &command).await;
     assert!(
-        missing.contains("No topology description is stored for streams group 'app'.") && missing.ends_with("exit code 1\n"),
+        missing.contains("No topology description is stored for streams group 'app'.")
+            && missing.ends_with("exit code 1\n"),
         "{missing}"
     );
-    assert!(connection.call(&streams::heartbeat_request(epoch), 1).topology_description_required);
+    assert!(
+        connection
+            .call(&streams::heartbeat_request(epoch), 1)
+            .topology_description_required
+    );
     assert_eq!(connection.call(&description(), 0).error_code, 0);
     let expected = "$ kafka-streams-groups --describe --group app --topology
 Topologies:
@@ -185,7 +225,11 @@ Topologies:
 
 ";
     assert_eq!(session(&broker, &command).await, expected);
-    let json = session(&broker, &["kafka-streams-groups --describe --group app --topology --output json"]).await;
+    let json = session(
+        &broker,
+        &["kafka-streams-groups --describe --group app --topology --output json"],
+    )
+    .await;
     assert!(
         json.contains(r#"{"name":"write","type":"sink","topics":[],"stores":[],"successors":[],"predecessors":["count","read"]}"#),
         "{json}"
@@ -201,7 +245,10 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
     let epoch = streams::join(&mut connection).member_epoch;
     for (config, outcome) in [
         ("assignor.name=fair", "Registered assignors are: [sticky]"),
-        ("task.offset.interval.ms=1", "greater than or equal to 15000"),
+        (
+            "task.offset.interval.ms=1",
+            "greater than or equal to 15000",
+        ),
         ("num.warmup.replicas=21", "less than or equal to 20"),
         ("rack.aware.assignment.tags=[a,a]", "duplicate tag keys"),
         ("assignor.name=sticky", "Completed"),
@@ -209,16 +256,44 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
         ("acceptable.recovery.lag=5000000000", "Completed"),
         ("rack.aware.assignment.tags=zone", "Completed"),
     ] {
-        let shown = session(&broker, &[&format!("kafka-configs --alter --group app --add-config streams.{config}")]).await;
+        let shown = session(
+            &broker,
+            &[&format!(
+                "kafka-configs --alter --group app --add-config streams.{config}"
+            )],
+        )
+        .await;
         assert!(shown.contains(outcome), "{shown}");
     }
     for flag in ["", " --assignor"] {
-        let shown = session(&broker, &[&format!("kafka-streams-groups --describe --group app --state{flag}")]).await;
+        let shown = session(
+            &broker,
+            &[&format!(
+                "kafka-streams-groups --describe --group app --state{flag}"
+            )],
+        )
+        .await;
         assert_eq!(shown.contains("sticky"), !flag.is_empty(), "{shown}");
     }
     let response = connection.call(&streams::heartbeat_request(epoch), 1);
-    assert_eq!((response.task_offset_interval_ms, response.acceptable_recovery_lag_v1), (20_000, 5_000_000_000));
-    assert!(response.status.iter().flatten().any(|status| status.status_code == 6), "{response:?}");
+    assert_eq!(
+        (
+            response.task_offset_interval_ms,
+            response.acceptable_recovery_lag_v1
+        ),
+        (20_000, 5_000_000_000)
+    );
+    assert!(
+        response
+            .status
+            .iter()
+            .flatten()
+            .any(|status| status.status_code == 6),
+        "{response:?}"
+    );
     assert!(!response.topology_description_required);
-    assert_eq!(connection.call(&description(), 0).error_code, ottla::protocol::error_code::ErrorCode::UnsupportedVersion.code());
+    assert_eq!(
+        connection.call(&description(), 0).error_code,
+        ottla::protocol::error_code::ErrorCode::UnsupportedVersion.code()
+    );
 }

@@ -28,7 +28,8 @@ async fn the_tutorial_works_as_typed() {
          $ kafka-topics --list\n\
          test\n\
          $ kafka-topics --describe --topic=test\n\
-         Topic: test\tTopicId: ID\tPartitionCount: 3\tReplicationFactor: 1\tConfigs: min.insync.replicas=1\n\
+         Topic: test\tTopicId: ID\tPartitionCount: 3\tReplicationFactor: 1\tConfigs: \
+         min.insync.replicas=1\n\
          \tTopic: test\tPartition: 0\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n\
          \tTopic: test\tPartition: 1\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n\
          \tTopic: test\tPartition: 2\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n\
@@ -135,13 +136,22 @@ async fn shell_completion_fetches_and_caches_topic_names() {
         let transcript = call.transcript().await;
         transcript.split_once('\n').expect("a line").1.to_owned()
     };
-    let line = format!("kafka-topics --bootstrap-server={} --describe --topic ", broker.address);
+    let line = format!(
+        "kafka-topics --bootstrap-server={} --describe --topic ",
+        broker.address
+    );
     assert_eq!(names(line.clone()).await, "one\ntwo\n");
     drop(broker);
     // The cluster is down now, so the names come from the cache.
     assert_eq!(names(line).await, "one\ntwo\n");
-    assert_eq!(names("kafka-topics --bootstrap-server 127.0.0.1:1 --topic ".to_owned()).await, "");
-    assert_eq!(names("kafka-topics --topic ".to_owned()).await, "exit code 1\n");
+    assert_eq!(
+        names("kafka-topics --bootstrap-server 127.0.0.1:1 --topic ".to_owned()).await,
+        ""
+    );
+    assert_eq!(
+        names("kafka-topics --topic ".to_owned()).await,
+        "exit code 1\n"
+    );
 }
 
 #[tokio::test]
@@ -152,9 +162,12 @@ async fn configs_are_altered_and_taken_back() {
             &broker,
             &[
                 "kafka-topics --create --topic t --config retention.ms=1000",
-                "kafka-topics --alter --topic t --config retention.ms=2000 --config segment.ms=3000 --dry-run",
-                "kafka-topics --alter --topic t --config retention.ms=2000 --config segment.ms=3000",
-                "kafka-topics --alter --topic t --delete-config retention.ms --partitions 2 --output json",
+                "kafka-topics --alter --topic t --config retention.ms=2000 --config \
+                 segment.ms=3000 --dry-run",
+                "kafka-topics --alter --topic t --config retention.ms=2000 --config \
+                 segment.ms=3000",
+                "kafka-topics --alter --topic t --delete-config retention.ms --partitions 2 \
+                 --output json",
                 "kafka-topics --list --topic (?!__).*",
                 "kafka-topics --describe --topic t --topics-with-overrides",
                 "kafka-topics --alter --topic t --delete-config retention.ms",
@@ -168,19 +181,23 @@ async fn configs_are_altered_and_taken_back() {
         .await,
         "$ kafka-topics --create --topic t --config retention.ms=1000\n\
          Created topic t.\n\
-         $ kafka-topics --alter --topic t --config retention.ms=2000 --config segment.ms=3000 --dry-run\n\
+         $ kafka-topics --alter --topic t --config retention.ms=2000 --config segment.ms=3000 \
+         --dry-run\n\
          Topic t: retention.ms can be 2000, segment.ms can be 3000.\n\
          $ kafka-topics --alter --topic t --config retention.ms=2000 --config segment.ms=3000\n\
          Topic t: retention.ms is now 2000, segment.ms is now 3000.\n\
-         $ kafka-topics --alter --topic t --delete-config retention.ms --partitions 2 --output json\n\
+         $ kafka-topics --alter --topic t --delete-config retention.ms --partitions 2 --output \
+         json\n\
          [{\"topic\":\"t\",\"change\":\"altered\",\"dryRun\":false,\"configs\":{\"retention.ms\":null}},\
          {\"topic\":\"t\",\"change\":\"altered\",\"dryRun\":false,\"partitions\":2}]\n\
          $ kafka-topics --list --topic (?!__).*\n\
          t\n\
          $ kafka-topics --describe --topic t --topics-with-overrides\n\
-         Topic: t\tTopicId: ID\tPartitionCount: 2\tReplicationFactor: 1\tConfigs: min.insync.replicas=1,segment.ms=3000\n\
+         Topic: t\tTopicId: ID\tPartitionCount: 2\tReplicationFactor: 1\tConfigs: \
+         min.insync.replicas=1,segment.ms=3000\n\
          $ kafka-topics --alter --topic t --delete-config retention.ms\n\
-         ! kafka-topics: topic 't' does not override retention.ms; describe the topic to see its overrides\n\
+         ! kafka-topics: topic 't' does not override retention.ms; describe the topic to see its \
+         overrides\n\
          exit code 1\n\
          $ kafka-topics --alter --topic t --config retention.sm=1\n\
          ! kafka-topics: Unknown topic config name: retention.sm; did you mean 'retention.ms'?\n\
@@ -191,11 +208,13 @@ async fn configs_are_altered_and_taken_back() {
          $ kafka-topics --alter --topic t --config retention.ms=7d\n\
          Topic t: retention.ms is now 604800000.\n\
          $ kafka-topics --create --topic u --replication-factor 3\n\
-         ! kafka-topics: Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because \
-         only 1 broker(s) are registered or some brokers have all their log directories cordoned; there is 1 broker: use --replication-factor 1\n\
+         ! kafka-topics: Unable to replicate the partition 3 time(s): The target replication \
+         factor of 3 cannot be reached because only 1 broker(s) are registered or some brokers \
+         have all their log directories cordoned; there is 1 broker: use --replication-factor 1\n\
          exit code 1\n\
          $ kafka-topics --alter --topic t\n\
-         ! kafka-topics: --alter needs something to change: --partitions N, --config NAME=VALUE or --delete-config NAME\n\
+         ! kafka-topics: --alter needs something to change: --partitions N, --config NAME=VALUE or \
+         --delete-config NAME\n\
          ! Try 'kafka-topics --help' for the options.\n\
          exit code 1\n"
     );
@@ -207,16 +226,36 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
-    run_ok(call_at(&broker, "ottla topics create t -c retention.ms=36h -c segment.bytes=64m")).await;
+    run_ok(call_at(
+        &broker,
+        "ottla topics create t -c retention.ms=36h -c segment.bytes=64m",
+    ))
+    .await;
     produce(&broker, "t", "1\n2\n3\n").await;
     run_ok(call_at(&broker, "ottla consume t -g billing -n 1")).await;
     let shows = async |patterns: &[&str]| {
-        let shown = on_terminal(call_at(&broker, "ottla topics describe --color never").command, 80, "").await;
+        let shown = on_terminal(
+            call_at(&broker, "ottla topics describe --color never").command,
+            80,
+            "",
+        )
+        .await;
         for pattern in patterns {
-            assert!(regex::Regex::new(pattern).expect("a pattern").is_match(&shown), "{pattern}: {shown}");
+            assert!(
+                regex::Regex::new(pattern)
+                    .expect("a pattern")
+                    .is_match(&shown),
+                "{pattern}: {shown}"
+            );
         }
     };
-    shows(&[r"=129600000 \(1d 12h\)", r"\(64 MiB\)", r" 0 +3 +\d+ B +\w+ ago +ok", r"up to 3 records, \d+ B, last write"]).await;
+    shows(&[
+        r"=129600000 \(1d 12h\)",
+        r"\(64 MiB\)",
+        r" 0 +3 +\d+ B +\w+ ago +ok",
+        r"up to 3 records, \d+ B, last write",
+    ])
+    .await;
     shows(&[r"Consumer groups:\n  billing: .*lag 2"]).await;
     // Once the cluster has an ACL, all other users are denied DescribeLogDirs.
     run_ok(call_at(&broker, "ottla acls allow admin all cluster")).await;
@@ -229,16 +268,33 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
 async fn describe_shows_no_total_while_a_partition_is_offline() {
     let mut cluster = Cluster::start();
     let broker = cluster.take(1);
-    run_ok(call_at(&broker, "ottla topics create t --replica-assignment 1,3")).await;
+    run_ok(call_at(
+        &broker,
+        "ottla topics create t --replica-assignment 1,3",
+    ))
+    .await;
     cluster.take(3).terminate();
-    let shown = on_terminal(call_at(&broker, "ottla topics describe t --color never").command, 200, "").await;
-    assert!(regex::Regex::new(r" 0 +0 +0 B .*\n.* - +- +- +- .*\nTotal: unknown\n").expect("a pattern").is_match(&shown), "{shown}");
+    let shown = on_terminal(
+        call_at(&broker, "ottla topics describe t --color never").command,
+        200,
+        "",
+    )
+    .await;
+    assert!(
+        regex::Regex::new(r" 0 +0 +0 B .*\n.* - +- +- +- .*\nTotal: unknown\n")
+            .expect("a pattern")
+            .is_match(&shown),
+        "{shown}"
+    );
 }
 
 #[tokio::test]
 async fn purge_deletes_records_only_after_a_confirmation() {
     let (broker, home) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    let ottla = |words: &str| call_at(&broker, &format!("ottla {words}")).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
+    let ottla = |words: &str| {
+        call_at(&broker, &format!("ottla {words}"))
+            .variable("XDG_CONFIG_HOME", &home.path().to_string_lossy())
+    };
     run_ok(ottla("topics create t")).await;
     run_ok(ottla("topics create table -c cleanup.policy=compact")).await;
     produce(&broker, "t", "1\n2\n").await;
@@ -246,10 +302,18 @@ async fn purge_deletes_records_only_after_a_confirmation() {
     assert_fails(ottla("topics purge t table --yes"), "'table' is compacted").await;
     run_ok(ottla("topics purge t --dry-run --yes")).await;
     for (answer, left) in [("n\n", "1\n2\n"), ("y\n", "")] {
-        assert!(on_terminal(ottla("topics purge t").command, 80, answer).await.contains("Delete 2 records at"));
+        assert!(
+            on_terminal(ottla("topics purge t").command, 80, answer)
+                .await
+                .contains("Delete 2 records at")
+        );
         assert_eq!(run_ok(ottla("consume t")).await, left);
     }
     run_ok(ottla("profile create prod --read-only")).await;
     assert_fails(ottla("topics purge t --yes --profile prod"), "is read-only").await;
-    assert_fails(ottla("topics apply - --execute --profile prod").input(b"topics: [{name: new}]"), "is read-only").await;
+    assert_fails(
+        ottla("topics apply - --execute --profile prod").input(b"topics: [{name: new}]"),
+        "is read-only",
+    )
+    .await;
 }

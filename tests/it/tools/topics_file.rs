@@ -12,11 +12,13 @@ use super::{assert_fails, run_ok};
 use crate::broker::metrics;
 
 fn topics(broker: &Broker, words: &str) -> Call {
-    call(&format!("ottla topics {words}")).variable("KAFKA_BOOTSTRAP_SERVERS", &broker.address.to_string())
+    call(&format!("ottla topics {words}"))
+        .variable("KAFKA_BOOTSTRAP_SERVERS", &broker.address.to_string())
 }
 
 fn apply(broker: &Broker, flags: &str, entries: &str) -> Call {
-    topics(broker, format!("apply - {flags}").trim_end()).input(format!("topics:\n{entries}").as_bytes())
+    topics(broker, format!("apply - {flags}").trim_end())
+        .input(format!("topics:\n{entries}").as_bytes())
 }
 
 fn write(dir: &Path, entries: &str) -> String {
@@ -28,37 +30,98 @@ fn write(dir: &Path, entries: &str) -> String {
 #[tokio::test]
 async fn apply_previews_checks_and_executes() {
     let broker = Broker::start();
-    run_ok(topics(&broker, "create old kept unlisted -c segment.ms=1h -c leader.replication.throttled.replicas=*")).await;
-    let file = "- {name: new, partitions: 2}\n- {name: old, partitions: 3, configs: {retention.ms: 30d}}\n- name: kept";
+    run_ok(topics(
+        &broker,
+        "create old kept unlisted -c segment.ms=1h -c leader.replication.throttled.replicas=*",
+    ))
+    .await;
+    let file = "- {name: new, partitions: 2}\n- {name: old, partitions: 3, configs: {retention.ms: \
+                30d}}\n- name: kept";
     let diff = "+ new\n    partitions: 2\n~ old\n    partitions: 1 -> 3  # keys will map to different partitions\n    \
                 retention.ms: default (7d) -> 30d\n    segment.ms: 1h -> default (7d)\n1 to create, 1 to alter, 1 unchanged.\n";
     assert_eq!(run_ok(apply(&broker, "--yes", file)).await, diff);
-    assert!(apply(&broker, "--check", file).transcript().await.ends_with(&format!("{diff}exit code 1\n")));
-    assert_eq!(apply(&broker, "--check", "- {").output().await.status.code(), Some(3));
+    assert!(
+        apply(&broker, "--check", file)
+            .transcript()
+            .await
+            .ends_with(&format!("{diff}exit code 1\n"))
+    );
+    assert_eq!(
+        apply(&broker, "--check", "- {")
+            .output()
+            .await
+            .status
+            .code(),
+        Some(3)
+    );
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    assert_eq!(apply(&broker, "--check", file).command.stdout(writer).status().await.expect("it runs").code(), Some(1));
-    assert_eq!(run_ok(apply(&broker, "--execute", file)).await, format!("{diff}Created 1 topic and altered 1.\n"));
-    assert_eq!(run_ok(apply(&broker, "--check", file)).await, "0 to create, 0 to alter, 3 unchanged.\n");
-    assert_eq!(run_ok(topics(&broker, "list")).await, "kept\nnew\nold\nunlisted\n");
-    assert!(!run_ok(topics(&broker, "export")).await.contains("throttled"));
+    assert_eq!(
+        apply(&broker, "--check", file)
+            .command
+            .stdout(writer)
+            .status()
+            .await
+            .expect("it runs")
+            .code(),
+        Some(1)
+    );
+    assert_eq!(
+        run_ok(apply(&broker, "--execute", file)).await,
+        format!("{diff}Created 1 topic and altered 1.\n")
+    );
+    assert_eq!(
+        run_ok(apply(&broker, "--check", file)).await,
+        "0 to create, 0 to alter, 3 unchanged.\n"
+    );
+    assert_eq!(
+        run_ok(topics(&broker, "list")).await,
+        "kept\nnew\nold\nunlisted\n"
+    );
+    assert!(
+        !run_ok(topics(&broker, "export"))
+            .await
+            .contains("throttled")
+    );
 }
 
 #[tokio::test]
 async fn scalars_stay_text_and_an_export_applies_without_changes() {
     let broker = Broker::start();
     let names = ["010", "1e3", "2024", "_schemas", "no", "null"];
-    let file = names.map(|name| format!("- {{name: {name}, configs: {{segment.ms: 010, min.cleanable.dirty.ratio: 0.50}}}}\n")).concat();
+    let file = names
+        .map(|name| {
+            format!(
+                "- {{name: {name}, configs: {{segment.ms: 010, \
+                                         min.cleanable.dirty.ratio: 0.50}}}}\n"
+            )
+        })
+        .concat();
     run_ok(apply(&broker, "--execute", &file)).await;
     run_ok(apply(&broker, "--check", &file)).await;
-    assert_eq!(run_ok(topics(&broker, "list")).await, names.join("\n") + "\n");
-    let (yaml, json) = (run_ok(topics(&broker, "export")).await, run_ok(topics(&broker, "export --output json")).await);
+    assert_eq!(
+        run_ok(topics(&broker, "list")).await,
+        names.join("\n") + "\n"
+    );
+    let (yaml, json) = (
+        run_ok(topics(&broker, "export")).await,
+        run_ok(topics(&broker, "export --output json")).await,
+    );
     let configs = json!({"min.cleanable.dirty.ratio": "0.5", "segment.ms": "10"});
     let first = json!({"name": "010", "partitions": 1, "replicationFactor": 1, "configs": configs});
-    assert_eq!(serde_json::from_str::<Value>(&json).expect("JSON")["topics"][0], first);
-    let utf16 = format!("\u{feff}{}", yaml.replace('\n', " \r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(
+        serde_json::from_str::<Value>(&json).expect("JSON")["topics"][0],
+        first
+    );
+    let utf16 = format!("\u{feff}{}", yaml.replace('\n', " \r\n"))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     for file in [yaml.into_bytes(), json.into_bytes(), utf16] {
-        assert_eq!(run_ok(topics(&broker, "apply - --check").input(&file)).await, "0 to create, 0 to alter, 5 unchanged.\n");
+        assert_eq!(
+            run_ok(topics(&broker, "apply - --check").input(&file)).await,
+            "0 to create, 0 to alter, 5 unchanged.\n"
+        );
     }
 }
 
@@ -69,24 +132,65 @@ async fn an_error_names_its_line_and_nothing_is_changed() {
     for (rest, error) in [
         ("  partition: 3", "line 4: unknown field `partition`"),
         ("  name: u", "line 4: duplicate mapping key `name`"),
-        ("- name: t", "line 4: topic 't' is already defined on line 3"),
+        (
+            "- name: t",
+            "line 4: topic 't' is already defined on line 3",
+        ),
         ("- orders", "line 4: expected a key"),
         ("- name: a b", "line 4: invalid topic name 'a b'"),
         ("  partitions:", "line 4: partitions must be an integer"),
-        ("  configs:\n    cleanup.policy:", "line 5: cleanup.policy has no value"),
-        ("  configs:\n    preallocate: no", "line 5: topic 't': Invalid value no for"),
-        ("  configs:\n    segment.ms: 1e3", "line 5: topic 't': Invalid value 1e3 for"),
-        ("  configs:\n    retention.sm: 1", "line 5: topic 't': Unknown topic config name: retention.sm; did you mean 'retention.ms'?"),
-        ("  partitions: 1", "line 3: topic 't': cannot reduce partitions from 2 to 1; set 'partitions: 2'"),
-        ("  replicationFactor: 2", "line 3: topic 't': cannot change the replication factor from 1 to 2; set"),
-        ("- {name: u, replicationFactor: 2}", "line 4: topic 'u': Unable to replicate"),
+        (
+            "  configs:\n    cleanup.policy:",
+            "line 5: cleanup.policy has no value",
+        ),
+        (
+            "  configs:\n    preallocate: no",
+            "line 5: topic 't': Invalid value no for",
+        ),
+        (
+            "  configs:\n    segment.ms: 1e3",
+            "line 5: topic 't': Invalid value 1e3 for",
+        ),
+        (
+            "  configs:\n    retention.sm: 1",
+            "line 5: topic 't': Unknown topic config name: retention.sm; did you mean \
+             'retention.ms'?",
+        ),
+        (
+            "  partitions: 1",
+            "line 3: topic 't': cannot reduce partitions from 2 to 1; set 'partitions: 2'",
+        ),
+        (
+            "  replicationFactor: 2",
+            "line 3: topic 't': cannot change the replication factor from 1 to 2; set",
+        ),
+        (
+            "- {name: u, replicationFactor: 2}",
+            "line 4: topic 'u': Unable to replicate",
+        ),
     ] {
         for flags in ["", "--execute"] {
-            assert_fails(apply(&broker, flags, &format!("- name: valid\n- name: t\n{rest}\n")), error).await;
+            assert_fails(
+                apply(
+                    &broker,
+                    flags,
+                    &format!("- name: valid\n- name: t\n{rest}\n"),
+                ),
+                error,
+            )
+            .await;
         }
     }
-    assert_fails(topics(&broker, "apply - --execute").input(br#"{"topics": [{"name": null}]}"#), "null is not allowed").await;
-    assert_fails(topics(&broker, "apply - --execute").input(b"topics:\n- name: t\n  configs:\n"), "has no value").await;
+    assert_fails(
+        topics(&broker, "apply - --execute").input(br#"{"topics": [{"name": null}]}"#),
+        "null is not allowed",
+    )
+    .await;
+    assert_fails(
+        topics(&broker, "apply - --execute").input(b"topics:\n- name: t\n  configs:\n"),
+        "has no value",
+    )
+    .await;
     assert_eq!(run_ok(topics(&broker, "list")).await, "t\n");
 }
 
@@ -94,47 +198,104 @@ async fn an_error_names_its_line_and_nothing_is_changed() {
 async fn only_changes_that_drop_records_need_confirmation() {
     let dir = tempfile::tempdir().expect("a directory");
     let bucket = dir.path().join("bucket").display().to_string();
-    let broker = Broker::start_with(&["--ephemeral", "--remote", &bucket, "--override", "log.retention.hours=48"]);
+    let broker = Broker::start_with(&[
+        "--ephemeral",
+        "--remote",
+        &bucket,
+        "--override",
+        "log.retention.hours=48",
+    ]);
     let cases = [
         ("", "retention.ms: 1d", true),
         ("", "retention.bytes: 1g", true),
         ("retention.ms: 3d", "", true),
         ("retention.ms: 1d, retention.bytes: 1g", "", false),
-        ("remote.storage.enable: false", "cleanup.policy: compact", true),
+        (
+            "remote.storage.enable: false",
+            "cleanup.policy: compact",
+            true,
+        ),
         ("cleanup.policy: compact", "", true),
         ("cleanup.policy: delete", "", false),
-        ("cleanup.policy: compact", "cleanup.policy: compact, retention.ms: 1h", false),
-        ("", "remote.storage.enable: false, remote.log.delete.on.disable: true", true),
+        (
+            "cleanup.policy: compact",
+            "cleanup.policy: compact, retention.ms: 1h",
+            false,
+        ),
+        (
+            "",
+            "remote.storage.enable: false, remote.log.delete.on.disable: true",
+            true,
+        ),
     ];
     for (index, (before, after, drops_records)) in cases.into_iter().enumerate() {
-        let [before, after] = [before, after].map(|configs| format!("- {{name: t{index}, configs: {{{configs}}}}}"));
+        let [before, after] =
+            [before, after].map(|configs| format!("- {{name: t{index}, configs: {{{configs}}}}}"));
         run_ok(apply(&broker, "--execute", &before)).await;
         if drops_records {
             assert_fails(apply(&broker, "--execute", &after), "--yes").await;
         }
         run_ok(apply(&broker, "--check", &before)).await;
-        run_ok(apply(&broker, if drops_records { "--execute --yes" } else { "--execute" }, &after)).await;
+        run_ok(apply(
+            &broker,
+            if drops_records {
+                "--execute --yes"
+            } else {
+                "--execute"
+            },
+            &after,
+        ))
+        .await;
         run_ok(apply(&broker, "--check", &after)).await;
     }
-    let execute = format!("apply {} --execute", write(dir.path(), "- {name: t0, configs: {retention.ms: 1h}}"));
+    let execute = format!(
+        "apply {} --execute",
+        write(dir.path(), "- {name: t0, configs: {retention.ms: 1h}}")
+    );
     for (answer, is_applied) in [("n\n", false), ("y\n", true)] {
         let shown = on_terminal(topics(&broker, &execute).command, 80, answer).await;
-        assert!(shown.contains("may delete records") && shown.contains("altered 1.") == is_applied, "{shown}");
+        assert!(
+            shown.contains("may delete records") && shown.contains("altered 1.") == is_applied,
+            "{shown}"
+        );
     }
 }
 
 #[tokio::test]
 async fn requests_are_batched_within_the_controllers_limit() {
     let (broker, endpoint) = metrics::start_with(&["--override", "num.partitions=9"]);
-    let requests = |api: &str| metrics::value(&endpoint, &format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{api}\"}}"));
-    let file = |count: usize, rest: &str| (0..count).map(|index| format!("- {{name: t{index}, {rest}}}\n")).collect::<Vec<_>>().concat();
+    let requests = |api: &str| {
+        metrics::value(
+            &endpoint,
+            &format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{api}\"}}"),
+        )
+    };
+    let file = |count: usize, rest: &str| {
+        (0..count)
+            .map(|index| format!("- {{name: t{index}, {rest}}}\n"))
+            .collect::<Vec<_>>()
+            .concat()
+    };
     // One request with these 18,000 partitions would be rejected.
     run_ok(apply(&broker, "", &file(2000, ""))).await;
-    assert_eq!(["CreateTopics", "DescribeTopicPartitions"].map(requests), [9.0, 4.0]);
-    run_ok(apply(&broker, "--execute", &file(20, "partitions: 1"))).await;
-    run_ok(apply(&broker, "--execute", &file(20, "partitions: 2, configs: {segment.ms: 1h}"))).await;
     assert_eq!(
-        ["DescribeConfigs", "IncrementalAlterConfigs", "CreatePartitions"].map(requests),
+        ["CreateTopics", "DescribeTopicPartitions"].map(requests),
+        [9.0, 4.0]
+    );
+    run_ok(apply(&broker, "--execute", &file(20, "partitions: 1"))).await;
+    run_ok(apply(
+        &broker,
+        "--execute",
+        &file(20, "partitions: 2, configs: {segment.ms: 1h}"),
+    ))
+    .await;
+    assert_eq!(
+        [
+            "DescribeConfigs",
+            "IncrementalAlterConfigs",
+            "CreatePartitions"
+        ]
+        .map(requests),
         [2.0, 2.0, 2.0],
         "topics are described before and after the change"
     );
@@ -144,14 +305,28 @@ async fn requests_are_batched_within_the_controllers_limit() {
 async fn serve_validates_the_file_first_and_creates_only_missing_topics() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data").display().to_string();
-    for (entry, error) in [("configs: {retention.ms: soon}", "line 2: Invalid value soon"), ("replicationFactor: 3", "needs 3 brokers")] {
+    for (entry, error) in [
+        (
+            "configs: {retention.ms: soon}",
+            "line 2: Invalid value soon",
+        ),
+        ("replicationFactor: 3", "needs 3 brokers"),
+    ] {
         let file = write(dir.path(), &format!("- {{name: a, {entry}}}"));
         for nodes in ["", " --nodes 2"] {
-            assert_fails(call(&format!("ottla serve --listen 127.0.0.1:0 --data {data} --topics {file}{nodes}")), error).await;
+            assert_fails(
+                call(&format!(
+                    "ottla serve --listen 127.0.0.1:0 --data {data} --topics {file}{nodes}"
+                )),
+                error,
+            )
+            .await;
         }
     }
     assert!(!Path::new(&data).exists());
-    let start = |entries: &str| Broker::start_with(&["--data", &data, "--topics", &write(dir.path(), entries)]);
+    let start = |entries: &str| {
+        Broker::start_with(&["--data", &data, "--topics", &write(dir.path(), entries)])
+    };
     let first = "- {name: a, partitions: 2, configs: {retention.ms: 1d}}";
     start(first).terminate();
     let broker = start("- {name: a, partitions: 5, configs: {}}\n- name: b");

@@ -9,13 +9,17 @@ use super::{assert_fails, call_at, run_ok};
 /// Runs the copier, and returns the record count from its last output line.
 async fn copy(broker: &Broker, more: &str) -> Value {
     let line = format!(
-        "kafka-run-class org.apache.kafka.tools.TransactionalMessageCopier --broker-list {} --transactional-id c --consumer-group g \
-         --input-partition 0 --transaction-size 3 --enable-random-aborts {more}",
+        "kafka-run-class org.apache.kafka.tools.TransactionalMessageCopier --broker-list {} \
+         --transactional-id c --consumer-group g --input-partition 0 --transaction-size 3 \
+         --enable-random-aborts {more}",
         broker.address
     );
     let printed = run_ok(call(&line).variable("KAFKA_CLI_COMPAT", "4.3")).await;
     let last: Value = serde_json::from_str(printed.lines().last().expect("a line")).expect("JSON");
-    assert!(last["stage"] == "ShutdownComplete" && last["remaining"] == 0, "{last}");
+    assert!(
+        last["stage"] == "ShutdownComplete" && last["remaining"] == 0,
+        "{last}"
+    );
     last["totalProcessed"].clone()
 }
 
@@ -27,17 +31,33 @@ async fn each_record_is_copied_once_across_runs_and_aborts() {
     }
     let numbers: String = (0..40).map(|number| format!("{number}\n")).collect();
     run_ok(call_at(&broker, "kafka-console-producer|--topic|a").input(numbers.as_bytes())).await;
-    assert_eq!(copy(&broker, "--input-topic a --output-topic b --max-messages 10").await, 10);
+    assert_eq!(
+        copy(
+            &broker,
+            "--input-topic a --output-topic b --max-messages 10"
+        )
+        .await,
+        10
+    );
     assert_eq!(copy(&broker, "--input-topic a --output-topic b").await, 30);
     let read = |topic: &str| {
         call_at(
             &broker,
-            &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--isolation-level|read_committed|--max-messages|40"),
+            &format!(
+                "kafka-console-consumer|--topic|{topic}|--from-beginning|--isolation-level|read_committed|--max-messages|40"
+            ),
         )
     };
     assert_eq!(run_ok(read("b")).await, numbers);
     // This input has markers and aborted records.
-    assert_eq!(copy(&broker, "--input-topic b --output-topic c --group-mode --use-group-metadata").await, 40);
+    assert_eq!(
+        copy(
+            &broker,
+            "--input-topic b --output-topic c --group-mode --use-group-metadata"
+        )
+        .await,
+        40
+    );
     assert_eq!(run_ok(read("c")).await, numbers);
 }
 

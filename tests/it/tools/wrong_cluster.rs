@@ -17,11 +17,23 @@ use crate::client::proxy::Proxy;
 pub(super) fn start_advertising(address: SocketAddr) -> (Broker, SocketAddr) {
     let own = free_address();
     let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
-    (Broker::start_command(&mut command(&["--ephemeral", "--listen", &own.to_string(), "--override", &advertised])), own)
+    (
+        Broker::start_command(&mut command(&[
+            "--ephemeral",
+            "--listen",
+            &own.to_string(),
+            "--override",
+            &advertised,
+        ])),
+        own,
+    )
 }
 
 fn cluster_id(address: SocketAddr) -> String {
-    Connection::open(address).call(&MetadataRequest::default(), 12).cluster_id.expect("an id")
+    Connection::open(address)
+        .call(&MetadataRequest::default(), 12)
+        .cluster_id
+        .expect("an id")
 }
 
 pub(super) fn with_profiles(home: &Path, line: &str) -> Call {
@@ -50,18 +62,41 @@ async fn a_tool_stops_and_names_both_clusters() {
         "ottla consume orders",
     ] {
         let (program, arguments) = line.split_at(line.find(" --").unwrap_or(line.len()));
-        let output = call(&format!("{program} --bootstrap-server {address}{arguments}")).input(b"new\n").output().await;
-        let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        let is_the_error = |line: &str| ids.iter().all(|id| line.contains(id)) && line.contains("set advertised.listeners");
-        assert!(!output.status.success() && printed.lines().filter(|line| is_the_error(line)).count() == 1, "{line}: {printed}");
+        let output = call(&format!(
+            "{program} --bootstrap-server {address}{arguments}"
+        ))
+        .input(b"new\n")
+        .output()
+        .await;
+        let printed =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let is_the_error = |line: &str| {
+            ids.iter().all(|id| line.contains(id)) && line.contains("set advertised.listeners")
+        };
+        assert!(
+            !output.status.success()
+                && printed.lines().filter(|line| is_the_error(line)).count() == 1,
+            "{line}: {printed}"
+        );
         assert!(!printed.contains("kept"), "{line}: {printed}");
     }
-    let health = call(&format!("ottla health --bootstrap-server {address}")).output().await;
+    let health = call(&format!("ottla health --bootstrap-server {address}"))
+        .output()
+        .await;
     let printed = String::from_utf8_lossy(&[health.stdout, health.stderr].concat()).into_owned();
-    assert!(!health.status.success() && printed.contains(&format!("belongs to cluster {}", ids[1])), "{printed}");
+    assert!(
+        !health.status.success() && printed.contains(&format!("belongs to cluster {}", ids[1])),
+        "{printed}"
+    );
 
-    assert_eq!(run_ok(call_at(&other, "kafka-topics|--list")).await, "orders\n");
-    assert_eq!(other.connect().everything("orders"), [(0, "kept".to_owned())]);
+    assert_eq!(
+        run_ok(call_at(&other, "kafka-topics|--list")).await,
+        "orders\n"
+    );
+    assert_eq!(
+        other.connect().everything("orders"),
+        [(0, "kept".to_owned())]
+    );
 }
 
 #[tokio::test]
@@ -71,22 +106,44 @@ async fn a_read_only_profile_is_not_changed_through_another_profile() {
     let prod = Broker::start();
     prod.connect().create_topic("orders", 1);
     let (_dev, dev) = start_advertising(prod.address);
-    run_ok(run(&format!("ottla profile create prod --bootstrap-server {} --read-only", prod.address))).await;
-    run_ok(run(&format!("ottla profile create dev --bootstrap-server {dev}"))).await;
+    run_ok(run(&format!(
+        "ottla profile create prod --bootstrap-server {} --read-only",
+        prod.address
+    )))
+    .await;
+    run_ok(run(&format!(
+        "ottla profile create dev --bootstrap-server {dev}"
+    )))
+    .await;
     let unchecked = "--command-property metadata.cluster.check.enable=false";
-    run_ok(run(&format!("ottla profile create unchecked --bootstrap-server {dev} {unchecked}"))).await;
+    run_ok(run(&format!(
+        "ottla profile create unchecked --bootstrap-server {dev} {unchecked}"
+    )))
+    .await;
 
     // Run twice: the first time, the tools do not know the cluster id of `prod` yet.
     for _ in 0..2 {
-        assert_fails(run("ottla topics delete orders --profile dev"), "set advertised.listeners").await;
-        assert_fails(run("ottla topics delete orders --profile unchecked"), "profile 'prod' is read-only").await;
+        assert_fails(
+            run("ottla topics delete orders --profile dev"),
+            "set advertised.listeners",
+        )
+        .await;
+        assert_fails(
+            run("ottla topics delete orders --profile unchecked"),
+            "profile 'prod' is read-only",
+        )
+        .await;
         assert_eq!(run_ok(run("ottla topics --profile prod")).await, "orders\n");
     }
 
     // A second profile for the same cluster may make changes, even through a tunnel.
     let tunnel = Proxy::start().await;
     tunnel.forward_to(prod.address);
-    run_ok(run(&format!("ottla profile create admin --bootstrap-server {}", tunnel.address))).await;
+    run_ok(run(&format!(
+        "ottla profile create admin --bootstrap-server {}",
+        tunnel.address
+    )))
+    .await;
     run_ok(run("ottla topics delete orders --profile admin")).await;
 }
 
@@ -97,7 +154,10 @@ async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
     let (prod, dev) = (free_address(), free_address());
     let mut brokers = Vec::new();
     for (name, address) in [("prod", prod), ("dev", dev)] {
-        let (file, controller) = (home.path().join(format!("{name}.properties")), free_address());
+        let (file, controller) = (
+            home.path().join(format!("{name}.properties")),
+            free_address(),
+        );
         let properties = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers={controller}\n\
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\nadvertised.listeners=PLAINTEXT://{prod}\n\
@@ -105,14 +165,34 @@ async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
             home.path().join(name).display()
         );
         std::fs::write(&file, properties).expect("written");
-        run_ok(call(&format!("kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}", file.display()))).await;
-        brokers.push(Broker::start_command(&mut command(&["--config", &file.display().to_string()])));
+        run_ok(call(&format!(
+            "kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}",
+            file.display()
+        )))
+        .await;
+        brokers.push(Broker::start_command(&mut command(&[
+            "--config",
+            &file.display().to_string(),
+        ])));
     }
     Connection::open(prod).create_topic("orders", 1);
-    run_ok(run(&format!("ottla profile create prod --bootstrap-server {prod} --read-only"))).await;
-    run_ok(run(&format!("ottla profile create dev --bootstrap-server {dev}"))).await;
-    run_ok(run(&format!("ottla profile create admin --bootstrap-server {prod}"))).await;
-    assert_fails(run("ottla topics delete orders --profile dev"), "profile 'prod' is read-only").await;
+    run_ok(run(&format!(
+        "ottla profile create prod --bootstrap-server {prod} --read-only"
+    )))
+    .await;
+    run_ok(run(&format!(
+        "ottla profile create dev --bootstrap-server {dev}"
+    )))
+    .await;
+    run_ok(run(&format!(
+        "ottla profile create admin --bootstrap-server {prod}"
+    )))
+    .await;
+    assert_fails(
+        run("ottla topics delete orders --profile dev"),
+        "profile 'prod' is read-only",
+    )
+    .await;
     assert_eq!(run_ok(run("ottla topics --profile prod")).await, "orders\n");
     run_ok(run("ottla topics delete orders --profile admin")).await;
 }
@@ -126,17 +206,33 @@ async fn the_guard_holds_if_a_tunnel_is_redirected_under_a_running_producer() {
     let (_dev, dev) = start_advertising(tunnel.address);
     Connection::open(dev).create_topic("orders", 1);
     prod.connect().create_topic("orders", 1);
-    run_ok(run(&format!("ottla profile create prod --bootstrap-server {} --read-only", prod.address))).await;
-    run_ok(run(&format!("ottla profile create dev --bootstrap-server {}", tunnel.address))).await;
+    run_ok(run(&format!(
+        "ottla profile create prod --bootstrap-server {} --read-only",
+        prod.address
+    )))
+    .await;
+    run_ok(run(&format!(
+        "ottla profile create dev --bootstrap-server {}",
+        tunnel.address
+    )))
+    .await;
     run_ok(run("ottla topics --profile prod")).await;
-    for target in ["--profile dev".to_owned(), format!("--bootstrap-server {}", tunnel.address)] {
+    for target in [
+        "--profile dev".to_owned(),
+        format!("--bootstrap-server {}", tunnel.address),
+    ] {
         tunnel.forward_to(dev);
-        let mut screen = super::screen::Screen::start(run(&format!("kafka-console-producer --topic orders --sync {target}")));
+        let mut screen = super::screen::Screen::start(run(&format!(
+            "kafka-console-producer --topic orders --sync {target}"
+        )));
         screen.shows(&[">"]).await;
         tunnel.forward_to(prod.address);
         screen.keys("new\r");
         assert_eq!(screen.ends().await, Some(1));
-        assert!(String::from_utf8_lossy(&screen.bytes()).contains("profile 'prod' is read-only"), "{target}");
+        assert!(
+            String::from_utf8_lossy(&screen.bytes()).contains("profile 'prod' is read-only"),
+            "{target}"
+        );
     }
     assert_eq!(prod.connect().everything("orders"), []);
 }

@@ -110,13 +110,19 @@ impl RunningMove {
 
     /// Returns whether an operator seems to have cancelled the move. Stale metadata looks the same.
     fn seems_cancelled(&self) -> bool {
-        self.was_seen && self.cancelled.is_none() && self.stage == MoveStage::Missing(Cause::Changed)
+        self.was_seen
+            && self.cancelled.is_none()
+            && self.stage == MoveStage::Missing(Cause::Changed)
     }
 }
 
 /// The inputs whose change invalidates a plan: the replica losses due for repair, why balancing is
 /// paused, and for each broker why it is excluded and whether it has a full volume.
-type PlanInputs = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, bool)>);
+type PlanInputs = (
+    BTreeSet<Reason>,
+    Option<Cause>,
+    Vec<(i32, Option<Cause>, bool)>,
+);
 
 #[derive(Debug, Default)]
 pub struct Balancer {
@@ -155,33 +161,63 @@ pub struct Balancer {
 impl Balancer {
     /// Creates a balancer that replans continuously.
     pub fn continuous(timers: ActionDelays, is_leaders_only: bool) -> Balancer {
-        Balancer { timers: Some(timers), is_leaders_only, ..Balancer::default() }
+        Balancer {
+            timers: Some(timers),
+            is_leaders_only,
+            ..Balancer::default()
+        }
     }
 
     /// Makes a one-off plan without waiting for timers, and returns a balancer that executes only
     /// it. `resumes` means that an interrupted earlier run had already started balancing.
-    pub fn with_one_off_plan(now: Duration, cluster: &Cluster, is_leaders_only: bool, resumes: bool) -> (Balancer, Plan) {
-        let mut balancer = Balancer { is_leaders_only, ..Balancer::default() };
+    pub fn with_one_off_plan(
+        now: Duration,
+        cluster: &Cluster,
+        is_leaders_only: bool,
+        resumes: bool,
+    ) -> (Balancer, Plan) {
+        let mut balancer = Balancer {
+            is_leaders_only,
+            ..Balancer::default()
+        };
         if !is_leaders_only {
-            balancer.due_at = cluster.losses().into_iter().map(|loss| (loss, now)).collect();
+            balancer.due_at = cluster
+                .losses()
+                .into_iter()
+                .map(|loss| (loss, now))
+                .collect();
         }
         balancer.absent_since = cluster.absent_brokers().map(|key| (key, None)).collect();
         balancer.adopt_running_moves(now, cluster);
         let mut scope = balancer.scope(now, cluster);
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
-        scope.gates.extend(
-            [LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| (measure, if resumes { Threshold::Active } else { Threshold::Low })),
-        );
+        scope
+            .gates
+            .extend([LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| {
+                (
+                    measure,
+                    if resumes {
+                        Threshold::Active
+                    } else {
+                        Threshold::Low
+                    },
+                )
+            }));
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
-        plan.moves.splice(..0, balancer.running.values().map(|it| it.one.clone()));
+        plan.moves
+            .splice(..0, balancer.running.values().map(|it| it.one.clone()));
         (balancer, plan)
     }
 
     /// Reconfigures a continuous balancer. Running timers keep their start time.
     pub fn configure(&mut self, timers: ActionDelays, rules: Rules) {
         let before = self.timers.replace(timers).unwrap_or(timers);
-        self.due_at.values_mut().for_each(|at| *at = at.saturating_sub(before.heal_after).saturating_add(timers.heal_after));
+        self.due_at.values_mut().for_each(|at| {
+            *at = at
+                .saturating_sub(before.heal_after)
+                .saturating_add(timers.heal_after)
+        });
         (self.rules, self.basis, self.rest, self.blocked_since) = (rules, None, None, None);
         self.queue.clear();
         if matches!(rules.mode, Mode::Off | Mode::Heal) {
@@ -224,7 +260,9 @@ impl Balancer {
 
     /// Returns the running moves, with the bytes copied to each destination.
     pub fn running(&self) -> impl Iterator<Item = (&Move, &[u64])> {
-        self.running.values().map(|it| (&it.one, it.copied.as_slice()))
+        self.running
+            .values()
+            .map(|it| (&it.one, it.copied.as_slice()))
     }
 
     /// Returns the moves that have not begun.
@@ -235,14 +273,23 @@ impl Balancer {
     /// Records that the cluster rejected a move from the last round.
     pub fn refused(&mut self, now: Duration, name: &PartitionName) {
         if let Some(running) = self.running.remove(name) {
-            self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
+            self.refusing.extend(
+                running
+                    .one
+                    .copies
+                    .iter()
+                    .map(|copy| (name.clone(), copy.broker)),
+            );
             self.back_off(now, &running.one);
         }
     }
 
     /// Backs off after a failed move, so that the next plan does not immediately retry it.
     fn back_off(&mut self, now: Duration, one: &Move) {
-        self.backoff_until.insert(one.name.clone(), (now + FAILED_MOVE_BACKOFF, one.reason.is_replica_repair()));
+        self.backoff_until.insert(
+            one.name.clone(),
+            (now + FAILED_MOVE_BACKOFF, one.reason.is_replica_repair()),
+        );
     }
 
     /// Notes that a move of the last round was not sent. The next round plans again.
@@ -268,22 +315,39 @@ impl Balancer {
         }
         let has_too_many_down = cluster.has_too_many_down(&losses);
         // Reset the timers during a likely network outage, so that brokers get time to rejoin.
-        self.due_at.retain(|loss, _| losses.contains(loss) && !has_too_many_down);
-        if let Some(timers) = self.timers.filter(|_| !self.is_leaders_only && !has_too_many_down) {
-            losses.into_iter().for_each(|loss| _ = self.due_at.entry(loss).or_insert(now.saturating_add(timers.heal_after)));
+        self.due_at
+            .retain(|loss, _| losses.contains(loss) && !has_too_many_down);
+        if let Some(timers) = self
+            .timers
+            .filter(|_| !self.is_leaders_only && !has_too_many_down)
+        {
+            losses.into_iter().for_each(|loss| {
+                _ = self
+                    .due_at
+                    .entry(loss)
+                    .or_insert(now.saturating_add(timers.heal_after))
+            });
         }
         self.ended.retain(|_, (_, until)| *until > now);
         // A new broker needs its share of all partitions, including recently moved ones.
         let was_empty = std::mem::replace(&mut self.empty, cluster.empty_brokers());
         let has_newcomer = !self.empty.is_subset(&was_empty);
-        self.cooldown_until.retain(|_, until| *until > now && !has_newcomer);
-        let is_whole = |it: &Partition| it.replicas.iter().all(|id| cluster.loss(it, *id).is_none());
+        self.cooldown_until
+            .retain(|_, until| *until > now && !has_newcomer);
+        let is_whole =
+            |it: &Partition| it.replicas.iter().all(|id| cluster.loss(it, *id).is_none());
         self.backoff_until.retain(|name, (until, has_healed)| {
-            *until > now && (*has_healed || cluster.find(name).is_some_and(|at| is_whole(&cluster.partitions[at])))
+            *until > now
+                && (*has_healed
+                    || cluster
+                        .find(name)
+                        .is_some_and(|at| is_whole(&cluster.partitions[at])))
         });
         self.adopt_running_moves(now, cluster);
         self.track_absent_brokers(now, cluster, has_too_many_down, &mut round);
-        self.undeleted = self.clearing.update(now, cluster, |id| self.running.values().any(|it| it.one.from.contains(&id)));
+        self.undeleted = self.clearing.update(now, cluster, |id| {
+            self.running.values().any(|it| it.one.from.contains(&id))
+        });
         self.update_progress(now, cluster, !has_too_many_down, &mut round);
         let scope = self.scope(now, cluster);
         let mut layout = Layout::new(cluster, &scope);
@@ -297,33 +361,70 @@ impl Balancer {
         round
     }
 
-    fn track_absent_brokers(&mut self, now: Duration, cluster: &Cluster, has_too_many_down: bool, round: &mut RoundOutput) {
+    fn track_absent_brokers(
+        &mut self,
+        now: Duration,
+        cluster: &Cluster,
+        has_too_many_down: bool,
+        round: &mut RoundOutput,
+    ) {
         let known = std::mem::take(&mut self.absent_since);
         for key @ (broker, is_running) in cluster.absent_brokers() {
             let since = known.get(&key).copied();
-            if since.is_none() && !is_running && self.running.values().flat_map(|it| &it.one.copies).any(|it| it.broker == broker) {
-                round.events.push(Event::Suspended { broker, limit: self.timers.unwrap_or_default().heal_after });
+            if since.is_none()
+                && !is_running
+                && self
+                    .running
+                    .values()
+                    .flat_map(|it| &it.one.copies)
+                    .any(|it| it.broker == broker)
+            {
+                round.events.push(Event::Suspended {
+                    broker,
+                    limit: self.timers.unwrap_or_default().heal_after,
+                });
             }
-            self.absent_since.insert(key, since.filter(|_| !has_too_many_down).unwrap_or(Some(now)));
+            self.absent_since.insert(
+                key,
+                since.filter(|_| !has_too_many_down).unwrap_or(Some(now)),
+            );
         }
     }
 
     /// Returns whether a broker is down or does not report its disks, but may only be restarting.
     fn is_awaited(&self, now: Duration, cluster: &Cluster, id: i32) -> bool {
-        let since = self.absent_since.get(&(id, cluster.is_running(id))).copied().flatten();
-        since.is_some_and(|since| now.saturating_sub(since) < self.timers.unwrap_or_default().heal_after)
+        let since = self
+            .absent_since
+            .get(&(id, cluster.is_running(id)))
+            .copied()
+            .flatten();
+        since.is_some_and(|since| {
+            now.saturating_sub(since) < self.timers.unwrap_or_default().heal_after
+        })
     }
 
     fn scope(&self, now: Duration, cluster: &Cluster) -> PlanScope {
         // Stale metadata lists old and new replicas, which would raise the replication factor.
         let is_old = |name: &PartitionName, to: &[i32]| {
-            cluster.find(name).map(|at| &cluster.partitions[at]).is_some_and(|it| it.target.is_none() && it.replicas != to)
+            cluster
+                .find(name)
+                .map(|at| &cluster.partitions[at])
+                .is_some_and(|it| it.target.is_none() && it.replicas != to)
         };
-        let unsettled = self.ended.iter().filter(|(name, (to, _))| is_old(name, to)).map(|(name, _)| name);
+        let unsettled = self
+            .ended
+            .iter()
+            .filter(|(name, (to, _))| is_old(name, to))
+            .map(|(name, _)| name);
         PlanScope {
             is_leaders_only: self.is_leaders_only,
             disk_limit: self.rules.disk_limit,
-            due: self.due_at.iter().filter(|(_, at)| **at <= now).map(|(loss, _)| *loss).collect(),
+            due: self
+                .due_at
+                .iter()
+                .filter(|(_, at)| **at <= now)
+                .map(|(loss, _)| *loss)
+                .collect(),
             own: self.running.keys().chain(unsettled).cloned().collect(),
             cooling_down: self.cooldown_until.keys().cloned().collect(),
             refusing: self.refusing.clone(),
@@ -331,25 +432,47 @@ impl Balancer {
             freeing_space: self
                 .queue
                 .iter()
-                .filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None })
+                .filter_map(|it| {
+                    if let Reason::VolumeFull(id) = it.reason {
+                        Some(id)
+                    } else {
+                        None
+                    }
+                })
                 .collect(),
             undeleted: self.undeleted.clone(),
-            ..if self.rules.mode == Mode::Heal { PlanScope::default() } else { PlanScope::skew_detection_only() }
+            ..if self.rules.mode == Mode::Heal {
+                PlanScope::default()
+            } else {
+                PlanScope::skew_detection_only()
+            }
         }
     }
 
     fn adopt_running_moves(&mut self, now: Duration, cluster: &Cluster) {
         for (at, one) in moving::find_balancer_moves(cluster) {
             self.running.entry(one.name.clone()).or_insert_with(|| {
-                self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
+                self.clearing
+                    .note(now, cluster, at, &one, self.rules.disk_limit);
                 RunningMove::new(one, now)
             });
         }
     }
 
     /// Updates the progress of each running move.
-    fn update_progress(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut RoundOutput) {
-        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty()));
+    fn update_progress(
+        &mut self,
+        now: Duration,
+        cluster: &Cluster,
+        may_act: bool,
+        round: &mut RoundOutput,
+    ) {
+        let (mut stalled, heals) = (
+            Vec::new(),
+            self.running
+                .values()
+                .any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty()),
+        );
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
@@ -362,7 +485,8 @@ impl Balancer {
             let (waited, mut ended) = (now.saturating_sub(it.since), None);
             match stage {
                 MoveStage::Done => {
-                    self.ended.insert(name, (it.one.to.clone(), now + METADATA_TIMEOUT));
+                    self.ended
+                        .insert(name, (it.one.to.clone(), now + METADATA_TIMEOUT));
                     round.events.push(Event::Done(it.one));
                     continue;
                 }
@@ -372,20 +496,29 @@ impl Balancer {
                 MoveStage::Missing(cause) => {
                     // Reassignments are listed by the controller, so a different target is never
                     // stale data.
-                    let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
+                    let is_back =
+                        it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
                     // A broker may be slow to report a log directory move.
                     let is_certain = cluster.is_current && partition.replicas != it.one.to;
-                    ended = (waited > METADATA_TIMEOUT || is_back || is_certain || partition.target.is_some())
-                        .then(|| it.cancelled.unwrap_or(cause));
+                    ended = (waited > METADATA_TIMEOUT
+                        || is_back
+                        || is_certain
+                        || partition.target.is_some())
+                    .then(|| it.cancelled.unwrap_or(cause));
                 }
                 MoveStage::Copying => {
                     it.was_seen = true;
                     if it.one.reason.is_replica_repair() && it.one.lost.is_empty() {
-                        it.one.reason = moving::reason_of_adopted_move(cluster, partition, &it.one.to);
+                        it.one.reason =
+                            moving::reason_of_adopted_move(cluster, partition, &it.one.to);
                     }
-                    let cause = moving::should_cancel(cluster, at, &it.one, |id| self.is_awaited(now, cluster, id))
-                        .or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
-                    if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
+                    let cause = moving::should_cancel(cluster, at, &it.one, |id| {
+                        self.is_awaited(now, cluster, id)
+                    })
+                    .or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
+                    if let Some(cause) =
+                        cause.filter(|_| may_act && moving::may_cancel(cluster, partition))
+                    {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
                     } else if partition.target.is_none() {
@@ -398,13 +531,23 @@ impl Balancer {
                         round.take_back.extend(ways_back);
                     }
                     it.copied = moving::bytes_copied(cluster, at, &it.one);
-                    let lag = it.copied.iter().fold(0, |lag: u64, copied| lag.saturating_add(partition.size.saturating_sub(*copied)));
+                    let lag = it.copied.iter().fold(0, |lag: u64, copied| {
+                        lag.saturating_add(partition.size.saturating_sub(*copied))
+                    });
                     it.one.size = it.one.size.max(partition.size);
-                    if !cluster.has_known_size(partition) || it.one.copies.iter().any(|copy| cluster.directories(copy.broker).is_empty()) {
+                    if !cluster.has_known_size(partition)
+                        || it
+                            .one
+                            .copies
+                            .iter()
+                            .any(|copy| cluster.directories(copy.broker).is_empty())
+                    {
                         it.since = now;
                     } else if lag < it.least_lag {
                         (it.least_lag, it.since, it.is_stalled) = (lag, now, false);
-                    } else if waited >= STALL_TIMEOUT && !std::mem::replace(&mut it.is_stalled, true) {
+                    } else if waited >= STALL_TIMEOUT
+                        && !std::mem::replace(&mut it.is_stalled, true)
+                    {
                         stalled.push(name.clone());
                     }
                 }
@@ -414,19 +557,39 @@ impl Balancer {
                 None => _ = self.running.insert(name, it),
             }
         }
-        round.events.extend(stalled.into_iter().map(|name| Event::Stalled { needs: self.needs(cluster, &name), name }));
+        round
+            .events
+            .extend(stalled.into_iter().map(|name| Event::Stalled {
+                needs: self.needs(cluster, &name),
+                name,
+            }));
     }
 
     /// Returns why a move must yield to the repair of lost replicas: it shares their throttle, or
     /// its own partition keeps a lost replica. `heals` means that repairs are running.
-    fn yields_to_repair(&self, now: Duration, cluster: &Cluster, at: usize, one: &Move, heals: bool) -> Option<Cause> {
+    fn yields_to_repair(
+        &self,
+        now: Duration,
+        cluster: &Cluster,
+        at: usize,
+        one: &Move,
+        heals: bool,
+    ) -> Option<Cause> {
         let partition = &cluster.partitions[at];
-        let is_due = |id: &i32| cluster.loss(partition, *id).is_some_and(|loss| self.due_at.get(&loss).is_some_and(|at| *at <= now));
+        let is_due = |id: &i32| {
+            cluster
+                .loss(partition, *id)
+                .is_some_and(|loss| self.due_at.get(&loss).is_some_and(|at| *at <= now))
+        };
         let is_in_the_way = (heals && one.is_low_priority()) || one.to.iter().any(is_due);
         // Any move that replaces a lost replica counts as a repair, whatever its reason.
-        let is_replica_repair =
-            one.reason.is_replica_repair() || one.from.iter().any(|id| !one.to.contains(id) && cluster.loss(partition, *id).is_some());
-        (self.timers.is_some() && self.rules.allows_moves() && is_in_the_way && !is_replica_repair).then_some(Cause::Healing)
+        let is_replica_repair = one.reason.is_replica_repair()
+            || one
+                .from
+                .iter()
+                .any(|id| !one.to.contains(id) && cluster.loss(partition, *id).is_some());
+        (self.timers.is_some() && self.rules.allows_moves() && is_in_the_way && !is_replica_repair)
+            .then_some(Cause::Healing)
     }
 
     fn abandon_move(&mut self, now: Duration, one: Move, cause: Cause, round: &mut RoundOutput) {
@@ -439,7 +602,11 @@ impl Balancer {
         self.basis = None;
         // If an operator cancels a move, abandon the rest of the plan too.
         if cause == Cause::Changed {
-            round.events.extend(self.queue.drain(..).map(|one| Event::GivenUp(one, Cause::Stopped)));
+            round.events.extend(
+                self.queue
+                    .drain(..)
+                    .map(|one| Event::GivenUp(one, Cause::Stopped)),
+            );
             self.skewed_since.clear();
         }
     }
@@ -447,28 +614,79 @@ impl Balancer {
     /// Returns the total produce rate of all moves that share a throttle with partition `name`.
     fn needs(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
         let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
-        for it in self.running.values().filter(|it| it.stage == MoveStage::Copying) {
-            let Some(partition) = cluster.find(&it.one.name).map(|at| &cluster.partitions[at]) else { continue };
+        for it in self
+            .running
+            .values()
+            .filter(|it| it.stage == MoveStage::Copying)
+        {
+            let Some(partition) = cluster.find(&it.one.name).map(|at| &cluster.partitions[at])
+            else {
+                continue;
+            };
             for copy in &it.one.copies {
-                let sender = partition.leader.filter(|_| !it.one.from.contains(&copy.broker));
-                for side in sender.map(|id| (id, true)).into_iter().chain([(copy.broker, false)]) {
+                let sender = partition
+                    .leader
+                    .filter(|_| !it.one.from.contains(&copy.broker));
+                for side in sender
+                    .map(|id| (id, true))
+                    .into_iter()
+                    .chain([(copy.broker, false)])
+                {
                     let rate = rates.entry(side).or_default();
                     *rate = rate.saturating_add(partition.rate);
                     own.extend((it.one.name == *name).then_some(side));
                 }
             }
         }
-        own.iter().filter_map(|side| rates.get(side)).copied().max().unwrap_or(0)
+        own.iter()
+            .filter_map(|side| rates.get(side))
+            .copied()
+            .max()
+            .unwrap_or(0)
     }
 
-    fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: PlanScope, timers: ActionDelays, round: &mut RoundOutput) {
-        let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0);
-        let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
-        let life = if self.blocked_since.is_some() { BLOCKED_PLAN_TTL } else { PLAN_TTL };
-        let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
+    fn replan(
+        &mut self,
+        now: Duration,
+        layout: &Layout<'_>,
+        mut scope: PlanScope,
+        timers: ActionDelays,
+        round: &mut RoundOutput,
+    ) {
+        let is_full = |volumes: &[usize]| {
+            volumes
+                .iter()
+                .any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0)
+        };
+        let basis = (
+            scope.due.clone(),
+            layout.pause,
+            layout
+                .nodes
+                .iter()
+                .map(|it| (it.id, it.obstacle, is_full(&it.volumes)))
+                .collect(),
+        );
+        let life = if self.blocked_since.is_some() {
+            BLOCKED_PLAN_TTL
+        } else {
+            PLAN_TTL
+        };
+        let is_fresh = self
+            .basis
+            .as_ref()
+            .is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
         // In advisory mode, this check is the only way that a move leaves the plan.
-        let is_outdated = |one: &Move| layout.cluster.find(&one.name).is_none_or(|at| layout.cluster.partitions[at].replicas != one.from);
-        if is_fresh && !self.is_idle() && (self.rules.allows_moves() || !self.queue.iter().any(is_outdated)) {
+        let is_outdated = |one: &Move| {
+            layout
+                .cluster
+                .find(&one.name)
+                .is_none_or(|at| layout.cluster.partitions[at].replicas != one.from)
+        };
+        if is_fresh
+            && !self.is_idle()
+            && (self.rules.allows_moves() || !self.queue.iter().any(is_outdated))
+        {
             return;
         }
         if self.is_idle() || layout.pause == Some(Cause::OthersMove) {
@@ -476,18 +694,28 @@ impl Balancer {
         }
         self.basis = Some((basis, now));
         let present = ConvergedState::from_layout(layout);
-        self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.is_similar_to(&present));
+        self.rest = self
+            .rest
+            .take()
+            .filter(|rest| layout.pause.is_none() && rest.is_similar_to(&present));
         let is_converged = self.rest.is_some();
         // Leader counts do not fluctuate, so they are checked even when converged.
-        scope.gates.retain(|measure, _| !is_converged || *measure == LoadMetric::Leaders);
-        scope.gates.extend(self.balancing.iter().map(|measure| (*measure, Threshold::Active)));
+        scope
+            .gates
+            .retain(|measure, _| !is_converged || *measure == LoadMetric::Leaders);
+        scope.gates.extend(
+            self.balancing
+                .iter()
+                .map(|measure| (*measure, Threshold::Active)),
+        );
         let mut plan = planner::plan(layout.cluster, &scope);
         let mut problems = std::mem::take(&mut plan.problems);
         if plan.moves.is_empty() && self.running.is_empty() && layout.pause.is_none() {
             self.rest.get_or_insert(present);
         }
 
-        self.skewed_since.retain(|measure, _| plan.evened.contains(measure));
+        self.skewed_since
+            .retain(|measure, _| plan.evened.contains(measure));
         let (mut due, mut early) = (self.balancing.clone(), BTreeSet::new());
         for measure in plan.evened.difference(&self.balancing) {
             let since = *self.skewed_since.entry(*measure).or_insert(now);
@@ -499,26 +727,52 @@ impl Balancer {
         }
         if !early.is_empty() {
             // Balancing any metric changes leaders, so rebalance the leaders too.
-            scope.gates.retain(|measure, _| due.contains(measure) || (*measure == LoadMetric::Leaders && !due.is_empty()));
+            scope.gates.retain(|measure, _| {
+                due.contains(measure) || (*measure == LoadMetric::Leaders && !due.is_empty())
+            });
             plan = planner::plan(layout.cluster, &scope);
             early.retain(|measure| !plan.evened.contains(measure));
-            let waits =
-                |measure| PlanProblem { trouble: ProblemKind::Unfixed(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
+            let waits = |measure| PlanProblem {
+                trouble: ProblemKind::Unfixed(Reason::Skew(measure)),
+                cause: Cause::Waiting,
+                partitions: None,
+            };
             problems.extend(early.into_iter().map(waits));
         }
-        self.skewed_since.retain(|measure, _| !plan.evened.contains(measure));
+        self.skewed_since
+            .retain(|measure, _| !plan.evened.contains(measure));
         self.balancing.append(&mut plan.evened);
 
-        let is_among =
-            |all: &[PlanProblem], it: &PlanProblem| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
+        let is_among = |all: &[PlanProblem], it: &PlanProblem| {
+            all.iter()
+                .any(|other| (other.trouble, other.cause) == (it.trouble, it.cause))
+        };
         let mut told = std::mem::take(&mut self.problems);
-        round.events.extend(problems.iter().filter(|it| !is_among(&told, it)).cloned().map(Event::Hindered));
+        round.events.extend(
+            problems
+                .iter()
+                .filter(|it| !is_among(&told, it))
+                .cloned()
+                .map(Event::Hindered),
+        );
         // Keep reporting skews that were not re-evaluated in this round.
-        told.retain(|it| is_converged && !it.trouble.is_serious() && it.cause != Cause::Waiting && !is_among(&problems, it));
+        told.retain(|it| {
+            is_converged
+                && !it.trouble.is_serious()
+                && it.cause != Cause::Waiting
+                && !is_among(&problems, it)
+        });
         self.problems = [problems, told].concat();
         if !plan.moves.is_empty() && plan.moves != self.queue {
-            let bytes = plan.moves.iter().map(Move::bytes).fold(0, u64::saturating_add);
-            round.events.push(Event::Planned { moves: plan.moves.len(), bytes });
+            let bytes = plan
+                .moves
+                .iter()
+                .map(Move::bytes)
+                .fold(0, u64::saturating_add);
+            round.events.push(Event::Planned {
+                moves: plan.moves.len(),
+                bytes,
+            });
         }
         self.queue = plan.moves;
     }
@@ -527,10 +781,23 @@ impl Balancer {
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut RoundOutput) {
         let cluster = layout.cluster;
         // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
-        let (mut all, mut healing) = (MoveSlots::new(self.rules.max_moves), MoveSlots::new(self.rules.max_moves));
+        let (mut all, mut healing) = (
+            MoveSlots::new(self.rules.max_moves),
+            MoveSlots::new(self.rules.max_moves),
+        );
         let mut try_start = |one: &Move, partition: Option<&Partition>, must: bool| {
-            let (leader, size) = (partition.and_then(|it| it.leader), partition.filter(|it| cluster.has_known_size(it)).map(|it| it.size));
-            let is_free = if one.reason.is_replica_repair() { &healing } else { &all }.has_capacity_for(one, leader);
+            let (leader, size) = (
+                partition.and_then(|it| it.leader),
+                partition
+                    .filter(|it| cluster.has_known_size(it))
+                    .map(|it| it.size),
+            );
+            let is_free = if one.reason.is_replica_repair() {
+                &healing
+            } else {
+                &all
+            }
+            .has_capacity_for(one, leader);
             let has_slot = must || (is_free && (healing.is_empty() || !one.is_low_priority()));
             if has_slot {
                 all.take(one, leader, size);
@@ -541,28 +808,51 @@ impl Balancer {
             has_slot
         };
         for it in self.running.values() {
-            try_start(&it.one, cluster.find(&it.one.name).map(|at| &cluster.partitions[at]), true);
+            try_start(
+                &it.one,
+                cluster.find(&it.one.name).map(|at| &cluster.partitions[at]),
+                true,
+            );
         }
-        let has_waited = self.blocked_since.is_some_and(|since| now.saturating_sub(since) > BLOCKED_TIMEOUT);
-        let mut outgoing = self.blocked_since.and_then(|_| moving::outgoing_bytes(layout, &self.queue)).unwrap_or_default();
+        let has_waited = self
+            .blocked_since
+            .is_some_and(|since| now.saturating_sub(since) > BLOCKED_TIMEOUT);
+        let mut outgoing = self
+            .blocked_since
+            .and_then(|_| moving::outgoing_bytes(layout, &self.queue))
+            .unwrap_or_default();
         for one in std::mem::take(&mut self.queue) {
             let Some(at) = cluster.find(&one.name) else {
                 round.events.push(Event::GivenUp(one, Cause::Deleted));
                 continue;
             };
             // Without the partition's size and the free space, a copy could exceed the disk limit.
-            let source = cluster.partitions[at].leader.filter(|_| !cluster.has_known_size(&cluster.partitions[at]));
-            let awaited = one.copies.iter().map(|it| it.broker).chain(source).find(|id| self.is_awaited(now, cluster, *id));
+            let source = cluster.partitions[at]
+                .leader
+                .filter(|_| !cluster.has_known_size(&cluster.partitions[at]));
+            let awaited = one
+                .copies
+                .iter()
+                .map(|it| it.broker)
+                .chain(source)
+                .find(|id| self.is_awaited(now, cluster, *id));
             let ready = moving::may_begin(layout, at, &one, &outgoing);
-            match ready.and_then(|volumes| awaited.map_or(Ok(volumes), |id| Err(Blocker::Temporary(Cause::Silent(id))))) {
+            match ready.and_then(|volumes| {
+                awaited.map_or(Ok(volumes), |id| Err(Blocker::Temporary(Cause::Silent(id))))
+            }) {
                 Ok(volumes) if try_start(&one, Some(&cluster.partitions[at]), false) => {
                     outgoing.clear();
-                    volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
+                    volumes
+                        .into_iter()
+                        .for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
                     if one.is_low_priority() {
-                        self.cooldown_until.insert(one.name.clone(), now + MOVE_COOLDOWN);
+                        self.cooldown_until
+                            .insert(one.name.clone(), now + MOVE_COOLDOWN);
                     }
-                    self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
-                    self.running.insert(one.name.clone(), RunningMove::new(one.clone(), now));
+                    self.clearing
+                        .note(now, cluster, at, &one, self.rules.disk_limit);
+                    self.running
+                        .insert(one.name.clone(), RunningMove::new(one.clone(), now));
                     round.begin.push(one);
                 }
                 Err(Blocker::Permanent(cause)) => round.events.push(Event::GivenUp(one, cause)),
@@ -573,6 +863,7 @@ impl Balancer {
                 Ok(_) | Err(Blocker::Temporary(_)) => self.queue.push(one),
             }
         }
-        self.blocked_since = (self.running.is_empty() && !self.queue.is_empty()).then(|| self.blocked_since.unwrap_or(now));
+        self.blocked_since = (self.running.is_empty() && !self.queue.is_empty())
+            .then(|| self.blocked_since.unwrap_or(now));
     }
 }

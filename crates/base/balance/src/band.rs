@@ -46,9 +46,16 @@ impl Threshold {
 
     /// Returns whether a broker is skewed and the plan improves it significantly. This stops small
     /// partitions from moving whenever a large, permanently skewed partition changes size.
-    pub(crate) fn is_worth_balancing(self, measure: LoadMetric, mean: i64, before: i64, after: i64) -> bool {
+    pub(crate) fn is_worth_balancing(
+        self,
+        measure: LoadMetric,
+        mean: i64,
+        before: i64,
+        after: i64,
+    ) -> bool {
         let gain = (before - mean).abs() - (after - mean).abs();
-        self.is_skewed(measure, mean, before) && gain >= (mean.max(before) / self.part() / 2).max(self.floor(measure))
+        self.is_skewed(measure, mean, before)
+            && gain >= (mean.max(before) / self.part() / 2).max(self.floor(measure))
     }
 }
 
@@ -61,11 +68,24 @@ pub(crate) struct BalancedRange {
 }
 
 impl BalancedRange {
-    pub(crate) fn from_loads(measure: LoadMetric, loads: impl Iterator<Item = i64>) -> BalancedRange {
+    pub(crate) fn from_loads(
+        measure: LoadMetric,
+        loads: impl Iterator<Item = i64>,
+    ) -> BalancedRange {
         let (sum, count) = loads.fold((0, 0), |(sum, count), load| (sum + load, count + 1));
         let mean = sum / i64::max(count, 1);
-        let slack = (mean / 20).max(if matches!(measure, LoadMetric::Leaders | LoadMetric::Replicas) { 0 } else { TINY_BYTES / 2 });
-        BalancedRange { mean, low: mean - slack, high: mean + slack }
+        let slack = (mean / 20).max(
+            if matches!(measure, LoadMetric::Leaders | LoadMetric::Replicas) {
+                0
+            } else {
+                TINY_BYTES / 2
+            },
+        );
+        BalancedRange {
+            mean,
+            low: mean - slack,
+            high: mean + slack,
+        }
     }
 
     /// Returns whether to move load from `fuller` to `emptier`. The loads must also differ from
@@ -76,10 +96,19 @@ impl BalancedRange {
 
     /// Repeatedly moves load from the most to the least loaded broker, until no uneven pair can
     /// improve. `act` gets both brokers and their difference, and returns the weight moved.
-    pub(crate) fn balance_pairs(&self, mut loads: BTreeSet<(i64, usize)>, mut act: impl FnMut(usize, usize, i64) -> Option<i64>) {
+    pub(crate) fn balance_pairs(
+        &self,
+        mut loads: BTreeSet<(i64, usize)>,
+        mut act: impl FnMut(usize, usize, i64) -> Option<i64>,
+    ) {
         while let Some((low, to)) = loads.pop_first() {
-            let mut fuller = loads.iter().rev().take_while(|(high, _)| self.is_uneven(*high, low));
-            if let Some((high, from, weight)) = fuller.find_map(|&(high, from)| Some((high, from, act(from, to, high - low)?))) {
+            let mut fuller = loads
+                .iter()
+                .rev()
+                .take_while(|(high, _)| self.is_uneven(*high, low));
+            if let Some((high, from, weight)) =
+                fuller.find_map(|&(high, from)| Some((high, from, act(from, to, high - low)?)))
+            {
                 loads.remove(&(high, from));
                 loads.extend([(high - weight, from), (low + weight, to)]);
             }
@@ -100,12 +129,18 @@ pub(crate) fn max_transfer(gap: i64) -> i64 {
 
 /// Returns the busy and the quiet partition whose swap best reduces a traffic difference. Each
 /// comes with its rate, and the rates must differ by more than noise.
-pub(crate) fn find_best_swap<T: Copy>(busy: &[(i64, T)], quiet: &[(i64, T)], gap: i64, may: impl Fn(T, T) -> bool) -> Option<(i64, T, T)> {
+pub(crate) fn find_best_swap<T: Copy>(
+    busy: &[(i64, T)],
+    quiet: &[(i64, T)],
+    gap: i64,
+    may: impl Fn(T, T) -> bool,
+) -> Option<(i64, T, T)> {
     let mut best: Option<(i64, T, T)> = None;
     for &(high, one) in busy {
         for &(low, other) in quiet {
             let gain = high - low;
-            let is_better = best.is_none_or(|(most, ..)| (gap - 2 * gain).abs() < (gap - 2 * most).abs());
+            let is_better =
+                best.is_none_or(|(most, ..)| (gap - 2 * gain).abs() < (gap - 2 * most).abs());
             if gain > high / 4 && gain <= max_transfer(gap) && is_better && may(one, other) {
                 best = Some((gain, one, other));
             }

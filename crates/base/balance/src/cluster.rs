@@ -87,10 +87,19 @@ pub struct Cluster {
 impl Cluster {
     /// Returns a cluster whose brokers are all down until they are [added](Cluster::add).
     pub fn new(mut partitions: Vec<Partition>) -> Cluster {
-        partitions.retain(|it| !it.replicas.is_empty() && it.target.as_ref().is_none_or(|target| !target.is_empty()));
+        partitions.retain(|it| {
+            !it.replicas.is_empty() && it.target.as_ref().is_none_or(|target| !target.is_empty())
+        });
         partitions.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        let mut cluster = Cluster { partitions, ..Cluster::default() };
-        for id in cluster.partitions.iter().flat_map(|it| it.replicas.iter().chain(it.target.iter().flatten())) {
+        let mut cluster = Cluster {
+            partitions,
+            ..Cluster::default()
+        };
+        for id in cluster
+            .partitions
+            .iter()
+            .flat_map(|it| it.replicas.iter().chain(it.target.iter().flatten()))
+        {
             cluster.brokers.entry(*id).or_default();
         }
         cluster
@@ -98,7 +107,12 @@ impl Cluster {
 
     /// Adds a broker and updates partition sizes from its log directories.
     pub fn add(&mut self, id: i32, broker: Broker) {
-        for stored in broker.directories.iter().flatten().flat_map(|directory| &directory.replicas) {
+        for stored in broker
+            .directories
+            .iter()
+            .flatten()
+            .flat_map(|directory| &directory.replicas)
+        {
             let partition = &mut self.partitions[stored.partition];
             partition.size = partition.size.max(stored.size);
             // Slightly stale metadata still lists a restarted broker's replicas as offline.
@@ -112,11 +126,15 @@ impl Cluster {
     }
 
     pub fn set_rates(&mut self, rate: &dyn Fn(&PartitionName) -> u64) {
-        self.partitions.iter_mut().for_each(|it| it.rate = rate(&it.name));
+        self.partitions
+            .iter_mut()
+            .for_each(|it| it.rate = rate(&it.name));
     }
 
     pub fn position(&self, topic: &str, partition: i32) -> Option<usize> {
-        self.partitions.binary_search_by(|it| (&*it.name.topic, it.name.partition).cmp(&(topic, partition))).ok()
+        self.partitions
+            .binary_search_by(|it| (&*it.name.topic, it.name.partition).cmp(&(topic, partition)))
+            .ok()
     }
 
     pub(crate) fn find(&self, name: &PartitionName) -> Option<usize> {
@@ -124,53 +142,105 @@ impl Cluster {
     }
 
     pub fn is_running(&self, id: i32) -> bool {
-        self.brokers.get(&id).is_some_and(|broker| broker.is_running)
+        self.brokers
+            .get(&id)
+            .is_some_and(|broker| broker.is_running)
     }
 
     pub(crate) fn directories(&self, id: i32) -> &[Directory] {
-        self.brokers.get(&id).and_then(|broker| broker.directories.as_deref()).unwrap_or_default()
+        self.brokers
+            .get(&id)
+            .and_then(|broker| broker.directories.as_deref())
+            .unwrap_or_default()
     }
 
     /// Returns each broker that is down or has not reported its disks, and whether it is running.
     pub(crate) fn absent_brokers(&self) -> impl Iterator<Item = (i32, bool)> {
-        self.brokers.iter().filter(|(_, it)| !it.is_running || it.directories.is_none()).map(|(id, it)| (*id, it.is_running))
+        self.brokers
+            .iter()
+            .filter(|(_, it)| !it.is_running || it.directories.is_none())
+            .map(|(id, it)| (*id, it.is_running))
     }
 
     /// Returns whether any broker has reported the partition's size. Otherwise it looks empty.
     pub(crate) fn has_known_size(&self, partition: &Partition) -> bool {
-        partition.isr.iter().any(|id| !self.directories(*id).is_empty())
+        partition
+            .isr
+            .iter()
+            .any(|id| !self.directories(*id).is_empty())
     }
 
     /// Returns the brokers that have no replicas, but a log directory that accepts them.
     pub(crate) fn empty_brokers(&self) -> BTreeSet<i32> {
-        let is_open = |id: &i32| self.directories(*id).iter().any(|it| !it.is_cordoned && !it.is_offline);
-        self.brokers.keys().copied().filter(|id| is_open(id) && self.directories(*id).iter().all(|it| it.replicas.is_empty())).collect()
+        let is_open = |id: &i32| {
+            self.directories(*id)
+                .iter()
+                .any(|it| !it.is_cordoned && !it.is_offline)
+        };
+        self.brokers
+            .keys()
+            .copied()
+            .filter(|id| {
+                is_open(id)
+                    && self
+                        .directories(*id)
+                        .iter()
+                        .all(|it| it.replicas.is_empty())
+            })
+            .collect()
     }
 
     /// Returns why the replica on broker `id` is lost, or `None` if it is not.
     pub(crate) fn loss(&self, partition: &Partition, id: i32) -> Option<Reason> {
-        if self.is_running(id) { partition.offline.contains(&id).then_some(Reason::DiskFailed(id)) } else { Some(Reason::BrokerDown(id)) }
+        if self.is_running(id) {
+            partition
+                .offline
+                .contains(&id)
+                .then_some(Reason::DiskFailed(id))
+        } else {
+            Some(Reason::BrokerDown(id))
+        }
     }
 
     /// Returns the broker and disk failures that have caused lost replicas.
     pub(crate) fn losses(&self) -> BTreeSet<Reason> {
         let are_all_running = self.brokers.values().all(|broker| broker.is_running);
-        let suspects = self.partitions.iter().filter(|it| !are_all_running || !it.offline.is_empty());
+        let suspects = self
+            .partitions
+            .iter()
+            .filter(|it| !are_all_running || !it.offline.is_empty());
         let mut losses = BTreeSet::new();
-        losses.extend(suspects.flat_map(|it| it.replicas.iter().filter_map(|id| self.loss(it, *id))));
+        losses
+            .extend(suspects.flat_map(|it| it.replicas.iter().filter_map(|id| self.loss(it, *id))));
         losses
     }
 
     /// Returns whether over a third of the brokers are down, which suggests a network failure. Down
     /// brokers without replicas are not counted.
     pub(crate) fn has_too_many_down(&self, losses: &BTreeSet<Reason>) -> bool {
-        let down = losses.iter().filter(|loss| matches!(loss, Reason::BrokerDown(_))).count();
-        2 * down > self.brokers.values().filter(|broker| broker.is_running).count()
+        let down = losses
+            .iter()
+            .filter(|loss| matches!(loss, Reason::BrokerDown(_)))
+            .count();
+        2 * down
+            > self
+                .brokers
+                .values()
+                .filter(|broker| broker.is_running)
+                .count()
     }
 
     /// Returns the partition, broker and log directory of each future replica.
     pub(crate) fn future_replicas(&self) -> impl Iterator<Item = (usize, i32, &Directory)> {
-        let directories = self.brokers.keys().flat_map(|id| self.directories(*id).iter().map(move |it| (*id, it)));
-        directories.flat_map(|(id, it)| it.replicas.iter().filter(|stored| stored.is_future).map(move |stored| (stored.partition, id, it)))
+        let directories = self
+            .brokers
+            .keys()
+            .flat_map(|id| self.directories(*id).iter().map(move |it| (*id, it)));
+        directories.flat_map(|(id, it)| {
+            it.replicas
+                .iter()
+                .filter(|stored| stored.is_future)
+                .map(move |stored| (stored.partition, id, it))
+        })
     }
 }

@@ -13,7 +13,11 @@ const START_GAP_PER_MILLE: i64 = 200;
 const STOP_GAP_PER_MILLE: i64 = 50;
 
 pub(crate) fn balance_volumes(layout: &mut Layout<'_>, gate: Threshold) {
-    for node in layout.peers().filter(|node| layout.nodes[*node].volumes.len() > 1).collect::<Vec<_>>() {
+    for node in layout
+        .peers()
+        .filter(|node| layout.nodes[*node].volumes.len() > 1)
+        .collect::<Vec<_>>()
+    {
         while balance_volume_pair(layout, node, gate) {}
     }
 }
@@ -24,9 +28,14 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
     // A cordoned directory is drained only on an operator's request.
     volumes.retain(|volume| layout.spaces[*volume].is_open);
     volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
-    let Some(to) = volumes.pop() else { return false };
-    let (begin, least_gain) =
-        if gate == Threshold::Active { (STOP_GAP_PER_MILLE, 1) } else { (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2) };
+    let Some(to) = volumes.pop() else {
+        return false;
+    };
+    let (begin, least_gain) = if gate == Threshold::Active {
+        (STOP_GAP_PER_MILLE, 1)
+    } else {
+        (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2)
+    };
     for from in volumes {
         let (mut source, mut target) = (layout.spaces[from].clone(), layout.spaces[to].clone());
         let gap = source.fullness() - target.fullness();
@@ -34,12 +43,20 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             break;
         }
         let is_free = |at: &usize| {
-            layout.parts[*at].size > TINY_BYTES && layout.parts[*at].exemption.is_none() && layout.dir_move_blocker(*at).is_none()
+            layout.parts[*at].size > TINY_BYTES
+                && layout.parts[*at].exemption.is_none()
+                && layout.dir_move_blocker(*at).is_none()
         };
-        let mut chosen: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&from)).filter(is_free).collect();
+        let mut chosen: Vec<usize> = (0..layout.parts.len())
+            .filter(|at| layout.places(*at).contains(&from))
+            .filter(is_free)
+            .collect();
         chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
         chosen.retain(|at| {
-            let (size, was_uneven) = (layout.parts[*at].size, source.fullness() - target.fullness() > STOP_GAP_PER_MILLE);
+            let (size, was_uneven) = (
+                layout.parts[*at].size,
+                source.fullness() - target.fullness() > STOP_GAP_PER_MILLE,
+            );
             (source.free, target.free) = (source.free + size, target.free - size);
             let is_taken = was_uneven
                 && target.fullness() - source.fullness() <= STOP_GAP_PER_MILLE / 2
@@ -50,7 +67,9 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             is_taken
         });
         if gap - (source.fullness() - target.fullness()).abs() >= least_gain {
-            chosen.into_iter().for_each(|at| layout.relocate(at, node, to, Reason::Skew(LoadMetric::Directories)));
+            chosen.into_iter().for_each(|at| {
+                layout.relocate(at, node, to, Reason::Skew(LoadMetric::Directories))
+            });
             return true;
         }
     }

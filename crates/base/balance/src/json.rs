@@ -10,7 +10,8 @@ use crate::reasons::PlanProblem;
 pub const STATUS_TAG: u32 = 10_021;
 
 pub fn move_to_json(one: &Move) -> Value {
-    let directory = |it: &Destination| Some(json!({"nodeId": it.broker, "logDir": it.directory.as_ref()?}));
+    let directory =
+        |it: &Destination| Some(json!({"nodeId": it.broker, "logDir": it.directory.as_ref()?}));
     json!({
         "topic": &*one.name.topic,
         "partition": one.name.partition,

@@ -40,9 +40,21 @@ pub struct PlanScope {
 impl PlanScope {
     /// Returns the scope for a plan that only detects significant skew.
     pub fn skew_detection_only() -> PlanScope {
-        let far = [LoadMetric::LeaderTraffic, LoadMetric::Bytes, LoadMetric::Traffic, LoadMetric::Replicas, LoadMetric::Directories];
-        let gates = far.map(|measure| (measure, Threshold::High)).into_iter().chain([(LoadMetric::Leaders, Threshold::Active)]);
-        PlanScope { gates: gates.collect(), ..PlanScope::default() }
+        let far = [
+            LoadMetric::LeaderTraffic,
+            LoadMetric::Bytes,
+            LoadMetric::Traffic,
+            LoadMetric::Replicas,
+            LoadMetric::Directories,
+        ];
+        let gates = far
+            .map(|measure| (measure, Threshold::High))
+            .into_iter()
+            .chain([(LoadMetric::Leaders, Threshold::Active)]);
+        PlanScope {
+            gates: gates.collect(),
+            ..PlanScope::default()
+        }
     }
 
     pub(crate) fn threshold_for(&self, measure: LoadMetric) -> Threshold {
@@ -76,12 +88,17 @@ pub(crate) struct VolumeState<'a> {
 impl VolumeState<'_> {
     /// Returns how many more bytes fit before the volume is `percent` full.
     pub(crate) fn room(&self, percent: i64) -> i64 {
-        if self.capacity == 0 { i64::MAX } else { volume::bytes_below_limit(self.capacity, self.free, percent) }
+        if self.capacity == 0 {
+            i64::MAX
+        } else {
+            volume::bytes_below_limit(self.capacity, self.free, percent)
+        }
     }
 
     /// Returns the volume's usage in per mille.
     pub(crate) fn fullness(&self) -> i64 {
-        1000 - (i128::from(self.free) * 1000 / i128::from(self.capacity.max(1))).clamp(-1000, 1000) as i64
+        1000 - (i128::from(self.free) * 1000 / i128::from(self.capacity.max(1))).clamp(-1000, 1000)
+            as i64
     }
 }
 
@@ -126,15 +143,36 @@ pub(crate) struct Layout<'a> {
 }
 
 fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>>) {
-    let racks: BTreeSet<&str> = cluster.brokers.values().filter_map(|it| it.rack.as_deref()).collect();
-    let unknown = |node| VolumeState { node, directories: Vec::new(), capacity: 0, free: 0, leaving: 0, is_open: true };
-    let (mut nodes, mut spaces) = (Vec::new(), (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>());
+    let racks: BTreeSet<&str> = cluster
+        .brokers
+        .values()
+        .filter_map(|it| it.rack.as_deref())
+        .collect();
+    let unknown = |node| VolumeState {
+        node,
+        directories: Vec::new(),
+        capacity: 0,
+        free: 0,
+        leaving: 0,
+        is_open: true,
+    };
+    let (mut nodes, mut spaces) = (
+        Vec::new(),
+        (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>(),
+    );
     for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
         let directories = cluster.directories(id);
         let first = spaces.len();
         for (volume, directories) in volume::group_into_volumes(directories) {
             let is_open = directories.iter().any(|it| !it.is_cordoned);
-            spaces.push(VolumeState { node, directories, capacity: volume.capacity(), free: volume.free(), leaving: 0, is_open });
+            spaces.push(VolumeState {
+                node,
+                directories,
+                capacity: volume.capacity(),
+                free: volume.free(),
+                leaving: 0,
+                is_open,
+            });
         }
         let obstacle = if !broker.is_running {
             Some(Cause::Down(id))
@@ -142,7 +180,9 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
             Some(Cause::Cordoned(id))
         } else if broker.directories.is_none() {
             Some(Cause::Silent(id))
-        } else if !directories.is_empty() && directories.iter().all(|it| it.is_cordoned || it.is_offline) {
+        } else if !directories.is_empty()
+            && directories.iter().all(|it| it.is_cordoned || it.is_offline)
+        {
             Some(Cause::Cordoned(id))
         } else if directories.iter().any(|it| it.is_offline) {
             Some(Cause::Failed(id))
@@ -150,9 +190,21 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
             // Exclude a broker without a rack, since rack awareness cannot be guaranteed for it.
             (broker.rack.is_none() && !racks.is_empty()).then_some(Cause::NoRack(id))
         };
-        let volumes = if spaces.len() == first { vec![node] } else { (first..spaces.len()).collect() };
-        let rack = racks.iter().position(|rack| Some(*rack) == broker.rack.as_deref());
-        nodes.push(Node { id, rack, obstacle, volumes, loads: [0; 3] });
+        let volumes = if spaces.len() == first {
+            vec![node]
+        } else {
+            (first..spaces.len()).collect()
+        };
+        let rack = racks
+            .iter()
+            .position(|rack| Some(*rack) == broker.rack.as_deref());
+        nodes.push(Node {
+            id,
+            rack,
+            obstacle,
+            volumes,
+            loads: [0; 3],
+        });
     }
     (nodes, spaces)
 }
@@ -185,20 +237,40 @@ impl<'a> Layout<'a> {
         layout.add_partitions();
         layout.add_directories(scope);
         layout.origin = layout.slots.as_slice().into();
-        layout.small = (layout.parts.iter().map(|it| it.size).sum::<i64>() / (10 * layout.parts.len().max(1) as i64)).max(TINY_BYTES);
+        layout.small = (layout.parts.iter().map(|it| it.size).sum::<i64>()
+            / (10 * layout.parts.len().max(1) as i64))
+            .max(TINY_BYTES);
 
-        let mut moving = layout.parts.iter().zip(&cluster.partitions).filter(|(part, _)| part.fixed == Some(Cause::Moving));
+        let mut moving = layout
+            .parts
+            .iter()
+            .zip(&cluster.partitions)
+            .filter(|(part, _)| part.fixed == Some(Cause::Moving));
         let has_other_moves = moving.any(|(_, it)| !scope.own.contains(&it.name));
         layout.has_other_moves = has_other_moves;
         // A broker that went down only recently suggests a rolling restart.
-        let restarting = losses.iter().filter(|loss| !scope.due.contains(loss)).find_map(|loss| match loss {
-            Reason::BrokerDown(id) => Some(Cause::Down(*id)),
-            _ => None,
-        });
+        let restarting = losses
+            .iter()
+            .filter(|loss| !scope.due.contains(loss))
+            .find_map(|loss| match loss {
+                Reason::BrokerDown(id) => Some(Cause::Down(*id)),
+                _ => None,
+            });
         let led = cluster.partitions.iter().filter(|it| it.leader.is_some());
-        let mut receivers = led.flat_map(|it| it.target.iter().flatten().filter(|id| !it.replicas.contains(id)));
-        let awaited = receivers.find(|id| !cluster.is_running(**id)).map(|id| Cause::Down(*id));
-        let silent = layout.nodes.iter().filter_map(|node| node.obstacle).find(|it| matches!(it, Cause::Silent(_)));
+        let mut receivers = led.flat_map(|it| {
+            it.target
+                .iter()
+                .flatten()
+                .filter(|id| !it.replicas.contains(id))
+        });
+        let awaited = receivers
+            .find(|id| !cluster.is_running(**id))
+            .map(|id| Cause::Down(*id));
+        let silent = layout
+            .nodes
+            .iter()
+            .filter_map(|node| node.obstacle)
+            .find(|it| matches!(it, Cause::Silent(_)));
         layout.pause = layout
             .has_too_many_down
             .then_some(Cause::TooManyDown)
@@ -224,12 +296,19 @@ impl<'a> Layout<'a> {
             let (start, mut out_of_sync) = (self.slots.len(), 0);
             for id in it.target.as_ref().unwrap_or(&it.replicas) {
                 let node = self.node(*id);
-                let is_lost = self.nodes[node].obstacle == Some(Cause::Down(*id)) || it.offline.contains(id);
+                let is_lost =
+                    self.nodes[node].obstacle == Some(Cause::Down(*id)) || it.offline.contains(id);
                 out_of_sync += usize::from(is_lost || !it.isr.contains(id));
                 self.slots.push(node);
             }
-            let has_leader = it.leader.is_some_and(|id| self.cluster.loss(it, id).is_none());
-            let fixed = if it.target.is_some() { Some(Cause::Moving) } else { (!has_leader).then_some(Cause::NoLeader) };
+            let has_leader = it
+                .leader
+                .is_some_and(|id| self.cluster.loss(it, id).is_none());
+            let fixed = if it.target.is_some() {
+                Some(Cause::Moving)
+            } else {
+                (!has_leader).then_some(Cause::NoLeader)
+            };
             let (size, rate) = (it.size.min(MAX_LOAD) as i64, it.rate.min(MAX_LOAD) as i64);
             let exemption = it.is_excluded.then_some(Cause::Excluded);
             self.parts.push(PartitionState {
@@ -250,15 +329,30 @@ impl<'a> Layout<'a> {
     fn add_directories(&mut self, scope: &PlanScope) {
         let mut future_replicas = Vec::new();
         for volume in self.nodes.len()..self.spaces.len() {
-            let VolumeState { node, directories, .. } = self.spaces[volume].clone();
+            let VolumeState {
+                node, directories, ..
+            } = self.spaces[volume].clone();
             let id = self.nodes[node].id;
-            let undeleted = scope.undeleted.get(&(id, directories[0].path.clone())).copied().unwrap_or(0);
+            let undeleted = scope
+                .undeleted
+                .get(&(id, directories[0].path.clone()))
+                .copied()
+                .unwrap_or(0);
             self.will_clear(volume, undeleted.min(MAX_LOAD) as i64);
             for stored in directories.iter().flat_map(|it| &it.replicas) {
-                let (part, size) = (self.parts[stored.partition], stored.size.min(MAX_LOAD) as i64);
-                let is_old = || self.cluster.partitions[stored.partition].replicas.contains(&id);
+                let (part, size) = (
+                    self.parts[stored.partition],
+                    stored.size.min(MAX_LOAD) as i64,
+                );
+                let is_old = || {
+                    self.cluster.partitions[stored.partition]
+                        .replicas
+                        .contains(&id)
+                };
                 match self.slot(stored.partition, node) {
-                    Some(slot) if stored.is_future => future_replicas.push((slot, volume, part.size, size)),
+                    Some(slot) if stored.is_future => {
+                        future_replicas.push((slot, volume, part.size, size))
+                    }
                     Some(slot) => {
                         self.slots[slot] = volume;
                         if part.fixed == Some(Cause::Moving) && !is_old() {
@@ -274,17 +368,36 @@ impl<'a> Layout<'a> {
             self.spaces[volume].free -= size - copied;
             self.slots[slot] = volume;
         }
-        for (at, it) in self.cluster.partitions.iter().enumerate().filter(|(_, it)| it.target.is_some()) {
+        for (at, it) in self
+            .cluster
+            .partitions
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.target.is_some())
+        {
             for slot in self.parts[at].start..self.parts[at].end {
                 // The broker has not created this replica yet.
-                let Some(node) = self.nodes.get(self.slots[slot]).filter(|node| !it.replicas.contains(&node.id)) else { continue };
-                if let Some(volume) = node.volumes.iter().copied().min_by_key(|volume| self.spaces[*volume].fullness()) {
+                let Some(node) = self
+                    .nodes
+                    .get(self.slots[slot])
+                    .filter(|node| !it.replicas.contains(&node.id))
+                else {
+                    continue;
+                };
+                if let Some(volume) = node
+                    .volumes
+                    .iter()
+                    .copied()
+                    .min_by_key(|volume| self.spaces[*volume].fullness())
+                {
                     self.spaces[volume].free -= self.parts[at].size;
                     self.slots[slot] = volume;
                 }
             }
         }
-        self.cluster.future_replicas().for_each(|(at, ..)| self.parts[at].fixed = Some(Cause::Moving));
+        self.cluster
+            .future_replicas()
+            .for_each(|(at, ..)| self.parts[at].fixed = Some(Cause::Moving));
     }
 
     fn will_clear(&mut self, volume: usize, size: i64) {
@@ -311,7 +424,9 @@ impl<'a> Layout<'a> {
     }
 
     pub(crate) fn replica_brokers(&self, at: usize) -> impl Iterator<Item = usize> {
-        self.places(at).iter().map(|volume| self.spaces[*volume].node)
+        self.places(at)
+            .iter()
+            .map(|volume| self.spaces[*volume].node)
     }
 
     pub(crate) fn holds(&self, at: usize, node: usize) -> bool {
@@ -346,22 +461,34 @@ impl<'a> Layout<'a> {
     }
 
     pub(crate) fn band(&self, measure: LoadMetric) -> BalancedRange {
-        BalancedRange::from_loads(measure, self.peers().map(|node| self.load_of(node, measure)))
+        BalancedRange::from_loads(
+            measure,
+            self.peers().map(|node| self.load_of(node, measure)),
+        )
     }
 
     fn load(&mut self, at: usize, node: usize, sign: i64) {
-        let (PartitionState { size, rate, .. }, loads) = (self.parts[at], &mut self.nodes[node].loads);
-        *loads = [loads[0] + sign * size, loads[1] + sign * rate, loads[2] + sign * UNIT_WEIGHT];
+        let (PartitionState { size, rate, .. }, loads) =
+            (self.parts[at], &mut self.nodes[node].loads);
+        *loads = [
+            loads[0] + sign * size,
+            loads[1] + sign * rate,
+            loads[2] + sign * UNIT_WEIGHT,
+        ];
     }
 
     /// Returns what blocks replacing the partition's lost replica, if anything.
     pub(crate) fn repair_blocker(&self, at: usize) -> Option<Cause> {
-        self.parts[at].fixed.or(self.cluster.partitions[at].unthrottled)
+        self.parts[at]
+            .fixed
+            .or(self.cluster.partitions[at].unthrottled)
     }
 
     /// Returns what blocks changing the partition's leader, if anything.
     pub(crate) fn reorder_blocker(&self, at: usize) -> Option<Cause> {
-        self.parts[at].fixed.or((self.parts[at].out_of_sync > 0).then_some(Cause::OutOfSync))
+        self.parts[at]
+            .fixed
+            .or((self.parts[at].out_of_sync > 0).then_some(Cause::OutOfSync))
     }
 
     /// Returns what blocks a log directory move of the partition, if anything.
@@ -372,12 +499,20 @@ impl<'a> Layout<'a> {
     /// Returns what blocks an inter-broker move, if anything. Adding a replica can raise the
     /// effective `min.insync.replicas` before it is in sync, which would fail `acks=all` writes.
     pub(crate) fn move_blocker(&self, at: usize) -> Option<Cause> {
-        self.dir_move_blocker(at).or((self.places(at).len() < self.cluster.partitions[at].min_isr).then_some(Cause::MinIsr))
+        self.dir_move_blocker(at).or(
+            (self.places(at).len() < self.cluster.partitions[at].min_isr).then_some(Cause::MinIsr),
+        )
     }
 
     /// Counts the partition's replicas in `rack`, excluding broker `except`.
     pub(crate) fn rack_count(&self, at: usize, except: usize, rack: Option<usize>) -> usize {
-        if rack.is_none() { 0 } else { self.replica_brokers(at).filter(|node| *node != except && self.nodes[*node].rack == rack).count() }
+        if rack.is_none() {
+            0
+        } else {
+            self.replica_brokers(at)
+                .filter(|node| *node != except && self.nodes[*node].rack == rack)
+                .count()
+        }
     }
 
     /// Returns whether a replica can go to this rack without worsening the spread.
@@ -389,10 +524,18 @@ impl<'a> Layout<'a> {
     /// Returns a volume of the broker that stays within `percent` usage with the replica: its
     /// current volume, or else the emptiest.
     pub(crate) fn volume_for(&self, at: usize, node: usize, percent: i64) -> Option<usize> {
-        let takes = |volume: &usize| self.spaces[*volume].is_open && self.spaces[*volume].room(percent) >= self.parts[at].size;
+        let takes = |volume: &usize| {
+            self.spaces[*volume].is_open
+                && self.spaces[*volume].room(percent) >= self.parts[at].size
+        };
         match self.nodes[node].volumes.as_slice() {
             [only] => Some(*only).filter(takes),
-            all => all.iter().copied().filter(takes).min_by_key(|it| (!self.volumes_before(at).contains(it), self.spaces[*it].fullness())),
+            all => all.iter().copied().filter(takes).min_by_key(|it| {
+                (
+                    !self.volumes_before(at).contains(it),
+                    self.spaces[*it].fullness(),
+                )
+            }),
         }
     }
 
@@ -400,13 +543,21 @@ impl<'a> Layout<'a> {
     pub(crate) fn target_volume(&self, at: usize, from: usize, to: usize) -> Option<usize> {
         #[cfg(test)]
         crate::tests::count_visit();
-        let is_possible = self.holds(at, from) && !self.holds(at, to) && self.keeps_rack_spread(at, from, self.nodes[to].rack);
-        if is_possible { self.volume_for(at, to, self.disk_limit.target_percent()) } else { None }
+        let is_possible = self.holds(at, from)
+            && !self.holds(at, to)
+            && self.keeps_rack_spread(at, from, self.nodes[to].rack);
+        if is_possible {
+            self.volume_for(at, to, self.disk_limit.target_percent())
+        } else {
+            None
+        }
     }
 
     /// Moves a partition's replica from a broker to a volume. It keeps its position in the list.
     pub(crate) fn relocate(&mut self, at: usize, from: usize, volume: usize, reason: Reason) {
-        let Some(slot) = self.slot(at, from) else { return };
+        let Some(slot) = self.slot(at, from) else {
+            return;
+        };
         let size = self.parts[at].size;
         for (volume, freed) in [(self.slots[slot], size), (volume, -size)] {
             if self.reuses_space || !self.volumes_before(at).contains(&volume) {
@@ -416,12 +567,18 @@ impl<'a> Layout<'a> {
         self.load(at, from, -1);
         self.load(at, self.spaces[volume].node, 1);
         self.slots[slot] = volume;
-        self.parts[at].copied_for = Some(self.parts[at].copied_for.map_or(reason, |earlier| earlier.min(reason)));
+        self.parts[at].copied_for = Some(
+            self.parts[at]
+                .copied_for
+                .map_or(reason, |earlier| earlier.min(reason)),
+        );
         self.changes += 1;
     }
 
     pub(crate) fn set_preferred_leader(&mut self, at: usize, node: usize, measure: LoadMetric) {
-        let Some(slot) = self.slot(at, node) else { return };
+        let Some(slot) = self.slot(at, node) else {
+            return;
+        };
         self.slots.swap(self.parts[at].start, slot);
         self.parts[at].reordered_for = Some(measure);
         self.changes += 1;

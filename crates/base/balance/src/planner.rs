@@ -54,11 +54,20 @@ impl Move {
 
     /// Returns the new replicas, as in `1,4` or `1,4:/data/b`.
     pub fn destinations(&self) -> String {
-        let with_directory = |id: &i32| match self.copies.iter().find(|it| it.broker == *id).and_then(|it| it.directory.as_ref()) {
+        let with_directory = |id: &i32| match self
+            .copies
+            .iter()
+            .find(|it| it.broker == *id)
+            .and_then(|it| it.directory.as_ref())
+        {
             Some(path) => format!("{id}:{path}"),
             None => id.to_string(),
         };
-        self.to.iter().map(with_directory).collect::<Vec<_>>().join(",")
+        self.to
+            .iter()
+            .map(with_directory)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 }
 
@@ -73,12 +82,20 @@ pub struct BrokerLoad {
 impl BrokerLoad {
     /// Returns the load before and after the plan, in the metric's unit.
     pub fn load(&self, measure: LoadMetric) -> [u64; 2] {
-        self.loads.get(&measure).copied().unwrap_or_default().map(|load| (load / metric_scale(measure)).unsigned_abs())
+        self.loads
+            .get(&measure)
+            .copied()
+            .unwrap_or_default()
+            .map(|load| (load / metric_scale(measure)).unsigned_abs())
     }
 }
 
 fn metric_scale(measure: LoadMetric) -> i64 {
-    if matches!(measure, LoadMetric::Leaders | LoadMetric::Replicas) { UNIT_WEIGHT } else { 1 }
+    if matches!(measure, LoadMetric::Leaders | LoadMetric::Replicas) {
+        UNIT_WEIGHT
+    } else {
+        1
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -95,25 +112,44 @@ pub struct Plan {
 impl Plan {
     /// Returns a metric's mean, and the skewed brokers that the plan improves.
     pub fn skewed(&self, measure: LoadMetric) -> (f64, Vec<&BrokerLoad>) {
-        let peers = || self.shares.iter().filter(|it| it.is_peer).filter_map(|it| Some((it, *it.loads.get(&measure)?)));
+        let peers = || {
+            self.shares
+                .iter()
+                .filter(|it| it.is_peer)
+                .filter_map(|it| Some((it, *it.loads.get(&measure)?)))
+        };
         let mean = BalancedRange::from_loads(measure, peers().map(|(_, [before, _])| before)).mean;
-        let helped = peers().filter(|(_, [before, after])| Threshold::High.is_worth_balancing(measure, mean, *before, *after));
-        (mean as f64 / metric_scale(measure) as f64, helped.map(|(share, _)| share).collect())
+        let helped = peers().filter(|(_, [before, after])| {
+            Threshold::High.is_worth_balancing(measure, mean, *before, *after)
+        });
+        (
+            mean as f64 / metric_scale(measure) as f64,
+            helped.map(|(share, _)| share).collect(),
+        )
     }
 }
 
 fn loads(layout: &Layout<'_>, measure: LoadMetric, elects: bool) -> Vec<i64> {
     match measure {
         LoadMetric::Leaders | LoadMetric::LeaderTraffic => leaders::loads(layout, measure, elects),
-        _ => (0..layout.nodes.len()).map(|node| layout.load_of(node, measure)).collect(),
+        _ => (0..layout.nodes.len())
+            .map(|node| layout.load_of(node, measure))
+            .collect(),
     }
 }
 
 /// Returns the loads of the brokers and their mean, if a broker is skewed.
-fn find_skew(layout: &Layout<'_>, measure: LoadMetric, threshold_for: Threshold) -> Option<(Vec<i64>, i64)> {
+fn find_skew(
+    layout: &Layout<'_>,
+    measure: LoadMetric,
+    threshold_for: Threshold,
+) -> Option<(Vec<i64>, i64)> {
     let loads = loads(layout, measure, true);
     let mean = BalancedRange::from_loads(measure, layout.peers().map(|node| loads[node])).mean;
-    layout.peers().any(|node| threshold_for.is_skewed(measure, mean, loads[node])).then_some((loads, mean))
+    layout
+        .peers()
+        .any(|node| threshold_for.is_skewed(measure, mean, loads[node]))
+        .then_some((loads, mean))
 }
 
 /// Balances a metric if that has already started, or if a dry run shows enough gain.
@@ -126,11 +162,15 @@ fn rebalance(layout: &mut Layout<'_>, measure: LoadMetric, threshold_for: &mut T
         Threshold::Off => {}
         Threshold::Active => step(layout),
         Threshold::High | Threshold::Low => {
-            let Some((before, mean)) = find_skew(layout, measure, *threshold_for) else { return };
+            let Some((before, mean)) = find_skew(layout, measure, *threshold_for) else {
+                return;
+            };
             let mut trial = layout.clone();
             step(&mut trial);
             let after = loads(&trial, measure, true);
-            if layout.peers().any(|node| threshold_for.is_worth_balancing(measure, mean, before[node], after[node])) {
+            if layout.peers().any(|node| {
+                threshold_for.is_worth_balancing(measure, mean, before[node], after[node])
+            }) {
                 (*layout, *threshold_for) = (trial, Threshold::Active);
             }
         }
@@ -147,11 +187,15 @@ fn repeat_until_stable(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout
     }
 }
 
-const REPLICA_MEASURES: [LoadMetric; 3] = [LoadMetric::Bytes, LoadMetric::Traffic, LoadMetric::Replicas];
+const REPLICA_MEASURES: [LoadMetric; 3] =
+    [LoadMetric::Bytes, LoadMetric::Traffic, LoadMetric::Replicas];
 const LEADER_MEASURES: [LoadMetric; 2] = [LoadMetric::Leaders, LoadMetric::LeaderTraffic];
 
 /// Runs the steps that copy replicas.
-pub(crate) fn place_replicas(layout: &mut Layout<'_>, scope: &PlanScope) -> repair::UnfixedProblems {
+pub(crate) fn place_replicas(
+    layout: &mut Layout<'_>,
+    scope: &PlanScope,
+) -> repair::UnfixedProblems {
     let mut left = repair::UnfixedProblems::new();
     let mut gates = REPLICA_MEASURES.map(|measure| scope.threshold_for(measure));
     repeat_until_stable(layout, |layout| {
@@ -187,18 +231,34 @@ pub(crate) fn place_leaders(layout: &mut Layout<'_>, scope: &PlanScope) {
 
 pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     let mut layout = Layout::new(cluster, scope);
-    let of_leaders = LEADER_MEASURES.map(|measure| (measure, leaders::current_loads(&layout, measure)));
-    let before: Vec<_> = REPLICA_MEASURES.iter().map(|measure| (*measure, loads(&layout, *measure, false))).chain(of_leaders).collect();
+    let of_leaders =
+        LEADER_MEASURES.map(|measure| (measure, leaders::current_loads(&layout, measure)));
+    let before: Vec<_> = REPLICA_MEASURES
+        .iter()
+        .map(|measure| (*measure, loads(&layout, *measure, false)))
+        .chain(of_leaders)
+        .collect();
     let is_paused = layout.pause.is_some();
 
     let mut left = repair::UnfixedProblems::new();
     if !scope.is_leaders_only {
         left = place_replicas(&mut layout, scope);
-        for measure in REPLICA_MEASURES.into_iter().filter(|it| !is_paused && scope.threshold_for(*it) != Threshold::Off) {
-            match find_skew(&layout, measure, Threshold::High).map(|_| replica_balance::find_main_blocker(&layout, measure)) {
-                Some(Some((cause, partitions))) => left.extend(partitions.into_iter().map(|at| (Reason::Skew(measure), cause, Some(at)))),
+        for measure in REPLICA_MEASURES
+            .into_iter()
+            .filter(|it| !is_paused && scope.threshold_for(*it) != Threshold::Off)
+        {
+            match find_skew(&layout, measure, Threshold::High)
+                .map(|_| replica_balance::find_main_blocker(&layout, measure))
+            {
+                Some(Some((cause, partitions))) => left.extend(
+                    partitions
+                        .into_iter()
+                        .map(|at| (Reason::Skew(measure), cause, Some(at))),
+                ),
                 // A broker with large partitions is expected to have fewer replicas.
-                Some(None) if measure != LoadMetric::Replicas => left.push((Reason::Skew(measure), Cause::NoFit, None)),
+                Some(None) if measure != LoadMetric::Replicas => {
+                    left.push((Reason::Skew(measure), Cause::NoFit, None))
+                }
                 _ => {}
             }
         }
@@ -209,56 +269,118 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
         place_leaders(&mut layout, scope);
     }
 
-    let mut moves: Vec<(usize, Move)> = (0..layout.parts.len()).filter_map(|at| Some((at, to_move(&layout, at, elects)?))).collect();
-    moves.shared_sort_by_key(
-        |(at, it)| if it.reason.is_replica_repair() { (None, cluster.partitions[*at].isr.len()) } else { (Some(it.reason), 0) },
-    );
+    let mut moves: Vec<(usize, Move)> = (0..layout.parts.len())
+        .filter_map(|at| Some((at, to_move(&layout, at, elects)?)))
+        .collect();
+    moves.shared_sort_by_key(|(at, it)| {
+        if it.reason.is_replica_repair() {
+            (None, cluster.partitions[*at].isr.len())
+        } else {
+            (Some(it.reason), 0)
+        }
+    });
     let mut evened = BTreeSet::new();
     for part in moves.iter().map(|(at, _)| &layout.parts[*at]) {
         evened.extend(part.reordered_for);
-        evened.extend(if let Some(Reason::Skew(measure)) = part.copied_for { Some(measure) } else { None });
+        evened.extend(if let Some(Reason::Skew(measure)) = part.copied_for {
+            Some(measure)
+        } else {
+            None
+        });
     }
-    evened.extend(moves.iter().any(|(_, it)| it.reason == Reason::Election).then_some(LoadMetric::Leaders));
-    let mut shares: Vec<BrokerLoad> =
-        layout.nodes.iter().map(|it| BrokerLoad { broker: it.id, is_peer: it.obstacle.is_none(), loads: BTreeMap::new() }).collect();
+    evened.extend(
+        moves
+            .iter()
+            .any(|(_, it)| it.reason == Reason::Election)
+            .then_some(LoadMetric::Leaders),
+    );
+    let mut shares: Vec<BrokerLoad> = layout
+        .nodes
+        .iter()
+        .map(|it| BrokerLoad {
+            broker: it.id,
+            is_peer: it.obstacle.is_none(),
+            loads: BTreeMap::new(),
+        })
+        .collect();
     for (measure, before) in before {
-        for ((share, before), after) in shares.iter_mut().zip(before).zip(loads(&layout, measure, elects)) {
+        for ((share, before), after) in shares
+            .iter_mut()
+            .zip(before)
+            .zip(loads(&layout, measure, elects))
+        {
             share.loads.insert(measure, [before, after]);
         }
     }
-    Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), problems: collect_problems(&layout, left), shares, evened }
+    Plan {
+        moves: moves.into_iter().map(|(_, it)| it).collect(),
+        problems: collect_problems(&layout, left),
+        shares,
+        evened,
+    }
 }
 
 /// Returns the move from a partition's current to its planned state, if they differ.
 fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     let (partition, part) = (&layout.cluster.partitions[at], &layout.parts[at]);
     let (places, before) = (layout.places(at), layout.volumes_before(at));
-    let needs_election = || elects && leaders::can_change_leader(layout, at) && partition.leader != partition.replicas.first().copied();
+    let needs_election = || {
+        elects
+            && leaders::can_change_leader(layout, at)
+            && partition.leader != partition.replicas.first().copied()
+    };
     if places == before && !needs_election() {
         return None;
     }
     let mut copies = Vec::new();
-    for space in places.iter().filter(|volume| !before.contains(volume)).map(|volume| &layout.spaces[*volume]) {
+    for space in places
+        .iter()
+        .filter(|volume| !before.contains(volume))
+        .map(|volume| &layout.spaces[*volume])
+    {
         let node = &layout.nodes[space.node];
-        let open: Vec<&str> = space.directories.iter().filter(|it| !it.is_cordoned).map(|it| it.path.as_str()).collect();
+        let open: Vec<&str> = space
+            .directories
+            .iter()
+            .filter(|it| !it.is_cordoned)
+            .map(|it| it.path.as_str())
+            .collect();
         // Pick the directory explicitly: brokers choose by partition count and may pick a full
         // volume.
-        let directory = open.get(at % open.len().max(1)).filter(|_| node.volumes.len() > 1).map(|path| (*path).to_owned());
+        let directory = open
+            .get(at % open.len().max(1))
+            .filter(|_| node.volumes.len() > 1)
+            .map(|path| (*path).to_owned());
         if directory.is_some() || !partition.replicas.contains(&node.id) {
-            copies.push(Destination { broker: node.id, directory });
+            copies.push(Destination {
+                broker: node.id,
+                directory,
+            });
         }
     }
-    let to: Vec<i32> = layout.replica_brokers(at).map(|node| layout.nodes[node].id).collect();
+    let to: Vec<i32> = layout
+        .replica_brokers(at)
+        .map(|node| layout.nodes[node].id)
+        .collect();
     let reason = match part.copied_for.filter(|_| !copies.is_empty()) {
         Some(reason) => reason,
-        None if to != partition.replicas => Reason::Skew(part.reordered_for.unwrap_or(LoadMetric::Leaders)),
+        None if to != partition.replicas => {
+            Reason::Skew(part.reordered_for.unwrap_or(LoadMetric::Leaders))
+        }
         None if needs_election() => Reason::Election,
         None => return None,
     };
-    let lost = partition.replicas.iter().copied().filter(|id| !to.contains(id) && layout.cluster.loss(partition, *id).is_some()).collect();
+    let lost = partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|id| !to.contains(id) && layout.cluster.loss(partition, *id).is_some())
+        .collect();
     // Urgent repairs start first, even if a late pass planned them. They must not block the moves
     // that were within the disk limit when an earlier pass planned those.
-    let ends_full = |volume: &usize| !before.contains(volume) && layout.spaces[*volume].room(layout.disk_limit.full()) < 0;
+    let ends_full = |volume: &usize| {
+        !before.contains(volume) && layout.spaces[*volume].room(layout.disk_limit.full()) < 0
+    };
     let may_exceed_limit = part.is_urgent || places.iter().any(ends_full);
     Some(Move {
         name: partition.name.clone(),
@@ -275,14 +397,32 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
 fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<PlanProblem> {
     let mut all: BTreeMap<(ProblemKind, Cause), Option<(usize, usize)>> = BTreeMap::new();
     for (reason, cause, at) in left {
-        let partitions = all.entry((ProblemKind::Unfixed(reason), cause)).or_default();
+        let partitions = all
+            .entry((ProblemKind::Unfixed(reason), cause))
+            .or_default();
         if let Some(at) = at {
-            *partitions = Some(partitions.map_or((1, at), |(count, first)| (count + 1, first.min(at))));
+            *partitions =
+                Some(partitions.map_or((1, at), |(count, first)| (count + 1, first.min(at))));
         }
     }
-    all.extend(layout.pause.map(|cause| ((ProblemKind::Paused, cause), None)));
-    let left_out = layout.nodes.iter().filter_map(|node| node.obstacle).filter(|it| !matches!(it, Cause::Down(_) | Cause::Silent(_)));
+    all.extend(
+        layout
+            .pause
+            .map(|cause| ((ProblemKind::Paused, cause), None)),
+    );
+    let left_out = layout
+        .nodes
+        .iter()
+        .filter_map(|node| node.obstacle)
+        .filter(|it| !matches!(it, Cause::Down(_) | Cause::Silent(_)));
     all.extend(left_out.map(|cause| ((ProblemKind::LeftOut, cause), None)));
-    let named = |(count, first): (usize, usize)| (count, layout.cluster.partitions[first].name.to_string());
-    all.into_iter().map(|((trouble, cause), partitions)| PlanProblem { trouble, cause, partitions: partitions.map(named) }).collect()
+    let named =
+        |(count, first): (usize, usize)| (count, layout.cluster.partitions[first].name.to_string());
+    all.into_iter()
+        .map(|((trouble, cause), partitions)| PlanProblem {
+            trouble,
+            cause,
+            partitions: partitions.map(named),
+        })
+        .collect()
 }

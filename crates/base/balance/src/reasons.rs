@@ -124,52 +124,135 @@ impl Cause {
                 "over a third of the brokers are down",
                 "check the network and start them; decommission those that are gone for good",
             ),
-            Cause::Down(_) => ("brokerDown", "broker # is down", "start it, or run 'ottla cluster decommission --id #'"),
-            Cause::Silent(_) => ("brokerSilent", "broker # does not describe its disks", "'ottla health' says more"),
-            Cause::Failed(_) => ("diskFailed", "broker # has a disk or replicas offline", "repair the disk, and restart the broker"),
-            Cause::Cordoned(_) => ("cordoned", "broker # is cordoned", "'ottla cluster add-broker --id #' opens it"),
-            Cause::Full(_) => ("volumeFull", "the volume of broker # has filled up", "add space, or lower retention"),
-            Cause::NoRack(_) => {
-                ("noRack", "broker # has no rack, but other brokers have one", "set its broker.rack, or add --disable-rack-aware")
-            }
+            Cause::Down(_) => (
+                "brokerDown",
+                "broker # is down",
+                "start it, or run 'ottla cluster decommission --id #'",
+            ),
+            Cause::Silent(_) => (
+                "brokerSilent",
+                "broker # does not describe its disks",
+                "'ottla health' says more",
+            ),
+            Cause::Failed(_) => (
+                "diskFailed",
+                "broker # has a disk or replicas offline",
+                "repair the disk, and restart the broker",
+            ),
+            Cause::Cordoned(_) => (
+                "cordoned",
+                "broker # is cordoned",
+                "'ottla cluster add-broker --id #' opens it",
+            ),
+            Cause::Full(_) => (
+                "volumeFull",
+                "the volume of broker # has filled up",
+                "add space, or lower retention",
+            ),
+            Cause::NoRack(_) => (
+                "noRack",
+                "broker # has no rack, but other brokers have one",
+                "set its broker.rack, or add --disable-rack-aware",
+            ),
             Cause::Returned(_) => ("returned", "the replica on broker # is back", ""),
-            Cause::OthersMove => {
-                ("othersMove", "somebody else is moving partitions", "wait for those moves; 'kafka-reassign-partitions --list' shows them")
-            }
+            Cause::OthersMove => (
+                "othersMove",
+                "somebody else is moving partitions",
+                "wait for those moves; 'kafka-reassign-partitions --list' shows them",
+            ),
             Cause::Waiting => ("waiting", "that has not lasted long enough yet", ""),
-            Cause::Moving => ("moving", "a move is under way there", "wait until it has ended"),
+            Cause::Moving => (
+                "moving",
+                "a move is under way there",
+                "wait until it has ended",
+            ),
             Cause::Healing => ("healing", "lost replicas go first", ""),
-            Cause::NoLeader => ("noLeader", "there is no leader to copy from", "start a broker that has the records"),
-            Cause::OutOfSync => ("outOfSync", "a replica is not in sync", "wait until it has caught up"),
-            Cause::MinIsr => ("minIsr", "a move would refuse acks=all", "lower the topic's min.insync.replicas to its replication factor"),
-            Cause::ThrottlesAll => {
-                ("throttlesAll", "the topic throttles all its replicas with *", "delete its configs *.replication.throttled.replicas")
-            }
-            Cause::Unreadable => ("unreadable", "the topic's configs cannot be read", "use a login that has DescribeConfigs on it"),
-            Cause::Refused => ("refused", "the last try has failed", "it is tried again after a minute"),
+            Cause::NoLeader => (
+                "noLeader",
+                "there is no leader to copy from",
+                "start a broker that has the records",
+            ),
+            Cause::OutOfSync => (
+                "outOfSync",
+                "a replica is not in sync",
+                "wait until it has caught up",
+            ),
+            Cause::MinIsr => (
+                "minIsr",
+                "a move would refuse acks=all",
+                "lower the topic's min.insync.replicas to its replication factor",
+            ),
+            Cause::ThrottlesAll => (
+                "throttlesAll",
+                "the topic throttles all its replicas with *",
+                "delete its configs *.replication.throttled.replicas",
+            ),
+            Cause::Unreadable => (
+                "unreadable",
+                "the topic's configs cannot be read",
+                "use a login that has DescribeConfigs on it",
+            ),
+            Cause::Refused => (
+                "refused",
+                "the last try has failed",
+                "it is tried again after a minute",
+            ),
             Cause::Cooldown => ("resting", "a partition moves at most once in 6 hours", ""),
             Cause::Excluded => ("excluded", "the topic is excluded", ""),
-            Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),
+            Cause::NoBroker => (
+                "noBroker",
+                "no other broker can take a replica",
+                "add a broker, or uncordon one",
+            ),
             Cause::DiskLimit => (
                 "diskLimit",
                 "the copies would exceed the disk limit, so partitions stay under-replicated",
                 "repair the broker, add space or a broker, or lower retention",
             ),
-            Cause::NoRoom => ("noRoom", "no other volume has enough room", "add space or a broker, or lower retention"),
-            Cause::OtherFiles => ("otherFiles", "files other than replicas fill it", "delete them, or add space"),
-            Cause::Racks => ("racks", "a move would worsen the spread over the racks", "give all racks the same number of brokers"),
-            Cause::NoFit => ("noFit", "no move of a partition would help enough", "give the largest or busiest topic more partitions"),
-            Cause::Changed => ("changed", "somebody else has cancelled or changed the assignment", ""),
-            Cause::Stopped => ("stopped", "somebody else has cancelled or changed another move of the plan", ""),
+            Cause::NoRoom => (
+                "noRoom",
+                "no other volume has enough room",
+                "add space or a broker, or lower retention",
+            ),
+            Cause::OtherFiles => (
+                "otherFiles",
+                "files other than replicas fill it",
+                "delete them, or add space",
+            ),
+            Cause::Racks => (
+                "racks",
+                "a move would worsen the spread over the racks",
+                "give all racks the same number of brokers",
+            ),
+            Cause::NoFit => (
+                "noFit",
+                "no move of a partition would help enough",
+                "give the largest or busiest topic more partitions",
+            ),
+            Cause::Changed => (
+                "changed",
+                "somebody else has cancelled or changed the assignment",
+                "",
+            ),
+            Cause::Stopped => (
+                "stopped",
+                "somebody else has cancelled or changed another move of the plan",
+                "",
+            ),
             Cause::Deleted => ("deleted", "the topic was deleted", ""),
-            Cause::NotElected => ("notElected", "the preferred leader could not be elected", "kafka-leader-election tries it again"),
+            Cause::NotElected => (
+                "notElected",
+                "the preferred leader could not be elected",
+                "kafka-leader-election tries it again",
+            ),
         }
     }
 
     fn with_broker(self, text: &str) -> String {
         use Cause::{Cordoned, Down, Failed, Full, NoRack, Returned, Silent};
         match self {
-            Down(id) | Silent(id) | Failed(id) | Cordoned(id) | Full(id) | NoRack(id) | Returned(id) => text.replace('#', &id.to_string()),
+            Down(id) | Silent(id) | Failed(id) | Cordoned(id) | Full(id) | NoRack(id)
+            | Returned(id) => text.replace('#', &id.to_string()),
             _ => text.to_owned(),
         }
     }
@@ -188,9 +271,12 @@ impl Cause {
     pub fn controller_advice(self) -> Option<String> {
         match self {
             Cause::NoRack(_) => Some("set its broker.rack".to_owned()),
-            Cause::DiskLimit => self.advice().map(|advice| format!("{advice}; the limit is balancer.disk.max.percent")),
+            Cause::DiskLimit => self
+                .advice()
+                .map(|advice| format!("{advice}; the limit is balancer.disk.max.percent")),
             Cause::Silent(_) => Some(
-                "see 'ottla health'; with Apache Kafka's brokers or an earlier ottla, use 'ottla cluster rebalance --continuous'"
+                "see 'ottla health'; with Apache Kafka's brokers or an earlier ottla, use 'ottla \
+                 cluster rebalance --continuous'"
                     .to_owned(),
             ),
             _ => self.advice(),
@@ -227,7 +313,10 @@ impl ProblemKind {
 
     /// Returns whether the problem is more serious than load skew.
     pub fn is_serious(self) -> bool {
-        !matches!(self, ProblemKind::Unfixed(Reason::Skew(_)) | ProblemKind::LeftOut)
+        !matches!(
+            self,
+            ProblemKind::Unfixed(Reason::Skew(_)) | ProblemKind::LeftOut
+        )
     }
 }
 
@@ -243,12 +332,25 @@ pub struct PlanProblem {
 impl fmt::Display for PlanProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.trouble {
-            ProblemKind::Unfixed(Reason::BrokerDown(id)) => write!(f, "broker {id} is down, and its replicas are not replaced"),
-            ProblemKind::Unfixed(Reason::DiskFailed(id)) => write!(f, "broker {id} has replicas offline, and they are not replaced"),
-            ProblemKind::Unfixed(Reason::VolumeFull(id)) => write!(f, "a volume of broker {id} stays too full"),
-            ProblemKind::Unfixed(Reason::Racks) => f.write_str("partitions stay unevenly spread over the racks"),
-            ProblemKind::Unfixed(Reason::Skew(measure)) => write!(f, "the brokers stay uneven in {measure}"),
-            ProblemKind::Unfixed(Reason::Election | Reason::Resumed) | ProblemKind::Paused => f.write_str("nothing is evened out"),
+            ProblemKind::Unfixed(Reason::BrokerDown(id)) => {
+                write!(f, "broker {id} is down, and its replicas are not replaced")
+            }
+            ProblemKind::Unfixed(Reason::DiskFailed(id)) => write!(
+                f,
+                "broker {id} has replicas offline, and they are not replaced"
+            ),
+            ProblemKind::Unfixed(Reason::VolumeFull(id)) => {
+                write!(f, "a volume of broker {id} stays too full")
+            }
+            ProblemKind::Unfixed(Reason::Racks) => {
+                f.write_str("partitions stay unevenly spread over the racks")
+            }
+            ProblemKind::Unfixed(Reason::Skew(measure)) => {
+                write!(f, "the brokers stay uneven in {measure}")
+            }
+            ProblemKind::Unfixed(Reason::Election | Reason::Resumed) | ProblemKind::Paused => {
+                f.write_str("nothing is evened out")
+            }
             ProblemKind::LeftOut => f.write_str("a broker is left out"),
         }?;
         write!(f, ", because {}", self.cause)?;

@@ -57,11 +57,24 @@ struct TopicShares {
 
 impl TopicShares {
     fn new(layout: &Layout<'_>) -> TopicShares {
-        let (mut shares, brokers) = (TopicShares { topics: Vec::new(), counts: BTreeMap::new() }, layout.peers().count().max(1));
-        for (topic, partitions) in layout.cluster.partitions.chunk_by(|a, b| a.name.topic == b.name.topic).enumerate() {
+        let (mut shares, brokers) = (
+            TopicShares {
+                topics: Vec::new(),
+                counts: BTreeMap::new(),
+            },
+            layout.peers().count().max(1),
+        );
+        for (topic, partitions) in layout
+            .cluster
+            .partitions
+            .chunk_by(|a, b| a.name.topic == b.name.topic)
+            .enumerate()
+        {
             let range = shares.topics.len()..shares.topics.len() + partitions.len();
             let holders = || range.clone().flat_map(|at| layout.replica_brokers(at));
-            shares.topics.resize(range.end, (topic, holders().count().div_ceil(brokers)));
+            shares
+                .topics
+                .resize(range.end, (topic, holders().count().div_ceil(brokers)));
             holders().for_each(|node| *shares.counts.entry((topic, node)).or_default() += 1);
         }
         shares
@@ -75,7 +88,9 @@ impl TopicShares {
             return false;
         }
         *count += 1;
-        self.counts.entry((topic, from)).and_modify(|count| *count -= 1);
+        self.counts
+            .entry((topic, from))
+            .and_modify(|count| *count -= 1);
         true
     }
 }
@@ -92,11 +107,23 @@ fn find_move_blocker(layout: &Layout<'_>, at: usize) -> Option<Cause> {
     layout.move_blocker(at).or(layout.parts[at].exemption)
 }
 
-fn candidates_by_broker(layout: &Layout<'_>, measure: LoadMetric, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Candidate>> {
+fn candidates_by_broker(
+    layout: &Layout<'_>,
+    measure: LoadMetric,
+    is_wanted: impl Fn(usize) -> bool,
+) -> Vec<Vec<Candidate>> {
     let mut shelves = vec![Vec::new(); layout.nodes.len()];
-    for at in (0..layout.parts.len()).filter(|at| is_wanted(*at) && find_move_blocker(layout, *at).is_none()) {
-        let item = Candidate { at, weight: layout.weight(at, measure), size: layout.parts[at].size };
-        layout.replica_brokers(at).for_each(|node| shelves[node].push(item));
+    for at in (0..layout.parts.len())
+        .filter(|at| is_wanted(*at) && find_move_blocker(layout, *at).is_none())
+    {
+        let item = Candidate {
+            at,
+            weight: layout.weight(at, measure),
+            size: layout.parts[at].size,
+        };
+        layout
+            .replica_brokers(at)
+            .for_each(|node| shelves[node].push(item));
     }
     shelves
 }
@@ -107,7 +134,8 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     if !band.is_uneven(loads().max().unwrap_or(0), loads().min().unwrap_or(0)) {
         return;
     }
-    let mut shelves = candidates_by_broker(layout, measure, |at| affects_metric(layout, at, measure));
+    let mut shelves =
+        candidates_by_broker(layout, measure, |at| affects_metric(layout, at, measure));
     for (node, shelf) in shelves.iter_mut().enumerate() {
         // Prefer replicas that are already being moved, since redirecting them is free. Shuffle the
         // rest so that a new broker gets part of every topic. Shuffle differently per broker, or
@@ -115,22 +143,57 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         // old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
         shelf.shared_sort_by_cached_key(|it| {
-            let is_old = layout.volumes_before(it.at).iter().any(|volume| layout.spaces[*volume].node == node);
-            (is_old, if measure == LoadMetric::Traffic { -it.weight } else { 0 }, (it.at as u64).wrapping_mul(stride))
+            let is_old = layout
+                .volumes_before(it.at)
+                .iter()
+                .any(|volume| layout.spaces[*volume].node == node);
+            (
+                is_old,
+                if measure == LoadMetric::Traffic {
+                    -it.weight
+                } else {
+                    0
+                },
+                (it.at as u64).wrapping_mul(stride),
+            )
         });
     }
-    let (bytes, traffic) = (layout.band(LoadMetric::Bytes), layout.band(LoadMetric::Traffic));
-    let mut evening =
-        BalancePass { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new(), shares: Some(TopicShares::new(layout)) };
-    for (step, spreads_topics) in [(MoveRule::Both, true), (MoveRule::One, true), (MoveRule::Beyond, true), (MoveRule::Beyond, false)] {
+    let (bytes, traffic) = (
+        layout.band(LoadMetric::Bytes),
+        layout.band(LoadMetric::Traffic),
+    );
+    let mut evening = BalancePass {
+        measure,
+        band,
+        bytes,
+        traffic,
+        shelves,
+        reaches: BTreeMap::new(),
+        shares: Some(TopicShares::new(layout)),
+    };
+    for (step, spreads_topics) in [
+        (MoveRule::Both, true),
+        (MoveRule::One, true),
+        (MoveRule::Beyond, true),
+        (MoveRule::Beyond, false),
+    ] {
         evening.shares.take_if(|_| !spreads_topics);
         if step == MoveRule::Beyond {
-            evening.shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
+            evening
+                .shelves
+                .iter_mut()
+                .for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
         }
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
         balance_broker_pairs(layout, measure, |layout, from, to| {
-            evening.move_one_replica(layout, from, to, step, cursors.entry((from, to)).or_default())
+            evening.move_one_replica(
+                layout,
+                from,
+                to,
+                step,
+                cursors.entry((from, to)).or_default(),
+            )
         });
     }
     if measure == LoadMetric::Traffic {
@@ -138,8 +201,18 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     }
 }
 
-fn balance_broker_pairs(layout: &mut Layout<'_>, measure: LoadMetric, mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>) {
-    let (band, loads) = (layout.band(measure), layout.peers().map(|node| (layout.load_of(node, measure), node)).collect());
+fn balance_broker_pairs(
+    layout: &mut Layout<'_>,
+    measure: LoadMetric,
+    mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>,
+) {
+    let (band, loads) = (
+        layout.band(measure),
+        layout
+            .peers()
+            .map(|node| (layout.load_of(node, measure), node))
+            .collect(),
+    );
     band.balance_pairs(loads, |from, to, _| act(layout, from, to));
 }
 
@@ -150,42 +223,90 @@ impl BalancePass {
         match step {
             MoveRule::Both => excess.min(lack),
             MoveRule::One if high < self.band.low || low > self.band.high => (high - low) / 2,
-            MoveRule::One => excess.max(lack).min(high - self.band.low).min(self.band.high - low).min((high - low) / 2),
+            MoveRule::One => excess
+                .max(lack)
+                .min(high - self.band.low)
+                .min(self.band.high - low)
+                .min((high - low) / 2),
             MoveRule::Beyond => max_transfer(high - low),
         }
     }
 
-    fn keeps_earlier_goals(&self, layout: &Layout<'_>, item: &Candidate, from: usize, to: usize) -> bool {
-        let stays_balanced =
-            |band: &BalancedRange, measure, weight| band.stays_balanced(layout.load_of(from, measure), layout.load_of(to, measure), weight);
+    fn keeps_earlier_goals(
+        &self,
+        layout: &Layout<'_>,
+        item: &Candidate,
+        from: usize,
+        to: usize,
+    ) -> bool {
+        let stays_balanced = |band: &BalancedRange, measure, weight| {
+            band.stays_balanced(
+                layout.load_of(from, measure),
+                layout.load_of(to, measure),
+                weight,
+            )
+        };
         match self.measure {
             LoadMetric::Traffic => stays_balanced(&self.bytes, LoadMetric::Bytes, item.size),
             LoadMetric::Replicas => {
-                (item.size <= TINY_BYTES || stays_balanced(&self.bytes, LoadMetric::Bytes, item.size))
-                    && stays_balanced(&self.traffic, LoadMetric::Traffic, layout.parts[item.at].rate)
+                (item.size <= TINY_BYTES
+                    || stays_balanced(&self.bytes, LoadMetric::Bytes, item.size))
+                    && stays_balanced(
+                        &self.traffic,
+                        LoadMetric::Traffic,
+                        layout.parts[item.at].rate,
+                    )
             }
             _ => true,
         }
     }
 
     /// Moves one replica, and returns its weight.
-    fn move_one_replica(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: MoveRule, cursor: &mut usize) -> Option<i64> {
-        let limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
-        let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent())).max()?;
+    fn move_one_replica(
+        &mut self,
+        layout: &mut Layout<'_>,
+        from: usize,
+        to: usize,
+        step: MoveRule,
+        cursor: &mut usize,
+    ) -> Option<i64> {
+        let limit = self.limit(
+            step,
+            layout.load_of(from, self.measure),
+            layout.load_of(to, self.measure),
+        );
+        let room = layout.nodes[to]
+            .volumes
+            .iter()
+            .map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent()))
+            .max()?;
         let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
             return None;
         }
-        if !*self.reaches.entry((from, rack)).or_insert_with(|| shelf.iter().any(|it| layout.keeps_rack_spread(it.at, from, rack))) {
+        if !*self.reaches.entry((from, rack)).or_insert_with(|| {
+            shelf
+                .iter()
+                .any(|it| layout.keeps_rack_spread(it.at, from, rack))
+        }) {
             return None;
         }
         let start = std::mem::replace(cursor, shelf.len());
         for (position, item) in shelf.iter().enumerate().skip(start) {
-            if item.weight > limit || item.size > room || !self.keeps_earlier_goals(layout, item, from, to) {
+            if item.weight > limit
+                || item.size > room
+                || !self.keeps_earlier_goals(layout, item, from, to)
+            {
                 continue;
             }
-            let Some(volume) = layout.target_volume(item.at, from, to) else { continue };
-            if self.shares.as_mut().is_some_and(|shares| !shares.try_move(item.at, from, to)) {
+            let Some(volume) = layout.target_volume(item.at, from, to) else {
+                continue;
+            };
+            if self
+                .shares
+                .as_mut()
+                .is_some_and(|shares| !shares.try_move(item.at, from, to))
+            {
                 continue;
             }
             *cursor = position + 1;
@@ -198,22 +319,42 @@ impl BalancePass {
 
 /// Swaps busy replicas with quiet ones of similar size, where one move would unbalance bytes.
 fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
-    let mut shelves =
-        candidates_by_broker(layout, LoadMetric::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
-    shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
+    let mut shelves = candidates_by_broker(layout, LoadMetric::Traffic, |at| {
+        layout.parts[at].rate > 0 || layout.parts[at].size > layout.small
+    });
+    shelves
+        .iter_mut()
+        .for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
     let mut hopeless = BTreeSet::new();
     balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {
         if hopeless.contains(&(from, to)) {
             return None;
         }
-        let gap = layout.load_of(from, LoadMetric::Traffic) - layout.load_of(to, LoadMetric::Traffic);
-        let offer = |it: &Candidate, from, to| Some((it.weight, (*it, layout.target_volume(it.at, from, to)?)));
-        let busy: Vec<_> =
-            shelves[from].iter().rev().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, from, to)).take(MAX_SWAP_CANDIDATES).collect();
-        let quiet: Vec<_> =
-            shelves[to].iter().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, to, from)).take(MAX_SWAP_CANDIDATES).collect();
-        let (fuller, emptier) = (layout.load_of(from, LoadMetric::Bytes), layout.load_of(to, LoadMetric::Bytes));
-        let found = find_best_swap(&busy, &quiet, gap, |(one, _), (other, _)| bytes.stays_balanced(fuller, emptier, one.size - other.size));
+        let gap =
+            layout.load_of(from, LoadMetric::Traffic) - layout.load_of(to, LoadMetric::Traffic);
+        let offer = |it: &Candidate, from, to| {
+            Some((it.weight, (*it, layout.target_volume(it.at, from, to)?)))
+        };
+        let busy: Vec<_> = shelves[from]
+            .iter()
+            .rev()
+            .take(MAX_SCANNED_REPLICAS)
+            .filter_map(|it| offer(it, from, to))
+            .take(MAX_SWAP_CANDIDATES)
+            .collect();
+        let quiet: Vec<_> = shelves[to]
+            .iter()
+            .take(MAX_SCANNED_REPLICAS)
+            .filter_map(|it| offer(it, to, from))
+            .take(MAX_SWAP_CANDIDATES)
+            .collect();
+        let (fuller, emptier) = (
+            layout.load_of(from, LoadMetric::Bytes),
+            layout.load_of(to, LoadMetric::Bytes),
+        );
+        let found = find_best_swap(&busy, &quiet, gap, |(one, _), (other, _)| {
+            bytes.stays_balanced(fuller, emptier, one.size - other.size)
+        });
         let Some((gain, one, other)) = found else {
             hopeless.insert((from, to));
             return None;
@@ -228,19 +369,38 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
 
 /// Returns the main cause that blocks moves from the most to the least loaded broker, and the
 /// affected partitions.
-pub(crate) fn find_main_blocker(layout: &Layout<'_>, measure: LoadMetric) -> Option<(Cause, Vec<usize>)> {
+pub(crate) fn find_main_blocker(
+    layout: &Layout<'_>,
+    measure: LoadMetric,
+) -> Option<(Cause, Vec<usize>)> {
     let load = |node: &usize| layout.load_of(*node, measure);
-    let (from, to) = (layout.peers().max_by_key(load)?, layout.peers().min_by_key(load)?);
+    let (from, to) = (
+        layout.peers().max_by_key(load)?,
+        layout.peers().min_by_key(load)?,
+    );
     let limit = max_transfer(load(&from) - load(&to));
     let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
-    for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to)) {
-        let cause = (!layout.keeps_rack_spread(at, from, layout.nodes[to].rack)).then_some(Cause::Racks).or(find_move_blocker(layout, at));
-        let cause = cause.or_else(|| layout.volume_for(at, to, layout.disk_limit.target_percent()).is_none().then_some(Cause::NoRoom));
-        if let Some(cause) = cause.filter(|_| affects_metric(layout, at, measure) && layout.weight(at, measure) <= limit) {
+    for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to))
+    {
+        let cause = (!layout.keeps_rack_spread(at, from, layout.nodes[to].rack))
+            .then_some(Cause::Racks)
+            .or(find_move_blocker(layout, at));
+        let cause = cause.or_else(|| {
+            layout
+                .volume_for(at, to, layout.disk_limit.target_percent())
+                .is_none()
+                .then_some(Cause::NoRoom)
+        });
+        if let Some(cause) = cause
+            .filter(|_| affects_metric(layout, at, measure) && layout.weight(at, measure) <= limit)
+        {
             let (weight, partitions) = causes.entry(cause).or_default();
             *weight += layout.weight(at, measure);
             partitions.push(at);
         }
     }
-    causes.into_iter().max_by_key(|(_, (weight, _))| *weight).map(|(cause, (_, partitions))| (cause, partitions))
+    causes
+        .into_iter()
+        .max_by_key(|(_, (weight, _))| *weight)
+        .map(|(cause, (_, partitions))| (cause, partitions))
 }

@@ -13,7 +13,10 @@ pub struct ActionDelays {
 
 impl Default for ActionDelays {
     fn default() -> ActionDelays {
-        ActionDelays { heal_after: Duration::from_secs(15 * 60), even_after: Duration::from_secs(10 * 60) }
+        ActionDelays {
+            heal_after: Duration::from_secs(15 * 60),
+            even_after: Duration::from_secs(10 * 60),
+        }
     }
 }
 
@@ -23,7 +26,8 @@ impl ActionDelays {
 
     /// Returns the interval between balancer rounds while no moves are running.
     pub fn idle_interval(&self) -> Duration {
-        (self.heal_after.min(self.even_after) / 4).clamp(ActionDelays::BUSY_ROUND_INTERVAL, Duration::from_secs(30))
+        (self.heal_after.min(self.even_after) / 4)
+            .clamp(ActionDelays::BUSY_ROUND_INTERVAL, Duration::from_secs(30))
     }
 }
 
@@ -63,7 +67,12 @@ pub struct Rules {
 
 impl Default for Rules {
     fn default() -> Rules {
-        Rules { mode: Mode::Balance, is_paused: false, disk_limit: DiskLimit::default(), max_moves: 5 }
+        Rules {
+            mode: Mode::Balance,
+            is_paused: false,
+            disk_limit: DiskLimit::default(),
+            max_moves: 5,
+        }
     }
 }
 

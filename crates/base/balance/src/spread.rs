@@ -82,28 +82,82 @@ pub fn spread<K: Clone + Ord>(
 ) -> Result<Assignment<K>, TooFewBrokers<K>> {
     let count_of = |replicas: &[i32]| goal.replication_factor.unwrap_or(replicas.len());
     let model = |key: &K, replicas: Vec<i32>| {
-        let (leader, size) = (replicas.first().copied(), sizes.get(key).copied().unwrap_or(0));
-        Partition { name: name(key), leader, isr: replicas.clone(), replicas, size, ..Partition::default() }
+        let (leader, size) = (
+            replicas.first().copied(),
+            sizes.get(key).copied().unwrap_or(0),
+        );
+        Partition {
+            name: name(key),
+            leader,
+            isr: replicas.clone(),
+            replicas,
+            size,
+            ..Partition::default()
+        }
     };
-    let mut all: Vec<Partition> = others.iter().map(|(key, replicas)| model(key, replicas.clone())).collect();
+    let mut all: Vec<Partition> = others
+        .iter()
+        .map(|(key, replicas)| model(key, replicas.clone()))
+        .collect();
     // One replica more than there are brokers is enough to fail.
-    all.extend(partitions.iter().map(|(key, old)| model(key, resize(old, count_of(old).clamp(1, brokers.len() + 1), brokers))));
+    all.extend(partitions.iter().map(|(key, old)| {
+        model(
+            key,
+            resize(old, count_of(old).clamp(1, brokers.len() + 1), brokers),
+        )
+    }));
     let mut cluster = Cluster::new(all);
     for (id, it) in brokers {
-        cluster.add(*id, cluster::Broker { rack: it.rack.clone(), is_running: true, is_cordoned: false, directories: Some(Vec::new()) });
+        cluster.add(
+            *id,
+            cluster::Broker {
+                rack: it.rack.clone(),
+                is_running: true,
+                is_cordoned: false,
+                directories: Some(Vec::new()),
+            },
+        );
     }
-    let chosen: Vec<_> = partitions.iter().filter_map(|(key, old)| Some((cluster.find(&name(key))?, key, old))).collect();
-    let layout = place(&cluster, &chosen.iter().map(|(at, ..)| *at).collect(), brokers, goal.is_even);
+    let chosen: Vec<_> = partitions
+        .iter()
+        .filter_map(|(key, old)| Some((cluster.find(&name(key))?, key, old)))
+        .collect();
+    let layout = place(
+        &cluster,
+        &chosen.iter().map(|(at, ..)| *at).collect(),
+        brokers,
+        goal.is_even,
+    );
     let mut assignment = Assignment::new();
     for (at, key, old) in chosen {
-        let (new, count): (Vec<i32>, _) = (layout.replica_brokers(at).map(|node| layout.nodes[node].id).collect(), count_of(old));
+        let (new, count): (Vec<i32>, _) = (
+            layout
+                .replica_brokers(at)
+                .map(|node| layout.nodes[node].id)
+                .collect(),
+            count_of(old),
+        );
         if new.len() != count || !new.iter().all(|id| brokers.contains_key(id)) {
-            let obstacle = brokers.iter().find(|(id, _)| count > 0 && !new.contains(id)).map(|(id, it)| match it.state {
-                State::Settled => format!("only added brokers get replicas, and not broker {id}; first decommission a broker that is gone"),
-                state => format!("broker {id} {}", state.obstacle().unwrap_or("is too full")),
+            let obstacle = brokers
+                .iter()
+                .find(|(id, _)| count > 0 && !new.contains(id))
+                .map(|(id, it)| match it.state {
+                    State::Settled => format!(
+                        "only added brokers get replicas, and not broker {id}; first decommission \
+                         a broker that is gone"
+                    ),
+                    state => format!("broker {id} {}", state.obstacle().unwrap_or("is too full")),
+                });
+            let usable = brokers
+                .keys()
+                .filter(|id| count == 0 || new.contains(id))
+                .count();
+            return Err(TooFewBrokers {
+                partition: key.clone(),
+                count,
+                usable,
+                obstacle,
             });
-            let usable = brokers.keys().filter(|id| count == 0 || new.contains(id)).count();
-            return Err(TooFewBrokers { partition: key.clone(), count, usable, obstacle });
         }
         assignment.insert(key.clone(), new);
     }
@@ -116,18 +170,52 @@ fn resize(replicas: &[i32], count: usize, brokers: &Brokers) -> Vec<i32> {
     // Drop replicas in this order: those that are down (they may lack records), those that must
     // leave, those in the fullest rack, then from the end of the list.
     while replicas.len() > count {
-        let in_rack = |it: &Broker| replicas.iter().filter_map(|id| brokers.get(id)).filter(|other| other.rack == it.rack).count();
-        let rank = |at: &usize| brokers.get(&replicas[*at]).map_or((false, usize::MAX), |it| (it.state == State::Down, in_rack(it)));
+        let in_rack = |it: &Broker| {
+            replicas
+                .iter()
+                .filter_map(|id| brokers.get(id))
+                .filter(|other| other.rack == it.rack)
+                .count()
+        };
+        let rank = |at: &usize| {
+            brokers
+                .get(&replicas[*at])
+                .map_or((false, usize::MAX), |it| {
+                    (it.state == State::Down, in_rack(it))
+                })
+        };
         let surplus = (0..replicas.len()).max_by_key(rank).unwrap_or_default();
         replicas.remove(surplus);
     }
-    replicas.into_iter().chain(i32::MIN..0).take(count).collect()
+    replicas
+        .into_iter()
+        .chain(i32::MIN..0)
+        .take(count)
+        .collect()
 }
 
 /// Plans the `chosen` partitions, without the safety rules for moves that nobody has requested.
-fn place<'a>(cluster: &'a Cluster, chosen: &BTreeSet<usize>, brokers: &Brokers, is_even: bool) -> Layout<'a> {
-    let gates = [LoadMetric::Bytes, LoadMetric::Replicas].map(|it| (it, if is_even { Threshold::Active } else { Threshold::Off }));
-    let scope = PlanScope { due: cluster.losses(), gates: gates.into(), ..PlanScope::default() };
+fn place<'a>(
+    cluster: &'a Cluster,
+    chosen: &BTreeSet<usize>,
+    brokers: &Brokers,
+    is_even: bool,
+) -> Layout<'a> {
+    let gates = [LoadMetric::Bytes, LoadMetric::Replicas].map(|it| {
+        (
+            it,
+            if is_even {
+                Threshold::Active
+            } else {
+                Threshold::Off
+            },
+        )
+    });
+    let scope = PlanScope {
+        due: cluster.losses(),
+        gates: gates.into(),
+        ..PlanScope::default()
+    };
     let mut layout = Layout::new(cluster, &scope);
     (layout.has_too_many_down, layout.pause, layout.reuses_space) = (false, None, false);
     for (at, part) in layout.parts.iter_mut().enumerate() {
@@ -135,9 +223,11 @@ fn place<'a>(cluster: &'a Cluster, chosen: &BTreeSet<usize>, brokers: &Brokers, 
     }
     for (&id, broker) in brokers {
         let node = layout.node(id);
-        let is_drained = broker.state == State::Cordoned && layout.load_of(node, LoadMetric::Replicas) == 0;
-        layout.nodes[node].obstacle =
-            (broker.state == State::Down).then_some(Cause::Down(id)).or(is_drained.then_some(Cause::Cordoned(id)));
+        let is_drained =
+            broker.state == State::Cordoned && layout.load_of(node, LoadMetric::Replicas) == 0;
+        layout.nodes[node].obstacle = (broker.state == State::Down)
+            .then_some(Cause::Down(id))
+            .or(is_drained.then_some(Cause::Cordoned(id)));
         let space = &mut layout.spaces[node];
         space.is_open = broker.state == State::Open;
         if let Some(room) = broker.room {
@@ -148,7 +238,11 @@ fn place<'a>(cluster: &'a Cluster, chosen: &BTreeSet<usize>, brokers: &Brokers, 
     planner::place_replicas(&mut layout, &scope);
 
     // A full or cordoned broker may lose replicas, but must not gain leaders.
-    for node in layout.nodes.iter_mut().filter(|node| brokers.get(&node.id).is_some_and(|it| it.state.obstacle().is_some())) {
+    for node in layout.nodes.iter_mut().filter(|node| {
+        brokers
+            .get(&node.id)
+            .is_some_and(|it| it.state.obstacle().is_some())
+    }) {
         node.obstacle.get_or_insert(Cause::Cordoned(node.id));
     }
     // Unless balancing load, change the preferred leader only if its replica was moved.

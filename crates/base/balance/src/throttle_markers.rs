@@ -18,13 +18,22 @@ pub struct ThrottleSide {
     pub mark: &'static str,
 }
 
-pub const LEADER: ThrottleSide =
-    ThrottleSide { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
-pub const FOLLOWER: ThrottleSide =
-    ThrottleSide { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
+pub const LEADER: ThrottleSide = ThrottleSide {
+    replicas: "leader.replication.throttled.replicas",
+    rate: "leader.replication.throttled.rate",
+    mark: "0",
+};
+pub const FOLLOWER: ThrottleSide = ThrottleSide {
+    replicas: "follower.replication.throttled.replicas",
+    rate: "follower.replication.throttled.rate",
+    mark: "0",
+};
 /// The log directory throttle. Its rate applies to all replicas, so the list only holds markers.
-pub const DIRECTORY: ThrottleSide =
-    ThrottleSide { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
+pub const DIRECTORY: ThrottleSide = ThrottleSide {
+    replicas: FOLLOWER.replicas,
+    rate: "replica.alter.log.dirs.io.max.bytes.per.second",
+    mark: "00",
+};
 pub const SIDES: [ThrottleSide; 3] = [LEADER, FOLLOWER, DIRECTORY];
 
 /// The configs of a topic that list its throttled replicas.
@@ -37,11 +46,15 @@ pub const CONTROLLER_MARK: &str = "000";
 
 /// Returns a number's leading zeros, which identify the throttle's owner.
 pub fn owner_marker(number: &str) -> &str {
-    &number[..number.len().saturating_sub(number.trim_start_matches('0').len().max(1))]
+    &number[..number
+        .len()
+        .saturating_sub(number.trim_start_matches('0').len().max(1))]
 }
 
 pub fn has_marker(owner: &str, entry: &str) -> bool {
-    entry.split_once(':').is_some_and(|(partition, _)| owner_marker(partition) == owner)
+    entry
+        .split_once(':')
+        .is_some_and(|(partition, _)| owner_marker(partition) == owner)
 }
 
 /// Parses a `partition:broker` entry of a throttled replica list.
@@ -51,7 +64,9 @@ pub fn parse_entry(entry: &str) -> Option<(i32, i32)> {
 }
 
 pub fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+    list.split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
 }
 
 /// Returns whether the throttled replica list is `*`, which cannot be combined with marked entries.
@@ -61,6 +76,17 @@ pub fn is_wildcard(list: &str) -> bool {
 
 /// Returns each broker that sends or receives a copy when a partition's replicas change.
 pub fn senders_and_receivers(from: &[i32], to: &[i32]) -> Vec<(i32, ThrottleSide)> {
-    let receivers: Vec<(i32, ThrottleSide)> = to.iter().filter(|id| !from.contains(id)).map(|id| (*id, FOLLOWER)).collect();
-    if receivers.is_empty() { receivers } else { from.iter().map(|id| (*id, LEADER)).chain(receivers).collect() }
+    let receivers: Vec<(i32, ThrottleSide)> = to
+        .iter()
+        .filter(|id| !from.contains(id))
+        .map(|id| (*id, FOLLOWER))
+        .collect();
+    if receivers.is_empty() {
+        receivers
+    } else {
+        from.iter()
+            .map(|id| (*id, LEADER))
+            .chain(receivers)
+            .collect()
+    }
 }

@@ -50,7 +50,11 @@ impl Volume {
     /// Returns the space that the broker uses or can use. Counting the whole volume would treat a
     /// laptop with 40 GB free of 1 TB as full.
     pub(crate) fn capacity(&self) -> i64 {
-        self.held.saturating_add(self.usable).max(MIN_SHARED_CAPACITY).min(self.total).min(MAX_BYTES) as i64
+        self.held
+            .saturating_add(self.usable)
+            .max(MIN_SHARED_CAPACITY)
+            .min(self.total)
+            .min(MAX_BYTES) as i64
     }
 
     pub(crate) fn free(&self) -> i64 {
@@ -59,7 +63,9 @@ impl Volume {
 
     /// Returns the bytes available for replicas that must be placed.
     pub fn room(&self) -> u64 {
-        self.free_bytes_up_to(MAX_USAGE_PERCENT).max(0).unsigned_abs()
+        self.free_bytes_up_to(MAX_USAGE_PERCENT)
+            .max(0)
+            .unsigned_abs()
     }
 
     /// Returns the bytes left until the volume is `percent` full; negative if it is fuller.
@@ -77,14 +83,29 @@ pub(crate) fn bytes_below_limit(capacity: i64, free: i64, percent: i64) -> i64 {
 pub(crate) fn group_into_volumes(directories: &[Directory]) -> Vec<(Volume, Vec<&Directory>)> {
     let mut volumes: Vec<(Volume, Vec<&Directory>)> = Vec::new();
     for directory in directories.iter().filter(|it| !it.is_offline) {
-        let Some((total, usable)) = directory.space.filter(|(total, _)| *total > 0) else { continue };
-        let held = directory.replicas.iter().fold(0, |sum: u64, it| sum.saturating_add(it.size));
-        match volumes.iter_mut().find(|(it, _)| (it.total, it.usable) == (total, usable)) {
+        let Some((total, usable)) = directory.space.filter(|(total, _)| *total > 0) else {
+            continue;
+        };
+        let held = directory
+            .replicas
+            .iter()
+            .fold(0, |sum: u64, it| sum.saturating_add(it.size));
+        match volumes
+            .iter_mut()
+            .find(|(it, _)| (it.total, it.usable) == (total, usable))
+        {
             Some((volume, members)) => {
                 volume.held = volume.held.saturating_add(held);
                 members.push(directory);
             }
-            None => volumes.push((Volume { total, usable, held }, vec![directory])),
+            None => volumes.push((
+                Volume {
+                    total,
+                    usable,
+                    held,
+                },
+                vec![directory],
+            )),
         }
     }
     volumes

@@ -32,7 +32,11 @@ impl<'a> Value<'a> {
         let mut reader = SliceReader::new(rest).ok()?;
         let length = Length::decode(&mut reader).ok()?;
         let content = reader.read_slice(length).ok()?;
-        Some(Value { tag, content, encoded: bytes.get(..1 + usize::try_from(reader.position()).ok()?)? })
+        Some(Value {
+            tag,
+            content,
+            encoded: bytes.get(..1 + usize::try_from(reader.position()).ok()?)?,
+        })
     }
 
     fn content_of(self, tag: u8) -> Option<&'a [u8]> {
@@ -60,7 +64,10 @@ impl<'a> Value<'a> {
             }
             next = item.tag + 1;
             if let Some(field) = fields.0.get_mut(usize::from(item.tag - CONTEXT)) {
-                *field = Some(Value::read(item.content).filter(|inner| inner.encoded.len() == item.content.len())?);
+                *field = Some(
+                    Value::read(item.content)
+                        .filter(|inner| inner.encoded.len() == item.content.len())?,
+                );
             }
         }
         Some(fields)
@@ -72,13 +79,23 @@ impl<'a> Value<'a> {
     }
 
     pub(crate) fn int(self) -> Option<i64> {
-        let digits = self.content_of(INTEGER).filter(|digits| (1..=8).contains(&digits.len()))?;
-        Some(digits[1..].iter().fold(i64::from(digits[0] as i8), |sum, digit| sum << 8 | i64::from(*digit)))
+        let digits = self
+            .content_of(INTEGER)
+            .filter(|digits| (1..=8).contains(&digits.len()))?;
+        Some(
+            digits[1..]
+                .iter()
+                .fold(i64::from(digits[0] as i8), |sum, digit| {
+                    sum << 8 | i64::from(*digit)
+                }),
+        )
     }
 
     /// Reads a `u32`, accepting the negative encoding that some implementations use.
     pub(crate) fn uint(self) -> Option<u32> {
-        self.int().filter(|number| (i64::from(i32::MIN)..=i64::from(u32::MAX)).contains(number)).map(|number| number as u32)
+        self.int()
+            .filter(|number| (i64::from(i32::MIN)..=i64::from(u32::MAX)).contains(number))
+            .map(|number| number as u32)
     }
 
     pub(crate) fn octets(self) -> Option<&'a [u8]> {
@@ -97,13 +114,17 @@ impl<'a> Value<'a> {
 
     /// Reads a `KerberosTime` as Unix seconds.
     pub(crate) fn time(self) -> Option<i64> {
-        GeneralizedTime::from_der(self.encoded).ok().map(|time| time.to_unix_duration().as_secs() as i64)
+        GeneralizedTime::from_der(self.encoded)
+            .ok()
+            .map(|time| time.to_unix_duration().as_secs() as i64)
     }
 
     /// Returns the first 32 flags. Flag 0 is the highest bit.
     pub(crate) fn flags(self) -> Option<u32> {
         let bits = self.content_of(BIT_STRING)?.get(1..)?;
-        Some(u32::from_be_bytes(std::array::from_fn(|index| bits.get(index).copied().unwrap_or(0))))
+        Some(u32::from_be_bytes(std::array::from_fn(|index| {
+            bits.get(index).copied().unwrap_or(0)
+        })))
     }
 }
 
@@ -115,13 +136,20 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns `Some(None)` for a field that is absent, and `None` for one that is malformed.
-    pub(crate) fn optional<T>(&self, number: usize, read: fn(Value<'a>) -> Option<T>) -> Option<Option<T>> {
-        self.get(number).map_or(Some(None), |value| read(value).map(Some))
+    pub(crate) fn optional<T>(
+        &self,
+        number: usize,
+        read: fn(Value<'a>) -> Option<T>,
+    ) -> Option<Option<T>> {
+        self.get(number)
+            .map_or(Some(None), |value| read(value).map(Some))
     }
 }
 
 pub(crate) fn tagged(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = Length::try_from(content.len()).and_then(|length| length.to_der()).expect("all that is read is far below 4 GiB");
+    let length = Length::try_from(content.len())
+        .and_then(|length| length.to_der())
+        .expect("all that is read is far below 4 GiB");
     [&[tag], &length[..], content].concat()
 }
 
@@ -132,7 +160,11 @@ pub(crate) fn sequence(items: &[Vec<u8>]) -> Vec<u8> {
 /// Writes a sequence of numbered fields, and leaves out those that are empty.
 pub(crate) fn fields(fields: &[(u8, Vec<u8>)]) -> Vec<u8> {
     let present = fields.iter().filter(|(_, value)| !value.is_empty());
-    sequence(&present.map(|(number, value)| tagged(CONTEXT + number, value)).collect::<Vec<_>>())
+    sequence(
+        &present
+            .map(|(number, value)| tagged(CONTEXT + number, value))
+            .collect::<Vec<_>>(),
+    )
 }
 
 pub(crate) fn message(number: u8, content: &[(u8, Vec<u8>)]) -> Vec<u8> {
@@ -152,8 +184,11 @@ pub(crate) fn string(text: &str) -> Vec<u8> {
 }
 
 pub(crate) fn time(secs: i64) -> Vec<u8> {
-    let time = GeneralizedTime::from_unix_duration(Duration::from_secs(secs.clamp(0, MAX_TIME_SECS) as u64));
-    time.and_then(|time| time.to_der()).expect("the time was clamped")
+    let time = GeneralizedTime::from_unix_duration(Duration::from_secs(
+        secs.clamp(0, MAX_TIME_SECS) as u64,
+    ));
+    time.and_then(|time| time.to_der())
+        .expect("the time was clamped")
 }
 
 pub(crate) fn flags(flags: u32) -> Vec<u8> {

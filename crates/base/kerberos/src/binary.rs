@@ -13,8 +13,15 @@ pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         return Err(io::Error::other("it is a pipe, not a file"));
     }
     let mut bytes = Vec::new();
-    if File::open(path)?.take(max_bytes as u64 + 1).read_to_end(&mut bytes)? > max_bytes {
-        return Err(io::Error::other(format!("it is larger than {} MiB", max_bytes >> 20)));
+    if File::open(path)?
+        .take(max_bytes as u64 + 1)
+        .read_to_end(&mut bytes)?
+        > max_bytes
+    {
+        return Err(io::Error::other(format!(
+            "it is larger than {} MiB",
+            max_bytes >> 20
+        )));
     }
     Ok(bytes)
 }

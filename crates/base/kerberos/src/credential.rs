@@ -43,6 +43,10 @@ impl fmt::Debug for Credential {
 /// services treat equal timestamps from one client as a replay.
 pub(crate) fn unique_timestamp(now_ms: i64) -> Timestamp {
     static COUNTER: AtomicU32 = AtomicU32::new(0);
-    let micros = now_ms.rem_euclid(1000) as u32 * 1000 + COUNTER.fetch_add(1, Ordering::Relaxed) % 1000;
-    Timestamp { secs: now_ms.div_euclid(1000), micros }
+    let micros =
+        now_ms.rem_euclid(1000) as u32 * 1000 + COUNTER.fetch_add(1, Ordering::Relaxed) % 1000;
+    Timestamp {
+        secs: now_ms.div_euclid(1000),
+        micros,
+    }
 }

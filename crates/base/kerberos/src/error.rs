@@ -50,20 +50,30 @@ impl Error {
 
 /// Formats Unix seconds as a date for error messages.
 pub(crate) fn date(secs: i64) -> String {
-    let date = u64::try_from(secs).ok().and_then(|secs| der::DateTime::from_unix_duration(Duration::from_secs(secs)).ok());
+    let date = u64::try_from(secs)
+        .ok()
+        .and_then(|secs| der::DateTime::from_unix_duration(Duration::from_secs(secs)).ok());
     date.map_or_else(|| format!("second {secs}"), |date| date.to_string())
 }
 
 /// Returns the error for a peer whose clock is `ahead_secs` ahead of ours.
 pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
-    let (secs, direction) = (ahead_secs.abs(), if ahead_secs < 0 { "behind" } else { "ahead of" });
-    Error::new(format!("clock skew too great: the clock of {peer} is {secs} seconds {direction} this machine's; set both clocks by NTP"))
+    let (secs, direction) = (
+        ahead_secs.abs(),
+        if ahead_secs < 0 { "behind" } else { "ahead of" },
+    );
+    Error::new(format!(
+        "clock skew too great: the clock of {peer} is {secs} seconds {direction} this machine's; \
+         set both clocks by NTP"
+    ))
 }
 
 pub(crate) fn format_first_items(items: &[String]) -> String {
     match items.split_at_checked(5) {
         _ if items.is_empty() => "nothing".to_owned(),
-        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
         _ => items.join(", "),
     }
 }
@@ -71,5 +81,9 @@ pub(crate) fn format_first_items(items: &[String]) -> String {
 #[cfg(test)]
 #[track_caller]
 pub(crate) fn assert_contains(text: impl ToString, part: &str) {
-    assert!(text.to_string().contains(part), "{:?} lacks {part:?}", text.to_string());
+    assert!(
+        text.to_string().contains(part),
+        "{:?} lacks {part:?}",
+        text.to_string()
+    );
 }

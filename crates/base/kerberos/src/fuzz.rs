@@ -3,7 +3,9 @@
 
 use crate::binary::Cursor;
 use crate::config::Config;
-use crate::messages::{AS_REQ, ApRequest, Authenticator, EncKdcReplyPart, EncTicketPart, EtypeInfo, KdcReply, KrbError};
+use crate::messages::{
+    AS_REQ, ApRequest, Authenticator, EncKdcReplyPart, EncTicketPart, EtypeInfo, KdcReply, KrbError,
+};
 use crate::principal::Principal;
 use crate::{cache, gss, kdc, keytab};
 
@@ -13,7 +15,11 @@ pub fn fuzz(bytes: &[u8]) {
     EncTicketPart::read(bytes);
     EncKdcReplyPart::read(bytes);
     KdcReply::read(bytes, AS_REQ);
-    EtypeInfo::find_all(&KrbError::read(bytes).map(|error| error.padata).unwrap_or_default());
+    EtypeInfo::find_all(
+        &KrbError::read(bytes)
+            .map(|error| error.padata)
+            .unwrap_or_default(),
+    );
     keytab::parse(bytes);
     cache::format::parse_file(bytes);
     cache::format::read_ticket(&mut Cursor(bytes), false);
@@ -23,7 +29,11 @@ pub fn fuzz(bytes: &[u8]) {
     let _ = Principal::parse(&text, Some("A"));
     // Strip `include` directives, which would open arbitrary files.
     if let Ok(config) = Config::parse(&text.replace("include", "")) {
-        let _ = (config.enctypes("default_tkt_enctypes"), config.default_cache(), config.realm_of_host("a.b"));
+        let _ = (
+            config.enctypes("default_tkt_enctypes"),
+            config.default_cache(),
+            config.realm_of_host("a.b"),
+        );
     }
 }
 
@@ -41,14 +51,31 @@ mod tests {
     static SAMPLES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         let kdc = TestKdc::start("A");
         let name = kdc.add("kafka/b1", "p");
-        let mut samples = vec![kdc.keytab(&["kafka/b1"]), kdc.ticket_cache("ann", 60), kdc.krb5_conf().into_bytes()];
+        let mut samples = vec![
+            kdc.keytab(&["kafka/b1"]),
+            kdc.ticket_cache("ann", 60),
+            kdc.krb5_conf().into_bytes(),
+        ];
         let realm = kdc.realm();
         let ticket = realm.issue(&name, &realm.new_ticket(&name));
         let (initiator, token) = Initiator::start(&ticket, false).unwrap();
         let message = asn1::Value::read(&token).unwrap().content[13..].to_vec();
         let request = ApRequest::read(&message).unwrap();
-        samples.extend([request.ticket.open(&realm.accounts[&name].1, Usage::Ticket).unwrap(), realm.error(25), message, token]);
-        samples.push(request.authenticator.open(&ticket.key, Usage::Authenticator).unwrap());
+        samples.extend([
+            request
+                .ticket
+                .open(&realm.accounts[&name].1, Usage::Ticket)
+                .unwrap(),
+            realm.error(25),
+            message,
+            token,
+        ]);
+        samples.push(
+            request
+                .authenticator
+                .open(&ticket.key, Usage::Authenticator)
+                .unwrap(),
+        );
         samples.push(initiator.finish(None).unwrap().wrap(b"text"));
         samples
     });

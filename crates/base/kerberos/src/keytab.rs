@@ -40,10 +40,19 @@ pub(crate) struct RawEntry<'a> {
 impl Keytab {
     /// Opens the keytab at path `name`, which may have a `FILE:` prefix.
     pub fn open(name: &str) -> Result<Keytab, Error> {
-        let path = ["FILE:", "WRFILE:", "file:"].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name);
-        let keytab = Keytab { path: path.into(), principals: Arc::default() };
+        let path = ["FILE:", "WRFILE:", "file:"]
+            .iter()
+            .find_map(|prefix| name.strip_prefix(prefix))
+            .unwrap_or(name);
+        let keytab = Keytab {
+            path: path.into(),
+            principals: Arc::default(),
+        };
         let principals = principals(&keytab.parse(&keytab.read()?)?).into();
-        Ok(Keytab { principals, ..keytab })
+        Ok(Keytab {
+            principals,
+            ..keytab
+        })
     }
 
     /// Returns the distinct principals in file order, as of when the keytab was opened.
@@ -62,17 +71,42 @@ impl Keytab {
         let bytes = self.read()?;
         let all = self.parse(&bytes)?;
         let has_exact = all.iter().any(|entry| Some(&entry.principal) == principal);
-        let is_wanted = |name| principal.is_none_or(|wanted| if has_exact { wanted == name } else { wanted.eq_ignore_case(name) });
-        let wanted: Vec<&RawEntry<'_>> = all.iter().filter(|entry| is_wanted(&entry.principal)).collect();
-        let (name, whose) = (self.name(), principal.map(|principal| format!(" of {principal}")).unwrap_or_default());
+        let is_wanted = |name| {
+            principal.is_none_or(|wanted| {
+                if has_exact {
+                    wanted == name
+                } else {
+                    wanted.eq_ignore_case(name)
+                }
+            })
+        };
+        let wanted: Vec<&RawEntry<'_>> = all
+            .iter()
+            .filter(|entry| is_wanted(&entry.principal))
+            .collect();
+        let (name, whose) = (
+            self.name(),
+            principal
+                .map(|principal| format!(" of {principal}"))
+                .unwrap_or_default(),
+        );
         let Some(first) = wanted.first() else {
-            let present = format_first_items(&principals(&all).iter().map(Principal::to_string).collect::<Vec<_>>());
+            let present = format_first_items(
+                &principals(&all)
+                    .iter()
+                    .map(Principal::to_string)
+                    .collect::<Vec<_>>(),
+            );
             return Err(Error::new(format!(
-                "{name} has no key{whose}; it has {present}; correct the principal, or add its key with ktadd"
+                "{name} has no key{whose}; it has {present}; correct the principal, or add its key \
+                 with ktadd"
             )));
         };
         let mut keys = Vec::new();
-        for entry in wanted.iter().filter(|entry| Enctype::find(entry.enctype).is_some()) {
+        for entry in wanted
+            .iter()
+            .filter(|entry| Enctype::find(entry.enctype).is_some())
+        {
             keys.push(Entry {
                 principal: entry.principal.clone(),
                 version: entry.version,
@@ -93,8 +127,12 @@ impl Keytab {
 
     /// Errors here and in `parse` are retriable: the file may be mid-replacement, or fds exhausted.
     fn read(&self) -> Result<Vec<u8>, Error> {
-        read_file(&self.path, MAX_FILE_BYTES)
-            .map_err(|error| Error::with_kind(Kind::Transient, &format!("cannot read {}: {error}", self.name())))
+        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| {
+            Error::with_kind(
+                Kind::Transient,
+                &format!("cannot read {}: {error}", self.name()),
+            )
+        })
     }
 
     fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<RawEntry<'a>>, Error> {
@@ -113,7 +151,12 @@ impl Keytab {
 
 fn principals(entries: &[RawEntry<'_>]) -> Vec<Principal> {
     let mut seen = HashSet::new();
-    entries.iter().map(|entry| &entry.principal).filter(|principal| seen.insert(*principal)).cloned().collect()
+    entries
+        .iter()
+        .map(|entry| &entry.principal)
+        .filter(|principal| seen.insert(*principal))
+        .cloned()
+        .collect()
 }
 
 pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<RawEntry<'_>>> {
@@ -140,8 +183,16 @@ fn parse_entry(mut record: Cursor<'_>) -> Option<RawEntry<'_>> {
     let components = (0..count).map(|_| text()).collect::<Option<_>>()?;
     let (_name_type, _written, short_version) = (record.u32()?, record.u32()?, record.u8()?);
     let (enctype, key) = (i64::from(record.u16()? as i16), record.read_u16_prefixed()?);
-    let version = record.u32().filter(|version| *version != 0).unwrap_or(short_version.into());
-    Some(RawEntry { principal: Principal { components, realm }, version, enctype, key })
+    let version = record
+        .u32()
+        .filter(|version| *version != 0)
+        .unwrap_or(short_version.into());
+    Some(RawEntry {
+        principal: Principal { components, realm },
+        version,
+        enctype,
+        key,
+    })
 }
 
 #[cfg(test)]
@@ -156,7 +207,14 @@ mod tests {
     }
 
     fn entry(principal: &str, version: u32, kind: i64) -> Vec<u8> {
-        keytab_entry(&name(principal), version, &TypedData { kind, bytes: vec![7; 16] })
+        keytab_entry(
+            &name(principal),
+            version,
+            &TypedData {
+                kind,
+                bytes: vec![7; 16],
+            },
+        )
     }
 
     #[test]
@@ -166,31 +224,63 @@ mod tests {
         let mut short = entry("ann", 258, 17);
         short.truncate(short.len() - 4);
         short[3] -= 4;
-        let entries = [MAGIC.to_vec(), short, hole, entry("ann", 300, 17), entry("ann", 301, 23), entry("old", 1, 23), vec![0; 9]];
+        let entries = [
+            MAGIC.to_vec(),
+            short,
+            hole,
+            entry("ann", 300, 17),
+            entry("ann", 301, 23),
+            entry("old", 1, 23),
+            vec![0; 9],
+        ];
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, entries.concat()).unwrap();
         let keytab = Keytab::open(&format!("FILE:{}", file.path().display())).unwrap();
         assert_eq!(keytab.principals(), [name("ann"), name("old")]);
-        assert_eq!(keytab.keys(Some(&name("ANN"))).unwrap().iter().map(|entry| entry.version).collect::<Vec<_>>(), [300, 2]);
-        assert_contains(keytab.check(&name("old")).unwrap_err(), "uses the weak rc4-hmac");
-        assert_contains(keytab.check(&name("bob")).unwrap_err(), "has no key of bob@A; it has ann@A, old@A");
+        assert_eq!(
+            keytab
+                .keys(Some(&name("ANN")))
+                .unwrap()
+                .iter()
+                .map(|entry| entry.version)
+                .collect::<Vec<_>>(),
+            [300, 2]
+        );
+        assert_contains(
+            keytab.check(&name("old")).unwrap_err(),
+            "uses the weak rc4-hmac",
+        );
+        assert_contains(
+            keytab.check(&name("bob")).unwrap_err(),
+            "has no key of bob@A; it has ann@A, old@A",
+        );
     }
 
     #[test]
     fn trailing_newline_is_ignored() {
         for end in [&b"\n"[..], b"\r\n"] {
-            assert_eq!(parse(&[&MAGIC[..], &entry("ann", 1, 17), end].concat()).map(|entries| entries.len()), Some(1));
+            assert_eq!(
+                parse(&[&MAGIC[..], &entry("ann", 1, 17), end].concat())
+                    .map(|entries| entries.len()),
+                Some(1)
+            );
         }
     }
 
     #[test]
     fn non_keytab_file_is_rejected_with_a_reason() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        for (bytes, cause) in
-            [(&b""[..], "empty"), (b"BQIAAAA", "base64"), (b"\x05\x04", "ticket cache"), (b"\x05\x02\x7f\0\0\0", "cut off")]
-        {
+        for (bytes, cause) in [
+            (&b""[..], "empty"),
+            (b"BQIAAAA", "base64"),
+            (b"\x05\x04", "ticket cache"),
+            (b"\x05\x02\x7f\0\0\0", "cut off"),
+        ] {
             std::fs::write(&file, bytes).unwrap();
-            assert_contains(Keytab::open(file.path().to_str().unwrap()).unwrap_err(), cause);
+            assert_contains(
+                Keytab::open(file.path().to_str().unwrap()).unwrap_err(),
+                cause,
+            );
         }
     }
 }

@@ -45,7 +45,10 @@ impl TypedData {
     /// `first` is the first field tag: 1 for pre-authentication data, otherwise 0.
     fn read_from(value: Value<'_>, first: usize) -> Option<TypedData> {
         let fields = value.fields()?;
-        Some(TypedData { kind: fields.get(first)?.int()?, bytes: fields.get(first + 1)?.octets()?.to_vec() })
+        Some(TypedData {
+            kind: fields.get(first)?.int()?,
+            bytes: fields.get(first + 1)?.octets()?.to_vec(),
+        })
     }
 
     fn read(value: Value<'_>) -> Option<TypedData> {
@@ -57,7 +60,11 @@ impl TypedData {
     }
 
     pub(crate) fn read_padata(value: Value<'_>) -> Option<Vec<TypedData>> {
-        value.items()?.into_iter().map(|item| TypedData::read_from(item, 1)).collect()
+        value
+            .items()?
+            .into_iter()
+            .map(|item| TypedData::read_from(item, 1))
+            .collect()
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
@@ -65,16 +72,29 @@ impl TypedData {
     }
 
     pub(crate) fn write_list(list: &[TypedData]) -> Vec<u8> {
-        if list.is_empty() { Vec::new() } else { asn1::sequence(&list.iter().map(TypedData::write).collect::<Vec<_>>()) }
+        if list.is_empty() {
+            Vec::new()
+        } else {
+            asn1::sequence(&list.iter().map(TypedData::write).collect::<Vec<_>>())
+        }
     }
 
     pub(crate) fn write_padata(list: &[TypedData]) -> Vec<u8> {
-        let write = |item: &TypedData| asn1::fields(&[(1, asn1::int(item.kind)), (2, asn1::octets(&item.bytes))]);
-        if list.is_empty() { Vec::new() } else { asn1::sequence(&list.iter().map(write).collect::<Vec<_>>()) }
+        let write = |item: &TypedData| {
+            asn1::fields(&[(1, asn1::int(item.kind)), (2, asn1::octets(&item.bytes))])
+        };
+        if list.is_empty() {
+            Vec::new()
+        } else {
+            asn1::sequence(&list.iter().map(write).collect::<Vec<_>>())
+        }
     }
 
     pub(crate) fn from_key(key: &Key) -> TypedData {
-        TypedData { kind: key.enctype() as i64, bytes: key.expose().to_vec() }
+        TypedData {
+            kind: key.enctype() as i64,
+            bytes: key.expose().to_vec(),
+        }
     }
 
     pub(crate) fn to_key(&self, subject: &str) -> Result<Key, Error> {
@@ -83,8 +103,18 @@ impl TypedData {
 }
 
 pub(crate) fn read_name(fields: &Fields<'_>, realm: usize, name: usize) -> Option<Principal> {
-    let components: Vec<String> = fields.get(name)?.fields()?.get(1)?.items()?.into_iter().map(Value::string).collect::<Option<_>>()?;
-    (!components.is_empty()).then_some(Principal { components, realm: fields.get(realm)?.string()? })
+    let components: Vec<String> = fields
+        .get(name)?
+        .fields()?
+        .get(1)?
+        .items()?
+        .into_iter()
+        .map(Value::string)
+        .collect::<Option<_>>()?;
+    (!components.is_empty()).then_some(Principal {
+        components,
+        realm: fields.get(realm)?.string()?,
+    })
 }
 
 /// Encodes a principal name with the user name type, without its realm.
@@ -98,14 +128,19 @@ fn write_service_name(name: &Principal) -> Vec<u8> {
 }
 
 fn write_typed_name(name: &Principal, name_type: i64) -> Vec<u8> {
-    let components: Vec<Vec<u8>> = name.components.iter().map(|component| asn1::string(component)).collect();
+    let components: Vec<Vec<u8>> = name
+        .components
+        .iter()
+        .map(|component| asn1::string(component))
+        .collect();
     asn1::fields(&[(0, asn1::int(name_type)), (1, asn1::sequence(&components))])
 }
 
 /// Reads a message whose fields 0 and 1 are the version and the type.
 fn read_message(bytes: &[u8], number: u8) -> Option<Fields<'_>> {
     let fields = Value::read(bytes)?.message(number)?;
-    (fields.get(0)?.int()? == VERSION && fields.get(1)?.int()? == i64::from(number)).then_some(fields)
+    (fields.get(0)?.int()? == VERSION && fields.get(1)?.int()? == i64::from(number))
+        .then_some(fields)
 }
 
 pub(crate) struct EncryptedData {
@@ -116,26 +151,44 @@ pub(crate) struct EncryptedData {
 
 impl EncryptedData {
     pub(crate) fn new(key: &Key, usage: Usage, plain: &[u8]) -> Result<EncryptedData, Error> {
-        Ok(EncryptedData { enctype: key.enctype() as i64, key_version: None, cipher: key.encrypt(usage, plain)? })
+        Ok(EncryptedData {
+            enctype: key.enctype() as i64,
+            key_version: None,
+            cipher: key.encrypt(usage, plain)?,
+        })
     }
 
     pub(crate) fn open(&self, key: &Key, usage: Usage) -> Option<Vec<u8>> {
-        if self.enctype == key.enctype() as i64 { key.decrypt(usage, &self.cipher) } else { None }
+        if self.enctype == key.enctype() as i64 {
+            key.decrypt(usage, &self.cipher)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn read(value: Value<'_>) -> Option<EncryptedData> {
         let fields = value.fields()?;
         let cipher = fields.get(2)?.octets()?.to_vec();
-        Some(EncryptedData { enctype: fields.get(0)?.int()?, key_version: fields.optional(1, Value::uint)?, cipher })
+        Some(EncryptedData {
+            enctype: fields.get(0)?.int()?,
+            key_version: fields.optional(1, Value::uint)?,
+            cipher,
+        })
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
-        asn1::fields(&[(0, asn1::int(self.enctype)), (1, write_optional(self.key_version)), (2, asn1::octets(&self.cipher))])
+        asn1::fields(&[
+            (0, asn1::int(self.enctype)),
+            (1, write_optional(self.key_version)),
+            (2, asn1::octets(&self.cipher)),
+        ])
     }
 }
 
 fn write_optional(number: Option<u32>) -> Vec<u8> {
-    number.map(|number| asn1::int(number.into())).unwrap_or_default()
+    number
+        .map(|number| asn1::int(number.into()))
+        .unwrap_or_default()
 }
 
 /// The times of a ticket, in seconds since 1970.
@@ -150,8 +203,14 @@ pub(crate) struct TicketTimes {
 impl TicketTimes {
     /// Reads the times from fields 5 to 8 of a ticket or a KDC reply.
     fn read(fields: &Fields<'_>) -> Option<TicketTimes> {
-        let start = fields.optional(6, Value::time)?.unwrap_or(fields.get(5)?.time()?);
-        Some(TicketTimes { start, end: fields.get(7)?.time()?, renew_till: fields.optional(8, Value::time)?.unwrap_or(0) })
+        let start = fields
+            .optional(6, Value::time)?
+            .unwrap_or(fields.get(5)?.time()?);
+        Some(TicketTimes {
+            start,
+            end: fields.get(7)?.time()?,
+            renew_till: fields.optional(8, Value::time)?.unwrap_or(0),
+        })
     }
 }
 
@@ -175,7 +234,9 @@ impl EncTicketPart {
             client: read_name(&fields, 2, 3)?,
             transited: TypedData::read(fields.get(4)?)?,
             times: TicketTimes::read(&fields)?,
-            authorization: fields.optional(10, TypedData::read_list)?.unwrap_or_default(),
+            authorization: fields
+                .optional(10, TypedData::read_list)?
+                .unwrap_or_default(),
         })
     }
 }
@@ -199,14 +260,28 @@ impl KdcRequest<'_> {
             (3, write_service_name(self.service)),
             (5, asn1::time(self.till)),
             (7, asn1::int(self.nonce.into())),
-            (8, asn1::sequence(&self.enctypes.iter().map(|enctype| asn1::int(*enctype as i64)).collect::<Vec<_>>())),
+            (
+                8,
+                asn1::sequence(
+                    &self
+                        .enctypes
+                        .iter()
+                        .map(|enctype| asn1::int(*enctype as i64))
+                        .collect::<Vec<_>>(),
+                ),
+            ),
         ])
     }
 
     pub(crate) fn write(&self, number: u8, padata: &[TypedData]) -> Vec<u8> {
         asn1::message(
             number,
-            &[(1, asn1::int(VERSION)), (2, asn1::int(number.into())), (3, TypedData::write_padata(padata)), (4, self.body())],
+            &[
+                (1, asn1::int(VERSION)),
+                (2, asn1::int(number.into())),
+                (3, TypedData::write_padata(padata)),
+                (4, self.body()),
+            ],
         )
     }
 }
@@ -223,7 +298,9 @@ impl KdcReply {
     pub(crate) fn read(bytes: &[u8], request: u8) -> Option<KdcReply> {
         let fields = read_message(bytes, request + 1)?;
         Some(KdcReply {
-            padata: fields.optional(2, TypedData::read_padata)?.unwrap_or_default(),
+            padata: fields
+                .optional(2, TypedData::read_padata)?
+                .unwrap_or_default(),
             client: read_name(&fields, 3, 4)?,
             ticket: fields.get(5)?.encoded.to_vec(),
             encrypted: EncryptedData::read(fields.get(6)?)?,
@@ -243,7 +320,9 @@ impl EncKdcReplyPart {
     /// Accepts both the AS and the TGS tag for either reply, as RFC 4120 allows and MIT needs.
     pub(crate) fn read(bytes: &[u8]) -> Option<EncKdcReplyPart> {
         let value = Value::read(bytes)?;
-        let fields = value.message(ENC_AS_REP_PART).or_else(|| value.message(ENC_TGS_REP_PART))?;
+        let fields = value
+            .message(ENC_AS_REP_PART)
+            .or_else(|| value.message(ENC_TGS_REP_PART))?;
         Some(EncKdcReplyPart {
             key: TypedData::read(fields.get(0)?)?,
             nonce: fields.get(2)?.uint()?,
@@ -264,7 +343,10 @@ pub(crate) struct EtypeInfo {
 impl EtypeInfo {
     /// Returns the parsable entries in the KDC's order of preference.
     pub(crate) fn find_all(padata: &[TypedData]) -> Vec<EtypeInfo> {
-        let lists = padata.iter().filter(|data| data.kind == PA_ETYPE_INFO2).filter_map(|data| Value::read(&data.bytes)?.items());
+        let lists = padata
+            .iter()
+            .filter(|data| data.kind == PA_ETYPE_INFO2)
+            .filter_map(|data| Value::read(&data.bytes)?.items());
         lists.flatten().filter_map(EtypeInfo::read).collect()
     }
 
@@ -273,7 +355,9 @@ impl EtypeInfo {
         Some(EtypeInfo {
             enctype: fields.get(0)?.int()?,
             salt: fields.optional(1, Value::raw_string)?.map(<[u8]>::to_vec),
-            iterations: fields.optional(2, |value| value.octets()?.try_into().ok())?.map(u32::from_be_bytes),
+            iterations: fields
+                .optional(2, |value| value.octets()?.try_into().ok())?
+                .map(u32::from_be_bytes),
         })
     }
 }
@@ -294,7 +378,10 @@ impl KrbError {
             text: fields.get(11).and_then(Value::string),
             // This field's format depends on the error code and the KDC vendor, so ignore parse
             // errors.
-            padata: fields.get(12).and_then(|data| TypedData::read_padata(Value::read(data.octets()?)?)).unwrap_or_default(),
+            padata: fields
+                .get(12)
+                .and_then(|data| TypedData::read_padata(Value::read(data.octets()?)?))
+                .unwrap_or_default(),
         })
     }
 }
@@ -321,7 +408,16 @@ impl ApRequest {
 
     pub(crate) fn write(options: u32, ticket: &[u8], authenticator: &EncryptedData) -> Vec<u8> {
         let (version, number) = (asn1::int(VERSION), asn1::int(AP_REQ.into()));
-        asn1::message(AP_REQ, &[(0, version), (1, number), (2, asn1::flags(options)), (3, ticket.to_vec()), (4, authenticator.write())])
+        asn1::message(
+            AP_REQ,
+            &[
+                (0, version),
+                (1, number),
+                (2, asn1::flags(options)),
+                (3, ticket.to_vec()),
+                (4, authenticator.write()),
+            ],
+        )
     }
 }
 
@@ -334,12 +430,21 @@ pub(crate) struct Timestamp {
 
 impl Timestamp {
     fn read(fields: &Fields<'_>, secs: usize, micros: usize) -> Option<Timestamp> {
-        Some(Timestamp { secs: fields.get(secs)?.time()?, micros: fields.get(micros)?.uint().filter(|micros| *micros < 1_000_000)? })
+        Some(Timestamp {
+            secs: fields.get(secs)?.time()?,
+            micros: fields
+                .get(micros)?
+                .uint()
+                .filter(|micros| *micros < 1_000_000)?,
+        })
     }
 
     /// Writes a `PA-ENC-TS-ENC`.
     pub(crate) fn write(self) -> Vec<u8> {
-        asn1::fields(&[(0, asn1::time(self.secs)), (1, asn1::int(self.micros.into()))])
+        asn1::fields(&[
+            (0, asn1::time(self.secs)),
+            (1, asn1::int(self.micros.into())),
+        ])
     }
 }
 
@@ -361,7 +466,9 @@ impl Authenticator {
             time: Timestamp::read(&fields, 5, 4)?,
             subkey: fields.optional(6, TypedData::read)?,
             sequence: fields.optional(7, Value::uint)?,
-            authorization: fields.optional(8, TypedData::read_list)?.unwrap_or_default(),
+            authorization: fields
+                .optional(8, TypedData::read_list)?
+                .unwrap_or_default(),
         })
     }
 
@@ -370,10 +477,22 @@ impl Authenticator {
             (0, asn1::int(VERSION)),
             (1, asn1::string(&self.client.realm)),
             (2, write_name(&self.client)),
-            (3, self.checksum.as_ref().map(TypedData::write).unwrap_or_default()),
+            (
+                3,
+                self.checksum
+                    .as_ref()
+                    .map(TypedData::write)
+                    .unwrap_or_default(),
+            ),
             (4, asn1::int(self.time.micros.into())),
             (5, asn1::time(self.time.secs)),
-            (6, self.subkey.as_ref().map(TypedData::write).unwrap_or_default()),
+            (
+                6,
+                self.subkey
+                    .as_ref()
+                    .map(TypedData::write)
+                    .unwrap_or_default(),
+            ),
             (7, write_optional(self.sequence)),
             (8, TypedData::write_list(&self.authorization)),
         ];
@@ -390,20 +509,42 @@ pub(crate) struct ApReply {
 
 impl ApReply {
     pub(crate) fn open(bytes: &[u8], session_key: &Key) -> Option<ApReply> {
-        let plain = EncryptedData::read(read_message(bytes, AP_REP)?.get(2)?)?.open(session_key, Usage::ApReply)?;
+        let plain = EncryptedData::read(read_message(bytes, AP_REP)?.get(2)?)?
+            .open(session_key, Usage::ApReply)?;
         let fields = Value::read(&plain)?.message(ENC_AP_REP_PART)?;
         let time = Timestamp::read(&fields, 0, 1)?;
-        Some(ApReply { time, subkey: fields.optional(2, TypedData::read)?, sequence: fields.optional(3, Value::uint)? })
+        Some(ApReply {
+            time,
+            subkey: fields.optional(2, TypedData::read)?,
+            sequence: fields.optional(3, Value::uint)?,
+        })
     }
 
     pub(crate) fn seal(&self, session_key: &Key) -> Result<Vec<u8>, Error> {
         let fields = [
             (0, asn1::time(self.time.secs)),
             (1, asn1::int(self.time.micros.into())),
-            (2, self.subkey.as_ref().map(TypedData::write).unwrap_or_default()),
+            (
+                2,
+                self.subkey
+                    .as_ref()
+                    .map(TypedData::write)
+                    .unwrap_or_default(),
+            ),
             (3, write_optional(self.sequence)),
         ];
-        let encrypted = EncryptedData::new(session_key, Usage::ApReply, &asn1::message(ENC_AP_REP_PART, &fields))?;
-        Ok(asn1::message(AP_REP, &[(0, asn1::int(VERSION)), (1, asn1::int(AP_REP.into())), (2, encrypted.write())]))
+        let encrypted = EncryptedData::new(
+            session_key,
+            Usage::ApReply,
+            &asn1::message(ENC_AP_REP_PART, &fields),
+        )?;
+        Ok(asn1::message(
+            AP_REP,
+            &[
+                (0, asn1::int(VERSION)),
+                (1, asn1::int(AP_REP.into())),
+                (2, encrypted.write()),
+            ],
+        ))
     }
 }

@@ -17,14 +17,25 @@ pub struct Principal {
 
 impl Principal {
     pub fn parse(text: &str, default_realm: Option<&str>) -> Result<Principal, Error> {
-        let malformed = |cause: &str| Error::new(format!("the principal \"{text}\" {cause}; write name@REALM or service/host@REALM"));
+        let malformed = |cause: &str| {
+            Error::new(format!(
+                "the principal \"{text}\" {cause}; write name@REALM or service/host@REALM"
+            ))
+        };
         let (mut components, mut part, mut in_realm) = (Vec::new(), String::new(), false);
         let mut characters = text.chars();
         while let Some(character) = characters.next() {
             match character {
                 '\\' => {
-                    let next = characters.next().ok_or_else(|| malformed("ends in a backslash"))?;
-                    part.push(ESCAPES.iter().find(|(_, letter)| *letter == next).map_or(next, |(meant, _)| *meant));
+                    let next = characters
+                        .next()
+                        .ok_or_else(|| malformed("ends in a backslash"))?;
+                    part.push(
+                        ESCAPES
+                            .iter()
+                            .find(|(_, letter)| *letter == next)
+                            .map_or(next, |(meant, _)| *meant),
+                    );
                 }
                 '@' if in_realm => return Err(malformed("has a second @")),
                 '/' | '@' if !in_realm => {
@@ -38,15 +49,25 @@ impl Principal {
             return Err(malformed("has an empty part"));
         }
         if in_realm {
-            return Ok(Principal { components, realm: part });
+            return Ok(Principal {
+                components,
+                realm: part,
+            });
         }
         components.push(part);
-        let realm = default_realm.ok_or_else(|| malformed("has no realm, and krb5.conf has no default_realm"))?;
-        Ok(Principal { components, realm: realm.to_owned() })
+        let realm = default_realm
+            .ok_or_else(|| malformed("has no realm, and krb5.conf has no default_realm"))?;
+        Ok(Principal {
+            components,
+            realm: realm.to_owned(),
+        })
     }
 
     pub(crate) fn service(service: &str, instance: &str, realm: &str) -> Principal {
-        Principal { components: vec![service.to_owned(), instance.to_owned()], realm: realm.to_owned() }
+        Principal {
+            components: vec![service.to_owned(), instance.to_owned()],
+            realm: realm.to_owned(),
+        }
     }
 
     /// Returns the principal `krbtgt/realm@issuer`.
@@ -74,7 +95,11 @@ impl Principal {
     pub(crate) fn eq_ignore_case(&self, other: &Principal) -> bool {
         self.realm.eq_ignore_ascii_case(&other.realm)
             && self.components.len() == other.components.len()
-            && self.components.iter().zip(&other.components).all(|(one, other)| one.eq_ignore_ascii_case(other))
+            && self
+                .components
+                .iter()
+                .zip(&other.components)
+                .all(|(one, other)| one.eq_ignore_ascii_case(other))
     }
 
     pub(crate) fn default_salt(&self) -> Vec<u8> {
@@ -86,7 +111,11 @@ impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, part) in self.components.iter().chain([&self.realm]).enumerate() {
             if index > 0 {
-                f.write_char(if index == self.components.len() { '@' } else { '/' })?;
+                f.write_char(if index == self.components.len() {
+                    '@'
+                } else {
+                    '/'
+                })?;
             }
             for character in part.chars() {
                 match ESCAPES.iter().find(|(meant, _)| *meant == character) {
@@ -108,13 +137,35 @@ mod tests {
 
     #[test]
     fn a_name_has_components_and_a_realm() {
-        assert_eq!(Principal::parse("kafka/b1@A.COM", Some("B")).unwrap(), Principal::service("kafka", "b1", "A.COM"));
-        assert_eq!(Principal::parse("kafka/b1", Some("B")).unwrap().realm(), "B");
-        assert_eq!(Principal::parse(r"ann\@corp.com@A", None).unwrap().components(), ["ann@corp.com"]);
-        for (text, cause) in
-            [("", "empty"), ("a@", "empty"), ("a//b@C", "empty"), ("a@B@C", "second @"), ("a\\", "backslash"), ("a", "no realm")]
-        {
-            assert!(Principal::parse(text, None).unwrap_err().to_string().contains(cause), "{text}");
+        assert_eq!(
+            Principal::parse("kafka/b1@A.COM", Some("B")).unwrap(),
+            Principal::service("kafka", "b1", "A.COM")
+        );
+        assert_eq!(
+            Principal::parse("kafka/b1", Some("B")).unwrap().realm(),
+            "B"
+        );
+        assert_eq!(
+            Principal::parse(r"ann\@corp.com@A", None)
+                .unwrap()
+                .components(),
+            ["ann@corp.com"]
+        );
+        for (text, cause) in [
+            ("", "empty"),
+            ("a@", "empty"),
+            ("a//b@C", "empty"),
+            ("a@B@C", "second @"),
+            ("a\\", "backslash"),
+            ("a", "no realm"),
+        ] {
+            assert!(
+                Principal::parse(text, None)
+                    .unwrap_err()
+                    .to_string()
+                    .contains(cause),
+                "{text}"
+            );
         }
     }
 

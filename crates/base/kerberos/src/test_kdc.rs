@@ -15,8 +15,9 @@ use crate::crypto::{Enctype, Key, Usage};
 use crate::kdc::RENEW;
 use crate::keytab::MAGIC;
 use crate::messages::{
-    AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, EncryptedData, KRB_ERROR, PA_ENC_TIMESTAMP, PA_ETYPE_INFO2,
-    RENEWABLE, TGS_REQ, TICKET, TicketTimes, TypedData, VERSION, read_name, write_name,
+    AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, EncryptedData, KRB_ERROR,
+    PA_ENC_TIMESTAMP, PA_ETYPE_INFO2, RENEWABLE, TGS_REQ, TICKET, TicketTimes, TypedData, VERSION,
+    read_name, write_name,
 };
 use crate::principal::Principal;
 
@@ -44,17 +45,34 @@ pub(crate) struct Realm {
 impl TestKdc {
     pub fn start(realm: &str) -> TestKdc {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let accounts = HashMap::from([(Principal::ticket_granting(realm, realm), (1, Key::random(ENCTYPE).expect("a key")))]);
-        let realm = Realm { name: realm.to_owned(), accounts, clock: SystemClock::shared(), refers_to: None, salt: None, requests: 0 };
-        let kdc = TestKdc { address: listener.local_addr().expect("an address"), realm: Arc::new(Mutex::new(realm)) };
+        let accounts = HashMap::from([(
+            Principal::ticket_granting(realm, realm),
+            (1, Key::random(ENCTYPE).expect("a key")),
+        )]);
+        let realm = Realm {
+            name: realm.to_owned(),
+            accounts,
+            clock: SystemClock::shared(),
+            refers_to: None,
+            salt: None,
+            requests: 0,
+        };
+        let kdc = TestKdc {
+            address: listener.local_addr().expect("an address"),
+            realm: Arc::new(Mutex::new(realm)),
+        };
         let realm = Arc::downgrade(&kdc.realm);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let (mut length, mut request) = ([0; 4], Vec::new());
-                let _ = stream
-                    .read_exact(&mut length)
-                    .and_then(|()| (&stream).take(u32::from_be_bytes(length).into()).read_to_end(&mut request));
-                let Some(realm) = realm.upgrade().filter(|_| !request.is_empty()) else { return };
+                let _ = stream.read_exact(&mut length).and_then(|()| {
+                    (&stream)
+                        .take(u32::from_be_bytes(length).into())
+                        .read_to_end(&mut request)
+                });
+                let Some(realm) = realm.upgrade().filter(|_| !request.is_empty()) else {
+                    return;
+                };
                 let answer = realm.lock().answer(&request);
                 let _ = stream.write_all(&with_u32_length(&answer));
             }
@@ -73,9 +91,21 @@ impl TestKdc {
     /// Adds the principal `name` (without a realm). Adding it again bumps its key version.
     pub fn add(&self, name: &str, password: &str) -> Principal {
         let (principal, mut realm) = (self.principal(name), self.realm());
-        let salt = realm.salt.clone().map_or_else(|| principal.default_salt(), String::into_bytes);
-        let version = realm.accounts.get(&principal).map_or(1, |(version, _)| version + 1);
-        realm.accounts.insert(principal.clone(), (version, Key::from_password(ENCTYPE, password, &salt, None).expect("a key")));
+        let salt = realm
+            .salt
+            .clone()
+            .map_or_else(|| principal.default_salt(), String::into_bytes);
+        let version = realm
+            .accounts
+            .get(&principal)
+            .map_or(1, |(version, _)| version + 1);
+        realm.accounts.insert(
+            principal.clone(),
+            (
+                version,
+                Key::from_password(ENCTYPE, password, &salt, None).expect("a key"),
+            ),
+        );
         principal
     }
 
@@ -83,7 +113,8 @@ impl TestKdc {
     pub fn krb5_conf(&self) -> String {
         let (realm, address) = (&self.realm().name, self.address);
         format!(
-            "[libdefaults]\ndefault_realm = {realm}\nudp_preference_limit = 1\ndns_lookup_kdc = false\n\
+            "[libdefaults]\ndefault_realm = {realm}\nudp_preference_limit = 1\ndns_lookup_kdc = \
+             false\n\
              dns_canonicalize_hostname = false\n[realms]\n{realm} = {{\nkdc = {address}\n}}\n"
         )
     }
@@ -93,18 +124,31 @@ impl TestKdc {
         let mut file = MAGIC.to_vec();
         for principal in names.iter().map(|name| self.principal(name)) {
             let (version, key) = &self.realm().accounts[&principal];
-            file.extend(keytab_entry(&principal, *version, &TypedData::from_key(key)));
+            file.extend(keytab_entry(
+                &principal,
+                *version,
+                &TypedData::from_key(key),
+            ));
         }
         file
     }
 
-    /// Returns a cache file as `kinit` writes it. A negative `lifetime_secs` gives an expired ticket.
+    /// Returns a cache file as `kinit` writes it. A negative `lifetime_secs` gives an expired
+    /// ticket.
     pub fn ticket_cache(&self, name: &str, lifetime_secs: i64) -> Vec<u8> {
         let (client, realm) = (self.principal(name), self.realm());
         let mut part = realm.new_ticket(&client);
-        (part.times.start, part.times.end) = (part.times.start + lifetime_secs.min(0) * 2, part.times.start + lifetime_secs);
+        (part.times.start, part.times.end) = (
+            part.times.start + lifetime_secs.min(0) * 2,
+            part.times.start + lifetime_secs,
+        );
         let ticket = realm.issue(&Principal::ticket_granting(&realm.name, &realm.name), &part);
-        [vec![5, 4, 0, 0], encode_cache_principal(&client), encode_cache_ticket(&ticket)].concat()
+        [
+            vec![5, 4, 0, 0],
+            encode_cache_principal(&client),
+            encode_cache_ticket(&ticket),
+        ]
+        .concat()
     }
 }
 
@@ -112,31 +156,83 @@ impl Drop for TestKdc {
     /// Stops the KDC's thread by opening a connection without a request.
     fn drop(&mut self) {
         if let Ok(mut stream) = TcpStream::connect(self.address) {
-            let _ = stream.write_all(&[0; 4]).and_then(|()| stream.read(&mut [0]));
+            let _ = stream
+                .write_all(&[0; 4])
+                .and_then(|()| stream.read(&mut [0]));
         }
     }
 }
 
 impl Realm {
     pub(crate) fn new_ticket(&self, client: &Principal) -> EncTicketPart {
-        let (start, key) = (self.clock.now_ms() / 1000, TypedData::from_key(&Key::random(ENCTYPE).expect("a key")));
-        let times = TicketTimes { start, end: start + LIFETIME_SECS, renew_till: start + 10 * LIFETIME_SECS };
-        let transited = TypedData { kind: 1, bytes: Vec::new() };
-        EncTicketPart { flags: RENEWABLE, key, client: client.clone(), transited, times, authorization: Vec::new() }
+        let (start, key) = (
+            self.clock.now_ms() / 1000,
+            TypedData::from_key(&Key::random(ENCTYPE).expect("a key")),
+        );
+        let times = TicketTimes {
+            start,
+            end: start + LIFETIME_SECS,
+            renew_till: start + 10 * LIFETIME_SECS,
+        };
+        let transited = TypedData {
+            kind: 1,
+            bytes: Vec::new(),
+        };
+        EncTicketPart {
+            flags: RENEWABLE,
+            key,
+            client: client.clone(),
+            transited,
+            times,
+            authorization: Vec::new(),
+        }
     }
 
     pub(crate) fn issue(&self, service: &Principal, part: &EncTicketPart) -> Credential {
-        let EncTicketPart { flags, key, client, transited, times, authorization } = part.clone();
-        let head =
-            [(0, asn1::flags(flags)), (1, key.write()), (2, asn1::string(&client.realm)), (3, write_name(&client)), (4, transited.write())];
-        let plain =
-            asn1::message(ENC_TICKET_PART, &[&head[..], &write_times(times), &[(10, TypedData::write_list(&authorization))]].concat());
+        let EncTicketPart {
+            flags,
+            key,
+            client,
+            transited,
+            times,
+            authorization,
+        } = part.clone();
+        let head = [
+            (0, asn1::flags(flags)),
+            (1, key.write()),
+            (2, asn1::string(&client.realm)),
+            (3, write_name(&client)),
+            (4, transited.write()),
+        ];
+        let plain = asn1::message(
+            ENC_TICKET_PART,
+            &[
+                &head[..],
+                &write_times(times),
+                &[(10, TypedData::write_list(&authorization))],
+            ]
+            .concat(),
+        );
         let (version, service_key) = &self.accounts[service];
-        let sealed =
-            EncryptedData { key_version: Some(*version), ..EncryptedData::new(service_key, Usage::Ticket, &plain).expect("encrypted") };
-        let fields = [(0, asn1::int(VERSION)), (1, asn1::string(&service.realm)), (2, write_name(service)), (3, sealed.write())];
+        let sealed = EncryptedData {
+            key_version: Some(*version),
+            ..EncryptedData::new(service_key, Usage::Ticket, &plain).expect("encrypted")
+        };
+        let fields = [
+            (0, asn1::int(VERSION)),
+            (1, asn1::string(&service.realm)),
+            (2, write_name(service)),
+            (3, sealed.write()),
+        ];
         let key = key.to_key("the ticket").expect("a key");
-        Credential { client, service: service.clone(), key, flags, times, ticket: asn1::message(TICKET, &fields) }
+        Credential {
+            client,
+            service: service.clone(),
+            key,
+            flags,
+            times,
+            ticket: asn1::message(TICKET, &fields),
+        }
     }
 
     pub(crate) fn answer(&mut self, request: &[u8]) -> Vec<u8> {
@@ -145,29 +241,75 @@ impl Realm {
     }
 
     pub(crate) fn error(&self, code: i64) -> Vec<u8> {
-        let hint = asn1::fields(&[(0, asn1::int(ENCTYPE as i64)), (1, self.salt.as_deref().map(asn1::string).unwrap_or_default())]);
-        let padata = TypedData::write_padata(&[TypedData { kind: PA_ETYPE_INFO2, bytes: asn1::sequence(&[hint]) }]);
-        let (number, now) = (asn1::int(KRB_ERROR.into()), asn1::time(self.clock.now_ms() / 1000));
-        asn1::message(KRB_ERROR, &[(0, asn1::int(VERSION)), (1, number), (4, now), (6, asn1::int(code)), (12, asn1::octets(&padata))])
+        let hint = asn1::fields(&[
+            (0, asn1::int(ENCTYPE as i64)),
+            (
+                1,
+                self.salt.as_deref().map(asn1::string).unwrap_or_default(),
+            ),
+        ]);
+        let padata = TypedData::write_padata(&[TypedData {
+            kind: PA_ETYPE_INFO2,
+            bytes: asn1::sequence(&[hint]),
+        }]);
+        let (number, now) = (
+            asn1::int(KRB_ERROR.into()),
+            asn1::time(self.clock.now_ms() / 1000),
+        );
+        asn1::message(
+            KRB_ERROR,
+            &[
+                (0, asn1::int(VERSION)),
+                (1, number),
+                (4, now),
+                (6, asn1::int(code)),
+                (12, asn1::octets(&padata)),
+            ],
+        )
     }
 
     /// Handles a KDC request. Errors are KDC error codes (RFC 4120, 7.5.9).
     fn reply(&self, request: &[u8]) -> Result<Vec<u8>, i64> {
-        let number = if request.first() == Some(&(asn1::APPLICATION + AS_REQ)) { AS_REQ } else { TGS_REQ };
-        let fields = Value::read(request).and_then(|request| request.message(number)).ok_or(60)?;
-        let (padata, body) =
-            (fields.get(3).and_then(TypedData::read_padata).unwrap_or_default(), fields.get(4).and_then(Value::fields).ok_or(60)?);
+        let number = if request.first() == Some(&(asn1::APPLICATION + AS_REQ)) {
+            AS_REQ
+        } else {
+            TGS_REQ
+        };
+        let fields = Value::read(request)
+            .and_then(|request| request.message(number))
+            .ok_or(60)?;
+        let (padata, body) = (
+            fields
+                .get(3)
+                .and_then(TypedData::read_padata)
+                .unwrap_or_default(),
+            fields.get(4).and_then(Value::fields).ok_or(60)?,
+        );
         let mut service = read_name(&body, 2, 3).ok_or(60)?;
         let (part, reply_key, usage) = if number == AS_REQ {
             let client = read_name(&body, 2, 1).ok_or(60)?;
             let (_, key) = self.accounts.get(&client).ok_or(6)?;
-            let proof = padata.iter().find(|data| data.kind == PA_ENC_TIMESTAMP).ok_or(25)?;
-            Value::read(&proof.bytes).and_then(EncryptedData::read).and_then(|proof| proof.open(key, Usage::Timestamp)).ok_or(24)?;
+            let proof = padata
+                .iter()
+                .find(|data| data.kind == PA_ENC_TIMESTAMP)
+                .ok_or(25)?;
+            Value::read(&proof.bytes)
+                .and_then(EncryptedData::read)
+                .and_then(|proof| proof.open(key, Usage::Timestamp))
+                .ok_or(24)?;
             (self.new_ticket(&client), key.clone(), Usage::AsReply)
         } else {
-            let proof = padata.first().and_then(|proof| ApRequest::read(&proof.bytes)).ok_or(60)?;
-            let plain = self.accounts.get(&proof.service).and_then(|(_, key)| proof.ticket.open(key, Usage::Ticket));
-            let granting = plain.and_then(|plain| EncTicketPart::read(&plain)).ok_or(31)?;
+            let proof = padata
+                .first()
+                .and_then(|proof| ApRequest::read(&proof.bytes))
+                .ok_or(60)?;
+            let plain = self
+                .accounts
+                .get(&proof.service)
+                .and_then(|(_, key)| proof.ticket.open(key, Usage::Ticket));
+            let granting = plain
+                .and_then(|plain| EncTicketPart::read(&plain))
+                .ok_or(31)?;
             let mut part = self.new_ticket(&granting.client);
             if granting.times.end <= part.times.start {
                 return Err(32);
@@ -175,47 +317,91 @@ impl Realm {
             if body.get(0).and_then(Value::flags).ok_or(60)? & RENEW == 0 {
                 part.times.end = granting.times.end;
             }
-            (part, granting.key.to_key("the ticket").or(Err(14))?, Usage::TgsReply)
+            (
+                part,
+                granting.key.to_key("the ticket").or(Err(14))?,
+                Usage::TgsReply,
+            )
         };
         if !self.accounts.contains_key(&service) {
             service = Principal::ticket_granting(self.refers_to.as_ref().ok_or(7)?, &self.name);
         }
         let nonce = body.get(7).ok_or(60)?.encoded.to_vec();
-        let head = [(0, part.key.write()), (1, asn1::sequence(&[])), (2, nonce), (4, asn1::flags(part.flags))];
-        let tail = [(9, asn1::string(&service.realm)), (10, write_name(&service))];
-        let plain = asn1::message(ENC_AS_REP_PART, &[&head[..], &write_times(part.times), &tail].concat());
+        let head = [
+            (0, part.key.write()),
+            (1, asn1::sequence(&[])),
+            (2, nonce),
+            (4, asn1::flags(part.flags)),
+        ];
+        let tail = [
+            (9, asn1::string(&service.realm)),
+            (10, write_name(&service)),
+        ];
+        let plain = asn1::message(
+            ENC_AS_REP_PART,
+            &[&head[..], &write_times(part.times), &tail].concat(),
+        );
         let fields = [
             (0, asn1::int(VERSION)),
             (1, asn1::int((number + 1).into())),
             (3, asn1::string(&part.client.realm)),
             (4, write_name(&part.client)),
             (5, self.issue(&service, &part).ticket),
-            (6, EncryptedData::new(&reply_key, usage, &plain).or(Err(60))?.write()),
+            (
+                6,
+                EncryptedData::new(&reply_key, usage, &plain)
+                    .or(Err(60))?
+                    .write(),
+            ),
         ];
         Ok(asn1::message(number + 1, &fields))
     }
 }
 
 fn write_times(times: TicketTimes) -> [(u8, Vec<u8>); 3] {
-    [(5, asn1::time(times.start)), (7, asn1::time(times.end)), (8, asn1::time(times.renew_till))]
+    [
+        (5, asn1::time(times.start)),
+        (7, asn1::time(times.end)),
+        (8, asn1::time(times.renew_till)),
+    ]
 }
 
 pub(crate) fn keytab_entry(principal: &Principal, version: u32, key: &TypedData) -> Vec<u8> {
     let counted16 = |bytes: &[u8]| with_u32_length(bytes).split_off(2);
     let mut entry = (principal.components.len() as u16).to_be_bytes().to_vec();
-    entry.extend([&principal.realm].into_iter().chain(&principal.components).flat_map(|part| counted16(part.as_bytes())));
+    entry.extend(
+        [&principal.realm]
+            .into_iter()
+            .chain(&principal.components)
+            .flat_map(|part| counted16(part.as_bytes())),
+    );
     entry.extend([0, 0, 0, 1, 0, 0, 0, 0, version as u8, 0, key.kind as u8]);
     with_u32_length(&[&entry[..], &counted16(&key.bytes), &version.to_be_bytes()].concat())
 }
 
 pub(crate) fn encode_cache_principal(name: &Principal) -> Vec<u8> {
-    let parts = [&name.realm].into_iter().chain(&name.components).flat_map(|part| with_u32_length(part.as_bytes()));
-    [0, 0, 0, 1, 0, 0, 0, name.components.len() as u8].into_iter().chain(parts).collect()
+    let parts = [&name.realm]
+        .into_iter()
+        .chain(&name.components)
+        .flat_map(|part| with_u32_length(part.as_bytes()));
+    [0, 0, 0, 1, 0, 0, 0, name.components.len() as u8]
+        .into_iter()
+        .chain(parts)
+        .collect()
 }
 
 pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
-    let Credential { client, service, key, flags, times, ticket } = ticket;
-    let times = [times.start, times.start, times.end, times.renew_till].map(|time| (time as u32).to_be_bytes()).concat();
+    let Credential {
+        client,
+        service,
+        key,
+        flags,
+        times,
+        ticket,
+    } = ticket;
+    let times = [times.start, times.start, times.end, times.renew_till]
+        .map(|time| (time as u32).to_be_bytes())
+        .concat();
     let head = [
         encode_cache_principal(client),
         encode_cache_principal(service),
@@ -224,5 +410,13 @@ pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
         times,
     ]
     .concat();
-    [&head[..], &[0], &flags.to_be_bytes(), &[0; 8], &with_u32_length(ticket), &[0; 4]].concat()
+    [
+        &head[..],
+        &[0],
+        &flags.to_be_bytes(),
+        &[0; 8],
+        &with_u32_length(ticket),
+        &[0; 4],
+    ]
+    .concat()
 }

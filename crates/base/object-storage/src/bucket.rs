@@ -42,12 +42,19 @@ pub struct Bucket {
 
 impl Bucket {
     pub(crate) fn from_store(store: impl Store + 'static) -> Bucket {
-        Bucket { store: Arc::new(store), prefix: "".into(), conditions: Arc::default() }
+        Bucket {
+            store: Arc::new(store),
+            prefix: "".into(),
+            conditions: Arc::default(),
+        }
     }
 
     /// Appends text to the prefix of all keys. It adds no slash.
     pub fn with_prefix(&self, prefix: &str) -> Bucket {
-        Bucket { prefix: format!("{}{prefix}", self.prefix).into(), ..self.clone() }
+        Bucket {
+            prefix: format!("{}{prefix}", self.prefix).into(),
+            ..self.clone()
+        }
     }
 
     /// Returns an object's URL, for messages.
@@ -63,7 +70,10 @@ impl Bucket {
 
     /// Verifies the endpoint and credentials with one small read-only request.
     pub async fn check(&self) -> Result<(), Error> {
-        self.store.check(&self.full_prefix("")?).await.map_err(self.failed("list", ""))
+        self.store
+            .check(&self.full_prefix("")?)
+            .await
+            .map_err(self.failed("list", ""))
     }
 
     /// Reads a whole object. Fails with [`ErrorKind::Corrupt`] if it exceeds `max_bytes`.
@@ -71,8 +81,15 @@ impl Bucket {
         Ok(self.get_versioned(key, max_bytes).await?.0)
     }
 
-    pub async fn get_versioned(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version), Error> {
-        self.store.get(&self.whole(key)?, max_bytes).await.map_err(self.failed("read", key))
+    pub async fn get_versioned(
+        &self,
+        key: &str,
+        max_bytes: u64,
+    ) -> Result<(Bytes, Version), Error> {
+        self.store
+            .get(&self.whole(key)?, max_bytes)
+            .await
+            .map_err(self.failed("read", key))
     }
 
     /// Reads a byte range. Fails with [`ErrorKind::Corrupt`] if the object is too short.
@@ -82,7 +99,10 @@ impl Bucket {
         if data.len() as u64 == wanted {
             return Ok(data);
         }
-        let cause = format!("it has only {} of the {wanted} bytes from position {start}; restore it from a copy", data.len());
+        let cause = format!(
+            "it has only {} of the {wanted} bytes from position {start}; restore it from a copy",
+            data.len()
+        );
         Err(Error::new(ErrorKind::Corrupt, cause).about("read", &self.url_of(key)))
     }
 
@@ -91,24 +111,50 @@ impl Bucket {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        self.store.get_range(&self.whole(key)?, range).await.map_err(self.failed("read", key))
+        self.store
+            .get_range(&self.whole(key)?, range)
+            .await
+            .map_err(self.failed("read", key))
     }
 
     pub async fn head(&self, key: &str) -> Result<Object, Error> {
-        let object = self.store.head(&self.whole(key)?).await.map_err(self.failed("find", key))?;
-        Ok(Object { key: key.to_owned(), ..object })
+        let object = self
+            .store
+            .head(&self.whole(key)?)
+            .await
+            .map_err(self.failed("find", key))?;
+        Ok(Object {
+            key: key.to_owned(),
+            ..object
+        })
     }
 
     /// Creates or replaces an object, durably and atomically.
     pub async fn put(&self, key: &str, data: Bytes) -> Result<(), Error> {
-        self.store.put(&self.whole(key)?, data, None).await.map(drop).map_err(self.failed("write", key))
+        self.store
+            .put(&self.whole(key)?, data, None)
+            .await
+            .map(drop)
+            .map_err(self.failed("write", key))
     }
 
     /// Writes conditionally. Some stores ignore the condition; see [`Bucket::honours_conditions`].
-    pub async fn put_if(&self, key: &str, data: Bytes, condition: Condition) -> Result<Version, Error> {
+    pub async fn put_if(
+        &self,
+        key: &str,
+        data: Bytes,
+        condition: Condition,
+    ) -> Result<Version, Error> {
         let is_unquoted = self.conditions.get() == Some(&ConditionSupport::UnquotedEtags);
-        let condition = if is_unquoted { condition.with_unquoted_etag() } else { condition };
-        self.store.put(&self.whole(key)?, data, Some(condition)).await.map_err(self.failed("write", key))
+        let condition = if is_unquoted {
+            condition.with_unquoted_etag()
+        } else {
+            condition
+        };
+        self.store
+            .put(&self.whole(key)?, data, Some(condition))
+            .await
+            .map_err(self.failed("write", key))
     }
 
     /// Writes conditionally. If the store rejects conditions, checks with a read instead, which is
@@ -146,19 +192,41 @@ impl Bucket {
     async fn holds(&self, key: &str, condition: &Condition) -> Result<bool> {
         let holds = match condition {
             Condition::Absent => self.head(key).await.map(|_| false),
-            Condition::Unchanged(version) => self.get_versioned(key, MAX_VERSIONED_BYTES).await.map(|found| found.1 == *version),
+            Condition::Unchanged(version) => self
+                .get_versioned(key, MAX_VERSIONED_BYTES)
+                .await
+                .map(|found| found.1 == *version),
         };
-        holds.or_else(|error| if error.is_not_found() { Ok(matches!(condition, Condition::Absent)) } else { Err(error) })
+        holds.or_else(|error| {
+            if error.is_not_found() {
+                Ok(matches!(condition, Condition::Absent))
+            } else {
+                Err(error)
+            }
+        })
     }
 
     pub fn upload(&self, key: &str) -> Upload {
-        Upload::new(self.url_of(key), self.whole(key).map(|key| Arc::clone(&self.store).writer(key)))
+        Upload::new(
+            self.url_of(key),
+            self.whole(key)
+                .map(|key| Arc::clone(&self.store).writer(key)),
+        )
     }
 
     /// Returns all objects whose keys begin with this text, sorted by key.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
-        let found = self.store.list(&self.full_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
-        let listed = |object: Object| Some(Object { key: self.listed(&object.key, prefix)?, ..object });
+        let found = self
+            .store
+            .list(&self.full_prefix(prefix)?)
+            .await
+            .map_err(self.failed("list", prefix))?;
+        let listed = |object: Object| {
+            Some(Object {
+                key: self.listed(&object.key, prefix)?,
+                ..object
+            })
+        };
         let mut objects: Vec<Object> = found.into_iter().filter_map(listed).collect();
         objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         objects.dedup_by(|a, b| a.key == b.key);
@@ -167,8 +235,15 @@ impl Bucket {
 
     /// Returns the sorted, distinct common prefixes up to the first slash after `prefix`.
     pub async fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        let found = self.store.folders(&self.full_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
-        let mut folders: Vec<String> = found.iter().filter_map(|folder| self.listed(folder, prefix)).collect();
+        let found = self
+            .store
+            .folders(&self.full_prefix(prefix)?)
+            .await
+            .map_err(self.failed("list", prefix))?;
+        let mut folders: Vec<String> = found
+            .iter()
+            .filter_map(|folder| self.listed(folder, prefix))
+            .collect();
         folders.sort_unstable();
         folders.dedup();
         Ok(folders)
@@ -192,7 +267,9 @@ impl Bucket {
             let key = format!("{PROBE_KEY_PREFIX}{}", crate::unique_suffix());
             let verdict = match self.probe(&key).await {
                 // The condition is the cause only if a plain write succeeds.
-                Err(error) if error.may_reject_condition() => self.put(&key, Bytes::new()).await.map(|()| None),
+                Err(error) if error.may_reject_condition() => {
+                    self.put(&key, Bytes::new()).await.map(|()| None)
+                }
                 verdict => verdict.map(Some),
             };
             if let (Err(error), Ok(_)) = (self.remove_probes(&key).await, &verdict) {
@@ -204,18 +281,31 @@ impl Bucket {
                 Some(support) => return Ok(support),
             }
         }
-        tracing::warn!("{self} does not honour conditional writes, so two clusters could claim it at once; give each its own prefix");
+        tracing::warn!(
+            "{self} does not honour conditional writes, so two clusters could claim it at once; \
+             give each its own prefix"
+        );
         Ok(ConditionSupport::Missing)
     }
 
     /// Deletes this probe's object, and stale ones left by a crash or a delayed write.
     async fn remove_probes(&self, own: &str) -> Result<()> {
-        let all = self.store.list(&self.full_prefix(PROBE_KEY_PREFIX)?).await.unwrap_or_default();
+        let all = self
+            .store
+            .list(&self.full_prefix(PROBE_KEY_PREFIX)?)
+            .await
+            .unwrap_or_default();
         self.delete(own).await?;
-        let newest_ms = all.iter().map(|object| object.modified_ms).max().unwrap_or_default();
+        let newest_ms = all
+            .iter()
+            .map(|object| object.modified_ms)
+            .max()
+            .unwrap_or_default();
         for object in &all {
             let key = object.key.strip_prefix(&*self.prefix).unwrap_or_default();
-            if key.starts_with(PROBE_KEY_PREFIX) && newest_ms.saturating_sub(object.modified_ms) > PROBE_LIFE_MS {
+            if key.starts_with(PROBE_KEY_PREFIX)
+                && newest_ms.saturating_sub(object.modified_ms) > PROBE_LIFE_MS
+            {
                 self.delete(key).await?;
             }
         }
@@ -257,7 +347,10 @@ impl Bucket {
     }
 
     fn listed(&self, whole: &str, prefix: &str) -> Option<String> {
-        whole.strip_prefix(&*self.prefix).filter(|key| key.starts_with(prefix) && !key.starts_with(PROBE_KEY_PREFIX)).map(str::to_owned)
+        whole
+            .strip_prefix(&*self.prefix)
+            .filter(|key| key.starts_with(prefix) && !key.starts_with(PROBE_KEY_PREFIX))
+            .map(str::to_owned)
     }
 
     fn failed<'a>(&'a self, verb: &'a str, key: &'a str) -> impl Fn(Error) -> Error + 'a {
@@ -266,8 +359,13 @@ impl Bucket {
 }
 
 fn check_key(key: &str) -> Result<()> {
-    match key.split('/').any(|part| matches!(part, "" | "." | "..")) || key.bytes().any(|byte| byte.is_ascii_control()) {
-        true => Err(invalid("a key cannot have a control character, or a part that is empty, . or ..; check the slashes of the prefix")),
+    match key.split('/').any(|part| matches!(part, "" | "." | ".."))
+        || key.bytes().any(|byte| byte.is_ascii_control())
+    {
+        true => Err(invalid(
+            "a key cannot have a control character, or a part that is empty, . or ..; check the \
+             slashes of the prefix",
+        )),
         false => Ok(()),
     }
 }

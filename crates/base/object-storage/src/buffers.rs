@@ -34,7 +34,11 @@ impl Buffer {
     }
 
     pub fn freeze(mut self) -> Bytes {
-        if is_poolable(self.0.capacity()) { Bytes::from_owner(self) } else { Bytes::from(std::mem::take(&mut self.0)) }
+        if is_poolable(self.0.capacity()) {
+            Bytes::from_owner(self)
+        } else {
+            Bytes::from(std::mem::take(&mut self.0))
+        }
     }
 }
 
@@ -67,7 +71,11 @@ impl Drop for Buffer {
         if is_poolable(self.0.capacity()) {
             let mut spare = POOL.lock();
             spare.keep(std::mem::take(&mut self.0), Instant::now());
-            spare.has_thread = spare.has_thread || std::thread::Builder::new().name("spare-buffers".to_owned()).spawn(expire).is_ok();
+            spare.has_thread = spare.has_thread
+                || std::thread::Builder::new()
+                    .name("spare-buffers".to_owned())
+                    .spawn(expire)
+                    .is_ok();
         }
     }
 }
@@ -94,11 +102,18 @@ struct BufferPool {
 
 impl BufferPool {
     const fn new() -> BufferPool {
-        BufferPool { buffers: VecDeque::new(), bytes: 0, has_thread: false }
+        BufferPool {
+            buffers: VecDeque::new(),
+            bytes: 0,
+            has_thread: false,
+        }
     }
 
     fn take(&mut self, capacity: usize) -> Option<Vec<u8>> {
-        let at = self.buffers.iter().rposition(|(buffer, _)| buffer.capacity() == capacity)?;
+        let at = self
+            .buffers
+            .iter()
+            .rposition(|(buffer, _)| buffer.capacity() == capacity)?;
         self.bytes -= capacity;
         self.buffers.remove(at).map(|(buffer, _)| buffer)
     }
@@ -130,7 +145,12 @@ mod tests {
         (0..9).for_each(|_| spare.keep(vec![0; size], now));
         assert_eq!((spare.bytes, spare.buffers.len()), (MAX_POOL_BYTES, 5));
         assert_eq!(spare.take(size - CAPACITY_STEP_BYTES), None);
-        assert_eq!(spare.take(size).map(|buffer| (buffer.len(), buffer.capacity())), Some((0, size)));
+        assert_eq!(
+            spare
+                .take(size)
+                .map(|buffer| (buffer.len(), buffer.capacity())),
+            Some((0, size))
+        );
         spare.trim(now + IDLE_TIMEOUT);
         assert_eq!((spare.bytes, spare.buffers.len()), (0, 0));
     }

@@ -43,7 +43,12 @@ pub struct Error {
 
 impl Error {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
-        Error { kind, answer: None, subject: String::new(), cause: message.into() }
+        Error {
+            kind,
+            answer: None,
+            subject: String::new(),
+            cause: message.into(),
+        }
     }
 
     pub fn kind(&self) -> ErrorKind {
@@ -65,12 +70,17 @@ impl Error {
 
     /// Returns whether a write may have failed only because it was conditional.
     pub(crate) fn may_reject_condition(&self) -> bool {
-        let is_unsupported = self.answer().is_some_and(|answer| matches!(answer.status, 400 | 405 | 409 | 501));
+        let is_unsupported = self
+            .answer()
+            .is_some_and(|answer| matches!(answer.status, 400 | 405 | 409 | 501));
         self.kind == ErrorKind::Conflict || (is_unsupported && self.kind != ErrorKind::Denied)
     }
 
     pub(crate) fn about(self, verb: &str, url: &str) -> Error {
-        Error { subject: format!("cannot {verb} {}: ", escape::line(url)), ..self }
+        Error {
+            subject: format!("cannot {verb} {}: ", escape::line(url)),
+            ..self
+        }
     }
 }
 
@@ -91,15 +101,30 @@ pub(crate) fn not_found() -> Error {
 }
 
 pub(crate) fn conflict() -> Error {
-    Error::new(ErrorKind::Conflict, "another writer changed the object first")
+    Error::new(
+        ErrorKind::Conflict,
+        "another writer changed the object first",
+    )
 }
 
 pub(crate) fn too_large(max_bytes: u64) -> Error {
-    Error::new(ErrorKind::Corrupt, format!("it has more than the {max_bytes} bytes that were expected; check who else writes there"))
+    Error::new(
+        ErrorKind::Corrupt,
+        format!(
+            "it has more than the {max_bytes} bytes that were expected; check who else writes there"
+        ),
+    )
 }
 
 /// Returns the start of a server's error message. Later lines may echo the request.
 pub(crate) fn excerpt(text: &str) -> String {
-    let beginning: String = text.trim().lines().next().unwrap_or_default().chars().take(MAX_EXCERPT_CHARS).collect();
+    let beginning: String = text
+        .trim()
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .take(MAX_EXCERPT_CHARS)
+        .collect();
     escape::line(&beginning).into_owned()
 }

@@ -39,5 +39,8 @@ fn now_ms() -> i64 {
 }
 
 fn unique_suffix() -> String {
-    format!("{:016x}", ottla_wire::common::random::Random::from_entropy().next_u64())
+    format!(
+        "{:016x}",
+        ottla_wire::common::random::Random::from_entropy().next_u64()
+    )
 }

@@ -61,12 +61,18 @@ struct State {
 
 impl State {
     fn insert(&mut self, key: &str, data: Bytes) {
-        let now_ms = self.clock.as_ref().map_or_else(crate::now_ms, |clock| clock());
+        let now_ms = self
+            .clock
+            .as_ref()
+            .map_or_else(crate::now_ms, |clock| clock());
         self.objects.insert(key.to_owned(), (data, now_ms));
     }
 
     fn content(&self, key: &str) -> Result<&Bytes> {
-        self.objects.get(key).map(|(data, _)| data).ok_or_else(not_found)
+        self.objects
+            .get(key)
+            .map(|(data, _)| data)
+            .ok_or_else(not_found)
     }
 }
 
@@ -77,8 +83,13 @@ impl Memory {
 
     /// Creates a store that is registered as `memory://NAME` until its last clone is dropped.
     pub fn named(name: &str) -> Memory {
-        let memory = Memory(Arc::new(Mutex::new(State { name: name.to_owned(), ..State::default() })));
-        NAMED_STORES.lock().insert(name.to_owned(), Arc::downgrade(&memory.0));
+        let memory = Memory(Arc::new(Mutex::new(State {
+            name: name.to_owned(),
+            ..State::default()
+        })));
+        NAMED_STORES
+            .lock()
+            .insert(name.to_owned(), Arc::downgrade(&memory.0));
         memory
     }
 
@@ -91,7 +102,10 @@ impl Memory {
     }
 
     /// Sets the fault injector, which gets each request's operation and full key.
-    pub fn set_faults(&self, decide: impl FnMut(Operation, &str) -> Option<Fault> + Send + 'static) {
+    pub fn set_faults(
+        &self,
+        decide: impl FnMut(Operation, &str) -> Option<Fault> + Send + 'static,
+    ) {
         let decide: Box<FaultInjector> = Box::new(decide);
         self.0.lock().decide = Some(Arc::new(Mutex::new(decide)));
     }
@@ -105,7 +119,12 @@ impl Memory {
     }
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
-        self.0.lock().objects.iter().map(|(key, (data, _))| (key.clone(), data.clone())).collect_map()
+        self.0
+            .lock()
+            .objects
+            .iter()
+            .map(|(key, (data, _))| (key.clone(), data.clone()))
+            .collect_map()
     }
 
     pub fn insert(&self, key: &str, data: Bytes) {
@@ -120,17 +139,28 @@ impl Memory {
         self.0.lock().requests[operation as usize]
     }
 
-    async fn serve<T>(&self, operation: Operation, key: &str, work: impl FnOnce(&mut State, Option<Fault>) -> Result<T>) -> Result<T> {
+    async fn serve<T>(
+        &self,
+        operation: Operation,
+        key: &str,
+        work: impl FnOnce(&mut State, Option<Fault>) -> Result<T>,
+    ) -> Result<T> {
         self.0.lock().requests[operation as usize] += 1;
         let decide = self.0.lock().decide.clone();
-        let fault = decide.as_ref().and_then(|decide| (*decide.lock())(operation, key));
+        let fault = decide
+            .as_ref()
+            .and_then(|decide| (*decide.lock())(operation, key));
         match fault {
             Some(Fault::Fail(kind)) => return Err(Error::new(kind, "the store fails on purpose")),
             Some(Fault::Delay(time)) => tokio::time::sleep(time).await,
             _ => {}
         }
         let result = work(&mut self.0.lock(), fault);
-        if fault == Some(Fault::LoseAnswer) { Err(unavailable("the answer is lost on purpose")) } else { result }
+        if fault == Some(Fault::LoseAnswer) {
+            Err(unavailable("the answer is lost on purpose"))
+        } else {
+            result
+        }
     }
 }
 
@@ -147,7 +177,11 @@ fn apply_corruption(data: &Bytes, fault: Option<Fault>) -> Bytes {
 }
 
 fn object((key, (data, modified_ms)): (&String, &(Bytes, i64))) -> Object {
-    Object { key: key.clone(), size: data.len() as u64, modified_ms: *modified_ms }
+    Object {
+        key: key.clone(),
+        size: data.len() as u64,
+        modified_ms: *modified_ms,
+    }
 }
 
 #[async_trait]
@@ -161,9 +195,14 @@ impl Store for Memory {
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
-        self.serve(Operation::Get, key, |state, fault| match state.content(key)? {
-            data if data.len() as u64 > max_bytes => Err(too_large(max_bytes)),
-            data => Ok((apply_corruption(data, fault), Version(Tag::Content(data.clone())))),
+        self.serve(Operation::Get, key, |state, fault| {
+            match state.content(key)? {
+                data if data.len() as u64 > max_bytes => Err(too_large(max_bytes)),
+                data => Ok((
+                    apply_corruption(data, fault),
+                    Version(Tag::Content(data.clone())),
+                )),
+            }
         })
         .await
     }
@@ -171,19 +210,29 @@ impl Store for Memory {
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         self.serve(Operation::Get, key, |state, fault| {
             let data = state.content(key)?;
-            let [start, end] = [range.start, range.end].map(|position| position.min(data.len() as u64) as usize);
+            let [start, end] =
+                [range.start, range.end].map(|position| position.min(data.len() as u64) as usize);
             Ok(apply_corruption(&data.slice(start..end), fault))
         })
         .await
     }
 
     async fn head(&self, key: &str) -> Result<Object> {
-        self.serve(Operation::Head, key, |state, _| state.objects.get_key_value(key).map(object).ok_or_else(not_found)).await
+        self.serve(Operation::Head, key, |state, _| {
+            state
+                .objects
+                .get_key_value(key)
+                .map(object)
+                .ok_or_else(not_found)
+        })
+        .await
     }
 
     async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version> {
         self.serve(Operation::Put, key, |state, fault| {
-            if fault != Some(Fault::IgnoreCondition) && condition.is_some_and(|condition| !condition.holds(state.content(key).ok())) {
+            if fault != Some(Fault::IgnoreCondition)
+                && condition.is_some_and(|condition| !condition.holds(state.content(key).ok()))
+            {
                 return Err(conflict());
             }
             if fault != Some(Fault::Ignore) {
@@ -195,12 +244,19 @@ impl Store for Memory {
     }
 
     fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer> {
-        Box::new(MemoryWriter { store: self, key, data: Vec::new() })
+        Box::new(MemoryWriter {
+            store: self,
+            key,
+            data: Vec::new(),
+        })
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
         self.serve(Operation::List, prefix, |state, fault| {
-            let found = state.objects.range(prefix.to_owned()..).take_while(|(key, _)| key.starts_with(prefix));
+            let found = state
+                .objects
+                .range(prefix.to_owned()..)
+                .take_while(|(key, _)| key.starts_with(prefix));
             let mut objects: Vec<Object> = found.map(object).collect();
             if fault == Some(Fault::CutShort) {
                 objects.truncate(objects.len() / 2);
@@ -212,7 +268,15 @@ impl Store for Memory {
 
     async fn folders(&self, prefix: &str) -> Result<Vec<String>> {
         let objects = self.list(prefix).await?;
-        Ok(objects.iter().filter_map(|object| Some(format!("{prefix}{}", object.key[prefix.len()..].split_once('/')?.0))).collect())
+        Ok(objects
+            .iter()
+            .filter_map(|object| {
+                Some(format!(
+                    "{prefix}{}",
+                    object.key[prefix.len()..].split_once('/')?.0
+                ))
+            })
+            .collect())
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
@@ -240,7 +304,10 @@ impl Writer for MemoryWriter {
     }
 
     async fn finish(&mut self) -> Result<()> {
-        self.store.put(&self.key, std::mem::take(&mut self.data).into(), None).await.map(drop)
+        self.store
+            .put(&self.key, std::mem::take(&mut self.data).into(), None)
+            .await
+            .map(drop)
     }
 }
 

@@ -39,7 +39,10 @@ pub enum Condition {
 
 impl Version {
     pub(crate) fn with_unquoted_etag(mut self) -> Version {
-        if let Tag::OfServer(UpdateVersion { e_tag: Some(etag), .. }) = &mut self.0 {
+        if let Tag::OfServer(UpdateVersion {
+            e_tag: Some(etag), ..
+        }) = &mut self.0
+        {
             *etag = etag.trim_start_matches("W/").replace('"', "");
         }
         self
@@ -48,14 +51,20 @@ impl Version {
 
 impl Condition {
     pub(crate) fn with_unquoted_etag(self) -> Condition {
-        if let Condition::Unchanged(version) = self { Condition::Unchanged(version.with_unquoted_etag()) } else { Condition::Absent }
+        if let Condition::Unchanged(version) = self {
+            Condition::Unchanged(version.with_unquoted_etag())
+        } else {
+            Condition::Absent
+        }
     }
 
     /// Evaluates the condition, for stores that use an object's content as its version.
     pub(crate) fn holds(&self, current: Option<&Bytes>) -> bool {
         match self {
             Condition::Absent => current.is_none(),
-            Condition::Unchanged(Version(tag)) => matches!(tag, Tag::Content(content) if Some(content) == current),
+            Condition::Unchanged(Version(tag)) => {
+                matches!(tag, Tag::Content(content) if Some(content) == current)
+            }
         }
     }
 }

@@ -15,7 +15,11 @@ pub struct Upload {
 
 impl Upload {
     pub(crate) fn new(url: String, writer: Result<Box<dyn Writer>>) -> Upload {
-        Upload { url, writer, size: 0 }
+        Upload {
+            url,
+            writer,
+            size: 0,
+        }
     }
 
     /// Appends data. An upload error may only be reported by a later call.
@@ -37,7 +41,10 @@ impl Upload {
     }
 
     async fn step(&mut self, data: Option<Bytes>) -> Result<()> {
-        let writer = std::mem::replace(&mut self.writer, Err(unavailable("an earlier write of this upload failed")));
+        let writer = std::mem::replace(
+            &mut self.writer,
+            Err(unavailable("an earlier write of this upload failed")),
+        );
         let mut writer = writer.map_err(|error| error.about("write", &self.url))?;
         let result = match data {
             Some(data) => writer.write(data).await,

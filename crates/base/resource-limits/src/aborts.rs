@@ -20,12 +20,14 @@ pub(crate) fn install_abort_hook(look: impl FnOnce() + Send + 'static) -> io::Re
     for size in [4096, 1] {
         while full.write(&[0; 4096][..size]).is_ok() {}
     }
-    std::thread::Builder::new().name("aborts".to_owned()).spawn(move || {
-        if notices.read_exact(&mut [0]).is_ok() {
-            look();
-        }
-        while drain.read_exact(&mut [0; 4096]).is_ok() {}
-    })?;
+    std::thread::Builder::new()
+        .name("aborts".to_owned())
+        .spawn(move || {
+            if notices.read_exact(&mut [0]).is_ok() {
+                look();
+            }
+            while drain.read_exact(&mut [0; 4096]).is_ok() {}
+        })?;
     let held = pipe::register(SIGABRT, notify).and_then(|_| pipe::register(SIGABRT, of_handler));
     // A SIGABRT sent by another process must still terminate this process.
     signal_hook::flag::register_conditional_default(SIGABRT, Arc::new(AtomicBool::new(true)))?;

@@ -24,7 +24,12 @@ impl Account {
     pub(crate) fn get_or_create(marks: CrashMarkers) -> Arc<Account> {
         let (mut all, stem) = (ACCOUNTS.lock(), marks.stem());
         all.get(&stem).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let account = Arc::new(Account { marks, faults: AtomicU64::new(0), slow_runs: AtomicU32::new(0), mark: Mutex::default() });
+            let account = Arc::new(Account {
+                marks,
+                faults: AtomicU64::new(0),
+                slow_runs: AtomicU32::new(0),
+                mark: Mutex::default(),
+            });
             all.retain(|_, known| known.strong_count() > 0);
             all.insert(stem, Arc::downgrade(&account));
             account

@@ -28,8 +28,15 @@ pub struct Quarantine {
 impl fmt::Display for Quarantine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.reasons {
-            [first, second] if first == second => write!(f, "it is set aside, because it has ended this process twice: each time {first}"),
-            [first, second] => write!(f, "it is set aside, because it has ended this process twice: first {first}, and then {second}"),
+            [first, second] if first == second => write!(
+                f,
+                "it is set aside, because it has ended this process twice: each time {first}"
+            ),
+            [first, second] => write!(
+                f,
+                "it is set aside, because it has ended this process twice: first {first}, and then \
+                 {second}"
+            ),
         }
     }
 }
@@ -49,13 +56,23 @@ pub(crate) struct MarkerRootDir {
 
 impl MarkerRootDir {
     pub(crate) fn new(state_dir: Option<&Path>) -> MarkerRootDir {
-        let temporary = || std::env::temp_dir().join(format!("ottla-marks-{}", rustix::process::geteuid().as_raw()));
-        MarkerRootDir { path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")), is_public: state_dir.is_none() }
+        let temporary = || {
+            std::env::temp_dir().join(format!(
+                "ottla-marks-{}",
+                rustix::process::geteuid().as_raw()
+            ))
+        };
+        MarkerRootDir {
+            path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")),
+            is_public: state_dir.is_none(),
+        }
     }
 
     /// Checks that other users cannot tamper with the directory to quarantine jobs or delete files.
     fn is_trusted(&self) -> bool {
-        !self.is_public || fs::symlink_metadata(&self.path).is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
+        !self.is_public
+            || fs::symlink_metadata(&self.path)
+                .is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
     }
 
     pub(crate) fn clear(&self, job: &impl Hash) {
@@ -87,7 +104,11 @@ impl Drop for CrashMarker {
 
 impl CrashMarkers {
     pub(crate) fn new(root: &MarkerRootDir, job: &impl Hash, version: &impl Hash) -> CrashMarkers {
-        CrashMarkers { root: root.clone(), folder: root.path.join(digest(job)), version: digest(version) }
+        CrashMarkers {
+            root: root.clone(),
+            folder: root.path.join(digest(job)),
+            version: digest(version),
+        }
     }
 
     /// Returns the path prefix of the marker files.
@@ -102,26 +123,47 @@ impl CrashMarkers {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         create(&self.folder)?;
-        let path = self.stem().with_extension(digest(&(std::process::id(), SystemTime::now())));
+        let path = self
+            .stem()
+            .with_extension(digest(&(std::process::id(), SystemTime::now())));
         let mut file = File::create_new(&path)?;
         file.lock()?;
         file.write_all(reason.as_bytes())?;
-        Ok(CrashMarker { path, _locked: file })
+        Ok(CrashMarker {
+            path,
+            _locked: file,
+        })
     }
 
     /// Returns a quarantine if the last two crashes were at most [`CRASH_WINDOW`] apart.
     pub(crate) fn verdict(&self) -> Option<Quarantine> {
         let end = |path: PathBuf| {
-            let file = File::open(&path).ok().filter(|file| file.try_lock_shared().is_ok())?;
+            let file = File::open(&path)
+                .ok()
+                .filter(|file| file.try_lock_shared().is_ok())?;
             let mut reason = String::new();
-            (&file).take(MAX_REASON_BYTES).read_to_string(&mut reason).ok().filter(|length| *length > 0)?;
+            (&file)
+                .take(MAX_REASON_BYTES)
+                .read_to_string(&mut reason)
+                .ok()
+                .filter(|length| *length > 0)?;
             Some((file.metadata().ok()?.modified().ok()?, reason))
         };
-        let paths = fs::read_dir(&self.folder).ok().filter(|_| self.root.is_trusted())?.flatten().map(|entry| entry.path());
-        let mut ends: Vec<_> = paths.filter(|path| path.with_extension("") == self.stem()).filter_map(end).collect();
+        let paths = fs::read_dir(&self.folder)
+            .ok()
+            .filter(|_| self.root.is_trusted())?
+            .flatten()
+            .map(|entry| entry.path());
+        let mut ends: Vec<_> = paths
+            .filter(|path| path.with_extension("") == self.stem())
+            .filter_map(end)
+            .collect();
         ends.shared_sort();
         let ((later, second), (earlier, first)) = (ends.pop()?, ends.pop()?);
-        (later.duration_since(earlier).ok()? < CRASH_WINDOW).then(|| Quarantine { reasons: [first, second], folder: self.folder.clone() })
+        (later.duration_since(earlier).ok()? < CRASH_WINDOW).then(|| Quarantine {
+            reasons: [first, second],
+            folder: self.folder.clone(),
+        })
     }
 }
 
@@ -132,7 +174,9 @@ mod tests {
     /// Leaves the marker of a process that crashed `age` ago.
     fn simulate_crash(marks: &CrashMarkers, reason: &str, age: Duration) {
         let mark = marks.write(reason).expect("written");
-        mark._locked.set_modified(SystemTime::now() - age).expect("dated");
+        mark._locked
+            .set_modified(SystemTime::now() - age)
+            .expect("dated");
         mark._locked.unlock().expect("unlocked");
         std::mem::forget(mark);
     }
@@ -146,11 +190,25 @@ mod tests {
         simulate_crash(&marks, "a", CRASH_WINDOW / 2);
         let _of_a_running_process = marks.write("living").expect("written");
         drop(marks.write("survived").expect("written"));
-        simulate_crash(&CrashMarkers::new(&root, &"job", &2), "of another version", Duration::ZERO);
-        simulate_crash(&CrashMarkers::new(&root, &"other", &1), "of another job", Duration::ZERO);
+        simulate_crash(
+            &CrashMarkers::new(&root, &"job", &2),
+            "of another version",
+            Duration::ZERO,
+        );
+        simulate_crash(
+            &CrashMarkers::new(&root, &"other", &1),
+            "of another job",
+            Duration::ZERO,
+        );
         assert!(marks.verdict().is_none());
         simulate_crash(&marks, "b", Duration::ZERO);
-        assert!(marks.verdict().expect("set aside").to_string().ends_with("first a, and then b"));
+        assert!(
+            marks
+                .verdict()
+                .expect("set aside")
+                .to_string()
+                .ends_with("first a, and then b")
+        );
         root.clear(&"job");
         assert!(marks.verdict().is_none());
     }

@@ -17,7 +17,8 @@ pub(crate) struct Sample {
 }
 
 pub(crate) struct MemorySurge {
-    /// The growth in pages within [`QUIET_PERIOD`] that starts a surge. A quarter of it sustains one.
+    /// The growth in pages within [`QUIET_PERIOD`] that starts a surge. A quarter of it sustains
+    /// one.
     step: u64,
     /// The sample at the start of the current surge.
     start: Option<Sample>,
@@ -27,7 +28,11 @@ pub(crate) struct MemorySurge {
 
 impl MemorySurge {
     pub(crate) fn new(step: u64, now: Sample) -> MemorySurge {
-        MemorySurge { step, start: None, last: now }
+        MemorySurge {
+            step,
+            start: None,
+            last: now,
+        }
     }
 
     pub(crate) fn is_in_progress(&self) -> bool {
@@ -35,22 +40,36 @@ impl MemorySurge {
     }
 
     pub(crate) fn note(&mut self, now: Sample) {
-        if now.pages >= self.last.pages + if self.is_in_progress() { self.step / 4 } else { self.step } {
+        if now.pages
+            >= self.last.pages
+                + if self.is_in_progress() {
+                    self.step / 4
+                } else {
+                    self.step
+                }
+        {
             (self.start, self.last) = (self.start.or(Some(now)), now);
-        } else if now.at.duration_since(self.last.at) > QUIET_PERIOD || now.pages < self.start.unwrap_or(self.last).pages {
+        } else if now.at.duration_since(self.last.at) > QUIET_PERIOD
+            || now.pages < self.start.unwrap_or(self.last).pages
+        {
             (self.start, self.last) = (None, now);
         }
     }
 
     /// Returns the number of pages gained during the current surge.
     pub(crate) fn pages(&self, now: Sample) -> u64 {
-        self.start.map_or(0, |start| now.pages.saturating_sub(start.pages))
+        self.start
+            .map_or(0, |start| now.pages.saturating_sub(start.pages))
     }
 
     /// Returns a lower bound on the pages held by a job with `own_faults` page faults.
     pub(crate) fn pages_attributed_to_job(&self, own_faults: u64, now: Sample) -> u64 {
-        let all_faults = self.start.map_or(0, |start| now.faults.saturating_sub(start.faults));
-        self.pages(now).saturating_sub(all_faults.saturating_sub(own_faults)).min(own_faults)
+        let all_faults = self
+            .start
+            .map_or(0, |start| now.faults.saturating_sub(start.faults));
+        self.pages(now)
+            .saturating_sub(all_faults.saturating_sub(own_faults))
+            .min(own_faults)
     }
 }
 
@@ -61,7 +80,11 @@ mod tests {
     #[test]
     fn job_is_charged_only_for_otherwise_unexplained_growth() {
         let began = Instant::now();
-        let sample = |seconds, faults, pages| Sample { at: began + Duration::from_secs(seconds), faults, pages };
+        let sample = |seconds, faults, pages| Sample {
+            at: began + Duration::from_secs(seconds),
+            faults,
+            pages,
+        };
         let mut growth = MemorySurge::new(100, sample(0, 0, 0));
         growth.note(sample(1, 100, 100));
         let alone = sample(2, 1100, 1100);
@@ -78,7 +101,11 @@ mod tests {
     #[test]
     fn slow_growth_is_not_a_surge() {
         let began = Instant::now();
-        let sample = |seconds| Sample { at: began + Duration::from_secs(seconds), faults: 5 * seconds, pages: 5 * seconds };
+        let sample = |seconds| Sample {
+            at: began + Duration::from_secs(seconds),
+            faults: 5 * seconds,
+            pages: 5 * seconds,
+        };
         let mut growth = MemorySurge::new(100, sample(0));
         for seconds in 0..1000 {
             growth.note(sample(seconds));

@@ -25,13 +25,20 @@ impl Jobs {
     /// Crash markers go under `state_dir`, or else a temporary directory. `service` must be unique
     /// on this machine and stable across restarts.
     pub fn new(state_dir: Option<&Path>, service: String) -> Jobs {
-        Jobs { root: MarkerRootDir::new(state_dir), service }
+        Jobs {
+            root: MarkerRootDir::new(state_dir),
+            service,
+        }
     }
 
     /// Returns a job's handle. Crashes of one `version` do not count against another.
     pub fn job(&self, name: &str, version: &impl Hash) -> Job {
         watcher::start();
-        Job(Account::get_or_create(CrashMarkers::new(&self.root, &(&self.service, name), version)))
+        Job(Account::get_or_create(CrashMarkers::new(
+            &self.root,
+            &(&self.service, name),
+            version,
+        )))
     }
 
     /// Clears a job's crash history.
@@ -54,9 +61,16 @@ impl Job {
         let (began, _turn) = (Instant::now(), JobScope::begin(&self.0));
         let result = work();
         if began.elapsed() > SLOW_RUN_THRESHOLD {
-            self.0.slow_runs.store(FAST_RUNS_TO_RECOVER, Ordering::Relaxed);
+            self.0
+                .slow_runs
+                .store(FAST_RUNS_TO_RECOVER, Ordering::Relaxed);
         } else {
-            let _ = self.0.slow_runs.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |turns| turns.checked_sub(1));
+            let _ = self
+                .0
+                .slow_runs
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |turns| {
+                    turns.checked_sub(1)
+                });
         }
         result
     }

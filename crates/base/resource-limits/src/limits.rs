@@ -8,7 +8,9 @@ use rustix::process::{Resource, getrlimit};
 const RESERVED_FDS: usize = 32;
 
 fn limit_of(resource: Resource) -> Option<usize> {
-    getrlimit(resource).current.and_then(|limit| usize::try_from(limit).ok())
+    getrlimit(resource)
+        .current
+        .and_then(|limit| usize::try_from(limit).ok())
 }
 
 /// Returns the file descriptor budget for all jobs. A quarter of the process limit is reserved for
@@ -19,7 +21,10 @@ pub fn max_job_fds() -> usize {
 
 /// Returns the limit at which an allocation fails, if there is one.
 pub(crate) fn allocation_limit() -> Option<usize> {
-    [Resource::As, Resource::Data].into_iter().filter_map(limit_of).min()
+    [Resource::As, Resource::Data]
+        .into_iter()
+        .filter_map(limit_of)
+        .min()
 }
 
 /// Returns the memory limit in bytes: the minimum of the rlimits, cgroup limits and physical
@@ -27,17 +32,37 @@ pub(crate) fn allocation_limit() -> Option<usize> {
 pub fn memory_limit() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let machine = read(Path::new("/proc/meminfo")).lines().find_map(|line| {
-        let kilobytes: usize = line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
+        let kilobytes: usize = line
+            .strip_prefix("MemTotal:")?
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()?;
         kilobytes.checked_mul(1024)
     });
     let groups = read(Path::new("/proc/self/cgroup"));
     let of_groups = groups.lines().flat_map(|line| {
         let (root, file, group) = match line.split_once(":memory:") {
-            Some((_, group)) => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", Some(group)),
+            Some((_, group)) => (
+                "/sys/fs/cgroup/memory",
+                "memory.limit_in_bytes",
+                Some(group),
+            ),
             None => ("/sys/fs/cgroup", "memory.max", line.strip_prefix("0::")),
         };
-        let folders = group.into_iter().flat_map(|group| Path::new(group.trim_start_matches('/')).ancestors());
-        folders.filter_map(move |folder| read(&Path::new(root).join(folder).join(file)).trim().parse().ok())
+        let folders = group
+            .into_iter()
+            .flat_map(|group| Path::new(group.trim_start_matches('/')).ancestors());
+        folders.filter_map(move |folder| {
+            read(&Path::new(root).join(folder).join(file))
+                .trim()
+                .parse()
+                .ok()
+        })
     });
-    of_groups.chain(machine).chain(allocation_limit()).min().unwrap_or(usize::MAX)
+    of_groups
+        .chain(machine)
+        .chain(allocation_limit())
+        .min()
+        .unwrap_or(usize::MAX)
 }

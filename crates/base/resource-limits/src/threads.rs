@@ -19,7 +19,13 @@ thread_local! {
 /// Parses the page fault count and resident pages from a `/proc` `stat` file.
 pub(crate) fn faults_and_pages(stat: &[u8]) -> Option<(u64, u64)> {
     let after_name = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
-    let field = |index| after_name.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
+    let field = |index| {
+        after_name
+            .split_ascii_whitespace()
+            .nth(index)?
+            .parse::<u64>()
+            .ok()
+    };
     Some((field(7)? + field(9)?, field(21)?))
 }
 
@@ -38,8 +44,13 @@ struct Work {
 
 impl Thread {
     fn register() -> Arc<Thread> {
-        let folder = std::fs::read_link("/proc/thread-self").ok().map(|link| Path::new("/proc").join(link));
-        let thread = Arc::new(Thread { folder, work: Mutex::default() });
+        let folder = std::fs::read_link("/proc/thread-self")
+            .ok()
+            .map(|link| Path::new("/proc").join(link));
+        let thread = Arc::new(Thread {
+            folder,
+            work: Mutex::default(),
+        });
         let mut all = THREADS.lock();
         all.retain(|known| known.strong_count() > 0);
         all.push(Arc::downgrade(&thread));
@@ -61,16 +72,31 @@ impl Thread {
     /// Charges the page faults since the last sample to the running job.
     fn count(&self, work: &mut Work) {
         let before = work.faults.take();
-        if let Some(account) = work.account.as_ref().filter(|_| IS_COUNTING_FAULTS.load(Ordering::Relaxed)) {
-            work.faults = self.read("stat").and_then(|stat| faults_and_pages(&stat)).map(|(faults, _)| faults);
-            account.faults.fetch_add(work.faults.zip(before).map_or(0, |(now, before)| now.saturating_sub(before)), Ordering::Relaxed);
+        if let Some(account) = work
+            .account
+            .as_ref()
+            .filter(|_| IS_COUNTING_FAULTS.load(Ordering::Relaxed))
+        {
+            work.faults = self
+                .read("stat")
+                .and_then(|stat| faults_and_pages(&stat))
+                .map(|(faults, _)| faults);
+            account.faults.fetch_add(
+                work.faults
+                    .zip(before)
+                    .map_or(0, |(now, before)| now.saturating_sub(before)),
+                Ordering::Relaxed,
+            );
         }
     }
 
     fn switch_account(&self, account: Option<Arc<Account>>) {
         let mut work = self.work();
         self.count(&mut work);
-        *work = Work { account, faults: None };
+        *work = Work {
+            account,
+            faults: None,
+        };
         self.count(&mut work);
     }
 }
@@ -98,7 +124,9 @@ pub(crate) fn set_counting(is_on: bool) {
 
 /// Samples the runs in progress, because the offending job's run may never finish.
 pub(crate) fn sample_running_jobs() {
-    Thread::all().iter().for_each(|thread| thread.count(&mut thread.work()));
+    Thread::all()
+        .iter()
+        .for_each(|thread| thread.count(&mut thread.work()));
 }
 
 /// Returns the account of the job running on a thread whose signal mask satisfies `test`.
@@ -106,7 +134,9 @@ pub(crate) fn find_account_by_signal_mask(test: impl Fn(u64) -> bool) -> Option<
     Thread::all().iter().find_map(|thread| {
         let account = thread.work().account.clone()?;
         let status = String::from_utf8(thread.read("status")?).ok()?;
-        let blocked = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigBlk:")?.trim(), 16).ok())?;
+        let blocked = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigBlk:")?.trim(), 16).ok())?;
         test(blocked).then_some(account)
     })
 }

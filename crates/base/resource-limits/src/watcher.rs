@@ -26,8 +26,15 @@ static IS_ABORTING: AtomicBool = AtomicBool::new(false);
 pub(crate) fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
-        let Ok(stat) = File::open("/proc/self/stat") else { return };
-        let Ok(watcher) = thread::Builder::new().name("watcher".to_owned()).spawn(move || watch(&stat)) else { return };
+        let Ok(stat) = File::open("/proc/self/stat") else {
+            return;
+        };
+        let Ok(watcher) = thread::Builder::new()
+            .name("watcher".to_owned())
+            .spawn(move || watch(&stat))
+        else {
+            return;
+        };
         let _ = aborts::install_abort_hook(move || {
             let began = Instant::now();
             IS_ABORTING.store(true, Ordering::SeqCst);
@@ -42,16 +49,30 @@ pub(crate) fn start() {
 fn sample(stat: &File) -> Option<Sample> {
     let mut bytes = [0; 1024];
     let length = stat.read_at(&mut bytes, 0).ok()?;
-    threads::faults_and_pages(&bytes[..length]).map(|(faults, pages)| Sample { at: Instant::now(), faults, pages })
+    threads::faults_and_pages(&bytes[..length]).map(|(faults, pages)| Sample {
+        at: Instant::now(),
+        faults,
+        pages,
+    })
 }
 
 fn watch(stat: &File) {
     let bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
-    let (pages, reason) = ((bytes / rustix::param::page_size()) as u64, format!("its memory had just grown by over {} MiB", bytes >> 20));
-    let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(pages / 8, now)) else { return };
+    let (pages, reason) = (
+        (bytes / rustix::param::page_size()) as u64,
+        format!("its memory had just grown by over {} MiB", bytes >> 20),
+    );
+    let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(pages / 8, now)) else {
+        return;
+    };
     loop {
-        thread::park_timeout(if growth.is_in_progress() { SURGE_POLL_INTERVAL } else { POLL_INTERVAL });
-        let (was_growing, is_aborting) = (growth.is_in_progress(), IS_ABORTING.load(Ordering::SeqCst));
+        thread::park_timeout(if growth.is_in_progress() {
+            SURGE_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        });
+        let (was_growing, is_aborting) =
+            (growth.is_in_progress(), IS_ABORTING.load(Ordering::SeqCst));
         if was_growing {
             threads::sample_running_jobs();
         }
@@ -59,18 +80,35 @@ fn watch(stat: &File) {
         growth.note(now);
         if was_growing != growth.is_in_progress() {
             threads::set_counting(growth.is_in_progress());
-            Account::all().iter().for_each(|account| account.faults.store(0, Ordering::Relaxed));
+            Account::all()
+                .iter()
+                .for_each(|account| account.faults.store(0, Ordering::Relaxed));
         }
-        let pages_attributed_to_job = |account: &Account| growth.pages_attributed_to_job(account.faults.load(Ordering::Relaxed), now);
-        for account in if was_growing { Account::all() } else { Vec::new() } {
-            if pages_attributed_to_job(&account) >= pages { account.blame(&reason) } else { account.clear_blame() }
+        let pages_attributed_to_job = |account: &Account| {
+            growth.pages_attributed_to_job(account.faults.load(Ordering::Relaxed), now)
+        };
+        for account in if was_growing {
+            Account::all()
+        } else {
+            Vec::new()
+        } {
+            if pages_attributed_to_job(&account) >= pages {
+                account.blame(&reason)
+            } else {
+                account.clear_blame()
+            }
         }
         if is_aborting {
             // When memory runs out, the job whose allocation fails may not be the cause.
-            let may_lack_memory = allocation_limit().is_some() || Account::all().iter().any(|account| account.is_blamed());
+            let may_lack_memory = allocation_limit().is_some()
+                || Account::all().iter().any(|account| account.is_blamed());
             let at_fault = threads::find_account_by_signal_mask(aborts::is_aborting);
-            let at_fault = at_fault.filter(|account| !may_lack_memory || 2 * pages_attributed_to_job(account) >= growth.pages(now));
-            at_fault.iter().for_each(|account| account.blame("it aborted, as after a stack overflow or a failed allocation"));
+            let at_fault = at_fault.filter(|account| {
+                !may_lack_memory || 2 * pages_attributed_to_job(account) >= growth.pages(now)
+            });
+            at_fault.iter().for_each(|account| {
+                account.blame("it aborted, as after a stack overflow or a failed allocation")
+            });
             return IS_ABORTING.store(false, Ordering::SeqCst);
         }
     }

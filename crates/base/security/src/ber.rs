@@ -20,7 +20,11 @@ impl<'a> Value<'a> {
     /// Reads the value at the front of `bytes`.
     pub(crate) fn read(bytes: &'a [u8]) -> Option<Value<'a>> {
         let (rest, any) = Any::from_ber(bytes).ok()?;
-        Some(Value { tag: *bytes.first()?, content: any.data, encoded: &bytes[..bytes.len() - rest.len()] })
+        Some(Value {
+            tag: *bytes.first()?,
+            content: any.data,
+            encoded: &bytes[..bytes.len() - rest.len()],
+        })
     }
 
     /// Returns the values inside a sequence, a set or an explicit tag.
@@ -41,7 +45,16 @@ impl<'a> Value<'a> {
 
     /// Returns an octet string's bytes, concatenating the chunks of a constructed one.
     pub(crate) fn octets(self) -> Vec<u8> {
-        self.items().map_or_else(|| self.content.to_vec(), |pieces| pieces.iter().flat_map(|piece| piece.content).copied().collect())
+        self.items().map_or_else(
+            || self.content.to_vec(),
+            |pieces| {
+                pieces
+                    .iter()
+                    .flat_map(|piece| piece.content)
+                    .copied()
+                    .collect()
+            },
+        )
     }
 
     pub(crate) fn oid(self) -> Option<String> {
@@ -50,7 +63,9 @@ impl<'a> Value<'a> {
 
     pub(crate) fn number(self) -> Option<u32> {
         let digits = (self.tag == INTEGER).then_some(self.content)?;
-        digits.iter().try_fold(0u32, |sum, byte| Some(sum.checked_mul(256)? + u32::from(*byte)))
+        digits.iter().try_fold(0u32, |sum, byte| {
+            Some(sum.checked_mul(256)? + u32::from(*byte))
+        })
     }
 }
 
@@ -59,11 +74,18 @@ pub(crate) fn oid(content: &[u8]) -> Option<String> {
     if *content.last()? >= 0x80 {
         return None;
     }
-    let number = |bytes: &[u8]| bytes.iter().try_fold(0u128, |sum, byte| Some(sum.checked_mul(128)? + u128::from(byte & 0x7f)));
+    let number = |bytes: &[u8]| {
+        bytes.iter().try_fold(0u128, |sum, byte| {
+            Some(sum.checked_mul(128)? + u128::from(byte & 0x7f))
+        })
+    };
     let mut numbers = content.split_inclusive(|byte| *byte < 0x80).map(number);
     let first_two = numbers.next()??;
     let first = (first_two / 40).min(2);
-    numbers.try_fold(format!("{first}.{}", first_two - 40 * first), |text, number| Some(text + "." + &number?.to_string()))
+    numbers.try_fold(
+        format!("{first}.{}", first_two - 40 * first),
+        |text, number| Some(text + "." + &number?.to_string()),
+    )
 }
 
 /// Returns the DER encoding of a value.
@@ -84,8 +106,14 @@ mod tests {
 
     #[test]
     fn reads_indefinite_lengths_and_constructed_strings() {
-        let items = Value::read(b"\x30\x80\x24\x80\x04\x01a\x04\x02bc\0\0\x02\x02\x08\0\0\0").unwrap().items().unwrap();
-        assert_eq!((items.len(), items[0].octets(), items[1].number()), (2, b"abc".to_vec(), Some(2048)));
+        let items = Value::read(b"\x30\x80\x24\x80\x04\x01a\x04\x02bc\0\0\x02\x02\x08\0\0\0")
+            .unwrap()
+            .items()
+            .unwrap();
+        assert_eq!(
+            (items.len(), items[0].octets(), items[1].number()),
+            (2, b"abc".to_vec(), Some(2048))
+        );
     }
 
     proptest! {

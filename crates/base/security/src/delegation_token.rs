@@ -12,11 +12,18 @@ pub struct TokenKey(Box<hmac::Key>);
 impl TokenKey {
     /// Returns `None` for an empty secret, which turns delegation tokens off.
     pub fn new(secret: &str) -> Option<TokenKey> {
-        (!secret.is_empty()).then(|| TokenKey(Box::new(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()))))
+        (!secret.is_empty()).then(|| {
+            TokenKey(Box::new(hmac::Key::new(
+                hmac::HMAC_SHA512,
+                secret.as_bytes(),
+            )))
+        })
     }
 
     pub(crate) fn from_settings(settings: &Settings) -> Option<TokenKey> {
-        settings.text("delegation.token.secret.key").and_then(TokenKey::new)
+        settings
+            .text("delegation.token.secret.key")
+            .and_then(TokenKey::new)
     }
 
     /// Returns the HMAC of a token. In base64 it is the token's password.

@@ -10,7 +10,9 @@ pub use crate::aws::sts::{sts_url, xml_text};
 pub use crate::certificates::files::{escape as escape_property, service_url_property};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
-pub use crate::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands};
+pub use crate::command::{
+    COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, is_command, take_commands,
+};
 pub use crate::environment::variable;
 pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
@@ -38,7 +40,9 @@ pub mod http_client {
 
     /// Parses the date of a header such as `Retry-After`.
     pub fn parse_date(text: &str) -> Option<std::time::SystemTime> {
-        jiff::fmt::rfc2822::parse(text).ok().map(|date| date.timestamp().into())
+        jiff::fmt::rfc2822::parse(text)
+            .ok()
+            .map(|date| date.timestamp().into())
     }
 }
 
@@ -59,7 +63,11 @@ pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo>
 }
 
 /// Starts a SASL exchange with broker `host` and returns the initial client message.
-pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
+pub async fn begin_login(
+    client: &SaslClient,
+    host: &str,
+    now_ms: i64,
+) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
     client.begin_for_host(host, now_ms).await
 }
 
@@ -89,7 +97,10 @@ pub fn why_cidr_never_matches(host: &str, has_networks: bool) -> Option<String> 
     match host.contains('/').then(|| Network::parse(host))? {
         Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),
         Ok(_) if has_networks => None,
-        Ok(_) => Some(format!("the network {host} matches no client until 'kafka-features upgrade --feature metadata.version=32'")),
+        Ok(_) => Some(format!(
+            "the network {host} matches no client until 'kafka-features upgrade --feature \
+             metadata.version=32'"
+        )),
     }
 }
 
@@ -100,15 +111,24 @@ pub fn random_password() -> Result<String, String> {
 
 /// Returns the user and password of a PLAIN or SCRAM client. Runs its password command, if any.
 pub async fn user_and_password(mut settings: Settings) -> Result<Option<(String, String)>, String> {
-    let mechanism = settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).unwrap_or_default();
+    let mechanism = settings
+        .text("sasl.mechanism")
+        .or(settings.text("sasl.mechanisms"))
+        .unwrap_or_default();
     if mechanism != "PLAIN" && !mechanism.starts_with("SCRAM-") {
         return Ok(None);
     }
     // PLAIN's only message consists of the two, wherever they are configured.
     settings.set("sasl.mechanism", "PLAIN");
-    let (_, message) = SaslClient::new(&settings).map_err(|error| error.0)?.begin(0).await?;
+    let (_, message) = SaslClient::new(&settings)
+        .map_err(|error| error.0)?
+        .begin(0)
+        .await?;
     let message = String::from_utf8_lossy(&message);
-    Ok(message.trim_start_matches('\0').split_once('\0').map(|(user, password)| (user.to_owned(), password.to_owned())))
+    Ok(message
+        .trim_start_matches('\0')
+        .split_once('\0')
+        .map(|(user, password)| (user.to_owned(), password.to_owned())))
 }
 
 /// Reads a small text file, detecting its encoding.
@@ -118,8 +138,22 @@ pub fn read_text(path: &std::path::Path) -> Result<String, String> {
 
 /// Returns a client's `sasl.jaas.config` for PLAIN or a SCRAM mechanism.
 pub fn password_entry(mechanism: &str, user: &str, password: &str) -> String {
-    let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
-    let module = if mechanism == "PLAIN" { crate::jaas::PLAIN_MODULE } else { crate::jaas::SCRAM_MODULE };
+    let quoted = |text: &str| {
+        text.replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('\n', "\\n")
+            .replace('\r', "\\r")
+    };
+    let module = if mechanism == "PLAIN" {
+        crate::jaas::PLAIN_MODULE
+    } else {
+        crate::jaas::SCRAM_MODULE
+    };
     // The octal escape keeps config providers from resolving user input as a file reference.
-    format!("{module} required username=\"{}\" password=\"{}\";", quoted(user), quoted(password)).replace('$', "\\044")
+    format!(
+        "{module} required username=\"{}\" password=\"{}\";",
+        quoted(user),
+        quoted(password)
+    )
+    .replace('$', "\\044")
 }

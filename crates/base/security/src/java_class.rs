@@ -11,8 +11,10 @@ pub(crate) struct ClassProperty {
     classes: &'static [&'static str],
 }
 
-pub(crate) const UNSECURED_VALIDATOR: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
-pub(crate) const UNSECURED_LOGIN: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
+pub(crate) const UNSECURED_VALIDATOR: &str =
+    "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+pub(crate) const UNSECURED_LOGIN: &str =
+    "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
 pub(crate) const JWT_BEARER_RETRIEVER: &str = "oauthbearer.JwtBearerJwtRetriever";
 
 // Kafka 3 had two of these handlers in the `secured` package.
@@ -29,7 +31,11 @@ pub(crate) const SERVER_HANDLER: ClassProperty = ClassProperty {
 };
 pub(crate) const LOGIN_HANDLER: ClassProperty = ClassProperty {
     key: "sasl.login.callback.handler.class",
-    classes: &["oauthbearer.OAuthBearerLoginCallbackHandler", "oauthbearer.secured.OAuthBearerLoginCallbackHandler", UNSECURED_LOGIN],
+    classes: &[
+        "oauthbearer.OAuthBearerLoginCallbackHandler",
+        "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+        UNSECURED_LOGIN,
+    ],
 };
 pub(crate) const CLIENT_HANDLER: ClassProperty = ClassProperty {
     key: "sasl.client.callback.handler.class",
@@ -41,7 +47,11 @@ pub(crate) const CLIENT_HANDLER: ClassProperty = ClassProperty {
 };
 pub(crate) const LOGIN: ClassProperty = ClassProperty {
     key: "sasl.login.class",
-    classes: &["authenticator.DefaultLogin", "kerberos.KerberosLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"],
+    classes: &[
+        "authenticator.DefaultLogin",
+        "kerberos.KerberosLogin",
+        "oauthbearer.internals.OAuthBearerRefreshingLogin",
+    ],
 };
 pub(crate) const JWT_RETRIEVER: ClassProperty = ClassProperty {
     key: "sasl.oauthbearer.jwt.retriever.class",
@@ -54,19 +64,28 @@ pub(crate) const JWT_RETRIEVER: ClassProperty = ClassProperty {
 };
 pub(crate) const JWT_VALIDATOR: ClassProperty = ClassProperty {
     key: "sasl.oauthbearer.jwt.validator.class",
-    classes: &["oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator", "oauthbearer.ClientJwtValidator"],
+    classes: &[
+        "oauthbearer.DefaultJwtValidator",
+        "oauthbearer.BrokerJwtValidator",
+        "oauthbearer.ClientJwtValidator",
+    ],
 };
 
 impl ClassProperty {
     /// Returns the configured class name, without the [`PACKAGE`] prefix.
     pub(crate) fn read<'a>(&self, settings: &'a Settings) -> Result<Option<&'a str>, SettingError> {
-        let Some(name) = settings.text(self.key) else { return Ok(None) };
+        let Some(name) = settings.text(self.key) else {
+            return Ok(None);
+        };
         match name.strip_prefix(PACKAGE) {
             Some(class) if self.classes.contains(&class) => Ok(Some(class)),
-            _ => {
-                Err(settings
-                    .error(self.key, format!("ottla cannot run the Java class {name}; remove the property to use the built-in login")))
-            }
+            _ => Err(settings.error(
+                self.key,
+                format!(
+                    "ottla cannot run the Java class {name}; remove the property to use the \
+                     built-in login"
+                ),
+            )),
         }
     }
 }

@@ -13,9 +13,13 @@ pub(crate) const TRUSTSTORE_PASSWORD: &str = "javax.net.ssl.trustStorePassword";
 pub(crate) const NAMED_GROUPS: &str = "jdk.tls.namedGroups";
 /// The system properties that restrict TLS versions for clients and servers.
 pub(crate) const PROTOCOLS: [&str; 2] = ["jdk.tls.client.protocols", "jdk.tls.server.protocols"];
-pub(crate) const CIPHER_SUITES: [&str; 2] = ["jdk.tls.client.cipherSuites", "jdk.tls.server.cipherSuites"];
+pub(crate) const CIPHER_SUITES: [&str; 2] =
+    ["jdk.tls.client.cipherSuites", "jdk.tls.server.cipherSuites"];
 /// The system properties that enable revocation checking.
-pub(crate) const REVOCATION: [&str; 2] = ["com.sun.net.ssl.checkRevocation", "com.sun.security.enableCRLDP"];
+pub(crate) const REVOCATION: [&str; 2] = [
+    "com.sun.net.ssl.checkRevocation",
+    "com.sun.security.enableCRLDP",
+];
 /// The system properties that Java uses only for HTTPS, each with its Kafka equivalent.
 pub(crate) const HTTPS_PROPERTIES: [(&str, &str); 5] = [
     ("https.protocols", "ssl.enabled.protocols"),
@@ -100,37 +104,68 @@ pub(crate) fn all() -> Result<&'static JavaOptions, SettingError> {
 
 /// Returns a property unless it is empty.
 pub(crate) fn get(name: &str) -> Result<Option<&'static SystemProperty>, SettingError> {
-    Ok(all()?.get(name).filter(|property| !property.value.is_empty()))
+    Ok(all()?
+        .get(name)
+        .filter(|property| !property.value.is_empty()))
 }
 
 /// Rejects the TLS system properties that ottla cannot apply.
 pub(crate) fn check_for_tls() -> Result<(), SettingError> {
     let obeyed = [JAAS_FILE, TRUSTSTORE, TRUSTSTORE_PASSWORD, NAMED_GROUPS];
-    let obeyed = [&obeyed[..], &PROTOCOLS, &CIPHER_SUITES, &REVOCATION, &HTTPS_PROPERTIES.map(|(name, _)| name)].concat();
+    let obeyed = [
+        &obeyed[..],
+        &PROTOCOLS,
+        &CIPHER_SUITES,
+        &REVOCATION,
+        &HTTPS_PROPERTIES.map(|(name, _)| name),
+    ]
+    .concat();
     let is_refused = |SystemProperty { name, value, .. }: &&SystemProperty| {
-        let begins_with = |beginnings: &[&str]| beginnings.iter().any(|beginning| name.starts_with(beginning));
-        let is_usual = |(known, usual): &(&str, &[&str])| known == name && usual.iter().any(|usual| usual.eq_ignore_ascii_case(value));
+        let begins_with = |beginnings: &[&str]| {
+            beginnings
+                .iter()
+                .any(|beginning| name.starts_with(beginning))
+        };
+        let is_usual = |(known, usual): &(&str, &[&str])| {
+            known == name && usual.iter().any(|usual| usual.eq_ignore_ascii_case(value))
+        };
         begins_with(&SECURITY_PREFIXES)
             && !begins_with(&IGNORED_PREFIXES)
             && !obeyed.contains(&name.as_str())
             && !ALLOWED_VALUES.iter().any(is_usual)
     };
-    let refused: Vec<String> = all()?.iter().filter(is_refused).map(ToString::to_string).collect();
+    let refused: Vec<String> = all()?
+        .iter()
+        .filter(is_refused)
+        .map(ToString::to_string)
+        .collect();
     if refused.is_empty() {
         return Ok(());
     }
     let names = refused.join(", ");
-    Err(SettingError(format!("ottla does not support {names}, which may affect TLS trust: remove it, and use the ssl.* properties")))
+    Err(SettingError(format!(
+        "ottla does not support {names}, which may affect TLS trust: remove it, and use the ssl.* \
+         properties"
+    )))
 }
 
 /// Checks that the system property `list` allows the value of `key`.
-pub(crate) fn check_allowed(settings: &Settings, key: &str, list: &str) -> Result<(), SettingError> {
-    settings.text(key).map_or(Ok(()), |value| check_listed(list, value)).map_err(|problem| settings.error(key, problem))
+pub(crate) fn check_allowed(
+    settings: &Settings,
+    key: &str,
+    list: &str,
+) -> Result<(), SettingError> {
+    settings
+        .text(key)
+        .map_or(Ok(()), |value| check_listed(list, value))
+        .map_err(|problem| settings.error(key, problem))
 }
 
 fn check_listed(list: &str, item: &str) -> Result<(), String> {
     match JavaOptions::from_env()?.get(list) {
-        Some(allowed) if !allowed.list().contains(&item) => Err(format!("{allowed} does not allow it")),
+        Some(allowed) if !allowed.list().contains(&item) => {
+            Err(format!("{allowed} does not allow it"))
+        }
         _ => Ok(()),
     }
 }
@@ -138,8 +173,13 @@ fn check_listed(list: &str, item: &str) -> Result<(), String> {
 /// Rejects disallowed login modules. Source: `JaasContext.throwIfLoginModuleIsNotAllowed`.
 pub(crate) fn check_login_module(class: &str) -> Result<(), String> {
     let options = JavaOptions::from_env()?;
-    let checked = match options.get(DISALLOWED_MODULES).filter(|_| options.get(ALLOWED_MODULES).is_none()) {
-        Some(disallowed) if disallowed.list().contains(&class) => Err(format!("{disallowed} does not allow it")),
+    let checked = match options
+        .get(DISALLOWED_MODULES)
+        .filter(|_| options.get(ALLOWED_MODULES).is_none())
+    {
+        Some(disallowed) if disallowed.list().contains(&class) => {
+            Err(format!("{disallowed} does not allow it"))
+        }
         _ => check_listed(ALLOWED_MODULES, class),
     };
     checked.map_err(|problem| format!("cannot use {class}: {problem}"))

@@ -17,30 +17,62 @@ impl Network {
         let malformed = |part: &str, detail: &str| format!("Could not parse [{part}]{detail}");
         let (address, bits) = text.split_once('/').ok_or_else(|| malformed(text, ""))?;
         if !text.contains(':') {
-            let [a, b, c, d, bits] = ipv4_numbers(address, bits).ok_or_else(|| malformed(text, ""))?;
+            let [a, b, c, d, bits] =
+                ipv4_numbers(address, bits).ok_or_else(|| malformed(text, ""))?;
             let up_to = |number: u16, most: u8| {
-                u8::try_from(number).ok().filter(|it| *it <= most).ok_or_else(|| format!("Value [{number}] not in range [0,{most}]"))
+                u8::try_from(number)
+                    .ok()
+                    .filter(|it| *it <= most)
+                    .ok_or_else(|| format!("Value [{number}] not in range [0,{most}]"))
             };
-            let address = IpAddr::from([up_to(a, 255)?, up_to(b, 255)?, up_to(c, 255)?, up_to(d, 255)?]);
-            return Ok(Network { address, prefix_bits: up_to(bits, 32)?.into() });
+            let address = IpAddr::from([
+                up_to(a, 255)?,
+                up_to(b, 255)?,
+                up_to(c, 255)?,
+                up_to(d, 255)?,
+            ]);
+            return Ok(Network {
+                address,
+                prefix_bits: up_to(bits, 32)?.into(),
+            });
         }
-        let bits: i32 = bits.parse().map_err(|_| malformed(text, " - invalid prefix length"))?;
+        let bits: i32 = bits
+            .parse()
+            .map_err(|_| malformed(text, " - invalid prefix length"))?;
         if !(0..=128).contains(&bits) {
-            return Err(malformed(text, " - prefix length must be between 0 and 128"));
+            return Err(malformed(
+                text,
+                " - prefix length must be between 0 and 128",
+            ));
         }
         // Java accepts brackets and an IPv6 zone id, and ignores both when matching.
-        let bare = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
-        let bare = bare.split_once('%').filter(|(_, zone)| !zone.is_empty()).map_or(bare, |(bare, _)| bare);
-        match bare.parse::<Ipv6Addr>().map_err(|_| malformed(address, ""))?.to_canonical() {
+        let bare = address
+            .strip_prefix('[')
+            .and_then(|it| it.strip_suffix(']'))
+            .unwrap_or(address);
+        let bare = bare
+            .split_once('%')
+            .filter(|(_, zone)| !zone.is_empty())
+            .map_or(bare, |(bare, _)| bare);
+        match bare
+            .parse::<Ipv6Addr>()
+            .map_err(|_| malformed(address, ""))?
+            .to_canonical()
+        {
             IpAddr::V4(_) => Err(malformed(address, " - not an IPv6 address")),
-            address => Ok(Network { address, prefix_bits: bits.unsigned_abs() }),
+            address => Ok(Network {
+                address,
+                prefix_bits: bits.unsigned_abs(),
+            }),
         }
     }
 
     /// Returns whether `address` is in range. IPv4 addresses never match IPv6 ranges, even `::/0`.
     pub(crate) fn contains(self, address: IpAddr) -> bool {
         let differing = match (self.address, address) {
-            (IpAddr::V4(one), IpAddr::V4(other)) => u128::from(one.to_bits() ^ other.to_bits()) << 96,
+            (IpAddr::V4(one), IpAddr::V4(other)) => {
+                u128::from(one.to_bits() ^ other.to_bits()) << 96
+            }
             (IpAddr::V6(one), IpAddr::V6(other)) => one.to_bits() ^ other.to_bits(),
             _ => return false,
         };
@@ -50,7 +82,11 @@ impl Network {
 
 /// Parses the four octets and the prefix length. Unlike Rust, Kafka allows leading zeros.
 fn ipv4_numbers(address: &str, bits: &str) -> Option<[u16; 5]> {
-    let number = |text: &str, digits: usize| text.parse::<u16>().ok().filter(|_| text.len() <= digits && !text.starts_with('+'));
+    let number = |text: &str, digits: usize| {
+        text.parse::<u16>()
+            .ok()
+            .filter(|_| text.len() <= digits && !text.starts_with('+'))
+    };
     let mut parts = address.splitn(4, '.');
     let mut part = || number(parts.next()?, 3);
     Some([part()?, part()?, part()?, part()?, number(bits, 2)?])

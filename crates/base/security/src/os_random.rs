@@ -4,7 +4,9 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 pub(crate) fn bytes<const N: usize>() -> Result<[u8; N], String> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "failed to get random bytes from the operating system")?;
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| "failed to get random bytes from the operating system")?;
     Ok(bytes)
 }
 

@@ -8,7 +8,9 @@ const ESCAPED_IN_URIS: &AsciiSet = &ALWAYS_ESCAPED.remove(b'~');
 
 /// Encodes a value of a form, as Java's `URLEncoder` does.
 pub(crate) fn form_encode(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED_IN_FORMS).to_string().replace("%20", "+")
+    utf8_percent_encode(text, ESCAPED_IN_FORMS)
+        .to_string()
+        .replace("%20", "+")
 }
 
 /// Escapes all but the unreserved characters of RFC 3986.

@@ -16,12 +16,19 @@ impl Principal {
     }
 
     pub fn user(name: impl Into<String>) -> Principal {
-        Principal { principal_type: "User".to_owned(), name: name.into() }
+        Principal {
+            principal_type: "User".to_owned(),
+            name: name.into(),
+        }
     }
 
     /// Reads `Type:name`. Returns `None` if the colon is missing.
     pub fn parse(text: &str) -> Option<Principal> {
-        text.split_once(':').map(|(principal_type, name)| Principal { principal_type: principal_type.to_owned(), name: name.to_owned() })
+        text.split_once(':')
+            .map(|(principal_type, name)| Principal {
+                principal_type: principal_type.to_owned(),
+                name: name.to_owned(),
+            })
     }
 }
 

@@ -30,7 +30,10 @@ pub struct RenewingCache<T> {
 
 impl<T: Clone> RenewingCache<T> {
     pub fn new(name: &'static str) -> RenewingCache<T> {
-        RenewingCache { name, held: Mutex::default() }
+        RenewingCache {
+            name,
+            held: Mutex::default(),
+        }
     }
 
     /// Returns the cached value, awaiting `fetch` only if it is missing or due for renewal.
@@ -42,9 +45,15 @@ impl<T: Clone> RenewingCache<T> {
         if now_ms >= valid.renew_at_ms {
             let wait = Duration::from_millis(MAX_WAIT_MS.min(valid.expires_at_ms.abs_diff(now_ms)));
             valid.renew_at_ms = now_ms + RETRY_MS;
-            match timeout(wait, fetch).await.unwrap_or_else(|_| Err("the issuer is slow or cannot be reached".to_owned())) {
+            match timeout(wait, fetch)
+                .await
+                .unwrap_or_else(|_| Err("the issuer is slow or cannot be reached".to_owned()))
+            {
                 Ok(renewed) => *valid = renewed,
-                Err(problem) => tracing::warn!("Cannot renew the {}, so the previous one stays in use: {problem}", self.name),
+                Err(problem) => tracing::warn!(
+                    "Cannot renew the {}, so the previous one stays in use: {problem}",
+                    self.name
+                ),
             }
         }
         Ok(valid.value.clone())

@@ -20,7 +20,10 @@ impl Secret {
 
     /// Compares `guess` with the secret in constant time.
     pub fn matches(&self, guess: &[u8]) -> bool {
-        digest(&SHA256, self.0.as_bytes()).as_ref().ct_eq(digest(&SHA256, guess).as_ref()).into()
+        digest(&SHA256, self.0.as_bytes())
+            .as_ref()
+            .ct_eq(digest(&SHA256, guess).as_ref())
+            .into()
     }
 }
 

@@ -13,8 +13,12 @@ pub enum SecurityProtocol {
 
 impl SecurityProtocol {
     /// All protocols, in the order of their codes.
-    pub const ALL: [SecurityProtocol; 4] =
-        [SecurityProtocol::Plaintext, SecurityProtocol::Ssl, SecurityProtocol::SaslPlaintext, SecurityProtocol::SaslSsl];
+    pub const ALL: [SecurityProtocol; 4] = [
+        SecurityProtocol::Plaintext,
+        SecurityProtocol::Ssl,
+        SecurityProtocol::SaslPlaintext,
+        SecurityProtocol::SaslSsl,
+    ];
 
     /// Returns the protocol's number in metadata records and requests.
     pub fn code(self) -> i16 {
@@ -40,12 +44,17 @@ impl SecurityProtocol {
     }
 
     pub fn uses_sasl(self) -> bool {
-        matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+        matches!(
+            self,
+            SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl
+        )
     }
 
     /// Looks up a protocol by name, ignoring case.
     pub fn from_name(name: &str) -> Option<SecurityProtocol> {
-        SecurityProtocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+        SecurityProtocol::ALL
+            .into_iter()
+            .find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 }
 

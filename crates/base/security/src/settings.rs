@@ -30,7 +30,15 @@ pub struct Settings {
 
 impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Settings {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(values: I) -> Settings {
-        Settings { values: Arc::new(values.into_iter().map(|(key, value)| (key.into(), value.into())).collect()), ..Settings::default() }
+        Settings {
+            values: Arc::new(
+                values
+                    .into_iter()
+                    .map(|(key, value)| (key.into(), value.into()))
+                    .collect(),
+            ),
+            ..Settings::default()
+        }
     }
 }
 
@@ -38,17 +46,25 @@ impl Settings {
     /// Enables reloading values from files; see `config_providers::reloadable_ssl_values`.
     #[doc(hidden)]
     pub fn with_references(self, references: BTreeMap<String, String>) -> Settings {
-        Settings { references: Arc::new(references), ..self }
+        Settings {
+            references: Arc::new(references),
+            ..self
+        }
     }
 
     /// Returns the settings with `keys` re-resolved through their config providers.
     pub(crate) fn reload_provider_values(&self, keys: &[&str]) -> Result<Settings, SettingError> {
-        let names: Vec<String> = keys.iter().map(|key| self.name(key)).filter(|name| self.references.contains_key(name)).collect();
+        let names: Vec<String> = keys
+            .iter()
+            .map(|key| self.name(key))
+            .filter(|name| self.references.contains_key(name))
+            .collect();
         let mut settings = self.clone();
         if !names.is_empty() {
             let mut values = BTreeMap::clone(&self.references);
             values.retain(|key, _| key.starts_with("config.providers") || names.contains(key));
-            let unresolved = config_providers::resolve(&mut values).map_err(|error| SettingError(error.to_string()))?;
+            let unresolved = config_providers::resolve(&mut values)
+                .map_err(|error| SettingError(error.to_string()))?;
             if !unresolved.is_empty() {
                 return Err(SettingError(unresolved.join("; ")));
             }
@@ -75,7 +91,9 @@ impl Settings {
 
     fn below(&self, prefix: &str) -> Settings {
         let mut settings = self.clone();
-        settings.prefixes.insert(0, self.prefixed(&prefix.to_lowercase()));
+        settings
+            .prefixes
+            .insert(0, self.prefixed(&prefix.to_lowercase()));
         settings
     }
 
@@ -87,7 +105,9 @@ impl Settings {
     /// Returns the full name under which `key` is set (or `key` if unset), for error messages.
     pub fn name(&self, key: &str) -> String {
         let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{key}"));
-        names.find(|name| self.values.contains_key(name)).unwrap_or_else(|| key.to_owned())
+        names
+            .find(|name| self.values.contains_key(name))
+            .unwrap_or_else(|| key.to_owned())
     }
 
     /// Returns the trimmed value of `key`, even if it is empty.
@@ -102,7 +122,8 @@ impl Settings {
 
     /// Like [`Settings::text`], but only looks under the most specific prefix.
     pub fn prefixed_text(&self, key: &str) -> Option<&str> {
-        self.text(key).filter(|_| self.name(key) == self.prefixed(key))
+        self.text(key)
+            .filter(|_| self.name(key) == self.prefixed(key))
     }
 
     pub fn secret(&self, key: &str) -> Option<Secret> {
@@ -111,15 +132,27 @@ impl Settings {
 
     /// Parses the value of `key` as a comma-separated list.
     pub fn list(&self, key: &str) -> Vec<&str> {
-        self.raw(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+        self.raw(key)
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .collect()
     }
 
     pub fn number<T: FromStr>(&self, key: &str, default: T) -> Result<T, SettingError> {
-        self.text(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.error(key, format!("{text} is not a valid number"))))
+        self.text(key).map_or(Ok(default), |text| {
+            text.parse()
+                .map_err(|_| self.error(key, format!("{text} is not a valid number")))
+        })
     }
 
     pub fn boolean(&self, key: &str, default: bool) -> Result<bool, SettingError> {
-        let parse = |text: &str| text.to_lowercase().parse().map_err(|_| self.error(key, format!("{text} is neither true nor false")));
+        let parse = |text: &str| {
+            text.to_lowercase()
+                .parse()
+                .map_err(|_| self.error(key, format!("{text} is neither true nor false")))
+        };
         self.text(key).map_or(Ok(default), parse)
     }
 
@@ -132,7 +165,9 @@ impl Settings {
 /// Omits values, because some are passwords.
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings").field("prefixes", &self.prefixes).finish_non_exhaustive()
+        f.debug_struct("Settings")
+            .field("prefixes", &self.prefixes)
+            .finish_non_exhaustive()
     }
 }
 
@@ -142,10 +177,28 @@ mod tests {
 
     #[test]
     fn longest_prefix_takes_precedence() {
-        let node = Settings::from_iter([("a", "1"), ("b", "1"), ("listener.name.x.a", "2"), ("listener.name.x.plain.a", " 3 ")]);
+        let node = Settings::from_iter([
+            ("a", "1"),
+            ("b", "1"),
+            ("listener.name.x.a", "2"),
+            ("listener.name.x.plain.a", " 3 "),
+        ]);
         let plain = node.of_listener("X").of_mechanism("PLAIN");
-        assert_eq!([node.of_listener("Y").text("a"), node.of_listener("X").text("a"), plain.text("a")], [Some("1"), Some("2"), Some("3")]);
-        assert_eq!((plain.text("b"), plain.prefixed_text("b")), (Some("1"), None));
-        assert_eq!(plain.boolean("a", true).unwrap_err().0, "listener.name.x.plain.a: 3 is neither true nor false");
+        assert_eq!(
+            [
+                node.of_listener("Y").text("a"),
+                node.of_listener("X").text("a"),
+                plain.text("a")
+            ],
+            [Some("1"), Some("2"), Some("3")]
+        );
+        assert_eq!(
+            (plain.text("b"), plain.prefixed_text("b")),
+            (Some("1"), None)
+        );
+        assert_eq!(
+            plain.boolean("a", true).unwrap_err().0,
+            "listener.name.x.plain.a: 3 is neither true nor false"
+        );
     }
 }

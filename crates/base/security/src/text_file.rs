@@ -13,7 +13,11 @@ const MAX_BYTES: u64 = 16 << 20;
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)) {
-        Ok(len) if len as u64 > MAX_BYTES => Err(format!("{} is larger than {} MiB", path.display(), MAX_BYTES >> 20)),
+        Ok(len) if len as u64 > MAX_BYTES => Err(format!(
+            "{} is larger than {} MiB",
+            path.display(),
+            MAX_BYTES >> 20
+        )),
         Ok(_) => Ok(text::decode(&bytes).into_owned()),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),
     }
@@ -21,6 +25,15 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 
 /// Returns the path of a `file:` URL, or `None` for any other text.
 pub(crate) fn path_of_url(url: &str) -> Option<PathBuf> {
-    let (_, path) = url.split_once(':').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))?;
-    Some(percent::decode(path.strip_prefix("//localhost").or(path.strip_prefix("//")).unwrap_or(path)).into())
+    let (_, path) = url
+        .split_once(':')
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))?;
+    Some(
+        percent::decode(
+            path.strip_prefix("//localhost")
+                .or(path.strip_prefix("//"))
+                .unwrap_or(path),
+        )
+        .into(),
+    )
 }

@@ -46,7 +46,11 @@ impl Transport {
 
 impl AsyncRead for Transport {
     #[inline]
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
             Transport::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
@@ -62,29 +66,58 @@ impl TlsStream {
     /// Performs the client handshake, verifying the server's certificate against `host`.
     pub async fn connect(stream: TcpStream, host: &str, tls: &ClientTls) -> io::Result<TlsStream> {
         let name = tls::server_name(host).map_err(io::Error::other)?;
-        Ok(TlsStream::new(TlsConnector::from(tls.config()).connect(name, ReadAhead::new(stream)).await?.into()))
+        Ok(TlsStream::new(
+            TlsConnector::from(tls.config())
+                .connect(name, ReadAhead::new(stream))
+                .await?
+                .into(),
+        ))
     }
 
     /// Performs the server handshake. On error, returns the socket for the caller to close.
-    pub async fn accept(stream: TcpStream, tls: &ServerTls) -> Result<TlsStream, (io::Error, TcpStream)> {
+    pub async fn accept(
+        stream: TcpStream,
+        tls: &ServerTls,
+    ) -> Result<TlsStream, (io::Error, TcpStream)> {
         TlsStream::accept_within(stream, tls, Duration::MAX).await
     }
 
     /// Like [`TlsStream::accept`], but returns `TimedOut` if no ClientHello arrives in `limit`.
     #[doc(hidden)]
-    pub async fn accept_within(stream: TcpStream, tls: &ServerTls, limit: Duration) -> Result<TlsStream, (io::Error, TcpStream)> {
-        let mut acceptor = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), ReadAhead::new(stream));
-        let hello = tokio::time::timeout(limit, &mut acceptor).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
-        let begun = hello.map_err(|error| (error, acceptor.take_io().expect("only a success takes the socket").stream))?;
+    pub async fn accept_within(
+        stream: TcpStream,
+        tls: &ServerTls,
+        limit: Duration,
+    ) -> Result<TlsStream, (io::Error, TcpStream)> {
+        let mut acceptor =
+            LazyConfigAcceptor::new(rustls::server::Acceptor::default(), ReadAhead::new(stream));
+        let hello = tokio::time::timeout(limit, &mut acceptor)
+            .await
+            .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
+        let begun = hello.map_err(|error| {
+            (
+                error,
+                acceptor
+                    .take_io()
+                    .expect("only a success takes the socket")
+                    .stream,
+            )
+        })?;
         let config = tls.config_for(begun.client_hello().named_groups());
         let accepted = begun.into_stream(config).into_fallible().await;
-        accepted.map(|stream| TlsStream::new(stream.into())).map_err(|(error, socket)| (error, socket.stream))
+        accepted
+            .map(|stream| TlsStream::new(stream.into()))
+            .map_err(|(error, socket)| (error, socket.stream))
     }
 
     fn new(mut stream: tokio_rustls::TlsStream<ReadAhead>) -> TlsStream {
         match &mut stream {
-            tokio_rustls::TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES)),
-            tokio_rustls::TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES)),
+            tokio_rustls::TlsStream::Client(stream) => {
+                stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES))
+            }
+            tokio_rustls::TlsStream::Server(stream) => {
+                stream.get_mut().1.set_buffer_limit(Some(BULK_BYTES))
+            }
         }
         TlsStream(Box::new(stream))
     }
@@ -107,16 +140,25 @@ pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
 /// Returns whether the other side has sent something that is not TLS.
 pub fn is_not_tls(error: &rustls::Error) -> bool {
     use rustls::InvalidMessage::{InvalidContentType, UnknownProtocolVersion};
-    matches!(error, rustls::Error::InvalidMessage(InvalidContentType | UnknownProtocolVersion))
+    matches!(
+        error,
+        rustls::Error::InvalidMessage(InvalidContentType | UnknownProtocolVersion)
+    )
 }
 
 impl AsyncRead for TlsStream {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(match ready!(Pin::new(&mut self.0).poll_read(context, buffer)) {
-            // Many clients omit `close_notify`. That is safe, as messages are length-prefixed.
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
-            result => result,
-        })
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Poll::Ready(
+            match ready!(Pin::new(&mut self.0).poll_read(context, buffer)) {
+                // Many clients omit `close_notify`. That is safe, as messages are length-prefixed.
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+                result => result,
+            },
+        )
     }
 }
 
@@ -138,13 +180,25 @@ struct ReadAhead {
 
 impl ReadAhead {
     fn new(stream: TcpStream) -> ReadAhead {
-        ReadAhead { stream, ahead: BytesMut::new(), expects_more: false }
+        ReadAhead {
+            stream,
+            ahead: BytesMut::new(),
+            expects_more: false,
+        }
     }
 }
 
 impl AsyncRead for ReadAhead {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let ReadAhead { stream, ahead, expects_more } = self.get_mut();
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let ReadAhead {
+            stream,
+            ahead,
+            expects_more,
+        } = self.get_mut();
         if ahead.is_empty() && !*expects_more {
             ready!(Pin::new(stream).poll_read(context, buffer))?;
         } else {
@@ -169,11 +223,19 @@ impl AsyncRead for ReadAhead {
 macro_rules! write_through {
     ($type:ident.$field:tt) => {
         impl AsyncWrite for $type {
-            fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            fn poll_write(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                bytes: &[u8],
+            ) -> Poll<io::Result<usize>> {
                 Pin::new(&mut self.$field).poll_write(context, bytes)
             }
 
-            fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+            fn poll_write_vectored(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                slices: &[IoSlice<'_>],
+            ) -> Poll<io::Result<usize>> {
                 Pin::new(&mut self.$field).poll_write_vectored(context, slices)
             }
 
@@ -181,11 +243,17 @@ macro_rules! write_through {
                 true
             }
 
-            fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+            fn poll_flush(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+            ) -> Poll<io::Result<()>> {
                 Pin::new(&mut self.$field).poll_flush(context)
             }
 
-            fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+            fn poll_shutdown(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+            ) -> Poll<io::Result<()>> {
                 Pin::new(&mut self.$field).poll_shutdown(context)
             }
         }

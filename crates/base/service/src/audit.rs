@@ -18,7 +18,10 @@ const MAX_QUOTED_CHARS: usize = 300;
 static DENIAL_LIMITER: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
 
 pub(crate) fn truncated(text: &str) -> String {
-    text.char_indices().nth(MAX_QUOTED_CHARS).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
+    text.char_indices().nth(MAX_QUOTED_CHARS).map_or_else(
+        || text.to_owned(),
+        |(end, _)| format!("{}...", &text[..end]),
+    )
 }
 
 pub(crate) fn log_change(service: &str, who: &dyn Display, what: &str) {
@@ -36,6 +39,14 @@ pub(crate) fn log_denial(service: &str, who: &dyn Display, what: &str, why: &str
         *paid_at = Some(paid + DENIAL_INTERVAL);
         std::mem::take(left_out)
     };
-    let more = if left_out > 0 { format!(" ({left_out} earlier denials were not logged)") } else { String::new() };
-    warn!("{service}: refused {who}: {}: {}{more}", truncated(what), truncated(why));
+    let more = if left_out > 0 {
+        format!(" ({left_out} earlier denials were not logged)")
+    } else {
+        String::new()
+    };
+    warn!(
+        "{service}: refused {who}: {}: {}{more}",
+        truncated(what),
+        truncated(why)
+    );
 }

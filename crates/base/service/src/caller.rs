@@ -61,10 +61,24 @@ impl Default for Caller {
 }
 
 impl Caller {
-    pub(crate) fn new(service: &'static str, address: IpAddr, line: String, login: Option<HeaderValue>) -> Caller {
-        let request =
-            RequestInfo { service, address: address.to_canonical(), line, login, user: OnceLock::new(), denial_logged: false.into() };
-        Caller { request: Arc::new(request), rights: Permissions::All }
+    pub(crate) fn new(
+        service: &'static str,
+        address: IpAddr,
+        line: String,
+        login: Option<HeaderValue>,
+    ) -> Caller {
+        let request = RequestInfo {
+            service,
+            address: address.to_canonical(),
+            line,
+            login,
+            user: OnceLock::new(),
+            denial_logged: false.into(),
+        };
+        Caller {
+            request: Arc::new(request),
+            rights: Permissions::All,
+        }
     }
 
     /// Returns the request's caller; for an internal request, the service itself.
@@ -92,15 +106,24 @@ impl Caller {
     /// Returns the user and password from HTTP Basic authentication.
     pub(crate) fn credentials(&self) -> Option<(Vec<u8>, Vec<u8>)> {
         let (scheme, encoded) = self.login()?.to_str().ok()?.split_once(' ')?;
-        let both = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let both = STANDARD
+            .decode(encoded.trim())
+            .ok()
+            .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
         let colon = both.iter().position(|byte| *byte == b':')?;
         Some((both[..colon].to_vec(), both[colon + 1..].to_vec()))
     }
 
     /// Returns the credentials as `USER:PASSWORD`, or `ANONYMOUS:-` if there are none.
     pub fn user_info(&self) -> String {
-        let (user, password) = self.credentials().unwrap_or_else(|| (b"ANONYMOUS".to_vec(), b"-".to_vec()));
-        format!("{}:{}", String::from_utf8_lossy(&user), String::from_utf8_lossy(&password))
+        let (user, password) = self
+            .credentials()
+            .unwrap_or_else(|| (b"ANONYMOUS".to_vec(), b"-".to_vec()));
+        format!(
+            "{}:{}",
+            String::from_utf8_lossy(&user),
+            String::from_utf8_lossy(&password)
+        )
     }
 
     pub(crate) fn line(&self) -> &str {
@@ -113,12 +136,16 @@ impl Caller {
     }
 
     pub fn holder(&self) -> ClientKey {
-        self.request.user.get().map_or_else(|| ClientKey::from_address(self.request.address), |user| ClientKey::User(Arc::clone(user)))
+        self.request.user.get().map_or_else(
+            || ClientKey::from_address(self.request.address),
+            |user| ClientKey::User(Arc::clone(user)),
+        )
     }
 
     /// Returns whether the caller has unrestricted access.
     pub fn is_unrestricted(&self) -> bool {
-        matches!(self.rights, Permissions::All) || matches!(&self.rights, Permissions::ClusterAcls(user) if user.is_super_user())
+        matches!(self.rights, Permissions::All)
+            || matches!(&self.rights, Permissions::ClusterAcls(user) if user.is_super_user())
     }
 
     /// Returns whether the cluster's ACLs determine the caller's permissions.
@@ -143,11 +170,21 @@ impl Caller {
         if self.may(operation, resource) {
             return Ok(());
         }
-        let (user, name) = (self.request.user.get().map_or("", |user| user), audit::truncated(resource.name));
+        let (user, name) = (
+            self.request.user.get().map_or("", |user| user),
+            audit::truncated(resource.name),
+        );
         Err(self.deny(match (&self.rights, resource.resource_type) {
-            (Permissions::AllBut(_), _) => format!("The topic {name} holds the state of another service; ask that service instead"),
-            (_, ResourceType::Cluster) => format!("User:{user} lacks {operation:?} on the cluster; ask an administrator for that ACL"),
-            _ => format!("User:{user} lacks {operation:?} on the topic {name}; ask an administrator for that ACL"),
+            (Permissions::AllBut(_), _) => format!(
+                "The topic {name} holds the state of another service; ask that service instead"
+            ),
+            (_, ResourceType::Cluster) => format!(
+                "User:{user} lacks {operation:?} on the cluster; ask an administrator for that ACL"
+            ),
+            _ => format!(
+                "User:{user} lacks {operation:?} on the topic {name}; ask an administrator for \
+                 that ACL"
+            ),
         }))
     }
 
@@ -159,16 +196,25 @@ impl Caller {
 
     /// Waits until the user's password, or `operation` on one of the topics, is revoked.
     pub async fn wait_until_revoked(&self, operation: AclOperation, topics: &[String]) -> Denied {
-        let Permissions::ClusterAcls(user) = &self.rights else { return std::future::pending().await };
+        let Permissions::ClusterAcls(user) = &self.rights else {
+            return std::future::pending().await;
+        };
         loop {
             tokio::time::sleep(PERMISSION_RECHECK_INTERVAL).await;
             let now = match user.renewed().await {
-                Ok(Some(user)) => self.clone().with_permissions(Permissions::ClusterAcls(user)),
-                Ok(None) => return self.deny("The brokers no longer accept your password".to_owned()),
+                Ok(Some(user)) => self
+                    .clone()
+                    .with_permissions(Permissions::ClusterAcls(user)),
+                Ok(None) => {
+                    return self.deny("The brokers no longer accept your password".to_owned());
+                }
                 // Safe to skip: no records flow while the brokers are unreachable.
                 Err(_) => continue,
             };
-            if let Err(denied) = topics.iter().try_for_each(|topic| now.require(operation, Resource::topic(topic))) {
+            if let Err(denied) = topics
+                .iter()
+                .try_for_each(|topic| now.require(operation, Resource::topic(topic)))
+            {
                 return denied;
             }
         }
@@ -191,6 +237,11 @@ impl Caller {
 
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "User:{} at {}", self.request.user.get().map_or("ANONYMOUS", |user| user), self.request.address)
+        write!(
+            f,
+            "User:{} at {}",
+            self.request.user.get().map_or("ANONYMOUS", |user| user),
+            self.request.address
+        )
     }
 }

@@ -33,19 +33,34 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 type Properties = BTreeMap<String, String>;
 
 /// Returns a client's properties with its credentials replaced by a user's.
-pub fn with_user_credentials(own: &Properties, user: &str, password: &Secret, mechanism: &str) -> Properties {
+pub fn with_user_credentials(
+    own: &Properties,
+    user: &str,
+    password: &Secret,
+    mechanism: &str,
+) -> Properties {
     let jaas = password_entry(mechanism, user, password.expose());
     let mut properties = own.clone();
     properties.retain(|key, _| !key.starts_with("sasl."));
-    let protocol = if has_tls(own) { "SASL_SSL" } else { "SASL_PLAINTEXT" };
-    for (key, value) in [("security.protocol", protocol), ("sasl.mechanism", mechanism), ("sasl.jaas.config", &jaas)] {
+    let protocol = if has_tls(own) {
+        "SASL_SSL"
+    } else {
+        "SASL_PLAINTEXT"
+    };
+    for (key, value) in [
+        ("security.protocol", protocol),
+        ("sasl.mechanism", mechanism),
+        ("sasl.jaas.config", &jaas),
+    ] {
         properties.insert(key.to_owned(), value.to_owned());
     }
     properties
 }
 
 fn has_tls(properties: &Properties) -> bool {
-    properties.get("security.protocol").is_some_and(|protocol| protocol.trim().to_uppercase().ends_with("SSL"))
+    properties
+        .get("security.protocol")
+        .is_some_and(|protocol| protocol.trim().to_uppercase().ends_with("SSL"))
 }
 
 /// Returns the SASL mechanisms to try, starting with the one configured in `own`.
@@ -91,8 +106,15 @@ pub(crate) struct ClusterUser {
 }
 
 impl ClusterUser {
-    pub(crate) fn may(&self, address: IpAddr, operation: AclOperation, resource: Resource<'_>) -> bool {
-        self.acls.decide(&self.login.2, &host_text(address), operation, resource).is_allowed()
+    pub(crate) fn may(
+        &self,
+        address: IpAddr,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.acls
+            .decide(&self.login.2, &host_text(address), operation, resource)
+            .is_allowed()
     }
 
     pub(crate) fn is_super_user(&self) -> bool {
@@ -108,22 +130,44 @@ impl ClusterUsers {
     /// `rules` has the brokers' `super.users` and `allow.everyone.if.no.acl.found`.
     pub fn new(client: Properties, rules: &Properties) -> anyhow::Result<ClusterUsers> {
         let rules = Authorizer::new(&rules.clone().into_iter().collect())?;
-        Ok(ClusterUsers { client, rules, admin: OnceCell::new(), acls: Default::default(), accepted: Mutex::default() })
+        Ok(ClusterUsers {
+            client,
+            rules,
+            admin: OnceCell::new(),
+            acls: Default::default(),
+            accepted: Mutex::default(),
+        })
     }
 
     /// Authenticates a user against the brokers. Returns `None` if they reject the credentials.
-    pub(crate) async fn admit(self: &Arc<Self>, user: &str, password: &Secret) -> Result<Option<ClusterUser>, ClientError> {
+    pub(crate) async fn admit(
+        self: &Arc<Self>,
+        user: &str,
+        password: &Secret,
+    ) -> Result<Option<ClusterUser>, ClientError> {
         let is_typable = |text: &str| !text.is_empty() && !text.contains('\0');
-        if !is_typable(user) || !is_typable(password.expose()) || !self.accepts(user, password).await? {
+        if !is_typable(user)
+            || !is_typable(password.expose())
+            || !self.accepts(user, password).await?
+        {
             return Ok(None);
         }
         let login = Arc::new((user.to_owned(), password.clone(), Principal::user(user)));
-        Ok(Some(ClusterUser { users: Arc::clone(self), login, acls: self.acls().await? }))
+        Ok(Some(ClusterUser {
+            users: Arc::clone(self),
+            login,
+            acls: self.acls().await?,
+        }))
     }
 
     async fn accepts(&self, user: &str, password: &Secret) -> Result<bool, ClientError> {
         let mut mechanisms = mechanisms(&self.client);
-        if let Some(known) = self.accepted.lock().get(user).filter(|known| known.password.matches(password.expose().as_bytes())) {
+        if let Some(known) = self
+            .accepted
+            .lock()
+            .get(user)
+            .filter(|known| known.password.matches(password.expose().as_bytes()))
+        {
             if known.at.elapsed() < LOGIN_CACHE_TTL {
                 return Ok(true);
             }
@@ -131,14 +175,31 @@ impl ClusterUsers {
         }
         for mechanism in mechanisms {
             let at = Instant::now();
-            match connect(with_user_credentials(&self.client, user, password, mechanism)).await {
+            match connect(with_user_credentials(
+                &self.client,
+                user,
+                password,
+                mechanism,
+            ))
+            .await
+            {
                 Ok(cluster) => {
                     cluster.close();
-                    self.accepted.lock().insert(user.to_owned(), CachedLogin { password: password.clone(), mechanism, at });
+                    self.accepted.lock().insert(
+                        user.to_owned(),
+                        CachedLogin {
+                            password: password.clone(),
+                            mechanism,
+                            at,
+                        },
+                    );
                     return Ok(true);
                 }
-                Err(error) if matches!(error.authentication(), Some(AuthenticationError::Login(_) | AuthenticationError::Mechanism(_))) => {
-                }
+                Err(error)
+                    if matches!(
+                        error.authentication(),
+                        Some(AuthenticationError::Login(_) | AuthenticationError::Mechanism(_))
+                    ) => {}
                 // The name or password is not valid in a client configuration.
                 Err(ClientError::Config(_)) => {}
                 Err(error) => return Err(error),
@@ -149,16 +210,25 @@ impl ClusterUsers {
 
     async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
         let (wanted_at, mut known) = (Instant::now(), self.acls.lock().await);
-        if let Some((acls, _)) = known.as_ref().filter(|(_, at)| *at + ACL_CACHE_TTL > wanted_at) {
+        if let Some((acls, _)) = known
+            .as_ref()
+            .filter(|(_, at)| *at + ACL_CACHE_TTL > wanted_at)
+        {
             return Ok(Arc::clone(acls));
         }
-        let (asked_at, mut acls, mut random) = (Instant::now(), self.rules.clone(), Random::from_entropy());
-        let admin = self.admin.get_or_try_init(|| async { connect(self.client.clone()).await.map(Admin::new) }).await?;
+        let (asked_at, mut acls, mut random) =
+            (Instant::now(), self.rules.clone(), Random::from_entropy());
+        let admin = self
+            .admin
+            .get_or_try_init(|| async { connect(self.client.clone()).await.map(Admin::new) })
+            .await?;
         let bindings = match admin.describe_acls(&AclBindingFilter::ANY).await {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => Vec::new(),
             bindings => bindings?,
         };
-        acls.set_matches_networks(ottla_client::internal::matches_networks(admin, &bindings).await?);
+        acls.set_matches_networks(
+            ottla_client::internal::matches_networks(admin, &bindings).await?,
+        );
         for binding in bindings {
             let (pattern, entry) = (binding.pattern, binding.entry);
             let acl = Acl {
@@ -177,7 +247,14 @@ impl ClusterUsers {
 }
 
 async fn connect(properties: Properties) -> Result<Cluster, ClientError> {
-    Cluster::connect(&ClientConfig::builder(ClientKind::Admin).file(properties).build()?.with_call_timeout(CALL_TIMEOUT), CLIENT_ID).await
+    Cluster::connect(
+        &ClientConfig::builder(ClientKind::Admin)
+            .file(properties)
+            .build()?
+            .with_call_timeout(CALL_TIMEOUT),
+        CLIENT_ID,
+    )
+    .await
 }
 
 #[cfg(test)]
@@ -188,14 +265,35 @@ mod tests {
 
     #[test]
     fn user_credentials_replace_the_clients_and_are_escaped() {
-        let own = [("sasl.jaas.config", "own"), ("sasl.login.class", "own"), ("security.protocol", "ssl")];
-        let own: Properties = own.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        for typed in ["a\" tokenauth=\"true", "${file:/secrets:password}", "back\\$1\nline"] {
+        let own = [
+            ("sasl.jaas.config", "own"),
+            ("sasl.login.class", "own"),
+            ("security.protocol", "ssl"),
+        ];
+        let own: Properties = own
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into();
+        for typed in [
+            "a\" tokenauth=\"true",
+            "${file:/secrets:password}",
+            "back\\$1\nline",
+        ] {
             let properties = with_user_credentials(&own, typed, &Secret::new(typed), "PLAIN");
-            assert!(properties.values().all(|value| value != "own" && !value.contains("${")));
+            assert!(
+                properties
+                    .values()
+                    .all(|value| value != "own" && !value.contains("${"))
+            );
             assert_eq!(properties["security.protocol"], "SASL_SSL");
             let module = parse_property(&properties["sasl.jaas.config"]).expect("valid");
-            assert_eq!([module.text("username"), module.text("password"), module.text("tokenauth")], [Some(typed), Some(typed), None]);
+            assert_eq!(
+                [
+                    module.text("username"),
+                    module.text("password"),
+                    module.text("tokenauth")
+                ],
+                [Some(typed), Some(typed), None]
+            );
         }
     }
 }

@@ -56,21 +56,36 @@ pub fn is_probe(path: &str) -> bool {
 }
 
 /// Answers a probe or `/metrics`.
-pub(crate) async fn answer(observed: &dyn MonitoredServer, request: &Request<Incoming>) -> Response<Bytes> {
+pub(crate) async fn answer(
+    observed: &dyn MonitoredServer,
+    request: &Request<Incoming>,
+) -> Response<Bytes> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
     match request.uri().path() {
         METRICS => {
-            let format = negotiate_format(request.headers().get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
+            let format = negotiate_format(
+                request
+                    .headers()
+                    .get_all(ACCEPT)
+                    .iter()
+                    .filter_map(|value| value.to_str().ok()),
+            );
             let mut response = Response::new(Bytes::from(observed.metrics(format).await));
-            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
+            response.headers_mut().insert(
+                CONTENT_TYPE,
+                HeaderValue::from_static(format.content_type()),
+            );
             response
         }
         "/health" => probe_response(observed.unhealthy()),
         "/serving" => probe_response(observed.unhealthy().or_else(|| observed.not_serving())),
         _ => {
-            let objection = observed.unhealthy().or_else(|| observed.not_serving()).map(str::to_owned);
+            let objection = observed
+                .unhealthy()
+                .or_else(|| observed.not_serving())
+                .map(str::to_owned);
             probe_response(objection.or_else(|| observed.unready()).as_deref())
         }
     }
@@ -82,14 +97,20 @@ fn negotiate_format<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     for range in accept.flat_map(|header| header.split(',')) {
         let mut parts = range.split(';').map(str::trim);
         let media_type = parts.next().unwrap_or_default();
-        let quality = parts.find_map(|part| part.strip_prefix("q=")).map_or(1.0, |quality| quality.parse().unwrap_or(0.0));
+        let quality = parts
+            .find_map(|part| part.strip_prefix("q="))
+            .map_or(1.0, |quality| quality.parse().unwrap_or(0.0));
         if media_type.eq_ignore_ascii_case("application/openmetrics-text") {
             open_metrics = open_metrics.max(quality);
         } else if media_type.eq_ignore_ascii_case("text/plain") {
             others = others.max(quality);
         }
     }
-    if open_metrics > 0.0 && open_metrics >= others { Format::OpenMetrics } else { Format::Text }
+    if open_metrics > 0.0 && open_metrics >= others {
+        Format::OpenMetrics
+    } else {
+        Format::Text
+    }
 }
 
 fn probe_response(objection: Option<&str>) -> Response<Bytes> {
@@ -102,7 +123,10 @@ fn probe_response(objection: Option<&str>) -> Response<Bytes> {
 pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Bytes> {
     let mut response = Response::new(Bytes::from(format!("{text}\n")));
     *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response.headers_mut().insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; charset=utf-8"),
+    );
     response
 }
 
@@ -114,8 +138,14 @@ mod tests {
     fn open_metrics_is_for_clients_that_ask_for_it() {
         let of = |accept: &str| negotiate_format(std::iter::once(accept));
         assert_eq!(negotiate_format(std::iter::empty()), Format::Text);
-        for text in ["", "*/*", "text/plain", "text/plain;version=0.0.4", "application/openmetrics-text;q=0.2, text/plain;q=0.5", "a/b;q=x"]
-        {
+        for text in [
+            "",
+            "*/*",
+            "text/plain",
+            "text/plain;version=0.0.4",
+            "application/openmetrics-text;q=0.2, text/plain;q=0.5",
+            "a/b;q=x",
+        ] {
             assert_eq!(of(text), Format::Text, "{text}");
         }
         // The `Accept` header that Prometheus sends.

@@ -12,7 +12,14 @@ use std::fmt::Write;
 use ottla_wire::common::histogram::Observations;
 
 /// The quantiles that Prometheus' JMX exporter shows for Kafka's histograms, with its spelling.
-const QUANTILES: [(&str, f64); 6] = [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
+const QUANTILES: [(&str, f64); 6] = [
+    ("0.50", 0.5),
+    ("0.75", 0.75),
+    ("0.95", 0.95),
+    ("0.98", 0.98),
+    ("0.99", 0.99),
+    ("0.999", 0.999),
+];
 
 /// The format of an [`Exposition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,17 +93,34 @@ pub struct Exposition {
 
 impl Exposition {
     pub fn new(format: Format) -> Exposition {
-        Exposition { format, text: String::with_capacity(64 << 10) }
+        Exposition {
+            format,
+            text: String::with_capacity(64 << 10),
+        }
     }
 
     /// Adds a counter, appending `_total` to its name.
-    pub fn counter<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
+    pub fn counter<L: Borrow<Labels>>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (L, f64)>,
+    ) {
         let total = format!("{name}_total");
-        let family = if self.format == Format::Text { &total } else { name };
+        let family = if self.format == Format::Text {
+            &total
+        } else {
+            name
+        };
         self.family(family, &total, "counter", help, samples);
     }
 
-    pub fn gauge<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
+    pub fn gauge<L: Borrow<Labels>>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (L, f64)>,
+    ) {
         self.family(name, name, "gauge", help, samples);
     }
 
@@ -115,7 +139,11 @@ impl Exposition {
         self.head(name, "summary", help);
         for (labels, Distribution { recent, total }) in samples {
             for (text, quantile) in QUANTILES {
-                self.sample(name, &labels.and("quantile", text), recent.quantile(quantile));
+                self.sample(
+                    name,
+                    &labels.and("quantile", text),
+                    recent.quantile(quantile),
+                );
             }
             self.sample(&format!("{name}_sum"), labels, total.sum_ms());
             self.whole(&format!("{name}_count"), labels, total.count());
@@ -127,11 +155,19 @@ impl Exposition {
     pub fn durations(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
         self.summary(name, help, samples);
         let buckets = format!("{name}_bucket");
-        let unknown = if self.format == Format::Text { "untyped" } else { "unknown" };
+        let unknown = if self.format == Format::Text {
+            "untyped"
+        } else {
+            "unknown"
+        };
         self.head(&buckets, unknown, help);
         for (labels, distribution) in samples {
             for (bound, count) in distribution.total.cumulative() {
-                let bound = if bound.is_finite() { format!("{bound:?}") } else { "+Inf".to_owned() };
+                let bound = if bound.is_finite() {
+                    format!("{bound:?}")
+                } else {
+                    "+Inf".to_owned()
+                };
                 self.whole(&buckets, &labels.and("le", &bound), count);
             }
         }
@@ -144,7 +180,14 @@ impl Exposition {
         self.text
     }
 
-    fn family<L: Borrow<Labels>>(&mut self, family: &str, name: &str, kind: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
+    fn family<L: Borrow<Labels>>(
+        &mut self,
+        family: &str,
+        name: &str,
+        kind: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (L, f64)>,
+    ) {
         let mut samples = samples.into_iter().peekable();
         if samples.peek().is_none() {
             return;
@@ -164,7 +207,9 @@ impl Exposition {
             f64::INFINITY => writeln!(self.text, "+Inf"),
             f64::NEG_INFINITY => writeln!(self.text, "-Inf"),
             // Fast path for integers, which nearly all values are.
-            whole if whole.fract() == 0.0 && whole.abs() < 1e15 => writeln!(self.text, "{}.0", whole as i64),
+            whole if whole.fract() == 0.0 && whole.abs() < 1e15 => {
+                writeln!(self.text, "{}.0", whole as i64)
+            }
             other => writeln!(self.text, "{other:?}"),
         };
     }
@@ -195,20 +240,32 @@ mod tests {
 
     fn example(format: Format) -> String {
         let mut exposition = Exposition::new(format);
-        exposition.counter("kafka_a", "All a.", [(Labels::one("topic", "t\"1\\\n"), 3.0)]);
+        exposition.counter(
+            "kafka_a",
+            "All a.",
+            [(Labels::one("topic", "t\"1\\\n"), 3.0)],
+        );
         exposition.value("kafka_b", "The b.", 1.5);
         exposition.gauge("kafka_none", "Nothing to show.", [] as [(Labels, f64); 0]);
-        exposition.gauge("kafka_odd", "Odd numbers.", [f64::NAN, f64::INFINITY, -2.0].map(|value| (Labels::none(), value)));
+        exposition.gauge(
+            "kafka_odd",
+            "Odd numbers.",
+            [f64::NAN, f64::INFINITY, -2.0].map(|value| (Labels::none(), value)),
+        );
         exposition.into_text()
     }
 
     #[test]
     fn both_formats_are_written_as_specified() {
-        let text = "# HELP kafka_a_total All a.\n# TYPE kafka_a_total counter\nkafka_a_total{topic=\"t\\\"1\\\\\\n\"} 3.0\n\
-            # HELP kafka_b The b.\n# TYPE kafka_b gauge\nkafka_b 1.5\n\
-            # HELP kafka_odd Odd numbers.\n# TYPE kafka_odd gauge\nkafka_odd NaN\nkafka_odd +Inf\nkafka_odd -2.0\n";
+        let text = "# HELP kafka_a_total All a.\n# TYPE kafka_a_total \
+                    counter\nkafka_a_total{topic=\"t\\\"1\\\\\\n\"} 3.0\n\
+                    # HELP kafka_b The b.\n# TYPE kafka_b gauge\nkafka_b 1.5\n\
+                    # HELP kafka_odd Odd numbers.\n# TYPE kafka_odd gauge\nkafka_odd \
+                    NaN\nkafka_odd +Inf\nkafka_odd -2.0\n";
         assert_eq!(example(Format::Text), text);
-        let open = text.replace("HELP kafka_a_total", "HELP kafka_a").replace("TYPE kafka_a_total", "TYPE kafka_a");
+        let open = text
+            .replace("HELP kafka_a_total", "HELP kafka_a")
+            .replace("TYPE kafka_a_total", "TYPE kafka_a");
         assert_eq!(example(Format::OpenMetrics), format!("{open}# EOF\n"));
     }
 
@@ -219,11 +276,23 @@ mod tests {
         let earlier = histogram.read();
         histogram.observe(Duration::from_millis(80));
         let total = histogram.read();
-        let distribution = Distribution { recent: total.since(&earlier), total };
+        let distribution = Distribution {
+            recent: total.since(&earlier),
+            total,
+        };
         let mut exposition = Exposition::new(Format::Text);
-        exposition.durations("kafka_c", "Some c.", &[(Labels::one("request", "Fetch"), distribution)]);
+        exposition.durations(
+            "kafka_c",
+            "Some c.",
+            &[(Labels::one("request", "Fetch"), distribution)],
+        );
         let text = exposition.into_text();
-        let has = |line: &str| assert!(text.lines().any(|found| found == line), "{line} is missing from {text}");
+        let has = |line: &str| {
+            assert!(
+                text.lines().any(|found| found == line),
+                "{line} is missing from {text}"
+            )
+        };
         has("# TYPE kafka_c summary");
         has("kafka_c{request=\"Fetch\",quantile=\"0.50\"} 75.0");
         has("kafka_c_sum{request=\"Fetch\"} 81.0");

@@ -84,8 +84,16 @@ fn level_filter(name: &str) -> LevelFilter {
 
 impl Loggers {
     fn new(root: &str) -> Loggers {
-        let state = State { root: root.to_owned(), levels: BTreeMap::new(), seen: BTreeSet::new() };
-        Loggers { state: Mutex::new(state), filter: OnceLock::new(), changes: watch::Sender::default() }
+        let state = State {
+            root: root.to_owned(),
+            levels: BTreeMap::new(),
+            seen: BTreeSet::new(),
+        };
+        Loggers {
+            state: Mutex::new(state),
+            filter: OnceLock::new(),
+            changes: watch::Sender::default(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -95,16 +103,26 @@ impl Loggers {
     /// Returns whether this logger or any descendant exists.
     pub fn exists(&self, name: &str) -> bool {
         let state = self.state();
-        let below = |seen: &String| seen.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
+        let below = |seen: &String| {
+            seen.strip_prefix(name)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+        };
         name == ROOT || state.levels.contains_key(name) || state.seen.iter().any(below)
     }
 
     /// Returns all used loggers and those in `also`, with their effective levels, sorted by name.
     pub fn list(&self, also: &[&str]) -> Vec<(String, String)> {
         let state = self.state();
-        let mut names: BTreeSet<&str> = also.iter().copied().chain(state.seen.iter().map(String::as_str)).collect_set();
+        let mut names: BTreeSet<&str> = also
+            .iter()
+            .copied()
+            .chain(state.seen.iter().map(String::as_str))
+            .collect_set();
         names.extend(state.levels.keys().map(String::as_str));
-        let mut all: Vec<(String, String)> = names.into_iter().map(|name| (name.to_owned(), state.level(name).to_owned())).collect();
+        let mut all: Vec<(String, String)> = names
+            .into_iter()
+            .map(|name| (name.to_owned(), state.level(name).to_owned()))
+            .collect();
         all.push((ROOT.to_owned(), state.root.clone()));
         all.shared_sort();
         all
@@ -122,9 +140,12 @@ impl Loggers {
             }
             state.filter()
         };
-        self.changes.send_modify(|changes| drop(changes.insert(name.to_owned(), level.map(str::to_owned))));
+        self.changes
+            .send_modify(|changes| drop(changes.insert(name.to_owned(), level.map(str::to_owned))));
         // Reload only after releasing the lock, because reloading may access the logger list.
-        self.filter.get().map_or(Ok(()), |handle| handle.reload(filter))
+        self.filter
+            .get()
+            .map_or(Ok(()), |handle| handle.reload(filter))
     }
 
     pub fn changes(&self) -> watch::Receiver<BTreeMap<String, Option<String>>> {
@@ -161,8 +182,14 @@ impl State {
     }
 
     fn filter(&self) -> Targets {
-        let levels = levels_by_module_path(self.levels.iter().map(|(name, level)| (name.as_str(), level_filter(level))));
-        Targets::new().with_default(level_filter(&self.root)).with_targets(levels)
+        let levels = levels_by_module_path(
+            self.levels
+                .iter()
+                .map(|(name, level)| (name.as_str(), level_filter(level))),
+        );
+        Targets::new()
+            .with_default(level_filter(&self.root))
+            .with_targets(levels)
     }
 }
 
@@ -191,28 +218,47 @@ impl<S: Subscriber> Layer<S> for LoggerDiscovery {
 /// Text output goes through `stderr`, so that the caller can coordinate it with a progress bar.
 pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result<(), String> {
     let text = std::env::var("KAFKA_LOG").unwrap_or_default();
-    let targets = match checked_filter(&text).map_err(|problem| format!("KAFKA_LOG: {problem}"))?.as_str() {
+    let targets = match checked_filter(&text)
+        .map_err(|problem| format!("KAFKA_LOG: {problem}"))?
+        .as_str()
+    {
         "" => Targets::new().with_default(LevelFilter::INFO),
-        filter => filter.parse().map_err(|error| format!("KAFKA_LOG={text}: {error}; an example is warn,ottla::broker=debug"))?,
+        filter => filter.parse().map_err(|error| {
+            format!("KAFKA_LOG={text}: {error}; an example is warn,ottla::broker=debug")
+        })?,
     };
     let root = targets.default_level().map_or("OFF", level_name);
     {
         let mut state = loggers().state();
         state.root = root.to_owned();
-        state.levels = targets.iter().map(|(name, level)| (name.to_owned(), level_name(level).to_owned())).collect();
+        state.levels = targets
+            .iter()
+            .map(|(name, level)| (name.to_owned(), level_name(level).to_owned()))
+            .collect();
     }
     let paths = levels_by_module_path(targets.iter());
-    let by_path = Targets::new().with_default(targets.default_level().unwrap_or(LevelFilter::OFF)).with_targets(paths);
+    let by_path = Targets::new()
+        .with_default(targets.default_level().unwrap_or(LevelFilter::OFF))
+        .with_targets(paths);
     let (filter, handle) = reload::Layer::new(by_path);
     let _ = loggers().filter.set(handle);
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // Ignore write errors (full disk, closed pipe): reporting them on stderr would panic.
-    let lines = fmt::layer().event_format(Line).with_writer(stderr).with_ansi(colour).log_internal_errors(false);
+    let lines = fmt::layer()
+        .event_format(Line)
+        .with_writer(stderr)
+        .with_ansi(colour)
+        .log_internal_errors(false);
     let (plain, objects) = match format {
         LogFormat::Text => (Some(lines), None),
         LogFormat::Json => (None, Some(json::JsonLogLayer)),
     };
-    let _ = tracing_subscriber::registry().with(filter).with(plain).with(objects).with(LoggerDiscovery).try_init();
+    let _ = tracing_subscriber::registry()
+        .with(filter)
+        .with(plain)
+        .with(objects)
+        .with(LoggerDiscovery)
+        .try_init();
     Ok(())
 }
 
@@ -222,31 +268,52 @@ mod tests {
 
     fn level(loggers: &Loggers, name: &str) -> String {
         let all = loggers.list(&["ottla::storage"]);
-        all.iter().find(|(listed, _)| listed == name).map(|(_, level)| level.clone()).unwrap_or_default()
+        all.iter()
+            .find(|(listed, _)| listed == name)
+            .map(|(_, level)| level.clone())
+            .unwrap_or_default()
     }
 
     #[test]
     fn logger_inherits_level_from_nearest_ancestor() {
         let loggers = Loggers::new("INFO");
         loggers.see("ottla::broker::quota::rate");
-        loggers.set_level("ottla::broker", Some("DEBUG")).expect("set");
+        loggers
+            .set_level("ottla::broker", Some("DEBUG"))
+            .expect("set");
         assert_eq!(level(&loggers, "ottla::broker::quota::rate"), "DEBUG");
         assert_eq!(level(&loggers, "ottla::storage"), "INFO");
         loggers.set_level(ROOT, Some("FATAL")).expect("set");
-        assert_eq!((level(&loggers, "ottla::storage"), level(&loggers, ROOT)), ("FATAL".to_owned(), "FATAL".to_owned()));
+        assert_eq!(
+            (level(&loggers, "ottla::storage"), level(&loggers, ROOT)),
+            ("FATAL".to_owned(), "FATAL".to_owned())
+        );
         loggers.set_level("ottla::broker", None).expect("set");
         assert_eq!(level(&loggers, "ottla::broker::quota::rate"), "FATAL");
-        assert_eq!(loggers.state().filter().default_level(), Some(LevelFilter::ERROR));
+        assert_eq!(
+            loggers.state().filter().default_level(),
+            Some(LevelFilter::ERROR)
+        );
     }
 
     #[test]
     fn a_logger_that_nobody_uses_does_not_exist() {
         let loggers = Loggers::new("INFO");
         loggers.see("ottla::broker::quota::rate");
-        for name in ["root", "ottla", "ottla::broker::quota", "ottla::broker::quota::rate"] {
+        for name in [
+            "root",
+            "ottla",
+            "ottla::broker::quota",
+            "ottla::broker::quota::rate",
+        ] {
             assert!(loggers.exists(name), "{name}");
         }
-        for name in ["", "kafka.server.KafkaApis", "ottla::broker::quo", "ottla::nothing"] {
+        for name in [
+            "",
+            "kafka.server.KafkaApis",
+            "ottla::broker::quo",
+            "ottla::nothing",
+        ] {
             assert!(!loggers.exists(name), "{name}");
         }
     }

@@ -42,30 +42,65 @@ pub struct MetricsSecurity {
 struct MetricsApi(Arc<dyn MonitoredServer>);
 
 /// Serves the port until the future is dropped.
-pub fn serve(observed: Arc<dyn MonitoredServer>, guard: MetricsSecurity, sockets: Vec<TcpListener>) -> Pending<'static, ()> {
+pub fn serve(
+    observed: Arc<dyn MonitoredServer>,
+    guard: MetricsSecurity,
+    sockets: Vec<TcpListener>,
+) -> Pending<'static, ()> {
     let logins = guard.login.map(|login| {
-        let (mut users, (user, password)) = (Users::default(), login.expose().split_once(':').unwrap_or_default());
+        let (mut users, (user, password)) = (
+            Users::default(),
+            login.expose().split_once(':').unwrap_or_default(),
+        );
         users.add(user, Secret::new(password));
         Logins::allow_any_role("metrics", users)
     });
     let key = "a password for the metrics, with which any name is allowed";
-    let names = AllowedHosts { own: Vec::from_iter(guard.host), key, include_private: true, pages: None };
-    let listeners = sockets.into_iter().map(|socket| Listener { socket, tls: guard.tls.clone() }).collect();
-    let options = Options { name: "metrics", names, logins, cors: None, limits: LIMITS };
-    http_server::serve(Arc::new(MetricsApi(observed)), options, listeners, Box::pin(std::future::pending()))
+    let names = AllowedHosts {
+        own: Vec::from_iter(guard.host),
+        key,
+        include_private: true,
+        pages: None,
+    };
+    let listeners = sockets
+        .into_iter()
+        .map(|socket| Listener {
+            socket,
+            tls: guard.tls.clone(),
+        })
+        .collect();
+    let options = Options {
+        name: "metrics",
+        names,
+        logins,
+        cors: None,
+        limits: LIMITS,
+    };
+    http_server::serve(
+        Arc::new(MetricsApi(observed)),
+        options,
+        listeners,
+        Box::pin(std::future::pending()),
+    )
 }
 
 impl Api for MetricsApi {
     /// All other paths only return the list of endpoints.
     fn rules(&self, _: &Method, path: &str) -> Option<Rules> {
-        (path != crate::endpoint::METRICS && !crate::endpoint::is_probe(path)).then_some(READS.open())
+        (path != crate::endpoint::METRICS && !crate::endpoint::is_probe(path))
+            .then_some(READS.open())
     }
 
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
         Box::pin(std::future::ready(match request.uri().path() {
-            _ if !matches!(*request.method(), Method::GET | Method::HEAD) => text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET"),
+            _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
+                text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET")
+            }
             "/" => text_response(StatusCode::OK, "/metrics /health /serving /ready"),
-            _ => text_response(StatusCode::NOT_FOUND, "not found; there are /metrics, /health, /serving and /ready"),
+            _ => text_response(
+                StatusCode::NOT_FOUND,
+                "not found; there are /metrics, /health, /serving and /ready",
+            ),
         }))
     }
 
@@ -74,7 +109,10 @@ impl Api for MetricsApi {
             return text_response(status, message);
         }
         let mut response = text_response(status, "/metrics needs the right user name and password");
-        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"metrics\", charset=\"UTF-8\""));
+        response.headers_mut().insert(
+            WWW_AUTHENTICATE,
+            HeaderValue::from_static("Basic realm=\"metrics\", charset=\"UTF-8\""),
+        );
         response
     }
 
@@ -143,34 +181,69 @@ mod tests {
         }
     }
 
-    async fn start(objections: [Option<&'static str>; 3]) -> (SocketAddr, UnboundedReceiver<Failure>) {
+    async fn start(
+        objections: [Option<&'static str>; 3],
+    ) -> (SocketAddr, UnboundedReceiver<Failure>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let (failures, reported) = mpsc::unbounded_channel();
-        tokio::spawn(serve(Arc::new(Server { objections, failures }), MetricsSecurity::default(), vec![listener]));
+        tokio::spawn(serve(
+            Arc::new(Server {
+                objections,
+                failures,
+            }),
+            MetricsSecurity::default(),
+            vec![listener],
+        ));
         (address, reported)
     }
 
     /// Returns the status and the body of the response, such as `200 ok`.
     async fn ask(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.expect("connected");
-        stream.write_all(format!("{request} HTTP/1.1\r\nConnection: close\r\n\r\n").as_bytes()).await.expect("sent");
+        stream
+            .write_all(format!("{request} HTTP/1.1\r\nConnection: close\r\n\r\n").as_bytes())
+            .await
+            .expect("sent");
         let mut response = String::new();
-        stream.read_to_string(&mut response).await.expect("a response");
+        stream
+            .read_to_string(&mut response)
+            .await
+            .expect("a response");
         let (head, body) = response.split_once("\r\n\r\n").expect("a head");
-        format!("{} {}", head.split(' ').nth(1).expect("a status"), body.trim_end())
+        format!(
+            "{} {}",
+            head.split(' ').nth(1).expect("a status"),
+            body.trim_end()
+        )
     }
 
     #[tokio::test]
     async fn a_server_is_ready_only_if_it_is_healthy_too() {
         for (objections, expected) in [
             ([None, None, None], ["200 ok", "200 ok", "200 ok"]),
-            ([None, None, Some("behind")], ["200 ok", "200 ok", "503 behind"]),
-            ([None, Some("starting"), Some("behind")], ["200 ok", "503 starting", "503 starting"]),
-            ([Some("broken"), None, None], ["503 broken", "503 broken", "503 broken"]),
+            (
+                [None, None, Some("behind")],
+                ["200 ok", "200 ok", "503 behind"],
+            ),
+            (
+                [None, Some("starting"), Some("behind")],
+                ["200 ok", "503 starting", "503 starting"],
+            ),
+            (
+                [Some("broken"), None, None],
+                ["503 broken", "503 broken", "503 broken"],
+            ),
         ] {
             let (address, _) = start(objections).await;
-            assert_eq!([ask(address, "GET /health").await, ask(address, "GET /serving").await, ask(address, "GET /ready").await], expected);
+            assert_eq!(
+                [
+                    ask(address, "GET /health").await,
+                    ask(address, "GET /serving").await,
+                    ask(address, "GET /ready").await
+                ],
+                expected
+            );
             assert_eq!(ask(address, "GET /metrics").await, "200 Text");
         }
     }
@@ -179,7 +252,10 @@ mod tests {
     async fn a_malformed_request_is_reported_and_the_endpoint_continues() {
         let (address, mut reported) = start([None; 3]).await;
         assert_eq!(ask(address, "not a request").await, "400 ");
-        assert!(matches!(reported.recv().await, Some(Failure::Connection(..))));
+        assert!(matches!(
+            reported.recv().await,
+            Some(Failure::Connection(..))
+        ));
         assert_eq!(ask(address, "POST /metrics").await, "405 only GET");
     }
 

@@ -8,8 +8,18 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// fails, the process continues with the old limit.
 pub fn raise_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    let most = if cfg!(target_os = "macos") { Some(max_on_macos(maximum, macos_kernel_limit())) } else { maximum };
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum });
+    let most = if cfg!(target_os = "macos") {
+        Some(max_on_macos(maximum, macos_kernel_limit()))
+    } else {
+        maximum
+    };
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: most,
+            maximum,
+        },
+    );
 }
 
 /// Returns the effective open file limit on macOS, whose "unlimited" hard limit has a hidden cap. A
@@ -21,12 +31,18 @@ fn max_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
 }
 
 fn macos_kernel_limit() -> Option<u64> {
-    let output = Command::new("/usr/sbin/sysctl").args(["-n", "kern.maxfilesperproc"]).output().ok()?;
+    let output = Command::new("/usr/sbin/sysctl")
+        .args(["-n", "kern.maxfilesperproc"])
+        .output()
+        .ok()?;
     str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
 }
 
 pub fn limit() -> usize {
-    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+    getrlimit(Resource::Nofile)
+        .current
+        .and_then(|limit| limit.try_into().ok())
+        .unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -35,9 +51,12 @@ mod tests {
 
     #[test]
     fn on_macos_the_limit_is_neither_above_the_hard_limit_nor_above_the_cap() {
-        for (maximum, cap, most) in
-            [(None, Some(61_440), 61_440), (None, None, 10_240), (Some(200), Some(61_440), 200), (Some(200), None, 200)]
-        {
+        for (maximum, cap, most) in [
+            (None, Some(61_440), 61_440),
+            (None, None, 10_240),
+            (Some(200), Some(61_440), 200),
+            (Some(200), None, 200),
+        ] {
             assert_eq!(max_on_macos(maximum, cap), most, "{maximum:?} and {cap:?}");
         }
     }

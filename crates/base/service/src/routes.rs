@@ -28,21 +28,41 @@ pub struct Rules {
     pub needs: Option<AclOperation>,
 }
 
-pub const READS: Rules = Rules { effect: Effect::Reads, is_open: false, is_upload: false, needs: None };
-pub const CHANGES: Rules = Rules { effect: Effect::Changes, ..READS };
-pub const MAY_CHANGE: Rules = Rules { effect: Effect::MayChange, ..READS };
+pub const READS: Rules = Rules {
+    effect: Effect::Reads,
+    is_open: false,
+    is_upload: false,
+    needs: None,
+};
+pub const CHANGES: Rules = Rules {
+    effect: Effect::Changes,
+    ..READS
+};
+pub const MAY_CHANGE: Rules = Rules {
+    effect: Effect::MayChange,
+    ..READS
+};
 
 impl Rules {
     pub const fn open(self) -> Rules {
-        Rules { is_open: true, ..self }
+        Rules {
+            is_open: true,
+            ..self
+        }
     }
 
     pub const fn upload(self) -> Rules {
-        Rules { is_upload: true, ..self }
+        Rules {
+            is_upload: true,
+            ..self
+        }
     }
 
     pub const fn with_required_acl(self, operation: AclOperation) -> Rules {
-        Rules { needs: Some(operation), ..self }
+        Rules {
+            needs: Some(operation),
+            ..self
+        }
     }
 }
 
@@ -55,8 +75,18 @@ pub struct Route<Handler> {
     pub handler: Handler,
 }
 
-pub const fn route<Handler>(method: &'static str, path: &'static str, rules: Rules, handler: Handler) -> Route<Handler> {
-    Route { method, path, rules, handler }
+pub const fn route<Handler>(
+    method: &'static str,
+    path: &'static str,
+    rules: Rules,
+    handler: Handler,
+) -> Route<Handler> {
+    Route {
+        method,
+        path,
+        rules,
+        handler,
+    }
 }
 
 /// Why a table has no route for a request.
@@ -69,7 +99,10 @@ pub enum NoRoute {
 
 /// Splits a path into its still-encoded segments, ignoring a trailing slash.
 pub fn segments(path: &str) -> Vec<&str> {
-    path.strip_prefix('/').unwrap_or(path).split_terminator('/').collect()
+    path.strip_prefix('/')
+        .unwrap_or(path)
+        .split_terminator('/')
+        .collect()
 }
 
 fn matches_pattern(pattern: &str, path: &[impl AsRef<str>]) -> bool {
@@ -78,7 +111,10 @@ fn matches_pattern(pattern: &str, path: &[impl AsRef<str>]) -> bool {
         if wanted == "**" {
             return true;
         }
-        if !path.next().is_some_and(|given| wanted == "*" || wanted == given.as_ref()) {
+        if !path
+            .next()
+            .is_some_and(|given| wanted == "*" || wanted == given.as_ref())
+        {
             return false;
         }
     }
@@ -86,23 +122,58 @@ fn matches_pattern(pattern: &str, path: &[impl AsRef<str>]) -> bool {
 }
 
 /// Returns the first matching route.
-pub fn find<'t, Handler>(table: &'t [Route<Handler>], method: &Method, path: &[impl AsRef<str>]) -> Result<&'t Route<Handler>, NoRoute> {
-    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    table.iter().find(|route| route.method == method && matches_pattern(route.path, path)).ok_or_else(|| {
-        let methods: Vec<_> = table.iter().filter(|route| matches_pattern(route.path, path)).map(|route| route.method).collect();
-        if methods.is_empty() { NoRoute::Path } else { NoRoute::Method(methods) }
-    })
+pub fn find<'t, Handler>(
+    table: &'t [Route<Handler>],
+    method: &Method,
+    path: &[impl AsRef<str>],
+) -> Result<&'t Route<Handler>, NoRoute> {
+    let method = if method == Method::HEAD {
+        "GET"
+    } else {
+        method.as_str()
+    };
+    table
+        .iter()
+        .find(|route| route.method == method && matches_pattern(route.path, path))
+        .ok_or_else(|| {
+            let methods: Vec<_> = table
+                .iter()
+                .filter(|route| matches_pattern(route.path, path))
+                .map(|route| route.method)
+                .collect();
+            if methods.is_empty() {
+                NoRoute::Path
+            } else {
+                NoRoute::Method(methods)
+            }
+        })
 }
 
 /// Answers OPTIONS as Jersey does. Any other method that the path lacks gets `refusal`.
-pub fn list_methods(asked: &Method, methods: &[&str], refusal: impl FnOnce() -> Response<Bytes>) -> Response<Bytes> {
-    let methods = methods.iter().map(|name| if *name == "GET" { "HEAD, GET" } else { name });
+pub fn list_methods(
+    asked: &Method,
+    methods: &[&str],
+    refusal: impl FnOnce() -> Response<Bytes>,
+) -> Response<Bytes> {
+    let methods = methods
+        .iter()
+        .map(|name| if *name == "GET" { "HEAD, GET" } else { name });
     let methods = methods.chain(["OPTIONS"]).collect::<Vec<_>>().join(", ");
-    let mut response = if asked == Method::OPTIONS { Response::new(methods.clone().into()) } else { refusal() };
+    let mut response = if asked == Method::OPTIONS {
+        Response::new(methods.clone().into())
+    } else {
+        refusal()
+    };
     if asked == Method::OPTIONS {
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     }
-    response.headers_mut().extend(HeaderValue::from_str(&methods).ok().map(|methods| (ALLOW, methods)));
+    response.headers_mut().extend(
+        HeaderValue::from_str(&methods)
+            .ok()
+            .map(|methods| (ALLOW, methods)),
+    );
     response
 }
 
@@ -112,12 +183,26 @@ mod tests {
 
     #[test]
     fn find_returns_the_route_or_the_allowed_methods() {
-        let table =
-            [route("GET", "", READS, 0), route("GET", "a/*", READS, 1), route("PUT", "a/*", CHANGES, 2), route("GET", "b/**", READS, 3)];
-        let found = |method, path| find(&table, &method, &segments(path)).map(|route| route.handler);
+        let table = [
+            route("GET", "", READS, 0),
+            route("GET", "a/*", READS, 1),
+            route("PUT", "a/*", CHANGES, 2),
+            route("GET", "b/**", READS, 3),
+        ];
+        let found =
+            |method, path| find(&table, &method, &segments(path)).map(|route| route.handler);
         let paths = ["/", "/a/x", "/a/x/", "/b", "/b/x/y"];
-        assert_eq!(paths.map(|path| found(Method::HEAD, path)), [0, 1, 1, 3, 3].map(Ok));
-        assert_eq!(found(Method::DELETE, "/a/x"), Err(NoRoute::Method(vec!["GET", "PUT"])));
-        assert_eq!(["/a", "/a/x/y", "/c"].map(|path| found(Method::GET, path)), [const { Err(NoRoute::Path) }; 3]);
+        assert_eq!(
+            paths.map(|path| found(Method::HEAD, path)),
+            [0, 1, 1, 3, 3].map(Ok)
+        );
+        assert_eq!(
+            found(Method::DELETE, "/a/x"),
+            Err(NoRoute::Method(vec!["GET", "PUT"]))
+        );
+        assert_eq!(
+            ["/a", "/a/x/y", "/c"].map(|path| found(Method::GET, path)),
+            [const { Err(NoRoute::Path) }; 3]
+        );
     }
 }

@@ -48,7 +48,11 @@ pub struct Share {
 impl FairQuota {
     /// One client may have three quarters of `total`, rounded up.
     pub fn new(total: usize) -> Arc<FairQuota> {
-        Arc::new(FairQuota { total, per_client_limit: total - total / 4, held: Mutex::default() })
+        Arc::new(FairQuota {
+            total,
+            per_client_limit: total - total / 4,
+            held: Mutex::default(),
+        })
     }
 
     pub fn per_client_limit(&self) -> usize {
@@ -56,7 +60,11 @@ impl FairQuota {
     }
 
     pub fn take(self: &Arc<Self>, holder: &ClientKey, amount: usize) -> Option<Share> {
-        self.add(holder, amount).then(|| Share { shares: Arc::clone(self), holder: holder.clone(), amount })
+        self.add(holder, amount).then(|| Share {
+            shares: Arc::clone(self),
+            holder: holder.clone(),
+            amount,
+        })
     }
 
     fn add(&self, holder: &ClientKey, amount: usize) -> bool {
@@ -84,7 +92,11 @@ impl Drop for Share {
     fn drop(&mut self) {
         let (sum, parts) = &mut *self.shares.held.lock();
         *sum -= self.amount;
-        if let Some(own) = parts.remove(&self.holder).map(|own| own - self.amount).filter(|own| *own > 0) {
+        if let Some(own) = parts
+            .remove(&self.holder)
+            .map(|own| own - self.amount)
+            .filter(|own| *own > 0)
+        {
             parts.insert(self.holder.clone(), own);
         }
     }
@@ -95,7 +107,8 @@ impl Drop for Share {
 pub struct FairSemaphore<Key = ClientKey> {
     all: Arc<Semaphore>,
     per_client_limit: usize,
-    /// Per-client semaphores, so that at most `per_client_limit` requests queue ahead of another client's.
+    /// Per-client semaphores, so that at most `per_client_limit` requests queue ahead of another
+    /// client's.
     own: Mutex<HashMap<Key, Weak<Semaphore>>>,
 }
 
@@ -107,7 +120,11 @@ pub struct FairPermit {
 
 impl<Key: Eq + Hash> FairSemaphore<Key> {
     pub fn new(total: usize, per_client_limit: usize) -> FairSemaphore<Key> {
-        FairSemaphore { all: Arc::new(Semaphore::new(total)), per_client_limit, own: Mutex::default() }
+        FairSemaphore {
+            all: Arc::new(Semaphore::new(total)),
+            per_client_limit,
+            own: Mutex::default(),
+        }
     }
 
     pub async fn take(&self, holder: Key) -> FairPermit {
@@ -121,7 +138,12 @@ impl<Key: Eq + Hash> FairSemaphore<Key> {
             })
         };
         // Acquiring cannot fail, because the semaphores are never closed.
-        FairPermit { _permits: [queue.acquire_owned().await.ok(), Arc::clone(&self.all).acquire_owned().await.ok()] }
+        FairPermit {
+            _permits: [
+                queue.acquire_owned().await.ok(),
+                Arc::clone(&self.all).acquire_owned().await.ok(),
+            ],
+        }
     }
 }
 
@@ -149,18 +171,31 @@ mod tests {
 
     #[tokio::test]
     async fn backlog_of_one_client_does_not_starve_another() {
-        let (turns, context) = (FairSemaphore::new(1, 1), &mut Context::from_waker(Waker::noop()));
+        let (turns, context) = (
+            FairSemaphore::new(1, 1),
+            &mut Context::from_waker(Waker::noop()),
+        );
         let first = turns.take(user("greedy")).await;
-        let (mut second, mut other) = (pin!(turns.take(user("greedy"))), pin!(turns.take(user("other"))));
-        assert!(second.as_mut().poll(context).is_pending() && other.as_mut().poll(context).is_pending());
+        let (mut second, mut other) = (
+            pin!(turns.take(user("greedy"))),
+            pin!(turns.take(user("other"))),
+        );
+        assert!(
+            second.as_mut().poll(context).is_pending() && other.as_mut().poll(context).is_pending()
+        );
         drop(first);
-        assert!(second.as_mut().poll(context).is_pending() && other.as_mut().poll(context).is_ready());
+        assert!(
+            second.as_mut().poll(context).is_pending() && other.as_mut().poll(context).is_ready()
+        );
     }
 
     #[test]
     fn the_addresses_of_one_network_of_ipv6_are_one_client() {
         let at = |address: &str| ClientKey::from_address(address.parse().unwrap());
-        assert_eq!([at("2001:db8::1"), at("::ffff:10.0.0.1")], [at("2001:db8::2:3"), at("10.0.0.1")]);
+        assert_eq!(
+            [at("2001:db8::1"), at("::ffff:10.0.0.1")],
+            [at("2001:db8::2:3"), at("10.0.0.1")]
+        );
         assert_ne!(at("2001:db8::1"), at("2001:db8:0:1::1"));
     }
 }

@@ -30,7 +30,9 @@ impl StopSignals {
         Ok(StopSignals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hang_up: may_handle_sighup().then(|| signal(SignalKind::hangup())).transpose()?,
+            hang_up: may_handle_sighup()
+                .then(|| signal(SignalKind::hangup()))
+                .transpose()?,
             stdin_end,
         })
     }
@@ -59,7 +61,11 @@ fn watch_stdin_eof(take: Option<fn(&[u8])>) -> oneshot::Receiver<()> {
     // Use a thread instead of a task, because a blocked read would delay runtime shutdown.
     std::thread::spawn(move || {
         match take {
-            Some(take) => std::io::stdin().lock().split(b'\n').map_while(Result::ok).for_each(|line| take(&line)),
+            Some(take) => std::io::stdin()
+                .lock()
+                .split(b'\n')
+                .map_while(Result::ok)
+                .for_each(|line| take(&line)),
             None => _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink()),
         }
         drop(ended);

@@ -55,9 +55,16 @@ pub(crate) type BusyGuard = Arc<dyn Send + Sync>;
 
 impl OutgoingBody {
     pub(crate) fn from_response(mut response: Response<Bytes>) -> Response<OutgoingBody> {
-        let rest = response.extensions_mut().remove::<TakeOnce<mpsc::Receiver<Bytes>>>().and_then(TakeOnce::open);
+        let rest = response
+            .extensions_mut()
+            .remove::<TakeOnce<mpsc::Receiver<Bytes>>>()
+            .and_then(TakeOnce::open);
         let held = response.extensions_mut().remove();
-        response.map(|first| OutgoingBody { first, rest, _held: held })
+        response.map(|first| OutgoingBody {
+            first,
+            rest,
+            _held: held,
+        })
     }
 }
 
@@ -65,9 +72,14 @@ impl Body for OutgoingBody {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let piece = if self.first.is_empty() {
-            self.rest.as_mut().map_or(Poll::Ready(None), |rest| rest.poll_recv(context))
+            self.rest
+                .as_mut()
+                .map_or(Poll::Ready(None), |rest| rest.poll_recv(context))
         } else {
             Poll::Ready(Some(std::mem::take(&mut self.first)))
         };
@@ -79,7 +91,11 @@ impl Body for OutgoingBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        if self.rest.is_some() { SizeHint::default() } else { SizeHint::with_exact(self.first.len() as u64) }
+        if self.rest.is_some() {
+            SizeHint::default()
+        } else {
+            SizeHint::with_exact(self.first.len() as u64)
+        }
     }
 }
 
@@ -100,7 +116,10 @@ impl Upload {
 
     /// Takes the body of a request whose route has `is_upload` set.
     pub fn from_request(request: &mut Request<Bytes>) -> Option<Upload> {
-        request.extensions_mut().remove::<TakeOnce<Upload>>()?.open()
+        request
+            .extensions_mut()
+            .remove::<TakeOnce<Upload>>()?
+            .open()
     }
 
     /// Returns the next chunk, or `None` at the end.

@@ -63,22 +63,40 @@ impl Throttle {
         (user, password): (&[u8], &[u8]),
         check: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let (key, password) = ((ClientKey::from_address(address), self.hasher.hash_one(user)), self.hasher.hash_one(password));
-        let (was_accepted, failures) = self.with_record(&key, |record| (record.accepted == Some(password), Arc::clone(&record.failures)));
+        let (key, password) = (
+            (ClientKey::from_address(address), self.hasher.hash_one(user)),
+            self.hasher.hash_one(password),
+        );
+        let (was_accepted, failures) = self.with_record(&key, |record| {
+            (
+                record.accepted == Some(password),
+                Arc::clone(&record.failures),
+            )
+        });
         let was_refused = || self.with_record(&key, |record| record.refused.contains(&password));
         let mut turn = None;
         if !was_accepted && !was_refused() {
             // An attempt ahead in the queue may have tried the same password.
             turn = Some(failures.lock().await).filter(|_| !was_refused());
         }
-        if let Some(pause_ends) = turn.as_ref().map(|turn| turn.1).filter(|end| *end > Instant::now()) {
+        if let Some(pause_ends) = turn
+            .as_ref()
+            .map(|turn| turn.1)
+            .filter(|end| *end > Instant::now())
+        {
             sleep_until(pause_ends).await;
         }
-        let checking = if was_accepted { None } else { Some(self.checks.take(key.0.clone()).await) };
+        let checking = if was_accepted {
+            None
+        } else {
+            Some(self.checks.take(key.0.clone()).await)
+        };
         let checked = check.await;
         drop(checking);
         if was_accepted != checked.is_ok() {
-            self.with_record(&key, |record| record.accepted = checked.is_ok().then_some(password));
+            self.with_record(&key, |record| {
+                record.accepted = checked.is_ok().then_some(password)
+            });
         }
         if checked.is_ok() {
             return checked;
@@ -92,13 +110,24 @@ impl Throttle {
             sleep(FAILURE_BACKOFF.exact(0)).await;
             return checked;
         };
-        let count = if turn.1.elapsed() < ENTRY_TTL { turn.0 } else { 0 };
-        *turn = (count.saturating_add(1), Instant::now() + FAILURE_BACKOFF.exact(count));
+        let count = if turn.1.elapsed() < ENTRY_TTL {
+            turn.0
+        } else {
+            0
+        };
+        *turn = (
+            count.saturating_add(1),
+            Instant::now() + FAILURE_BACKOFF.exact(count),
+        );
         sleep_until(turn.1).await;
         checked
     }
 
-    fn with_record<T>(&self, key: &(ClientKey, u64), work: impl FnOnce(&mut AttemptHistory) -> T) -> T {
+    fn with_record<T>(
+        &self,
+        key: &(ClientKey, u64),
+        work: impl FnOnce(&mut AttemptHistory) -> T,
+    ) -> T {
         let (mut records, now) = (self.records.lock(), Instant::now());
         if records.len() >= MAX_ENTRIES {
             // Keep the newer half, so that an attacker cannot evict their own active entry.
@@ -106,7 +135,12 @@ impl Throttle {
             let middle = *times.select_nth_unstable(MAX_ENTRIES / 2).1;
             records.retain(|_, record| record.used > middle);
         }
-        let new = || AttemptHistory { used: now, accepted: None, refused: VecDeque::new(), failures: Arc::new((0, now).into()) };
+        let new = || AttemptHistory {
+            used: now,
+            accepted: None,
+            refused: VecDeque::new(),
+            failures: Arc::new((0, now).into()),
+        };
         let record = records.entry(key.clone()).or_insert_with(new);
         record.used = now;
         work(record)
@@ -118,9 +152,26 @@ mod tests {
     use super::*;
 
     /// Returns when the password was checked, in milliseconds of the test's own clock.
-    async fn checked_at(throttle: &Throttle, began: Instant, address: &str, password: &str) -> u128 {
-        let check = async { if password == "right" { Ok(began.elapsed()) } else { Err(began.elapsed()) } };
-        let (Ok(at) | Err(at)) = throttle.attempt(address.parse().unwrap(), (b"ann", password.as_bytes()), check).await;
+    async fn checked_at(
+        throttle: &Throttle,
+        began: Instant,
+        address: &str,
+        password: &str,
+    ) -> u128 {
+        let check = async {
+            if password == "right" {
+                Ok(began.elapsed())
+            } else {
+                Err(began.elapsed())
+            }
+        };
+        let (Ok(at) | Err(at)) = throttle
+            .attempt(
+                address.parse().unwrap(),
+                (b"ann", password.as_bytes()),
+                check,
+            )
+            .await;
         at.as_millis()
     }
 
@@ -137,7 +188,8 @@ mod tests {
     async fn programs_that_repeat_an_old_password_do_not_keep_out_the_new_one() {
         let (throttle, began) = (Throttle::default(), Instant::now());
         let at = |password| checked_at(&throttle, began, "10.0.0.1", password);
-        let (.., right) = tokio::join!(biased; at("old"), at("old"), at("old"), at("old"), at("right"));
+        let (.., right) =
+            tokio::join!(biased; at("old"), at("old"), at("old"), at("old"), at("right"));
         assert_eq!(right, 100);
     }
 }

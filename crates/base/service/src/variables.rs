@@ -6,20 +6,34 @@ use std::collections::BTreeMap;
 pub fn properties(prefix: &str) -> BTreeMap<String, String> {
     properties_from_vars(
         prefix,
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
+        std::env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        }),
     )
 }
 
-fn properties_from_vars(prefix: &str, variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
+fn properties_from_vars(
+    prefix: &str,
+    variables: impl Iterator<Item = (String, String)>,
+) -> BTreeMap<String, String> {
     // Skip JVM settings, and the variables that Kubernetes sets for a service of the same name.
     let is_foreign = |name: &str, value: &str| {
         name.ends_with("OPTS")
-            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))
+            || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"]
+                .iter()
+                .any(|it| name.starts_with(it))
             || value.starts_with("tcp://")
     };
     let property = |(name, value): (String, String)| {
-        let name = name.strip_prefix(prefix).filter(|name| !is_foreign(name, &value))?.to_ascii_lowercase();
-        let parts: Vec<String> = name.replace("___", "-").split("__").map(|part| part.replace('_', ".")).collect();
+        let name = name
+            .strip_prefix(prefix)
+            .filter(|name| !is_foreign(name, &value))?
+            .to_ascii_lowercase();
+        let parts: Vec<String> = name
+            .replace("___", "-")
+            .split("__")
+            .map(|part| part.replace('_', "."))
+            .collect();
         Some((parts.join("_"), value))
     };
     variables.filter_map(property).collect()
@@ -38,8 +52,15 @@ mod tests {
             ("SCHEMA_REGISTRY_HEAP_OPTS", "-Xmx1g"),
             ("PATH", "/bin"),
         ];
-        let properties =
-            properties_from_vars("SCHEMA_REGISTRY_", variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert_eq!(properties.keys().collect::<Vec<_>>(), ["a_b-c", "schema.registry.group.id"]);
+        let properties = properties_from_vars(
+            "SCHEMA_REGISTRY_",
+            variables
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
+        assert_eq!(
+            properties.keys().collect::<Vec<_>>(),
+            ["a_b-c", "schema.registry.group.id"]
+        );
     }
 }

@@ -6,7 +6,10 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use hyper::header::{CONNECTION, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
+use hyper::header::{
+    CONNECTION, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION,
+    UPGRADE,
+};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -35,19 +38,34 @@ pub enum Message {
 /// response and a message sender, which closes when the client disconnects.
 pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Sender<Message>)> {
     let header = |name| request.headers().get(name).map(HeaderValue::as_bytes);
-    if !header(UPGRADE)?.eq_ignore_ascii_case(b"websocket") || header(SEC_WEBSOCKET_VERSION)? != b"13" {
+    if !header(UPGRADE)?.eq_ignore_ascii_case(b"websocket")
+        || header(SEC_WEBSOCKET_VERSION)? != b"13"
+    {
         return None;
     }
-    let proof = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[header(SEC_WEBSOCKET_KEY)?, b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"].concat());
+    let proof = digest(
+        &SHA1_FOR_LEGACY_USE_ONLY,
+        &[
+            header(SEC_WEBSOCKET_KEY)?,
+            b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11",
+        ]
+        .concat(),
+    );
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().extend([
         (CONNECTION, HeaderValue::from_static("Upgrade")),
         (UPGRADE, HeaderValue::from_static("websocket")),
-        (SEC_WEBSOCKET_ACCEPT, HeaderValue::try_from(STANDARD.encode(proof)).ok()?),
+        (
+            SEC_WEBSOCKET_ACCEPT,
+            HeaderValue::try_from(STANDARD.encode(proof)).ok()?,
+        ),
     ]);
     let (sender, messages) = mpsc::channel(4);
-    let (upgrade, held) = (request.extensions_mut().remove::<OnUpgrade>()?, request.extensions().get::<BusyGuard>().cloned());
+    let (upgrade, held) = (
+        request.extensions_mut().remove::<OnUpgrade>()?,
+        request.extensions().get::<BusyGuard>().cloned(),
+    );
     tokio::spawn(async move {
         // The socket counts as a connection with a request in progress.
         let _held = held;
@@ -72,16 +90,29 @@ async fn run(upgrade: OnUpgrade, mut messages: mpsc::Receiver<Message>) -> io::R
     };
     drop((messages, pinged));
     let reason = &reason[..reason.floor_char_boundary(MAX_CONTROL_BYTES - 2)];
-    write(&mut writer, CLOSE, &[&code.to_be_bytes(), reason.as_bytes()].concat()).await?;
+    write(
+        &mut writer,
+        CLOSE,
+        &[&code.to_be_bytes(), reason.as_bytes()].concat(),
+    )
+    .await?;
     timeout(CLOSE_TIMEOUT, reading).await?.map(drop)
 }
 
-async fn write(writer: &mut (impl AsyncWrite + Unpin), opcode: u8, payload: &[u8]) -> io::Result<()> {
+async fn write(
+    writer: &mut (impl AsyncWrite + Unpin),
+    opcode: u8,
+    payload: &[u8],
+) -> io::Result<()> {
     let mut frame = vec![0x80 | opcode];
     match u16::try_from(payload.len()) {
         Ok(length) if usize::from(length) <= MAX_CONTROL_BYTES => frame.push(length as u8),
         Ok(length) => frame.extend([126].into_iter().chain(length.to_be_bytes())),
-        Err(_) => frame.extend([127].into_iter().chain((payload.len() as u64).to_be_bytes())),
+        Err(_) => frame.extend(
+            [127]
+                .into_iter()
+                .chain((payload.len() as u64).to_be_bytes()),
+        ),
     }
     frame.extend_from_slice(payload);
     writer.write_all(&frame).await?;
@@ -89,7 +120,10 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), opcode: u8, payload: &[u8
 }
 
 /// Discards the client's messages, forwards its pings, and returns its Close frame's payload.
-async fn read_until_close(mut reader: impl AsyncRead + Unpin, pings: mpsc::Sender<Vec<u8>>) -> io::Result<Vec<u8>> {
+async fn read_until_close(
+    mut reader: impl AsyncRead + Unpin,
+    pings: mpsc::Sender<Vec<u8>>,
+) -> io::Result<Vec<u8>> {
     loop {
         let [first, second] = reader.read_u16().await?.to_be_bytes();
         let length = match second & 0x7f {
@@ -108,7 +142,10 @@ async fn read_until_close(mut reader: impl AsyncRead + Unpin, pings: mpsc::Sende
         }
         let mut payload = vec![0; length as usize];
         reader.read_exact(&mut payload).await?;
-        payload.iter_mut().zip(mask.iter().cycle()).for_each(|(byte, mask)| *byte ^= mask);
+        payload
+            .iter_mut()
+            .zip(mask.iter().cycle())
+            .for_each(|(byte, mask)| *byte ^= mask);
         match opcode {
             CLOSE => return Ok(payload),
             PING => _ = pings.send(payload).await,

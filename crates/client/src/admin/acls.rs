@@ -6,7 +6,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_acls_request::AclCreation;
 use ottla_wire::protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_wire::protocol::messages::{
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+    DescribeAclsRequest, DescribeAclsResponse,
 };
 
 use super::{Admin, MISSING_FROM_RESPONSE, Results};
@@ -51,20 +52,36 @@ pub struct AclBindingFilter {
 
 impl AclBindingFilter {
     /// Matches every ACL.
-    pub const ANY: AclBindingFilter =
-        AclBindingFilter { resource_type: ResourceType::Any, name: None, pattern_type: PatternType::Any, entry: None };
+    pub const ANY: AclBindingFilter = AclBindingFilter {
+        resource_type: ResourceType::Any,
+        name: None,
+        pattern_type: PatternType::Any,
+        entry: None,
+    };
 
     fn operation(&self) -> i8 {
-        self.entry.as_ref().map_or(AclOperation::Any, |entry| entry.operation).code()
+        self.entry
+            .as_ref()
+            .map_or(AclOperation::Any, |entry| entry.operation)
+            .code()
     }
 
     fn permission_type(&self) -> i8 {
-        self.entry.as_ref().map_or(AclPermissionType::Any, |entry| entry.permission_type).code()
+        self.entry
+            .as_ref()
+            .map_or(AclPermissionType::Any, |entry| entry.permission_type)
+            .code()
     }
 }
 
 /// Builds an ACL from the fields that all responses have in common.
-fn to_acl_binding(resource: (i8, String, i8), principal: String, host: String, operation: i8, permission_type: i8) -> AclBinding {
+fn to_acl_binding(
+    resource: (i8, String, i8),
+    principal: String,
+    host: String,
+    operation: i8,
+    permission_type: i8,
+) -> AclBinding {
     let (resource_type, name, pattern_type) = resource;
     AclBinding {
         pattern: ResourcePattern {
@@ -83,7 +100,10 @@ fn to_acl_binding(resource: (i8, String, i8), principal: String, host: String, o
 
 impl Admin {
     /// Returns the ACLs that match a filter.
-    pub async fn describe_acls(&self, filter: &AclBindingFilter) -> Result<Vec<AclBinding>, ClientError> {
+    pub async fn describe_acls(
+        &self,
+        filter: &AclBindingFilter,
+    ) -> Result<Vec<AclBinding>, ClientError> {
         let call = &self.call();
         let build = |_, _| {
             Ok(DescribeAclsRequest {
@@ -101,11 +121,20 @@ impl Admin {
         let response = call.call_controller("describeAcls", build, code).await?;
         ApiError::check(response.error_code, response.error_message)?;
         let bindings = response.resources.into_iter().flat_map(|resource| {
-            let pattern = (resource.resource_type, resource.resource_name, resource.pattern_type);
-            resource
-                .acls
-                .into_iter()
-                .map(move |it| to_acl_binding(pattern.clone(), it.principal, it.host, it.operation, it.permission_type))
+            let pattern = (
+                resource.resource_type,
+                resource.resource_name,
+                resource.pattern_type,
+            );
+            resource.acls.into_iter().map(move |it| {
+                to_acl_binding(
+                    pattern.clone(),
+                    it.principal,
+                    it.host,
+                    it.operation,
+                    it.permission_type,
+                )
+            })
         });
         Ok(bindings.collect())
     }
@@ -124,17 +153,31 @@ impl Admin {
             ..Default::default()
         });
         let creations: Vec<AclCreation> = creations.collect();
-        let build = |_, _| Ok(CreateAclsRequest { creations: creations.clone(), ..Default::default() });
-        let code = |response: &CreateAclsResponse| first_error_code(response.results.iter().map(|it| it.error_code));
+        let build = |_, _| {
+            Ok(CreateAclsRequest {
+                creations: creations.clone(),
+                ..Default::default()
+            })
+        };
+        let code = |response: &CreateAclsResponse| {
+            first_error_code(response.results.iter().map(|it| it.error_code))
+        };
         let results = match call.call_controller("createAcls", build, code).await {
-            Ok(response) => response.results.into_iter().map(|it| ApiError::check(it.error_code, it.error_message)).collect(),
+            Ok(response) => response
+                .results
+                .into_iter()
+                .map(|it| ApiError::check(it.error_code, it.error_message))
+                .collect(),
             Err(error) => vec![Err(error); bindings.len()],
         };
         zip_results(bindings, results)
     }
 
     /// Deletes the ACLs that match the filters, and returns the deleted ones for each filter.
-    pub async fn delete_acls(&self, filters: &[AclBindingFilter]) -> Results<AclBindingFilter, Vec<AclBinding>> {
+    pub async fn delete_acls(
+        &self,
+        filters: &[AclBindingFilter],
+    ) -> Results<AclBindingFilter, Vec<AclBinding>> {
         let call = &self.call();
         let wanted = filters.iter().map(|filter| DeleteAclsFilter {
             resource_type_filter: filter.resource_type.code(),
@@ -147,8 +190,15 @@ impl Admin {
             ..Default::default()
         });
         let wanted: Vec<DeleteAclsFilter> = wanted.collect();
-        let build = |_, _| Ok(DeleteAclsRequest { filters: wanted.clone(), ..Default::default() });
-        let code = |response: &DeleteAclsResponse| first_error_code(response.filter_results.iter().map(|it| it.error_code));
+        let build = |_, _| {
+            Ok(DeleteAclsRequest {
+                filters: wanted.clone(),
+                ..Default::default()
+            })
+        };
+        let code = |response: &DeleteAclsResponse| {
+            first_error_code(response.filter_results.iter().map(|it| it.error_code))
+        };
         let results = match call.call_controller("deleteAcls", build, code).await {
             Ok(response) => {
                 let results = response.filter_results.into_iter().map(|result| {
@@ -156,7 +206,13 @@ impl Admin {
                     let deleted = result.matching_acls.into_iter().map(|it| {
                         ApiError::check(it.error_code, it.error_message)?;
                         let pattern = (it.resource_type, it.resource_name, it.pattern_type);
-                        Ok(to_acl_binding(pattern, it.principal, it.host, it.operation, it.permission_type))
+                        Ok(to_acl_binding(
+                            pattern,
+                            it.principal,
+                            it.host,
+                            it.operation,
+                            it.permission_type,
+                        ))
                     });
                     deleted.collect()
                 });
@@ -174,8 +230,20 @@ fn first_error_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
 }
 
 /// Pairs items with their results by position, because these responses do not name the items.
-fn zip_results<K: Ord + Clone, T>(items: &[K], results: Vec<Result<T, ClientError>>) -> Results<K, T> {
-    let missing = || Err(ApiError::new(ErrorCode::UnknownServerError, Some(MISSING_FROM_RESPONSE.to_owned())).into());
+fn zip_results<K: Ord + Clone, T>(
+    items: &[K],
+    results: Vec<Result<T, ClientError>>,
+) -> Results<K, T> {
+    let missing = || {
+        Err(ApiError::new(
+            ErrorCode::UnknownServerError,
+            Some(MISSING_FROM_RESPONSE.to_owned()),
+        )
+        .into())
+    };
     let mut results = results.into_iter();
-    items.iter().map(|item| (item.clone(), results.next().unwrap_or_else(missing))).collect_map()
+    items
+        .iter()
+        .map(|item| (item.clone(), results.next().unwrap_or_else(missing)))
+        .collect_map()
 }

@@ -19,7 +19,10 @@ impl Admin {
             asking.spawn(async move {
                 // The versions are negotiated on connect, so no extra request is needed.
                 let connection = cluster.connection(broker, Use::General).await;
-                (broker, connection.map(|connection| connection.served().ranges().collect()))
+                (
+                    broker,
+                    connection.map(|connection| connection.served().ranges().collect()),
+                )
             });
         }
         asking.join_all().await.into_iter().collect()

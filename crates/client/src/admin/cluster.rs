@@ -58,12 +58,17 @@ pub struct ReplicaInfo {
 
 impl Admin {
     /// Returns the cluster's id, brokers and controller. Listing fenced brokers requires Kafka 4.0.
-    pub async fn describe_cluster(&self, include_fenced_brokers: bool) -> Result<ClusterDescription, ClientError> {
+    pub async fn describe_cluster(
+        &self,
+        include_fenced_brokers: bool,
+    ) -> Result<ClusterDescription, ClientError> {
         let call = &self.call();
         call.run_with_retries("describeCluster", || async {
             let connection = call.cluster.any_connection().await?;
             if !connection.served().serves(ApiKey::DescribeCluster) {
-                call.cluster.refresh(Topics::None, AutoCreate::Never).await?;
+                call.cluster
+                    .refresh(Topics::None, AutoCreate::Never)
+                    .await?;
                 let metadata = call.cluster.metadata();
                 let brokers = metadata.brokers.values().map(|broker| DescribedBroker {
                     id: broker.id,
@@ -90,14 +95,22 @@ impl Admin {
             let mut brokers: Vec<DescribedBroker> = response
                 .brokers
                 .into_iter()
-                .map(|it| DescribedBroker { id: it.broker_id, host: it.host, port: it.port, rack: it.rack, is_fenced: it.is_fenced })
+                .map(|it| DescribedBroker {
+                    id: it.broker_id,
+                    host: it.host,
+                    port: it.port,
+                    rack: it.rack,
+                    is_fenced: it.is_fenced,
+                })
                 .collect();
             brokers.shared_sort_by_key(|broker| broker.id);
             Ok(ClusterDescription {
                 cluster_id: Some(response.cluster_id).filter(|id| !id.is_empty()),
                 controller_id: (response.controller_id >= 0).then_some(response.controller_id),
                 brokers,
-                authorized_operations: authorized_operations(response.cluster_authorized_operations),
+                authorized_operations: authorized_operations(
+                    response.cluster_authorized_operations,
+                ),
             })
         })
         .await
@@ -113,13 +126,27 @@ impl Admin {
         let call = &self.call();
         let topics = partitions.map(|partitions| {
             let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
-            let topics = topics.into_iter().map(|(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() });
+            let topics = topics
+                .into_iter()
+                .map(|(topic, partitions)| DescribableLogDirTopic {
+                    topic,
+                    partitions,
+                    ..Default::default()
+                });
             topics.collect::<Vec<_>>()
         });
-        let request = DescribeLogDirsRequest { topics, ..Default::default() };
-        let requests = brokers.iter().map(|broker| (*broker, RequestTarget::Broker(*broker), request.clone()));
+        let request = DescribeLogDirsRequest {
+            topics,
+            ..Default::default()
+        };
+        let requests = brokers
+            .iter()
+            .map(|broker| (*broker, RequestTarget::Broker(*broker), request.clone()));
         let mut results = BTreeMap::new();
-        for (broker, outcome) in call.call_each_target("describeLogDirs", requests, |_| ErrorCode::None).await {
+        for (broker, outcome) in call
+            .call_each_target("describeLogDirs", requests, |_| ErrorCode::None)
+            .await
+        {
             let outcome = outcome.and_then(|response| {
                 ApiError::check(response.error_code, None)?;
                 let directories = response.results.into_iter().map(|directory| {
@@ -134,14 +161,18 @@ impl Admin {
                                 offset_lag: partition.offset_lag,
                                 is_future: partition.is_future_key,
                             };
-                            (TopicPartition::new(topic.name.clone(), partition.partition_index), info)
+                            (
+                                TopicPartition::new(topic.name.clone(), partition.partition_index),
+                                info,
+                            )
                         })
                     });
                     let description = LogDirDescription {
                         error,
                         replicas: replicas.collect_map(),
                         total_bytes: (directory.total_bytes >= 0).then_some(directory.total_bytes),
-                        usable_bytes: (directory.usable_bytes >= 0).then_some(directory.usable_bytes),
+                        usable_bytes: (directory.usable_bytes >= 0)
+                            .then_some(directory.usable_bytes),
                         is_cordoned: directory.is_cordoned,
                     };
                     (directory.log_dir, description)

@@ -12,21 +12,39 @@ const MIN_VERSION_WITH_TYPES: i16 = 1;
 impl Admin {
     /// Returns the resources of one type. Groups and client metrics subscriptions are listed only
     /// if they have a config.
-    pub async fn list_config_resources(&self, type_: ConfigResourceType) -> Result<Vec<ConfigResource>, ClientError> {
+    pub async fn list_config_resources(
+        &self,
+        type_: ConfigResourceType,
+    ) -> Result<Vec<ConfigResource>, ClientError> {
         let call = &self.call();
         let response = call
             .run_with_retries("listConfigResources", || async {
                 let connection = call.cluster.any_connection().await?;
                 let version = connection.version_of::<ListConfigResourcesRequest>()?;
-                let of_old = version < MIN_VERSION_WITH_TYPES && type_ == ConfigResourceType::ClientMetrics;
-                let resource_types = if of_old { Vec::new() } else { vec![type_ as i8] };
-                let request = ListConfigResourcesRequest { resource_types, ..Default::default() };
+                let of_old =
+                    version < MIN_VERSION_WITH_TYPES && type_ == ConfigResourceType::ClientMetrics;
+                let resource_types = if of_old {
+                    Vec::new()
+                } else {
+                    vec![type_ as i8]
+                };
+                let request = ListConfigResourcesRequest {
+                    resource_types,
+                    ..Default::default()
+                };
                 let response = connection.send_at(&request, version).await?;
                 ApiError::check(response.error_code, None)?;
                 Ok(response)
             })
             .await?;
         let resources = response.config_resources.into_iter();
-        Ok(resources.map(|it| ConfigResource::new(ConfigResourceType::from_code(it.resource_type), it.resource_name)).collect())
+        Ok(resources
+            .map(|it| {
+                ConfigResource::new(
+                    ConfigResourceType::from_code(it.resource_type),
+                    it.resource_name,
+                )
+            })
+            .collect())
     }
 }

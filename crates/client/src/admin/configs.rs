@@ -9,7 +9,8 @@ use ottla_wire::protocol::messages::create_topics_response::CreatableTopicConfig
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_wire::protocol::messages::{
-    AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
+    AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    alter_configs_request, incremental_alter_configs_request,
 };
 
 use super::{Admin, RequestTarget, Results, per_item_results};
@@ -50,7 +51,10 @@ pub struct ConfigResource {
 
 impl ConfigResource {
     pub fn new(type_: ConfigResourceType, name: impl Into<String>) -> ConfigResource {
-        ConfigResource { type_, name: name.into() }
+        ConfigResource {
+            type_,
+            name: name.into(),
+        }
     }
 
     pub fn topic(name: impl Into<String>) -> ConfigResource {
@@ -238,7 +242,8 @@ impl Admin {
         include_synonyms: bool,
         include_documentation: bool,
     ) -> Results<ConfigResource, Vec<ConfigEntry>> {
-        self.describe_configs_boxed(resources, keys, include_synonyms, include_documentation).await
+        self.describe_configs_boxed(resources, keys, include_synonyms, include_documentation)
+            .await
     }
 
     #[inline(never)]
@@ -252,31 +257,50 @@ impl Admin {
         Box::pin(async move {
             let call = &self.call();
             let requests =
-                group_by_broker(resources.iter().cloned().map(|resource| (resource, ()))).into_iter().map(|(broker, resources)| {
-                    let request = DescribeConfigsRequest {
-                        resources: resources
-                            .iter()
-                            .map(|(resource, ())| DescribeConfigsResource {
-                                resource_type: resource.type_ as i8,
-                                resource_name: resource.name.clone(),
-                                configuration_keys: keys.map(<[String]>::to_vec),
-                                ..Default::default()
-                            })
-                            .collect(),
-                        include_synonyms,
-                        include_documentation,
-                        ..Default::default()
-                    };
-                    let resources: Vec<ConfigResource> = resources.into_iter().map(|(resource, ())| resource).collect();
-                    (resources, broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker), request)
-                });
+                group_by_broker(resources.iter().cloned().map(|resource| (resource, ())))
+                    .into_iter()
+                    .map(|(broker, resources)| {
+                        let request = DescribeConfigsRequest {
+                            resources: resources
+                                .iter()
+                                .map(|(resource, ())| DescribeConfigsResource {
+                                    resource_type: resource.type_ as i8,
+                                    resource_name: resource.name.clone(),
+                                    configuration_keys: keys.map(<[String]>::to_vec),
+                                    ..Default::default()
+                                })
+                                .collect(),
+                            include_synonyms,
+                            include_documentation,
+                            ..Default::default()
+                        };
+                        let resources: Vec<ConfigResource> = resources
+                            .into_iter()
+                            .map(|(resource, ())| resource)
+                            .collect();
+                        (
+                            resources,
+                            broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker),
+                            request,
+                        )
+                    });
             let mut results = BTreeMap::new();
-            for (resources, outcome) in call.call_each_target("describeConfigs", requests, |_| ErrorCode::None).await {
+            for (resources, outcome) in call
+                .call_each_target("describeConfigs", requests, |_| ErrorCode::None)
+                .await
+            {
                 let outcome = outcome.map(|response| {
                     let results = response.results.into_iter().map(|result| {
-                        let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
+                        let resource = ConfigResource::new(
+                            ConfigResourceType::from_code(result.resource_type),
+                            result.resource_name,
+                        );
                         let entries = result.configs.into_iter().map(ConfigEntry::from).collect();
-                        (resource, ApiError::check(result.error_code, result.error_message).map(|()| entries))
+                        (
+                            resource,
+                            ApiError::check(result.error_code, result.error_message)
+                                .map(|()| entries),
+                        )
                     });
                     results.collect_map()
                 });
@@ -292,7 +316,8 @@ impl Admin {
         changes: &BTreeMap<ConfigResource, Vec<AlterConfigOp>>,
         validate_only: bool,
     ) -> Results<ConfigResource, ()> {
-        self.incremental_alter_configs_boxed(changes, validate_only).await
+        self.incremental_alter_configs_boxed(changes, validate_only)
+            .await
     }
 
     #[inline(never)]
@@ -303,36 +328,58 @@ impl Admin {
     ) -> Boxed<'a, Results<ConfigResource, ()>> {
         Box::pin(async move {
             let call = &self.call();
-            let requests =
-                group_by_broker(changes.iter().map(|(resource, ops)| (resource.clone(), ops))).into_iter().map(|(broker, changes)| {
-                    let config = |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
+            let requests = group_by_broker(
+                changes
+                    .iter()
+                    .map(|(resource, ops)| (resource.clone(), ops)),
+            )
+            .into_iter()
+            .map(|(broker, changes)| {
+                let config =
+                    |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
                         name: op.name.clone(),
                         config_operation: op.type_ as i8,
                         value: op.value.clone(),
                         ..Default::default()
                     };
-                    let request = IncrementalAlterConfigsRequest {
-                        resources: changes
-                            .iter()
-                            .map(|(resource, ops)| incremental_alter_configs_request::AlterConfigsResource {
+                let request = IncrementalAlterConfigsRequest {
+                    resources: changes
+                        .iter()
+                        .map(|(resource, ops)| {
+                            incremental_alter_configs_request::AlterConfigsResource {
                                 resource_type: resource.type_ as i8,
                                 resource_name: resource.name.clone(),
                                 configs: ops.iter().map(config).collect(),
                                 ..Default::default()
-                            })
-                            .collect(),
-                        validate_only,
-                        ..Default::default()
-                    };
-                    let resources: Vec<ConfigResource> = changes.into_iter().map(|(resource, _)| resource).collect();
-                    (resources, broker.map_or(RequestTarget::Controller, RequestTarget::Broker), request)
-                });
+                            }
+                        })
+                        .collect(),
+                    validate_only,
+                    ..Default::default()
+                };
+                let resources: Vec<ConfigResource> =
+                    changes.into_iter().map(|(resource, _)| resource).collect();
+                (
+                    resources,
+                    broker.map_or(RequestTarget::Controller, RequestTarget::Broker),
+                    request,
+                )
+            });
             let mut results = BTreeMap::new();
-            for (resources, outcome) in call.call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None).await {
+            for (resources, outcome) in call
+                .call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None)
+                .await
+            {
                 let outcome = outcome.map(|response| {
                     let results = response.responses.into_iter().map(|result| {
-                        let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
-                        (resource, ApiError::check(result.error_code, result.error_message))
+                        let resource = ConfigResource::new(
+                            ConfigResourceType::from_code(result.resource_type),
+                            result.resource_name,
+                        );
+                        (
+                            resource,
+                            ApiError::check(result.error_code, result.error_message),
+                        )
                     });
                     results.collect_map()
                 });
@@ -350,35 +397,57 @@ impl Admin {
         validate_only: bool,
     ) -> Results<ConfigResource, ()> {
         let call = &self.call();
-        let requests =
-            group_by_broker(configs.iter().map(|(resource, configs)| (resource.clone(), configs))).into_iter().map(|(broker, configs)| {
-                let config = |(name, value): (&String, &String)| alter_configs_request::AlterableConfig {
+        let requests = group_by_broker(
+            configs
+                .iter()
+                .map(|(resource, configs)| (resource.clone(), configs)),
+        )
+        .into_iter()
+        .map(|(broker, configs)| {
+            let config =
+                |(name, value): (&String, &String)| alter_configs_request::AlterableConfig {
                     name: name.clone(),
                     value: Some(value.clone()),
                     ..Default::default()
                 };
-                let request = AlterConfigsRequest {
-                    resources: configs
-                        .iter()
-                        .map(|(resource, configs)| alter_configs_request::AlterConfigsResource {
+            let request = AlterConfigsRequest {
+                resources: configs
+                    .iter()
+                    .map(
+                        |(resource, configs)| alter_configs_request::AlterConfigsResource {
                             resource_type: resource.type_ as i8,
                             resource_name: resource.name.clone(),
                             configs: configs.iter().map(config).collect(),
                             ..Default::default()
-                        })
-                        .collect(),
-                    validate_only,
-                    ..Default::default()
-                };
-                let resources: Vec<ConfigResource> = configs.into_iter().map(|(resource, _)| resource).collect();
-                (resources, broker.map_or(RequestTarget::Controller, RequestTarget::Broker), request)
-            });
+                        },
+                    )
+                    .collect(),
+                validate_only,
+                ..Default::default()
+            };
+            let resources: Vec<ConfigResource> =
+                configs.into_iter().map(|(resource, _)| resource).collect();
+            (
+                resources,
+                broker.map_or(RequestTarget::Controller, RequestTarget::Broker),
+                request,
+            )
+        });
         let mut results = BTreeMap::new();
-        for (resources, outcome) in call.call_each_target("alterConfigs", requests, |_| ErrorCode::None).await {
+        for (resources, outcome) in call
+            .call_each_target("alterConfigs", requests, |_| ErrorCode::None)
+            .await
+        {
             let outcome = outcome.map(|response| {
                 let results = response.responses.into_iter().map(|result| {
-                    let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
-                    (resource, ApiError::check(result.error_code, result.error_message))
+                    let resource = ConfigResource::new(
+                        ConfigResourceType::from_code(result.resource_type),
+                        result.resource_name,
+                    );
+                    (
+                        resource,
+                        ApiError::check(result.error_code, result.error_message),
+                    )
                 });
                 results.collect()
             });
@@ -388,10 +457,15 @@ impl Admin {
     }
 }
 
-fn group_by_broker<T>(resources: impl Iterator<Item = (ConfigResource, T)>) -> BTreeMap<Option<i32>, Vec<(ConfigResource, T)>> {
+fn group_by_broker<T>(
+    resources: impl Iterator<Item = (ConfigResource, T)>,
+) -> BTreeMap<Option<i32>, Vec<(ConfigResource, T)>> {
     let mut brokers: BTreeMap<Option<i32>, Vec<(ConfigResource, T)>> = BTreeMap::new();
     for (resource, value) in resources {
-        brokers.entry(resource.broker()).or_default().push((resource, value));
+        brokers
+            .entry(resource.broker())
+            .or_default()
+            .push((resource, value));
     }
     brokers
 }

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use ottla_wire::protocol::messages::create_delegation_token_request::CreatableRenewers;
 use ottla_wire::protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use ottla_wire::protocol::messages::{
-    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
+    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
+    RenewDelegationTokenRequest,
 };
 
 use super::Admin;
@@ -54,7 +55,9 @@ impl Admin {
         });
         let request = CreateDelegationTokenRequest {
             // An empty owner means the caller, which old brokers understand too.
-            owner_principal_type: Some(owner.map_or_else(String::new, |owner| owner.principal_type.clone())),
+            owner_principal_type: Some(
+                owner.map_or_else(String::new, |owner| owner.principal_type.clone()),
+            ),
             owner_principal_name: Some(owner.map_or_else(String::new, |owner| owner.name.clone())),
             renewers: creatable.collect(),
             max_lifetime_ms,
@@ -66,7 +69,10 @@ impl Admin {
             Ok(DelegationToken {
                 token_id: response.token_id,
                 hmac: response.hmac,
-                owner: KafkaPrincipal { principal_type: response.principal_type, name: response.principal_name },
+                owner: KafkaPrincipal {
+                    principal_type: response.principal_type,
+                    name: response.principal_name,
+                },
                 requester: KafkaPrincipal {
                     principal_type: response.token_requester_principal_type,
                     name: response.token_requester_principal_name,
@@ -81,7 +87,10 @@ impl Admin {
     }
 
     /// Returns the tokens of `owners`, or all that the caller may see if that is `None`.
-    pub async fn describe_delegation_tokens(&self, owners: Option<&[KafkaPrincipal]>) -> Result<Vec<DelegationToken>, ClientError> {
+    pub async fn describe_delegation_tokens(
+        &self,
+        owners: Option<&[KafkaPrincipal]>,
+    ) -> Result<Vec<DelegationToken>, ClientError> {
         let call = &self.call();
         let owner = |it: &KafkaPrincipal| DescribeDelegationTokenOwner {
             principal_type: it.principal_type.clone(),
@@ -89,19 +98,31 @@ impl Admin {
             ..Default::default()
         };
         let owners = owners.map(|owners| owners.iter().map(owner).collect());
-        let request = DescribeDelegationTokenRequest { owners, ..Default::default() };
+        let request = DescribeDelegationTokenRequest {
+            owners,
+            ..Default::default()
+        };
         call.run_with_retries("describeDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
             let tokens = response.tokens.into_iter().map(|it| DelegationToken {
                 token_id: it.token_id,
                 hmac: it.hmac,
-                owner: KafkaPrincipal { principal_type: it.principal_type, name: it.principal_name },
-                requester: KafkaPrincipal { principal_type: it.token_requester_principal_type, name: it.token_requester_principal_name },
+                owner: KafkaPrincipal {
+                    principal_type: it.principal_type,
+                    name: it.principal_name,
+                },
+                requester: KafkaPrincipal {
+                    principal_type: it.token_requester_principal_type,
+                    name: it.token_requester_principal_name,
+                },
                 renewers: it
                     .renewers
                     .into_iter()
-                    .map(|renewer| KafkaPrincipal { principal_type: renewer.principal_type, name: renewer.principal_name })
+                    .map(|renewer| KafkaPrincipal {
+                        principal_type: renewer.principal_type,
+                        name: renewer.principal_name,
+                    })
                     .collect(),
                 issue_timestamp: it.issue_timestamp,
                 expiry_timestamp: it.expiry_timestamp,
@@ -114,9 +135,17 @@ impl Admin {
 
     /// Keeps a token valid for `renew_period_ms` from now; -1 means the broker's default. Returns
     /// the time at which it expires, in milliseconds since the epoch.
-    pub async fn renew_delegation_token(&self, hmac: &Bytes, renew_period_ms: i64) -> Result<i64, ClientError> {
+    pub async fn renew_delegation_token(
+        &self,
+        hmac: &Bytes,
+        renew_period_ms: i64,
+    ) -> Result<i64, ClientError> {
         let call = &self.call();
-        let request = RenewDelegationTokenRequest { hmac: hmac.clone(), renew_period_ms, ..Default::default() };
+        let request = RenewDelegationTokenRequest {
+            hmac: hmac.clone(),
+            renew_period_ms,
+            ..Default::default()
+        };
         call.run_with_retries("renewDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
@@ -127,9 +156,17 @@ impl Admin {
 
     /// Makes a token expire after `expiry_period_ms`, or at once if that is negative. Returns the
     /// time at which it expires, in milliseconds since the epoch.
-    pub async fn expire_delegation_token(&self, hmac: &Bytes, expiry_period_ms: i64) -> Result<i64, ClientError> {
+    pub async fn expire_delegation_token(
+        &self,
+        hmac: &Bytes,
+        expiry_period_ms: i64,
+    ) -> Result<i64, ClientError> {
         let call = &self.call();
-        let request = ExpireDelegationTokenRequest { hmac: hmac.clone(), expiry_time_period_ms: expiry_period_ms, ..Default::default() };
+        let request = ExpireDelegationTokenRequest {
+            hmac: hmac.clone(),
+            expiry_time_period_ms: expiry_period_ms,
+            ..Default::default()
+        };
         call.run_with_retries("expireDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;

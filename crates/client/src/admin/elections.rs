@@ -30,21 +30,38 @@ impl Admin {
         let call = &self.call();
         let topic_partitions = partitions.map(|partitions| {
             let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
-            let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic, partitions, ..Default::default() });
+            let topics = topics
+                .into_iter()
+                .map(|(topic, partitions)| TopicPartitions {
+                    topic,
+                    partitions,
+                    ..Default::default()
+                });
             topics.collect()
         });
         let build = |_, timeout_ms| {
             let (election_type, topic_partitions) = (election_type as i8, topic_partitions.clone());
-            Ok(ElectLeadersRequest { election_type, topic_partitions, timeout_ms, ..Default::default() })
+            Ok(ElectLeadersRequest {
+                election_type,
+                topic_partitions,
+                timeout_ms,
+                ..Default::default()
+            })
         };
         let code = |response: &ElectLeadersResponse| ErrorCode::from_code(response.error_code);
         let response = call.call_controller("electLeaders", build, code).await?;
         ApiError::check(response.error_code, None)?;
-        let results = response.replica_election_results.into_iter().flat_map(|topic| {
-            topic.partition_result.into_iter().map(move |it| {
-                (TopicPartition::new(topic.topic.clone(), it.partition_id), ApiError::check(it.error_code, it.error_message))
-            })
-        });
+        let results = response
+            .replica_election_results
+            .into_iter()
+            .flat_map(|topic| {
+                topic.partition_result.into_iter().map(move |it| {
+                    (
+                        TopicPartition::new(topic.topic.clone(), it.partition_id),
+                        ApiError::check(it.error_code, it.error_message),
+                    )
+                })
+            });
         Ok(results.collect_map())
     }
 }

@@ -49,7 +49,10 @@ pub struct FeatureUpdate {
 
 impl Admin {
     /// Returns the features that the given broker reports, or any broker if that is `None`.
-    pub async fn describe_features(&self, broker: Option<i32>) -> Result<FeatureMetadata, ClientError> {
+    pub async fn describe_features(
+        &self,
+        broker: Option<i32>,
+    ) -> Result<FeatureMetadata, ClientError> {
         let call = &self.call();
         let request = api_versions_request();
         let response = call
@@ -63,21 +66,38 @@ impl Admin {
                 Ok(response)
             })
             .await?;
-        let finalized = response
-            .finalized_features
-            .into_iter()
-            .map(|it| (it.name, FeatureVersions { min: it.min_version_level, max: it.max_version_level }));
-        let supported =
-            response.supported_features.into_iter().map(|it| (it.name, FeatureVersions { min: it.min_version, max: it.max_version }));
+        let finalized = response.finalized_features.into_iter().map(|it| {
+            (
+                it.name,
+                FeatureVersions {
+                    min: it.min_version_level,
+                    max: it.max_version_level,
+                },
+            )
+        });
+        let supported = response.supported_features.into_iter().map(|it| {
+            (
+                it.name,
+                FeatureVersions {
+                    min: it.min_version,
+                    max: it.max_version,
+                },
+            )
+        });
         Ok(FeatureMetadata {
             finalized: finalized.collect_map(),
-            finalized_epoch: (response.finalized_features_epoch >= 0).then_some(response.finalized_features_epoch),
+            finalized_epoch: (response.finalized_features_epoch >= 0)
+                .then_some(response.finalized_features_epoch),
             supported: supported.collect_map(),
         })
     }
 
     /// Changes feature levels. With `validate_only` the controller only checks the changes.
-    pub async fn update_features(&self, updates: &BTreeMap<String, FeatureUpdate>, validate_only: bool) -> Results<String, ()> {
+    pub async fn update_features(
+        &self,
+        updates: &BTreeMap<String, FeatureUpdate>,
+        validate_only: bool,
+    ) -> Results<String, ()> {
         let call = &self.call();
         let build = |version, timeout_ms| {
             let feature_updates = updates.iter().map(|(feature, update)| {
@@ -86,19 +106,36 @@ impl Admin {
                     feature: feature.clone(),
                     max_version_level: update.max_version_level,
                     allow_downgrade: version < UPGRADE_TYPE_VERSION && downgrade,
-                    upgrade_type: if version < UPGRADE_TYPE_VERSION { 1 } else { update.upgrade_type as i8 },
+                    upgrade_type: if version < UPGRADE_TYPE_VERSION {
+                        1
+                    } else {
+                        update.upgrade_type as i8
+                    },
                     ..Default::default()
                 }
             });
-            Ok(UpdateFeaturesRequest { timeout_ms, feature_updates: feature_updates.collect(), validate_only, ..Default::default() })
+            Ok(UpdateFeaturesRequest {
+                timeout_ms,
+                feature_updates: feature_updates.collect(),
+                validate_only,
+                ..Default::default()
+            })
         };
         let code = |response: &UpdateFeaturesResponse| ErrorCode::from_code(response.error_code);
         let outcome = call.call_controller("updateFeatures", build, code).await;
         let outcome = outcome.and_then(|response| {
             ApiError::check(response.error_code, response.error_message)?;
             // Since version 2, a successful response has no per-feature results.
-            let mut results: Results<String, ()> = updates.keys().map(|feature| (feature.clone(), Ok(()))).collect_map();
-            results.extend(response.results.into_iter().map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))));
+            let mut results: Results<String, ()> = updates
+                .keys()
+                .map(|feature| (feature.clone(), Ok(())))
+                .collect_map();
+            results.extend(
+                response
+                    .results
+                    .into_iter()
+                    .map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))),
+            );
             Ok(results)
         });
         per_item_results(updates.keys().cloned(), outcome)

@@ -21,11 +21,19 @@ pub(super) type GroupOffsets = Results<TopicPartition, Option<OffsetAndMetadata>
 
 /// Returns all committed offsets of each group. All requests share one timeout.
 #[inline(never)]
-pub fn offsets_of_groups<'a>(admin: &'a Admin, groups: &'a [String]) -> SendBoxed<'a, Results<String, GroupOffsets>> {
+pub fn offsets_of_groups<'a>(
+    admin: &'a Admin,
+    groups: &'a [String],
+) -> SendBoxed<'a, Results<String, GroupOffsets>> {
     Box::pin(async move {
         let (call, mut results) = (&admin.call(), Results::new());
         for groups in groups.chunks(GROUPS_PER_REQUEST) {
-            results.extend(call.rounds("listConsumerGroupOffsets", groups.to_vec(), |pending| fetch_in_batches(call, pending)).await);
+            results.extend(
+                call.rounds("listConsumerGroupOffsets", groups.to_vec(), |pending| {
+                    fetch_in_batches(call, pending)
+                })
+                .await,
+            );
         }
         let mut unsupported = groups.to_vec();
         unsupported.retain(|group| matches!(results.get(group), Some(Err(error)) if error.is_unsupported_version()));
@@ -33,7 +41,12 @@ pub fn offsets_of_groups<'a>(admin: &'a Admin, groups: &'a [String]) -> SendBoxe
             let mut requests = JoinSet::new();
             for group in groups {
                 let (call, group) = (call.clone(), group.clone());
-                requests.spawn(async move { (group.clone(), call.list_group_offsets(&group, None, false).await) });
+                requests.spawn(async move {
+                    (
+                        group.clone(),
+                        call.list_group_offsets(&group, None, false).await,
+                    )
+                });
             }
             results.extend(requests.join_all().await);
         }
@@ -47,7 +60,10 @@ async fn fetch_in_batches(call: &Admin, groups: Vec<String>) -> Results<String, 
         match response {
             Ok((response, _)) => {
                 for group in response.groups {
-                    results.insert(group.group_id.clone(), ApiError::check(group.error_code, None).map(|()| extract_offsets(group)));
+                    results.insert(
+                        group.group_id.clone(),
+                        ApiError::check(group.error_code, None).map(|()| extract_offsets(group)),
+                    );
                 }
             }
             Err(error) => results.extend(fail_all_items(groups, &error)),
@@ -56,21 +72,39 @@ async fn fetch_in_batches(call: &Admin, groups: Vec<String>) -> Results<String, 
     results
 }
 
-fn request(connection: &Connection, groups: &[String]) -> Result<(OffsetFetchRequest, i16), ClientError> {
+fn request(
+    connection: &Connection,
+    groups: &[String],
+) -> Result<(OffsetFetchRequest, i16), ClientError> {
     // Batching groups needs version 8, and version 9 is the last that uses topic names.
     let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
     if version < 8 {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
-    let groups = groups.iter().map(|group| OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() });
-    Ok((OffsetFetchRequest { groups: groups.collect(), ..Default::default() }, version))
+    let groups = groups.iter().map(|group| OffsetFetchRequestGroup {
+        group_id: group.clone(),
+        topics: None,
+        ..Default::default()
+    });
+    Ok((
+        OffsetFetchRequest {
+            groups: groups.collect(),
+            ..Default::default()
+        },
+        version,
+    ))
 }
 
 pub(super) fn extract_offsets(group: OffsetFetchResponseGroup) -> GroupOffsets {
     let mut offsets = GroupOffsets::new();
     for topic in group.topics {
         for it in topic.partitions {
-            let offset = to_committed_offset(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+            let offset = to_committed_offset(
+                it.committed_offset,
+                it.committed_leader_epoch,
+                it.metadata,
+                it.error_code,
+            );
             offsets.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
         }
     }
@@ -83,6 +117,10 @@ pub(super) fn to_committed_offset(
     metadata: Option<String>,
     error_code: i16,
 ) -> Result<Option<OffsetAndMetadata>, ClientError> {
-    let committed = OffsetAndMetadata { offset, leader_epoch: (epoch >= 0).then_some(epoch), metadata: metadata.unwrap_or_default() };
+    let committed = OffsetAndMetadata {
+        offset,
+        leader_epoch: (epoch >= 0).then_some(epoch),
+        metadata: metadata.unwrap_or_default(),
+    };
     ApiError::check(error_code, None).map(|()| (offset >= 0).then_some(committed))
 }

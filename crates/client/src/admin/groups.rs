@@ -13,15 +13,22 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::consumer_group_describe_response::{self, Assignment};
 use ottla_wire::protocol::messages::describe_groups_response;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
-use ottla_wire::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_wire::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use ottla_wire::protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
-    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest,
+    DeleteGroupsResponse, DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
 use tokio::task::JoinSet;
 
-use super::{Admin, Results, authorized_operations, fail_all_items, group_offsets, per_item_results};
+use super::{
+    Admin, Results, authorized_operations, fail_all_items, group_offsets, per_item_results,
+};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
@@ -109,10 +116,15 @@ const STATES_FILTER_VERSION: i16 = 4;
 const TYPES_FILTER_VERSION: i16 = 5;
 
 /// Source: `ListGroupsRequest.Builder.build`.
-fn list_groups_request(filter: &ListGroupsFilter, version: i16) -> Result<ListGroupsRequest, ClientError> {
+fn list_groups_request(
+    filter: &ListGroupsFilter,
+    version: i16,
+) -> Result<ListGroupsRequest, ClientError> {
     let too_old = |needed: i16, what: String| {
-        let message =
-            format!("The broker only supports ListGroups v{version}, but we need v{needed} or newer to request groups by {what}.");
+        let message = format!(
+            "The broker only supports ListGroups v{version}, but we need v{needed} or newer to \
+             request groups by {what}."
+        );
         Err(ApiError::new(ErrorCode::UnsupportedVersion, Some(message)).into())
     };
     if !filter.states.is_empty() && version < STATES_FILTER_VERSION {
@@ -121,15 +133,24 @@ fn list_groups_request(filter: &ListGroupsFilter, version: i16) -> Result<ListGr
     let mut types: &[GroupType] = &filter.types;
     if !types.is_empty() && version < TYPES_FILTER_VERSION {
         // Older brokers have only classic groups, so omit a filter that includes that type.
-        let of_consumers = types.iter().all(|type_| matches!(type_, GroupType::Classic | GroupType::Consumer));
+        let of_consumers = types
+            .iter()
+            .all(|type_| matches!(type_, GroupType::Classic | GroupType::Consumer));
         if !of_consumers || !types.contains(&GroupType::Classic) {
             let names: Vec<&str> = types.iter().map(|type_| type_.name()).collect();
-            return too_old(TYPES_FILTER_VERSION, format!("type. Requested group types: [{}]", names.join(", ")));
+            return too_old(
+                TYPES_FILTER_VERSION,
+                format!("type. Requested group types: [{}]", names.join(", ")),
+            );
         }
         types = &[];
     }
     Ok(ListGroupsRequest {
-        states_filter: filter.states.iter().map(|state| state.name().to_owned()).collect(),
+        states_filter: filter
+            .states
+            .iter()
+            .map(|state| state.name().to_owned())
+            .collect(),
         types_filter: types.iter().map(|type_| type_.name().to_owned()).collect(),
         ..Default::default()
     })
@@ -253,28 +274,43 @@ impl NonConsumerGroups {
 impl Admin {
     /// Lists groups on all brokers concurrently. If some brokers fail, the result has their errors
     /// and the remaining brokers' groups.
-    pub async fn list_groups(&self, filter: &ListGroupsFilter) -> Result<ListedGroups, ClientError> {
+    pub async fn list_groups(
+        &self,
+        filter: &ListGroupsFilter,
+    ) -> Result<ListedGroups, ClientError> {
         self.list_groups_boxed(filter).await
     }
 
     #[inline(never)]
-    fn list_groups_boxed<'a>(&'a self, filter: &'a ListGroupsFilter) -> Boxed<'a, Result<ListedGroups, ClientError>> {
+    fn list_groups_boxed<'a>(
+        &'a self,
+        filter: &'a ListGroupsFilter,
+    ) -> Boxed<'a, Result<ListedGroups, ClientError>> {
         Box::pin(async move {
             let call = &self.call();
             // Refresh the broker list first, because each group is listed only by its coordinator.
-            call.run_with_retries("listGroups", || async { call.cluster.refresh(Topics::None, AutoCreate::Never).await }).await?;
+            call.run_with_retries("listGroups", || async {
+                call.cluster.refresh(Topics::None, AutoCreate::Never).await
+            })
+            .await?;
             let metadata = call.cluster.metadata();
             let mut connecting = JoinSet::new();
             for broker in metadata.brokers.keys().copied() {
                 let (call, filter) = (call.clone(), filter.clone());
-                connecting.spawn(async move { (broker, call.list_groups_on_broker(broker, &filter).await) });
+                connecting.spawn(async move {
+                    (broker, call.list_groups_on_broker(broker, &filter).await)
+                });
             }
             let mut listed = ListedGroups::default();
             let mut seen = BTreeMap::new();
             for (broker, outcome) in connecting.join_all().await {
                 match outcome {
                     Err(error) => listed.errors.push((broker, error)),
-                    Ok(groups) => seen.extend(groups.into_iter().map(|group| (group.group_id.clone(), group))),
+                    Ok(groups) => seen.extend(
+                        groups
+                            .into_iter()
+                            .map(|group| (group.group_id.clone(), group)),
+                    ),
                 }
             }
             listed.errors.shared_sort_by_key(|(broker, _)| *broker);
@@ -283,16 +319,24 @@ impl Admin {
         })
     }
 
-    async fn list_groups_on_broker(&self, broker: i32, filter: &ListGroupsFilter) -> Result<Vec<GroupListing>, ClientError> {
+    async fn list_groups_on_broker(
+        &self,
+        broker: i32,
+        filter: &ListGroupsFilter,
+    ) -> Result<Vec<GroupListing>, ClientError> {
         let attempt = || async {
             let connection = self.cluster.connection(broker, Use::General).await?;
             let version = connection.version_of::<ListGroupsRequest>()?;
-            let response = connection.send_at(&list_groups_request(filter, version)?, version).await?;
+            let response = connection
+                .send_at(&list_groups_request(filter, version)?, version)
+                .await?;
             ApiError::check(response.error_code, None)?;
             Ok(response)
         };
         let response = self.run_with_retries("listGroups", attempt).await?;
-        let groups = response.groups.into_iter().filter(|it| filter.protocols.is_empty() || filter.protocols.contains(&it.protocol_type));
+        let groups = response.groups.into_iter().filter(|it| {
+            filter.protocols.is_empty() || filter.protocols.contains(&it.protocol_type)
+        });
         let listings = groups.map(|group| GroupListing {
             group_id: group.group_id,
             type_: (!group.group_type.is_empty()).then(|| GroupType::parse(&group.group_type)),
@@ -305,86 +349,141 @@ impl Admin {
     /// Describes consumer groups of either protocol. From Kafka 4.0 on, a group that does not exist
     /// fails with [`ErrorCode::GroupIdNotFound`]. Older brokers describe it as
     /// [`GroupState::Dead`].
-    pub async fn describe_consumer_groups(&self, groups: &[String]) -> Results<String, ConsumerGroupDescription> {
+    pub async fn describe_consumer_groups(
+        &self,
+        groups: &[String],
+    ) -> Results<String, ConsumerGroupDescription> {
         self.describe_consumer_groups_boxed(groups).await
     }
 
     #[inline(never)]
-    fn describe_consumer_groups_boxed<'a>(&'a self, groups: &'a [String]) -> Boxed<'a, Results<String, ConsumerGroupDescription>> {
+    fn describe_consumer_groups_boxed<'a>(
+        &'a self,
+        groups: &'a [String],
+    ) -> Boxed<'a, Results<String, ConsumerGroupDescription>> {
         Box::pin(async move {
             let call = &self.call();
             let classic = &NonConsumerGroups::default();
-            call.rounds("describeConsumerGroups", groups.iter().cloned(), |pending: Vec<String>| async move {
-                let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
-                let mut modern: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-                let mut old: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-                for (broker, groups) in coordinators {
-                    let serves = match call.cluster.connection(broker, Use::General).await {
-                        Ok(connection) => connection.served().serves(ApiKey::ConsumerGroupDescribe),
-                        // The request below reports the error.
-                        Err(_) => true,
-                    };
-                    for group in groups {
-                        let by_broker = if serves && !classic.contains(&group) { &mut modern } else { &mut old };
-                        by_broker.entry(broker).or_default().push(group);
+            call.rounds(
+                "describeConsumerGroups",
+                groups.iter().cloned(),
+                |pending: Vec<String>| async move {
+                    let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
+                    let mut modern: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+                    let mut old: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+                    for (broker, groups) in coordinators {
+                        let serves = match call.cluster.connection(broker, Use::General).await {
+                            Ok(connection) => {
+                                connection.served().serves(ApiKey::ConsumerGroupDescribe)
+                            }
+                            // The request below reports the error.
+                            Err(_) => true,
+                        };
+                        for group in groups {
+                            let by_broker = if serves && !classic.contains(&group) {
+                                &mut modern
+                            } else {
+                                &mut old
+                            };
+                            by_broker.entry(broker).or_default().push(group);
+                        }
                     }
-                }
-                let answers = call.send_to_brokers(modern, |connection, groups: &[String]| {
-                    let request = ConsumerGroupDescribeRequest { group_ids: groups.to_vec(), ..Default::default() };
-                    Ok((request, connection.version_of::<ConsumerGroupDescribeRequest>()?))
-                });
-                for (broker, groups, answer) in answers.await {
-                    match answer {
-                        Err(error) => results.extend(fail_all_items(groups, &error)),
-                        Ok((response, _)) => {
-                            for group in response.groups {
-                                match ErrorCode::from_code(group.error_code) {
-                                    ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {
-                                        classic.insert(group.group_id.clone(), group.error_message);
-                                        old.entry(broker).or_default().push(group.group_id);
-                                    }
-                                    code => {
-                                        let outcome = ApiError::check(code.code(), group.error_message.clone());
-                                        let id = group.group_id.clone();
-                                        results.insert(id, outcome.map(|()| call.to_consumer_group(broker, group)));
+                    let answers = call.send_to_brokers(modern, |connection, groups: &[String]| {
+                        let request = ConsumerGroupDescribeRequest {
+                            group_ids: groups.to_vec(),
+                            ..Default::default()
+                        };
+                        Ok((
+                            request,
+                            connection.version_of::<ConsumerGroupDescribeRequest>()?,
+                        ))
+                    });
+                    for (broker, groups, answer) in answers.await {
+                        match answer {
+                            Err(error) => results.extend(fail_all_items(groups, &error)),
+                            Ok((response, _)) => {
+                                for group in response.groups {
+                                    match ErrorCode::from_code(group.error_code) {
+                                        ErrorCode::GroupIdNotFound
+                                        | ErrorCode::UnsupportedVersion => {
+                                            classic.insert(
+                                                group.group_id.clone(),
+                                                group.error_message,
+                                            );
+                                            old.entry(broker).or_default().push(group.group_id);
+                                        }
+                                        code => {
+                                            let outcome = ApiError::check(
+                                                code.code(),
+                                                group.error_message.clone(),
+                                            );
+                                            let id = group.group_id.clone();
+                                            results.insert(
+                                                id,
+                                                outcome.map(|()| {
+                                                    call.to_consumer_group(broker, group)
+                                                }),
+                                            );
+                                        }
                                     }
                                 }
                             }
                         }
                     }
-                }
-                for (id, outcome) in call.describe_classic_round(old).await {
-                    let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
-                    let outcome = outcome.map_err(|error| match (&error, classic.message(&id)) {
-                        // Prefer the ConsumerGroupDescribe error message, which is more specific.
-                        (ClientError::Api(ApiError { code: ErrorCode::GroupIdNotFound, .. }), Some(message)) => {
-                            ApiError::new(ErrorCode::GroupIdNotFound, Some(message)).into()
-                        }
-                        _ => error,
-                    });
-                    results.insert(id, outcome);
-                }
-                results
-            })
+                    for (id, outcome) in call.describe_classic_round(old).await {
+                        let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
+                        let outcome =
+                            outcome.map_err(|error| match (&error, classic.message(&id)) {
+                                // Prefer the ConsumerGroupDescribe error message, which is more
+                                // specific.
+                                (
+                                    ClientError::Api(ApiError {
+                                        code: ErrorCode::GroupIdNotFound,
+                                        ..
+                                    }),
+                                    Some(message),
+                                ) => {
+                                    ApiError::new(ErrorCode::GroupIdNotFound, Some(message)).into()
+                                }
+                                _ => error,
+                            });
+                        results.insert(id, outcome);
+                    }
+                    results
+                },
+            )
             .await
         })
     }
 
     /// Describes classic groups of any protocol type.
-    pub async fn describe_classic_groups(&self, groups: &[String]) -> Results<String, ClassicGroupDescription> {
+    pub async fn describe_classic_groups(
+        &self,
+        groups: &[String],
+    ) -> Results<String, ClassicGroupDescription> {
         let call = &self.call();
-        call.rounds("describeClassicGroups", groups.iter().cloned(), |pending: Vec<String>| async move {
-            let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
-            results.extend(call.describe_classic_round(coordinators).await);
-            results
-        })
+        call.rounds(
+            "describeClassicGroups",
+            groups.iter().cloned(),
+            |pending: Vec<String>| async move {
+                let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
+                results.extend(call.describe_classic_round(coordinators).await);
+                results
+            },
+        )
         .await
     }
 
-    async fn describe_classic_round(&self, groups: BTreeMap<i32, Vec<String>>) -> Results<String, ClassicGroupDescription> {
+    async fn describe_classic_round(
+        &self,
+        groups: BTreeMap<i32, Vec<String>>,
+    ) -> Results<String, ClassicGroupDescription> {
         let mut results = BTreeMap::new();
         let answers = self.send_to_brokers(groups, |connection, groups: &[String]| {
-            let request = DescribeGroupsRequest { groups: groups.to_vec(), ..Default::default() };
+            let request = DescribeGroupsRequest {
+                groups: groups.to_vec(),
+                ..Default::default()
+            };
             Ok((request, connection.version_of::<DescribeGroupsRequest>()?))
         });
         for (broker, groups, answer) in answers.await {
@@ -392,7 +491,8 @@ impl Admin {
                 Err(error) => results.extend(fail_all_items(groups, &error)),
                 Ok((response, _)) => {
                     for group in response.groups {
-                        let outcome = ApiError::check(group.error_code, group.error_message.clone());
+                        let outcome =
+                            ApiError::check(group.error_code, group.error_message.clone());
                         let id = group.group_id.clone();
                         results.insert(id, outcome.map(|()| self.classic_group(broker, group)));
                     }
@@ -403,14 +503,35 @@ impl Admin {
     }
 
     pub(super) fn coordinator_node(&self, broker: i32) -> Broker {
-        let unknown = Broker { id: broker, host: String::new(), port: -1, rack: None };
-        self.cluster.metadata().brokers.get(&broker).cloned().unwrap_or(unknown)
+        let unknown = Broker {
+            id: broker,
+            host: String::new(),
+            port: -1,
+            rack: None,
+        };
+        self.cluster
+            .metadata()
+            .brokers
+            .get(&broker)
+            .cloned()
+            .unwrap_or(unknown)
     }
 
-    fn to_consumer_group(&self, broker: i32, group: consumer_group_describe_response::DescribedGroup) -> ConsumerGroupDescription {
+    fn to_consumer_group(
+        &self,
+        broker: i32,
+        group: consumer_group_describe_response::DescribedGroup,
+    ) -> ConsumerGroupDescription {
         let partitions = |assignment: &Assignment| {
             let topics = assignment.topic_partitions.iter();
-            topics.flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(topic.topic_name.clone(), *it))).collect()
+            topics
+                .flat_map(|topic| {
+                    topic
+                        .partitions
+                        .iter()
+                        .map(|it| TopicPartition::new(topic.topic_name.clone(), *it))
+                })
+                .collect()
         };
         let mut members: Vec<MemberDescription> = group
             .members
@@ -442,7 +563,11 @@ impl Admin {
         }
     }
 
-    fn classic_group(&self, broker: i32, group: describe_groups_response::DescribedGroup) -> ClassicGroupDescription {
+    fn classic_group(
+        &self,
+        broker: i32,
+        group: describe_groups_response::DescribedGroup,
+    ) -> ClassicGroupDescription {
         let mut members: Vec<ClassicMemberDescription> = group
             .members
             .into_iter()
@@ -467,14 +592,23 @@ impl Admin {
         }
     }
 
-    fn classic_consumer_group(&self, group: ClassicGroupDescription) -> Result<ConsumerGroupDescription, ClientError> {
+    fn classic_consumer_group(
+        &self,
+        group: ClassicGroupDescription,
+    ) -> Result<ConsumerGroupDescription, ClientError> {
         if !matches!(group.protocol.as_str(), "consumer" | "") {
-            let message = format!("GroupId {} is not a consumer group ({}).", group.group_id, group.protocol);
+            let message = format!(
+                "GroupId {} is not a consumer group ({}).",
+                group.group_id, group.protocol
+            );
             return Err(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(message)).into());
         }
         group.into_consumer_group(|member| {
             decode_assignment(&member.assignment).map_err(|error| {
-                let message = format!("the assignment of member {} is malformed: {error}", member.member_id);
+                let message = format!(
+                    "the assignment of member {} is malformed: {error}",
+                    member.member_id
+                );
                 ApiError::new(ErrorCode::UnknownServerError, Some(message)).into()
             })
         })
@@ -483,11 +617,29 @@ impl Admin {
     /// Deletes groups and their committed offsets. A group that has members fails.
     pub async fn delete_groups(&self, groups: &[String]) -> Results<String, ()> {
         let call = &self.call();
-        let request = |groups: &[String]| DeleteGroupsRequest { groups_names: groups.to_vec(), ..Default::default() };
-        let read = |_, response: DeleteGroupsResponse| {
-            response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, it.error_message))).collect_map()
+        let request = |groups: &[String]| DeleteGroupsRequest {
+            groups_names: groups.to_vec(),
+            ..Default::default()
         };
-        call.send_to_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
+        let read = |_, response: DeleteGroupsResponse| {
+            response
+                .results
+                .into_iter()
+                .map(|it| {
+                    (
+                        it.group_id,
+                        ApiError::check(it.error_code, it.error_message),
+                    )
+                })
+                .collect_map()
+        };
+        call.send_to_coordinators(
+            "deleteConsumerGroups",
+            groups.iter().cloned(),
+            request,
+            read,
+        )
+        .await
     }
 
     /// Returns a group's committed offsets for `partitions`, or all of them if that is `None`. A
@@ -499,7 +651,8 @@ impl Admin {
         partitions: Option<&[TopicPartition]>,
         require_stable: bool,
     ) -> Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError> {
-        self.list_group_offsets_boxed(group, partitions, require_stable).await
+        self.list_group_offsets_boxed(group, partitions, require_stable)
+            .await
     }
 
     #[inline(never)]
@@ -511,50 +664,90 @@ impl Admin {
     ) -> Boxed<'a, Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>> {
         Box::pin(async move {
             let call = &self.call();
-            let topics = partitions.map(|partitions| by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition))));
+            let topics = partitions.map(|partitions| {
+                by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)))
+            });
             // From version 10 on, requests identify topics by id, but the caller gives only names.
             let build = |connection: &crate::conn::Connection| {
                 let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
-                let mut request = OffsetFetchRequest { require_stable: require_stable && version >= 7, ..Default::default() };
+                let mut request = OffsetFetchRequest {
+                    require_stable: require_stable && version >= 7,
+                    ..Default::default()
+                };
                 if version >= 8 {
                     let topics = topics.as_ref().map(|topics| {
-                        let topics = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopics {
-                            name: name.clone(),
-                            partition_indexes: partitions.clone(),
-                            ..Default::default()
-                        });
+                        let topics =
+                            topics
+                                .iter()
+                                .map(|(name, partitions)| OffsetFetchRequestTopics {
+                                    name: name.clone(),
+                                    partition_indexes: partitions.clone(),
+                                    ..Default::default()
+                                });
                         topics.collect()
                     });
-                    request.groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() }];
+                    request.groups = vec![OffsetFetchRequestGroup {
+                        group_id: group.to_owned(),
+                        topics,
+                        ..Default::default()
+                    }];
                 } else {
                     request.group_id = group.to_owned();
                     request.topics = topics.as_ref().map(|topics| {
-                        let topics = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopic {
-                            name: name.clone(),
-                            partition_indexes: partitions.clone(),
-                            ..Default::default()
-                        });
+                        let topics =
+                            topics
+                                .iter()
+                                .map(|(name, partitions)| OffsetFetchRequestTopic {
+                                    name: name.clone(),
+                                    partition_indexes: partitions.clone(),
+                                    ..Default::default()
+                                });
                         topics.collect()
                     });
                 }
                 Ok((request, version))
             };
-            let code = |response: &ottla_wire::protocol::messages::OffsetFetchResponse, version: i16| {
-                let code = if version >= 8 { response.groups.first().map_or(0, |group| group.error_code) } else { response.error_code };
-                let unstable = |code: i16| ErrorCode::from_code(code) == ErrorCode::UnstableOffsetCommit;
-                let mut partitions = response.groups.iter().flat_map(|group| group.topics.iter().flat_map(|topic| topic.partitions.iter()));
+            let code = |response: &ottla_wire::protocol::messages::OffsetFetchResponse,
+                        version: i16| {
+                let code = if version >= 8 {
+                    response.groups.first().map_or(0, |group| group.error_code)
+                } else {
+                    response.error_code
+                };
+                let unstable =
+                    |code: i16| ErrorCode::from_code(code) == ErrorCode::UnstableOffsetCommit;
+                let mut partitions = response.groups.iter().flat_map(|group| {
+                    group
+                        .topics
+                        .iter()
+                        .flat_map(|topic| topic.partitions.iter())
+                });
                 match ErrorCode::from_code(code) {
-                    ErrorCode::None if partitions.any(|partition| unstable(partition.error_code)) => ErrorCode::UnstableOffsetCommit,
+                    ErrorCode::None
+                        if partitions.any(|partition| unstable(partition.error_code)) =>
+                    {
+                        ErrorCode::UnstableOffsetCommit
+                    }
                     code => code,
                 }
             };
-            let (response, _) = call.call_coordinator("listConsumerGroupOffsets", group, build, code).await?;
+            let (response, _) = call
+                .call_coordinator("listConsumerGroupOffsets", group, build, code)
+                .await?;
             // A response has groups from version 8 on, and topics before that.
-            let mut results = response.groups.into_iter().flat_map(group_offsets::extract_offsets).collect_map();
+            let mut results = response
+                .groups
+                .into_iter()
+                .flat_map(group_offsets::extract_offsets)
+                .collect_map();
             for topic in response.topics {
                 for it in topic.partitions {
-                    let offset =
-                        group_offsets::to_committed_offset(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+                    let offset = group_offsets::to_committed_offset(
+                        it.committed_offset,
+                        it.committed_leader_epoch,
+                        it.metadata,
+                        it.error_code,
+                    );
                     results.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
                 }
             }
@@ -579,16 +772,27 @@ impl Admin {
             Ok((request, connection.version_up_to::<OffsetCommitRequest>(9)?))
         };
         let code = |response: &ottla_wire::protocol::messages::OffsetCommitResponse, _: i16| {
-            coordinator_error_code(response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code)))
+            coordinator_error_code(response.topics.iter().flat_map(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .map(|partition| partition.error_code)
+            }))
         };
-        let outcome = call.call_coordinator("alterConsumerGroupOffsets", group, build, code).await.map(|(response, _)| {
-            let results = response.topics.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |partition| {
-                    (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
-                })
+        let outcome = call
+            .call_coordinator("alterConsumerGroupOffsets", group, build, code)
+            .await
+            .map(|(response, _)| {
+                let results = response.topics.into_iter().flat_map(|topic| {
+                    topic.partitions.into_iter().map(move |partition| {
+                        (
+                            TopicPartition::new(topic.name.clone(), partition.partition_index),
+                            ApiError::check(partition.error_code, None),
+                        )
+                    })
+                });
+                results.collect_map()
             });
-            results.collect_map()
-        });
         per_item_results(offsets.keys().cloned(), outcome)
     }
 
@@ -601,21 +805,44 @@ impl Admin {
         let call = &self.call();
         let build = |connection: &crate::conn::Connection| {
             let topics = by_topic(partitions.iter().map(|it| {
-                let entry = OffsetDeleteRequestPartition { partition_index: it.partition, ..Default::default() };
+                let entry = OffsetDeleteRequestPartition {
+                    partition_index: it.partition,
+                    ..Default::default()
+                };
                 (it.topic.clone(), entry)
             }));
-            let topics = topics.into_iter().map(|(name, partitions)| OffsetDeleteRequestTopic { name, partitions, ..Default::default() });
-            let request = OffsetDeleteRequest { group_id: group.to_owned(), topics: topics.collect(), ..Default::default() };
+            let topics = topics
+                .into_iter()
+                .map(|(name, partitions)| OffsetDeleteRequestTopic {
+                    name,
+                    partitions,
+                    ..Default::default()
+                });
+            let request = OffsetDeleteRequest {
+                group_id: group.to_owned(),
+                topics: topics.collect(),
+                ..Default::default()
+            };
             Ok((request, connection.version_of::<OffsetDeleteRequest>()?))
         };
-        let code = |response: &ottla_wire::protocol::messages::OffsetDeleteResponse, _: i16| ErrorCode::from_code(response.error_code);
-        let (response, _) = call.call_coordinator("deleteConsumerGroupOffsets", group, build, code).await?;
+        let code = |response: &ottla_wire::protocol::messages::OffsetDeleteResponse, _: i16| {
+            ErrorCode::from_code(response.error_code)
+        };
+        let (response, _) = call
+            .call_coordinator("deleteConsumerGroupOffsets", group, build, code)
+            .await?;
         let results = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
-                (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
+                (
+                    TopicPartition::new(topic.name.clone(), partition.partition_index),
+                    ApiError::check(partition.error_code, None),
+                )
             })
         });
-        Ok(per_item_results(partitions.iter().cloned(), Ok(results.collect_map())))
+        Ok(per_item_results(
+            partitions.iter().cloned(),
+            Ok(results.collect_map()),
+        ))
     }
 
     /// Removes members from a group. Returns a result for each member, in the same order.
@@ -632,13 +859,24 @@ impl Admin {
                 ..Default::default()
             };
             let members = members.iter().map(identity).collect();
-            let request = LeaveGroupRequest { group_id: group.to_owned(), members, ..Default::default() };
+            let request = LeaveGroupRequest {
+                group_id: group.to_owned(),
+                members,
+                ..Default::default()
+            };
             Ok((request, connection.version_of::<LeaveGroupRequest>()?))
         };
-        let code = |response: &ottla_wire::protocol::messages::LeaveGroupResponse, _: i16| ErrorCode::from_code(response.error_code);
-        let (response, _) = call.call_coordinator("removeMembersFromConsumerGroup", group, build, code).await?;
+        let code = |response: &ottla_wire::protocol::messages::LeaveGroupResponse, _: i16| {
+            ErrorCode::from_code(response.error_code)
+        };
+        let (response, _) = call
+            .call_coordinator("removeMembersFromConsumerGroup", group, build, code)
+            .await?;
         let outcomes = response.members.into_iter().map(|member| {
-            let removed = MemberToRemove { member_id: member.member_id, group_instance_id: member.group_instance_id };
+            let removed = MemberToRemove {
+                member_id: member.member_id,
+                group_instance_id: member.group_instance_id,
+            };
             (removed, ApiError::check(member.error_code, None))
         });
         Ok(outcomes.collect())
@@ -647,7 +885,11 @@ impl Admin {
 
 /// Returns the coordinator-level error, if any. A coordinator repeats it for every item.
 fn coordinator_error_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
-    let coordinators = [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress];
+    let coordinators = [
+        ErrorCode::NotCoordinator,
+        ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::CoordinatorLoadInProgress,
+    ];
     match codes.next().map(ErrorCode::from_code) {
         Some(code) if coordinators.contains(&code) => code,
         _ => ErrorCode::None,
@@ -665,7 +907,14 @@ fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<TopicPartition>, DecodeEr
     let version = reader.i16()?.clamp(range.min, range.max);
     let assignment = ConsumerProtocolAssignment::decode(&mut reader, version)?;
     let topics = assignment.assigned_partitions.into_iter();
-    Ok(topics.flat_map(|topic| topic.partitions.into_iter().map(move |it| TopicPartition::new(topic.topic.clone(), it))).collect())
+    Ok(topics
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .into_iter()
+                .map(move |it| TopicPartition::new(topic.topic.clone(), it))
+        })
+        .collect())
 }
 
 #[cfg(test)]
@@ -674,15 +923,23 @@ mod tests {
 
     #[test]
     fn states_and_types_parse_in_any_case() {
-        assert_eq!(GroupState::parse("preparingrebalance"), GroupState::PreparingRebalance);
+        assert_eq!(
+            GroupState::parse("preparingrebalance"),
+            GroupState::PreparingRebalance
+        );
         assert_eq!(GroupState::parse("x"), GroupState::Unknown);
         assert_eq!(GroupType::parse("SHARE").to_string(), "Share");
     }
 
     #[test]
     fn an_assignment_of_a_newer_version_is_read() {
-        let bytes = Bytes::from_static(&[0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 3, 0xff, 0xff, 0xff, 0xff]);
-        assert_eq!(decode_assignment(&bytes), Ok(BTreeSet::from([TopicPartition::new("t", 3)])));
+        let bytes = Bytes::from_static(&[
+            0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 3, 0xff, 0xff, 0xff, 0xff,
+        ]);
+        assert_eq!(
+            decode_assignment(&bytes),
+            Ok(BTreeSet::from([TopicPartition::new("t", 3)]))
+        );
         assert_eq!(decode_assignment(&Bytes::new()), Ok(BTreeSet::new()));
         assert!(decode_assignment(&Bytes::from_static(&[0, 0, 0, 0, 0xff, 0xff])).is_err());
     }

@@ -7,7 +7,9 @@ use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
-use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
 
 use super::{Admin, RequestTarget, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
@@ -32,35 +34,70 @@ pub struct ReplicaLogDirInfo {
 impl Admin {
     /// Starts to move replicas to other log directories of their brokers. The brokers copy them in
     /// the background; [`Admin::describe_replica_log_dirs`] shows the progress.
-    pub async fn alter_replica_log_dirs(&self, assignment: &BTreeMap<TopicPartitionReplica, String>) -> Results<TopicPartitionReplica, ()> {
+    pub async fn alter_replica_log_dirs(
+        &self,
+        assignment: &BTreeMap<TopicPartitionReplica, String>,
+    ) -> Results<TopicPartitionReplica, ()> {
         let call = &self.call();
         let mut by_broker: BTreeMap<i32, BTreeMap<&str, Vec<TopicPartition>>> = BTreeMap::new();
         for (replica, path) in assignment {
             let directories = by_broker.entry(replica.broker_id).or_default();
-            directories.entry(path).or_default().push(replica.topic_partition.clone());
+            directories
+                .entry(path)
+                .or_default()
+                .push(replica.topic_partition.clone());
         }
         let requests = by_broker.into_iter().map(|(broker_id, directories)| {
             let replicas: Vec<TopicPartitionReplica> = directories
                 .values()
                 .flatten()
-                .map(|partition| TopicPartitionReplica { topic_partition: partition.clone(), broker_id })
+                .map(|partition| TopicPartitionReplica {
+                    topic_partition: partition.clone(),
+                    broker_id,
+                })
                 .collect();
             let dirs = directories.into_iter().map(|(path, partitions)| {
                 let topics = by_topic(partitions.into_iter().map(|it| (it.topic, it.partition)));
-                let topics =
-                    topics.into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic { name, partitions, ..Default::default() });
-                AlterReplicaLogDir { path: path.to_owned(), topics: topics.collect(), ..Default::default() }
+                let topics = topics
+                    .into_iter()
+                    .map(|(name, partitions)| AlterReplicaLogDirTopic {
+                        name,
+                        partitions,
+                        ..Default::default()
+                    });
+                AlterReplicaLogDir {
+                    path: path.to_owned(),
+                    topics: topics.collect(),
+                    ..Default::default()
+                }
             });
-            let request = AlterReplicaLogDirsRequest { dirs: dirs.collect(), ..Default::default() };
-            ((broker_id, replicas), RequestTarget::Broker(broker_id), request)
+            let request = AlterReplicaLogDirsRequest {
+                dirs: dirs.collect(),
+                ..Default::default()
+            };
+            (
+                (broker_id, replicas),
+                RequestTarget::Broker(broker_id),
+                request,
+            )
         });
         let mut results = BTreeMap::new();
-        for ((broker_id, replicas), outcome) in call.call_each_target("alterReplicaLogDirs", requests, |_| ErrorCode::None).await {
+        for ((broker_id, replicas), outcome) in call
+            .call_each_target("alterReplicaLogDirs", requests, |_| ErrorCode::None)
+            .await
+        {
             let outcome = outcome.map(|response| {
                 let answered = response.results.into_iter().flat_map(|topic| {
                     topic.partitions.into_iter().map(move |it| {
-                        let topic_partition = TopicPartition::new(topic.topic_name.clone(), it.partition_index);
-                        (TopicPartitionReplica { topic_partition, broker_id }, ApiError::check(it.error_code, None))
+                        let topic_partition =
+                            TopicPartition::new(topic.topic_name.clone(), it.partition_index);
+                        (
+                            TopicPartitionReplica {
+                                topic_partition,
+                                broker_id,
+                            },
+                            ApiError::check(it.error_code, None),
+                        )
                     })
                 });
                 answered.collect_map()
@@ -71,14 +108,23 @@ impl Admin {
     }
 
     /// Returns the log directories of replicas.
-    pub async fn describe_replica_log_dirs(&self, replicas: &[TopicPartitionReplica]) -> Results<TopicPartitionReplica, ReplicaLogDirInfo> {
+    pub async fn describe_replica_log_dirs(
+        &self,
+        replicas: &[TopicPartitionReplica],
+    ) -> Results<TopicPartitionReplica, ReplicaLogDirInfo> {
         let call = &self.call();
         let mut by_broker: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();
         for replica in replicas {
-            by_broker.entry(replica.broker_id).or_default().insert(replica.topic_partition.clone());
+            by_broker
+                .entry(replica.broker_id)
+                .or_default()
+                .insert(replica.topic_partition.clone());
         }
         let brokers: Vec<i32> = by_broker.keys().copied().collect();
-        let all: BTreeSet<&TopicPartition> = replicas.iter().map(|replica| &replica.topic_partition).collect_set();
+        let all: BTreeSet<&TopicPartition> = replicas
+            .iter()
+            .map(|replica| &replica.topic_partition)
+            .collect_set();
         let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
         let mut described = call.describe_log_dirs(&brokers, Some(&all)).await;
         let mut results = BTreeMap::new();
@@ -89,7 +135,10 @@ impl Admin {
                     Some(Err(error)) => Err(error.clone()),
                     Some(Ok(directories)) => {
                         let mut info = ReplicaLogDirInfo::default();
-                        for (path, directory) in directories.iter().filter(|(_, directory)| directory.error.is_none()) {
+                        for (path, directory) in directories
+                            .iter()
+                            .filter(|(_, directory)| directory.error.is_none())
+                        {
                             match directory.replicas.get(&topic_partition) {
                                 Some(replica) if replica.is_future => {
                                     info.future_log_dir = Some(path.clone());
@@ -106,7 +155,13 @@ impl Admin {
                     }
                     None => Err(ClientError::from(ErrorCode::UnknownServerError)),
                 };
-                results.insert(TopicPartitionReplica { topic_partition, broker_id }, outcome);
+                results.insert(
+                    TopicPartitionReplica {
+                        topic_partition,
+                        broker_id,
+                    },
+                    outcome,
+                );
             }
         }
         results

@@ -40,14 +40,15 @@ pub use super::committed::OffsetAndMetadata;
 pub use acls::{AccessControlEntry, AclBinding, AclBindingFilter, ResourcePattern};
 pub use cluster::{ClusterDescription, DescribedBroker, LogDirDescription, ReplicaInfo};
 pub use configs::{
-    AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ConfigSynonym, ConfigType,
+    AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType,
+    ConfigSource, ConfigSynonym, ConfigType,
 };
 pub use delegation_tokens::{DelegationToken, KafkaPrincipal};
 pub use elections::ElectionType;
 pub use features::{FeatureMetadata, FeatureUpdate, FeatureVersions, UpgradeType};
 pub use groups::{
-    ClassicGroupDescription, ClassicMemberDescription, ConsumerGroupDescription, GroupListing, GroupState, GroupType, ListGroupsFilter,
-    ListedGroups, MemberDescription, MemberToRemove,
+    ClassicGroupDescription, ClassicMemberDescription, ConsumerGroupDescription, GroupListing,
+    GroupState, GroupType, ListGroupsFilter, ListedGroups, MemberDescription, MemberToRemove,
 };
 pub use log_dirs::{ReplicaLogDirInfo, TopicPartitionReplica};
 pub use offsets::{IsolationLevel, ListedOffset, OffsetSpec};
@@ -59,10 +60,16 @@ pub use replicas::{ReplicaFetch, ReplicaRecords};
 pub use scram::{ScramCredentialInfo, UserScramCredentialAlteration};
 pub use share_groups::{ShareGroupDescription, ShareMemberDescription, SharePartitionOffset};
 pub use streams_groups::{
-    StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology, StreamsTasks, StreamsTopicInfo, StreamsTopology,
+    StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology, StreamsTasks,
+    StreamsTopicInfo, StreamsTopology,
 };
-pub use topics::{CreatedTopic, NewPartitions, NewTopic, TopicDescription, TopicListing, TopicPartitionInfo};
-pub use transactions::{AbortTransactionSpec, ListTransactionsFilter, TransactionDescription, TransactionListing, TransactionState};
+pub use topics::{
+    CreatedTopic, NewPartitions, NewTopic, TopicDescription, TopicListing, TopicPartitionInfo,
+};
+pub use transactions::{
+    AbortTransactionSpec, ListTransactionsFilter, TransactionDescription, TransactionListing,
+    TransactionState,
+};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
@@ -124,7 +131,9 @@ impl BatchKey for String {
 impl Admin {
     /// Connects as [`Cluster::connect`] does.
     pub async fn connect(config: &ClientConfig) -> Result<Admin, ClientError> {
-        Ok(Admin { cluster: Cluster::connect(config, "adminclient-1").await? })
+        Ok(Admin {
+            cluster: Cluster::connect(config, "adminclient-1").await?,
+        })
     }
 
     /// Returns an admin client that uses a cluster's connections.
@@ -144,7 +153,11 @@ impl Admin {
 
     /// Returns a client that is bound to the deadline of one call.
     fn call(&self) -> Admin {
-        Admin { cluster: self.cluster.until(Instant::now() + self.cluster.call_timeout()) }
+        Admin {
+            cluster: self
+                .cluster
+                .until(Instant::now() + self.cluster.call_timeout()),
+        }
     }
 
     /// Sends one request to the controller, rediscovering it on each retry. `build` receives the
@@ -162,7 +175,9 @@ impl Admin {
             let request = build(version, wire_millis(self.cluster.request_timeout()))?;
             let response = connection.send_at(&request, version).await?;
             match code(&response) {
-                code @ (ErrorCode::NotController | ErrorCode::NotLeaderOrFollower) => Err(code.into()),
+                code @ (ErrorCode::NotController | ErrorCode::NotLeaderOrFollower) => {
+                    Err(code.into())
+                }
                 _ => Ok(response),
             }
         })
@@ -170,7 +185,11 @@ impl Admin {
     }
 
     /// Retries `attempt` until it succeeds, fails with a non-retriable error, or times out.
-    async fn run_with_retries<T, F>(&self, call: &'static str, mut attempt: impl FnMut() -> F) -> Result<T, ClientError>
+    async fn run_with_retries<T, F>(
+        &self,
+        call: &'static str,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
@@ -184,7 +203,11 @@ impl Admin {
     }
 
     /// Backs off and recovers after a failed attempt. Fails if no retry is allowed.
-    async fn before_retry(&self, attempts: &mut Attempts<'_>, error: ClientError) -> Result<(), ClientError> {
+    async fn before_retry(
+        &self,
+        attempts: &mut Attempts<'_>,
+        error: ClientError,
+    ) -> Result<(), ClientError> {
         if !self.should_retry(&error, attempts.failures()) {
             return Err(error);
         }
@@ -215,7 +238,9 @@ impl Admin {
                 match outcomes.remove(&item) {
                     None => again.push(item),
                     Some(Err(error)) if self.should_retry(&error, attempts.failures()) => {
-                        self.cluster.recover(&error, item.topic(), item.coordinator()).await;
+                        self.cluster
+                            .recover(&error, item.topic(), item.coordinator())
+                            .await;
                         last = error;
                         again.push(item);
                     }
@@ -236,9 +261,10 @@ impl Admin {
 
     fn should_retry(&self, error: &ClientError, failures: u32) -> bool {
         match error {
-            ClientError::Api(ApiError { code: ErrorCode::UnknownTopicOrPartition | ErrorCode::BrokerNotAvailable, .. }) => {
-                failures < UNKNOWN_ITEM_ATTEMPTS
-            }
+            ClientError::Api(ApiError {
+                code: ErrorCode::UnknownTopicOrPartition | ErrorCode::BrokerNotAvailable,
+                ..
+            }) => failures < UNKNOWN_ITEM_ATTEMPTS,
             error => error.recovery() != Recovery::Fatal,
         }
     }
@@ -257,9 +283,13 @@ impl Admin {
             asking.spawn(async move {
                 let attempt = || async {
                     let response = match target {
-                        RequestTarget::Broker(broker) => admin.cluster.send_to(broker, &request).await?,
+                        RequestTarget::Broker(broker) => {
+                            admin.cluster.send_to(broker, &request).await?
+                        }
                         RequestTarget::AnyBroker => admin.cluster.send_to_any(&request).await?,
-                        RequestTarget::Controller => admin.cluster.send_to_controller(&request).await?,
+                        RequestTarget::Controller => {
+                            admin.cluster.send_to_controller(&request).await?
+                        }
                     };
                     ApiError::check(code(&response).code(), None)?;
                     Ok(response)
@@ -283,8 +313,12 @@ impl Admin {
         let mut started = Vec::new();
         // Send each request as soon as its broker connects, so that a slow broker delays no others.
         while let Some(connected) = connecting.join_next().await {
-            let Ok((broker, connection)) = connected else { continue };
-            let Some(items) = items.remove(&broker) else { continue };
+            let Ok((broker, connection)) = connected else {
+                continue;
+            };
+            let Some(items) = items.remove(&broker) else {
+                continue;
+            };
             let pending = connection.and_then(|connection| {
                 let (request, version) = build(&connection, &items)?;
                 Ok(connection.start_at(&request, version, self.cluster.request_timeout(), true)?)
@@ -296,7 +330,11 @@ impl Admin {
             let answer = match pending {
                 Ok(pending) => {
                     let version = pending.version();
-                    pending.answer().await.map(|answer| (answer, version)).map_err(ClientError::from)
+                    pending
+                        .answer()
+                        .await
+                        .map(|answer| (answer, version))
+                        .map_err(ClientError::from)
                 }
                 Err(error) => Err(error),
             };
@@ -306,19 +344,32 @@ impl Admin {
     }
 
     /// Spawns a task that connects to a broker. Non-generic, to avoid a copy per API.
-    fn begin_connecting(&self, broker: i32, tasks: &mut JoinSet<(i32, Result<Connection, ClientError>)>) {
+    fn begin_connecting(
+        &self,
+        broker: i32,
+        tasks: &mut JoinSet<(i32, Result<Connection, ClientError>)>,
+    ) {
         let cluster = self.cluster.clone();
         tasks.spawn(async move { (broker, cluster.connection(broker, Use::General).await) });
     }
 
     /// Groups partitions by leader. Leaderless partitions are returned separately as errors.
-    async fn by_leader<T>(&self, partitions: &[TopicPartition]) -> (BTreeMap<i32, Vec<(TopicPartition, i32)>>, Results<TopicPartition, T>) {
+    async fn by_leader<T>(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> (
+        BTreeMap<i32, Vec<(TopicPartition, i32)>>,
+        Results<TopicPartition, T>,
+    ) {
         let mut leaders: BTreeMap<i32, Vec<(TopicPartition, i32)>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
         let found = self.cluster.leaders(partitions).await;
         for (partition, outcome) in partitions.iter().zip(found) {
             match outcome {
-                Ok((leader, epoch)) => leaders.entry(leader).or_default().push((partition.clone(), epoch)),
+                Ok((leader, epoch)) => leaders
+                    .entry(leader)
+                    .or_default()
+                    .push((partition.clone(), epoch)),
                 Err(error) => {
                     failed.insert(partition.clone(), Err(error));
                 }
@@ -328,14 +379,28 @@ impl Admin {
     }
 
     /// Groups items by coordinator. Failed lookups are returned separately as errors.
-    async fn group_by_coordinator<K: BatchKey, T>(&self, items: &[K]) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
+    async fn group_by_coordinator<K: BatchKey, T>(
+        &self,
+        items: &[K],
+    ) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
         let mut coordinators: BTreeMap<i32, Vec<K>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
-        let Some((kind, _)) = items.first().and_then(K::coordinator) else { return (coordinators, failed) };
-        let keys: Vec<&str> = items.iter().filter_map(|item| Some(item.coordinator()?.1)).collect();
-        for (item, outcome) in items.iter().zip(self.cluster.coordinators(kind, &keys).await) {
+        let Some((kind, _)) = items.first().and_then(K::coordinator) else {
+            return (coordinators, failed);
+        };
+        let keys: Vec<&str> = items
+            .iter()
+            .filter_map(|item| Some(item.coordinator()?.1))
+            .collect();
+        for (item, outcome) in items
+            .iter()
+            .zip(self.cluster.coordinators(kind, &keys).await)
+        {
             match outcome {
-                Ok(coordinator) => coordinators.entry(coordinator).or_default().push(item.clone()),
+                Ok(coordinator) => coordinators
+                    .entry(coordinator)
+                    .or_default()
+                    .push(item.clone()),
                 Err(error) => {
                     failed.insert(item.clone(), Err(error));
                 }
@@ -355,7 +420,9 @@ impl Admin {
         let (request, read) = (&request, &read);
         let round = |pending: Vec<K>| async move {
             let (coordinators, mut results) = self.group_by_coordinator(&pending).await;
-            let build = |connection: &Connection, items: &[K]| Ok((request(items), connection.version_of::<R>()?));
+            let build = |connection: &Connection, items: &[K]| {
+                Ok((request(items), connection.version_of::<R>()?))
+            };
             for (broker, items, answer) in self.send_to_brokers(coordinators, build).await {
                 results.extend(match answer {
                     Ok((response, _)) => read(broker, response),
@@ -378,7 +445,10 @@ impl Admin {
         let mut attempts = self.cluster.attempts(call);
         loop {
             let attempt = async {
-                let broker = self.cluster.coordinator(CoordinatorKind::Group, group).await?;
+                let broker = self
+                    .cluster
+                    .coordinator(CoordinatorKind::Group, group)
+                    .await?;
                 let connection = self.cluster.connection(broker, Use::General).await?;
                 let (request, version) = build(&connection)?;
                 let response = connection.send_at(&request, version).await?;
@@ -391,7 +461,9 @@ impl Admin {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
                     attempts.pause(error.clone()).await?;
-                    self.cluster.recover(&error, None, Some((CoordinatorKind::Group, group))).await;
+                    self.cluster
+                        .recover(&error, None, Some((CoordinatorKind::Group, group)))
+                        .await;
                 }
             }
         }
@@ -400,22 +472,39 @@ impl Admin {
 
 /// Makes `error` retriable, so that a retry forced by the caller still backs off.
 fn to_retriable(error: ClientError) -> ClientError {
-    if error.recovery().is_retriable() { error } else { ErrorCode::RequestTimedOut.into() }
+    if error.recovery().is_retriable() {
+        error
+    } else {
+        ErrorCode::RequestTimedOut.into()
+    }
 }
 
-fn fail_all_items<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError) -> Results<K, T> {
-    items.into_iter().map(|item| (item, Err(error.clone()))).collect_map()
+fn fail_all_items<K: Ord, T>(
+    items: impl IntoIterator<Item = K>,
+    error: &ClientError,
+) -> Results<K, T> {
+    items
+        .into_iter()
+        .map(|item| (item, Err(error.clone())))
+        .collect_map()
 }
 
 /// Returns a result per item. Items fail if the whole call failed or the response omits them.
-fn per_item_results<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
+fn per_item_results<K: Ord, T>(
+    items: impl IntoIterator<Item = K>,
+    outcome: Result<Results<K, T>, ClientError>,
+) -> Results<K, T> {
     match outcome {
         Err(error) => fail_all_items(items, &error),
         Ok(mut results) => {
             for item in items {
-                results
-                    .entry(item)
-                    .or_insert_with(|| Err(ApiError::new(ErrorCode::UnknownServerError, Some(MISSING_FROM_RESPONSE.to_owned())).into()));
+                results.entry(item).or_insert_with(|| {
+                    Err(ApiError::new(
+                        ErrorCode::UnknownServerError,
+                        Some(MISSING_FROM_RESPONSE.to_owned()),
+                    )
+                    .into())
+                });
             }
             results
         }

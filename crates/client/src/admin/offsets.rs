@@ -4,8 +4,12 @@ use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::protocol::codec::Request;
-use ottla_wire::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 use ottla_wire::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
 use super::{Admin, Results, fail_all_items, wire_millis};
@@ -91,99 +95,171 @@ impl Admin {
     ) -> Boxed<'a, Results<TopicPartition, ListedOffset>> {
         Box::pin(async move {
             let call = &self.call();
-            call.rounds("listOffsets", specs.keys().cloned(), |pending: Vec<TopicPartition>| async move {
-                let (leaders, mut results) = call.by_leader(&pending).await;
-                let timeout_ms = wire_millis(call.cluster.request_timeout());
-                let answers = call.send_to_brokers(leaders, |connection, partitions: &[(TopicPartition, i32)]| {
-                    let version = connection.version_of::<ListOffsetsRequest>()?;
-                    let needed = partitions.iter().filter_map(|(partition, _)| specs.get(partition)).map(|spec| spec.first_version()).max();
-                    let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
-                    if version < needed.unwrap_or(0) || (with_isolation && version < 2) {
-                        let theirs = connection.served().range(ListOffsetsRequest::KEY);
-                        let mut ours = ListOffsetsRequest::KEY.versions();
-                        ours.min = needed.unwrap_or(0).max(ours.min);
-                        return Err(RequestError::UnsupportedVersion {
-                            peer: connection.peer(),
-                            api: ListOffsetsRequest::KEY,
-                            ours,
-                            theirs,
-                        }
-                        .into());
-                    }
-                    let topics = by_topic(partitions.iter().map(|(partition, current_leader_epoch)| {
-                        let entry = ListOffsetsPartition {
-                            partition_index: partition.partition,
-                            current_leader_epoch: *current_leader_epoch,
-                            timestamp: specs.get(partition).map_or(-1, |spec| spec.timestamp()),
-                            ..Default::default()
-                        };
-                        (partition.topic.clone(), entry)
-                    }));
-                    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions, ..Default::default() });
-                    let request = ListOffsetsRequest {
-                        replica_id: -1,
-                        isolation_level: isolation_level as i8,
-                        topics: topics.collect(),
-                        timeout_ms,
-                        ..Default::default()
-                    };
-                    Ok((request, version))
-                });
-                for (_, partitions, answer) in answers.await {
-                    match answer {
-                        Err(error) => results.extend(fail_all_items(partitions.into_iter().map(|(partition, _)| partition), &error)),
-                        Ok((response, _)) => {
-                            for topic in response.topics {
-                                for partition in topic.partitions {
-                                    let listed = ListedOffset {
-                                        offset: partition.offset,
-                                        timestamp: partition.timestamp,
-                                        leader_epoch: (partition.leader_epoch >= 0).then_some(partition.leader_epoch),
+            call.rounds(
+                "listOffsets",
+                specs.keys().cloned(),
+                |pending: Vec<TopicPartition>| async move {
+                    let (leaders, mut results) = call.by_leader(&pending).await;
+                    let timeout_ms = wire_millis(call.cluster.request_timeout());
+                    let answers = call.send_to_brokers(
+                        leaders,
+                        |connection, partitions: &[(TopicPartition, i32)]| {
+                            let version = connection.version_of::<ListOffsetsRequest>()?;
+                            let needed = partitions
+                                .iter()
+                                .filter_map(|(partition, _)| specs.get(partition))
+                                .map(|spec| spec.first_version())
+                                .max();
+                            let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
+                            if version < needed.unwrap_or(0) || (with_isolation && version < 2) {
+                                let theirs = connection.served().range(ListOffsetsRequest::KEY);
+                                let mut ours = ListOffsetsRequest::KEY.versions();
+                                ours.min = needed.unwrap_or(0).max(ours.min);
+                                return Err(RequestError::UnsupportedVersion {
+                                    peer: connection.peer(),
+                                    api: ListOffsetsRequest::KEY,
+                                    ours,
+                                    theirs,
+                                }
+                                .into());
+                            }
+                            let topics = by_topic(partitions.iter().map(
+                                |(partition, current_leader_epoch)| {
+                                    let entry = ListOffsetsPartition {
+                                        partition_index: partition.partition,
+                                        current_leader_epoch: *current_leader_epoch,
+                                        timestamp: specs
+                                            .get(partition)
+                                            .map_or(-1, |spec| spec.timestamp()),
+                                        ..Default::default()
                                     };
-                                    let outcome = ApiError::check(partition.error_code, None).map(|()| listed);
-                                    results.insert(TopicPartition::new(topic.name.clone(), partition.partition_index), outcome);
+                                    (partition.topic.clone(), entry)
+                                },
+                            ));
+                            let topics =
+                                topics
+                                    .into_iter()
+                                    .map(|(name, partitions)| ListOffsetsTopic {
+                                        name,
+                                        partitions,
+                                        ..Default::default()
+                                    });
+                            let request = ListOffsetsRequest {
+                                replica_id: -1,
+                                isolation_level: isolation_level as i8,
+                                topics: topics.collect(),
+                                timeout_ms,
+                                ..Default::default()
+                            };
+                            Ok((request, version))
+                        },
+                    );
+                    for (_, partitions, answer) in answers.await {
+                        match answer {
+                            Err(error) => results.extend(fail_all_items(
+                                partitions.into_iter().map(|(partition, _)| partition),
+                                &error,
+                            )),
+                            Ok((response, _)) => {
+                                for topic in response.topics {
+                                    for partition in topic.partitions {
+                                        let listed = ListedOffset {
+                                            offset: partition.offset,
+                                            timestamp: partition.timestamp,
+                                            leader_epoch: (partition.leader_epoch >= 0)
+                                                .then_some(partition.leader_epoch),
+                                        };
+                                        let outcome = ApiError::check(partition.error_code, None)
+                                            .map(|()| listed);
+                                        results.insert(
+                                            TopicPartition::new(
+                                                topic.name.clone(),
+                                                partition.partition_index,
+                                            ),
+                                            outcome,
+                                        );
+                                    }
                                 }
                             }
                         }
                     }
-                }
-                results
-            })
+                    results
+                },
+            )
             .await
         })
     }
 
     /// Deletes each partition's records before an offset; -1 deletes all current records. Returns
     /// the new log start offsets.
-    pub async fn delete_records(&self, before: &BTreeMap<TopicPartition, i64>) -> Results<TopicPartition, i64> {
+    pub async fn delete_records(
+        &self,
+        before: &BTreeMap<TopicPartition, i64>,
+    ) -> Results<TopicPartition, i64> {
         let call = &self.call();
-        call.rounds("deleteRecords", before.keys().cloned(), |pending: Vec<TopicPartition>| async move {
-            let (leaders, mut results) = call.by_leader(&pending).await;
-            let timeout_ms = wire_millis(call.cluster.request_timeout());
-            let answers = call.send_to_brokers(leaders, |connection, partitions: &[(TopicPartition, i32)]| {
-                let topics = by_topic(partitions.iter().filter_map(|(partition, _)| {
-                    let (partition_index, offset) = (partition.partition, *before.get(partition)?);
-                    Some((partition.topic.clone(), DeleteRecordsPartition { partition_index, offset, ..Default::default() }))
-                }));
-                let topics = topics.into_iter().map(|(name, partitions)| DeleteRecordsTopic { name, partitions, ..Default::default() });
-                let request = DeleteRecordsRequest { topics: topics.collect(), timeout_ms, ..Default::default() };
-                Ok((request, connection.version_of::<DeleteRecordsRequest>()?))
-            });
-            for (_, partitions, answer) in answers.await {
-                match answer {
-                    Err(error) => results.extend(fail_all_items(partitions.into_iter().map(|(partition, _)| partition), &error)),
-                    Ok((response, _)) => {
-                        for topic in response.topics {
-                            for partition in topic.partitions {
-                                let outcome = ApiError::check(partition.error_code, None).map(|()| partition.low_watermark);
-                                results.insert(TopicPartition::new(topic.name.clone(), partition.partition_index), outcome);
+        call.rounds(
+            "deleteRecords",
+            before.keys().cloned(),
+            |pending: Vec<TopicPartition>| async move {
+                let (leaders, mut results) = call.by_leader(&pending).await;
+                let timeout_ms = wire_millis(call.cluster.request_timeout());
+                let answers = call.send_to_brokers(
+                    leaders,
+                    |connection, partitions: &[(TopicPartition, i32)]| {
+                        let topics = by_topic(partitions.iter().filter_map(|(partition, _)| {
+                            let (partition_index, offset) =
+                                (partition.partition, *before.get(partition)?);
+                            Some((
+                                partition.topic.clone(),
+                                DeleteRecordsPartition {
+                                    partition_index,
+                                    offset,
+                                    ..Default::default()
+                                },
+                            ))
+                        }));
+                        let topics =
+                            topics
+                                .into_iter()
+                                .map(|(name, partitions)| DeleteRecordsTopic {
+                                    name,
+                                    partitions,
+                                    ..Default::default()
+                                });
+                        let request = DeleteRecordsRequest {
+                            topics: topics.collect(),
+                            timeout_ms,
+                            ..Default::default()
+                        };
+                        Ok((request, connection.version_of::<DeleteRecordsRequest>()?))
+                    },
+                );
+                for (_, partitions, answer) in answers.await {
+                    match answer {
+                        Err(error) => results.extend(fail_all_items(
+                            partitions.into_iter().map(|(partition, _)| partition),
+                            &error,
+                        )),
+                        Ok((response, _)) => {
+                            for topic in response.topics {
+                                for partition in topic.partitions {
+                                    let outcome = ApiError::check(partition.error_code, None)
+                                        .map(|()| partition.low_watermark);
+                                    results.insert(
+                                        TopicPartition::new(
+                                            topic.name.clone(),
+                                            partition.partition_index,
+                                        ),
+                                        outcome,
+                                    );
+                                }
                             }
                         }
                     }
                 }
-            }
-            results
-        })
+                results
+            },
+        )
         .await
     }
 }

@@ -26,30 +26,51 @@ pub struct ProducerState {
 
 impl Admin {
     /// Fetches the active producers of these partitions from their leaders.
-    pub async fn describe_producers(&self, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
+    pub async fn describe_producers(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
-        call.rounds("describeProducers", partitions.iter().cloned(), |pending: Vec<TopicPartition>| async move {
-            let (leaders, mut results) = call.by_leader(&pending).await;
-            let leaders = leaders.into_iter().map(|(leader, partitions)| (leader, partitions.into_iter().map(|(it, _)| it).collect()));
-            results.extend(call.fetch_producers(leaders.collect_map()).await);
-            results
-        })
+        call.rounds(
+            "describeProducers",
+            partitions.iter().cloned(),
+            |pending: Vec<TopicPartition>| async move {
+                let (leaders, mut results) = call.by_leader(&pending).await;
+                let leaders = leaders.into_iter().map(|(leader, partitions)| {
+                    (leader, partitions.into_iter().map(|(it, _)| it).collect())
+                });
+                results.extend(call.fetch_producers(leaders.collect_map()).await);
+                results
+            },
+        )
         .await
     }
 
     /// Like [`Admin::describe_producers`], but queries the given broker, which may be a follower.
-    pub async fn describe_producers_on(&self, broker: i32, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
+    pub async fn describe_producers_on(
+        &self,
+        broker: i32,
+        partitions: &[TopicPartition],
+    ) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
         let attempt = || async { call.cluster.send_to(broker, &request(partitions)).await };
         match call.run_with_retries("describeProducers", attempt).await {
-            Ok(response) => super::per_item_results(partitions.iter().cloned(), Ok(producers(response))),
+            Ok(response) => {
+                super::per_item_results(partitions.iter().cloned(), Ok(producers(response)))
+            }
             Err(error) => fail_all_items(partitions.iter().cloned(), &error),
         }
     }
 
-    async fn fetch_producers(&self, brokers: BTreeMap<i32, Vec<TopicPartition>>) -> Results<TopicPartition, Vec<ProducerState>> {
+    async fn fetch_producers(
+        &self,
+        brokers: BTreeMap<i32, Vec<TopicPartition>>,
+    ) -> Results<TopicPartition, Vec<ProducerState>> {
         let build = |connection: &Connection, partitions: &[TopicPartition]| {
-            Ok::<_, ClientError>((request(partitions), connection.version_of::<DescribeProducersRequest>()?))
+            Ok::<_, ClientError>((
+                request(partitions),
+                connection.version_of::<DescribeProducersRequest>()?,
+            ))
         };
         let mut results = BTreeMap::new();
         for (_, partitions, answer) in self.send_to_brokers(brokers, build).await {
@@ -64,24 +85,40 @@ impl Admin {
 
 fn request(partitions: &[TopicPartition]) -> DescribeProducersRequest {
     let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition))).into_iter();
-    let topics = topics.map(|(name, partition_indexes)| TopicRequest { name, partition_indexes, ..Default::default() });
-    DescribeProducersRequest { topics: topics.collect(), ..Default::default() }
+    let topics = topics.map(|(name, partition_indexes)| TopicRequest {
+        name,
+        partition_indexes,
+        ..Default::default()
+    });
+    DescribeProducersRequest {
+        topics: topics.collect(),
+        ..Default::default()
+    }
 }
 
 fn producers(response: DescribeProducersResponse) -> Results<TopicPartition, Vec<ProducerState>> {
     let mut results = BTreeMap::new();
     for topic in response.topics {
         for partition in topic.partitions {
-            let producers = partition.active_producers.into_iter().map(|producer| ProducerState {
-                producer_id: producer.producer_id,
-                producer_epoch: producer.producer_epoch,
-                last_sequence: producer.last_sequence,
-                last_timestamp: producer.last_timestamp,
-                coordinator_epoch: (producer.coordinator_epoch >= 0).then_some(producer.coordinator_epoch),
-                current_transaction_start_offset: (producer.current_txn_start_offset >= 0).then_some(producer.current_txn_start_offset),
-            });
-            let outcome = ApiError::check(partition.error_code, partition.error_message).map(|()| producers.collect());
-            results.insert(TopicPartition::new(topic.name.clone(), partition.partition_index), outcome);
+            let producers = partition
+                .active_producers
+                .into_iter()
+                .map(|producer| ProducerState {
+                    producer_id: producer.producer_id,
+                    producer_epoch: producer.producer_epoch,
+                    last_sequence: producer.last_sequence,
+                    last_timestamp: producer.last_timestamp,
+                    coordinator_epoch: (producer.coordinator_epoch >= 0)
+                        .then_some(producer.coordinator_epoch),
+                    current_transaction_start_offset: (producer.current_txn_start_offset >= 0)
+                        .then_some(producer.current_txn_start_offset),
+                });
+            let outcome = ApiError::check(partition.error_code, partition.error_message)
+                .map(|()| producers.collect());
+            results.insert(
+                TopicPartition::new(topic.name.clone(), partition.partition_index),
+                outcome,
+            );
         }
     }
     results

@@ -9,7 +9,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_wire::protocol::messages::describe_quorum_response::ReplicaState;
 use ottla_wire::protocol::messages::{
-    DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest, UnregisterControllerResponse,
+    DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+    UnregisterControllerResponse,
 };
 
 use super::Admin;
@@ -54,7 +55,11 @@ impl fmt::Display for QuorumListener {
     /// Writes the form `CONTROLLER://host:9093`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let QuorumListener { name, host, port } = self;
-        if host.contains(':') { write!(f, "{name}://[{host}]:{port}") } else { write!(f, "{name}://{host}:{port}") }
+        if host.contains(':') {
+            write!(f, "{name}://[{host}]:{port}")
+        } else {
+            write!(f, "{name}://{host}:{port}")
+        }
     }
 }
 
@@ -63,8 +68,10 @@ fn replica(state: ReplicaState) -> QuorumReplica {
         replica_id: state.replica_id,
         replica_directory_id: state.replica_directory_id,
         log_end_offset: state.log_end_offset,
-        last_fetch_timestamp: (state.last_fetch_timestamp >= 0).then_some(state.last_fetch_timestamp),
-        last_caught_up_timestamp: (state.last_caught_up_timestamp >= 0).then_some(state.last_caught_up_timestamp),
+        last_fetch_timestamp: (state.last_fetch_timestamp >= 0)
+            .then_some(state.last_fetch_timestamp),
+        last_caught_up_timestamp: (state.last_caught_up_timestamp >= 0)
+            .then_some(state.last_caught_up_timestamp),
     }
 }
 
@@ -74,20 +81,46 @@ impl Admin {
         let call = &self.call();
         let topic = TopicData {
             topic_name: METADATA_TOPIC.to_owned(),
-            partitions: vec![PartitionData { partition_index: 0, ..Default::default() }],
+            partitions: vec![PartitionData {
+                partition_index: 0,
+                ..Default::default()
+            }],
             ..Default::default()
         };
-        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
+        let request = DescribeQuorumRequest {
+            topics: vec![topic],
+            ..Default::default()
+        };
         call.run_with_retries("describeMetadataQuorum", || async {
             let response = call.cluster.send_to_controller(&request).await?;
             ApiError::check(response.error_code, response.error_message)?;
-            let odd = |what: &str| ClientError::Api(ApiError::new(ErrorCode::UnknownServerError, Some(what.to_owned())));
-            let mut partitions = response.topics.into_iter().filter(|it| it.topic_name == METADATA_TOPIC).flat_map(|it| it.partitions);
-            let partition = partitions.next().ok_or_else(|| odd("the response does not describe the metadata log"))?;
+            let odd = |what: &str| {
+                ClientError::Api(ApiError::new(
+                    ErrorCode::UnknownServerError,
+                    Some(what.to_owned()),
+                ))
+            };
+            let mut partitions = response
+                .topics
+                .into_iter()
+                .filter(|it| it.topic_name == METADATA_TOPIC)
+                .flat_map(|it| it.partitions);
+            let partition = partitions
+                .next()
+                .ok_or_else(|| odd("the response does not describe the metadata log"))?;
             ApiError::check(partition.error_code, partition.error_message)?;
             let nodes = response.nodes.into_iter().map(|node| {
                 let listeners = node.listeners.into_iter();
-                (node.node_id, listeners.map(|it| QuorumListener { name: it.name, host: it.host, port: it.port }).collect())
+                (
+                    node.node_id,
+                    listeners
+                        .map(|it| QuorumListener {
+                            name: it.name,
+                            host: it.host,
+                            port: it.port,
+                        })
+                        .collect(),
+                )
             });
             Ok(QuorumInfo {
                 leader_id: partition.leader_id,
@@ -105,16 +138,27 @@ impl Admin {
     /// change the voters.
     pub async fn unregister_controller(&self, controller_id: i32) -> Result<(), ClientError> {
         let call = &self.call();
-        let build = |_, _| Ok(UnregisterControllerRequest { controller_id, ..Default::default() });
-        let code = |response: &UnregisterControllerResponse| ErrorCode::from_code(response.error_code);
-        let response = call.call_controller("unregisterController", build, code).await?;
+        let build = |_, _| {
+            Ok(UnregisterControllerRequest {
+                controller_id,
+                ..Default::default()
+            })
+        };
+        let code =
+            |response: &UnregisterControllerResponse| ErrorCode::from_code(response.error_code);
+        let response = call
+            .call_controller("unregisterController", build, code)
+            .await?;
         ApiError::check(response.error_code, response.error_message)
     }
 
     /// Unregisters a decommissioned broker.
     pub async fn unregister_broker(&self, broker_id: i32) -> Result<(), ClientError> {
         let call = &self.call();
-        let request = UnregisterBrokerRequest { broker_id, ..Default::default() };
+        let request = UnregisterBrokerRequest {
+            broker_id,
+            ..Default::default()
+        };
         call.run_with_retries("unregisterBroker", || async {
             let response = call.cluster.send_to_controller(&request).await?;
             ApiError::check(response.error_code, response.error_message)

@@ -7,7 +7,9 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
-use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest};
+use ottla_wire::protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
+};
 
 use super::{Admin, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
@@ -53,9 +55,18 @@ impl Admin {
                 ClientQuotaMatch::Default => (1, None),
                 ClientQuotaMatch::Any => (2, None),
             };
-            ComponentData { entity_type: entity_type.clone(), match_type, match_, ..Default::default() }
+            ComponentData {
+                entity_type: entity_type.clone(),
+                match_type,
+                match_,
+                ..Default::default()
+            }
         });
-        let request = DescribeClientQuotasRequest { components: components.collect(), strict: filter.strict, ..Default::default() };
+        let request = DescribeClientQuotasRequest {
+            components: components.collect(),
+            strict: filter.strict,
+            ..Default::default()
+        };
         let response = call
             .run_with_retries("describeClientQuotas", || async {
                 let response = call.cluster.send_to_any(&request).await?;
@@ -63,43 +74,97 @@ impl Admin {
                 Ok(response)
             })
             .await?;
-        let described = response.entries.unwrap_or_default().into_iter().map(|entry| {
-            let entity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect_map();
-            (entity, entry.values.into_iter().map(|it| (it.key, it.value)).collect_map())
-        });
+        let described = response
+            .entries
+            .unwrap_or_default()
+            .into_iter()
+            .map(|entry| {
+                let entity = entry
+                    .entity
+                    .into_iter()
+                    .map(|it| (it.entity_type, it.entity_name))
+                    .collect_map();
+                (
+                    entity,
+                    entry
+                        .values
+                        .into_iter()
+                        .map(|it| (it.key, it.value))
+                        .collect_map(),
+                )
+            });
         Ok(described.collect_map())
     }
 
     /// Changes quotas. With `validate_only` the controller only checks the changes.
-    pub async fn alter_client_quotas(&self, alterations: &[ClientQuotaAlteration], validate_only: bool) -> Results<ClientQuotaEntity, ()> {
+    pub async fn alter_client_quotas(
+        &self,
+        alterations: &[ClientQuotaAlteration],
+        validate_only: bool,
+    ) -> Results<ClientQuotaEntity, ()> {
         let call = &self.call();
         let entries = alterations.iter().map(|alteration| {
-            let entity = alteration.entity.iter().map(|(entity_type, entity_name)| EntityData {
-                entity_type: entity_type.clone(),
-                entity_name: entity_name.clone(),
-                ..Default::default()
-            });
+            let entity = alteration
+                .entity
+                .iter()
+                .map(|(entity_type, entity_name)| EntityData {
+                    entity_type: entity_type.clone(),
+                    entity_name: entity_name.clone(),
+                    ..Default::default()
+                });
             let ops = alteration.ops.iter().map(|(key, value)| OpData {
                 key: key.clone(),
                 value: value.unwrap_or_default(),
                 remove: value.is_none(),
                 ..Default::default()
             });
-            EntryData { entity: entity.collect(), ops: ops.collect(), ..Default::default() }
+            EntryData {
+                entity: entity.collect(),
+                ops: ops.collect(),
+                ..Default::default()
+            }
         });
         let entries: Vec<EntryData> = entries.collect();
-        let build = |_, _| Ok(AlterClientQuotasRequest { entries: entries.clone(), validate_only, ..Default::default() });
-        let code = |response: &AlterClientQuotasResponse| {
-            let moved = response.entries.iter().any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
-            if moved { ErrorCode::NotController } else { ErrorCode::None }
+        let build = |_, _| {
+            Ok(AlterClientQuotasRequest {
+                entries: entries.clone(),
+                validate_only,
+                ..Default::default()
+            })
         };
-        let outcome = call.call_controller("alterClientQuotas", build, code).await.map(|response| {
-            let results = response.entries.into_iter().map(|entry| {
-                let entity: ClientQuotaEntity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect_map();
-                (entity, ApiError::check(entry.error_code, entry.error_message))
+        let code = |response: &AlterClientQuotasResponse| {
+            let moved = response
+                .entries
+                .iter()
+                .any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
+            if moved {
+                ErrorCode::NotController
+            } else {
+                ErrorCode::None
+            }
+        };
+        let outcome = call
+            .call_controller("alterClientQuotas", build, code)
+            .await
+            .map(|response| {
+                let results = response.entries.into_iter().map(|entry| {
+                    let entity: ClientQuotaEntity = entry
+                        .entity
+                        .into_iter()
+                        .map(|it| (it.entity_type, it.entity_name))
+                        .collect_map();
+                    (
+                        entity,
+                        ApiError::check(entry.error_code, entry.error_message),
+                    )
+                });
+                results.collect_map()
             });
-            results.collect_map()
-        });
-        per_item_results(alterations.iter().map(|alteration| alteration.entity.clone()), outcome)
+        per_item_results(
+            alterations
+                .iter()
+                .map(|alteration| alteration.entity.clone()),
+            outcome,
+        )
     }
 }

@@ -4,18 +4,29 @@
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::add_raft_voter_request::Listener;
-use ottla_wire::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ottla_wire::protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
 
 use super::{Admin, QuorumListener};
 use crate::error::{ApiError, ClientError};
 
 impl Admin {
     /// Adds a controller to the voters. It must already follow the quorum as an observer.
-    pub async fn add_raft_voter(&self, voter_id: i32, directory_id: Uuid, listeners: &[QuorumListener]) -> Result<(), ClientError> {
+    pub async fn add_raft_voter(
+        &self,
+        voter_id: i32,
+        directory_id: Uuid,
+        listeners: &[QuorumListener],
+    ) -> Result<(), ClientError> {
         let call = &self.call();
         let build = |_, timeout_ms| {
-            let listeners =
-                listeners.iter().map(|it| Listener { name: it.name.clone(), host: it.host.clone(), port: it.port, ..Default::default() });
+            let listeners = listeners.iter().map(|it| Listener {
+                name: it.name.clone(),
+                host: it.host.clone(),
+                port: it.port,
+                ..Default::default()
+            });
             Ok(AddRaftVoterRequest {
                 cluster_id: None,
                 timeout_ms,
@@ -31,10 +42,20 @@ impl Admin {
     }
 
     /// Removes a controller from the voters.
-    pub async fn remove_raft_voter(&self, voter_id: i32, directory_id: Uuid) -> Result<(), ClientError> {
+    pub async fn remove_raft_voter(
+        &self,
+        voter_id: i32,
+        directory_id: Uuid,
+    ) -> Result<(), ClientError> {
         let call = &self.call();
-        let build =
-            |_, _| Ok(RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id: directory_id, ..Default::default() });
+        let build = |_, _| {
+            Ok(RemoveRaftVoterRequest {
+                cluster_id: None,
+                voter_id,
+                voter_directory_id: directory_id,
+                ..Default::default()
+            })
+        };
         let code = |response: &RemoveRaftVoterResponse| ErrorCode::from_code(response.error_code);
         let response = call.call_controller("removeRaftVoter", build, code).await?;
         ApiError::check(response.error_code, response.error_message)

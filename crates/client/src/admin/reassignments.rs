@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use ottla_wire::protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use ottla_wire::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use ottla_wire::protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
 use super::{Admin, Results, per_item_results};
@@ -33,16 +35,28 @@ impl Admin {
         let call = &self.call();
         let topics = partitions.map(|partitions| {
             let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
-            let topics = topics.into_iter().map(|(name, partition_indexes)| ListPartitionReassignmentsTopics {
-                name,
-                partition_indexes,
-                ..Default::default()
+            let topics = topics.into_iter().map(|(name, partition_indexes)| {
+                ListPartitionReassignmentsTopics {
+                    name,
+                    partition_indexes,
+                    ..Default::default()
+                }
             });
             topics.collect::<Vec<_>>()
         });
-        let build = |_, timeout_ms| Ok(ListPartitionReassignmentsRequest { timeout_ms, topics: topics.clone(), ..Default::default() });
-        let code = |response: &ListPartitionReassignmentsResponse| ErrorCode::from_code(response.error_code);
-        let response = call.call_controller("listPartitionReassignments", build, code).await?;
+        let build = |_, timeout_ms| {
+            Ok(ListPartitionReassignmentsRequest {
+                timeout_ms,
+                topics: topics.clone(),
+                ..Default::default()
+            })
+        };
+        let code = |response: &ListPartitionReassignmentsResponse| {
+            ErrorCode::from_code(response.error_code)
+        };
+        let response = call
+            .call_controller("listPartitionReassignments", build, code)
+            .await?;
         ApiError::check(response.error_code, response.error_message)?;
         let reassignments = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
@@ -51,14 +65,20 @@ impl Admin {
                     adding_replicas: partition.adding_replicas,
                     removing_replicas: partition.removing_replicas,
                 };
-                (TopicPartition::new(topic.name.clone(), partition.partition_index), reassignment)
+                (
+                    TopicPartition::new(topic.name.clone(), partition.partition_index),
+                    reassignment,
+                )
             })
         });
         Ok(reassignments.collect_map())
     }
 
     /// Starts reassigning partitions to the given brokers. `None` cancels a reassignment.
-    pub async fn alter_partition_reassignments(&self, targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Results<TopicPartition, ()> {
+    pub async fn alter_partition_reassignments(
+        &self,
+        targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    ) -> Results<TopicPartition, ()> {
         self.alter_partition_reassignments_with(targets, true).await
     }
 
@@ -72,25 +92,52 @@ impl Admin {
         let call = &self.call();
         let topics = by_topic(targets.iter().map(|(partition, replicas)| {
             let (partition_index, replicas) = (partition.partition, replicas.clone());
-            (partition.topic.clone(), ReassignablePartition { partition_index, replicas, ..Default::default() })
+            (
+                partition.topic.clone(),
+                ReassignablePartition {
+                    partition_index,
+                    replicas,
+                    ..Default::default()
+                },
+            )
         }));
-        let topics = topics.into_iter().map(|(name, partitions)| ReassignableTopic { name, partitions, ..Default::default() });
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| ReassignableTopic {
+                name,
+                partitions,
+                ..Default::default()
+            });
         let topics: Vec<ReassignableTopic> = topics.collect();
         let build = |_, timeout_ms| {
             let topics = topics.clone();
-            Ok(AlterPartitionReassignmentsRequest { timeout_ms, allow_replication_factor_change, topics, ..Default::default() })
+            Ok(AlterPartitionReassignmentsRequest {
+                timeout_ms,
+                allow_replication_factor_change,
+                topics,
+                ..Default::default()
+            })
         };
-        let code = |response: &AlterPartitionReassignmentsResponse| ErrorCode::from_code(response.error_code);
-        let outcome = call.call_controller("alterPartitionReassignments", build, code).await.and_then(|response| {
-            ApiError::check(response.error_code, response.error_message)?;
-            let results = response.responses.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |partition| {
-                    let outcome = ApiError::check(partition.error_code, partition.error_message);
-                    (TopicPartition::new(topic.name.clone(), partition.partition_index), outcome)
-                })
+        let code = |response: &AlterPartitionReassignmentsResponse| {
+            ErrorCode::from_code(response.error_code)
+        };
+        let outcome = call
+            .call_controller("alterPartitionReassignments", build, code)
+            .await
+            .and_then(|response| {
+                ApiError::check(response.error_code, response.error_message)?;
+                let results = response.responses.into_iter().flat_map(|topic| {
+                    topic.partitions.into_iter().map(move |partition| {
+                        let outcome =
+                            ApiError::check(partition.error_code, partition.error_message);
+                        (
+                            TopicPartition::new(topic.name.clone(), partition.partition_index),
+                            outcome,
+                        )
+                    })
+                });
+                Ok(results.collect_map())
             });
-            Ok(results.collect_map())
-        });
         per_item_results(targets.keys().cloned(), outcome)
     }
 }

@@ -42,19 +42,34 @@ pub struct ReplicaRecords {
 
 impl Admin {
     /// Sends one fetch for the replicas of one broker.
-    pub async fn fetch_replicas(&self, broker: i32, fetch: &ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
+    pub async fn fetch_replicas(
+        &self,
+        broker: i32,
+        fetch: &ReplicaFetch,
+    ) -> Results<TopicPartition, ReplicaRecords> {
         match self.call().try_fetch_replicas(broker, fetch).await {
             Ok(results) => per_item_results(fetch.offsets.keys().cloned(), Ok(results)),
             Err(error) => fail_all_items(fetch.offsets.keys().cloned(), &error),
         }
     }
 
-    async fn try_fetch_replicas(&self, broker: i32, fetch: &ReplicaFetch) -> Result<Results<TopicPartition, ReplicaRecords>, ClientError> {
+    async fn try_fetch_replicas(
+        &self,
+        broker: i32,
+        fetch: &ReplicaFetch,
+    ) -> Result<Results<TopicPartition, ReplicaRecords>, ClientError> {
         let metadata = self.cluster.metadata();
         let id = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
-        let by_name = fetch.offsets.keys().any(|partition| id(&partition.topic).is_zero());
+        let by_name = fetch
+            .offsets
+            .keys()
+            .any(|partition| id(&partition.topic).is_zero());
         let connection = self.cluster.connection(broker, Use::Fetch).await?;
-        let version = connection.version_up_to::<FetchRequest>(if by_name { MAX_TOPIC_NAME_VERSION } else { i16::MAX })?;
+        let version = connection.version_up_to::<FetchRequest>(if by_name {
+            MAX_TOPIC_NAME_VERSION
+        } else {
+            i16::MAX
+        })?;
         let partitions = fetch.offsets.iter().map(|(partition, offset)| {
             let wanted = FetchPartition {
                 partition: partition.partition,
@@ -65,9 +80,19 @@ impl Admin {
             };
             (partition.topic.clone(), wanted)
         });
-        let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match version > MAX_TOPIC_NAME_VERSION {
-            true => FetchTopic { topic_id: id(&topic), partitions, ..Default::default() },
-            false => FetchTopic { topic, partitions, ..Default::default() },
+        let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match version
+            > MAX_TOPIC_NAME_VERSION
+        {
+            true => FetchTopic {
+                topic_id: id(&topic),
+                partitions,
+                ..Default::default()
+            },
+            false => FetchTopic {
+                topic,
+                partitions,
+                ..Default::default()
+            },
         };
         let mut request = FetchRequest {
             max_wait_ms: wire_millis(fetch.max_wait),
@@ -82,27 +107,53 @@ impl Admin {
         } else {
             request.replica_id = DEBUGGING_CONSUMER;
         }
-        let limit = self.cluster.request_timeout().max(fetch.max_wait + Duration::from_secs(5));
-        let response = connection.start_at(&request, version, limit, true)?.answer().await?;
+        let limit = self
+            .cluster
+            .request_timeout()
+            .max(fetch.max_wait + Duration::from_secs(5));
+        let response = connection
+            .start_at(&request, version, limit, true)?
+            .answer()
+            .await?;
         ApiError::check(response.error_code, None)?;
-        Ok(read(response, |id| metadata.topic_by_id(id).map(|topic| topic.name.clone())))
+        Ok(read(response, |id| {
+            metadata.topic_by_id(id).map(|topic| topic.name.clone())
+        }))
     }
 }
 
-fn read(response: FetchResponse, name: impl Fn(Uuid) -> Option<String>) -> Results<TopicPartition, ReplicaRecords> {
+fn read(
+    response: FetchResponse,
+    name: impl Fn(Uuid) -> Option<String>,
+) -> Results<TopicPartition, ReplicaRecords> {
     let mut results = BTreeMap::new();
     for topic in response.responses {
-        let name = if topic.topic_id.is_zero() { Some(topic.topic) } else { name(topic.topic_id) };
+        let name = if topic.topic_id.is_zero() {
+            Some(topic.topic)
+        } else {
+            name(topic.topic_id)
+        };
         let Some(name) = name else { continue };
         for partition in topic.partitions {
             let outcome = match ErrorCode::from_code(partition.error_code) {
                 ErrorCode::None => {
-                    let records = partition.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
-                    Ok(ReplicaRecords { high_watermark: partition.high_watermark, records })
+                    let records = partition
+                        .records
+                        .as_ref()
+                        .and_then(Records::as_bytes)
+                        .cloned()
+                        .unwrap_or_default();
+                    Ok(ReplicaRecords {
+                        high_watermark: partition.high_watermark,
+                        records,
+                    })
                 }
                 code => Err(code.into()),
             };
-            results.insert(TopicPartition::new(name.clone(), partition.partition_index), outcome);
+            results.insert(
+                TopicPartition::new(name.clone(), partition.partition_index),
+                outcome,
+            );
         }
     }
     results

@@ -8,10 +8,13 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::scram::{Mechanism, random_salt};
 use ottla_wire::internal::{Collect, user_store};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
 use ottla_wire::protocol::messages::describe_user_scram_credentials_request::UserName;
 use ottla_wire::protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    DescribeUserScramCredentialsRequest,
 };
 
 use super::{Admin, Results, per_item_results};
@@ -28,8 +31,14 @@ pub struct ScramCredentialInfo {
 /// A change to a user's credential for one mechanism.
 #[derive(Clone, PartialEq, Eq)]
 pub enum UserScramCredentialAlteration {
-    Upsertion { mechanism: Mechanism, iterations: i32, password: String },
-    Deletion { mechanism: Mechanism },
+    Upsertion {
+        mechanism: Mechanism,
+        iterations: i32,
+        password: String,
+    },
+    Deletion {
+        mechanism: Mechanism,
+    },
 }
 
 impl Admin {
@@ -40,8 +49,17 @@ impl Admin {
         users: &[String],
     ) -> Result<Results<String, Vec<ScramCredentialInfo>>, ClientError> {
         let call = &self.call();
-        let users = users.iter().map(|name| UserName { name: name.clone(), ..Default::default() }).collect();
-        let request = DescribeUserScramCredentialsRequest { users: Some(users), ..Default::default() };
+        let users = users
+            .iter()
+            .map(|name| UserName {
+                name: name.clone(),
+                ..Default::default()
+            })
+            .collect();
+        let request = DescribeUserScramCredentialsRequest {
+            users: Some(users),
+            ..Default::default()
+        };
         let response = call
             .run_with_retries("describeUserScramCredentials", || async {
                 let response = call.cluster.send_to_any(&request).await?;
@@ -53,8 +71,14 @@ impl Admin {
             let infos = result
                 .credential_infos
                 .iter()
-                .map(|info| ScramCredentialInfo { mechanism: Mechanism::from_code(info.mechanism), iterations: info.iterations });
-            (result.user, ApiError::check(result.error_code, result.error_message).map(|()| infos.collect()))
+                .map(|info| ScramCredentialInfo {
+                    mechanism: Mechanism::from_code(info.mechanism),
+                    iterations: info.iterations,
+                });
+            (
+                result.user,
+                ApiError::check(result.error_code, result.error_message).map(|()| infos.collect()),
+            )
         });
         Ok(results.collect_map())
     }
@@ -64,9 +88,20 @@ impl Admin {
     #[doc(hidden)]
     pub async fn has_single_user_store(&self) -> Result<bool, ClientError> {
         let call = &self.call();
-        let request = DescribeUserScramCredentialsRequest { users: Some(vec![UserName::default()]), ..Default::default() };
-        let response = call.run_with_retries("describeUserScramCredentials", || async { call.cluster.send_to_any(&request).await }).await?;
-        Ok(response.unknown_tagged_fields.as_slice().iter().any(|field| field.tag == user_store::TAG))
+        let request = DescribeUserScramCredentialsRequest {
+            users: Some(vec![UserName::default()]),
+            ..Default::default()
+        };
+        let response = call
+            .run_with_retries("describeUserScramCredentials", || async {
+                call.cluster.send_to_any(&request).await
+            })
+            .await?;
+        Ok(response
+            .unknown_tagged_fields
+            .as_slice()
+            .iter()
+            .any(|field| field.tag == user_store::TAG))
     }
 
     /// Sets and removes credentials. Passwords are salted and hashed locally, and never sent.
@@ -77,14 +112,23 @@ impl Admin {
         let call = &self.call();
         let mut request = AlterUserScramCredentialsRequest::default();
         let mut random = Random::from_entropy();
-        for (name, alteration) in alterations.iter().flat_map(|(name, of_user)| of_user.iter().map(move |it| (name, it))) {
+        for (name, alteration) in alterations
+            .iter()
+            .flat_map(|(name, of_user)| of_user.iter().map(move |it| (name, it)))
+        {
             match alteration {
-                UserScramCredentialAlteration::Deletion { mechanism } => request.deletions.push(ScramCredentialDeletion {
-                    name: name.clone(),
-                    mechanism: mechanism.code(),
-                    ..Default::default()
-                }),
-                UserScramCredentialAlteration::Upsertion { mechanism, iterations, password } => {
+                UserScramCredentialAlteration::Deletion { mechanism } => {
+                    request.deletions.push(ScramCredentialDeletion {
+                        name: name.clone(),
+                        mechanism: mechanism.code(),
+                        ..Default::default()
+                    })
+                }
+                UserScramCredentialAlteration::Upsertion {
+                    mechanism,
+                    iterations,
+                    password,
+                } => {
                     let salt = random_salt(&mut random);
                     let salted_password = mechanism.salted_password(password, &salt, *iterations);
                     request.upsertions.push(ScramCredentialUpsertion {
@@ -99,12 +143,30 @@ impl Admin {
             }
         }
         let code = |response: &AlterUserScramCredentialsResponse| {
-            let moved = response.results.iter().any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
-            if moved { ErrorCode::NotController } else { ErrorCode::None }
+            let moved = response
+                .results
+                .iter()
+                .any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
+            if moved {
+                ErrorCode::NotController
+            } else {
+                ErrorCode::None
+            }
         };
-        let outcome = call.call_controller("alterUserScramCredentials", |_, _| Ok(request.clone()), code).await.map(|response| {
-            response.results.into_iter().map(|it| (it.user, ApiError::check(it.error_code, it.error_message))).collect_map()
-        });
+        let outcome = call
+            .call_controller(
+                "alterUserScramCredentials",
+                |_, _| Ok(request.clone()),
+                code,
+            )
+            .await
+            .map(|response| {
+                response
+                    .results
+                    .into_iter()
+                    .map(|it| (it.user, ApiError::check(it.error_code, it.error_message)))
+                    .collect_map()
+            });
         per_item_results(alterations.keys().cloned(), outcome)
     }
 }

@@ -14,8 +14,9 @@ use ottla_wire::protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
 };
 use ottla_wire::protocol::messages::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     share_group_describe_response,
 };
 
@@ -62,7 +63,12 @@ pub struct SharePartitionOffset {
 
 fn to_member_description(member: share_group_describe_response::Member) -> ShareMemberDescription {
     let topics = member.assignment.topic_partitions.into_iter();
-    let partitions = topics.flat_map(|topic| topic.partitions.into_iter().map(move |it| TopicPartition::new(topic.topic_name.clone(), it)));
+    let partitions = topics.flat_map(|topic| {
+        topic
+            .partitions
+            .into_iter()
+            .map(move |it| TopicPartition::new(topic.topic_name.clone(), it))
+    });
     ShareMemberDescription {
         assignment: partitions.collect(),
         member_id: member.member_id,
@@ -76,13 +82,23 @@ fn to_member_description(member: share_group_describe_response::Member) -> Share
 
 impl Admin {
     /// Describes share groups.
-    pub async fn describe_share_groups(&self, groups: &[String]) -> Results<String, ShareGroupDescription> {
+    pub async fn describe_share_groups(
+        &self,
+        groups: &[String],
+    ) -> Results<String, ShareGroupDescription> {
         let call = &self.call();
-        let request = |groups: &[String]| ShareGroupDescribeRequest { group_ids: groups.to_vec(), ..Default::default() };
+        let request = |groups: &[String]| ShareGroupDescribeRequest {
+            group_ids: groups.to_vec(),
+            ..Default::default()
+        };
         let read = |broker, response: ShareGroupDescribeResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
-                let mut members: Vec<ShareMemberDescription> = group.members.into_iter().map(to_member_description).collect();
+                let mut members: Vec<ShareMemberDescription> = group
+                    .members
+                    .into_iter()
+                    .map(to_member_description)
+                    .collect();
                 members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
                 let description = ShareGroupDescription {
                     group_id: group.group_id.clone(),
@@ -98,7 +114,8 @@ impl Admin {
             });
             described.collect_map()
         };
-        call.send_to_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
+        call.send_to_coordinators("describeShareGroups", groups.iter().cloned(), request, read)
+            .await
     }
 
     /// Returns each group's progress in the given partitions, or in all its partitions if the list
@@ -110,18 +127,31 @@ impl Admin {
         let call = &self.call();
         let request = |ids: &[String]| {
             let wanted = ids.iter().map(|group| {
-                let topics = groups.get(group).and_then(Option::as_ref).map(|partitions| {
-                    let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
-                    let topics = topics.into_iter().map(|(topic_name, partitions)| DescribeShareGroupOffsetsRequestTopic {
-                        topic_name,
-                        partitions,
-                        ..Default::default()
+                let topics = groups
+                    .get(group)
+                    .and_then(Option::as_ref)
+                    .map(|partitions| {
+                        let topics =
+                            by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+                        let topics = topics.into_iter().map(|(topic_name, partitions)| {
+                            DescribeShareGroupOffsetsRequestTopic {
+                                topic_name,
+                                partitions,
+                                ..Default::default()
+                            }
+                        });
+                        topics.collect()
                     });
-                    topics.collect()
-                });
-                DescribeShareGroupOffsetsRequestGroup { group_id: group.clone(), topics, ..Default::default() }
+                DescribeShareGroupOffsetsRequestGroup {
+                    group_id: group.clone(),
+                    topics,
+                    ..Default::default()
+                }
             });
-            DescribeShareGroupOffsetsRequest { groups: wanted.collect(), ..Default::default() }
+            DescribeShareGroupOffsetsRequest {
+                groups: wanted.collect(),
+                ..Default::default()
+            }
         };
         let read = |_, response: DescribeShareGroupOffsetsResponse| {
             let described = response.groups.into_iter().map(|group| {
@@ -134,8 +164,12 @@ impl Admin {
                             lag: (it.lag >= 0).then_some(it.lag),
                         };
                         let outcome = ApiError::check(it.error_code, it.error_message);
-                        let partition = TopicPartition::new(topic.topic_name.clone(), it.partition_index);
-                        (partition, outcome.map(|()| (offset.start_offset >= 0).then_some(offset)))
+                        let partition =
+                            TopicPartition::new(topic.topic_name.clone(), it.partition_index);
+                        (
+                            partition,
+                            outcome.map(|()| (offset.start_offset >= 0).then_some(offset)),
+                        )
                     })
                 });
                 let offsets = offsets.collect_map();
@@ -143,53 +177,113 @@ impl Admin {
             });
             described.collect_map()
         };
-        call.send_to_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
+        call.send_to_coordinators(
+            "listShareGroupOffsets",
+            groups.keys().cloned(),
+            request,
+            read,
+        )
+        .await
     }
 
     /// Sets the start offsets of a share group, which must have no members.
-    pub async fn alter_share_group_offsets(&self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Results<TopicPartition, ()> {
+    pub async fn alter_share_group_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+    ) -> Results<TopicPartition, ()> {
         let call = &self.call();
         let build = |connection: &Connection| {
-            let topics = by_topic(offsets.iter().map(|(TopicPartition { topic, partition }, offset)| {
-                let (partition_index, start_offset) = (*partition, *offset);
-                (topic.clone(), AlterShareGroupOffsetsRequestPartition { partition_index, start_offset, ..Default::default() })
-            }));
-            let topics = topics.into_iter().map(|(topic_name, partitions)| AlterShareGroupOffsetsRequestTopic {
-                topic_name,
-                partitions,
+            let topics = by_topic(offsets.iter().map(
+                |(TopicPartition { topic, partition }, offset)| {
+                    let (partition_index, start_offset) = (*partition, *offset);
+                    (
+                        topic.clone(),
+                        AlterShareGroupOffsetsRequestPartition {
+                            partition_index,
+                            start_offset,
+                            ..Default::default()
+                        },
+                    )
+                },
+            ));
+            let topics = topics.into_iter().map(|(topic_name, partitions)| {
+                AlterShareGroupOffsetsRequestTopic {
+                    topic_name,
+                    partitions,
+                    ..Default::default()
+                }
+            });
+            let request = AlterShareGroupOffsetsRequest {
+                group_id: group.to_owned(),
+                topics: topics.collect(),
                 ..Default::default()
-            });
-            let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics: topics.collect(), ..Default::default() };
-            Ok((request, connection.version_of::<AlterShareGroupOffsetsRequest>()?))
+            };
+            Ok((
+                request,
+                connection.version_of::<AlterShareGroupOffsetsRequest>()?,
+            ))
         };
-        let code = |response: &AlterShareGroupOffsetsResponse, _: i16| coordinator_error_code(response.error_code);
-        let outcome = call.call_coordinator("alterShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
-            ApiError::check(response.error_code, response.error_message)?;
-            let results = response.responses.into_iter().flat_map(|topic| {
-                topic.partitions.into_iter().map(move |it| {
-                    let partition = TopicPartition::new(topic.topic_name.clone(), it.partition_index);
-                    (partition, ApiError::check(it.error_code, it.error_message))
-                })
+        let code = |response: &AlterShareGroupOffsetsResponse, _: i16| {
+            coordinator_error_code(response.error_code)
+        };
+        let outcome = call
+            .call_coordinator("alterShareGroupOffsets", group, build, code)
+            .await
+            .and_then(|(response, _)| {
+                ApiError::check(response.error_code, response.error_message)?;
+                let results = response.responses.into_iter().flat_map(|topic| {
+                    topic.partitions.into_iter().map(move |it| {
+                        let partition =
+                            TopicPartition::new(topic.topic_name.clone(), it.partition_index);
+                        (partition, ApiError::check(it.error_code, it.error_message))
+                    })
+                });
+                Ok(results.collect_map())
             });
-            Ok(results.collect_map())
-        });
         per_item_results(offsets.keys().cloned(), outcome)
     }
 
     /// Deletes a share group's offsets for these topics. The group must have no members.
-    pub async fn delete_share_group_offsets(&self, group: &str, topics: &[String]) -> Results<String, ()> {
+    pub async fn delete_share_group_offsets(
+        &self,
+        group: &str,
+        topics: &[String],
+    ) -> Results<String, ()> {
         let call = &self.call();
         let build = |connection: &Connection| {
-            let topics = topics.iter().map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.clone(), ..Default::default() });
-            let request = DeleteShareGroupOffsetsRequest { group_id: group.to_owned(), topics: topics.collect(), ..Default::default() };
-            Ok((request, connection.version_of::<DeleteShareGroupOffsetsRequest>()?))
+            let topics = topics
+                .iter()
+                .map(|name| DeleteShareGroupOffsetsRequestTopic {
+                    topic_name: name.clone(),
+                    ..Default::default()
+                });
+            let request = DeleteShareGroupOffsetsRequest {
+                group_id: group.to_owned(),
+                topics: topics.collect(),
+                ..Default::default()
+            };
+            Ok((
+                request,
+                connection.version_of::<DeleteShareGroupOffsetsRequest>()?,
+            ))
         };
-        let code = |response: &DeleteShareGroupOffsetsResponse, _: i16| coordinator_error_code(response.error_code);
-        let outcome = call.call_coordinator("deleteShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
-            ApiError::check(response.error_code, response.error_message)?;
-            let results = response.responses.into_iter().map(|it| (it.topic_name, ApiError::check(it.error_code, it.error_message)));
-            Ok(results.collect_map())
-        });
+        let code = |response: &DeleteShareGroupOffsetsResponse, _: i16| {
+            coordinator_error_code(response.error_code)
+        };
+        let outcome = call
+            .call_coordinator("deleteShareGroupOffsets", group, build, code)
+            .await
+            .and_then(|(response, _)| {
+                ApiError::check(response.error_code, response.error_message)?;
+                let results = response.responses.into_iter().map(|it| {
+                    (
+                        it.topic_name,
+                        ApiError::check(it.error_code, it.error_message),
+                    )
+                });
+                Ok(results.collect_map())
+            });
         per_item_results(topics.iter().cloned(), outcome)
     }
 }

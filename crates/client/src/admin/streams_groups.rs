@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::{Collect, SharedSort};
-use ottla_wire::protocol::messages::streams_group_describe_response::{self, Assignment, TaskIds, TaskOffset, TopicInfo};
+use ottla_wire::protocol::messages::streams_group_describe_response::{
+    self, Assignment, TaskIds, TaskOffset, TopicInfo,
+};
 use ottla_wire::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 use super::groups::GroupState;
@@ -90,7 +92,12 @@ pub struct StreamsTasks {
 }
 
 fn tasks(assignment: Assignment) -> StreamsTasks {
-    let by_subtopology = |tasks: Vec<TaskIds>| tasks.into_iter().map(|it| (it.subtopology_id, it.partitions)).collect();
+    let by_subtopology = |tasks: Vec<TaskIds>| {
+        tasks
+            .into_iter()
+            .map(|it| (it.subtopology_id, it.partitions))
+            .collect()
+    };
     StreamsTasks {
         active: by_subtopology(assignment.active_tasks),
         standby: by_subtopology(assignment.standby_tasks),
@@ -99,7 +106,10 @@ fn tasks(assignment: Assignment) -> StreamsTasks {
 }
 
 fn offsets(offsets: Vec<TaskOffset>) -> BTreeMap<(String, i32), i64> {
-    offsets.into_iter().map(|it| ((it.subtopology_id, it.partition), it.offset)).collect_map()
+    offsets
+        .into_iter()
+        .map(|it| ((it.subtopology_id, it.partition), it.offset))
+        .collect_map()
 }
 
 fn topics(topics: Vec<TopicInfo>) -> Vec<StreamsTopicInfo> {
@@ -107,7 +117,11 @@ fn topics(topics: Vec<TopicInfo>) -> Vec<StreamsTopicInfo> {
         name: it.name,
         partitions: it.partitions,
         replication_factor: it.replication_factor,
-        configs: it.topic_configs.into_iter().map(|it| (it.key, it.value)).collect(),
+        configs: it
+            .topic_configs
+            .into_iter()
+            .map(|it| (it.key, it.value))
+            .collect(),
     });
     topics.collect()
 }
@@ -123,10 +137,15 @@ fn topology(topology: streams_group_describe_response::Topology) -> StreamsTopol
         });
         subtopologies.collect()
     });
-    StreamsTopology { epoch: topology.epoch, subtopologies }
+    StreamsTopology {
+        epoch: topology.epoch,
+        subtopologies,
+    }
 }
 
-fn to_member_description(member: streams_group_describe_response::Member) -> StreamsMemberDescription {
+fn to_member_description(
+    member: streams_group_describe_response::Member,
+) -> StreamsMemberDescription {
     StreamsMemberDescription {
         member_id: member.member_id,
         member_epoch: member.member_epoch,
@@ -137,7 +156,11 @@ fn to_member_description(member: streams_group_describe_response::Member) -> Str
         topology_epoch: member.topology_epoch,
         process_id: member.process_id,
         user_endpoint: member.user_endpoint.map(|it| (it.host, it.port)),
-        client_tags: member.client_tags.into_iter().map(|it| (it.key, it.value)).collect(),
+        client_tags: member
+            .client_tags
+            .into_iter()
+            .map(|it| (it.key, it.value))
+            .collect(),
         task_offsets: offsets(member.task_offsets),
         task_end_offsets: offsets(member.task_end_offsets),
         assignment: tasks(member.assignment),
@@ -148,7 +171,10 @@ fn to_member_description(member: streams_group_describe_response::Member) -> Str
 
 impl Admin {
     /// Describes streams groups.
-    pub async fn describe_streams_groups(&self, groups: &[String]) -> Results<String, StreamsGroupDescription> {
+    pub async fn describe_streams_groups(
+        &self,
+        groups: &[String],
+    ) -> Results<String, StreamsGroupDescription> {
         without_details(streams_group_details(self, groups, false).await)
     }
 }
@@ -163,8 +189,13 @@ pub struct StreamsGroupDetails {
     pub topology_status: i8,
 }
 
-fn without_details(results: Results<String, StreamsGroupDetails>) -> Results<String, StreamsGroupDescription> {
-    results.into_iter().map(|(id, result)| (id, result.map(|details| details.group))).collect_map()
+fn without_details(
+    results: Results<String, StreamsGroupDetails>,
+) -> Results<String, StreamsGroupDescription> {
+    results
+        .into_iter()
+        .map(|(id, result)| (id, result.map(|details| details.group)))
+        .collect_map()
 }
 
 /// Describes streams groups. With `with_topology` it fails for brokers before Kafka 4.4.
@@ -184,7 +215,11 @@ pub fn streams_group_details<'a>(
         let read = |broker, response: StreamsGroupDescribeResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
-                let mut members: Vec<StreamsMemberDescription> = group.members.into_iter().map(to_member_description).collect();
+                let mut members: Vec<StreamsMemberDescription> = group
+                    .members
+                    .into_iter()
+                    .map(to_member_description)
+                    .collect();
                 members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
                 let description = StreamsGroupDescription {
                     group_id: group.group_id.clone(),
@@ -206,6 +241,12 @@ pub fn streams_group_details<'a>(
             });
             described.collect_map()
         };
-        call.send_to_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
+        call.send_to_coordinators(
+            "describeStreamsGroups",
+            groups.iter().cloned(),
+            request,
+            read,
+        )
+        .await
     })
 }

@@ -7,15 +7,19 @@ use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use ottla_wire::protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsTopic,
+};
+use ottla_wire::protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use ottla_wire::protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_wire::protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use ottla_wire::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest,
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest,
 };
 
 use super::configs::{ConfigEntry, ConfigResource};
@@ -93,26 +97,52 @@ impl Admin {
     /// Returns the service that owns an internal topic.
     #[doc(hidden)]
     pub async fn topic_owner(&self, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
-        let depends_on_others = TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);
-        let others = if depends_on_others { self.list_topics().await? } else { Vec::new() };
-        let owner = TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name));
+        let depends_on_others =
+            TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);
+        let others = if depends_on_others {
+            self.list_topics().await?
+        } else {
+            Vec::new()
+        };
+        let owner =
+            TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name));
         if owner.is_none() || !depends_on_others || topic.contains("connect") {
             return Ok(owner);
         }
         // Connect requires compaction. If the policy cannot be read, the topic stays protected.
-        let described = self.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await;
-        let policy = described.into_values().flatten().flatten().find(|config| config.name == "cleanup.policy");
-        Ok(owner.filter(|_| policy.and_then(|config| config.value).is_none_or(|value| value.contains("compact"))))
+        let described = self
+            .describe_configs(&[ConfigResource::topic(topic)], None, false, false)
+            .await;
+        let policy = described
+            .into_values()
+            .flatten()
+            .flatten()
+            .find(|config| config.name == "cleanup.policy");
+        Ok(owner.filter(|_| {
+            policy
+                .and_then(|config| config.value)
+                .is_none_or(|value| value.contains("compact"))
+        }))
     }
 
     /// Returns all topics, including internal ones, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, ClientError> {
         let call = &self.call();
-        let response = call.run_with_retries("listTopics", || async { call.cluster.refresh(Topics::All, AutoCreate::Never).await }).await?;
+        let response = call
+            .run_with_retries("listTopics", || async {
+                call.cluster.refresh(Topics::All, AutoCreate::Never).await
+            })
+            .await?;
         let mut listings: Vec<TopicListing> = response
             .topics
             .into_iter()
-            .filter_map(|topic| Some(TopicListing { name: topic.name?, topic_id: topic.topic_id, is_internal: topic.is_internal }))
+            .filter_map(|topic| {
+                Some(TopicListing {
+                    name: topic.name?,
+                    topic_id: topic.topic_id,
+                    is_internal: topic.is_internal,
+                })
+            })
             .collect();
         listings.shared_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(listings)
@@ -120,12 +150,18 @@ impl Admin {
 
     /// Describes topics by name, with pagination on Kafka 3.8 and later.
     pub async fn describe_topics(&self, names: &[String]) -> Results<String, TopicDescription> {
-        self.describe_topics_by_pages_of(PARTITIONS_PER_PAGE, names).await
+        self.describe_topics_by_pages_of(PARTITIONS_PER_PAGE, names)
+            .await
     }
 
     /// As [`Admin::describe_topics`], with at most this many partitions in each response.
-    pub async fn describe_topics_by_pages_of(&self, partitions: i32, names: &[String]) -> Results<String, TopicDescription> {
-        self.describe_topics_by_pages_of_boxed(partitions, names).await
+    pub async fn describe_topics_by_pages_of(
+        &self,
+        partitions: i32,
+        names: &[String],
+    ) -> Results<String, TopicDescription> {
+        self.describe_topics_by_pages_of_boxed(partitions, names)
+            .await
     }
 
     #[inline(never)]
@@ -141,9 +177,15 @@ impl Admin {
                     if call.cluster.serves(ApiKey::DescribeTopicPartitions).await? {
                         call.describe_by_pages(partitions, names).await
                     } else {
-                        let topics = names.iter().map(|name| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() });
+                        let topics = names.iter().map(|name| MetadataRequestTopic {
+                            name: Some(name.clone()),
+                            ..Default::default()
+                        });
                         let found = call.describe_by_metadata(topics.collect()).await?;
-                        Ok(found.into_iter().map(|(name, _, outcome)| (name, outcome)).collect_map())
+                        Ok(found
+                            .into_iter()
+                            .map(|(name, _, outcome)| (name, outcome))
+                            .collect_map())
                     }
                 })
                 .await;
@@ -156,15 +198,26 @@ impl Admin {
         let call = &self.call();
         let outcome = call
             .run_with_retries("describeTopics", || async {
-                let topics = ids.iter().map(|id| MetadataRequestTopic { topic_id: *id, name: None, ..Default::default() });
+                let topics = ids.iter().map(|id| MetadataRequestTopic {
+                    topic_id: *id,
+                    name: None,
+                    ..Default::default()
+                });
                 let found = call.describe_by_metadata(topics.collect()).await?;
-                Ok(found.into_iter().map(|(_, id, outcome)| (id, outcome)).collect_map())
+                Ok(found
+                    .into_iter()
+                    .map(|(_, id, outcome)| (id, outcome))
+                    .collect_map())
             })
             .await;
         per_item_results(ids.iter().copied(), outcome)
     }
 
-    async fn describe_by_pages(&self, partitions_a_page: i32, names: &[String]) -> Result<Results<String, TopicDescription>, ClientError> {
+    async fn describe_by_pages(
+        &self,
+        partitions_a_page: i32,
+        names: &[String],
+    ) -> Result<Results<String, TopicDescription>, ClientError> {
         let mut sorted = names.to_vec();
         sorted.shared_sort();
         sorted.dedup();
@@ -174,10 +227,17 @@ impl Admin {
             return Ok(found);
         }
         loop {
-            let from = cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
+            let from = cursor
+                .as_ref()
+                .map_or("", |cursor| cursor.topic_name.as_str());
             let topics = sorted.iter().filter(|name| name.as_str() >= from);
             let request = DescribeTopicPartitionsRequest {
-                topics: topics.map(|name| TopicRequest { name: name.clone(), ..Default::default() }).collect(),
+                topics: topics
+                    .map(|name| TopicRequest {
+                        name: name.clone(),
+                        ..Default::default()
+                    })
+                    .collect(),
                 response_partition_limit: partitions_a_page,
                 cursor: cursor.clone(),
                 ..Default::default()
@@ -199,7 +259,9 @@ impl Admin {
                             topic_id: topic.topic_id,
                             is_internal: topic.is_internal,
                             partitions: partitions.collect(),
-                            authorized_operations: authorized_operations(topic.topic_authorized_operations),
+                            authorized_operations: authorized_operations(
+                                topic.topic_authorized_operations,
+                            ),
                         };
                         found.insert(name, Ok(description));
                     }
@@ -213,12 +275,19 @@ impl Admin {
             // If the cursor does not advance, this loop would never end.
             match (next, &cursor) {
                 (None, _) => break,
-                (Some(next), Some(old)) if (&next.topic_name, next.partition_index) <= (&old.topic_name, old.partition_index) => break,
+                (Some(next), Some(old))
+                    if (&next.topic_name, next.partition_index)
+                        <= (&old.topic_name, old.partition_index) =>
+                {
+                    break;
+                }
                 (Some(next), _) => cursor = Some(next),
             }
         }
         for description in found.values_mut().flatten() {
-            description.partitions.shared_sort_by_key(|partition| partition.partition);
+            description
+                .partitions
+                .shared_sort_by_key(|partition| partition.partition);
         }
         Ok(found)
     }
@@ -229,14 +298,22 @@ impl Admin {
     ) -> Result<Vec<(String, Uuid, Result<TopicDescription, ClientError>)>, ClientError> {
         let connection = self.cluster.any_connection().await?;
         let version = connection.version_of::<MetadataRequest>()?;
-        let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: version < 4, ..Default::default() };
+        let request = MetadataRequest {
+            topics: Some(topics),
+            allow_auto_topic_creation: version < 4,
+            ..Default::default()
+        };
         let response = connection.send(&request).await?;
         ApiError::check(response.error_code, None)?;
         let described = response.topics.into_iter().map(|topic| {
             let name = topic.name.unwrap_or_default();
             let id = topic.topic_id;
             let outcome = ApiError::check(topic.error_code, None).map(|()| {
-                let mut partitions: Vec<TopicPartitionInfo> = topic.partitions.iter().map(|it| partition_metadata(it).into()).collect();
+                let mut partitions: Vec<TopicPartitionInfo> = topic
+                    .partitions
+                    .iter()
+                    .map(|it| partition_metadata(it).into())
+                    .collect();
                 partitions.shared_sort_by_key(|partition| partition.partition);
                 TopicDescription {
                     name: name.clone(),
@@ -252,12 +329,20 @@ impl Admin {
     }
 
     /// Creates topics. With `validate_only` the controller only validates the request.
-    pub async fn create_topics(&self, topics: &[NewTopic], validate_only: bool) -> Results<String, CreatedTopic> {
+    pub async fn create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Results<String, CreatedTopic> {
         self.create_topics_boxed(topics, validate_only).await
     }
 
     #[inline(never)]
-    fn create_topics_boxed<'a>(&'a self, topics: &'a [NewTopic], validate_only: bool) -> Boxed<'a, Results<String, CreatedTopic>> {
+    fn create_topics_boxed<'a>(
+        &'a self,
+        topics: &'a [NewTopic],
+        validate_only: bool,
+    ) -> Boxed<'a, Results<String, CreatedTopic>> {
         Box::pin(async move {
             let call = &self.call();
             let build = |version, timeout_ms| {
@@ -269,17 +354,25 @@ impl Admin {
                     ..Default::default()
                 })
             };
-            let code = |response: &CreateTopicsResponse| first_error_code(response.topics.iter().map(|it| it.error_code));
+            let code = |response: &CreateTopicsResponse| {
+                first_error_code(response.topics.iter().map(|it| it.error_code))
+            };
             let outcome = call.call_controller("createTopics", build, code).await;
             let results = outcome.map(|response| {
                 let results = response.topics.into_iter().map(|topic| {
                     let created = CreatedTopic {
                         topic_id: topic.topic_id,
                         num_partitions: (topic.num_partitions >= 0).then_some(topic.num_partitions),
-                        replication_factor: (topic.replication_factor >= 0).then_some(topic.replication_factor),
-                        configs: topic.configs.map(|configs| configs.into_iter().map(ConfigEntry::from).collect()),
+                        replication_factor: (topic.replication_factor >= 0)
+                            .then_some(topic.replication_factor),
+                        configs: topic
+                            .configs
+                            .map(|configs| configs.into_iter().map(ConfigEntry::from).collect()),
                     };
-                    (topic.name, ApiError::check(topic.error_code, topic.error_message).map(|()| created))
+                    (
+                        topic.name,
+                        ApiError::check(topic.error_code, topic.error_message).map(|()| created),
+                    )
                 });
                 results.collect_map()
             });
@@ -292,26 +385,45 @@ impl Admin {
         let call = &self.call();
         // The field for the names depends on the version, and filling the wrong one is an error.
         let build = |version, timeout_ms| {
-            let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
+            let state = |name: &String| DeleteTopicState {
+                name: Some(name.clone()),
+                ..Default::default()
+            };
             Ok(match version >= DELETE_BY_STATE_VERSION {
-                true => DeleteTopicsRequest { topics: names.iter().map(state).collect(), timeout_ms, ..Default::default() },
-                false => DeleteTopicsRequest { topic_names: names.to_vec(), timeout_ms, ..Default::default() },
+                true => DeleteTopicsRequest {
+                    topics: names.iter().map(state).collect(),
+                    timeout_ms,
+                    ..Default::default()
+                },
+                false => DeleteTopicsRequest {
+                    topic_names: names.to_vec(),
+                    timeout_ms,
+                    ..Default::default()
+                },
             })
         };
-        let code = |response: &DeleteTopicsResponse| first_error_code(response.responses.iter().map(|it| it.error_code));
+        let code = |response: &DeleteTopicsResponse| {
+            first_error_code(response.responses.iter().map(|it| it.error_code))
+        };
         let outcome = call.call_controller("deleteTopics", build, code).await;
         let results = outcome.map(|response| {
-            let results = response
-                .responses
-                .into_iter()
-                .filter_map(|topic| Some((topic.name?, ApiError::check(topic.error_code, topic.error_message))));
+            let results = response.responses.into_iter().filter_map(|topic| {
+                Some((
+                    topic.name?,
+                    ApiError::check(topic.error_code, topic.error_message),
+                ))
+            });
             results.collect_map()
         });
         per_item_results(names.iter().cloned(), results)
     }
 
     /// Adds partitions to topics. With `validate_only` the controller only validates the request.
-    pub async fn create_partitions(&self, topics: &BTreeMap<String, NewPartitions>, validate_only: bool) -> Results<String, ()> {
+    pub async fn create_partitions(
+        &self,
+        topics: &BTreeMap<String, NewPartitions>,
+        validate_only: bool,
+    ) -> Results<String, ()> {
         self.create_partitions_boxed(topics, validate_only).await
     }
 
@@ -323,21 +435,38 @@ impl Admin {
     ) -> Boxed<'a, Results<String, ()>> {
         Box::pin(async move {
             let call = &self.call();
-            let assignment = |brokers: &Vec<i32>| CreatePartitionsAssignment { broker_ids: brokers.clone(), ..Default::default() };
+            let assignment = |brokers: &Vec<i32>| CreatePartitionsAssignment {
+                broker_ids: brokers.clone(),
+                ..Default::default()
+            };
             let build = |_, timeout_ms| {
                 let topics = topics.iter().map(|(name, new)| CreatePartitionsTopic {
                     name: name.clone(),
                     count: new.total_count,
-                    assignments: new.assignments.as_ref().map(|assignments| assignments.iter().map(assignment).collect()),
+                    assignments: new
+                        .assignments
+                        .as_ref()
+                        .map(|assignments| assignments.iter().map(assignment).collect()),
                     ..Default::default()
                 });
-                Ok(CreatePartitionsRequest { topics: topics.collect(), timeout_ms, validate_only, ..Default::default() })
+                Ok(CreatePartitionsRequest {
+                    topics: topics.collect(),
+                    timeout_ms,
+                    validate_only,
+                    ..Default::default()
+                })
             };
-            let code = |response: &CreatePartitionsResponse| first_error_code(response.results.iter().map(|it| it.error_code));
+            let code = |response: &CreatePartitionsResponse| {
+                first_error_code(response.results.iter().map(|it| it.error_code))
+            };
             let outcome = call.call_controller("createPartitions", build, code).await;
             let results = outcome.map(|response| {
-                let results =
-                    response.results.into_iter().map(|topic| (topic.name, ApiError::check(topic.error_code, topic.error_message)));
+                let results = response.results.into_iter().map(|topic| {
+                    (
+                        topic.name,
+                        ApiError::check(topic.error_code, topic.error_message),
+                    )
+                });
                 results.collect_map()
             });
             per_item_results(topics.keys().cloned(), results)
@@ -352,15 +481,22 @@ const DELETE_BY_STATE_VERSION: i16 = 6;
 const MIN_VERSION_WITH_DEFAULTS: i16 = 4;
 
 fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> {
-    let needs =
-        |topic: &&NewTopic| topic.replicas_assignments.is_empty() && (topic.num_partitions.is_none() || topic.replication_factor.is_none());
-    let names: Vec<&str> = topics.iter().filter(needs).map(|topic| topic.name.as_str()).collect();
+    let needs = |topic: &&NewTopic| {
+        topic.replicas_assignments.is_empty()
+            && (topic.num_partitions.is_none() || topic.replication_factor.is_none())
+    };
+    let names: Vec<&str> = topics
+        .iter()
+        .filter(needs)
+        .map(|topic| topic.name.as_str())
+        .collect();
     if names.is_empty() || version >= MIN_VERSION_WITH_DEFAULTS {
         return Ok(());
     }
     let message = format!(
-        "Creating topics with default partitions/replication factor are only supported in CreateTopicRequest version 4+. The following \
-         topics need values for partitions and replicas: [{}]",
+        "Creating topics with default partitions/replication factor are only supported in \
+         CreateTopicRequest version 4+. The following topics need values for partitions and \
+         replicas: [{}]",
         names.join(", ")
     );
     Err(ApiError::new(ErrorCode::UnsupportedVersion, Some(message)).into())
@@ -368,7 +504,10 @@ fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> 
 
 /// Returns the first item's error code. NOT_CONTROLLER is always returned for all items.
 fn first_error_code(codes: impl Iterator<Item = i16>) -> ErrorCode {
-    codes.map(ErrorCode::from_code).next().unwrap_or(ErrorCode::None)
+    codes
+        .map(ErrorCode::from_code)
+        .next()
+        .unwrap_or(ErrorCode::None)
 }
 
 fn to_creatable_topic(topic: &NewTopic) -> CreatableTopic {
@@ -377,8 +516,11 @@ fn to_creatable_topic(topic: &NewTopic) -> CreatableTopic {
         broker_ids: brokers.clone(),
         ..Default::default()
     };
-    let config =
-        |(name, value): (&String, &String)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()), ..Default::default() };
+    let config = |(name, value): (&String, &String)| CreatableTopicConfig {
+        name: name.clone(),
+        value: Some(value.clone()),
+        ..Default::default()
+    };
     CreatableTopic {
         name: topic.name.clone(),
         num_partitions: topic.num_partitions.unwrap_or(-1),

@@ -31,8 +31,11 @@ impl Cluster {
     /// brokers.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
-        let mut brokers: Vec<(BrokerRank, &Broker)> =
-            metadata.brokers.values().map(|it| (self.inner.pool.rank_broker(it.id), it)).collect();
+        let mut brokers: Vec<(BrokerRank, &Broker)> = metadata
+            .brokers
+            .values()
+            .map(|it| (self.inner.pool.rank_broker(it.id), it))
+            .collect();
         brokers.retain(|(_, broker)| self.preferred_broker.is_none_or(|id| id == broker.id));
         // Break ties randomly, so that clients spread over the brokers and none sticks to one that
         // cannot reach the controller.
@@ -43,10 +46,17 @@ impl Cluster {
             }
             brokers.shared_sort_by_key(|(rank_broker, _)| *rank_broker);
         }
-        if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General, &best.host, best.port)) {
+        if let Some(connection) = brokers.first().and_then(|(_, best)| {
+            self.inner
+                .pool
+                .open(best.id, Use::General, &best.host, best.port)
+        }) {
             return Ok(self.bind_deadline(connection));
         }
-        let brokers: Vec<Broker> = brokers.into_iter().map(|(_, broker)| broker.clone()).collect();
+        let brokers: Vec<Broker> = brokers
+            .into_iter()
+            .map(|(_, broker)| broker.clone())
+            .collect();
         self.connect_to_any(brokers).await
     }
 
@@ -57,11 +67,18 @@ impl Cluster {
             let may_bootstrap = brokers.is_empty() || self.inner.rebootstrap_after.is_some();
             let attempts = brokers.into_iter().map(|broker| {
                 let cluster = self.clone();
-                async move { cluster.connection_to(&cluster.inner.pool, &broker, Use::General).await }
+                async move {
+                    cluster
+                        .connection_to(&cluster.inner.pool, &broker, Use::General)
+                        .await
+                }
             });
             let mut failures: Vec<ConnectFailure> = match first_success(attempts).await {
                 Ok(connection) => return Ok(connection),
-                Err(errors) => errors.into_iter().flat_map(|error: ConnectFailures| error.failures).collect(),
+                Err(errors) => errors
+                    .into_iter()
+                    .flat_map(|error: ConnectFailures| error.failures)
+                    .collect(),
             };
             // A cluster id mismatch may mean a recreated cluster, so try the bootstrap servers.
             if !may_bootstrap && !has_wrong_cluster(&failures) {
@@ -69,7 +86,9 @@ impl Cluster {
             }
             let mut options = self.inner.pool.options().clone();
             if let Some(deadline) = self.deadline {
-                options.setup_timeout = options.setup_timeout.min(deadline.saturating_duration_since(Instant::now()));
+                options.setup_timeout = options
+                    .setup_timeout
+                    .min(deadline.saturating_duration_since(Instant::now()));
             }
             match self.connect_to_bootstrap_server(&options, &failures).await {
                 Ok(connection) => {
@@ -80,7 +99,12 @@ impl Cluster {
                     if error.failures.iter().any(proves_outage) {
                         self.reachability().bootstrap_failed();
                     }
-                    failures.retain(|failure| error.failures.iter().all(|other| other.server != failure.server));
+                    failures.retain(|failure| {
+                        error
+                            .failures
+                            .iter()
+                            .all(|other| other.server != failure.server)
+                    });
                     error.failures.extend(failures);
                     Err(error.into())
                 }
@@ -91,23 +115,43 @@ impl Cluster {
 
     /// Binds a connection to this handle's deadline and change guard.
     fn bind_deadline(&self, connection: Connection) -> Connection {
-        connection.until(self.deadline).guarded(self.inner.guard.clone())
+        connection
+            .until(self.deadline)
+            .guarded(self.inner.guard.clone())
     }
 
-    async fn connection_to(&self, pool: &Pool, broker: &Broker, use_: Use) -> Result<Connection, ConnectFailures> {
+    async fn connection_to(
+        &self,
+        pool: &Pool,
+        broker: &Broker,
+        use_: Use,
+    ) -> Result<Connection, ConnectFailures> {
         let failed = |error| {
             let server = format!("{}:{}", broker.host, broker.port);
-            Err(ConnectFailures { failures: vec![ConnectFailure { server, address: None, error }] })
+            Err(ConnectFailures {
+                failures: vec![ConnectFailure {
+                    server,
+                    address: None,
+                    error,
+                }],
+            })
         };
-        let Ok(port) = u16::try_from(broker.port) else { return failed(ConnectError::Io("the port is out of range".to_owned())) };
+        let Ok(port) = u16::try_from(broker.port) else {
+            return failed(ConnectError::Io("the port is out of range".to_owned()));
+        };
         let start = Instant::now();
         let connecting =
-            pool.connection(broker.id, use_, &broker.host, port, |connection, limit| self.check_identity(broker, connection, limit));
+            pool.connection(broker.id, use_, &broker.host, port, |connection, limit| {
+                self.check_identity(broker, connection, limit)
+            });
         let outcome = match self.deadline {
             None => connecting.await,
-            Some(deadline) => timeout_at(deadline, connecting).await.unwrap_or_else(|_| failed(ConnectError::TimedOut(start.elapsed()))),
+            Some(deadline) => timeout_at(deadline, connecting)
+                .await
+                .unwrap_or_else(|_| failed(ConnectError::TimedOut(start.elapsed()))),
         };
-        let connection = outcome.inspect_err(|failures| self.note_failure(&(broker.host.clone(), port), failures))?;
+        let connection = outcome
+            .inspect_err(|failures| self.note_failure(&(broker.host.clone(), port), failures))?;
         self.update_features(&connection);
         Ok(self.bind_deadline(connection))
     }
@@ -121,12 +165,29 @@ impl Cluster {
             return;
         }
         let (metadata, map) = (self.metadata(), &self.inner.pool.credentials().address_map);
-        let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) =
-            metadata.brokers.values().partition(|it| map.get(&it.host, it.port).is_some());
-        let unmapped =
-            unmapped.iter().filter_map(|it| Some(pool::format_address(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
-        let brokers = Brokers { unmapped, mapped: mapped.len(), total: metadata.brokers.len() };
-        self.reachability().failed(pool::format_address(server), lost_brokers::reason(failures), brokers);
+        let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) = metadata
+            .brokers
+            .values()
+            .partition(|it| map.get(&it.host, it.port).is_some());
+        let unmapped = unmapped
+            .iter()
+            .filter_map(|it| {
+                Some(pool::format_address(&(
+                    it.host.clone(),
+                    u16::try_from(it.port).ok()?,
+                )))
+            })
+            .collect();
+        let brokers = Brokers {
+            unmapped,
+            mapped: mapped.len(),
+            total: metadata.brokers.len(),
+        };
+        self.reachability().failed(
+            pool::format_address(server),
+            lost_brokers::reason(failures),
+            brokers,
+        );
     }
 
     /// Returns a connection to a broker. Fetches metadata once if the broker is unknown.
@@ -135,17 +196,27 @@ impl Cluster {
     }
 
     #[inline(never)]
-    fn connection_boxed(&self, broker_id: i32, use_: Use) -> Boxed<'_, Result<Connection, ClientError>> {
+    fn connection_boxed(
+        &self,
+        broker_id: i32,
+        use_: Use,
+    ) -> Boxed<'_, Result<Connection, ClientError>> {
         Box::pin(async move {
             let mut broker = self.metadata().brokers.get(&broker_id).cloned();
             if broker.is_none() {
                 self.refresh(Topics::None, AutoCreate::Never).await?;
                 broker = self.metadata().brokers.get(&broker_id).cloned();
             }
-            let pool = self.own.as_ref().filter(|(own, _)| *own == use_).map_or(&self.inner.pool, |(_, pool)| pool);
+            let pool = self
+                .own
+                .as_ref()
+                .filter(|(own, _)| *own == use_)
+                .map_or(&self.inner.pool, |(_, pool)| pool);
             match broker {
                 Some(broker) => match self.connection_to(pool, &broker, use_).await {
-                    Err(error) if has_wrong_cluster(&error.failures) && !self.has_reached_broker() => {
+                    Err(error)
+                        if has_wrong_cluster(&error.failures) && !self.has_reached_broker() =>
+                    {
                         // Propagate the fatal error if the whole cluster is unreachable.
                         self.any_connection().await?;
                         Err(error.into())
@@ -162,8 +233,16 @@ impl Cluster {
     }
 
     /// Sends a request to a broker, without retries.
-    pub async fn send_to<R: Request>(&self, broker_id: i32, request: &R) -> Result<R::Response, ClientError> {
-        Ok(self.connection(broker_id, Use::General).await?.send(request).await?)
+    pub async fn send_to<R: Request>(
+        &self,
+        broker_id: i32,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        Ok(self
+            .connection(broker_id, Use::General)
+            .await?
+            .send(request)
+            .await?)
     }
 
     /// Sends a request to any broker, without retries.
@@ -174,14 +253,20 @@ impl Cluster {
     /// Returns a connection to the controller in the metadata, or to any broker if there is none.
     pub async fn controller(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
-        match metadata.controller_id.filter(|id| self.preferred_broker.is_none() && metadata.brokers.contains_key(id)) {
+        match metadata
+            .controller_id
+            .filter(|id| self.preferred_broker.is_none() && metadata.brokers.contains_key(id))
+        {
             Some(id) => self.connection(id, Use::General).await,
             None => self.any_connection().await,
         }
     }
 
     /// Sends a request to the controller, without retries.
-    pub async fn send_to_controller<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+    pub async fn send_to_controller<R: Request>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
         Ok(self.controller().await?.send(request).await?)
     }
 
@@ -195,7 +280,10 @@ impl Cluster {
         let served = connection.served();
         let mut features = self.inner.features.lock();
         if served.finalized_features_epoch > features.0 {
-            *features = (served.finalized_features_epoch, served.finalized_features.clone());
+            *features = (
+                served.finalized_features_epoch,
+                served.finalized_features.clone(),
+            );
         }
     }
 
@@ -222,9 +310,13 @@ impl Cluster {
         }
         let mut all = true;
         for broker in self.metadata().brokers.values() {
-            let server = u16::try_from(broker.port).map(|port| pool::format_address(&(broker.host.clone(), port)));
+            let server = u16::try_from(broker.port)
+                .map(|port| pool::format_address(&(broker.host.clone(), port)));
             if server.is_ok_and(|server| self.inner.pool.losses().is_lost(&server)) {
-                all &= self.connection_to(&self.inner.pool, broker, Use::General).await.is_ok();
+                all &= self
+                    .connection_to(&self.inner.pool, broker, Use::General)
+                    .await
+                    .is_ok();
             }
         }
         all
@@ -232,7 +324,10 @@ impl Cluster {
 
     /// Closes all connections; calls in progress fail.
     pub fn close(&self) {
-        self.own.as_ref().map_or(&self.inner.pool, |(_, pool)| pool).close();
+        self.own
+            .as_ref()
+            .map_or(&self.inner.pool, |(_, pool)| pool)
+            .close();
     }
 }
 
@@ -244,13 +339,20 @@ fn proves_outage(failure: &ConnectFailure) -> bool {
 ///
 /// Source: `NetworkClient.handleServerDisconnect`, which requests metadata.
 async fn reconnect_loop(inner: Weak<Inner>) {
-    let Some(losses) = inner.upgrade().map(|inner| inner.pool.losses()) else { return };
+    let Some(losses) = inner.upgrade().map(|inner| inner.pool.losses()) else {
+        return;
+    };
     loop {
         losses.broken.notified().await;
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };
-            let cluster = Cluster { inner, deadline: None, own: None, preferred_broker: None };
+            let cluster = Cluster {
+                inner,
+                deadline: None,
+                own: None,
+                preferred_broker: None,
+            };
             if cluster.reconnect_all().await {
                 break;
             }

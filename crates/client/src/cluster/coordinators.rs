@@ -19,15 +19,25 @@ impl Cluster {
     /// not cached. There is one attempt: callers retry with [`Cluster::recover`].
     pub async fn coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, ClientError> {
         let mut found = self.coordinators(kind, &[key]).await;
-        found.pop().unwrap_or_else(|| Err(ErrorCode::CoordinatorNotAvailable.into()))
+        found
+            .pop()
+            .unwrap_or_else(|| Err(ErrorCode::CoordinatorNotAvailable.into()))
     }
 
     /// The batched form of [`Cluster::coordinator`]; results are in key order. Sends one request
     /// (since Kafka 2.8), or concurrent per-key requests to older brokers.
-    pub(crate) async fn coordinators(&self, kind: CoordinatorKind, keys: &[&str]) -> Vec<Result<i32, ClientError>> {
-        let mut outcomes: Vec<Option<Result<i32, ClientError>>> =
-            keys.iter().map(|key| self.cached_coordinator(kind, key).map(Ok)).collect();
-        let missing: Vec<usize> = (0..keys.len()).filter(|index| outcomes[*index].is_none()).collect();
+    pub(crate) async fn coordinators(
+        &self,
+        kind: CoordinatorKind,
+        keys: &[&str],
+    ) -> Vec<Result<i32, ClientError>> {
+        let mut outcomes: Vec<Option<Result<i32, ClientError>>> = keys
+            .iter()
+            .map(|key| self.cached_coordinator(kind, key).map(Ok))
+            .collect();
+        let missing: Vec<usize> = (0..keys.len())
+            .filter(|index| outcomes[*index].is_none())
+            .collect();
         if !missing.is_empty() {
             let wanted: Vec<&str> = missing.iter().map(|index| keys[*index]).collect();
             match self.find_coordinators(kind, &wanted).await {
@@ -43,11 +53,20 @@ impl Cluster {
                 }
             }
         }
-        outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(ErrorCode::CoordinatorNotAvailable.into()))).collect()
+        outcomes
+            .into_iter()
+            .map(|outcome| {
+                outcome.unwrap_or_else(|| Err(ErrorCode::CoordinatorNotAvailable.into()))
+            })
+            .collect()
     }
 
     fn cached_coordinator(&self, kind: CoordinatorKind, key: &str) -> Option<i32> {
-        self.inner.coordinators.lock().get(&(kind, key.to_owned())).copied()
+        self.inner
+            .coordinators
+            .lock()
+            .get(&(kind, key.to_owned()))
+            .copied()
     }
 
     #[inline(never)]
@@ -64,28 +83,58 @@ impl Cluster {
             };
             if connection.version_of::<FindCoordinatorRequest>()? >= MIN_BATCHED_LOOKUP_VERSION {
                 let coordinator_keys = keys.iter().map(|key| (*key).to_owned()).collect();
-                let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
+                let request = FindCoordinatorRequest {
+                    key_type,
+                    coordinator_keys,
+                    ..Default::default()
+                };
                 let found = connection.send(&request).await?.coordinators;
-                let found: HashMap<_, _> = found.into_iter().map(|found| (found.key.clone(), found)).collect();
+                let found: HashMap<_, _> = found
+                    .into_iter()
+                    .map(|found| (found.key.clone(), found))
+                    .collect();
                 let of_key = |key: &&str| {
-                    let found = found.get(*key).cloned().ok_or(ErrorCode::CoordinatorNotAvailable)?;
+                    let found = found
+                        .get(*key)
+                        .cloned()
+                        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
                     ApiError::check(found.error_code, found.error_message)?;
-                    Ok(self.remember_coordinator(kind, key, Broker { id: found.node_id, host: found.host, port: found.port, rack: None }))
+                    Ok(self.remember_coordinator(
+                        kind,
+                        key,
+                        Broker {
+                            id: found.node_id,
+                            host: found.host,
+                            port: found.port,
+                            rack: None,
+                        },
+                    ))
                 };
                 return Ok(keys.iter().map(of_key).collect());
             }
             let mut requests = Vec::new();
             for key in keys {
-                let request = FindCoordinatorRequest { key: (*key).to_owned(), key_type, ..Default::default() };
+                let request = FindCoordinatorRequest {
+                    key: (*key).to_owned(),
+                    key_type,
+                    ..Default::default()
+                };
                 requests.push((*key, connection.start(&request)?));
             }
             let mut outcomes = Vec::new();
             for (key, request) in requests {
-                let outcome = request.answer().await.map_err(ClientError::from).and_then(|response: FindCoordinatorResponse| {
-                    ApiError::check(response.error_code, response.error_message)?;
-                    let broker = Broker { id: response.node_id, host: response.host, port: response.port, rack: None };
-                    Ok(self.remember_coordinator(kind, key, broker))
-                });
+                let outcome = request.answer().await.map_err(ClientError::from).and_then(
+                    |response: FindCoordinatorResponse| {
+                        ApiError::check(response.error_code, response.error_message)?;
+                        let broker = Broker {
+                            id: response.node_id,
+                            host: response.host,
+                            port: response.port,
+                            rack: None,
+                        };
+                        Ok(self.remember_coordinator(kind, key, broker))
+                    },
+                );
                 outcomes.push(outcome);
             }
             Ok(outcomes)
@@ -94,18 +143,29 @@ impl Cluster {
 
     fn remember_coordinator(&self, kind: CoordinatorKind, key: &str, broker: Broker) -> i32 {
         let id = broker.id;
-        let is_known = self.metadata().brokers.get(&id).is_some_and(|known| known.host == broker.host && known.port == broker.port);
+        let is_known = self
+            .metadata()
+            .brokers
+            .get(&id)
+            .is_some_and(|known| known.host == broker.host && known.port == broker.port);
         if !is_known {
             self.update_broker(broker);
         }
-        self.inner.coordinators.lock().insert((kind, key.to_owned()), id);
+        self.inner
+            .coordinators
+            .lock()
+            .insert((kind, key.to_owned()), id);
         id
     }
 
     /// Invalidates the cached coordinator. If it is unresponsive, its pending requests are failed
     /// too, so that they can be retried on the new coordinator.
     pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
-        let forgotten = self.inner.coordinators.lock().remove(&(kind, key.to_owned()));
+        let forgotten = self
+            .inner
+            .coordinators
+            .lock()
+            .remove(&(kind, key.to_owned()));
         if let Some(broker) = forgotten {
             self.inner.pool.give_up_coordinator(broker);
         }

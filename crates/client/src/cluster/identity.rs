@@ -5,14 +5,14 @@
 //! The client switches ids only if the cluster was recreated: no known broker or bootstrap server
 //! reports the old id, and the last working bootstrap server reports a new id.
 //!
-//! The check normally takes one round trip. A broker with ApiVersions 5 compares both ids itself, in
-//! a second request, because Kafka ignores them before a login. Other nodes are asked for their
+//! The check normally takes one round trip. A broker with ApiVersions 5 compares both ids itself,
+//! in a second request, because Kafka ignores them before a login. Other nodes are asked for their
 //! cluster id.
 //!
 //! Differs: Kafka's client checks neither controllers nor brokers before 4.4. Behind a proxy that
 //! changes node ids, or serves several brokers at one address, it rebootstraps forever. This one
-//! accepts another node id at an address that the bootstrap servers confirm, unless the user has set
-//! `metadata.cluster.check.enable`.
+//! accepts another node id at an address that the bootstrap servers confirm, unless the user has
+//! set `metadata.cluster.check.enable`.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,14 +21,17 @@ use std::time::Duration;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use ottla_wire::protocol::messages::{
+    ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse,
+};
 use tokio::time::Instant;
 
 use super::{AutoCreate, Cluster, Topics, controllers, metadata_request};
 use crate::boxed::Boxed;
 use crate::config::ClientConfig;
 use crate::conn::{
-    ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Disconnect, RequestError, api_versions_request,
+    ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Disconnect,
+    RequestError, api_versions_request,
 };
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -77,16 +80,31 @@ impl IdentityCheck {
 impl Cluster {
     /// Returns the check and the id that nodes must have, or `None` if there is nothing to compare.
     fn expected_id(&self) -> Option<(&IdentityCheck, String)> {
-        Some((self.inner.identity_check.as_ref()?, self.metadata().cluster_id.clone().filter(|id| !id.is_empty())?))
+        Some((
+            self.inner.identity_check.as_ref()?,
+            self.metadata()
+                .cluster_id
+                .clone()
+                .filter(|id| !id.is_empty())?,
+        ))
     }
 
     pub(super) fn has_reached_broker(&self) -> bool {
-        self.inner.identity_check.as_ref().is_none_or(|check| check.has_reached_broker.load(Ordering::Relaxed))
+        self.inner
+            .identity_check
+            .as_ref()
+            .is_none_or(|check| check.has_reached_broker.load(Ordering::Relaxed))
     }
 
     /// Fails if the peer belongs to a different cluster.
-    pub(crate) async fn check_cluster_id(&self, connection: &Connection, limit: Duration) -> Result<(), ConnectError> {
-        let Some((_, expected)) = self.expected_id() else { return Ok(()) };
+    pub(crate) async fn check_cluster_id(
+        &self,
+        connection: &Connection,
+        limit: Duration,
+    ) -> Result<(), ConnectError> {
+        let Some((_, expected)) = self.expected_id() else {
+            return Ok(());
+        };
         verify_cluster_id(&expected, &describe(connection, limit).await?)
     }
 
@@ -99,14 +117,25 @@ impl Cluster {
         limit: Duration,
     ) -> Boxed<'a, Result<(), ConnectError>> {
         Box::pin(async move {
-            let Some((check, cluster_id)) = self.expected_id() else { return Ok(()) };
+            let Some((check, cluster_id)) = self.expected_id() else {
+                return Ok(());
+            };
             // Controllers, recognized by their lack of the Metadata API, do not validate the ids.
             let compares_ids = connection.served().serves(ApiKey::Metadata)
-                && connection.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= API_VERSIONS_WITH_IDS);
+                && connection
+                    .version_of::<ApiVersionsRequest>()
+                    .is_ok_and(|version| version >= API_VERSIONS_WITH_IDS);
             let mut verdict = None;
             if check.checks_node_id && compares_ids && !check.proxied().contains(broker) {
-                let request = ApiVersionsRequest { cluster_id: Some(cluster_id.clone()), node_id: broker.id, ..api_versions_request() };
-                let response = connection.send_within(&request, limit).await.map_err(|error| to_connect_error(error.into()))?;
+                let request = ApiVersionsRequest {
+                    cluster_id: Some(cluster_id.clone()),
+                    node_id: broker.id,
+                    ..api_versions_request()
+                };
+                let response = connection
+                    .send_within(&request, limit)
+                    .await
+                    .map_err(|error| to_connect_error(error.into()))?;
                 verdict = Some(ErrorCode::from_code(response.error_code));
             }
             if verdict != Some(ErrorCode::None) {
@@ -121,12 +150,29 @@ impl Cluster {
     }
 
     /// Handles a node id mismatch at the address of `broker`. Fails unless the address is a proxy.
-    async fn accept_proxy(&self, check: &IdentityCheck, broker: &Broker, cluster_id: &str, limit: Duration) -> Result<(), ConnectError> {
-        let mismatch = format!("the node at this address is not broker {} of cluster {cluster_id}", broker.id);
-        let is_proxied = if check.allows_proxies { self.is_still_advertised(broker, cluster_id, limit).await } else { Some(false) };
+    async fn accept_proxy(
+        &self,
+        check: &IdentityCheck,
+        broker: &Broker,
+        cluster_id: &str,
+        limit: Duration,
+    ) -> Result<(), ConnectError> {
+        let mismatch = format!(
+            "the node at this address is not broker {} of cluster {cluster_id}",
+            broker.id
+        );
+        let is_proxied = if check.allows_proxies {
+            self.is_still_advertised(broker, cluster_id, limit).await
+        } else {
+            Some(false)
+        };
         match is_proxied {
             Some(true) => {
-                tracing::warn!("{}:{}: {mismatch}; check advertised.listeners unless this is a proxy", broker.host, broker.port);
+                tracing::warn!(
+                    "{}:{}: {mismatch}; check advertised.listeners unless this is a proxy",
+                    broker.host,
+                    broker.port
+                );
                 check.proxied().push(broker.clone());
                 return Ok(());
             }
@@ -140,11 +186,26 @@ impl Cluster {
     /// Returns whether the bootstrap servers still advertise this broker address, or `None` if none
     /// responds with this cluster id. Bypasses the cache, whose refresh may be blocked on this
     /// connection.
-    async fn is_still_advertised(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Option<bool> {
-        let (connection, _) = connect_any(&self.inner.bootstrap, self.inner.pool.options(), self.inner.pool.credentials()).await.ok()?;
+    async fn is_still_advertised(
+        &self,
+        broker: &Broker,
+        cluster_id: &str,
+        limit: Duration,
+    ) -> Option<bool> {
+        let (connection, _) = connect_any(
+            &self.inner.bootstrap,
+            self.inner.pool.options(),
+            self.inner.pool.credentials(),
+        )
+        .await
+        .ok()?;
         let response = describe(&connection, limit).await.ok()?;
         verify_cluster_id(cluster_id, &response).ok()?;
-        Some(response.brokers.iter().any(|it| it.node_id == broker.id && it.host == broker.host && it.port == broker.port))
+        Some(
+            response.brokers.iter().any(|it| {
+                it.node_id == broker.id && it.host == broker.host && it.port == broker.port
+            }),
+        )
     }
 
     /// Connects to a bootstrap server, even if the cluster was recreated. `of_brokers` holds the
@@ -155,8 +216,11 @@ impl Cluster {
         of_brokers: &[ConnectFailure],
     ) -> Result<Connection, ClientError> {
         let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
-        let note_answer =
-            |index: usize| self.reachability().bootstrap_answered(format_address(&credentials.address_map.actual(&servers[index])));
+        let note_answer = |index: usize| {
+            self.reachability().bootstrap_answered(format_address(
+                &credentials.address_map.actual(&servers[index]),
+            ))
+        };
         let Some((check, expected)) = self.expected_id() else {
             let (connection, index) = connect_any(servers, options, credentials).await?;
             note_answer(index);
@@ -169,22 +233,33 @@ impl Cluster {
         let start = Instant::now();
         loop {
             // All servers share one setup timeout, as in the initial bootstrap.
-            let options = ConnectionOptions { setup_timeout: options.setup_timeout.saturating_sub(start.elapsed()), ..options.clone() };
-            let (connection, index) = match connect_any_except(servers, &rejected, &options, credentials).await {
-                Ok(connected) => connected,
-                Err(unreachable) => {
-                    failures.extend(unreachable.failures);
-                    break;
-                }
+            let options = ConnectionOptions {
+                setup_timeout: options.setup_timeout.saturating_sub(start.elapsed()),
+                ..options.clone()
             };
+            let (connection, index) =
+                match connect_any_except(servers, &rejected, &options, credentials).await {
+                    Ok(connected) => connected,
+                    Err(unreachable) => {
+                        failures.extend(unreachable.failures);
+                        break;
+                    }
+                };
             let (server, address) = (format_address(&servers[index]), connection.peer());
-            let error = match describe(&connection.clone().until(self.deadline), self.inner.pool.options().setup_timeout).await {
+            let error = match describe(
+                &connection.clone().until(self.deadline),
+                self.inner.pool.options().setup_timeout,
+            )
+            .await
+            {
                 Err(error) => error,
                 Ok(response) => match verify_cluster_id(&expected, &response) {
                     Ok(()) => {
                         note_answer(index);
                         check.last_bootstrap_server.store(index, Ordering::Relaxed);
-                        return self.check_advertised_listeners(&server, &response, of_brokers).map(|()| connection);
+                        return self
+                            .check_advertised_listeners(&server, &response, of_brokers)
+                            .map(|()| connection);
                     }
                     Err(error) => {
                         if index == check.last_bootstrap_server.load(Ordering::Relaxed) {
@@ -195,9 +270,15 @@ impl Cluster {
                 },
             };
             rejected.push(address);
-            failures.push(ConnectFailure { server, address: Some(address), error });
+            failures.push(ConnectFailure {
+                server,
+                address: Some(address),
+                error,
+            });
         }
-        let Some((connection, response)) = replacement else { return Err(ConnectFailures { failures }.into()) };
+        let Some((connection, response)) = replacement else {
+            return Err(ConnectFailures { failures }.into());
+        };
         self.switch_cluster(&expected, &response)?;
         Ok(connection)
     }
@@ -205,17 +286,36 @@ impl Cluster {
     /// Returns a fatal error if an advertised address belongs to a different cluster and no broker
     /// was ever reached. Otherwise the address may just be stale, so the broker is treated as
     /// offline.
-    fn check_advertised_listeners(&self, server: &str, cluster: &MetadataResponse, failures: &[ConnectFailure]) -> Result<(), ClientError> {
+    fn check_advertised_listeners(
+        &self,
+        server: &str,
+        cluster: &MetadataResponse,
+        failures: &[ConnectFailure],
+    ) -> Result<(), ClientError> {
         if self.has_reached_broker() {
             return Ok(());
         }
-        let advertised: Vec<String> =
-            cluster.brokers.iter().filter_map(|it| Some(format_address(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
-        for failure in failures.iter().filter(|failure| advertised.contains(&failure.server)) {
-            if let ConnectError::Disconnected(Disconnect::WrongCluster { expected, found }) = &failure.error {
+        let advertised: Vec<String> = cluster
+            .brokers
+            .iter()
+            .filter_map(|it| {
+                Some(format_address(&(
+                    it.host.clone(),
+                    u16::try_from(it.port).ok()?,
+                )))
+            })
+            .collect();
+        for failure in failures
+            .iter()
+            .filter(|failure| advertised.contains(&failure.server))
+        {
+            if let ConnectError::Disconnected(Disconnect::WrongCluster { expected, found }) =
+                &failure.error
+            {
                 let message = format!(
-                    "cluster {expected} at {server} advertises {}, which belongs to cluster {found}; \
-                     set advertised.listeners to an address at which clients reach the first cluster",
+                    "cluster {expected} at {server} advertises {}, which belongs to cluster \
+                     {found}; set advertised.listeners to an address at which clients reach the \
+                     first cluster",
                     failure.server
                 );
                 return Err(ApiError::new(ErrorCode::InconsistentClusterId, Some(message)).into());
@@ -226,19 +326,38 @@ impl Cluster {
 }
 
 pub(super) fn has_wrong_cluster(failures: &[ConnectFailure]) -> bool {
-    failures.iter().any(|failure| matches!(failure.error, ConnectError::Disconnected(Disconnect::WrongCluster { .. })))
+    failures.iter().any(|failure| {
+        matches!(
+            failure.error,
+            ConnectError::Disconnected(Disconnect::WrongCluster { .. })
+        )
+    })
 }
 
 /// Asks a broker or a controller for its cluster's id and nodes. The result is empty if the node is
 /// too old to report an id.
-fn describe(connection: &Connection, limit: Duration) -> Boxed<'_, Result<MetadataResponse, ConnectError>> {
+fn describe(
+    connection: &Connection,
+    limit: Duration,
+) -> Boxed<'_, Result<MetadataResponse, ConnectError>> {
     Box::pin(async move {
-        let response = match (connection.version_of::<MetadataRequest>(), connection.version_of::<DescribeClusterRequest>()) {
-            (Ok(version @ MIN_METADATA_VERSION_WITH_ID..), _) => {
-                connection.send_within(&metadata_request(Topics::None, AutoCreate::Never, version), limit).await.map_err(ClientError::from)
-            }
+        let response = match (
+            connection.version_of::<MetadataRequest>(),
+            connection.version_of::<DescribeClusterRequest>(),
+        ) {
+            (Ok(version @ MIN_METADATA_VERSION_WITH_ID..), _) => connection
+                .send_within(
+                    &metadata_request(Topics::None, AutoCreate::Never, version),
+                    limit,
+                )
+                .await
+                .map_err(ClientError::from),
             (Err(_), Ok(DESCRIBE_CONTROLLERS..)) => {
-                controllers(&connection.clone().until(Instant::now().checked_add(limit)), Topics::None).await
+                controllers(
+                    &connection.clone().until(Instant::now().checked_add(limit)),
+                    Topics::None,
+                )
+                .await
             }
             _ => Ok(MetadataResponse::default()),
         };
@@ -249,9 +368,11 @@ fn describe(connection: &Connection, limit: Duration) -> Boxed<'_, Result<Metada
 /// Fails if the response has another cluster id. A node without an id passes.
 fn verify_cluster_id(expected: &str, response: &MetadataResponse) -> Result<(), ConnectError> {
     match response.cluster_id.as_deref() {
-        Some(found) if !found.is_empty() && found != expected => {
-            Err(Disconnect::WrongCluster { expected: expected.into(), found: found.into() }.into())
+        Some(found) if !found.is_empty() && found != expected => Err(Disconnect::WrongCluster {
+            expected: expected.into(),
+            found: found.into(),
         }
+        .into()),
         _ => Ok(()),
     }
 }
@@ -259,7 +380,9 @@ fn verify_cluster_id(expected: &str, response: &MetadataResponse) -> Result<(), 
 fn to_connect_error(error: ClientError) -> ConnectError {
     match error {
         ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.into(),
-        ClientError::Request(RequestError::TimedOut { timeout, .. }) => ConnectError::TimedOut(timeout),
+        ClientError::Request(RequestError::TimedOut { timeout, .. }) => {
+            ConnectError::TimedOut(timeout)
+        }
         ClientError::Api(error) => ConnectError::Refused(error.code),
         error => ConnectError::Io(error.to_string()),
     }

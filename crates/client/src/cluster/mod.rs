@@ -121,43 +121,67 @@ impl Cluster {
     }
 
     #[inline(never)]
-    fn connect_boxed<'a>(config: &'a ClientConfig, client_id: &'a str) -> SendBoxed<'a, Result<Cluster, ClientError>> {
+    fn connect_boxed<'a>(
+        config: &'a ClientConfig,
+        client_id: &'a str,
+    ) -> SendBoxed<'a, Result<Cluster, ClientError>> {
         Box::pin(async move {
             if !config.is_lazy_connect() {
-                crate::conn::login::prefetch_credentials(config).await.map_err(ClientError::Connect)?;
+                crate::conn::login::prefetch_credentials(config)
+                    .await
+                    .map_err(ClientError::Connect)?;
             }
             let pool = Pool::new(config, client_id);
             let map = &config.credentials().address_map;
-            let mut bootstrap: Vec<_> = config.bootstrap_servers().iter().map(|it| map.advertised((it.host.clone(), it.port))).collect();
+            let mut bootstrap: Vec<_> = config
+                .bootstrap_servers()
+                .iter()
+                .map(|it| map.advertised((it.host.clone(), it.port)))
+                .collect();
             let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
             // A lazily connecting client retries DNS resolution during each call instead.
             if !resolve_timeout.is_zero() && !config.is_lazy_connect() {
                 let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
                 await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
             }
-            if config.string("client.dns.lookup") == Some("resolve_canonical_bootstrap_servers_only") {
-                let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap.into_iter().partition(|it| map.get(&it.0, it.1.into()).is_some());
-                bootstrap = [mapped, canonical_servers(unmapped, pool.options().setup_timeout).await].concat();
+            if config.string("client.dns.lookup")
+                == Some("resolve_canonical_bootstrap_servers_only")
+            {
+                let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap
+                    .into_iter()
+                    .partition(|it| map.get(&it.0, it.1.into()).is_some());
+                bootstrap = [
+                    mapped,
+                    canonical_servers(unmapped, pool.options().setup_timeout).await,
+                ]
+                .concat();
             }
             let call_timeout = match config.kind() {
                 ClientKind::Producer => config.millis("max.block.ms"),
                 ClientKind::Admin | ClientKind::Consumer => config.millis("default.api.timeout.ms"),
             };
-            let rebootstraps = config.string("metadata.recovery.strategy").is_none_or(|strategy| !strategy.eq_ignore_ascii_case("none"));
+            let rebootstraps = config
+                .string("metadata.recovery.strategy")
+                .is_none_or(|strategy| !strategy.eq_ignore_ascii_case("none"));
             let cluster = Cluster {
                 inner: Arc::new(Inner {
                     pool,
                     guard: config.guard().cloned(),
                     bootstrap,
                     controllers: config.uses_controllers(),
-                    rebootstrap_after: rebootstraps.then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
+                    rebootstrap_after: rebootstraps
+                        .then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
                     identity_check: IdentityCheck::new(config, rebootstraps),
                     metadata_missing_since: Mutex::default(),
                     is_reconnecting: AtomicBool::new(false),
                     max_age: config.millis("metadata.max.age.ms"),
                     call_timeout,
                     // The `retries` of a producer apply to its batches, not to these calls.
-                    retries: if config.kind() == ClientKind::Admin { config.int("retries").unsigned_abs() } else { u32::MAX },
+                    retries: if config.kind() == ClientKind::Admin {
+                        config.int("retries").unsigned_abs()
+                    } else {
+                        u32::MAX
+                    },
                     backoff: Backoff::for_retries(config),
                     metadata: RwLock::default(),
                     brokers_fetched: Mutex::new(Instant::now()),
@@ -173,7 +197,12 @@ impl Cluster {
             match config.kind() {
                 _ if config.is_lazy_connect() => {}
                 // For an admin client, the initial connection counts towards the call timeout.
-                ClientKind::Admin => cluster.until(Instant::now() + call_timeout).first_connect().await?,
+                ClientKind::Admin => {
+                    cluster
+                        .until(Instant::now() + call_timeout)
+                        .first_connect()
+                        .await?
+                }
                 ClientKind::Producer | ClientKind::Consumer => cluster.first_connect().await?,
             }
             Ok(cluster)
@@ -196,18 +225,35 @@ impl Cluster {
 
     /// Returns a handle whose connection attempts, requests and waits all end by `deadline`.
     pub fn until(&self, deadline: Instant) -> Cluster {
-        Cluster { deadline: Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline))), ..self.clone() }
+        Cluster {
+            deadline: Some(
+                self.deadline
+                    .map_or(deadline, |earlier| earlier.min(deadline)),
+            ),
+            ..self.clone()
+        }
     }
 
     /// Returns a handle with its own broker connections for `use_`, made with `config`. It shares
     /// the caches and all other connections, and closing it closes only its own.
     #[doc(hidden)]
-    pub fn with_own_connections(&self, use_: Use, config: &ClientConfig, client_id: &str) -> Cluster {
-        Cluster { own: Some((use_, Arc::new(Pool::new(config, client_id)))), ..self.clone() }
+    pub fn with_own_connections(
+        &self,
+        use_: Use,
+        config: &ClientConfig,
+        client_id: &str,
+    ) -> Cluster {
+        Cluster {
+            own: Some((use_, Arc::new(Pool::new(config, client_id)))),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn prefer_broker(&self, broker_id: i32) -> Cluster {
-        Cluster { preferred_broker: Some(broker_id), ..self.clone() }
+        Cluster {
+            preferred_broker: Some(broker_id),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn round_trip(&self) -> Duration {
@@ -221,9 +267,15 @@ impl Cluster {
 
     /// Awaits `work` until the call's deadline.
     async fn with_deadline<F: Future>(&self, work: F) -> Result<F::Output, ClientError> {
-        let Some(deadline) = self.deadline else { return Ok(work.await) };
+        let Some(deadline) = self.deadline else {
+            return Ok(work.await);
+        };
         let start = Instant::now();
-        let late = |_| ClientError::TimedOut { call: "metadata", timeout: start.elapsed(), last: None };
+        let late = |_| ClientError::TimedOut {
+            call: "metadata",
+            timeout: start.elapsed(),
+            last: None,
+        };
         timeout_at(deadline, work).await.map_err(late)
     }
 
@@ -252,7 +304,11 @@ impl Cluster {
     }
 
     pub(crate) fn endpoint_type(&self) -> i8 {
-        if self.inner.controllers { CONTROLLER_ENDPOINT_TYPE } else { BROKER_ENDPOINT_TYPE }
+        if self.inner.controllers {
+            CONTROLLER_ENDPOINT_TYPE
+        } else {
+            BROKER_ENDPOINT_TYPE
+        }
     }
 
     /// Returns the retry backoff.
@@ -262,22 +318,35 @@ impl Cluster {
 
     /// Returns the retry state for one call, with the cluster's timeout, retries and backoff.
     pub fn attempts(&self, call: &'static str) -> Attempts<'_> {
-        Attempts::new(call, self.inner.call_timeout, &self.inner.backoff).limited(self.inner.retries, self.deadline)
+        Attempts::new(call, self.inner.call_timeout, &self.inner.backoff)
+            .limited(self.inner.retries, self.deadline)
     }
 
     /// Returns `request.timeout.ms`, or the time that the call has left if that is less.
     pub fn request_timeout(&self) -> Duration {
         let of_request = self.inner.pool.options().request_timeout;
-        self.deadline.map_or(of_request, |deadline| deadline.saturating_duration_since(Instant::now()).min(of_request))
+        self.deadline.map_or(of_request, |deadline| {
+            deadline
+                .saturating_duration_since(Instant::now())
+                .min(of_request)
+        })
     }
 
     /// Fetches metadata once and updates the cache. The returned response has per-topic errors.
-    pub async fn refresh(&self, topics: Topics<'_>, auto_create: AutoCreate) -> Result<MetadataResponse, ClientError> {
+    pub async fn refresh(
+        &self,
+        topics: Topics<'_>,
+        auto_create: AutoCreate,
+    ) -> Result<MetadataResponse, ClientError> {
         self.fetch_metadata(topics, auto_create).await
     }
 
     #[inline(never)]
-    fn fetch_metadata<'a>(&'a self, topics: Topics<'a>, auto_create: AutoCreate) -> Boxed<'a, Result<MetadataResponse, ClientError>> {
+    fn fetch_metadata<'a>(
+        &'a self,
+        topics: Topics<'a>,
+        auto_create: AutoCreate,
+    ) -> Boxed<'a, Result<MetadataResponse, ClientError>> {
         Box::pin(async move {
             let _one_at_a_time = self.with_deadline(self.inner.refreshing.lock()).await?;
             self.rebootstrap_if_overdue();
@@ -287,7 +356,12 @@ impl Cluster {
                 (controllers(&connection, topics).await?, i16::MAX)
             } else {
                 let version = connection.version_of::<MetadataRequest>()?;
-                (connection.send(&metadata_request(topics, auto_create, version)).await?, version)
+                (
+                    connection
+                        .send(&metadata_request(topics, auto_create, version))
+                        .await?,
+                    version,
+                )
             };
             self.record_round_trip(sent_at.elapsed());
             let code = ErrorCode::from_code(response.error_code);
@@ -297,11 +371,16 @@ impl Cluster {
             ApiError::check(response.error_code, None)?;
             if response.brokers.is_empty() {
                 // Keep the cached metadata: stale metadata is better than none.
-                let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
-                return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
+                let message = "the broker does not know the cluster yet: it is starting, or this \
+                               listener is not in advertised.listeners";
+                return Err(
+                    ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into(),
+                );
             }
             self.report_cluster_to_guard(&response)?;
-            self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
+            self.replace(|metadata| {
+                Some(metadata.updated(&response, version, matches!(topics, Topics::All)))
+            });
             *self.inner.brokers_fetched.lock() = Instant::now();
             *self.inner.metadata_missing_since.lock() = None;
             self.adopt(&response, connection).await;
@@ -311,15 +390,31 @@ impl Cluster {
 
     /// Reports the connected cluster to the change guard. Fails if the guard forbids that cluster.
     fn report_cluster_to_guard(&self, response: &MetadataResponse) -> Result<(), RequestError> {
-        let Some(guard) = &self.inner.guard else { return Ok(()) };
+        let Some(guard) = &self.inner.guard else {
+            return Ok(());
+        };
         let nodes = response.brokers.iter().flat_map(|node| {
-            let actual = self.inner.pool.credentials().address_map.get(&node.host, node.port);
+            let actual = self
+                .inner
+                .pool
+                .credentials()
+                .address_map
+                .get(&node.host, node.port);
             // A remapped loopback address belongs to another host or container.
-            let is_loopback = node.host == "localhost" || node.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
-            let advertised = (actual.is_none() || !is_loopback).then(|| format!("{}:{}", node.host, node.port));
-            advertised.into_iter().chain(actual.map(|(host, port)| format!("{host}:{port}")))
+            let is_loopback = node.host == "localhost"
+                || node
+                    .host
+                    .parse()
+                    .is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+            let advertised =
+                (actual.is_none() || !is_loopback).then(|| format!("{}:{}", node.host, node.port));
+            advertised
+                .into_iter()
+                .chain(actual.map(|(host, port)| format!("{host}:{port}")))
         });
-        guard.report_cluster(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })
+        guard
+            .report_cluster(response.cluster_id.as_deref(), nodes)
+            .map_err(|(api, reason)| RequestError::Guarded { api, reason })
     }
 
     /// Switches to the recreated cluster that has replaced `old_id`.
@@ -333,7 +428,10 @@ impl Cluster {
         });
         if is_first {
             let new_id = new.cluster_id.as_deref().unwrap_or_default();
-            tracing::warn!("cluster {new_id} has replaced cluster {old_id} at the bootstrap servers; continuing with the new one");
+            tracing::warn!(
+                "cluster {new_id} has replaced cluster {old_id} at the bootstrap servers; \
+                 continuing with the new one"
+            );
             self.inner.pool.close();
             *self.inner.features.lock() = (-1, HashMap::new());
         }
@@ -342,7 +440,9 @@ impl Cluster {
 
     /// Rebootstraps after `metadata.recovery.rebootstrap.trigger.ms` without metadata.
     fn rebootstrap_if_overdue(&self) {
-        let Some(after) = self.inner.rebootstrap_after else { return };
+        let Some(after) = self.inner.rebootstrap_after else {
+            return;
+        };
         let mut wanted = self.inner.metadata_missing_since.lock();
         let since = wanted.get_or_insert_with(Instant::now);
         if since.elapsed() > after {
@@ -355,19 +455,36 @@ impl Cluster {
     async fn adopt(&self, response: &MetadataResponse, connection: Connection) {
         let port = connection.peer().port();
         let ip = connection.peer().ip();
-        let has_same_ip =
-            |host: &str| host.parse().is_ok_and(|address: std::net::IpAddr| address == ip) || (host == "localhost" && ip.is_loopback());
+        let has_same_ip = |host: &str| {
+            host.parse()
+                .is_ok_and(|address: std::net::IpAddr| address == ip)
+                || (host == "localhost" && ip.is_loopback())
+        };
         // With a mapped address, the name does not say where the socket is connected.
         let has_mappings = !self.inner.pool.credentials().address_map.0.is_empty();
-        let same = |host: &str| has_same_ip(host) || (!has_mappings && host.eq_ignore_ascii_case(connection.host()));
-        let mut matching = response.brokers.iter().filter(|broker| broker.port == i32::from(port) && same(&broker.host));
+        let same = |host: &str| {
+            has_same_ip(host) || (!has_mappings && host.eq_ignore_ascii_case(connection.host()))
+        };
+        let mut matching = response
+            .brokers
+            .iter()
+            .filter(|broker| broker.port == i32::from(port) && same(&broker.host));
         if let (Some(broker), None) = (matching.next(), matching.next())
-            && self.inner.pool.credentials().address_map.get(&broker.host, broker.port).is_none()
+            && self
+                .inner
+                .pool
+                .credentials()
+                .address_map
+                .get(&broker.host, broker.port)
+                .is_none()
         {
             if let Some(check) = &self.inner.identity_check {
                 check.note_reached_broker();
             }
-            self.inner.pool.adopt(broker.node_id, &broker.host, port, connection.until(None)).await;
+            self.inner
+                .pool
+                .adopt(broker.node_id, &broker.host, port, connection.until(None))
+                .await;
         }
     }
 
@@ -385,14 +502,18 @@ impl Cluster {
         let mut wanted: Vec<String> = names.to_vec();
         {
             let metadata = self.metadata();
-            let fresh = |topic: &Arc<TopicMetadata>| topic.is_complete() && topic.fetched.elapsed() < self.inner.max_age;
-            wanted.retain(|name| match metadata.topic(name).filter(|topic| fresh(topic)) {
-                Some(topic) => {
-                    found.insert(name.clone(), Ok(Arc::clone(topic)));
-                    false
-                }
-                None => true,
-            });
+            let fresh = |topic: &Arc<TopicMetadata>| {
+                topic.is_complete() && topic.fetched.elapsed() < self.inner.max_age
+            };
+            wanted.retain(
+                |name| match metadata.topic(name).filter(|topic| fresh(topic)) {
+                    Some(topic) => {
+                        found.insert(name.clone(), Ok(Arc::clone(topic)));
+                        false
+                    }
+                    None => true,
+                },
+            );
         }
         while !wanted.is_empty() {
             let response = match call.refresh(Topics::Named(&wanted), auto_create).await {
@@ -437,41 +558,70 @@ impl Cluster {
     }
 
     /// As [`Cluster::topics`], for one topic.
-    pub async fn topic(&self, name: &str, auto_create: AutoCreate) -> Result<Arc<TopicMetadata>, ClientError> {
+    pub async fn topic(
+        &self,
+        name: &str,
+        auto_create: AutoCreate,
+    ) -> Result<Arc<TopicMetadata>, ClientError> {
         self.topic_boxed(name, auto_create).await
     }
 
     #[inline(never)]
-    fn topic_boxed<'a>(&'a self, name: &'a str, auto_create: AutoCreate) -> Boxed<'a, Result<Arc<TopicMetadata>, ClientError>> {
+    fn topic_boxed<'a>(
+        &'a self,
+        name: &'a str,
+        auto_create: AutoCreate,
+    ) -> Boxed<'a, Result<Arc<TopicMetadata>, ClientError>> {
         Box::pin(async move {
             let mut found = self.topics(&[name.to_owned()], auto_create).await?;
-            found.remove(name).unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
+            found
+                .remove(name)
+                .unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
         })
     }
 
     /// Returns the leader of a partition and its epoch (-1 if unknown), and fetches them if
     /// necessary. There is one attempt: callers retry with [`Cluster::recover`].
-    pub async fn leader(&self, topic_partition: &TopicPartition) -> Result<(i32, i32), ClientError> {
+    pub async fn leader(
+        &self,
+        topic_partition: &TopicPartition,
+    ) -> Result<(i32, i32), ClientError> {
         let mut found = self.leaders(std::slice::from_ref(topic_partition)).await;
-        found.pop().unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
+        found
+            .pop()
+            .unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
     }
 
     /// Looks up the leaders of many partitions, in input order, with at most one request.
-    pub async fn leaders(&self, partitions: &[TopicPartition]) -> Vec<Result<(i32, i32), ClientError>> {
+    pub async fn leaders(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Vec<Result<(i32, i32), ClientError>> {
         let metadata = self.metadata();
         let known = |partition: &TopicPartition| {
-            let fresh = metadata.topic(&partition.topic).is_some_and(|topic| topic.fetched.elapsed() < self.inner.max_age);
+            let fresh = metadata
+                .topic(&partition.topic)
+                .is_some_and(|topic| topic.fetched.elapsed() < self.inner.max_age);
             fresh && metadata.leader(partition).is_some()
         };
-        let mut wanted: Vec<String> = partitions.iter().filter(|it| !known(it)).map(|it| it.topic.clone()).collect();
+        let mut wanted: Vec<String> = partitions
+            .iter()
+            .filter(|it| !known(it))
+            .map(|it| it.topic.clone())
+            .collect();
         wanted.shared_sort();
         wanted.dedup();
         let mut errors: HashMap<String, ClientError> = HashMap::new();
         if !wanted.is_empty() {
-            match self.refresh(Topics::Named(&wanted), AutoCreate::Never).await {
+            match self
+                .refresh(Topics::Named(&wanted), AutoCreate::Never)
+                .await
+            {
                 Ok(response) => {
                     for topic in response.topics {
-                        if let (Some(name), Err(error)) = (topic.name, ApiError::check(topic.error_code, None)) {
+                        if let (Some(name), Err(error)) =
+                            (topic.name, ApiError::check(topic.error_code, None))
+                        {
                             errors.insert(name, error);
                         }
                     }
@@ -483,20 +633,38 @@ impl Cluster {
         let leader = |it: &TopicPartition| match (errors.get(&it.topic), metadata.partition(it)) {
             (Some(error), _) => Err(error.clone()),
             (None, None) => Err(ErrorCode::UnknownTopicOrPartition.into()),
-            (None, Some(_)) => metadata.leader(it).ok_or_else(|| ErrorCode::LeaderNotAvailable.into()),
+            (None, Some(_)) => metadata
+                .leader(it)
+                .ok_or_else(|| ErrorCode::LeaderNotAvailable.into()),
         };
         partitions.iter().map(leader).collect()
     }
 
     /// Caches a leader hint from a response (KIP-951). Returns false if it is known or stale.
-    pub fn update_leader(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: i32) -> bool {
-        self.try_update_metadata(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
+    pub fn update_leader(
+        &self,
+        topic_partition: &TopicPartition,
+        leader: i32,
+        leader_epoch: i32,
+    ) -> bool {
+        self.try_update_metadata(|metadata| {
+            metadata.with_leader(topic_partition, leader, leader_epoch)
+        })
     }
 
     /// Like [`Cluster::update_leader`], but guards against hints for a deleted topic of the same
     /// name. `topic_id` is zero if unknown, and `leader` is negative if the response has no hint.
-    pub(crate) fn apply_leader_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
-        leader >= 0 && self.try_update_metadata(|metadata| metadata.with_leader_hint(partition, topic_id, leader, leader_epoch))
+    pub(crate) fn apply_leader_hint(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        leader: i32,
+        leader_epoch: i32,
+    ) -> bool {
+        leader >= 0
+            && self.try_update_metadata(|metadata| {
+                metadata.with_leader_hint(partition, topic_id, leader, leader_epoch)
+            })
     }
 
     fn try_update_metadata(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
@@ -507,12 +675,20 @@ impl Cluster {
 
     /// Stores a broker's address that came with a response (KIP-951).
     pub fn update_broker(&self, broker: Broker) {
-        self.replace(|metadata| (metadata.brokers.get(&broker.id) != Some(&broker)).then(|| metadata.with_broker(broker)));
+        self.replace(|metadata| {
+            (metadata.brokers.get(&broker.id) != Some(&broker))
+                .then(|| metadata.with_broker(broker))
+        });
     }
 
     /// Removes a topic from the cache, so that the next call fetches it.
     pub fn forget_topic(&self, name: &str) {
-        self.replace(|metadata| metadata.topic(name).is_some().then(|| metadata.without_topic(name)));
+        self.replace(|metadata| {
+            metadata
+                .topic(name)
+                .is_some()
+                .then(|| metadata.without_topic(name))
+        });
     }
 
     /// Makes the next call that needs a topic fetch its metadata again. Until the response arrives,
@@ -521,17 +697,27 @@ impl Cluster {
         let long_ago = Instant::now().checked_sub(self.inner.max_age);
         self.replace(|metadata| match long_ago {
             Some(fetched) => metadata.with_topic_fetched(name, fetched),
-            None => metadata.topic(name).is_some().then(|| metadata.without_topic(name)),
+            None => metadata
+                .topic(name)
+                .is_some()
+                .then(|| metadata.without_topic(name)),
         });
     }
 
     /// Returns the name of a topic whose metadata is cached.
     pub fn name_of(&self, topic_id: Uuid) -> Option<String> {
-        self.metadata().topic_by_id(topic_id).map(|topic| topic.name.clone())
+        self.metadata()
+            .topic_by_id(topic_id)
+            .map(|topic| topic.name.clone())
     }
 
     /// Prepares a retry by expiring the cached topic or coordinator. Does not back off.
-    pub async fn recover(&self, error: &ClientError, topic: Option<&str>, coordinator: Option<(CoordinatorKind, &str)>) {
+    pub async fn recover(
+        &self,
+        error: &ClientError,
+        topic: Option<&str>,
+        coordinator: Option<(CoordinatorKind, &str)>,
+    ) {
         match error.recovery() {
             Recovery::RefreshMetadata => {
                 if let Some((kind, key)) = coordinator {
@@ -571,8 +757,15 @@ impl Cluster {
 }
 
 fn metadata_request(topics: Topics<'_>, auto_create: AutoCreate, version: i16) -> MetadataRequest {
-    let named = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
-    let of_id = |id: &Uuid| MetadataRequestTopic { name: None, topic_id: *id, ..Default::default() };
+    let named = |name: &String| MetadataRequestTopic {
+        name: Some(name.clone()),
+        ..Default::default()
+    };
+    let of_id = |id: &Uuid| MetadataRequestTopic {
+        name: None,
+        topic_id: *id,
+        ..Default::default()
+    };
     MetadataRequest {
         topics: match topics {
             // In version 0 an empty list requests all topics.
@@ -589,25 +782,39 @@ fn metadata_request(topics: Topics<'_>, auto_create: AutoCreate, version: i16) -
 }
 
 /// Returns the controllers of a cluster in the form of a metadata response.
-async fn controllers(connection: &Connection, topics: Topics<'_>) -> Result<MetadataResponse, ClientError> {
+async fn controllers(
+    connection: &Connection,
+    topics: Topics<'_>,
+) -> Result<MetadataResponse, ClientError> {
     if !matches!(topics, Topics::None) {
-        let message = "This Admin API is not yet supported when communicating directly with the controller quorum.";
-        return Err(ApiError::new(ErrorCode::UnsupportedEndpointType, Some(message.to_owned())).into());
+        let message = "This Admin API is not yet supported when communicating directly with the \
+                       controller quorum.";
+        return Err(
+            ApiError::new(ErrorCode::UnsupportedEndpointType, Some(message.to_owned())).into(),
+        );
     }
-    let request = DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINT_TYPE, ..Default::default() };
+    let request = DescribeClusterRequest {
+        endpoint_type: CONTROLLER_ENDPOINT_TYPE,
+        ..Default::default()
+    };
     let response = connection.send(&request).await?;
     ApiError::check(response.error_code, response.error_message)?;
     if response.endpoint_type != CONTROLLER_ENDPOINT_TYPE {
         let message = "bootstrap.controllers names a broker: use bootstrap.servers for it";
-        return Err(ApiError::new(ErrorCode::MismatchedEndpointType, Some(message.to_owned())).into());
+        return Err(
+            ApiError::new(ErrorCode::MismatchedEndpointType, Some(message.to_owned())).into(),
+        );
     }
-    let controllers = response.brokers.into_iter().map(|it| MetadataResponseBroker {
-        node_id: it.broker_id,
-        host: it.host,
-        port: it.port,
-        rack: it.rack,
-        ..Default::default()
-    });
+    let controllers = response
+        .brokers
+        .into_iter()
+        .map(|it| MetadataResponseBroker {
+            node_id: it.broker_id,
+            host: it.host,
+            port: it.port,
+            rack: it.rack,
+            ..Default::default()
+        });
     Ok(MetadataResponse {
         brokers: controllers.collect(),
         cluster_id: Some(response.cluster_id),

@@ -18,31 +18,55 @@ pub struct BootstrapServer {
 
 impl BootstrapServer {
     pub fn new(host: impl Into<String>, port: u16) -> BootstrapServer {
-        BootstrapServer { host: host.into(), port }
+        BootstrapServer {
+            host: host.into(),
+            port,
+        }
     }
 
     /// Parses `host:port` or `[v6]:port`, either of them also after `PROTOCOL://`.
     pub(super) fn parse(key: &str, text: &str) -> Result<BootstrapServer, ConfigError> {
-        let invalid = || ConfigError::Rule { key: key.to_owned(), message: format!("Invalid url in {key}: {text}") };
+        let invalid = || ConfigError::Rule {
+            key: key.to_owned(),
+            message: format!("Invalid url in {key}: {text}"),
+        };
         let address = text.split_once("://").map_or(text, |(_, address)| address);
         let (host, port) = split_host_port(address, BracketMode::Paired).ok_or_else(invalid)?;
         // Detect an unbracketed IPv6 address whose last group was mistaken for the port.
-        if host.contains(':') && host.parse::<Ipv6Addr>().is_err() && text.parse::<Ipv6Addr>().is_ok() {
-            let message = format!("Invalid url in {key}: {text} (an IPv6 address goes in brackets: [{text}]:9092)");
-            return Err(ConfigError::Rule { key: key.to_owned(), message });
+        if host.contains(':')
+            && host.parse::<Ipv6Addr>().is_err()
+            && text.parse::<Ipv6Addr>().is_ok()
+        {
+            let message = format!(
+                "Invalid url in {key}: {text} (an IPv6 address goes in brackets: [{text}]:9092)"
+            );
+            return Err(ConfigError::Rule {
+                key: key.to_owned(),
+                message,
+            });
         }
-        if host.is_empty() || !has_host_characters(host) || port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
+        if host.is_empty()
+            || !has_host_characters(host)
+            || port.is_empty()
+            || !port.bytes().all(|byte| byte.is_ascii_digit())
+        {
             return Err(invalid());
         }
-        let port =
-            port.parse().map_err(|_| ConfigError::Rule { key: key.to_owned(), message: format!("Invalid port in {key}: {text}") })?;
+        let port = port.parse().map_err(|_| ConfigError::Rule {
+            key: key.to_owned(),
+            message: format!("Invalid port in {key}: {text}"),
+        })?;
         Ok(BootstrapServer::new(host, port))
     }
 }
 
 impl fmt::Display for BootstrapServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') { write!(f, "[{}]:{}", self.host, self.port) } else { write!(f, "{}:{}", self.host, self.port) }
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
     }
 }
 
@@ -50,12 +74,24 @@ impl fmt::Display for BootstrapServer {
 pub fn with_default_port(servers: &str) -> String {
     const DEFAULT_PORT: u16 = 9092;
     let complete = |server: &str| {
-        let host = server.split_once("://").map_or(server, |(_, host)| host).trim();
+        let host = server
+            .split_once("://")
+            .map_or(server, |(_, host)| host)
+            .trim();
         // A number alone is a port without its host, which the client rejects.
-        let lacks_port = host.ends_with(']') || !(host.contains(':') || host.bytes().all(|byte| byte.is_ascii_digit()));
-        if lacks_port { format!("{}:{DEFAULT_PORT}", server.trim()) } else { server.to_owned() }
+        let lacks_port = host.ends_with(']')
+            || !(host.contains(':') || host.bytes().all(|byte| byte.is_ascii_digit()));
+        if lacks_port {
+            format!("{}:{DEFAULT_PORT}", server.trim())
+        } else {
+            server.to_owned()
+        }
     };
-    servers.split(',').map(complete).collect::<Vec<_>>().join(",")
+    servers
+        .split(',')
+        .map(complete)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 #[cfg(test)]
@@ -64,10 +100,18 @@ mod tests {
 
     #[test]
     fn parses_host_names_ipv4_and_ipv6() {
-        for (text, host) in
-            [("h:1", "h"), ("[::1]:1", "::1"), ("::1:1", "::1"), ("PLAINTEXT://h-x_y.z:1", "h-x_y.z"), ("10.0.0.1:1", "10.0.0.1")]
-        {
-            assert_eq!(BootstrapServer::parse("k", text), Ok(BootstrapServer::new(host, 1)), "{text}");
+        for (text, host) in [
+            ("h:1", "h"),
+            ("[::1]:1", "::1"),
+            ("::1:1", "::1"),
+            ("PLAINTEXT://h-x_y.z:1", "h-x_y.z"),
+            ("10.0.0.1:1", "10.0.0.1"),
+        ] {
+            assert_eq!(
+                BootstrapServer::parse("k", text),
+                Ok(BootstrapServer::new(host, 1)),
+                "{text}"
+            );
         }
         assert_eq!(BootstrapServer::new("::1", 9).to_string(), "[::1]:9");
     }
@@ -76,13 +120,24 @@ mod tests {
     fn malformed_address_error_names_the_key() {
         for text in ["h", "h:", ":1", "[::1:1", "h:x", "a b:1"] {
             let error = BootstrapServer::parse("bootstrap.servers", text).expect_err(text);
-            assert_eq!(error.to_string(), format!("Invalid url in bootstrap.servers: {text}"));
+            assert_eq!(
+                error.to_string(),
+                format!("Invalid url in bootstrap.servers: {text}")
+            );
         }
         for text in ["::1", "fe80::1", "2001:db8:0:0:0:0:0:5"] {
-            let error = BootstrapServer::parse("bootstrap.servers", text).expect_err(text).to_string();
-            assert!(error.ends_with(&format!("in brackets: [{text}]:9092)")), "{error}");
+            let error = BootstrapServer::parse("bootstrap.servers", text)
+                .expect_err(text)
+                .to_string();
+            assert!(
+                error.ends_with(&format!("in brackets: [{text}]:9092)")),
+                "{error}"
+            );
         }
         let error = BootstrapServer::parse("bootstrap.servers", "h:70000").expect_err("too large");
-        assert_eq!(error.to_string(), "Invalid port in bootstrap.servers: h:70000");
+        assert_eq!(
+            error.to_string(),
+            "Invalid port in bootstrap.servers: h:70000"
+        );
     }
 }

@@ -21,12 +21,18 @@ pub(super) enum PropertyHandling {
     /// A TLS or SASL property, which applies only if `security.protocol` enables that.
     Security,
     /// The property has no effect. Any value that is not in `harmless` causes a warning.
-    Ignored { harmless: &'static [&'static str], reason: &'static str },
+    Ignored {
+        harmless: &'static [&'static str],
+        reason: &'static str,
+    },
     /// Any value is an error, because ignoring it would give wrong results.
     Refused(&'static str),
 }
 
-const NO_METRICS: PropertyHandling = PropertyHandling::Ignored { harmless: &[], reason: "this client reports no metrics" };
+const NO_METRICS: PropertyHandling = PropertyHandling::Ignored {
+    harmless: &[],
+    reason: "this client reports no metrics",
+};
 
 /// Serializer classes are ignored, without a warning if they pass strings or bytes through.
 const BYTES: PropertyHandling = PropertyHandling::Ignored {
@@ -56,20 +62,28 @@ pub(super) struct Definition {
 
 pub(super) fn find(name: &str, client: ClientKinds) -> Option<&'static Definition> {
     let start = DEFINITIONS.partition_point(|definition| definition.name < name);
-    DEFINITIONS[start..].iter().take_while(|definition| definition.name == name).find(|definition| definition.clients & client != 0)
+    DEFINITIONS[start..]
+        .iter()
+        .take_while(|definition| definition.name == name)
+        .find(|definition| definition.clients & client != 0)
 }
 
 /// Checks a value of `auto.offset.reset`.
 fn validate_offset_reset(text: &str) -> Result<(), String> {
     // As Java's `Duration.parse`: no years or months. The total must not be negative.
-    let is_duration =
-        |text: &str| text.parse::<jiff::Span>().is_ok_and(|span| span.get_years() == 0 && span.get_months() == 0 && !span.is_negative());
-    if matches!(text, "earliest" | "latest" | "none") || text.strip_prefix("by_duration:").is_some_and(is_duration) {
+    let is_duration = |text: &str| {
+        text.parse::<jiff::Span>().is_ok_and(|span| {
+            span.get_years() == 0 && span.get_months() == 0 && !span.is_negative()
+        })
+    };
+    if matches!(text, "earliest" | "latest" | "none")
+        || text.strip_prefix("by_duration:").is_some_and(is_duration)
+    {
         return Ok(());
     }
     Err(format!(
-        "Invalid value `{text}` for configuration auto.offset.reset. The value must be either 'earliest', 'latest', 'none' or of the \
-         format 'by_duration:<PnDTnHnMn.nS.>'."
+        "Invalid value `{text}` for configuration auto.offset.reset. The value must be either \
+         'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'."
     ))
 }
 

@@ -85,12 +85,20 @@ pub enum Source {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("Invalid value {value} for configuration {key}: {reason}")]
-    Invalid { key: String, value: String, reason: String },
+    Invalid {
+        key: String,
+        value: String,
+        reason: String,
+    },
     #[error("Missing required configuration \"{key}\" which has no default value.")]
     Missing { key: String },
     /// Kafka allows the value, but this client does not support it.
     #[error("{key}={value} is not supported yet: {reason}")]
-    NotServed { key: String, value: String, reason: String },
+    NotServed {
+        key: String,
+        value: String,
+        reason: String,
+    },
     /// A violation of a cross-property rule, or of a rule with a custom message.
     #[error("{message}")]
     Rule { key: String, message: String },
@@ -107,12 +115,23 @@ impl ConfigError {
         }
     }
 
-    pub(crate) fn invalid(key: &str, value: impl Into<String>, reason: impl Into<String>) -> ConfigError {
-        ConfigError::Invalid { key: key.to_owned(), value: value.into(), reason: reason.into() }
+    pub(crate) fn invalid(
+        key: &str,
+        value: impl Into<String>,
+        reason: impl Into<String>,
+    ) -> ConfigError {
+        ConfigError::Invalid {
+            key: key.to_owned(),
+            value: value.into(),
+            reason: reason.into(),
+        }
     }
 
     pub(crate) fn rule(key: &str, message: impl Into<String>) -> ConfigError {
-        ConfigError::Rule { key: key.to_owned(), message: message.into() }
+        ConfigError::Rule {
+            key: key.to_owned(),
+            message: message.into(),
+        }
     }
 }
 
@@ -133,7 +152,10 @@ pub struct ClientConfig {
 // Values may be secrets, so the debug output does not contain them.
 impl fmt::Debug for ClientConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientConfig").field("kind", &self.kind).field("servers", &self.servers).finish_non_exhaustive()
+        f.debug_struct("ClientConfig")
+            .field("kind", &self.kind)
+            .field("servers", &self.servers)
+            .finish_non_exhaustive()
     }
 }
 
@@ -150,9 +172,14 @@ pub struct ClientConfigBuilder {
 /// Selects a client's profile, given the bootstrap addresses from the command line and from the
 /// environment. If only the environment has addresses, the profile's replace them.
 #[doc(hidden)]
-pub type ProfileChooser = Arc<dyn Fn(Option<&str>, Option<&str>) -> Result<Profile, String> + Send + Sync>;
+pub type ProfileChooser =
+    Arc<dyn Fn(Option<&str>, Option<&str>) -> Result<Profile, String> + Send + Sync>;
 
-const ADDRESS_KEYS: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
+const ADDRESS_KEYS: [&str; 3] = [
+    "bootstrap.servers",
+    "metadata.broker.list",
+    "bootstrap.controllers",
+];
 
 /// A named cluster profile: its connection properties and its guard against changes.
 #[derive(Clone, Debug, Default)]
@@ -166,7 +193,10 @@ pub struct Profile {
 }
 
 /// Maps librdkafka property names to their Kafka equivalents.
-const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", "sasl.mechanism")];
+const ALIASES: &[(&str, &str)] = &[
+    ("metadata.broker.list", "bootstrap.servers"),
+    ("sasl.mechanisms", "sasl.mechanism"),
+];
 
 /// TLS and SASL properties of librdkafka and ottla that have no direct Kafka equivalent.
 const EXTRA_SECURITY_KEYS: &[&str] = &[
@@ -189,8 +219,16 @@ impl ClientConfigBuilder {
     }
 
     /// Adds one value from a source.
-    pub fn set(mut self, source: Source, key: impl Into<String>, value: impl Into<String>) -> ClientConfigBuilder {
-        self.given.entry(source).or_default().insert(key.into(), value.into());
+    pub fn set(
+        mut self,
+        source: Source,
+        key: impl Into<String>,
+        value: impl Into<String>,
+    ) -> ClientConfigBuilder {
+        self.given
+            .entry(source)
+            .or_default()
+            .insert(key.into(), value.into());
         self
     }
 
@@ -205,7 +243,10 @@ impl ClientConfigBuilder {
     }
 
     /// Adds all values of a properties file (see [`ottla_wire::common::properties::parse`]).
-    pub fn file<K: Into<String>, V: Into<String>>(mut self, values: impl IntoIterator<Item = (K, V)>) -> ClientConfigBuilder {
+    pub fn file<K: Into<String>, V: Into<String>>(
+        mut self,
+        values: impl IntoIterator<Item = (K, V)>,
+    ) -> ClientConfigBuilder {
         for (key, value) in values {
             self = self.set(Source::File, key, value);
         }
@@ -236,23 +277,39 @@ impl ClientConfigBuilder {
     /// Returns the bootstrap addresses with the highest precedence among the accepted sources.
     fn addresses(&self, accepts: impl Fn(Source) -> bool) -> Option<&str> {
         let mut sources = self.given.iter().filter(|(source, _)| accepts(**source));
-        sources.find_map(|(_, values)| ADDRESS_KEYS.iter().find_map(|key| values.get(*key))).map(String::as_str)
+        sources
+            .find_map(|(_, values)| ADDRESS_KEYS.iter().find_map(|key| values.get(*key)))
+            .map(String::as_str)
     }
 
     fn choose_profile(&mut self) -> Result<(), ConfigError> {
-        let Some(choose) = self.chooser.take() else { return Ok(()) };
+        let Some(choose) = self.chooser.take() else {
+            return Ok(());
+        };
         let named = self.addresses(|source| source < Source::Environment);
-        let profile = choose(named, self.addresses(|source| source == Source::Environment));
+        let profile = choose(
+            named,
+            self.addresses(|source| source == Source::Environment),
+        );
         let profile = profile.map_err(|reason| ConfigError::rule("profile", reason))?;
-        if ADDRESS_KEYS.iter().any(|key| profile.properties.contains_key(*key)) {
+        if ADDRESS_KEYS
+            .iter()
+            .any(|key| profile.properties.contains_key(*key))
+        {
             self.given.remove(&Source::Environment);
             // A redirected address could reach another cluster, bypassing the profile's guards.
-            let is_redirected =
-                self.given.values().filter_map(|it| it.get(CONNECT_TO)).any(|it| Some(it) != profile.properties.get(CONNECT_TO));
+            let is_redirected = self
+                .given
+                .values()
+                .filter_map(|it| it.get(CONNECT_TO))
+                .any(|it| Some(it) != profile.properties.get(CONNECT_TO));
             if is_redirected && !profile.name.is_empty() {
                 return Err(ConfigError::rule(
                     CONNECT_TO,
-                    format!("{CONNECT_TO} cannot override profile '{}'; use --connect-to", profile.name),
+                    format!(
+                        "{CONNECT_TO} cannot override profile '{}'; use --connect-to",
+                        profile.name
+                    ),
                 ));
             }
         }
@@ -265,7 +322,13 @@ impl ClientConfigBuilder {
     pub fn build(mut self) -> Result<ClientConfig, ConfigError> {
         self.choose_profile()?;
         let has_servers = self.addresses(|_| true).is_some();
-        let Some(profile) = self.profile.take().filter(|profile| !(profile.is_fallback && has_servers)) else { return self.merge() };
+        let Some(profile) = self
+            .profile
+            .take()
+            .filter(|profile| !(profile.is_fallback && has_servers))
+        else {
+            return self.merge();
+        };
         let environment = self.given.entry(Source::Environment).or_default();
         for (key, value) in profile.properties {
             // The profile's addresses would conflict with explicit ones under a different key.
@@ -277,11 +340,16 @@ impl ClientConfigBuilder {
         if let Some(guard) = profile.guard {
             let change = match config.kind {
                 ClientKind::Producer => Some(ApiKey::Produce),
-                ClientKind::Consumer => config.string("group.id").filter(|group| !group.is_empty()).map(|_| ApiKey::JoinGroup),
+                ClientKind::Consumer => config
+                    .string("group.id")
+                    .filter(|group| !group.is_empty())
+                    .map(|_| ApiKey::JoinGroup),
                 ClientKind::Admin => None,
             };
             // Check the guard now, before the client reads its first record.
-            change.map_or(Ok(()), |change| guard.allows(change)).map_err(|reason| ConfigError::rule("profile", reason))?;
+            change
+                .map_or(Ok(()), |change| guard.allows(change))
+                .map_err(|reason| ConfigError::rule("profile", reason))?;
             config.guard = Some(guard.with_purpose(change));
         }
         config.profile = Some(profile.name).filter(|name| !name.is_empty());
@@ -293,7 +361,10 @@ impl ClientConfigBuilder {
         for (source, values) in self.given {
             for (key, value) in values {
                 let own_name = !ALIASES.iter().any(|(alias, _)| *alias == key);
-                let name = ALIASES.iter().find(|(alias, _)| *alias == key).map_or(key, |(_, name)| (*name).to_owned());
+                let name = ALIASES
+                    .iter()
+                    .find(|(alias, _)| *alias == key)
+                    .map_or(key, |(_, name)| (*name).to_owned());
                 match merged.get(&name) {
                     // The sources come in order of precedence, so the earlier one wins. Within one
                     // source Kafka's own name wins over an alias.
@@ -311,12 +382,23 @@ impl ClientConfigBuilder {
 
 impl ClientConfig {
     pub fn builder(kind: ClientKind) -> ClientConfigBuilder {
-        ClientConfigBuilder { kind, of_share_group: false, given: BTreeMap::new(), profile: None, chooser: None }
+        ClientConfigBuilder {
+            kind,
+            of_share_group: false,
+            given: BTreeMap::new(),
+            profile: None,
+            chooser: None,
+        }
     }
 
     /// Returns a default configuration with the given bootstrap servers.
-    pub fn with_servers(kind: ClientKind, bootstrap_servers: &str) -> Result<ClientConfig, ConfigError> {
-        ClientConfig::builder(kind).flag("bootstrap.servers", bootstrap_servers).build()
+    pub fn with_servers(
+        kind: ClientKind,
+        bootstrap_servers: &str,
+    ) -> Result<ClientConfig, ConfigError> {
+        ClientConfig::builder(kind)
+            .flag("bootstrap.servers", bootstrap_servers)
+            .build()
     }
 
     fn from_merged(
@@ -326,12 +408,18 @@ impl ClientConfig {
         references: BTreeMap<String, String>,
     ) -> Result<ClientConfig, ConfigError> {
         let mut values = BTreeMap::new();
-        for definition in definitions::DEFINITIONS.iter().filter(|definition| definition.clients & kind.bit() != 0) {
+        for definition in definitions::DEFINITIONS
+            .iter()
+            .filter(|definition| definition.clients & kind.bit() != 0)
+        {
             let (value, source) = match merged.get(definition.name) {
                 Some((text, source)) => (parse(definition, text)?, *source),
-                None => {
-                    (definition.default.map_or(Ok(Value::Null), |text| parse_type(definition.name, definition.ty, text))?, Source::Default)
-                }
+                None => (
+                    definition.default.map_or(Ok(Value::Null), |text| {
+                        parse_type(definition.name, definition.ty, text)
+                    })?,
+                    Source::Default,
+                ),
             };
             values.insert(definition.name.to_owned(), (value, source));
         }
@@ -346,13 +434,19 @@ impl ClientConfig {
             guard: None,
             is_lazy_connect: false,
         };
-        config.warnings.extend(unknown_keys_warning(merged.keys().map(String::as_str)));
+        config
+            .warnings
+            .extend(unknown_keys_warning(merged.keys().map(String::as_str)));
         config.warnings.extend(config.check_ignored()?);
         config.check_lists()?;
         config.check_rules()?;
         config.servers = config.bootstrap()?;
-        let address_map = AddressMap::from_properties(|key| merged.get(key).map(|(text, _)| text.as_str()))?;
-        let settings: Settings = merged.into_iter().map(|(key, (text, _))| (key, text)).collect();
+        let address_map =
+            AddressMap::from_properties(|key| merged.get(key).map(|(text, _)| text.as_str()))?;
+        let settings: Settings = merged
+            .into_iter()
+            .map(|(key, (text, _))| (key, text))
+            .collect();
         config.load_credentials(&settings.with_references(references))?;
         config.credentials.address_map = address_map;
         Ok(config)
@@ -388,19 +482,24 @@ impl ClientConfig {
 
     /// Returns whether the key was set explicitly.
     pub fn is_set(&self, key: &str) -> bool {
-        self.values.get(key).is_some_and(|(_, source)| *source != Source::Default)
+        self.values
+            .get(key)
+            .is_some_and(|(_, source)| *source != Source::Default)
     }
 
     /// Returns the source of a key's value.
     pub fn source(&self, key: &str) -> Source {
-        self.values.get(key).map_or(Source::Default, |(_, source)| *source)
+        self.values
+            .get(key)
+            .map_or(Source::Default, |(_, source)| *source)
     }
 
     /// Replaces a default value, so that a tool can have its own default.
     pub fn or_default(mut self, key: &str, text: &str) -> Result<ClientConfig, ConfigError> {
         if !self.is_set(key) {
             let definition = definitions::find(key, self.kind.bit());
-            let definition = definition.unwrap_or_else(|| panic!("{key} is not a property of a {}", self.kind.noun()));
+            let definition = definition
+                .unwrap_or_else(|| panic!("{key} is not a property of a {}", self.kind.noun()));
             let value = parse(definition, text)?;
             self.put(key, value);
         }
@@ -415,7 +514,10 @@ impl ClientConfig {
         let setup = "socket.connection.setup.timeout.ms";
         if !self.is_set(setup) && timeout < SETUP_TIMEOUT {
             // The call timeout also covers the initial connection.
-            self.values.insert(setup.to_owned(), (Value::Integer(millis.into()), Source::Flag));
+            self.values.insert(
+                setup.to_owned(),
+                (Value::Integer(millis.into()), Source::Flag),
+            );
         }
         self
     }
@@ -424,7 +526,10 @@ impl ClientConfig {
     #[doc(hidden)]
     pub fn with_wait_limit(mut self, limit: Duration) -> ClientConfig {
         if self.kind == ClientKind::Producer {
-            self.put("max.block.ms", Value::Integer(i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).into()));
+            self.put(
+                "max.block.ms",
+                Value::Integer(i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).into()),
+            );
         }
         self.with_call_timeout(limit)
     }
@@ -442,7 +547,10 @@ impl ClientConfig {
 
     /// Returns `client.id`, or `fallback` if it is not set.
     pub fn client_id(&self, fallback: &str) -> String {
-        self.string("client.id").filter(|id| !id.is_empty()).unwrap_or(fallback).to_owned()
+        self.string("client.id")
+            .filter(|id| !id.is_empty())
+            .unwrap_or(fallback)
+            .to_owned()
     }
 
     fn put(&mut self, key: &str, value: Value) {
@@ -451,7 +559,11 @@ impl ClientConfig {
 
     // The getters panic on an undefined key or a wrong type, because both are programming errors.
     fn value(&self, key: &str) -> &Value {
-        &self.values.get(key).unwrap_or_else(|| panic!("{key} is not a property of a {}", self.kind.noun())).0
+        &self
+            .values
+            .get(key)
+            .unwrap_or_else(|| panic!("{key} is not a property of a {}", self.kind.noun()))
+            .0
     }
 
     /// Returns a string, password or class property; `None` if it is unset and has no default.
@@ -514,14 +626,25 @@ impl ClientConfig {
 fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     let with_hint = |key: &str| match suggest::closest(
         key,
-        definitions::DEFINITIONS.iter().map(|definition| definition.name).chain(EXTRA_SECURITY_KEYS.iter().copied()),
+        definitions::DEFINITIONS
+            .iter()
+            .map(|definition| definition.name)
+            .chain(EXTRA_SECURITY_KEYS.iter().copied()),
     ) {
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
     };
     // Accept Schema Registry keys: a client and its serializers usually share one file.
-    let is_of_registry =
-        |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth.", "rule.executors."].iter().any(|prefix| key.starts_with(prefix));
+    let is_of_registry = |key: &str| {
+        [
+            "schema.registry.",
+            "basic.auth.",
+            "bearer.auth.",
+            "rule.executors.",
+        ]
+        .iter()
+        .any(|prefix| key.starts_with(prefix))
+    };
     // Brokers and their tools often share a file of security settings.
     const BROKER_KEYS: [&str; 5] = [
         "sasl.enabled.mechanisms",
@@ -533,17 +656,34 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
     // `is_known` excludes these keys, so that services do not accept them in user requests.
     let keys = keys.filter(|key| ![CONNECT_TO, CONNECT_TO_OVERRIDES].contains(key));
     // Profiles read the URLs of services from the same file.
-    let keys = keys.filter(|key| !["ottla.schema.registry.url", "ottla.connect.url", "ottla.sql.url", "ottla.ui.url"].contains(key));
-    let unknown: Vec<String> =
-        keys.filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key)).map(with_hint).collect();
-    (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
+    let keys = keys.filter(|key| {
+        ![
+            "ottla.schema.registry.url",
+            "ottla.connect.url",
+            "ottla.sql.url",
+            "ottla.ui.url",
+        ]
+        .contains(key)
+    });
+    let unknown: Vec<String> = keys
+        .filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key))
+        .map(with_hint)
+        .collect();
+    (!unknown.is_empty()).then(|| {
+        format!(
+            "These configurations are not known and have no effect: {}",
+            unknown.join(", ")
+        )
+    })
 }
 
 /// Returns whether a key applies to this kind of client, or is a known key common to all kinds.
 #[doc(hidden)]
 pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
     let is_alias = ALIASES.iter().any(|(alias, _)| *alias == key);
-    is_alias || definitions::find(key, kind.bit()).is_some() || (is_known(key) && definitions::find(key, definitions::ALL).is_none())
+    is_alias
+        || definitions::find(key, kind.bit()).is_some()
+        || (is_known(key) && definitions::find(key, definitions::ALL).is_none())
 }
 
 /// Returns whether a key is a property of any client, an alias, or a provider or class setting.
@@ -562,12 +702,20 @@ mod tests {
     use super::*;
 
     fn producer(properties: &[(&str, &str)]) -> Result<ClientConfig, ConfigError> {
-        let builder = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", "localhost:9092");
-        properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build()
+        let builder =
+            ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", "localhost:9092");
+        properties
+            .iter()
+            .fold(builder, |builder, (key, value)| {
+                builder.property(*key, *value)
+            })
+            .build()
     }
 
     fn message(properties: &[(&str, &str)]) -> String {
-        producer(properties).expect_err("the properties are bad").to_string()
+        producer(properties)
+            .expect_err("the properties are bad")
+            .to_string()
     }
 
     #[test]
@@ -582,8 +730,13 @@ mod tests {
 
     #[test]
     fn a_flag_beats_a_property_beats_a_file_beats_the_environment() {
-        let builder = ClientConfig::builder(ClientKind::Admin).environment(Some("env:1".to_owned()));
-        let host = |builder: &ClientConfigBuilder| builder.clone().build().expect("valid").bootstrap_servers()[0].host.clone();
+        let builder =
+            ClientConfig::builder(ClientKind::Admin).environment(Some("env:1".to_owned()));
+        let host = |builder: &ClientConfigBuilder| {
+            builder.clone().build().expect("valid").bootstrap_servers()[0]
+                .host
+                .clone()
+        };
         assert_eq!(host(&builder), "env");
         let builder = builder.file([("bootstrap.servers", "file:1")]);
         assert_eq!(host(&builder), "file");
@@ -595,31 +748,65 @@ mod tests {
     #[test]
     fn profile_has_the_lowest_precedence() {
         let properties = [("bootstrap.servers", "profile:1"), ("client.id", "p")];
-        let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let profile = Profile { name: "p".to_owned(), properties, guard: None, is_fallback: false };
+        let properties = properties
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into();
+        let profile = Profile {
+            name: "p".to_owned(),
+            properties,
+            guard: None,
+            is_fallback: false,
+        };
         let built = |builder: ClientConfigBuilder| {
             let config = builder.build().expect("valid");
-            (config.bootstrap_servers()[0].host.clone(), config.client_id("none"))
+            (
+                config.bootstrap_servers()[0].host.clone(),
+                config.client_id("none"),
+            )
         };
         let builder = ClientConfig::builder(ClientKind::Admin);
         let with = |host: &str, id: &str| (host.to_owned(), id.to_owned());
-        assert_eq!(built(builder.clone().profile(profile.clone())), with("profile", "p"));
+        assert_eq!(
+            built(builder.clone().profile(profile.clone())),
+            with("profile", "p")
+        );
         let addressed = builder.environment(Some("env:1".to_owned()));
-        assert_eq!(built(addressed.clone().profile(profile.clone())), with("env", "p"));
+        assert_eq!(
+            built(addressed.clone().profile(profile.clone())),
+            with("env", "p")
+        );
         // A fallback profile must not send its credentials to another cluster.
-        assert_eq!(built(addressed.profile(Profile { is_fallback: true, ..profile })), with("env", "none"));
+        assert_eq!(
+            built(addressed.profile(Profile {
+                is_fallback: true,
+                ..profile
+            })),
+            with("env", "none")
+        );
     }
 
     #[test]
     fn guard_rejects_writing_clients_at_build_time() {
         let guard = ChangeGuard::new(|_| Err("read-only".to_owned()));
-        let profile = Profile { guard: Some(guard), ..Profile::default() };
+        let profile = Profile {
+            guard: Some(guard),
+            ..Profile::default()
+        };
         let build = |kind: ClientKind, group: &str| {
-            let builder = ClientConfig::builder(kind).flag("bootstrap.servers", "h:1").flag("group.id", group);
-            builder.profile(profile.clone()).build().map(|_| ()).map_err(|error| error.to_string())
+            let builder = ClientConfig::builder(kind)
+                .flag("bootstrap.servers", "h:1")
+                .flag("group.id", group);
+            builder
+                .profile(profile.clone())
+                .build()
+                .map(|_| ())
+                .map_err(|error| error.to_string())
         };
         assert_eq!(build(ClientKind::Producer, ""), Err("read-only".to_owned()));
-        assert_eq!(build(ClientKind::Consumer, "g"), Err("read-only".to_owned()));
+        assert_eq!(
+            build(ClientKind::Consumer, "g"),
+            Err("read-only".to_owned())
+        );
         assert_eq!(build(ClientKind::Consumer, ""), Ok(()));
         assert_eq!(build(ClientKind::Admin, ""), Ok(()));
     }
@@ -627,26 +814,47 @@ mod tests {
     #[test]
     fn kafkas_own_name_beats_an_alias_of_the_same_source() {
         let builder = ClientConfig::builder(ClientKind::Admin);
-        let config = builder.property("bootstrap.servers", "a:1").property("metadata.broker.list", "b:1").build().expect("valid");
+        let config = builder
+            .property("bootstrap.servers", "a:1")
+            .property("metadata.broker.list", "b:1")
+            .build()
+            .expect("valid");
         assert_eq!(config.bootstrap_servers()[0].host, "a");
     }
 
     #[test]
     fn invalid_values_get_kafkas_error_messages() {
-        assert_eq!(message(&[("linger.ms", "x")]), "Invalid value x for configuration linger.ms: Not a number of type LONG");
-        assert_eq!(message(&[("linger.ms", "-1")]), "Invalid value -1 for configuration linger.ms: Value must be at least 0");
-        assert_eq!(message(&[("acks", "2")]), "Invalid value 2 for configuration acks: String must be one of: all, -1, 0, 1");
+        assert_eq!(
+            message(&[("linger.ms", "x")]),
+            "Invalid value x for configuration linger.ms: Not a number of type LONG"
+        );
+        assert_eq!(
+            message(&[("linger.ms", "-1")]),
+            "Invalid value -1 for configuration linger.ms: Value must be at least 0"
+        );
+        assert_eq!(
+            message(&[("acks", "2")]),
+            "Invalid value 2 for configuration acks: String must be one of: all, -1, 0, 1"
+        );
         assert_eq!(
             message(&[("enable.idempotence", "yes")]),
-            "Invalid value yes for configuration enable.idempotence: Expected value to be either true or false"
+            "Invalid value yes for configuration enable.idempotence: Expected value to be either \
+             true or false"
         );
     }
 
     #[test]
     fn warns_once_for_unknown_keys_but_not_for_other_clients_keys() {
-        let others = [("group.id", "g"), ("sasl.username", "u"), ("schema.registry.url", "http://r"), ("basic.auth.user.info", "u:p")];
-        let config = producer(&[&[("lingerms", "1"), ("zzz", "1")], &others[..]].concat()).expect("valid");
-        let expected = "These configurations are not known and have no effect: lingerms (did you mean linger.ms?), zzz";
+        let others = [
+            ("group.id", "g"),
+            ("sasl.username", "u"),
+            ("schema.registry.url", "http://r"),
+            ("basic.auth.user.info", "u:p"),
+        ];
+        let config =
+            producer(&[&[("lingerms", "1"), ("zzz", "1")], &others[..]].concat()).expect("valid");
+        let expected = "These configurations are not known and have no effect: lingerms (did you \
+                        mean linger.ms?), zzz";
         assert_eq!(config.warnings(), [expected]);
     }
 
@@ -660,92 +868,197 @@ mod tests {
                     read(&path, text);
                 } else if !path.ends_with("config/definitions.rs") {
                     let file = std::fs::read_to_string(&path).expect("a readable file");
-                    text.push_str(file.split("#[cfg(test)]\nmod tests").next().unwrap_or_default());
+                    text.push_str(
+                        file.split("#[cfg(test)]\nmod tests")
+                            .next()
+                            .unwrap_or_default(),
+                    );
                 }
             }
         }
         let mut text = String::new();
-        for folder in ["src", "../tools/cli/src", "../tools/admin-tools/src", "../tools/commands/src"] {
-            read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut text);
+        for folder in [
+            "src",
+            "../tools/cli/src",
+            "../tools/admin-tools/src",
+            "../tools/commands/src",
+        ] {
+            read(
+                &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder),
+                &mut text,
+            );
         }
-        let applied = definitions::DEFINITIONS.iter().filter(|definition| definition.effect == PropertyHandling::Applied);
-        let dropped: Vec<&str> = applied.map(|it| it.name).filter(|name| !text.contains(&format!("\"{name}\""))).collect();
-        assert_eq!(dropped, &[] as &[&str], "nobody reads these: say in their definitions what becomes of them");
+        let applied = definitions::DEFINITIONS
+            .iter()
+            .filter(|definition| definition.effect == PropertyHandling::Applied);
+        let dropped: Vec<&str> = applied
+            .map(|it| it.name)
+            .filter(|name| !text.contains(&format!("\"{name}\"")))
+            .collect();
+        assert_eq!(
+            dropped,
+            &[] as &[&str],
+            "nobody reads these: say in their definitions what becomes of them"
+        );
 
         let mut clients = String::new();
         for folder in ["admin", "cluster", "consumer", "producer"] {
-            read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder), &mut clients);
+            read(
+                &std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+                    .join("src")
+                    .join(folder),
+                &mut clients,
+            );
         }
-        let ignored = definitions::DEFINITIONS.iter().filter(|definition| matches!(definition.effect, PropertyHandling::Ignored { .. }));
-        let read: Vec<&str> = ignored.map(|it| it.name).filter(|name| clients.contains(&format!("\"{name}\""))).collect();
-        assert_eq!(read, &[] as &[&str], "clients read these: users need no warning that they do nothing");
+        let ignored = definitions::DEFINITIONS
+            .iter()
+            .filter(|definition| matches!(definition.effect, PropertyHandling::Ignored { .. }));
+        let read: Vec<&str> = ignored
+            .map(|it| it.name)
+            .filter(|name| clients.contains(&format!("\"{name}\"")))
+            .collect();
+        assert_eq!(
+            read,
+            &[] as &[&str],
+            "clients read these: users need no warning that they do nothing"
+        );
     }
 
     #[test]
     fn ignored_properties_are_listed_in_one_warning() {
         let string = "org.apache.kafka.common.serialization.StringSerializer";
-        let harmless = [("metric.reporters", ""), ("value.serializer", string), ("enable.metrics.push", "false"), ("ssl.protocol", "TLS")];
-        assert_eq!(producer(&harmless).expect("valid").warnings(), &[] as &[String]);
-        let config = producer(&[("metrics.num.samples", "3"), ("metric.reporters", "a.B"), ("value.serializer", "c.D")]).expect("valid");
-        let expected = "These configurations have no effect: value.serializer (keys and values are bytes here), \
-                        metric.reporters, metrics.num.samples (this client reports no metrics)";
+        let harmless = [
+            ("metric.reporters", ""),
+            ("value.serializer", string),
+            ("enable.metrics.push", "false"),
+            ("ssl.protocol", "TLS"),
+        ];
+        assert_eq!(
+            producer(&harmless).expect("valid").warnings(),
+            &[] as &[String]
+        );
+        let config = producer(&[
+            ("metrics.num.samples", "3"),
+            ("metric.reporters", "a.B"),
+            ("value.serializer", "c.D"),
+        ])
+        .expect("valid");
+        let expected = "These configurations have no effect: value.serializer (keys and values are \
+                        bytes here), metric.reporters, metrics.num.samples (this client reports no \
+                        metrics)";
         assert_eq!(config.warnings(), [expected]);
     }
 
     #[test]
     fn interceptors_are_refused() {
-        let expected =
-            "Invalid value a.Audit for configuration interceptor.classes: this client cannot run interceptors, which are Java classes";
+        let expected = "Invalid value a.Audit for configuration interceptor.classes: this client \
+                        cannot run interceptors, which are Java classes";
         assert_eq!(message(&[("interceptor.classes", "a.Audit")]), expected);
         assert!(producer(&[("interceptor.classes", "")]).is_ok());
     }
 
     #[test]
     fn weaker_acks_disable_idempotence_unless_it_is_explicit() {
-        assert!(!producer(&[("acks", "1")]).expect("valid").boolean("enable.idempotence"));
-        assert!(message(&[("acks", "1"), ("enable.idempotence", "true")]).starts_with("Must set acks to all"));
+        assert!(
+            !producer(&[("acks", "1")])
+                .expect("valid")
+                .boolean("enable.idempotence")
+        );
+        assert!(
+            message(&[("acks", "1"), ("enable.idempotence", "true")])
+                .starts_with("Must set acks to all")
+        );
         assert!(message(&[("max.in.flight.requests.per.connection", "6")]).contains("at most 5"));
     }
 
     #[test]
     fn wrong_security_settings_are_found_before_any_connection() {
-        let error = producer(&[("security.protocol", "ssl"), ("ssl.truststore.location", "/nonexistent")]).expect_err("no such file");
-        assert!(error.to_string().contains("ssl.truststore.location"), "{error}");
-        let error = producer(&[("security.protocol", "x")]).expect_err("invalid").to_string();
-        assert!(error.starts_with("Invalid value x for configuration security.protocol: String must be one of (case insensitive): "));
+        let error = producer(&[
+            ("security.protocol", "ssl"),
+            ("ssl.truststore.location", "/nonexistent"),
+        ])
+        .expect_err("no such file");
+        assert!(
+            error.to_string().contains("ssl.truststore.location"),
+            "{error}"
+        );
+        let error = producer(&[("security.protocol", "x")])
+            .expect_err("invalid")
+            .to_string();
+        assert!(error.starts_with(
+            "Invalid value x for configuration security.protocol: String must be one of (case \
+             insensitive): "
+        ));
     }
 
     #[test]
     fn a_missing_bootstrap_list_is_an_error_that_names_the_key() {
-        let error = ClientConfig::builder(ClientKind::Consumer).build().expect_err("missing");
-        assert_eq!(error.to_string(), "Missing required configuration \"bootstrap.servers\" which has no default value.");
+        let error = ClientConfig::builder(ClientKind::Consumer)
+            .build()
+            .expect_err("missing");
+        assert_eq!(
+            error.to_string(),
+            "Missing required configuration \"bootstrap.servers\" which has no default value."
+        );
     }
 
     #[test]
     fn api_timeout_is_at_least_the_request_timeout() {
         let admin = |properties: &[(&str, &str)]| {
             let builder = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", "a:1");
-            properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build()
+            properties
+                .iter()
+                .fold(builder, |builder, (key, value)| {
+                    builder.property(*key, *value)
+                })
+                .build()
         };
-        assert_eq!(admin(&[("request.timeout.ms", "90000")]).expect("valid").int("default.api.timeout.ms"), 90_000);
-        let error = admin(&[("default.api.timeout.ms", "5000")]).expect_err("less than 30 s").to_string();
-        assert!(error.contains("must be no smaller than the value of request.timeout.ms"), "{error}");
-        assert!(admin(&[("default.api.timeout.ms", "5000"), ("request.timeout.ms", "5000")]).is_ok());
+        assert_eq!(
+            admin(&[("request.timeout.ms", "90000")])
+                .expect("valid")
+                .int("default.api.timeout.ms"),
+            90_000
+        );
+        let error = admin(&[("default.api.timeout.ms", "5000")])
+            .expect_err("less than 30 s")
+            .to_string();
+        assert!(
+            error.contains("must be no smaller than the value of request.timeout.ms"),
+            "{error}"
+        );
+        assert!(
+            admin(&[
+                ("default.api.timeout.ms", "5000"),
+                ("request.timeout.ms", "5000")
+            ])
+            .is_ok()
+        );
     }
 
     #[test]
     fn an_admin_client_has_brokers_or_controllers_but_not_both() {
-        let builder = ClientConfig::builder(ClientKind::Admin).property("bootstrap.controllers", "c:1");
+        let builder =
+            ClientConfig::builder(ClientKind::Admin).property("bootstrap.controllers", "c:1");
         let config = builder.clone().build().expect("valid");
         assert!(config.uses_controllers() && config.bootstrap_servers()[0].host == "c");
-        let error = builder.property("bootstrap.servers", "b:1").build().expect_err("both").to_string();
-        assert_eq!(error, "You cannot set both bootstrap.servers and bootstrap.controllers");
+        let error = builder
+            .property("bootstrap.servers", "b:1")
+            .build()
+            .expect_err("both")
+            .to_string();
+        assert_eq!(
+            error,
+            "You cannot set both bootstrap.servers and bootstrap.controllers"
+        );
     }
 
     #[test]
     fn offset_reset_takes_a_duration() {
         let reset = |value: &str| {
-            ClientConfig::builder(ClientKind::Consumer).flag("bootstrap.servers", "a:1").property("auto.offset.reset", value).build()
+            ClientConfig::builder(ClientKind::Consumer)
+                .flag("bootstrap.servers", "a:1")
+                .property("auto.offset.reset", value)
+                .build()
         };
         assert!(reset("by_duration:P1DT2H").is_ok());
         assert!(reset("by_duration:1d").is_err() || reset("by_duration:P1Y").is_err());

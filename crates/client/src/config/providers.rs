@@ -17,12 +17,18 @@ pub(super) fn resolve(
     if !values.contains_key("config.providers") {
         return Ok(BTreeMap::new());
     }
-    let mut texts = values.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
-    let commands = take_commands(&mut texts).map_err(|error| ConfigError::rule("config.providers", error.0))?;
+    let mut texts = values
+        .iter()
+        .map(|(key, (value, _))| (key.clone(), value.clone()))
+        .collect();
+    let commands = take_commands(&mut texts)
+        .map_err(|error| ConfigError::rule("config.providers", error.0))?;
     let references = config_providers::reloadable_ssl_values(&texts);
     config_providers::resolve_strictly(&mut texts, matters).map_err(|error| match error {
         ProviderError::NoClass { key } => ConfigError::Missing { key },
-        ProviderError::Invalid { key, value, reason } => ConfigError::Invalid { key, value, reason },
+        ProviderError::Invalid { key, value, reason } => {
+            ConfigError::Invalid { key, value, reason }
+        }
         ProviderError::Failed { ref key, .. } => ConfigError::rule(key, error.to_string()),
     })?;
     texts.extend(commands);
@@ -44,7 +50,10 @@ mod tests {
         let config = ClientConfig::builder(ClientKind::Admin)
             .flag("bootstrap.servers", "a:1")
             .property("config.providers", "f")
-            .property("config.providers.f.class", "org.apache.kafka.common.config.provider.FileConfigProvider")
+            .property(
+                "config.providers.f.class",
+                "org.apache.kafka.common.config.provider.FileConfigProvider",
+            )
             .property("client.id", format!("x-${{f:{}:id}}", file.display()))
             .build()
             .expect("valid");
@@ -55,7 +64,10 @@ mod tests {
     #[test]
     fn a_provider_without_a_class_names_the_missing_key() {
         let builder = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", "a:1");
-        let error = builder.property("config.providers", "x").build().expect_err("no class");
+        let error = builder
+            .property("config.providers", "x")
+            .build()
+            .expect_err("no class");
         assert_eq!(error.key(), "config.providers.x.class");
     }
 }

@@ -18,10 +18,19 @@ use crate::credentials::Credentials;
 const ROUND_ROBIN_PARTITIONER: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
 
 /// Properties that may not be set with `group.protocol=consumer`, in Kafka's order.
-const CONSUMER_UNSUPPORTED: &[&str] =
-    &["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms", "share.acknowledgement.mode", "share.acquire.mode"];
+const CONSUMER_UNSUPPORTED: &[&str] = &[
+    "partition.assignment.strategy",
+    "heartbeat.interval.ms",
+    "session.timeout.ms",
+    "share.acknowledgement.mode",
+    "share.acquire.mode",
+];
 
-const CLASSIC_UNSUPPORTED: &[&str] = &["group.remote.assignor", "share.acknowledgement.mode", "share.acquire.mode"];
+const CLASSIC_UNSUPPORTED: &[&str] = &[
+    "group.remote.assignor",
+    "share.acknowledgement.mode",
+    "share.acquire.mode",
+];
 
 const SHARE_GROUP_UNSUPPORTED: &[&str] = &[
     "auto.offset.reset",
@@ -40,14 +49,22 @@ impl ClientConfig {
     /// Returns a warning that lists the ignored properties. Fails if one is unsafe to ignore.
     pub(super) fn check_ignored(&self) -> Result<Option<String>, ConfigError> {
         let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (key, (value, _)) in self.values.iter().filter(|(_, (_, source))| *source != Source::Default) {
-            let Some(definition) = definitions::find(key, self.kind.bit()) else { continue };
+        for (key, (value, _)) in self
+            .values
+            .iter()
+            .filter(|(_, (_, source))| *source != Source::Default)
+        {
+            let Some(definition) = definitions::find(key, self.kind.bit()) else {
+                continue;
+            };
             let text = value.to_string();
             match definition.effect {
                 PropertyHandling::Refused(reason) if !text.is_empty() => {
                     return Err(ConfigError::invalid(key, text, reason));
                 }
-                PropertyHandling::Ignored { harmless, reason } if !harmless.contains(&text.as_str()) => {
+                PropertyHandling::Ignored { harmless, reason }
+                    if !harmless.contains(&text.as_str()) =>
+                {
                     ignored.entry(reason).or_default().push(key);
                 }
                 PropertyHandling::Applied
@@ -56,8 +73,16 @@ impl ClientConfig {
                 | PropertyHandling::Refused(_) => {}
             }
         }
-        let ignored: Vec<String> = ignored.into_iter().map(|(reason, keys)| format!("{} ({reason})", keys.join(", "))).collect();
-        Ok((!ignored.is_empty()).then(|| format!("These configurations have no effect: {}", ignored.join(", "))))
+        let ignored: Vec<String> = ignored
+            .into_iter()
+            .map(|(reason, keys)| format!("{} ({reason})", keys.join(", ")))
+            .collect();
+        Ok((!ignored.is_empty()).then(|| {
+            format!(
+                "These configurations have no effect: {}",
+                ignored.join(", ")
+            )
+        }))
     }
 
     /// Checks that no list from a user repeats an item or contains an empty one.
@@ -68,7 +93,10 @@ impl ClientConfig {
                 continue;
             }
             if let Some(fault) = find_list_violation(items) {
-                return Err(ConfigError::rule(key, format!("Configuration '{key}' values must not be {fault}.")));
+                return Err(ConfigError::rule(
+                    key,
+                    format!("Configuration '{key}' values must not be {fault}."),
+                ));
             }
         }
         Ok(())
@@ -77,9 +105,18 @@ impl ClientConfig {
     /// Loads the TLS keys and SASL credentials that `security.protocol` requires.
     pub(super) fn load_credentials(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         const KEY: &str = "security.protocol";
-        let protocol = self.string(KEY).and_then(SecurityProtocol::from_name).unwrap_or(SecurityProtocol::Plaintext);
-        self.credentials = Credentials::new(protocol, settings).map_err(|error| ConfigError::rule(KEY, error.0))?;
-        self.warnings.extend(self.credentials.tls().into_iter().flat_map(ClientTls::warnings));
+        let protocol = self
+            .string(KEY)
+            .and_then(SecurityProtocol::from_name)
+            .unwrap_or(SecurityProtocol::Plaintext);
+        self.credentials = Credentials::new(protocol, settings)
+            .map_err(|error| ConfigError::rule(KEY, error.0))?;
+        self.warnings.extend(
+            self.credentials
+                .tls()
+                .into_iter()
+                .flat_map(ClientTls::warnings),
+        );
         Ok(())
     }
 
@@ -97,10 +134,14 @@ impl ClientConfig {
 
     /// Source: `KafkaAdminClient.configureDefaultApiTimeoutMs`.
     pub(super) fn check_admin(&mut self) -> Result<(), ConfigError> {
-        let (of_call, of_request) = (self.int("default.api.timeout.ms"), self.int("request.timeout.ms"));
+        let (of_call, of_request) = (
+            self.int("default.api.timeout.ms"),
+            self.int("request.timeout.ms"),
+        );
         if of_call < of_request {
             if self.is_set("default.api.timeout.ms") {
-                let message = "The specified value of default.api.timeout.ms must be no smaller than the value of request.timeout.ms.";
+                let message = "The specified value of default.api.timeout.ms must be no smaller \
+                               than the value of request.timeout.ms.";
                 return Err(ConfigError::rule("default.api.timeout.ms", message));
             }
             self.put("default.api.timeout.ms", Value::Integer(of_request.into()));
@@ -110,16 +151,23 @@ impl ClientConfig {
 
     pub(super) fn check_producer(&mut self) -> Result<(), ConfigError> {
         // Differs: Kafka 4.4 requires `client.rack` here, but older clients did not.
-        if self.boolean("partitioner.rack.aware") && self.string("client.rack").is_none_or(str::is_empty) {
-            self.warnings.push("partitioner.rack.aware has no effect without client.rack".to_owned());
+        if self.boolean("partitioner.rack.aware")
+            && self.string("client.rack").is_none_or(str::is_empty)
+        {
+            self.warnings
+                .push("partitioner.rack.aware has no effect without client.rack".to_owned());
         }
         if self.boolean("enable.idempotence") {
             let explicit = self.is_set("enable.idempotence");
             let in_flight = self.int("max.in.flight.requests.per.connection");
             let conflict = if self.int("retries") == 0 {
-                Some(("retries", "Must set retries to non-zero when using the idempotent producer."))
+                Some((
+                    "retries",
+                    "Must set retries to non-zero when using the idempotent producer.",
+                ))
             } else if !matches!(self.string("acks"), Some("all" | "-1")) {
-                let message = "Must set acks to all in order to use the idempotent producer. Otherwise we cannot guarantee idempotence.";
+                let message = "Must set acks to all in order to use the idempotent producer. \
+                               Otherwise we cannot guarantee idempotence.";
                 Some(("acks", message))
             } else {
                 None
@@ -131,7 +179,10 @@ impl ClientConfig {
             }
             if in_flight > 5 {
                 let key = "max.in.flight.requests.per.connection";
-                let message = format!("To use the idempotent producer, {key} must be set to at most 5. Current value is {in_flight}.");
+                let message = format!(
+                    "To use the idempotent producer, {key} must be set to at most 5. Current value \
+                     is {in_flight}."
+                );
                 return Err(ConfigError::rule(key, message));
             }
         }
@@ -139,15 +190,22 @@ impl ClientConfig {
             let message = "Cannot set a transactional.id without also enabling idempotence.";
             return Err(ConfigError::rule("transactional.id", message));
         }
-        if self.boolean("transaction.two.phase.commit.enable") && self.is_set("transaction.timeout.ms") {
-            let message = "Cannot set transaction.timeout.ms when transaction.two.phase.commit.enable is set to true. \
-                           Transactions will not expire with two-phase commit enabled.";
+        if self.boolean("transaction.two.phase.commit.enable")
+            && self.is_set("transaction.timeout.ms")
+        {
+            let message = "Cannot set transaction.timeout.ms when \
+                           transaction.two.phase.commit.enable is set to true. Transactions will \
+                           not expire with two-phase commit enabled.";
             return Err(ConfigError::rule("transaction.timeout.ms", message));
         }
-        let least = self.long("linger.ms").saturating_add(self.long("request.timeout.ms")).min(i64::from(i32::MAX));
+        let least = self
+            .long("linger.ms")
+            .saturating_add(self.long("request.timeout.ms"))
+            .min(i64::from(i32::MAX));
         if self.long("delivery.timeout.ms") < least {
             if self.is_set("delivery.timeout.ms") {
-                let message = "delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms";
+                let message = "delivery.timeout.ms should be equal to or larger than linger.ms + \
+                               request.timeout.ms";
                 return Err(ConfigError::rule("delivery.timeout.ms", message));
             }
             self.put("delivery.timeout.ms", Value::Integer(least));
@@ -156,7 +214,10 @@ impl ClientConfig {
             None => Ok(()),
             Some(class) if class == ROUND_ROBIN_PARTITIONER => Ok(()),
             Some(class) => {
-                let reason = format!("Class {class} could not be found; {ROUND_ROBIN_PARTITIONER} and the default are built in");
+                let reason = format!(
+                    "Class {class} could not be found; {ROUND_ROBIN_PARTITIONER} and the default \
+                     are built in"
+                );
                 Err(ConfigError::invalid("partitioner.class", class, reason))
             }
         }
@@ -165,24 +226,47 @@ impl ClientConfig {
     pub(super) fn check_consumer(&mut self) -> Result<(), ConfigError> {
         let (circumstance, others): (_, &[&str]) = match self.string("group.protocol") {
             _ if self.of_share_group => ("using a share group.", SHARE_GROUP_UNSUPPORTED),
-            Some(protocol) if protocol.eq_ignore_ascii_case("consumer") => ("group.protocol=CONSUMER", CONSUMER_UNSUPPORTED),
+            Some(protocol) if protocol.eq_ignore_ascii_case("consumer") => {
+                ("group.protocol=CONSUMER", CONSUMER_UNSUPPORTED)
+            }
             _ => ("group.protocol=CLASSIC", CLASSIC_UNSUPPORTED),
         };
-        let unsupported: Vec<&str> = others.iter().copied().filter(|key| self.is_set(key)).collect();
+        let unsupported: Vec<&str> = others
+            .iter()
+            .copied()
+            .filter(|key| self.is_set(key))
+            .collect();
         let advice = match unsupported.iter().any(|key| key.starts_with("share.")) {
-            true => "; it is a property of share consumers, whose configuration is built with of_share_group()",
+            true => {
+                "; it is a property of share consumers, whose configuration is built with \
+                 of_share_group()"
+            }
             false => "",
         };
         match unsupported.first() {
-            Some(key) => Err(ConfigError::rule(key, format!("{} cannot be set when {circumstance}{advice}", unsupported.join(", ")))),
+            Some(key) => Err(ConfigError::rule(
+                key,
+                format!(
+                    "{} cannot be set when {circumstance}{advice}",
+                    unsupported.join(", ")
+                ),
+            )),
             None => Ok(()),
         }
     }
 
     pub(super) fn bootstrap(&self) -> Result<Vec<BootstrapServer>, ConfigError> {
-        let controllers = if self.kind == ClientKind::Admin { self.list("bootstrap.controllers") } else { &[] };
+        let controllers = if self.kind == ClientKind::Admin {
+            self.list("bootstrap.controllers")
+        } else {
+            &[]
+        };
         let (key, servers) = match (self.list("bootstrap.servers"), controllers) {
-            ([], []) => return Err(ConfigError::Missing { key: "bootstrap.servers".to_owned() }),
+            ([], []) => {
+                return Err(ConfigError::Missing {
+                    key: "bootstrap.servers".to_owned(),
+                });
+            }
             ([], controllers) => ("bootstrap.controllers", controllers),
             (servers, []) => ("bootstrap.servers", servers),
             (_, _) => {
@@ -190,7 +274,10 @@ impl ClientConfig {
                 return Err(ConfigError::rule("bootstrap.controllers", message));
             }
         };
-        servers.iter().map(|text| BootstrapServer::parse(key, text)).collect()
+        servers
+            .iter()
+            .map(|text| BootstrapServer::parse(key, text))
+            .collect()
     }
 
     pub(crate) fn uses_controllers(&self) -> bool {

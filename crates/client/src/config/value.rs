@@ -12,18 +12,25 @@ use super::definitions::{Definition, Type};
 
 pub(super) fn parse(definition: &Definition, text: &str) -> Result<Value, ConfigError> {
     let value = parse_type(definition.name, definition.ty, text)?;
-    definition.validator.check(value.as_scalar()).map_err(|reason| ConfigError::invalid(definition.name, value.to_string(), reason))?;
+    definition
+        .validator
+        .check(value.as_scalar())
+        .map_err(|reason| ConfigError::invalid(definition.name, value.to_string(), reason))?;
     Ok(match (definition.validator, value) {
         // Normalize non-ASCII input: like Kafka, the validator accepts `ſsl` for `SSL`, but later
         // comparisons ignore only ASCII case.
-        (Validator::OneOfIgnoreCase(_), Value::Text(text)) if !text.is_ascii() => Value::Text(text.to_uppercase()),
+        (Validator::OneOfIgnoreCase(_), Value::Text(text)) if !text.is_ascii() => {
+            Value::Text(text.to_uppercase())
+        }
         (_, value) => value,
     })
 }
 
 pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, ConfigError> {
     let read = |trimmed: &str| match Value::parse(ty, trimmed) {
-        Ok(Value::List(items)) => Ok(Value::List(items.iter().map(|item| item.trim().to_owned()).collect())),
+        Ok(Value::List(items)) => Ok(Value::List(
+            items.iter().map(|item| item.trim().to_owned()).collect(),
+        )),
         Err(reason) if ty == Type::Double => trimmed.parse().map(Value::Real).map_err(|_| reason),
         other => other,
     };
@@ -50,7 +57,9 @@ mod tests {
     use super::*;
 
     fn parsed(key: &str, text: &str) -> Result<String, String> {
-        parse(find(key, ALL).expect("a property"), text).map(|value| value.to_string()).map_err(|error| error.to_string())
+        parse(find(key, ALL).expect("a property"), text)
+            .map(|value| value.to_string())
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -81,10 +90,21 @@ mod tests {
     #[test]
     fn error_has_value_key_and_reason() {
         let key = "sasl.login.refresh.window.factor";
-        assert_eq!(parsed(key, "1.5"), Err(format!("Invalid value 1.5 for configuration {key}: Value must be no more than 1.0")));
-        assert_eq!(parsed(key, "half"), Err(format!("Invalid value half for configuration {key}: Not a number of type DOUBLE")));
-        let reset = "Invalid value first for configuration auto.offset.reset: Invalid value `first` for configuration auto.offset.reset. \
-            The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.";
+        assert_eq!(
+            parsed(key, "1.5"),
+            Err(format!(
+                "Invalid value 1.5 for configuration {key}: Value must be no more than 1.0"
+            ))
+        );
+        assert_eq!(
+            parsed(key, "half"),
+            Err(format!(
+                "Invalid value half for configuration {key}: Not a number of type DOUBLE"
+            ))
+        );
+        let reset = "Invalid value first for configuration auto.offset.reset: Invalid value \
+                     `first` for configuration auto.offset.reset. The value must be either \
+                     'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.";
         assert_eq!(parsed("auto.offset.reset", "first"), Err(reset.to_owned()));
     }
 }

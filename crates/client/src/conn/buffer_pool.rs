@@ -26,8 +26,13 @@ impl BufferPool {
     /// Returns an empty buffer for at least `size` bytes.
     pub(super) fn take(&mut self, size: usize) -> BytesMut {
         // The allocation can be reclaimed only after its response has been dropped.
-        let free = self.buffers.iter_mut().position(|buffer| buffer.try_reclaim(buffer.capacity() + 1));
-        let spare = free.and_then(|at| self.buffers.remove(at)).filter(|spare| spare.capacity() >= size);
+        let free = self
+            .buffers
+            .iter_mut()
+            .position(|buffer| buffer.try_reclaim(buffer.capacity() + 1));
+        let spare = free
+            .and_then(|at| self.buffers.remove(at))
+            .filter(|spare| spare.capacity() >= size);
         // Add 25 % headroom, because later responses are often slightly larger.
         spare.unwrap_or_else(|| BytesMut::with_capacity(size + size / 4))
     }
@@ -80,6 +85,10 @@ mod tests {
         let mut pool = BufferPool::default();
         let held: Vec<Bytes> = (0..40).map(|byte| receive(&mut pool, byte)).collect();
         assert_eq!(pool.buffers.len(), MAX_BUFFERS);
-        assert!((0..).zip(&held).all(|(byte, response)| *response == [byte; 1000][..]));
+        assert!(
+            (0..)
+                .zip(&held)
+                .all(|(byte, response)| *response == [byte; 1000][..])
+        );
     }
 }

@@ -18,9 +18,15 @@ pub enum Disconnect {
     AnswersHttp,
     #[error("this port speaks TLS: set security.protocol=SSL or SASL_SSL")]
     AnswersTls,
-    #[error("closed the connection at once: it may require TLS (security.protocol=SSL), or it is not a Kafka broker")]
+    #[error(
+        "closed the connection at once: it may require TLS (security.protocol=SSL), or it is not a \
+         Kafka broker"
+    )]
     ClosedAtOnce,
-    #[error("closed the connection at the first request: it may require a login (security.protocol=SASL_PLAINTEXT or SASL_SSL)")]
+    #[error(
+        "closed the connection at the first request: it may require a login \
+         (security.protocol=SASL_PLAINTEXT or SASL_SSL)"
+    )]
     ClosedAtFirstRequest,
     #[error("closed the connection")]
     ClosedByPeer,
@@ -37,7 +43,10 @@ pub enum Disconnect {
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
     /// The node's cluster id differs from the expected id.
-    #[error("belongs to cluster {found}, not to cluster {expected}: check advertised.listeners and the bootstrap servers")]
+    #[error(
+        "belongs to cluster {found}, not to cluster {expected}: check advertised.listeners and the \
+         bootstrap servers"
+    )]
     WrongCluster { expected: Box<str>, found: Box<str> },
 }
 
@@ -46,11 +55,22 @@ impl Disconnect {
     /// variant also reports an unavailable token and a port without TLS.
     #[doc(hidden)]
     pub fn is_transient(&self) -> bool {
-        const SOCKET_ERRORS: [&str; 6] =
-            ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
+        const SOCKET_ERRORS: [&str; 6] = [
+            "broken pipe",
+            "closed the",
+            "connection ",
+            "host unreachable",
+            "network unreachable",
+            "timed out",
+        ];
         match self {
-            Disconnect::Io(reason) => SOCKET_ERRORS.iter().any(|start| reason.to_lowercase().starts_with(start)),
-            other => matches!(other, Disconnect::ClosedAtOnce | Disconnect::ClosedByPeer | Disconnect::RequestTimedOut),
+            Disconnect::Io(reason) => SOCKET_ERRORS
+                .iter()
+                .any(|start| reason.to_lowercase().starts_with(start)),
+            other => matches!(
+                other,
+                Disconnect::ClosedAtOnce | Disconnect::ClosedByPeer | Disconnect::RequestTimedOut
+            ),
         }
     }
 }
@@ -81,7 +101,9 @@ impl AuthenticationError {
         match self {
             AuthenticationError::Tls(_) => "SslAuthenticationException",
             AuthenticationError::Mechanism(_) => ErrorCode::UnsupportedSaslMechanism.exception(),
-            AuthenticationError::Login(_) | AuthenticationError::Credentials(_) => ErrorCode::SaslAuthenticationFailed.exception(),
+            AuthenticationError::Login(_) | AuthenticationError::Credentials(_) => {
+                ErrorCode::SaslAuthenticationFailed.exception()
+            }
             AuthenticationError::NotExpected => ErrorCode::IllegalSaslState.exception(),
         }
     }
@@ -124,10 +146,19 @@ impl ConnectError {
         match self {
             ConnectError::Disconnected(Disconnect::Authentication(_)) => true,
             ConnectError::Disconnected(reason) => {
-                matches!(reason, Disconnect::AnswersHttp | Disconnect::AnswersTls | Disconnect::NotKafka | Disconnect::ClosedAtOnce)
+                matches!(
+                    reason,
+                    Disconnect::AnswersHttp
+                        | Disconnect::AnswersTls
+                        | Disconnect::NotKafka
+                        | Disconnect::ClosedAtOnce
+                )
             }
             ConnectError::Malformed(_) => true,
-            ConnectError::Resolve(_) | ConnectError::Io(_) | ConnectError::TimedOut(_) | ConnectError::Refused(_) => false,
+            ConnectError::Resolve(_)
+            | ConnectError::Io(_)
+            | ConnectError::TimedOut(_)
+            | ConnectError::Refused(_) => false,
         }
     }
 }
@@ -144,12 +175,17 @@ pub struct ConnectFailure {
 
 impl fmt::Display for ConnectFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let port = self.server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        let port = self
+            .server
+            .rsplit_once(':')
+            .and_then(|(_, port)| port.parse::<u16>().ok());
         match self.address {
             Some(address) if port.is_some_and(|port| port != address.port()) => {
                 write!(f, "{} (via {address}): {}", self.server, self.error)
             }
-            Some(address) if address.to_string() != self.server => write!(f, "{} ({}): {}", self.server, address.ip(), self.error),
+            Some(address) if address.to_string() != self.server => {
+                write!(f, "{} ({}): {}", self.server, address.ip(), self.error)
+            }
             _ => write!(f, "{}: {}", self.server, self.error),
         }
     }
@@ -165,7 +201,9 @@ pub struct ConnectFailures {
 impl ConnectFailures {
     /// Returns the first failure of a TLS handshake or of a login.
     pub fn authentication(&self) -> Option<&AuthenticationError> {
-        self.failures.iter().find_map(|failure| failure.error.authentication())
+        self.failures
+            .iter()
+            .find_map(|failure| failure.error.authentication())
     }
 
     /// Returns whether every address failed with a non-retriable error.
@@ -175,7 +213,9 @@ impl ConnectFailures {
 
     /// Returns whether no process listens at any of the addresses.
     pub fn is_refused(&self) -> bool {
-        self.failures.iter().all(|failure| matches!(&failure.error, ConnectError::Io(reason) if reason == REFUSED))
+        self.failures
+            .iter()
+            .all(|failure| matches!(&failure.error, ConnectError::Io(reason) if reason == REFUSED))
     }
 }
 
@@ -193,16 +233,36 @@ impl fmt::Display for ConnectFailures {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     #[error("{peer} {reason}")]
-    Disconnected { peer: SocketAddr, reason: Disconnect },
+    Disconnected {
+        peer: SocketAddr,
+        reason: Disconnect,
+    },
     #[error("{peer} did not answer {} within {} ms", name(*api), timeout.as_millis())]
-    TimedOut { peer: SocketAddr, api: ApiKey, timeout: Duration },
+    TimedOut {
+        peer: SocketAddr,
+        api: ApiKey,
+        timeout: Duration,
+    },
     #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", name(*api), Versions(*ours), BrokerVersions(*theirs))]
-    UnsupportedVersion { peer: SocketAddr, api: ApiKey, ours: VersionRange, theirs: Option<VersionRange> },
+    UnsupportedVersion {
+        peer: SocketAddr,
+        api: ApiKey,
+        ours: VersionRange,
+        theirs: Option<VersionRange>,
+    },
     /// The request uses a field that the negotiated version does not support.
     #[error("the broker speaks {} version {version}, which {}", name(*api), MissingFeature(error))]
-    Encode { api: ApiKey, version: i16, error: EncodeError },
+    Encode {
+        api: ApiKey,
+        version: i16,
+        error: EncodeError,
+    },
     #[error("{peer} sent a malformed {} response: {error}", name(*api))]
-    Decode { peer: SocketAddr, api: ApiKey, error: DecodeError },
+    Decode {
+        peer: SocketAddr,
+        api: ApiKey,
+        error: DecodeError,
+    },
     /// The client's [`ChangeGuard`](crate::ChangeGuard) blocked the request.
     #[error("{reason}")]
     Guarded { api: ApiKey, reason: String },
@@ -211,12 +271,19 @@ pub enum RequestError {
 impl RequestError {
     /// Returns whether the request could not be sent because the broker is too old for it.
     pub fn is_unsupported_version(&self) -> bool {
-        matches!(self, RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. })
+        matches!(
+            self,
+            RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }
+        )
     }
 }
 
 fn name(api: ApiKey) -> &'static str {
-    if api == ApiKey::LATER { "this request" } else { api.name() }
+    if api == ApiKey::LATER {
+        "this request"
+    } else {
+        api.name()
+    }
 }
 
 /// Displays which feature of a request the negotiated version lacks.
@@ -225,9 +292,10 @@ struct MissingFeature<'a>(&'a EncodeError);
 impl fmt::Display for MissingFeature<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            EncodeError::FieldNotInVersion { field: "group_instance_id", .. } => {
-                f.write_str("does not support usage of config group.instance.id")
-            }
+            EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                ..
+            } => f.write_str("does not support usage of config group.instance.id"),
             error => write!(f, "cannot carry this request: {error}"),
         }
     }
@@ -245,6 +313,7 @@ struct BrokerVersions(Option<VersionRange>);
 
 impl fmt::Display for BrokerVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.map_or(Ok(()), |range| write!(f, "; it speaks {}", Versions(range)))
+        self.0
+            .map_or(Ok(()), |range| write!(f, "; it speaks {}", Versions(range)))
     }
 }

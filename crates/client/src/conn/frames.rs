@@ -21,7 +21,11 @@ const MIN_READ_BYTES: usize = 16 << 10;
 /// A frame with at least this many bytes outstanding gets a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 128 << 10;
 
-pub(super) async fn write_frames(mut writer: Writer, mut queue: mpsc::UnboundedReceiver<OutgoingRequest>, mut session: Option<Session>) {
+pub(super) async fn write_frames(
+    mut writer: Writer,
+    mut queue: mpsc::UnboundedReceiver<OutgoingRequest>,
+    mut session: Option<Session>,
+) {
     let shared = Arc::clone(&writer.shared);
     let writing = async {
         while let Some(outgoing) = queue.recv().await {
@@ -71,7 +75,11 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
             _ => return Disconnect::NotKafka,
         };
         if size > max {
-            return if responses == 0 { Disconnect::NotKafka } else { Disconnect::ResponseTooLarge { size, max } };
+            return if responses == 0 {
+                Disconnect::NotKafka
+            } else {
+                Disconnect::ResponseTooLarge { size, max }
+            };
         }
         let mut frame = match read_frame(socket, &mut buffer, size, &mut pool).await {
             Ok(frame) => frame,
@@ -96,7 +104,11 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
 }
 
 /// Reads the next frame's size prefix, and frees the pooled buffers if they expire first.
-async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, pool: &mut BufferPool) -> Result<(), io::Result<()>> {
+async fn await_frame(
+    socket: &mut ReadHalf,
+    buffer: &mut BytesMut,
+    pool: &mut BufferPool,
+) -> Result<(), io::Result<()>> {
     if let Some(expiry) = pool.expiry() {
         match timeout_at(expiry, fill(socket, buffer, 4)).await {
             Ok(filled) => return filled,
@@ -108,7 +120,12 @@ async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, pool: &mut Bu
 
 /// Reads the frame that starts in `buffer`, leaving any later bytes there. On error, `buffer` holds
 /// the bytes received so far.
-async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, pool: &mut BufferPool) -> Result<Bytes, io::Result<()>> {
+async fn read_frame(
+    socket: &mut ReadHalf,
+    buffer: &mut BytesMut,
+    size: usize,
+    pool: &mut BufferPool,
+) -> Result<Bytes, io::Result<()>> {
     if size < buffer.len() + LARGE_FRAME_BYTES {
         fill(socket, buffer, size).await?;
         return Ok(buffer.split_to(size).freeze());
@@ -127,7 +144,11 @@ async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, p
 }
 
 /// Reads until `buffer` holds `wanted` bytes.
-async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Result<(), io::Result<()>> {
+async fn fill(
+    socket: &mut ReadHalf,
+    buffer: &mut BytesMut,
+    wanted: usize,
+) -> Result<(), io::Result<()>> {
     while buffer.len() < wanted {
         let missing = wanted - buffer.len();
         // Reserving capacity may copy the buffered bytes.
@@ -148,7 +169,9 @@ fn closed_by_peer(shared: &Shared, received: &[u8], end: io::Result<()>) -> Disc
         (0, _) if !received.is_empty() => detect_protocol(received).unwrap_or(Disconnect::NotKafka),
         (0, _) if shared.credentials.tls().is_none() => Disconnect::ClosedAtOnce,
         // With TLS 1.3, a client learns only at its first read that its certificate was refused.
-        (0, Err(error)) => tls::classify_tls_error(&shared.credentials, &error).unwrap_or(Disconnect::ClosedByPeer),
+        (0, Err(error)) => {
+            tls::classify_tls_error(&shared.credentials, &error).unwrap_or(Disconnect::ClosedByPeer)
+        }
         (1, _) if shared.credentials.mechanism.is_none() => Disconnect::ClosedAtFirstRequest,
         (_, Ok(())) => Disconnect::ClosedByPeer,
         (_, Err(error)) => Disconnect::Io(io_error_text(&error)),

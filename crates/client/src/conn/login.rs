@@ -37,17 +37,36 @@ pub(super) struct Session {
 
 impl Session {
     /// Performs the initial authentication.
-    pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, host: &str, served: &ServedApis) -> Result<Session, Disconnect> {
+    pub(super) async fn begin(
+        writer: &mut Writer,
+        mechanism: &Mechanism,
+        host: &str,
+        served: &ServedApis,
+    ) -> Result<Session, Disconnect> {
         let client = match mechanism {
             Mechanism::Supported(client) => Arc::clone(client),
             Mechanism::Missing => {
                 let offered = handshake(writer, GSSAPI).await?.offered;
-                return Err(AuthenticationError::Mechanism(format!("sasl.mechanism is not set; the broker offers {offered}")).into());
+                return Err(AuthenticationError::Mechanism(format!(
+                    "sasl.mechanism is not set; the broker offers {offered}"
+                ))
+                .into());
             }
         };
-        let version = served.highest_common(ApiKey::SaslAuthenticate, ApiKey::SaslAuthenticate.versions());
-        let version = version.ok_or_else(|| AuthenticationError::Mechanism("the broker does not serve SaslAuthenticate".to_owned()))?;
-        let mut session = Session { client, host: host.to_owned(), version, renew_at: None, renewed_at: None };
+        let version = served.highest_common(
+            ApiKey::SaslAuthenticate,
+            ApiKey::SaslAuthenticate.versions(),
+        );
+        let version = version.ok_or_else(|| {
+            AuthenticationError::Mechanism("the broker does not serve SaslAuthenticate".to_owned())
+        })?;
+        let mut session = Session {
+            client,
+            host: host.to_owned(),
+            version,
+            renew_at: None,
+            renewed_at: None,
+        };
         session.log_in(writer).await?;
         Ok(session)
     }
@@ -67,23 +86,47 @@ impl Session {
 
     async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
         let (mut exchange, mut message) =
-            begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(to_disconnect)?;
+            begin_login(&self.client, &self.host, SystemClock::new().now_ms())
+                .await
+                .map_err(to_disconnect)?;
         let name = self.client.mechanism();
-        let Handshake { is_enabled, offered } = handshake(writer, name).await?;
+        let Handshake {
+            is_enabled,
+            offered,
+        } = handshake(writer, name).await?;
         if !is_enabled {
-            let text = format!("Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are [{offered}]");
+            let text = format!(
+                "Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are \
+                 [{offered}]"
+            );
             return Err(AuthenticationError::Mechanism(text).into());
         }
         loop {
             let sent_at = Instant::now();
-            let response =
-                call(writer, &SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() }, self.version).await?;
+            let response = call(
+                writer,
+                &SaslAuthenticateRequest {
+                    auth_bytes: message.into(),
+                    ..Default::default()
+                },
+                self.version,
+            )
+            .await?;
             let code = ErrorCode::from_code(response.error_code);
             if code.is_error() {
-                let told = response.error_message.unwrap_or_else(|| code.message().to_owned());
-                return Err(if on_auth_rejected(&exchange) { Disconnect::Io(told) } else { AuthenticationError::Login(told).into() });
+                let told = response
+                    .error_message
+                    .unwrap_or_else(|| code.message().to_owned());
+                return Err(if on_auth_rejected(&exchange) {
+                    Disconnect::Io(told)
+                } else {
+                    AuthenticationError::Login(told).into()
+                });
             }
-            match exchange.step(&response.auth_bytes).map_err(AuthenticationError::Login)? {
+            match exchange
+                .step(&response.auth_bytes)
+                .map_err(AuthenticationError::Login)?
+            {
                 Some(next) => message = next,
                 None => {
                     self.renew_at = next_reauth_time(sent_at, response.session_lifetime_ms);
@@ -97,21 +140,41 @@ impl Session {
 /// Loads the credentials before the first connection, because a passphrase prompt could outlast the
 /// connection setup timeout.
 pub async fn prefetch_credentials(config: &ClientConfig) -> Result<(), ConnectFailures> {
-    let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else { return Ok(()) };
-    prepare_login(client, SystemClock::new().now_ms()).await.map_err(|reason| {
-        let server = config.bootstrap_servers().first().map(ToString::to_string).unwrap_or_default();
-        ConnectFailures { failures: vec![ConnectFailure { server, address: None, error: Disconnect::Io(reason).into() }] }
-    })
+    let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else {
+        return Ok(());
+    };
+    prepare_login(client, SystemClock::new().now_ms())
+        .await
+        .map_err(|reason| {
+            let server = config
+                .bootstrap_servers()
+                .first()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            ConnectFailures {
+                failures: vec![ConnectFailure {
+                    server,
+                    address: None,
+                    error: Disconnect::Io(reason).into(),
+                }],
+            }
+        })
 }
 
 fn to_disconnect(CredentialError { reason, is_final }: CredentialError) -> Disconnect {
-    if is_final { AuthenticationError::Credentials(reason).into() } else { Disconnect::Io(reason) }
+    if is_final {
+        AuthenticationError::Credentials(reason).into()
+    } else {
+        Disconnect::Io(reason)
+    }
 }
 
 /// Returns when to re-authenticate: at 85 to 95 % of the lifetime, to spread out connections.
 fn next_reauth_time(start: Instant, lifetime_ms: i64) -> Option<Instant> {
     let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?;
-    start.checked_add(Duration::from_millis(lifetime_ms.saturating_mul(85 + Random::from_entropy().below(11)) / 100))
+    start.checked_add(Duration::from_millis(
+        lifetime_ms.saturating_mul(85 + Random::from_entropy().below(11)) / 100,
+    ))
 }
 
 struct Handshake {
@@ -121,13 +184,29 @@ struct Handshake {
 }
 
 async fn handshake(writer: &mut Writer, mechanism: &str) -> Result<Handshake, Disconnect> {
-    let response = call(writer, &SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() }, 1).await?;
+    let response = call(
+        writer,
+        &SaslHandshakeRequest {
+            mechanism: mechanism.to_owned(),
+            ..Default::default()
+        },
+        1,
+    )
+    .await?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::IllegalSaslState => Err(AuthenticationError::NotExpected.into()),
-        code => Ok(Handshake { is_enabled: !code.is_error(), offered: response.mechanisms.join(", ") }),
+        code => Ok(Handshake {
+            is_enabled: !code.is_error(),
+            offered: response.mechanisms.join(", "),
+        }),
     }
 }
 
-async fn call<R: Request>(writer: &mut Writer, request: &R, version: i16) -> Result<R::Response, Disconnect> {
-    decode_response::<R>(writer.call(request, version).await?, version).map_err(|_| Disconnect::NotKafka)
+async fn call<R: Request>(
+    writer: &mut Writer,
+    request: &R,
+    version: i16,
+) -> Result<R::Response, Disconnect> {
+    decode_response::<R>(writer.call(request, version).await?, version)
+        .map_err(|_| Disconnect::NotKafka)
 }

@@ -38,11 +38,15 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::config::{ClientConfig, SETUP_TIMEOUT};
 pub use super::credentials::Credentials;
-pub use errors::{AuthenticationError, ConnectError, ConnectFailure, ConnectFailures, Disconnect, RequestError};
+pub use errors::{
+    AuthenticationError, ConnectError, ConnectFailure, ConnectFailures, Disconnect, RequestError,
+};
 use frames::{read_frames, write_frames};
 use login::Session;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
-use ottla_wire::protocol::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange};
+use ottla_wire::protocol::codec::{
+    Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange,
+};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::frame::{Frame, encode_request};
 use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -79,7 +83,12 @@ pub struct ConnectionOptions {
 impl ConnectionOptions {
     pub fn new(config: &ClientConfig, client_id: &str) -> ConnectionOptions {
         // Unless configured, use the kernel's buffer sizes, which exceed Kafka's defaults.
-        let buffer = |key: &str| config.is_set(key).then(|| config.int(key)).and_then(|size| u32::try_from(size).ok());
+        let buffer = |key: &str| {
+            config
+                .is_set(key)
+                .then(|| config.int(key))
+                .and_then(|size| u32::try_from(size).ok())
+        };
         ConnectionOptions {
             client_id: config.client_id(client_id),
             setup_timeout: match config.is_set("socket.connection.setup.timeout.ms") {
@@ -107,8 +116,21 @@ pub struct ServedApis {
 impl ServedApis {
     fn from_response(response: &ApiVersionsResponse) -> ServedApis {
         ServedApis {
-            ranges: response.api_keys.iter().map(|api| (api.api_key, VersionRange::new(api.min_version, api.max_version))).collect(),
-            finalized_features: response.finalized_features.iter().map(|it| (it.name.clone(), it.max_version_level)).collect(),
+            ranges: response
+                .api_keys
+                .iter()
+                .map(|api| {
+                    (
+                        api.api_key,
+                        VersionRange::new(api.min_version, api.max_version),
+                    )
+                })
+                .collect(),
+            finalized_features: response
+                .finalized_features
+                .iter()
+                .map(|it| (it.name.clone(), it.max_version_level))
+                .collect(),
             finalized_features_epoch: response.finalized_features_epoch,
         }
     }
@@ -186,7 +208,11 @@ impl Shared {
     /// Encodes a request with a placeholder for its correlation id. The id is only known under the
     /// lock, and encoding takes too long to do it there.
     fn encode<R: Request>(&self, request: &R, version: i16) -> EncodedRequest {
-        EncodedRequest { api: R::KEY, version, frame: encode_request(0, Some(&self.options.client_id), request, version) }
+        EncodedRequest {
+            api: R::KEY,
+            version,
+            frame: encode_request(0, Some(&self.options.client_id), request, version),
+        }
     }
 
     fn prepare(
@@ -194,12 +220,25 @@ impl Shared {
         request: EncodedRequest,
         has_answer: bool,
     ) -> Result<(OutgoingRequest, oneshot::Receiver<ResponseBytes>), RequestError> {
-        let EncodedRequest { api, version, frame } = request;
-        let mut chunks = frame.and_then(frame_chunks).map_err(|error| RequestError::Encode { api, version, error })?;
+        let EncodedRequest {
+            api,
+            version,
+            frame,
+        } = request;
+        let mut chunks = frame
+            .and_then(frame_chunks)
+            .map_err(|error| RequestError::Encode {
+                api,
+                version,
+                error,
+            })?;
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
         if let Some(reason) = &state.closed {
-            return Err(RequestError::Disconnected { peer: self.peer, reason: reason.clone() });
+            return Err(RequestError::Disconnected {
+                peer: self.peer,
+                reason: reason.clone(),
+            });
         }
         let correlation_id = state.next_correlation_id;
         state.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
@@ -220,7 +259,10 @@ impl Shared {
     async fn ended(&self) -> Disconnect {
         // Cannot fail, because `self` owns the sender.
         let _ = self.shutdown.subscribe().wait_for(|stopped| *stopped).await;
-        self.state().closed.clone().unwrap_or(Disconnect::ClosedHere)
+        self.state()
+            .closed
+            .clone()
+            .unwrap_or(Disconnect::ClosedHere)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -228,20 +270,30 @@ impl Shared {
     }
 
     fn throttled_until(&self) -> Option<Instant> {
-        self.state().throttled_until.filter(|until| *until > Instant::now())
+        self.state()
+            .throttled_until
+            .filter(|until| *until > Instant::now())
     }
 
     /// Pauses sending for `duration`, without shortening an earlier throttle.
     fn throttle(&self, duration: Duration) {
         let until = Instant::now() + duration;
         let mut state = self.state();
-        state.throttled_until = Some(state.throttled_until.map_or(until, |earlier| earlier.max(until)));
+        state.throttled_until = Some(
+            state
+                .throttled_until
+                .map_or(until, |earlier| earlier.max(until)),
+        );
     }
 
     /// Returns when the connection was last used; now, if a request is in flight.
     fn idle_since(&self) -> Instant {
         let state = self.state();
-        if state.pending.is_empty() { state.last_used } else { Instant::now() }
+        if state.pending.is_empty() {
+            state.last_used
+        } else {
+            Instant::now()
+        }
     }
 
     fn close_if_idle(&self, max_idle: Duration) {
@@ -293,7 +345,10 @@ pub struct Connection {
 
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection").field("peer", &self.handle.shared.peer).field("closed", &self.closed()).finish()
+        f.debug_struct("Connection")
+            .field("peer", &self.handle.shared.peer)
+            .field("closed", &self.closed())
+            .finish()
     }
 }
 
@@ -326,28 +381,46 @@ impl PendingCall {
     /// Waits for the response and returns its body, or `None` for a request without a response.
     async fn body(&mut self) -> Result<Option<Bytes>, RequestError> {
         let peer = self.connection.handle.shared.peer;
-        let Some(receiver) = &mut self.receiver else { return Err(RequestError::Disconnected { peer, reason: Disconnect::ClosedHere }) };
+        let Some(receiver) = &mut self.receiver else {
+            return Err(RequestError::Disconnected {
+                peer,
+                reason: Disconnect::ClosedHere,
+            });
+        };
         let outcome = timeout_at(self.deadline, receiver).await;
         self.receiver = None;
         let answer = match outcome {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.connection.closed().unwrap_or(Disconnect::ClosedHere)),
             Err(_) => {
-                self.connection.handle.shared.close(Disconnect::RequestTimedOut);
-                return Err(RequestError::TimedOut { peer, api: self.api, timeout: self.timeout });
+                self.connection
+                    .handle
+                    .shared
+                    .close(Disconnect::RequestTimedOut);
+                return Err(RequestError::TimedOut {
+                    peer,
+                    api: self.api,
+                    timeout: self.timeout,
+                });
             }
         };
         let bytes = answer.map_err(|reason| RequestError::Disconnected { peer, reason })?;
         if !self.has_answer {
             return Ok(None);
         }
-        response_body(bytes, self.api, self.version).map(Some).map_err(|error| self.reject(error))
+        response_body(bytes, self.api, self.version)
+            .map(Some)
+            .map_err(|error| self.reject(error))
     }
 
     /// Closes the connection after a response that cannot be decoded, and returns the error.
     fn reject(&self, error: DecodeError) -> RequestError {
         self.connection.handle.shared.close(Disconnect::NotKafka);
-        RequestError::Decode { peer: self.connection.peer(), api: self.api, error }
+        RequestError::Decode {
+            peer: self.connection.peer(),
+            api: self.api,
+            error,
+        }
     }
 
     fn maybe_throttle(&self, throttle_time_ms: i32) {
@@ -355,7 +428,10 @@ impl PendingCall {
             && self.version >= first_throttled_version(self.api)
         {
             tracing::debug!(peer = %self.connection.peer(), api = self.api.name(), millis, "throttled");
-            self.connection.handle.shared.throttle(Duration::from_millis(millis));
+            self.connection
+                .handle
+                .shared
+                .throttle(Duration::from_millis(millis));
         }
     }
 
@@ -367,7 +443,11 @@ impl PendingCall {
 }
 
 /// Enforces the timeout of an abandoned request, so that a dead connection cannot block later ones.
-fn close_if_unanswered(shared: &Arc<Shared>, response: oneshot::Receiver<ResponseBytes>, deadline: Instant) {
+fn close_if_unanswered(
+    shared: &Arc<Shared>,
+    response: oneshot::Receiver<ResponseBytes>,
+    deadline: Instant,
+) {
     let shared = Arc::clone(shared);
     match tokio::runtime::Handle::try_current() {
         Ok(runtime) => drop(runtime.spawn(async move {
@@ -389,7 +469,9 @@ impl<R: Request> Pending<R> {
     /// Returns the response. For a request without one, returns a default value as soon as the
     /// operating system has taken the request.
     pub async fn answer(mut self) -> Result<R::Response, RequestError> {
-        let Some(body) = self.call.body().await? else { return Ok(R::Response::default()) };
+        let Some(body) = self.call.body().await? else {
+            return Ok(R::Response::default());
+        };
         match R::Response::from_bytes(body, self.call.version) {
             Ok(response) => {
                 self.call.maybe_throttle(response.throttle_time_ms());
@@ -469,7 +551,10 @@ fn response_body(bytes: Bytes, api: ApiKey, version: i16) -> Result<Bytes, Decod
 
 impl Connection {
     /// Connects to a PLAINTEXT listener and negotiates versions.
-    pub async fn connect(address: SocketAddr, options: &ConnectionOptions) -> Result<Connection, ConnectError> {
+    pub async fn connect(
+        address: SocketAddr,
+        options: &ConnectionOptions,
+    ) -> Result<Connection, ConnectError> {
         Connection::connect_as(&Credentials::default(), "", address, options).await
     }
 
@@ -481,7 +566,12 @@ impl Connection {
         options: &ConnectionOptions,
     ) -> Result<Connection, ConnectError> {
         let limit = options.setup_timeout;
-        timeout(limit, Connection::set_up(credentials, host, address, options)).await.unwrap_or(Err(ConnectError::TimedOut(limit)))
+        timeout(
+            limit,
+            Connection::set_up(credentials, host, address, options),
+        )
+        .await
+        .unwrap_or(Err(ConnectError::TimedOut(limit)))
     }
 
     pub(crate) fn host(&self) -> &str {
@@ -494,8 +584,12 @@ impl Connection {
         peer: SocketAddr,
         options: &ConnectionOptions,
     ) -> Result<Connection, ConnectError> {
-        let stream = open(peer, options).await.map_err(|error| ConnectError::Io(io_error_text(&error)))?;
-        let (read_half, write_half) = tls::handshake(credentials, stream, host).await?.into_split();
+        let stream = open(peer, options)
+            .await
+            .map_err(|error| ConnectError::Io(io_error_text(&error)))?;
+        let (read_half, write_half) = tls::handshake(credentials, stream, host)
+            .await?
+            .into_split();
         let state = State {
             next_correlation_id: FIRST_CORRELATION_ID,
             pending: HashMap::new(),
@@ -507,20 +601,39 @@ impl Connection {
             closed: None,
         };
         let (options, shutdown) = (options.clone(), watch::Sender::new(false));
-        let shared =
-            Arc::new(Shared { host: host.to_owned(), peer, options, credentials: credentials.clone(), state: Mutex::new(state), shutdown });
+        let shared = Arc::new(Shared {
+            host: host.to_owned(),
+            peer,
+            options,
+            credentials: credentials.clone(),
+            state: Mutex::new(state),
+            shutdown,
+        });
         let (outgoing, queue) = mpsc::unbounded_channel();
         tokio::spawn(read_frames(read_half, Arc::clone(&shared)));
-        let mut writer = Writer { socket: write_half, shared: Arc::clone(&shared) };
+        let mut writer = Writer {
+            socket: write_half,
+            shared: Arc::clone(&shared),
+        };
         // If the set-up fails from here on, dropping the handle ends the reader.
-        let mut handle = Handle { shared, outgoing, served: ServedApis::default() };
+        let mut handle = Handle {
+            shared,
+            outgoing,
+            served: ServedApis::default(),
+        };
         handle.served = negotiate(&mut writer).await?;
         let session = match &credentials.mechanism {
-            Some(mechanism) => Some(Session::begin(&mut writer, mechanism, host, &handle.served).await?),
+            Some(mechanism) => {
+                Some(Session::begin(&mut writer, mechanism, host, &handle.served).await?)
+            }
             None => None,
         };
         tokio::spawn(write_frames(writer, queue, session));
-        Ok(Connection { handle: Arc::new(handle), deadline: None, guard: None })
+        Ok(Connection {
+            handle: Arc::new(handle),
+            deadline: None,
+            guard: None,
+        })
     }
 
     /// Binds the connection to a call's deadline; `None` removes it.
@@ -537,7 +650,10 @@ impl Connection {
 
     /// Waits for the connection to close, closing it after `max_idle` of inactivity. The future
     /// does not keep the connection open. Returns true if the peer or the network closed it.
-    pub(super) fn watch_close(&self, max_idle: Option<Duration>) -> impl Future<Output = bool> + Send + 'static {
+    pub(super) fn watch_close(
+        &self,
+        max_idle: Option<Duration>,
+    ) -> impl Future<Output = bool> + Send + 'static {
         let mut stopped = self.handle.shared.shutdown.subscribe();
         let shared = Arc::downgrade(&self.handle.shared);
         async move {
@@ -628,7 +744,12 @@ impl Connection {
         }
         let theirs = self.handle.served.range_of(api);
         let common = theirs.and_then(|theirs| highest_common_version(ours, theirs));
-        common.ok_or_else(|| RequestError::UnsupportedVersion { peer: self.peer(), api: api.key(), ours, theirs })
+        common.ok_or_else(|| RequestError::UnsupportedVersion {
+            peer: self.peer(),
+            api: api.key(),
+            ours,
+            theirs,
+        })
     }
 
     /// Sends a request in the highest common version, and waits up to `request.timeout.ms`.
@@ -637,41 +758,86 @@ impl Connection {
     }
 
     /// As [`Connection::send`], in a version that the caller chose.
-    pub async fn send_at<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, RequestError> {
-        self.start_at(request, version, self.handle.shared.options.request_timeout, true)?.answer().await
+    pub async fn send_at<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, RequestError> {
+        self.start_at(
+            request,
+            version,
+            self.handle.shared.options.request_timeout,
+            true,
+        )?
+        .answer()
+        .await
     }
 
     /// Like [`Connection::send`], but with a custom timeout, for long-polling requests.
-    pub async fn send_within<R: Request>(&self, request: &R, limit: Duration) -> Result<R::Response, RequestError> {
-        self.start_at(request, self.version_of::<R>()?, limit, true)?.answer().await
+    pub async fn send_within<R: Request>(
+        &self,
+        request: &R,
+        limit: Duration,
+    ) -> Result<R::Response, RequestError> {
+        self.start_at(request, self.version_of::<R>()?, limit, true)?
+            .answer()
+            .await
     }
 
     /// Queues a request. Requests are sent in the order of these calls.
     pub fn start<R: Request>(&self, request: &R) -> Result<Pending<R>, RequestError> {
-        self.start_at(request, self.version_of::<R>()?, self.handle.shared.options.request_timeout, true)
+        self.start_at(
+            request,
+            self.version_of::<R>()?,
+            self.handle.shared.options.request_timeout,
+            true,
+        )
     }
 
     /// Queues a request in a version that the caller chose: the result of
     /// [`Connection::version_of`] or a lower one. `has_answer` is false for a Produce request with
     /// `acks=0`, to which the broker does not respond.
-    pub fn start_at<R: Request>(&self, request: &R, version: i16, limit: Duration, has_answer: bool) -> Result<Pending<R>, RequestError> {
+    pub fn start_at<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        limit: Duration,
+        has_answer: bool,
+    ) -> Result<Pending<R>, RequestError> {
         if let Some(guard) = &self.guard
             && let Err(reason) = guard.check(request, version)
         {
-            return Err(RequestError::Guarded { api: R::KEY, reason });
+            return Err(RequestError::Guarded {
+                api: R::KEY,
+                reason,
+            });
         }
-        let call = self.queue(self.handle.shared.encode(request, version), limit, has_answer)?;
-        Ok(Pending { call, request: PhantomData })
+        let call = self.queue(
+            self.handle.shared.encode(request, version),
+            limit,
+            has_answer,
+        )?;
+        Ok(Pending {
+            call,
+            request: PhantomData,
+        })
     }
 
-    fn queue(&self, request: EncodedRequest, limit: Duration, has_answer: bool) -> Result<PendingCall, RequestError> {
+    fn queue(
+        &self,
+        request: EncodedRequest,
+        limit: Duration,
+        has_answer: bool,
+    ) -> Result<PendingCall, RequestError> {
         let (api, version) = (request.api, request.version);
         let (outgoing, receiver) = self.handle.shared.prepare(request, has_answer)?;
         // Ignore a send error: the connection has closed, which already fails the request.
         let _ = self.handle.outgoing.send(outgoing);
         // The request timeout starts after any throttling ends. The call's deadline still applies.
         let by_itself = self.throttled_until().unwrap_or_else(Instant::now) + limit;
-        let deadline = self.deadline.map_or(by_itself, |of_call| of_call.min(by_itself));
+        let deadline = self
+            .deadline
+            .map_or(by_itself, |of_call| of_call.min(by_itself));
         Ok(PendingCall {
             connection: self.clone(),
             receiver: Some(receiver),
@@ -696,7 +862,9 @@ fn frame_chunks(frame: Frame) -> Result<Vec<Bytes>, EncodeError> {
 /// Writes the correlation id into an encoded request. It follows the length (4 bytes), the API key
 /// and the version (2 each).
 fn set_correlation_id(frame: &mut Bytes, id: i32) {
-    let mut bytes = std::mem::take(frame).try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    let mut bytes = std::mem::take(frame)
+        .try_into_mut()
+        .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     if let Some(place) = bytes.get_mut(8..12) {
         place.copy_from_slice(&id.to_be_bytes());
     }
@@ -704,7 +872,11 @@ fn set_correlation_id(frame: &mut Bytes, id: i32) {
 }
 
 async fn open(address: SocketAddr, options: &ConnectionOptions) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
     if let Some(size) = options.send_buffer {
         socket.set_send_buffer_size(size)?;
     }
@@ -749,15 +921,19 @@ async fn negotiate(writer: &mut Writer) -> Result<ServedApis, ConnectError> {
     let mut version = NEGOTIATION_VERSION;
     loop {
         let bytes = writer.call(&request, version).await?;
-        let code = Reader::new(bytes.clone()).i16().map_err(ConnectError::Malformed)?;
+        let code = Reader::new(bytes.clone())
+            .i16()
+            .map_err(ConnectError::Malformed)?;
         let unsupported = ErrorCode::from_code(code) == ErrorCode::UnsupportedVersion;
         let read_as = if unsupported { 0 } else { version };
-        let response = decode_response::<ApiVersionsRequest>(bytes, read_as).map_err(ConnectError::Malformed)?;
+        let response = decode_response::<ApiVersionsRequest>(bytes, read_as)
+            .map_err(ConnectError::Malformed)?;
         let served = ServedApis::from_response(&response);
         match ErrorCode::from_code(code) {
             ErrorCode::None => return Ok(served),
             ErrorCode::UnsupportedVersion if version > 0 => {
-                let common = served.highest_common(ApiKey::ApiVersions, ApiVersionsRequest::VERSIONS);
+                let common =
+                    served.highest_common(ApiKey::ApiVersions, ApiVersionsRequest::VERSIONS);
                 version = common.filter(|common| *common < version).unwrap_or(0);
             }
             code => return Err(ConnectError::Refused(code)),

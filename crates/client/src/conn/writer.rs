@@ -17,11 +17,18 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Sends a request ahead of those in the queue, and returns the body of its response.
-    pub(super) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<Bytes, Disconnect> {
-        let (outgoing, response) = self.shared.prepare(self.shared.encode(request, version), true).map_err(|error| match error {
-            RequestError::Disconnected { reason, .. } => reason,
-            other => Disconnect::Io(other.to_string()),
-        })?;
+    pub(super) async fn call<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<Bytes, Disconnect> {
+        let (outgoing, response) = self
+            .shared
+            .prepare(self.shared.encode(request, version), true)
+            .map_err(|error| match error {
+                RequestError::Disconnected { reason, .. } => reason,
+                other => Disconnect::Io(other.to_string()),
+            })?;
         self.write(outgoing).await?;
         response.await.unwrap_or(Err(Disconnect::ClosedHere))
     }
@@ -34,9 +41,14 @@ impl Writer {
                 }
                 Ok(())
             }
-            // The reader may find a better reason (a TLS alert, an HTTP response) in what the server
-            // sent before it closed the connection.
-            Err(error) if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => {
+            // The reader may find a better reason (a TLS alert, an HTTP response) in what the
+            // server sent before it closed the connection.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+                ) =>
+            {
                 Err(self.shared.ended().await)
             }
             Err(error) => Err(Disconnect::Io(io_error_text(&error))),
@@ -51,7 +63,11 @@ async fn write_all(socket: &mut WriteHalf, chunks: &mut [Bytes]) -> io::Result<(
             rest = &mut rest[1..];
             continue;
         }
-        let slices: Vec<IoSlice<'_>> = rest.iter().take(64).map(|chunk| IoSlice::new(chunk)).collect();
+        let slices: Vec<IoSlice<'_>> = rest
+            .iter()
+            .take(64)
+            .map(|chunk| IoSlice::new(chunk))
+            .collect();
         let mut written = socket.write_vectored(&slices).await?;
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());

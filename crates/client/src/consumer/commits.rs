@@ -58,18 +58,29 @@ pub(super) struct Commit {
 
 impl Shared {
     /// Queues a commit for the group member in `state`, which the caller has locked.
-    fn queue_commit(&self, state: &State, positions: Positions, limit: Option<Duration>, done: Option<oneshot::Sender<CommitResult>>) {
+    fn queue_commit(
+        &self,
+        state: &State,
+        positions: Positions,
+        limit: Option<Duration>,
+        done: Option<oneshot::Sender<CommitResult>>,
+    ) {
         let commit = Commit {
             positions,
             decided: Instant::now(),
-            member: state.subscription.is_group_managed().then(|| state.member.clone()),
+            member: state
+                .subscription
+                .is_group_managed()
+                .then(|| state.member.clone()),
             losses: state.losses,
             limit,
             done,
         };
         let refused = match &commit.member {
             _ if self.settings.group_id.is_none() => Some(ConsumerError::NoGroup),
-            Some(member) if member.generation < 0 && !commit.positions.is_empty() => Some(ConsumerError::CommitFailed),
+            Some(member) if member.generation < 0 && !commit.positions.is_empty() => {
+                Some(ConsumerError::CommitFailed)
+            }
             _ => None,
         };
         match refused {
@@ -80,7 +91,11 @@ impl Shared {
     }
 
     /// Waits for earlier commits, then commits `positions`, retrying for up to `limit`.
-    pub(super) async fn commit(&self, positions: impl FnOnce(&State) -> Positions, limit: Duration) -> CommitResult {
+    pub(super) async fn commit(
+        &self,
+        positions: impl FnOnce(&State) -> Positions,
+        limit: Duration,
+    ) -> CommitResult {
         let (done, outcome) = oneshot::channel();
         {
             let state = self.state();
@@ -90,11 +105,16 @@ impl Shared {
     }
 
     pub(super) fn auto_commit_if_due(&self) {
-        let Some(interval) = self.settings.auto_commit_interval else { return };
+        let Some(interval) = self.settings.auto_commit_interval else {
+            return;
+        };
         let mut state = self.state();
         let now = Instant::now();
         let due = *state.next_auto_commit.get_or_insert(now + interval);
-        if due > now || state.auto_committing || (state.subscription.is_group_managed() && state.member.generation < 0) {
+        if due > now
+            || state.auto_committing
+            || (state.subscription.is_group_managed() && state.member.generation < 0)
+        {
             return;
         }
         state.next_auto_commit = Some(now + interval);
@@ -120,17 +140,29 @@ impl Shared {
 }
 
 async fn await_commit(outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
-    outcome.await.unwrap_or_else(|_| Err(ClientError::Closed("consumer").into()))
+    outcome
+        .await
+        .unwrap_or_else(|_| Err(ClientError::Closed("consumer").into()))
 }
 
 /// Awaits a retried commit. The commit enforces `limit` itself, with a more specific error, so this
 /// timeout only matters while it is queued behind another one.
-async fn await_commit_within(limit: Duration, outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
-    timeout(limit + Duration::from_millis(50), await_commit(outcome)).await.unwrap_or_else(|_| Err(timeout_error(limit, None)))
+async fn await_commit_within(
+    limit: Duration,
+    outcome: oneshot::Receiver<CommitResult>,
+) -> CommitResult {
+    timeout(limit + Duration::from_millis(50), await_commit(outcome))
+        .await
+        .unwrap_or_else(|_| Err(timeout_error(limit, None)))
 }
 
 fn timeout_error(limit: Duration, last: Option<ClientError>) -> ConsumerError {
-    ClientError::TimedOut { call: "commit", timeout: limit, last: last.map(Box::new) }.into()
+    ClientError::TimedOut {
+        call: "commit",
+        timeout: limit,
+        last: last.map(Box::new),
+    }
+    .into()
 }
 
 impl Consumer {
@@ -140,19 +172,36 @@ impl Consumer {
         if self.shared.state().has_lost {
             return Err(ConsumerError::CommitFailed);
         }
-        self.shared.commit(State::positions, self.shared.cluster.call_timeout()).await
+        self.shared
+            .commit(State::positions, self.shared.cluster.call_timeout())
+            .await
     }
 
     /// As [`Consumer::commit_sync`], with the given offsets.
-    pub async fn commit_sync_offsets(&self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) -> Result<(), ConsumerError> {
+    pub async fn commit_sync_offsets(
+        &self,
+        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+    ) -> Result<(), ConsumerError> {
         let positions = |state: &State| {
             let positions = offsets.iter().map(|(partition, offset)| {
-                let topic_id = state.assigned().get(partition).map(|assigned| assigned.topic_id).unwrap_or_default();
-                (partition.clone(), Position { offset: offset.clone(), topic_id })
+                let topic_id = state
+                    .assigned()
+                    .get(partition)
+                    .map(|assigned| assigned.topic_id)
+                    .unwrap_or_default();
+                (
+                    partition.clone(),
+                    Position {
+                        offset: offset.clone(),
+                        topic_id,
+                    },
+                )
             });
             positions.collect::<Positions>()
         };
-        self.shared.commit(positions, self.shared.cluster.call_timeout()).await
+        self.shared
+            .commit(positions, self.shared.cluster.call_timeout())
+            .await
     }
 
     /// Commits the current positions in the background. Does not retry, because a later commit may
@@ -163,7 +212,9 @@ impl Consumer {
             let state = self.shared.state();
             match state.has_lost {
                 true => drop(done.send(Err(ConsumerError::CommitFailed))),
-                false => self.shared.queue_commit(&state, state.positions(), None, Some(done)),
+                false => self
+                    .shared
+                    .queue_commit(&state, state.positions(), None, Some(done)),
             }
         }
         tokio::spawn(async move {
@@ -178,7 +229,12 @@ impl Consumer {
 
 /// Sends the queued commits until the consumer is closed.
 pub(super) async fn run(shared: Arc<Shared>, queue: mpsc::UnboundedReceiver<Commit>) {
-    let mut committer = Committer { shared: Arc::clone(&shared), queue, sent: JoinSet::new(), unreachable: None };
+    let mut committer = Committer {
+        shared: Arc::clone(&shared),
+        queue,
+        sent: JoinSet::new(),
+        unreachable: None,
+    };
     tokio::select! {
         biased;
         () = shared.closed() => {}
@@ -256,7 +312,11 @@ impl Committer {
             return Ok(());
         }
         let shared = &self.shared;
-        let mut attempts = Attempts::new("commit", deadline.saturating_duration_since(Instant::now()), shared.cluster.backoff());
+        let mut attempts = Attempts::new(
+            "commit",
+            deadline.saturating_duration_since(Instant::now()),
+            shared.cluster.backoff(),
+        );
         let mut last = None;
         while Instant::now() < deadline {
             let attempt = async { commit.answered(commit.start(shared).await?).await };
@@ -274,9 +334,12 @@ impl Committer {
                 last = Some(error);
                 continue;
             }
-            let unknown_topic = error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::UnknownTopicId);
+            let unknown_topic =
+                error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::UnknownTopicId);
             // Do not retry: a rebalance needs a poll, and a topic deletion is permanent.
-            if error.is(ErrorCode::RebalanceInProgress) || (unknown_topic && commit.is_obsolete(shared).await) {
+            if error.is(ErrorCode::RebalanceInProgress)
+                || (unknown_topic && commit.is_obsolete(shared).await)
+            {
                 return Err(error.into());
             }
             match attempts.pause(error.clone()).await {
@@ -292,12 +355,17 @@ impl Committer {
 
 /// Invalidates the coordinator and returns true if it has moved or is unreachable.
 fn coordinator_lost(shared: &Shared, error: &ClientError) -> bool {
-    let unanswered = error.code().is_none_or(|code| code == ErrorCode::RequestTimedOut) && error.recovery().is_retriable();
+    let unanswered = error
+        .code()
+        .is_none_or(|code| code == ErrorCode::RequestTimedOut)
+        && error.recovery().is_retriable();
     let is_elsewhere = unanswered || error.recovery() == Recovery::FindCoordinator;
     if let Some(group) = &shared.settings.group_id
         && is_elsewhere
     {
-        shared.cluster.forget_coordinator(CoordinatorKind::Group, group);
+        shared
+            .cluster
+            .forget_coordinator(CoordinatorKind::Group, group);
     }
     is_elsewhere
 }
@@ -315,30 +383,66 @@ impl Commit {
     /// removed.
     fn is_by_current_member(&self, shared: &Shared) -> bool {
         let state = shared.state();
-        let is_same = self.member.as_ref().is_some_and(|member| member.id == state.member.id);
-        shared.settings.by_consumer_protocol && is_same && state.member.generation >= 0 && state.losses == self.losses
+        let is_same = self
+            .member
+            .as_ref()
+            .is_some_and(|member| member.id == state.member.id);
+        shared.settings.by_consumer_protocol
+            && is_same
+            && state.member.generation >= 0
+            && state.losses == self.losses
     }
 
     fn member(&self, shared: &Shared) -> Option<Member> {
-        if self.is_by_current_member(shared) { Some(shared.state().member.clone()) } else { self.member.clone() }
+        if self.is_by_current_member(shared) {
+            Some(shared.state().member.clone())
+        } else {
+            self.member.clone()
+        }
     }
 
     /// Finds the coordinator and sends the commit.
     async fn start(&self, shared: &Shared) -> Result<Pending<OffsetCommitRequest>, ConsumerError> {
-        let group = shared.settings.group_id.as_deref().ok_or(ConsumerError::NoGroup)?;
-        let coordinator = shared.cluster.coordinator(CoordinatorKind::Group, group).await?;
+        let group = shared
+            .settings
+            .group_id
+            .as_deref()
+            .ok_or(ConsumerError::NoGroup)?;
+        let coordinator = shared
+            .cluster
+            .coordinator(CoordinatorKind::Group, group)
+            .await?;
         let connection = shared.cluster.connection(coordinator, Use::General).await?;
-        let by_name = self.positions.values().any(|position| position.topic_id.is_zero());
-        let last = if by_name { MAX_TOPIC_NAME_VERSION } else { i16::MAX };
-        let version = connection.version_up_to::<OffsetCommitRequest>(last).map_err(ClientError::from)?;
+        let by_name = self
+            .positions
+            .values()
+            .any(|position| position.topic_id.is_zero());
+        let last = if by_name {
+            MAX_TOPIC_NAME_VERSION
+        } else {
+            i16::MAX
+        };
+        let version = connection
+            .version_up_to::<OffsetCommitRequest>(last)
+            .map_err(ClientError::from)?;
         let metadata = shared.cluster.metadata();
         // With topic ids in the request, the coordinator itself detects a recreated topic.
         let is_current = |partition: &TopicPartition, position: &Position| {
-            let known = metadata.topic(&partition.topic).map(|topic| topic.id).filter(|id| !id.is_zero());
-            version > MAX_TOPIC_NAME_VERSION || position.topic_id.is_zero() || known.is_none_or(|id| id == position.topic_id)
+            let known = metadata
+                .topic(&partition.topic)
+                .map(|topic| topic.id)
+                .filter(|id| !id.is_zero());
+            version > MAX_TOPIC_NAME_VERSION
+                || position.topic_id.is_zero()
+                || known.is_none_or(|id| id == position.topic_id)
         };
-        let positions = self.positions.iter().filter(|(partition, position)| is_current(partition, position));
-        let topics = offset_commit_topics_by_id(positions.map(|(partition, position)| (partition, position.topic_id, &position.offset)));
+        let positions = self
+            .positions
+            .iter()
+            .filter(|(partition, position)| is_current(partition, position));
+        let topics = offset_commit_topics_by_id(
+            positions.map(|(partition, position)| (partition, position.topic_id, &position.offset)),
+        );
         if topics.is_empty() {
             return Err(ClientError::from(ErrorCode::UnknownTopicId).into());
         }
@@ -346,12 +450,19 @@ impl Commit {
         let request = OffsetCommitRequest {
             group_id: group.to_owned(),
             generation_id_or_member_epoch: member.as_ref().map_or(-1, |member| member.generation),
-            member_id: member.as_ref().map(|member| member.id.clone()).unwrap_or_default(),
-            group_instance_id: member.as_ref().and(shared.settings.group_instance_id.clone()),
+            member_id: member
+                .as_ref()
+                .map(|member| member.id.clone())
+                .unwrap_or_default(),
+            group_instance_id: member
+                .as_ref()
+                .and(shared.settings.group_instance_id.clone()),
             topics,
             ..Default::default()
         };
-        Ok(connection.start_at(&request, version, shared.cluster.request_timeout(), true).map_err(ClientError::from)?)
+        Ok(connection
+            .start_at(&request, version, shared.cluster.request_timeout(), true)
+            .map_err(ClientError::from)?)
     }
 
     async fn answered(&self, pending: Pending<OffsetCommitRequest>) -> CommitResult {
@@ -360,10 +471,14 @@ impl Commit {
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             match ErrorCode::from_code(partition.error_code) {
                 ErrorCode::None => {}
-                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration if self.member.is_some() => {
+                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration
+                    if self.member.is_some() =>
+                {
                     return Err(ConsumerError::CommitFailed);
                 }
-                ErrorCode::StaleMemberEpoch if self.limit.is_none() => return Err(ConsumerError::CommitFailed),
+                ErrorCode::StaleMemberEpoch if self.limit.is_none() => {
+                    return Err(ConsumerError::CommitFailed);
+                }
                 code => {
                     let error = ClientError::from(code);
                     if !error.recovery().is_retriable() {
@@ -379,15 +494,30 @@ impl Commit {
     /// Returns whether a topic of these positions was deleted. Asks the cluster, because the
     /// coordinator may not know a new topic yet.
     async fn is_obsolete(&self, shared: &Shared) -> bool {
-        let mut names: Vec<String> = self.positions.keys().map(|partition| partition.topic.clone()).collect();
+        let mut names: Vec<String> = self
+            .positions
+            .keys()
+            .map(|partition| partition.topic.clone())
+            .collect();
         names.dedup();
-        if shared.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await.is_err() {
+        if shared
+            .cluster
+            .refresh(Topics::Named(&names), AutoCreate::Never)
+            .await
+            .is_err()
+        {
             return false;
         }
         let metadata = shared.cluster.metadata();
-        self.positions.iter().any(|(partition, position)| match metadata.topic(&partition.topic) {
-            Some(topic) => !position.topic_id.is_zero() && !topic.id.is_zero() && topic.id != position.topic_id,
-            None => true,
-        })
+        self.positions.iter().any(
+            |(partition, position)| match metadata.topic(&partition.topic) {
+                Some(topic) => {
+                    !position.topic_id.is_zero()
+                        && !topic.id.is_zero()
+                        && topic.id != position.topic_id
+                }
+                None => true,
+            },
+        )
     }
 }

@@ -14,23 +14,41 @@ pub enum ConsumerError {
     Client(#[from] ClientError),
     #[error("Undefined offset with no reset policy for partitions: [{}]", DisplayPartitions(.0))]
     NoOffsetForPartition(Vec<TopicPartition>),
-    #[error("Fetch position {offset} is out of range for partition {partition}, and auto.offset.reset is none")]
-    OffsetOutOfRange { partition: TopicPartition, offset: i64 },
+    #[error(
+        "Fetch position {offset} is out of range for partition {partition}, and auto.offset.reset \
+         is none"
+    )]
+    OffsetOutOfRange {
+        partition: TopicPartition,
+        offset: i64,
+    },
     /// The log was truncated below the position, and there is no reset policy.
     #[error("the log of {partition} was truncated below the position {offset}{}", DisplayEndOffset(*.end_offset))]
-    LogTruncation { partition: TopicPartition, offset: i64, end_offset: Option<i64> },
+    LogTruncation {
+        partition: TopicPartition,
+        offset: i64,
+        end_offset: Option<i64>,
+    },
     #[error(
-        "the record at offset {offset} of {partition} cannot be read: {error}. If needed, please seek past the record to continue consumption."
+        "the record at offset {offset} of {partition} cannot be read: {error}. If needed, please \
+         seek past the record to continue consumption."
     )]
-    Corrupt { partition: TopicPartition, offset: i64, error: BatchError },
+    Corrupt {
+        partition: TopicPartition,
+        offset: i64,
+        error: BatchError,
+    },
     #[error("{0} is not assigned to this consumer")]
     NotAssigned(TopicPartition),
-    #[error("To use the group management or offset commit APIs, you must provide a valid group.id in the consumer configuration.")]
+    #[error(
+        "To use the group management or offset commit APIs, you must provide a valid group.id in \
+         the consumer configuration."
+    )]
     NoGroup,
     /// The group has assigned this consumer's partitions to other members.
     #[error(
-        "Offset commit cannot be completed since the consumer is not part of an active group for auto partition assignment; it is likely \
-         that the consumer was kicked out of the group."
+        "Offset commit cannot be completed since the consumer is not part of an active group for \
+         auto partition assignment; it is likely that the consumer was kicked out of the group."
     )]
     CommitFailed,
     #[error("not a valid regular expression: {0}")]

@@ -57,7 +57,12 @@ pub(super) struct FetchSession {
 
 impl FetchSession {
     /// Fills `request` to fetch `next`, with topic ids instead of names if `by_id` is set.
-    pub(super) fn plan(&mut self, next: BTreeMap<TopicPartition, FetchParams>, by_id: bool, request: &mut FetchRequest) {
+    pub(super) fn plan(
+        &mut self,
+        next: BTreeMap<TopicPartition, FetchParams>,
+        by_id: bool,
+        request: &mut FetchRequest,
+    ) {
         if self.by_id != by_id {
             // A full fetch closes the old session and creates a new one.
             self.epoch = FULL_EPOCH;
@@ -65,43 +70,71 @@ impl FetchSession {
         }
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
         let full = self.epoch == FULL_EPOCH;
-        let mut told: Vec<_> = next.iter().filter(|(partition, wanted)| full || self.partitions.get(partition) != Some(wanted)).collect();
+        let mut told: Vec<_> = next
+            .iter()
+            .filter(|(partition, wanted)| full || self.partitions.get(partition) != Some(wanted))
+            .collect();
         if full {
             self.order.retain(|partition| next.contains_key(partition));
             self.order.arrange(&mut told, |(partition, _)| partition);
         }
         // Like the Java client, group only consecutive partitions, so a topic may appear twice.
-        let topics = told.chunk_by(|(a, of_a), (b, of_b)| a.topic == b.topic && of_a.topic_id == of_b.topic_id).map(|run| {
-            let (topic, topic_id) = name(by_id, &run[0].0.topic, run[0].1.topic_id);
-            let partitions = run.iter().map(|(partition, wanted)| FetchPartition {
-                partition: partition.partition,
-                current_leader_epoch: wanted.leader_epoch,
-                fetch_offset: wanted.offset,
-                partition_max_bytes: wanted.max_bytes,
-                ..Default::default()
+        let topics = told
+            .chunk_by(|(a, of_a), (b, of_b)| a.topic == b.topic && of_a.topic_id == of_b.topic_id)
+            .map(|run| {
+                let (topic, topic_id) = name(by_id, &run[0].0.topic, run[0].1.topic_id);
+                let partitions = run.iter().map(|(partition, wanted)| FetchPartition {
+                    partition: partition.partition,
+                    current_leader_epoch: wanted.leader_epoch,
+                    fetch_offset: wanted.offset,
+                    partition_max_bytes: wanted.max_bytes,
+                    ..Default::default()
+                });
+                FetchTopic {
+                    topic,
+                    topic_id,
+                    partitions: partitions.collect(),
+                    ..Default::default()
+                }
             });
-            FetchTopic { topic, topic_id, partitions: partitions.collect(), ..Default::default() }
-        });
         request.topics = topics.collect();
         // A changed topic id means that the topic was recreated.
-        let stays = |after: &FetchParams, before: &FetchParams| !by_id || after.topic_id == before.topic_id;
+        let stays =
+            |after: &FetchParams, before: &FetchParams| !by_id || after.topic_id == before.topic_id;
         let forgotten = self.partitions.iter().filter(|(partition, before)| {
-            let stays = next.get(partition).is_some_and(|after| stays(after, before));
+            let stays = next
+                .get(partition)
+                .is_some_and(|after| stays(after, before));
             !full && !stays
         });
-        let forgotten = by_topic(forgotten.map(|(partition, before)| ((&partition.topic, before.topic_id), partition.partition)));
-        let forgotten = forgotten.into_iter().map(|((topic, topic_id), partitions)| {
-            let (topic, topic_id) = name(by_id, topic, topic_id);
-            ForgottenTopic { topic, topic_id, partitions, ..Default::default() }
-        });
+        let forgotten =
+            by_topic(forgotten.map(|(partition, before)| {
+                ((&partition.topic, before.topic_id), partition.partition)
+            }));
+        let forgotten = forgotten
+            .into_iter()
+            .map(|((topic, topic_id), partitions)| {
+                let (topic, topic_id) = name(by_id, topic, topic_id);
+                ForgottenTopic {
+                    topic,
+                    topic_id,
+                    partitions,
+                    ..Default::default()
+                }
+            });
         request.forgotten_topics_data = forgotten.collect();
         self.partitions = next;
     }
 
     /// Returns the name of a topic that was requested by id.
     pub(super) fn topic(&self, id: Uuid) -> Option<&str> {
-        let mut partitions = self.partitions.iter().filter(|(_, wanted)| !id.is_zero() && wanted.topic_id == id);
-        partitions.next().map(|(partition, _)| partition.topic.as_str())
+        let mut partitions = self
+            .partitions
+            .iter()
+            .filter(|(_, wanted)| !id.is_zero() && wanted.topic_id == id);
+        partitions
+            .next()
+            .map(|(partition, _)| partition.topic.as_str())
     }
 
     /// Updates the session with the response to the last planned fetch.
@@ -125,14 +158,23 @@ impl FetchSession {
         }
         let (mut answered, mut served) = (0, Vec::new());
         for topic in &response.responses {
-            let name = if self.by_id { self.topic(topic.topic_id) } else { Some(topic.topic.as_str()) };
+            let name = if self.by_id {
+                self.topic(topic.topic_id)
+            } else {
+                Some(topic.topic.as_str())
+            };
             for partition in &topic.partitions {
                 let named = name.map(|name| TopicPartition::new(name, partition.partition_index));
                 let Some(known) = named.filter(|named| self.partitions.contains_key(named)) else {
                     self.failed();
                     return ResponseKind::Mismatched;
                 };
-                if self.epoch == FULL_EPOCH && partition.records.as_ref().is_some_and(|records| !records.is_empty()) {
+                if self.epoch == FULL_EPOCH
+                    && partition
+                        .records
+                        .as_ref()
+                        .is_some_and(|records| !records.is_empty())
+                {
                     served.push(known);
                 }
                 answered += 1;
@@ -145,9 +187,13 @@ impl FetchSession {
             }
             return ResponseKind::Incremental;
         }
-        served.iter().for_each(|partition| self.order.move_to_end(partition));
+        served
+            .iter()
+            .for_each(|partition| self.order.move_to_end(partition));
         let answer = match answered {
-            0 if response.throttle_time_ms > 0 && !self.partitions.is_empty() => ResponseKind::Throttled,
+            0 if response.throttle_time_ms > 0 && !self.partitions.is_empty() => {
+                ResponseKind::Throttled
+            }
             count if count < self.partitions.len() => ResponseKind::Mismatched,
             _ => ResponseKind::Full,
         };
@@ -169,13 +215,22 @@ impl FetchSession {
 
     /// Returns the fetch that ends the session, if there is one.
     pub(super) fn final_request(&self) -> Option<FetchRequest> {
-        let request = FetchRequest { session_id: self.id, session_epoch: FINAL_EPOCH, replica_id: -1, ..Default::default() };
+        let request = FetchRequest {
+            session_id: self.id,
+            session_epoch: FINAL_EPOCH,
+            replica_id: -1,
+            ..Default::default()
+        };
         (self.id != NO_SESSION).then_some(request)
     }
 }
 
 fn name(by_id: bool, topic: &str, topic_id: Uuid) -> (String, Uuid) {
-    if by_id { (String::new(), topic_id) } else { (topic.to_owned(), Uuid::ZERO) }
+    if by_id {
+        (String::new(), topic_id)
+    } else {
+        (topic.to_owned(), Uuid::ZERO)
+    }
 }
 
 #[cfg(test)]
@@ -186,15 +241,38 @@ mod tests {
     const ID: Uuid = Uuid::from_u128(7);
 
     fn fetch_params(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, FetchParams> {
-        let wanted = |offset| FetchParams { topic_id: ID, offset, leader_epoch: 0, max_bytes: 100 };
-        partitions.iter().map(|(partition, offset)| (TopicPartition::new("t", *partition), wanted(*offset))).collect()
+        let wanted = |offset| FetchParams {
+            topic_id: ID,
+            offset,
+            leader_epoch: 0,
+            max_bytes: 100,
+        };
+        partitions
+            .iter()
+            .map(|(partition, offset)| (TopicPartition::new("t", *partition), wanted(*offset)))
+            .collect()
     }
 
     fn response(session_id: i32, partitions: &[i32]) -> FetchResponse {
-        let partition = |index: &i32| PartitionData { partition_index: *index, ..Default::default() };
-        let topic = FetchableTopicResponse { topic_id: ID, partitions: partitions.iter().map(partition).collect(), ..Default::default() };
-        let responses = if partitions.is_empty() { Vec::new() } else { vec![topic] };
-        FetchResponse { session_id, responses, ..Default::default() }
+        let partition = |index: &i32| PartitionData {
+            partition_index: *index,
+            ..Default::default()
+        };
+        let topic = FetchableTopicResponse {
+            topic_id: ID,
+            partitions: partitions.iter().map(partition).collect(),
+            ..Default::default()
+        };
+        let responses = if partitions.is_empty() {
+            Vec::new()
+        } else {
+            vec![topic]
+        };
+        FetchResponse {
+            session_id,
+            responses,
+            ..Default::default()
+        }
     }
 
     /// Session id and epoch, partitions with offsets, and forgotten partitions.
@@ -203,14 +281,29 @@ mod tests {
     fn plan(session: &mut FetchSession, partitions: &[(i32, i64)]) -> RequestSummary {
         let mut request = FetchRequest::default();
         session.plan(fetch_params(partitions), true, &mut request);
-        let asked = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (it.partition, it.fetch_offset)));
-        let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.iter().copied());
-        ((request.session_id, request.session_epoch), asked.collect(), forgotten.collect())
+        let asked = request.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|it| (it.partition, it.fetch_offset))
+        });
+        let forgotten = request
+            .forgotten_topics_data
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().copied());
+        (
+            (request.session_id, request.session_epoch),
+            asked.collect(),
+            forgotten.collect(),
+        )
     }
 
     fn established_session() -> FetchSession {
         let mut session = FetchSession::default();
-        assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
+        assert_eq!(
+            plan(&mut session, &[(0, 5), (1, 6)]),
+            ((0, 0), vec![(0, 5), (1, 6)], vec![])
+        );
         assert_eq!(session.answered(&response(9, &[0, 1])), ResponseKind::Full);
         session
     }
@@ -218,18 +311,37 @@ mod tests {
     #[test]
     fn incremental_fetch_contains_only_changes() {
         let mut session = established_session();
-        assert_eq!(plan(&mut session, &[(0, 5), (1, 7)]), ((9, 1), vec![(1, 7)], vec![]));
-        assert_eq!(session.answered(&response(9, &[1])), ResponseKind::Incremental);
-        assert_eq!(plan(&mut session, &[(1, 7), (2, 0)]), ((9, 2), vec![(2, 0)], vec![0]), "one gone, one new");
-        assert_eq!(session.answered(&response(9, &[])), ResponseKind::Incremental);
-        assert_eq!(plan(&mut session, &[(1, 7), (2, 0)]), ((9, 3), vec![], vec![]));
+        assert_eq!(
+            plan(&mut session, &[(0, 5), (1, 7)]),
+            ((9, 1), vec![(1, 7)], vec![])
+        );
+        assert_eq!(
+            session.answered(&response(9, &[1])),
+            ResponseKind::Incremental
+        );
+        assert_eq!(
+            plan(&mut session, &[(1, 7), (2, 0)]),
+            ((9, 2), vec![(2, 0)], vec![0]),
+            "one gone, one new"
+        );
+        assert_eq!(
+            session.answered(&response(9, &[])),
+            ResponseKind::Incremental
+        );
+        assert_eq!(
+            plan(&mut session, &[(1, 7), (2, 0)]),
+            ((9, 3), vec![], vec![])
+        );
     }
 
     #[test]
     fn fetches_stay_full_if_broker_creates_no_session() {
         let mut session = FetchSession::default();
         for _ in 0..2 {
-            assert_eq!(plan(&mut session, &[(0, 5)]), ((0, 0), vec![(0, 5)], vec![]));
+            assert_eq!(
+                plan(&mut session, &[(0, 5)]),
+                ((0, 0), vec![(0, 5)], vec![])
+            );
             assert_eq!(session.answered(&response(0, &[0])), ResponseKind::Full);
         }
         assert_eq!(session.final_request(), None);
@@ -241,7 +353,8 @@ mod tests {
         plan(&mut session, &all);
         let mut response = response(0, &[0, 1, 2]);
         for at in [0, 2] {
-            response.responses[0].partitions[at].records = Some(bytes::Bytes::from_static(b"x").into());
+            response.responses[0].partitions[at].records =
+                Some(bytes::Bytes::from_static(b"x").into());
         }
         session.answered(&response);
         assert_eq!(plan(&mut session, &all).1, [(1, 0), (0, 0), (2, 0)]);
@@ -249,18 +362,37 @@ mod tests {
 
     #[test]
     fn evicted_session_is_recreated() {
-        let refused = |code: ErrorCode| FetchResponse { error_code: code.code(), ..Default::default() };
+        let refused = |code: ErrorCode| FetchResponse {
+            error_code: code.code(),
+            ..Default::default()
+        };
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&refused(ErrorCode::FetchSessionIdNotFound)), ResponseKind::Evicted);
-        assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
+        assert_eq!(
+            session.answered(&refused(ErrorCode::FetchSessionIdNotFound)),
+            ResponseKind::Evicted
+        );
+        assert_eq!(
+            plan(&mut session, &[(0, 5), (1, 6)]),
+            ((0, 0), vec![(0, 5), (1, 6)], vec![])
+        );
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&refused(ErrorCode::InvalidFetchSessionEpoch)), ResponseKind::Evicted);
-        assert_eq!(plan(&mut session, &[(0, 5)]), ((9, 0), vec![(0, 5)], vec![]), "the old one is ended by the way");
+        assert_eq!(
+            session.answered(&refused(ErrorCode::InvalidFetchSessionEpoch)),
+            ResponseKind::Evicted
+        );
+        assert_eq!(
+            plan(&mut session, &[(0, 5)]),
+            ((9, 0), vec![(0, 5)], vec![]),
+            "the old one is ended by the way"
+        );
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&refused(ErrorCode::UnknownTopicId)), ResponseKind::Refused(ErrorCode::UnknownTopicId));
+        assert_eq!(
+            session.answered(&refused(ErrorCode::UnknownTopicId)),
+            ResponseKind::Refused(ErrorCode::UnknownTopicId)
+        );
     }
 
     #[test]
@@ -268,28 +400,53 @@ mod tests {
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         session.failed();
-        assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((9, 0), vec![(0, 5), (1, 6)], vec![]));
-        assert_eq!(session.final_request().map(|request| (request.session_id, request.session_epoch)), Some((9, -1)));
+        assert_eq!(
+            plan(&mut session, &[(0, 5), (1, 6)]),
+            ((9, 0), vec![(0, 5), (1, 6)], vec![])
+        );
+        assert_eq!(
+            session
+                .final_request()
+                .map(|request| (request.session_id, request.session_epoch)),
+            Some((9, -1))
+        );
     }
 
     #[test]
     fn mismatched_response_is_discarded() {
         let mut session = FetchSession::default();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&response(9, &[0])), ResponseKind::Mismatched, "a full answer lists everything");
+        assert_eq!(
+            session.answered(&response(9, &[0])),
+            ResponseKind::Mismatched,
+            "a full answer lists everything"
+        );
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&response(9, &[2])), ResponseKind::Mismatched, "nobody asked for it");
-        assert_eq!(plan(&mut session, &[(0, 5)]), ((9, 0), vec![(0, 5)], vec![]));
+        assert_eq!(
+            session.answered(&response(9, &[2])),
+            ResponseKind::Mismatched,
+            "nobody asked for it"
+        );
+        assert_eq!(
+            plan(&mut session, &[(0, 5)]),
+            ((9, 0), vec![(0, 5)], vec![])
+        );
     }
 
     #[test]
     fn an_empty_answer_to_a_full_fetch_may_be_a_throttle() {
         let mut session = FetchSession::default();
         plan(&mut session, &[(0, 5)]);
-        let throttled = FetchResponse { throttle_time_ms: 100, ..Default::default() };
+        let throttled = FetchResponse {
+            throttle_time_ms: 100,
+            ..Default::default()
+        };
         assert_eq!(session.answered(&throttled), ResponseKind::Throttled);
-        assert_eq!(plan(&mut session, &[(0, 5)]), ((0, 0), vec![(0, 5)], vec![]));
+        assert_eq!(
+            plan(&mut session, &[(0, 5)]),
+            ((0, 0), vec![(0, 5)], vec![])
+        );
     }
 
     #[test]
@@ -297,10 +454,21 @@ mod tests {
         let mut session = established_session();
         let mut next = fetch_params(&[(0, 0), (1, 6)]);
         let other = Uuid::from_u128(8);
-        next.get_mut(&TopicPartition::new("t", 0)).expect("there").topic_id = other;
+        next.get_mut(&TopicPartition::new("t", 0))
+            .expect("there")
+            .topic_id = other;
         let mut request = FetchRequest::default();
         session.plan(next, true, &mut request);
-        assert_eq!((request.topics.len(), request.topics[0].topic_id), (1, other));
-        assert_eq!((request.forgotten_topics_data.len(), request.forgotten_topics_data[0].topic_id), (1, ID));
+        assert_eq!(
+            (request.topics.len(), request.topics[0].topic_id),
+            (1, other)
+        );
+        assert_eq!(
+            (
+                request.forgotten_topics_data.len(),
+                request.forgotten_topics_data[0].topic_id
+            ),
+            (1, ID)
+        );
     }
 }

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{
-    BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record, TimestampType,
+    BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record,
+    TimestampType,
 };
 use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 
@@ -123,12 +124,24 @@ impl CompletedFetch {
 
     /// Returns the producer id of the current batch, if it has one.
     pub(crate) fn producer_id(&self) -> Option<i64> {
-        Some(BatchView::parse(&self.bytes[self.batch_at..]).ok()?.header().producer_id).filter(|id| *id >= 0)
+        Some(
+            BatchView::parse(&self.bytes[self.batch_at..])
+                .ok()?
+                .header()
+                .producer_id,
+        )
+        .filter(|id| *id >= 0)
     }
 
     pub(super) fn first_error(&self) -> BatchError {
         let needed = self.bytes.len();
-        size_and_next_offset(&self.bytes).err().unwrap_or(BatchError::Truncated { position: 0, needed, available: needed })
+        size_and_next_offset(&self.bytes)
+            .err()
+            .unwrap_or(BatchError::Truncated {
+                position: 0,
+                needed,
+                available: needed,
+            })
     }
 
     /// Returns the next offset to read, and the leader epoch of the last batch that was read.
@@ -203,7 +216,10 @@ impl CompletedFetch {
     /// Passes the records of the next batch, or the rest of the current one, to `visit` as borrowed
     /// records. Uncompressed records need no allocation and no reference count. Returns their
     /// number; `None` if there are no more.
-    pub(super) fn visit_batch(&mut self, visit: &mut RecordVisitor<'_>) -> Result<Option<usize>, BatchError> {
+    pub(super) fn visit_batch(
+        &mut self,
+        visit: &mut RecordVisitor<'_>,
+    ) -> Result<Option<usize>, BatchError> {
         let mut count = 0;
         if !self.records.is_empty() || self.messages.take().is_some() {
             // Already decoded records cannot be borrowed, so reread the batch.
@@ -211,23 +227,42 @@ impl CompletedFetch {
             self.records.clear();
         }
         let rest = self.bytes.slice(self.at..);
-        let Some(batch) = self.open_batch(&rest)? else { return Ok(None) };
+        let Some(batch) = self.open_batch(&rest)? else {
+            return Ok(None);
+        };
         while let Some(message) = self.next_message()? {
             if message.offset >= self.next_offset {
                 self.next_offset = message.offset.saturating_add(1);
                 count += 1;
                 let (topic_partition, timestamp_type) = (&self.partition, self.timestamp_type);
-                visit(&LentRecord { topic_partition, leader_epoch: None, timestamp_type, record: message.as_record() });
+                visit(&LentRecord {
+                    topic_partition,
+                    leader_epoch: None,
+                    timestamp_type,
+                    record: message.as_record(),
+                });
             }
         }
         if let Some(batch) = batch {
-            let CompletedFetch { partition, next_offset, last_epoch, timestamp_type, unpacked, .. } = self;
+            let CompletedFetch {
+                partition,
+                next_offset,
+                last_epoch,
+                timestamp_type,
+                unpacked,
+                ..
+            } = self;
             let unpacked = batch.unpack(DecompressionLimits::default(), unpacked)?;
             batch.visit_unpacked::<BatchError>(unpacked, |record| {
                 if record.offset >= *next_offset {
                     *next_offset = record.offset + 1;
                     count += 1;
-                    visit(&LentRecord { topic_partition: partition, leader_epoch: *last_epoch, timestamp_type: *timestamp_type, record });
+                    visit(&LentRecord {
+                        topic_partition: partition,
+                        leader_epoch: *last_epoch,
+                        timestamp_type: *timestamp_type,
+                        record,
+                    });
                 }
                 Ok(())
             })?;
@@ -240,7 +275,9 @@ impl CompletedFetch {
     /// Reads the next batch into `records`. Returns false if there is no whole batch.
     fn next_batch(&mut self) -> Result<bool, BatchError> {
         let rest = self.bytes.slice(self.at..);
-        let Some(batch) = self.open_batch(&rest)? else { return Ok(false) };
+        let Some(batch) = self.open_batch(&rest)? else {
+            return Ok(false);
+        };
         if let Some(batch) = batch {
             let mut unpacked = Vec::new();
             let owner = match batch.unpack(DecompressionLimits::default(), &mut unpacked)? {
@@ -259,8 +296,14 @@ impl CompletedFetch {
 
     /// Returns the next record of the current message in an old format.
     fn next_message(&mut self) -> Result<Option<OldMessage>, BatchError> {
-        let Some(messages) = &mut self.messages else { return Ok(None) };
-        match messages.next().transpose().map_err(BatchError::InvalidBatch)? {
+        let Some(messages) = &mut self.messages else {
+            return Ok(None);
+        };
+        match messages
+            .next()
+            .transpose()
+            .map_err(BatchError::InvalidBatch)?
+        {
             Some(message) => {
                 if self.reading.check_crcs {
                     message.verify_crc()?;
@@ -294,11 +337,16 @@ impl CompletedFetch {
 
     /// Moves past the batch at the start of `rest`, and returns the batch if it has records for the
     /// caller. Returns `None` if it is incomplete.
-    fn open_batch<'a>(&mut self, rest: &'a Bytes) -> Result<Option<Option<BatchView<'a>>>, BatchError> {
+    fn open_batch<'a>(
+        &mut self,
+        rest: &'a Bytes,
+    ) -> Result<Option<Option<BatchView<'a>>>, BatchError> {
         self.is_open = false;
         let batch = match BatchView::parse(rest) {
             Ok(batch) => batch,
-            Err(BatchError::OldMagic { .. }) => return Ok(self.open_message(rest)?.then_some(None)),
+            Err(BatchError::OldMagic { .. }) => {
+                return Ok(self.open_message(rest)?.then_some(None));
+            }
             // The broker truncates the last batch at the size limit.
             Err(BatchError::Truncated { .. }) => return Ok(None),
             Err(error) => return Err(error),
@@ -311,9 +359,11 @@ impl CompletedFetch {
         self.at += batch.bytes().len();
         self.is_open = true;
         self.batch_end = header.next_offset();
-        self.last_epoch = (header.partition_leader_epoch >= 0).then_some(header.partition_leader_epoch);
+        self.last_epoch =
+            (header.partition_leader_epoch >= 0).then_some(header.partition_leader_epoch);
         self.timestamp_type = header.timestamp_type();
-        if self.reading.isolation_level == IsolationLevel::ReadCommitted && header.has_producer_id() {
+        if self.reading.isolation_level == IsolationLevel::ReadCommitted && header.has_producer_id()
+        {
             while let Some(transaction) = self.aborted.front()
                 && transaction.first_offset <= header.last_offset()
             {
@@ -322,7 +372,9 @@ impl CompletedFetch {
             }
             if header.is_control() {
                 let marker = batch.records_shared(rest).next().transpose()?;
-                let kind = marker.and_then(|record| ControlRecordType::parse(record.key.as_deref().unwrap_or_default()));
+                let kind = marker.and_then(|record| {
+                    ControlRecordType::parse(record.key.as_deref().unwrap_or_default())
+                });
                 if kind == Some(ControlRecordType::Abort) {
                     self.aborting.remove(&header.producer_id);
                 }
@@ -338,9 +390,12 @@ impl CompletedFetch {
 fn size_and_next_offset(rest: &Bytes) -> Result<(usize, i64), BatchError> {
     match BatchView::parse(rest) {
         Ok(batch) => Ok((batch.bytes().len(), batch.header().next_offset())),
-        Err(BatchError::OldMagic { .. }) => {
-            OldMessage::first_of(rest).map(|message| (message.size_bytes as usize, message.offset.saturating_add(1)))
-        }
+        Err(BatchError::OldMagic { .. }) => OldMessage::first_of(rest).map(|message| {
+            (
+                message.size_bytes as usize,
+                message.offset.saturating_add(1),
+            )
+        }),
         Err(error) => Err(error),
     }
 }

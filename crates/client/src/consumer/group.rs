@@ -26,7 +26,9 @@ use super::{RebalanceEvent, Shared, protocol};
 use crate::cluster::Topics;
 use crate::error::{ApiError, ClientError};
 use crate::group::WakeReason;
-use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep};
+use crate::group::classic::{
+    BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep,
+};
 use crate::metadata::Metadata;
 
 struct ConsumerProtocol {
@@ -52,7 +54,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
     };
     let mut group = Group::new(shared.cluster.clone(), group_settings);
     let mut consumer = ConsumerProtocol {
-        cooperative: settings.assignors.iter().all(|assignor| assignor.is_cooperative()),
+        cooperative: settings
+            .assignors
+            .iter()
+            .all(|assignor| assignor.is_cooperative()),
         topics: BTreeSet::new(),
         counted: BTreeMap::new(),
         last_assigned: None,
@@ -80,7 +85,10 @@ impl GroupProtocol for ConsumerProtocol {
         })
     }
 
-    fn on_join_prepare<'a>(&'a mut self, group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
+    fn on_join_prepare<'a>(
+        &'a mut self,
+        group: &'a mut Group,
+    ) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async move {
             self.topics = self.shared.subscribed_topics().ok_or(NextStep::Wait)?;
             self.revoke_before_join(group).await
@@ -89,7 +97,8 @@ impl GroupProtocol for ConsumerProtocol {
 
     fn metadata(&self, group: &Group) -> Result<Vec<(String, Bytes)>, ClientError> {
         let settings = &self.shared.settings;
-        let assigned: Vec<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
+        let assigned: Vec<TopicPartition> =
+            self.shared.state().assigned().keys().cloned().collect();
         let (last, generation) = match &self.last_assigned {
             Some((partitions, generation)) => (Some(partitions.as_slice()), *generation),
             None => (None, -1),
@@ -105,7 +114,8 @@ impl GroupProtocol for ConsumerProtocol {
                 ..Member::default()
             };
             // This only fails if a topic's name is longer than any valid one.
-            let metadata = protocol::write_subscription(&subscription).map_err(|_| ClientError::from(ErrorCode::InvalidTopicException))?;
+            let metadata = protocol::write_subscription(&subscription)
+                .map_err(|_| ClientError::from(ErrorCode::InvalidTopicException))?;
             protocols.push((assignor.name().to_owned(), metadata));
         }
         Ok(protocols)
@@ -133,20 +143,29 @@ impl GroupProtocol for ConsumerProtocol {
     }
 
     fn check(&mut self, group: &mut Group) -> Option<NextStep> {
-        let Some(topics) = self.shared.subscribed_topics() else { return Some(NextStep::Wait) };
+        let Some(topics) = self.shared.subscribed_topics() else {
+            return Some(NextStep::Wait);
+        };
         if topics != self.topics {
             group.set_reason("the subscription has changed");
             return Some(NextStep::Join);
         }
         let metadata = self.shared.cluster.metadata();
-        if self.counted.iter().any(|(name, count)| partition_count(&metadata, name) != *count) {
+        if self
+            .counted
+            .iter()
+            .any(|(name, count)| partition_count(&metadata, name) != *count)
+        {
             group.set_reason("the topics' partitions have changed");
             return Some(NextStep::Join);
         }
         self.shared.is_idle().then(leave_on_poll_timeout)
     }
 
-    #[allow(clippy::misnamed_getters, reason = "`shared.wake` wakes the task that fetches")]
+    #[allow(
+        clippy::misnamed_getters,
+        reason = "`shared.wake` wakes the task that fetches"
+    )]
     fn wake(&self) -> &Notify {
         &self.shared.group_wake
     }
@@ -157,7 +176,10 @@ impl GroupProtocol for ConsumerProtocol {
     }
 
     fn on_member_changed(&mut self, member_id: &str, generation: i32) {
-        self.shared.state().member = state::Member { id: member_id.to_owned(), generation };
+        self.shared.state().member = state::Member {
+            id: member_id.to_owned(),
+            generation,
+        };
     }
 
     fn on_error(&mut self, error: ClientError) {
@@ -173,13 +195,18 @@ impl GroupProtocol for ConsumerProtocol {
 impl ConsumerProtocol {
     /// Waits until a poll allows revocation, and returns all positions at that time. If
     /// interrupted, returns the task's next step as `Err`.
-    async fn permission(&mut self, group: &mut Group, taken: BTreeSet<TopicPartition>) -> Result<Positions, NextStep> {
+    async fn permission(
+        &mut self,
+        group: &mut Group,
+        taken: BTreeSet<TopicPartition>,
+    ) -> Result<Positions, NextStep> {
         self.shared.request_permission(taken);
         loop {
             {
                 let mut state = self.shared.state();
                 if let RevokePermission::Granted(_) = state.permission
-                    && let RevokePermission::Granted(positions) = std::mem::take(&mut state.permission)
+                    && let RevokePermission::Granted(positions) =
+                        std::mem::take(&mut state.permission)
                 {
                     return Ok(positions);
                 }
@@ -203,7 +230,10 @@ impl ConsumerProtocol {
         let shared = Arc::clone(&self.shared);
         let committing = async move {
             // Retry for up to the rebalance timeout, after which the coordinator evicts the member.
-            if let Err(error) = shared.commit(|_| positions, shared.settings.max_poll_interval).await {
+            if let Err(error) = shared
+                .commit(|_| positions, shared.settings.max_poll_interval)
+                .await
+            {
                 tracing::warn!(%error, "the commit before a rebalance failed");
             }
         };
@@ -219,30 +249,56 @@ impl ConsumerProtocol {
                 return Ok(());
             }
             let assigned = state.assigned().keys();
-            assigned.filter(|partition| !self.cooperative || !self.topics.contains(&partition.topic)).cloned().collect()
+            assigned
+                .filter(|partition| !self.cooperative || !self.topics.contains(&partition.topic))
+                .cloned()
+                .collect()
         };
         let positions = self.permission(group, taken.clone()).await?;
         self.commit(group, positions).await?;
         {
             let mut state = self.shared.state();
-            let kept: Vec<_> = state.assigned().keys().filter(|partition| !taken.contains(partition)).cloned().collect();
+            let kept: Vec<_> = state
+                .assigned()
+                .keys()
+                .filter(|partition| !taken.contains(partition))
+                .cloned()
+                .collect();
             state.assign(kept);
         }
-        self.shared.tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
+        self.shared
+            .tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
         Ok(())
     }
 
     /// Leader only: computes the assignment, and starts watching all members' topics.
-    async fn assign(&mut self, group: &mut Group, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, JoinInterruption> {
+    async fn assign(
+        &mut self,
+        group: &mut Group,
+        response: &JoinGroupResponse,
+    ) -> Result<Vec<(String, Bytes)>, JoinInterruption> {
         let name = response.protocol_name.as_deref().unwrap_or_default();
-        let assignor = Assignor::parse(name).ok_or_else(|| protocol_error(format!("the coordinator chose the unknown protocol {name}")))?;
+        let assignor = Assignor::parse(name).ok_or_else(|| {
+            protocol_error(format!("the coordinator chose the unknown protocol {name}"))
+        })?;
         let mut members = Vec::new();
         for member in &response.members {
-            let read = protocol::read_subscription(member.member_id.clone(), member.group_instance_id.clone(), member.metadata.clone());
-            members
-                .push(read.map_err(|error| protocol_error(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
+            let read = protocol::read_subscription(
+                member.member_id.clone(),
+                member.group_instance_id.clone(),
+                member.metadata.clone(),
+            );
+            members.push(read.map_err(|error| {
+                protocol_error(format!(
+                    "the subscription of {} cannot be read: {error}",
+                    member.member_id
+                ))
+            })?);
         }
-        let mut wanted: Vec<String> = members.iter().flat_map(|member| member.topics.iter().cloned()).collect();
+        let mut wanted: Vec<String> = members
+            .iter()
+            .flat_map(|member| member.topics.iter().cloned())
+            .collect();
         wanted.shared_sort();
         wanted.dedup();
         if !wanted.is_empty() {
@@ -253,17 +309,31 @@ impl ConsumerProtocol {
         let metadata = self.shared.cluster.metadata();
         let mut topics = TopicRacks::new();
         for topic in wanted.iter().filter_map(|name| metadata.topic(name)) {
-            let rack = |id: &i32| metadata.brokers.get(id).and_then(|broker| broker.rack.clone());
-            let racks = topic.partitions.iter().map(|partition| partition.replicas.iter().filter_map(rack).collect());
+            let rack = |id: &i32| {
+                metadata
+                    .brokers
+                    .get(id)
+                    .and_then(|broker| broker.rack.clone())
+            };
+            let racks = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.replicas.iter().filter_map(rack).collect());
             topics.insert(topic.name.clone(), racks.collect());
         }
-        self.watch(wanted.iter().map(|name| (name.clone(), partition_count(&metadata, name))).collect());
+        self.watch(
+            wanted
+                .iter()
+                .map(|name| (name.clone(), partition_count(&metadata, name)))
+                .collect(),
+        );
         if response.skip_assignment {
             return Ok(Vec::new());
         }
         let assignment = assignor.assign(&topics, &members);
         let written = assignment.into_iter().map(|(member_id, partitions)| {
-            let assignment = protocol::write_assignment(&partitions).map_err(|error| protocol_error(error.to_string()))?;
+            let assignment = protocol::write_assignment(&partitions)
+                .map_err(|error| protocol_error(error.to_string()))?;
             Ok((member_id, assignment))
         });
         written.collect()
@@ -277,20 +347,29 @@ impl ConsumerProtocol {
     }
 
     /// Applies the leader's assignment. A cooperative member rejoins after revoking partitions.
-    async fn apply_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), JoinInterruption> {
-        let partitions =
-            protocol::read_assignment(assignment).map_err(|error| protocol_error(format!("the assignment cannot be read: {error}")))?;
+    async fn apply_assignment(
+        &mut self,
+        group: &mut Group,
+        assignment: Bytes,
+    ) -> Result<(), JoinInterruption> {
+        let partitions = protocol::read_assignment(assignment)
+            .map_err(|error| protocol_error(format!("the assignment cannot be read: {error}")))?;
         self.last_assigned = Some((partitions.clone(), group.generation()));
         let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect_set();
         {
             let mut state = self.shared.state();
             state.last_member = state.member.clone();
-            if state.subscription.is_group_managed() && !assigned.iter().all(|partition| state.subscription.covers(&partition.topic)) {
+            if state.subscription.is_group_managed()
+                && !assigned
+                    .iter()
+                    .all(|partition| state.subscription.covers(&partition.topic))
+            {
                 group.set_reason("the subscription has changed since the member joined");
                 return Err(NextStep::Join.into());
             }
         }
-        let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
+        let owned: BTreeSet<TopicPartition> =
+            self.shared.state().assigned().keys().cloned().collect_set();
         let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
         if !taken.is_empty() {
             let mut positions = self.permission(group, taken.clone()).await?;
@@ -307,25 +386,37 @@ impl ConsumerProtocol {
         self.shared.wake.notify_one();
         self.shared.ready.notify_waiters();
         let rejoin = !taken.is_empty();
-        self.shared.tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
-        self.shared.tell(RebalanceEvent::Assigned(assigned.difference(&owned).cloned().collect()));
+        self.shared
+            .tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
+        self.shared.tell(RebalanceEvent::Assigned(
+            assigned.difference(&owned).cloned().collect(),
+        ));
         group.set_reason("need to revoke partitions and re-join");
-        if rejoin { Err(NextStep::Join.into()) } else { Ok(()) }
+        if rejoin {
+            Err(NextStep::Join.into())
+        } else {
+            Ok(())
+        }
     }
 }
 
 fn leave_on_poll_timeout() -> NextStep {
     tracing::warn!(
-        "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the records: \
-         leaving the group until the next poll"
+        "the time between polls was longer than max.poll.interval.ms, which often means that too \
+         much time is spent on the records: leaving the group until the next poll"
     );
     NextStep::Leave("consumer poll timeout has expired.")
 }
 
 fn protocol_error(message: String) -> ClientError {
-    ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(message)))
+    ClientError::Api(ApiError::new(
+        ErrorCode::InconsistentGroupProtocol,
+        Some(message),
+    ))
 }
 
 fn partition_count(metadata: &Metadata, topic: &str) -> usize {
-    metadata.topic(topic).map_or(0, |topic| topic.partitions.len())
+    metadata
+        .topic(topic)
+        .map_or(0, |topic| topic.partitions.len())
 }

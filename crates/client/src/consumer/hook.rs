@@ -130,11 +130,15 @@ pub trait RebalanceHook {
 }
 
 impl Consumer {
-    /// As [`Consumer::poll`], and lets `hook` handle the rebalances that are due. `timeout` does not
-    /// interrupt the hook.
+    /// As [`Consumer::poll`], and lets `hook` handle the rebalances that are due. `timeout` does
+    /// not interrupt the hook.
     ///
     /// Pass the hook to every poll: a poll without it lets rebalances proceed unhandled.
-    pub async fn poll_with_hook<H: RebalanceHook>(&self, timeout: Duration, hook: &mut H) -> Result<Vec<ConsumerRecord>, H::Error> {
+    pub async fn poll_with_hook<H: RebalanceHook>(
+        &self,
+        timeout: Duration,
+        hook: &mut H,
+    ) -> Result<Vec<ConsumerRecord>, H::Error> {
         let deadline = Instant::now().checked_add(timeout);
         let take = |state: &mut State, max| match state.next_hook_event() {
             Some(event) => Ok((Some(event), Vec::new())),
@@ -142,12 +146,24 @@ impl Consumer {
         };
         loop {
             // The hook runs outside the poll, so that its time counts towards the poll interval.
-            let (event, records) = self.poll_until(deadline, true, take, |found| found.0.is_none() && found.1.is_empty()).await?;
-            let Some(event) = event else { return Ok(records) };
+            let (event, records) = self
+                .poll_until(deadline, true, take, |found| {
+                    found.0.is_none() && found.1.is_empty()
+                })
+                .await?;
+            let Some(event) = event else {
+                return Ok(records);
+            };
             match &event {
-                RebalanceEvent::Revoked(partitions) => hook.on_partitions_revoked(self, partitions).await?,
-                RebalanceEvent::Lost(partitions) => hook.on_partitions_lost(self, partitions).await?,
-                RebalanceEvent::Assigned(partitions) => hook.on_partitions_assigned(self, partitions).await?,
+                RebalanceEvent::Revoked(partitions) => {
+                    hook.on_partitions_revoked(self, partitions).await?
+                }
+                RebalanceEvent::Lost(partitions) => {
+                    hook.on_partitions_lost(self, partitions).await?
+                }
+                RebalanceEvent::Assigned(partitions) => {
+                    hook.on_partitions_assigned(self, partitions).await?
+                }
             }
             // The next loop iteration wakes both tasks.
             self.shared.state().hook_succeeded(&event);

@@ -103,7 +103,12 @@ pub struct ConsumerGroupMetadata {
 impl ConsumerGroupMetadata {
     /// Returns the metadata for a group that is only used to store offsets.
     pub fn new(group_id: impl Into<String>) -> ConsumerGroupMetadata {
-        ConsumerGroupMetadata { group_id: group_id.into(), generation_id: -1, member_id: String::new(), group_instance_id: None }
+        ConsumerGroupMetadata {
+            group_id: group_id.into(),
+            generation_id: -1,
+            member_id: String::new(),
+            group_instance_id: None,
+        }
     }
 }
 
@@ -161,7 +166,8 @@ impl Shared {
     }
 
     fn tell(&self, event: RebalanceEvent) {
-        if matches!(&event, RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) if partitions.is_empty()) {
+        if matches!(&event, RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) if partitions.is_empty())
+        {
             return;
         }
         tracing::info!(?event, "rebalanced");
@@ -187,7 +193,10 @@ impl Shared {
                         false
                     })
                 };
-                let matching = metadata.topics.values().filter(|topic| is_match(&topic.name) && !internal(topic.is_internal));
+                let matching = metadata
+                    .topics
+                    .values()
+                    .filter(|topic| is_match(&topic.name) && !internal(topic.is_internal));
                 Some(matching.map(|topic| topic.name.clone()).collect())
             }
             Subscription::None | Subscription::ServerPattern(_) | Subscription::Manual => None,
@@ -199,7 +208,9 @@ impl Shared {
     fn auto_create(&self) -> AutoCreate {
         match self.state().subscription {
             Subscription::Pattern(_) | Subscription::ServerPattern(_) => AutoCreate::Never,
-            Subscription::None | Subscription::Topics(_) | Subscription::Manual => self.settings.auto_create,
+            Subscription::None | Subscription::Topics(_) | Subscription::Manual => {
+                self.settings.auto_create
+            }
         }
     }
 
@@ -255,7 +266,10 @@ impl Consumer {
             Some(group) => format!("consumer-{group}-1"),
             None => "consumer-null-1".to_owned(),
         };
-        Ok(Consumer::start(settings, Cluster::connect(config, &client_id).await?))
+        Ok(Consumer::start(
+            settings,
+            Cluster::connect(config, &client_id).await?,
+        ))
     }
 
     /// Starts the tasks. Separate from the async [`Consumer::new`], so that it is compiled once.
@@ -277,11 +291,20 @@ impl Consumer {
         });
         tokio::spawn(commits::run(Arc::clone(&shared), queue));
         let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
-        let group = shared.settings.group_id.as_ref().map(|_| match shared.settings.by_consumer_protocol {
-            true => tokio::spawn(membership::run(Arc::clone(&shared))),
-            false => tokio::spawn(group::run(Arc::clone(&shared))),
-        });
-        Consumer { shared, admin: Admin::new(cluster), tasks: tokio::sync::Mutex::new(group.into_iter().chain([driver]).collect()) }
+        let group =
+            shared
+                .settings
+                .group_id
+                .as_ref()
+                .map(|_| match shared.settings.by_consumer_protocol {
+                    true => tokio::spawn(membership::run(Arc::clone(&shared))),
+                    false => tokio::spawn(group::run(Arc::clone(&shared))),
+                });
+        Consumer {
+            shared,
+            admin: Admin::new(cluster),
+            tasks: tokio::sync::Mutex::new(group.into_iter().chain([driver]).collect()),
+        }
     }
 
     /// Returns the cluster, for requests that have no method here.
@@ -302,7 +325,10 @@ impl Consumer {
 
     /// Reads topics as a member of the group. This replaces any earlier subscription or assignment.
     /// Without topics it is the same as [`Consumer::unsubscribe`].
-    pub fn subscribe<S: Into<String>>(&self, topics: impl IntoIterator<Item = S>) -> Result<(), ConsumerError> {
+    pub fn subscribe<S: Into<String>>(
+        &self,
+        topics: impl IntoIterator<Item = S>,
+    ) -> Result<(), ConsumerError> {
         let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect_set();
         if topics.is_empty() {
             self.unsubscribe();
@@ -313,7 +339,8 @@ impl Consumer {
 
     /// Subscribes to all current and future topics whose whole name matches a regex.
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), ConsumerError> {
-        let pattern = Pattern::whole(pattern).map_err(|error| ConsumerError::Pattern(error.to_string()))?;
+        let pattern =
+            Pattern::whole(pattern).map_err(|error| ConsumerError::Pattern(error.to_string()))?;
         self.subscribe_to(Subscription::Pattern(pattern))
     }
 
@@ -368,16 +395,26 @@ impl Consumer {
     /// Returns the member id and generation (or member epoch), if the consumer is in a group.
     pub fn group_member(&self) -> Option<(String, i32)> {
         let state = self.shared.state();
-        (state.member.generation >= 0 && !state.member.id.is_empty()).then(|| (state.member.id.clone(), state.member.generation))
+        (state.member.generation >= 0 && !state.member.id.is_empty())
+            .then(|| (state.member.id.clone(), state.member.generation))
     }
 
     /// Returns the group metadata for a transactional offset commit. Fails without a group. A
     /// fenced member keeps its old generation until it rejoins, so that commits for lost partitions
     /// are rejected.
     pub fn group_metadata(&self) -> Result<ConsumerGroupMetadata, ConsumerError> {
-        let group_id = self.shared.settings.group_id.clone().ok_or(ConsumerError::NoGroup)?;
+        let group_id = self
+            .shared
+            .settings
+            .group_id
+            .clone()
+            .ok_or(ConsumerError::NoGroup)?;
         let state = self.shared.state();
-        let member = if matches!(state.subscription, Subscription::Manual) { state::Member::default() } else { state.last_member.clone() };
+        let member = if matches!(state.subscription, Subscription::Manual) {
+            state::Member::default()
+        } else {
+            state.last_member.clone()
+        };
         Ok(ConsumerGroupMetadata {
             group_id,
             generation_id: member.generation,
@@ -390,15 +427,31 @@ impl Consumer {
     /// none if there are none within `timeout`. This moves the positions past them. It also returns
     /// errors in a partition's data. The call may be repeated after any error.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ConsumerError> {
-        self.poll_until(Instant::now().checked_add(timeout), false, State::take, Vec::is_empty).await
+        self.poll_until(
+            Instant::now().checked_add(timeout),
+            false,
+            State::take,
+            Vec::is_empty,
+        )
+        .await
     }
 
     /// Like [`Consumer::poll`], but passes borrowed records to `visit` without allocating. Visits
     /// whole batches until `max.poll.records` is reached, and returns the record count. `visit`
     /// must be fast and must not call this consumer. If a partly visited batch is corrupt, this or
     /// the next poll fails.
-    pub async fn poll_visit(&self, timeout: Duration, mut visit: impl FnMut(&LentRecord<'_>)) -> Result<usize, ConsumerError> {
-        self.poll_until(Instant::now().checked_add(timeout), false, |state, max| state.visit(max, &mut visit), |count| *count == 0).await
+    pub async fn poll_visit(
+        &self,
+        timeout: Duration,
+        mut visit: impl FnMut(&LentRecord<'_>),
+    ) -> Result<usize, ConsumerError> {
+        self.poll_until(
+            Instant::now().checked_add(timeout),
+            false,
+            |state, max| state.visit(max, &mut visit),
+            |count| *count == 0,
+        )
+        .await
     }
 
     /// Waits until `take` returns something.
@@ -442,20 +495,35 @@ impl Consumer {
     ///
     /// As in Kafka, a partitioned former coordinator can return stale offsets. After aborting a
     /// transaction, seek to its first record instead of the committed offsets.
-    pub async fn committed(&self, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ConsumerError> {
+    pub async fn committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ConsumerError> {
         offsets::committed(&self.shared, partitions).await
     }
 
     /// Returns a topic's partitions. Creates the topic if `allow.auto.create.topics` and the broker
     /// allow it.
     pub async fn partitions_for(&self, topic: &str) -> Result<Arc<TopicMetadata>, ConsumerError> {
-        Ok(self.shared.cluster.topic(topic, self.shared.settings.auto_create).await?)
+        Ok(self
+            .shared
+            .cluster
+            .topic(topic, self.shared.settings.auto_create)
+            .await?)
     }
 
     /// Returns the names of all topics.
     pub async fn list_topics(&self) -> Result<Vec<String>, ConsumerError> {
-        let response = self.shared.cluster.refresh(Topics::All, AutoCreate::Never).await?;
-        Ok(response.topics.into_iter().filter_map(|topic| topic.name).collect())
+        let response = self
+            .shared
+            .cluster
+            .refresh(Topics::All, AutoCreate::Never)
+            .await?;
+        Ok(response
+            .topics
+            .into_iter()
+            .filter_map(|topic| topic.name)
+            .collect())
     }
 
     /// Closes the consumer: waits for commits in progress, commits the positions if commits are
@@ -473,17 +541,28 @@ impl Consumer {
         let mut outcome = Ok(());
         if self.shared.settings.group_id.is_some() {
             let auto_commit = self.shared.settings.auto_commit_interval.is_some();
-            let positions = |state: &State| match !state.subscription.is_group_managed() || state.member.generation >= 0 {
+            let positions = |state: &State| match !state.subscription.is_group_managed()
+                || state.member.generation >= 0
+            {
                 true if auto_commit => state.positions(),
                 _ => commits::Positions::new(),
             };
-            outcome = self.shared.commit(positions, timeout - (timeout / 4).min(TIME_RESERVED_FOR_LEAVE)).await;
+            outcome = self
+                .shared
+                .commit(
+                    positions,
+                    timeout - (timeout / 4).min(TIME_RESERVED_FOR_LEAVE),
+                )
+                .await;
         }
         self.shared.closing.send_replace(true);
         for mut task in tasks.drain(..) {
             if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
-                tracing::warn!("the consumer closed before leaving its group; the coordinator will wait for the session timeout");
+                tracing::warn!(
+                    "the consumer closed before leaving its group; the coordinator will wait for \
+                     the session timeout"
+                );
             }
         }
         self.shared.cluster.close();

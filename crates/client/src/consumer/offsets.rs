@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::OffsetFetchRequest;
-use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use tokio::time::timeout;
 
 use super::{ConsumerError, OffsetAndMetadata, Shared};
@@ -25,16 +27,28 @@ pub(super) async fn committed(
     shared: &Shared,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ConsumerError> {
-    let group = shared.settings.group_id.as_deref().ok_or(ConsumerError::NoGroup)?;
+    let group = shared
+        .settings
+        .group_id
+        .as_deref()
+        .ok_or(ConsumerError::NoGroup)?;
     let mut attempts = shared.cluster.attempts("committed");
     loop {
-        let error = match timeout(attempts.remaining(), try_fetch_committed(shared, group, partitions)).await {
+        let error = match timeout(
+            attempts.remaining(),
+            try_fetch_committed(shared, group, partitions),
+        )
+        .await
+        {
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(error)) => error,
             Err(_) => ErrorCode::RequestTimedOut.into(),
         };
         attempts.pause(error.clone()).await?;
-        shared.cluster.recover(&error, None, Some((CoordinatorKind::Group, group))).await;
+        shared
+            .cluster
+            .recover(&error, None, Some((CoordinatorKind::Group, group)))
+            .await;
     }
 }
 
@@ -45,13 +59,22 @@ pub(super) async fn try_fetch_committed(
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
     let has_epochs = shared.settings.by_consumer_protocol;
-    let member = || Some(shared.state().member.clone()).filter(|it| has_epochs && it.generation >= 0).map(|it| (it.id, it.generation));
+    let member = || {
+        Some(shared.state().member.clone())
+            .filter(|it| has_epochs && it.generation >= 0)
+            .map(|it| (it.id, it.generation))
+    };
     let metadata = shared.cluster.metadata();
     let found = fetch_committed(&shared.cluster, group, has_epochs, &member, partitions).await?;
     let mut state = shared.state();
     for (partition, offset) in &found {
-        let topic_id = metadata.topic(&partition.topic).map(|topic| topic.id).unwrap_or_default();
-        state.seen_epochs.note(partition, topic_id, offset.leader_epoch);
+        let topic_id = metadata
+            .topic(&partition.topic)
+            .map(|topic| topic.id)
+            .unwrap_or_default();
+        state
+            .seen_epochs
+            .note(partition, topic_id, offset.leader_epoch);
     }
     Ok(found)
 }
@@ -69,41 +92,69 @@ pub async fn fetch_committed(
     let connection = cluster.connection(coordinator, Use::General).await?;
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
+        topics
+            .entry(&partition.topic)
+            .or_default()
+            .push(partition.partition);
     }
     let metadata = cluster.metadata();
-    let id_of = |name: &str| metadata.topic(name).map(|topic| topic.id).unwrap_or_default();
+    let id_of = |name: &str| {
+        metadata
+            .topic(name)
+            .map(|topic| topic.id)
+            .unwrap_or_default()
+    };
     // Given the topic id, the coordinator omits stale offsets of a deleted topic.
     let by_id = prefers_ids && topics.keys().all(|name| !id_of(name).is_zero());
-    let version = connection.version_up_to::<OffsetFetchRequest>(if by_id { i16::MAX } else { MAX_TOPIC_NAME_VERSION })?;
+    let version = connection.version_up_to::<OffsetFetchRequest>(if by_id {
+        i16::MAX
+    } else {
+        MAX_TOPIC_NAME_VERSION
+    })?;
     // Before version 7 a broker cannot wait for the offsets of open transactions.
-    let mut request = OffsetFetchRequest { require_stable: version >= 7, ..Default::default() };
+    let mut request = OffsetFetchRequest {
+        require_stable: version >= 7,
+        ..Default::default()
+    };
     if version >= 8 {
-        let topics = topics.into_iter().map(|(name, partition_indexes)| OffsetFetchRequestTopics {
-            name: name.to_owned(),
-            topic_id: id_of(name),
-            partition_indexes,
-            ..Default::default()
-        });
+        let topics = topics
+            .into_iter()
+            .map(|(name, partition_indexes)| OffsetFetchRequestTopics {
+                name: name.to_owned(),
+                topic_id: id_of(name),
+                partition_indexes,
+                ..Default::default()
+            });
         let topics = Some(topics.collect());
-        let mut asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
+        let mut asked = OffsetFetchRequestGroup {
+            group_id: group.to_owned(),
+            topics,
+            ..Default::default()
+        };
         // Given the member epoch, a stale coordinator fails instead of returning old offsets.
         if let Some((id, epoch)) = member().filter(|_| version >= MIN_VERSION_WITH_MEMBER) {
             (asked.member_id, asked.member_epoch) = (Some(id), epoch);
         }
         request.groups = vec![asked];
     } else {
-        let topics = topics.into_iter().map(|(name, partition_indexes)| OffsetFetchRequestTopic {
-            name: name.to_owned(),
-            partition_indexes,
-            ..Default::default()
-        });
+        let topics = topics
+            .into_iter()
+            .map(|(name, partition_indexes)| OffsetFetchRequestTopic {
+                name: name.to_owned(),
+                partition_indexes,
+                ..Default::default()
+            });
         request.group_id = group.to_owned();
         request.topics = Some(topics.collect());
     }
     let response = connection.send_at(&request, version).await?;
     let mut found = BTreeMap::new();
-    let mut take = |topic: &str, partition: i32, offset: i64, epoch: i32, metadata: Option<String>, code: i16| {
+    let mut take = |topic: &str,
+                    partition: i32,
+                    offset: i64,
+                    epoch: i32,
+                    metadata: Option<String>,
+                    code: i16| {
         match ErrorCode::from_code(code) {
             ErrorCode::None => {}
             code => return Err(ClientError::from(code)),
@@ -111,24 +162,56 @@ pub async fn fetch_committed(
         if offset >= 0 {
             let leader_epoch = (epoch >= 0).then_some(epoch);
             let metadata = metadata.unwrap_or_default();
-            found.insert(TopicPartition::new(topic, partition), OffsetAndMetadata { offset, leader_epoch, metadata });
+            found.insert(
+                TopicPartition::new(topic, partition),
+                OffsetAndMetadata {
+                    offset,
+                    leader_epoch,
+                    metadata,
+                },
+            );
         }
         Ok(())
     };
     if version >= 8 {
-        for answer in response.groups.into_iter().filter(|answer| answer.group_id == group) {
-            if let code @ (ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId) = ErrorCode::from_code(answer.error_code) {
+        for answer in response
+            .groups
+            .into_iter()
+            .filter(|answer| answer.group_id == group)
+        {
+            if let code @ (ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId) =
+                ErrorCode::from_code(answer.error_code)
+            {
                 // Either side may have a stale epoch. Retry, and let the next heartbeat resolve it.
-                return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, Some(code.message().to_owned())).into());
+                return Err(ApiError::new(
+                    ErrorCode::CoordinatorNotAvailable,
+                    Some(code.message().to_owned()),
+                )
+                .into());
             }
             ApiError::check(answer.error_code, None)?;
             for topic in answer.topics {
-                let name = metadata.topic_by_id(topic.topic_id).map_or(&topic.name, |known| &known.name);
-                if topic.partitions.iter().any(|it| it.error_code == ErrorCode::UnknownTopicId.code()) {
-                    cluster.refresh(Topics::Named(std::slice::from_ref(name)), AutoCreate::Never).await?;
+                let name = metadata
+                    .topic_by_id(topic.topic_id)
+                    .map_or(&topic.name, |known| &known.name);
+                if topic
+                    .partitions
+                    .iter()
+                    .any(|it| it.error_code == ErrorCode::UnknownTopicId.code())
+                {
+                    cluster
+                        .refresh(Topics::Named(std::slice::from_ref(name)), AutoCreate::Never)
+                        .await?;
                 }
                 for it in topic.partitions {
-                    take(name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
+                    take(
+                        name,
+                        it.partition_index,
+                        it.committed_offset,
+                        it.committed_leader_epoch,
+                        it.metadata,
+                        it.error_code,
+                    )?;
                 }
             }
         }
@@ -136,7 +219,14 @@ pub async fn fetch_committed(
         ApiError::check(response.error_code, None)?;
         for topic in response.topics {
             for it in topic.partitions {
-                take(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)?;
+                take(
+                    &topic.name,
+                    it.partition_index,
+                    it.committed_offset,
+                    it.committed_leader_epoch,
+                    it.metadata,
+                    it.error_code,
+                )?;
             }
         }
     }

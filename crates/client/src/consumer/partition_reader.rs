@@ -49,16 +49,32 @@ pub struct Batches {
 
 impl PartitionReader {
     /// Starts the reader's tasks. `config` must not name a group.
-    pub fn start(config: &ClientConfig, cluster: &Cluster, client_id: &str) -> Result<PartitionReader, ConsumerError> {
-        let settings = Settings { polls_by_partition: true, ..Settings::new(config)? };
-        let consumer = Consumer::start(settings, cluster.with_own_connections(Use::Fetch, config, client_id));
+    pub fn start(
+        config: &ClientConfig,
+        cluster: &Cluster,
+        client_id: &str,
+    ) -> Result<PartitionReader, ConsumerError> {
+        let settings = Settings {
+            polls_by_partition: true,
+            ..Settings::new(config)?
+        };
+        let consumer = Consumer::start(
+            settings,
+            cluster.with_own_connections(Use::Fetch, config, client_id),
+        );
         consumer.shared.state().subscription = Subscription::Manual;
         Ok(PartitionReader(consumer))
     }
 
     /// Starts reading a partition at `offset`. If the topic's id ever differs from `topic_id`,
     /// `auto.offset.reset` applies.
-    pub fn add(&self, partition: &TopicPartition, topic_id: Uuid, offset: i64, leader_epoch: Option<i32>) {
+    pub fn add(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        offset: i64,
+        leader_epoch: Option<i32>,
+    ) {
         let mut state = self.0.shared.state();
         state.add(partition.clone());
         state.seek(partition, offset, leader_epoch);
@@ -79,8 +95,13 @@ impl PartitionReader {
     pub fn take(&self, partition: &TopicPartition) -> PartitionPoll {
         let mut state = self.0.shared.state();
         let fetched = state.take_oldest_fetch(partition);
-        let Some(assigned) = state.partition_mut(partition) else { return PartitionPoll::Nothing { lag: None } };
-        let (end_offset, age) = (assigned.high_watermark, assigned.answered_at.map(|at| at.elapsed()));
+        let Some(assigned) = state.partition_mut(partition) else {
+            return PartitionPoll::Nothing { lag: None };
+        };
+        let (end_offset, age) = (
+            assigned.high_watermark,
+            assigned.answered_at.map(|at| at.elapsed()),
+        );
         let lag = end_offset.map(|end| (end - assigned.fetch_offset).max(0));
         if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > MAX_BUFFERED_LAG_AGE) {
             // An unknown high watermark makes the driver fetch it with no wait.
@@ -90,11 +111,21 @@ impl PartitionReader {
         match fetched {
             Some(fetched) => {
                 self.0.shared.wake.notify_one();
-                PartitionPoll::Batches(Box::new(Batches { fetched, end_offset }))
+                PartitionPoll::Batches(Box::new(Batches {
+                    fetched,
+                    end_offset,
+                }))
             }
             None => {
-                let limit = self.0.shared.settings.fetch_max_wait.saturating_add(FETCH_OVERDUE_MARGIN);
-                PartitionPoll::Nothing { lag: lag.filter(|_| age.is_some_and(|age| age <= limit)) }
+                let limit = self
+                    .0
+                    .shared
+                    .settings
+                    .fetch_max_wait
+                    .saturating_add(FETCH_OVERDUE_MARGIN);
+                PartitionPoll::Nothing {
+                    lag: lag.filter(|_| age.is_some_and(|age| age <= limit)),
+                }
             }
         }
     }
@@ -117,7 +148,10 @@ impl Batches {
     }
 
     /// Lends the records of the next batch to `visit`. Returns false if there are no more batches.
-    pub fn visit_batch(&mut self, visit: &mut dyn FnMut(&LentRecord<'_>)) -> Result<bool, BatchError> {
+    pub fn visit_batch(
+        &mut self,
+        visit: &mut dyn FnMut(&LentRecord<'_>),
+    ) -> Result<bool, BatchError> {
         Ok(self.fetched.visit_batch(visit)?.is_some())
     }
 

@@ -75,7 +75,17 @@ pub fn peek<'a>(
 ) -> BoxFuture<'a, Result<Vec<PeekedBatches>, ClientError>> {
     Box::pin(async move {
         let cluster = cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
-        let peeked = fetch(&cluster, topic, wanted, max_bytes, ReadOptions { isolation_level, check_crcs: true }).await;
+        let peeked = fetch(
+            &cluster,
+            topic,
+            wanted,
+            max_bytes,
+            ReadOptions {
+                isolation_level,
+                check_crcs: true,
+            },
+        )
+        .await;
         if peeked.is_err() {
             cluster.expire_topic(topic);
         }
@@ -85,22 +95,53 @@ pub fn peek<'a>(
 
 /// Fetches one topic by name. Retries while the first partition has records at its offset but the
 /// broker returns none, which happens when remote storage is slow.
-pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request: &FetchRequest) -> Result<FetchResponse, ClientError> {
-    let (version, mut left) = (connection.version_up_to::<FetchRequest>(MAX_TOPIC_NAME_VERSION)?, MAX_REMOTE_FETCHES);
-    let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
-    let mut response = connection.start_at(request, version, cluster.request_timeout(), true)?.answer().await?;
-    while let (Some(wanted), Some(data)) = (wanted, response.responses.first_mut().and_then(|topic| topic.partitions.first_mut()))
-        && (data.partition_index, data.error_code) == (wanted.partition, 0)
+pub async fn fetch_existing(
+    cluster: &Cluster,
+    connection: &Connection,
+    request: &FetchRequest,
+) -> Result<FetchResponse, ClientError> {
+    let (version, mut left) = (
+        connection.version_up_to::<FetchRequest>(MAX_TOPIC_NAME_VERSION)?,
+        MAX_REMOTE_FETCHES,
+    );
+    let wanted = request
+        .topics
+        .first()
+        .and_then(|topic| topic.partitions.first());
+    let mut response = connection
+        .start_at(request, version, cluster.request_timeout(), true)?
+        .answer()
+        .await?;
+    while let (Some(wanted), Some(data)) = (
+        wanted,
+        response
+            .responses
+            .first_mut()
+            .and_then(|topic| topic.partitions.first_mut()),
+    ) && (data.partition_index, data.error_code) == (wanted.partition, 0)
         && data.records.as_ref().is_none_or(Records::is_empty)
         && wanted.fetch_offset < data.last_stable_offset
         && left > 0
     {
         left -= 1;
         // Fetch this partition alone, or other partitions' data would end the wait early.
-        let mut alone = FetchRequest { max_wait_ms: 0, ..request.clone() };
+        let mut alone = FetchRequest {
+            max_wait_ms: 0,
+            ..request.clone()
+        };
         alone.topics[0].partitions.truncate(1);
-        let again = connection.start_at(&alone, version, cluster.request_timeout(), true)?.answer().await?;
-        let Some(again) = again.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next()) else { break };
+        let again = connection
+            .start_at(&alone, version, cluster.request_timeout(), true)?
+            .answer()
+            .await?;
+        let Some(again) = again
+            .responses
+            .into_iter()
+            .next()
+            .and_then(|topic| topic.partitions.into_iter().next())
+        else {
+            break;
+        };
         *data = again;
     }
     Ok(response)
@@ -113,41 +154,84 @@ async fn fetch(
     max_bytes: usize,
     reading: ReadOptions,
 ) -> Result<Vec<PeekedBatches>, ClientError> {
-    let partitions: Vec<TopicPartition> = wanted.iter().map(|peek| TopicPartition::new(topic, peek.partition)).collect();
+    let partitions: Vec<TopicPartition> = wanted
+        .iter()
+        .map(|peek| TopicPartition::new(topic, peek.partition))
+        .collect();
     let leaders = cluster.leaders(&partitions).await;
-    let Some(first) = leaders.first() else { return Ok(Vec::new()) };
+    let Some(first) = leaders.first() else {
+        return Ok(Vec::new());
+    };
     let (broker, _) = first.clone()?;
     let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
     let mut partitions = Vec::new();
     for (peek, leader) in wanted.iter().zip(leaders) {
-        let Some((_, current_leader_epoch)) = leader.ok().filter(|(leader, _)| *leader == broker) else { continue };
-        let (partition, fetch_offset, partition_max_bytes) = (peek.partition, peek.offset, limit(peek.max_bytes));
-        partitions.push(FetchPartition { partition, current_leader_epoch, fetch_offset, partition_max_bytes, ..Default::default() });
+        let Some((_, current_leader_epoch)) = leader.ok().filter(|(leader, _)| *leader == broker)
+        else {
+            continue;
+        };
+        let (partition, fetch_offset, partition_max_bytes) =
+            (peek.partition, peek.offset, limit(peek.max_bytes));
+        partitions.push(FetchPartition {
+            partition,
+            current_leader_epoch,
+            fetch_offset,
+            partition_max_bytes,
+            ..Default::default()
+        });
     }
     let request = FetchRequest {
         max_wait_ms: MAX_WAIT_MS,
         min_bytes: 1,
         max_bytes: limit(max_bytes),
         isolation_level: reading.isolation_level as i8,
-        topics: vec![FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() }],
+        topics: vec![FetchTopic {
+            topic: topic.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     let connection = cluster.connection(broker, Use::Fetch).await?;
     let response = fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
     let mut peeked = Vec::new();
-    for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+    for data in response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+    {
         ApiError::check(data.error_code, None)?;
-        let Some(peek) = wanted.iter().find(|peek| peek.partition == data.partition_index) else { continue };
-        let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+        let Some(peek) = wanted
+            .iter()
+            .find(|peek| peek.partition == data.partition_index)
+        else {
+            continue;
+        };
+        let bytes = data
+            .records
+            .as_ref()
+            .and_then(Records::as_bytes)
+            .cloned()
+            .unwrap_or_default();
         let aborted = data.aborted_transactions.unwrap_or_default();
-        let fetched = CompletedFetch::new(TopicPartition::new(topic, peek.partition), 0, 0, bytes, aborted, reading);
+        let fetched = CompletedFetch::new(
+            TopicPartition::new(topic, peek.partition),
+            0,
+            0,
+            bytes,
+            aborted,
+            reading,
+        );
         if fetched.end().is_some_and(|end| end > peek.offset) {
             peeked.push(PeekedBatches(fetched));
         }
     }
     if peeked.is_empty() {
-        let message = format!("broker {broker} returned no records for offset {} of partition {}", wanted[0].offset, wanted[0].partition);
+        let message = format!(
+            "broker {broker} returned no records for offset {} of partition {}",
+            wanted[0].offset, wanted[0].partition
+        );
         return Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(message)).into());
     }
     Ok(peeked)

@@ -19,16 +19,34 @@ use crate::error::ClientError;
 use crate::retry::MAX_TIMEOUT;
 
 impl Consumer {
-    fn with_partition(&self, partition: &TopicPartition, change: impl FnOnce(&mut State) -> bool) -> Result<(), ConsumerError> {
+    fn with_partition(
+        &self,
+        partition: &TopicPartition,
+        change: impl FnOnce(&mut State) -> bool,
+    ) -> Result<(), ConsumerError> {
         let found = change(&mut self.shared.state());
         self.shared.wake.notify_one();
-        if found { Ok(()) } else { Err(ConsumerError::NotAssigned(partition.clone())) }
+        if found {
+            Ok(())
+        } else {
+            Err(ConsumerError::NotAssigned(partition.clone()))
+        }
     }
 
     /// Sets the partition's fetch position to `offset`.
-    pub fn seek(&self, partition: &TopicPartition, offset: impl Into<OffsetAndMetadata>) -> Result<(), ConsumerError> {
-        let OffsetAndMetadata { offset, leader_epoch, .. } = offset.into();
-        self.with_partition(partition, |state| state.seek(partition, offset, leader_epoch))
+    pub fn seek(
+        &self,
+        partition: &TopicPartition,
+        offset: impl Into<OffsetAndMetadata>,
+    ) -> Result<(), ConsumerError> {
+        let OffsetAndMetadata {
+            offset,
+            leader_epoch,
+            ..
+        } = offset.into();
+        self.with_partition(partition, |state| {
+            state.seek(partition, offset, leader_epoch)
+        })
     }
 
     /// Seeks to the first available record. An empty list means all assigned partitions.
@@ -43,20 +61,38 @@ impl Consumer {
 
     /// Seeks to the first record at or after this timestamp (in milliseconds), or to the log end if
     /// there is none. An empty list means all assigned partitions.
-    pub fn seek_to_time(&self, partitions: &[TopicPartition], timestamp: i64) -> Result<(), ConsumerError> {
+    pub fn seek_to_time(
+        &self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+    ) -> Result<(), ConsumerError> {
         self.seek_to(partitions, SeekTarget::Time(timestamp))
     }
 
     /// Seeks to `count` offsets before the log end, clamped to the log start. An empty list means
     /// all assigned partitions.
-    pub fn seek_to_tail(&self, partitions: &[TopicPartition], count: i64) -> Result<(), ConsumerError> {
+    pub fn seek_to_tail(
+        &self,
+        partitions: &[TopicPartition],
+        count: i64,
+    ) -> Result<(), ConsumerError> {
         self.seek_to(partitions, SeekTarget::BeforeEnd(count))
     }
 
-    fn seek_to(&self, partitions: &[TopicPartition], place: SeekTarget) -> Result<(), ConsumerError> {
-        let all = if partitions.is_empty() { self.assignment() } else { partitions.to_vec() };
+    fn seek_to(
+        &self,
+        partitions: &[TopicPartition],
+        place: SeekTarget,
+    ) -> Result<(), ConsumerError> {
+        let all = if partitions.is_empty() {
+            self.assignment()
+        } else {
+            partitions.to_vec()
+        };
         all.iter().try_for_each(|partition| {
-            self.with_partition(partition, |state| state.clear_position(partition, FetchPrerequisite::Find(place)))
+            self.with_partition(partition, |state| {
+                state.clear_position(partition, FetchPrerequisite::Find(place))
+            })
         })
     }
 
@@ -72,7 +108,12 @@ impl Consumer {
 
     fn set_paused(&self, partitions: &[TopicPartition], paused: bool) -> Result<(), ConsumerError> {
         for partition in partitions {
-            self.with_partition(partition, |state| state.partition_mut(partition).map(|assigned| assigned.paused = paused).is_some())?;
+            self.with_partition(partition, |state| {
+                state
+                    .partition_mut(partition)
+                    .map(|assigned| assigned.paused = paused)
+                    .is_some()
+            })?;
         }
         self.shared.ready.notify_waiters();
         Ok(())
@@ -81,7 +122,12 @@ impl Consumer {
     /// Returns the paused partitions.
     pub fn paused(&self) -> Vec<TopicPartition> {
         let state = self.shared.state();
-        state.assigned().iter().filter(|(_, assigned)| assigned.paused).map(|(partition, _)| partition.clone()).collect()
+        state
+            .assigned()
+            .iter()
+            .filter(|(_, assigned)| assigned.paused)
+            .map(|(partition, _)| partition.clone())
+            .collect()
     }
 
     /// Returns the next record's offset, waiting up to `default.api.timeout.ms` to resolve it.
@@ -93,7 +139,9 @@ impl Consumer {
                 ready.as_mut().enable();
                 {
                     let mut state = self.shared.state();
-                    let assigned = state.partition_mut(partition).ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
+                    let assigned = state
+                        .partition_mut(partition)
+                        .ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
                     if let Some(position) = assigned.position() {
                         return Ok(position.offset);
                     }
@@ -107,7 +155,11 @@ impl Consumer {
                 ready.await;
             }
         });
-        let timed_out = || ClientError::TimedOut { call: "position", timeout: limit, last: None };
+        let timed_out = || ClientError::TimedOut {
+            call: "position",
+            timeout: limit,
+            last: None,
+        };
         found.await.unwrap_or_else(|_| Err(timed_out().into()))
     }
 
@@ -120,25 +172,48 @@ impl Consumer {
 
     /// Returns the offset of each partition's first record with the timestamp (in milliseconds) or
     /// a later one; -1 if there is none.
-    pub async fn offsets_for_times(&self, times: &BTreeMap<TopicPartition, i64>) -> Results<TopicPartition, ListedOffset> {
-        let specs = times.iter().map(|(partition, time)| (partition.clone(), OffsetSpec::Timestamp(*time))).collect();
-        self.admin.list_offsets(&specs, self.shared.settings.reading.isolation_level).await
+    pub async fn offsets_for_times(
+        &self,
+        times: &BTreeMap<TopicPartition, i64>,
+    ) -> Results<TopicPartition, ListedOffset> {
+        let specs = times
+            .iter()
+            .map(|(partition, time)| (partition.clone(), OffsetSpec::Timestamp(*time)))
+            .collect();
+        self.admin
+            .list_offsets(&specs, self.shared.settings.reading.isolation_level)
+            .await
     }
 
     /// Returns the first available offsets.
-    pub async fn beginning_offsets(&self, partitions: &[TopicPartition]) -> Results<TopicPartition, ListedOffset> {
+    pub async fn beginning_offsets(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Results<TopicPartition, ListedOffset> {
         self.list_offsets(partitions, OffsetSpec::Earliest).await
     }
 
     /// Returns the offsets after the last records, or the last stable offsets with
     /// `isolation.level=read_committed`.
-    pub async fn end_offsets(&self, partitions: &[TopicPartition]) -> Results<TopicPartition, ListedOffset> {
+    pub async fn end_offsets(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Results<TopicPartition, ListedOffset> {
         self.list_offsets(partitions, OffsetSpec::Latest).await
     }
 
-    async fn list_offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> Results<TopicPartition, ListedOffset> {
-        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
-        self.admin.list_offsets(&specs, self.shared.settings.reading.isolation_level).await
+    async fn list_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+    ) -> Results<TopicPartition, ListedOffset> {
+        let specs = partitions
+            .iter()
+            .map(|partition| (partition.clone(), spec))
+            .collect_map();
+        self.admin
+            .list_offsets(&specs, self.shared.settings.reading.isolation_level)
+            .await
     }
     /// Looks up offsets on a best-effort basis. A leaderless partition fails immediately, and a
     /// slow leader's partitions time out after `limit`, without delaying other partitions.
@@ -148,16 +223,29 @@ impl Consumer {
         limit: Duration,
     ) -> Results<TopicPartition, ListedOffset> {
         let deadline = Instant::now() + limit.min(MAX_TIMEOUT);
-        let timed_out = || ClientError::TimedOut { call: "listOffsets", timeout: limit, last: None };
+        let timed_out = || ClientError::TimedOut {
+            call: "listOffsets",
+            timeout: limit,
+            last: None,
+        };
         let partitions: Vec<TopicPartition> = specs.keys().cloned().collect();
-        let Ok(leaders) = timeout_at(deadline, self.shared.cluster.leaders(&partitions)).await else {
-            return partitions.into_iter().map(|partition| (partition, Err(timed_out()))).collect_map();
+        let Ok(leaders) = timeout_at(deadline, self.shared.cluster.leaders(&partitions)).await
+        else {
+            return partitions
+                .into_iter()
+                .map(|partition| (partition, Err(timed_out())))
+                .collect_map();
         };
         let mut results = BTreeMap::new();
         let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
         for ((partition, spec), leader) in specs.iter().zip(leaders) {
             match leader {
-                Ok((leader, _)) => drop(by_leader.entry(leader).or_default().insert(partition.clone(), *spec)),
+                Ok((leader, _)) => drop(
+                    by_leader
+                        .entry(leader)
+                        .or_default()
+                        .insert(partition.clone(), *spec),
+                ),
                 Err(error) => drop(results.insert(partition.clone(), Err(error))),
             }
         }
@@ -165,9 +253,15 @@ impl Consumer {
         let mut calls = JoinSet::new();
         for specs in by_leader.into_values() {
             // Pre-fill with timeout errors, which the leader's response overwrites.
-            results.extend(specs.keys().map(|partition| (partition.clone(), Err(timed_out()))));
+            results.extend(
+                specs
+                    .keys()
+                    .map(|partition| (partition.clone(), Err(timed_out()))),
+            );
             let admin = self.admin.clone();
-            calls.spawn(async move { timeout_at(deadline, admin.list_offsets(&specs, isolation_level)).await });
+            calls.spawn(async move {
+                timeout_at(deadline, admin.list_offsets(&specs, isolation_level)).await
+            });
         }
         while let Some(answer) = calls.join_next().await {
             if let Ok(Ok(found)) = answer {

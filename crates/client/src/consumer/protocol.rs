@@ -11,7 +11,9 @@ use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
-use ottla_wire::protocol::messages::{consumer_protocol_assignment as assignment, consumer_protocol_subscription as subscription};
+use ottla_wire::protocol::messages::{
+    consumer_protocol_assignment as assignment, consumer_protocol_subscription as subscription,
+};
 
 use super::assignors::Member;
 
@@ -32,17 +34,22 @@ fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
 fn group_by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
+        topics
+            .entry(&partition.topic)
+            .or_default()
+            .push(partition.partition);
     }
     topics
 }
 
 pub(super) fn write_subscription(member: &Member) -> Result<Bytes, EncodeError> {
-    let owned = group_by_topic(&member.owned_partitions).into_iter().map(|(topic, partitions)| subscription::TopicPartition {
-        topic: topic.to_owned(),
-        partitions,
-        ..Default::default()
-    });
+    let owned = group_by_topic(&member.owned_partitions)
+        .into_iter()
+        .map(|(topic, partitions)| subscription::TopicPartition {
+            topic: topic.to_owned(),
+            partitions,
+            ..Default::default()
+        });
     encode_with_version(&ConsumerProtocolSubscription {
         topics: member.topics.clone(),
         user_data: member.user_data.clone(),
@@ -54,7 +61,11 @@ pub(super) fn write_subscription(member: &Member) -> Result<Bytes, EncodeError> 
 }
 
 /// Decodes the result of [`write_subscription`] for the member with this id.
-pub(super) fn read_subscription(id: String, group_instance_id: Option<String>, bytes: Bytes) -> Result<Member, DecodeError> {
+pub(super) fn read_subscription(
+    id: String,
+    group_instance_id: Option<String>,
+    bytes: Bytes,
+) -> Result<Member, DecodeError> {
     let read: ConsumerProtocolSubscription = read(bytes)?;
     let owned = read.owned_partitions.into_iter();
     Ok(Member {
@@ -62,19 +73,30 @@ pub(super) fn read_subscription(id: String, group_instance_id: Option<String>, b
         group_instance_id,
         topics: read.topics,
         user_data: read.user_data,
-        owned_partitions: owned.flat_map(|it| it.partitions.into_iter().map(move |p| TopicPartition::new(it.topic.clone(), p))).collect(),
+        owned_partitions: owned
+            .flat_map(|it| {
+                it.partitions
+                    .into_iter()
+                    .map(move |p| TopicPartition::new(it.topic.clone(), p))
+            })
+            .collect(),
         generation: (read.generation_id >= 0).then_some(read.generation_id),
         rack: read.rack_id.filter(|rack| !rack.is_empty()),
     })
 }
 
 pub(super) fn write_assignment(partitions: &[TopicPartition]) -> Result<Bytes, EncodeError> {
-    let assigned = group_by_topic(partitions).into_iter().map(|(topic, partitions)| assignment::TopicPartition {
-        topic: topic.to_owned(),
-        partitions,
+    let assigned = group_by_topic(partitions)
+        .into_iter()
+        .map(|(topic, partitions)| assignment::TopicPartition {
+            topic: topic.to_owned(),
+            partitions,
+            ..Default::default()
+        });
+    encode_with_version(&ConsumerProtocolAssignment {
+        assigned_partitions: assigned.collect(),
         ..Default::default()
-    });
-    encode_with_version(&ConsumerProtocolAssignment { assigned_partitions: assigned.collect(), ..Default::default() })
+    })
 }
 
 /// Decodes the result of [`write_assignment`]. No bytes mean no partitions.
@@ -84,7 +106,13 @@ pub(super) fn read_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Decod
     }
     let read: ConsumerProtocolAssignment = read(bytes)?;
     let assigned = read.assigned_partitions.into_iter();
-    Ok(assigned.flat_map(|it| it.partitions.into_iter().map(move |p| TopicPartition::new(it.topic.clone(), p))).collect())
+    Ok(assigned
+        .flat_map(|it| {
+            it.partitions
+                .into_iter()
+                .map(move |p| TopicPartition::new(it.topic.clone(), p))
+        })
+        .collect())
 }
 
 #[cfg(test)]
@@ -108,10 +136,15 @@ mod tests {
 
     #[test]
     fn a_version_from_the_future_is_read_as_the_last_known() {
-        let mut bytes = write_assignment(&[TopicPartition::new("a", 1)]).expect("encodes").to_vec();
+        let mut bytes = write_assignment(&[TopicPartition::new("a", 1)])
+            .expect("encodes")
+            .to_vec();
         bytes[1] = 9;
         bytes.extend_from_slice(b"news");
-        assert_eq!(read_assignment(bytes.into()), Ok(vec![TopicPartition::new("a", 1)]));
+        assert_eq!(
+            read_assignment(bytes.into()),
+            Ok(vec![TopicPartition::new("a", 1)])
+        );
         assert!(read_assignment(Bytes::from_static(&[0, 1, 0x7f, 0xff, 0xff, 0xff])).is_err());
     }
 }

@@ -67,7 +67,10 @@ impl State {
 
     /// Cancels a pending rebalance. Returns false if the revocation hook was already called.
     pub(super) fn cancel_rebalance(&mut self) -> bool {
-        let is_told = self.assigned().values().any(|assigned| assigned.revoking && assigned.handover == HookState::NotNotified);
+        let is_told = self
+            .assigned()
+            .values()
+            .any(|assigned| assigned.revoking && assigned.handover == HookState::NotNotified);
         if is_told || matches!(self.permission, RevokePermission::Announced(_)) {
             return false;
         }
@@ -84,7 +87,9 @@ impl State {
         if self.polls == 0 {
             return false;
         }
-        let RevokePermission::Requested(partitions) = &mut self.permission else { return false };
+        let RevokePermission::Requested(partitions) = &mut self.permission else {
+            return false;
+        };
         if self.has_hook && !partitions.is_empty() {
             return false;
         }
@@ -100,7 +105,11 @@ impl State {
             return Some(RebalanceEvent::Lost(self.lost.clone()));
         }
         let mut added = Vec::new();
-        for (partition, assigned) in self.assigned_with_epochs().0.filter(|(_, it)| it.handover != HookState::Done && !it.revoking) {
+        for (partition, assigned) in self
+            .assigned_with_epochs()
+            .0
+            .filter(|(_, it)| it.handover != HookState::Done && !it.revoking)
+        {
             assigned.handover = HookState::Begun;
             added.push(partition.clone());
         }
@@ -108,9 +117,17 @@ impl State {
             self.rebalance_end = Some(HookState::Begun);
             return Some(RebalanceEvent::Assigned(added));
         }
-        let (RevokePermission::Requested(taken) | RevokePermission::Announced(taken)) = &self.permission else { return None };
+        let (RevokePermission::Requested(taken) | RevokePermission::Announced(taken)) =
+            &self.permission
+        else {
+            return None;
+        };
         // The list is empty if the caller has unsubscribed meanwhile.
-        let taken: BTreeSet<TopicPartition> = taken.iter().filter(|it| self.assigned().contains_key(it)).cloned().collect_set();
+        let taken: BTreeSet<TopicPartition> = taken
+            .iter()
+            .filter(|it| self.assigned().contains_key(it))
+            .cloned()
+            .collect_set();
         if taken.is_empty() || !self.is_subscribed() {
             return None;
         }
@@ -119,7 +136,8 @@ impl State {
         Some(RebalanceEvent::Revoked(taken.into_iter().collect()))
     }
 
-    /// Lets the rebalance continue after the hook has handled a result of [`State::next_hook_event`].
+    /// Lets the rebalance continue after the hook has handled a result of
+    /// [`State::next_hook_event`].
     pub(super) fn hook_succeeded(&mut self, event: &RebalanceEvent) {
         match event {
             RebalanceEvent::Lost(_) => self.lost.clear(),
@@ -128,7 +146,9 @@ impl State {
                 self.rebalance_end.take_if(|end| *end == HookState::Begun);
                 self.hand_over(partitions, HookState::Begun, HookState::Done);
             }
-            RebalanceEvent::Revoked(partitions) if matches!(self.permission, RevokePermission::Announced(_)) => {
+            RebalanceEvent::Revoked(partitions)
+                if matches!(self.permission, RevokePermission::Announced(_)) =>
+            {
                 self.hand_over(partitions, HookState::Done, HookState::NotNotified);
                 self.permission = RevokePermission::Granted(self.positions());
             }
@@ -139,7 +159,10 @@ impl State {
 
     fn hand_over(&mut self, partitions: &[TopicPartition], from: HookState, to: HookState) {
         for partition in partitions {
-            if let Some(assigned) = self.partition_mut(partition).filter(|assigned| assigned.handover == from) {
+            if let Some(assigned) = self
+                .partition_mut(partition)
+                .filter(|assigned| assigned.handover == from)
+            {
                 assigned.handover = to;
             }
         }
@@ -192,8 +215,12 @@ impl Shared {
                 lost.extend(state.assigned().keys().cloned());
                 state.has_lost |= state.polls == 0 && !lost.is_empty();
                 if state.has_hook {
-                    let told = state.assigned().iter().filter(|(_, assigned)| assigned.handover != HookState::NotNotified);
-                    let told: Vec<TopicPartition> = told.map(|(partition, _)| partition.clone()).collect();
+                    let told = state
+                        .assigned()
+                        .iter()
+                        .filter(|(_, assigned)| assigned.handover != HookState::NotNotified);
+                    let told: Vec<TopicPartition> =
+                        told.map(|(partition, _)| partition.clone()).collect();
                     state.lost.extend(told);
                 }
                 state.assign([]);
@@ -206,7 +233,10 @@ impl Shared {
     /// Returns whether there was no poll for longer than `max.poll.interval.ms`.
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state();
-        state.polls == 0 && state.last_poll.is_some_and(|at| at.elapsed() > self.settings.max_poll_interval)
+        state.polls == 0
+            && state
+                .last_poll
+                .is_some_and(|at| at.elapsed() > self.settings.max_poll_interval)
     }
 }
 

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::ListOffsetsRequest;
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 
 use super::Shared;
 use crate::error::ClientError;
@@ -38,7 +40,11 @@ pub(super) struct OffsetQuery {
 pub(super) type ResolvedOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
 /// Resolves seek targets at one leader, without retries. Omits partitions missing in the response.
-pub(super) async fn resolve_offsets(shared: &Shared, leader: i32, sought: &[OffsetQuery]) -> Result<ResolvedOffsets, ClientError> {
+pub(super) async fn resolve_offsets(
+    shared: &Shared,
+    leader: i32,
+    sought: &[OffsetQuery],
+) -> Result<ResolvedOffsets, ClientError> {
     let first = sought.iter().map(|it| match it.place {
         SeekTarget::Beginning => (it, EARLIEST),
         SeekTarget::End | SeekTarget::BeforeEnd(_) => (it, LATEST),
@@ -59,10 +65,15 @@ pub(super) async fn resolve_offsets(shared: &Shared, leader: i32, sought: &[Offs
     }
     let others = list_offsets(shared, leader, second.iter().copied()).await?;
     for (it, _) in second {
-        let other = others.get(&it.partition).copied().unwrap_or(Err(ErrorCode::UnknownServerError));
+        let other = others
+            .get(&it.partition)
+            .copied()
+            .unwrap_or(Err(ErrorCode::UnknownServerError));
         let end = found.get(&it.partition).copied();
         let offset = match (it.place, end, other) {
-            (SeekTarget::BeforeEnd(count), Some(Ok(end)), Ok(beginning)) => Ok(end.saturating_sub(count.max(0)).max(beginning)),
+            (SeekTarget::BeforeEnd(count), Some(Ok(end)), Ok(beginning)) => {
+                Ok(end.saturating_sub(count.max(0)).max(beginning))
+            }
             _ => other,
         };
         found.insert(it.partition.clone(), offset);
@@ -84,7 +95,13 @@ async fn list_offsets<'a>(
         };
         (&it.partition.topic, partition)
     }));
-    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.clone(), partitions, ..Default::default() });
+    let topics = topics
+        .into_iter()
+        .map(|(name, partitions)| ListOffsetsTopic {
+            name: name.clone(),
+            partitions,
+            ..Default::default()
+        });
     let request = ListOffsetsRequest {
         replica_id: -1,
         isolation_level: shared.settings.reading.isolation_level as i8,
@@ -101,7 +118,10 @@ async fn list_offsets<'a>(
                 ErrorCode::None => Ok(it.offset),
                 code => Err(code),
             };
-            found.insert(TopicPartition::new(topic.name.clone(), it.partition_index), offset);
+            found.insert(
+                TopicPartition::new(topic.name.clone(), it.partition_index),
+                offset,
+            );
         }
     }
     Ok(found)

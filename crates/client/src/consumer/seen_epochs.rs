@@ -23,7 +23,14 @@ impl SeenEpochs {
         if let Some(epoch) = epoch
             && self.0.get(partition).is_none_or(|seen| seen.epoch < epoch)
         {
-            self.0.insert(partition.clone(), SeenEpoch { epoch, topic_id, has_warned: false });
+            self.0.insert(
+                partition.clone(),
+                SeenEpoch {
+                    epoch,
+                    topic_id,
+                    has_warned: false,
+                },
+            );
         }
     }
 
@@ -32,8 +39,15 @@ impl SeenEpochs {
     }
 
     /// Returns whether an epoch newer than `leader_epoch` (negative on old brokers) was seen.
-    pub(super) fn is_outdated(&mut self, partition: &TopicPartition, topic_id: Uuid, leader_epoch: i32) -> bool {
-        let Some(seen) = self.0.get_mut(partition) else { return false };
+    pub(super) fn is_outdated(
+        &mut self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        leader_epoch: i32,
+    ) -> bool {
+        let Some(seen) = self.0.get_mut(partition) else {
+            return false;
+        };
         if leader_epoch < 0 {
             return false;
         }
@@ -45,8 +59,9 @@ impl SeenEpochs {
         seen.topic_id = topic_id;
         if !std::mem::replace(&mut seen.has_warned, true) {
             tracing::warn!(
-                "an offset of {partition} has the leader epoch {}, but the brokers name {leader_epoch}: waiting for newer metadata; if the \
-                 offset comes from another cluster, commit it without its epoch",
+                "an offset of {partition} has the leader epoch {}, but the brokers name \
+                 {leader_epoch}: waiting for newer metadata; if the offset comes from another \
+                 cluster, commit it without its epoch",
                 seen.epoch
             );
         }

@@ -29,14 +29,18 @@ impl OffsetReset {
     fn parse(text: &str) -> Result<OffsetReset, ConfigError> {
         let by_duration = || {
             let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
-            let duration = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
+            let duration = span
+                .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
+                .ok()?;
             Some(OffsetReset::ByDuration(Duration::try_from(duration).ok()?))
         };
         match text {
             "earliest" => Ok(OffsetReset::Earliest),
             "latest" => Ok(OffsetReset::Latest),
             "none" => Ok(OffsetReset::None),
-            _ => by_duration().ok_or_else(|| ConfigError::invalid("auto.offset.reset", text, "not an ISO 8601 duration")),
+            _ => by_duration().ok_or_else(|| {
+                ConfigError::invalid("auto.offset.reset", text, "not an ISO 8601 duration")
+            }),
         }
     }
 
@@ -48,7 +52,9 @@ impl OffsetReset {
             OffsetReset::None => None,
             OffsetReset::ByDuration(duration) => {
                 let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-                Some(SeekTarget::Time(clock.now_ms().saturating_sub(millis).max(0)))
+                Some(SeekTarget::Time(
+                    clock.now_ms().saturating_sub(millis).max(0),
+                ))
             }
         }
     }
@@ -87,18 +93,30 @@ impl Settings {
         let group_id = given("group.id");
         let auto_commit = config.boolean("enable.auto.commit");
         if group_id.is_none() && auto_commit && config.is_set("enable.auto.commit") {
-            let message = "enable.auto.commit cannot be set to true when default group id (null) is used.";
+            let message =
+                "enable.auto.commit cannot be set to true when default group id (null) is used.";
             return Err(ConfigError::rule("enable.auto.commit", message).into());
         }
         if group_id.as_deref() == Some("") {
-            return Err(ConfigError::rule("group.id", "The configured group.id should not be an empty string or whitespace.").into());
+            return Err(ConfigError::rule(
+                "group.id",
+                "The configured group.id should not be an empty string or whitespace.",
+            )
+            .into());
         }
-        let by_consumer_protocol = config.string("group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"));
+        let by_consumer_protocol = config
+            .string("group.protocol")
+            .is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"));
         let mut assignors = Vec::new();
         for name in config.list("partition.assignment.strategy") {
             let assignor = Assignor::parse(name).ok_or_else(|| {
-                let known = "the built-in ones are range, roundrobin, sticky and cooperative-sticky";
-                ConfigError::invalid("partition.assignment.strategy", name, format!("Class {name} could not be found; {known}"))
+                let known =
+                    "the built-in ones are range, roundrobin, sticky and cooperative-sticky";
+                ConfigError::invalid(
+                    "partition.assignment.strategy",
+                    name,
+                    format!("Class {name} could not be found; {known}"),
+                )
             })?;
             if assignors.contains(&assignor) {
                 let message = format!("The assignor {} is listed twice", assignor.name());
@@ -107,21 +125,39 @@ impl Settings {
             assignors.push(assignor);
         }
         if assignors.is_empty() && group_id.is_some() {
-            return Err(ConfigError::rule("partition.assignment.strategy", "At least one assignor must be configured").into());
+            return Err(ConfigError::rule(
+                "partition.assignment.strategy",
+                "At least one assignor must be configured",
+            )
+            .into());
         }
-        let (session_timeout, heartbeat_interval) = (config.millis("session.timeout.ms"), config.millis("heartbeat.interval.ms"));
+        let (session_timeout, heartbeat_interval) = (
+            config.millis("session.timeout.ms"),
+            config.millis("heartbeat.interval.ms"),
+        );
         if !by_consumer_protocol && heartbeat_interval >= session_timeout {
-            return Err(ConfigError::rule("heartbeat.interval.ms", "Heartbeat must be set lower than the session timeout").into());
+            return Err(ConfigError::rule(
+                "heartbeat.interval.ms",
+                "Heartbeat must be set lower than the session timeout",
+            )
+            .into());
         }
         Ok(Settings {
-            auto_commit_interval: (auto_commit && group_id.is_some()).then(|| config.millis("auto.commit.interval.ms")),
+            auto_commit_interval: (auto_commit && group_id.is_some())
+                .then(|| config.millis("auto.commit.interval.ms")),
             group_id,
             group_instance_id: given("group.instance.id"),
             by_consumer_protocol,
             group_remote_assignor: given("group.remote.assignor"),
             client_rack: given("client.rack").unwrap_or_default(),
-            auto_offset_reset: OffsetReset::parse(config.string("auto.offset.reset").unwrap_or("latest"))?,
-            auto_create: if config.boolean("allow.auto.create.topics") { AutoCreate::Allowed } else { AutoCreate::Never },
+            auto_offset_reset: OffsetReset::parse(
+                config.string("auto.offset.reset").unwrap_or("latest"),
+            )?,
+            auto_create: if config.boolean("allow.auto.create.topics") {
+                AutoCreate::Allowed
+            } else {
+                AutoCreate::Never
+            },
             exclude_internal_topics: config.boolean("exclude.internal.topics"),
             reading: ReadOptions {
                 isolation_level: match config.string("isolation.level") {

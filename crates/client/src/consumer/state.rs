@@ -40,7 +40,10 @@ pub(super) enum Subscription {
 
 impl Subscription {
     pub(super) fn is_group_managed(&self) -> bool {
-        matches!(self, Subscription::Topics(_) | Subscription::Pattern(_) | Subscription::ServerPattern(_))
+        matches!(
+            self,
+            Subscription::Topics(_) | Subscription::Pattern(_) | Subscription::ServerPattern(_)
+        )
     }
 
     /// Returns whether a group may assign partitions of this topic.
@@ -143,8 +146,15 @@ impl PartitionState {
     }
 
     pub(super) fn position(&self) -> Option<OffsetAndMetadata> {
-        let known = matches!(self.need, FetchPrerequisite::Nothing | FetchPrerequisite::Validation);
-        known.then(|| OffsetAndMetadata { offset: self.offset, leader_epoch: self.offset_epoch, metadata: String::new() })
+        let known = matches!(
+            self.need,
+            FetchPrerequisite::Nothing | FetchPrerequisite::Validation
+        );
+        known.then(|| OffsetAndMetadata {
+            offset: self.offset,
+            leader_epoch: self.offset_epoch,
+            metadata: String::new(),
+        })
     }
 
     /// Returns the replica to read from instead of the leader.
@@ -166,7 +176,9 @@ impl PartitionState {
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        !self.asked && (self.is_readable() || self.position_wanted) && self.retry_at.is_none_or(|at| at <= now)
+        !self.asked
+            && (self.is_readable() || self.position_wanted)
+            && self.retry_at.is_none_or(|at| at <= now)
     }
 
     pub(super) fn back_off(&mut self, pause: Duration) {
@@ -207,7 +219,10 @@ pub(super) struct Member {
 
 impl Default for Member {
     fn default() -> Member {
-        Member { id: String::new(), generation: -1 }
+        Member {
+            id: String::new(),
+            generation: -1,
+        }
     }
 }
 
@@ -250,17 +265,31 @@ impl State {
         &self.assigned
     }
 
-    pub(super) fn assigned_with_epochs(&mut self) -> (impl Iterator<Item = (&TopicPartition, &mut PartitionState)>, &mut SeenEpochs) {
+    pub(super) fn assigned_with_epochs(
+        &mut self,
+    ) -> (
+        impl Iterator<Item = (&TopicPartition, &mut PartitionState)>,
+        &mut SeenEpochs,
+    ) {
         (self.assigned.iter_mut(), &mut self.seen_epochs)
     }
 
-    pub(super) fn partition_mut(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
+    pub(super) fn partition_mut(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Option<&mut PartitionState> {
         self.assigned.get_mut(partition)
     }
 
     /// Returns the partition, if a request with this `serial` still applies to it.
-    pub(super) fn current(&mut self, partition: &TopicPartition, serial: u64) -> Option<&mut PartitionState> {
-        self.assigned.get_mut(partition).filter(|assigned| assigned.serial == serial)
+    pub(super) fn current(
+        &mut self,
+        partition: &TopicPartition,
+        serial: u64,
+    ) -> Option<&mut PartitionState> {
+        self.assigned
+            .get_mut(partition)
+            .filter(|assigned| assigned.serial == serial)
     }
 
     /// Returns the subscription whose metadata the consumer has to keep up to date.
@@ -279,11 +308,18 @@ impl State {
     /// Replaces the assignment. Partitions that stay keep their positions.
     pub(super) fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut next = BTreeMap::new();
-        let handover = if self.has_hook && self.subscription.is_group_managed() { HookState::NotNotified } else { HookState::Done };
+        let handover = if self.has_hook && self.subscription.is_group_managed() {
+            HookState::NotNotified
+        } else {
+            HookState::Done
+        };
         for partition in partitions {
             let assigned = match self.assigned.remove(&partition) {
                 Some(assigned) if !assigned.revoking => assigned,
-                _ => PartitionState { handover, ..PartitionState::new(self.serial()) },
+                _ => PartitionState {
+                    handover,
+                    ..PartitionState::new(self.serial())
+                },
             };
             next.insert(partition, assigned);
         }
@@ -309,12 +345,23 @@ impl State {
     }
 
     /// Returns a partition's oldest response, and moves the position past it.
-    pub(super) fn take_oldest_fetch(&mut self, partition: &TopicPartition) -> Option<CompletedFetch> {
-        let assigned = self.assigned.get_mut(partition).filter(|assigned| assigned.waiting > 0)?;
-        let at = self.waiting.iter().position(|fetched| fetched.serial == assigned.serial)?;
+    pub(super) fn take_oldest_fetch(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Option<CompletedFetch> {
+        let assigned = self
+            .assigned
+            .get_mut(partition)
+            .filter(|assigned| assigned.waiting > 0)?;
+        let at = self
+            .waiting
+            .iter()
+            .position(|fetched| fetched.serial == assigned.serial)?;
         let fetched = self.waiting.remove(at)?;
         assigned.waiting -= 1;
-        assigned.offset = fetched.end().map_or(assigned.offset, |end| end.max(assigned.offset));
+        assigned.offset = fetched
+            .end()
+            .map_or(assigned.offset, |end| end.max(assigned.offset));
         assigned.offset_epoch = fetched.end_epoch().or(assigned.offset_epoch);
         Some(fetched)
     }
@@ -327,12 +374,19 @@ impl State {
     pub(super) fn recreated_partitions(&mut self, metadata: &Metadata) -> Vec<TopicPartition> {
         let mut replaced = Vec::new();
         for (partition, assigned) in &mut self.assigned {
-            let id = metadata.topic(&partition.topic).map(|topic| topic.id).filter(|id| !id.is_zero() && *id != assigned.topic_id);
+            let id = metadata
+                .topic(&partition.topic)
+                .map(|topic| topic.id)
+                .filter(|id| !id.is_zero() && *id != assigned.topic_id);
             let Some(id) = id else { continue };
             if assigned.topic_id.is_zero() || assigned.position().is_none() {
                 assigned.topic_id = id;
                 assigned.leader = None;
-            } else if assigned.waiting == 0 && assigned.leader.is_none_or(|(leader, _)| !metadata.brokers.contains_key(&leader)) {
+            } else if assigned.waiting == 0
+                && assigned
+                    .leader
+                    .is_none_or(|(leader, _)| !metadata.brokers.contains_key(&leader))
+            {
                 // Buffered records are delivered first.
                 replaced.push(partition.clone());
             }
@@ -342,24 +396,46 @@ impl State {
 
     fn drop_stale(&mut self) {
         let assigned = &self.assigned;
-        self.waiting.retain(|fetched| assigned.get(&fetched.partition).is_some_and(|it| it.serial == fetched.serial));
+        self.waiting.retain(|fetched| {
+            assigned
+                .get(&fetched.partition)
+                .is_some_and(|it| it.serial == fetched.serial)
+        });
     }
 
     /// Sets a partition's position. Returns false if the partition is not assigned.
-    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64, epoch: Option<i32>) -> bool {
+    pub(super) fn seek(
+        &mut self,
+        partition: &TopicPartition,
+        offset: i64,
+        epoch: Option<i32>,
+    ) -> bool {
         let is_assigned = self.restart(partition, FetchPrerequisite::Nothing, offset, epoch);
-        self.seen_epochs.note(partition, Uuid::ZERO, epoch.filter(|_| is_assigned));
+        self.seen_epochs
+            .note(partition, Uuid::ZERO, epoch.filter(|_| is_assigned));
         is_assigned
     }
 
     /// Clears a partition's position until `need` is met. Returns false if it is not assigned.
-    pub(super) fn clear_position(&mut self, partition: &TopicPartition, need: FetchPrerequisite) -> bool {
+    pub(super) fn clear_position(
+        &mut self,
+        partition: &TopicPartition,
+        need: FetchPrerequisite,
+    ) -> bool {
         self.restart(partition, need, -1, None)
     }
 
-    fn restart(&mut self, partition: &TopicPartition, need: FetchPrerequisite, offset: i64, epoch: Option<i32>) -> bool {
+    fn restart(
+        &mut self,
+        partition: &TopicPartition,
+        need: FetchPrerequisite,
+        offset: i64,
+        epoch: Option<i32>,
+    ) -> bool {
         let serial = self.serial();
-        let Some(assigned) = self.assigned.get_mut(partition) else { return false };
+        let Some(assigned) = self.assigned.get_mut(partition) else {
+            return false;
+        };
         *assigned = PartitionState {
             need,
             offset,
@@ -385,7 +461,11 @@ impl State {
                 ConsumerError::NoOffsetForPartition(partitions) => partitions,
                 error => return Some(error),
             };
-            partitions.retain(|partition| self.assigned.get(partition).is_some_and(|assigned| assigned.need == FetchPrerequisite::Policy));
+            partitions.retain(|partition| {
+                self.assigned
+                    .get(partition)
+                    .is_some_and(|assigned| assigned.need == FetchPrerequisite::Policy)
+            });
             if !partitions.is_empty() {
                 return Some(ConsumerError::NoOffsetForPartition(partitions));
             }
@@ -417,7 +497,11 @@ impl State {
 
     /// As [`State::take`], but passes borrowed records to `visit`, in whole batches, until there
     /// are at least `enough`. Returns their number.
-    pub(super) fn visit(&mut self, enough: usize, visit: &mut RecordVisitor<'_>) -> Result<usize, ConsumerError> {
+    pub(super) fn visit(
+        &mut self,
+        enough: usize,
+        visit: &mut RecordVisitor<'_>,
+    ) -> Result<usize, ConsumerError> {
         self.take_each(enough, |fetched| fetched.visit_batch(visit))
     }
 
@@ -436,8 +520,19 @@ impl State {
         while count < enough
             && let Some(mut fetched) = self.waiting.pop_front()
         {
-            let Some(assigned) = self.assigned.get_mut(&fetched.partition).filter(|it| it.serial == fetched.serial) else { continue };
-            if assigned.paused || assigned.revoking || put_aside.iter().any(|other: &CompletedFetch| other.partition == fetched.partition) {
+            let Some(assigned) = self
+                .assigned
+                .get_mut(&fetched.partition)
+                .filter(|it| it.serial == fetched.serial)
+            else {
+                continue;
+            };
+            if assigned.paused
+                || assigned.revoking
+                || put_aside
+                    .iter()
+                    .any(|other: &CompletedFetch| other.partition == fetched.partition)
+            {
                 put_aside.push_back(fetched);
                 continue;
             }
@@ -450,7 +545,11 @@ impl State {
                     Ok(None) => break true,
                     Err(error) => {
                         let (offset, _) = fetched.position();
-                        failure = Some(ConsumerError::Corrupt { partition: fetched.partition.clone(), offset, error });
+                        failure = Some(ConsumerError::Corrupt {
+                            partition: fetched.partition.clone(),
+                            offset,
+                            error,
+                        });
                         break true;
                     }
                 }
@@ -486,7 +585,13 @@ impl State {
 
     pub(super) fn positions(&self) -> Positions {
         let known = self.assigned.iter().filter_map(|(partition, assigned)| {
-            Some((partition.clone(), Position { offset: assigned.position()?, topic_id: assigned.topic_id }))
+            Some((
+                partition.clone(),
+                Position {
+                    offset: assigned.position()?,
+                    topic_id: assigned.topic_id,
+                },
+            ))
         });
         known.collect()
     }

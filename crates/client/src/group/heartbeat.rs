@@ -52,7 +52,8 @@ pub trait HeartbeatProtocol {
 
     fn final_request(&self) -> Self::Request;
 
-    /// Handles the response to a heartbeat. [`classify_heartbeat_error`] knows the common error codes.
+    /// Handles the response to a heartbeat. [`classify_heartbeat_error`] knows the common error
+    /// codes.
     fn answered(&mut self, response: Self::Response) -> HeartbeatOutcome;
 
     /// Notes that a heartbeat got no response, and returns the error as the user should see it.
@@ -151,7 +152,11 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
         if !std::mem::take(&mut self.known) {
             return;
         }
-        let sent = send(self.cluster.clone(), self.group_id.clone(), self.protocol.final_request());
+        let sent = send(
+            self.cluster.clone(),
+            self.group_id.clone(),
+            self.protocol.final_request(),
+        );
         match timeout(LEAVE_TIMEOUT, sent).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => P::debug("leaving the group failed", Some(&error)),
@@ -170,7 +175,10 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     async fn stay(&mut self) -> NextStep {
         loop {
             let (subscription, has_changes) = match self.protocol.turn() {
-                MemberAction::Stay { subscription, has_changes } => (subscription, has_changes),
+                MemberAction::Stay {
+                    subscription,
+                    has_changes,
+                } => (subscription, has_changes),
                 MemberAction::Wait => return NextStep::Wait,
                 MemberAction::Leave => {
                     self.leave_and_drop_assignment().await;
@@ -178,7 +186,9 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 }
             };
             let now = Instant::now();
-            if self.in_flight.is_empty() && (self.next_beat <= now || (self.failures == 0 && has_changes)) {
+            if self.in_flight.is_empty()
+                && (self.next_beat <= now || (self.failures == 0 && has_changes))
+            {
                 let request = self.protocol.heartbeat(subscription);
                 self.known = true;
                 let sent = send(self.cluster.clone(), self.group_id.clone(), request);
@@ -191,8 +201,15 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 }
                 self.in_flight.spawn(sent);
             }
-            let next_beat = if self.in_flight.is_empty() { self.next_beat } else { now + self.cluster.request_timeout() };
-            let next_turn = self.protocol.next_turn(now).map_or(next_beat, |at| at.min(next_beat));
+            let next_beat = if self.in_flight.is_empty() {
+                self.next_beat
+            } else {
+                now + self.cluster.request_timeout()
+            };
+            let next_turn = self
+                .protocol
+                .next_turn(now)
+                .map_or(next_beat, |at| at.min(next_beat));
             tokio::select! {
                 biased;
                 Some(answer) = self.in_flight.join_next() => {
@@ -208,7 +225,10 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     }
 
     /// Handles the outcome of a heartbeat. Returns `None` if the member goes on with the next one.
-    fn on_heartbeat_result(&mut self, answer: Result<P::Response, ClientError>) -> Option<NextStep> {
+    fn on_heartbeat_result(
+        &mut self,
+        answer: Result<P::Response, ClientError>,
+    ) -> Option<NextStep> {
         let cause = answer.as_ref().err().cloned();
         if self.failures == 0 {
             self.retry_timer.reset();
@@ -237,7 +257,11 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 self.protocol.on_fenced();
                 self.failures = 0;
                 self.next_beat = Instant::now();
-                return if P::REJOINS_AT_ONCE { None } else { Some(NextStep::Wait) };
+                return if P::REJOINS_AT_ONCE {
+                    None
+                } else {
+                    Some(NextStep::Wait)
+                };
             }
             HeartbeatOutcome::Fatal(error) => {
                 self.known = false;
@@ -245,11 +269,15 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 return Some(NextStep::End);
             }
             HeartbeatOutcome::FindCoordinator => {
-                self.retry_timer.failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorNotAvailable.into()));
-                self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group_id);
+                self.retry_timer
+                    .failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorNotAvailable.into()));
+                self.cluster
+                    .forget_coordinator(CoordinatorKind::Group, &self.group_id);
             }
             HeartbeatOutcome::Nonfatal(error) => self.protocol.on_error(error),
-            HeartbeatOutcome::Retry => self.retry_timer.failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorLoadInProgress.into())),
+            HeartbeatOutcome::Retry => self
+                .retry_timer
+                .failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorLoadInProgress.into())),
         }
         self.next_beat = Instant::now() + self.cluster.backoff().pause(self.failures);
         self.failures = self.failures.saturating_add(1);
@@ -257,23 +285,42 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     }
 }
 
-async fn send<R: Request>(cluster: Cluster, group_id: String, request: R) -> Result<R::Response, ClientError> {
+async fn send<R: Request>(
+    cluster: Cluster,
+    group_id: String,
+    request: R,
+) -> Result<R::Response, ClientError> {
     let connection = connection(&cluster, &group_id, Use::Coordinator).await?;
     Ok(connection.send(&request).await?)
 }
 
 /// Classifies a heartbeat error code. `not_supported` is the message for an unsupported protocol.
-pub fn classify_heartbeat_error(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> HeartbeatOutcome {
+pub fn classify_heartbeat_error(
+    code: ErrorCode,
+    message: Option<String>,
+    group_id: &str,
+    not_supported: &str,
+) -> HeartbeatOutcome {
     match code {
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => HeartbeatOutcome::FindCoordinator,
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
+            HeartbeatOutcome::FindCoordinator
+        }
         ErrorCode::CoordinatorLoadInProgress => HeartbeatOutcome::Retry,
         ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => HeartbeatOutcome::Fenced,
         // Not fatal, because access may be granted at any time.
-        ErrorCode::TopicAuthorizationFailed => HeartbeatOutcome::Nonfatal(ApiError::new(code, message).into()),
-        ErrorCode::UnsupportedVersion => HeartbeatOutcome::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into()),
-        ErrorCode::GroupAuthorizationFailed => {
-            HeartbeatOutcome::Fatal(ApiError::new(code, Some(format!("Not authorized to access group: {group_id}"))).into())
+        ErrorCode::TopicAuthorizationFailed => {
+            HeartbeatOutcome::Nonfatal(ApiError::new(code, message).into())
         }
+        ErrorCode::UnsupportedVersion => {
+            HeartbeatOutcome::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into())
+        }
+        ErrorCode::GroupAuthorizationFailed => HeartbeatOutcome::Fatal(
+            ApiError::new(
+                code,
+                Some(format!("Not authorized to access group: {group_id}")),
+            )
+            .into(),
+        ),
         code => HeartbeatOutcome::Fatal(ApiError::new(code, message).into()),
     }
 }

@@ -22,7 +22,13 @@ pub enum WakeReason {
 }
 
 /// Returns a connection to the group's coordinator, which is looked up if it is not cached.
-async fn connection(cluster: &Cluster, group_id: &str, use_: Use) -> Result<Connection, ClientError> {
-    let coordinator = cluster.coordinator(CoordinatorKind::Group, group_id).await?;
+async fn connection(
+    cluster: &Cluster,
+    group_id: &str,
+    use_: Use,
+) -> Result<Connection, ClientError> {
+    let coordinator = cluster
+        .coordinator(CoordinatorKind::Group, group_id)
+        .await?;
     cluster.connection(coordinator, use_).await
 }

@@ -27,7 +27,12 @@ pub type Fetches = JoinSet<Option<Vec<FetchableTopicResponse>>>;
 /// The record source of a scan: a client, or a broker that reads its own leader partitions locally.
 pub trait Fetcher: Sync {
     /// Fetches once, and returns the responses received by the deadline, with topic names set.
-    fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>>;
+    fn fetch(
+        &self,
+        wanted: PartitionFetches,
+        isolation: IsolationLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Vec<FetchableTopicResponse>>;
 }
 
 pub fn fetch_request(wanted: PartitionFetches, isolation: IsolationLevel) -> FetchRequest {
@@ -36,7 +41,14 @@ pub fn fetch_request(wanted: PartitionFetches, isolation: IsolationLevel) -> Fet
         min_bytes: 1,
         max_bytes: MAX_RESPONSE_BYTES,
         isolation_level: isolation as i8,
-        topics: by_topic(wanted).into_iter().map(|(topic, partitions)| FetchTopic { topic, partitions, ..Default::default() }).collect(),
+        topics: by_topic(wanted)
+            .into_iter()
+            .map(|(topic, partitions)| FetchTopic {
+                topic,
+                partitions,
+                ..Default::default()
+            })
+            .collect(),
         ..Default::default()
     }
 }
@@ -51,11 +63,18 @@ pub async fn join_until(mut fetches: Fetches, deadline: Instant) -> Vec<Fetchabl
 }
 
 impl Fetcher for Cluster {
-    fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
+    fn fetch(
+        &self,
+        wanted: PartitionFetches,
+        isolation: IsolationLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
         // The metadata is fresh, because the caller has just listed these partitions' offsets.
         let (metadata, mut by_leader) = (self.metadata(), BTreeMap::<i32, PartitionFetches>::new());
         for (topic, fetch) in wanted {
-            if let Some((leader, _)) = metadata.leader(&TopicPartition::new(&topic, fetch.partition)) {
+            if let Some((leader, _)) =
+                metadata.leader(&TopicPartition::new(&topic, fetch.partition))
+            {
                 by_leader.entry(leader).or_default().push((topic, fetch));
             }
         }
@@ -64,7 +83,12 @@ impl Fetcher for Cluster {
             let (cluster, request) = (self.clone(), fetch_request(wanted, isolation));
             fetches.spawn(async move {
                 let connection = cluster.connection(leader, Use::Fetch).await.ok()?;
-                Some(fetch_existing(&cluster, &connection, &request).await.ok()?.responses)
+                Some(
+                    fetch_existing(&cluster, &connection, &request)
+                        .await
+                        .ok()?
+                        .responses,
+                )
             });
         }
         Box::pin(join_until(fetches, deadline))

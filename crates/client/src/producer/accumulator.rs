@@ -133,9 +133,19 @@ const RECORD_OVERHEAD: usize = 21;
 
 /// Returns the largest size in bytes that a batch with only this record can have.
 pub(super) fn batch_size_upper_bound(record: &ProducerRecord<'_>) -> usize {
-    let field = |bytes: Option<&[u8]>| bytes.map_or(1, |bytes| varint_len(bytes.len()) + bytes.len());
-    let headers: usize = record.headers.iter().map(|header| field(Some(&header.key)) + field(header.value.as_deref())).sum();
-    BATCH_OVERHEAD + RECORD_OVERHEAD + field(record.key) + field(record.value) + varint_len(record.headers.len()) + headers
+    let field =
+        |bytes: Option<&[u8]>| bytes.map_or(1, |bytes| varint_len(bytes.len()) + bytes.len());
+    let headers: usize = record
+        .headers
+        .iter()
+        .map(|header| field(Some(&header.key)) + field(header.value.as_deref()))
+        .sum();
+    BATCH_OVERHEAD
+        + RECORD_OVERHEAD
+        + field(record.key)
+        + field(record.value)
+        + varint_len(record.headers.len())
+        + headers
 }
 
 /// Returns the length of a zig-zag varint.
@@ -145,7 +155,11 @@ fn varint_len(value: usize) -> usize {
 }
 
 impl Accumulator {
-    pub(super) fn new(batching: BatchConfig, transactions: Option<Transactions>, random: Random) -> Accumulator {
+    pub(super) fn new(
+        batching: BatchConfig,
+        transactions: Option<Transactions>,
+        random: Random,
+    ) -> Accumulator {
         Accumulator {
             batching,
             topics: BTreeMap::new(),
@@ -197,7 +211,9 @@ impl Accumulator {
 
     /// Notes which leaders are in the producer's rack.
     pub(super) fn update_racks(&mut self, metadata: &Metadata) {
-        let Some(rack) = &self.batching.rack else { return };
+        let Some(rack) = &self.batching.rack else {
+            return;
+        };
         for topic in self.topics.values_mut() {
             topic.sticky.prefer_rack(rack, &topic.metadata, metadata);
         }
@@ -205,12 +221,22 @@ impl Accumulator {
 
     /// Returns the active topics, and the topics that just expired after `max_idle`. Expired topics
     /// drop their metadata but keep their sequence numbers, which the brokers still expect.
-    pub(super) fn topics_in_use(&mut self, now: Instant, max_idle: Duration) -> (Vec<String>, Vec<String>) {
+    pub(super) fn topics_in_use(
+        &mut self,
+        now: Instant,
+        max_idle: Duration,
+    ) -> (Vec<String>, Vec<String>) {
         let (mut in_use, mut idle) = (Vec::new(), Vec::new());
         for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.is_known()) {
-            let is_empty = topic.queues.values().all(|queue| queue.batches.is_empty() && queue.in_flight == 0);
+            let is_empty = topic
+                .queues
+                .values()
+                .all(|queue| queue.batches.is_empty() && queue.in_flight == 0);
             if is_empty && topic.used + max_idle <= now {
-                topic.metadata = Arc::new(TopicMetadata { partitions: Vec::new(), ..TopicMetadata::clone(&topic.metadata) });
+                topic.metadata = Arc::new(TopicMetadata {
+                    partitions: Vec::new(),
+                    ..TopicMetadata::clone(&topic.metadata)
+                });
                 idle.push(name.clone());
             } else {
                 in_use.push(name.clone());
@@ -229,12 +255,17 @@ impl Accumulator {
     }
 
     pub(super) fn partitions_of(&self, topic: &str) -> Option<usize> {
-        self.topics.get(topic).map(|topic| topic.metadata.partitions.len())
+        self.topics
+            .get(topic)
+            .map(|topic| topic.metadata.partitions.len())
     }
 
     /// Returns the next partition if the round-robin partitioner is configured.
     pub(super) fn next_round_robin(&mut self, topic: &str) -> Option<i32> {
-        let topic = self.topics.get_mut(topic).filter(|topic| self.batching.round_robin && !topic.metadata.partitions.is_empty())?;
+        let topic = self
+            .topics
+            .get_mut(topic)
+            .filter(|topic| self.batching.round_robin && !topic.metadata.partitions.is_empty())?;
         Some(topic.round_robin.partition(&topic.metadata))
     }
 
@@ -259,16 +290,34 @@ impl Accumulator {
             return AppendResult::Refused(error);
         }
         let batch_size = self.batching.batch_size;
-        let Some(topic) = self.topics.get_mut(record.topic) else { return AppendResult::NeedsMetadata };
+        let Some(topic) = self.topics.get_mut(record.topic) else {
+            return AppendResult::NeedsMetadata;
+        };
         let count = topic.metadata.partitions.len();
         let (mut partition, sticky) = match (record.partition, record.key) {
-            (Some(partition), _) if usize::try_from(partition).is_ok_and(|partition| partition < count) => (partition, false),
+            (Some(partition), _)
+                if usize::try_from(partition).is_ok_and(|partition| partition < count) =>
+            {
+                (partition, false)
+            }
             (Some(_), _) => return AppendResult::NeedsMetadata,
             _ if count == 0 => return AppendResult::NeedsMetadata,
-            (None, Some(key)) if !self.batching.ignore_keys => (partition_for_key(key, count), false),
-            _ => (topic.sticky.current(&topic.metadata, &mut self.random), true),
+            (None, Some(key)) if !self.batching.ignore_keys => {
+                (partition_for_key(key, count), false)
+            }
+            _ => (
+                topic.sticky.current(&topic.metadata, &mut self.random),
+                true,
+            ),
         };
-        if sticky && topic.queues.get(&partition).is_none_or(|queue| queue.batches.back().is_none_or(|batch| batch.is_full(batch_size))) {
+        if sticky
+            && topic.queues.get(&partition).is_none_or(|queue| {
+                queue
+                    .batches
+                    .back()
+                    .is_none_or(|batch| batch.is_full(batch_size))
+            })
+        {
             // The sticky partition switch was deferred until the batch filled up, so allow it now.
             topic.sticky.produced(0, batch_size, true);
             partition = topic.sticky.current(&topic.metadata, &mut self.random);
@@ -278,9 +327,15 @@ impl Accumulator {
         let fits = match queue.batches.back_mut() {
             None => false,
             Some(last) => {
-                let fits = last
-                    .builder()
-                    .is_some_and(|builder| builder.has_room_for(batch_size, timestamp, record.key, record.value, record.headers));
+                let fits = last.builder().is_some_and(|builder| {
+                    builder.has_room_for(
+                        batch_size,
+                        timestamp,
+                        record.key,
+                        record.value,
+                        record.headers,
+                    )
+                });
                 if !fits {
                     if let Some(builder) = last.builder() {
                         queue.filled_bytes = builder.uncompressed_size_bytes();
@@ -306,14 +361,25 @@ impl Accumulator {
             }
             let listeners = self.listeners.clone();
             topic.used = Instant::now();
-            let batch = Batch::new(self.next_batch_id, topic_partition, builder, topic.used, Some(permit), listeners);
+            let batch = Batch::new(
+                self.next_batch_id,
+                topic_partition,
+                builder,
+                topic.used,
+                Some(permit),
+                listeners,
+            );
             self.incomplete.insert(batch.id, Arc::clone(&batch.result));
             self.next_batch_id += 1;
             queue.results.push(batch.id);
             queue.batches.push_back(batch);
         }
-        let Some(batch) = queue.batches.back_mut() else { return AppendResult::NeedsMetadata };
-        let Some(builder) = batch.builder() else { return AppendResult::NeedsMetadata };
+        let Some(batch) = queue.batches.back_mut() else {
+            return AppendResult::NeedsMetadata;
+        };
+        let Some(builder) = batch.builder() else {
+            return AppendResult::NeedsMetadata;
+        };
         let before = builder.estimated_size_bytes();
         if let Err(error) = builder.append(timestamp, record.key, record.value, record.headers) {
             return AppendResult::Refused(super::to_client_error(&error));
@@ -324,24 +390,43 @@ impl Accumulator {
         if let Some(callback) = callback.take() {
             batch.callbacks.push((index, timestamp, callback));
         }
-        let delivery = Delivery { result: Arc::clone(&batch.result), index, timestamp };
+        let delivery = Delivery {
+            result: Arc::clone(&batch.result),
+            index,
+            timestamp,
+        };
         let full = batch.is_full(batch_size);
         let wake_sender = !fits || full;
         if sticky {
             topic.sticky.produced(appended, batch_size, full);
         }
-        AppendResult::Done { delivery, wake_sender }
+        AppendResult::Done {
+            delivery,
+            wake_sender,
+        }
     }
 
     /// Returns the batches that can be sent according to `metadata`. `memory_is_short` means that
     /// senders wait for free memory.
-    pub(super) fn ready(&mut self, metadata: &Metadata, now: Instant, memory_is_short: bool, backoff: &Backoff) -> ReadyBatches {
+    pub(super) fn ready(
+        &mut self,
+        metadata: &Metadata,
+        now: Instant,
+        memory_is_short: bool,
+        backoff: &Backoff,
+    ) -> ReadyBatches {
         let mut ready = ReadyBatches::default();
         let mut with_batches: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut sendable = BTreeSet::new();
-        let completing = self.transactions.as_ref().is_some_and(Transactions::is_completing);
+        let completing = self
+            .transactions
+            .as_ref()
+            .is_some_and(Transactions::is_completing);
         let timeout = self.batching.availability_timeout;
-        let slow = self.waiting_since.iter().filter(|(_, since)| !timeout.is_zero() && **since + timeout < now);
+        let slow = self
+            .waiting_since
+            .iter()
+            .filter(|(_, since)| !timeout.is_zero() && **since + timeout < now);
         let slow: BTreeSet<i32> = slow.map(|(broker, _)| *broker).collect();
         let hurry = memory_is_short || self.closed || self.flushes > 0 || completing;
         for (name, topic) in &mut self.topics {
@@ -353,7 +438,9 @@ impl Accumulator {
                 if leader.is_some_and(|(leader, _)| !slow.contains(&leader)) {
                     loads.push((*partition, queue.batches.len()));
                 }
-                let Some(first) = queue.batches.front() else { continue };
+                let Some(first) = queue.batches.front() else {
+                    continue;
+                };
                 let Some((leader, epoch)) = leader else {
                     ready.unknown_leaders.insert(name.clone());
                     continue;
@@ -361,7 +448,10 @@ impl Accumulator {
                 if self.batching.one_at_a_time && queue.in_flight > 0 {
                     continue;
                 }
-                with_batches.entry(leader).or_default().push(TopicPartition::new(name.clone(), *partition));
+                with_batches
+                    .entry(leader)
+                    .or_default()
+                    .push(TopicPartition::new(name.clone(), *partition));
                 let full = queue.batches.len() > 1 || first.is_full(self.batching.batch_size);
                 let due = match backoff_deadline(first, epoch, backoff) {
                     Some(until) => until,
@@ -374,30 +464,59 @@ impl Accumulator {
                     ready.next = Some(ready.next.map_or(due, |next| next.min(due)));
                 }
             }
-            let adaptive = self.batching.adaptive && topic.queues.len() >= topic.metadata.partitions.len();
-            topic.sticky.set_load(adaptive.then_some(&loads), topic.queues.len());
+            let adaptive =
+                self.batching.adaptive && topic.queues.len() >= topic.metadata.partitions.len();
+            topic
+                .sticky
+                .set_load(adaptive.then_some(&loads), topic.queues.len());
         }
-        ready.brokers = with_batches.into_iter().filter(|(leader, _)| sendable.contains(leader)).collect();
+        ready.brokers = with_batches
+            .into_iter()
+            .filter(|(leader, _)| sendable.contains(leader))
+            .collect();
         ready
     }
 
     /// Drains one batch per partition of a broker, round-robin, up to a total size.
-    pub(super) fn drain(&mut self, broker: i32, partitions: &[TopicPartition], terms: &DrainParams<'_>) -> Vec<Batch> {
-        let DrainParams { metadata, max_size, now, producer, backoff } = *terms;
+    pub(super) fn drain(
+        &mut self,
+        broker: i32,
+        partitions: &[TopicPartition],
+        terms: &DrainParams<'_>,
+    ) -> Vec<Batch> {
+        let DrainParams {
+            metadata,
+            max_size,
+            now,
+            producer,
+            backoff,
+        } = *terms;
         let mut drained = Vec::new();
         let mut size = 0;
         let start = self.drain_start.get(&broker).copied().unwrap_or(0) % partitions.len().max(1);
         for step in 0..partitions.len() {
             let at = (start + step) % partitions.len();
             let topic_partition = &partitions[at];
-            let epoch = metadata.partition(topic_partition).and_then(|it| it.leader_epoch);
-            let Some(topic) = self.topics.get_mut(&topic_partition.topic) else { continue };
-            let Some(queue) = topic.queues.get_mut(&topic_partition.partition) else { continue };
-            let Some(first) = queue.batches.front() else { continue };
+            let epoch = metadata
+                .partition(topic_partition)
+                .and_then(|it| it.leader_epoch);
+            let Some(topic) = self.topics.get_mut(&topic_partition.topic) else {
+                continue;
+            };
+            let Some(queue) = topic.queues.get_mut(&topic_partition.partition) else {
+                continue;
+            };
+            let Some(first) = queue.batches.front() else {
+                continue;
+            };
             if backoff_deadline(first, epoch, backoff).is_some_and(|until| until > now) {
                 continue;
             }
-            if self.transactions.as_ref().is_some_and(|transactions| !transactions.may_send_to(topic_partition)) {
+            if self
+                .transactions
+                .as_ref()
+                .is_some_and(|transactions| !transactions.may_send_to(topic_partition))
+            {
                 continue;
             }
             if size + first.estimated_size() > max_size && !drained.is_empty() {
@@ -417,12 +536,19 @@ impl Accumulator {
                     continue;
                 }
             }
-            let Some(mut batch) = queue.batches.pop_front() else { continue };
+            let Some(mut batch) = queue.batches.pop_front() else {
+                continue;
+            };
             if let Some(producer) = producer.filter(|_| self.batching.idempotent) {
                 let stamp = queue.sequences.send_again(batch.id);
-                let stamp = stamp.unwrap_or_else(|| queue.sequences.assign(batch.id, batch.record_count, producer));
+                let stamp = stamp.unwrap_or_else(|| {
+                    queue
+                        .sequences
+                        .assign(batch.id, batch.record_count, producer)
+                });
                 if let Err(error) = batch.stamp(stamp) {
-                    tracing::error!(%error, "failed to write the producer id and sequence into a batch");
+                    tracing::error!(%error, "failed to write the producer id and sequence into a \
+                                             batch");
                 }
             }
             queue.in_flight += 1;
@@ -436,7 +562,12 @@ impl Accumulator {
         drained
     }
 
-    pub(super) fn update_compression_ratio(&mut self, topic: &str, compressed: usize, uncompressed: usize) {
+    pub(super) fn update_compression_ratio(
+        &mut self,
+        topic: &str,
+        compressed: usize,
+        uncompressed: usize,
+    ) {
         if let Some(topic) = self.topics.get_mut(topic) {
             topic.ratio.observe(compressed, uncompressed);
         }
@@ -450,12 +581,16 @@ impl Accumulator {
     }
 
     fn queue(&mut self, topic_partition: &TopicPartition) -> Option<&mut Queue> {
-        self.topics.get_mut(&topic_partition.topic)?.queues.get_mut(&topic_partition.partition)
+        self.topics
+            .get_mut(&topic_partition.topic)?
+            .queues
+            .get_mut(&topic_partition.partition)
     }
 
     /// Returns the sequences of a partition, if it has had a batch.
     pub(super) fn sequences(&mut self, topic_partition: &TopicPartition) -> Option<&mut Sequences> {
-        self.queue(topic_partition).map(|queue| &mut queue.sequences)
+        self.queue(topic_partition)
+            .map(|queue| &mut queue.sequences)
     }
 
     /// Notes that a sent batch has got a response or an error.
@@ -467,20 +602,34 @@ impl Accumulator {
 
     /// Requeues a batch for a retry, in sequence order.
     pub(super) fn requeue(&mut self, batch: Batch) {
-        let Some(queue) = self.queue(&batch.topic_partition.clone()) else { return };
+        let Some(queue) = self.queue(&batch.topic_partition.clone()) else {
+            return;
+        };
         let rank = |batch: &Batch| (queue.sequences.rank(batch.id), batch.order);
-        let place = queue.batches.iter().take_while(|other| rank(other) < rank(&batch)).count();
+        let place = queue
+            .batches
+            .iter()
+            .take_while(|other| rank(other) < rank(&batch))
+            .count();
         queue.batches.insert(place, batch);
     }
 
     /// Replaces a batch that was too large with its parts.
-    pub(super) fn replace(&mut self, whole: u64, topic_partition: &TopicPartition, parts: Vec<Batch>) {
+    pub(super) fn replace(
+        &mut self,
+        whole: u64,
+        topic_partition: &TopicPartition,
+        parts: Vec<Batch>,
+    ) {
         for part in &parts {
             self.incomplete.insert(part.id, Arc::clone(&part.result));
         }
         self.incomplete.remove(&whole);
         if let Some(queue) = self.queue(topic_partition) {
-            let counts: Vec<(u64, i32)> = parts.iter().map(|part| (part.id, part.record_count)).collect();
+            let counts: Vec<(u64, i32)> = parts
+                .iter()
+                .map(|part| (part.id, part.record_count))
+                .collect();
             queue.sequences.split(whole, &counts);
             queue.results.split(whole, parts.iter().map(|part| part.id));
         }
@@ -496,7 +645,12 @@ impl Accumulator {
     }
 
     /// Removes the batches older than `timeout`, and lowers `next` to the next expiry time.
-    pub(super) fn expired(&mut self, now: Instant, timeout: Duration, next: &mut Option<Instant>) -> Vec<Batch> {
+    pub(super) fn expired(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        next: &mut Option<Instant>,
+    ) -> Vec<Batch> {
         let mut expired = Vec::new();
         for topic in self.topics.values_mut() {
             for queue in topic.queues.values_mut() {
@@ -514,14 +668,24 @@ impl Accumulator {
     }
 
     pub(super) fn take_all(&mut self) -> Vec<Batch> {
-        let queues = self.topics.values_mut().flat_map(|topic| topic.queues.values_mut());
+        let queues = self
+            .topics
+            .values_mut()
+            .flat_map(|topic| topic.queues.values_mut());
         queues.flat_map(|queue| queue.batches.drain(..)).collect()
     }
 
     pub(super) fn take_unsent(&mut self) -> Vec<Batch> {
         let mut unsent = Vec::new();
-        for queue in self.topics.values_mut().flat_map(|topic| topic.queues.values_mut()) {
-            let (sent, rest) = queue.batches.drain(..).partition(|batch| queue.sequences.stamp(batch.id).is_some());
+        for queue in self
+            .topics
+            .values_mut()
+            .flat_map(|topic| topic.queues.values_mut())
+        {
+            let (sent, rest) = queue
+                .batches
+                .drain(..)
+                .partition(|batch| queue.sequences.stamp(batch.id).is_some());
             queue.batches = sent;
             unsent.extend::<VecDeque<Batch>>(rest);
         }
@@ -530,7 +694,11 @@ impl Accumulator {
 
     /// Restarts the sequences of all partitions. No batch may be in flight.
     pub(super) fn reset_sequences(&mut self) {
-        for queue in self.topics.values_mut().flat_map(|topic| topic.queues.values_mut()) {
+        for queue in self
+            .topics
+            .values_mut()
+            .flat_map(|topic| topic.queues.values_mut())
+        {
             queue.sequences = Sequences::default();
         }
     }
@@ -567,13 +735,22 @@ impl Accumulator {
 
     /// Removes and returns the results that are blocked on older batches.
     pub(super) fn take_waiting_results(&mut self) -> Vec<FinishedBatch> {
-        let queues = self.topics.values_mut().flat_map(|topic| topic.queues.values_mut());
-        queues.flat_map(|queue| queue.results.take_waiting()).collect()
+        let queues = self
+            .topics
+            .values_mut()
+            .flat_map(|topic| topic.queues.values_mut());
+        queues
+            .flat_map(|queue| queue.results.take_waiting())
+            .collect()
     }
 
     /// Returns the results that are pending, or whose callbacks may not have run yet.
     pub(super) fn incomplete(&self) -> Vec<Arc<BatchResult>> {
-        self.incomplete.values().chain(&self.reporting).cloned().collect()
+        self.incomplete
+            .values()
+            .chain(&self.reporting)
+            .cloned()
+            .collect()
     }
 
     pub(super) fn unfinished(&self) -> Vec<Arc<BatchResult>> {
@@ -586,7 +763,11 @@ impl Accumulator {
 }
 
 /// Returns when a failed batch's retry backoff ends. A leader change skips the backoff.
-fn backoff_deadline(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff) -> Option<Instant> {
+fn backoff_deadline(
+    batch: &Batch,
+    leader_epoch: Option<i32>,
+    backoff: &Backoff,
+) -> Option<Instant> {
     if batch.attempts == 0 || (leader_epoch.is_some() && leader_epoch != batch.attempted_epoch) {
         return None;
     }
@@ -597,7 +778,9 @@ fn backoff_deadline(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff)
 mod tests {
     use ottla_wire::common::clock::SystemClock;
     use ottla_wire::protocol::messages::MetadataResponse;
-    use ottla_wire::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+    use ottla_wire::protocol::messages::metadata_response::{
+        MetadataResponsePartition, MetadataResponseTopic,
+    };
     use tokio::sync::Semaphore;
 
     use super::*;
@@ -606,11 +789,25 @@ mod tests {
 
     /// The metadata of topic `t`, whose partitions are led by brokers 1 and 2.
     fn metadata() -> Metadata {
-        let partition =
-            |index: i32| MetadataResponsePartition { partition_index: index, leader_id: index + 1, leader_epoch: 0, ..Default::default() };
-        let topic =
-            MetadataResponseTopic { name: Some("t".to_owned()), partitions: vec![partition(0), partition(1)], ..Default::default() };
-        Metadata::default().updated(&MetadataResponse { topics: vec![topic], ..Default::default() }, 12, false)
+        let partition = |index: i32| MetadataResponsePartition {
+            partition_index: index,
+            leader_id: index + 1,
+            leader_epoch: 0,
+            ..Default::default()
+        };
+        let topic = MetadataResponseTopic {
+            name: Some("t".to_owned()),
+            partitions: vec![partition(0), partition(1)],
+            ..Default::default()
+        };
+        Metadata::default().updated(
+            &MetadataResponse {
+                topics: vec![topic],
+                ..Default::default()
+            },
+            12,
+            false,
+        )
     }
 
     /// An accumulator whose batches are full after one record.
@@ -635,7 +832,12 @@ mod tests {
 
     /// Appends a record and returns its partition, or `None` without metadata.
     fn append(accumulator: &mut Accumulator, partition: Option<i32>) -> Option<i32> {
-        let record = ProducerRecord { topic: "t", partition, value: Some(b"v"), ..Default::default() };
+        let record = ProducerRecord {
+            topic: "t",
+            partition,
+            value: Some(b"v"),
+            ..Default::default()
+        };
         let mut memory = Arc::new(Semaphore::new(1)).try_acquire_owned().ok();
         match accumulator.append(&record, &*SystemClock::shared(), &mut memory, &mut None) {
             AppendResult::Done { delivery, .. } => Some(delivery.partition()),
@@ -650,30 +852,46 @@ mod tests {
         append(&mut accumulator, Some(0));
         let later = Instant::now() + IDLE;
         let t = || vec!["t".to_owned()];
-        assert_eq!(accumulator.topics_in_use(later, IDLE), (t(), vec![]), "a batch waits");
+        assert_eq!(
+            accumulator.topics_in_use(later, IDLE),
+            (t(), vec![]),
+            "a batch waits"
+        );
         accumulator.take_all();
-        assert_eq!(accumulator.topics_in_use(Instant::now(), IDLE), (t(), vec![]));
+        assert_eq!(
+            accumulator.topics_in_use(Instant::now(), IDLE),
+            (t(), vec![])
+        );
         assert_eq!(accumulator.topics_in_use(later, IDLE), (vec![], t()));
         accumulator.update_topics(&metadata());
-        assert_eq!(accumulator.topics_in_use(later, IDLE), (vec![], vec![]), "nobody asks for it any more");
+        assert_eq!(
+            accumulator.topics_in_use(later, IDLE),
+            (vec![], vec![]),
+            "nobody asks for it any more"
+        );
         assert_eq!(append(&mut accumulator, Some(0)), None);
     }
 
     #[test]
     fn keyless_records_avoid_an_unavailable_broker() {
-        let (mut accumulator, backoff, now) = (accumulator(), Backoff::new(IDLE, IDLE), Instant::now());
+        let (mut accumulator, backoff, now) =
+            (accumulator(), Backoff::new(IDLE, IDLE), Instant::now());
         for partition in [0, 1] {
             append(&mut accumulator, Some(partition));
         }
         accumulator.update_broker_readiness(1, false, now);
         accumulator.update_broker_readiness(2, true, now);
         accumulator.ready(&metadata(), now + Duration::from_secs(2), false, &backoff);
-        let chosen: BTreeSet<i32> = (0..50).filter_map(|_| append(&mut accumulator, None)).collect();
+        let chosen: BTreeSet<i32> = (0..50)
+            .filter_map(|_| append(&mut accumulator, None))
+            .collect();
         assert_eq!(chosen, BTreeSet::from([1]));
         accumulator.update_broker_readiness(1, true, now);
         accumulator.take_all();
         accumulator.ready(&metadata(), now + Duration::from_secs(2), false, &backoff);
-        let chosen: BTreeSet<i32> = (0..50).filter_map(|_| append(&mut accumulator, None)).collect();
+        let chosen: BTreeSet<i32> = (0..50)
+            .filter_map(|_| append(&mut accumulator, None))
+            .collect();
         assert_eq!(chosen, BTreeSet::from([0, 1]));
     }
 }

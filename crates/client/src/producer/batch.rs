@@ -70,7 +70,11 @@ pub(super) struct BatchResult {
 
 impl BatchResult {
     pub(super) fn new(topic_partition: TopicPartition) -> BatchResult {
-        BatchResult { topic_partition, outcome: OnceLock::new(), done: Notify::new() }
+        BatchResult {
+            topic_partition,
+            outcome: OnceLock::new(),
+            done: Notify::new(),
+        }
     }
 
     /// Sets the result, unless it is already set.
@@ -97,27 +101,51 @@ impl BatchResult {
         }
     }
 
-    fn record_result(&self, outcome: &Outcome, index: u32, timestamp: i64) -> Result<RecordMetadata, ClientError> {
+    fn record_result(
+        &self,
+        outcome: &Outcome,
+        index: u32,
+        timestamp: i64,
+    ) -> Result<RecordMetadata, ClientError> {
         match outcome {
-            Outcome::Delivered { base_offset, log_append_time } => Ok(RecordMetadata {
+            Outcome::Delivered {
+                base_offset,
+                log_append_time,
+            } => Ok(RecordMetadata {
                 topic_partition: self.topic_partition.clone(),
                 offset: base_offset.map(|base| base + i64::from(index)),
                 timestamp: log_append_time.unwrap_or(timestamp),
             }),
-            Outcome::Failed { error, record_errors } if record_errors.is_empty() => Err(error.clone()),
-            Outcome::Failed { error, record_errors } => {
-                Err(match record_errors.iter().find(|(at, _)| i64::from(*at) == i64::from(index)) {
-                    Some((_, Some(message))) => ApiError::new(ErrorCode::InvalidRecord, Some(message.clone())).into(),
+            Outcome::Failed {
+                error,
+                record_errors,
+            } if record_errors.is_empty() => Err(error.clone()),
+            Outcome::Failed {
+                error,
+                record_errors,
+            } => Err(
+                match record_errors
+                    .iter()
+                    .find(|(at, _)| i64::from(*at) == i64::from(index))
+                {
+                    Some((_, Some(message))) => {
+                        ApiError::new(ErrorCode::InvalidRecord, Some(message.clone())).into()
+                    }
                     Some((_, None)) => error.clone(),
-                    None => ApiError::new(ErrorCode::InvalidRecord, Some(BATCH_HAS_INVALID_RECORD.to_owned())).into(),
-                })
-            }
+                    None => ApiError::new(
+                        ErrorCode::InvalidRecord,
+                        Some(BATCH_HAS_INVALID_RECORD.to_owned()),
+                    )
+                    .into(),
+                },
+            ),
             Outcome::Split(_) => Err(ErrorCode::UnknownServerError.into()),
         }
     }
 }
 
-const BATCH_HAS_INVALID_RECORD: &str = "The record was not appended, because others in its batch are invalid";
+const BATCH_HAS_INVALID_RECORD: &str =
+    "The record was not appended, because others in its batch are invalid";
 
 /// A handle to a record's delivery result. Dropping it does not cancel the send.
 #[derive(Debug)]
@@ -130,7 +158,11 @@ pub struct Delivery {
 impl Delivery {
     /// Waits until the record is delivered or has failed.
     pub async fn wait(self) -> Result<RecordMetadata, ClientError> {
-        let Delivery { mut result, mut index, timestamp } = self;
+        let Delivery {
+            mut result,
+            mut index,
+            timestamp,
+        } = self;
         loop {
             let part = match result.wait().await {
                 Outcome::Split(parts) => find_split_part(parts, index),
@@ -152,9 +184,16 @@ impl Delivery {
     }
 }
 
-fn find_split_part(parts: &[(u32, Arc<BatchResult>)], index: u32) -> Option<(u32, Arc<BatchResult>)> {
-    let at = parts.partition_point(|(first, _)| *first <= index).checked_sub(1)?;
-    parts.get(at).map(|(first, part)| (*first, Arc::clone(part)))
+fn find_split_part(
+    parts: &[(u32, Arc<BatchResult>)],
+    index: u32,
+) -> Option<(u32, Arc<BatchResult>)> {
+    let at = parts
+        .partition_point(|(first, _)| *first <= index)
+        .checked_sub(1)?;
+    parts
+        .get(at)
+        .map(|(first, part)| (*first, Arc::clone(part)))
 }
 
 #[derive(Debug)]
@@ -224,7 +263,14 @@ impl Batch {
 
     /// Builds one sealed part of the split batch `whole`.
     pub(super) fn part(id: u64, whole: &Batch, builder: BatchBuilder) -> Result<Batch, BatchError> {
-        let mut part = Batch::new(id, whole.topic_partition.clone(), builder, whole.created, None, whole.listeners.clone());
+        let mut part = Batch::new(
+            id,
+            whole.topic_partition.clone(),
+            builder,
+            whole.created,
+            None,
+            whole.listeners.clone(),
+        );
         part.record_count = part.builder().map_or(0, |builder| builder.record_count());
         part.order = whole.order;
         part.may_be_stored = whole.may_be_stored;
@@ -262,7 +308,9 @@ impl Batch {
     /// Finishes the batch. The first call returns its compressed and uncompressed sizes.
     pub(super) fn seal(&mut self) -> Result<Option<(usize, usize)>, BatchError> {
         self.closed = true;
-        let Content::Open(builder) = &mut self.content else { return Ok(None) };
+        let Content::Open(builder) = &mut self.content else {
+            return Ok(None);
+        };
         let builder = std::mem::replace(builder, BatchBuilder::new(builder.compression()));
         let uncompressed = builder.uncompressed_size_bytes();
         let bytes = builder.finish()?;
@@ -284,13 +332,23 @@ impl Batch {
         if self.stamped == Some(stamp) {
             return Ok(());
         }
-        let ProducerSequence { producer, base_sequence } = stamp;
+        let ProducerSequence {
+            producer,
+            base_sequence,
+        } = stamp;
         match &mut self.content {
-            Content::Open(builder) => builder.set_producer(producer.id, producer.epoch, base_sequence),
+            Content::Open(builder) => {
+                builder.set_producer(producer.id, producer.epoch, base_sequence)
+            }
             Content::Closed(bytes) => {
                 // An earlier attempt may still use the bytes, so this changes a copy.
                 let mut copy = bytes.to_vec();
-                BatchViewMut::parse(&mut copy)?.set_producer_state(producer.id, producer.epoch, base_sequence, self.is_transactional);
+                BatchViewMut::parse(&mut copy)?.set_producer_state(
+                    producer.id,
+                    producer.epoch,
+                    base_sequence,
+                    self.is_transactional,
+                );
                 *bytes = copy.into();
             }
         }
@@ -301,20 +359,33 @@ impl Batch {
     /// Sets the result and passes it to the callbacks and listeners. A batch that is dropped
     /// without this fails as if the producer had been closed.
     pub(super) fn complete(mut self, outcome: Outcome) {
-        report_result(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), outcome);
+        report_result(
+            &self.result,
+            &self.listeners,
+            std::mem::take(&mut self.callbacks),
+            outcome,
+        );
     }
 }
 
 impl Drop for Batch {
     fn drop(&mut self) {
         if !self.callbacks.is_empty() || !self.result.is_complete() {
-            report_result(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed_outcome());
+            report_result(
+                &self.result,
+                &self.listeners,
+                std::mem::take(&mut self.callbacks),
+                closed_outcome(),
+            );
         }
     }
 }
 
 fn closed_outcome() -> Outcome {
-    Outcome::Failed { error: ClientError::Closed("producer"), record_errors: Vec::new() }
+    Outcome::Failed {
+        error: ClientError::Closed("producer"),
+        record_errors: Vec::new(),
+    }
 }
 
 /// Runs a user callback and contains its panic, so that other records get their results.
@@ -325,17 +396,26 @@ fn catch_panic(callback: impl FnOnce()) {
 }
 
 /// Passes a result to callbacks, listeners and deliveries.
-fn report_result(result: &BatchResult, listeners: &Listeners, callbacks: Vec<(u32, i64, Callback)>, outcome: Outcome) {
+fn report_result(
+    result: &BatchResult,
+    listeners: &Listeners,
+    callbacks: Vec<(u32, i64, Callback)>,
+    outcome: Outcome,
+) {
     if let (Outcome::Delivered { .. }, Some(listener)) = (&outcome, &listeners.delivery) {
-        let mut tags = callbacks.iter().filter_map(|(_, _, callback)| match callback {
-            Callback::Tagged(tag) => Some(*tag),
-            Callback::Once(_) => None,
-        });
+        let mut tags = callbacks
+            .iter()
+            .filter_map(|(_, _, callback)| match callback {
+                Callback::Tagged(tag) => Some(*tag),
+                Callback::Once(_) => None,
+            });
         catch_panic(|| listener(&mut tags));
     }
     for (index, timestamp, callback) in callbacks {
         match callback {
-            Callback::Once(callback) => catch_panic(|| callback(result.record_result(&outcome, index, timestamp))),
+            Callback::Once(callback) => {
+                catch_panic(|| callback(result.record_result(&outcome, index, timestamp)))
+            }
             Callback::Tagged(_) if matches!(outcome, Outcome::Delivered { .. }) => {}
             Callback::Tagged(tag) => {
                 if let Some(listener) = &listeners.failure

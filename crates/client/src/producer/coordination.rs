@@ -4,10 +4,12 @@ use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use ottla_wire::protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
 use super::sequences::ProducerIdAndEpoch;
@@ -41,17 +43,35 @@ pub(super) async fn send_job(cluster: &Cluster, job: &Job) -> (JobResponse, Opti
         Ok(connection) => connection,
         Err(error) => return (JobResponse::Failed(error), None),
     };
-    let raises = connection.version_of::<InitProducerIdRequest>().is_ok_and(|version| version >= EPOCH_BUMP_VERSION);
+    let raises = connection
+        .version_of::<InitProducerIdRequest>()
+        .is_ok_and(|version| version >= EPOCH_BUMP_VERSION);
     let raises = (kind == CoordinatorKind::Transaction).then_some(raises);
-    (send(cluster, &connection, job).await.unwrap_or_else(JobResponse::Failed), raises)
+    (
+        send(cluster, &connection, job)
+            .await
+            .unwrap_or_else(JobResponse::Failed),
+        raises,
+    )
 }
 
-async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<JobResponse, ClientError> {
+async fn send(
+    cluster: &Cluster,
+    connection: &Connection,
+    job: &Job,
+) -> Result<JobResponse, ClientError> {
     let transactional_id = job.transactional_id.to_string();
-    let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = job.producer.unwrap_or(NO_PRODUCER);
+    let ProducerIdAndEpoch {
+        id: producer_id,
+        epoch: producer_epoch,
+    } = job.producer.unwrap_or(NO_PRODUCER);
     Ok(match &job.work {
         TxnRequest::InitProducerId { raise } => {
-            let known = if *raise { job.producer.unwrap_or(NO_PRODUCER) } else { NO_PRODUCER };
+            let known = if *raise {
+                job.producer.unwrap_or(NO_PRODUCER)
+            } else {
+                NO_PRODUCER
+            };
             let request = InitProducerIdRequest {
                 transactional_id: Some(transactional_id),
                 transaction_timeout_ms: job.transaction_timeout_ms,
@@ -62,8 +82,13 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             JobResponse::InitProducerId(connection.send(&request).await?)
         }
         TxnRequest::AddPartitions(partitions) => {
-            let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
-            let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.clone(), partitions, ..Default::default() });
+            let topics =
+                by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
+            let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic {
+                name: name.clone(),
+                partitions,
+                ..Default::default()
+            });
             let request = AddPartitionsToTxnRequest {
                 v3_and_below_transactional_id: transactional_id,
                 v3_and_below_producer_id: producer_id,
@@ -71,18 +96,34 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
                 v3_and_below_topics: topics.collect(),
                 ..Default::default()
             };
-            let version = connection.version_up_to::<AddPartitionsToTxnRequest>(MAX_CLIENT_ADD_PARTITIONS_VERSION)?;
+            let version = connection
+                .version_up_to::<AddPartitionsToTxnRequest>(MAX_CLIENT_ADD_PARTITIONS_VERSION)?;
             JobResponse::AddPartitions(connection.send_at(&request, version).await?)
         }
         TxnRequest::AddOffsets { group, .. } => {
             let group_id = group.group_id.clone();
-            let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id, ..Default::default() };
+            let request = AddOffsetsToTxnRequest {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                group_id,
+                ..Default::default()
+            };
             JobResponse::AddOffsets(connection.send(&request).await?)
         }
         TxnRequest::CommitOffsets { group, offsets } => {
-            let max = if job.version_2 { MIN_TOPIC_ID_COMMIT_VERSION } else { MAX_COMMIT_VERSION_FOR_TXN_V1 };
+            let max = if job.version_2 {
+                MIN_TOPIC_ID_COMMIT_VERSION
+            } else {
+                MAX_COMMIT_VERSION_FOR_TXN_V1
+            };
             let version = connection.version_up_to::<TxnOffsetCommitRequest>(max)?;
-            let ConsumerGroupMetadata { group_id, generation_id, member_id, group_instance_id } = group.clone();
+            let ConsumerGroupMetadata {
+                group_id,
+                generation_id,
+                member_id,
+                group_instance_id,
+            } = group.clone();
             let request = TxnOffsetCommitRequest {
                 transactional_id,
                 group_id,
@@ -98,9 +139,19 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             JobResponse::CommitOffsets(commit_offsets(cluster, connection, request, version).await?)
         }
         TxnRequest::End { commit, version_2 } => {
-            let max = if *version_2 { i16::MAX } else { MAX_END_TXN_VERSION_FOR_TXN_V1 };
+            let max = if *version_2 {
+                i16::MAX
+            } else {
+                MAX_END_TXN_VERSION_FOR_TXN_V1
+            };
             let version = connection.version_up_to::<EndTxnRequest>(max)?;
-            let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: *commit, ..Default::default() };
+            let request = EndTxnRequest {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                committed: *commit,
+                ..Default::default()
+            };
             JobResponse::End(connection.send_at(&request, version).await?)
         }
     })
@@ -118,27 +169,41 @@ async fn commit_offsets(
 ) -> Result<TxnOffsetCommitResponse, ClientError> {
     let metadata = cluster.metadata();
     for topic in &mut request.topics {
-        topic.topic_id = metadata.topic(&topic.name).map_or(Uuid::ZERO, |known| known.id);
+        topic.topic_id = metadata
+            .topic(&topic.name)
+            .map_or(Uuid::ZERO, |known| known.id);
     }
-    if max >= MIN_TOPIC_ID_COMMIT_VERSION && request.topics.iter().all(|topic| !topic.topic_id.is_zero()) {
+    if max >= MIN_TOPIC_ID_COMMIT_VERSION
+        && request.topics.iter().all(|topic| !topic.topic_id.is_zero())
+    {
         let response = connection.send_at(&request, max).await?;
         if let Some(response) = to_v5_response(response, &request) {
             return Ok(response);
         }
     }
-    Ok(connection.send_at(&request, max.min(MIN_TOPIC_ID_COMMIT_VERSION - 1)).await?)
+    Ok(connection
+        .send_at(&request, max.min(MIN_TOPIC_ID_COMMIT_VERSION - 1))
+        .await?)
 }
 
 /// Converts a response to the topic names and error codes of version 5, which callers expect.
 /// Returns `None` if a topic id was stale.
-fn to_v5_response(mut response: TxnOffsetCommitResponse, request: &TxnOffsetCommitRequest) -> Option<TxnOffsetCommitResponse> {
+fn to_v5_response(
+    mut response: TxnOffsetCommitResponse,
+    request: &TxnOffsetCommitRequest,
+) -> Option<TxnOffsetCommitResponse> {
     for topic in &mut response.topics {
-        let asked = request.topics.iter().find(|asked| asked.topic_id == topic.topic_id)?;
+        let asked = request
+            .topics
+            .iter()
+            .find(|asked| asked.topic_id == topic.topic_id)?;
         topic.name.clone_from(&asked.name);
         for partition in &mut topic.partitions {
             match ErrorCode::from_code(partition.error_code) {
                 ErrorCode::UnknownTopicId => return None,
-                ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch => partition.error_code = ErrorCode::IllegalGeneration.code(),
+                ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch => {
+                    partition.error_code = ErrorCode::IllegalGeneration.code()
+                }
                 _ => {}
             }
         }
@@ -157,6 +222,10 @@ fn offset_topics(offsets: &Offsets) -> Vec<TxnOffsetCommitRequestTopic> {
         };
         (&partition.topic, entry)
     }));
-    let topic = |(name, partitions): (&String, _)| TxnOffsetCommitRequestTopic { name: name.clone(), partitions, ..Default::default() };
+    let topic = |(name, partitions): (&String, _)| TxnOffsetCommitRequestTopic {
+        name: name.clone(),
+        partitions,
+        ..Default::default()
+    };
     topics.into_iter().map(topic).collect()
 }

@@ -119,17 +119,31 @@ impl Producer {
     /// Connects and starts the producer. As in Kafka, a topic that does not exist is created on
     /// first use if the brokers allow it.
     pub async fn connect(config: &ClientConfig) -> Result<Producer, ClientError> {
-        let client_id = format!("producer-{}", config.string("transactional.id").unwrap_or("1"));
+        let client_id = format!(
+            "producer-{}",
+            config.string("transactional.id").unwrap_or("1")
+        );
         let cluster = Cluster::connect(config, &client_id).await?;
         Producer::start(config, cluster, AutoCreate::Allowed, SystemClock::shared())
     }
 
     /// Starts a producer that uses a cluster's connections. With [`AutoCreate::Never`] a topic that
     /// does not exist is an error at once.
-    pub fn start(config: &ClientConfig, cluster: Cluster, auto_create: AutoCreate, clock: Arc<dyn Clock>) -> Result<Producer, ClientError> {
-        let compression: Compression = config.string("compression.type").unwrap_or("none").parse().unwrap_or(Compression::None);
+    pub fn start(
+        config: &ClientConfig,
+        cluster: Cluster,
+        auto_create: AutoCreate,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Producer, ClientError> {
+        let compression: Compression = config
+            .string("compression.type")
+            .unwrap_or("none")
+            .parse()
+            .unwrap_or(Compression::None);
         let level = match compression {
-            Compression::Gzip => Some(config.int("compression.gzip.level")).filter(|level| *level != -1),
+            Compression::Gzip => {
+                Some(config.int("compression.gzip.level")).filter(|level| *level != -1)
+            }
             Compression::Lz4 => Some(config.int("compression.lz4.level")),
             Compression::Zstd => Some(config.int("compression.zstd.level")),
             Compression::None | Compression::Snappy => None,
@@ -173,14 +187,24 @@ impl Producer {
         let is_transactional = transactions.is_some();
         let buffer_memory = config.size("buffer.memory").min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
-            accumulator: Mutex::new(Accumulator::new(gathering.clone(), transactions, Random::from_entropy())),
+            accumulator: Mutex::new(Accumulator::new(
+                gathering.clone(),
+                transactions,
+                Random::from_entropy(),
+            )),
             wake: Notify::new(),
             gathering,
             waiting: AtomicUsize::new(0),
             last_error: Mutex::default(),
         });
         let wants_id = idempotent && !is_transactional;
-        let sender = Sender::new(Arc::clone(&shared), cluster.clone(), sending, Backoff::for_retries(config), wants_id);
+        let sender = Sender::new(
+            Arc::clone(&shared),
+            cluster.clone(),
+            sending,
+            Backoff::for_retries(config),
+            wants_id,
+        );
         Ok(Producer {
             task: Mutex::new(Some(tokio::spawn(sender.run()))),
             shared,
@@ -221,13 +245,18 @@ impl Producer {
         record: ProducerRecord<'_>,
         callback: impl FnOnce(Result<RecordMetadata, ClientError>) + Send + 'static,
     ) -> Result<Delivery, ClientError> {
-        self.offer(record, &mut Some(Callback::Once(Box::new(callback)))).await
+        self.offer(record, &mut Some(Callback::Once(Box::new(callback))))
+            .await
     }
 
     /// As [`Producer::send`], but the result goes to a listener with this tag: to the delivery
     /// listener if the record is delivered, otherwise to the failure listener. This is cheaper than
     /// a callback for each record.
-    pub async fn send_tagged(&self, record: ProducerRecord<'_>, tag: u64) -> Result<Delivery, ClientError> {
+    pub async fn send_tagged(
+        &self,
+        record: ProducerRecord<'_>,
+        tag: u64,
+    ) -> Result<Delivery, ClientError> {
         self.offer(record, &mut Some(Callback::Tagged(tag))).await
     }
 
@@ -241,7 +270,11 @@ impl Producer {
         self.shared.accumulator().listeners.delivery = Some(listener);
     }
 
-    async fn offer(&self, record: ProducerRecord<'_>, callback: &mut Option<Callback>) -> Result<Delivery, ClientError> {
+    async fn offer(
+        &self,
+        record: ProducerRecord<'_>,
+        callback: &mut Option<Callback>,
+    ) -> Result<Delivery, ClientError> {
         let outcome = self.accept(record, callback).await;
         if let Err(error) = &outcome
             && let Some(transactions) = &mut self.shared.accumulator().transactions
@@ -251,7 +284,11 @@ impl Producer {
         outcome
     }
 
-    async fn accept(&self, mut record: ProducerRecord<'_>, callback: &mut Option<Callback>) -> Result<Delivery, ClientError> {
+    async fn accept(
+        &self,
+        mut record: ProducerRecord<'_>,
+        callback: &mut Option<Callback>,
+    ) -> Result<Delivery, ClientError> {
         self.check_size(&record)?;
         let mut deadline = None;
         let mut memory = None;
@@ -264,7 +301,10 @@ impl Producer {
                 accumulator.append(&record, &*self.clock, &mut memory, callback)
             };
             match appended {
-                AppendResult::Done { delivery, wake_sender } => {
+                AppendResult::Done {
+                    delivery,
+                    wake_sender,
+                } => {
                     if wake_sender {
                         self.shared.wake.notify_one();
                     }
@@ -289,12 +329,14 @@ impl Producer {
         let size = batch_size_upper_bound(record);
         let message = if size > self.max_request_size {
             format!(
-                "The message is {size} bytes when serialized which is larger than {}, which is the value of the max.request.size configuration.",
+                "The message is {size} bytes when serialized which is larger than {}, which is the \
+                 value of the max.request.size configuration.",
                 self.max_request_size
             )
         } else if size > self.buffer_memory {
             format!(
-                "The message is {size} bytes when serialized which is larger than the total memory buffer you have configured with the buffer.memory configuration."
+                "The message is {size} bytes when serialized which is larger than the total memory \
+                 buffer you have configured with the buffer.memory configuration."
             )
         } else {
             return Ok(());
@@ -302,7 +344,11 @@ impl Producer {
         Err(ApiError::new(ErrorCode::MessageTooLarge, Some(message)).into())
     }
 
-    async fn allocate(&self, bytes: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, ClientError> {
+    async fn allocate(
+        &self,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, ClientError> {
         // A request for more than `buffer.memory` would block forever.
         let permits = u32::try_from(bytes.min(self.buffer_memory)).unwrap_or(u32::MAX);
         if let Ok(permit) = Arc::clone(&self.memory).try_acquire_many_owned(permits) {
@@ -310,12 +356,18 @@ impl Producer {
         }
         let _waiting = MemoryWaitGuard::new(&self.shared);
         self.shared.wake.notify_one();
-        match timeout_at(deadline, Arc::clone(&self.memory).acquire_many_owned(permits)).await {
+        match timeout_at(
+            deadline,
+            Arc::clone(&self.memory).acquire_many_owned(permits),
+        )
+        .await
+        {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) => Err(ClientError::Closed("producer")),
             Err(_) => {
                 let message = format!(
-                    "Failed to allocate {bytes} bytes within the configured max blocking time {} ms. Total memory: {} bytes. Available memory: {} bytes.",
+                    "Failed to allocate {bytes} bytes within the configured max blocking time {} \
+                     ms. Total memory: {} bytes. Available memory: {} bytes.",
                     self.max_block.as_millis(),
                     self.buffer_memory,
                     self.memory.available_permits()
@@ -326,28 +378,43 @@ impl Producer {
     }
 
     /// Waits until the client knows the record's topic, and its partition if the record names one.
-    async fn learn(&self, record: &ProducerRecord<'_>, deadline: Instant) -> Result<(), ClientError> {
+    async fn learn(
+        &self,
+        record: &ProducerRecord<'_>,
+        deadline: Instant,
+    ) -> Result<(), ClientError> {
         let mut failures = 0;
         loop {
-            let found = timeout_at(deadline, self.cluster.topic(record.topic, self.auto_create)).await;
+            let found =
+                timeout_at(deadline, self.cluster.topic(record.topic, self.auto_create)).await;
             let known = match found {
                 Ok(Ok(topic)) => {
                     let count = topic.partitions.len();
                     {
-                        let (metadata, mut accumulator) = (self.cluster.metadata(), self.shared.accumulator());
+                        let (metadata, mut accumulator) =
+                            (self.cluster.metadata(), self.shared.accumulator());
                         accumulator.learn(&topic);
                         accumulator.update_racks(&metadata);
                     }
-                    if record.partition.is_none_or(|partition| usize::try_from(partition).is_ok_and(|partition| partition < count))
-                        && count > 0
+                    if record.partition.is_none_or(|partition| {
+                        usize::try_from(partition).is_ok_and(|partition| partition < count)
+                    }) && count > 0
                     {
                         return Ok(());
                     }
                     Some(count)
                 }
-                Ok(Err(ClientError::TimedOut { last, .. })) => return Err(self.missing_metadata_error(record, None, last.as_deref())),
+                Ok(Err(ClientError::TimedOut { last, .. })) => {
+                    return Err(self.missing_metadata_error(record, None, last.as_deref()));
+                }
                 Ok(Err(error)) => return Err(error),
-                Err(_) => return Err(self.missing_metadata_error(record, self.shared.accumulator().partitions_of(record.topic), None)),
+                Err(_) => {
+                    return Err(self.missing_metadata_error(
+                        record,
+                        self.shared.accumulator().partitions_of(record.topic),
+                        None,
+                    ));
+                }
             };
             // Partitions may have been added since the metadata was fetched.
             self.cluster.expire_topic(record.topic);
@@ -360,11 +427,19 @@ impl Producer {
         }
     }
 
-    fn missing_metadata_error(&self, record: &ProducerRecord<'_>, partitions: Option<usize>, cause: Option<&ClientError>) -> ClientError {
+    fn missing_metadata_error(
+        &self,
+        record: &ProducerRecord<'_>,
+        partitions: Option<usize>,
+        cause: Option<&ClientError>,
+    ) -> ClientError {
         let (topic, limit) = (record.topic, self.max_block.as_millis());
         let mut message = match (record.partition, partitions) {
             (Some(partition), Some(count)) => {
-                format!("Partition {partition} of topic {topic} with partition count {count} is not present in metadata after {limit} ms.")
+                format!(
+                    "Partition {partition} of topic {topic} with partition count {count} is not \
+                     present in metadata after {limit} ms."
+                )
             }
             _ => format!("Topic {topic} not present in metadata after {limit} ms."),
         };
@@ -374,14 +449,17 @@ impl Producer {
         ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into()
     }
 
-    fn transactions<T>(&self, call: impl FnOnce(&mut Transactions) -> Result<T, ClientError>) -> Result<T, ClientError> {
+    fn transactions<T>(
+        &self,
+        call: impl FnOnce(&mut Transactions) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
         let mut accumulator = self.shared.accumulator();
         if accumulator.closed {
             return Err(ClientError::Closed("producer"));
         }
         let transactions = accumulator.transactions.as_mut().ok_or_else(|| {
-            let message = "Cannot use transactional methods without enabling transactions by setting the transactional.id \
-                           configuration property";
+            let message = "Cannot use transactional methods without enabling transactions by \
+                           setting the transactional.id configuration property";
             TransactionError::InvalidState(message.to_owned())
         })?;
         let outcome = call(transactions)?;
@@ -390,10 +468,18 @@ impl Producer {
         Ok(outcome)
     }
 
-    async fn completed(&self, call: &'static str, completion: Arc<Completion>) -> Result<(), ClientError> {
+    async fn completed(
+        &self,
+        call: &'static str,
+        completion: Arc<Completion>,
+    ) -> Result<(), ClientError> {
         match timeout(self.max_block, completion.wait()).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(ClientError::TimedOut { call, timeout: self.max_block, last: self.shared.last_error().map(Box::new) }),
+            Err(_) => Err(ClientError::TimedOut {
+                call,
+                timeout: self.max_block,
+                last: self.shared.last_error().map(Box::new),
+            }),
         }
     }
 
@@ -436,13 +522,18 @@ impl Producer {
         group: &ConsumerGroupMetadata,
     ) -> Result<(), ClientError> {
         if group.generation_id > 0 && group.member_id.is_empty() {
-            let message = format!("Passed in group metadata {group:?} has generationId > 0 but the member.id is unknown");
+            let message = format!(
+                "Passed in group metadata {group:?} has generationId > 0 but the member.id is \
+                 unknown"
+            );
             return Err(TransactionError::InvalidState(message).into());
         }
         if offsets.is_empty() {
             return Ok(());
         }
-        let completion = self.transactions(|transactions| transactions.send_offsets(offsets.clone(), group.clone()))?;
+        let completion = self.transactions(|transactions| {
+            transactions.send_offsets(offsets.clone(), group.clone())
+        })?;
         self.completed("sendOffsetsToTransaction", completion).await
     }
 
@@ -481,8 +572,13 @@ impl Producer {
         self.shared.accumulator().closed = true;
         self.shared.wake.notify_one();
         let task = self.task.lock().take();
-        let mut closing = CloseGuard { producer: self, task };
-        let Some(task) = &mut closing.task else { return true };
+        let mut closing = CloseGuard {
+            producer: self,
+            task,
+        };
+        let Some(task) = &mut closing.task else {
+            return true;
+        };
         let in_time = timeout(limit, &mut *task).await.is_ok();
         if !in_time {
             task.abort();
@@ -502,12 +598,19 @@ impl Producer {
             if let Some(transactions) = &mut accumulator.transactions {
                 transactions.close();
             }
-            (accumulator.take_waiting_results(), accumulator.take_all(), accumulator.unfinished())
+            (
+                accumulator.take_waiting_results(),
+                accumulator.take_all(),
+                accumulator.unfinished(),
+            )
         };
         for (batch, outcome) in finished {
             batch.complete(outcome);
         }
-        let outcome = || Outcome::Failed { error: ClientError::Closed("producer"), record_errors: Vec::new() };
+        let outcome = || Outcome::Failed {
+            error: ClientError::Closed("producer"),
+            record_errors: Vec::new(),
+        };
         for batch in batches {
             batch.complete(outcome());
         }

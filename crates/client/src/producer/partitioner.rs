@@ -57,7 +57,12 @@ impl RoundRobin {
 
 /// Returns the partition at index `turn` among those with a leader, falling back to all partitions.
 fn nth_available_partition(topic: &TopicMetadata, turn: usize) -> i32 {
-    let available: Vec<i32> = topic.partitions.iter().filter(|it| it.leader.is_some()).map(|it| it.partition).collect();
+    let available: Vec<i32> = topic
+        .partitions
+        .iter()
+        .filter(|it| it.leader.is_some())
+        .map(|it| it.partition)
+        .collect();
     match available.len() {
         0 => (turn % topic.partitions.len().max(1)) as i32,
         count => available[turn % count],
@@ -95,7 +100,9 @@ impl StickyPartitioner {
 
     fn draw(&self, topic: &TopicMetadata, random: &mut Random) -> i32 {
         match &self.load {
-            None if !self.in_rack.is_empty() => self.in_rack[random.below(self.in_rack.len() as u64) as usize],
+            None if !self.in_rack.is_empty() => {
+                self.in_rack[random.below(self.in_rack.len() as u64) as usize]
+            }
             None => nth_available_partition(topic, random.below(1 << 31) as usize),
             Some(load) => {
                 let place = random.below(load.cumulative.last().copied().unwrap_or(0));
@@ -110,7 +117,9 @@ impl StickyPartitioner {
     pub(super) fn produced(&mut self, bytes: usize, sticky_bytes: usize, may_switch: bool) {
         let sticky_bytes = sticky_bytes.max(1);
         self.produced_bytes += bytes;
-        if (self.produced_bytes >= sticky_bytes && may_switch) || self.produced_bytes >= sticky_bytes * 2 {
+        if (self.produced_bytes >= sticky_bytes && may_switch)
+            || self.produced_bytes >= sticky_bytes * 2
+        {
             self.current = None;
         }
     }
@@ -119,15 +128,29 @@ impl StickyPartitioner {
     /// in `all`. With `None` all partitions are equally likely.
     pub(super) fn set_load(&mut self, queues: Option<&[(i32, usize)]>, all: usize) {
         self.load = queues.and_then(|queues| {
-            let near: Vec<_> = queues.iter().copied().filter(|(partition, _)| self.in_rack.binary_search(partition).is_ok()).collect();
+            let near: Vec<_> = queues
+                .iter()
+                .copied()
+                .filter(|(partition, _)| self.in_rack.binary_search(partition).is_ok())
+                .collect();
             PartitionWeights::from_queues(if near.is_empty() { queues } else { &near }, all)
         });
     }
 
     /// Makes later partition choices prefer leaders in `rack`.
     pub(super) fn prefer_rack(&mut self, rack: &str, topic: &TopicMetadata, cluster: &Metadata) {
-        let is_near = |leader: i32| cluster.brokers.get(&leader).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
-        self.in_rack = topic.partitions.iter().filter(|it| it.leader.is_some_and(is_near)).map(|it| it.partition).collect();
+        let is_near = |leader: i32| {
+            cluster
+                .brokers
+                .get(&leader)
+                .is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+        };
+        self.in_rack = topic
+            .partitions
+            .iter()
+            .filter(|it| it.leader.is_some_and(is_near))
+            .map(|it| it.partition)
+            .collect();
         self.in_rack.sort_unstable();
     }
 }
@@ -143,7 +166,10 @@ impl PartitionWeights {
             sum += (longest + 1 - length) as u64;
             sum
         });
-        Some(PartitionWeights { cumulative: weights.collect(), partitions: queues.iter().map(|(partition, _)| *partition).collect() })
+        Some(PartitionWeights {
+            cumulative: weights.collect(),
+            partitions: queues.iter().map(|(partition, _)| *partition).collect(),
+        })
     }
 }
 
@@ -157,15 +183,18 @@ mod tests {
     use crate::metadata::PartitionMetadata;
 
     fn topic(leaders: &[Option<i32>]) -> TopicMetadata {
-        let partitions = leaders.iter().enumerate().map(|(partition, leader)| PartitionMetadata {
-            partition: partition as i32,
-            error: ErrorCode::None,
-            leader: *leader,
-            leader_epoch: None,
-            replicas: Vec::new(),
-            isr: Vec::new(),
-            offline_replicas: Vec::new(),
-        });
+        let partitions = leaders
+            .iter()
+            .enumerate()
+            .map(|(partition, leader)| PartitionMetadata {
+                partition: partition as i32,
+                error: ErrorCode::None,
+                leader: *leader,
+                leader_epoch: None,
+                replicas: Vec::new(),
+                isr: Vec::new(),
+                offline_replicas: Vec::new(),
+            });
         TopicMetadata {
             name: "t".to_owned(),
             id: Uuid::ZERO,
@@ -188,16 +217,31 @@ mod tests {
             ("UA", 0xdac8_76fa, 1, 1),
             ("B6", 0x9fda_81d8, 0, 2),
             ("kafka", 0xd067_cf64, 1, 3),
-            ("the quick brown fox jumps over the lazy dog", 0xcaf2_a908, 1, 3),
+            (
+                "the quick brown fox jumps over the lazy dog",
+                0xcaf2_a908,
+                1,
+                3,
+            ),
             ("é中😀", 0x6cb9_b9c7, 2, 3),
             ("00000000000000000", 0xbea8_637e, 2, 3),
         ];
         for (key, hash, of_3, of_7) in golden {
             let key = key.as_bytes();
-            assert_eq!((murmur2(key), partition_for_key(key, 3), partition_for_key(key, 7)), (hash, of_3, of_7), "{key:?}");
+            assert_eq!(
+                (
+                    murmur2(key),
+                    partition_for_key(key, 3),
+                    partition_for_key(key, 7)
+                ),
+                (hash, of_3, of_7),
+                "{key:?}"
+            );
         }
         let all: Vec<u8> = (0..=255).collect();
-        let sum = (0..=256).fold(0u32, |sum, len| sum.wrapping_mul(31).wrapping_add(murmur2(&all[..len])));
+        let sum = (0..=256).fold(0u32, |sum, len| {
+            sum.wrapping_mul(31).wrapping_add(murmur2(&all[..len]))
+        });
         assert_eq!(sum, 0xb248_5885);
     }
 
@@ -212,28 +256,46 @@ mod tests {
 
     #[test]
     fn a_sticky_partition_lasts_for_a_batch_and_at_most_for_two() {
-        let (mut sticky, mut random, topic) = (StickyPartitioner::default(), Random::new(1), topic(&[Some(1); 100]));
+        let (mut sticky, mut random, topic) = (
+            StickyPartitioner::default(),
+            Random::new(1),
+            topic(&[Some(1); 100]),
+        );
         let first = sticky.current(&topic, &mut random);
         sticky.produced(99, 100, true);
         assert_eq!(sticky.current(&topic, &mut random), first);
         sticky.produced(1, 100, false);
-        assert_eq!(sticky.current(&topic, &mut random), first, "a half-full batch keeps it");
+        assert_eq!(
+            sticky.current(&topic, &mut random),
+            first,
+            "a half-full batch keeps it"
+        );
         sticky.produced(100, 100, false);
         assert_ne!(sticky.current(&topic, &mut random), first);
     }
 
     #[test]
     fn longer_queues_get_fewer_records() {
-        let load = PartitionWeights::from_queues(&[(7, 0), (8, 3), (9, 1)], 3).expect("they differ");
-        assert_eq!(load, PartitionWeights { cumulative: vec![4, 5, 8], partitions: vec![7, 8, 9] });
+        let load =
+            PartitionWeights::from_queues(&[(7, 0), (8, 3), (9, 1)], 3).expect("they differ");
+        assert_eq!(
+            load,
+            PartitionWeights {
+                cumulative: vec![4, 5, 8],
+                partitions: vec![7, 8, 9]
+            }
+        );
         assert_eq!(PartitionWeights::from_queues(&[(7, 2), (8, 2)], 2), None);
         assert_eq!(PartitionWeights::from_queues(&[(7, 2)], 1), None);
-        let only = PartitionWeights::from_queues(&[(7, 2)], 2).expect("the other is not to be drawn");
+        let only =
+            PartitionWeights::from_queues(&[(7, 2)], 2).expect("the other is not to be drawn");
         assert_eq!(only.partitions, [7]);
         let mut sticky = StickyPartitioner::default();
         sticky.set_load(Some(&[(0, 0), (1, 1000)]), 2);
         let (mut random, topic) = (Random::new(1), topic(&[Some(1); 2]));
-        let drawn = (0..1000).filter(|_| sticky.draw(&topic, &mut random) == 1).count();
+        let drawn = (0..1000)
+            .filter(|_| sticky.draw(&topic, &mut random) == 1)
+            .count();
         assert!(drawn < 10, "{drawn}");
     }
 }

@@ -28,7 +28,9 @@ impl ResultOrder {
     }
 
     pub(super) fn split(&mut self, whole: u64, parts: impl Iterator<Item = u64>) {
-        let Some(at) = self.position(whole) else { return };
+        let Some(at) = self.position(whole) else {
+            return;
+        };
         self.0.remove(at);
         for (index, part) in parts.enumerate() {
             self.0.insert(at + index, (part, None));
@@ -42,7 +44,8 @@ impl ResultOrder {
             Some(0) => {
                 self.0.pop_front();
                 due.push(finished);
-                while let Some(next) = self.0.front_mut().and_then(|(_, finished)| finished.take()) {
+                while let Some(next) = self.0.front_mut().and_then(|(_, finished)| finished.take())
+                {
                     self.0.pop_front();
                     due.push(*next);
                 }
@@ -53,6 +56,8 @@ impl ResultOrder {
 
     /// Removes the held-back results. Used when the older batches will never complete.
     pub(super) fn take_waiting(&mut self) -> impl Iterator<Item = FinishedBatch> {
-        self.0.drain(..).filter_map(|(_, finished)| Some(*finished?))
+        self.0
+            .drain(..)
+            .filter_map(|(_, finished)| Some(*finished?))
     }
 }

@@ -117,21 +117,37 @@ impl Sequences {
             // Retry one batch at a time, oldest first.
             Some(at) => at == 0,
             None => {
-                let begun =
-                    self.producer == Some(current) && self.last_acked_sequence != NO_SEQUENCE && self.last_acked_topic_id == self.topic_id;
+                let begun = self.producer == Some(current)
+                    && self.last_acked_sequence != NO_SEQUENCE
+                    && self.last_acked_topic_id == self.topic_id;
                 (self.in_flight.is_empty() || begun) && self.unresolved.is_none()
             }
         }
     }
 
     /// Assigns the next sequence to a batch that [`Sequences::may_send`] has allowed.
-    pub(super) fn assign(&mut self, batch: u64, count: i32, current: ProducerIdAndEpoch) -> ProducerSequence {
+    pub(super) fn assign(
+        &mut self,
+        batch: u64,
+        count: i32,
+        current: ProducerIdAndEpoch,
+    ) -> ProducerSequence {
         if self.producer != Some(current) {
             self.start_at_zero(current);
         }
-        let stamp = ProducerSequence { producer: current, base_sequence: self.next };
+        let stamp = ProducerSequence {
+            producer: current,
+            base_sequence: self.next,
+        };
         self.next = increment_sequence(self.next, count);
-        self.in_flight.push(InFlight { batch, stamp, count, reset: false, unanswered: false, topic_id: self.topic_id });
+        self.in_flight.push(InFlight {
+            batch,
+            stamp,
+            count,
+            reset: false,
+            unanswered: false,
+            topic_id: self.topic_id,
+        });
         stamp
     }
 
@@ -139,7 +155,10 @@ impl Sequences {
     pub(super) fn start_at_zero(&mut self, current: ProducerIdAndEpoch) {
         let mut next = 0;
         for batch in &mut self.in_flight {
-            batch.stamp = ProducerSequence { producer: current, base_sequence: next };
+            batch.stamp = ProducerSequence {
+                producer: current,
+                base_sequence: next,
+            };
             batch.reset = true;
             batch.unanswered = false;
             next = increment_sequence(next, batch.count);
@@ -159,20 +178,26 @@ impl Sequences {
     }
 
     pub(super) fn acknowledged(&mut self, batch: u64, base_offset: i64) {
-        let Some(at) = self.position(batch) else { return };
+        let Some(at) = self.position(batch) else {
+            return;
+        };
         let done = self.in_flight.remove(at);
         let last = increment_sequence(done.stamp.base_sequence, done.count - 1);
         self.last_acked_sequence = self.last_acked_sequence.max(last);
         self.last_acked_topic_id = done.topic_id;
         if base_offset >= 0 {
-            self.last_acked_offset = self.last_acked_offset.max(base_offset + i64::from(done.count) - 1);
+            self.last_acked_offset = self
+                .last_acked_offset
+                .max(base_offset + i64::from(done.count) - 1);
         }
     }
 
     /// Lowers later batches' sequences to fill the gap left by a rejected batch, because the epoch
     /// cannot be bumped during a transaction.
     pub(super) fn close_gap(&mut self, batch: u64) {
-        let Some(at) = self.position(batch) else { return };
+        let Some(at) = self.position(batch) else {
+            return;
+        };
         let gone = self.in_flight.remove(at);
         for batch in &mut self.in_flight[at..] {
             batch.stamp.base_sequence = decrement_sequence(batch.stamp.base_sequence, gone.count);
@@ -207,28 +232,55 @@ impl Sequences {
 
     /// Returns what to do with a batch in flight after a broker's error. A `transactional` producer
     /// gets no new epoch within a transaction.
-    pub(super) fn verdict(&self, batch: u64, code: ErrorCode, log_start_offset: i64, otherwise: bool, transactional: bool) -> ErrorAction {
-        let otherwise = if otherwise { ErrorAction::Retry } else { ErrorAction::Fail };
-        let Some(at) = self.position(batch) else { return otherwise };
+    pub(super) fn verdict(
+        &self,
+        batch: u64,
+        code: ErrorCode,
+        log_start_offset: i64,
+        otherwise: bool,
+        transactional: bool,
+    ) -> ErrorAction {
+        let otherwise = if otherwise {
+            ErrorAction::Retry
+        } else {
+            ErrorAction::Fail
+        };
+        let Some(at) = self.position(batch) else {
+            return otherwise;
+        };
         let it = &self.in_flight[at];
         match code {
             // Retry until the response for the older batch shows whether that batch was appended.
-            ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => ErrorAction::Retry,
+            ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => {
+                ErrorAction::Retry
+            }
             // The broker did not know its log start offset; a retry will report it.
-            ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => ErrorAction::Retry,
+            ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => {
+                ErrorAction::Retry
+            }
             // All of the producer's records have been deleted.
-            ErrorCode::UnknownProducerId if transactional && self.last_acked_offset < log_start_offset => ErrorAction::RetryFromZero,
+            ErrorCode::UnknownProducerId
+                if transactional && self.last_acked_offset < log_start_offset =>
+            {
+                ErrorAction::RetryFromZero
+            }
             ErrorCode::UnknownProducerId if transactional => otherwise,
             // The records have been deleted, or the broker has lost its state.
             ErrorCode::UnknownProducerId => ErrorAction::RetryWithNewEpoch,
             // The error is stale: the batch has since been renumbered.
             ErrorCode::OutOfOrderSequenceNumber if it.reset => ErrorAction::Retry,
             // The leader has acknowledged a newer batch, so it may have appended this batch too.
-            ErrorCode::OutOfOrderSequenceNumber if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) => ErrorAction::Retry,
+            ErrorCode::OutOfOrderSequenceNumber
+                if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) =>
+            {
+                ErrorAction::Retry
+            }
             ErrorCode::OutOfOrderSequenceNumber if transactional => otherwise,
             // Differs: delayed requests on an abandoned connection could still fill the gap and
             // append this batch, so retrying in a new epoch could duplicate it.
-            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => ErrorAction::Abandon,
+            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => {
+                ErrorAction::Abandon
+            }
             ErrorCode::OutOfOrderSequenceNumber => ErrorAction::RetryWithNewEpoch,
             _ => otherwise,
         }
@@ -236,12 +288,25 @@ impl Sequences {
 
     /// Replaces a batch with its parts, which share its sequences.
     pub(super) fn split(&mut self, batch: u64, parts: &[(u64, i32)]) {
-        let Some(at) = self.position(batch) else { return };
+        let Some(at) = self.position(batch) else {
+            return;
+        };
         let whole = self.in_flight.remove(at);
         let mut base_sequence = whole.stamp.base_sequence;
         for (index, (part, count)) in parts.iter().enumerate() {
-            let stamp = ProducerSequence { producer: whole.stamp.producer, base_sequence };
-            self.in_flight.insert(at + index, InFlight { batch: *part, stamp, count: *count, ..whole });
+            let stamp = ProducerSequence {
+                producer: whole.stamp.producer,
+                base_sequence,
+            };
+            self.in_flight.insert(
+                at + index,
+                InFlight {
+                    batch: *part,
+                    stamp,
+                    count: *count,
+                    ..whole
+                },
+            );
             base_sequence = increment_sequence(base_sequence, *count);
         }
     }
@@ -267,7 +332,10 @@ mod tests {
         assert_eq!(sequences.assign(1, 3, FIRST).base_sequence, 1);
         assert_eq!(sequences.assign(2, 2, FIRST).base_sequence, 4);
         assert!(sequences.may_send(1, FIRST));
-        assert!(!sequences.may_send(2, FIRST), "the one before it comes first");
+        assert!(
+            !sequences.may_send(2, FIRST),
+            "the one before it comes first"
+        );
         assert!(sequences.may_send(3, FIRST), "a new one may follow");
         sequences.acknowledged(1, 100);
         assert!(sequences.may_send(2, FIRST));
@@ -278,7 +346,10 @@ mod tests {
         let mut sequences = Sequences::default();
         assert!(sequences.may_send(1, FIRST));
         sequences.assign(1, 3, FIRST);
-        assert!(!sequences.may_send(2, FIRST), "a leader that knows nothing would take it for the first");
+        assert!(
+            !sequences.may_send(2, FIRST),
+            "a leader that knows nothing would take it for the first"
+        );
         assert!(sequences.may_send(1, FIRST), "again, after a passing error");
         sequences.acknowledged(1, 0);
         assert!(sequences.may_send(2, FIRST));
@@ -291,7 +362,13 @@ mod tests {
         assert!(!sequences.may_send(2, SECOND));
         sequences.acknowledged(1, 0);
         assert!(sequences.may_send(2, SECOND));
-        assert_eq!(sequences.assign(2, 1, SECOND), ProducerSequence { producer: SECOND, base_sequence: 0 });
+        assert_eq!(
+            sequences.assign(2, 1, SECOND),
+            ProducerSequence {
+                producer: SECOND,
+                base_sequence: 0
+            }
+        );
     }
 
     #[test]
@@ -299,11 +376,26 @@ mod tests {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
         sequences.assign(2, 3, FIRST);
-        assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::Retry);
-        assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::RetryWithNewEpoch);
+        assert_eq!(
+            sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false),
+            ErrorAction::Retry
+        );
+        assert_eq!(
+            sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false),
+            ErrorAction::RetryWithNewEpoch
+        );
         sequences.start_at_zero(SECOND);
-        assert_eq!(sequences.stamp(2), Some(ProducerSequence { producer: SECOND, base_sequence: 3 }));
-        assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::Retry);
+        assert_eq!(
+            sequences.stamp(2),
+            Some(ProducerSequence {
+                producer: SECOND,
+                base_sequence: 3
+            })
+        );
+        assert_eq!(
+            sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false),
+            ErrorAction::Retry
+        );
     }
 
     #[test]
@@ -317,7 +409,10 @@ mod tests {
         assert!(sequences.may_send(4, FIRST));
         sequences.set_topic_id(Uuid::from_u128(200));
         sequences.acknowledged(2, 1);
-        assert!(!sequences.may_send(4, FIRST), "only the old topic knows the producer");
+        assert!(
+            !sequences.may_send(4, FIRST),
+            "only the old topic knows the producer"
+        );
         sequences.send_again(3);
         sequences.acknowledged(3, 0);
         sequences.assign(4, 1, FIRST);
@@ -330,21 +425,37 @@ mod tests {
             let mut sequences = Sequences::default();
             sequences.assign(1, 3, FIRST);
             sequences.assign(2, 3, FIRST);
-            unanswered.iter().for_each(|batch| sequences.unanswered(*batch));
+            unanswered
+                .iter()
+                .for_each(|batch| sequences.unanswered(*batch));
             sequences.given_up(1);
             sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false)
         };
         assert_eq!(verdict(&[1, 2]), ErrorAction::Abandon);
-        assert_eq!(verdict(&[1]), ErrorAction::RetryWithNewEpoch, "no request with it is under way");
-        assert_eq!(verdict(&[2]), ErrorAction::RetryWithNewEpoch, "nothing can close the gap");
+        assert_eq!(
+            verdict(&[1]),
+            ErrorAction::RetryWithNewEpoch,
+            "no request with it is under way"
+        );
+        assert_eq!(
+            verdict(&[2]),
+            ErrorAction::RetryWithNewEpoch,
+            "nothing can close the gap"
+        );
     }
 
     #[test]
     fn unknown_producer_id_bumps_the_epoch() {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
-        assert_eq!(sequences.verdict(1, ErrorCode::UnknownProducerId, -1, false, false), ErrorAction::Retry);
-        assert_eq!(sequences.verdict(1, ErrorCode::UnknownProducerId, 5, false, false), ErrorAction::RetryWithNewEpoch);
+        assert_eq!(
+            sequences.verdict(1, ErrorCode::UnknownProducerId, -1, false, false),
+            ErrorAction::Retry
+        );
+        assert_eq!(
+            sequences.verdict(1, ErrorCode::UnknownProducerId, 5, false, false),
+            ErrorAction::RetryWithNewEpoch
+        );
     }
 
     #[test]
@@ -356,7 +467,10 @@ mod tests {
         assert!(!sequences.may_send(3, FIRST));
         assert!(!sequences.resolve(), "one is in flight");
         sequences.acknowledged(2, 3);
-        assert!(!sequences.resolve(), "the broker took the later one, so it had the earlier");
+        assert!(
+            !sequences.resolve(),
+            "the broker took the later one, so it had the earlier"
+        );
         assert!(sequences.may_send(3, FIRST));
         sequences.assign(3, 1, FIRST);
         sequences.given_up(3);
@@ -369,19 +483,35 @@ mod tests {
         sequences.assign(1, 3, FIRST);
         sequences.assign(2, 2, FIRST);
         sequences.close_gap(1);
-        assert_eq!(sequences.stamp(2), Some(ProducerSequence { producer: FIRST, base_sequence: 0 }));
+        assert_eq!(
+            sequences.stamp(2),
+            Some(ProducerSequence {
+                producer: FIRST,
+                base_sequence: 0
+            })
+        );
         assert_eq!(sequences.assign(3, 1, FIRST).base_sequence, 2);
     }
 
     #[test]
-    fn a_transaction_starts_from_zero_where_its_records_were_deleted_and_fails_where_they_were_lost() {
+    fn a_transaction_starts_from_zero_where_its_records_were_deleted_and_fails_where_they_were_lost()
+     {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
         sequences.acknowledged(1, 10);
         sequences.assign(2, 1, FIRST);
-        assert_eq!(sequences.verdict(2, ErrorCode::UnknownProducerId, 13, false, true), ErrorAction::RetryFromZero);
-        assert_eq!(sequences.verdict(2, ErrorCode::UnknownProducerId, 5, false, true), ErrorAction::Fail);
-        assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, true), ErrorAction::Fail);
+        assert_eq!(
+            sequences.verdict(2, ErrorCode::UnknownProducerId, 13, false, true),
+            ErrorAction::RetryFromZero
+        );
+        assert_eq!(
+            sequences.verdict(2, ErrorCode::UnknownProducerId, 5, false, true),
+            ErrorAction::Fail
+        );
+        assert_eq!(
+            sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, true),
+            ErrorAction::Fail
+        );
     }
 
     #[test]

@@ -51,8 +51,14 @@ impl Acknowledgements {
     }
 
     fn set(&mut self, first: i64, last: i64, acknowledge_type: i8) {
-        let overlapping = self.ranges.range(..=last).rev().take_while(|(_, (end, _))| *end >= first);
-        let overlapping: Vec<(i64, i64, i8)> = overlapping.map(|(start, (end, it))| (*start, *end, *it)).collect();
+        let overlapping = self
+            .ranges
+            .range(..=last)
+            .rev()
+            .take_while(|(_, (end, _))| *end >= first);
+        let overlapping: Vec<(i64, i64, i8)> = overlapping
+            .map(|(start, (end, it))| (*start, *end, *it))
+            .collect();
         for (start, end, it) in overlapping {
             self.ranges.remove(&start);
             if start < first {
@@ -83,7 +89,11 @@ impl Acknowledgements {
     }
 
     fn ranges_of(&self, matches: impl Fn(i8) -> bool) -> Vec<(i64, i64)> {
-        self.ranges.iter().filter(|(_, (_, it))| matches(*it)).map(|(first, (last, _))| (*first, *last)).collect()
+        self.ranges
+            .iter()
+            .filter(|(_, (_, it))| matches(*it))
+            .map(|(first, (last, _))| (*first, *last))
+            .collect()
     }
 
     /// Returns the inclusive offset ranges of records, excluding gaps.
@@ -96,14 +106,31 @@ impl Acknowledgements {
         let mut batches: Vec<Batch> = Vec::new();
         for (&first_offset, &(last_offset, acknowledge_type)) in &self.ranges {
             let length = last_offset - first_offset + 1;
-            let types = vec![acknowledge_type; if length < MIN_OFFSETS_FOR_OWN_BATCH { length as usize } else { 1 }];
-            let lists_all = |batch: &Batch| batch.types.len() as i64 == batch.last_offset - batch.first_offset + 1;
+            let types = vec![
+                acknowledge_type;
+                if length < MIN_OFFSETS_FOR_OWN_BATCH {
+                    length as usize
+                } else {
+                    1
+                }
+            ];
+            let lists_all = |batch: &Batch| {
+                batch.types.len() as i64 == batch.last_offset - batch.first_offset + 1
+            };
             match batches.last_mut() {
-                Some(batch) if length < MIN_OFFSETS_FOR_OWN_BATCH && batch.last_offset + 1 == first_offset && lists_all(batch) => {
+                Some(batch)
+                    if length < MIN_OFFSETS_FOR_OWN_BATCH
+                        && batch.last_offset + 1 == first_offset
+                        && lists_all(batch) =>
+                {
                     batch.last_offset = last_offset;
                     batch.types.extend(types);
                 }
-                _ => batches.push(Batch { first_offset, last_offset, types }),
+                _ => batches.push(Batch {
+                    first_offset,
+                    last_offset,
+                    types,
+                }),
             }
         }
         for batch in &mut batches {
@@ -120,7 +147,11 @@ mod tests {
     use super::*;
 
     fn batches(acknowledgements: &Acknowledgements) -> Vec<(i64, i64, Vec<i8>)> {
-        acknowledgements.batches().into_iter().map(|it| (it.first_offset, it.last_offset, it.types)).collect()
+        acknowledgements
+            .batches()
+            .into_iter()
+            .map(|it| (it.first_offset, it.last_offset, it.types))
+            .collect()
     }
 
     #[test]
@@ -129,7 +160,10 @@ mod tests {
         for offset in (0..500).chain([502, 503]) {
             acknowledgements.add(offset, offset, AcknowledgeType::Accept);
         }
-        assert_eq!(batches(&acknowledgements), [(0, 499, vec![1]), (502, 503, vec![1])]);
+        assert_eq!(
+            batches(&acknowledgements),
+            [(0, 499, vec![1]), (502, 503, vec![1])]
+        );
         assert_eq!(acknowledgements.records(), [(0, 499), (502, 503)]);
     }
 
@@ -141,8 +175,18 @@ mod tests {
         acknowledgements.add_gap(3, 40);
         acknowledgements.add(41, 41, AcknowledgeType::Reject);
         acknowledgements.add(42, 42, AcknowledgeType::Accept);
-        assert_eq!(batches(&acknowledgements), [(0, 2, vec![1, 1, 2]), (3, 40, vec![0]), (41, 42, vec![3, 1])]);
-        assert_eq!(acknowledgements.records(), [(0, 1), (2, 2), (41, 41), (42, 42)]);
+        assert_eq!(
+            batches(&acknowledgements),
+            [
+                (0, 2, vec![1, 1, 2]),
+                (3, 40, vec![0]),
+                (41, 42, vec![3, 1])
+            ]
+        );
+        assert_eq!(
+            acknowledgements.records(),
+            [(0, 1), (2, 2), (41, 41), (42, 42)]
+        );
     }
 
     #[test]
@@ -156,7 +200,10 @@ mod tests {
         others.add(4, 4, AcknowledgeType::Accept);
         acknowledgements.merge(&others);
         assert!(acknowledgements.renewals().is_empty());
-        assert_eq!(batches(&acknowledgements), [(0, 3, vec![3]), (4, 20, vec![1])]);
+        assert_eq!(
+            batches(&acknowledgements),
+            [(0, 3, vec![3]), (4, 20, vec![1])]
+        );
     }
 
     #[test]
@@ -164,6 +211,12 @@ mod tests {
         let mut acknowledgements = Acknowledgements::default();
         acknowledgements.add_gap(0, i64::MAX - 1);
         acknowledgements.add(7, 7, AcknowledgeType::Accept);
-        assert_eq!(batches(&acknowledgements), [(0, 7, vec![0, 0, 0, 0, 0, 0, 0, 1]), (8, i64::MAX - 1, vec![0])]);
+        assert_eq!(
+            batches(&acknowledgements),
+            [
+                (0, 7, vec![0, 0, 0, 0, 0, 0, 0, 1]),
+                (8, i64::MAX - 1, vec![0])
+            ]
+        );
     }
 }

@@ -37,7 +37,11 @@ pub(super) enum AcquiredItem {
 }
 
 impl AcquiredRecordIter {
-    pub(super) fn new(origin: PartitionAndBroker, fetched: CompletedFetch, mut acquired: Vec<AcquiredRecords>) -> AcquiredRecordIter {
+    pub(super) fn new(
+        origin: PartitionAndBroker,
+        fetched: CompletedFetch,
+        mut acquired: Vec<AcquiredRecords>,
+    ) -> AcquiredRecordIter {
         acquired.shared_sort_by_key(|it| it.first_offset);
         let mut ranges = VecDeque::new();
         let mut end = 0;
@@ -49,7 +53,13 @@ impl AcquiredRecordIter {
                 end = last + 1;
             }
         }
-        AcquiredRecordIter { origin, fetched, ranges, next: None, again: None }
+        AcquiredRecordIter {
+            origin,
+            fetched,
+            ranges,
+            next: None,
+            again: None,
+        }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -93,19 +103,30 @@ impl AcquiredRecordIter {
                 Ok(Some(record)) if record.offset < first => {}
                 Ok(Some(record)) if record.offset == first => {
                     let (_, _, delivery_count) = self.take_to(first)?;
-                    return Some(AcquiredItem::Record(ShareRecord { record, delivery_count }));
+                    return Some(AcquiredItem::Record(ShareRecord {
+                        record,
+                        delivery_count,
+                    }));
                 }
                 Ok(Some(record)) => {
                     let before = record.offset - 1;
                     self.next = Some(record);
-                    return self.take_to(before).map(|(first, last, _)| AcquiredItem::Gap(first, last));
+                    return self
+                        .take_to(before)
+                        .map(|(first, last, _)| AcquiredItem::Gap(first, last));
                 }
-                Ok(None) => return self.take_to(i64::MAX).map(|(first, last, _)| AcquiredItem::Gap(first, last)),
+                Ok(None) => {
+                    return self
+                        .take_to(i64::MAX)
+                        .map(|(first, last, _)| AcquiredItem::Gap(first, last));
+                }
                 Err(error) => {
                     // If the batch header is corrupt too, treat all remaining offsets as corrupt.
                     let end = self.fetched.skip_batch().unwrap_or(i64::MAX);
                     if end > first {
-                        return self.take_to(end - 1).map(|(first, last, _)| AcquiredItem::Broken(first, last, error));
+                        return self
+                            .take_to(end - 1)
+                            .map(|(first, last, _)| AcquiredItem::Broken(first, last, error));
                     }
                 }
             }

@@ -15,7 +15,9 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_fetch_response::{LeaderIdAndEpoch, PartitionData};
-use ottla_wire::protocol::messages::{MetadataResponse, ShareAcknowledgeResponse, ShareFetchResponse};
+use ottla_wire::protocol::messages::{
+    MetadataResponse, ShareAcknowledgeResponse, ShareFetchResponse,
+};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -31,12 +33,23 @@ use crate::error::{ApiError, ClientError};
 use crate::metadata::{Broker, Metadata};
 use crate::retry::{Recovery, RetryTimer, recovery};
 
-const MISSING_FROM_RESPONSE: &str = "Acknowledgement not successful due to invalid response from broker";
+const MISSING_FROM_RESPONSE: &str =
+    "Acknowledgement not successful due to invalid response from broker";
 
 enum JobResult {
     Metadata(Result<MetadataResponse, ClientError>),
-    Fetched { node: i32, session: Session, sent: Vec<PendingAcks>, result: Result<ShareFetchResponse, ClientError> },
-    Acknowledged { node: i32, session: Session, sent: Vec<PendingAcks>, result: Result<ShareAcknowledgeResponse, ClientError> },
+    Fetched {
+        node: i32,
+        session: Session,
+        sent: Vec<PendingAcks>,
+        result: Result<ShareFetchResponse, ClientError>,
+    },
+    Acknowledged {
+        node: i32,
+        session: Session,
+        sent: Vec<PendingAcks>,
+        result: Result<ShareAcknowledgeResponse, ClientError>,
+    },
 }
 
 struct Driver {
@@ -92,13 +105,19 @@ pub(super) async fn run(shared: Arc<Shared>) {
 fn merge_acks(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
     let mut merged: BTreeMap<TopicIdPartition, Acknowledgements> = BTreeMap::new();
     for it in outgoing {
-        merged.entry(it.origin.0.clone()).or_default().merge(&it.acknowledgements);
+        merged
+            .entry(it.origin.0.clone())
+            .or_default()
+            .merge(&it.acknowledgements);
     }
     merged
 }
 
 /// Groups the assigned partitions by leader. Also returns whether all leaders are known.
-fn by_leader(assignment: &Assignment, metadata: &Metadata) -> (BTreeMap<i32, BTreeSet<TopicIdPartition>>, bool) {
+fn by_leader(
+    assignment: &Assignment,
+    metadata: &Metadata,
+) -> (BTreeMap<i32, BTreeSet<TopicIdPartition>>, bool) {
     let mut by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>> = BTreeMap::new();
     let mut complete = true;
     for (&topic_id, partitions) in assignment {
@@ -110,7 +129,13 @@ fn by_leader(assignment: &Assignment, metadata: &Metadata) -> (BTreeMap<i32, BTr
             let topic_partition = TopicPartition::new(topic.name.clone(), partition);
             match metadata.leader(&topic_partition) {
                 Some((leader, _)) => {
-                    by_leader.entry(leader).or_default().insert(TopicIdPartition { topic_partition, topic_id });
+                    by_leader
+                        .entry(leader)
+                        .or_default()
+                        .insert(TopicIdPartition {
+                            topic_partition,
+                            topic_id,
+                        });
                 }
                 None => complete = false,
             }
@@ -133,12 +158,23 @@ impl Driver {
             readable.clear();
         }
         if shared.settings.has_record_limit {
-            let others = readable.keys().copied().filter(|node| *node > self.last_fetched);
+            let others = readable
+                .keys()
+                .copied()
+                .filter(|node| *node > self.last_fetched);
             let turn = others.min().or_else(|| readable.keys().next().copied());
             readable.retain(|node, _| Some(*node) == turn && self.busy.is_empty());
         }
-        let nodes: BTreeSet<i32> = readable.keys().chain(state.outgoing.keys()).copied().collect_set();
-        for node in nodes.into_iter().filter(|node| !self.busy.contains(node)).collect::<Vec<_>>() {
+        let nodes: BTreeSet<i32> = readable
+            .keys()
+            .chain(state.outgoing.keys())
+            .copied()
+            .collect_set();
+        for node in nodes
+            .into_iter()
+            .filter(|node| !self.busy.contains(node))
+            .collect::<Vec<_>>()
+        {
             if let Some((_, at)) = self.failures.get(&node).filter(|(_, at)| *at > now) {
                 next = next.min(*at);
                 continue;
@@ -157,7 +193,9 @@ impl Driver {
             }
             let acknowledgements = merge_acks(&sent);
             // A lock renewal cannot be piggybacked on a fetch that waits for records.
-            let renews = acknowledgements.values().any(|it| !it.renewals().is_empty());
+            let renews = acknowledgements
+                .values()
+                .any(|it| !it.renewals().is_empty());
             let partitions = readable.remove(&node).filter(|_| !renews);
             if partitions.is_none() && sent.is_empty() {
                 self.sessions.insert(node, session);
@@ -168,17 +206,29 @@ impl Driver {
             match partitions {
                 Some(partitions) => {
                     self.last_fetched = node;
-                    let request = requests::fetch(&shared, &mut session, partitions, &acknowledgements);
+                    let request =
+                        requests::fetch(&shared, &mut session, partitions, &acknowledgements);
                     self.jobs.spawn(async move {
                         let result = requests::send_fetch(&shared, node, &request).await;
-                        JobResult::Fetched { node, session, sent, result }
+                        JobResult::Fetched {
+                            node,
+                            session,
+                            sent,
+                            result,
+                        }
                     });
                 }
                 None => {
-                    let request = requests::acknowledge(&shared, session.epoch(), &acknowledgements);
+                    let request =
+                        requests::acknowledge(&shared, session.epoch(), &acknowledgements);
                     self.jobs.spawn(async move {
                         let result = requests::send_acknowledge(&shared, node, &request).await;
-                        JobResult::Acknowledged { node, session, sent, result }
+                        JobResult::Acknowledged {
+                            node,
+                            session,
+                            sent,
+                            result,
+                        }
                     });
                 }
             }
@@ -192,10 +242,28 @@ impl Driver {
     }
 
     /// Refreshes the subscribed topics' metadata if it is missing or stale.
-    fn request_metadata(&mut self, subscription: &BTreeSet<String>, metadata: &Metadata, complete: bool, now: Instant) -> Instant {
-        let max_age = self.shared.settings.metadata_max_age.max(Duration::from_millis(100));
-        let expiries = subscription.iter().map(|name| metadata.topic(name).map_or(now, |topic| topic.fetched + max_age));
-        let due = if complete { expiries.min().unwrap_or(now + max_age) } else { now };
+    fn request_metadata(
+        &mut self,
+        subscription: &BTreeSet<String>,
+        metadata: &Metadata,
+        complete: bool,
+        now: Instant,
+    ) -> Instant {
+        let max_age = self
+            .shared
+            .settings
+            .metadata_max_age
+            .max(Duration::from_millis(100));
+        let expiries = subscription.iter().map(|name| {
+            metadata
+                .topic(name)
+                .map_or(now, |topic| topic.fetched + max_age)
+        });
+        let due = if complete {
+            expiries.min().unwrap_or(now + max_age)
+        } else {
+            now
+        };
         let due = due.max(self.next_metadata);
         if subscription.is_empty() || self.metadata_in_flight {
             return now + max_age;
@@ -206,20 +274,36 @@ impl Driver {
         self.metadata_in_flight = true;
         let shared = Arc::clone(&self.shared);
         let names: Vec<String> = subscription.iter().cloned().collect();
-        self.jobs
-            .spawn(async move { JobResult::Metadata(shared.cluster.refresh(Topics::Named(&names), shared.settings.auto_create).await) });
+        self.jobs.spawn(async move {
+            JobResult::Metadata(
+                shared
+                    .cluster
+                    .refresh(Topics::Named(&names), shared.settings.auto_create)
+                    .await,
+            )
+        });
         now + max_age
     }
 
     fn finish(&mut self, outcome: JobResult) {
         match outcome {
             JobResult::Metadata(result) => self.finish_metadata(result),
-            JobResult::Fetched { node, mut session, sent, result } => {
+            JobResult::Fetched {
+                node,
+                mut session,
+                sent,
+                result,
+            } => {
                 self.busy.remove(&node);
                 self.finish_fetch(node, &mut session, sent, result);
                 self.sessions.insert(node, session);
             }
-            JobResult::Acknowledged { node, mut session, sent, result } => {
+            JobResult::Acknowledged {
+                node,
+                mut session,
+                sent,
+                result,
+            } => {
                 self.busy.remove(&node);
                 self.finish_acknowledge(node, &mut session, sent, result);
                 self.sessions.insert(node, session);
@@ -238,26 +322,51 @@ impl Driver {
                 }
             }
             Ok(response) => {
-                let leaderless = response.topics.iter().find(|topic| topic.partitions.iter().any(|partition| partition.leader_id < 0));
-                self.leader_timer.set_leaderless(leaderless.and_then(|topic| topic.name.as_ref()));
+                let leaderless = response.topics.iter().find(|topic| {
+                    topic
+                        .partitions
+                        .iter()
+                        .any(|partition| partition.leader_id < 0)
+                });
+                self.leader_timer
+                    .set_leaderless(leaderless.and_then(|topic| topic.name.as_ref()));
                 for topic in &response.topics {
                     let code = ErrorCode::from_code(topic.error_code);
-                    failed |= code.is_error() || topic.partitions.iter().any(|partition| partition.leader_id < 0);
+                    failed |= code.is_error()
+                        || topic
+                            .partitions
+                            .iter()
+                            .any(|partition| partition.leader_id < 0);
                     if let (true, Some(name)) = (code.is_error(), &topic.name) {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
                     }
-                    if matches!(code, ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed) {
+                    if matches!(
+                        code,
+                        ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed
+                    ) {
                         self.shared.fail(ClientError::from(code).into());
                     }
                 }
             }
         }
-        self.next_metadata = Instant::now() + self.shared.cluster.backoff().pause(if failed { self.metadata_failures } else { 0 });
-        self.metadata_failures = if failed { self.metadata_failures.saturating_add(1) } else { 0 };
+        self.next_metadata = Instant::now()
+            + self
+                .shared
+                .cluster
+                .backoff()
+                .pause(if failed { self.metadata_failures } else { 0 });
+        self.metadata_failures = if failed {
+            self.metadata_failures.saturating_add(1)
+        } else {
+            0
+        };
     }
 
     fn back_off(&mut self, node: i32) {
-        let failures = self.failures.get(&node).map_or(0, |(failures, _)| *failures);
+        let failures = self
+            .failures
+            .get(&node)
+            .map_or(0, |(failures, _)| *failures);
         let at = Instant::now() + self.shared.cluster.backoff().pause(failures);
         self.failures.insert(node, (failures.saturating_add(1), at));
     }
@@ -304,23 +413,45 @@ impl Driver {
         }
     }
 
-    fn finish_fetch(&mut self, node: i32, session: &mut Session, sent: Vec<PendingAcks>, result: Result<ShareFetchResponse, ClientError>) {
-        let whole = result.as_ref().map(|response| (response.error_code, response.error_message.clone()));
+    fn finish_fetch(
+        &mut self,
+        node: i32,
+        session: &mut Session,
+        sent: Vec<PendingAcks>,
+        result: Result<ShareFetchResponse, ClientError>,
+    ) {
+        let whole = result
+            .as_ref()
+            .map(|response| (response.error_code, response.error_message.clone()));
         if let Err(error) = self.answered(node, session, whole) {
             return self.fail_all_acks(sent, &error);
         }
         let Ok(response) = result else { return };
         for it in response.node_endpoints {
-            let broker = Broker { id: it.node_id, host: it.host, port: it.port, rack: it.rack };
+            let broker = Broker {
+                id: it.node_id,
+                host: it.host,
+                port: it.port,
+                rack: it.rack,
+            };
             self.shared.cluster.update_broker(broker);
         }
-        let lock = u64::try_from(response.acquisition_lock_timeout_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis);
+        let lock = u64::try_from(response.acquisition_lock_timeout_ms)
+            .ok()
+            .filter(|millis| *millis > 0)
+            .map(Duration::from_millis);
         let mut outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>> = BTreeMap::new();
         let mut all_acquired = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                outcomes.insert(key, ApiError::check(data.acknowledge_error_code, data.acknowledge_error_message.clone()));
+                outcomes.insert(
+                    key,
+                    ApiError::check(
+                        data.acknowledge_error_code,
+                        data.acknowledge_error_message.clone(),
+                    ),
+                );
                 if let Some(partition) = session.partition(key.0, key.1).cloned() {
                     match self.finish_partition(node, partition, data) {
                         Ok(acquired) => all_acquired.extend(acquired),
@@ -357,21 +488,47 @@ impl Driver {
         let code = ErrorCode::from_code(data.error_code);
         if code.is_error() {
             tracing::debug!(partition = %partition.topic_partition, error = code.name(), "the broker rejected a share fetch");
-            self.fetch_timers.entry(node).or_default().failed(&code.into());
+            self.fetch_timers
+                .entry(node)
+                .or_default()
+                .failed(&code.into());
             self.moved(&partition, code, &data.current_leader.into());
             self.back_off(node);
             return match recovery(code) {
-                Recovery::Fatal if code != ErrorCode::UnknownServerError => Err(ClientError::from(code).into()),
+                Recovery::Fatal if code != ErrorCode::UnknownServerError => {
+                    Err(ClientError::from(code).into())
+                }
                 // Report CORRUPT_MESSAGE although it is retriable, like Kafka's consumer.
                 _ if code == ErrorCode::CorruptMessage => Err(ClientError::from(code).into()),
                 _ => Ok(None),
             };
         }
-        let Some(first) = data.acquired_records.iter().map(|it| it.first_offset).min() else { return Ok(None) };
-        let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default();
-        let reading = ReadOptions { isolation_level: IsolationLevel::ReadUncommitted, check_crcs: self.shared.settings.check_crcs };
-        let fetched = CompletedFetch::new(partition.topic_partition.clone(), 0, first, bytes, Vec::new(), reading);
-        Ok(Some(AcquiredRecordIter::new((partition, node), fetched, data.acquired_records)))
+        let Some(first) = data.acquired_records.iter().map(|it| it.first_offset).min() else {
+            return Ok(None);
+        };
+        let bytes = data
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .cloned()
+            .unwrap_or_default();
+        let reading = ReadOptions {
+            isolation_level: IsolationLevel::ReadUncommitted,
+            check_crcs: self.shared.settings.check_crcs,
+        };
+        let fetched = CompletedFetch::new(
+            partition.topic_partition.clone(),
+            0,
+            first,
+            bytes,
+            Vec::new(),
+            reading,
+        );
+        Ok(Some(AcquiredRecordIter::new(
+            (partition, node),
+            fetched,
+            data.acquired_records,
+        )))
     }
 
     /// Updates the cached leader if the error indicates a leader change.
@@ -380,7 +537,12 @@ impl Driver {
             return;
         }
         let cluster = &self.shared.cluster;
-        if !cluster.apply_leader_hint(&partition.topic_partition, partition.topic_id, leader.0, leader.1) {
+        if !cluster.apply_leader_hint(
+            &partition.topic_partition,
+            partition.topic_id,
+            leader.0,
+            leader.1,
+        ) {
             cluster.expire_topic(&partition.topic_partition.topic);
         }
     }
@@ -392,10 +554,17 @@ impl Driver {
         sent: Vec<PendingAcks>,
         result: Result<ShareAcknowledgeResponse, ClientError>,
     ) {
-        let whole = result.as_ref().map(|response| (response.error_code, response.error_message.clone()));
+        let whole = result
+            .as_ref()
+            .map(|response| (response.error_code, response.error_message.clone()));
         if let Err(error) = self.answered(node, session, whole) {
             if result.is_ok() && error.recovery().is_retriable() {
-                self.shared.state().outgoing.entry(node).or_default().extend(sent);
+                self.shared
+                    .state()
+                    .outgoing
+                    .entry(node)
+                    .or_default()
+                    .extend(sent);
             } else {
                 self.fail_all_acks(sent, &error);
             }
@@ -417,10 +586,17 @@ impl Driver {
                 outcomes.insert(key, ApiError::check(data.error_code, data.error_message));
             }
         }
-        let (again, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent.into_iter().partition(|it| again.contains(&it.origin.0.key()));
+        let (again, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent
+            .into_iter()
+            .partition(|it| again.contains(&it.origin.0.key()));
         if !again.is_empty() {
             self.back_off(node);
-            self.shared.state().outgoing.entry(node).or_default().extend(again);
+            self.shared
+                .state()
+                .outgoing
+                .entry(node)
+                .or_default()
+                .extend(again);
         }
         self.complete_acks(sent, outcomes);
     }
@@ -432,10 +608,20 @@ impl Driver {
     }
 
     /// Reports the outcome of each partition's acknowledgements.
-    fn complete_acks(&self, sent: Vec<PendingAcks>, outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>>) {
+    fn complete_acks(
+        &self,
+        sent: Vec<PendingAcks>,
+        outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>>,
+    ) {
         for outgoing in sent {
             let outcome = outcomes.get(&outgoing.origin.0.key()).cloned();
-            let silent = || Err(ApiError::new(ErrorCode::InvalidRecordState, Some(MISSING_FROM_RESPONSE.to_owned())).into());
+            let silent = || {
+                Err(ApiError::new(
+                    ErrorCode::InvalidRecordState,
+                    Some(MISSING_FROM_RESPONSE.to_owned()),
+                )
+                .into())
+            };
             self.shared.settle(outgoing, outcome.unwrap_or_else(silent));
         }
     }
@@ -448,7 +634,10 @@ impl Driver {
             }
         }
         let mut outgoing = std::mem::take(&mut self.shared.state().outgoing);
-        let open = self.sessions.drain().filter(|(_, session)| !session.is_new());
+        let open = self
+            .sessions
+            .drain()
+            .filter(|(_, session)| !session.is_new());
         let open: Vec<(i32, Session)> = open.collect();
         for (node, session) in open {
             let sent = outgoing.remove(&node).unwrap_or_default();
@@ -456,7 +645,12 @@ impl Driver {
             self.jobs.spawn(async move {
                 let request = requests::acknowledge(&shared, FINAL_EPOCH, &merge_acks(&sent));
                 let result = requests::send_acknowledge(&shared, node, &request).await;
-                JobResult::Acknowledged { node, session, sent, result }
+                JobResult::Acknowledged {
+                    node,
+                    session,
+                    sent,
+                    result,
+                }
             });
         }
         for lost in outgoing.into_values() {
@@ -485,7 +679,9 @@ impl From<LeaderIdAndEpoch> for Leader {
 }
 
 impl From<ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch> for Leader {
-    fn from(it: ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch) -> Leader {
+    fn from(
+        it: ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch,
+    ) -> Leader {
         Leader(it.leader_id, it.leader_epoch)
     }
 }

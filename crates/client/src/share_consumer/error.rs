@@ -15,7 +15,11 @@ pub enum ShareConsumerError {
     /// The records starting at `offset` are corrupt. The next poll rejects them, unless the caller
     /// acknowledges them first.
     #[error("the record at offset {offset} of {partition} cannot be read: {error}")]
-    Corrupt { partition: TopicPartition, offset: i64, error: BatchError },
+    Corrupt {
+        partition: TopicPartition,
+        offset: i64,
+        error: BatchError,
+    },
     /// The call is not allowed in the consumer's current state, and had no effect.
     #[error("{0}")]
     InvalidState(&'static str),

@@ -39,7 +39,10 @@ struct DeliveredRecord {
 impl Batch {
     /// Tracks a delivered record, keeping a copy if `may_renew` is set.
     pub(super) fn add(&mut self, record: &ShareRecord, may_renew: bool) {
-        let delivered = DeliveredRecord { is_acknowledged: false, record: may_renew.then(|| record.clone()) };
+        let delivered = DeliveredRecord {
+            is_acknowledged: false,
+            record: may_renew.then(|| record.clone()),
+        };
         self.records.insert(record.record.offset, delivered);
     }
 
@@ -49,7 +52,8 @@ impl Batch {
 
     /// Marks corrupt records as rejected, unless the caller acknowledges them differently.
     pub(super) fn add_corrupt_range(&mut self, first: i64, last: i64) {
-        self.acknowledgements.add(first, last, AcknowledgeType::Reject);
+        self.acknowledgements
+            .add(first, last, AcknowledgeType::Reject);
         self.broken.push((first, last));
     }
 }
@@ -60,7 +64,12 @@ impl InFlight {
     }
 
     /// Acknowledges one offset. Returns false if no record in flight has it.
-    pub(super) fn acknowledge(&mut self, partition: &TopicPartition, offset: i64, acknowledge_type: AcknowledgeType) -> bool {
+    pub(super) fn acknowledge(
+        &mut self,
+        partition: &TopicPartition,
+        offset: i64,
+        acknowledge_type: AcknowledgeType,
+    ) -> bool {
         for ((tip, _), batch) in &mut self.batches {
             if tip.topic_partition != *partition {
                 continue;
@@ -70,7 +79,11 @@ impl InFlight {
                 batch.acknowledgements.add(offset, offset, acknowledge_type);
                 return true;
             }
-            if batch.broken.iter().any(|(first, last)| (*first..=*last).contains(&offset)) {
+            if batch
+                .broken
+                .iter()
+                .any(|(first, last)| (*first..=*last).contains(&offset))
+            {
                 batch.acknowledgements.add(offset, offset, acknowledge_type);
                 return true;
             }
@@ -81,15 +94,26 @@ impl InFlight {
     /// Accepts all records without an acknowledgement.
     pub(super) fn accept_all(&mut self) {
         for batch in self.batches.values_mut() {
-            for (offset, delivered) in batch.records.iter_mut().filter(|(_, delivered)| !delivered.is_acknowledged) {
+            for (offset, delivered) in batch
+                .records
+                .iter_mut()
+                .filter(|(_, delivered)| !delivered.is_acknowledged)
+            {
                 delivered.is_acknowledged = true;
-                batch.acknowledgements.add(*offset, *offset, AcknowledgeType::Accept);
+                batch
+                    .acknowledgements
+                    .add(*offset, *offset, AcknowledgeType::Accept);
             }
         }
     }
 
     pub(super) fn is_all_acknowledged(&self) -> bool {
-        self.batches.values().all(|batch| batch.records.values().all(|delivered| delivered.is_acknowledged))
+        self.batches.values().all(|batch| {
+            batch
+                .records
+                .values()
+                .all(|delivered| delivered.is_acknowledged)
+        })
     }
 
     pub(super) fn take_acknowledged(&mut self) -> Vec<(PartitionAndBroker, Acknowledgements)> {
@@ -97,7 +121,11 @@ impl InFlight {
         self.batches.retain(|origin, batch| {
             let acknowledgements = std::mem::take(&mut batch.acknowledgements);
             let renewals = acknowledgements.renewals();
-            let is_renewed = |offset: i64| renewals.iter().any(|(first, last)| (*first..=*last).contains(&offset));
+            let is_renewed = |offset: i64| {
+                renewals
+                    .iter()
+                    .any(|(first, last)| (*first..=*last).contains(&offset))
+            };
             let renewing = &mut batch.renewing;
             batch.records.retain(|offset, delivered| {
                 if delivered.is_acknowledged && is_renewed(*offset) {
@@ -115,11 +143,24 @@ impl InFlight {
     }
 
     /// Handles an acknowledgement result. Records whose locks were renewed are redelivered.
-    pub(super) fn settled(&mut self, origin: &PartitionAndBroker, acknowledgements: &Acknowledgements, succeeded: bool) {
-        let Some(batch) = self.batches.get_mut(origin) else { return };
+    pub(super) fn settled(
+        &mut self,
+        origin: &PartitionAndBroker,
+        acknowledgements: &Acknowledgements,
+        succeeded: bool,
+    ) {
+        let Some(batch) = self.batches.get_mut(origin) else {
+            return;
+        };
         for (first, last) in acknowledgements.renewals() {
-            let offsets: Vec<i64> = batch.renewing.range(first..=last).map(|(offset, _)| *offset).collect();
-            let records = offsets.iter().filter_map(|offset| batch.renewing.remove(offset));
+            let offsets: Vec<i64> = batch
+                .renewing
+                .range(first..=last)
+                .map(|(offset, _)| *offset)
+                .collect();
+            let records = offsets
+                .iter()
+                .filter_map(|offset| batch.renewing.remove(offset));
             let records: Vec<ShareRecord> = records.collect();
             if succeeded {
                 batch.renewed.extend(records);
@@ -129,7 +170,9 @@ impl InFlight {
 
     /// Returns whether records await a lock renewal or redelivery. They precede all others.
     pub(super) fn has_renewals(&self) -> bool {
-        self.batches.values().any(|batch| !batch.renewing.is_empty() || !batch.renewed.is_empty())
+        self.batches
+            .values()
+            .any(|batch| !batch.renewing.is_empty() || !batch.renewed.is_empty())
     }
 
     /// Hands out the records whose locks are renewed.
@@ -137,7 +180,10 @@ impl InFlight {
         let mut taken = Vec::new();
         for batch in self.batches.values_mut() {
             for record in batch.renewed.drain(..) {
-                let delivered = DeliveredRecord { is_acknowledged: false, record: Some(record.clone()) };
+                let delivered = DeliveredRecord {
+                    is_acknowledged: false,
+                    record: Some(record.clone()),
+                };
                 batch.records.insert(record.record.offset, delivered);
                 taken.push(record);
             }

@@ -18,7 +18,9 @@ use super::state::Assignment;
 use super::{ClosePhase, Shared};
 use crate::error::{ApiError, ClientError};
 use crate::group::WakeReason;
-use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error};
+use crate::group::heartbeat::{
+    HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error,
+};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -28,8 +30,8 @@ const LEAVE_EPOCH: i32 = -1;
 const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(250);
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 
-const NOT_SUPPORTED: &str =
-    "The cluster does not support the share group protocol. To use share groups, the cluster must have the share group protocol enabled.";
+const NOT_SUPPORTED: &str = "The cluster does not support the share group protocol. To use share \
+                             groups, the cluster must have the share group protocol enabled.";
 
 struct Membership {
     shared: Arc<Shared>,
@@ -56,7 +58,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
         seen_poll: None,
         idle_at: None,
     };
-    let mut heartbeats = Heartbeats::new(shared.cluster.clone(), shared.settings.group_id.clone(), membership);
+    let mut heartbeats = Heartbeats::new(
+        shared.cluster.clone(),
+        shared.settings.group_id.clone(),
+        membership,
+    );
     tokio::select! {
         biased;
         () = shared.reached(ClosePhase::Leaving) => {}
@@ -78,7 +84,9 @@ impl HeartbeatProtocol for Membership {
         loop {
             {
                 let state = self.shared.state();
-                if !state.subscription.is_empty() && (state.polls > 0 || state.last_poll > self.seen_poll) {
+                if !state.subscription.is_empty()
+                    && (state.polls > 0 || state.last_poll > self.seen_poll)
+                {
                     return WakeReason::Join;
                 }
             }
@@ -90,7 +98,10 @@ impl HeartbeatProtocol for Membership {
     fn turn(&mut self) -> MemberAction<BTreeSet<String>> {
         let subscription = {
             let state = self.shared.state();
-            self.idle_at = state.last_poll.filter(|_| state.polls == 0).map(|at| at + self.shared.settings.max_poll_interval);
+            self.idle_at = state
+                .last_poll
+                .filter(|_| state.polls == 0)
+                .map(|at| at + self.shared.settings.max_poll_interval);
             state.subscription.clone()
         };
         if subscription.is_empty() {
@@ -98,12 +109,15 @@ impl HeartbeatProtocol for Membership {
         }
         if self.idle_at.is_some_and(|at| at <= Instant::now()) {
             tracing::warn!(
-                "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
-                 records: leaving the group until the next poll"
+                "the time between polls was longer than max.poll.interval.ms, which often means \
+                 that too much time is spent on the records: leaving the group until the next poll"
             );
             return MemberAction::Leave;
         }
-        MemberAction::Stay { has_changes: self.sent_topics.as_ref() != Some(&subscription), subscription }
+        MemberAction::Stay {
+            has_changes: self.sent_topics.as_ref() != Some(&subscription),
+            subscription,
+        }
     }
 
     fn next_turn(&self, _: Instant) -> Option<Instant> {
@@ -115,9 +129,15 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn heartbeat(&mut self, subscription: BTreeSet<String>) -> ShareGroupHeartbeatRequest {
-        let has_changes = self.epoch == JOIN_EPOCH || self.sent_topics.as_ref() != Some(&subscription);
+        let has_changes =
+            self.epoch == JOIN_EPOCH || self.sent_topics.as_ref() != Some(&subscription);
         let request = ShareGroupHeartbeatRequest {
-            rack_id: self.shared.settings.client_rack.clone().filter(|_| self.sent_topics.is_none()),
+            rack_id: self
+                .shared
+                .settings
+                .client_rack
+                .clone()
+                .filter(|_| self.sent_topics.is_none()),
             subscribed_topic_names: has_changes.then(|| subscription.iter().cloned().collect()),
             ..self.request(self.epoch)
         };
@@ -133,7 +153,12 @@ impl HeartbeatProtocol for Membership {
         if response.error_code != 0 {
             self.sent_topics = None;
             let code = ErrorCode::from_code(response.error_code);
-            return classify_heartbeat_error(code, response.error_message, &self.shared.settings.group_id, NOT_SUPPORTED);
+            return classify_heartbeat_error(
+                code,
+                response.error_message,
+                &self.shared.settings.group_id,
+                NOT_SUPPORTED,
+            );
         }
         let now = Instant::now();
         if self.epoch == JOIN_EPOCH {
@@ -142,11 +167,21 @@ impl HeartbeatProtocol for Membership {
         self.epoch = response.member_epoch.max(JOIN_EPOCH);
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            self.assign(topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect());
+            self.assign(
+                topics
+                    .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
+                    .collect(),
+            );
         }
-        let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
-        let is_settling = self.assigned.as_ref().is_none_or(Assignment::is_empty) && now - self.joined_at < ASSIGNMENT_WAIT;
-        let interval = if is_settling { interval.min(UNASSIGNED_INTERVAL) } else { interval };
+        let interval =
+            Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
+        let is_settling = self.assigned.as_ref().is_none_or(Assignment::is_empty)
+            && now - self.joined_at < ASSIGNMENT_WAIT;
+        let interval = if is_settling {
+            interval.min(UNASSIGNED_INTERVAL)
+        } else {
+            interval
+        };
         // A broker may answer with an interval of 0; that must not cause a busy loop.
         HeartbeatOutcome::Fine(interval.max(self.shared.cluster.backoff().pause(0)))
     }
@@ -155,7 +190,11 @@ impl HeartbeatProtocol for Membership {
         // The coordinator may not have the subscription, so resend it.
         self.sent_topics = None;
         match error.is_unsupported_version() {
-            true => ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into(),
+            true => ApiError::new(
+                ErrorCode::UnsupportedVersion,
+                Some(NOT_SUPPORTED.to_owned()),
+            )
+            .into(),
             false => error,
         }
     }

@@ -58,7 +58,8 @@ pub struct ShareRecord {
 
 /// Called with the outcome of acknowledgements: the partition, the ranges of offsets (first and
 /// last) and the result. It runs on a background task and must not block.
-pub type AcknowledgementCommitCallback = Box<dyn Fn(&TopicPartition, &[(i64, i64)], &Result<(), ClientError>) + Send + Sync>;
+pub type AcknowledgementCommitCallback =
+    Box<dyn Fn(&TopicPartition, &[(i64, i64)], &Result<(), ClientError>) + Send + Sync>;
 
 /// A partition together with its topic id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,13 +119,24 @@ impl Shared {
     }
 
     async fn reached(&self, phase: ClosePhase) {
-        let _ = self.phase.subscribe().wait_for(|reached| *reached >= phase).await;
+        let _ = self
+            .phase
+            .subscribe()
+            .wait_for(|reached| *reached >= phase)
+            .await;
     }
 
     /// Reports the outcome of acknowledgements to the callback and to waiting commits.
     fn settle(&self, outgoing: PendingAcks, outcome: Result<(), ClientError>) {
-        let PendingAcks { origin, acknowledgements, settled, .. } = outgoing;
-        self.state().in_flight.settled(&origin, &acknowledgements, outcome.is_ok());
+        let PendingAcks {
+            origin,
+            acknowledgements,
+            settled,
+            ..
+        } = outgoing;
+        self.state()
+            .in_flight
+            .settled(&origin, &acknowledgements, outcome.is_ok());
         self.ready.notify_waiters();
         let partition = origin.0.topic_partition;
         if let Ok(callback) = self.callback.lock()
@@ -174,7 +186,8 @@ impl ShareConsumer {
     /// is invalid or no bootstrap server answers.
     pub async fn new(config: &ClientConfig) -> Result<ShareConsumer, ShareConsumerError> {
         let settings = Settings::new(config)?;
-        let cluster = Cluster::connect(config, &format!("consumer-{}-1", settings.group_id)).await?;
+        let cluster =
+            Cluster::connect(config, &format!("consumer-{}-1", settings.group_id)).await?;
         Ok(ShareConsumer::start(settings, cluster))
     }
 
@@ -192,8 +205,14 @@ impl ShareConsumer {
             phase: watch::Sender::new(ClosePhase::Open),
             callback: std::sync::Mutex::default(),
         });
-        let tasks = [tokio::spawn(driver::run(Arc::clone(&shared))), tokio::spawn(membership::run(Arc::clone(&shared)))];
-        ShareConsumer { shared, tasks: tokio::sync::Mutex::new(Some(tasks)) }
+        let tasks = [
+            tokio::spawn(driver::run(Arc::clone(&shared))),
+            tokio::spawn(membership::run(Arc::clone(&shared))),
+        ];
+        ShareConsumer {
+            shared,
+            tasks: tokio::sync::Mutex::new(Some(tasks)),
+        }
     }
 
     /// Returns the cluster, for requests that this type has no method for.
@@ -202,7 +221,10 @@ impl ShareConsumer {
     }
 
     /// Sets the callback for outcomes of acknowledgements; it replaces an earlier one.
-    pub fn set_acknowledgement_commit_callback(&self, callback: Option<AcknowledgementCommitCallback>) {
+    pub fn set_acknowledgement_commit_callback(
+        &self,
+        callback: Option<AcknowledgementCommitCallback>,
+    ) {
         if let Ok(mut place) = self.shared.callback.lock() {
             *place = callback;
         }
@@ -242,10 +264,14 @@ impl ShareConsumer {
             if !settings.is_explicit {
                 state.in_flight.accept_all();
             } else if !state.in_flight.is_all_acknowledged() {
-                return Err(ShareConsumerError::InvalidState("All records must be acknowledged in explicit acknowledgement mode."));
+                return Err(ShareConsumerError::InvalidState(
+                    "All records must be acknowledged in explicit acknowledgement mode.",
+                ));
             }
             if state.subscription.is_empty() {
-                return Err(ShareConsumerError::InvalidState("Consumer is not subscribed to any topics."));
+                return Err(ShareConsumerError::InvalidState(
+                    "Consumer is not subscribed to any topics.",
+                ));
             }
         }
         let _polling = PollGuard::start(&self.shared);
@@ -260,7 +286,11 @@ impl ShareConsumer {
                 // Queue the previous poll's acknowledgements first, to keep them separate.
                 state.send_acknowledged(self.deadline(), None);
                 let has_renewals = state.in_flight.has_renewals();
-                let records = if has_renewals { state.in_flight.take_renewed() } else { state.take(max, settings.is_explicit)? };
+                let records = if has_renewals {
+                    state.in_flight.take_renewed()
+                } else {
+                    state.take(max, settings.is_explicit)?
+                };
                 if !records.is_empty() {
                     drop(state);
                     self.shared.wake.notify_one();
@@ -289,7 +319,11 @@ impl ShareConsumer {
 
     /// Acknowledges a record of the last poll. The next poll, commit or close sends it to the
     /// broker. Fails if the record is not in flight or acknowledgement is not explicit.
-    pub fn acknowledge(&self, record: &ShareRecord, acknowledge_type: AcknowledgeType) -> Result<(), ShareConsumerError> {
+    pub fn acknowledge(
+        &self,
+        record: &ShareRecord,
+        acknowledge_type: AcknowledgeType,
+    ) -> Result<(), ShareConsumerError> {
         let partition = TopicPartition::new(&*record.record.topic, record.record.partition);
         self.acknowledge_offset(&partition, record.record.offset, acknowledge_type)
     }
@@ -302,18 +336,29 @@ impl ShareConsumer {
         acknowledge_type: AcknowledgeType,
     ) -> Result<(), ShareConsumerError> {
         if !self.shared.settings.is_explicit {
-            return Err(ShareConsumerError::InvalidState("Implicit acknowledgement of delivery is being used."));
+            return Err(ShareConsumerError::InvalidState(
+                "Implicit acknowledgement of delivery is being used.",
+            ));
         }
-        match self.shared.state().in_flight.acknowledge(partition, offset, acknowledge_type) {
+        match self
+            .shared
+            .state()
+            .in_flight
+            .acknowledge(partition, offset, acknowledge_type)
+        {
             true => Ok(()),
-            false => Err(ShareConsumerError::InvalidState("The record cannot be acknowledged.")),
+            false => Err(ShareConsumerError::InvalidState(
+                "The record cannot be acknowledged.",
+            )),
         }
     }
 
     /// Sends pending acknowledgements and waits up to `timeout` for the outcome of each partition.
     /// Without explicit acknowledgement it first accepts all records of the last poll.
     pub async fn commit_sync(&self, timeout: Duration) -> Results<TopicPartition, ()> {
-        let deadline = Instant::now().checked_add(timeout).unwrap_or_else(|| self.deadline());
+        let deadline = Instant::now()
+            .checked_add(timeout)
+            .unwrap_or_else(|| self.deadline());
         let (sender, mut settled) = mpsc::unbounded_channel();
         let partitions = self.commit(deadline, Some(&sender));
         drop(sender);
@@ -326,7 +371,9 @@ impl ShareConsumer {
             }
         }
         for partition in partitions {
-            outcomes.entry(partition).or_insert_with(|| Err(ErrorCode::RequestTimedOut.into()));
+            outcomes
+                .entry(partition)
+                .or_insert_with(|| Err(ErrorCode::RequestTimedOut.into()));
         }
         outcomes
     }
@@ -337,7 +384,11 @@ impl ShareConsumer {
         self.commit(self.deadline(), None);
     }
 
-    fn commit(&self, deadline: Instant, settled: Option<&mpsc::UnboundedSender<state::AckResult>>) -> Vec<TopicPartition> {
+    fn commit(
+        &self,
+        deadline: Instant,
+        settled: Option<&mpsc::UnboundedSender<state::AckResult>>,
+    ) -> Vec<TopicPartition> {
         let mut state = self.shared.state();
         if !self.shared.settings.is_explicit {
             state.in_flight.accept_all();
@@ -357,10 +408,17 @@ impl ShareConsumer {
     /// connections, within `timeout` (Kafka's default is [`CLOSE_TIMEOUT`]). Later calls do
     /// nothing.
     pub async fn close(&self, timeout: Duration) {
-        let Some([driver, membership]) = self.tasks.lock().await.take() else { return };
-        let deadline = Instant::now().checked_add(timeout).unwrap_or_else(|| Instant::now() + CLOSE_TIMEOUT);
+        let Some([driver, membership]) = self.tasks.lock().await.take() else {
+            return;
+        };
+        let deadline = Instant::now()
+            .checked_add(timeout)
+            .unwrap_or_else(|| Instant::now() + CLOSE_TIMEOUT);
         self.shared.state().send_acknowledged(deadline, None);
-        for (phase, mut task) in [(ClosePhase::Acknowledging, driver), (ClosePhase::Leaving, membership)] {
+        for (phase, mut task) in [
+            (ClosePhase::Acknowledging, driver),
+            (ClosePhase::Leaving, membership),
+        ] {
             self.shared.phase.send_replace(phase);
             if timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();

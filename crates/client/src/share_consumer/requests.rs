@@ -8,10 +8,12 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ottla_wire::protocol::messages::share_fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic,
+};
 use ottla_wire::protocol::messages::{
-    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse, share_acknowledge_request,
-    share_fetch_request,
+    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
+    share_acknowledge_request, share_fetch_request,
 };
 
 use super::acknowledgements::Acknowledgements;
@@ -38,13 +40,19 @@ pub(super) fn fetch(
     let changes = session.read(partitions);
     let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect_set();
     let topics = by_topic(named.into_iter().map(|it| {
-        let batches = sent.get(it).map(Acknowledgements::batches).unwrap_or_default();
-        let acknowledgement_batches = batches.into_iter().map(|batch| share_fetch_request::AcknowledgementBatch {
-            first_offset: batch.first_offset,
-            last_offset: batch.last_offset,
-            acknowledge_types: batch.types,
-            ..Default::default()
-        });
+        let batches = sent
+            .get(it)
+            .map(Acknowledgements::batches)
+            .unwrap_or_default();
+        let acknowledgement_batches =
+            batches
+                .into_iter()
+                .map(|batch| share_fetch_request::AcknowledgementBatch {
+                    first_offset: batch.first_offset,
+                    last_offset: batch.last_offset,
+                    acknowledge_types: batch.types,
+                    ..Default::default()
+                });
         let partition = FetchPartition {
             partition_index: it.topic_partition.partition,
             acknowledgement_batches: acknowledgement_batches.collect(),
@@ -52,7 +60,12 @@ pub(super) fn fetch(
         };
         (it.topic_id, partition)
     }));
-    let removed = by_topic(changes.removed.iter().map(|it| (it.topic_id, it.topic_partition.partition)));
+    let removed = by_topic(
+        changes
+            .removed
+            .iter()
+            .map(|it| (it.topic_id, it.topic_partition.partition)),
+    );
     ShareFetchRequest {
         group_id: Some(settings.group_id.clone()),
         member_id: Some(shared.member_id.clone()),
@@ -62,34 +75,66 @@ pub(super) fn fetch(
         max_bytes: settings.fetch_max_bytes,
         max_records: settings.max_poll_records,
         batch_size: settings.max_poll_records,
-        share_acquire_mode: if settings.has_record_limit { RECORD_LIMIT } else { 0 },
-        topics: topics.into_iter().map(|(topic_id, partitions)| FetchTopic { topic_id, partitions, ..Default::default() }).collect(),
+        share_acquire_mode: if settings.has_record_limit {
+            RECORD_LIMIT
+        } else {
+            0
+        },
+        topics: topics
+            .into_iter()
+            .map(|(topic_id, partitions)| FetchTopic {
+                topic_id,
+                partitions,
+                ..Default::default()
+            })
+            .collect(),
         forgotten_topics_data: removed
             .into_iter()
-            .map(|(topic_id, partitions)| ForgottenTopic { topic_id, partitions, ..Default::default() })
+            .map(|(topic_id, partitions)| ForgottenTopic {
+                topic_id,
+                partitions,
+                ..Default::default()
+            })
             .collect(),
         ..Default::default()
     }
 }
 
-pub(super) async fn send_fetch(shared: &Shared, node: i32, request: &ShareFetchRequest) -> Result<ShareFetchResponse, ClientError> {
+pub(super) async fn send_fetch(
+    shared: &Shared,
+    node: i32,
+    request: &ShareFetchRequest,
+) -> Result<ShareFetchResponse, ClientError> {
     let connection = shared.cluster.connection(node, Use::Fetch).await?;
     let version = connection.version_of::<ShareFetchRequest>()?;
     if shared.settings.has_record_limit && version < RECORD_LIMIT_VERSION {
-        let message = format!("The v{version} ShareFetch only supports ShareAcquireMode.BATCH_OPTIMIZED");
+        let message =
+            format!("The v{version} ShareFetch only supports ShareAcquireMode.BATCH_OPTIMIZED");
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, Some(message)).into());
     }
-    let limit = shared.cluster.request_timeout().max(shared.settings.fetch_max_wait + Duration::from_secs(5));
-    Ok(connection.start_at(request, version, limit, true)?.answer().await?)
+    let limit = shared
+        .cluster
+        .request_timeout()
+        .max(shared.settings.fetch_max_wait + Duration::from_secs(5));
+    Ok(connection
+        .start_at(request, version, limit, true)?
+        .answer()
+        .await?)
 }
 
-pub(super) fn acknowledge(shared: &Shared, share_session_epoch: i32, sent: &PartitionAcks) -> ShareAcknowledgeRequest {
+pub(super) fn acknowledge(
+    shared: &Shared,
+    share_session_epoch: i32,
+    sent: &PartitionAcks,
+) -> ShareAcknowledgeRequest {
     let topics = by_topic(sent.iter().map(|(it, acknowledgements)| {
-        let acknowledgement_batches = acknowledgements.batches().into_iter().map(|batch| share_acknowledge_request::AcknowledgementBatch {
-            first_offset: batch.first_offset,
-            last_offset: batch.last_offset,
-            acknowledge_types: batch.types,
-            ..Default::default()
+        let acknowledgement_batches = acknowledgements.batches().into_iter().map(|batch| {
+            share_acknowledge_request::AcknowledgementBatch {
+                first_offset: batch.first_offset,
+                last_offset: batch.last_offset,
+                acknowledge_types: batch.types,
+                ..Default::default()
+            }
         });
         let partition = share_acknowledge_request::AcknowledgePartition {
             partition_index: it.topic_partition.partition,
@@ -98,10 +143,12 @@ pub(super) fn acknowledge(shared: &Shared, share_session_epoch: i32, sent: &Part
         };
         (it.topic_id, partition)
     }));
-    let topics = topics.into_iter().map(|(topic_id, partitions)| share_acknowledge_request::AcknowledgeTopic {
-        topic_id,
-        partitions,
-        ..Default::default()
+    let topics = topics.into_iter().map(|(topic_id, partitions)| {
+        share_acknowledge_request::AcknowledgeTopic {
+            topic_id,
+            partitions,
+            ..Default::default()
+        }
     });
     ShareAcknowledgeRequest {
         group_id: Some(shared.settings.group_id.clone()),

@@ -39,12 +39,18 @@ impl Session {
     }
 
     pub(super) fn partition(&self, topic_id: Uuid, partition: i32) -> Option<&TopicIdPartition> {
-        self.partitions.iter().find(|it| it.key() == (topic_id, partition))
+        self.partitions
+            .iter()
+            .find(|it| it.key() == (topic_id, partition))
     }
 
     /// Sets the session's partitions.
     pub(super) fn read(&mut self, partitions: BTreeSet<TopicIdPartition>) -> Changes {
-        let before = if self.is_new() { BTreeSet::new() } else { std::mem::take(&mut self.partitions) };
+        let before = if self.is_new() {
+            BTreeSet::new()
+        } else {
+            std::mem::take(&mut self.partitions)
+        };
         let changes = Changes {
             added: partitions.difference(&before).cloned().collect(),
             removed: before.difference(&partitions).cloned().collect(),
@@ -57,7 +63,13 @@ impl Session {
     pub(super) fn answered(&mut self, code: ErrorCode) {
         use ErrorCode::{InvalidShareSessionEpoch, ShareSessionLimitReached, ShareSessionNotFound};
         self.epoch = match self.epoch {
-            _ if matches!(code, ShareSessionNotFound | InvalidShareSessionEpoch | ShareSessionLimitReached) => INITIAL_EPOCH,
+            _ if matches!(
+                code,
+                ShareSessionNotFound | InvalidShareSessionEpoch | ShareSessionLimitReached
+            ) =>
+            {
+                INITIAL_EPOCH
+            }
             i32::MAX => 1,
             epoch => epoch + 1,
         };
@@ -75,7 +87,10 @@ mod tests {
     use ottla_wire::common::topic_partition::TopicPartition;
 
     fn partition(number: i32, id: u128) -> TopicIdPartition {
-        TopicIdPartition { topic_partition: TopicPartition::new("t", number), topic_id: Uuid::from_u128(id) }
+        TopicIdPartition {
+            topic_partition: TopicPartition::new("t", number),
+            topic_id: Uuid::from_u128(id),
+        }
     }
 
     #[test]
@@ -87,8 +102,14 @@ mod tests {
         assert_eq!(session.epoch(), 1);
         // The topic was deleted and created again.
         let changes = session.read([partition(0, 2), partition(1, 1)].into());
-        assert_eq!((changes.added, changes.removed), (vec![partition(0, 2)], vec![partition(0, 1)]));
-        assert_eq!(session.read([partition(0, 2), partition(1, 1)].into()), Changes::default());
+        assert_eq!(
+            (changes.added, changes.removed),
+            (vec![partition(0, 2)], vec![partition(0, 1)])
+        );
+        assert_eq!(
+            session.read([partition(0, 2), partition(1, 1)].into()),
+            Changes::default()
+        );
     }
 
     #[test]
@@ -100,7 +121,10 @@ mod tests {
         assert_eq!(session.epoch(), 2, "the broker has counted the request");
         session.answered(ErrorCode::ShareSessionNotFound);
         assert!(session.is_new());
-        assert_eq!(session.read([partition(0, 1)].into()).added, [partition(0, 1)]);
+        assert_eq!(
+            session.read([partition(0, 1)].into()).added,
+            [partition(0, 1)]
+        );
         session.answered(ErrorCode::None);
         session.lost();
         assert!(session.is_new());

@@ -27,16 +27,31 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(config: &ClientConfig) -> Result<Settings, ShareConsumerError> {
-        let given = |key: &str| config.string(key).filter(|value| !value.is_empty()).map(str::to_owned);
+        let given = |key: &str| {
+            config
+                .string(key)
+                .filter(|value| !value.is_empty())
+                .map(str::to_owned)
+        };
         let Some(group_id) = given("group.id") else {
-            return Err(ConfigError::rule("group.id", "You must provide a valid group.id in the consumer configuration.").into());
+            return Err(ConfigError::rule(
+                "group.id",
+                "You must provide a valid group.id in the consumer configuration.",
+            )
+            .into());
         };
         Ok(Settings {
             group_id,
             client_rack: given("client.rack"),
             is_explicit: config.string("share.acknowledgement.mode") == Some("explicit"),
-            has_record_limit: config.string("share.acquire.mode").is_some_and(|mode| mode.eq_ignore_ascii_case("record_limit")),
-            auto_create: if config.boolean("allow.auto.create.topics") { AutoCreate::Allowed } else { AutoCreate::Never },
+            has_record_limit: config
+                .string("share.acquire.mode")
+                .is_some_and(|mode| mode.eq_ignore_ascii_case("record_limit")),
+            auto_create: if config.boolean("allow.auto.create.topics") {
+                AutoCreate::Allowed
+            } else {
+                AutoCreate::Never
+            },
             check_crcs: config.boolean("check.crcs"),
             fetch_max_bytes: config.int("fetch.max.bytes"),
             fetch_max_wait: config.millis("fetch.max.wait.ms"),

@@ -49,7 +49,11 @@ pub(super) struct State {
 
 impl State {
     /// Returns about `max` records. Like Kafka, it never splits an acquired batch.
-    pub(super) fn take(&mut self, max: usize, may_renew: bool) -> Result<Vec<ShareRecord>, ShareConsumerError> {
+    pub(super) fn take(
+        &mut self,
+        max: usize,
+        may_renew: bool,
+    ) -> Result<Vec<ShareRecord>, ShareConsumerError> {
         let mut records = Vec::new();
         while let Some(acquired) = self.acquired.front_mut() {
             let batch = self.in_flight.batch(&acquired.origin);
@@ -68,7 +72,11 @@ impl State {
                     Some(AcquiredItem::Broken(first, last, error)) => {
                         batch.add_corrupt_range(first, last);
                         let partition = acquired.origin.0.topic_partition.clone();
-                        return Err(ShareConsumerError::Corrupt { partition, offset: first, error });
+                        return Err(ShareConsumerError::Corrupt {
+                            partition,
+                            offset: first,
+                            error,
+                        });
                     }
                     None => break,
                 }
@@ -92,8 +100,16 @@ impl State {
         let mut partitions = Vec::new();
         for (origin, acknowledgements) in self.in_flight.take_acknowledged() {
             partitions.push(origin.0.topic_partition.clone());
-            let outgoing = PendingAcks { acknowledgements, deadline, settled: settled.cloned(), origin };
-            self.outgoing.entry(outgoing.origin.1).or_default().push(outgoing);
+            let outgoing = PendingAcks {
+                acknowledgements,
+                deadline,
+                settled: settled.cloned(),
+                origin,
+            };
+            self.outgoing
+                .entry(outgoing.origin.1)
+                .or_default()
+                .push(outgoing);
         }
         partitions
     }

@@ -44,13 +44,21 @@ mod tests {
 
     #[test]
     fn later_copies_do_not_overwrite_earlier_ones() {
-        let texts: Vec<Vec<u8>> = (0..2 * MAX_SHARED_BYTES).step_by(13).map(|length| vec![length as u8; length]).collect();
+        let texts: Vec<Vec<u8>> = (0..2 * MAX_SHARED_BYTES)
+            .step_by(13)
+            .map(|length| vec![length as u8; length])
+            .collect();
         let (mut chunks, mut buffer) = (Chunks::default(), Vec::new());
         let mut copies = Vec::new();
         for text in &texts {
             buffer.extend_from_slice(text);
             copies.push((chunks.copy(text), chunks.take(&mut buffer)));
         }
-        assert!(texts.iter().zip(&copies).all(|(text, (copied, taken))| copied == text && taken == text));
+        assert!(
+            texts
+                .iter()
+                .zip(&copies)
+                .all(|(text, (copied, taken))| copied == text && taken == text)
+        );
     }
 }

@@ -43,7 +43,16 @@ pub struct ConfigKey(KeySpec);
 impl ConfigKey {
     pub const fn new(name: &'static str, ty: ConfigType, doc: &'static str) -> ConfigKey {
         let (importance, validator) = (Importance::Medium, Validator::Any);
-        ConfigKey(KeySpec { name, ty, doc, default: None, required: false, importance, validator, fixed: None })
+        ConfigKey(KeySpec {
+            name,
+            ty,
+            doc,
+            default: None,
+            required: false,
+            importance,
+            validator,
+            fixed: None,
+        })
     }
 
     pub const fn default(mut self, text: &'static str) -> ConfigKey {
@@ -99,20 +108,47 @@ impl ConfigKey {
     fn parse(&self, given: Option<&str>) -> Result<Value, String> {
         let key = &self.0;
         let Some(text) = given.or(key.default) else {
-            let missing = || format!("Missing required configuration \"{}\" which has no default value.", key.name);
-            return if key.required { Err(missing()) } else { Ok(Value::Null) };
+            let missing = || {
+                format!(
+                    "Missing required configuration \"{}\" which has no default value.",
+                    key.name
+                )
+            };
+            return if key.required {
+                Err(missing())
+            } else {
+                Ok(Value::Null)
+            };
         };
-        let shown = if key.ty == ConfigType::Password { "[hidden]" } else { text };
-        let invalid = |reason: &str| format!("Invalid value {shown} for configuration {}: {reason}", key.name);
+        let shown = if key.ty == ConfigType::Password {
+            "[hidden]"
+        } else {
+            text
+        };
+        let invalid = |reason: &str| {
+            format!(
+                "Invalid value {shown} for configuration {}: {reason}",
+                key.name
+            )
+        };
         let mut value = Value::parse(key.ty, trim(text)).map_err(|reason| invalid(&reason))?;
         if let (Validator::OneOf(words), Value::Text(text)) = (key.validator, &mut value)
             && let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(text))
         {
             *text = (*word).to_owned();
         }
-        key.validator.check(value.as_scalar()).map_err(|reason| invalid(&reason))?;
+        key.validator
+            .check(value.as_scalar())
+            .map_err(|reason| invalid(&reason))?;
         match key.fixed {
-            Some(reason) if given.is_some() && !value.to_string().eq_ignore_ascii_case(key.default.unwrap_or("")) => Err(invalid(reason)),
+            Some(reason)
+                if given.is_some()
+                    && !value
+                        .to_string()
+                        .eq_ignore_ascii_case(key.default.unwrap_or("")) =>
+            {
+                Err(invalid(reason))
+            }
             _ => Ok(value),
         }
     }
@@ -127,7 +163,10 @@ pub struct ConfigProblem {
 
 impl ConfigProblem {
     pub fn new(key: impl Into<String>, message: impl Into<String>) -> ConfigProblem {
-        ConfigProblem { key: key.into(), message: message.into() }
+        ConfigProblem {
+            key: key.into(),
+            message: message.into(),
+        }
     }
 }
 
@@ -146,7 +185,11 @@ impl ConfigDef {
     /// Adds keys, replacing existing keys of the same name.
     pub fn with_keys(mut self, keys: &[ConfigKey]) -> ConfigDef {
         for key in keys {
-            match self.keys.iter_mut().find(|known| known.0.name == key.0.name) {
+            match self
+                .keys
+                .iter_mut()
+                .find(|known| known.0.name == key.0.name)
+            {
                 Some(known) => *known = key.clone(),
                 None => self.keys.push(key.clone()),
             }
@@ -173,19 +216,29 @@ impl ConfigDef {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        self.keys.iter().any(|key| key.0.name == name) || self.prefixes.iter().any(|prefix| name.starts_with(prefix))
+        self.keys.iter().any(|key| key.0.name == name)
+            || self.prefixes.iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// Returns the values that are missing or invalid.
     pub fn problems(&self, properties: &Properties) -> Vec<ConfigProblem> {
-        let problem = |key: &ConfigKey| key.parse(properties.get(key.0.name).map(String::as_str)).err();
-        self.keys.iter().filter_map(|key| Some(ConfigProblem::new(key.0.name, problem(key)?))).collect()
+        let problem = |key: &ConfigKey| {
+            key.parse(properties.get(key.0.name).map(String::as_str))
+                .err()
+        };
+        self.keys
+            .iter()
+            .filter_map(|key| Some(ConfigProblem::new(key.0.name, problem(key)?)))
+            .collect()
     }
 
     /// Returns the validation error for an unknown key.
     pub fn unknown(&self, name: &str) -> ConfigProblem {
         let similar = find_near_miss(name, self.keys.iter().map(|key| key.0.name));
-        let advice = similar.map_or_else(|| "Remove it.".to_owned(), |similar| format!("Did you mean {similar}?"));
+        let advice = similar.map_or_else(
+            || "Remove it.".to_owned(),
+            |similar| format!("Did you mean {similar}?"),
+        );
         ConfigProblem::new(name, format!("Unknown configuration {name}. {advice}"))
     }
 
@@ -194,9 +247,16 @@ impl ConfigDef {
     pub fn parse(&self, properties: &Properties) -> Result<Config> {
         let mut values = BTreeMap::new();
         for key in &self.keys {
-            values.insert(key.0.name, key.parse(properties.get(key.0.name).map(String::as_str)).map_err(ConnectError::config)?);
+            values.insert(
+                key.0.name,
+                key.parse(properties.get(key.0.name).map(String::as_str))
+                    .map_err(ConnectError::config)?,
+            );
         }
-        Ok(Config { originals: properties.clone(), values })
+        Ok(Config {
+            originals: properties.clone(),
+            values,
+        })
     }
 }
 
@@ -221,11 +281,16 @@ impl Config {
 
     /// Returns the properties whose keys start with `prefix`, with the prefix removed.
     pub fn with_prefix(&self, prefix: &str) -> Properties {
-        self.originals.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
+        self.originals
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())))
+            .collect()
     }
 
     fn value(&self, key: &str) -> &Value {
-        self.values.get(key).unwrap_or_else(|| panic!("the config does not define {key}"))
+        self.values
+            .get(key)
+            .unwrap_or_else(|| panic!("the config does not define {key}"))
     }
 
     /// Returns a string, a password or a class. It is empty if the key is absent.
@@ -253,7 +318,8 @@ impl Config {
 
     /// Returns a short, an int or a long that is required or has a default.
     pub fn integer(&self, key: &str) -> i64 {
-        self.optional_integer(key).unwrap_or_else(|| panic!("{key} has no default"))
+        self.optional_integer(key)
+            .unwrap_or_else(|| panic!("{key} has no default"))
     }
 
     /// Returns an integer setting as a count. Negative values become zero.

@@ -34,9 +34,22 @@ pub struct Context {
 
 impl Context {
     /// Creates a context. `warn` receives the messages passed to [`Context::warn`].
-    pub fn new(connector: impl Into<String>, task: Option<u32>, warn: impl Fn(&str) + Send + Sync + 'static) -> Context {
+    pub fn new(
+        connector: impl Into<String>,
+        task: Option<u32>,
+        warn: impl Fn(&str) + Send + Sync + 'static,
+    ) -> Context {
         let (connector, admin, warn) = (connector.into(), Properties::new(), Arc::new(warn));
-        Context { connector, task, exactly_once: false, admin, warn, ledger: None, snapshots: None, gauges: Arc::default() }
+        Context {
+            connector,
+            task,
+            exactly_once: false,
+            admin,
+            warn,
+            ledger: None,
+            snapshots: None,
+            gauges: Arc::default(),
+        }
     }
 
     /// Reports a non-fatal problem. It is logged, and the status shows the latest one.
@@ -49,11 +62,17 @@ impl Context {
 #[doc(hidden)]
 impl Context {
     pub fn with_ledger(self, ledger: Arc<dyn Ledger>) -> Context {
-        Context { ledger: Some(ledger), ..self }
+        Context {
+            ledger: Some(ledger),
+            ..self
+        }
     }
 
     pub fn with_snapshots(self, snapshots: Arc<dyn Snapshots>) -> Context {
-        Context { snapshots: Some(snapshots), ..self }
+        Context {
+            snapshots: Some(snapshots),
+            ..self
+        }
     }
 
     pub fn with_gauges(self, gauges: Arc<GaugeSlot>) -> Context {
@@ -67,7 +86,8 @@ impl Context {
     pub fn gauges<G: Gauges>(&self, make: impl FnOnce() -> G) -> Arc<G> {
         let kept: Arc<dyn Gauges> = Arc::clone(self.gauges.get_or_init(|| Arc::new(make())));
         let kept: Arc<dyn Any + Send + Sync> = kept;
-        kept.downcast().unwrap_or_else(|_| panic!("a connector or task has one type of gauges"))
+        kept.downcast()
+            .unwrap_or_else(|_| panic!("a connector or task has one type of gauges"))
     }
 
     /// Records an altered value or a missed change in the ledger, at a source or topic offset. The
@@ -92,12 +112,18 @@ impl Context {
     /// Returns the unfinished snapshot requests, oldest first. Requests survive task restarts. This
     /// only takes a lock, so it is cheap enough to call for each batch.
     pub fn snapshot_requests(&self) -> Vec<SnapshotRequest> {
-        self.snapshots.as_ref().map(|snapshots| snapshots.requests()).unwrap_or_default()
+        self.snapshots
+            .as_ref()
+            .map(|snapshots| snapshots.requests())
+            .unwrap_or_default()
     }
 
     /// Returns the ids of cancelled snapshots. The task must abort them and report them as failed.
     pub fn cancelled_snapshots(&self) -> Vec<String> {
-        self.snapshots.as_ref().map(|snapshots| snapshots.cancelled()).unwrap_or_default()
+        self.snapshots
+            .as_ref()
+            .map(|snapshots| snapshots.cancelled())
+            .unwrap_or_default()
     }
 
     /// Publishes a snapshot's progress in the status, including snapshots started by a signal.
@@ -126,7 +152,12 @@ pub trait Connector: Send + Sync {
 
     /// Returns the extra properties of each task, for at most `max_tasks` tasks (by default one).
     /// They are stored and displayed, so they must not contain secrets.
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, _max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        _max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new()])
     }
 

@@ -20,21 +20,44 @@ pub struct Discrepancy {
 }
 
 impl Discrepancy {
-    pub fn new(kind: &'static str, table: impl Display, problem: impl Into<String>, suggested_fix: impl Into<String>) -> Discrepancy {
-        Discrepancy { kind, table: table.to_string(), column: None, problem: problem.into(), suggested_fix: suggested_fix.into() }
+    pub fn new(
+        kind: &'static str,
+        table: impl Display,
+        problem: impl Into<String>,
+        suggested_fix: impl Into<String>,
+    ) -> Discrepancy {
+        Discrepancy {
+            kind,
+            table: table.to_string(),
+            column: None,
+            problem: problem.into(),
+            suggested_fix: suggested_fix.into(),
+        }
     }
 
     pub fn in_column(self, column: impl Into<String>) -> Discrepancy {
-        Discrepancy { column: Some(column.into()), ..self }
+        Discrepancy {
+            column: Some(column.into()),
+            ..self
+        }
     }
 }
 
 /// One line, as in `public.plans.lasts: a month has become 30.4375 days; set …`.
 impl Display for Discrepancy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Discrepancy { table, column, problem, suggested_fix, .. } = self;
+        let Discrepancy {
+            table,
+            column,
+            problem,
+            suggested_fix,
+            ..
+        } = self;
         let dot = if column.is_some() { "." } else { "" };
-        f.write_str(&escape::line(&format!("{table}{dot}{}: {problem}; {suggested_fix}", column.as_deref().unwrap_or_default())))
+        f.write_str(&escape::line(&format!(
+            "{table}{dot}{}: {problem}; {suggested_fix}",
+            column.as_deref().unwrap_or_default()
+        )))
     }
 }
 

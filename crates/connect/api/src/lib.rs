@@ -1,8 +1,8 @@
 //! The Kafka Connect plugin API: traits, records and configs. See `docs/rust/connector.md`.
 //!
-//! A [`SourceConnector`] or [`SinkConnector`] divides its work among tasks. A [`SourceTask`] returns
-//! [`Record`]s, which pass [`Transformation`]s and a [`Converter`] on their way to a topic. A
-//! [`SinkTask`] gets records that have come the opposite way. A [`Plugin`] gives one of these its
+//! A [`SourceConnector`] or [`SinkConnector`] divides its work among tasks. A [`SourceTask`]
+//! returns [`Record`]s, which pass [`Transformation`]s and a [`Converter`] on their way to a topic.
+//! A [`SinkTask`] gets records that have come the opposite way. A [`Plugin`] gives one of these its
 //! class name and its [`ConfigDef`].
 //!
 //! Invariant: a worker stores a position only after the records before it are safe. That is a
@@ -29,7 +29,10 @@ pub use async_trait::async_trait;
 pub use config::{Config, ConfigDef, ConfigKey, ConfigProblem, Importance, Properties};
 pub use connector::{Connector, Context};
 pub use offsets::{JsonMap, Offsets};
-pub use ottla_data::{BigDecimal, Bytes, ConnectError, Data, ErrorKind, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+pub use ottla_data::{
+    BigDecimal, Bytes, ConnectError, Data, ErrorKind, Field, Logical, Result, Schema, SchemaRef,
+    Struct, Type, Value,
+};
 pub use ottla_wire::common::topic_partition::TopicPartition;
 pub use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
 pub use ottla_wire::protocol::config_type::ConfigType;
@@ -48,7 +51,8 @@ pub mod internal {
     pub use crate::ledger::{Discrepancy, Ledger};
     pub use crate::near_miss::find_near_miss;
     pub use crate::nulls::{
-        extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults, table_or_topic_name,
+        extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults,
+        table_or_topic_name,
     };
     pub use crate::plugin::{Factory, PluginSpec};
     pub use crate::sink::SinkResponse;

@@ -16,14 +16,28 @@ pub fn find_near_miss<'a>(name: &str, keys: impl IntoIterator<Item = &'a str>) -
 }
 
 fn normalize_key(name: &str) -> Vec<u8> {
-    name.trim().bytes().map(|byte| if matches!(byte, b'_' | b'-') { b'.' } else { byte.to_ascii_lowercase() }).collect()
+    name.trim()
+        .bytes()
+        .map(|byte| {
+            if matches!(byte, b'_' | b'-') {
+                b'.'
+            } else {
+                byte.to_ascii_lowercase()
+            }
+        })
+        .collect()
 }
 
 /// Returns the number of differing characters if two names differ by a single typo.
 fn typo_distance(a: &[u8], b: &[u8]) -> Option<usize> {
     let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
     let (a, b) = (&a[before..], &b[before..]);
-    let after = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
+    let after = a
+        .iter()
+        .rev()
+        .zip(b.iter().rev())
+        .take_while(|(a, b)| a == b)
+        .count();
     match (&a[..a.len() - after], &b[..b.len() - after]) {
         ([], extra) | (extra, []) => Some(extra.len()).filter(|size| *size <= MAX_TYPO_CHARS),
         ([_], [_]) => Some(1),
@@ -36,18 +50,41 @@ fn typo_distance(a: &[u8], b: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
 
-    const KEYS: [&str; 5] = ["tasks.max", "database.user", "database.server.id", "topics.exclude", "topics"];
+    const KEYS: [&str; 5] = [
+        "tasks.max",
+        "database.user",
+        "database.server.id",
+        "topics.exclude",
+        "topics",
+    ];
 
     #[test]
     fn a_typo_is_a_near_miss() {
-        for name in ["task.max", "tasks.maxx", "tasks.mxa", "tasks.mex", "tasksmax", "TASKS_MAX", "tasks-max", "tasks.max ", "tas.max"] {
+        for name in [
+            "task.max",
+            "tasks.maxx",
+            "tasks.mxa",
+            "tasks.mex",
+            "tasksmax",
+            "TASKS_MAX",
+            "tasks-max",
+            "tasks.max ",
+            "tas.max",
+        ] {
             assert_eq!(find_near_miss(name, KEYS), Some("tasks.max"), "{name}");
         }
     }
 
     #[test]
     fn a_different_word_is_not_a_typo() {
-        for name in ["database.useSSL", "database.server.name", "topics.include", "clusters", "é", ""] {
+        for name in [
+            "database.useSSL",
+            "database.server.name",
+            "topics.include",
+            "clusters",
+            "é",
+            "",
+        ] {
             assert_eq!(find_near_miss(name, KEYS), None, "{name}");
         }
     }

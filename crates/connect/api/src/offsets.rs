@@ -12,11 +12,14 @@ pub struct Offsets(BTreeMap<String, (JsonMap, JsonMap)>);
 
 impl Offsets {
     pub fn get(&self, partition: &JsonMap) -> Option<&JsonMap> {
-        self.0.get(&partition_key(partition)).map(|(_, offset)| offset)
+        self.0
+            .get(&partition_key(partition))
+            .map(|(_, offset)| offset)
     }
 
     pub fn insert(&mut self, partition: JsonMap, offset: JsonMap) {
-        self.0.insert(partition_key(&partition), (partition, offset));
+        self.0
+            .insert(partition_key(&partition), (partition, offset));
     }
 
     pub fn remove(&mut self, partition: &JsonMap) {
@@ -34,7 +37,9 @@ impl Offsets {
 
     /// Returns each partition with its offset.
     pub fn iter(&self) -> impl Iterator<Item = (&JsonMap, &JsonMap)> {
-        self.0.values().map(|(partition, offset)| (partition, offset))
+        self.0
+            .values()
+            .map(|(partition, offset)| (partition, offset))
     }
 }
 

@@ -38,7 +38,12 @@ pub struct Plugin(PluginSpec);
 
 impl Plugin {
     fn new(class: &'static str, config_def: fn() -> ConfigDef, factory: Factory) -> Plugin {
-        Plugin(PluginSpec { class, aliases: &[], config_def, factory })
+        Plugin(PluginSpec {
+            class,
+            aliases: &[],
+            config_def,
+            factory,
+        })
     }
 
     pub fn source(
@@ -58,19 +63,35 @@ impl Plugin {
     }
 
     /// The flag passed to `make` is true for a key converter.
-    pub fn converter(class: &'static str, config_def: fn() -> ConfigDef, make: fn(&Config, bool) -> Result<Box<dyn Converter>>) -> Plugin {
+    pub fn converter(
+        class: &'static str,
+        config_def: fn() -> ConfigDef,
+        make: fn(&Config, bool) -> Result<Box<dyn Converter>>,
+    ) -> Plugin {
         Plugin::new(class, config_def, Factory::Converter(make))
     }
 
-    pub fn header_converter(class: &'static str, config_def: fn() -> ConfigDef, make: ConfigConstructor<dyn HeaderConverter>) -> Plugin {
+    pub fn header_converter(
+        class: &'static str,
+        config_def: fn() -> ConfigDef,
+        make: ConfigConstructor<dyn HeaderConverter>,
+    ) -> Plugin {
         Plugin::new(class, config_def, Factory::HeaderConverter(make))
     }
 
-    pub fn transformation(class: &'static str, config_def: fn() -> ConfigDef, make: ConfigConstructor<dyn Transformation>) -> Plugin {
+    pub fn transformation(
+        class: &'static str,
+        config_def: fn() -> ConfigDef,
+        make: ConfigConstructor<dyn Transformation>,
+    ) -> Plugin {
         Plugin::new(class, config_def, Factory::Transformation(make))
     }
 
-    pub fn predicate(class: &'static str, config_def: fn() -> ConfigDef, make: ConfigConstructor<dyn Predicate>) -> Plugin {
+    pub fn predicate(
+        class: &'static str,
+        config_def: fn() -> ConfigDef,
+        make: ConfigConstructor<dyn Predicate>,
+    ) -> Plugin {
         Plugin::new(class, config_def, Factory::Predicate(make))
     }
 

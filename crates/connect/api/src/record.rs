@@ -30,7 +30,14 @@ pub struct Record {
 
 impl Record {
     pub fn new(topic: impl Into<Arc<str>>, key: Data, value: Data) -> Record {
-        Record { topic: topic.into(), partition: None, timestamp: None, key, value, headers: Vec::new() }
+        Record {
+            topic: topic.into(),
+            partition: None,
+            timestamp: None,
+            key,
+            value,
+            headers: Vec::new(),
+        }
     }
 }
 
@@ -45,7 +52,11 @@ pub struct Origin {
 
 impl Origin {
     pub fn new(partition: impl Into<Arc<TopicPartition>>, offset: i64) -> Origin {
-        Origin { partition: partition.into(), offset, timestamp_type: TimestampType::CreateTime }
+        Origin {
+            partition: partition.into(),
+            offset,
+            timestamp_type: TimestampType::CreateTime,
+        }
     }
 }
 

@@ -50,7 +50,11 @@ pub struct PutProgress {
 
 impl PutProgress {
     pub fn new(done: Vec<bool>, rejections: Vec<Rejection>) -> PutProgress {
-        PutProgress { done, rejections, resume_after: None }
+        PutProgress {
+            done,
+            rejections,
+            resume_after: None,
+        }
     }
 }
 
@@ -72,8 +76,8 @@ pub trait SinkTask: Send {
     /// If the task can identify the bad records, it writes the rest and returns the bad ones.
     /// Otherwise it returns a `Data` error, and the worker bisects the batch to find them.
     /// `errors.tolerance` decides whether a bad record fails the task. Records are redelivered
-    /// after a `Data` or `Retriable` error, so a failed call must be atomic or idempotent, or report
-    /// its progress.
+    /// after a `Data` or `Retriable` error, so a failed call must be atomic or idempotent, or
+    /// report its progress.
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>>;
 
     /// Called after a `put` has failed with any kind but `Data`. If it returns the progress of that

@@ -15,7 +15,12 @@ use crate::record::Record;
 #[async_trait]
 pub trait SourceConnector: Connector {
     /// Starts a task. `offsets` contains the stored offsets of all the connector's tasks.
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>>;
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>>;
 
     /// Returns whether a task that starts from a batch's offsets returns exactly the records after
     /// that batch. Only then does `exactly.once.support=required` pass.
@@ -37,7 +42,11 @@ pub trait SourceConnector: Connector {
 
     /// Validates offsets that a user wants to store while the connector is stopped. `None` deletes
     /// one. Returns whether the connector recognizes their format, which is reported to the user.
-    async fn alter_offsets(&self, _config: &Config, _offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        _config: &Config,
+        _offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         Ok(false)
     }
 }

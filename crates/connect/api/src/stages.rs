@@ -14,9 +14,19 @@ use crate::{Data, Result};
 #[async_trait]
 pub trait Converter: Send {
     /// Serializes the data. May add record headers.
-    async fn encode(&mut self, topic: &str, data: &Data, headers: &mut Vec<RecordHeader>) -> Result<Option<Bytes>>;
+    async fn encode(
+        &mut self,
+        topic: &str,
+        data: &Data,
+        headers: &mut Vec<RecordHeader>,
+    ) -> Result<Option<Bytes>>;
 
-    async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data>;
+    async fn decode(
+        &mut self,
+        topic: &str,
+        bytes: Option<&Bytes>,
+        headers: &[RecordHeader],
+    ) -> Result<Data>;
 
     /// Returns the warnings raised since the last call.
     #[doc(hidden)]

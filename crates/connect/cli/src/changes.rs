@@ -19,14 +19,27 @@ use serde_json::{Value, json};
 use crate::client::{Client, connector_path, json_array, json_str};
 
 /// Reads connector config files. The connector names must be distinct.
-pub fn read_connector_files(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
+pub fn read_connector_files(
+    session: &mut Session,
+    paths: &[String],
+) -> anyhow::Result<Vec<NewConnector>> {
     let mut connectors: Vec<NewConnector> = Vec::new();
     for path in paths {
         let bytes = std::fs::read(path).with_context(|| format!("cannot read {path}"))?;
-        let (connector, warnings) = NewConnector::from_file(&bytes).map_err(|problem| Failure::new(format!("{path}: {problem}")))?;
-        warnings.iter().for_each(|warning| session.warn(format_args!("{path}: {warning}")));
-        if let Some(first) = connectors.iter().position(|other| other.name == connector.name) {
-            return Err(Failure::new(format!("{} and {path} both name the connector '{}'", paths[first], connector.name)).into());
+        let (connector, warnings) = NewConnector::from_file(&bytes)
+            .map_err(|problem| Failure::new(format!("{path}: {problem}")))?;
+        warnings
+            .iter()
+            .for_each(|warning| session.warn(format_args!("{path}: {warning}")));
+        if let Some(first) = connectors
+            .iter()
+            .position(|other| other.name == connector.name)
+        {
+            return Err(Failure::new(format!(
+                "{} and {path} both name the connector '{}'",
+                paths[first], connector.name
+            ))
+            .into());
         }
         connectors.push(connector);
     }
@@ -34,9 +47,16 @@ pub fn read_connector_files(session: &mut Session, paths: &[String]) -> anyhow::
 }
 
 /// Prints a connector in a form that `apply` reads.
-pub(crate) async fn show_connector(session: &mut Session, client: &Client, name: &str) -> anyhow::Result<Exit> {
+pub(crate) async fn show_connector(
+    session: &mut Session,
+    client: &Client,
+    name: &str,
+) -> anyhow::Result<Exit> {
     let info = client.connector(name).await?;
-    print_json(session, &json!({"name": info["name"], "config": info["config"]}))?;
+    print_json(
+        session,
+        &json!({"name": info["name"], "config": info["config"]}),
+    )?;
     Ok(Exit::SUCCESS)
 }
 
@@ -48,37 +68,76 @@ pub(crate) async fn store_connectors(
     paths: &[String],
     may_replace: bool,
 ) -> anyhow::Result<Exit> {
-    let (connectors, is_dry) = (read_connector_files(session, paths)?, options.has("dry-run"));
+    let (connectors, is_dry) = (
+        read_connector_files(session, paths)?,
+        options.has("dry-run"),
+    );
     let mut plan = Vec::new();
     for (path, connector) in paths.iter().zip(&connectors) {
         let (name, config) = (&connector.name, json!(connector.config));
         let stored = client.find(&connector_path(name, "/config")).await?;
         if stored.is_some() && !may_replace {
-            return Err(Failure::new(format!("the connector '{name}' exists")).advise("'ottla connect apply' replaces its config").into());
+            return Err(Failure::new(format!("the connector '{name}' exists"))
+                .advise("'ottla connect apply' replaces its config")
+                .into());
         }
         validate(session, client, path, &config).await?;
-        if let Some(class) = stored.as_ref().map(|stored| json_str(&stored["connector.class"])).filter(|_| !is_dry)
+        if let Some(class) = stored
+            .as_ref()
+            .map(|stored| json_str(&stored["connector.class"]))
+            .filter(|_| !is_dry)
             && short_class_name(class) != short_class_name(json_str(&config["connector.class"]))
-            && !session.confirm(&format!("'{name}' is a {class}, and {path} has another class. Replace it?"), true)?
+            && !session.confirm(
+                &format!("'{name}' is a {class}, and {path} has another class. Replace it?"),
+                true,
+            )?
         {
             return Ok(Exit::FAILURE);
         }
-        plan.push((connector, stored.map(|stored| changed_keys(&stored, &config)), config));
+        plan.push((
+            connector,
+            stored.map(|stored| changed_keys(&stored, &config)),
+            config,
+        ));
     }
     if !is_dry {
         check_profiles(session, client).await?;
     }
     let mut results = Vec::new();
     for (connector, keys, config) in plan {
-        let (name, would) = (&connector.name, |done: &'static str, would: &'static str| if is_dry { would } else { done });
+        let (name, would) = (
+            &connector.name,
+            |done: &'static str, would: &'static str| if is_dry { would } else { done },
+        );
         let (result, sentence) = match &keys {
-            None => ("created", format!("{} connector {name}.", would("Created", "Would create"))),
-            Some(keys) if keys.is_empty() => ("unchanged", format!("Connector {name} has this config already.")),
-            Some(keys) => ("changed", format!("{} {} of connector {name}.", would("Set", "Would set"), join_names(keys, "and"))),
+            None => (
+                "created",
+                format!("{} connector {name}.", would("Created", "Would create")),
+            ),
+            Some(keys) if keys.is_empty() => (
+                "unchanged",
+                format!("Connector {name} has this config already."),
+            ),
+            Some(keys) => (
+                "changed",
+                format!(
+                    "{} {} of connector {name}.",
+                    would("Set", "Would set"),
+                    join_names(keys, "and")
+                ),
+            ),
         };
         match result {
-            "created" if !is_dry => _ = client.ask(Method::POST, "/connectors", Some(&connector.to_json())).await?,
-            "changed" if !is_dry => _ = client.ask(Method::PUT, &connector_path(name, "/config"), Some(&config)).await?,
+            "created" if !is_dry => {
+                _ = client
+                    .ask(Method::POST, "/connectors", Some(&connector.to_json()))
+                    .await?
+            }
+            "changed" if !is_dry => {
+                _ = client
+                    .ask(Method::PUT, &connector_path(name, "/config"), Some(&config))
+                    .await?
+            }
             _ => {}
         }
         print_message(session, &sentence)?;
@@ -92,33 +151,81 @@ pub(crate) async fn check_profiles(session: &Session, client: &Client) -> anyhow
 }
 
 fn short_class_name(class: &str) -> &str {
-    class.rsplit('.').next().unwrap_or(class).trim_end_matches("Connector")
+    class
+        .rsplit('.')
+        .next()
+        .unwrap_or(class)
+        .trim_end_matches("Connector")
 }
 
 /// Returns the keys that differ. Secrets count as different, because ottla's workers mask them.
 fn changed_keys(stored: &Value, config: &Value) -> Vec<String> {
-    let keys = |config: &Value| config.as_object().into_iter().flat_map(|all| all.keys().cloned()).collect::<Vec<_>>();
-    let changed = keys(config).into_iter().filter(|key| stored[key] != config[key]);
-    changed.chain(keys(stored).into_iter().filter(|key| config[key].is_null()).map(|key| format!("{key} (removed)"))).collect()
+    let keys = |config: &Value| {
+        config
+            .as_object()
+            .into_iter()
+            .flat_map(|all| all.keys().cloned())
+            .collect::<Vec<_>>()
+    };
+    let changed = keys(config)
+        .into_iter()
+        .filter(|key| stored[key] != config[key]);
+    changed
+        .chain(
+            keys(stored)
+                .into_iter()
+                .filter(|key| config[key].is_null())
+                .map(|key| format!("{key} (removed)")),
+        )
+        .collect()
 }
 
 /// Prints the warnings and problems of a config, and fails if there is a problem.
-async fn validate(session: &mut Session, client: &Client, path: &str, config: &Value) -> anyhow::Result<()> {
+async fn validate(
+    session: &mut Session,
+    client: &Client,
+    path: &str,
+    config: &Value,
+) -> anyhow::Result<()> {
     let class = Some(json_str(&config["connector.class"]).trim()).filter(|class| !class.is_empty());
-    let class = class.ok_or_else(|| Failure::new(format!("{path} lacks connector.class")).advise("'ottla connect plugins' lists them"))?;
-    let infos = client.ask(Method::PUT, &format!("/connector-plugins/{}/config/validate", encode_segment(class)), Some(config)).await;
+    let class = class.ok_or_else(|| {
+        Failure::new(format!("{path} lacks connector.class"))
+            .advise("'ottla connect plugins' lists them")
+    })?;
+    let infos = client
+        .ask(
+            Method::PUT,
+            &format!(
+                "/connector-plugins/{}/config/validate",
+                encode_segment(class)
+            ),
+            Some(config),
+        )
+        .await;
     let infos = infos.with_context(|| path.to_owned())?;
-    for warning in json_array(&infos["configs"]).iter().flat_map(|key| json_array(&key["value"]["warnings"])).map(json_str) {
+    for warning in json_array(&infos["configs"])
+        .iter()
+        .flat_map(|key| json_array(&key["value"]["warnings"]))
+        .map(json_str)
+    {
         session.warn(format_args!("{path}: {warning}"));
     }
     let mut problems: Vec<&str> = Vec::new();
-    for error in json_array(&infos["configs"]).iter().flat_map(|key| json_array(&key["value"]["errors"])).map(json_str) {
+    for error in json_array(&infos["configs"])
+        .iter()
+        .flat_map(|key| json_array(&key["value"]["errors"]))
+        .map(json_str)
+    {
         if !problems.contains(&error) {
             problems.push(error);
         }
     }
-    let Some((last, others)) = problems.split_last() else { return Ok(()) };
-    others.iter().for_each(|problem| session.warn(format_args!("{path}: {problem}")));
+    let Some((last, others)) = problems.split_last() else {
+        return Ok(());
+    };
+    others
+        .iter()
+        .for_each(|problem| session.warn(format_args!("{path}: {problem}")));
     Err(Failure::new(format!("{path}: {last}")).into())
 }
 
@@ -132,9 +239,18 @@ pub(crate) async fn run_lifecycle_action(
     options.conflict("task", &["only-failed"])?;
     let task = options.parsed::<u32>("task")?;
     let (restart, restarting) = match (task, options.has("only-failed")) {
-        (Some(task), _) => (format!("/tasks/{task}/restart"), format!("Restarting task {task} of")),
-        (None, true) => ("/restart?includeTasks=true&onlyFailed=true".to_owned(), "Restarting the failed parts of".to_owned()),
-        (None, false) => ("/restart?includeTasks=true&onlyFailed=false".to_owned(), "Restarting".to_owned()),
+        (Some(task), _) => (
+            format!("/tasks/{task}/restart"),
+            format!("Restarting task {task} of"),
+        ),
+        (None, true) => (
+            "/restart?includeTasks=true&onlyFailed=true".to_owned(),
+            "Restarting the failed parts of".to_owned(),
+        ),
+        (None, false) => (
+            "/restart?includeTasks=true&onlyFailed=false".to_owned(),
+            "Restarting".to_owned(),
+        ),
     };
     for name in names {
         client.connector_summary(name).await?;
@@ -146,14 +262,19 @@ pub(crate) async fn run_lifecycle_action(
         "restart" => (Method::POST, restart.as_str(), restarting.as_str()),
         _ => (Method::DELETE, "", "Deleted"),
     };
-    let question = format!("Delete {}? The config is lost; the offsets stay.", join_names(names, "and"));
+    let question = format!(
+        "Delete {}? The config is lost; the offsets stay.",
+        join_names(names, "and")
+    );
     if method == Method::DELETE && !session.confirm(&question, true)? {
         return Ok(Exit::FAILURE);
     }
     check_profiles(session, client).await?;
     let mut results = Vec::new();
     for name in names {
-        client.ask(method.clone(), &connector_path(name, below), None).await?;
+        client
+            .ask(method.clone(), &connector_path(name, below), None)
+            .await?;
         print_message(session, &format!("{verb} connector {name}."))?;
         results.push(match task {
             Some(task) => json!({"name": name, "action": action, "task": task}),
@@ -164,7 +285,11 @@ pub(crate) async fn run_lifecycle_action(
 }
 
 pub(crate) fn print_message(session: &mut Session, sentence: &str) -> std::io::Result<()> {
-    if session.format() == Format::Json { Ok(()) } else { writeln!(session.out, "{}", line(sentence)) }
+    if session.format() == Format::Json {
+        Ok(())
+    } else {
+        writeln!(session.out, "{}", line(sentence))
+    }
 }
 
 pub(crate) fn print_results(session: &mut Session, results: &[Value]) -> anyhow::Result<Exit> {

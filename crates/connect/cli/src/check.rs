@@ -74,20 +74,34 @@ struct CompatReport<'a> {
     page: Option<String>,
 }
 
-pub(crate) async fn run(session: &mut Session, client: &Client, judge: CompatCheck) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    session: &mut Session,
+    client: &Client,
+    judge: CompatCheck,
+) -> anyhow::Result<Exit> {
     let (names, configs) = fetch_connectors(client).await?;
     let mut verdicts = Vec::new();
     for ((name, config), fit) in names.iter().zip(&configs).zip(judge(&configs)?) {
         verdicts.push(build_report(client, name, config, fit).await?);
     }
     if session.format() == Format::Json {
-        print_json(session, &verdicts.iter().map(CompatReport::to_json).collect::<Value>())?;
+        print_json(
+            session,
+            &verdicts
+                .iter()
+                .map(CompatReport::to_json)
+                .collect::<Value>(),
+        )?;
     } else if verdicts.is_empty() {
         session.warn(format_args!("{} has no connectors", client.url));
     } else {
         report_table(session, &verdicts).print(session)?;
     }
-    Ok(if verdicts.iter().any(|it| it.runs == RunMode::Not) { Exit::FAILURE } else { Exit::SUCCESS })
+    Ok(if verdicts.iter().any(|it| it.runs == RunMode::Not) {
+        Exit::FAILURE
+    } else {
+        Exit::SUCCESS
+    })
 }
 
 async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
@@ -95,11 +109,16 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
     client.find(&connector_path("any", "")).await?;
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
-        return Err(Failure::new(format!("{} did not return a connector list", client.url))
-            .advise("pass the URL of a Kafka Connect worker")
-            .into());
+        return Err(
+            Failure::new(format!("{} did not return a connector list", client.url))
+                .advise("pass the URL of a Kafka Connect worker")
+                .into(),
+        );
     }
-    let mut names: Vec<String> = json_array(&listed).iter().map(|name| json_str(name).to_owned()).collect();
+    let mut names: Vec<String> = json_array(&listed)
+        .iter()
+        .map(|name| json_str(name).to_owned())
+        .collect();
     names.shared_sort();
     let (expanded, mut configs) = (client.get("/connectors?expand=info").await?, Vec::new());
     for name in &names {
@@ -108,22 +127,49 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
             None => client.connector(name).await?,
         };
         let fields = info["config"].as_object().into_iter().flatten();
-        configs.push(fields.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect());
+        configs.push(
+            fields
+                .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
+                .collect(),
+        );
     }
     Ok((names, configs))
 }
 
-async fn build_report<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: ConfigCompat) -> anyhow::Result<CompatReport<'a>> {
-    let class = config.get("connector.class").map_or("", |class| class.trim());
-    let ConfigCompat { mut lacking, errors: mut reasons, differences } = fit;
+async fn build_report<'a>(
+    client: &Client,
+    name: &'a str,
+    config: &'a Properties,
+    fit: ConfigCompat,
+) -> anyhow::Result<CompatReport<'a>> {
+    let class = config
+        .get("connector.class")
+        .map_or("", |class| class.trim());
+    let ConfigCompat {
+        mut lacking,
+        errors: mut reasons,
+        differences,
+    } = fit;
     // ottla has a different default, so validation does not catch this.
     if class.ends_with("PostgresConnector") && !config.contains_key("plugin.name") {
-        reasons.push("Without plugin.name, Debezium's slot uses decoderbufs; ottla needs one with pgoutput.".to_owned());
+        reasons.push(
+            "Without plugin.name, Debezium's slot uses decoderbufs; ottla needs one with pgoutput."
+                .to_owned(),
+        );
     }
     if lacking.is_empty() && reasons.is_empty() {
-        return Ok(CompatReport { name, class, runs: RunMode::Natively, reasons, differences, page: doc_page_for_class(class) });
+        return Ok(CompatReport {
+            name,
+            class,
+            runs: RunMode::Natively,
+            reasons,
+            differences,
+            page: doc_page_for_class(class),
+        });
     }
-    reasons.extend((!lacking.is_empty()).then(|| format!("ottla lacks {}.", join_names(&lacking, "and"))));
+    reasons.extend(
+        (!lacking.is_empty()).then(|| format!("ottla lacks {}.", join_names(&lacking, "and"))),
+    );
     lacking.retain(|other| other != class);
     let mut missing = Vec::new();
     for needed in std::iter::once(class).chain(lacking.iter().map(String::as_str)) {
@@ -131,20 +177,43 @@ async fn build_report<'a>(client: &Client, name: &'a str, config: &'a Properties
             missing.push(needed);
         }
     }
-    let runs = if missing.is_empty() { RunMode::AsJar } else { RunMode::Not };
-    reasons.extend((runs == RunMode::Not).then(|| format!("The cluster has no jar with {}.", join_names(missing, "or"))));
-    Ok(CompatReport { name, class, runs, reasons, differences: Vec::new(), page: None })
+    let runs = if missing.is_empty() {
+        RunMode::AsJar
+    } else {
+        RunMode::Not
+    };
+    reasons.extend(
+        (runs == RunMode::Not)
+            .then(|| format!("The cluster has no jar with {}.", join_names(missing, "or"))),
+    );
+    Ok(CompatReport {
+        name,
+        class,
+        runs,
+        reasons,
+        differences: Vec::new(),
+        page: None,
+    })
 }
 
 /// Workers before Kafka 3.2 cannot describe plugins, so the plugin is then assumed to exist.
 async fn has_plugin(client: &Client, class: &str) -> anyhow::Result<bool> {
-    let (status, answer) = client.send(Method::GET, &format!("/connector-plugins/{}/config", encode_segment(class)), None).await?;
+    let (status, answer) = client
+        .send(
+            Method::GET,
+            &format!("/connector-plugins/{}/config", encode_segment(class)),
+            None,
+        )
+        .await?;
     Ok(!(status.is_client_error() && json_str(&answer["message"]).contains(class)))
 }
 
 fn doc_page_for_class(class: &str) -> Option<String> {
     let class = class.to_ascii_lowercase();
-    DOC_PAGES.iter().find(|(part, _)| class.contains(&part.to_ascii_lowercase())).map(|(_, page)| format!("docs/connect/{page}.md"))
+    DOC_PAGES
+        .iter()
+        .find(|(part, _)| class.contains(&part.to_ascii_lowercase()))
+        .map(|(_, page)| format!("docs/connect/{page}.md"))
 }
 
 impl CompatReport<'_> {
@@ -155,12 +224,29 @@ impl CompatReport<'_> {
 }
 
 fn report_table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable {
-    let columns = [output::text("CONNECTOR").cut(Elide::Middle), output::text("CLASS").cut(Elide::Front), output::text("RUNS")];
+    let columns = [
+        output::text("CONNECTOR").cut(Elide::Middle),
+        output::text("CLASS").cut(Elide::Front),
+        output::text("RUNS"),
+    ];
     let mut table = DetailTable::new(session, &columns, "NOTES");
     for it in verdicts {
-        let page = it.page.as_ref().map(|page| format!("The connector's differences are in {page}."));
-        let notes: Vec<&str> = it.reasons.iter().chain(&it.differences).chain(&page).map(String::as_str).collect();
-        let cells = vec![it.name.into(), it.class.into(), TableCell::with_tone(it.runs.name(), it.runs.tone())];
+        let page = it
+            .page
+            .as_ref()
+            .map(|page| format!("The connector's differences are in {page}."));
+        let notes: Vec<&str> = it
+            .reasons
+            .iter()
+            .chain(&it.differences)
+            .chain(&page)
+            .map(String::as_str)
+            .collect();
+        let cells = vec![
+            it.name.into(),
+            it.class.into(),
+            TableCell::with_tone(it.runs.name(), it.runs.tone()),
+        ];
         table.row(cells, (!notes.is_empty()).then(|| notes.join(" ")));
     }
     table
@@ -174,7 +260,9 @@ mod tests {
     fn each_doc_page_lists_differences_from_java() {
         for (part, _) in DOC_PAGES {
             let page = doc_page_for_class(part).expect("a page");
-            let text = std::fs::read_to_string(format!("{}/../../../{page}", env!("CARGO_MANIFEST_DIR"))).expect("the page exists");
+            let text =
+                std::fs::read_to_string(format!("{}/../../../{page}", env!("CARGO_MANIFEST_DIR")))
+                    .expect("the page exists");
             assert!(text.contains("## Differences"), "{page}");
         }
     }

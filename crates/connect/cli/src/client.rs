@@ -50,46 +50,82 @@ pub(crate) fn json_array(value: &Value) -> &[Value] {
 
 impl Client {
     /// `operand` is a URL given as a positional argument instead of with `--url`.
-    pub(crate) fn new(session: &mut Session, options: &Options, operand: Option<&String>) -> anyhow::Result<Client> {
+    pub(crate) fn new(
+        session: &mut Session,
+        options: &Options,
+        operand: Option<&String>,
+    ) -> anyhow::Result<Client> {
         if operand.is_some() && options.has("url") {
             return Err(Usage::new("give the URL once, with or without --url").into());
         }
-        let given = operand.map(String::as_str).or(options.value("url")?).or(session.variable("KAFKA_CONNECT_URL"));
+        let given = operand
+            .map(String::as_str)
+            .or(options.value("url")?)
+            .or(session.variable("KAFKA_CONNECT_URL"));
         let given = given.map(|url| url.trim().trim_end_matches('/').to_owned());
         let of_profile = match &given {
             // A named worker does not depend on a usable profile.
-            Some(url) => profile::service(session, options, "connect").ok().flatten().filter(|service| service.is_at(url)),
+            Some(url) => profile::service(session, options, "connect")
+                .ok()
+                .flatten()
+                .filter(|service| service.is_at(url)),
             None => profile::service(session, options, "connect")?,
         };
         let given = given.or_else(|| of_profile.as_ref().map(|service| service.url.clone()));
-        let mut tls: Properties = of_profile.as_ref().map(|service| service.tls()).transpose()?.unwrap_or_default();
+        let mut tls: Properties = of_profile
+            .as_ref()
+            .map(|service| service.tls())
+            .transpose()?
+            .unwrap_or_default();
         if let Some(path) = options.value("tls-config")? {
             tls = properties_file(session, path)?;
         }
         if let Some(path) = options.value("ca")? {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
-            tls.extend([("location", path), ("type", "PEM")].map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())));
+            tls.extend(
+                [("location", path), ("type", "PEM")]
+                    .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())),
+            );
         }
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let url = match &given {
-            Some(url) if url.is_empty() => return Err(Usage::new("the URL of the worker is empty").into()),
+            Some(url) if url.is_empty() => {
+                return Err(Usage::new("the URL of the worker is empty").into());
+            }
             Some(url) if url.contains('@') => {
-                return Err(Usage::new("pass credentials with --user and --password-file, not in the URL").into());
+                return Err(Usage::new(
+                    "pass credentials with --user and --password-file, not in the URL",
+                )
+                .into());
             }
             Some(url) if url.contains("://") => url.clone(),
             Some(address) => format!("{scheme}://{address}"),
             None => format!("{scheme}://localhost:{DEFAULT_PORT}"),
         };
         if !tls.is_empty() && !url.starts_with("https://") {
-            return Err(Usage::new("--ca and --tls-config need a URL that begins with https://").into());
+            return Err(
+                Usage::new("--ca and --tls-config need a URL that begins with https://").into(),
+            );
         }
         let login = match (options.value("user")?, options.value("password-file")?) {
-            (None, None) => of_profile.map(|service| service.login()).transpose()?.flatten(),
+            (None, None) => of_profile
+                .map(|service| service.login())
+                .transpose()?
+                .flatten(),
             (Some(user), Some(path)) => Some((user.to_owned(), secret::from_file(path)?)),
-            _ => return Err(Usage::new("give --user USER together with --password-file FILE").into()),
+            _ => {
+                return Err(
+                    Usage::new("give --user USER together with --password-file FILE").into(),
+                );
+            }
         };
-        let authorization = login.map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
-        let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
+        let authorization = login.map(|(user, password)| {
+            format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
+        });
+        let tls = (!tls.is_empty())
+            .then(|| ClientTls::new(&tls.into_iter().collect()))
+            .transpose()?
+            .map(Arc::new);
         let (limit, usual) = (session.wait_limit(), Limits::default());
         let limits = Limits {
             connect_timeout: limit.unwrap_or(usual.connect_timeout),
@@ -98,7 +134,13 @@ impl Client {
         };
         session.set_cluster(Some(&url));
         let max_wait = limit.unwrap_or(REBALANCE_TIMEOUT);
-        Ok(Client { http: HttpClient::new(tls, limits), url, is_default: given.is_none(), authorization, max_wait })
+        Ok(Client {
+            http: HttpClient::new(tls, limits),
+            url,
+            is_default: given.is_none(),
+            authorization,
+            max_wait,
+        })
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, Failure> {
@@ -118,10 +160,13 @@ impl Client {
         self.connector_part(name, "").await
     }
 
-    /// Like [`Client::connector`], but returns the status if the user may not read configs. That has
-    /// the name, tasks and type too.
+    /// Like [`Client::connector`], but returns the status if the user may not read configs. That
+    /// has the name, tasks and type too.
     pub(crate) async fn connector_summary(&self, name: &str) -> Result<Value, Failure> {
-        match self.send(Method::GET, &connector_path(name, ""), None).await? {
+        match self
+            .send(Method::GET, &connector_path(name, ""), None)
+            .await?
+        {
             (StatusCode::FORBIDDEN, _) => self.connector_part(name, "/status").await,
             (StatusCode::NOT_FOUND, _) => self.connector(name).await,
             (status, body) => self.check_status(status, body),
@@ -137,13 +182,19 @@ impl Client {
             // No worker has started the connector yet.
             return Ok(serde_json::json!({"name": name}));
         }
-        let near = closest(name, json_array(&names).iter().map(json_str)).map(|near| format!("did you mean '{near}'?"));
+        let near = closest(name, json_array(&names).iter().map(json_str))
+            .map(|near| format!("did you mean '{near}'?"));
         let advice = near.unwrap_or_else(|| "'ottla connect status' lists them".to_owned());
         Err(Failure::new(format!("{} has no connector '{name}'", self.url)).advise(advice))
     }
 
     /// Sends a request and returns the response body. Fails on an error status.
-    pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
+    pub(crate) async fn ask(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, Failure> {
         let (status, body) = self.send(method, path, body).await?;
         self.check_status(status, body)
     }
@@ -151,9 +202,12 @@ impl Client {
     fn check_status(&self, status: StatusCode, body: Value) -> Result<Value, Failure> {
         match (status, body["message"].as_str()) {
             _ if status.is_success() => Ok(body),
-            (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Err(Failure::new(format!("{} refuses the login", self.url))),
+            (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => {
+                Err(Failure::new(format!("{} refuses the login", self.url)))
+            }
             (StatusCode::UNAUTHORIZED, _) => {
-                Err(Failure::new(format!("{} needs a login", self.url)).advise("give --user USER and --password-file FILE"))
+                Err(Failure::new(format!("{} needs a login", self.url))
+                    .advise("give --user USER and --password-file FILE"))
             }
             (_, Some(message)) => Err(Failure::new(message.lines().collect::<Vec<_>>().join(" "))),
             (_, None) => Err(self.not_connect_error(status)),
@@ -161,38 +215,64 @@ impl Client {
     }
 
     fn not_connect_error(&self, status: StatusCode) -> Failure {
-        Failure::new(format!("{} returned HTTP {status}, which is not a Kafka Connect response", self.url)).advise("check --url")
+        Failure::new(format!(
+            "{} returned HTTP {status}, which is not a Kafka Connect response",
+            self.url
+        ))
+        .advise("check --url")
     }
 
     /// Sends a request, and retries it if a rebalance prevented it from taking effect.
-    pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(StatusCode, Value), Failure> {
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(StatusCode, Value), Failure> {
         let began = Instant::now();
         loop {
-            let mut request = Request::builder().method(&method).uri(format!("{}{path}", self.url));
-            request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
+            let mut request = Request::builder()
+                .method(&method)
+                .uri(format!("{}{path}", self.url));
+            request = request
+                .header(ACCEPT, "application/json")
+                .header(CONTENT_TYPE, "application/json");
             if let Some(login) = &self.authorization {
                 request = request.header(AUTHORIZATION, login);
             }
-            let request = request.body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default());
-            let request = request.map_err(|_| Failure::new(format!("{} is not a URL", self.url)))?;
+            let request = request.body(
+                body.map(|body| Bytes::from(body.to_string()))
+                    .unwrap_or_default(),
+            );
+            let request =
+                request.map_err(|_| Failure::new(format!("{} is not a URL", self.url)))?;
             let response = self.http.send(request).await.map_err(|error| {
                 let failure = Failure::new(format!("{}: {error}", self.url));
                 match error.kind {
-                    HttpErrorKind::Unreachable if self.is_default => failure.advise("name a worker with --url, or run 'ottla connect'"),
+                    HttpErrorKind::Unreachable if self.is_default => {
+                        failure.advise("name a worker with --url, or run 'ottla connect'")
+                    }
                     HttpErrorKind::TimedOut | HttpErrorKind::Lost if !method.is_safe() => {
                         failure.advise("the change may still take effect")
                     }
                     _ => failure,
                 }
             })?;
-            let (status, body) = (response.status(), serde_json::from_slice::<Value>(response.body()));
+            let (status, body) = (
+                response.status(),
+                serde_json::from_slice::<Value>(response.body()),
+            );
             if status.is_success() && body.is_err() && !response.body().is_empty() {
                 return Err(self.not_connect_error(status));
             }
             let body = body.unwrap_or_default();
             // Kafka 4 answers some reads during a rebalance with 500.
-            let is_conflict = status == StatusCode::CONFLICT || json_str(&body["message"]).ends_with("a rebalance is expected");
-            if !is_conflict || json_str(&body["message"]).contains("already exists") || began.elapsed() >= self.max_wait {
+            let is_conflict = status == StatusCode::CONFLICT
+                || json_str(&body["message"]).ends_with("a rebalance is expected");
+            if !is_conflict
+                || json_str(&body["message"]).contains("already exists")
+                || began.elapsed() >= self.max_wait
+            {
                 return Ok((status, body));
             }
             sleep(RETRY_BACKOFF).await;
@@ -218,7 +298,11 @@ impl Client {
         if id == Some(own.as_str()) {
             return Ok(());
         }
-        let message = format!("{} uses the cluster {own}, but these brokers belong to {}", self.url, id.unwrap_or("another"));
+        let message = format!(
+            "{} uses the cluster {own}, but these brokers belong to {}",
+            self.url,
+            id.unwrap_or("another")
+        );
         Err(Failure::new(message).advise("pass the worker's brokers with --bootstrap-server"))
     }
 }

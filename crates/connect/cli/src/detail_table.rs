@@ -13,7 +13,10 @@ impl DetailTable {
     pub(crate) fn new(session: &Session, columns: &[Column], heading: &'static str) -> DetailTable {
         let is_below = session.width().is_some();
         let last = (!is_below).then(|| output::text(heading));
-        DetailTable { table: Table::new(columns.iter().copied().chain(last).collect::<Vec<_>>()), is_below }
+        DetailTable {
+            table: Table::new(columns.iter().copied().chain(last).collect::<Vec<_>>()),
+            is_below,
+        }
     }
 
     pub(crate) fn row(&mut self, mut cells: Vec<TableCell>, text: Option<String>) {

@@ -26,18 +26,39 @@ pub(crate) async fn measure_sink_lags(
     sinks: &[&Value],
     lags: &mut BTreeMap<String, i64>,
 ) -> anyhow::Result<()> {
-    let (config, limit) = (admin_config(session, options, None)?, session.wait_limit().unwrap_or(TIMEOUT));
-    let late = |_| anyhow!("the brokers did not respond within {} ms", limit.as_millis());
-    let admin = tokio::time::timeout(limit, Admin::connect(&config)).await.map_err(late)??;
-    client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
-    let topics = tokio::time::timeout(limit, admin.list_topics()).await.map_err(late)??;
+    let (config, limit) = (
+        admin_config(session, options, None)?,
+        session.wait_limit().unwrap_or(TIMEOUT),
+    );
+    let late = |_| {
+        anyhow!(
+            "the brokers did not respond within {} ms",
+            limit.as_millis()
+        )
+    };
+    let admin = tokio::time::timeout(limit, Admin::connect(&config))
+        .await
+        .map_err(late)??;
+    client
+        .check_cluster(admin.cluster().metadata().cluster_id.as_deref())
+        .await?;
+    let topics = tokio::time::timeout(limit, admin.list_topics())
+        .await
+        .map_err(late)??;
     for info in sinks {
         let subscription = Subscription::from_info(info);
         if subscription.has_own_brokers || subscription.has_references {
             continue;
         }
-        let topics: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).filter(|topic| subscription.has(topic)).collect();
-        let lag = tokio::time::timeout(limit, fetch_group_lag(&admin, &subscription.group, &topics)).await.map_err(late)??;
+        let topics: Vec<&str> = topics
+            .iter()
+            .map(|topic| topic.name.as_str())
+            .filter(|topic| subscription.has(topic))
+            .collect();
+        let lag =
+            tokio::time::timeout(limit, fetch_group_lag(&admin, &subscription.group, &topics))
+                .await
+                .map_err(late)??;
         lags.insert(json_str(&info["name"]).to_owned(), lag);
     }
     Ok(())
@@ -48,19 +69,36 @@ async fn fetch_group_lag(admin: &Admin, group: &str, topics: &[&str]) -> Result<
     for topic in topics {
         partitions.extend(partitions_of(admin, topic).await?);
     }
-    let (starts, mut committed) =
-        (list_offsets(admin, &partitions, OffsetSpec::Earliest).await?, admin.list_group_offsets(group, None, false).await?);
+    let (starts, mut committed) = (
+        list_offsets(admin, &partitions, OffsetSpec::Earliest).await?,
+        admin.list_group_offsets(group, None, false).await?,
+    );
     let mut lag = 0;
     for (partition, end) in list_offsets(admin, &partitions, OffsetSpec::Latest).await? {
-        let committed = committed.remove(&partition).transpose()?.flatten().map(|committed| committed.offset);
+        let committed = committed
+            .remove(&partition)
+            .transpose()?
+            .flatten()
+            .map(|committed| committed.offset);
         lag += (end - committed.max(starts.get(&partition).copied()).unwrap_or(0)).max(0);
     }
     Ok(lag)
 }
 
-pub(crate) async fn partitions_of(admin: &Admin, topic: &str) -> Result<Vec<TopicPartition>, ClientError> {
-    let count = admin.cluster().topic(topic, AutoCreate::Never).await?.partitions.len();
-    Ok((0..).take(count).map(|partition| TopicPartition::new(topic, partition)).collect())
+pub(crate) async fn partitions_of(
+    admin: &Admin,
+    topic: &str,
+) -> Result<Vec<TopicPartition>, ClientError> {
+    let count = admin
+        .cluster()
+        .topic(topic, AutoCreate::Never)
+        .await?
+        .partitions
+        .len();
+    Ok((0..)
+        .take(count)
+        .map(|partition| TopicPartition::new(topic, partition))
+        .collect())
 }
 
 /// Looks up an offset in each partition. Open transactions do not count.
@@ -71,7 +109,10 @@ pub(crate) async fn list_offsets(
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
     let (mut specs, mut offsets) = (BTreeMap::new(), BTreeMap::new());
     specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
-    for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await {
+    for (partition, listed) in admin
+        .list_offsets(&specs, IsolationLevel::ReadCommitted)
+        .await
+    {
         offsets.insert(partition, listed?.offset);
     }
     Ok(offsets)

@@ -19,26 +19,59 @@ pub fn ledger_entries(status: &Value) -> &[Value] {
 
 /// Formats an entry's first or last occurrence as its offset, or else its time.
 fn format_occurrence(json: &Value) -> String {
-    json["offset"].as_str().map_or_else(|| or_dash(&json["timestamp"].as_i64().map(local_text)), str::to_owned)
+    json["offset"].as_str().map_or_else(
+        || or_dash(&json["timestamp"].as_i64().map(local_text)),
+        str::to_owned,
+    )
 }
 
-pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a str, &'a Value)>) -> DetailTable {
-    let names = ["CONNECTOR", "TABLE", "COLUMN"].map(|heading| output::text(heading).cut(Elide::Middle));
-    let cases = [output::number("COUNT"), output::text("FIRST").optional(), output::text("LAST").optional()];
+pub(crate) fn table<'a>(
+    session: &Session,
+    entries: impl Iterator<Item = (&'a str, &'a Value)>,
+) -> DetailTable {
+    let names =
+        ["CONNECTOR", "TABLE", "COLUMN"].map(|heading| output::text(heading).cut(Elide::Middle));
+    let cases = [
+        output::number("COUNT"),
+        output::text("FIRST").optional(),
+        output::text("LAST").optional(),
+    ];
     let mut table = DetailTable::new(session, &[names, cases].concat(), "PROBLEM");
     for (connector, it) in entries {
-        let (column, count) = (or_dash(&it["column"].as_str()), or_dash(&it["count"].as_u64()));
-        let mut cells = vec![connector.into(), json_str(&it["table"]).into(), column.into(), count.into()];
+        let (column, count) = (
+            or_dash(&it["column"].as_str()),
+            or_dash(&it["count"].as_u64()),
+        );
+        let mut cells = vec![
+            connector.into(),
+            json_str(&it["table"]).into(),
+            column.into(),
+            count.into(),
+        ];
         cells.extend(["first", "last"].map(|end| format_occurrence(&it[end]).into()));
-        table.row(cells, Some(format!("{}; {}", json_str(&it["problem"]), json_str(&it["cure"]))));
+        table.row(
+            cells,
+            Some(format!(
+                "{}; {}",
+                json_str(&it["problem"]),
+                json_str(&it["cure"])
+            )),
+        );
     }
     table
 }
 
-pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    name: &str,
+    tables: &[String],
+) -> anyhow::Result<Exit> {
     client.connector_summary(name).await?;
     let status = client.get(&connector_path(name, "/status")).await?;
-    let is_meant = |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
+    let is_meant =
+        |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
     let entries: Vec<&Value> = ledger_entries(&status).iter().filter(is_meant).collect();
     // Apache's worker keeps no ledger, so an empty result would mislead.
     if status["connector"]["runtime"] == "java" {
@@ -49,18 +82,40 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
             .advise("ledgers require an ottla worker, 0.2.0 or later")
             .into());
     }
-    let about = if tables.is_empty() { String::new() } else { format!(" for {}", join_names(tables, "or")) };
+    let about = if tables.is_empty() {
+        String::new()
+    } else {
+        format!(" for {}", join_names(tables, "or"))
+    };
     if options.has("clear") {
         let question = format!("Clear the ledger of {name}{about}? That repairs no data.");
         if !session.confirm(&question, true)? {
             return Ok(Exit::FAILURE);
         }
         check_profiles(session, client).await?;
-        let query: Vec<String> = tables.iter().map(|table| format!("table={}", encode_segment(table))).collect();
-        let answer = client.ask(Method::DELETE, &connector_path(name, &format!("/ledger?{}", query.join("&"))), None).await?;
+        let query: Vec<String> = tables
+            .iter()
+            .map(|table| format!("table={}", encode_segment(table)))
+            .collect();
+        let answer = client
+            .ask(
+                Method::DELETE,
+                &connector_path(name, &format!("/ledger?{}", query.join("&"))),
+                None,
+            )
+            .await?;
         match session.format() {
-            Format::Json => print_json(session, &json!({"name": name, "cleared": answer["cleared"]}))?,
-            _ => print_message(session, &format!("Cleared {} of the entries in the ledger of {name}.", answer["cleared"]))?,
+            Format::Json => print_json(
+                session,
+                &json!({"name": name, "cleared": answer["cleared"]}),
+            )?,
+            _ => print_message(
+                session,
+                &format!(
+                    "Cleared {} of the entries in the ledger of {name}.",
+                    answer["cleared"]
+                ),
+            )?,
         }
     } else if session.format() == Format::Json {
         print_json(session, &entries)?;

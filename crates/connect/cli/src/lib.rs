@@ -38,10 +38,14 @@ pub use self::options::command;
 #[doc(hidden)]
 pub mod internal {
     pub use ottla_connect_rest::encode_segment;
-    pub use ottla_connect_rest::secrets::{has_only_references, is_connection_key, is_named_as_secret, mask_url_passwords};
+    pub use ottla_connect_rest::secrets::{
+        has_only_references, is_connection_key, is_named_as_secret, mask_url_passwords,
+    };
     pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
 
-    pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, ResendJob, count_by_cause, dead_letter_topic};
+    pub use crate::dead_letters::{
+        CONSUMER_PROPERTIES, Cause, Queue, ResendJob, count_by_cause, dead_letter_topic,
+    };
     pub use crate::ledger::ledger_entries;
     pub use crate::snapshots::snapshots_of;
     pub use crate::status::{root_cause, state_of};
@@ -52,13 +56,23 @@ pub mod internal {
 pub type RunWorkerFn = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;
 
 /// Runs the command. `words` excludes the command name. `program` is the name used in messages.
-pub fn main(program: &str, words: Vec<OsString>, worker: RunWorkerFn, judge: CompatCheck) -> ExitCode {
+pub fn main(
+    program: &str,
+    words: Vec<OsString>,
+    worker: RunWorkerFn,
+    judge: CompatCheck,
+) -> ExitCode {
     let mut session = Session::from_process(program.to_owned(), Exit(2));
     let result = run(&mut session, words, worker, judge);
     session.conclude(result).into()
 }
 
-fn run(session: &mut Session, words: Vec<OsString>, worker: RunWorkerFn, judge: CompatCheck) -> anyhow::Result<Exit> {
+fn run(
+    session: &mut Session,
+    words: Vec<OsString>,
+    worker: RunWorkerFn,
+    judge: CompatCheck,
+) -> anyhow::Result<Exit> {
     let words = args::args_to_utf8(words)?;
     session.redact_secrets_in(&words);
     let options = Options::parse(command(), &words, false)?;
@@ -74,12 +88,18 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: RunWorkerFn, judge: 
     for notice in options.notices() {
         session.warn(notice);
     }
-    let Some((action, operands)) = options::parse_action(&options)? else { return worker(session, &options, like_kafka) };
+    let Some((action, operands)) = options::parse_action(&options)? else {
+        return worker(session, &options, like_kafka);
+    };
     ottla_security::allow_commands();
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
     session.log_to_stderr();
-    let client = Client::new(session, &options, operands.first().filter(|_| action == "check"))?;
+    let client = Client::new(
+        session,
+        &options,
+        operands.first().filter(|_| action == "check"),
+    )?;
     let runtime = runtime()?;
     let result = match action {
         "check" => runtime.block_on(check::run(session, &client, judge)),
@@ -90,15 +110,25 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: RunWorkerFn, judge: 
 }
 
 /// Runs an action. Its required operands have already been checked.
-async fn run_action(session: &mut Session, options: &Options, client: &Client, action: &str, operands: &[String]) -> anyhow::Result<Exit> {
+async fn run_action(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    action: &str,
+    operands: &[String],
+) -> anyhow::Result<Exit> {
     match action {
         "status" => status::run(session, options, client, operands).await,
         "show" => changes::show_connector(session, client, &operands[0]).await,
         "plugins" => plugins::run(session, client, operands.first()).await,
-        "create" | "apply" => changes::store_connectors(session, options, client, operands, action == "apply").await,
+        "create" | "apply" => {
+            changes::store_connectors(session, options, client, operands, action == "apply").await
+        }
         "move" => moving::run(session, options, client, operands).await,
         "ledger" => ledger::run(session, options, client, &operands[0], &operands[1..]).await,
-        "snapshot" if options.has("cancel") => snapshots::cancel(session, client, &operands[0], &operands[1..]).await,
+        "snapshot" if options.has("cancel") => {
+            snapshots::cancel(session, client, &operands[0], &operands[1..]).await
+        }
         "snapshot" => snapshots::run(session, client, &operands[0], &operands[1..]).await,
         "dead-letters" => dead_letters::list(session, options, client, &operands[0]).await,
         "resend" => dead_letters::resend(session, options, client, &operands[0]).await,

@@ -21,19 +21,84 @@ const ACTIONS: [Action; 16] = [
         operands: "[CONNECTOR...]",
         flags: &["bootstrap-server", "command-config", "connect-to"],
     },
-    Action { name: "show", about: "Show a connector's config", operands: "CONNECTOR", flags: &[] },
-    Action { name: "plugins", about: "List plugins, or show a plugin's settings", operands: "[CLASS]", flags: &[] },
-    Action { name: "create", about: "Create connectors", operands: "FILE...", flags: &["dry-run"] },
-    Action { name: "apply", about: "Create or update connectors", operands: "FILE...", flags: &["dry-run"] },
-    Action { name: "pause", about: "Pause connectors", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "stop", about: "Stop connectors and their tasks", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "resume", about: "Resume connectors", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "restart", about: "Restart connectors", operands: "CONNECTOR...", flags: &["only-failed", "task"] },
-    Action { name: "delete", about: "Delete connectors", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "check", about: "Check which connectors can run on ottla", operands: "[URL]", flags: &[] },
-    Action { name: "move", about: "Move connectors from Java workers to ottla", operands: "CONNECTOR...", flags: &["java"] },
-    Action { name: "ledger", about: "Show changes that a CDC connector missed", operands: "CONNECTOR [TABLE...]", flags: &["clear"] },
-    Action { name: "snapshot", about: "Take a new snapshot of tables", operands: "CONNECTOR TABLE...", flags: &["cancel"] },
+    Action {
+        name: "show",
+        about: "Show a connector's config",
+        operands: "CONNECTOR",
+        flags: &[],
+    },
+    Action {
+        name: "plugins",
+        about: "List plugins, or show a plugin's settings",
+        operands: "[CLASS]",
+        flags: &[],
+    },
+    Action {
+        name: "create",
+        about: "Create connectors",
+        operands: "FILE...",
+        flags: &["dry-run"],
+    },
+    Action {
+        name: "apply",
+        about: "Create or update connectors",
+        operands: "FILE...",
+        flags: &["dry-run"],
+    },
+    Action {
+        name: "pause",
+        about: "Pause connectors",
+        operands: "CONNECTOR...",
+        flags: &[],
+    },
+    Action {
+        name: "stop",
+        about: "Stop connectors and their tasks",
+        operands: "CONNECTOR...",
+        flags: &[],
+    },
+    Action {
+        name: "resume",
+        about: "Resume connectors",
+        operands: "CONNECTOR...",
+        flags: &[],
+    },
+    Action {
+        name: "restart",
+        about: "Restart connectors",
+        operands: "CONNECTOR...",
+        flags: &["only-failed", "task"],
+    },
+    Action {
+        name: "delete",
+        about: "Delete connectors",
+        operands: "CONNECTOR...",
+        flags: &[],
+    },
+    Action {
+        name: "check",
+        about: "Check which connectors can run on ottla",
+        operands: "[URL]",
+        flags: &[],
+    },
+    Action {
+        name: "move",
+        about: "Move connectors from Java workers to ottla",
+        operands: "CONNECTOR...",
+        flags: &["java"],
+    },
+    Action {
+        name: "ledger",
+        about: "Show changes that a CDC connector missed",
+        operands: "CONNECTOR [TABLE...]",
+        flags: &["clear"],
+    },
+    Action {
+        name: "snapshot",
+        about: "Take a new snapshot of tables",
+        operands: "CONNECTOR TABLE...",
+        flags: &["cancel"],
+    },
     Action {
         name: "dead-letters",
         about: "Show a sink's dead letters",
@@ -44,56 +109,142 @@ const ACTIONS: [Action; 16] = [
         name: "resend",
         about: "Resend a sink's dead letters",
         operands: "CONNECTOR",
-        flags: &["bootstrap-server", "command-config", "connect-to", "dry-run", "to-topic", "allow-duplicates"],
+        flags: &[
+            "bootstrap-server",
+            "command-config",
+            "connect-to",
+            "dry-run",
+            "to-topic",
+            "allow-duplicates",
+        ],
     },
 ];
 
-const CLIENT_FLAGS: [&str; 10] = ["url", "user", "password-file", "ca", "tls-config", "profile", "wait-limit", "output", "yes", "quiet"];
-const WORKER_FLAGS: [&str; 9] =
-    ["bootstrap-server", "command-config", "listeners", "port", "mode", "override", "log-format", "from-environment", "until-stdin-ends"];
+const CLIENT_FLAGS: [&str; 10] = [
+    "url",
+    "user",
+    "password-file",
+    "ca",
+    "tls-config",
+    "profile",
+    "wait-limit",
+    "output",
+    "yes",
+    "quiet",
+];
+const WORKER_FLAGS: [&str; 9] = [
+    "bootstrap-server",
+    "command-config",
+    "listeners",
+    "port",
+    "mode",
+    "override",
+    "log-format",
+    "from-environment",
+    "until-stdin-ends",
+];
 
 pub fn command() -> Command {
-    let usages = ACTIONS.iter().map(|action| format!("\n       ottla connect {} {}", action.name, action.operands));
-    let commands: String = ACTIONS.iter().map(|action| format!("\n  {} {}  {}", action.name, action.operands, action.about)).collect();
-    let command = args::command("connect", "Run a Kafka Connect worker, or manage connectors")
-        .override_usage(format!("ottla connect [WORKER.properties] [CONNECTOR-FILE...]{}", usages.collect::<String>()))
-        .arg(Arg::new("connect-action").value_name("ACTION|FILE").num_args(0..).help("Command to run, or worker and connector files"))
-        .next_help_heading("Worker options")
-        .args([
-            value("listeners", "URLS", "URLs to listen on, such as http://0.0.0.0:8083 [default: http://localhost:8083]"),
-            value("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port"),
-            value("mode", "MODE", "Worker mode [default: standalone if offset.storage.file.filename is set]")
-                .value_parser(["standalone", "distributed"]),
-            value("override", "KEY=VALUE", "Override a property. Takes precedence over the file and other options; may be repeated"),
-            value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
-            flag("from-environment", "Read Confluent's CONNECT_* environment variables. They override the file"),
-            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
-        ])
-        .next_help_heading("Command options")
-        .args([
-            flag("dry-run", "Preview create, apply or resend"),
-            flag("only-failed", "Restart only failed connectors and tasks"),
-            value("task", "ID", "Restart only this task"),
-            flag("java", "Move the connectors back to Java workers"),
-            flag("clear", "Clear the ledger after you have repaired the copy"),
-            flag("cancel", "Cancel the snapshots of the given tables, or of all tables"),
-            flag("all", "Include dead letters that were already resent"),
-            value("to-topic", "TOPIC", "Resend to this topic [default: the original topic]"),
-            flag("allow-duplicates", "Resend even if the sink or other groups may receive duplicates"),
-        ])
-        .next_help_heading("Connection")
-        .args([
-            value("url", "URL", "Worker URL. Defaults to KAFKA_CONNECT_URL, the profile's, or http://localhost:8083")
-                .value_hint(ValueHint::Url),
-            value("user", "USER", "REST API username"),
-            file("password-file", "Read the password from a file"),
-            file("ca", "CA certificate (PEM) for the worker [default: system trust store]"),
-            file("tls-config", "Properties file with ssl.* settings for the REST API, such as a client certificate"),
-        ])
-        .args(args::connection_args())
-        .arg(args::wait_limit("Request timeout"))
-        .after_help(format!(
-            "Commands:{commands}\n\n\
+    let usages = ACTIONS
+        .iter()
+        .map(|action| format!("\n       ottla connect {} {}", action.name, action.operands));
+    let commands: String = ACTIONS
+        .iter()
+        .map(|action| format!("\n  {} {}  {}", action.name, action.operands, action.about))
+        .collect();
+    let command = args::command(
+        "connect",
+        "Run a Kafka Connect worker, or manage connectors",
+    )
+    .override_usage(format!(
+        "ottla connect [WORKER.properties] [CONNECTOR-FILE...]{}",
+        usages.collect::<String>()
+    ))
+    .arg(
+        Arg::new("connect-action")
+            .value_name("ACTION|FILE")
+            .num_args(0..)
+            .help("Command to run, or worker and connector files"),
+    )
+    .next_help_heading("Worker options")
+    .args([
+        value(
+            "listeners",
+            "URLS",
+            "URLs to listen on, such as http://0.0.0.0:8083 [default: http://localhost:8083]",
+        ),
+        value(
+            "port",
+            "PORT",
+            "Port to listen on at localhost. Use 0 to pick a free port",
+        ),
+        value(
+            "mode",
+            "MODE",
+            "Worker mode [default: standalone if offset.storage.file.filename is set]",
+        )
+        .value_parser(["standalone", "distributed"]),
+        value(
+            "override",
+            "KEY=VALUE",
+            "Override a property. Takes precedence over the file and other options; may be \
+             repeated",
+        ),
+        value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
+        flag(
+            "from-environment",
+            "Read Confluent's CONNECT_* environment variables. They override the file",
+        ),
+        flag(
+            "until-stdin-ends",
+            "Exit when standard input is closed. Use it to stop together with a parent process",
+        ),
+    ])
+    .next_help_heading("Command options")
+    .args([
+        flag("dry-run", "Preview create, apply or resend"),
+        flag("only-failed", "Restart only failed connectors and tasks"),
+        value("task", "ID", "Restart only this task"),
+        flag("java", "Move the connectors back to Java workers"),
+        flag("clear", "Clear the ledger after you have repaired the copy"),
+        flag(
+            "cancel",
+            "Cancel the snapshots of the given tables, or of all tables",
+        ),
+        flag("all", "Include dead letters that were already resent"),
+        value(
+            "to-topic",
+            "TOPIC",
+            "Resend to this topic [default: the original topic]",
+        ),
+        flag(
+            "allow-duplicates",
+            "Resend even if the sink or other groups may receive duplicates",
+        ),
+    ])
+    .next_help_heading("Connection")
+    .args([
+        value(
+            "url",
+            "URL",
+            "Worker URL. Defaults to KAFKA_CONNECT_URL, the profile's, or http://localhost:8083",
+        )
+        .value_hint(ValueHint::Url),
+        value("user", "USER", "REST API username"),
+        file("password-file", "Read the password from a file"),
+        file(
+            "ca",
+            "CA certificate (PEM) for the worker [default: system trust store]",
+        ),
+        file(
+            "tls-config",
+            "Properties file with ssl.* settings for the REST API, such as a client certificate",
+        ),
+    ])
+    .args(args::connection_args())
+    .arg(args::wait_limit("Request timeout"))
+    .after_help(format!(
+        "Commands:{commands}\n\n\
              Examples:\n  \
              ottla connect\n  \
              ottla connect worker.properties orders.json\n  \
@@ -106,40 +257,70 @@ pub fn command() -> Command {
              ottla connect snapshot shop public.orders\n  \
              ottla connect dead-letters orders\n  \
              ottla connect resend orders --dry-run"
-        ));
+    ));
     args::with_general_args(command)
 }
 
 /// Returns the action and its operands, or `None` for a worker. Rejects the flags of other actions.
 pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[String])>, Usage> {
     let words = options.stray();
-    let Some(action) = ACTIONS.iter().find(|action| words.first().is_some_and(|word| word == action.name)) else {
-        if let Some(word) = words.first().filter(|word| !word.contains(['.', '/']) && !std::path::Path::new(word).exists()) {
+    let Some(action) = ACTIONS
+        .iter()
+        .find(|action| words.first().is_some_and(|word| word == action.name))
+    else {
+        if let Some(word) = words
+            .first()
+            .filter(|word| !word.contains(['.', '/']) && !std::path::Path::new(word).exists())
+        {
             let names = || ACTIONS.iter().map(|action| action.name);
-            let near = closest(word, names()).or(["list", "ls", "describe"].contains(&word.as_str()).then_some("status"));
-            let hint =
-                near.map_or_else(|| format!("there are {}", args::join_names(names(), "and")), |near| format!("did you mean '{near}'?"));
-            return Err(Usage(format!("'{word}' is neither an action nor a file; {hint}")));
+            let near = closest(word, names()).or(["list", "ls", "describe"]
+                .contains(&word.as_str())
+                .then_some("status"));
+            let hint = near.map_or_else(
+                || format!("there are {}", args::join_names(names(), "and")),
+                |near| format!("did you mean '{near}'?"),
+            );
+            return Err(Usage(format!(
+                "'{word}' is neither an action nor a file; {hint}"
+            )));
         }
         return reject_other_flags(options, "a worker", &WORKER_FLAGS).map(|()| None);
     };
-    let (operands, usage) = (&words[1..], format!("ottla connect {} {}", action.name, action.operands));
+    let (operands, usage) = (
+        &words[1..],
+        format!("ottla connect {} {}", action.name, action.operands),
+    );
     let names: Vec<&str> = action.operands.split(' ').collect();
-    let is_optional = |name: &str| name.starts_with('[') || (name == "TABLE..." && options.has("cancel"));
+    let is_optional =
+        |name: &str| name.starts_with('[') || (name == "TABLE..." && options.has("cancel"));
     let absent = names.get(operands.len()).filter(|name| !is_optional(name));
-    let empty = operands.iter().position(String::is_empty).and_then(|place| names.get(place).or(names.last()));
+    let empty = operands
+        .iter()
+        .position(String::is_empty)
+        .and_then(|place| names.get(place).or(names.last()));
     if let Some(missing) = empty.or(absent) {
-        return Err(Usage(format!("{} is missing: {usage}", missing.trim_matches(['[', ']', '.']))));
+        return Err(Usage(format!(
+            "{} is missing: {usage}",
+            missing.trim_matches(['[', ']', '.'])
+        )));
     }
     if let Some(extra) = operands.get(1).filter(|_| !action.operands.contains("...")) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
-    reject_other_flags(options, action.name, &[action.flags, &CLIENT_FLAGS].concat())?;
+    reject_other_flags(
+        options,
+        action.name,
+        &[action.flags, &CLIENT_FLAGS].concat(),
+    )?;
     Ok(Some((action.name, operands)))
 }
 
 fn reject_other_flags(options: &Options, what: &str, own: &[&str]) -> Result<(), Usage> {
-    let mut all = ACTIONS.iter().flat_map(|action| action.flags).chain(&CLIENT_FLAGS).chain(&WORKER_FLAGS);
+    let mut all = ACTIONS
+        .iter()
+        .flat_map(|action| action.flags)
+        .chain(&CLIENT_FLAGS)
+        .chain(&WORKER_FLAGS);
     match all.find(|flag| !own.contains(flag) && options.has(flag)) {
         Some(&"wait-limit") => Err(Usage(format!("{what} does not take --timeout"))),
         Some(flag) => Err(Usage(format!("{what} does not take --{flag}"))),

@@ -8,12 +8,29 @@ use serde_json::Value;
 
 use crate::client::{Client, json_array, json_str};
 
-pub(crate) async fn run(session: &mut Session, client: &Client, class: Option<&String>) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    session: &mut Session,
+    client: &Client,
+    class: Option<&String>,
+) -> anyhow::Result<Exit> {
     let answer = match class {
-        None => client.get("/connector-plugins?connectorsOnly=false").await?,
+        None => {
+            client
+                .get("/connector-plugins?connectorsOnly=false")
+                .await?
+        }
         Some(class) => {
-            let unknown = || Failure::new(format!("{} has no plugin '{class}'", client.url)).advise("'ottla connect plugins' lists them");
-            client.find(&format!("/connector-plugins/{}/config", encode_segment(class))).await?.ok_or_else(unknown)?
+            let unknown = || {
+                Failure::new(format!("{} has no plugin '{class}'", client.url))
+                    .advise("'ottla connect plugins' lists them")
+            };
+            client
+                .find(&format!(
+                    "/connector-plugins/{}/config",
+                    encode_segment(class)
+                ))
+                .await?
+                .ok_or_else(unknown)?
         }
     };
     match class {
@@ -25,21 +42,38 @@ pub(crate) async fn run(session: &mut Session, client: &Client, class: Option<&S
 }
 
 fn class_table(plugins: &[Value]) -> Table {
-    let mut table = Table::new([output::text("TYPE"), output::text("CLASS").cut(Elide::Front)]);
+    let mut table = Table::new([
+        output::text("TYPE"),
+        output::text("CLASS").cut(Elide::Front),
+    ]);
     for plugin in plugins {
-        table.row([json_str(&plugin["type"]).into(), json_str(&plugin["class"]).into()]);
+        table.row([
+            json_str(&plugin["type"]).into(),
+            json_str(&plugin["class"]).into(),
+        ]);
     }
     table
 }
 
 fn config_key_table(keys: &[Value]) -> Table {
-    let mut table = Table::new([output::text("KEY").whole(), output::text("TYPE").optional(), output::text("DEFAULT")]);
+    let mut table = Table::new([
+        output::text("KEY").whole(),
+        output::text("TYPE").optional(),
+        output::text("DEFAULT"),
+    ]);
     for key in keys {
         let default = match key["default_value"].as_str() {
             _ if key["required"] == true => TableCell::with_tone("required", Tone::Warning),
-            default => default.filter(|default| !default.is_empty()).unwrap_or(MISSING).into(),
+            default => default
+                .filter(|default| !default.is_empty())
+                .unwrap_or(MISSING)
+                .into(),
         };
-        table.row([json_str(&key["name"]).into(), json_str(&key["type"]).to_ascii_lowercase().into(), default]);
+        table.row([
+            json_str(&key["name"]).into(),
+            json_str(&key["type"]).to_ascii_lowercase().into(),
+            default,
+        ]);
         table.note(json_str(&key["documentation"]));
     }
     table

@@ -23,32 +23,70 @@ pub fn snapshots_of(status: &Value) -> &[Value] {
     json_array(&status["snapshots"])
 }
 
-pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a str, &'a Value)>) -> DetailTable {
-    let [connector, name] = ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Elide::Middle));
-    let mut table = DetailTable::new(session, &[connector, name, output::text("STATE"), output::number("ROWS")], "ERROR");
+pub(crate) fn table<'a>(
+    session: &Session,
+    snapshots: impl Iterator<Item = (&'a str, &'a Value)>,
+) -> DetailTable {
+    let [connector, name] =
+        ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Elide::Middle));
+    let mut table = DetailTable::new(
+        session,
+        &[
+            connector,
+            name,
+            output::text("STATE"),
+            output::number("ROWS"),
+        ],
+        "ERROR",
+    );
     for (connector, it) in snapshots {
-        let cells =
-            vec![connector.into(), json_str(&it["table"]).into(), json_str(&it["state"]).into(), or_dash(&it["rows"].as_u64()).into()];
+        let cells = vec![
+            connector.into(),
+            json_str(&it["table"]).into(),
+            json_str(&it["state"]).into(),
+            or_dash(&it["rows"].as_u64()).into(),
+        ];
         table.row(cells, it["error"].as_str().map(str::to_owned));
     }
     table
 }
 
 /// Fails if the worker does not support snapshot requests, and suggests `signal` instead.
-async fn require_snapshot_support(session: &mut Session, client: &Client, name: &str, signal: &str) -> anyhow::Result<()> {
+async fn require_snapshot_support(
+    session: &mut Session,
+    client: &Client,
+    name: &str,
+    signal: &str,
+) -> anyhow::Result<()> {
     client.connector_summary(name).await?;
     if !client.supports_ledgers(name).await? {
         let failure = Failure::new(format!("{} does not support snapshot requests", client.url));
-        return Err(failure.advise(format!("send the connector a signal {signal}")).into());
+        return Err(failure
+            .advise(format!("send the connector a signal {signal}"))
+            .into());
     }
     check_profiles(session, client).await?;
     Ok(())
 }
 
-pub(crate) async fn cancel(session: &mut Session, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn cancel(
+    session: &mut Session,
+    client: &Client,
+    name: &str,
+    tables: &[String],
+) -> anyhow::Result<Exit> {
     require_snapshot_support(session, client, name, "stop-snapshot").await?;
-    let query: Vec<String> = tables.iter().map(|table| format!("table={}", encode_segment(table))).collect();
-    let answer = client.ask(Method::DELETE, &connector_path(name, &format!("/snapshots?{}", query.join("&"))), None).await?;
+    let query: Vec<String> = tables
+        .iter()
+        .map(|table| format!("table={}", encode_segment(table)))
+        .collect();
+    let answer = client
+        .ask(
+            Method::DELETE,
+            &connector_path(name, &format!("/snapshots?{}", query.join("&"))),
+            None,
+        )
+        .await?;
     let cancelled = snapshots_of(&answer);
     if session.format() == Format::Json {
         print_json(session, &cancelled)?;
@@ -56,14 +94,31 @@ pub(crate) async fn cancel(session: &mut Session, client: &Client, name: &str, t
         session.warn(format_args!("'{name}' has no pending or running snapshot"));
     }
     for snapshot in cancelled {
-        print_message(session, &format!("Cancelled the snapshot of {} by {name}.", json_str(&snapshot["table"])))?;
+        print_message(
+            session,
+            &format!(
+                "Cancelled the snapshot of {} by {name}.",
+                json_str(&snapshot["table"])
+            ),
+        )?;
     }
     Ok(Exit::SUCCESS)
 }
 
-pub(crate) async fn run(session: &mut Session, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    session: &mut Session,
+    client: &Client,
+    name: &str,
+    tables: &[String],
+) -> anyhow::Result<Exit> {
     require_snapshot_support(session, client, name, "execute-snapshot").await?;
-    let answer = client.ask(Method::POST, &connector_path(name, "/snapshots"), Some(&json!({"tables": tables}))).await?;
+    let answer = client
+        .ask(
+            Method::POST,
+            &connector_path(name, "/snapshots"),
+            Some(&json!({"tables": tables})),
+        )
+        .await?;
     let (mut requests, began) = (snapshots_of(&answer).to_vec(), Instant::now());
     let is_running = loop {
         let status = client.get(&connector_path(name, "/status")).await?;
@@ -73,8 +128,11 @@ pub(crate) async fn run(session: &mut Session, client: &Client, name: &str, tabl
                 request.clone_from(latest);
             }
         }
-        let is_running = json_array(&status["tasks"]).iter().any(|task| task["state"] == "RUNNING");
-        let is_taken = requests.iter().all(|it| it["state"] != "WAITING") || all.iter().any(|it| it["state"] == "RUNNING");
+        let is_running = json_array(&status["tasks"])
+            .iter()
+            .any(|task| task["state"] == "RUNNING");
+        let is_taken = requests.iter().all(|it| it["state"] != "WAITING")
+            || all.iter().any(|it| it["state"] == "RUNNING");
         if is_taken || !is_running || began.elapsed() >= START_TIMEOUT {
             break is_running;
         }
@@ -83,7 +141,12 @@ pub(crate) async fn run(session: &mut Session, client: &Client, name: &str, tabl
     report(session, name, &requests, is_running)
 }
 
-fn report(session: &mut Session, name: &str, requests: &[Value], is_running: bool) -> anyhow::Result<Exit> {
+fn report(
+    session: &mut Session,
+    name: &str,
+    requests: &[Value],
+    is_running: bool,
+) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         print_json(session, &requests)?;
     }
@@ -91,19 +154,37 @@ fn report(session: &mut Session, name: &str, requests: &[Value], is_running: boo
     for request in requests {
         let table = json_str(&request["table"]);
         match json_str(&request["state"]) {
-            "FAILED" => failures.push(format!("cannot read {table} again: {}", json_str(&request["error"]))),
+            "FAILED" => failures.push(format!(
+                "cannot read {table} again: {}",
+                json_str(&request["error"])
+            )),
             "CANCELLED" => failures.push(format!("the snapshot of {table} has been cancelled")),
-            "DONE" => print_message(session, &format!("Connector {name} has read {table} again."))?,
-            "RUNNING" => print_message(session, &format!("Connector {name} is reading {table} again."))?,
-            _ if is_running => print_message(session, &format!("Connector {name} will read {table} again."))?,
-            _ => print_message(session, &format!("Connector {name} will read {table} again when its task runs."))?,
+            "DONE" => print_message(
+                session,
+                &format!("Connector {name} has read {table} again."),
+            )?,
+            "RUNNING" => print_message(
+                session,
+                &format!("Connector {name} is reading {table} again."),
+            )?,
+            _ if is_running => print_message(
+                session,
+                &format!("Connector {name} will read {table} again."),
+            )?,
+            _ => print_message(
+                session,
+                &format!("Connector {name} will read {table} again when its task runs."),
+            )?,
         }
     }
     if !failures.is_empty() {
         return Err(Failure::new(failures.join("; ")).into());
     }
     if !session.quiet() && requests.iter().any(|it| it["state"] != "DONE") {
-        session.warn(format_args!("to follow it: ottla connect status {}", escape::shell_word(name)));
+        session.warn(format_args!(
+            "to follow it: ottla connect status {}",
+            escape::shell_word(name)
+        ));
     }
     Ok(Exit::SUCCESS)
 }

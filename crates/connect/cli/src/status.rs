@@ -1,11 +1,14 @@
-//! `ottla connect status`: the state, the tasks, the lag, the last error and the ledger of connectors.
+//! `ottla connect status`: the state, the tasks, the lag, the last error and the ledger of
+//! connectors.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, one_line};
-use ottla_cli::output::{self, Elide, Format, MISSING, Table, TableCell, Tone, or_dash, print_json};
+use ottla_cli::output::{
+    self, Elide, Format, MISSING, Table, TableCell, Tone, or_dash, print_json,
+};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
 use ottla_wire::common::escape;
@@ -56,65 +59,122 @@ impl Connector {
 
     /// Returns the error of an ongoing failure, or else the most recent error.
     fn last_error(&self) -> Option<String> {
-        self.parts().max_by_key(|part| (part["trace"].is_string(), part["last_error"]["timestamp"].as_i64())).and_then(last_error)
+        self.parts()
+            .max_by_key(|part| {
+                (
+                    part["trace"].is_string(),
+                    part["last_error"]["timestamp"].as_i64(),
+                )
+            })
+            .and_then(last_error)
     }
 }
 
 /// Returns the most urgent state in a response to `GET /connectors/NAME/status`.
 pub fn state_of(status: &Value) -> &'static str {
-    let has = |state: &&str| std::iter::once(&status["connector"]).chain(json_array(&status["tasks"])).any(|part| part["state"] == *state);
-    STATES_BY_URGENCY.iter().map(|(state, _)| *state).find(has).unwrap_or("UNASSIGNED")
+    let has = |state: &&str| {
+        std::iter::once(&status["connector"])
+            .chain(json_array(&status["tasks"]))
+            .any(|part| part["state"] == *state)
+    };
+    STATES_BY_URGENCY
+        .iter()
+        .map(|(state, _)| *state)
+        .find(has)
+        .unwrap_or("UNASSIGNED")
 }
 
 fn last_error(part: &Value) -> Option<String> {
     let earlier = || {
         let when = local_text(part["last_error"]["timestamp"].as_i64()?);
-        Some(format!("{when}: {}", json_str(&part["last_error"]["message"]).lines().next()?))
+        Some(format!(
+            "{when}: {}",
+            json_str(&part["last_error"]["message"]).lines().next()?
+        ))
     };
     part["trace"].as_str().map(root_cause).or_else(earlier)
 }
 
 /// Returns a trace's innermost exception message. The outer ones only say that a task failed.
 pub fn root_cause(trace: &str) -> String {
-    let line = trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: ")).or(trace.lines().next()).unwrap_or_default();
+    let line = trace
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("Caused by: "))
+        .or(trace.lines().next())
+        .unwrap_or_default();
     let is_class = |word: &str| word.starts_with("org.apache.kafka.") && !word.contains(' ');
-    line.split_once(": ").filter(|(class, _)| is_class(class)).map_or(line, |(_, message)| message).to_owned()
+    line.split_once(": ")
+        .filter(|(class, _)| is_class(class))
+        .map_or(line, |(_, message)| message)
+        .to_owned()
 }
 
 fn state_cell(state: &str) -> TableCell {
-    TableCell::with_tone(state, STATES_BY_URGENCY.iter().find(|(known, _)| *known == state).map_or(Tone::Normal, |(_, tone)| *tone))
+    TableCell::with_tone(
+        state,
+        STATES_BY_URGENCY
+            .iter()
+            .find(|(known, _)| *known == state)
+            .map_or(Tone::Normal, |(_, tone)| *tone),
+    )
 }
 
 async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connector>> {
     let (mut names, mut expanded) = (names.to_vec(), Value::Null);
     if names.is_empty() {
         // The expanded list lacks a connector that has no status.
-        names = json_array(&client.get("/connectors").await?).iter().map(|name| json_str(name).to_owned()).collect();
+        names = json_array(&client.get("/connectors").await?)
+            .iter()
+            .map(|name| json_str(name).to_owned())
+            .collect();
         names.shared_sort();
-        expanded = client.get("/connectors?expand=info&expand=status&optional=info").await?;
+        expanded = client
+            .get("/connectors?expand=info&expand=status&optional=info")
+            .await?;
     }
     let all_progress = client.get("/progress").await.unwrap_or_default();
     let mut connectors = Vec::new();
     for name in &names {
         let progress = all_progress[name].clone();
         connectors.push(match expanded.get(name) {
-            Some(both) => Connector { info: both.get("info").unwrap_or(&both["status"]).clone(), status: both["status"].clone(), progress },
+            Some(both) => Connector {
+                info: both.get("info").unwrap_or(&both["status"]).clone(),
+                status: both["status"].clone(),
+                progress,
+            },
             None => {
                 let info = client.connector_summary(name).await?;
-                Connector { info, status: client.find(&connector_path(name, "/status")).await?.unwrap_or_default(), progress }
+                Connector {
+                    info,
+                    status: client
+                        .find(&connector_path(name, "/status"))
+                        .await?
+                        .unwrap_or_default(),
+                    progress,
+                }
             }
         });
     }
     Ok(connectors)
 }
 
-pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, names: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    names: &[String],
+) -> anyhow::Result<Exit> {
     let connectors = fetch(client, names).await?;
-    let sinks: Vec<&Value> =
-        connectors.iter().map(|it| &it.info).filter(|info| info["type"] == "sink" && info["config"].is_object()).collect();
+    let sinks: Vec<&Value> = connectors
+        .iter()
+        .map(|it| &it.info)
+        .filter(|info| info["type"] == "sink" && info["config"].is_object())
+        .collect();
     let mut lags = BTreeMap::new();
     if !sinks.is_empty()
-        && let Err(error) = lag::measure_sink_lags(session, options, client, &sinks, &mut lags).await
+        && let Err(error) =
+            lag::measure_sink_lags(session, options, client, &sinks, &mut lags).await
         && !session.quiet()
     {
         session.warn(format_args!("the lag is unknown: {}", one_line(&error)));
@@ -127,14 +187,20 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
         };
         print_json(session, &connectors.iter().map(row).collect::<Value>())?;
     } else if connectors.is_empty() {
-        session.warn(format_args!("{} has no connectors; 'ottla connect create FILE' adds one", client.url));
+        session.warn(format_args!(
+            "{} has no connectors; 'ottla connect create FILE' adds one",
+            client.url
+        ));
     } else {
         overview_table(session, &connectors, &lags).print(session)?;
         if !names.is_empty() {
             writeln!(session.out)?;
             details_table(session, &connectors).print(session)?;
         }
-        if !names.is_empty() && session.width().is_some() && connectors.iter().any(|it| it.progress.is_object()) {
+        if !names.is_empty()
+            && session.width().is_some()
+            && connectors.iter().any(|it| it.progress.is_object())
+        {
             writeln!(session.out)?;
             progress_table(&connectors).print(session)?;
         }
@@ -144,8 +210,16 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
 }
 
 /// When output is piped, prints a notice instead of extra tables, which would break scripts.
-fn show_ledgers(session: &mut Session, connectors: &[Connector], are_named: bool) -> std::io::Result<()> {
-    let of_all = |part: fn(&Value) -> &[Value]| connectors.iter().flat_map(move |it| part(&it.status).iter().map(|item| (it.name(), item)));
+fn show_ledgers(
+    session: &mut Session,
+    connectors: &[Connector],
+    are_named: bool,
+) -> std::io::Result<()> {
+    let of_all = |part: fn(&Value) -> &[Value]| {
+        connectors
+            .iter()
+            .flat_map(move |it| part(&it.status).iter().map(|item| (it.name(), item)))
+    };
     if are_named && session.width().is_some() {
         if of_all(ledger::ledger_entries).next().is_some() {
             writeln!(session.out)?;
@@ -157,31 +231,83 @@ fn show_ledgers(session: &mut Session, connectors: &[Connector], are_named: bool
         }
         return Ok(());
     }
-    for it in connectors.iter().filter(|it| !ledger::ledger_entries(&it.status).is_empty()) {
+    for it in connectors
+        .iter()
+        .filter(|it| !ledger::ledger_entries(&it.status).is_empty())
+    {
         let (name, entries) = (it.name(), ledger::ledger_entries(&it.status));
-        let place = |entry: &Value| [&entry["table"], &entry["column"]].into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(".");
+        let place = |entry: &Value| {
+            [&entry["table"], &entry["column"]]
+                .into_iter()
+                .filter_map(Value::as_str)
+                .collect::<Vec<_>>()
+                .join(".")
+        };
         let mut places: Vec<String> = entries.iter().take(MAX_LISTED_ENTRIES).map(place).collect();
-        places.extend((entries.len() > MAX_LISTED_ENTRIES).then(|| format!("{} more", entries.len() - MAX_LISTED_ENTRIES)));
+        places.extend(
+            (entries.len() > MAX_LISTED_ENTRIES)
+                .then(|| format!("{} more", entries.len() - MAX_LISTED_ENTRIES)),
+        );
         let (places, word) = (join_names(&places, "and"), escape::shell_word(name));
-        session.warn(format_args!("'{name}' has changed or missed data in {places}; see ottla connect ledger {word}"));
+        session.warn(format_args!(
+            "'{name}' has changed or missed data in {places}; see ottla connect ledger {word}"
+        ));
     }
-    for (name, snapshot) in of_all(snapshots::snapshots_of).filter(|(_, it)| are_named || it["state"] == "RUNNING") {
+    for (name, snapshot) in
+        of_all(snapshots::snapshots_of).filter(|(_, it)| are_named || it["state"] == "RUNNING")
+    {
         let (table, state) = (json_str(&snapshot["table"]), json_str(&snapshot["state"]));
-        session.warn(format_args!("the snapshot of {table} by '{name}' is {state}; rows so far: {}", snapshot["rows"]));
+        session.warn(format_args!(
+            "the snapshot of {table} by '{name}' is {state}; rows so far: {}",
+            snapshot["rows"]
+        ));
     }
     Ok(())
 }
 
-fn overview_table(session: &Session, connectors: &[Connector], lags: &BTreeMap<String, i64>) -> DetailTable {
+fn overview_table(
+    session: &Session,
+    connectors: &[Connector],
+    lags: &BTreeMap<String, i64>,
+) -> DetailTable {
     let name = output::text("CONNECTOR").cut(Elide::Middle);
-    let columns = [name, output::text("TYPE").optional(), output::text("STATE"), output::number("TASKS"), output::number("LAG")];
+    let columns = [
+        name,
+        output::text("TYPE").optional(),
+        output::text("STATE"),
+        output::number("TASKS"),
+        output::number("LAG"),
+    ];
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
     for it in connectors {
-        let running = it.tasks().iter().filter(|task| task["state"] == "RUNNING").count();
-        let tasks = format!("{running}/{}", it.tasks().len().max(json_array(&it.info["tasks"]).len()));
-        let lag = lags.get(it.name()).map_or_else(|| if it.info["type"] == "sink" { "?" } else { MISSING }.to_owned(), i64::to_string);
+        let running = it
+            .tasks()
+            .iter()
+            .filter(|task| task["state"] == "RUNNING")
+            .count();
+        let tasks = format!(
+            "{running}/{}",
+            it.tasks().len().max(json_array(&it.info["tasks"]).len())
+        );
+        let lag = lags.get(it.name()).map_or_else(
+            || {
+                if it.info["type"] == "sink" {
+                    "?"
+                } else {
+                    MISSING
+                }
+                .to_owned()
+            },
+            i64::to_string,
+        );
         table.row(
-            vec![it.name().into(), json_str(&it.info["type"]).into(), state_cell(it.state()), tasks.into(), lag.into()],
+            vec![
+                it.name().into(),
+                json_str(&it.info["type"]).into(),
+                state_cell(it.state()),
+                tasks.into(),
+                lag.into(),
+            ],
             it.last_error(),
         );
     }
@@ -189,14 +315,31 @@ fn overview_table(session: &Session, connectors: &[Connector], lags: &BTreeMap<S
 }
 
 fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
-    let columns = [output::text("CONNECTOR").cut(Elide::Middle), output::number("TASK"), output::text("STATE"), output::text("WORKER")];
+    let columns = [
+        output::text("CONNECTOR").cut(Elide::Middle),
+        output::number("TASK"),
+        output::text("STATE"),
+        output::text("WORKER"),
+    ];
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
     for it in connectors {
         for part in it.parts().filter(|part| !part.is_null()) {
-            let (task, state) = (or_dash(&part["id"].as_i64()), state_cell(json_str(&part["state"])));
-            let runtime = if it.status["connector"]["runtime"] == "java" { "/java" } else { "" };
+            let (task, state) = (
+                or_dash(&part["id"].as_i64()),
+                state_cell(json_str(&part["state"])),
+            );
+            let runtime = if it.status["connector"]["runtime"] == "java" {
+                "/java"
+            } else {
+                ""
+            };
             table.row(
-                vec![it.name().into(), task.into(), state, format!("{}{runtime}", json_str(&part["worker_id"])).into()],
+                vec![
+                    it.name().into(),
+                    task.into(),
+                    state,
+                    format!("{}{runtime}", json_str(&part["worker_id"])).into(),
+                ],
                 last_error(part),
             );
         }
@@ -206,15 +349,27 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
 
 fn progress_table(connectors: &[Connector]) -> Table {
     let name = output::text("CONNECTOR").cut(Elide::Middle);
-    let mut table =
-        Table::new([name, output::number("TASK"), output::number("LAG"), output::text("LAST RECORD"), output::text("LAST COMMIT")]);
+    let mut table = Table::new([
+        name,
+        output::number("TASK"),
+        output::number("LAG"),
+        output::text("LAST RECORD"),
+        output::text("LAST COMMIT"),
+    ]);
     for it in connectors {
         for task in it.tasks().iter().map(|task| task["id"].to_string()) {
             let number = |name: &str| it.progress[&task][name].as_i64();
-            let behind = || number("staleness_ms").or_else(|| number("milliseconds_behind_source")).map(|ms| format!("{ms} ms"));
+            let behind = || {
+                number("staleness_ms")
+                    .or_else(|| number("milliseconds_behind_source"))
+                    .map(|ms| format!("{ms} ms"))
+            };
             let lag = or_dash(&number("lag").map(|lag| lag.to_string()).or_else(behind));
-            let [record, commit] = ["last_record_timestamp", "last_commit_timestamp"].map(|name| or_dash(&number(name).map(local_text)));
-            table.row(Vec::from([it.name().to_owned(), task, lag, record, commit].map(TableCell::from)));
+            let [record, commit] = ["last_record_timestamp", "last_commit_timestamp"]
+                .map(|name| or_dash(&number(name).map(local_text)));
+            table.row(Vec::from(
+                [it.name().to_owned(), task, lag, record, commit].map(TableCell::from),
+            ));
         }
     }
     table
@@ -226,10 +381,15 @@ mod tests {
 
     #[test]
     fn the_cause_of_a_trace_is_its_innermost_message() {
-        let javas = "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded\n\tat a.B.c(B.java:1)\n\
-                     Caused by: org.apache.kafka.connect.errors.DataException: outer\nCaused by: java.io.IOException: full\n\t... 9 more";
+        let javas = "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded\n\tat \
+                     a.B.c(B.java:1)\n\
+                     Caused by: org.apache.kafka.connect.errors.DataException: outer\nCaused by: \
+                     java.io.IOException: full\n\t... 9 more";
         assert_eq!(root_cause(javas), "java.io.IOException: full");
-        assert_eq!(root_cause("org.apache.kafka.connect.errors.DataException: a: b"), "a: b");
+        assert_eq!(
+            root_cause("org.apache.kafka.connect.errors.DataException: a: b"),
+            "a: b"
+        );
         assert_eq!(root_cause("cannot open a: b"), "cannot open a: b");
     }
 }

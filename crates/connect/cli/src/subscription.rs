@@ -18,21 +18,34 @@ pub(crate) struct Subscription {
 impl Subscription {
     /// `info` is the response to `GET /connectors/NAME`.
     pub(crate) fn from_info(info: &Value) -> Subscription {
-        let config = |key: &str| Some(json_str(&info["config"][key]).trim()).filter(|value| !value.is_empty());
+        let config = |key: &str| {
+            Some(json_str(&info["config"][key]).trim()).filter(|value| !value.is_empty())
+        };
         Subscription {
-            group: config("consumer.override.group.id").map_or_else(|| format!("connect-{}", json_str(&info["name"])), str::to_owned),
+            group: config("consumer.override.group.id").map_or_else(
+                || format!("connect-{}", json_str(&info["name"])),
+                str::to_owned,
+            ),
             has_own_brokers: config("consumer.override.bootstrap.servers").is_some(),
             has_references: ["topics", "topics.regex", "consumer.override.group.id"]
                 .into_iter()
                 .filter_map(config)
                 .any(|it| it.contains("${")),
-            names: config("topics").into_iter().flat_map(|names| names.split(',')).map(|name| name.trim().to_owned()).collect(),
+            names: config("topics")
+                .into_iter()
+                .flat_map(|names| names.split(','))
+                .map(|name| name.trim().to_owned())
+                .collect(),
             pattern: config("topics.regex").and_then(|pattern| Pattern::whole(pattern).ok()),
         }
     }
 
     pub(crate) fn has(&self, topic: &str) -> bool {
-        self.names.iter().any(|name| name == topic) || self.pattern.as_ref().is_some_and(|it| it.is_match(topic).unwrap_or(false))
+        self.names.iter().any(|name| name == topic)
+            || self
+                .pattern
+                .as_ref()
+                .is_some_and(|it| it.is_match(topic).unwrap_or(false))
     }
 }
 

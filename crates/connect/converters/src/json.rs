@@ -5,7 +5,10 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use ottla_connect_api::internal::{Chunks, Discrepancy};
-use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Converter, Data, HeaderConverter, Importance};
+use ottla_connect_api::{
+    Bytes, Config, ConfigKey, ConfigType, ConnectError, Converter, Data, HeaderConverter,
+    Importance,
+};
 use ottla_connect_api::{RecordHeader, Result, SchemaRef, Value, async_trait};
 use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, decode_leading_text, schemas};
 use ottla_java::json::{Json, Parser};
@@ -15,27 +18,49 @@ use crate::schema_cache::SchemaCache;
 use crate::zeros::find_lost_zero_signs;
 
 pub(crate) const KEYS: &[ConfigKey] = &[
-    ConfigKey::new("schemas.enable", ConfigType::Boolean, "Whether each key or value is in an envelope with its schema.")
-        .default("true")
-        .importance(Importance::High),
-    ConfigKey::new("schemas.cache.size", ConfigType::Int, "The most schemas that the converter remembers.")
-        .default("1000")
-        .importance(Importance::High),
-    ConfigKey::new("schema.content", ConfigType::String, "The schema of all records that a sink reads. They then have no envelope.")
-        .importance(Importance::High),
-    ConfigKey::new("decimal.format", ConfigType::String, "How decimals are written: BASE64 or NUMERIC. Both are read.")
-        .default("BASE64")
-        .one_of(&["BASE64", "NUMERIC"])
-        .importance(Importance::Low),
-    ConfigKey::new("replace.null.with.default", ConfigType::Boolean, "Whether a null becomes the default of its field.")
-        .default("true")
-        .importance(Importance::Low),
+    ConfigKey::new(
+        "schemas.enable",
+        ConfigType::Boolean,
+        "Whether each key or value is in an envelope with its schema.",
+    )
+    .default("true")
+    .importance(Importance::High),
+    ConfigKey::new(
+        "schemas.cache.size",
+        ConfigType::Int,
+        "The most schemas that the converter remembers.",
+    )
+    .default("1000")
+    .importance(Importance::High),
+    ConfigKey::new(
+        "schema.content",
+        ConfigType::String,
+        "The schema of all records that a sink reads. They then have no envelope.",
+    )
+    .importance(Importance::High),
+    ConfigKey::new(
+        "decimal.format",
+        ConfigType::String,
+        "How decimals are written: BASE64 or NUMERIC. Both are read.",
+    )
+    .default("BASE64")
+    .one_of(&["BASE64", "NUMERIC"])
+    .importance(Importance::Low),
+    ConfigKey::new(
+        "replace.null.with.default",
+        ConfigType::Boolean,
+        "Whether a null becomes the default of its field.",
+    )
+    .default("true")
+    .importance(Importance::Low),
 ];
 
 /// The maximum total size of the schema strings cached for reading.
 const MAX_CACHED_BYTES: usize = 32 << 20;
-const NO_ENVELOPE_ERROR: &str = "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain additional \
-    fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your converter configuration.";
+const NO_ENVELOPE_ERROR: &str = "JsonConverter with schemas.enable requires \"schema\" and \
+                                 \"payload\" fields and may not contain additional fields. If you \
+                                 are trying to deserialize plain JSON data, set \
+                                 schemas.enable=false in your converter configuration.";
 
 pub(crate) struct JsonConverter {
     has_schemas: bool,
@@ -53,12 +78,20 @@ pub(crate) struct JsonConverter {
 
 impl JsonConverter {
     pub(crate) fn new(config: &Config) -> Result<JsonConverter> {
-        let decimals = if config.string("decimal.format") == "NUMERIC" { Decimals::Numeric } else { Decimals::Base64 };
+        let decimals = if config.string("decimal.format") == "NUMERIC" {
+            Decimals::Numeric
+        } else {
+            Decimals::Base64
+        };
         let cache_size = config.count("schemas.cache.size");
         let mut converter = JsonConverter {
             has_schemas: config.boolean("schemas.enable"),
             content: None,
-            style: Style { decimals, times: Times::Numeric, replace_null_with_default: config.boolean("replace.null.with.default") },
+            style: Style {
+                decimals,
+                times: Times::Numeric,
+                replace_null_with_default: config.boolean("replace.null.with.default"),
+            },
             written: SchemaCache::new(cache_size),
             read: HashMap::new(),
             read_bytes: 0,
@@ -67,8 +100,11 @@ impl JsonConverter {
             last_payload_bytes: 0,
         };
         if let Some(text) = config.optional("schema.content") {
-            let invalid =
-                |error| ConnectError::config(format!("Failed to parse schema in converter config due to serialization error: {error}"));
+            let invalid = |error| {
+                ConnectError::config(format!(
+                    "Failed to parse schema in converter config due to serialization error: {error}"
+                ))
+            };
             converter.content = converter.schema(text).map_err(invalid)?;
         }
         Ok(converter)
@@ -81,7 +117,10 @@ impl JsonConverter {
         }
         let schema = match parse_document(text)? {
             Json::Null => return Ok(None),
-            node => schemas::read(&node, &mut Reader::new(self.style.replace_null_with_default))?,
+            node => schemas::read(
+                &node,
+                &mut Reader::new(self.style.replace_null_with_default),
+            )?,
         };
         if self.read.len() >= self.cache_size || self.read_bytes > MAX_CACHED_BYTES {
             self.read.clear();
@@ -93,15 +132,26 @@ impl JsonConverter {
     }
 
     /// `compare` receives the JSON payload and the value converted from it.
-    fn read(&mut self, bytes: Option<&Bytes>, compare: &mut dyn FnMut(&Json<'_>, &Value)) -> Result<Data> {
-        let Some(bytes) = bytes else { return Ok(Data::default()) };
-        let text = decode_leading_text(bytes, |text| parse_document(text).is_ok()).map_err(invalid_json_error)?;
+    fn read(
+        &mut self,
+        bytes: Option<&Bytes>,
+        compare: &mut dyn FnMut(&Json<'_>, &Value),
+    ) -> Result<Data> {
+        let Some(bytes) = bytes else {
+            return Ok(Data::default());
+        };
+        let text = decode_leading_text(bytes, |text| parse_document(text).is_ok())
+            .map_err(invalid_json_error)?;
         let (schema, node) = if self.has_schemas && self.content.is_none() {
             self.parse_envelope(&text)?
         } else {
-            (self.content.clone().filter(|_| self.has_schemas), parse_document(&text)?)
+            (
+                self.content.clone().filter(|_| self.has_schemas),
+                parse_document(&text)?,
+            )
         };
-        let value = Reader::new(self.style.replace_null_with_default).read(schema.as_ref(), &node)?;
+        let value =
+            Reader::new(self.style.replace_null_with_default).read(schema.as_ref(), &node)?;
         compare(&node, &value);
         Ok(Data { schema, value })
     }
@@ -138,11 +188,16 @@ impl JsonConverter {
 /// Parses the first JSON value and ignores trailing text. An empty document is null.
 fn parse_document(text: &str) -> Result<Json<'_>> {
     let mut parser = Parser::new(text, DIALECT);
-    if parser.peek().is_none() { Ok(Json::Null) } else { parser.first().map_err(invalid_json_error) }
+    if parser.peek().is_none() {
+        Ok(Json::Null)
+    } else {
+        parser.first().map_err(invalid_json_error)
+    }
 }
 
 fn invalid_json_error(error: impl Display) -> ConnectError {
-    ConnectError::data(error).context("Converting byte[] to Kafka Connect data failed due to serialization error")
+    ConnectError::data(error)
+        .context("Converting byte[] to Kafka Connect data failed due to serialization error")
 }
 
 impl JsonConverter {
@@ -192,7 +247,9 @@ pub(crate) struct JsonRecordConverter {
 
 impl JsonRecordConverter {
     pub(crate) fn new(config: &Config, is_key: bool) -> Result<JsonRecordConverter> {
-        let setting = config.boolean("replace.null.with.default").then_some("replace.null.with.default=false");
+        let setting = config
+            .boolean("replace.null.with.default")
+            .then_some("replace.null.with.default=false");
         Ok(JsonRecordConverter {
             converter: JsonConverter::new(config)?,
             nulls: ReplacedNulls::new(is_key, setting),
@@ -205,13 +262,23 @@ impl JsonRecordConverter {
 
 #[async_trait]
 impl Converter for JsonRecordConverter {
-    async fn encode(&mut self, topic: &str, data: &Data, _: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
+    async fn encode(
+        &mut self,
+        topic: &str,
+        data: &Data,
+        _: &mut Vec<RecordHeader>,
+    ) -> Result<Option<Bytes>> {
         let has_bytes = self.converter.write(data, &mut self.buffer)?;
         self.nulls.written(topic, &data.value);
         Ok(has_bytes.then(|| self.chunks.take(&mut self.buffer)))
     }
 
-    async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, _: &[RecordHeader]) -> Result<Data> {
+    async fn decode(
+        &mut self,
+        topic: &str,
+        bytes: Option<&Bytes>,
+        _: &[RecordHeader],
+    ) -> Result<Data> {
         self.converter.read(bytes, &mut |json, value| {
             self.nulls.read(topic, json, value);
             find_lost_zero_signs(topic, json, value, &mut self.zeros);

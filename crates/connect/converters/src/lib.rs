@@ -13,7 +13,9 @@ mod tests;
 pub mod values;
 mod zeros;
 
-use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigType, Converter, Data, HeaderConverter, Importance};
+use ottla_connect_api::{
+    Bytes, Config, ConfigDef, ConfigKey, ConfigType, Converter, Data, HeaderConverter, Importance,
+};
 use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
 
 use crate::json::{JsonConverter, JsonRecordConverter};
@@ -21,19 +23,28 @@ use crate::simple::{BinaryConverter, StringConverter};
 use crate::values::SimpleHeaderConverter;
 
 /// Java's worker sets this key itself, whatever the config says.
-const CONVERTER_TYPE_KEY: ConfigKey =
-    ConfigKey::new("converter.type", ConfigType::String, "What the converter is for. The worker knows that by itself.")
-        .check(|word| {
-            if ["key", "value", "header"].contains(&word) { Ok(()) } else { Err("String must be one of: key, value, header".to_owned()) }
-        })
-        .importance(Importance::Low);
+const CONVERTER_TYPE_KEY: ConfigKey = ConfigKey::new(
+    "converter.type",
+    ConfigType::String,
+    "What the converter is for. The worker knows that by itself.",
+)
+.check(|word| {
+    if ["key", "value", "header"].contains(&word) {
+        Ok(())
+    } else {
+        Err("String must be one of: key, value, header".to_owned())
+    }
+})
+.importance(Importance::Low);
 
 /// Returns the converters. One that also converts headers is listed once for each use.
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = registry::plugins();
     macro_rules! add {
         ($class:expr, $keys:expr, $make:expr) => {
-            add!($class, $keys, $make, |config, _| Ok(Box::new(RecordAdapter(Box::new($make(config)?)))))
+            add!($class, $keys, $make, |config, _| Ok(Box::new(
+                RecordAdapter(Box::new($make(config)?))
+            )))
         };
         ($class:expr, $keys:expr, $make:expr, $for_records:expr) => {{
             fn config_def() -> ConfigDef {
@@ -41,7 +52,9 @@ pub fn plugins() -> Vec<Plugin> {
             }
             let class = concat!("org.apache.kafka.connect.", $class);
             plugins.push(Plugin::converter(class, config_def, $for_records));
-            plugins.push(Plugin::header_converter(class, config_def, |config| Ok(Box::new($make(config)?))));
+            plugins.push(Plugin::header_converter(class, config_def, |config| {
+                Ok(Box::new($make(config)?))
+            }));
         }};
     }
     macro_rules! binary {
@@ -52,11 +65,22 @@ pub fn plugins() -> Vec<Plugin> {
             add!(concat!("converters.", $name, "Converter"), &[], make);
         })*};
     }
-    add!("json.JsonConverter", json::KEYS, JsonConverter::new, |config, is_key| Ok(Box::new(JsonRecordConverter::new(config, is_key)?)));
-    add!("storage.StringConverter", simple::STRING_KEYS, StringConverter::new);
+    add!(
+        "json.JsonConverter",
+        json::KEYS,
+        JsonConverter::new,
+        |config, is_key| Ok(Box::new(JsonRecordConverter::new(config, is_key)?))
+    );
+    add!(
+        "storage.StringConverter",
+        simple::STRING_KEYS,
+        StringConverter::new
+    );
     binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
-    plugins.push(Plugin::header_converter(class, ConfigDef::default, |_| Ok(Box::new(SimpleHeaderConverter::default()))));
+    plugins.push(Plugin::header_converter(class, ConfigDef::default, |_| {
+        Ok(Box::new(SimpleHeaderConverter::default()))
+    }));
     plugins
 }
 
@@ -65,7 +89,12 @@ struct RecordAdapter(Box<dyn HeaderConverter>);
 
 #[async_trait]
 impl Converter for RecordAdapter {
-    async fn encode(&mut self, _: &str, data: &Data, _: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
+    async fn encode(
+        &mut self,
+        _: &str,
+        data: &Data,
+        _: &mut Vec<RecordHeader>,
+    ) -> Result<Option<Bytes>> {
         self.0.encode(data)
     }
 

@@ -20,14 +20,18 @@ impl<T> Default for SchemaCache<T> {
 
 impl<T> SchemaCache<T> {
     pub fn new(capacity: usize) -> Self {
-        SchemaCache { entries: HashMap::new(), capacity }
+        SchemaCache {
+            entries: HashMap::new(),
+            capacity,
+        }
     }
 
     pub fn get(&mut self, schema: &SchemaRef, derive: impl FnOnce() -> Result<T>) -> Result<&T> {
         let address = Arc::as_ptr(schema).addr();
         if self.entries.len() >= self.capacity && !self.entries.contains_key(&address) {
             // A schema referenced only by the cache can never be looked up again.
-            self.entries.retain(|_, (schema, _)| Arc::strong_count(schema) > 1);
+            self.entries
+                .retain(|_, (schema, _)| Arc::strong_count(schema) > 1);
             if self.entries.len() * 2 >= self.capacity {
                 self.entries.clear();
             }

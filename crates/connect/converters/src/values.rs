@@ -9,7 +9,9 @@ use std::sync::LazyLock;
 
 use bigdecimal::ToPrimitive;
 use ottla_connect_api::internal::Chunks;
-use ottla_connect_api::{BigDecimal, Bytes, Data, HeaderConverter, Logical, Result, Schema, SchemaRef, Type, Value};
+use ottla_connect_api::{
+    BigDecimal, Bytes, Data, HeaderConverter, Logical, Result, Schema, SchemaRef, Type, Value,
+};
 use ottla_data::json::MAX_DEPTH;
 use ottla_data::maps;
 use ottla_java::decimal;
@@ -18,8 +20,12 @@ use ottla_java::time::calendar::DAY_MS;
 use ottla_wire::internal::java::trim;
 
 static FORMATS: LazyLock<[SimpleDateFormat; 3]> = LazyLock::new(|| {
-    ["yyyy-MM-dd", "HH:mm:ss.SSS'Z'", "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"]
-        .map(|pattern| SimpleDateFormat::new(pattern).expect("a valid pattern"))
+    [
+        "yyyy-MM-dd",
+        "HH:mm:ss.SSS'Z'",
+        "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'",
+    ]
+    .map(|pattern| SimpleDateFormat::new(pattern).expect("a valid pattern"))
 });
 
 #[derive(Default)]
@@ -37,7 +43,9 @@ impl HeaderConverter for SimpleHeaderConverter {
     }
 
     fn decode(&mut self, bytes: Option<&Bytes>) -> Result<Data> {
-        Ok(bytes.map(|bytes| parse_string(&String::from_utf8_lossy(bytes))).unwrap_or_default())
+        Ok(bytes
+            .map(|bytes| parse_string(&String::from_utf8_lossy(bytes)))
+            .unwrap_or_default())
     }
 }
 
@@ -57,7 +65,9 @@ pub fn convert_to_string(value: &Value) -> String {
 }
 
 fn append(out: &mut String, value: &Value, is_embedded: bool) {
-    let quote = |out: &mut String, text: &str| out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\\\""), "\""]);
+    let quote = |out: &mut String, text: &str| {
+        out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\\\""), "\""])
+    };
     let separate = |out: &mut String, index: usize| out.extend((index > 0).then_some(','));
     match value {
         Value::String(_) | Value::Bytes(_) if is_embedded => quote(out, &value.to_string()),
@@ -81,11 +91,26 @@ fn append(out: &mut String, value: &Value, is_embedded: bool) {
         }
         Value::Struct(fields) => {
             out.push('{');
-            for (index, (field, value)) in fields.schema().fields().iter().zip(fields.values()).enumerate() {
+            for (index, (field, value)) in fields
+                .schema()
+                .fields()
+                .iter()
+                .zip(fields.values())
+                .enumerate()
+            {
                 separate(out, index);
                 quote(out, &field.name);
                 out.push(':');
-                append(out, field.schema.default.as_ref().filter(|_| value.is_null()).unwrap_or(value), true);
+                append(
+                    out,
+                    field
+                        .schema
+                        .default
+                        .as_ref()
+                        .filter(|_| value.is_null())
+                        .unwrap_or(value),
+                    true,
+                );
             }
             out.push('}');
         }
@@ -101,7 +126,9 @@ fn append(out: &mut String, value: &Value, is_embedded: bool) {
 
 /// Parses a boolean, number, time, array or map, falling back to a string.
 pub fn parse_string(text: &str) -> Data {
-    Tokens { rest: text }.value(0).unwrap_or_else(|| typed_data(Type::String, text))
+    Tokens { rest: text }
+        .value(0)
+        .unwrap_or_else(|| typed_data(Type::String, text))
 }
 
 fn typed_data(ty: Type, value: impl Into<Value>) -> Data {
@@ -122,7 +149,9 @@ impl<'a> Tokens<'a> {
             is_escaped = byte == b'\\' && !was_escaped;
             !was_escaped && b":,{}[]\"".contains(&byte)
         });
-        let (token, rest) = self.rest.split_at(delimiter.map_or(self.rest.len(), |at| at.max(1)));
+        let (token, rest) = self
+            .rest
+            .split_at(delimiter.map_or(self.rest.len(), |at| at.max(1)));
         self.rest = rest;
         Some(token).filter(|token| !token.is_empty())
     }
@@ -150,7 +179,11 @@ impl<'a> Tokens<'a> {
             let mut ahead = *self;
             if ahead.eat(word) && (depth > 0 || ahead.rest.is_empty()) {
                 *self = ahead;
-                return Some(if word == "null" { Data::default() } else { typed_data(Type::Boolean, word == "true") });
+                return Some(if word == "null" {
+                    Data::default()
+                } else {
+                    typed_data(Type::Boolean, word == "true")
+                });
             }
         }
         if depth >= MAX_DEPTH {
@@ -180,7 +213,8 @@ impl<'a> Tokens<'a> {
             // A time has two colons, so it takes four more tokens.
             let mut ahead = *self;
             if (0..4).all(|_| ahead.token().is_some())
-                && let Some(data) = parse_time(&[token, &self.rest[..self.rest.len() - ahead.rest.len()]].concat())
+                && let Some(data) =
+                    parse_time(&[token, &self.rest[..self.rest.len() - ahead.rest.len()]].concat())
             {
                 *self = ahead;
                 return Some(data);
@@ -189,7 +223,9 @@ impl<'a> Tokens<'a> {
                 return Some(data);
             }
         }
-        decimal::parse(token).filter(|_| !token.starts_with('.')).map(to_narrowest_number)
+        decimal::parse(token)
+            .filter(|_| !token.starts_with('.'))
+            .map(to_narrowest_number)
     }
 
     fn array(&mut self, depth: usize) -> Option<Data> {
@@ -202,39 +238,75 @@ impl<'a> Tokens<'a> {
             }
         }
         let (schema, items) = to_common_schema(items)?;
-        Some(Data { schema: schema.map(|of| Schema::new(Type::Array(of)).into()), value: Value::Array(items) })
+        Some(Data {
+            schema: schema.map(|of| Schema::new(Type::Array(of)).into()),
+            value: Value::Array(items),
+        })
     }
 
     fn map(&mut self, depth: usize) -> Option<Data> {
         let (mut keys, mut values) = (Vec::new(), Vec::new());
         while !self.eat("}") {
-            keys.push(self.value(depth).filter(|key| !key.value.is_null() && self.eat(":"))?);
+            keys.push(
+                self.value(depth)
+                    .filter(|key| !key.value.is_null() && self.eat(":"))?,
+            );
             values.push(self.value(depth)?);
             self.eat(",");
         }
         let (key_schema, keys) = to_common_schema(keys)?;
-        let (value_schema, values) = if key_schema.is_some() { to_common_schema(values)? } else { (None, strip_schemas(values)) };
-        let schema = key_schema.zip(value_schema).map(|(keys, values)| Schema::new(Type::Map(keys, values)).into());
-        Some(Data { schema, value: Value::Map(maps::dedup_keys(keys.into_iter().zip(values).collect())) })
+        let (value_schema, values) = if key_schema.is_some() {
+            to_common_schema(values)?
+        } else {
+            (None, strip_schemas(values))
+        };
+        let schema = key_schema
+            .zip(value_schema)
+            .map(|(keys, values)| Schema::new(Type::Map(keys, values)).into());
+        Some(Data {
+            schema,
+            value: Value::Map(maps::dedup_keys(keys.into_iter().zip(values).collect())),
+        })
     }
 }
 
 fn parse_time(text: &str) -> Option<Data> {
     let text = text.replace("\\:", ":");
     match text.encode_utf16().count() {
-        10 => Some(Data::new(Schema::date(), Value::Date((FORMATS[0].parse(&text)? / DAY_MS).try_into().ok()?))),
-        13 => Some(Data::new(Schema::time(), Value::Time(FORMATS[1].parse(&text)?.try_into().ok()?))),
-        24 => Some(Data::new(Schema::timestamp(), Value::Timestamp(FORMATS[2].parse(&text)?))),
+        10 => Some(Data::new(
+            Schema::date(),
+            Value::Date((FORMATS[0].parse(&text)? / DAY_MS).try_into().ok()?),
+        )),
+        13 => Some(Data::new(
+            Schema::time(),
+            Value::Time(FORMATS[1].parse(&text)?.try_into().ok()?),
+        )),
+        24 => Some(Data::new(
+            Schema::timestamp(),
+            Value::Timestamp(FORMATS[2].parse(&text)?),
+        )),
         _ => None,
     }
 }
 
 /// Picks the narrowest type whose range fits the number, even if precision is lost.
 fn to_narrowest_number(number: BigDecimal) -> Data {
-    let (text, scale) = (decimal::float_text(&number), number.fractional_digit_count());
-    let (narrow, wide) = (text.parse().unwrap_or(f32::INFINITY), text.parse().unwrap_or(f64::INFINITY));
+    let (text, scale) = (
+        decimal::float_text(&number),
+        number.fractional_digit_count(),
+    );
+    let (narrow, wide) = (
+        text.parse().unwrap_or(f32::INFINITY),
+        text.parse().unwrap_or(f64::INFINITY),
+    );
     let may_be_long = (1.0..1e19).contains(&wide.abs());
-    let whole = if text.starts_with("0e") { Some(0) } else { (may_be_long && number.is_integer()).then(|| number.to_i64()).flatten() };
+    let whole = if text.starts_with("0e") {
+        Some(0)
+    } else {
+        (may_be_long && number.is_integer())
+            .then(|| number.to_i64())
+            .flatten()
+    };
     match whole {
         Some(whole) if i8::try_from(whole).is_ok() => typed_data(Type::Int8, whole as i8),
         Some(whole) if i16::try_from(whole).is_ok() => typed_data(Type::Int16, whole as i16),
@@ -253,14 +325,30 @@ fn strip_schemas(items: Vec<Data>) -> Vec<Value> {
 /// Converts items to their common schema, if any. Returns `None` if a conversion fails.
 fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)> {
     const NUMERIC_TYPES: [&str; 6] = ["INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64"];
-    let width = |schema: &SchemaRef| NUMERIC_TYPES.iter().position(|name| *name == schema.ty.name());
-    let schemas = items.iter().filter(|item| !item.value.is_null()).map(|item| item.schema.as_ref());
+    let width = |schema: &SchemaRef| {
+        NUMERIC_TYPES
+            .iter()
+            .position(|name| *name == schema.ty.name())
+    };
+    let schemas = items
+        .iter()
+        .filter(|item| !item.value.is_null())
+        .map(|item| item.schema.as_ref());
     let common = schemas.reduce(|common, next| match (common?, next?) {
         (common, next) if common.ty.name() == next.ty.name() => Some(next),
-        (common, next) => Some(if width(common)? > width(next)? { common } else { next }),
+        (common, next) => Some(if width(common)? > width(next)? {
+            common
+        } else {
+            next
+        }),
     });
-    let Some(schema) = common.flatten().cloned() else { return Some((None, strip_schemas(items))) };
-    let values = items.into_iter().map(|item| widen_to_schema(item.value, &schema)).collect::<Option<_>>()?;
+    let Some(schema) = common.flatten().cloned() else {
+        return Some((None, strip_schemas(items)));
+    };
+    let values = items
+        .into_iter()
+        .map(|item| widen_to_schema(item.value, &schema))
+        .collect::<Option<_>>()?;
     Some((Some(schema), values))
 }
 
@@ -268,7 +356,9 @@ fn widen_to_schema(value: Value, schema: &Schema) -> Option<Value> {
     Some(match (value.as_i64(), &schema.ty, schema.logical()) {
         _ if value.is_null() => return None,
         (Some(days), _, Some(Logical::Date)) => Value::Date(days as i32),
-        (Some(ms), _, Some(Logical::Time)) => Value::Time((0..=DAY_MS).contains(&ms).then_some(ms as i32)?),
+        (Some(ms), _, Some(Logical::Time)) => {
+            Value::Time((0..=DAY_MS).contains(&ms).then_some(ms as i32)?)
+        }
         (_, _, Some(Logical::Timestamp)) => Value::Timestamp(value.as_i64().or(epoch_ms(&value))?),
         (Some(number), Type::Int16, _) => Value::Int16(number as i16),
         (Some(number), Type::Int32, _) => Value::Int32(number as i32),

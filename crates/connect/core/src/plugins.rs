@@ -88,7 +88,9 @@ impl Plugins {
     pub fn new(mut plugins: Vec<Plugin>) -> Plugins {
         plugins.extend(ottla_connect_converters::plugins());
         plugins.extend(ottla_connect_transforms::plugins());
-        plugins.shared_sort_by_key(|plugin| (PluginType::from_spec(plugin.facts()), plugin.facts().class));
+        plugins.shared_sort_by_key(|plugin| {
+            (PluginType::from_spec(plugin.facts()), plugin.facts().class)
+        });
         Plugins(plugins)
     }
 
@@ -107,7 +109,9 @@ impl Plugins {
 
     /// Returns whether the config is a source's or a sink's, if its class exists.
     pub fn connector_type(&self, config: &Properties) -> Option<PluginType> {
-        self.connector(config.get("connector.class")?).ok().map(PluginType::from_spec)
+        self.connector(config.get("connector.class")?)
+            .ok()
+            .map(PluginType::from_spec)
     }
 
     pub(crate) fn find(&self, ty: PluginType, name: &str) -> Result<&PluginSpec> {
@@ -117,48 +121,94 @@ impl Plugins {
     /// Returns whether a name is neither a built-in connector nor a likely typo of one.
     pub fn is_unlike_any_connector(&self, name: &str) -> bool {
         let (name, accepts) = (name.trim(), &PluginType::is_connector);
-        !self.filter_by_type(accepts).any(|plugin| has_short_name(plugin, name))
+        !self
+            .filter_by_type(accepts)
+            .any(|plugin| has_short_name(plugin, name))
             && self.connector(name).is_err()
-            && matches!(self.not_found_reason(name, accepts), NotFoundReason::Class { similar: None })
+            && matches!(
+                self.not_found_reason(name, accepts),
+                NotFoundReason::Class { similar: None }
+            )
     }
 
-    fn filter_by_type<'a>(&'a self, accepts: &dyn Fn(PluginType) -> bool) -> impl Iterator<Item = &'a PluginSpec> {
-        self.iter().filter(move |plugin| accepts(PluginType::from_spec(plugin)))
+    fn filter_by_type<'a>(
+        &'a self,
+        accepts: &dyn Fn(PluginType) -> bool,
+    ) -> impl Iterator<Item = &'a PluginSpec> {
+        self.iter()
+            .filter(move |plugin| accepts(PluginType::from_spec(plugin)))
     }
 
-    fn search(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool, interface: &str) -> Result<&PluginSpec> {
+    fn search(
+        &self,
+        name: &str,
+        accepts: &dyn Fn(PluginType) -> bool,
+        interface: &str,
+    ) -> Result<&PluginSpec> {
         let name = name.trim();
         let candidates = || self.filter_by_type(accepts);
-        if let Some(plugin) = candidates().find(|plugin| classes(plugin).any(|class| class == name)) {
+        if let Some(plugin) = candidates().find(|plugin| classes(plugin).any(|class| class == name))
+        {
             return Ok(plugin);
         }
-        let found: Vec<&PluginSpec> = candidates().filter(|plugin| has_short_name(plugin, name)).collect();
-        let list = |plugins: &[&PluginSpec]| plugins.iter().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
+        let found: Vec<&PluginSpec> = candidates()
+            .filter(|plugin| has_short_name(plugin, name))
+            .collect();
+        let list = |plugins: &[&PluginSpec]| {
+            plugins
+                .iter()
+                .map(|plugin| plugin.class)
+                .collect::<Vec<_>>()
+                .join(", ")
+        };
         let advice = match found[..] {
             [plugin] => return Ok(plugin),
             [] => self.not_found_reason(name, accepts).advice(),
-            _ => return Err(ConnectError::config(format!("More than one class is called {name}. Name one of {}", list(&found)))),
+            _ => {
+                return Err(ConnectError::config(format!(
+                    "More than one class is called {name}. Name one of {}",
+                    list(&found)
+                )));
+            }
         };
         let all = list(&candidates().collect::<Vec<_>>());
         Err(ConnectError::config(format!(
-            "Failed to find any class that implements {interface} and which name matches {name}. {advice} The classes are: {all}"
+            "Failed to find any class that implements {interface} and which name matches {name}. \
+             {advice} The classes are: {all}"
         )))
     }
 
     fn not_found_reason(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> NotFoundReason {
         let is_built = |feature: &str| {
             let mut beginnings = FEATURES.iter().filter(|(_, it)| *it == feature);
-            beginnings.any(|(beginning, _)| self.iter().flat_map(classes).any(|class| class.starts_with(beginning)))
+            beginnings.any(|(beginning, _)| {
+                self.iter()
+                    .flat_map(classes)
+                    .any(|class| class.starts_with(beginning))
+            })
         };
-        if let Some((_, feature)) = FEATURES.iter().find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature)) {
+        if let Some((_, feature)) = FEATURES
+            .iter()
+            .find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature))
+        {
             return NotFoundReason::Feature(feature);
         }
-        let known = Vec::from_iter(self.filter_by_type(accepts).flat_map(classes).flat_map(|class| [class, without_package(class)]));
+        let known = Vec::from_iter(
+            self.filter_by_type(accepts)
+                .flat_map(classes)
+                .flat_map(|class| [class, without_package(class)]),
+        );
         // A shell expands `$Value`, and the closest match would then be the `$Key` class.
-        if let Some(class) = known.iter().filter_map(|class| class.strip_suffix("$Value")).find(|class| matches_class_name(class, name)) {
+        if let Some(class) = known
+            .iter()
+            .filter_map(|class| class.strip_suffix("$Value"))
+            .find(|class| matches_class_name(class, name))
+        {
             return NotFoundReason::Suffix(class);
         }
-        NotFoundReason::Class { similar: closest(name, known) }
+        NotFoundReason::Class {
+            similar: closest(name, known),
+        }
     }
 }
 
@@ -176,15 +226,22 @@ impl NotFoundReason {
     fn advice(self) -> String {
         match self {
             NotFoundReason::Feature(feature) => format!(
-                "This build of ottla lacks the Cargo feature `{feature}`: install it again with `cargo install --locked --path . --features {feature}`."
+                "This build of ottla lacks the Cargo feature `{feature}`: install it again with \
+                 `cargo install --locked --path . --features {feature}`."
             ),
             NotFoundReason::Suffix(class) => {
-                format!("Did you mean {class}$Value for values, or {class}$Key for keys? In a shell, put it in single quotes.")
+                format!(
+                    "Did you mean {class}$Value for values, or {class}$Key for keys? In a shell, \
+                     put it in single quotes."
+                )
             }
             NotFoundReason::Class { similar } => {
-                let similar = similar.map(|similar| format!("Did you mean {similar}? ")).unwrap_or_default();
+                let similar = similar
+                    .map(|similar| format!("Did you mean {similar}? "))
+                    .unwrap_or_default();
                 format!(
-                    "{similar}A jar needs plugin.path and java.kafka.libs, and a stored connector then `ottla connect move NAME --java`."
+                    "{similar}A jar needs plugin.path and java.kafka.libs, and a stored connector \
+                     then `ottla connect move NAME --java`."
                 )
             }
         }
@@ -192,7 +249,9 @@ impl NotFoundReason {
 }
 
 fn classes(plugin: &PluginSpec) -> impl Iterator<Item = &'static str> {
-    [plugin.class].into_iter().chain(plugin.aliases.iter().copied())
+    [plugin.class]
+        .into_iter()
+        .chain(plugin.aliases.iter().copied())
 }
 
 fn without_package(class: &str) -> &str {
@@ -205,13 +264,25 @@ fn matches_class_name(class: &str, name: &str) -> bool {
 
 fn has_short_name(plugin: &PluginSpec, name: &str) -> bool {
     let suffix = PluginType::from_spec(plugin).suffix();
-    !name.is_empty() && classes(plugin).map(without_package).any(|short| short == name || short.strip_suffix(suffix) == Some(name))
+    !name.is_empty()
+        && classes(plugin)
+            .map(without_package)
+            .any(|short| short == name || short.strip_suffix(suffix) == Some(name))
 }
 
 /// Runs code that calls a plugin, and turns a panic into an error.
 pub async fn catch_panic<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
-    AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|panic| {
-        let message = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(ConnectError::failed(format!("a plugin has panicked, which is a bug in it: {}", message.unwrap_or("no message"))))
-    })
+    AssertUnwindSafe(call)
+        .catch_unwind()
+        .await
+        .unwrap_or_else(|panic| {
+            let message = panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or_else(|| panic.downcast_ref::<&str>().copied());
+            Err(ConnectError::failed(format!(
+                "a plugin has panicked, which is a bug in it: {}",
+                message.unwrap_or("no message")
+            )))
+        })
 }

@@ -29,12 +29,18 @@ fn parse_fields<'a>(json: &'a [u8], what: &str) -> Result<Fields<'a>, String> {
 fn parse_scalar(key: &str, value: &RawValue) -> Result<Option<String>, String> {
     match value.get() {
         "null" => Ok(None),
-        text if text.starts_with('"') => serde_json::from_str(text).map_err(|error| format!("The value of {key} is invalid: {error}")),
-        text if text.starts_with('[') => Err(format!("The value of {key} is an array; write its items in one string, with commas")),
-        _ if key == "config" && value.get().starts_with('{') => {
-            Err("This request takes the config itself, not an object with the keys name and config".to_owned())
-        }
-        text if text.starts_with('{') => Err(format!("The value of {key} is an object; it must be a string")),
+        text if text.starts_with('"') => serde_json::from_str(text)
+            .map_err(|error| format!("The value of {key} is invalid: {error}")),
+        text if text.starts_with('[') => Err(format!(
+            "The value of {key} is an array; write its items in one string, with commas"
+        )),
+        _ if key == "config" && value.get().starts_with('{') => Err(
+            "This request takes the config itself, not an object with the keys name and config"
+                .to_owned(),
+        ),
+        text if text.starts_with('{') => Err(format!(
+            "The value of {key} is an object; it must be a string"
+        )),
         text => Ok(Some(text.to_owned())),
     }
 }
@@ -51,7 +57,9 @@ pub fn parse_patch(json: &[u8]) -> Result<Patch, String> {
 pub fn parse_config(json: &[u8]) -> Result<Properties, String> {
     let mut config = Properties::new();
     for (key, value) in parse_patch(json)? {
-        let value = value.ok_or_else(|| format!("Null value can not be supplied as the configuration value. Remove {key}."))?;
+        let value = value.ok_or_else(|| {
+            format!("Null value can not be supplied as the configuration value. Remove {key}.")
+        })?;
         config.insert(key, value);
     }
     Ok(config)
@@ -60,7 +68,9 @@ pub fn parse_config(json: &[u8]) -> Result<Properties, String> {
 /// Adds the `name` key to a config. Fails if the config has a different name.
 pub fn with_name_key(name: &str, mut config: Properties) -> Result<Properties, String> {
     match config.insert("name".to_owned(), name.to_owned()) {
-        Some(own) if own != name => Err(format!("Connector name configuration ({own}) doesn't match connector name in the URL ({name})")),
+        Some(own) if own != name => Err(format!(
+            "Connector name configuration ({own}) doesn't match connector name in the URL ({name})"
+        )),
         _ => Ok(config),
     }
 }
@@ -94,38 +104,73 @@ impl NewConnector {
     /// Parses the body of `POST /connectors`. `others` lists additional allowed keys.
     pub fn from_request(json: &[u8], others: &[&str]) -> Result<NewConnector, String> {
         let mut fields = parse_fields(json, "The body")?;
-        let mut text = |key: &str| fields.remove(key).map_or(Ok(None), |value| parse_scalar(key, value));
+        let mut text = |key: &str| {
+            fields
+                .remove(key)
+                .map_or(Ok(None), |value| parse_scalar(key, value))
+        };
         let name = trim(&text("name")?.unwrap_or_default()).to_owned();
-        let initial_state = match text("initial_state")?.map(|state| state.to_ascii_uppercase()).as_deref() {
+        let initial_state = match text("initial_state")?
+            .map(|state| state.to_ascii_uppercase())
+            .as_deref()
+        {
             None => None,
             Some("RUNNING") => Some(TargetState::Started),
             Some("PAUSED") => Some(TargetState::Paused),
             Some("STOPPED") => Some(TargetState::Stopped),
             Some(_) => return Err("initial_state takes RUNNING, PAUSED or STOPPED".to_owned()),
         };
-        let given = fields.remove("config").ok_or(r#"The key config is missing: send {"name":NAME,"config":{…}}"#)?;
+        let given = fields
+            .remove("config")
+            .ok_or(r#"The key config is missing: send {"name":NAME,"config":{…}}"#)?;
         if let Some(key) = fields.keys().find(|key| !others.contains(&key.as_str())) {
-            return Err(format!("Unrecognized field \"{key}\": there are name, config and initial_state"));
+            return Err(format!(
+                "Unrecognized field \"{key}\": there are name, config and initial_state"
+            ));
         }
-        Ok(NewConnector { config: with_name_key(&name, parse_config(given.get().as_bytes())?)?, name, initial_state })
+        Ok(NewConnector {
+            config: with_name_key(&name, parse_config(given.get().as_bytes())?)?,
+            name,
+            initial_state,
+        })
     }
 
     /// Parses a properties file, a flat JSON config, a `POST /connectors` body, or a `GET
     /// /connectors/NAME` response. Also returns warnings.
     pub fn from_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
         let (config, warnings) = if let Some(content) = json_in_file(bytes) {
-            if parse_fields(content.as_bytes(), "It")?.get("config").is_some_and(|config| config.get().starts_with('{')) {
+            if parse_fields(content.as_bytes(), "It")?
+                .get("config")
+                .is_some_and(|config| config.get().starts_with('{'))
+            {
                 let connector = NewConnector::from_request(content.as_bytes(), &["tasks", "type"])?;
-                return if connector.name.is_empty() { Err(MISSING_NAME_ERROR.to_owned()) } else { Ok((connector, Vec::new())) };
+                return if connector.name.is_empty() {
+                    Err(MISSING_NAME_ERROR.to_owned())
+                } else {
+                    Ok((connector, Vec::new()))
+                };
             }
             (parse_config(content.as_bytes())?, Vec::new())
         } else {
             let file = properties::read(bytes).map_err(|error| error.to_string())?;
-            (file.properties, file.warnings.iter().map(ToString::to_string).collect())
+            (
+                file.properties,
+                file.warnings.iter().map(ToString::to_string).collect(),
+            )
         };
-        let name = config.get("name").map(|name| trim(name).to_owned()).filter(|name| !name.is_empty()).ok_or(MISSING_NAME_ERROR)?;
-        let mut connector = NewConnector { name, config, initial_state: None };
-        connector.config.insert("name".to_owned(), connector.name.clone());
+        let name = config
+            .get("name")
+            .map(|name| trim(name).to_owned())
+            .filter(|name| !name.is_empty())
+            .ok_or(MISSING_NAME_ERROR)?;
+        let mut connector = NewConnector {
+            name,
+            config,
+            initial_state: None,
+        };
+        connector
+            .config
+            .insert("name".to_owned(), connector.name.clone());
         Ok((connector, warnings))
     }
 
@@ -158,14 +203,25 @@ const MISSING_NAME_ERROR: &str = "The connector config lacks the key name";
 ///
 /// Differs: in Java a missing or misspelt `offset` is null, and so deletes the offset.
 pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, String> {
-    let given = parse_fields(json, "The body")?.remove("offsets").map(|offsets| serde_json::from_str::<Value>(offsets.get()));
-    let Some(Ok(Value::Array(entries))) = given.filter(|given| given.as_ref().is_ok_and(|offsets| offsets != &json!([]))) else {
-        return Err("Partitions / offsets need to be provided for an alter offsets request".to_owned());
+    let given = parse_fields(json, "The body")?
+        .remove("offsets")
+        .map(|offsets| serde_json::from_str::<Value>(offsets.get()));
+    let Some(Ok(Value::Array(entries))) =
+        given.filter(|given| given.as_ref().is_ok_and(|offsets| offsets != &json!([])))
+    else {
+        return Err(
+            "Partitions / offsets need to be provided for an alter offsets request".to_owned(),
+        );
     };
     let entry = |entry: &Value| match (entry.get("partition"), entry.get("offset")) {
-        (Some(Value::Object(partition)), Some(Value::Object(offset))) => Ok((partition.clone(), Some(offset.clone()))),
+        (Some(Value::Object(partition)), Some(Value::Object(offset))) => {
+            Ok((partition.clone(), Some(offset.clone())))
+        }
         (Some(Value::Object(partition)), Some(Value::Null)) => Ok((partition.clone(), None)),
-        _ => Err("Each entry must have the objects partition and offset; a null offset deletes it".to_owned()),
+        _ => Err(
+            "Each entry must have the objects partition and offset; a null offset deletes it"
+                .to_owned(),
+        ),
     };
     entries.iter().map(entry).collect()
 }
@@ -173,14 +229,20 @@ pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, Str
 /// Reads the body of `POST /connectors/NAME/snapshots`.
 pub fn parse_tables(json: &[u8]) -> Result<Vec<String>, String> {
     let mut fields = parse_fields(json, "The body")?;
-    let tables = fields.remove("tables").and_then(|tables| serde_json::from_str::<Vec<String>>(tables.get()).ok());
+    let tables = fields
+        .remove("tables")
+        .and_then(|tables| serde_json::from_str::<Vec<String>>(tables.get()).ok());
     // Reject unknown fields: ignoring a row filter would snapshot more rows than intended.
-    tables.filter(|tables| !tables.is_empty() && fields.is_empty()).ok_or_else(|| r#"The body must be {"tables":[NAME,…]}"#.to_owned())
+    tables
+        .filter(|tables| !tables.is_empty() && fields.is_empty())
+        .ok_or_else(|| r#"The body must be {"tables":[NAME,…]}"#.to_owned())
 }
 
 /// Returns whether a body is empty. Some clients send `{}` or `null` instead of no body.
 pub fn is_blank(json: &[u8]) -> bool {
-    json.trim_ascii().is_empty() || serde_json::from_slice::<Option<JsonMap>>(json).is_ok_and(|it| it.is_none_or(|it| it.is_empty()))
+    json.trim_ascii().is_empty()
+        || serde_json::from_slice::<Option<JsonMap>>(json)
+            .is_ok_and(|it| it.is_none_or(|it| it.is_empty()))
 }
 
 #[cfg(test)]
@@ -191,37 +253,75 @@ mod tests {
 
     #[test]
     fn numbers_stay_as_they_were_written() {
-        let config = parse_config(br#"{"a": 1.10, "b": 12345678901234567890123, "c": true, "d": "\u00e9"}"#).unwrap();
-        assert_eq!(config.values().collect::<Vec<_>>(), ["1.10", "12345678901234567890123", "true", "é"]);
+        let config =
+            parse_config(br#"{"a": 1.10, "b": 12345678901234567890123, "c": true, "d": "\u00e9"}"#)
+                .unwrap();
+        assert_eq!(
+            config.values().collect::<Vec<_>>(),
+            ["1.10", "12345678901234567890123", "true", "é"]
+        );
     }
 
     #[test]
     fn each_form_of_a_file_gives_the_same_connector() {
-        let utf16: Vec<u8> = "\u{feff}{\"name\":\"a\",\"k\":1}".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = "\u{feff}{\"name\":\"a\",\"k\":1}"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
         let answer = br#"{"name":"a","config":{"k":"1","name":"a"},"tasks":[],"type":"sink"}"#;
         let commented = b"// POST this\n/* to\n a worker */\n{\"name\":\"a\",\n  # one\n\"k\":1}";
-        for file in [&b"\xef\xbb\xbfname=a \r\nk=1"[..], br#" {"name":"a","config":{"k":1}}"#, answer, &utf16, commented] {
+        for file in [
+            &b"\xef\xbb\xbfname=a \r\nk=1"[..],
+            br#" {"name":"a","config":{"k":1}}"#,
+            answer,
+            &utf16,
+            commented,
+        ] {
             let body = NewConnector::from_file(file).map(|(connector, _)| connector.to_json());
-            assert_eq!(body, Ok(json!({"name": "a", "config": {"k": "1", "name": "a"}})));
+            assert_eq!(
+                body,
+                Ok(json!({"name": "a", "config": {"k": "1", "name": "a"}}))
+            );
         }
     }
 
     #[test]
     fn a_misspelt_key_neither_starts_a_connector_nor_deletes_an_offset() {
-        assert!(NewConnector::from_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#).is_err());
+        assert!(
+            NewConnector::from_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#)
+                .is_err()
+        );
         assert!(parse_offsets(br#"{"offsets":[{"partition":{},"ofset":{}}]}"#).is_err());
-        assert_eq!(parse_offsets(br#"{"offsets":[{"partition":{},"offset":null}]}"#), Ok(vec![(JsonMap::new(), None)]));
+        assert_eq!(
+            parse_offsets(br#"{"offsets":[{"partition":{},"offset":null}]}"#),
+            Ok(vec![(JsonMap::new(), None)])
+        );
     }
 
     #[test]
     fn a_body_with_incomplete_offsets_is_not_blank() {
-        assert_eq!(["", "\n", "{ }", "null"].map(|body| is_blank(body.as_bytes())), [true; 4]);
-        assert_eq!([r#"{"offsets":[{"partition":{}}]}"#, r#"{"offsets":[]}"#, "{"].map(|body| is_blank(body.as_bytes())), [false; 3]);
+        assert_eq!(
+            ["", "\n", "{ }", "null"].map(|body| is_blank(body.as_bytes())),
+            [true; 4]
+        );
+        assert_eq!(
+            [
+                r#"{"offsets":[{"partition":{}}]}"#,
+                r#"{"offsets":[]}"#,
+                "{"
+            ]
+            .map(|body| is_blank(body.as_bytes())),
+            [false; 3]
+        );
     }
 
     #[test]
     fn deep_nesting_is_refused() {
-        let deep = format!(r#"{{"offsets":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
+        let deep = format!(
+            r#"{{"offsets":{}{}}}"#,
+            "[".repeat(100_000),
+            "]".repeat(100_000)
+        );
         assert!(parse_offsets(deep.as_bytes()).is_err() && parse_patch(deep.as_bytes()).is_err());
     }
 

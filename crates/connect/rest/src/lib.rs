@@ -21,7 +21,11 @@ pub struct ConfigCompat {
     pub differences: Vec<String>,
 }
 
-const URL_RESERVED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const URL_RESERVED_CHARS: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 pub fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, URL_RESERVED_CHARS).to_string()

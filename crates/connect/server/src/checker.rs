@@ -17,8 +17,20 @@ const WORKER_PROPERTIES: [(&str, &str); 8] = [
     ("exactly.once.source.support", "enabled"),
 ];
 
-pub fn check_configs(connectors: Vec<Plugin>, configs: &[Properties]) -> anyhow::Result<Vec<ConfigCompat>> {
-    let properties = WORKER_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    let (worker, plugins) = (WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?, Plugins::new(connectors));
-    Ok(configs.iter().map(|config| config::check_compatibility(&worker, &plugins, config)).collect())
+pub fn check_configs(
+    connectors: Vec<Plugin>,
+    configs: &[Properties],
+) -> anyhow::Result<Vec<ConfigCompat>> {
+    let properties = WORKER_PROPERTIES
+        .iter()
+        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+        .collect();
+    let (worker, plugins) = (
+        WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?,
+        Plugins::new(connectors),
+    );
+    Ok(configs
+        .iter()
+        .map(|config| config::check_compatibility(&worker, &plugins, config))
+        .collect())
 }

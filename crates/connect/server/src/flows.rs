@@ -61,35 +61,81 @@ impl Flows {
         like_kafka: bool,
     ) -> Pending<'static, anyhow::Result<Flows>> {
         Box::pin(async move {
-            let ports = if let Some(properties) = &rest { Some(BoundListeners::bind(properties, None).await?) } else { None };
-            let metrics_port = if let Some(address) = &metrics { Some(MetricsPort::bind(address).await?) } else { None };
-            let url = ports.as_ref().map_or(NO_URL, BoundListeners::advertised_url);
-            let process =
-                url.split('/').nth(2).map_or_else(|| format!("{}-{}", std::process::id(), SystemClock::new().now_ms()), str::to_owned);
-            let (plugins, mut herders, mut prepared) = (Arc::new(Plugins::new(plugins)), BTreeMap::new(), Vec::new());
+            let ports = if let Some(properties) = &rest {
+                Some(BoundListeners::bind(properties, None).await?)
+            } else {
+                None
+            };
+            let metrics_port = if let Some(address) = &metrics {
+                Some(MetricsPort::bind(address).await?)
+            } else {
+                None
+            };
+            let url = ports
+                .as_ref()
+                .map_or(NO_URL, BoundListeners::advertised_url);
+            let process = url.split('/').nth(2).map_or_else(
+                || format!("{}-{}", std::process::id(), SystemClock::new().now_ms()),
+                str::to_owned,
+            );
+            let (plugins, mut herders, mut prepared) =
+                (Arc::new(Plugins::new(plugins)), BTreeMap::new(), Vec::new());
             for flow in flows {
-                let config = WorkerConfig::new(Mode::Distributed, flow.worker.clone(), &|_| false, like_kafka);
+                let config = WorkerConfig::new(
+                    Mode::Distributed,
+                    flow.worker.clone(),
+                    &|_| false,
+                    like_kafka,
+                );
                 let config = Arc::new(config.with_context(|| flow.name())?);
-                config.warnings().iter().for_each(|warning| warn!("the worker of {}: {warning}", flow.name()));
-                let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
-                let leader_client = ports.as_ref().map(|ports| ports.leader_client(&[&flow.source, &flow.target]));
+                config
+                    .warnings()
+                    .iter()
+                    .for_each(|warning| warn!("the worker of {}: {warning}", flow.name()));
+                let set_log_level: SetLogLevel =
+                    Arc::new(|logger, level| _ = rest::set_level(logger, level));
+                let leader_client = ports
+                    .as_ref()
+                    .map(|ports| ports.leader_client(&[&flow.source, &flow.target]));
                 let worker_id = format!("{process}/{}", flow.name());
                 let announced = flow.connectors.iter().cloned().collect();
-                let context = HerderContext { worker_id, url: url.to_owned(), leader_client, set_log_level, announced };
-                let herder = Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context).with_context(|| flow.name())?;
-                herders.insert((flow.source.clone(), flow.target.clone()), Arc::clone(&herder));
+                let context = HerderContext {
+                    worker_id,
+                    url: url.to_owned(),
+                    leader_client,
+                    set_log_level,
+                    announced,
+                };
+                let herder =
+                    Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)
+                        .with_context(|| flow.name())?;
+                herders.insert(
+                    (flow.source.clone(), flow.target.clone()),
+                    Arc::clone(&herder),
+                );
                 prepared.push((flow, config, herder));
             }
-            let ((started, starting), stop, mut running) = (mpsc::channel(1), watch::Sender::new(()), JoinSet::new());
+            let ((started, starting), stop, mut running) =
+                (mpsc::channel(1), watch::Sender::new(()), JoinSet::new());
             for (flow, config, herder) in prepared {
                 let (started, stopped) = (started.clone(), stop.subscribe());
-                running.spawn(async move { run(&flow, &config, &herder, started, stopped).await.with_context(|| flow.name()) });
+                running.spawn(async move {
+                    run(&flow, &config, &herder, started, stopped)
+                        .await
+                        .with_context(|| flow.name())
+                });
             }
             let (herders, mut metrics) = (Arc::new(herders), JoinSet::new());
             if let Some(port) = metrics_port {
                 metrics.spawn(port.serve(Arc::clone(&herders)));
             }
-            Ok(Flows { running, starting, stop, serving: ports.map(|ports| ports.serve(RouteScope::Flows(herders))), _metrics: metrics })
+            Ok(Flows {
+                running,
+                starting,
+                stop,
+                serving: ports.map(|ports| ports.serve(RouteScope::Flows(herders))),
+                _metrics: metrics,
+            })
         })
     }
 
@@ -159,45 +205,77 @@ async fn run(
 }
 
 /// Keeps the flow's connector configs stored. Returns only if one is rejected.
-async fn reconcile_configs(flow: &FlowSettings, herder: &Herder, started: &mut Option<mpsc::Sender<()>>) -> anyhow::Error {
+async fn reconcile_configs(
+    flow: &FlowSettings,
+    herder: &Herder,
+    started: &mut Option<mpsc::Sender<()>>,
+) -> anyhow::Error {
     herder.ready().await;
     loop {
         match configure(flow, herder, started.is_some()).await {
             Ok(true) if started.is_some() => {
-                flow.connectors.iter().for_each(|(name, _)| herder.withdraw(name));
+                flow.connectors
+                    .iter()
+                    .for_each(|(name, _)| herder.withdraw(name));
                 *started = None;
             }
             Ok(_) => {}
             Err(error) => return error,
         }
-        sleep(if started.is_some() { CHECK_INTERVAL / 10 } else { CHECK_INTERVAL }).await;
+        sleep(if started.is_some() {
+            CHECK_INTERVAL / 10
+        } else {
+            CHECK_INTERVAL
+        })
+        .await;
     }
 }
 
 /// Returns true once the stored connectors match the file, or another worker is responsible.
-async fn configure(flow: &FlowSettings, herder: &Herder, is_starting: bool) -> anyhow::Result<bool> {
+async fn configure(
+    flow: &FlowSettings,
+    herder: &Herder,
+    is_starting: bool,
+) -> anyhow::Result<bool> {
     for (name, config) in &flow.connectors {
         let stored = herder.connector_info(name).await.ok();
-        if stored.as_ref().is_some_and(|stored| stored.config == *config) {
+        if stored
+            .as_ref()
+            .is_some_and(|stored| stored.config == *config)
+        {
             continue;
         }
-        match herder.put_connector_config(name, config.clone(), None, true).await {
+        match herder
+            .put_connector_config(name, config.clone(), None, true)
+            .await
+        {
             Ok(_) => info!("{}: stored the config of {name}", flow.name()),
             Err(HerderError::Forward { .. }) => {
                 if is_starting && stored.is_some() {
                     warn!(
-                        "{}: the leader process has a different file, which takes precedence; restart all processes with one file",
+                        "{}: the leader process has a different file, which takes precedence; \
+                         restart all processes with one file",
                         flow.name()
                     );
                 }
                 return Ok(true);
             }
             Err(HerderError::BadRequest(reason)) => {
-                bail!("{}", reason.lines().filter(|line| !line.contains("/validate")).collect::<Vec<_>>().join(" "))
+                bail!(
+                    "{}",
+                    reason
+                        .lines()
+                        .filter(|line| !line.contains("/validate"))
+                        .collect::<Vec<_>>()
+                        .join(" ")
+                )
             }
             Err(HerderError::RebalanceNeeded(_)) => return Ok(false),
             Err(error) => {
-                warn!("{}: cannot store the config of {name} for now: {error}", flow.name());
+                warn!(
+                    "{}: cannot store the config of {name} for now: {error}",
+                    flow.name()
+                );
                 sleep(CHECK_INTERVAL).await;
                 return Ok(false);
             }

@@ -60,19 +60,40 @@ impl Server {
     ///
     /// The caller must then call [`Server::apply`] for each of `connectors`. Until then, their
     /// tasks stay idle if the stored config differs.
-    pub fn start(settings: Settings, connectors: &[NewConnector]) -> Pending<'static, anyhow::Result<Server>> {
-        let announced = connectors.iter().map(|connector| (connector.name.clone(), connector.config.clone())).collect();
+    pub fn start(
+        settings: Settings,
+        connectors: &[NewConnector],
+    ) -> Pending<'static, anyhow::Result<Server>> {
+        let announced = connectors
+            .iter()
+            .map(|connector| (connector.name.clone(), connector.config.clone()))
+            .collect();
         Box::pin(async move {
-            let mode = if settings.is_standalone { Mode::Standalone } else { Mode::Distributed };
-            let (own, is_read) =
-                (java::without_keys_of_child(&settings.properties), |key: &str| rest::is_rest_key(key) || java::is_java_key(key));
+            let mode = if settings.is_standalone {
+                Mode::Standalone
+            } else {
+                Mode::Distributed
+            };
+            let (own, is_read) = (
+                java::without_keys_of_child(&settings.properties),
+                |key: &str| rest::is_rest_key(key) || java::is_java_key(key),
+            );
             let config = Arc::new(WorkerConfig::new(mode, own, &is_read, settings.like_kafka)?);
-            let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?.map(|it| Arc::new(JavaWorkers::new(it)));
-            config.warnings().iter().for_each(|warning| warn!("{warning}"));
-            let ports = BoundListeners::bind(config.values().originals(), settings.users.as_ref()).await?;
-            let (plugins, url) = (Arc::new(Plugins::new(settings.plugins)), ports.advertised_url().to_owned());
+            let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?
+                .map(|it| Arc::new(JavaWorkers::new(it)));
+            config
+                .warnings()
+                .iter()
+                .for_each(|warning| warn!("{warning}"));
+            let ports =
+                BoundListeners::bind(config.values().originals(), settings.users.as_ref()).await?;
+            let (plugins, url) = (
+                Arc::new(Plugins::new(settings.plugins)),
+                ports.advertised_url().to_owned(),
+            );
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
-            let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
+            let set_log_level: SetLogLevel =
+                Arc::new(|logger, level| _ = rest::set_level(logger, level));
             let context = HerderContext {
                 worker_id: worker_id.clone(),
                 url,
@@ -81,17 +102,43 @@ impl Server {
                 announced,
             };
             let herder = match mode {
-                Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), context),
-                Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)?,
+                Mode::Standalone => {
+                    Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), context)
+                }
+                Mode::Distributed => {
+                    Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)?
+                }
             };
             let (found, cluster_id) = watch::channel(None);
             let supervisor = java.clone().map(|java| {
                 let (stop, stopped) = oneshot::channel();
-                (tokio::spawn(java::supervise(java, Arc::clone(&config), Arc::clone(&plugins), Arc::clone(&herder), stopped)), stop)
+                (
+                    tokio::spawn(java::supervise(
+                        java,
+                        Arc::clone(&config),
+                        Arc::clone(&plugins),
+                        Arc::clone(&herder),
+                        stopped,
+                    )),
+                    stop,
+                )
             });
-            let backend = Arc::new(Backend { herder, config, plugins, java, worker_id, kafka_version: settings.kafka_version, cluster_id });
+            let backend = Arc::new(Backend {
+                herder,
+                config,
+                plugins,
+                java,
+                worker_id,
+                kafka_version: settings.kafka_version,
+                cluster_id,
+            });
             let (stop, stopped) = oneshot::channel();
-            let running = Some(tokio::spawn(run(Arc::clone(&backend), settings.broker_timeout, found, stopped)));
+            let running = Some(tokio::spawn(run(
+                Arc::clone(&backend),
+                settings.broker_timeout,
+                found,
+                stopped,
+            )));
             Ok(Server {
                 urls: ports.urls(),
                 serving: ports.serve(RouteScope::All(Arc::clone(&backend))),
@@ -116,10 +163,19 @@ impl Server {
 
     pub fn failed(&mut self) -> Pending<'_, anyhow::Error> {
         Box::pin(async move {
-            let Some(running) = &mut self.running else { return std::future::pending().await };
+            let Some(running) = &mut self.running else {
+                return std::future::pending().await;
+            };
             let ended = running.await;
             self.running = None;
-            ended.map_or_else(|panic| anyhow!(panic), |result| result.err().unwrap_or_else(|| anyhow!("the worker has stopped")))
+            ended.map_or_else(
+                |panic| anyhow!(panic),
+                |result| {
+                    result
+                        .err()
+                        .unwrap_or_else(|| anyhow!("the worker has stopped"))
+                },
+            )
         })
     }
 
@@ -133,17 +189,24 @@ impl Server {
                     break;
                 }
                 match self.serving.store(connector, stored.is_some()).await {
-                    Ok(()) if stored.is_some() => info!("replaced the config of the connector {} with the one in its file", connector.name),
+                    Ok(()) if stored.is_some() => info!(
+                        "replaced the config of the connector {} with the one in its file",
+                        connector.name
+                    ),
                     Ok(()) => info!("created the connector {}", connector.name),
                     Err((StatusCode::CONFLICT, _)) if began.elapsed() < REBALANCE_TIMEOUT => {
                         sleep(RETRY_BACKOFF).await;
                         continue;
                     }
-                    Err((StatusCode::SERVICE_UNAVAILABLE, _)) if self.backend.java.is_some() && began.elapsed() < JAVA_TIMEOUT => {
+                    Err((StatusCode::SERVICE_UNAVAILABLE, _))
+                        if self.backend.java.is_some() && began.elapsed() < JAVA_TIMEOUT =>
+                    {
                         sleep(RETRY_BACKOFF).await;
                         continue;
                     }
-                    Err((StatusCode::UNAUTHORIZED, _)) => bail!("the leader needs a login; send the file with 'ottla connect apply'"),
+                    Err((StatusCode::UNAUTHORIZED, _)) => {
+                        bail!("the leader needs a login; send the file with 'ottla connect apply'")
+                    }
                     Err((_, message)) => bail!(message),
                 }
                 break;
@@ -162,27 +225,45 @@ impl Server {
 
     pub fn ready_line(&self) -> Pending<'_, String> {
         Box::pin(async move {
-            let mut count = self.backend.herder.connectors().await.map_or(0, |names| names.len());
+            let mut count = self
+                .backend
+                .herder
+                .connectors()
+                .await
+                .map_or(0, |names| names.len());
             if let Some(java) = &self.backend.java {
-                count += java.connectors().await.map_or(0, |connectors| connectors.len());
+                count += java
+                    .connectors()
+                    .await
+                    .map_or(0, |connectors| connectors.len());
             }
-            let (plural, values) = (if count == 1 { "" } else { "s" }, self.backend.config.values());
+            let (plural, values) = (
+                if count == 1 { "" } else { "s" },
+                self.backend.config.values(),
+            );
             let place = match self.backend.config.mode() {
                 Mode::Standalone => "standalone".to_owned(),
                 Mode::Distributed => format!("group {}", values.string("group.id")),
             };
-            format!("connect ready on {} ({place}, {count} connector{plural})", self.urls)
+            format!(
+                "connect ready on {} ({place}, {count} connector{plural})",
+                self.urls
+            )
         })
     }
 
     /// Returns the worker's internal topics, each with the key that names it.
     pub fn topics(&self) -> Properties {
         let given = self.backend.config.values().originals();
-        ["config.storage.topic", "offset.storage.topic", "status.storage.topic"]
-            .into_iter()
-            .filter_map(|key| Some((given.get(key)?.trim().to_owned(), key.to_owned())))
-            .chain(self.backend.java.iter().flat_map(|java| java.topics()))
-            .collect()
+        [
+            "config.storage.topic",
+            "offset.storage.topic",
+            "status.storage.topic",
+        ]
+        .into_iter()
+        .filter_map(|key| Some((given.get(key)?.trim().to_owned(), key.to_owned())))
+        .chain(self.backend.java.iter().flat_map(|java| java.topics()))
+        .collect()
     }
 
     /// Returns the URL of the first listener.
@@ -233,8 +314,14 @@ async fn run(
 }
 
 /// Waits for the brokers, which often start concurrently. Fails on an authentication error.
-pub(crate) async fn cluster_id(config: &WorkerConfig, max_wait: Duration) -> anyhow::Result<String> {
-    let client = client_config(ClientKind::Admin, &config.client_properties(ClientKind::Admin))?;
+pub(crate) async fn cluster_id(
+    config: &WorkerConfig,
+    max_wait: Duration,
+) -> anyhow::Result<String> {
+    let client = client_config(
+        ClientKind::Admin,
+        &config.client_properties(ClientKind::Admin),
+    )?;
     let (began, mut has_warned) = (Instant::now(), false);
     loop {
         match Cluster::connect(&client, "connect").await {
@@ -244,8 +331,13 @@ pub(crate) async fn cluster_id(config: &WorkerConfig, max_wait: Duration) -> any
                 return Ok(id.unwrap_or_default());
             }
             Err(error) if error.authentication().is_some() => return Err(error.into()),
-            Err(error) if began.elapsed() >= max_wait => bail!("{error}; name the brokers with --bootstrap-server or bootstrap.servers"),
-            Err(error) if !std::mem::replace(&mut has_warned, true) => warn!("{error}; trying again for up to {} ms", max_wait.as_millis()),
+            Err(error) if began.elapsed() >= max_wait => {
+                bail!("{error}; name the brokers with --bootstrap-server or bootstrap.servers")
+            }
+            Err(error) if !std::mem::replace(&mut has_warned, true) => warn!(
+                "{error}; trying again for up to {} ms",
+                max_wait.as_millis()
+            ),
             Err(_) => sleep(RETRY_BACKOFF).await,
         }
     }

@@ -20,13 +20,25 @@ impl WorkerTopics {
     pub fn new(mut properties: Properties) -> Result<WorkerTopics> {
         properties.insert("group.id".to_owned(), "unused".to_owned());
         properties.remove("internal.topics.automatic.creation.enable");
-        let has_child = properties.get("java.kafka.libs").is_some_and(|libs| !libs.trim().is_empty());
+        let has_child = properties
+            .get("java.kafka.libs")
+            .is_some_and(|libs| !libs.trim().is_empty());
         let worker = WorkerConfig::new(Mode::Distributed, properties, &is_rest_key, false)?;
-        let mut topics = Vec::from(["offset", "config", "status"].map(|store| worker.internal_topic(store)));
+        let mut topics =
+            Vec::from(["offset", "config", "status"].map(|store| worker.internal_topic(store)));
         if has_child {
             topics.extend(topics_of_child(&worker));
         }
-        let warnings = worker.warnings().iter().filter(|warning| warning.contains(".storage.")).cloned().collect();
-        Ok(WorkerTopics { admin: worker.client_properties(ClientKind::Admin), topics, warnings })
+        let warnings = worker
+            .warnings()
+            .iter()
+            .filter(|warning| warning.contains(".storage."))
+            .cloned()
+            .collect();
+        Ok(WorkerTopics {
+            admin: worker.client_properties(ClientKind::Admin),
+            topics,
+            warnings,
+        })
     }
 }

@@ -7,8 +7,11 @@ pub(crate) const DEFAULT_CONVERTER: &str = "org.apache.kafka.connect.json.JsonCo
 /// and be assigned tasks that it has no plugins for.
 const DEFAULT_GROUP_ID: &str = "ottla-connect";
 /// Each internal topic's key, and the suffix appended to the group id for its default.
-const TOPICS: [(&str, &str); 3] =
-    [("config.storage.topic", "configs"), ("offset.storage.topic", "offsets"), ("status.storage.topic", "status")];
+const TOPICS: [(&str, &str); 3] = [
+    ("config.storage.topic", "configs"),
+    ("offset.storage.topic", "offsets"),
+    ("status.storage.topic", "status"),
+];
 
 pub(crate) fn is_standalone(properties: &Properties) -> bool {
     properties.contains_key("offset.storage.file.filename") && !has_topic_keys(properties)
@@ -22,7 +25,12 @@ fn has_topic_keys(properties: &Properties) -> bool {
 /// group must be set. Otherwise a misspelled key could run another cluster's connectors twice.
 pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
     let has_own_topics = !is_standalone && !has_topic_keys(properties);
-    let mut default = |key: &str, value: &str| properties.entry(key.to_owned()).or_insert_with(|| value.to_owned()).clone();
+    let mut default = |key: &str, value: &str| {
+        properties
+            .entry(key.to_owned())
+            .or_insert_with(|| value.to_owned())
+            .clone()
+    };
     default("bootstrap.servers", "localhost:9092");
     default("key.converter", DEFAULT_CONVERTER);
     default("value.converter", DEFAULT_CONVERTER);
@@ -42,10 +50,21 @@ pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
 pub(crate) fn apply_to_all_clients(client: &Properties) -> Properties {
     let mut all = Properties::new();
     // A CLI config file may set these, but here they would change the worker's identity.
-    for (key, value) in client.iter().filter(|(key, _)| !["group.id", "client.id"].contains(&key.as_str())) {
+    for (key, value) in client
+        .iter()
+        .filter(|(key, _)| !["group.id", "client.id"].contains(&key.as_str()))
+    {
         let is_shared = key == "bootstrap.servers" || key.starts_with("config.providers");
-        let prefixes: &[&str] = if is_shared { &[""] } else { &["", "producer.", "consumer.", "admin."] };
-        all.extend(prefixes.iter().map(|prefix| (format!("{prefix}{key}"), value.clone())));
+        let prefixes: &[&str] = if is_shared {
+            &[""]
+        } else {
+            &["", "producer.", "consumer.", "admin."]
+        };
+        all.extend(
+            prefixes
+                .iter()
+                .map(|prefix| (format!("{prefix}{key}"), value.clone())),
+        );
     }
     all
 }
@@ -62,13 +81,22 @@ mod tests {
 
     #[test]
     fn each_group_has_its_own_topics() {
-        assert_eq!(with_defaults("group.id", "a")["offset.storage.topic"], "a-offsets");
-        assert_eq!(with_defaults("x", "")["config.storage.topic"], "ottla-connect-configs");
+        assert_eq!(
+            with_defaults("group.id", "a")["offset.storage.topic"],
+            "a-offsets"
+        );
+        assert_eq!(
+            with_defaults("x", "")["config.storage.topic"],
+            "ottla-connect-configs"
+        );
     }
 
     #[test]
     fn setting_one_topic_disables_group_and_topic_defaults() {
         let properties = with_defaults("config.storage.topic", "theirs");
-        assert!(!properties.contains_key("group.id") && !properties.contains_key("offset.storage.topic"));
+        assert!(
+            !properties.contains_key("group.id")
+                && !properties.contains_key("offset.storage.topic")
+        );
     }
 }

@@ -23,12 +23,20 @@ const DEBEZIUM_ENV_VARS: [(&str, &str, Option<&str>); 12] = [
     ("OFFSET_STORAGE_TOPIC", "offset.storage.topic", None),
     ("STATUS_STORAGE_TOPIC", "status.storage.topic", None),
     ("KEY_CONVERTER", "key.converter", Some(DEFAULT_CONVERTER)),
-    ("VALUE_CONVERTER", "value.converter", Some(DEFAULT_CONVERTER)),
+    (
+        "VALUE_CONVERTER",
+        "value.converter",
+        Some(DEFAULT_CONVERTER),
+    ),
     ("ADVERTISED_HOST_NAME", "rest.advertised.host.name", None),
     ("ADVERTISED_PORT", "rest.advertised.port", None),
     ("OFFSET_FLUSH_INTERVAL_MS", "offset.flush.interval.ms", None),
     ("OFFSET_FLUSH_TIMEOUT_MS", "offset.flush.timeout.ms", None),
-    ("SHUTDOWN_TIMEOUT", "task.shutdown.graceful.timeout.ms", None),
+    (
+        "SHUTDOWN_TIMEOUT",
+        "task.shutdown.graceful.timeout.ms",
+        None,
+    ),
 ];
 
 /// Where Strimzi mounts the secrets that its variables name.
@@ -47,13 +55,18 @@ impl Container<'_> {
         Container {
             variable: &|name| std::env::var(name).ok(),
             file: &|path| std::fs::read_to_string(path),
-            folder: &|path| std::fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+            folder: &|path| {
+                std::fs::read_dir(path)?
+                    .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+                    .collect()
+            },
         }
     }
 
     /// Returns the IP to advertise, as those images do: other pods cannot resolve the hostname.
     pub(crate) fn address(&self) -> Option<Ipv4Addr> {
-        self.get("CONFIG_STORAGE_TOPIC").or_else(|| self.get("KAFKA_CONNECT_CONFIGURATION"))?;
+        self.get("CONFIG_STORAGE_TOPIC")
+            .or_else(|| self.get("KAFKA_CONNECT_CONFIGURATION"))?;
         let (name, hosts) = (self.get("HOSTNAME")?, (self.file)("/etc/hosts").ok()?);
         hosts.lines().find_map(|line| {
             let mut words = line.split_whitespace();
@@ -64,14 +77,19 @@ impl Container<'_> {
 
     /// Adds Debezium and Strimzi variables to the properties from `CONNECT_*` variables.
     pub(crate) fn complete(&self, mut own: Properties) -> Result<Properties> {
-        if self.get("KAFKA_CONNECT_CONFIGURATION").is_some() && !own.contains_key("bootstrap.servers") {
+        if self.get("KAFKA_CONNECT_CONFIGURATION").is_some()
+            && !own.contains_key("bootstrap.servers")
+        {
             let mut all = self.strimzi_properties()?;
             all.extend(own);
             return Ok(all);
         }
         // Debezium's image requires this variable. Its other names are too generic to detect it by.
-        let has_debeziums_brokers = self.get("BOOTSTRAP_SERVERS").is_some() && !own.contains_key("bootstrap.servers");
-        if self.get("CONFIG_STORAGE_TOPIC").is_some() && (has_debeziums_brokers || !own.contains_key("config.storage.topic")) {
+        let has_debeziums_brokers =
+            self.get("BOOTSTRAP_SERVERS").is_some() && !own.contains_key("bootstrap.servers");
+        if self.get("CONFIG_STORAGE_TOPIC").is_some()
+            && (has_debeziums_brokers || !own.contains_key("config.storage.topic"))
+        {
             self.add_debezium_vars(&mut own)?;
         }
         Ok(own)
@@ -85,22 +103,33 @@ impl Container<'_> {
     /// worker must join the same group and write the same format.
     fn add_debezium_vars(&self, all: &mut Properties) -> Result<()> {
         if self.get("APICURIO_REGISTRY").is_some() {
-            bail!("APICURIO_REGISTRY asks for Apicurio's converters, which ottla lacks; unset it, and choose a VALUE_CONVERTER");
+            bail!(
+                "APICURIO_REGISTRY asks for Apicurio's converters, which ottla lacks; unset it, \
+                 and choose a VALUE_CONVERTER"
+            );
         }
         for (variable, key, default) in DEBEZIUM_ENV_VARS {
-            let Some(value) = self.get(variable).or(default.map(str::to_owned)) else { continue };
-            if all.insert(key.to_owned(), value.clone()).is_some_and(|replaced| replaced != value) {
-                warn!(target: LOGGER, "{key} is {value}, overriding its CONNECT_ variable as in Debezium's image; set {variable} to change it");
+            let Some(value) = self.get(variable).or(default.map(str::to_owned)) else {
+                continue;
+            };
+            if all
+                .insert(key.to_owned(), value.clone())
+                .is_some_and(|replaced| replaced != value)
+            {
+                warn!(target: LOGGER, "{key} is {value}, overriding its CONNECT_ variable as in \
+                                       Debezium's image; set {variable} to change it");
             }
         }
-        all.entry("status.storage.topic".to_owned()).or_insert_with(|| "connect-status".to_owned());
+        all.entry("status.storage.topic".to_owned())
+            .or_insert_with(|| "connect-status".to_owned());
         Ok(())
     }
 
     fn strimzi_properties(&self) -> Result<Properties> {
         let text = self.get("KAFKA_CONNECT_CONFIGURATION").unwrap_or_default();
-        let mut all =
-            properties::read(text.as_bytes()).map_err(|error| anyhow::anyhow!("KAFKA_CONNECT_CONFIGURATION: {error}"))?.properties;
+        let mut all = properties::read(text.as_bytes())
+            .map_err(|error| anyhow::anyhow!("KAFKA_CONNECT_CONFIGURATION: {error}"))?
+            .properties;
         for (variable, key) in [
             ("KAFKA_CONNECT_BOOTSTRAP_SERVERS", "bootstrap.servers"),
             ("KAFKA_CONNECT_PLUGIN_PATH", "plugin.path"),
@@ -117,39 +146,70 @@ impl Container<'_> {
     fn strimzi_security(&self) -> Result<Properties> {
         let mut client = Properties::new();
         let mut set = |key: &str, value: &str| client.insert(key.to_owned(), value.to_owned());
-        let (has_tls, mechanism) = (self.get("KAFKA_CONNECT_TLS").as_deref() == Some("true"), self.get("KAFKA_CONNECT_SASL_MECHANISM"));
+        let (has_tls, mechanism) = (
+            self.get("KAFKA_CONNECT_TLS").as_deref() == Some("true"),
+            self.get("KAFKA_CONNECT_SASL_MECHANISM"),
+        );
         match (mechanism.is_some(), has_tls) {
             (false, false) => None,
             (false, true) => set("security.protocol", "SSL"),
             (true, false) => set("security.protocol", "SASL_PLAINTEXT"),
             (true, true) => set("security.protocol", "SASL_SSL"),
         };
-        if has_tls && let Some(authorities) = self.read_listed_files("KAFKA_CONNECT_TRUSTED_CERTS", STRIMZI_CERT_DIR)? {
+        if has_tls
+            && let Some(authorities) =
+                self.read_listed_files("KAFKA_CONNECT_TRUSTED_CERTS", STRIMZI_CERT_DIR)?
+        {
             set("ssl.truststore.type", "PEM");
             set("ssl.truststore.certificates", &authorities);
         }
-        if has_tls && let Some(chain) = self.read_listed_files("KAFKA_CONNECT_TLS_AUTH_CERT", STRIMZI_CERT_DIR)? {
+        if has_tls
+            && let Some(chain) =
+                self.read_listed_files("KAFKA_CONNECT_TLS_AUTH_CERT", STRIMZI_CERT_DIR)?
+        {
             set("ssl.keystore.type", "PEM");
             set("ssl.keystore.certificate.chain", &chain);
-            set("ssl.keystore.key", &self.read_listed_files("KAFKA_CONNECT_TLS_AUTH_KEY", STRIMZI_CERT_DIR)?.unwrap_or_default());
+            set(
+                "ssl.keystore.key",
+                &self
+                    .read_listed_files("KAFKA_CONNECT_TLS_AUTH_KEY", STRIMZI_CERT_DIR)?
+                    .unwrap_or_default(),
+            );
         }
         if let Some(mechanism) = mechanism {
             if !["plain", "scram-sha-256", "scram-sha-512"].contains(&mechanism.as_str()) {
-                bail!("KAFKA_CONNECT_SASL_MECHANISM={mechanism} is not supported; unset it, and give the login with --command-config");
+                bail!(
+                    "KAFKA_CONNECT_SASL_MECHANISM={mechanism} is not supported; unset it, and give \
+                     the login with --command-config"
+                );
             }
             set("sasl.mechanism", &mechanism.to_ascii_uppercase());
-            set("sasl.username", &self.get("KAFKA_CONNECT_SASL_USERNAME").unwrap_or_default());
-            set("sasl.password", &self.read_listed_files("KAFKA_CONNECT_SASL_PASSWORD_FILE", STRIMZI_PASSWORD_DIR)?.unwrap_or_default());
+            set(
+                "sasl.username",
+                &self.get("KAFKA_CONNECT_SASL_USERNAME").unwrap_or_default(),
+            );
+            set(
+                "sasl.password",
+                &self
+                    .read_listed_files("KAFKA_CONNECT_SASL_PASSWORD_FILE", STRIMZI_PASSWORD_DIR)?
+                    .unwrap_or_default(),
+            );
         }
         Ok(client)
     }
 
     /// Returns the contents of the files in a variable's semicolon-separated list.
     fn read_listed_files(&self, variable: &str, folder: &str) -> Result<Option<String>> {
-        let Some(names) = self.get(variable) else { return Ok(None) };
+        let Some(names) = self.get(variable) else {
+            return Ok(None);
+        };
         let mut texts = Vec::new();
-        for path in names.split(';').flat_map(|name| self.expand_glob(format!("{folder}/{name}"))) {
-            let text = (self.file)(&path).with_context(|| format!("cannot read {path}, which {variable} names"))?;
+        for path in names
+            .split(';')
+            .flat_map(|name| self.expand_glob(format!("{folder}/{name}")))
+        {
+            let text = (self.file)(&path)
+                .with_context(|| format!("cannot read {path}, which {variable} names"))?;
             texts.push(text.trim_end_matches('\n').to_owned());
         }
         Ok(Some(texts.join("\n")))
@@ -157,13 +217,25 @@ impl Container<'_> {
 
     /// Expands a glob such as `ca/*.crt`. As in a shell, one without matches is kept.
     fn expand_glob(&self, path: String) -> Vec<String> {
-        let Some((folder, (before, after))) = path.rsplit_once('/').and_then(|(folder, name)| Some((folder, name.split_once('*')?))) else {
+        let Some((folder, (before, after))) = path
+            .rsplit_once('/')
+            .and_then(|(folder, name)| Some((folder, name.split_once('*')?)))
+        else {
             return vec![path];
         };
         // Skip hidden entries, where Kubernetes stores the versions of a secret.
-        let fits = |name: &String| !name.starts_with('.') && name.strip_prefix(before).is_some_and(|rest| rest.ends_with(after));
+        let fits = |name: &String| {
+            !name.starts_with('.')
+                && name
+                    .strip_prefix(before)
+                    .is_some_and(|rest| rest.ends_with(after))
+        };
         let names = (self.folder)(folder).unwrap_or_default();
-        let paths: Vec<String> = names.into_iter().filter(fits).map(|name| format!("{folder}/{name}")).collect();
+        let paths: Vec<String> = names
+            .into_iter()
+            .filter(fits)
+            .map(|name| format!("{folder}/{name}"))
+            .collect();
         if paths.is_empty() { vec![path] } else { paths }
     }
 }
@@ -173,61 +245,120 @@ mod tests {
     use super::*;
 
     fn parse_properties(text: &str) -> Properties {
-        text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        text.split(' ')
+            .filter_map(|pair| pair.split_once('='))
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
     }
 
     /// In this fake container, each file's content is its own path.
     fn properties_from_env(variables: &str, own: &str) -> Result<Properties> {
         let variables = parse_properties(variables);
-        let folder = &|_: &str| Ok(["..data", "ca.crt", "ca.p12", "old.crt"].map(str::to_owned).to_vec());
-        Container { variable: &|name| variables.get(name).cloned(), file: &|path| Ok(format!("{path}\n")), folder }
-            .complete(parse_properties(own))
+        let folder = &|_: &str| {
+            Ok(["..data", "ca.crt", "ca.p12", "old.crt"]
+                .map(str::to_owned)
+                .to_vec())
+        };
+        Container {
+            variable: &|name| variables.get(name).cloned(),
+            file: &|path| Ok(format!("{path}\n")),
+            folder,
+        }
+        .complete(parse_properties(own))
     }
 
     #[test]
     fn a_pod_advertises_its_address() {
         let address = |variables: &str| {
-            let (variables, hosts) = (parse_properties(variables), "127.0.1.1 pod\n192.0.2.1 other\n192.0.2.7\tpod.workers.svc pod\n");
-            Container { variable: &|name| variables.get(name).cloned(), file: &|_| Ok(hosts.to_owned()), folder: &|_| Ok(Vec::new()) }
-                .address()
+            let (variables, hosts) = (
+                parse_properties(variables),
+                "127.0.1.1 pod\n192.0.2.1 other\n192.0.2.7\tpod.workers.svc pod\n",
+            );
+            Container {
+                variable: &|name| variables.get(name).cloned(),
+                file: &|_| Ok(hosts.to_owned()),
+                folder: &|_| Ok(Vec::new()),
+            }
+            .address()
         };
-        assert_eq!(address("HOSTNAME=pod CONFIG_STORAGE_TOPIC=c"), Some(Ipv4Addr::new(192, 0, 2, 7)));
+        assert_eq!(
+            address("HOSTNAME=pod CONFIG_STORAGE_TOPIC=c"),
+            Some(Ipv4Addr::new(192, 0, 2, 7))
+        );
         assert_eq!(address("HOSTNAME=pod"), None);
     }
 
     #[test]
     fn a_topic_under_both_names_does_not_hide_debeziums_variables() {
         assert_eq!(
-            properties_from_env("BOOTSTRAP_SERVERS=k:1 CONFIG_STORAGE_TOPIC=c", "config.storage.topic=c").unwrap()["bootstrap.servers"],
+            properties_from_env(
+                "BOOTSTRAP_SERVERS=k:1 CONFIG_STORAGE_TOPIC=c",
+                "config.storage.topic=c"
+            )
+            .unwrap()["bootstrap.servers"],
             "k:1"
         );
     }
 
     #[test]
     fn debeziums_variables_and_defaults_win_as_in_its_image() {
-        let all =
-            properties_from_env("BOOTSTRAP_SERVERS=k:1 CONFIG_STORAGE_TOPIC=c OFFSET_STORAGE_TOPIC=o", "group.id=g linger.ms=1").unwrap();
-        let keys = ["bootstrap.servers", "group.id", "offset.storage.topic", "status.storage.topic", "linger.ms"];
-        assert_eq!(keys.map(|key| all[key].as_str()), ["k:1", "1", "o", "connect-status", "1"]);
+        let all = properties_from_env(
+            "BOOTSTRAP_SERVERS=k:1 CONFIG_STORAGE_TOPIC=c OFFSET_STORAGE_TOPIC=o",
+            "group.id=g linger.ms=1",
+        )
+        .unwrap();
+        let keys = [
+            "bootstrap.servers",
+            "group.id",
+            "offset.storage.topic",
+            "status.storage.topic",
+            "linger.ms",
+        ];
+        assert_eq!(
+            keys.map(|key| all[key].as_str()),
+            ["k:1", "1", "o", "connect-status", "1"]
+        );
     }
 
     #[test]
     fn unrelated_variables_do_not_override_connect_variables() {
         let own = "bootstrap.servers=k:1 config.storage.topic=c";
         assert_eq!(
-            properties_from_env("GROUP_ID=x CONFIG_STORAGE_TOPIC=y KAFKA_CONNECT_CONFIGURATION=z", own).unwrap(),
+            properties_from_env(
+                "GROUP_ID=x CONFIG_STORAGE_TOPIC=y KAFKA_CONNECT_CONFIGURATION=z",
+                own
+            )
+            .unwrap(),
             parse_properties(own)
         );
-        assert_eq!(properties_from_env("GROUP_ID=x BOOTSTRAP_SERVERS=y", "").unwrap(), parse_properties(""));
+        assert_eq!(
+            properties_from_env("GROUP_ID=x BOOTSTRAP_SERVERS=y", "").unwrap(),
+            parse_properties("")
+        );
     }
 
     #[test]
     fn strimzi_credentials_apply_to_every_client() {
-        let base = "KAFKA_CONNECT_BOOTSTRAP_SERVERS=k:1 KAFKA_CONNECT_CONFIGURATION=group.id=g\nkey.converter=K KAFKA_CONNECT_TLS=true \
-                    KAFKA_CONNECT_TRUSTED_CERTS=a/ca.crt;b/*.crt KAFKA_CONNECT_SASL_PASSWORD_FILE=u/password KAFKA_CONNECT_SASL_MECHANISM";
+        let base = "KAFKA_CONNECT_BOOTSTRAP_SERVERS=k:1 \
+                    KAFKA_CONNECT_CONFIGURATION=group.id=g\nkey.converter=K KAFKA_CONNECT_TLS=true \
+                    KAFKA_CONNECT_TRUSTED_CERTS=a/ca.crt;b/*.crt \
+                    KAFKA_CONNECT_SASL_PASSWORD_FILE=u/password KAFKA_CONNECT_SASL_MECHANISM";
         let all = properties_from_env(&format!("{base}=scram-sha-512"), "").unwrap();
-        let keys = ["key.converter", "consumer.security.protocol", "admin.sasl.mechanism", "producer.sasl.password"];
-        assert_eq!(keys.map(|key| all[key].as_str()), ["K", "SASL_SSL", "SCRAM-SHA-512", "/opt/kafka/connect-password/u/password"]);
+        let keys = [
+            "key.converter",
+            "consumer.security.protocol",
+            "admin.sasl.mechanism",
+            "producer.sasl.password",
+        ];
+        assert_eq!(
+            keys.map(|key| all[key].as_str()),
+            [
+                "K",
+                "SASL_SSL",
+                "SCRAM-SHA-512",
+                "/opt/kafka/connect-password/u/password"
+            ]
+        );
         assert_eq!(all["ssl.truststore.certificates"].lines().count(), 3);
         assert!(properties_from_env(&format!("{base}=oauth"), "").is_err());
     }

@@ -27,22 +27,33 @@ const NOT_CREATED: Exit = Exit(3);
 
 /// Defines the command that the CLI tool delegates to, since the tools do not link the worker.
 pub fn command() -> Command {
-    let command = args::command("create-connect-topics", "Create the topics of a worker").hide(true);
+    let command =
+        args::command("create-connect-topics", "Create the topics of a worker").hide(true);
     args::with_general_args(command.arg(args::file("worker-config", "Worker properties file")))
 }
 
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let mut session = Session::from_process("connect-internal-topics".to_owned(), Exit::FAILURE);
     let (result, failure) = match read(&mut session, words) {
-        Ok((config, topics)) => {
-            (connect::with_client(&mut session, &config, async |session, admin| create(session, admin, &topics).await), NOT_CREATED)
-        }
+        Ok((config, topics)) => (
+            connect::with_client(&mut session, &config, async |session, admin| {
+                create(session, admin, &topics).await
+            }),
+            NOT_CREATED,
+        ),
         Err(error) => (Err(error), INVALID_FILE),
     };
-    ExitCode::from(if session.conclude(result) == Exit::SUCCESS { Exit::SUCCESS } else { failure })
+    ExitCode::from(if session.conclude(result) == Exit::SUCCESS {
+        Exit::SUCCESS
+    } else {
+        failure
+    })
 }
 
-fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientConfig, Vec<InternalTopic>)> {
+fn read(
+    session: &mut Session,
+    words: Vec<OsString>,
+) -> anyhow::Result<(ClientConfig, Vec<InternalTopic>)> {
     let options = Options::parse(command(), &args::args_to_utf8(words)?, false)?;
     session.choose(&options);
     session.set_wait_limit(options.wait_limit()?);
@@ -53,30 +64,66 @@ fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientCo
     let path = options.value("worker-config")?.unwrap_or_default();
     let mut properties = connect::properties_file(session, path)?;
     if let Some(servers) = connect::env_servers_unless_compat(session) {
-        properties.entry("bootstrap.servers".to_owned()).or_insert(servers);
+        properties
+            .entry("bootstrap.servers".to_owned())
+            .or_insert(servers);
     }
-    ensure!(properties.contains_key("bootstrap.servers"), "{path} names no brokers; add bootstrap.servers");
-    ensure!(!defaults::is_standalone(&properties), "{path} is the file of a standalone worker, which needs no topics");
+    ensure!(
+        properties.contains_key("bootstrap.servers"),
+        "{path} names no brokers; add bootstrap.servers"
+    );
+    ensure!(
+        !defaults::is_standalone(&properties),
+        "{path} is the file of a standalone worker, which needs no topics"
+    );
     defaults::apply_defaults(&mut properties, false);
-    let WorkerTopics { admin, topics, warnings } = WorkerTopics::new(properties)?;
+    let WorkerTopics {
+        admin,
+        topics,
+        warnings,
+    } = WorkerTopics::new(properties)?;
     for warning in warnings {
         session.warn(warning);
     }
-    let config = ClientConfig::builder(ClientKind::Admin).profile_from(connect::profile(session)?).file(admin).build()?;
+    let config = ClientConfig::builder(ClientKind::Admin)
+        .profile_from(connect::profile(session)?)
+        .file(admin)
+        .build()?;
     Ok((config, topics))
 }
 
-async fn create(session: &mut Session, admin: &Admin, topics: &[InternalTopic]) -> anyhow::Result<Exit> {
+async fn create(
+    session: &mut Session,
+    admin: &Admin,
+    topics: &[InternalTopic],
+) -> anyhow::Result<Exit> {
     let is_plain = session.format() == Format::Plain;
     if is_plain {
-        writeln!(session.out, "Parsed arguments and loaded worker properties\nSubcommand: create")?;
-        writeln!(session.out, "Running create command for internal topics\nAdmin properties loaded for topic admin")?;
+        writeln!(
+            session.out,
+            "Parsed arguments and loaded worker properties\nSubcommand: create"
+        )?;
+        writeln!(
+            session.out,
+            "Running create command for internal topics\nAdmin properties loaded for topic admin"
+        )?;
     }
     let mut outcome = Outcome::new(topics.len());
     for topic in topics {
         let (name, is_new) = (&topic.name, topic.ensure(admin).await?);
-        let text = format!("{}: {name}", if is_new { "Created internal topic" } else { "Internal topic already exists" });
-        outcome.done(session, Some(&text), json!({"topic": name, "created": is_new}))?;
+        let text = format!(
+            "{}: {name}",
+            if is_new {
+                "Created internal topic"
+            } else {
+                "Internal topic already exists"
+            }
+        );
+        outcome.done(
+            session,
+            Some(&text),
+            json!({"topic": name, "created": is_new}),
+        )?;
     }
     if is_plain {
         writeln!(session.out, "Command executed successfully")?;

@@ -24,6 +24,7 @@ pub use self::worker::start_colocated;
 pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
     let known = plugins.clone();
     let judge: CompatCheck = Box::new(|configs| ottla_connect::check_configs(known, configs));
-    let worker: RunWorkerFn = Box::new(|session, options, like_kafka| worker::run(session, options, plugins, like_kafka));
+    let worker: RunWorkerFn =
+        Box::new(|session, options, like_kafka| worker::run(session, options, plugins, like_kafka));
     ottla_connect_cli::main(program, words, worker, judge)
 }

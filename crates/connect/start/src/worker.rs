@@ -40,13 +40,24 @@ const LOGGER: &str = "ottla_connect::server";
 #[error("{0}")]
 struct ConnectorFileError(String);
 
-pub(crate) fn run(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<Exit> {
+pub(crate) fn run(
+    session: &mut Session,
+    options: &Options,
+    plugins: Vec<Plugin>,
+    like_kafka: bool,
+) -> anyhow::Result<Exit> {
     match start(session, options, plugins, like_kafka) {
         Ok(()) => Ok(Exit::SUCCESS),
-        Err(error) if is_port_taken(&error) => Err(port_in_use_error(&error, "--port PORT or listeners").into()),
+        Err(error) if is_port_taken(&error) => {
+            Err(port_in_use_error(&error, "--port PORT or listeners").into())
+        }
         Err(error) if like_kafka => {
             session.report(&error);
-            Ok(Exit(if error.is::<ConnectorFileError>() { 3 } else { 2 }))
+            Ok(Exit(if error.is::<ConnectorFileError>() {
+                3
+            } else {
+                2
+            }))
         }
         Err(error) => Err(error),
     }
@@ -60,8 +71,17 @@ fn port_in_use_error(error: &anyhow::Error, option: &str) -> Failure {
     Failure::new(error.to_string()).advise(format!("stop it, or choose another port with {option}"))
 }
 
-fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<()> {
-    let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
+fn start(
+    session: &mut Session,
+    options: &Options,
+    plugins: Vec<Plugin>,
+    like_kafka: bool,
+) -> anyhow::Result<()> {
+    let format = if options.last("log-format") == Some("json") {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
+    };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
     let (own_file, files) = match options.stray() {
         [first, others @ ..] if !is_connector_file(first) => (Some(first.as_str()), others),
@@ -69,35 +89,75 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
     };
     let mut properties = properties(session, options, own_file, like_kafka)?;
     let connectors = read_connector_files(session, files)?;
-    let is_standalone = options.value("mode")?.map_or_else(|| defaults::is_standalone(&properties), |mode| mode == "standalone");
+    let is_standalone = options.value("mode")?.map_or_else(
+        || defaults::is_standalone(&properties),
+        |mode| mode == "standalone",
+    );
     defaults::apply_defaults(&mut properties, is_standalone);
-    let broker_timeout = if own_file.is_some() || options.has("from-environment") { BROKER_TIMEOUT } else { Duration::ZERO };
-    let settings = Settings { is_standalone, properties, plugins, users: None, broker_timeout, kafka_version: KAFKA_VERSION, like_kafka };
+    let broker_timeout = if own_file.is_some() || options.has("from-environment") {
+        BROKER_TIMEOUT
+    } else {
+        Duration::ZERO
+    };
+    let settings = Settings {
+        is_standalone,
+        properties,
+        plugins,
+        users: None,
+        broker_timeout,
+        kafka_version: KAFKA_VERSION,
+        like_kafka,
+    };
     open_files::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(settings, files, &connectors, options.has("until-stdin-ends")));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(
+        settings,
+        files,
+        &connectors,
+        options.has("until-stdin-ends"),
+    ));
     runtime.shutdown_background();
     result
 }
 
 /// A pipe, as in `<(envsubst < FILE)`, can be read only once, so assume a worker file.
 fn is_connector_file(path: &str) -> bool {
-    let Some(bytes) = std::path::Path::new(path).is_file().then(|| std::fs::read(path).ok()).flatten() else { return false };
-    json_in_file(&bytes).is_some() || properties::read(&bytes).is_ok_and(|file| file.properties.contains_key("connector.class"))
+    let Some(bytes) = std::path::Path::new(path)
+        .is_file()
+        .then(|| std::fs::read(path).ok())
+        .flatten()
+    else {
+        return false;
+    };
+    json_in_file(&bytes).is_some()
+        || properties::read(&bytes)
+            .is_ok_and(|file| file.properties.contains_key("connector.class"))
 }
 
-fn properties(session: &mut Session, options: &Options, file: Option<&str>, like_kafka: bool) -> anyhow::Result<Properties> {
+fn properties(
+    session: &mut Session,
+    options: &Options,
+    file: Option<&str>,
+    like_kafka: bool,
+) -> anyhow::Result<Properties> {
     let mut all = Properties::new();
     if let Some(path) = file {
         all = properties_file(session, path)?;
     }
     let everywhere = format!("http://:{DEFAULT_PORT}");
     if options.has("from-environment") {
-        securing::overlay(&mut all, Container::from_process().complete(variables::properties(ENV_PREFIX))?)?;
+        securing::overlay(
+            &mut all,
+            Container::from_process().complete(variables::properties(ENV_PREFIX))?,
+        )?;
     }
     // Listen on all interfaces like Java, as loopback is unreachable from outside a container.
     if options.has("from-environment") || (like_kafka && file.is_some()) {
-        all.entry("listeners".to_owned()).or_insert_with(|| everywhere.clone());
+        all.entry("listeners".to_owned())
+            .or_insert_with(|| everywhere.clone());
     }
     securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
     if let Some(path) = options.value("command-config")? {
@@ -108,15 +168,36 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
     }
     options.conflict("port", &["listeners"])?;
     // Overriding the port must not disable TLS that the properties file enables.
-    let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
-    let on_port = options.parsed::<u16>("port")?.map(|port| format!("{scheme}://localhost:{port}"));
-    all.extend(options.value("listeners")?.map(str::to_owned).or(on_port).map(|urls| ("listeners".to_owned(), urls)));
-    all.extend(options.value("bootstrap-server")?.map(|servers| ("bootstrap.servers".to_owned(), servers.to_owned())));
+    let scheme = if all
+        .get("listeners")
+        .is_some_and(|urls| urls.to_ascii_lowercase().contains("https://"))
+    {
+        "https"
+    } else {
+        "http"
+    };
+    let on_port = options
+        .parsed::<u16>("port")?
+        .map(|port| format!("{scheme}://localhost:{port}"));
+    all.extend(
+        options
+            .value("listeners")?
+            .map(str::to_owned)
+            .or(on_port)
+            .map(|urls| ("listeners".to_owned(), urls)),
+    );
+    all.extend(
+        options
+            .value("bootstrap-server")?
+            .map(|servers| ("bootstrap.servers".to_owned(), servers.to_owned())),
+    );
     if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
     for text in options.values("override") {
-        let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
+        let pair = text
+            .split_once('=')
+            .filter(|(key, _)| !key.trim().is_empty());
         let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
         securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;
     }
@@ -125,13 +206,22 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
         let mut in_effect = all.clone();
         drop_reporting_classes(&mut in_effect);
         securing::check_unread_variables(ENV_PREFIX, &in_effect, "add --from-environment")?;
-    } else if let Some(address) = Container::from_process().address().filter(|_| all.get("listeners") == Some(&everywhere)) {
-        all.entry("rest.advertised.host.name".to_owned()).or_insert_with(|| address.to_string());
+    } else if let Some(address) = Container::from_process()
+        .address()
+        .filter(|_| all.get("listeners") == Some(&everywhere))
+    {
+        all.entry("rest.advertised.host.name".to_owned())
+            .or_insert_with(|| address.to_string());
     }
     Ok(all)
 }
 
-async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector], until_stdin_ends: bool) -> anyhow::Result<()> {
+async fn serve(
+    settings: Settings,
+    files: &[String],
+    connectors: &[NewConnector],
+    until_stdin_ends: bool,
+) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let mut server = Server::start(settings, connectors).await?;
     // Startup and shutdown scripts wait for these Kafka log lines.
@@ -140,9 +230,13 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
     let work = async {
         server.ready().await?;
         info!(target: LOGGER, "Herder started");
-        info!(target: LOGGER, "REST resources initialized; server is started and ready to handle requests");
+        info!(target: LOGGER, "REST resources initialized; server is started and ready to handle \
+                               requests");
         for (path, connector) in files.iter().zip(connectors) {
-            server.apply(connector).await.map_err(|error| ConnectorFileError(format!("{path}: {}", one_line(&error))))?;
+            server
+                .apply(connector)
+                .await
+                .map_err(|error| ConnectorFileError(format!("{path}: {}", one_line(&error))))?;
         }
         let ready = server.ready_line().await;
         let _ = writeln!(std::io::stdout(), "{ready}");
@@ -163,7 +257,10 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
 }
 
 /// Starts the worker of `ottla serve --with connect`.
-pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending<'static, Result<RunningService, String>> {
+pub fn start_colocated(
+    context: ServiceContext,
+    plugins: Vec<Plugin>,
+) -> Pending<'static, Result<RunningService, String>> {
     let explained = |error: anyhow::Error| match is_port_taken(&error) {
         true => port_in_use_error(&error, "--with connect=PORT").to_string(),
         false => one_line(&error),
@@ -172,7 +269,12 @@ pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending
         let settings = colocated_settings(&context, plugins).map_err(explained)?;
         let mut server = Server::start(settings, &[]).await.map_err(explained)?;
         server.ready().await.map_err(explained)?;
-        let ready = ReadyInfo { line: server.ready_line().await, url: server.url().to_owned(), topics: server.topics(), token: None };
+        let ready = ReadyInfo {
+            line: server.ready_line().await,
+            url: server.url().to_owned(),
+            topics: server.topics(),
+            token: None,
+        };
         let ((fail, failure), (stop, stopped)) = (oneshot::channel(), oneshot::channel::<()>());
         let running = tokio::spawn(async move {
             tokio::select! {
@@ -181,12 +283,20 @@ pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending
             }
             server.stop().await;
         });
-        let failed = Box::pin(async { failure.await.unwrap_or_else(|_| "the worker has stopped".to_owned()) });
+        let failed = Box::pin(async {
+            failure
+                .await
+                .unwrap_or_else(|_| "the worker has stopped".to_owned())
+        });
         let stop = Box::pin(async {
             drop(stop);
             let _ = running.await;
         });
-        Ok(RunningService { ready, failed, stop })
+        Ok(RunningService {
+            ready,
+            failed,
+            stop,
+        })
     })
 }
 
@@ -194,11 +304,23 @@ fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow:
     let mut properties = Properties::new();
     if let Some(security) = &context.security {
         properties = defaults::apply_to_all_clients(&security.client);
-        properties.extend(security.tls.iter().map(|(key, value)| (format!("listeners.https.{key}"), value.clone())));
+        properties.extend(
+            security
+                .tls
+                .iter()
+                .map(|(key, value)| (format!("listeners.https.{key}"), value.clone())),
+        );
     }
-    properties.insert("bootstrap.servers".to_owned(), context.bootstrap_servers.clone());
+    properties.insert(
+        "bootstrap.servers".to_owned(),
+        context.bootstrap_servers.clone(),
+    );
     properties.insert("listeners".to_owned(), context.listener());
-    for above in [context.variables("connect", ENV_PREFIX)?, securing::java_option_properties(|_| false)?, context.properties.clone()] {
+    for above in [
+        context.variables("connect", ENV_PREFIX)?,
+        securing::java_option_properties(|_| false)?,
+        context.properties.clone(),
+    ] {
         securing::overlay(&mut properties, above)?;
     }
     let (is_standalone, users) = (defaults::is_standalone(&properties), context.users()?);

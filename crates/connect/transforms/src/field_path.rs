@@ -4,15 +4,22 @@
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Importance, Result};
 
-pub(crate) const SYNTAX_VERSION: ConfigKey =
-    ConfigKey::new("field.syntax.version", ConfigType::String, "With V2, dots lead into nested fields, and backticks quote a name.")
-        .default("V1")
-        .one_of(&["V1", "V2"])
-        .importance(Importance::High);
+pub(crate) const SYNTAX_VERSION: ConfigKey = ConfigKey::new(
+    "field.syntax.version",
+    ConfigType::String,
+    "With V2, dots lead into nested fields, and backticks quote a name.",
+)
+.default("V1")
+.one_of(&["V1", "V2"])
+.importance(Importance::High);
 
 /// Splits a field path into its components, outermost first.
 pub(crate) fn parse(config: &Config, path: &str) -> Result<Vec<String>> {
-    if config.string("field.syntax.version") == "V2" { split_path(path) } else { Ok(vec![path.to_owned()]) }
+    if config.string("field.syntax.version") == "V2" {
+        split_path(path)
+    } else {
+        Ok(vec![path.to_owned()])
+    }
 }
 
 /// A quoted name ends at an unescaped backtick followed by a dot or the end of the path.
@@ -24,13 +31,21 @@ fn split_path(path: &str) -> Result<Vec<String>> {
             rest = text.split_once('.').map(|(_, after)| after);
             continue;
         };
-        let ends = |at: &usize| !quoted[..*at].ends_with('\\') && matches!(quoted.as_bytes().get(at + 1), None | Some(b'.'));
-        let end = quoted.match_indices('`').map(|(at, _)| at).find(ends).ok_or_else(|| {
-            let at = path.len() - text.len();
-            ConnectError::config(format!(
-                "Incomplete backtick pair in path: [{path}], consider adding a backslash before backtick at position {at} to escape it"
-            ))
-        })?;
+        let ends = |at: &usize| {
+            !quoted[..*at].ends_with('\\')
+                && matches!(quoted.as_bytes().get(at + 1), None | Some(b'.'))
+        };
+        let end = quoted
+            .match_indices('`')
+            .map(|(at, _)| at)
+            .find(ends)
+            .ok_or_else(|| {
+                let at = path.len() - text.len();
+                ConnectError::config(format!(
+                    "Incomplete backtick pair in path: [{path}], consider adding a backslash \
+                     before backtick at position {at} to escape it"
+                ))
+            })?;
         steps.push(quoted[..end].replace("\\`.", "`."));
         rest = quoted.get(end + 2..);
     }

@@ -1,18 +1,44 @@
 //! `InsertField` adds the record's topic, partition, offset or timestamp, or a constant.
 
-use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
+use ottla_connect_api::{
+    Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result,
+};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
 use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
-    ConfigKey::new("topic.field", ConfigType::String, "The field for the topic. A ! at its end makes it required."),
-    ConfigKey::new("partition.field", ConfigType::String, "The field for the partition. A ! at its end makes it required."),
-    ConfigKey::new("offset.field", ConfigType::String, "The field for the offset, in a sink. A ! at its end makes it required."),
-    ConfigKey::new("timestamp.field", ConfigType::String, "The field for the timestamp. A ! at its end makes it required."),
-    ConfigKey::new("static.field", ConfigType::String, "The field for static.value. A ! at its end makes it required."),
-    ConfigKey::new("static.value", ConfigType::String, "The string in static.field."),
+    ConfigKey::new(
+        "topic.field",
+        ConfigType::String,
+        "The field for the topic. A ! at its end makes it required.",
+    ),
+    ConfigKey::new(
+        "partition.field",
+        ConfigType::String,
+        "The field for the partition. A ! at its end makes it required.",
+    ),
+    ConfigKey::new(
+        "offset.field",
+        ConfigType::String,
+        "The field for the offset, in a sink. A ! at its end makes it required.",
+    ),
+    ConfigKey::new(
+        "timestamp.field",
+        ConfigType::String,
+        "The field for the timestamp. A ! at its end makes it required.",
+    ),
+    ConfigKey::new(
+        "static.field",
+        ConfigType::String,
+        "The field for static.value. A ! at its end makes it required.",
+    ),
+    ConfigKey::new(
+        "static.value",
+        ConfigType::String,
+        "The string in static.field.",
+    ),
     REPLACE_NULL,
 ];
 
@@ -28,11 +54,19 @@ enum Source {
 
 impl Source {
     fn value(&self, record: &Record, origin: Option<&Origin>, has_schema: bool) -> Result<Value> {
-        let in_source = || format!("Only SinkRecord supported for [{PURPOSE}], found: org.apache.kafka.connect.source.SourceRecord");
+        let in_source = || {
+            format!(
+                "Only SinkRecord supported for [{PURPOSE}], found: \
+                 org.apache.kafka.connect.source.SourceRecord"
+            )
+        };
         Ok(match self {
             Source::Topic => (*record.topic).into(),
             Source::Partition => record.partition.into(),
-            Source::Offset => origin.ok_or_else(|| ConnectError::data(in_source()))?.offset.into(),
+            Source::Offset => origin
+                .ok_or_else(|| ConnectError::data(in_source()))?
+                .offset
+                .into(),
             Source::Timestamp if has_schema => record.timestamp.map(Value::Timestamp).into(),
             Source::Timestamp => record.timestamp.into(),
             Source::Static(text) => text.as_str().into(),
@@ -50,24 +84,48 @@ impl InsertField {
     pub(crate) fn new(config: &Config) -> Result<InsertField> {
         let all = [
             ("topic.field", Schema::new(Type::String), Source::Topic),
-            ("partition.field", Schema::new(Type::Int32), Source::Partition),
+            (
+                "partition.field",
+                Schema::new(Type::Int32),
+                Source::Partition,
+            ),
             ("offset.field", Schema::new(Type::Int64), Source::Offset),
             ("timestamp.field", Schema::timestamp(), Source::Timestamp),
-            ("static.field", Schema::new(Type::String), Source::Static(config.string("static.value").to_owned())),
+            (
+                "static.field",
+                Schema::new(Type::String),
+                Source::Static(config.string("static.value").to_owned()),
+            ),
         ];
         let insertion = |(key, schema, source): (&str, Schema, Source)| {
             let spec = common::optional_string(config, key)?;
-            Some((Field::new(spec.strip_suffix(['!', '?']).unwrap_or(spec), schema.with_optional(!spec.ends_with('!'))), source))
+            Some((
+                Field::new(
+                    spec.strip_suffix(['!', '?']).unwrap_or(spec),
+                    schema.with_optional(!spec.ends_with('!')),
+                ),
+                source,
+            ))
         };
         let insertions: Vec<_> = all.into_iter().filter_map(insertion).collect();
         if insertions.is_empty() {
             return Err(ConnectError::config("No field insertion configured"));
         }
-        if let (Some(field), false) = (common::optional_string(config, "static.field"), config.is_set("static.value")) {
-            let reason = format!("Invalid value null for configuration static.value: No value specified for static field: {field}");
+        if let (Some(field), false) = (
+            common::optional_string(config, "static.field"),
+            config.is_set("static.value"),
+        ) {
+            let reason = format!(
+                "Invalid value null for configuration static.value: No value specified for static \
+                 field: {field}"
+            );
             return Err(ConnectError::config(reason));
         }
-        Ok(InsertField { insertions, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
+        Ok(InsertField {
+            insertions,
+            nulls: NullHandling::from_config(config),
+            schemas: SchemaCache::default(),
+        })
     }
 }
 
@@ -89,13 +147,24 @@ impl SideTransform for InsertField {
         }
         let fields = common::require_struct(data.value, PURPOSE)?;
         let schema = self.schemas.get(fields.schema(), || {
-            let all = fields.schema().fields().iter().chain(self.insertions.iter().map(|(field, _)| field));
-            Ok(common::copy_schema_basics(fields.schema(), common::struct_schema(all.cloned().collect())?).into())
+            let all = fields
+                .schema()
+                .fields()
+                .iter()
+                .chain(self.insertions.iter().map(|(field, _)| field));
+            Ok(common::copy_schema_basics(
+                fields.schema(),
+                common::struct_schema(all.cloned().collect())?,
+            )
+            .into())
         })?;
         let mut values = self.nulls.values(fields);
         for (_, source) in &self.insertions {
             values.push(source.value(record, origin, true)?);
         }
-        Ok(Data::new(schema.clone(), Struct::new(schema.clone(), values)))
+        Ok(Data::new(
+            schema.clone(),
+            Struct::new(schema.clone(), values),
+        ))
     }
 }

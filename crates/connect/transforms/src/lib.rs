@@ -30,12 +30,21 @@ pub fn plugins() -> Vec<Plugin> {
     macro_rules! add {
         ($kind:ident, $name:expr, $keys:expr, |$config:pat_param| $make:expr) => {
             let class = concat!("org.apache.kafka.connect.transforms.", $name);
-            plugins.push(Plugin::$kind(class, || ConfigDef::new($keys), |$config| Ok(Box::new($make))));
+            plugins.push(Plugin::$kind(
+                class,
+                || ConfigDef::new($keys),
+                |$config| Ok(Box::new($make)),
+            ));
         };
     }
     macro_rules! whole {
         ($module:ident::$name:ident, $keys:ident) => {
-            add!(transformation, stringify!($name), $module::$keys, |config| $module::$name::new(config)?);
+            add!(
+                transformation,
+                stringify!($name),
+                $module::$keys,
+                |config| $module::$name::new(config)?
+            );
         };
     }
     macro_rules! sided {
@@ -44,9 +53,14 @@ pub fn plugins() -> Vec<Plugin> {
             sided!($module::$name, $keys, Value);
         };
         ($module:ident::$name:ident, $keys:ident, $side:ident) => {
-            add!(transformation, concat!(stringify!($name), "$", stringify!($side)), $module::$keys, |config| {
-                KeyOrValueTransform(Side::$side, Box::new($module::$name::new(config)?))
-            });
+            add!(
+                transformation,
+                concat!(stringify!($name), "$", stringify!($side)),
+                $module::$keys,
+                |config| {
+                    KeyOrValueTransform(Side::$side, Box::new($module::$name::new(config)?))
+                }
+            );
         };
     }
     sided!(cast::Cast, KEYS);
@@ -65,8 +79,20 @@ pub fn plugins() -> Vec<Plugin> {
     whole!(routers::RegexRouter, REGEX_KEYS);
     whole!(routers::TimestampRouter, TIMESTAMP_KEYS);
     add!(transformation, "Filter", &[], |_| routers::Filter);
-    add!(predicate, "predicates.TopicNameMatches", predicates::TOPIC_KEYS, |config| predicates::TopicNameMatches::new(config)?);
-    add!(predicate, "predicates.HasHeaderKey", predicates::HEADER_KEYS, |config| predicates::HasHeaderKey(config.string("name").into()));
-    add!(predicate, "predicates.RecordIsTombstone", &[], |_| predicates::RecordIsTombstone);
+    add!(
+        predicate,
+        "predicates.TopicNameMatches",
+        predicates::TOPIC_KEYS,
+        |config| predicates::TopicNameMatches::new(config)?
+    );
+    add!(
+        predicate,
+        "predicates.HasHeaderKey",
+        predicates::HEADER_KEYS,
+        |config| predicates::HasHeaderKey(config.string("name").into())
+    );
+    add!(predicate, "predicates.RecordIsTombstone", &[], |_| {
+        predicates::RecordIsTombstone
+    });
     plugins
 }

@@ -1,21 +1,28 @@
 //! The predicates: `TopicNameMatches`, `HasHeaderKey` and `RecordIsTombstone`.
 
-use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Importance, Predicate, Record, Result};
+use ottla_connect_api::{
+    Config, ConfigKey, ConfigType, ConnectError, Importance, Predicate, Record, Result,
+};
 
 use crate::common::non_empty;
 use crate::regex::{self, Pattern};
 
-pub(crate) const TOPIC_KEYS: &[ConfigKey] =
-    &[ConfigKey::new("pattern", ConfigType::String, "The expression that the whole topic must match.")
-        .required()
-        .check(|pattern| non_empty(pattern).and_then(|()| regex::check(pattern)))
-        .importance(Importance::Medium)];
+pub(crate) const TOPIC_KEYS: &[ConfigKey] = &[ConfigKey::new(
+    "pattern",
+    ConfigType::String,
+    "The expression that the whole topic must match.",
+)
+.required()
+.check(|pattern| non_empty(pattern).and_then(|()| regex::check(pattern)))
+.importance(Importance::Medium)];
 
 pub(crate) struct TopicNameMatches(Pattern);
 
 impl TopicNameMatches {
     pub(crate) fn new(config: &Config) -> Result<TopicNameMatches> {
-        Pattern::new(config.string("pattern")).map(TopicNameMatches).map_err(ConnectError::config)
+        Pattern::new(config.string("pattern"))
+            .map(TopicNameMatches)
+            .map_err(ConnectError::config)
     }
 }
 
@@ -26,7 +33,12 @@ impl Predicate for TopicNameMatches {
 }
 
 pub(crate) const HEADER_KEYS: &[ConfigKey] =
-    &[ConfigKey::new("name", ConfigType::String, "The name of the header.").required().check(non_empty).importance(Importance::Medium)];
+    &[
+        ConfigKey::new("name", ConfigType::String, "The name of the header.")
+            .required()
+            .check(non_empty)
+            .importance(Importance::Medium),
+    ];
 
 pub(crate) struct HasHeaderKey(pub(crate) String);
 

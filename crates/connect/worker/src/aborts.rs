@@ -13,25 +13,44 @@ use super::in_flight::BatchOutcome;
 use super::source_writer::{bad_record_error, is_record_error, transaction_error};
 
 fn rejection_errors(outcomes: &[BatchOutcome]) -> impl Iterator<Item = (&str, &ClientError)> {
-    outcomes.iter().flat_map(|outcome| outcome.refusals.iter().map(move |refusal| (outcome.topic_of(refusal), &refusal.error)))
+    outcomes.iter().flat_map(|outcome| {
+        outcome
+            .refusals
+            .iter()
+            .map(move |refusal| (outcome.topic_of(refusal), &refusal.error))
+    })
 }
 
 /// Returns the root cause of a rejection, which also fails the pending records of all topics.
 pub(super) fn root_cause(outcomes: &[BatchOutcome]) -> Option<ConnectError> {
     let culprits = || rejection_errors(outcomes).filter(|(_, error)| !error.is_of_transaction());
     if let Some((topic, error)) = culprits().find(|(_, error)| is_record_error(error)) {
-        return Some(ConnectError::data(format!("cannot write to {topic}: {}", bad_record_error(error))));
+        return Some(ConnectError::data(format!(
+            "cannot write to {topic}: {}",
+            bad_record_error(error)
+        )));
     }
     match culprits().next() {
-        Some((topic, error)) => Some(transaction_error(format_args!("cannot write to {topic}"), error)),
-        None => rejection_errors(outcomes).next().map(|(_, error)| transaction_error("cannot write a transaction", error)),
+        Some((topic, error)) => Some(transaction_error(
+            format_args!("cannot write to {topic}"),
+            error,
+        )),
+        None => rejection_errors(outcomes)
+            .next()
+            .map(|(_, error)| transaction_error("cannot write a transaction", error)),
     }
 }
 
 /// Returns the topics that may have caused an authorization failure.
 pub(super) fn maybe_denied_topics(outcomes: &[BatchOutcome]) -> Vec<String> {
-    let denied = rejection_errors(outcomes).filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
-    denied.map(|(topic, _)| topic).collect_set().into_iter().map(str::to_owned).collect()
+    let denied = rejection_errors(outcomes)
+        .filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
+    denied
+        .map(|(topic, _)| topic)
+        .collect_set()
+        .into_iter()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Fails if the brokers report that the producer lacks Write permission on any of `topics`.
@@ -39,14 +58,20 @@ pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) ->
     if topics.is_empty() {
         return Ok(());
     }
-    for (topic, described) in Admin::new(producer.cluster().clone()).describe_topics(topics).await {
+    for (topic, described) in Admin::new(producer.cluster().clone())
+        .describe_topics(topics)
+        .await
+    {
         let is_denied = match described {
-            Ok(description) => description.authorized_operations.is_some_and(lacks_write_permission),
+            Ok(description) => description
+                .authorized_operations
+                .is_some_and(lacks_write_permission),
             Err(error) => error.is(ErrorCode::TopicAuthorizationFailed),
         };
         if is_denied {
             return Err(ConnectError::failed(format!(
-                "cannot write to {topic}: Topic authorization failed. The task writes nothing until it has the right Write there"
+                "cannot write to {topic}: Topic authorization failed. The task writes nothing \
+                 until it has the right Write there"
             )));
         }
     }
@@ -69,28 +94,62 @@ mod tests {
     use crate::stages::EncodedRecord;
 
     fn rejected_outcome(topic: &str, error: ClientError) -> BatchOutcome {
-        let record = EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+        let record = EncodedRecord {
+            topic: topic.into(),
+            partition: None,
+            timestamp: None,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        };
         BatchOutcome {
             records: vec![Some(record)],
             written: vec![None],
-            refusals: vec![RejectedRecord { index: 0, partition: None, error }],
+            refusals: vec![RejectedRecord {
+                index: 0,
+                partition: None,
+                error,
+            }],
         }
     }
 
     #[test]
     fn the_error_names_the_topic_and_only_bad_records_are_data_errors() {
-        for (code, is_of_data) in [(ErrorCode::MessageTooLarge, true), (ErrorCode::TopicAuthorizationFailed, false)] {
-            let bystander = rejected_outcome("good", TransactionError::Abortable(Box::new(code.into())).into());
+        for (code, is_of_data) in [
+            (ErrorCode::MessageTooLarge, true),
+            (ErrorCode::TopicAuthorizationFailed, false),
+        ] {
+            let bystander = rejected_outcome(
+                "good",
+                TransactionError::Abortable(Box::new(code.into())).into(),
+            );
             let outcomes = [bystander, rejected_outcome("narrow", code.into())];
             let error = root_cause(&outcomes).unwrap();
-            assert!(error.to_string().starts_with("cannot write to narrow: "), "{error}");
-            assert_eq!((error.kind() == ErrorKind::Data, maybe_denied_topics(&outcomes).is_empty()), (is_of_data, is_of_data));
-            assert!(!root_cause(&outcomes[..1]).unwrap().to_string().contains("good"));
+            assert!(
+                error.to_string().starts_with("cannot write to narrow: "),
+                "{error}"
+            );
+            assert_eq!(
+                (
+                    error.kind() == ErrorKind::Data,
+                    maybe_denied_topics(&outcomes).is_empty()
+                ),
+                (is_of_data, is_of_data)
+            );
+            assert!(
+                !root_cause(&outcomes[..1])
+                    .unwrap()
+                    .to_string()
+                    .contains("good")
+            );
         }
     }
 
     #[test]
     fn authorized_operations_are_trusted_only_with_describe() {
-        assert_eq!([0, 1 << 8, (1 << 8) | (1 << 4)].map(lacks_write_permission), [false, true, false]);
+        assert_eq!(
+            [0, 1 << 8, (1 << 8) | (1 << 4)].map(lacks_write_permission),
+            [false, true, false]
+        );
     }
 }

@@ -9,10 +9,17 @@ use super::slots::Slot;
 
 /// Acquires a slot for one run. Returns `None` if the job should no longer run.
 pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
-    let (subject, other_order) = (&run.reporter.subject, run.control.wait_for_change(Command::SetState(TargetState::Started)));
+    let (subject, other_order) = (
+        &run.reporter.subject,
+        run.control
+            .wait_for_change(Command::SetState(TargetState::Started)),
+    );
     if let Some(reason) = run.job.quarantine() {
         let (name, folder) = (subject.connector(), reason.folder.display());
-        let advice = format!("remove the cause, and restart {name} with its tasks; or delete {folder} and start the worker again");
+        let advice = format!(
+            "remove the cause, and restart {name} with its tasks; or delete {folder} and start the \
+             worker again"
+        );
         run.reporter.fail(&ConnectError::failed(&reason), &advice);
         other_order.await;
         return None;
@@ -20,7 +27,10 @@ pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
     match run.shared.slots.try_take(subject) {
         Ok(slot) => Some(slot),
         Err(reason) => {
-            run.reporter.fail(&ConnectError::failed(reason), "it starts automatically when a slot is free");
+            run.reporter.fail(
+                &ConnectError::failed(reason),
+                "it starts automatically when a slot is free",
+            );
             tokio::select! {
                 biased;
                 _ = other_order => None,

@@ -33,42 +33,73 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
         Factory::Sink(make) => (make(), false),
         _ => unreachable!("plugin lookup returned a non-connector"),
     };
-    let (own, context, max_tasks) = (config.own()?, run.context(config, is_source)?, config.values.count("tasks.max"));
+    let (own, context, max_tasks) = (
+        config.own()?,
+        run.context(config, is_source)?,
+        config.values.count("tasks.max"),
+    );
     let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT_KEY), None);
-    let config_bytes: usize = run.connector_config.iter().map(|(key, value)| key.len() + value.len()).sum();
+    let config_bytes: usize = run
+        .connector_config
+        .iter()
+        .map(|(key, value)| key.len() + value.len())
+        .sum();
     loop {
         // Many connectors generate as many configs as allowed, while others need only a few.
-        match connector.task_configs(&own, &context, max_tasks.min(limit + 1)).await {
+        match connector
+            .task_configs(&own, &context, max_tasks.min(limit + 1))
+            .await
+        {
             Ok(extras) if extras.len() > limit => {
                 return Err(ConnectError::config(format!(
-                    "the connector generated more than {limit} tasks; lower its tasks.max, or raise the worker's {TASK_LIMIT_KEY}"
+                    "the connector generated more than {limit} tasks; lower its tasks.max, or \
+                     raise the worker's {TASK_LIMIT_KEY}"
                 )));
             }
             Ok(extras) if extras.len() * config_bytes > MAX_TASK_CONFIGS_BYTES => {
                 let limit = MAX_TASK_CONFIGS_BYTES >> 20;
-                return Err(ConnectError::config(format!("the task configs would exceed the limit of {limit} MiB; lower its tasks.max")));
+                return Err(ConnectError::config(format!(
+                    "the task configs would exceed the limit of {limit} MiB; lower its tasks.max"
+                )));
             }
-            Ok(extras) if extras.len() > max_tasks && config.values.boolean("tasks.max.enforce") => {
+            Ok(extras)
+                if extras.len() > max_tasks && config.values.boolean("tasks.max.enforce") =>
+            {
                 return Err(ConnectError::failed(format!(
-                    "The connector {} has generated {} tasks, which is greater than {max_tasks}, the maximum number of tasks it is \
-                     configured to create. Raise tasks.max, or set tasks.max.enforce=false",
+                    "The connector {} has generated {} tasks, which is greater than {max_tasks}, \
+                     the maximum number of tasks it is configured to create. Raise tasks.max, or \
+                     set tasks.max.enforce=false",
                     context.connector,
                     extras.len()
                 )));
             }
             Ok(extras) => {
-                let configs: Vec<Properties> = extras.into_iter().map(|extras| task_config(run, config, extras)).collect();
+                let configs: Vec<Properties> = extras
+                    .into_iter()
+                    .map(|extras| task_config(run, config, extras))
+                    .collect();
                 run.reporter.enter(RunState::Running);
                 if reported.as_ref() != Some(&configs) {
-                    run.shared.listener.on_task_configs(&context.connector, configs.clone());
+                    run.shared
+                        .listener
+                        .on_task_configs(&context.connector, configs.clone());
                     reported = Some(configs);
                 }
             }
-            Err(error) if reported.is_some() => run.reporter.warn(&format!("keeping the current task configs for now: {error}")),
+            Err(error) if reported.is_some() => run.reporter.warn(&format!(
+                "keeping the current task configs for now: {error}"
+            )),
             Err(error) => return Err(error),
         }
-        let Some(interval) = connector.refresh_interval(&own) else { return Err(connector.raised_error(&own).await) };
-        if let Ok(error) = tokio::time::timeout(interval.max(MIN_REFRESH_INTERVAL), connector.raised_error(&own)).await {
+        let Some(interval) = connector.refresh_interval(&own) else {
+            return Err(connector.raised_error(&own).await);
+        };
+        if let Ok(error) = tokio::time::timeout(
+            interval.max(MIN_REFRESH_INTERVAL),
+            connector.raised_error(&own),
+        )
+        .await
+        {
             return Err(error);
         }
     }
@@ -89,7 +120,14 @@ fn task_class(connector: &str) -> String {
     match package {
         _ if package.starts_with("io.debezium.") => format!("{connector}Task"),
         "io.confluent.connect.jdbc." | "com.mongodb.kafka.connect." => {
-            format!("{package}{}.{stem}Task", if stem.ends_with("Sink") { "sink" } else { "source" })
+            format!(
+                "{package}{}.{stem}Task",
+                if stem.ends_with("Sink") {
+                    "sink"
+                } else {
+                    "source"
+                }
+            )
         }
         _ => format!("{package}{stem}Task"),
     }

@@ -29,7 +29,11 @@ impl Control {
 
     /// Waits for a command that matches `is_awaited`. A dropped worker means shutdown.
     async fn until(&self, is_awaited: impl FnMut(&Command) -> bool) -> Command {
-        self.0.clone().wait_for(is_awaited).await.map_or_else(|_| Command::End(Instant::now()), |order| *order)
+        self.0
+            .clone()
+            .wait_for(is_awaited)
+            .await
+            .map_or_else(|_| Command::End(Instant::now()), |order| *order)
     }
 
     pub(super) async fn wait_for_change(&self, order: Command) -> Command {

@@ -14,7 +14,9 @@ use std::time::Duration;
 use ottla_client::admin::{ConfigResource, NewTopic};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::producer::Delivery;
-use ottla_client::{Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord};
+use ottla_client::{
+    Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord,
+};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, ErrorKind, Origin, RecordHeader, Result, TopicPartition};
 use ottla_connect_core::config::ConnectorConfig;
@@ -56,7 +58,12 @@ struct ErrorContext {
 
 impl ErrorContext {
     fn headers(&self, task: &TaskId) -> [RecordHeader; 10] {
-        let ErrorContext { origin, exception, message, .. } = self;
+        let ErrorContext {
+            origin,
+            exception,
+            message,
+            ..
+        } = self;
         [
             header("topic", origin.partition.topic.clone()),
             header("partition", origin.partition.partition.to_string()),
@@ -73,7 +80,10 @@ impl ErrorContext {
 }
 
 fn header(name: &str, value: String) -> RecordHeader {
-    RecordHeader { key: format!("{ERROR_HEADER_PREFIX}{name}").into(), value: Some(value.into()) }
+    RecordHeader {
+        key: format!("{ERROR_HEADER_PREFIX}{name}").into(),
+        value: Some(value.into()),
+    }
 }
 
 pub(super) struct DeadLetters {
@@ -92,26 +102,49 @@ pub(super) struct DeadLetters {
 
 impl DeadLetters {
     /// Creates the topic, if the connector has a dead letter queue.
-    pub(super) async fn open(run: &JobContext, id: &TaskId, config: &ConnectorConfig) -> Result<Option<DeadLetters>> {
-        let Some(topic) = config.values.optional("errors.deadletterqueue.topic.name") else { return Ok(None) };
+    pub(super) async fn open(
+        run: &JobContext,
+        id: &TaskId,
+        config: &ConnectorConfig,
+    ) -> Result<Option<DeadLetters>> {
+        let Some(topic) = config.values.optional("errors.deadletterqueue.topic.name") else {
+            return Ok(None);
+        };
         let admin = connect_admin(config, &run.client_id("dlq-adminclient")).await?;
         let mut is_compacted = false;
         if is_missing(&admin, topic).await? {
-            create_queue(&admin, topic, config.values.count("errors.deadletterqueue.topic.replication.factor")).await?;
+            create_queue(
+                &admin,
+                topic,
+                config
+                    .values
+                    .count("errors.deadletterqueue.topic.replication.factor"),
+            )
+            .await?;
         } else {
             is_compacted = is_topic_compacted(&admin, topic).await;
         }
         admin.close();
-        let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("dlq-producer"))?;
+        let mut properties = config
+            .clients()
+            .properties(ClientKind::Producer, &run.client_id("dlq-producer"))?;
         for key in ["max.request.size", "buffer.memory"] {
-            properties.entry(key.to_owned()).or_insert_with(|| MAX_LETTER_BYTES.to_owned());
+            properties
+                .entry(key.to_owned())
+                .or_insert_with(|| MAX_LETTER_BYTES.to_owned());
         }
-        let client = config.clients().config_with(ClientKind::Producer, &properties)?;
+        let client = config
+            .clients()
+            .config_with(ClientKind::Producer, &properties)?;
         Ok(Some(DeadLetters {
             topic: topic.to_owned(),
-            producer: Producer::connect(&client).await.map_err(|error| client_failure("cannot connect to the brokers", &error))?,
+            producer: Producer::connect(&client)
+                .await
+                .map_err(|error| client_failure("cannot connect to the brokers", &error))?,
             task: id.clone(),
-            has_context_headers: config.values.boolean("errors.deadletterqueue.context.headers.enable"),
+            has_context_headers: config
+                .values
+                .boolean("errors.deadletterqueue.context.headers.enable"),
             like_kafka: config.worker.like_kafka(),
             is_compacted,
             reporter: run.reporter.clone(),
@@ -146,16 +179,31 @@ impl DeadLetters {
             headers.push(header("timestamp", own.to_string()));
         }
         if self.is_compacted {
-            let problem = format!("{} is compacted, so a dead letter erases the earlier one of its key", self.topic);
+            let problem = format!(
+                "{} is compacted, so a dead letter erases the earlier one of its key",
+                self.topic
+            );
             self.enter(
                 "compacted-dead-letters",
                 &facts,
                 problem,
-                format!("set cleanup.policy=delete for {}, and restart the sink", self.topic),
+                format!(
+                    "set cleanup.policy=delete for {}, and restart the sink",
+                    self.topic
+                ),
             );
         }
-        let sent =
-            self.producer.send(ProducerRecord { topic: &self.topic, partition: None, timestamp, key, value, headers: &headers }).await;
+        let sent = self
+            .producer
+            .send(ProducerRecord {
+                topic: &self.topic,
+                partition: None,
+                timestamp,
+                key,
+                value,
+                headers: &headers,
+            })
+            .await;
         match sent {
             Ok(delivery) => self.unconfirmed.push((delivery, facts)),
             Err(error) => self.replace_oversized(facts, &error).await?,
@@ -183,7 +231,10 @@ impl DeadLetters {
             if let Ok(result) = timeout(STALL_TIMEOUT, &mut delivered).await {
                 return result.map(drop);
             }
-            self.reporter.warn(&format!("waiting for the brokers to acknowledge a dead letter in {}", self.topic));
+            self.reporter.warn(&format!(
+                "waiting for the brokers to acknowledge a dead letter in {}",
+                self.topic
+            ));
             cluster.expire_topic(&self.topic);
             let found = timeout(STALL_TIMEOUT, cluster.topic(&self.topic, AutoCreate::Never)).await;
             if let Ok(Err(error)) = found
@@ -196,11 +247,17 @@ impl DeadLetters {
 
     /// Replaces an oversized dead letter with just its error context or, if that is still too
     /// large, just the record's position.
-    async fn replace_oversized(&mut self, mut facts: ErrorContext, error: &ClientError) -> Result<()> {
+    async fn replace_oversized(
+        &mut self,
+        mut facts: ErrorContext,
+        error: &ClientError,
+    ) -> Result<()> {
         if !is_too_large(error) {
             return Err(self.write_error(error));
         }
-        facts.message.truncate(facts.message.floor_char_boundary(MAX_SHORT_MESSAGE_LEN));
+        facts
+            .message
+            .truncate(facts.message.floor_char_boundary(MAX_SHORT_MESSAGE_LEN));
         let mut headers = Vec::from(facts.headers(&self.task));
         let place = headers[..POSITION_HEADER_COUNT].to_vec();
         headers.push(header("timestamp", facts.timestamp.to_string()));
@@ -209,58 +266,98 @@ impl DeadLetters {
             written = self.write_headers_only(&facts, place).await;
         }
         written.map_err(|error| self.write_error(&error))?;
-        let problem = format!("a bad record is too large for {}, so its letter only says where it is", self.topic);
+        let problem = format!(
+            "a bad record is too large for {}, so its letter only says where it is",
+            self.topic
+        );
         let suggested_fix = format!(
-            "read it there before retention deletes it; raise max.message.bytes of {}, and producer.override.max.request.size if it is set",
+            "read it there before retention deletes it; raise max.message.bytes of {}, and \
+             producer.override.max.request.size if it is set",
             self.topic
         );
         self.enter("dead-letter-without-record", &facts, problem, suggested_fix);
         Ok(())
     }
 
-    async fn write_headers_only(&self, facts: &ErrorContext, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
+    async fn write_headers_only(
+        &self,
+        facts: &ErrorContext,
+        mut headers: Vec<RecordHeader>,
+    ) -> Result<(), ClientError> {
         headers.push(header("omitted.bytes", facts.bytes.to_string()));
         // A compacted topic rejects records without a key.
         let key = format!("{}@{}", facts.origin.partition, facts.origin.offset);
-        let letter = ProducerRecord { topic: &self.topic, key: Some(key.as_bytes()), headers: &headers, ..ProducerRecord::default() };
+        let letter = ProducerRecord {
+            topic: &self.topic,
+            key: Some(key.as_bytes()),
+            headers: &headers,
+            ..ProducerRecord::default()
+        };
         let delivery = self.producer.send(letter).await?;
         self.await_ack(delivery).await
     }
 
-    fn enter(&self, kind: &'static str, facts: &ErrorContext, problem: String, suggested_fix: String) {
+    fn enter(
+        &self,
+        kind: &'static str,
+        facts: &ErrorContext,
+        problem: String,
+        suggested_fix: String,
+    ) {
         if let Some(ledger) = &self.ledger {
-            ledger.record(&Discrepancy::new(kind, &facts.origin.partition.topic, problem, suggested_fix), Some(&facts.origin));
+            ledger.record(
+                &Discrepancy::new(kind, &facts.origin.partition.topic, problem, suggested_fix),
+                Some(&facts.origin),
+            );
         }
     }
 
     fn write_error(&mut self, error: &ClientError) -> ConnectError {
         self.has_failed = true;
-        ConnectError::failed(format!("cannot write a bad record to the dead letter queue {}, so it stays unread: {error}", self.topic))
+        ConnectError::failed(format!(
+            "cannot write a bad record to the dead letter queue {}, so it stays unread: {error}",
+            self.topic
+        ))
     }
 }
 
 fn is_too_large(error: &ClientError) -> bool {
-    matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
+    matches!(
+        error.code(),
+        Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+    )
 }
 
 /// Returns whether a dead letter can keep the original timestamp. An old timestamp shortens
 /// retention, a future one may be rejected, and a reprocessed dead letter may carry a different
 /// one.
 fn can_keep_timestamp(timestamp: i64, raw: &ConsumerRecord) -> bool {
-    let names_time = |header: &RecordHeader| header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(b"timestamp".as_slice());
-    timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS && !raw.headers.iter().any(names_time)
+    let names_time = |header: &RecordHeader| {
+        header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(b"timestamp".as_slice())
+    };
+    timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS
+        && !raw.headers.iter().any(names_time)
 }
 
 async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Result<()> {
     let replicas = wanted_replicas.min(admin.cluster().metadata().brokers.len().max(1));
     if replicas < wanted_replicas {
         tracing::warn!(
-            "the topic {topic} gets the replication factor {replicas}, not {wanted_replicas}, because there are no more brokers"
+            "the topic {topic} gets the replication factor {replicas}, not {wanted_replicas}, \
+             because there are no more brokers"
         );
     }
     let replication_factor = Some(replicas as i16).filter(|replicas| *replicas > 0);
-    let plain = || NewTopic { name: topic.to_owned(), num_partitions: Some(1), replication_factor, ..NewTopic::default() };
-    let configs = [("cleanup.policy", "delete"), ("max.message.bytes", MAX_LETTER_BYTES)];
+    let plain = || NewTopic {
+        name: topic.to_owned(),
+        num_partitions: Some(1),
+        replication_factor,
+        ..NewTopic::default()
+    };
+    let configs = [
+        ("cleanup.policy", "delete"),
+        ("max.message.bytes", MAX_LETTER_BYTES),
+    ];
     let configs = BTreeMap::from(configs.map(|(key, value)| (key.to_owned(), value.to_owned())));
     match create(admin, NewTopic { configs, ..plain() }).await {
         // Retry without the size limit, because a managed cluster may forbid such a large value.
@@ -271,7 +368,12 @@ async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Res
 
 /// Best effort, because a user with Write permission may lack DescribeConfigs.
 async fn is_topic_compacted(admin: &Admin, topic: &str) -> bool {
-    let described = admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await;
+    let described = admin
+        .describe_configs(&[ConfigResource::topic(topic)], None, false, false)
+        .await;
     let mut entries = described.into_values().flatten().flatten();
-    entries.any(|entry| entry.name == "cleanup.policy" && entry.value.is_some_and(|policy| policy.contains("compact")))
+    entries.any(|entry| {
+        entry.name == "cleanup.policy"
+            && entry.value.is_some_and(|policy| policy.contains("compact"))
+    })
 }

@@ -36,7 +36,10 @@ pub(super) struct RetryState {
 impl RetryState {
     /// Unlimited retries: `errors.retry.timeout` covers only converters and transforms.
     pub(super) fn unlimited() -> RetryState {
-        RetryState { is_of_task: true, ..RetryState::default() }
+        RetryState {
+            is_of_task: true,
+            ..RetryState::default()
+        }
     }
 }
 
@@ -57,8 +60,11 @@ impl ErrorHandler {
     pub(super) fn new(values: &Config, reporter: Arc<Reporter>) -> ErrorHandler {
         ErrorHandler {
             reporter,
-            retry_timeout: (values.integer("errors.retry.timeout") >= 0).then(|| values.millis("errors.retry.timeout")),
-            max_delay: values.millis("errors.retry.delay.max.ms").max(Duration::from_millis(1)),
+            retry_timeout: (values.integer("errors.retry.timeout") >= 0)
+                .then(|| values.millis("errors.retry.timeout")),
+            max_delay: values
+                .millis("errors.retry.delay.max.ms")
+                .max(Duration::from_millis(1)),
             tolerates: values.string("errors.tolerance") == "all",
             logs_each: values.boolean("errors.log.enable"),
             logs_records: values.boolean("errors.log.include.messages"),
@@ -74,37 +80,76 @@ impl ErrorHandler {
 
     /// Returns the backoff before the next retry, or the error if there is no retry.
     pub(super) fn pause(&self, tries: &mut RetryState, error: ConnectError) -> Result<Duration> {
-        let spent = tries.first_failure.get_or_insert_with(Instant::now).elapsed();
-        let left = self.retry_timeout.filter(|_| !tries.is_of_task).map_or(Duration::MAX, |limit| limit.saturating_sub(spent));
+        let spent = tries
+            .first_failure
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        let left = self
+            .retry_timeout
+            .filter(|_| !tries.is_of_task)
+            .map_or(Duration::MAX, |limit| limit.saturating_sub(spent));
         if error.kind() != ErrorKind::Retriable || left.is_zero() {
             return Err(error);
         }
-        let delay = Backoff::new(INITIAL_BACKOFF, self.max_delay).exact(tries.failures).min(left);
+        let delay = Backoff::new(INITIAL_BACKOFF, self.max_delay)
+            .exact(tries.failures)
+            .min(left);
         self.reporter.counts.add(Count::Retries, 1);
         tries.failures = tries.failures.saturating_add(1);
-        self.reporter.warn(&format!("{error}; it tries again in {} ms", delay.as_millis()));
+        self.reporter.warn(&format!(
+            "{error}; it tries again in {} ms",
+            delay.as_millis()
+        ));
         Ok(delay)
     }
 
     /// Reports a bad record, and fails unless `errors.tolerance` allows it. `which` is the record's
     /// location. `details` is logged only with `errors.log.include.messages`.
-    pub(super) fn reject(&mut self, which: &str, details: &dyn Fn() -> String, failure: &StageError) -> Result<()> {
-        let StageError { stage, class, error } = failure;
+    pub(super) fn reject(
+        &mut self,
+        which: &str,
+        details: &dyn Fn() -> String,
+        failure: &StageError,
+    ) -> Result<()> {
+        let StageError {
+            stage,
+            class,
+            error,
+        } = failure;
         if self.logs_each {
-            let details = if self.logs_records { details() } else { String::new() };
-            let line = self.reporter.shown(&format!("Executing stage '{stage}' with class '{class}'{details}. {error}"));
+            let details = if self.logs_records {
+                details()
+            } else {
+                String::new()
+            };
+            let line = self.reporter.shown(&format!(
+                "Executing stage '{stage}' with class '{class}'{details}. {error}"
+            ));
             tracing::error!("Error encountered in {}. {line}", self.reporter.subject);
         }
-        let cause = format!("{which} fails at the stage {stage}: {}", error.to_string().trim_end_matches('.'));
+        let cause = format!(
+            "{which} fails at the stage {stage}: {}",
+            error.to_string().trim_end_matches('.')
+        );
         if !self.tolerates {
-            return Err(ConnectError::data(format!("Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it")));
+            return Err(ConnectError::data(format!(
+                "Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it"
+            )));
         }
         self.reporter.counts.add(Count::Skipped, 1);
         self.unlogged += 1;
-        if self.logs_each || self.last_summary.is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL) {
+        if self.logs_each
+            || self
+                .last_summary
+                .is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL)
+        {
             self.reporter.note(&format!("skipped a record: {cause}"));
         } else {
-            let count = if self.unlogged == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unlogged) };
+            let count = if self.unlogged == 1 {
+                "a record".to_owned()
+            } else {
+                format!("{} records, of which the last", self.unlogged)
+            };
             self.reporter.warn(&format!("skipped {count}: {cause}"));
             (self.unlogged, self.last_summary) = (0, Some(Instant::now()));
         }

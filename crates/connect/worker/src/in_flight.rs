@@ -42,7 +42,12 @@ pub(super) struct BatchOutcome {
 
 impl SentBatch {
     pub(super) async fn outcome(self) -> BatchOutcome {
-        let SentBatch { records, deliveries, mut refusals, .. } = self;
+        let SentBatch {
+            records,
+            deliveries,
+            mut refusals,
+            ..
+        } = self;
         let mut written = Vec::with_capacity(deliveries.len());
         for (index, delivery) in deliveries.into_iter().enumerate() {
             let mut place = None;
@@ -50,19 +55,29 @@ impl SentBatch {
                 let partition = delivery.partition();
                 match delivery.wait().await {
                     Ok(stored) => place = stored.offset.map(|offset| Written { partition, offset }),
-                    Err(error) => refusals.push(RejectedRecord { index, partition: Some(partition), error }),
+                    Err(error) => refusals.push(RejectedRecord {
+                        index,
+                        partition: Some(partition),
+                        error,
+                    }),
                 }
             }
             written.push(place);
         }
         refusals.shared_sort_by_key(|refusal| refusal.index);
-        BatchOutcome { records, written, refusals }
+        BatchOutcome {
+            records,
+            written,
+            refusals,
+        }
     }
 }
 
 impl BatchOutcome {
     pub(super) fn topic_of(&self, refusal: &RejectedRecord) -> &str {
-        self.records[refusal.index].as_ref().map_or("", |record| &*record.topic)
+        self.records[refusal.index]
+            .as_ref()
+            .map_or("", |record| &*record.topic)
     }
 }
 
@@ -90,8 +105,18 @@ impl InFlight {
     pub(super) fn push(&mut self, sent: SentBatch, offsets: Offsets, record_ms: Option<i64>) {
         let bytes = sent.bytes + sent.records.len() * RECORD_OVERHEAD_BYTES + BATCH_OVERHEAD_BYTES;
         self.bytes += bytes;
-        let results = async move { AckedBatch { outcome: sent.outcome().await, offsets, record_ms } };
-        self.batches.push_back(Batch { results: Box::pin(results), bytes, since: Instant::now() });
+        let results = async move {
+            AckedBatch {
+                outcome: sent.outcome().await,
+                offsets,
+                record_ms,
+            }
+        };
+        self.batches.push_back(Batch {
+            results: Box::pin(results),
+            bytes,
+            since: Instant::now(),
+        });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -104,7 +129,13 @@ impl InFlight {
 
     /// Returns true once per `timeout` while the oldest batch remains unacknowledged.
     pub(super) fn is_late(&mut self, timeout: Duration) -> bool {
-        let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= timeout) else { return false };
+        let Some(oldest) = self
+            .batches
+            .front_mut()
+            .filter(|oldest| oldest.since.elapsed() >= timeout)
+        else {
+            return false;
+        };
         oldest.since = Instant::now();
         true
     }
@@ -130,12 +161,18 @@ impl OffsetRuns {
     }
 
     pub(super) fn written(&self) -> Vec<Option<Written>> {
-        self.0.iter().flat_map(|(first, count)| (0..*count).map(|steps| advance_offset(*first, steps))).collect()
+        self.0
+            .iter()
+            .flat_map(|(first, count)| (0..*count).map(|steps| advance_offset(*first, steps)))
+            .collect()
     }
 }
 
 fn advance_offset(written: Option<Written>, steps: u32) -> Option<Written> {
-    written.map(|written| Written { offset: written.offset + i64::from(steps), ..written })
+    written.map(|written| Written {
+        offset: written.offset + i64::from(steps),
+        ..written
+    })
 }
 
 #[cfg(test)]
@@ -145,7 +182,16 @@ mod tests {
     #[test]
     fn offset_runs_round_trip() {
         let at = |partition, offset| Some(Written { partition, offset });
-        let written = [at(0, 5), at(0, 6), None, None, at(0, 7), at(1, 8), at(1, 9), at(1, 11)];
+        let written = [
+            at(0, 5),
+            at(0, 6),
+            None,
+            None,
+            at(0, 7),
+            at(1, 8),
+            at(1, 9),
+            at(1, 11),
+        ];
         let runs = OffsetRuns::new(&written);
         assert_eq!((runs.0.len(), runs.written()), (5, written.to_vec()));
     }

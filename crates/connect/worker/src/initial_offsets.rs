@@ -20,8 +20,13 @@ impl InitialOffsets {
         if !batch.records.is_empty() && !batch.offsets.is_empty() {
             self.0 = None;
         }
-        let Some(begun) = &mut self.0 else { return false };
-        let has_new = batch.offsets.iter().any(|(partition, _)| begun.get(partition).is_none());
+        let Some(begun) = &mut self.0 else {
+            return false;
+        };
+        let has_new = batch
+            .offsets
+            .iter()
+            .any(|(partition, _)| begun.get(partition).is_none());
         begun.extend(batch.offsets.clone());
         has_new
     }

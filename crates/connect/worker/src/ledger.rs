@@ -11,8 +11,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_connect_api::ErrorKind;
-use ottla_connect_api::internal::{Discrepancy, Ledger, SnapshotProgress, SnapshotRequest, Snapshots};
-use ottla_connect_core::storage::{Entry, EntryKey, Occurrence, Snapshot, SnapshotState, StatusRecord, StatusStore};
+use ottla_connect_api::internal::{
+    Discrepancy, Ledger, SnapshotProgress, SnapshotRequest, Snapshots,
+};
+use ottla_connect_core::storage::{
+    Entry, EntryKey, Occurrence, Snapshot, SnapshotState, StatusRecord, StatusStore,
+};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
@@ -66,14 +70,33 @@ pub(super) struct TaskLedger {
 }
 
 impl TaskLedger {
-    pub(super) fn new(reporter: Arc<Reporter>, statuses: Option<Arc<StatusStore>>) -> Arc<TaskLedger> {
+    pub(super) fn new(
+        reporter: Arc<Reporter>,
+        statuses: Option<Arc<StatusStore>>,
+    ) -> Arc<TaskLedger> {
         let mut state = State::default();
         if let Some(stored) = statuses.as_ref().map(|statuses| statuses.read()) {
-            let keys = stored.ledgers.get(reporter.subject.connector()).into_iter().flat_map(BTreeMap::keys);
-            state.known = keys.filter(|key| key.task == task_of(&reporter.subject)).map(|key| (key.clone(), false)).collect();
+            let keys = stored
+                .ledgers
+                .get(reporter.subject.connector())
+                .into_iter()
+                .flat_map(BTreeMap::keys);
+            state.known = keys
+                .filter(|key| key.task == task_of(&reporter.subject))
+                .map(|key| (key.clone(), false))
+                .collect();
         }
-        let (runtime, state, (urgent, written)) = (Handle::current(), Mutex::new(state), Default::default());
-        Arc::new_cyclic(|this| TaskLedger { this: this.clone(), reporter, statuses, runtime, state, urgent, written })
+        let (runtime, state, (urgent, written)) =
+            (Handle::current(), Mutex::new(state), Default::default());
+        Arc::new_cyclic(|this| TaskLedger {
+            this: this.clone(),
+            reporter,
+            statuses,
+            runtime,
+            state,
+            urgent,
+            written,
+        })
     }
 
     fn connector(&self) -> &str {
@@ -92,26 +115,49 @@ impl TaskLedger {
     }
 
     /// Counts a record skipped under `errors.tolerance`. The caller logs the warning.
-    pub(super) fn record_skipped(&self, topic: &str, suggested_fix: String, offset: Option<&dyn Display>) {
+    pub(super) fn record_skipped(
+        &self,
+        topic: &str,
+        suggested_fix: String,
+        offset: Option<&dyn Display>,
+    ) {
         let problem = "errors.tolerance=all has skipped a record";
-        self.add(&Discrepancy::new("skipped-record", topic, problem, suggested_fix), 1, offset);
+        self.add(
+            &Discrepancy::new("skipped-record", topic, problem, suggested_fix),
+            1,
+            offset,
+        );
     }
 
     /// Adds to an entry. Returns true if no warning has been logged for it yet.
     fn add(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) -> bool {
-        let Discrepancy { kind, table, column, problem, suggested_fix } = discrepancy;
+        let Discrepancy {
+            kind,
+            table,
+            column,
+            problem,
+            suggested_fix,
+        } = discrepancy;
         let mut key = EntryKey {
             table: truncate(table),
             column: column.as_deref().map(truncate),
             kind: (*kind).to_owned(),
             task: task_of(&self.reporter.subject),
         };
-        let sighting = Occurrence { offset: offset.map(ToString::to_string), timestamp: SystemClock::new().now_ms() };
+        let sighting = Occurrence {
+            offset: offset.map(ToString::to_string),
+            timestamp: SystemClock::new().now_ms(),
+        };
         let mut state = self.state.lock();
         if state.known.len() >= MAX_ENTRIES && !state.known.contains_key(&key) {
             (key.table, key.column) = (OTHER_TABLES.to_owned(), None);
         }
-        if let Some(entry) = state.unstored.entries.get_mut(&key).filter(|entry| entry.count > 0 || count == 0) {
+        if let Some(entry) = state
+            .unstored
+            .entries
+            .get_mut(&key)
+            .filter(|entry| entry.count > 0 || count == 0)
+        {
             if count > 0 {
                 (entry.count, entry.last) = (entry.count + count, sighting);
             }
@@ -119,9 +165,25 @@ impl TaskLedger {
         }
         let is_first = state.known.insert(key.clone(), true) != Some(true);
         if let Some(statuses) = &self.statuses {
-            let is_stored = statuses.read().ledgers.get(self.connector()).is_some_and(|ledger| ledger.contains_key(&key));
-            let (problem, suggested_fix) = (self.reporter.shown(problem), self.reporter.shown(suggested_fix));
-            state.unstored.entries.insert(key, Entry { problem, suggested_fix, count, first: sighting.clone(), last: sighting });
+            let is_stored = statuses
+                .read()
+                .ledgers
+                .get(self.connector())
+                .is_some_and(|ledger| ledger.contains_key(&key));
+            let (problem, suggested_fix) = (
+                self.reporter.shown(problem),
+                self.reporter.shown(suggested_fix),
+            );
+            state.unstored.entries.insert(
+                key,
+                Entry {
+                    problem,
+                    suggested_fix,
+                    count,
+                    first: sighting.clone(),
+                    last: sighting,
+                },
+            );
             self.schedule_write(&mut state, !is_stored);
         }
         is_first
@@ -132,7 +194,11 @@ impl TaskLedger {
             state.awaited = state.writes + 1;
             self.urgent.notify_one();
         }
-        if let Some(this) = self.this.upgrade().filter(|_| !std::mem::replace(&mut state.is_writing, true)) {
+        if let Some(this) = self
+            .this
+            .upgrade()
+            .filter(|_| !std::mem::replace(&mut state.is_writing, true))
+        {
             self.runtime.spawn(this.run_write_loop());
         }
     }
@@ -141,7 +207,13 @@ impl TaskLedger {
     pub(super) async fn settle(&self) {
         let awaited = std::mem::take(&mut self.state.lock().awaited);
         if awaited > *self.written.borrow() {
-            let _ = timeout(STORE_TIMEOUT, self.written.subscribe().wait_for(|written| *written >= awaited)).await;
+            let _ = timeout(
+                STORE_TIMEOUT,
+                self.written
+                    .subscribe()
+                    .wait_for(|written| *written >= awaited),
+            )
+            .await;
         }
     }
 
@@ -156,19 +228,28 @@ impl TaskLedger {
     }
 
     async fn run_write_loop(self: Arc<TaskLedger>) {
-        let Some(statuses) = &self.statuses else { return };
+        let Some(statuses) = &self.statuses else {
+            return;
+        };
         loop {
             let _ = timeout(WRITE_INTERVAL, self.urgent.notified()).await;
             let (unstored, number) = {
                 let mut state = self.state.lock();
                 state.writes += 1;
-                state.is_writing = !(state.unstored.entries.is_empty() && state.unstored.snapshots.is_empty());
-                (state.is_writing.then(|| std::mem::take(&mut state.unstored)), state.writes)
+                state.is_writing =
+                    !(state.unstored.entries.is_empty() && state.unstored.snapshots.is_empty());
+                (
+                    state
+                        .is_writing
+                        .then(|| std::mem::take(&mut state.unstored)),
+                    state.writes,
+                )
             };
             if let Some(unstored) = unstored.as_ref() {
                 self.write(statuses, self.records(statuses, unstored)).await;
             }
-            self.written.send_modify(|written| *written = number.max(*written));
+            self.written
+                .send_modify(|written| *written = number.max(*written));
             if unstored.is_none() {
                 return;
             }
@@ -180,7 +261,8 @@ impl TaskLedger {
         let mut has_warned = false;
         while let Err(error) = statuses.store(&records).await {
             if !std::mem::replace(&mut has_warned, true) {
-                self.reporter.warn(&format!("failed to store the task's ledger: {error}"));
+                self.reporter
+                    .warn(&format!("failed to store the task's ledger: {error}"));
             }
             if error.kind() != ErrorKind::Retriable {
                 return;
@@ -193,30 +275,52 @@ impl TaskLedger {
     fn records(&self, statuses: &StatusStore, unstored: &PendingUpdates) -> Vec<StatusRecord> {
         let (stored, connector, mut records) = (statuses.read(), self.connector(), Vec::new());
         for (key, entry) in &unstored.entries {
-            let old = stored.ledgers.get(connector).and_then(|ledger| ledger.get(key));
+            let old = stored
+                .ledgers
+                .get(connector)
+                .and_then(|ledger| ledger.get(key));
             let mut sum = old.unwrap_or(entry).clone();
             if old.is_some() {
                 sum.add(entry.clone());
             }
             if old != Some(&sum) {
-                records.push(StatusRecord::Entry(connector.to_owned(), key.clone(), Some(sum)));
+                records.push(StatusRecord::Entry(
+                    connector.to_owned(),
+                    key.clone(),
+                    Some(sum),
+                ));
             }
         }
-        let of_snapshot = |id: &String, snapshot| StatusRecord::Snapshot(connector.to_owned(), id.clone(), snapshot);
+        let of_snapshot = |id: &String, snapshot| {
+            StatusRecord::Snapshot(connector.to_owned(), id.clone(), snapshot)
+        };
         let snapshots = stored.snapshots.get(connector);
         for (id, snapshot) in &unstored.snapshots {
             let old = snapshots.and_then(|all| all.get(id));
             let next = match old {
                 // Rewrite the cancellation, or compaction might keep a progress record.
-                Some(old) if old.state == SnapshotState::Cancelled => Snapshot { rows: old.rows.max(snapshot.rows), ..old.clone() },
-                _ => Snapshot { is_signal: old.is_none_or(|old| old.is_signal), ..snapshot.clone() },
+                Some(old) if old.state == SnapshotState::Cancelled => Snapshot {
+                    rows: old.rows.max(snapshot.rows),
+                    ..old.clone()
+                },
+                _ => Snapshot {
+                    is_signal: old.is_none_or(|old| old.is_signal),
+                    ..snapshot.clone()
+                },
             };
             records.push(of_snapshot(id, Some(next)));
         }
-        let is_over = |(id, snapshot): &(&String, &Snapshot)| snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id);
+        let is_over = |(id, snapshot): &(&String, &Snapshot)| {
+            snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id)
+        };
         let mut ended: Vec<_> = snapshots.into_iter().flatten().filter(is_over).collect();
         ended.shared_sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
-        records.extend(ended.iter().skip(MAX_FINISHED_SNAPSHOTS).map(|(id, _)| of_snapshot(id, None)));
+        records.extend(
+            ended
+                .iter()
+                .skip(MAX_FINISHED_SNAPSHOTS)
+                .map(|(id, _)| of_snapshot(id, None)),
+        );
         records
     }
 }
@@ -227,7 +331,11 @@ fn truncate(name: &str) -> String {
 }
 
 fn task_of(subject: &JobId) -> Option<u32> {
-    if let JobId::Task(id) = subject { Some(id.task) } else { None }
+    if let JobId::Task(id) = subject {
+        Some(id.task)
+    } else {
+        None
+    }
 }
 
 impl Ledger for TaskLedger {
@@ -238,38 +346,72 @@ impl Ledger for TaskLedger {
 
 impl Snapshots for TaskLedger {
     fn requests(&self) -> Vec<SnapshotRequest> {
-        let Some(statuses) = &self.statuses else { return Vec::new() };
+        let Some(statuses) = &self.statuses else {
+            return Vec::new();
+        };
         let (state, stored) = (self.state.lock(), statuses.read());
         let all = stored.snapshots.get(self.connector()).into_iter().flatten();
-        let open = all.filter(|(id, snapshot)| !snapshot.is_signal && !snapshot.state.has_ended() && !state.ended.contains(*id));
-        open.map(|(id, snapshot)| SnapshotRequest { id: id.clone(), table: snapshot.table.clone() }).collect()
+        let open = all.filter(|(id, snapshot)| {
+            !snapshot.is_signal && !snapshot.state.has_ended() && !state.ended.contains(*id)
+        });
+        open.map(|(id, snapshot)| SnapshotRequest {
+            id: id.clone(),
+            table: snapshot.table.clone(),
+        })
+        .collect()
     }
 
     fn cancelled(&self) -> Vec<String> {
-        let Some(stored) = self.statuses.as_ref().map(|statuses| statuses.read()) else { return Vec::new() };
+        let Some(stored) = self.statuses.as_ref().map(|statuses| statuses.read()) else {
+            return Vec::new();
+        };
         let all = stored.snapshots.get(self.connector()).into_iter().flatten();
-        all.filter(|(_, snapshot)| snapshot.state == SnapshotState::Cancelled).map(|(id, _)| id.clone()).collect()
+        all.filter(|(_, snapshot)| snapshot.state == SnapshotState::Cancelled)
+            .map(|(id, _)| id.clone())
+            .collect()
     }
 
     fn report(&self, request: &SnapshotRequest, progress: SnapshotProgress) {
         let (table, timestamp) = (request.table.clone(), SystemClock::new().now_ms());
-        let is_cancelled = self.statuses.as_ref().is_some_and(|statuses| statuses.read().is_cancelled(self.connector(), &request.id));
+        let is_cancelled = self
+            .statuses
+            .as_ref()
+            .is_some_and(|statuses| statuses.read().is_cancelled(self.connector(), &request.id));
         let (next, rows, error) = match progress {
             SnapshotProgress::Failed(_) if is_cancelled => (SnapshotState::Cancelled, 0, None),
             SnapshotProgress::Running(rows) => (SnapshotState::Running, rows, None),
             SnapshotProgress::Done(rows) => (SnapshotState::Done, rows, None),
             SnapshotProgress::Failed(error) => {
-                self.reporter.warn(&format!("cannot read {} again: {error}", escape::line(&table)));
+                self.reporter.warn(&format!(
+                    "cannot read {} again: {error}",
+                    escape::line(&table)
+                ));
                 (SnapshotState::Failed, 0, Some(self.reporter.shown(&error)))
             }
         };
-        let Some(statuses) = &self.statuses else { return };
+        let Some(statuses) = &self.statuses else {
+            return;
+        };
         let mut state = self.state.lock();
-        let stored = statuses.read().snapshots.get(self.connector()).and_then(|all| Some(all.get(&request.id)?.state));
+        let stored = statuses
+            .read()
+            .snapshots
+            .get(self.connector())
+            .and_then(|all| Some(all.get(&request.id)?.state));
         if next.has_ended() {
             state.ended.insert(request.id.clone());
         }
-        state.unstored.snapshots.insert(request.id.clone(), Snapshot { table, state: next, rows, error, timestamp, is_signal: false });
+        state.unstored.snapshots.insert(
+            request.id.clone(),
+            Snapshot {
+                table,
+                state: next,
+                rows,
+                error,
+                timestamp,
+                is_signal: false,
+            },
+        );
         self.schedule_write(&mut state, stored != Some(next));
     }
 }

@@ -24,7 +24,12 @@ impl LogEndPoller {
         LogEndPoller(tokio::spawn(async move {
             loop {
                 let are_known = refresh_end_offsets(&consumer, &counts).await;
-                sleep(if are_known { INTERVAL } else { INITIAL_POLL_INTERVAL }).await;
+                sleep(if are_known {
+                    INTERVAL
+                } else {
+                    INITIAL_POLL_INTERVAL
+                })
+                .await;
             }
         }))
     }
@@ -37,16 +42,26 @@ impl Drop for LogEndPoller {
 }
 
 async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
-    let specs: BTreeMap<_, _> =
-        counts.progress.lock().partitions.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
+    let specs: BTreeMap<_, _> = counts
+        .progress
+        .lock()
+        .partitions
+        .keys()
+        .map(|partition| (partition.clone(), OffsetSpec::Latest))
+        .collect_map();
     if specs.is_empty() {
         return false;
     }
     let admin = Admin::new(consumer.cluster().until(Instant::now() + INTERVAL));
     // Use `read_uncommitted`, so that records blocked by an open transaction count as lag.
-    let ends = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+    let ends = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await;
     for (partition, extent) in &mut counts.progress.lock().partitions {
-        extent.end = ends.get(partition).and_then(|end| end.as_ref().ok()).map(|end| end.offset);
+        extent.end = ends
+            .get(partition)
+            .and_then(|end| end.as_ref().ok())
+            .map(|end| end.offset);
     }
     ends.values().any(Result::is_ok)
 }

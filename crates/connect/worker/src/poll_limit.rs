@@ -15,7 +15,10 @@ pub(super) struct PollLimit {
 
 impl PollLimit {
     pub(super) fn new(interval: Duration) -> PollLimit {
-        PollLimit { interval, max_records: usize::MAX }
+        PollLimit {
+            interval,
+            max_records: usize::MAX,
+        }
     }
 
     /// Records that the task spent `took` on `count` records between polls.
@@ -37,7 +40,15 @@ mod tests {
     #[test]
     fn the_limit_falls_after_a_poll_that_took_too_long_and_rises_after_quick_ones() {
         let mut pace = PollLimit::new(Duration::from_secs(300));
-        let steps = [(500, 300, usize::MAX), (0, 900, usize::MAX), (500, 750, 50), (50, 100, 50), (49, 1, 50), (50, 1, 100), (2, 900, 1)];
+        let steps = [
+            (500, 300, usize::MAX),
+            (0, 900, usize::MAX),
+            (500, 750, 50),
+            (50, 100, 50),
+            (49, 1, 50),
+            (50, 1, 100),
+            (2, 900, 1),
+        ];
         for (count, seconds, max_records) in steps {
             pace.note(count, Duration::from_secs(seconds));
             assert_eq!(pace.max_records, max_records, "{count} in {seconds}");

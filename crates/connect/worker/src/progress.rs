@@ -43,12 +43,17 @@ impl ProgressSnapshot {
 
     /// Returns a sink's lag for each partition in which it is known.
     pub fn lags(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
-        self.partitions.iter().filter_map(|(partition, extent)| Some((partition, extent.lag()?)))
+        self.partitions
+            .iter()
+            .filter_map(|(partition, extent)| Some((partition, extent.lag()?)))
     }
 
     /// Returns a sink's total lag, or `None` if it has no partitions or any lag is unknown.
     pub fn lag(&self) -> Option<i64> {
-        let sum = self.partitions.values().try_fold(0_i64, |sum, extent| Some(sum.saturating_add(extent.lag()?)));
+        let sum = self
+            .partitions
+            .values()
+            .try_fold(0_i64, |sum, extent| Some(sum.saturating_add(extent.lag()?)));
         sum.filter(|_| !self.partitions.is_empty())
     }
 }
@@ -86,7 +91,10 @@ impl Progress {
     }
 
     /// Sets the offsets that lag is measured from, for partitions that the sink still owns.
-    pub(super) fn place<'a>(&self, offsets: impl IntoIterator<Item = (&'a TopicPartition, &'a i64)>) {
+    pub(super) fn place<'a>(
+        &self,
+        offsets: impl IntoIterator<Item = (&'a TopicPartition, &'a i64)>,
+    ) {
         let mut standing = self.lock();
         for (partition, offset) in offsets {
             if let Some(extent) = standing.partitions.get_mut(partition) {
@@ -99,7 +107,10 @@ impl Progress {
     pub(super) fn sink_committed(&self, offsets: &SinkOffsets) {
         let mut standing = self.lock();
         for (partition, offset) in offsets {
-            let before = standing.partitions.get_mut(partition).and_then(|extent| extent.committed.replace(*offset));
+            let before = standing
+                .partitions
+                .get_mut(partition)
+                .and_then(|extent| extent.committed.replace(*offset));
             if before != Some(*offset) {
                 standing.last_commit_ms = Some(SystemClock::new().now_ms());
             }
@@ -121,10 +132,22 @@ mod tests {
     #[test]
     fn commit_time_changes_only_when_an_offset_moves() {
         let (progress, partition) = (Progress::default(), TopicPartition::new("t", 0));
-        progress.lock().partitions.insert(partition.clone(), LagOffsets { committed: Some(1), end: Some(4) });
+        progress.lock().partitions.insert(
+            partition.clone(),
+            LagOffsets {
+                committed: Some(1),
+                end: Some(4),
+            },
+        );
         for (offset, has_time, lag) in [(1, false, 3), (2, true, 2)] {
             progress.sink_committed(&SinkOffsets::from([(partition.clone(), offset)]));
-            assert_eq!((progress.standing().last_commit_ms.is_some(), progress.standing().lag()), (has_time, Some(lag)));
+            assert_eq!(
+                (
+                    progress.standing().last_commit_ms.is_some(),
+                    progress.standing().lag()
+                ),
+                (has_time, Some(lag))
+            );
         }
     }
 
@@ -132,10 +155,23 @@ mod tests {
     fn a_partition_whose_end_is_unknown_has_no_lag_and_leaves_the_sum_unknown() {
         let mut standing = ProgressSnapshot::default();
         assert_eq!(standing.lag(), None);
-        for (index, committed, end, sum) in [(0, 2, Some(5), Some(3)), (1, 9, Some(8), Some(3)), (2, 0, None, None)] {
-            standing.partitions.insert(TopicPartition::new("t", index), LagOffsets { committed: Some(committed), end });
+        for (index, committed, end, sum) in [
+            (0, 2, Some(5), Some(3)),
+            (1, 9, Some(8), Some(3)),
+            (2, 0, None, None),
+        ] {
+            standing.partitions.insert(
+                TopicPartition::new("t", index),
+                LagOffsets {
+                    committed: Some(committed),
+                    end,
+                },
+            );
             assert_eq!(standing.lag(), sum);
         }
-        assert_eq!(standing.lags().map(|(_, lag)| lag).collect::<Vec<_>>(), [3, 0]);
+        assert_eq!(
+            standing.lags().map(|(_, lag)| lag).collect::<Vec<_>>(),
+            [3, 0]
+        );
     }
 }

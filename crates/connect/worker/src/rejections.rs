@@ -37,18 +37,35 @@ pub(super) struct RejectionHandler<'a> {
 
 impl<'a> RejectionHandler<'a> {
     pub(super) fn new(run: &'a JobContext, pauses: RestartPolicy) -> RejectionHandler<'a> {
-        RejectionHandler { run, pauses, held: Offsets::default() }
+        RejectionHandler {
+            run,
+            pauses,
+            held: Offsets::default(),
+        }
     }
 
     /// Returns whether the task will re-read the rejected records. If so, the affected partitions'
     /// offsets are removed from `batches`, which holds all in-flight batches.
-    pub(super) fn hold_back(&mut self, task: &mut dyn SourceTask, batches: &mut [AckedBatch]) -> bool {
+    pub(super) fn hold_back(
+        &mut self,
+        task: &mut dyn SourceTask,
+        batches: &mut [AckedBatch],
+    ) -> bool {
         let (mut places, mut start, mut cause) = (Vec::new(), 0, None);
         for AckedBatch { outcome, .. } in batches.iter() {
-            if !outcome.refusals.iter().all(|refusal| affects_whole_partition(&refusal.error)) {
+            if !outcome
+                .refusals
+                .iter()
+                .all(|refusal| affects_whole_partition(&refusal.error))
+            {
                 return false;
             }
-            cause = cause.or_else(|| outcome.refusals.first().map(|first| write_error(outcome.topic_of(first), &first.error)));
+            cause = cause.or_else(|| {
+                outcome
+                    .refusals
+                    .first()
+                    .map(|first| write_error(outcome.topic_of(first), &first.error))
+            });
             places.extend(outcome.refusals.iter().map(|refusal| start + refusal.index));
             start += outcome.records.len();
         }
@@ -57,21 +74,30 @@ impl<'a> RejectionHandler<'a> {
         }
         let pause = self.pauses.pause().min(MAX_BACKOFF);
         let partitions = task.hold_back(&places, pause);
-        let Some(cause) = cause.filter(|_| !partitions.is_empty()) else { return false };
+        let Some(cause) = cause.filter(|_| !partitions.is_empty()) else {
+            return false;
+        };
         for partition in partitions {
-            batches.iter_mut().for_each(|batch| batch.offsets.remove(&partition));
+            batches
+                .iter_mut()
+                .for_each(|batch| batch.offsets.remove(&partition));
             self.held.insert(partition, JsonMap::new());
         }
         self.report_held_partitions();
         self.run.reporter.counts.add(Count::Retries, 1);
-        self.run.reporter.warn(&format!("{cause}; retrying these records in {} ms while other partitions continue", pause.as_millis()));
+        self.run.reporter.warn(&format!(
+            "{cause}; retrying these records in {} ms while other partitions continue",
+            pause.as_millis()
+        ));
         true
     }
 
     /// Releases the held-back partitions whose records have now been acknowledged.
     pub(super) fn release(&mut self, offsets: &Offsets) {
         if !self.held.is_empty() {
-            offsets.iter().for_each(|(partition, _)| self.held.remove(partition));
+            offsets
+                .iter()
+                .for_each(|(partition, _)| self.held.remove(partition));
             self.report_held_partitions();
         }
     }
@@ -81,24 +107,47 @@ impl<'a> RejectionHandler<'a> {
     }
 
     /// Resends rejected records until they are acknowledged. Returns false on shutdown.
-    pub(super) async fn resend(&mut self, writer: &mut Writer<'_>, batches: &mut [AckedBatch]) -> Result<bool> {
+    pub(super) async fn resend(
+        &mut self,
+        writer: &mut Writer<'_>,
+        batches: &mut [AckedBatch],
+    ) -> Result<bool> {
         let (mut queue, mut gaps) = (VecDeque::new(), RejectedPartitions::default());
         for (number, batch) in batches.iter().enumerate() {
-            queue.extend(gaps.indexes_to_resend(&batch.outcome).into_iter().map(|index| (number, index)));
+            queue.extend(
+                gaps.indexes_to_resend(&batch.outcome)
+                    .into_iter()
+                    .map(|index| (number, index)),
+            );
         }
         self.pauses.reset();
         // Slow start limits reordering: send only as many as succeeded since the last rejection.
         let mut window = 1_usize;
         while !queue.is_empty() {
             let places: Vec<(usize, usize)> = queue.drain(..window.min(queue.len())).collect();
-            let records = places.iter().map(|&(number, index)| batches[number].outcome.records[index].clone()).collect();
+            let records = places
+                .iter()
+                .map(|&(number, index)| batches[number].outcome.records[index].clone())
+                .collect();
             let attempt = async { Result::<_>::Ok(writer.send(records).await?.outcome().await) };
-            let Some(mut outcome) = self.run.control.run_until_deadline(attempt).await.transpose()? else { return Ok(false) };
+            let Some(mut outcome) = self
+                .run
+                .control
+                .run_until_deadline(attempt)
+                .await
+                .transpose()?
+            else {
+                return Ok(false);
+            };
             writer.retain_retriable(&mut outcome)?;
             for (&(number, index), written) in places.iter().zip(&outcome.written) {
                 batches[number].outcome.written[index] = *written;
             }
-            for index in RejectedPartitions::default().indexes_to_resend(&outcome).into_iter().rev() {
+            for index in RejectedPartitions::default()
+                .indexes_to_resend(&outcome)
+                .into_iter()
+                .rev()
+            {
                 queue.push_front(places[index]);
             }
             match outcome.refusals.first() {
@@ -111,7 +160,10 @@ impl<'a> RejectionHandler<'a> {
                     if !self.wait(outcome.topic_of(refusal), &refusal.error).await {
                         return Ok(false);
                     }
-                    self.run.control.run_until_deadline(writer.recreate_if_fatal(&refusal.error)).await;
+                    self.run
+                        .control
+                        .run_until_deadline(writer.recreate_if_fatal(&refusal.error))
+                        .await;
                 }
             }
         }
@@ -121,9 +173,18 @@ impl<'a> RejectionHandler<'a> {
     /// Reports the failure and backs off. Returns false on shutdown.
     async fn wait(&mut self, topic: &str, error: &ClientError) -> bool {
         let pause = self.pauses.pause();
-        let sequel = format!("keeping the records and retrying in {} ms", pause.as_millis());
+        let sequel = format!(
+            "keeping the records and retrying in {} ms",
+            pause.as_millis()
+        );
         self.run.reporter.fail(&write_error(topic, error), &sequel);
-        let _ = timeout(pause, self.run.control.wait_for_change(Command::SetState(TargetState::Started))).await;
+        let _ = timeout(
+            pause,
+            self.run
+                .control
+                .wait_for_change(Command::SetState(TargetState::Started)),
+        )
+        .await;
         self.run.rest().await
     }
 }
@@ -131,10 +192,19 @@ impl<'a> RejectionHandler<'a> {
 /// Returns whether an error affects all records of a partition. After any other error, re-reading
 /// the partition would reorder records on each attempt.
 fn affects_whole_partition(error: &ClientError) -> bool {
-    use ErrorCode::{InvalidTopicException, RequestTimedOut, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+    use ErrorCode::{
+        InvalidTopicException, RequestTimedOut, TopicAuthorizationFailed, UnknownTopicId,
+        UnknownTopicOrPartition,
+    };
     matches!(
         error.code(),
-        Some(TopicAuthorizationFailed | UnknownTopicOrPartition | UnknownTopicId | InvalidTopicException | RequestTimedOut)
+        Some(
+            TopicAuthorizationFailed
+                | UnknownTopicOrPartition
+                | UnknownTopicId
+                | InvalidTopicException
+                | RequestTimedOut
+        )
     )
 }
 
@@ -148,9 +218,15 @@ impl RejectedPartitions {
         for (index, (record, written)) in outcome.records.iter().zip(&outcome.written).enumerate() {
             let Some(record) = record else { continue };
             if let Some(refusal) = refusals.next_if(|refusal| refusal.index == index) {
-                self.0.extend(refusal.partition.map(|partition| (record.topic.clone(), partition)));
+                self.0.extend(
+                    refusal
+                        .partition
+                        .map(|partition| (record.topic.clone(), partition)),
+                );
                 places.push(index);
-            } else if written.is_some_and(|written| self.0.contains(&(record.topic.clone(), written.partition))) {
+            } else if written
+                .is_some_and(|written| self.0.contains(&(record.topic.clone(), written.partition)))
+            {
                 places.push(index);
             }
         }
@@ -168,13 +244,30 @@ mod tests {
 
     /// Each record is (topic, partition, acknowledged).
     fn outcome(records: &[(&str, i32, bool)]) -> BatchOutcome {
-        let mut outcome = BatchOutcome { records: Vec::new(), written: Vec::new(), refusals: Vec::new() };
+        let mut outcome = BatchOutcome {
+            records: Vec::new(),
+            written: Vec::new(),
+            refusals: Vec::new(),
+        };
         for (index, &(topic, partition, has_arrived)) in records.iter().enumerate() {
-            let record =
-                EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
-            let refusal = RejectedRecord { index, partition: Some(partition), error: ErrorCode::TopicAuthorizationFailed.into() };
+            let record = EncodedRecord {
+                topic: topic.into(),
+                partition: None,
+                timestamp: None,
+                key: None,
+                value: None,
+                headers: Vec::new(),
+            };
+            let refusal = RejectedRecord {
+                index,
+                partition: Some(partition),
+                error: ErrorCode::TopicAuthorizationFailed.into(),
+            };
             outcome.records.push(Some(record));
-            outcome.written.push(has_arrived.then_some(Written { partition, offset: 0 }));
+            outcome.written.push(has_arrived.then_some(Written {
+                partition,
+                offset: 0,
+            }));
             outcome.refusals.extend((!has_arrived).then_some(refusal));
         }
         outcome
@@ -183,8 +276,17 @@ mod tests {
     #[test]
     fn only_records_that_overtook_a_rejected_one_are_resent() {
         let mut gaps = RejectedPartitions::default();
-        let first = outcome(&[("a", 0, true), ("a", 0, false), ("b", 0, true), ("a", 1, true), ("a", 0, true)]);
+        let first = outcome(&[
+            ("a", 0, true),
+            ("a", 0, false),
+            ("b", 0, true),
+            ("a", 1, true),
+            ("a", 0, true),
+        ]);
         assert_eq!(gaps.indexes_to_resend(&first), [1, 4]);
-        assert_eq!(gaps.indexes_to_resend(&outcome(&[("b", 0, true), ("a", 0, true)])), [1]);
+        assert_eq!(
+            gaps.indexes_to_resend(&outcome(&[("b", 0, true), ("a", 0, true)])),
+            [1]
+        );
     }
 }

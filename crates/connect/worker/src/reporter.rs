@@ -62,10 +62,20 @@ struct State {
 impl State {
     fn shown_error(&self) -> Option<LastError> {
         let (Some(last), Some(keys)) = (&self.last_error, &self.config_warning) else {
-            return self.last_error.clone().or_else(|| self.config_warning.clone());
+            return self
+                .last_error
+                .clone()
+                .or_else(|| self.config_warning.clone());
         };
-        let message = format!("{}. In its config: {}", last.message.trim_end_matches('.'), keys.message);
-        Some(LastError { message, timestamp: last.timestamp })
+        let message = format!(
+            "{}. In its config: {}",
+            last.message.trim_end_matches('.'),
+            keys.message
+        );
+        Some(LastError {
+            message,
+            timestamp: last.timestamp,
+        })
     }
 }
 
@@ -80,8 +90,19 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn new(subject: JobId, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
-        Arc::new(Reporter { subject, counts: Arc::default(), listener, like_kafka, runtime: Handle::current(), state: Mutex::default() })
+    pub(super) fn new(
+        subject: JobId,
+        listener: Arc<dyn StatusListener>,
+        like_kafka: bool,
+    ) -> Arc<Reporter> {
+        Arc::new(Reporter {
+            subject,
+            counts: Arc::default(),
+            listener,
+            like_kafka,
+            runtime: Handle::current(),
+            state: Mutex::default(),
+        })
     }
 
     pub(super) fn set_redactor(&self, redactor: Redactor) {
@@ -118,11 +139,23 @@ impl Reporter {
     pub(super) fn fail(&self, error: &ConnectError, sequel: &str) {
         self.counts.add(Count::Failures, 1);
         let message = self.shown(&error.to_string());
-        tracing::error!("{} has failed: {message}{}{sequel}", self.subject, if sequel.is_empty() { "" } else { "; " });
+        tracing::error!(
+            "{} has failed: {message}{}{sequel}",
+            self.subject,
+            if sequel.is_empty() { "" } else { "; " }
+        );
         let mut state = self.state.lock();
         if state.state != Some(RunState::Unassigned) {
-            let trace = format!("{}: {message}{}{sequel}", error.class(), if sequel.is_empty() { "" } else { "\n" });
-            (state.state, state.trace, state.last_error) = (Some(RunState::Failed), Some(trace), Some(timestamped_error(message)));
+            let trace = format!(
+                "{}: {message}{}{sequel}",
+                error.class(),
+                if sequel.is_empty() { "" } else { "\n" }
+            );
+            (state.state, state.trace, state.last_error) = (
+                Some(RunState::Failed),
+                Some(trace),
+                Some(timestamped_error(message)),
+            );
             self.publish(&state);
         }
     }
@@ -136,7 +169,13 @@ impl Reporter {
     /// Reports config warnings, unless a previous run already did.
     pub(super) fn report_config_warnings(self: &Arc<Self>, message: &str) {
         let message = self.shown(message);
-        if self.state.lock().config_warning.as_ref().is_some_and(|earlier| earlier.message == message) {
+        if self
+            .state
+            .lock()
+            .config_warning
+            .as_ref()
+            .is_some_and(|earlier| earlier.message == message)
+        {
             return;
         }
         tracing::warn!("{}: {message}", self.subject);
@@ -150,7 +189,10 @@ impl Reporter {
             tokio::time::sleep(START_WARNING_DELAY).await;
             if let Some(reporter) = reporter.upgrade().filter(|reporter| reporter.is_silent()) {
                 let seconds = START_WARNING_DELAY.as_secs();
-                reporter.warn(&format!("it has not started within {seconds} seconds; check that the systems in its config answer"));
+                reporter.warn(&format!(
+                    "it has not started within {seconds} seconds; check that the systems in its \
+                     config answer"
+                ));
             }
         });
     }
@@ -170,7 +212,11 @@ impl Reporter {
         self.remember(self.shown(message), |state| &mut state.last_error);
     }
 
-    fn remember(self: &Arc<Self>, message: String, place: fn(&mut State) -> &mut Option<LastError>) {
+    fn remember(
+        self: &Arc<Self>,
+        message: String,
+        place: fn(&mut State) -> &mut Option<LastError>,
+    ) {
         let mut state = self.state.lock();
         if self.like_kafka || state.state == Some(RunState::Unassigned) {
             return;
@@ -187,7 +233,8 @@ impl Reporter {
         loop {
             tokio::time::sleep(WARNING_INTERVAL).await;
             let mut state = self.state.lock();
-            state.is_throttled = std::mem::take(&mut state.has_waiting_warning) && state.state != Some(RunState::Unassigned);
+            state.is_throttled = std::mem::take(&mut state.has_waiting_warning)
+                && state.state != Some(RunState::Unassigned);
             if !state.is_throttled {
                 return;
             }
@@ -199,7 +246,11 @@ impl Reporter {
     fn publish(&self, state: &State) {
         // Publish during startup too: it may retry for minutes, and only the warnings explain why.
         let now = state.state.unwrap_or(RunState::Unassigned);
-        let report = Report { state: now, trace: state.trace.clone(), last_error: state.shown_error().filter(|_| !self.like_kafka) };
+        let report = Report {
+            state: now,
+            trace: state.trace.clone(),
+            last_error: state.shown_error().filter(|_| !self.like_kafka),
+        };
         match &self.subject {
             JobId::Connector(name) => self.listener.on_connector(name, report),
             JobId::Task(id) => self.listener.on_task(id, report),
@@ -208,7 +259,10 @@ impl Reporter {
 }
 
 fn timestamped_error(message: String) -> LastError {
-    LastError { message, timestamp: SystemClock::new().now_ms() }
+    LastError {
+        message,
+        timestamp: SystemClock::new().now_ms(),
+    }
 }
 
 #[cfg(test)]
@@ -217,10 +271,21 @@ mod tests {
 
     #[test]
     fn a_later_message_precedes_the_warnings_about_keys() {
-        let at = |message: &str, timestamp| Some(LastError { message: message.to_owned(), timestamp });
-        let mut state = State { config_warning: at("a has no effect.", 1), ..State::default() };
+        let at = |message: &str, timestamp| {
+            Some(LastError {
+                message: message.to_owned(),
+                timestamp,
+            })
+        };
+        let mut state = State {
+            config_warning: at("a has no effect.", 1),
+            ..State::default()
+        };
         assert_eq!(state.shown_error(), at("a has no effect.", 1));
         state.last_error = at("cannot connect", 2);
-        assert_eq!(state.shown_error(), at("cannot connect. In its config: a has no effect.", 2));
+        assert_eq!(
+            state.shown_error(),
+            at("cannot connect. In its config: a has no effect.", 2)
+        );
     }
 }

@@ -35,8 +35,12 @@ impl ResetPolicy {
     pub(super) fn parse(text: &str) -> ResetPolicy {
         let by_duration = || {
             let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
-            let duration = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
-            Some(ResetPolicy::ByDuration(duration.as_millis().try_into().ok()?))
+            let duration = span
+                .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
+                .ok()?;
+            Some(ResetPolicy::ByDuration(
+                duration.as_millis().try_into().ok()?,
+            ))
         };
         match text.to_ascii_lowercase().as_str() {
             "earliest" => ResetPolicy::Earliest,
@@ -49,7 +53,9 @@ impl ResetPolicy {
         match self {
             ResetPolicy::Earliest | ResetPolicy::None => OffsetSpec::Earliest,
             ResetPolicy::Latest => OffsetSpec::Latest,
-            ResetPolicy::ByDuration(ms) => OffsetSpec::Timestamp(SystemClock::new().now_ms().saturating_sub(ms).max(0)),
+            ResetPolicy::ByDuration(ms) => {
+                OffsetSpec::Timestamp(SystemClock::new().now_ms().saturating_sub(ms).max(0))
+            }
         }
     }
 }
@@ -73,15 +79,27 @@ pub(super) struct OffsetResets {
 
 impl OffsetResets {
     pub(super) fn new(policy: ResetPolicy) -> OffsetResets {
-        OffsetResets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
+        OffsetResets {
+            policy,
+            placed: BTreeSet::new(),
+            stored: BTreeSet::new(),
+            strays: BTreeMap::new(),
+            replaced: BTreeSet::new(),
+        }
     }
 
     /// Handles errors that require an offset reset, and passes other errors through.
-    pub(super) fn handle_out_of_range(&mut self, consumer: &Consumer, error: ConsumerError) -> Result<(), ConsumerError> {
+    pub(super) fn handle_out_of_range(
+        &mut self,
+        consumer: &Consumer,
+        error: ConsumerError,
+    ) -> Result<(), ConsumerError> {
         match error {
             error if self.policy == ResetPolicy::None => return Err(error),
             ConsumerError::NoOffsetForPartition(partitions) => {
-                let known = partitions.iter().filter(|it| self.placed.contains(*it) || self.stored.contains(*it));
+                let known = partitions
+                    .iter()
+                    .filter(|it| self.placed.contains(*it) || self.stored.contains(*it));
                 self.replaced.extend(known.map(|it| it.topic.to_string()));
                 for partition in partitions.chunks(1) {
                     // Ignore errors: a partition that was revoked in the meantime needs no
@@ -94,10 +112,26 @@ impl OffsetResets {
                 }
             }
             ConsumerError::OffsetOutOfRange { partition, offset } => {
-                _ = self.strays.insert(partition, OutOfRange { offset, common_end: None })
+                _ = self.strays.insert(
+                    partition,
+                    OutOfRange {
+                        offset,
+                        common_end: None,
+                    },
+                )
             }
-            ConsumerError::LogTruncation { partition, offset, end_offset } => {
-                self.strays.insert(partition, OutOfRange { offset, common_end: end_offset });
+            ConsumerError::LogTruncation {
+                partition,
+                offset,
+                end_offset,
+            } => {
+                self.strays.insert(
+                    partition,
+                    OutOfRange {
+                        offset,
+                        common_end: end_offset,
+                    },
+                );
             }
             error => return Err(error),
         }
@@ -106,7 +140,11 @@ impl OffsetResets {
 
     /// Returns a partition's position, if known. The call may surface an error for any partition,
     /// which must be handled here because a missing offset is reported only once.
-    pub(super) fn position(&mut self, consumer: &Consumer, partition: &TopicPartition) -> Result<Option<i64>, ConsumerError> {
+    pub(super) fn position(
+        &mut self,
+        consumer: &Consumer,
+        partition: &TopicPartition,
+    ) -> Result<Option<i64>, ConsumerError> {
         match consumer.position(partition).now_or_never().transpose() {
             Err(error) => self.handle_out_of_range(consumer, error).map(|()| None),
             position => position,
@@ -114,19 +152,32 @@ impl OffsetResets {
     }
 
     /// Resets out-of-range positions and returns the new ones. All polled records must be handled.
-    pub(super) async fn apply(&mut self, consumer: &Consumer, run: &JobContext) -> Vec<(TopicPartition, i64)> {
+    pub(super) async fn apply(
+        &mut self,
+        consumer: &Consumer,
+        run: &JobContext,
+    ) -> Vec<(TopicPartition, i64)> {
         for topic in std::mem::take(&mut self.replaced) {
             // Otherwise every rebalance would report these offsets as missing again.
             self.stored.retain(|partition| partition.topic != topic);
-            let skipped = if self.policy == ResetPolicy::Earliest { "" } else { ", and auto.offset.reset may skip some of the new one" };
-            run.reporter.warn(&format!("{topic} was deleted and made again; any unread records of the old topic are gone{skipped}"));
+            let skipped = if self.policy == ResetPolicy::Earliest {
+                ""
+            } else {
+                ", and auto.offset.reset may skip some of the new one"
+            };
+            run.reporter.warn(&format!(
+                "{topic} was deleted and made again; any unread records of the old topic are \
+                 gone{skipped}"
+            ));
         }
         let mut moved = Vec::new();
         for (partition, OutOfRange { offset, common_end }) in std::mem::take(&mut self.strays) {
             if self.position(consumer, &partition) != Ok(Some(offset)) {
                 continue;
             }
-            let Some((start, next)) = self.find_next(consumer, &partition, common_end).await else { continue };
+            let Some((start, next)) = self.find_next(consumer, &partition, common_end).await else {
+                continue;
+            };
             if consumer.seek(&partition, next).is_ok() {
                 report_skipped_offsets(run, &partition, offset, start, next);
                 moved.push((partition, next));
@@ -136,7 +187,12 @@ impl OffsetResets {
     }
 
     /// Returns the earliest available offset, and the offset chosen by the reset policy.
-    async fn find_next(&self, consumer: &Consumer, partition: &TopicPartition, common_end: Option<i64>) -> Option<(i64, i64)> {
+    async fn find_next(
+        &self,
+        consumer: &Consumer,
+        partition: &TopicPartition,
+        common_end: Option<i64>,
+    ) -> Option<(i64, i64)> {
         if let Some(end) = common_end {
             return Some((end, end));
         }
@@ -145,22 +201,45 @@ impl OffsetResets {
             return Some((start, start));
         }
         match fetch_offset(consumer, partition, self.policy.spec()).await? {
-            ..0 => Some((start, fetch_offset(consumer, partition, OffsetSpec::Latest).await?)),
+            ..0 => Some((
+                start,
+                fetch_offset(consumer, partition, OffsetSpec::Latest).await?,
+            )),
             next => Some((start, next)),
         }
     }
 }
 
-async fn fetch_offset(consumer: &Consumer, partition: &TopicPartition, spec: OffsetSpec) -> Option<i64> {
+async fn fetch_offset(
+    consumer: &Consumer,
+    partition: &TopicPartition,
+    spec: OffsetSpec,
+) -> Option<i64> {
     let specs = BTreeMap::from([(partition.clone(), spec)]);
-    Some(consumer.available_offsets(&specs, LOOKUP_TIMEOUT).await.remove(partition)?.ok()?.offset)
+    Some(
+        consumer
+            .available_offsets(&specs, LOOKUP_TIMEOUT)
+            .await
+            .remove(partition)?
+            .ok()?
+            .offset,
+    )
 }
 
-fn report_skipped_offsets(run: &JobContext, partition: &TopicPartition, offset: i64, start: i64, next: i64) {
+fn report_skipped_offsets(
+    run: &JobContext,
+    partition: &TopicPartition,
+    offset: i64,
+    start: i64,
+    next: i64,
+) {
     let enter = |kind: &'static str, missed: Range<i64>, problem: &str, suggested_fix: &str| {
         if !missed.is_empty() {
             let offsets = format!("{partition}@{}-{}", missed.start, missed.end - 1);
-            run.ledger.record(&Discrepancy::new(kind, &partition.topic, problem, suggested_fix), Some(&offsets));
+            run.ledger.record(
+                &Discrepancy::new(kind, &partition.topic, problem, suggested_fix),
+                Some(&offsets),
+            );
         }
     };
     enter(
@@ -173,13 +252,20 @@ fn report_skipped_offsets(run: &JobContext, partition: &TopicPartition, offset: 
         "skipped-by-reset",
         start..next,
         "auto.offset.reset has skipped records that the topic still had",
-        "stop the sink and set its offset back to them; consumer.override.auto.offset.reset=earliest skips none",
+        "stop the sink and set its offset back to them; \
+         consumer.override.auto.offset.reset=earliest skips none",
     );
     let cause = match offset < start {
-        true => format!("the offsets {offset} to {} of {partition} were deleted before it read them", start - 1),
-        false => format!("{partition} has lost records before the offset {offset}, or its topic was made again"),
+        true => format!(
+            "the offsets {offset} to {} of {partition} were deleted before it read them",
+            start - 1
+        ),
+        false => format!(
+            "{partition} has lost records before the offset {offset}, or its topic was made again"
+        ),
     };
-    run.reporter.warn(&format!("{cause}; it goes on at the offset {next}"));
+    run.reporter
+        .warn(&format!("{cause}; it goes on at the offset {next}"));
 }
 
 #[cfg(test)]
@@ -188,7 +274,15 @@ mod tests {
 
     #[test]
     fn every_reset_policy_is_parsed() {
-        let policies = [ResetPolicy::Earliest, ResetPolicy::Latest, ResetPolicy::None, ResetPolicy::ByDuration(26 * 3_600_000)];
-        assert_eq!(["earliest", "latest", "none", "by_duration:P1DT2H"].map(ResetPolicy::parse), policies);
+        let policies = [
+            ResetPolicy::Earliest,
+            ResetPolicy::Latest,
+            ResetPolicy::None,
+            ResetPolicy::ByDuration(26 * 3_600_000),
+        ];
+        assert_eq!(
+            ["earliest", "latest", "none", "by_duration:P1DT2H"].map(ResetPolicy::parse),
+            policies
+        );
     }
 }

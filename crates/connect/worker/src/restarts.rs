@@ -11,8 +11,7 @@ use super::run::{JobContext, RunHistory};
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// Multiplies the maximum backoff for a source that writes duplicates on each restart.
 const DUPLICATE_BACKOFF_FACTOR: u32 = 60;
-pub(super) const PERMANENT_ERROR_HINT: &str =
-    "it does not restart by itself, because waiting cannot fix this; change its config or its secret, or restart it";
+pub(super) const PERMANENT_ERROR_HINT: &str = "it does not restart by itself, because waiting cannot fix this; change its config or its secret, or restart it";
 
 pub(super) struct RestartPolicy {
     pub(super) is_enabled: bool,
@@ -25,22 +24,39 @@ impl RestartPolicy {
     /// Parses only the restart settings, because the rest of the config may be invalid.
     pub(super) async fn new(run: &JobContext) -> RestartPolicy {
         let resolved = ResolvedConfig::new(&run.shared.config, &run.connector_config).await;
-        RestartPolicy::from_config(&run.shared.config, resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties))
+        RestartPolicy::from_config(
+            &run.shared.config,
+            resolved
+                .as_ref()
+                .map_or(&run.connector_config, |resolved| &resolved.properties),
+        )
     }
 
     pub(super) fn from_config(worker: &WorkerConfig, config: &Properties) -> RestartPolicy {
-        let (worker, own) = (worker.values(), |key| config.get(key).map(|text| text.trim().to_lowercase()));
+        let (worker, own) = (worker.values(), |key| {
+            config.get(key).map(|text| text.trim().to_lowercase())
+        });
         let (enable, delay) = ("errors.restart.enable", "errors.restart.delay.max.ms");
-        let own_delay = own(delay).and_then(|text| text.parse().ok()).filter(|ms| *ms > 0).map(Duration::from_millis);
+        let own_delay = own(delay)
+            .and_then(|text| text.parse().ok())
+            .filter(|ms| *ms > 0)
+            .map(Duration::from_millis);
         RestartPolicy {
-            is_enabled: own(enable).and_then(|text| text.parse().ok()).unwrap_or(worker.boolean(enable)),
+            is_enabled: own(enable)
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(worker.boolean(enable)),
             max_delay: own_delay.unwrap_or(worker.millis(delay)),
             failures: 0,
         }
     }
 
     /// Returns the backoff before the next run, or the reason not to restart.
-    pub(super) fn after(&mut self, error: &ConnectError, history: &RunHistory, lasted: Duration) -> Result<Duration, &'static str> {
+    pub(super) fn after(
+        &mut self,
+        error: &ConnectError,
+        history: &RunHistory,
+        lasted: Duration,
+    ) -> Result<Duration, &'static str> {
         if !self.is_enabled {
             return Err("");
         }
@@ -51,7 +67,10 @@ impl RestartPolicy {
             return Err("it does not restart by itself, because another task has taken its place");
         }
         if history.repeats_records && error.kind() == ErrorKind::Data {
-            return Err("it does not restart by itself, because each try would write the same records again");
+            return Err(
+                "it does not restart by itself, because each try would write the same records \
+                 again",
+            );
         }
         if error.is_permanent() {
             return Err(PERMANENT_ERROR_HINT);
@@ -59,7 +78,13 @@ impl RestartPolicy {
         if lasted > self.max_delay && !history.repeats_records {
             self.failures = 0;
         }
-        Ok(self.capped_backoff(self.max_delay.saturating_mul(if history.repeats_records { DUPLICATE_BACKOFF_FACTOR } else { 1 })))
+        Ok(
+            self.capped_backoff(self.max_delay.saturating_mul(if history.repeats_records {
+                DUPLICATE_BACKOFF_FACTOR
+            } else {
+                1
+            })),
+        )
     }
 
     /// Returns the backoff for a retry that writes no duplicates.
@@ -83,26 +108,58 @@ mod tests {
     use super::*;
 
     fn delays(history: &RunHistory, error: &ConnectError, runs: &[u64]) -> Vec<Option<u64>> {
-        let mut restarts = RestartPolicy { is_enabled: true, max_delay: Duration::from_secs(5), failures: 0 };
-        runs.iter().map(|seconds| restarts.after(error, history, Duration::from_secs(*seconds)).ok().map(|delay| delay.as_secs())).collect()
+        let mut restarts = RestartPolicy {
+            is_enabled: true,
+            max_delay: Duration::from_secs(5),
+            failures: 0,
+        };
+        runs.iter()
+            .map(|seconds| {
+                restarts
+                    .after(error, history, Duration::from_secs(*seconds))
+                    .ok()
+                    .map(|delay| delay.as_secs())
+            })
+            .collect()
     }
 
     #[test]
     fn backoff_doubles_and_resets_after_a_long_run() {
-        assert_eq!(delays(&RunHistory::default(), &ConnectError::failed(""), &[0, 0, 0, 0, 6, 0]), [1, 2, 4, 5, 1, 2].map(Some));
+        assert_eq!(
+            delays(
+                &RunHistory::default(),
+                &ConnectError::failed(""),
+                &[0, 0, 0, 0, 6, 0]
+            ),
+            [1, 2, 4, 5, 1, 2].map(Some)
+        );
     }
 
     #[test]
     fn a_source_that_duplicates_records_backs_off_longer_or_stays_failed() {
-        let history = RunHistory { repeats_records: true, ..RunHistory::default() };
-        assert_eq!(delays(&history, &ConnectError::failed(""), &[6; 5]), [1, 2, 4, 8, 16].map(Some));
+        let history = RunHistory {
+            repeats_records: true,
+            ..RunHistory::default()
+        };
+        assert_eq!(
+            delays(&history, &ConnectError::failed(""), &[6; 5]),
+            [1, 2, 4, 8, 16].map(Some)
+        );
         assert_eq!(delays(&history, &ConnectError::data(""), &[0]), [None]);
     }
 
     #[test]
     fn a_zombie_and_a_source_that_has_finished_stay_failed() {
-        for history in [RunHistory { is_zombie: true, ..RunHistory::default() }, RunHistory { is_finished: true, ..RunHistory::default() }]
-        {
+        for history in [
+            RunHistory {
+                is_zombie: true,
+                ..RunHistory::default()
+            },
+            RunHistory {
+                is_finished: true,
+                ..RunHistory::default()
+            },
+        ] {
             assert_eq!(delays(&history, &ConnectError::failed(""), &[0]), [None]);
         }
     }

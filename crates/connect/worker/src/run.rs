@@ -74,15 +74,21 @@ pub(super) struct RunHistory {
 impl JobContext {
     /// Resolves and validates the connector config, and registers its secrets for redaction.
     pub(super) async fn load(&self) -> Result<ConnectorConfig> {
-        let WorkerShared { config, plugins, .. } = &*self.shared;
-        let resolved = ResolvedConfig::new(config, &self.connector_config).await?.redact_passwords(plugins);
+        let WorkerShared {
+            config, plugins, ..
+        } = &*self.shared;
+        let resolved = ResolvedConfig::new(config, &self.connector_config)
+            .await?
+            .redact_passwords(plugins);
         self.reporter.set_redactor(resolved.redactor.clone());
         let warnings = check(config, plugins, &resolved)?;
         if let JobId::Connector(name) = &self.reporter.subject {
             if !warnings.is_empty() {
                 self.reporter.report_config_warnings(&warnings.join(" "));
             }
-            self.shared.listener.on_secrets(name, resolved.fingerprint());
+            self.shared
+                .listener
+                .on_secrets(name, resolved.fingerprint());
         }
         ConnectorConfig::new(config, plugins, &resolved)
     }
@@ -97,12 +103,22 @@ impl JobContext {
 
     pub(super) fn context(&self, config: &ConnectorConfig, is_source: bool) -> Result<Context> {
         let (subject, reporter) = (&self.reporter.subject, self.reporter.clone());
-        let task = if let JobId::Task(id) = subject { Some(id.task) } else { None };
-        let context =
-            Context::new(subject.connector(), task, move |message| reporter.warn(message)).with_gauges(self.reporter.counts.gauges.clone());
-        let mut context = context.with_ledger(self.ledger.clone()).with_snapshots(self.ledger.clone());
+        let task = if let JobId::Task(id) = subject {
+            Some(id.task)
+        } else {
+            None
+        };
+        let context = Context::new(subject.connector(), task, move |message| {
+            reporter.warn(message)
+        })
+        .with_gauges(self.reporter.counts.gauges.clone());
+        let mut context = context
+            .with_ledger(self.ledger.clone())
+            .with_snapshots(self.ledger.clone());
         context.exactly_once = is_source && config.worker.exactly_once();
-        context.admin = config.clients().properties(ClientKind::Admin, &self.client_id("adminclient"))?;
+        context.admin = config
+            .clients()
+            .properties(ClientKind::Admin, &self.client_id("adminclient"))?;
         Ok(context)
     }
 
@@ -113,7 +129,9 @@ impl JobContext {
             match (order, &self.reporter.subject) {
                 (Command::End(_), _) => return false,
                 (Command::SetState(TargetState::Started), _) => return true,
-                (Command::SetState(TargetState::Stopped), JobId::Connector(_)) => self.reporter.enter(RunState::Stopped),
+                (Command::SetState(TargetState::Stopped), JobId::Connector(_)) => {
+                    self.reporter.enter(RunState::Stopped)
+                }
                 (Command::SetState(_), _) => self.reporter.enter(RunState::Paused),
             }
             order = self.control.wait_for_change(order).await;
@@ -122,7 +140,9 @@ impl JobContext {
 
     /// Reports a batch's topics as active. Consecutive duplicates are reported once.
     pub(super) fn report_active_topics(&self, topics: &mut dyn Iterator<Item = &Arc<str>>) {
-        let JobId::Task(id) = &self.reporter.subject else { return };
+        let JobId::Task(id) = &self.reporter.subject else {
+            return;
+        };
         if !self.shared.config.values().boolean("topic.tracking.enable") {
             return;
         }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use ottla_client::{Admin, ClientKind};
 use ottla_connect_api::internal::{Factory, Gauges};
 use ottla_connect_api::{ConnectError, ErrorKind, JsonMap, Properties, Result};
-use ottla_connect_core::config::{Clients, ConnectorConfig, ResolvedConfig, WorkerConfig, client_config};
+use ottla_connect_core::config::{
+    Clients, ConnectorConfig, ResolvedConfig, WorkerConfig, client_config,
+};
 use ottla_connect_core::plugins::{Plugins, catch_panic};
 use ottla_connect_core::storage::{StatusStore, client_failure};
 use ottla_connect_rest::bodies::TargetState;
@@ -70,10 +72,24 @@ impl Worker {
             tracing::warn!("{warning}");
         }
         let offsets = OffsetStore::open(&config).await?;
-        let jobs = Jobs::new(config.values().optional("state.dir").map(Path::new), config.identity());
+        let jobs = Jobs::new(
+            config.values().optional("state.dir").map(Path::new),
+            config.identity(),
+        );
         let slots = Slots::new(&config, config.identity());
-        let shared = Arc::new(WorkerShared { config, plugins, listener, statuses, offsets, slots, jobs });
-        Ok(Arc::new(Worker { shared, running: Mutex::default() }))
+        let shared = Arc::new(WorkerShared {
+            config,
+            plugins,
+            listener,
+            statuses,
+            offsets,
+            slots,
+            jobs,
+        });
+        Ok(Arc::new(Worker {
+            shared,
+            running: Mutex::default(),
+        }))
     }
 
     pub fn config(&self) -> &Arc<WorkerConfig> {
@@ -98,13 +114,24 @@ impl Worker {
         let running = self.running.lock();
         running
             .iter()
-            .filter_map(|(subject, it)| Some((subject.connector().to_owned(), Arc::clone(it.reporter.counts.gauges.get()?))))
+            .filter_map(|(subject, it)| {
+                Some((
+                    subject.connector().to_owned(),
+                    Arc::clone(it.reporter.counts.gauges.get()?),
+                ))
+            })
             .collect()
     }
 
     /// Starts a connector unless it is already running. Outcomes are reported to the listener.
     pub fn start_connector(&self, name: &str, config: Properties, target: TargetState) {
-        self.launch(JobId::Connector(name.to_owned()), config, Properties::new(), target, None);
+        self.launch(
+            JobId::Connector(name.to_owned()),
+            config,
+            Properties::new(),
+            target,
+            None,
+        );
     }
 
     /// Starts a task unless it is already running. An exactly-once source needs a `SourceGate`.
@@ -116,7 +143,13 @@ impl Worker {
         target: TargetState,
         gate: Option<Arc<dyn SourceGate>>,
     ) {
-        self.launch(JobId::Task(id.clone()), connector_config, config, target, gate);
+        self.launch(
+            JobId::Task(id.clone()),
+            connector_config,
+            config,
+            target,
+            gate,
+        );
     }
 
     fn launch(
@@ -127,23 +160,38 @@ impl Worker {
         target: TargetState,
         gate: Option<Arc<dyn SourceGate>>,
     ) {
-        self.running.lock().entry(subject.clone()).or_insert_with(|| {
-            let (shared, (commands, control)) = (self.shared.clone(), Control::new(target));
-            let reporter = Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
-            let job = shared.jobs.job(reporter.subject.connector(), &connector_config);
-            let ledger = TaskLedger::new(reporter.clone(), (!shared.config.like_kafka()).then(|| shared.statuses.clone()));
-            let run = JobContext {
-                shared,
-                reporter: reporter.clone(),
-                ledger: ledger.clone(),
-                control,
-                job: job.clone(),
-                connector_config,
-                task_config,
-                gate,
-            };
-            RunningJob { commands, supervisor: threads::spawn(job.clone(), reporter.clone(), supervise(run)), reporter, ledger, job }
-        });
+        self.running
+            .lock()
+            .entry(subject.clone())
+            .or_insert_with(|| {
+                let (shared, (commands, control)) = (self.shared.clone(), Control::new(target));
+                let reporter =
+                    Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
+                let job = shared
+                    .jobs
+                    .job(reporter.subject.connector(), &connector_config);
+                let ledger = TaskLedger::new(
+                    reporter.clone(),
+                    (!shared.config.like_kafka()).then(|| shared.statuses.clone()),
+                );
+                let run = JobContext {
+                    shared,
+                    reporter: reporter.clone(),
+                    ledger: ledger.clone(),
+                    control,
+                    job: job.clone(),
+                    connector_config,
+                    task_config,
+                    gate,
+                };
+                RunningJob {
+                    commands,
+                    supervisor: threads::spawn(job.clone(), reporter.clone(), supervise(run)),
+                    reporter,
+                    ledger,
+                    job,
+                }
+            });
     }
 
     /// Resets a connector's crash history on this worker.
@@ -153,18 +201,23 @@ impl Worker {
 
     /// Applies to the given task, or to the connector itself if `task` is `None`.
     pub fn set_target_state(&self, connector: &str, task: Option<u32>, target: TargetState) {
-        let subject = task.map_or_else(|| JobId::Connector(connector.to_owned()), |task| JobId::Task(TaskId::new(connector, task)));
+        let subject = task.map_or_else(
+            || JobId::Connector(connector.to_owned()),
+            |task| JobId::Task(TaskId::new(connector, task)),
+        );
         if let Some(running) = self.running.lock().get(&subject) {
             running.commands.send_replace(Command::SetState(target));
         }
     }
 
     pub async fn stop_connectors(&self, names: &[String]) {
-        self.stop_all(names.iter().cloned().map(JobId::Connector).collect()).await;
+        self.stop_all(names.iter().cloned().map(JobId::Connector).collect())
+            .await;
     }
 
     pub async fn stop_tasks(&self, ids: &[TaskId]) {
-        self.stop_all(ids.iter().cloned().map(JobId::Task).collect()).await;
+        self.stop_all(ids.iter().cloned().map(JobId::Task).collect())
+            .await;
     }
 
     pub async fn stop(&self) {
@@ -175,17 +228,33 @@ impl Worker {
     /// Stops the jobs concurrently, waiting up to `task.shutdown.graceful.timeout.ms`. On return,
     /// each job has reported its final state, `Unassigned`.
     async fn stop_all(&self, subjects: Vec<JobId>) {
-        let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(MAX_SHUTDOWN_TIMEOUT);
+        let grace = self
+            .shared
+            .config
+            .values()
+            .millis("task.shutdown.graceful.timeout.ms")
+            .min(MAX_SHUTDOWN_TIMEOUT);
         let now = Instant::now();
-        let stopping: Vec<RunningJob> = subjects.iter().filter_map(|subject| self.running.lock().remove(subject)).collect();
+        let stopping: Vec<RunningJob> = subjects
+            .iter()
+            .filter_map(|subject| self.running.lock().remove(subject))
+            .collect();
         for running in &stopping {
             running.commands.send_replace(Command::End(now + grace / 2));
         }
         for mut running in stopping {
-            if timeout_at(now + grace, &mut running.supervisor).await.is_err() {
+            if timeout_at(now + grace, &mut running.supervisor)
+                .await
+                .is_err()
+            {
                 running.supervisor.abort();
-                let limit = format!("task.shutdown.graceful.timeout.ms, {} ms", grace.as_millis());
-                running.reporter.warn(&format!("it was given up, because it has not stopped within {limit}"));
+                let limit = format!(
+                    "task.shutdown.graceful.timeout.ms, {} ms",
+                    grace.as_millis()
+                );
+                running.reporter.warn(&format!(
+                    "it was given up, because it has not stopped within {limit}"
+                ));
             }
             let _ = timeout_at(now + grace, running.ledger.flush()).await;
             running.job.stopped();
@@ -194,50 +263,103 @@ impl Worker {
     }
 
     pub async fn resolve(&self, config: &Properties) -> Result<ConnectorConfig> {
-        let resolved = ResolvedConfig::new(&self.shared.config, config).await?.redact_passwords(&self.shared.plugins).complete()?;
-        ConnectorConfig::new(&self.shared.config, &self.shared.plugins, &resolved).map_err(|error| resolved.redactor.redact_error(&error))
+        let resolved = ResolvedConfig::new(&self.shared.config, config)
+            .await?
+            .redact_passwords(&self.shared.plugins)
+            .complete()?;
+        ConnectorConfig::new(&self.shared.config, &self.shared.plugins, &resolved)
+            .map_err(|error| resolved.redactor.redact_error(&error))
     }
 
     pub async fn reads_tables_again(&self, config: &Properties) -> Result<bool> {
-        Ok(matches!(&self.resolve(config).await?.plugin.factory, Factory::Source(make) if make().reads_tables_again()))
+        Ok(
+            matches!(&self.resolve(config).await?.plugin.factory, Factory::Source(make) if make().reads_tables_again()),
+        )
     }
 
-    pub async fn offsets(&self, connector: &str, config: &Properties) -> Result<Vec<(JsonMap, JsonMap)>> {
+    pub async fn offsets(
+        &self,
+        connector: &str,
+        config: &Properties,
+    ) -> Result<Vec<(JsonMap, JsonMap)>> {
         let (config, client_id) = (self.resolve(config).await?, client_id(connector));
         let read = async {
             if matches!(config.plugin.factory, Factory::Sink(_)) {
-                return sink_offsets(&connect_admin(&config, &client_id).await?, &config.clients().group()).await;
+                return sink_offsets(
+                    &connect_admin(&config, &client_id).await?,
+                    &config.clients().group(),
+                )
+                .await;
             }
-            let offsets = self.shared.offsets.of(&config, &client_id).await?.read().await?;
-            Ok(offsets.iter().map(|(partition, offset)| (partition.clone(), offset.clone())).collect())
+            let offsets = self
+                .shared
+                .offsets
+                .of(&config, &client_id)
+                .await?
+                .read()
+                .await?;
+            Ok(offsets
+                .iter()
+                .map(|(partition, offset)| (partition.clone(), offset.clone()))
+                .collect())
         };
-        read.await.map_err(|error| config.redactor.redact_error(&error))
+        read.await
+            .map_err(|error| config.redactor.redact_error(&error))
     }
 
     pub async fn offsets_by_name(&self, connector: &str) -> Result<Vec<(JsonMap, JsonMap)>> {
         let offsets = self.shared.offsets.by_name(connector).await?;
-        Ok(offsets.iter().map(|(partition, offset)| (partition.clone(), offset.clone())).collect())
+        Ok(offsets
+            .iter()
+            .map(|(partition, offset)| (partition.clone(), offset.clone()))
+            .collect())
     }
 
     /// Alters offsets, or resets them if `changes` is `None`, and returns the response message. A
     /// `Config` error means a bad request. The connector must be stopped and its zombies fenced.
-    pub async fn modify_offsets(&self, connector: &str, config: &Properties, changes: Option<OffsetChanges>) -> Result<String> {
-        let (config, done) = (self.resolve(config).await?, if changes.is_some() { "altered" } else { "reset" });
+    pub async fn modify_offsets(
+        &self,
+        connector: &str,
+        config: &Properties,
+        changes: Option<OffsetChanges>,
+    ) -> Result<String> {
+        let (config, done) = (
+            self.resolve(config).await?,
+            if changes.is_some() {
+                "altered"
+            } else {
+                "reset"
+            },
+        );
         let modified = catch_panic(self.modify(&config, &client_id(connector), changes)).await;
-        Ok(match modified.map_err(|error| config.redactor.redact_error(&error))? {
-            true => format!("The offsets for this connector have been {done} successfully"),
-            false => format!(
-                "The Connect framework-managed offsets for this connector have been {done} successfully. However, if this connector \
-                 manages offsets externally, they will need to be manually {done} in the system that the connector uses."
-            ),
-        })
+        Ok(
+            match modified.map_err(|error| config.redactor.redact_error(&error))? {
+                true => format!("The offsets for this connector have been {done} successfully"),
+                false => format!(
+                    "The Connect framework-managed offsets for this connector have been {done} \
+                     successfully. However, if this connector manages offsets externally, they \
+                     will need to be manually {done} in the system that the connector uses."
+                ),
+            },
+        )
     }
 
     /// Returns whether the connector recognizes the offset format.
-    async fn modify(&self, config: &ConnectorConfig, client_id: &str, changes: Option<OffsetChanges>) -> Result<bool> {
+    async fn modify(
+        &self,
+        config: &ConnectorConfig,
+        client_id: &str,
+        changes: Option<OffsetChanges>,
+    ) -> Result<bool> {
         let Factory::Source(make) = &config.plugin.factory else {
             // A sink always starts from its consumer group's offsets.
-            return modify_sink_offsets(&connect_admin(config, client_id).await?, &config.clients().group(), changes).await.map(|()| true);
+            return modify_sink_offsets(
+                &connect_admin(config, client_id).await?,
+                &config.clients().group(),
+                changes,
+            )
+            .await
+            .map(|()| true);
         };
         check_primitive(changes.as_deref().unwrap_or_default())?;
         let mut store = self.shared.offsets.of(config, client_id).await?;
@@ -250,16 +372,38 @@ impl Worker {
     }
 
     /// Fences the producers of task ids `0..tasks`.
-    pub async fn fence_zombies(&self, connector: &str, tasks: u32, config: &Properties) -> Result<()> {
+    pub async fn fence_zombies(
+        &self,
+        connector: &str,
+        tasks: u32,
+        config: &Properties,
+    ) -> Result<()> {
         let config = self.resolve(config).await?;
-        let ids: Vec<String> = (0..tasks).map(|task| transactional_id(&config.worker, &TaskId::new(connector, task))).collect();
+        let ids: Vec<String> = (0..tasks)
+            .map(|task| transactional_id(&config.worker, &TaskId::new(connector, task)))
+            .collect();
         let fence = async {
-            let unfenced = |error| client_failure(format_args!("cannot fence the earlier tasks of {connector}"), &error);
-            let client = client_config(ClientKind::Admin, &config.clients().of_offsets(&client_id(connector))?.admin)?;
+            let unfenced = |error| {
+                client_failure(
+                    format_args!("cannot fence the earlier tasks of {connector}"),
+                    &error,
+                )
+            };
+            let client = client_config(
+                ClientKind::Admin,
+                &config.clients().of_offsets(&client_id(connector))?.admin,
+            )?;
             let admin = Admin::connect(&client).await.map_err(unfenced)?;
-            admin.fence_producers(&ids).await.into_values().try_for_each(|result| result.map(drop)).map_err(unfenced)
+            admin
+                .fence_producers(&ids)
+                .await
+                .into_values()
+                .try_for_each(|result| result.map(drop))
+                .map_err(unfenced)
         };
-        fence.await.map_err(|error| config.redactor.redact_error(&error))
+        fence
+            .await
+            .map_err(|error| config.redactor.redact_error(&error))
     }
 }
 
@@ -268,11 +412,13 @@ fn client_id(connector: &str) -> String {
 }
 
 fn check_primitive(changes: &[(JsonMap, Option<JsonMap>)]) -> Result<()> {
-    let mut fields = changes.iter().flat_map(|(partition, offset)| partition.iter().chain(offset.iter().flatten()));
+    let mut fields = changes
+        .iter()
+        .flat_map(|(partition, offset)| partition.iter().chain(offset.iter().flatten()));
     match fields.find(|(_, value)| value.is_array() || value.is_object()) {
-        Some((name, _)) => {
-            Err(ConnectError::config(format!("Offsets may only contain primitive types as values, but field {name} does not")))
-        }
+        Some((name, _)) => Err(ConnectError::config(format!(
+            "Offsets may only contain primitive types as values, but field {name} does not"
+        ))),
         None => Ok(()),
     }
 }

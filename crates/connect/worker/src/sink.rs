@@ -14,7 +14,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{
-    Config, ConnectError, ErrorKind, Origin, PutProgress, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition,
+    Config, ConnectError, ErrorKind, Origin, PutProgress, Rejection, Result, SinkConnector,
+    SinkOffsets, SinkRecord, TopicPartition,
 };
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::plugins::catch_panic;
@@ -53,25 +54,53 @@ pub(super) async fn run(
     history: &mut RunHistory,
 ) -> Result<()> {
     let stages = Stages::new(config)?;
-    let mut properties = config.clients().properties(ClientKind::Consumer, &run.client_id("consumer"))?;
-    let policy =
-        ResetPolicy::parse(config.clients().config_with(ClientKind::Consumer, &properties)?.string(OFFSET_RESET_KEY).unwrap_or_default());
+    let mut properties = config
+        .clients()
+        .properties(ClientKind::Consumer, &run.client_id("consumer"))?;
+    let policy = ResetPolicy::parse(
+        config
+            .clients()
+            .config_with(ClientKind::Consumer, &properties)?
+            .string(OFFSET_RESET_KEY)
+            .unwrap_or_default(),
+    );
     properties.insert(OFFSET_RESET_KEY.to_owned(), "none".to_owned());
-    let client = config.clients().config_with(ClientKind::Consumer, &properties)?;
+    let client = config
+        .clients()
+        .config_with(ClientKind::Consumer, &properties)?;
     let poll_interval = client.millis("max.poll.interval.ms");
     let start = async {
-        let unreadable = |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
+        let unreadable =
+            |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
         let dead_letters = DeadLetters::open(run, id, config).await?;
         let consumer = Consumer::new(&client).await.map_err(unreadable)?;
         match config.subscription(own.originals()) {
             (_, Some(regex)) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
             (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
         }
-        let mut task = connector.start_task(own, run.context(config, false)?).await?;
-        let response_topics = if task.take_responses().is_some() { Some(ResponseTopics::open(run, config, own).await?) } else { None };
-        Result::<_>::Ok((Arc::new(consumer), Member::new(run, task, dead_letters, response_topics, poll_interval, policy)))
+        let mut task = connector
+            .start_task(own, run.context(config, false)?)
+            .await?;
+        let response_topics = if task.take_responses().is_some() {
+            Some(ResponseTopics::open(run, config, own).await?)
+        } else {
+            None
+        };
+        Result::<_>::Ok((
+            Arc::new(consumer),
+            Member::new(
+                run,
+                task,
+                dead_letters,
+                response_topics,
+                poll_interval,
+                policy,
+            ),
+        ))
     };
-    let Some((consumer, member)) = run.control.run_until_shutdown(start).await.transpose()? else { return Ok(()) };
+    let Some((consumer, member)) = run.control.run_until_shutdown(start).await.transpose()? else {
+        return Ok(());
+    };
     let log_ends = LogEndPoller::watch(consumer.clone(), run.reporter.counts.clone());
     let mut sink = Sink {
         run,
@@ -87,19 +116,34 @@ pub(super) async fn run(
         redelivery_tries: RetryState::unlimited(),
         history,
     };
-    let result = match catch_panic(sink.work().map(Ok)).await.unwrap_or_else(StopReason::Failed) {
+    let result = match catch_panic(sink.work().map(Ok))
+        .await
+        .unwrap_or_else(StopReason::Failed)
+    {
         StopReason::Failed(error) => {
             sink.member.commit_after_failure(&consumer).await;
             Err(error)
         }
         // Commit first, so that restarts do not rewrite the records before the bad one.
-        StopReason::BadRecord(error) => sink.member.commit_before_revoke(&consumer, &consumer.assignment()).await.and(Err(error)),
-        StopReason::Ending | StopReason::Interrupted => sink.member.commit_before_revoke(&consumer, &consumer.assignment()).await,
+        StopReason::BadRecord(error) => sink
+            .member
+            .commit_before_revoke(&consumer, &consumer.assignment())
+            .await
+            .and(Err(error)),
+        StopReason::Ending | StopReason::Interrupted => {
+            sink.member
+                .commit_before_revoke(&consumer, &consumer.assignment())
+                .await
+        }
     };
     drop(log_ends);
     run.reporter.counts.progress.end_run();
     sink.history.is_zombie = sink.member.is_fenced;
-    sink.history.lacks_dead_letter = sink.member.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed);
+    sink.history.lacks_dead_letter = sink
+        .member
+        .dead_letters
+        .as_ref()
+        .is_some_and(|dead_letters| dead_letters.has_failed);
     sink.member.task.stop().await;
     // Closing commits nothing, so its result can be ignored.
     let _ = consumer.close(LEAVE_TIMEOUT).await;
@@ -111,7 +155,8 @@ enum StopReason {
     Failed(ConnectError),
     /// The task is healthy, but `errors.tolerance` does not allow skipping a bad record.
     BadRecord(ConnectError),
-    /// The rest of the batch must be polled again, as after a pause or a rebalance during a backoff.
+    /// The rest of the batch must be polled again, as after a pause or a rebalance during a
+    /// backoff.
     Interrupted,
     Ending,
 }
@@ -140,7 +185,8 @@ struct Sink<'a> {
     stages: Stages,
     errors: ErrorHandler,
     class: &'static str,
-    /// When this run got its first records. Joining the group may take longer than a commit interval.
+    /// When this run got its first records. Joining the group may take longer than a commit
+    /// interval.
     first_records: Option<Instant>,
     /// Whether to put records one at a time, waiting for each dead letter's acknowledgement.
     is_stepping: bool,
@@ -160,21 +206,35 @@ fn partition_of(raw: &ConsumerRecord) -> TopicPartition {
 
 impl Sink<'_> {
     async fn work(&mut self) -> StopReason {
-        let interval = self.run.shared.config.values().millis("offset.flush.interval.ms");
+        let interval = self
+            .run
+            .shared
+            .config
+            .values()
+            .millis("offset.flush.interval.ms");
         let mut last_commit = Instant::now();
         loop {
             self.member.taken.clear();
             // After a failure, commit every batch, so a repeat failure duplicates at most one.
-            let is_careful = self.history.has_failed && self.first_records.is_none_or(|moment| moment.elapsed() < interval);
+            let is_careful = self.history.has_failed
+                && self
+                    .first_records
+                    .is_none_or(|moment| moment.elapsed() < interval);
             self.is_stepping = is_careful && self.history.lacks_dead_letter;
-            let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
+            let until_commit = if is_careful {
+                Duration::ZERO
+            } else {
+                interval.saturating_sub(last_commit.elapsed())
+            };
             let step = match self.run.control.order() {
                 Command::End(_) => {
                     // Skip transaction markers, whose deletion would look like data loss.
                     self.member.catch_up(self.consumer);
                     return StopReason::Ending;
                 }
-                order @ Command::SetState(TargetState::Started) => self.iteration(order, until_commit, &mut last_commit).await,
+                order @ Command::SetState(TargetState::Started) => {
+                    self.iteration(order, until_commit, &mut last_commit).await
+                }
                 order => self.pause(order).await,
             };
             match step {
@@ -184,24 +244,46 @@ impl Sink<'_> {
         }
     }
 
-    async fn iteration(&mut self, order: Command, until_commit: Duration, last_commit: &mut Instant) -> Result<(), StopReason> {
+    async fn iteration(
+        &mut self,
+        order: Command,
+        until_commit: Duration,
+        last_commit: &mut Instant,
+    ) -> Result<(), StopReason> {
         self.run.reporter.enter(RunState::Running);
         self.member.reset_out_of_range(self.consumer).await;
         let began = Instant::now();
-        let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
-        let mut raw = self.member.poll(self.consumer, limit.clamp(MIN_POLL_TIMEOUT, IDLE_INTERVAL), order).await?;
+        let limit = if self.member.has_uncommitted() && !until_commit.is_zero() {
+            until_commit
+        } else {
+            IDLE_INTERVAL
+        };
+        let mut raw = self
+            .member
+            .poll(
+                self.consumer,
+                limit.clamp(MIN_POLL_TIMEOUT, IDLE_INTERVAL),
+                order,
+            )
+            .await?;
         self.member.taken.clear();
         self.record_start_offsets(&raw).await?;
         if raw.len() > self.pace.max_records {
             self.rewind(&raw.split_off(self.pace.max_records))?;
         }
-        let mut batch = Batch { raw, done: 0, bad: BTreeMap::new(), unwritten: SinkOffsets::new() };
+        let mut batch = Batch {
+            raw,
+            done: 0,
+            bad: BTreeMap::new(),
+            unwritten: SinkOffsets::new(),
+        };
         let written = self.write(&mut batch).await;
         if matches!(written, Err(StopReason::Interrupted)) {
             self.rewind(&batch.raw[batch.done..])?;
         }
         written?;
-        self.pace.note(batch.raw.len(), self.member.time_since_poll());
+        self.pace
+            .note(batch.raw.len(), self.member.time_since_poll());
         if began.elapsed() >= until_commit || self.member.task.awaits_commit() {
             self.member.catch_up(self.consumer);
             self.commit().await?;
@@ -215,7 +297,10 @@ impl Sink<'_> {
         self.member.catch_up(self.consumer);
         self.commit().await?;
         self.run.reporter.enter(RunState::Paused);
-        Ok(self.member.hold(self.consumer, IDLE_INTERVAL, order).await?)
+        Ok(self
+            .member
+            .hold(self.consumer, IDLE_INTERVAL, order)
+            .await?)
     }
 
     async fn commit(&mut self) -> Result<(), StopReason> {
@@ -231,7 +316,11 @@ impl Sink<'_> {
         Ok(())
     }
 
-    async fn wait_to_retry(&mut self, tries: &mut RetryState, error: ConnectError) -> Result<(), StopReason> {
+    async fn wait_to_retry(
+        &mut self,
+        tries: &mut RetryState,
+        error: ConnectError,
+    ) -> Result<(), StopReason> {
         let delay = self.errors.pause(tries, error)?;
         self.wait(delay).await
     }
@@ -243,23 +332,43 @@ impl Sink<'_> {
             let order = self.run.control.order();
             match order {
                 Command::End(_) => return Err(StopReason::Ending),
-                Command::SetState(TargetState::Paused | TargetState::Stopped) => return Err(StopReason::Interrupted),
+                Command::SetState(TargetState::Paused | TargetState::Stopped) => {
+                    return Err(StopReason::Interrupted);
+                }
                 Command::SetState(TargetState::Started) if began.elapsed() >= delay => break,
                 Command::SetState(TargetState::Started) => {}
             }
-            self.member.hold(self.consumer, delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL), order).await?;
+            self.member
+                .hold(
+                    self.consumer,
+                    delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL),
+                    order,
+                )
+                .await?;
         }
-        if self.member.taken.is_empty() { Ok(()) } else { Err(StopReason::Interrupted) }
+        if self.member.taken.is_empty() {
+            Ok(())
+        } else {
+            Err(StopReason::Interrupted)
+        }
     }
 
     /// Seeks back to the unwritten records, in the partitions that the task still owns.
     fn rewind(&self, unwritten: &[ConsumerRecord]) -> Result<()> {
-        for first in unwritten.chunk_by(is_same_partition).rev().map(|records| &records[0]) {
+        for first in unwritten
+            .chunk_by(is_same_partition)
+            .rev()
+            .map(|records| &records[0])
+        {
             let partition = partition_of(first);
             if !self.member.taken.contains(&partition) {
                 match self.consumer.seek(&partition, first.offset) {
                     Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
-                    Err(error) => return Err(ConnectError::failed(format!("cannot seek back in {partition}: {error}"))),
+                    Err(error) => {
+                        return Err(ConnectError::failed(format!(
+                            "cannot seek back in {partition}: {error}"
+                        )));
+                    }
                 }
             }
         }
@@ -274,13 +383,23 @@ impl Sink<'_> {
             }
             return Ok(());
         }
-        self.run.reporter.counts.add(Count::Records, batch.raw.len());
+        self.run
+            .reporter
+            .counts
+            .add(Count::Records, batch.raw.len());
         self.first_records.get_or_insert_with(Instant::now);
-        self.run.report_active_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
+        self.run
+            .report_active_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
         for records in batch.raw.chunk_by(is_same_partition) {
-            self.member.confirmed.entry(partition_of(&records[0])).or_insert(records[0].offset);
+            self.member
+                .confirmed
+                .entry(partition_of(&records[0]))
+                .or_insert(records[0].offset);
         }
-        let (mut records, mut indexes) = (Vec::with_capacity(batch.raw.len()), Vec::with_capacity(batch.raw.len()));
+        let (mut records, mut indexes) = (
+            Vec::with_capacity(batch.raw.len()),
+            Vec::with_capacity(batch.raw.len()),
+        );
         let (mut partition, mut end) = (Arc::new(partition_of(&batch.raw[0])), batch.raw.len());
         'records: for (place, raw) in batch.raw.iter().enumerate() {
             if partition.partition != raw.partition || *partition.topic != *raw.topic {
@@ -309,10 +428,15 @@ impl Sink<'_> {
                 break;
             }
             for discrepancy in self.stages.take_discrepancies() {
-                self.run.ledger.record(&discrepancy, Some(&Origin::new(partition.clone(), raw.offset)));
+                self.run.ledger.record(
+                    &discrepancy,
+                    Some(&Origin::new(partition.clone(), raw.offset)),
+                );
             }
         }
-        self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
+        self.stages
+            .take_warnings()
+            .for_each(|warning| self.run.reporter.warn(&warning));
         self.put(batch, &records, &indexes).await?;
         self.advance(batch, end).await
     }
@@ -329,17 +453,30 @@ impl Sink<'_> {
     }
 
     /// Puts records in order. A rejected range is bisected to find the bad record.
-    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], indexes: &[usize]) -> Result<(), StopReason> {
+    async fn put(
+        &mut self,
+        batch: &mut Batch,
+        records: &[SinkRecord],
+        indexes: &[usize],
+    ) -> Result<(), StopReason> {
         let mut ranges = self.initial_put_ranges(records);
         let mut tries = RetryState::unlimited();
         while let Some(range) = ranges.pop() {
             if self.is_stepping {
                 self.advance(batch, indexes[range.start]).await?;
             }
-            let (class, all_done) = (self.class, |rejections| PutProgress::new(vec![true; range.len()], rejections));
-            let (progress, error) = match self.member.put(self.consumer, &records[range.clone()]).await {
+            let (class, all_done) = (self.class, |rejections| {
+                PutProgress::new(vec![true; range.len()], rejections)
+            });
+            let (progress, error) = match self
+                .member
+                .put(self.consumer, &records[range.clone()])
+                .await
+            {
                 Ok(rejections) => (all_done(rejections), None),
-                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => (all_done(vec![Rejection { index: 0, error }]), None),
+                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => {
+                    (all_done(vec![Rejection { index: 0, error }]), None)
+                }
                 Err(error) if error.kind() == ErrorKind::Data => {
                     let middle = range.start + range.len() / 2;
                     ranges.extend([middle..range.end, range.start..middle]);
@@ -358,19 +495,40 @@ impl Sink<'_> {
             let is_pending = |at: &usize| progress.done.get(at - range.start) != Some(&true);
             let first_pending = range.clone().find(is_pending).unwrap_or(range.end);
             let mut end = first_pending;
-            if error.as_ref().is_some_and(|error| error.kind() != ErrorKind::Retriable) {
+            if error
+                .as_ref()
+                .is_some_and(|error| error.kind() != ErrorKind::Retriable)
+            {
                 end = range.end;
-                for raw in range.clone().filter(is_pending).map(|at| &batch.raw[indexes[at]]) {
-                    batch.unwritten.entry(partition_of(raw)).or_insert(raw.offset);
+                for raw in range
+                    .clone()
+                    .filter(is_pending)
+                    .map(|at| &batch.raw[indexes[at]])
+                {
+                    batch
+                        .unwritten
+                        .entry(partition_of(raw))
+                        .or_insert(raw.offset);
                 }
             }
             for Rejection { index, error } in progress.rejections {
-                let place = indexes[range.clone()]
-                    .get(index)
-                    .ok_or_else(|| ConnectError::failed("the task rejected a record outside its batch"))?;
-                batch.bad.extend((range.start + index < end).then_some((*place, StageError { stage: TASK_PUT, class, error })));
+                let place = indexes[range.clone()].get(index).ok_or_else(|| {
+                    ConnectError::failed("the task rejected a record outside its batch")
+                })?;
+                batch.bad.extend((range.start + index < end).then_some((
+                    *place,
+                    StageError {
+                        stage: TASK_PUT,
+                        class,
+                        error,
+                    },
+                )));
             }
-            self.record_accepted(batch, &records[range.start..first_pending], &indexes[range.start..first_pending]);
+            self.record_accepted(
+                batch,
+                &records[range.start..first_pending],
+                &indexes[range.start..first_pending],
+            );
             if end > range.start {
                 self.advance(batch, indexes[end - 1] + 1).await?;
             }
@@ -384,12 +542,17 @@ impl Sink<'_> {
 
     /// Commits the progress of a failed `put`, and backs off. Unless the task has scheduled its own
     /// retry, the rest is polled again, so that the next `put` also has the newer records.
-    async fn wait_to_resume(&mut self, error: ConnectError, resume_after: Option<Duration>) -> Result<(), StopReason> {
+    async fn wait_to_resume(
+        &mut self,
+        error: ConnectError,
+        resume_after: Option<Duration>,
+    ) -> Result<(), StopReason> {
         if error.kind() != ErrorKind::Retriable {
             return Err(error.into());
         }
         self.commit().await?;
-        let delay = resume_after.map_or_else(|| self.errors.pause(&mut self.redelivery_tries, error), Ok)?;
+        let delay = resume_after
+            .map_or_else(|| self.errors.pause(&mut self.redelivery_tries, error), Ok)?;
         self.wait(delay.max(MIN_RESUME_DELAY)).await?;
         resume_after.map(drop).ok_or(StopReason::Interrupted)
     }
@@ -412,7 +575,9 @@ impl Sink<'_> {
             }
             if !self.proven_topics.contains(topic) {
                 self.proven_topics.insert(topic.to_owned());
-                self.member.ceilings.retain(|partition, _| partition.topic != topic);
+                self.member
+                    .ceilings
+                    .retain(|partition, _| partition.topic != topic);
             }
         }
     }
@@ -421,8 +586,9 @@ impl Sink<'_> {
     /// records are not duplicated on every restart.
     fn initial_put_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
         let (mut ranges, mut end) = (Vec::new(), records.len());
-        for place in (0..records.len()).rev().filter(|place| self.is_stepping || self.history.bad_records.contains(&records[*place].origin))
-        {
+        for place in (0..records.len()).rev().filter(|place| {
+            self.is_stepping || self.history.bad_records.contains(&records[*place].origin)
+        }) {
             ranges.extend([place + 1..end, place..place + 1]);
             end = place;
         }
@@ -435,22 +601,39 @@ impl Sink<'_> {
     /// tolerance, each partition stops at its first bad record.
     async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), StopReason> {
         let (mut stops, mut refusal) = (batch.unwritten.clone(), None);
-        let last_ms = batch.raw[batch.done..end].last().map(|last| last.timestamp).filter(|timestamp| *timestamp >= 0);
+        let last_ms = batch.raw[batch.done..end]
+            .last()
+            .map(|last| last.timestamp)
+            .filter(|timestamp| *timestamp >= 0);
         for records in batch.raw[batch.done..end].chunk_by(is_same_partition) {
             let partition = partition_of(&records[0]);
             batch.done += records.len();
-            while let Some(entry) = batch.bad.first_entry().filter(|entry| *entry.key() < batch.done) {
+            while let Some(entry) = batch
+                .bad
+                .first_entry()
+                .filter(|entry| *entry.key() < batch.done)
+            {
                 let (place, failure) = entry.remove_entry();
                 let offset = batch.raw[place].offset;
-                if batch.unwritten.get(&partition).is_some_and(|first| offset >= *first) {
+                if batch
+                    .unwritten
+                    .get(&partition)
+                    .is_some_and(|first| offset >= *first)
+                {
                     continue;
                 }
                 if let Some(error) = self.reject(&batch.raw[place], &failure).await? {
-                    stops.entry(partition.clone()).and_modify(|stop| *stop = offset.min(*stop)).or_insert(offset);
+                    stops
+                        .entry(partition.clone())
+                        .and_modify(|stop| *stop = offset.min(*stop))
+                        .or_insert(offset);
                     refusal.get_or_insert(error);
                 }
             }
-            let next = stops.get(&partition).copied().unwrap_or(records[records.len() - 1].offset + 1);
+            let next = stops
+                .get(&partition)
+                .copied()
+                .unwrap_or(records[records.len() - 1].offset + 1);
             self.member.current.insert(partition, next);
         }
         if last_ms.is_some() && stops.is_empty() {
@@ -461,18 +644,33 @@ impl Sink<'_> {
 
     fn skipped_record_hint(&self) -> String {
         match self.member.dead_letters {
-            Some(_) => format!("ottla connect dead-letters {} has the causes", escape::shell_word(self.run.reporter.subject.connector())),
-            None => "the worker's log has the cause; errors.deadletterqueue.topic.name keeps such records".to_owned(),
+            Some(_) => format!(
+                "ottla connect dead-letters {} has the causes",
+                escape::shell_word(self.run.reporter.subject.connector())
+            ),
+            None => "the worker's log has the cause; errors.deadletterqueue.topic.name keeps such \
+                     records"
+                .to_owned(),
         }
     }
 
     /// Reports a bad record. Returns the fatal error if `errors.tolerance` does not allow skipping.
-    async fn reject(&mut self, raw: &ConsumerRecord, failure: &StageError) -> Result<Option<ConnectError>> {
+    async fn reject(
+        &mut self,
+        raw: &ConsumerRecord,
+        failure: &StageError,
+    ) -> Result<Option<ConnectError>> {
         let mut origin = Origin::new(partition_of(raw), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
         let is_new = !self.history.bad_records.contains(&origin);
-        if failure.stage == TASK_PUT && self.drops_records() && !self.proven_topics.contains(&*raw.topic) {
-            self.member.ceilings.entry(partition_of(raw)).or_insert(raw.offset);
+        if failure.stage == TASK_PUT
+            && self.drops_records()
+            && !self.proven_topics.contains(&*raw.topic)
+        {
+            self.member
+                .ceilings
+                .entry(partition_of(raw))
+                .or_insert(raw.offset);
         }
         if self.is_stepping {
             self.member.current.insert(partition_of(raw), raw.offset);
@@ -486,18 +684,43 @@ impl Sink<'_> {
                 dead_letters.confirm().await?;
             }
         }
-        let ConsumerRecord { topic, partition, offset, timestamp, timestamp_type, .. } = raw;
+        let ConsumerRecord {
+            topic,
+            partition,
+            offset,
+            timestamp,
+            timestamp_type,
+            ..
+        } = raw;
         let details = || {
             let times = format!("timestamp={timestamp}, timestampType={timestamp_type:?}");
-            format!(", where consumed record is {{topic='{topic}', partition={partition}, offset={offset}, {times}}}")
+            format!(
+                ", where consumed record is {{topic='{topic}', partition={partition}, \
+                 offset={offset}, {times}}}"
+            )
         };
-        let refusal = self.errors.reject(&format!("the record at offset {offset} of {topic}-{partition}"), &details, failure).err();
+        let refusal = self
+            .errors
+            .reject(
+                &format!("the record at offset {offset} of {topic}-{partition}"),
+                &details,
+                failure,
+            )
+            .err();
         if refusal.is_none() {
-            self.run.ledger.record_skipped(topic, self.skipped_record_hint(), Some(&origin));
+            self.run
+                .ledger
+                .record_skipped(topic, self.skipped_record_hint(), Some(&origin));
         } else if is_new {
             self.history.bad_records.push(origin);
         }
         // The destination may accept the record later, but a converter or transform will not.
-        Ok(refusal.map(|error| if failure.stage != TASK_PUT || failure.error.is_permanent() { error.permanent() } else { error }))
+        Ok(refusal.map(|error| {
+            if failure.stage != TASK_PUT || failure.error.is_permanent() {
+                error.permanent()
+            } else {
+                error
+            }
+        }))
     }
 }

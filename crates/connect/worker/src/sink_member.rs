@@ -16,7 +16,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
 use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
-use ottla_connect_api::{ConnectError, ErrorKind, PutProgress, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connect_api::{
+    ConnectError, ErrorKind, PutProgress, Rejection, Result, SinkOffsets, SinkRecord, SinkTask,
+    TopicPartition,
+};
 use ottla_connect_core::plugins::catch_panic;
 use tokio::time::{Instant, timeout};
 
@@ -83,17 +86,25 @@ impl KeepAlive {
             return;
         }
         pause(consumer, &consumer.assignment());
-        self.error = match consumer.poll_with_hook(Duration::ZERO, &mut DeferRebalance).now_or_never() {
-            Some(Ok(records)) if !records.is_empty() => Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED_ERROR))),
-            Some(Err(error)) => resets.handle_out_of_range(consumer, error).err().map(PollError::Consumer),
+        self.error = match consumer
+            .poll_with_hook(Duration::ZERO, &mut DeferRebalance)
+            .now_or_never()
+        {
+            Some(Ok(records)) if !records.is_empty() => {
+                Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED_ERROR)))
+            }
+            Some(Err(error)) => resets
+                .handle_out_of_range(consumer, error)
+                .err()
+                .map(PollError::Consumer),
             Some(Ok(_)) | None => None,
         };
         resume(consumer);
         self.shown = Instant::now();
         if self.polled.elapsed() >= self.interval {
             run.reporter.warn(
-                "the records of one poll take longer than max.poll.interval.ms, so a rebalance would repeat them; \
-                 lower consumer.override.max.poll.records",
+                "the records of one poll take longer than max.poll.interval.ms, so a rebalance \
+                 would repeat them; lower consumer.override.max.poll.records",
             );
         }
     }
@@ -105,15 +116,27 @@ struct DeferRebalance;
 impl RebalanceHook for DeferRebalance {
     type Error = ConsumerError;
 
-    async fn on_partitions_revoked(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+    async fn on_partitions_revoked(
+        &mut self,
+        _: &Consumer,
+        _: &[TopicPartition],
+    ) -> Result<(), ConsumerError> {
         std::future::pending().await
     }
 
-    async fn on_partitions_lost(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+    async fn on_partitions_lost(
+        &mut self,
+        _: &Consumer,
+        _: &[TopicPartition],
+    ) -> Result<(), ConsumerError> {
         std::future::pending().await
     }
 
-    async fn on_partitions_assigned(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+    async fn on_partitions_assigned(
+        &mut self,
+        _: &Consumer,
+        _: &[TopicPartition],
+    ) -> Result<(), ConsumerError> {
         std::future::pending().await
     }
 }
@@ -138,8 +161,14 @@ impl<'a> Member<'a> {
         interval: Duration,
         policy: ResetPolicy,
     ) -> Member<'a> {
-        let (current, confirmed, committed, beginnings, unplaced, ceilings, taken, is_in_task) = Default::default();
-        let keep_alive = KeepAlive { interval, polled: Instant::now(), shown: Instant::now(), error: None };
+        let (current, confirmed, committed, beginnings, unplaced, ceilings, taken, is_in_task) =
+            Default::default();
+        let keep_alive = KeepAlive {
+            interval,
+            polled: Instant::now(),
+            shown: Instant::now(),
+            error: None,
+        };
         Member {
             run,
             task,
@@ -163,7 +192,11 @@ impl<'a> Member<'a> {
     }
 
     /// Calls the task's `put` while keeping the consumer in its group.
-    pub(super) async fn put(&mut self, consumer: &Consumer, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+    pub(super) async fn put(
+        &mut self,
+        consumer: &Consumer,
+        records: &[SinkRecord],
+    ) -> Result<Vec<Rejection>> {
         // Remains false if the task panics.
         self.is_healthy = false;
         let result = {
@@ -175,17 +208,35 @@ impl<'a> Member<'a> {
                 }
             }
         };
-        let has_failed = result.as_ref().is_err_and(|error| !matches!(error.kind(), ErrorKind::Data | ErrorKind::Retriable));
-        self.progress = if result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Data) { self.task.take_progress() } else { None };
+        let has_failed = result
+            .as_ref()
+            .is_err_and(|error| !matches!(error.kind(), ErrorKind::Data | ErrorKind::Retriable));
+        self.progress = if result
+            .as_ref()
+            .is_err_and(|error| error.kind() != ErrorKind::Data)
+        {
+            self.task.take_progress()
+        } else {
+            None
+        };
         self.is_healthy = !has_failed || self.progress.is_some() || self.task.keeps_earlier_puts();
-        if let Some((topics, responses)) = self.response_topics.as_ref().zip(self.task.take_responses()) {
+        if let Some((topics, responses)) = self
+            .response_topics
+            .as_ref()
+            .zip(self.task.take_responses())
+        {
             topics.write(responses, self.run).await;
         }
         result
     }
 
     /// Returns the next records, or none after `limit` or when the command changes.
-    pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Command) -> Result<Vec<ConsumerRecord>> {
+    pub(super) async fn poll(
+        &mut self,
+        consumer: &Consumer,
+        limit: Duration,
+        order: Command,
+    ) -> Result<Vec<ConsumerRecord>> {
         let (run, is_in_task) = (self.run, self.is_in_task.clone());
         let result = if let Some(error) = self.keep_alive.error.take() {
             Err(error)
@@ -202,9 +253,13 @@ impl<'a> Member<'a> {
             Ok(records) => Ok(records),
             Err(PollError::Task(error)) => Err(error),
             Err(PollError::Consumer(error)) => {
-                let Err(error) = self.resets.handle_out_of_range(consumer, error) else { return Ok(Vec::new()) };
+                let Err(error) = self.resets.handle_out_of_range(consumer, error) else {
+                    return Ok(Vec::new());
+                };
                 self.is_fenced = error.code() == Some(ErrorCode::FencedInstanceId);
-                Err(ConnectError::failed(format!("cannot read the topics: {error}")))
+                Err(ConnectError::failed(format!(
+                    "cannot read the topics: {error}"
+                )))
             }
         }
     }
@@ -219,13 +274,22 @@ impl<'a> Member<'a> {
     }
 
     /// Stays in the group without consuming, for `limit` or until the command changes.
-    pub(super) async fn hold(&mut self, consumer: &Consumer, limit: Duration, order: Command) -> Result<()> {
+    pub(super) async fn hold(
+        &mut self,
+        consumer: &Consumer,
+        limit: Duration,
+        order: Command,
+    ) -> Result<()> {
         self.is_holding = true;
         pause(consumer, &consumer.assignment());
         let records = self.poll(consumer, limit, order).await?;
         self.is_holding = false;
         resume(consumer);
-        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED_ERROR)) }
+        if records.is_empty() {
+            Ok(())
+        } else {
+            Err(ConnectError::failed(PAUSE_IGNORED_ERROR))
+        }
     }
 
     pub(super) fn time_since_poll(&self) -> Duration {
@@ -237,17 +301,27 @@ impl<'a> Member<'a> {
     }
 
     /// Returns the known start offsets of new partitions. `raw` is the last poll's result.
-    pub(super) fn find_start_offsets(&mut self, consumer: &Consumer, raw: &[ConsumerRecord]) -> Result<SinkOffsets> {
+    pub(super) fn find_start_offsets(
+        &mut self,
+        consumer: &Consumer,
+        raw: &[ConsumerRecord],
+    ) -> Result<SinkOffsets> {
         let mut found = SinkOffsets::new();
         for partition in std::mem::take(&mut self.unplaced) {
-            let beginning = match raw.iter().find(|record| record.partition == partition.partition && *record.topic == *partition.topic) {
+            let beginning = match raw.iter().find(|record| {
+                record.partition == partition.partition && *record.topic == *partition.topic
+            }) {
                 Some(first) => Some(Ok(first.offset)),
                 None => self.resets.position(consumer, &partition).transpose(),
             };
             match beginning {
                 Some(Ok(offset)) => _ = found.insert(partition, offset),
                 Some(Err(ConsumerError::NotAssigned(_))) => {}
-                Some(Err(error)) => return Err(ConnectError::failed(format!("cannot read the topics: {error}"))),
+                Some(Err(error)) => {
+                    return Err(ConnectError::failed(format!(
+                        "cannot read the topics: {error}"
+                    )));
+                }
                 None => _ = self.unplaced.insert(partition),
             }
         }
@@ -265,7 +339,11 @@ impl<'a> Member<'a> {
             }
         }
         let mut quiet = SinkOffsets::new();
-        for partition in self.beginnings.keys().filter(|partition| !self.current.contains_key(*partition)) {
+        for partition in self
+            .beginnings
+            .keys()
+            .filter(|partition| !self.current.contains_key(*partition))
+        {
             if let Ok(Some(position)) = self.resets.position(consumer, partition) {
                 quiet.insert(partition.clone(), position);
             }
@@ -282,7 +360,9 @@ impl<'a> Member<'a> {
         }
         self.is_healthy = false;
         let mut offsets = match self.task.pre_commit(self.current.clone()).await {
-            Err(error) if error.kind() == ErrorKind::Retriable => return self.rewind_to_confirmed(consumer).await.and(Err(error)),
+            Err(error) if error.kind() == ErrorKind::Retriable => {
+                return self.rewind_to_confirmed(consumer).await.and(Err(error));
+            }
             result => result?,
         };
         self.is_healthy = true;
@@ -290,18 +370,26 @@ impl<'a> Member<'a> {
             dead_letters.confirm().await?;
         }
         for (partition, ceiling) in &self.ceilings {
-            let Some(offset) = offsets.get_mut(partition).filter(|offset| **offset > *ceiling) else { continue };
+            let Some(offset) = offsets
+                .get_mut(partition)
+                .filter(|offset| **offset > *ceiling)
+            else {
+                continue;
+            };
             *offset = *ceiling;
             if self.committed.get(partition) != Some(ceiling) {
                 self.run.reporter.warn(&format!(
-                    "no value from {} has been written yet, so {partition} stays at the offset {ceiling} until one is; if the config is the cause, \
-                     fix it and the records are redelivered",
+                    "no value from {} has been written yet, so {partition} stays at the offset \
+                     {ceiling} until one is; if the config is the cause, fix it and the records \
+                     are redelivered",
                     partition.topic
                 ));
             }
         }
         offsets.retain(|partition, offset| {
-            self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
+            self.current
+                .get(partition)
+                .is_some_and(|current| (0..=*current).contains(offset))
                 && (is_awaited || self.committed.get(partition) != Some(offset))
         });
         if offsets.is_empty() {
@@ -339,7 +427,11 @@ impl<'a> Member<'a> {
         for (partition, offset) in &self.confirmed {
             match consumer.seek(partition, *offset) {
                 Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
-                Err(error) => return Err(ConnectError::failed(format!("cannot seek back in {partition}: {error}"))),
+                Err(error) => {
+                    return Err(ConnectError::failed(format!(
+                        "cannot seek back in {partition}: {error}"
+                    )));
+                }
             }
         }
         let partitions: Vec<_> = self.confirmed.keys().cloned().collect();
@@ -347,29 +439,60 @@ impl<'a> Member<'a> {
     }
 
     /// Commits offsets and returns whether it succeeded. The next commit acts as the retry.
-    pub(super) async fn store(&mut self, consumer: &Consumer, offsets: &SinkOffsets) -> Result<bool> {
+    pub(super) async fn store(
+        &mut self,
+        consumer: &Consumer,
+        offsets: &SinkOffsets,
+    ) -> Result<bool> {
         if offsets.is_empty() {
             return Ok(true);
         }
         self.run.ledger.settle().await;
-        let request = offsets.iter().map(|(partition, offset)| (partition.clone(), OffsetAndMetadata::from(*offset))).collect();
-        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let request = offsets
+            .iter()
+            .map(|(partition, offset)| (partition.clone(), OffsetAndMetadata::from(*offset)))
+            .collect();
+        let limit = self
+            .run
+            .shared
+            .config
+            .values()
+            .millis("offset.flush.timeout.ms");
         let reason = match timeout(limit, consumer.commit_sync_offsets(&request)).await {
             Ok(Ok(())) => return Ok(true),
-            Ok(Err(error)) if matches!(error.code(), Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)) => {
-                return Err(ConnectError::failed(format!("cannot commit offsets: {error}")));
+            Ok(Err(error))
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
+                ) =>
+            {
+                return Err(ConnectError::failed(format!(
+                    "cannot commit offsets: {error}"
+                )));
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("the brokers have not answered within offset.flush.timeout.ms, {} ms", limit.as_millis()),
+            Err(_) => format!(
+                "the brokers have not answered within offset.flush.timeout.ms, {} ms",
+                limit.as_millis()
+            ),
         };
-        self.run.reporter.warn(&format!("cannot commit offsets for now: {reason}"));
+        self.run
+            .reporter
+            .warn(&format!("cannot commit offsets for now: {reason}"));
         Ok(false)
     }
 
     /// Commits before revocation. If the external system is down, the next owner repeats records.
-    pub(super) async fn commit_before_revoke(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<()> {
+    pub(super) async fn commit_before_revoke(
+        &mut self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> Result<()> {
         match self.commit(consumer).await {
-            Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&format!("cannot commit offsets: {error}")),
+            Err(error) if error.kind() == ErrorKind::Retriable => self
+                .run
+                .reporter
+                .warn(&format!("cannot commit offsets: {error}")),
             result => result?,
         }
         self.forget(partitions).await
@@ -378,18 +501,30 @@ impl<'a> Member<'a> {
     /// Commits the records written before a failure, if the task and dead letter queue confirm
     /// them.
     pub(super) async fn commit_after_failure(&mut self, consumer: &Consumer) {
-        if !self.is_healthy || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
+        if !self.is_healthy
+            || self.is_fenced
+            || self
+                .dead_letters
+                .as_ref()
+                .is_some_and(|dead_letters| dead_letters.has_failed)
+        {
             return;
         }
         if let Err(error) = catch_panic(self.commit(consumer)).await {
-            self.run.reporter.warn(&format!("failed to commit offsets after the task failed: {error}"));
+            self.run.reporter.warn(&format!(
+                "failed to commit offsets after the task failed: {error}"
+            ));
         }
     }
 
     fn unassign(&mut self, partitions: &[TopicPartition]) {
-        partitions.iter().for_each(|partition| _ = self.resets.placed.remove(partition));
+        partitions
+            .iter()
+            .for_each(|partition| _ = self.resets.placed.remove(partition));
         let mut standing = self.run.reporter.counts.progress.lock();
-        partitions.iter().for_each(|partition| _ = standing.partitions.remove(partition));
+        partitions
+            .iter()
+            .for_each(|partition| _ = standing.partitions.remove(partition));
     }
 
     async fn forget(&mut self, partitions: &[TopicPartition]) -> Result<()> {
@@ -428,7 +563,11 @@ fn resume(consumer: &Consumer) {
 impl RebalanceHook for Member<'_> {
     type Error = PollError;
 
-    async fn on_partitions_revoked(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+    async fn on_partitions_revoked(
+        &mut self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> Result<(), PollError> {
         self.is_in_task.store(true, Ordering::Relaxed);
         let result = self.commit_before_revoke(consumer, partitions).await;
         self.unassign(partitions);
@@ -436,8 +575,15 @@ impl RebalanceHook for Member<'_> {
         result.map_err(PollError::Task)
     }
 
-    async fn on_partitions_lost(&mut self, _: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
-        self.run.reporter.warn("the task dropped out of its group, so the records since its last commit are read again");
+    async fn on_partitions_lost(
+        &mut self,
+        _: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> Result<(), PollError> {
+        self.run.reporter.warn(
+            "the task dropped out of its group, so the records since its last commit are read \
+             again",
+        );
         self.is_in_task.store(true, Ordering::Relaxed);
         let result = self.forget(partitions).await;
         self.unassign(partitions);
@@ -445,9 +591,17 @@ impl RebalanceHook for Member<'_> {
         result.map_err(PollError::Task)
     }
 
-    async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+    async fn on_partitions_assigned(
+        &mut self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> Result<(), PollError> {
         self.unplaced.extend(partitions.iter().cloned());
-        self.run.reporter.counts.progress.lock().partitions.extend(partitions.iter().map(|it| (it.clone(), LagOffsets::default())));
+        self.run.reporter.counts.progress.lock().partitions.extend(
+            partitions
+                .iter()
+                .map(|it| (it.clone(), LagOffsets::default())),
+        );
         if self.is_holding {
             pause(consumer, partitions);
         }

@@ -16,7 +16,11 @@ const FDS_PER_TASK: usize = 8;
 /// The default task limit when file descriptors are not the constraint.
 const DEFAULT_MAX_TASKS: usize = 10_000;
 
-static SLOT_USAGE: Mutex<SlotUsage> = Mutex::new(SlotUsage { connectors: 0, tasks: 0, by_connector: BTreeMap::new() });
+static SLOT_USAGE: Mutex<SlotUsage> = Mutex::new(SlotUsage {
+    connectors: 0,
+    tasks: 0,
+    by_connector: BTreeMap::new(),
+});
 static SLOT_FREED: Notify = Notify::const_new();
 
 struct SlotUsage {
@@ -41,27 +45,42 @@ pub(super) struct Slot(Option<(String, String)>);
 impl Slots {
     /// `worker` distinguishes this worker from others in the process.
     pub(super) fn new(config: &WorkerConfig, worker: String) -> Slots {
-        let given = config.values().optional_integer(MAX_TASKS_KEY).and_then(|limit| usize::try_from(limit).ok());
-        Slots { worker, limit: given.unwrap_or_else(|| (max_job_fds() / FDS_PER_TASK).clamp(1, DEFAULT_MAX_TASKS)) }
+        let given = config
+            .values()
+            .optional_integer(MAX_TASKS_KEY)
+            .and_then(|limit| usize::try_from(limit).ok());
+        Slots {
+            worker,
+            limit: given
+                .unwrap_or_else(|| (max_job_fds() / FDS_PER_TASK).clamp(1, DEFAULT_MAX_TASKS)),
+        }
     }
 
     /// For fairness, a connector gets a slot only while it holds fewer slots than remain free.
     pub(super) fn try_take(&self, subject: &JobId) -> Result<Slot, String> {
         let (mut taken, limit) = (lock_slot_usage(), self.limit);
-        let advice = format!("raise {MAX_TASKS_KEY}, whose default follows the limit of open files");
+        let advice =
+            format!("raise {MAX_TASKS_KEY}, whose default follows the limit of open files");
         let JobId::Task(id) = subject else {
             if taken.connectors >= limit {
-                return Err(format!("this worker runs {limit} connectors, which is its limit; delete one, or {advice}"));
+                return Err(format!(
+                    "this worker runs {limit} connectors, which is its limit; delete one, or \
+                     {advice}"
+                ));
             }
             taken.connectors += 1;
             return Ok(Slot(None));
         };
         let connector = (self.worker.clone(), id.connector.clone());
-        let (own, free) = (taken.by_connector.get(&connector).copied().unwrap_or(0), limit.saturating_sub(taken.tasks));
+        let (own, free) = (
+            taken.by_connector.get(&connector).copied().unwrap_or(0),
+            limit.saturating_sub(taken.tasks),
+        );
         if own >= free {
             return Err(format!(
-                "this worker has room for {limit} tasks, and a connector may not hold more slots than remain free: this one has \
-                 {own}, and {free} are free; lower its tasks.max, or {advice}"
+                "this worker has room for {limit} tasks, and a connector may not hold more slots \
+                 than remain free: this one has {own}, and {free} are free; lower its tasks.max, \
+                 or {advice}"
             ));
         }
         taken.tasks += 1;

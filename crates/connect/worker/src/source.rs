@@ -8,7 +8,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ottla_client::{ErrorCode, Producer};
 use ottla_connect_api::internal::is_envelope;
-use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector, SourceTask, Value};
+use ottla_connect_api::{
+    Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector,
+    SourceTask, Value,
+};
 use ottla_connect_core::config::{ConnectorConfig, WorkerConfig};
 use ottla_connect_core::plugins::catch_panic;
 use ottla_connect_core::storage::partitioned_record;
@@ -67,8 +70,17 @@ pub(super) async fn run(
 ) -> Result<()> {
     let exactly_once = config.worker.exactly_once();
     let start = async {
-        let writer = Writer::connect(run, config, exactly_once.then(|| transactional_id(&config.worker, id))).await?;
-        let mut store = run.shared.offsets.of(config, &run.client_id("offsets")).await?;
+        let writer = Writer::connect(
+            run,
+            config,
+            exactly_once.then(|| transactional_id(&config.worker, id)),
+        )
+        .await?;
+        let mut store = run
+            .shared
+            .offsets
+            .of(config, &run.client_id("offsets"))
+            .await?;
         if exactly_once {
             fence_earlier_tasks(run, &writer.producer, history).await?;
             aborts::check_permissions(&writer.producer, &history.suspect_topics).await?;
@@ -76,17 +88,25 @@ pub(super) async fn run(
         // Read offsets only after fencing, which completes the previous task's last transaction.
         let offsets = store.read().await?;
         store.check_writable().await?;
-        let task = connector.start_task(own, run.context(config, true)?, offsets).await?;
+        let task = connector
+            .start_task(own, run.context(config, true)?, offsets)
+            .await?;
         Result::<_>::Ok((writer, store, task))
     };
-    let Some((writer, store, task)) = run.control.run_until_shutdown(start).await.transpose()? else { return Ok(()) };
+    let Some((writer, store, task)) = run.control.run_until_shutdown(start).await.transpose()?
+    else {
+        return Ok(());
+    };
     let boundary = match config.values.string("transaction.boundary") {
         "interval" => TransactionBoundary::Interval,
         "connector" => TransactionBoundary::Connector,
         _ => TransactionBoundary::Poll,
     };
     let own_interval = "transaction.boundary.interval.ms";
-    let interval = match exactly_once && boundary == TransactionBoundary::Interval && config.values.is_set(own_interval) {
+    let interval = match exactly_once
+        && boundary == TransactionBoundary::Interval
+        && config.values.is_set(own_interval)
+    {
         true => config.values.millis(own_interval),
         false => config.worker.values().millis("offset.flush.interval.ms"),
     };
@@ -96,7 +116,10 @@ pub(super) async fn run(
         writer,
         store,
         in_flight: InFlight::default(),
-        refusals: RejectionHandler::new(run, RestartPolicy::from_config(&config.worker, config.values.originals())),
+        refusals: RejectionHandler::new(
+            run,
+            RestartPolicy::from_config(&config.worker, config.values.originals()),
+        ),
         unstored: Offsets::default(),
         is_covered: true,
         transaction: exactly_once.then(|| Transaction {
@@ -114,7 +137,11 @@ pub(super) async fn run(
     if result.is_err() {
         history.repeats_records = !source.commit_after_failure().await;
         history.is_finished = !history.repeats_records && source.task.is_finished();
-        history.suspect_topics = source.transaction.take().map(|transaction| transaction.suspect_topics).unwrap_or_default();
+        history.suspect_topics = source
+            .transaction
+            .take()
+            .map(|transaction| transaction.suspect_topics)
+            .unwrap_or_default();
     }
     run.reporter.counts.progress.end_run();
     source.task.stop().await;
@@ -124,22 +151,37 @@ pub(super) async fn run(
 }
 
 /// Fences all earlier tasks, and makes sure that no later one has started.
-async fn fence_earlier_tasks(run: &JobContext, producer: &Producer, history: &mut RunHistory) -> Result<()> {
-    let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task was started without its fencing checks")) };
+async fn fence_earlier_tasks(
+    run: &JobContext,
+    producer: &Producer,
+    history: &mut RunHistory,
+) -> Result<()> {
+    let Some(gate) = &run.gate else {
+        return Err(ConnectError::failed(
+            "an exactly-once task was started without its fencing checks",
+        ));
+    };
     let has_failed = history.has_failed;
-    let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
+    let mut judge = |result: Result<()>| {
+        result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config)
+    };
     if has_failed {
         // Verify first, so that a zombie task does not fence its successor.
         judge(gate.verify().await)?;
     }
     gate.fence_zombies().await?;
-    producer.init_transactions().await.map_err(|error| transaction_error("failed to initialize transactions", &error))?;
+    producer
+        .init_transactions()
+        .await
+        .map_err(|error| transaction_error("failed to initialize transactions", &error))?;
     judge(gate.verify().await)
 }
 
 fn source_timestamp_ms(record: &Record) -> Option<i64> {
     match &record.value.value {
-        Value::Struct(event) if is_envelope(event.schema()) => event.get("source")?.get("ts_ms")?.as_i64(),
+        Value::Struct(event) if is_envelope(event.schema()) => {
+            event.get("source")?.get("ts_ms")?.as_i64()
+        }
         _ => record.timestamp.filter(|timestamp| *timestamp >= 0),
     }
 }
@@ -169,7 +211,9 @@ impl Source<'_> {
             match order {
                 Command::End(_) => return self.settle().await,
                 // A transaction must not stay open while paused, so the task first completes it.
-                Command::SetState(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
+                Command::SetState(TargetState::Paused | TargetState::Stopped)
+                    if self.may_commit() =>
+                {
                     self.settle().await?;
                     run.rest().await;
                     continue;
@@ -180,7 +224,8 @@ impl Source<'_> {
                 self.settle().await?;
                 must_store = !self.unstored.is_empty() && self.may_commit();
                 if must_store {
-                    let _ = timeout(INITIAL_STORE_BACKOFF, run.control.wait_for_change(order)).await;
+                    let _ =
+                        timeout(INITIAL_STORE_BACKOFF, run.control.wait_for_change(order)).await;
                 }
                 continue;
             }
@@ -188,7 +233,10 @@ impl Source<'_> {
             match self.task.poll().await {
                 Ok(batch) => {
                     (tries, must_store) = (RetryState::unlimited(), beginnings.has_new(&batch));
-                    if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < MIN_IDLE_INTERVAL {
+                    if batch.records.is_empty()
+                        && batch.offsets.is_empty()
+                        && began.elapsed() < MIN_IDLE_INTERVAL
+                    {
                         sleep(MIN_IDLE_INTERVAL).await;
                     }
                     if !self.send(batch).await? {
@@ -211,18 +259,42 @@ impl Source<'_> {
 
     /// Returns false if shutdown interrupted sending the batch.
     async fn send(&mut self, batch: SourceBatch) -> Result<bool> {
-        let SourceBatch { records, mut offsets, ends_transaction, .. } = batch;
+        let SourceBatch {
+            records,
+            mut offsets,
+            ends_transaction,
+            ..
+        } = batch;
         let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
         self.run.reporter.counts.add(Count::Records, count);
-        let record_ms = records.last().map(|last| self.run.reporter.counts.progress.polled(count, source_timestamp_ms(last)));
-        let Some(encoded) = control.run_until_deadline(self.writer.encode(records, &offsets)).await.transpose()? else { return Ok(false) };
-        if control.run_until_deadline(self.writer.prepare(&encoded)).await.transpose()?.is_none() {
+        let record_ms = records.last().map(|last| {
+            self.run
+                .reporter
+                .counts
+                .progress
+                .polled(count, source_timestamp_ms(last))
+        });
+        let Some(encoded) = control
+            .run_until_deadline(self.writer.encode(records, &offsets))
+            .await
+            .transpose()?
+        else {
+            return Ok(false);
+        };
+        if control
+            .run_until_deadline(self.writer.prepare(&encoded))
+            .await
+            .transpose()?
+            .is_none()
+        {
             return Ok(false);
         }
         if let Some(transaction) = &mut self.transaction {
-            if let Some(record) =
-                encoded.iter().flatten().find(|record| self.store.topic().is_some_and(|(topic, _)| *topic == *record.topic))
-            {
+            if let Some(record) = encoded.iter().flatten().find(|record| {
+                self.store
+                    .topic()
+                    .is_some_and(|(topic, _)| *topic == *record.topic)
+            }) {
                 return Err(ConnectError::config(format!(
                     "an exactly-once source cannot write to {}, which has its offsets",
                     record.topic
@@ -231,11 +303,20 @@ impl Source<'_> {
             transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
             transaction.records += count;
             if count > 0 && !std::mem::replace(&mut transaction.is_open, true) {
-                self.writer.producer.begin_transaction().map_err(|error| transaction_error("cannot begin a transaction", &error))?;
+                self.writer
+                    .producer
+                    .begin_transaction()
+                    .map_err(|error| transaction_error("cannot begin a transaction", &error))?;
             }
         }
         self.is_covered &= count == 0;
-        let Some(sent) = control.run_until_deadline(self.writer.send(encoded)).await.transpose()? else { return Ok(false) };
+        let Some(sent) = control
+            .run_until_deadline(self.writer.send(encoded))
+            .await
+            .transpose()?
+        else {
+            return Ok(false);
+        };
         let has_refusals = !sent.refusals.is_empty();
         self.is_covered |= has_offsets;
         if self.transaction.is_some() {
@@ -257,7 +338,12 @@ impl Source<'_> {
         let stall_timeout = self.writer.stall_timeout;
         loop {
             let next = match must_wait(&self.in_flight) {
-                true => self.run.control.run_until_deadline(timeout(stall_timeout, self.in_flight.next())).await,
+                true => {
+                    self.run
+                        .control
+                        .run_until_deadline(timeout(stall_timeout, self.in_flight.next()))
+                        .await
+                }
                 false => self.in_flight.next().now_or_never().map(Ok),
             };
             let acknowledged = match next {
@@ -284,7 +370,8 @@ impl Source<'_> {
 
     fn warn_of_delay(&self) {
         self.run.reporter.warn(&format!(
-            "the brokers have not acknowledged a record within {} ms; check that its topic exists and is available",
+            "the brokers have not acknowledged a record within {} ms; check that its topic exists \
+             and is available",
             self.writer.stall_timeout.as_millis()
         ));
     }
@@ -293,7 +380,9 @@ impl Source<'_> {
         let (written, counts) = (&batch.outcome.written, &self.run.reporter.counts);
         let arrived = written.iter().flatten().count();
         counts.add(Count::Written, arrived);
-        counts.progress.acknowledged(written.len(), batch.record_ms.filter(|_| arrived > 0));
+        counts
+            .progress
+            .acknowledged(written.len(), batch.record_ms.filter(|_| arrived > 0));
     }
 
     async fn accept(&mut self, batch: AckedBatch) -> Result<()> {
@@ -314,14 +403,28 @@ impl Source<'_> {
     async fn recover(&mut self, mut first: AckedBatch) -> Result<()> {
         if self.transaction.is_some() {
             self.is_covered = false;
-            return self.find_rejection(vec![first.outcome]).await.map_or(Ok(()), Err);
+            return self
+                .find_rejection(vec![first.outcome])
+                .await
+                .map_or(Ok(()), Err);
         }
-        let (mut later, was_covered) = (std::mem::take(&mut self.in_flight), std::mem::replace(&mut self.is_covered, false));
+        let (mut later, was_covered) = (
+            std::mem::take(&mut self.in_flight),
+            std::mem::replace(&mut self.is_covered, false),
+        );
         self.writer.retain_retriable(&mut first.outcome)?;
         let mut batches = vec![first];
         if !batches[0].outcome.refusals.is_empty() {
             while !later.is_empty() {
-                let Some(mut next) = self.run.control.run_until_deadline(later.next()).await.flatten() else { return Ok(()) };
+                let Some(mut next) = self
+                    .run
+                    .control
+                    .run_until_deadline(later.next())
+                    .await
+                    .flatten()
+                else {
+                    return Ok(());
+                };
                 self.writer.retain_retriable(&mut next.outcome)?;
                 batches.push(next);
             }
@@ -343,38 +446,58 @@ impl Source<'_> {
 
     /// Finds the rejection that aborted a transaction, in these batches or a later one.
     async fn find_rejection(&mut self, mut outcomes: Vec<BatchOutcome>) -> Option<ConnectError> {
-        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let limit = self
+            .run
+            .shared
+            .config
+            .values()
+            .millis("offset.flush.timeout.ms");
         let later = async {
             while let Some(batch) = self.in_flight.next().await {
                 outcomes.push(batch.outcome);
             }
         };
-        let _ = self.run.control.run_until_shutdown(timeout(limit, later)).await;
+        let _ = self
+            .run
+            .control
+            .run_until_shutdown(timeout(limit, later))
+            .await;
         self.transaction.as_mut()?.suspect_topics = aborts::maybe_denied_topics(&outcomes);
         aborts::root_cause(&outcomes)
     }
 
     /// Returns whether a commit now would include the offsets of all records in the transaction.
     fn may_commit(&self) -> bool {
-        self.transaction
-            .as_ref()
-            .is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != TransactionBoundary::Connector || it.is_complete)))
+        self.transaction.as_ref().is_none_or(|it| {
+            !it.is_open
+                || (self.is_covered
+                    && (it.boundary != TransactionBoundary::Connector || it.is_complete))
+        })
     }
 
     fn is_commit_due(&self) -> bool {
         let is_time = self.last_commit.elapsed() >= self.interval;
-        let is_wanted = self.transaction.as_ref().map_or(is_time, |transaction| match transaction.boundary {
-            TransactionBoundary::Poll => true,
-            TransactionBoundary::Interval => is_time || transaction.records >= MAX_TRANSACTION_RECORDS,
-            TransactionBoundary::Connector => is_time || transaction.is_complete,
-        });
+        let is_wanted = self
+            .transaction
+            .as_ref()
+            .map_or(is_time, |transaction| match transaction.boundary {
+                TransactionBoundary::Poll => true,
+                TransactionBoundary::Interval => {
+                    is_time || transaction.records >= MAX_TRANSACTION_RECORDS
+                }
+                TransactionBoundary::Connector => is_time || transaction.is_complete,
+            });
         is_wanted && !self.unstored.is_empty() && self.may_commit()
     }
 
     /// Commits as much as possible before the task pauses or stops.
     async fn settle(&mut self) -> Result<()> {
         self.collect(|in_flight| !in_flight.is_empty()).await?;
-        if !self.unstored.is_empty() && self.may_commit() { self.commit().await } else { Ok(()) }
+        if !self.unstored.is_empty() && self.may_commit() {
+            self.commit().await
+        } else {
+            Ok(())
+        }
     }
 
     async fn commit(&mut self) -> Result<()> {
@@ -387,7 +510,12 @@ impl Source<'_> {
             return Err(self.find_rejection(Vec::new()).await.unwrap_or(error));
         }
         self.collect(|in_flight| !in_flight.is_empty()).await?;
-        for runs in self.transaction.as_mut().map(|transaction| std::mem::take(&mut transaction.written)).unwrap_or_default() {
+        for runs in self
+            .transaction
+            .as_mut()
+            .map(|transaction| std::mem::take(&mut transaction.written))
+            .unwrap_or_default()
+        {
             self.task.written(&runs.written()).await?;
         }
         self.confirm_stored().await
@@ -400,7 +528,9 @@ impl Source<'_> {
         match self.store.write(&self.unstored).await {
             Ok(()) => self.confirm_stored().await,
             Err(error) if error.kind() == ErrorKind::Retriable => {
-                self.run.reporter.warn(&format!("cannot store offsets for now: {error}"));
+                self.run
+                    .reporter
+                    .warn(&format!("cannot store offsets for now: {error}"));
                 Ok(())
             }
             Err(error) => Err(error),
@@ -412,7 +542,9 @@ impl Source<'_> {
         self.copy_to_worker().await;
         let stored = std::mem::take(&mut self.unstored);
         match self.task.commit(&stored).await {
-            Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&error.to_string()),
+            Err(error) if error.kind() == ErrorKind::Retriable => {
+                self.run.reporter.warn(&error.to_string())
+            }
             result => result?,
         }
         Ok(())
@@ -421,42 +553,65 @@ impl Source<'_> {
     /// Mirrors stored offsets to the worker's topic, so that the connector can switch back to it.
     async fn copy_to_worker(&mut self) {
         if let Err(error) = self.store.copy_to_worker(&self.unstored).await {
-            self.run.reporter.warn(&format!("the offsets are stored, but their copy in the worker's topic is not: {error}"));
+            self.run.reporter.warn(&format!(
+                "the offsets are stored, but their copy in the worker's topic is not: {error}"
+            ));
         }
     }
 
     async fn commit_transaction(&mut self) -> Result<()> {
-        let (Some(transaction), Some((topic, partitions))) = (&mut self.transaction, self.store.topic()) else { return Ok(()) };
-        let (producer, failed) = (&self.writer.producer, |error| transaction_error("cannot commit a transaction", &error));
+        let (Some(transaction), Some((topic, partitions))) =
+            (&mut self.transaction, self.store.topic())
+        else {
+            return Ok(());
+        };
+        let (producer, failed) = (&self.writer.producer, |error| {
+            transaction_error("cannot commit a transaction", &error)
+        });
         if !std::mem::replace(&mut transaction.is_open, true) {
             producer.begin_transaction().map_err(failed)?;
         }
         for record in self.store.records(&self.unstored) {
             // No need to await the ack: the commit fails if this record was not written.
-            producer.send(partitioned_record(topic, partitions, &record)).await.map_err(failed)?;
+            producer
+                .send(partitioned_record(topic, partitions, &record))
+                .await
+                .map_err(failed)?;
         }
         producer.commit_transaction().await.map_err(failed)?;
-        (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);
+        (
+            transaction.is_open,
+            transaction.is_complete,
+            transaction.records,
+        ) = (false, false, 0);
         Ok(())
     }
 
     /// Stores acknowledged offsets after a failure. Returns whether they cover all records sent.
     async fn commit_after_failure(&mut self) -> bool {
-        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let limit = self
+            .run
+            .shared
+            .config
+            .values()
+            .millis("offset.flush.timeout.ms");
         self.run.ledger.settle().await;
         if let Some(transaction) = &self.transaction {
             // Offsets without records open no transaction, but may record why the task failed.
             let has_records = transaction.is_open;
             let is_due = (has_records || !self.unstored.is_empty()) && self.may_commit();
             // The commit fails if any record was not written, or if the task was fenced.
-            let is_committed = is_due && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(())));
+            let is_committed =
+                is_due && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(())));
             if is_committed {
                 self.run.reporter.counts.progress.committed();
                 self.copy_to_worker().await;
             }
             return is_committed || !has_records;
         }
-        let has_arrived = timeout(limit, Box::pin(self.drain())).await.unwrap_or(false);
+        let has_arrived = timeout(limit, Box::pin(self.drain()))
+            .await
+            .unwrap_or(false);
         self.run.ledger.settle().await;
         let is_stored = self.unstored.is_empty() || self.store.write(&self.unstored).await.is_ok();
         if is_stored && !self.unstored.is_empty() {
@@ -473,7 +628,13 @@ impl Source<'_> {
         while let Some(mut batch) = self.in_flight.next().await {
             let is_tolerated = self.writer.retain_retriable(&mut batch.outcome).is_ok();
             // Only records rejected for sharing a batch with a bad one would succeed on retry.
-            if !is_tolerated || batch.outcome.refusals.iter().any(|refusal| !refusal.error.is(ErrorCode::InvalidRecord)) {
+            if !is_tolerated
+                || batch
+                    .outcome
+                    .refusals
+                    .iter()
+                    .any(|refusal| !refusal.error.is(ErrorCode::InvalidRecord))
+            {
                 return false;
             }
             if waiting.is_empty() && batch.outcome.refusals.is_empty() {
@@ -483,7 +644,12 @@ impl Source<'_> {
                 waiting.push(batch);
             }
         }
-        if !self.refusals.resend(&mut self.writer, &mut waiting).await.unwrap_or(false) {
+        if !self
+            .refusals
+            .resend(&mut self.writer, &mut waiting)
+            .await
+            .unwrap_or(false)
+        {
             return false;
         }
         for batch in waiting {

@@ -40,17 +40,30 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) async fn connect(run: &'a JobContext, config: &ConnectorConfig, transactional_id: Option<String>) -> Result<Writer<'a>> {
+    pub(super) async fn connect(
+        run: &'a JobContext,
+        config: &ConnectorConfig,
+        transactional_id: Option<String>,
+    ) -> Result<Writer<'a>> {
         let stages = Stages::new(config)?;
-        let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("producer"))?;
+        let mut properties = config
+            .clients()
+            .properties(ClientKind::Producer, &run.client_id("producer"))?;
         let is_transactional = transactional_id.is_some();
         if let Some(id) = transactional_id {
-            properties.extend([("transactional.id".to_owned(), id), ("enable.idempotence".to_owned(), "true".to_owned())]);
+            properties.extend([
+                ("transactional.id".to_owned(), id),
+                ("enable.idempotence".to_owned(), "true".to_owned()),
+            ]);
         }
-        let client = config.clients().config_with(ClientKind::Producer, &properties)?;
+        let client = config
+            .clients()
+            .config_with(ClientKind::Producer, &properties)?;
         Ok(Writer {
             run,
-            producer: Producer::connect(&client).await.map_err(|error| client_failure("cannot connect to the brokers", &error))?,
+            producer: Producer::connect(&client)
+                .await
+                .map_err(|error| client_failure("cannot connect to the brokers", &error))?,
             errors: ErrorHandler::new(&config.values, run.reporter.clone()),
             stall_timeout: client.millis("request.timeout.ms").max(MIN_STALL_TIMEOUT),
             stages,
@@ -58,35 +71,60 @@ impl<'a> Writer<'a> {
             max_request_size: client.size("max.request.size"),
             client,
             is_transactional,
-            retries_rejected: RestartPolicy::from_config(&config.worker, config.values.originals()).is_enabled,
+            retries_rejected: RestartPolicy::from_config(&config.worker, config.values.originals())
+                .is_enabled,
             valid_topic: None,
         })
     }
 
     /// Replaces the producer if `error` is fatal to it. No record may be in flight.
     pub(super) async fn recreate_if_fatal(&mut self, error: &ClientError) {
-        let has_ended =
-            error.is(ErrorCode::ClusterAuthorizationFailed) || error.is(ErrorCode::ProducerFenced) || error.is_unsupported_version();
+        let has_ended = error.is(ErrorCode::ClusterAuthorizationFailed)
+            || error.is(ErrorCode::ProducerFenced)
+            || error.is_unsupported_version();
         // If reconnecting fails, the next attempt hits the same error and returns here.
         if has_ended && let Ok(new) = Producer::connect(&self.client).await {
-            std::mem::replace(&mut self.producer, new).close(Duration::ZERO).await;
+            std::mem::replace(&mut self.producer, new)
+                .close(Duration::ZERO)
+                .await;
         }
     }
 
     /// Converts the whole batch before sending any of it. Offsets cover whole batches, so a
     /// conversion failure would otherwise duplicate the earlier records on every restart.
-    pub(super) async fn encode(&mut self, records: Vec<Record>, offsets: &Offsets) -> Result<Vec<Option<EncodedRecord>>> {
+    pub(super) async fn encode(
+        &mut self,
+        records: Vec<Record>,
+        offsets: &Offsets,
+    ) -> Result<Vec<Option<EncodedRecord>>> {
         let mut batch = Vec::with_capacity(records.len());
         let is_transformed = self.stages.has_transforms();
         // A source reports offsets per batch, not per record.
-        let end = LazyLock::new(|| offsets.iter().next().map(|(_, offset)| serde_json::Value::Object(offset.clone()).to_string()));
+        let end = LazyLock::new(|| {
+            offsets
+                .iter()
+                .next()
+                .map(|(_, offset)| serde_json::Value::Object(offset.clone()).to_string())
+        });
         for record in records {
-            let record = if is_transformed { self.transform(record).await? } else { Some(record) };
+            let record = if is_transformed {
+                self.transform(record).await?
+            } else {
+                Some(record)
+            };
             let (mut encoded, mut tries) = (None, RetryState::default());
             while let Some(record) = &record {
-                match self.stages.encode(record).await.and_then(|encoded| self.check(encoded)) {
+                match self
+                    .stages
+                    .encode(record)
+                    .await
+                    .and_then(|encoded| self.check(encoded))
+                {
                     Ok(checked) => encoded = Some(checked),
-                    Err(failure) => match self.recover(&mut tries, &record.topic, Some(record), failure).await? {
+                    Err(failure) => match self
+                        .recover(&mut tries, &record.topic, Some(record), failure)
+                        .await?
+                    {
                         true => continue,
                         false => break,
                     },
@@ -95,22 +133,33 @@ impl<'a> Writer<'a> {
             }
             batch.push(encoded);
             for discrepancy in self.stages.take_discrepancies() {
-                self.run.ledger.record(&discrepancy, end.as_ref().map(|end| end as _));
+                self.run
+                    .ledger
+                    .record(&discrepancy, end.as_ref().map(|end| end as _));
             }
         }
-        self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
+        self.stages
+            .take_warnings()
+            .for_each(|warning| self.run.reporter.warn(&warning));
         Ok(batch)
     }
 
     async fn transform(&mut self, mut record: Record) -> Result<Option<Record>> {
         let mut tries = RetryState::default();
         loop {
-            let (topic, copy) = (record.topic.clone(), self.errors.needs_record().then(|| record.clone()));
+            let (topic, copy) = (
+                record.topic.clone(),
+                self.errors.needs_record().then(|| record.clone()),
+            );
             let failure = match self.stages.transform(record, None) {
                 Ok(record) => return Ok(record),
                 Err(failure) => failure,
             };
-            match (self.recover(&mut tries, &topic, copy.as_ref(), failure).await?, copy) {
+            match (
+                self.recover(&mut tries, &topic, copy.as_ref(), failure)
+                    .await?,
+                copy,
+            ) {
                 (true, Some(copy)) => record = copy,
                 _ => return Ok(None),
             }
@@ -119,45 +168,76 @@ impl<'a> Writer<'a> {
 
     /// Rejects a record that no broker would accept, while it can still be skipped safely.
     fn check(&mut self, mut encoded: EncodedRecord) -> Result<EncodedRecord, StageError> {
-        let refuse = |reason| Err(StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(reason) });
+        let refuse = |reason| {
+            Err(StageError {
+                stage: "KAFKA_PRODUCE",
+                class: PRODUCER,
+                error: ConnectError::data(reason),
+            })
+        };
         if self.valid_topic.as_ref() != Some(&encoded.topic) {
             // The name comes from the config, so tolerating it would skip a whole file or table.
             topic_name::validate(&encoded.topic).map_err(|reason| StageError {
                 stage: "KAFKA_PRODUCE",
                 class: PRODUCER,
-                error: ConnectError::config(format!("{reason}. Change the connector's topic, or rename it with the transform RegexRouter")),
+                error: ConnectError::config(format!(
+                    "{reason}. Change the connector's topic, or rename it with the transform \
+                     RegexRouter"
+                )),
             })?;
             self.valid_topic = Some(encoded.topic.clone());
         }
         encoded.timestamp = encoded.timestamp.filter(|timestamp| *timestamp != -1);
         match (encoded.size(), encoded.timestamp, encoded.partition) {
-            (size, ..) if size > self.max_request_size => {
-                refuse(format!("it has {size} bytes, and producer.override.max.request.size allows {}", self.max_request_size))
+            (size, ..) if size > self.max_request_size => refuse(format!(
+                "it has {size} bytes, and producer.override.max.request.size allows {}",
+                self.max_request_size
+            )),
+            (_, Some(timestamp @ ..0), _) => {
+                refuse(format!("invalid record timestamp {timestamp}"))
             }
-            (_, Some(timestamp @ ..0), _) => refuse(format!("invalid record timestamp {timestamp}")),
-            (_, _, Some(partition @ ..0)) => refuse(format!("invalid record partition {partition}")),
+            (_, _, Some(partition @ ..0)) => {
+                refuse(format!("invalid record partition {partition}"))
+            }
             _ => Ok(encoded),
         }
     }
 
     /// Backs off and returns true to retry, or returns false if the record is skipped.
-    async fn recover(&mut self, tries: &mut RetryState, topic: &str, record: Option<&Record>, failure: StageError) -> Result<bool> {
+    async fn recover(
+        &mut self,
+        tries: &mut RetryState,
+        topic: &str,
+        record: Option<&Record>,
+        failure: StageError,
+    ) -> Result<bool> {
         if failure.error.kind() != ErrorKind::Data {
             tokio::time::sleep(self.errors.pause(tries, failure.error)?).await;
             return Ok(true);
         }
         let shown = |record: &Record| {
-            format!(", where source record is {{topic='{topic}', key={}, value={}}}", record.key.value, record.value.value)
+            format!(
+                ", where source record is {{topic='{topic}', key={}, value={}}}",
+                record.key.value, record.value.value
+            )
         };
-        self.skip(topic, &|| record.map(shown).unwrap_or_default(), &failure).map(|()| false)
+        self.skip(topic, &|| record.map(shown).unwrap_or_default(), &failure)
+            .map(|()| false)
     }
 
     /// Skips a bad record, or fails if `errors.tolerance` does not allow that.
-    fn skip(&mut self, topic: &str, details: &dyn Fn() -> String, failure: &StageError) -> Result<()> {
-        self.errors.reject(&format!("a record for {topic}"), details, failure)?;
+    fn skip(
+        &mut self,
+        topic: &str,
+        details: &dyn Fn() -> String,
+        failure: &StageError,
+    ) -> Result<()> {
+        self.errors
+            .reject(&format!("a record for {topic}"), details, failure)?;
         self.run.ledger.record_skipped(
             topic,
-            "the worker's log has the cause; errors.tolerance=none stops at such a record".to_owned(),
+            "the worker's log has the cause; errors.tolerance=none stops at such a record"
+                .to_owned(),
             None,
         );
         Ok(())
@@ -173,41 +253,79 @@ impl<'a> Writer<'a> {
                 new_topics.ensure(topic).await?;
             }
         }
-        self.run.report_active_topics(&mut batch.iter().flatten().map(|record| &record.topic));
+        self.run
+            .report_active_topics(&mut batch.iter().flatten().map(|record| &record.topic));
         Ok(())
     }
 
     /// Sends records. A failed send stops the rest of its topic, or of the whole transaction.
     pub(super) async fn send(&mut self, records: Vec<Option<EncodedRecord>>) -> Result<SentBatch> {
-        let (mut deliveries, mut refusals, mut bytes) = (Vec::with_capacity(records.len()), Vec::new(), 0);
+        let (mut deliveries, mut refusals, mut bytes) =
+            (Vec::with_capacity(records.len()), Vec::new(), 0);
         let mut closed = HashMap::<Arc<str>, ClientError>::new();
         for (index, record) in records.iter().enumerate() {
             deliveries.push(None);
             let Some(record) = record else { continue };
             bytes += record.size();
-            let EncodedRecord { topic, partition, timestamp, key, value, headers } = record;
+            let EncodedRecord {
+                topic,
+                partition,
+                timestamp,
+                key,
+                value,
+                headers,
+            } = record;
             if !closed.is_empty()
                 && let Some(error) = closed.get(topic)
             {
-                refusals.push(RejectedRecord { index, partition: None, error: error.clone() });
+                refusals.push(RejectedRecord {
+                    index,
+                    partition: None,
+                    error: error.clone(),
+                });
                 continue;
             }
-            let (partition, timestamp, key, value) = (*partition, *timestamp, key.as_deref(), value.as_deref());
-            match self.producer.send(ProducerRecord { topic, partition, timestamp, key, value, headers }).await {
+            let (partition, timestamp, key, value) =
+                (*partition, *timestamp, key.as_deref(), value.as_deref());
+            match self
+                .producer
+                .send(ProducerRecord {
+                    topic,
+                    partition,
+                    timestamp,
+                    key,
+                    value,
+                    headers,
+                })
+                .await
+            {
                 Ok(delivery) => deliveries[index] = Some(delivery),
                 Err(error) if self.is_transactional => {
-                    refusals.push(RejectedRecord { index, partition: None, error });
+                    refusals.push(RejectedRecord {
+                        index,
+                        partition: None,
+                        error,
+                    });
                     break;
                 }
                 Err(error) => {
                     if self.should_retry(topic, &error)? {
                         closed.insert(topic.clone(), error.clone());
-                        refusals.push(RejectedRecord { index, partition: None, error });
+                        refusals.push(RejectedRecord {
+                            index,
+                            partition: None,
+                            error,
+                        });
                     }
                 }
             }
         }
-        Ok(SentBatch { records, deliveries, refusals, bytes })
+        Ok(SentBatch {
+            records,
+            deliveries,
+            refusals,
+            bytes,
+        })
     }
 
     /// Keeps only the rejections that will be retried.
@@ -236,7 +354,11 @@ impl<'a> Writer<'a> {
         if !is_bad {
             return Err(write_error(topic, error));
         }
-        let failure = StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: bad_record_error(error) };
+        let failure = StageError {
+            stage: "KAFKA_PRODUCE",
+            class: PRODUCER,
+            error: bad_record_error(error),
+        };
         self.skip(topic, &String::new, &failure).map(|()| false)
     }
 }
@@ -257,28 +379,47 @@ pub(super) fn is_record_error(error: &ClientError) -> bool {
 pub(super) fn bad_record_error(error: &ClientError) -> ConnectError {
     let suggested_fix = match error.code() {
         Some(ErrorCode::MessageTooLarge) => {
-            ". To keep the record, set producer.override.compression.type=gzip (in MirrorMaker's file after SOURCE->TARGET.) if it \
-             fits when compressed, or else raise the topic's max.message.bytes"
+            ". To keep the record, set producer.override.compression.type=gzip (in MirrorMaker's \
+             file after SOURCE->TARGET.) if it fits when compressed, or else raise the topic's \
+             max.message.bytes"
         }
         Some(ErrorCode::InvalidTimestamp) => {
-            ". To keep the record, raise the topic's message.timestamp.before.max.ms or message.timestamp.after.max.ms"
+            ". To keep the record, raise the topic's message.timestamp.before.max.ms or \
+             message.timestamp.after.max.ms"
         }
         _ => "",
     };
-    ConnectError::data(format!("{}{suggested_fix}", error.to_string().trim_end_matches('.')))
+    ConnectError::data(format!(
+        "{}{suggested_fix}",
+        error.to_string().trim_end_matches('.')
+    ))
 }
 
 pub(super) fn write_error(topic: &str, error: &ClientError) -> ConnectError {
-    ConnectError::failed(format!("cannot write to {topic}: {}", error.to_string().trim_end_matches('.')))
+    ConnectError::failed(format!(
+        "cannot write to {topic}: {}",
+        error.to_string().trim_end_matches('.')
+    ))
 }
 
 /// Builds the task error for a failed transaction.
-pub(super) fn transaction_error(doing: impl std::fmt::Display, error: &ClientError) -> ConnectError {
+pub(super) fn transaction_error(
+    doing: impl std::fmt::Display,
+    error: &ClientError,
+) -> ConnectError {
     let advice = match error.code() {
-        Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => {
-            ". Either a newer task has started, or the transaction took longer than producer.override.transaction.timeout.ms"
+        Some(
+            ErrorCode::ProducerFenced
+            | ErrorCode::InvalidProducerEpoch
+            | ErrorCode::InvalidTxnState,
+        ) => {
+            ". Either a newer task has started, or the transaction took longer than \
+             producer.override.transaction.timeout.ms"
         }
         _ => "",
     };
-    ConnectError::failed(format!("{doing}: {}{advice}", error.to_string().trim_end_matches('.')))
+    ConnectError::failed(format!(
+        "{doing}: {}{advice}",
+        error.to_string().trim_end_matches('.')
+    ))
 }

@@ -6,9 +6,12 @@
 use std::sync::Arc;
 
 use ottla_client::ConsumerRecord;
-use ottla_connect_api::internal::{Chunks, Discrepancy, extract_row, null_discrepancy, nulls_with_defaults, table_or_topic_name};
+use ottla_connect_api::internal::{
+    Chunks, Discrepancy, extract_row, null_discrepancy, nulls_with_defaults, table_or_topic_name,
+};
 use ottla_connect_api::{
-    Bytes, ConnectError, Converter, Field, Header, HeaderConverter, Origin, Record, RecordHeader, Result, SinkRecord, TopicPartition,
+    Bytes, ConnectError, Converter, Field, Header, HeaderConverter, Origin, Record, RecordHeader,
+    Result, SinkRecord, TopicPartition,
 };
 use ottla_connect_core::config::{ConnectorConfig, NamedPlugin, Transform};
 
@@ -27,7 +30,13 @@ pub(super) struct EncodedRecord {
 impl EncodedRecord {
     pub(super) fn size(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        length(&self.key) + length(&self.value) + self.headers.iter().map(|header| header.key.len() + length(&header.value)).sum::<usize>()
+        length(&self.key)
+            + length(&self.value)
+            + self
+                .headers
+                .iter()
+                .map(|header| header.key.len() + length(&header.value))
+                .sum::<usize>()
     }
 }
 
@@ -41,8 +50,15 @@ pub(super) struct Stages {
     header_keys: Chunks,
 }
 
-fn stage_error(stage: &'static str, class: &'static str) -> impl Fn(ConnectError) -> StageError + Copy {
-    move |error| StageError { stage, class, error }
+fn stage_error(
+    stage: &'static str,
+    class: &'static str,
+) -> impl Fn(ConnectError) -> StageError + Copy {
+    move |error| StageError {
+        stage,
+        class,
+        error,
+    }
 }
 
 impl Stages {
@@ -61,24 +77,50 @@ impl Stages {
         !self.transforms.is_empty()
     }
 
-    pub(super) fn transform(&mut self, mut record: Record, origin: Option<&Origin>) -> Result<Option<Record>, StageError> {
+    pub(super) fn transform(
+        &mut self,
+        mut record: Record,
+        origin: Option<&Origin>,
+    ) -> Result<Option<Record>, StageError> {
         for (transform, predicate) in &mut self.transforms {
             if let Some((predicate, wanted)) = predicate
-                && predicate.plugin.test(&record).map_err(stage_error("TRANSFORMATION", predicate.class))? != *wanted
+                && predicate
+                    .plugin
+                    .test(&record)
+                    .map_err(stage_error("TRANSFORMATION", predicate.class))?
+                    != *wanted
             {
                 continue;
             }
             let nulls: Vec<Field> = nulls_with_defaults(&record.value.value).cloned().collect();
-            let table = if nulls.is_empty() { String::new() } else { table_or_topic_name(&record.value.value, &record.topic) };
-            let applied = transform.plugin.apply(record, origin).map_err(stage_error("TRANSFORMATION", transform.class));
-            self.discrepancies.append(&mut transform.plugin.take_discrepancies());
-            let Some(changed) = applied? else { return Ok(None) };
+            let table = if nulls.is_empty() {
+                String::new()
+            } else {
+                table_or_topic_name(&record.value.value, &record.topic)
+            };
+            let applied = transform
+                .plugin
+                .apply(record, origin)
+                .map_err(stage_error("TRANSFORMATION", transform.class));
+            self.discrepancies
+                .append(&mut transform.plugin.take_discrepancies());
+            let Some(changed) = applied? else {
+                return Ok(None);
+            };
             record = changed;
-            let is_replaced =
-                |field: &&Field| extract_row(&record.value.value).and_then(|row| row.get(&field.name)) == field.schema.default.as_ref();
+            let is_replaced = |field: &&Field| {
+                extract_row(&record.value.value).and_then(|row| row.get(&field.name))
+                    == field.schema.default.as_ref()
+            };
             for field in nulls.iter().filter(is_replaced) {
                 let setting = "replace.null.with.default=false in each transform";
-                self.discrepancies.push(null_discrepancy("null-replaced-by-transform", &table, &field.name, transform.class, setting));
+                self.discrepancies.push(null_discrepancy(
+                    "null-replaced-by-transform",
+                    &table,
+                    &field.name,
+                    transform.class,
+                    setting,
+                ));
             }
         }
         Ok(Some(record))
@@ -87,18 +129,45 @@ impl Stages {
     pub(super) async fn encode(&mut self, record: &Record) -> Result<EncodedRecord, StageError> {
         let mut headers = Vec::with_capacity(record.headers.len());
         for header in &record.headers {
-            let value = self.headers.plugin.encode(&header.data).map_err(stage_error("HEADER_CONVERTER", self.headers.class))?;
-            headers.push(RecordHeader { key: self.header_keys.copy(header.key.as_bytes()), value });
+            let value = self
+                .headers
+                .plugin
+                .encode(&header.data)
+                .map_err(stage_error("HEADER_CONVERTER", self.headers.class))?;
+            headers.push(RecordHeader {
+                key: self.header_keys.copy(header.key.as_bytes()),
+                value,
+            });
         }
         let topic = &record.topic;
-        let key = self.key.plugin.encode(topic, &record.key, &mut headers).await.map_err(stage_error("KEY_CONVERTER", self.key.class))?;
-        let value =
-            self.value.plugin.encode(topic, &record.value, &mut headers).await.map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
-        Ok(EncodedRecord { topic: topic.clone(), partition: record.partition, timestamp: record.timestamp, key, value, headers })
+        let key = self
+            .key
+            .plugin
+            .encode(topic, &record.key, &mut headers)
+            .await
+            .map_err(stage_error("KEY_CONVERTER", self.key.class))?;
+        let value = self
+            .value
+            .plugin
+            .encode(topic, &record.value, &mut headers)
+            .await
+            .map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
+        Ok(EncodedRecord {
+            topic: topic.clone(),
+            partition: record.partition,
+            timestamp: record.timestamp,
+            key,
+            value,
+            headers,
+        })
     }
 
     pub(super) fn take_warnings(&mut self) -> impl Iterator<Item = String> + use<> {
-        self.key.plugin.take_warnings().into_iter().chain(self.value.plugin.take_warnings())
+        self.key
+            .plugin
+            .take_warnings()
+            .into_iter()
+            .chain(self.value.plugin.take_warnings())
     }
 
     /// Returns ledger entries for the data altered or dropped since the last call.
@@ -109,19 +178,44 @@ impl Stages {
         all
     }
 
-    pub(super) async fn decode(&mut self, raw: &ConsumerRecord, partition: &Arc<TopicPartition>) -> Result<Option<SinkRecord>, StageError> {
+    pub(super) async fn decode(
+        &mut self,
+        raw: &ConsumerRecord,
+        partition: &Arc<TopicPartition>,
+    ) -> Result<Option<SinkRecord>, StageError> {
         let (topic, headers) = (&raw.topic, &raw.headers);
-        let key = self.key.plugin.decode(topic, raw.key.as_ref(), headers).await.map_err(stage_error("KEY_CONVERTER", self.key.class))?;
-        let value =
-            self.value.plugin.decode(topic, raw.value.as_ref(), headers).await.map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
+        let key = self
+            .key
+            .plugin
+            .decode(topic, raw.key.as_ref(), headers)
+            .await
+            .map_err(stage_error("KEY_CONVERTER", self.key.class))?;
+        let value = self
+            .value
+            .plugin
+            .decode(topic, raw.value.as_ref(), headers)
+            .await
+            .map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
         let mut record = Record::new(topic.clone(), key, value);
-        (record.partition, record.timestamp) = (Some(raw.partition), Some(raw.timestamp).filter(|timestamp| *timestamp >= 0));
+        (record.partition, record.timestamp) = (
+            Some(raw.partition),
+            Some(raw.timestamp).filter(|timestamp| *timestamp >= 0),
+        );
         for header in headers {
-            let data = self.headers.plugin.decode(header.value.as_ref()).map_err(stage_error("HEADER_CONVERTER", self.headers.class))?;
-            record.headers.push(Header { key: String::from_utf8_lossy(&header.key).into_owned(), data });
+            let data = self
+                .headers
+                .plugin
+                .decode(header.value.as_ref())
+                .map_err(stage_error("HEADER_CONVERTER", self.headers.class))?;
+            record.headers.push(Header {
+                key: String::from_utf8_lossy(&header.key).into_owned(),
+                data,
+            });
         }
         let mut origin = Origin::new(partition.clone(), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
-        Ok(self.transform(record, Some(&origin))?.map(|record| SinkRecord { record, origin }))
+        Ok(self
+            .transform(record, Some(&origin))?
+            .map(|record| SinkRecord { record, origin }))
     }
 }

@@ -15,7 +15,10 @@ pub struct TaskId {
 
 impl TaskId {
     pub fn new(connector: impl Into<String>, task: u32) -> TaskId {
-        TaskId { connector: connector.into(), task }
+        TaskId {
+            connector: connector.into(),
+            task,
+        }
     }
 }
 

@@ -21,7 +21,9 @@ pub(super) async fn supervise(run: JobContext) {
     let mut history = RunHistory::default();
     run.reporter.watch_start();
     while run.rest().await {
-        let Some(slot) = admit(&run).await else { continue };
+        let Some(slot) = admit(&run).await else {
+            continue;
+        };
         let began = Instant::now();
         history.repeats_records = false;
         let secrets = secrets_fingerprint(&run).await;
@@ -29,7 +31,9 @@ pub(super) async fn supervise(run: JobContext) {
         drop(slot);
         let Err(error) = outcome else { continue };
         if run.control.is_shutting_down() {
-            return run.reporter.warn(&format!("failed during shutdown: {error}"));
+            return run
+                .reporter
+                .warn(&format!("failed during shutdown: {error}"));
         }
         history.has_failed = true;
         let restarts = match &mut restarts {
@@ -37,7 +41,12 @@ pub(super) async fn supervise(run: JobContext) {
             none => none.insert(RestartPolicy::new(&run).await),
         };
         let next = restarts.after(&error, &history, began.elapsed());
-        run.reporter.fail(&error, &next.map_or_else(str::to_owned, |delay| format!("it restarts by itself in {} ms", delay.as_millis())));
+        run.reporter.fail(
+            &error,
+            &next.map_or_else(str::to_owned, |delay| {
+                format!("it restarts by itself in {} ms", delay.as_millis())
+            }),
+        );
         let mut order = run.control.order();
         if let Ok(delay) = next {
             let _ = timeout(delay, run.control.wait_for_change(order)).await;
@@ -49,7 +58,12 @@ pub(super) async fn supervise(run: JobContext) {
         {
             match timeout(restarts.pause(), run.control.wait_for_change(order)).await {
                 Ok(changed) => order = changed,
-                Err(_) if next == Err(PERMANENT_ERROR_HINT) && secrets_fingerprint(&run).await.is_some_and(|now| Some(now) != secrets) => {
+                Err(_)
+                    if next == Err(PERMANENT_ERROR_HINT)
+                        && secrets_fingerprint(&run)
+                            .await
+                            .is_some_and(|now| Some(now) != secrets) =>
+                {
                     break;
                 }
                 Err(_) => {}
@@ -63,24 +77,46 @@ pub(super) async fn supervise(run: JobContext) {
 
 /// Returns `None` while a secret cannot be read.
 async fn secrets_fingerprint(run: &JobContext) -> Option<u64> {
-    Some(ResolvedConfig::new(&run.shared.config, &run.connector_config).await.ok()?.complete().ok()?.fingerprint())
+    Some(
+        ResolvedConfig::new(&run.shared.config, &run.connector_config)
+            .await
+            .ok()?
+            .complete()
+            .ok()?
+            .fingerprint(),
+    )
 }
 
 async fn run_once(run: &JobContext, history: &mut RunHistory) -> Result<()> {
     let config = run.load().await?;
-    let JobId::Task(id) = &run.reporter.subject else { return connector::run(run, &config).await };
-    let mut resolved = ResolvedConfig::new(&config.worker, &run.task_config).await?.complete()?;
+    let JobId::Task(id) = &run.reporter.subject else {
+        return connector::run(run, &config).await;
+    };
+    let mut resolved = ResolvedConfig::new(&config.worker, &run.task_config)
+        .await?
+        .complete()?;
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);
     resolved.properties.extend(config.converter_classes());
     // A slow sink needs to know `max.poll.interval.ms`, even if it is set on the worker.
-    if let (Factory::Sink(_), Some(ms)) = (&config.plugin.factory, config.worker.values().originals().get("consumer.max.poll.interval.ms"))
-    {
-        resolved.properties.entry("consumer.override.max.poll.interval.ms".to_owned()).or_insert_with(|| ms.clone());
+    if let (Factory::Sink(_), Some(ms)) = (
+        &config.plugin.factory,
+        config
+            .worker
+            .values()
+            .originals()
+            .get("consumer.max.poll.interval.ms"),
+    ) {
+        resolved
+            .properties
+            .entry("consumer.override.max.poll.interval.ms".to_owned())
+            .or_insert_with(|| ms.clone());
     }
     let own = config.of_task(&resolved.properties)?;
     match &config.plugin.factory {
-        Factory::Source(make) => Box::pin(source::run(run, id, &config, &*make(), &own, history)).await,
+        Factory::Source(make) => {
+            Box::pin(source::run(run, id, &config, &*make(), &own, history)).await
+        }
         Factory::Sink(make) => Box::pin(sink::run(run, id, &config, &*make(), &own, history)).await,
         _ => unreachable!("plugin lookup returned a non-connector"),
     }

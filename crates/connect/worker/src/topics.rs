@@ -16,14 +16,18 @@ use super::run::JobContext;
 
 pub(super) async fn connect_admin(config: &ConnectorConfig, client_id: &str) -> Result<Admin> {
     let config = config.clients().config(ClientKind::Admin, client_id)?;
-    Admin::connect(&config).await.map_err(|error| client_failure("cannot connect to the brokers", &error))
+    Admin::connect(&config)
+        .await
+        .map_err(|error| client_failure("cannot connect to the brokers", &error))
 }
 
 /// Checked before creating, as a user with Write permission may lack Create.
 pub(super) async fn is_missing(admin: &Admin, name: &str) -> Result<bool> {
     match admin.cluster().topic(name, AutoCreate::Never).await {
         Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(true),
-        found => found.map(|_| false).map_err(|error| client_failure(format_args!("cannot look up the topic {name}"), &error)),
+        found => found.map(|_| false).map_err(|error| {
+            client_failure(format_args!("cannot look up the topic {name}"), &error)
+        }),
     }
 }
 
@@ -31,7 +35,12 @@ pub(super) async fn create(admin: &Admin, topic: NewTopic) -> Result<()> {
     let name = topic.name.clone();
     match admin.create_topics(&[topic], false).await.remove(&name) {
         Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => {}
-        Some(Err(error)) => return Err(client_failure(format_args!("cannot create the topic {name}"), &error)),
+        Some(Err(error)) => {
+            return Err(client_failure(
+                format_args!("cannot create the topic {name}"),
+                &error,
+            ));
+        }
         _ => tracing::info!("created the topic {name}"),
     }
     Ok(())
@@ -45,9 +54,18 @@ pub(super) struct NewTopics {
 }
 
 impl NewTopics {
-    pub(super) async fn open(run: &JobContext, config: &ConnectorConfig) -> Result<Option<NewTopics>> {
-        let Some(creation) = config.topic_creation()? else { return Ok(None) };
-        Ok(Some(NewTopics { admin: connect_admin(config, &run.client_id("adminclient")).await?, creation, known: HashSet::new() }))
+    pub(super) async fn open(
+        run: &JobContext,
+        config: &ConnectorConfig,
+    ) -> Result<Option<NewTopics>> {
+        let Some(creation) = config.topic_creation()? else {
+            return Ok(None);
+        };
+        Ok(Some(NewTopics {
+            admin: connect_admin(config, &run.client_id("adminclient")).await?,
+            creation,
+            known: HashSet::new(),
+        }))
     }
 
     pub(super) async fn ensure(&mut self, name: &Arc<str>) -> Result<()> {

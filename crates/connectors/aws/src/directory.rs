@@ -15,12 +15,18 @@ use ottla_connector_kit::keys::{ConfigResult, problem, text};
 use crate::objects::{self, Content, Store, run_blocking};
 
 pub(crate) fn keys() -> ConfigDef {
-    ConfigDef::new(&[text("directory", "The directory below which the files are written. It must exist.").required()])
-        .with_keys(objects::KEYS)
+    ConfigDef::new(&[text(
+        "directory",
+        "The directory below which the files are written. It must exist.",
+    )
+    .required()])
+    .with_keys(objects::KEYS)
 }
 
 pub(crate) fn open(config: &Config, _context: Context) -> ConfigResult<Box<dyn Store>> {
-    let root = config.optional("directory").ok_or_else(|| problem("directory", "expected a path"))?;
+    let root = config
+        .optional("directory")
+        .ok_or_else(|| problem("directory", "expected a path"))?;
     Ok(Box::new(Directory(root.into())))
 }
 
@@ -47,7 +53,9 @@ impl Store for Directory {
         run_blocking(move || match File::open(path) {
             Ok(file) => {
                 let mut beginning = Vec::new();
-                file.take(bytes as u64).read_to_end(&mut beginning).map(|_| beginning.into())
+                file.take(bytes as u64)
+                    .read_to_end(&mut beginning)
+                    .map(|_| beginning.into())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
             Err(error) => Err(error),
@@ -62,9 +70,13 @@ impl Store for Directory {
 }
 
 fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result<()> {
-    let is_below = name.components().all(|component| matches!(component, Component::Normal(_)));
+    let is_below = name
+        .components()
+        .all(|component| matches!(component, Component::Normal(_)));
     let (true, Some(parents), Some(file_name)) = (is_below, name.parent(), name.file_name()) else {
-        return Err(io::Error::other("the object name points outside the directory"));
+        return Err(io::Error::other(
+            "the object name points outside the directory",
+        ));
     };
     // Sync existing directories too: another task, or a killed one, may just have created them.
     for parent in parents {

@@ -1,12 +1,19 @@
 //! A sink that invokes an AWS Lambda function per batch. Source: `Invoke` in the Lambda API.
 
 use async_trait::async_trait;
-use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
+use ottla_connect_api::{
+    Bytes, Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context,
+    Properties, Result,
+};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::OnBadRecord;
-use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError, reports_responses};
+use ottla_connector_kit::batches::{
+    BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError, reports_responses,
+};
 use ottla_connector_kit::client::{Reply, excerpt};
-use ottla_connector_kit::keys::{ConfigResult, choice, config_error, number, problem, text, with_reporter_keys};
+use ottla_connector_kit::keys::{
+    ConfigResult, choice, config_error, number, problem, text, with_reporter_keys,
+};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
@@ -21,16 +28,56 @@ const MAX_SYNC_BYTES: usize = 6_000_000;
 const MAX_ASYNC_BYTES: usize = 250_000;
 
 const KEYS: &[ConfigKey] = &[
-    text("aws.lambda.function.name", "The name or the ARN of the function."),
-    text("aws.lambda.function.arn", "The ARN of the function. It counts before the name."),
-    text("aws.lambda.region", "The function's region. The default is that of its ARN, or the worker's."),
-    text("aws.lambda.endpoint.url", "The URL of an endpoint other than AWS's public one."),
-    choice("aws.lambda.invocation.type", &["sync", "async"], "Whether the task waits for the function's result."),
-    number("aws.lambda.batch.size", "20", 1, "The most records in a call."),
-    number("aws.lambda.socket.timeout", "50000", 1, "The time limit of a call, in milliseconds."),
-    number("max.retries", "5", 0, "How often a call is repeated while Lambda is away or busy."),
-    number("retry.backoff.ms", "500", 0, "The pause before the first retry. It doubles with each one."),
-    choice("behavior.on.error", &["fail", "log", "ignore"], "What a record does at which the function fails."),
+    text(
+        "aws.lambda.function.name",
+        "The name or the ARN of the function.",
+    ),
+    text(
+        "aws.lambda.function.arn",
+        "The ARN of the function. It counts before the name.",
+    ),
+    text(
+        "aws.lambda.region",
+        "The function's region. The default is that of its ARN, or the worker's.",
+    ),
+    text(
+        "aws.lambda.endpoint.url",
+        "The URL of an endpoint other than AWS's public one.",
+    ),
+    choice(
+        "aws.lambda.invocation.type",
+        &["sync", "async"],
+        "Whether the task waits for the function's result.",
+    ),
+    number(
+        "aws.lambda.batch.size",
+        "20",
+        1,
+        "The most records in a call.",
+    ),
+    number(
+        "aws.lambda.socket.timeout",
+        "50000",
+        1,
+        "The time limit of a call, in milliseconds.",
+    ),
+    number(
+        "max.retries",
+        "5",
+        0,
+        "How often a call is repeated while Lambda is away or busy.",
+    ),
+    number(
+        "retry.backoff.ms",
+        "500",
+        0,
+        "The pause before the first retry. It doubles with each one.",
+    ),
+    choice(
+        "behavior.on.error",
+        &["fail", "log", "ignore"],
+        "What a record does at which the function fails.",
+    ),
 ];
 
 const PROVIDER: ProviderKeys = ProviderKeys {
@@ -39,12 +86,20 @@ const PROVIDER: ProviderKeys = ProviderKeys {
     session: "aws.credentials.provider.sts.role.session.name",
     external_id: "aws.credentials.provider.sts.role.external.id",
 };
-const PROXY: ProxyKeys =
-    ProxyKeys { address: "aws.lambda.proxy.url", port: None, user: "aws.lambda.proxy.user", password: "aws.lambda.proxy.password" };
+const PROXY: ProxyKeys = ProxyKeys {
+    address: "aws.lambda.proxy.url",
+    port: None,
+    user: "aws.lambda.proxy.user",
+    password: "aws.lambda.proxy.password",
+};
 
 pub(crate) fn keys() -> ConfigDef {
     with_reporter_keys(
-        ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(&PROVIDER.keys()).with_keys(service::KEYS).with_keys(tls_keys!("aws.")),
+        ConfigDef::new(KEYS)
+            .with_keys(&PROXY.keys())
+            .with_keys(&PROVIDER.keys())
+            .with_keys(service::KEYS)
+            .with_keys(tls_keys!("aws.")),
     )
 }
 
@@ -53,11 +108,21 @@ pub(crate) struct LambdaSink;
 #[async_trait]
 impl Connector for LambdaSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        let hidden = OnBadRecord::new(config, config.string("behavior.on.error")).check_dlq_bypass(config, "behavior.on.error");
-        Function::new(config).err().into_iter().chain(hidden).collect()
+        let hidden = OnBadRecord::new(config, config.string("behavior.on.error"))
+            .check_dlq_bypass(config, "behavior.on.error");
+        Function::new(config)
+            .err()
+            .into_iter()
+            .chain(hidden)
+            .collect()
     }
 
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
@@ -66,11 +131,31 @@ impl Connector for LambdaSink {
 impl SinkConnector for LambdaSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let function = Function::new(config).map_err(config_error)?;
-        let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
-        let retries = Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms"));
-        let (on_error, reports) = (OnBadRecord::new(config, config.string("behavior.on.error")), reports_responses(config));
-        let settings = BatchSettings { records: config.count("aws.lambda.batch.size"), bytes, retries, on_error, reports };
-        Ok(Box::new(BatchTask::new(Box::new(function), settings, context)))
+        let bytes = if function.waits {
+            MAX_SYNC_BYTES
+        } else {
+            MAX_ASYNC_BYTES
+        };
+        let retries = Retries::new(
+            config.count("max.retries"),
+            config.millis("retry.backoff.ms"),
+        );
+        let (on_error, reports) = (
+            OnBadRecord::new(config, config.string("behavior.on.error")),
+            reports_responses(config),
+        );
+        let settings = BatchSettings {
+            records: config.count("aws.lambda.batch.size"),
+            bytes,
+            retries,
+            on_error,
+            reports,
+        };
+        Ok(Box::new(BatchTask::new(
+            Box::new(function),
+            settings,
+            context,
+        )))
     }
 }
 
@@ -83,15 +168,29 @@ struct Function {
 impl Function {
     fn new(config: &Config) -> ConfigResult<Function> {
         const REGION: &str = "aws.lambda.region";
-        let name = config.optional("aws.lambda.function.arn").or(config.optional("aws.lambda.function.name"));
-        let name = name.ok_or_else(|| problem("aws.lambda.function.name", "expected the name or the ARN of a function"))?;
-        let region = match config.optional(REGION).or_else(|| name.strip_prefix("arn:")?.split(':').nth(2)) {
+        let name = config
+            .optional("aws.lambda.function.arn")
+            .or(config.optional("aws.lambda.function.name"));
+        let name = name.ok_or_else(|| {
+            problem(
+                "aws.lambda.function.name",
+                "expected the name or the ARN of a function",
+            )
+        })?;
+        let region = match config
+            .optional(REGION)
+            .or_else(|| name.strip_prefix("arn:")?.split(':').nth(2))
+        {
             Some(region) => Some(region.to_owned()),
-            None => ServerCredentials::from_default_chain().region().map_err(|reason| problem(REGION, &reason))?,
+            None => ServerCredentials::from_default_chain()
+                .region()
+                .map_err(|reason| problem(REGION, &reason))?,
         };
         let region = region.unwrap_or_default();
         service::check_region(&region).map_err(|reason| problem(REGION, &reason))?;
-        let endpoint = config.optional("aws.lambda.endpoint.url").map_or_else(|| service::endpoint("lambda", &region), str::to_owned);
+        let endpoint = config
+            .optional("aws.lambda.endpoint.url")
+            .map_or_else(|| service::endpoint("lambda", &region), str::to_owned);
         Ok(Function {
             service: Service::new(
                 config,
@@ -114,27 +213,50 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
     if reply.header("x-amz-function-error").is_some() {
         let (kind, message) = (text(&json()["errorType"]), text(&json()["errorMessage"]));
         // Older runtimes report a timeout without a type, and a lack of memory as an exit.
-        let is_at_limit = matches!(kind.as_str(), "Sandbox.Timedout" | "Runtime.OutOfMemory" | "Runtime.ExitError")
-            || (kind.is_empty() && message.contains("Task timed out"));
-        let message = format!("the function failed: {}", excerpt(&format!("{kind}: {message}")));
+        let is_at_limit = matches!(
+            kind.as_str(),
+            "Sandbox.Timedout" | "Runtime.OutOfMemory" | "Runtime.ExitError"
+        ) || (kind.is_empty() && message.contains("Task timed out"));
+        let message = format!(
+            "the function failed: {}",
+            excerpt(&format!("{kind}: {message}"))
+        );
         if is_at_limit {
-            return Err(SendError { cause: Cause::Limit, ..ConnectError::failed(message).into() });
+            return Err(SendError {
+                cause: Cause::Limit,
+                ..ConnectError::failed(message).into()
+            });
         }
         // A startup failure of the function is not caused by a record.
-        let is_of_function = kind.is_empty() || ["Runtime.", "Sandbox.", "Extension."].iter().any(|prefix| kind.starts_with(prefix));
-        return Err(if is_of_function { ConnectError::failed(message) } else { ConnectError::data(message) }.into());
+        let is_of_function = kind.is_empty()
+            || ["Runtime.", "Sandbox.", "Extension."]
+                .iter()
+                .any(|prefix| kind.starts_with(prefix));
+        return Err(if is_of_function {
+            ConnectError::failed(message)
+        } else {
+            ConnectError::data(message)
+        }
+        .into());
     }
     if reply.status.is_success() {
         return Ok(());
     }
-    let kind = reply.header("x-amzn-errortype").and_then(|kind| kind.split(':').next()).unwrap_or_default();
+    let kind = reply
+        .header("x-amzn-errortype")
+        .and_then(|kind| kind.split(':').next())
+        .unwrap_or_default();
     // Keep only the first line, because the rest echoes the request, including its session token.
     let message = text(&json()["message"]) + &text(&json()["Message"]);
     let detail = format!("{kind}: {}", message.lines().next().unwrap_or_default());
     let error = match reply.status.as_u16() {
         413 => ConnectError::data(reply.describe(&detail)),
-        400 if kind == "InvalidRequestContentException" => ConnectError::data(reply.describe(&detail)),
-        403 if kind == "UnrecognizedClientException" || (kind == "InvalidSignatureException" && !message.starts_with("Signature ")) => {
+        400 if kind == "InvalidRequestContentException" => {
+            ConnectError::data(reply.describe(&detail))
+        }
+        403 if kind == "UnrecognizedClientException"
+            || (kind == "InvalidSignatureException" && !message.starts_with("Signature ")) =>
+        {
             // "Signature expired" and "Signature not yet current" are caused by the clock.
             reply.error(&detail, CREDENTIALS_HINT).permanent()
         }
@@ -142,7 +264,10 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
         409 => ConnectError::retriable(reply.describe(&detail)),
         _ => reply.error(&detail, CREDENTIALS_HINT),
     };
-    Err(SendError { retry_after: reply.retry_after(), ..error.into() })
+    Err(SendError {
+        retry_after: reply.retry_after(),
+        ..error.into()
+    })
 }
 
 #[async_trait]
@@ -154,17 +279,35 @@ impl BatchDestination for Function {
             format!(r#"{{"payload":{{"timestamp":{timestamp},"topic":{topic},"partition":{partition},"offset":{offset}"#).into_bytes();
         for (name, data) in [(r#","key":"#, &record.key), (r#","value":"#, &record.value)] {
             body.extend_from_slice(name.as_bytes());
-            if data.value.is_null() { body.extend_from_slice(b"null") } else { json::write(data, true, &mut body)? }
+            if data.value.is_null() {
+                body.extend_from_slice(b"null")
+            } else {
+                json::write(data, true, &mut body)?
+            }
         }
         body.extend_from_slice(b"}}");
-        Ok(Some(BatchItem { url: String::new(), group: format!("{}-{partition}", origin.partition.topic), body: Some(body) }))
+        Ok(Some(BatchItem {
+            url: String::new(),
+            group: format!("{}-{partition}", origin.partition.topic),
+            body: Some(body),
+        }))
     }
 
     async fn send(&mut self, items: &[BatchItem]) -> Result<Bytes, SendError> {
-        let bodies: Vec<&[u8]> = items.iter().filter_map(|item| item.body.as_deref()).collect();
-        let kind = if self.waits { "RequestResponse" } else { "Event" };
+        let bodies: Vec<&[u8]> = items
+            .iter()
+            .filter_map(|item| item.body.as_deref())
+            .collect();
+        let kind = if self.waits {
+            "RequestResponse"
+        } else {
+            "Event"
+        };
         let call = AwsRequest {
-            headers: vec![("x-amz-invocation-type", kind.to_owned()), ("content-type", "application/json".to_owned())],
+            headers: vec![
+                ("x-amz-invocation-type", kind.to_owned()),
+                ("content-type", "application/json".to_owned()),
+            ],
             body: [&b"["[..], &bodies.join(&b','), b"]"].concat().into(),
             path: self.path.clone(),
         };

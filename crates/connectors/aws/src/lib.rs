@@ -16,8 +16,18 @@ use crate::objects::ObjectSink;
 
 pub fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::sink("io.confluent.connect.s3.S3SinkConnector", s3::keys, || Box::new(ObjectSink(s3::open))),
-        Plugin::sink("ottla.connect.directory.DirectorySinkConnector", directory::keys, || Box::new(ObjectSink(directory::open))),
-        Plugin::sink("io.confluent.connect.aws.lambda.AwsLambdaSinkConnector", lambda::keys, || Box::new(lambda::LambdaSink)),
+        Plugin::sink("io.confluent.connect.s3.S3SinkConnector", s3::keys, || {
+            Box::new(ObjectSink(s3::open))
+        }),
+        Plugin::sink(
+            "ottla.connect.directory.DirectorySinkConnector",
+            directory::keys,
+            || Box::new(ObjectSink(directory::open)),
+        ),
+        Plugin::sink(
+            "io.confluent.connect.aws.lambda.AwsLambdaSinkConnector",
+            lambda::keys,
+            || Box::new(lambda::LambdaSink),
+        ),
     ]
 }

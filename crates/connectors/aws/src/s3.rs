@@ -31,22 +31,64 @@ const ACLS: &[&str] = &[
 
 const KEYS: &[ConfigKey] = &[
     text("s3.bucket.name", "The bucket, which must exist.").required(),
-    text("s3.region", "The bucket's region.").default("us-west-2").check(service::check_region),
+    text("s3.region", "The bucket's region.")
+        .default("us-west-2")
+        .check(service::check_region),
     text("store.url", "The URL of a store other than AWS's."),
-    flag("s3.path.style.access.enabled", "true", "Whether the bucket is in the path of a URL, and not in its host."),
-    number("s3.part.size", "26214400", 0, "The bytes of a part of an upload. A task holds as many as fit 32 MiB, or one.")
-        .between(5 << 20, 1 << 30),
-    number("s3.part.retries", "3", 0, "How often a request is repeated."),
-    number("s3.retry.backoff.ms", "200", 0, "The pause before the first retry. It doubles with each one."),
-    number("s3.request.timeout.ms", "120000", 1, "How long a request may make no progress."),
+    flag(
+        "s3.path.style.access.enabled",
+        "true",
+        "Whether the bucket is in the path of a URL, and not in its host.",
+    ),
+    number(
+        "s3.part.size",
+        "26214400",
+        0,
+        "The bytes of a part of an upload. A task holds as many as fit 32 MiB, or one.",
+    )
+    .between(5 << 20, 1 << 30),
+    number(
+        "s3.part.retries",
+        "3",
+        0,
+        "How often a request is repeated.",
+    ),
+    number(
+        "s3.retry.backoff.ms",
+        "200",
+        0,
+        "The pause before the first retry. It doubles with each one.",
+    ),
+    number(
+        "s3.request.timeout.ms",
+        "120000",
+        1,
+        "How long a request may make no progress.",
+    ),
     text("s3.acl.canned", "The canned ACL of each object.").one_of(ACLS),
     text("s3.ssea.name", "The server-side encryption.").one_of(&["", "AES256", "aws:kms"]),
     text("s3.sse.kms.key.id", "The key, for aws:kms."),
-    flag("s3.send.digest", "false", "Whether uploads have Content-MD5, as Object Lock requires."),
-    flag("s3.elastic.buffer.enable", "false", "Whether buffers may grow as needed. They always do."),
-    default_only("storage.class", "io.confluent.connect.s3.storage.S3Storage", "DirectorySinkConnector writes to a directory"),
+    flag(
+        "s3.send.digest",
+        "false",
+        "Whether uploads have Content-MD5, as Object Lock requires.",
+    ),
+    flag(
+        "s3.elastic.buffer.enable",
+        "false",
+        "Whether buffers may grow as needed. They always do.",
+    ),
+    default_only(
+        "storage.class",
+        "io.confluent.connect.s3.storage.S3Storage",
+        "DirectorySinkConnector writes to a directory",
+    ),
     default_only("s3.object.tagging", "false", "objects get no tags"),
-    default_only("s3.wan.mode", "false", "set store.url to the accelerated endpoint"),
+    default_only(
+        "s3.wan.mode",
+        "false",
+        "set store.url to the accelerated endpoint",
+    ),
 ];
 
 const PROVIDER: ProviderKeys = ProviderKeys {
@@ -55,7 +97,12 @@ const PROVIDER: ProviderKeys = ProviderKeys {
     session: "s3.credentials.provider.sts.role.session.name",
     external_id: "s3.credentials.provider.sts.role.external.id",
 };
-const PROXY: ProxyKeys = ProxyKeys { address: "s3.proxy.url", port: None, user: "s3.proxy.user", password: "s3.proxy.password" };
+const PROXY: ProxyKeys = ProxyKeys {
+    address: "s3.proxy.url",
+    port: None,
+    user: "s3.proxy.user",
+    password: "s3.proxy.password",
+};
 
 pub(crate) fn keys() -> ConfigDef {
     ConfigDef::new(KEYS)
@@ -75,12 +122,22 @@ struct S3 {
 pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn Store>> {
     let (name, region) = (config.string("s3.bucket.name"), config.string("s3.region"));
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
-    if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.chars().all(is_plain) {
-        return Err(problem("s3.bucket.name", "expected only the name of a bucket; a prefix belongs in topics.dir"));
+    if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.chars().all(is_plain)
+    {
+        return Err(problem(
+            "s3.bucket.name",
+            "expected only the name of a bucket; a prefix belongs in topics.dir",
+        ));
     }
-    let (key, mut encryption) = (config.optional("s3.sse.kms.key.id"), config.optional("s3.ssea.name"));
+    let (key, mut encryption) = (
+        config.optional("s3.sse.kms.key.id"),
+        config.optional("s3.ssea.name"),
+    );
     if key.is_some() && encryption.replace("aws:kms") == Some("AES256") {
-        return Err(problem("s3.sse.kms.key.id", "it needs s3.ssea.name=aws:kms"));
+        return Err(problem(
+            "s3.sse.kms.key.id",
+            "it needs s3.ssea.name=aws:kms",
+        ));
     }
     let headers = [
         ("x-amz-acl", config.optional("s3.acl.canned")),
@@ -91,14 +148,23 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
     let options = S3Options {
         bucket: name.to_owned(),
         region: region.to_owned(),
-        endpoint: config.optional("store.url").map(url::parse_base).transpose().map_err(|reason| problem("store.url", reason))?,
+        endpoint: config
+            .optional("store.url")
+            .map(url::parse_base)
+            .transpose()
+            .map_err(|reason| problem("store.url", reason))?,
         is_path_style: config.boolean("s3.path.style.access.enabled"),
         login: PROVIDER.read(config)?,
-        headers: headers.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect(),
+        headers: headers
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?.to_owned())))
+            .collect(),
         sends_md5: config.boolean("s3.send.digest"),
         part_bytes: config.count("s3.part.size") as u64,
         connection: ConnectionSettings {
-            way: PROXY.read(config)?.map_or(ProxyMode::Direct, ProxyMode::Through),
+            way: PROXY
+                .read(config)?
+                .map_or(ProxyMode::Direct, ProxyMode::Through),
             tls: client_tls(config, "aws.", &[])?,
             attempt_timeout: config.millis("s3.request.timeout.ms"),
             max_timeouts: usize::MAX,
@@ -111,14 +177,25 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
         region_name: "s3.region".to_owned(),
     };
     let bucket = Bucket::s3(options).map_err(|error| problem("store.url", error.reason()))?;
-    Ok(Box::new(S3 { bucket, context, has_warned: false }))
+    Ok(Box::new(S3 {
+        bucket,
+        context,
+        has_warned: false,
+    }))
 }
 
 /// The bucket client has exhausted its retries, and the caller adds the object name.
 fn to_connect_error(error: Error) -> ConnectError {
     match (error.kind(), error.answer()) {
-        (ErrorKind::Denied, None) => ConnectError::failed(format!("Cannot log in to AWS: {}", error.reason())),
-        (_, Some(answer)) if matches!(answer.code.as_str(), "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
+        (ErrorKind::Denied, None) => {
+            ConnectError::failed(format!("Cannot log in to AWS: {}", error.reason()))
+        }
+        (_, Some(answer))
+            if matches!(
+                answer.code.as_str(),
+                "InvalidAccessKeyId" | "SignatureDoesNotMatch"
+            ) =>
+        {
             ConnectError::failed(error.reason()).permanent()
         }
         (ErrorKind::Invalid, _) => ConnectError::config(error.reason()),
@@ -127,7 +204,9 @@ fn to_connect_error(error: Error) -> ConnectError {
 }
 
 fn status_and_code(error: &Error) -> Option<(u16, &str)> {
-    error.answer().map(|answer| (answer.status, answer.code.as_str()))
+    error
+        .answer()
+        .map(|answer| (answer.status, answer.code.as_str()))
 }
 
 #[async_trait]
@@ -139,29 +218,38 @@ impl Store for S3 {
     /// The credentials may allow writing to a bucket but not listing it.
     async fn check(&mut self) -> Result<()> {
         match self.bucket.check().await {
-            Err(error) if status_and_code(&error) != Some((403, "AccessDenied")) => Err(to_connect_error(error)),
+            Err(error) if status_and_code(&error) != Some((403, "AccessDenied")) => {
+                Err(to_connect_error(error))
+            }
             _ => Ok(()),
         }
     }
 
     async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes> {
-        self.bucket.get_partial_range(name, 0..bytes as u64).await.or_else(|error| match status_and_code(&error) {
-            // This error means that the object exists but is archived, for example in Glacier.
-            Some((403, "InvalidObjectState")) => Err(ConnectError::failed(
-                "it exists, and is archived, so it cannot be compared. If the topic was made again, choose another topics.dir. \
-                 To replace such objects, set enable.conditional.writes=false",
-            )),
-            Some((403, _)) => {
-                if !std::mem::replace(&mut self.has_warned, true) {
-                    const ADVICE: &str = "allow s3:GetObject and s3:ListBucket, or set enable.conditional.writes=false";
-                    self.context.warn(&format!("Cannot see whether an object would replace other records: {ADVICE}"));
+        self.bucket
+            .get_partial_range(name, 0..bytes as u64)
+            .await
+            .or_else(|error| match status_and_code(&error) {
+                // This error means that the object exists but is archived, for example in Glacier.
+                Some((403, "InvalidObjectState")) => Err(ConnectError::failed(
+                    "it exists, and is archived, so it cannot be compared. If the topic was made \
+                     again, choose another topics.dir. To replace such objects, set \
+                     enable.conditional.writes=false",
+                )),
+                Some((403, _)) => {
+                    if !std::mem::replace(&mut self.has_warned, true) {
+                        const ADVICE: &str = "allow s3:GetObject and s3:ListBucket, or set \
+                                              enable.conditional.writes=false";
+                        self.context.warn(&format!(
+                            "Cannot see whether an object would replace other records: {ADVICE}"
+                        ));
+                    }
+                    Ok(Bytes::new())
                 }
-                Ok(Bytes::new())
-            }
-            Some((404, _)) => Ok(Bytes::new()),
-            _ if error.is_not_found() => Ok(Bytes::new()),
-            _ => Err(to_connect_error(error)),
-        })
+                Some((404, _)) => Ok(Bytes::new()),
+                _ if error.is_not_found() => Ok(Bytes::new()),
+                _ => Err(to_connect_error(error)),
+            })
     }
 
     async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
@@ -169,7 +257,10 @@ impl Store for S3 {
         loop {
             let mut piece = Vec::with_capacity(READ_CHUNK_BYTES);
             (piece, content) = run_blocking(move || {
-                content.by_ref().take(READ_CHUNK_BYTES as u64).read_to_end(&mut piece)?;
+                content
+                    .by_ref()
+                    .take(READ_CHUNK_BYTES as u64)
+                    .read_to_end(&mut piece)?;
                 Ok((piece, content))
             })
             .await?;

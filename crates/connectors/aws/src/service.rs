@@ -20,11 +20,15 @@ use ottla_object_storage::AwsLogin;
 use ottla_security::internal::{AwsCredentials, AwsRole, SignedRequest, Signer, sts_url};
 use ottla_security::secret::Secret;
 
-pub(crate) const CREDENTIALS_HINT: &str = "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
+pub(crate) const CREDENTIALS_HINT: &str =
+    "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const KEYS: &[ConfigKey] = &[
-    text("aws.access.key.id", "The id of the access key. Without it, the worker's AWS credentials count."),
+    text(
+        "aws.access.key.id",
+        "The id of the access key. Without it, the worker's AWS credentials count.",
+    ),
     secret("aws.secret.access.key", "The secret of the access key."),
     secret("aws.session.token", "The token of a temporary access key."),
 ];
@@ -40,7 +44,11 @@ pub(crate) struct ProviderKeys {
 impl ProviderKeys {
     pub(crate) fn keys(&self) -> [ConfigKey; 4] {
         [
-            text(self.class, "The AWS SDK's default, container or instance provider, or Confluent's AwsAssumeRoleCredentialsProvider."),
+            text(
+                self.class,
+                "The AWS SDK's default, container or instance provider, or Confluent's \
+                 AwsAssumeRoleCredentialsProvider.",
+            ),
             text(self.role, "The ARN of a role to assume."),
             text(self.session, "The name of that role's session.").default("ottla"),
             secret(self.external_id, "The external id that the role requires."),
@@ -56,16 +64,29 @@ impl ProviderKeys {
         });
         let class = config.string(self.class);
         let of_worker = match class.rsplit('.').next().unwrap_or_default() {
-            "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" => AwsLogin::from_environment(),
-            "AwsAssumeRoleCredentialsProvider" if class.starts_with("io.confluent.") || !class.contains('.') => {
-                role.as_ref().map(|_| AwsLogin::from_environment()).ok_or_else(|| problem(self.role, "the provider needs a role's ARN"))?
+            "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" => {
+                AwsLogin::from_environment()
+            }
+            "AwsAssumeRoleCredentialsProvider"
+                if class.starts_with("io.confluent.") || !class.contains('.') =>
+            {
+                role.as_ref()
+                    .map(|_| AwsLogin::from_environment())
+                    .ok_or_else(|| problem(self.role, "the provider needs a role's ARN"))?
             }
             "ContainerCredentialsProvider" => AwsLogin::from_container_role(),
             "InstanceProfileCredentialsProvider" => AwsLogin::from_instance_role(),
             "EC2ContainerCredentialsProviderWrapper" => AwsLogin::from_host_role(),
-            _ => return Err(problem(self.class, &format!("the class is not supported; remove it, and set {CREDENTIALS_HINT}"))),
+            _ => {
+                return Err(problem(
+                    self.class,
+                    &format!("the class is not supported; remove it, and set {CREDENTIALS_HINT}"),
+                ));
+            }
         };
-        Ok(access_key(config)?.map_or(of_worker, |keys| AwsLogin::new(Some(keys))).with_role(role))
+        Ok(access_key(config)?
+            .map_or(of_worker, |keys| AwsLogin::new(Some(keys)))
+            .with_role(role))
     }
 }
 
@@ -76,21 +97,41 @@ pub(crate) fn endpoint(service: &str, region: &str) -> String {
 
 /// Rejects a region name that could redirect the endpoint to a different host.
 pub(crate) fn check_region(region: &str) -> Result<(), String> {
-    let is_valid = !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
+    let is_valid = !region.is_empty()
+        && region
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if is_valid {
+        Ok(())
+    } else {
+        Err("expected a region such as eu-west-1".to_owned())
+    }
 }
 
 fn access_key(config: &Config) -> ConfigResult<Option<AwsCredentials>> {
-    Ok(match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
-        [Some(id), Some(secret), token] => Some(AwsCredentials {
-            access_key_id: id.to_owned(),
-            secret_access_key: Secret::new(secret),
-            session_token: token.map(Secret::new),
-            expires_at_ms: None,
-        }),
-        [None, None, None] => None,
-        _ => return Err(problem("aws.secret.access.key", "set it together with aws.access.key.id")),
-    })
+    Ok(
+        match [
+            "aws.access.key.id",
+            "aws.secret.access.key",
+            "aws.session.token",
+        ]
+        .map(|key| config.optional(key))
+        {
+            [Some(id), Some(secret), token] => Some(AwsCredentials {
+                access_key_id: id.to_owned(),
+                secret_access_key: Secret::new(secret),
+                session_token: token.map(Secret::new),
+                expires_at_ms: None,
+            }),
+            [None, None, None] => None,
+            _ => {
+                return Err(problem(
+                    "aws.secret.access.key",
+                    "set it together with aws.access.key.id",
+                ));
+            }
+        },
+    )
 }
 
 pub(crate) struct AwsRequest {
@@ -126,19 +167,35 @@ impl Service {
         (key, endpoint): (&str, &str),
         timeout: Duration,
     ) -> ConfigResult<Service> {
-        let endpoint = url::parse_base(endpoint).and_then(|base| url::parse(&base)).map_err(|reason| problem(key, reason))?;
+        let endpoint = url::parse_base(endpoint)
+            .and_then(|base| url::parse(&base))
+            .map_err(|reason| problem(key, reason))?;
         let prefix = endpoint.path().trim_end_matches('/').to_owned();
         Ok(Service {
-            client: Client::new(proxy.read(config)?, client_tls(config, "aws.", &[])?, CONNECT_TIMEOUT, timeout),
+            client: Client::new(
+                proxy.read(config)?,
+                client_tls(config, "aws.", &[])?,
+                CONNECT_TIMEOUT,
+                timeout,
+            ),
             login,
-            scope: Arc::new(SigningScope { name, region: region.to_owned(), server: url::server(&endpoint), prefix }),
+            scope: Arc::new(SigningScope {
+                name,
+                region: region.to_owned(),
+                server: url::server(&endpoint),
+                prefix,
+            }),
         })
     }
 
     /// Sends a request once.
     pub(crate) async fn send(&self, call: AwsRequest) -> Result<Reply> {
         let now_ms = Timestamp::now().as_millisecond();
-        let credentials = self.login.get().await.map_err(|error| ConnectError::failed(error).context("Cannot log in to AWS"))?;
+        let credentials = self
+            .login
+            .get()
+            .await
+            .map_err(|error| ConnectError::failed(error).context("Cannot log in to AWS"))?;
         let credentials = credentials.expect("a connector's login is never anonymous");
         let (scope, body) = (Arc::clone(&self.scope), call.body.clone());
         // Sign on a blocking thread, because hashing a large body takes tens of milliseconds.
@@ -149,18 +206,52 @@ impl Service {
 }
 
 impl SigningScope {
-    fn sign(&self, call: AwsRequest, credentials: &AwsCredentials, now_ms: i64) -> Result<(String, HeaderMap)> {
-        let AwsRequest { path, mut headers, body } = call;
+    fn sign(
+        &self,
+        call: AwsRequest,
+        credentials: &AwsCredentials,
+        now_ms: i64,
+    ) -> Result<(String, HeaderMap)> {
+        let AwsRequest {
+            path,
+            mut headers,
+            body,
+        } = call;
         let path = format!("{}{path}", self.prefix);
         let url = format!("{}{path}", self.server);
-        headers.push(("host", self.server.rsplit('/').next().unwrap_or_default().to_owned()));
+        headers.push((
+            "host",
+            self.server
+                .rsplit('/')
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
+        ));
         // SigV4 double-encodes the path for all services except S3.
         let canonical = path.replace('%', "%25");
-        let request = SignedRequest { method: "POST", path: &canonical, query: Vec::new(), headers: headers.clone(), body: &body };
-        headers.extend(Signer { credentials, region: &self.region, service: self.name, now_ms }.sign(request));
+        let request = SignedRequest {
+            method: "POST",
+            path: &canonical,
+            query: Vec::new(),
+            headers: headers.clone(),
+            body: &body,
+        };
+        headers.extend(
+            Signer {
+                credentials,
+                region: &self.region,
+                service: self.name,
+                now_ms,
+            }
+            .sign(request),
+        );
         let mut map = HeaderMap::new();
         for (name, value) in headers {
-            let invalid = |_| ConnectError::config(format!("A setting has characters that the header {name} cannot hold"));
+            let invalid = |_| {
+                ConnectError::config(format!(
+                    "A setting has characters that the header {name} cannot hold"
+                ))
+            };
             map.insert(name, HeaderValue::from_str(&value).map_err(invalid)?);
         }
         Ok((url, map))

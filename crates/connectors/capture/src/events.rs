@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{Config, ConnectError, Context, Data, Field, Header, Record, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    Config, ConnectError, Context, Data, Field, Header, Record, Result, Schema, SchemaRef, Struct,
+    Type, Value,
+};
 use ottla_connector_datum::SHARED_TOPIC_HEADER;
 use ottla_wire::common::escape;
 
@@ -20,7 +23,15 @@ use crate::window::Window;
 
 /// The Debezium release whose event format is produced.
 const VERSION: &str = "3.6.1.Final";
-const SNAPSHOT_NAMES: [&str; 7] = ["true", "first", "first_in_data_collection", "last_in_data_collection", "last", "false", "incremental"];
+const SNAPSHOT_NAMES: [&str; 7] = [
+    "true",
+    "first",
+    "first_in_data_collection",
+    "last_in_data_collection",
+    "last",
+    "false",
+    "incremental",
+];
 
 /// The database-specific parts of the event format.
 pub struct DatabaseFlavor {
@@ -112,21 +123,56 @@ pub struct Events {
 
 impl Events {
     pub fn new(config: &Config, context: &Context, flavor: DatabaseFlavor) -> Result<Events> {
-        let (prefix, delimiter) = (config.string("topic.prefix"), config.string("topic.delimiter"));
-        let (text, long) = (|name| field(name, Type::String, false), |name, optional| field(name, Type::Int64, optional));
-        let snapshot = enum_schema(&SNAPSHOT_NAMES.join(",")).with_optional(true).with_default("false".into());
-        let mut fields = vec![text("version"), text("connector"), text("name"), long("ts_ms", false), Field::new("snapshot", snapshot)];
-        fields.extend([text("db"), field("sequence", Type::String, true), long("ts_us", true), long("ts_ns", true)]);
+        let (prefix, delimiter) = (
+            config.string("topic.prefix"),
+            config.string("topic.delimiter"),
+        );
+        let (text, long) = (
+            |name| field(name, Type::String, false),
+            |name, optional| field(name, Type::Int64, optional),
+        );
+        let snapshot = enum_schema(&SNAPSHOT_NAMES.join(","))
+            .with_optional(true)
+            .with_default("false".into());
+        let mut fields = vec![
+            text("version"),
+            text("connector"),
+            text("name"),
+            long("ts_ms", false),
+            Field::new("snapshot", snapshot),
+        ];
+        fields.extend([
+            text("db"),
+            field("sequence", Type::String, true),
+            long("ts_us", true),
+            long("ts_ns", true),
+        ]);
         fields.extend(flavor.source_fields);
-        let source: SchemaRef = named_struct_schema(&format!("io.debezium.connector.{}.Source", flavor.connector), fields).into();
+        let source: SchemaRef = named_struct_schema(
+            &format!("io.debezium.connector.{}.Source", flavor.connector),
+            fields,
+        )
+        .into();
 
-        let transactions = Transactions::new([prefix, config.string("topic.transaction")].join(delimiter));
-        let mut envelope = vec![Field::new("source", source.clone()), Field::new("transaction", transactions.block.clone()), text("op")];
+        let transactions =
+            Transactions::new([prefix, config.string("topic.transaction")].join(delimiter));
+        let mut envelope = vec![
+            Field::new("source", source.clone()),
+            Field::new("transaction", transactions.block.clone()),
+            text("op"),
+        ];
         envelope.extend(["ts_ms", "ts_us", "ts_ns"].map(|name| long(name, true)));
 
-        let facts = [("connectorLogicalName", prefix), ("taskId", "0"), ("connectorName", flavor.connector), ("runId", &run_id())].map(
-            |(key, value)| Header { key: format!("__debezium.context.{key}"), data: Data::new(Schema::shared(Type::String, false), value) },
-        );
+        let facts = [
+            ("connectorLogicalName", prefix),
+            ("taskId", "0"),
+            ("connectorName", flavor.connector),
+            ("runId", &run_id()),
+        ]
+        .map(|(key, value)| Header {
+            key: format!("__debezium.context.{key}"),
+            data: Data::new(Schema::shared(Type::String, false), value),
+        });
         let heartbeat_topic = [config.string("topic.heartbeat.prefix"), prefix].join(delimiter);
         Ok(Events {
             place: ChangePosition::Snapshot,
@@ -137,20 +183,40 @@ impl Events {
             rules: TableRules::new(config, flavor.placeholder.into())?,
             source,
             envelope,
-            headers: if config.boolean("extended.headers.enabled") { facts.into() } else { Vec::new() },
+            headers: if config.boolean("extended.headers.enabled") {
+                facts.into()
+            } else {
+                Vec::new()
+            },
             skipped: config.list("skipped.operations").to_vec(),
             has_tombstones: config.boolean("tombstones.on.delete"),
-            has_transforms: config.originals().get("transforms").is_some_and(|names| !names.trim().is_empty()),
+            has_transforms: config
+                .originals()
+                .get("transforms")
+                .is_some_and(|names| !names.trim().is_empty()),
             skips_unchanged: config.boolean("skip.messages.without.change"),
             has_transactions: config.boolean("provide.transaction.metadata"),
             transactions,
-            on_failure: config.string("event.converting.failure.handling.mode").to_owned(),
+            on_failure: config
+                .string("event.converting.failure.handling.mode")
+                .to_owned(),
             warned: HashSet::new(),
             topics: HashMap::new(),
-            heartbeat_topic: config.optional("topic.heartbeat.name").unwrap_or(&heartbeat_topic).into(),
+            heartbeat_topic: config
+                .optional("topic.heartbeat.name")
+                .unwrap_or(&heartbeat_topic)
+                .into(),
             heartbeat_schemas: [
-                named_struct_schema("io.debezium.connector.common.ServerNameKey", vec![text("serverName")]).into(),
-                named_struct_schema("io.debezium.connector.common.Heartbeat", vec![long("ts_ms", false)]).into(),
+                named_struct_schema(
+                    "io.debezium.connector.common.ServerNameKey",
+                    vec![text("serverName")],
+                )
+                .into(),
+                named_struct_schema(
+                    "io.debezium.connector.common.Heartbeat",
+                    vec![long("ts_ms", false)],
+                )
+                .into(),
             ],
             heartbeat_interval: config.millis("heartbeat.interval.ms"),
             next_heartbeat: Instant::now(),
@@ -158,16 +224,41 @@ impl Events {
     }
 
     /// Builds a table's schemas. `primary_key` holds column indexes, in key order.
-    pub fn table(&mut self, id: TableId, columns: &[Column], primary_key: &[usize]) -> Result<Table> {
+    pub fn table(
+        &mut self,
+        id: TableId,
+        columns: &[Column],
+        primary_key: &[usize],
+    ) -> Result<Table> {
         for name in self.rules.missing_key_columns(&id, columns)? {
-            let problem = "message.key.columns names it and the table lacks it, so different rows may share a key";
-            self.note(&Discrepancy::new("missing-key-column", &id, problem, "correct message.key.columns").in_column(name));
+            let problem = "message.key.columns names it and the table lacks it, so different rows \
+                           may share a key";
+            self.note(
+                &Discrepancy::new(
+                    "missing-key-column",
+                    &id,
+                    problem,
+                    "correct message.key.columns",
+                )
+                .in_column(name),
+            );
         }
         let table = self.rules.table(id, columns, primary_key, &self.envelope)?;
-        let first = self.topics.entry(table.topic.clone()).or_insert_with(|| table.id.clone());
+        let first = self
+            .topics
+            .entry(table.topic.clone())
+            .or_insert_with(|| table.id.clone());
         if *first != table.id {
-            let problem = format!("it shares the topic {} with {first}, so their keys may collide", table.topic);
-            self.note(&Discrepancy::new("shared-topic", &table.id, problem, "capture one of them with another connector and topic.prefix"));
+            let problem = format!(
+                "it shares the topic {} with {first}, so their keys may collide",
+                table.topic
+            );
+            self.note(&Discrepancy::new(
+                "shared-topic",
+                &table.id,
+                problem,
+                "capture one of them with another connector and topic.prefix",
+            ));
         }
         Ok(table)
     }
@@ -193,12 +284,19 @@ impl Events {
 
     /// Returns the repair advice for rows that are missing or stale in the topic.
     pub fn read_again(&self, table: &TableId) -> String {
-        format!("run ottla connect snapshot {} {}", escape::shell_word(&self.context.connector), escape::shell_word(&table.to_string()))
+        format!(
+            "run ottla connect snapshot {} {}",
+            escape::shell_word(&self.context.connector),
+            escape::shell_word(&table.to_string())
+        )
     }
 
     /// Returns the repair advice for rows deleted without an event, which no snapshot removes.
     pub fn refill_advice(&self, table: &TableId) -> String {
-        format!("empty its copy without cascading deletes, and {}", self.read_again(table))
+        format!(
+            "empty its copy without cascading deletes, and {}",
+            self.read_again(table)
+        )
     }
 
     /// Warns of a problem that does not affect the data, once per task and message.
@@ -211,18 +309,39 @@ impl Events {
     /// Returns null in place of an unconvertible value. Required fields have no substitute, because
     /// any other value would look like data. If a setting would preserve the value, `reason` ends
     /// with `, which needs` and that setting.
-    pub fn handle_unconvertible(&mut self, table: &Table, column: usize, reason: &str) -> Result<Value> {
+    pub fn handle_unconvertible(
+        &mut self,
+        table: &Table,
+        column: usize,
+        reason: &str,
+    ) -> Result<Value> {
         let column = &table.columns[column];
-        if self.on_failure == "fail" || column.schema.as_ref().is_some_and(|schema| !schema.optional) {
-            return Err(ConnectError::failed(escape::line(&format!("a value in {}.{} {reason}", table.id, column.name))));
+        if self.on_failure == "fail"
+            || column
+                .schema
+                .as_ref()
+                .is_some_and(|schema| !schema.optional)
+        {
+            return Err(ConnectError::failed(escape::line(&format!(
+                "a value in {}.{} {reason}",
+                table.id, column.name
+            ))));
         }
         let (flaw, remedy) = match reason.split_once(", which needs ") {
             Some((flaw, setting)) => (flaw, format!("set {setting}")),
-            None => (reason, "correct such values, or give the column the type text in the table and in its copies".to_owned()),
+            None => (
+                reason,
+                "correct such values, or give the column the type text in the table and in its \
+                 copies"
+                    .to_owned(),
+            ),
         };
         let problem = format!("a value {flaw}, so events have null in its place");
         let suggested_fix = format!("{remedy}; then {}", self.read_again(&table.id));
-        self.record(&Discrepancy::new("unconvertible-value", &table.id, problem, suggested_fix).in_column(column.name.clone()));
+        self.record(
+            &Discrepancy::new("unconvertible-value", &table.id, problem, suggested_fix)
+                .in_column(column.name.clone()),
+        );
         Ok(Value::Null)
     }
 
@@ -241,11 +360,31 @@ impl Events {
 
     /// Returns an event's `source`. `own` has the values of [`DatabaseFlavor::source_fields`].
     pub fn source(&self, source: Source<'_>, own: impl IntoIterator<Item = Value>) -> Value {
-        let Source { micros, snapshot, database, sequence } = source;
+        let Source {
+            micros,
+            snapshot,
+            database,
+            sequence,
+        } = source;
         let mut values: Vec<Value> = Vec::with_capacity(self.source.fields().len());
-        values.extend([VERSION.into(), self.connector.into(), self.prefix.as_str().into(), micros.div_euclid(1000).into()]);
-        let snapshot = if snapshot == Snapshot::False { Value::Null } else { SNAPSHOT_NAMES[snapshot as usize].into() };
-        values.extend([snapshot, database.into(), sequence.into(), micros.into(), micros.saturating_mul(1000).into()]);
+        values.extend([
+            VERSION.into(),
+            self.connector.into(),
+            self.prefix.as_str().into(),
+            micros.div_euclid(1000).into(),
+        ]);
+        let snapshot = if snapshot == Snapshot::False {
+            Value::Null
+        } else {
+            SNAPSHOT_NAMES[snapshot as usize].into()
+        };
+        values.extend([
+            snapshot,
+            database.into(),
+            sequence.into(),
+            micros.into(),
+            micros.saturating_mul(1000).into(),
+        ]);
         values.extend(own);
         Struct::new(self.source.clone(), values).into()
     }
@@ -258,27 +397,92 @@ impl Events {
     /// Appends the records of a change: none if it is skipped, and up to three if it changes a key.
     pub fn change(&mut self, table: &Table, change: Change, source: Value, out: &mut Vec<Record>) {
         self.notify_snapshot_window(table, &change);
-        let event = |op, key, before, after, source| Event { op, key, before, after, source, header: None };
+        let event = |op, key, before, after, source| Event {
+            op,
+            key,
+            before,
+            after,
+            source,
+            header: None,
+        };
         match change {
-            Change::Read(row) => self.emit(table, event("r", table.key(&row), Value::Null, table.value(row), source), out),
-            Change::Create(row) => self.emit(table, event("c", table.key(&row), Value::Null, table.value(row), source), out),
-            Change::Delete(row) => self.emit(table, event("d", table.key(&row), table.value(row), Value::Null, source), out),
-            Change::DeleteWithoutKey(row) => self.emit(table, event("d", Value::Null, table.value(row), Value::Null, source), out),
+            Change::Read(row) => self.emit(
+                table,
+                event("r", table.key(&row), Value::Null, table.value(row), source),
+                out,
+            ),
+            Change::Create(row) => self.emit(
+                table,
+                event("c", table.key(&row), Value::Null, table.value(row), source),
+                out,
+            ),
+            Change::Delete(row) => self.emit(
+                table,
+                event("d", table.key(&row), table.value(row), Value::Null, source),
+                out,
+            ),
+            Change::DeleteWithoutKey(row) => self.emit(
+                table,
+                event("d", Value::Null, table.value(row), Value::Null, source),
+                out,
+            ),
             Change::Truncate => {
-                let mark = || Header { key: SHARED_TOPIC_HEADER.to_owned(), data: Data::new(Schema::shared(Type::Boolean, false), true) };
+                let mark = || Header {
+                    key: SHARED_TOPIC_HEADER.to_owned(),
+                    data: Data::new(Schema::shared(Type::Boolean, false), true),
+                };
                 let header = self.has_transforms.then(mark);
-                self.emit(table, Event { header, ..event("t", Value::Null, Value::Null, Value::Null, source) }, out);
+                self.emit(
+                    table,
+                    Event {
+                        header,
+                        ..event("t", Value::Null, Value::Null, Value::Null, source)
+                    },
+                    out,
+                );
             }
-            Change::Update(None, row) => self.emit(table, event("u", table.key(&row), Value::Null, table.value(row), source), out),
+            Change::Update(None, row) => self.emit(
+                table,
+                event("u", table.key(&row), Value::Null, table.value(row), source),
+                out,
+            ),
             Change::Update(Some(old), new) => {
-                let (old_key, key, before, after) = (table.key(&old), table.key(&new), table.value(old), table.value(new));
+                let (old_key, key, before, after) = (
+                    table.key(&old),
+                    table.key(&new),
+                    table.value(old),
+                    table.value(new),
+                );
                 if values(&old_key) != values(&key) {
                     let header = |key: &str, value: &Value| {
-                        Some(Header { key: key.to_owned(), data: Data { schema: table.key_schema.clone(), value: value.clone() } })
+                        Some(Header {
+                            key: key.to_owned(),
+                            data: Data {
+                                schema: table.key_schema.clone(),
+                                value: value.clone(),
+                            },
+                        })
                     };
-                    let (to, from) = (header("__debezium.newkey", &key), header("__debezium.oldkey", &old_key));
-                    self.emit(table, Event { header: to, ..event("d", old_key, before, Value::Null, source.clone()) }, out);
-                    self.emit(table, Event { header: from, ..event("c", key, Value::Null, after, source) }, out);
+                    let (to, from) = (
+                        header("__debezium.newkey", &key),
+                        header("__debezium.oldkey", &old_key),
+                    );
+                    self.emit(
+                        table,
+                        Event {
+                            header: to,
+                            ..event("d", old_key, before, Value::Null, source.clone())
+                        },
+                        out,
+                    );
+                    self.emit(
+                        table,
+                        Event {
+                            header: from,
+                            ..event("c", key, Value::Null, after, source)
+                        },
+                        out,
+                    );
                 } else if !self.skips_unchanged || values(&before) != values(&after) {
                     self.emit(table, event("u", key, before, after, source), out);
                 }
@@ -298,24 +502,58 @@ impl Events {
     }
 
     fn emit(&mut self, table: &Table, event: Event, out: &mut Vec<Record>) {
-        let Event { op, key, before, after, source, header } = event;
+        let Event {
+            op,
+            key,
+            before,
+            after,
+            source,
+            header,
+        } = event;
         if self.skipped.iter().any(|skipped| skipped == op) {
             if op == "t" {
-                let problem = "it was truncated, and skipped.operations leaves that out, so a copy keeps the old rows";
-                let suggested_fix = format!("{}; skipped.operations=none sends later truncates", self.refill_advice(&table.id));
-                self.record(&Discrepancy::new("skipped-truncate", &table.id, problem, suggested_fix));
+                let problem = "it was truncated, and skipped.operations leaves that out, so a copy \
+                               keeps the old rows";
+                let suggested_fix = format!(
+                    "{}; skipped.operations=none sends later truncates",
+                    self.refill_advice(&table.id)
+                );
+                self.record(&Discrepancy::new(
+                    "skipped-truncate",
+                    &table.id,
+                    problem,
+                    suggested_fix,
+                ));
             }
             return;
         }
         let (now, block) = (now_nanos(), self.transactions.count(&table.name));
-        let value =
-            data(&table.envelope, vec![before, after, source, block, op.into(), (now / 1_000_000).into(), (now / 1000).into(), now.into()]);
+        let value = data(
+            &table.envelope,
+            vec![
+                before,
+                after,
+                source,
+                block,
+                op.into(),
+                (now / 1_000_000).into(),
+                (now / 1000).into(),
+                now.into(),
+            ],
+        );
         let lacks_key = key.is_null() && table.key_schema.is_some();
-        let key = Data { schema: table.key_schema.clone().filter(|_| !lacks_key), value: key };
+        let key = Data {
+            schema: table.key_schema.clone().filter(|_| !lacks_key),
+            value: key,
+        };
         let mut record = Record::new(table.topic.clone(), key, value);
-        record.headers = header.into_iter().chain(self.headers.iter().cloned()).collect();
+        record.headers = header
+            .into_iter()
+            .chain(self.headers.iter().cloned())
+            .collect();
         let tombstone = (op == "d" && self.has_tombstones && !lacks_key).then(|| {
-            let mut tombstone = Record::new(table.topic.clone(), record.key.clone(), Data::default());
+            let mut tombstone =
+                Record::new(table.topic.clone(), record.key.clone(), Data::default());
             tombstone.headers = record.headers.clone();
             tombstone
         });
@@ -357,7 +595,10 @@ impl Events {
         }
         self.next_heartbeat = Instant::now() + self.heartbeat_interval;
         let [key, value] = &self.heartbeat_schemas;
-        let (key, value) = (data(key, vec![self.prefix.as_str().into()]), data(value, vec![(now_nanos() / 1_000_000).into()]));
+        let (key, value) = (
+            data(key, vec![self.prefix.as_str().into()]),
+            data(value, vec![(now_nanos() / 1_000_000).into()]),
+        );
         let mut record = Record::new(self.heartbeat_topic.clone(), key, value);
         record.partition = Some(0);
         Some(record)
@@ -382,7 +623,9 @@ fn values(value: &Value) -> &[Value] {
 }
 
 pub fn now_nanos() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos() as i64)
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .map_or(0, |since| since.as_nanos() as i64)
 }
 
 /// Returns a UUID of version 7.
@@ -390,5 +633,10 @@ fn run_id() -> String {
     use std::hash::{BuildHasher, RandomState};
     let (millis, random) = (now_nanos() / 1_000_000, RandomState::new().hash_one(0));
     let (high, low) = (millis >> 16, millis & 0xffff);
-    format!("{high:08x}-{low:04x}-7{:03x}-8{:03x}-{:012x}", now_nanos() & 0xfff, random >> 52, random & 0xffff_ffff_ffff)
+    format!(
+        "{high:08x}-{low:04x}-7{:03x}-8{:03x}-{:012x}",
+        now_nanos() & 0xfff,
+        random >> 52,
+        random & 0xffff_ffff_ffff
+    )
 }

@@ -6,7 +6,9 @@
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope, table_or_topic_name};
-use ottla_connect_api::{Config, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result};
+use ottla_connect_api::{
+    Config, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result,
+};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
@@ -14,24 +16,76 @@ const DELETE_MODE_KEY: &str = "delete.tombstone.handling.mode";
 const DROP_FIELDS_HINT: &str = "drop fields with ReplaceField";
 
 pub const KEYS: &[ConfigKey] = &[
-    ConfigKey::new(DELETE_MODE_KEY, Text, "What becomes of a delete and of its tombstone.").default("tombstone").one_of(&[
+    ConfigKey::new(
+        DELETE_MODE_KEY,
+        Text,
+        "What becomes of a delete and of its tombstone.",
+    )
+    .default("tombstone")
+    .one_of(&[
         "drop",
         "tombstone",
         "rewrite",
         "rewrite-with-tombstone",
         "delete-to-tombstone",
     ]),
-    ConfigKey::new("delete.handling.mode", Text, "The older key for deletes.").default("drop").one_of(&["drop", "rewrite", "none"]),
+    ConfigKey::new("delete.handling.mode", Text, "The older key for deletes.")
+        .default("drop")
+        .one_of(&["drop", "rewrite", "none"]),
     ConfigKey::new("drop.tombstones", Boolean, "The older key for tombstones.").default("true"),
-    ConfigKey::new("add.fields", List, "Fields of the event to add to the row, such as op, table or source.lsn:position."),
-    ConfigKey::new("add.fields.prefix", Text, "Begins the names of those fields.").default("__"),
-    ConfigKey::new("add.headers", List, "Fields of the event to add as headers."),
-    ConfigKey::new("add.headers.prefix", Text, "Begins the names of those headers.").default("__"),
-    ConfigKey::new("route.by.field", Text, "A column whose value is the record's topic."),
-    ConfigKey::new("replace.null.with.default", Boolean, "Whether rewriting gives a null its field's default.").default("true"),
-    ConfigKey::new("drop.fields.header.name", Text, "A header that lists fields to drop.").fixed(DROP_FIELDS_HINT),
-    ConfigKey::new("drop.fields.from.key", Boolean, "Drops them from the key too.").default("false").fixed(DROP_FIELDS_HINT),
-    ConfigKey::new("drop.fields.keep.schema.compatible", Boolean, "Drops only optional ones.").default("true").fixed(DROP_FIELDS_HINT),
+    ConfigKey::new(
+        "add.fields",
+        List,
+        "Fields of the event to add to the row, such as op, table or source.lsn:position.",
+    ),
+    ConfigKey::new(
+        "add.fields.prefix",
+        Text,
+        "Begins the names of those fields.",
+    )
+    .default("__"),
+    ConfigKey::new(
+        "add.headers",
+        List,
+        "Fields of the event to add as headers.",
+    ),
+    ConfigKey::new(
+        "add.headers.prefix",
+        Text,
+        "Begins the names of those headers.",
+    )
+    .default("__"),
+    ConfigKey::new(
+        "route.by.field",
+        Text,
+        "A column whose value is the record's topic.",
+    ),
+    ConfigKey::new(
+        "replace.null.with.default",
+        Boolean,
+        "Whether rewriting gives a null its field's default.",
+    )
+    .default("true"),
+    ConfigKey::new(
+        "drop.fields.header.name",
+        Text,
+        "A header that lists fields to drop.",
+    )
+    .fixed(DROP_FIELDS_HINT),
+    ConfigKey::new(
+        "drop.fields.from.key",
+        Boolean,
+        "Drops them from the key too.",
+    )
+    .default("false")
+    .fixed(DROP_FIELDS_HINT),
+    ConfigKey::new(
+        "drop.fields.keep.schema.compatible",
+        Boolean,
+        "Drops only optional ones.",
+    )
+    .default("true")
+    .fixed(DROP_FIELDS_HINT),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,15 +101,27 @@ pub enum DeleteMode {
 impl DeleteMode {
     /// Returns the delete handling mode, and whether tombstones are kept.
     pub fn from_config(config: &Config) -> (DeleteMode, bool) {
-        let is_old = !config.is_set(DELETE_MODE_KEY) && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
-        let mode = config.string(if is_old { "delete.handling.mode" } else { DELETE_MODE_KEY });
+        let is_old = !config.is_set(DELETE_MODE_KEY)
+            && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
+        let mode = config.string(if is_old {
+            "delete.handling.mode"
+        } else {
+            DELETE_MODE_KEY
+        });
         let deletes = match mode {
             "drop" => DeleteMode::Drop,
             "tombstone" | "none" => DeleteMode::Null,
             "delete-to-tombstone" => DeleteMode::Tombstone,
             _ => DeleteMode::Rewrite,
         };
-        (deletes, if is_old { !config.boolean("drop.tombstones") } else { mode == "rewrite-with-tombstone" })
+        (
+            deletes,
+            if is_old {
+                !config.boolean("drop.tombstones")
+            } else {
+                mode == "rewrite-with-tombstone"
+            },
+        )
     }
 }
 
@@ -70,29 +136,51 @@ impl FieldReference {
     pub fn parse_list(config: &Config, key: &str) -> Vec<FieldReference> {
         let prefix = config.string(&format!("{key}.prefix"));
         let parse = |entry: &String| {
-            let (path, name) =
-                entry.split_once(':').map_or((entry.as_str(), entry.replace('.', "_")), |(path, name)| (path, name.to_owned()));
+            let (path, name) = entry
+                .split_once(':')
+                .map_or((entry.as_str(), entry.replace('.', "_")), |(path, name)| {
+                    (path, name.to_owned())
+                });
             let (block, field) = match path.split_once('.') {
                 Some((block, field)) => (Some(block), field),
                 None if ["op", "ts_ms", "ts_us", "ts_ns"].contains(&path) => (None, path),
-                None if ["id", "total_order", "data_collection_order"].contains(&path) => (Some("transaction"), path),
+                None if ["id", "total_order", "data_collection_order"].contains(&path) => {
+                    (Some("transaction"), path)
+                }
                 None => (Some("source"), path),
             };
-            FieldReference { block: block.map(str::to_owned), field: field.to_owned(), name: format!("{prefix}{name}") }
+            FieldReference {
+                block: block.map(str::to_owned),
+                field: field.to_owned(),
+                name: format!("{prefix}{name}"),
+            }
         };
-        config.list(key).iter().filter(|entry| !entry.is_empty()).map(parse).collect()
+        config
+            .list(key)
+            .iter()
+            .filter(|entry| !entry.is_empty())
+            .map(parse)
+            .collect()
     }
 
     pub fn find(&self, envelope: &Schema) -> Option<EnvelopeField> {
         let inner = self.block.as_ref().and_then(|block| {
             let outer = envelope.index_of(block)?;
-            Some((outer, Some(envelope.fields()[outer].schema.index_of(&self.field)?)))
+            Some((
+                outer,
+                Some(envelope.fields()[outer].schema.index_of(&self.field)?),
+            ))
         });
         let (outer, inner) = inner.or_else(|| Some((envelope.index_of(&self.field)?, None)))?;
         let schema = &envelope.fields()[outer].schema;
-        let mut schema = Schema::clone(inner.map_or(schema, |inner| &schema.fields()[inner].schema));
+        let mut schema =
+            Schema::clone(inner.map_or(schema, |inner| &schema.fields()[inner].schema));
         (schema.optional, schema.default) = (true, None);
-        Some(EnvelopeField { outer, inner, field: Field::new(&self.name, schema) })
+        Some(EnvelopeField {
+            outer,
+            inner,
+            field: Field::new(&self.name, schema),
+        })
     }
 }
 
@@ -106,7 +194,9 @@ impl EnvelopeField {
     pub fn value(&self, envelope: &[Value]) -> Value {
         match (self.inner, &envelope[self.outer]) {
             (None, value) => value.clone(),
-            (Some(inner), Value::Struct(block)) => block.values().get(inner).cloned().unwrap_or_default(),
+            (Some(inner), Value::Struct(block)) => {
+                block.values().get(inner).cloned().unwrap_or_default()
+            }
             _ => Value::Null,
         }
     }
@@ -138,7 +228,8 @@ impl ExtractNewRecordState {
         ExtractNewRecordState {
             deletes,
             keeps_tombstones,
-            replaces_nulls: deletes == DeleteMode::Rewrite && config.boolean("replace.null.with.default"),
+            replaces_nulls: deletes == DeleteMode::Rewrite
+                && config.boolean("replace.null.with.default"),
             fields: FieldReference::parse_list(config, "add.fields"),
             headers: FieldReference::parse_list(config, "add.headers"),
             route: config.optional("route.by.field").map(str::to_owned),
@@ -148,34 +239,72 @@ impl ExtractNewRecordState {
     }
 }
 
-fn layout(envelope: &Schema, deletes: DeleteMode, fields: &[FieldReference], headers: &[FieldReference]) -> Result<EnvelopeLayout> {
-    let place = |name| envelope.index_of(name).ok_or_else(|| ConnectError::data(format!("the change event has no field {name}")));
-    let find = |references: &[FieldReference]| references.iter().filter_map(|it| it.find(envelope)).collect::<Vec<_>>();
+fn layout(
+    envelope: &Schema,
+    deletes: DeleteMode,
+    fields: &[FieldReference],
+    headers: &[FieldReference],
+) -> Result<EnvelopeLayout> {
+    let place = |name| {
+        envelope
+            .index_of(name)
+            .ok_or_else(|| ConnectError::data(format!("the change event has no field {name}")))
+    };
+    let find = |references: &[FieldReference]| {
+        references
+            .iter()
+            .filter_map(|it| it.find(envelope))
+            .collect::<Vec<_>>()
+    };
     let (before, after, fields) = (place("before")?, place("after")?, find(fields));
     let mut row = Schema::clone(&envelope.fields()[after].schema).with_optional(false);
     let mut all = row.fields().to_vec();
     if all != envelope.fields()[before].schema.fields() {
-        return Err(ConnectError::data("before and after of the change event have different fields"));
+        return Err(ConnectError::data(
+            "before and after of the change event have different fields",
+        ));
     }
-    let deleted = (deletes == DeleteMode::Rewrite).then(|| Field::new("__deleted", Schema::shared(Type::String, true)));
-    for added in deleted.into_iter().chain(fields.iter().map(|found| found.field.clone())) {
+    let deleted = (deletes == DeleteMode::Rewrite)
+        .then(|| Field::new("__deleted", Schema::shared(Type::String, true)));
+    for added in deleted
+        .into_iter()
+        .chain(fields.iter().map(|found| found.field.clone()))
+    {
         if all.iter().any(|field| field.name == added.name) {
-            return Err(ConnectError::config(format!("the row has a field {} already: rename it in add.fields", added.name)));
+            return Err(ConnectError::config(format!(
+                "the row has a field {} already: rename it in add.fields",
+                added.name
+            )));
         }
         all.push(added);
     }
     row.ty = Type::Struct(all);
-    Ok(EnvelopeLayout { before, after, row: row.into(), fields, headers: find(headers) })
+    Ok(EnvelopeLayout {
+        before,
+        after,
+        row: row.into(),
+        fields,
+        headers: find(headers),
+    })
 }
 
 impl Transformation for ExtractNewRecordState {
     fn apply(&mut self, mut record: Record, _: Option<&Origin>) -> Result<Option<Record>> {
         let (schema, mut envelope) = match std::mem::take(&mut record.value.value) {
-            Value::Struct(event) if is_envelope(event.schema()) => (event.schema().clone(), event.into_values()),
+            Value::Struct(event) if is_envelope(event.schema()) => {
+                (event.schema().clone(), event.into_values())
+            }
             Value::Null => {
-                let delete =
-                    |it: &FieldReference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
-                record.headers.extend(self.headers.iter().filter(|it| it.field == "op").map(delete));
+                let delete = |it: &FieldReference| Header {
+                    key: it.name.clone(),
+                    data: Data::new(Schema::shared(Type::String, false), "d"),
+                };
+                record.headers.extend(
+                    self.headers
+                        .iter()
+                        .filter(|it| it.field == "op")
+                        .map(delete),
+                );
                 return Ok(self.keeps_tombstones.then_some(record));
             }
             other => {
@@ -183,33 +312,64 @@ impl Transformation for ExtractNewRecordState {
                 return Ok(Some(record));
             }
         };
-        let layout = self.layouts.get(&schema, || layout(&schema, self.deletes, &self.fields, &self.headers))?;
-        let header =
-            |it: &EnvelopeField| Header { key: it.field.name.clone(), data: Data::new(it.field.schema.clone(), it.value(&envelope)) };
+        let layout = self.layouts.get(&schema, || {
+            layout(&schema, self.deletes, &self.fields, &self.headers)
+        })?;
+        let header = |it: &EnvelopeField| Header {
+            key: it.field.name.clone(),
+            data: Data::new(it.field.schema.clone(), it.value(&envelope)),
+        };
         record.headers.extend(layout.headers.iter().map(header));
-        let added: Vec<Value> = layout.fields.iter().map(|found| found.value(&envelope)).collect();
+        let added: Vec<Value> = layout
+            .fields
+            .iter()
+            .map(|found| found.value(&envelope))
+            .collect();
         let is_delete = envelope[layout.after].is_null();
-        let Value::Struct(row) = std::mem::take(&mut envelope[if is_delete { layout.before } else { layout.after }]) else {
+        let Value::Struct(row) = std::mem::take(
+            &mut envelope[if is_delete {
+                layout.before
+            } else {
+                layout.after
+            }],
+        ) else {
             // A truncate has neither row. A delete without its old row still has its key.
-            let op = schema.index_of("op").and_then(|place| envelope[place].as_str());
+            let op = schema
+                .index_of("op")
+                .and_then(|place| envelope[place].as_str());
             record.value = match self.deletes {
                 _ if op == Some("t") => {
-                    let table = table_or_topic_name(&Struct::new(schema.clone(), envelope.clone()).into(), &record.topic);
-                    let problem = "ExtractNewRecordState has dropped a truncate, so the copy keeps the rows before it";
-                    let suggested_fix = "delete them there, or use io.debezium.connector.jdbc.JdbcSinkConnector with truncate.enabled=true";
-                    self.discrepancies.push(Discrepancy::new("dropped-truncate", table, problem, suggested_fix));
+                    let table = table_or_topic_name(
+                        &Struct::new(schema.clone(), envelope.clone()).into(),
+                        &record.topic,
+                    );
+                    let problem = "ExtractNewRecordState has dropped a truncate, so the copy keeps \
+                                   the rows before it";
+                    let suggested_fix = "delete them there, or use \
+                                         io.debezium.connector.jdbc.JdbcSinkConnector with \
+                                         truncate.enabled=true";
+                    self.discrepancies.push(Discrepancy::new(
+                        "dropped-truncate",
+                        table,
+                        problem,
+                        suggested_fix,
+                    ));
                     return Ok(None);
                 }
                 _ if op != Some("d") => return Ok(None),
                 DeleteMode::Drop => return Ok(None),
-                DeleteMode::Null => Data::new(schema.fields()[layout.after].schema.clone(), Value::Null),
+                DeleteMode::Null => {
+                    Data::new(schema.fields()[layout.after].schema.clone(), Value::Null)
+                }
                 DeleteMode::Tombstone | DeleteMode::Rewrite => Data::default(),
             };
             return Ok(Some(record));
         };
         if let Some(column) = &self.route {
             match row.get(column) {
-                Some(Value::String(topic)) if !topic.trim().is_empty() => record.topic = topic.as_str().into(),
+                Some(Value::String(topic)) if !topic.trim().is_empty() => {
+                    record.topic = topic.as_str().into()
+                }
                 Some(Value::String(_) | Value::Null) => {}
                 _ => {
                     return Err(ConnectError::config(format!(
@@ -225,11 +385,19 @@ impl Transformation for ExtractNewRecordState {
             DeleteMode::Null if is_delete => Data::new(row.schema().clone(), Value::Null),
             deletes => {
                 let mut values = row.into_values();
-                for (value, field) in values.iter_mut().zip(layout.row.fields()).filter(|(value, _)| self.replaces_nulls && value.is_null())
+                for (value, field) in values
+                    .iter_mut()
+                    .zip(layout.row.fields())
+                    .filter(|(value, _)| self.replaces_nulls && value.is_null())
                 {
                     *value = field.schema.default.clone().unwrap_or_default();
                 }
-                values.extend((deletes == DeleteMode::Rewrite).then(|| is_delete.to_string().into()).into_iter().chain(added));
+                values.extend(
+                    (deletes == DeleteMode::Rewrite)
+                        .then(|| is_delete.to_string().into())
+                        .into_iter()
+                        .chain(added),
+                );
                 Data::new(layout.row.clone(), Struct::new(layout.row.clone(), values))
             }
         };

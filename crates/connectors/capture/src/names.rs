@@ -12,8 +12,15 @@ pub(crate) fn is_topic_character(character: char) -> bool {
 
 /// Replaces characters that are illegal in topic names, per UTF-16 code unit as in Java.
 pub fn sanitize_topic(name: &str) -> String {
-    let legal = |unit: u16| char::from_u32(unit.into()).filter(|character| is_topic_character(*character)).unwrap_or('_');
-    name.encode_utf16().map(legal).take(MAX_TOPIC_LENGTH).collect()
+    let legal = |unit: u16| {
+        char::from_u32(unit.into())
+            .filter(|character| is_topic_character(*character))
+            .unwrap_or('_')
+    };
+    name.encode_utf16()
+        .map(legal)
+        .take(MAX_TOPIC_LENGTH)
+        .collect()
 }
 
 /// `schema.name.adjustment.mode` and `field.name.adjustment.mode`.
@@ -50,13 +57,19 @@ impl NameAdjustment {
         let mut adjusted = String::new();
         for (index, unit) in name.encode_utf16().enumerate() {
             let character = char::from_u32(unit.into()).unwrap_or('?');
-            if character.is_ascii_alphabetic() || (index > 0 && (character.is_ascii_digit() || (character == '.' && keeps_dots))) {
+            if character.is_ascii_alphabetic()
+                || (index > 0 && (character.is_ascii_digit() || (character == '.' && keeps_dots)))
+            {
                 adjusted.push(character);
             } else if self == NameAdjustment::Avro {
                 adjusted.push('_');
                 adjusted.extend(character.is_ascii_digit().then_some(character));
             } else {
-                let _ = write!(adjusted, "_u{}{unit:x}", if unit < 0x100 { "00" } else { "" });
+                let _ = write!(
+                    adjusted,
+                    "_u{}{unit:x}",
+                    if unit < 0x100 { "00" } else { "" }
+                );
             }
         }
         adjusted
@@ -71,6 +84,9 @@ mod tests {
     fn names_are_made_legal() {
         assert_eq!(sanitize_topic("a.b c-ä😀"), "a.b_c-___");
         assert_eq!(NameAdjustment::Avro.schema("1a-b.c_d"), "_1a_b.c_d");
-        assert_eq!(NameAdjustment::AvroUnicode.field("a.b_1"), "a_u002eb_u005f1");
+        assert_eq!(
+            NameAdjustment::AvroUnicode.field("a.b_1"),
+            "a_u002eb_u005f1"
+        );
     }
 }

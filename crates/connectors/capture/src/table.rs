@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use ottla_connect_api::{Config, ConfigProblem, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value,
+};
 
 use crate::filter::{IncludeExcludeList, KeyColumn, Patterns, TableId, key_columns};
 use crate::names::{self, NameAdjustment};
@@ -35,12 +37,21 @@ pub(crate) enum Mask {
 
 pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, ConfigProblem> {
     let mut rules = Vec::new();
-    for (prefix, mask) in [("column.mask.with.", Mask::Stars as fn(usize) -> Mask), ("column.truncate.to.", Mask::Truncate)] {
+    for (prefix, mask) in [
+        ("column.mask.with.", Mask::Stars as fn(usize) -> Mask),
+        ("column.truncate.to.", Mask::Truncate),
+    ] {
         for (rest, list) in config.with_prefix(prefix) {
             let problem = |message: String| ConfigProblem::new(format!("{prefix}{rest}"), message);
-            let length = rest.strip_suffix(".chars").and_then(|length| length.parse().ok()).filter(|length| *length <= MAX_MASK_CHARS);
-            let length =
-                length.ok_or_else(|| problem(format!("Write the key as {prefix}N.chars, where N is at most {MAX_MASK_CHARS}.")))?;
+            let length = rest
+                .strip_suffix(".chars")
+                .and_then(|length| length.parse().ok())
+                .filter(|length| *length <= MAX_MASK_CHARS);
+            let length = length.ok_or_else(|| {
+                problem(format!(
+                    "Write the key as {prefix}N.chars, where N is at most {MAX_MASK_CHARS}."
+                ))
+            })?;
             rules.push((Patterns::parse(&list).map_err(problem)?, mask(length)));
         }
     }
@@ -68,7 +79,8 @@ impl TableRules {
             schema_names: NameAdjustment::from_mode(config.string("schema.name.adjustment.mode")),
             field_names: NameAdjustment::from_mode(config.string("field.name.adjustment.mode")),
             columns: IncludeExcludeList::from_config(config, "column")?,
-            keys: key_columns(config.string("message.key.columns")).map_err(ConnectError::config)?,
+            keys: key_columns(config.string("message.key.columns"))
+                .map_err(ConnectError::config)?,
             masks: mask_rules(config).map_err(|problem| ConnectError::config(problem.message))?,
             typed_columns: Patterns::from_config(config, "column.propagate.source.type")?,
             typed_types: Patterns::from_config(config, "datatype.propagate.source.type")?,
@@ -77,29 +89,64 @@ impl TableRules {
     }
 
     /// `envelope` holds the envelope fields that follow `before` and `after`.
-    pub(crate) fn table(&self, id: TableId, columns: &[Column], primary_key: &[usize], envelope: &[Field]) -> Result<Table> {
-        let topic = names::sanitize_topic(&[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter));
-        let named = |fields, suffix| Schema::structure(fields).with_name(self.schema_names.schema(&format!("{topic}.{suffix}")));
+    pub(crate) fn table(
+        &self,
+        id: TableId,
+        columns: &[Column],
+        primary_key: &[usize],
+        envelope: &[Field],
+    ) -> Result<Table> {
+        let topic = names::sanitize_topic(
+            &[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter),
+        );
+        let named = |fields, suffix| {
+            Schema::structure(fields)
+                .with_name(self.schema_names.schema(&format!("{topic}.{suffix}")))
+        };
 
         let chosen = self.custom_key_columns(&id, columns)?;
         let has_chosen_key = !chosen.is_empty();
-        let (mut key_fields, key_columns) = (Vec::new(), if has_chosen_key { chosen } else { primary_key.to_vec() });
+        let (mut key_fields, key_columns) = (
+            Vec::new(),
+            if has_chosen_key {
+                chosen
+            } else {
+                primary_key.to_vec()
+            },
+        );
         for column in key_columns.iter().map(|&index| &columns[index]) {
             // With part of the key missing, compaction would treat different rows as one.
-            let unknown =
-                format!("the key of {id} has the column {} of the type {}, which events leave out", column.name, column.type_name);
-            let advice = || ConnectError::config(format!("{unknown}: set include.unknown.datatypes=true or message.key.columns"));
-            key_fields.push(Field::new(self.field_names.field(&column.name), column.schema.clone().ok_or_else(advice)?));
+            let unknown = format!(
+                "the key of {id} has the column {} of the type {}, which events leave out",
+                column.name, column.type_name
+            );
+            let advice = || {
+                ConnectError::config(format!(
+                    "{unknown}: set include.unknown.datatypes=true or message.key.columns"
+                ))
+            };
+            key_fields.push(Field::new(
+                self.field_names.field(&column.name),
+                column.schema.clone().ok_or_else(advice)?,
+            ));
         }
 
         let (mut fields, mut slots) = (Vec::<Field>::new(), Vec::new());
         for (index, column) in columns.iter().enumerate() {
-            let Some(schema) = &column.schema else { continue };
+            let Some(schema) = &column.schema else {
+                continue;
+            };
             if self.columns.includes(&format!("{id}.{}", column.name))? {
-                let (name, (schema, mask)) = (self.field_names.field(&column.name), self.mapped(&id, column, schema)?);
-                if self.field_names != NameAdjustment::None && fields.iter().any(|field| field.name == name) {
+                let (name, (schema, mask)) = (
+                    self.field_names.field(&column.name),
+                    self.mapped(&id, column, schema)?,
+                );
+                if self.field_names != NameAdjustment::None
+                    && fields.iter().any(|field| field.name == name)
+                {
                     return Err(ConnectError::config(format!(
-                        "two columns of {id} become {name}: set field.name.adjustment.mode=avro_unicode"
+                        "two columns of {id} become {name}: set \
+                         field.name.adjustment.mode=avro_unicode"
                     )));
                 }
                 fields.push(Field::new(name, schema));
@@ -110,10 +157,16 @@ impl TableRules {
         let value_schema: SchemaRef = named(fields, "Value").with_optional(true).into();
         let rows = ["before", "after"].map(|name| Field::new(name, value_schema.clone()));
         let mut is_needed = vec![false; columns.len()];
-        slots.iter().map(|(index, _)| index).chain(&key_columns).for_each(|&index| is_needed[index] = true);
+        slots
+            .iter()
+            .map(|(index, _)| index)
+            .chain(&key_columns)
+            .for_each(|&index| is_needed[index] = true);
         Ok(Table {
             key_schema: (!key_fields.is_empty()).then(|| named(key_fields, "Key").into()),
-            envelope: named([&rows, envelope].concat(), "Envelope").with_version(2).into(),
+            envelope: named([&rows, envelope].concat(), "Envelope")
+                .with_version(2)
+                .into(),
             is_plain: slots.len() == columns.len() && slots.iter().all(|(_, mask)| mask.is_none()),
             columns: columns.to_vec(),
             name: id.to_string(),
@@ -129,12 +182,17 @@ impl TableRules {
     }
 
     pub(crate) fn matches_key_column(&self, id: &TableId, column: &str) -> Result<bool> {
-        self.keys.iter().try_fold(false, |found, key| Ok(found || key.qualified.matches(&format!("{id}.{column}"))?))
+        self.keys.iter().try_fold(false, |found, key| {
+            Ok(found || key.qualified.matches(&format!("{id}.{column}"))?)
+        })
     }
 
     fn custom_key_columns(&self, id: &TableId, columns: &[Column]) -> Result<Vec<usize>> {
         let mut chosen = Vec::new();
-        for KeyColumn { qualified: pattern, .. } in &self.keys {
+        for KeyColumn {
+            qualified: pattern, ..
+        } in &self.keys
+        {
             for (index, column) in columns.iter().enumerate() {
                 if pattern.matches(&format!("{id}.{}", column.name))? && !chosen.contains(&index) {
                     chosen.push(index);
@@ -145,11 +203,18 @@ impl TableRules {
     }
 
     /// Returns the `message.key.columns` entries that do not exist in the table.
-    pub(crate) fn missing_key_columns(&self, id: &TableId, columns: &[Column]) -> Result<Vec<String>> {
+    pub(crate) fn missing_key_columns(
+        &self,
+        id: &TableId,
+        columns: &[Column],
+    ) -> Result<Vec<String>> {
         let mut missing = Vec::new();
         for key in &self.keys {
-            let is_there =
-                columns.iter().try_fold(false, |found, it| key.qualified.matches(&format!("{id}.{}", it.name)).map(|it| it || found))?;
+            let is_there = columns.iter().try_fold(false, |found, it| {
+                key.qualified
+                    .matches(&format!("{id}.{}", it.name))
+                    .map(|it| it || found)
+            })?;
             if !is_there && key.tables.matches(&id.to_string())? {
                 missing.push(key.name.clone());
             }
@@ -157,27 +222,53 @@ impl TableRules {
         Ok(missing)
     }
 
-    fn mapped(&self, id: &TableId, column: &Column, original: &SchemaRef) -> Result<(SchemaRef, Option<Mask>)> {
-        let (name, mut schema, mut chosen) = (format!("{id}.{}", column.name), Schema::clone(original), None);
+    fn mapped(
+        &self,
+        id: &TableId,
+        column: &Column,
+        original: &SchemaRef,
+    ) -> Result<(SchemaRef, Option<Mask>)> {
+        let (name, mut schema, mut chosen) = (
+            format!("{id}.{}", column.name),
+            Schema::clone(original),
+            None,
+        );
         for (patterns, mask) in &self.masks {
             if chosen.is_some() || !patterns.matches(&name)? {
                 continue;
             }
             match *mask {
                 Mask::Stars(_) if schema.ty != Type::String => {
-                    return Err(ConnectError::config(format!("{name} is not text, so it cannot be masked: use column.exclude.list")));
+                    return Err(ConnectError::config(format!(
+                        "{name} is not text, so it cannot be masked: use column.exclude.list"
+                    )));
                 }
                 Mask::Stars(_) => {
                     schema = schema.with_parameter("masked", "true");
                     schema.default = None;
                 }
-                Mask::Truncate(limit) if column.length.is_some_and(|length| (0..=limit as i64).contains(&length)) => continue,
-                Mask::Truncate(limit) => schema = schema.with_parameter("truncateLength", limit.to_string()),
+                Mask::Truncate(limit)
+                    if column
+                        .length
+                        .is_some_and(|length| (0..=limit as i64).contains(&length)) =>
+                {
+                    continue;
+                }
+                Mask::Truncate(limit) => {
+                    schema = schema.with_parameter("truncateLength", limit.to_string())
+                }
             }
             chosen = Some(*mask);
         }
-        if self.typed_columns.matches(&name)? || self.typed_types.matches(&format!("{id}.{}", column.type_name))? {
-            let (length, scale) = (column.length.map(|it| it.to_string()), column.scale.map(|it| it.to_string()));
+        if self.typed_columns.matches(&name)?
+            || self
+                .typed_types
+                .matches(&format!("{id}.{}", column.type_name))?
+        {
+            let (length, scale) = (
+                column.length.map(|it| it.to_string()),
+                column.scale.map(|it| it.to_string()),
+            );
             let facts = [
                 ("type", Some(column.type_name.to_uppercase())),
                 ("length", length),
@@ -186,9 +277,18 @@ impl TableRules {
             ];
             schema
                 .parameters
-                .extend(facts.into_iter().filter_map(|(key, value)| Some((format!("__debezium.source.column.{key}"), value?))));
+                .extend(facts.into_iter().filter_map(|(key, value)| {
+                    Some((format!("__debezium.source.column.{key}"), value?))
+                }));
         }
-        Ok((if schema.parameters == original.parameters { original.clone() } else { schema.into() }, chosen))
+        Ok((
+            if schema.parameters == original.parameters {
+                original.clone()
+            } else {
+                schema.into()
+            },
+            chosen,
+        ))
     }
 }
 
@@ -220,20 +320,35 @@ impl Table {
     }
 
     pub fn is_column_masked(&self, column: usize) -> bool {
-        let is_masked = self.slots.iter().any(|(index, mask)| *index == column && matches!(mask, Some(Mask::Stars(_))));
+        let is_masked = self
+            .slots
+            .iter()
+            .any(|(index, mask)| *index == column && matches!(mask, Some(Mask::Stars(_))));
         is_masked && !self.key_columns.contains(&column)
     }
 
     pub(crate) fn key(&self, row: &[Value]) -> Value {
-        let Some(schema) = &self.key_schema else { return Value::Null };
-        let mut values: Vec<Value> = self.key_columns.iter().map(|&index| row[index].clone()).collect();
+        let Some(schema) = &self.key_schema else {
+            return Value::Null;
+        };
+        let mut values: Vec<Value> = self
+            .key_columns
+            .iter()
+            .map(|&index| row[index].clone())
+            .collect();
         fill_required(schema, &mut values);
         Struct::new(schema.clone(), values).into()
     }
 
     pub(crate) fn value(&self, mut row: Vec<Value>) -> Value {
         if !self.is_plain {
-            row = self.slots.iter().map(|&(index, mask)| apply_mask(std::mem::take(&mut row[index]), mask, &self.placeholder)).collect();
+            row = self
+                .slots
+                .iter()
+                .map(|&(index, mask)| {
+                    apply_mask(std::mem::take(&mut row[index]), mask, &self.placeholder)
+                })
+                .collect();
         }
         fill_required(&self.value_schema, &mut row);
         Struct::new(self.value_schema.clone(), row).into()
@@ -256,7 +371,9 @@ fn apply_mask(value: Value, mask: Option<Mask>, placeholder: &[u8]) -> Value {
         (Some(Mask::Truncate(limit)), Value::String(text)) if text.as_bytes() != placeholder => {
             Value::String(text.chars().take(limit).collect())
         }
-        (Some(Mask::Truncate(limit)), Value::Bytes(bytes)) if bytes != placeholder => Value::Bytes(bytes.slice(..limit.min(bytes.len()))),
+        (Some(Mask::Truncate(limit)), Value::Bytes(bytes)) if bytes != placeholder => {
+            Value::Bytes(bytes.slice(..limit.min(bytes.len())))
+        }
         (_, value) => value,
     }
 }

@@ -6,7 +6,9 @@ use std::fmt::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
-use ottla_connect_api::{BigDecimal, Bytes, Config, Field, Logical, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    BigDecimal, Bytes, Config, Field, Logical, Schema, SchemaRef, Struct, Type, Value,
+};
 use ottla_java::decimal::{parse_with_limits, to_bytes};
 use ottla_java::time::calendar::{epoch_day, format_date};
 
@@ -43,13 +45,19 @@ impl Modes {
             "hex" => BinaryMode::Hex,
             _ => BinaryMode::Bytes,
         };
-        Modes { decimal, time, binary }
+        Modes {
+            decimal,
+            time,
+            binary,
+        }
     }
 }
 
 /// Returns the schema `io.debezium.NAME`, such as `data.Json` or `time.ZonedTimestamp`.
 pub fn logical_schema(ty: Type, name: &str) -> Schema {
-    Schema::new(ty).with_name(format!("io.debezium.{name}")).with_version(1)
+    Schema::new(ty)
+        .with_name(format!("io.debezium.{name}"))
+        .with_version(1)
 }
 
 pub fn bits_schema(length: i64) -> Schema {
@@ -62,7 +70,10 @@ pub fn enum_schema(allowed: &str) -> Schema {
 }
 
 pub fn variable_decimal() -> Schema {
-    let fields = vec![Field::new("scale", Schema::shared(Type::Int32, false)), Field::new("value", Schema::shared(Type::Bytes, false))];
+    let fields = vec![
+        Field::new("scale", Schema::shared(Type::Int32, false)),
+        Field::new("value", Schema::shared(Type::Bytes, false)),
+    ];
     let mut schema = logical_schema(Type::Struct(fields), "data.VariableScaleDecimal");
     schema.doc = Some("Variable scaled decimal".to_owned());
     schema
@@ -70,13 +81,22 @@ pub fn variable_decimal() -> Schema {
 
 pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> ConversionResult {
     let number = decimal(text)?;
-    Ok(Struct::new(schema.clone(), vec![Value::Int32(number.fractional_digit_count() as i32), Value::Bytes(to_bytes(&number).into())])
-        .into())
+    Ok(Struct::new(
+        schema.clone(),
+        vec![
+            Value::Int32(number.fractional_digit_count() as i32),
+            Value::Bytes(to_bytes(&number).into()),
+        ],
+    )
+    .into())
 }
 
 /// Returns a geometry schema, with the fields `wkb` and `srid`.
 pub fn geometry(name: &str) -> Schema {
-    let fields = vec![Field::new("wkb", Schema::shared(Type::Bytes, false)), Field::new("srid", Schema::shared(Type::Int32, true))];
+    let fields = vec![
+        Field::new("wkb", Schema::shared(Type::Bytes, false)),
+        Field::new("srid", Schema::shared(Type::Int32, true)),
+    ];
     let mut schema = logical_schema(Type::Struct(fields), &format!("data.geometry.{name}"));
     schema.doc = Some(name.to_owned());
     schema
@@ -84,7 +104,12 @@ pub fn geometry(name: &str) -> Schema {
 
 /// Returns the schema of a point. Its fields are `x`, `y`, `wkb` and `srid`.
 pub fn point() -> Schema {
-    let fields = [("x", Type::Float64, false), ("y", Type::Float64, false), ("wkb", Type::Bytes, true), ("srid", Type::Int32, true)];
+    let fields = [
+        ("x", Type::Float64, false),
+        ("y", Type::Float64, false),
+        ("wkb", Type::Bytes, true),
+        ("srid", Type::Int32, true),
+    ];
     let fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional)));
     let mut schema = logical_schema(Type::Struct(fields.into()), "data.geometry.Point");
     schema.doc = Some("Geometry (POINT)".to_owned());
@@ -93,7 +118,11 @@ pub fn point() -> Schema {
 
 pub fn point_value(schema: &SchemaRef, x: f64, y: f64, srid: Option<i32>) -> Value {
     let wkb = Bytes::from([&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat());
-    Struct::new(schema.clone(), vec![x.into(), y.into(), wkb.into(), srid.into()]).into()
+    Struct::new(
+        schema.clone(),
+        vec![x.into(), y.into(), wkb.into(), srid.into()],
+    )
+    .into()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +135,8 @@ pub enum DecimalMode {
 impl DecimalMode {
     pub fn schema(self, precision: i64, scale: i32) -> Schema {
         match self {
-            DecimalMode::Precise => Schema::decimal(scale).with_parameter("connect.decimal.precision", precision.to_string()),
+            DecimalMode::Precise => Schema::decimal(scale)
+                .with_parameter("connect.decimal.precision", precision.to_string()),
             DecimalMode::Double => Schema::new(Type::Float64),
             DecimalMode::String => Schema::new(Type::String),
         }
@@ -117,9 +147,17 @@ impl DecimalMode {
         match self {
             DecimalMode::Precise => {
                 let number = decimal(text)?;
-                Ok(if number.fractional_digit_count() == i64::from(scale) { number } else { number.with_scale(scale.into()) }.into())
+                Ok(if number.fractional_digit_count() == i64::from(scale) {
+                    number
+                } else {
+                    number.with_scale(scale.into())
+                }
+                .into())
             }
-            DecimalMode::Double => text.parse().map(Value::Float64).map_err(|_| "is not a number"),
+            DecimalMode::Double => text
+                .parse()
+                .map(Value::Float64)
+                .map_err(|_| "is not a number"),
             DecimalMode::String => Ok(text.into()),
         }
     }
@@ -127,8 +165,14 @@ impl DecimalMode {
 
 /// Parses a plain decimal string. Exponents are rejected, because they could be arbitrarily large.
 pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
-    let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
-    let number = if is_plain { parse_with_limits(text, usize::MAX, u64::MAX) } else { None };
+    let is_plain = text
+        .bytes()
+        .all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
+    let number = if is_plain {
+        parse_with_limits(text, usize::MAX, u64::MAX)
+    } else {
+        None
+    };
     number.ok_or("is not a finite number, which needs decimal.handling.mode=string or double")
 }
 
@@ -142,7 +186,11 @@ pub enum BinaryMode {
 
 impl BinaryMode {
     pub fn schema(self) -> Schema {
-        Schema::new(if self == BinaryMode::Bytes { Type::Bytes } else { Type::String })
+        Schema::new(if self == BinaryMode::Bytes {
+            Type::Bytes
+        } else {
+            Type::String
+        })
     }
 
     pub fn value(self, bytes: Vec<u8>) -> Value {
@@ -152,7 +200,11 @@ impl BinaryMode {
             BinaryMode::Base64UrlSafe => URL_SAFE.encode(bytes).into(),
             BinaryMode::Hex => {
                 let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-                Value::String(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect())
+                Value::String(
+                    digits
+                        .map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]))
+                        .collect(),
+                )
             }
         }
     }
@@ -199,13 +251,22 @@ impl TimeMode {
 
     /// Converts microseconds since midnight.
     pub fn time(self, micros: i64, precision: u8) -> ConversionResult {
-        const TIME_RANGE_ERROR: &str = "is not a time of day, which needs time.precision.mode=adaptive_time_microseconds";
-        let within_day = || Some(micros).filter(|micros| (0..=DAY_MICROS).contains(micros)).ok_or(TIME_RANGE_ERROR);
+        const TIME_RANGE_ERROR: &str =
+            "is not a time of day, which needs time.precision.mode=adaptive_time_microseconds";
+        let within_day = || {
+            Some(micros)
+                .filter(|micros| (0..=DAY_MICROS).contains(micros))
+                .ok_or(TIME_RANGE_ERROR)
+        };
         Ok(match self {
             TimeMode::Connect => Value::Time((within_day()? / 1000) as i32),
             TimeMode::IsoString => Value::String(zoned_time(within_day()?)),
-            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or(TIME_RANGE_ERROR)?),
-            TimeMode::Adaptive if precision <= 3 => Value::Int32((micros / 1000).try_into().map_err(|_| TIME_RANGE_ERROR)?),
+            TimeMode::Nanoseconds => {
+                Value::Int64(micros.checked_mul(1000).ok_or(TIME_RANGE_ERROR)?)
+            }
+            TimeMode::Adaptive if precision <= 3 => {
+                Value::Int32((micros / 1000).try_into().map_err(|_| TIME_RANGE_ERROR)?)
+            }
             _ => Value::Int64(micros),
         })
     }
@@ -215,7 +276,9 @@ impl TimeMode {
             TimeMode::Connect => Schema::timestamp(),
             TimeMode::IsoString => logical_schema(Type::String, "time.IsoTimestamp"),
             TimeMode::Nanoseconds => logical_schema(Type::Int64, "time.NanoTimestamp"),
-            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => logical_schema(Type::Int64, "time.Timestamp"),
+            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => {
+                logical_schema(Type::Int64, "time.Timestamp")
+            }
             _ => logical_schema(Type::Int64, "time.MicroTimestamp"),
         }
     }
@@ -225,10 +288,13 @@ impl TimeMode {
         Ok(match self {
             TimeMode::Connect => Value::Timestamp(micros.div_euclid(1000)),
             TimeMode::IsoString => Value::String(zoned_timestamp(micros, 0)),
-            TimeMode::Nanoseconds => Value::Int64(
-                micros.checked_mul(1000).ok_or("is too far from 1970 for nanoseconds, which needs time.precision.mode=microseconds")?,
-            ),
-            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => Value::Int64(micros.div_euclid(1000)),
+            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or(
+                "is too far from 1970 for nanoseconds, which needs \
+                 time.precision.mode=microseconds",
+            )?),
+            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => {
+                Value::Int64(micros.div_euclid(1000))
+            }
             _ => Value::Int64(micros),
         })
     }
@@ -241,13 +307,28 @@ pub fn epoch_days(year: i32, month: u8, day: u8) -> i64 {
 
 /// Appends `T`, the time of day and `Z`.
 fn push_time(text: &mut String, micros: i64, precision: u8) {
-    let (seconds, fraction) = (micros.rem_euclid(DAY_MICROS) / 1_000_000, micros.rem_euclid(1_000_000));
-    for (before, number) in [('T', seconds / 3600), (':', seconds / 60 % 60), (':', seconds % 60)] {
-        text.extend([before, char::from(b'0' + (number / 10) as u8), char::from(b'0' + (number % 10) as u8)]);
+    let (seconds, fraction) = (
+        micros.rem_euclid(DAY_MICROS) / 1_000_000,
+        micros.rem_euclid(1_000_000),
+    );
+    for (before, number) in [
+        ('T', seconds / 3600),
+        (':', seconds / 60 % 60),
+        (':', seconds % 60),
+    ] {
+        text.extend([
+            before,
+            char::from(b'0' + (number / 10) as u8),
+            char::from(b'0' + (number % 10) as u8),
+        ]);
     }
     let start = text.len();
     let _ = write!(text, ".{fraction:06}");
-    let kept = if precision == 0 { text[start..].trim_end_matches(['0', '.']).len() } else { usize::from(precision) + 1 };
+    let kept = if precision == 0 {
+        text[start..].trim_end_matches(['0', '.']).len()
+    } else {
+        usize::from(precision) + 1
+    };
     text.truncate(start + kept);
     text.push('Z');
 }
@@ -272,7 +353,9 @@ pub fn fallback_value(schema: &SchemaRef) -> Value {
         return default.clone();
     }
     match (schema.logical(), &schema.ty) {
-        (Some(Logical::Decimal), _) => BigDecimal::new(0.into(), schema.scale().unwrap_or(0).into()).into(),
+        (Some(Logical::Decimal), _) => {
+            BigDecimal::new(0.into(), schema.scale().unwrap_or(0).into()).into()
+        }
         (Some(Logical::Date), _) => Value::Date(0),
         (Some(Logical::Time), _) => Value::Time(0),
         (Some(Logical::Timestamp), _) => Value::Timestamp(0),
@@ -286,7 +369,11 @@ pub fn fallback_value(schema: &SchemaRef) -> Value {
         (_, Type::Bytes) => Value::Bytes(Bytes::new()),
         (_, Type::Array(_)) => Value::Array(Vec::new()),
         (_, Type::Map(..)) => Value::Map(Vec::new()),
-        (_, Type::String) => match schema.name.as_deref().and_then(|name| name.strip_prefix("io.debezium.time.")) {
+        (_, Type::String) => match schema
+            .name
+            .as_deref()
+            .and_then(|name| name.strip_prefix("io.debezium.time."))
+        {
             Some("ZonedTimestamp" | "IsoTimestamp") => "1970-01-01T00:00:00Z".into(),
             Some("ZonedTime" | "IsoTime") => "00:00:00Z".into(),
             Some("IsoDate") => "1970-01-01Z".into(),
@@ -294,7 +381,13 @@ pub fn fallback_value(schema: &SchemaRef) -> Value {
             _ => "".into(),
         },
         (_, Type::Struct(fields)) => {
-            let value = |field: &Field| if field.schema.optional { Value::Null } else { fallback_value(&field.schema) };
+            let value = |field: &Field| {
+                if field.schema.optional {
+                    Value::Null
+                } else {
+                    fallback_value(&field.schema)
+                }
+            };
             Struct::new(schema.clone(), fields.iter().map(value).collect()).into()
         }
     }
@@ -310,8 +403,14 @@ mod tests {
     fn timestamps_are_formatted_as_in_java() {
         assert_eq!(zoned_timestamp(-500_000, 0), "1969-12-31T23:59:59.5Z");
         assert_eq!(zoned_timestamp(10_000_000, 3), "1970-01-01T00:00:10.000Z");
-        assert_eq!(zoned_timestamp(epoch_days(-43, 3, 15) * DAY_MICROS, 0), "-0043-03-15T00:00:00Z");
-        assert_eq!(zoned_timestamp(epoch_days(12_345, 2, 28) * DAY_MICROS, 0), "+12345-02-28T00:00:00Z");
+        assert_eq!(
+            zoned_timestamp(epoch_days(-43, 3, 15) * DAY_MICROS, 0),
+            "-0043-03-15T00:00:00Z"
+        );
+        assert_eq!(
+            zoned_timestamp(epoch_days(12_345, 2, 28) * DAY_MICROS, 0),
+            "+12345-02-28T00:00:00Z"
+        );
         assert_eq!(zoned_time(-1), "23:59:59.999999Z");
     }
 

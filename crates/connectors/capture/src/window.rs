@@ -50,13 +50,27 @@ pub(crate) struct OpenWindow {
 
 impl Window {
     pub(crate) fn new(config: &Config, placeholder: &[u8]) -> Window {
-        let skips = config.list("skipped.operations").iter().any(|code| code == "c" || code == "u");
+        let skips = config
+            .list("skipped.operations")
+            .iter()
+            .any(|code| code == "c" || code == "u");
         let placeholder = Placeholder::from_bytes(placeholder.to_vec());
-        Window { may_skip: skips || config.boolean("skip.messages.without.change"), placeholder, open: None }
+        Window {
+            may_skip: skips || config.boolean("skip.messages.without.change"),
+            placeholder,
+            open: None,
+        }
     }
 
     pub(crate) fn open(&mut self, table: Arc<Table>, identity: Vec<usize>) {
-        self.open = Some(Box::new(OpenWindow { table, identity, touched: HashMap::new(), bytes: 0, spoiled: None, places: None }));
+        self.open = Some(Box::new(OpenWindow {
+            table,
+            identity,
+            touched: HashMap::new(),
+            bytes: 0,
+            spoiled: None,
+            places: None,
+        }));
     }
 
     pub(crate) fn close(&mut self) -> Option<Box<OpenWindow>> {
@@ -71,14 +85,24 @@ impl Window {
 
     /// Observes the old and new row of every streamed change, even one without an event.
     pub(crate) fn observe(&mut self, table: &Table, old: Option<&[Value]>, new: Option<&[Value]>) {
-        if let Some(open) = self.open.as_mut().filter(|open| open.spoiled.is_none() && open.table.id == table.id) {
-            open.spoiled = open.note(table, [old, new], self.may_skip, &self.placeholder).err();
+        if let Some(open) = self
+            .open
+            .as_mut()
+            .filter(|open| open.spoiled.is_none() && open.table.id == table.id)
+        {
+            open.spoiled = open
+                .note(table, [old, new], self.may_skip, &self.placeholder)
+                .err();
         }
     }
 
     /// Observes a deleted row that lacks part of its record key.
     pub(crate) fn observe_without_key(&mut self, table: &Table, old: &[Value]) {
-        match self.open.as_mut().filter(|open| open.table.id == table.id && open.identity == open.table.key_columns) {
+        match self
+            .open
+            .as_mut()
+            .filter(|open| open.table.id == table.id && open.identity == open.table.key_columns)
+        {
             Some(open) => open.spoiled = Some(RereadReason::Unidentified),
             None => self.observe(table, Some(old), None),
         }
@@ -98,9 +122,18 @@ impl OpenWindow {
         }
         let places = match self.places.take() {
             Some((envelope, places)) if Arc::ptr_eq(&envelope, &table.envelope) => places,
-            _ => self.map_column_indexes(table).ok_or(RereadReason::OtherColumns)?,
+            _ => self
+                .map_column_indexes(table)
+                .ok_or(RereadReason::OtherColumns)?,
         };
-        let name = |row: &[Value]| row_key_string(self.identity.iter().filter_map(|&column| places[column]).map(|place| &row[place]));
+        let name = |row: &[Value]| {
+            row_key_string(
+                self.identity
+                    .iter()
+                    .filter_map(|&column| places[column])
+                    .map(|place| &row[place]),
+            )
+        };
         let (old_name, new_name) = (old.map(name), new.map(name));
         if let Some(name) = old_name.filter(|name| Some(name) != new_name.as_ref()) {
             self.put(name, RowChange::Superseded);
@@ -112,8 +145,15 @@ impl OpenWindow {
                 // The chunk's value may be older than a value that was already emitted.
                 Some(RowChange::Superseded) if lacks_values => RowChange::Superseded,
                 before => {
-                    let mut values = if let Some(RowChange::Newer(values)) = before { std::mem::take(values) } else { Vec::new() };
-                    let known = places.iter().enumerate().filter_map(|(column, place)| Some((column, &row[(*place)?])));
+                    let mut values = if let Some(RowChange::Newer(values)) = before {
+                        std::mem::take(values)
+                    } else {
+                        Vec::new()
+                    };
+                    let known = places
+                        .iter()
+                        .enumerate()
+                        .filter_map(|(column, place)| Some((column, &row[(*place)?])));
                     for (column, value) in known.filter(|(_, value)| !placeholder.matches(value)) {
                         self.bytes += size(value);
                         values.push((column, value.clone()));
@@ -124,7 +164,11 @@ impl OpenWindow {
             self.put(name, touch);
         }
         self.places = Some((table.envelope.clone(), places));
-        if self.bytes > MAX_BYTES { Err(RereadReason::TooManyChanges) } else { Ok(()) }
+        if self.bytes > MAX_BYTES {
+            Err(RereadReason::TooManyChanges)
+        } else {
+            Ok(())
+        }
     }
 
     fn put(&mut self, name: String, touch: RowChange) {
@@ -138,23 +182,47 @@ impl OpenWindow {
     /// only lack columns, as PostgreSQL's changes do for generated ones.
     fn map_column_indexes(&self, other: &Table) -> Option<Vec<Option<usize>>> {
         let own = &self.table;
-        let find = |table: &Table, name: &str| table.columns.iter().position(|it| it.name == name).filter(|&place| table.needs(place));
-        let places: Vec<_> = own.columns.iter().map(|column| find(other, &column.name)).collect();
-        let form = |table: &Table, place: usize| table.columns[place].schema.as_ref().map(|it| (it.ty.clone(), it.name.clone()));
-        let has_identity = self.identity.iter().all(|&column| places[column].is_some_and(|place| form(other, place) == form(own, column)));
-        let has_no_more = (0..other.columns.len()).all(|place| !other.needs(place) || places.contains(&Some(place)));
+        let find = |table: &Table, name: &str| {
+            table
+                .columns
+                .iter()
+                .position(|it| it.name == name)
+                .filter(|&place| table.needs(place))
+        };
+        let places: Vec<_> = own
+            .columns
+            .iter()
+            .map(|column| find(other, &column.name))
+            .collect();
+        let form = |table: &Table, place: usize| {
+            table.columns[place]
+                .schema
+                .as_ref()
+                .map(|it| (it.ty.clone(), it.name.clone()))
+        };
+        let has_identity = self.identity.iter().all(|&column| {
+            places[column].is_some_and(|place| form(other, place) == form(own, column))
+        });
+        let has_no_more = (0..other.columns.len())
+            .all(|place| !other.needs(place) || places.contains(&Some(place)));
         (has_identity && has_no_more).then_some(places)
     }
 
     /// Returns the chunk's rows that no streamed change has superseded.
     pub(crate) fn reconcile(&self, mut rows: Vec<Vec<Value>>) -> Vec<Vec<Value>> {
         if !self.touched.is_empty() {
-            rows.retain_mut(|row| match self.touched.get(&row_key_string(self.identity.iter().map(|&column| &row[column]))) {
-                None => true,
-                Some(RowChange::Superseded) => false,
-                Some(RowChange::Newer(values)) => {
-                    values.iter().for_each(|(column, value)| row[*column] = value.clone());
-                    true
+            rows.retain_mut(|row| {
+                match self.touched.get(&row_key_string(
+                    self.identity.iter().map(|&column| &row[column]),
+                )) {
+                    None => true,
+                    Some(RowChange::Superseded) => false,
+                    Some(RowChange::Newer(values)) => {
+                        values
+                            .iter()
+                            .for_each(|(column, value)| row[*column] = value.clone());
+                        true
+                    }
                 }
             });
         }
@@ -181,7 +249,10 @@ fn size(value: &Value) -> usize {
             Value::String(text) => text.len(),
             Value::Bytes(bytes) => bytes.len(),
             Value::Array(items) => items.iter().map(size).sum(),
-            Value::Map(entries) => entries.iter().map(|(key, value)| size(key) + size(value)).sum(),
+            Value::Map(entries) => entries
+                .iter()
+                .map(|(key, value)| size(key) + size(value))
+                .sum(),
             Value::Struct(fields) => fields.values().iter().map(size).sum(),
             _ => 0,
         }

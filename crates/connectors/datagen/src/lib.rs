@@ -12,15 +12,19 @@ mod test_plugins;
 mod tests;
 
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Properties, Result, SourceConnector, SourceTask,
-    async_trait,
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Properties,
+    Result, SourceConnector, SourceTask, async_trait,
 };
 
 use self::records::RecordGenerator;
 use self::task::{Position, TASK_ID, Task};
 
 pub fn plugins() -> Vec<Plugin> {
-    let mut plugins = vec![Plugin::source("io.confluent.kafka.connect.datagen.DatagenConnector", config::config_def, || Box::new(Datagen))];
+    let mut plugins = vec![Plugin::source(
+        "io.confluent.kafka.connect.datagen.DatagenConnector",
+        config::config_def,
+        || Box::new(Datagen),
+    )];
     plugins.extend(test_plugins::plugins());
     plugins
 }
@@ -37,25 +41,55 @@ impl Connector for Datagen {
         Vec::from_iter(RecordGenerator::validate_offline(config))
     }
 
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
-        Ok((0..max_tasks).map(|id| Properties::from([(TASK_ID.to_owned(), id.to_string())])).collect())
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
+        Ok((0..max_tasks)
+            .map(|id| Properties::from([(TASK_ID.to_owned(), id.to_string())]))
+            .collect())
     }
 }
 
 #[async_trait]
 impl SourceConnector for Datagen {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let records = RecordGenerator::load(config).await.map_err(|problem| ConnectError::config(problem.message))?;
-        records.warnings().iter().cloned().chain(config::ignored_keys(config)).for_each(|warning| context.warn(&warning));
-        Ok(Box::new(Task::start(config, records, context.task.unwrap_or(0), &offsets)?))
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
+        let records = RecordGenerator::load(config)
+            .await
+            .map_err(|problem| ConnectError::config(problem.message))?;
+        records
+            .warnings()
+            .iter()
+            .cloned()
+            .chain(config::ignored_keys(config))
+            .for_each(|warning| context.warn(&warning));
+        Ok(Box::new(Task::start(
+            config,
+            records,
+            context.task.unwrap_or(0),
+            &offsets,
+        )?))
     }
 
-    async fn alter_offsets(&self, _config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        _config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
             Position::read(offset)?;
             if partition.len() != 1 || !partition.get(TASK_ID).is_some_and(|id| id.is_u64()) {
-                return Err(ConnectError::failed(format!("a partition has only the key {TASK_ID}, with the number of a task")));
+                return Err(ConnectError::failed(format!(
+                    "a partition has only the key {TASK_ID}, with the number of a task"
+                )));
             }
         }
         Ok(true)

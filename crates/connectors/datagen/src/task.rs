@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_connect_api::{
-    Config, ConnectError, Data, Header, JsonMap, Offsets, Record, Result, Schema, SourceBatch, SourceTask, Type, async_trait,
+    Config, ConnectError, Data, Header, JsonMap, Offsets, Record, Result, Schema, SourceBatch,
+    SourceTask, Type, async_trait,
 };
 use ottla_wire::common::random::Random;
 use tokio::time::{Instant, sleep_until};
@@ -39,14 +40,31 @@ impl Position {
     pub(crate) fn read(offset: &JsonMap) -> Result<Position> {
         let integer = |key: &str| offset.get(key)?.as_i64();
         let count = |key: &str| integer(key).filter(|count| (0..i64::MAX / 2).contains(count));
-        let position = || Some(Position { generation: count(GENERATION)?, iteration: count(ITERATION)?, seed: integer(SEED)? });
-        position().ok_or_else(|| ConnectError::failed(format!("an offset needs the counts {GENERATION} and {ITERATION}, and a {SEED}")))
+        let position = || {
+            Some(Position {
+                generation: count(GENERATION)?,
+                iteration: count(ITERATION)?,
+                seed: integer(SEED)?,
+            })
+        };
+        position().ok_or_else(|| {
+            ConnectError::failed(format!(
+                "an offset needs the counts {GENERATION} and {ITERATION}, and a {SEED}"
+            ))
+        })
     }
 
     /// Returns the offset from which the next task starts.
     fn offset(&self) -> JsonMap {
-        let entries = [(GENERATION, self.generation + 1), (ITERATION, self.iteration), (SEED, self.seed)];
-        entries.into_iter().map(|(key, number)| (key.to_owned(), number.into())).collect()
+        let entries = [
+            (GENERATION, self.generation + 1),
+            (ITERATION, self.iteration),
+            (SEED, self.seed),
+        ];
+        entries
+            .into_iter()
+            .map(|(key, number)| (key.to_owned(), number.into()))
+            .collect()
     }
 }
 
@@ -65,12 +83,25 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    pub(crate) fn start(config: &Config, mut records: RecordGenerator, id: u32, offsets: &Offsets) -> Result<Task> {
+    pub(crate) fn start(
+        config: &Config,
+        mut records: RecordGenerator,
+        id: u32,
+        offsets: &Offsets,
+    ) -> Result<Task> {
         let position = match offsets.get(&partition(id)) {
             Some(offset) => Position::read(offset)?,
             None => {
-                let mut seeds = config.optional_integer(SEED).map_or_else(Random::from_entropy, |seed| Random::new(seed.cast_unsigned()));
-                Position { generation: 0, iteration: 0, seed: seeds.next_u64().wrapping_add(id.into()).cast_signed() }
+                let mut seeds = config
+                    .optional_integer(SEED)
+                    .map_or_else(Random::from_entropy, |seed| {
+                        Random::new(seed.cast_unsigned())
+                    });
+                Position {
+                    generation: 0,
+                    iteration: 0,
+                    seed: seeds.next_u64().wrapping_add(id.into()).cast_signed(),
+                }
             }
         };
         records.continue_after(position.iteration.cast_unsigned());
@@ -90,7 +121,8 @@ impl Task {
     }
 
     fn is_done(&self) -> bool {
-        self.iterations.is_some_and(|iterations| self.position.iteration >= iterations)
+        self.iterations
+            .is_some_and(|iterations| self.position.iteration >= iterations)
     }
 
     /// Fails the task after its last record, because Connect has no completed state.
@@ -99,26 +131,34 @@ impl Task {
             return Ok(());
         }
         Err(ConnectError::failed(format!(
-            "Stopping connector: generated the configured {} number of messages. For more, raise {ITERATIONS} above {}, or use another \
-             name: the count outlasts a deleted connector.",
+            "Stopping connector: generated the configured {} number of messages. For more, raise \
+             {ITERATIONS} above {}, or use another name: the count outlasts a deleted connector.",
             self.iterations.unwrap_or_default(),
             self.position.iteration
         )))
     }
 
     fn pause(&mut self) {
-        self.due = Instant::now() + Duration::from_millis(self.pauses.below(self.max_pause.as_millis() as u64));
+        self.due = Instant::now()
+            + Duration::from_millis(self.pauses.below(self.max_pause.as_millis() as u64));
     }
 
     /// Returns the next record and its approximate size in bytes.
     fn record(&mut self) -> Result<(Record, usize)> {
         let mut random = Random::new(self.position.seed.cast_unsigned());
         let (key, value, size) = self.records.next(&mut random)?;
-        let header =
-            |(key, number): (&str, i64)| Header { key: key.to_owned(), data: Data::new(Schema::shared(Type::Int64, false), number) };
+        let header = |(key, number): (&str, i64)| Header {
+            key: key.to_owned(),
+            data: Data::new(Schema::shared(Type::Int64, false), number),
+        };
         let mut record = Record::new(Arc::clone(&self.topic), key, value);
-        record.headers =
-            [(GENERATION, self.position.generation), (TASK_ID, self.id.into()), (ITERATION, self.position.iteration)].map(header).into();
+        record.headers = [
+            (GENERATION, self.position.generation),
+            (TASK_ID, self.id.into()),
+            (ITERATION, self.position.iteration),
+        ]
+        .map(header)
+        .into();
         self.position.iteration += 1;
         self.position.seed = random.next_u64().cast_signed();
         Ok((record, size))
@@ -136,14 +176,20 @@ impl SourceTask for Task {
             tokio::task::yield_now().await;
         }
         let (mut batch, mut bytes) = (SourceBatch::default(), 0);
-        while self.due <= Instant::now() && !self.is_done() && batch.records.len() < BATCH_RECORDS && bytes < BATCH_BYTES {
+        while self.due <= Instant::now()
+            && !self.is_done()
+            && batch.records.len() < BATCH_RECORDS
+            && bytes < BATCH_BYTES
+        {
             let (record, size) = self.record()?;
             batch.records.push(record);
             bytes += size;
             self.pause();
         }
         if !batch.records.is_empty() {
-            batch.offsets.insert(partition(self.id), self.position.offset());
+            batch
+                .offsets
+                .insert(partition(self.id), self.position.offset());
         }
         Ok(batch)
     }

@@ -9,7 +9,9 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Schema, Value};
 
-use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, date_of, parse_extended_year, to_units};
+use crate::time::{
+    EPOCH, INFINITY, MINUS_INFINITY, Moment, date_of, parse_extended_year, to_units,
+};
 
 pub enum Datum<'a> {
     Boolean(bool),
@@ -42,8 +44,15 @@ pub fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
     match Datum::from_value(Some(schema), default) {
         Some(Datum::Date(date)) => date == EPOCH.date(),
         Some(Datum::Moment(moment)) => moment.instant(&TimeZone::UTC).is_zero(),
-        Some(Datum::Text(text)) if matches!(debezium_name(schema), Some("time.ZonedTimestamp" | "data.Uuid")) => {
-            text.trim_start_matches("1970-01-01").chars().all(|it| "0.:-TZ".contains(it))
+        Some(Datum::Text(text))
+            if matches!(
+                debezium_name(schema),
+                Some("time.ZonedTimestamp" | "data.Uuid")
+            ) =>
+        {
+            text.trim_start_matches("1970-01-01")
+                .chars()
+                .all(|it| "0.:-TZ".contains(it))
         }
         _ => false,
     }
@@ -56,25 +65,44 @@ impl<'a> Datum<'a> {
         Some(match value {
             Value::Null => return None,
             Value::Boolean(value) => Datum::Boolean(*value),
-            Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => from_epoch_count(name, value.as_i64()?),
+            Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => {
+                from_epoch_count(name, value.as_i64()?)
+            }
             Value::Float32(number) => Datum::Float((*number).into(), format!("{number:?}")),
             Value::Float64(number) => Datum::Float(*number, format!("{number:?}")),
             Value::Decimal(number) => Datum::Decimal(Cow::Borrowed(number)),
             // Debezium's ISO strings end in `Z` even though their columns have no time zone.
-            Value::String(text) if name.starts_with("time.Iso") => from_iso_text(name, text.trim_end_matches('Z')),
+            Value::String(text) if name.starts_with("time.Iso") => {
+                from_iso_text(name, text.trim_end_matches('Z'))
+            }
             Value::String(text) => Datum::Text(text),
             Value::Bytes(bytes) if name == "data.Bits" => {
-                let length = schema?.parameters.get("length").and_then(|length| length.parse().ok());
+                let length = schema?
+                    .parameters
+                    .get("length")
+                    .and_then(|length| length.parse().ok());
                 // For an unbounded varying-length column, the length is `i32::MAX`.
-                Datum::Bits(bytes, length.filter(|length| *length <= 1 << 16).unwrap_or(bytes.len() * 8))
+                Datum::Bits(
+                    bytes,
+                    length
+                        .filter(|length| *length <= 1 << 16)
+                        .unwrap_or(bytes.len() * 8),
+                )
             }
             Value::Bytes(bytes) => Datum::Bytes(bytes),
             Value::Date(days) => from_epoch_count("time.Date", (*days).into()),
             Value::Time(ms) => Datum::Time(SignedDuration::from_millis((*ms).into())),
-            Value::Timestamp(ms) => from_infinity_sentinel(*ms).unwrap_or(Datum::Moment(Moment::Instant(SignedDuration::from_millis(*ms)))),
+            Value::Timestamp(ms) => from_infinity_sentinel(*ms).unwrap_or(Datum::Moment(
+                Moment::Instant(SignedDuration::from_millis(*ms)),
+            )),
             Value::Struct(fields) if name == "data.VariableScaleDecimal" => {
-                let Value::Bytes(digits) = fields.get("value")? else { return None };
-                Datum::Decimal(Cow::Owned(BigDecimal::new(BigInt::from_signed_bytes_be(digits), fields.get("scale")?.as_i64()?)))
+                let Value::Bytes(digits) = fields.get("value")? else {
+                    return None;
+                };
+                Datum::Decimal(Cow::Owned(BigDecimal::new(
+                    BigInt::from_signed_bytes_be(digits),
+                    fields.get("scale")?.as_i64()?,
+                )))
             }
             Value::Array(_) | Value::Map(_) | Value::Struct(_) => Datum::Nested(value),
         })
@@ -96,14 +124,27 @@ impl<'a> Datum<'a> {
 
 /// Recognizes the ±infinity sentinels, which Debezium divides by 1,000 in millisecond fields.
 fn from_infinity_sentinel(count: i64) -> Option<Datum<'static>> {
-    let count = if count == INFINITY / 1000 || count == MINUS_INFINITY / 1000 { count * 1000 } else { count };
-    (count >= INFINITY).then_some(Datum::Text("infinity")).or((count <= MINUS_INFINITY).then_some(Datum::Text("-infinity")))
+    let count = if count == INFINITY / 1000 || count == MINUS_INFINITY / 1000 {
+        count * 1000
+    } else {
+        count
+    };
+    (count >= INFINITY)
+        .then_some(Datum::Text("infinity"))
+        .or((count <= MINUS_INFINITY).then_some(Datum::Text("-infinity")))
 }
 
 /// In ISO mode, infinity is the formatted sentinel value of the other modes.
 fn from_iso_text<'a>(name: &str, text: &'a str) -> Datum<'a> {
-    let (counting, unit_ns) = if name == "time.IsoDate" { ("time.Date", 86_400_000_000_000) } else { ("time.MicroTimestamp", 1000) };
-    match parse_extended_year(text).and_then(|since| to_units(since, unit_ns)).map(|count| from_epoch_count(counting, count)) {
+    let (counting, unit_ns) = if name == "time.IsoDate" {
+        ("time.Date", 86_400_000_000_000)
+    } else {
+        ("time.MicroTimestamp", 1000)
+    };
+    match parse_extended_year(text)
+        .and_then(|since| to_units(since, unit_ns))
+        .map(|count| from_epoch_count(counting, count))
+    {
         Some(Datum::Text(infinity)) => Datum::Text(infinity),
         _ => Datum::Text(text),
     }
@@ -112,14 +153,24 @@ fn from_iso_text<'a>(name: &str, text: &'a str) -> Datum<'a> {
 /// Debezium counts a timestamp without a zone as if it were in UTC.
 fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
     let local = |since: SignedDuration| {
-        from_infinity_sentinel(count)
-            .unwrap_or_else(|| EPOCH.checked_add(since).map_or(Datum::Far(since), |local| Datum::Moment(Moment::Local(local))))
+        from_infinity_sentinel(count).unwrap_or_else(|| {
+            EPOCH.checked_add(since).map_or(Datum::Far(since), |local| {
+                Datum::Moment(Moment::Local(local))
+            })
+        })
     };
     match name {
         // The JDBC source uses the first sentinel of each pair, and Debezium the second.
-        "time.Date" if count == i64::from(i32::MAX) || count == -2_147_472_692 => Datum::Text("infinity"),
-        "time.Date" if count == i64::from(i32::MIN) || count == -2_147_472_691 => Datum::Text("-infinity"),
-        "time.Date" => date_of(count).map_or(Datum::Far(SignedDuration::from_secs(count.saturating_mul(86_400))), Datum::Date),
+        "time.Date" if count == i64::from(i32::MAX) || count == -2_147_472_692 => {
+            Datum::Text("infinity")
+        }
+        "time.Date" if count == i64::from(i32::MIN) || count == -2_147_472_691 => {
+            Datum::Text("-infinity")
+        }
+        "time.Date" => date_of(count).map_or(
+            Datum::Far(SignedDuration::from_secs(count.saturating_mul(86_400))),
+            Datum::Date,
+        ),
         "time.Time" => Datum::Time(SignedDuration::from_millis(count)),
         "time.MicroTime" | "time.MicroDuration" => Datum::Time(SignedDuration::from_micros(count)),
         "time.NanoTime" | "time.NanoDuration" => Datum::Time(SignedDuration::from_nanos(count)),
@@ -132,6 +183,13 @@ fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
 
 /// Formats [`Datum::Bits`] as a binary string, most significant bit first.
 pub fn bit_text(bytes: &[u8], length: usize) -> String {
-    let is_set = |bit: usize| bytes.get(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1);
-    (0..length).rev().map(|bit| if is_set(bit) { '1' } else { '0' }).collect()
+    let is_set = |bit: usize| {
+        bytes
+            .get(bit / 8)
+            .is_some_and(|byte| byte >> (bit % 8) & 1 == 1)
+    };
+    (0..length)
+        .rev()
+        .map(|bit| if is_set(bit) { '1' } else { '0' })
+        .collect()
 }

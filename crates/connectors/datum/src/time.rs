@@ -26,12 +26,18 @@ impl Moment {
     /// Parses ISO 8601 with `T` or a space, an optional time and offset, and PostgreSQL's `BC`
     /// suffix.
     pub fn parse(text: &str) -> Option<Moment> {
-        if let Some((year, rest)) = text.strip_suffix(" BC").and_then(|text| text.split_once('-')) {
+        if let Some((year, rest)) = text
+            .strip_suffix(" BC")
+            .and_then(|text| text.split_once('-'))
+        {
             let year = 1 - i32::from(year.parse::<u16>().ok().filter(|year| *year > 0)?);
             return Moment::parse_iso(&format!("{year:+07}-{rest}"));
         }
         // CDC events write negative years with four digits, but jiff requires six.
-        match text.strip_prefix('-').filter(|rest| rest.find('-') == Some(4)) {
+        match text
+            .strip_prefix('-')
+            .filter(|rest| rest.find('-') == Some(4))
+        {
             Some(rest) => Moment::parse_iso(&format!("-00{rest}")),
             None => Moment::parse_iso(text),
         }
@@ -39,10 +45,17 @@ impl Moment {
 
     fn parse_iso(text: &str) -> Option<Moment> {
         let pieces = Pieces::parse(text).ok()?;
-        let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+        let local = pieces
+            .date()
+            .to_datetime(pieces.time().unwrap_or(Time::midnight()));
         match pieces.to_numeric_offset() {
-            Some(offset) => Some(Moment::Instant(local.duration_since(EPOCH) - offset.duration_since(Offset::UTC))),
-            None => pieces.time_zone_annotation().is_none().then_some(Moment::Local(local)),
+            Some(offset) => Some(Moment::Instant(
+                local.duration_since(EPOCH) - offset.duration_since(Offset::UTC),
+            )),
+            None => pieces
+                .time_zone_annotation()
+                .is_none()
+                .then_some(Moment::Local(local)),
         }
     }
 
@@ -53,7 +66,8 @@ impl Moment {
             Moment::Local(local) => {
                 let (AmbiguousOffset::Unambiguous { offset }
                 | AmbiguousOffset::Gap { before: offset, .. }
-                | AmbiguousOffset::Fold { before: offset, .. }) = zone.to_ambiguous_timestamp(local).offset();
+                | AmbiguousOffset::Fold { before: offset, .. }) =
+                    zone.to_ambiguous_timestamp(local).offset();
                 local.duration_since(EPOCH) - offset.duration_since(Offset::UTC)
             }
         }
@@ -63,13 +77,21 @@ impl Moment {
     pub fn local(self, zone: &TimeZone) -> Option<DateTime> {
         match self {
             Moment::Local(local) => Some(local),
-            Moment::Instant(instant) => EPOCH.checked_add(instant.checked_add(offset_at(instant, zone).duration_since(Offset::UTC))?).ok(),
+            Moment::Instant(instant) => EPOCH
+                .checked_add(
+                    instant.checked_add(offset_at(instant, zone).duration_since(Offset::UTC))?,
+                )
+                .ok(),
         }
     }
 }
 
 pub fn offset_at(instant: SignedDuration, zone: &TimeZone) -> Offset {
-    let end = if instant.is_negative() { Timestamp::MIN } else { Timestamp::MAX };
+    let end = if instant.is_negative() {
+        Timestamp::MIN
+    } else {
+        Timestamp::MAX
+    };
     zone.to_offset(Timestamp::from_duration(instant).unwrap_or(end))
 }
 
@@ -79,7 +101,12 @@ pub fn to_units(instant: SignedDuration, unit_ns: i128) -> Option<i64> {
 }
 
 pub fn date_of(days: i64) -> Option<Date> {
-    Some(EPOCH.checked_add(SignedDuration::from_secs(days.checked_mul(86_400)?)).ok()?.date())
+    Some(
+        EPOCH
+            .checked_add(SignedDuration::from_secs(days.checked_mul(86_400)?))
+            .ok()?
+            .date(),
+    )
 }
 
 /// Parses an ISO 8601 date or timestamp with a signed, extended year. The default offset is UTC.
@@ -90,7 +117,9 @@ pub fn parse_extended_year(text: &str) -> Option<SignedDuration> {
     // The calendar repeats every 400 years.
     let near = 2000 + year.rem_euclid(400);
     let since = Moment::parse(&format!("{near}{rest}"))?.instant(&TimeZone::UTC);
-    since.checked_add(SignedDuration::from_secs((year - near) / 400 * GREGORIAN_CYCLE_SECS))
+    since.checked_add(SignedDuration::from_secs(
+        (year - near) / 400 * GREGORIAN_CYCLE_SECS,
+    ))
 }
 
 /// Prints a moment of any year in UTC, as `+12345-02-28T10:00:00`. Midnight is left out.
@@ -105,7 +134,10 @@ pub fn format_extended_year(since: SignedDuration) -> String {
 
 /// Prints a time, which in MySQL and in an interval may be negative or longer than a day.
 pub fn format_time(time: SignedDuration) -> String {
-    let (sign, length) = (if time.is_negative() { "-" } else { "" }, time.unsigned_abs());
+    let (sign, length) = (
+        if time.is_negative() { "-" } else { "" },
+        time.unsigned_abs(),
+    );
     let seconds = length.as_secs();
     let fraction = format!(".{:09}", length.subsec_nanos());
     format!(
@@ -131,18 +163,26 @@ pub fn with_era(text: String, year: i16) -> String {
 
 /// Reads a name such as `Europe/Paris`, or one of Java's offsets such as `GMT+8` and `+05:30`.
 pub fn parse_zone(name: &str) -> Result<TimeZone, String> {
-    let offset = name.strip_prefix("GMT").or_else(|| name.strip_prefix("UTC")).unwrap_or(name);
+    let offset = name
+        .strip_prefix("GMT")
+        .or_else(|| name.strip_prefix("UTC"))
+        .unwrap_or(name);
     let fixed = || {
         let sign = if offset.starts_with('-') { -1 } else { 1 };
         let digits = offset.strip_prefix(['+', '-'])?;
         let (hours, minutes) = digits.split_once(':').unwrap_or((digits, "0"));
-        let minutes = i32::from(hours.parse::<u8>().ok()?) * 60 + i32::from(minutes.parse::<u8>().ok()?);
-        Offset::from_seconds(sign * minutes * 60).ok().map(TimeZone::fixed)
+        let minutes =
+            i32::from(hours.parse::<u8>().ok()?) * 60 + i32::from(minutes.parse::<u8>().ok()?);
+        Offset::from_seconds(sign * minutes * 60)
+            .ok()
+            .map(TimeZone::fixed)
     };
     if offset.is_empty() || name == "Etc/UTC" {
         return Ok(TimeZone::UTC);
     }
-    fixed().or_else(|| TimeZone::get(name).ok()).ok_or_else(|| "this machine has no such time zone; write one like Europe/Paris".to_owned())
+    fixed()
+        .or_else(|| TimeZone::get(name).ok())
+        .ok_or_else(|| "this machine has no such time zone; write one like Europe/Paris".to_owned())
 }
 
 #[cfg(test)]
@@ -150,7 +190,10 @@ mod tests {
     use super::*;
 
     fn millis(text: &str, name: &str) -> Option<i64> {
-        to_units(Moment::parse(text)?.instant(&parse_zone(name).unwrap()), 1_000_000)
+        to_units(
+            Moment::parse(text)?.instant(&parse_zone(name).unwrap()),
+            1_000_000,
+        )
     }
 
     #[test]
@@ -159,7 +202,10 @@ mod tests {
         assert_eq!(millis("1970-01-01T00:00:01Z", "GMT+8"), Some(1000));
         assert_eq!(millis("1970-01-01 00:53:28+00:53:28", "-05:30"), Some(0));
         assert_eq!(millis("1969-12-31 23:59:59.9995", "UTC"), Some(-1));
-        assert_eq!(millis("0044-03-15 00:00:00+00 BC", "UTC"), Some(-735_160 * 86_400_000));
+        assert_eq!(
+            millis("0044-03-15 00:00:00+00 BC", "UTC"),
+            Some(-735_160 * 86_400_000)
+        );
         assert_eq!(millis("0001-12-31 BC", "UTC"), Some(-719_163 * 86_400_000));
         assert_eq!(millis("tomorrow", "UTC"), None);
     }
@@ -177,6 +223,9 @@ mod tests {
         let last = millis("9999-12-31 23:59:59", "UTC").unwrap();
         let local = Moment::Instant(SignedDuration::from_millis(last)).local(&TimeZone::UTC);
         assert_eq!(local.map(sql_text).as_deref(), Some("9999-12-31 23:59:59"));
-        assert_eq!(Moment::Instant(SignedDuration::MAX).local(&parse_zone("+01:00").unwrap()), None);
+        assert_eq!(
+            Moment::Instant(SignedDuration::MAX).local(&parse_zone("+01:00").unwrap()),
+            None
+        );
     }
 }

@@ -11,11 +11,21 @@ use ottla_connect_api::{ConnectError, Plugin, Result};
 
 pub fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::sink("org.apache.kafka.connect.file.FileStreamSinkConnector", sink::config_def, || Box::new(sink::FileSink)),
-        Plugin::source("org.apache.kafka.connect.file.FileStreamSourceConnector", source::config_def, || Box::new(source::FileSource)),
+        Plugin::sink(
+            "org.apache.kafka.connect.file.FileStreamSinkConnector",
+            sink::config_def,
+            || Box::new(sink::FileSink),
+        ),
+        Plugin::source(
+            "org.apache.kafka.connect.file.FileStreamSourceConnector",
+            source::config_def,
+            || Box::new(source::FileSource),
+        ),
     ]
 }
 
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(ConnectError::failed)
 }

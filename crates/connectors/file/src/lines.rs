@@ -23,7 +23,10 @@ pub(crate) struct Lines {
 
 impl Lines {
     pub(crate) fn from_position(position: u64) -> Lines {
-        Lines { position, ..Lines::default() }
+        Lines {
+            position,
+            ..Lines::default()
+        }
     }
 
     pub(crate) fn position(&self) -> u64 {
@@ -50,11 +53,17 @@ impl Lines {
     pub(crate) fn next(&mut self) -> Result<Option<String>> {
         let rest = &self.buffer[self.start..];
         if self.position == 0 && matches!(rest, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-            return Err(ConnectError::failed("it is saved as UTF-16; save it as UTF-8"));
+            return Err(ConnectError::failed(
+                "it is saved as UTF-16; save it as UTF-8",
+            ));
         }
-        let length = memchr::memchr2(b'\n', b'\r', &rest[self.searched..]).map_or(rest.len(), |found| self.searched + found);
+        let length = memchr::memchr2(b'\n', b'\r', &rest[self.searched..])
+            .map_or(rest.len(), |found| self.searched + found);
         if length > MAX_LINE_BYTES {
-            return Err(ConnectError::failed(format!("the line at byte {} is longer than {MAX_LINE_BYTES} bytes", self.position)));
+            return Err(ConnectError::failed(format!(
+                "the line at byte {} is longer than {MAX_LINE_BYTES} bytes",
+                self.position
+            )));
         }
         let taken = match rest[length..] {
             [] | [b'\r'] => {
@@ -65,9 +74,16 @@ impl Lines {
             _ => length + 1,
         };
         let line = &rest[..length];
-        let line = if self.position == 0 { line.strip_prefix(UTF8_BOM).unwrap_or(line) } else { line };
+        let line = if self.position == 0 {
+            line.strip_prefix(UTF8_BOM).unwrap_or(line)
+        } else {
+            line
+        };
         // The strict check is several times faster than the lossy one.
-        let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line).into_owned(), str::to_owned);
+        let line = str::from_utf8(line).map_or_else(
+            |_| String::from_utf8_lossy(line).into_owned(),
+            str::to_owned,
+        );
         self.start += taken;
         self.position += std::mem::take(&mut self.hole) + taken as u64;
         self.searched = 0;
@@ -107,16 +123,33 @@ mod tests {
     fn only_the_zeros_at_the_start_are_skipped() {
         let bytes = b"\0\0\0a\0\n\0b\n";
         for piece in 1..=bytes.len() {
-            assert_eq!(split_in_chunks(bytes, piece), Ok((["a\0", "\0b"].map(String::from).into(), 9)), "{piece}");
+            assert_eq!(
+                split_in_chunks(bytes, piece),
+                Ok((["a\0", "\0b"].map(String::from).into(), 9)),
+                "{piece}"
+            );
         }
         let mut lines = Lines::from_position(0);
         lines.push(&vec![0; MAX_LINE_BYTES + 1]);
-        assert_eq!((lines.next(), lines.position(), lines.end()), (Ok(None), 0, MAX_LINE_BYTES as u64 + 1));
+        assert_eq!(
+            (lines.next(), lines.position(), lines.end()),
+            (Ok(None), 0, MAX_LINE_BYTES as u64 + 1)
+        );
     }
 
     #[test]
     fn utf_16_and_an_endless_line_are_refused() {
-        assert!(split_in_chunks(b"\xff\xfea\0\n\0", 1).expect_err("refused").to_string().contains("UTF-16"));
-        assert!(split_in_chunks(&vec![b'x'; MAX_LINE_BYTES + 1], 1 << 20).expect_err("refused").to_string().contains("longer than"));
+        assert!(
+            split_in_chunks(b"\xff\xfea\0\n\0", 1)
+                .expect_err("refused")
+                .to_string()
+                .contains("UTF-16")
+        );
+        assert!(
+            split_in_chunks(&vec![b'x'; MAX_LINE_BYTES + 1], 1 << 20)
+                .expect_err("refused")
+                .to_string()
+                .contains("longer than")
+        );
     }
 }

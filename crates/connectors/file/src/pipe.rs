@@ -5,7 +5,9 @@
 use std::io;
 use std::time::Duration;
 
-use ottla_connect_api::{ConnectError, Context, Rejection, Result, SinkRecord, SinkTask, async_trait};
+use ottla_connect_api::{
+    ConnectError, Context, Rejection, Result, SinkRecord, SinkTask, async_trait,
+};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe::{OpenOptions, Sender};
 
@@ -25,10 +27,17 @@ impl Task {
         loop {
             match OpenOptions::new().open_sender(path) {
                 Err(error) if error.raw_os_error() == Some(ENXIO) => {}
-                opened => return opened.map(|pipe| Task { path: path.to_owned(), pipe }),
+                opened => {
+                    return opened.map(|pipe| Task {
+                        path: path.to_owned(),
+                        pipe,
+                    });
+                }
             }
             if !std::mem::replace(&mut has_warned, true) {
-                context.warn(&format!("the named pipe {path} has no reader; the task waits for one"));
+                context.warn(&format!(
+                    "the named pipe {path} has no reader; the task waits for one"
+                ));
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -38,9 +47,14 @@ impl Task {
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let text: String = records.iter().map(|record| format!("{}\n", record.record.value.value)).collect();
+        let text: String = records
+            .iter()
+            .map(|record| format!("{}\n", record.record.value.value))
+            .collect();
         let written = self.pipe.write_all(text.as_bytes()).await;
-        written.map(|()| Vec::new()).map_err(|error| ConnectError::failed(format!("cannot write to {}: {error}", self.path)))
+        written.map(|()| Vec::new()).map_err(|error| {
+            ConnectError::failed(format!("cannot write to {}: {error}", self.path))
+        })
     }
 
     fn keeps_earlier_puts(&self) -> bool {

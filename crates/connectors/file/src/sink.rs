@@ -15,8 +15,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Importance, Properties, PutProgress, Rejection, Result,
-    SinkConnector, SinkOffsets, SinkRecord, SinkTask, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Importance,
+    Properties, PutProgress, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask,
+    async_trait,
 };
 
 use crate::{pipe, run_blocking};
@@ -30,7 +31,12 @@ pub(crate) struct FileSink;
 
 #[async_trait]
 impl Connector for FileSink {
-    async fn task_configs(&mut self, _: &Config, _: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _: &Config,
+        _: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
@@ -40,12 +46,21 @@ impl SinkConnector for FileSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let path = config.optional("file").map(str::to_owned);
         let name = path.clone().unwrap_or_else(|| "standard output".to_owned());
-        let unopened = |error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}"));
+        let unopened =
+            |error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}"));
         let named = path.clone();
-        if run_blocking(move || named.is_some_and(|path| Path::new(&path).metadata().is_ok_and(|found| found.file_type().is_fifo())))
-            .await?
+        if run_blocking(move || {
+            named.is_some_and(|path| {
+                Path::new(&path)
+                    .metadata()
+                    .is_ok_and(|found| found.file_type().is_fifo())
+            })
+        })
+        .await?
         {
-            return Ok(Box::new(pipe::Task::open(&name, &context).await.map_err(unopened)?));
+            return Ok(Box::new(
+                pipe::Task::open(&name, &context).await.map_err(unopened)?,
+            ));
         }
         let opened = run_blocking(move || match path {
             Some(path) => open(Path::new(&path)),
@@ -73,7 +88,11 @@ fn open(path: &Path) -> io::Result<(File, bool)> {
         let _ = directory.sync_all();
     }
     let mut last = [0];
-    let is_torn = length > 0 && File::open(path).and_then(|file| file.read_exact_at(&mut last, length - 1)).is_ok() && last != *b"\n";
+    let is_torn = length > 0
+        && File::open(path)
+            .and_then(|file| file.read_exact_at(&mut last, length - 1))
+            .is_ok()
+        && last != *b"\n";
     Ok((file, is_torn))
 }
 
@@ -92,18 +111,28 @@ struct Task {
 }
 
 impl Task {
-    async fn with_file<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> Result<T> {
+    async fn with_file<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
         let file = self.file.clone();
-        run_blocking(move || work(&file)).await?.map_err(|error| ConnectError::failed(format!("cannot write to {}: {error}", self.name)))
+        run_blocking(move || work(&file)).await?.map_err(|error| {
+            ConnectError::failed(format!("cannot write to {}: {error}", self.name))
+        })
     }
 
     /// Reopens the path if it no longer refers to the open file, such as after log rotation.
     async fn reopen_if_rotated(&mut self) -> Result<()> {
-        let Some(path) = self.path.clone() else { return Ok(()) };
+        let Some(path) = self.path.clone() else {
+            return Ok(());
+        };
         let named = path.clone();
         let is_in_place = move |file: &File| -> io::Result<bool> {
             let (path, opened) = (Path::new(&*named), file.metadata()?);
-            Ok(!opened.is_file() || path.metadata().is_ok_and(|named| (named.dev(), named.ino()) == (opened.dev(), opened.ino())))
+            Ok(!opened.is_file()
+                || path
+                    .metadata()
+                    .is_ok_and(|named| (named.dev(), named.ino()) == (opened.dev(), opened.ino())))
         };
         if !self.with_file(is_in_place).await? {
             self.sync().await?;
@@ -117,7 +146,15 @@ impl Task {
         if self.is_synced {
             return Ok(());
         }
-        let synced = self.with_file(|file| if file.metadata()?.is_file() { file.sync_data() } else { Ok(()) }).await;
+        let synced = self
+            .with_file(|file| {
+                if file.metadata()?.is_file() {
+                    file.sync_data()
+                } else {
+                    Ok(())
+                }
+            })
+            .await;
         (self.is_synced, self.has_failed_sync) = (synced.is_ok(), synced.is_err());
         synced
     }
@@ -129,7 +166,11 @@ impl SinkTask for Task {
         self.written_lines = 0;
         if !records.is_empty() {
             self.reopen_if_rotated().await?;
-            let mut text = String::from(if std::mem::take(&mut self.is_torn) { "\n" } else { "" });
+            let mut text = String::from(if std::mem::take(&mut self.is_torn) {
+                "\n"
+            } else {
+                ""
+            });
             let mut ends = Vec::with_capacity(records.len());
             for record in records {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;
@@ -137,18 +178,22 @@ impl SinkTask for Task {
             }
             self.is_synced = false;
             // Use a single write, so that lines from different tasks do not interleave.
-            let (written, text) = self.with_file(move |mut file| Ok((file.write(text.as_bytes()).unwrap_or(0), text))).await?;
+            let (written, text) = self
+                .with_file(move |mut file| Ok((file.write(text.as_bytes()).unwrap_or(0), text)))
+                .await?;
             self.written_lines = ends.partition_point(|end| *end <= written);
             // A full disk causes a short write, and only the next one returns the error.
             if written < text.len() {
-                self.with_file(move |mut file| file.write_all(&text.as_bytes()[written..])).await?;
+                self.with_file(move |mut file| file.write_all(&text.as_bytes()[written..]))
+                    .await?;
             }
         }
         Ok(Vec::new())
     }
 
     fn take_progress(&mut self) -> Option<PutProgress> {
-        (!self.has_failed_sync).then(|| PutProgress::new(vec![true; self.written_lines], Vec::new()))
+        (!self.has_failed_sync)
+            .then(|| PutProgress::new(vec![true; self.written_lines], Vec::new()))
     }
 
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
@@ -164,21 +209,32 @@ mod tests {
 
     async fn start(path: &str) -> Result<Box<dyn SinkTask>> {
         let config = config_def().parse(&Properties::from([("file".into(), path.into())]))?;
-        FileSink.start_task(&config, Context::new("c", Some(0), |_| {})).await
+        FileSink
+            .start_task(&config, Context::new("c", Some(0), |_| {}))
+            .await
     }
 
     async fn put(task: &mut dyn SinkTask, value: &str) -> Result<Vec<Rejection>> {
         let record = Record::new("t", Data::default(), Data::schemaless(value));
-        task.put(&[SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 0), 0) }]).await
+        task.put(&[SinkRecord {
+            record,
+            origin: Origin::new(TopicPartition::new("t", 0), 0),
+        }])
+        .await
     }
 
     #[tokio::test]
     async fn a_new_line_is_not_appended_to_a_torn_one() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, "a\nwho").expect("written");
-        let mut task = start(&file.path().display().to_string()).await.expect("starts");
+        let mut task = start(&file.path().display().to_string())
+            .await
+            .expect("starts");
         assert_eq!(put(&mut *task, "whole").await, Ok(Vec::new()));
-        assert_eq!(std::fs::read_to_string(&file).expect("read"), "a\nwho\nwhole\n");
+        assert_eq!(
+            std::fs::read_to_string(&file).expect("read"),
+            "a\nwho\nwhole\n"
+        );
     }
 
     #[tokio::test]
@@ -195,6 +251,12 @@ mod tests {
     #[tokio::test]
     async fn a_full_disk_fails_the_task() {
         let mut task = start("/dev/full").await.expect("starts");
-        assert!(put(&mut *task, "a").await.expect_err("fails").to_string().contains("No space left"));
+        assert!(
+            put(&mut *task, "a")
+                .await
+                .expect_err("fails")
+                .to_string()
+                .contains("No space left")
+        );
     }
 }

@@ -13,8 +13,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, Importance, JsonMap, Offsets, Record, Result, Schema,
-    SourceBatch, SourceConnector, SourceTask, Type, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, Importance,
+    JsonMap, Offsets, Record, Result, Schema, SourceBatch, SourceConnector, SourceTask, Type,
+    async_trait,
 };
 use tokio::sync::{Mutex, mpsc};
 
@@ -30,11 +31,31 @@ const TAIL_BYTES: usize = 256;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn config_def() -> ConfigDef {
-    let not_empty = |text: &str| if text.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) };
+    let not_empty = |text: &str| {
+        if text.is_empty() {
+            Err("String must be non-empty".to_owned())
+        } else {
+            Ok(())
+        }
+    };
     ConfigDef::new(&[
-        ConfigKey::new("file", ConfigType::String, "The file to read. Without it, standard input is read.").importance(Importance::High),
-        ConfigKey::new("topic", ConfigType::String, "The topic that gets the lines.").required().check(not_empty),
-        ConfigKey::new("batch.size", ConfigType::Int, "The most lines in a batch.").default("2000").at_least(1).importance(Importance::Low),
+        ConfigKey::new(
+            "file",
+            ConfigType::String,
+            "The file to read. Without it, standard input is read.",
+        )
+        .importance(Importance::High),
+        ConfigKey::new(
+            "topic",
+            ConfigType::String,
+            "The topic that gets the lines.",
+        )
+        .required()
+        .check(not_empty),
+        ConfigKey::new("batch.size", ConfigType::Int, "The most lines in a batch.")
+            .default("2000")
+            .at_least(1)
+            .importance(Importance::Low),
     ])
 }
 
@@ -44,19 +65,39 @@ impl Connector for FileSource {}
 
 #[async_trait]
 impl SourceConnector for FileSource {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let path = config.optional("file").map(Arc::<str>::from);
-        let stored = path.as_deref().and_then(|path| offsets.get(&partition(path)));
+        let stored = path
+            .as_deref()
+            .and_then(|path| offsets.get(&partition(path)));
         let lines = Lines::from_position(stored.map_or(Ok(0), position)?);
         let (topic, batch_size) = (config.string("topic").into(), config.count("batch.size"));
-        Ok(Box::new(Task { path, file: None, is_missing: false, lines, tail: Vec::new(), topic, batch_size, context }))
+        Ok(Box::new(Task {
+            path,
+            file: None,
+            is_missing: false,
+            lines,
+            tail: Vec::new(),
+            topic,
+            batch_size,
+            context,
+        }))
     }
 
     fn supports_exactly_once(&self, config: &Config) -> bool {
         config.optional("file").is_some()
     }
 
-    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         if config.optional("file").is_none() {
             return Err(ConnectError::failed(
                 "Offsets cannot be modified if the 'file' configuration is unspecified. \
@@ -67,7 +108,9 @@ impl SourceConnector for FileSource {
             let Some(offset) = offset else { continue };
             position(offset)?;
             if !partition.contains_key(FILENAME) {
-                return Err(ConnectError::failed("Partition objects should contain the key 'filename'"));
+                return Err(ConnectError::failed(
+                    "Partition objects should contain the key 'filename'",
+                ));
             }
         }
         Ok(true)
@@ -81,8 +124,12 @@ fn partition(path: &str) -> JsonMap {
 fn position(offset: &JsonMap) -> Result<u64> {
     let reason = match offset.get(POSITION).map(serde_json::Value::as_i64) {
         None => "Offset objects should either be null or contain the key 'position'",
-        Some(None) => "The value for the 'position' key in the offset is expected to be a Long value",
-        Some(Some(..0)) => "The value for the 'position' key in the offset should be a non-negative value",
+        Some(None) => {
+            "The value for the 'position' key in the offset is expected to be a Long value"
+        }
+        Some(Some(..0)) => {
+            "The value for the 'position' key in the offset should be a non-negative value"
+        }
         Some(Some(position)) => return Ok(position.unsigned_abs()),
     };
     Err(ConnectError::failed(reason))
@@ -113,7 +160,13 @@ fn reread_byte_count(at: u64) -> usize {
     usize::try_from(at).map_or(TAIL_BYTES, |at| at.min(TAIL_BYTES))
 }
 
-fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Vec<u8>) -> io::Result<ReadResult> {
+fn read_chunk(
+    path: &str,
+    open: Option<Arc<File>>,
+    at: u64,
+    tail: &[u8],
+    mut bytes: Vec<u8>,
+) -> io::Result<ReadResult> {
     let named = match std::fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         other => Some(other?),
@@ -122,24 +175,42 @@ fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut byt
         (Some(file), _) => file,
         (None, None) => return Ok(ReadResult::Missing),
         // Opening a pipe would wait for its writer, and a pipe has no positions.
-        (None, Some(named)) if !named.is_file() => return Err(io::Error::other("it is not a regular file")),
+        (None, Some(named)) if !named.is_file() => {
+            return Err(io::Error::other("it is not a regular file"));
+        }
         (None, Some(_)) => Arc::new(File::open(path)?),
     };
     let opened = file.metadata()?;
     // While the new file is empty, the writer may still be writing to the rotated one.
-    let has_successor = named.is_some_and(|named| (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0);
+    let has_successor = named.is_some_and(|named| {
+        (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0
+    });
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(ReadResult::Replaced);
     }
-    bytes.resize(reread_byte_count(at) + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
+    bytes.resize(
+        reread_byte_count(at)
+            + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)),
+        0,
+    );
     let length = file.read_at(&mut bytes, at - reread_byte_count(at) as u64)?;
     bytes.truncate(length);
-    let Some((found, unread)) = bytes.split_at_checked(reread_byte_count(at)) else { return Ok(ReadResult::Replaced) };
+    let Some((found, unread)) = bytes.split_at_checked(reread_byte_count(at)) else {
+        return Ok(ReadResult::Replaced);
+    };
     // A file may be truncated and regrow between two reads. A non-appending writer then leaves NULs
     // up to the old end, and NULs after our position represent lost lines.
     let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
-    let continues = if has_new_zeros { unread.first() != Some(&0) } else { found.ends_with(tail) };
-    Ok(if continues { ReadResult::Bytes(file, bytes) } else { ReadResult::Replaced })
+    let continues = if has_new_zeros {
+        unread.first() != Some(&0)
+    } else {
+        found.ends_with(tail)
+    };
+    Ok(if continues {
+        ReadResult::Bytes(file, bytes)
+    } else {
+        ReadResult::Replaced
+    })
 }
 
 /// Returns the stdin bytes that arrive within one poll interval. Stdin reads cannot be cancelled,
@@ -175,7 +246,10 @@ impl Task {
         let (open, at, tail) = (self.file.take(), self.lines.end(), self.tail.clone());
         // Allocate here: the allocator would hoard chunks allocated on a blocking thread.
         let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
-        match run_blocking(move || read_chunk(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
+        match run_blocking(move || read_chunk(&path, open, at, &tail, bytes))
+            .await?
+            .map_err(ConnectError::failed)?
+        {
             ReadResult::Bytes(file, bytes) => {
                 (self.file, self.is_missing) = (Some(file), false);
                 self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
@@ -187,11 +261,18 @@ impl Task {
             ReadResult::Missing if self.is_missing => {}
             ReadResult::Missing => {
                 self.is_missing = true;
-                self.context.warn(&format!("{} does not exist; the task waits for it", self.name()));
+                self.context.warn(&format!(
+                    "{} does not exist; the task waits for it",
+                    self.name()
+                ));
             }
             ReadResult::Replaced => {
                 (self.lines, self.tail) = (Lines::from_position(0), Vec::new());
-                self.context.warn(&format!("{} was truncated or replaced after byte {at}; the task reads it from its start", self.name()));
+                self.context.warn(&format!(
+                    "{} was truncated or replaced after byte {at}; the task reads it from its \
+                     start",
+                    self.name()
+                ));
                 return Ok(());
             }
         }
@@ -203,14 +284,21 @@ impl Task {
         let (schema, mut records) = (Schema::shared(Type::String, false), Vec::new());
         while records.len() < self.batch_size {
             match self.lines.next() {
-                Ok(Some(line)) => records.push(Record::new(self.topic.clone(), Data::default(), Data::new(schema.clone(), line))),
+                Ok(Some(line)) => records.push(Record::new(
+                    self.topic.clone(),
+                    Data::default(),
+                    Data::new(schema.clone(), line),
+                )),
                 Err(error) if records.is_empty() => return Err(error),
                 // Any error is reported by the next call.
                 Ok(None) | Err(_) => break,
             }
         }
         // Set the timestamp now, so that transforms can see it.
-        let now = SystemTime::UNIX_EPOCH.elapsed().ok().map(|since| since.as_millis() as i64);
+        let now = SystemTime::UNIX_EPOCH
+            .elapsed()
+            .ok()
+            .map(|since| since.as_millis() as i64);
         records.iter_mut().for_each(|record| record.timestamp = now);
         Ok(records)
     }
@@ -225,7 +313,10 @@ impl Task {
         if let Some(path) = &self.path
             && (!batch.records.is_empty() || self.lines.position() != before)
         {
-            batch.offsets.insert(partition(path), JsonMap::from_iter([(POSITION.to_owned(), self.lines.position().into())]));
+            batch.offsets.insert(
+                partition(path),
+                JsonMap::from_iter([(POSITION.to_owned(), self.lines.position().into())]),
+            );
         }
         Ok(batch)
     }
@@ -234,7 +325,9 @@ impl Task {
 #[async_trait]
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
-        self.next_batch().await.map_err(|error| error.context(format!("cannot read {}", self.name())))
+        self.next_batch()
+            .await
+            .map_err(|error| error.context(format!("cannot read {}", self.name())))
     }
 }
 
@@ -247,18 +340,37 @@ mod tests {
     use super::*;
 
     async fn start(path: &Path, offsets: Offsets) -> Box<dyn SourceTask> {
-        let properties = Properties::from([("file".into(), path.display().to_string()), ("topic".into(), "t".into())]);
+        let properties = Properties::from([
+            ("file".into(), path.display().to_string()),
+            ("topic".into(), "t".into()),
+        ]);
         let config = config_def().parse(&properties).expect("valid");
-        FileSource.start_task(&config, Context::new("c", Some(0), |_| {}), offsets).await.expect("starts")
+        FileSource
+            .start_task(&config, Context::new("c", Some(0), |_| {}), offsets)
+            .await
+            .expect("starts")
     }
 
     /// Polls until a batch has records.
     async fn next(task: &mut dyn SourceTask) -> (Vec<String>, Offsets) {
         for _ in 0..5 {
             let batch = task.poll().await.expect("polled");
-            assert!(batch.records.iter().all(|record| record.timestamp.is_some()), "transforms need the time");
+            assert!(
+                batch
+                    .records
+                    .iter()
+                    .all(|record| record.timestamp.is_some()),
+                "transforms need the time"
+            );
             if !batch.records.is_empty() {
-                return (batch.records.iter().map(|record| record.value.value.to_string()).collect(), batch.offsets);
+                return (
+                    batch
+                        .records
+                        .iter()
+                        .map(|record| record.value.value.to_string())
+                        .collect(),
+                    batch.offsets,
+                );
             }
         }
         panic!("no line has come");

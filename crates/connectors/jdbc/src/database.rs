@@ -6,11 +6,16 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use ottla_connect_api::ConfigType::{Boolean, Int, Long, Password, String as Text};
-use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Context, ErrorKind, Properties, Result};
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Context, ErrorKind, Properties,
+    Result,
+};
 use ottla_connector_datum::time;
 
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Cell, Column, ConnectOptions, Driver, Row, Session, Statement, Table, TableEntry, TableKind};
+use crate::driver::{
+    Cell, Column, ConnectOptions, Driver, Row, Session, Statement, Table, TableEntry, TableKind,
+};
 use crate::url::Url;
 
 pub(crate) type Drivers = &'static [&'static dyn Driver];
@@ -19,33 +24,71 @@ pub(crate) type Drivers = &'static [&'static dyn Driver];
 const MAX_ERROR_CHARS: usize = 600;
 
 pub(crate) const CONNECTION_KEYS: &[ConfigKey] = &[
-    ConfigKey::new("connection.url", Text, "The database, such as jdbc:postgresql://localhost:5432/shop or jdbc:sqlite:shop.db.")
-        .required(),
+    ConfigKey::new(
+        "connection.url",
+        Text,
+        "The database, such as jdbc:postgresql://localhost:5432/shop or jdbc:sqlite:shop.db.",
+    )
+    .required(),
     ConfigKey::new("connection.password", Password, "The user's password."),
-    ConfigKey::new("connection.attempts", Int, "How often a task tries to connect before it fails.").default("3").at_least(1),
-    ConfigKey::new("connection.backoff.ms", Long, "The wait between tries to connect.").default("10000").at_least(0),
+    ConfigKey::new(
+        "connection.attempts",
+        Int,
+        "How often a task tries to connect before it fails.",
+    )
+    .default("3")
+    .at_least(1),
+    ConfigKey::new(
+        "connection.backoff.ms",
+        Long,
+        "The wait between tries to connect.",
+    )
+    .default("10000")
+    .at_least(0),
 ];
 
 const CONFLUENT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("connection.user", Text, "The user."),
-    ConfigKey::new("db.timezone", Text, "The time zone of timestamp columns that have none.")
-        .default("UTC")
-        .check(|name| time::parse_zone(name).map(drop)),
-    ConfigKey::new("dialect.name", Text, "The kind of SQL. The URL already decides it.").default("").one_of(&[
+    ConfigKey::new(
+        "db.timezone",
+        Text,
+        "The time zone of timestamp columns that have none.",
+    )
+    .default("UTC")
+    .check(|name| time::parse_zone(name).map(drop)),
+    ConfigKey::new(
+        "dialect.name",
+        Text,
+        "The kind of SQL. The URL already decides it.",
+    )
+    .default("")
+    .one_of(&[
         "",
         Dialect::Postgres.java_name(),
         Dialect::Mysql.java_name(),
         Dialect::Sqlite.java_name(),
     ]),
-    ConfigKey::new("quote.sql.identifiers", Text, "With never, PostgreSQL gets the sink's names in lower case, as if they had no quotes.")
-        .default("always")
-        .one_of(&["always", "never"]),
-    ConfigKey::new("sql.quote.identifiers", Boolean, "False is the same as quote.sql.identifiers=never.").default("true"),
+    ConfigKey::new(
+        "quote.sql.identifiers",
+        Text,
+        "With never, PostgreSQL gets the sink's names in lower case, as if they had no quotes.",
+    )
+    .default("always")
+    .one_of(&["always", "never"]),
+    ConfigKey::new(
+        "sql.quote.identifiers",
+        Boolean,
+        "False is the same as quote.sql.identifiers=never.",
+    )
+    .default("true"),
 ];
 
 /// Returns `keys` plus Confluent's shared keys. Other `connection.*` keys are URL parameters.
 pub(crate) fn config_def(keys: &[ConfigKey]) -> ConfigDef {
-    ConfigDef::new(CONNECTION_KEYS).with_keys(CONFLUENT_KEYS).with_keys(keys).with_prefix("connection.")
+    ConfigDef::new(CONNECTION_KEYS)
+        .with_keys(CONFLUENT_KEYS)
+        .with_keys(keys)
+        .with_prefix("connection.")
 }
 
 pub(crate) fn config_error(problem: ConfigProblem) -> ConnectError {
@@ -54,16 +97,29 @@ pub(crate) fn config_error(problem: ConfigProblem) -> ConnectError {
 
 pub(crate) fn table_kinds(config: &Config) -> Result<Vec<TableKind>, ConfigProblem> {
     let kind = |word: &String| {
-        TableKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&word.replace('_', " "))).ok_or_else(|| {
-            ConfigProblem::new("table.types", format!("{word} is not one of {}", TableKind::ALL.map(TableKind::name).join(", ")))
-        })
+        TableKind::ALL
+            .into_iter()
+            .find(|kind| kind.name().eq_ignore_ascii_case(&word.replace('_', " ")))
+            .ok_or_else(|| {
+                ConfigProblem::new(
+                    "table.types",
+                    format!(
+                        "{word} is not one of {}",
+                        TableKind::ALL.map(TableKind::name).join(", ")
+                    ),
+                )
+            })
     };
     config.list("table.types").iter().map(kind).collect()
 }
 
 /// Converts a `Data` error to `Failed`, for errors not caused by a single record.
 pub(crate) fn to_fatal_error(error: ConnectError) -> ConnectError {
-    if error.kind() == ErrorKind::Data { ConnectError::failed(error) } else { error }
+    if error.kind() == ErrorKind::Data {
+        ConnectError::failed(error)
+    } else {
+        error
+    }
 }
 
 pub(crate) struct Database {
@@ -76,11 +132,27 @@ pub(crate) struct Database {
 
 impl Database {
     /// Parses the connection settings of Confluent's connectors.
-    pub(crate) fn new(drivers: Drivers, config: &Config, creates: bool) -> Result<Database, ConfigProblem> {
-        let database = Database::with_parameters(drivers, config, creates, "db.timezone", config.with_prefix("connection."))?;
+    pub(crate) fn new(
+        drivers: Drivers,
+        config: &Config,
+        creates: bool,
+    ) -> Result<Database, ConfigProblem> {
+        let database = Database::with_parameters(
+            drivers,
+            config,
+            creates,
+            "db.timezone",
+            config.with_prefix("connection."),
+        )?;
         let needed = database.dialect().java_name();
-        if config.optional("dialect.name").is_some_and(|name| name != needed) {
-            return Err(ConfigProblem::new("dialect.name", format!("the URL needs {needed}")));
+        if config
+            .optional("dialect.name")
+            .is_some_and(|name| name != needed)
+        {
+            return Err(ConfigProblem::new(
+                "dialect.name",
+                format!("the URL needs {needed}"),
+            ));
         }
         Ok(database)
     }
@@ -97,23 +169,39 @@ impl Database {
         let mut url = Url::parse(config.string("connection.url")).map_err(problem)?;
         let dialect = url.dialect;
         let Some(driver) = drivers.iter().find(|driver| driver.dialect() == dialect) else {
-            return Err(problem(format!("this build of ottla lacks the driver; build it with --features {}", dialect.feature())));
+            return Err(problem(format!(
+                "this build of ottla lacks the driver; build it with --features {}",
+                dialect.feature()
+            )));
         };
         for (name, value) in parameters {
             if !["url", "attempts", "backoff.ms"].contains(&name.as_str()) && !value.is_empty() {
                 url.parameters.set(&name, value.trim().to_owned());
             }
         }
-        let unit = Duration::from_millis(if dialect == Dialect::Postgres { 1000 } else { 1 });
-        let in_url = url.parameters.limit("socketTimeout", unit).map_err(problem)?.filter(|_| !config.is_set("query.timeout.ms"));
-        let login = ConnectOptions { url, limit: in_url.unwrap_or(config.millis("query.timeout.ms")), creates };
+        let unit = Duration::from_millis(if dialect == Dialect::Postgres {
+            1000
+        } else {
+            1
+        });
+        let in_url = url
+            .parameters
+            .limit("socketTimeout", unit)
+            .map_err(problem)?
+            .filter(|_| !config.is_set("query.timeout.ms"));
+        let login = ConnectOptions {
+            url,
+            limit: in_url.unwrap_or(config.millis("query.timeout.ms")),
+            creates,
+        };
         driver.check(&login).map_err(problem)?;
         Ok(Database {
             driver: *driver,
             login,
             attempts: config.count("connection.attempts"),
             backoff: config.millis("connection.backoff.ms"),
-            zone: time::parse_zone(config.string(zone_key)).map_err(|message| ConfigProblem::new(zone_key, message))?,
+            zone: time::parse_zone(config.string(zone_key))
+                .map_err(|message| ConfigProblem::new(zone_key, message))?,
         })
     }
 
@@ -123,7 +211,12 @@ impl Database {
 
     pub(crate) async fn connect_once(&self) -> Result<Connection> {
         let limit = self.login.limit;
-        Ok(Connection { session: run_with_timeout(limit, self.driver.connect(&self.login)).await.map_err(to_fatal_error)?, limit })
+        Ok(Connection {
+            session: run_with_timeout(limit, self.driver.connect(&self.login))
+                .await
+                .map_err(to_fatal_error)?,
+            limit,
+        })
     }
 
     /// Retries up to `connection.attempts` times, so the returned error is fatal.
@@ -134,7 +227,9 @@ impl Database {
                 Err(error) if error.kind() == ErrorKind::Retriable && attempt < self.attempts => {
                     context.warn(&format!("{error} (attempt {attempt} of {})", self.attempts));
                 }
-                Err(error) if error.kind() == ErrorKind::Retriable => return Err(ConnectError::failed(error)),
+                Err(error) if error.kind() == ErrorKind::Retriable => {
+                    return Err(ConnectError::failed(error));
+                }
                 result => return result,
             }
             attempt += 1;
@@ -153,7 +248,8 @@ impl Connection {
     /// Takes an idle connection, and closes it if its database has been replaced.
     pub(crate) async fn reuse(idle: &mut Option<Connection>) -> Option<Connection> {
         let mut connection = idle.take()?;
-        let is_replaced = tokio::time::timeout(connection.limit, connection.session.is_replaced()).await;
+        let is_replaced =
+            tokio::time::timeout(connection.limit, connection.session.is_replaced()).await;
         matches!(is_replaced, Ok(false)).then_some(connection)
     }
 
@@ -178,7 +274,12 @@ impl Connection {
         self.query(sql).await.map_err(to_fatal_error)?;
         let mut texts = Vec::new();
         while let Some(row) = self.next_row().await.map_err(to_fatal_error)? {
-            texts.push(row.get(column).and_then(Cell::as_text).unwrap_or_default().to_owned());
+            texts.push(
+                row.get(column)
+                    .and_then(Cell::as_text)
+                    .unwrap_or_default()
+                    .to_owned(),
+            );
         }
         Ok(texts)
     }
@@ -188,15 +289,22 @@ impl Connection {
     }
 
     pub(crate) async fn tables(&mut self) -> Result<Vec<TableEntry>> {
-        run_with_timeout(self.limit, self.session.tables()).await.map_err(to_fatal_error)
+        run_with_timeout(self.limit, self.session.tables())
+            .await
+            .map_err(to_fatal_error)
     }
 
     pub(crate) async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
-        run_with_timeout(self.limit, self.session.describe(id)).await.map_err(to_fatal_error)
+        run_with_timeout(self.limit, self.session.describe(id))
+            .await
+            .map_err(to_fatal_error)
     }
 }
 
-async fn run_with_timeout<T>(limit: Duration, call: Pin<Box<dyn Future<Output = Result<T>> + Send + '_>>) -> Result<T> {
+async fn run_with_timeout<T>(
+    limit: Duration,
+    call: Pin<Box<dyn Future<Output = Result<T>> + Send + '_>>,
+) -> Result<T> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map_err(truncate_error),
         Err(_) => Err(ConnectError::retriable(format!(
@@ -209,7 +317,9 @@ async fn run_with_timeout<T>(limit: Duration, call: Pin<Box<dyn Future<Output = 
 fn truncate_error(error: ConnectError) -> ConnectError {
     let message = error.to_string();
     match message.char_indices().nth(MAX_ERROR_CHARS) {
-        Some((end, _)) if error.kind() == ErrorKind::Data => ConnectError::data(format!("{}...", &message[..end])),
+        Some((end, _)) if error.kind() == ErrorKind::Data => {
+            ConnectError::data(format!("{}...", &message[..end]))
+        }
         _ => error,
     }
 }

@@ -51,7 +51,9 @@ impl Dialect {
         if name.is_empty() || name.contains('\0') {
             Err(format!("the name {name:?} is empty or has a NUL character"))
         } else if self == Dialect::Postgres && name.len() > 63 {
-            Err(format!("the name {name} is longer than the 63 bytes that PostgreSQL keeps"))
+            Err(format!(
+                "the name {name} is longer than the 63 bytes that PostgreSQL keeps"
+            ))
         } else {
             Ok(())
         }
@@ -63,7 +65,13 @@ pub struct TableId(Vec<String>);
 
 impl TableId {
     pub fn new(qualifier: Option<&str>, name: &str) -> TableId {
-        TableId(qualifier.into_iter().chain([name]).map(str::to_owned).collect())
+        TableId(
+            qualifier
+                .into_iter()
+                .chain([name])
+                .map(str::to_owned)
+                .collect(),
+        )
     }
 
     /// Splits a string at the dots that are not between double quotes or backticks.
@@ -103,7 +111,11 @@ impl TableId {
     }
 
     pub fn quoted(&self, dialect: Dialect) -> String {
-        self.0.iter().map(|part| dialect.quote(part)).collect::<Vec<_>>().join(".")
+        self.0
+            .iter()
+            .map(|part| dialect.quote(part))
+            .collect::<Vec<_>>()
+            .join(".")
     }
 }
 
@@ -121,9 +133,18 @@ mod tests {
 
     #[test]
     fn dots_between_quotes_belong_to_the_name() {
-        assert_eq!(TableId::parse("shop.orders"), TableId::new(Some("shop"), "orders"));
-        assert_eq!(TableId::parse("shop.\"db.public.orders\""), TableId::new(Some("shop"), "db.public.orders"));
-        assert_eq!(TableId::parse("a\"; drop").quoted(Dialect::Postgres), "\"a\"\"; drop\"");
+        assert_eq!(
+            TableId::parse("shop.orders"),
+            TableId::new(Some("shop"), "orders")
+        );
+        assert_eq!(
+            TableId::parse("shop.\"db.public.orders\""),
+            TableId::new(Some("shop"), "db.public.orders")
+        );
+        assert_eq!(
+            TableId::parse("a\"; drop").quoted(Dialect::Postgres),
+            "\"a\"\"; drop\""
+        );
     }
 
     proptest! {

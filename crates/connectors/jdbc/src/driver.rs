@@ -40,7 +40,8 @@ pub trait Session: Send {
     /// inserted or matched rows, including unchanged rows.
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>>;
 
-    /// Starts a query and returns its columns. The caller then reads all rows, or drops the session.
+    /// Starts a query and returns its columns. The caller then reads all rows, or drops the
+    /// session.
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>>;
 
     /// Returns the next row of the query. The driver holds only a few rows at a time.
@@ -217,7 +218,14 @@ impl Column {
 
 /// Finds a column by name, falling back to a case-insensitive match.
 pub(crate) fn find_column<'a>(columns: &'a [Column], name: &str) -> Option<&'a Column> {
-    columns.iter().find(|column| column.name == name).or_else(|| columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+    columns
+        .iter()
+        .find(|column| column.name == name)
+        .or_else(|| {
+            columns
+                .iter()
+                .find(|column| column.name.eq_ignore_ascii_case(name))
+        })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -230,8 +238,13 @@ pub enum TableKind {
 }
 
 impl TableKind {
-    pub(crate) const ALL: [TableKind; 5] =
-        [TableKind::Table, TableKind::Partitioned, TableKind::View, TableKind::MaterializedView, TableKind::Foreign];
+    pub(crate) const ALL: [TableKind; 5] = [
+        TableKind::Table,
+        TableKind::Partitioned,
+        TableKind::View,
+        TableKind::MaterializedView,
+        TableKind::Foreign,
+    ];
 
     /// Returns the name used in `table.types`.
     pub(crate) fn name(self) -> &'static str {

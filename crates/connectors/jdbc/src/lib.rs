@@ -19,24 +19,47 @@ mod url;
 use ottla_connect_api::Plugin;
 
 pub use crate::dialect::{Dialect, TableId};
-pub use crate::driver::{Cell, Column, ConnectOptions, Driver, Row, Session, SqlType, Statement, Table, TableEntry, TableKind, Unit};
+pub use crate::driver::{
+    Cell, Column, ConnectOptions, Driver, Row, Session, SqlType, Statement, Table, TableEntry,
+    TableKind, Unit,
+};
 use crate::sink::{Flavor, JdbcSink};
 pub use crate::url::{Parameters, Server, Url};
 
 /// Returns the sink and source plugins, backed by `drivers`.
 pub fn plugins(drivers: &'static [&'static dyn Driver]) -> Vec<Plugin> {
     vec![
-        Plugin::sink("io.confluent.connect.jdbc.JdbcSinkConnector", sink::confluent_keys, move || {
-            Box::new(JdbcSink { drivers, original: Flavor::Confluent })
-        })
+        Plugin::sink(
+            "io.confluent.connect.jdbc.JdbcSinkConnector",
+            sink::confluent_keys,
+            move || {
+                Box::new(JdbcSink {
+                    drivers,
+                    original: Flavor::Confluent,
+                })
+            },
+        )
         // Explicit short aliases for stored configs, as Debezium's class has the same simple name.
-        .with_aliases(&["io.aiven.connect.jdbc.JdbcSinkConnector", "JdbcSinkConnector", "JdbcSink"]),
-        Plugin::sink("io.debezium.connector.jdbc.JdbcSinkConnector", sink::debezium_keys, move || {
-            Box::new(JdbcSink { drivers, original: Flavor::Debezium })
-        }),
-        Plugin::source("io.confluent.connect.jdbc.JdbcSourceConnector", source::config_def, move || {
-            Box::new(source::JdbcSource::new(drivers))
-        })
+        .with_aliases(&[
+            "io.aiven.connect.jdbc.JdbcSinkConnector",
+            "JdbcSinkConnector",
+            "JdbcSink",
+        ]),
+        Plugin::sink(
+            "io.debezium.connector.jdbc.JdbcSinkConnector",
+            sink::debezium_keys,
+            move || {
+                Box::new(JdbcSink {
+                    drivers,
+                    original: Flavor::Debezium,
+                })
+            },
+        ),
+        Plugin::source(
+            "io.confluent.connect.jdbc.JdbcSourceConnector",
+            source::config_def,
+            move || Box::new(source::JdbcSource::new(drivers)),
+        )
         .with_aliases(&["io.aiven.connect.jdbc.JdbcSourceConnector"]),
     ]
 }

@@ -26,13 +26,21 @@ pub struct Server {
 
 impl Url {
     pub fn parse(text: &str) -> Result<Url, String> {
-        const SCHEME_ERROR: &str = "the URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:";
-        let (driver, rest) = text.strip_prefix("jdbc:").and_then(|rest| rest.split_once(':')).ok_or(SCHEME_ERROR)?;
+        const SCHEME_ERROR: &str =
+            "the URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:";
+        let (driver, rest) = text
+            .strip_prefix("jdbc:")
+            .and_then(|rest| rest.split_once(':'))
+            .ok_or(SCHEME_ERROR)?;
         let dialect = match driver {
             "postgresql" => Dialect::Postgres,
             "mysql" | "mariadb" => Dialect::Mysql,
             "sqlite" => Dialect::Sqlite,
-            _ => return Err(format!("{SCHEME_ERROR}, because ottla has no other drivers")),
+            _ => {
+                return Err(format!(
+                    "{SCHEME_ERROR}, because ottla has no other drivers"
+                ));
+            }
         };
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
         // MariaDB's driver takes values literally, while the others URL-decode them.
@@ -42,26 +50,56 @@ impl Url {
             let (name, value) = match pair.split_once('=') {
                 Some(both) => both,
                 None if pair == "ssl" => (pair, "true"),
-                None => return Err("a parameter of the URL has no value; write & in a password as %26".to_owned()),
+                None => {
+                    return Err(
+                        "a parameter of the URL has no value; write & in a password as %26"
+                            .to_owned(),
+                    );
+                }
             };
-            parameters.set(name, if is_mariadb { value.to_owned() } else { percent_decode(&value.replace('+', " "))? });
+            parameters.set(
+                name,
+                if is_mariadb {
+                    value.to_owned()
+                } else {
+                    percent_decode(&value.replace('+', " "))?
+                },
+            );
         }
         // The REST API masks passwords only in URLs with `//` before the host.
-        if !address.starts_with("//") && parameters.0.iter().any(|(name, _)| name.to_ascii_lowercase().ends_with("password")) {
-            return Err("the config would show the password in a URL without //HOST; move it to connection.password".to_owned());
+        if !address.starts_with("//")
+            && parameters
+                .0
+                .iter()
+                .any(|(name, _)| name.to_ascii_lowercase().ends_with("password"))
+        {
+            return Err(
+                "the config would show the password in a URL without //HOST; move it to \
+                 connection.password"
+                    .to_owned(),
+            );
         }
         let mut address = address.to_owned();
-        if let Some((login, place)) = address.strip_prefix("//").and_then(|rest| rest.rsplit_once('@'))
+        if let Some((login, place)) = address
+            .strip_prefix("//")
+            .and_then(|rest| rest.rsplit_once('@'))
             && dialect != Dialect::Sqlite
         {
-            let (user, password) = login.split_once(':').map_or((login, None), |(user, password)| (user, Some(password)));
+            let (user, password) = login
+                .split_once(':')
+                .map_or((login, None), |(user, password)| (user, Some(password)));
             parameters.set("user", percent_decode(user)?);
             if let Some(password) = password {
                 parameters.set("password", percent_decode(password)?);
             }
             address = format!("//{place}");
         }
-        Ok(Url { dialect, is_mariadb, address, parameters })
+        Ok(Url {
+            dialect,
+            is_mariadb,
+            address,
+            parameters,
+        })
     }
 
     /// Reads the address as `//HOST:PORT/DATABASE`. PostgreSQL also has the form `DATABASE`.
@@ -73,7 +111,10 @@ impl Url {
             None => return Err(ADDRESS_ERROR.to_owned()),
         };
         if place.contains(',') {
-            return Err("the URL names several hosts; name one, such as a proxy in front of them".to_owned());
+            return Err(
+                "the URL names several hosts; name one, such as a proxy in front of them"
+                    .to_owned(),
+            );
         }
         let (host, port) = match place.rsplit_once(':').filter(|_| !place.ends_with(']')) {
             Some((host, port)) => (host, Some(port.parse().map_err(|_| ADDRESS_ERROR)?)),
@@ -81,15 +122,24 @@ impl Url {
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
         if !host.is_empty() && !has_host_characters(host) || database.contains('=') {
-            return Err(format!("{ADDRESS_ERROR}, and its parameters after a question mark"));
+            return Err(format!(
+                "{ADDRESS_ERROR}, and its parameters after a question mark"
+            ));
         }
         let host = if host.is_empty() { "localhost" } else { host }.to_owned();
-        Ok(Server { host, port, database: Some(percent_decode(database)?).filter(|name| !name.is_empty()) })
+        Ok(Server {
+            host,
+            port,
+            database: Some(percent_decode(database)?).filter(|name| !name.is_empty()),
+        })
     }
 }
 
 fn percent_decode(text: &str) -> Result<String, String> {
-    percent_decode_str(text).decode_utf8().map(Into::into).map_err(|_| "the URL has a % escape that is not UTF-8".to_owned())
+    percent_decode_str(text)
+        .decode_utf8()
+        .map(Into::into)
+        .map_err(|_| "the URL has a % escape that is not UTF-8".to_owned())
 }
 
 /// The URL parameters that the driver has not consumed yet. Names are case-insensitive.
@@ -103,16 +153,35 @@ impl Parameters {
     }
 
     pub fn take(&mut self, name: &str) -> Option<String> {
-        let index = self.0.iter().position(|(known, _)| known.eq_ignore_ascii_case(name))?;
+        let index = self
+            .0
+            .iter()
+            .position(|(known, _)| known.eq_ignore_ascii_case(name))?;
         Some(self.0.remove(index).1)
     }
 
     /// Removes an enumerated parameter and returns the matching value from `choices`.
-    pub fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
-        let Some(value) = self.take(name) else { return Ok(None) };
-        match choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&value)) {
+    pub fn choice<T: Copy>(
+        &mut self,
+        name: &str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, String> {
+        let Some(value) = self.take(name) else {
+            return Ok(None);
+        };
+        match choices
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(&value))
+        {
             Some((_, meaning)) => Ok(Some(*meaning)),
-            None => Err(format!("the parameter {name} must be {}", choices.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(" or "))),
+            None => Err(format!(
+                "the parameter {name} must be {}",
+                choices
+                    .iter()
+                    .map(|(word, _)| *word)
+                    .collect::<Vec<_>>()
+                    .join(" or ")
+            )),
         }
     }
 
@@ -122,15 +191,25 @@ impl Parameters {
 
     /// Consumes a timeout parameter. 0 means unlimited in Java, but selects the default here.
     pub fn limit(&mut self, name: &str, unit: Duration) -> Result<Option<Duration>, String> {
-        let Some(value) = self.take(name) else { return Ok(None) };
-        let count: u32 = value.parse().map_err(|_| format!("the parameter {name} must be a whole number"))?;
+        let Some(value) = self.take(name) else {
+            return Ok(None);
+        };
+        let count: u32 = value
+            .parse()
+            .map_err(|_| format!("the parameter {name} must be a whole number"))?;
         Ok((count > 0).then(|| unit * count))
     }
 
     /// Rejects unread parameters, except those in `tuning`, which only tune Java's driver.
     pub fn finish(self, tuning: &[&str]) -> Result<(), String> {
-        match self.0.iter().find(|(name, _)| !tuning.iter().any(|known| known.eq_ignore_ascii_case(name))) {
-            Some((name, _)) => Err(format!("ottla's driver does not have the connection parameter {name}; remove it")),
+        match self
+            .0
+            .iter()
+            .find(|(name, _)| !tuning.iter().any(|known| known.eq_ignore_ascii_case(name)))
+        {
+            Some((name, _)) => Err(format!(
+                "ottla's driver does not have the connection parameter {name}; remove it"
+            )),
             None => Ok(()),
         }
     }
@@ -143,25 +222,57 @@ mod tests {
     use super::*;
 
     fn server(text: &str) -> Result<(String, Option<u16>, Option<String>), String> {
-        Url::parse(text)?.server().map(|server| (server.host, server.port, server.database))
+        Url::parse(text)?
+            .server()
+            .map(|server| (server.host, server.port, server.database))
     }
 
     #[test]
     fn addresses_have_the_forms_of_the_java_drivers() {
-        assert_eq!(server("jdbc:postgresql://db:5433/my%20shop?ssl"), Ok(("db".into(), Some(5433), Some("my shop".into()))));
-        assert_eq!(server("jdbc:postgresql:shop"), Ok(("localhost".into(), None, Some("shop".into()))));
-        assert_eq!(server("jdbc:mariadb://[::1]/"), Ok(("::1".into(), None, None)));
-        assert_eq!(server("jdbc:mysql://app:p@ss@[::1]:1/shop"), Ok(("::1".into(), Some(1), Some("shop".into()))));
-        assert!(server("jdbc:mysql://a,b/shop").unwrap_err().contains("several hosts"));
-        assert!(server("jdbc:postgresql:shop?password=a").unwrap_err().contains("move it to connection.password"));
-        assert!(server("jdbc:oracle:thin:@db").unwrap_err().contains("no other drivers"));
+        assert_eq!(
+            server("jdbc:postgresql://db:5433/my%20shop?ssl"),
+            Ok(("db".into(), Some(5433), Some("my shop".into())))
+        );
+        assert_eq!(
+            server("jdbc:postgresql:shop"),
+            Ok(("localhost".into(), None, Some("shop".into())))
+        );
+        assert_eq!(
+            server("jdbc:mariadb://[::1]/"),
+            Ok(("::1".into(), None, None))
+        );
+        assert_eq!(
+            server("jdbc:mysql://app:p@ss@[::1]:1/shop"),
+            Ok(("::1".into(), Some(1), Some("shop".into())))
+        );
+        assert!(
+            server("jdbc:mysql://a,b/shop")
+                .unwrap_err()
+                .contains("several hosts")
+        );
+        assert!(
+            server("jdbc:postgresql:shop?password=a")
+                .unwrap_err()
+                .contains("move it to connection.password")
+        );
+        assert!(
+            server("jdbc:oracle:thin:@db")
+                .unwrap_err()
+                .contains("no other drivers")
+        );
     }
 
     #[test]
     fn an_unknown_parameter_is_rejected_by_name() {
-        let mut parameters = Url::parse("jdbc:mysql://db/shop?PASSWORD=a%26b+c&cache=1&other=secret").unwrap().parameters;
+        let mut parameters =
+            Url::parse("jdbc:mysql://db/shop?PASSWORD=a%26b+c&cache=1&other=secret")
+                .unwrap()
+                .parameters;
         assert_eq!(parameters.take("password").as_deref(), Some("a&b c"));
-        assert_eq!(parameters.finish(&["cache"]).unwrap_err(), "ottla's driver does not have the connection parameter other; remove it");
+        assert_eq!(
+            parameters.finish(&["cache"]).unwrap_err(),
+            "ottla's driver does not have the connection parameter other; remove it"
+        );
     }
 
     proptest! {

@@ -8,7 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ottla_connect_api::internal::{Discrepancy, SinkResponse};
 use ottla_connect_api::{
-    Bytes, Config, ConnectError, Context, ErrorKind, Origin, PutProgress, Rejection, Result, SinkRecord, SinkTask, TopicPartition,
+    Bytes, Config, ConnectError, Context, ErrorKind, Origin, PutProgress, Rejection, Result,
+    SinkRecord, SinkTask, TopicPartition,
 };
 use tokio::time::Instant;
 
@@ -59,14 +60,25 @@ pub struct SendError {
 
 impl From<ConnectError> for SendError {
     fn from(error: ConnectError) -> SendError {
-        let cause = if error.kind() == ErrorKind::Data { Cause::Record } else { Cause::Server };
-        SendError { cause, is_retried: error.kind() == ErrorKind::Retriable, retry_after: None, error }
+        let cause = if error.kind() == ErrorKind::Data {
+            Cause::Record
+        } else {
+            Cause::Server
+        };
+        SendError {
+            cause,
+            is_retried: error.kind() == ErrorKind::Retriable,
+            retry_after: None,
+            error,
+        }
     }
 }
 
 /// Returns whether a config names a topic for responses.
 pub fn reports_responses(config: &Config) -> bool {
-    ["reporter.result.topic.name", "reporter.error.topic.name"].into_iter().any(|key| config.optional(key).is_some())
+    ["reporter.result.topic.name", "reporter.error.topic.name"]
+        .into_iter()
+        .any(|key| config.optional(key).is_some())
 }
 
 pub struct BatchSettings {
@@ -117,35 +129,79 @@ pub struct BatchTask {
 
 /// The worker would retry a `Retriable` error forever, and bisect after a `Data` error.
 fn to_fatal(error: ConnectError) -> ConnectError {
-    if matches!(error.kind(), ErrorKind::Retriable | ErrorKind::Data) { ConnectError::failed(error) } else { error }
+    if matches!(error.kind(), ErrorKind::Retriable | ErrorKind::Data) {
+        ConnectError::failed(error)
+    } else {
+        error
+    }
 }
 
 impl BatchTask {
-    pub fn new(receiver: Box<dyn BatchDestination>, settings: BatchSettings, context: Context) -> BatchTask {
-        BatchTask { receiver, settings, context, state: State::default() }
+    pub fn new(
+        receiver: Box<dyn BatchDestination>,
+        settings: BatchSettings,
+        context: Context,
+    ) -> BatchTask {
+        BatchTask {
+            receiver,
+            settings,
+            context,
+            state: State::default(),
+        }
     }
 
     fn next_batch(&mut self, records: &[SinkRecord]) -> Result<Batch> {
-        let State { progress, halves, reduced_size, suspects, sent_ahead, .. } = &self.state;
-        let (mut batch, mut bytes) = (Batch { end: progress.done.len(), ..Batch::default() }, 0);
-        let size = halves.last().copied().unwrap_or(usize::MAX).min(reduced_size.unwrap_or(self.settings.records));
+        let State {
+            progress,
+            halves,
+            reduced_size,
+            suspects,
+            sent_ahead,
+            ..
+        } = &self.state;
+        let (mut batch, mut bytes) = (
+            Batch {
+                end: progress.done.len(),
+                ..Batch::default()
+            },
+            0,
+        );
+        let size = halves
+            .last()
+            .copied()
+            .unwrap_or(usize::MAX)
+            .min(reduced_size.unwrap_or(self.settings.records));
         let size = if suspects.is_empty() { size } else { 1 };
         while let Some(record) = records.get(batch.end).filter(|_| batch.items.len() < size) {
-            let prepared = if sent_ahead.contains(&record.origin) { Ok(None) } else { self.receiver.prepare(record) };
+            let prepared = if sent_ahead.contains(&record.origin) {
+                Ok(None)
+            } else {
+                self.receiver.prepare(record)
+            };
             match prepared {
                 Ok(None) => {}
                 Ok(Some(item)) => {
                     bytes += item.body.as_ref().map_or(0, Vec::len) + 1;
                     let joins = |first: &BatchItem| {
-                        first.body.is_some() && item.body.is_some() && item.url == first.url && item.group == first.group
+                        first.body.is_some()
+                            && item.body.is_some()
+                            && item.url == first.url
+                            && item.group == first.group
                     };
-                    if batch.items.first().is_some_and(|first| !joins(first) || bytes > self.settings.bytes) {
+                    if batch
+                        .items
+                        .first()
+                        .is_some_and(|first| !joins(first) || bytes > self.settings.bytes)
+                    {
                         break;
                     }
                     batch.items.push(item);
                     batch.places.push(batch.end);
                 }
-                Err(error) if error.kind() == ErrorKind::Data => batch.unfit.push(Rejection { index: batch.end, error: error.permanent() }),
+                Err(error) if error.kind() == ErrorKind::Data => batch.unfit.push(Rejection {
+                    index: batch.end,
+                    error: error.permanent(),
+                }),
                 Err(error) => return Err(error),
             }
             batch.end += 1;
@@ -158,41 +214,91 @@ impl BatchTask {
 
     /// Sends the next batch once. It stays pending if it must be retried or bisected.
     async fn step(&mut self, records: &[SinkRecord]) -> Result<()> {
-        let Batch { items, places, mut unfit, end } = self.next_batch(records)?;
-        let sent = if items.is_empty() { Ok(Bytes::new()) } else { self.receiver.send(&items).await };
+        let Batch {
+            items,
+            places,
+            mut unfit,
+            end,
+        } = self.next_batch(records)?;
+        let sent = if items.is_empty() {
+            Ok(Bytes::new())
+        } else {
+            self.receiver.send(&items).await
+        };
         match sent {
-            Ok(body) => places.iter().for_each(|place| self.accept(&records[*place], &body)),
-            Err(failure) => match self.handle_failure(failure, items.len(), &records[places[0]..]).await? {
-                Some(error) => unfit.insert(0, Rejection { index: places[0], error }),
+            Ok(body) => places
+                .iter()
+                .for_each(|place| self.accept(&records[*place], &body)),
+            Err(failure) => match self
+                .handle_failure(failure, items.len(), &records[places[0]..])
+                .await?
+            {
+                Some(error) => unfit.insert(
+                    0,
+                    Rejection {
+                        index: places[0],
+                        error,
+                    },
+                ),
                 None => return Ok(()),
             },
         }
         let state = &mut self.state;
         for SinkRecord { origin, .. } in &records[state.progress.done.len()..end] {
-            let is_pending = |other: &Origin| other.partition != origin.partition || other.offset > origin.offset;
+            let is_pending = |other: &Origin| {
+                other.partition != origin.partition || other.offset > origin.offset
+            };
             state.suspects.retain(is_pending);
             state.sent_ahead.retain(is_pending);
         }
         state.progress.done.resize(end, true);
         state.halves.pop();
         state.retries = None;
-        let fatal = unfit.first().filter(|_| self.settings.on_error == OnBadRecord::Fail).map(|bad| ConnectError::failed(&bad.error));
+        let fatal = unfit
+            .first()
+            .filter(|_| self.settings.on_error == OnBadRecord::Fail)
+            .map(|bad| ConnectError::failed(&bad.error));
         for Rejection { index, error } in unfit {
             self.report(&records[index], Err(error.clone()));
-            self.state.progress.rejections.extend(self.settings.on_error.apply(records, index, error, &self.context));
+            self.state
+                .progress
+                .rejections
+                .extend(
+                    self.settings
+                        .on_error
+                        .apply(records, index, error, &self.context),
+                );
         }
         fatal.map_or(Ok(()), Err)
     }
 
     /// Handles the failure of `count` items, the first of which is `rest[0]`. Returns an error if
     /// that record is bad.
-    async fn handle_failure(&mut self, failure: SendError, count: usize, rest: &[SinkRecord]) -> Result<Option<ConnectError>> {
-        let (SendError { error, cause, is_retried, retry_after }, state) = (failure, &mut self.state);
+    async fn handle_failure(
+        &mut self,
+        failure: SendError,
+        count: usize,
+        rest: &[SinkRecord],
+    ) -> Result<Option<ConnectError>> {
+        let (
+            SendError {
+                error,
+                cause,
+                is_retried,
+                retry_after,
+            },
+            state,
+        ) = (failure, &mut self.state);
         let is_suspect = state.suspects.contains(&rest[0].origin);
-        // A recovering server fails some good requests, so a suspect gets its retries once it is up.
-        let was_retried = cause != Cause::Server && ((is_suspect && !state.is_server_up) || (count > 1 && !state.halves.is_empty()));
+        // A recovering server fails some good requests, so a suspect gets its retries once it is
+        // up.
+        let was_retried = cause != Cause::Server
+            && ((is_suspect && !state.is_server_up) || (count > 1 && !state.halves.is_empty()));
         if is_retried && !was_retried {
-            state.progress.resume_after = state.retries.get_or_insert(self.settings.retries).next_pause(&error, retry_after, &self.context);
+            state.progress.resume_after = state
+                .retries
+                .get_or_insert(self.settings.retries)
+                .next_pause(&error, retry_after, &self.context);
             if state.progress.resume_after.is_some() {
                 return Err(ConnectError::retriable(error));
             }
@@ -208,7 +314,9 @@ impl BatchTask {
             Cause::Unknown if !may_skip => return Err(to_fatal(error)),
             _ if count > 1 => {
                 if cause == Cause::Limit {
-                    self.context.warn(&format!("{error}; halving the batch of {count} records; lower the batch size"));
+                    self.context.warn(&format!(
+                        "{error}; halving the batch of {count} records; lower the batch size"
+                    ));
                 }
                 state.halves.pop();
                 state.halves.extend([count.div_ceil(2), count / 2]);
@@ -230,14 +338,18 @@ impl BatchTask {
             if self.state.sent_ahead.contains(&record.origin) {
                 continue;
             }
-            let Ok(Some(item)) = self.receiver.prepare(record) else { continue };
+            let Ok(Some(item)) = self.receiver.prepare(record) else {
+                continue;
+            };
             match self.receiver.send(&[item]).await {
                 Ok(body) => {
                     self.accept(record, &body);
                     self.state.sent_ahead.push(record.origin.clone());
                     return Ok(());
                 }
-                Err(failure) if failure.cause == Cause::Server => return Err(to_fatal(failure.error)),
+                Err(failure) if failure.cause == Cause::Server => {
+                    return Err(to_fatal(failure.error));
+                }
                 Err(_) => self.add_suspect(record),
             }
             failures += 1;
@@ -249,7 +361,9 @@ impl BatchTask {
         if error.is_permanent() && !self.state.has_succeeded {
             return Err(error);
         }
-        Err(ConnectError::retriable(format!("{error}; the record is skipped only if a later one succeeds")))
+        Err(ConnectError::retriable(format!(
+            "{error}; the record is skipped only if a later one succeeds"
+        )))
     }
 
     fn add_suspect(&mut self, record: &SinkRecord) {
@@ -260,10 +374,24 @@ impl BatchTask {
 
     fn accept(&mut self, record: &SinkRecord, body: &Bytes) {
         let origin = &record.origin;
-        if self.state.sent_ahead.iter().any(|later| later.partition == origin.partition && later.offset > origin.offset) {
-            let problem = "the server has accepted a record after a later one, which was sent to rule out an outage";
+        if self
+            .state
+            .sent_ahead
+            .iter()
+            .any(|later| later.partition == origin.partition && later.offset > origin.offset)
+        {
+            let problem = "the server has accepted a record after a later one, which was sent to \
+                           rule out an outage";
             let suggested_fix = "if their order matters, produce the latest value of its key again";
-            self.context.record(&Discrepancy::new("reordered-record", &origin.partition.topic, problem, suggested_fix), origin);
+            self.context.record(
+                &Discrepancy::new(
+                    "reordered-record",
+                    &origin.partition.topic,
+                    problem,
+                    suggested_fix,
+                ),
+                origin,
+            );
         }
         (self.state.is_server_up, self.state.has_succeeded) = (true, true);
         self.report(record, Ok(body.clone()));
@@ -271,7 +399,11 @@ impl BatchTask {
 
     fn report(&mut self, SinkRecord { record, origin }: &SinkRecord, result: Result<Bytes>) {
         if self.settings.reports {
-            self.state.responses.push(SinkResponse { origin: origin.clone(), timestamp: record.timestamp, result });
+            self.state.responses.push(SinkResponse {
+                origin: origin.clone(),
+                timestamp: record.timestamp,
+                result,
+            });
         }
     }
 }
@@ -296,7 +428,9 @@ impl SinkTask for BatchTask {
     }
 
     fn take_responses(&mut self) -> Option<Vec<SinkResponse>> {
-        self.settings.reports.then(|| std::mem::take(&mut self.state.responses))
+        self.settings
+            .reports
+            .then(|| std::mem::take(&mut self.state.responses))
     }
 
     async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
@@ -322,37 +456,73 @@ mod tests {
         fn prepare(&mut self, record: &SinkRecord) -> Result<Option<BatchItem>> {
             match record.record.value.value.to_string() {
                 text if text == "u" => Err(ConnectError::data("unfit")),
-                text => Ok(Some(BatchItem { url: String::new(), group: String::new(), body: Some(text.into_bytes()) })),
+                text => Ok(Some(BatchItem {
+                    url: String::new(),
+                    group: String::new(),
+                    body: Some(text.into_bytes()),
+                })),
             }
         }
 
         async fn send(&mut self, items: &[BatchItem]) -> Result<Bytes, SendError> {
-            let text: String = items.iter().map(|item| char::from(item.body.as_ref().unwrap()[0])).collect();
+            let text: String = items
+                .iter()
+                .map(|item| char::from(item.body.as_ref().unwrap()[0]))
+                .collect();
             if self.outage > 0 || text.contains('f') {
                 self.outage = self.outage.saturating_sub(1);
-                return Err(SendError { cause: Cause::Unknown, ..ConnectError::retriable("500").into() });
+                return Err(SendError {
+                    cause: Cause::Unknown,
+                    ..ConnectError::retriable("500").into()
+                });
             }
             if text.contains("sss") {
-                return Err(SendError { cause: Cause::Limit, ..ConnectError::failed("late").into() });
+                return Err(SendError {
+                    cause: Cause::Limit,
+                    ..ConnectError::failed("late").into()
+                });
             }
-            if text.contains('x') { Err(ConnectError::data("bad").into()) } else { Ok(text.into()) }
+            if text.contains('x') {
+                Err(ConnectError::data("bad").into())
+            } else {
+                Ok(text.into())
+            }
         }
     }
 
     /// Puts one record per letter, as the worker does. Returns each accepted record's request, or
     /// `!` for a bad one.
     async fn put(letters: &str, on_error: OnBadRecord, outage: usize) -> String {
-        let settings = BatchSettings { records: 4, bytes: 100, retries: Retries::new(1, Duration::ZERO), on_error, reports: true };
-        let mut task = BatchTask::new(Box::new(Server { outage }), settings, Context::new("c", None, |_| {}));
+        let settings = BatchSettings {
+            records: 4,
+            bytes: 100,
+            retries: Retries::new(1, Duration::ZERO),
+            on_error,
+            reports: true,
+        };
+        let mut task = BatchTask::new(
+            Box::new(Server { outage }),
+            settings,
+            Context::new("c", None, |_| {}),
+        );
         let record = |(offset, letter): (i64, char)| SinkRecord {
             record: Record::new("t", Data::default(), Data::schemaless(letter.to_string())),
             origin: Origin::new(TopicPartition::new("t", 0), offset),
         };
         let mut records: Vec<SinkRecord> = (0..).zip(letters.chars()).map(record).collect();
-        while task.put(&records).await.is_err_and(|error| error.kind() == ErrorKind::Retriable) {
+        while task
+            .put(&records)
+            .await
+            .is_err_and(|error| error.kind() == ErrorKind::Retriable)
+        {
             records.drain(..task.take_progress().unwrap().done.len());
         }
-        let bodies: Vec<Bytes> = task.take_responses().unwrap().into_iter().map(|it| it.result.unwrap_or("!".into())).collect();
+        let bodies: Vec<Bytes> = task
+            .take_responses()
+            .unwrap()
+            .into_iter()
+            .map(|it| it.result.unwrap_or("!".into()))
+            .collect();
         String::from_utf8(bodies.join(&b' ')).unwrap()
     }
 
@@ -360,7 +530,12 @@ mod tests {
     async fn only_bad_records_are_rejected_and_nothing_is_sent_twice() {
         assert_eq!(put("auxbcd", OnBadRecord::Report, 1).await, "a ! ! bc bc d");
         assert_eq!(put("affb", OnBadRecord::Ignore, 0).await, "a b ! !");
-        for (letters, expected) in [("abxc", "ab ab !"), ("aub", "a !"), ("afb", ""), ("ssssss", "ss ss ss ss ss ss")] {
+        for (letters, expected) in [
+            ("abxc", "ab ab !"),
+            ("aub", "a !"),
+            ("afb", ""),
+            ("ssssss", "ss ss ss ss ss ss"),
+        ] {
             assert_eq!(put(letters, OnBadRecord::Fail, 0).await, expected);
         }
     }
@@ -369,7 +544,10 @@ mod tests {
     async fn an_outage_of_any_length_skips_no_record() {
         for outage in 0..30 {
             let responses = put("abcde", OnBadRecord::Ignore, outage).await;
-            assert!(responses.split(' ').count() == 5 && !responses.contains('!'), "{outage}: {responses}");
+            assert!(
+                responses.split(' ').count() == 5 && !responses.contains('!'),
+                "{outage}: {responses}"
+            );
         }
     }
 }

@@ -30,23 +30,58 @@ pub struct Reply {
 }
 
 impl Client {
-    pub fn new(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, connect_timeout: Duration, response_timeout: Duration) -> Client {
-        Client(HttpClient::with_proxy(proxy, tls, Limits { connect_timeout, response_timeout, ..Limits::default() }))
+    pub fn new(
+        proxy: Option<Proxy>,
+        tls: Option<Arc<ClientTls>>,
+        connect_timeout: Duration,
+        response_timeout: Duration,
+    ) -> Client {
+        Client(HttpClient::with_proxy(
+            proxy,
+            tls,
+            Limits {
+                connect_timeout,
+                response_timeout,
+                ..Limits::default()
+            },
+        ))
     }
 
     /// Sends a request once. Connection failures and timeouts are retriable.
-    pub async fn send(&self, method: Method, url: &str, mut headers: HeaderMap, body: Bytes) -> Result<Reply> {
+    pub async fn send(
+        &self,
+        method: Method,
+        url: &str,
+        mut headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<Reply> {
         let url = url::parse(url).map_err(ConnectError::failed)?;
         let server = url::server(&url);
-        headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("ottla/", env!("CARGO_PKG_VERSION"))));
+        headers
+            .entry(USER_AGENT)
+            .or_insert(HeaderValue::from_static(concat!(
+                "ottla/",
+                env!("CARGO_PKG_VERSION")
+            )));
         let mut request = Request::new(body);
-        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, url, headers);
+        (
+            *request.method_mut(),
+            *request.uri_mut(),
+            *request.headers_mut(),
+        ) = (method, url, headers);
         match self.0.send(request).await {
             Ok(response) => {
                 let (head, body) = response.into_parts();
-                Ok(Reply { server, status: head.status, headers: head.headers, body })
+                Ok(Reply {
+                    server,
+                    status: head.status,
+                    headers: head.headers,
+                    body,
+                })
             }
-            Err(error) if error.kind.may_pass() => Err(ConnectError::retriable(format!("{server}: {error}"))),
+            Err(error) if error.kind.may_pass() => {
+                Err(ConnectError::retriable(format!("{server}: {error}")))
+            }
             Err(error) => Err(ConnectError::failed(format!("{server}: {error}"))),
         }
     }
@@ -69,15 +104,23 @@ impl Reply {
     pub fn retry_after(&self) -> Option<Duration> {
         let text = self.header(RETRY_AFTER.as_str())?;
         // Prefer the server's clock, because the worker's may differ.
-        let now = self.header("date").and_then(parse_date).unwrap_or_else(SystemTime::now);
-        text.parse().ok().map(Duration::from_secs).or_else(|| parse_date(text)?.duration_since(now).ok())
+        let now = self
+            .header("date")
+            .and_then(parse_date)
+            .unwrap_or_else(SystemTime::now);
+        text.parse()
+            .ok()
+            .map(Duration::from_secs)
+            .or_else(|| parse_date(text)?.duration_since(now).ok())
     }
 
     /// Describes the response for an error message. `detail` is the server's explanation.
     pub fn describe(&self, detail: &str) -> String {
         let Reply { server, status, .. } = self;
         match excerpt(detail).as_str() {
-            _ if status.is_redirection() && detail.is_empty() => format!("{server} answered {status}, and redirects are not followed"),
+            _ if status.is_redirection() && detail.is_empty() => {
+                format!("{server} answered {status}, and redirects are not followed")
+            }
             "" => format!("{server} answered {status}"),
             detail => format!("{server} answered {status}: {detail}"),
         }
@@ -89,8 +132,11 @@ impl Reply {
         match self.status.as_u16() {
             status if is_transient(status) => ConnectError::retriable(message),
             401 => ConnectError::failed(format!("{message}; check {login}")).permanent(),
-            407 => ConnectError::failed(format!("{message}; check the proxy's user and password")).permanent(),
-            403 => ConnectError::failed(format!("{message}; check {login}, and the rights of that login")),
+            407 => ConnectError::failed(format!("{message}; check the proxy's user and password"))
+                .permanent(),
+            403 => ConnectError::failed(format!(
+                "{message}; check {login}, and the rights of that login"
+            )),
             _ => ConnectError::failed(message),
         }
     }
@@ -110,10 +156,15 @@ pub fn excerpt(text: &str) -> String {
 }
 
 pub fn basic_auth(user: &str, password: &str) -> HeaderValue {
-    HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))).expect("Base64 is valid in a header")
+    HeaderValue::from_str(&format!(
+        "Basic {}",
+        STANDARD.encode(format!("{user}:{password}"))
+    ))
+    .expect("Base64 is valid in a header")
 }
 
 /// Returns an `Authorization` header value for a bearer token.
 pub fn bearer(token: &str) -> Result<HeaderValue> {
-    HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| ConnectError::failed("the access token cannot be sent in a header"))
+    HeaderValue::from_str(&format!("Bearer {token}"))
+        .map_err(|_| ConnectError::failed("the access token cannot be sent in a header"))
 }

@@ -20,26 +20,48 @@ pub struct Retries {
 
 impl Retries {
     pub fn new(max: usize, first_pause: Duration) -> Retries {
-        Retries { left: max, failures: 0, pauses: Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)) }
+        Retries {
+            left: max,
+            failures: 0,
+            pauses: Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)),
+        }
     }
 
     /// Backs off before a retry. Returns non-retriable errors unchanged, and a fatal error once
     /// retries are exhausted. `asked` is the server's `Retry-After`.
-    pub async fn after(&mut self, error: ConnectError, asked: Option<Duration>, context: &Context) -> Result<()> {
+    pub async fn after(
+        &mut self,
+        error: ConnectError,
+        asked: Option<Duration>,
+        context: &Context,
+    ) -> Result<()> {
         if error.kind() != ErrorKind::Retriable {
             return Err(error);
         }
         // Make the error fatal, or the worker would retry forever.
-        let pause = self.next_pause(&error, asked, context).ok_or_else(|| ConnectError::failed(error))?;
+        let pause = self
+            .next_pause(&error, asked, context)
+            .ok_or_else(|| ConnectError::failed(error))?;
         tokio::time::sleep(pause).await;
         Ok(())
     }
 
     /// Announces a retry and returns its backoff, unless the retries are exhausted.
-    pub(crate) fn next_pause(&mut self, error: &ConnectError, asked: Option<Duration>, context: &Context) -> Option<Duration> {
+    pub(crate) fn next_pause(
+        &mut self,
+        error: &ConnectError,
+        asked: Option<Duration>,
+        context: &Context,
+    ) -> Option<Duration> {
         self.left = self.left.checked_sub(1)?;
-        let pause = self.pauses.spread(self.failures, &mut Random::from_entropy()).max(asked.unwrap_or_default().min(MAX_RETRY_AFTER));
-        context.warn(&format!("{error}; trying again in {} ms", pause.as_millis()));
+        let pause = self
+            .pauses
+            .spread(self.failures, &mut Random::from_entropy())
+            .max(asked.unwrap_or_default().min(MAX_RETRY_AFTER));
+        context.warn(&format!(
+            "{error}; trying again in {} ms",
+            pause.as_millis()
+        ));
         self.failures = self.failures.saturating_add(1);
         Some(pause)
     }
@@ -51,8 +73,21 @@ mod tests {
 
     #[tokio::test]
     async fn exhausted_retries_fail_the_task() {
-        let (mut retries, context) = (Retries::new(1, Duration::ZERO), Context::new("c", Some(0), |_| {}));
-        assert_eq!(retries.after(ConnectError::retriable("away"), None, &context).await, Ok(()));
-        assert_eq!(retries.after(ConnectError::retriable("away"), None, &context).await, Err(ConnectError::failed("away")));
+        let (mut retries, context) = (
+            Retries::new(1, Duration::ZERO),
+            Context::new("c", Some(0), |_| {}),
+        );
+        assert_eq!(
+            retries
+                .after(ConnectError::retriable("away"), None, &context)
+                .await,
+            Ok(())
+        );
+        assert_eq!(
+            retries
+                .after(ConnectError::retriable("away"), None, &context)
+                .await,
+            Err(ConnectError::failed("away"))
+        );
     }
 }

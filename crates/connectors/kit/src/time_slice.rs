@@ -12,6 +12,9 @@ const DEFAULT_POLL_INTERVAL_MS: u64 = 300_000;
 /// Returns half of `max.poll.interval.ms`, after which a `put` must start no new request. The rest
 /// is for the request in flight. A worker-level setting reaches the task under the same key.
 pub fn max_put_duration(config: &Config) -> Duration {
-    let own = config.originals().get("consumer.override.max.poll.interval.ms").and_then(|ms| ms.trim().parse().ok());
+    let own = config
+        .originals()
+        .get("consumer.override.max.poll.interval.ms")
+        .and_then(|ms| ms.trim().parse().ok());
     Duration::from_millis(own.unwrap_or(DEFAULT_POLL_INTERVAL_MS) / 2)
 }

@@ -11,9 +11,15 @@ use ottla_wire::internal::Collect;
 pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
 
 /// Omits nonexistent partitions, because listing their offsets would block.
-pub(crate) async fn fetch_offset_ranges(admin: &Admin, mut partitions: BTreeSet<TopicPartition>) -> OffsetRanges {
+pub(crate) async fn fetch_offset_ranges(
+    admin: &Admin,
+    mut partitions: BTreeSet<TopicPartition>,
+) -> OffsetRanges {
     let mut extents = OffsetRanges::new();
-    let mut topics: Vec<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();
+    let mut topics: Vec<String> = partitions
+        .iter()
+        .map(|partition| partition.topic.clone())
+        .collect();
     topics.dedup();
     if topics.is_empty() {
         return extents;
@@ -27,12 +33,26 @@ pub(crate) async fn fetch_offset_ranges(admin: &Admin, mut partitions: BTreeSet<
         }
         _ => false,
     });
-    let all = |spec: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
-    let starts = admin.list_offsets(&all(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
-    let mut ends = admin.list_offsets(&all(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await;
+    let all = |spec: OffsetSpec| {
+        partitions
+            .iter()
+            .map(|partition| (partition.clone(), spec))
+            .collect_map()
+    };
+    let starts = admin
+        .list_offsets(&all(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted)
+        .await;
+    let mut ends = admin
+        .list_offsets(&all(OffsetSpec::Latest), IsolationLevel::ReadUncommitted)
+        .await;
     for (partition, start) in starts {
-        let Some(end) = ends.remove(&partition) else { continue };
-        extents.insert(partition, start.and_then(|start| Ok(start.offset..end?.offset)));
+        let Some(end) = ends.remove(&partition) else {
+            continue;
+        };
+        extents.insert(
+            partition,
+            start.and_then(|start| Ok(start.offset..end?.offset)),
+        );
     }
     extents
 }

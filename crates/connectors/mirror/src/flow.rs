@@ -27,15 +27,21 @@ pub(crate) struct NamePatterns(Option<Pattern>);
 
 impl NamePatterns {
     fn new(config: &Config, key: &str) -> Result<NamePatterns, ConfigProblem> {
-        let pattern = Some(config.list(key).join("|")).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&text));
-        pattern
-            .transpose()
-            .map(NamePatterns)
-            .map_err(|error| ConfigProblem::new(key, format!("{key} has an invalid regular expression: {error}")))
+        let pattern = Some(config.list(key).join("|"))
+            .filter(|text| !text.is_empty())
+            .map(|text| Pattern::whole(&text));
+        pattern.transpose().map(NamePatterns).map_err(|error| {
+            ConfigProblem::new(
+                key,
+                format!("{key} has an invalid regular expression: {error}"),
+            )
+        })
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.as_ref().is_some_and(|pattern| pattern.is_match(name).unwrap_or(false))
+        self.0
+            .as_ref()
+            .is_some_and(|pattern| pattern.is_match(name).unwrap_or(false))
     }
 }
 
@@ -64,18 +70,31 @@ impl Flow {
             groups: [names("groups")?, names("groups.exclude")?],
             worker: worker.clone(),
         };
-        for key in ["source.cluster.alias", "target.cluster.alias", "replication.policy.separator"] {
+        for key in [
+            "source.cluster.alias",
+            "target.cluster.alias",
+            "replication.policy.separator",
+        ] {
             if topic_name::validate(&format!("a{}", config.string(key))).is_err() {
-                let message = format!("{key} becomes part of the names of topics, so it may have only letters, digits, '.', '_' and '-'");
+                let message = format!(
+                    "{key} becomes part of the names of topics, so it may have only letters, \
+                     digits, '.', '_' and '-'"
+                );
                 return Err(ConfigProblem::new(key, message));
             }
         }
         // Submitting a config must not allow running programs as the worker or reading its secrets.
-        let is_of_worker = |key: &&String| (key.ends_with(".command") || key.contains(".config.providers")) && client_key(key).is_some();
+        let is_of_worker = |key: &&String| {
+            (key.ends_with(".command") || key.contains(".config.providers"))
+                && client_key(key).is_some()
+        };
         match config.originals().keys().find(is_of_worker) {
-            Some(key) => {
-                Err(ConfigProblem::new(key, format!("A connector cannot set {key}: only a worker may name programs and providers.")))
-            }
+            Some(key) => Err(ConfigProblem::new(
+                key,
+                format!(
+                    "A connector cannot set {key}: only a worker may name programs and providers."
+                ),
+            )),
             None => Ok(flow),
         }
     }
@@ -86,22 +105,46 @@ impl Flow {
             Ok(flow) => flow,
             Err(problem) => return vec![problem],
         };
-        let unused = |key: &String| Some(ConfigProblem::new(key, format!("{key} has no effect: {}.", why_unused(key)?)));
+        let unused = |key: &String| {
+            Some(ConfigProblem::new(
+                key,
+                format!("{key} has no effect: {}.", why_unused(key)?),
+            ))
+        };
         let mut problems: Vec<_> = config.originals().keys().filter_map(unused).collect();
-        for (side, key) in [(Side::Source, "source.cluster.bootstrap.servers"), (Side::Target, "target.cluster.bootstrap.servers")] {
-            if flow.properties(side, ClientKind::Admin).contains_key("bootstrap.servers") {
-                let kinds = [ClientKind::Admin, ClientKind::Consumer, ClientKind::Producer];
-                let error = kinds.into_iter().find_map(|kind| flow.client(side, kind, &[], &[]).err());
+        for (side, key) in [
+            (Side::Source, "source.cluster.bootstrap.servers"),
+            (Side::Target, "target.cluster.bootstrap.servers"),
+        ] {
+            if flow
+                .properties(side, ClientKind::Admin)
+                .contains_key("bootstrap.servers")
+            {
+                let kinds = [
+                    ClientKind::Admin,
+                    ClientKind::Consumer,
+                    ClientKind::Producer,
+                ];
+                let error = kinds
+                    .into_iter()
+                    .find_map(|kind| flow.client(side, kind, &[], &[]).err());
                 problems.extend(error.map(|error| ConfigProblem::new(key, error.to_string())));
             } else if side == Side::Source && reads_source {
-                problems.push(ConfigProblem::new(key, format!("Missing required configuration \"{key}\" which has no default value.")));
+                problems.push(ConfigProblem::new(
+                    key,
+                    format!("Missing required configuration \"{key}\" which has no default value."),
+                ));
             }
         }
         problems
     }
 
     pub fn alias(&self, side: Side) -> &str {
-        self.config.string(if side == Side::Source { "source.cluster.alias" } else { "target.cluster.alias" })
+        self.config.string(if side == Side::Source {
+            "source.cluster.alias"
+        } else {
+            "target.cluster.alias"
+        })
     }
 
     pub(crate) fn aliases(&self) -> [String; 2] {
@@ -128,8 +171,10 @@ impl Flow {
     /// Returns whether `topics` and `topics.exclude` select a topic.
     pub fn selects_topic(&self, topic: &str) -> bool {
         // `serve --with connect` creates these topics unasked, and they contain passwords.
-        let is_excluded_by_default = matches!(topic, "ottla-connect-configs" | "ottla-connect-configs-java")
-            && self.config.list("topics") == [".*"]
+        let is_excluded_by_default = matches!(
+            topic,
+            "ottla-connect-configs" | "ottla-connect-configs-java"
+        ) && self.config.list("topics") == [".*"]
             && !self.config.is_set("topics.exclude");
         self.topics[0].has(topic) && !self.topics[1].has(topic) && !is_excluded_by_default
     }
@@ -144,9 +189,12 @@ impl Flow {
         if is_heartbeats && self.remote_topic(topic) == topic {
             return false;
         }
-        ((is_heartbeats && self.config.boolean("heartbeats.replication.enabled")) || self.selects_topic(topic))
+        ((is_heartbeats && self.config.boolean("heartbeats.replication.enabled"))
+            || self.selects_topic(topic))
             && !self.policy.is_internal(topic)
-            && !self.policy.has_upstream_cluster(topic, self.alias(Side::Target))
+            && !self
+                .policy
+                .has_upstream_cluster(topic, self.alias(Side::Target))
     }
 
     /// Returns whether a reverse flow would treat the remote topic as local, and copy it back.
@@ -158,7 +206,9 @@ impl Flow {
     }
 
     pub(crate) fn reads_only_committed(&self) -> bool {
-        let level = self.properties(Side::Source, ClientKind::Consumer).remove("isolation.level");
+        let level = self
+            .properties(Side::Source, ClientKind::Consumer)
+            .remove("isolation.level");
         level.is_none_or(|level| level.trim() == "read_committed")
     }
 
@@ -170,8 +220,14 @@ impl Flow {
     /// Returns the cluster and name of the offset-syncs topic.
     pub(crate) fn offset_syncs(&self) -> (Side, String) {
         match self.config.string("offset-syncs.topic.location") {
-            "source" => (Side::Source, self.policy.offset_syncs_topic(self.alias(Side::Target))),
-            _ => (Side::Target, self.policy.offset_syncs_topic(self.alias(Side::Source))),
+            "source" => (
+                Side::Source,
+                self.policy.offset_syncs_topic(self.alias(Side::Target)),
+            ),
+            _ => (
+                Side::Target,
+                self.policy.offset_syncs_topic(self.alias(Side::Source)),
+            ),
         }
     }
 
@@ -181,7 +237,11 @@ impl Flow {
 
     /// Returns the user-configured properties for a client.
     pub fn properties(&self, side: Side, kind: ClientKind) -> Properties {
-        let name = if side == Side::Source { "source" } else { "target" };
+        let name = if side == Side::Source {
+            "source"
+        } else {
+            "target"
+        };
         let role = match kind {
             ClientKind::Admin => "admin",
             ClientKind::Consumer => "consumer",
@@ -195,43 +255,97 @@ impl Flow {
         properties.extend(self.config.with_prefix(&format!("{name}.{role}.")));
         // The worker's credentials are sent only to the worker's own cluster.
         if side == Side::Target && !properties.contains_key("bootstrap.servers") {
-            properties = self.worker.clone().into_iter().filter(|(key, _)| is_connection_key(key)).chain(properties).collect();
+            properties = self
+                .worker
+                .clone()
+                .into_iter()
+                .filter(|(key, _)| is_connection_key(key))
+                .chain(properties)
+                .collect();
         }
         properties
     }
 
     /// Builds a client config. Precedence, lowest first: `defaults`, user properties, `fixed`.
-    pub fn client(&self, side: Side, kind: ClientKind, defaults: &[(&str, &str)], fixed: &[(&str, &str)]) -> Result<ClientConfig> {
+    pub fn client(
+        &self,
+        side: Side,
+        kind: ClientKind,
+        defaults: &[(&str, &str)],
+        fixed: &[(&str, &str)],
+    ) -> Result<ClientConfig> {
         let mut properties = self.properties(side, kind);
-        let name = self.config.originals().get("name").map_or("", String::as_str);
-        let client_id = format!("{}->{}|{name}", self.label(Side::Source), self.label(Side::Target));
+        let name = self
+            .config
+            .originals()
+            .get("name")
+            .map_or("", String::as_str);
+        let client_id = format!(
+            "{}->{}|{name}",
+            self.label(Side::Source),
+            self.label(Side::Target)
+        );
         for (key, value) in defaults.iter().chain(&[("client.id", client_id.as_str())]) {
-            properties.entry((*key).to_owned()).or_insert_with(|| (*value).to_owned());
+            properties
+                .entry((*key).to_owned())
+                .or_insert_with(|| (*value).to_owned());
         }
-        properties.extend(fixed.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+        properties.extend(
+            fixed
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned())),
+        );
         // These clients join no group and write no transaction.
-        properties.retain(|key, _| !["group.id", "enable.auto.commit", "transactional.id"].contains(&key.as_str()));
+        properties.retain(|key, _| {
+            !["group.id", "enable.auto.commit", "transactional.id"].contains(&key.as_str())
+        });
         let config = ClientConfig::builder(kind).file(properties).build();
-        config.map_err(|error| ConnectError::config(format!("a client of the cluster {}: {error}", self.label(side))))
+        config.map_err(|error| {
+            ConnectError::config(format!(
+                "a client of the cluster {}: {error}",
+                self.label(side)
+            ))
+        })
     }
 
     pub(crate) async fn admin(&self, side: Side) -> Result<Admin> {
         let config = self.client(side, ClientKind::Admin, &[], &[])?;
         let is_own = config.is_set("default.api.timeout.ms");
-        let config = if is_own { config } else { config.with_call_timeout(self.config.millis("admin.timeout.ms")) };
-        Admin::connect(&config).await.map_err(|error| self.failure(side, "connect", &error))
+        let config = if is_own {
+            config
+        } else {
+            config.with_call_timeout(self.config.millis("admin.timeout.ms"))
+        };
+        Admin::connect(&config)
+            .await
+            .map_err(|error| self.failure(side, "connect", &error))
     }
 
     /// Returns a consumer that reports out-of-range offsets, and defaults to `read_committed`.
     pub(crate) async fn consumer(&self, side: Side, fixed: &[(&str, &str)]) -> Result<Consumer> {
-        let defaults = [("isolation.level", "read_committed"), ("max.poll.records", "2000")];
-        let fixed = [&[("auto.offset.reset", "none"), ("allow.auto.create.topics", "false")], fixed].concat();
+        let defaults = [
+            ("isolation.level", "read_committed"),
+            ("max.poll.records", "2000"),
+        ];
+        let fixed = [
+            &[
+                ("auto.offset.reset", "none"),
+                ("allow.auto.create.topics", "false"),
+            ],
+            fixed,
+        ]
+        .concat();
         let config = self.client(side, ClientKind::Consumer, &defaults, &fixed)?;
-        Consumer::new(&config).await.map_err(|error| self.failure(side, "connect", &error))
+        Consumer::new(&config)
+            .await
+            .map_err(|error| self.failure(side, "connect", &error))
     }
 
     pub(crate) fn failure(&self, side: Side, doing: &str, error: &dyn Display) -> ConnectError {
-        ConnectError::failed(format!("cannot {doing} (cluster {}): {error}", self.label(side)))
+        ConnectError::failed(format!(
+            "cannot {doing} (cluster {}): {error}",
+            self.label(side)
+        ))
     }
 }
 
@@ -241,13 +355,19 @@ pub(crate) fn cluster_id(admin: &Admin) -> Option<String> {
 
 pub(crate) fn interval(config: &Config, activity: &str) -> Option<Duration> {
     let seconds = u64::try_from(config.integer(&format!("{activity}.interval.seconds"))).ok()?;
-    config.boolean(&format!("{activity}.enabled")).then(|| Duration::from_secs(seconds).max(MIN_INTERVAL))
+    config
+        .boolean(&format!("{activity}.enabled"))
+        .then(|| Duration::from_secs(seconds).max(MIN_INTERVAL))
 }
 
 /// Splits a client config key into its prefix and the client property name.
 fn client_key(key: &str) -> Option<(&'static str, &str)> {
-    let (prefix, rest) = CLIENT_PREFIXES.into_iter().find_map(|prefix| Some((prefix, key.strip_prefix(prefix)?)))?;
-    let is_for_worker = rest.starts_with("override.") && !prefix.starts_with("source") && !prefix.starts_with("target");
+    let (prefix, rest) = CLIENT_PREFIXES
+        .into_iter()
+        .find_map(|prefix| Some((prefix, key.strip_prefix(prefix)?)))?;
+    let is_for_worker = rest.starts_with("override.")
+        && !prefix.starts_with("source")
+        && !prefix.starts_with("target");
     (!is_for_worker && !is_connector_key(key)).then_some((prefix, rest))
 }
 
@@ -259,13 +379,30 @@ pub fn why_unused(key: &str) -> Option<String> {
         Some("consumer") => ClientKind::Consumer,
         Some("producer") => ClientKind::Producer,
         Some("admin") => ClientKind::Admin,
-        _ => return Some(format!("{prefix} takes only the address and the login, and other keys need consumer., producer. or admin.")),
+        _ => {
+            return Some(format!(
+                "{prefix} takes only the address and the login, and other keys need consumer., \
+                 producer. or admin."
+            ));
+        }
     };
     if ["group.id", "transactional.id"].contains(&rest) {
         return Some("the worker keeps the positions and the transactions".to_owned());
     }
     // A dummy address, used only to validate the property.
-    let probe = || ClientConfig::builder(kind).flag("bootstrap.servers", "localhost:9092").property(rest, "1").build().ok();
-    let is_applied = ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == rest);
-    if is_applied { None } else { probe()?.warnings().first().cloned() }
+    let probe = || {
+        ClientConfig::builder(kind)
+            .flag("bootstrap.servers", "localhost:9092")
+            .property(rest, "1")
+            .build()
+            .ok()
+    };
+    let is_applied = ottla_client::internal::properties(kind)
+        .iter()
+        .any(|(name, _)| *name == rest);
+    if is_applied {
+        None
+    } else {
+        probe()?.warnings().first().cloned()
+    }
 }

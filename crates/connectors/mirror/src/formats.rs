@@ -5,7 +5,9 @@
 //! Differs: offset syncs have extra headers (runs, target, task start), which Java ignores.
 
 use bytes::{Buf, BufMut, Bytes};
-use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
+use ottla_connect_api::{
+    ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value,
+};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 use crate::runs::{OffsetPair, OffsetRun};
@@ -34,11 +36,17 @@ fn string(bytes: &mut &[u8]) -> Option<String> {
 }
 
 fn offset(bytes: &mut &[u8]) -> Option<i64> {
-    bytes.try_get_i64().ok().filter(|offset| (0..MAX_OFFSET).contains(offset))
+    bytes
+        .try_get_i64()
+        .ok()
+        .filter(|offset| (0..MAX_OFFSET).contains(offset))
 }
 
 fn partition(bytes: &mut &[u8]) -> Option<TopicPartition> {
-    Some(TopicPartition::new(string(bytes)?, bytes.try_get_i32().ok()?))
+    Some(TopicPartition::new(
+        string(bytes)?,
+        bytes.try_get_i32().ok()?,
+    ))
 }
 
 pub(crate) fn sync_key(partition: &TopicPartition) -> Vec<u8> {
@@ -51,19 +59,35 @@ pub(crate) fn sync_key(partition: &TopicPartition) -> Vec<u8> {
 /// Encodes an offset sync's value and header. The value holds the last record's offsets.
 pub(crate) fn sync_value(runs: &[OffsetRun]) -> Option<(Vec<u8>, RecordHeader)> {
     let end = runs.last()?.end();
-    let numbers = runs.iter().flat_map(|run| [run.from, run.upstream, run.downstream, run.count]);
-    let header = RecordHeader { key: Bytes::from_static(RUNS_HEADER), value: Some(numbers.flat_map(i64::to_be_bytes).collect()) };
-    Some(([end.upstream - 1, end.downstream - 1].map(i64::to_be_bytes).concat(), header))
+    let numbers = runs
+        .iter()
+        .flat_map(|run| [run.from, run.upstream, run.downstream, run.count]);
+    let header = RecordHeader {
+        key: Bytes::from_static(RUNS_HEADER),
+        value: Some(numbers.flat_map(i64::to_be_bytes).collect()),
+    };
+    Some((
+        [end.upstream - 1, end.downstream - 1]
+            .map(i64::to_be_bytes)
+            .concat(),
+        header,
+    ))
 }
 
 /// Returns the header that distinguishes flows sharing one offset-syncs topic.
 pub(crate) fn target_header(cluster_id: Option<String>) -> RecordHeader {
-    RecordHeader { key: Bytes::from_static(TARGET_HEADER), value: cluster_id.map(Bytes::from) }
+    RecordHeader {
+        key: Bytes::from_static(TARGET_HEADER),
+        value: cluster_id.map(Bytes::from),
+    }
 }
 
 /// Returns whether a sync is for a different target cluster. Java's syncs have no target.
 pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> bool {
-    own.value.is_some() && headers.iter().any(|header| header.key == own.key && header.value.is_some() && header.value != own.value)
+    own.value.is_some()
+        && headers.iter().any(|header| {
+            header.key == own.key && header.value.is_some() && header.value != own.value
+        })
 }
 
 /// Identifies when a task started, to order the tasks that have mirrored a partition.
@@ -77,18 +101,29 @@ pub(crate) struct TaskStart {
 
 pub(crate) fn start_header(end_of_syncs: Option<i64>, time_ms: i64) -> RecordHeader {
     let value = end_of_syncs.map(|end| Bytes::from([end, time_ms].map(i64::to_be_bytes).concat()));
-    RecordHeader { key: Bytes::from_static(START_HEADER), value }
+    RecordHeader {
+        key: Bytes::from_static(START_HEADER),
+        value,
+    }
 }
 
 fn read_start(mut bytes: &[u8]) -> Option<TaskStart> {
-    Some(TaskStart { end_of_syncs: offset(&mut bytes)?, time_ms: bytes.try_get_i64().ok()? })
+    Some(TaskStart {
+        end_of_syncs: offset(&mut bytes)?,
+        time_ms: bytes.try_get_i64().ok()?,
+    })
 }
 
 /// Returns whether the sync at offset `place` comes from a zombie task, whose successor has already
 /// written one. `newest` tracks the partition's latest task start.
 pub(crate) fn is_from_zombie(headers: &[RecordHeader], place: i64, newest: &mut TaskStart) -> bool {
-    let value = headers.iter().find(|header| header.key == START_HEADER).and_then(|header| header.value.as_deref());
-    let Some(start) = value.and_then(read_start) else { return false };
+    let value = headers
+        .iter()
+        .find(|header| header.key == START_HEADER)
+        .and_then(|header| header.value.as_deref());
+    let Some(start) = value.and_then(read_start) else {
+        return false;
+    };
     // A start beyond this offset refers to an offset-syncs topic that was since re-created.
     let is_replaced = start < *newest && newest.end_of_syncs <= place;
     if !is_replaced {
@@ -100,17 +135,39 @@ pub(crate) fn is_from_zombie(headers: &[RecordHeader], place: i64, newest: &mut 
 pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<OffsetRun>> {
     let (bytes, mut runs) = (&mut bytes, Vec::new());
     while !bytes.is_empty() {
-        let run = OffsetRun { from: offset(bytes)?, upstream: offset(bytes)?, downstream: offset(bytes)?, count: offset(bytes)? };
+        let run = OffsetRun {
+            from: offset(bytes)?,
+            upstream: offset(bytes)?,
+            downstream: offset(bytes)?,
+            count: offset(bytes)?,
+        };
         runs.push(Some(run).filter(|run| run.from <= run.upstream && run.count > 0)?);
     }
     Some(runs)
 }
 
 /// Parses an offset sync. A sync written by Java is a run of one record.
-pub(crate) fn read_sync(mut key: &[u8], mut value: &[u8], headers: &[RecordHeader]) -> Option<(TopicPartition, Vec<OffsetRun>)> {
+pub(crate) fn read_sync(
+    mut key: &[u8],
+    mut value: &[u8],
+    headers: &[RecordHeader],
+) -> Option<(TopicPartition, Vec<OffsetRun>)> {
     let (upstream, downstream) = (offset(&mut value)?, offset(&mut value)?);
-    let runs = headers.iter().find(|header| header.key == RUNS_HEADER).and_then(|header| read_runs(header.value.as_ref()?));
-    Some((partition(&mut key)?, runs.unwrap_or_else(|| vec![OffsetRun { from: upstream, upstream, downstream, count: 1 }])))
+    let runs = headers
+        .iter()
+        .find(|header| header.key == RUNS_HEADER)
+        .and_then(|header| read_runs(header.value.as_ref()?));
+    Some((
+        partition(&mut key)?,
+        runs.unwrap_or_else(|| {
+            vec![OffsetRun {
+                from: upstream,
+                upstream,
+                downstream,
+                count: 1,
+            }]
+        }),
+    ))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,9 +182,20 @@ pub(crate) struct Checkpoint {
 impl Checkpoint {
     pub(crate) fn read(mut key: &[u8], mut value: &[u8]) -> Option<Checkpoint> {
         let (group, partition, value) = (string(&mut key)?, partition(&mut key)?, &mut value);
-        value.try_get_i16().ok().filter(|version| *version == VERSION)?;
-        let offsets = OffsetPair { upstream: offset(value)?, downstream: offset(value)? };
-        Some(Checkpoint { group, partition, offsets, metadata: string(value)? })
+        value
+            .try_get_i16()
+            .ok()
+            .filter(|version| *version == VERSION)?;
+        let offsets = OffsetPair {
+            upstream: offset(value)?,
+            downstream: offset(value)?,
+        };
+        Some(Checkpoint {
+            group,
+            partition,
+            offsets,
+            metadata: string(value)?,
+        })
     }
 
     pub(crate) fn record(&self, topic: &str) -> Record {
@@ -150,7 +218,12 @@ pub(crate) fn heartbeat(topic: &str, source: &str, target: &str, timestamp: i64)
 }
 
 fn record(topic: &str, key: Vec<u8>, value: Vec<u8>, timestamp: i64) -> Record {
-    let data = |bytes: Vec<u8>| Data::new(Schema::shared(Type::Bytes, false), Value::Bytes(bytes.into()));
+    let data = |bytes: Vec<u8>| {
+        Data::new(
+            Schema::shared(Type::Bytes, false),
+            Value::Bytes(bytes.into()),
+        )
+    };
     let mut record = Record::new(topic, data(key), data(value));
     (record.partition, record.timestamp) = (Some(0), Some(timestamp));
     record
@@ -161,21 +234,58 @@ pub(crate) const FROM_LATEST: &str = "from_latest";
 
 /// Builds a source partition or offset map, preserving key order.
 pub(crate) fn json_map(entries: &[(&str, serde_json::Value)]) -> JsonMap {
-    entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
+    entries
+        .iter()
+        .map(|(key, value)| ((*key).to_owned(), value.clone()))
+        .collect()
 }
 
 /// Validates user-supplied offsets. `keys` are the expected source partition keys.
-pub(crate) fn check_offsets(offsets: &[(JsonMap, Option<JsonMap>)], keys: &[&str], is_position: bool) -> Result<bool> {
-    for (partition, offset) in offsets.iter().filter_map(|(partition, offset)| Some((partition, offset.as_ref()?))) {
-        let fits = |key: &str| partition.get(key).is_some_and(|value| if key == "partition" { value.is_u64() } else { value.is_string() });
+pub(crate) fn check_offsets(
+    offsets: &[(JsonMap, Option<JsonMap>)],
+    keys: &[&str],
+    is_position: bool,
+) -> Result<bool> {
+    for (partition, offset) in offsets
+        .iter()
+        .filter_map(|(partition, offset)| Some((partition, offset.as_ref()?)))
+    {
+        let fits = |key: &str| {
+            partition.get(key).is_some_and(|value| {
+                if key == "partition" {
+                    value.is_u64()
+                } else {
+                    value.is_string()
+                }
+            })
+        };
         if let Some(key) = keys.iter().find(|key| !fits(key)) {
-            let kind = if *key == "partition" { "a number that is not negative" } else { "a string" };
-            return Err(ConnectError::config(format!("A source partition needs the key '{key}' with {kind}")));
+            let kind = if *key == "partition" {
+                "a number that is not negative"
+            } else {
+                "a string"
+            };
+            return Err(ConnectError::config(format!(
+                "A source partition needs the key '{key}' with {kind}"
+            )));
         }
         let lowest = -i64::from(offset.contains_key(FROM_LATEST));
-        let (allowed, kind) = if is_position { (lowest..MAX_OFFSET, "that of the last record that was copied") } else { (0..1, "0") };
-        if !offset.get("offset").and_then(serde_json::Value::as_i64).is_some_and(|offset| allowed.contains(&offset)) {
-            return Err(ConnectError::config(format!("A source offset needs the key 'offset' with a number, which is {kind}")));
+        let (allowed, kind) = if is_position {
+            (
+                lowest..MAX_OFFSET,
+                "that of the last record that was copied",
+            )
+        } else {
+            (0..1, "0")
+        };
+        if !offset
+            .get("offset")
+            .and_then(serde_json::Value::as_i64)
+            .is_some_and(|offset| allowed.contains(&offset))
+        {
+            return Err(ConnectError::config(format!(
+                "A source offset needs the key 'offset' with a number, which is {kind}"
+            )));
         }
     }
     Ok(true)
@@ -189,39 +299,91 @@ mod tests {
 
     #[test]
     fn java_reads_a_sync_as_the_last_record_of_its_runs() {
-        let runs =
-            [OffsetRun { from: 0, upstream: 2, downstream: 0, count: 3 }, OffsetRun { from: 5, upstream: 7, downstream: 4, count: 2 }];
-        let (partition, (value, header)) = (TopicPartition::new("t", 1), sync_value(&runs).unwrap());
+        let runs = [
+            OffsetRun {
+                from: 0,
+                upstream: 2,
+                downstream: 0,
+                count: 3,
+            },
+            OffsetRun {
+                from: 5,
+                upstream: 7,
+                downstream: 4,
+                count: 2,
+            },
+        ];
+        let (partition, (value, header)) =
+            (TopicPartition::new("t", 1), sync_value(&runs).unwrap());
         let key = sync_key(&partition);
-        assert_eq!((&key[..], &value[..]), (&b"\0\x01t\0\0\0\x01"[..], &b"\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x05"[..]));
-        assert_eq!(read_sync(&key, &value, &[header]), Some((partition.clone(), runs.to_vec())));
-        assert_eq!(read_sync(&key, &value, &[]), Some((partition, vec![OffsetRun { from: 8, upstream: 8, downstream: 5, count: 1 }])));
+        assert_eq!(
+            (&key[..], &value[..]),
+            (
+                &b"\0\x01t\0\0\0\x01"[..],
+                &b"\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x05"[..]
+            )
+        );
+        assert_eq!(
+            read_sync(&key, &value, &[header]),
+            Some((partition.clone(), runs.to_vec()))
+        );
+        assert_eq!(
+            read_sync(&key, &value, &[]),
+            Some((
+                partition,
+                vec![OffsetRun {
+                    from: 8,
+                    upstream: 8,
+                    downstream: 5,
+                    count: 1
+                }]
+            ))
+        );
     }
 
     #[test]
     fn only_a_sync_that_names_another_target_is_foreign() {
-        let [b, c, unknown] = [Some("b"), Some("c"), None].map(|id| target_header(id.map(str::to_owned)));
-        let is_foreign = |header: &RecordHeader, own: &RecordHeader| has_other_target(std::slice::from_ref(header), own);
+        let [b, c, unknown] =
+            [Some("b"), Some("c"), None].map(|id| target_header(id.map(str::to_owned)));
+        let is_foreign = |header: &RecordHeader, own: &RecordHeader| {
+            has_other_target(std::slice::from_ref(header), own)
+        };
         assert!(is_foreign(&c, &b));
-        assert!(!is_foreign(&b, &b) && !is_foreign(&unknown, &b) && !is_foreign(&c, &unknown) && !has_other_target(&[], &b));
+        assert!(
+            !is_foreign(&b, &b)
+                && !is_foreign(&unknown, &b)
+                && !is_foreign(&c, &unknown)
+                && !has_other_target(&[], &b)
+        );
     }
 
     #[test]
     fn a_tasks_syncs_are_ignored_once_its_successor_writes_one() {
         let mut newest = TaskStart::default();
-        let mut is_ignored = |start: Option<i64>, place: i64| is_from_zombie(&[start_header(start, 0)], place, &mut newest);
+        let mut is_ignored = |start: Option<i64>, place: i64| {
+            is_from_zombie(&[start_header(start, 0)], place, &mut newest)
+        };
         assert!(!is_ignored(Some(3), 3) && !is_ignored(Some(3), 10) && !is_ignored(Some(9), 11));
         assert!(is_ignored(Some(3), 12) && is_ignored(Some(3), 13));
         assert!(!is_ignored(Some(9), 14) && !is_ignored(None, 15));
         // The offset-syncs topic was re-created.
         assert!(!is_ignored(Some(0), 0) && !is_ignored(Some(0), 20));
-        assert!(!is_from_zombie(&[], 20, &mut TaskStart { end_of_syncs: 9, time_ms: 0 }));
+        assert!(!is_from_zombie(
+            &[],
+            20,
+            &mut TaskStart {
+                end_of_syncs: 9,
+                time_ms: 0
+            }
+        ));
     }
 
     #[test]
     fn start_time_only_breaks_ties_between_tasks() {
         let mut newest = TaskStart::default();
-        let mut is_ignored = |end: i64, time_ms: i64| is_from_zombie(&[start_header(Some(end), time_ms)], 10, &mut newest);
+        let mut is_ignored = |end: i64, time_ms: i64| {
+            is_from_zombie(&[start_header(Some(end), time_ms)], 10, &mut newest)
+        };
         assert!(!is_ignored(3, 2000) && is_ignored(3, 1000) && !is_ignored(3, 2000));
         assert!(!is_ignored(4, 500) && is_ignored(3, 2000));
     }

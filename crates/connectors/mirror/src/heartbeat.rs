@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{
-    Config, ConfigProblem, Connector, Context, JsonMap, Offsets, Properties, Result, SourceBatch, SourceConnector, SourceTask,
+    Config, ConfigProblem, Connector, Context, JsonMap, Offsets, Properties, Result, SourceBatch,
+    SourceConnector, SourceTask,
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::time::{Instant, sleep_until};
@@ -27,25 +28,53 @@ impl Connector for MirrorHeartbeat {
     }
 
     /// As in Java, `enabled` does not matter: a flow that copies nothing may still have heartbeats.
-    async fn task_configs(&mut self, config: &Config, context: &Context, _max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        config: &Config,
+        context: &Context,
+        _max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         let flow = Flow::new(config, &context.admin)?;
         if flow.interval("emit.heartbeats").is_none() {
             return Ok(Vec::new());
         }
         let target = flow.admin(Side::Target).await?;
-        ensure_compacted(&flow, Side::Target, &target, HEARTBEATS, "heartbeats.topic.replication.factor").await?;
+        ensure_compacted(
+            &flow,
+            Side::Target,
+            &target,
+            HEARTBEATS,
+            "heartbeats.topic.replication.factor",
+        )
+        .await?;
         Ok(vec![Properties::new()])
     }
 }
 
 #[async_trait]
 impl SourceConnector for MirrorHeartbeat {
-    async fn start_task(&self, config: &Config, context: Context, _offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        Ok(Box::new(Task { flow: Flow::new(config, &context.admin)?, due: Instant::now() }))
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        _offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
+        Ok(Box::new(Task {
+            flow: Flow::new(config, &context.admin)?,
+            due: Instant::now(),
+        }))
     }
 
-    async fn alter_offsets(&self, _config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
-        check_offsets(offsets, &["sourceClusterAlias", "targetClusterAlias"], false)
+    async fn alter_offsets(
+        &self,
+        _config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
+        check_offsets(
+            offsets,
+            &["sourceClusterAlias", "targetClusterAlias"],
+            false,
+        )
     }
 }
 
@@ -59,12 +88,28 @@ impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
         sleep_until(self.due.min(Instant::now() + MAX_POLL_WAIT)).await;
-        let Some(interval) = self.flow.interval("emit.heartbeats").filter(|_| Instant::now() >= self.due) else { return Ok(batch) };
+        let Some(interval) = self
+            .flow
+            .interval("emit.heartbeats")
+            .filter(|_| Instant::now() >= self.due)
+        else {
+            return Ok(batch);
+        };
         self.due = Instant::now() + interval;
         let (source, target) = (self.flow.alias(Side::Source), self.flow.alias(Side::Target));
-        batch.records.push(heartbeat(HEARTBEATS, source, target, SystemClock::new().now_ms()));
-        let partition = json_map(&[("sourceClusterAlias", source.into()), ("targetClusterAlias", target.into())]);
-        batch.offsets.insert(partition, json_map(&[("offset", 0.into())]));
+        batch.records.push(heartbeat(
+            HEARTBEATS,
+            source,
+            target,
+            SystemClock::new().now_ms(),
+        ));
+        let partition = json_map(&[
+            ("sourceClusterAlias", source.into()),
+            ("targetClusterAlias", target.into()),
+        ]);
+        batch
+            .offsets
+            .insert(partition, json_map(&[("offset", 0.into())]));
         Ok(batch)
     }
 }

@@ -9,7 +9,8 @@ use ottla_connect_api::{ConfigDef, ConfigKey, ConfigType};
 pub const SOURCE_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorSourceConnector";
 pub const CHECKPOINT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorCheckpointConnector";
 pub const HEARTBEAT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector";
-pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+pub(crate) const IDENTITY_POLICY: &str =
+    "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
 /// Third-party policy classes that predate Kafka's `IdentityReplicationPolicy`.
 const STRIMZI_POLICY: &str = "io.strimzi.kafka.connect.mirror.IdentityReplicationPolicy";
 pub(crate) const AWS_POLICY: &str = "com.amazonaws.kafka.samples.CustomMM2ReplicationPolicy";
@@ -31,16 +32,37 @@ const EXCLUDED_CONFIGS: &str = "follower.replication.throttled.replicas,leader.r
                            message.timestamp.type,unclean.leader.election.enable,min.insync.replicas,\
                            .*schema.validation.*,.*subject.name.strategy";
 
-const fn key(name: &'static str, ty: ConfigType, default: &'static str, doc: &'static str) -> ConfigKey {
+const fn key(
+    name: &'static str,
+    ty: ConfigType,
+    default: &'static str,
+    doc: &'static str,
+) -> ConfigKey {
     ConfigKey::new(name, ty, doc).default(default)
 }
 
 const fn interval_key(name: &'static str, default: &'static str) -> ConfigKey {
-    key(name, Long, default, "The seconds between two times. A negative number means never.").between(i64::MIN, i32::MAX as i64)
+    key(
+        name,
+        Long,
+        default,
+        "The seconds between two times. A negative number means never.",
+    )
+    .between(i64::MIN, i32::MAX as i64)
 }
 
-const fn replication_factor_key(name: &'static str, ty: ConfigType, default: &'static str) -> ConfigKey {
-    key(name, ty, default, "The replicas of a new topic. The default is lowered to the number of brokers.").between(-1, i16::MAX as i64)
+const fn replication_factor_key(
+    name: &'static str,
+    ty: ConfigType,
+    default: &'static str,
+) -> ConfigKey {
+    key(
+        name,
+        ty,
+        default,
+        "The replicas of a new topic. The default is lowered to the number of brokers.",
+    )
+    .between(-1, i16::MAX as i64)
 }
 
 const fn class(name: &'static str, default: &'static str) -> ConfigKey {
@@ -63,7 +85,8 @@ const KEYS: &[ConfigKey] = &[
     key("groups", List, ".*", "The groups whose offsets are translated, as regular expressions."),
     key("groups.exclude", List, "console-consumer-.*,connect-.*,__.*", "The groups to leave out, as regular expressions."),
     key("config.properties.exclude", List, EXCLUDED_CONFIGS, "The topic configs that are not copied, as regular expressions."),
-    key("use.defaults.from", Text, "target", "Whose default a topic config has that the source does not set.").one_of(&["source", "target"]),
+    key("use.defaults.from", Text, "target", "Whose default a topic config has that the source \
+                                              does not set.").one_of(&["source", "target"]),
     key("refresh.topics.enabled", Boolean, "true", "Whether to look for new topics and partitions."),
     interval_key("refresh.topics.interval.seconds", "10"),
     key("refresh.groups.enabled", Boolean, "true", "Whether to look for new groups."),
@@ -95,7 +118,9 @@ const KEYS: &[ConfigKey] = &[
 ];
 
 pub fn definition() -> ConfigDef {
-    CLIENT_PREFIXES.into_iter().fold(ConfigDef::new(KEYS), ConfigDef::with_prefix)
+    CLIENT_PREFIXES
+        .into_iter()
+        .fold(ConfigDef::new(KEYS), ConfigDef::with_prefix)
 }
 
 /// Returns whether a key is a connector setting rather than a client property.
@@ -105,5 +130,7 @@ pub fn is_connector_key(key: &str) -> bool {
 
 /// Returns whether a key is an address or security setting, which every client type accepts.
 pub fn is_connection_key(key: &str) -> bool {
-    ["bootstrap.servers", "security.protocol"].contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
+    ["bootstrap.servers", "security.protocol"].contains(&key)
+        || key.starts_with("sasl.")
+        || key.starts_with("ssl.")
 }

@@ -26,9 +26,15 @@ use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::source(keys::SOURCE_CLASS, keys::definition, || Box::<source::MirrorSource>::default()),
-        Plugin::source(keys::CHECKPOINT_CLASS, keys::definition, || Box::new(checkpoint::MirrorCheckpoint)),
-        Plugin::source(keys::HEARTBEAT_CLASS, keys::definition, || Box::new(heartbeat::MirrorHeartbeat)),
+        Plugin::source(keys::SOURCE_CLASS, keys::definition, || {
+            Box::<source::MirrorSource>::default()
+        }),
+        Plugin::source(keys::CHECKPOINT_CLASS, keys::definition, || {
+            Box::new(checkpoint::MirrorCheckpoint)
+        }),
+        Plugin::source(keys::HEARTBEAT_CLASS, keys::definition, || {
+            Box::new(heartbeat::MirrorHeartbeat)
+        }),
     ]
 }
 
@@ -41,5 +47,8 @@ pub fn fuzz(bytes: &[u8]) {
         table.translate(run.from / 2);
     }
     let (key, value) = bytes.split_at(bytes.len() / 2);
-    let _ = (formats::read_sync(key, value, &[]), formats::Checkpoint::read(key, value));
+    let _ = (
+        formats::read_sync(key, value, &[]),
+        formats::Checkpoint::read(key, value),
+    );
 }

@@ -25,12 +25,19 @@ pub(crate) struct OffsetPair {
 
 impl OffsetRun {
     pub(crate) fn end(&self) -> OffsetPair {
-        OffsetPair { upstream: self.upstream + self.count, downstream: self.downstream + self.count }
+        OffsetPair {
+            upstream: self.upstream + self.count,
+            downstream: self.downstream + self.count,
+        }
     }
 
     /// Merges `next` into this run if it is contiguous, and returns whether it was.
     pub(crate) fn extend(&mut self, next: &OffsetRun) -> bool {
-        let continues = self.end() == OffsetPair { upstream: next.upstream, downstream: next.downstream };
+        let continues = self.end()
+            == OffsetPair {
+                upstream: next.upstream,
+                downstream: next.downstream,
+            };
         self.count += if continues { next.count } else { 0 };
         continues
     }
@@ -56,12 +63,17 @@ impl OffsetRuns {
     /// Adds the newest run, and keeps at most `limit`.
     pub(crate) fn add(&mut self, run: OffsetRun, limit: usize) {
         // Drop overlapping runs, because a restarted task mirrors those records again.
-        self.0.truncate(self.0.partition_point(|old| old.upstream < run.from));
+        self.0
+            .truncate(self.0.partition_point(|old| old.upstream < run.from));
         if let Some(last) = self.0.last_mut() {
             last.count = last.count.min(run.from - last.upstream);
         }
         // The target was truncated or re-created, so the old runs may point at other records.
-        if self.0.last().is_some_and(|last| last.end().downstream > run.downstream) {
+        if self
+            .0
+            .last()
+            .is_some_and(|last| last.end().downstream > run.downstream)
+        {
             self.0.clear();
         }
         if !self.0.last_mut().is_some_and(|last| last.extend(&run)) {
@@ -74,16 +86,27 @@ impl OffsetRuns {
     pub(crate) fn limit(&mut self, limit: usize) {
         while self.0.len() > limit.max(MIN_RUNS) {
             let (half, mut index) = (self.0.len() / 2, 0..);
-            self.0.retain(|_| index.next().is_some_and(|index| index >= half || index % 2 == 0));
+            self.0.retain(|_| {
+                index
+                    .next()
+                    .is_some_and(|index| index >= half || index % 2 == 0)
+            });
             self.0.shrink_to(limit + 1);
         }
     }
 
     pub(crate) fn translate(&self, offset: i64) -> Translation {
-        let (earlier, later) = self.0.split_at(self.0.partition_point(|run| run.from <= offset));
+        let (earlier, later) = self
+            .0
+            .split_at(self.0.partition_point(|run| run.from <= offset));
         match earlier.last() {
-            Some(run) if offset <= run.end().upstream => Translation::Exact(run.downstream + (offset - run.upstream).max(0)),
-            last => Translation::Between { before: last.map(OffsetRun::end), after: later.first().map(|run| run.downstream) },
+            Some(run) if offset <= run.end().upstream => {
+                Translation::Exact(run.downstream + (offset - run.upstream).max(0))
+            }
+            last => Translation::Between {
+                before: last.map(OffsetRun::end),
+                after: later.first().map(|run| run.downstream),
+            },
         }
     }
 }
@@ -119,23 +142,50 @@ mod tests {
 
     impl Model {
         fn run(gaps: &[i64], steps: &[Step], limit: usize) -> Model {
-            let source = gaps.iter().scan(-1, |offset, gap| Some(*offset + 1 + gap).inspect(|next| *offset = *next)).collect();
-            let mut model = Model { source, target: Vec::new(), passed: 0, runs: OffsetRuns::default() };
+            let source = gaps
+                .iter()
+                .scan(-1, |offset, gap| {
+                    Some(*offset + 1 + gap).inspect(|next| *offset = *next)
+                })
+                .collect();
+            let mut model = Model {
+                source,
+                target: Vec::new(),
+                passed: 0,
+                runs: OffsetRuns::default(),
+            };
             for step in steps {
                 match *step {
-                    Step::Copy(count) => model.copy(count).into_iter().for_each(|run| model.runs.add(run, limit)),
+                    Step::Copy(count) => model
+                        .copy(count)
+                        .into_iter()
+                        .for_each(|run| model.runs.add(run, limit)),
                     Step::Marker => model.target.push(None),
                     Step::Restart(back) => {
                         model.passed = model.passed.saturating_sub(back);
-                        model.copy(1).into_iter().for_each(|run| model.runs.add(run, limit));
+                        model
+                            .copy(1)
+                            .into_iter()
+                            .for_each(|run| model.runs.add(run, limit));
                     }
                     Step::Unnoted(count) => drop(model.copy(count)),
                     Step::Java(count) => {
-                        model.copy(count).pop().into_iter().for_each(|run| model.runs.add(OffsetRun { from: run.upstream, ..run }, limit));
+                        model.copy(count).pop().into_iter().for_each(|run| {
+                            model.runs.add(
+                                OffsetRun {
+                                    from: run.upstream,
+                                    ..run
+                                },
+                                limit,
+                            )
+                        });
                     }
                     Step::TargetMadeAgain if model.passed < model.source.len() => {
                         model.target.clear();
-                        model.copy(1).into_iter().for_each(|run| model.runs.add(run, limit));
+                        model
+                            .copy(1)
+                            .into_iter()
+                            .for_each(|run| model.runs.add(run, limit));
                     }
                     Step::TargetMadeAgain => {}
                 }
@@ -146,8 +196,15 @@ mod tests {
         fn copy(&mut self, count: usize) -> Vec<OffsetRun> {
             let mut runs = Vec::new();
             for index in self.passed..(self.passed + count).min(self.source.len()) {
-                let from = index.checked_sub(1).map_or(0, |before| self.source[before] + 1);
-                runs.push(OffsetRun { from, upstream: self.source[index], downstream: self.target.len() as i64, count: 1 });
+                let from = index
+                    .checked_sub(1)
+                    .map_or(0, |before| self.source[before] + 1);
+                runs.push(OffsetRun {
+                    from,
+                    upstream: self.source[index],
+                    downstream: self.target.len() as i64,
+                    count: 1,
+                });
                 self.target.push(Some(self.source[index]));
             }
             self.passed += runs.len();
@@ -175,7 +232,10 @@ mod tests {
     }
 
     fn any_step() -> impl Strategy<Value = Step> {
-        let (unnoted, java) = ((1..20usize).prop_map(Step::Unnoted), (1..20usize).prop_map(Step::Java));
+        let (unnoted, java) = (
+            (1..20usize).prop_map(Step::Unnoted),
+            (1..20usize).prop_map(Step::Java),
+        );
         prop_oneof![30 => synced_step(), 5 => unnoted, 5 => java, 1 => Just(Step::TargetMadeAgain)]
     }
 

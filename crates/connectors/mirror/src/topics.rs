@@ -13,23 +13,49 @@ use crate::flow::{Flow, Side};
 pub(crate) fn replicas(flow: &Flow, key: &str, admin: &Admin) -> Option<i16> {
     let brokers = admin.cluster().metadata().brokers.len().max(1) as i64;
     let wanted = flow.config.integer(key);
-    Some(if flow.config.is_set(key) { wanted } else { wanted.min(brokers) } as i16).filter(|count| *count != -1)
+    Some(if flow.config.is_set(key) {
+        wanted
+    } else {
+        wanted.min(brokers)
+    } as i16)
+    .filter(|count| *count != -1)
 }
 
 /// Returns a topic creation error. `key` is the setting for its replication factor.
-pub(crate) fn topic_creation_error(flow: &Flow, side: Side, name: &str, key: &str, error: &ClientError) -> ConnectError {
+pub(crate) fn topic_creation_error(
+    flow: &Flow,
+    side: Side,
+    name: &str,
+    key: &str,
+    error: &ClientError,
+) -> ConnectError {
     let advice = if error.is(ErrorCode::InvalidReplicationFactor) {
         format!("; lower or remove {key}")
-    } else if error.to_string().contains("Tiered Storage functionality is disabled") {
-        "; enable tiered storage on that cluster, or add remote.storage.enable to config.properties.exclude".to_owned()
+    } else if error
+        .to_string()
+        .contains("Tiered Storage functionality is disabled")
+    {
+        "; enable tiered storage on that cluster, or add remote.storage.enable to \
+         config.properties.exclude"
+            .to_owned()
     } else {
         String::new()
     };
-    flow.failure(side, &format!("create the topic {name}"), &format!("{}{advice}", error.to_string().trim_end_matches('.')))
+    flow.failure(
+        side,
+        &format!("create the topic {name}"),
+        &format!("{}{advice}", error.to_string().trim_end_matches('.')),
+    )
 }
 
 /// Creates a single-partition compacted topic if missing. `key` sets its replication factor.
-pub(crate) async fn ensure_compacted(flow: &Flow, side: Side, admin: &Admin, name: &str, key: &str) -> Result<()> {
+pub(crate) async fn ensure_compacted(
+    flow: &Flow,
+    side: Side,
+    admin: &Admin,
+    name: &str,
+    key: &str,
+) -> Result<()> {
     // A user who may not create topics can still use those that exist.
     if admin.cluster().topic(name, AutoCreate::Never).await.is_ok() {
         return Ok(());
@@ -42,12 +68,21 @@ pub(crate) async fn ensure_compacted(flow: &Flow, side: Side, admin: &Admin, nam
         ..NewTopic::default()
     };
     match admin.create_topics(&[topic], false).await.remove(name) {
-        Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => Err(topic_creation_error(flow, side, name, key, &error)),
+        Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {
+            Err(topic_creation_error(flow, side, name, key, &error))
+        }
         _ => Ok(()),
     }
 }
 
 pub(crate) async fn ensure_offset_syncs(flow: &Flow, source: &Admin, target: &Admin) -> Result<()> {
     let (side, name) = flow.offset_syncs();
-    ensure_compacted(flow, side, if side == Side::Source { source } else { target }, &name, "offset-syncs.topic.replication.factor").await
+    ensure_compacted(
+        flow,
+        side,
+        if side == Side::Source { source } else { target },
+        &name,
+        "offset-syncs.topic.replication.factor",
+    )
+    .await
 }

@@ -40,11 +40,25 @@ impl Copy {
     ) -> Result<Copy> {
         // A secondary may lag behind the member that issued the token, and must catch up first.
         let may_lag = connection.client.selection_criteria().is_some();
-        let mut session = connection.call(connection.client.start_session().causal_consistency(may_lag)).await?;
+        let mut session = connection
+            .call(
+                connection
+                    .client
+                    .start_session()
+                    .causal_consistency(may_lag),
+            )
+            .await?;
         if let Some(time) = time {
             session.advance_operation_time(time);
         }
-        Ok(Copy { connection: connection.clone(), session, batch_size, waiting: collections.into_iter(), cursor: None, ahead: None })
+        Ok(Copy {
+            connection: connection.clone(),
+            session,
+            batch_size,
+            waiting: collections.into_iter(),
+            cursor: None,
+            ahead: None,
+        })
     }
 
     /// Returns the next document, or `None` after the last one.
@@ -52,26 +66,48 @@ impl Copy {
         if self.ahead.is_none() {
             self.ahead = self.read().await?;
         }
-        let Some((namespace, read)) = self.ahead.take() else { return Ok(None) };
+        let Some((namespace, read)) = self.ahead.take() else {
+            return Ok(None);
+        };
         self.ahead = self.read().await?;
-        Ok(Some(SnapshotDocument { namespace, read, is_last: self.ahead.is_none() }))
+        Ok(Some(SnapshotDocument {
+            namespace,
+            read,
+            is_last: self.ahead.is_none(),
+        }))
     }
 
     async fn read(&mut self) -> Result<Option<(Arc<Namespace>, SizedDocument)>> {
         loop {
             if let Some((namespace, cursor)) = &mut self.cursor {
-                if self.connection.call(cursor.advance(&mut self.session)).await.map_err(|error| error.context(&namespace))? {
+                if self
+                    .connection
+                    .call(cursor.advance(&mut self.session))
+                    .await
+                    .map_err(|error| error.context(&namespace))?
+                {
                     return Ok(Some((
                         namespace.clone(),
-                        SizedDocument::from_raw(cursor.current()).map_err(|error| error.context(&namespace))?,
+                        SizedDocument::from_raw(cursor.current())
+                            .map_err(|error| error.context(&namespace))?,
                     )));
                 }
                 self.cursor = None;
             }
-            let Some((namespace, pipeline)) = self.waiting.next() else { return Ok(None) };
-            let collection = self.connection.client.database(&namespace.database).collection::<Document>(&namespace.collection);
+            let Some((namespace, pipeline)) = self.waiting.next() else {
+                return Ok(None);
+            };
+            let collection = self
+                .connection
+                .client
+                .database(&namespace.database)
+                .collection::<Document>(&namespace.collection);
             let query = aggregate(&collection, pipeline, self.batch_size, &mut self.session);
-            let cursor = self.connection.call(query).await.map_err(|error| error.context(&namespace))?;
+            let cursor = self
+                .connection
+                .call(query)
+                .await
+                .map_err(|error| error.context(&namespace))?;
             self.cursor = Some((namespace.into(), cursor));
         }
     }

@@ -24,9 +24,21 @@ use ottla_connect_api::Plugin;
 
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = vec![
-        Plugin::sink("com.mongodb.kafka.connect.MongoSinkConnector", sink::config_def, || Box::new(sink::MongoSink)),
-        Plugin::source("com.mongodb.kafka.connect.MongoSourceConnector", source::config_def, || Box::new(source::MongoSource)),
-        Plugin::source("io.debezium.connector.mongodb.MongoDbConnector", debezium::config_def, || Box::new(debezium::MongoDbConnector)),
+        Plugin::sink(
+            "com.mongodb.kafka.connect.MongoSinkConnector",
+            sink::config_def,
+            || Box::new(sink::MongoSink),
+        ),
+        Plugin::source(
+            "com.mongodb.kafka.connect.MongoSourceConnector",
+            source::config_def,
+            || Box::new(source::MongoSource),
+        ),
+        Plugin::source(
+            "io.debezium.connector.mongodb.MongoDbConnector",
+            debezium::config_def,
+            || Box::new(debezium::MongoDbConnector),
+        ),
     ];
     plugins.extend(transforms::plugins());
     plugins

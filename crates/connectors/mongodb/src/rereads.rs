@@ -21,12 +21,19 @@ pub(crate) struct SnapshotRequests {
 
 impl SnapshotRequests {
     pub(crate) fn new(context: Context) -> SnapshotRequests {
-        SnapshotRequests { context, running: None, read: VecDeque::new(), sent: 0, written: 0 }
+        SnapshotRequests {
+            context,
+            running: None,
+            read: VecDeque::new(),
+            sent: 0,
+            written: 0,
+        }
     }
 
     /// Starts the next request, and returns its collection name.
     pub(crate) fn begin(&mut self) -> Option<String> {
-        let is_new = |request: &SnapshotRequest| self.read.iter().all(|(_, (known, _))| known != request);
+        let is_new =
+            |request: &SnapshotRequest| self.read.iter().all(|(_, (known, _))| known != request);
         let request = self.context.snapshot_requests().into_iter().find(is_new)?;
         let name = request.table.clone();
         self.running = Some((request, 0));
@@ -45,7 +52,8 @@ impl SnapshotRequests {
 
     pub(crate) fn fail(&mut self, reason: String) {
         if let Some((request, _)) = self.running.take() {
-            self.context.report_snapshot(&request, SnapshotProgress::Failed(reason));
+            self.context
+                .report_snapshot(&request, SnapshotProgress::Failed(reason));
         }
     }
 
@@ -53,9 +61,14 @@ impl SnapshotRequests {
     pub(crate) fn polled(&mut self, has_records: bool, is_still_reading: bool) {
         self.sent += u64::from(has_records);
         if let Some((request, documents)) = &self.running {
-            self.context.report_snapshot(request, SnapshotProgress::Running(*documents));
+            self.context
+                .report_snapshot(request, SnapshotProgress::Running(*documents));
         }
-        self.read.extend(self.running.take_if(|_| !is_still_reading).map(|counted| (self.sent, counted)));
+        self.read.extend(
+            self.running
+                .take_if(|_| !is_still_reading)
+                .map(|counted| (self.sent, counted)),
+        );
         self.report_done();
     }
 
@@ -65,8 +78,12 @@ impl SnapshotRequests {
     }
 
     fn report_done(&mut self) {
-        while let Some((_, (request, documents))) = self.read.pop_front_if(|(batches, _)| *batches <= self.written) {
-            self.context.report_snapshot(&request, SnapshotProgress::Done(documents));
+        while let Some((_, (request, documents))) = self
+            .read
+            .pop_front_if(|(batches, _)| *batches <= self.written)
+        {
+            self.context
+                .report_snapshot(&request, SnapshotProgress::Done(documents));
         }
     }
 }

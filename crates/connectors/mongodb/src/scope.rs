@@ -15,20 +15,27 @@ pub(crate) struct Namespace {
 
 impl Namespace {
     pub(crate) fn new(database: &str, collection: &str) -> Namespace {
-        Namespace { database: database.to_owned(), collection: collection.to_owned() }
+        Namespace {
+            database: database.to_owned(),
+            collection: collection.to_owned(),
+        }
     }
 
     /// Reads `DATABASE.COLLECTION`. Only a collection's name can have dots.
     pub(crate) fn parse(name: &str) -> Option<Namespace> {
-        let (database, collection) =
-            name.split_once('.').filter(|(database, collection)| !database.is_empty() && !collection.is_empty())?;
+        let (database, collection) = name
+            .split_once('.')
+            .filter(|(database, collection)| !database.is_empty() && !collection.is_empty())?;
         Some(Namespace::new(database, collection))
     }
 
     /// Parses a change event's `ns` or `to` field.
     pub(crate) fn from_event(event: &Document, field: &str) -> Option<Namespace> {
         let parts = event.get_document(field).ok()?;
-        Some(Namespace::new(parts.get_str("db").ok()?, parts.get_str("coll").ok()?))
+        Some(Namespace::new(
+            parts.get_str("db").ok()?,
+            parts.get_str("coll").ok()?,
+        ))
     }
 }
 
@@ -55,12 +62,18 @@ impl Scope {
             Scope::Database(database) => *database == namespace.database,
             Scope::Collection(own) => own == namespace,
         };
-        is_inside && !SYSTEM_DATABASES.contains(&namespace.database.as_str()) && !namespace.collection.starts_with("system.")
+        is_inside
+            && !SYSTEM_DATABASES.contains(&namespace.database.as_str())
+            && !namespace.collection.starts_with("system.")
     }
 
     pub(crate) async fn databases(&self, connection: &Connection) -> Result<Vec<String>> {
         let mut databases = match self {
-            Scope::Deployment => connection.call(connection.client.list_database_names()).await?,
+            Scope::Deployment => {
+                connection
+                    .call(connection.client.list_database_names())
+                    .await?
+            }
             Scope::Database(database) => vec![database.clone()],
             Scope::Collection(own) => vec![own.database.clone()],
         };
@@ -70,12 +83,29 @@ impl Scope {
 
     /// Lists a database's namespaces of one kind: `collection`, `view` or `timeseries`. A
     /// single-collection scope skips the listing, for which the user may lack permission.
-    pub(crate) async fn list(&self, connection: &Connection, database: &str, kind: &str) -> Result<Vec<Namespace>> {
+    pub(crate) async fn list(
+        &self,
+        connection: &Connection,
+        database: &str,
+        kind: &str,
+    ) -> Result<Vec<Namespace>> {
         if let Scope::Collection(own) = self {
             return Ok(Vec::from_iter((kind == "collection").then(|| own.clone())));
         }
-        let names = connection.call(connection.client.database(database).list_collection_names().filter(doc! {"type": kind})).await?;
-        Ok(names.iter().map(|name| Namespace::new(database, name)).filter(|namespace| self.includes(namespace)).collect())
+        let names = connection
+            .call(
+                connection
+                    .client
+                    .database(database)
+                    .list_collection_names()
+                    .filter(doc! {"type": kind}),
+            )
+            .await?;
+        Ok(names
+            .iter()
+            .map(|name| Namespace::new(database, name))
+            .filter(|namespace| self.includes(namespace))
+            .collect())
     }
 }
 

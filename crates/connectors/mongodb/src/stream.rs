@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use mongodb::bson::{Document, RawDocument, RawDocumentBuf, Timestamp, deserialize_from_document, doc, serialize_to_document};
+use mongodb::bson::{
+    Document, RawDocument, RawDocumentBuf, Timestamp, deserialize_from_document, doc,
+    serialize_to_document,
+};
 use mongodb::change_stream::ChangeStream;
 use mongodb::change_stream::event::ResumeToken;
 use mongodb::error::{Error, ErrorKind};
@@ -29,8 +32,15 @@ pub(crate) struct SizedDocument {
 
 impl SizedDocument {
     pub(crate) fn from_raw(raw: &RawDocument) -> Result<SizedDocument> {
-        let unreadable = |error| ConnectError::failed(format!("MongoDB has sent a document that is not valid BSON: {error}"));
-        Ok(SizedDocument { document: Document::try_from(raw).map_err(unreadable)?, bytes: raw.as_bytes().len() })
+        let unreadable = |error| {
+            ConnectError::failed(format!(
+                "MongoDB has sent a document that is not valid BSON: {error}"
+            ))
+        };
+        Ok(SizedDocument {
+            document: Document::try_from(raw).map_err(unreadable)?,
+            bytes: raw.as_bytes().len(),
+        })
     }
 }
 
@@ -38,7 +48,10 @@ impl SizedDocument {
 pub(crate) fn token_timestamp(token: &Document) -> Option<Timestamp> {
     let digits = token.get_str("_data").ok()?.strip_prefix("82")?;
     let number = |from: usize| u32::from_str_radix(digits.get(from..from + 8)?, 16).ok();
-    Some(Timestamp { time: number(0)?, increment: number(8)? })
+    Some(Timestamp {
+        time: number(0)?,
+        increment: number(8)?,
+    })
 }
 
 fn token_position(token: Option<&Document>) -> Option<&str> {
@@ -50,8 +63,11 @@ fn resume_token(token: &Document) -> Result<ResumeToken> {
 }
 
 fn is_token_not_found(error: &Error) -> bool {
-    let ErrorKind::Command(refusal) = &*error.kind else { return false };
-    refusal.code == CHANGE_STREAM_FATAL_ERROR && refusal.message.contains("resume token was not found")
+    let ErrorKind::Command(refusal) = &*error.kind else {
+        return false;
+    };
+    refusal.code == CHANGE_STREAM_FATAL_ERROR
+        && refusal.message.contains("resume token was not found")
 }
 
 pub(crate) struct Request {
@@ -81,15 +97,26 @@ pub(crate) struct Stream {
 
 impl Stream {
     pub(crate) fn new(connection: Connection, request: Request, token: Option<Document>) -> Stream {
-        Stream { connection, request, token, has_lost_history: false, resumes_by_time: false, cursor: None, partial: None }
+        Stream {
+            connection,
+            request,
+            token,
+            has_lost_history: false,
+            resumes_by_time: false,
+            cursor: None,
+            partial: None,
+        }
     }
 
     /// Opens the stream. A resume token is then available, unless a start time was given.
     pub(crate) async fn open(&mut self) -> Result<()> {
         let cursor = self.watch().await?;
-        let needs_token = self.token.is_none() && self.request.options.start_at_operation_time.is_none();
+        let needs_token =
+            self.token.is_none() && self.request.options.start_at_operation_time.is_none();
         if needs_token {
-            self.token = cursor.resume_token().and_then(|token| serialize_to_document(&token).ok());
+            self.token = cursor
+                .resume_token()
+                .and_then(|token| serialize_to_document(&token).ok());
         }
         self.cursor = Some(cursor);
         // If events are available immediately, the first token comes with the first event.
@@ -115,11 +142,19 @@ impl Stream {
         loop {
             let mut options = self.request.options.clone();
             match &self.token {
-                Some(token) if self.resumes_by_time => options.start_at_operation_time = token_timestamp(token),
-                Some(token) => (options.start_after, options.start_at_operation_time) = (Some(resume_token(token)?), None),
+                Some(token) if self.resumes_by_time => {
+                    options.start_at_operation_time = token_timestamp(token)
+                }
+                Some(token) => {
+                    (options.start_after, options.start_at_operation_time) =
+                        (Some(resume_token(token)?), None)
+                }
                 None => {}
             }
-            match self.aggregate(options, self.request.pipeline.clone()).await? {
+            match self
+                .aggregate(options, self.request.pipeline.clone())
+                .await?
+            {
                 Ok(cursor) => return Ok(cursor),
                 Err(error) => self.try_recover(error).await?,
             }
@@ -129,13 +164,21 @@ impl Stream {
     /// Recovers if a changed pipeline filters out the resume token's event. MongoDB reports that as
     /// an unknown token, so an unfiltered stream is needed to distinguish the two cases.
     async fn try_recover(&mut self, error: Error) -> Result<()> {
-        if let Some(token) =
-            self.token.clone().filter(|token| is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some())
-        {
+        if let Some(token) = self.token.clone().filter(|token| {
+            is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some()
+        }) {
             let mut options = ChangeStreamOptions::default();
-            (options.start_after, options.max_await_time) = (Some(resume_token(&token)?), Some(MAX_AWAIT_TIME));
-            let outcome = match self.aggregate(options, vec![doc! {"$project": {"_id": 1}}]).await? {
-                Ok(mut unfiltered) => self.connection.answer(unfiltered.next_if_any()).await?.map(drop),
+            (options.start_after, options.max_await_time) =
+                (Some(resume_token(&token)?), Some(MAX_AWAIT_TIME));
+            let outcome = match self
+                .aggregate(options, vec![doc! {"$project": {"_id": 1}}])
+                .await?
+            {
+                Ok(mut unfiltered) => self
+                    .connection
+                    .answer(unfiltered.next_if_any())
+                    .await?
+                    .map(drop),
                 Err(error) => Err(error),
             };
             self.resumes_by_time = outcome.is_ok();
@@ -144,14 +187,36 @@ impl Stream {
         Err(self.failure(&error))
     }
 
-    async fn aggregate(&mut self, options: ChangeStreamOptions, pipeline: Vec<Document>) -> Result<Result<Cursor, Error>> {
+    async fn aggregate(
+        &mut self,
+        options: ChangeStreamOptions,
+        pipeline: Vec<Document>,
+    ) -> Result<Result<Cursor, Error>> {
         let (connection, client) = (&self.connection, &self.connection.client);
         let answer = match &self.request.scope {
-            Scope::Deployment => connection.answer(client.watch().with_options(options).pipeline(pipeline)).await?,
-            Scope::Database(name) => connection.answer(client.database(name).watch().with_options(options).pipeline(pipeline)).await?,
+            Scope::Deployment => {
+                connection
+                    .answer(client.watch().with_options(options).pipeline(pipeline))
+                    .await?
+            }
+            Scope::Database(name) => {
+                connection
+                    .answer(
+                        client
+                            .database(name)
+                            .watch()
+                            .with_options(options)
+                            .pipeline(pipeline),
+                    )
+                    .await?
+            }
             Scope::Collection(namespace) => {
-                let collection = client.database(&namespace.database).collection::<Document>(&namespace.collection);
-                connection.answer(collection.watch().with_options(options).pipeline(pipeline)).await?
+                let collection = client
+                    .database(&namespace.database)
+                    .collection::<Document>(&namespace.collection);
+                connection
+                    .answer(collection.watch().with_options(options).pipeline(pipeline))
+                    .await?
             }
         };
         Ok(answer.map(ChangeStream::with_type))
@@ -172,11 +237,15 @@ impl Stream {
             Ok(raw) => raw.map(|raw| SizedDocument::from_raw(&raw)).transpose()?,
             Err(error) => return self.try_recover(error).await.map(|()| None),
         };
-        let own = read.as_ref().and_then(|read| read.document.get_document("_id").ok().cloned());
+        let own = read
+            .as_ref()
+            .and_then(|read| read.document.get_document("_id").ok().cloned());
         let token = own.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
         self.cursor = (read.is_some() || cursor.is_alive()).then_some(cursor);
         // Tokens sort in event order, whereas all events of a transaction share one timestamp.
-        if self.resumes_by_time && token_position(token.as_ref()) <= token_position(self.token.as_ref()) {
+        if self.resumes_by_time
+            && token_position(token.as_ref()) <= token_position(self.token.as_ref())
+        {
             return Ok(None);
         }
         self.resumes_by_time = false;
@@ -191,11 +260,21 @@ impl Stream {
 
     /// Returns the whole event, unless more fragments follow.
     fn merge_fragments(&mut self, mut read: SizedDocument) -> Option<SizedDocument> {
-        let Some(split) = read.document.get_document("splitEvent").ok().filter(|_| self.request.joins_fragments) else { return Some(read) };
+        let Some(split) = read
+            .document
+            .get_document("splitEvent")
+            .ok()
+            .filter(|_| self.request.joins_fragments)
+        else {
+            return Some(read);
+        };
         let is_last = split.get("fragment") == split.get("of");
         if let Some(mut earlier) = self.partial.take() {
             earlier.document.extend(read.document);
-            read = SizedDocument { document: earlier.document, bytes: earlier.bytes + read.bytes };
+            read = SizedDocument {
+                document: earlier.document,
+                bytes: earlier.bytes + read.bytes,
+            };
         }
         if is_last {
             return Some(read);
@@ -205,19 +284,28 @@ impl Stream {
     }
 
     fn failure(&mut self, error: &Error) -> ConnectError {
-        let ErrorKind::Command(refusal) = &*error.kind else { return self.connection.failure(error) };
-        self.has_lost_history = is_token_not_found(error) || refusal.code == CHANGE_STREAM_HISTORY_LOST;
-        let Request { lost_history_advice, large_event_advice, .. } = &self.request;
+        let ErrorKind::Command(refusal) = &*error.kind else {
+            return self.connection.failure(error);
+        };
+        self.has_lost_history =
+            is_token_not_found(error) || refusal.code == CHANGE_STREAM_HISTORY_LOST;
+        let Request {
+            lost_history_advice,
+            large_event_advice,
+            ..
+        } = &self.request;
         match refusal.code {
             _ if is_token_not_found(error) => ConnectError::failed(format!(
-                "the change stream lacks the event of the stored offset, as after a restore or in a narrower scope; {lost_history_advice}"
+                "the change stream lacks the event of the stored offset, as after a restore or in \
+                 a narrower scope; {lost_history_advice}"
             )),
             CHANGE_STREAM_HISTORY_LOST => ConnectError::failed(format!(
-                "MongoDB's oplog no longer has the changes after the stored offset, so they cannot be read; {lost_history_advice}"
+                "MongoDB's oplog no longer has the changes after the stored offset, so they cannot \
+                 be read; {lost_history_advice}"
             )),
-            BSON_OBJECT_TOO_LARGE => {
-                ConnectError::failed(format!("a change event is above MongoDB's limit of 16 MB; {large_event_advice}"))
-            }
+            BSON_OBJECT_TOO_LARGE => ConnectError::failed(format!(
+                "a change event is above MongoDB's limit of 16 MB; {large_event_advice}"
+            )),
             _ => self.connection.failure(error),
         }
     }

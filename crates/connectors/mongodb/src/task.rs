@@ -7,7 +7,9 @@
 use std::time::{Duration, Instant};
 
 use mongodb::bson::Document;
-use ottla_connect_api::{ConnectError, Context, JsonMap, Record, Result, SourceBatch, SourceTask, Written, async_trait};
+use ottla_connect_api::{
+    ConnectError, Context, JsonMap, Record, Result, SourceBatch, SourceTask, Written, async_trait,
+};
 use ottla_wire::internal::SharedSort;
 
 use crate::copy::{Copy, SnapshotDocument};
@@ -87,10 +89,28 @@ pub(crate) struct Task<F> {
 }
 
 impl<F: Format> Task<F> {
-    pub(crate) async fn start(format: F, plan: Plan, stream: Stream, context: Context) -> Result<Box<dyn SourceTask>> {
-        let (is_transactional, rereads, losses) = (context.exactly_once, SnapshotRequests::new(context.clone()), LossRecorder(context));
-        let mut task =
-            Task { format, plan, stream, copy: None, rereads, losses, is_transactional, reported: None, next_check: Instant::now() };
+    pub(crate) async fn start(
+        format: F,
+        plan: Plan,
+        stream: Stream,
+        context: Context,
+    ) -> Result<Box<dyn SourceTask>> {
+        let (is_transactional, rereads, losses) = (
+            context.exactly_once,
+            SnapshotRequests::new(context.clone()),
+            LossRecorder(context),
+        );
+        let mut task = Task {
+            format,
+            plan,
+            stream,
+            copy: None,
+            rereads,
+            losses,
+            is_transactional,
+            reported: None,
+            next_check: Instant::now(),
+        };
         let is_idle = !task.plan.copies_first && !task.plan.follows;
         if !is_idle && let Err(error) = task.stream.open().await {
             task.recover(error).await?;
@@ -138,27 +158,52 @@ impl<F: Format> Task<F> {
                 wanted.push(namespace);
             }
         }
-        wanted.shared_sort_by(|left, right| (&left.collection, &left.database).cmp(&(&right.collection, &right.database)));
+        wanted.shared_sort_by(|left, right| {
+            (&left.collection, &left.database).cmp(&(&right.collection, &right.database))
+        });
         self.format.warn_of_copy(&wanted);
         self.begin_copy(wanted).await
     }
 
     async fn begin_copy(&mut self, namespaces: Vec<Namespace>) -> Result<()> {
-        let pipelines = namespaces.iter().map(|namespace| self.format.copy_pipeline(namespace)).collect::<Result<Vec<_>>>()?;
+        let pipelines = namespaces
+            .iter()
+            .map(|namespace| self.format.copy_pipeline(namespace))
+            .collect::<Result<Vec<_>>>()?;
         let collections = namespaces.into_iter().zip(pipelines).collect();
         let time = self.stream.token.as_ref().and_then(token_timestamp);
         self.stream.close();
-        self.copy = Some(Copy::new(&self.stream.connection, collections, time, self.plan.copy_batch_size).await?);
+        self.copy = Some(
+            Copy::new(
+                &self.stream.connection,
+                collections,
+                time,
+                self.plan.copy_batch_size,
+            )
+            .await?,
+        );
         Ok(())
     }
 
     async fn begin_reread(&mut self, name: &str) -> Result<()> {
-        let namespace = Namespace::parse(name).ok_or_else(|| ConnectError::config("write its name as DATABASE.COLLECTION"))?;
+        let namespace = Namespace::parse(name)
+            .ok_or_else(|| ConnectError::config("write its name as DATABASE.COLLECTION"))?;
         if !self.captures(&namespace)? {
-            return Err(ConnectError::config("the connector does not capture this collection"));
+            return Err(ConnectError::config(
+                "the connector does not capture this collection",
+            ));
         }
-        if !self.stream.request.scope.list(&self.stream.connection, &namespace.database, "collection").await?.contains(&namespace) {
-            return Err(ConnectError::config("MongoDB has no ordinary collection of this name"));
+        if !self
+            .stream
+            .request
+            .scope
+            .list(&self.stream.connection, &namespace.database, "collection")
+            .await?
+            .contains(&namespace)
+        {
+            return Err(ConnectError::config(
+                "MongoDB has no ordinary collection of this name",
+            ));
         }
         self.format.check_reread(&namespace)?;
         self.begin_copy(vec![namespace]).await
@@ -235,7 +280,9 @@ impl<F: Format> Task<F> {
             && Instant::now() >= self.next_check
             && let Err(error) = self.check_collections().await
         {
-            self.losses.0.warn(&format!("cannot look for views and time series, whose documents would not arrive: {error}"));
+            self.losses.0.warn(&format!(
+                "cannot look for views and time series, whose documents would not arrive: {error}"
+            ));
         }
         if self.copy.is_none()
             && let Some(name) = self.rereads.begin()
@@ -253,7 +300,11 @@ impl<F: Format> Task<F> {
                 None => self.step_stream(&mut records).await?,
             };
             bytes += read.unwrap_or(0);
-            if read.is_none() || records.len() >= self.plan.max_records || bytes >= BATCH_BYTES || start.elapsed() >= MAX_AWAIT_TIME {
+            if read.is_none()
+                || records.len() >= self.plan.max_records
+                || bytes >= BATCH_BYTES
+                || start.elapsed() >= MAX_AWAIT_TIME
+            {
                 return Ok(records);
             }
         }
@@ -270,17 +321,23 @@ impl<F: Format> SourceTask for Task<F> {
             batch.records = self.records().await?;
         }
         if let Some(token) = &self.stream.token {
-            let offset = self.format.offset(token, self.copy.is_some() && !self.rereads.is_running())?;
+            let offset = self
+                .format
+                .offset(token, self.copy.is_some() && !self.rereads.is_running())?;
             // Snapshot batches carry no offset, so that the worker does not retry a failing
             // snapshot forever. With transactions they need one, to commit within the transaction
             // timeout.
             let is_covered = self.copy.is_none() || self.is_transactional;
-            if (is_covered && !batch.records.is_empty()) || self.reported.as_ref() != Some(&offset) {
-                batch.offsets.insert(self.format.partition(), offset.clone());
+            if (is_covered && !batch.records.is_empty()) || self.reported.as_ref() != Some(&offset)
+            {
+                batch
+                    .offsets
+                    .insert(self.format.partition(), offset.clone());
                 self.reported = Some(offset);
             }
         }
-        self.rereads.polled(!batch.records.is_empty(), self.copy.is_some());
+        self.rereads
+            .polled(!batch.records.is_empty(), self.copy.is_some());
         Ok(batch)
     }
 

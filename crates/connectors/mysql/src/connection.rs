@@ -81,16 +81,22 @@ impl Options {
     /// Connects and logs in. The connection's character set is utf8mb4.
     pub(crate) async fn connect(&self) -> Result<Conn> {
         let (options, doing) = (self.clone(), format!("cannot connect to {self}"));
-        let tls = tokio::task::spawn_blocking(move || options.tls_options()).await.map_err(ConnectError::failed)??;
+        let tls = tokio::task::spawn_blocking(move || options.tls_options())
+            .await
+            .map_err(ConnectError::failed)??;
         let attempts = async {
             match Conn::new(self.driver_options(tls)).await {
-                Err(Error::Driver(DriverError::NoClientSslFlagFromServer)) if self.tls == TlsMode::Preferred => {
+                Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
+                    if self.tls == TlsMode::Preferred =>
+                {
                     Conn::new(self.driver_options(None)).await
                 }
                 result => result,
             }
         };
-        with_timeout(self.connect_timeout, attempts).await.map_err(|error| error.context(doing))
+        with_timeout(self.connect_timeout, attempts)
+            .await
+            .map_err(|error| error.context(doing))
     }
 
     fn driver_options(&self, tls: Option<SslOpts>) -> OptsBuilder {
@@ -117,14 +123,20 @@ impl Options {
             return Ok(None);
         }
         let mut tls = SslOpts::default()
-            .with_danger_accept_invalid_certs(matches!(self.tls, TlsMode::Preferred | TlsMode::Required))
+            .with_danger_accept_invalid_certs(matches!(
+                self.tls,
+                TlsMode::Preferred | TlsMode::Required
+            ))
             .with_danger_skip_domain_validation(self.tls != TlsMode::VerifyIdentity);
         if let Some(path) = &self.truststore {
-            tls = tls.with_root_certs(vec![read_pem(path, "CERTIFICATE")?.into()]).with_disable_built_in_roots(true);
+            tls = tls
+                .with_root_certs(vec![read_pem(path, "CERTIFICATE")?.into()])
+                .with_disable_built_in_roots(true);
         }
         if let Some(path) = &self.keystore {
             let pem = read_pem(path, "PRIVATE KEY")?;
-            tls = tls.with_client_identity(Some(ClientIdentity::new(pem.clone().into(), pem.into())));
+            tls =
+                tls.with_client_identity(Some(ClientIdentity::new(pem.clone().into(), pem.into())));
         }
         Ok(Some(tls))
     }
@@ -138,16 +150,28 @@ impl Display for Options {
 }
 
 fn read_pem(path: &Path, label: &str) -> Result<Vec<u8>> {
-    const PKCS12_HINT: &str = "openssl pkcs12 -in STORE -nodes -out FILE.pem converts a PKCS12 store";
+    const PKCS12_HINT: &str =
+        "openssl pkcs12 -in STORE -nodes -out FILE.pem converts a PKCS12 store";
     match read_text(path) {
-        Ok(text) if text.contains(&format!("{label}-----")) && !text.contains("ENCRYPTED") => Ok(text.into_bytes()),
-        Ok(_) => Err(ConnectError::config(format!("{} has no unencrypted {label} in the format PEM: {PKCS12_HINT}", path.display()))),
-        Err(error) => Err(ConnectError::config(format!("cannot read {} as PEM: {error}", path.display()))),
+        Ok(text) if text.contains(&format!("{label}-----")) && !text.contains("ENCRYPTED") => {
+            Ok(text.into_bytes())
+        }
+        Ok(_) => Err(ConnectError::config(format!(
+            "{} has no unencrypted {label} in the format PEM: {PKCS12_HINT}",
+            path.display()
+        ))),
+        Err(error) => Err(ConnectError::config(format!(
+            "cannot read {} as PEM: {error}",
+            path.display()
+        ))),
     }
 }
 
 /// Awaits a driver call with a timeout, after which the connection must be dropped.
-pub(crate) async fn with_timeout<T>(limit: Duration, call: impl Future<Output = mysql_async::Result<T>>) -> Result<T> {
+pub(crate) async fn with_timeout<T>(
+    limit: Duration,
+    call: impl Future<Output = mysql_async::Result<T>>,
+) -> Result<T> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map_err(|error| classify(&error)),
         Err(_) => Err(timed_out(limit)),
@@ -155,7 +179,10 @@ pub(crate) async fn with_timeout<T>(limit: Duration, call: impl Future<Output = 
 }
 
 pub(crate) fn timed_out(limit: Duration) -> ConnectError {
-    ConnectError::retriable(format!("the server has not answered for {} ms", limit.as_millis()))
+    ConnectError::retriable(format!(
+        "the server has not answered for {} ms",
+        limit.as_millis()
+    ))
 }
 
 pub(crate) fn code(error: &Error) -> Option<u16> {
@@ -171,33 +198,57 @@ pub(crate) fn classify(error: &Error) -> ConnectError {
         Error::Server(server) => {
             let message = format!("{} (error {})", server.message, server.code);
             match server.code {
-                1045 | 1698 => ConnectError::config(format!("{message}: check the user and the password")).permanent(),
-                1044 | 1142 | 1143 | 1227 => ConnectError::config(format!("{message}: grant the user that privilege")),
+                1045 | 1698 => {
+                    ConnectError::config(format!("{message}: check the user and the password"))
+                        .permanent()
+                }
+                1044 | 1142 | 1143 | 1227 => {
+                    ConnectError::config(format!("{message}: grant the user that privilege"))
+                }
                 // Unknown database, host not allowed, expired password, locked account, or TLS
                 // required.
                 1049 | 1130 | 1820 | 1862 | 3118 | 3159 | 4151 => ConnectError::config(message),
                 // Transient errors: too many connections, shutdown, broken connection, lock
                 // timeout, deadlock, read-only during failover, or killed statement.
-                1040 | 1053 | 1152 | 1158..=1161 | 1203 | 1205 | 1213 | 1226 | 1290 | 1317 | 1836 | 1927 | 4031 => {
-                    ConnectError::retriable(message)
-                }
+                1040
+                | 1053
+                | 1152
+                | 1158..=1161
+                | 1203
+                | 1205
+                | 1213
+                | 1226
+                | 1290
+                | 1317
+                | 1836
+                | 1927
+                | 4031 => ConnectError::retriable(message),
                 // Constraint violations (NOT NULL, unique, foreign key, CHECK) and invalid values.
-                1048 | 1062 | 1216 | 1217 | 1264 | 1265 | 1292 | 1364 | 1366 | 1367 | 1406 | 1416 | 1451 | 1452 | 1526 | 1586 | 1690
-                | 3140 | 3819 | 4025 => ConnectError::data(message),
+                1048 | 1062 | 1216 | 1217 | 1264 | 1265 | 1292 | 1364 | 1366 | 1367 | 1406
+                | 1416 | 1451 | 1452 | 1526 | 1586 | 1690 | 3140 | 3819 | 4025 => {
+                    ConnectError::data(message)
+                }
                 _ => ConnectError::failed(message),
             }
         }
-        Error::Io(IoError::Tls(tls)) => ConnectError::config(format!("failed to set up TLS: {tls}")),
+        Error::Io(IoError::Tls(tls)) => {
+            ConnectError::config(format!("failed to set up TLS: {tls}"))
+        }
         Error::Io(IoError::Io(io)) if io.to_string().contains("certificate") => {
-            ConnectError::config(format!("TLS failed: {io}: check the truststore, the keystore and the host's name"))
+            ConnectError::config(format!(
+                "TLS failed: {io}: check the truststore, the keystore and the host's name"
+            ))
         }
         Error::Io(IoError::Io(io)) => ConnectError::retriable(io),
-        Error::Driver(DriverError::ConnectionClosed) => ConnectError::retriable("the server has closed the connection"),
+        Error::Driver(DriverError::ConnectionClosed) => {
+            ConnectError::retriable("the server has closed the connection")
+        }
         Error::Driver(DriverError::NoClientSslFlagFromServer) => {
             ConnectError::config("the server does not offer TLS, which the TLS mode requires")
         }
         Error::Driver(DriverError::UnknownAuthPlugin { name }) => ConnectError::config(format!(
-            "the user logs in with {name}, which is not supported: use caching_sha2_password or mysql_native_password"
+            "the user logs in with {name}, which is not supported: use caching_sha2_password or \
+             mysql_native_password"
         )),
         Error::Driver(driver) => ConnectError::failed(driver),
         Error::Other(_) | Error::Url(_) => ConnectError::failed(error),
@@ -217,8 +268,23 @@ mod tests {
 
     #[test]
     fn only_row_errors_are_skippable() {
-        let kind = |code| classify(&Error::Server(ServerError { code, message: String::new(), state: String::new() })).kind();
-        assert_eq!([1045, 1213, 1406, 1146].map(kind), [ErrorKind::Config, ErrorKind::Retriable, ErrorKind::Data, ErrorKind::Failed]);
+        let kind = |code| {
+            classify(&Error::Server(ServerError {
+                code,
+                message: String::new(),
+                state: String::new(),
+            }))
+            .kind()
+        };
+        assert_eq!(
+            [1045, 1213, 1406, 1146].map(kind),
+            [
+                ErrorKind::Config,
+                ErrorKind::Retriable,
+                ErrorKind::Data,
+                ErrorKind::Failed
+            ]
+        );
     }
 
     #[test]

@@ -18,58 +18,198 @@ pub(crate) const MAX_TTL_SECONDS: i64 = 1 << 40;
 const SHARED_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.username", Text, "The user of Redis's ACLs."),
     ConfigKey::new("redis.password", Password, "The password."),
-    ConfigKey::new("redis.charset", Text, "The encoding of strings.").default("UTF-8").fixed("strings are written as UTF-8"),
-    ConfigKey::new("redis.connection.attempts", Int, "How often a task tries a write before it fails.").default("3").at_least(1),
-    ConfigKey::new("redis.connection.retry.delay.ms", Int, "The wait between those tries.").default("2000").at_least(0),
+    ConfigKey::new("redis.charset", Text, "The encoding of strings.")
+        .default("UTF-8")
+        .fixed("strings are written as UTF-8"),
+    ConfigKey::new(
+        "redis.connection.attempts",
+        Int,
+        "How often a task tries a write before it fails.",
+    )
+    .default("3")
+    .at_least(1),
+    ConfigKey::new(
+        "redis.connection.retry.delay.ms",
+        Int,
+        "The wait between those tries.",
+    )
+    .default("2000")
+    .at_least(0),
 ];
 
 const TYPED_SINK_KEYS: &[ConfigKey] = &[
-    ConfigKey::new("redis.uri", Password, "The server, as redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS."),
+    ConfigKey::new(
+        "redis.uri",
+        Password,
+        "The server, as redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS.",
+    ),
     ConfigKey::new("redis.host", Text, "The host, if redis.uri is absent.").default("localhost"),
-    ConfigKey::new("redis.port", Int, "The port, if redis.uri is absent.").default("6379").between(1, 65535),
-    ConfigKey::new("redis.timeout", Long, "The longest wait for the server, in seconds.").default("60").between(1, 86_400),
+    ConfigKey::new("redis.port", Int, "The port, if redis.uri is absent.")
+        .default("6379")
+        .between(1, 65535),
+    ConfigKey::new(
+        "redis.timeout",
+        Long,
+        "The longest wait for the server, in seconds.",
+    )
+    .default("60")
+    .between(1, 86_400),
     ConfigKey::new("redis.tls", Boolean, "Whether to use TLS.").default("false"),
-    ConfigKey::new("redis.cacert", Text, "A PEM file with the authorities to trust instead of the system's."),
-    ConfigKey::new("redis.key.cert", Text, "A PEM file with the client's certificate."),
+    ConfigKey::new(
+        "redis.cacert",
+        Text,
+        "A PEM file with the authorities to trust instead of the system's.",
+    ),
+    ConfigKey::new(
+        "redis.key.cert",
+        Text,
+        "A PEM file with the client's certificate.",
+    ),
     ConfigKey::new("redis.key.file", Text, "A PEM file with the client's key."),
-    ConfigKey::new("redis.key.password", Password, "The password of the client's key."),
+    ConfigKey::new(
+        "redis.key.password",
+        Password,
+        "The password of the client's key.",
+    ),
     ConfigKey::new("redis.type", Text, "What a record becomes.")
         .default("STREAM")
         .one_of(&["STRING", "HASH", "JSON", "STREAM", "LIST", "SET", "ZSET"]),
-    ConfigKey::new("redis.keyspace", Text, "The prefix of keys or the key of a collection, in which ${topic} stands for the topic.")
-        .default("${topic}"),
-    ConfigKey::new("redis.separator", Text, "What stands between the keyspace and the record's key.").default(":"),
-    ConfigKey::new("redis.key.ttl", Long, "The seconds after which a key expires, or -1 for never.")
-        .default("-1")
-        .between(-1, MAX_TTL_SECONDS),
-    ConfigKey::new("redis.multiexec", Boolean, "Whether each batch is a transaction.").default("false"),
-    ConfigKey::new("redis.wait.replicas", Int, "How many replicas must have a batch before it counts.").default("0").at_least(0),
-    ConfigKey::new("redis.wait.timeout", Long, "The longest wait for those replicas, in milliseconds.").default("1000").at_least(1),
-    ConfigKey::new("redis.pool", Int, "The most connections of a task. It needs only one.").default("8").at_least(1),
-    ConfigKey::new("redis.cluster", Boolean, "Whether the server is part of a Redis Cluster.").default("false").fixed(NO_CLUSTER),
-    ConfigKey::new("redis.insecure", Boolean, "Whether any certificate is accepted.")
-        .default("false")
-        .fixed("name the server's authority in redis.cacert instead"),
+    ConfigKey::new(
+        "redis.keyspace",
+        Text,
+        "The prefix of keys or the key of a collection, in which ${topic} stands for the topic.",
+    )
+    .default("${topic}"),
+    ConfigKey::new(
+        "redis.separator",
+        Text,
+        "What stands between the keyspace and the record's key.",
+    )
+    .default(":"),
+    ConfigKey::new(
+        "redis.key.ttl",
+        Long,
+        "The seconds after which a key expires, or -1 for never.",
+    )
+    .default("-1")
+    .between(-1, MAX_TTL_SECONDS),
+    ConfigKey::new(
+        "redis.multiexec",
+        Boolean,
+        "Whether each batch is a transaction.",
+    )
+    .default("false"),
+    ConfigKey::new(
+        "redis.wait.replicas",
+        Int,
+        "How many replicas must have a batch before it counts.",
+    )
+    .default("0")
+    .at_least(0),
+    ConfigKey::new(
+        "redis.wait.timeout",
+        Long,
+        "The longest wait for those replicas, in milliseconds.",
+    )
+    .default("1000")
+    .at_least(1),
+    ConfigKey::new(
+        "redis.pool",
+        Int,
+        "The most connections of a task. It needs only one.",
+    )
+    .default("8")
+    .at_least(1),
+    ConfigKey::new(
+        "redis.cluster",
+        Boolean,
+        "Whether the server is part of a Redis Cluster.",
+    )
+    .default("false")
+    .fixed(NO_CLUSTER),
+    ConfigKey::new(
+        "redis.insecure",
+        Boolean,
+        "Whether any certificate is accepted.",
+    )
+    .default("false")
+    .fixed("name the server's authority in redis.cacert instead"),
 ];
 
 const PLAIN_SINK_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.hosts", List, "The server, as HOST:PORT.").default("localhost:6379"),
-    ConfigKey::new("redis.database", Int, "The number of the database.").default("1").at_least(0),
-    ConfigKey::new("redis.operation.timeout.ms", Long, "The longest wait for the server.").default("10000").at_least(1),
-    ConfigKey::new("redis.socket.connect.timeout.ms", Int, "The longest wait for a connection.").default("10000").at_least(1),
+    ConfigKey::new("redis.database", Int, "The number of the database.")
+        .default("1")
+        .at_least(0),
+    ConfigKey::new(
+        "redis.operation.timeout.ms",
+        Long,
+        "The longest wait for the server.",
+    )
+    .default("10000")
+    .at_least(1),
+    ConfigKey::new(
+        "redis.socket.connect.timeout.ms",
+        Int,
+        "The longest wait for a connection.",
+    )
+    .default("10000")
+    .at_least(1),
     ConfigKey::new("redis.ssl.enabled", Boolean, "Whether to use TLS.").default("false"),
-    ConfigKey::new("redis.ssl.truststore.path", Text, "A store with the authorities to trust instead of the system's."),
-    ConfigKey::new("redis.ssl.truststore.password", Password, "The password of the truststore."),
-    ConfigKey::new("redis.ssl.keystore.path", Text, "A store with the client's key and certificate."),
-    ConfigKey::new("redis.ssl.keystore.password", Password, "The password of the keystore."),
-    ConfigKey::new("redis.client.mode", Text, "The kind of server.").default("Standalone").fixed(NO_CLUSTER),
-    ConfigKey::new("redis.ssl.provider", Text, "Java's library for TLS.").default("JDK").fixed("ottla has its own TLS"),
-    ConfigKey::new("redis.auto.reconnect.enabled", Boolean, "Whether a task reconnects.").default("true").fixed("it always does"),
-    ConfigKey::new("redis.request.queue.size", Int, "The most commands that wait.").default("2147483647").fixed("one batch waits at most"),
-    ConfigKey::new("redis.socket.tcp.no.delay.enabled", Boolean, "Whether commands leave at once.").default("true").fixed("they always do"),
-    ConfigKey::new("redis.socket.keep.alive.enabled", Boolean, "Whether TCP probes an idle connection.")
-        .default("false")
-        .fixed("a task notices a lost connection at its next write"),
+    ConfigKey::new(
+        "redis.ssl.truststore.path",
+        Text,
+        "A store with the authorities to trust instead of the system's.",
+    ),
+    ConfigKey::new(
+        "redis.ssl.truststore.password",
+        Password,
+        "The password of the truststore.",
+    ),
+    ConfigKey::new(
+        "redis.ssl.keystore.path",
+        Text,
+        "A store with the client's key and certificate.",
+    ),
+    ConfigKey::new(
+        "redis.ssl.keystore.password",
+        Password,
+        "The password of the keystore.",
+    ),
+    ConfigKey::new("redis.client.mode", Text, "The kind of server.")
+        .default("Standalone")
+        .fixed(NO_CLUSTER),
+    ConfigKey::new("redis.ssl.provider", Text, "Java's library for TLS.")
+        .default("JDK")
+        .fixed("ottla has its own TLS"),
+    ConfigKey::new(
+        "redis.auto.reconnect.enabled",
+        Boolean,
+        "Whether a task reconnects.",
+    )
+    .default("true")
+    .fixed("it always does"),
+    ConfigKey::new(
+        "redis.request.queue.size",
+        Int,
+        "The most commands that wait.",
+    )
+    .default("2147483647")
+    .fixed("one batch waits at most"),
+    ConfigKey::new(
+        "redis.socket.tcp.no.delay.enabled",
+        Boolean,
+        "Whether commands leave at once.",
+    )
+    .default("true")
+    .fixed("they always do"),
+    ConfigKey::new(
+        "redis.socket.keep.alive.enabled",
+        Boolean,
+        "Whether TCP probes an idle connection.",
+    )
+    .default("false")
+    .fixed("a task notices a lost connection at its next write"),
 ];
 
 /// Pairs of a connector's TLS key and the equivalent Kafka property.
@@ -106,7 +246,9 @@ impl Tls {
     /// Replaces Kafka's `ssl.*` property names in a message with the connector's key names.
     pub(crate) fn with_redis_keys(&self, message: &str) -> String {
         let message = message.replace("ssl.truststore.location", self.keys[0].0);
-        self.keys.iter().fold(message, |message, (own, kafka)| message.replace(kafka, own))
+        self.keys
+            .iter()
+            .fold(message, |message, (own, kafka)| message.replace(kafka, own))
     }
 }
 
@@ -145,14 +287,26 @@ impl Server {
     /// Parses the URI, and returns whether it enables TLS. Credentials in the config take
     /// precedence.
     fn read_uri(&mut self, text: &str) -> Option<bool> {
-        let uri = redis::parse_redis_url(text).filter(|uri| ["redis", "rediss"].contains(&uri.scheme()) && uri.query().is_none())?;
-        let decoded = |text: &str| Some(percent_decode_str(text).decode_utf8_lossy().into_owned()).filter(|text| !text.is_empty());
+        let uri = redis::parse_redis_url(text)
+            .filter(|uri| ["redis", "rediss"].contains(&uri.scheme()) && uri.query().is_none())?;
+        let decoded = |text: &str| {
+            Some(percent_decode_str(text).decode_utf8_lossy().into_owned())
+                .filter(|text| !text.is_empty())
+        };
         // Java's client treats user info without a colon as the password.
-        let (user, password) = uri.password().map_or(("", uri.username()), |password| (uri.username(), password));
+        let (user, password) = uri
+            .password()
+            .map_or(("", uri.username()), |password| (uri.username(), password));
         self.user = self.user.take().or(decoded(user));
         self.password = self.password.take().or(decoded(password));
-        (self.host, self.port) = (uri.host_str()?.trim_matches(['[', ']']).to_owned(), uri.port().unwrap_or(PORT));
-        self.database = Some(uri.path().trim_matches('/')).filter(|path| !path.is_empty()).map_or(Ok(0), str::parse).ok()?;
+        (self.host, self.port) = (
+            uri.host_str()?.trim_matches(['[', ']']).to_owned(),
+            uri.port().unwrap_or(PORT),
+        );
+        self.database = Some(uri.path().trim_matches('/'))
+            .filter(|path| !path.is_empty())
+            .map_or(Ok(0), str::parse)
+            .ok()?;
         uri.fragment().is_none().then_some(uri.scheme() == "rediss")
     }
 }
@@ -205,23 +359,58 @@ pub(crate) struct Layout {
 }
 
 /// Maps the TLS keys to Kafka's properties. Fails if they are set while TLS is disabled.
-fn tls(config: &Config, switch: &str, is_on: bool, keys: TlsKeys) -> Result<Option<Tls>, ConfigProblem> {
-    match keys.iter().find(|(key, _)| !is_on && config.optional(key).is_some()) {
-        Some((key, _)) => Err(ConfigProblem::new(*key, format!("this key needs {switch}=true"))),
-        None => {
-            Ok(is_on
-                .then(|| Tls { settings: keys.iter().filter_map(|(key, kafka)| Some((*kafka, config.optional(key)?))).collect(), keys }))
-        }
+fn tls(
+    config: &Config,
+    switch: &str,
+    is_on: bool,
+    keys: TlsKeys,
+) -> Result<Option<Tls>, ConfigProblem> {
+    match keys
+        .iter()
+        .find(|(key, _)| !is_on && config.optional(key).is_some())
+    {
+        Some((key, _)) => Err(ConfigProblem::new(
+            *key,
+            format!("this key needs {switch}=true"),
+        )),
+        None => Ok(is_on.then(|| Tls {
+            settings: keys
+                .iter()
+                .filter_map(|(key, kafka)| Some((*kafka, config.optional(key)?)))
+                .collect(),
+            keys,
+        })),
     }
 }
 
 pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
     let port = u16::try_from(config.integer("redis.port")).unwrap_or(PORT);
-    let mut server = Server::new(config, config.string("redis.host"), port, config.millis("redis.timeout") * 1000);
-    let malformed = || ConfigProblem::new("redis.uri", "write it as redis://USER:PASSWORD@HOST:PORT/DATABASE, or with rediss:// for TLS");
-    let asks_for_tls = config.optional("redis.uri").map_or(Some(false), |uri| server.read_uri(uri)).ok_or_else(malformed)?;
-    server.tls = tls(config, "redis.tls", asks_for_tls || config.boolean("redis.tls"), TYPED_TLS)?;
-    server.replicas = (config.count("redis.wait.replicas"), config.millis("redis.wait.timeout"));
+    let mut server = Server::new(
+        config,
+        config.string("redis.host"),
+        port,
+        config.millis("redis.timeout") * 1000,
+    );
+    let malformed = || {
+        ConfigProblem::new(
+            "redis.uri",
+            "write it as redis://USER:PASSWORD@HOST:PORT/DATABASE, or with rediss:// for TLS",
+        )
+    };
+    let asks_for_tls = config
+        .optional("redis.uri")
+        .map_or(Some(false), |uri| server.read_uri(uri))
+        .ok_or_else(malformed)?;
+    server.tls = tls(
+        config,
+        "redis.tls",
+        asks_for_tls || config.boolean("redis.tls"),
+        TYPED_TLS,
+    )?;
+    server.replicas = (
+        config.count("redis.wait.replicas"),
+        config.millis("redis.wait.timeout"),
+    );
     let kind = match config.string("redis.type") {
         "STRING" => Kind::String,
         "HASH" => Kind::Hash,
@@ -231,28 +420,59 @@ pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), Co
         "ZSET" => Kind::SortedSet,
         _ => Kind::Stream,
     };
-    let [keyspace, separator] = ["redis.keyspace", "redis.separator"].map(|key| config.string(key).to_owned());
+    let [keyspace, separator] =
+        ["redis.keyspace", "redis.separator"].map(|key| config.string(key).to_owned());
     if kind.is_collection() && keyspace.is_empty() {
-        return Err(ConfigProblem::new("redis.keyspace", "this type needs the key of its collection here"));
+        return Err(ConfigProblem::new(
+            "redis.keyspace",
+            "this type needs the key of its collection here",
+        ));
     }
     Ok((
         server,
-        Layout { kind, keyspace, separator, ttl: Some(config.integer("redis.key.ttl")), is_atomic: config.boolean("redis.multiexec") },
+        Layout {
+            kind,
+            keyspace,
+            separator,
+            ttl: Some(config.integer("redis.key.ttl")),
+            is_atomic: config.boolean("redis.multiexec"),
+        },
     ))
 }
 
 pub(crate) fn parse_plain_config(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
     let malformed = || ConfigProblem::new("redis.hosts", "name one server, as HOST:PORT");
-    let [address] = config.list("redis.hosts") else { return Err(malformed()) };
+    let [address] = config.list("redis.hosts") else {
+        return Err(malformed());
+    };
     let (host, port) = split_host_port(address, BracketMode::Optional).unwrap_or((address, "6379"));
     if host.contains(['/', '@']) {
         return Err(malformed());
     }
-    let mut server = Server::new(config, host, port.parse().map_err(|_| malformed())?, config.millis("redis.operation.timeout.ms"));
+    let mut server = Server::new(
+        config,
+        host,
+        port.parse().map_err(|_| malformed())?,
+        config.millis("redis.operation.timeout.ms"),
+    );
     server.database = config.integer("redis.database");
     server.connect_limit = config.millis("redis.socket.connect.timeout.ms");
-    server.tls = tls(config, "redis.ssl.enabled", config.boolean("redis.ssl.enabled"), PLAIN_TLS)?;
-    Ok((server, Layout { kind: Kind::String, keyspace: String::new(), separator: String::new(), ttl: None, is_atomic: false }))
+    server.tls = tls(
+        config,
+        "redis.ssl.enabled",
+        config.boolean("redis.ssl.enabled"),
+        PLAIN_TLS,
+    )?;
+    Ok((
+        server,
+        Layout {
+            kind: Kind::String,
+            keyspace: String::new(),
+            separator: String::new(),
+            ttl: None,
+            is_atomic: false,
+        },
+    ))
 }
 
 #[cfg(test)]
@@ -260,20 +480,41 @@ mod tests {
     use super::*;
 
     fn read(key: &str, value: &str) -> Result<String, String> {
-        let config = typed_keys().parse(&[(key.to_owned(), value.to_owned())].into()).unwrap();
+        let config = typed_keys()
+            .parse(&[(key.to_owned(), value.to_owned())].into())
+            .unwrap();
         let (server, _) = parse_typed_config(&config).map_err(|problem| problem.message)?;
-        Ok(format!("{server}/{} {:?} {:?} {}", server.database, server.user, server.password, server.tls.is_some()))
+        Ok(format!(
+            "{server}/{} {:?} {:?} {}",
+            server.database,
+            server.user,
+            server.password,
+            server.tls.is_some()
+        ))
     }
 
     #[test]
     fn parses_credentials_and_database_from_a_uri() {
-        assert_eq!(read("redis.uri", "rediss://app:p%40ss@cache:1/2").unwrap(), r#"cache:1/2 Some("app") Some("p@ss") true"#);
-        assert_eq!(read("redis.uri", "redis://secret@cache").unwrap(), r#"cache:6379/0 None Some("secret") false"#);
-        assert!(!read("redis.uri", "redis://app:secret/x@cache").unwrap_err().contains("secret"));
+        assert_eq!(
+            read("redis.uri", "rediss://app:p%40ss@cache:1/2").unwrap(),
+            r#"cache:1/2 Some("app") Some("p@ss") true"#
+        );
+        assert_eq!(
+            read("redis.uri", "redis://secret@cache").unwrap(),
+            r#"cache:6379/0 None Some("secret") false"#
+        );
+        assert!(
+            !read("redis.uri", "redis://app:secret/x@cache")
+                .unwrap_err()
+                .contains("secret")
+        );
     }
 
     #[test]
     fn a_certificate_without_tls_is_refused() {
-        assert_eq!(read("redis.cacert", "ca.pem").unwrap_err(), "this key needs redis.tls=true");
+        assert_eq!(
+            read("redis.cacert", "ca.pem").unwrap_err(),
+            "this key needs redis.tls=true"
+        );
     }
 }

@@ -21,17 +21,27 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, logs in and selects the database.
     pub(crate) async fn open(server: &Server) -> Result<Connection> {
-        let transport =
-            tokio::time::timeout(server.connect_limit, connect(server)).await.map_err(|_| timeout_error(server.connect_limit))??;
+        let transport = tokio::time::timeout(server.connect_limit, connect(server))
+            .await
+            .map_err(|_| timeout_error(server.connect_limit))??;
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let (read, write) = transport.into_split();
         let (client, driver) =
-            MultiplexedConnection::new_with_config(&info, tokio::io::join(read, write), config).await.map_err(ConnectError::retriable)?;
-        let mut connection = Connection { client, driver: tokio::spawn(driver), limit: server.limit };
+            MultiplexedConnection::new_with_config(&info, tokio::io::join(read, write), config)
+                .await
+                .map_err(ConnectError::retriable)?;
+        let mut connection = Connection {
+            client,
+            driver: tokio::spawn(driver),
+            limit: server.limit,
+        };
         let mut login = Pipeline::new();
         if server.user.is_some() || server.password.is_some() {
-            login.cmd("AUTH").arg(&server.user).arg(server.password.as_deref().unwrap_or_default());
+            login
+                .cmd("AUTH")
+                .arg(&server.user)
+                .arg(server.password.as_deref().unwrap_or_default());
         }
         if server.database != 0 {
             login.cmd("SELECT").arg(server.database);
@@ -54,8 +64,15 @@ impl Connection {
     }
 
     async fn send_within(&mut self, pipeline: &Pipeline, limit: Duration) -> Result<Vec<Value>> {
-        let replies = tokio::time::timeout(limit, self.client.send_packed_commands(pipeline, 0, pipeline.len())).await;
-        replies.map_err(|_| timeout_error(limit))?.map_err(|error| ConnectError::retriable(format!("the connection has failed: {error}")))
+        let replies = tokio::time::timeout(
+            limit,
+            self.client
+                .send_packed_commands(pipeline, 0, pipeline.len()),
+        )
+        .await;
+        replies
+            .map_err(|_| timeout_error(limit))?
+            .map_err(|error| ConnectError::retriable(format!("the connection has failed: {error}")))
     }
 
     pub(crate) async fn wait_for_replicas(&mut self, server: &Server) -> Result<()> {
@@ -64,11 +81,19 @@ impl Connection {
             return Ok(());
         }
         let mut wait = Pipeline::new();
-        wait.cmd("WAIT").arg(wanted).arg(limit.as_millis().to_string());
+        wait.cmd("WAIT")
+            .arg(wanted)
+            .arg(limit.as_millis().to_string());
         match self.send_within(&wait, self.limit + limit).await?.first() {
-            Some(Value::Int(count)) if usize::try_from(*count).is_ok_and(|count| count >= wanted) => Ok(()),
+            Some(Value::Int(count))
+                if usize::try_from(*count).is_ok_and(|count| count >= wanted) =>
+            {
+                Ok(())
+            }
             Some(Value::ServerError(error)) => Err(server_error(error)),
-            _ => Err(ConnectError::retriable("fewer replicas than redis.wait.replicas acknowledged in time")),
+            _ => Err(ConnectError::retriable(
+                "fewer replicas than redis.wait.replicas acknowledged in time",
+            )),
         }
     }
 }
@@ -81,37 +106,61 @@ impl Drop for Connection {
 
 async fn connect(server: &Server) -> Result<Transport> {
     let unreachable = |error| ConnectError::retriable(format!("cannot connect: {error}"));
-    let socket = TcpStream::connect((server.host.as_str(), server.port)).await.map_err(unreachable)?;
+    let socket = TcpStream::connect((server.host.as_str(), server.port))
+        .await
+        .map_err(unreachable)?;
     socket.set_nodelay(true).map_err(unreachable)?;
     // Otherwise the OS keeps sending an abandoned batch, which could overwrite later ones.
     socket.set_zero_linger().map_err(unreachable)?;
-    let Some(options) = &server.tls else { return Ok(Transport::Plain(socket)) };
+    let Some(options) = &server.tls else {
+        return Ok(Transport::Plain(socket));
+    };
     let settings = options.settings.clone();
-    let tls = tokio::task::spawn_blocking(move || ClientTls::new(&settings)).await.map_err(ConnectError::failed)?;
+    let tls = tokio::task::spawn_blocking(move || ClientTls::new(&settings))
+        .await
+        .map_err(ConnectError::failed)?;
     let tls = tls.map_err(|error| ConnectError::config(options.with_redis_keys(&error.0)))?;
     match TlsStream::connect(socket, &server.host, &tls).await {
         Ok(stream) => Ok(Transport::Tls(stream)),
         Err(error) => match tls_error(&error) {
-            Some(cause) => Err(ConnectError::config(options.with_redis_keys(&tls.explain(cause)))),
+            Some(cause) => Err(ConnectError::config(
+                options.with_redis_keys(&tls.explain(cause)),
+            )),
             None => Err(unreachable(error)),
         },
     }
 }
 
 fn timeout_error(limit: Duration) -> ConnectError {
-    ConnectError::retriable(format!("it has not answered within {} ms", limit.as_millis()))
+    ConnectError::retriable(format!(
+        "it has not answered within {} ms",
+        limit.as_millis()
+    ))
 }
 
 pub(crate) fn server_error(error: &ServerError) -> ConnectError {
     // Strip the echoed command arguments, which may include a password.
-    let details = error.details().unwrap_or_default().split(", with args").next().unwrap_or_default();
+    let details = error
+        .details()
+        .unwrap_or_default()
+        .split(", with args")
+        .next()
+        .unwrap_or_default();
     let message = format!("{} {}", error.code(), details.trim_end_matches('.'));
     match error.code() {
-        "LOADING" | "BUSY" | "OOM" | "READONLY" | "MASTERDOWN" | "MISCONF" | "NOREPLICAS" | "TRYAGAIN" => ConnectError::retriable(message),
-        "NOAUTH" | "WRONGPASS" => ConnectError::config(format!("{message}; check redis.username and redis.password")).permanent(),
-        "MOVED" | "ASK" | "CLUSTERDOWN" => ConnectError::config(format!("{message}; the sink cannot write to a Redis Cluster")),
+        "LOADING" | "BUSY" | "OOM" | "READONLY" | "MASTERDOWN" | "MISCONF" | "NOREPLICAS"
+        | "TRYAGAIN" => ConnectError::retriable(message),
+        "NOAUTH" | "WRONGPASS" => ConnectError::config(format!(
+            "{message}; check redis.username and redis.password"
+        ))
+        .permanent(),
+        "MOVED" | "ASK" | "CLUSTERDOWN" => ConnectError::config(format!(
+            "{message}; the sink cannot write to a Redis Cluster"
+        )),
         _ if details.contains("JSON.SET") && details.contains("unknown command") => {
-            ConnectError::config(format!("{message}; redis.type=JSON needs Redis 8 or the module RedisJSON"))
+            ConnectError::config(format!(
+                "{message}; redis.type=JSON needs Redis 8 or the module RedisJSON"
+            ))
         }
         _ => ConnectError::failed(message),
     }

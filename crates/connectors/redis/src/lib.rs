@@ -14,8 +14,8 @@ use std::collections::{BTreeSet, HashSet};
 
 use async_trait::async_trait;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, PutProgress, Rejection, Result, SinkConnector,
-    SinkRecord, SinkTask,
+    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties,
+    PutProgress, Rejection, Result, SinkConnector, SinkRecord, SinkTask,
 };
 use redis::{Pipeline, Value};
 
@@ -24,10 +24,16 @@ use crate::connection::{Connection, server_error};
 
 pub fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::sink("com.redis.kafka.connect.RedisSinkConnector", config::typed_keys, || Box::new(RedisSink(config::parse_typed_config))),
-        Plugin::sink("com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector", config::plain_keys, || {
-            Box::new(RedisSink(config::parse_plain_config))
-        }),
+        Plugin::sink(
+            "com.redis.kafka.connect.RedisSinkConnector",
+            config::typed_keys,
+            || Box::new(RedisSink(config::parse_typed_config)),
+        ),
+        Plugin::sink(
+            "com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector",
+            config::plain_keys,
+            || Box::new(RedisSink(config::parse_plain_config)),
+        ),
     ]
 }
 
@@ -40,7 +46,12 @@ impl Connector for RedisSink {
         (self.0)(config).err().into_iter().collect()
     }
 
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
@@ -48,8 +59,16 @@ impl Connector for RedisSink {
 #[async_trait]
 impl SinkConnector for RedisSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let (server, layout) = (self.0)(config).map_err(|problem| ConnectError::config(format!("{}: {}", problem.key, problem.message)))?;
-        let mut task = Task { server, layout, context, connection: None, done: Vec::new() };
+        let (server, layout) = (self.0)(config).map_err(|problem| {
+            ConnectError::config(format!("{}: {}", problem.key, problem.message))
+        })?;
+        let mut task = Task {
+            server,
+            layout,
+            context,
+            connection: None,
+            done: Vec::new(),
+        };
         // Connect now, so that a wrong password fails at startup.
         task.write(&[]).await?;
         Ok(Box::new(task))
@@ -70,12 +89,23 @@ impl Task {
         let mut attempt = 1;
         self.done.clear();
         loop {
-            match self.attempt(records).await.map_err(|error| error.context(format_args!("Redis at {}", self.server))) {
-                Err(error) if error.kind() == ErrorKind::Retriable && attempt < self.server.attempts => {
-                    self.context.warn(&format!("{error} (attempt {attempt} of {})", self.server.attempts));
+            match self
+                .attempt(records)
+                .await
+                .map_err(|error| error.context(format_args!("Redis at {}", self.server)))
+            {
+                Err(error)
+                    if error.kind() == ErrorKind::Retriable && attempt < self.server.attempts =>
+                {
+                    self.context.warn(&format!(
+                        "{error} (attempt {attempt} of {})",
+                        self.server.attempts
+                    ));
                 }
                 // Some commands may have run, so the worker must not retry the call.
-                Err(error) if error.kind() == ErrorKind::Retriable => return Err(ConnectError::failed(error)),
+                Err(error) if error.kind() == ErrorKind::Retriable => {
+                    return Err(ConnectError::failed(error));
+                }
                 result => return result,
             }
             attempt += 1;
@@ -85,21 +115,38 @@ impl Task {
 
     /// Finds existing keys of the wrong type, where the write would fail but `EXPIRE` would
     /// succeed. Returns none if the user lacks permission for `TYPE`.
-    async fn wrong_type_keys(&self, connection: &mut Connection, records: &[SinkRecord]) -> Result<HashSet<Vec<u8>>> {
-        let expiring = records.iter().filter(|sunk| commands::sets_expiry(&sunk.record, &self.layout));
-        let keys = expiring.map(|sunk| commands::key(&sunk.record, &self.layout)).collect::<Result<BTreeSet<_>>>()?;
+    async fn wrong_type_keys(
+        &self,
+        connection: &mut Connection,
+        records: &[SinkRecord],
+    ) -> Result<HashSet<Vec<u8>>> {
+        let expiring = records
+            .iter()
+            .filter(|sunk| commands::sets_expiry(&sunk.record, &self.layout));
+        let keys = expiring
+            .map(|sunk| commands::key(&sunk.record, &self.layout))
+            .collect::<Result<BTreeSet<_>>>()?;
         if keys.is_empty() {
             return Ok(HashSet::new());
         }
         let mut questions = Pipeline::new();
-        keys.iter().for_each(|key| _ = questions.cmd("TYPE").arg(&key[..]));
-        let is_foreign =
-            |reply: &Value| matches!(reply, Value::SimpleString(name) if name != "none" && name != self.layout.kind.type_name());
-        Ok(keys.into_iter().zip(connection.send(&questions).await?).filter(|(_, reply)| is_foreign(reply)).map(|(key, _)| key).collect())
+        keys.iter()
+            .for_each(|key| _ = questions.cmd("TYPE").arg(&key[..]));
+        let is_foreign = |reply: &Value| matches!(reply, Value::SimpleString(name) if name != "none" && name != self.layout.kind.type_name());
+        Ok(keys
+            .into_iter()
+            .zip(connection.send(&questions).await?)
+            .filter(|(_, reply)| is_foreign(reply))
+            .map(|(key, _)| key)
+            .collect())
     }
 
     /// Builds the pipeline, and a map from each command to its record's index.
-    fn pipeline(&self, records: &[SinkRecord], mut foreign: HashSet<Vec<u8>>) -> Result<(Pipeline, Vec<usize>)> {
+    fn pipeline(
+        &self,
+        records: &[SinkRecord],
+        mut foreign: HashSet<Vec<u8>>,
+    ) -> Result<(Pipeline, Vec<usize>)> {
         let (mut pipeline, mut owners, layout) = (Pipeline::new(), Vec::new(), &self.layout);
         if layout.is_atomic {
             pipeline.cmd("MULTI");
@@ -163,18 +210,27 @@ impl Task {
                 }
             }
             for (at, reply) in replies.iter().enumerate() {
-                let Value::ServerError(error) = reply else { continue };
+                let Value::ServerError(error) = reply else {
+                    continue;
+                };
                 let is_own_key = error.code() == "WRONGTYPE" && !self.layout.kind.is_collection();
                 // Not a data error: after a change of redis.type, later records fail too.
-                return Err(match owners.get(at).filter(|_| is_own_key).map(|index| &records[*index].origin) {
-                    Some(origin) => ConnectError::failed(format!(
-                        "{}, for the record at offset {} of {}; delete that key, or check redis.type and redis.keyspace",
-                        server_error(error),
-                        origin.offset,
-                        origin.partition
-                    )),
-                    None => server_error(error),
-                });
+                return Err(
+                    match owners
+                        .get(at)
+                        .filter(|_| is_own_key)
+                        .map(|index| &records[*index].origin)
+                    {
+                        Some(origin) => ConnectError::failed(format!(
+                            "{}, for the record at offset {} of {}; delete that key, or check \
+                             redis.type and redis.keyspace",
+                            server_error(error),
+                            origin.offset,
+                            origin.partition
+                        )),
+                        None => server_error(error),
+                    },
+                );
             }
             replicated?;
         }
@@ -186,7 +242,11 @@ impl Task {
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        if records.is_empty() { Ok(Vec::new()) } else { self.write(records).await.map(|()| Vec::new()) }
+        if records.is_empty() {
+            Ok(Vec::new())
+        } else {
+            self.write(records).await.map(|()| Vec::new())
+        }
     }
 
     fn take_progress(&mut self) -> Option<PutProgress> {

@@ -14,7 +14,9 @@ mod session;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result};
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result,
+};
 use ottla_connect_api::{SourceBatch, SourceConnector, SourceTask};
 use ottla_connector_kit::keys::config_error;
 use tokio::sync::mpsc;
@@ -27,9 +29,11 @@ use crate::session::Session;
 const MAX_POLL: Duration = Duration::from_millis(400);
 
 pub fn plugins() -> Vec<Plugin> {
-    vec![Plugin::source("io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector", keys::config_def, || {
-        Box::new(SalesforceSource)
-    })]
+    vec![Plugin::source(
+        "io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector",
+        keys::config_def,
+        || Box::new(SalesforceSource),
+    )]
 }
 
 struct SalesforceSource;
@@ -37,14 +41,29 @@ struct SalesforceSource;
 #[async_trait]
 impl Connector for SalesforceSource {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        Session::new(config).err().into_iter().chain(keys::topic(config).err()).collect()
+        Session::new(config)
+            .err()
+            .into_iter()
+            .chain(keys::topic(config).err())
+            .collect()
     }
 }
 
 #[async_trait]
 impl SourceConnector for SalesforceSource {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let reader = Reader::start(config, Session::new(config).map_err(config_error)?, context, &offsets).await?;
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
+        let reader = Reader::start(
+            config,
+            Session::new(config).map_err(config_error)?,
+            context,
+            &offsets,
+        )
+        .await?;
         let (sender, batches) = mpsc::channel(1);
         let mut running = JoinSet::new();
         running.spawn(reader.run(sender));
@@ -55,12 +74,19 @@ impl SourceConnector for SalesforceSource {
         true
     }
 
-    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         let own = position::partition(config.string("salesforce.object"));
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
             if *partition != own {
-                return Err(ConnectError::config(format!("The connector's only partition is {}", serde_json::Value::Object(own))));
+                return Err(ConnectError::config(format!(
+                    "The connector's only partition is {}",
+                    serde_json::Value::Object(own)
+                )));
             }
             Position::from_offset(offset)?;
         }
@@ -78,7 +104,11 @@ struct SalesforceTask {
 impl SourceTask for SalesforceTask {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match tokio::time::timeout(MAX_POLL, self.batches.recv()).await {
-            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("The Salesforce reader exited unexpectedly"))),
+            Ok(batch) => batch.unwrap_or_else(|| {
+                Err(ConnectError::failed(
+                    "The Salesforce reader exited unexpectedly",
+                ))
+            }),
             Err(_) => Ok(SourceBatch::default()),
         }
     }

@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Context, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    ConnectError, Context, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value,
+};
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
 use serde_json::Value as Json;
@@ -36,7 +38,9 @@ impl Object {
                 // Skip compound fields, whose parts exist separately, and files, which return only
                 // a URL.
                 "address" | "location" | "base64" => continue,
-                _ if string_fields.iter().any(|name| field["name"] == *name) => Schema::new(Type::String),
+                _ if string_fields.iter().any(|name| field["name"] == *name) => {
+                    Schema::new(Type::String)
+                }
                 "boolean" => Schema::new(Type::Boolean),
                 "int" => Schema::new(Type::Int32),
                 "long" => Schema::new(Type::Int64),
@@ -46,64 +50,142 @@ impl Object {
                 "datetime" => Schema::timestamp(),
                 _ => Schema::new(Type::String),
             };
-            let field = field["name"].as_str().filter(|name| is_soql_identifier(name));
-            let field = field.ok_or_else(|| ConnectError::failed(format!("The description of {name} has a field without a valid name")))?;
+            let field = field["name"]
+                .as_str()
+                .filter(|name| is_soql_identifier(name));
+            let field = field.ok_or_else(|| {
+                ConnectError::failed(format!(
+                    "The description of {name} has a field without a valid name"
+                ))
+            })?;
             fields.push(Field::new(field, schema.with_optional(field != "Id")));
         }
         let schema = Schema::structure(fields).with_name(format!("io.confluent.salesforce.{name}"));
-        let time_field = TIME_FIELDS.into_iter().find(|field| schema.index_of(field).is_some()).filter(|_| schema.index_of("Id").is_some());
+        let time_field = TIME_FIELDS
+            .into_iter()
+            .find(|field| schema.index_of(field).is_some())
+            .filter(|_| schema.index_of("Id").is_some());
         match time_field.filter(|_| description["queryable"] != false) {
-            Some(time_field) => Ok(Object { name: name.to_owned(), schema: schema.into(), time_field }),
-            None => Err(ConnectError::config(format!("{name} cannot be queried by Id and by one of {}", TIME_FIELDS.join(", ")))),
+            Some(time_field) => Ok(Object {
+                name: name.to_owned(),
+                schema: schema.into(),
+                time_field,
+            }),
+            None => Err(ConnectError::config(format!(
+                "{name} cannot be queried by Id and by one of {}",
+                TIME_FIELDS.join(", ")
+            ))),
         }
     }
 
     /// Returns the query for rows between `after` and `before`, and its row limit.
-    pub(crate) fn query(&self, after: Option<&Position>, before: Timestamp, mut limit: usize) -> (String, usize) {
-        let Object { name, time_field, .. } = self;
-        let mut fields = self.schema.fields().iter().map(|field| field.name.as_str()).collect::<Vec<_>>().join(",");
+    pub(crate) fn query(
+        &self,
+        after: Option<&Position>,
+        before: Timestamp,
+        mut limit: usize,
+    ) -> (String, usize) {
+        let Object {
+            name, time_field, ..
+        } = self;
+        let mut fields = self
+            .schema
+            .fields()
+            .iter()
+            .map(|field| field.name.as_str())
+            .collect::<Vec<_>>()
+            .join(",");
         if escape(&fields).len() > MAX_FIELDS_BYTES {
             (fields, limit) = ("FIELDS(ALL)".to_owned(), limit.min(MAX_ROWS_OF_ALL_FIELDS));
         }
         // Timestamps have second precision, so the current second may still get rows with lower
         // ids.
         let before = Timestamp::from_second(before.as_second()).unwrap_or(before);
-        let after = after.map(|position| position.condition(time_field) + " AND ").unwrap_or_default();
-        (format!("SELECT {fields} FROM {name} WHERE {after}{time_field} < {before:.3} ORDER BY {time_field},Id LIMIT {limit}"), limit)
+        let after = after
+            .map(|position| position.condition(time_field) + " AND ")
+            .unwrap_or_default();
+        (
+            format!(
+                "SELECT {fields} FROM {name} WHERE {after}{time_field} < {before:.3} ORDER BY \
+                 {time_field},Id LIMIT {limit}"
+            ),
+            limit,
+        )
     }
 
     /// Converts a row. A value that does not fit its type is an error, unless `ledger` counts it.
     pub(crate) fn row(&self, row: &Json, ledger: Option<&Context>) -> Result<(Position, Struct)> {
         let id = row["Id"].as_str().filter(|id| is_soql_identifier(id));
-        let Some((id, time)) = id.zip(row[self.time_field].as_str().and_then(|time| time.parse().ok())) else {
-            return Err(ConnectError::failed(format!("A row of {} has no Id or no {}", self.name, self.time_field)));
+        let Some((id, time)) = id.zip(
+            row[self.time_field]
+                .as_str()
+                .and_then(|time| time.parse().ok()),
+        ) else {
+            return Err(ConnectError::failed(format!(
+                "A row of {} has no Id or no {}",
+                self.name, self.time_field
+            )));
         };
-        let convert = |Field { name, schema, .. }: &Field| match (value(&row[name], schema), ledger) {
+        let convert = |Field { name, schema, .. }: &Field| match (value(&row[name], schema), ledger)
+        {
             (Some(value), _) => Ok(value),
             (None, Some(context)) => {
-                let (problem, fix) = ("a value does not fit its type, so it is null", format!("{UNFIT_HINT}, and reset the offsets"));
-                context.record(&Discrepancy::new("unconvertible-value", &self.name, problem, fix).in_column(name), &id);
+                let (problem, fix) = (
+                    "a value does not fit its type, so it is null",
+                    format!("{UNFIT_HINT}, and reset the offsets"),
+                );
+                context.record(
+                    &Discrepancy::new("unconvertible-value", &self.name, problem, fix)
+                        .in_column(name),
+                    &id,
+                );
                 Ok(Value::Null)
             }
             (None, None) => {
                 let (object, found) = (&self.name, excerpt(&row[name].to_string()));
-                Err(ConnectError::failed(format!("The field {name} of the {object} {id} does not fit its type: {found}; {UNFIT_HINT}")))
+                Err(ConnectError::failed(format!(
+                    "The field {name} of the {object} {id} does not fit its type: {found}; \
+                     {UNFIT_HINT}"
+                )))
             }
         };
-        let values = self.schema.fields().iter().map(convert).collect::<Result<_>>()?;
-        Ok((Position { time, id: Some(id.to_owned()) }, Struct::new(self.schema.clone(), values)))
+        let values = self
+            .schema
+            .fields()
+            .iter()
+            .map(convert)
+            .collect::<Result<_>>()?;
+        Ok((
+            Position {
+                time,
+                id: Some(id.to_owned()),
+            },
+            Struct::new(self.schema.clone(), values),
+        ))
     }
 }
 
 fn value(json: &Json, schema: &Schema) -> Option<Value> {
     // An integer may be serialized as 5.0.
-    let integer =
-        || json.as_i64().or_else(|| json.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 9e15).map(|it| it as i64));
+    let integer = || {
+        json.as_i64().or_else(|| {
+            json.as_f64()
+                .filter(|number| number.fract() == 0.0 && number.abs() < 9e15)
+                .map(|it| it as i64)
+        })
+    };
     Some(match (&schema.ty, schema.logical()) {
         _ if json.is_null() => Value::Null,
-        (_, Some(Logical::Timestamp)) => Value::Timestamp(json.as_str()?.parse::<Timestamp>().ok()?.as_millisecond()),
+        (_, Some(Logical::Timestamp)) => {
+            Value::Timestamp(json.as_str()?.parse::<Timestamp>().ok()?.as_millisecond())
+        }
         (_, Some(Logical::Date)) => {
-            let midnight = json.as_str()?.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok()?;
+            let midnight = json
+                .as_str()?
+                .parse::<Date>()
+                .ok()?
+                .to_zoned(TimeZone::UTC)
+                .ok()?;
             Value::Date(i32::try_from(midnight.timestamp().as_second() / 86_400).ok()?)
         }
         (_, Some(Logical::Time)) => {
@@ -114,7 +196,10 @@ fn value(json: &Json, schema: &Schema) -> Option<Value> {
         (Type::Int32, _) => Value::Int32(integer()?.try_into().ok()?),
         (Type::Int64, _) => integer()?.into(),
         (Type::Float64, _) => json.as_f64()?.into(),
-        _ => json.as_str().map_or_else(|| json.to_string(), str::to_owned).into(),
+        _ => json
+            .as_str()
+            .map_or_else(|| json.to_string(), str::to_owned)
+            .into(),
     })
 }
 
@@ -125,16 +210,35 @@ mod tests {
     use super::*;
 
     fn object(more: &[(&str, &str)]) -> Result<Object> {
-        let fields = [("Id", "id"), ("SystemModstamp", "datetime")].iter().chain(more);
-        Object::new("Lead", &json!({"fields": fields.map(|(name, ty)| json!({"name": name, "type": ty})).collect::<Vec<_>>()}), &[])
+        let fields = [("Id", "id"), ("SystemModstamp", "datetime")]
+            .iter()
+            .chain(more);
+        Object::new(
+            "Lead",
+            &json!({"fields": fields.map(|(name, ty)| json!({"name": name, "type": ty})).collect::<Vec<_>>()}),
+            &[],
+        )
     }
 
     #[test]
     fn a_row_gets_the_types_of_its_fields() {
-        let lead = object(&[("D", "date"), ("T", "time"), ("N", "int"), ("A", "address"), ("X", "anyType")]).unwrap();
-        let mut row =
-            json!({"Id": "a", "SystemModstamp": "1970-01-01T00:00:01.000+0000", "D": "1969-12-31", "T": "00:01:00.500Z", "N": 5.0, "X": 1});
-        let expected = ["a".into(), Value::Timestamp(1000), Value::Date(-1), Value::Time(60_500), Value::Int32(5), "1".into()];
+        let lead = object(&[
+            ("D", "date"),
+            ("T", "time"),
+            ("N", "int"),
+            ("A", "address"),
+            ("X", "anyType"),
+        ])
+        .unwrap();
+        let mut row = json!({"Id": "a", "SystemModstamp": "1970-01-01T00:00:01.000+0000", "D": "1969-12-31", "T": "00:01:00.500Z", "N": 5.0, "X": 1});
+        let expected = [
+            "a".into(),
+            Value::Timestamp(1000),
+            Value::Date(-1),
+            Value::Time(60_500),
+            Value::Int32(5),
+            "1".into(),
+        ];
         assert_eq!(lead.row(&row, None).unwrap().1.values(), expected);
         row["N"] = json!(5.5);
         assert_eq!(
@@ -147,17 +251,26 @@ mod tests {
     fn a_query_has_only_names_and_fits_into_a_url() {
         assert!(object(&[("a FROM User", "string")]).is_err());
         let long = "F".repeat(40);
-        let (query, limit) = object(&vec![(long.as_str(), "string"); 500]).unwrap().query(None, Timestamp::UNIX_EPOCH, 2000);
+        let (query, limit) = object(&vec![(long.as_str(), "string"); 500])
+            .unwrap()
+            .query(None, Timestamp::UNIX_EPOCH, 2000);
         assert_eq!(
             query,
-            "SELECT FIELDS(ALL) FROM Lead WHERE SystemModstamp < 1970-01-01T00:00:00.000Z ORDER BY SystemModstamp,Id LIMIT 200"
+            "SELECT FIELDS(ALL) FROM Lead WHERE SystemModstamp < 1970-01-01T00:00:00.000Z ORDER BY \
+             SystemModstamp,Id LIMIT 200"
         );
         assert_eq!(limit, 200);
     }
 
     #[test]
     fn a_query_excludes_the_current_second() {
-        let (query, _) = object(&[]).unwrap().query(None, Timestamp::from_millisecond(1400).unwrap(), 1);
-        assert!(query.contains("SystemModstamp < 1970-01-01T00:00:01.000Z"), "{query}");
+        let (query, _) =
+            object(&[])
+                .unwrap()
+                .query(None, Timestamp::from_millisecond(1400).unwrap(), 1);
+        assert!(
+            query.contains("SystemModstamp < 1970-01-01T00:00:01.000Z"),
+            "{query}"
+        );
     }
 }

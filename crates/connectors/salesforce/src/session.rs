@@ -17,7 +17,8 @@ use tokio::time::Instant;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Salesforce accepts an assertion that expires within three minutes.
 const ASSERTION_SECONDS: i64 = 150;
-const CREDENTIALS_HINT: &str = "salesforce.instance, salesforce.grant.type and the keys of the login";
+const CREDENTIALS_HINT: &str =
+    "salesforce.instance, salesforce.grant.type and the keys of the login";
 
 enum Grant {
     /// The complete form body of the token request.
@@ -44,26 +45,49 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(config: &Config) -> ConfigResult<Session> {
-        let login_url = url::parse_base(config.string("salesforce.instance")).map_err(|reason| problem("salesforce.instance", reason))?;
+        let login_url = url::parse_base(config.string("salesforce.instance"))
+            .map_err(|reason| problem("salesforce.instance", reason))?;
         let kind = config.string("salesforce.grant.type");
-        let needed = |key| config.optional(key).ok_or_else(|| problem(key, &format!("a login with OAuth by {kind} needs it")));
+        let needed = |key| {
+            config
+                .optional(key)
+                .ok_or_else(|| problem(key, &format!("a login with OAuth by {kind} needs it")))
+        };
         let client_id = needed("salesforce.consumer.key")?;
         let grant = if kind == "JWT_BEARER" {
             let is_sandbox = login_url.contains(".sandbox.") || login_url.contains("//test.");
-            let audience = if is_sandbox { "https://test.salesforce.com" } else { "https://login.salesforce.com" };
+            let audience = if is_sandbox {
+                "https://test.salesforce.com"
+            } else {
+                "https://login.salesforce.com"
+            };
             Grant::Jwt {
                 keystore: needed("salesforce.jwt.keystore.path")?.to_owned(),
-                password: config.optional("salesforce.jwt.keystore.password").map(str::to_owned),
+                password: config
+                    .optional("salesforce.jwt.keystore.password")
+                    .map(str::to_owned),
                 claims: json!({"iss": client_id, "sub": needed("salesforce.username")?, "aud": audience}),
             }
         } else {
-            let (grant_type, password) =
-                (kind.to_lowercase(), [config.string("salesforce.password"), config.string("salesforce.password.token")].concat());
-            let mut fields =
-                vec![("grant_type", &*grant_type), ("client_id", client_id), ("client_secret", needed("salesforce.consumer.secret")?)];
+            let (grant_type, password) = (
+                kind.to_lowercase(),
+                [
+                    config.string("salesforce.password"),
+                    config.string("salesforce.password.token"),
+                ]
+                .concat(),
+            );
+            let mut fields = vec![
+                ("grant_type", &*grant_type),
+                ("client_id", client_id),
+                ("client_secret", needed("salesforce.consumer.secret")?),
+            ];
             if kind == "PASSWORD" {
                 needed("salesforce.password")?;
-                fields.extend([("username", needed("salesforce.username")?), ("password", &password)]);
+                fields.extend([
+                    ("username", needed("salesforce.username")?),
+                    ("password", &password),
+                ]);
             }
             Grant::Form(url::form(&fields))
         };
@@ -85,7 +109,9 @@ impl Session {
 
     /// Returns the server's time, which row timestamps use. The worker's clock may differ.
     pub(crate) fn now(&self) -> Timestamp {
-        self.clock.and_then(|(time, seen)| time.checked_add(seen.elapsed()).ok()).unwrap_or_else(Timestamp::now)
+        self.clock
+            .and_then(|(time, seen)| time.checked_add(seen.elapsed()).ok())
+            .unwrap_or_else(Timestamp::now)
     }
 
     /// Sends a GET under `/services/data/vVERSION`, and returns the response with any status.
@@ -96,16 +122,27 @@ impl Session {
                 Some(access) => access,
                 None => {
                     is_new = true;
-                    self.log_in().await.map_err(|error| error.context("Cannot log in to Salesforce"))?
+                    self.log_in()
+                        .await
+                        .map_err(|error| error.context("Cannot log in to Salesforce"))?
                 }
             };
             let url = format!("{org}/services/data/v{}{path}", self.version);
-            let headers =
-                HeaderMap::from_iter([(AUTHORIZATION, authorization.clone()), (ACCEPT, HeaderValue::from_static("application/json"))]);
+            let headers = HeaderMap::from_iter([
+                (AUTHORIZATION, authorization.clone()),
+                (ACCEPT, HeaderValue::from_static("application/json")),
+            ]);
             self.access = Some((org, authorization));
-            let reply = self.client.send(Method::GET, &url, headers, Bytes::new()).await?;
-            let date = reply.header("date").and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
-            self.clock = date.map(|date| (date.timestamp(), Instant::now())).or(self.clock);
+            let reply = self
+                .client
+                .send(Method::GET, &url, headers, Bytes::new())
+                .await?;
+            let date = reply
+                .header("date")
+                .and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
+            self.clock = date
+                .map(|date| (date.timestamp(), Instant::now()))
+                .or(self.clock);
             self.usage = reply.header("sforce-limit-info").and_then(parse_api_usage);
             if reply.status != 401 || is_new {
                 return Ok(reply);
@@ -117,53 +154,106 @@ impl Session {
     async fn log_in(&self) -> Result<(String, HeaderValue)> {
         let form = match &self.grant {
             Grant::Form(form) => form.clone(),
-            Grant::Jwt { keystore, password, claims } => {
-                let (keystore, password, mut claims) = (keystore.clone(), password.clone(), claims.clone());
+            Grant::Jwt {
+                keystore,
+                password,
+                claims,
+            } => {
+                let (keystore, password, mut claims) =
+                    (keystore.clone(), password.clone(), claims.clone());
                 claims["exp"] = json!(self.now().as_second() + ASSERTION_SECONDS);
                 let sign = move || {
-                    let store = std::fs::read(&keystore).map_err(|error| format!("cannot be read: {error}"));
-                    store.and_then(|store| sign_jwt(&store, password.as_deref(), &claims)).map_err(|reason| format!("{keystore} {reason}"))
+                    let store = std::fs::read(&keystore)
+                        .map_err(|error| format!("cannot be read: {error}"));
+                    store
+                        .and_then(|store| sign_jwt(&store, password.as_deref(), &claims))
+                        .map_err(|reason| format!("{keystore} {reason}"))
                 };
-                let assertion = tokio::task::spawn_blocking(sign).await.map_err(ConnectError::failed)?.map_err(ConnectError::config)?;
-                url::form(&[("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", assertion.expose())])
+                let assertion = tokio::task::spawn_blocking(sign)
+                    .await
+                    .map_err(ConnectError::failed)?
+                    .map_err(ConnectError::config)?;
+                url::form(&[
+                    ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
+                    ("assertion", assertion.expose()),
+                ])
             }
         };
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))]);
-        let reply = self.client.send(Method::POST, &format!("{}/services/oauth2/token", self.login_url), headers, form.into()).await?;
+        let headers = HeaderMap::from_iter([(
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/x-www-form-urlencoded"),
+        )]);
+        let reply = self
+            .client
+            .send(
+                Method::POST,
+                &format!("{}/services/oauth2/token", self.login_url),
+                headers,
+                form.into(),
+            )
+            .await?;
         let json = reply.json();
         let text = |name: &str| json[name].as_str().unwrap_or_default();
         let detail = format!("{} {}", text("error"), text("error_description"));
         match reply.status.as_u16() {
             200 => {}
-            400 | 401 => return Err(ConnectError::config(format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail))).permanent()),
+            400 | 401 => {
+                return Err(ConnectError::config(format!(
+                    "{}; check {CREDENTIALS_HINT}",
+                    reply.describe(&detail)
+                ))
+                .permanent());
+            }
             _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }
-        let is_safe = |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");
-        match url::parse_base(text("instance_url")).ok().filter(is_safe).filter(|_| !text("access_token").is_empty()) {
+        let is_safe =
+            |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");
+        match url::parse_base(text("instance_url"))
+            .ok()
+            .filter(is_safe)
+            .filter(|_| !text("access_token").is_empty())
+        {
             Some(org) => Ok((org, bearer(text("access_token"))?)),
-            None => Err(ConnectError::failed(reply.describe("the response lacks an access_token, or an instance_url with TLS"))),
+            None => Err(ConnectError::failed(reply.describe(
+                "the response lacks an access_token, or an instance_url with TLS",
+            ))),
         }
     }
 }
 
 /// Parses `api-usage=25/5000, per-app-api-usage=…`.
 fn parse_api_usage(header: &str) -> Option<(u64, u64)> {
-    let (used, limit) = header.split([',', ';']).find_map(|part| part.trim().strip_prefix("api-usage="))?.split_once('/')?;
+    let (used, limit) = header
+        .split([',', ';'])
+        .find_map(|part| part.trim().strip_prefix("api-usage="))?
+        .split_once('/')?;
     used.parse().ok().zip(limit.parse().ok())
 }
 
 pub(crate) fn error_code(reply: &Reply) -> String {
-    reply.json()[0]["errorCode"].as_str().unwrap_or_default().to_owned()
+    reply.json()[0]["errorCode"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     let (code, json) = (error_code(reply), reply.json());
     // Keep only the last line, because the earlier lines echo the query.
-    let detail = format!("{code} {}", json[0]["message"].as_str().unwrap_or_default().lines().last().unwrap_or_default());
+    let detail = format!(
+        "{code} {}",
+        json[0]["message"]
+            .as_str()
+            .unwrap_or_default()
+            .lines()
+            .last()
+            .unwrap_or_default()
+    );
     match code.as_str() {
-        "NOT_FOUND" => {
-            ConnectError::failed(reply.describe(&detail) + "; check salesforce.object, salesforce.version and the user's rights")
-        }
+        "NOT_FOUND" => ConnectError::failed(
+            reply.describe(&detail)
+                + "; check salesforce.object, salesforce.version and the user's rights",
+        ),
         _ => reply.error(&detail, CREDENTIALS_HINT),
     }
 }

@@ -27,7 +27,12 @@ const MALFORMED: [&str; 8] = [
 ];
 
 /// Fragments of `illegal_argument_exception` reasons that affect a whole index.
-const INDEX_ERRORS: [&str; 4] = ["no write index", "op_type", "pipeline with id", "shards open"];
+const INDEX_ERRORS: [&str; 4] = [
+    "no write index",
+    "op_type",
+    "pipeline with id",
+    "shards open",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -44,19 +49,29 @@ pub(crate) enum Outcome {
 }
 
 /// Fills in each operation's outcome. Those that are known remain valid after an error.
-pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation], outcomes: &mut [Outcome]) -> Result<()> {
+pub(crate) async fn write(
+    cluster: &mut Cluster,
+    operations: &[Operation],
+    outcomes: &mut [Outcome],
+) -> Result<()> {
     // The indexes of the pending operations, and the maximum number per request.
-    let (mut open, mut limit): (Vec<usize>, _) = ((0..operations.len()).collect(), operations.len());
+    let (mut open, mut limit): (Vec<usize>, _) =
+        ((0..operations.len()).collect(), operations.len());
     let mut retries = cluster.retries;
     while !open.is_empty() {
         let sent = &open[..limit.min(open.len())];
         let mut body = Vec::new();
-        sent.iter().for_each(|place| operations[*place].write(&mut body));
-        let reply = cluster.send(Method::POST, PATH, "application/x-ndjson", body).await?;
+        sent.iter()
+            .for_each(|place| operations[*place].write(&mut body));
+        let reply = cluster
+            .send(Method::POST, PATH, "application/x-ndjson", body)
+            .await?;
         if reply.status == 413 {
             limit = sent.len().div_ceil(2);
             if sent.len() == 1 {
-                outcomes[open.remove(0)] = Outcome::Malformed(reply.describe("the document exceeds the maximum request size"));
+                outcomes[open.remove(0)] = Outcome::Malformed(
+                    reply.describe("the document exceeds the maximum request size"),
+                );
             }
             continue;
         }
@@ -64,8 +79,13 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation], outco
             return Err(response_error(&reply));
         }
         let json = reply.json();
-        let Some(items) = json["items"].as_array().filter(|items| items.len() == sent.len()) else {
-            return Err(ConnectError::failed(reply.describe("the body does not have a result for each document; check connection.url")));
+        let Some(items) = json["items"]
+            .as_array()
+            .filter(|items| items.len() == sent.len())
+        else {
+            return Err(ConnectError::failed(reply.describe(
+                "the body does not have a result for each document; check connection.url",
+            )));
         };
         let (mut again, mut delayed, mut failure) = (Vec::new(), HashSet::new(), None);
         for (&place, item) in sent.iter().zip(items) {
@@ -73,12 +93,18 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation], outco
             match outcome(operation, item) {
                 Err(error) => {
                     // A fatal error takes precedence.
-                    failure = failure.filter(|earlier: &ConnectError| earlier.kind() != ErrorKind::Retriable).or(Some(error));
+                    failure = failure
+                        .filter(|earlier: &ConnectError| earlier.kind() != ErrorKind::Retriable)
+                        .or(Some(error));
                     delayed.insert(&operation.address);
                     again.push(place);
                 }
                 // Also retry later writes to the same document, to preserve their order.
-                Ok(_) if !operation.address.1.is_empty() && delayed.contains(&operation.address) => again.push(place),
+                Ok(_)
+                    if !operation.address.1.is_empty() && delayed.contains(&operation.address) =>
+                {
+                    again.push(place)
+                }
                 Ok(outcome) => outcomes[place] = outcome,
             }
         }
@@ -96,22 +122,46 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation], outco
 }
 
 fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
-    let result = item.as_object().and_then(|item| item.values().next()).unwrap_or(&Value::Null);
-    let (status, error) = (result["status"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(0), &result["error"]);
-    if error.is_null() && (matches!(status, 200 | 201) || (status == 404 && operation.action == Action::Delete)) {
+    let result = item
+        .as_object()
+        .and_then(|item| item.values().next())
+        .unwrap_or(&Value::Null);
+    let (status, error) = (
+        result["status"]
+            .as_u64()
+            .and_then(|status| u16::try_from(status).ok())
+            .unwrap_or(0),
+        &result["error"],
+    );
+    if error.is_null()
+        && (matches!(status, 200 | 201) || (status == 404 && operation.action == Action::Delete))
+    {
         return Ok(Outcome::Written);
     }
-    let (kind, reason) = (error["type"].as_str().unwrap_or_default(), error["reason"].as_str().unwrap_or_default());
-    let message = format!("the index {} refused a document with {status}: {}", operation.address.0, excerpt(&format_server_error(error)));
+    let (kind, reason) = (
+        error["type"].as_str().unwrap_or_default(),
+        error["reason"].as_str().unwrap_or_default(),
+    );
+    let message = format!(
+        "the index {} refused a document with {status}: {}",
+        operation.address.0,
+        excerpt(&format_server_error(error))
+    );
     match status {
         409 if operation.action == Action::Update => Err(ConnectError::retriable(message)),
         409 if kind == "version_conflict_engine_exception" => {
             // Search from the end, because the reason starts with the arbitrary document id.
-            let version = reason.rsplit_once("current version [").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
-            let index = error["index"].as_str().map_or_else(|| operation.address.0.clone(), Arc::from);
+            let version = reason
+                .rsplit_once("current version [")
+                .and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
+            let index = error["index"]
+                .as_str()
+                .map_or_else(|| operation.address.0.clone(), Arc::from);
             Ok(Outcome::Conflict { version, index })
         }
-        400 if kind == "illegal_argument_exception" && INDEX_ERRORS.iter().any(|part| reason.contains(part)) => {
+        400 if kind == "illegal_argument_exception"
+            && INDEX_ERRORS.iter().any(|part| reason.contains(part)) =>
+        {
             Err(ConnectError::failed(message))
         }
         400 if MALFORMED.contains(&kind) => Ok(Outcome::Malformed(message)),

@@ -40,7 +40,8 @@ impl KeyOwners {
 
     fn insert(&mut self, operation: &Operation) {
         if operation.id_strategy == IdStrategy::Key {
-            self.newer.insert(operation.address.clone(), operation.fallback_id());
+            self.newer
+                .insert(operation.address.clone(), operation.fallback_id());
         }
     }
 
@@ -64,25 +65,42 @@ pub(crate) async fn find_new_events(
     for (at, (operation, outcome)) in operations.iter().zip(&*outcomes).enumerate() {
         match outcome {
             Outcome::Written => owners.insert(operation),
-            Outcome::Conflict { index, .. } => conflicts.push((at, (index.clone(), operation.address.1.clone()))),
+            Outcome::Conflict { index, .. } => {
+                conflicts.push((at, (index.clone(), operation.address.1.clone())))
+            }
             Outcome::Pending | Outcome::Malformed(_) => {}
         }
     }
 
-    let largest_bytes = operations.iter().map(|it| it.document.len()).fold(1, usize::max);
+    let largest_bytes = operations
+        .iter()
+        .map(|it| it.document.len())
+        .fold(1, usize::max);
     let chunk_length = (BYTES_PER_READ / largest_bytes).clamp(1, DOCUMENTS_PER_READ);
 
     let mut new_events = Vec::new();
     let mut verbatim_indexes = HashMap::new();
     for chunk in conflicts.chunks(chunk_length) {
-        let unknown = chunk.iter().filter(|(at, (_, id))| !id.is_empty() && owners.get(&operations[*at].address).is_none());
-        let documents = read_documents(cluster, unknown.map(|(_, location)| location).collect()).await?;
+        let unknown = chunk.iter().filter(|(at, (_, id))| {
+            !id.is_empty() && owners.get(&operations[*at].address).is_none()
+        });
+        let documents =
+            read_documents(cluster, unknown.map(|(_, location)| location).collect()).await?;
 
         for (at, location) in chunk {
             let operation = &operations[*at];
             let is_new = match owners.get(&operation.address) {
                 Some(owner) => *owner != operation.fallback_id(),
-                None => is_new_event(cluster, operation, &location.0, documents.get(location), &mut verbatim_indexes).await?,
+                None => {
+                    is_new_event(
+                        cluster,
+                        operation,
+                        &location.0,
+                        documents.get(location),
+                        &mut verbatim_indexes,
+                    )
+                    .await?
+                }
             };
 
             if is_new {
@@ -123,13 +141,31 @@ async fn is_new_event(
     };
 
     if !is_new {
-        let problem = "a record was skipped as a replay, because the data stream has a document with its id";
+        let problem =
+            "a record was skipped as a replay, because the data stream has a document with its id";
         let suggested_fix = match operation.id_strategy {
-            IdStrategy::Key => "after a crash, clear this entry; if events can have the same key, time and fields, set key.ignore=true",
-            IdStrategy::Position => "after a crash, clear this entry; if the topic was recreated, use another data stream",
-            IdStrategy::ByServer => "after a crash, clear this entry; in a time series, give each event its own time or dimensions",
+            IdStrategy::Key => {
+                "after a crash, clear this entry; if events can have the same key, time and \
+                 fields, set key.ignore=true"
+            }
+            IdStrategy::Position => {
+                "after a crash, clear this entry; if the topic was recreated, use another data \
+                 stream"
+            }
+            IdStrategy::ByServer => {
+                "after a crash, clear this entry; in a time series, give each event its own time \
+                 or dimensions"
+            }
         };
-        cluster.context.record(&Discrepancy::new("assumed-replay", &operation.address.0, problem, suggested_fix), &operation.origin);
+        cluster.context.record(
+            &Discrepancy::new(
+                "assumed-replay",
+                &operation.address.0,
+                problem,
+                suggested_fix,
+            ),
+            &operation.origin,
+        );
     }
     Ok(is_new)
 }
@@ -137,22 +173,33 @@ async fn is_new_event(
 /// Returns whether `stored` has all fields of `own`. An ingest pipeline may have added others.
 fn includes(stored: &Value, own: &Value) -> bool {
     match (stored, own) {
-        (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| includes(it, own))),
+        (Value::Object(stored), Value::Object(own)) => own
+            .iter()
+            .all(|(name, own)| stored.get(name).is_some_and(|it| includes(it, own))),
         _ => stored == own,
     }
 }
 
 /// Reads documents from their backing indexes. Omits those that the user may not read.
-async fn read_documents(cluster: &mut Cluster, locations: HashSet<&DocumentKey>) -> Result<HashMap<DocumentKey, Value>> {
+async fn read_documents(
+    cluster: &mut Cluster,
+    locations: HashSet<&DocumentKey>,
+) -> Result<HashMap<DocumentKey, Value>> {
     let mut documents = HashMap::new();
     if locations.is_empty() {
         return Ok(documents);
     }
 
-    let wanted: Vec<Value> = locations.iter().map(|(index, id)| json!({"_index": &**index, "_id": id})).collect();
-    let reply = cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?;
+    let wanted: Vec<Value> = locations
+        .iter()
+        .map(|(index, id)| json!({"_index": &**index, "_id": id}))
+        .collect();
+    let reply = cluster
+        .call(Method::POST, "/_mget", Some(&json!({"docs": wanted})))
+        .await?;
     if !reply.status.is_success() && reply.status != 403 {
-        return Err(response_error(&reply).context("Cannot compare records with the documents that have their ids"));
+        return Err(response_error(&reply)
+            .context("Cannot compare records with the documents that have their ids"));
     }
 
     let found = reply.json();
@@ -162,7 +209,10 @@ async fn read_documents(cluster: &mut Cluster, locations: HashSet<&DocumentKey>)
             documents.insert(location.clone(), source.clone());
         } else if !error.is_null() && error["type"] != "security_exception" {
             let cause = excerpt(&format_server_error(error));
-            return Err(ConnectError::retriable(format!("Cannot compare a record with its document in {}: {cause}", location.0)));
+            return Err(ConnectError::retriable(format!(
+                "Cannot compare a record with its document in {}: {cause}",
+                location.0
+            )));
         }
     }
     Ok(documents)
@@ -170,7 +220,10 @@ async fn read_documents(cluster: &mut Cluster, locations: HashSet<&DocumentKey>)
 
 /// Returns false if the index has an ingest pipeline, or if the user may not read its settings.
 async fn has_no_pipeline(cluster: &mut Cluster, index: &str) -> Result<bool> {
-    let found = cluster.call(Method::GET, &format!("/{}/_settings", escape(index)), None).await?.json();
+    let found = cluster
+        .call(Method::GET, &format!("/{}/_settings", escape(index)), None)
+        .await?
+        .json();
     let settings = &found[index]["settings"]["index"];
     let is_unset = |name: &str| settings[name].is_null() || settings[name] == "_none";
     Ok(settings.is_object() && is_unset("default_pipeline") && is_unset("final_pipeline"))

@@ -23,12 +23,16 @@ impl LogicalType {
     pub(crate) fn from_schema(schema: &Schema) -> Option<LogicalType> {
         Some(match debezium_name(schema)? {
             "data.VariableScaleDecimal" => LogicalType::Decimal,
-            "time.Date" | "time.Timestamp" | "time.MicroTimestamp" | "time.NanoTimestamp" => LogicalType::Date,
+            "time.Date" | "time.Timestamp" | "time.MicroTimestamp" | "time.NanoTimestamp" => {
+                LogicalType::Date
+            }
             "time.IsoDate" | "time.IsoTimestamp" | "time.ZonedTimestamp" => LogicalType::Date,
             "time.Time" | "time.MicroTime" | "time.NanoTime" => LogicalType::Clock,
             "data.Bits" => LogicalType::Bits,
             "data.Json" => LogicalType::Json,
-            "data.Uuid" | "time.IsoTime" | "time.ZonedTime" | "time.Interval" => LogicalType::Keyword,
+            "data.Uuid" | "time.IsoTime" | "time.ZonedTime" | "time.Interval" => {
+                LogicalType::Keyword
+            }
             _ => return None,
         })
     }
@@ -39,7 +43,9 @@ impl LogicalType {
             LogicalType::Date => json!({"type": "date"}),
             LogicalType::Clock | LogicalType::Bits => json!({"type": "keyword"}),
             // Queries written for a text mapping use its `keyword` subfield.
-            LogicalType::Keyword => json!({"type": "keyword", "fields": {"keyword": {"type": "keyword"}}}),
+            LogicalType::Keyword => {
+                json!({"type": "keyword", "fields": {"keyword": {"type": "keyword"}}})
+            }
             // Any other mapping would reject scalars, or fields whose type varies between
             // documents.
             LogicalType::Json => json!({"type": "object", "enabled": false}),
@@ -52,7 +58,10 @@ impl LogicalType {
         match self {
             LogicalType::Decimal => !is_object,
             LogicalType::Date => {
-                ty.starts_with("date") && mapped["format"].as_str().is_none_or(|format| format.contains("date_optional_time"))
+                ty.starts_with("date")
+                    && mapped["format"]
+                        .as_str()
+                        .is_none_or(|format| format.contains("date_optional_time"))
             }
             LogicalType::Clock => ty == "keyword" || ty == "text",
             LogicalType::Bits => ty == "keyword",
@@ -78,10 +87,21 @@ pub(crate) enum Encoding {
 impl Encoding {
     /// Returns the JSON pointers of the fields that are written as JSON.
     pub(crate) fn json_pointers(&self, schema: &Schema) -> Vec<String> {
-        let mut pointers = Vec::from_iter((*self == Encoding::Decoded(LogicalType::Json)).then(String::new));
+        let mut pointers =
+            Vec::from_iter((*self == Encoding::Decoded(LogicalType::Json)).then(String::new));
         for (at, field) in schema.fields().iter().enumerate() {
-            let prefixed = |rest| format!("/{}{rest}", field.name.replace('~', "~0").replace('/', "~1"));
-            pointers.extend(self.field(at).json_pointers(&field.schema).into_iter().map(prefixed));
+            let prefixed = |rest| {
+                format!(
+                    "/{}{rest}",
+                    field.name.replace('~', "~0").replace('/', "~1")
+                )
+            };
+            pointers.extend(
+                self.field(at)
+                    .json_pointers(&field.schema)
+                    .into_iter()
+                    .map(prefixed),
+            );
         }
         pointers
     }
@@ -98,14 +118,24 @@ impl Encoding {
 pub(crate) fn has_logical_types(schema: &Schema) -> bool {
     match &schema.ty {
         Type::Array(items) => has_logical_types(items),
-        _ => LogicalType::from_schema(schema).is_some() || schema.fields().iter().any(|field| has_logical_types(&field.schema)),
+        _ => {
+            LogicalType::from_schema(schema).is_some()
+                || schema
+                    .fields()
+                    .iter()
+                    .any(|field| has_logical_types(&field.schema))
+        }
     }
 }
 
 /// Returns whether a mapping has its own rules for dynamic fields.
 pub(crate) fn governs_new_fields(mapped: &Value) -> bool {
-    let is_plain_object = mapped["type"].as_str().is_none_or(|ty| ty == "object") && mapped["enabled"] != false;
-    !is_plain_object || !mapped["dynamic_templates"].is_null() || mapped["dynamic"] == "strict" || mapped["dynamic"] == "false"
+    let is_plain_object =
+        mapped["type"].as_str().is_none_or(|ty| ty == "object") && mapped["enabled"] != false;
+    !is_plain_object
+        || !mapped["dynamic_templates"].is_null()
+        || mapped["dynamic"] == "strict"
+        || mapped["dynamic"] == "false"
 }
 
 pub(crate) struct EncodingChoice {
@@ -117,15 +147,31 @@ pub(crate) struct EncodingChoice {
 }
 
 /// `mapped` holds the field's mapping in each backing index. `may_map` allows adding mappings.
-pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], may_map: bool) -> EncodingChoice {
-    let plain = |kept| EncodingChoice { form: Encoding::Plain, missing: None, kept };
+pub(crate) fn choose_encoding(
+    name: &str,
+    schema: &Schema,
+    mapped: &[&Value],
+    may_map: bool,
+) -> EncodingChoice {
+    let plain = |kept| EncodingChoice {
+        form: Encoding::Plain,
+        missing: None,
+        kept,
+    };
     match (LogicalType::from_schema(schema), &schema.ty) {
         (Some(meaning), _) if mapped.is_empty() && (may_map || meaning.is_inferred()) => {
-            EncodingChoice { form: Encoding::Decoded(meaning), missing: may_map.then(|| meaning.mapping()), kept: Vec::new() }
+            EncodingChoice {
+                form: Encoding::Decoded(meaning),
+                missing: may_map.then(|| meaning.mapping()),
+                kept: Vec::new(),
+            }
         }
         (Some(_), _) if mapped.is_empty() => plain(Vec::new()),
         (Some(meaning), _) if mapped.iter().all(|it| meaning.matches_mapping(it)) => {
-            EncodingChoice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) }
+            EncodingChoice {
+                form: Encoding::Decoded(meaning),
+                ..plain(Vec::new())
+            }
         }
         // Users map JSON as text deliberately, for full-text search.
         (Some(LogicalType::Json), _) => plain(Vec::new()),
@@ -135,13 +181,20 @@ pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], ma
             let may_map = may_map && !mapped.iter().any(|it| governs_new_fields(it));
             let (mut forms, mut missing, mut kept) = (Vec::new(), Map::new(), Vec::new());
             for field in fields {
-                let inner: Vec<&Value> = mapped.iter().filter_map(|it| find_field_mapping(it, &field.name)).collect();
+                let inner: Vec<&Value> = mapped
+                    .iter()
+                    .filter_map(|it| find_field_mapping(it, &field.name))
+                    .collect();
                 let choice = choose_encoding(&field.name, &field.schema, &inner, may_map);
                 forms.push(choice.form);
                 missing.extend(choice.missing.map(|mapping| (field.name.clone(), mapping)));
                 kept.extend(choice.kept);
             }
-            EncodingChoice { form: Encoding::Fields(forms), missing: (!missing.is_empty()).then(|| json!({"properties": missing})), kept }
+            EncodingChoice {
+                form: Encoding::Fields(forms),
+                missing: (!missing.is_empty()).then(|| json!({"properties": missing})),
+                kept,
+            }
         }
         (None, _) => plain(Vec::new()),
     }
@@ -149,5 +202,6 @@ pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], ma
 
 /// The server treats dots in a field name as path separators.
 fn find_field_mapping<'a>(mapped: &'a Value, name: &str) -> Option<&'a Value> {
-    name.split('.').try_fold(mapped, |outer, part| outer["properties"].get(part))
+    name.split('.')
+        .try_fold(mapped, |outer, part| outer["properties"].get(part))
 }

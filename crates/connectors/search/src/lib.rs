@@ -21,7 +21,9 @@ mod task;
 mod upserts;
 
 use async_trait::async_trait;
-use ottla_connect_api::{Config, ConfigProblem, Connector, Context, Plugin, Properties, Result, SinkConnector, SinkTask};
+use ottla_connect_api::{
+    Config, ConfigProblem, Connector, Context, Plugin, Properties, Result, SinkConnector, SinkTask,
+};
 use ottla_connector_kit::keys::config_error;
 
 use crate::cluster::Cluster;
@@ -31,11 +33,17 @@ use crate::task::SearchTask;
 pub fn plugins() -> Vec<Plugin> {
     let (confluent, aiven) = (Flavor::Confluent, Flavor::Aiven);
     vec![
-        Plugin::sink("io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", keys::confluent, move || {
-            Box::new(SearchSink(confluent))
-        }),
-        Plugin::sink("io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector", keys::aiven, move || Box::new(SearchSink(aiven)))
-            .with_aliases(&["io.aiven.kafka.connect.opensearch.OpensearchSinkConnector"]),
+        Plugin::sink(
+            "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
+            keys::confluent,
+            move || Box::new(SearchSink(confluent)),
+        ),
+        Plugin::sink(
+            "io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector",
+            keys::aiven,
+            move || Box::new(SearchSink(aiven)),
+        )
+        .with_aliases(&["io.aiven.kafka.connect.opensearch.OpensearchSinkConnector"]),
     ]
 }
 
@@ -46,13 +54,26 @@ impl Connector for SearchSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
         let cluster = Cluster::new(config, self.0, Context::new("", None, |_| {}));
         let hidden = |settings: Settings| {
-            let keys = [(settings.on_malformed, "behavior.on.malformed.documents"), (settings.on_invalid, "drop.invalid.message")];
-            keys.into_iter().find_map(|(on_bad, key)| on_bad.check_dlq_bypass(config, key))
+            let keys = [
+                (settings.on_malformed, "behavior.on.malformed.documents"),
+                (settings.on_invalid, "drop.invalid.message"),
+            ];
+            keys.into_iter()
+                .find_map(|(on_bad, key)| on_bad.check_dlq_bypass(config, key))
         };
-        cluster.err().into_iter().chain(Settings::new(config, self.0).map_or_else(Some, hidden)).collect()
+        cluster
+            .err()
+            .into_iter()
+            .chain(Settings::new(config, self.0).map_or_else(Some, hidden))
+            .collect()
     }
 
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }

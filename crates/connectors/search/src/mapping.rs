@@ -19,7 +19,13 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
     if let Some(meaning) = LogicalType::from_schema(schema).filter(|_| !is_in_map) {
         return meaning.mapping();
     }
-    let inner = |inner| nested_mapping(inner, has_compact_maps, is_in_map || matches!(schema.ty, Type::Map(..)));
+    let inner = |inner| {
+        nested_mapping(
+            inner,
+            has_compact_maps,
+            is_in_map || matches!(schema.ty, Type::Map(..)),
+        )
+    };
     let name = match (&schema.ty, schema.logical()) {
         (_, Some(Logical::Date | Logical::Time | Logical::Timestamp)) => "date",
         (_, Some(Logical::Decimal)) | (Type::Float64, _) => "double",
@@ -30,7 +36,9 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
         (Type::Int64, _) => "long",
         (Type::Boolean, _) => "boolean",
         (Type::Bytes, _) => "binary",
-        (Type::String, _) => return json!({"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}}),
+        (Type::String, _) => {
+            return json!({"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}});
+        }
         (Type::Array(items), _) => return inner(items),
         (Type::Map(keys, values), _) if is_written_as_entry_list(keys, has_compact_maps) => {
             return json!({"properties": {"key": inner(keys), "value": inner(values)}});

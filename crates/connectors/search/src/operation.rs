@@ -50,12 +50,19 @@ pub(crate) struct Operation {
 
 impl Operation {
     /// Returns `None` for a record that needs no operation. The caller adds the document.
-    pub(crate) fn new(settings: &Settings, index: Arc<str>, given: &SinkRecord, place: usize) -> Result<Option<Operation>> {
+    pub(crate) fn new(
+        settings: &Settings,
+        index: Arc<str>,
+        given: &SinkRecord,
+        place: usize,
+    ) -> Result<Option<Operation>> {
         let SinkRecord { record, origin } = given;
         let ids = settings.id_strategy(&record.topic);
         let action = match (&record.value.value, settings.on_null.as_str()) {
             (Value::Null, "fail") => return Err(null_value_error("ignore or delete")),
-            (Value::Null, "delete") if ids == IdStrategy::Key && !record.key.value.is_null() => Action::Delete,
+            (Value::Null, "delete") if ids == IdStrategy::Key && !record.key.value.is_null() => {
+                Action::Delete
+            }
             (Value::Null, _) => return Ok(None),
             _ if settings.is_stream => Action::Create,
             _ if settings.upserts => Action::Update,
@@ -89,7 +96,11 @@ impl Operation {
 
     /// Returns the record's id in a data stream where another event has its configured id.
     pub(crate) fn fallback_id(&self) -> String {
-        format!("{}+{}", id_of_position(&self.origin), self.timestamp.unwrap_or(-1))
+        format!(
+            "{}+{}",
+            id_of_position(&self.origin),
+            self.timestamp.unwrap_or(-1)
+        )
     }
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
@@ -100,7 +111,11 @@ impl Operation {
         let (opening, before, after) = match self.action {
             Action::Index => (r#"{"index":{"_index":"#, "}}\n", "\n"),
             Action::Create => (r#"{"create":{"_index":"#, "}}\n", "\n"),
-            Action::Update => (r#"{"update":{"_index":"#, ",\"retry_on_conflict\":3}}\n{\"doc_as_upsert\":true,\"doc\":", "}\n"),
+            Action::Update => (
+                r#"{"update":{"_index":"#,
+                ",\"retry_on_conflict\":3}}\n{\"doc_as_upsert\":true,\"doc\":",
+                "}\n",
+            ),
             Action::Delete => (r#"{"delete":{"_index":"#, "}}\n", ""),
         };
         string(out, opening, &self.address.0);
@@ -109,8 +124,12 @@ impl Operation {
         }
         match self.version {
             Version::None => {}
-            Version::Offset(number) => out.extend(format!(r#","version":{number},"version_type":"external_gte""#).bytes()),
-            Version::Header(number) => out.extend(format!(r#","version":{number},"version_type":"external""#).bytes()),
+            Version::Offset(number) => {
+                out.extend(format!(r#","version":{number},"version_type":"external_gte""#).bytes())
+            }
+            Version::Header(number) => {
+                out.extend(format!(r#","version":{number},"version_type":"external""#).bytes())
+            }
         }
         for part in [before.as_bytes(), &self.document, after.as_bytes()] {
             out.extend_from_slice(part);
@@ -120,29 +139,54 @@ impl Operation {
 
 /// Uses the original topic, because topics merged by a transform would have colliding offsets.
 fn id_of_position(origin: &Origin) -> String {
-    format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset)
+    format!(
+        "{}+{}+{}",
+        origin.partition.topic, origin.partition.partition, origin.offset
+    )
 }
 
 fn id_of_key(data: &Data) -> Result<String> {
-    let refuse = |what: &str| Err(ConnectError::data(format!("the key is the document's id, but it {what}")));
-    let unfit = |what: &str| Err(shape_error(data, format!("the key is the document's id, but it {what}")));
+    let refuse = |what: &str| {
+        Err(ConnectError::data(format!(
+            "the key is the document's id, but it {what}"
+        )))
+    };
+    let unfit = |what: &str| {
+        Err(shape_error(
+            data,
+            format!("the key is the document's id, but it {what}"),
+        ))
+    };
     let key = &data.value;
     match key {
         Value::Null => refuse("is null; set key.ignore=true, or make a key with ValueToKey"),
         Value::String(text) if text.is_empty() => refuse("is empty"),
-        Value::String(text) if text.len() > MAX_ID_BYTES => refuse(&format!("is longer than {MAX_ID_BYTES} bytes")),
+        Value::String(text) if text.len() > MAX_ID_BYTES => {
+            refuse(&format!("is longer than {MAX_ID_BYTES} bytes"))
+        }
         Value::String(text) => Ok(text.clone()),
-        Value::Struct(_) | Value::Map(_) => unfit("has fields; choose one with ExtractField$Key, or set key.ignore=true"),
-        _ => key.as_i64().map_or_else(|| unfit("is neither a string nor an integer; check key.converter"), |number| Ok(number.to_string())),
+        Value::Struct(_) | Value::Map(_) => {
+            unfit("has fields; choose one with ExtractField$Key, or set key.ignore=true")
+        }
+        _ => key.as_i64().map_or_else(
+            || unfit("is neither a string nor an integer; check key.converter"),
+            |number| Ok(number.to_string()),
+        ),
     }
 }
 
 fn version_from_header(record: &Record, name: &str) -> Result<i64> {
-    let version = record.headers.iter().rfind(|header| header.key == name).and_then(|header| match &header.data.value {
-        Value::Bytes(bytes) => str::from_utf8(bytes).ok()?.parse().ok(),
-        value => value.to_string().parse().ok(),
-    });
-    version.filter(|version| *version >= 0).ok_or_else(|| ConnectError::data(format!("the record has no header {name} with a version")))
+    let version = record
+        .headers
+        .iter()
+        .rfind(|header| header.key == name)
+        .and_then(|header| match &header.data.value {
+            Value::Bytes(bytes) => str::from_utf8(bytes).ok()?.parse().ok(),
+            value => value.to_string().parse().ok(),
+        });
+    version.filter(|version| *version >= 0).ok_or_else(|| {
+        ConnectError::data(format!("the record has no header {name} with a version"))
+    })
 }
 
 #[cfg(test)]
@@ -158,12 +202,17 @@ mod tests {
     fn lines(pairs: &[(&str, &str)], key: impl Into<Value>, value: Data) -> Result<String> {
         let mut record = Record::new("renamed", Data::schemaless(key), value);
         record.timestamp = Some(99);
-        let given = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 1), 7) };
+        let given = SinkRecord {
+            record,
+            origin: Origin::new(TopicPartition::new("t", 1), 7),
+        };
         let mut out = Vec::new();
         let settings = from_pairs(pairs).unwrap();
         if let Some(mut operation) = Operation::new(&settings, "i".into(), &given, 0)? {
             if operation.action != Action::Delete {
-                operation.document = Writer::new(&settings, &given.record, "i").document(&Encoding::Plain, None)?.0;
+                operation.document = Writer::new(&settings, &given.record, "i")
+                    .document(&Encoding::Plain, None)?
+                    .0;
             }
             operation.write(&mut out);
         }
@@ -180,20 +229,35 @@ mod tests {
             lines(&[], "k\"}\n", object()).unwrap(),
             "{\"index\":{\"_index\":\"i\",\"_id\":\"k\\\"}\\n\",\"version\":7,\"version_type\":\"external_gte\"}}\n{\"a\":\"x\\ny\"}\n"
         );
-        let stream = [("key.ignore", "true"), ("data.stream.type", "logs"), ("data.stream.dataset", "d")];
+        let stream = [
+            ("key.ignore", "true"),
+            ("data.stream.type", "logs"),
+            ("data.stream.dataset", "d"),
+        ];
         assert_eq!(
             lines(&stream, 1, object()).unwrap(),
             "{\"create\":{\"_index\":\"i\",\"_id\":\"t+1+7\"}}\n{\"a\":\"x\\ny\",\"@timestamp\":99}\n"
         );
-        let deleting = [("write.method", "UPSERT"), ("behavior.on.null.values", "delete")];
-        assert_eq!(lines(&deleting, 1, Data::default()).unwrap(), "{\"delete\":{\"_index\":\"i\",\"_id\":\"1\"}}\n");
+        let deleting = [
+            ("write.method", "UPSERT"),
+            ("behavior.on.null.values", "delete"),
+        ];
+        assert_eq!(
+            lines(&deleting, 1, Data::default()).unwrap(),
+            "{\"delete\":{\"_index\":\"i\",\"_id\":\"1\"}}\n"
+        );
         assert_eq!(lines(&deleting, Value::Null, Data::default()).unwrap(), "");
     }
 
     #[test]
     fn a_record_that_would_fail_the_bulk_request_is_rejected_alone() {
         let long = "k".repeat(513);
-        for (key, value) in [("", object()), (&long, object()), ("k", Data::schemaless("{}")), ("k", Data::default())] {
+        for (key, value) in [
+            ("", object()),
+            (&long, object()),
+            ("k", Data::schemaless("{}")),
+            ("k", Data::default()),
+        ] {
             assert_eq!(lines(&[], key, value).unwrap_err().kind(), ErrorKind::Data);
         }
     }
@@ -201,10 +265,20 @@ mod tests {
     #[test]
     fn a_document_fits_the_mapping_of_its_schema() {
         let int = Schema::shared(Type::Int32, false);
-        let fields = vec![Field::new("day", Schema::date()), Field::new("m", Schema::new(Type::Map(int.clone(), int)))];
+        let fields = vec![
+            Field::new("day", Schema::date()),
+            Field::new("m", Schema::new(Type::Map(int.clone(), int))),
+        ];
         let schema: SchemaRef = Schema::structure(fields).into();
-        let value = Struct::new(schema.clone(), vec![Value::Date(1), Value::Map(vec![(1.into(), 2.into())])]);
-        assert!(lines(&[], 1, Data::new(schema.clone(), value)).unwrap().ends_with("{\"day\":86400000,\"m\":[{\"key\":1,\"value\":2}]}\n"));
+        let value = Struct::new(
+            schema.clone(),
+            vec![Value::Date(1), Value::Map(vec![(1.into(), 2.into())])],
+        );
+        assert!(
+            lines(&[], 1, Data::new(schema.clone(), value))
+                .unwrap()
+                .ends_with("{\"day\":86400000,\"m\":[{\"key\":1,\"value\":2}]}\n")
+        );
         assert_eq!(
             mapping(&schema, true).to_string(),
             r#"{"properties":{"day":{"type":"date"},"m":{"properties":{"key":{"type":"integer"},"value":{"type":"integer"}}}}}"#
@@ -215,7 +289,8 @@ mod tests {
     fn a_wrong_converter_or_a_key_with_fields_is_not_a_bad_record() {
         let text = Data::new(Schema::shared(Type::String, true), "{}");
         assert_eq!(lines(&[], "k", text).unwrap_err().kind(), ErrorKind::Failed);
-        let schema: SchemaRef = Schema::structure(vec![Field::new("id", Schema::new(Type::Int32))]).into();
+        let schema: SchemaRef =
+            Schema::structure(vec![Field::new("id", Schema::new(Type::Int32))]).into();
         let key = Data::new(schema.clone(), Struct::new(schema, vec![1.into()]));
         assert_eq!(id_of_key(&key).unwrap_err().kind(), ErrorKind::Failed);
     }

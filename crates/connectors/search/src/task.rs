@@ -18,7 +18,8 @@ use async_trait::async_trait;
 use hyper::Method;
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    ConnectError, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
+    ConnectError, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord,
+    SinkTask, TopicPartition,
 };
 use ottla_connector_kit::bad_records::record_skipped_tombstone;
 use ottla_connector_kit::client::excerpt;
@@ -50,9 +51,20 @@ struct KnownIndex {
 }
 
 impl KnownIndex {
-    async fn form(&mut self, cluster: &mut Cluster, schema: Option<&SchemaRef>, may_map: bool) -> Result<&Encoding> {
-        let Some(schema) = schema else { return Ok(&Encoding::Plain) };
-        if let Some(at) = self.forms.iter().rposition(|(known, _)| Arc::ptr_eq(known, schema) || known == schema) {
+    async fn form(
+        &mut self,
+        cluster: &mut Cluster,
+        schema: Option<&SchemaRef>,
+        may_map: bool,
+    ) -> Result<&Encoding> {
+        let Some(schema) = schema else {
+            return Ok(&Encoding::Plain);
+        };
+        if let Some(at) = self
+            .forms
+            .iter()
+            .rposition(|(known, _)| Arc::ptr_eq(known, schema) || known == schema)
+        {
             return Ok(&self.forms[at].1);
         }
         let form = index::resolve_encoding(cluster, &self.name, schema, may_map).await?;
@@ -74,7 +86,13 @@ struct PendingOperations {
 
 impl PendingOperations {
     fn latest(&mut self, address: &DocumentKey) -> Option<&Operation> {
-        self.places.extend(self.operations.iter().enumerate().skip(self.searched).map(|(at, it)| (it.address.clone(), at)));
+        self.places.extend(
+            self.operations
+                .iter()
+                .enumerate()
+                .skip(self.searched)
+                .map(|(at, it)| (it.address.clone(), at)),
+        );
         self.searched = self.operations.len();
         self.operations.get(*self.places.get(address)?)
     }
@@ -112,43 +130,86 @@ impl SearchTask {
     }
 
     /// Ensures that the index exists, then adds the record's operation.
-    async fn add(&mut self, given: &SinkRecord, place: usize, pending: &mut PendingOperations) -> Result<()> {
+    async fn add(
+        &mut self,
+        given: &SinkRecord,
+        place: usize,
+        pending: &mut PendingOperations,
+    ) -> Result<()> {
         let (settings, cluster, record) = (&self.settings, &mut self.cluster, &given.record);
         if !self.indexes.contains_key(&record.topic) {
             if self.indexes.len() == MAX_KNOWN_TOPICS {
                 self.indexes.clear();
             }
             let name = index::name(&settings.naming, &record.topic)?.into();
-            self.indexes.insert(record.topic.clone(), KnownIndex { name, is_prepared: false, forms: Vec::new() });
+            self.indexes.insert(
+                record.topic.clone(),
+                KnownIndex {
+                    name,
+                    is_prepared: false,
+                    forms: Vec::new(),
+                },
+            );
         }
-        let known = self.indexes.get_mut(&record.topic).expect("it was just added");
-        let Some(mut operation) = Operation::new(settings, known.name.clone(), given, place)? else {
-            let deleting = (!settings.is_stream).then_some("set behavior.on.null.values=delete with keys as ids");
+        let known = self
+            .indexes
+            .get_mut(&record.topic)
+            .expect("it was just added");
+        let Some(mut operation) = Operation::new(settings, known.name.clone(), given, place)?
+        else {
+            let deleting = (!settings.is_stream)
+                .then_some("set behavior.on.null.values=delete with keys as ids");
             record_skipped_tombstone(given, deleting, &cluster.context);
             return Ok(());
         };
-        let (index, may_map) = (known.name.clone(), !settings.ignores_schema.includes(&record.topic));
-        let unprepared = |error: ConnectError| error.context(format!("Cannot prepare the index {index}"));
+        let (index, may_map) = (
+            known.name.clone(),
+            !settings.ignores_schema.includes(&record.topic),
+        );
+        let unprepared =
+            |error: ConnectError| error.context(format!("Cannot prepare the index {index}"));
         if !known.is_prepared {
-            index::ensure_index(cluster, settings, &index, record.value.schema.as_deref().filter(|_| may_map)).await.map_err(unprepared)?;
+            index::ensure_index(
+                cluster,
+                settings,
+                &index,
+                record.value.schema.as_deref().filter(|_| may_map),
+            )
+            .await
+            .map_err(unprepared)?;
             // A delete has no schema to derive the mapping from.
             known.is_prepared = operation.action != Action::Delete;
         }
         if operation.action != Action::Delete {
-            let form = known.form(cluster, record.value.schema.as_ref(), may_map).await.map_err(unprepared)?;
-            let replaces = settings.id_strategy(&record.topic) == IdStrategy::Key && !settings.is_stream;
+            let form = known
+                .form(cluster, record.value.schema.as_ref(), may_map)
+                .await
+                .map_err(unprepared)?;
+            let replaces =
+                settings.id_strategy(&record.topic) == IdStrategy::Key && !settings.is_stream;
             let mut earlier = None;
             if replaces && has_placeholder(&record.value.value, &settings.placeholder) {
                 let address = &operation.address;
-                earlier = match pending.latest(address).or_else(|| Some(&self.waiting.get(address)?.operation)) {
+                earlier = match pending
+                    .latest(address)
+                    .or_else(|| Some(&self.waiting.get(address)?.operation))
+                {
                     Some(unwritten) => serde_json::from_slice(&unwritten.document).ok(),
                     None => fetch_document(cluster, address).await?,
                 };
             }
-            let (document, losses) = Writer::new(settings, record, &index).document(form, earlier.as_deref())?;
-            losses.iter().for_each(|loss| cluster.context.record(loss, &given.origin));
+            let (document, losses) =
+                Writer::new(settings, record, &index).document(form, earlier.as_deref())?;
+            losses
+                .iter()
+                .for_each(|loss| cluster.context.record(loss, &given.origin));
             operation.document = document;
-            if let Some(schema) = record.value.schema.as_ref().filter(|_| replaces && operation.action == Action::Update) {
+            if let Some(schema) = record
+                .value
+                .schema
+                .as_ref()
+                .filter(|_| replaces && operation.action == Action::Update)
+            {
                 operation.json_columns = form.json_pointers(schema);
             }
         }
@@ -160,31 +221,67 @@ impl SearchTask {
     fn batch_length(&self, operations: &[Operation]) -> usize {
         let mut bytes = 0;
         let fits = |operation: &&Operation| {
-            bytes += operation.document.len() + operation.address.0.len() + operation.address.1.len() + 100;
+            bytes += operation.document.len()
+                + operation.address.0.len()
+                + operation.address.1.len()
+                + 100;
             bytes <= self.settings.batch_bytes
         };
-        operations.iter().take(self.settings.batch_records).take_while(fits).count().max(1)
+        operations
+            .iter()
+            .take(self.settings.batch_records)
+            .take_while(fits)
+            .count()
+            .max(1)
     }
 
     /// Returns each operation's outcome, and the error that has left some of them pending.
     async fn write(&mut self, operations: &[Operation]) -> (Vec<Outcome>, Result<()>) {
-        let (mut outcomes, limit) = (vec![Outcome::Pending; operations.len()], self.settings.batch_timeout);
-        let late = |_| Err(ConnectError::failed(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis())));
+        let (mut outcomes, limit) = (
+            vec![Outcome::Pending; operations.len()],
+            self.settings.batch_timeout,
+        );
+        let late = |_| {
+            Err(ConnectError::failed(format!(
+                "a batch was not written within flush.timeout.ms, {} ms",
+                limit.as_millis()
+            )))
+        };
         let (mut start, mut result) = (0, Ok(()));
         while start < operations.len() && result.is_ok() {
             let end = start + self.batch_length(&operations[start..]);
-            result = timeout(limit, bulk::write(&mut self.cluster, &operations[start..end], &mut outcomes[start..end]))
-                .await
-                .unwrap_or_else(late);
+            result = timeout(
+                limit,
+                bulk::write(
+                    &mut self.cluster,
+                    &operations[start..end],
+                    &mut outcomes[start..end],
+                ),
+            )
+            .await
+            .unwrap_or_else(late);
             start = end;
         }
         (outcomes, result)
     }
 
     /// Writes the conflicting records that are not replays under their fallback ids.
-    async fn resolve_stream_conflicts(&mut self, operations: &[Operation], outcomes: &mut [Outcome]) -> Result<()> {
-        let new_events = find_new_events(&mut self.cluster, &mut self.key_owners, operations, outcomes).await?;
-        let mut fallbacks: Vec<Operation> = new_events.iter().map(|at| operations[*at].clone()).collect();
+    async fn resolve_stream_conflicts(
+        &mut self,
+        operations: &[Operation],
+        outcomes: &mut [Outcome],
+    ) -> Result<()> {
+        let new_events = find_new_events(
+            &mut self.cluster,
+            &mut self.key_owners,
+            operations,
+            outcomes,
+        )
+        .await?;
+        let mut fallbacks: Vec<Operation> = new_events
+            .iter()
+            .map(|at| operations[*at].clone())
+            .collect();
         for operation in &mut fallbacks {
             operation.address.1 = operation.fallback_id();
         }
@@ -200,26 +297,50 @@ impl SearchTask {
     }
 
     fn defer_write(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
-        let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
+        let unknown = || {
+            ConnectError::failed(format!(
+                "the index {} reports a conflict without a version",
+                operation.address.0
+            ))
+        };
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
         // Keep the flag, or a key that is updated in every poll would be deferred forever.
-        let is_cleared = self.waiting.get(&operation.address).is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
-        self.waiting.insert(operation.address.clone(), DeferredWrite { operation, is_cleared });
+        let is_cleared = self
+            .waiting
+            .get(&operation.address)
+            .is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
+        self.waiting.insert(
+            operation.address.clone(),
+            DeferredWrite {
+                operation,
+                is_cleared,
+            },
+        );
         Ok(())
     }
 
     /// Writes the waiting operations that were not superseded and that a commit has cleared.
     async fn flush_deferred(&mut self) -> Result<()> {
         // Keep the entries until they are written, so that commits stay blocked after a failure.
-        let operations: Vec<Operation> = self.waiting.values().filter(|it| it.is_cleared).map(|it| it.operation.clone()).collect();
+        let operations: Vec<Operation> = self
+            .waiting
+            .values()
+            .filter(|it| it.is_cleared)
+            .map(|it| it.operation.clone())
+            .collect();
         if operations.is_empty() {
             return Ok(());
         }
         let (outcomes, result) = self.write(&operations).await;
         result?;
         let (index, count) = (operations[0].address.0.clone(), operations.len());
-        let other_bytes: usize = self.waiting.values().filter(|it| !it.is_cleared).map(|it| it.operation.document.len()).sum();
+        let other_bytes: usize = self
+            .waiting
+            .values()
+            .filter(|it| !it.is_cleared)
+            .map(|it| it.operation.document.len())
+            .sum();
         self.wait = (count < self.waiting.len()).then(|| (Instant::now(), other_bytes));
         for (operation, outcome) in operations.into_iter().zip(outcomes) {
             match outcome {
@@ -231,22 +352,34 @@ impl SearchTask {
             }
         }
         self.cluster.context.warn(&format!(
-            "Wrote records over documents whose versions are higher than their offsets ({count}, in {index} for one): \
-             keys have moved between partitions, a topic was made again, or a replay is long"
+            "Wrote records over documents whose versions are higher than their offsets ({count}, \
+             in {index} for one): keys have moved between partitions, a topic was made again, or a \
+             replay is long"
         ));
         Ok(())
     }
 }
 
 /// Fetches a stored document. Returns `None` for an alias of several indexes.
-async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Result<Option<Box<RawValue>>> {
-    let reply = cluster.call(Method::GET, &format!("/{}/_doc/{}", escape(index), escape(id)), None).await?;
+async fn fetch_document(
+    cluster: &mut Cluster,
+    (index, id): &DocumentKey,
+) -> Result<Option<Box<RawValue>>> {
+    let reply = cluster
+        .call(
+            Method::GET,
+            &format!("/{}/_doc/{}", escape(index), escape(id)),
+            None,
+        )
+        .await?;
     if reply.status == 400 || reply.status == 404 {
         return Ok(None);
     }
     match serde_json::from_slice::<HashMap<String, Box<RawValue>>>(&reply.body) {
         Ok(mut parts) if reply.status.is_success() => Ok(parts.remove("_source")),
-        _ => Err(response_error(&reply).context(format!("Cannot read from {index} an unchanged large value that the event omits"))),
+        _ => Err(response_error(&reply).context(format!(
+            "Cannot read from {index} an unchanged large value that the event omits"
+        ))),
     }
 }
 
@@ -254,14 +387,20 @@ async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Res
 impl SinkTask for SearchTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let (context, on_malformed) = (self.cluster.context.clone(), self.settings.on_malformed);
-        let (mut pending, mut rejections, mut done) = (PendingOperations::default(), Vec::new(), vec![true; records.len()]);
+        let (mut pending, mut rejections, mut done) = (
+            PendingOperations::default(),
+            Vec::new(),
+            vec![true; records.len()],
+        );
         self.progress = PutProgress::default();
         for (place, record) in records.iter().enumerate() {
             match self.add(record, place, &mut pending).await {
                 Ok(()) => {}
-                Err(error) if error.kind() == ErrorKind::Data => {
-                    rejections.extend(self.settings.on_invalid.apply(records, place, error, &context))
-                }
+                Err(error) if error.kind() == ErrorKind::Data => rejections.extend(
+                    self.settings
+                        .on_invalid
+                        .apply(records, place, error, &context),
+                ),
                 Err(error) => return Err(error),
             }
         }
@@ -270,28 +409,48 @@ impl SinkTask for SearchTask {
         let (mut outcomes, mut result) = self.write(&pending.operations).await;
         if self.settings.is_stream && self.settings.on_conflict.is_none() {
             // Also after an error, so that a restart does not repeat the records before it.
-            let resolved = self.resolve_stream_conflicts(&pending.operations, &mut outcomes).await;
+            let resolved = self
+                .resolve_stream_conflicts(&pending.operations, &mut outcomes)
+                .await;
             result = result.and(resolved);
         }
 
         for (operation, outcome) in pending.operations.into_iter().zip(outcomes) {
             let (index, id) = &operation.address;
-            let conflict = || ConnectError::data(format!("the document {} of {index} exists, or has a higher version", excerpt(id)));
+            let conflict = || {
+                ConnectError::data(format!(
+                    "the document {} of {index} exists, or has a higher version",
+                    excerpt(id)
+                ))
+            };
             let skip = |suggested_fix: &str| {
-                let problem = "a record was skipped, because its document exists or has a higher version, as in a replay";
-                context.record(&Discrepancy::new("version-conflict", index, problem, suggested_fix), &operation.origin);
+                let problem = "a record was skipped, because its document exists or has a higher \
+                               version, as in a replay";
+                context.record(
+                    &Discrepancy::new("version-conflict", index, problem, suggested_fix),
+                    &operation.origin,
+                );
             };
             match (outcome, self.settings.on_conflict.as_deref()) {
                 (Outcome::Pending, _) => done[operation.place] = false,
                 (Outcome::Written, _) if self.waiting.is_empty() => {}
                 (Outcome::Written, _) => _ = self.waiting.remove(&operation.address),
                 (Outcome::Malformed(message), _) => {
-                    rejections.extend(on_malformed.apply(records, operation.place, ConnectError::data(message), &context));
+                    rejections.extend(on_malformed.apply(
+                        records,
+                        operation.place,
+                        ConnectError::data(message),
+                        &context,
+                    ));
                 }
                 (Outcome::Conflict { .. }, Some("fail")) => {
-                    (done[operation.place], result) = (false, result.and(Err(ConnectError::failed(conflict()))))
+                    (done[operation.place], result) =
+                        (false, result.and(Err(ConnectError::failed(conflict()))))
                 }
-                (Outcome::Conflict { .. }, Some("report")) => rejections.push(Rejection { index: operation.place, error: conflict() }),
+                (Outcome::Conflict { .. }, Some("report")) => rejections.push(Rejection {
+                    index: operation.place,
+                    error: conflict(),
+                }),
                 (Outcome::Conflict { version, .. }, None) => match operation.version {
                     Version::Offset(_) => self.defer_write(operation, version)?,
                     // An error has interrupted `resolve_stream_conflicts`.
@@ -299,22 +458,32 @@ impl SinkTask for SearchTask {
                     // Only a time series index does this, because it derives ids from the contents.
                     Version::None => skip("give each event its own time or dimensions"),
                     // According to the user-supplied version, the record is outdated.
-                    Version::Header(_) => skip("raise the version in external.version.header with each change"),
+                    Version::Header(_) => {
+                        skip("raise the version in external.version.header with each change")
+                    }
                 },
                 (Outcome::Conflict { .. }, Some(word)) => {
                     if word == "warn" {
                         tracing::warn!("Skipped a record: {}", conflict());
                     }
-                    skip("remove behavior.on.version.conflict, so that the sink tells replays from newer records");
+                    skip(
+                        "remove behavior.on.version.conflict, so that the sink tells replays from \
+                         newer records",
+                    );
                 }
             }
         }
         self.progress = PutProgress::new(done, rejections);
         result?;
-        let is_full = |bytes| bytes > MAX_WAITING_BYTES || self.waiting.len() >= self.settings.max_waiting;
+        let is_full =
+            |bytes| bytes > MAX_WAITING_BYTES || self.waiting.len() >= self.settings.max_waiting;
         if self.waiting.is_empty() {
             self.wait = None;
-        } else if records.is_empty() || self.wait.is_none_or(|(since, bytes)| since.elapsed() > MAX_WAIT || is_full(bytes)) {
+        } else if records.is_empty()
+            || self
+                .wait
+                .is_none_or(|(since, bytes)| since.elapsed() > MAX_WAIT || is_full(bytes))
+        {
             self.flush_deferred().await?;
         }
         Ok(std::mem::take(&mut self.progress.rejections))
@@ -325,7 +494,11 @@ impl SinkTask for SearchTask {
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
-        for DeferredWrite { operation: Operation { origin, .. }, .. } in self.waiting.values() {
+        for DeferredWrite {
+            operation: Operation { origin, .. },
+            ..
+        } in self.waiting.values()
+        {
             if let Some(offset) = current.get_mut(&*origin.partition) {
                 *offset = origin.offset.min(*offset);
             }
@@ -344,7 +517,8 @@ impl SinkTask for SearchTask {
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.waiting.retain(|_, it| !partitions.contains(&it.operation.origin.partition));
+        self.waiting
+            .retain(|_, it| !partitions.contains(&it.operation.origin.partition));
         Ok(())
     }
 }

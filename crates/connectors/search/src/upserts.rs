@@ -13,36 +13,71 @@ use crate::cluster::{Cluster, DOCUMENTS_PER_READ};
 use crate::operation::Operation;
 
 /// Inserts an update that clears JSON columns before each upsert that needs it.
-pub(crate) async fn clear_removed_members(cluster: &mut Cluster, operations: &mut Vec<Operation>) -> Result<()> {
-    let upserts: Vec<_> = operations.iter().enumerate().filter(|(_, it)| !it.json_columns.is_empty()).collect();
+pub(crate) async fn clear_removed_members(
+    cluster: &mut Cluster,
+    operations: &mut Vec<Operation>,
+) -> Result<()> {
+    let upserts: Vec<_> = operations
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| !it.json_columns.is_empty())
+        .collect();
     let (mut clearing, mut unwritten) = (Vec::new(), HashMap::<_, Vec<Value>>::new());
     for some in upserts.chunks(DOCUMENTS_PER_READ) {
-        let wanted: Vec<Value> = some.iter().map(|(_, it)| json!({"_index": &*it.address.0, "_id": it.address.1})).collect();
-        let found = cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?.json();
+        let wanted: Vec<Value> = some
+            .iter()
+            .map(|(_, it)| json!({"_index": &*it.address.0, "_id": it.address.1}))
+            .collect();
+        let found = cluster
+            .call(Method::POST, "/_mget", Some(&json!({"docs": wanted})))
+            .await?
+            .json();
         for (number, &(at, operation)) in some.iter().enumerate() {
-            let Ok(document) = serde_json::from_slice::<Value>(&operation.document) else { continue };
-            let (stored, earlier) = (&found["docs"][number], unwritten.entry(&operation.address).or_default());
+            let Ok(document) = serde_json::from_slice::<Value>(&operation.document) else {
+                continue;
+            };
+            let (stored, earlier) = (
+                &found["docs"][number],
+                unwritten.entry(&operation.address).or_default(),
+            );
             // The user may lack the permission to read.
             let is_unknown = stored.is_null() || !stored["error"].is_null();
             let mut cleared = document.clone();
             for column in &operation.json_columns {
-                let Some(new) = cleared.pointer_mut(column).filter(|new| new.is_object()) else { continue };
-                let mut old = earlier.iter().chain([&stored["_source"]]).filter_map(|old| old.pointer(column));
+                let Some(new) = cleared.pointer_mut(column).filter(|new| new.is_object()) else {
+                    continue;
+                };
+                let mut old = earlier
+                    .iter()
+                    .chain([&stored["_source"]])
+                    .filter_map(|old| old.pointer(column));
                 if is_unknown || old.any(|old| has_removed_member(old, new)) {
                     *new = Value::Null;
                 }
             }
             if cleared != document {
-                clearing.push((at, Operation { document: cleared.to_string().into_bytes(), ..operation.clone() }));
+                clearing.push((
+                    at,
+                    Operation {
+                        document: cleared.to_string().into_bytes(),
+                        ..operation.clone()
+                    },
+                ));
             }
             earlier.push(document);
         }
     }
-    clearing.into_iter().rev().for_each(|(at, operation)| operations.insert(at, operation));
+    clearing
+        .into_iter()
+        .rev()
+        .for_each(|(at, operation)| operations.insert(at, operation));
     Ok(())
 }
 
 fn has_removed_member(old: &Value, new: &Value) -> bool {
-    let (Value::Object(old), Value::Object(new)) = (old, new) else { return false };
-    old.iter().any(|(name, old)| new.get(name).is_none_or(|new| has_removed_member(old, new)))
+    let (Value::Object(old), Value::Object(new)) = (old, new) else {
+        return false;
+    };
+    old.iter()
+        .any(|(name, old)| new.get(name).is_none_or(|new| has_removed_member(old, new)))
 }

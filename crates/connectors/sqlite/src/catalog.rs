@@ -4,24 +4,37 @@ use ottla_connector_jdbc::{Column, SqlType, Table, TableEntry, TableId, TableKin
 use rusqlite::{Connection, OptionalExtension, Result};
 
 fn kind(word: &str) -> TableKind {
-    if word == "view" { TableKind::View } else { TableKind::Table }
+    if word == "view" {
+        TableKind::View
+    } else {
+        TableKind::Table
+    }
 }
 
 pub(crate) fn tables(connection: &Connection) -> Result<Vec<TableEntry>> {
-    let sql =
-        r"SELECT name, type FROM pragma_table_list WHERE schema = 'main' AND type <> 'shadow' AND name NOT LIKE 'sqlite\_%' ESCAPE '\'";
+    let sql = r"SELECT name, type FROM pragma_table_list WHERE schema = 'main' AND type <> 'shadow' AND name NOT LIKE 'sqlite\_%' ESCAPE '\'";
     let mut statement = connection.prepare(sql)?;
     let entries = statement.query_map([], |row| {
         let (name, word): (String, String) = (row.get(0)?, row.get(1)?);
-        Ok(TableEntry { id: TableId::new(None, &name), kind: kind(&word), catalog: "main".to_owned(), is_elsewhere: false })
+        Ok(TableEntry {
+            id: TableId::new(None, &name),
+            kind: kind(&word),
+            catalog: "main".to_owned(),
+            is_elsewhere: false,
+        })
     })?;
     entries.collect()
 }
 
 pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<Table>> {
     // This query also reloads the schema if another connection has altered a table.
-    let sql = "SELECT type FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND type IN ('table', 'view') AND ?2 = 'main'";
-    let word = connection.query_row(sql, [id.name(), id.qualifier().unwrap_or("main")], |row| row.get::<_, String>(0)).optional()?;
+    let sql = "SELECT type FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND type IN ('table', \
+               'view') AND ?2 = 'main'";
+    let word = connection
+        .query_row(sql, [id.name(), id.qualifier().unwrap_or("main")], |row| {
+            row.get::<_, String>(0)
+        })
+        .optional()?;
     let Some(word) = word else { return Ok(None) };
     let mut statement = connection.prepare(
         "SELECT name, type, `notnull`, dflt_value IS NOT NULL OR hidden > 0, pk > 0 AND max(pk) OVER () = 1 AND upper(type) = 'INTEGER',
@@ -30,7 +43,8 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
          FROM pragma_table_xinfo(?1) ORDER BY cid",
     )?;
     let columns = statement.query_map([id.name()], |row| {
-        let (declared, is_required, is_rowid): (String, bool, bool) = (row.get(1)?, row.get(2)?, row.get(4)?);
+        let (declared, is_required, is_rowid): (String, bool, bool) =
+            (row.get(1)?, row.get(2)?, row.get(4)?);
         let nullable = !is_required && !is_rowid;
         let column = Column::new(row.get::<_, String>(0)?, sql_type(&declared));
         Ok(Column {
@@ -58,7 +72,10 @@ pub(crate) fn sql_type(declared: &str) -> SqlType {
     let limits = || {
         let numbers = declared.split_once('(')?.1.trim_end_matches(')');
         let (precision, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
-        Some((precision.trim().parse::<u8>().ok()?.into(), scale.trim().parse::<u8>().ok()?.into()))
+        Some((
+            precision.trim().parse::<u8>().ok()?.into(),
+            scale.trim().parse::<u8>().ok()?.into(),
+        ))
     };
     match () {
         () if has(&["INT"]) => SqlType::Integer(64),
@@ -69,7 +86,9 @@ pub(crate) fn sql_type(declared: &str) -> SqlType {
         () if has(&["DATETIME", "TIMESTAMP"]) => SqlType::Timestamp(9),
         () if has(&["DATE"]) => SqlType::Date,
         () if has(&["TIME"]) => SqlType::Time(9),
-        () if has(&["DEC", "NUM"]) => limits().map_or(SqlType::Numeric, |limits| SqlType::Decimal(Some(limits))),
+        () if has(&["DEC", "NUM"]) => {
+            limits().map_or(SqlType::Numeric, |limits| SqlType::Decimal(Some(limits)))
+        }
         // In a strict table, ANY keeps each value as it is.
         () if declared.is_empty() || declared == "ANY" => SqlType::Any,
         () => SqlType::Numeric,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_client::admin::{
-    AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ResourcePattern,
-    UserScramCredentialAlteration,
+    AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter,
+    ResourcePattern, UserScramCredentialAlteration,
 };
 use ottla_client::internal::matches_networks;
 use ottla_security::acl::host_text;
@@ -27,10 +27,26 @@ const CLUSTER: &str = "kafka-cluster";
 
 fn acl_cells(AclBinding { pattern, entry }: &AclBinding) -> [&str; 7] {
     let (resource_type, pattern_type) = (pattern.resource_type.name(), pattern.pattern_type.name());
-    [&entry.principal, &entry.host, resource_type, &pattern.name, pattern_type, entry.operation.name(), entry.permission_type.name()]
+    [
+        &entry.principal,
+        &entry.host,
+        resource_type,
+        &pattern.name,
+        pattern_type,
+        entry.operation.name(),
+        entry.permission_type.name(),
+    ]
 }
 
-const FIELDS: [&str; 7] = ["principal", "host", "resourceType", "name", "pattern", "operation", "permission"];
+const FIELDS: [&str; 7] = [
+    "principal",
+    "host",
+    "resourceType",
+    "name",
+    "pattern",
+    "operation",
+    "permission",
+];
 
 fn acl_row(acl: &AclBinding) -> Value {
     FIELDS.into_iter().zip(acl_cells(acl)).collect()
@@ -38,117 +54,256 @@ fn acl_row(acl: &AclBinding) -> Value {
 
 /// Parses one exact ACL. Rejects ANY and the like, which a deletion would treat as wildcards.
 fn parse_acl(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
-    let resource_type = ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
     let resource_type =
-        resource_type.ok_or_else(|| invalid_field("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
-    let operation =
-        AclOperation::parse(acl.text("operation")?).filter(|it| *it == AclOperation::All || resource_type.operations().contains(it));
-    let names: Vec<&str> = resource_type.operations().iter().map(|it| it.name()).collect();
-    let pattern_type = PatternType::parse(pattern).filter(|it| matches!(it, PatternType::Literal | PatternType::Prefixed));
-    let permission_type =
-        AclPermissionType::parse(permission).filter(|it| matches!(it, AclPermissionType::Allow | AclPermissionType::Deny));
-    let is_the_cluster = resource_type == ResourceType::Cluster && acl.maybe_text("name")?.is_none_or(str::is_empty);
+        ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
+    let resource_type = resource_type.ok_or_else(|| {
+        invalid_field(
+            "resourceType",
+            "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID",
+        )
+    })?;
+    let operation = AclOperation::parse(acl.text("operation")?)
+        .filter(|it| *it == AclOperation::All || resource_type.operations().contains(it));
+    let names: Vec<&str> = resource_type
+        .operations()
+        .iter()
+        .map(|it| it.name())
+        .collect();
+    let pattern_type = PatternType::parse(pattern)
+        .filter(|it| matches!(it, PatternType::Literal | PatternType::Prefixed));
+    let permission_type = AclPermissionType::parse(permission)
+        .filter(|it| matches!(it, AclPermissionType::Allow | AclPermissionType::Deny));
+    let is_the_cluster =
+        resource_type == ResourceType::Cluster && acl.maybe_text("name")?.is_none_or(str::is_empty);
     Ok(AclBinding {
         pattern: ResourcePattern {
             resource_type,
-            name: if is_the_cluster { CLUSTER } else { acl.name("name")? }.to_owned(),
-            pattern_type: pattern_type.ok_or_else(|| invalid_field("pattern", "LITERAL or PREFIXED"))?,
+            name: if is_the_cluster {
+                CLUSTER
+            } else {
+                acl.name("name")?
+            }
+            .to_owned(),
+            pattern_type: pattern_type
+                .ok_or_else(|| invalid_field("pattern", "LITERAL or PREFIXED"))?,
         },
         entry: AccessControlEntry {
             principal: Some(acl.name("principal")?)
                 .filter(|it| Principal::parse(it).is_some())
                 .ok_or_else(|| invalid_field("principal", "as in User:alice"))?
                 .to_owned(),
-            host: acl.maybe_text("host")?.filter(|host| !host.is_empty()).unwrap_or("*").to_owned(),
-            operation: operation.ok_or_else(|| invalid_field("operation", &format!("one of {}", names.join(", "))))?,
-            permission_type: permission_type.ok_or_else(|| invalid_field("permission", "ALLOW or DENY"))?,
+            host: acl
+                .maybe_text("host")?
+                .filter(|host| !host.is_empty())
+                .unwrap_or("*")
+                .to_owned(),
+            operation: operation.ok_or_else(|| {
+                invalid_field("operation", &format!("one of {}", names.join(", ")))
+            })?,
+            permission_type: permission_type
+                .ok_or_else(|| invalid_field("permission", "ALLOW or DENY"))?,
         },
     })
 }
 
 async fn fetch_acls(call: &ApiCall) -> Result<Vec<AclBinding>> {
-    Ok(call.admin().await?.describe_acls(&AclBindingFilter::ANY).await?)
+    Ok(call
+        .admin()
+        .await?
+        .describe_acls(&AclBindingFilter::ANY)
+        .await?)
 }
 
 pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     let (mut acls, topic) = (fetch_acls(call).await?, call.maybe_name("topic")?);
     acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
     // The search term is matched against both the principal and the resource.
-    let meant = acls.iter().filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
-    let meant: Vec<(String, AclBinding)> =
-        meant.map(|acl| (format!("{} {}", acl.entry.principal, acl.pattern.name), acl.clone())).collect();
-    let page = list::paginate(call, meant.iter().collect(), |(both, acl), field| match field {
-        "name" => Some(SortKey::Text(both)),
-        _ => Some(SortKey::Text(acl_cells(acl)[FIELDS.iter().position(|known| *known == field)?])),
-    })?;
-    Ok(page.answer(page.rows.iter().map(|(_, acl)| acl_row(acl)).collect(), acls.len()))
+    let meant = acls
+        .iter()
+        .filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
+    let meant: Vec<(String, AclBinding)> = meant
+        .map(|acl| {
+            (
+                format!("{} {}", acl.entry.principal, acl.pattern.name),
+                acl.clone(),
+            )
+        })
+        .collect();
+    let page = list::paginate(
+        call,
+        meant.iter().collect(),
+        |(both, acl), field| match field {
+            "name" => Some(SortKey::Text(both)),
+            _ => Some(SortKey::Text(
+                acl_cells(acl)[FIELDS.iter().position(|known| *known == field)?],
+            )),
+        },
+    )?;
+    Ok(page.answer(
+        page.rows.iter().map(|(_, acl)| acl_row(acl)).collect(),
+        acls.len(),
+    ))
 }
 
 /// Parses a request's ACLs. Also returns the preview table and the equivalent CLI commands.
-fn requested_acls(call: &ApiCall, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
-    let acls =
-        call.items("acls")?.iter().map(|acl| parse_acl(acl, acl.text("pattern")?, acl.text("permission")?)).collect::<Result<Vec<_>>>()?;
+fn requested_acls(
+    call: &ApiCall,
+    action: &str,
+) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
+    let acls = call
+        .items("acls")?
+        .iter()
+        .map(|acl| parse_acl(acl, acl.text("pattern")?, acl.text("permission")?))
+        .collect::<Result<Vec<_>>>()?;
     if acls.is_empty() || acls.len() > MAX_ACLS {
-        return Err(invalid_field("acls", &format!("a list of 1 to {MAX_ACLS} ACLs")));
+        return Err(invalid_field(
+            "acls",
+            &format!("a list of 1 to {MAX_ACLS} ACLs"),
+        ));
     }
-    let rows = acls.iter().map(|acl| acl_cells(acl).map(str::to_owned).into()).collect();
-    let commands: Vec<String> = acls.iter().map(|acl| format!("{} {action} {}", call.tool("kafka-acls"), acl_arguments(acl))).collect();
+    let rows = acls
+        .iter()
+        .map(|acl| acl_cells(acl).map(str::to_owned).into())
+        .collect();
+    let commands: Vec<String> = acls
+        .iter()
+        .map(|acl| {
+            format!(
+                "{} {action} {}",
+                call.tool("kafka-acls"),
+                acl_arguments(acl)
+            )
+        })
+        .collect();
     Ok((acls, rows, commands.join("\n")))
 }
 
-const COLUMNS: [&str; 7] = ["Principal", "Host", "Type", "Name", "Pattern", "Operation", "Permission"];
+const COLUMNS: [&str; 7] = [
+    "Principal",
+    "Host",
+    "Type",
+    "Name",
+    "Pattern",
+    "Operation",
+    "Permission",
+];
 
 fn summarize_acls(acls: &[AclBinding]) -> String {
-    let [principal, _, resource_type, name, pattern, operation, permission] = acl_cells(&acls[0]);
-    format!("{permission} {principal} {operation} on {resource_type} {pattern} {name}{}", if acls.len() > 1 { ", and others" } else { "" })
+    let [
+        principal,
+        _,
+        resource_type,
+        name,
+        pattern,
+        operation,
+        permission,
+    ] = acl_cells(&acls[0]);
+    format!(
+        "{permission} {principal} {operation} on {resource_type} {pattern} {name}{}",
+        if acls.len() > 1 { ", and others" } else { "" }
+    )
 }
 
 /// Returns a warning if a valid ACL probably does not match what its author intended.
-fn acl_typo_warning(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
+fn acl_typo_warning(
+    AclBinding { pattern, entry }: &AclBinding,
+    has_networks: bool,
+) -> Option<String> {
     let address = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
     let names = [pattern.name.as_str(), user];
     if kind != "User" && kind.eq_ignore_ascii_case("user") {
-        Some(format!("'{}' will match nobody: the type is written User", entry.principal))
+        Some(format!(
+            "'{}' will match nobody: the type is written User",
+            entry.principal
+        ))
     } else if let Some(reason) = why_cidr_never_matches(&entry.host, has_networks) {
         Some(format!("The ACL has no effect: {reason}"))
-    } else if entry.host != "*" && !entry.host.contains('/') && address.as_ref() != Some(&entry.host) {
+    } else if entry.host != "*"
+        && !entry.host.contains('/')
+        && address.as_ref() != Some(&entry.host)
+    {
         let wanted = address.unwrap_or_else(|| "one IP address".to_owned());
-        Some(format!("Brokers compare the host '{}' as text with a client's address, so write {wanted}", entry.host))
+        Some(format!(
+            "Brokers compare the host '{}' as text with a client's address, so write {wanted}",
+            entry.host
+        ))
     } else if pattern.pattern_type == PatternType::Prefixed && pattern.name.ends_with('*') {
-        Some(format!("In the prefix '{}', the * is not a wildcard", pattern.name))
-    } else if let Some(name) = names.iter().find(|name| name.len() > 1 && name.contains('*')) {
-        Some(format!("In '{name}', the * is not a wildcard: it is one only as a whole name"))
+        Some(format!(
+            "In the prefix '{}', the * is not a wildcard",
+            pattern.name
+        ))
+    } else if let Some(name) = names
+        .iter()
+        .find(|name| name.len() > 1 && name.contains('*'))
+    {
+        Some(format!(
+            "In '{name}', the * is not a wildcard: it is one only as a whole name"
+        ))
     } else {
-        names.iter().find(|name| name.trim().len() != name.len()).map(|name| format!("The blank in '{name}' is part of the name"))
+        names
+            .iter()
+            .find(|name| name.trim().len() != name.len())
+            .map(|name| format!("The blank in '{name}' is part of the name"))
     }
 }
 
 pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--add")?, fetch_acls(call).await?, call.admin().await?);
-    let is_first = acls.iter().any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
+    let ((acls, rows, command), existing, admin) = (
+        requested_acls(call, "--add")?,
+        fetch_acls(call).await?,
+        call.admin().await?,
+    );
+    let is_first = acls
+        .iter()
+        .any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
     let warnings = [
-        is_first.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts out all other users"),
-        acls.iter().any(|acl| acl.entry.permission_type == AclPermissionType::Deny).then_some("DENY wins over every ALLOW"),
+        is_first.then_some(
+            "If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts \
+             out all other users",
+        ),
+        acls.iter()
+            .any(|acl| acl.entry.permission_type == AclPermissionType::Deny)
+            .then_some("DENY wins over every ALLOW"),
     ];
     let has_networks = matches_networks(admin, &acls).await?;
-    let slips: Vec<String> = acls.iter().filter_map(|acl| acl_typo_warning(acl, has_networks)).collect();
+    let slips: Vec<String> = acls
+        .iter()
+        .filter_map(|acl| acl_typo_warning(acl, has_networks))
+        .collect();
     let count = pluralize(acls.len(), "ACL");
     let effect = format!("{count} will be added: {}.", summarize_acls(&acls));
-    let apply = async move { require_all_ok(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
-    Ok(ChangePlan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(slips).warn(warnings.into_iter().flatten()))
+    let apply = async move {
+        require_all_ok(admin.create_acls(&acls).await).map(|()| format!("Added {count}."))
+    };
+    Ok(ChangePlan::new(effect, command, Box::pin(apply))
+        .with_table(&COLUMNS, rows)
+        .warn(slips)
+        .warn(warnings.into_iter().flatten()))
 }
 
 pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((acls, rows, command), existing, admin) =
-        (requested_acls(call, "--remove --force")?, fetch_acls(call).await?, call.admin().await?);
+    let ((acls, rows, command), existing, admin) = (
+        requested_acls(call, "--remove --force")?,
+        fetch_acls(call).await?,
+        call.admin().await?,
+    );
     if !acls.iter().all(|acl| existing.contains(acl)) {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
-    let is_last = acls.iter().any(|acl| existing.iter().all(|other| other.pattern != acl.pattern || acls.contains(other)));
-    let warning =
-        is_last.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open to all users");
-    let (count, principal) = (pluralize(acls.len(), "ACL"), acls[0].entry.principal.clone());
+    let is_last = acls.iter().any(|acl| {
+        existing
+            .iter()
+            .all(|other| other.pattern != acl.pattern || acls.contains(other))
+    });
+    let warning = is_last.then_some(
+        "If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open \
+         to all users",
+    );
+    let (count, principal) = (
+        pluralize(acls.len(), "ACL"),
+        acls[0].entry.principal.clone(),
+    );
     let effect = format!("{count} will be removed: {}.", summarize_acls(&acls));
     let exact = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
@@ -157,8 +312,13 @@ pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
         entry: Some(entry),
     };
     let filters: Vec<AclBindingFilter> = acls.into_iter().map(exact).collect();
-    let apply = async move { require_all_ok(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}.")) };
-    Ok(ChangePlan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warning).require_confirmation(principal.as_str()))
+    let apply = async move {
+        require_all_ok(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}."))
+    };
+    Ok(ChangePlan::new(effect, command, Box::pin(apply))
+        .with_table(&COLUMNS, rows)
+        .warn(warning)
+        .require_confirmation(principal.as_str()))
 }
 
 pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
@@ -172,56 +332,135 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
     let (is_allowed, rule) = (answer["allowed"] == true, &answer["decidedBy"]);
     let cells = |acl: &Value| {
-        ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"]
-            .map(|it| str_or_empty(&acl[it]).to_owned())
+        [
+            "principal",
+            "host",
+            "resourceType",
+            "name",
+            "patternType",
+            "operation",
+            "permissionType",
+        ]
+        .map(|it| str_or_empty(&acl[it]).to_owned())
     };
-    let mut sentences = vec![format!("{principal} {} {operation} {resource_type} {name}.", if is_allowed { "may" } else { "may not" })];
+    let mut sentences = vec![format!(
+        "{principal} {} {operation} {resource_type} {name}.",
+        if is_allowed { "may" } else { "may not" }
+    )];
     if rule.is_null() {
-        let open = "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it.";
-        sentences.push(if answer["resourceHasAcls"] == true { "No ACL allows it." } else { open }.to_owned());
+        let open =
+            "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it.";
+        sentences.push(
+            if answer["resourceHasAcls"] == true {
+                "No ACL allows it."
+            } else {
+                open
+            }
+            .to_owned(),
+        );
     }
     for miss in array_or_empty(&answer["nearMisses"]).iter().take(10) {
-        let [principal, _, resource_type, name, pattern, operation, permission] = cells(&miss["acl"]);
+        let [
+            principal,
+            _,
+            resource_type,
+            name,
+            pattern,
+            operation,
+            permission,
+        ] = cells(&miss["acl"]);
         sentences.push(to_sentence(&format!(
-            "{permission} {principal} {operation} on {resource_type} {pattern} {name} nearly applies: {}",
+            "{permission} {principal} {operation} on {resource_type} {pattern} {name} nearly \
+             applies: {}",
             str_or_empty(&miss["reason"])
         )));
     }
-    sentences.extend((!is_allowed).then(|| "Principals in the brokers' super.users may do everything.".to_owned()));
-    let rules = Vec::from_iter((!rule.is_null()).then(|| FIELDS.into_iter().zip(cells(rule)).collect::<Value>()));
+    sentences.extend(
+        (!is_allowed)
+            .then(|| "Principals in the brokers' super.users may do everything.".to_owned()),
+    );
+    let rules = Vec::from_iter(
+        (!rule.is_null()).then(|| FIELDS.into_iter().zip(cells(rule)).collect::<Value>()),
+    );
     Ok(json!({"isAllowed": is_allowed, "sentences": sentences, "rules": rules}))
 }
 
 async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static str, i32)>>> {
     let mut users = BTreeMap::new();
-    for (name, infos) in call.admin().await?.describe_user_scram_credentials(&[]).await? {
-        users.insert(name, infos?.iter().map(|it| (it.mechanism.map_or("UNKNOWN", Mechanism::name), it.iterations)).collect());
+    for (name, infos) in call
+        .admin()
+        .await?
+        .describe_user_scram_credentials(&[])
+        .await?
+    {
+        users.insert(
+            name,
+            infos?
+                .iter()
+                .map(|it| {
+                    (
+                        it.mechanism.map_or("UNKNOWN", Mechanism::name),
+                        it.iterations,
+                    )
+                })
+                .collect(),
+        );
     }
     Ok(users)
 }
 
 pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
-    let credential = |(mechanism, iterations)| json!({"mechanism": mechanism, "iterations": iterations});
+    let credential =
+        |(mechanism, iterations)| json!({"mechanism": mechanism, "iterations": iterations});
     let rows = credentials(call)
         .await?
         .into_iter()
         .map(|(name, all)| json!({"name": name, "credentials": all.into_iter().map(credential).collect::<Value>()}));
-    Ok(json!({"rows": rows.collect::<Value>(), "hasSingleStore": call.admin().await?.has_single_user_store().await?}))
+    Ok(
+        json!({"rows": rows.collect::<Value>(), "hasSingleStore": call.admin().await?.has_single_user_store().await?}),
+    )
 }
 
 /// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
 async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, String)> {
-    let mechanism =
-        Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
+    let mechanism = Mechanism::from_name(call.text("mechanism")?)
+        .ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let (user, users) = (call.name("user")?, credentials(call).await?);
-    let iterations = users.get(user).into_iter().flatten().find(|(name, _)| *name == mechanism.name()).map(|(_, iterations)| *iterations);
-    Ok((user, mechanism, iterations, format!("{} --alter --entity-type users{}", call.tool("kafka-configs"), flag("entity-name", user))))
+    let iterations = users
+        .get(user)
+        .into_iter()
+        .flatten()
+        .find(|(name, _)| *name == mechanism.name())
+        .map(|(_, iterations)| *iterations);
+    Ok((
+        user,
+        mechanism,
+        iterations,
+        format!(
+            "{} --alter --entity-type users{}",
+            call.tool("kafka-configs"),
+            flag("entity-name", user)
+        ),
+    ))
 }
 
-async fn other_mechanism_warning(call: &ApiCall, user: &str, mechanism: Mechanism) -> Result<Option<String>> {
+async fn other_mechanism_warning(
+    call: &ApiCall,
+    user: &str,
+    mechanism: Mechanism,
+) -> Result<Option<String>> {
     let users = credentials(call).await?;
-    let other = users.get(user).into_iter().flatten().find(|(name, _)| *name != mechanism.name());
-    Ok(other.map(|(name, _)| format!("The user can still log in with the password for {name}, until you also set or delete that")))
+    let other = users
+        .get(user)
+        .into_iter()
+        .flatten()
+        .find(|(name, _)| *name != mechanism.name());
+    Ok(other.map(|(name, _)| {
+        format!(
+            "The user can still log in with the password for {name}, until you also set or delete \
+             that"
+        )
+    }))
 }
 
 pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
@@ -229,78 +468,164 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (user, mechanism, old, command) = credential(call).await?;
     let (name, has_single_store) = (mechanism.name(), admin.has_single_user_store().await?);
     // A single store drops the mechanisms that a request omits, so set all that the user has.
-    let existing = if has_single_store { credentials(call).await?.remove(user).unwrap_or_default() } else { Vec::new() };
+    let existing = if has_single_store {
+        credentials(call).await?.remove(user).unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let mut changed = vec![(mechanism, old.unwrap_or(mechanism.min_iterations()))];
     changed.extend(
-        existing.iter().filter(|(other, _)| *other != name).filter_map(|(other, count)| Some((Mechanism::from_name(other)?, *count))),
+        existing
+            .iter()
+            .filter(|(other, _)| *other != name)
+            .filter_map(|(other, count)| Some((Mechanism::from_name(other)?, *count))),
     );
-    let upsertions = changed.iter().map(|&(mechanism, iterations)| UserScramCredentialAlteration::Upsertion {
-        mechanism,
-        iterations,
-        password: password.clone(),
-    });
+    let upsertions =
+        changed.iter().map(
+            |&(mechanism, iterations)| UserScramCredentialAlteration::Upsertion {
+                mechanism,
+                iterations,
+                password: password.clone(),
+            },
+        );
     let request = BTreeMap::from([(user.to_owned(), upsertions.collect())]);
     let apply = async move {
-        single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password."))
+        single_result(admin.alter_user_scram_credentials(&request).await)
+            .map(|()| format!("User '{user}' has the new password."))
     };
     // Omit the password from the CLI command, which then prompts for it.
-    let configs: Vec<String> = changed.iter().map(|(mechanism, count)| format!("{}=[iterations={count}]", mechanism.name())).collect();
+    let configs: Vec<String> = changed
+        .iter()
+        .map(|(mechanism, count)| format!("{}=[iterations={count}]", mechanism.name()))
+        .collect();
     let command = command + &flag("add-config", configs.join(","));
     if has_single_store {
-        let warning = "The old password stops working on the brokers and all services, also in client files and profiles";
-        let plan = ChangePlan::new(format!("User '{user}' will get a new password."), command, Box::pin(apply));
+        let warning = "The old password stops working on the brokers and all services, also in \
+                       client files and profiles";
+        let plan = ChangePlan::new(
+            format!("User '{user}' will get a new password."),
+            command,
+            Box::pin(apply),
+        );
         return Ok(plan.warn((!existing.is_empty()).then_some(warning)));
     }
-    let plan = ChangePlan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
-    let shut_out = old.map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
-    Ok(plan.warn(shut_out).warn(other_mechanism_warning(call, user, mechanism).await?))
+    let plan = ChangePlan::new(
+        format!("User '{user}' will get a new password for {name}."),
+        command,
+        Box::pin(apply),
+    );
+    let shut_out = old
+        .map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
+    Ok(plan
+        .warn(shut_out)
+        .warn(other_mechanism_warning(call, user, mechanism).await?))
 }
 
 pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let ((user, mechanism, old, command), admin) = (credential(call).await?, call.admin().await?);
     let name = mechanism.name();
-    old.ok_or_else(|| Cause::NotFound.because(format!("user '{user}' has no password for {name}")))?;
-    let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Deletion { mechanism }])].into();
+    old.ok_or_else(|| {
+        Cause::NotFound.because(format!("user '{user}' has no password for {name}"))
+    })?;
+    let request = [(
+        user.to_owned(),
+        vec![UserScramCredentialAlteration::Deletion { mechanism }],
+    )]
+    .into();
     let apply = async move {
-        single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted."))
+        single_result(admin.alter_user_scram_credentials(&request).await)
+            .map(|()| format!("The password of '{user}' was deleted."))
     };
     let (scope, other) = match admin.has_single_user_store().await? {
         true => ("the brokers and all services", None),
         false => (name, other_mechanism_warning(call, user, mechanism).await?),
     };
     let effect = format!("The password of user '{user}' for {scope} will be deleted.");
-    let plan = ChangePlan::new(effect, command + &flag("delete-config", name), Box::pin(apply));
-    Ok(plan.warn(other).warn(["The user's ACLs and open broker connections are not affected"]).require_confirmation(user))
+    let plan = ChangePlan::new(
+        effect,
+        command + &flag("delete-config", name),
+        Box::pin(apply),
+    );
+    Ok(plan
+        .warn(other)
+        .warn(["The user's ACLs and open broker connections are not affected"])
+        .require_confirmation(user))
 }
 
 pub(crate) async fn quotas(call: &ApiCall) -> Result<Value> {
-    let quotas = call.admin().await?.describe_client_quotas(&ClientQuotaFilter { components: Vec::new(), strict: false }).await?;
-    Ok(json!({"rows": quotas.iter().map(|(entity, values)| json!({"entity": entity, "values": values})).collect::<Value>()}))
+    let quotas = call
+        .admin()
+        .await?
+        .describe_client_quotas(&ClientQuotaFilter {
+            components: Vec::new(),
+            strict: false,
+        })
+        .await?;
+    Ok(
+        json!({"rows": quotas.iter().map(|(entity, values)| json!({"entity": entity, "values": values})).collect::<Value>()}),
+    )
 }
 
 pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (entity, admin, mut ops) = (call.pairs("entity")?, call.admin().await?, BTreeMap::new());
     for (name, value) in call.value("changes").as_object().into_iter().flatten() {
-        ops.insert(name.clone(), (!value.is_null()).then(|| value.as_f64().ok_or_else(|| invalid_field(name, "a number"))).transpose()?);
+        ops.insert(
+            name.clone(),
+            (!value.is_null())
+                .then(|| {
+                    value
+                        .as_f64()
+                        .ok_or_else(|| invalid_field(name, "a number"))
+                })
+                .transpose()?,
+        );
     }
     if entity.is_empty() || ops.is_empty() {
-        return Err(Cause::Invalid.because("a quota needs a user, a client id or an address, and a value"));
+        return Err(
+            Cause::Invalid.because("a quota needs a user, a client id or an address, and a value")
+        );
     }
-    let (mut command, mut whom) = (format!("{} --alter", call.tool("kafka-configs")), Vec::new());
+    let (mut command, mut whom) = (
+        format!("{} --alter", call.tool("kafka-configs")),
+        Vec::new(),
+    );
     for (kind, name) in &entity {
         command += &flag("entity-type", format!("{}s", kind.trim_end_matches("-id")));
-        command += &name.as_ref().map_or_else(|| " --entity-default".to_owned(), |name| flag("entity-name", name));
-        whom.push(name.as_ref().map_or_else(|| format!("each {kind}"), |name| format!("{kind} '{name}'")));
+        command += &name.as_ref().map_or_else(
+            || " --entity-default".to_owned(),
+            |name| flag("entity-name", name),
+        );
+        whom.push(
+            name.as_ref()
+                .map_or_else(|| format!("each {kind}"), |name| format!("{kind} '{name}'")),
+        );
     }
-    let added: Vec<String> = ops.iter().filter_map(|(name, value)| Some(format!("{name}={}", (*value)?))).collect();
-    let removed: Vec<&String> = ops.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name).collect();
+    let added: Vec<String> = ops
+        .iter()
+        .filter_map(|(name, value)| Some(format!("{name}={}", (*value)?)))
+        .collect();
+    let removed: Vec<&String> = ops
+        .iter()
+        .filter(|(_, value)| value.is_none())
+        .map(|(name, _)| name)
+        .collect();
     command.extend((!added.is_empty()).then(|| flag("add-config", join_with_commas(&added))));
-    command.extend((!removed.is_empty()).then(|| flag("delete-config", join_with_commas(&removed))));
-    let changes: Vec<String> = added.into_iter().chain(removed.iter().map(|name| format!("no {name}"))).collect();
-    let effect = format!("The quotas of {} will change: {}.", whom.join(" with "), changes.join(", "));
+    command
+        .extend((!removed.is_empty()).then(|| flag("delete-config", join_with_commas(&removed))));
+    let changes: Vec<String> = added
+        .into_iter()
+        .chain(removed.iter().map(|name| format!("no {name}")))
+        .collect();
+    let effect = format!(
+        "The quotas of {} will change: {}.",
+        whom.join(" with "),
+        changes.join(", ")
+    );
     let request = [ClientQuotaAlteration { entity, ops }];
     single_result(admin.alter_client_quotas(&request, true).await)?;
-    let apply =
-        async move { single_result(admin.alter_client_quotas(&request, false).await).map(|()| "The quotas were changed.".to_owned()) };
+    let apply = async move {
+        single_result(admin.alter_client_quotas(&request, false).await)
+            .map(|()| "The quotas were changed.".to_owned())
+    };
     Ok(ChangePlan::new(effect, command, Box::pin(apply)))
 }

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client::{ErrorCode, TopicPartition};
-use ottla_tools::internal::{METADATA_VERSION, MetadataVersion, balancer_status, check_moves, complete_advice, predict_election};
+use ottla_tools::internal::{
+    METADATA_VERSION, MetadataVersion, balancer_status, check_moves, complete_advice,
+    predict_election,
+};
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
@@ -16,25 +19,49 @@ use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
 use crate::problem::{Cause, Problem, Result, require_all_ok, to_sentence};
 
 fn quorum_json(info: &QuorumInfo) -> Value {
-    let leader = info.voters.iter().find(|voter| voter.replica_id == info.leader_id);
-    let (end, now_ms) = (leader.map_or(info.high_watermark, |it| it.log_end_offset), leader.and_then(|it| it.last_fetch_timestamp));
+    let leader = info
+        .voters
+        .iter()
+        .find(|voter| voter.replica_id == info.leader_id);
+    let (end, now_ms) = (
+        leader.map_or(info.high_watermark, |it| it.log_end_offset),
+        leader.and_then(|it| it.last_fetch_timestamp),
+    );
     let node = |it: &QuorumReplica, role: &str| {
-        let role = if it.replica_id == info.leader_id { "leader" } else { role };
-        let silence = now_ms.zip(it.last_fetch_timestamp).map(|(now_ms, fetched)| now_ms.saturating_sub(fetched).max(0));
+        let role = if it.replica_id == info.leader_id {
+            "leader"
+        } else {
+            role
+        };
+        let silence = now_ms
+            .zip(it.last_fetch_timestamp)
+            .map(|(now_ms, fetched)| now_ms.saturating_sub(fetched).max(0));
         let lag = end.saturating_sub(it.log_end_offset.max(0)).max(0);
         json!({"id": it.replica_id, "role": role, "end": long_as_string(it.log_end_offset), "lag": long_as_string(lag), "lastFetchMs": silence})
     };
-    let nodes: Value =
-        info.voters.iter().map(|it| node(it, "follower")).chain(info.observers.iter().map(|it| node(it, "observer"))).collect();
+    let nodes: Value = info
+        .voters
+        .iter()
+        .map(|it| node(it, "follower"))
+        .chain(info.observers.iter().map(|it| node(it, "observer")))
+        .collect();
     json!({"leader": info.leader_id, "epoch": info.leader_epoch, "highWatermark": long_as_string(info.high_watermark), "nodes": nodes})
 }
 
 /// Completes the commands that the balancer's status and each of its problems suggest.
 fn complete_balancer_advice(status: &mut Value, connection: &str) {
-    if let Some((advice, commands)) = status["advice"].as_str().map(|advice| complete_advice(advice, connection)) {
+    if let Some((advice, commands)) = status["advice"]
+        .as_str()
+        .map(|advice| complete_advice(advice, connection))
+    {
         (status["advice"], status["commands"]) = (to_sentence(&advice).into(), commands.into());
     }
-    for problem in status.get_mut("unmended").and_then(Value::as_array_mut).into_iter().flatten() {
+    for problem in status
+        .get_mut("unmended")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
         complete_balancer_advice(problem, connection);
     }
 }
@@ -42,7 +69,8 @@ fn complete_balancer_advice(status: &mut Value, connection: &str) {
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (view, admin) = (call.sampler.view().await?, call.admin().await?);
     let mut gaps: Vec<Problem> = Vec::new();
-    let (mut registered, mut voters, mut features, mut moves, mut balancer) = (None, None, None, None, None);
+    let (mut registered, mut voters, mut features, mut moves, mut balancer) =
+        (None, None, None, None, None);
     if view.stale.is_none() {
         let answers = tokio::join!(
             RegisteredBrokers::fetch(admin),
@@ -51,29 +79,57 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             admin.list_partition_reassignments(None),
             balancer_status(admin)
         );
-        let mut note =
-            |error: ottla_client::ClientError, what: &str| gaps.push(Problem::from(error).of(&format!("{what} cannot be shown")));
+        let mut note = |error: ottla_client::ClientError, what: &str| {
+            gaps.push(Problem::from(error).of(&format!("{what} cannot be shown")))
+        };
         registered = answers.0.map_err(|error| note(error, "racks")).ok();
         voters = answers.1.map_err(|error| note(error, "the quorum")).ok();
         features = answers.2.map_err(|error| note(error, "features")).ok();
         moves = answers.3.map_err(|error| note(error, "moves")).ok();
         // Both requests need the same permission, so report only one failure.
-        balancer = moves.as_ref().and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
+        balancer = moves
+            .as_ref()
+            .and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
     }
     if let Some(status) = &mut balancer {
         complete_balancer_advice(status, &call.clients().cli_flags());
     }
     // Per-broker partition counts: leaders, replicas and non-preferred leaders.
-    let mut counts: BTreeMap<i32, [usize; 3]> = view.snapshot.brokers.iter().map(|id| (*id, [0; 3])).collect();
-    counts.extend(registered.iter().flat_map(RegisteredBrokers::all).map(|broker| (broker.id, [0; 3])));
-    for partition in view.snapshot.topics.iter().flat_map(|topic| &topic.metadata.partitions) {
+    let mut counts: BTreeMap<i32, [usize; 3]> = view
+        .snapshot
+        .brokers
+        .iter()
+        .map(|id| (*id, [0; 3]))
+        .collect();
+    counts.extend(
+        registered
+            .iter()
+            .flat_map(RegisteredBrokers::all)
+            .map(|broker| (broker.id, [0; 3])),
+    );
+    for partition in view
+        .snapshot
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.metadata.partitions)
+    {
         for id in &partition.replicas {
-            let (counts, leads) = (counts.entry(*id).or_default(), partition.leader == Some(*id));
-            *counts = [counts[0] + usize::from(leads), counts[1] + 1, counts[2] + usize::from(leads && partition.replicas[0] != *id)];
+            let (counts, leads) = (
+                counts.entry(*id).or_default(),
+                partition.leader == Some(*id),
+            );
+            *counts = [
+                counts[0] + usize::from(leads),
+                counts[1] + 1,
+                counts[2] + usize::from(leads && partition.replicas[0] != *id),
+            ];
         }
     }
     let row = |(id, [leaders, replicas, not_preferred]): (i32, [usize; 3])| {
-        let broker = registered.iter().flat_map(RegisteredBrokers::all).find(|broker| broker.id == id);
+        let broker = registered
+            .iter()
+            .flat_map(RegisteredBrokers::all)
+            .find(|broker| broker.id == id);
         let disks = view.snapshot.disks.get(&id).into_iter().flatten().map(|it| {
             json!({"path": it.path, "bytes": it.bytes, "totalBytes": it.total_bytes, "usableBytes": it.usable_bytes, "isOffline": it.is_offline})
         });
@@ -83,7 +139,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             "disks": disks.collect::<Value>(),
         })
     };
-    let mut answer = view.add_freshness(json!({"quorum": voters.as_ref().map(quorum_json), "balancer": balancer}));
+    let mut answer = view
+        .add_freshness(json!({"quorum": voters.as_ref().map(quorum_json), "balancer": balancer}));
     answer["rows"] = counts.into_iter().map(row).collect();
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
         all.supported.iter().map(|(name, it)| {
@@ -96,34 +153,62 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(|(at, it)| {
         json!({"topic": at.topic, "partition": at.partition, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})
     }));
-    answer["gaps"].as_array_mut().into_iter().for_each(|all| all.extend(gaps.iter().map(Problem::to_json)));
+    answer["gaps"]
+        .as_array_mut()
+        .into_iter()
+        .for_each(|all| all.extend(gaps.iter().map(Problem::to_json)));
     Ok(answer)
 }
 
-async fn describe_partition(call: &ApiCall, topic: &str, partition: i32) -> Result<TopicPartitionInfo> {
+async fn describe_partition(
+    call: &ApiCall,
+    topic: &str,
+    partition: i32,
+) -> Result<TopicPartitionInfo> {
     let found = call.topic(topic).await?.partition(partition).cloned();
-    Ok(found.ok_or_else(|| Cause::NotFound.because(format!("topic '{topic}' has no partition {partition}")))?.into())
+    Ok(found
+        .ok_or_else(|| {
+            Cause::NotFound.because(format!("topic '{topic}' has no partition {partition}"))
+        })?
+        .into())
 }
 
 pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (word, name, chosen) = (call.word("type", &["preferred", "unclean"])?, call.maybe_name("topic")?, call.maybe_int("partition")?);
+    let (word, name, chosen) = (
+        call.word("type", &["preferred", "unclean"])?,
+        call.maybe_name("topic")?,
+        call.maybe_int("partition")?,
+    );
     let (admin, is_unclean) = (call.admin().await?, word == "unclean");
-    let election = if is_unclean { ElectionType::Unclean } else { ElectionType::Preferred };
+    let election = if is_unclean {
+        ElectionType::Unclean
+    } else {
+        ElectionType::Preferred
+    };
     let topics = match (name, chosen) {
-        (Some(name), Some(partition)) => {
-            describe_partition(call, name, partition).await.and(call.topic(name).await.map(|topic| vec![topic]))?
-        }
+        (Some(name), Some(partition)) => describe_partition(call, name, partition)
+            .await
+            .and(call.topic(name).await.map(|topic| vec![topic]))?,
         (Some(name), None) => vec![call.topic(name).await?],
         (None, Some(_)) => return Err(invalid_field("topic", "given with a partition")),
         (None, None) => {
             let (listings, metadata) = (admin.list_topics().await?, admin.cluster().metadata());
-            listings.iter().filter_map(|listing| metadata.topic(&listing.name).cloned()).collect()
+            listings
+                .iter()
+                .filter_map(|listing| metadata.topic(&listing.name).cloned())
+                .collect()
         }
     };
     let (mut partitions, mut rows, mut has_others) = (Vec::new(), Vec::new(), false);
     for topic in &topics {
-        for it in topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition)) {
-            let Some(outlook) = predict_election(election, &it.clone().into()) else { continue };
+        for it in topic
+            .partitions
+            .iter()
+            .filter(|it| chosen.is_none_or(|chosen| chosen == it.partition))
+        {
+            let Some(outlook) = predict_election(election, &it.clone().into()) else {
+                continue;
+            };
             let partition = TopicPartition::new(&topic.name, it.partition);
             // Skip partitions that were not previewed: they could lose records unnoticed.
             if call.pinned(&partition, 0)?.is_none() {
@@ -134,31 +219,55 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
             rows.push(vec![
                 topic.name.clone(),
                 it.partition.to_string(),
-                it.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()),
+                it.leader
+                    .map_or_else(|| "none".to_owned(), |id| id.to_string()),
                 outlook,
             ]);
         }
     }
-    let mut command = format!("{} --election-type {word}", call.tool("kafka-leader-election"));
-    command += &name.map_or_else(|| " --all-topic-partitions".to_owned(), |name| flag("topic", name));
+    let mut command = format!(
+        "{} --election-type {word}",
+        call.tool("kafka-leader-election")
+    );
+    command += &name.map_or_else(
+        || " --all-topic-partitions".to_owned(),
+        |name| flag("topic", name),
+    );
     command.extend(chosen.map(|partition| flag("partition", partition)));
     if partitions.is_empty() && has_others {
-        let problem = Cause::NotFound.because("the partitions that need an election have changed since the preview");
+        let problem = Cause::NotFound
+            .because("the partitions that need an election have changed since the preview");
         return Err(problem.advise("look at a new preview"));
     }
     if partitions.is_empty() {
         const NONE: &str = "No partition needs an election.";
-        return Ok(ChangePlan::new(NONE.to_owned(), command, Box::pin(async { Ok(NONE.to_owned()) })).pin_offsets(Vec::new()));
+        return Ok(ChangePlan::new(
+            NONE.to_owned(),
+            command,
+            Box::pin(async { Ok(NONE.to_owned()) }),
+        )
+        .pin_offsets(Vec::new()));
     }
     let effect = format!(
         "There will be {} election for {}.",
-        if is_unclean { "an unclean" } else { "a preferred" },
+        if is_unclean {
+            "an unclean"
+        } else {
+            "a preferred"
+        },
         pluralize(partitions.len(), "partition")
     );
-    let shown = partitions.iter().map(|partition| (partition.clone(), 0)).collect();
+    let shown = partitions
+        .iter()
+        .map(|partition| (partition.clone(), 0))
+        .collect();
     let apply = async move {
         let mut results = admin.elect_leaders(election, Some(&partitions)).await?;
-        results.retain(|_, result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::ElectionNotNeeded)));
+        results.retain(|_, result| {
+            !result
+                .as_ref()
+                .is_err_and(|error| error.is(ErrorCode::ElectionNotNeeded))
+        });
         let count = pluralize(results.len(), "partition");
         require_all_ok(results).map(|()| format!("{count} got a new leader."))
     };
@@ -173,42 +282,100 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
 pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (admin, mut moves, mut targets) = (call.admin().await?, Vec::new(), BTreeMap::new());
     if call.items("moves")?.is_empty() || call.items("moves")?.len() > MAX_ROWS {
-        return Err(invalid_field("moves", &format!("a list of 1 to {MAX_ROWS} partitions")));
+        return Err(invalid_field(
+            "moves",
+            &format!("a list of 1 to {MAX_ROWS} partitions"),
+        ));
     }
     for wanted in call.items("moves")? {
         let partition = TopicPartition::new(wanted.name("topic")?, wanted.int("partition")?);
         // Only an explicit null cancels a reassignment. A missing field does not.
-        let replicas = (wanted.get("replicas") != Some(&Value::Null)).then(|| wanted.ints("replicas")).transpose()?;
-        if replicas.as_ref().is_some_and(|ids| ids.is_empty() || ids.len() > 100 || (1..ids.len()).any(|at| ids[..at].contains(&ids[at]))) {
+        let replicas = (wanted.get("replicas") != Some(&Value::Null))
+            .then(|| wanted.ints("replicas"))
+            .transpose()?;
+        if replicas.as_ref().is_some_and(|ids| {
+            ids.is_empty()
+                || ids.len() > 100
+                || (1..ids.len()).any(|at| ids[..at].contains(&ids[at]))
+        }) {
             return Err(invalid_field("replicas", "a list of distinct brokers"));
         }
-        if targets.insert(partition.clone(), replicas.clone()).is_some() {
+        if targets
+            .insert(partition.clone(), replicas.clone())
+            .is_some()
+        {
             return Err(Cause::Invalid.because(format!("{partition} is named twice")));
         }
-        moves.push((partition.clone(), describe_partition(call, &partition.topic, partition.partition).await?, replicas));
+        moves.push((
+            partition.clone(),
+            describe_partition(call, &partition.topic, partition.partition).await?,
+            replicas,
+        ));
     }
     let cancels = moves[0].2.is_none();
-    if moves.iter().any(|(.., replicas)| replicas.is_none() != cancels) {
+    if moves
+        .iter()
+        .any(|(.., replicas)| replicas.is_none() != cancels)
+    {
         return Err(Cause::Invalid.because("a request cannot both start and cancel reassignments"));
     }
     let mut warnings = check_moves(admin, &moves).await?;
-    let shrinks = moves.iter().find(|(_, now, replicas)| replicas.as_ref().is_some_and(|ids| ids.len() < now.replicas.len()));
-    warnings.extend(shrinks.map(|(partition, ..)| format!("{partition} will have fewer replicas than now")));
-    warnings.extend((!cancels).then(|| "The copy is not throttled; for that, add --throttle to the command".to_owned()));
+    let shrinks = moves.iter().find(|(_, now, replicas)| {
+        replicas
+            .as_ref()
+            .is_some_and(|ids| ids.len() < now.replicas.len())
+    });
+    warnings.extend(
+        shrinks.map(|(partition, ..)| format!("{partition} will have fewer replicas than now")),
+    );
+    warnings.extend(
+        (!cancels).then(|| {
+            "The copy is not throttled; for that, add --throttle to the command".to_owned()
+        }),
+    );
     let entry = |(it, now, replicas): &(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)| json!({"topic": it.topic, "partition": it.partition, "replicas": replicas.as_ref().unwrap_or(&now.replicas)});
-    let file = json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
-    let (tool, action) = (call.tool("kafka-reassign-partitions"), if cancels { "--cancel" } else { "--execute --additional" });
-    let command = format!("printf '%s\\n' {} | {tool} --reassignment-json-file /dev/stdin {action}", shell_word(&file));
-    let then = |replicas: &Option<Vec<i32>>| replicas.as_ref().map_or_else(|| "(as before the move)".to_owned(), join_with_commas);
+    let file =
+        json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
+    let (tool, action) = (
+        call.tool("kafka-reassign-partitions"),
+        if cancels {
+            "--cancel"
+        } else {
+            "--execute --additional"
+        },
+    );
+    let command = format!(
+        "printf '%s\\n' {} | {tool} --reassignment-json-file /dev/stdin {action}",
+        shell_word(&file)
+    );
+    let then = |replicas: &Option<Vec<i32>>| {
+        replicas
+            .as_ref()
+            .map_or_else(|| "(as before the move)".to_owned(), join_with_commas)
+    };
     let rows = moves
         .iter()
-        .map(|(it, now, replicas)| vec![it.topic.clone(), it.partition.to_string(), join_with_commas(&now.replicas), then(replicas)])
+        .map(|(it, now, replicas)| {
+            vec![
+                it.topic.clone(),
+                it.partition.to_string(),
+                join_with_commas(&now.replicas),
+                then(replicas),
+            ]
+        })
         .collect();
-    let (count, verb) = (pluralize(moves.len(), "partition"), if cancels { "cancelled" } else { "started" });
+    let (count, verb) = (
+        pluralize(moves.len(), "partition"),
+        if cancels { "cancelled" } else { "started" },
+    );
     let effect = format!("The move of {count} will be {verb}.");
     let apply = async move {
-        require_all_ok(admin.alter_partition_reassignments(&targets).await).map(|()| format!("The move of {count} was {verb}."))
+        require_all_ok(admin.alter_partition_reassignments(&targets).await)
+            .map(|()| format!("The move of {count} was {verb}."))
     };
-    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Replicas", "New replicas"], rows);
-    Ok(plan.warn(warnings).about(moves.iter().map(|(partition, ..)| partition.topic.as_str())))
+    let plan = ChangePlan::new(effect, command, Box::pin(apply))
+        .with_table(&["Topic", "Partition", "Replicas", "New replicas"], rows);
+    Ok(plan
+        .warn(warnings)
+        .about(moves.iter().map(|(partition, ..)| partition.topic.as_str())))
 }

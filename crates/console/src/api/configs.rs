@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::secret_text::{HIDDEN, is_secret, redacted_value};
-use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource};
+use ottla_client::admin::{
+    AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource,
+};
 use ottla_tools::internal::{data_loss_warning, resolve_unit};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
@@ -16,23 +18,54 @@ use crate::plan::{ChangePlan, pluralize};
 use crate::problem::{Cause, Problem, Result, single_result};
 
 /// Substrings of broker config names that can load a file or class, or contact a host.
-const UNSAFE_KEY_PARTS: [&str; 11] =
-    ["class", "classes", "dirs", "jaas", "listener", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
+const UNSAFE_KEY_PARTS: [&str; 11] = [
+    "class",
+    "classes",
+    "dirs",
+    "jaas",
+    "listener",
+    "listeners",
+    "location",
+    "providers",
+    "reporters",
+    "sasl",
+    "ssl",
+];
 
 /// Returns the config resource, its display name and the source of its overrides.
 fn resource(call: &ApiCall) -> Result<(ConfigResource, &'static str, ConfigSource)> {
-    let (noun, name) = (call.word("resource", &["topic", "broker", "group"])?, call.text("name")?);
+    let (noun, name) = (
+        call.word("resource", &["topic", "broker", "group"])?,
+        call.text("name")?,
+    );
     let (type_, source) = match (noun, name) {
-        ("broker", "") => (ConfigResourceType::Broker, ConfigSource::DynamicDefaultBrokerConfig),
-        ("broker", _) => call.int("name").map(|_| (ConfigResourceType::Broker, ConfigSource::DynamicBrokerConfig))?,
-        ("topic", _) => call.name("name").map(|_| (ConfigResourceType::Topic, ConfigSource::DynamicTopicConfig))?,
-        _ => call.name("name").map(|_| (ConfigResourceType::Group, ConfigSource::DynamicGroupConfig))?,
+        ("broker", "") => (
+            ConfigResourceType::Broker,
+            ConfigSource::DynamicDefaultBrokerConfig,
+        ),
+        ("broker", _) => call.int("name").map(|_| {
+            (
+                ConfigResourceType::Broker,
+                ConfigSource::DynamicBrokerConfig,
+            )
+        })?,
+        ("topic", _) => call
+            .name("name")
+            .map(|_| (ConfigResourceType::Topic, ConfigSource::DynamicTopicConfig))?,
+        _ => call
+            .name("name")
+            .map(|_| (ConfigResourceType::Group, ConfigSource::DynamicGroupConfig))?,
     };
     Ok((ConfigResource::new(type_, name), noun, source))
 }
 
 async fn describe(call: &ApiCall, resource: &ConfigResource) -> Result<Vec<ConfigEntry>> {
-    let mut entries = single_result(call.admin().await?.describe_configs(std::slice::from_ref(resource), None, true, true).await)?;
+    let mut entries = single_result(
+        call.admin()
+            .await?
+            .describe_configs(std::slice::from_ref(resource), None, true, true)
+            .await,
+    )?;
     entries.shared_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
@@ -42,7 +75,11 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let row = |entry: &ConfigEntry| {
         let shown = |value: Option<&String>| value.filter(|_| !entry.is_sensitive).cloned();
         // The value that applies if the override is removed.
-        let default = entry.synonyms.iter().find(|synonym| synonym.source != own).map(|synonym| synonym.value.as_ref());
+        let default = entry
+            .synonyms
+            .iter()
+            .find(|synonym| synonym.source != own)
+            .map(|synonym| synonym.value.as_ref());
         json!({
             "name": entry.name, "value": shown(entry.value.as_ref()), "default": shown(default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != own))),
             "source": entry.source.name(), "isOwn": entry.source == own, "isSecret": entry.is_sensitive, "isReadOnly": entry.is_read_only,
@@ -53,69 +90,134 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 }
 
 /// Parses config values. As in the CLI, durations and sizes may have a unit suffix.
-pub(super) fn parse_config_values(call: &ApiCall, field: &str) -> Result<BTreeMap<String, Option<String>>> {
+pub(super) fn parse_config_values(
+    call: &ApiCall,
+    field: &str,
+) -> Result<BTreeMap<String, Option<String>>> {
     let mut configs = call.pairs(field)?;
     for (name, value) in &mut configs {
-        *value = value.as_ref().map(|value| resolve_unit(name, value)).transpose().map_err(Problem::invalid)?;
+        *value = value
+            .as_ref()
+            .map(|value| resolve_unit(name, value))
+            .transpose()
+            .map_err(Problem::invalid)?;
     }
     Ok(configs)
 }
 
 pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((resource, noun, _), changes, admin) = (resource(call)?, parse_config_values(call, "changes")?, call.admin().await?);
+    let ((resource, noun, _), changes, admin) = (
+        resource(call)?,
+        parse_config_values(call, "changes")?,
+        call.admin().await?,
+    );
     if changes.is_empty() {
         return Err(invalid_field("changes", "at least one config"));
     }
     // A config provider reference in a value can read a file.
     let reaches_out = |(name, value): &(&String, &Option<String>)| {
-        name.split('.').any(|word| UNSAFE_KEY_PARTS.contains(&word)) || value.as_ref().is_some_and(|value| value.contains("${"))
+        name.split('.').any(|word| UNSAFE_KEY_PARTS.contains(&word))
+            || value.as_ref().is_some_and(|value| value.contains("${"))
     };
-    if let Some((name, _)) = changes.iter().find(reaches_out).filter(|_| noun == "broker") {
-        let problem = Cause::ReadOnly.because(format!("'{name}' can name a file, a class or a host, so the console does not change it"));
+    if let Some((name, _)) = changes
+        .iter()
+        .find(reaches_out)
+        .filter(|_| noun == "broker")
+    {
+        let problem = Cause::ReadOnly.because(format!(
+            "'{name}' can name a file, a class or a host, so the console does not change it"
+        ));
         return Err(problem.advise("use kafka-configs"));
     }
     let (entries, name) = (describe(call, &resource).await?, call.text("name")?);
-    let keeper = if noun == "topic" { internal_topics::check_action(call, name, TopicAction::Alter).await? } else { None };
-    let entity = if name.is_empty() { vec!["broker-defaults"] } else { vec![noun, name] };
-    let what = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("{noun} '{}'", resource.name) };
-    let (mut rows, mut added, mut operations, mut losses) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let keeper = if noun == "topic" {
+        internal_topics::check_action(call, name, TopicAction::Alter).await?
+    } else {
+        None
+    };
+    let entity = if name.is_empty() {
+        vec!["broker-defaults"]
+    } else {
+        vec![noun, name]
+    };
+    let what = if resource.name.is_empty() {
+        "all brokers".to_owned()
+    } else {
+        format!("{noun} '{}'", resource.name)
+    };
+    let (mut rows, mut added, mut operations, mut losses) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (name, value) in &changes {
         let old = entries.iter().find(|entry| entry.name == *name);
         let is_hidden = old.map_or_else(|| is_secret(name), |old| old.is_sensitive);
         let old = old.and_then(|old| old.value.as_deref());
-        let shown = value.as_ref().map(|value| if is_hidden { HIDDEN.to_owned() } else { redacted_value("", value) });
+        let shown = value.as_ref().map(|value| {
+            if is_hidden {
+                HIDDEN.to_owned()
+            } else {
+                redacted_value("", value)
+            }
+        });
         added.extend(shown.as_ref().map(|value| format!("{name}={value}")));
         rows.push(vec![
             name.clone(),
-            if is_hidden { HIDDEN } else { old.unwrap_or_default() }.to_owned(),
+            if is_hidden {
+                HIDDEN
+            } else {
+                old.unwrap_or_default()
+            }
+            .to_owned(),
             shown.unwrap_or_else(|| "(the default)".to_owned()),
         ]);
         losses.extend(data_loss_warning(name, old, value.as_deref()));
-        let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
-        operations.push(AlterConfigOp { name: name.clone(), type_, value: value.clone() });
+        let type_ = if value.is_some() {
+            AlterConfigOpType::Set
+        } else {
+            AlterConfigOpType::Delete
+        };
+        operations.push(AlterConfigOp {
+            name: name.clone(),
+            type_,
+            value: value.clone(),
+        });
     }
-    let removed: Vec<&str> = changes.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str()).collect();
-    let commands = [("configs set", added.iter().map(String::as_str).collect()), ("configs unset", removed)];
-    let commands = commands.into_iter().filter(|(_, configs)| !configs.is_empty());
-    let command =
-        commands.map(|(verb, configs)| call.short(verb, &[&entity[..], &configs[..]].concat(), "")).collect::<Vec<_>>().join("\n");
+    let removed: Vec<&str> = changes
+        .iter()
+        .filter(|(_, value)| value.is_none())
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let commands = [
+        ("configs set", added.iter().map(String::as_str).collect()),
+        ("configs unset", removed),
+    ];
+    let commands = commands
+        .into_iter()
+        .filter(|(_, configs)| !configs.is_empty());
+    let command = commands
+        .map(|(verb, configs)| call.short(verb, &[&entity[..], &configs[..]].concat(), ""))
+        .collect::<Vec<_>>()
+        .join("\n");
     let effect = format!(
         "{} of {what} will change: {}.",
         pluralize(changes.len(), "config"),
         changes.keys().cloned().collect::<Vec<_>>().join(", ")
     );
-    let confirm = (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
+    let confirm =
+        (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
     single_result(admin.incremental_alter_configs(&request, true).await)?;
     let apply = async move {
-        single_result(admin.incremental_alter_configs(&request, false).await).map(|()| format!("The configs of {what} were changed."))
+        single_result(admin.incremental_alter_configs(&request, false).await)
+            .map(|()| format!("The configs of {what} were changed."))
     };
     let plan = ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&["Config", "Now", "Then"], rows)
         .warn(losses)
         .require_confirmation(confirm);
     Ok(match noun {
-        "topic" if confirm.is_some() => plan.warn(dependents::collect_warnings(call, name).await?).pin_topic(name, keeper),
+        "topic" if confirm.is_some() => plan
+            .warn(dependents::collect_warnings(call, name).await?)
+            .pin_topic(name, keeper),
         "topic" => plan.pin_topic(name, keeper),
         _ => plan,
     })

@@ -10,8 +10,9 @@ use hyper::Method;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::{ClientKind, Consumer};
 use ottla_connect_cli::internal::{
-    CONSUMER_PROPERTIES, Queue, ResendJob, count_by_cause, dead_letter_topic, encode_segment, has_only_references, is_connection_key,
-    is_named_as_secret, ledger_entries, mask_url_passwords, sink_group_id, snapshots_of, state_of,
+    CONSUMER_PROPERTIES, Queue, ResendJob, count_by_cause, dead_letter_topic, encode_segment,
+    has_only_references, is_connection_key, is_named_as_secret, ledger_entries, mask_url_passwords,
+    sink_group_id, snapshots_of, state_of,
 };
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
@@ -38,71 +39,138 @@ const CLASS: &str = "connector.class";
 
 /// URL-encodes a name. Rejects `.` and `..`, which a proxy would treat as relative paths.
 fn encode_path_segment(name: &str) -> Result<String> {
-    if name.trim_matches('.').is_empty() { Err(invalid_field("connector", "more than dots")) } else { Ok(encode_segment(name).to_string()) }
+    if name.trim_matches('.').is_empty() {
+        Err(invalid_field("connector", "more than dots"))
+    } else {
+        Ok(encode_segment(name).to_string())
+    }
 }
 
 fn connector_path(call: &ApiCall, below: &str) -> Result<String> {
-    Ok(format!("/connectors/{}{below}", encode_path_segment(call.name("connector")?)?))
+    Ok(format!(
+        "/connectors/{}{below}",
+        encode_path_segment(call.name("connector")?)?
+    ))
 }
 
 fn cli_command(call: &ApiCall, rest: &RestClient, words: &str) -> String {
-    let own = call.clients().settings.connect.as_ref().and_then(|service| service.own_login.as_ref());
+    let own = call
+        .clients()
+        .settings
+        .connect
+        .as_ref()
+        .and_then(|service| service.own_login.as_ref());
     let user = own
         .filter(|_| call.clients().login.is_none() && call.clients().settings.profile.is_none())
         .map(|login| flag("user", &login.user) + " --password-file password");
-    format!("ottla connect {words}{}{}", call.clients().service_flags("url", rest.url()), user.unwrap_or_default())
+    format!(
+        "ottla connect {words}{}{}",
+        call.clients().service_flags("url", rest.url()),
+        user.unwrap_or_default()
+    )
 }
 
 /// Returns the age of the last heartbeat that a mirror has copied.
 async fn mirror_delay(call: &ApiCall, snapshot: &Snapshot, config: &Value) -> Option<i64> {
-    str_or_empty(&config[CLASS]).ends_with("MirrorSourceConnector").then_some(())?;
+    str_or_empty(&config[CLASS])
+        .ends_with("MirrorSourceConnector")
+        .then_some(())?;
     let name = format!("{}.heartbeats", config["source.cluster.alias"].as_str()?);
-    let wanted = FetchSpec { partition: 0, offset: snapshot.topic(&name)?.partition(0)?.end? - 1, max_bytes: 1, is_stable: false };
-    let (found, _) = timeout(LAG_TIMEOUT, first_record(call.admin().await.ok()?.cluster(), &name, wanted)).await.ok()?.ok()?;
-    Some(snapshot.times.last().copied().unwrap_or_else(now_ms).saturating_sub(found?.0.timestamp).max(0))
+    let wanted = FetchSpec {
+        partition: 0,
+        offset: snapshot.topic(&name)?.partition(0)?.end? - 1,
+        max_bytes: 1,
+        is_stable: false,
+    };
+    let (found, _) = timeout(
+        LAG_TIMEOUT,
+        first_record(call.admin().await.ok()?.cluster(), &name, wanted),
+    )
+    .await
+    .ok()?
+    .ok()?;
+    Some(
+        snapshot
+            .times
+            .last()
+            .copied()
+            .unwrap_or_else(now_ms)
+            .saturating_sub(found?.0.timestamp)
+            .max(0),
+    )
 }
 
 async fn snapshot(call: &ApiCall) -> Option<std::sync::Arc<Snapshot>> {
-    Some(timeout(LAG_TIMEOUT, call.sampler.view()).await.ok()?.ok()?.snapshot)
+    Some(
+        timeout(LAG_TIMEOUT, call.sampler.view())
+            .await
+            .ok()?
+            .ok()?
+            .snapshot,
+    )
 }
 
 fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Group> {
-    snapshot.filter(|_| info["type"] == "sink" && info["config"].is_object())?.group(&sink_group_id(info))
+    snapshot
+        .filter(|_| info["type"] == "sink" && info["config"].is_object())?
+        .group(&sink_group_id(info))
 }
 
 /// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
 fn last_error(part: &Value) -> Option<Value> {
     let error = &part["last_error"];
-    Some(json!({"message": mask_url_passwords(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}))
+    Some(
+        json!({"message": mask_url_passwords(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}),
+    )
 }
 
 /// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
 pub(super) fn is_degraded(status: &Value) -> bool {
-    let parts = array_or_empty(&status["tasks"]).iter().chain([&status["connector"]]);
+    let parts = array_or_empty(&status["tasks"])
+        .iter()
+        .chain([&status["connector"]]);
     match state_of(status) {
         "UNASSIGNED" => true,
-        "RUNNING" => parts.filter_map(|it| it["last_error"]["timestamp"].as_i64()).any(|time| time > now_ms() - RECENT_ERROR_MS),
+        "RUNNING" => parts
+            .filter_map(|it| it["last_error"]["timestamp"].as_i64())
+            .any(|time| time > now_ms() - RECENT_ERROR_MS),
         _ => false,
     }
 }
 
 /// Extracts a task's counters from `GET /progress`, which only ottla's workers have.
 fn task_progress(numbers: &Value) -> Value {
-    let age = numbers["last_record_timestamp"].as_i64().map(|time| now_ms().saturating_sub(time).max(0));
-    let (staleness, last_delay) = (numbers["staleness_ms"].as_i64(), numbers["milliseconds_behind_source"].as_i64());
+    let age = numbers["last_record_timestamp"]
+        .as_i64()
+        .map(|time| now_ms().saturating_sub(time).max(0));
+    let (staleness, last_delay) = (
+        numbers["staleness_ms"].as_i64(),
+        numbers["milliseconds_behind_source"].as_i64(),
+    );
     // Without staleness, the delay dates from when the task read its last record.
-    let measured = age.zip(last_delay).filter(|_| staleness.is_none()).map(|(age, delay)| age.saturating_sub(delay));
+    let measured = age
+        .zip(last_delay)
+        .filter(|_| staleness.is_none())
+        .map(|(age, delay)| age.saturating_sub(delay));
     json!({
         "lag": long_as_string(numbers["lag"].as_i64()), "behindMs": staleness.or(last_delay), "behindAgeMs": measured, "recordAgeMs": age,
         "commitTimeMs": numbers["last_commit_timestamp"].as_i64(), "heldPartitions": numbers["held_partitions"].as_u64().unwrap_or(0),
     })
 }
 
-async fn connector_row(call: &ApiCall, info: &Value, status: &Value, progress: &Value, snapshot: Option<&Snapshot>) -> Value {
+async fn connector_row(
+    call: &ApiCall,
+    info: &Value,
+    status: &Value,
+    progress: &Value,
+    snapshot: Option<&Snapshot>,
+) -> Value {
     let trace = |part: &Value| part["trace"].as_str().map(mask_url_passwords);
     let task = |it: &Value| {
-        let (worker, progress) =
-            (str_or_empty(&it["worker_id"]), task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]));
+        let (worker, progress) = (
+            str_or_empty(&it["worker_id"]),
+            task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]),
+        );
         json!({"id": it["id"], "state": it["state"], "worker": worker, "trace": trace(it), "lastError": last_error(it), "progress": progress})
     };
     let group = sink_group(info, snapshot);
@@ -118,9 +186,14 @@ async fn connector_row(call: &ApiCall, info: &Value, status: &Value, progress: &
 
 fn ledger_entry(call: &ApiCall, rest: &RestClient, connector: &str, it: &Value) -> Value {
     // The connector suggests this command without knowing how to reach its worker.
-    let words = format!("snapshot {} {}", shell_word(connector), shell_word(str_or_empty(&it["table"])));
+    let words = format!(
+        "snapshot {} {}",
+        shell_word(connector),
+        shell_word(str_or_empty(&it["table"]))
+    );
     let command = cli_command(call, rest, &words);
-    let fix = mask_url_passwords(str_or_empty(&it["cure"])).replace(&format!("ottla connect {words}"), &format!("'{command}'"));
+    let fix = mask_url_passwords(str_or_empty(&it["cure"]))
+        .replace(&format!("ottla connect {words}"), &format!("'{command}'"));
     let sighting = |it: &Value| json!({"offset": it["offset"].as_str(), "timeMs": it["timestamp"].as_i64().unwrap_or_default()});
     json!({
         "table": str_or_empty(&it["table"]), "column": it["column"].as_str(), "count": long_as_string(it["count"].as_i64()),
@@ -145,16 +218,24 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (names, expanded, progress) = (names?, expanded?, progress.unwrap_or_default());
     // Connect's expanded list omits connectors that have no status yet.
     let both = |name: &Value| {
-        expanded.get(str_or_empty(name)).filter(|both| both.is_object()).cloned().unwrap_or_else(|| json!({"info": {"name": name}}))
+        expanded
+            .get(str_or_empty(name))
+            .filter(|both| both.is_object())
+            .cloned()
+            .unwrap_or_else(|| json!({"info": {"name": name}}))
     };
     let mut all: Vec<Value> = array_or_empty(&names).iter().map(both).collect();
     // A user who may not read configs gets only the status, which has the name and type too.
     for both in all.iter_mut().filter(|both| both["info"].is_null()) {
         both["info"] = both["status"].clone();
     }
-    all.shared_sort_by(|one, other| str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"])));
+    all.shared_sort_by(|one, other| {
+        str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"]))
+    });
     for both in &mut all {
-        both["lag"] = sink_group(&both["info"], snapshot.as_deref()).and_then(Group::lag).into();
+        both["lag"] = sink_group(&both["info"], snapshot.as_deref())
+            .and_then(Group::lag)
+            .into();
     }
     let page = list::paginate(call, all.iter().collect(), |both, field| {
         Some(match field {
@@ -168,7 +249,16 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     })?;
     let mut rows = Vec::new();
     for both in &page.rows {
-        rows.push(connector_row(call, &both["info"], &both["status"], &progress, snapshot.as_deref()).await);
+        rows.push(
+            connector_row(
+                call,
+                &both["info"],
+                &both["status"],
+                &progress,
+                snapshot.as_deref(),
+            )
+            .await,
+        );
     }
     Ok(page.answer(rows.into(), all.len()))
 }
@@ -178,30 +268,46 @@ struct SecretKeys(BTreeSet<String>);
 
 impl SecretKeys {
     async fn fetch(rest: &RestClient, config: &Value) -> SecretKeys {
-        let keys = async { rest.get(&format!("/connector-plugins/{}/config", encode_path_segment(str_or_empty(&config[CLASS]))?)).await }
+        let keys = async {
+            rest.get(&format!(
+                "/connector-plugins/{}/config",
+                encode_path_segment(str_or_empty(&config[CLASS]))?
+            ))
             .await
-            .unwrap_or_default();
+        }
+        .await
+        .unwrap_or_default();
         SecretKeys(
-            array_or_empty(&keys).iter().filter(|key| key["type"] == "PASSWORD").map(|key| str_or_empty(&key["name"]).to_owned()).collect(),
+            array_or_empty(&keys)
+                .iter()
+                .filter(|key| key["type"] == "PASSWORD")
+                .map(|key| str_or_empty(&key["name"]).to_owned())
+                .collect(),
         )
     }
 
     /// Returns the redacted value, or `None` if all of it is secret.
     fn shown(&self, name: &str, value: &str) -> Option<String> {
-        let is_secret =
-            (self.0.contains(name) || is_named_as_secret(name)) && !value.trim().is_empty() && !has_only_references(name, value);
+        let is_secret = (self.0.contains(name) || is_named_as_secret(name))
+            && !value.trim().is_empty()
+            && !has_only_references(name, value);
         (!is_secret && value != HIDDEN).then(|| mask_url_passwords(value))
     }
 
     fn text(&self, name: &str, value: &Value) -> String {
-        self.shown(name, str_or_empty(value)).unwrap_or_else(|| HIDDEN.to_owned())
+        self.shown(name, str_or_empty(value))
+            .unwrap_or_else(|| HIDDEN.to_owned())
     }
 }
 
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
-    let paths =
-        [connector_path(call, "")?, connector_path(call, "/status")?, connector_path(call, "/topics")?, connector_path(call, "/offsets")?];
+    let paths = [
+        connector_path(call, "")?,
+        connector_path(call, "/status")?,
+        connector_path(call, "/topics")?,
+        connector_path(call, "/offsets")?,
+    ];
     let (info, status, topics, offsets, progress, snapshot) = tokio::join!(
         rest.get(&paths[0]),
         rest.get(&paths[1]),
@@ -210,10 +316,22 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         rest.get("/progress"),
         snapshot(call)
     );
-    let info = info.or_else(|problem| if problem.cause == Cause::Denied { status.clone() } else { Err(problem) });
-    let (info, status, topics, offsets) = (info?, status.unwrap_or_default(), topics.unwrap_or_default(), offsets.unwrap_or_default());
+    let info = info.or_else(|problem| {
+        if problem.cause == Cause::Denied {
+            status.clone()
+        } else {
+            Err(problem)
+        }
+    });
+    let (info, status, topics, offsets) = (
+        info?,
+        status.unwrap_or_default(),
+        topics.unwrap_or_default(),
+        offsets.unwrap_or_default(),
+    );
     let secrets = SecretKeys::fetch(rest, &info["config"]).await;
-    let mut config: Vec<(&String, &Value)> = info["config"].as_object().into_iter().flatten().collect();
+    let mut config: Vec<(&String, &Value)> =
+        info["config"].as_object().into_iter().flatten().collect();
     config.shared_sort_by_key(|(name, _)| *name);
     let config = config.into_iter().map(|(name, value)| {
         let shown = secrets.shown(name, str_or_empty(value));
@@ -230,7 +348,12 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
 }
 
 pub(crate) async fn plugins(call: &ApiCall) -> Result<Value> {
-    let plugins = call.clients().connect().await?.get("/connector-plugins").await?;
+    let plugins = call
+        .clients()
+        .connect()
+        .await?
+        .get("/connector-plugins")
+        .await?;
     let row = |it: &Value| json!({"class": str_or_empty(&it["class"]), "type": str_or_empty(&it["type"]), "version": str_or_empty(&it["version"])});
     Ok(json!({"rows": array_or_empty(&plugins).iter().map(row).collect::<Value>()}))
 }
@@ -248,17 +371,27 @@ impl ConfigEdit {
     /// Validates an edit. This can contact hosts in the config, so it is restricted like a change.
     async fn check(call: &ApiCall, rest: &RestClient) -> Result<ConfigEdit> {
         call.clients().require_connectors_allowed()?;
-        let (write_access, changes) = (call.clients().write_access(rest).await?, call.pairs("changes")?);
+        let (write_access, changes) = (
+            call.clients().write_access(rest).await?,
+            call.pairs("changes")?,
+        );
         let stored = match rest.get(&connector_path(call, "/config")?).await {
             Err(problem) if problem.cause == Cause::NotFound => None,
             stored => Some(stored?),
         };
-        let old: Map<String, Value> = stored.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
+        let old: Map<String, Value> = stored
+            .as_ref()
+            .and_then(Value::as_object)
+            .cloned()
+            .unwrap_or_default();
         let mut config = old.clone();
         for (name, value) in &changes {
             match value {
                 Some(value) if value.contains(HIDDEN) => {
-                    return Err(invalid_field(name, &format!("typed again, with its secret in the place of {HIDDEN}")));
+                    return Err(invalid_field(
+                        name,
+                        &format!("typed again, with its secret in the place of {HIDDEN}"),
+                    ));
                 }
                 Some(value) => config.insert(name.clone(), value.as_str().into()),
                 None => config.remove(name),
@@ -267,31 +400,59 @@ impl ConfigEdit {
         config.insert("name".to_owned(), call.name("connector")?.into());
         let config = Value::from(config);
         let secrets = SecretKeys::fetch(rest, stored.as_ref().unwrap_or(&config)).await;
-        let is_kept_secret = |(name, value): &(&String, &Value)| !changes.contains_key(*name) && secrets.text(name, value).contains(HIDDEN);
+        let is_kept_secret = |(name, value): &(&String, &Value)| {
+            !changes.contains_key(*name) && secrets.text(name, value).contains(HIDDEN)
+        };
         let moves = |name: &&String| {
             old.get(*name) != config.get(*name)
-                && [old.get(*name), config.get(*name)].iter().flatten().any(|it| is_connection_key(name, str_or_empty(it)))
+                && [old.get(*name), config.get(*name)]
+                    .iter()
+                    .flatten()
+                    .any(|it| is_connection_key(name, str_or_empty(it)))
         };
-        if let Some(((secret, _), address)) = old.iter().find(is_kept_secret).zip(changes.keys().find(moves)) {
-            let problem = Cause::Invalid.because(format!("changing '{address}' could send the stored '{secret}' to another server"));
+        if let Some(((secret, _), address)) = old
+            .iter()
+            .find(is_kept_secret)
+            .zip(changes.keys().find(moves))
+        {
+            let problem = Cause::Invalid.because(format!(
+                "changing '{address}' could send the stored '{secret}' to another server"
+            ));
             return Err(problem.advise("type that secret again"));
         }
-        let class =
-            Some(str_or_empty(&config[CLASS]).trim()).filter(|class| !class.is_empty()).ok_or_else(|| invalid_field(CLASS, "given"))?;
+        let class = Some(str_or_empty(&config[CLASS]).trim())
+            .filter(|class| !class.is_empty())
+            .ok_or_else(|| invalid_field(CLASS, "given"))?;
         let checked = write_access
-            .send(Method::PUT, &format!("/connector-plugins/{}/config/validate", encode_path_segment(class)?), Some(&config))
+            .send(
+                Method::PUT,
+                &format!(
+                    "/connector-plugins/{}/config/validate",
+                    encode_path_segment(class)?
+                ),
+                Some(&config),
+            )
             .await?;
-        Ok(ConfigEdit { stored, config, secrets, checked })
+        Ok(ConfigEdit {
+            stored,
+            config,
+            secrets,
+            checked,
+        })
     }
 
     fn errors(&self) -> Vec<(&str, String)> {
         let mut errors = Vec::new();
-        for value in array_or_empty(&self.checked["configs"]).iter().map(|key| &key["value"]) {
-            errors.extend(
-                array_or_empty(&value["errors"])
-                    .iter()
-                    .map(|error| (str_or_empty(&value["name"]), mask_url_passwords(str_or_empty(error)))),
-            );
+        for value in array_or_empty(&self.checked["configs"])
+            .iter()
+            .map(|key| &key["value"])
+        {
+            errors.extend(array_or_empty(&value["errors"]).iter().map(|error| {
+                (
+                    str_or_empty(&value["name"]),
+                    mask_url_passwords(str_or_empty(error)),
+                )
+            }));
         }
         errors
     }
@@ -299,79 +460,180 @@ impl ConfigEdit {
 
 pub(crate) async fn validate(call: &ApiCall) -> Result<Value> {
     let edit = ConfigEdit::check(call, call.clients().connect().await?).await?;
-    let definitions = array_or_empty(&edit.checked["configs"]).iter().map(|key| &key["definition"]).filter(|it| it.is_object());
+    let definitions = array_or_empty(&edit.checked["configs"])
+        .iter()
+        .map(|key| &key["definition"])
+        .filter(|it| it.is_object());
     let keys = definitions.map(|it| {
         let is_secret = it["type"] == "PASSWORD";
         let default = it["default_value"].as_str().filter(|_| !is_secret);
         json!({"name": it["name"], "isRequired": it["required"] == true, "isSecret": is_secret, "default": default, "doc": str_or_empty(&it["documentation"])})
     });
-    let errors = edit.errors().into_iter().map(|(name, message)| json!({"name": name, "message": message}));
+    let errors = edit
+        .errors()
+        .into_iter()
+        .map(|(name, message)| json!({"name": name, "message": message}));
     Ok(json!({"errors": errors.collect::<Value>(), "keys": keys.collect::<Value>()}))
 }
 
 /// Returns a warning if the connector is paused or stopped, and stays so until it is resumed.
 async fn paused_warning(call: &ApiCall, rest: &RestClient) -> Result<Option<String>> {
-    let status = rest.get(&connector_path(call, "/status")?).await.unwrap_or_default();
+    let status = rest
+        .get(&connector_path(call, "/status")?)
+        .await
+        .unwrap_or_default();
     let state = str_or_empty(&status["connector"]["state"]);
-    Ok(matches!(state, "PAUSED" | "STOPPED").then(|| format!("It stays {} until you resume it", state.to_lowercase())))
+    Ok(matches!(state, "PAUSED" | "STOPPED")
+        .then(|| format!("It stays {} until you resume it", state.to_lowercase())))
 }
 
 pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (rest, name, is_new) = (call.clients().connect().await?, call.name("connector")?, call.flag("isNew")?);
-    let (edit, write_access, path) =
-        (ConfigEdit::check(call, rest).await?, call.clients().write_access(rest).await?, connector_path(call, "/config")?);
+    let (rest, name, is_new) = (
+        call.clients().connect().await?,
+        call.name("connector")?,
+        call.flag("isNew")?,
+    );
+    let (edit, write_access, path) = (
+        ConfigEdit::check(call, rest).await?,
+        call.clients().write_access(rest).await?,
+        connector_path(call, "/config")?,
+    );
     match (&edit.stored, edit.errors().first()) {
         (Some(_), _) if is_new => {
-            return Err(Cause::Failed.because(format!("the connector '{name}' exists")).advise("choose another name"));
+            return Err(Cause::Failed
+                .because(format!("the connector '{name}' exists"))
+                .advise("choose another name"));
         }
-        (None, _) if !is_new => return Err(Cause::NotFound.because(format!("there is no connector '{name}'"))),
-        (_, Some((key, message))) => return Err(Cause::Invalid.because(format!("'{key}': {message}"))),
+        (None, _) if !is_new => {
+            return Err(Cause::NotFound.because(format!("there is no connector '{name}'")));
+        }
+        (_, Some((key, message))) => {
+            return Err(Cause::Invalid.because(format!("'{key}': {message}")));
+        }
         _ => {}
     }
-    let ConfigEdit { stored, config, secrets, .. } = edit;
-    let (stored, changed) = (stored.unwrap_or_default(), call.pairs("changes")?.into_keys().collect::<Vec<_>>());
-    let rows = changed.iter().map(|key| vec![key.clone(), secrets.text(key, &stored[key]), secrets.text(key, &config[key])]).collect();
-    let shown: Value = config.as_object().into_iter().flatten().map(|(key, value)| (key, secrets.text(key, value))).collect();
-    let words = if is_new { "create /dev/stdin" } else { "apply /dev/stdin" };
-    let command =
-        format!("printf '%s\\n' {} | {}", shell_word(&json!({"name": name, "config": shown}).to_string()), cli_command(call, rest, words));
+    let ConfigEdit {
+        stored,
+        config,
+        secrets,
+        ..
+    } = edit;
+    let (stored, changed) = (
+        stored.unwrap_or_default(),
+        call.pairs("changes")?.into_keys().collect::<Vec<_>>(),
+    );
+    let rows = changed
+        .iter()
+        .map(|key| {
+            vec![
+                key.clone(),
+                secrets.text(key, &stored[key]),
+                secrets.text(key, &config[key]),
+            ]
+        })
+        .collect();
+    let shown: Value = config
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key, secrets.text(key, value)))
+        .collect();
+    let words = if is_new {
+        "create /dev/stdin"
+    } else {
+        "apply /dev/stdin"
+    };
+    let command = format!(
+        "printf '%s\\n' {} | {}",
+        shell_word(&json!({"name": name, "config": shown}).to_string()),
+        cli_command(call, rest, words)
+    );
     let effect = match is_new {
         true => format!("Connector '{name}' will be created, and will start."),
-        false => format!("Connector '{name}' will restart with a new {}.", changed.join(", ")),
+        false => format!(
+            "Connector '{name}' will restart with a new {}.",
+            changed.join(", ")
+        ),
     };
-    let idle = if is_new { None } else { paused_warning(call, rest).await? };
+    let idle = if is_new {
+        None
+    } else {
+        paused_warning(call, rest).await?
+    };
     let apply = async move {
         match is_new {
-            true => write_access.send(Method::POST, "/connectors", Some(&json!({"name": name, "config": config}))).await?,
+            true => {
+                write_access
+                    .send(
+                        Method::POST,
+                        "/connectors",
+                        Some(&json!({"name": name, "config": config})),
+                    )
+                    .await?
+            }
             false => write_access.send(Method::PUT, &path, Some(&config)).await?,
         };
         Ok(format!("Connector '{name}' has the config."))
     };
-    Ok(ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Key", "Now", "Then"], rows).warn(idle))
+    Ok(ChangePlan::new(effect, command, Box::pin(apply))
+        .with_table(&["Key", "Now", "Then"], rows)
+        .warn(idle))
 }
 
 pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (rest, name, task) = (call.clients().connect().await?, call.name("connector")?, call.maybe_int("task")?);
-    let (action, write_access) =
-        (call.word("action", &["pause", "resume", "stop", "restart", "delete"])?, call.clients().write_access(rest).await?);
+    let (rest, name, task) = (
+        call.clients().connect().await?,
+        call.name("connector")?,
+        call.maybe_int("task")?,
+    );
+    let (action, write_access) = (
+        call.word("action", &["pause", "resume", "stop", "restart", "delete"])?,
+        call.clients().write_access(rest).await?,
+    );
     let (method, below, done) = match (action, task) {
         ("restart", Some(task)) => (Method::POST, format!("/tasks/{task}/restart"), "restarted"),
         (_, Some(_)) => return Err(invalid_field("action", "restart for a task")),
-        ("restart", None) => (Method::POST, "/restart?includeTasks=true".to_owned(), "restarted"),
+        ("restart", None) => (
+            Method::POST,
+            "/restart?includeTasks=true".to_owned(),
+            "restarted",
+        ),
         ("pause", None) => (Method::PUT, "/pause".to_owned(), "paused"),
         ("resume", None) => (Method::PUT, "/resume".to_owned(), "resumed"),
         ("stop", None) => (Method::PUT, "/stop".to_owned(), "stopped"),
-        _ => call.clients().require_connectors_allowed().map(|()| (Method::DELETE, String::new(), "deleted"))?,
+        _ => call
+            .clients()
+            .require_connectors_allowed()
+            .map(|()| (Method::DELETE, String::new(), "deleted"))?,
     };
     rest.get(&connector_path(call, "")?).await?;
     let (path, deletes) = (connector_path(call, &below)?, action == "delete");
     let (what, command) = match task {
-        Some(task) => (format!("Task {task} of '{name}'"), cli_command(call, rest, &format!("restart --task {task} {}", shell_word(name)))),
-        None => (format!("Connector '{name}'"), cli_command(call, rest, &format!("{action} {}", shell_word(name)))),
+        Some(task) => (
+            format!("Task {task} of '{name}'"),
+            cli_command(
+                call,
+                rest,
+                &format!("restart --task {task} {}", shell_word(name)),
+            ),
+        ),
+        None => (
+            format!("Connector '{name}'"),
+            cli_command(call, rest, &format!("{action} {}", shell_word(name))),
+        ),
     };
     let effect = format!("{what} will be {done}.");
-    let idle = if action == "restart" { paused_warning(call, rest).await? } else { None };
-    let apply = async move { write_access.send(method, &path, None).await.map(|_| format!("{what} was {done}.")) };
+    let idle = if action == "restart" {
+        paused_warning(call, rest).await?
+    } else {
+        None
+    };
+    let apply = async move {
+        write_access
+            .send(method, &path, None)
+            .await
+            .map(|_| format!("{what} was {done}."))
+    };
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .warn(idle)
         .warn(deletes.then_some("The connector's config is deleted, but its offsets are kept"))
@@ -379,29 +641,67 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (rest, name, table) = (call.clients().connect().await?, call.name("connector")?, call.text("table")?);
-    let (write_access, status) = (call.clients().write_access(rest).await?, rest.get(&connector_path(call, "/status")?).await?);
-    let entries = ledger_entries(&status).iter().filter(|it| it["table"] == table).map(|it| ledger_entry(call, rest, name, it));
-    let rows = entries.map(|it| ["column", "problem"].map(|field| str_or_empty(&it[field]).to_owned()).into()).collect();
+    let (rest, name, table) = (
+        call.clients().connect().await?,
+        call.name("connector")?,
+        call.text("table")?,
+    );
+    let (write_access, status) = (
+        call.clients().write_access(rest).await?,
+        rest.get(&connector_path(call, "/status")?).await?,
+    );
+    let entries = ledger_entries(&status)
+        .iter()
+        .filter(|it| it["table"] == table)
+        .map(|it| ledger_entry(call, rest, name, it));
+    let rows = entries
+        .map(|it| {
+            ["column", "problem"]
+                .map(|field| str_or_empty(&it[field]).to_owned())
+                .into()
+        })
+        .collect();
     let path = connector_path(call, &format!("/ledger?table={}", encode_segment(table)))?;
-    let command = cli_command(call, rest, &format!("ledger {} {} --clear", shell_word(name), shell_word(table)));
-    let apply =
-        async move { write_access.send(Method::DELETE, &path, None).await.map(|_| format!("The entries for '{table}' were cleared.")) };
-    Ok(ChangePlan::new(format!("The ledger entries of '{name}' for '{table}' will be cleared."), command, Box::pin(apply))
-        .with_table(&["Column", "Problem"], rows)
-        .warn(["This repairs no data, so apply the fix first"]))
+    let command = cli_command(
+        call,
+        rest,
+        &format!("ledger {} {} --clear", shell_word(name), shell_word(table)),
+    );
+    let apply = async move {
+        write_access
+            .send(Method::DELETE, &path, None)
+            .await
+            .map(|_| format!("The entries for '{table}' were cleared."))
+    };
+    Ok(ChangePlan::new(
+        format!("The ledger entries of '{name}' for '{table}' will be cleared."),
+        command,
+        Box::pin(apply),
+    )
+    .with_table(&["Column", "Problem"], rows)
+    .warn(["This repairs no data, so apply the fix first"]))
 }
 
 /// Uses the user's own clients, so that the dead-letter topic's ACLs apply.
 async fn open_dead_letter_queue(call: &ApiCall, rest: &RestClient) -> Result<Queue> {
-    let (info, admin) = (rest.get(&connector_path(call, "")?).await?, call.admin().await?);
+    let (info, admin) = (
+        rest.get(&connector_path(call, "")?).await?,
+        call.admin().await?,
+    );
     dead_letter_topic(&info)?;
-    if rest.get("/").await?["kafka_cluster_id"].as_str() != admin.cluster().metadata().cluster_id.as_deref() {
+    if rest.get("/").await?["kafka_cluster_id"].as_str()
+        != admin.cluster().metadata().cluster_id.as_deref()
+    {
         return Err(Cause::Failed
             .because("the Connect worker and the console use different clusters")
             .advise("start a console for the worker's cluster"));
     }
-    let consumer = Consumer::new(&call.clients().config(ClientKind::Consumer, &CONSUMER_PROPERTIES)?).await?;
+    let consumer = Consumer::new(
+        &call
+            .clients()
+            .config(ClientKind::Consumer, &CONSUMER_PROPERTIES)?,
+    )
+    .await?;
     Ok(Queue::from_info(&info, admin.clone(), consumer).await?)
 }
 
@@ -437,28 +737,62 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
     }
     let shown = waiting.ends.clone().into_iter().collect();
     let mut resending = with_timeout(ResendJob::plan(waiting)).await?;
-    let total = |resending: &ResendJob| pluralize(resending.counts().iter().map(|(_, count)| count).sum::<u64>(), "dead letter");
-    let (counts, warnings, has_duplicates) = (resending.counts(), resending.warnings(), resending.has_duplicates());
+    let total = |resending: &ResendJob| {
+        pluralize(
+            resending
+                .counts()
+                .iter()
+                .map(|(_, count)| count)
+                .sum::<u64>(),
+            "dead letter",
+        )
+    };
+    let (counts, warnings, has_duplicates) = (
+        resending.counts(),
+        resending.warnings(),
+        resending.has_duplicates(),
+    );
     if let (true, Some(unsendable)) = (counts.is_empty(), warnings.first()) {
         return Err(Cause::Failed.because(unsendable.clone()));
     }
     if counts.is_empty() {
-        return Err(Cause::NotFound.because(format!("'{name}' has no pending dead letters")).advise("all have been replayed"));
+        return Err(Cause::NotFound
+            .because(format!("'{name}' has no pending dead letters"))
+            .advise("all have been replayed"));
     }
     for (topic, _) in &counts {
         internal_topics::check_action(call, topic, TopicAction::Write).await?;
     }
-    let words = format!("resend {}{}", shell_word(name), if has_duplicates { " --allow-duplicates" } else { "" });
-    let (effect, command) =
-        (format!("{} of '{name}' will be sent back, each once.", total(&resending)), call.tool(&cli_command(call, rest, &words)));
+    let words = format!(
+        "resend {}{}",
+        shell_word(name),
+        if has_duplicates {
+            " --allow-duplicates"
+        } else {
+            ""
+        }
+    );
+    let (effect, command) = (
+        format!(
+            "{} of '{name}' will be sent back, each once.",
+            total(&resending)
+        ),
+        call.tool(&cli_command(call, rest, &words)),
+    );
     let apply = async move {
-        let producer = call.clients().producer(Some(&resending.queue.group)).await?;
+        let producer = call
+            .clients()
+            .producer(Some(&resending.queue.group))
+            .await?;
         let sent = resending.send(&producer).await;
         producer.cluster().close();
         sent?;
         Ok(format!("Sent back {}.", total(&resending)))
     };
-    let rows = counts.iter().map(|(topic, count)| vec![topic.clone(), count.to_string()]).collect();
+    let rows = counts
+        .iter()
+        .map(|(topic, count)| vec![topic.clone(), count.to_string()])
+        .collect();
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .about(counts.iter().map(|(topic, _)| topic.as_str()))
         .with_table(&["Topic", "Records"], rows)

@@ -32,33 +32,79 @@ fn sentence_with_names(beginning: &str, noun: &str, mut names: Vec<&str>) -> Opt
         _ => format!("{noun}s"),
     };
     let more = (names.len() > MAX_NAMES).then(|| format!("{} more", names.len() - MAX_NAMES));
-    Some(format!("{beginning} the {noun} {}", join_names(names.iter().take(MAX_NAMES).map(|name| format!("'{name}'")).chain(more), "and")))
+    Some(format!(
+        "{beginning} the {noun} {}",
+        join_names(
+            names
+                .iter()
+                .take(MAX_NAMES)
+                .map(|name| format!("'{name}'"))
+                .chain(more),
+            "and"
+        )
+    ))
 }
 
 async fn groups(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let view = call.sampler.view_with(|_| false).await?;
     view.stale.clone().map_or(Ok(()), Err)?;
-    let readers = view.snapshot.groups.iter().filter(|group| group.reads(topic)).map(|group| group.name.as_str()).collect();
+    let readers = view
+        .snapshot
+        .groups
+        .iter()
+        .filter(|group| group.reads(topic))
+        .map(|group| group.name.as_str())
+        .collect();
     let gap = match view.snapshot.gaps.first() {
-        _ if view.snapshot.times.is_empty() => Some("The offsets of the groups have not been read yet"),
+        _ if view.snapshot.times.is_empty() => {
+            Some("The offsets of the groups have not been read yet")
+        }
         gap => gap.map(|gap| gap.message.as_str()),
     };
     let gap = gap.map(|gap| format!("Groups that read '{topic}' may be missing here. {gap}"));
-    Ok(sentence_with_names(&format!("Topic '{topic}' is read by"), "group", readers).into_iter().chain(gap).collect())
+    Ok(
+        sentence_with_names(&format!("Topic '{topic}' is read by"), "group", readers)
+            .into_iter()
+            .chain(gap)
+            .collect(),
+    )
 }
 
 async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let rest = call.clients().connect().await?;
     let all = rest.get("/connectors?expand=info").await?;
-    let infos: Vec<&Value> = all.as_object().into_iter().flatten().map(|(_, it)| &it["info"]).collect();
-    let (mut readers, mut writers, mut queues, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let infos: Vec<&Value> = all
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(_, it)| &it["info"])
+        .collect();
+    let (mut readers, mut writers, mut queues, mut unknown) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for some in infos.chunks(CONCURRENCY) {
         // Also fetch each connector's active topics, which its config may not list.
-        let ask = async |info: &Value| rest.get(&format!("/connectors/{}/topics", encode_segment(str_or_empty(&info["name"])))).await;
-        for (info, used) in some.iter().zip(join_all(some.iter().copied().map(&ask)).await) {
+        let ask = async |info: &Value| {
+            rest.get(&format!(
+                "/connectors/{}/topics",
+                encode_segment(str_or_empty(&info["name"]))
+            ))
+            .await
+        };
+        for (info, used) in some
+            .iter()
+            .zip(join_all(some.iter().copied().map(&ask)).await)
+        {
             let name = str_or_empty(&info["name"]);
-            let has_used = used.as_ref().is_ok_and(|used| array_or_empty(&used[name]["topics"]).iter().any(|it| it == topic));
-            let is_named = TOPIC_KEYS.iter().any(|key| str_or_empty(&info["config"][key]).split(',').any(|it| it.trim() == topic));
+            let has_used = used.as_ref().is_ok_and(|used| {
+                array_or_empty(&used[name]["topics"])
+                    .iter()
+                    .any(|it| it == topic)
+            });
+            let is_named = TOPIC_KEYS.iter().any(|key| {
+                str_or_empty(&info["config"][key])
+                    .split(',')
+                    .any(|it| it.trim() == topic)
+            });
             match info["type"] == "sink" {
                 true if dead_letter_topic(info).is_ok_and(|it| it == topic) => queues.push(name),
                 true if has_used || subscribes_to(info, topic) => readers.push(name),
@@ -72,25 +118,44 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         (format!("Topic '{topic}' is read by"), readers),
         (format!("Topic '{topic}' is written by"), writers),
         (format!("Topic '{topic}' has the dead letters of"), queues),
-        (format!("Kafka Connect does not tell whether '{topic}' is written by"), unknown),
+        (
+            format!("Kafka Connect does not tell whether '{topic}' is written by"),
+            unknown,
+        ),
     ];
-    Ok(sentences.into_iter().filter_map(|(beginning, names)| sentence_with_names(&beginning, "connector", names)).collect())
+    Ok(sentences
+        .into_iter()
+        .filter_map(|(beginning, names)| sentence_with_names(&beginning, "connector", names))
+        .collect())
 }
 
 async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
-    let (rest, mut sentences, mut described) = (call.clients().sql().await?, Vec::new(), Vec::new());
-    let ask = async |text: String| rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await;
+    let (rest, mut sentences, mut described) =
+        (call.clients().sql().await?, Vec::new(), Vec::new());
+    let ask = async |text: String| {
+        rest.ask(Method::POST, "/ksql", &json!({"ksql": text}))
+            .await
+    };
     for (noun, list) in [("stream", "streams"), ("table", "tables")] {
         let all = ask(format!("SHOW {};", list.to_uppercase())).await?;
-        let names: Vec<&str> =
-            array_or_empty(&all[0][list]).iter().filter(|it| it["topic"] == topic).map(|it| str_or_empty(&it["name"])).collect();
+        let names: Vec<&str> = array_or_empty(&all[0][list])
+            .iter()
+            .filter(|it| it["topic"] == topic)
+            .map(|it| str_or_empty(&it["name"]))
+            .collect();
         for name in &names {
             described.push(ask(format!("DESCRIBE `{}`;", name.replace('`', "``"))).await?);
         }
-        sentences.extend(sentence_with_names(&format!("Topic '{topic}' has the records of"), noun, names));
+        sentences.extend(sentence_with_names(
+            &format!("Topic '{topic}' has the records of"),
+            noun,
+            names,
+        ));
     }
     for (field, verb) in [("readQueries", "read"), ("writeQueries", "written")] {
-        let queries = described.iter().flat_map(|it| array_or_empty(&it[0]["sourceDescription"][field]));
+        let queries = described
+            .iter()
+            .flat_map(|it| array_or_empty(&it[0]["sourceDescription"][field]));
         sentences.extend(sentence_with_names(
             &format!("Topic '{topic}' is {verb} by"),
             "query",
@@ -100,11 +165,22 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     Ok(sentences)
 }
 
-async fn warn_on_failure(what: &str, topic: &str, asking: impl Future<Output = Result<Vec<String>>>) -> Vec<String> {
-    match timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Cause::Unreachable.because("the request timed out"))) {
+async fn warn_on_failure(
+    what: &str,
+    topic: &str,
+    asking: impl Future<Output = Result<Vec<String>>>,
+) -> Vec<String> {
+    match timeout(TIMEOUT, asking)
+        .await
+        .unwrap_or_else(|_| Err(Cause::Unreachable.because("the request timed out")))
+    {
         Ok(sentences) => sentences,
         Err(problem) if problem.cause == Cause::Absent => Vec::new(),
-        Err(problem) => vec![problem.of(&format!("it is not known which {what} depend on '{topic}'")).message],
+        Err(problem) => vec![
+            problem
+                .of(&format!("it is not known which {what} depend on '{topic}'"))
+                .message,
+        ],
     }
 }
 

@@ -29,8 +29,14 @@ fn sort_key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
         "type" => SortKey::Text(group.kind_name()),
         "protocol" => SortKey::Text(&group.protocol),
         "state" => SortKey::Text(group.label()),
-        "members" => group.members.as_ref().map_or(SortKey::Unknown, |members| SortKey::count(members.len())),
-        "topics" => group.topics().next().map_or(SortKey::Unknown, SortKey::Text),
+        "members" => group
+            .members
+            .as_ref()
+            .map_or(SortKey::Unknown, |members| SortKey::count(members.len())),
+        "topics" => group
+            .topics()
+            .next()
+            .map_or(SortKey::Unknown, SortKey::Text),
         "lag" => SortKey::from_number(group.lag().map(|lag| lag as f64)),
         "lagSeconds" => SortKey::from_number(group.seconds.last()),
         "catchUpSeconds" => SortKey::from_number(group.catch_up_seconds()),
@@ -40,11 +46,28 @@ fn sort_key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
-    let kind = call.maybe_text("type")?.map(|_| call.word("type", &["classic", "consumer", "share", "streams"])).transpose()?;
+    let kind = call
+        .maybe_text("type")?
+        .map(|_| call.word("type", &["classic", "consumer", "share", "streams"]))
+        .transpose()?;
     let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
-    let groups = || view.snapshot.groups.iter().filter(|group| has_internal || !group.is_internal());
-    let page = list::paginate(call, groups().filter(|group| kind.is_none_or(|kind| kind == group.kind_name())).collect(), sort_key)?;
-    Ok(view.add_freshness(page.answer(page.rows.iter().map(|group| group.row()).collect(), groups().count())))
+    let groups = || {
+        view.snapshot
+            .groups
+            .iter()
+            .filter(|group| has_internal || !group.is_internal())
+    };
+    let page = list::paginate(
+        call,
+        groups()
+            .filter(|group| kind.is_none_or(|kind| kind == group.kind_name()))
+            .collect(),
+        sort_key,
+    )?;
+    Ok(view.add_freshness(page.answer(
+        page.rows.iter().map(|group| group.row()).collect(),
+        groups().count(),
+    )))
 }
 
 fn group_not_found(name: &str) -> Problem {
@@ -53,13 +76,24 @@ fn group_not_found(name: &str) -> Problem {
 
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let name = call.name("group")?;
-    let view = call.sampler.view_with(|snapshot| snapshot.group(name).is_some()).await?;
-    let group = view.snapshot.group(name).ok_or_else(|| view.stale.clone().unwrap_or_else(|| group_not_found(name)))?;
+    let view = call
+        .sampler
+        .view_with(|snapshot| snapshot.group(name).is_some())
+        .await?;
+    let group = view
+        .snapshot
+        .group(name)
+        .ok_or_else(|| view.stale.clone().unwrap_or_else(|| group_not_found(name)))?;
     let mut current = GroupStatus::clone(group);
     if view.stale.is_none() {
-        let mut lookups =
-            LookupLimits { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: view.snapshot.unreadable_topics().clone() };
-        lookups.next_records(call.admin().await?, std::slice::from_mut(&mut current)).await;
+        let mut lookups = LookupLimits {
+            timeout: LOOKUP_TIMEOUT,
+            max_bytes: LOOKUP_BYTES,
+            denied: view.snapshot.unreadable_topics().clone(),
+        };
+        lookups
+            .next_records(call.admin().await?, std::slice::from_mut(&mut current))
+            .await;
     }
     let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
         let it = &status.position;
@@ -71,7 +105,11 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     };
     let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
     let mut answer = json!({"group": group.row(), "history": history, "notes": current.notes()});
-    answer["denied"] = if view.stale.is_none() { permissions::denied_on_group(call, name).await } else { json!([]) };
+    answer["denied"] = if view.stale.is_none() {
+        permissions::denied_on_group(call, name).await
+    } else {
+        json!([])
+    };
     answer["offsets"] = current.partitions.iter().map(offset).collect();
     answer["members"] = Value::from_iter(current.members().iter().map(|it| {
         let assignment = by_topic(it.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
@@ -88,21 +126,49 @@ async fn require_inactive(call: &ApiCall, name: &str) -> Result<GroupType> {
 }
 
 /// Like [`require_inactive`], but groups of the `exempt` types may have members.
-async fn require_inactive_unless(call: &ApiCall, name: &str, exempt: &[GroupType]) -> Result<GroupType> {
-    let listed = call.admin().await?.list_groups(&ListGroupsFilter::default()).await?;
-    let missing = || listed.errors.first().map_or_else(|| group_not_found(name), |(_, error)| error.clone().into());
-    let group = listed.groups.iter().find(|group| group.group_id == name).ok_or_else(missing)?;
+async fn require_inactive_unless(
+    call: &ApiCall,
+    name: &str,
+    exempt: &[GroupType],
+) -> Result<GroupType> {
+    let listed = call
+        .admin()
+        .await?
+        .list_groups(&ListGroupsFilter::default())
+        .await?;
+    let missing = || {
+        listed
+            .errors
+            .first()
+            .map_or_else(|| group_not_found(name), |(_, error)| error.clone().into())
+    };
+    let group = listed
+        .groups
+        .iter()
+        .find(|group| group.group_id == name)
+        .ok_or_else(missing)?;
     let kind = group.type_.unwrap_or(GroupType::Classic);
-    if let Some(state) = group.state.filter(|state| !exempt.contains(&kind) && !matches!(state, GroupState::Empty | GroupState::Dead)) {
+    if let Some(state) = group.state.filter(|state| {
+        !exempt.contains(&kind) && !matches!(state, GroupState::Empty | GroupState::Dead)
+    }) {
         return Err(Cause::Failed
-            .because(format!("group '{name}' is active: its state is {}", state.name()))
+            .because(format!(
+                "group '{name}' is active: its state is {}",
+                state.name()
+            ))
             .advise("stop its members first"));
     }
     Ok(kind)
 }
 
 /// Returns the CLI command for a group change. Only consumer groups have the short `verb` form.
-fn cli_command(call: &ApiCall, kind: GroupType, name: &str, [verb, action]: [&str; 2], flags: &str) -> String {
+fn cli_command(
+    call: &ApiCall,
+    kind: GroupType,
+    name: &str,
+    [verb, action]: [&str; 2],
+    flags: &str,
+) -> String {
     let tool = match kind {
         GroupType::Share => "kafka-share-groups",
         GroupType::Streams => "kafka-streams-groups",
@@ -116,71 +182,158 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (to, target) = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
         "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
         "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
-        "offset" => call.offset("value").map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
+        "offset" => call
+            .offset("value")
+            .map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
         "shift" => call
             .maybe_long("value")?
             .map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by)))
             .ok_or_else(|| invalid_field("value", "given"))?,
-        _ => call.offset("value").map(|time| (ResetTo::Since(time), flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time))))?,
+        _ => call.offset("value").map(|time| {
+            (
+                ResetTo::Since(time),
+                flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time)),
+            )
+        })?,
     };
     let kind = require_inactive(call, name).await?;
     if kind == GroupType::Share && matches!(to, ResetTo::Offset(_) | ResetTo::ShiftBy(_)) {
-        return Err(invalid_field("to", "earliest, latest or time for a share group"));
+        return Err(invalid_field(
+            "to",
+            "earliest, latest or time for a share group",
+        ));
     }
-    let (noun, mut numbers) = (if kind == GroupType::Streams { "input-topic" } else { "topic" }, call.ints("partitions")?);
+    let (noun, mut numbers) = (
+        if kind == GroupType::Streams {
+            "input-topic"
+        } else {
+            "topic"
+        },
+        call.ints("partitions")?,
+    );
     let (named, scope) = match call.maybe_name("topic")? {
         None if numbers.is_empty() => (None, format!(" --all-{noun}s")),
         None => return Err(invalid_field("topic", "given with partitions")),
         Some(topic) => {
-            let scope = flag(noun, if numbers.is_empty() { topic.to_owned() } else { format!("{topic}:{}", join_with_commas(&numbers)) });
+            let scope = flag(
+                noun,
+                if numbers.is_empty() {
+                    topic.to_owned()
+                } else {
+                    format!("{topic}:{}", join_with_commas(&numbers))
+                },
+            );
             if numbers.is_empty() {
-                numbers.extend(call.topic(topic).await?.partitions.iter().map(|it| it.partition));
+                numbers.extend(
+                    call.topic(topic)
+                        .await?
+                        .partitions
+                        .iter()
+                        .map(|it| it.partition),
+                );
             }
-            (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect_set()), scope)
+            (
+                Some(
+                    numbers
+                        .into_iter()
+                        .map(|partition| TopicPartition::new(topic, partition))
+                        .collect_set(),
+                ),
+                scope,
+            )
         }
     };
-    let OffsetResetPlan { old, new: planned, notices } = plan_reset(admin, name, kind, named, to).await?;
+    let OffsetResetPlan {
+        old,
+        new: planned,
+        notices,
+    } = plan_reset(admin, name, kind, named, to).await?;
     let (mut new, mut held) = (BTreeMap::<TopicPartition, i64>::new(), BTreeMap::new());
     for (partition, offset) in planned {
-        let Some(pinned) = call.pinned(&partition, offset)? else { continue };
+        let Some(pinned) = call.pinned(&partition, offset)? else {
+            continue;
+        };
         if pinned < offset {
             held.insert(partition.clone(), OffsetSpec::Earliest);
         }
         new.insert(partition, pinned);
     }
     // Retention may have deleted the previewed offset, which would then be out of range.
-    for (partition, listed) in admin.list_offsets(&held, IsolationLevel::ReadUncommitted).await {
+    for (partition, listed) in admin
+        .list_offsets(&held, IsolationLevel::ReadUncommitted)
+        .await
+    {
         let start = listed?.offset;
-        new.entry(partition).and_modify(|offset| *offset = start.max(*offset));
+        new.entry(partition)
+            .and_modify(|offset| *offset = start.max(*offset));
     }
     let shown = new.clone().into_iter().collect();
     if new.is_empty() {
-        return Err(Cause::Failed.because(format!("group '{name}' has no offsets")).advise("name a topic"));
+        return Err(Cause::Failed
+            .because(format!("group '{name}' has no offsets"))
+            .advise("name a topic"));
     }
-    let shifts = || new.iter().filter_map(|(partition, offset)| Some(offset.saturating_sub(*old.get(partition)?)));
-    let [skipped, repeated] = [1, -1].map(|sign: i64| shifts().map(|shift| shift.saturating_mul(sign).max(0)).fold(0, i64::saturating_add));
-    let warnings = [(skipped, "will never be read"), (repeated, "will be read again")];
+    let shifts = || {
+        new.iter()
+            .filter_map(|(partition, offset)| Some(offset.saturating_sub(*old.get(partition)?)))
+    };
+    let [skipped, repeated] = [1, -1].map(|sign: i64| {
+        shifts()
+            .map(|shift| shift.saturating_mul(sign).max(0))
+            .fold(0, i64::saturating_add)
+    });
+    let warnings = [
+        (skipped, "will never be read"),
+        (repeated, "will be read again"),
+    ];
     let warnings = warnings
         .into_iter()
         .filter(|(count, _)| *count > 0)
         .map(|(count, outcome)| format!("At most {} {outcome}", pluralize(count, "record")));
-    let forgets = (kind == GroupType::Share).then_some("All records from the new offsets on are delivered again, also acknowledged ones");
+    let forgets = (kind == GroupType::Share).then_some(
+        "All records from the new offsets on are delivered again, also acknowledged ones",
+    );
     let keeps_state = (kind == GroupType::Streams && repeated > 0).then_some(
-        "The application keeps its state, so its counts and sums get these records twice; kafka-streams-application-reset resets that \
-         state",
+        "The application keeps its state, so its counts and sums get these records twice; \
+         kafka-streams-application-reset resets that state",
     );
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
-    let rows = new.iter().map(|(it, offset)| vec![it.topic.clone(), it.partition.to_string(), now(it), offset.to_string()]).collect();
+    let rows = new
+        .iter()
+        .map(|(it, offset)| {
+            vec![
+                it.topic.clone(),
+                it.partition.to_string(),
+                now(it),
+                offset.to_string(),
+            ]
+        })
+        .collect();
     let count = pluralize(new.len(), "partition");
     let effect = format!("Group '{name}' will get new offsets in {count}.");
     let apply = async move {
         require_all_ok(match kind {
             GroupType::Share => admin.alter_share_group_offsets(name, &new).await,
-            _ => admin.alter_group_offsets(name, &new.into_iter().map(|(partition, offset)| (partition, offset.into())).collect()).await,
+            _ => {
+                admin
+                    .alter_group_offsets(
+                        name,
+                        &new.into_iter()
+                            .map(|(partition, offset)| (partition, offset.into()))
+                            .collect(),
+                    )
+                    .await
+            }
         })?;
         Ok(format!("Group '{name}' has new offsets in {count}."))
     };
-    let command = cli_command(call, kind, name, ["reset", "--reset-offsets"], &format!("{scope}{target} --execute"));
+    let command = cli_command(
+        call,
+        kind,
+        name,
+        ["reset", "--reset-offsets"],
+        &format!("{scope}{target} --execute"),
+    );
     let plan = ChangePlan::new(effect, command, Box::pin(apply));
     Ok(plan
         .with_table(&["Topic", "Partition", "Offset", "New offset"], rows)
@@ -192,53 +345,105 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, topic, admin) = (call.name("group")?, call.name("topic")?, call.admin().await?);
+    let (name, topic, admin) = (
+        call.name("group")?,
+        call.name("topic")?,
+        call.admin().await?,
+    );
     let consumer_types = [GroupType::Classic, GroupType::Consumer];
     let kind = require_inactive_unless(call, name, &consumer_types).await?;
     if consumer_types.contains(&kind) {
-        let members = single_result(admin.describe_consumer_groups(&[name.to_owned()]).await)?.members;
-        if members.iter().flat_map(|member| &member.assignment).any(|partition| partition.topic == topic) {
-            return Err(Cause::Failed.because(format!("group '{name}' is reading '{topic}'")).advise("stop those members first"));
+        let members =
+            single_result(admin.describe_consumer_groups(&[name.to_owned()]).await)?.members;
+        if members
+            .iter()
+            .flat_map(|member| &member.assignment)
+            .any(|partition| partition.topic == topic)
+        {
+            return Err(Cause::Failed
+                .because(format!("group '{name}' is reading '{topic}'"))
+                .advise("stop those members first"));
         }
     }
-    let offsets = committed_offsets(admin, name, kind).await?.into_iter().filter(|(partition, _)| partition.topic == topic);
-    let (rows, partitions): (Vec<_>, Vec<_>) =
-        offsets.filter_map(|(at, it)| Some((vec![at.partition.to_string(), it?.offset.to_string()], at))).unzip();
+    let offsets = committed_offsets(admin, name, kind)
+        .await?
+        .into_iter()
+        .filter(|(partition, _)| partition.topic == topic);
+    let (rows, partitions): (Vec<_>, Vec<_>) = offsets
+        .filter_map(|(at, it)| Some((vec![at.partition.to_string(), it?.offset.to_string()], at)))
+        .unzip();
     if partitions.is_empty() {
-        return Err(Cause::NotFound.because(format!("group '{name}' has no offsets for the input topic '{topic}'")));
+        return Err(Cause::NotFound.because(format!(
+            "group '{name}' has no offsets for the input topic '{topic}'"
+        )));
     }
     let apply = async move {
         match kind {
-            GroupType::Share => single_result(admin.delete_share_group_offsets(name, &[topic.to_owned()]).await)?,
+            GroupType::Share => single_result(
+                admin
+                    .delete_share_group_offsets(name, &[topic.to_owned()])
+                    .await,
+            )?,
             _ => require_all_ok(admin.delete_group_offsets(name, &partitions).await?)?,
         }
-        Ok(format!("The offsets of group '{name}' for topic '{topic}' were deleted."))
+        Ok(format!(
+            "The offsets of group '{name}' for topic '{topic}' were deleted."
+        ))
     };
-    let scope = flag(if kind == GroupType::Streams { "input-topic" } else { "topic" }, topic);
-    let command = cli_command(call, kind, name, ["delete-offsets", "--delete-offsets"], &scope);
-    Ok(ChangePlan::new(format!("The offsets of group '{name}' for topic '{topic}' will be deleted."), command, Box::pin(apply))
-        .with_table(&["Partition", "Offset"], rows)
-        .warn(["If the group reads this topic again, it skips or repeats records, depending on its offset reset policy"])
-        .require_confirmation(topic)
-        .about([topic]))
+    let scope = flag(
+        if kind == GroupType::Streams {
+            "input-topic"
+        } else {
+            "topic"
+        },
+        topic,
+    );
+    let command = cli_command(
+        call,
+        kind,
+        name,
+        ["delete-offsets", "--delete-offsets"],
+        &scope,
+    );
+    Ok(ChangePlan::new(
+        format!("The offsets of group '{name}' for topic '{topic}' will be deleted."),
+        command,
+        Box::pin(apply),
+    )
+    .with_table(&["Partition", "Offset"], rows)
+    .warn([
+        "If the group reads this topic again, it skips or repeats records, depending on its offset \
+         reset policy",
+    ])
+    .require_confirmation(topic)
+    .about([topic]))
 }
 
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (name, admin) = (call.name("group")?, call.admin().await?);
     let kind = require_inactive(call, name).await?;
-    let apply =
-        async move { single_result(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
+    let apply = async move {
+        single_result(admin.delete_groups(&[name.to_owned()]).await)
+            .map(|()| format!("Group '{name}' was deleted."))
+    };
     let command = cli_command(call, kind, name, ["delete", "--delete"], "");
-    let plan = ChangePlan::new(format!("Group '{name}' will be deleted, with its offsets."), command, Box::pin(apply));
+    let plan = ChangePlan::new(
+        format!("Group '{name}' will be deleted, with its offsets."),
+        command,
+        Box::pin(apply),
+    );
     let warning = match kind {
         GroupType::Share => {
-            "If its members come back, they skip all unread records, unless the group's config share.auto.offset.reset has them start earlier"
+            "If its members come back, they skip all unread records, unless the group's config \
+             share.auto.offset.reset has them start earlier"
         }
         GroupType::Streams => {
-            "The application keeps its state, so by default its counts and sums get all input again if it comes back; \
-             kafka-streams-application-reset resets that state"
+            "The application keeps its state, so by default its counts and sums get all input \
+             again if it comes back; kafka-streams-application-reset resets that state"
         }
-        _ => "If its members come back, they skip or repeat records, as their auto.offset.reset says",
+        _ => {
+            "If its members come back, they skip or repeat records, as their auto.offset.reset says"
+        }
     };
     Ok(plan.warn([warning]).require_confirmation(name))
 }

@@ -15,18 +15,27 @@ pub(crate) enum TopicAction {
 }
 
 /// Returns the service that owns a topic. Fails if the change would bypass a console restriction.
-pub(crate) async fn check_action(call: &ApiCall, topic: &str, touch: TopicAction) -> Result<Option<TopicOwner>> {
+pub(crate) async fn check_action(
+    call: &ApiCall,
+    topic: &str,
+    touch: TopicAction,
+) -> Result<Option<TopicOwner>> {
     let keeper = call.admin().await?.topic_owner(topic).await?;
-    let refused =
-        |keeper: TopicOwner, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
+    let refused = |keeper: TopicOwner, what: &str| {
+        Cause::ReadOnly.because(format!(
+            "{}, so the console does not {what} '{topic}'",
+            keeper.purpose()
+        ))
+    };
     match (keeper, touch) {
         (Some(it @ TopicOwner::SqlCommands), TopicAction::Write) => {
             Err(refused(it, "write to").advise("run the statement on the SQL page"))
         }
-        (Some(it), TopicAction::Declare) if it.has_secrets() => {
-            Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets"))
+        (Some(it), TopicAction::Declare) if it.has_secrets() => Err(refused(it, "let SQL use")
+            .advise("open the topic's records, which are shown without their secrets")),
+        (Some(TopicOwner::ConnectConfigs), _) => {
+            call.clients().require_connectors_allowed().map(|()| keeper)
         }
-        (Some(TopicOwner::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
         _ => Ok(keeper),
     }
 }

@@ -34,9 +34,15 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
     for item in items.iter().map(str_or_empty) {
         let first_word = item.split(' ').next().unwrap_or_default();
         let link = match check {
-            "partitions" => link("topic", item.rsplit_once('-').map_or(item, |(topic, _)| topic)),
+            "partitions" => link(
+                "topic",
+                item.rsplit_once('-').map_or(item, |(topic, _)| topic),
+            ),
             "topics" | "internal topics" => link("topic", first_word),
-            "bucket" => first_word.rsplit_once('-').map_or_else(|| link("broker", first_word), |(topic, _)| link("topic", topic)),
+            "bucket" => first_word.rsplit_once('-').map_or_else(
+                || link("broker", first_word),
+                |(topic, _)| link("topic", topic),
+            ),
             "nodes" => link("broker", first_word),
             "transactions" => link("transactions", ""),
             _ => link("brokers", ""),
@@ -50,28 +56,69 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
 
 fn from_health_check(check: &Value) -> Value {
     let finding = |it: &Value| {
-        let (message, advice) = (to_sentence(str_or_empty(&it["message"])), to_sentence(str_or_empty(&it["advice"])));
-        let lists_topics = ["topicNotTiered", "secretTopicNotBackedUp", "topicBackupPending"].contains(&str_or_empty(&it["kind"]));
-        let subject = if lists_topics { "topics" } else { str_or_empty(&check["name"]) };
+        let (message, advice) = (
+            to_sentence(str_or_empty(&it["message"])),
+            to_sentence(str_or_empty(&it["advice"])),
+        );
+        let lists_topics = [
+            "topicNotTiered",
+            "secretTopicNotBackedUp",
+            "topicBackupPending",
+        ]
+        .contains(&str_or_empty(&it["kind"]));
+        let subject = if lists_topics {
+            "topics"
+        } else {
+            str_or_empty(&check["name"])
+        };
         let links = links(subject, array_or_empty(&it["items"]));
         json!({"severity": it["severity"], "message": message, "advice": advice, "commands": it["commands"], "links": links})
     };
     let mut shown = check.clone();
-    shown["findings"] = array_or_empty(&check["findings"]).iter().filter(|it| it["severity"] != "ok").map(finding).collect();
+    shown["findings"] = array_or_empty(&check["findings"])
+        .iter()
+        .filter(|it| it["severity"] != "ok")
+        .map(finding)
+        .collect();
     shown
 }
 
 /// Builds a finding that lists `names`, unless empty. `page` doubles as the noun in the message.
-fn finding(severity: &str, page: &str, names: &[&str], [state, advice]: [&str; 2]) -> Option<Value> {
-    let more = if names.len() > 3 { format!(" and {} more", names.len() - 3) } else { String::new() };
+fn finding(
+    severity: &str,
+    page: &str,
+    names: &[&str],
+    [state, advice]: [&str; 2],
+) -> Option<Value> {
+    let more = if names.len() > 3 {
+        format!(" and {} more", names.len() - 3)
+    } else {
+        String::new()
+    };
     let named: Vec<String> = names.iter().take(3).map(ottla_cli::exit::excerpt).collect();
-    let message = format!("{} {state}: {}{more}.", pluralize(names.len(), page), named.join(", "));
-    let links: Value = names.iter().take(MAX_LINKS).map(|name| link(page, name)).collect();
-    (!names.is_empty()).then(|| json!({"severity": severity, "message": message, "advice": advice, "links": links}))
+    let message = format!(
+        "{} {state}: {}{more}.",
+        pluralize(names.len(), page),
+        named.join(", ")
+    );
+    let links: Value = names
+        .iter()
+        .take(MAX_LINKS)
+        .map(|name| link(page, name))
+        .collect();
+    (!names.is_empty()).then(
+        || json!({"severity": severity, "message": message, "advice": advice, "links": links}),
+    )
 }
 
 /// Builds a health check result that reports `names` as its only problem.
-fn check_result(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
+fn check_result(
+    page: &str,
+    total: usize,
+    names: &[&str],
+    [state, advice]: [&str; 2],
+    not_checked: Vec<String>,
+) -> Value {
     let finding = finding("problem", page, names, [state, advice]);
     let status = if finding.is_some() {
         "problem"
@@ -80,95 +127,233 @@ fn check_result(page: &str, total: usize, names: &[&str], [state, advice]: [&str
     } else {
         "unknown"
     };
-    let summary = (status == "ok")
-        .then(|| if total == 0 { "none exists yet".to_owned() } else { format!("{}, none {state}", pluralize(total, page)) });
+    let summary = (status == "ok").then(|| {
+        if total == 0 {
+            "none exists yet".to_owned()
+        } else {
+            format!("{}, none {state}", pluralize(total, page))
+        }
+    });
     json!({"name": format!("{page}s"), "status": status, "summary": summary, "findings": Vec::from_iter(finding), "notChecked": not_checked})
 }
 
 fn own_groups(snapshot: &Snapshot) -> usize {
-    snapshot.groups.iter().filter(|group| !group.is_internal()).count()
+    snapshot
+        .groups
+        .iter()
+        .filter(|group| !group.is_internal())
+        .count()
 }
 
 /// Omits the groups of the `reported` SQL queries, which have their own finding.
 fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
-    let is_reported = |name: &str| name.starts_with("_confluent-ksql-") && reported.iter().any(|id| name.ends_with(id));
+    let is_reported = |name: &str| {
+        name.starts_with("_confluent-ksql-") && reported.iter().any(|id| name.ends_with(id))
+    };
     let names = |applies: fn(&Group) -> bool| -> Vec<&str> {
-        snapshot.groups.iter().filter(|group| applies(group) && !is_reported(&group.name)).map(|group| group.name.as_str()).collect()
+        snapshot
+            .groups
+            .iter()
+            .filter(|group| applies(group) && !is_reported(&group.name))
+            .map(|group| group.name.as_str())
+            .collect()
     };
     let stalled = names(|group| group.status() == Status::Stalled);
     let advice = match stalled.len() {
-        1 => "It has committed nothing for a minute. Look at the record that it is stuck at, and at the logs of its members.",
-        _ => "They have committed nothing for a minute. Look at the record that each is stuck at, and at the logs of their members.",
+        1 => {
+            "It has committed nothing for a minute. Look at the record that it is stuck at, and at \
+             the logs of its members."
+        }
+        _ => {
+            "They have committed nothing for a minute. Look at the record that each is stuck at, \
+             and at the logs of their members."
+        }
     };
-    let mut not_checked: Vec<String> = snapshot.gaps.iter().map(|gap| gap.message.clone()).collect();
-    let in_doubt = snapshot.groups.iter().filter(|group| group.may_be_stalled()).count();
+    let mut not_checked: Vec<String> = snapshot
+        .gaps
+        .iter()
+        .map(|gap| gap.message.clone())
+        .collect();
+    let in_doubt = snapshot
+        .groups
+        .iter()
+        .filter(|group| group.may_be_stalled())
+        .count();
     if snapshot.times.is_empty() {
         not_checked.push("Group offsets are still loading.".to_owned());
     } else if in_doubt > 0 {
-        not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", pluralize(in_doubt, "group")));
+        not_checked.push(format!(
+            "{} with lag may be stalled. It takes up to a minute to tell.",
+            pluralize(in_doubt, "group")
+        ));
     }
-    let mut check = check_result("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked);
-    let words = ["stopped, with unread records", "Restart the application, or delete the group if it is no longer needed."];
-    add_warning(&mut check, finding("warning", "group", &names(|group| group.status() == Status::Stopped), words));
+    let mut check = check_result(
+        "group",
+        own_groups(snapshot),
+        &stalled,
+        ["stalled", advice],
+        not_checked,
+    );
+    let words = [
+        "stopped, with unread records",
+        "Restart the application, or delete the group if it is no longer needed.",
+    ];
+    add_warning(
+        &mut check,
+        finding(
+            "warning",
+            "group",
+            &names(|group| group.status() == Status::Stopped),
+            words,
+        ),
+    );
     let blocked = names(|group| group.is_blocked_for_long());
-    let transactions = blocked.iter().take(3).filter_map(|name| snapshot.group(name)?.blocking_transaction());
-    let advice = format!("Check the producer of {}.", Vec::from_iter(transactions.collect_set()).join("; and of "));
-    let blocked = finding("warning", "group", &blocked, ["blocked by an open transaction", &advice]).map(|mut finding| {
-        finding["links"] = [link("transactions", "")].into_iter().chain(array_or_empty(&finding["links"]).iter().cloned()).collect();
+    let transactions = blocked
+        .iter()
+        .take(3)
+        .filter_map(|name| snapshot.group(name)?.blocking_transaction());
+    let advice = format!(
+        "Check the producer of {}.",
+        Vec::from_iter(transactions.collect_set()).join("; and of ")
+    );
+    let blocked = finding(
+        "warning",
+        "group",
+        &blocked,
+        ["blocked by an open transaction", &advice],
+    )
+    .map(|mut finding| {
+        finding["links"] = [link("transactions", "")]
+            .into_iter()
+            .chain(array_or_empty(&finding["links"]).iter().cloned())
+            .collect();
         finding
     });
     add_warning(&mut check, blocked);
     let losing = names(|group| group.is_losing_records());
-    let words = ["with records that were deleted unread", "Raise the topic's retention, or add consumers."];
+    let words = [
+        "with records that were deleted unread",
+        "Raise the topic's retention, or add consumers.",
+    ];
     add_warning(&mut check, finding("warning", "group", &losing, words));
     check
 }
 
 fn add_warning(check: &mut Value, warning: Option<Value>) {
     let Some(warning) = warning else { return };
-    check["findings"] = array_or_empty(&check["findings"]).iter().cloned().chain([warning]).collect();
+    check["findings"] = array_or_empty(&check["findings"])
+        .iter()
+        .cloned()
+        .chain([warning])
+        .collect();
     if check["status"] != "problem" {
         check["status"] = "warning".into();
     }
 }
 
 async fn connectors_check(call: &ApiCall) -> Value {
-    let asked = timeout(SERVICE_TIMEOUT, async { call.clients().connect().await?.get("/connectors?expand=status").await }).await;
-    let asked =
-        asked.map_or_else(|_| Err("Kafka Connect has not answered in time.".to_owned()), |asked| asked.map_err(|problem| problem.message));
-    let all = asked.as_ref().ok().and_then(Value::as_object).into_iter().flatten();
+    let asked = timeout(SERVICE_TIMEOUT, async {
+        call.clients()
+            .connect()
+            .await?
+            .get("/connectors?expand=status")
+            .await
+    })
+    .await;
+    let asked = asked.map_or_else(
+        |_| Err("Kafka Connect has not answered in time.".to_owned()),
+        |asked| asked.map_err(|problem| problem.message),
+    );
+    let all = asked
+        .as_ref()
+        .ok()
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten();
     let has_failed = |(_, it): &(&String, &Value)| state_of(&it["status"]) == "FAILED";
-    let failed: Vec<&str> = all.clone().filter(has_failed).map(|(name, _)| name.as_str()).collect();
+    let failed: Vec<&str> = all
+        .clone()
+        .filter(has_failed)
+        .map(|(name, _)| name.as_str())
+        .collect();
     let advice = if failed.len() == 1 {
         "Read its trace, remove the cause, and restart it."
     } else {
         "Read their traces, remove the causes, and restart them."
     };
-    let troubled: Vec<&str> = all.clone().filter(|(_, it)| is_degraded(&it["status"])).map(|(name, _)| name.as_str()).collect();
-    let differing: Vec<&str> =
-        all.clone().filter(|(_, it)| !ledger_entries(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
-    let mut check =
-        check_result("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
-    let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
-    let of_ledgers = ["with data that was changed or missed", "The ledger has the fix for each table and column."];
-    add_warning(&mut check, finding("warning", "connector", &troubled, words));
-    add_warning(&mut check, finding("warning", "connector", &differing, of_ledgers));
+    let troubled: Vec<&str> = all
+        .clone()
+        .filter(|(_, it)| is_degraded(&it["status"]))
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let differing: Vec<&str> = all
+        .clone()
+        .filter(|(_, it)| !ledger_entries(&it["status"]).is_empty())
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let mut check = check_result(
+        "connector",
+        all.count(),
+        &failed,
+        ["failed", advice],
+        asked.as_ref().err().cloned().into_iter().collect(),
+    );
+    let words = [
+        "unassigned, or with an error in the last 2 minutes",
+        "Look at the tasks and their last errors.",
+    ];
+    let of_ledgers = [
+        "with data that was changed or missed",
+        "The ledger has the fix for each table and column.",
+    ];
+    add_warning(
+        &mut check,
+        finding("warning", "connector", &troubled, words),
+    );
+    add_warning(
+        &mut check,
+        finding("warning", "connector", &differing, of_ledgers),
+    );
     check
 }
 
 /// Returns the check of the SQL server's queries, if it has any, and the ids of those it reports.
 async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
-    let ask = async { call.clients().sql().await?.ask(Method::POST, "/ksql", &json!({"ksql": "SHOW QUERIES;"})).await };
+    let ask = async {
+        call.clients()
+            .sql()
+            .await?
+            .ask(Method::POST, "/ksql", &json!({"ksql": "SHOW QUERIES;"}))
+            .await
+    };
     let (answer, not_checked) = match timeout(SERVICE_TIMEOUT, ask).await {
         Ok(Ok(answer)) => (answer, Vec::new()),
         Ok(Err(problem)) if matches!(problem.cause, Cause::Absent | Cause::Denied) => return None,
         Ok(Err(problem)) => (Value::Null, vec![problem.message]),
-        Err(_) => (Value::Null, vec!["The SQL server has not answered in time.".to_owned()]),
+        Err(_) => (
+            Value::Null,
+            vec!["The SQL server has not answered in time.".to_owned()],
+        ),
     };
-    let all = Some(array_or_empty(&answer[0]["queries"])).filter(|all| !all.is_empty() || !not_checked.is_empty())?;
-    let has_failed = |it: &&Value| ["ERROR", "UNRESPONSIVE"].iter().any(|state| it["statusCount"][*state].as_u64() > Some(0));
-    let failed: Vec<&str> = all.iter().filter(has_failed).map(|it| str_or_empty(&it["id"])).collect();
-    let mut check = check_result("query", all.len(), &failed, ["failed or stalled", "EXPLAIN shows a query's errors."], not_checked);
+    let all = Some(array_or_empty(&answer[0]["queries"]))
+        .filter(|all| !all.is_empty() || !not_checked.is_empty())?;
+    let has_failed = |it: &&Value| {
+        ["ERROR", "UNRESPONSIVE"]
+            .iter()
+            .any(|state| it["statusCount"][*state].as_u64() > Some(0))
+    };
+    let failed: Vec<&str> = all
+        .iter()
+        .filter(has_failed)
+        .map(|it| str_or_empty(&it["id"]))
+        .collect();
+    let mut check = check_result(
+        "query",
+        all.len(),
+        &failed,
+        ["failed or stalled", "EXPLAIN shows a query's errors."],
+        not_checked,
+    );
     check["name"] = "queries".into();
     Some((check, failed.into_iter().map(str::to_owned).collect()))
 }
@@ -178,32 +363,83 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         call.clients().settings.connect.as_ref()?;
         Some(connectors_check(call).await)
     };
-    let (view, health, connectors, queries) = tokio::join!(call.sampler.view(), call.sampler.health(), connectors, queries_check(call));
+    let (view, health, connectors, queries) = tokio::join!(
+        call.sampler.view(),
+        call.sampler.health(),
+        connectors,
+        queries_check(call)
+    );
     let (queries, reported) = queries.unzip();
     let view = view?;
     let snapshot = &*view.snapshot;
-    let unchecked =
-        |reason: &str| vec![json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]})];
+    let unchecked = |reason: &str| {
+        vec![
+            json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]}),
+        ]
+    };
     let mut checks = match health.as_deref() {
-        Some(Ok(report)) => array_or_empty(&report["checks"]).iter().map(from_health_check).collect(),
+        Some(Ok(report)) => array_or_empty(&report["checks"])
+            .iter()
+            .map(from_health_check)
+            .collect(),
         Some(Err(problem)) => unchecked(&problem.message),
         None => unchecked("Waiting for the brokers."),
     };
-    checks.extend([groups_check(snapshot, &reported.unwrap_or_default())].into_iter().chain(connectors).chain(queries));
-    let status = STATUSES.into_iter().rfind(|status| checks.iter().any(|check| check["status"] == *status));
-    let mut topics: Vec<&Topic> = snapshot.topics.iter().filter(|topic| !topic.is_internal()).collect();
-    let (count, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions.len()).sum::<usize>());
-    topics.shared_sort_by_cached_key(|topic| std::cmp::Reverse((topic.rates.last().map(|rate| (rate * 100.0) as i64), topic.records())));
-    let mut groups: Vec<&Group> = snapshot.groups.iter().filter(|group| group.lag() > Some(0)).collect();
+    checks.extend(
+        [groups_check(snapshot, &reported.unwrap_or_default())]
+            .into_iter()
+            .chain(connectors)
+            .chain(queries),
+    );
+    let status = STATUSES
+        .into_iter()
+        .rfind(|status| checks.iter().any(|check| check["status"] == *status));
+    let mut topics: Vec<&Topic> = snapshot
+        .topics
+        .iter()
+        .filter(|topic| !topic.is_internal())
+        .collect();
+    let (count, partitions) = (
+        topics.len(),
+        topics
+            .iter()
+            .map(|topic| topic.partitions.len())
+            .sum::<usize>(),
+    );
+    topics.shared_sort_by_cached_key(|topic| {
+        std::cmp::Reverse((
+            topic.rates.last().map(|rate| (rate * 100.0) as i64),
+            topic.records(),
+        ))
+    });
+    let mut groups: Vec<&Group> = snapshot
+        .groups
+        .iter()
+        .filter(|group| group.lag() > Some(0))
+        .collect();
     groups.shared_sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
     let mut answer = view.add_freshness(json!({
         "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
         "partitions": partitions, "groups": own_groups(snapshot), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
         "rate": snapshot.rates.last(), "history": {"times": snapshot.times, "rates": snapshot.rates.to_json()},
     }));
-    answer["internalPartitions"] = (snapshot.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>() - partitions).into();
-    answer["busiest"] = topics.into_iter().take(TOP_LIST_LEN).map(Topic::row).collect();
-    answer["furthestBehind"] = groups.into_iter().take(TOP_LIST_LEN).map(Group::row).collect();
+    answer["internalPartitions"] = (snapshot
+        .topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum::<usize>()
+        - partitions)
+        .into();
+    answer["busiest"] = topics
+        .into_iter()
+        .take(TOP_LIST_LEN)
+        .map(Topic::row)
+        .collect();
+    answer["furthestBehind"] = groups
+        .into_iter()
+        .take(TOP_LIST_LEN)
+        .map(Group::row)
+        .collect();
     if health.is_none() {
         answer["isPartial"] = true.into();
     }
@@ -212,16 +448,36 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
 
 pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
     let (text, clients) = (call.text("text")?.trim().to_lowercase(), call.clients());
-    let subjects = timeout(SERVICE_TIMEOUT, async { clients.registry().ok()?.subjects(None, false).await.ok() });
-    let connectors = timeout(SERVICE_TIMEOUT, async { clients.connect().await.ok()?.get("/connectors").await.ok() });
+    let subjects = timeout(SERVICE_TIMEOUT, async {
+        clients.registry().ok()?.subjects(None, false).await.ok()
+    });
+    let connectors = timeout(SERVICE_TIMEOUT, async {
+        clients.connect().await.ok()?.get("/connectors").await.ok()
+    });
     let (view, subjects, connectors) = tokio::join!(call.sampler.view(), subjects, connectors);
-    let (snapshot, subjects, connectors) =
-        (view?.snapshot, subjects.ok().flatten().unwrap_or_default(), connectors.ok().flatten().unwrap_or_default());
+    let (snapshot, subjects, connectors) = (
+        view?.snapshot,
+        subjects.ok().flatten().unwrap_or_default(),
+        connectors.ok().flatten().unwrap_or_default(),
+    );
     let brokers: Vec<String> = snapshot.brokers.iter().map(i32::to_string).collect();
-    let mut names: Vec<(&str, &str)> = snapshot.topics.iter().map(|topic| ("topic", topic.name())).collect();
-    names.extend(snapshot.groups.iter().map(|group| ("group", group.name.as_str())));
+    let mut names: Vec<(&str, &str)> = snapshot
+        .topics
+        .iter()
+        .map(|topic| ("topic", topic.name()))
+        .collect();
+    names.extend(
+        snapshot
+            .groups
+            .iter()
+            .map(|group| ("group", group.name.as_str())),
+    );
     names.extend(subjects.iter().map(|name| ("subject", name.as_str())));
-    names.extend(array_or_empty(&connectors).iter().map(|name| ("connector", str_or_empty(name))));
+    names.extend(
+        array_or_empty(&connectors)
+            .iter()
+            .map(|name| ("connector", str_or_empty(name))),
+    );
     names.extend(brokers.iter().map(|id| ("broker", id.as_str())));
     let is_internal = |page, name| match page {
         "topic" => snapshot.topic(name).is_some_and(Topic::is_internal),
@@ -229,9 +485,19 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
         _ => false,
     };
     let rank = |(page, name): (&'static str, _)| {
-        Some(((str::to_lowercase(name).find(&text)? > 0, is_internal(page, name), name.len()), page, name))
+        Some((
+            (
+                str::to_lowercase(name).find(&text)? > 0,
+                is_internal(page, name),
+                name.len(),
+            ),
+            page,
+            name,
+        ))
     };
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
     hits.shared_sort_by_key(|(rank, ..)| *rank);
-    Ok(json!({"hits": hits.into_iter().take(MAX_SEARCH_RESULTS).map(|(_, page, name)| link(page, name)).collect::<Value>()}))
+    Ok(
+        json!({"hits": hits.into_iter().take(MAX_SEARCH_RESULTS).map(|(_, page, name)| link(page, name)).collect::<Value>()}),
+    )
 }

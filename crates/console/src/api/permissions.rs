@@ -17,37 +17,93 @@ use crate::call::ApiCall;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn denied(operations: &[AclOperation], allowed: impl Future<Output = Option<i32>>) -> Value {
-    let allowed = timeout(TIMEOUT, allowed).await.ok().flatten().filter(|bits| *bits > 0);
-    operations.iter().filter(|it| allowed.is_some_and(|bits| bits & (1 << it.code()) == 0)).map(|it| it.name()).collect()
+    let allowed = timeout(TIMEOUT, allowed)
+        .await
+        .ok()
+        .flatten()
+        .filter(|bits| *bits > 0);
+    operations
+        .iter()
+        .filter(|it| allowed.is_some_and(|bits| bits & (1 << it.code()) == 0))
+        .map(|it| it.name())
+        .collect()
 }
 
 pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
     let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }]),
+        topics: Some(vec![MetadataRequestTopic {
+            name: Some(name.to_owned()),
+            ..Default::default()
+        }]),
         allow_auto_topic_creation: false,
         include_cluster_authorized_operations: true,
         include_topic_authorized_operations: true,
         ..Default::default()
     };
     let allowed = async {
-        let connection = call.admin().await.ok()?.cluster().any_connection().await.ok()?;
-        // Later versions lack the operations on the cluster, whose administrator may delete any topic.
-        let response =
-            connection.send_at(&request, connection.version_of::<MetadataRequest>().ok().filter(|it| *it >= 8)?.min(10)).await.ok()?;
+        let connection = call
+            .admin()
+            .await
+            .ok()?
+            .cluster()
+            .any_connection()
+            .await
+            .ok()?;
+        // Later versions lack the operations on the cluster, whose administrator may delete any
+        // topic.
+        let response = connection
+            .send_at(
+                &request,
+                connection
+                    .version_of::<MetadataRequest>()
+                    .ok()
+                    .filter(|it| *it >= 8)?
+                    .min(10),
+            )
+            .await
+            .ok()?;
         let is_admin = response.cluster_authorized_operations & (1 << Alter.code()) != 0;
-        Some(response.topics.first()?.topic_authorized_operations | (i32::from(is_admin) << Delete.code()))
+        Some(
+            response.topics.first()?.topic_authorized_operations
+                | (i32::from(is_admin) << Delete.code()),
+        )
     };
     denied(&[Write, Delete, Alter], allowed).await
 }
 
 pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
-    let request = DescribeGroupsRequest { groups: vec![name.to_owned()], include_authorized_operations: true, ..Default::default() };
+    let request = DescribeGroupsRequest {
+        groups: vec![name.to_owned()],
+        include_authorized_operations: true,
+        ..Default::default()
+    };
     let allowed = async {
         let cluster = call.admin().await.ok()?.cluster();
-        let connection = cluster.connection(cluster.coordinator(CoordinatorKind::Group, name).await.ok()?, Use::General).await.ok()?;
+        let connection = cluster
+            .connection(
+                cluster
+                    .coordinator(CoordinatorKind::Group, name)
+                    .await
+                    .ok()?,
+                Use::General,
+            )
+            .await
+            .ok()?;
         // Later versions answer only for classic groups.
-        let version = connection.version_of::<DescribeGroupsRequest>().ok().filter(|it| *it >= 3)?.min(5);
-        Some(connection.send_at(&request, version).await.ok()?.groups.first()?.authorized_operations)
+        let version = connection
+            .version_of::<DescribeGroupsRequest>()
+            .ok()
+            .filter(|it| *it >= 3)?
+            .min(5);
+        Some(
+            connection
+                .send_at(&request, version)
+                .await
+                .ok()?
+                .groups
+                .first()?
+                .authorized_operations,
+        )
     };
     denied(&[Read, Delete], allowed).await
 }

@@ -44,30 +44,58 @@ pub(crate) async fn subjects(call: &ApiCall) -> Result<Value> {
 
 pub(crate) async fn sample(call: &ApiCall) -> Result<Value> {
     let registry = call.clients().registry()?;
-    let schema = registry.resolve(registry.version(call.name("subject")?, Version::Latest, false).await?).await?;
-    let failed = |error| Cause::Failed.because(format!("cannot generate a sample: {error}")).advise("type the record instead");
+    let schema = registry
+        .resolve(
+            registry
+                .version(call.name("subject")?, Version::Latest, false)
+                .await?,
+        )
+        .await?;
+    let failed = |error| {
+        Cause::Failed
+            .because(format!("cannot generate a sample: {error}"))
+            .advise("type the record instead")
+    };
     Ok(json!({"text": record_type::sample(&schema, call.maybe_name("message")?).map_err(failed)?}))
 }
 
 fn encode_without_registry(field: &str, input: &Value, text: &str) -> Result<Vec<u8>> {
     if input["as"] == "json" {
-        let json: &RawValue = serde_json::from_str(text).map_err(|error| invalid_field(field, &format!("JSON: {error}")))?;
+        let json: &RawValue = serde_json::from_str(text)
+            .map_err(|error| invalid_field(field, &format!("JSON: {error}")))?;
         return Ok(readable::render(json.get().as_bytes(), Layout::OneLine).into());
     }
     let format = Format::read(input, "as", Format::TEXT)?;
     if format == Format::PROTOBUF {
-        let (schema, message) = read_proto(&input["proto"])?.ok_or_else(|| invalid_field("proto", "given"))?;
-        let (options, mut bytes) = (CodecOptions { plain_json: true, message: Some(message), ..CodecOptions::default() }, Vec::new());
+        let (schema, message) =
+            read_proto(&input["proto"])?.ok_or_else(|| invalid_field("proto", "given"))?;
+        let (options, mut bytes) = (
+            CodecOptions {
+                plain_json: true,
+                message: Some(message),
+                ..CodecOptions::default()
+            },
+            Vec::new(),
+        );
         Encoder::new(&*schema, &options)?.encode(text, &mut bytes)?;
         return Ok(bytes);
     }
-    let expected =
-        if format == Format::HEX { "pairs of hexadecimal digits".to_owned() } else { format!("of the format {}", format.name()) };
-    format.bytes_of(text).ok_or_else(|| invalid_field(field, &expected))
+    let expected = if format == Format::HEX {
+        "pairs of hexadecimal digits".to_owned()
+    } else {
+        format!("of the format {}", format.name())
+    };
+    format
+        .bytes_of(text)
+        .ok_or_else(|| invalid_field(field, &expected))
 }
 
 /// Encodes the request's `key` or `value`. `original` is the record that is being edited.
-async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: Option<&ParsedRecord>) -> Result<Option<Bytes>> {
+async fn encode_key_or_value(
+    call: &ApiCall,
+    typed: &PartSchema<'_>,
+    original: Option<&ParsedRecord>,
+) -> Result<Option<Bytes>> {
     let (field, input) = (typed.part.name(), call.value(typed.part.name()));
     if input.is_null() {
         return Ok(None);
@@ -78,28 +106,41 @@ async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: O
     }
     let mut message = None;
     // Encode an edited record with its original schema version, falling back to the latest.
-    if let Some((original, bytes)) = original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
+    if let Some((original, bytes)) =
+        original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
         && let Some(writer) = typed.writer_for_record(&original.headers, bytes).await?
     {
         let encoded = writer.encode_typed(typed.part, text).map(Some);
-        let is_foreign = typed.count_mismatches(std::slice::from_ref(original)).await? > 0;
+        let is_foreign = typed
+            .count_mismatches(std::slice::from_ref(original))
+            .await?
+            > 0;
         if !typed.has_schema() || (encoded.is_ok() && !is_foreign) {
             return encoded;
         }
         message = writer.message.filter(|_| !is_foreign);
     }
-    typed.writer(message).await?.encode_typed(typed.part, text).map(Some)
+    typed
+        .writer(message)
+        .await?
+        .encode_typed(typed.part, text)
+        .map(Some)
 }
 
 /// Parses the `headers` field. A number is an index into the original record's headers.
 fn headers(call: &ApiCall, original: &[RecordHeader]) -> Result<Vec<RecordHeader>> {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let header = |header: &Value| match header.as_u64() {
-        Some(at) => original
-            .get(at as usize)
-            .cloned()
-            .ok_or_else(|| invalid_field("headers", "new headers, or indexes of the original record's headers")),
-        None => Ok(RecordHeader { key: bytes(header.text("name")?), value: header.maybe_text("value")?.map(bytes) }),
+        Some(at) => original.get(at as usize).cloned().ok_or_else(|| {
+            invalid_field(
+                "headers",
+                "new headers, or indexes of the original record's headers",
+            )
+        }),
+        None => Ok(RecordHeader {
+            key: bytes(header.text("name")?),
+            value: header.maybe_text("value")?.map(bytes),
+        }),
     };
     call.items("headers")?.iter().map(header).collect()
 }
@@ -107,7 +148,11 @@ fn headers(call: &ApiCall, original: &[RecordHeader]) -> Result<Vec<RecordHeader
 /// Returns the equivalent CLI producer command. The caller may append more flags.
 fn producer_command(call: &ApiCall, topic: &str, flags: &str) -> String {
     if topic.starts_with('-') {
-        return format!("{}{}{flags}", call.tool("ottla produce"), flag("topic", topic));
+        return format!(
+            "{}{}{flags}",
+            call.tool("ottla produce"),
+            flag("topic", topic)
+        );
     }
     call.short("produce", &[topic], flags)
 }
@@ -115,7 +160,9 @@ fn producer_command(call: &ApiCall, topic: &str, flags: &str) -> String {
 /// Returns the CLI value and flags for a record, if each of its parts is one line of text.
 fn to_cli_input(record: &ParsedRecord) -> Option<(&str, String)> {
     fn text(bytes: &[u8]) -> Option<&str> {
-        str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains(char::is_control))
+        str::from_utf8(bytes)
+            .ok()
+            .filter(|text| !text.is_empty() && !text.contains(char::is_control))
     }
     let mut flags = String::new();
     if let Some(key) = &record.key {
@@ -123,26 +170,45 @@ fn to_cli_input(record: &ParsedRecord) -> Option<(&str, String)> {
     }
     for header in &record.headers {
         let name = text(&header.key).filter(|name| !name.contains([':', '=']))?;
-        flags += &flag("header", format!("{name}:{}", text(header.value.as_deref()?)?));
+        flags += &flag(
+            "header",
+            format!("{name}:{}", text(header.value.as_deref()?)?),
+        );
     }
-    flags.extend(record.partition.map(|partition| flag("partition", partition)));
+    flags.extend(
+        record
+            .partition
+            .map(|partition| flag("partition", partition)),
+    );
     Some((text(record.value.as_deref()?)?, flags))
 }
 
 fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String {
     if let [record] = records
-        && let Some((value, flags)) = to_cli_input(record).filter(|(value, flags)| value.len() + flags.len() <= MAX_QUOTED_BYTES)
+        && let Some((value, flags)) = to_cli_input(record)
+            .filter(|(value, flags)| value.len() + flags.len() <= MAX_QUOTED_BYTES)
     {
-        return format!("printf '%s\\n' {} | {}", shell_word(value), producer_command(call, topic, &flags));
+        return format!(
+            "printf '%s\\n' {} | {}",
+            shell_word(value),
+            producer_command(call, topic, &flags)
+        );
     }
     let bytes = |bytes: Option<&[u8]>| {
-        bytes.map(|bytes| str::from_utf8(bytes).map_or_else(|_| json!({"base64": STANDARD.encode(bytes)}), Value::from))
+        bytes.map(|bytes| {
+            str::from_utf8(bytes)
+                .map_or_else(|_| json!({"base64": STANDARD.encode(bytes)}), Value::from)
+        })
     };
     let line = |record: &ParsedRecord| {
-        let mut line = json!({"key": bytes(record.key.as_deref()), "value": bytes(record.value.as_deref())});
+        let mut line =
+            json!({"key": bytes(record.key.as_deref()), "value": bytes(record.value.as_deref())});
         if !record.headers.is_empty() {
-            line["headers"] =
-                record.headers.iter().map(|it| json!({"key": bytes(Some(&it.key)), "value": bytes(it.value.as_deref())})).collect();
+            line["headers"] = record
+                .headers
+                .iter()
+                .map(|it| json!({"key": bytes(Some(&it.key)), "value": bytes(it.value.as_deref())}))
+                .collect();
         }
         if let Some(partition) = record.partition {
             line["partition"] = partition.into();
@@ -150,8 +216,14 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
         shell_word(&line.to_string())
     };
     match records.iter().map(line).collect::<Vec<_>>().join(" ") {
-        lines if lines.len() > MAX_QUOTED_BYTES => format!("{} < record.jsonl", producer_command(call, topic, JSON_INPUT)),
-        lines => format!("printf '%s\\n' {lines} | {}", producer_command(call, topic, JSON_INPUT)),
+        lines if lines.len() > MAX_QUOTED_BYTES => format!(
+            "{} < record.jsonl",
+            producer_command(call, topic, JSON_INPUT)
+        ),
+        lines => format!(
+            "printf '%s\\n' {lines} | {}",
+            producer_command(call, topic, JSON_INPUT)
+        ),
     }
 }
 
@@ -177,39 +249,93 @@ async fn plan_produce<'a>(
         RecordSource::Copy(home) => (home, None),
         RecordSource::File(command) => (None, Some(command)),
     };
-    let (metadata, keeper) = (call.topic(topic).await?, internal_topics::check_action(call, topic, TopicAction::Write).await?);
-    if let Some(partition) = records.iter().filter_map(|record| record.partition).find(|it| metadata.partition(*it).is_none()) {
+    let (metadata, keeper) = (
+        call.topic(topic).await?,
+        internal_topics::check_action(call, topic, TopicAction::Write).await?,
+    );
+    if let Some(partition) = records
+        .iter()
+        .filter_map(|record| record.partition)
+        .find(|it| metadata.partition(*it).is_none())
+    {
         return Err(Cause::Invalid
             .because(format!("topic '{topic}' has no partition {partition}"))
             .advise("let the keys choose the partitions"));
     }
-    let mut warnings = if call.flag("preview")? { typed::warnings(parts, &records).await } else { Vec::new() };
-    warnings.extend(match records.iter().filter(|record| record.value.is_none() && record.key.is_some()).count() {
-        0 => None,
-        _ if records.len() == 1 => Some("In a compacted topic, a record without a value deletes its key".to_owned()),
-        count => Some(format!("In a compacted topic, a record without a value deletes its key. The file has {count}")),
-    });
-    let outdated = || Cause::NotFound.because("the previewed partitions are no longer valid").advise("look at a new preview");
+    let mut warnings = if call.flag("preview")? {
+        typed::warnings(parts, &records).await
+    } else {
+        Vec::new()
+    };
+    warnings.extend(
+        match records
+            .iter()
+            .filter(|record| record.value.is_none() && record.key.is_some())
+            .count()
+        {
+            0 => None,
+            _ if records.len() == 1 => {
+                Some("In a compacted topic, a record without a value deletes its key".to_owned())
+            }
+            count => Some(format!(
+                "In a compacted topic, a record without a value deletes its key. The file has \
+                 {count}"
+            )),
+        },
+    );
+    let outdated = || {
+        Cause::NotFound
+            .because("the previewed partitions are no longer valid")
+            .advise("look at a new preview")
+    };
     let mut placement = match call.value("pinned").maybe_text("partitions")? {
         Some(pinned) => Placement::parse(pinned, records.len(), &metadata).ok_or_else(outdated)?,
         None => Placement::find(call, &metadata, &records, home).await,
     };
     warnings.append(&mut placement.warnings);
     let differs = placement.differs && import.is_some();
-    warnings.extend(differs.then(|| "The command below partitions all keys like the Java producer".to_owned()));
+    warnings.extend(
+        differs.then(|| "The command below partitions all keys like the Java producer".to_owned()),
+    );
     let records = placement.apply(records);
     let command = import.unwrap_or_else(|| cli_command(call, topic, &records));
-    let plan = ChangePlan::new(format!("{what} will be written to topic '{topic}'."), command, Box::pin(write(call, topic, records)));
-    let plan = parts.iter().fold(plan, |plan, it| plan.pin_value(it.part.name(), json!({"subject": it.subject, "message": it.message})));
-    Ok(plan.warn(warnings).pin_value("partitions", placement.pinned()).pin_topic(topic, keeper))
+    let plan = ChangePlan::new(
+        format!("{what} will be written to topic '{topic}'."),
+        command,
+        Box::pin(write(call, topic, records)),
+    );
+    let plan = parts.iter().fold(plan, |plan, it| {
+        plan.pin_value(
+            it.part.name(),
+            json!({"subject": it.subject, "message": it.message}),
+        )
+    });
+    Ok(plan
+        .warn(warnings)
+        .pin_value("partitions", placement.pinned())
+        .pin_topic(topic, keeper))
 }
 
 async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Result<String> {
     let producer = call.clients().producer(None).await?;
     let (mut deliveries, mut failure) = (Vec::new(), None);
-    for ParsedRecord { partition, timestamp, headers, key, value, .. } in &records {
-        let record =
-            ProducerRecord { topic, partition: *partition, timestamp: *timestamp, key: key.as_deref(), value: value.as_deref(), headers };
+    for ParsedRecord {
+        partition,
+        timestamp,
+        headers,
+        key,
+        value,
+        ..
+    } in &records
+    {
+        let record = ProducerRecord {
+            topic,
+            partition: *partition,
+            timestamp: *timestamp,
+            key: key.as_deref(),
+            value: value.as_deref(),
+            headers,
+        };
         match producer.send(record).await {
             Ok(delivery) => deliveries.push(delivery),
             Err(error) => {
@@ -228,9 +354,18 @@ async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Resul
     producer.cluster().close();
     match (failure.map(Problem::from), &stored[..]) {
         (Some(problem), []) => Err(problem),
-        (Some(problem), _) => Err(problem.of(&format!("only {} of {} records were written", stored.len(), records.len()))),
-        (None, [(partition, Some(offset))]) => Ok(format!("The record is at offset {offset} of partition {partition}.")),
-        (None, _) => Ok(format!("{} were written to topic '{topic}'.", pluralize(stored.len(), "record"))),
+        (Some(problem), _) => Err(problem.of(&format!(
+            "only {} of {} records were written",
+            stored.len(),
+            records.len()
+        ))),
+        (None, [(partition, Some(offset))]) => Ok(format!(
+            "The record is at offset {offset} of partition {partition}."
+        )),
+        (None, _) => Ok(format!(
+            "{} were written to topic '{topic}'.",
+            pluralize(stored.len(), "record")
+        )),
     }
 }
 
@@ -244,12 +379,25 @@ pub(crate) async fn single_record(call: &ApiCall) -> Result<ChangePlan<'_>> {
         value: encode_key_or_value(call, &parts[1], None).await?,
         ..ParsedRecord::default()
     };
-    plan_produce(call, topic, &parts, vec![record], "One record", RecordSource::Typed).await
+    plan_produce(
+        call,
+        topic,
+        &parts,
+        vec![record],
+        "One record",
+        RecordSource::Typed,
+    )
+    .await
 }
 
 /// Re-encodes a key or value with the target topic's latest schema, if needed and possible.
-async fn reencode_for_target(typed: &PartSchema<'_>, record: &ParsedRecord) -> Result<Option<Bytes>> {
-    let Some(bytes) = key_or_value(record, typed.part).filter(|_| typed.has_schema()) else { return Ok(None) };
+async fn reencode_for_target(
+    typed: &PartSchema<'_>,
+    record: &ParsedRecord,
+) -> Result<Option<Bytes>> {
+    let Some(bytes) = key_or_value(record, typed.part).filter(|_| typed.has_schema()) else {
+        return Ok(None);
+    };
     if typed.count_mismatches(std::slice::from_ref(record)).await? == 0 {
         return Ok(None);
     }
@@ -259,61 +407,125 @@ async fn reencode_for_target(typed: &PartSchema<'_>, record: &ParsedRecord) -> R
 
 /// Copies a record with any edits. It gets a new timestamp, or retention would treat it as old.
 pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (from, partition, offset) = (call.name("topic")?, call.int("partition")?, call.offset("offset")?);
-    let (read, outcome) = fetch::record_at(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
+    let (from, partition, offset) = (
+        call.name("topic")?,
+        call.int("partition")?,
+        call.offset("offset")?,
+    );
+    let (read, outcome) = fetch::record_at(
+        call.admin().await?,
+        &*call.topic(from).await?,
+        partition,
+        offset,
+    )
+    .await?;
     if secrets::hidden(call.admin().await?.topic_owner(from).await?, &read).is_some() {
         return Err(secrets::copy_denied(&read));
     }
-    let (to, keeps_bytes) = (call.maybe_name("to")?.unwrap_or(from), call.flag("keepsBytes")?);
-    let original = ParsedRecord { headers: read.headers, key: read.key, value: read.value, ..ParsedRecord::default() };
-    let (parts, mut record, mut warnings) = (PartSchema::for_key_and_value(call, to).await, original.clone(), Vec::new());
+    let (to, keeps_bytes) = (
+        call.maybe_name("to")?.unwrap_or(from),
+        call.flag("keepsBytes")?,
+    );
+    let original = ParsedRecord {
+        headers: read.headers,
+        key: read.key,
+        value: read.value,
+        ..ParsedRecord::default()
+    };
+    let (parts, mut record, mut warnings) = (
+        PartSchema::for_key_and_value(call, to).await,
+        original.clone(),
+        Vec::new(),
+    );
     if !call.value("headers").is_null() {
         record.headers = headers(call, &original.headers)?;
     }
     for typed in &parts {
         if call.body.get(typed.part.name()).is_some() {
-            replace(&mut record, typed.part, encode_key_or_value(call, typed, Some(&original)).await?);
+            replace(
+                &mut record,
+                typed.part,
+                encode_key_or_value(call, typed, Some(&original)).await?,
+            );
             let is_by_schema = call.value(typed.part.name())["as"] == "schema";
-            warnings.extend(if is_by_schema { losses::decoding_warning(typed, &original).await } else { None });
+            warnings.extend(if is_by_schema {
+                losses::decoding_warning(typed, &original).await
+            } else {
+                None
+            });
         } else if to != from
             && !keeps_bytes
             && let Some(bytes) = reencode_for_target(typed, &record).await?
         {
             replace(&mut record, typed.part, Some(bytes));
-            warnings.push(format!("The {} is encoded by the schema of subject '{}'", typed.part.name(), typed.subject));
+            warnings.push(format!(
+                "The {} is encoded by the schema of subject '{}'",
+                typed.part.name(),
+                typed.subject
+            ));
             warnings.extend(Comparison::new(typed).losses(&original, &record).await?);
             warnings.extend(losses::decoding_warning(typed, &original).await);
         }
     }
-    let copy = if record == original { "A copy" } else { "A changed copy" };
+    let copy = if record == original {
+        "A copy"
+    } else {
+        "A changed copy"
+    };
     // Remember the original partition, because the key may now hash to a different one.
     let home = (to == from && record.key == original.key).then_some(partition);
     record.partition = home.filter(|_| record.key.is_none());
     let others = [
         matches!(outcome, TxnOutcome::Aborted | TxnOutcome::Open)
             .then_some("Its transaction was not committed, but all consumers will get the copy"),
-        record.key.is_some().then_some("The copy becomes the latest record of its key"),
+        record
+            .key
+            .is_some()
+            .then_some("The copy becomes the latest record of its key"),
     ];
     let what = format!("{copy} of the record at offset {offset} of {from}-{partition}");
-    Ok(plan_produce(call, to, &parts, vec![record], &what, RecordSource::Copy(home))
-        .await?
-        .warn(warnings)
-        .warn(others.into_iter().flatten())
-        .about([from]))
+    Ok(plan_produce(
+        call,
+        to,
+        &parts,
+        vec![record],
+        &what,
+        RecordSource::Copy(home),
+    )
+    .await?
+    .warn(warnings)
+    .warn(others.into_iter().flatten())
+    .about([from]))
 }
 
 pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (topic, keeps_partitions, keeps_bytes) = (call.name("topic")?, call.flag("keepsPartitions")?, call.flag("keepsBytes")?);
+    let (topic, keeps_partitions, keeps_bytes) = (
+        call.name("topic")?,
+        call.flag("keepsPartitions")?,
+        call.flag("keepsBytes")?,
+    );
     let parts = PartSchema::for_key_and_value(call, topic).await;
-    let read = read_all(call.text("lines")?, MAX_IMPORTED_RECORDS, parts.each_ref().map(|it| it.has_schema() && !keeps_bytes));
-    let (mut records, are_json): (Vec<_>, Vec<_>) = read.map_err(import_problem)?.into_iter().unzip();
+    let read = read_all(
+        call.text("lines")?,
+        MAX_IMPORTED_RECORDS,
+        parts.each_ref().map(|it| it.has_schema() && !keeps_bytes),
+    );
+    let (mut records, are_json): (Vec<_>, Vec<_>) =
+        read.map_err(import_problem)?.into_iter().unzip();
     if records.is_empty() {
-        return Err(Cause::Invalid.because("the file has no records").advise("choose a file that was exported"));
+        return Err(Cause::Invalid
+            .because("the file has no records")
+            .advise("choose a file that was exported"));
     }
-    let (mut command, mut what) = (producer_command(call, topic, JSON_INPUT), pluralize(records.len(), "record"));
+    let (mut command, mut what) = (
+        producer_command(call, topic, JSON_INPUT),
+        pluralize(records.len(), "record"),
+    );
     let (mut subjects, mut warnings, is_preview) = (Vec::new(), Vec::new(), call.flag("preview")?);
     for (at, typed) in parts.iter().enumerate() {
-        let is_json = |(number, record): &(usize, &mut ParsedRecord)| are_json[*number][at] && key_or_value(record, typed.part).is_some();
+        let is_json = |(number, record): &(usize, &mut ParsedRecord)| {
+            are_json[*number][at] && key_or_value(record, typed.part).is_some()
+        };
         let mut to_encode = records.iter_mut().enumerate().filter(is_json).peekable();
         if to_encode.peek().is_none() {
             continue;
@@ -322,10 +534,17 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         let (mut comparison, mut rounded) = (Comparison::new(typed), None);
         for (number, record) in to_encode {
             let misfit = |problem: Problem| {
-                let problem = problem.of(&format!("the {} of record {} does not fit subject '{subject}'", part.name(), number + 1));
+                let problem = problem.of(&format!(
+                    "the {} of record {} does not fit subject '{subject}'",
+                    part.name(),
+                    number + 1
+                ));
                 problem.advise("correct the file, or import it without the topic's schemas")
             };
-            let bytes = key_or_value(record, *part).map(|json| writer.encode(json)).transpose().map_err(misfit)?;
+            let bytes = key_or_value(record, *part)
+                .map(|json| writer.encode(json))
+                .transpose()
+                .map_err(misfit)?;
             let original = (is_preview && rounded.is_none()).then(|| record.clone());
             replace(record, *part, bytes);
             if let Some(mut original) = original {
@@ -335,37 +554,67 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
             }
         }
         warnings.extend(rounded);
-        warnings.extend(if is_preview { losses::file_schema_warning(typed, call.text("lines")?).await } else { None });
+        warnings.extend(if is_preview {
+            losses::file_schema_warning(typed, call.text("lines")?).await
+        } else {
+            None
+        });
         command += &flag(&format!("{}-subject", part.name()), subject);
-        command.extend(typed.message.as_ref().map(|message| flag(&format!("{}-message", part.name()), message)));
+        command.extend(
+            typed
+                .message
+                .as_ref()
+                .map(|message| flag(&format!("{}-message", part.name()), message)),
+        );
         subjects.push(format!("'{subject}'"));
     }
     if !subjects.is_empty() {
         command += &flag("schema-registry", call.clients().registry()?.url());
         what += &format!(", encoded by {},", subjects.join(" and "));
     }
-    command += if keeps_partitions { " < records.jsonl" } else { " --repartition < records.jsonl" };
+    command += if keeps_partitions {
+        " < records.jsonl"
+    } else {
+        " --repartition < records.jsonl"
+    };
     if !keeps_partitions {
         merge_by_timestamp(&mut records, |record| (record.partition, record.timestamp));
         let spread = order_spread_keys(&mut records);
         warnings.extend((spread > 0).then(|| {
-            let risk = "Timestamps decide which record of a key is the latest. To preserve the original order, keep the partitions";
-            format!("The file has {} in several partitions. {risk}", pluralize(spread, "key"))
+            let risk = "Timestamps decide which record of a key is the latest. To preserve the \
+                        original order, keep the partitions";
+            format!(
+                "The file has {} in several partitions. {risk}",
+                pluralize(spread, "key")
+            )
         }));
-        records.iter_mut().for_each(|record| record.partition = None);
+        records
+            .iter_mut()
+            .for_each(|record| record.partition = None);
     }
     let has_times = records.iter().any(|record| record.timestamp.is_some());
-    Ok(plan_produce(call, topic, &parts, records, &what, RecordSource::File(command))
-        .await?
-        .warn(warnings)
-        .warn(has_times.then_some("The records keep their timestamps, so retention is based on their original age")))
+    Ok(plan_produce(
+        call,
+        topic,
+        &parts,
+        records,
+        &what,
+        RecordSource::File(command),
+    )
+    .await?
+    .warn(warnings)
+    .warn(has_times.then_some(
+        "The records keep their timestamps, so retention is based on their original age",
+    )))
 }
 
 /// Converts an import error, replacing hints that mention CLI flags.
 fn import_problem(failure: Failure) -> Problem {
     match failure.message.split_once("it was decoded;") {
         Some((place, _)) => Cause::Invalid
-            .because(format!("{place}it was decoded, and no schema of this topic encodes it"))
+            .because(format!(
+                "{place}it was decoded, and no schema of this topic encodes it"
+            ))
             .advise("register the topic's schema and import with it, or export the stored bytes"),
         None => Problem::invalid(failure),
     }

@@ -32,18 +32,34 @@ const MAX_TABLE_BYTES: usize = 48 << 20;
 const KEY_OVERHEAD: usize = 96;
 
 fn to_json(rows: impl IntoIterator<Item = String>) -> Value {
-    rows.into_iter().map(|row| serde_json::from_str(&row).unwrap_or(Value::Null)).collect()
+    rows.into_iter()
+        .map(|row| serde_json::from_str(&row).unwrap_or(Value::Null))
+        .collect()
 }
 
 /// Opens the requested scan. With `is_committed` it stops at the last stable offset.
-async fn open_scan<'a>(call: &'a ApiCall, topic: &'a TopicMetadata, limit: usize, is_committed: bool) -> Result<Scan<'a>> {
-    let (admin, from) = (call.admin().await?, call.choice("from", &["newest", "oldest", "offset", "time"])?);
+async fn open_scan<'a>(
+    call: &'a ApiCall,
+    topic: &'a TopicMetadata,
+    limit: usize,
+    is_committed: bool,
+) -> Result<Scan<'a>> {
+    let (admin, from) = (
+        call.admin().await?,
+        call.choice("from", &["newest", "oldest", "offset", "time"])?,
+    );
     let (mut bounds, note) = fetch::bounds(admin, topic, call.maybe_int("partition")?).await?;
     let mut since = BTreeMap::new();
     if from == "time" {
         let spec = OffsetSpec::Timestamp(call.offset("time")?);
-        let specs = bounds.keys().map(|partition| (TopicPartition::new(&topic.name, *partition), spec)).collect();
-        for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+        let specs = bounds
+            .keys()
+            .map(|partition| (TopicPartition::new(&topic.name, *partition), spec))
+            .collect();
+        for (partition, listed) in admin
+            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+            .await
+        {
             since.insert(partition.partition, listed?.offset);
         }
     }
@@ -51,7 +67,11 @@ async fn open_scan<'a>(call: &'a ApiCall, topic: &'a TopicMetadata, limit: usize
         offsets.end = if is_committed { *stable } else { offsets.end };
         let start = match from {
             "offset" => call.offset("offset")?,
-            "time" => since.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(offsets.end),
+            "time" => since
+                .get(partition)
+                .copied()
+                .filter(|offset| *offset >= 0)
+                .unwrap_or(offsets.end),
             _ => offsets.start,
         };
         offsets.start = start.clamp(offsets.start, offsets.end);
@@ -65,7 +85,10 @@ async fn open_scan<'a>(call: &'a ApiCall, topic: &'a TopicMetadata, limit: usize
 }
 
 pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
-    let (mut judge, limit) = (Matcher::read(call, call.name("topic")?).await?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
+    let (mut judge, limit) = (
+        Matcher::read(call, call.name("topic")?).await?,
+        call.count("limit", DEFAULT_ROWS, MAX_ROWS)?,
+    );
     let topic = call.topic(call.name("topic")?).await?;
     if call.maybe_text("from")? == Some("live") {
         return tail_topic(call, events, &topic, judge).await;
@@ -81,10 +104,23 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
         }
         let is_last = taken == limit || scan.is_over() || began.elapsed() > SCAN_TIME_LIMIT;
         if is_last || told.elapsed() > EVENT_INTERVAL {
-            let notes = [scan.notes.clone(), if is_last { judge.remarks() } else { Vec::new() }].concat();
+            let notes = [
+                scan.notes.clone(),
+                if is_last { judge.remarks() } else { Vec::new() },
+            ]
+            .concat();
             let mut event = json!({"scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "skipped": "0", "cursor": scan.cursor()});
-            (event["records"], event["covered"], event["notes"], event["isLast"]) =
-                (to_json(rows.drain(..)), scan.covered(), notes.into(), is_last.into());
+            (
+                event["records"],
+                event["covered"],
+                event["notes"],
+                event["isLast"],
+            ) = (
+                to_json(rows.drain(..)),
+                scan.covered(),
+                notes.into(),
+                is_last.into(),
+            );
             events.send(event).await?;
             told = Instant::now();
         }
@@ -103,36 +139,68 @@ struct RowRateLimit {
 impl RowRateLimit {
     /// Deducts `sent` rows and returns how many may still be sent.
     fn after(&mut self, sent: usize) -> usize {
-        let earned = std::mem::replace(&mut self.at, Instant::now()).elapsed().as_secs_f64() * LIVE_ROWS_PER_SEC;
+        let earned = std::mem::replace(&mut self.at, Instant::now())
+            .elapsed()
+            .as_secs_f64()
+            * LIVE_ROWS_PER_SEC;
         self.rows = (self.rows - sent as f64 + earned).clamp(1.0, LIVE_ROWS_PER_SEC);
         self.rows as usize
     }
 }
 
 /// Tails the topic. Without a filter, it skips to the newest records if there are too many.
-async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata, mut judge: Matcher) -> Result<()> {
+async fn tail_topic(
+    call: &ApiCall,
+    events: &EventStream,
+    first: &TopicMetadata,
+    mut judge: Matcher,
+) -> Result<()> {
     let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
     // The scanned offset range of each partition.
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
     let (mut scanned, mut skipped, mut told) = (0, 0, None::<Instant>);
-    let mut allowance = RowRateLimit { rows: LIVE_ROWS_PER_SEC, at: Instant::now() };
+    let mut allowance = RowRateLimit {
+        rows: LIVE_ROWS_PER_SEC,
+        at: Instant::now(),
+    };
     for round in 1_u64.. {
         let began = Instant::now();
         if round % 10 == 0 {
             admin.cluster().expire_topic(&first.name);
         }
-        let topic = admin.cluster().topic(&first.name, AutoCreate::Never).await?;
+        let topic = admin
+            .cluster()
+            .topic(&first.name, AutoCreate::Never)
+            .await?;
         if topic.id != first.id {
-            return Err(Cause::NotFound.because("the topic was deleted and created again").advise("start the live view again"));
+            return Err(Cause::NotFound
+                .because("the topic was deleted and created again")
+                .advise("start the live view again"));
         }
         let (mut bounds, note) = fetch::bounds(admin, &topic, chosen).await?;
         for (partition, OffsetBounds { offsets, .. }) in &mut bounds {
-            let start = if first.partition(*partition).is_some() { offsets.end } else { offsets.start };
+            let start = if first.partition(*partition).is_some() {
+                offsets.end
+            } else {
+                offsets.start
+            };
             let covered = covered.entry(*partition).or_insert(start..start);
-            offsets.start = std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
+            offsets.start =
+                std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
         }
-        let (is_backward, mut rows, mut room) = (!judge.filters(), VecDeque::<Row>::new(), allowance.after(0));
-        let mut scan = Scan::new(admin, &topic, is_backward, bounds, if is_backward { room } else { MAX_EXPORTED_RECORDS });
+        let (is_backward, mut rows, mut room) =
+            (!judge.filters(), VecDeque::<Row>::new(), allowance.after(0));
+        let mut scan = Scan::new(
+            admin,
+            &topic,
+            is_backward,
+            bounds,
+            if is_backward {
+                room
+            } else {
+                MAX_EXPORTED_RECORDS
+            },
+        );
         scan.notes.extend(note);
         loop {
             while !(is_backward && rows.len() == room)
@@ -152,13 +220,25 @@ async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata,
             skipped += if is_over { scan.left() } else { 0 };
             // Send occasional keep-alive events for an idle topic, so proxies do not close the
             // stream.
-            let pause = if rows.is_empty() && scan.scanned == 0 { 25 * EVENT_INTERVAL } else { EVENT_INTERVAL / 2 };
-            if (is_over && !rows.is_empty()) || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause)) {
+            let pause = if rows.is_empty() && scan.scanned == 0 {
+                25 * EVENT_INTERVAL
+            } else {
+                EVENT_INTERVAL / 2
+            };
+            if (is_over && !rows.is_empty())
+                || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause))
+            {
                 let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(it.start), "to": long_as_string(it.end)});
                 let mut event = json!({"scanned": long_as_string(scanned + scan.scanned), "skipped": long_as_string(skipped), "cursor": null, "isLast": false});
-                (event["left"], event["notes"]) = (long_as_string(if is_over { 0 } else { scan.left() }), scan.notes.clone().into());
+                (event["left"], event["notes"]) = (
+                    long_as_string(if is_over { 0 } else { scan.left() }),
+                    scan.notes.clone().into(),
+                );
                 room = allowance.after(rows.len());
-                (event["records"], event["covered"]) = (to_json(rows.drain(..).map(|row| row.text)), covered.iter().map(range).collect());
+                (event["records"], event["covered"]) = (
+                    to_json(rows.drain(..).map(|row| row.text)),
+                    covered.iter().map(range).collect(),
+                );
                 events.send(event).await?;
                 told = Some(Instant::now());
             }
@@ -175,11 +255,19 @@ async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata,
 
 /// Streams the latest record per key and partition, since compaction works per partition.
 pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Result<()> {
-    let (first, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
-    let (mut judge, topic, admin) =
-        (Matcher::read(call, call.name("topic")?).await?, call.topic(call.name("topic")?).await?, call.admin().await?);
+    let (first, limit) = (
+        call.count("offset", 0, usize::MAX)?,
+        call.count("limit", DEFAULT_ROWS, MAX_ROWS)?,
+    );
+    let (mut judge, topic, admin) = (
+        Matcher::read(call, call.name("topic")?).await?,
+        call.topic(call.name("topic")?).await?,
+        call.admin().await?,
+    );
     let (mut bounds, note) = fetch::bounds(admin, &topic, None).await?;
-    bounds.values_mut().for_each(|bounds| bounds.offsets.end = bounds.stable);
+    bounds
+        .values_mut()
+        .for_each(|bounds| bounds.offsets.end = bounds.stable);
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
     scan.notes.extend(note);
     let (mut latest, mut bytes, mut keyless) = (BTreeMap::<(Box<[u8]>, i32), i64>::new(), 0, false);
@@ -188,18 +276,33 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     while !scan.is_over() {
         let mut observe = |record: &ConsumerRecord, outcome: TxnOutcome, is_hit: bool| {
             keyless |= record.key.is_none();
-            let Some(key) = record.key.as_deref().filter(|_| outcome != TxnOutcome::Aborted && bytes <= MAX_TABLE_BYTES) else { return };
+            let Some(key) = record
+                .key
+                .as_deref()
+                .filter(|_| outcome != TxnOutcome::Aborted && bytes <= MAX_TABLE_BYTES)
+            else {
+                return;
+            };
             let (entry, size) = ((Box::from(key), record.partition), key.len() + KEY_OVERHEAD);
             if is_hit && record.value.is_some() {
-                bytes += if latest.insert(entry, record.offset).is_none() { size } else { 0 };
+                bytes += if latest.insert(entry, record.offset).is_none() {
+                    size
+                } else {
+                    0
+                };
             } else if latest.remove(&entry).is_some() {
                 bytes -= size;
             }
         };
         scan.read(&mut judge, Some(&mut observe)).await?;
         if bytes > MAX_TABLE_BYTES || began.elapsed() > SCAN_TIME_LIMIT {
-            let problem = Cause::Limit.because(format!("the topic is too large for a table: it has {} keys so far", latest.len()));
-            return Err(problem.advise("add a filter, or search for one key among the newest records"));
+            let problem = Cause::Limit.because(format!(
+                "the topic is too large for a table: it has {} keys so far",
+                latest.len()
+            ));
+            return Err(
+                problem.advise("add a filter, or search for one key among the newest records")
+            );
         }
         if told.elapsed() > EVENT_INTERVAL {
             events.send(event(&scan, latest.len())).await?;
@@ -208,32 +311,56 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     }
     let mut rows = Vec::new();
     for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
-        let (found, _) =
-            fetch::first_record(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
+        let (found, _) = fetch::first_record(
+            admin.cluster(),
+            &topic.name,
+            FetchSpec {
+                partition,
+                offset,
+                max_bytes: 1,
+                is_stable: true,
+            },
+        )
+        .await?;
         // The record may have been compacted away since the scan.
         if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
             rows.push(judge.row(&record, outcome).await);
         }
     }
     scan.notes.extend(judge.remarks());
-    scan.notes.extend(keyless.then(|| "Records without a key are left out.".to_owned()));
+    scan.notes
+        .extend(keyless.then(|| "Records without a key are left out.".to_owned()));
     let mut last = event(&scan, latest.len());
     (last["records"], last["isLast"]) = (to_json(rows), true.into());
     events.send(last).await
 }
 
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
-    let (mut judge, topic) = (Matcher::read(call, call.name("topic")?).await?, call.topic(call.name("topic")?).await?);
-    let (record, outcome) = fetch::record_at(call.admin().await?, &topic, call.int("partition")?, call.offset("offset")?).await?;
+    let (mut judge, topic) = (
+        Matcher::read(call, call.name("topic")?).await?,
+        call.topic(call.name("topic")?).await?,
+    );
+    let (record, outcome) = fetch::record_at(
+        call.admin().await?,
+        &topic,
+        call.int("partition")?,
+        call.offset("offset")?,
+    )
+    .await?;
     Ok(judge.detail(&record, outcome).await)
 }
 
 /// Exports records. Fails instead of returning a silently incomplete file.
 pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
-    let (mut judge, limit) =
-        (Matcher::read(call, call.name("topic")?).await?, call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?);
+    let (mut judge, limit) = (
+        Matcher::read(call, call.name("topic")?).await?,
+        call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?,
+    );
     if call.maybe_text("from")? == Some("live") {
-        return Err(invalid_field("from", "newest, oldest, offset or time in an export"));
+        return Err(invalid_field(
+            "from",
+            "newest, oldest, offset or time in an export",
+        ));
     }
     let (export, ending, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
         "stored" => (ExportFormat::Stored, "jsonl", ""),
@@ -244,7 +371,11 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
     let topic = call.topic(call.name("topic")?).await?;
     let mut scan = open_scan(call, &topic, limit, true).await?;
     let (began, mut rows, mut bytes) = (Instant::now(), Vec::new(), 0);
-    while rows.len() < limit && bytes <= MAX_EXPORTED_BYTES && !scan.is_over() && began.elapsed() < SCAN_TIME_LIMIT {
+    while rows.len() < limit
+        && bytes <= MAX_EXPORTED_BYTES
+        && !scan.is_over()
+        && began.elapsed() < SCAN_TIME_LIMIT
+    {
         match scan.take(!judge.filters()) {
             Some(row) => {
                 bytes += row.text.len();
@@ -254,15 +385,26 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
         }
     }
     if let Some(note) = scan.notes.first() {
-        return Err(Cause::Failed.because(note).of("the file would be incomplete"));
+        return Err(Cause::Failed
+            .because(note)
+            .of("the file would be incomplete"));
     }
     let is_too_large = bytes > MAX_EXPORTED_BYTES && rows.len() > 1;
     rows.truncate(rows.len() - usize::from(is_too_large));
     // Sort by offset, so that importing the file preserves the order of each key's records.
     rows.shared_sort_by_key(|row| (row.partition, row.offset));
-    crate::records::order::merge_by_timestamp(&mut rows, |row| (Some(row.partition), Some(row.time)));
-    let content = [heading].into_iter().chain(rows.iter().map(|row| row.text.as_str())).collect::<String>().into_bytes();
-    let undecoded = rows.iter().filter(|row| judge.undecoded.contains(&(row.partition, row.offset))).count();
+    crate::records::order::merge_by_timestamp(&mut rows, |row| {
+        (Some(row.partition), Some(row.time))
+    });
+    let content = [heading]
+        .into_iter()
+        .chain(rows.iter().map(|row| row.text.as_str()))
+        .collect::<String>()
+        .into_bytes();
+    let undecoded = rows
+        .iter()
+        .filter(|row| judge.undecoded.contains(&(row.partition, row.offset)))
+        .count();
     Ok(Download {
         name: format!("{}.{ending}", topic.name),
         content,

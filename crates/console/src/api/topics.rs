@@ -30,15 +30,27 @@ fn sort_key<'a>(topic: &'a Topic, field: &str) -> Option<SortKey<'a>> {
         "bytes" => long(topic.bytes().max(topic.remote_bytes())),
         "rate" => SortKey::from_number(topic.rates.last()),
         "readers" => SortKey::count(topic.readers),
-        "retentionMs" => long(topic.retention_ms.map(|ms| if ms < 0 { i64::MAX } else { ms })),
-        "cleanupPolicy" => topic.cleanup_policy.as_deref().map_or(SortKey::Unknown, SortKey::Text),
+        "retentionMs" => long(
+            topic
+                .retention_ms
+                .map(|ms| if ms < 0 { i64::MAX } else { ms }),
+        ),
+        "cleanupPolicy" => topic
+            .cleanup_policy
+            .as_deref()
+            .map_or(SortKey::Unknown, SortKey::Text),
         _ => return None,
     })
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
-    let topics: Vec<&Topic> = view.snapshot.topics.iter().filter(|topic| has_internal || !topic.is_internal()).collect();
+    let topics: Vec<&Topic> = view
+        .snapshot
+        .topics
+        .iter()
+        .filter(|topic| has_internal || !topic.is_internal())
+        .collect();
     let (count, page) = (topics.len(), list::paginate(call, topics, sort_key)?);
     Ok(view.add_freshness(page.answer(page.rows.iter().map(|topic| topic.row()).collect(), count)))
 }
@@ -49,35 +61,68 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         // The topic may be unlisted because access is denied. Describe it to get the real error.
         call.topic(name).await?;
     }
-    let view = call.sampler.view_with(|snapshot| snapshot.topic(name).is_some()).await?;
+    let view = call
+        .sampler
+        .view_with(|snapshot| snapshot.topic(name).is_some())
+        .await?;
     let snapshot = &*view.snapshot;
-    let topic =
-        snapshot.topic(name).ok_or_else(|| Cause::NotFound.because(format!("topic '{name}' is new")).advise("try again in a moment"))?;
+    let topic = snapshot.topic(name).ok_or_else(|| {
+        Cause::NotFound
+            .because(format!("topic '{name}' is new"))
+            .advise("try again in a moment")
+    })?;
     let partitions = topic.metadata.partitions.iter().zip(&topic.partitions).map(|(it, log)| {
         json!({
             "partition": it.partition, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": long_as_string(log.start), "end": long_as_string(log.end),
             "bytes": log.bytes, "remoteBytes": log.remote_bytes, "pending": long_as_string(log.pending),
         })
     });
-    let largest = topic.partitions.iter().filter_map(|log| Some(log.end? - log.start?)).max();
+    let largest = topic
+        .partitions
+        .iter()
+        .filter_map(|log| Some(log.end? - log.start?))
+        .max();
     let skew = largest
         .zip(topic.records().filter(|all| *all > 0))
         .map(|(largest, all)| largest as f64 * topic.partitions.len() as f64 / all as f64);
     let mut answer = json!({"topic": topic.row(), "skew": skew, "history": {"times": snapshot.times, "rates": topic.rates.to_json()}});
     answer["partitions"] = partitions.collect();
-    answer["denied"] = if view.stale.is_none() { permissions::denied_on_topic(call, name).await } else { json!([]) };
+    answer["denied"] = if view.stale.is_none() {
+        permissions::denied_on_topic(call, name).await
+    } else {
+        json!([])
+    };
     answer["query"] = super::sql::preview_query(name).into();
-    answer["groups"] = snapshot.groups.iter().filter(|group| group.reads(name)).take(MAX_ROWS).map(Group::row).collect();
+    answer["groups"] = snapshot
+        .groups
+        .iter()
+        .filter(|group| group.reads(name))
+        .take(MAX_ROWS)
+        .map(Group::row)
+        .collect();
     Ok(view.add_freshness(answer))
 }
 
 /// Lists the topic's most recently active producers.
 pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
-    let led = topic.partitions.iter().filter(|it| it.leader.is_some()).map(|it| TopicPartition::new(&topic.name, it.partition));
+    let led = topic
+        .partitions
+        .iter()
+        .filter(|it| it.leader.is_some())
+        .map(|it| TopicPartition::new(&topic.name, it.partition));
     let mut producers = Vec::new();
-    for (partition, states) in call.admin().await?.describe_producers(&led.collect::<Vec<_>>()).await {
-        producers.extend(states?.into_iter().map(|state| (partition.partition, state)));
+    for (partition, states) in call
+        .admin()
+        .await?
+        .describe_producers(&led.collect::<Vec<_>>())
+        .await
+    {
+        producers.extend(
+            states?
+                .into_iter()
+                .map(|state| (partition.partition, state)),
+        );
     }
     producers.shared_sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
     let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, it)| {
@@ -90,75 +135,183 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
 }
 
 pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, partitions, admin) = (call.name("topic")?, call.maybe_int("partitions")?, call.admin().await?);
+    let (name, partitions, admin) = (
+        call.name("topic")?,
+        call.maybe_int("partitions")?,
+        call.admin().await?,
+    );
     let replicas = call
         .maybe_int("replicas")?
         .map(i16::try_from)
         .transpose()
         .map_err(|_| invalid_field("replicas", "at most the number of brokers"))?;
-    let configs: BTreeMap<String, String> =
-        configs::parse_config_values(call, "configs")?.into_iter().filter_map(|(key, value)| Some((key, value?))).collect_map();
+    let configs: BTreeMap<String, String> = configs::parse_config_values(call, "configs")?
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect_map();
     let mut flags = String::new();
     flags.extend(partitions.map(|count| flag("partitions", count)));
     flags.extend(replicas.map(|count| flag("replication-factor", count)));
-    flags.extend(configs.iter().map(|(key, value)| flag("config", format!("{key}={value}"))));
+    flags.extend(
+        configs
+            .iter()
+            .map(|(key, value)| flag("config", format!("{key}={value}"))),
+    );
     let command = call.short("topics create", &[name], &flags);
-    let topics =
-        [NewTopic { name: name.to_owned(), num_partitions: partitions, replication_factor: replicas, configs, ..NewTopic::default() }];
+    let topics = [NewTopic {
+        name: name.to_owned(),
+        num_partitions: partitions,
+        replication_factor: replicas,
+        configs,
+        ..NewTopic::default()
+    }];
     let checked = single_result(admin.create_topics(&topics, true).await)?;
-    let size = checked.num_partitions.or(partitions).zip(checked.replication_factor.or(replicas));
+    let size = checked
+        .num_partitions
+        .or(partitions)
+        .zip(checked.replication_factor.or(replicas));
     let size = size.map(|(partitions, replicas)| {
-        format!(" with {} and {} of each", pluralize(partitions, "partition"), pluralize(replicas, "replica"))
+        format!(
+            " with {} and {} of each",
+            pluralize(partitions, "partition"),
+            pluralize(replicas, "replica")
+        )
     });
-    let apply = async move { single_result(admin.create_topics(&topics, false).await).map(|_| format!("Topic '{name}' was created.")) };
-    Ok(ChangePlan::new(format!("Topic '{name}' will be created{}.", size.unwrap_or_default()), command, Box::pin(apply)))
+    let apply = async move {
+        single_result(admin.create_topics(&topics, false).await)
+            .map(|_| format!("Topic '{name}' was created."))
+    };
+    Ok(ChangePlan::new(
+        format!(
+            "Topic '{name}' will be created{}.",
+            size.unwrap_or_default()
+        ),
+        command,
+        Box::pin(apply),
+    ))
 }
 
 pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, total_count, admin) = (call.name("topic")?, call.int("partitions")?, call.admin().await?);
-    let (now, wanted) =
-        (call.topic(name).await?.partitions.len(), [(name.to_owned(), NewPartitions { total_count, assignments: None })].into());
+    let (name, total_count, admin) = (
+        call.name("topic")?,
+        call.int("partitions")?,
+        call.admin().await?,
+    );
+    let (now, wanted) = (
+        call.topic(name).await?.partitions.len(),
+        [(
+            name.to_owned(),
+            NewPartitions {
+                total_count,
+                assignments: None,
+            },
+        )]
+        .into(),
+    );
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     single_result(admin.create_partitions(&wanted, true).await)?;
     let command = call.short("topics alter", &[name], &flag("partitions", total_count));
     let apply = async move {
-        single_result(admin.create_partitions(&wanted, false).await).map(|()| format!("Topic '{name}' has {total_count} partitions."))
+        single_result(admin.create_partitions(&wanted, false).await)
+            .map(|()| format!("Topic '{name}' has {total_count} partitions."))
     };
     let warnings = [
         "Partitions cannot be removed again",
-        "Many keys will go to another partition, so their new records may be read before their old ones",
+        "Many keys will go to another partition, so their new records may be read before their old \
+         ones",
     ];
-    Ok(ChangePlan::new(format!("Topic '{name}' will have {total_count} partitions instead of {now}."), command, Box::pin(apply))
-        .warn(warnings)
-        .warn(dependents::collect_warnings(call, name).await?)
-        .pin_topic(name, keeper))
+    Ok(ChangePlan::new(
+        format!("Topic '{name}' will have {total_count} partitions instead of {now}."),
+        command,
+        Box::pin(apply),
+    )
+    .warn(warnings)
+    .warn(dependents::collect_warnings(call, name).await?)
+    .pin_topic(name, keeper))
 }
 
 pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, chosen, admin) = (call.name("topic")?, call.maybe_int("partition")?, call.admin().await?);
-    let before = call.maybe_long("before")?.map(|_| call.offset("before")).transpose()?;
-    let numbers = chosen.map_or(call.topic(name).await?.partitions.iter().map(|it| it.partition).collect(), |chosen| vec![chosen]);
-    let wanted = numbers.into_iter().map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1))).collect();
+    let (name, chosen, admin) = (
+        call.name("topic")?,
+        call.maybe_int("partition")?,
+        call.admin().await?,
+    );
+    let before = call
+        .maybe_long("before")?
+        .map(|_| call.offset("before"))
+        .transpose()?;
+    let numbers = chosen.map_or(
+        call.topic(name)
+            .await?
+            .partitions
+            .iter()
+            .map(|it| it.partition)
+            .collect(),
+        |chosen| vec![chosen],
+    );
+    let wanted = numbers
+        .into_iter()
+        .map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1)))
+        .collect();
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     let mut doomed = Vec::new();
     for (partition, offsets) in ottla_tools::internal::plan_deletion(admin, wanted).await? {
-        doomed.extend(call.pinned(&partition, offsets.end)?.map(|end| (partition, offsets.start..end)));
+        doomed.extend(
+            call.pinned(&partition, offsets.end)?
+                .map(|end| (partition, offsets.start..end)),
+        );
     }
-    let ends = doomed.iter().map(|(partition, offsets)| (partition.clone(), offsets.end)).collect();
+    let ends = doomed
+        .iter()
+        .map(|(partition, offsets)| (partition.clone(), offsets.end))
+        .collect();
     let size = |offsets: &std::ops::Range<i64>| (offsets.end - offsets.start).max(0);
-    let count = pluralize(doomed.iter().map(|(_, offsets)| size(offsets)).fold(0, i64::saturating_add), "record");
-    let rows = doomed.iter().map(|(it, offsets)| [it.partition.into(), offsets.start, offsets.end.max(offsets.start), size(offsets)]);
-    let rows = rows.map(|row: [i64; 4]| row.map(|number| number.to_string()).into()).collect();
-    let mut command = format!("{}{}", call.tool("kafka-delete-records"), flag("topic", name));
+    let count = pluralize(
+        doomed
+            .iter()
+            .map(|(_, offsets)| size(offsets))
+            .fold(0, i64::saturating_add),
+        "record",
+    );
+    let rows = doomed.iter().map(|(it, offsets)| {
+        [
+            it.partition.into(),
+            offsets.start,
+            offsets.end.max(offsets.start),
+            size(offsets),
+        ]
+    });
+    let rows = rows
+        .map(|row: [i64; 4]| row.map(|number| number.to_string()).into())
+        .collect();
+    let mut command = format!(
+        "{}{}",
+        call.tool("kafka-delete-records"),
+        flag("topic", name)
+    );
     command.extend(chosen.map(|partition| flag("partitions", partition)));
-    command += &before.map_or_else(|| " --all".to_owned(), |offset| flag("before-offset", offset));
+    command += &before.map_or_else(
+        || " --all".to_owned(),
+        |offset| flag("before-offset", offset),
+    );
     let effect = format!("At most {count} of topic '{name}' will be deleted.");
     let apply = async move {
-        require_all_ok(admin.delete_records(&doomed.into_iter().map(|(partition, offsets)| (partition, offsets.end)).collect()).await)?;
+        require_all_ok(
+            admin
+                .delete_records(
+                    &doomed
+                        .into_iter()
+                        .map(|(partition, offsets)| (partition, offsets.end))
+                        .collect(),
+                )
+                .await,
+        )?;
         Ok(format!("At most {count} were deleted."))
     };
-    let plan =
-        ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Partition", "First offset", "New first offset", "Records"], rows);
+    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(
+        &["Partition", "First offset", "New first offset", "Records"],
+        rows,
+    );
     Ok(plan
         .warn(["They cannot be restored, and groups that have not read them never will"])
         .warn(dependents::collect_warnings(call, name).await?)
@@ -171,13 +324,20 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (name, admin) = (call.name("topic")?, call.admin().await?);
     let topic = call.topic(name).await?;
     if topic.is_internal {
-        return Err(Cause::Failed.because(format!("the brokers keep their own state in '{name}'")).advise("leave it"));
+        return Err(Cause::Failed
+            .because(format!("the brokers keep their own state in '{name}'"))
+            .advise("leave it"));
     }
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
-    let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", pluralize(topic.partitions.len(), "partition"));
+    let effect = format!(
+        "Topic '{name}' will be deleted, with all records in its {}.",
+        pluralize(topic.partitions.len(), "partition")
+    );
     let command = call.short("topics delete", &[name], "");
-    let apply =
-        async move { single_result(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
+    let apply = async move {
+        single_result(admin.delete_topics(&[name.to_owned()]).await)
+            .map(|()| format!("Topic '{name}' was deleted."))
+    };
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .warn(["The records cannot be restored"])
         .warn(dependents::collect_warnings(call, name).await?)

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::{AbortTransactionSpec, IsolationLevel, ListTransactionsFilter, OffsetSpec, ProducerState, TransactionState};
+use ottla_client::admin::{
+    AbortTransactionSpec, IsolationLevel, ListTransactionsFilter, OffsetSpec, ProducerState,
+    TransactionState,
+};
 use ottla_client::{Admin, TopicPartition};
 use ottla_tools::internal::{HANGING_TXN_AGE_MS, filter_hanging};
 use ottla_wire::internal::SharedSort;
@@ -16,8 +19,12 @@ use crate::problem::{Cause, Problem, Result, single_result};
 use crate::work::now_ms;
 
 const BATCH_SIZE: usize = 5000;
-const OPEN_STATES: [TransactionState; 4] =
-    [TransactionState::Ongoing, TransactionState::PrepareAbort, TransactionState::PrepareCommit, TransactionState::PrepareEpochFence];
+const OPEN_STATES: [TransactionState; 4] = [
+    TransactionState::Ongoing,
+    TransactionState::PrepareAbort,
+    TransactionState::PrepareCommit,
+    TransactionState::PrepareEpochFence,
+];
 
 /// Finds open transactions in the `named` partitions and in those whose last stable offset is below
 /// their end offset in the snapshot.
@@ -27,16 +34,29 @@ async fn find_open_in_partitions(
     named: Vec<TopicPartition>,
     gaps: &mut Vec<Problem>,
 ) -> Result<Vec<(TopicPartition, ProducerState)>> {
-    let snapshot = call.sampler.view_with(|snapshot| !snapshot.times.is_empty()).await?.snapshot;
+    let snapshot = call
+        .sampler
+        .view_with(|snapshot| !snapshot.times.is_empty())
+        .await?
+        .snapshot;
     let mut filled = Vec::new();
     for topic in &snapshot.topics {
-        let logs = (0..).zip(&topic.partitions).filter(|(_, log)| log.end > log.start);
-        filled.extend(logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)));
+        let logs = (0..)
+            .zip(&topic.partitions)
+            .filter(|(_, log)| log.end > log.start);
+        filled.extend(
+            logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)),
+        );
     }
     let (mut held, mut failure) = (named, None);
     for some in filled.chunks(BATCH_SIZE) {
-        let specs = some.iter().map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
-        let mut stables = admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await;
+        let specs = some
+            .iter()
+            .map(|(partition, _)| (partition.clone(), OffsetSpec::Latest))
+            .collect();
+        let mut stables = admin
+            .list_offsets(&specs, IsolationLevel::ReadCommitted)
+            .await;
         for (partition, end) in some {
             match stables.remove(partition) {
                 Some(Ok(stable)) if Some(stable.offset) < *end => held.push(partition.clone()),
@@ -49,8 +69,15 @@ async fn find_open_in_partitions(
     held.dedup();
     let mut open = Vec::new();
     for (partition, states) in admin.describe_producers(&held).await {
-        let states = states.map_err(|error| failure = Some(error)).unwrap_or_default();
-        open.extend(states.into_iter().filter(|it| it.current_transaction_start_offset.is_some()).map(|state| (partition.clone(), state)));
+        let states = states
+            .map_err(|error| failure = Some(error))
+            .unwrap_or_default();
+        open.extend(
+            states
+                .into_iter()
+                .filter(|it| it.current_transaction_start_offset.is_some())
+                .map(|state| (partition.clone(), state)),
+        );
     }
     gaps.extend(failure.map(|error| Problem::from(error).of("some partitions were not checked")));
     Ok(open)
@@ -58,7 +85,13 @@ async fn find_open_in_partitions(
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (admin, mut gaps, mut ids) = (call.admin().await?, Vec::new(), Vec::new());
-    for listed in admin.list_transactions(&ListTransactionsFilter { states: OPEN_STATES.into(), ..Default::default() }).await?.into_values()
+    for listed in admin
+        .list_transactions(&ListTransactionsFilter {
+            states: OPEN_STATES.into(),
+            ..Default::default()
+        })
+        .await?
+        .into_values()
     {
         match listed {
             Ok(listed) => ids.extend(listed.into_iter().map(|it| it.transactional_id)),
@@ -66,32 +99,72 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             Err(error) => gaps = vec![Problem::from(error).of("transactions may be missing")],
         }
     }
-    let described = admin.describe_transactions(&ids).await.into_iter().filter_map(|(id, it)| Some((id, it.ok()?)));
-    let described: Vec<_> = described.filter(|(_, it)| OPEN_STATES.contains(&it.state)).collect();
-    let open =
-        find_open_in_partitions(call, admin, described.iter().flat_map(|(_, it)| it.topic_partitions.clone()).collect(), &mut gaps).await?;
-    let ends =
-        admin.list_offsets(&open.iter().map(|(it, _)| (it.clone(), OffsetSpec::Latest)).collect(), IsolationLevel::ReadUncommitted).await;
+    let described = admin
+        .describe_transactions(&ids)
+        .await
+        .into_iter()
+        .filter_map(|(id, it)| Some((id, it.ok()?)));
+    let described: Vec<_> = described
+        .filter(|(_, it)| OPEN_STATES.contains(&it.state))
+        .collect();
+    let open = find_open_in_partitions(
+        call,
+        admin,
+        described
+            .iter()
+            .flat_map(|(_, it)| it.topic_partitions.clone())
+            .collect(),
+        &mut gaps,
+    )
+    .await?;
+    let ends = admin
+        .list_offsets(
+            &open
+                .iter()
+                .map(|(it, _)| (it.clone(), OffsetSpec::Latest))
+                .collect(),
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
     let held = |(partition, state): &(TopicPartition, ProducerState)| {
-        let (start, end) = (state.current_transaction_start_offset, ends.get(partition).and_then(|end| end.as_ref().ok()));
+        let (start, end) = (
+            state.current_transaction_start_offset,
+            ends.get(partition).and_then(|end| end.as_ref().ok()),
+        );
         json!({"topic": partition.topic, "partition": partition.partition, "start": long_as_string(start), "heldBack": long_as_string(end.zip(start).map(|(end, start)| end.offset - start))})
     };
     let mut by_producer: BTreeMap<i64, Vec<(TopicPartition, ProducerState)>> = BTreeMap::new();
-    open.into_iter().for_each(|open| by_producer.entry(open.1.producer_id).or_default().push(open));
+    open.into_iter().for_each(|open| {
+        by_producer
+            .entry(open.1.producer_id)
+            .or_default()
+            .push(open)
+    });
     let (now_ms, mut rows) = (now_ms(), Vec::new());
     for (id, it) in &described {
-        let own = by_producer.entry(it.producer_id).or_default().extract_if(.., |(partition, _)| it.topic_partitions.contains(partition));
-        let (age, partitions) =
-            (it.transaction_start_time_ms.map(|start| now_ms.saturating_sub(start)), own.map(|it| held(&it)).collect::<Value>());
+        let own = by_producer
+            .entry(it.producer_id)
+            .or_default()
+            .extract_if(.., |(partition, _)| it.topic_partitions.contains(partition));
+        let (age, partitions) = (
+            it.transaction_start_time_ms
+                .map(|start| now_ms.saturating_sub(start)),
+            own.map(|it| held(&it)).collect::<Value>(),
+        );
         rows.push(json!({
             "id": id, "producerId": long_as_string(it.producer_id), "state": it.state.name(), "ageMs": age, "timeoutMs": it.transaction_timeout_ms,
             "isHanging": false, "partitions": partitions,
         }));
     }
     let rest: Vec<_> = by_producer.into_values().flatten().collect();
-    let rest = if rest.is_empty() { Ok(rest) } else { filter_hanging(admin, rest).await };
-    for open @ (_, state) in
-        &rest.map_err(|error| gaps.push(Problem::from(error).of("hanging transactions may be missing"))).unwrap_or_default()
+    let rest = if rest.is_empty() {
+        Ok(rest)
+    } else {
+        filter_hanging(admin, rest).await
+    };
+    for open @ (_, state) in &rest
+        .map_err(|error| gaps.push(Problem::from(error).of("hanging transactions may be missing")))
+        .unwrap_or_default()
     {
         let age = now_ms.saturating_sub(state.last_timestamp);
         rows.push(json!({
@@ -110,43 +183,110 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
     if let Some(id) = call.maybe_name("id")? {
         let described = single_result(admin.describe_transactions(&[id.to_owned()]).await)?;
         if !OPEN_STATES.contains(&described.state) {
-            return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("the transaction has already ended"));
+            return Err(Cause::NotFound
+                .because(format!("'{id}' has no open transaction"))
+                .advise("the transaction has already ended"));
         }
         // A transaction in PrepareCommit cannot be aborted. Fencing would just wait for the commit.
         if described.state == TransactionState::PrepareCommit {
-            let problem = Cause::Failed.because(format!("the transaction of '{id}' is committed, and can no longer be aborted"));
-            return Err(problem.advise("it completes automatically once all its partitions have leaders and enough replicas"));
+            let problem = Cause::Failed.because(format!(
+                "the transaction of '{id}' is committed, and can no longer be aborted"
+            ));
+            return Err(problem.advise(
+                "it completes automatically once all its partitions have leaders and enough \
+                 replicas",
+            ));
         }
         let began = described.transaction_start_time_ms.unwrap_or(-1);
-        if call.value("pinned").maybe_long("began")?.is_some_and(|shown| shown != began) {
-            let problem = Cause::NotFound.because(format!("the transaction of the preview has ended, and '{id}' has begun another"));
+        if call
+            .value("pinned")
+            .maybe_long("began")?
+            .is_some_and(|shown| shown != began)
+        {
+            let problem = Cause::NotFound.because(format!(
+                "the transaction of the preview has ended, and '{id}' has begun another"
+            ));
             return Err(problem.advise("its records show whether it was committed"));
         }
-        let effect = format!("The transaction of '{id}' will be aborted in {}.", pluralize(described.topic_partitions.len(), "partition"));
-        let command = format!("{tool} forceTerminateTransaction{}", flag("transactionalId", id));
-        let apply = async move { Ok(admin.force_terminate_transaction(id).await.map(|()| DONE.to_owned())?) };
-        let plan = ChangePlan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]);
+        let effect = format!(
+            "The transaction of '{id}' will be aborted in {}.",
+            pluralize(described.topic_partitions.len(), "partition")
+        );
+        let command = format!(
+            "{tool} forceTerminateTransaction{}",
+            flag("transactionalId", id)
+        );
+        let apply = async move {
+            Ok(admin
+                .force_terminate_transaction(id)
+                .await
+                .map(|()| DONE.to_owned())?)
+        };
+        let plan = ChangePlan::new(effect, command, Box::pin(apply))
+            .warn(["Its producer is fenced, and has to start again"]);
         // The start time distinguishes this transaction from the next with the same id.
-        return Ok(plan.require_confirmation(id).pin_value("began", long_as_string(began)));
+        return Ok(plan
+            .require_confirmation(id)
+            .pin_value("began", long_as_string(began)));
     }
-    let (topic, partition, start) = (call.name("topic")?, call.int("partition")?, call.offset("start")?);
+    let (topic, partition, start) = (
+        call.name("topic")?,
+        call.int("partition")?,
+        call.offset("start")?,
+    );
     let topic_partition = TopicPartition::new(&call.topic(topic).await?.name, partition);
-    let states = single_result(admin.describe_producers(std::slice::from_ref(&topic_partition)).await)?;
-    let state = states.into_iter().find(|state| state.current_transaction_start_offset == Some(start));
-    let state =
-        state.ok_or_else(|| Cause::NotFound.because(format!("no open transaction starts at offset {start} of {topic_partition}")))?;
+    let states = single_result(
+        admin
+            .describe_producers(std::slice::from_ref(&topic_partition))
+            .await,
+    )?;
+    let state = states
+        .into_iter()
+        .find(|state| state.current_transaction_start_offset == Some(start));
+    let state = state.ok_or_else(|| {
+        Cause::NotFound.because(format!(
+            "no open transaction starts at offset {start} of {topic_partition}"
+        ))
+    })?;
     // Aborting a live transaction in one partition would break its atomicity.
-    if filter_hanging(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
+    if filter_hanging(admin, vec![(topic_partition.clone(), state.clone())])
+        .await?
+        .is_empty()
+    {
         return Err(Cause::Failed
             .because("the transaction does not hang: its coordinator knows it")
             .advise("abort it by its transactional id"));
     }
-    let effect =
-        format!("The transaction of producer {} that starts at offset {start} of {topic_partition} will be aborted.", state.producer_id);
-    let command = format!("{tool} abort{}{}{}", flag("topic", topic), flag("partition", partition), flag("start-offset", start));
-    let (producer_epoch, coordinator_epoch) = (state.producer_epoch as i16, state.coordinator_epoch.unwrap_or(0));
-    let spec = AbortTransactionSpec { topic_partition, producer_id: state.producer_id, producer_epoch, coordinator_epoch };
-    let apply = async move { Ok(admin.abort_transaction(&spec).await.map(|()| DONE.to_owned())?) };
+    let effect = format!(
+        "The transaction of producer {} that starts at offset {start} of {topic_partition} will be \
+         aborted.",
+        state.producer_id
+    );
+    let command = format!(
+        "{tool} abort{}{}{}",
+        flag("topic", topic),
+        flag("partition", partition),
+        flag("start-offset", start)
+    );
+    let (producer_epoch, coordinator_epoch) = (
+        state.producer_epoch as i16,
+        state.coordinator_epoch.unwrap_or(0),
+    );
+    let spec = AbortTransactionSpec {
+        topic_partition,
+        producer_id: state.producer_id,
+        producer_epoch,
+        coordinator_epoch,
+    };
+    let apply = async move {
+        Ok(admin
+            .abort_transaction(&spec)
+            .await
+            .map(|()| DONE.to_owned())?)
+    };
     let warning = "If it was committed in other partitions, its records in this one are lost";
-    Ok(ChangePlan::new(effect, command, Box::pin(apply)).warn([warning]).require_confirmation(topic).about([topic]))
+    Ok(ChangePlan::new(effect, command, Box::pin(apply))
+        .warn([warning])
+        .require_confirmation(topic)
+        .about([topic]))
 }

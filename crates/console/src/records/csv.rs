@@ -27,22 +27,42 @@ fn text(bytes: &[u8], format: Format) -> String {
 
 /// Quotes text. A negative number is not a formula, so it needs no apostrophe.
 fn cell(text: &str) -> String {
-    if text.trim() == text && text.parse::<serde_json::Number>().is_ok() { format!("\"{text}\"") } else { quote_csv_text(text) }
+    if text.trim() == text && text.parse::<serde_json::Number>().is_ok() {
+        format!("\"{text}\"")
+    } else {
+        quote_csv_text(text)
+    }
 }
 
 /// Formats a CSV line. A null key or value is an empty cell, and an empty one is `""`.
 pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
-    let [key, value] = [(record.key, 0), (record.value, 1)].map(|(bytes, at)| match (bytes, record.shown[at]) {
-        (None, _) => String::new(),
-        (Some(bytes), DataFormat::Bytes) => cell(&text(bytes, formats.parts[at])),
-        (Some(json), DataFormat::Json(_)) => match serde_json::from_slice(json) {
-            Ok(Value::String(text)) => cell(&text),
-            Ok(Value::Number(_)) => String::from_utf8_lossy(json).into_owned(),
-            _ => quote_csv_text(&String::from_utf8_lossy(json)),
-        },
-    });
+    let [key, value] =
+        [(record.key, 0), (record.value, 1)].map(|(bytes, at)| match (bytes, record.shown[at]) {
+            (None, _) => String::new(),
+            (Some(bytes), DataFormat::Bytes) => cell(&text(bytes, formats.parts[at])),
+            (Some(json), DataFormat::Json(_)) => match serde_json::from_slice(json) {
+                Ok(Value::String(text)) => cell(&text),
+                Ok(Value::Number(_)) => String::from_utf8_lossy(json).into_owned(),
+                _ => quote_csv_text(&String::from_utf8_lossy(json)),
+            },
+        });
     let header = |it: &ottla_client::RecordHeader| json!({"key": text(&it.key, Format::AUTO), "value": it.value.as_ref().map(|value| text(value, formats.headers))});
-    let headers = (!record.headers.is_empty()).then(|| quote_csv_text(&record.headers.iter().map(header).collect::<Value>().to_string()));
+    let headers = (!record.headers.is_empty()).then(|| {
+        quote_csv_text(
+            &record
+                .headers
+                .iter()
+                .map(header)
+                .collect::<Value>()
+                .to_string(),
+        )
+    });
     let time = (record.timestamp >= 0).then(|| TimeFormat::Utc.text(record.timestamp));
-    format!("{},{},{},{key},{value},{}\r\n", record.partition, record.offset, time.unwrap_or_default(), headers.unwrap_or_default())
+    format!(
+        "{},{},{},{key},{value},{}\r\n",
+        record.partition,
+        record.offset,
+        time.unwrap_or_default(),
+        headers.unwrap_or_default()
+    )
 }

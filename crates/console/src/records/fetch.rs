@@ -12,8 +12,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::metadata::TopicMetadata;
-use ottla_client::{Admin, ApiError, ClientError, Cluster, ConsumerRecord, ErrorCode, TopicPartition};
-use ottla_wire::protocol::batch::{BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, Record, TimestampType};
+use ottla_client::{
+    Admin, ApiError, ClientError, Cluster, ConsumerRecord, ErrorCode, TopicPartition,
+};
+use ottla_wire::protocol::batch::{
+    BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, Record,
+    TimestampType,
+};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::FetchRequest;
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -26,7 +31,10 @@ use crate::problem::{Cause, Problem, Result, single_result};
 const MAX_WAIT_MS: i32 = 2000;
 /// The maximum number of fetches to find one record. Each is four times as large as the last.
 const MAX_FETCHES_PER_RECORD: usize = 6;
-const DECOMPRESSION_LIMITS: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
+const DECOMPRESSION_LIMITS: DecompressionLimits = DecompressionLimits {
+    max_record_bytes: 32 << 20,
+    max_batch_bytes: 256 << 20,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TxnOutcome {
@@ -51,11 +59,21 @@ pub(crate) async fn bounds(
     chosen: Option<i32>,
 ) -> Result<(BTreeMap<i32, OffsetBounds>, Option<String>)> {
     if let Some(partition) = chosen.filter(|partition| topic.partition(*partition).is_none()) {
-        return Err(Cause::NotFound.because(format!("topic '{}' has no partition {partition}", topic.name)));
+        return Err(Cause::NotFound.because(format!(
+            "topic '{}' has no partition {partition}",
+            topic.name
+        )));
     }
-    let partitions = || topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition));
+    let partitions = || {
+        topic
+            .partitions
+            .iter()
+            .filter(|it| chosen.is_none_or(|chosen| chosen == it.partition))
+    };
     let list = |spec, isolation| async move {
-        let led = partitions().filter(|it| it.leader.is_some()).map(|it| (TopicPartition::new(&topic.name, it.partition), spec));
+        let led = partitions()
+            .filter(|it| it.leader.is_some())
+            .map(|it| (TopicPartition::new(&topic.name, it.partition), spec));
         admin.list_offsets(&led.collect(), isolation).await
     };
     let (starts, stables, ends) = tokio::join!(
@@ -65,19 +83,40 @@ pub(crate) async fn bounds(
     );
     let mut bounds = BTreeMap::new();
     for (partition, end) in &ends {
-        if let (Some(Ok(start)), Some(Ok(stable)), Ok(end)) = (starts.get(partition), stables.get(partition), end) {
+        if let (Some(Ok(start)), Some(Ok(stable)), Ok(end)) =
+            (starts.get(partition), stables.get(partition), end)
+        {
             let offsets = start.offset.min(end.offset)..end.offset;
-            bounds.insert(partition.partition, OffsetBounds { stable: stable.offset.clamp(offsets.start, offsets.end), offsets });
+            bounds.insert(
+                partition.partition,
+                OffsetBounds {
+                    stable: stable.offset.clamp(offsets.start, offsets.end),
+                    offsets,
+                },
+            );
         }
     }
-    let missing: Vec<i32> = partitions().map(|it| it.partition).filter(|partition| !bounds.contains_key(partition)).collect();
+    let missing: Vec<i32> = partitions()
+        .map(|it| it.partition)
+        .filter(|partition| !bounds.contains_key(partition))
+        .collect();
     if bounds.is_empty() {
-        let leaderless = || Cause::Unreachable.because("no partition has a leader").advise("start the brokers that have the replicas");
-        return Err(ends.into_values().find_map(|end| end.err()).map_or_else(leaderless, Problem::from));
+        let leaderless = || {
+            Cause::Unreachable
+                .because("no partition has a leader")
+                .advise("start the brokers that have the replicas")
+        };
+        return Err(ends
+            .into_values()
+            .find_map(|end| end.err())
+            .map_or_else(leaderless, Problem::from));
     }
     let note = missing.first().map(|first| match missing.len() {
         1 => format!("Partition {first} has no reachable leader, so its records are missing."),
-        count => format!("{count} partitions, such as {first}, have no reachable leader, so their records are missing."),
+        count => format!(
+            "{count} partitions, such as {first}, have no reachable leader, so their records are \
+             missing."
+        ),
     });
     Ok((bounds, note))
 }
@@ -103,27 +142,56 @@ type FetchResult = std::result::Result<FetchedPartition, ClientError>;
 
 /// Sends one request to each leader. A partition whose next batch exceeds `max_bytes` comes back
 /// empty, unless it is the first of its request.
-pub(crate) async fn fetch(cluster: &Cluster, topic: &str, wanted: &[FetchSpec]) -> Vec<(i32, FetchResult)> {
+pub(crate) async fn fetch(
+    cluster: &Cluster,
+    topic: &str,
+    wanted: &[FetchSpec],
+) -> Vec<(i32, FetchResult)> {
     let cluster = &cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
-    let partitions: Vec<TopicPartition> = wanted.iter().map(|it| TopicPartition::new(topic, it.partition)).collect();
-    let (mut requests, mut answers) = (BTreeMap::<(i32, bool), Vec<FetchPartition>>::new(), Vec::new());
-    for (&FetchSpec { partition, offset, max_bytes, is_stable }, leader) in wanted.iter().zip(cluster.leaders(&partitions).await) {
+    let partitions: Vec<TopicPartition> = wanted
+        .iter()
+        .map(|it| TopicPartition::new(topic, it.partition))
+        .collect();
+    let (mut requests, mut answers) = (
+        BTreeMap::<(i32, bool), Vec<FetchPartition>>::new(),
+        Vec::new(),
+    );
+    for (
+        &FetchSpec {
+            partition,
+            offset,
+            max_bytes,
+            is_stable,
+        },
+        leader,
+    ) in wanted.iter().zip(cluster.leaders(&partitions).await)
+    {
         match leader {
-            Ok((broker, current_leader_epoch)) => requests.entry((broker, is_stable)).or_default().push(FetchPartition {
-                partition,
-                current_leader_epoch,
-                fetch_offset: offset,
-                partition_max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
-                ..Default::default()
-            }),
+            Ok((broker, current_leader_epoch)) => requests
+                .entry((broker, is_stable))
+                .or_default()
+                .push(FetchPartition {
+                    partition,
+                    current_leader_epoch,
+                    fetch_offset: offset,
+                    partition_max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
+                    ..Default::default()
+                }),
             Err(error) => answers.push((partition, Err(error))),
         }
     }
-    let sending = requests.into_iter().map(|((broker, is_stable), partitions)| async move {
-        let numbers: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
-        let answers = send(cluster, broker, topic, is_stable, partitions).await;
-        answers.unwrap_or_else(|error| numbers.into_iter().map(|partition| (partition, Err(error.clone()))).collect())
-    });
+    let sending = requests
+        .into_iter()
+        .map(|((broker, is_stable), partitions)| async move {
+            let numbers: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
+            let answers = send(cluster, broker, topic, is_stable, partitions).await;
+            answers.unwrap_or_else(|error| {
+                numbers
+                    .into_iter()
+                    .map(|partition| (partition, Err(error.clone())))
+                    .collect()
+            })
+        });
     answers.extend(join_all(sending).await.into_iter().flatten());
     if answers.iter().any(|(_, answer)| answer.is_err()) {
         cluster.expire_topic(topic);
@@ -142,29 +210,52 @@ async fn send(
     let request = FetchRequest {
         max_wait_ms: MAX_WAIT_MS,
         min_bytes: 1,
-        max_bytes: partitions.iter().fold(0, |sum: i32, it| sum.saturating_add(it.partition_max_bytes)),
+        max_bytes: partitions
+            .iter()
+            .fold(0, |sum: i32, it| sum.saturating_add(it.partition_max_bytes)),
         isolation_level: i8::from(is_stable),
-        topics: vec![FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() }],
+        topics: vec![FetchTopic {
+            topic: topic.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..Default::default()
     };
-    let connection = cluster.connection(broker, ottla_client::pool::Use::Fetch).await?;
+    let connection = cluster
+        .connection(broker, ottla_client::pool::Use::Fetch)
+        .await?;
     let response = ottla_client::internal::fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
-    let mut sent: HashMap<_, _> =
-        response.responses.into_iter().flat_map(|topic| topic.partitions).map(|it| (it.partition_index, it)).collect();
+    let mut sent: HashMap<_, _> = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .map(|it| (it.partition_index, it))
+        .collect();
     let topic: Arc<str> = topic.into();
     let answer = |(place, partition): (usize, i32)| {
         let data = sent.remove(&partition).unwrap_or_default();
-        let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+        let bytes = data
+            .records
+            .as_ref()
+            .and_then(Records::as_bytes)
+            .cloned()
+            .unwrap_or_default();
         let fetched = FetchedPartition {
             topic: Arc::clone(&topic),
             partition,
             bytes,
             aborted: is_stable.then(|| data.aborted_transactions.unwrap_or_default()),
         };
-        let answer = ApiError::check(data.error_code, None).and_then(|()| match place == 0 && fetched.batch_at(0).is_none() {
-            true => Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(format!("broker {broker} returned no complete batch"))).into()),
-            false => Ok(fetched),
+        let answer = ApiError::check(data.error_code, None).and_then(|()| {
+            match place == 0 && fetched.batch_at(0).is_none() {
+                true => Err(ApiError::new(
+                    ErrorCode::OffsetNotAvailable,
+                    Some(format!("broker {broker} returned no complete batch")),
+                )
+                .into()),
+                false => Ok(fetched),
+            }
         });
         (partition, answer)
     };
@@ -188,15 +279,28 @@ pub(crate) struct Batch<'a> {
 impl FetchedPartition {
     fn batch_at(&self, at: usize) -> Option<Batch<'_>> {
         let (content, bytes, next_offset) = match BatchView::parse(&self.bytes[at..]) {
-            Ok(view) => (BatchContent::Batch(view), view.bytes().len(), view.header().next_offset()),
+            Ok(view) => (
+                BatchContent::Batch(view),
+                view.bytes().len(),
+                view.header().next_offset(),
+            ),
             Err(BatchError::OldMagic { .. }) => {
                 let message = OldMessage::first_of(&self.bytes.slice(at..)).ok()?;
-                let (bytes, next_offset) = (message.size_bytes as usize, message.offset.saturating_add(1));
+                let (bytes, next_offset) = (
+                    message.size_bytes as usize,
+                    message.offset.saturating_add(1),
+                );
                 (BatchContent::Old(message), bytes, next_offset)
             }
             Err(_) => return None,
         };
-        Some(Batch { fetched: self, content, bytes, next_offset, txn_outcome: TxnOutcome::Plain })
+        Some(Batch {
+            fetched: self,
+            content,
+            bytes,
+            next_offset,
+            txn_outcome: TxnOutcome::Plain,
+        })
     }
 
     /// Returns the complete batches, without a truncated last one.
@@ -216,27 +320,43 @@ impl FetchedPartition {
 
 /// Marks batches from the broker's list of aborted transactions. Source: `CompletedFetch`.
 fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
-    let mut aborted: Vec<(i64, i64)> = aborted.iter().map(|it| (it.first_offset, it.producer_id)).collect();
+    let mut aborted: Vec<(i64, i64)> = aborted
+        .iter()
+        .map(|it| (it.first_offset, it.producer_id))
+        .collect();
     aborted.sort_unstable();
     let (mut aborted, mut aborting) = (aborted.into_iter().peekable(), HashSet::new());
     for batch in batches {
-        let Some((producer, marker)) = batch.transaction() else { continue };
-        while let Some((_, producer)) = aborted.next_if(|(first_offset, _)| *first_offset < batch.next_offset) {
+        let Some((producer, marker)) = batch.transaction() else {
+            continue;
+        };
+        while let Some((_, producer)) =
+            aborted.next_if(|(first_offset, _)| *first_offset < batch.next_offset)
+        {
             aborting.insert(producer);
         }
         if marker == Some(TxnOutcome::Aborted) {
             aborting.remove(&producer);
         }
-        batch.txn_outcome = if aborting.contains(&producer) { TxnOutcome::Aborted } else { TxnOutcome::Committed };
+        batch.txn_outcome = if aborting.contains(&producer) {
+            TxnOutcome::Aborted
+        } else {
+            TxnOutcome::Committed
+        };
     }
 }
 
 fn apply_txn_markers(batches: &mut [Batch<'_>]) {
     let mut next_markers = HashMap::new();
     for batch in batches.iter_mut().rev() {
-        let Some((producer, marker)) = batch.transaction() else { continue };
+        let Some((producer, marker)) = batch.transaction() else {
+            continue;
+        };
         next_markers.extend(marker.map(|txn_outcome| (producer, txn_outcome)));
-        batch.txn_outcome = next_markers.get(&producer).copied().unwrap_or(TxnOutcome::Open);
+        batch.txn_outcome = next_markers
+            .get(&producer)
+            .copied()
+            .unwrap_or(TxnOutcome::Open);
     }
 }
 
@@ -245,27 +365,60 @@ type RecordIter<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchE
 impl Batch<'_> {
     /// Returns a transactional batch's producer id, and the outcome if it is a control batch.
     fn transaction(&self) -> Option<(i64, Option<TxnOutcome>)> {
-        let BatchContent::Batch(view) = &self.content else { return None };
-        let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSION_LIMITS).next()?.ok()?.key).flatten();
+        let BatchContent::Batch(view) = &self.content else {
+            return None;
+        };
+        let marker = view
+            .header()
+            .is_control()
+            .then(|| view.records_within(DECOMPRESSION_LIMITS).next()?.ok()?.key)
+            .flatten();
         let txn_outcome = marker.map(|key| {
-            if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { TxnOutcome::Aborted } else { TxnOutcome::Committed }
+            if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) {
+                TxnOutcome::Aborted
+            } else {
+                TxnOutcome::Committed
+            }
         });
-        view.header().is_transactional().then_some((view.header().producer_id, txn_outcome))
+        view.header()
+            .is_transactional()
+            .then_some((view.header().producer_id, txn_outcome))
     }
 
     /// Returns the records, or none for a control batch. The caller must stop after an error.
-    pub(crate) fn records(&self) -> impl Iterator<Item = std::result::Result<ConsumerRecord, BatchError>> {
+    pub(crate) fn records(
+        &self,
+    ) -> impl Iterator<Item = std::result::Result<ConsumerRecord, BatchError>> {
         let (timestamp_type, leader_epoch) = match &self.content {
-            BatchContent::Batch(view) => {
-                (view.header().timestamp_type(), Some(view.header().partition_leader_epoch).filter(|epoch| *epoch >= 0))
-            }
+            BatchContent::Batch(view) => (
+                view.header().timestamp_type(),
+                Some(view.header().partition_leader_epoch).filter(|epoch| *epoch >= 0),
+            ),
             BatchContent::Old(_) => (TimestampType::CreateTime, None),
         };
         let (topic, partition) = (&self.fetched.topic, self.fetched.partition);
-        self.open().unwrap_or_else(|error| Box::new(std::iter::once(Err(error)))).map(move |record| {
-            let Record { offset, timestamp, key, value, headers } = record?;
-            Ok(ConsumerRecord { topic: Arc::clone(topic), partition, offset, leader_epoch, timestamp, timestamp_type, key, value, headers })
-        })
+        self.open()
+            .unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
+            .map(move |record| {
+                let Record {
+                    offset,
+                    timestamp,
+                    key,
+                    value,
+                    headers,
+                } = record?;
+                Ok(ConsumerRecord {
+                    topic: Arc::clone(topic),
+                    partition,
+                    offset,
+                    leader_epoch,
+                    timestamp,
+                    timestamp_type,
+                    key,
+                    value,
+                    headers,
+                })
+            })
     }
 
     fn open(&self) -> std::result::Result<RecordIter<'_>, BatchError> {
@@ -274,12 +427,21 @@ impl Batch<'_> {
             BatchContent::Batch(view) => {
                 view.verify_crc()?;
                 let is_plain = view.header().compression()? == Compression::None;
-                Box::new(if is_plain { view.records_shared(&self.fetched.bytes) } else { view.records_within(DECOMPRESSION_LIMITS) })
+                Box::new(if is_plain {
+                    view.records_shared(&self.fetched.bytes)
+                } else {
+                    view.records_within(DECOMPRESSION_LIMITS)
+                })
             }
             BatchContent::Old(message) => {
                 message.verify_crc()?;
                 let messages = message.messages().map_err(BatchError::InvalidBatch)?;
-                Box::new(messages.map(|message| Ok(message.map_err(BatchError::InvalidBatch)?.as_record().to_record())))
+                Box::new(messages.map(|message| {
+                    Ok(message
+                        .map_err(BatchError::InvalidBatch)?
+                        .as_record()
+                        .to_record())
+                }))
             }
         })
     }
@@ -307,7 +469,9 @@ pub(crate) async fn first_record_before(
         bytes += fetched.bytes.len();
         for batch in fetched.batches() {
             for record in batch.records() {
-                let record = record.map_err(|error| Cause::Failed.because(format!("the batch cannot be read: {error}")))?;
+                let record = record.map_err(|error| {
+                    Cause::Failed.because(format!("the batch cannot be read: {error}"))
+                })?;
                 if record.offset >= wanted.offset {
                     return Ok((Some((record, batch.txn_outcome)), bytes));
                 }
@@ -322,12 +486,33 @@ pub(crate) async fn first_record_before(
     Ok((None, bytes))
 }
 
-pub(crate) async fn record_at(admin: &Admin, topic: &TopicMetadata, partition: i32, offset: i64) -> Result<(ConsumerRecord, TxnOutcome)> {
+pub(crate) async fn record_at(
+    admin: &Admin,
+    topic: &TopicMetadata,
+    partition: i32,
+    offset: i64,
+) -> Result<(ConsumerRecord, TxnOutcome)> {
     let (bounds, _) = bounds(admin, topic, Some(partition)).await?;
-    let missing = |advice: &str| Cause::NotFound.because(format!("partition {partition} has no record at offset {offset}")).advise(advice);
-    let bounds = bounds.get(&partition).filter(|bounds| bounds.offsets.contains(&offset));
-    let bounds = bounds.ok_or_else(|| missing("the record was deleted, or has not been written yet"))?;
-    let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: offset < bounds.stable };
+    let missing = |advice: &str| {
+        Cause::NotFound
+            .because(format!(
+                "partition {partition} has no record at offset {offset}"
+            ))
+            .advise(advice)
+    };
+    let bounds = bounds
+        .get(&partition)
+        .filter(|bounds| bounds.offsets.contains(&offset));
+    let bounds =
+        bounds.ok_or_else(|| missing("the record was deleted, or has not been written yet"))?;
+    let wanted = FetchSpec {
+        partition,
+        offset,
+        max_bytes: 64 << 10,
+        is_stable: offset < bounds.stable,
+    };
     let (found, _) = first_record(admin.cluster(), &topic.name, wanted).await?;
-    found.filter(|(record, _)| record.offset == offset).ok_or_else(|| missing("it was compacted, or marks the end of a transaction"))
+    found
+        .filter(|(record, _)| record.offset == offset)
+        .ok_or_else(|| missing("it was compacted, or marks the end of a transaction"))
 }

@@ -18,7 +18,9 @@ const MAX_DOTTED_STEPS: usize = 8;
 /// Splits a path segment such as `items[0]` into its name and its indexes in jq syntax.
 fn split_indexes(step: &str) -> Option<(Value, String)> {
     let (name, indexes) = step.strip_suffix(']')?.split_once('[')?;
-    let indexes = indexes.split("][").map(|index| Some(format!("[{}]", index.parse::<u32>().ok()?)));
+    let indexes = indexes
+        .split("][")
+        .map(|index| Some(format!("[{}]", index.parse::<u32>().ok()?)));
     Some((name.into(), indexes.collect::<Option<_>>()?))
 }
 
@@ -27,12 +29,27 @@ fn split_indexes(step: &str) -> Option<(Value, String)> {
 /// The form has no type selector. So digits in a path match an index or a name, an unquoted value
 /// also matches a string, and `http.status` matches a dotted name if there is no `http`.
 fn to_jq_condition(field: &Value) -> Result<String> {
-    let (steps, text) = (field.text("path")?.trim().split('.').filter(|step| !step.is_empty()), field.text("value")?);
+    let (steps, text) = (
+        field
+            .text("path")?
+            .trim()
+            .split('.')
+            .filter(|step| !step.is_empty()),
+        field.text("value")?,
+    );
     let step = |step: &str| match (step.parse::<u32>(), split_indexes(step), Value::from(step)) {
-        (Ok(index), _, name) => format!(r#" | if type == "array" then .[{index}] else .[{name}] end | ."#),
+        (Ok(index), _, name) => {
+            format!(r#" | if type == "array" then .[{index}] else .[{name}] end | ."#)
+        }
         (_, Some((list, indexes)), name) => {
-            let list = if list == "" { String::new() } else { format!("[{list}]") };
-            format!(r#" | if type == "object" and has({name}) then .[{name}] else .{list}{indexes} end | ."#)
+            let list = if list == "" {
+                String::new()
+            } else {
+                format!("[{list}]")
+            };
+            format!(
+                r#" | if type == "object" and has({name}) then .[{name}] else .{list}{indexes} end | ."#
+            )
         }
         (.., name) => format!("[{name}]"),
     };
@@ -43,11 +60,18 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         Ok(value) => value.to_string(),
         Err(_) => string.to_string(),
     };
-    let test = match (field.word("is", &["==", "!=", "<", "<=", ">", ">=", "contains"])?, typed) {
+    let test = match (
+        field.word("is", &["==", "!=", "<", "<=", ">", ">=", "contains"])?,
+        typed,
+    ) {
         ("contains", _) => format!(". != null and (tostring | contains({string}))"),
         (is @ ("==" | "!="), Ok(Value::String(_)) | Err(_)) => format!(". {is} {literal}"),
-        (is @ ("==" | "!="), _) => format!(r#"if type == "string" then . {is} {string} else . {is} {literal} end"#),
-        (is, Ok(Value::Number(_))) => format!(r#"if type == "string" then tonumber? else . end | type == "number" and . {is} {literal}"#),
+        (is @ ("==" | "!="), _) => {
+            format!(r#"if type == "string" then . {is} {string} else . {is} {literal} end"#)
+        }
+        (is, Ok(Value::Number(_))) => format!(
+            r#"if type == "string" then tonumber? else . end | type == "number" and . {is} {literal}"#
+        ),
         // Exclude missing fields, because jq orders null before every string.
         (is, _) => format!(". != null and . {is} {literal}"),
     };
@@ -57,29 +81,59 @@ fn to_jq_condition(field: &Value) -> Result<String> {
     for (at, next) in last.iter().enumerate().rev() {
         let (name, dotted) = (Value::from(*next), Value::from(last[at..].join(".")));
         let is_dotted = format!(r#"type == "object" and has({dotted}) and (has({name}) | not)"#);
-        rest = format!("if {is_dotted} then .[{dotted}] else .{} | {rest} end", step(next));
+        rest = format!(
+            "if {is_dotted} then .[{dotted}] else .{} | {rest} end",
+            step(next)
+        );
     }
-    Ok(format!(".{} | {rest} | {test}", first.iter().map(|it| step(it)).collect::<String>()))
+    Ok(format!(
+        ".{} | {rest} | {test}",
+        first.iter().map(|it| step(it)).collect::<String>()
+    ))
 }
 
 fn key_search(text: &str, format: Format) -> std::result::Result<Search, String> {
-    let typed =
-        if matches!(format, Format::AUTO | Format::TEXT | Format::PROTOBUF) { text.to_owned() } else { text.split_whitespace().collect() };
-    let search = Search::key(&typed, format.deserializer().unwrap_or(Deserializer::String));
+    let typed = if matches!(format, Format::AUTO | Format::TEXT | Format::PROTOBUF) {
+        text.to_owned()
+    } else {
+        text.split_whitespace().collect()
+    };
+    let search = Search::key(
+        &typed,
+        format.deserializer().unwrap_or(Deserializer::String),
+    );
     search.ok_or_else(|| format!("the key does not fit the format {}", format.name()))
 }
 
 /// Returns one search per filter clause. A key is parsed according to `key_format`.
 pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<Search>> {
-    let is_known = |part: &String| ["text", "regex", "key", "field", "where"].contains(&part.as_str());
-    if !filter.is_null() && !filter.as_object().is_some_and(|parts| parts.keys().all(is_known)) {
-        return Err(invalid_field("filter", "an object with text, regex, key, field or where"));
+    let is_known =
+        |part: &String| ["text", "regex", "key", "field", "where"].contains(&part.as_str());
+    if !filter.is_null()
+        && !filter
+            .as_object()
+            .is_some_and(|parts| parts.keys().all(is_known))
+    {
+        return Err(invalid_field(
+            "filter",
+            "an object with text, regex, key, field or where",
+        ));
     }
     if filter.to_string().len() > MAX_FILTER_BYTES {
-        return Err(Cause::Limit.because(format!("the filter is longer than {MAX_FILTER_BYTES} bytes")).advise("shorten it"));
+        return Err(Cause::Limit
+            .because(format!(
+                "the filter is longer than {MAX_FILTER_BYTES} bytes"
+            ))
+            .advise("shorten it"));
     }
-    let given = |part| filter.maybe_text(part).map(|text| text.filter(|text| !text.is_empty()));
-    let field = (!filter["field"].is_null()).then(|| to_jq_condition(&filter["field"])).transpose()?;
+    let given = |part| {
+        filter
+            .maybe_text(part)
+            .map(|text| text.filter(|text| !text.is_empty()))
+    };
+    let field = (!filter["field"].is_null())
+        .then(|| to_jq_condition(&filter["field"]))
+        .transpose()?;
     let searches = [
         given("key")?.map(|text| key_search(text, key_format)),
         given("text")?.map(Search::from_text),
@@ -90,6 +144,8 @@ pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<S
     searches
         .into_iter()
         .flatten()
-        .map(|search| search.map_err(|why| Cause::Invalid.because(format!("the filter is not valid: {why}"))))
+        .map(|search| {
+            search.map_err(|why| Cause::Invalid.because(format!("the filter is not valid: {why}")))
+        })
         .collect()
 }

@@ -58,25 +58,49 @@ impl Matcher {
     pub(crate) async fn read(call: &ApiCall, topic: &str) -> Result<Matcher> {
         let owner = call.admin().await?.topic_owner(topic).await?;
         let formats = Formats::read(call)?;
-        let searches = parse_searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
-        let protos = [read_proto(call.value("keyProto"))?, read_proto(call.value("valueProto"))?];
+        let searches = parse_searches(
+            call.value("filter"),
+            Format::read(call, "keyFormat", Format::AUTO)?,
+        )?;
+        let protos = [
+            read_proto(call.value("keyProto"))?,
+            read_proto(call.value("valueProto"))?,
+        ];
         let lens = |search| -> Result<RecordInspector> {
-            let mut lens =
-                RecordInspector::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
-            for (at, proto) in protos.iter().enumerate().filter(|(at, _)| formats.parts[*at] == Format::PROTOBUF) {
-                lens.use_protobuf(at, proto.as_ref().map(|(schema, message)| (&**schema, message.as_str())))?;
+            let mut lens = RecordInspector::with_deserializers(
+                call.clients().registry().ok(),
+                search,
+                formats.parts.map(Format::deserializer),
+            );
+            for (at, proto) in protos
+                .iter()
+                .enumerate()
+                .filter(|(at, _)| formats.parts[*at] == Format::PROTOBUF)
+            {
+                lens.use_protobuf(
+                    at,
+                    proto
+                        .as_ref()
+                        .map(|(schema, message)| (&**schema, message.as_str())),
+                )?;
             }
             Ok(lens)
         };
         Ok(Matcher {
-            lenses: searches.iter().map(|search| lens(Some(search))).collect::<Result<_>>()?,
+            lenses: searches
+                .iter()
+                .map(|search| lens(Some(search)))
+                .collect::<Result<_>>()?,
             viewer: lens(None)?,
             formats,
             export: None,
             owner,
             undecoded: BTreeSet::new(),
             refusal: None,
-            spent: searches.iter().any(Search::is_condition).then(Default::default),
+            spent: searches
+                .iter()
+                .any(Search::is_condition)
+                .then(Default::default),
         })
     }
 
@@ -84,7 +108,11 @@ impl Matcher {
         !self.lenses.is_empty()
     }
 
-    pub(crate) async fn matches_search(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> bool {
+    pub(crate) async fn matches_search(
+        &mut self,
+        record: &ConsumerRecord,
+        txn_outcome: TxnOutcome,
+    ) -> bool {
         let shown = self.filters().then(|| hidden(self.owner, record)).flatten();
         let record = shown.as_ref().unwrap_or(record);
         for lens in &mut self.lenses {
@@ -122,10 +150,26 @@ impl Matcher {
             row["hidesSecrets"] = shown.is_some().into();
             return row.to_string();
         };
-        let outage = self.viewer.outage().map(|why| Cause::Unreachable.because(why).of("the records cannot be decoded"));
-        let outage = outage.map(|problem| problem.advise("start the schema registry, or export the stored bytes"));
-        self.refusal = self.refusal.take().or_else(|| shown.as_ref().map(copy_denied)).or(outage);
-        let (seen, mut line) = (if export == ExportFormat::Stored { record.into() } else { self.viewer.view(record) }, Vec::new());
+        let outage = self.viewer.outage().map(|why| {
+            Cause::Unreachable
+                .because(why)
+                .of("the records cannot be decoded")
+        });
+        let outage = outage
+            .map(|problem| problem.advise("start the schema registry, or export the stored bytes"));
+        self.refusal = self
+            .refusal
+            .take()
+            .or_else(|| shown.as_ref().map(copy_denied))
+            .or(outage);
+        let (seen, mut line) = (
+            if export == ExportFormat::Stored {
+                record.into()
+            } else {
+                self.viewer.view(record)
+            },
+            Vec::new(),
+        );
         if export != ExportFormat::Stored && self.viewer.problem().is_some() {
             self.undecoded.insert((record.partition, record.offset));
         }
@@ -136,7 +180,11 @@ impl Matcher {
         String::from_utf8(line).unwrap_or_default()
     }
 
-    pub(crate) async fn detail(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> Value {
+    pub(crate) async fn detail(
+        &mut self,
+        record: &ConsumerRecord,
+        txn_outcome: TxnOutcome,
+    ) -> Value {
         let shown = hidden(self.owner, record);
         let record = shown.as_ref().unwrap_or(record);
         decode(&mut self.viewer, record).await;
@@ -148,13 +196,21 @@ impl Matcher {
     /// Fails if the filter has exceeded a limit or a record cannot be exported.
     pub(crate) fn check(&mut self) -> Result<()> {
         self.refusal.clone().map_or(Ok(()), Err)?;
-        if self.spent.as_mut().is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH) {
-            return Err(Cause::Limit.because("the condition takes more than a minute for the records of one fetch").advise("simplify it"));
+        if self
+            .spent
+            .as_mut()
+            .is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH)
+        {
+            return Err(Cause::Limit
+                .because("the condition takes more than a minute for the records of one fetch")
+                .advise("simplify it"));
         }
         self.lenses
             .iter()
             .find_map(RecordInspector::failure)
-            .map_or(Ok(()), |failure| Err(Cause::Limit.because(failure).advise("simplify it")))
+            .map_or(Ok(()), |failure| {
+                Err(Cause::Limit.because(failure).advise("simplify it"))
+            })
     }
 
     /// Returns why the filter may have missed records.
@@ -162,16 +218,32 @@ impl Matcher {
         self.lenses
             .iter()
             .find_map(RecordInspector::outage)
-            .map(|why| to_sentence(&format!("some records were filtered without their schemas: {why}")))
+            .map(|why| {
+                to_sentence(&format!(
+                    "some records were filtered without their schemas: {why}"
+                ))
+            })
     }
 
     /// Returns decoding warnings, and hints on why nothing matched, such as a misspelt field.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let reworded = |remark: String| {
             let remark = remark.replacen("where", "the filter", 1);
-            to_sentence(&remark.replace("which needs --schema-registry or --value-schema", "which needs a registry, or be a number"))
+            to_sentence(&remark.replace(
+                "which needs --schema-registry or --value-schema",
+                "which needs a registry, or be a number",
+            ))
         };
-        let notices = self.viewer.notices().into_iter().map(|notice| to_sentence(&notice));
-        self.lenses.iter().flat_map(RecordInspector::remarks).map(reworded).chain(notices).collect()
+        let notices = self
+            .viewer
+            .notices()
+            .into_iter()
+            .map(|notice| to_sentence(&notice));
+        self.lenses
+            .iter()
+            .flat_map(RecordInspector::remarks)
+            .map(reworded)
+            .chain(notices)
+            .collect()
     }
 }

@@ -7,14 +7,26 @@ use ottla_wire::internal::SharedSort;
 
 /// Merges partitions by timestamp, keeping the order within each, so that the newest value of a key
 /// in several partitions is written last. `place` returns a record's partition and timestamp.
-pub(crate) fn merge_by_timestamp<T>(records: &mut Vec<T>, place: impl Fn(&T) -> (Option<i32>, Option<i64>)) {
-    if records.iter().any(|record| !matches!(place(record), (Some(_), Some(_)))) {
+pub(crate) fn merge_by_timestamp<T>(
+    records: &mut Vec<T>,
+    place: impl Fn(&T) -> (Option<i32>, Option<i64>),
+) {
+    if records
+        .iter()
+        .any(|record| !matches!(place(record), (Some(_), Some(_))))
+    {
         return;
     }
     let mut latest = HashMap::new();
     let timed = |record| {
         let (partition, time) = place(&record);
-        (*latest.entry(partition).and_modify(|latest| *latest = time.max(*latest)).or_insert(time), record)
+        (
+            *latest
+                .entry(partition)
+                .and_modify(|latest| *latest = time.max(*latest))
+                .or_insert(time),
+            record,
+        )
     };
     let mut timed: Vec<_> = records.drain(..).map(timed).collect();
     timed.shared_sort_by_key(|(time, _)| *time);
@@ -25,14 +37,28 @@ pub(crate) fn merge_by_timestamp<T>(records: &mut Vec<T>, place: impl Fn(&T) -> 
 /// delays its whole partition in the merge. Returns the number of such keys.
 pub(crate) fn order_spread_keys(records: &mut [ParsedRecord]) -> usize {
     let mut places: HashMap<_, Vec<usize>> = HashMap::new();
-    for (at, record) in records.iter().enumerate().filter(|(_, it)| it.key.is_some() && it.partition.is_some()) {
+    for (at, record) in records
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.key.is_some() && it.partition.is_some())
+    {
         places.entry(record.key.clone()).or_default().push(at);
     }
-    places.retain(|_, places| places.iter().any(|at| records[*at].partition != records[places[0]].partition));
+    places.retain(|_, places| {
+        places
+            .iter()
+            .any(|at| records[*at].partition != records[places[0]].partition)
+    });
     for places in places.values() {
-        let mut of_key: Vec<_> = places.iter().map(|at| std::mem::take(&mut records[*at])).collect();
+        let mut of_key: Vec<_> = places
+            .iter()
+            .map(|at| std::mem::take(&mut records[*at]))
+            .collect();
         merge_by_timestamp(&mut of_key, |record| (record.partition, record.timestamp));
-        places.iter().zip(of_key).for_each(|(at, record)| records[*at] = record);
+        places
+            .iter()
+            .zip(of_key)
+            .for_each(|(at, record)| records[*at] = record);
     }
     places.len()
 }

@@ -33,19 +33,26 @@ const MIN_DETECTION_ODDS: usize = 100;
 
 type Partitioner = fn(&[u8], usize) -> i32;
 
-const PARTITIONERS: [(&str, Partitioner); 3] =
-    [("Java's producer", partition_for_key), ("librdkafka", crc32_partition), ("Sarama", fnv1a_partition)];
+const PARTITIONERS: [(&str, Partitioner); 3] = [
+    ("Java's producer", partition_for_key),
+    ("librdkafka", crc32_partition),
+    ("Sarama", fnv1a_partition),
+];
 
 /// Source: librdkafka's `consistent_random`, the default of kcat and of the clients built on it.
 fn crc32_partition(key: &[u8], partitions: usize) -> i32 {
     let bit = |crc: u32, _| (crc >> 1) ^ if crc & 1 == 1 { 0xedb8_8320 } else { 0 };
-    let crc = !key.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), bit));
+    let crc = !key
+        .iter()
+        .fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), bit));
     (crc as usize % partitions) as i32
 }
 
 /// Source: Sarama's `NewHashPartitioner`.
 fn fnv1a_partition(key: &[u8], partitions: usize) -> i32 {
-    let hash = key.iter().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
+    let hash = key.iter().fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+    });
     (hash as i32 % partitions as i32).abs()
 }
 
@@ -66,46 +73,88 @@ struct KeySearch {
 }
 
 impl KeySearch {
-    fn observe_record(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome, partitions: usize, owner: Option<TopicOwner>) {
+    fn observe_record(
+        &mut self,
+        record: &ConsumerRecord,
+        txn_outcome: TxnOutcome,
+        partitions: usize,
+        owner: Option<TopicOwner>,
+    ) {
         self.scanned += 1;
-        let Some(key) = record.key.as_ref().filter(|_| txn_outcome != TxnOutcome::Aborted) else { return };
+        let Some(key) = record
+            .key
+            .as_ref()
+            .filter(|_| txn_outcome != TxnOutcome::Aborted)
+        else {
+            return;
+        };
         // Do not sample tombstones, which may themselves be in the wrong partition.
         if self.sampled < SAMPLE_SIZE && record.value.is_some() && !key.is_empty() {
             self.sampled += 1;
-            self.fitting.iter_mut().zip(PARTITIONERS).for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
+            self.fitting
+                .iter_mut()
+                .zip(PARTITIONERS)
+                .for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
         }
         // Skip redacted keys, or a match would confirm a guessed secret.
-        let Some(places) = self.found.get_mut(key).filter(|_| secrets::hidden(owner, record).is_none_or(|it| it.key == record.key)) else {
+        let Some(places) = self
+            .found
+            .get_mut(key)
+            .filter(|_| secrets::hidden(owner, record).is_none_or(|it| it.key == record.key))
+        else {
             return;
         };
-        let seen = NewestRecord { offset: record.offset, time: record.timestamp, has_value: record.value.is_some() };
-        places.entry(record.partition).and_modify(|it| *it = if it.offset < seen.offset { seen } else { *it }).or_insert(seen);
+        let seen = NewestRecord {
+            offset: record.offset,
+            time: record.timestamp,
+            has_value: record.value.is_some(),
+        };
+        places
+            .entry(record.partition)
+            .and_modify(|it| *it = if it.offset < seen.offset { seen } else { *it })
+            .or_insert(seen);
     }
 
     /// Scans the topic backward. Partial results are kept on error or cancellation.
     async fn read(&mut self, call: &ApiCall, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
-        let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call, &topic.name).await?);
+        let ((bounds, note), mut judge) = (
+            fetch::bounds(admin, topic, None).await?,
+            Matcher::read(call, &topic.name).await?,
+        );
         let (mut scan, owner) = (Scan::new(admin, topic, true, bounds, 1), judge.owner);
         while !scan.is_over() {
-            let mut observe_record =
-                |record: &ConsumerRecord, txn_outcome, _| self.observe_record(record, txn_outcome, topic.partitions.len(), owner);
+            let mut observe_record = |record: &ConsumerRecord, txn_outcome, _| {
+                self.observe_record(record, txn_outcome, topic.partitions.len(), owner)
+            };
             scan.read(&mut judge, Some(&mut observe_record)).await?;
         }
-        note.or(scan.notes.pop()).map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
+        note.or(scan.notes.pop())
+            .map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
     }
 
     /// Returns the partitioner that matches the sampled keys, and the name of its client.
     fn hash(&self, partitions: usize) -> Option<(&'static str, Partitioner)> {
         let is_telling = partitions.saturating_pow(self.sampled as u32) >= MIN_DETECTION_ODDS;
-        (0..PARTITIONERS.len()).find(|at| self.fitting[*at] && (*at == 0 || is_telling)).map(|at| PARTITIONERS[at])
+        (0..PARTITIONERS.len())
+            .find(|at| self.fitting[*at] && (*at == 0 || is_telling))
+            .map(|at| PARTITIONERS[at])
     }
 
     /// Returns the partitions that hold a value for `key`, ordered from oldest to newest value.
     fn places(&self, key: &[u8]) -> Vec<i32> {
-        let mut places: Vec<_> = self.found.get(key).into_iter().flatten().filter(|(_, it)| it.has_value).collect();
+        let mut places: Vec<_> = self
+            .found
+            .get(key)
+            .into_iter()
+            .flatten()
+            .filter(|(_, it)| it.has_value)
+            .collect();
         places.shared_sort_by_key(|(_, it)| it.time);
-        places.into_iter().map(|(partition, _)| *partition).collect()
+        places
+            .into_iter()
+            .map(|(partition, _)| *partition)
+            .collect()
     }
 }
 
@@ -131,41 +180,95 @@ impl<'a> AffectedKeys<'a> {
 
 impl Placement {
     /// Chooses the partitions. For a copy, `home` is the original's partition, used as a fallback.
-    pub(crate) async fn find(call: &ApiCall, topic: &TopicMetadata, records: &[ParsedRecord], home: Option<i32>) -> Placement {
-        let found: HashMap<_, _> = records.iter().filter_map(|record| Some((record.key.clone()?, BTreeMap::new()))).collect();
-        let (count, deletes) = (topic.partitions.len(), records.iter().any(|record| record.key.is_some() && record.value.is_none()));
+    pub(crate) async fn find(
+        call: &ApiCall,
+        topic: &TopicMetadata,
+        records: &[ParsedRecord],
+        home: Option<i32>,
+    ) -> Placement {
+        let found: HashMap<_, _> = records
+            .iter()
+            .filter_map(|record| Some((record.key.clone()?, BTreeMap::new())))
+            .collect();
+        let (count, deletes) = (
+            topic.partitions.len(),
+            records
+                .iter()
+                .any(|record| record.key.is_some() && record.value.is_none()),
+        );
         if found.is_empty() || (count == 1 && !deletes) {
             return Placement {
-                partitions: records.iter().map(|record| Vec::from_iter(record.partition)).collect(),
+                partitions: records
+                    .iter()
+                    .map(|record| Vec::from_iter(record.partition))
+                    .collect(),
                 ..Placement::default()
             };
         }
-        let mut survey = KeySearch { found, sampled: 0, fitting: [true; 3], scanned: 0 };
-        let read = timeout(if deletes { TOMBSTONE_TIMEOUT } else { SEARCH_TIMEOUT }, survey.read(call, topic)).await;
+        let mut survey = KeySearch {
+            found,
+            sampled: 0,
+            fitting: [true; 3],
+            scanned: 0,
+        };
+        let read = timeout(
+            if deletes {
+                TOMBSTONE_TIMEOUT
+            } else {
+                SEARCH_TIMEOUT
+            },
+            survey.read(call, topic),
+        )
+        .await;
         let gap = match read {
-            Ok(read) => read.err().map(|problem| problem.of("not all partitions were searched for the keys").message),
+            Ok(read) => read.err().map(|problem| {
+                problem
+                    .of("not all partitions were searched for the keys")
+                    .message
+            }),
             // Except for tombstones, a partitioner that matches a full sample is good enough.
-            Err(_) if !deletes && survey.sampled == SAMPLE_SIZE && survey.hash(count).is_some() => None,
+            Err(_) if !deletes && survey.sampled == SAMPLE_SIZE && survey.hash(count).is_some() => {
+                None
+            }
             Err(_) => Some(format!(
-                "Only about {} were searched for the keys, so another partition may have older ones",
+                "Only about {} were searched for the keys, so another partition may have older \
+                 ones",
                 pluralize(survey.scanned, "record")
             )),
         };
         Placement::from_search(&survey, count, records, home, gap)
     }
 
-    fn from_search(survey: &KeySearch, count: usize, records: &[ParsedRecord], home: Option<i32>, gap: Option<String>) -> Placement {
+    fn from_search(
+        survey: &KeySearch,
+        count: usize,
+        records: &[ParsedRecord],
+        home: Option<i32>,
+        gap: Option<String>,
+    ) -> Placement {
         let (client, hash) = survey.hash(count).unwrap_or(PARTITIONERS[0]);
-        let [mut moved, mut spread, mut astray, mut new, mut idle] = <[AffectedKeys<'_>; 5]>::default();
+        let [mut moved, mut spread, mut astray, mut new, mut idle] =
+            <[AffectedKeys<'_>; 5]>::default();
         let (mut placement, mut written) = (Placement::default(), HashSet::new());
-        for ParsedRecord { key, value, partition, .. } in records {
+        for ParsedRecord {
+            key,
+            value,
+            partition,
+            ..
+        } in records
+        {
             let Some(key) = key.as_deref() else {
                 placement.partitions.push(Vec::from_iter(*partition));
                 continue;
             };
             let (places, by_java) = (survey.places(key), partition_for_key(key, count));
             // Ignore the original's partition if the key was found in several.
-            let home = home.filter(|_| survey.found.get(key).is_none_or(|partitions| partitions.len() <= 1));
+            let home = home.filter(|_| {
+                survey
+                    .found
+                    .get(key)
+                    .is_none_or(|partitions| partitions.len() <= 1)
+            });
             let chosen = match (*partition, places.last()) {
                 (Some(partition), _) => vec![partition],
                 (None, Some(_)) if value.is_none() => places.clone(),
@@ -173,7 +276,9 @@ impl Placement {
                 (None, None) => vec![home.unwrap_or_else(|| hash(key, count))],
             };
             match (partition, &places[..]) {
-                (Some(partition), _) if places.iter().any(|it| it != partition) => astray.add(key, &places),
+                (Some(partition), _) if places.iter().any(|it| it != partition) => {
+                    astray.add(key, &places)
+                }
                 (None, []) if value.is_some() && home.is_none() => new.add(key, &chosen),
                 (None, [_, _, ..]) => spread.add(key, &places),
                 (None, [only]) if *only != by_java => moved.add(key, &places),
@@ -189,37 +294,63 @@ impl Placement {
         }
         let is_single = records.len() == 1;
         let tell = |AffectedKeys(keys, places): AffectedKeys<'_>, one: &str, many: &str| {
-            let places = format!("partition{} {}", if places.len() == 1 { "" } else { "s" }, join_with_commas(places).replace(',', ", "));
-            let text = if is_single { one.replace("{}", &places) } else { many.replace("{}", &pluralize(keys.len(), "key")) };
+            let places = format!(
+                "partition{} {}",
+                if places.len() == 1 { "" } else { "s" },
+                join_with_commas(places).replace(',', ", ")
+            );
+            let text = if is_single {
+                one.replace("{}", &places)
+            } else {
+                many.replace("{}", &pluralize(keys.len(), "key"))
+            };
             (!keys.is_empty()).then_some(text)
         };
         let unusual = match survey.hash(count) {
-            None => {
-                Some("The topic's keys do not match the Java producer's partitioner, so its producers may use another partition".to_owned())
-            }
-            Some(_) => (client != PARTITIONERS[0].0)
-                .then(|| format!("The topic's keys match the partitioner of {client}, so that partitioner is used")),
+            None => Some(
+                "The topic's keys do not match the Java producer's partitioner, so its producers \
+                 may use another partition"
+                    .to_owned(),
+            ),
+            Some(_) => (client != PARTITIONERS[0].0).then(|| {
+                format!(
+                    "The topic's keys match the partitioner of {client}, so that partitioner is \
+                     used"
+                )
+            }),
         };
         let warnings = [
             tell(
                 moved,
-                "The key lies in {}, so the record goes there, although Java's producer would choose another",
+                "The key lies in {}, so the record goes there, although Java's producer would \
+                 choose another",
                 "Records follow {} to a partition that Java's producer would not choose",
             ),
             tell(
                 spread,
-                "The key lies in {}. A value goes to the one with its newest record, and a tombstone to each",
-                "The topic has {} in several partitions. A value goes to the one with the newest record, and a tombstone to each",
+                "The key lies in {}. A value goes to the one with its newest record, and a \
+                 tombstone to each",
+                "The topic has {} in several partitions. A value goes to the one with the newest \
+                 record, and a tombstone to each",
             ),
             tell(
                 astray,
-                "The key lies in {}, and a record in a different partition neither replaces nor deletes it",
-                "The topic has {} in other partitions than the records name, where these neither replace nor delete them",
+                "The key lies in {}, and a record in a different partition neither replaces nor \
+                 deletes it",
+                "The topic has {} in other partitions than the records name, where these neither \
+                 replace nor delete them",
             ),
-            unusual.and_then(|why| tell(new, &format!("The key is new, and goes to {{}}. {why}"), &format!("The topic lacks {{}}. {why}"))),
+            unusual.and_then(|why| {
+                tell(
+                    new,
+                    &format!("The key is new, and goes to {{}}. {why}"),
+                    &format!("The topic lacks {{}}. {why}"),
+                )
+            }),
             tell(
                 idle,
-                "No value with exactly this key was found, so the tombstone in {} may delete nothing. Check the key and its format",
+                "No value with exactly this key was found, so the tombstone in {} may delete \
+                 nothing. Check the key and its format",
                 "No value was found for {} with a tombstone, which may then delete nothing",
             ),
             gap,
@@ -230,17 +361,33 @@ impl Placement {
 
     /// Serializes the chosen partitions, so that applying the plan need not repeat the search.
     pub(crate) fn pinned(&self) -> String {
-        self.partitions.iter().map(join_with_commas).collect::<Vec<_>>().join(" ")
+        self.partitions
+            .iter()
+            .map(join_with_commas)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Parses the output of [`Placement::pinned`] for `records` records.
     pub(crate) fn parse(text: &str, records: usize, topic: &TopicMetadata) -> Option<Placement> {
         let list = |list: &str| {
-            let list: BTreeSet<i32> = list.split_terminator(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;
-            list.iter().all(|it| topic.partition(*it).is_some()).then(|| Vec::from_iter(list))
+            let list: BTreeSet<i32> = list
+                .split_terminator(',')
+                .map(|it| it.parse().ok())
+                .collect::<Option<_>>()?;
+            list.iter()
+                .all(|it| topic.partition(*it).is_some())
+                .then(|| Vec::from_iter(list))
         };
-        let partitions: Vec<Vec<i32>> = text.split(' ').take(records + 1).map(list).collect::<Option<_>>()?;
-        (partitions.len() == records).then(|| Placement { partitions, ..Placement::default() })
+        let partitions: Vec<Vec<i32>> = text
+            .split(' ')
+            .take(records + 1)
+            .map(list)
+            .collect::<Option<_>>()?;
+        (partitions.len() == records).then(|| Placement {
+            partitions,
+            ..Placement::default()
+        })
     }
 
     /// Assigns partitions to the records. A tombstone is duplicated for each of its partitions.
@@ -248,8 +395,14 @@ impl Placement {
         let mut placed = Vec::with_capacity(records.len());
         for (record, partitions) in records.into_iter().zip(&self.partitions) {
             let further = partitions.iter().skip(1).filter(|_| record.value.is_none());
-            placed.extend(further.map(|partition| ParsedRecord { partition: Some(*partition), ..record.clone() }));
-            placed.push(ParsedRecord { partition: partitions.first().copied(), ..record });
+            placed.extend(further.map(|partition| ParsedRecord {
+                partition: Some(*partition),
+                ..record.clone()
+            }));
+            placed.push(ParsedRecord {
+                partition: partitions.first().copied(),
+                ..record
+            });
         }
         placed
     }
@@ -262,6 +415,9 @@ mod tests {
     #[test]
     fn the_hashes_have_their_published_check_values() {
         assert_eq!(crc32_partition(b"123456789", 1 << 31), 0x4bf4_3926);
-        assert_eq!(fnv1a_partition(b"foobar", i32::MAX as usize), (0xbf9c_f968_u32 as i32).abs());
+        assert_eq!(
+            fnv1a_partition(b"foobar", i32::MAX as usize),
+            (0xbf9c_f968_u32 as i32).abs()
+        );
     }
 }

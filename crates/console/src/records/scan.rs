@@ -83,7 +83,11 @@ impl PartitionScan {
     fn next_offset(&self, is_backward: bool) -> i64 {
         match &self.chunk {
             Some(chunk) => chunk.at,
-            None if is_backward => self.unread.end.saturating_sub(self.span).max(self.unread.start),
+            None if is_backward => self
+                .unread
+                .end
+                .saturating_sub(self.span)
+                .max(self.unread.start),
             None => self.unread.start,
         }
     }
@@ -91,8 +95,14 @@ impl PartitionScan {
     /// Returns the resume offset, which separates the returned rows from the rest.
     fn edge(&self, is_backward: bool) -> i64 {
         match is_backward {
-            true => self.rows.front().map_or(self.unread.end, |row| row.offset + 1),
-            false => self.rows.front().map_or(self.unread.start, |row| row.offset),
+            true => self
+                .rows
+                .front()
+                .map_or(self.unread.end, |row| row.offset + 1),
+            false => self
+                .rows
+                .front()
+                .map_or(self.unread.start, |row| row.offset),
         }
     }
 
@@ -100,23 +110,43 @@ impl PartitionScan {
     /// complete.
     fn add_backward(&mut self, reading: FetchedRows) {
         let from = self.next_offset(true);
-        let mut chunk = self.chunk.take().unwrap_or(Chunk { from, at: from, bytes: 0, rows: VecDeque::new(), has_dropped_rows: false });
+        let mut chunk = self.chunk.take().unwrap_or(Chunk {
+            from,
+            at: from,
+            bytes: 0,
+            rows: VecDeque::new(),
+            has_dropped_rows: false,
+        });
         if reading.has_dropped_rows {
             chunk.rows.clear();
         }
-        reading.rows.into_iter().for_each(|row| chunk.rows.push_front(row));
+        reading
+            .rows
+            .into_iter()
+            .for_each(|row| chunk.rows.push_front(row));
         let (mut fitting, mut bytes) = (0, 0);
         while fitting < chunk.rows.len().min(self.keep) && bytes < MAX_BYTES_PER_FETCH {
             (bytes, fitting) = (bytes + chunk.rows[fitting].text.len(), fitting + 1);
         }
         chunk.has_dropped_rows |= reading.has_dropped_rows || fitting < chunk.rows.len();
         chunk.rows.truncate(fitting);
-        let (advanced, remaining) = (reading.position - chunk.at, self.unread.end - reading.position);
-        (chunk.from, chunk.at, chunk.bytes) = (chunk.from.min(reading.first_offset), reading.position, chunk.bytes + reading.bytes);
+        let (advanced, remaining) = (
+            reading.position - chunk.at,
+            self.unread.end - reading.position,
+        );
+        (chunk.from, chunk.at, chunk.bytes) = (
+            chunk.from.min(reading.first_offset),
+            reading.position,
+            chunk.bytes + reading.bytes,
+        );
         if remaining <= 0 {
             let growth = (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0);
             self.span = (((self.unread.end - chunk.from) as f64 * growth) as i64).max(1);
-            self.unread.end = chunk.rows.back().filter(|_| chunk.has_dropped_rows).map_or(chunk.from, |oldest| oldest.offset);
+            self.unread.end = chunk
+                .rows
+                .back()
+                .filter(|_| chunk.has_dropped_rows)
+                .map_or(chunk.from, |oldest| oldest.offset);
             self.keep *= if chunk.has_dropped_rows { 4 } else { 1 };
             self.rows = chunk.rows;
         } else if remaining / 8 > advanced {
@@ -141,7 +171,11 @@ struct FetchedRows {
 /// Estimates a record's memory use, including the overhead of each header.
 fn record_memory_bytes(record: &ConsumerRecord) -> usize {
     let length = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
-    let headers: usize = record.headers.iter().map(|it| size_of_val(it) + it.key.len() + length(&it.value)).sum();
+    let headers: usize = record
+        .headers
+        .iter()
+        .map(|it| size_of_val(it) + it.key.len() + length(&it.value))
+        .sum();
     length(&record.key) + length(&record.value) + headers
 }
 
@@ -166,7 +200,13 @@ impl<'a> Scan<'a> {
         limit: usize,
     ) -> Scan<'a> {
         let max_kept = limit.clamp(1, 10 * READ_AHEAD_ROWS);
-        let keep = (READ_AHEAD_ROWS / bounds.values().filter(|it| !it.offsets.is_empty()).count().max(1)).clamp(1, max_kept);
+        let keep = (READ_AHEAD_ROWS
+            / bounds
+                .values()
+                .filter(|it| !it.offsets.is_empty())
+                .count()
+                .max(1))
+        .clamp(1, max_kept);
         let lane = |OffsetBounds { offsets, stable }| PartitionScan {
             whole: offsets.clone(),
             unread: offsets,
@@ -180,19 +220,45 @@ impl<'a> Scan<'a> {
             readings: 0,
             failures: 0,
         };
-        let lanes = bounds.into_iter().map(|(partition, bounds)| (partition, lane(bounds))).collect();
-        Scan { admin, topic, is_backward, lanes, max_kept, scanned: 0, notes: Vec::new() }
+        let lanes = bounds
+            .into_iter()
+            .map(|(partition, bounds)| (partition, lane(bounds)))
+            .collect();
+        Scan {
+            admin,
+            topic,
+            is_backward,
+            lanes,
+            max_kept,
+            scanned: 0,
+            notes: Vec::new(),
+        }
     }
 
     /// Returns the cursor for [`Scan::resume`], or `None` if the scan is complete.
     pub(crate) fn cursor(&self) -> Option<String> {
-        let places =
-            self.lanes.iter().map(|(partition, lane)| (*partition, [lane.whole.start, lane.edge(self.is_backward), lane.whole.end]));
-        (self.left() > 0).then(|| Cursor { topic_id: self.topic.id.to_string(), places: places.collect() }.to_string())
+        let places = self.lanes.iter().map(|(partition, lane)| {
+            (
+                *partition,
+                [
+                    lane.whole.start,
+                    lane.edge(self.is_backward),
+                    lane.whole.end,
+                ],
+            )
+        });
+        (self.left() > 0).then(|| {
+            Cursor {
+                topic_id: self.topic.id.to_string(),
+                places: places.collect(),
+            }
+            .to_string()
+        })
     }
 
     pub(crate) fn resume(&mut self, cursor: &str) -> Result<()> {
-        let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| invalid_field("cursor", "a cursor from an earlier event"))?;
+        let Cursor { topic_id, places } = Cursor::parse(cursor)
+            .ok_or_else(|| invalid_field("cursor", "a cursor from an earlier event"))?;
         if topic_id != self.topic.id.to_string() {
             return Err(Cause::NotFound
                 .because("the cursor belongs to another topic, or the topic was recreated")
@@ -202,8 +268,14 @@ impl<'a> Scan<'a> {
         for (partition, [start, edge, end]) in places {
             // If the partition were skipped, the next cursor would treat its records as scanned.
             let lane = self.lanes.remove(&partition);
-            let mut lane = lane.ok_or_else(|| Cause::Unreachable.because(format!("partition {partition} cannot be read now")))?;
-            let unread = if self.is_backward { start..edge } else { edge..end };
+            let mut lane = lane.ok_or_else(|| {
+                Cause::Unreachable.because(format!("partition {partition} cannot be read now"))
+            })?;
+            let unread = if self.is_backward {
+                start..edge
+            } else {
+                edge..end
+            };
             // Clamp the end in case the log was truncated. The first fetch handles retention.
             lane.unread = unread.start..unread.end.min(lane.whole.end).max(unread.start);
             lane.whole = start..end;
@@ -215,22 +287,29 @@ impl<'a> Scan<'a> {
 
     /// Returns the number of offsets that remain to be scanned.
     pub(crate) fn left(&self) -> i64 {
-        self.lanes
-            .values()
-            .fold(0, |sum, lane| sum.saturating_add(lane.unread.end - lane.unread.start).saturating_add(lane.rows.len() as i64))
+        self.lanes.values().fold(0, |sum, lane| {
+            sum.saturating_add(lane.unread.end - lane.unread.start)
+                .saturating_add(lane.rows.len() as i64)
+        })
     }
 
     pub(crate) fn covered(&self) -> Value {
         let covered = |(partition, lane): (&i32, &PartitionScan)| {
             let edge = lane.edge(self.is_backward);
-            let (from, to) = if self.is_backward { (edge, lane.whole.end) } else { (lane.whole.start, edge) };
+            let (from, to) = if self.is_backward {
+                (edge, lane.whole.end)
+            } else {
+                (lane.whole.start, edge)
+            };
             json!({"partition": partition, "from": long_as_string(from), "to": long_as_string(to)})
         };
         self.lanes.iter().map(covered).collect()
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.lanes.values().all(|lane| lane.rows.is_empty() && !lane.needs_fetch())
+        self.lanes
+            .values()
+            .all(|lane| lane.rows.is_empty() && !lane.needs_fetch())
     }
 
     /// Takes the next row by timestamp. With `in_order`, returns `None` if a partition needs a
@@ -239,8 +318,17 @@ impl<'a> Scan<'a> {
         if in_order && self.lanes.values().any(PartitionScan::needs_fetch) {
             return None;
         }
-        let (lanes, time) = (self.lanes.values_mut().filter(|lane| !lane.rows.is_empty()), |lane: &&mut PartitionScan| lane.rows[0].time);
-        if self.is_backward { lanes.max_by_key(time) } else { lanes.min_by_key(time) }?.rows.pop_front()
+        let (lanes, time) = (
+            self.lanes.values_mut().filter(|lane| !lane.rows.is_empty()),
+            |lane: &&mut PartitionScan| lane.rows[0].time,
+        );
+        if self.is_backward {
+            lanes.max_by_key(time)
+        } else {
+            lanes.min_by_key(time)
+        }?
+        .rows
+        .pop_front()
     }
 
     fn note(&mut self, note: String) {
@@ -250,13 +338,29 @@ impl<'a> Scan<'a> {
     }
 
     /// Fetches once for the partitions without buffered rows, least-read first.
-    pub(crate) async fn read(&mut self, judge: &mut Matcher, mut observer: Option<Observer<'_>>) -> Result<()> {
-        let mut hungry: Vec<(&i32, &PartitionScan)> = self.lanes.iter().filter(|(_, lane)| lane.needs_fetch()).collect();
+    pub(crate) async fn read(
+        &mut self,
+        judge: &mut Matcher,
+        mut observer: Option<Observer<'_>>,
+    ) -> Result<()> {
+        let mut hungry: Vec<(&i32, &PartitionScan)> = self
+            .lanes
+            .iter()
+            .filter(|(_, lane)| lane.needs_fetch())
+            .collect();
         hungry.shared_sort_by_key(|(_, lane)| lane.readings);
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for (&partition, lane) in hungry {
-            let (offset, max_bytes) = (lane.next_offset(self.is_backward), lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes);
-            wanted.push(FetchSpec { partition, offset, max_bytes, is_stable: offset < lane.stable });
+            let (offset, max_bytes) = (
+                lane.next_offset(self.is_backward),
+                lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes,
+            );
+            wanted.push(FetchSpec {
+                partition,
+                offset,
+                max_bytes,
+                is_stable: offset < lane.stable,
+            });
             asked += max_bytes;
             if asked >= ROUND_BYTES {
                 break;
@@ -264,9 +368,14 @@ impl<'a> Scan<'a> {
         }
         let mut has_failed = false;
         for (partition, answer) in fetch(self.admin.cluster(), &self.topic.name, &wanted).await {
-            let Some(mut lane) = self.lanes.remove(&partition) else { continue };
+            let Some(mut lane) = self.lanes.remove(&partition) else {
+                continue;
+            };
             match answer {
-                Ok(fetched) => self.process_fetch(&mut lane, &fetched, judge, &mut observer).await,
+                Ok(fetched) => {
+                    self.process_fetch(&mut lane, &fetched, judge, &mut observer)
+                        .await
+                }
                 Err(error) => {
                     has_failed = true;
                     self.handle_error(partition, &mut lane, error).await?;
@@ -277,21 +386,49 @@ impl<'a> Scan<'a> {
         if has_failed {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        if self.lanes.values().flat_map(|lane| &lane.rows).map(|row| row.text.len()).sum::<usize>() > MAX_BUFFERED_BYTES {
-            return Err(Cause::Limit.because("the records of all partitions together are too large").advise("choose one partition"));
+        if self
+            .lanes
+            .values()
+            .flat_map(|lane| &lane.rows)
+            .map(|row| row.text.len())
+            .sum::<usize>()
+            > MAX_BUFFERED_BYTES
+        {
+            return Err(Cause::Limit
+                .because("the records of all partitions together are too large")
+                .advise("choose one partition"));
         }
-        judge.incomplete_reason().into_iter().for_each(|note| self.note(note));
+        judge
+            .incomplete_reason()
+            .into_iter()
+            .for_each(|note| self.note(note));
         judge.check()
     }
 
-    async fn handle_error(&mut self, partition: i32, lane: &mut PartitionScan, error: ClientError) -> Result<()> {
+    async fn handle_error(
+        &mut self,
+        partition: i32,
+        lane: &mut PartitionScan,
+        error: ClientError,
+    ) -> Result<()> {
         (lane.failures, lane.chunk) = (lane.failures + 1, None);
         if error.is(ErrorCode::OffsetOutOfRange) {
-            let spec = [(TopicPartition::new(&self.topic.name, partition), OffsetSpec::Earliest)].into();
-            let start = single_result(self.admin.list_offsets(&spec, IsolationLevel::ReadUncommitted).await)?.offset;
+            let spec = [(
+                TopicPartition::new(&self.topic.name, partition),
+                OffsetSpec::Earliest,
+            )]
+            .into();
+            let start = single_result(
+                self.admin
+                    .list_offsets(&spec, IsolationLevel::ReadUncommitted)
+                    .await,
+            )?
+            .offset;
             if start > lane.unread.start {
                 (lane.unread.start, lane.failures) = (start.min(lane.unread.end), 0);
-                self.note(format!("Records of partition {partition} were deleted before they were read."));
+                self.note(format!(
+                    "Records of partition {partition} were deleted before they were read."
+                ));
             }
         }
         let problem = Problem::from(error);
@@ -299,7 +436,10 @@ impl<'a> Scan<'a> {
             return Err(problem);
         }
         if lane.failures >= MAX_ATTEMPTS {
-            self.note(format!("Partition {partition} was not read to its end. {}", problem.message));
+            self.note(format!(
+                "Partition {partition} was not read to its end. {}",
+                problem.message
+            ));
         }
         Ok(())
     }
@@ -316,13 +456,25 @@ impl<'a> Scan<'a> {
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
             return;
         };
-        (lane.readings, lane.failures, lane.batch_bytes) = (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK_SIZE));
+        (lane.readings, lane.failures, lane.batch_bytes) =
+            (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK_SIZE));
         lane.keep = lane.keep.min(self.max_kept);
         let offset = lane.next_offset(self.is_backward);
         // Extend a new chunk back to the start of its first batch, which was fetched anyway.
-        let offsets = if self.is_backward && lane.chunk.is_none() { lane.unread.start } else { offset }..lane.unread.end;
-        let mut reading = FetchedRows { rows: Vec::new(), has_dropped_rows: false, first_offset: offset, position: offset, bytes: 0 };
-        let (mut found, mut found_bytes, mut effort) = (VecDeque::<(ConsumerRecord, TxnOutcome)>::new(), 0, 0);
+        let offsets = if self.is_backward && lane.chunk.is_none() {
+            lane.unread.start
+        } else {
+            offset
+        }..lane.unread.end;
+        let mut reading = FetchedRows {
+            rows: Vec::new(),
+            has_dropped_rows: false,
+            first_offset: offset,
+            position: offset,
+            bytes: 0,
+        };
+        let (mut found, mut found_bytes, mut effort) =
+            (VecDeque::<(ConsumerRecord, TxnOutcome)>::new(), 0, 0);
         'batches: for batch in &batches {
             for record in batch.records() {
                 let record = match record {
@@ -330,7 +482,10 @@ impl<'a> Scan<'a> {
                     Ok(record) if record.offset < offsets.start => continue,
                     Ok(record) => record,
                     Err(error) => {
-                        self.note(format!("A batch before offset {} was left out: {error}.", batch.next_offset));
+                        self.note(format!(
+                            "A batch before offset {} was left out: {error}.",
+                            batch.next_offset
+                        ));
                         break;
                     }
                 };
@@ -348,31 +503,50 @@ impl<'a> Scan<'a> {
                     let next = record.offset + 1;
                     found_bytes += record_memory_bytes(&record);
                     found.push_back((record, batch.txn_outcome));
-                    if !self.is_backward && (found.len() >= lane.keep || found_bytes > MAX_BYTES_PER_FETCH) {
+                    if !self.is_backward
+                        && (found.len() >= lane.keep || found_bytes > MAX_BYTES_PER_FETCH)
+                    {
                         (reading.position, lane.keep) = (next, lane.keep * 4);
                         break 'batches;
                     }
-                    while found.len() > lane.keep || (found_bytes > MAX_BYTES_PER_FETCH && found.len() > 1) {
-                        found_bytes -= found.pop_front().map_or(0, |(record, _)| record_memory_bytes(&record));
+                    while found.len() > lane.keep
+                        || (found_bytes > MAX_BYTES_PER_FETCH && found.len() > 1)
+                    {
+                        found_bytes -= found
+                            .pop_front()
+                            .map_or(0, |(record, _)| record_memory_bytes(&record));
                         reading.has_dropped_rows = true;
                     }
                 }
             }
-            (reading.position, reading.bytes) = (batch.next_offset.max(reading.position), reading.bytes + batch.bytes);
+            (reading.position, reading.bytes) = (
+                batch.next_offset.max(reading.position),
+                reading.bytes + batch.bytes,
+            );
             if reading.position >= offsets.end {
                 break;
             }
         }
         for (record, txn_outcome) in found {
             let text = judge.row(&record, txn_outcome).await;
-            reading.rows.push(Row { partition: record.partition, offset: record.offset, time: record.timestamp, text });
+            reading.rows.push(Row {
+                partition: record.partition,
+                offset: record.offset,
+                time: record.timestamp,
+                text,
+            });
         }
-        lane.failures = if reading.position > offset { 0 } else { MAX_ATTEMPTS };
+        lane.failures = if reading.position > offset {
+            0
+        } else {
+            MAX_ATTEMPTS
+        };
         lane.chunk_bytes = (lane.chunk_bytes * 4).min(MAX_CHUNK_SIZE);
         if self.is_backward {
             lane.add_backward(reading);
         } else {
-            (lane.unread.start, lane.rows) = (reading.position.min(lane.unread.end), reading.rows.into());
+            (lane.unread.start, lane.rows) =
+                (reading.position.min(lane.unread.end), reading.rows.into());
         }
     }
 }
@@ -397,8 +571,16 @@ mod tests {
             value: None,
             headers,
         };
-        let header = |bytes: usize| RecordHeader { key: Bytes::new(), value: Some(Bytes::from(vec![0_u8; bytes])) };
-        assert!(record_memory_bytes(&with(vec![header(MAX_BYTES_PER_FETCH)])) > MAX_BYTES_PER_FETCH);
-        assert!(record_memory_bytes(&with(vec![header(0); MAX_BYTES_PER_FETCH / 16])) > MAX_BYTES_PER_FETCH);
+        let header = |bytes: usize| RecordHeader {
+            key: Bytes::new(),
+            value: Some(Bytes::from(vec![0_u8; bytes])),
+        };
+        assert!(
+            record_memory_bytes(&with(vec![header(MAX_BYTES_PER_FETCH)])) > MAX_BYTES_PER_FETCH
+        );
+        assert!(
+            record_memory_bytes(&with(vec![header(0); MAX_BYTES_PER_FETCH / 16]))
+                > MAX_BYTES_PER_FETCH
+        );
     }
 }

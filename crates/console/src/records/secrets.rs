@@ -15,13 +15,19 @@ use crate::problem::{Cause, Problem};
 /// Redacts `value`, the member called `name`. Returns whether anything was changed.
 pub(crate) fn redact(value: &mut Value, name: &str) -> bool {
     match value {
-        Value::Object(members) => members.iter_mut().fold(false, |hides, (name, value)| redact(value, name) | hides),
-        Value::Array(items) => items.iter_mut().fold(false, |hides, item| redact(item, name) | hides),
+        Value::Object(members) => members
+            .iter_mut()
+            .fold(false, |hides, (name, value)| redact(value, name) | hides),
+        Value::Array(items) => items
+            .iter_mut()
+            .fold(false, |hides, item| redact(item, name) | hides),
         Value::String(text) => {
             let shown = match name {
                 "statement" | "statementText" | "text" => mask_url_passwords(&mask_secrets(text)),
                 // Match only dotted config names, not the `token` field that identifies a command.
-                _ if name.contains('.') && is_secret_name(name) && !text.is_empty() => HIDDEN.to_owned(),
+                _ if name.contains('.') && is_secret_name(name) && !text.is_empty() => {
+                    HIDDEN.to_owned()
+                }
                 _ => mask_url_passwords(text),
             };
             std::mem::replace(text, shown) != *text
@@ -37,11 +43,23 @@ fn redact_json(json: &[u8]) -> Option<Bytes> {
 
 /// Returns a record of `owner`'s topic without its secrets, or `None` if it has none.
 pub(crate) fn hidden(owner: Option<TopicOwner>, record: &ConsumerRecord) -> Option<ConsumerRecord> {
-    let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default());
+    let (key, value) = (
+        record.key.as_deref().unwrap_or_default(),
+        record.value.as_deref().unwrap_or_default(),
+    );
     Some(match owner.filter(|owner| owner.has_secrets())? {
-        TopicOwner::ConnectConfigs => ConsumerRecord { value: Some(without_stored_secrets(key, value)?.into()), ..record.clone() },
-        TopicOwner::ConnectOffsets => ConsumerRecord { key: Some(redact_json(key)?), ..record.clone() },
-        _ => ConsumerRecord { value: Some(redact_json(value)?), ..record.clone() },
+        TopicOwner::ConnectConfigs => ConsumerRecord {
+            value: Some(without_stored_secrets(key, value)?.into()),
+            ..record.clone()
+        },
+        TopicOwner::ConnectOffsets => ConsumerRecord {
+            key: Some(redact_json(key)?),
+            ..record.clone()
+        },
+        _ => ConsumerRecord {
+            value: Some(redact_json(value)?),
+            ..record.clone()
+        },
     })
 }
 
@@ -49,6 +67,8 @@ pub(crate) fn hidden(owner: Option<TopicOwner>, record: &ConsumerRecord) -> Opti
 pub(crate) fn copy_denied(record: &ConsumerRecord) -> Problem {
     let place = format!("offset {} of partition {}", record.offset, record.partition);
     Cause::Denied
-        .because(format!("the record at {place} may have passwords, so the console does not copy it"))
+        .because(format!(
+            "the record at {place} may have passwords, so the console does not copy it"
+        ))
         .advise("use the command line; see 'ottla copy --help'")
 }

@@ -27,16 +27,32 @@ struct TextSpans {
 
 impl TextSpans {
     fn from_bytes(bytes: &[u8], format: Format, layout: Layout, room: usize) -> TextSpans {
-        let mut pieces = TextSpans { pieces: Vec::new(), room, is_cut: false, kind: "text" };
+        let mut pieces = TextSpans {
+            pieces: Vec::new(),
+            room,
+            is_cut: false,
+            kind: "text",
+        };
         let beginning = &bytes[..bytes.len().min(room + 4)];
         if format == Format::TEXT {
             pieces.add(
                 "plain",
-                &escape::escaped(&String::from_utf8_lossy(beginning), if layout == Layout::Indented { &['\n', '\t'][..] } else { &[] }),
+                &escape::escaped(
+                    &String::from_utf8_lossy(beginning),
+                    if layout == Layout::Indented {
+                        &['\n', '\t'][..]
+                    } else {
+                        &[]
+                    },
+                ),
             );
         } else if let Some(text) = readable::as_text(bytes).filter(|_| format != Format::HEX) {
             // Do not truncate text that may be JSON yet, or it would fail to parse.
-            let end = if text.trim_ascii_start().starts_with(['{', '[']) { text.len() } else { text.floor_char_boundary(room + 4) };
+            let end = if text.trim_ascii_start().starts_with(['{', '[']) {
+                text.len()
+            } else {
+                text.floor_char_boundary(room + 4)
+            };
             readable::render_tokens(&bytes[..end], layout, &mut |kind, text| {
                 let name = match kind {
                     TokenKind::Name => "name",
@@ -88,29 +104,56 @@ fn render_part(pieces: &TextSpans, stored: &[u8], shown: DataFormat, format: For
 }
 
 /// Renders the headers. `room` maps the bytes used so far to the next value's size limit.
-fn headers(record: &ConsumerRecord, format: Format, layout: Layout, room: fn(usize) -> usize) -> Value {
+fn headers(
+    record: &ConsumerRecord,
+    format: Format,
+    layout: Layout,
+    room: fn(usize) -> usize,
+) -> Value {
     let mut used = 0;
     let header = |RecordHeader { key, value }: &RecordHeader| {
         let value = value.as_ref().map(|value| {
             // Keep the line breaks of a stack trace, but do not pretty-print one-line JSON.
-            let layout = if value.contains(&b'\n') { layout } else { Layout::OneLine };
+            let layout = if value.contains(&b'\n') {
+                layout
+            } else {
+                Layout::OneLine
+            };
             let pieces = TextSpans::from_bytes(value, format, layout, room(used));
             used += room(used) - pieces.room;
             render_part(&pieces, value, DataFormat::Bytes, format)
         });
         json!({"name": TextSpans::from_bytes(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES).text(), "value": value})
     };
-    record.headers.iter().take(MAX_HEADERS).map(header).collect()
+    record
+        .headers
+        .iter()
+        .take(MAX_HEADERS)
+        .map(header)
+        .collect()
 }
 
 /// Renders a record for the list view. It must be the current record of `lens`.
-pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &RecordInspector, formats: Formats) -> Value {
+pub(crate) fn row(
+    record: &ConsumerRecord,
+    txn_outcome: TxnOutcome,
+    lens: &RecordInspector,
+    formats: Formats,
+) -> Value {
     let seen = lens.view(record);
     let mut row = json!({"partition": record.partition, "offset": long_as_string(record.offset), "time": long_as_string(record.timestamp), "undecoded": lens.problem()});
-    for (at, part) in [seen.key.zip(record.key.as_ref()), seen.value.zip(record.value.as_ref())].into_iter().enumerate() {
+    for (at, part) in [
+        seen.key.zip(record.key.as_ref()),
+        seen.value.zip(record.value.as_ref()),
+    ]
+    .into_iter()
+    .enumerate()
+    {
         let format = formats.parts[at];
         let pieces = |bytes| TextSpans::from_bytes(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
-        row[PARTS[at]] = part.map(|(bytes, stored)| render_part(&pieces(bytes), stored, seen.shown[at], format)).into();
+        row[PARTS[at]] = part
+            .map(|(bytes, stored)| render_part(&pieces(bytes), stored, seen.shown[at], format))
+            .into();
     }
     row["headers"] = headers(record, formats.headers, Layout::OneLine, |_| MAX_LIST_BYTES);
     row["transaction"] = match txn_outcome {
@@ -124,32 +167,77 @@ pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Recor
 
 /// Returns a key or value as text that an edit form can hold losslessly, and its format.
 fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value {
-    let Some(bytes) = [seen.key, seen.value][at] else { return json!({"text": "", "as": "null"}) };
+    let Some(bytes) = [seen.key, seen.value][at] else {
+        return json!({"text": "", "as": "null"});
+    };
     // The key input is single-line, and the value input converts `\r` to `\n`.
     let kept: &[char] = if at == 0 { &[] } else { &['\n', '\t'] };
-    let plain = readable::as_text(bytes).filter(|text| format != Format::HEX && escape::escaped(text, kept) == *text);
+    let plain = readable::as_text(bytes)
+        .filter(|text| format != Format::HEX && escape::escaped(text, kept) == *text);
     let (text, format) = match (seen.shown[at], plain) {
         _ if bytes.len() > MAX_DETAIL_BYTES => return Value::Null,
-        (DataFormat::Json(Some(_)), _) => (readable::render(bytes, if at == 0 { Layout::OneLine } else { Layout::Indented }), "schema"),
-        (DataFormat::Json(None), _) => (String::from_utf8_lossy(bytes).replace('"', ""), format.name()),
+        (DataFormat::Json(Some(_)), _) => (
+            readable::render(
+                bytes,
+                if at == 0 {
+                    Layout::OneLine
+                } else {
+                    Layout::Indented
+                },
+            ),
+            "schema",
+        ),
+        (DataFormat::Json(None), _) => (
+            String::from_utf8_lossy(bytes).replace('"', ""),
+            format.name(),
+        ),
         (DataFormat::Bytes, Some(text)) => match readable::render(bytes, Layout::Indented) {
-            indented if at == 1 && format == Format::AUTO && indented != text && !text.contains('\n') => (indented, "json"),
+            indented
+                if at == 1
+                    && format == Format::AUTO
+                    && indented != text
+                    && !text.contains('\n') =>
+            {
+                (indented, "json")
+            }
             _ => (text.to_owned(), Format::TEXT.name()),
         },
-        (DataFormat::Bytes, None) => {
-            (TextSpans::from_bytes(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name())
-        }
+        (DataFormat::Bytes, None) => (
+            TextSpans::from_bytes(
+                bytes,
+                Format::HEX,
+                Layout::OneLine,
+                2 * MAX_DETAIL_BYTES + 2,
+            )
+            .text(),
+            Format::HEX.name(),
+        ),
     };
     json!({"text": text, "as": format})
 }
 
 /// Renders a record for the detail page. It must be the current record of `lens`.
-pub(crate) fn detail(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &RecordInspector, formats: Formats) -> Value {
-    let (seen, mut detail) = (lens.view(record), json!({"record": row(record, txn_outcome, lens, formats)}));
-    let headers = headers(record, formats.headers, Layout::Indented, |used| MAX_DETAIL_BYTES.saturating_sub(used).max(MAX_LIST_BYTES));
-    let mut is_cut = record.headers.len() > MAX_HEADERS || array_or_empty(&headers).iter().any(|it| it["value"]["isCut"] == true);
+pub(crate) fn detail(
+    record: &ConsumerRecord,
+    txn_outcome: TxnOutcome,
+    lens: &RecordInspector,
+    formats: Formats,
+) -> Value {
+    let (seen, mut detail) = (
+        lens.view(record),
+        json!({"record": row(record, txn_outcome, lens, formats)}),
+    );
+    let headers = headers(record, formats.headers, Layout::Indented, |used| {
+        MAX_DETAIL_BYTES.saturating_sub(used).max(MAX_LIST_BYTES)
+    });
+    let mut is_cut = record.headers.len() > MAX_HEADERS
+        || array_or_empty(&headers)
+            .iter()
+            .any(|it| it["value"]["isCut"] == true);
     for (at, bytes) in [seen.key, seen.value].into_iter().enumerate() {
-        let pieces = bytes.map(|bytes| TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES));
+        let pieces = bytes.map(|bytes| {
+            TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES)
+        });
         is_cut |= pieces.as_ref().is_some_and(|it| it.is_cut);
         detail[PARTS[at]] = json!(pieces.map(|it| it.pieces).unwrap_or_default());
         detail["draft"][PARTS[at]] = match formats.parts[at] {

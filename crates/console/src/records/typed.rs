@@ -10,7 +10,8 @@ use ottla_record_tools::record_json::ParsedRecord;
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, NoWriteRules, Part, RegisteredSchema, Registry, SchemaId,
+    DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, NoWriteRules, Part,
+    RegisteredSchema, Registry, SchemaId,
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -30,13 +31,23 @@ const RECENT_PARTITIONS: usize = 32;
 const RECENT_OFFSETS: i64 = 16;
 
 pub(crate) fn key_or_value(record: &ParsedRecord, part: Part) -> Option<&Bytes> {
-    if part == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
+    if part == Part::Key {
+        record.key.as_ref()
+    } else {
+        record.value.as_ref()
+    }
 }
 
 /// Replaces a key or value and drops its schema id header, which would override the new id.
 pub(crate) fn replace(record: &mut ParsedRecord, part: Part, bytes: Option<Bytes>) {
-    *(if part == Part::Key { &mut record.key } else { &mut record.value }) = bytes;
-    record.headers.retain(|header| header.key != part.header().as_bytes());
+    *(if part == Part::Key {
+        &mut record.key
+    } else {
+        &mut record.value
+    }) = bytes;
+    record
+        .headers
+        .retain(|header| header.key != part.header().as_bytes());
 }
 
 /// Encodes JSON with one schema.
@@ -47,20 +58,43 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    async fn from_schema(registry: &Registry, subject: &str, schema: RegisteredSchema, message: Option<String>) -> Result<Writer> {
-        let permit = NoWriteRules::verify(registry, Some(subject), DISABLE_RULES_HINT).await.map_err(to_problem)?;
+    async fn from_schema(
+        registry: &Registry,
+        subject: &str,
+        schema: RegisteredSchema,
+        message: Option<String>,
+    ) -> Result<Writer> {
+        let permit = NoWriteRules::verify(registry, Some(subject), DISABLE_RULES_HINT)
+            .await
+            .map_err(to_problem)?;
         let is_protobuf = schema.schema.schema_type == SchemaType::Protobuf;
         let (schema, options) = (
             registry.resolve(schema).await?,
-            CodecOptions { plain_json: true, validate: true, message: message.clone(), ..CodecOptions::default() },
+            CodecOptions {
+                plain_json: true,
+                validate: true,
+                message: message.clone(),
+                ..CodecOptions::default()
+            },
         );
-        let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(permit, &schema.registered, IdLocation::Prefix);
-        Ok(Writer { encoder: encoder.map_err(to_problem)?, is_protobuf, message })
+        let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(
+            permit,
+            &schema.registered,
+            IdLocation::Prefix,
+        );
+        Ok(Writer {
+            encoder: encoder.map_err(to_problem)?,
+            is_protobuf,
+            message,
+        })
     }
 
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Bytes> {
         let mut bytes = Vec::new();
-        self.encoder.encode(str::from_utf8(json).map_err(|_| Cause::Invalid.because("it is not JSON"))?, &mut bytes)?;
+        self.encoder.encode(
+            str::from_utf8(json).map_err(|_| Cause::Invalid.because("it is not JSON"))?,
+            &mut bytes,
+        )?;
         Ok(bytes.into())
     }
 
@@ -77,7 +111,11 @@ impl Writer {
 
 /// Converts a serializer error. A data contract rule that blocks writes is not a bad request.
 fn to_problem(error: SerdesError) -> Problem {
-    if matches!(error, SerdesError::Config(_)) { Cause::Unsupported.because(error.to_string()) } else { error.into() }
+    if matches!(error, SerdesError::Config(_)) {
+        Cause::Unsupported.because(error.to_string())
+    } else {
+        error.into()
+    }
 }
 
 pub(crate) struct PartSchema<'a> {
@@ -96,12 +134,23 @@ pub(crate) struct PartSchema<'a> {
 }
 
 impl<'a> PartSchema<'a> {
-    pub(crate) async fn for_key_and_value(call: &'a ApiCall, topic: &'a str) -> [PartSchema<'a>; 2] {
-        let newest = timeout(REGISTRY_TIMEOUT, newest_record(call, topic)).await.ok().flatten().unwrap_or_default();
+    pub(crate) async fn for_key_and_value(
+        call: &'a ApiCall,
+        topic: &'a str,
+    ) -> [PartSchema<'a>; 2] {
+        let newest = timeout(REGISTRY_TIMEOUT, newest_record(call, topic))
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_default();
         let of = async |part: Part| {
-            let (subject, registry) = (format!("{topic}-{}", part.name()), call.clients().registry());
-            let newest_type =
-                key_or_value(&newest, part).filter(|it| has_schema_id(part, &newest.headers, it)).map(|_| RecordType::default());
+            let (subject, registry) = (
+                format!("{topic}-{}", part.name()),
+                call.clients().registry(),
+            );
+            let newest_type = key_or_value(&newest, part)
+                .filter(|it| has_schema_id(part, &newest.headers, it))
+                .map(|_| RecordType::default());
             let mut typed = PartSchema {
                 topic,
                 part,
@@ -113,18 +162,31 @@ impl<'a> PartSchema<'a> {
                 write_warning: OnceLock::new(),
             };
             let late = |_| {
-                Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that the registry is running"))
+                Err(Cause::Unreachable
+                    .because("the schema registry has not answered in time")
+                    .advise("check that the registry is running"))
             };
-            typed.latest = timeout(REGISTRY_TIMEOUT, typed.choose_schema(call, &newest)).await.unwrap_or_else(late);
+            typed.latest = timeout(REGISTRY_TIMEOUT, typed.choose_schema(call, &newest))
+                .await
+                .unwrap_or_else(late);
             typed
         };
         tokio::join!(of(Part::Key), of(Part::Value)).into()
     }
 
     /// Sets the subject and message, and returns the subject's latest version.
-    async fn choose_schema(&mut self, call: &ApiCall, newest: &ParsedRecord) -> Result<Option<RegisteredSchema>> {
-        let Ok(registry) = self.registry.clone() else { return Ok(None) };
-        let (input, found) = (call.value(self.part.name()), self.type_of(newest).await.unwrap_or_default());
+    async fn choose_schema(
+        &mut self,
+        call: &ApiCall,
+        newest: &ParsedRecord,
+    ) -> Result<Option<RegisteredSchema>> {
+        let Ok(registry) = self.registry.clone() else {
+            return Ok(None);
+        };
+        let (input, found) = (
+            call.value(self.part.name()),
+            self.type_of(newest).await.unwrap_or_default(),
+        );
         let pinned = call.value("pinned").get(self.part.name());
         let chosen = pinned.unwrap_or(input);
         let named = chosen.maybe_name("subject")?;
@@ -132,15 +194,23 @@ impl<'a> PartSchema<'a> {
         let mut latest = registry.latest(&self.subject).await?;
         // Imports and copies do not adopt another subject, because a topic such as a dead letter
         // queue has the records of many.
-        if let (None, None, Some(other)) =
-            (&latest, named, found.subjects.first().filter(|_| input["as"] == "schema" && call.value("offset").is_null()))
-        {
+        if let (None, None, Some(other)) = (
+            &latest,
+            named,
+            found
+                .subjects
+                .first()
+                .filter(|_| input["as"] == "schema" && call.value("offset").is_null()),
+        ) {
             (latest, self.subject) = (registry.latest(other).await?, other.clone());
         }
         self.message = chosen.maybe_name("message")?.map(str::to_owned);
         if let (Some(latest), None, None) = (&latest, &self.message, pinned) {
             let all = messages(registry, latest.clone()).await?;
-            self.message = found.message.clone().filter(|name| all.iter().any(|it| it.1 == *name));
+            self.message = found
+                .message
+                .clone()
+                .filter(|name| all.iter().any(|it| it.1 == *name));
         }
         if self.newest.is_some() || !found.subjects.is_empty() {
             self.newest = Some(found);
@@ -151,24 +221,46 @@ impl<'a> PartSchema<'a> {
     async fn type_of(&self, record: &ParsedRecord) -> Option<RecordType> {
         let bytes = key_or_value(record, self.part)?;
         let framed = Framed::read(self.part, &record.headers, bytes)?;
-        let found = RecordType::find(self.registry.clone().ok()?, &self.subject, framed).await.ok()?;
+        let found = RecordType::find(self.registry.clone().ok()?, &self.subject, framed)
+            .await
+            .ok()?;
         // A long can look like a schema id.
-        (has_schema_id(self.part, &record.headers, bytes) || self.decoded(record).await.is_some()).then_some(found)
+        (has_schema_id(self.part, &record.headers, bytes) || self.decoded(record).await.is_some())
+            .then_some(found)
     }
 
     /// Returns the subjects and messages to offer for a new record. The first is the default.
     pub(crate) async fn choices(&self) -> Result<Vec<Value>> {
-        let Ok(registry) = self.registry.clone() else { return Ok(Vec::new()) };
+        let Ok(registry) = self.registry.clone() else {
+            return Ok(Vec::new());
+        };
         let mut subjects = Vec::from_iter(self.latest.clone()?.map(|_| self.subject.clone()));
-        subjects.extend(self.newest.iter().filter(|it| !it.subjects.contains(&self.subject)).filter_map(|it| it.subjects.first().cloned()));
+        subjects.extend(
+            self.newest
+                .iter()
+                .filter(|it| !it.subjects.contains(&self.subject))
+                .filter_map(|it| it.subjects.first().cloned()),
+        );
         let mut choices = Vec::new();
         for subject in subjects {
-            let Some(latest) = registry.latest(&subject).await? else { continue };
-            let mut names: Vec<_> = messages(registry, latest).await?.into_iter().map(|(_, name)| Some(name)).collect();
+            let Some(latest) = registry.latest(&subject).await? else {
+                continue;
+            };
+            let mut names: Vec<_> = messages(registry, latest)
+                .await?
+                .into_iter()
+                .map(|(_, name)| Some(name))
+                .collect();
             names.resize(names.len().max(1), None);
-            let used = names.iter().position(|name| self.newest.as_ref().is_some_and(|it| it.message == *name));
+            let used = names
+                .iter()
+                .position(|name| self.newest.as_ref().is_some_and(|it| it.message == *name));
             names[..=used.unwrap_or(0)].rotate_right(1);
-            choices.extend(names.into_iter().map(|message| json!({"subject": subject, "message": message})));
+            choices.extend(
+                names
+                    .into_iter()
+                    .map(|message| json!({"subject": subject, "message": message})),
+            );
         }
         Ok(choices)
     }
@@ -176,19 +268,40 @@ impl<'a> PartSchema<'a> {
     /// Warns if a record's type differs from the newest record's, or had to be guessed.
     async fn type_warning(&self, record: &ParsedRecord) -> Option<String> {
         let (latest, part) = (self.latest.clone().ok()??, self.part.name());
-        let differs = |own: String, other: &str| format!("The {part} uses {own}, but the topic's newest record uses {other}");
-        let own = self.type_of(record).await.filter(|own| own.subjects.contains(&self.subject))?;
+        let differs = |own: String, other: &str| {
+            format!("The {part} uses {own}, but the topic's newest record uses {other}")
+        };
+        let own = self
+            .type_of(record)
+            .await
+            .filter(|own| own.subjects.contains(&self.subject))?;
         match (own.message, &self.newest) {
-            (Some(own), Some(RecordType { message: Some(other), .. })) => {
-                (own != *other).then(|| differs(format!("the message {own}"), other))
-            }
+            (
+                Some(own),
+                Some(RecordType {
+                    message: Some(other),
+                    ..
+                }),
+            ) => (own != *other).then(|| differs(format!("the message {own}"), other)),
             (Some(own), _) if self.message.is_none() => {
-                let has_others = messages(self.registry.clone().ok()?, latest).await.ok()?.iter().any(|(path, _)| *path == [1]);
-                has_others
-                    .then(|| format!("The {part} uses the message {own}. The schema has several, and no record shows which the topic uses"))
+                let has_others = messages(self.registry.clone().ok()?, latest)
+                    .await
+                    .ok()?
+                    .iter()
+                    .any(|(path, _)| *path == [1]);
+                has_others.then(|| {
+                    format!(
+                        "The {part} uses the message {own}. The schema has several, and no record \
+                         shows which the topic uses"
+                    )
+                })
             }
             (_, newest) => {
-                let other = newest.as_ref().filter(|it| !it.subjects.contains(&self.subject))?.subjects.first()?;
+                let other = newest
+                    .as_ref()
+                    .filter(|it| !it.subjects.contains(&self.subject))?
+                    .subjects
+                    .first()?;
                 Some(differs(format!("the subject {}", self.subject), other))
             }
         }
@@ -200,13 +313,25 @@ impl<'a> PartSchema<'a> {
 
     /// Returns an encoder for the latest version. `message` overrides the chosen message.
     pub(crate) async fn writer(&self, message: Option<String>) -> Result<Writer> {
-        let missing =
-            || Cause::NotFound.because(format!("there is no subject '{}'", self.subject)).advise("register it, or choose a format");
-        self.writer_for_schema(self.latest.clone()?.ok_or_else(missing)?, message.or_else(|| self.message.clone())).await
+        let missing = || {
+            Cause::NotFound
+                .because(format!("there is no subject '{}'", self.subject))
+                .advise("register it, or choose a format")
+        };
+        self.writer_for_schema(
+            self.latest.clone()?.ok_or_else(missing)?,
+            message.or_else(|| self.message.clone()),
+        )
+        .await
     }
 
-    async fn writer_for_schema(&self, schema: RegisteredSchema, message: Option<String>) -> Result<Writer> {
-        let writer = Writer::from_schema(self.registry.clone()?, &self.subject, schema, message).await?;
+    async fn writer_for_schema(
+        &self,
+        schema: RegisteredSchema,
+        message: Option<String>,
+    ) -> Result<Writer> {
+        let writer =
+            Writer::from_schema(self.registry.clone()?, &self.subject, schema, message).await?;
         if let Some(warning) = writer.encoder.warning() {
             self.write_warning.get_or_init(|| to_sentence(&warning));
         }
@@ -214,14 +339,27 @@ impl<'a> PartSchema<'a> {
     }
 
     /// Returns an encoder for the schema id in a stored key or value, if it has one.
-    pub(crate) async fn writer_for_record(&self, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Writer>> {
-        let Some(framed) = Framed::read(self.part, headers, bytes) else { return Ok(None) };
+    pub(crate) async fn writer_for_record(
+        &self,
+        headers: &[RecordHeader],
+        bytes: &[u8],
+    ) -> Result<Option<Writer>> {
+        let Some(framed) = Framed::read(self.part, headers, bytes) else {
+            return Ok(None);
+        };
         let registry = self.registry.clone()?;
         let schema = match registry.schema(framed.id, Some(&self.subject)).await {
             Err(error) if error.is_not_found() => return Ok(None),
             schema => schema?,
         };
-        self.writer_for_schema(schema, RecordType::find(registry, &self.subject, framed).await?.message).await.map(Some)
+        self.writer_for_schema(
+            schema,
+            RecordType::find(registry, &self.subject, framed)
+                .await?
+                .message,
+        )
+        .await
+        .map(Some)
     }
 
     /// Decodes a key or value to JSON. Returns `None` if it has no usable schema id.
@@ -230,53 +368,109 @@ impl<'a> PartSchema<'a> {
     }
 
     fn decoder(&self) -> Option<Decoder> {
-        Some(Decoder::new(self.registry.clone().ok()?.clone(), self.part, CodecOptions { plain_json: true, ..CodecOptions::default() }))
+        Some(Decoder::new(
+            self.registry.clone().ok()?.clone(),
+            self.part,
+            CodecOptions {
+                plain_json: true,
+                ..CodecOptions::default()
+            },
+        ))
     }
 
     /// Returns a decoder that gives identical JSON for equal values, regardless of their schema.
     pub(super) fn comparing_decoder(&self) -> Option<Decoder> {
-        let options = CodecOptions { bare_values: true, marks_bytes: true, both_field_names: true, ..CodecOptions::default() };
-        Some(Decoder::new(self.registry.clone().ok()?.clone(), self.part, options))
+        let options = CodecOptions {
+            bare_values: true,
+            marks_bytes: true,
+            both_field_names: true,
+            ..CodecOptions::default()
+        };
+        Some(Decoder::new(
+            self.registry.clone().ok()?.clone(),
+            self.part,
+            options,
+        ))
     }
 
     /// Returns whether the schema id is known to belong to this subject.
     pub(super) async fn has_id(&self, id: Option<i32>) -> bool {
-        let (Ok(registry), Some(id)) = (&self.registry, id) else { return false };
-        self.has_version(registry, SchemaId::Id(id)).await.unwrap_or(false)
+        let (Ok(registry), Some(id)) = (&self.registry, id) else {
+            return false;
+        };
+        self.has_version(registry, SchemaId::Id(id))
+            .await
+            .unwrap_or(false)
     }
 
-    pub(super) async fn decode(&self, decoder: &mut Decoder, record: &ParsedRecord) -> Option<Vec<u8>> {
+    pub(super) async fn decode(
+        &self,
+        decoder: &mut Decoder,
+        record: &ParsedRecord,
+    ) -> Option<Vec<u8>> {
         let (bytes, mut json) = (key_or_value(record, self.part)?, Vec::new());
         if let Some(id) = decoder.missing(self.topic, &record.headers, bytes) {
             decoder.fetch(self.topic, id).await;
         }
-        matches!(decoder.decode(self.topic, &record.headers, bytes, &mut json), Ok(Decoded::Json { .. })).then_some(json)
+        matches!(
+            decoder.decode(self.topic, &record.headers, bytes, &mut json),
+            Ok(Decoded::Json { .. })
+        )
+        .then_some(json)
     }
 
     /// Returns whether the schema is a version of this subject, including deleted versions.
     async fn has_version(&self, registry: &Registry, id: SchemaId) -> Result<bool> {
         let found = match id {
-            SchemaId::Id(id) => registry.usages(id, Some(&self.subject), true).await.map(|all| all.iter().any(|it| it.0 == self.subject)),
-            SchemaId::Guid(_) => {
-                async { registry.look_up(&self.subject, &registry.schema(id, None).await?.schema, false).await }.await.map(|_| true)
+            SchemaId::Id(id) => registry
+                .usages(id, Some(&self.subject), true)
+                .await
+                .map(|all| all.iter().any(|it| it.0 == self.subject)),
+            SchemaId::Guid(_) => async {
+                registry
+                    .look_up(
+                        &self.subject,
+                        &registry.schema(id, None).await?.schema,
+                        false,
+                    )
+                    .await
             }
+            .await
+            .map(|_| true),
         };
-        Ok(found.or_else(|error| if error.is_not_found() { Ok(false) } else { Err(error) })?)
+        Ok(found.or_else(|error| {
+            if error.is_not_found() {
+                Ok(false)
+            } else {
+                Err(error)
+            }
+        })?)
     }
 
     /// Counts the records whose key or value does not use a version of the subject.
     pub(crate) async fn count_mismatches(&self, records: &[ParsedRecord]) -> Result<usize> {
-        let (Some(latest), Ok(registry), Some(mut decoder)) = (self.latest.clone()?, &self.registry, self.decoder()) else { return Ok(0) };
-        let mut known: HashMap<SchemaId, bool> = latest.id.map(|id| (SchemaId::Id(id), true)).into_iter().collect();
+        let (Some(latest), Ok(registry), Some(mut decoder)) =
+            (self.latest.clone()?, &self.registry, self.decoder())
+        else {
+            return Ok(0);
+        };
+        let mut known: HashMap<SchemaId, bool> = latest
+            .id
+            .map(|id| (SchemaId::Id(id), true))
+            .into_iter()
+            .collect();
         let mut count_mismatches = 0;
         for record in records {
-            let Some(bytes) = key_or_value(record, self.part) else { continue };
+            let Some(bytes) = key_or_value(record, self.part) else {
+                continue;
+            };
             let id = Framed::read(self.part, &record.headers, bytes).map(|framed| framed.id);
             if let Some(id) = id.filter(|id| !known.contains_key(id) && known.len() < MAX_SCHEMAS) {
                 known.insert(id, self.has_version(registry, id).await?);
             }
             let is_own = id.is_some_and(|id| known.get(&id) == Some(&true));
-            count_mismatches += usize::from(!is_own || self.decode(&mut decoder, record).await.is_none());
+            count_mismatches +=
+                usize::from(!is_own || self.decode(&mut decoder, record).await.is_none());
         }
         Ok(count_mismatches)
     }
@@ -284,62 +478,118 @@ impl<'a> PartSchema<'a> {
 
 /// Returns whether bytes have a plausible schema id (from 1 or 100,001), as opposed to a long.
 fn has_schema_id(part: Part, headers: &[RecordHeader], bytes: &[u8]) -> bool {
-    let is_in_header = headers.iter().any(|header| header.key == part.header().as_bytes());
-    let is_likely = |framed: Framed<'_>| matches!(framed.id, SchemaId::Id(1..0x10_0000)) && bytes.len() != size_of::<i64>();
+    let is_in_header = headers
+        .iter()
+        .any(|header| header.key == part.header().as_bytes());
+    let is_likely = |framed: Framed<'_>| {
+        matches!(framed.id, SchemaId::Id(1..0x10_0000)) && bytes.len() != size_of::<i64>()
+    };
     Framed::read(part, headers, bytes).is_some_and(|framed| is_in_header || is_likely(framed))
 }
 
 /// Returns the newest record that is not a tombstone, if the user may read it.
 async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
     let admin = call.admin().await.ok()?;
-    let (bounds, _) = fetch::bounds(admin, &*call.topic(topic).await.ok()?, None).await.ok()?;
-    let wanted = bounds.into_iter().filter(|(_, it)| !it.offsets.is_empty()).take(RECENT_PARTITIONS).map(|(partition, it)| FetchSpec {
-        partition,
-        offset: (it.offsets.end - RECENT_OFFSETS).max(it.offsets.start),
-        max_bytes: 256 << 10,
-        is_stable: it.stable == it.offsets.end,
-    });
+    let (bounds, _) = fetch::bounds(admin, &*call.topic(topic).await.ok()?, None)
+        .await
+        .ok()?;
+    let wanted = bounds
+        .into_iter()
+        .filter(|(_, it)| !it.offsets.is_empty())
+        .take(RECENT_PARTITIONS)
+        .map(|(partition, it)| FetchSpec {
+            partition,
+            offset: (it.offsets.end - RECENT_OFFSETS).max(it.offsets.start),
+            max_bytes: 256 << 10,
+            is_stable: it.stable == it.offsets.end,
+        });
     let mut newest = None;
-    for fetched in fetch::fetch(admin.cluster(), topic, &wanted.collect::<Vec<_>>()).await.into_iter().filter_map(|(_, it)| it.ok()) {
-        for batch in fetched.batches().into_iter().filter(|batch| batch.txn_outcome != TxnOutcome::Aborted) {
-            let records = batch.records().map_while(|it| it.ok()).filter(|record| record.value.is_some());
-            newest = records.last().into_iter().chain(newest).max_by_key(|record| (record.timestamp, record.offset));
+    for fetched in fetch::fetch(admin.cluster(), topic, &wanted.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .filter_map(|(_, it)| it.ok())
+    {
+        for batch in fetched
+            .batches()
+            .into_iter()
+            .filter(|batch| batch.txn_outcome != TxnOutcome::Aborted)
+        {
+            let records = batch
+                .records()
+                .map_while(|it| it.ok())
+                .filter(|record| record.value.is_some());
+            newest = records
+                .last()
+                .into_iter()
+                .chain(newest)
+                .max_by_key(|record| (record.timestamp, record.offset));
         }
     }
     let record = newest?;
-    Some(ParsedRecord { key: record.key, value: record.value, headers: record.headers, ..ParsedRecord::default() })
+    Some(ParsedRecord {
+        key: record.key,
+        value: record.value,
+        headers: record.headers,
+        ..ParsedRecord::default()
+    })
 }
 
 /// Returns the warnings about records that the topic's consumers may not be able to read.
 pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecord]) -> Vec<String> {
     let mut warnings = Vec::new();
-    for typed @ PartSchema { part, subject, .. } in
-        parts.iter().filter(|it| records.iter().any(|record| key_or_value(record, it.part).is_some()))
-    {
+    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|it| {
+        records
+            .iter()
+            .any(|record| key_or_value(record, it.part).is_some())
+    }) {
         warnings.extend(typed.write_warning.get().cloned());
-        if let Some(record) = records.iter().find(|record| key_or_value(record, *part).is_some()) {
+        if let Some(record) = records
+            .iter()
+            .find(|record| key_or_value(record, *part).is_some())
+        {
             warnings.extend(typed.type_warning(record).await);
         }
-        let names = |record: &ParsedRecord| key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
+        let names = |record: &ParsedRecord| {
+            key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes))
+        };
         let (count, schema) = match typed.count_mismatches(records).await {
-            Ok(count) if typed.has_schema() => (count, format!("the schema of subject '{subject}'")),
+            Ok(count) if typed.has_schema() => {
+                (count, format!("the schema of subject '{subject}'"))
+            }
             // The topic uses schemas, but under another subject name or in an unconfigured
             // registry.
-            _ if typed.newest.is_some() && !typed.has_schema() => {
-                (records.iter().filter(|record| names(record) == Some(false)).count(), "a schema, as the topic's others are".to_owned())
-            }
+            _ if typed.newest.is_some() && !typed.has_schema() => (
+                records
+                    .iter()
+                    .filter(|record| names(record) == Some(false))
+                    .count(),
+                "a schema, as the topic's others are".to_owned(),
+            ),
             Ok(_) => continue,
             Err(problem) => {
-                warnings.push(problem.of(&format!("it is not known whether the {}s must follow a schema", part.name())).message);
+                warnings.push(
+                    problem
+                        .of(&format!(
+                            "it is not known whether the {}s must follow a schema",
+                            part.name()
+                        ))
+                        .message,
+                );
                 continue;
             }
         };
         let which = match (records.len(), count) {
             (_, 0) => continue,
             (1, _) => format!("The {} is", part.name()),
-            (_, count) => format!("{} {}", pluralize(count, part.name()), if count == 1 { "is" } else { "are" }),
+            (_, count) => format!(
+                "{} {}",
+                pluralize(count, part.name()),
+                if count == 1 { "is" } else { "are" }
+            ),
         };
-        warnings.push(format!("{which} not written by {schema}. Consumers that expect one will fail there"));
+        warnings.push(format!(
+            "{which} not written by {schema}. Consumers that expect one will fail there"
+        ));
     }
     warnings
 }

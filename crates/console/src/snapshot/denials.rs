@@ -21,12 +21,22 @@ pub(super) struct Denials {
 
 impl Denials {
     pub(super) fn none(since: Instant) -> Denials {
-        Denials { since, sizes: None, configs: BTreeSet::new(), of_configs: None, records: BTreeSet::new() }
+        Denials {
+            since,
+            sizes: None,
+            configs: BTreeSet::new(),
+            of_configs: None,
+            records: BTreeSet::new(),
+        }
     }
 
     /// Returns the denials that have not expired at `now`.
     pub(super) fn at(&self, now: Instant) -> Denials {
-        if now.saturating_duration_since(self.since) < DENIAL_TTL { self.clone() } else { Denials::none(now) }
+        if now.saturating_duration_since(self.since) < DENIAL_TTL {
+            self.clone()
+        } else {
+            Denials::none(now)
+        }
     }
 }
 
@@ -37,7 +47,10 @@ mod tests {
     #[test]
     fn a_denial_is_forgotten_after_a_while() {
         let start = Instant::now();
-        let denials = Denials { records: ["t".to_owned()].into(), ..Denials::none(start) };
+        let denials = Denials {
+            records: ["t".to_owned()].into(),
+            ..Denials::none(start)
+        };
         let kept = denials.at(start + DENIAL_TTL / 2);
         assert!(!kept.records.is_empty() && kept.at(start + DENIAL_TTL).records.is_empty());
     }

@@ -32,16 +32,19 @@ pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
     listings.shared_sort_by(|one, other| one.name.cmp(&other.name));
     let metadata = admin.cluster().metadata();
     let exists = |name: &str| metadata.topic(name).is_some();
-    let topics = listings.iter().filter_map(|listing| metadata.topic(&listing.name)).map(|metadata| Topic {
-        metadata: Arc::clone(metadata),
-        keeper: TopicOwner::from_name(&metadata.name, &exists),
-        partitions: vec![Partition::default(); metadata.partitions.len()],
-        retention_ms: None,
-        cleanup_policy: None,
-        is_tiered: false,
-        rates: Series::default(),
-        readers: 0,
-    });
+    let topics = listings
+        .iter()
+        .filter_map(|listing| metadata.topic(&listing.name))
+        .map(|metadata| Topic {
+            metadata: Arc::clone(metadata),
+            keeper: TopicOwner::from_name(&metadata.name, &exists),
+            partitions: vec![Partition::default(); metadata.partitions.len()],
+            retention_ms: None,
+            cleanup_policy: None,
+            is_tiered: false,
+            rates: Series::default(),
+            readers: 0,
+        });
     let (groups, error) = load::list(admin).await;
     let gaps = Vec::from_iter(error.map(|error| Problem::from(error).of("groups may be missing")));
     Ok(Snapshot {
@@ -52,7 +55,14 @@ pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
         brokers: metadata.brokers.keys().copied().collect(),
         disks: BTreeMap::new(),
         topics: topics.collect(),
-        groups: groups.into_iter().map(|current| Group { current, lags: Series::default(), seconds: Series::default() }).collect(),
+        groups: groups
+            .into_iter()
+            .map(|current| Group {
+                current,
+                lags: Series::default(),
+                seconds: Series::default(),
+            })
+            .collect(),
         times: Vec::new(),
         rates: Series::default(),
         gaps,
@@ -62,7 +72,11 @@ pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
 }
 
 /// Collects a full snapshot. After a user's change it reuses no cached data from `old`.
-pub(super) async fn full_snapshot(admin: &Admin, old: Option<&Snapshot>, follows_change: bool) -> Result<Snapshot> {
+pub(super) async fn full_snapshot(
+    admin: &Admin,
+    old: Option<&Snapshot>,
+    follows_change: bool,
+) -> Result<Snapshot> {
     let mut new = names_snapshot(admin).await?;
     if let Some(old) = old.filter(|_| !follows_change) {
         new.denials = old.denials.at(new.began);
@@ -70,7 +84,8 @@ pub(super) async fn full_snapshot(admin: &Admin, old: Option<&Snapshot>, follows
     // Fetch committed offsets before end offsets, so that lag is never negative.
     let mut groups: Vec<GroupStatus> = new.groups.drain(..).map(|group| group.current).collect();
     if let Err(error) = load::load_members_and_offsets(admin, &mut groups).await {
-        new.gaps.push(Problem::from(error).of("failed to load the members or lag of some groups"));
+        new.gaps
+            .push(Problem::from(error).of("failed to load the members or lag of some groups"));
     }
     for name in groups.iter().flat_map(GroupStatus::topics) {
         if let Ok(at) = new.topics.binary_search_by(|topic| topic.name().cmp(name)) {
@@ -79,17 +94,33 @@ pub(super) async fn full_snapshot(admin: &Admin, old: Option<&Snapshot>, follows
     }
     add_offsets(admin, &mut new).await;
     update_groups(admin, &mut groups, &mut new, old).await;
-    let same = |topic: &Topic| old?.topic(topic.name()).filter(|old| old.metadata.id == topic.metadata.id);
-    let is_recent = |old: &&Snapshot| old.detailed.is_some_and(|detailed| detailed.elapsed() < DETAILS_INTERVAL);
-    match old.filter(is_recent).filter(|_| new.topics.len() > SMALL_CLUSTER_TOPICS && !follows_change) {
+    let same = |topic: &Topic| {
+        old?.topic(topic.name())
+            .filter(|old| old.metadata.id == topic.metadata.id)
+    };
+    let is_recent = |old: &&Snapshot| {
+        old.detailed
+            .is_some_and(|detailed| detailed.elapsed() < DETAILS_INTERVAL)
+    };
+    match old
+        .filter(is_recent)
+        .filter(|_| new.topics.len() > SMALL_CLUSTER_TOPICS && !follows_change)
+    {
         Some(old) => {
-            (new.detailed, new.disks, new.detail_gaps) = (old.detailed, old.disks.clone(), old.detail_gaps.clone());
+            (new.detailed, new.disks, new.detail_gaps) =
+                (old.detailed, old.disks.clone(), old.detail_gaps.clone());
             for topic in &mut new.topics {
                 let Some(old) = same(topic) else { continue };
-                (topic.retention_ms, topic.cleanup_policy) = (old.retention_ms, old.cleanup_policy.clone());
+                (topic.retention_ms, topic.cleanup_policy) =
+                    (old.retention_ms, old.cleanup_policy.clone());
                 topic.is_tiered = old.is_tiered;
                 for (new, old) in topic.partitions.iter_mut().zip(&old.partitions) {
-                    *new = Partition { start: new.start, end: new.end, stable: new.stable, ..*old };
+                    *new = Partition {
+                        start: new.start,
+                        end: new.end,
+                        stable: new.stable,
+                        ..*old
+                    };
                 }
             }
         }
@@ -100,61 +131,148 @@ pub(super) async fn full_snapshot(admin: &Admin, old: Option<&Snapshot>, follows
             new.detailed = Some(Instant::now());
         }
     }
-    let (old_times, seconds) = old.map_or((&[][..], 1.0), |old| (&old.times, (new.sampled - old.sampled).as_secs_f64().max(0.001)));
+    let (old_times, seconds) = old.map_or((&[][..], 1.0), |old| {
+        (
+            &old.times,
+            (new.sampled - old.sampled).as_secs_f64().max(0.001),
+        )
+    });
     let now_ms = now_ms().max(old_times.last().map_or(0, |last| last + 1));
     let kept = model::samples_to_keep(old_times, now_ms);
-    new.times = old_times.iter().zip(&kept).filter_map(|(time, is_kept)| is_kept.then_some(*time)).chain([now_ms]).collect();
+    new.times = old_times
+        .iter()
+        .zip(&kept)
+        .filter_map(|(time, is_kept)| is_kept.then_some(*time))
+        .chain([now_ms])
+        .collect();
     for topic in &mut new.topics {
         let old = same(topic);
-        let written =
-            old.and_then(|old| sum(topic.partitions.iter().zip(&old.partitions).map(|(new, old)| Some((new.end? - old.end?).max(0)))));
-        topic.rates = Series::next(old.map(|old| &old.rates), &kept, written.map(|records| records as f64 / seconds));
+        let written = old.and_then(|old| {
+            sum(topic
+                .partitions
+                .iter()
+                .zip(&old.partitions)
+                .map(|(new, old)| Some((new.end? - old.end?).max(0))))
+        });
+        topic.rates = Series::next(
+            old.map(|old| &old.rates),
+            &kept,
+            written.map(|records| records as f64 / seconds),
+        );
     }
-    let rate =
-        new.topics.iter().filter(|topic| !topic.is_internal()).filter_map(|topic| topic.rates.last()).fold(0.0, |sum, rate| sum + rate);
-    new.rates = Series::next(old.map(|old| &old.rates), &kept, (!old_times.is_empty()).then_some(rate));
+    let rate = new
+        .topics
+        .iter()
+        .filter(|topic| !topic.is_internal())
+        .filter_map(|topic| topic.rates.last())
+        .fold(0.0, |sum, rate| sum + rate);
+    new.rates = Series::next(
+        old.map(|old| &old.rates),
+        &kept,
+        (!old_times.is_empty()).then_some(rate),
+    );
     for current in groups {
         let old = old.and_then(|old| old.group(&current.name));
-        let lags = Series::next(old.map(|old| &old.lags), &kept, current.unread().map(|lag| lag as f64));
-        let seconds = Series::next(old.map(|old| &old.seconds), &kept, current.lag_ms().map(|ms| ms as f64 / 1000.0));
-        new.groups.push(Group { current, lags, seconds });
+        let lags = Series::next(
+            old.map(|old| &old.lags),
+            &kept,
+            current.unread().map(|lag| lag as f64),
+        );
+        let seconds = Series::next(
+            old.map(|old| &old.seconds),
+            &kept,
+            current.lag_ms().map(|ms| ms as f64 / 1000.0),
+        );
+        new.groups.push(Group {
+            current,
+            lags,
+            seconds,
+        });
     }
     Ok(new)
 }
 
-async fn update_groups(admin: &Admin, groups: &mut [GroupStatus], new: &mut Snapshot, old: Option<&Snapshot>) {
-    let log = |it: &Partition| LogOffsets { start: it.start, stable: it.stable, end: it.end };
+async fn update_groups(
+    admin: &Admin,
+    groups: &mut [GroupStatus],
+    new: &mut Snapshot,
+    old: Option<&Snapshot>,
+) {
+    let log = |it: &Partition| LogOffsets {
+        start: it.start,
+        stable: it.stable,
+        end: it.end,
+    };
     let read = new.topics.iter().filter(|topic| topic.readers > 0);
-    let logs = read.map(|topic| (topic.name().to_owned(), topic.partitions.iter().map(log).collect())).collect();
-    let previous: Vec<&GroupStatus> = old.iter().flat_map(|old| &old.groups).map(|group| &group.current).collect();
-    let mut lookups = LookupLimits { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: std::mem::take(&mut new.denials.records) };
+    let logs = read
+        .map(|topic| {
+            (
+                topic.name().to_owned(),
+                topic.partitions.iter().map(log).collect(),
+            )
+        })
+        .collect();
+    let previous: Vec<&GroupStatus> = old
+        .iter()
+        .flat_map(|old| &old.groups)
+        .map(|group| &group.current)
+        .collect();
+    let mut lookups = LookupLimits {
+        timeout: LOOKUP_TIMEOUT,
+        max_bytes: LOOKUP_BYTES,
+        denied: std::mem::take(&mut new.denials.records),
+    };
     group_status::update(admin, groups, &logs, &previous, Some(&mut lookups)).await;
     new.denials.records = lookups.denied;
 }
 
-fn partition_mut<'a>(topics: &'a mut [Topic], partition: &TopicPartition) -> Option<&'a mut Partition> {
-    let at = topics.binary_search_by(|topic| topic.name().cmp(&partition.topic)).ok()?;
-    topics[at].partitions.get_mut(usize::try_from(partition.partition).ok()?)
+fn partition_mut<'a>(
+    topics: &'a mut [Topic],
+    partition: &TopicPartition,
+) -> Option<&'a mut Partition> {
+    let at = topics
+        .binary_search_by(|topic| topic.name().cmp(&partition.topic))
+        .ok()?;
+    topics[at]
+        .partitions
+        .get_mut(usize::try_from(partition.partition).ok()?)
 }
 
 async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
     // Share one deadline across batches, so an unresponsive broker causes only one timeout.
-    let admin = Admin::new(admin.cluster().until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()));
+    let admin = Admin::new(
+        admin
+            .cluster()
+            .until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()),
+    );
     let mut failure = None;
     for &(spec, isolation, _) in load::ALL_OFFSETS {
         let is_stable = isolation == IsolationLevel::ReadCommitted;
         for topics in new.topics.chunks_mut(TOPICS_PER_REQUEST) {
             let mut specs = BTreeMap::new();
-            for topic in topics.iter().filter(|topic| !is_stable || topic.readers > 0) {
-                let led = topic.metadata.partitions.iter().filter(|it| it.leader.is_some());
+            for topic in topics
+                .iter()
+                .filter(|topic| !is_stable || topic.readers > 0)
+            {
+                let led = topic
+                    .metadata
+                    .partitions
+                    .iter()
+                    .filter(|it| it.leader.is_some());
                 specs.extend(led.map(|it| (TopicPartition::new(topic.name(), it.partition), spec)));
             }
             for (partition, listed) in admin.list_offsets(&specs, isolation).await {
                 match (listed, partition_mut(topics, &partition)) {
-                    (Ok(listed), Some(partition)) if is_stable => partition.stable = Some(listed.offset),
-                    (Ok(listed), Some(partition)) if spec == OffsetSpec::Latest => partition.end = Some(listed.offset),
+                    (Ok(listed), Some(partition)) if is_stable => {
+                        partition.stable = Some(listed.offset)
+                    }
+                    (Ok(listed), Some(partition)) if spec == OffsetSpec::Latest => {
+                        partition.end = Some(listed.offset)
+                    }
                     (Ok(listed), Some(partition)) => partition.start = Some(listed.offset),
-                    (Err(error), _) if !error.is(ErrorCode::UnknownTopicOrPartition) => _ = failure.get_or_insert(error),
+                    (Err(error), _) if !error.is(ErrorCode::UnknownTopicOrPartition) => {
+                        _ = failure.get_or_insert(error)
+                    }
                     _ => {}
                 }
             }
@@ -163,10 +281,16 @@ async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
             new.sampled = Instant::now();
         }
     }
-    new.gaps.extend(failure.map(|error| Problem::from(error).of("failed to load the offsets of some partitions")));
+    new.gaps.extend(
+        failure
+            .map(|error| Problem::from(error).of("failed to load the offsets of some partitions")),
+    );
     let offline = new.topics.iter().map(Topic::offline).sum::<usize>();
     new.gaps.extend((offline > 0).then(|| {
-        let problem = Cause::Unreachable.because(format!("counts and lags leave out {} without a leader", pluralize(offline, "partition")));
+        let problem = Cause::Unreachable.because(format!(
+            "counts and lags leave out {} without a leader",
+            pluralize(offline, "partition")
+        ));
         problem.advise("start the brokers that have the replicas")
     }));
 }
@@ -178,7 +302,10 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
     }
     let mut failure = None;
     for (broker, directories) in admin.describe_log_dirs(&new.brokers, None).await {
-        for (path, directory) in directories.map_err(|error| failure = Some(error)).unwrap_or_default() {
+        for (path, directory) in directories
+            .map_err(|error| failure = Some(error))
+            .unwrap_or_default()
+        {
             for (partition, replica) in &directory.replicas {
                 if let Some(partition) = partition_mut(&mut new.topics, partition) {
                     partition.bytes = partition.bytes.max(Some(replica.size));
@@ -186,7 +313,11 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
             }
             new.disks.entry(broker).or_default().push(Disk {
                 path,
-                bytes: sum(directory.replicas.values().map(|replica| Some(replica.size))).unwrap_or(0),
+                bytes: sum(directory
+                    .replicas
+                    .values()
+                    .map(|replica| Some(replica.size)))
+                .unwrap_or(0),
                 total_bytes: directory.total_bytes,
                 usable_bytes: directory.usable_bytes,
                 is_offline: directory.error.is_some(),
@@ -194,42 +325,83 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
         }
     }
     let gap = failure.map(|error| Problem::from(error).of("sizes are missing"));
-    new.denials.sizes = gap.clone().filter(|gap| gap.cause == Cause::Denied && new.disks.is_empty());
+    new.denials.sizes = gap
+        .clone()
+        .filter(|gap| gap.cause == Cause::Denied && new.disks.is_empty());
     new.detail_gaps.extend(gap);
 }
 
 async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     let mut specs = BTreeMap::new();
     for topic in new.topics.iter().filter(|topic| topic.is_tiered) {
-        let answering = (0..).zip(&topic.partitions).filter(|(_, it)| it.end.is_some());
-        specs.extend(answering.map(|(number, _)| (TopicPartition::new(topic.name(), number), OffsetSpec::LatestTiered)));
+        let answering = (0..)
+            .zip(&topic.partitions)
+            .filter(|(_, it)| it.end.is_some());
+        specs.extend(answering.map(|(number, _)| {
+            (
+                TopicPartition::new(topic.name(), number),
+                OffsetSpec::LatestTiered,
+            )
+        }));
     }
     if specs.is_empty() {
         return;
     }
-    let names: Vec<TopicPartition> = if new.denials.sizes.is_none() { specs.keys().cloned().collect() } else { Vec::new() };
+    let names: Vec<TopicPartition> = if new.denials.sizes.is_none() {
+        specs.keys().cloned().collect()
+    } else {
+        Vec::new()
+    };
     let sizes = ottla_tools::internal::tier_sizes(admin, &names).await;
-    for (name, highest) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
-        let Some(partition) = partition_mut(&mut new.topics, &name) else { continue };
-        partition.remote_bytes = sizes.get(&name).and_then(|sizes| sizes.remote_bytes.try_into().ok());
+    for (name, highest) in admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await
+    {
+        let Some(partition) = partition_mut(&mut new.topics, &name) else {
+            continue;
+        };
+        partition.remote_bytes = sizes
+            .get(&name)
+            .and_then(|sizes| sizes.remote_bytes.try_into().ok());
         if let (Ok(highest), Some(start), Some(end)) = (highest, partition.start, partition.end) {
-            partition.pending = Some(end.saturating_sub(start.max(highest.offset.saturating_add(1))).max(0));
+            partition.pending = Some(
+                end.saturating_sub(start.max(highest.offset.saturating_add(1)))
+                    .max(0),
+            );
         }
     }
 }
 
 async fn add_configs(admin: &Admin, new: &mut Snapshot) {
-    let (keys, mut failure) = (["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned), None);
-    let mut allowed: Vec<&mut Topic> = new.topics.iter_mut().filter(|topic| !new.denials.configs.contains(topic.name())).collect();
+    let (keys, mut failure) = (
+        ["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned),
+        None,
+    );
+    let mut allowed: Vec<&mut Topic> = new
+        .topics
+        .iter_mut()
+        .filter(|topic| !new.denials.configs.contains(topic.name()))
+        .collect();
     for topics in allowed.chunks_mut(TOPICS_PER_REQUEST) {
-        let resources: Vec<ConfigResource> = topics.iter().map(|topic| ConfigResource::topic(topic.name())).collect();
-        let mut described = admin.describe_configs(&resources, Some(&keys), false, false).await;
+        let resources: Vec<ConfigResource> = topics
+            .iter()
+            .map(|topic| ConfigResource::topic(topic.name()))
+            .collect();
+        let mut described = admin
+            .describe_configs(&resources, Some(&keys), false, false)
+            .await;
         for (topic, resource) in topics.iter_mut().zip(&resources) {
             match described.remove(resource) {
                 Some(Ok(entries)) => {
-                    let [retention, policy, tiered] =
-                        keys.each_ref().map(|key| entries.iter().find(|entry| entry.name == *key)?.value.clone());
-                    (topic.retention_ms, topic.cleanup_policy) = (retention.and_then(|text| text.parse().ok()), policy);
+                    let [retention, policy, tiered] = keys.each_ref().map(|key| {
+                        entries
+                            .iter()
+                            .find(|entry| entry.name == *key)?
+                            .value
+                            .clone()
+                    });
+                    (topic.retention_ms, topic.cleanup_policy) =
+                        (retention.and_then(|text| text.parse().ok()), policy);
                     topic.is_tiered = tiered.as_deref() == Some("true");
                 }
                 Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => {
@@ -245,5 +417,6 @@ async fn add_configs(admin: &Admin, new: &mut Snapshot) {
             }
         }
     }
-    new.detail_gaps.extend(failure.or_else(|| new.denials.of_configs.clone()));
+    new.detail_gaps
+        .extend(failure.or_else(|| new.denials.of_configs.clone()));
 }

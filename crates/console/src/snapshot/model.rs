@@ -27,7 +27,11 @@ pub(crate) struct Series(pub(crate) Vec<f32>);
 impl Series {
     /// Builds the next series from the old values selected by `kept`, followed by `value`.
     pub(super) fn next(old: Option<&Series>, kept: &[bool], value: Option<f64>) -> Series {
-        let old = |at: usize| old.and_then(|old| old.0.get(at)).copied().unwrap_or(f32::NAN);
+        let old = |at: usize| {
+            old.and_then(|old| old.0.get(at))
+                .copied()
+                .unwrap_or(f32::NAN)
+        };
         let mut values = Vec::with_capacity(kept.len() + 1);
         values.extend((0..kept.len()).filter(|at| kept[*at]).map(old));
         values.push(value.map_or(f32::NAN, |value| value as f32));
@@ -43,19 +47,25 @@ impl Series {
     }
 
     fn trend(&self) -> Value {
-        self.0[self.0.len().saturating_sub(RECENT_SAMPLES)..].iter().filter_map(nan_to_none).collect()
+        self.0[self.0.len().saturating_sub(RECENT_SAMPLES)..]
+            .iter()
+            .filter_map(nan_to_none)
+            .collect()
     }
 }
 
 fn nan_to_none(value: &f32) -> Option<f64> {
-    value.is_finite().then(|| (f64::from(*value) * 100.0).round() / 100.0)
+    value
+        .is_finite()
+        .then(|| (f64::from(*value) * 100.0).round() / 100.0)
 }
 
 pub(super) fn samples_to_keep(times: &[i64], now_ms: i64) -> Vec<bool> {
     let mut last = i64::MIN;
     let is_kept = |(at, &time): (usize, &i64)| {
-        let is_kept =
-            time > now_ms - HISTORY_MS && (at + RECENT_SAMPLES > times.len() || time >= last.saturating_add(DOWNSAMPLE_INTERVAL_MS));
+        let is_kept = time > now_ms - HISTORY_MS
+            && (at + RECENT_SAMPLES > times.len()
+                || time >= last.saturating_add(DOWNSAMPLE_INTERVAL_MS));
         last = if is_kept { time } else { last };
         is_kept
     };
@@ -102,7 +112,10 @@ impl Topic {
     }
 
     pub(crate) fn records(&self) -> Option<i64> {
-        sum(self.partitions.iter().map(|it| Some((it.end? - it.start?).max(0))))
+        sum(self
+            .partitions
+            .iter()
+            .map(|it| Some((it.end? - it.start?).max(0))))
     }
 
     pub(crate) fn bytes(&self) -> Option<i64> {
@@ -114,15 +127,28 @@ impl Topic {
     }
 
     pub(crate) fn replicas(&self) -> usize {
-        self.metadata.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0)
+        self.metadata
+            .partitions
+            .iter()
+            .map(|it| it.replicas.len())
+            .min()
+            .unwrap_or(0)
     }
 
     pub(crate) fn offline(&self) -> usize {
-        self.metadata.partitions.iter().filter(|it| it.leader.is_none()).count()
+        self.metadata
+            .partitions
+            .iter()
+            .filter(|it| it.leader.is_none())
+            .count()
     }
 
     pub(crate) fn under_replicated(&self) -> usize {
-        self.metadata.partitions.iter().filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()).count()
+        self.metadata
+            .partitions
+            .iter()
+            .filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len())
+            .count()
     }
 
     pub(crate) fn is_internal(&self) -> bool {
@@ -174,7 +200,10 @@ impl Group {
     }
 
     pub(crate) fn catch_up_seconds(&self) -> Option<f64> {
-        self.rates().seconds_to_catch_up.filter(|seconds| *seconds > 0.0).map(f64::round)
+        self.rates()
+            .seconds_to_catch_up
+            .filter(|seconds| *seconds > 0.0)
+            .map(f64::round)
     }
 
     pub(crate) fn row(&self) -> Value {
@@ -226,11 +255,17 @@ impl Snapshot {
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
-        self.topics.binary_search_by(|topic| topic.name().cmp(name)).ok().map(|at| &self.topics[at])
+        self.topics
+            .binary_search_by(|topic| topic.name().cmp(name))
+            .ok()
+            .map(|at| &self.topics[at])
     }
 
     pub(crate) fn group(&self, name: &str) -> Option<&Group> {
-        self.groups.binary_search_by(|group| group.name.as_str().cmp(name)).ok().map(|at| &self.groups[at])
+        self.groups
+            .binary_search_by(|group| group.name.as_str().cmp(name))
+            .ok()
+            .map(|at| &self.groups[at])
     }
 }
 
@@ -244,10 +279,20 @@ mod tests {
         for now_ms in (0..3 * HISTORY_MS).step_by(5000) {
             let kept = samples_to_keep(&times, now_ms);
             series = Series::next(Some(&series), &kept, Some((now_ms / 1000) as f64));
-            times = times.into_iter().zip(kept).filter_map(|(time, is_kept)| is_kept.then_some(time)).chain([now_ms]).collect();
+            times = times
+                .into_iter()
+                .zip(kept)
+                .filter_map(|(time, is_kept)| is_kept.then_some(time))
+                .chain([now_ms])
+                .collect();
             assert!(times.len() <= 150, "{}", times.len());
         }
         assert!(times[times.len() - 1] - times[0] > HISTORY_MS - 2 * DOWNSAMPLE_INTERVAL_MS);
-        assert!(times.iter().zip(&series.0).all(|(time, value)| (time / 1000) as f32 == *value));
+        assert!(
+            times
+                .iter()
+                .zip(&series.0)
+                .all(|(time, value)| (time / 1000) as f32 == *value)
+        );
     }
 }

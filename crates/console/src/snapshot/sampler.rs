@@ -76,10 +76,20 @@ pub(crate) struct SnapshotView {
 impl SnapshotView {
     /// Adds the snapshot's `Freshness` fields to a response.
     pub(crate) fn add_freshness(&self, mut answer: Value) -> Value {
-        let Snapshot { sampled, gaps, detail_gaps, detailed, .. } = &*self.snapshot;
+        let Snapshot {
+            sampled,
+            gaps,
+            detail_gaps,
+            detailed,
+            ..
+        } = &*self.snapshot;
         answer["ageMs"] = (sampled.elapsed().as_millis() as u64).into();
         answer["stale"] = self.stale.as_ref().map(Problem::to_json).into();
-        answer["gaps"] = gaps.iter().chain(detail_gaps).map(Problem::to_json).collect();
+        answer["gaps"] = gaps
+            .iter()
+            .chain(detail_gaps)
+            .map(Problem::to_json)
+            .collect();
         answer["isPartial"] = (detailed.is_none() && self.stale.is_none()).into();
         answer
     }
@@ -90,7 +100,10 @@ impl Sampler {
         Arc::new(Sampler {
             clients,
             work,
-            visits: Mutex::new(PageActivity { last: Instant::now(), is_running: false }),
+            visits: Mutex::new(PageActivity {
+                last: Instant::now(),
+                is_running: false,
+            }),
             state: watch::Sender::default(),
             wake: Arc::default(),
             has_changed: AtomicBool::new(false),
@@ -104,18 +117,35 @@ impl Sampler {
         let mut states = self.state.subscribe();
         if self.visits.lock().visit(Instant::now()) {
             let (sampler, wake) = (Arc::downgrade(self), Arc::clone(&self.wake));
-            self.work.start(Box::new(move || Box::pin(refresh_loop(sampler, wake))));
-            self.wait_for_refresh(Instant::now() - PROPAGATION_DELAY, DETAILS_TIMEOUT).await;
+            self.work
+                .start(Box::new(move || Box::pin(refresh_loop(sampler, wake))));
+            self.wait_for_refresh(Instant::now() - PROPAGATION_DELAY, DETAILS_TIMEOUT)
+                .await;
         }
-        let state = states.wait_for(|state| state.snapshot.is_some() || state.failure.is_some()).await.map(|state| state.clone());
+        let state = states
+            .wait_for(|state| state.snapshot.is_some() || state.failure.is_some())
+            .await
+            .map(|state| state.clone());
         match state.unwrap_or_default() {
-            State { snapshot: Some(snapshot), failure } => Ok(SnapshotView { snapshot, stale: failure.map(|(problem, _)| problem) }),
-            State { failure, .. } => Err(failure.map_or_else(|| Cause::Failed.because("the console is stopping"), |(problem, _)| problem)),
+            State {
+                snapshot: Some(snapshot),
+                failure,
+            } => Ok(SnapshotView {
+                snapshot,
+                stale: failure.map(|(problem, _)| problem),
+            }),
+            State { failure, .. } => Err(failure.map_or_else(
+                || Cause::Failed.because("the console is stopping"),
+                |(problem, _)| problem,
+            )),
         }
     }
 
     /// Returns the snapshot, after waiting for one refresh if it does not satisfy `has`.
-    pub(crate) async fn view_with(self: &Arc<Self>, has: impl Fn(&Snapshot) -> bool) -> Result<SnapshotView> {
+    pub(crate) async fn view_with(
+        self: &Arc<Self>,
+        has: impl Fn(&Snapshot) -> bool,
+    ) -> Result<SnapshotView> {
         let view = self.view().await?;
         if has(&view.snapshot) || view.stale.is_some() {
             return Ok(view);
@@ -129,7 +159,11 @@ impl Sampler {
         if self.visits.lock().is_running {
             sleep(PROPAGATION_DELAY).await;
             self.has_changed.store(true, Ordering::Relaxed);
-            self.health.send_modify(|health| health.iter_mut().for_each(|(_, until)| *until = Instant::now()));
+            self.health.send_modify(|health| {
+                health
+                    .iter_mut()
+                    .for_each(|(_, until)| *until = Instant::now())
+            });
             self.refresh_now().await;
         }
     }
@@ -142,44 +176,86 @@ impl Sampler {
 
     async fn wait_for_refresh(&self, since: Instant, max_wait: Duration) {
         let is_renewed = |state: &State| {
-            state.snapshot.as_ref().is_some_and(|it| it.began >= since && it.detailed.is_some())
-                || state.failure.as_ref().is_some_and(|(_, began)| *began >= since)
+            state
+                .snapshot
+                .as_ref()
+                .is_some_and(|it| it.began >= since && it.detailed.is_some())
+                || state
+                    .failure
+                    .as_ref()
+                    .is_some_and(|(_, began)| *began >= since)
         };
         let _ = timeout(max_wait, self.state.subscribe().wait_for(is_renewed)).await;
     }
 
     async fn renew(&self) -> Result<()> {
-        let (admin, old) = (self.clients.admin().await?, self.state.borrow().snapshot.clone());
-        let publish = |snapshot| _ = self.state.send_replace(State { snapshot: Some(Arc::new(snapshot)), failure: None });
+        let (admin, old) = (
+            self.clients.admin().await?,
+            self.state.borrow().snapshot.clone(),
+        );
+        let publish = |snapshot| {
+            _ = self.state.send_replace(State {
+                snapshot: Some(Arc::new(snapshot)),
+                failure: None,
+            })
+        };
         if old.is_none() {
             publish(gather::names_snapshot(admin).await?);
         }
-        publish(gather::full_snapshot(admin, old.as_deref(), self.has_changed.swap(false, Ordering::Relaxed)).await?);
+        publish(
+            gather::full_snapshot(
+                admin,
+                old.as_deref(),
+                self.has_changed.swap(false, Ordering::Relaxed),
+            )
+            .await?,
+        );
         Ok(())
     }
 
     /// Returns the cached `ottla health` result, and starts a refresh if it has expired.
     pub(crate) async fn health(self: &Arc<Self>) -> Option<Arc<Result<Value>>> {
         let mut looks = self.health.subscribe();
-        let is_old = looks.borrow().as_ref().is_none_or(|(_, until)| *until <= Instant::now());
+        let is_old = looks
+            .borrow()
+            .as_ref()
+            .is_none_or(|(_, until)| *until <= Instant::now());
         if is_old && !self.is_checking.swap(true, Ordering::Relaxed) {
             let sampler = Arc::clone(self);
-            self.work.start(Box::new(move || Box::pin(async move { sampler.check_health().await })));
+            self.work.start(Box::new(move || {
+                Box::pin(async move { sampler.check_health().await })
+            }));
             let _ = timeout(DETAILS_TIMEOUT, looks.changed()).await;
         }
         // Hide old results: only the overview refreshes them, and it does not show their age.
-        self.health.borrow().as_ref().filter(|(_, until)| until.elapsed() < MAX_REFRESH_DELAY).map(|(found, _)| Arc::clone(found))
+        self.health
+            .borrow()
+            .as_ref()
+            .filter(|(_, until)| until.elapsed() < MAX_REFRESH_DELAY)
+            .map(|(found, _)| Arc::clone(found))
     }
 
     async fn check_health(&self) {
         let began = Instant::now();
-        let found: Result<Value> =
-            async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?, &self.clients.cli_flags()).await?) }
-                .await;
+        let found: Result<Value> = async {
+            Ok(ottla_tools::internal::health(
+                &self.clients.config(ClientKind::Admin, &[])?,
+                &self.clients.cli_flags(),
+            )
+            .await?)
+        }
+        .await;
         // Back off after an authorization failure, because the brokers log each one.
-        let pause =
-            if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { MAX_REFRESH_DELAY } else { next_refresh_delay(began) };
-        self.health.send_replace(Some((Arc::new(found), Instant::now() + pause)));
+        let pause = if found
+            .as_ref()
+            .is_ok_and(ottla_tools::internal::health_was_denied)
+        {
+            MAX_REFRESH_DELAY
+        } else {
+            next_refresh_delay(began)
+        };
+        self.health
+            .send_replace(Some((Arc::new(found), Instant::now() + pause)));
         self.is_checking.store(false, Ordering::Relaxed);
     }
 }
@@ -190,12 +266,17 @@ fn next_refresh_delay(began: Instant) -> Duration {
 
 /// Refreshes the snapshot until it is unused for an hour or the principal's last session ends.
 async fn refresh_loop(sampler: Weak<Sampler>, wake: Arc<Notify>) {
-    while let Some(sampler) = sampler.upgrade().filter(|sampler| sampler.visits.lock().should_continue(Instant::now())) {
+    while let Some(sampler) = sampler
+        .upgrade()
+        .filter(|sampler| sampler.visits.lock().should_continue(Instant::now()))
+    {
         let began = Instant::now();
         let pause = match sampler.renew().await {
             Ok(()) => next_refresh_delay(began),
             Err(problem) => {
-                sampler.state.send_modify(|state| state.failure = Some((problem, began)));
+                sampler
+                    .state
+                    .send_modify(|state| state.failure = Some((problem, began)));
                 INTERVAL / 2
             }
         };
@@ -212,7 +293,10 @@ mod tests {
     fn refreshing_stops_after_an_idle_hour_and_resumes_on_a_visit() {
         let start = Instant::now();
         let after = |minutes: u64| start + Duration::from_secs(60 * minutes);
-        let mut visits = PageActivity { last: start, is_running: false };
+        let mut visits = PageActivity {
+            last: start,
+            is_running: false,
+        };
         assert!(visits.visit(after(0)) && !visits.visit(after(30)));
         assert!(visits.should_continue(after(89)) && !visits.should_continue(after(90)));
         assert!(visits.visit(after(91)));

@@ -14,10 +14,16 @@ pub struct Data {
 
 impl Data {
     pub fn new(schema: impl Into<SchemaRef>, value: impl Into<Value>) -> Data {
-        Data { schema: Some(schema.into()), value: value.into() }
+        Data {
+            schema: Some(schema.into()),
+            value: value.into(),
+        }
     }
 
     pub fn schemaless(value: impl Into<Value>) -> Data {
-        Data { schema: None, value: value.into() }
+        Data {
+            schema: None,
+            value: value.into(),
+        }
     }
 }

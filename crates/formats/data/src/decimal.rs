@@ -10,9 +10,14 @@ use crate::{BigDecimal, ConnectError, Result, Schema};
 const MAX_BYTES: usize = 65_536;
 
 fn scale_of(schema: &Schema) -> Result<i64> {
-    let scale = i64::from(schema.scale().ok_or_else(|| ConnectError::data("Invalid Decimal schema: scale parameter not found."))?);
+    let scale =
+        i64::from(schema.scale().ok_or_else(|| {
+            ConnectError::data("Invalid Decimal schema: scale parameter not found.")
+        })?);
     if scale.unsigned_abs() > MAX_SCALE {
-        return Err(ConnectError::data(format!("Invalid Decimal schema: the scale {scale} is beyond the limit of {MAX_SCALE}.")));
+        return Err(ConnectError::data(format!(
+            "Invalid Decimal schema: the scale {scale} is beyond the limit of {MAX_SCALE}."
+        )));
     }
     Ok(scale)
 }
@@ -25,17 +30,24 @@ pub(crate) fn to_bytes(schema: &Schema, number: &BigDecimal) -> Result<Vec<u8>> 
     if scale == wanted {
         return Ok(decimal::to_bytes(number));
     }
-    match (scale.unsigned_abs() <= MAX_SCALE).then(|| decimal::set_scale(number, wanted)).flatten() {
+    match (scale.unsigned_abs() <= MAX_SCALE)
+        .then(|| decimal::set_scale(number, wanted))
+        .flatten()
+    {
         Some(scaled) => Ok(decimal::to_bytes(&scaled)),
         None => Err(ConnectError::data(format!(
-            "Decimal value has mismatching scale for given Decimal schema. Schema has scale {wanted}, value has scale {scale}."
+            "Decimal value has mismatching scale for given Decimal schema. Schema has scale \
+             {wanted}, value has scale {scale}."
         ))),
     }
 }
 
 pub(crate) fn from_bytes(schema: &Schema, bytes: &[u8]) -> Result<BigDecimal> {
     if bytes.is_empty() || bytes.len() > MAX_BYTES {
-        return Err(ConnectError::data(format!("the decimal has {} bytes, and must have 1 to {MAX_BYTES}", bytes.len())));
+        return Err(ConnectError::data(format!(
+            "the decimal has {} bytes, and must have 1 to {MAX_BYTES}",
+            bytes.len()
+        )));
     }
     Ok(decimal::from_bytes(bytes, scale_of(schema)?))
 }

@@ -48,7 +48,11 @@ impl ConnectError {
     }
 
     fn new(kind: ErrorKind, message: &dyn Display) -> ConnectError {
-        ConnectError { kind, message: message.to_string(), is_permanent: false }
+        ConnectError {
+            kind,
+            message: message.to_string(),
+            is_permanent: false,
+        }
     }
 
     pub fn kind(&self) -> ErrorKind {
@@ -58,7 +62,10 @@ impl ConnectError {
     /// Marks an error that waiting cannot fix, such as rejected credentials. A task that fails with
     /// it is restarted automatically only when one of its secrets changes.
     pub fn permanent(self) -> ConnectError {
-        ConnectError { is_permanent: true, ..self }
+        ConnectError {
+            is_permanent: true,
+            ..self
+        }
     }
 
     pub fn is_permanent(&self) -> bool {
@@ -67,7 +74,10 @@ impl ConnectError {
 
     /// Prefixes the message with the operation that failed.
     pub fn context(self, doing: impl Display) -> ConnectError {
-        ConnectError { message: format!("{doing}: {}", self.message), ..self }
+        ConnectError {
+            message: format!("{doing}: {}", self.message),
+            ..self
+        }
     }
 
     /// Returns the Java exception class, for the task status and dead-letter record headers.

@@ -16,12 +16,20 @@ use crate::value::Value;
 /// Formats a value like Java, but includes non-zero milliseconds in times. Keys and names need
 /// this, because Java's format makes all times within one second equal.
 pub fn exact_text(value: &Value) -> String {
-    JavaDisplay { value, has_milliseconds: true }.to_string()
+    JavaDisplay {
+        value,
+        has_milliseconds: true,
+    }
+    .to_string()
 }
 
 impl Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        JavaDisplay { value: self, has_milliseconds: false }.fmt(f)
+        JavaDisplay {
+            value: self,
+            has_milliseconds: false,
+        }
+        .fmt(f)
     }
 }
 
@@ -58,15 +66,32 @@ impl Display for JavaDisplay<'_> {
             Value::Map(entries) => {
                 f.write_str("{")?;
                 for (index, (key, value)) in entries.iter().enumerate() {
-                    write!(f, "{}{}={}", if index == 0 { "" } else { ", " }, inner(key), inner(value))?;
+                    write!(
+                        f,
+                        "{}{}={}",
+                        if index == 0 { "" } else { ", " },
+                        inner(key),
+                        inner(value)
+                    )?;
                 }
                 f.write_str("}")
             }
             Value::Struct(fields) => {
                 f.write_str("Struct{")?;
-                let present = fields.schema().fields().iter().zip(fields.values()).filter(|(_, value)| !value.is_null());
+                let present = fields
+                    .schema()
+                    .fields()
+                    .iter()
+                    .zip(fields.values())
+                    .filter(|(_, value)| !value.is_null());
                 for (index, (field, value)) in present.enumerate() {
-                    write!(f, "{}{}={}", if index == 0 { "" } else { "," }, field.name, inner(value))?;
+                    write!(
+                        f,
+                        "{}{}={}",
+                        if index == 0 { "" } else { "," },
+                        field.name,
+                        inner(value)
+                    )?;
                 }
                 f.write_str("}")
             }
@@ -75,9 +100,15 @@ impl Display for JavaDisplay<'_> {
 }
 
 fn write_date(f: &mut fmt::Formatter<'_>, ms: i64, has_milliseconds: bool) -> fmt::Result {
-    static FORMAT: LazyLock<SimpleDateFormat> =
-        LazyLock::new(|| SimpleDateFormat::new("EEE MMM dd HH:mm:ss zzz y").expect("a valid pattern"));
-    static EXACT: LazyLock<SimpleDateFormat> =
-        LazyLock::new(|| SimpleDateFormat::new("EEE MMM dd HH:mm:ss.SSS zzz y").expect("a valid pattern"));
-    f.write_str(&if has_milliseconds && ms % 1000 != 0 { EXACT.format(ms) } else { FORMAT.format(ms) })
+    static FORMAT: LazyLock<SimpleDateFormat> = LazyLock::new(|| {
+        SimpleDateFormat::new("EEE MMM dd HH:mm:ss zzz y").expect("a valid pattern")
+    });
+    static EXACT: LazyLock<SimpleDateFormat> = LazyLock::new(|| {
+        SimpleDateFormat::new("EEE MMM dd HH:mm:ss.SSS zzz y").expect("a valid pattern")
+    });
+    f.write_str(&if has_milliseconds && ms % 1000 != 0 {
+        EXACT.format(ms)
+    } else {
+        FORMAT.format(ms)
+    })
 }

@@ -18,7 +18,9 @@ pub fn hash_map_copy_capacity(len: usize) -> usize {
 
 /// Sorts entries into the iteration order of a Java `HashMap` with the given initial capacity.
 pub fn sort_as_hash_map(entries: &mut Entries, capacity: usize) {
-    let buckets = capacity.max((entries.len() * 4).div_ceil(3)).next_power_of_two();
+    let buckets = capacity
+        .max((entries.len() * 4).div_ceil(3))
+        .next_power_of_two();
     entries.sort_by_cached_key(|(key, _)| {
         let hash = java_hash_code(key);
         (hash ^ (hash >> 16)) as usize & (buckets - 1)
@@ -51,7 +53,10 @@ pub fn dedup_keys(entries: Entries) -> Entries {
         (std::mem::discriminant(key), text)
     }
     let is_unique = if entries.len() <= 24 {
-        entries.iter().enumerate().all(|(index, (key, _))| entries[..index].iter().all(|(other, _)| other != key))
+        entries
+            .iter()
+            .enumerate()
+            .all(|(index, (key, _))| entries[..index].iter().all(|(other, _)| other != key))
     } else {
         let mut seen = HashSet::with_capacity(entries.len());
         entries.iter().all(|(key, _)| seen.insert(identity(key)))
@@ -62,7 +67,9 @@ pub fn dedup_keys(entries: Entries) -> Entries {
     let (mut kept, mut places) = (Entries::new(), HashMap::new());
     for (key, value) in entries {
         let (variant, text) = identity(&key);
-        let place = *places.entry((variant, text.into_owned())).or_insert(kept.len());
+        let place = *places
+            .entry((variant, text.into_owned()))
+            .or_insert(kept.len());
         match kept.get_mut(place) {
             Some(entry) => entry.1 = value,
             None => kept.push((key, value)),
@@ -74,10 +81,30 @@ pub fn dedup_keys(entries: Entries) -> Entries {
 /// Returns a string that uniquely identifies a key. `Debug` would repeat a struct's whole schema.
 fn unique_key_string(key: &Value) -> String {
     match key {
-        Value::Struct(fields) => fields.values().iter().map(unique_key_string).collect::<Vec<_>>().join(","),
-        Value::Array(items) => format!("[{}]", items.iter().map(unique_key_string).collect::<Vec<_>>().join(",")),
+        Value::Struct(fields) => fields
+            .values()
+            .iter()
+            .map(unique_key_string)
+            .collect::<Vec<_>>()
+            .join(","),
+        Value::Array(items) => format!(
+            "[{}]",
+            items
+                .iter()
+                .map(unique_key_string)
+                .collect::<Vec<_>>()
+                .join(",")
+        ),
         Value::Map(entries) => {
-            format!("{{{}}}", entries.iter().flat_map(|(key, value)| [key, value]).map(unique_key_string).collect::<Vec<_>>().join(","))
+            format!(
+                "{{{}}}",
+                entries
+                    .iter()
+                    .flat_map(|(key, value)| [key, value])
+                    .map(unique_key_string)
+                    .collect::<Vec<_>>()
+                    .join(",")
+            )
         }
         _ => format!("{key:?}"),
     }

@@ -57,7 +57,10 @@ pub struct Field {
 
 impl Field {
     pub fn new(name: impl Into<String>, schema: impl Into<SchemaRef>) -> Field {
-        Field { name: name.into(), schema: schema.into() }
+        Field {
+            name: name.into(),
+            schema: schema.into(),
+        }
     }
 }
 
@@ -96,14 +99,23 @@ pub struct Schema {
 /// As in Java, a schema whose default is NaN equals itself.
 impl PartialEq for Schema {
     fn eq(&self, other: &Schema) -> bool {
-        let Schema { ty, optional, default, name, version, doc, parameters } = self;
+        let Schema {
+            ty,
+            optional,
+            default,
+            name,
+            version,
+            doc,
+            parameters,
+        } = self;
         let has_same_default = match (default, &other.default) {
             (Some(Value::Float32(one)), Some(Value::Float32(two))) if one.is_nan() => two.is_nan(),
             (Some(Value::Float64(one)), Some(Value::Float64(two))) if one.is_nan() => two.is_nan(),
             (one, two) => one == two,
         };
         has_same_default
-            && (optional, name, version, doc) == (&other.optional, &other.name, &other.version, &other.doc)
+            && (optional, name, version, doc)
+                == (&other.optional, &other.name, &other.version, &other.doc)
             && *parameters == other.parameters
             && *ty == other.ty
     }
@@ -112,15 +124,27 @@ impl PartialEq for Schema {
 impl Schema {
     /// Creates an unnamed, non-optional schema.
     pub fn new(ty: Type) -> Schema {
-        Schema { ty, optional: false, default: None, name: None, version: None, doc: None, parameters: IndexMap::new() }
+        Schema {
+            ty,
+            optional: false,
+            default: None,
+            name: None,
+            version: None,
+            doc: None,
+            parameters: IndexMap::new(),
+        }
     }
 
     /// Returns a cached schema for a primitive type, or a new schema for other types.
     pub fn shared(ty: Type, optional: bool) -> SchemaRef {
         static PRIMITIVES: LazyLock<[[SchemaRef; 2]; 9]> = LazyLock::new(|| {
             use Type::{Boolean, Bytes, Float32, Float64, Int8, Int16, Int32, Int64, String};
-            [String, Bytes, Int32, Int64, Boolean, Float64, Int8, Int16, Float32]
-                .map(|ty| [false, true].map(|optional| Schema::new(ty.clone()).with_optional(optional).into()))
+            [
+                String, Bytes, Int32, Int64, Boolean, Float64, Int8, Int16, Float32,
+            ]
+            .map(|ty| {
+                [false, true].map(|optional| Schema::new(ty.clone()).with_optional(optional).into())
+            })
         });
         match PRIMITIVES.iter().find(|pair| pair[0].ty == ty) {
             Some(pair) => pair[usize::from(optional)].clone(),
@@ -133,7 +157,8 @@ impl Schema {
     }
 
     pub fn decimal(scale: i32) -> Schema {
-        Schema::from_logical(Type::Bytes, Logical::Decimal).with_parameter("scale", scale.to_string())
+        Schema::from_logical(Type::Bytes, Logical::Decimal)
+            .with_parameter("scale", scale.to_string())
     }
 
     pub fn date() -> Schema {
@@ -157,15 +182,24 @@ impl Schema {
     }
 
     pub fn with_name(self, name: impl Into<String>) -> Schema {
-        Schema { name: Some(name.into()), ..self }
+        Schema {
+            name: Some(name.into()),
+            ..self
+        }
     }
 
     pub fn with_version(self, version: i32) -> Schema {
-        Schema { version: Some(version), ..self }
+        Schema {
+            version: Some(version),
+            ..self
+        }
     }
 
     pub fn with_default(self, default: Value) -> Schema {
-        Schema { default: Some(default), ..self }
+        Schema {
+            default: Some(default),
+            ..self
+        }
     }
 
     pub fn with_parameter(mut self, key: impl Into<String>, value: impl Into<String>) -> Schema {
@@ -186,7 +220,12 @@ impl Schema {
     }
 
     pub fn logical(&self) -> Option<Logical> {
-        match (self.name.as_deref()?.strip_prefix("org.apache.kafka.connect.data.")?, &self.ty) {
+        match (
+            self.name
+                .as_deref()?
+                .strip_prefix("org.apache.kafka.connect.data.")?,
+            &self.ty,
+        ) {
             ("Decimal", Type::Bytes) => Some(Logical::Decimal),
             ("Date", Type::Int32) => Some(Logical::Date),
             ("Time", Type::Int32) => Some(Logical::Time),

@@ -33,7 +33,9 @@ pub fn java_class(value: &Value) -> &'static str {
 #[inline(always)]
 pub fn has_type(schema: &Schema, value: &Value) -> bool {
     match (value, &schema.ty) {
-        (Value::Int32(_), Type::Int32) | (Value::Int64(_), Type::Int64) | (Value::Bytes(_), Type::Bytes) => schema.logical().is_none(),
+        (Value::Int32(_), Type::Int32)
+        | (Value::Int64(_), Type::Int64)
+        | (Value::Bytes(_), Type::Bytes) => schema.logical().is_none(),
         (Value::Decimal(_), _) => schema.logical() == Some(Logical::Decimal),
         (Value::Date(_), _) => schema.logical() == Some(Logical::Date),
         (Value::Time(_), _) => schema.logical() == Some(Logical::Time),
@@ -63,23 +65,44 @@ fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
     let ty = schema.ty.name();
     match (value, &schema.ty) {
         (Value::Null, _) if schema.optional => Ok(()),
-        (Value::Null, _) => Err(ConnectError::data(format!("Invalid value: null used for required {place}, schema type: {ty}"))),
+        (Value::Null, _) => Err(ConnectError::data(format!(
+            "Invalid value: null used for required {place}, schema type: {ty}"
+        ))),
         _ if !has_type(schema, value) => {
-            let (name, class) = (schema.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default(), java_class(value));
-            Err(ConnectError::data(format!("Invalid Java object for schema{name} with type {ty}: class {class} for {place}")))
+            let (name, class) = (
+                schema
+                    .name
+                    .as_ref()
+                    .map(|name| format!(" \"{name}\""))
+                    .unwrap_or_default(),
+                java_class(value),
+            );
+            Err(ConnectError::data(format!(
+                "Invalid Java object for schema{name} with type {ty}: class {class} for {place}"
+            )))
         }
-        (Value::Array(items), Type::Array(of)) => items.iter().try_for_each(|it| check(of, it, format_args!("element of array {place}"))),
-        (Value::Map(entries), Type::Map(keys, values)) => entries.iter().try_for_each(|(key, value)| {
-            check(keys, key, format_args!("key of map {place}"))?;
-            check(values, value, format_args!("value of map {place}"))
-        }),
+        (Value::Array(items), Type::Array(of)) => items
+            .iter()
+            .try_for_each(|it| check(of, it, format_args!("element of array {place}"))),
+        (Value::Map(entries), Type::Map(keys, values)) => {
+            entries.iter().try_for_each(|(key, value)| {
+                check(keys, key, format_args!("key of map {place}"))?;
+                check(values, value, format_args!("value of map {place}"))
+            })
+        }
         (Value::Struct(given), Type::Struct(fields)) => {
             // Compare only the fields, because a struct default cannot refer to its own schema.
-            if !std::ptr::eq(Arc::as_ptr(given.schema()), schema) && given.schema().ty != schema.ty {
+            if !std::ptr::eq(Arc::as_ptr(given.schema()), schema) && given.schema().ty != schema.ty
+            {
                 return Err(ConnectError::data("Struct schemas do not match."));
             }
-            let mut set = fields.iter().zip(given.values()).filter(|(field, value)| !value.is_null() || field.schema.default.is_none());
-            set.try_for_each(|(field, value)| validate_value(&field.schema, value, Some(&field.name)))
+            let mut set = fields
+                .iter()
+                .zip(given.values())
+                .filter(|(field, value)| !value.is_null() || field.schema.default.is_none());
+            set.try_for_each(|(field, value)| {
+                validate_value(&field.schema, value, Some(&field.name))
+            })
         }
         _ => Ok(()),
     }
@@ -93,11 +116,26 @@ mod tests {
 
     #[test]
     fn a_type_mismatch_reports_its_location() {
-        let schema = Arc::new(Schema::structure(vec![Field::new("days", Schema::new(Type::Array(Schema::date().into())))]));
-        let checked = |item| validate_value(&schema, &Struct::new(schema.clone(), vec![Value::Array(vec![item])]).into(), None);
+        let schema = Arc::new(Schema::structure(vec![Field::new(
+            "days",
+            Schema::new(Type::Array(Schema::date().into())),
+        )]));
+        let checked = |item| {
+            validate_value(
+                &schema,
+                &Struct::new(schema.clone(), vec![Value::Array(vec![item])]).into(),
+                None,
+            )
+        };
         assert_eq!(checked(Value::Date(1)), Ok(()));
-        let null = "Invalid value: null used for required element of array field: \"days\", schema type: INT32";
+        let null = "Invalid value: null used for required element of array field: \"days\", schema \
+                    type: INT32";
         assert_eq!(checked(Value::Null), Err(ConnectError::data(null)));
-        assert!(checked(Value::Int32(1)).unwrap_err().to_string().contains("with type INT32: class java.lang.Integer"));
+        assert!(
+            checked(Value::Int32(1))
+                .unwrap_err()
+                .to_string()
+                .contains("with type INT32: class java.lang.Integer")
+        );
     }
 }

@@ -61,7 +61,10 @@ impl Value {
     pub fn get(&self, name: &str) -> Option<&Value> {
         match self {
             Value::Struct(fields) => fields.get(name),
-            Value::Map(entries) => entries.iter().find(|(key, _)| key.as_str() == Some(name)).map(|(_, value)| value),
+            Value::Map(entries) => entries
+                .iter()
+                .find(|(key, _)| key.as_str() == Some(name))
+                .map(|(_, value)| value),
             _ => None,
         }
     }
@@ -77,8 +80,22 @@ macro_rules! from {
     )*};
 }
 
-from!(Boolean(bool), Int8(i8), Int16(i16), Int32(i32), Int64(i64), Float32(f32), Float64(f64));
-from!(String(String), String(&str), Bytes(Bytes), Struct(Struct), Decimal(BigDecimal));
+from!(
+    Boolean(bool),
+    Int8(i8),
+    Int16(i16),
+    Int32(i32),
+    Int64(i64),
+    Float32(f32),
+    Float64(f64)
+);
+from!(
+    String(String),
+    String(&str),
+    Bytes(Bytes),
+    Struct(Struct),
+    Decimal(BigDecimal)
+);
 
 impl<T: Into<Value>> From<Option<T>> for Value {
     fn from(value: Option<T>) -> Value {
@@ -99,7 +116,10 @@ impl Struct {
     /// # Panics
     /// If there are more values than fields.
     pub fn new(schema: SchemaRef, mut values: Vec<Value>) -> Struct {
-        assert!(values.len() <= schema.fields().len(), "a struct has more values than fields");
+        assert!(
+            values.len() <= schema.fields().len(),
+            "a struct has more values than fields"
+        );
         values.resize(schema.fields().len(), Value::Null);
         Struct { schema, values }
     }

@@ -11,8 +11,8 @@ use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::{Dependency, excerpt_with_limit};
 
 use crate::template::{
-    DEFAULT_TIME_RANGE_SECS, Id, LETTERS, LengthRange, Member, RangeBound, SteppedRange, StringTemplate, Template, Templates, UUID,
-    array_items, parse_decimal, unit_for_scale,
+    DEFAULT_TIME_RANGE_SECS, Id, LETTERS, LengthRange, Member, RangeBound, SteppedRange,
+    StringTemplate, Template, Templates, UUID, array_items, parse_decimal, unit_for_scale,
 };
 
 /// The maximum number of subschemas to visit. Nested `oneOf` and `anyOf` can grow exponentially.
@@ -40,15 +40,36 @@ const FORMATS: [(&str, &str); 8] = [
     ("ipv6", "2001:db8::[1-9a-f][0-9a-f]{3}"),
     ("duration", "PT[1-9][0-9]?M"),
 ];
-const TIME_FORMATS: [(&str, &str); 3] = [("date-time", "%Y-%m-%dT%H:%M:%SZ"), ("date", "%Y-%m-%d"), ("time", "%H:%M:%SZ")];
+const TIME_FORMATS: [(&str, &str); 3] = [
+    ("date-time", "%Y-%m-%dT%H:%M:%SZ"),
+    ("date", "%Y-%m-%d"),
+    ("time", "%H:%M:%SZ"),
+];
 
-pub(crate) fn compile_templates(text: &str, dependencies: &[Dependency]) -> Result<Templates, String> {
+pub(crate) fn compile_templates(
+    text: &str,
+    dependencies: &[Dependency],
+) -> Result<Templates, String> {
     let read = |text| json::read(text, Dialect::STANDARD).map_err(|error| error.to_string());
     let root = read(text)?;
-    let others = dependencies.iter().map(|it| Ok((it.name.as_str(), read(&it.text)?))).collect::<Result<Vec<_>, String>>()?;
-    let mut reader =
-        SchemaCompiler { others: &others, shapes: Templates::default(), known: HashMap::new(), waiting: Vec::new(), steps: MAX_STEPS };
-    reader.template_id(vec![Subschema { json: &root, document: &root }], Vec::new())?;
+    let others = dependencies
+        .iter()
+        .map(|it| Ok((it.name.as_str(), read(&it.text)?)))
+        .collect::<Result<Vec<_>, String>>()?;
+    let mut reader = SchemaCompiler {
+        others: &others,
+        shapes: Templates::default(),
+        known: HashMap::new(),
+        waiting: Vec::new(),
+        steps: MAX_STEPS,
+    };
+    reader.template_id(
+        vec![Subschema {
+            json: &root,
+            document: &root,
+        }],
+        Vec::new(),
+    )?;
     while let Some((id, all)) = reader.waiting.pop() {
         let shape = reader.shape(&all)?;
         reader.shapes.set(id, shape);
@@ -69,7 +90,9 @@ impl<'a> Subschema<'a> {
     }
 
     fn items(self) -> impl Iterator<Item = Subschema<'a>> {
-        array_items(self.json).iter().map(move |json| Subschema { json, ..self })
+        array_items(self.json)
+            .iter()
+            .map(move |json| Subschema { json, ..self })
     }
 
     fn is_false(self) -> bool {
@@ -96,15 +119,26 @@ impl<'a> AllOf<'a> {
     /// Returns the JSON types allowed by all of the subschemas.
     fn types(&self) -> Vec<&'a str> {
         let listed = |place: Subschema<'a>| {
-            Vec::from_iter(place.json.as_str().into_iter().chain(array_items(place.json).iter().filter_map(Json::as_str)))
+            Vec::from_iter(
+                place
+                    .json
+                    .as_str()
+                    .into_iter()
+                    .chain(array_items(place.json).iter().filter_map(Json::as_str)),
+            )
         };
         let lists: Vec<Vec<&str>> = self.keyword_values("type").map(listed).collect();
         if lists.is_empty() {
             return vec![
-                TYPE_HINTS.iter().find(|(keyword, _)| self.keyword_values(keyword).next().is_some()).map_or("string", |hint| hint.1),
+                TYPE_HINTS
+                    .iter()
+                    .find(|(keyword, _)| self.keyword_values(keyword).next().is_some())
+                    .map_or("string", |hint| hint.1),
             ];
         }
-        let allows = |list: &Vec<&str>, name: &str| list.contains(&name) || (name == "integer" && list.contains(&"number"));
+        let allows = |list: &Vec<&str>, name: &str| {
+            list.contains(&name) || (name == "integer" && list.contains(&"number"))
+        };
         let mut types = lists.concat();
         types.sort_unstable();
         types.dedup();
@@ -115,49 +149,116 @@ impl<'a> AllOf<'a> {
     /// Returns the allowed size range that is closest to the default range.
     fn size(&self, [min, max]: [&'static str; 2], usual: LengthRange) -> LengthRange {
         let count = |place: Subschema<'_>| usize::try_from(place.json.as_long()?).ok();
-        let least = self.keyword_values(min).filter_map(count).max().unwrap_or(0);
-        let most = self.keyword_values(max).filter_map(count).min().unwrap_or(usize::MAX).max(least);
-        let max = usual.max.max(least.saturating_add(usual.max - usual.min)).min(most);
-        LengthRange { min: if max < usual.max { least.max(1).min(max) } else { usual.min.max(least) }, max, least }
+        let least = self
+            .keyword_values(min)
+            .filter_map(count)
+            .max()
+            .unwrap_or(0);
+        let most = self
+            .keyword_values(max)
+            .filter_map(count)
+            .min()
+            .unwrap_or(usize::MAX)
+            .max(least);
+        let max = usual
+            .max
+            .max(least.saturating_add(usual.max - usual.min))
+            .min(most);
+        LengthRange {
+            min: if max < usual.max {
+                least.max(1).min(max)
+            } else {
+                usual.min.max(least)
+            },
+            max,
+            least,
+        }
     }
 
     /// Returns the lower or upper bounds. In draft 4, `exclusive` is a boolean modifier.
     fn limits(&self, [inclusive, exclusive]: [&str; 2]) -> Vec<RangeBound> {
         let of_part = |part: &Subschema<'_>| {
-            let limit = |keyword: &str, is_exclusive| parse_decimal(&part.json[keyword]).map(|value| RangeBound { value, is_exclusive });
-            [limit(inclusive, part.json[exclusive] == Json::Bool(true)), limit(exclusive, true)]
+            let limit = |keyword: &str, is_exclusive| {
+                parse_decimal(&part.json[keyword]).map(|value| RangeBound {
+                    value,
+                    is_exclusive,
+                })
+            };
+            [
+                limit(inclusive, part.json[exclusive] == Json::Bool(true)),
+                limit(exclusive, true),
+            ]
         };
         self.parts.iter().flat_map(of_part).flatten().collect()
     }
 
     fn number(&self, is_integer: bool) -> Option<Template> {
-        let (lower, upper) = (self.limits(["minimum", "exclusiveMinimum"]), self.limits(["maximum", "exclusiveMaximum"]));
-        let step = self.keyword_values("multipleOf").filter_map(|it| parse_decimal(it.json)).filter(BigDecimal::is_positive).max();
-        let step = step.filter(|step| !is_integer || step.is_integer()).map(|step| step.normalized());
+        let (lower, upper) = (
+            self.limits(["minimum", "exclusiveMinimum"]),
+            self.limits(["maximum", "exclusiveMaximum"]),
+        );
+        let step = self
+            .keyword_values("multipleOf")
+            .filter_map(|it| parse_decimal(it.json))
+            .filter(BigDecimal::is_positive)
+            .max();
+        let step = step
+            .filter(|step| !is_integer || step.is_integer())
+            .map(|step| step.normalized());
         let is_free = step.is_none() && !is_integer;
-        let multiples = SteppedRange::from_bounds(step.unwrap_or_else(|| unit_for_scale(if is_integer { 0 } else { 2 })), &lower, &upper);
-        multiples.filter(|multiples| !is_free || multiples.min < multiples.max).map(Template::Number).or_else(|| {
-            let min = lower.iter().map(|limit| &limit.value).max()?.to_f64()?;
-            let max = upper.iter().map(|limit| &limit.value).min()?.to_f64()?;
-            (is_free && min <= max && (max - min).is_finite()).then_some(Template::Real { min, max, is_float: false })
-        })
+        let multiples = SteppedRange::from_bounds(
+            step.unwrap_or_else(|| unit_for_scale(if is_integer { 0 } else { 2 })),
+            &lower,
+            &upper,
+        );
+        multiples
+            .filter(|multiples| !is_free || multiples.min < multiples.max)
+            .map(Template::Number)
+            .or_else(|| {
+                let min = lower.iter().map(|limit| &limit.value).max()?.to_f64()?;
+                let max = upper.iter().map(|limit| &limit.value).min()?.to_f64()?;
+                (is_free && min <= max && (max - min).is_finite()).then_some(Template::Real {
+                    min,
+                    max,
+                    is_float: false,
+                })
+            })
     }
 
     fn string(&self) -> Result<Template, String> {
         let format = self.text("format").unwrap_or_default();
-        let of_format = |table: &[(&str, &'static str)]| table.iter().find(|(name, _)| *name == format).map(|(_, text)| *text);
+        let of_format = |table: &[(&str, &'static str)]| {
+            table
+                .iter()
+                .find(|(name, _)| *name == format)
+                .map(|(_, text)| *text)
+        };
         let size = self.size(["minLength", "maxLength"], LengthRange::OF_TEXT);
-        match (self.text("pattern").or(of_format(&FORMATS)), of_format(&TIME_FORMATS)) {
+        match (
+            self.text("pattern").or(of_format(&FORMATS)),
+            of_format(&TIME_FORMATS),
+        ) {
             (Some(regex), _) => {
-                let most = self.keyword_values("maxLength").filter_map(|it| usize::try_from(it.json.as_long()?).ok()).min();
+                let most = self
+                    .keyword_values("maxLength")
+                    .filter_map(|it| usize::try_from(it.json.as_long()?).ok())
+                    .min();
                 let text = StringTemplate::new(regex, None)?;
                 // Prefer the default length, and fall back to any allowed length.
-                let lengths = [size, LengthRange::between(size.least, most.unwrap_or(usize::MAX))];
+                let lengths = [
+                    size,
+                    LengthRange::between(size.least, most.unwrap_or(usize::MAX)),
+                ];
                 let is_limited = most.is_some() || size.least > 0;
-                let length = lengths.into_iter().find(|it| is_limited && text.pattern.can_match_length(it.min, it.max));
+                let length = lengths
+                    .into_iter()
+                    .find(|it| is_limited && text.pattern.can_match_length(it.min, it.max));
                 Ok(Template::Text(Box::new(StringTemplate { length, ..text })))
             }
-            (None, Some(format)) => Ok(Template::Timestamp { between: DEFAULT_TIME_RANGE_SECS, format: format.to_owned() }),
+            (None, Some(format)) => Ok(Template::Timestamp {
+                between: DEFAULT_TIME_RANGE_SECS,
+                format: format.to_owned(),
+            }),
             (None, None) => Template::text(LETTERS, Some(size)),
         }
     }
@@ -174,54 +275,116 @@ struct SchemaCompiler<'a> {
 
 impl<'a> SchemaCompiler<'a> {
     /// Returns the template for values that match all these subschemas and their references.
-    fn template_id(&mut self, mut unseen: Vec<Subschema<'a>>, decided: Vec<usize>) -> Result<Id, String> {
+    fn template_id(
+        &mut self,
+        mut unseen: Vec<Subschema<'a>>,
+        decided: Vec<usize>,
+    ) -> Result<Id, String> {
         let mut parts = IndexMap::new();
         unseen.reverse();
         while let Some(place) = unseen.pop() {
-            self.steps = self.steps.checked_sub(1).ok_or("the schema has too many combinations of subschemas")?;
+            self.steps = self
+                .steps
+                .checked_sub(1)
+                .ok_or("the schema has too many combinations of subschemas")?;
             if parts.insert(place.json.address(), place).is_none() {
-                let reference = place.json["$ref"].as_str().map(|reference| self.resolve_ref(place, reference)).transpose()?;
-                unseen.extend(place.get("allOf").into_iter().flat_map(Subschema::items).chain(reference));
+                let reference = place.json["$ref"]
+                    .as_str()
+                    .map(|reference| self.resolve_ref(place, reference))
+                    .transpose()?;
+                unseen.extend(
+                    place
+                        .get("allOf")
+                        .into_iter()
+                        .flat_map(Subschema::items)
+                        .chain(reference),
+                );
             }
         }
-        Ok(*self.known.entry((parts.keys().copied().collect(), decided.clone())).or_insert_with(|| {
-            let id = self.shapes.reserve();
-            self.waiting.push((id, AllOf { parts: parts.into_values().collect(), decided }));
-            id
-        }))
+        Ok(*self
+            .known
+            .entry((parts.keys().copied().collect(), decided.clone()))
+            .or_insert_with(|| {
+                let id = self.shapes.reserve();
+                self.waiting.push((
+                    id,
+                    AllOf {
+                        parts: parts.into_values().collect(),
+                        decided,
+                    },
+                ));
+                id
+            }))
     }
 
     fn resolve_ref(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>, String> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let is_own = name.is_empty() || place.document["$id"].as_str() == Some(name);
-        let relative = format!("/{}", name.trim_start_matches("../").trim_start_matches("./"));
-        let named = self.others.iter().find(|other| other.0 == name || other.1["$id"].as_str() == Some(name));
-        let other = named.or_else(|| self.others.iter().find(|other| format!("/{}", other.0).ends_with(&relative)));
-        let document = if is_own { Some(place.document) } else { other.map(|other| &other.1) };
+        let relative = format!(
+            "/{}",
+            name.trim_start_matches("../").trim_start_matches("./")
+        );
+        let named = self
+            .others
+            .iter()
+            .find(|other| other.0 == name || other.1["$id"].as_str() == Some(name));
+        let other = named.or_else(|| {
+            self.others
+                .iter()
+                .find(|other| format!("/{}", other.0).ends_with(&relative))
+        });
+        let document = if is_own {
+            Some(place.document)
+        } else {
+            other.map(|other| &other.1)
+        };
         let step = |json: &'a Json<'a>, name: &str| {
-            json.get(&name.replace("~1", "/").replace("~0", "~")).or_else(|| array_items(json).get(name.parse::<usize>().ok()?))
+            json.get(&name.replace("~1", "/").replace("~0", "~"))
+                .or_else(|| array_items(json).get(name.parse::<usize>().ok()?))
         };
         let found = document.filter(|_| pointer.is_empty() || pointer.starts_with('/'));
-        let found = found.and_then(|document| Some(Subschema { json: pointer.split('/').skip(1).try_fold(document, step)?, document }));
-        found.ok_or_else(|| format!("the $ref {} cannot be followed; use a JSON pointer", excerpt_with_limit(reference, 80)))
+        let found = found.and_then(|document| {
+            Some(Subschema {
+                json: pointer.split('/').skip(1).try_fold(document, step)?,
+                document,
+            })
+        });
+        found.ok_or_else(|| {
+            format!(
+                "the $ref {} cannot be followed; use a JSON pointer",
+                excerpt_with_limit(reference, 80)
+            )
+        })
     }
 
     fn shape(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
         if let Some(constant) = all.keyword_values("const").next() {
             return Ok(Template::Literals(vec![constant.json.to_string()]));
         }
-        if let Some(values) =
-            all.keyword_values("enum").map(|it| array_items(it.json)).filter(|values| !values.is_empty()).min_by_key(|it| it.len())
+        if let Some(values) = all
+            .keyword_values("enum")
+            .map(|it| array_items(it.json))
+            .filter(|values| !values.is_empty())
+            .min_by_key(|it| it.len())
         {
-            return Ok(Template::Literals(values.iter().map(Json::to_string).collect()));
+            return Ok(Template::Literals(
+                values.iter().map(Json::to_string).collect(),
+            ));
         }
-        let is_open = |list: &Subschema<'_>| !array_items(list.json).is_empty() && !all.decided.contains(&list.json.address());
+        let is_open = |list: &Subschema<'_>| {
+            !array_items(list.json).is_empty() && !all.decided.contains(&list.json.address())
+        };
         let mut branches = Vec::new();
-        if let Some(list) = all.keyword_values("oneOf").chain(all.keyword_values("anyOf")).find(is_open) {
+        if let Some(list) = all
+            .keyword_values("oneOf")
+            .chain(all.keyword_values("anyOf"))
+            .find(is_open)
+        {
             for alternative in list.items() {
-                branches.push(
-                    self.template_id([&all.parts[..], &[alternative]].concat(), [&all.decided[..], &[list.json.address()]].concat())?,
-                );
+                branches.push(self.template_id(
+                    [&all.parts[..], &[alternative]].concat(),
+                    [&all.decided[..], &[list.json.address()]].concat(),
+                )?);
             }
             return Ok(Template::OneOf(branches));
         }
@@ -230,7 +393,12 @@ impl<'a> SchemaCompiler<'a> {
             typed.extend(self.compile_type(name, all)?);
         }
         if typed.len() > 1 {
-            return Ok(Template::OneOf(typed.into_iter().map(|shape| self.shapes.add(shape)).collect()));
+            return Ok(Template::OneOf(
+                typed
+                    .into_iter()
+                    .map(|shape| self.shapes.add(shape))
+                    .collect(),
+            ));
         }
         // If no type is possible, generate null and let the validator report the error location.
         Ok(typed.pop().unwrap_or_else(Template::null))
@@ -249,7 +417,10 @@ impl<'a> SchemaCompiler<'a> {
 
     fn array(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
         let is_list = |place: &Subschema<'_>| matches!(place.json, Json::Array(_));
-        let tuple = all.keyword_values("prefixItems").chain(all.keyword_values("items")).find(is_list);
+        let tuple = all
+            .keyword_values("prefixItems")
+            .chain(all.keyword_values("items"))
+            .find(is_list);
         let first = tuple
             .into_iter()
             .flat_map(Subschema::items)
@@ -260,8 +431,16 @@ impl<'a> SchemaCompiler<'a> {
             .filter(|it| !is_list(it))
             .chain(tuple.and_then(|_| all.keyword_values("additionalItems").next()))
             .collect();
-        let usual = if first.is_empty() { LengthRange::OF_LIST } else { LengthRange::between(first.len(), first.len()) };
-        Ok(Template::List { first, items: self.template_id(rest, Vec::new())?, size: all.size(["minItems", "maxItems"], usual) })
+        let usual = if first.is_empty() {
+            LengthRange::OF_LIST
+        } else {
+            LengthRange::between(first.len(), first.len())
+        };
+        Ok(Template::List {
+            first,
+            items: self.template_id(rest, Vec::new())?,
+            size: all.size(["minItems", "maxItems"], usual),
+        })
     }
 
     fn object(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
@@ -269,23 +448,52 @@ impl<'a> SchemaCompiler<'a> {
         let mut properties: IndexMap<&str, (Vec<Subschema<'a>>, bool)> = IndexMap::new();
         for place in all.keyword_values("properties") {
             for (name, json) in place.json.members().into_iter().flatten() {
-                properties.entry(name).or_default().0.push(Subschema { json, ..place });
+                properties
+                    .entry(name)
+                    .or_default()
+                    .0
+                    .push(Subschema { json, ..place });
             }
         }
-        for name in all.keyword_values("required").flat_map(Subschema::items).filter_map(|it| it.json.as_str()) {
+        for name in all
+            .keyword_values("required")
+            .flat_map(Subschema::items)
+            .filter_map(|it| it.json.as_str())
+        {
             properties.entry(name).or_default().1 = true;
         }
         let others: Vec<_> = all.keyword_values("additionalProperties").collect();
         if properties.is_empty() && others.iter().any(|it| it.json.members().is_some()) {
-            let names = AllOf { parts: all.keyword_values("propertyNames").collect(), decided: Vec::new() };
-            let (keys, values) = (self.shapes.add(names.string()?), self.template_id(others, Vec::new())?);
-            return Ok(Template::Map { keys, values, size: all.size(["minProperties", "maxProperties"], LengthRange::OF_LIST) });
+            let names = AllOf {
+                parts: all.keyword_values("propertyNames").collect(),
+                decided: Vec::new(),
+            };
+            let (keys, values) = (
+                self.shapes.add(names.string()?),
+                self.template_id(others, Vec::new())?,
+            );
+            return Ok(Template::Map {
+                keys,
+                values,
+                size: all.size(["minProperties", "maxProperties"], LengthRange::OF_LIST),
+            });
         }
         let mut members = Vec::new();
         for (name, (parts, is_required)) in properties {
             if !parts.iter().any(|part| part.is_false()) {
-                let shape = self.template_id(if parts.is_empty() { others.clone() } else { parts }, Vec::new())?;
-                members.push(Member { name: name.to_owned(), shape, is_optional: !is_required });
+                let shape = self.template_id(
+                    if parts.is_empty() {
+                        others.clone()
+                    } else {
+                        parts
+                    },
+                    Vec::new(),
+                )?;
+                members.push(Member {
+                    name: name.to_owned(),
+                    shape,
+                    is_optional: !is_required,
+                });
             }
         }
         Ok(Template::Object(members))

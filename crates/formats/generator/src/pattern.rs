@@ -23,7 +23,11 @@ pub(crate) struct Pattern {
 enum RegexNode {
     Literal(String),
     Class(ClassUnicode),
-    Repeat { inner: Box<Pattern>, min: usize, max: usize },
+    Repeat {
+        inner: Box<Pattern>,
+        min: usize,
+        max: usize,
+    },
     Sequence(Vec<Pattern>),
     Choice(Vec<Pattern>),
 }
@@ -37,21 +41,47 @@ pub(crate) struct MatchBuilder<'a> {
 
 impl Pattern {
     pub(crate) fn new(regex: &str) -> Result<Pattern, String> {
-        let unsupported = |reason: &str| format!("the regular expression '{}' is not supported: {reason}", excerpt_with_limit(regex, 80));
+        let unsupported = |reason: &str| {
+            format!(
+                "the regular expression '{}' is not supported: {reason}",
+                excerpt_with_limit(regex, 80)
+            )
+        };
         if regex.len() > MAX_BYTES {
-            return Err(unsupported(&format!("the pattern has more than {MAX_BYTES} bytes")));
+            return Err(unsupported(&format!(
+                "the pattern has more than {MAX_BYTES} bytes"
+            )));
         }
-        let hir = ParserBuilder::new().nest_limit(50).build().parse(regex).map_err(|error| {
-            // Only the last line has the reason. The others point at the error's position.
-            unsupported(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: "))
-        })?;
+        let hir = ParserBuilder::new()
+            .nest_limit(50)
+            .build()
+            .parse(regex)
+            .map_err(|error| {
+                // Only the last line has the reason. The others point at the error's position.
+                unsupported(
+                    error
+                        .to_string()
+                        .lines()
+                        .last()
+                        .unwrap_or_default()
+                        .trim_start_matches("error: "),
+                )
+            })?;
         Pattern::from_hir(&hir).map_err(unsupported)
     }
 
     fn from_hir(hir: &Hir) -> Result<Pattern, &'static str> {
-        let all = |parts: &[Hir]| parts.iter().map(Pattern::from_hir).collect::<Result<Vec<_>, _>>();
+        let all = |parts: &[Hir]| {
+            parts
+                .iter()
+                .map(Pattern::from_hir)
+                .collect::<Result<Vec<_>, _>>()
+        };
         Ok(match hir.kind() {
-            HirKind::Empty | HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => Pattern::literal(""),
+            HirKind::Empty
+            | HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => {
+                Pattern::literal("")
+            }
             HirKind::Look(_) => return Err("the pattern contains a word boundary"),
             HirKind::Literal(literal) => Pattern::literal(&String::from_utf8_lossy(&literal.0)),
             HirKind::Capture(group) => Pattern::from_hir(&group.sub)?,
@@ -60,33 +90,67 @@ impl Pattern {
                     Class::Unicode(class) => Some(class.clone()),
                     Class::Bytes(class) => class.to_unicode_class(),
                 };
-                let class = class.filter(|class| size_of_class(class) > 0).ok_or("it matches nothing")?;
-                Pattern { part: RegexNode::Class(restrict_to_readable(class)), shortest: 1, longest: 1 }
+                let class = class
+                    .filter(|class| size_of_class(class) > 0)
+                    .ok_or("it matches nothing")?;
+                Pattern {
+                    part: RegexNode::Class(restrict_to_readable(class)),
+                    shortest: 1,
+                    longest: 1,
+                }
             }
             HirKind::Repetition(repetition) => {
                 let inner = Box::new(Pattern::from_hir(&repetition.sub)?);
-                let (min, max) = (repetition.min as usize, repetition.max.map_or(UNLIMITED, |max| max as usize));
-                let (shortest, longest) = (inner.shortest.saturating_mul(min), inner.longest.saturating_mul(max));
-                Pattern { part: RegexNode::Repeat { inner, min, max }, shortest, longest }
+                let (min, max) = (
+                    repetition.min as usize,
+                    repetition.max.map_or(UNLIMITED, |max| max as usize),
+                );
+                let (shortest, longest) = (
+                    inner.shortest.saturating_mul(min),
+                    inner.longest.saturating_mul(max),
+                );
+                Pattern {
+                    part: RegexNode::Repeat { inner, min, max },
+                    shortest,
+                    longest,
+                }
             }
             HirKind::Concat(parts) => {
                 let parts = all(parts)?;
-                let shortest = parts.iter().map(|part| part.shortest).fold(0, usize::saturating_add);
-                let longest = parts.iter().map(|part| part.longest).fold(0, usize::saturating_add);
-                Pattern { part: RegexNode::Sequence(parts), shortest, longest }
+                let shortest = parts
+                    .iter()
+                    .map(|part| part.shortest)
+                    .fold(0, usize::saturating_add);
+                let longest = parts
+                    .iter()
+                    .map(|part| part.longest)
+                    .fold(0, usize::saturating_add);
+                Pattern {
+                    part: RegexNode::Sequence(parts),
+                    shortest,
+                    longest,
+                }
             }
             HirKind::Alternation(parts) => {
                 let parts = all(parts)?;
                 let shortest = parts.iter().map(|part| part.shortest).min().unwrap_or(0);
                 let longest = parts.iter().map(|part| part.longest).max().unwrap_or(0);
-                Pattern { part: RegexNode::Choice(parts), shortest, longest }
+                Pattern {
+                    part: RegexNode::Choice(parts),
+                    shortest,
+                    longest,
+                }
             }
         })
     }
 
     fn literal(text: &str) -> Pattern {
         let length = text.chars().count();
-        Pattern { part: RegexNode::Literal(text.to_owned()), shortest: length, longest: length }
+        Pattern {
+            part: RegexNode::Literal(text.to_owned()),
+            shortest: length,
+            longest: length,
+        }
     }
 
     pub(crate) fn can_match_length(&self, min: usize, max: usize) -> bool {
@@ -95,7 +159,12 @@ impl Pattern {
 
     /// Appends a matching string with a best-effort length of `min..=max` (`(ab)*` cannot have an
     /// odd length). Returns the actual length, or `None` if the work budget is exhausted.
-    pub(crate) fn write(&self, min: usize, max: usize, draft: &mut MatchBuilder<'_>) -> Option<usize> {
+    pub(crate) fn write(
+        &self,
+        min: usize,
+        max: usize,
+        draft: &mut MatchBuilder<'_>,
+    ) -> Option<usize> {
         *draft.steps = draft.steps.checked_sub(1)?;
         match &self.part {
             RegexNode::Literal(text) => {
@@ -109,28 +178,47 @@ impl Pattern {
             }
             RegexNode::Choice(parts) => {
                 let first = draft.random.below(parts.len() as u64) as usize;
-                let suited = parts[first..].iter().chain(&parts[..first]).find(|part| part.can_match_length(min, max));
+                let suited = parts[first..]
+                    .iter()
+                    .chain(&parts[..first])
+                    .find(|part| part.can_match_length(min, max));
                 suited.unwrap_or(&parts[first]).write(min, max, draft)
             }
             RegexNode::Sequence(parts) => {
                 // Sum in `u128`, so that an unlimited length can be subtracted again.
-                let mut rest: (u128, u128) =
-                    parts.iter().fold((0, 0), |sums, part| (sums.0 + part.shortest as u128, sums.1 + part.longest as u128));
+                let mut rest: (u128, u128) = parts.iter().fold((0, 0), |sums, part| {
+                    (
+                        sums.0 + part.shortest as u128,
+                        sums.1 + part.longest as u128,
+                    )
+                });
                 parts.iter().try_fold(0, |written, part| {
-                    rest = (rest.0 - part.shortest as u128, rest.1 - part.longest as u128);
-                    let [shortest, longest] = [rest.0, rest.1].map(|sum| usize::try_from(sum).unwrap_or(UNLIMITED));
+                    rest = (
+                        rest.0 - part.shortest as u128,
+                        rest.1 - part.longest as u128,
+                    );
+                    let [shortest, longest] =
+                        [rest.0, rest.1].map(|sum| usize::try_from(sum).unwrap_or(UNLIMITED));
                     part.write_between(written, (shortest, longest), (min, max), draft)
                 })
             }
-            RegexNode::Repeat { inner, min: fewest, max: most } => {
+            RegexNode::Repeat {
+                inner,
+                min: fewest,
+                max: most,
+            } => {
                 let needed = min.div_ceil(inner.longest.max(1)).clamp(*fewest, *most);
                 let (low, high) = match (max, *most) {
                     (UNLIMITED, UNLIMITED) => (needed.max(1), needed.saturating_add(EXTRA_REPEATS)),
                     _ => (needed, (max / inner.shortest.max(1)).clamp(needed, *most)),
                 };
-                let count = low + draft.random.below(((high - low) as u64).saturating_add(1)) as usize;
+                let count =
+                    low + draft.random.below(((high - low) as u64).saturating_add(1)) as usize;
                 (0..count).rev().try_fold(0, |written, left| {
-                    let rest = (inner.shortest.saturating_mul(left), inner.longest.saturating_mul(left));
+                    let rest = (
+                        inner.shortest.saturating_mul(left),
+                        inner.longest.saturating_mul(left),
+                    );
                     inner.write_between(written, rest, (min, max), draft)
                 })
             }
@@ -139,9 +227,19 @@ impl Pattern {
 
     /// Appends a match after `written` characters, sized so that the remaining parts (length range
     /// `rest`) can still reach the `wanted` total. Returns the length so far.
-    fn write_between(&self, written: usize, rest: (usize, usize), wanted: (usize, usize), draft: &mut MatchBuilder<'_>) -> Option<usize> {
+    fn write_between(
+        &self,
+        written: usize,
+        rest: (usize, usize),
+        wanted: (usize, usize),
+        draft: &mut MatchBuilder<'_>,
+    ) -> Option<usize> {
         let min = wanted.0.saturating_sub(written).saturating_sub(rest.1);
-        let max = if wanted.1 == UNLIMITED { UNLIMITED } else { wanted.1.saturating_sub(written).saturating_sub(rest.0) };
+        let max = if wanted.1 == UNLIMITED {
+            UNLIMITED
+        } else {
+            wanted.1.saturating_sub(written).saturating_sub(rest.0)
+        };
         Some(written + self.write(min, max, draft)?)
     }
 }
@@ -158,7 +256,11 @@ fn restrict_to_readable(class: ClassUnicode) -> ClassUnicode {
     }
     let mut printable = ClassUnicode::new([ClassUnicodeRange::new(' ', '~')]);
     printable.intersect(&class);
-    if size_of_class(&printable) > 0 { printable } else { class }
+    if size_of_class(&printable) > 0 {
+        printable
+    } else {
+        class
+    }
 }
 
 fn random_char(class: &ClassUnicode, random: &mut Random) -> char {
@@ -167,7 +269,10 @@ fn random_char(class: &ClassUnicode, random: &mut Random) -> char {
         match position.checked_sub(range.len() as u64) {
             Some(further) => position = further,
             // A range can span the surrogates, which are not valid characters.
-            None => return char::from_u32(u32::from(range.start()) + position as u32).unwrap_or(range.start()),
+            None => {
+                return char::from_u32(u32::from(range.start()) + position as u32)
+                    .unwrap_or(range.start());
+            }
         }
     }
     unreachable!("the position is below the size of the class")

@@ -7,11 +7,14 @@ use jiff::tz::TimeZone;
 use ottla_java::json::{Dialect, Json, Parser};
 
 use crate::template::{
-    DAY_SECONDS, Id, LengthRange, Member, RangeBound, SteppedRange, StringTemplate, Template, Templates, UUID, array_items, parse_decimal,
-    unit_for_scale,
+    DAY_SECONDS, Id, LengthRange, Member, RangeBound, SteppedRange, StringTemplate, Template,
+    Templates, UUID, array_items, parse_decimal, unit_for_scale,
 };
 
-const DIALECT: Dialect = Dialect { max_depth: 64, ..Dialect::STANDARD };
+const DIALECT: Dialect = Dialect {
+    max_depth: 64,
+    ..Dialect::STANDARD
+};
 /// A single sample this large may be an epoch timestamp, so it is varied only slightly.
 const LARGE_NUMBER: i64 = 1_000_000_000;
 
@@ -29,36 +32,53 @@ pub(crate) fn parse_samples(text: &str) -> Result<Vec<Json<'_>>, String> {
     // Treat a single top-level array as a list of samples, since most tools export that way.
     match &samples[..] {
         [Json::Array(records)] if records.is_empty() => Err("the array has no records".to_owned()),
-        [Json::Array(records)] if records.iter().all(|record| record.members().is_some()) => Ok(records.to_vec()),
+        [Json::Array(records)] if records.iter().all(|record| record.members().is_some()) => {
+            Ok(records.to_vec())
+        }
         _ => Ok(samples),
     }
 }
 
-pub(crate) fn infer_templates(samples: &[Json<'_>], texts: StringMode) -> Result<Templates, String> {
+pub(crate) fn infer_templates(
+    samples: &[Json<'_>],
+    texts: StringMode,
+) -> Result<Templates, String> {
     let mut shapes = Templates::default();
     add_inferred(&Vec::from_iter(samples), texts, &mut shapes)?;
     Ok(shapes)
 }
 
 /// Adds the template inferred from the sample values at one JSON path.
-fn add_inferred(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templates) -> Result<Id, String> {
+fn add_inferred(
+    values: &[&Json<'_>],
+    texts: StringMode,
+    shapes: &mut Templates,
+) -> Result<Id, String> {
     let id = shapes.reserve();
     let mut kinds: IndexMap<_, Vec<_>> = IndexMap::new();
     for value in values {
-        kinds.entry(std::mem::discriminant(*value)).or_default().push(*value);
+        kinds
+            .entry(std::mem::discriminant(*value))
+            .or_default()
+            .push(*value);
     }
     let shape = if kinds.len() > 1 {
         // Each JSON type keeps the frequency that it has in the samples.
         let mut branches = Vec::new();
         for alike in kinds.values() {
-            branches.extend(std::iter::repeat_n(add_inferred(alike, texts, shapes)?, alike.len()));
+            branches.extend(std::iter::repeat_n(
+                add_inferred(alike, texts, shapes)?,
+                alike.len(),
+            ));
         }
         Template::OneOf(branches)
     } else {
         match values.first() {
             None | Some(Json::Null) => Template::null(),
             Some(Json::Bool(_)) => Template::Boolean(0.5),
-            Some(Json::Number(_) | Json::Double(_)) => number_template(values).unwrap_or_else(|| literal_template(values)),
+            Some(Json::Number(_) | Json::Double(_)) => {
+                number_template(values).unwrap_or_else(|| literal_template(values))
+            }
             Some(Json::String(_)) if texts == StringMode::Kept => literal_template(values),
             Some(Json::String(_)) => string_template(values, shapes)?,
             Some(Json::Array(_)) => array_template(values, texts, shapes)?,
@@ -74,21 +94,43 @@ fn literal_template(values: &[&Json<'_>]) -> Template {
 }
 
 fn number_template(values: &[&Json<'_>]) -> Option<Template> {
-    let numbers: Vec<BigDecimal> = values.iter().map(|value| parse_decimal(value)).collect::<Option<_>>()?;
-    let places = numbers.iter().map(BigDecimal::fractional_digit_count).max()?.max(0);
+    let numbers: Vec<BigDecimal> = values
+        .iter()
+        .map(|value| parse_decimal(value))
+        .collect::<Option<_>>()?;
+    let places = numbers
+        .iter()
+        .map(BigDecimal::fractional_digit_count)
+        .max()?
+        .max(0);
     let (min, max) = (numbers.iter().min()?.clone(), numbers.iter().max()?.clone());
     let (min, max) = match &numbers[..] {
         [lone] if lone.abs() >= LARGE_NUMBER => {
             // Do not grow a 32-bit sample past `i32::MAX`, as consumers may store it in an int.
-            let (grown, largest_int) = (max + lone.abs() * unit_for_scale(3), BigDecimal::from(i32::MAX));
-            (min, if *lone <= largest_int { grown.min(largest_int) } else { grown })
+            let (grown, largest_int) = (
+                max + lone.abs() * unit_for_scale(3),
+                BigDecimal::from(i32::MAX),
+            );
+            (
+                min,
+                if *lone <= largest_int {
+                    grown.min(largest_int)
+                } else {
+                    grown
+                },
+            )
         }
         [lone] if lone.is_negative() => (lone.double(), 0.into()),
         [lone] if !lone.is_zero() && *lone < 1_i64 => (0.into(), lone.double()),
         [lone] => (0.into(), lone.double().max(10.into())),
         _ => (min, max),
     };
-    let [lower, upper] = [min, max].map(|value| [RangeBound { value, is_exclusive: false }]);
+    let [lower, upper] = [min, max].map(|value| {
+        [RangeBound {
+            value,
+            is_exclusive: false,
+        }]
+    });
     SteppedRange::from_bounds(unit_for_scale(places), &lower, &upper).map(Template::Number)
 }
 
@@ -112,42 +154,82 @@ fn string_template(values: &[&Json<'_>], shapes: &mut Templates) -> Result<Templ
 
 /// If the string starts with a date, generates times in the next 30 days in the same format.
 fn datetime_template(text: &str) -> Option<Template> {
-    let (date, rest) = text.split_at_checked("2024-01-31".len()).filter(|(date, _)| date.matches('-').count() == 2)?;
-    let from = date.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second();
+    let (date, rest) = text
+        .split_at_checked("2024-01-31".len())
+        .filter(|(date, _)| date.matches('-').count() == 2)?;
+    let from = date
+        .parse::<Date>()
+        .ok()?
+        .to_zoned(TimeZone::UTC)
+        .ok()?
+        .timestamp()
+        .as_second();
     let is_time = |time: &str| time.matches(':').count() == 2 && time.parse::<Time>().is_ok();
     let (time, rest) = match rest.split_at_checked("T12:00:00".len()) {
-        Some((time, rest)) if time.strip_prefix(['T', ' ']).is_some_and(is_time) => (format!("{}%H:%M:%S", &time[..1]), rest),
+        Some((time, rest)) if time.strip_prefix(['T', ' ']).is_some_and(is_time) => {
+            (format!("{}%H:%M:%S", &time[..1]), rest)
+        }
         _ => (String::new(), rest),
     };
     let to = (from + 30 * DAY_SECONDS - 1).min(jiff::Timestamp::MAX.as_second());
-    Some(Template::Timestamp { between: (from, to), format: format!("%Y-%m-%d{time}{}", rest.replace('%', "%%")) })
+    Some(Template::Timestamp {
+        between: (from, to),
+        format: format!("%Y-%m-%d{time}{}", rest.replace('%', "%%")),
+    })
 }
 
 fn is_uuid(text: &str) -> bool {
-    text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text
+            .bytes()
+            .all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
 
 /// Randomizes the last number in a string, unless it seems to be part of an address, time or date.
 fn randomize_last_number(text: &str) -> Result<Template, String> {
-    let (with_number, after) = text.split_at(text.trim_end_matches(|c: char| !c.is_ascii_digit()).len());
-    let (before, number) = with_number.split_at(with_number.trim_end_matches(|c: char| c.is_ascii_digit()).len());
-    let is_in_date = before.strip_suffix(['/', '-']).is_some_and(|rest| rest.ends_with(|c: char| c.is_ascii_digit()));
+    let (with_number, after) =
+        text.split_at(text.trim_end_matches(|c: char| !c.is_ascii_digit()).len());
+    let (before, number) = with_number.split_at(
+        with_number
+            .trim_end_matches(|c: char| c.is_ascii_digit())
+            .len(),
+    );
+    let is_in_date = before
+        .strip_suffix(['/', '-'])
+        .is_some_and(|rest| rest.ends_with(|c: char| c.is_ascii_digit()));
     if number.is_empty() || before.ends_with(['.', ':']) || is_in_date {
-        return Ok(Template::Literals(vec![Json::String(text.into()).to_string()]));
+        return Ok(Template::Literals(vec![
+            Json::String(text.into()).to_string(),
+        ]));
     }
     let first = if number.starts_with('0') { '0' } else { '1' };
     let digits = StringTemplate::new(&format!("[{first}-9][0-9]{{{}}}", number.len() - 1), None)?;
-    Ok(Template::Text(Box::new(StringTemplate { affixes: [before.to_owned(), after.to_owned()], ..digits })))
+    Ok(Template::Text(Box::new(StringTemplate {
+        affixes: [before.to_owned(), after.to_owned()],
+        ..digits
+    })))
 }
 
-fn array_template(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templates) -> Result<Template, String> {
+fn array_template(
+    values: &[&Json<'_>],
+    texts: StringMode,
+    shapes: &mut Templates,
+) -> Result<Template, String> {
     let lengths = || values.iter().map(|value| array_items(value).len());
     let (min, max) = (lengths().min().unwrap_or(0), lengths().max().unwrap_or(0));
     let all: Vec<_> = values.iter().flat_map(|value| array_items(value)).collect();
-    Ok(Template::List { first: Vec::new(), items: add_inferred(&all, texts, shapes)?, size: LengthRange::between(min, max) })
+    Ok(Template::List {
+        first: Vec::new(),
+        items: add_inferred(&all, texts, shapes)?,
+        size: LengthRange::between(min, max),
+    })
 }
 
-fn object_template(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templates) -> Result<Template, String> {
+fn object_template(
+    values: &[&Json<'_>],
+    texts: StringMode,
+    shapes: &mut Templates,
+) -> Result<Template, String> {
     let mut by_name: IndexMap<&str, Vec<_>> = IndexMap::new();
     for (name, value) in values.iter().filter_map(|value| value.members()).flatten() {
         by_name.entry(name).or_default().push(value);
@@ -156,9 +238,16 @@ fn object_template(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templat
     let is_envelope = by_name.len() == 2 && by_name.contains_key("payload");
     let mut members = Vec::new();
     for (name, found) in by_name {
-        let shape =
-            if is_envelope && name == "schema" { shapes.add(literal_template(&found)) } else { add_inferred(&found, texts, shapes)? };
-        members.push(Member { name: name.to_owned(), shape, is_optional: found.len() < values.len() });
+        let shape = if is_envelope && name == "schema" {
+            shapes.add(literal_template(&found))
+        } else {
+            add_inferred(&found, texts, shapes)?
+        };
+        members.push(Member {
+            name: name.to_owned(),
+            shape,
+            is_optional: found.len() < values.len(),
+        });
     }
     Ok(Template::Object(members))
 }

@@ -63,11 +63,16 @@ impl Template {
     }
 
     pub(crate) fn text(regex: &str, length: Option<LengthRange>) -> Result<Template, String> {
-        Ok(Template::Text(Box::new(StringTemplate::new(regex, length)?)))
+        Ok(Template::Text(Box::new(StringTemplate::new(
+            regex, length,
+        )?)))
     }
 
     pub(crate) fn is_container(&self) -> bool {
-        matches!(self, Template::List { .. } | Template::Map { .. } | Template::Object(_) | Template::OneOf(_))
+        matches!(
+            self,
+            Template::List { .. } | Template::Map { .. } | Template::Object(_) | Template::OneOf(_)
+        )
     }
 }
 
@@ -85,18 +90,45 @@ pub(crate) struct RangeBound {
 
 impl SteppedRange {
     /// Returns the multiples of `unit` (positive) that satisfy all bounds, or `None` if none do.
-    pub(crate) fn from_bounds(unit: BigDecimal, lower: &[RangeBound], upper: &[RangeBound]) -> Option<SteppedRange> {
+    pub(crate) fn from_bounds(
+        unit: BigDecimal,
+        lower: &[RangeBound],
+        upper: &[RangeBound],
+    ) -> Option<SteppedRange> {
         let factor = |limit: &RangeBound, rounding, inwards: i64| {
             let exact = &limit.value / &unit;
             let whole = exact.with_scale_round(0, rounding);
-            let step = if limit.is_exclusive && whole == exact { inwards } else { 0 };
-            whole.to_i128().unwrap_or(if whole.is_negative() { i128::MIN } else { i128::MAX }).saturating_add(step.into())
+            let step = if limit.is_exclusive && whole == exact {
+                inwards
+            } else {
+                0
+            };
+            whole
+                .to_i128()
+                .unwrap_or(if whole.is_negative() {
+                    i128::MIN
+                } else {
+                    i128::MAX
+                })
+                .saturating_add(step.into())
         };
-        let min = lower.iter().map(|limit| factor(limit, RoundingMode::Ceiling, 1)).max();
-        let max = upper.iter().map(|limit| factor(limit, RoundingMode::Floor, -1)).min();
-        let min = min.unwrap_or(max.filter(|max| *max <= 0).map_or(0, |max| max.saturating_sub(DEFAULT_RANGE_WIDTH.into())));
+        let min = lower
+            .iter()
+            .map(|limit| factor(limit, RoundingMode::Ceiling, 1))
+            .max();
+        let max = upper
+            .iter()
+            .map(|limit| factor(limit, RoundingMode::Floor, -1))
+            .min();
+        let min = min.unwrap_or(
+            max.filter(|max| *max <= 0)
+                .map_or(0, |max| max.saturating_sub(DEFAULT_RANGE_WIDTH.into())),
+        );
         let max = max.unwrap_or(min.max(0).saturating_add(DEFAULT_RANGE_WIDTH.into()));
-        let (min, max) = (min.max(i64::MIN.into()).try_into().ok()?, max.min(i64::MAX.into()).try_into().ok()?);
+        let (min, max) = (
+            min.max(i64::MIN.into()).try_into().ok()?,
+            max.min(i64::MAX.into()).try_into().ok()?,
+        );
         (min <= max).then_some(SteppedRange { unit, min, max })
     }
 }
@@ -115,7 +147,12 @@ impl Counter {
     pub(crate) fn after(&self, uses: u64) -> BigDecimal {
         let distance = &self.initial - &self.start + &self.step * BigDecimal::from(uses);
         // Only the initial value may lie outside the cycle.
-        let Some(cycle) = self.restart.as_ref().filter(|_| uses > 0).map(|restart| restart - &self.start) else {
+        let Some(cycle) = self
+            .restart
+            .as_ref()
+            .filter(|_| uses > 0)
+            .map(|restart| restart - &self.start)
+        else {
             return &self.start + distance;
         };
         let rest = distance % &cycle;
@@ -133,7 +170,11 @@ pub(crate) struct StringTemplate {
 
 impl StringTemplate {
     pub(crate) fn new(regex: &str, length: Option<LengthRange>) -> Result<StringTemplate, String> {
-        Ok(StringTemplate { pattern: Pattern::new(regex)?, length, affixes: Default::default() })
+        Ok(StringTemplate {
+            pattern: Pattern::new(regex)?,
+            length,
+            affixes: Default::default(),
+        })
     }
 }
 
@@ -147,11 +188,23 @@ pub(crate) struct LengthRange {
 }
 
 impl LengthRange {
-    pub(crate) const OF_TEXT: LengthRange = LengthRange { min: 8, max: 15, least: 0 };
-    pub(crate) const OF_LIST: LengthRange = LengthRange { min: 1, max: 4, least: 0 };
+    pub(crate) const OF_TEXT: LengthRange = LengthRange {
+        min: 8,
+        max: 15,
+        least: 0,
+    };
+    pub(crate) const OF_LIST: LengthRange = LengthRange {
+        min: 1,
+        max: 4,
+        least: 0,
+    };
 
     pub(crate) fn between(min: usize, max: usize) -> LengthRange {
-        LengthRange { min, max, least: min }
+        LengthRange {
+            min,
+            max,
+            least: min,
+        }
     }
 }
 
@@ -197,7 +250,9 @@ impl Index<Id> for Templates {
 
 pub(crate) fn parse_decimal(json: &Json<'_>) -> Option<BigDecimal> {
     let is_number = matches!(json, Json::Number(_) | Json::Double(_));
-    is_number.then(|| ottla_java::decimal::parse_with_limits(&json.to_string(), MAX_DIGITS, MAX_DIGITS as u64))?
+    is_number.then(|| {
+        ottla_java::decimal::parse_with_limits(&json.to_string(), MAX_DIGITS, MAX_DIGITS as u64)
+    })?
 }
 
 /// Returns 10 to the power of `-places`.
@@ -207,5 +262,9 @@ pub(crate) fn unit_for_scale(places: i64) -> BigDecimal {
 
 /// Returns an array's items, or an empty slice for any other value.
 pub(crate) fn array_items<'j, 't>(json: &'j Json<'t>) -> &'j [Json<'t>] {
-    if let Json::Array(items) = json { items } else { &[] }
+    if let Json::Array(items) = json {
+        items
+    } else {
+        &[]
+    }
 }

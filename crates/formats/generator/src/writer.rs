@@ -8,7 +8,9 @@ use ottla_java::json;
 use ottla_wire::common::random::Random;
 
 use crate::pattern::{MatchBuilder, UNLIMITED};
-use crate::template::{Id, LengthRange, Member, ROOT, SteppedRange, StringTemplate, Template, Templates};
+use crate::template::{
+    Id, LengthRange, Member, ROOT, SteppedRange, StringTemplate, Template, Templates,
+};
 
 /// The work budget for one record. One step is about one byte.
 const MAX_STEPS: usize = 16 << 20;
@@ -28,12 +30,25 @@ pub(crate) struct Writer<'a> {
 }
 
 fn too_large_error() -> String {
-    format!("a record would have more than {} MiB; reduce its array and string lengths", MAX_STEPS >> 20)
+    format!(
+        "a record would have more than {} MiB; reduce its array and string lengths",
+        MAX_STEPS >> 20
+    )
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn new(shapes: &'a Templates, uses: &'a mut [u64], random: &'a mut Random) -> Writer<'a> {
-        Writer { shapes, uses, random, out: Vec::new(), steps: MAX_STEPS }
+    pub(crate) fn new(
+        shapes: &'a Templates,
+        uses: &'a mut [u64],
+        random: &'a mut Random,
+    ) -> Writer<'a> {
+        Writer {
+            shapes,
+            uses,
+            random,
+            out: Vec::new(),
+            steps: MAX_STEPS,
+        }
     }
 
     pub(crate) fn record(&mut self) -> Result<String, String> {
@@ -43,7 +58,10 @@ impl<'a> Writer<'a> {
 
     fn value(&mut self, id: Id, depth: usize) -> Result<(), String> {
         if depth > MAX_DEPTH {
-            return Err(format!("a record would nest deeper than {MAX_DEPTH} levels; a recursive type needs a base case"));
+            return Err(format!(
+                "a record would nest deeper than {MAX_DEPTH} levels; a recursive type needs a base \
+                 case"
+            ));
         }
         let (shapes, start, inner) = (self.shapes, self.out.len(), depth + 1);
         let is_deep = depth > SHRINK_DEPTH;
@@ -65,13 +83,16 @@ impl<'a> Writer<'a> {
             Template::Counter(counter) => {
                 let number = counter.after(self.count_use(id)).to_plain_string();
                 match &counter.affixes {
-                    Some([prefix, suffix]) => json::string(&mut self.out, &format!("{prefix}{number}{suffix}")),
+                    Some([prefix, suffix]) => {
+                        json::string(&mut self.out, &format!("{prefix}{number}{suffix}"))
+                    }
                     None => self.out.extend_from_slice(number.as_bytes()),
                 }
             }
             Template::Text(text) => self.text(text)?,
             Template::Timestamp { between, format } => {
-                let moment = Timestamp::from_second(self.between(between.0, between.1)).map_err(|error| error.to_string())?;
+                let moment = Timestamp::from_second(self.between(between.0, between.1))
+                    .map_err(|error| error.to_string())?;
                 json::string(&mut self.out, &moment.strftime(format).to_string());
             }
             Template::List { first, items, size } => {
@@ -84,13 +105,23 @@ impl<'a> Writer<'a> {
             }
             Template::Object(members) => return self.object(members, is_deep, inner),
             Template::OneOf(branches) => {
-                let end = is_deep.then(|| branches.iter().find(|branch| !shapes[**branch].is_container())).flatten();
+                let end = is_deep
+                    .then(|| {
+                        branches
+                            .iter()
+                            .find(|branch| !shapes[**branch].is_container())
+                    })
+                    .flatten();
                 let branch = end.unwrap_or_else(|| self.pick(branches));
                 return self.value(*branch, inner);
             }
         }
         // A string's characters were already charged to the budget.
-        self.charge_budget(if matches!(shapes[id], Template::Text(_)) { 2 } else { self.out.len() - start })
+        self.charge_budget(if matches!(shapes[id], Template::Text(_)) {
+            2
+        } else {
+            self.out.len() - start
+        })
     }
 
     fn charge_budget(&mut self, steps: usize) -> Result<(), String> {
@@ -118,11 +149,20 @@ impl<'a> Writer<'a> {
     }
 
     fn count(&mut self, size: LengthRange, is_deep: bool) -> usize {
-        if is_deep { size.least } else { size.min + self.random.below(((size.max - size.min) as u64).saturating_add(1)) as usize }
+        if is_deep {
+            size.least
+        } else {
+            size.min
+                + self
+                    .random
+                    .below(((size.max - size.min) as u64).saturating_add(1))
+                    as usize
+        }
     }
 
     fn boolean(&mut self, value: bool) {
-        self.out.extend_from_slice(if value { b"true" } else { b"false" });
+        self.out
+            .extend_from_slice(if value { b"true" } else { b"false" });
     }
 
     fn number(&mut self, multiples: &SteppedRange) {
@@ -130,29 +170,48 @@ impl<'a> Writer<'a> {
         if multiples.unit.is_one() {
             return json::integer(&mut self.out, factor);
         }
-        let number = (BigDecimal::from(factor) * &multiples.unit).with_scale(multiples.unit.fractional_digit_count().max(0));
-        self.out.extend_from_slice(number.to_plain_string().as_bytes());
+        let number = (BigDecimal::from(factor) * &multiples.unit)
+            .with_scale(multiples.unit.fractional_digit_count().max(0));
+        self.out
+            .extend_from_slice(number.to_plain_string().as_bytes());
     }
 
     fn real(&mut self, min: f64, max: f64, is_float: bool) {
         // Interpolate with a weighted sum, because `max - min` can overflow.
         let share = self.fraction();
         let number = (min * (1.0 - share) + max * share).clamp(min, max);
-        if is_float { json::real(&mut self.out, number as f32) } else { json::real(&mut self.out, number) }
+        if is_float {
+            json::real(&mut self.out, number as f32)
+        } else {
+            json::real(&mut self.out, number)
+        }
     }
 
     fn text(&mut self, text: &StringTemplate) -> Result<(), String> {
-        let (min, max) = text.length.map_or((0, UNLIMITED), |length| (length.min, length.max));
+        let (min, max) = text
+            .length
+            .map_or((0, UNLIMITED), |length| (length.min, length.max));
         let [prefix, suffix] = &text.affixes;
         for _ in 0..MAX_REGEX_ATTEMPTS {
             self.charge_budget(prefix.len() + suffix.len())?;
-            let mut draft = MatchBuilder { text: prefix.clone(), random: self.random, steps: &mut self.steps };
-            if (min..=max).contains(&text.pattern.write(min, max, &mut draft).ok_or_else(too_large_error)?) {
+            let mut draft = MatchBuilder {
+                text: prefix.clone(),
+                random: self.random,
+                steps: &mut self.steps,
+            };
+            if (min..=max).contains(
+                &text
+                    .pattern
+                    .write(min, max, &mut draft)
+                    .ok_or_else(too_large_error)?,
+            ) {
                 json::string(&mut self.out, &(draft.text + suffix));
                 return Ok(());
             }
         }
-        Err(format!("a regular expression gives no text of {min} to {max} characters; allow other lengths"))
+        Err(format!(
+            "a regular expression gives no text of {min} to {max} characters; allow other lengths"
+        ))
     }
 
     fn list(&mut self, first: &[Id], items: Id, count: usize, depth: usize) -> Result<(), String> {

@@ -14,7 +14,10 @@ pub(crate) struct FaultDetail {
 impl Fault {
     #[cold]
     pub(crate) fn new(reason: impl Into<String>) -> Fault {
-        Fault(Box::new(FaultDetail { reason: reason.into(), steps: Vec::new() }))
+        Fault(Box::new(FaultDetail {
+            reason: reason.into(),
+            steps: Vec::new(),
+        }))
     }
 
     #[cold]
@@ -33,7 +36,11 @@ impl Fault {
 /// Omits the root type, for callers that add the location themselves.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.steps.iter().rev().try_for_each(|step| write!(f, "{}: ", step.trim_start_matches('.')))?;
+        self.0
+            .steps
+            .iter()
+            .rev()
+            .try_for_each(|step| write!(f, "{}: ", step.trim_start_matches('.')))?;
         f.write_str(&self.0.reason)
     }
 }

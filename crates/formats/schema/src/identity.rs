@@ -14,7 +14,12 @@ use crate::fields::{Fields, object_without_empty};
 pub struct Guid(pub [u8; 16]);
 
 impl Guid {
-    pub fn compute(text: &str, references: &[Reference], metadata: Option<&Metadata>, rule_set: Option<&RuleSet>) -> Guid {
+    pub fn compute(
+        text: &str,
+        references: &[Reference],
+        metadata: Option<&Metadata>,
+        rule_set: Option<&RuleSet>,
+    ) -> Guid {
         let mut md5 = Md5::new();
         md5.update(text);
         for reference in references {
@@ -34,10 +39,14 @@ impl Guid {
         if let Some(rule_set) = rule_set {
             md5.update([1]);
             for rule in rule_set.rules() {
-                [&rule.name, &rule.doc, rule.kind, rule.mode, &rule.rule_type].into_iter().for_each(|part: &str| md5.update(part));
+                [&rule.name, &rule.doc, rule.kind, rule.mode, &rule.rule_type]
+                    .into_iter()
+                    .for_each(|part: &str| md5.update(part));
                 digest_set(&mut md5, &rule.tags);
                 digest_map(&mut md5, &rule.params);
-                [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().for_each(|part| md5.update(part));
+                [&rule.expr, &rule.on_success, &rule.on_failure]
+                    .into_iter()
+                    .for_each(|part| md5.update(part));
                 if rule.disabled {
                     md5.update([1]);
                 }
@@ -51,14 +60,25 @@ impl Guid {
     pub fn parse(text: &str) -> Option<Guid> {
         let digits = text.replace('-', "");
         let is_valid = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        u128::from_str_radix(&digits, 16).ok().filter(|_| is_valid).map(|number| Guid(number.to_be_bytes()))
+        u128::from_str_radix(&digits, 16)
+            .ok()
+            .filter(|_| is_valid)
+            .map(|number| Guid(number.to_be_bytes()))
     }
 }
 
 impl fmt::Display for Guid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hex = format!("{:032x}", u128::from_be_bytes(self.0));
-        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+        write!(
+            f,
+            "{}-{}-{}-{}-{}",
+            &hex[..8],
+            &hex[8..12],
+            &hex[12..16],
+            &hex[16..20],
+            &hex[20..]
+        )
     }
 }
 
@@ -70,7 +90,9 @@ fn sort_like_java<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String
 }
 
 fn digest_set(md5: &mut Md5, set: &BTreeSet<String>) {
-    sort_like_java(set.iter()).into_iter().for_each(|text| md5.update(text));
+    sort_like_java(set.iter())
+        .into_iter()
+        .for_each(|text| md5.update(text));
 }
 
 fn digest_map(md5: &mut Md5, map: &BTreeMap<String, String>) {
@@ -104,11 +126,19 @@ impl Reference {
     /// Parses strictly, as a client does: all three fields are required, without type coercion.
     pub fn from_exact_json(json: &Value) -> Option<Reference> {
         let text = |field: &str| json[field].as_str().map(str::to_owned);
-        Some(Reference { name: text("name")?, subject: text("subject")?, version: json["version"].as_i64()?.try_into().ok()? })
+        Some(Reference {
+            name: text("name")?,
+            subject: text("subject")?,
+            version: json["version"].as_i64()?.try_into().ok()?,
+        })
     }
 
     pub fn to_json(&self) -> Value {
-        object_without_empty(vec![("name", json!(self.name)), ("subject", json!(self.subject)), ("version", json!(self.version))])
+        object_without_empty(vec![
+            ("name", json!(self.name)),
+            ("subject", json!(self.subject)),
+            ("version", json!(self.version)),
+        ])
     }
 }
 
@@ -132,8 +162,15 @@ impl Metadata {
     }
 
     pub fn to_json(&self) -> Value {
-        let (tags, properties) = (null_if_empty(json!(self.tags)), null_if_empty(json!(self.properties)));
-        object_without_empty(vec![("tags", tags), ("properties", properties), ("sensitive", json!(self.sensitive))])
+        let (tags, properties) = (
+            null_if_empty(json!(self.tags)),
+            null_if_empty(json!(self.properties)),
+        );
+        object_without_empty(vec![
+            ("tags", tags),
+            ("properties", properties),
+            ("sensitive", json!(self.sensitive)),
+        ])
     }
 
     /// Merges the entries. `newer` wins on conflict.
@@ -146,7 +183,11 @@ impl Metadata {
 }
 
 fn null_if_empty(map: Value) -> Value {
-    if map.as_object().is_some_and(|map| map.is_empty()) { Value::Null } else { map }
+    if map.as_object().is_some_and(|map| map.is_empty()) {
+        Value::Null
+    } else {
+        map
+    }
 }
 
 /// The rules that clients apply to the records of a schema.
@@ -159,7 +200,11 @@ pub struct RuleSet {
 
 /// For each rule phase: its JSON field, its name in error messages, and its allowed rule modes.
 const RULE_PHASES: [(&str, &str, [&str; 3]); 3] = [
-    ("migrationRules", "Migration", ["UPGRADE", "DOWNGRADE", "UPDOWN"]),
+    (
+        "migrationRules",
+        "Migration",
+        ["UPGRADE", "DOWNGRADE", "UPDOWN"],
+    ),
     ("domainRules", "Domain", ["WRITE", "READ", "WRITEREAD"]),
     ("encodingRules", "Encoding", ["WRITE", "READ", "WRITEREAD"]),
 ];
@@ -167,23 +212,36 @@ const RULE_PHASES: [(&str, &str, [&str; 3]); 3] = [
 impl RuleSet {
     pub fn from_json(value: &Value) -> Result<RuleSet, String> {
         let fields = Fields::from_value(value, "a rule set")?;
-        let enable_at = fields.choice("enableAt", &["ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"])?;
-        let mut rule_set = RuleSet { enable_at, ..RuleSet::default() };
+        let enable_at =
+            fields.choice("enableAt", &["ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"])?;
+        let mut rule_set = RuleSet {
+            enable_at,
+            ..RuleSet::default()
+        };
         for (rules, (field, ..)) in rule_set.phases.iter_mut().zip(RULE_PHASES) {
-            *rules = fields.list(field)?.iter().map(Rule::from_json).collect::<Result<_, _>>()?;
+            *rules = fields
+                .list(field)?
+                .iter()
+                .map(Rule::from_json)
+                .collect::<Result<_, _>>()?;
         }
         Ok(rule_set)
     }
 
     pub fn to_json(&self) -> Value {
-        let lists = self.phases.iter().zip(RULE_PHASES).map(|(rules, (field, ..))| (field, rules.iter().map(Rule::to_json).collect()));
+        let lists = self
+            .phases
+            .iter()
+            .zip(RULE_PHASES)
+            .map(|(rules, (field, ..))| (field, rules.iter().map(Rule::to_json).collect()));
         object_without_empty(lists.chain([("enableAt", json!(self.enable_at))]).collect())
     }
 
     /// Merges two rule sets. Rules from `newer` are appended and replace rules with the same name.
     pub fn merge(mut self, newer: RuleSet) -> RuleSet {
         for (rules, added) in self.phases.iter_mut().zip(newer.phases) {
-            let replaced: BTreeSet<&str> = added.iter().map(|rule| rule.name.as_str()).collect_set();
+            let replaced: BTreeSet<&str> =
+                added.iter().map(|rule| rule.name.as_str()).collect_set();
             rules.retain(|rule| !replaced.contains(rule.name.as_str()));
             rules.extend(added);
         }
@@ -192,7 +250,9 @@ impl RuleSet {
     }
 
     pub fn remove(&mut self, names: &BTreeSet<String>) {
-        self.phases.iter_mut().for_each(|rules| rules.retain(|rule| !names.contains(&rule.name)));
+        self.phases
+            .iter_mut()
+            .for_each(|rules| rules.retain(|rule| !names.contains(&rule.name)));
     }
 
     pub fn has_rule_of_type(&self, rule_type: &str) -> bool {
@@ -244,8 +304,22 @@ impl Rule {
         Ok(Rule {
             name: text("name")?,
             doc: text("doc")?,
-            kind: fields.choice("kind", &["TRANSFORM", "CONDITION"])?.unwrap_or("TRANSFORM"),
-            mode: fields.choice("mode", &["UPGRADE", "DOWNGRADE", "UPDOWN", "WRITE", "READ", "WRITEREAD"])?.unwrap_or("WRITEREAD"),
+            kind: fields
+                .choice("kind", &["TRANSFORM", "CONDITION"])?
+                .unwrap_or("TRANSFORM"),
+            mode: fields
+                .choice(
+                    "mode",
+                    &[
+                        "UPGRADE",
+                        "DOWNGRADE",
+                        "UPDOWN",
+                        "WRITE",
+                        "READ",
+                        "WRITEREAD",
+                    ],
+                )?
+                .unwrap_or("WRITEREAD"),
             rule_type: text("type")?,
             tags: fields.text_set("tags")?,
             params: fields.text_map("params")?,
@@ -281,7 +355,10 @@ impl Rule {
             "Rule name too long".to_owned()
         } else if !name.starts_with(|first: char| first.is_alphabetic() || first == '_') {
             format!("Illegal initial character in rule name: {name}")
-        } else if !name.chars().all(|letter| letter.is_alphanumeric() || letter == '_' || letter == '-') {
+        } else if !name
+            .chars()
+            .all(|letter| letter.is_alphanumeric() || letter == '_' || letter == '-')
+        {
             format!("Illegal character in rule name: {name}")
         } else if self.rule_type.is_empty() {
             "Missing rule type".to_owned()
@@ -299,9 +376,19 @@ mod tests {
 
     #[test]
     fn the_guid_covers_references_and_metadata() {
-        assert_eq!(Guid::compute("\"int\"", &[], None, None).to_string(), "ef524ea1-b91e-7317-3d93-8ade36c1db32");
-        let reference = Reference { name: "n".into(), subject: "a".into(), version: 1 };
-        let metadata = Metadata::from_json(&json!({"properties": {"a": 1}, "sensitive": ["b"], "tags": {"x": ["y"]}})).unwrap();
+        assert_eq!(
+            Guid::compute("\"int\"", &[], None, None).to_string(),
+            "ef524ea1-b91e-7317-3d93-8ade36c1db32"
+        );
+        let reference = Reference {
+            name: "n".into(),
+            subject: "a".into(),
+            version: 1,
+        };
+        let metadata = Metadata::from_json(
+            &json!({"properties": {"a": 1}, "sensitive": ["b"], "tags": {"x": ["y"]}}),
+        )
+        .unwrap();
         let guid = Guid::compute("\"long\"", &[reference], Some(&metadata), None);
         assert_eq!(guid.to_string(), "91c53cc1-478b-f2b7-275a-0ae83f99b222");
         assert_eq!(Guid::parse("91c53cc1478bf2b7275a0ae83f99b222"), Some(guid));
@@ -312,10 +399,16 @@ mod tests {
     fn the_guid_covers_every_part_of_a_rule() {
         let rule = json!({"name": "n", "doc": "d", "type": "CEL", "tags": ["t"], "params": {"k": "v"}, "expr": "e", "onSuccess": "s",
             "onFailure": "f", "disabled": true});
-        let rule_set = RuleSet::from_json(&json!({"domainRules": [rule], "enableAt": "ALL"})).unwrap();
+        let rule_set =
+            RuleSet::from_json(&json!({"domainRules": [rule], "enableAt": "ALL"})).unwrap();
         assert_eq!(
             Guid::compute("x", &[], None, Some(&rule_set)),
-            Guid::compute("x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL", &[], None, None)
+            Guid::compute(
+                "x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL",
+                &[],
+                None,
+                None
+            )
         );
         assert_eq!(RuleSet::from_json(&rule_set.to_json()), Ok(rule_set));
     }

@@ -25,8 +25,8 @@ use std::sync::Arc;
 
 pub use self::excerpt::excerpt_with_limit;
 pub use self::model::{
-    BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, FIELD_NAME_SEPARATOR, Incompatibility, Schema, SchemaError, SchemaType,
-    Strictness,
+    BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, FIELD_NAME_SEPARATOR, Incompatibility,
+    Schema, SchemaError, SchemaType, Strictness,
 };
 
 /// Parses a schema. `dependencies` lists its transitive references in dependency order.
@@ -56,7 +56,11 @@ pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::EntityTags>, SchemaErr
 }
 
 /// Applies `added` and then `removed` to the schema's tags, and returns the new schema text.
-pub fn edit_tags(schema: &dyn Schema, added: &[tags::EntityTags], removed: &[tags::EntityTags]) -> Result<String, SchemaError> {
+pub fn edit_tags(
+    schema: &dyn Schema,
+    added: &[tags::EntityTags],
+    removed: &[tags::EntityTags],
+) -> Result<String, SchemaError> {
     let edits = tags::group_edits_by_path(added, removed);
     match schema.schema_type() {
         SchemaType::Avro => avro::tags::edit(schema, &edits),

@@ -35,7 +35,9 @@ pub(crate) const JSON_UNEVALUATED_INPUTS: usize = 2_000_000;
 
 /// Returns the step budget for validating `size` bytes of JSON. A step is about one value access.
 pub(crate) fn json_validation_steps(size: usize) -> usize {
-    size.saturating_mul(200).saturating_add(5_000_000).min(200_000_000)
+    size.saturating_mul(200)
+        .saturating_add(5_000_000)
+        .min(200_000_000)
 }
 
 /// Returns the maximum number of JSON subschemas applied to one value. References can apply the
@@ -68,11 +70,21 @@ pub const fn max_avro_values(size: usize) -> usize {
 }
 
 pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), SchemaError> {
-    let total = text.len() + dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>();
+    let total = text.len()
+        + dependencies
+            .iter()
+            .map(|dependency| dependency.text.len())
+            .sum::<usize>();
     let excess = if text.len() > TEXT_BYTES {
-        format!("the schema has {} bytes, and the limit is {TEXT_BYTES}", text.len())
+        format!(
+            "the schema has {} bytes, and the limit is {TEXT_BYTES}",
+            text.len()
+        )
     } else if dependencies.len() > DEPENDENCIES {
-        format!("the schema refers to {} other schemas, and the limit is {DEPENDENCIES}", dependencies.len())
+        format!(
+            "the schema refers to {} other schemas, and the limit is {DEPENDENCIES}",
+            dependencies.len()
+        )
     } else if total > TOTAL_BYTES {
         format!("the schema and its references have {total} bytes, and the limit is {TOTAL_BYTES}")
     } else {

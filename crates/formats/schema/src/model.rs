@@ -28,7 +28,9 @@ impl SchemaType {
     }
 
     pub fn from_name(name: &str) -> Option<SchemaType> {
-        SchemaType::ALL.into_iter().find(|schema_type| schema_type.name() == name)
+        SchemaType::ALL
+            .into_iter()
+            .find(|schema_type| schema_type.name() == name)
     }
 }
 
@@ -75,7 +77,11 @@ impl SchemaError {
 
 impl From<SyntaxError> for SchemaError {
     fn from(error: SyntaxError) -> SchemaError {
-        if error.is_too_deep { SchemaError::TooLarge(error.to_string()) } else { SchemaError::Invalid(error.to_string()) }
+        if error.is_too_deep {
+            SchemaError::TooLarge(error.to_string())
+        } else {
+            SchemaError::Invalid(error.to_string())
+        }
     }
 }
 
@@ -123,7 +129,11 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
     fn has_top_level_field(&self, name: &str) -> bool;
 
     /// Checks this schema as a reader of `writer`'s records. Both must have the same format.
-    fn incompatibilities(&self, writer: &dyn Schema, policy: Policy) -> Result<Vec<Incompatibility>, SchemaError>;
+    fn incompatibilities(
+        &self,
+        writer: &dyn Schema,
+        policy: Policy,
+    ) -> Result<Vec<Incompatibility>, SchemaError>;
 
     /// Builds a record codec for this schema. This can be slow, so reuse the result.
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError>;
@@ -142,7 +152,10 @@ pub const BYTES_MARK: char = '\u{fdd0}';
 pub const FIELD_NAME_SEPARATOR: char = '\u{fdd1}';
 
 pub(crate) fn to_marked_string(bytes: &[u8]) -> String {
-    [BYTES_MARK].into_iter().chain(bytes.iter().map(|byte| char::from(*byte))).collect()
+    [BYTES_MARK]
+        .into_iter()
+        .chain(bytes.iter().map(|byte| char::from(*byte)))
+        .collect()
 }
 
 /// The options of a [`Codec`]. Each format ignores the options that do not apply to it.
@@ -165,7 +178,8 @@ pub struct CodecOptions {
     pub message: Option<String>,
     /// Keep Protobuf field names as declared instead of converting them to camel case.
     pub preserve_field_names: bool,
-    /// Protobuf: print each field's JSON name and declared name, separated by [`FIELD_NAME_SEPARATOR`].
+    /// Protobuf: print each field's JSON name and declared name, separated by
+    /// [`FIELD_NAME_SEPARATOR`].
     pub both_field_names: bool,
     /// Whether to validate records against a JSON Schema.
     pub validate: bool,
@@ -180,10 +194,20 @@ pub struct CodecError(pub String);
 pub trait Codec: Send + Sync {
     /// Appends the record to `out` as JSON. `message_path` holds the indexes of a Protobuf message,
     /// and is empty if the record has none.
-    fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError>;
+    fn decode(
+        &self,
+        message_path: &[i32],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), CodecError>;
 
     /// Decodes a record and returns how many unknown fields it skipped (Protobuf, plain JSON only).
-    fn decode_counting(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, CodecError> {
+    fn decode_counting(
+        &self,
+        message_path: &[i32],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<usize, CodecError> {
         self.decode(message_path, bytes, out).map(|()| 0)
     }
 
@@ -191,7 +215,12 @@ pub trait Codec: Send + Sync {
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError>;
 
     /// Checks that the bytes are a valid record. `scratch` is a reusable buffer.
-    fn validate(&self, message_path: &[i32], bytes: &[u8], scratch: &mut Vec<u8>) -> Result<(), CodecError> {
+    fn validate(
+        &self,
+        message_path: &[i32],
+        bytes: &[u8],
+        scratch: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
         scratch.clear();
         self.decode(message_path, bytes, scratch)
     }

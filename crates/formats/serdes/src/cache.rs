@@ -31,7 +31,11 @@ impl<K, V> Default for Cache<K, V> {
 
 impl<K, V> Cache<K, V> {
     pub(crate) fn with_max_entries(max_entries: usize) -> Self {
-        Cache { entries: HashMap::new(), weight: 0, max_entries }
+        Cache {
+            entries: HashMap::new(),
+            weight: 0,
+            max_entries,
+        }
     }
 }
 
@@ -41,18 +45,30 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
     where
         K: std::borrow::Borrow<Q>,
     {
-        self.entries.get(key).filter(|entry| entry.expires.is_none_or(|expires| Instant::now() < expires)).map(|entry| &entry.value)
+        self.entries
+            .get(key)
+            .filter(|entry| entry.expires.is_none_or(|expires| Instant::now() < expires))
+            .map(|entry| &entry.value)
     }
 
     /// Evicts arbitrary entries if full, because oldest-first thrashes on cyclic access.
     pub fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
         self.remove(&key);
         while self.entries.len() >= self.max_entries || self.weight + weight > MAX_TOTAL_BYTES {
-            let Some(victim) = self.entries.keys().next().cloned() else { break };
+            let Some(victim) = self.entries.keys().next().cloned() else {
+                break;
+            };
             self.remove(&victim);
         }
         self.weight += weight;
-        self.entries.insert(key, Entry { value, weight, expires: lifetime.map(|lifetime| Instant::now() + lifetime) });
+        self.entries.insert(
+            key,
+            Entry {
+                value,
+                weight,
+                expires: lifetime.map(|lifetime| Instant::now() + lifetime),
+            },
+        );
     }
 
     pub(crate) fn remove(&mut self, key: &K) {

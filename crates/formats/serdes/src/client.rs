@@ -24,8 +24,15 @@ impl RegistryClient {
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<RegistryClient, SerdesError> {
         let mut all = BTreeMap::new();
-        all.extend(properties.into_iter().map(|(key, value)| (key.into(), value.into())));
-        Ok(RegistryClient(Registry::new(RegistryConfig::new(&registry_properties(all)?)?, None)))
+        all.extend(
+            properties
+                .into_iter()
+                .map(|(key, value)| (key.into(), value.into())),
+        );
+        Ok(RegistryClient(Registry::new(
+            RegistryConfig::new(&registry_properties(all)?)?,
+            None,
+        )))
     }
 
     /// Returns configuration warnings, such as a misspelt property name.

@@ -28,8 +28,10 @@ const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
 /// The extra properties that Confluent Cloud needs with a bearer token, and their HTTP headers.
-const TOKEN_HEADERS: [(&str, &str); 2] =
-    [("bearer.auth.logical.cluster", "target-sr-cluster"), ("bearer.auth.identity.pool.id", "confluent-identity-pool-id")];
+const TOKEN_HEADERS: [(&str, &str); 2] = [
+    ("bearer.auth.logical.cluster", "target-sr-cluster"),
+    ("bearer.auth.identity.pool.id", "confluent-identity-pool-id"),
+];
 
 /// The properties that are accepted with or without [`PREFIX`].
 const KNOWN_PROPERTIES: [&str; 14] = [
@@ -54,7 +56,9 @@ pub fn is_registry_property(key: &str) -> bool {
 }
 
 pub fn is_auth_property(key: &str) -> bool {
-    ["basic.auth.", "bearer.auth."].iter().any(|group| unprefixed_name(key).starts_with(group))
+    ["basic.auth.", "bearer.auth."]
+        .iter()
+        .any(|group| unprefixed_name(key).starts_with(group))
 }
 
 pub fn is_credential(key: &str) -> bool {
@@ -66,10 +70,13 @@ fn unprefixed_name(key: &str) -> &str {
 }
 
 /// Selects the registry client's properties and resolves their `${provider:...}` references.
-pub fn registry_properties(mut properties: BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
+pub fn registry_properties(
+    mut properties: BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>> {
     properties.retain(|key, _| is_registry_property(key) || key.starts_with("config.providers"));
     if properties.contains_key("config.providers") {
-        config_providers::resolve_strictly(&mut properties, |_| true).map_err(|error| SerdesError::Config(error.to_string()))?;
+        config_providers::resolve_strictly(&mut properties, |_| true)
+            .map_err(|error| SerdesError::Config(error.to_string()))?;
     }
     properties.retain(|key, _| is_registry_property(key));
     Ok(properties)
@@ -99,19 +106,39 @@ impl RegistryConfig {
     }
 
     fn read(properties: &Properties<'_>) -> Result<RegistryConfig, SettingError> {
-        let urls = properties.0.get(URL).ok_or_else(|| SettingError(format!("{URL} is missing")))?;
-        let urls = RegistryUrl::parse_list(urls).map_err(|problem| SettingError(format!("{URL}: {problem}")))?;
+        let urls = properties
+            .0
+            .get(URL)
+            .ok_or_else(|| SettingError(format!("{URL} is missing")))?;
+        let urls = RegistryUrl::parse_list(urls)
+            .map_err(|problem| SettingError(format!("{URL}: {problem}")))?;
         let mut warnings = Vec::from_iter(properties.unknown());
-        let tls = if urls.iter().any(|url| url.is_secure) { Some(Arc::new(properties.tls()?)) } else { None };
+        let tls = if urls.iter().any(|url| url.is_secure) {
+            Some(Arc::new(properties.tls()?))
+        } else {
+            None
+        };
         warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
         let mut instances = Vec::new();
         for url in urls {
             let login = properties.login(&url)?;
             instances.push((url, login));
         }
-        let millis = |key, default| properties.number(key, default).map(|millis| Duration::from_millis(millis.into()));
+        let millis = |key, default| {
+            properties
+                .number(key, default)
+                .map(|millis| Duration::from_millis(millis.into()))
+        };
         // As in Java, zero means no timeout.
-        let timeout = |key, default| millis(key, default).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
+        let timeout = |key, default| {
+            millis(key, default).map(|limit| {
+                if limit.is_zero() {
+                    Duration::MAX
+                } else {
+                    limit
+                }
+            })
+        };
         Ok(RegistryConfig {
             instances,
             tls,
@@ -137,11 +164,22 @@ impl Properties<'_> {
     /// Returns the name under which `key` is set. The prefixed name takes precedence.
     fn name(&self, key: &str) -> String {
         let prefixed = format!("{PREFIX}{key}");
-        if self.0.get(&prefixed).is_some_and(|value| !value.trim().is_empty()) { prefixed } else { key.to_owned() }
+        if self
+            .0
+            .get(&prefixed)
+            .is_some_and(|value| !value.trim().is_empty())
+        {
+            prefixed
+        } else {
+            key.to_owned()
+        }
     }
 
     fn text(&self, key: &str) -> Option<&str> {
-        self.0.get(&self.name(key)).map(|value| value.trim()).filter(|value| !value.is_empty())
+        self.0
+            .get(&self.name(key))
+            .map(|value| value.trim())
+            .filter(|value| !value.is_empty())
     }
 
     fn error(&self, key: &str, problem: &str) -> SettingError {
@@ -149,66 +187,115 @@ impl Properties<'_> {
     }
 
     fn number(&self, key: &str, default: u32) -> Result<u32, SettingError> {
-        self.text(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.error(key, &format!("{text} is not a valid number"))))
+        self.text(key).map_or(Ok(default), |text| {
+            text.parse()
+                .map_err(|_| self.error(key, &format!("{text} is not a valid number")))
+        })
     }
 
     fn flag(&self, key: &str) -> Result<bool, SettingError> {
         let invalid = |text| self.error(key, &format!("{text} is neither true nor false"));
-        self.text(key).map_or(Ok(false), |text| text.to_ascii_lowercase().parse().map_err(|_| invalid(text)))
+        self.text(key).map_or(Ok(false), |text| {
+            text.to_ascii_lowercase().parse().map_err(|_| invalid(text))
+        })
     }
 
     fn unknown(&self) -> Option<String> {
-        let with_hint = |key: &String| match suggest::closest(unprefixed_name(key), KNOWN_PROPERTIES) {
-            Some(near) => format!("{key} (did you mean {near}?)"),
-            None => key.clone(),
+        let with_hint =
+            |key: &String| match suggest::closest(unprefixed_name(key), KNOWN_PROPERTIES) {
+                Some(near) => format!("{key} (did you mean {near}?)"),
+                None => key.clone(),
+            };
+        let is_known = |key: &str| {
+            key == URL
+                || KNOWN_PROPERTIES.contains(&unprefixed_name(key))
+                || unprefixed_name(key).starts_with("ssl.")
         };
-        let is_known =
-            |key: &str| key == URL || KNOWN_PROPERTIES.contains(&unprefixed_name(key)) || unprefixed_name(key).starts_with("ssl.");
-        let unknown: Vec<String> = self.0.keys().filter(|key| !is_known(key)).map(with_hint).collect();
-        (!unknown.is_empty()).then(|| format!("these properties of the schema registry have no effect: {}", unknown.join(", ")))
+        let unknown: Vec<String> = self
+            .0
+            .keys()
+            .filter(|key| !is_known(key))
+            .map(with_hint)
+            .collect();
+        (!unknown.is_empty()).then(|| {
+            format!(
+                "these properties of the schema registry have no effect: {}",
+                unknown.join(", ")
+            )
+        })
     }
 
     fn proxy(&self) -> Result<Option<Proxy>, SettingError> {
         const HOST: &str = "proxy.host";
-        let Some(host) = self.text(HOST) else { return Ok(None) };
-        let port = self.text("proxy.port").ok_or_else(|| self.error(HOST, "set proxy.port too"))?;
-        Proxy::named(&self.name(HOST), &format!("{host}:{port}"), None).map(Some).map_err(|problem| self.error(HOST, problem))
+        let Some(host) = self.text(HOST) else {
+            return Ok(None);
+        };
+        let port = self
+            .text("proxy.port")
+            .ok_or_else(|| self.error(HOST, "set proxy.port too"))?;
+        Proxy::named(&self.name(HOST), &format!("{host}:{port}"), None)
+            .map(Some)
+            .map_err(|problem| self.error(HOST, problem))
     }
 
     fn tls(&self) -> Result<ClientTls, SettingError> {
-        let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())));
-        ClientTls::new(&own.collect::<Settings>()).map_err(|error| SettingError(prefix_property_names(&error.0)))
+        let own = self
+            .0
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())));
+        ClientTls::new(&own.collect::<Settings>())
+            .map_err(|error| SettingError(prefix_property_names(&error.0)))
     }
 
     fn login(&self, url: &RegistryUrl) -> Result<HeaderMap, SettingError> {
-        let required = |key, source| self.text(key).ok_or_else(|| self.error(source, &format!("this source needs {key}")));
-        let unsupported = |key, source: &str, known| self.error(key, &format!("{source} is not supported; use {known}"));
+        let required = |key, source| {
+            self.text(key)
+                .ok_or_else(|| self.error(source, &format!("this source needs {key}")))
+        };
+        let unsupported = |key, source: &str, known| {
+            self.error(key, &format!("{source} is not supported; use {known}"))
+        };
         let token = match self.text(BEARER_SOURCE) {
-            Some(source) if source.eq_ignore_ascii_case("STATIC_TOKEN") => Some(required(TOKEN, BEARER_SOURCE)?),
+            Some(source) if source.eq_ignore_ascii_case("STATIC_TOKEN") => {
+                Some(required(TOKEN, BEARER_SOURCE)?)
+            }
             Some(source) => return Err(unsupported(BEARER_SOURCE, source, "STATIC_TOKEN")),
             None => self.text(TOKEN),
         };
         let of_url = url.user_info.as_ref().map(|secret| secret.expose());
         let user_info = match self.text(BASIC_SOURCE) {
-            Some(source) if source.eq_ignore_ascii_case("USER_INFO") => Some(required(USER_INFO, BASIC_SOURCE)?),
+            Some(source) if source.eq_ignore_ascii_case("USER_INFO") => {
+                Some(required(USER_INFO, BASIC_SOURCE)?)
+            }
             Some(source) if source.eq_ignore_ascii_case("URL") => of_url,
             Some(source) => return Err(unsupported(BASIC_SOURCE, source, "USER_INFO or URL")),
             None => self.text(USER_INFO).or(of_url),
         };
         let mut headers = HeaderMap::new();
         let mut add = |key, name, value: &str| {
-            let mut value = HeaderValue::from_str(value).map_err(|_| self.error(key, "the value contains a control character"))?;
+            let mut value = HeaderValue::from_str(value)
+                .map_err(|_| self.error(key, "the value contains a control character"))?;
             value.set_sensitive(true);
             headers.insert::<HeaderName>(name, value);
             Ok::<(), SettingError>(())
         };
         match (user_info, token) {
-            (Some(_), Some(_)) => return Err(self.error(TOKEN, "there is also a password; give only one of them")),
+            (Some(_), Some(_)) => {
+                return Err(self.error(TOKEN, "there is also a password; give only one of them"));
+            }
             (Some(user_info), None) if !user_info.contains(':') => {
-                let name = if of_url == Some(user_info) { URL.to_owned() } else { self.name(USER_INFO) };
+                let name = if of_url == Some(user_info) {
+                    URL.to_owned()
+                } else {
+                    self.name(USER_INFO)
+                };
                 return Err(SettingError(format!("{name}: expected USER:PASSWORD")));
             }
-            (Some(user_info), None) => add(USER_INFO, AUTHORIZATION, &format!("Basic {}", STANDARD.encode(user_info)))?,
+            (Some(user_info), None) => add(
+                USER_INFO,
+                AUTHORIZATION,
+                &format!("Basic {}", STANDARD.encode(user_info)),
+            )?,
             (None, Some(token)) => add(TOKEN, AUTHORIZATION, &format!("Bearer {token}"))?,
             (None, None) => {}
         }
@@ -226,7 +313,11 @@ pub(crate) fn prefix_property_names(message: &str) -> String {
         true => word.replacen("ssl.", "schema.registry.ssl.", 1),
         false => word.to_owned(),
     };
-    message.split(' ').map(prefixed).collect::<Vec<_>>().join(" ")
+    message
+        .split(' ')
+        .map(prefixed)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[cfg(test)]
@@ -234,44 +325,91 @@ mod tests {
     use super::*;
 
     fn config(lines: &str) -> Result<RegistryConfig> {
-        RegistryConfig::new(&registry_properties(ottla_wire::common::properties::parse(lines).unwrap())?)
+        RegistryConfig::new(&registry_properties(
+            ottla_wire::common::properties::parse(lines).unwrap(),
+        )?)
     }
 
     fn authorization(lines: &str) -> Vec<String> {
         let config = config(lines).unwrap();
         assert!(!format!("{config:?}").contains("secret"));
-        config.instances.iter().map(|(_, login)| login.get(AUTHORIZATION).map_or("", |value| value.to_str().unwrap()).to_owned()).collect()
+        config
+            .instances
+            .iter()
+            .map(|(_, login)| {
+                login
+                    .get(AUTHORIZATION)
+                    .map_or("", |value| value.to_str().unwrap())
+                    .to_owned()
+            })
+            .collect()
     }
 
     #[test]
     fn all_credential_property_spellings_are_accepted() {
         const BASIC: &str = "Basic YW5uOnNlY3JldA==";
-        assert_eq!(authorization("schema.registry.url=http://ann:secret@a,http://b"), [BASIC, ""]);
-        assert_eq!(authorization("schema.registry.url=http://a,http://b\nbasic.auth.user.info=ann:secret"), [BASIC, BASIC]);
+        assert_eq!(
+            authorization("schema.registry.url=http://ann:secret@a,http://b"),
+            [BASIC, ""]
+        );
+        assert_eq!(
+            authorization("schema.registry.url=http://a,http://b\nbasic.auth.user.info=ann:secret"),
+            [BASIC, BASIC]
+        );
         let older = "basic.auth.credentials.source=USER_INFO\nschema.registry.basic.auth.user.info=ann:secret";
-        assert_eq!(authorization(&format!("schema.registry.url=http://x:y@a\n{older}")), [BASIC]);
-        assert_eq!(authorization("schema.registry.url=http://a\nbearer.auth.token=secret"), ["Bearer secret"]);
+        assert_eq!(
+            authorization(&format!("schema.registry.url=http://x:y@a\n{older}")),
+            [BASIC]
+        );
+        assert_eq!(
+            authorization("schema.registry.url=http://a\nbearer.auth.token=secret"),
+            ["Bearer secret"]
+        );
     }
 
     #[test]
     fn unsupported_properties_are_rejected_by_name() {
         for (line, expected) in [
-            ("basic.auth.credentials.source=SASL_INHERIT", "basic.auth.credentials.source: SASL_INHERIT is not supported"),
-            ("bearer.auth.credentials.source=OAUTHBEARER", "bearer.auth.credentials.source: OAUTHBEARER is not supported"),
-            ("basic.auth.credentials.source=USER_INFO", "basic.auth.credentials.source: this source needs basic.auth.user.info"),
-            ("basic.auth.user.info=secret", "basic.auth.user.info: expected USER:PASSWORD"),
-            ("schema.registry.proxy.host=p", "schema.registry.proxy.host: set proxy.port too"),
-            ("schema.registry.url=https://a\nschema.registry.ssl.truststore.location=/none", "schema.registry.ssl.truststore.location"),
+            (
+                "basic.auth.credentials.source=SASL_INHERIT",
+                "basic.auth.credentials.source: SASL_INHERIT is not supported",
+            ),
+            (
+                "bearer.auth.credentials.source=OAUTHBEARER",
+                "bearer.auth.credentials.source: OAUTHBEARER is not supported",
+            ),
+            (
+                "basic.auth.credentials.source=USER_INFO",
+                "basic.auth.credentials.source: this source needs basic.auth.user.info",
+            ),
+            (
+                "basic.auth.user.info=secret",
+                "basic.auth.user.info: expected USER:PASSWORD",
+            ),
+            (
+                "schema.registry.proxy.host=p",
+                "schema.registry.proxy.host: set proxy.port too",
+            ),
+            (
+                "schema.registry.url=https://a\nschema.registry.ssl.truststore.location=/none",
+                "schema.registry.ssl.truststore.location",
+            ),
         ] {
-            let message = config(&format!("schema.registry.url=http://a\n{line}")).unwrap_err().to_string();
-            assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+            let message = config(&format!("schema.registry.url=http://a\n{line}"))
+                .unwrap_err()
+                .to_string();
+            assert!(
+                message.contains(expected) && !message.contains("secret"),
+                "{message}"
+            );
         }
     }
 
     #[test]
     fn misspelt_properties_warn_and_kafka_properties_do_not() {
         let config = config("schema.registry.url=http://a\nbasic.auth.userinfo=a:b\nacks=all\nssl.truststore.location=/none").unwrap();
-        let expected = "these properties of the schema registry have no effect: basic.auth.userinfo (did you mean basic.auth.user.info?)";
+        let expected = "these properties of the schema registry have no effect: \
+                        basic.auth.userinfo (did you mean basic.auth.user.info?)";
         assert_eq!(config.warnings, [expected]);
     }
 }

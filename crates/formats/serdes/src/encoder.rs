@@ -17,12 +17,23 @@ pub struct Encoder {
 impl Encoder {
     /// Creates an encoder for unframed records, which have no schema id.
     pub fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Encoder> {
-        Ok(Encoder { codec: schema.codec(options).map_err(invalid_schema)?, frame: Frame::default() })
+        Ok(Encoder {
+            codec: schema.codec(options).map_err(invalid_schema)?,
+            frame: Frame::default(),
+        })
     }
 
     /// Adds the id of `registered`, which must be the encoder's schema, to each record.
-    pub fn naming(self, permit: NoWriteRules, registered: &RegisteredSchema, place: IdLocation) -> Result<Encoder> {
-        Ok(Encoder { frame: permit.frame(registered, place, self.codec.message_path())?, ..self })
+    pub fn naming(
+        self,
+        permit: NoWriteRules,
+        registered: &RegisteredSchema,
+        place: IdLocation,
+    ) -> Result<Encoder> {
+        Ok(Encoder {
+            frame: permit.frame(registered, place, self.codec.message_path())?,
+            ..self
+        })
     }
 
     /// Appends the encoded record to `out`. On error, `out` is left unchanged.
@@ -38,12 +49,14 @@ impl Encoder {
     /// Like [`Encoder::encode`], but falls back to a string, so `u1` and `"u1"` are one key.
     pub fn encode_key(&self, text: &str, out: &mut Vec<u8>) -> Result<()> {
         self.encode(text, out).or_else(|as_json| {
-            let looks_like_json = text.trim_start().starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(text).is_ok();
+            let looks_like_json = text.trim_start().starts_with(['{', '[', '"'])
+                || serde_json::from_str::<Value>(text).is_ok();
             // Do not retry an already quoted string, or the quotes would become part of the key.
             if serde_json::from_str::<String>(text).is_ok() {
                 return Err(as_json);
             }
-            self.encode(&Value::from(text).to_string(), out).map_err(|as_string| if looks_like_json { as_json } else { as_string })
+            self.encode(&Value::from(text).to_string(), out)
+                .map_err(|as_string| if looks_like_json { as_json } else { as_string })
         })
     }
 

@@ -62,16 +62,35 @@ pub struct RegisteredSchema {
 
 impl RegisteredSchema {
     pub(crate) fn from_json(json: Value) -> Option<RegisteredSchema> {
-        let Value::Object(mut others) = json else { return None };
+        let Value::Object(mut others) = json else {
+            return None;
+        };
         let mut take = |field: &str| others.shift_remove(field).unwrap_or_default();
         let schema = SchemaText {
-            schema_type: take("schemaType").as_str().map_or(Some(SchemaType::Avro), SchemaType::from_name)?,
+            schema_type: take("schemaType")
+                .as_str()
+                .map_or(Some(SchemaType::Avro), SchemaType::from_name)?,
             text: take("schema").as_str()?.into(),
-            references: take("references").as_array().into_iter().flatten().map(Reference::from_exact_json).collect::<Option<_>>()?,
+            references: take("references")
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(Reference::from_exact_json)
+                .collect::<Option<_>>()?,
         };
-        let (subject, guid) = (take("subject").as_str().map(str::to_owned), take("guid").as_str().and_then(Guid::parse));
+        let (subject, guid) = (
+            take("subject").as_str().map(str::to_owned),
+            take("guid").as_str().and_then(Guid::parse),
+        );
         let (version, id) = (as_i32(&take("version")), as_i32(&take("id")));
-        Some(RegisteredSchema { subject, version, id, guid, schema, others })
+        Some(RegisteredSchema {
+            subject,
+            version,
+            id,
+            guid,
+            schema,
+            others,
+        })
     }
 }
 
@@ -91,13 +110,21 @@ pub struct ResolvedSchema {
 
 impl ResolvedSchema {
     pub fn parse(&self) -> Result<Arc<dyn Schema>> {
-        let SchemaText { schema_type, text, .. } = &self.registered.schema;
-        ottla_schema::parse(*schema_type, text, &self.dependencies, Strictness::Stored).map_err(invalid_schema)
+        let SchemaText {
+            schema_type, text, ..
+        } = &self.registered.schema;
+        ottla_schema::parse(*schema_type, text, &self.dependencies, Strictness::Stored)
+            .map_err(invalid_schema)
     }
 
     /// Returns the total size of the schema and its dependencies.
     pub fn size(&self) -> usize {
-        self.registered.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
+        self.registered.schema.text.len()
+            + self
+                .dependencies
+                .iter()
+                .map(|dependency| dependency.text.len())
+                .sum::<usize>()
     }
 }
 

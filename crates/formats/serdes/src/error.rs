@@ -35,7 +35,14 @@ impl SerdesError {
     /// Returns whether the error is transient. If so, consumers should retry the record, not skip
     /// it.
     pub fn is_retriable(&self) -> bool {
-        matches!(self, SerdesError::Unavailable(_) | SerdesError::Registry { status: 408 | 429 | 500 | 502..=504, .. })
+        matches!(
+            self,
+            SerdesError::Unavailable(_)
+                | SerdesError::Registry {
+                    status: 408 | 429 | 500 | 502..=504,
+                    ..
+                }
+        )
     }
 
     /// Returns whether the registry has no such subject, version or schema.

@@ -43,7 +43,12 @@ pub(crate) struct Import {
 
 impl Import {
     pub(crate) fn named(name: &str, text: Arc<str>, needs: Vec<UnversionedRef>) -> Import {
-        Import { name: name.to_owned(), subject: name.to_owned(), text, needs }
+        Import {
+            name: name.to_owned(),
+            subject: name.to_owned(),
+            text,
+            needs,
+        }
     }
 }
 
@@ -68,8 +73,19 @@ impl LocalSchema {
         registered: References,
     ) -> Result<LocalSchema> {
         // Parse leniently, and leave strict validation of new schemas to the registry.
-        let parsed = ottla_schema::parse(schema_type, &text, &dependencies(&registered, &needs, &imports), Strictness::Stored);
-        Ok(LocalSchema { parsed: parsed.map_err(invalid_schema)?, text, needs, imports, registered })
+        let parsed = ottla_schema::parse(
+            schema_type,
+            &text,
+            &dependencies(&registered, &needs, &imports),
+            Strictness::Stored,
+        );
+        Ok(LocalSchema {
+            parsed: parsed.map_err(invalid_schema)?,
+            text,
+            needs,
+            imports,
+            registered,
+        })
     }
 
     /// Returns all dependencies, both from the registry and from local files.
@@ -86,13 +102,20 @@ impl LocalSchema {
         normalize: bool,
     ) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
-            let schema = self.publish_imports(registry, subject, publication, normalize).await?;
+            let schema = self
+                .publish_imports(registry, subject, publication, normalize)
+                .await?;
             publish(registry, subject, &schema, publication, normalize).await
         })
     }
 
     /// Returns the subject and the schema of each import that publishing would register.
-    pub async fn missing_imports(&self, registry: &Registry, subject: &str, normalize: bool) -> Result<Vec<(String, Arc<dyn Schema>)>> {
+    pub async fn missing_imports(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        normalize: bool,
+    ) -> Result<Vec<(String, Arc<dyn Schema>)>> {
         let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
         let mut missing: Vec<(String, Arc<dyn Schema>)> = Vec::new();
         for import in &self.imports {
@@ -106,10 +129,17 @@ impl LocalSchema {
                 },
                 None => None,
             };
-            placement.versions.push(version.map(|version| (own_subject, version)));
+            placement
+                .versions
+                .push(version.map(|version| (own_subject, version)));
             if version.is_none() && missing.iter().all(|(other, _)| *other != subject) {
                 let dependencies = dependencies(&self.registered, &import.needs, &self.imports);
-                let parsed = ottla_schema::parse(self.parsed.schema_type(), &import.text, &dependencies, Strictness::Stored);
+                let parsed = ottla_schema::parse(
+                    self.parsed.schema_type(),
+                    &import.text,
+                    &dependencies,
+                    Strictness::Stored,
+                );
                 missing.push((subject, parsed.map_err(invalid_schema)?));
             }
         }
@@ -125,19 +155,38 @@ impl LocalSchema {
         normalize: bool,
     ) -> BoxedFuture<'a, Result<SchemaText>> {
         Box::pin(async move {
-            const ORDER_INVARIANT: &str = "each import is published before the schemas that need it";
+            const ORDER_INVARIANT: &str =
+                "each import is published before the schemas that need it";
             let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
             for import in &self.imports {
-                let schema = placement.text(&import.text, &import.needs).expect(ORDER_INVARIANT);
+                let schema = placement
+                    .text(&import.text, &import.needs)
+                    .expect(ORDER_INVARIANT);
                 let subject = placement.subject(import, Some(&schema)).await?;
-                let published = publish(registry, &qualify_reference(&placement.home, &subject), &schema, publication, normalize).await?;
-                let unnumbered = || SerdesError::Protocol(excerpt(&format!("the registry returned no version for {subject}")));
+                let published = publish(
+                    registry,
+                    &qualify_reference(&placement.home, &subject),
+                    &schema,
+                    publication,
+                    normalize,
+                )
+                .await?;
+                let unnumbered = || {
+                    SerdesError::Protocol(excerpt(&format!(
+                        "the registry returned no version for {subject}"
+                    )))
+                };
                 let version = published.version.ok_or_else(unnumbered)?;
                 placement.versions.push(Some((subject, version)));
             }
-            let mut schema = placement.text(&self.text, &self.needs).expect(ORDER_INVARIANT);
+            let mut schema = placement
+                .text(&self.text, &self.needs)
+                .expect(ORDER_INVARIANT);
             let own = std::mem::replace(&mut schema.references, self.registered.direct.clone());
-            schema.references.extend(own.into_iter().filter(|reference| !self.registered.direct.contains(reference)));
+            schema.references.extend(
+                own.into_iter()
+                    .filter(|reference| !self.registered.direct.contains(reference)),
+            );
             Ok(schema)
         })
     }
@@ -158,9 +207,26 @@ struct ImportPublisher<'a> {
 }
 
 impl<'a> ImportPublisher<'a> {
-    async fn new(schema: &'a LocalSchema, registry: &'a Registry, subject: &'a str, normalize: bool) -> Result<ImportPublisher<'a>> {
-        let home = if schema.imports.is_empty() { subject.to_owned() } else { registry.home(subject).await? };
-        Ok(ImportPublisher { schema, registry, subject, normalize, home, versions: Vec::new(), in_use: None })
+    async fn new(
+        schema: &'a LocalSchema,
+        registry: &'a Registry,
+        subject: &'a str,
+        normalize: bool,
+    ) -> Result<ImportPublisher<'a>> {
+        let home = if schema.imports.is_empty() {
+            subject.to_owned()
+        } else {
+            registry.home(subject).await?
+        };
+        Ok(ImportPublisher {
+            schema,
+            registry,
+            subject,
+            normalize,
+            home,
+            versions: Vec::new(),
+            in_use: None,
+        })
     }
 
     /// Attaches versioned references to a schema text. Returns `None` if any is not registered.
@@ -170,12 +236,26 @@ impl<'a> ImportPublisher<'a> {
             references.extend(match import {
                 Some(import) => {
                     let (subject, version) = self.versions[*import].clone()?;
-                    Some(Reference { name: name.clone(), subject, version })
+                    Some(Reference {
+                        name: name.clone(),
+                        subject,
+                        version,
+                    })
                 }
-                None => self.schema.registered.direct.iter().find(|reference| reference.name == *name).cloned(),
+                None => self
+                    .schema
+                    .registered
+                    .direct
+                    .iter()
+                    .find(|reference| reference.name == *name)
+                    .cloned(),
             });
         }
-        Some(SchemaText { schema_type: self.schema.parsed.schema_type(), text: Arc::clone(text), references })
+        Some(SchemaText {
+            schema_type: self.schema.parsed.schema_type(),
+            text: Arc::clone(text),
+            references,
+        })
     }
 
     /// Chooses an import's subject. A `$ref`'s default subject varies with the include directories,
@@ -194,11 +274,17 @@ impl<'a> ImportPublisher<'a> {
             self.in_use = Some(self.references_in_use().await?);
         }
         let in_use = self.in_use.as_deref().unwrap_or_default();
-        let mut choices: Vec<&String> = in_use.iter().filter(|used| used.name == *name).map(|used| &used.subject).collect();
+        let mut choices: Vec<&String> = in_use
+            .iter()
+            .filter(|used| used.name == *name)
+            .map(|used| &used.subject)
+            .collect();
         // Prefer the import's own subject, because two files can have the same name and content.
         choices.shared_sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
-        let unshared = absolute_path(subject).is_none().then(|| format!("{}:{subject}", without_context(self.subject)));
+        let unshared = absolute_path(subject)
+            .is_none()
+            .then(|| format!("{}:{subject}", without_context(self.subject)));
         for choice in [subject, name].into_iter().chain(&unshared) {
             if !choices.contains(&choice) {
                 choices.push(choice);
@@ -206,15 +292,24 @@ impl<'a> ImportPublisher<'a> {
         }
         if let Some(schema) = schema.filter(|_| choices.len() > 1) {
             for choice in choices {
-                if none_if_inaccessible(self.registry.look_up(&qualify_reference(&self.home, choice), schema, self.normalize).await)?
-                    .is_some()
+                if none_if_inaccessible(
+                    self.registry
+                        .look_up(
+                            &qualify_reference(&self.home, choice),
+                            schema,
+                            self.normalize,
+                        )
+                        .await,
+                )?
+                .is_some()
                 {
                     return Ok(choice.clone());
                 }
             }
         }
-        let is_shared =
-            self.schema.imports.iter().any(|other| other.subject != *subject && (other.name == *name || other.subject == *name));
+        let is_shared = self.schema.imports.iter().any(|other| {
+            other.subject != *subject && (other.name == *name || other.subject == *name)
+        });
         let is_used = |subject: &String| in_use.iter().any(|used| used.subject == *subject);
         if is_used(subject) {
             return Ok(subject.clone());
@@ -222,21 +317,42 @@ impl<'a> ImportPublisher<'a> {
         if !is_shared && is_used(name) {
             return Ok(name.clone());
         }
-        let Some(unshared) = unshared else { return Ok(subject.clone()) };
+        let Some(unshared) = unshared else {
+            return Ok(subject.clone());
+        };
         let is_taken = is_used(&unshared)
-            || none_if_inaccessible(self.registry.versions(&qualify_reference(&self.home, subject), false).await)?.is_some();
+            || none_if_inaccessible(
+                self.registry
+                    .versions(&qualify_reference(&self.home, subject), false)
+                    .await,
+            )?
+            .is_some();
         Ok(if is_taken { unshared } else { subject.clone() })
     }
 
     async fn references_in_use(&self) -> Result<Vec<Reference>> {
-        let latest = none_if_inaccessible(self.registry.version_in_context(self.subject, Version::Latest, false).await)?;
-        let mut waiting = latest.map(|latest| latest.schema.references).unwrap_or_default();
+        let latest = none_if_inaccessible(
+            self.registry
+                .version_in_context(self.subject, Version::Latest, false)
+                .await,
+        )?;
+        let mut waiting = latest
+            .map(|latest| latest.schema.references)
+            .unwrap_or_default();
         let (mut in_use, mut fetched) = (Vec::new(), HashSet::new());
         while let Some(reference) = waiting.pop() {
             if fetched.len() < limits::DEPENDENCIES && fetched.insert(reference.subject.clone()) {
                 let subject = qualify_reference(&self.home, &reference.subject);
-                let found = none_if_inaccessible(self.registry.version(&subject, Version::Number(reference.version), true).await)?;
-                waiting.extend(found.map(|found| found.schema.references).unwrap_or_default());
+                let found = none_if_inaccessible(
+                    self.registry
+                        .version(&subject, Version::Number(reference.version), true)
+                        .await,
+                )?;
+                waiting.extend(
+                    found
+                        .map(|found| found.schema.references)
+                        .unwrap_or_default(),
+                );
             }
             in_use.push(reference);
         }
@@ -247,19 +363,30 @@ impl<'a> ImportPublisher<'a> {
 /// Returns `None` for HTTP 403 to 500, which registries use for missing or forbidden items.
 fn none_if_inaccessible<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
-        Err(SerdesError::Registry { status: 403..=500, .. }) => Ok(None),
+        Err(SerdesError::Registry {
+            status: 403..=500, ..
+        }) => Ok(None),
         answer => answer.map(Some),
     }
 }
 
 /// Lists transitive imports in dependency order. For duplicate names, the first wins.
-pub(crate) fn transitive_imports<'a>(needs: &'a [UnversionedRef], imports: &'a [Import]) -> Vec<(&'a str, usize)> {
+pub(crate) fn transitive_imports<'a>(
+    needs: &'a [UnversionedRef],
+    imports: &'a [Import],
+) -> Vec<(&'a str, usize)> {
     let (mut order, mut names) = (Vec::new(), HashSet::new());
     let mut path = vec![(None, needs.iter())];
     while let Some((_, left)) = path.last_mut() {
         match left.next() {
-            Some(UnversionedRef { name, import: Some(import) }) if names.insert(name) => {
-                path.push((Some((name.as_str(), *import)), imports[*import].needs.iter()));
+            Some(UnversionedRef {
+                name,
+                import: Some(import),
+            }) if names.insert(name) => {
+                path.push((
+                    Some((name.as_str(), *import)),
+                    imports[*import].needs.iter(),
+                ));
             }
             Some(_) => {}
             None => order.extend(path.pop().and_then(|(finished, _)| finished)),
@@ -268,10 +395,22 @@ pub(crate) fn transitive_imports<'a>(needs: &'a [UnversionedRef], imports: &'a [
     order
 }
 
-fn dependencies(registered: &References, needs: &[UnversionedRef], imports: &[Import]) -> Vec<Dependency> {
+fn dependencies(
+    registered: &References,
+    needs: &[UnversionedRef],
+    imports: &[Import],
+) -> Vec<Dependency> {
     let local = transitive_imports(needs, imports).into_iter();
-    let local = local.map(|(name, import)| Dependency { name: name.to_owned(), text: Arc::clone(&imports[import].text) });
-    registered.dependencies.iter().cloned().chain(local).collect()
+    let local = local.map(|(name, import)| Dependency {
+        name: name.to_owned(),
+        text: Arc::clone(&imports[import].text),
+    });
+    registered
+        .dependencies
+        .iter()
+        .cloned()
+        .chain(local)
+        .collect()
 }
 
 /// Looks the schema up before registering it, so that read-only users can use an existing one.
@@ -284,10 +423,18 @@ async fn publish(
 ) -> Result<RegisteredSchema> {
     let published = match registry.look_up(subject, schema, normalize).await {
         // Try registering: some registries do not use 404 here, and the user may lack read access.
-        Err(SerdesError::Registry { status: 403..=500, .. }) if publication == PublishMode::Register => {
+        Err(SerdesError::Registry {
+            status: 403..=500, ..
+        }) if publication == PublishMode::Register => {
             registry.register(subject, schema, normalize).await
         }
         found => found,
     };
-    published.map_err(|error| if error.error_code().is_some() { error.about(format_args!("subject {}", excerpt(subject))) } else { error })
+    published.map_err(|error| {
+        if error.error_code().is_some() {
+            error.about(format_args!("subject {}", excerpt(subject)))
+        } else {
+            error
+        }
+    })
 }

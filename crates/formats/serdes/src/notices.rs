@@ -37,7 +37,10 @@ struct Shared {
 impl Notices {
     /// Creates notices that are logged immediately instead of being queued.
     pub fn new_logging() -> Notices {
-        Notices(Arc::new(Shared { is_logged: true, ..Shared::default() }))
+        Notices(Arc::new(Shared {
+            is_logged: true,
+            ..Shared::default()
+        }))
     }
 
     /// Takes the pending notices. Lock-free if there are none, so it is cheap to call per record.
@@ -51,21 +54,34 @@ impl Notices {
     }
 
     pub fn warn(&self, text: &str) {
-        self.add(Notice { text: excerpt(text), is_hint: false });
+        self.add(Notice {
+            text: excerpt(text),
+            is_hint: false,
+        });
     }
 
     pub(crate) fn hint(&self, text: &str) {
-        self.add(Notice { text: excerpt(text), is_hint: true });
+        self.add(Notice {
+            text: excerpt(text),
+            is_hint: true,
+        });
     }
 
     fn add(&self, mut notice: Notice) {
         let (told, new) = &mut *self.0.lists.lock();
-        let most = if self.0.is_logged { MAX_LOGGED_NOTICES } else { MAX_NOTICES };
+        let most = if self.0.is_logged {
+            MAX_LOGGED_NOTICES
+        } else {
+            MAX_NOTICES
+        };
         if told.len() > most || !told.insert(notice.text.clone()) {
             return;
         }
         if told.len() > most {
-            notice.text = format!("there are more than {most} notices about schemas and records; the others are not shown");
+            notice.text = format!(
+                "there are more than {most} notices about schemas and records; the others are not \
+                 shown"
+            );
         }
         if self.0.is_logged {
             tracing::warn!(target: LOGGER, "{}", notice.text);

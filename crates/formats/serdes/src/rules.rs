@@ -27,13 +27,24 @@ pub struct Rule<'a> {
 impl<'a> Rule<'a> {
     /// Returns all rules of a schema version. `others` holds the version's extra response fields.
     pub fn all(others: &'a Map<String, Value>) -> impl Iterator<Item = Rule<'a>> {
-        others.get("ruleSet").into_iter().flat_map(Rule::from_rule_set)
+        others
+            .get("ruleSet")
+            .into_iter()
+            .flat_map(Rule::from_rule_set)
     }
 
     fn from_rule_set(rule_set: &'a Value) -> impl Iterator<Item = Rule<'a>> {
-        rule_set.as_object().into_iter().flatten().flat_map(|(phase, list)| {
-            list.as_array().into_iter().flatten().filter(|json| json.is_object()).map(move |json| Rule { phase, json })
-        })
+        rule_set
+            .as_object()
+            .into_iter()
+            .flatten()
+            .flat_map(|(phase, list)| {
+                list.as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter(|json| json.is_object())
+                    .map(move |json| Rule { phase, json })
+            })
     }
 
     pub fn is_enabled(&self) -> bool {
@@ -42,7 +53,11 @@ impl<'a> Rule<'a> {
 
     /// Returns the tags that select the fields to which this rule applies.
     pub fn tags(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.json["tags"].as_array().into_iter().flatten().filter_map(Value::as_str)
+        self.json["tags"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
     }
 
     fn text(&self, field: &str) -> &'a str {
@@ -53,12 +68,21 @@ impl<'a> Rule<'a> {
 /// Shows the name and the type, as in `hide (ENCRYPT)`.
 impl fmt::Display for Rule<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({}{})", self.text("name"), self.text("type"), if self.is_enabled() { "" } else { ", disabled" })
+        write!(
+            f,
+            "{} ({}{})",
+            self.text("name"),
+            self.text("type"),
+            if self.is_enabled() { "" } else { ", disabled" }
+        )
     }
 }
 
 pub fn has_metadata(others: &Map<String, Value>) -> bool {
-    others.get("metadata").and_then(Value::as_object).is_some_and(|metadata| !metadata.is_empty())
+    others
+        .get("metadata")
+        .and_then(Value::as_object)
+        .is_some_and(|metadata| !metadata.is_empty())
 }
 
 /// Proof that a subject has no write rules. It is required to frame records.
@@ -74,19 +98,40 @@ impl NoWriteRules {
     /// would put the same sensitive data in the topic unprotected.
     ///
     /// `advice` tells the user how to disable rules. The error is a [`SerdesError::Config`].
-    pub fn verify<'a>(registry: &'a Registry, subject: Option<&'a str>, advice: &'static str) -> BoxedFuture<'a, Result<NoWriteRules>> {
+    pub fn verify<'a>(
+        registry: &'a Registry,
+        subject: Option<&'a str>,
+        advice: &'static str,
+    ) -> BoxedFuture<'a, Result<NoWriteRules>> {
         Box::pin(async move {
             if registry.ignores_rules() {
                 return Ok(NoWriteRules::without_registry());
             }
-            let config = none_if_unreadable(registry.config(subject, true).await)?.flatten().unwrap_or_default();
+            let config = none_if_unreadable(registry.config(subject, true).await)?
+                .flatten()
+                .unwrap_or_default();
             let latest = match subject {
-                Some(subject) => none_if_unreadable(registry.version_in_context(subject, Version::Latest, false).await)?,
+                Some(subject) => none_if_unreadable(
+                    registry
+                        .version_in_context(subject, Version::Latest, false)
+                        .await,
+                )?,
                 None => None,
             };
-            let layers = [&config["defaultRuleSet"], latest.as_ref().map_or(&Value::Null, rule_set), &config["overrideRuleSet"]];
-            let permit = NoWriteRules { advice: Some(advice) };
-            permit.check(&subject.map_or("the registry's config".to_owned(), |subject| format!("subject {subject}")), &layers)?;
+            let layers = [
+                &config["defaultRuleSet"],
+                latest.as_ref().map_or(&Value::Null, rule_set),
+                &config["overrideRuleSet"],
+            ];
+            let permit = NoWriteRules {
+                advice: Some(advice),
+            };
+            permit.check(
+                &subject.map_or("the registry's config".to_owned(), |subject| {
+                    format!("subject {subject}")
+                }),
+                &layers,
+            )?;
             Ok(permit)
         })
     }
@@ -97,28 +142,51 @@ impl NoWriteRules {
     }
 
     /// Returns a schema's record framing, or fails if it has a write rule. `path` is for Protobuf.
-    pub fn frame(self, registered: &RegisteredSchema, place: IdLocation, path: &[i32]) -> Result<Frame> {
-        self.check(&registered.id.map_or("the schema".to_owned(), |id| format!("schema {id}")), &[rule_set(registered)])?;
+    pub fn frame(
+        self,
+        registered: &RegisteredSchema,
+        place: IdLocation,
+        path: &[i32],
+    ) -> Result<Frame> {
+        self.check(
+            &registered
+                .id
+                .map_or("the schema".to_owned(), |id| format!("schema {id}")),
+            &[rule_set(registered)],
+        )?;
         match (place, registered.id) {
             (IdLocation::Header(part), _) => Frame::new_header(part, registered.guid, path),
             (IdLocation::Prefix, Some(id)) => Ok(Frame::new_prefix(id, path)),
-            (IdLocation::Prefix, None) => Err(SerdesError::Protocol("the registry returned no schema id".to_owned())),
+            (IdLocation::Prefix, None) => Err(SerdesError::Protocol(
+                "the registry returned no schema id".to_owned(),
+            )),
         }
     }
 
     fn check(self, owner: &str, layers: &[&Value]) -> Result<()> {
-        let Some((advice, rule)) = self.advice.zip(first_rule(layers, runs_on_write)) else { return Ok(()) };
+        let Some((advice, rule)) = self.advice.zip(first_rule(layers, runs_on_write)) else {
+            return Ok(());
+        };
         Err(SerdesError::Config(excerpt(&format!(
-            "{owner} has the rule {rule} for every write, and ottla runs no rules; use a client that does, or {advice} to write without it"
+            "{owner} has the rule {rule} for every write, and ottla runs no rules; use a client \
+             that does, or {advice} to write without it"
         ))))
     }
 }
 
 /// Adds a notice if a record's writer schema has a read rule, unless rules are disabled.
-pub fn warn_about_read_rules(registry: &Registry, id: SchemaId, registered: &RegisteredSchema, notices: &Notices) {
-    if let Some(rule) = first_rule(&[rule_set(registered)], |mode| mode != "WRITE").filter(|_| !registry.ignores_rules()) {
+pub fn warn_about_read_rules(
+    registry: &Registry,
+    id: SchemaId,
+    registered: &RegisteredSchema,
+    notices: &Notices,
+) {
+    if let Some(rule) = first_rule(&[rule_set(registered)], |mode| mode != "WRITE")
+        .filter(|_| !registry.ignores_rules())
+    {
         notices.warn(&format!(
-            "schema {id} has the rule {rule} for readers, and ottla runs no rules; its records are read as they are stored"
+            "schema {id} has the rule {rule} for readers, and ottla runs no rules; its records are \
+             read as they are stored"
         ));
     }
 }
@@ -135,20 +203,34 @@ fn runs_on_write(mode: &str) -> bool {
 /// Describes the first enabled rule with a `wanted` mode. Later layers override rules by name.
 fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
     // Like other clients, skip rules that are disabled or run on a gateway or server.
-    if matches!(layers.iter().rev().find_map(|layer| layer["enableAt"].as_str()), Some("GATEWAY" | "SERVER" | "NONE")) {
+    if matches!(
+        layers
+            .iter()
+            .rev()
+            .find_map(|layer| layer["enableAt"].as_str()),
+        Some("GATEWAY" | "SERVER" | "NONE")
+    ) {
         return None;
     }
     let mut seen = HashSet::new();
-    let mut in_force =
-        layers.iter().rev().flat_map(|layer| Rule::from_rule_set(layer)).filter(|rule| seen.insert((rule.phase, rule.text("name"))));
-    let rule = in_force.find(|rule| rule.is_enabled() && wanted(rule.json["mode"].as_str().unwrap_or("WRITEREAD")))?;
+    let mut in_force = layers
+        .iter()
+        .rev()
+        .flat_map(|layer| Rule::from_rule_set(layer))
+        .filter(|rule| seen.insert((rule.phase, rule.text("name"))));
+    let rule = in_force.find(|rule| {
+        rule.is_enabled() && wanted(rule.json["mode"].as_str().unwrap_or("WRITEREAD"))
+    })?;
     Some(format!("'{}' ({})", rule.text("name"), rule.text("type")))
 }
 
 /// Returns `None` if the item is missing or unsupported, or if the user may not read it.
 fn none_if_unreadable<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
-        Err(SerdesError::Registry { status: 401 | 403..=405 | 501, .. }) => Ok(None),
+        Err(SerdesError::Registry {
+            status: 401 | 403..=405 | 501,
+            ..
+        }) => Ok(None),
         answer => answer.map(Some),
     }
 }
@@ -167,24 +249,53 @@ mod tests {
     fn only_enabled_write_rules_block_a_producer() {
         for (rule_set, expected) in [
             (json!({"domainRules": [{"name": "r", "type": "CEL"}]}), true),
-            (json!({"domainRules": [{"name": "r", "mode": "WRITE"}], "enableAt": "CLIENT"}), true),
-            (json!({"encodingRules": [{"name": "r", "mode": "WRITEREAD", "disabled": false}]}), true),
-            (json!({"domainRules": [{"name": "q", "mode": "READ"}, {"name": "r", "mode": "NEW", "kind": "NEW"}]}), true),
+            (
+                json!({"domainRules": [{"name": "r", "mode": "WRITE"}], "enableAt": "CLIENT"}),
+                true,
+            ),
+            (
+                json!({"encodingRules": [{"name": "r", "mode": "WRITEREAD", "disabled": false}]}),
+                true,
+            ),
+            (
+                json!({"domainRules": [{"name": "q", "mode": "READ"}, {"name": "r", "mode": "NEW", "kind": "NEW"}]}),
+                true,
+            ),
             (json!({"newRules": [{"name": "r"}]}), true),
-            (json!({"domainRules": [{"name": "r", "mode": "READ"}]}), false),
-            (json!({"domainRules": [{"name": "r", "disabled": true}]}), false),
-            (json!({"domainRules": [{"name": "r"}], "enableAt": "GATEWAY"}), false),
-            (json!({"migrationRules": [{"name": "r", "mode": "UPDOWN"}]}), false),
+            (
+                json!({"domainRules": [{"name": "r", "mode": "READ"}]}),
+                false,
+            ),
+            (
+                json!({"domainRules": [{"name": "r", "disabled": true}]}),
+                false,
+            ),
+            (
+                json!({"domainRules": [{"name": "r"}], "enableAt": "GATEWAY"}),
+                false,
+            ),
+            (
+                json!({"migrationRules": [{"name": "r", "mode": "UPDOWN"}]}),
+                false,
+            ),
             (Value::Null, false),
         ] {
-            assert_eq!(blocks_producer(std::slice::from_ref(&rule_set)), expected, "{rule_set}");
+            assert_eq!(
+                blocks_producer(std::slice::from_ref(&rule_set)),
+                expected,
+                "{rule_set}"
+            );
         }
     }
 
     #[test]
     fn a_later_layer_replaces_only_the_rule_of_its_name() {
         let layer = |name: &str, disabled: bool| json!({"domainRules": [{"name": name, "disabled": disabled}]});
-        assert!(!blocks_producer(&[layer("a", false), Value::Null, layer("a", true)]));
+        assert!(!blocks_producer(&[
+            layer("a", false),
+            Value::Null,
+            layer("a", true)
+        ]));
         assert!(blocks_producer(&[layer("a", true), layer("a", false)]));
         assert!(blocks_producer(&[layer("a", false), layer("b", true)]));
     }

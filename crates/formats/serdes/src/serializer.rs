@@ -93,11 +93,17 @@ impl<T> Serializer<T> {
     {
         let own = Arc::new(RustTypeSchema::new(schema.require_type(SchemaType::Avro)?)?);
         let core = UntypedCore::new(registry, schema, Some(Arc::clone(&own)));
-        Ok(Serializer { core, write: Box::new(move |value, out| own.write(value, out)) })
+        Ok(Serializer {
+            core,
+            write: Box::new(move |value, out| own.write(value, out)),
+        })
     }
 
     /// Creates a Protobuf serializer for a prost message, which must match `schema`.
-    pub fn protobuf(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
+    pub fn protobuf(
+        registry: &RegistryClient,
+        schema: &Schema,
+    ) -> Result<Serializer<T>, SerdesError>
     where
         T: prost::Message,
     {
@@ -114,8 +120,13 @@ impl<T> Serializer<T> {
         T: Serialize,
     {
         schema.require_type(SchemaType::Json)?;
-        let write = Box::new(|value: &T, out: &mut Vec<u8>| serde_json::to_writer(out, value).map_err(invalid_record));
-        Ok(Serializer { core: UntypedCore::new(registry, schema, None), write })
+        let write = Box::new(|value: &T, out: &mut Vec<u8>| {
+            serde_json::to_writer(out, value).map_err(invalid_record)
+        });
+        Ok(Serializer {
+            core: UntypedCore::new(registry, schema, None),
+            write,
+        })
     }
 
     /// Serializes keys instead of values. Keys use a different subject and schema id header.
@@ -172,7 +183,11 @@ impl<T> fmt::Debug for Serializer<T> {
 }
 
 impl UntypedCore {
-    fn new(registry: &RegistryClient, schema: &Schema, avro: Option<Arc<RustTypeSchema>>) -> UntypedCore {
+    fn new(
+        registry: &RegistryClient,
+        schema: &Schema,
+        avro: Option<Arc<RustTypeSchema>>,
+    ) -> UntypedCore {
         UntypedCore {
             registry: registry.0.clone(),
             schema: schema.clone(),
@@ -193,9 +208,17 @@ impl UntypedCore {
     fn fetch<'a>(&'a self, topic: &'a str) -> BoxedFuture<'a, Result<Arc<TopicEncoding>>> {
         Box::pin(async move {
             let target = self.target(topic).await.map(Arc::new);
-            let lifetime =
-                if target.is_err() { Some(FAILURE_CACHE_TTL) } else { (self.choice == SchemaChoice::Latest).then_some(LATEST_VERSION_TTL) };
-            self.targets.lock().insert(topic.to_owned(), target.clone(), self.schema.local.text.len(), lifetime);
+            let lifetime = if target.is_err() {
+                Some(FAILURE_CACHE_TTL)
+            } else {
+                (self.choice == SchemaChoice::Latest).then_some(LATEST_VERSION_TTL)
+            };
+            self.targets.lock().insert(
+                topic.to_owned(),
+                target.clone(),
+                self.schema.local.text.len(),
+                lifetime,
+            );
             target
         })
     }
@@ -203,36 +226,86 @@ impl UntypedCore {
     async fn target(&self, topic: &str) -> Result<TopicEncoding> {
         let (own, name) = (&self.schema.local, self.schema.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
-        let permit = NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await?;
+        let permit =
+            NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await?;
         let (registered, schema) = match self.choice {
             SchemaChoice::Latest => {
-                let latest = self.registry.resolve(self.registry.version_in_context(&subject, Version::Latest, false).await?).await?;
-                let parsed = latest.parse().and_then(|parsed| self.check_latest(&*parsed).map(|()| parsed));
-                (latest.registered, parsed.map_err(|error| error.about(format_args!("the latest version of {subject}")))?)
+                let latest = self
+                    .registry
+                    .resolve(
+                        self.registry
+                            .version_in_context(&subject, Version::Latest, false)
+                            .await?,
+                    )
+                    .await?;
+                let parsed = latest
+                    .parse()
+                    .and_then(|parsed| self.check_latest(&*parsed).map(|()| parsed));
+                (
+                    latest.registered,
+                    parsed.map_err(|error| {
+                        error.about(format_args!("the latest version of {subject}"))
+                    })?,
+                )
             }
             choice => {
-                let publication = if choice == SchemaChoice::Register { PublishMode::Register } else { PublishMode::LookUp };
-                (own.publish(&self.registry, &subject, publication, self.normalize).await?, Arc::clone(&own.parsed))
+                let publication = if choice == SchemaChoice::Register {
+                    PublishMode::Register
+                } else {
+                    PublishMode::LookUp
+                };
+                (
+                    own.publish(&self.registry, &subject, publication, self.normalize)
+                        .await?,
+                    Arc::clone(&own.parsed),
+                )
             }
         };
         let (path, finish) = match (schema.schema_type(), &self.avro) {
             // Use the registry's text, because normalizing can change a message's index.
-            (SchemaType::Protobuf, _) if self.normalize && self.choice != SchemaChoice::Latest => {
-                (message_path(&*self.registry.resolve(registered.clone()).await?.parse()?, name.as_deref())?, PostProcessing::Keep)
-            }
-            (SchemaType::Protobuf, _) => (message_path(&*schema, name.as_deref())?, PostProcessing::Keep),
+            (SchemaType::Protobuf, _) if self.normalize && self.choice != SchemaChoice::Latest => (
+                message_path(
+                    &*self.registry.resolve(registered.clone()).await?.parse()?,
+                    name.as_deref(),
+                )?,
+                PostProcessing::Keep,
+            ),
+            (SchemaType::Protobuf, _) => (
+                message_path(&*schema, name.as_deref())?,
+                PostProcessing::Keep,
+            ),
             (SchemaType::Json, _) => {
-                let options = CodecOptions { validate: true, ..CodecOptions::default() };
-                (Vec::new(), PostProcessing::Validate(schema.codec(&options).map_err(invalid_schema)?))
+                let options = CodecOptions {
+                    validate: true,
+                    ..CodecOptions::default()
+                };
+                (
+                    Vec::new(),
+                    PostProcessing::Validate(schema.codec(&options).map_err(invalid_schema)?),
+                )
             }
-            (SchemaType::Avro, Some(own)) if self.choice == SchemaChoice::Latest => {
-                (Vec::new(), PostProcessing::Resolve(Resolver::new(&own.types, &avro::types(&*schema)?, ExtraFields::Refuse)))
+            (SchemaType::Avro, Some(own)) if self.choice == SchemaChoice::Latest => (
+                Vec::new(),
+                PostProcessing::Resolve(Resolver::new(
+                    &own.types,
+                    &avro::types(&*schema)?,
+                    ExtraFields::Refuse,
+                )),
+            ),
+            (SchemaType::Avro, Some(own)) if own.types.is_bare() => {
+                (Vec::new(), PostProcessing::DropLength)
             }
-            (SchemaType::Avro, Some(own)) if own.types.is_bare() => (Vec::new(), PostProcessing::DropLength),
             (SchemaType::Avro, _) => (Vec::new(), PostProcessing::Keep),
         };
-        let place = if self.is_id_in_header { IdLocation::Header(self.part) } else { IdLocation::Prefix };
-        Ok(TopicEncoding { frame: permit.frame(&registered, place, &path)?, finish })
+        let place = if self.is_id_in_header {
+            IdLocation::Header(self.part)
+        } else {
+            IdLocation::Prefix
+        };
+        Ok(TopicEncoding {
+            frame: permit.frame(&registered, place, &path)?,
+            finish,
+        })
     }
 
     /// Protobuf bytes are sent as is, so they must suit `latest`. Avro and JSON check each record.
@@ -240,7 +313,10 @@ impl UntypedCore {
         let own = &*self.schema.local.parsed;
         expect_type(latest.schema_type(), own.schema_type())?;
         if own.schema_type() == SchemaType::Protobuf
-            && let Some(first) = latest.incompatibilities(own, Policy::Strict).map_err(invalid_schema)?.first()
+            && let Some(first) = latest
+                .incompatibilities(own, Policy::Strict)
+                .map_err(invalid_schema)?
+                .first()
         {
             return Err(SerdesError::Schema(excerpt(&format!(
                 "it cannot read this serializer's schema: {}: {}",
@@ -259,14 +335,21 @@ impl TopicEncoding {
             PostProcessing::DropLength => strip_length_prefix(&mut bytes, self.frame.prefix.len()),
             PostProcessing::Resolve(resolver) => {
                 let mut resolved = self.frame.prefix.clone();
-                resolver.resolve(data, &mut resolved).map_err(|error| invalid_record(error).about("the latest version"))?;
+                resolver
+                    .resolve(data, &mut resolved)
+                    .map_err(|error| invalid_record(error).about("the latest version"))?;
                 bytes = resolved;
                 if resolver.reader().is_bare() {
                     strip_length_prefix(&mut bytes, self.frame.prefix.len());
                 }
             }
-            PostProcessing::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,
+            PostProcessing::Validate(codec) => codec
+                .decode(&[], data, &mut Vec::new())
+                .map_err(invalid_record)?,
         }
-        Ok(Serialized { bytes, headers: self.frame.header.iter().cloned().collect() })
+        Ok(Serialized {
+            bytes,
+            headers: self.frame.header.iter().cloned().collect(),
+        })
     }
 }

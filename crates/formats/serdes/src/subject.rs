@@ -18,7 +18,10 @@ pub enum SubjectNameStrategy {
 
 /// Parses a `value.subject.name.strategy` class name, with or without its Java package.
 pub fn strategy_of_class(class: &str) -> Option<SubjectNameStrategy> {
-    match class.trim().trim_start_matches("io.confluent.kafka.serializers.subject.") {
+    match class
+        .trim()
+        .trim_start_matches("io.confluent.kafka.serializers.subject.")
+    {
         "TopicNameStrategy" => Some(SubjectNameStrategy::TopicName),
         "RecordNameStrategy" => Some(SubjectNameStrategy::RecordName),
         "TopicRecordNameStrategy" => Some(SubjectNameStrategy::TopicRecordName),
@@ -26,11 +29,18 @@ pub fn strategy_of_class(class: &str) -> Option<SubjectNameStrategy> {
     }
 }
 
-pub fn subject_name(strategy: SubjectNameStrategy, topic: &str, part: Part, name: Option<&str>) -> Result<String> {
+pub fn subject_name(
+    strategy: SubjectNameStrategy,
+    topic: &str,
+    part: Part,
+    name: Option<&str>,
+) -> Result<String> {
     match (strategy, name) {
         (SubjectNameStrategy::TopicName, _) => Ok(format!("{topic}-{}", part.name())),
         (SubjectNameStrategy::RecordName, Some(name)) => Ok(name.to_owned()),
         (SubjectNameStrategy::TopicRecordName, Some(name)) => Ok(format!("{topic}-{name}")),
-        (_, None) => Err(SerdesError::Config(format!("{strategy:?}Strategy needs a schema with a name or a title"))),
+        (_, None) => Err(SerdesError::Config(format!(
+            "{strategy:?}Strategy needs a schema with a name or a title"
+        ))),
     }
 }

@@ -42,22 +42,40 @@ impl Transport {
     }
 
     #[inline(never)]
-    pub(crate) fn call(&self, method: Method, path: String, body: Option<Value>) -> BoxedFuture<'_, Result<Value>> {
+    pub(crate) fn call(
+        &self,
+        method: Method,
+        path: String,
+        body: Option<Value>,
+    ) -> BoxedFuture<'_, Result<Value>> {
         Box::pin(async move {
             let body = body.map(|body| Bytes::from(body.to_string()));
             let limit = self.config.call_limit.unwrap_or(std::time::Duration::MAX);
-            tokio::time::timeout(limit, self.call_with_retries(&method, &path, body)).await.unwrap_or_else(|_| {
-                Err(SerdesError::Unavailable(format!(
-                    "the schema registry at {} gave no answer within {} ms",
-                    self.url(),
-                    limit.as_millis()
-                )))
-            })
+            tokio::time::timeout(limit, self.call_with_retries(&method, &path, body))
+                .await
+                .unwrap_or_else(|_| {
+                    Err(SerdesError::Unavailable(format!(
+                        "the schema registry at {} gave no answer within {} ms",
+                        self.url(),
+                        limit.as_millis()
+                    )))
+                })
         })
     }
 
-    async fn call_with_retries(&self, method: &Method, path: &str, body: Option<Bytes>) -> Result<Value> {
-        let RegistryConfig { instances, max_retries, first_wait, longest_wait, .. } = &self.config;
+    async fn call_with_retries(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<Bytes>,
+    ) -> Result<Value> {
+        let RegistryConfig {
+            instances,
+            max_retries,
+            first_wait,
+            longest_wait,
+            ..
+        } = &self.config;
         let (pauses, mut retries) = (Backoff::new(*first_wait, *longest_wait), 0);
         let began = tokio::time::Instant::now();
         loop {
@@ -65,7 +83,11 @@ impl Transport {
             let mut failures = Vec::new();
             for index in (first..instances.len()).chain(0..first) {
                 let (url, login) = &instances[index];
-                let (error, may_have_arrived) = match self.http.send(build_request(method, url, path, login, body.clone())?).await {
+                let (error, may_have_arrived) = match self
+                    .http
+                    .send(build_request(method, url, path, login, body.clone())?)
+                    .await
+                {
                     Ok(response) => match parse_response(&response, url, login) {
                         Err(error) if error.is_retriable() => (error, response.status() != 429),
                         answer => {
@@ -75,7 +97,10 @@ impl Transport {
                     },
                     Err(error) => (
                         unreachable_error(&error, url),
-                        !matches!(error.kind, HttpErrorKind::Unreachable | HttpErrorKind::Proxy | HttpErrorKind::Tls),
+                        !matches!(
+                            error.kind,
+                            HttpErrorKind::Unreachable | HttpErrorKind::Proxy | HttpErrorKind::Tls
+                        ),
                     ),
                 };
                 if may_have_arrived && method == Method::DELETE {
@@ -87,66 +112,127 @@ impl Transport {
                 return Err(combine_errors(failures));
             }
             let pause = pauses.spread(retries, &mut Random::from_entropy());
-            report_retry(RetryKind::Other, &combine_errors(failures), began.elapsed().saturating_add(pause));
+            report_retry(
+                RetryKind::Other,
+                &combine_errors(failures),
+                began.elapsed().saturating_add(pause),
+            );
             tokio::time::sleep(pause).await;
             retries += 1;
         }
     }
 }
 
-fn build_request(method: &Method, url: &RegistryUrl, path: &str, login: &HeaderMap, body: Option<Bytes>) -> Result<Request<Bytes>> {
+fn build_request(
+    method: &Method,
+    url: &RegistryUrl,
+    path: &str,
+    login: &HeaderMap,
+    body: Option<Bytes>,
+) -> Result<Request<Bytes>> {
     let mut request = Request::builder()
         .method(method)
         .uri(format!("{url}{path}"))
         .header(USER_AGENT, "ottla")
-        .header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json")
+        .header(
+            ACCEPT,
+            "application/vnd.schemaregistry.v1+json, application/json",
+        )
         // Without this header, Confluent's registry omits newer fields such as the GUID.
         .header("confluent-accept-unknown-properties", "true");
     if body.is_some() {
         request = request.header(CONTENT_TYPE, MEDIA_TYPE);
     }
-    let request = login.iter().fold(request, |request, (name, value)| request.header(name, value));
-    request.body(body.unwrap_or_default()).map_err(|error| SerdesError::Config(format!("cannot ask {url}: {error}")))
+    let request = login.iter().fold(request, |request, (name, value)| {
+        request.header(name, value)
+    });
+    request
+        .body(body.unwrap_or_default())
+        .map_err(|error| SerdesError::Config(format!("cannot ask {url}: {error}")))
 }
 
 fn unreachable_error(error: &HttpError, url: &RegistryUrl) -> SerdesError {
-    let message = format!("cannot reach the schema registry at {url}: {}", prefix_property_names(&error.message));
-    if error.kind.may_pass() { SerdesError::Unavailable(message) } else { SerdesError::Protocol(message) }
+    let message = format!(
+        "cannot reach the schema registry at {url}: {}",
+        prefix_property_names(&error.message)
+    );
+    if error.kind.may_pass() {
+        SerdesError::Unavailable(message)
+    } else {
+        SerdesError::Protocol(message)
+    }
 }
 
 fn combine_errors(mut failures: Vec<SerdesError>) -> SerdesError {
     if failures.len() == 1 {
         return failures.remove(0);
     }
-    let message = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    if failures.iter().any(SerdesError::is_retriable) { SerdesError::Unavailable(message) } else { SerdesError::Protocol(message) }
+    let message = failures
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("; ");
+    if failures.iter().any(SerdesError::is_retriable) {
+        SerdesError::Unavailable(message)
+    } else {
+        SerdesError::Protocol(message)
+    }
 }
 
-fn parse_response(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderMap) -> Result<Value> {
+fn parse_response(
+    response: &Response<Bytes>,
+    url: &RegistryUrl,
+    login: &HeaderMap,
+) -> Result<Value> {
     let status = response.status();
     let json = serde_json::from_slice::<Value>(response.body());
     if status.is_success() {
-        let foreign =
-            |_| SerdesError::Protocol(format!("{url} does not answer with JSON; check that this is the URL of a schema registry"));
-        return if response.body().is_empty() { Ok(Value::Null) } else { json.map_err(foreign) };
+        let foreign = |_| {
+            SerdesError::Protocol(format!(
+                "{url} does not answer with JSON; check that this is the URL of a schema registry"
+            ))
+        };
+        return if response.body().is_empty() {
+            Ok(Value::Null)
+        } else {
+            json.map_err(foreign)
+        };
     }
     if status.is_redirection() {
         // Strip the query string, because a login redirect may contain a token.
-        let target = response.headers().get(LOCATION).and_then(|target| target.to_str().ok()?.split('?').next()).unwrap_or("elsewhere");
-        return Err(SerdesError::Protocol(format!("{url} redirects to {}; give the URL of the registry itself", excerpt(target))));
+        let target = response
+            .headers()
+            .get(LOCATION)
+            .and_then(|target| target.to_str().ok()?.split('?').next())
+            .unwrap_or("elsewhere");
+        return Err(SerdesError::Protocol(format!(
+            "{url} redirects to {}; give the URL of the registry itself",
+            excerpt(target)
+        )));
     }
     let json = json.unwrap_or_default();
-    let error_code = json["error_code"].as_i64().and_then(|code| i32::try_from(code).ok());
+    let error_code = json["error_code"]
+        .as_i64()
+        .and_then(|code| i32::try_from(code).ok());
     let message = match (status.as_u16(), json["message"].as_str()) {
         (401, _) if login.contains_key(AUTHORIZATION) => {
             format!("the schema registry at {url} refuses the login; check the password or token")
         }
-        (401, _) => format!("the schema registry at {url} asks for a login; set basic.auth.user.info=USER:PASSWORD or bearer.auth.token"),
+        (401, _) => format!(
+            "the schema registry at {url} asks for a login; set basic.auth.user.info=USER:PASSWORD \
+             or bearer.auth.token"
+        ),
         (404, _) if error_code.is_none() => {
-            return Err(SerdesError::Protocol(format!("{url} returned {status}; check that this is the URL of a schema registry")));
+            return Err(SerdesError::Protocol(format!(
+                "{url} returned {status}; check that this is the URL of a schema registry"
+            )));
         }
         (_, Some(message)) => excerpt(message),
         (_, None) => format!("the schema registry at {url} returned {status}"),
     };
-    Err(SerdesError::Registry { status: status.as_u16(), error_code: error_code.unwrap_or(status.as_u16().into()), message })
+    Err(SerdesError::Registry {
+        status: status.as_u16(),
+        error_code: error_code.unwrap_or(status.as_u16().into()),
+        message,
+    })
 }

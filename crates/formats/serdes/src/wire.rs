@@ -86,7 +86,10 @@ const LOWEST_TAG: u8 = 1 << 3;
 impl<'a> Framed<'a> {
     /// Reads the schema id from the headers or the byte prefix. Returns `None` if there is none.
     pub fn read(part: Part, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
-        let header = headers.iter().rfind(|header| header.key == part.header().as_bytes()).and_then(|header| header.value.as_deref());
+        let header = headers
+            .iter()
+            .rfind(|header| header.key == part.header().as_bytes())
+            .and_then(|header| header.value.as_deref());
         Framed::with_header(header, bytes)
     }
 
@@ -94,11 +97,19 @@ impl<'a> Framed<'a> {
     #[inline]
     pub(crate) fn with_header(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Option<Framed<'a>> {
         let (id, after_id) = match header.unwrap_or(bytes) {
-            [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaId::Id(i32::from_be_bytes(*id)), rest))?,
-            [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(Guid(*guid)), rest))?,
+            [0, rest @ ..] => rest
+                .split_first_chunk()
+                .map(|(id, rest)| (SchemaId::Id(i32::from_be_bytes(*id)), rest))?,
+            [1, rest @ ..] => rest
+                .split_first_chunk()
+                .map(|(guid, rest)| (SchemaId::Guid(Guid(*guid)), rest))?,
             _ => return None,
         };
-        (!matches!(id, SchemaId::Id(..0))).then_some(Framed { id, after_id, apart: header.map(|_| bytes) })
+        (!matches!(id, SchemaId::Id(..0))).then_some(Framed {
+            id,
+            after_id,
+            apart: header.map(|_| bytes),
+        })
     }
 
     /// Returns whether the id is plausible: ids start at 1 or 100,001, and GUIDs go in headers.
@@ -113,7 +124,8 @@ impl<'a> Framed<'a> {
 
     /// Returns the message indexes and payload of a Protobuf record.
     pub fn message<'b>(&self, buffer: &'b mut PathBuffer) -> Result<(&'b [i32], &'a [u8])> {
-        let invalid = || invalid_record("the schema id is not followed by the path of a Protobuf message");
+        let invalid =
+            || invalid_record("the schema id is not followed by the path of a Protobuf message");
         let mut input = Input::new(self.after_id, 0);
         let mut next = || input.int().ok().filter(|number| *number >= 0);
         let count = next().ok_or_else(invalid)? as usize;
@@ -128,7 +140,10 @@ impl<'a> Framed<'a> {
     /// Returns the payload if it may have been written without message indexes. Only paths of four
     /// or more indexes are ambiguous, because no message starts like a shorter one.
     pub(crate) fn payload_without_indexes(&self) -> Option<&'a [u8]> {
-        self.after_id.first().is_none_or(|first| self.apart.is_none() && *first >= LOWEST_TAG).then(|| self.data())
+        self.after_id
+            .first()
+            .is_none_or(|first| self.apart.is_none() && *first >= LOWEST_TAG)
+            .then(|| self.data())
     }
 
     /// Like [`Framed::message`], for readers that cannot warn: missing indexes are accepted only if
@@ -141,7 +156,9 @@ impl<'a> Framed<'a> {
         match (self.message(buffer), self.payload_without_indexes()) {
             (stated, None) => stated,
             (Ok((path, data)), _) if has_message(path) => Ok((path, data)),
-            _ if has_message(&[1]) => Err(invalid_record("the record does not say which of the schema's Protobuf messages it is")),
+            _ if has_message(&[1]) => Err(invalid_record(
+                "the record does not say which of the schema's Protobuf messages it is",
+            )),
             (_, Some(whole)) => Ok((FIRST_MESSAGE, whole)),
         }
     }
@@ -157,15 +174,28 @@ pub struct Frame {
 impl Frame {
     /// Creates a schema id prefix. `path` holds the Protobuf message indexes, if any.
     pub fn new_prefix(id: i32, path: &[i32]) -> Frame {
-        Frame { prefix: append_message_indexes([&[0][..], &id.to_be_bytes()].concat(), path), header: None }
+        Frame {
+            prefix: append_message_indexes([&[0][..], &id.to_be_bytes()].concat(), path),
+            header: None,
+        }
     }
 
     pub(crate) fn new_header(part: Part, guid: Option<Guid>, path: &[i32]) -> Result<Frame> {
-        let guid = guid
-            .ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the schema id must be a prefix of the data".to_owned()))?;
+        let guid = guid.ok_or_else(|| {
+            SerdesError::Config(
+                "this registry has no GUIDs, so the schema id must be a prefix of the data"
+                    .to_owned(),
+            )
+        })?;
         let value = append_message_indexes([&[1][..], &guid.0].concat(), path);
-        let header = RecordHeader { key: Bytes::from_static(part.header().as_bytes()), value: Some(value.into()) };
-        Ok(Frame { prefix: Vec::new(), header: Some(header) })
+        let header = RecordHeader {
+            key: Bytes::from_static(part.header().as_bytes()),
+            value: Some(value.into()),
+        };
+        Ok(Frame {
+            prefix: Vec::new(),
+            header: Some(header),
+        })
     }
 }
 
@@ -175,7 +205,8 @@ fn append_message_indexes(mut bytes: Vec<u8>, path: &[i32]) -> Vec<u8> {
         [0] => bytes.push(0),
         _ => {
             write_long(&mut bytes, path.len() as i64);
-            path.iter().for_each(|index| write_long(&mut bytes, (*index).into()));
+            path.iter()
+                .for_each(|index| write_long(&mut bytes, (*index).into()));
         }
     }
     bytes
@@ -191,14 +222,32 @@ mod tests {
     fn the_bytes_are_those_that_other_clients_write() {
         assert_eq!(Frame::new_prefix(258, &[]).prefix, [0, 0, 0, 1, 2]);
         assert_eq!(Frame::new_prefix(1, &[0]).prefix, [0, 0, 0, 0, 1, 0]);
-        assert_eq!(Frame::new_prefix(1, &[1, 64]).prefix, [0, 0, 0, 0, 1, 4, 2, 0x80, 1]);
-        let header = Frame::new_header(Part::Key, Some(Guid([7; 16])), &[0]).unwrap().header.unwrap();
-        assert_eq!((&header.key[..], &header.value.unwrap()[..]), (&b"__key_schema_id"[..], &[&[1][..], &[7; 16], &[0]].concat()[..]));
+        assert_eq!(
+            Frame::new_prefix(1, &[1, 64]).prefix,
+            [0, 0, 0, 0, 1, 4, 2, 0x80, 1]
+        );
+        let header = Frame::new_header(Part::Key, Some(Guid([7; 16])), &[0])
+            .unwrap()
+            .header
+            .unwrap();
+        assert_eq!(
+            (&header.key[..], &header.value.unwrap()[..]),
+            (
+                &b"__key_schema_id"[..],
+                &[&[1][..], &[7; 16], &[0]].concat()[..]
+            )
+        );
     }
 
     #[test]
     fn text_and_short_numbers_have_no_schema_id() {
-        for bytes in [&b""[..], b"{\"a\": 1}", &[0, 0, 0, 7], &[0, 0xff, 0, 0, 0, 0], &[1; 16]] {
+        for bytes in [
+            &b""[..],
+            b"{\"a\": 1}",
+            &[0, 0, 0, 7],
+            &[0, 0xff, 0, 0, 0, 0],
+            &[1; 16],
+        ] {
             assert!(Framed::read(Part::Value, &[], bytes).is_none(), "{bytes:?}");
         }
     }
@@ -207,12 +256,17 @@ mod tests {
     fn missing_indexes_are_unambiguous_only_with_one_message() {
         let read = |after_id: &[u8], paths: &[&[i32]]| {
             let (bytes, mut buffer) = ([&[0, 0, 0, 0, 1], after_id].concat(), [0; limits::DEPTH]);
-            let message = Framed::read(Part::Value, &[], &bytes).unwrap().unambiguous_message(&mut buffer, |path| paths.contains(&path));
+            let message = Framed::read(Part::Value, &[], &bytes)
+                .unwrap()
+                .unambiguous_message(&mut buffer, |path| paths.contains(&path));
             message.ok().map(|(path, data)| (path.to_vec(), data.len()))
         };
         assert_eq!(read(b"\x0a\x02hi", &[&[0]]), Some((vec![0], 4)));
         assert_eq!(read(b"\x0a\x02hi", &[&[0], &[1]]), None);
-        assert_eq!(read(&[8, 2, 0, 0, 0, 8, 1], &[&[0], &[1], &[1, 0, 0, 0]]), Some((vec![1, 0, 0, 0], 2)));
+        assert_eq!(
+            read(&[8, 2, 0, 0, 0, 8, 1], &[&[0], &[1], &[1, 0, 0, 0]]),
+            Some((vec![1, 0, 0, 0], 2))
+        );
     }
 
     proptest! {

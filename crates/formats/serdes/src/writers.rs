@@ -31,7 +31,12 @@ pub struct WriterSchemaCache<T> {
 
 impl<T> Default for WriterSchemaCache<T> {
     fn default() -> Self {
-        WriterSchemaCache { hasher: RandomState::new(), found: Cache::default(), failed: Cache::default(), outage: None }
+        WriterSchemaCache {
+            hasher: RandomState::new(),
+            found: Cache::default(),
+            failed: Cache::default(),
+            outage: None,
+        }
     }
 }
 
@@ -42,8 +47,16 @@ impl<T> WriterSchemaCache<T> {
         if let Some(found) = self.found.get(&key) {
             return Some(Ok(found));
         }
-        let outage = || self.outage.as_ref().filter(|(_, until)| Instant::now() < *until).map(|(error, _)| error);
-        self.failed.get(&key).or_else(outage).map(|error| Err(error.clone()))
+        let outage = || {
+            self.outage
+                .as_ref()
+                .filter(|(_, until)| Instant::now() < *until)
+                .map(|(error, _)| error)
+        };
+        self.failed
+            .get(&key)
+            .or_else(outage)
+            .map(|error| Err(error.clone()))
     }
 
     /// Caches the state built from the result of [`fetch`], with the size of its schema.
@@ -51,10 +64,13 @@ impl<T> WriterSchemaCache<T> {
         let key = self.key(topic, id);
         match result {
             Ok((found, size)) => self.found.insert(key, found, size, None),
-            Err(error) if error.is_retriable() => self.outage = Some((error, Instant::now() + OUTAGE_BACKOFF)),
+            Err(error) if error.is_retriable() => {
+                self.outage = Some((error, Instant::now() + OUTAGE_BACKOFF))
+            }
             Err(error) => {
                 let size = error.to_string().len();
-                self.failed.insert(key, error, size, Some(FAILURE_CACHE_TTL));
+                self.failed
+                    .insert(key, error, size, Some(FAILURE_CACHE_TTL));
             }
         }
     }
@@ -73,12 +89,23 @@ pub fn fetch<'a>(
     notices: &'a Notices,
 ) -> BoxedFuture<'a, Result<ResolvedSchema>> {
     Box::pin(async move {
-        let registered = registry.schema(id, Some(&format!("{topic}-{}", part.name()))).await.map_err(|mut error| {
-            if let SerdesError::Registry { status: 404, message, .. } = &mut error {
-                *message = format!("the schema registry at {} has no schema {id}", registry.url());
-            }
-            error
-        })?;
+        let registered = registry
+            .schema(id, Some(&format!("{topic}-{}", part.name())))
+            .await
+            .map_err(|mut error| {
+                if let SerdesError::Registry {
+                    status: 404,
+                    message,
+                    ..
+                } = &mut error
+                {
+                    *message = format!(
+                        "the schema registry at {} has no schema {id}",
+                        registry.url()
+                    );
+                }
+                error
+            })?;
         warn_about_read_rules(registry, id, &registered, notices);
         registry.resolve(registered).await
     })
@@ -89,7 +116,11 @@ mod tests {
     use super::*;
 
     /// Simulates reading records with these ids, and returns the number of registry requests.
-    fn count_requests(writers: &mut WriterSchemaCache<()>, ids: impl Iterator<Item = i32>, answer: &SerdesError) -> usize {
+    fn count_requests(
+        writers: &mut WriterSchemaCache<()>,
+        ids: impl Iterator<Item = i32>,
+        answer: &SerdesError,
+    ) -> usize {
         let asks = |id: &SchemaId| {
             let is_asked = writers.get("t", *id).is_none();
             if is_asked {
@@ -102,13 +133,29 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unknown_id_is_cached_briefly_without_affecting_others() {
-        let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: String::new() };
+        let unknown = SerdesError::Registry {
+            status: 404,
+            error_code: 40403,
+            message: String::new(),
+        };
         let mut writers = WriterSchemaCache::default();
-        assert_eq!(count_requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown), 1);
-        assert_eq!(count_requests(&mut writers, (128..200).chain(128..200), &unknown), 72);
-        assert!(writers.get("t", SchemaId::Id(200)).is_none(), "a new id is still looked up");
+        assert_eq!(
+            count_requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown),
+            1
+        );
+        assert_eq!(
+            count_requests(&mut writers, (128..200).chain(128..200), &unknown),
+            72
+        );
+        assert!(
+            writers.get("t", SchemaId::Id(200)).is_none(),
+            "a new id is still looked up"
+        );
         tokio::time::advance(FAILURE_CACHE_TTL).await;
-        assert_eq!(count_requests(&mut writers, [7, 128].into_iter(), &unknown), 2);
+        assert_eq!(
+            count_requests(&mut writers, [7, 128].into_iter(), &unknown),
+            2
+        );
     }
 
     #[tokio::test(start_paused = true)]

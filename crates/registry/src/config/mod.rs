@@ -54,22 +54,33 @@ impl Config {
     /// Parses the configuration. `is_deployed` (properties from a file or container) selects
     /// Confluent's defaults: listen on all addresses, and wait for the brokers. `users` are the
     /// accounts to use if the properties configure none.
-    pub(crate) fn new(mut properties: BTreeMap<String, String>, is_deployed: bool, users: Option<Users>) -> anyhow::Result<Config> {
+    pub(crate) fn new(
+        mut properties: BTreeMap<String, String>,
+        is_deployed: bool,
+        users: Option<Users>,
+    ) -> anyhow::Result<Config> {
         let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
         properties.retain(|key, _| !key.starts_with("config.providers"));
         let mut keys = Keys(properties);
         let host_port: Option<u16> = keys.number("host.port")?;
         let host = match listeners::default_port(&keys, DEFAULT_PORT) {
             _ if is_deployed => "0.0.0.0".to_owned(),
-            Some(port) => {
-                listeners::default_host("host.name", keys.0.get("host.name").map(String::as_str), host_port.is_none_or(|it| it == port))
-            }
+            Some(port) => listeners::default_host(
+                "host.name",
+                keys.0.get("host.name").map(String::as_str),
+                host_port.is_none_or(|it| it == port),
+            ),
             None => "localhost".to_owned(),
         };
         let listeners = listeners::read(&mut keys, &host, DEFAULT_PORT, &mut warnings)?;
         let inter_instance = inter_instance_listener(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
-        let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let machine = || {
+            rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned()
+        };
         let settings = settings(&mut keys)?;
         let group = GroupSettings::new(
             settings.group_id.clone(),
@@ -78,11 +89,23 @@ impl Config {
             keys.millis("kafkagroup.rebalance.timeout.ms", 300_000)?,
         );
         if group.heartbeat_interval >= group.session_timeout {
-            bail!("kafkagroup.heartbeat.interval.ms must be less than kafkagroup.session.timeout.ms");
+            bail!(
+                "kafkagroup.heartbeat.interval.ms must be less than kafkagroup.session.timeout.ms"
+            );
         }
         let was_eligible = keys.boolean("master.eligibility")?;
-        let host_name = keys.text("host.name").unwrap_or_else(|| if own.is_on_all_addresses() { machine() } else { own.host.clone() });
-        let names = listeners.iter().map(|listener| listener.host.clone()).chain([host_name.clone()]).collect();
+        let host_name = keys.text("host.name").unwrap_or_else(|| {
+            if own.is_on_all_addresses() {
+                machine()
+            } else {
+                own.host.clone()
+            }
+        });
+        let names = listeners
+            .iter()
+            .map(|listener| listener.host.clone())
+            .chain([host_name.clone()])
+            .collect();
         let mut config = Config {
             host_name,
             host_port,
@@ -94,16 +117,29 @@ impl Config {
             },
             forwarding_tls: own.client_tls()?,
             topic: NewTopic {
-                name: keys.text("kafkastore.topic").unwrap_or_else(|| "_schemas".to_owned()),
-                replication_factor: Some(keys.number("kafkastore.topic.replication.factor")?.unwrap_or(3)),
+                name: keys
+                    .text("kafkastore.topic")
+                    .unwrap_or_else(|| "_schemas".to_owned()),
+                replication_factor: Some(
+                    keys.number("kafkastore.topic.replication.factor")?
+                        .unwrap_or(3),
+                ),
                 configs: keys.take(&|key| key.strip_prefix("kafkastore.topic.config.")),
                 ..Default::default()
             },
-            validates_topic: !keys.boolean("kafkastore.topic.skip.validation")?.unwrap_or(false),
+            validates_topic: !keys
+                .boolean("kafkastore.topic.skip.validation")?
+                .unwrap_or(false),
             write_timeout: keys.millis("kafkastore.timeout.ms", 10_000)?,
-            is_eligible: keys.boolean("leader.eligibility")?.or(was_eligible).unwrap_or(true),
+            is_eligible: keys
+                .boolean("leader.eligibility")?
+                .or(was_eligible)
+                .unwrap_or(true),
             is_sticky: keys.boolean("leader.election.sticky")?.unwrap_or(false),
-            init_timeout: keys.millis("kafkastore.init.timeout.ms", if is_deployed { 60_000 } else { 0 })?,
+            init_timeout: keys.millis(
+                "kafkastore.init.timeout.ms",
+                if is_deployed { 60_000 } else { 0 },
+            )?,
             client: client_config(&mut keys)?,
             listeners,
             inter_instance,
@@ -111,7 +147,13 @@ impl Config {
             settings,
             warnings,
         };
-        config.warnings.extend(config.client.warnings().iter().map(|warning| format!("kafkastore: {warning}")));
+        config.warnings.extend(
+            config
+                .client
+                .warnings()
+                .iter()
+                .map(|warning| format!("kafkastore: {warning}")),
+        );
         config.warnings.extend(unused_keys::check_unused(keys)?);
         Ok(config)
     }
@@ -119,65 +161,137 @@ impl Config {
 
 /// Returns the index of the inter-instance listener: by default the last one without TLS.
 fn inter_instance_listener(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usize> {
-    let scheme = keys.renamed("inter.instance.protocol", "schema.registry.inter.instance.protocol");
+    let scheme = keys.renamed(
+        "inter.instance.protocol",
+        "schema.registry.inter.instance.protocol",
+    );
     if let Some(name) = keys.text("inter.instance.listener.name") {
-        let found = listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(&name));
-        return found.with_context(|| format!("inter.instance.listener.name is {name:?}, but no listener has that name"));
+        let found = listeners
+            .iter()
+            .position(|listener| listener.name.eq_ignore_ascii_case(&name));
+        return found.with_context(|| {
+            format!("inter.instance.listener.name is {name:?}, but no listener has that name")
+        });
     }
-    let with = |scheme: &str| listeners.iter().rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme));
+    let with = |scheme: &str| {
+        listeners
+            .iter()
+            .rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme))
+    };
     match scheme {
-        Some(scheme) => with(&scheme).with_context(|| format!("inter.instance.protocol is {scheme:?}, but no listener uses that protocol")),
+        Some(scheme) => with(&scheme).with_context(|| {
+            format!("inter.instance.protocol is {scheme:?}, but no listener uses that protocol")
+        }),
         None => Ok(with("http").unwrap_or(listeners.len() - 1)),
     }
 }
 
-fn http_config(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyhow::Result<http_server::Options> {
+fn http_config(
+    keys: &mut Keys,
+    users: Option<Users>,
+    own: Vec<String>,
+) -> anyhow::Result<http_server::Options> {
     // Allow connections half of the file descriptors, since the registry opens few files.
     let mut limits = http_server::Limits::with_fd_fraction(2);
-    limits.read_timeout = keys.number("idle.timeout.ms")?.map_or(limits.read_timeout, Duration::from_millis);
+    limits.read_timeout = keys
+        .number("idle.timeout.ms")?
+        .map_or(limits.read_timeout, Duration::from_millis);
     if keys.boolean("size.limit.filter.enabled")? == Some(true) {
-        limits.body_bytes = keys.number("size.limit.filter.max.request.body.size")?.unwrap_or(1 << 20);
+        limits.body_bytes = keys
+            .number("size.limit.filter.max.request.body.size")?
+            .unwrap_or(1 << 20);
         limits.all_bodies_bytes = limits.all_bodies_bytes.max(limits.body_bytes);
     }
-    let (name, names) = ("schema-registry", AllowedHosts { own, key: "host.name", include_private: true, pages: None });
-    Ok(http_server::Options { name, names, logins: access::logins(keys, users, name, JAVA_OPTIONS)?, cors: access::cors(keys)?, limits })
+    let (name, names) = (
+        "schema-registry",
+        AllowedHosts {
+            own,
+            key: "host.name",
+            include_private: true,
+            pages: None,
+        },
+    );
+    Ok(http_server::Options {
+        name,
+        names,
+        logins: access::logins(keys, users, name, JAVA_OPTIONS)?,
+        cors: access::cors(keys)?,
+        limits,
+    })
 }
 
 /// Builds the Kafka client config from the remaining `kafkastore.*` properties.
 fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
-    let protocol = keys.0.get("kafkastore.security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim()).to_owned();
+    let protocol = keys
+        .0
+        .get("kafkastore.security.protocol")
+        .map_or("PLAINTEXT", |protocol| protocol.trim())
+        .to_owned();
     let servers = match keys.list(BOOTSTRAP_SERVERS) {
         Some(servers) => servers,
-        None if keys.0.contains_key("kafkastore.connection.url") => bail!("ZooKeeper is not supported; set {BOOTSTRAP_SERVERS}"),
+        None if keys.0.contains_key("kafkastore.connection.url") => {
+            bail!("ZooKeeper is not supported; set {BOOTSTRAP_SERVERS}")
+        }
         None => vec!["localhost:9092".to_owned()],
     };
-    let addresses = servers.iter().filter_map(|server| match server.split_once("://") {
-        Some((scheme, address)) => scheme.eq_ignore_ascii_case(&protocol).then_some(address),
-        None => Some(server.as_str()),
-    });
+    let addresses = servers
+        .iter()
+        .filter_map(|server| match server.split_once("://") {
+            Some((scheme, address)) => scheme.eq_ignore_ascii_case(&protocol).then_some(address),
+            None => Some(server.as_str()),
+        });
     let addresses = addresses.collect::<Vec<_>>().join(",");
     if addresses.is_empty() {
-        bail!("{BOOTSTRAP_SERVERS} has no address for {protocol}; set kafkastore.security.protocol to the protocol of its addresses");
+        bail!(
+            "{BOOTSTRAP_SERVERS} has no address for {protocol}; set kafkastore.security.protocol \
+             to the protocol of its addresses"
+        );
     }
-    let of_registry = ["checkpoint.", "connection.url", "group.id", "init.", "update.handlers", "write.max.retries", "zk."];
-    let properties = keys.take(&|key| key.strip_prefix("kafkastore.").filter(|key| !of_registry.iter().any(|own| key.starts_with(own))));
-    let builder = ClientConfig::builder(ClientKind::Admin).file(properties).flag("bootstrap.servers", addresses);
+    let of_registry = [
+        "checkpoint.",
+        "connection.url",
+        "group.id",
+        "init.",
+        "update.handlers",
+        "write.max.retries",
+        "zk.",
+    ];
+    let properties = keys.take(&|key| {
+        key.strip_prefix("kafkastore.")
+            .filter(|key| !of_registry.iter().any(|own| key.starts_with(own)))
+    });
+    let builder = ClientConfig::builder(ClientKind::Admin)
+        .file(properties)
+        .flag("bootstrap.servers", addresses);
     builder.build().context("in the kafkastore.* properties")
 }
 
 fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
     let mut settings = Settings::default();
     if let Some(name) = keys.renamed("schema.compatibility.level", "avro.compatibility.level") {
-        settings.default_level = Level::from_name(&name.to_ascii_uppercase()).with_context(|| {
-            format!("schema.compatibility.level is {name:?}; it must be NONE, or BACKWARD, FORWARD or FULL with or without _TRANSITIVE")
-        })?;
+        settings.default_level =
+            Level::from_name(&name.to_ascii_uppercase()).with_context(|| {
+                format!(
+                    "schema.compatibility.level is {name:?}; it must be NONE, or BACKWARD, FORWARD \
+                     or FULL with or without _TRANSITIVE"
+                )
+            })?;
     }
     for (key, setting) in [
         ("mode.mutability", &mut settings.mode_mutability),
         ("schema.validate.fields", &mut settings.validate_fields),
-        ("schema.validate.new.schemas", &mut settings.validate_new_schemas),
-        ("schema.reject.empty.subject", &mut settings.reject_empty_subject),
-        ("schema.providers.reference.versions.strict", &mut settings.reference_versions_strict),
+        (
+            "schema.validate.new.schemas",
+            &mut settings.validate_new_schemas,
+        ),
+        (
+            "schema.reject.empty.subject",
+            &mut settings.reject_empty_subject,
+        ),
+        (
+            "schema.providers.reference.versions.strict",
+            &mut settings.reference_versions_strict,
+        ),
     ] {
         *setting = keys.boolean(key)?.unwrap_or(*setting);
     }
@@ -187,11 +301,19 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
         ("subject.version", &mut settings.subject_version_search),
         ("context", &mut settings.context_search),
     ] {
-        *default = keys.number(&format!("{name}.search.default.limit"))?.unwrap_or(*default);
-        *max = keys.number(&format!("{name}.search.max.limit"))?.unwrap_or(*max);
+        *default = keys
+            .number(&format!("{name}.search.default.limit"))?
+            .unwrap_or(*default);
+        *max = keys
+            .number(&format!("{name}.search.max.limit"))?
+            .unwrap_or(*max);
     }
-    settings.cache_size = keys.number("schema.cache.size")?.unwrap_or(settings.cache_size);
-    settings.group_id = keys.text("schema.registry.group.id").unwrap_or(settings.group_id);
+    settings.cache_size = keys
+        .number("schema.cache.size")?
+        .unwrap_or(settings.cache_size);
+    settings.group_id = keys
+        .text("schema.registry.group.id")
+        .unwrap_or(settings.group_id);
     Ok(settings)
 }
 
@@ -203,13 +325,24 @@ mod tests {
     use super::*;
 
     fn config(text: &str, is_deployed: bool) -> Result<Config, String> {
-        Config::new(properties::parse(text).expect("properties"), is_deployed, None).map_err(|error| one_line(&error))
+        Config::new(
+            properties::parse(text).expect("properties"),
+            is_deployed,
+            None,
+        )
+        .map_err(|error| one_line(&error))
     }
 
     #[test]
     fn only_a_deployed_instance_listens_on_all_addresses() {
-        assert_eq!(config("", false).expect("valid").listeners[0].url(), "http://localhost:8081");
-        assert_eq!(config("port=9", true).expect("valid").listeners[0].url(), "http://0.0.0.0:9");
+        assert_eq!(
+            config("", false).expect("valid").listeners[0].url(),
+            "http://localhost:8081"
+        );
+        assert_eq!(
+            config("port=9", true).expect("valid").listeners[0].url(),
+            "http://0.0.0.0:9"
+        );
     }
 
     #[test]
@@ -217,26 +350,50 @@ mod tests {
         let text = "debug=true\nkafkastore.bootstrap.servers=PLAINTEXT://a:1,SSL://a:2\nkafkastore.group.id=g\nenable.fips=false\n\
                     resource.extension.class=io.confluent.dekregistry.DekRegistryResourceExtension";
         let config = config(text, true).expect("valid");
-        assert_eq!(config.warnings, ["these properties have no effect: debug, enable.fips, kafkastore.group.id, resource.extension.class"]);
+        assert_eq!(
+            config.warnings,
+            [
+                "these properties have no effect: debug, enable.fips, kafkastore.group.id, \
+                 resource.extension.class"
+            ]
+        );
         assert_eq!(config.client.bootstrap_servers().len(), 1);
     }
 
     #[test]
     fn security_settings_are_applied_or_rejected() {
         for (text, named) in [
-            ("resource.extension.class=com.example.Security", "resource.extension.class"),
+            (
+                "resource.extension.class=com.example.Security",
+                "resource.extension.class",
+            ),
             ("metadata.encoder.secret=hunter2", "metadata.encoder.secret"),
             ("authentication.method=BEARER", "authentication.method"),
-            ("authentication.method=BASIC", "authentication.password.file"),
+            (
+                "authentication.method=BASIC",
+                "authentication.password.file",
+            ),
             ("authentication.roles=admin", "authentication.method=BASIC"),
-            ("ssl.client.authentification=REQUIRED", "ssl.client.authentification"),
-            ("listener.name.other.ssl.client.auth=true", "listener.name.other"),
-            ("kafkastore.bootstrap.servers=SSL://a:1", "kafkastore.security.protocol"),
+            (
+                "ssl.client.authentification=REQUIRED",
+                "ssl.client.authentification",
+            ),
+            (
+                "listener.name.other.ssl.client.auth=true",
+                "listener.name.other",
+            ),
+            (
+                "kafkastore.bootstrap.servers=SSL://a:1",
+                "kafkastore.security.protocol",
+            ),
             ("inter.instance.protocol=https", "inter.instance.protocol"),
             ("listeners=https://localhost:1", "ssl.keystore"),
         ] {
             let error = config(text, true).err().expect(text);
-            assert!(error.contains(named) && !error.contains("hunter2"), "{text}: {error}");
+            assert!(
+                error.contains(named) && !error.contains("hunter2"),
+                "{text}: {error}"
+            );
         }
     }
 }

@@ -41,9 +41,18 @@ const HARMLESS_VALUES: [&str; 4] = [
 pub(super) fn check_unused(mut keys: Keys) -> anyhow::Result<Option<String>> {
     keys.0.retain(|_, value| !value.trim().is_empty());
     for (key, value) in &keys.0 {
-        let is_harmless = |item: &str| HARMLESS_VALUES.iter().any(|harmless| harmless.eq_ignore_ascii_case(item.trim()));
-        if SECURITY_PREFIXES.iter().any(|start| key.starts_with(start)) && !value.split(',').all(is_harmless) {
-            bail!("{key} is not supported, and ignoring it could weaken the registry's security; remove it");
+        let is_harmless = |item: &str| {
+            HARMLESS_VALUES
+                .iter()
+                .any(|harmless| harmless.eq_ignore_ascii_case(item.trim()))
+        };
+        if SECURITY_PREFIXES.iter().any(|start| key.starts_with(start))
+            && !value.split(',').all(is_harmless)
+        {
+            bail!(
+                "{key} is not supported, and ignoring it could weaken the registry's security; \
+                 remove it"
+            );
         }
     }
     let keys: Vec<&str> = keys.0.keys().map(String::as_str).collect();

@@ -44,21 +44,32 @@ pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Versio
         if may_describe(call, &version.subject) {
             return true;
         }
-        waiting.extend(store.referrers(version).map(|it| &**it).filter(|it| visited.insert((&*it.subject, it.number))));
+        waiting.extend(
+            store
+                .referrers(version)
+                .map(|it| &**it)
+                .filter(|it| visited.insert((&*it.subject, it.number))),
+        );
     }
     false
 }
 
 pub(super) fn can_see_subject(store: &Store, call: &ApiRequest, subject: &str) -> bool {
-    may_describe(call, subject) || store.versions(subject).any(|version| can_see_version(store, call, version))
+    may_describe(call, subject)
+        || store
+            .versions(subject)
+            .any(|version| can_see_version(store, call, version))
 }
 
 fn may_describe(call: &ApiRequest, subject: &str) -> bool {
-    call.caller.may(AclOperation::Describe, topic_resource(subject))
+    call.caller
+        .may(AclOperation::Describe, topic_resource(subject))
 }
 
 fn require_on_topic(call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
-    call.caller.require(operation, topic_resource(subject)).map_err(forbidden_error)
+    call.caller
+        .require(operation, topic_resource(subject))
+        .map_err(forbidden_error)
 }
 
 fn require(store: &Store, call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
@@ -70,19 +81,33 @@ fn require(store: &Store, call: &ApiRequest, operation: AclOperation, subject: &
 }
 
 pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Version) -> Result<()> {
-    if can_see_version(store, call, version) { Ok(()) } else { require_on_topic(call, AclOperation::Describe, &version.subject) }
+    if can_see_version(store, call, version) {
+        Ok(())
+    } else {
+        require_on_topic(call, AclOperation::Describe, &version.subject)
+    }
 }
 
 /// Returns `version` if the caller may see it, or else a visible version with the same id.
-pub(super) fn visible_version_with_id<'a>(store: &'a Store, call: &ApiRequest, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
-    let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.versions_holding_id(version.id));
+pub(super) fn visible_version_with_id<'a>(
+    store: &'a Store,
+    call: &ApiRequest,
+    version: &'a Arc<Version>,
+) -> Result<&'a Arc<Version>> {
+    let others = store
+        .context_of(&version.subject)
+        .into_iter()
+        .flat_map(|context| context.versions_holding_id(version.id));
     let why = || {
         let (caller, id, topic) = (&call.caller, version.id, names::topic_of(&version.subject));
         // Only the audit log names the topic, because the caller may not know that it exists.
-        caller.refused(&format!("the schema {id} needs Describe on the topic {topic}"));
+        caller.refused(&format!(
+            "the schema {id} needs Describe on the topic {topic}"
+        ));
         format!(
-            "{caller} may describe no topic that has the schema {id}; ask an administrator for Describe on the topic that the \
-             records were first written to, which the registry's log names"
+            "{caller} may describe no topic that has the schema {id}; ask an administrator for \
+             Describe on the topic that the records were first written to, which the registry's \
+             log names"
         )
     };
     [version]
@@ -96,12 +121,18 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
     if call.caller.is_unrestricted() {
         return Ok(());
     }
-    let on_cluster = |operation| call.caller.require(operation, Resource::CLUSTER).map_err(forbidden_error);
+    let on_cluster = |operation| {
+        call.caller
+            .require(operation, Resource::CLUSTER)
+            .map_err(forbidden_error)
+    };
     match need {
         Permission::Nothing => Ok(()),
         Permission::Cluster(operation) => on_cluster(operation),
         Permission::Scope(operation) => match call.scope() {
-            scope if !names::split(&scope).1.is_empty() && !names::is_reserved(&scope) => require(store, call, operation, &scope),
+            scope if !names::split(&scope).1.is_empty() && !names::is_reserved(&scope) => {
+                require(store, call, operation, &scope)
+            }
             _ if operation == AclOperation::Describe => Ok(()),
             _ => on_cluster(operation),
         },
@@ -118,14 +149,20 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
                 // Bypassing the subject's compatibility check requires AlterConfigs.
                 require_on_topic(call, AclOperation::AlterConfigs, &subject)?;
             }
-            let id = Fields::from_value(&body, "the body").and_then(|fields| fields.int("id")).unwrap_or_default();
+            let id = Fields::from_value(&body, "the body")
+                .and_then(|fields| fields.int("id"))
+                .unwrap_or_default();
             if operation == AclOperation::Write && id.is_some_and(|id| id >= 0) {
                 // Choosing an id needs cluster permission: the maximum id would block all
                 // registrations.
                 on_cluster(AclOperation::AlterConfigs)?;
             }
-            let references = Fields::from_value(&body, "the body").and_then(|fields| fields.list("references")).unwrap_or_default();
-            let mut referred = references.iter().filter_map(|reference| Reference::from_json(reference).ok());
+            let references = Fields::from_value(&body, "the body")
+                .and_then(|fields| fields.list("references"))
+                .unwrap_or_default();
+            let mut referred = references
+                .iter()
+                .filter_map(|reference| Reference::from_json(reference).ok());
             referred.try_for_each(|it| {
                 let named = names::resolve_relative(&subject, &it.subject);
                 match store.version(&named, it.version, true) {

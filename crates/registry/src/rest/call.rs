@@ -23,21 +23,39 @@ pub(super) struct ApiRequest {
 
 impl ApiRequest {
     pub(super) fn new(uri: &Uri, body: Bytes, caller: Caller) -> Result<ApiRequest> {
-        let mut call = ApiRequest { body, caller, ..ApiRequest::default() };
+        let mut call = ApiRequest {
+            body,
+            caller,
+            ..ApiRequest::default()
+        };
         // Some clients send two leading slashes if the registry URL ends in one.
         let path = uri.path().trim_start_matches('/');
         if path.contains("//") {
-            return Err(ApiError::bad_request("The path has an empty segment".to_owned()));
+            return Err(ApiError::bad_request(
+                "The path has an empty segment".to_owned(),
+            ));
         }
-        call.path = path.split_terminator('/').map(percent_decode_utf8).collect::<Result<_>>()?;
-        for pair in uri.query().unwrap_or_default().replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
+        call.path = path
+            .split_terminator('/')
+            .map(percent_decode_utf8)
+            .collect::<Result<_>>()?;
+        for pair in uri
+            .query()
+            .unwrap_or_default()
+            .replace('+', " ")
+            .split('&')
+            .filter(|pair| !pair.is_empty())
+        {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            call.query.push((percent_decode_utf8(name)?, percent_decode_utf8(value)?));
+            call.query
+                .push((percent_decode_utf8(name)?, percent_decode_utf8(value)?));
         }
         if let [first, name, rest @ ..] = call.path.as_slice()
             && first == "contexts"
         {
-            let has_colon = |name| ApiError::bad_request(format!("Context name '{name}' cannot contain a colon"));
+            let has_colon = |name| {
+                ApiError::bad_request(format!("Context name '{name}' cannot contain a colon"))
+            };
             let context = names::parse_context_segment(name).map_err(has_colon)?;
             // With no further segments, the path names the context itself.
             if !rest.is_empty() || context == names::DEFAULT_CONTEXT {
@@ -68,11 +86,20 @@ impl ApiRequest {
     /// Returns the number in `subjects/{subject}/versions/{version}`, and -1 for the latest.
     pub(super) fn version(&self) -> Result<i32> {
         let text = self.segment_after_subjects(3);
-        let number = if text.trim().eq_ignore_ascii_case("latest") { Some(-1) } else { text.trim().parse().ok() };
-        number.filter(|number| *number > 0 || *number == -1).ok_or_else(|| {
-            let allowed = "Allowed values are between [1, 2^31-1] and the string \"latest\"";
-            ApiError::new(42202, format!("The specified version '{text}' is not a valid version id. {allowed}"))
-        })
+        let number = if text.trim().eq_ignore_ascii_case("latest") {
+            Some(-1)
+        } else {
+            text.trim().parse().ok()
+        };
+        number
+            .filter(|number| *number > 0 || *number == -1)
+            .ok_or_else(|| {
+                let allowed = "Allowed values are between [1, 2^31-1] and the string \"latest\"";
+                ApiError::new(
+                    42202,
+                    format!("The specified version '{text}' is not a valid version id. {allowed}"),
+                )
+            })
     }
 
     fn segment_after_subjects(&self, distance: usize) -> &str {
@@ -91,12 +118,21 @@ impl ApiRequest {
 
     /// Returns the id in `/schemas/ids/{id}`, and the subject or context to search.
     pub(super) fn id(&self, store: &Store) -> Result<(i32, String)> {
-        let id = self.segment(2).parse().map_err(|_| ApiError::no_such_path())?;
-        Ok((id, store.resolve_alias(&self.qualify(self.text("subject").unwrap_or_default()))))
+        let id = self
+            .segment(2)
+            .parse()
+            .map_err(|_| ApiError::no_such_path())?;
+        Ok((
+            id,
+            store.resolve_alias(&self.qualify(self.text("subject").unwrap_or_default())),
+        ))
     }
 
     pub(super) fn texts<'a>(&'a self, name: &'static str) -> impl Iterator<Item = &'a str> {
-        self.query.iter().filter(move |(other, _)| other == name).map(|(_, value)| value.as_str())
+        self.query
+            .iter()
+            .filter(move |(other, _)| other == name)
+            .map(|(_, value)| value.as_str())
     }
 
     pub(super) fn text(&self, name: &'static str) -> Option<&str> {
@@ -105,11 +141,13 @@ impl ApiRequest {
 
     /// Reads a boolean query parameter. As in Java, any value other than `true` is false.
     pub(super) fn flag(&self, name: &'static str) -> bool {
-        self.text(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.text(name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     pub(super) fn format(&self) -> Option<&str> {
-        self.text("format").filter(|format| !format.trim().is_empty())
+        self.text("format")
+            .filter(|format| !format.trim().is_empty())
     }
 
     pub(super) fn needs_parser(&self) -> bool {
@@ -117,7 +155,11 @@ impl ApiRequest {
     }
 
     /// Returns the entries that `offset` and `limit` select.
-    pub(super) fn page<T>(&self, entries: impl IntoIterator<Item = T>, limits: SearchLimits) -> Result<impl Iterator<Item = T>> {
+    pub(super) fn page<T>(
+        &self,
+        entries: impl IntoIterator<Item = T>,
+        limits: SearchLimits,
+    ) -> Result<impl Iterator<Item = T>> {
         let (offset, limit) = self.offset_and_limit(limits)?;
         Ok(entries.into_iter().skip(offset).take(limit))
     }
@@ -128,22 +170,35 @@ impl ApiRequest {
             // Like JAX-RS, respond with 404 to an unparsable query parameter.
             Some(text) => text.parse::<i32>().map_err(|_| ApiError::no_such_path()),
         };
-        let offset = usize::try_from(number("offset")?).map_err(|_| ApiError::bad_request("'offset' must not be negative".to_owned()))?;
-        let limit = usize::try_from(number("limit")?).ok().filter(|limit| (1..=limits.max).contains(limit));
+        let offset = usize::try_from(number("offset")?)
+            .map_err(|_| ApiError::bad_request("'offset' must not be negative".to_owned()))?;
+        let limit = usize::try_from(number("limit")?)
+            .ok()
+            .filter(|limit| (1..=limits.max).contains(limit));
         Ok((offset, limit.unwrap_or(limits.default)))
     }
 
     pub(super) fn json(&self) -> Result<Value> {
-        let body = self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.body);
+        let body = self
+            .body
+            .strip_prefix(b"\xef\xbb\xbf")
+            .unwrap_or(&self.body);
         match (!body.trim_ascii().is_empty()).then(|| serde_json::from_slice::<Value>(body)) {
-            None | Some(Ok(Value::Null)) => Err(ApiError::new(422, "The request must have a JSON object as its body")),
+            None | Some(Ok(Value::Null)) => Err(ApiError::new(
+                422,
+                "The request must have a JSON object as its body",
+            )),
             Some(Ok(json)) => Ok(json),
-            Some(Err(error)) => Err(ApiError::bad_request(format!("The body is not valid JSON: {error}"))),
+            Some(Err(error)) => Err(ApiError::bad_request(format!(
+                "The body is not valid JSON: {error}"
+            ))),
         }
     }
 }
 
 fn percent_decode_utf8(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
-    decoded.map(Into::into).map_err(|_| ApiError::bad_request(format!("'{text}' in the URL is not UTF-8")))
+    decoded
+        .map(Into::into)
+        .map_err(|_| ApiError::bad_request(format!("'{text}' in the URL is not UTF-8")))
 }

@@ -57,7 +57,9 @@ impl Router {
     pub(crate) fn new(backend: Arc<dyn Backend<Store>>) -> Router {
         let cache = Cache::new(backend.store().read().settings().cache_size);
         // Use at least two workers, so that one slow schema cannot block all others.
-        let workers = std::thread::available_parallelism().map_or(2, NonZero::get).clamp(2, 8);
+        let workers = std::thread::available_parallelism()
+            .map_or(2, NonZero::get)
+            .clamp(2, 8);
         Router(Arc::new(Api {
             backend,
             cache,
@@ -70,11 +72,20 @@ impl Router {
         let (caller, (head, body)) = (Caller::from_request(&request), request.into_parts());
         let media_type = media::negotiate(&head.headers);
         let mut response = match &media_type {
-            Ok(_) => self.0.answer(head, body, caller).await.unwrap_or_else(|error| error_response(&error)),
+            Ok(_) => self
+                .0
+                .answer(head, body, caller)
+                .await
+                .unwrap_or_else(|error| error_response(&error)),
             Err(error) => error_response(error),
         };
         if response.status() != StatusCode::NO_CONTENT {
-            response.headers_mut().entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(media_type.unwrap_or(media::TYPES[0])));
+            response
+                .headers_mut()
+                .entry(CONTENT_TYPE)
+                .or_insert(HeaderValue::from_static(
+                    media_type.unwrap_or(media::TYPES[0]),
+                ));
         }
         response
     }
@@ -87,28 +98,49 @@ fn response(status: StatusCode, body: String) -> Response {
 }
 
 fn success(body: String) -> Response {
-    response(if body.is_empty() { StatusCode::NO_CONTENT } else { StatusCode::OK }, body)
+    response(
+        if body.is_empty() {
+            StatusCode::NO_CONTENT
+        } else {
+            StatusCode::OK
+        },
+        body,
+    )
 }
 
 fn error_response(error: &ApiError) -> Response {
     let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    response(status, json!({"error_code": error.code, "message": error.message}).to_string())
+    response(
+        status,
+        json!({"error_code": error.code, "message": error.message}).to_string(),
+    )
 }
 
 impl Api {
     fn schemas(&self) -> Schemas<'_> {
-        Schemas { store: self.backend.store(), cache: &self.cache }
+        Schemas {
+            store: self.backend.store(),
+            cache: &self.cache,
+        }
     }
 
     async fn answer(self: &Arc<Api>, head: Parts, body: Bytes, caller: Caller) -> Result<Response> {
         if body.len() > limits::TOTAL_BYTES {
-            return Err(ApiError::new(413, format!("The body of the request is larger than {} bytes", limits::TOTAL_BYTES)));
+            return Err(ApiError::new(
+                413,
+                format!(
+                    "The body of the request is larger than {} bytes",
+                    limits::TOTAL_BYTES
+                ),
+            ));
         }
         let call = Arc::new(ApiRequest::new(&head.uri, body, caller)?);
         let (route, need) = match routes::find(&head.method, &call)? {
             RouteMatch::Route(route) => route,
             RouteMatch::Methods(methods) => {
-                return Ok(list_methods(&head.method, &methods, || error_response(&ApiError::new(405, "HTTP 405 Method Not Allowed"))));
+                return Ok(list_methods(&head.method, &methods, || {
+                    error_response(&ApiError::new(405, "HTTP 405 Method Not Allowed"))
+                }));
             }
         };
         if matches!(head.method.as_str(), "POST" | "PUT") {
@@ -124,24 +156,41 @@ impl Api {
         }
         authorization::check(&self.schemas().read(), &call, need)?;
         let is_small = call.body.len() <= MAX_FAST_PATH_BYTES;
-        let quickly = |answer: fn(&Store, &ApiRequest) -> Option<String>| is_small.then(|| answer(&self.schemas().read(), &call)).flatten();
+        let quickly = |answer: fn(&Store, &ApiRequest) -> Option<String>| {
+            is_small
+                .then(|| answer(&self.schemas().read(), &call))
+                .flatten()
+        };
         Ok(success(match route {
             Handler::Constant(body) => body.to_owned(),
             Handler::ClusterId => self.cluster_id(),
-            Handler::ById(read) | Handler::Read(read) if !call.needs_parser() => read(self.schemas(), &call)?,
-            Handler::ById(read) | Handler::Read(read) | Handler::SlowRead(read) => self.run_blocking(&call, read).await?,
+            Handler::ById(read) | Handler::Read(read) if !call.needs_parser() => {
+                read(self.schemas(), &call)?
+            }
+            Handler::ById(read) | Handler::Read(read) | Handler::SlowRead(read) => {
+                self.run_blocking(&call, read).await?
+            }
             Handler::LookUp => match quickly(reads::look_up_fast_path) {
                 Some(body) => body,
                 None => self.run_blocking(&call, reads::look_up).await?,
             },
             Handler::Register => match quickly(changes::register_fast_path) {
                 Some(body) => body,
-                None => match self.run_blocking(&call, changes::register_if_existing).await? {
+                None => match self
+                    .run_blocking(&call, changes::register_if_existing)
+                    .await?
+                {
                     Some(body) => body,
                     None => {
                         let response = self.change(head, &call, changes::register, need).await;
-                        let outcome = response.as_ref().map_or_else(|error| error.status(), |response| response.status().as_u16());
-                        let what = format!("POST a new version of {}: {outcome}", call.subject(&self.schemas().read()));
+                        let outcome = response.as_ref().map_or_else(
+                            |error| error.status(),
+                            |response| response.status().as_u16(),
+                        );
+                        let what = format!(
+                            "POST a new version of {}: {outcome}",
+                            call.subject(&self.schemas().read())
+                        );
                         if (400..500).contains(&outcome) {
                             call.caller.refused(&outcome.to_string())
                         } else {
@@ -179,7 +228,13 @@ impl Api {
         })
     }
 
-    async fn change(self: &Arc<Api>, head: Parts, call: &Arc<ApiRequest>, change: WriteHandler, need: Permission) -> Result<Response> {
+    async fn change(
+        self: &Arc<Api>,
+        head: Parts,
+        call: &Arc<ApiRequest>,
+        change: WriteHandler,
+        need: Permission,
+    ) -> Result<Response> {
         let own_turn = self.changes.take(call.caller.holder()).await;
         let error = match self.backend.turn().await {
             Ok(mut turn) => {
@@ -191,7 +246,11 @@ impl Api {
                     Ok((body, plan.into_records(&schemas.read())))
                 });
                 let (body, records) = planned.await?;
-                match if records.is_empty() { Ok(()) } else { turn.write(records).await } {
+                match if records.is_empty() {
+                    Ok(())
+                } else {
+                    turn.write(records).await
+                } {
                     Ok(()) => return Ok(success(body)),
                     Err(error) => error,
                 }
@@ -204,18 +263,36 @@ impl Api {
             WriteError::NotLeader(url) if !head.headers.contains_key(FORWARDED_HEADER) => {
                 return self.forward(&url, head, call.body.clone()).await;
             }
-            WriteError::NotLeader(_) | WriteError::UnknownLeader => ApiError::new(50004, "Leader not known."),
-            WriteError::Timeout => ApiError::new(50002, "The operation timed out, and may still take effect"),
-            WriteError::TooLarge(cause) => ApiError::new(42209, format!("Register operation failed because schema is too large: {cause}")),
-            WriteError::Failed(cause) => ApiError::new(50001, format!("The operation failed while writing to the Kafka store: {cause}")),
+            WriteError::NotLeader(_) | WriteError::UnknownLeader => {
+                ApiError::new(50004, "Leader not known.")
+            }
+            WriteError::Timeout => {
+                ApiError::new(50002, "The operation timed out, and may still take effect")
+            }
+            WriteError::TooLarge(cause) => ApiError::new(
+                42209,
+                format!("Register operation failed because schema is too large: {cause}"),
+            ),
+            WriteError::Failed(cause) => ApiError::new(
+                50001,
+                format!("The operation failed while writing to the Kafka store: {cause}"),
+            ),
         })
     }
 
     async fn forward(&self, url: &str, mut head: Parts, body: Bytes) -> Result<Response> {
-        head.headers.insert(FORWARDED_HEADER, HeaderValue::from_static("true"));
-        let response = self.backend.forward(url, Request::from_parts(head, body)).await;
-        let response =
-            response.map_err(|cause| ApiError::new(50003, format!("Error while forwarding the request to the leader: {cause}")))?;
+        head.headers
+            .insert(FORWARDED_HEADER, HeaderValue::from_static("true"));
+        let response = self
+            .backend
+            .forward(url, Request::from_parts(head, body))
+            .await;
+        let response = response.map_err(|cause| {
+            ApiError::new(
+                50003,
+                format!("Error while forwarding the request to the leader: {cause}"),
+            )
+        })?;
         // Catch up after a forwarded write, so that the client cannot read an id it just deleted.
         if response.status().is_success() {
             self.backend.catch_up().await;

@@ -15,11 +15,18 @@ pub(crate) const INVALID_SCHEMA: u16 = 42201;
 
 impl ApiError {
     pub(crate) fn new(code: u16, message: impl Into<String>) -> ApiError {
-        ApiError { code, message: message.into() }
+        ApiError {
+            code,
+            message: message.into(),
+        }
     }
 
     pub(crate) fn status(&self) -> u16 {
-        if self.code >= 1000 { self.code / 100 } else { self.code }
+        if self.code >= 1000 {
+            self.code / 100
+        } else {
+            self.code
+        }
     }
 
     pub(crate) fn bad_request(message: String) -> ApiError {
@@ -56,12 +63,21 @@ impl ApiError {
     }
 
     pub(crate) fn referenced(version: &Version) -> ApiError {
-        let key = format!("{{magic=1,keytype=SCHEMA,subject={},version={}}}", version.subject, version.number);
-        ApiError::new(42206, format!("One or more references exist to the schema {key}."))
+        let key = format!(
+            "{{magic=1,keytype=SCHEMA,subject={},version={}}}",
+            version.subject, version.number
+        );
+        ApiError::new(
+            42206,
+            format!("One or more references exist to the schema {key}."),
+        )
     }
 
     pub(crate) fn invalid_subject(subject: &str) -> ApiError {
-        ApiError::new(42208, format!("The specified subject '{subject}' is not a valid."))
+        ApiError::new(
+            42208,
+            format!("The specified subject '{subject}' is not a valid."),
+        )
     }
 
     pub(crate) fn invalid_rule_set(message: String) -> ApiError {

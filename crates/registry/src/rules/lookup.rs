@@ -20,27 +20,68 @@ const VERSION_PROPERTY: &str = "confluent:version";
 /// Returns the qualified subjects that a name may refer to, in search order.
 fn candidate_subjects<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = String> + 'a {
     let (context, name) = names::split(subject);
-    let others =
-        [DEFAULT_CONTEXT, ANY_CONTEXT].contains(&context).then(|| store.contexts().map(move |(other, _)| names::join(other, name)));
-    std::iter::once(subject.to_owned()).chain(others.into_iter().flatten().filter(move |other| other != subject))
+    let others = [DEFAULT_CONTEXT, ANY_CONTEXT].contains(&context).then(|| {
+        store
+            .contexts()
+            .map(move |(other, _)| names::join(other, name))
+    });
+    std::iter::once(subject.to_owned()).chain(
+        others
+            .into_iter()
+            .flatten()
+            .filter(move |other| other != subject),
+    )
 }
 
 /// Returns the error `otherwise` if the subject exists, or else "subject not found".
-pub(crate) fn not_found_error(store: &Store, subject: &str, with_deleted: bool, otherwise: ApiError) -> ApiError {
-    if store.versions(subject).any(|version| with_deleted || !version.deleted) { otherwise } else { ApiError::subject_not_found(subject) }
+pub(crate) fn not_found_error(
+    store: &Store,
+    subject: &str,
+    with_deleted: bool,
+    otherwise: ApiError,
+) -> ApiError {
+    if store
+        .versions(subject)
+        .any(|version| with_deleted || !version.deleted)
+    {
+        otherwise
+    } else {
+        ApiError::subject_not_found(subject)
+    }
 }
 
-pub(crate) fn by_number(store: &Store, subject: &str, number: i32, with_deleted: bool) -> Result<Arc<Version>> {
-    let version = candidate_subjects(store, subject).find_map(|subject| store.version(&subject, number, with_deleted));
-    version.cloned().ok_or_else(|| not_found_error(store, subject, with_deleted, ApiError::version_not_found(number)))
+pub(crate) fn by_number(
+    store: &Store,
+    subject: &str,
+    number: i32,
+    with_deleted: bool,
+) -> Result<Arc<Version>> {
+    let version = candidate_subjects(store, subject)
+        .find_map(|subject| store.version(&subject, number, with_deleted));
+    version.cloned().ok_or_else(|| {
+        not_found_error(
+            store,
+            subject,
+            with_deleted,
+            ApiError::version_not_found(number),
+        )
+    })
 }
 
 /// Returns a version with the id in exactly this subject or context.
-pub(crate) fn by_id_in_scope<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
+pub(crate) fn by_id_in_scope<'a>(
+    store: &'a Store,
+    id: i32,
+    scope: &str,
+) -> Option<&'a Arc<Version>> {
     let context = store.context_of(scope)?;
     context.subject_version_with_id(
         id,
-        if names::split(scope).1.is_empty() { &context.versions_holding_id(id).next()?.subject } else { scope },
+        if names::split(scope).1.is_empty() {
+            &context.versions_holding_id(id).next()?.subject
+        } else {
+            scope
+        },
     )
 }
 
@@ -49,15 +90,30 @@ pub(crate) fn by_id<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Ar
     if scope.is_empty() || names::is_qualified(scope) {
         return by_id_in_scope(store, id, scope);
     }
-    candidate_subjects(store, scope).find_map(|subject| by_id_in_scope(store, id, &subject)).or_else(|| by_id_in_scope(store, id, ""))
+    candidate_subjects(store, scope)
+        .find_map(|subject| by_id_in_scope(store, id, &subject))
+        .or_else(|| by_id_in_scope(store, id, ""))
 }
 
 /// Finds a version with identical content, without parsing. As in Confluent, it has no timestamp.
-pub(crate) fn find_identical(store: &Store, subject: &str, content: &SchemaContent, with_deleted: bool) -> Option<Version> {
+pub(crate) fn find_identical(
+    store: &Store,
+    subject: &str,
+    content: &SchemaContent,
+    with_deleted: bool,
+) -> Option<Version> {
     let context = store.context_of(subject)?;
-    let versions_holding_id = context.ids_of(content.guid()).filter_map(|(id, _)| context.subject_version_with_id(id, subject));
-    let matching = versions_holding_id.filter(|version| (with_deleted || !version.deleted) && *version.content == *content);
-    matching.max_by_key(|version| (!version.deleted, version.number)).map(|version| Version { timestamp: None, ..Version::clone(version) })
+    let versions_holding_id = context
+        .ids_of(content.guid())
+        .filter_map(|(id, _)| context.subject_version_with_id(id, subject));
+    let matching = versions_holding_id
+        .filter(|version| (with_deleted || !version.deleted) && *version.content == *content);
+    matching
+        .max_by_key(|version| (!version.deleted, version.number))
+        .map(|version| Version {
+            timestamp: None,
+            ..Version::clone(version)
+        })
 }
 
 /// Finds a subject's version by its schema, for `POST /subjects/{subject}`.
@@ -70,22 +126,31 @@ pub(crate) fn by_schema(
 ) -> Result<Version> {
     if !content.is_blank() {
         let store = schemas.read();
-        let subjects: Vec<_> =
-            candidate_subjects(&store, subject).filter(|other| other == subject || store.versions(other).next().is_some()).collect();
+        let subjects: Vec<_> = candidate_subjects(&store, subject)
+            .filter(|other| other == subject || store.versions(other).next().is_some())
+            .collect();
         drop(store);
         for candidate in subjects {
-            match find_with_optional_defaults(schemas, &candidate, content, normalize, with_deleted) {
+            match find_with_optional_defaults(schemas, &candidate, content, normalize, with_deleted)
+            {
                 Ok(Some(version)) => return Ok(version),
                 // Ignore invalid-schema errors in fallback contexts, where the references may not
                 // exist.
-                Err(error) if error.code != INVALID_SCHEMA || candidate == subject => return Err(error),
+                Err(error) if error.code != INVALID_SCHEMA || candidate == subject => {
+                    return Err(error);
+                }
                 _ => {}
             }
         }
         // Validate now. The search parsed leniently, to match schemas from older registries.
         schemas.check_valid(subject, content)?;
     }
-    Err(not_found_error(&schemas.read(), subject, with_deleted, ApiError::schema_not_found()))
+    Err(not_found_error(
+        &schemas.read(),
+        subject,
+        with_deleted,
+        ApiError::schema_not_found(),
+    ))
 }
 
 fn find_with_optional_defaults(
@@ -100,33 +165,58 @@ fn find_with_optional_defaults(
         return Ok(Some(version));
     }
     let store = schemas.read();
-    let (config, latest) = (store.config(subject), store.version(subject, -1, false).cloned());
+    let (config, latest) = (
+        store.config(subject),
+        store.version(subject, -1, false).cloned(),
+    );
     drop(store);
     inherit_metadata_and_rules(&mut parsed.content, latest.as_deref(), &config);
-    let has_changed = parsed.content.metadata != content.metadata || parsed.content.rule_set != content.rule_set;
-    Ok(has_changed.then(|| find_in_subject(schemas, subject, &parsed, with_deleted)).flatten())
+    let has_changed =
+        parsed.content.metadata != content.metadata || parsed.content.rule_set != content.rule_set;
+    Ok(has_changed
+        .then(|| find_in_subject(schemas, subject, &parsed, with_deleted))
+        .flatten())
 }
 
 /// Finds the identical version in exactly this subject, or else the latest equivalent one.
-pub(crate) fn find_in_subject(schemas: Schemas<'_>, subject: &str, parsed: &ParsedSchema, with_deleted: bool) -> Option<Version> {
+pub(crate) fn find_in_subject(
+    schemas: Schemas<'_>,
+    subject: &str,
+    parsed: &ParsedSchema,
+    with_deleted: bool,
+) -> Option<Version> {
     let store = schemas.read();
     if let Some(version) = find_identical(&store, subject, &parsed.content, with_deleted) {
         return Some(version);
     }
-    let versions: Vec<_> = store.versions(subject).filter(|version| with_deleted || !version.deleted).cloned().collect();
+    let versions: Vec<_> = store
+        .versions(subject)
+        .filter(|version| with_deleted || !version.deleted)
+        .cloned()
+        .collect();
     drop(store);
     find_equivalent(schemas, parsed, &versions)
 }
 
 /// Returns the latest of `versions` that equals the schema apart from cosmetic differences.
-pub(crate) fn find_equivalent(schemas: Schemas<'_>, new: &ParsedSchema, versions: &[Arc<Version>]) -> Option<Version> {
-    let mut comparable = versions.iter().rev().filter(|old| is_comparable(&new.content, old)).peekable();
+pub(crate) fn find_equivalent(
+    schemas: Schemas<'_>,
+    new: &ParsedSchema,
+    versions: &[Arc<Version>],
+) -> Option<Version> {
+    let mut comparable = versions
+        .iter()
+        .rev()
+        .filter(|old| is_comparable(&new.content, old))
+        .peekable();
     comparable.peek()?;
     let wanted = equivalence_key(&*new.schema, &new.content)?;
     let wanted_hash = hash(Some(&wanted));
     let shape_of = |old: &Version| equivalence_key(&*schemas.parse_stored(old).ok()?, &old.content);
-    let found = comparable
-        .find(|old| *old.shape.get_or_init(|| hash(shape_of(old).as_deref())) == wanted_hash && shape_of(old).as_ref() == Some(&wanted));
+    let found = comparable.find(|old| {
+        *old.shape.get_or_init(|| hash(shape_of(old).as_deref())) == wanted_hash
+            && shape_of(old).as_ref() == Some(&wanted)
+    });
     found.map(|version| Version::clone(version))
 }
 
@@ -152,9 +242,15 @@ fn is_comparable(new: &SchemaContent, old: &Version) -> bool {
 fn equivalence_key(schema: &dyn Schema, content: &SchemaContent) -> Option<String> {
     match schema.schema_type() {
         SchemaType::Avro if content.references.is_empty() => schema.normalized().ok(),
-        SchemaType::Avro => {
-            ottla_schema::parse(SchemaType::Avro, &schema.formatted("resolved").ok()?, &[], Strictness::Stored).ok()?.normalized().ok()
-        }
+        SchemaType::Avro => ottla_schema::parse(
+            SchemaType::Avro,
+            &schema.formatted("resolved").ok()?,
+            &[],
+            Strictness::Stored,
+        )
+        .ok()?
+        .normalized()
+        .ok(),
         SchemaType::Json | SchemaType::Protobuf => Some(schema.canonical().to_owned()),
     }
 }
@@ -166,18 +262,48 @@ fn hash(shape: Option<&str>) -> u64 {
 }
 
 /// Inherits absent metadata and rules from the latest version, then merges defaults and overrides.
-pub(crate) fn inherit_metadata_and_rules(content: &mut SchemaContent, latest: Option<&Version>, config: &Config) {
-    let own = content.metadata.take().or_else(|| latest?.content.metadata.clone());
-    let layers = [config.default_metadata.clone(), own.map(|own| *own), config.override_metadata.clone()];
-    content.metadata = layers.into_iter().flatten().reduce(Metadata::merge).map(Box::new);
-    let own = content.rule_set.take().or_else(|| latest?.content.rule_set.clone());
-    let layers = [config.default_rule_set.clone(), own.map(|own| *own), config.override_rule_set.clone()];
-    content.rule_set = layers.into_iter().flatten().reduce(RuleSet::merge).map(Box::new);
+pub(crate) fn inherit_metadata_and_rules(
+    content: &mut SchemaContent,
+    latest: Option<&Version>,
+    config: &Config,
+) {
+    let own = content
+        .metadata
+        .take()
+        .or_else(|| latest?.content.metadata.clone());
+    let layers = [
+        config.default_metadata.clone(),
+        own.map(|own| *own),
+        config.override_metadata.clone(),
+    ];
+    content.metadata = layers
+        .into_iter()
+        .flatten()
+        .reduce(Metadata::merge)
+        .map(Box::new);
+    let own = content
+        .rule_set
+        .take()
+        .or_else(|| latest?.content.rule_set.clone());
+    let layers = [
+        config.default_rule_set.clone(),
+        own.map(|own| *own),
+        config.override_rule_set.clone(),
+    ];
+    content.rule_set = layers
+        .into_iter()
+        .flatten()
+        .reduce(RuleSet::merge)
+        .map(Box::new);
 }
 
 /// Stores the version number in the metadata, if the request or the metadata specifies one.
 pub(crate) fn pin_version(content: &mut SchemaContent, number: i32, is_requested: bool) {
     if is_requested || content.property(VERSION_PROPERTY).is_some() {
-        content.metadata.get_or_insert_default().properties.insert(VERSION_PROPERTY.to_owned(), number.to_string());
+        content
+            .metadata
+            .get_or_insert_default()
+            .properties
+            .insert(VERSION_PROPERTY.to_owned(), number.to_string());
     }
 }

@@ -46,7 +46,11 @@ impl<'a> Schemas<'a> {
     }
 
     /// Parses a request's schema unchanged, with the lenient validation used for stored schemas.
-    pub(crate) fn parse_leniently(self, subject: &str, content: &SchemaContent) -> Result<Arc<dyn Schema>> {
+    pub(crate) fn parse_leniently(
+        self,
+        subject: &str,
+        content: &SchemaContent,
+    ) -> Result<Arc<dyn Schema>> {
         self.parse(subject, content, Strictness::Stored, true)
     }
 
@@ -65,25 +69,55 @@ impl<'a> Schemas<'a> {
         let store = self.read();
         let (config, imports) = (store.config(subject), store.mode(subject).imports());
         let is_new = purpose == ParsePurpose::Register && !imports;
-        let validates = is_new && config.validate_new_schemas.unwrap_or(store.settings().validate_new_schemas);
-        let validates_fields = is_new && config.validate_fields.unwrap_or(store.settings().validate_fields);
-        for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
-            reference.version =
-                store.version(&names::resolve_relative(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
+        let validates = is_new
+            && config
+                .validate_new_schemas
+                .unwrap_or(store.settings().validate_new_schemas);
+        let validates_fields = is_new
+            && config
+                .validate_fields
+                .unwrap_or(store.settings().validate_fields);
+        for reference in content
+            .references
+            .iter_mut()
+            .filter(|reference| reference.version == -1)
+        {
+            reference.version = store
+                .version(
+                    &names::resolve_relative(subject, &reference.subject),
+                    -1,
+                    false,
+                )
+                .map_or(-1, |latest| latest.number);
         }
         drop(store);
 
         // `validateNewSchemas=false` only relaxes validation for Avro.
         let is_strict = validates || is_new && content.schema_type != SchemaType::Avro.name();
-        let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
+        let mut schema = self.parse(
+            subject,
+            &content,
+            if is_strict {
+                Strictness::New
+            } else {
+                Strictness::Stored
+            },
+            !validates,
+        )?;
         if validates_fields {
-            let dependencies =
-                resolve_references(&self.read(), subject, &content.references, true).map_err(|cause| invalid(&content, &cause))?;
-            strict::check(&*schema, &dependencies).map_err(|error| invalid(&content, &error.to_string()))?;
+            let dependencies = resolve_references(&self.read(), subject, &content.references, true)
+                .map_err(|cause| invalid(&content, &cause))?;
+            strict::check(&*schema, &dependencies)
+                .map_err(|error| invalid(&content, &error.to_string()))?;
         }
         if (normalize || config.normalize == Some(true)) && !imports {
-            content.text = schema.normalized().map_err(|error| invalid(&content, &error.to_string()))?.into();
-            content.references.shared_sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
+            content.text = schema
+                .normalized()
+                .map_err(|error| invalid(&content, &error.to_string()))?
+                .into();
+            content
+                .references
+                .shared_sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
             content.references.dedup();
             schema = self.parse(subject, &content, Strictness::Stored, true)?;
         } else {
@@ -104,17 +138,30 @@ impl<'a> Schemas<'a> {
         Ok(())
     }
 
-    fn parse(self, subject: &str, content: &SchemaContent, strictness: Strictness, with_deleted: bool) -> Result<Arc<dyn Schema>> {
-        let schema_type = SchemaType::from_name(&content.schema_type)
-            .ok_or_else(|| ApiError::invalid_schema(format!("Invalid schema type {}", content.schema_type)))?;
+    fn parse(
+        self,
+        subject: &str,
+        content: &SchemaContent,
+        strictness: Strictness,
+        with_deleted: bool,
+    ) -> Result<Arc<dyn Schema>> {
+        let schema_type = SchemaType::from_name(&content.schema_type).ok_or_else(|| {
+            ApiError::invalid_schema(format!("Invalid schema type {}", content.schema_type))
+        })?;
         let dependencies =
-            resolve_references(&self.read(), subject, &content.references, with_deleted).map_err(|cause| invalid(content, &cause))?;
-        self.cache.parse(schema_type, &content.text, &dependencies, strictness).map_err(|error| invalid(content, &error.to_string()))
+            resolve_references(&self.read(), subject, &content.references, with_deleted)
+                .map_err(|cause| invalid(content, &cause))?;
+        self.cache
+            .parse(schema_type, &content.text, &dependencies, strictness)
+            .map_err(|error| invalid(content, &error.to_string()))
     }
 }
 
 pub(crate) fn invalid(content: &SchemaContent, cause: &str) -> ApiError {
-    ApiError::invalid_schema(format!("Invalid schema of type {}, details: {cause}", content.schema_type))
+    ApiError::invalid_schema(format!(
+        "Invalid schema of type {}, details: {cause}",
+        content.schema_type
+    ))
 }
 
 /// Resolves references transitively, in dependency order. Visiting each name once breaks cycles.
@@ -128,26 +175,48 @@ fn resolve_references(
     let mut seen = HashMap::new();
     let mut path = vec![(subject, references.iter(), None)];
     while let Some((parent, pending, _)) = path.last_mut() {
-        let Some(Reference { name, subject, version }) = pending.next() else {
+        let Some(Reference {
+            name,
+            subject,
+            version,
+        }) = pending.next()
+        else {
             dependencies.extend(path.pop().and_then(|(_, _, finished)| finished));
             continue;
         };
         if name.is_empty() || subject.is_empty() || *version == 0 {
-            return Err(format!("Invalid reference: {{name='{name}', subject='{subject}', version={version}}}"));
+            return Err(format!(
+                "Invalid reference: {{name='{name}', subject='{subject}', version={version}}}"
+            ));
         }
         let subject = names::resolve_relative(parent, subject);
         let target = store.version(&subject, *version, with_deleted);
-        let target = target.ok_or_else(|| format!("No schema reference found for subject \"{subject}\" and version {version}"))?;
+        let target = target.ok_or_else(|| {
+            format!("No schema reference found for subject \"{subject}\" and version {version}")
+        })?;
         if let Some(&first) = seen.get(name) {
             if first != target.number && store.settings().reference_versions_strict {
-                return Err(format!("Conflicting reference versions for \"{name}\": version {first} and version {}", target.number));
+                return Err(format!(
+                    "Conflicting reference versions for \"{name}\": version {first} and version {}",
+                    target.number
+                ));
             }
         } else if seen.len() == limits::DEPENDENCIES {
-            return Err(format!("the schema exceeds the limit of {} referenced schemas", limits::DEPENDENCIES));
+            return Err(format!(
+                "the schema exceeds the limit of {} referenced schemas",
+                limits::DEPENDENCIES
+            ));
         } else {
             seen.insert(name, target.number);
-            let dependency = Dependency { name: name.clone(), text: target.content.text.clone() };
-            path.push((&target.subject, target.content.references.iter(), Some(dependency)));
+            let dependency = Dependency {
+                name: name.clone(),
+                text: target.content.text.clone(),
+            };
+            path.push((
+                &target.subject,
+                target.content.references.iter(),
+                Some(dependency),
+            ));
         }
     }
     Ok(dependencies)
@@ -177,7 +246,10 @@ struct CacheKey {
 
 impl Cache {
     pub(crate) fn new(entries: usize) -> Cache {
-        Cache { generation_entries: entries / 2, generations: Mutex::default() }
+        Cache {
+            generation_entries: entries / 2,
+            generations: Mutex::default(),
+        }
     }
 
     fn parse(
@@ -187,12 +259,24 @@ impl Cache {
         dependencies: &[Dependency],
         strictness: Strictness,
     ) -> std::result::Result<Arc<dyn Schema>, SchemaError> {
-        let bytes = text.len() + dependencies.iter().map(|dependency| dependency.name.len() + dependency.text.len()).sum::<usize>();
+        let bytes = text.len()
+            + dependencies
+                .iter()
+                .map(|dependency| dependency.name.len() + dependency.text.len())
+                .sum::<usize>();
         if bytes > CACHE_GENERATION_BYTES || self.generation_entries == 0 {
             return ottla_schema::parse(schema_type, text, dependencies, strictness);
         }
-        let named = dependencies.iter().map(|dependency| (dependency.name.clone(), dependency.text.clone())).collect();
-        let input = CacheKey { schema_type, is_new: strictness == Strictness::New, text: text.clone(), dependencies: named };
+        let named = dependencies
+            .iter()
+            .map(|dependency| (dependency.name.clone(), dependency.text.clone()))
+            .collect();
+        let input = CacheKey {
+            schema_type,
+            is_new: strictness == Strictness::New,
+            text: text.clone(),
+            dependencies: named,
+        };
         let mut generations = self.generations.lock();
         if let Some(schema) = generations.young.get(&input) {
             return Ok(schema.clone());
@@ -200,9 +284,14 @@ impl Cache {
         let old = generations.old.remove(&input);
         drop(generations);
 
-        let schema = old.map_or_else(|| ottla_schema::parse(schema_type, text, dependencies, strictness), Ok)?;
+        let schema = old.map_or_else(
+            || ottla_schema::parse(schema_type, text, dependencies, strictness),
+            Ok,
+        )?;
         let mut generations = self.generations.lock();
-        if generations.young.len() >= self.generation_entries || generations.young_bytes + bytes > CACHE_GENERATION_BYTES {
+        if generations.young.len() >= self.generation_entries
+            || generations.young_bytes + bytes > CACHE_GENERATION_BYTES
+        {
             generations.old = std::mem::take(&mut generations.young);
             generations.young_bytes = 0;
         }

@@ -26,8 +26,15 @@ impl Mode {
     }
 
     pub(crate) fn from_name(name: &str) -> Option<Mode> {
-        let all = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import, Mode::Forward];
-        all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
+        let all = [
+            Mode::ReadWrite,
+            Mode::ReadOnly,
+            Mode::ReadOnlyOverride,
+            Mode::Import,
+            Mode::Forward,
+        ];
+        all.into_iter()
+            .find(|mode| mode.name().eq_ignore_ascii_case(name))
     }
 
     /// Returns whether this mode imports schemas unchanged, keeping their original ids.
@@ -85,15 +92,24 @@ impl Config {
             }
         }
         if fields.has(level_field) {
-            let level = |name: String| Level::from_name(&name).ok_or_else(|| format!("{name:?} is not a compatibility level"));
+            let level = |name: String| {
+                Level::from_name(&name)
+                    .ok_or_else(|| format!("{name:?} is not a compatibility level"))
+            };
             self.level = fields.text(level_field)?.map(level).transpose()?;
         }
-        for (name, metadata) in [("defaultMetadata", &mut self.default_metadata), ("overrideMetadata", &mut self.override_metadata)] {
+        for (name, metadata) in [
+            ("defaultMetadata", &mut self.default_metadata),
+            ("overrideMetadata", &mut self.override_metadata),
+        ] {
             if fields.has(name) {
                 *metadata = fields.get(name).map(Metadata::from_json).transpose()?;
             }
         }
-        for (name, rule_set) in [("defaultRuleSet", &mut self.default_rule_set), ("overrideRuleSet", &mut self.override_rule_set)] {
+        for (name, rule_set) in [
+            ("defaultRuleSet", &mut self.default_rule_set),
+            ("overrideRuleSet", &mut self.override_rule_set),
+        ] {
             if fields.has(name) {
                 *rule_set = fields.get(name).map(RuleSet::from_json).transpose()?;
             }
@@ -112,10 +128,25 @@ impl Config {
             (level_field, self.level.map(Level::name).into()),
             ("compatibilityPolicy", self.policy.as_deref().into()),
             ("compatibilityGroup", self.group.as_deref().into()),
-            ("defaultMetadata", self.default_metadata.as_ref().map(Metadata::to_json).into()),
-            ("overrideMetadata", self.override_metadata.as_ref().map(Metadata::to_json).into()),
-            ("defaultRuleSet", self.default_rule_set.as_ref().map(RuleSet::to_json).into()),
-            ("overrideRuleSet", self.override_rule_set.as_ref().map(RuleSet::to_json).into()),
+            (
+                "defaultMetadata",
+                self.default_metadata.as_ref().map(Metadata::to_json).into(),
+            ),
+            (
+                "overrideMetadata",
+                self.override_metadata
+                    .as_ref()
+                    .map(Metadata::to_json)
+                    .into(),
+            ),
+            (
+                "defaultRuleSet",
+                self.default_rule_set.as_ref().map(RuleSet::to_json).into(),
+            ),
+            (
+                "overrideRuleSet",
+                self.override_rule_set.as_ref().map(RuleSet::to_json).into(),
+            ),
         ]
     }
 

@@ -17,7 +17,11 @@ pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
 type SortKey = (usize, Arc<str>, i32);
 
 fn sort_key(subject: &Arc<str>, number: i32) -> SortKey {
-    (hash::bucket::<str>(subject, hash::DEFAULT_CAPACITY), subject.clone(), number)
+    (
+        hash::bucket::<str>(subject, hash::DEFAULT_CAPACITY),
+        subject.clone(),
+        number,
+    )
 }
 
 #[derive(Debug, Default)]
@@ -39,7 +43,10 @@ pub(crate) struct Context {
 impl Context {
     /// Adds a version whose subject and number are not in use.
     pub(super) fn insert(&mut self, mut version: Version) {
-        let (shared, count) = self.guids.entry((version.guid, version.id)).or_insert_with(|| (version.content.clone(), 0));
+        let (shared, count) = self
+            .guids
+            .entry((version.guid, version.id))
+            .or_insert_with(|| (version.content.clone(), 0));
         *count += 1;
         if *shared == version.content {
             version.content = shared.clone();
@@ -49,8 +56,14 @@ impl Context {
         }
         let version = Arc::new(version);
         self.highest_id = self.highest_id.max(version.id);
-        self.ids.entry(version.id).or_default().insert(sort_key(&version.subject, version.number), version.clone());
-        self.subjects.entry(version.subject.clone()).or_default().insert(version.number, version);
+        self.ids
+            .entry(version.id)
+            .or_default()
+            .insert(sort_key(&version.subject, version.number), version.clone());
+        self.subjects
+            .entry(version.subject.clone())
+            .or_default()
+            .insert(version.number, version);
     }
 
     pub(super) fn remove(&mut self, subject: &str, number: i32) -> Option<Arc<Version>> {
@@ -91,17 +104,30 @@ impl Context {
     /// Returns the subject's latest version with this id, preferring one that is not deleted.
     pub(crate) fn subject_version_with_id(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
         let (subject, _) = self.subjects.get_key_value(subject)?;
-        let versions_holding_id = self.ids.get(&id)?.range(sort_key(subject, i32::MIN)..=sort_key(subject, i32::MAX));
-        versions_holding_id.map(|(_, version)| version).max_by_key(|version| !version.deleted)
+        let versions_holding_id = self
+            .ids
+            .get(&id)?
+            .range(sort_key(subject, i32::MIN)..=sort_key(subject, i32::MAX));
+        versions_holding_id
+            .map(|(_, version)| version)
+            .max_by_key(|version| !version.deleted)
     }
 
     /// Returns the ids for a GUID, highest first. Only imports can give a schema several ids.
     pub(crate) fn ids_of(&self, guid: Guid) -> impl Iterator<Item = (i32, &SchemaContent)> {
-        self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).rev().map(|((_, id), (content, _))| (*id, &**content))
+        self.guids
+            .range((guid, i32::MIN)..=(guid, i32::MAX))
+            .rev()
+            .map(|((_, id), (content, _))| (*id, &**content))
     }
 
-    pub(super) fn subjects_with_prefix(&self, prefix: String) -> impl Iterator<Item = (&Arc<str>, &Versions)> {
-        let from = self.subjects.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+    pub(super) fn subjects_with_prefix(
+        &self,
+        prefix: String,
+    ) -> impl Iterator<Item = (&Arc<str>, &Versions)> {
+        let from = self
+            .subjects
+            .range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         from.take_while(move |(subject, _)| subject.starts_with(&prefix))
     }
 }

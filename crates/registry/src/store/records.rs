@@ -49,25 +49,44 @@ pub(crate) enum Key {
 impl Key {
     pub(super) fn from_json(key: &Value) -> Result<Key, String> {
         let fields = Fields::from_value(key, "the key")?;
-        let required = |name: &str| fields.text(name)?.ok_or_else(|| format!("the key has no '{name}'"));
+        let required = |name: &str| {
+            fields
+                .text(name)?
+                .ok_or_else(|| format!("the key has no '{name}'"))
+        };
         let subject = || required("subject").map(|subject| names::normalize(&subject));
         // A missing or null subject means the top level. Confluent treats "" as a different scope.
         let scope = || match fields.get("subject") {
             None => Ok(String::new()),
-            Some(_) => Some(subject()?).filter(|scope| !scope.is_empty()).ok_or_else(|| "the key's subject is empty".to_owned()),
+            Some(_) => Some(subject()?)
+                .filter(|scope| !scope.is_empty())
+                .ok_or_else(|| "the key's subject is empty".to_owned()),
         };
         Ok(match required("keytype")?.as_str() {
             "SCHEMA" => match (fields.int("magic")?.unwrap_or(1), fields.int("version")?) {
-                (0 | 1, Some(version)) => Key::Schema { subject: subject()?, version },
+                (0 | 1, Some(version)) => Key::Schema {
+                    subject: subject()?,
+                    version,
+                },
                 (_, None) => return Err("the key has no 'version'".to_owned()),
-                (magic, _) => return Err(format!("the key's magic is {magic}, and only 0 and 1 are known")),
+                (magic, _) => {
+                    return Err(format!(
+                        "the key's magic is {magic}, and only 0 and 1 are known"
+                    ));
+                }
             },
             "CONFIG" => Key::Config { scope: scope()? },
             "MODE" => Key::Mode { scope: scope()? },
-            "DELETE_SUBJECT" => Key::DeleteSubject { subject: subject()? },
+            "DELETE_SUBJECT" => Key::DeleteSubject {
+                subject: subject()?,
+            },
             "CLEAR_SUBJECT" => Key::ClearSubject { scope: scope()? },
-            "CONTEXT" => Key::Context { context: required("context")? },
-            "NOOP" => fields.text("highestIdOf")?.map_or(Key::Noop, |context| Key::HighestId { context }),
+            "CONTEXT" => Key::Context {
+                context: required("context")?,
+            },
+            "NOOP" => fields
+                .text("highestIdOf")?
+                .map_or(Key::Noop, |context| Key::HighestId { context }),
             other => return Err(format!("the key type {other:?} is not supported")),
         })
     }
@@ -75,19 +94,35 @@ impl Key {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let quoted = |text: &str| Value::from(text).to_string();
         let scoped = |key_type: &str, scope: &str| {
-            let subject = if scope.is_empty() { String::new() } else { format!(r#""subject":{},"#, quoted(scope)) };
+            let subject = if scope.is_empty() {
+                String::new()
+            } else {
+                format!(r#""subject":{},"#, quoted(scope))
+            };
             format!(r#"{{"keytype":"{key_type}",{subject}"magic":0}}"#)
         };
         to_bytes(match self {
             Key::Schema { subject, version } => {
-                format!(r#"{{"keytype":"SCHEMA","subject":{},"version":{version},"magic":1}}"#, quoted(subject))
+                format!(
+                    r#"{{"keytype":"SCHEMA","subject":{},"version":{version},"magic":1}}"#,
+                    quoted(subject)
+                )
             }
             Key::Config { scope } => scoped("CONFIG", scope),
             Key::Mode { scope } => scoped("MODE", scope),
-            Key::DeleteSubject { subject } => format!(r#"{{"keytype":"DELETE_SUBJECT","subject":{},"magic":0}}"#, quoted(subject)),
+            Key::DeleteSubject { subject } => format!(
+                r#"{{"keytype":"DELETE_SUBJECT","subject":{},"magic":0}}"#,
+                quoted(subject)
+            ),
             Key::ClearSubject { scope } => scoped("CLEAR_SUBJECT", scope),
-            Key::Context { context } => format!(r#"{{"keytype":"CONTEXT","tenant":"{TENANT}","context":{},"magic":0}}"#, quoted(context)),
-            Key::HighestId { context } => format!(r#"{{"keytype":"NOOP","magic":0,"highestIdOf":{}}}"#, quoted(context)),
+            Key::Context { context } => format!(
+                r#"{{"keytype":"CONTEXT","tenant":"{TENANT}","context":{},"magic":0}}"#,
+                quoted(context)
+            ),
+            Key::HighestId { context } => format!(
+                r#"{{"keytype":"NOOP","magic":0,"highestIdOf":{}}}"#,
+                quoted(context)
+            ),
             Key::Noop => r#"{"keytype":"NOOP","magic":0}"#.to_owned(),
         })
     }
@@ -114,20 +149,34 @@ fn value(fields: Vec<(&str, Value)>) -> Vec<u8> {
 
 pub(crate) fn schema_value(version: &Version) -> Vec<u8> {
     // Store the hash only if it cannot be recomputed, as when Confluent encrypted the metadata.
-    let md5 = (version.guid != version.content.guid()).then(|| BASE64_STANDARD.encode(version.guid.0));
-    let mut fields =
-        vec![("subject", json!(*version.subject)), ("version", json!(version.number)), ("id", json!(version.id)), ("md5", json!(md5))];
+    let md5 =
+        (version.guid != version.content.guid()).then(|| BASE64_STANDARD.encode(version.guid.0));
+    let mut fields = vec![
+        ("subject", json!(*version.subject)),
+        ("version", json!(version.number)),
+        ("id", json!(version.id)),
+        ("md5", json!(md5)),
+    ];
     fields.extend(version.content.to_fields());
     fields.push(("deleted", json!(version.deleted)));
     value(fields)
 }
 
 pub(crate) fn config_value(scope: &str, config: &Config) -> Vec<u8> {
-    value([vec![("subject", json!(scope))], config.to_fields(STORED_LEVEL_KEY)].concat())
+    value(
+        [
+            vec![("subject", json!(scope))],
+            config.to_fields(STORED_LEVEL_KEY),
+        ]
+        .concat(),
+    )
 }
 
 pub(crate) fn mode_value(scope: &str, mode: Mode) -> Vec<u8> {
-    value(vec![("subject", json!(scope)), ("mode", json!(mode.name()))])
+    value(vec![
+        ("subject", json!(scope)),
+        ("mode", json!(mode.name())),
+    ])
 }
 
 pub(crate) fn delete_subject_value(subject: &str, up_to: i32) -> Vec<u8> {
@@ -142,12 +191,20 @@ pub(crate) fn highest_id_value(id: i32) -> Vec<u8> {
     value(vec![("id", json!(id))])
 }
 
-pub(super) fn read_version(subject: &str, number: i32, fields: Fields<'_>, timestamp: i64) -> Result<Version, String> {
+pub(super) fn read_version(
+    subject: &str,
+    number: i32,
+    fields: Fields<'_>,
+    timestamp: i64,
+) -> Result<Version, String> {
     let content = SchemaContent::from_json(fields)?;
     if content.text.is_empty() {
         return Err("the value has no 'schema'".to_owned());
     }
-    let stored_guid = fields.text("md5")?.and_then(|md5| BASE64_STANDARD.decode(md5).ok()?.try_into().ok()).map(Guid);
+    let stored_guid = fields
+        .text("md5")?
+        .and_then(|md5| BASE64_STANDARD.decode(md5).ok()?.try_into().ok())
+        .map(Guid);
     Ok(Version {
         subject: subject.into(),
         number,
@@ -164,8 +221,20 @@ pub(super) fn read_version(subject: &str, number: i32, fields: Fields<'_>, times
 /// schema text never match, because their quotes are escaped.
 pub(super) fn salvage_id(value: &[u8]) -> Option<i32> {
     let id = |rest: &str| {
-        let digits = rest.trim_start().strip_prefix(':')?.trim_start().trim_start_matches('"');
-        digits.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
+        let digits = rest
+            .trim_start()
+            .strip_prefix(':')?
+            .trim_start()
+            .trim_start_matches('"');
+        digits
+            .split(|letter: char| !letter.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()
     };
-    String::from_utf8_lossy(value).split("\"id\"").skip(1).filter_map(id).max()
+    String::from_utf8_lossy(value)
+        .split("\"id\"")
+        .skip(1)
+        .filter_map(id)
+        .max()
 }

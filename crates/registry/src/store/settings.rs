@@ -39,7 +39,10 @@ pub(crate) struct SearchLimits {
 
 impl Default for Settings {
     fn default() -> Settings {
-        let unlimited = SearchLimits { default: i32::MAX as usize, max: i32::MAX as usize };
+        let unlimited = SearchLimits {
+            default: i32::MAX as usize,
+            max: i32::MAX as usize,
+        };
         Settings {
             default_level: Level::Backward,
             mode_mutability: true,
@@ -48,7 +51,10 @@ impl Default for Settings {
             reject_empty_subject: false,
             reference_versions_strict: false,
             cache_size: 1000,
-            schema_search: SearchLimits { default: 1000, max: 1000 },
+            schema_search: SearchLimits {
+                default: 1000,
+                max: 1000,
+            },
             subject_search: unlimited,
             subject_version_search: unlimited,
             context_search: unlimited,

@@ -23,14 +23,28 @@ impl SchemaContent {
     pub(crate) fn from_json(fields: Fields<'_>) -> Result<SchemaContent, String> {
         let schema_type = match fields.text("schemaType")? {
             None => SchemaType::Avro.name().into(),
-            Some(name) => SchemaType::from_name(&name).map_or(Cow::Owned(name), |known| known.name().into()),
+            Some(name) => {
+                SchemaType::from_name(&name).map_or(Cow::Owned(name), |known| known.name().into())
+            }
         };
         Ok(SchemaContent {
             schema_type,
             text: fields.text("schema")?.unwrap_or_default().into(),
-            references: fields.list("references")?.iter().map(Reference::from_json).collect::<Result<_, _>>()?,
-            metadata: fields.get("metadata").map(Metadata::from_json).transpose()?.map(Box::new),
-            rule_set: fields.get("ruleSet").map(RuleSet::from_json).transpose()?.map(Box::new),
+            references: fields
+                .list("references")?
+                .iter()
+                .map(Reference::from_json)
+                .collect::<Result<_, _>>()?,
+            metadata: fields
+                .get("metadata")
+                .map(Metadata::from_json)
+                .transpose()?
+                .map(Box::new),
+            rule_set: fields
+                .get("ruleSet")
+                .map(RuleSet::from_json)
+                .transpose()?
+                .map(Box::new),
         })
     }
 
@@ -38,15 +52,29 @@ impl SchemaContent {
     pub(crate) fn to_fields(&self) -> [(&'static str, Value); 5] {
         [
             ("schemaType", self.schema_type.as_ref().into()),
-            ("references", self.references.iter().map(Reference::to_json).collect()),
-            ("metadata", self.metadata.as_deref().map(Metadata::to_json).into()),
-            ("ruleSet", self.rule_set.as_deref().map(RuleSet::to_json).into()),
+            (
+                "references",
+                self.references.iter().map(Reference::to_json).collect(),
+            ),
+            (
+                "metadata",
+                self.metadata.as_deref().map(Metadata::to_json).into(),
+            ),
+            (
+                "ruleSet",
+                self.rule_set.as_deref().map(RuleSet::to_json).into(),
+            ),
             ("schema", self.text.as_ref().into()),
         ]
     }
 
     pub(crate) fn guid(&self) -> Guid {
-        Guid::compute(&self.text, &self.references, self.metadata.as_deref(), self.rule_set.as_deref())
+        Guid::compute(
+            &self.text,
+            &self.references,
+            self.metadata.as_deref(),
+            self.rule_set.as_deref(),
+        )
     }
 
     pub(crate) fn is_blank(&self) -> bool {
@@ -54,7 +82,11 @@ impl SchemaContent {
     }
 
     pub(crate) fn property(&self, name: &str) -> Option<&str> {
-        self.metadata.as_ref()?.properties.get(name).map(String::as_str)
+        self.metadata
+            .as_ref()?
+            .properties
+            .get(name)
+            .map(String::as_str)
     }
 }
 

@@ -47,9 +47,18 @@ impl PermissionCache {
         let mut rights = self.0.lock();
         rights.take_if(|rights| rights.version != version || rights.principal != *principal);
         let rights = rights.get_or_insert_with(|| {
-            Box::new(CachedPermissions { version, principal: Arc::clone(principal), topics: HashMap::new(), bytes: 0 })
+            Box::new(CachedPermissions {
+                version,
+                principal: Arc::clone(principal),
+                topics: HashMap::new(),
+                bytes: 0,
+            })
         });
-        if rights.topics.get(resource.name).is_some_and(|bits| bits & bit != 0) {
+        if rights
+            .topics
+            .get(resource.name)
+            .is_some_and(|bits| bits & bit != 0)
+        {
             return Ok(());
         }
         decide()?;
@@ -73,7 +82,13 @@ mod tests {
     fn is_remembered(allowed: AccessCheck<'_>, asked: AccessCheck<'_>) -> bool {
         let rights = PermissionCache::default();
         let check = |(version, user, operation, resource): AccessCheck<'_>, decision| {
-            rights.check(version, &Arc::new(Principal::user(user)), operation, resource, || decision)
+            rights.check(
+                version,
+                &Arc::new(Principal::user(user)),
+                operation,
+                resource,
+                || decision,
+            )
         };
         assert_eq!(check(allowed, Ok(())), Ok(()));
         // The second check verifies that a denial is not cached as a permission.
@@ -82,10 +97,20 @@ mod tests {
 
     #[test]
     fn only_an_identical_check_hits_the_cache() {
-        let (topic, other, group) = (Resource::topic("t"), Resource::topic("u"), Resource::group("t"));
+        let (topic, other, group) = (
+            Resource::topic("t"),
+            Resource::topic("u"),
+            Resource::group("t"),
+        );
         let allowed = (1, "a", Read, topic);
         assert!(is_remembered(allowed, allowed));
-        for asked in [(2, "a", Read, topic), (1, "b", Read, topic), (1, "a", Write, topic), (1, "a", Read, other), (1, "a", Read, group)] {
+        for asked in [
+            (2, "a", Read, topic),
+            (1, "b", Read, topic),
+            (1, "a", Write, topic),
+            (1, "a", Read, other),
+            (1, "a", Read, group),
+        ] {
             assert!(!is_remembered(allowed, asked), "{asked:?}");
         }
     }

@@ -51,7 +51,9 @@ impl QuotaUsage {
 
     /// Returns the time spent on the request, including the current poll.
     pub fn busy(&self) -> u64 {
-        let turn = self.nanos().saturating_sub(self.poll_start_nanos.load(Ordering::Relaxed));
+        let turn = self
+            .nanos()
+            .saturating_sub(self.poll_start_nanos.load(Ordering::Relaxed));
         self.busy_nanos.load(Ordering::Relaxed).saturating_add(turn)
     }
 
@@ -67,7 +69,10 @@ pub struct TimedFuture<'a, T> {
 }
 
 impl<'a, T> TimedFuture<'a, T> {
-    pub fn new(work: Pin<Box<dyn Future<Output = T> + Send + 'a>>, account: Arc<QuotaUsage>) -> TimedFuture<'a, T> {
+    pub fn new(
+        work: Pin<Box<dyn Future<Output = T> + Send + 'a>>,
+        account: Arc<QuotaUsage>,
+    ) -> TimedFuture<'a, T> {
         TimedFuture { work, account }
     }
 }
@@ -80,7 +85,9 @@ impl<T> Future for TimedFuture<'_, T> {
         let start = account.nanos();
         account.poll_start_nanos.store(start, Ordering::Relaxed);
         let result = self.work.as_mut().poll(context);
-        account.busy_nanos.fetch_add(account.nanos().saturating_sub(start), Ordering::Relaxed);
+        account
+            .busy_nanos
+            .fetch_add(account.nanos().saturating_sub(start), Ordering::Relaxed);
         result
     }
 }

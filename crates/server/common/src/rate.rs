@@ -34,7 +34,11 @@ struct Sample {
 
 impl Sample {
     fn new(now_ms: i64) -> Sample {
-        Sample { start_ms: now_ms, last_ms: now_ms, sum: 0.0 }
+        Sample {
+            start_ms: now_ms,
+            last_ms: now_ms,
+            sum: 0.0,
+        }
     }
 }
 
@@ -77,7 +81,12 @@ impl Rate {
     /// Returns the period that the rate is averaged over: at least all windows but the current one.
     pub(crate) fn span_ms(&mut self, windows: SampleWindows, now_ms: i64) -> i64 {
         self.forget(windows, now_ms);
-        let oldest_ms = self.samples.iter().map(|sample| sample.start_ms).min().unwrap_or(now_ms);
+        let oldest_ms = self
+            .samples
+            .iter()
+            .map(|sample| sample.start_ms)
+            .min()
+            .unwrap_or(now_ms);
         let elapsed_ms = now_ms - oldest_ms;
         let missing = windows.count as i64 - 1 - elapsed_ms / windows.size_ms;
         (elapsed_ms + missing.max(0) * windows.size_ms).max(1)
@@ -111,7 +120,9 @@ pub struct TokenBucket {
 impl TokenBucket {
     fn refill(&mut self, windows: SampleWindows, limit: f64, now_ms: i64) -> f64 {
         let burst = windows.count as f64 * seconds(windows.size_ms) * limit;
-        let tokens = self.state.map_or(burst, |(tokens, at_ms)| burst.min(tokens + limit * seconds(now_ms - at_ms)));
+        let tokens = self.state.map_or(burst, |(tokens, at_ms)| {
+            burst.min(tokens + limit * seconds(now_ms - at_ms))
+        });
         self.state = Some((tokens, now_ms));
         tokens
     }
@@ -125,7 +136,11 @@ impl TokenBucket {
     /// Returns the time until the bucket is no longer overdrawn, in milliseconds.
     pub fn throttle_ms(&mut self, windows: SampleWindows, limit: f64, now_ms: i64) -> i64 {
         let tokens = self.refill(windows, limit, now_ms);
-        if tokens < 0.0 { round_like_java(-tokens / limit * 1000.0) } else { 0 }
+        if tokens < 0.0 {
+            round_like_java(-tokens / limit * 1000.0)
+        } else {
+            0
+        }
     }
 }
 
@@ -137,7 +152,10 @@ fn round_like_java(ms: f64) -> i64 {
 mod tests {
     use super::*;
 
-    const WINDOWS: SampleWindows = SampleWindows { count: 11, size_ms: 1000 };
+    const WINDOWS: SampleWindows = SampleWindows {
+        count: 11,
+        size_ms: 1000,
+    };
 
     #[test]
     fn a_rate_is_spread_over_all_windows_but_the_current_one() {
@@ -193,7 +211,10 @@ mod tests {
 
     #[test]
     fn a_rate_works_with_a_single_window() {
-        let windows = SampleWindows { count: 1, size_ms: 1000 };
+        let windows = SampleWindows {
+            count: 1,
+            size_ms: 1000,
+        };
         let mut rate = Rate::default();
         rate.record(windows, 5.0, 0);
         // A window that has just begun counts as one millisecond long.
@@ -207,7 +228,10 @@ mod tests {
     #[test]
     fn tokens_come_back_at_the_rate_of_the_quota() {
         // The example from Kafka's TokenBucket: at 5/s over 100 windows, 560 overdraws by 60.
-        let windows = SampleWindows { count: 100, size_ms: 1000 };
+        let windows = SampleWindows {
+            count: 100,
+            size_ms: 1000,
+        };
         let mut bucket = TokenBucket::default();
         bucket.take(windows, 5.0, 560.0, 7);
         assert_eq!(bucket.throttle_ms(windows, 5.0, 7), 12_000);

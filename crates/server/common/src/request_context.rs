@@ -88,7 +88,10 @@ pub struct Waited(AtomicU64);
 
 impl Waited {
     pub fn add(&self, wait: Duration) {
-        self.0.fetch_add(u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.0.fetch_add(
+            u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
     }
 
     pub fn duration(&self) -> Duration {
@@ -167,7 +170,8 @@ impl ConnectionFacts {
 
     #[doc(hidden)]
     pub fn set_fetches_as_follower(&self, is_follower: bool) {
-        self.fetches_as_follower.store(is_follower, Ordering::Relaxed);
+        self.fetches_as_follower
+            .store(is_follower, Ordering::Relaxed);
     }
 
     #[doc(hidden)]
@@ -195,7 +199,9 @@ impl ConnectionFacts {
 
     /// Returns the client's name and version, or `unknown` if the client has not sent them.
     pub fn software(&self) -> (&str, &str) {
-        self.software.get().map_or(("unknown", "unknown"), |(name, version)| (name, version))
+        self.software
+            .get()
+            .map_or(("unknown", "unknown"), |(name, version)| (name, version))
     }
 
     #[doc(hidden)]

@@ -12,7 +12,9 @@ pub fn boxed<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) 
 }
 
 /// As [`tokio::task::spawn_blocking`], with the type of the closure erased.
-pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work)
 }

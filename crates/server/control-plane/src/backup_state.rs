@@ -71,17 +71,32 @@ impl BackupState {
         self.stored_logs.lock()
     }
 
-    pub fn prepared(&self) -> MutexGuard<'_, BTreeMap<Uuid, (PrepareLogsRequest, PrepareLogsResponse)>> {
+    pub fn prepared(
+        &self,
+    ) -> MutexGuard<'_, BTreeMap<Uuid, (PrepareLogsRequest, PrepareLogsResponse)>> {
         self.prepared.lock()
     }
 
     /// Backs up one unit and records the result. Single failures are normal during broker restarts,
     /// so only a repeated failure is reported, and only the first such problem is logged.
-    pub async fn attempt<T>(&self, part: BackupUnit, work: impl Future<Output = Result<T, String>>) -> Option<T> {
+    pub async fn attempt<T>(
+        &self,
+        part: BackupUnit,
+        work: impl Future<Output = Result<T, String>>,
+    ) -> Option<T> {
         let has_failed = self.due().contains_key(&part);
-        let since = self.due().entry(part.clone()).or_insert(PendingBackup { since: Instant::now(), problem: None }).since;
+        let since = self
+            .due()
+            .entry(part.clone())
+            .or_insert(PendingBackup {
+                since: Instant::now(),
+                problem: None,
+            })
+            .since;
         let result = work.await;
-        let has_problem = |due: &BTreeMap<BackupUnit, PendingBackup>| due.values().any(|due| due.problem.is_some());
+        let has_problem = |due: &BTreeMap<BackupUnit, PendingBackup>| {
+            due.values().any(|due| due.problem.is_some())
+        };
         let mut due = self.due();
         let Err(reason) = &result else {
             if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_problem(&due) {
@@ -92,13 +107,23 @@ impl BackupState {
         let problem = match &part {
             _ if !has_failed => return None,
             BackupUnit::Metadata => format!("cannot back up the metadata: {reason}"),
-            BackupUnit::Checkpoint => format!("cannot back up the partitions' offsets and newest records: {reason}"),
-            BackupUnit::Log(name) | BackupUnit::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
+            BackupUnit::Checkpoint => {
+                format!("cannot back up the partitions' offsets and newest records: {reason}")
+            }
+            BackupUnit::Log(name) | BackupUnit::Unstable(name, _) => {
+                format!("cannot back up {name}: {reason}")
+            }
         };
         if !has_problem(&due) {
             warn!("{problem}");
         }
-        due.insert(part, PendingBackup { since, problem: Some(problem) });
+        due.insert(
+            part,
+            PendingBackup {
+                since,
+                problem: Some(problem),
+            },
+        );
         None
     }
 
@@ -107,14 +132,21 @@ impl BackupState {
         let mut due = self.due();
         due.retain(|part, _| !matches!(part, BackupUnit::Unstable(..)) || parts.contains(part));
         for part in parts {
-            due.entry(part).or_insert(PendingBackup { since: Instant::now(), problem: None });
+            due.entry(part).or_insert(PendingBackup {
+                since: Instant::now(),
+                problem: None,
+            });
         }
     }
 
     pub fn report(&self) -> BackupReport {
         let due = self.due();
         BackupReport {
-            behind_ms: due.values().map(|due| due.since.elapsed().as_millis() as u64).max().unwrap_or(0),
+            behind_ms: due
+                .values()
+                .map(|due| due.since.elapsed().as_millis() as u64)
+                .max()
+                .unwrap_or(0),
             interval_ms: self.config.interval.as_millis() as u64,
             problem: due.values().find_map(|due| due.problem.clone()),
         }
@@ -122,16 +154,30 @@ impl BackupState {
 
     /// Has a checkpoint written now, and returns whether that has succeeded.
     pub async fn request_checkpoint(&self) -> bool {
-        self.positions_requested.send_modify(|requests| *requests += 1);
+        self.positions_requested
+            .send_modify(|requests| *requests += 1);
         let own = *self.positions_requested.borrow();
-        self.positions_answered.subscribe().wait_for(|(answered, _)| *answered >= own).await.is_ok_and(|answer| answer.1)
+        self.positions_answered
+            .subscribe()
+            .wait_for(|(answered, _)| *answered >= own)
+            .await
+            .is_ok_and(|answer| answer.1)
     }
 
     /// Waits until the log start offsets are backed up, so that a restore cannot resurrect deleted
     /// records. Times out, because DeleteRecords must work while the bucket is unavailable.
     pub async fn store_log_starts(&self, timeout: Duration) {
-        if tokio::time::timeout(timeout.min(OFFSETS_BACKUP_TIMEOUT), self.request_checkpoint()).await != Ok(true) {
-            warn!("the new log start offsets are not backed up yet; until they are, a restore would bring deleted records back");
+        if tokio::time::timeout(
+            timeout.min(OFFSETS_BACKUP_TIMEOUT),
+            self.request_checkpoint(),
+        )
+        .await
+            != Ok(true)
+        {
+            warn!(
+                "the new log start offsets are not backed up yet; until they are, a restore would \
+                 bring deleted records back"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The control plane of a node: its [`config`], the metadata [`quorum`] that runs the controller, the
-//! broker's channel to the active controller, and the security settings of its listeners.
+//! The control plane of a node: its [`config`], the metadata [`quorum`] that runs the controller,
+//! the broker's channel to the active controller, and the security settings of its listeners.
 //!
 //! No produced or fetched record passes through this crate, so it is optimized for size.
 

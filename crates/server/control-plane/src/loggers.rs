@@ -54,7 +54,10 @@ mod tests {
     #[test]
     fn the_topmost_loggers_exist_before_they_are_used() {
         for name in ["ottla::raft", AUTHORIZER] {
-            assert!(exists(name) && list().iter().any(|(listed, _)| listed == name), "{name}");
+            assert!(
+                exists(name) && list().iter().any(|(listed, _)| listed == name),
+                "{name}"
+            );
         }
         assert!(!exists("ottla::nothing"));
     }

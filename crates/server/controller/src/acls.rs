@@ -17,8 +17,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_acls_request::AclCreation;
 use ottla_wire::protocol::messages::create_acls_response::AclCreationResult;
 use ottla_wire::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use ottla_wire::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
-use ottla_wire::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_wire::protocol::messages::delete_acls_response::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
+use ottla_wire::protocol::messages::describe_acls_response::{
+    AclDescription, DescribeAclsResource,
+};
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
@@ -30,20 +34,43 @@ const MAX_DELETE_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
 
 impl Controller {
     /// Handles CreateAcls. Creating an existing ACL is not an error.
-    pub fn create_acls(&mut self, request: &CreateAclsRequest) -> ControllerResult<CreateAclsResponse> {
+    pub fn create_acls(
+        &mut self,
+        request: &CreateAclsRequest,
+    ) -> ControllerResult<CreateAclsResponse> {
         let has_networks = self.metadata_version().has_cidr_acls();
         let existing = self.image.acls.entries.values();
         let mut known: HashSet<_> = existing
-            .map(|it| (it.resource_type, &it.resource_name, it.pattern_type, &it.principal, &it.host, it.operation, it.permission_type))
+            .map(|it| {
+                (
+                    it.resource_type,
+                    &it.resource_name,
+                    it.pattern_type,
+                    &it.principal,
+                    &it.host,
+                    it.operation,
+                    it.permission_type,
+                )
+            })
             .collect();
         let (mut records, mut results) = (Vec::new(), Vec::new());
         for it in &request.creations {
             if let Err(text) = validate(it, has_networks) {
-                results.push(creation_error_result(ApiError::new(ErrorCode::InvalidRequest, text)));
+                results.push(creation_error_result(ApiError::new(
+                    ErrorCode::InvalidRequest,
+                    text,
+                )));
                 continue;
             }
-            let acl =
-                (it.resource_type, &it.resource_name, it.resource_pattern_type, &it.principal, &it.host, it.operation, it.permission_type);
+            let acl = (
+                it.resource_type,
+                &it.resource_name,
+                it.resource_pattern_type,
+                &it.principal,
+                &it.host,
+                it.operation,
+                it.permission_type,
+            );
             if known.insert(acl) {
                 records.push(to_acl_record(Uuid::random(&mut self.random), it.clone()));
             }
@@ -55,7 +82,13 @@ impl Controller {
             }
             results.push(AclCreationResult::default());
         }
-        ControllerResult { records, response: CreateAclsResponse { results, ..Default::default() } }
+        ControllerResult {
+            records,
+            response: CreateAclsResponse {
+                results,
+                ..Default::default()
+            },
+        }
     }
 
     /// Handles DeleteAcls. If the filters match too many ACLs, none is deleted.
@@ -70,14 +103,38 @@ impl Controller {
             doomed.extend(found.iter().map(|entry| entry.id));
             shown += found.len();
             if doomed.len() > MAX_RECORDS_PER_OPERATION || shown > MAX_DELETE_MATCHES {
-                let text = format!("Cannot remove more than {MAX_RECORDS_PER_OPERATION} acls in a single delete operation.");
-                return ControllerResult::without_records(reject_delete_acls(request, ApiError::new(ErrorCode::InvalidRequest, text)));
+                let text = format!(
+                    "Cannot remove more than {MAX_RECORDS_PER_OPERATION} acls in a single delete \
+                     operation."
+                );
+                return ControllerResult::without_records(reject_delete_acls(
+                    request,
+                    ApiError::new(ErrorCode::InvalidRequest, text),
+                ));
             }
             let matching_acls = found.into_iter().cloned().map(to_deleted_acl).collect();
-            filter_results.push(DeleteAclsFilterResult { matching_acls, error_message: None, ..Default::default() });
+            filter_results.push(DeleteAclsFilterResult {
+                matching_acls,
+                error_message: None,
+                ..Default::default()
+            });
         }
-        let records = doomed.into_iter().map(|id| VersionedRecord::new(RemoveAccessControlEntryRecord { id, ..Default::default() }, 0));
-        ControllerResult { records: records.collect(), response: DeleteAclsResponse { filter_results, ..Default::default() } }
+        let records = doomed.into_iter().map(|id| {
+            VersionedRecord::new(
+                RemoveAccessControlEntryRecord {
+                    id,
+                    ..Default::default()
+                },
+                0,
+            )
+        });
+        ControllerResult {
+            records: records.collect(),
+            response: DeleteAclsResponse {
+                filter_results,
+                ..Default::default()
+            },
+        }
     }
 }
 
@@ -94,22 +151,52 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
         ..Default::default()
     };
     if let Err(error) = validate_filter(&filter) {
-        return DescribeAclsResponse { error_code: error.code.code(), error_message: error.message, ..Default::default() };
+        return DescribeAclsResponse {
+            error_code: error.code.code(),
+            error_message: error.message,
+            ..Default::default()
+        };
     }
     let mut by_pattern: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for entry in find_matching(acls, &filter).cloned() {
-        let AccessControlEntry { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, .. } = entry;
-        let acl = AclDescription { principal, host, operation, permission_type, ..Default::default() };
-        by_pattern.entry((resource_type, resource_name, pattern_type)).or_default().push(acl);
+        let AccessControlEntry {
+            resource_type,
+            resource_name,
+            pattern_type,
+            principal,
+            host,
+            operation,
+            permission_type,
+            ..
+        } = entry;
+        let acl = AclDescription {
+            principal,
+            host,
+            operation,
+            permission_type,
+            ..Default::default()
+        };
+        by_pattern
+            .entry((resource_type, resource_name, pattern_type))
+            .or_default()
+            .push(acl);
     }
-    let resources = by_pattern.into_iter().map(|((resource_type, resource_name, pattern_type), acls)| DescribeAclsResource {
-        resource_type,
-        resource_name,
-        pattern_type,
-        acls,
+    let resources =
+        by_pattern
+            .into_iter()
+            .map(
+                |((resource_type, resource_name, pattern_type), acls)| DescribeAclsResource {
+                    resource_type,
+                    resource_name,
+                    pattern_type,
+                    acls,
+                    ..Default::default()
+                },
+            );
+    DescribeAclsResponse {
+        resources: resources.collect(),
         ..Default::default()
-    });
-    DescribeAclsResponse { resources: resources.collect(), ..Default::default() }
+    }
 }
 
 /// Converts a metadata ACL entry to the authorizer's type.
@@ -127,10 +214,19 @@ pub fn to_acl(entry: &AccessControlEntry) -> Acl {
 }
 
 fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
-    let (resource_type, pattern_type) = (ResourceType::from_code(acl.resource_type), PatternType::from_code(acl.resource_pattern_type));
-    let (operation, permission_type) = (AclOperation::from_code(acl.operation), AclPermissionType::from_code(acl.permission_type));
+    let (resource_type, pattern_type) = (
+        ResourceType::from_code(acl.resource_type),
+        PatternType::from_code(acl.resource_pattern_type),
+    );
+    let (operation, permission_type) = (
+        AclOperation::from_code(acl.operation),
+        AclPermissionType::from_code(acl.permission_type),
+    );
     if resource_type == ResourceType::Cluster && acl.resource_name != Resource::CLUSTER.name {
-        Err(format!("The only valid name for the CLUSTER resource is {}", Resource::CLUSTER.name))
+        Err(format!(
+            "The only valid name for the CLUSTER resource is {}",
+            Resource::CLUSTER.name
+        ))
     } else if acl.resource_name.is_empty() {
         Err("Invalid empty resource name".to_owned())
     } else if matches!(resource_type, ResourceType::Unknown | ResourceType::Any) {
@@ -139,15 +235,23 @@ fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
         Err(format!("Invalid patternType {pattern_type}"))
     } else if matches!(operation, AclOperation::Unknown | AclOperation::Any) {
         Err(format!("Invalid operation {operation}"))
-    } else if !matches!(permission_type, AclPermissionType::Allow | AclPermissionType::Deny) {
+    } else if !matches!(
+        permission_type,
+        AclPermissionType::Allow | AclPermissionType::Deny
+    ) {
         Err(format!("Invalid permissionType {permission_type}"))
     } else if !acl.principal.contains(':') {
         let reason = "no colon is present separating the principal type from the principal name";
-        Err(format!("Could not parse principal from `{}` ({reason})", acl.principal))
+        Err(format!(
+            "Could not parse principal from `{}` ({reason})",
+            acl.principal
+        ))
     } else if has_networks && acl.host.is_empty() {
         Err("Host pattern cannot be null or empty".to_owned())
     } else if has_networks && acl.host.contains('/') {
-        Network::parse(&acl.host).map(drop).map_err(|reason| format!("Invalid CIDR notation '{}': {reason}", acl.host))
+        Network::parse(&acl.host)
+            .map(drop)
+            .map_err(|reason| format!("Invalid CIDR notation '{}': {reason}", acl.host))
     } else {
         Ok(())
     }
@@ -157,56 +261,136 @@ fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), ApiError> {
     if ResourceType::from_code(filter.resource_type_filter) == ResourceType::Unknown
         || PatternType::from_code(filter.pattern_type_filter) == PatternType::Unknown
     {
-        return Err(ApiError::new(ErrorCode::InvalidRequest, "Unknown patternFilter."));
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            "Unknown patternFilter.",
+        ));
     }
     if AclOperation::from_code(filter.operation) == AclOperation::Unknown
         || AclPermissionType::from_code(filter.permission_type) == AclPermissionType::Unknown
     {
-        return Err(ApiError::new(ErrorCode::InvalidRequest, "Unknown entryFilter."));
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            "Unknown entryFilter.",
+        ));
     }
     Ok(())
 }
 
-fn find_matching<'a>(acls: &'a AclsImage, filter: &DeleteAclsFilter) -> impl Iterator<Item = &'a AccessControlEntry> {
-    acls.entries.values().map(|entry| &**entry).filter(move |entry| {
-        [ResourceType::Any.code(), entry.resource_type].contains(&filter.resource_type_filter)
-            && [AclOperation::Any.code(), entry.operation].contains(&filter.operation)
-            && [AclPermissionType::Any.code(), entry.permission_type].contains(&filter.permission_type)
-            && filter.principal_filter.as_ref().is_none_or(|principal| *principal == entry.principal)
-            && filter.host_filter.as_ref().is_none_or(|host| *host == entry.host)
-            && matches_pattern(filter, entry)
-    })
+fn find_matching<'a>(
+    acls: &'a AclsImage,
+    filter: &DeleteAclsFilter,
+) -> impl Iterator<Item = &'a AccessControlEntry> {
+    acls.entries
+        .values()
+        .map(|entry| &**entry)
+        .filter(move |entry| {
+            [ResourceType::Any.code(), entry.resource_type].contains(&filter.resource_type_filter)
+                && [AclOperation::Any.code(), entry.operation].contains(&filter.operation)
+                && [AclPermissionType::Any.code(), entry.permission_type]
+                    .contains(&filter.permission_type)
+                && filter
+                    .principal_filter
+                    .as_ref()
+                    .is_none_or(|principal| *principal == entry.principal)
+                && filter
+                    .host_filter
+                    .as_ref()
+                    .is_none_or(|host| *host == entry.host)
+                && matches_pattern(filter, entry)
+        })
 }
 
 fn matches_pattern(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> bool {
-    let (name, pattern) = (filter.resource_name_filter.as_deref(), entry.resource_name.as_str());
+    let (name, pattern) = (
+        filter.resource_name_filter.as_deref(),
+        entry.resource_name.as_str(),
+    );
     let has_the_name = name.is_none_or(|name| name == pattern);
-    match (PatternType::from_code(filter.pattern_type_filter), PatternType::from_code(entry.pattern_type)) {
+    match (
+        PatternType::from_code(filter.pattern_type_filter),
+        PatternType::from_code(entry.pattern_type),
+    ) {
         (PatternType::Any, _) => has_the_name,
-        (PatternType::Match, PatternType::Prefixed) => name.is_none_or(|name| name.starts_with(pattern)),
+        (PatternType::Match, PatternType::Prefixed) => {
+            name.is_none_or(|name| name.starts_with(pattern))
+        }
         (PatternType::Match, _) => has_the_name || pattern == WILDCARD,
         (wanted, found) => wanted == found && has_the_name,
     }
 }
 
 fn to_acl_record(id: Uuid, acl: AclCreation) -> VersionedRecord {
-    let AclCreation { resource_type, resource_name, resource_pattern_type, principal, host, operation, permission_type, .. } = acl;
-    let pattern = AccessControlEntryRecord { id, resource_type, resource_name, pattern_type: resource_pattern_type, ..Default::default() };
-    VersionedRecord::new(AccessControlEntryRecord { principal, host, operation, permission_type, ..pattern }, 0)
+    let AclCreation {
+        resource_type,
+        resource_name,
+        resource_pattern_type,
+        principal,
+        host,
+        operation,
+        permission_type,
+        ..
+    } = acl;
+    let pattern = AccessControlEntryRecord {
+        id,
+        resource_type,
+        resource_name,
+        pattern_type: resource_pattern_type,
+        ..Default::default()
+    };
+    VersionedRecord::new(
+        AccessControlEntryRecord {
+            principal,
+            host,
+            operation,
+            permission_type,
+            ..pattern
+        },
+        0,
+    )
 }
 
 fn to_deleted_acl(entry: AccessControlEntry) -> DeleteAclsMatchingAcl {
-    let AccessControlEntry { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, .. } = entry;
-    let success = DeleteAclsMatchingAcl { error_message: None, ..Default::default() };
-    DeleteAclsMatchingAcl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, ..success }
+    let AccessControlEntry {
+        resource_type,
+        resource_name,
+        pattern_type,
+        principal,
+        host,
+        operation,
+        permission_type,
+        ..
+    } = entry;
+    let success = DeleteAclsMatchingAcl {
+        error_message: None,
+        ..Default::default()
+    };
+    DeleteAclsMatchingAcl {
+        resource_type,
+        resource_name,
+        pattern_type,
+        principal,
+        host,
+        operation,
+        permission_type,
+        ..success
+    }
 }
 
 fn creation_error_result(error: ApiError) -> AclCreationResult {
-    AclCreationResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
+    AclCreationResult {
+        error_code: error.code.code(),
+        error_message: error.message,
+        ..Default::default()
+    }
 }
 
 fn filter_error_result(error: ApiError) -> DeleteAclsFilterResult {
-    DeleteAclsFilterResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
+    DeleteAclsFilterResult {
+        error_code: error.code.code(),
+        error_message: error.message,
+        ..Default::default()
+    }
 }
 
 /// Returns the error for ACL requests when no authorizer is configured.
@@ -217,10 +401,16 @@ pub fn security_disabled_error() -> ApiError {
 
 #[doc(hidden)]
 pub fn reject_create_acls(request: &CreateAclsRequest, error: ApiError) -> CreateAclsResponse {
-    CreateAclsResponse { results: vec![creation_error_result(error); request.creations.len()], ..Default::default() }
+    CreateAclsResponse {
+        results: vec![creation_error_result(error); request.creations.len()],
+        ..Default::default()
+    }
 }
 
 #[doc(hidden)]
 pub fn reject_delete_acls(request: &DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse {
-    DeleteAclsResponse { filter_results: vec![filter_error_result(error); request.filters.len()], ..Default::default() }
+    DeleteAclsResponse {
+        filter_results: vec![filter_error_result(error); request.filters.len()],
+        ..Default::default()
+    }
 }

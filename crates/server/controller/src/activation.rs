@@ -16,24 +16,42 @@ impl Controller {
         let mut records = Vec::new();
         if self.open_transaction().is_some() {
             let reason = Some("Controller failover".to_owned());
-            records.push(VersionedRecord::new(AbortTransactionRecord { reason, ..Default::default() }, 0));
+            records.push(VersionedRecord::new(
+                AbortTransactionRecord {
+                    reason,
+                    ..Default::default()
+                },
+                0,
+            ));
         }
         // Use the image from before any open metadata transaction.
-        let image = self.transaction.as_ref().map_or(&self.image, |transaction| &transaction.image);
+        let image = self
+            .transaction
+            .as_ref()
+            .map_or(&self.image, |transaction| &transaction.image);
         if image.features.metadata_version.is_some() {
             return records;
         }
         let level = |name: &str| {
             let levels = bootstrap.iter().filter_map(|record| match &record.record {
-                MetadataRecord::FeatureLevel(record) if record.name == name => Some(record.feature_level),
+                MetadataRecord::FeatureLevel(record) if record.name == name => {
+                    Some(record.feature_level)
+                }
                 _ => None,
             });
             levels.last().unwrap_or(0)
         };
-        let transactions = MetadataVersion(level(features::METADATA_VERSION)).has_metadata_transactions();
+        let transactions =
+            MetadataVersion(level(features::METADATA_VERSION)).has_metadata_transactions();
         if transactions {
             let name = Some("Bootstrap records".to_owned());
-            records.push(VersionedRecord::new(BeginTransactionRecord { name, ..Default::default() }, 0));
+            records.push(VersionedRecord::new(
+                BeginTransactionRecord {
+                    name,
+                    ..Default::default()
+                },
+                0,
+            ));
         }
         records.extend_from_slice(bootstrap);
         if level(features::ELIGIBLE_LEADER_REPLICAS_VERSION) > 0 {

@@ -14,11 +14,22 @@ use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult};
 
 impl Controller {
-    pub fn alter_partition(&mut self, request: &AlterPartitionRequest) -> ControllerResult<AlterPartitionResponse> {
+    pub fn alter_partition(
+        &mut self,
+        request: &AlterPartitionRequest,
+    ) -> ControllerResult<AlterPartitionResponse> {
         let broker_id = request.broker_id;
-        if self.image.cluster.broker(broker_id).is_none_or(|broker| broker.epoch != request.broker_epoch) {
+        if self
+            .image
+            .cluster
+            .broker(broker_id)
+            .is_none_or(|broker| broker.epoch != request.broker_epoch)
+        {
             let error_code = ErrorCode::StaleBrokerEpoch.code();
-            return ControllerResult::without_records(AlterPartitionResponse { error_code, ..Default::default() });
+            return ControllerResult::without_records(AlterPartitionResponse {
+                error_code,
+                ..Default::default()
+            });
         }
         let mut records = Vec::new();
         let topics = request.topics.iter().map(|wanted| {
@@ -30,9 +41,16 @@ impl Controller {
                 };
                 to_partition_result(partition.partition_index, altered)
             });
-            alter_partition_response::TopicData { topic_id: wanted.topic_id, partitions: partitions.collect(), ..Default::default() }
+            alter_partition_response::TopicData {
+                topic_id: wanted.topic_id,
+                partitions: partitions.collect(),
+                ..Default::default()
+            }
         });
-        let response = AlterPartitionResponse { topics: topics.collect(), ..Default::default() };
+        let response = AlterPartitionResponse {
+            topics: topics.collect(),
+            ..Default::default()
+        };
         log_rejections(broker_id, &response);
         ControllerResult { records, response }
     }
@@ -46,25 +64,58 @@ impl Controller {
         records: &mut Vec<VersionedRecord>,
     ) -> Result<PartitionRegistration, ErrorCode> {
         let index = wanted.partition_index;
-        let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let (isr, recovery_state) = self.validate_isr(broker_id, partition, wanted).inspect_err(|code| {
-            tracing::debug!(broker_id, topic = topic.name, index, ?wanted, ?partition, "AlterPartition refused: {}", code.name());
-        })?;
-        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let partition = topic
+            .partition(index)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let (isr, recovery_state) = self
+            .validate_isr(broker_id, partition, wanted)
+            .inspect_err(|code| {
+                tracing::debug!(
+                    broker_id,
+                    topic = topic.name,
+                    index,
+                    ?wanted,
+                    ?partition,
+                    "AlterPartition refused: {}",
+                    code.name()
+                );
+            })?;
+        let acceptable =
+            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
         let change = PartitionChange {
-            election: if self.allows_unclean_election(&topic.name) { Election::Unclean } else { Election::Online },
+            election: if self.allows_unclean_election(&topic.name) {
+                Election::Unclean
+            } else {
+                Election::Online
+            },
             target_isr: isr,
             target_recovery_state: recovery_state,
-            ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
+            ..self.partition_change_builder(
+                topic,
+                index,
+                partition,
+                &acceptable,
+                &default_directory,
+                self.min_isr(topic),
+            )
         };
-        let Some(record) = change.build() else { return Ok(PartitionRegistration::clone(partition)) };
-        let MetadataRecord::PartitionChange(change) = &record.record else { return Err(ErrorCode::UnknownServerError) };
-        let changed = replay::merge(partition, change).map_err(|_| ErrorCode::UnknownServerError)?;
+        let Some(record) = change.build() else {
+            return Ok(PartitionRegistration::clone(partition));
+        };
+        let MetadataRecord::PartitionChange(change) = &record.record else {
+            return Err(ErrorCode::UnknownServerError);
+        };
+        let changed =
+            replay::merge(partition, change).map_err(|_| ErrorCode::UnknownServerError)?;
         records.push(record);
         // If the change completes a reassignment that removes the leader, it is still applied. The
         // error makes the old leader wait for the new metadata.
-        if changed.leader == broker_id { Ok(changed) } else { Err(ErrorCode::NewLeaderElected) }
+        if changed.leader == broker_id {
+            Ok(changed)
+        } else {
+            Err(ErrorCode::NewLeaderElected)
+        }
     }
 
     /// Validates the requested ISR and recovery state, and returns them.
@@ -76,7 +127,9 @@ impl Controller {
     ) -> Result<(Vec<i32>, LeaderRecoveryState), ErrorCode> {
         // The leader knows newer metadata, so this node is probably not the active controller any
         // more.
-        if wanted.leader_epoch > partition.leader_epoch || wanted.partition_epoch > partition.partition_epoch {
+        if wanted.leader_epoch > partition.leader_epoch
+            || wanted.partition_epoch > partition.partition_epoch
+        {
             return Err(ErrorCode::NotController);
         }
         if wanted.leader_epoch < partition.leader_epoch {
@@ -95,16 +148,21 @@ impl Controller {
         if !is_subset || !is_distinct || !isr.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let recovery_state = LeaderRecoveryState::from_code(wanted.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
+        let recovery_state = LeaderRecoveryState::from_code(wanted.leader_recovery_state)
+            .ok_or(ErrorCode::InvalidRequest)?;
         if recovery_state == LeaderRecoveryState::Recovering
             && (isr.len() > 1 || partition.leader_recovery_state == LeaderRecoveryState::Recovered)
         {
             return Err(ErrorCode::InvalidRequest);
         }
         // Differs: Kafka adds a replica whose directory has failed since its last fetch.
-        let is_offline =
-            |id: &i32| !partition.isr.contains(id) && partition.directory(*id).is_some() && !self.has_online_replica(partition, *id);
-        if !members.iter().all(|member| self.is_isr_eligible(member)) || isr.iter().any(is_offline) {
+        let is_offline = |id: &i32| {
+            !partition.isr.contains(id)
+                && partition.directory(*id).is_some()
+                && !self.has_online_replica(partition, *id)
+        };
+        if !members.iter().all(|member| self.is_isr_eligible(member)) || isr.iter().any(is_offline)
+        {
             return Err(ErrorCode::IneligibleReplica);
         }
         Ok((isr, recovery_state))
@@ -113,7 +171,9 @@ impl Controller {
     /// Returns whether the broker's epoch is current and it is unfenced and not shutting down.
     fn is_isr_eligible(&self, member: &BrokerState) -> bool {
         let broker = self.image.cluster.broker(member.broker_id);
-        broker.is_some_and(|broker| broker.is_active() && (member.broker_epoch == -1 || member.broker_epoch == broker.epoch))
+        broker.is_some_and(|broker| {
+            broker.is_active() && (member.broker_epoch == -1 || member.broker_epoch == broker.epoch)
+        })
     }
 }
 
@@ -121,10 +181,15 @@ impl Controller {
 fn log_rejections(broker_id: i32, response: &AlterPartitionResponse) {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let codes = partitions.map(|partition| ErrorCode::from_code(partition.error_code));
-    let mut refusals = codes.filter(|code| !matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected));
+    let mut refusals =
+        codes.filter(|code| !matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected));
     if let Some(first) = refusals.next() {
         let partitions = 1 + refusals.count();
-        tracing::info!(cause = first.name(), partitions, "rejected ISR changes requested by broker {broker_id}");
+        tracing::info!(
+            cause = first.name(),
+            partitions,
+            "rejected ISR changes requested by broker {broker_id}"
+        );
     }
 }
 
@@ -133,10 +198,21 @@ fn requested_isr(wanted: &PartitionData) -> Vec<BrokerState> {
     if !wanted.new_isr_with_epochs.is_empty() {
         return wanted.new_isr_with_epochs.clone();
     }
-    wanted.new_isr.iter().map(|&broker_id| BrokerState { broker_id, broker_epoch: -1, ..Default::default() }).collect()
+    wanted
+        .new_isr
+        .iter()
+        .map(|&broker_id| BrokerState {
+            broker_id,
+            broker_epoch: -1,
+            ..Default::default()
+        })
+        .collect()
 }
 
-fn to_partition_result(partition_index: i32, altered: Result<PartitionRegistration, ErrorCode>) -> alter_partition_response::PartitionData {
+fn to_partition_result(
+    partition_index: i32,
+    altered: Result<PartitionRegistration, ErrorCode>,
+) -> alter_partition_response::PartitionData {
     match altered {
         Ok(partition) => alter_partition_response::PartitionData {
             partition_index,
@@ -147,6 +223,10 @@ fn to_partition_result(partition_index: i32, altered: Result<PartitionRegistrati
             partition_epoch: partition.partition_epoch,
             ..Default::default()
         },
-        Err(code) => alter_partition_response::PartitionData { partition_index, error_code: code.code(), ..Default::default() },
+        Err(code) => alter_partition_response::PartitionData {
+            partition_index,
+            error_code: code.code(),
+            ..Default::default()
+        },
     }
 }

@@ -13,21 +13,33 @@ pub struct ApiError {
 impl ApiError {
     /// Appends a suggested fix to the message.
     pub(super) fn with_advice(self, advice: &str) -> ApiError {
-        ApiError::new(self.code, format!("{} {advice}", self.message.unwrap_or_default()))
+        ApiError::new(
+            self.code,
+            format!("{} {advice}", self.message.unwrap_or_default()),
+        )
     }
 
     pub fn new(code: ErrorCode, message: impl Into<String>) -> ApiError {
-        ApiError { code, message: Some(message.into()) }
+        ApiError {
+            code,
+            message: Some(message.into()),
+        }
     }
 
     /// Returns the error with the code's default message.
     pub fn generic(code: ErrorCode) -> ApiError {
-        ApiError { code, message: Some(code.message().to_owned()) }
+        ApiError {
+            code,
+            message: Some(code.message().to_owned()),
+        }
     }
 
     /// Returns the code without a message.
     pub fn bare(code: ErrorCode) -> ApiError {
-        ApiError { code, message: None }
+        ApiError {
+            code,
+            message: None,
+        }
     }
 
     /// Returns the value for success.

@@ -28,8 +28,18 @@ pub fn stored_settings(image: &MetadataImage) -> StoredSettings {
 
 /// Returns a partition's replicas before and after its reassignment.
 pub fn original_and_target_replicas(partition: &PartitionRegistration) -> (Vec<i32>, Vec<i32>) {
-    let without = |left_out: &[i32]| partition.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect();
-    (without(&partition.adding_replicas), without(&partition.removing_replicas))
+    let without = |left_out: &[i32]| {
+        partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|id| !left_out.contains(id))
+            .collect()
+    };
+    (
+        without(&partition.adding_replicas),
+        without(&partition.removing_replicas),
+    )
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -73,34 +83,81 @@ impl Controller {
     pub(super) fn balance(&self, step: &BalancerStep) -> ControllerResult<BalancerOutcome> {
         let (cancel, begin, elect, settings) = match step {
             BalancerStep::Throttle(throttles) => return self.throttle(throttles),
-            BalancerStep::Move { cancel, begin, elect, settings } => (cancel, begin, elect, settings),
+            BalancerStep::Move {
+                cancel,
+                begin,
+                elect,
+                settings,
+            } => (cancel, begin, elect, settings),
         };
-        let mut records: Vec<VersionedRecord> = cancel.iter().filter_map(|one| self.cancel_balancer_move(one)).collect();
-        let (mut outcome, is_allowed) = (BalancerOutcome::default(), stored_settings(&self.image) == **settings);
+        let mut records: Vec<VersionedRecord> = cancel
+            .iter()
+            .filter_map(|one| self.cancel_balancer_move(one))
+            .collect();
+        let (mut outcome, is_allowed) = (
+            BalancerOutcome::default(),
+            stored_settings(&self.image) == **settings,
+        );
         for one in begin {
             match is_allowed.then(|| self.start_balancer_move(one)).flatten() {
                 None => _ = outcome.outdated.insert(one.name.clone()),
                 Some(Ok(record)) => records.extend(record),
-                Some(Err(error)) => _ = outcome.refused.insert(one.name.clone(), error.message.unwrap_or_default()),
+                Some(Err(error)) => {
+                    _ = outcome
+                        .refused
+                        .insert(one.name.clone(), error.message.unwrap_or_default())
+                }
             }
         }
         // Ignore failed elections, which the balancer retries.
-        elect.iter().for_each(|name| drop(self.elect_leader(&name.topic, name.partition, Election::Preferred, &mut records)));
-        ControllerResult { records, response: outcome }
+        elect.iter().for_each(|name| {
+            drop(self.elect_leader(
+                &name.topic,
+                name.partition,
+                Election::Preferred,
+                &mut records,
+            ))
+        });
+        ControllerResult {
+            records,
+            response: outcome,
+        }
     }
 
     /// Starts a reassignment, or returns `None` if the plan is stale. Unlike a client request, the
     /// target may keep a replica on an unregistered broker until there is a replacement.
-    fn start_balancer_move(&self, Reassignment { name, from, to }: &Reassignment) -> Option<Result<Option<VersionedRecord>, ApiError>> {
+    fn start_balancer_move(
+        &self,
+        Reassignment { name, from, to }: &Reassignment,
+    ) -> Option<Result<Option<VersionedRecord>, ApiError>> {
         let topic = self.image.topics.topic(&name.topic)?;
-        let partition = topic.partition(name.partition).filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
-        let is_open = |id: &i32| self.image.cluster.broker(*id).is_some_and(|broker| broker.is_active() && !is_cordoned(broker));
-        if !to.iter().enumerate().all(|(at, id)| !to[..at].contains(id) && (from.contains(id) || is_open(id))) {
+        let partition = topic
+            .partition(name.partition)
+            .filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
+        let is_open = |id: &i32| {
+            self.image
+                .cluster
+                .broker(*id)
+                .is_some_and(|broker| broker.is_active() && !is_cordoned(broker))
+        };
+        if !to
+            .iter()
+            .enumerate()
+            .all(|(at, id)| !to[..at].contains(id) && (from.contains(id) || is_open(id)))
+        {
             return None;
         }
-        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let acceptable =
+            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.partition_change_builder(topic, name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(
+            topic,
+            name.partition,
+            partition,
+            &acceptable,
+            &default_directory,
+            self.min_isr(topic),
+        );
         Some(self.change_replicas(&name.topic, to, false, change))
     }
 
@@ -109,51 +166,108 @@ impl Controller {
     /// leader.
     fn cancel_balancer_move(&self, one: &Reassignment) -> Option<VersionedRecord> {
         let topic = self.image.topics.topic(&one.name.topic)?;
-        let partition = topic.partition(one.name.partition).filter(|it| it.is_reassigning())?;
+        let partition = topic
+            .partition(one.name.partition)
+            .filter(|it| it.is_reassigning())?;
         let (mut replicas, target) = original_and_target_replicas(partition);
         replicas.shared_sort_by_key(|id| one.from.iter().position(|other| other == id));
-        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
-        for &new in partition.adding_replicas.iter().filter(|id| partition.isr.contains(id)) {
-            let is_dispensable = |id: i32| !partition.isr.contains(&id) && (!target.contains(&id) || !acceptable(id));
-            let worst = replicas.iter_mut().filter(|id| is_dispensable(**id)).min_by_key(|id| (acceptable(**id), target.contains(id)));
+        let acceptable =
+            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        for &new in partition
+            .adding_replicas
+            .iter()
+            .filter(|id| partition.isr.contains(id))
+        {
+            let is_dispensable = |id: i32| {
+                !partition.isr.contains(&id) && (!target.contains(&id) || !acceptable(id))
+            };
+            let worst = replicas
+                .iter_mut()
+                .filter(|id| is_dispensable(**id))
+                .min_by_key(|id| (acceptable(**id), target.contains(id)));
             worst.into_iter().for_each(|id| *id = new);
         }
-        let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| replicas.contains(id)).collect();
+        let isr: Vec<i32> = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|id| replicas.contains(id))
+            .collect();
         if target != one.to || !isr.iter().any(|id| acceptable(*id)) {
             return None;
         }
         let default_directory = |id: i32| self.default_directory(id);
-        let change =
-            self.partition_change_builder(topic, one.name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(
+            topic,
+            one.name.partition,
+            partition,
+            &acceptable,
+            &default_directory,
+            self.min_isr(topic),
+        );
         let (target_removing, target_adding) = (Vec::new(), Vec::new());
-        PartitionChange { election: Election::Online, target_isr: isr, target_replicas: replicas, target_removing, target_adding, ..change }
-            .build()
+        PartitionChange {
+            election: Election::Online,
+            target_isr: isr,
+            target_replicas: replicas,
+            target_removing,
+            target_adding,
+            ..change
+        }
+        .build()
     }
 
     /// Sets throttles without revalidating a topic's other configs: none depends on them, and an
     /// invalid one must not block re-replication.
     fn throttle(&self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
         let (mut records, mut outcome) = (Vec::new(), BalancerOutcome::default());
-        for ((name, list), own) in throttles.lists.iter().filter(|((name, _), _)| self.image.topics.topic(name).is_some()) {
+        for ((name, list), own) in throttles
+            .lists
+            .iter()
+            .filter(|((name, _), _)| self.image.topics.topic(name).is_some())
+        {
             let topic = ConfigResource::topic(name);
             let present = self.image.configs.value(&topic, list).unwrap_or_default();
-            let foreign = throttle_markers::entries(present).filter(|entry| !throttle_markers::has_marker(CONTROLLER_MARK, entry));
-            let value = foreign.chain(own.iter().map(String::as_str)).collect::<Vec<_>>().join(",");
+            let foreign = throttle_markers::entries(present)
+                .filter(|entry| !throttle_markers::has_marker(CONTROLLER_MARK, entry));
+            let value = foreign
+                .chain(own.iter().map(String::as_str))
+                .collect::<Vec<_>>()
+                .join(",");
             if throttle_markers::is_wildcard(present) || value.len() > MAX_VALUE_LENGTH {
                 outcome.unthrottled.insert(
                     name.clone(),
-                    format!("its {list} is {}", if throttle_markers::is_wildcard(present) { "*" } else { "too long" }),
+                    format!(
+                        "its {list} is {}",
+                        if throttle_markers::is_wildcard(present) {
+                            "*"
+                        } else {
+                            "too long"
+                        }
+                    ),
                 );
             } else {
-                records.push(config_record(&topic, list, Some(value).filter(|value| !value.is_empty())));
+                records.push(config_record(
+                    &topic,
+                    list,
+                    Some(value).filter(|value| !value.is_empty()),
+                ));
             }
         }
         for ((id, name), rate) in &throttles.rates {
             let broker = ConfigResource::broker(*id);
-            if self.image.configs.value(&broker, name).is_none_or(|present| throttle_markers::owner_marker(present) == CONTROLLER_MARK) {
+            if self
+                .image
+                .configs
+                .value(&broker, name)
+                .is_none_or(|present| throttle_markers::owner_marker(present) == CONTROLLER_MARK)
+            {
                 records.push(config_record(&broker, name, rate.clone()));
             }
         }
-        ControllerResult { records, response: outcome }
+        ControllerResult {
+            records,
+            response: outcome,
+        }
     }
 }

@@ -51,13 +51,20 @@ pub fn serves(partition: &PartitionRegistration, id: i32) -> bool {
 
 impl Controller {
     /// Handles BrokerRegistration.
-    pub fn register_broker(&mut self, request: &BrokerRegistrationRequest) -> ControllerResult<BrokerRegistrationResponse> {
+    pub fn register_broker(
+        &mut self,
+        request: &BrokerRegistrationRequest,
+    ) -> ControllerResult<BrokerRegistrationResponse> {
         match self.try_register_broker(request) {
             Ok(outcome) => outcome,
             Err(error) => {
                 tracing::warn!(broker = request.broker_id, error = %error.code, reason = ?error.message, "registration refused");
                 let error_code = error.code.code();
-                ControllerResult::without_records(BrokerRegistrationResponse { error_code, broker_epoch: -1, ..Default::default() })
+                ControllerResult::without_records(BrokerRegistrationResponse {
+                    error_code,
+                    broker_epoch: -1,
+                    ..Default::default()
+                })
             }
         }
     }
@@ -68,14 +75,20 @@ impl Controller {
     ) -> Result<ControllerResult<BrokerRegistrationResponse>, ApiError> {
         let id = request.broker_id;
         if request.cluster_id != self.cluster_id {
-            let text = format!("Expected cluster ID {}, but got cluster ID {}", self.cluster_id, request.cluster_id);
+            let text = format!(
+                "Expected cluster ID {}, but got cluster ID {}",
+                self.cluster_id, request.cluster_id
+            );
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
         let existing = self.image.cluster.broker(id).cloned();
-        let same_incarnation = existing.as_ref().is_some_and(|existing| existing.incarnation_id == request.incarnation_id);
+        let same_incarnation = existing
+            .as_ref()
+            .is_some_and(|existing| existing.incarnation_id == request.incarnation_id);
         if existing.is_some() && !same_incarnation && self.sessions.is_valid(id, self.now_ms) {
-            let text = "Another broker is registered with that broker id. If the broker was recently restarted this should \
-                        self-resolve once the heartbeat manager expires the broker's session.";
+            let text = "Another broker is registered with that broker id. If the broker was \
+                        recently restarted this should self-resolve once the heartbeat manager \
+                        expires the broker's session.";
             return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
         }
         if request.is_migrating_zk_broker {
@@ -84,7 +97,8 @@ impl Controller {
         }
         // Differs: Kafka has no backup restore. ottla uses this error code only for this case.
         if awaits_restore(&self.image, id, request.previous_broker_epoch) {
-            let text = "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
+            let text =
+                "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
         let version = self.metadata_version();
@@ -118,7 +132,11 @@ impl Controller {
                     ..Default::default()
                 })
                 .collect(),
-            log_dirs: if version.has_directories() { request.log_dirs.clone() } else { Vec::new() },
+            log_dirs: if version.has_directories() {
+                request.log_dirs.clone()
+            } else {
+                Vec::new()
+            },
             ..Default::default()
         };
         let mut records = Vec::new();
@@ -129,7 +147,8 @@ impl Controller {
                 record.broker_epoch = existing.epoch;
             }
             existing => {
-                let clean = existing.is_some_and(|existing| existing.epoch == request.previous_broker_epoch);
+                let clean = existing
+                    .is_some_and(|existing| existing.epoch == request.previous_broker_epoch);
                 self.handle_broker_shutdown(id, clean, &mut records);
                 if request.previous_broker_epoch == EMPTY_BROKER_EPOCH {
                     self.mark_replicas_lost(id, &record.log_dirs, &mut records);
@@ -139,8 +158,17 @@ impl Controller {
             }
         }
         let broker_epoch = record.broker_epoch;
-        records.push(VersionedRecord::new(record, version.register_broker_record_version()));
-        Ok(ControllerResult { records, response: BrokerRegistrationResponse { broker_epoch, ..Default::default() } })
+        records.push(VersionedRecord::new(
+            record,
+            version.register_broker_record_version(),
+        ));
+        Ok(ControllerResult {
+            records,
+            response: BrokerRegistrationResponse {
+                broker_epoch,
+                ..Default::default()
+            },
+        })
     }
 
     fn validate_directories(&self, id: i32, directories: &[Uuid]) -> Result<(), ApiError> {
@@ -148,7 +176,10 @@ impl Controller {
         if directories.is_empty() {
             return invalid("No directories specified in request".to_owned());
         }
-        if directories.iter().any(|&directory| directory::is_reserved(directory)) {
+        if directories
+            .iter()
+            .any(|&directory| directory::is_reserved(directory))
+        {
             return invalid("Reserved directory ID in request".to_owned());
         }
         let mut sorted = directories.to_vec();
@@ -156,33 +187,65 @@ impl Controller {
         if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
             return invalid("Duplicate directory ID in request".to_owned());
         }
-        for other in self.image.cluster.brokers.values().filter(|broker| broker.id != id) {
-            if let Some(shared) = directories.iter().find(|directory| other.directories.contains(directory)) {
-                return invalid(format!("Broker {} is already registered with directory {shared}", other.id));
+        for other in self
+            .image
+            .cluster
+            .brokers
+            .values()
+            .filter(|broker| broker.id != id)
+        {
+            if let Some(shared) = directories
+                .iter()
+                .find(|directory| other.directories.contains(directory))
+            {
+                return invalid(format!(
+                    "Broker {} is already registered with directory {shared}",
+                    other.id
+                ));
             }
         }
         Ok(())
     }
 
     /// Checks that the broker supports the finalized level of every feature.
-    fn validate_features(&self, offered: &[broker_registration_request::Feature]) -> Result<(), ApiError> {
+    fn validate_features(
+        &self,
+        offered: &[broker_registration_request::Feature],
+    ) -> Result<(), ApiError> {
         let features = &self.image.features;
-        let offered: BTreeMap<&str, (i16, i16)> =
-            offered.iter().map(|f| (f.name.as_str(), (f.min_supported_version, f.max_supported_version))).collect_map();
+        let offered: BTreeMap<&str, (i16, i16)> = offered
+            .iter()
+            .map(|f| {
+                (
+                    f.name.as_str(),
+                    (f.min_supported_version, f.max_supported_version),
+                )
+            })
+            .collect_map();
         if !offered.contains_key(features::METADATA_VERSION) {
-            let text = format!("Request features do not contain '{}'", features::METADATA_VERSION);
+            let text = format!(
+                "Request features do not contain '{}'",
+                features::METADATA_VERSION
+            );
             return Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         }
-        let finalized = features.finalized.iter().map(|(name, &level)| (name.as_str(), level));
+        let finalized = features
+            .finalized
+            .iter()
+            .map(|(name, &level)| (name.as_str(), level));
         let metadata_version = (features::METADATA_VERSION, self.metadata_version().0);
-        let zero = offered.keys().filter(|name| !features.finalized.contains_key(**name)).map(|&name| (name, 0));
+        let zero = offered
+            .keys()
+            .filter(|name| !features.finalized.contains_key(**name))
+            .map(|&name| (name, 0));
         let zero = zero.filter(|(name, _)| *name != features::METADATA_VERSION);
         for (name, level) in finalized.chain([metadata_version]).chain(zero) {
             let (min, max) = offered.get(name).copied().unwrap_or((0, 0));
             if level < min || level > max {
                 let text = format!(
-                    "Unable to register because the broker does not support finalized version {level} of {name}. The broker wants \
-                     a version between {min} and {max}, inclusive."
+                    "Unable to register because the broker does not support finalized version \
+                     {level} of {name}. The broker wants a version between {min} and {max}, \
+                     inclusive."
                 );
                 return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
             }
@@ -191,7 +254,10 @@ impl Controller {
     }
 
     /// Handles UnregisterBroker.
-    pub fn unregister_broker(&mut self, request: &UnregisterBrokerRequest) -> ControllerResult<UnregisterBrokerResponse> {
+    pub fn unregister_broker(
+        &mut self,
+        request: &UnregisterBrokerRequest,
+    ) -> ControllerResult<UnregisterBrokerResponse> {
         let id = request.broker_id;
         let Some(broker) = self.image.cluster.broker(id).cloned() else {
             return ControllerResult::without_records(UnregisterBrokerResponse {
@@ -201,41 +267,72 @@ impl Controller {
             });
         };
         let mut records = Vec::new();
-        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
-        self.move_leaders(removed, &mut records, |partition| partition.isr.contains(&id));
-        self.move_leaders(removed, &mut records, |partition| partition.elr.contains(&id));
-        let record = UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch, ..Default::default() };
+        let removed = BrokerTransition {
+            removed: Some(id),
+            ..BrokerTransition::default()
+        };
+        self.move_leaders(removed, &mut records, |partition| {
+            partition.isr.contains(&id)
+        });
+        self.move_leaders(removed, &mut records, |partition| {
+            partition.elr.contains(&id)
+        });
+        let record = UnregisterBrokerRecord {
+            broker_id: id,
+            broker_epoch: broker.epoch,
+            ..Default::default()
+        };
         records.push(VersionedRecord::new(record, 0));
         // Differs: in Kafka, the next broker with this id inherits the cordon of a drained one.
         let resource = ConfigResource::broker(id);
-        if self.image.configs.value(&resource, CORDONED_LOG_DIRS).is_some_and(|dirs| dirs.trim() == "*") {
+        if self
+            .image
+            .configs
+            .value(&resource, CORDONED_LOG_DIRS)
+            .is_some_and(|dirs| dirs.trim() == "*")
+        {
             records.push(config_record(&resource, CORDONED_LOG_DIRS, None));
         }
-        ControllerResult { records, response: UnregisterBrokerResponse::default() }
+        ControllerResult {
+            records,
+            response: UnregisterBrokerResponse::default(),
+        }
     }
 
     /// Handles ControllerRegistration, which reports a controller's endpoints and features.
-    pub fn register_controller(&mut self, request: &ControllerRegistrationRequest) -> ControllerResult<ControllerRegistrationResponse> {
+    pub fn register_controller(
+        &mut self,
+        request: &ControllerRegistrationRequest,
+    ) -> ControllerResult<ControllerRegistrationResponse> {
         if !self.metadata_version().has_controller_registration() {
             return ControllerResult::without_records(ControllerRegistrationResponse {
                 error_code: ErrorCode::UnsupportedVersion.code(),
-                error_message: Some("The current MetadataVersion is too old to support controller registrations.".to_owned()),
+                error_message: Some(
+                    "The current MetadataVersion is too old to support controller registrations."
+                        .to_owned(),
+                ),
                 ..Default::default()
             });
         }
-        let end_points = request.listeners.iter().map(|listener| register_controller_record::ControllerEndpoint {
-            name: listener.name.clone(),
-            host: listener.host.clone(),
-            port: listener.port,
-            security_protocol: listener.security_protocol,
-            ..Default::default()
+        let end_points = request.listeners.iter().map(|listener| {
+            register_controller_record::ControllerEndpoint {
+                name: listener.name.clone(),
+                host: listener.host.clone(),
+                port: listener.port,
+                security_protocol: listener.security_protocol,
+                ..Default::default()
+            }
         });
-        let features = request.features.iter().map(|feature| register_controller_record::ControllerFeature {
-            name: feature.name.clone(),
-            min_supported_version: feature.min_supported_version,
-            max_supported_version: feature.max_supported_version,
-            ..Default::default()
-        });
+        let features =
+            request
+                .features
+                .iter()
+                .map(|feature| register_controller_record::ControllerFeature {
+                    name: feature.name.clone(),
+                    min_supported_version: feature.min_supported_version,
+                    max_supported_version: feature.max_supported_version,
+                    ..Default::default()
+                });
         let record = RegisterControllerRecord {
             controller_id: request.controller_id,
             incarnation_id: request.incarnation_id,
@@ -243,56 +340,106 @@ impl Controller {
             features: features.collect(),
             ..Default::default()
         };
-        ControllerResult { records: vec![VersionedRecord::new(record, 0)], response: ControllerRegistrationResponse::default() }
+        ControllerResult {
+            records: vec![VersionedRecord::new(record, 0)],
+            response: ControllerRegistrationResponse::default(),
+        }
     }
 
     /// Handles UnregisterController. A running controller will register again.
-    pub(super) fn unregister_controller(&self, request: &UnregisterControllerRequest) -> ControllerResult<UnregisterControllerResponse> {
+    pub(super) fn unregister_controller(
+        &self,
+        request: &UnregisterControllerRequest,
+    ) -> ControllerResult<UnregisterControllerResponse> {
         let controller_id = request.controller_id;
         let (error_code, text) = if controller_id == self.node_id {
-            (ErrorCode::InvalidRequest.code(), "Controller cannot unregister itself while it is active.".to_owned())
+            (
+                ErrorCode::InvalidRequest.code(),
+                "Controller cannot unregister itself while it is active.".to_owned(),
+            )
         } else if !self.metadata_version().has_controller_unregistration() {
             (
                 ErrorCode::UnsupportedVersion.code(),
-                "The current MetadataVersion is too old to support controller unregistration.".to_owned(),
+                "The current MetadataVersion is too old to support controller unregistration."
+                    .to_owned(),
             )
         } else if !self.image.cluster.controllers.contains_key(&controller_id) {
-            (LaterErrorCode::ControllerIdNotRegistered.code(), format!("Controller ID {controller_id} is not currently registered."))
+            (
+                LaterErrorCode::ControllerIdNotRegistered.code(),
+                format!("Controller ID {controller_id} is not currently registered."),
+            )
         } else {
-            let record = UnregisterControllerRecord { controller_id, ..Default::default() };
-            return ControllerResult { records: vec![VersionedRecord::new(record, 0)], response: UnregisterControllerResponse::default() };
+            let record = UnregisterControllerRecord {
+                controller_id,
+                ..Default::default()
+            };
+            return ControllerResult {
+                records: vec![VersionedRecord::new(record, 0)],
+                response: UnregisterControllerResponse::default(),
+            };
         };
-        ControllerResult::without_records(UnregisterControllerResponse { error_code, error_message: Some(text), ..Default::default() })
+        ControllerResult::without_records(UnregisterControllerResponse {
+            error_code,
+            error_message: Some(text),
+            ..Default::default()
+        })
     }
 
     /// Handles BrokerHeartbeat.
-    pub fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> ControllerResult<BrokerHeartbeatResponse> {
+    pub fn heartbeat(
+        &mut self,
+        request: &BrokerHeartbeatRequest,
+    ) -> ControllerResult<BrokerHeartbeatResponse> {
         let id = request.broker_id;
-        let Some(broker) = self.image.cluster.broker(id).filter(|broker| broker.epoch == request.broker_epoch).cloned() else {
+        let Some(broker) = self
+            .image
+            .cluster
+            .broker(id)
+            .filter(|broker| broker.epoch == request.broker_epoch)
+            .cloned()
+        else {
             let error_code = ErrorCode::StaleBrokerEpoch.code();
-            return ControllerResult::without_records(BrokerHeartbeatResponse { error_code, ..Default::default() });
+            return ControllerResult::without_records(BrokerHeartbeatResponse {
+                error_code,
+                ..Default::default()
+            });
         };
-        let registered_at = self.registration_offsets.get(&id).copied().unwrap_or(i64::MAX);
+        let registered_at = self
+            .registration_offsets
+            .get(&id)
+            .copied()
+            .unwrap_or(i64::MAX);
         let caught_up = request.current_metadata_offset >= registered_at;
         let state = self.sessions.state(id);
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
         // Partitions may remain after earlier steps or a controller failover.
-        let is_due = state != next || (next == BrokerState::ControlledShutdown && self.exceeds_partition_count(id, 0));
+        let is_due = state != next
+            || (next == BrokerState::ControlledShutdown && self.exceeds_partition_count(id, 0));
         if is_due {
             match next {
-                BrokerState::Fenced | BrokerState::ShutdownNow => self.handle_broker_fenced(id, broker.epoch, &mut records),
-                BrokerState::Unfenced => self.handle_broker_unfenced(id, broker.epoch, &mut records),
+                BrokerState::Fenced | BrokerState::ShutdownNow => {
+                    self.handle_broker_fenced(id, broker.epoch, &mut records)
+                }
+                BrokerState::Unfenced => {
+                    self.handle_broker_unfenced(id, broker.epoch, &mut records)
+                }
                 BrokerState::ControlledShutdown => {
-                    let handover_pace = self.sessions.handover_pace(id, request.current_metadata_offset, self.now_ms);
+                    let handover_pace = self.sessions.handover_pace(
+                        id,
+                        request.current_metadata_offset,
+                        self.now_ms,
+                    );
                     self.handle_controlled_shutdown(id, broker.epoch, handover_pace, &mut records);
                 }
             }
         }
-        self.sessions.touch(id, request.current_metadata_offset, self.now_ms);
+        self.sessions
+            .touch(id, request.current_metadata_offset, self.now_ms);
         if next == BrokerState::ControlledShutdown && !records.is_empty() {
             let end_offset = self.next_offset + records.len() as i64;
-            self.sessions.update_controlled_shutdown_offset(id, end_offset - 1);
+            self.sessions
+                .update_controlled_shutdown_offset(id, end_offset - 1);
         }
         // Differs: Kafka keeps a stopped broker's session, which blocks a restart until it expires.
         if next == BrokerState::ShutdownNow {
@@ -322,21 +469,35 @@ impl Controller {
         ControllerResult { records, response }
     }
 
-    fn next_broker_state(&self, state: BrokerState, request: &BrokerHeartbeatRequest, caught_up: bool) -> BrokerState {
+    fn next_broker_state(
+        &self,
+        state: BrokerState,
+        request: &BrokerHeartbeatRequest,
+        caught_up: bool,
+    ) -> BrokerState {
         match state {
             BrokerState::Fenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Fenced if !request.want_fence && caught_up => BrokerState::Unfenced,
             BrokerState::Fenced => BrokerState::Fenced,
-            BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
+            BrokerState::Unfenced if request.want_fence && request.want_shut_down => {
+                BrokerState::ShutdownNow
+            }
             BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
-            BrokerState::Unfenced if request.want_shut_down && self.leads_anything(request.broker_id) => BrokerState::ControlledShutdown,
-            BrokerState::Unfenced if request.want_shut_down && self.can_hand_over_gradually(request.broker_id) => {
+            BrokerState::Unfenced
+                if request.want_shut_down && self.leads_anything(request.broker_id) =>
+            {
+                BrokerState::ControlledShutdown
+            }
+            BrokerState::Unfenced
+                if request.want_shut_down && self.can_hand_over_gradually(request.broker_id) =>
+            {
                 BrokerState::ControlledShutdown
             }
             BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced => BrokerState::Unfenced,
             BrokerState::ControlledShutdown
-                if self.exceeds_partition_count(request.broker_id, 0) || !self.sessions.may_finish_shutdown(request.broker_id) =>
+                if self.exceeds_partition_count(request.broker_id, 0)
+                    || !self.sessions.may_finish_shutdown(request.broker_id) =>
             {
                 BrokerState::ControlledShutdown
             }
@@ -345,27 +506,54 @@ impl Controller {
     }
 
     fn leads_anything(&self, id: i32) -> bool {
-        self.image.topics.iter().any(|topic| topic.partitions.values().any(|partition| partition.leader == id))
+        self.image.topics.iter().any(|topic| {
+            topic
+                .partitions
+                .values()
+                .any(|partition| partition.leader == id)
+        })
     }
 
     fn exceeds_partition_count(&self, id: i32, count: usize) -> bool {
-        let partitions = self.image.topics.iter().flat_map(|topic| topic.partitions.values());
-        partitions.filter(|partition| serves(partition, id)).nth(count).is_some()
+        let partitions = self
+            .image
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.values());
+        partitions
+            .filter(|partition| serves(partition, id))
+            .nth(count)
+            .is_some()
     }
 
     /// A gradual handover helps only if other brokers are active and none is stopping.
     fn can_hand_over_gradually(&self, id: i32) -> bool {
-        let others = || self.image.cluster.brokers.values().filter(|broker| broker.id != id && !broker.fenced);
-        others().next().is_some() && others().all(|broker| broker.is_active()) && self.exceeds_partition_count(id, PARTITIONS_PER_HANDOVER)
+        let others = || {
+            self.image
+                .cluster
+                .brokers
+                .values()
+                .filter(|broker| broker.id != id && !broker.fenced)
+        };
+        others().next().is_some()
+            && others().all(|broker| broker.is_active())
+            && self.exceeds_partition_count(id, PARTITIONS_PER_HANDOVER)
     }
 
     /// Fences one broker whose session has expired, and returns its id.
     pub fn fence_stale_broker(&mut self) -> ControllerResult<Option<i32>> {
-        let Some(id) = self.sessions.stale(self.now_ms) else { return ControllerResult::without_records(None) };
-        let Some(broker) = self.image.cluster.broker(id).cloned() else { return ControllerResult::without_records(None) };
+        let Some(id) = self.sessions.stale(self.now_ms) else {
+            return ControllerResult::without_records(None);
+        };
+        let Some(broker) = self.image.cluster.broker(id).cloned() else {
+            return ControllerResult::without_records(None);
+        };
         let mut records = Vec::new();
         self.handle_broker_fenced(id, broker.epoch, &mut records);
-        ControllerResult { records, response: Some(id) }
+        ControllerResult {
+            records,
+            response: Some(id),
+        }
     }
 
     /// Ends the session of a broker whose process is known to have exited.
@@ -376,7 +564,13 @@ impl Controller {
     /// Ends the session of a broker and fences it.
     pub fn end_session(&mut self, ended: EndedBroker) -> ControllerResult<ErrorCode> {
         let is_meant = |epoch: i64| ended.broker_epoch.is_none_or(|ended| ended == epoch);
-        let Some(broker) = self.image.cluster.broker(ended.broker_id).filter(|broker| is_meant(broker.epoch)).cloned() else {
+        let Some(broker) = self
+            .image
+            .cluster
+            .broker(ended.broker_id)
+            .filter(|broker| is_meant(broker.epoch))
+            .cloned()
+        else {
             return ControllerResult::without_records(ErrorCode::StaleBrokerEpoch);
         };
         self.sessions.expire(broker.id);
@@ -384,20 +578,39 @@ impl Controller {
         if !broker.fenced {
             self.handle_broker_fenced(broker.id, broker.epoch, &mut records);
         }
-        ControllerResult { records, response: ErrorCode::None }
+        ControllerResult {
+            records,
+            response: ErrorCode::None,
+        }
     }
 
     fn handle_broker_fenced(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
-        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
+        let removed = BrokerTransition {
+            removed: Some(id),
+            ..BrokerTransition::default()
+        };
         self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
-        let record = BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, fenced: 1, ..Default::default() };
+        let record = BrokerRegistrationChangeRecord {
+            broker_id: id,
+            broker_epoch: epoch,
+            fenced: 1,
+            ..Default::default()
+        };
         records.push(VersionedRecord::new(record, 0));
     }
 
     fn handle_broker_unfenced(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
-        let record = BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, fenced: -1, ..Default::default() };
+        let record = BrokerRegistrationChangeRecord {
+            broker_id: id,
+            broker_epoch: epoch,
+            fenced: -1,
+            ..Default::default()
+        };
         records.push(VersionedRecord::new(record, 0));
-        let added = BrokerTransition { added: Some(id), ..BrokerTransition::default() };
+        let added = BrokerTransition {
+            added: Some(id),
+            ..BrokerTransition::default()
+        };
         self.move_leaders(added, records, |partition| !partition.has_leader());
     }
 
@@ -407,24 +620,49 @@ impl Controller {
     #[doc(hidden)]
     pub fn missed_election_records(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
-        self.move_leaders(BrokerTransition::default(), &mut records, |partition| !partition.has_leader());
+        self.move_leaders(BrokerTransition::default(), &mut records, |partition| {
+            !partition.has_leader()
+        });
         records
     }
 
-    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, handover_pace: HandoverPace, records: &mut Vec<VersionedRecord>) {
-        if !self.image.cluster.broker(id).is_some_and(|broker| broker.in_controlled_shutdown) {
-            let record =
-                BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, in_controlled_shutdown: 1, ..Default::default() };
+    fn handle_controlled_shutdown(
+        &self,
+        id: i32,
+        epoch: i64,
+        handover_pace: HandoverPace,
+        records: &mut Vec<VersionedRecord>,
+    ) {
+        if !self
+            .image
+            .cluster
+            .broker(id)
+            .is_some_and(|broker| broker.in_controlled_shutdown)
+        {
+            let record = BrokerRegistrationChangeRecord {
+                broker_id: id,
+                broker_epoch: epoch,
+                in_controlled_shutdown: 1,
+                ..Default::default()
+            };
             records.push(VersionedRecord::new(record, 1));
         }
-        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
+        let removed = BrokerTransition {
+            removed: Some(id),
+            ..BrokerTransition::default()
+        };
         if handover_pace == HandoverPace::All || !self.can_hand_over_gradually(id) {
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         } else if handover_pace == HandoverPace::Step {
             // Move leaderships first, because they cause the most downtime if the broker is killed.
             let (leads, taken) = (self.leads_anything(id), Cell::new(0));
             self.move_leaders(removed, records, |partition| {
-                let is_next = taken.get() < PARTITIONS_PER_HANDOVER && if leads { partition.leader == id } else { serves(partition, id) };
+                let is_next = taken.get() < PARTITIONS_PER_HANDOVER
+                    && if leads {
+                        partition.leader == id
+                    } else {
+                        serves(partition, id)
+                    };
                 taken.set(taken.get() + usize::from(is_next));
                 is_next
             });
@@ -435,11 +673,17 @@ impl Controller {
     /// may have lost unflushed records, so its replicas also leave the ELR.
     fn handle_broker_shutdown(&self, id: i32, clean: bool, records: &mut Vec<VersionedRecord>) {
         if self.elr_enabled() && !clean {
-            let unclean = BrokerTransition { unclean: Some(id), ..BrokerTransition::default() };
+            let unclean = BrokerTransition {
+                unclean: Some(id),
+                ..BrokerTransition::default()
+            };
             self.move_leaders(unclean, records, |partition| partition.isr.contains(&id));
             self.move_leaders(unclean, records, |partition| partition.elr.contains(&id));
         } else {
-            let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
+            let removed = BrokerTransition {
+                removed: Some(id),
+                ..BrokerTransition::default()
+            };
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         }
     }
@@ -450,17 +694,34 @@ impl Controller {
         offline: &[Uuid],
         records: &mut Vec<VersionedRecord>,
     ) {
-        let newly: Vec<Uuid> = broker.directories.iter().copied().filter(|id| offline.contains(id)).collect();
+        let newly: Vec<Uuid> = broker
+            .directories
+            .iter()
+            .copied()
+            .filter(|id| offline.contains(id))
+            .collect();
         if newly.is_empty() {
             return;
         }
         let id = broker.id;
-        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
-        self.move_leaders(removed, records, |partition| partition.directory(id).is_some_and(|dir| newly.contains(&dir)));
+        let removed = BrokerTransition {
+            removed: Some(id),
+            ..BrokerTransition::default()
+        };
+        self.move_leaders(removed, records, |partition| {
+            partition
+                .directory(id)
+                .is_some_and(|dir| newly.contains(&dir))
+        });
         let record = BrokerRegistrationChangeRecord {
             broker_id: id,
             broker_epoch: broker.epoch,
-            log_dirs: broker.directories.iter().copied().filter(|id| !offline.contains(id)).collect(),
+            log_dirs: broker
+                .directories
+                .iter()
+                .copied()
+                .filter(|id| !offline.contains(id))
+                .collect(),
             ..Default::default()
         };
         records.push(VersionedRecord::new(record, 2));
@@ -476,8 +737,17 @@ impl Controller {
         for topic in self.image.topics.iter() {
             // Load each topic's configs lazily, at most once.
             let mut rules = None;
-            for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| affected(partition)) {
-                let (min_isr, unclean) = *rules.get_or_insert_with(|| (self.min_isr(topic), self.allows_unclean_election(&topic.name)));
+            for (&index, partition) in topic
+                .partitions
+                .iter()
+                .filter(|(_, partition)| affected(partition))
+            {
+                let (min_isr, unclean) = *rules.get_or_insert_with(|| {
+                    (
+                        self.min_isr(topic),
+                        self.allows_unclean_election(&topic.name),
+                    )
+                });
                 let acceptable = |id: i32| {
                     let alive = movement.removed != Some(id)
                         && movement.unclean != Some(id)
@@ -487,10 +757,26 @@ impl Controller {
                 let default_directory = |id: i32| self.default_directory(id);
                 let gone = [movement.removed, movement.unclean];
                 let change = PartitionChange {
-                    election: if unclean { Election::Unclean } else { Election::Online },
-                    target_isr: partition.isr.iter().copied().filter(|&id| !gone.contains(&Some(id))).collect(),
+                    election: if unclean {
+                        Election::Unclean
+                    } else {
+                        Election::Online
+                    },
+                    target_isr: partition
+                        .isr
+                        .iter()
+                        .copied()
+                        .filter(|&id| !gone.contains(&Some(id)))
+                        .collect(),
                     unclean_shutdown: movement.unclean.into_iter().collect(),
-                    ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, min_isr)
+                    ..self.partition_change_builder(
+                        topic,
+                        index,
+                        partition,
+                        &acceptable,
+                        &default_directory,
+                        min_isr,
+                    )
                 };
                 records.extend(change.build());
             }
@@ -527,17 +813,28 @@ impl Controller {
     }
 
     pub(super) fn has_online_replica(&self, partition: &PartitionRegistration, id: i32) -> bool {
-        let Some(directory) = partition.directory(id) else { return false };
-        self.image.cluster.broker(id).is_some_and(|broker| broker.has_online_directory(directory))
+        let Some(directory) = partition.directory(id) else {
+            return false;
+        };
+        self.image
+            .cluster
+            .broker(id)
+            .is_some_and(|broker| broker.has_online_directory(directory))
     }
 
     pub(super) fn min_isr(&self, topic: &Arc<TopicImage>) -> usize {
-        let configured = self.topic_config(&topic.name, MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1);
-        let replication_factor = topic.partition(0).map_or(usize::MAX, |partition| partition.replicas.len());
+        let configured = self
+            .topic_config(&topic.name, MIN_ISR)
+            .and_then(|value| value.parse().ok())
+            .unwrap_or(1);
+        let replication_factor = topic
+            .partition(0)
+            .map_or(usize::MAX, |partition| partition.replicas.len());
         replication_factor.min(configured)
     }
 
     pub(super) fn allows_unclean_election(&self, topic: &str) -> bool {
-        self.topic_config(topic, UNCLEAN_ELECTION).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.topic_config(topic, UNCLEAN_ELECTION)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }

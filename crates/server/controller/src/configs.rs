@@ -63,21 +63,46 @@ struct ResourceResult {
 
 impl Controller {
     /// Handles AlterConfigs, which replaces all configs of each resource.
-    pub fn alter_configs(&mut self, request: &AlterConfigsRequest) -> ControllerResult<AlterConfigsResponse> {
-        let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
+    pub fn alter_configs(
+        &mut self,
+        request: &AlterConfigsRequest,
+    ) -> ControllerResult<AlterConfigsResponse> {
+        let resources = request.resources.iter().map(|resource| {
+            (
+                resource.resource_type,
+                resource.resource_name.as_str(),
+                resource,
+            )
+        });
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
-            let configs = wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect_map();
+            let configs = wanted
+                .configs
+                .iter()
+                .map(|config| (config.name.clone(), config.value.clone()))
+                .collect_map();
             controller.replace_configs(resource, &configs)
         });
-        let responses = results.into_iter().map(|result| alter_configs_response::AlterConfigsResourceResponse {
-            error_code: result.error.code.code(),
-            error_message: result.error.message,
-            resource_type: result.type_,
-            resource_name: result.name,
-            ..Default::default()
+        let responses = results.into_iter().map(|result| {
+            alter_configs_response::AlterConfigsResourceResponse {
+                error_code: result.error.code.code(),
+                error_message: result.error.message,
+                resource_type: result.type_,
+                resource_name: result.name,
+                ..Default::default()
+            }
         });
-        let response = AlterConfigsResponse { responses: responses.collect(), ..Default::default() };
-        ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
+        let response = AlterConfigsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        };
+        ControllerResult {
+            records: if request.validate_only {
+                Vec::new()
+            } else {
+                records
+            },
+            response,
+        }
     }
 
     /// Handles IncrementalAlterConfigs.
@@ -85,7 +110,13 @@ impl Controller {
         &mut self,
         request: &IncrementalAlterConfigsRequest,
     ) -> ControllerResult<IncrementalAlterConfigsResponse> {
-        let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
+        let resources = request.resources.iter().map(|resource| {
+            (
+                resource.resource_type,
+                resource.resource_name.as_str(),
+                resource,
+            )
+        });
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
             // If a request changes a config several times, the last change wins.
             let mut changes = BTreeMap::new();
@@ -98,15 +129,27 @@ impl Controller {
             }
             controller.change_configs(resource, &changes)
         });
-        let responses = results.into_iter().map(|result| incremental_alter_configs_response::AlterConfigsResourceResponse {
-            error_code: result.error.code.code(),
-            error_message: result.error.message,
-            resource_type: result.type_,
-            resource_name: result.name,
-            ..Default::default()
+        let responses = results.into_iter().map(|result| {
+            incremental_alter_configs_response::AlterConfigsResourceResponse {
+                error_code: result.error.code.code(),
+                error_message: result.error.message,
+                resource_type: result.type_,
+                resource_name: result.name,
+                ..Default::default()
+            }
         });
-        let response = IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() };
-        ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
+        let response = IncrementalAlterConfigsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        };
+        ControllerResult {
+            records: if request.validate_only {
+                Vec::new()
+            } else {
+                records
+            },
+            response,
+        }
     }
 
     /// Rejects unknown types and duplicates, and changes each resource atomically.
@@ -115,15 +158,30 @@ impl Controller {
         resources: impl Iterator<Item = (i8, &'a str, &'a T)>,
         change: impl Fn(&Controller, &ConfigResource, &'a T) -> Result<Vec<VersionedRecord>, ApiError>,
     ) -> (Vec<VersionedRecord>, Vec<ResourceResult>) {
-        let (mut results, mut wanted, mut duplicates) = (Vec::new(), Vec::<(ConfigResource, &T)>::new(), BTreeSet::new());
+        let (mut results, mut wanted, mut duplicates) = (
+            Vec::new(),
+            Vec::<(ConfigResource, &T)>::new(),
+            BTreeSet::new(),
+        );
         for (type_, name, resource) in resources {
-            let known = ConfigResourceType::from_code(type_).filter(|type_| *type_ != ConfigResourceType::BrokerLogger);
+            let known = ConfigResourceType::from_code(type_)
+                .filter(|type_| *type_ != ConfigResourceType::BrokerLogger);
             let Some(known) = known else {
-                let error = ApiError::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {type_}."));
-                results.push(ResourceResult { type_, name: name.to_owned(), error });
+                let error = ApiError::new(
+                    ErrorCode::UnsupportedVersion,
+                    format!("Unknown resource type {type_}."),
+                );
+                results.push(ResourceResult {
+                    type_,
+                    name: name.to_owned(),
+                    error,
+                });
                 continue;
             };
-            let key = ConfigResource { type_: known, name: name.to_owned() };
+            let key = ConfigResource {
+                type_: known,
+                name: name.to_owned(),
+            };
             if duplicates.contains(&key) {
                 continue;
             }
@@ -131,7 +189,11 @@ impl Controller {
             wanted.retain(|(other, _)| *other != key);
             if wanted.len() < before {
                 let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate resource.");
-                results.push(ResourceResult { type_, name: name.to_owned(), error });
+                results.push(ResourceResult {
+                    type_,
+                    name: name.to_owned(),
+                    error,
+                });
                 duplicates.insert(key);
             } else {
                 wanted.push((key, resource));
@@ -141,13 +203,20 @@ impl Controller {
         for (resource, wanted) in wanted {
             let changed = change(self, &resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {
-                    return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE));
+                    return Err(ApiError::new(
+                        ErrorCode::PolicyViolation,
+                        topics::TOO_LARGE_MESSAGE,
+                    ));
                 }
                 self.accept_by_policy(&resource, &changed, &mut accepted)?;
                 records.extend(changed);
                 Ok(())
             });
-            results.push(ResourceResult { type_: resource.type_.code(), name: resource.name, error: to_api_error(changed) });
+            results.push(ResourceResult {
+                type_: resource.type_.code(),
+                name: resource.name,
+                error: to_api_error(changed),
+            });
         }
         let clearing = self.clear_elr_records(&records);
         records.extend(clearing);
@@ -162,8 +231,10 @@ impl Controller {
         if configs.is_empty() {
             return Ok(Vec::new());
         }
-        let mut records: Vec<VersionedRecord> =
-            configs.iter().map(|(name, value)| config_record(resource, name, Some(value.clone()))).collect();
+        let mut records: Vec<VersionedRecord> = configs
+            .iter()
+            .map(|(name, value)| config_record(resource, name, Some(value.clone())))
+            .collect();
         self.validate_changes(resource, &records, true)?;
         let clearing = self.clear_elr_records(&records);
         records.extend(clearing);
@@ -184,11 +255,20 @@ impl Controller {
                 AlterOperation::Delete => None,
                 AlterOperation::Append | AlterOperation::Subtract => {
                     if !self.schema.is_list(resource.type_, name) {
-                        let text = format!("Can't {} to key {name} because its type is not LIST.", operation.name());
+                        let text = format!(
+                            "Can't {} to key {name} because its type is not LIST.",
+                            operation.name()
+                        );
                         return Err(ApiError::new(ErrorCode::InvalidConfig, text));
                     }
-                    let base = current_value.cloned().or_else(|| self.schema.default_value(resource.type_, name));
-                    Some(apply_list_operation(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
+                    let base = current_value
+                        .cloned()
+                        .or_else(|| self.schema.default_value(resource.type_, name));
+                    Some(apply_list_operation(
+                        base.as_deref().unwrap_or_default(),
+                        operation,
+                        value.unwrap_or_default(),
+                    ))
                 }
             };
             if is_effective_change(resource, name, current_value, new_value.as_ref()) {
@@ -206,8 +286,12 @@ impl Controller {
         wanted: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let current = self.configs_of(resource);
-        let set = wanted.iter().filter(|(name, value)| is_effective_change(resource, name, current.get(*name), value.as_ref()));
-        let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
+        let set = wanted.iter().filter(|(name, value)| {
+            is_effective_change(resource, name, current.get(*name), value.as_ref())
+        });
+        let mut records: Vec<VersionedRecord> = set
+            .map(|(name, value)| config_record(resource, name, value.clone()))
+            .collect();
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
         self.keep_tiering_default(resource, &mut records);
@@ -215,40 +299,63 @@ impl Controller {
         Ok(records)
     }
 
-    fn validate_changes(&self, resource: &ConfigResource, records: &[VersionedRecord], is_new: bool) -> Result<(), ApiError> {
+    fn validate_changes(
+        &self,
+        resource: &ConfigResource,
+        records: &[VersionedRecord],
+        is_new: bool,
+    ) -> Result<(), ApiError> {
         let existing = self.configs_of(resource);
-        let mut configs: BTreeMap<String, Option<String>> =
-            existing.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect_map();
+        let mut configs: BTreeMap<String, Option<String>> = existing
+            .iter()
+            .map(|(name, value)| (name.clone(), Some(value.clone())))
+            .collect_map();
         for record in records {
-            let MetadataRecord::Config(record) = &record.record else { continue };
-            if record.name == MIN_ISR && resource.type_ == ConfigResourceType::Broker && self.elr_enabled() {
+            let MetadataRecord::Config(record) = &record.record else {
+                continue;
+            };
+            if record.name == MIN_ISR
+                && resource.type_ == ConfigResourceType::Broker
+                && self.elr_enabled()
+            {
                 let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
                 if !resource.name.is_empty() {
-                    return invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.");
+                    return invalid(
+                        "Broker-level min.insync.replicas cannot be altered while ELR is enabled.",
+                    );
                 }
                 if record.value.is_none() {
-                    return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
+                    return invalid(
+                        "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
+                    );
                 }
             }
             if record.name == LOG_REMOTE_STORAGE_ENABLE
                 && resource.type_ == ConfigResourceType::Broker
-                && record.value.as_ref().is_some_and(|value| is_provider_reference(value) && existing.get(&record.name) != Some(value))
+                && record.value.as_ref().is_some_and(|value| {
+                    is_provider_reference(value) && existing.get(&record.name) != Some(value)
+                })
             {
-                let text =
-                    format!("{} needs a plain value, because the controller does not resolve config provider references.", record.name);
+                let text = format!(
+                    "{} needs a plain value, because the controller does not resolve config \
+                     provider references.",
+                    record.name
+                );
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
             if record.name == CORDONED_LOG_DIRS
                 && resource.type_ == ConfigResourceType::Broker
                 && !self.metadata_version().has_cordoned_directories()
             {
-                let text = "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0";
+                let text = "The cordoned.log.dirs configuration value cannot be set because it \
+                            requires metadata.version >= 4.3-IV0";
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
             match &record.value {
                 Some(value) if value.encode_utf16().count() > MAX_VALUE_LENGTH => {
                     let text = format!(
-                        "The configuration value cannot be added because it exceeds the maximum value size of {MAX_VALUE_LENGTH} bytes."
+                        "The configuration value cannot be added because it exceeds the maximum \
+                         value size of {MAX_VALUE_LENGTH} bytes."
                     );
                     return Err(ApiError::new(ErrorCode::InvalidConfig, text));
                 }
@@ -261,13 +368,21 @@ impl Controller {
             && let Some(Some(queue)) = configs.get(DEAD_LETTER_QUEUE)
             && existing.get(DEAD_LETTER_QUEUE) != Some(queue)
         {
-            self.check_dead_letter_queue(queue.trim()).map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
+            self.check_dead_letter_queue(queue.trim())
+                .map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
         }
         if resource.type_ == ConfigResourceType::Topic {
-            let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
+            let set = configs
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?)))
+                .collect_map();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
-        if is_new { Ok(()) } else { self.validate_existence(resource) }
+        if is_new {
+            Ok(())
+        } else {
+            self.validate_existence(resource)
+        }
     }
 
     /// Rejects an unusable dead-letter queue. Differs: Kafka accepts it and drops the records.
@@ -292,11 +407,20 @@ impl Controller {
                 Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, text))
             }
             ConfigResourceType::Broker if !resource.name.is_empty() => {
-                let known = |id: i32| self.image.cluster.broker(id).is_some() || self.image.cluster.controllers.contains_key(&id);
+                let known = |id: i32| {
+                    self.image.cluster.broker(id).is_some()
+                        || self.image.cluster.controllers.contains_key(&id)
+                };
                 match resource.name.parse() {
                     Ok(id) if known(id) => Ok(()),
-                    Ok(id) => Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, format!("No node with id {id} found."))),
-                    Err(_) => Err(ApiError::new(ErrorCode::InvalidRequest, format!("Invalid broker name {}", resource.name))),
+                    Ok(id) => Err(ApiError::new(
+                        ErrorCode::BrokerIdNotRegistered,
+                        format!("No node with id {id} found."),
+                    )),
+                    Err(_) => Err(ApiError::new(
+                        ErrorCode::InvalidRequest,
+                        format!("Invalid broker name {}", resource.name),
+                    )),
                 }
             }
             _ => Ok(()),
@@ -317,18 +441,39 @@ impl Controller {
             type_ if type_ == ConfigResourceType::Topic.code() => record.resource_name.clone(),
             _ => String::new(),
         });
-        clearing.map(|topic_name| VersionedRecord::new(ClearElrRecord { topic_name, ..Default::default() }, 0)).collect()
+        clearing
+            .map(|topic_name| {
+                VersionedRecord::new(
+                    ClearElrRecord {
+                        topic_name,
+                        ..Default::default()
+                    },
+                    0,
+                )
+            })
+            .collect()
     }
 }
 
 /// Returns whether a config change needs a record. Broker configs always do, to trigger keystore
 /// and file reloads (KAFKA-14136). Schema validation configs always do too: brokers may hold a
 /// value that an older ottla wrote without a backup and that this controller has lost.
-fn is_effective_change(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
-    resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
+fn is_effective_change(
+    resource: &ConfigResource,
+    name: &str,
+    current: Option<&String>,
+    new: Option<&String>,
+) -> bool {
+    resource.type_ == ConfigResourceType::Broker
+        || current != new
+        || validation_configs::contains(name)
 }
 
-pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {
+pub(super) fn config_record(
+    resource: &ConfigResource,
+    name: &str,
+    value: Option<String>,
+) -> VersionedRecord {
     let record = ConfigRecord {
         resource_type: resource.type_.code(),
         resource_name: resource.name.clone(),
@@ -360,7 +505,13 @@ mod tests {
     #[test]
     fn lists_grow_and_shrink_without_repetition() {
         assert_eq!(apply_list_operation("", AlterOperation::Append, "a"), "a");
-        assert_eq!(apply_list_operation("a", AlterOperation::Append, "b,a"), "a,b");
-        assert_eq!(apply_list_operation("a,b", AlterOperation::Subtract, "a,c"), "b");
+        assert_eq!(
+            apply_list_operation("a", AlterOperation::Append, "b,a"),
+            "a,b"
+        );
+        assert_eq!(
+            apply_list_operation("a,b", AlterOperation::Subtract, "a,c"),
+            "b"
+        );
     }
 }

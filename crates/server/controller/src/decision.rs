@@ -29,14 +29,25 @@ pub struct Decision {
 impl Decision {
     /// Describes the records of an operation, which `controller` has not replayed yet. Returns
     /// `None` for bookkeeping, such as a block of producer ids.
-    pub fn of(controller: &Controller, operation: &Operation, records: &[VersionedRecord]) -> Option<Decision> {
-        let change_kinds = ChangeSummary::from_records(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
-        let is_stopping = matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
+    pub fn of(
+        controller: &Controller,
+        operation: &Operation,
+        records: &[VersionedRecord],
+    ) -> Option<Decision> {
+        let change_kinds = ChangeSummary::from_records(
+            &controller.image,
+            records,
+            matches!(operation, Operation::AlterPartition(_)),
+        )?;
+        let is_stopping =
+            matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
         // Leaderless partitions are expected when a single-broker cluster stops.
         let has_others = controller.image.cluster.brokers.len() > 1;
         let is_warning = change_kinds.has(ChangeKind::FailedDirectory)
             || (change_kinds.has(ChangeKind::Fenced) && !is_stopping)
-            || (has_others && (change_kinds.has(ChangeKind::Offline) || change_kinds.has(ChangeKind::ElectedUnclean)));
+            || (has_others
+                && (change_kinds.has(ChangeKind::Offline)
+                    || change_kinds.has(ChangeKind::ElectedUnclean)));
         Some(Decision {
             text: change_kinds.text(),
             cause: describe_cause(controller, operation, &change_kinds),
@@ -46,22 +57,40 @@ impl Decision {
     }
 
     /// Describes the [first records](Controller::activation_records) of a controller.
-    pub fn from_activation(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+    pub fn from_activation(
+        controller: &Controller,
+        records: &[VersionedRecord],
+    ) -> Option<Decision> {
         let change_kinds = ChangeSummary::from_records(&controller.image, records, false)?;
         let cause = "bootstrapping the cluster from its formatted metadata".to_owned();
-        Some(Decision { text: change_kinds.text(), cause, partitions: change_kinds.partitions, is_warning: false })
+        Some(Decision {
+            text: change_kinds.text(),
+            cause,
+            partitions: change_kinds.partitions,
+            is_warning: false,
+        })
     }
 
     /// Describes the elections that the previous controller missed.
-    pub fn from_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+    pub fn from_missed_elections(
+        controller: &Controller,
+        records: &[VersionedRecord],
+    ) -> Option<Decision> {
         let cause = "the previous controller stopped before electing these leaders".to_owned();
-        Decision::from_activation(controller, records).map(|decision| Decision { cause, ..decision })
+        Decision::from_activation(controller, records)
+            .map(|decision| Decision { cause, ..decision })
     }
 
     /// Describes the configs that a new controller [restores](Controller::reconcile_backups).
-    pub fn from_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
-        let cause = "restored from backup, because Apache Kafka or an older ottla dropped or deleted these configs".to_owned();
-        Decision::from_activation(controller, records).map(|decision| Decision { cause, ..decision })
+    pub fn from_restored_configs(
+        controller: &Controller,
+        records: &[VersionedRecord],
+    ) -> Option<Decision> {
+        let cause = "restored from backup, because Apache Kafka or an older ottla dropped or \
+                     deleted these configs"
+            .to_owned();
+        Decision::from_activation(controller, records)
+            .map(|decision| Decision { cause, ..decision })
     }
 
     /// Logs the decision. `offset` is the metadata log offset of its first record.
@@ -75,30 +104,54 @@ impl Decision {
     }
 }
 
-fn describe_cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSummary) -> String {
+fn describe_cause(
+    controller: &Controller,
+    operation: &Operation,
+    change_kinds: &ChangeSummary,
+) -> String {
     let cause = match operation {
-        Operation::AlterPartition(request) => return format!("the leader, broker {}, requested an ISR change", request.broker_id),
+        Operation::AlterPartition(request) => {
+            return format!(
+                "the leader, broker {}, requested an ISR change",
+                request.broker_id
+            );
+        }
         Operation::AssignReplicasToDirs(_) if change_kinds.has(ChangeKind::ElectedUnclean) => {
             "the last leader's log directory was lost, and the brokers reported their logs"
         }
-        Operation::AssignReplicasToDirs(request) => return format!("broker {} reported its replicas' log directories", request.broker_id),
+        Operation::AssignReplicasToDirs(request) => {
+            return format!(
+                "broker {} reported its replicas' log directories",
+                request.broker_id
+            );
+        }
         Operation::Balance(_) => "the balancer (balancer.mode)",
         Operation::BrokerHeartbeat(request) => describe_heartbeat_cause(request, change_kinds),
         Operation::BrokerRegistration(request) => describe_registration_cause(controller, request),
         Operation::ControllerRegistration(_) => "the controller has started or taken over",
         Operation::EndSession(_) => "the broker's process has ended",
         Operation::Periodic(PeriodicTask::FenceStaleBroker) => {
-            return format!("no heartbeat for {} ms (broker.session.timeout.ms)", controller.sessions.timeout_ms());
+            return format!(
+                "no heartbeat for {} ms (broker.session.timeout.ms)",
+                controller.sessions.timeout_ms()
+            );
         }
-        Operation::Periodic(PeriodicTask::BalanceLeaders) => "the preferred replicas are in sync (auto.leader.rebalance.enable)",
-        Operation::Periodic(PeriodicTask::ElectUncleanLeaders) => "no replica in sync is alive (unclean.leader.election.enable)",
+        Operation::Periodic(PeriodicTask::BalanceLeaders) => {
+            "the preferred replicas are in sync (auto.leader.rebalance.enable)"
+        }
+        Operation::Periodic(PeriodicTask::ElectUncleanLeaders) => {
+            "no replica in sync is alive (unclean.leader.election.enable)"
+        }
         Operation::SweepTokens(_) => "the tokens have expired",
         requested => return format!("the request {}", requested.name()),
     };
     cause.to_owned()
 }
 
-fn describe_heartbeat_cause(request: &BrokerHeartbeatRequest, change_kinds: &ChangeSummary) -> &'static str {
+fn describe_heartbeat_cause(
+    request: &BrokerHeartbeatRequest,
+    change_kinds: &ChangeSummary,
+) -> &'static str {
     if request.want_shut_down {
         "the broker is stopping"
     } else if change_kinds.has(ChangeKind::Fenced) {
@@ -112,11 +165,18 @@ fn describe_heartbeat_cause(request: &BrokerHeartbeatRequest, change_kinds: &Cha
     }
 }
 
-fn describe_registration_cause(controller: &Controller, request: &BrokerRegistrationRequest) -> &'static str {
+fn describe_registration_cause(
+    controller: &Controller,
+    request: &BrokerRegistrationRequest,
+) -> &'static str {
     match controller.image.cluster.broker(request.broker_id) {
         None => "the broker is new",
-        Some(known) if known.incarnation_id == request.incarnation_id => "the same process registered again",
-        Some(known) if known.epoch == request.previous_broker_epoch => "the broker has started after a clean stop",
+        Some(known) if known.incarnation_id == request.incarnation_id => {
+            "the same process registered again"
+        }
+        Some(known) if known.epoch == request.previous_broker_epoch => {
+            "the broker has started after a clean stop"
+        }
         Some(_) => "the broker has started after an unclean stop",
     }
 }

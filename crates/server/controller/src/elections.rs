@@ -4,7 +4,9 @@
 
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use ottla_wire::protocol::messages::elect_leaders_response::{
+    PartitionResult, ReplicaElectionResult,
+};
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
@@ -17,16 +19,26 @@ const MAX_ELECTIONS_PER_PASS: usize = 1000;
 
 impl Controller {
     /// Handles ElectLeaders.
-    pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> ControllerResult<ElectLeadersResponse> {
+    pub fn elect_leaders(
+        &mut self,
+        request: &ElectLeadersRequest,
+    ) -> ControllerResult<ElectLeadersResponse> {
         let election = match request.election_type {
             0 => Election::Preferred,
             1 => Election::Unclean,
             unknown => {
-                let error = ApiError::new(ErrorCode::InvalidRequest, format!("Unknown election type {unknown}"));
+                let error = ApiError::new(
+                    ErrorCode::InvalidRequest,
+                    format!("Unknown election type {unknown}"),
+                );
                 let topics = request.topic_partitions.iter().flatten();
                 let results = topics.map(|topic| ReplicaElectionResult {
                     topic: topic.topic.clone(),
-                    partition_result: topic.partitions.iter().map(|&index| partition_result(index, error.clone())).collect(),
+                    partition_result: topic
+                        .partitions
+                        .iter()
+                        .map(|&index| partition_result(index, error.clone()))
+                        .collect(),
                     ..Default::default()
                 });
                 let error_code = error.code.code();
@@ -45,9 +57,18 @@ impl Controller {
                 for topic in topics {
                     let partitions = topic.partitions.iter();
                     let partition_result = partitions
-                        .map(|&index| partition_result(index, self.elect_leader(&topic.topic, index, election, &mut records)))
+                        .map(|&index| {
+                            partition_result(
+                                index,
+                                self.elect_leader(&topic.topic, index, election, &mut records),
+                            )
+                        })
                         .collect();
-                    results.push(ReplicaElectionResult { topic: topic.topic.clone(), partition_result, ..Default::default() });
+                    results.push(ReplicaElectionResult {
+                        topic: topic.topic.clone(),
+                        partition_result,
+                        ..Default::default()
+                    });
                 }
             }
             // When electing for all partitions, omit those that need no election.
@@ -61,19 +82,41 @@ impl Controller {
                         }
                     }
                     let partition_result = partition_result_list;
-                    results.push(ReplicaElectionResult { topic: topic.name.clone(), partition_result, ..Default::default() });
+                    results.push(ReplicaElectionResult {
+                        topic: topic.name.clone(),
+                        partition_result,
+                        ..Default::default()
+                    });
                 }
             }
         }
-        ControllerResult { records, response: ElectLeadersResponse { replica_election_results: results, ..Default::default() } }
+        ControllerResult {
+            records,
+            response: ElectLeadersResponse {
+                replica_election_results: results,
+                ..Default::default()
+            },
+        }
     }
 
-    pub(super) fn elect_leader(&self, name: &str, index: i32, election: Election, records: &mut Vec<VersionedRecord>) -> ApiError {
+    pub(super) fn elect_leader(
+        &self,
+        name: &str,
+        index: i32,
+        election: Election,
+        records: &mut Vec<VersionedRecord>,
+    ) -> ApiError {
         let Some(topic) = self.image.topics.topic(name) else {
-            return ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("No such topic as {name}"));
+            return ApiError::new(
+                ErrorCode::UnknownTopicOrPartition,
+                format!("No such topic as {name}"),
+            );
         };
         let Some(partition) = topic.partition(index) else {
-            return ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("No such partition as {name}-{index}"));
+            return ApiError::new(
+                ErrorCode::UnknownTopicOrPartition,
+                format!("No such partition as {name}-{index}"),
+            );
         };
         let satisfied = match election {
             Election::Preferred => partition.leader == partition.preferred_replica(),
@@ -86,7 +129,11 @@ impl Controller {
             return ApiError::new(ErrorCode::PolicyViolation, super::topics::TOO_LARGE_MESSAGE);
         }
 
-        let winner = if election == Election::Unclean { unclean_leader(&self.candidates(topic.id, index, partition)) } else { None };
+        let winner = if election == Election::Unclean {
+            unclean_leader(&self.candidates(topic.id, index, partition))
+        } else {
+            None
+        };
         let recreated = winner.and_then(|winner| Some((winner.id, winner.new_directory?)));
         let acceptable = |id: i32| match winner {
             Some(winner) => id == winner.id,
@@ -97,14 +144,23 @@ impl Controller {
             election,
             target_directory: recreated,
             unclean_shutdown: recreated.iter().map(|&(id, _)| id).collect(),
-            ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
+            ..self.partition_change_builder(
+                topic,
+                index,
+                partition,
+                &acceptable,
+                &default_directory,
+                self.min_isr(topic),
+            )
         };
         match (change.build(), election) {
             (Some(record), _) => {
                 records.push(record);
                 ApiError::none()
             }
-            (None, Election::Preferred) => ApiError::generic(ErrorCode::PreferredLeaderNotAvailable),
+            (None, Election::Preferred) => {
+                ApiError::generic(ErrorCode::PreferredLeaderNotAvailable)
+            }
             (None, _) => ApiError::generic(ErrorCode::EligibleLeadersNotAvailable),
         }
     }
@@ -118,23 +174,41 @@ impl Controller {
         let mut records = Vec::new();
         let (first_topic, first_index) = std::mem::take(&mut self.next_to_elect_uncleanly);
         for topic in self.image.topics.iter_from(&first_topic) {
-            let from = if topic.name == first_topic { first_index } else { 0 };
-            let mut leaderless = topic.partitions.range(from..).filter(|(_, partition)| !partition.has_leader()).peekable();
+            let from = if topic.name == first_topic {
+                first_index
+            } else {
+                0
+            };
+            let mut leaderless = topic
+                .partitions
+                .range(from..)
+                .filter(|(_, partition)| !partition.has_leader())
+                .peekable();
             if leaderless.peek().is_none() || !self.allows_unclean_election(&topic.name) {
                 continue;
             }
             for (&index, _) in leaderless {
                 if records.len() >= MAX_ELECTIONS_PER_PASS {
                     self.next_to_elect_uncleanly = (topic.name.clone(), index);
-                    return ControllerResult { records, response: true };
+                    return ControllerResult {
+                        records,
+                        response: true,
+                    };
                 }
                 let error = self.elect_leader(&topic.name, index, Election::Unclean, &mut records);
                 if error.code.is_error() {
-                    tracing::debug!("could not elect an unclean leader for {}-{index}: {}", topic.name, error.code);
+                    tracing::debug!(
+                        "could not elect an unclean leader for {}-{index}: {}",
+                        topic.name,
+                        error.code
+                    );
                 }
             }
         }
-        ControllerResult { records, response: false }
+        ControllerResult {
+            records,
+            response: false,
+        }
     }
 
     /// Elects preferred replicas that are in sync. Returns whether more partitions remain.
@@ -142,27 +216,54 @@ impl Controller {
         let mut records = Vec::new();
         let (first_topic, first_index) = std::mem::take(&mut self.next_to_balance);
         let unbalanced = self.image.topics.iter_from(&first_topic).flat_map(|topic| {
-            let from = if topic.name == first_topic { first_index } else { 0 };
-            let partitions = topic.partitions.range(from..).filter(|(_, partition)| partition.leader != partition.preferred_replica());
+            let from = if topic.name == first_topic {
+                first_index
+            } else {
+                0
+            };
+            let partitions = topic
+                .partitions
+                .range(from..)
+                .filter(|(_, partition)| partition.leader != partition.preferred_replica());
             partitions.map(move |(&index, partition)| (topic, index, partition))
         });
         for (topic, index, partition) in unbalanced {
             if records.len() >= MAX_ELECTIONS_PER_PASS {
                 self.next_to_balance = (topic.name.clone(), index);
-                return ControllerResult { records, response: true };
+                return ControllerResult {
+                    records,
+                    response: true,
+                };
             }
-            let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+            let acceptable = |id: i32| {
+                self.image.cluster.is_active(id) && self.has_online_replica(partition, id)
+            };
             let default_directory = |id: i32| self.default_directory(id);
             let change = PartitionChange {
                 election: Election::Preferred,
-                ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
+                ..self.partition_change_builder(
+                    topic,
+                    index,
+                    partition,
+                    &acceptable,
+                    &default_directory,
+                    self.min_isr(topic),
+                )
             };
             records.extend(change.build());
         }
-        ControllerResult { records, response: false }
+        ControllerResult {
+            records,
+            response: false,
+        }
     }
 }
 
 fn partition_result(index: i32, error: ApiError) -> PartitionResult {
-    PartitionResult { partition_id: index, error_code: error.code.code(), error_message: error.message, ..Default::default() }
+    PartitionResult {
+        partition_id: index,
+        error_code: error.code.code(),
+        error_message: error.message,
+        ..Default::default()
+    }
 }

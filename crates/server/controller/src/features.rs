@@ -27,29 +27,54 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 fn invalid_update(name: &str, level: i16, reason: impl std::fmt::Display) -> ApiError {
-    ApiError::new(ErrorCode::InvalidUpdateVersion, format!("Invalid update version {level} for feature {name}. {reason}"))
+    ApiError::new(
+        ErrorCode::InvalidUpdateVersion,
+        format!("Invalid update version {level} for feature {name}. {reason}"),
+    )
 }
 
 impl Controller {
     /// Handles UpdateFeatures atomically. Per-feature results are sent only up to API version 1.
-    pub fn update_features(&mut self, request: &UpdateFeaturesRequest) -> ControllerResult<UpdateFeaturesResponse> {
+    pub fn update_features(
+        &mut self,
+        request: &UpdateFeaturesRequest,
+    ) -> ControllerResult<UpdateFeaturesResponse> {
         match self.try_update_features(request) {
             Ok(records) => {
                 let results = request.feature_updates.iter();
-                let results = results.map(|update| update_features_response::UpdatableFeatureResult {
-                    feature: update.feature.clone(),
-                    // Java prints the name of an error that has no message.
-                    error_message: Some("NONE".to_owned()),
+                let results =
+                    results.map(|update| update_features_response::UpdatableFeatureResult {
+                        feature: update.feature.clone(),
+                        // Java prints the name of an error that has no message.
+                        error_message: Some("NONE".to_owned()),
+                        ..Default::default()
+                    });
+                let response = UpdateFeaturesResponse {
+                    results: results.collect(),
+                    error_message: None,
                     ..Default::default()
-                });
-                let response = UpdateFeaturesResponse { results: results.collect(), error_message: None, ..Default::default() };
-                ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
+                };
+                ControllerResult {
+                    records: if request.validate_only {
+                        Vec::new()
+                    } else {
+                        records
+                    },
+                    response,
+                }
             }
             Err(error) => {
                 let reason = error.message.unwrap_or_default();
-                let text = format!("The update failed for all features since the following feature had an error: {reason}");
+                let text = format!(
+                    "The update failed for all features since the following feature had an error: \
+                     {reason}"
+                );
                 let error_code = error.code.code();
-                ControllerResult::without_records(UpdateFeaturesResponse { error_code, error_message: Some(text), ..Default::default() })
+                ControllerResult::without_records(UpdateFeaturesResponse {
+                    error_code,
+                    error_message: Some(text),
+                    ..Default::default()
+                })
             }
         }
     }
@@ -57,42 +82,76 @@ impl Controller {
     /// Records whether the Raft layer can upgrade kraft.version now. Returns whether the caller
     /// must perform that upgrade before executing `request`.
     #[doc(hidden)]
-    pub fn prepare_kraft_upgrade(&mut self, request: &UpdateFeaturesRequest, possible: Result<(), String>) -> bool {
+    pub fn prepare_kraft_upgrade(
+        &mut self,
+        request: &UpdateFeaturesRequest,
+        possible: Result<(), String>,
+    ) -> bool {
         self.kraft_upgrade = possible;
-        let update = request.feature_updates.iter().rfind(|update| update.feature == features::KRAFT_VERSION);
+        let update = request
+            .feature_updates
+            .iter()
+            .rfind(|update| update.feature == features::KRAFT_VERSION);
         let is_asked = update.is_some_and(|update| update.max_version_level > self.kraft_version);
         is_asked && !request.validate_only && self.try_update_features(request).is_ok()
     }
 
-    fn try_update_features(&self, request: &UpdateFeaturesRequest) -> Result<Vec<VersionedRecord>, ApiError> {
+    fn try_update_features(
+        &self,
+        request: &UpdateFeaturesRequest,
+    ) -> Result<Vec<VersionedRecord>, ApiError> {
         // If a request changes a feature several times, the last change wins.
         let updates: BTreeMap<&str, (i16, i8)> = request
             .feature_updates
             .iter()
-            .map(|update| (update.feature.as_str(), (update.max_version_level, update.upgrade_type)))
+            .map(|update| {
+                (
+                    update.feature.as_str(),
+                    (update.max_version_level, update.upgrade_type),
+                )
+            })
             .collect_map();
-        let proposed_metadata_version =
-            updates.get(features::METADATA_VERSION).map_or(self.metadata_version(), |&(level, _)| MetadataVersion(level));
+        let proposed_metadata_version = updates
+            .get(features::METADATA_VERSION)
+            .map_or(self.metadata_version(), |&(level, _)| {
+                MetadataVersion(level)
+            });
         let mut records = Vec::new();
         for (&name, &(level, upgrade_type)) in &updates {
             self.validate_update(name, level, upgrade_type)?;
             match name {
-                features::METADATA_VERSION => self.validate_metadata_version(level, upgrade_type)?,
+                features::METADATA_VERSION => {
+                    self.validate_metadata_version(level, upgrade_type)?
+                }
                 // The Raft layer writes this level.
                 features::KRAFT_VERSION => continue,
                 _ => validate_dependencies(name, level, proposed_metadata_version)?,
             }
-            let record = FeatureLevelRecord { name: name.to_owned(), feature_level: level, ..Default::default() };
+            let record = FeatureLevelRecord {
+                name: name.to_owned(),
+                feature_level: level,
+                ..Default::default()
+            };
             records.push(VersionedRecord::new(record, 0));
         }
-        if updates.get(features::ELIGIBLE_LEADER_REPLICAS_VERSION).is_some_and(|&(level, _)| level > 0) {
+        if updates
+            .get(features::ELIGIBLE_LEADER_REPLICAS_VERSION)
+            .is_some_and(|&(level, _)| level > 0)
+        {
             let mut safe = self.elr_safety_records();
             let mut accepted = PendingConfigs::default();
             for record in &safe {
-                let MetadataRecord::Config(config) = &record.record else { continue };
-                let resource = ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
+                let MetadataRecord::Config(config) = &record.record else {
+                    continue;
+                };
+                let resource = ConfigResource {
+                    type_: ConfigResourceType::Broker,
+                    name: config.resource_name.clone(),
+                };
                 self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)
-                    .map_err(|refusal| refusal.with_advice("Set min.insync.replicas for all brokers first."))?;
+                    .map_err(|refusal| {
+                        refusal.with_advice("Set min.insync.replicas for all brokers first.")
+                    })?;
             }
             safe.append(&mut records);
             return Ok(safe);
@@ -116,12 +175,18 @@ impl Controller {
         if let Some(reason) = self.reason_not_supported(name, level) {
             return refuse(&reason);
         }
-        if let Some(id) = self.unverified_voter(name, level).filter(|_| level > current) {
-            return refuse(&format_args!("controller {id} has not registered, and may not support this feature"));
+        if let Some(id) = self
+            .unverified_voter(name, level)
+            .filter(|_| level > current)
+        {
+            return refuse(&format_args!(
+                "controller {id} has not registered, and may not support this feature"
+            ));
         }
         if level < current && upgrade_type == UPGRADE {
             return refuse(
-                &"Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
+                &"Can't downgrade the version of this feature without setting the upgrade type to \
+                  either safe or unsafe downgrade.",
             );
         }
         if level > current && upgrade_type != UPGRADE {
@@ -148,22 +213,44 @@ impl Controller {
         if let Some(reason) = reason(format!("Local controller {}", self.node_id), local) {
             return Some(reason);
         }
-        let of = |supported: &BTreeMap<String, (i16, i16)>| supported.get(name).copied().unwrap_or((0, 0));
+        let of = |supported: &BTreeMap<String, (i16, i16)>| {
+            supported.get(name).copied().unwrap_or((0, 0))
+        };
         let brokers = self.image.cluster.brokers.values();
-        if let Some(reason) = brokers.into_iter().find_map(|broker| reason(format!("Broker {}", broker.id), of(&broker.supported_features)))
-        {
+        if let Some(reason) = brokers.into_iter().find_map(|broker| {
+            reason(
+                format!("Broker {}", broker.id),
+                of(&broker.supported_features),
+            )
+        }) {
             return Some(reason);
         }
-        let controllers = self.image.cluster.controllers.values().filter(|controller| controller.id != self.node_id);
-        controllers.into_iter().find_map(|other| reason(format!("Controller {}", other.id), of(&other.supported_features)))
+        let controllers = self
+            .image
+            .cluster
+            .controllers
+            .values()
+            .filter(|controller| controller.id != self.node_id);
+        controllers.into_iter().find_map(|other| {
+            reason(
+                format!("Controller {}", other.id),
+                of(&other.supported_features),
+            )
+        })
     }
 
     /// Returns a voter whose supported levels are unknown. Differs: Kafka always requires them.
     /// Here a new cluster's levels are exempt, because every ottla release supports them.
     fn unverified_voter(&self, name: &str, level: i16) -> Option<i32> {
-        let is_later = features::NEW_CLUSTER.iter().any(|&(known, usual)| known == name && level > usual);
+        let is_later = features::NEW_CLUSTER
+            .iter()
+            .any(|&(known, usual)| known == name && level > usual);
         let cluster = &self.image.cluster;
-        let unknown = self.other_voters.iter().copied().find(|id| !cluster.controllers.contains_key(id) && cluster.broker(*id).is_none());
+        let unknown = self
+            .other_voters
+            .iter()
+            .copied()
+            .find(|id| !cluster.controllers.contains_key(id) && cluster.broker(*id).is_none());
         unknown.filter(|_| is_later && self.metadata_version().has_controller_registration())
     }
 
@@ -174,9 +261,15 @@ impl Controller {
         }
         let reason = match upgrade_type {
             UNSAFE_DOWNGRADE => "Unsafe metadata downgrade is not supported in this version.",
-            _ => "Refusing to perform the requested downgrade because it might delete metadata information.",
+            _ => {
+                "Refusing to perform the requested downgrade because it might delete metadata \
+                 information."
+            }
         };
-        let text = format!("Unsupported metadata.version downgrade from {} to {level}. {reason}", current.0);
+        let text = format!(
+            "Unsupported metadata.version downgrade from {} to {level}. {reason}",
+            current.0
+        );
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
     }
 
@@ -193,11 +286,19 @@ impl Controller {
             VersionedRecord::new(record, 0)
         };
         let mut records = Vec::new();
-        if !self.configs_of(&ConfigResource::broker_default()).contains_key(MIN_ISR) {
-            records.push(record("", Some(self.schema.static_min_insync_replicas().to_string())));
+        if !self
+            .configs_of(&ConfigResource::broker_default())
+            .contains_key(MIN_ISR)
+        {
+            records.push(record(
+                "",
+                Some(self.schema.static_min_insync_replicas().to_string()),
+            ));
         }
         let brokers = self.image.configs.iter().filter(|(resource, set)| {
-            resource.type_ == ConfigResourceType::Broker && !resource.name.is_empty() && set.contains_key(MIN_ISR)
+            resource.type_ == ConfigResourceType::Broker
+                && !resource.name.is_empty()
+                && set.contains_key(MIN_ISR)
         });
         records.extend(brokers.map(|(resource, _)| record(&resource.name, None)));
         records
@@ -205,17 +306,44 @@ impl Controller {
 }
 
 /// Checks a feature's minimum metadata.version. Only ELR needs more than the lowest level.
-fn validate_dependencies(name: &str, level: i16, metadata_version: MetadataVersion) -> Result<(), ApiError> {
+fn validate_dependencies(
+    name: &str,
+    level: i16,
+    metadata_version: MetadataVersion,
+) -> Result<(), ApiError> {
     const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
-    if !features::FEATURES.iter().any(|feature| feature.name == name) {
-        return Err(invalid_update(name, level, format!("Feature {name} not found.")));
+    if !features::FEATURES
+        .iter()
+        .any(|feature| feature.name == name)
+    {
+        return Err(invalid_update(
+            name,
+            level,
+            format!("Feature {name} not found."),
+        ));
     }
-    let depends = |on: String| invalid_update(name, level, format!("{name} could not be set to {level} because it depends on {on}"));
+    let depends = |on: String| {
+        invalid_update(
+            name,
+            level,
+            format!("{name} could not be set to {level} because it depends on {on}"),
+        )
+    };
     if level >= 1 && metadata_version < MIN_METADATA_VERSION {
-        return Err(depends(format!("metadata.version={} ({})", MIN_METADATA_VERSION.0, MIN_METADATA_VERSION.name().unwrap_or_default())));
+        return Err(depends(format!(
+            "metadata.version={} ({})",
+            MIN_METADATA_VERSION.0,
+            MIN_METADATA_VERSION.name().unwrap_or_default()
+        )));
     }
-    if name == features::ELIGIBLE_LEADER_REPLICAS_VERSION && level >= 1 && !metadata_version.has_elr() {
-        return Err(depends(format!("metadata.version level {}", MetadataVersion::FIRST_WITH_ELR.0)));
+    if name == features::ELIGIBLE_LEADER_REPLICAS_VERSION
+        && level >= 1
+        && !metadata_version.has_elr()
+    {
+        return Err(depends(format!(
+            "metadata.version level {}",
+            MetadataVersion::FIRST_WITH_ELR.0
+        )));
     }
     Ok(())
 }

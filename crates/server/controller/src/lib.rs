@@ -80,12 +80,18 @@ pub struct ControllerResult<R> {
 impl<R> ControllerResult<R> {
     /// Returns a response that changes nothing.
     pub fn without_records(response: R) -> ControllerResult<R> {
-        ControllerResult { records: Vec::new(), response }
+        ControllerResult {
+            records: Vec::new(),
+            response,
+        }
     }
 
     /// Maps the response and keeps the records.
     pub fn map<S>(self, form: impl FnOnce(R) -> S) -> ControllerResult<S> {
-        ControllerResult { records: self.records, response: form(self.response) }
+        ControllerResult {
+            records: self.records,
+            response: form(self.response),
+        }
     }
 }
 
@@ -100,8 +106,13 @@ pub fn unlimited(_partitions: usize) -> bool {
 }
 
 /// Charges created or deleted partitions to the client's quota. Fails if it is exceeded.
-fn apply_quota(quota: &mut dyn FnMut(usize) -> bool, partitions: usize) -> Result<(), api_error::ApiError> {
-    quota(partitions).then_some(()).ok_or_else(|| api_error::ApiError::generic(ErrorCode::ThrottlingQuotaExceeded))
+fn apply_quota(
+    quota: &mut dyn FnMut(usize) -> bool,
+    partitions: usize,
+) -> Result<(), api_error::ApiError> {
+    quota(partitions)
+        .then_some(())
+        .ok_or_else(|| api_error::ApiError::generic(ErrorCode::ThrottlingQuotaExceeded))
 }
 
 /// The fixed parameters of a controller.
@@ -156,7 +167,10 @@ struct OpenTransaction {
 
 impl std::fmt::Debug for Controller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Controller").field("node_id", &self.node_id).field("next_offset", &self.next_offset).finish_non_exhaustive()
+        f.debug_struct("Controller")
+            .field("node_id", &self.node_id)
+            .field("next_offset", &self.next_offset)
+            .finish_non_exhaustive()
     }
 }
 
@@ -178,7 +192,9 @@ impl Controller {
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             replica_reports: BTreeMap::new(),
             kraft_version: 0,
-            kraft_upgrade: Err("This controller cannot upgrade the version of this feature.".to_owned()),
+            kraft_upgrade: Err(
+                "This controller cannot upgrade the version of this feature.".to_owned(),
+            ),
             other_voters: Vec::new(),
             next_to_balance: Default::default(),
             next_to_elect_uncleanly: Default::default(),
@@ -206,10 +222,20 @@ impl Controller {
             self.index_topic_name(&topic.name);
         }
         // A broker that has read the whole snapshot has also read its own registration.
-        self.registration_offsets = image.cluster.brokers.keys().map(|&id| (id, next_offset - 1)).collect_map();
+        self.registration_offsets = image
+            .cluster
+            .brokers
+            .keys()
+            .map(|&id| (id, next_offset - 1))
+            .collect_map();
         self.sessions.clear();
         for broker in image.cluster.brokers.values() {
-            self.sessions.register(broker.id, broker.fenced, broker.in_controlled_shutdown, self.now_ms);
+            self.sessions.register(
+                broker.id,
+                broker.fenced,
+                broker.in_controlled_shutdown,
+                self.now_ms,
+            );
         }
         self.image = image;
         self.transaction = None;
@@ -218,8 +244,13 @@ impl Controller {
 
     /// Records that the previous controller left an open transaction that the image lacks.
     pub fn resume_transaction(&mut self) {
-        let (image, registration_offsets) = (Arc::clone(&self.image), self.registration_offsets.clone());
-        self.transaction = Some(OpenTransaction { start_offset: self.next_offset, image, registration_offsets });
+        let (image, registration_offsets) =
+            (Arc::clone(&self.image), self.registration_offsets.clone());
+        self.transaction = Some(OpenTransaction {
+            start_offset: self.next_offset,
+            image,
+            registration_offsets,
+        });
     }
 
     /// Returns the monotonic time (ms) at which the next broker session expires.
@@ -254,29 +285,45 @@ impl Controller {
 
     /// Returns the first offset of the open metadata transaction, if there is one.
     pub fn open_transaction(&self) -> Option<i64> {
-        self.transaction.as_ref().map(|transaction| transaction.start_offset)
+        self.transaction
+            .as_ref()
+            .map(|transaction| transaction.start_offset)
     }
 
     /// Applies a batch of records that was appended to the log at `base_offset`.
-    pub fn replay<'a>(&mut self, base_offset: i64, records: impl IntoIterator<Item = &'a MetadataRecord>) -> Result<(), ReplayError> {
+    pub fn replay<'a>(
+        &mut self,
+        base_offset: i64,
+        records: impl IntoIterator<Item = &'a MetadataRecord>,
+    ) -> Result<(), ReplayError> {
         let mut delta = MetadataDelta::new(Arc::clone(&self.image));
         let mut offset = base_offset;
         for record in records {
             match record {
                 MetadataRecord::BeginTransaction(_) => {
                     self.install_delta(&delta);
-                    let (image, registration_offsets) = (Arc::clone(&self.image), self.registration_offsets.clone());
-                    let open = OpenTransaction { start_offset: offset, image, registration_offsets };
+                    let (image, registration_offsets) =
+                        (Arc::clone(&self.image), self.registration_offsets.clone());
+                    let open = OpenTransaction {
+                        start_offset: offset,
+                        image,
+                        registration_offsets,
+                    };
                     if self.transaction.replace(open).is_some() {
                         return Err(ReplayError::Transaction("BeginTransactionRecord"));
                     }
                     delta = MetadataDelta::new(Arc::clone(&self.image));
                 }
                 MetadataRecord::EndTransaction(_) => {
-                    self.transaction.take().ok_or(ReplayError::Transaction("EndTransactionRecord"))?;
+                    self.transaction
+                        .take()
+                        .ok_or(ReplayError::Transaction("EndTransactionRecord"))?;
                 }
                 MetadataRecord::AbortTransaction(_) => {
-                    let open = self.transaction.take().ok_or(ReplayError::Transaction("AbortTransactionRecord"))?;
+                    let open = self
+                        .transaction
+                        .take()
+                        .ok_or(ReplayError::Transaction("AbortTransactionRecord"))?;
                     self.load_snapshot(Arc::clone(&open.image), offset);
                     self.registration_offsets = open.registration_offsets;
                     delta = MetadataDelta::new(open.image);
@@ -284,7 +331,8 @@ impl Controller {
                 record => {
                     delta.replay(record)?;
                     if let MetadataRecord::RegisterBroker(registration) = record {
-                        self.registration_offsets.insert(registration.broker_id, offset);
+                        self.registration_offsets
+                            .insert(registration.broker_id, offset);
                     }
                 }
             }
@@ -312,7 +360,12 @@ impl Controller {
         }
         for &id in delta.changed_brokers() {
             match delta.next().cluster.broker(id) {
-                Some(broker) => self.sessions.register(id, broker.fenced, broker.in_controlled_shutdown, self.now_ms),
+                Some(broker) => self.sessions.register(
+                    id,
+                    broker.fenced,
+                    broker.in_controlled_shutdown,
+                    self.now_ms,
+                ),
                 None => self.sessions.remove(id),
             }
         }
@@ -321,12 +374,18 @@ impl Controller {
 
     fn index_topic_name(&mut self, name: &str) {
         if topic_name::has_collision_characters(name) {
-            self.collisions.entry(topic_name::without_dots(name)).or_default().insert(name.to_owned());
+            self.collisions
+                .entry(topic_name::without_dots(name))
+                .or_default()
+                .insert(name.to_owned());
         }
     }
 
     fn metadata_version(&self) -> MetadataVersion {
-        self.image.features.metadata_version.map_or(LATEST_METADATA_VERSION, MetadataVersion)
+        self.image
+            .features
+            .metadata_version
+            .map_or(LATEST_METADATA_VERSION, MetadataVersion)
     }
 
     fn elr_enabled(&self) -> bool {
@@ -335,14 +394,22 @@ impl Controller {
 
     fn configs_of(&self, resource: &ConfigResource) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
-        self.image.configs.resource(resource).map_or(&NONE, |configs| configs)
+        self.image
+            .configs
+            .resource(resource)
+            .map_or(&NONE, |configs| configs)
     }
 
     /// Returns the effective value of a topic config, using this node's defaults.
     fn topic_config(&self, topic: &str, name: &str) -> Option<String> {
         let topic = self.configs_of(&ConfigResource::topic(topic));
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
-        let value = self.schema.effective_topic_value(name, topic, broker, self.configs_of(&ConfigResource::broker_default()))?;
+        let value = self.schema.effective_topic_value(
+            name,
+            topic,
+            broker,
+            self.configs_of(&ConfigResource::broker_default()),
+        )?;
         Some(ottla_wire::internal::java::trim(&value).to_owned())
     }
 }

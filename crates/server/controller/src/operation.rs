@@ -132,7 +132,9 @@ impl Operation {
             Operation::ElectLeaders(request) => request.timeout_ms,
             _ => return None,
         };
-        u64::try_from(timeout_ms).ok().filter(|&timeout_ms| timeout_ms > 0)
+        u64::try_from(timeout_ms)
+            .ok()
+            .filter(|&timeout_ms| timeout_ms > 0)
     }
 }
 
@@ -140,49 +142,94 @@ impl Controller {
     /// Executes `operation`. `quota` counts the partitions that the operation creates and deletes,
     /// and returns whether the client may do this. Clients without a quota use
     /// [`unlimited`](super::unlimited).
-    pub fn execute(&mut self, operation: &Operation, quota: &mut dyn FnMut(usize) -> bool) -> ControllerResult<OperationResponse> {
+    pub fn execute(
+        &mut self,
+        operation: &Operation,
+        quota: &mut dyn FnMut(usize) -> bool,
+    ) -> ControllerResult<OperationResponse> {
         use OperationResponse as Response;
         match operation {
-            Operation::AllocateProducerIds(request) => self.allocate_producer_ids(request).map(Response::AllocateProducerIds),
-            Operation::AlterClientQuotas(AlterClientQuotasOperation { request, unresolvable }) => {
-                self.alter_client_quotas(request, unresolvable).map(Response::AlterClientQuotas)
+            Operation::AllocateProducerIds(request) => self
+                .allocate_producer_ids(request)
+                .map(Response::AllocateProducerIds),
+            Operation::AlterClientQuotas(AlterClientQuotasOperation {
+                request,
+                unresolvable,
+            }) => self
+                .alter_client_quotas(request, unresolvable)
+                .map(Response::AlterClientQuotas),
+            Operation::AlterConfigs(request) => {
+                self.alter_configs(request).map(Response::AlterConfigs)
             }
-            Operation::AlterConfigs(request) => self.alter_configs(request).map(Response::AlterConfigs),
-            Operation::AlterPartition(request) => self.alter_partition(request).map(Response::AlterPartition),
-            Operation::AlterPartitionReassignments(request) => {
-                self.alter_partition_reassignments(request).map(Response::AlterPartitionReassignments)
+            Operation::AlterPartition(request) => {
+                self.alter_partition(request).map(Response::AlterPartition)
             }
-            Operation::AlterUserScramCredentials(request) => {
-                self.alter_user_scram_credentials(request).map(Response::AlterUserScramCredentials)
-            }
-            Operation::AssignReplicasToDirs(request) => self.assign_replicas_to_directories(request).map(Response::AssignReplicasToDirs),
+            Operation::AlterPartitionReassignments(request) => self
+                .alter_partition_reassignments(request)
+                .map(Response::AlterPartitionReassignments),
+            Operation::AlterUserScramCredentials(request) => self
+                .alter_user_scram_credentials(request)
+                .map(Response::AlterUserScramCredentials),
+            Operation::AssignReplicasToDirs(request) => self
+                .assign_replicas_to_directories(request)
+                .map(Response::AssignReplicasToDirs),
             Operation::Balance(step) => self.balance(step).map(Response::Balance),
-            Operation::BrokerHeartbeat(request) => self.heartbeat(request).map(Response::BrokerHeartbeat),
-            Operation::BrokerRegistration(request) => self.register_broker(request).map(Response::BrokerRegistration),
-            Operation::ControllerRegistration(request) => self.register_controller(request).map(Response::ControllerRegistration),
+            Operation::BrokerHeartbeat(request) => {
+                self.heartbeat(request).map(Response::BrokerHeartbeat)
+            }
+            Operation::BrokerRegistration(request) => self
+                .register_broker(request)
+                .map(Response::BrokerRegistration),
+            Operation::ControllerRegistration(request) => self
+                .register_controller(request)
+                .map(Response::ControllerRegistration),
             Operation::CreateAcls(request) => self.create_acls(request).map(Response::CreateAcls),
-            Operation::CreateDelegationToken(operation) => self.create_token(operation).map(Response::CreateDelegationToken),
-            Operation::CreatePartitions(request) => self.create_partitions(request, quota).map(Response::CreatePartitions),
-            Operation::CreateTopics(request) => self.create_topics(request, quota).map(Response::CreateTopics),
+            Operation::CreateDelegationToken(operation) => self
+                .create_token(operation)
+                .map(Response::CreateDelegationToken),
+            Operation::CreatePartitions(request) => self
+                .create_partitions(request, quota)
+                .map(Response::CreatePartitions),
+            Operation::CreateTopics(request) => self
+                .create_topics(request, quota)
+                .map(Response::CreateTopics),
             Operation::DeleteAcls(request) => self.delete_acls(request).map(Response::DeleteAcls),
-            Operation::DeleteTopics(request) => self.delete_topics(request, quota).map(Response::DeleteTopics),
-            Operation::ElectLeaders(request) => self.elect_leaders(request).map(Response::ElectLeaders),
+            Operation::DeleteTopics(request) => self
+                .delete_topics(request, quota)
+                .map(Response::DeleteTopics),
+            Operation::ElectLeaders(request) => {
+                self.elect_leaders(request).map(Response::ElectLeaders)
+            }
             Operation::EndSession(ended) => self.end_session(*ended).map(Response::EndSession),
-            Operation::ExpireDelegationToken(operation) => self.expire_token(operation).map(Response::ExpireDelegationToken),
-            Operation::IncrementalAlterConfigs(request) => self.incremental_alter_configs(request).map(Response::IncrementalAlterConfigs),
+            Operation::ExpireDelegationToken(operation) => self
+                .expire_token(operation)
+                .map(Response::ExpireDelegationToken),
+            Operation::IncrementalAlterConfigs(request) => self
+                .incremental_alter_configs(request)
+                .map(Response::IncrementalAlterConfigs),
             Operation::Periodic(task) => self.run_periodic(*task).map(Response::Periodic),
-            Operation::RenewDelegationToken(operation) => self.renew_token(operation).map(Response::RenewDelegationToken),
+            Operation::RenewDelegationToken(operation) => self
+                .renew_token(operation)
+                .map(Response::RenewDelegationToken),
             Operation::SweepTokens(sweep) => self.sweep_tokens(*sweep).map(Response::SweepTokens),
-            Operation::UnregisterBroker(request) => self.unregister_broker(request).map(Response::UnregisterBroker),
-            Operation::UnregisterController(request) => self.unregister_controller(request).map(Response::UnregisterController),
-            Operation::UpdateFeatures(request) => self.update_features(request).map(Response::UpdateFeatures),
+            Operation::UnregisterBroker(request) => self
+                .unregister_broker(request)
+                .map(Response::UnregisterBroker),
+            Operation::UnregisterController(request) => self
+                .unregister_controller(request)
+                .map(Response::UnregisterController),
+            Operation::UpdateFeatures(request) => {
+                self.update_features(request).map(Response::UpdateFeatures)
+            }
         }
     }
 
     /// Runs one pass of `task`. The response is true if more work remains.
     fn run_periodic(&mut self, task: PeriodicTask) -> ControllerResult<bool> {
         match task {
-            PeriodicTask::FenceStaleBroker => self.fence_stale_broker().map(|fenced| fenced.is_some()),
+            PeriodicTask::FenceStaleBroker => {
+                self.fence_stale_broker().map(|fenced| fenced.is_some())
+            }
             PeriodicTask::BalanceLeaders => self.balance_leaders(),
             PeriodicTask::ElectUncleanLeaders => self.elect_unclean_leaders(),
         }

@@ -8,7 +8,9 @@
 use std::collections::BTreeSet;
 
 use ottla_log::metadata::features::MetadataVersion;
-use ottla_log::metadata::image::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration};
+use ottla_log::metadata::image::{
+    LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration,
+};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
@@ -53,8 +55,11 @@ pub struct PartitionChange<'a> {
 impl PartitionChange<'_> {
     /// Returns the record for the change, or `None` if nothing changes.
     pub fn build(mut self) -> Option<VersionedRecord> {
-        let mut record =
-            PartitionChangeRecord { topic_id: self.topic_id, partition_id: self.partition_id, ..PartitionChangeRecord::default() };
+        let mut record = PartitionChangeRecord {
+            topic_id: self.topic_id,
+            partition_id: self.partition_id,
+            ..PartitionChangeRecord::default()
+        };
         self.complete_reassignment();
         let mut target_elr = self.target_elr();
         self.elect(&mut record, &mut target_elr);
@@ -68,7 +73,10 @@ impl PartitionChange<'_> {
             record.eligible_leader_replicas = Some(target_elr);
         }
         // Without ELR, the last in-sync replica stays in the ISR even if it is dead.
-        if record.isr.is_none() && (!self.target_isr.is_empty() || self.elr_enabled) && self.target_isr != self.partition.isr {
+        if record.isr.is_none()
+            && (!self.target_isr.is_empty() || self.elr_enabled)
+            && self.target_isr != self.partition.isr
+        {
             record.isr = Some(self.target_isr.clone());
         }
         self.bump_leader_epoch_for_isr_shrink(&mut record);
@@ -77,8 +85,13 @@ impl PartitionChange<'_> {
         if self.target_recovery_state != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.target_recovery_state.code();
         }
-        let unchanged = PartitionChangeRecord { topic_id: self.topic_id, partition_id: self.partition_id, ..Default::default() };
-        (record != unchanged).then(|| VersionedRecord::new(record, self.metadata_version.partition_record_version()))
+        let unchanged = PartitionChangeRecord {
+            topic_id: self.topic_id,
+            partition_id: self.partition_id,
+            ..Default::default()
+        };
+        (record != unchanged)
+            .then(|| VersionedRecord::new(record, self.metadata_version.partition_record_version()))
     }
 
     /// Completes a reassignment if all new replicas are in sync. If the partition will have fewer
@@ -92,7 +105,11 @@ impl PartitionChange<'_> {
         let replicas: Vec<i32> = self.target_replicas.iter().filter(stays).copied().collect();
         let in_sync = |ids: &[i32]| ids.iter().all(|id| isr.contains(id));
         let shrinks = self.target_adding.len() < self.target_removing.len();
-        if isr.is_empty() || replicas.is_empty() || !in_sync(&self.target_adding) || (shrinks && !in_sync(&replicas)) {
+        if isr.is_empty()
+            || replicas.is_empty()
+            || !in_sync(&self.target_adding)
+            || (shrinks && !in_sync(&replicas))
+        {
             return;
         }
         self.target_isr = isr;
@@ -113,13 +130,24 @@ impl PartitionChange<'_> {
         if self.target_isr.len() >= self.min_isr {
             return Vec::new();
         }
-        let candidates: BTreeSet<i32> = self.partition.elr.iter().chain(&self.partition.isr).copied().collect_set();
-        let eligible = |id: &i32| self.target_replicas.contains(id) && !self.target_isr.contains(id) && !self.unclean_shutdown.contains(id);
+        let candidates: BTreeSet<i32> = self
+            .partition
+            .elr
+            .iter()
+            .chain(&self.partition.isr)
+            .copied()
+            .collect_set();
+        let eligible = |id: &i32| {
+            self.target_replicas.contains(id)
+                && !self.target_isr.contains(id)
+                && !self.unclean_shutdown.contains(id)
+        };
         candidates.into_iter().filter(eligible).collect()
     }
 
     fn is_valid_leader(&self, id: i32, target_elr: &[i32]) -> bool {
-        let eligible = self.target_isr.contains(&id) || (self.target_isr.is_empty() && target_elr.contains(&id));
+        let eligible = self.target_isr.contains(&id)
+            || (self.target_isr.is_empty() && target_elr.contains(&id));
         eligible && (self.is_acceptable_leader)(id)
     }
 
@@ -155,7 +183,11 @@ impl PartitionChange<'_> {
             return None;
         }
         match self.partition.last_known_elr.as_slice() {
-            &[only] if self.target_replicas.contains(&only) && (self.is_acceptable_leader)(only) => Some(only),
+            &[only]
+                if self.target_replicas.contains(&only) && (self.is_acceptable_leader)(only) =>
+            {
+                Some(only)
+            }
             _ => None,
         }
     }
@@ -180,7 +212,11 @@ impl PartitionChange<'_> {
     }
 
     fn bump_leader_epoch_for_reassignment(&self, record: &mut PartitionChangeRecord) {
-        let removed = self.partition.replicas.iter().any(|id| !self.target_replicas.contains(id));
+        let removed = self
+            .partition
+            .replicas
+            .iter()
+            .any(|id| !self.target_replicas.contains(id));
         if record.leader == NO_LEADER_CHANGE && removed {
             record.leader = self.partition.leader;
         }
@@ -188,10 +224,16 @@ impl PartitionChange<'_> {
 
     /// Bumps the leader epoch on an ISR shrink, needed before metadata.version 3.6 (KAFKA-15021).
     fn bump_leader_epoch_for_isr_shrink(&self, record: &mut PartitionChangeRecord) {
-        if !self.metadata_version.leader_epoch_bump_on_isr_shrink() || record.leader != NO_LEADER_CHANGE {
+        if !self.metadata_version.leader_epoch_bump_on_isr_shrink()
+            || record.leader != NO_LEADER_CHANGE
+        {
             return;
         }
-        if record.isr.as_ref().is_some_and(|isr| self.partition.isr.iter().any(|id| !isr.contains(id))) {
+        if record
+            .isr
+            .as_ref()
+            .is_some_and(|isr| self.partition.isr.iter().any(|id| !isr.contains(id)))
+        {
             record.leader = self.partition.leader;
         }
     }
@@ -212,7 +254,10 @@ impl PartitionChange<'_> {
             if self.metadata_version.has_directories() {
                 let directory = |&id: &i32| match self.target_directory {
                     Some((broker, directory)) if broker == id => directory,
-                    _ => self.partition.directory(id).unwrap_or_else(|| (self.default_directory)(id)),
+                    _ => self
+                        .partition
+                        .directory(id)
+                        .unwrap_or_else(|| (self.default_directory)(id)),
                 };
                 let directories: Vec<Uuid> = self.target_replicas.iter().map(directory).collect();
                 if directories != self.partition.directories {
@@ -240,7 +285,10 @@ mod tests {
     fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> PartitionRegistration {
         PartitionRegistration {
             replicas: replicas.to_vec(),
-            directories: replicas.iter().map(|&id| Uuid::from_u128(1000 + id as u128)).collect(),
+            directories: replicas
+                .iter()
+                .map(|&id| Uuid::from_u128(1000 + id as u128))
+                .collect(),
             isr: isr.to_vec(),
             removing_replicas: Vec::new(),
             adding_replicas: Vec::new(),
@@ -285,21 +333,33 @@ mod tests {
 
     #[test]
     fn no_change_produces_no_record() {
-        assert_eq!(change(&partition(&[1, 2, 3], &[1, 2, 3], 1), &[1, 2, 3], |_| ()), None);
+        assert_eq!(
+            change(&partition(&[1, 2, 3], &[1, 2, 3], 1), &[1, 2, 3], |_| ()),
+            None
+        );
     }
 
     #[test]
     fn a_fenced_leader_is_replaced_from_the_isr() {
-        let record = change(&partition(&[1, 2, 3], &[1, 2, 3], 1), &[2, 3], |change| change.target_isr = vec![2, 3]).expect("a change");
+        let record = change(&partition(&[1, 2, 3], &[1, 2, 3], 1), &[2, 3], |change| {
+            change.target_isr = vec![2, 3]
+        })
+        .expect("a change");
         assert_eq!((record.leader, record.isr), (2, Some(vec![2, 3])));
         assert_eq!(record.eligible_leader_replicas, None);
     }
 
     #[test]
     fn the_last_isr_member_joins_the_elr_when_fenced() {
-        let record = change(&partition(&[1], &[1], 1), &[], |change| change.target_isr = vec![]).expect("a change");
+        let record = change(&partition(&[1], &[1], 1), &[], |change| {
+            change.target_isr = vec![]
+        })
+        .expect("a change");
         assert_eq!((record.leader, record.isr), (NO_LEADER, Some(vec![])));
-        assert_eq!((record.eligible_leader_replicas, record.last_known_elr), (Some(vec![1]), Some(vec![1])));
+        assert_eq!(
+            (record.eligible_leader_replicas, record.last_known_elr),
+            (Some(vec![1]), Some(vec![1]))
+        );
     }
 
     #[test]
@@ -309,7 +369,10 @@ mod tests {
             change.elr_enabled = false;
         });
         let record = record.expect("a change");
-        assert_eq!((record.leader, record.isr, record.eligible_leader_replicas), (NO_LEADER, None, None));
+        assert_eq!(
+            (record.leader, record.isr, record.eligible_leader_replicas),
+            (NO_LEADER, None, None)
+        );
     }
 
     #[test]
@@ -319,7 +382,10 @@ mod tests {
         gone.last_known_elr = vec![1];
         let record = change(&gone, &[1], |_| ()).expect("a change");
         assert_eq!((record.leader, record.isr), (1, Some(vec![1])));
-        assert_eq!((record.eligible_leader_replicas, record.last_known_elr), (Some(vec![]), Some(vec![])));
+        assert_eq!(
+            (record.eligible_leader_replicas, record.last_known_elr),
+            (Some(vec![]), Some(vec![]))
+        );
         assert_eq!(record.leader_recovery_state, -1);
     }
 
@@ -328,7 +394,10 @@ mod tests {
         let mut gone = partition(&[1], &[], NO_LEADER);
         gone.last_known_elr = vec![1];
         let record = change(&gone, &[1], |_| ()).expect("a change");
-        assert_eq!((record.leader, record.isr, record.leader_recovery_state), (1, Some(vec![1]), 1));
+        assert_eq!(
+            (record.leader, record.isr, record.leader_recovery_state),
+            (1, Some(vec![1]), 1)
+        );
     }
 
     #[test]
@@ -338,7 +407,10 @@ mod tests {
         let record = change(&lost, &[3], |change| change.election = Election::Unclean);
         // The ISR still names a dead replica, so the last known leader does not count.
         let record = record.expect("a change");
-        assert_eq!((record.leader, record.isr, record.leader_recovery_state), (3, Some(vec![3]), 1));
+        assert_eq!(
+            (record.leader, record.isr, record.leader_recovery_state),
+            (3, Some(vec![3]), 1)
+        );
     }
 
     #[test]
@@ -347,9 +419,16 @@ mod tests {
         moving.adding_replicas = vec![2];
         moving.removing_replicas = vec![1];
         assert_eq!(change(&moving, &[1, 2], |_| ()), None);
-        let record = change(&moving, &[1, 2], |change| change.target_isr = vec![1, 2]).expect("a change");
-        assert_eq!((record.leader, record.isr, record.replicas), (2, Some(vec![2]), Some(vec![2])));
-        assert_eq!((record.removing_replicas, record.adding_replicas), (Some(vec![]), Some(vec![])));
+        let record =
+            change(&moving, &[1, 2], |change| change.target_isr = vec![1, 2]).expect("a change");
+        assert_eq!(
+            (record.leader, record.isr, record.replicas),
+            (2, Some(vec![2]), Some(vec![2]))
+        );
+        assert_eq!(
+            (record.removing_replicas, record.adding_replicas),
+            (Some(vec![]), Some(vec![]))
+        );
     }
 
     #[test]
@@ -360,12 +439,17 @@ mod tests {
             change.min_isr = 2;
             change.target_replicas = vec![1];
         });
-        assert_eq!(record.expect("a change").eligible_leader_replicas, Some(vec![]));
+        assert_eq!(
+            record.expect("a change").eligible_leader_replicas,
+            Some(vec![])
+        );
     }
 
     #[test]
     fn the_preferred_replica_is_elected_leader() {
-        let record = change(&partition(&[1, 2], &[1, 2], 2), &[1, 2], |change| change.election = Election::Preferred);
+        let record = change(&partition(&[1, 2], &[1, 2], 2), &[1, 2], |change| {
+            change.election = Election::Preferred
+        });
         assert_eq!(record.expect("a change").leader, 1);
     }
 }

@@ -11,23 +11,38 @@ pub const BLOCK_SIZE: i32 = 1000;
 
 impl Controller {
     /// Handles AllocateProducerIds.
-    pub fn allocate_producer_ids(&mut self, request: &AllocateProducerIdsRequest) -> ControllerResult<AllocateProducerIdsResponse> {
+    pub fn allocate_producer_ids(
+        &mut self,
+        request: &AllocateProducerIdsRequest,
+    ) -> ControllerResult<AllocateProducerIdsResponse> {
         let refuse = |code: ErrorCode| {
-            ControllerResult::without_records(AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() })
+            ControllerResult::without_records(AllocateProducerIdsResponse {
+                error_code: code.code(),
+                ..Default::default()
+            })
         };
         let broker = self.image.cluster.broker(request.broker_id);
         if broker.is_none_or(|broker| broker.epoch != request.broker_epoch) {
             return refuse(ErrorCode::StaleBrokerEpoch);
         }
         let first = self.image.producer_ids.next_producer_id.unwrap_or(0);
-        let Some(next) = first.checked_add(i64::from(BLOCK_SIZE)) else { return refuse(ErrorCode::UnknownServerError) };
+        let Some(next) = first.checked_add(i64::from(BLOCK_SIZE)) else {
+            return refuse(ErrorCode::UnknownServerError);
+        };
         let record = ProducerIdsRecord {
             broker_id: request.broker_id,
             broker_epoch: request.broker_epoch,
             next_producer_id: next,
             ..Default::default()
         };
-        let response = AllocateProducerIdsResponse { producer_id_start: first, producer_id_len: BLOCK_SIZE, ..Default::default() };
-        ControllerResult { records: vec![VersionedRecord::new(record, 0)], response }
+        let response = AllocateProducerIdsResponse {
+            producer_id_start: first,
+            producer_id_len: BLOCK_SIZE,
+            ..Default::default()
+        };
+        ControllerResult {
+            records: vec![VersionedRecord::new(record, 0)],
+            response,
+        }
     }
 }

@@ -61,18 +61,26 @@ impl Controller {
         // Results are in order of first mention. For a duplicate entity, the last one wins.
         let mut answers: Vec<(ClientQuotaEntity, ApiError)> = Vec::new();
         for entry in &request.entries {
-            let entity: ClientQuotaEntity =
-                entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect_map();
+            let entity: ClientQuotaEntity = entry
+                .entity
+                .iter()
+                .map(|part| (part.entity_type.clone(), part.entity_name.clone()))
+                .collect_map();
             let (mut changes, mut repeated) = (BTreeMap::new(), false);
             for op in &entry.ops {
                 match changes.contains_key(op.key.as_str()) {
                     true => repeated = true,
-                    false => drop(changes.insert(op.key.as_str(), (!op.remove).then_some(op.value))),
+                    false => {
+                        drop(changes.insert(op.key.as_str(), (!op.remove).then_some(op.value)))
+                    }
                 }
             }
             let known = answers.iter_mut().find(|(answered, _)| *answered == entity);
             if known.is_some() || repeated {
-                let error = invalid_request(format!("Ignoring duplicate entity {}", format_entity(&entity)));
+                let error = invalid_request(format!(
+                    "Ignoring duplicate entity {}",
+                    format_entity(&entity)
+                ));
                 match known {
                     Some((_, answer)) => *answer = error,
                     None => answers.push((entity, error)),
@@ -91,25 +99,38 @@ impl Controller {
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
             let refused = ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE);
-            answers.iter_mut().for_each(|(_, error)| *error = refused.clone());
+            answers
+                .iter_mut()
+                .for_each(|(_, error)| *error = refused.clone());
         }
         if request.validate_only {
             records.clear();
         }
-        let entries = answers.into_iter().map(|(entity, error)| alter_client_quotas_response::EntryData {
-            error_code: error.code.code(),
-            error_message: error.message,
-            entity: entity
+        let entries =
+            answers
                 .into_iter()
-                .map(|(entity_type, entity_name)| alter_client_quotas_response::EntityData {
-                    entity_type,
-                    entity_name,
+                .map(|(entity, error)| alter_client_quotas_response::EntryData {
+                    error_code: error.code.code(),
+                    error_message: error.message,
+                    entity: entity
+                        .into_iter()
+                        .map(|(entity_type, entity_name)| {
+                            alter_client_quotas_response::EntityData {
+                                entity_type,
+                                entity_name,
+                                ..Default::default()
+                            }
+                        })
+                        .collect(),
                     ..Default::default()
-                })
-                .collect(),
-            ..Default::default()
-        });
-        ControllerResult { records, response: AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() } }
+                });
+        ControllerResult {
+            records,
+            response: AlterClientQuotasResponse {
+                entries: entries.collect(),
+                ..Default::default()
+            },
+        }
     }
 
     /// Returns the records that apply `changes` to `entity`. A missing value removes the quota.
@@ -123,12 +144,21 @@ impl Controller {
         let is_address = entity.contains_key(IP);
         let current = self.image.client_quotas.entities.get(entity);
         let record = |key: &str, value: f64, remove: bool| {
-            let entity = entity.iter().map(|(entity_type, entity_name)| client_quota_record::EntityData {
-                entity_type: entity_type.clone(),
-                entity_name: entity_name.clone(),
+            let entity =
+                entity.iter().map(
+                    |(entity_type, entity_name)| client_quota_record::EntityData {
+                        entity_type: entity_type.clone(),
+                        entity_name: entity_name.clone(),
+                        ..Default::default()
+                    },
+                );
+            let record = ClientQuotaRecord {
+                entity: entity.collect(),
+                key: key.to_owned(),
+                value,
+                remove,
                 ..Default::default()
-            });
-            let record = ClientQuotaRecord { entity: entity.collect(), key: key.to_owned(), value, remove, ..Default::default() };
+            };
             VersionedRecord::new(record, 0)
         };
         let mut records = Vec::new();
@@ -149,26 +179,36 @@ impl Controller {
     }
 }
 
-fn validate_entity(entity: &ClientQuotaEntity, unresolvable: &BTreeSet<String>) -> Result<(), ApiError> {
+fn validate_entity(
+    entity: &ClientQuotaEntity,
+    unresolvable: &BTreeSet<String>,
+) -> Result<(), ApiError> {
     if entity.is_empty() {
         return Err(invalid_request("Invalid empty client quota entity"));
     }
     for (entity_type, name) in entity {
         if ![USER, CLIENT_ID, IP].contains(&entity_type.as_str()) {
-            return Err(invalid_request(format!("Unhandled client quota entity type: {entity_type}")));
+            return Err(invalid_request(format!(
+                "Unhandled client quota entity type: {entity_type}"
+            )));
         }
         if name.as_deref() == Some("") {
-            return Err(invalid_request(format!("Empty {entity_type} not supported")));
+            return Err(invalid_request(format!(
+                "Empty {entity_type} not supported"
+            )));
         }
     }
     match entity.get(IP) {
         Some(_) if entity.len() > 1 => {
             // The missing space matches Kafka's message.
-            Err(invalid_request("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"))
+            Err(invalid_request(
+                "Invalid quota entity combination, IP entity shouldnot be combined with User or \
+                 ClientId",
+            ))
         }
-        Some(Some(address)) if unresolvable.contains(address) => {
-            Err(invalid_request(format!("{address} is not a valid IP or resolvable host.")))
-        }
+        Some(Some(address)) if unresolvable.contains(address) => Err(invalid_request(format!(
+            "{address} is not a valid IP or resolvable host."
+        ))),
         _ => Ok(()),
     }
 }
@@ -179,10 +219,14 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
     };
     // Differs: Kafka 4.4 also rejects infinity, which earlier releases treat as unlimited.
     if value.is_nan() {
-        return Err(invalid_request(format!("Quota {key} must be a finite number")));
+        return Err(invalid_request(format!(
+            "Quota {key} must be a finite number"
+        )));
     }
     if value <= 0.0 {
-        return Err(invalid_request(format!("Quota {key} must be greater than 0")));
+        return Err(invalid_request(format!(
+            "Quota {key} must be greater than 0"
+        )));
     }
     let (highest, name) = match value_type {
         ValueType::Double => return Ok(()),
@@ -190,17 +234,23 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
         ValueType::Long => (i64::MAX as f64, "a LONG"),
     };
     if value > highest {
-        return Err(invalid_request(format!("Proposed value for {key} is too large for {name}.")));
+        return Err(invalid_request(format!(
+            "Proposed value for {key} is too large for {name}."
+        )));
     }
     if (value % 1.0).abs() > 1e-6 {
-        return Err(invalid_request(format!("{key} cannot be a fractional value.")));
+        return Err(invalid_request(format!(
+            "{key} cannot be a fractional value."
+        )));
     }
     Ok(())
 }
 
 /// Formats an entity as in Kafka's error messages.
 fn format_entity(entity: &ClientQuotaEntity) -> String {
-    let parts: Vec<String> =
-        entity.iter().map(|(entity_type, name)| format!("{entity_type}={}", name.as_deref().unwrap_or("null"))).collect();
+    let parts: Vec<String> = entity
+        .iter()
+        .map(|(entity_type, name)| format!("{entity_type}={}", name.as_deref().unwrap_or("null")))
+        .collect();
     format!("ClientQuotaEntity(entries={{{}}})", parts.join(", "))
 }

@@ -11,8 +11,12 @@ use ottla_log::metadata::image::{MetadataImage, TopicImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
-use ottla_wire::protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
-use ottla_wire::protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
+use ottla_wire::protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use ottla_wire::protocol::messages::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, to_api_error};
@@ -67,12 +71,26 @@ impl Controller {
         allow_replication_factor_change: bool,
     ) -> Result<Option<VersionedRecord>, ApiError> {
         let unknown = |text: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
-        let topic = self.image.topics.topic(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
+        let topic = self
+            .image
+            .topics
+            .topic(name)
+            .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
         let index = wanted.partition_index;
-        let partition = topic.partition(index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let partition = topic
+            .partition(index)
+            .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
+        let acceptable =
+            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(
+            topic,
+            index,
+            partition,
+            &acceptable,
+            &default_directory,
+            self.min_isr(topic),
+        );
         match &wanted.replicas {
             None => self.cancel(topic, change),
             Some(replicas) => {
@@ -83,10 +101,17 @@ impl Controller {
     }
 
     /// Cancels a reassignment by reverting to the original replicas.
-    fn cancel(&self, topic: &TopicImage, change: PartitionChange<'_>) -> Result<Option<VersionedRecord>, ApiError> {
+    fn cancel(
+        &self,
+        topic: &TopicImage,
+        change: PartitionChange<'_>,
+    ) -> Result<Option<VersionedRecord>, ApiError> {
         let partition = change.partition;
         if !partition.is_reassigning() {
-            return Err(ApiError { code: ErrorCode::NoReassignmentInProgress, message: None });
+            return Err(ApiError {
+                code: ErrorCode::NoReassignmentInProgress,
+                message: None,
+            });
         }
         let stays = |id: &i32| !partition.adding_replicas.contains(id);
         let replicas: Vec<i32> = partition.replicas.iter().copied().filter(stays).collect();
@@ -95,7 +120,8 @@ impl Controller {
         if isr.is_empty() {
             if !unclean {
                 let text = format!(
-                    "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",
+                    "Unable to revert partition assignment for {}:{} because it would require an \
+                     unclean leader election.",
                     topic.name, change.partition_id
                 );
                 return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
@@ -103,7 +129,11 @@ impl Controller {
             isr.extend(replicas.first());
         }
         let change = PartitionChange {
-            election: if unclean { Election::Unclean } else { Election::Online },
+            election: if unclean {
+                Election::Unclean
+            } else {
+                Election::Online
+            },
             target_isr: isr,
             target_replicas: replicas,
             target_removing: Vec::new(),
@@ -121,9 +151,16 @@ impl Controller {
         change: PartitionChange<'_>,
     ) -> Result<Option<VersionedRecord>, ApiError> {
         let partition = change.partition;
-        let current = partition.replicas.iter().filter(|id| !partition.removing_replicas.contains(id)).count();
+        let current = partition
+            .replicas
+            .iter()
+            .filter(|id| !partition.removing_replicas.contains(id))
+            .count();
         if !allow_replication_factor_change && current != replicas.len() {
-            let text = format!("The replication factor is changed from {current} to {}", replicas.len());
+            let text = format!(
+                "The replication factor is changed from {current} to {}",
+                replicas.len()
+            );
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
         if replicas.len() < current {
@@ -134,13 +171,26 @@ impl Controller {
             ids.sort_unstable();
             ids
         };
-        let removing = sorted(partition.replicas.iter().copied().filter(|id| !replicas.contains(id)).collect());
-        let is_new = |id: &i32| !partition.replicas.contains(id) || partition.adding_replicas.contains(id);
+        let removing = sorted(
+            partition
+                .replicas
+                .iter()
+                .copied()
+                .filter(|id| !replicas.contains(id))
+                .collect(),
+        );
+        let is_new =
+            |id: &i32| !partition.replicas.contains(id) || partition.adding_replicas.contains(id);
         let adding = sorted(replicas.iter().copied().filter(is_new).collect());
         let all = replicas.iter().chain(&removing).copied().collect();
         // Differs: if this change adds or removes nothing, Kafka keeps the list of an earlier
         // reassignment. A replica can then be in both lists, and the reassignment never ends.
-        let change = PartitionChange { target_replicas: all, target_removing: removing, target_adding: adding, ..change };
+        let change = PartitionChange {
+            target_replicas: all,
+            target_removing: removing,
+            target_adding: adding,
+            ..change
+        };
         Ok(change.build())
     }
 }
@@ -152,7 +202,10 @@ fn conflicting_partitions(request: &AlterPartitionReassignmentsRequest) -> BTree
     for topic in &request.topics {
         for partition in &topic.partitions {
             let name = (topic.name.as_str(), partition.partition_index);
-            if targets.insert(name, &partition.replicas).is_some_and(|other| *other != partition.replicas) {
+            if targets
+                .insert(name, &partition.replicas)
+                .is_some_and(|other| *other != partition.replicas)
+            {
                 conflicts.insert(name);
             }
         }
@@ -167,7 +220,9 @@ pub fn list_partition_reassignments(
 ) -> ListPartitionReassignmentsResponse {
     let ongoing = |topic: &TopicImage, indexes: &mut dyn Iterator<Item = i32>| {
         let partitions = indexes.filter_map(|index| {
-            let partition = topic.partition(index).filter(|partition| partition.is_reassigning())?;
+            let partition = topic
+                .partition(index)
+                .filter(|partition| partition.is_reassigning())?;
             Some(OngoingPartitionReassignment {
                 partition_index: index,
                 replicas: partition.replicas.clone(),
@@ -177,14 +232,31 @@ pub fn list_partition_reassignments(
             })
         });
         let partitions: Vec<_> = partitions.collect();
-        (!partitions.is_empty()).then(|| OngoingTopicReassignment { name: topic.name.clone(), partitions, ..Default::default() })
+        (!partitions.is_empty()).then(|| OngoingTopicReassignment {
+            name: topic.name.clone(),
+            partitions,
+            ..Default::default()
+        })
     };
     let topics = match &request.topics {
-        None => image.topics.iter().filter_map(|topic| ongoing(topic, &mut topic.partitions.keys().copied())).collect(),
+        None => image
+            .topics
+            .iter()
+            .filter_map(|topic| ongoing(topic, &mut topic.partitions.keys().copied()))
+            .collect(),
         Some(topics) => topics
             .iter()
-            .filter_map(|wanted| ongoing(image.topics.topic(&wanted.name)?, &mut wanted.partition_indexes.iter().copied()))
+            .filter_map(|wanted| {
+                ongoing(
+                    image.topics.topic(&wanted.name)?,
+                    &mut wanted.partition_indexes.iter().copied(),
+                )
+            })
             .collect(),
     };
-    ListPartitionReassignmentsResponse { topics, error_message: None, ..Default::default() }
+    ListPartitionReassignmentsResponse {
+        topics,
+        error_message: None,
+        ..Default::default()
+    }
 }

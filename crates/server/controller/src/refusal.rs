@@ -25,100 +25,147 @@ pub fn text(code: ErrorCode) -> Option<String> {
 
 impl Refuse for CreateTopicsRequest {
     fn refuse(&self, code: ErrorCode) -> CreateTopicsResponse {
-        let topics = self.topics.iter().map(|topic| create_topics_response::CreatableTopicResult {
-            name: topic.name.clone(),
-            error_code: code.code(),
-            error_message: text(code),
+        let topics = self
+            .topics
+            .iter()
+            .map(|topic| create_topics_response::CreatableTopicResult {
+                name: topic.name.clone(),
+                error_code: code.code(),
+                error_message: text(code),
+                ..Default::default()
+            });
+        CreateTopicsResponse {
+            topics: topics.collect(),
             ..Default::default()
-        });
-        CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
+        }
     }
 }
 
 impl Refuse for DeleteTopicsRequest {
     fn refuse(&self, code: ErrorCode) -> DeleteTopicsResponse {
-        let by_name = self.topic_names.iter().map(|name| (Some(name.clone()), Default::default()));
-        let by_state = self.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
-        let responses = by_name.chain(by_state).map(|(name, topic_id)| delete_topics_response::DeletableTopicResult {
-            name,
-            topic_id,
-            error_code: code.code(),
-            error_message: text(code),
-            ..Default::default()
+        let by_name = self
+            .topic_names
+            .iter()
+            .map(|name| (Some(name.clone()), Default::default()));
+        let by_state = self
+            .topics
+            .iter()
+            .map(|topic| (topic.name.clone(), topic.topic_id));
+        let responses = by_name.chain(by_state).map(|(name, topic_id)| {
+            delete_topics_response::DeletableTopicResult {
+                name,
+                topic_id,
+                error_code: code.code(),
+                error_message: text(code),
+                ..Default::default()
+            }
         });
-        DeleteTopicsResponse { responses: responses.collect(), ..Default::default() }
+        DeleteTopicsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        }
     }
 }
 
 impl Refuse for CreatePartitionsRequest {
     fn refuse(&self, code: ErrorCode) -> CreatePartitionsResponse {
-        let results = self.topics.iter().map(|topic| create_partitions_response::CreatePartitionsTopicResult {
-            name: topic.name.clone(),
-            error_code: code.code(),
-            error_message: text(code),
-            ..Default::default()
+        let results = self.topics.iter().map(|topic| {
+            create_partitions_response::CreatePartitionsTopicResult {
+                name: topic.name.clone(),
+                error_code: code.code(),
+                error_message: text(code),
+                ..Default::default()
+            }
         });
-        CreatePartitionsResponse { results: results.collect(), ..Default::default() }
+        CreatePartitionsResponse {
+            results: results.collect(),
+            ..Default::default()
+        }
     }
 }
 
 impl Refuse for AlterConfigsRequest {
     fn refuse(&self, code: ErrorCode) -> AlterConfigsResponse {
-        let responses = self.resources.iter().map(|resource| alter_configs_response::AlterConfigsResourceResponse {
-            error_code: code.code(),
-            error_message: text(code),
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            ..Default::default()
+        let responses = self.resources.iter().map(|resource| {
+            alter_configs_response::AlterConfigsResourceResponse {
+                error_code: code.code(),
+                error_message: text(code),
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                ..Default::default()
+            }
         });
-        AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+        AlterConfigsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        }
     }
 }
 
 impl Refuse for IncrementalAlterConfigsRequest {
     fn refuse(&self, code: ErrorCode) -> IncrementalAlterConfigsResponse {
-        let responses = self.resources.iter().map(|resource| incremental_alter_configs_response::AlterConfigsResourceResponse {
-            error_code: code.code(),
-            error_message: text(code),
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            ..Default::default()
+        let responses = self.resources.iter().map(|resource| {
+            incremental_alter_configs_response::AlterConfigsResourceResponse {
+                error_code: code.code(),
+                error_message: text(code),
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                ..Default::default()
+            }
         });
-        IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+        IncrementalAlterConfigsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        }
     }
 }
 
 impl Refuse for AlterClientQuotasRequest {
     fn refuse(&self, code: ErrorCode) -> AlterClientQuotasResponse {
-        let entries = self.entries.iter().map(|entry| alter_client_quotas_response::EntryData {
-            error_code: code.code(),
-            error_message: text(code),
-            entity: entry
-                .entity
-                .iter()
-                .map(|part| alter_client_quotas_response::EntityData {
-                    entity_type: part.entity_type.clone(),
-                    entity_name: part.entity_name.clone(),
-                    ..Default::default()
-                })
-                .collect(),
+        let entries = self
+            .entries
+            .iter()
+            .map(|entry| alter_client_quotas_response::EntryData {
+                error_code: code.code(),
+                error_message: text(code),
+                entity: entry
+                    .entity
+                    .iter()
+                    .map(|part| alter_client_quotas_response::EntityData {
+                        entity_type: part.entity_type.clone(),
+                        entity_name: part.entity_name.clone(),
+                        ..Default::default()
+                    })
+                    .collect(),
+                ..Default::default()
+            });
+        AlterClientQuotasResponse {
+            entries: entries.collect(),
             ..Default::default()
-        });
-        AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
+        }
     }
 }
 
 impl Refuse for AlterUserScramCredentialsRequest {
     fn refuse(&self, code: ErrorCode) -> AlterUserScramCredentialsResponse {
-        let users = self.deletions.iter().map(|it| &it.name).chain(self.upsertions.iter().map(|it| &it.name));
+        let users = self
+            .deletions
+            .iter()
+            .map(|it| &it.name)
+            .chain(self.upsertions.iter().map(|it| &it.name));
         let users: std::collections::BTreeSet<&String> = users.collect_set();
-        let results = users.into_iter().map(|user| alter_user_scram_credentials_response::AlterUserScramCredentialsResult {
-            user: user.clone(),
-            error_code: code.code(),
-            error_message: text(code),
-            ..Default::default()
+        let results = users.into_iter().map(|user| {
+            alter_user_scram_credentials_response::AlterUserScramCredentialsResult {
+                user: user.clone(),
+                error_code: code.code(),
+                error_message: text(code),
+                ..Default::default()
+            }
         });
-        AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+        AlterUserScramCredentialsResponse {
+            results: results.collect(),
+            ..Default::default()
+        }
     }
 }
 
@@ -138,13 +185,26 @@ impl Refuse for ElectLeadersRequest {
     fn refuse(&self, code: ErrorCode) -> ElectLeadersResponse {
         use elect_leaders_response::*;
         let error_code = code.code();
-        let partition = |&partition_id| PartitionResult { partition_id, error_code, error_message: text(code), ..Default::default() };
-        let results = self.topic_partitions.iter().flatten().map(|topic| ReplicaElectionResult {
-            topic: topic.topic.clone(),
-            partition_result: topic.partitions.iter().map(partition).collect(),
+        let partition = |&partition_id| PartitionResult {
+            partition_id,
+            error_code,
+            error_message: text(code),
             ..Default::default()
-        });
-        ElectLeadersResponse { error_code, replica_election_results: results.collect(), ..Default::default() }
+        };
+        let results = self
+            .topic_partitions
+            .iter()
+            .flatten()
+            .map(|topic| ReplicaElectionResult {
+                topic: topic.topic.clone(),
+                partition_result: topic.partitions.iter().map(partition).collect(),
+                ..Default::default()
+            });
+        ElectLeadersResponse {
+            error_code,
+            replica_election_results: results.collect(),
+            ..Default::default()
+        }
     }
 }
 
@@ -160,10 +220,19 @@ impl Refuse for AlterPartitionReassignmentsRequest {
         };
         let responses = self.topics.iter().map(|topic| ReassignableTopicResponse {
             name: topic.name.clone(),
-            partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
+            partitions: topic
+                .partitions
+                .iter()
+                .map(|it| partition(it.partition_index))
+                .collect(),
             ..Default::default()
         });
-        AlterPartitionReassignmentsResponse { error_code, error_message: text(code), responses: responses.collect(), ..Default::default() }
+        AlterPartitionReassignmentsResponse {
+            error_code,
+            error_message: text(code),
+            responses: responses.collect(),
+            ..Default::default()
+        }
     }
 }
 

@@ -43,13 +43,23 @@ impl LogEnd {
         writer.i32(self.current_leader_epoch);
         writer.i32(self.last_epoch);
         writer.i64(self.offset);
-        fields.push(TaggedField { tag: LOG_END_TAG, data: writer.into_bytes() });
+        fields.push(TaggedField {
+            tag: LOG_END_TAG,
+            data: writer.into_bytes(),
+        });
     }
 
     fn from_fields(fields: &TaggedFields) -> Option<LogEnd> {
-        let field = fields.as_slice().iter().find(|field| field.tag == LOG_END_TAG)?;
+        let field = fields
+            .as_slice()
+            .iter()
+            .find(|field| field.tag == LOG_END_TAG)?;
         let mut reader = Reader::new(field.data.clone());
-        Some(LogEnd { current_leader_epoch: reader.i32().ok()?, last_epoch: reader.i32().ok()?, offset: reader.i64().ok()? })
+        Some(LogEnd {
+            current_leader_epoch: reader.i32().ok()?,
+            last_epoch: reader.i32().ok()?,
+            offset: reader.i64().ok()?,
+        })
     }
 }
 
@@ -80,44 +90,83 @@ impl Candidate {
     }
 
     fn may_have_records(&self) -> bool {
-        self.log_end.map_or(!self.is_recreated(), |end| end.offset > 0)
+        self.log_end
+            .map_or(!self.is_recreated(), |end| end.offset > 0)
     }
 
     /// A later epoch counts before a higher offset, because its leader replaced the older tail.
     fn completeness(&self) -> impl Ord + use<> {
-        (self.may_have_records(), self.log_end.map(|end| (end.last_epoch, end.offset)), !self.is_recreated())
+        (
+            self.may_have_records(),
+            self.log_end.map(|end| (end.last_epoch, end.offset)),
+            !self.is_recreated(),
+        )
     }
 }
 
 impl Controller {
     /// Takes the replicas of an empty broker offline where no other broker leads. A new disk
     /// normally does that with its new id, but `--initial-controllers` gives it the old one.
-    pub(super) fn mark_replicas_lost(&self, broker_id: i32, log_dirs: &[Uuid], records: &mut Vec<VersionedRecord>) {
+    pub(super) fn mark_replicas_lost(
+        &self,
+        broker_id: i32,
+        log_dirs: &[Uuid],
+        records: &mut Vec<VersionedRecord>,
+    ) {
         for topic in self.image.topics.iter() {
             for (&partition_id, partition) in topic.partitions.iter() {
                 let has_other_leader = partition.has_leader() && partition.leader != broker_id;
-                let looks_online = partition.directory(broker_id).is_some_and(|id| log_dirs.contains(&id));
+                let looks_online = partition
+                    .directory(broker_id)
+                    .is_some_and(|id| log_dirs.contains(&id));
                 if has_other_leader || !looks_online || partition.replicas.len() == 1 {
                     continue;
                 }
 
                 let placements = partition.replicas.iter().zip(&partition.directories);
-                let directories = placements.map(|(&id, &directory)| if id == broker_id { LOST } else { directory }).collect();
-                let record =
-                    PartitionChangeRecord { topic_id: topic.id, partition_id, directories: Some(directories), ..Default::default() };
-                records.push(VersionedRecord::new(record, self.metadata_version().partition_record_version()));
+                let directories = placements
+                    .map(|(&id, &directory)| if id == broker_id { LOST } else { directory })
+                    .collect();
+                let record = PartitionChangeRecord {
+                    topic_id: topic.id,
+                    partition_id,
+                    directories: Some(directories),
+                    ..Default::default()
+                };
+                records.push(VersionedRecord::new(
+                    record,
+                    self.metadata_version().partition_record_version(),
+                ));
             }
         }
     }
 
     /// Stores a broker's report of a replica, if the partition has other replicas and no leader.
     /// Returns whether the replica is recreated, so that its directory must wait for a leader.
-    pub(super) fn store_report(&mut self, broker: &BrokerRegistration, directory: Uuid, topic_id: Uuid, reported: &PartitionData) -> bool {
+    pub(super) fn store_report(
+        &mut self,
+        broker: &BrokerRegistration,
+        directory: Uuid,
+        topic_id: Uuid,
+        reported: &PartitionData,
+    ) -> bool {
         let key = (topic_id, reported.partition_index, broker.id);
-        let partition = self.image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(reported.partition_index));
-        let Some(partition) = partition.filter(|it| !it.has_leader() && it.replicas.len() > 1) else { return false };
+        let partition = self
+            .image
+            .topics
+            .topic_by_id(topic_id)
+            .and_then(|topic| topic.partition(reported.partition_index));
+        let Some(partition) = partition.filter(|it| !it.has_leader() && it.replicas.len() > 1)
+        else {
+            return false;
+        };
         self.replica_reports.remove(&key);
-        let Some(old_directory) = partition.directory(broker.id).filter(|_| broker.has_online_directory(directory)) else { return false };
+        let Some(old_directory) = partition
+            .directory(broker.id)
+            .filter(|_| broker.has_online_directory(directory))
+        else {
+            return false;
+        };
 
         let log_end = LogEnd::from_fields(&reported.unknown_tagged_fields);
         // A broker that starts without one of its logs leaves the ELR when it registers.
@@ -132,54 +181,106 @@ impl Controller {
 
         let leader_epoch = log_end.map_or(partition.leader_epoch, |end| end.current_leader_epoch);
         let new_directory = (!has_kept_log).then_some(directory);
-        self.replica_reports.insert(key, ReplicaReport { broker_epoch: broker.epoch, leader_epoch, log_end, new_directory });
+        self.replica_reports.insert(
+            key,
+            ReplicaReport {
+                broker_epoch: broker.epoch,
+                leader_epoch,
+                log_end,
+                new_directory,
+            },
+        );
         !has_kept_log
     }
 
-    /// Returns whether a replica is still empty, although the current leader had records when it was
-    /// elected. Once the replica has fetched some, that leader must have seen its election.
-    pub(super) fn awaits_first_fetch(&self, topic_id: Uuid, partition: &PartitionRegistration, reported: &PartitionData) -> bool {
-        let is_empty = LogEnd::from_fields(&reported.unknown_tagged_fields).is_some_and(|end| end.offset == 0);
-        let leader_report = self.replica_reports.get(&(topic_id, reported.partition_index, partition.leader));
+    /// Returns whether a replica is still empty, although the current leader had records when it
+    /// was elected. Once the replica has fetched some, that leader must have seen its election.
+    pub(super) fn awaits_first_fetch(
+        &self,
+        topic_id: Uuid,
+        partition: &PartitionRegistration,
+        reported: &PartitionData,
+    ) -> bool {
+        let is_empty =
+            LogEnd::from_fields(&reported.unknown_tagged_fields).is_some_and(|end| end.offset == 0);
+        let leader_report =
+            self.replica_reports
+                .get(&(topic_id, reported.partition_index, partition.leader));
         let leader_end = leader_report.and_then(|report| report.log_end);
-        is_empty && leader_end.is_some_and(|end| end.offset > 0 && end.current_leader_epoch == partition.leader_epoch - 1)
+        is_empty
+            && leader_end.is_some_and(|end| {
+                end.offset > 0 && end.current_leader_epoch == partition.leader_epoch - 1
+            })
     }
 
     pub(super) fn remove_outdated_reports(&mut self) {
-        self.replica_reports.retain(|&(topic_id, index, _), report| {
-            let partition = self.image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
-            partition.is_some_and(|partition| partition.leader_epoch == report.leader_epoch)
-        });
+        self.replica_reports
+            .retain(|&(topic_id, index, _), report| {
+                let partition = self
+                    .image
+                    .topics
+                    .topic_by_id(topic_id)
+                    .and_then(|topic| topic.partition(index));
+                partition.is_some_and(|partition| partition.leader_epoch == report.leader_epoch)
+            });
     }
 
     /// Returns a partition's replicas in order, with the reports that still apply.
-    pub(super) fn candidates(&self, topic_id: Uuid, index: i32, partition: &PartitionRegistration) -> Vec<Candidate> {
+    pub(super) fn candidates(
+        &self,
+        topic_id: Uuid,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> Vec<Candidate> {
         let candidate = |&id: &i32| {
             let broker = self.image.cluster.broker(id);
-            let report = self.replica_reports.get(&(topic_id, index, id)).filter(|report| {
-                report.leader_epoch == partition.leader_epoch && broker.is_some_and(|broker| broker.epoch == report.broker_epoch)
-            });
+            let report = self
+                .replica_reports
+                .get(&(topic_id, index, id))
+                .filter(|report| {
+                    report.leader_epoch == partition.leader_epoch
+                        && broker.is_some_and(|broker| broker.epoch == report.broker_epoch)
+                });
             let new_directory = report.and_then(|report| report.new_directory);
             let directory = new_directory.or(partition.directory(id));
-            let is_online = broker.zip(directory).is_some_and(|(broker, dir)| broker.is_active() && broker.has_online_directory(dir));
-            Candidate { id, new_directory, log_end: report.and_then(|report| report.log_end), is_online }
+            let is_online = broker.zip(directory).is_some_and(|(broker, dir)| {
+                broker.is_active() && broker.has_online_directory(dir)
+            });
+            Candidate {
+                id,
+                new_directory,
+                log_end: report.and_then(|report| report.log_end),
+                is_online,
+            }
         };
         partition.replicas.iter().map(candidate).collect()
     }
 }
 
 /// Returns whether every replica that a regular election could choose is recreated.
-pub(super) fn are_eligible_replicas_recreated(partition: &PartitionRegistration, candidates: &[Candidate]) -> bool {
-    let eligible = [&partition.isr, &partition.elr, &partition.last_known_elr].into_iter().find(|ids| !ids.is_empty());
-    let is_eligible = |candidate: &&Candidate| eligible.is_some_and(|ids| ids.contains(&candidate.id));
-    candidates.iter().any(Candidate::is_recreated) && candidates.iter().filter(is_eligible).all(Candidate::is_recreated)
+pub(super) fn are_eligible_replicas_recreated(
+    partition: &PartitionRegistration,
+    candidates: &[Candidate],
+) -> bool {
+    let eligible = [&partition.isr, &partition.elr, &partition.last_known_elr]
+        .into_iter()
+        .find(|ids| !ids.is_empty());
+    let is_eligible =
+        |candidate: &&Candidate| eligible.is_some_and(|ids| ids.contains(&candidate.id));
+    candidates.iter().any(Candidate::is_recreated)
+        && candidates
+            .iter()
+            .filter(is_eligible)
+            .all(Candidate::is_recreated)
 }
 
 /// Returns the replica with the most complete log, if it is known and online.
 pub(super) fn most_complete(candidates: &[Candidate]) -> Option<Candidate> {
     let with_records = || candidates.iter().filter(|it| it.may_have_records());
     let is_known = with_records().count() == 1 || with_records().all(|it| it.log_end.is_some());
-    let best = candidates.iter().min_by_key(|it| Reverse((it.completeness(), it.is_online)))?;
+    let best = candidates
+        .iter()
+        .min_by_key(|it| Reverse((it.completeness(), it.is_online)))?;
     (is_known && best.is_online).then_some(*best)
 }
 

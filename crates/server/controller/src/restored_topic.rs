@@ -11,12 +11,27 @@ use super::api_error::ApiError;
 
 impl Controller {
     /// Initializes the new partitions to resume the deleted topic, and returns its topic id.
-    pub(super) fn resume_deleted_partitions(&self, commit: &str, partitions: &mut [PartitionRegistration]) -> Result<Uuid, ApiError> {
-        let Some(commit) = CommitRestoreRequest::parse(commit).filter(|commit| !directory::is_reserved(commit.topic_id)) else {
-            return Err(ApiError::new(ErrorCode::InvalidConfig, format!("{} is only for 'ottla restore'.", CommitRestoreRequest::CONFIG)));
+    pub(super) fn resume_deleted_partitions(
+        &self,
+        commit: &str,
+        partitions: &mut [PartitionRegistration],
+    ) -> Result<Uuid, ApiError> {
+        let Some(commit) = CommitRestoreRequest::parse(commit)
+            .filter(|commit| !directory::is_reserved(commit.topic_id))
+        else {
+            return Err(ApiError::new(
+                ErrorCode::InvalidConfig,
+                format!(
+                    "{} is only for 'ottla restore'.",
+                    CommitRestoreRequest::CONFIG
+                ),
+            ));
         };
         if let Some(topic) = self.image.topics.topic_by_id(commit.topic_id) {
-            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name)));
+            return Err(ApiError::new(
+                ErrorCode::TopicAlreadyExists,
+                format!("Topic '{}' already exists.", topic.name),
+            ));
         }
         for partition in partitions {
             let id = partition.preferred_replica();
@@ -28,7 +43,11 @@ impl Controller {
                 ));
             }
             // A replica that missed the deletion must see these epochs as newer.
-            (partition.isr, partition.leader_epoch, partition.partition_epoch) = (vec![id], commit.leader_epoch, commit.leader_epoch);
+            (
+                partition.isr,
+                partition.leader_epoch,
+                partition.partition_epoch,
+            ) = (vec![id], commit.leader_epoch, commit.leader_epoch);
         }
         Ok(commit.topic_id)
     }

@@ -17,8 +17,9 @@ use super::api_error::ApiError;
 /// without a registry could not start, even to disable validation.
 pub const VALIDATION_FEATURE: &str = "ottla.schema.validation";
 /// The suggested fix for a node that lacks [`VALIDATION_FEATURE`].
-pub const MISSING_FEATURE_ADVICE: &str =
-    "it must be an `ottla serve` that was started with a valid confluent.schema.registry.url or with --with schema-registry";
+pub const MISSING_FEATURE_ADVICE: &str = "it must be an `ottla serve` that was started with a \
+                                          valid confluent.schema.registry.url or with --with \
+                                          schema-registry";
 
 /// The registry's own topic. Its records have no schemas.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
@@ -49,7 +50,10 @@ pub struct ValidationRules {
 impl ValidationRules {
     /// Reads the configs that are set on a topic.
     pub fn of(configs: &BTreeMap<String, String>) -> Result<ValidationRules, String> {
-        Ok(ValidationRules { key: parse_rule(KEY_CONFIGS, configs)?, value: parse_rule(VALUE_CONFIGS, configs)? })
+        Ok(ValidationRules {
+            key: parse_rule(KEY_CONFIGS, configs)?,
+            value: parse_rule(VALUE_CONFIGS, configs)?,
+        })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -57,10 +61,17 @@ impl ValidationRules {
     }
 }
 
-fn parse_rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {
+fn parse_rule(
+    [switch, strategy, mode]: [&str; 3],
+    configs: &BTreeMap<String, String>,
+) -> Result<Option<Rule>, String> {
     let text = |name: &str| configs.get(name).map(|text| text.trim());
-    let invalid =
-        |name: &str, expected: &str| format!("Invalid value {} for configuration {name}: {expected}", text(name).unwrap_or_default());
+    let invalid = |name: &str, expected: &str| {
+        format!(
+            "Invalid value {} for configuration {name}: {expected}",
+            text(name).unwrap_or_default()
+        )
+    };
 
     let is_full = match text(mode) {
         None | Some("id") => Ok(false),
@@ -69,20 +80,30 @@ fn parse_rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, St
     };
     match text(switch).map(str::to_ascii_lowercase).as_deref() {
         Some("true") => {}
-        None if is_full == Ok(true) => return Err(format!("{mode}=full would check nothing; set {switch}=true too")),
+        None if is_full == Ok(true) => {
+            return Err(format!(
+                "{mode}=full would check nothing; set {switch}=true too"
+            ));
+        }
         None | Some("false") => return Ok(None),
         Some(_) => return Err(invalid(switch, "Expected value to be either true or false")),
     }
-    let strategy = match text(strategy).map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject.")) {
+    let strategy = match text(strategy)
+        .map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject."))
+    {
         None | Some("TopicNameStrategy") => Strategy::TopicName,
         Some("RecordNameStrategy") => Strategy::RecordName,
         Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,
         Some(_) => {
-            let known = "ottla loads no Java classes; use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy";
+            let known = "ottla loads no Java classes; use TopicNameStrategy, RecordNameStrategy or \
+                         TopicRecordNameStrategy";
             return Err(invalid(strategy, known));
         }
     };
-    Ok(Some(Rule { strategy, is_full: is_full? }))
+    Ok(Some(Rule {
+        strategy,
+        is_full: is_full?,
+    }))
 }
 
 /// Returns whether a topic is never validated, as the cluster or registry depends on it.
@@ -105,29 +126,47 @@ impl Controller {
         existing: &BTreeMap<String, String>,
     ) -> Result<(), ApiError> {
         let refuse = |text: String| ApiError::new(ErrorCode::InvalidConfig, text);
-        let (new, old) = (ValidationRules::of(configs).map_err(refuse)?, ValidationRules::of(existing).unwrap_or_default());
-        let begins = (new.key.is_some() && old.key.is_none()) || (new.value.is_some() && old.value.is_none());
+        let (new, old) = (
+            ValidationRules::of(configs).map_err(refuse)?,
+            ValidationRules::of(existing).unwrap_or_default(),
+        );
+        let begins = (new.key.is_some() && old.key.is_none())
+            || (new.value.is_some() && old.value.is_none());
         if !begins {
             return Ok(());
         }
         if is_exempt(topic) {
-            return Err(refuse(format!("The records of the internal topic {topic} have no schemas to validate.")));
+            return Err(refuse(format!(
+                "The records of the internal topic {topic} have no schemas to validate."
+            )));
         }
         match self.node_without_validation() {
-            Some(node) => Err(refuse(format!("{node} cannot validate schemas: {MISSING_FEATURE_ADVICE}."))),
+            Some(node) => Err(refuse(format!(
+                "{node} cannot validate schemas: {MISSING_FEATURE_ADVICE}."
+            ))),
             None => Ok(()),
         }
     }
 
     fn node_without_validation(&self) -> Option<String> {
         let cluster = &self.image.cluster;
-        if let Some(broker) = cluster.brokers.values().find(|broker| !broker.supported_features.contains_key(VALIDATION_FEATURE)) {
+        if let Some(broker) = cluster
+            .brokers
+            .values()
+            .find(|broker| !broker.supported_features.contains_key(VALIDATION_FEATURE))
+        {
             return Some(format!("Broker {}", broker.id));
         }
         let is_able = |id: i32| {
             cluster.broker(id).is_some()
-                || cluster.controllers.get(&id).is_some_and(|voter| voter.supported_features.contains_key(VALIDATION_FEATURE))
+                || cluster
+                    .controllers
+                    .get(&id)
+                    .is_some_and(|voter| voter.supported_features.contains_key(VALIDATION_FEATURE))
         };
-        self.other_voters.iter().find(|&&id| !is_able(id)).map(|id| format!("Controller {id}"))
+        self.other_voters
+            .iter()
+            .find(|&&id| !is_able(id))
+            .map(|id| format!("Controller {id}"))
     }
 }

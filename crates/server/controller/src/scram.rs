@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::scram::{Mechanism, Verifiers};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
 use ottla_wire::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use ottla_wire::protocol::messages::*;
 
@@ -41,8 +43,14 @@ impl Controller {
     ) -> ControllerResult<AlterUserScramCredentialsResponse> {
         let mut users: Vec<&str> = Vec::new();
         let mut changes: BTreeMap<&str, Vec<CredentialChange<'_>>> = BTreeMap::new();
-        let deletions = request.deletions.iter().map(|deletion| (deletion.name.as_str(), CredentialChange::Delete(deletion)));
-        let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name.as_str(), CredentialChange::Upsert(upsertion)));
+        let deletions = request
+            .deletions
+            .iter()
+            .map(|deletion| (deletion.name.as_str(), CredentialChange::Delete(deletion)));
+        let upsertions = request
+            .upsertions
+            .iter()
+            .map(|upsertion| (upsertion.name.as_str(), CredentialChange::Upsert(upsertion)));
         for (user, change) in deletions.chain(upsertions) {
             if !changes.contains_key(user) {
                 users.push(user);
@@ -51,7 +59,9 @@ impl Controller {
         }
         let mut records = Vec::new();
         let results = users.into_iter().map(|user| {
-            let outcome = self.change_credentials(user, &changes[user], request).map(|changed| records.extend(changed));
+            let outcome = self
+                .change_credentials(user, &changes[user], request)
+                .map(|changed| records.extend(changed));
             let error = outcome.err().unwrap_or_else(ApiError::none);
             AlterUserScramCredentialsResult {
                 user: user.to_owned(),
@@ -61,7 +71,13 @@ impl Controller {
             }
         });
         let results = results.collect();
-        ControllerResult { records, response: AlterUserScramCredentialsResponse { results, ..Default::default() } }
+        ControllerResult {
+            records,
+            response: AlterUserScramCredentialsResponse {
+                results,
+                ..Default::default()
+            },
+        }
     }
 
     fn change_credentials(
@@ -73,14 +89,23 @@ impl Controller {
         let (mut mechanisms, mut removed, mut added) = (Vec::new(), Vec::new(), Vec::new());
         for change in changes {
             let (_, mechanism) = change.user_and_mechanism();
-            if mechanisms.contains(&mechanism) || (self.user_store.is_none() && !mechanisms.is_empty()) {
-                return Err(ApiError::new(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request"));
+            if mechanisms.contains(&mechanism)
+                || (self.user_store.is_none() && !mechanisms.is_empty())
+            {
+                return Err(ApiError::new(
+                    ErrorCode::DuplicateResource,
+                    "A user credential cannot be altered twice in the same request",
+                ));
             }
             mechanisms.push(mechanism);
             self.validate_credential(change)?;
             match change {
                 CredentialChange::Delete(_) => {
-                    let record = RemoveUserScramCredentialRecord { name: user.to_owned(), mechanism, ..Default::default() };
+                    let record = RemoveUserScramCredentialRecord {
+                        name: user.to_owned(),
+                        mechanism,
+                        ..Default::default()
+                    };
                     removed.push(VersionedRecord::new(record, 0));
                 }
                 CredentialChange::Upsert(upsertion) => added.extend(credential_record(upsertion)),
@@ -88,9 +113,16 @@ impl Controller {
         }
         if let Some(store) = &self.user_store {
             removed = self.invalidate_passwords(store, user, added.is_empty(), request)?;
-            for other in self.mechanisms_of(user).filter(|code| !mechanisms.contains(code)).filter_map(Mechanism::from_code) {
+            for other in self
+                .mechanisms_of(user)
+                .filter(|code| !mechanisms.contains(code))
+                .filter_map(Mechanism::from_code)
+            {
                 let (name, user) = (other.name(), user.escape_debug());
-                tracing::warn!("also deleting {name} of {user}, who has one password; to keep both mechanisms, set them in one request");
+                tracing::warn!(
+                    "also deleting {name} of {user}, who has one password; to keep both \
+                     mechanisms, set them in one request"
+                );
             }
         }
         Ok([removed, added].concat())
@@ -99,20 +131,41 @@ impl Controller {
     fn validate_credential(&self, change: &CredentialChange<'_>) -> Result<(), ApiError> {
         let (name, mechanism) = change.user_and_mechanism();
         if !self.metadata_version().has_scram() {
-            return Err(ApiError::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"));
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedVersion,
+                "The current metadata.version does not support SCRAM",
+            ));
         }
         let unacceptable = |text: &str| Err(ApiError::new(ErrorCode::UnacceptableCredential, text));
         if name.is_empty() {
             return unacceptable("Username must not be empty");
         }
         let Some(known) = Mechanism::from_code(mechanism) else {
-            return Err(ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"));
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedSaslMechanism,
+                "Unknown SCRAM mechanism",
+            ));
         };
         match change {
-            CredentialChange::Upsert(upsertion) if upsertion.iterations < known.min_iterations() => unacceptable("Too few iterations"),
-            CredentialChange::Upsert(upsertion) if upsertion.iterations > MAX_ITERATIONS => unacceptable("Too many iterations"),
-            CredentialChange::Delete(_) if !self.image.scram.credentials.contains_key(&(mechanism, name.clone())) => {
-                Err(ApiError::new(ErrorCode::ResourceNotFound, "Attempt to delete a user credential that does not exist"))
+            CredentialChange::Upsert(upsertion)
+                if upsertion.iterations < known.min_iterations() =>
+            {
+                unacceptable("Too few iterations")
+            }
+            CredentialChange::Upsert(upsertion) if upsertion.iterations > MAX_ITERATIONS => {
+                unacceptable("Too many iterations")
+            }
+            CredentialChange::Delete(_)
+                if !self
+                    .image
+                    .scram
+                    .credentials
+                    .contains_key(&(mechanism, name.clone())) =>
+            {
+                Err(ApiError::new(
+                    ErrorCode::ResourceNotFound,
+                    "Attempt to delete a user credential that does not exist",
+                ))
             }
             _ => Ok(()),
         }
@@ -120,7 +173,10 @@ impl Controller {
 }
 
 fn credential_record(upsertion: &ScramCredentialUpsertion) -> Option<VersionedRecord> {
-    let verifiers = Verifiers::of_salted_password(Mechanism::from_code(upsertion.mechanism)?, &upsertion.salted_password);
+    let verifiers = Verifiers::of_salted_password(
+        Mechanism::from_code(upsertion.mechanism)?,
+        &upsertion.salted_password,
+    );
     let record = UserScramCredentialRecord {
         name: upsertion.name.clone(),
         mechanism: upsertion.mechanism,

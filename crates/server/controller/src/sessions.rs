@@ -59,7 +59,11 @@ pub struct Sessions {
 
 impl Sessions {
     pub fn new(node_id: i32, timeout_ms: u64) -> Sessions {
-        Sessions { node_id, timeout_ms, brokers: BTreeMap::new() }
+        Sessions {
+            node_id,
+            timeout_ms,
+            brokers: BTreeMap::new(),
+        }
     }
 
     /// Applies a replayed broker registration or registration change.
@@ -101,7 +105,10 @@ impl Sessions {
 
     /// Returns whether the broker has sent a heartbeat within the session timeout.
     pub fn is_valid(&self, id: i32, now_ms: u64) -> bool {
-        let contact = self.brokers.get(&id).and_then(|session| session.last_contact_ms);
+        let contact = self
+            .brokers
+            .get(&id)
+            .and_then(|session| session.last_contact_ms);
         contact.is_some_and(|contact| now_ms.saturating_sub(contact) < self.timeout_ms)
     }
 
@@ -122,14 +129,25 @@ impl Sessions {
 
     /// Chooses and records the next handover step for a stopping broker at `metadata_offset`. A
     /// shutdown that began under a previous controller is not gradual.
-    pub(super) fn handover_pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> HandoverPace {
-        let Some(session) = self.brokers.get_mut(&id) else { return HandoverPace::All };
+    pub(super) fn handover_pace(
+        &mut self,
+        id: i32,
+        metadata_offset: i64,
+        now_ms: u64,
+    ) -> HandoverPace {
+        let Some(session) = self.brokers.get_mut(&id) else {
+            return HandoverPace::All;
+        };
         if session.controlled_shutdown_offset < 0 {
             session.handover_ms = Some((now_ms, now_ms));
             return HandoverPace::Step;
         }
-        let Some((begun_ms, stepped_ms)) = session.handover_ms else { return HandoverPace::All };
-        if now_ms.saturating_sub(begun_ms) >= GRADUAL_HANDOVER_TIMEOUT_MS || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS {
+        let Some((begun_ms, stepped_ms)) = session.handover_ms else {
+            return HandoverPace::All;
+        };
+        if now_ms.saturating_sub(begun_ms) >= GRADUAL_HANDOVER_TIMEOUT_MS
+            || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS
+        {
             return HandoverPace::All;
         }
         if metadata_offset < session.controlled_shutdown_offset {
@@ -141,7 +159,9 @@ impl Sessions {
 
     pub fn state(&self, id: i32) -> BrokerState {
         match self.brokers.get(&id) {
-            Some(session) if session.controlled_shutdown_offset >= 0 => BrokerState::ControlledShutdown,
+            Some(session) if session.controlled_shutdown_offset >= 0 => {
+                BrokerState::ControlledShutdown
+            }
             Some(session) if !session.fenced => BrokerState::Unfenced,
             _ => BrokerState::Fenced,
         }
@@ -149,14 +169,26 @@ impl Sessions {
 
     /// Returns whether all active brokers have seen the leader changes of `id`'s shutdown.
     pub fn may_finish_shutdown(&self, id: i32) -> bool {
-        let wanted = self.brokers.get(&id).map_or(-1, |session| session.controlled_shutdown_offset);
-        let active = self.brokers.values().filter(|session| !session.fenced && session.controlled_shutdown_offset < 0);
-        active.map(|session| session.metadata_offset).min().is_none_or(|lowest| wanted <= lowest)
+        let wanted = self
+            .brokers
+            .get(&id)
+            .map_or(-1, |session| session.controlled_shutdown_offset);
+        let active = self
+            .brokers
+            .values()
+            .filter(|session| !session.fenced && session.controlled_shutdown_offset < 0);
+        active
+            .map(|session| session.metadata_offset)
+            .min()
+            .is_none_or(|lowest| wanted <= lowest)
     }
 
     /// Returns when the first session of an unfenced broker expires, in monotonic milliseconds.
     pub fn next_expiry_ms(&self) -> Option<u64> {
-        self.brokers.iter().filter_map(|(&id, session)| self.expiry_ms(id, session)).min()
+        self.brokers
+            .iter()
+            .filter_map(|(&id, session)| self.expiry_ms(id, session))
+            .min()
     }
 
     pub(super) fn timeout_ms(&self) -> u64 {
@@ -165,13 +197,21 @@ impl Sessions {
 
     /// Returns an unfenced broker whose session has expired.
     pub fn stale(&self, now_ms: u64) -> Option<i32> {
-        self.brokers.iter().find_map(|(&id, session)| self.expiry_ms(id, session).filter(|&at| now_ms >= at).map(|_| id))
+        self.brokers.iter().find_map(|(&id, session)| {
+            self.expiry_ms(id, session)
+                .filter(|&at| now_ms >= at)
+                .map(|_| id)
+        })
     }
 
     fn expiry_ms(&self, id: i32, session: &Session) -> Option<u64> {
         // Never fence the co-located broker: a process pause stops the controller too.
         let is_own = id == self.node_id && session.metadata_offset >= 0;
         let expires = !session.fenced && !is_own;
-        expires.then(|| session.last_contact_ms.map_or(0, |contact| contact.saturating_add(self.timeout_ms)))
+        expires.then(|| {
+            session
+                .last_contact_ms
+                .map_or(0, |contact| contact.saturating_add(self.timeout_ms))
+        })
     }
 }

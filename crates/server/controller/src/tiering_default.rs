@@ -12,19 +12,40 @@ impl Controller {
     /// Sets tiering explicitly on the topic, because Apache Kafka has no broker default for it, and
     /// because a later change of the default must not delete remote records.
     pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
-        let (broker, cluster) =
-            (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
-        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(REMOTE_STORAGE_ENABLE)
+        let (broker, cluster) = (
+            self.configs_of(&ConfigResource::broker(self.node_id)),
+            self.configs_of(&ConfigResource::broker_default()),
+        );
+        if self.topic_policy.tiers_new_topics([broker, cluster])
+            && !topic.starts_with("__")
+            && !configs.contains_key(REMOTE_STORAGE_ENABLE)
         {
-            let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
+            let policy = self
+                .schema
+                .effective_topic_value(CLEANUP_POLICY, configs, broker, cluster)
+                .unwrap_or_default();
             if !policy.contains("compact") {
                 configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
                 // Tiering is implicit here, so a retention below the default local retention must
                 // stay valid.
-                for (whole, local) in [("retention.ms", "local.retention.ms"), ("retention.bytes", "local.retention.bytes")] {
-                    let limit = |name: &str| self.schema.effective_topic_value(name, configs, broker, cluster)?.trim().parse::<i64>().ok();
-                    if limit(whole).zip(limit(local)).is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole)) {
-                        configs.entry(local.to_owned()).or_insert_with(|| "-2".to_owned());
+                for (whole, local) in [
+                    ("retention.ms", "local.retention.ms"),
+                    ("retention.bytes", "local.retention.bytes"),
+                ] {
+                    let limit = |name: &str| {
+                        self.schema
+                            .effective_topic_value(name, configs, broker, cluster)?
+                            .trim()
+                            .parse::<i64>()
+                            .ok()
+                    };
+                    if limit(whole)
+                        .zip(limit(local))
+                        .is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole))
+                    {
+                        configs
+                            .entry(local.to_owned())
+                            .or_insert_with(|| "-2".to_owned());
                     }
                 }
             }
@@ -33,22 +54,35 @@ impl Controller {
 
     /// Drops the deletions of overrides that the default would set again. Tools that manage topics
     /// delete each override that they have not declared.
-    pub(super) fn keep_tiering_default(&self, resource: &ConfigResource, records: &mut Vec<VersionedRecord>) {
+    pub(super) fn keep_tiering_default(
+        &self,
+        resource: &ConfigResource,
+        records: &mut Vec<VersionedRecord>,
+    ) {
         let current = self.configs_of(resource);
-        let is_tiered = current.get(REMOTE_STORAGE_ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let is_tiered = current
+            .get(REMOTE_STORAGE_ENABLE)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         if resource.type_ != ConfigResourceType::Topic || !is_tiered {
             return;
         }
         let mut configs = current.clone();
         for record in records.iter() {
-            let MetadataRecord::Config(change) = &record.record else { continue };
+            let MetadataRecord::Config(change) = &record.record else {
+                continue;
+            };
             match &change.value {
                 Some(value) => configs.insert(change.name.clone(), value.clone()),
                 None => configs.remove(&change.name),
             };
         }
         self.maybe_tier_new_topic(&resource.name, &mut configs);
-        let is_kept = |name: &str| configs.get(name).zip(current.get(name)).is_some_and(|(new, old)| new.eq_ignore_ascii_case(old.trim()));
+        let is_kept = |name: &str| {
+            configs
+                .get(name)
+                .zip(current.get(name))
+                .is_some_and(|(new, old)| new.eq_ignore_ascii_case(old.trim()))
+        };
         records.retain(|it| !matches!(&it.record, MetadataRecord::Config(change) if change.value.is_none() && is_kept(&change.name)));
     }
 }

@@ -42,7 +42,9 @@ pub struct TokenOperation<Q> {
 /// Does not show the request, which may contain an HMAC.
 impl<Q> fmt::Debug for TokenOperation<Q> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokenOperation").field("requester", &self.requester).finish_non_exhaustive()
+        f.debug_struct("TokenOperation")
+            .field("requester", &self.requester)
+            .finish_non_exhaustive()
     }
 }
 
@@ -56,21 +58,39 @@ pub struct TokenSweep {
 impl<Q: Refuse> TokenOperation<Q> {
     /// Returns now plus `requested_ms`, capped at `longest_ms`. Zero or less requests the maximum.
     fn period_end_ms(&self, requested_ms: i64, longest_ms: i64) -> i64 {
-        self.now_ms.saturating_add(if requested_ms > 0 { requested_ms.min(longest_ms) } else { longest_ms })
+        self.now_ms.saturating_add(if requested_ms > 0 {
+            requested_ms.min(longest_ms)
+        } else {
+            longest_ms
+        })
     }
 
     fn check_renewer(&self, token: &DelegationToken) -> Result<(), ErrorCode> {
         let requester = self.requester.to_string();
-        if token.owner == requester || token.renewers.contains(&requester) { Ok(()) } else { Err(ErrorCode::DelegationTokenOwnerMismatch) }
+        if token.owner == requester || token.renewers.contains(&requester) {
+            Ok(())
+        } else {
+            Err(ErrorCode::DelegationTokenOwnerMismatch)
+        }
     }
 
     fn check_unexpired(&self, token: &DelegationToken) -> Result<(), ErrorCode> {
-        if has_expired(token, self.now_ms) { Err(ErrorCode::DelegationTokenExpired) } else { Ok(()) }
+        if has_expired(token, self.now_ms) {
+            Err(ErrorCode::DelegationTokenExpired)
+        } else {
+            Ok(())
+        }
     }
 
-    fn decide(&self, decision: impl FnOnce() -> Result<(VersionedRecord, Q::Response), ErrorCode>) -> ControllerResult<Q::Response> {
+    fn decide(
+        &self,
+        decision: impl FnOnce() -> Result<(VersionedRecord, Q::Response), ErrorCode>,
+    ) -> ControllerResult<Q::Response> {
         match decision() {
-            Ok((record, response)) => ControllerResult { records: vec![record], response },
+            Ok((record, response)) => ControllerResult {
+                records: vec![record],
+                response,
+            },
             Err(code) => ControllerResult::without_records(self.request.refuse(code)),
         }
     }
@@ -82,18 +102,29 @@ impl Controller {
         &mut self,
         operation: &TokenOperation<CreateDelegationTokenRequest>,
     ) -> ControllerResult<CreateDelegationTokenResponse> {
-        let TokenOperation { request, requester, now_ms, .. } = operation;
+        let TokenOperation {
+            request,
+            requester,
+            now_ms,
+            ..
+        } = operation;
         operation.decide(|| {
             let key = self.token_key(operation)?;
-            let max_timestamp_ms = operation.period_end_ms(request.max_lifetime_ms, operation.max_lifetime_ms);
+            let max_timestamp_ms =
+                operation.period_end_ms(request.max_lifetime_ms, operation.max_lifetime_ms);
             let token = DelegationToken {
                 token_id: Uuid::random(&mut self.random).to_string(),
                 owner: owner(request, requester).to_string(),
                 requester: requester.to_string(),
-                renewers: request.renewers.iter().map(|renewer| format!("{}:{}", renewer.principal_type, renewer.principal_name)).collect(),
+                renewers: request
+                    .renewers
+                    .iter()
+                    .map(|renewer| format!("{}:{}", renewer.principal_type, renewer.principal_name))
+                    .collect(),
                 issue_timestamp_ms: *now_ms,
                 max_timestamp_ms,
-                expiration_timestamp_ms: max_timestamp_ms.min(now_ms.saturating_add(operation.renew_period_ms)),
+                expiration_timestamp_ms: max_timestamp_ms
+                    .min(now_ms.saturating_add(operation.renew_period_ms)),
             };
             let response = CreateDelegationTokenResponse {
                 issue_timestamp_ms: *now_ms,
@@ -115,9 +146,18 @@ impl Controller {
             let token = self.find_token(self.token_key(operation)?, &operation.request.hmac)?;
             operation.check_unexpired(token)?;
             operation.check_renewer(token)?;
-            let (record, expiry_timestamp_ms) =
-                update_expiry(token, operation.period_end_ms(operation.request.renew_period_ms, operation.renew_period_ms));
-            Ok((record, RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }))
+            let (record, expiry_timestamp_ms) = update_expiry(
+                token,
+                operation
+                    .period_end_ms(operation.request.renew_period_ms, operation.renew_period_ms),
+            );
+            Ok((
+                record,
+                RenewDelegationTokenResponse {
+                    expiry_timestamp_ms,
+                    ..Default::default()
+                },
+            ))
         })
     }
 
@@ -136,28 +176,58 @@ impl Controller {
                     update_expiry(token, operation.now_ms.saturating_add(period_ms))
                 }
             };
-            Ok((record, ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }))
+            Ok((
+                record,
+                ExpireDelegationTokenResponse {
+                    expiry_timestamp_ms,
+                    ..Default::default()
+                },
+            ))
         })
     }
 
     /// Removes a batch of expired tokens and returns the count. If it is nonzero, more may remain.
     pub(super) fn sweep_tokens(&self, sweep: TokenSweep) -> ControllerResult<usize> {
-        let expired = self.tokens().filter(|token| has_expired(token, sweep.now_ms));
-        let records: Vec<_> = expired.take(MAX_REMOVALS_PER_SWEEP).map(removal_record).collect();
-        ControllerResult { response: records.len(), records }
+        let expired = self
+            .tokens()
+            .filter(|token| has_expired(token, sweep.now_ms));
+        let records: Vec<_> = expired
+            .take(MAX_REMOVALS_PER_SWEEP)
+            .map(removal_record)
+            .collect();
+        ControllerResult {
+            response: records.len(),
+            records,
+        }
     }
 
-    fn token_key<'a, Q>(&self, operation: &'a TokenOperation<Q>) -> Result<&'a TokenKey, ErrorCode> {
-        let key = operation.key.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
-        if self.metadata_version().has_delegation_tokens() { Ok(key) } else { Err(ErrorCode::UnsupportedVersion) }
+    fn token_key<'a, Q>(
+        &self,
+        operation: &'a TokenOperation<Q>,
+    ) -> Result<&'a TokenKey, ErrorCode> {
+        let key = operation
+            .key
+            .as_ref()
+            .ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
+        if self.metadata_version().has_delegation_tokens() {
+            Ok(key)
+        } else {
+            Err(ErrorCode::UnsupportedVersion)
+        }
     }
 
     fn find_token(&self, key: &TokenKey, hmac: &[u8]) -> Result<&DelegationToken, ErrorCode> {
-        self.tokens().find(|token| key.matches(&token.token_id, hmac)).ok_or(ErrorCode::DelegationTokenNotFound)
+        self.tokens()
+            .find(|token| key.matches(&token.token_id, hmac))
+            .ok_or(ErrorCode::DelegationTokenNotFound)
     }
 
     fn tokens(&self) -> impl Iterator<Item = &DelegationToken> {
-        self.image.delegation_tokens.tokens.values().map(AsRef::as_ref)
+        self.image
+            .delegation_tokens
+            .tokens
+            .values()
+            .map(AsRef::as_ref)
     }
 }
 
@@ -166,7 +236,10 @@ impl Controller {
 pub fn owner(request: &CreateDelegationTokenRequest, requester: &Principal) -> Principal {
     match request.owner_principal_name.as_deref() {
         None | Some("") => requester.clone(),
-        Some(name) => Principal { principal_type: request.owner_principal_type.clone().unwrap_or_default(), name: name.to_owned() },
+        Some(name) => Principal {
+            principal_type: request.owner_principal_type.clone().unwrap_or_default(),
+            name: name.to_owned(),
+        },
     }
 }
 
@@ -177,9 +250,21 @@ fn has_expired(token: &DelegationToken, now_ms: i64) -> bool {
 /// Returns the update record and the new expiry time, capped at the token's maximum lifetime.
 fn update_expiry(token: &DelegationToken, wanted_ms: i64) -> (VersionedRecord, i64) {
     let expiration_timestamp_ms = wanted_ms.min(token.max_timestamp_ms);
-    (token_record(&DelegationToken { expiration_timestamp_ms, ..token.clone() }), expiration_timestamp_ms)
+    (
+        token_record(&DelegationToken {
+            expiration_timestamp_ms,
+            ..token.clone()
+        }),
+        expiration_timestamp_ms,
+    )
 }
 
 fn removal_record(token: &DelegationToken) -> VersionedRecord {
-    VersionedRecord::new(RemoveDelegationTokenRecord { token_id: token.token_id.clone(), ..Default::default() }, 0)
+    VersionedRecord::new(
+        RemoveDelegationTokenRecord {
+            token_id: token.token_id.clone(),
+            ..Default::default()
+        },
+        0,
+    )
 }

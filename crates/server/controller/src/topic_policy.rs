@@ -25,8 +25,14 @@ const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
 const NAME_PATTERN_CONFIG: &str = "topic.policy.name.pattern";
 const EXEMPT_TOPICS_CONFIG: &str = "topic.policy.exempt.pattern";
 const PROTECTED_TOPICS_CONFIG: &str = "topic.policy.protected.pattern";
-pub const CONFIG_NAMES: [&str; 6] =
-    [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG];
+pub const CONFIG_NAMES: [&str; 6] = [
+    MIN_REPLICAS,
+    MIN_ISR,
+    MAX_PARTITIONS,
+    NAME_PATTERN_CONFIG,
+    EXEMPT_TOPICS_CONFIG,
+    PROTECTED_TOPICS_CONFIG,
+];
 
 /// A policy setting's value, and its properties line for error messages.
 #[derive(Clone, Debug)]
@@ -36,15 +42,29 @@ struct Rule<T> {
 }
 
 impl<T> Rule<T> {
-    fn read(properties: &BTreeMap<String, String>, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<Self>, ConfigError> {
-        let Some(text) = properties.get(name).map(|text| text.trim()).filter(|text| !text.is_empty()) else { return Ok(None) };
+    fn read(
+        properties: &BTreeMap<String, String>,
+        name: &str,
+        parse: fn(&str) -> Result<T, String>,
+    ) -> Result<Option<Self>, ConfigError> {
+        let Some(text) = properties
+            .get(name)
+            .map(|text| text.trim())
+            .filter(|text| !text.is_empty())
+        else {
+            return Ok(None);
+        };
         let line = format!("{name}={text}");
-        let value = parse(text).map_err(|reason| ConfigError::Config(format!("{line}: {reason}")))?;
+        let value =
+            parse(text).map_err(|reason| ConfigError::Config(format!("{line}: {reason}")))?;
         Ok(Some(Rule { value, line }))
     }
 
     fn refuse(&self, topic: &str, why: &str) -> Result<(), ApiError> {
-        Err(ApiError::new(ErrorCode::PolicyViolation, format!("Topic '{topic}' {why} ({}).", self.line)))
+        Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            format!("Topic '{topic}' {why} ({}).", self.line),
+        ))
     }
 }
 
@@ -78,27 +98,48 @@ impl TopicPolicy {
 
     /// Returns a warning if a broker-only or controller-only node cannot enforce all its rules.
     pub fn warning_for_roles(&self, is_broker: bool, is_controller: bool) -> Option<String> {
-        let has_counts = self.min_isr.is_some() || self.min_replicas.is_some() || self.max_partitions.is_some();
+        let has_counts =
+            self.min_isr.is_some() || self.min_replicas.is_some() || self.max_partitions.is_some();
         let has_rules = has_counts || self.protected.is_some() || self.name.is_some();
         if has_rules && !is_controller {
             return Some(
-                "topic.policy.* stops only the deletion of records on this node; every controller needs these settings too".to_owned(),
+                "topic.policy.* stops only the deletion of records on this node; every controller \
+                 needs these settings too"
+                    .to_owned(),
             );
         }
         (self.protected.is_some() && !is_broker).then(|| {
-            format!("{PROTECTED_TOPICS_CONFIG} does not stop the deletion of records on this node; every broker needs the setting too")
+            format!(
+                "{PROTECTED_TOPICS_CONFIG} does not stop the deletion of records on this node; \
+                 every broker needs the setting too"
+            )
         })
     }
 
     /// Warns about each `|` alternative of the protection pattern that matches no topic. They are
     /// checked separately, so that a match such as `_schemas` does not hide a typo.
     pub fn warn_of_unmatched_patterns(&self, image: &MetadataImage) {
-        let Some(rule) = self.protected.as_ref().filter(|_| image.topics.iter().next().is_some()) else { return };
-        for alternative in split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
-            let Ok(pattern) = Pattern::whole(alternative) else { continue };
-            if !image.topics.iter().any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true)) {
+        let Some(rule) = self
+            .protected
+            .as_ref()
+            .filter(|_| image.topics.iter().next().is_some())
+        else {
+            return;
+        };
+        for alternative in
+            split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text))
+        {
+            let Ok(pattern) = Pattern::whole(alternative) else {
+                continue;
+            };
+            if !image
+                .topics
+                .iter()
+                .any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true))
+            {
                 warn!(
-                    "'{alternative}' in {PROTECTED_TOPICS_CONFIG} protects no topic; it is a regular expression that must match the whole name"
+                    "'{alternative}' in {PROTECTED_TOPICS_CONFIG} protects no topic; it is a \
+                     regular expression that must match the whole name"
                 );
             }
         }
@@ -114,8 +155,14 @@ impl TopicPolicy {
 
     /// Resolves `log.remote.storage.enable` with the per-broker and cluster-wide `dynamic` configs.
     pub(super) fn tiers_new_topics(&self, dynamic: [&BTreeMap<String, String>; 2]) -> bool {
-        let set = dynamic.iter().find_map(|configs| configs.get(LOG_REMOTE_STORAGE_ENABLE));
-        if set.is_some() { is_true(set) } else { self.tiers_new_topics }
+        let set = dynamic
+            .iter()
+            .find_map(|configs| configs.get(LOG_REMOTE_STORAGE_ENABLE));
+        if set.is_some() {
+            is_true(set)
+        } else {
+            self.tiers_new_topics
+        }
     }
 
     /// Rejects a change that would lose remote log metadata. The error includes `consequence`.
@@ -123,7 +170,10 @@ impl TopicPolicy {
         if !self.can_tier || !is_tiering_topic(topic) {
             return Ok(());
         }
-        let text = format!("Tiered storage needs topic '{topic}', so {consequence} (remote.log.storage.system.enable=true).");
+        let text = format!(
+            "Tiered storage needs topic '{topic}', so {consequence} \
+             (remote.log.storage.system.enable=true)."
+        );
         Err(ApiError::new(ErrorCode::PolicyViolation, text))
     }
 
@@ -131,16 +181,23 @@ impl TopicPolicy {
     fn is_exempt(&self, topic: &str) -> bool {
         topic_name::is_internal(topic)
             || is_tiering_topic(topic)
-            || self.exempt.as_ref().is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
+            || self
+                .exempt
+                .as_ref()
+                .is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
     }
 
     fn find_protection_rule(&self, topic: &str) -> Option<&Rule<Pattern>> {
-        self.protected.as_ref().filter(|rule| rule.value.is_match(topic).unwrap_or(true))
+        self.protected
+            .as_ref()
+            .filter(|rule| rule.value.is_match(topic).unwrap_or(true))
     }
 
     pub(super) fn check_name(&self, topic: &str) -> Result<(), ApiError> {
         match &self.name {
-            Some(rule) if !rule.value.is_match(topic).unwrap_or(false) && !self.is_exempt(topic) => {
+            Some(rule)
+                if !rule.value.is_match(topic).unwrap_or(false) && !self.is_exempt(topic) =>
+            {
                 rule.refuse(topic, "needs a name that matches the cluster's pattern")
             }
             _ => Ok(()),
@@ -158,19 +215,25 @@ impl TopicPolicy {
 
     /// A leader caps `min.insync.replicas` at the number of replicas, so that rule applies too.
     pub(super) fn check_replicas(&self, topic: &str, replicas: usize) -> Result<(), ApiError> {
-        match [&self.min_isr, &self.min_replicas].into_iter().flatten().max_by_key(|rule| rule.value) {
-            Some(rule) if replicas < rule.value && !self.is_exempt(topic) => {
-                rule.refuse(topic, &format!("needs a higher replication factor than {replicas}"))
-            }
+        match [&self.min_isr, &self.min_replicas]
+            .into_iter()
+            .flatten()
+            .max_by_key(|rule| rule.value)
+        {
+            Some(rule) if replicas < rule.value && !self.is_exempt(topic) => rule.refuse(
+                topic,
+                &format!("needs a higher replication factor than {replicas}"),
+            ),
             _ => Ok(()),
         }
     }
 
     pub(super) fn check_min_isr(&self, topic: &str, min_isr: usize) -> Result<(), ApiError> {
         match &self.min_isr {
-            Some(rule) if min_isr < rule.value && !self.is_exempt(topic) => {
-                rule.refuse(topic, &format!("needs a higher min.insync.replicas than {min_isr}"))
-            }
+            Some(rule) if min_isr < rule.value && !self.is_exempt(topic) => rule.refuse(
+                topic,
+                &format!("needs a higher min.insync.replicas than {min_isr}"),
+            ),
             _ => Ok(()),
         }
     }
@@ -178,21 +241,34 @@ impl TopicPolicy {
     /// Rejects a destructive change of a protected topic. The error includes `consequence`.
     pub fn check_destructive_change(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
         self.check_tiering(topic, consequence)?;
-        self.find_protection_rule(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))
+        self.find_protection_rule(topic).map_or(Ok(()), |rule| {
+            rule.refuse(topic, &format!("is protected, so {consequence}"))
+        })
     }
 }
 
 /// Returns warnings for pattern characters that properties file parsing would drop.
 pub fn warnings_for_file(text: &str) -> Vec<String> {
     let mut warnings = Vec::new();
-    for name in [NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG] {
-        let values = || text.lines().filter_map(|line| line.trim_start().strip_prefix(name));
+    for name in [
+        NAME_PATTERN_CONFIG,
+        EXEMPT_TOPICS_CONFIG,
+        PROTECTED_TOPICS_CONFIG,
+    ] {
+        let values = || {
+            text.lines()
+                .filter_map(|line| line.trim_start().strip_prefix(name))
+        };
         if values().count() > 1 {
-            warnings.push(format!("only the last line with {name} counts; join the patterns with |"));
+            warnings.push(format!(
+                "only the last line with {name} counts; join the patterns with |"
+            ));
         }
         let is_class = |escaped: &str| escaped.starts_with(['d', 'D', 'w', 'W', 'S', 'p', 'Q']);
         if values().any(|value| value.replace(r"\\", "").split('\\').skip(1).any(is_class)) {
-            warnings.push(format!(r"a single backslash in {name} is dropped; write two, as in \\d"));
+            warnings.push(format!(
+                r"a single backslash in {name} is dropped; write two, as in \\d"
+            ));
         }
     }
     warnings
@@ -203,15 +279,19 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
 fn split_alternatives(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = i32::from(text.contains("(?i)"));
     text.split(move |character: char| {
-        depth += i32::from(matches!(character, '(' | '[')) - i32::from(matches!(character, ')' | ']'));
+        depth +=
+            i32::from(matches!(character, '(' | '[')) - i32::from(matches!(character, ')' | ']'));
         character == '|' && depth == 0
     })
 }
 
 /// Detects a glob-style trailing `*`. As a regex, `prod-*` repeats only the hyphen.
 fn ends_in_wildcard(part: &str) -> bool {
-    let is_literal = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
-    part.strip_suffix('*').and_then(|rest| rest.strip_suffix(is_literal)).is_some_and(|rest| !rest.ends_with('\\'))
+    let is_literal =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
+    part.strip_suffix('*')
+        .and_then(|rest| rest.strip_suffix(is_literal))
+        .is_some_and(|rest| !rest.ends_with('\\'))
 }
 
 fn is_true(text: Option<&String>) -> bool {
@@ -219,7 +299,10 @@ fn is_true(text: Option<&String>) -> bool {
 }
 
 fn parse_count(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|&count| count > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
+    text.parse()
+        .ok()
+        .filter(|&count| count > 0)
+        .ok_or_else(|| "expected a whole number above 0".to_owned())
 }
 
 /// Parses a regex. Rejects lists, quotes, trailing comments and globs, which would not match.
@@ -230,7 +313,10 @@ fn parse_pattern(text: &str) -> Result<Pattern, String> {
             '[' | '{' => depth += 1,
             ']' | '}' => depth -= 1,
             _ if depth == 0 && (!character.is_ascii() || ",; \t\"'`/#".contains(character)) => {
-                return Err(format!("topic names cannot contain {character:?}; expected one regular expression, such as orders|audit-.*"));
+                return Err(format!(
+                    "topic names cannot contain {character:?}; expected one regular expression, \
+                     such as orders|audit-.*"
+                ));
             }
             _ => {}
         }

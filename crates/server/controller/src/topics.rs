@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::metadata::image::{ConfigResource, LeaderRecoveryState, PartitionRegistration, directory};
+use ottla_log::metadata::image::{
+    ConfigResource, LeaderRecoveryState, PartitionRegistration, directory,
+};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::topic::CommitRestoreRequest;
 use ottla_wire::common::topic_name;
@@ -15,7 +17,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_wire::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
-use ottla_wire::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
+use ottla_wire::protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
 use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_wire::protocol::messages::*;
 
@@ -54,7 +58,10 @@ impl Controller {
         let wanted: Vec<&CreatableTopic> = request
             .topics
             .iter()
-            .filter(|topic| !duplicates.contains(topic.name.as_str()) && topic.name != topic_name::CLUSTER_METADATA)
+            .filter(|topic| {
+                !duplicates.contains(topic.name.as_str())
+                    && topic.name != topic_name::CLUSTER_METADATA
+            })
             .collect();
 
         let mut records = Vec::new();
@@ -67,11 +74,16 @@ impl Controller {
         for topic in wanted {
             let normalized = topic_name::without_dots(&topic.name);
             let created = match created_names.get(&normalized) {
-                _ if too_many => Err(ApiError::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")),
+                _ if too_many => Err(ApiError::new(
+                    ErrorCode::PolicyViolation,
+                    "Excessively large number of partitions per request.",
+                )),
                 Some(colliding) => Err(name_collision_error(&topic.name, colliding)),
                 None => self
                     .check_case_collision(&topic.name, &created_names)
-                    .and_then(|()| self.create_topic(topic, quota, &mut records, &mut shown, &accepted)),
+                    .and_then(|()| {
+                        self.create_topic(topic, quota, &mut records, &mut shown, &accepted)
+                    }),
             };
             if created.is_ok() {
                 created_names.insert(normalized, &topic.name);
@@ -81,31 +93,62 @@ impl Controller {
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
             let refused = ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE);
-            topics.iter_mut().for_each(|topic| *topic = failed(&topic.name, refused.clone()));
+            topics
+                .iter_mut()
+                .for_each(|topic| *topic = failed(&topic.name, refused.clone()));
         }
         for name in duplicates {
-            topics.push(failed(name, ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.")));
+            topics.push(failed(
+                name,
+                ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."),
+            ));
         }
-        if seen.contains(topic_name::CLUSTER_METADATA) && !topics.iter().any(|topic| topic.name == topic_name::CLUSTER_METADATA) {
-            let text = format!("Creation of internal topic {} is prohibited.", topic_name::CLUSTER_METADATA);
-            topics.push(failed(topic_name::CLUSTER_METADATA, ApiError::new(ErrorCode::InvalidRequest, text)));
+        if seen.contains(topic_name::CLUSTER_METADATA)
+            && !topics
+                .iter()
+                .any(|topic| topic.name == topic_name::CLUSTER_METADATA)
+        {
+            let text = format!(
+                "Creation of internal topic {} is prohibited.",
+                topic_name::CLUSTER_METADATA
+            );
+            topics.push(failed(
+                topic_name::CLUSTER_METADATA,
+                ApiError::new(ErrorCode::InvalidRequest, text),
+            ));
         }
         if request.validate_only {
             records.clear();
         }
-        ControllerResult { records: self.with_backups(records), response: CreateTopicsResponse { topics, ..Default::default() } }
+        ControllerResult {
+            records: self.with_backups(records),
+            response: CreateTopicsResponse {
+                topics,
+                ..Default::default()
+            },
+        }
     }
 
     /// Rejects names that differ only in case. Differs: Kafka lets such topics share a directory.
-    fn check_case_collision(&self, name: &str, created_names: &BTreeMap<String, &str>) -> Result<(), ApiError> {
+    fn check_case_collision(
+        &self,
+        name: &str,
+        created_names: &BTreeMap<String, &str>,
+    ) -> Result<(), ApiError> {
         if !self.ignores_case || self.image.topics.topic(name).is_some() {
             return Ok(());
         }
         let existing = self.image.topics.iter().map(|topic| &*topic.name);
-        let mut others = existing.chain(created_names.values().copied()).chain([topic_name::CLUSTER_METADATA]);
-        let Some(other) = others.find(|other| other.eq_ignore_ascii_case(name)) else { return Ok(()) };
-        let text =
-            format!("Topic '{name}' would share its files with '{other}', because the file system ignores case; choose another name.");
+        let mut others = existing
+            .chain(created_names.values().copied())
+            .chain([topic_name::CLUSTER_METADATA]);
+        let Some(other) = others.find(|other| other.eq_ignore_ascii_case(name)) else {
+            return Ok(());
+        };
+        let text = format!(
+            "Topic '{name}' would share its files with '{other}', because the file system ignores \
+             case; choose another name."
+        );
         Err(ApiError::new(ErrorCode::InvalidTopicException, text))
     }
 
@@ -124,7 +167,10 @@ impl Controller {
     fn response_configs(&self, configs: &BTreeMap<String, String>) -> Vec<CreatableTopicConfigs> {
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
         let cluster = self.configs_of(&ConfigResource::broker_default());
-        let effective = self.schema.effective_topic_configs(configs, broker, cluster).into_iter();
+        let effective = self
+            .schema
+            .effective_topic_configs(configs, broker, cluster)
+            .into_iter();
         effective
             .map(|config| CreatableTopicConfigs {
                 name: config.name,
@@ -150,37 +196,62 @@ impl Controller {
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         if topic_name::has_collision_characters(&topic.name)
-            && let Some(colliding) = self.collisions.get(&topic_name::without_dots(&topic.name)).and_then(BTreeSet::first)
+            && let Some(colliding) = self
+                .collisions
+                .get(&topic_name::without_dots(&topic.name))
+                .and_then(BTreeSet::first)
         {
             return Err(name_collision_error(&topic.name, colliding));
         }
-        topic_name::validate(&topic.name).map_err(|reason| ApiError::new(ErrorCode::InvalidTopicException, reason))?;
+        topic_name::validate(&topic.name)
+            .map_err(|reason| ApiError::new(ErrorCode::InvalidTopicException, reason))?;
 
         let mut configs = BTreeMap::new();
-        let without_value: Vec<&str> =
-            topic.configs.iter().filter(|config| config.value.is_none()).map(|config| config.name.as_str()).collect();
+        let without_value: Vec<&str> = topic
+            .configs
+            .iter()
+            .filter(|config| config.value.is_none())
+            .map(|config| config.name.as_str())
+            .collect();
         if !without_value.is_empty() {
-            let text = format!("Null value not supported for topic configs: {}", without_value.join(","));
+            let text = format!(
+                "Null value not supported for topic configs: {}",
+                without_value.join(",")
+            );
             return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
         for config in &topic.configs {
-            configs.insert(config.name.clone(), config.value.clone().unwrap_or_default());
+            configs.insert(
+                config.name.clone(),
+                config.value.clone().unwrap_or_default(),
+            );
         }
         self.maybe_tier_new_topic(&topic.name, &mut configs);
         let restore = configs.remove(CommitRestoreRequest::CONFIG);
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
         let mut partitions = self.new_partitions(topic)?;
-        let old_id = restore.map(|commit| self.resume_deleted_partitions(&commit, &mut partitions)).transpose()?;
+        let old_id = restore
+            .map(|commit| self.resume_deleted_partitions(&commit, &mut partitions))
+            .transpose()?;
         self.topic_policy.check_name(&topic.name)?;
-        self.topic_policy.check_partitions(&topic.name, partitions.len())?;
-        self.topic_policy.check_replicas(&topic.name, partitions.first().map_or(0, |partition| partition.replicas.len()))?;
+        self.topic_policy
+            .check_partitions(&topic.name, partitions.len())?;
+        self.topic_policy.check_replicas(
+            &topic.name,
+            partitions
+                .first()
+                .map_or(0, |partition| partition.replicas.len()),
+        )?;
         self.check_policy_of_new_configs(&topic.name, &configs, accepted)?;
         apply_quota(quota, partitions.len())?;
 
         let topic_id = old_id.unwrap_or_else(|| Uuid::random(&mut self.random));
         if shown.is_of.as_ref() != Some(&configs) {
-            *shown = ResponseConfigCache { configs: self.response_configs(&configs), is_of: Some(configs) };
+            *shown = ResponseConfigCache {
+                configs: self.response_configs(&configs),
+                is_of: Some(configs),
+            };
         }
         let result = CreatableTopicResult {
             name: topic.name.clone(),
@@ -188,11 +259,20 @@ impl Controller {
             // Set null explicitly, because the schema default is an empty string.
             error_message: None,
             num_partitions: partitions.len() as i32,
-            replication_factor: partitions.first().map_or(-1, |partition| partition.replicas.len() as i16),
+            replication_factor: partitions
+                .first()
+                .map_or(-1, |partition| partition.replicas.len() as i16),
             configs: Some(shown.configs.clone()),
             ..Default::default()
         };
-        records.push(VersionedRecord::new(TopicRecord { name: topic.name.clone(), topic_id, ..Default::default() }, 0));
+        records.push(VersionedRecord::new(
+            TopicRecord {
+                name: topic.name.clone(),
+                topic_id,
+                ..Default::default()
+            },
+            0,
+        ));
         records.extend(config_records);
         for (index, partition) in partitions.iter().enumerate() {
             records.push(self.partition_record(topic_id, index as i32, partition));
@@ -201,7 +281,10 @@ impl Controller {
     }
 
     /// Returns a new topic's partitions, with manual or automatic replica assignment.
-    fn new_partitions(&mut self, topic: &CreatableTopic) -> Result<Vec<PartitionRegistration>, ApiError> {
+    fn new_partitions(
+        &mut self,
+        topic: &CreatableTopic,
+    ) -> Result<Vec<PartitionRegistration>, ApiError> {
         if !topic.assignments.is_empty() {
             return self.assigned_partitions(topic);
         }
@@ -213,7 +296,11 @@ impl Controller {
             let text = "Number of partitions was set to an invalid non-positive value.";
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
-        let count = if topic.num_partitions == -1 { self.schema.default_num_partitions() } else { topic.num_partitions };
+        let count = if topic.num_partitions == -1 {
+            self.schema.default_num_partitions()
+        } else {
+            topic.num_partitions
+        };
         let factor = match topic.replication_factor {
             -1 => self.schema.default_replication_factor(),
             factor => factor,
@@ -223,18 +310,27 @@ impl Controller {
             ApiError::new(ErrorCode::InvalidReplicationFactor, text)
         };
         let placements = self.place(count.max(0) as usize, factor).map_err(refuse)?;
-        let placed = placements.into_iter().map(|replicas| self.new_partition(replicas));
+        let placed = placements
+            .into_iter()
+            .map(|replicas| self.new_partition(replicas));
         let placed: Option<Vec<PartitionRegistration>> = placed.collect();
-        placed.ok_or_else(|| refuse("All brokers are currently fenced or in controlled shutdown.".to_owned()))
+        placed.ok_or_else(|| {
+            refuse("All brokers are currently fenced or in controlled shutdown.".to_owned())
+        })
     }
 
-    fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<PartitionRegistration>, ApiError> {
+    fn assigned_partitions(
+        &self,
+        topic: &CreatableTopic,
+    ) -> Result<Vec<PartitionRegistration>, ApiError> {
         if topic.replication_factor != -1 {
-            let text = "A manual partition assignment was specified, but replication factor was not set to -1.";
+            let text = "A manual partition assignment was specified, but replication factor was \
+                        not set to -1.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         if topic.num_partitions != -1 {
-            let text = "A manual partition assignment was specified, but numPartitions was not set to -1.";
+            let text =
+                "A manual partition assignment was specified, but numPartitions was not set to -1.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         let mut partitions = BTreeMap::new();
@@ -242,24 +338,36 @@ impl Controller {
         for assignment in &topic.assignments {
             let index = assignment.partition_index;
             if partitions.contains_key(&index) {
-                let text = format!("Found multiple manual partition assignments for partition {index}");
+                let text =
+                    format!("Found multiple manual partition assignments for partition {index}");
                 return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
             }
             self.validate_assignment(&assignment.broker_ids, replication_factor)?;
             replication_factor = Some(assignment.broker_ids.len());
-            partitions.insert(index, self.assigned_partition(index, &assignment.broker_ids)?);
+            partitions.insert(
+                index,
+                self.assigned_partition(index, &assignment.broker_ids)?,
+            );
         }
-        if (0..).zip(partitions.keys()).any(|(expected, &index)| expected != index) {
+        if (0..)
+            .zip(partitions.keys())
+            .any(|(expected, &index)| expected != index)
+        {
             let text = "partitions should be a consecutive 0-based integer sequence";
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
         Ok(partitions.into_values().collect())
     }
 
-    fn assigned_partition(&self, index: i32, replicas: &[i32]) -> Result<PartitionRegistration, ApiError> {
+    fn assigned_partition(
+        &self,
+        index: i32,
+        replicas: &[i32],
+    ) -> Result<PartitionRegistration, ApiError> {
         self.new_partition(replicas.to_vec()).ok_or_else(|| {
             let text = format!(
-                "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled shutdown."
+                "All brokers specified in the manual partition assignment for partition {index} \
+                 are fenced or in controlled shutdown."
             );
             ApiError::new(ErrorCode::InvalidReplicaAssignment, text)
         })
@@ -267,9 +375,16 @@ impl Controller {
 
     /// Returns a new partition with its active replicas as the ISR, or `None` if none is active.
     fn new_partition(&self, replicas: Vec<i32>) -> Option<PartitionRegistration> {
-        let isr: Vec<i32> = replicas.iter().copied().filter(|&id| self.image.cluster.is_active(id)).collect();
+        let isr: Vec<i32> = replicas
+            .iter()
+            .copied()
+            .filter(|&id| self.image.cluster.is_active(id))
+            .collect();
         Some(PartitionRegistration {
-            directories: replicas.iter().map(|&id| self.default_directory(id)).collect(),
+            directories: replicas
+                .iter()
+                .map(|&id| self.default_directory(id))
+                .collect(),
             leader: *isr.first()?,
             isr,
             removing_replicas: Vec::new(),
@@ -285,46 +400,85 @@ impl Controller {
 
     /// Returns a new replica's directory, which is known only if the broker has just one.
     pub(super) fn default_directory(&self, broker_id: i32) -> Uuid {
-        match self.image.cluster.broker(broker_id).map(|broker| broker.directories.as_slice()) {
+        match self
+            .image
+            .cluster
+            .broker(broker_id)
+            .map(|broker| broker.directories.as_slice())
+        {
             Some([only]) => *only,
             Some([]) => directory::MIGRATING,
             _ => directory::UNASSIGNED,
         }
     }
 
-    fn place(&mut self, partitions: usize, replication_factor: i16) -> Result<Vec<Vec<i32>>, String> {
-        let usable = self.image.cluster.brokers.values().filter(|broker| !broker.in_controlled_shutdown && !is_cordoned(broker));
-        let usable = usable.map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: broker.fenced });
+    fn place(
+        &mut self,
+        partitions: usize,
+        replication_factor: i16,
+    ) -> Result<Vec<Vec<i32>>, String> {
+        let usable = self
+            .image
+            .cluster
+            .brokers
+            .values()
+            .filter(|broker| !broker.in_controlled_shutdown && !is_cordoned(broker));
+        let usable = usable.map(|broker| UsableBroker {
+            id: broker.id,
+            rack: broker.rack.clone(),
+            fenced: broker.fenced,
+        });
         place(usable, partitions, replication_factor, &mut self.random)
     }
 
-    pub(super) fn validate_assignment(&self, replicas: &[i32], replication_factor: Option<usize>) -> Result<(), ApiError> {
+    pub(super) fn validate_assignment(
+        &self,
+        replicas: &[i32],
+        replication_factor: Option<usize>,
+    ) -> Result<(), ApiError> {
         let refuse = |text: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         if replicas.is_empty() {
-            return refuse("The manual partition assignment includes an empty replica list.".to_owned());
+            return refuse(
+                "The manual partition assignment includes an empty replica list.".to_owned(),
+            );
         }
         let mut sorted = replicas.to_vec();
         sorted.sort_unstable();
         for (index, id) in sorted.iter().enumerate() {
             if self.image.cluster.broker(*id).is_none() {
-                return refuse(format!("The manual partition assignment includes broker {id}, but no such broker is registered."));
+                return refuse(format!(
+                    "The manual partition assignment includes broker {id}, but no such broker is \
+                     registered."
+                ));
             }
             if index > 0 && sorted[index - 1] == *id {
-                return refuse(format!("The manual partition assignment includes the broker {id} more than once."));
+                return refuse(format!(
+                    "The manual partition assignment includes the broker {id} more than once."
+                ));
             }
         }
         match replication_factor {
             Some(expected) if expected != sorted.len() => refuse(format!(
-                "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with previous \
-                 partitions, which have {expected} replica(s).",
+                "The manual partition assignment includes a partition with {} replica(s), but this \
+                 is not consistent with previous partitions, which have {expected} replica(s).",
                 sorted.len()
             )),
             _ => Ok(()),
         }
     }
 
-    fn partition_record(&self, topic_id: Uuid, index: i32, partition: &PartitionRegistration) -> VersionedRecord {
-        ottla_log::metadata::snapshot::partition_record(topic_id, index, partition, self.metadata_version())
+    fn partition_record(
+        &self,
+        topic_id: Uuid,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> VersionedRecord {
+        ottla_log::metadata::snapshot::partition_record(
+            topic_id,
+            index,
+            partition,
+            self.metadata_version(),
+        )
     }
 
     /// Handles CreatePartitions. Source: `ReplicationControlManager.createPartitions`.
@@ -345,10 +499,21 @@ impl Controller {
             error_message: error.message,
             ..Default::default()
         };
-        let mut results: Vec<CreatePartitionsTopicResult> =
-            duplicates.iter().map(|name| result(name, ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))).collect();
+        let mut results: Vec<CreatePartitionsTopicResult> = duplicates
+            .iter()
+            .map(|name| {
+                result(
+                    name,
+                    ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."),
+                )
+            })
+            .collect();
         let mut records = Vec::new();
-        for topic in request.topics.iter().filter(|topic| !duplicates.contains(topic.name.as_str())) {
+        for topic in request
+            .topics
+            .iter()
+            .filter(|topic| !duplicates.contains(topic.name.as_str()))
+        {
             let added = self.add_partitions(topic, quota);
             let error = match added {
                 Ok(added) if records.len() + added.len() > MAX_RECORDS_PER_OPERATION => {
@@ -365,7 +530,13 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        ControllerResult { records, response: CreatePartitionsResponse { results, ..Default::default() } }
+        ControllerResult {
+            records,
+            response: CreatePartitionsResponse {
+                results,
+                ..Default::default()
+            },
+        }
     }
 
     fn add_partitions(
@@ -374,29 +545,39 @@ impl Controller {
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let unknown = || ApiError::bare(ErrorCode::UnknownTopicOrPartition);
-        let topic = self.image.topics.topic(&wanted.name).cloned().ok_or_else(unknown)?;
+        let topic = self
+            .image
+            .topics
+            .topic(&wanted.name)
+            .cloned()
+            .ok_or_else(unknown)?;
         let current = topic.partition_count() as i32;
         if wanted.count == current {
             let text = format!("Topic already has {current} partition(s).");
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
         if wanted.count < current {
-            let text =
-                format!("The topic {} currently has {current} partition(s); {} would not be an increase.", wanted.name, wanted.count);
+            let text = format!(
+                "The topic {} currently has {current} partition(s); {} would not be an increase.",
+                wanted.name, wanted.count
+            );
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
-        self.topic_policy.check_tiering(&wanted.name, "its number of partitions cannot change")?;
+        self.topic_policy
+            .check_tiering(&wanted.name, "its number of partitions cannot change")?;
         let additional = (wanted.count - current) as usize;
         if let Some(assignments) = &wanted.assignments
             && assignments.len() != additional
         {
             let text = format!(
-                "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
+                "Attempted to add {additional} additional partition(s), but only {} assignment(s) \
+                 were specified.",
                 assignments.len()
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
-        self.topic_policy.check_partitions(&wanted.name, wanted.count as usize)?;
+        self.topic_policy
+            .check_partitions(&wanted.name, wanted.count as usize)?;
         if additional > MAX_RECORDS_PER_OPERATION {
             return Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE));
         }
@@ -405,7 +586,11 @@ impl Controller {
             return Err(ApiError::bare(ErrorCode::UnknownServerError));
         };
         // Differs: Kafka also counts the replicas that a reassignment is removing.
-        let replication_factor = first.replicas.iter().filter(|id| !first.removing_replicas.contains(id)).count();
+        let replication_factor = first
+            .replicas
+            .iter()
+            .filter(|id| !first.removing_replicas.contains(id))
+            .count();
         let (mut records, mut brokers) = (Vec::with_capacity(additional), BTreeSet::<i32>::new());
         if let Some(assignments) = &wanted.assignments {
             for (assignment, index) in assignments.iter().zip(current..) {
@@ -416,12 +601,14 @@ impl Controller {
             }
         } else {
             let refuse = |text: String| ApiError::new(ErrorCode::InvalidReplicationFactor, text);
-            let placements = self.place(additional, replication_factor as i16).map_err(refuse)?;
+            let placements = self
+                .place(additional, replication_factor as i16)
+                .map_err(refuse)?;
             for (replicas, index) in placements.into_iter().zip(current..) {
                 let Some(partition) = self.new_partition(replicas) else {
                     return Err(refuse(format!(
-                        "Unable to replicate the partition {replication_factor} time(s): All brokers are currently fenced or in \
-                         controlled shutdown."
+                        "Unable to replicate the partition {replication_factor} time(s): All \
+                         brokers are currently fenced or in controlled shutdown."
                     )));
                 };
                 brokers.extend(&partition.replicas);
@@ -429,8 +616,15 @@ impl Controller {
             }
         }
         let mut present = BTreeSet::<i32>::new();
-        topic.partitions.values().for_each(|partition| present.extend(&partition.replicas));
-        self.check_policy_of_brokers(&wanted.name, &Vec::from_iter(present), &Vec::from_iter(brokers))?;
+        topic
+            .partitions
+            .values()
+            .for_each(|partition| present.extend(&partition.replicas));
+        self.check_policy_of_brokers(
+            &wanted.name,
+            &Vec::from_iter(present),
+            &Vec::from_iter(brokers),
+        )?;
         Ok(records)
     }
 
@@ -455,19 +649,34 @@ impl Controller {
             });
         };
         let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
-        let (mut names, mut ids): (Vec<&str>, Vec<Uuid>) = (request.topic_names.iter().map(String::as_str).collect(), Vec::new());
+        let (mut names, mut ids): (Vec<&str>, Vec<Uuid>) = (
+            request.topic_names.iter().map(String::as_str).collect(),
+            Vec::new(),
+        );
         for topic in &request.topics {
             match &topic.name {
-                None if topic.topic_id.is_zero() => respond(None, Uuid::ZERO, invalid("Neither topic name nor id were specified.")),
+                None if topic.topic_id.is_zero() => respond(
+                    None,
+                    Uuid::ZERO,
+                    invalid("Neither topic name nor id were specified."),
+                ),
                 None => ids.push(topic.topic_id),
                 Some(name) if topic.topic_id.is_zero() => names.push(name),
-                Some(name) => respond(Some(name), topic.topic_id, invalid("You may not specify both topic name and topic id.")),
+                Some(name) => respond(
+                    Some(name),
+                    topic.topic_id,
+                    invalid("You may not specify both topic name and topic id."),
+                ),
             }
         }
         let (names, duplicate_names) = split_duplicates(&names);
         let (ids, duplicate_ids) = split_duplicates(&ids);
-        duplicate_names.iter().for_each(|name| respond(Some(name), Uuid::ZERO, invalid("Duplicate topic name.")));
-        duplicate_ids.iter().for_each(|&id| respond(None, id, invalid("Duplicate topic id.")));
+        duplicate_names
+            .iter()
+            .for_each(|name| respond(Some(name), Uuid::ZERO, invalid("Duplicate topic name.")));
+        duplicate_ids
+            .iter()
+            .for_each(|&id| respond(None, id, invalid("Duplicate topic id.")));
 
         let mut doomed: Vec<(String, Uuid)> = Vec::new();
         for id in ids {
@@ -478,38 +687,66 @@ impl Controller {
         }
         for name in names {
             let Some(topic) = self.image.topics.topic(name) else {
-                respond(Some(name), Uuid::ZERO, ApiError::generic(ErrorCode::UnknownTopicOrPartition));
+                respond(
+                    Some(name),
+                    Uuid::ZERO,
+                    ApiError::generic(ErrorCode::UnknownTopicOrPartition),
+                );
                 continue;
             };
             let before = doomed.len();
             doomed.retain(|(_, id)| *id != topic.id);
             if doomed.len() < before || duplicate_ids.contains(&topic.id) {
-                respond(Some(name), topic.id, invalid("The provided topic name maps to an ID that was already supplied."));
+                respond(
+                    Some(name),
+                    topic.id,
+                    invalid("The provided topic name maps to an ID that was already supplied."),
+                );
             } else {
                 doomed.push((topic.name.clone(), topic.id));
             }
         }
         let mut records = Vec::with_capacity(doomed.len());
         for (name, id) in &doomed {
-            let partitions = self.image.topics.topic_by_id(*id).map_or(0, |topic| topic.partition_count());
+            let partitions = self
+                .image
+                .topics
+                .topic_by_id(*id)
+                .map_or(0, |topic| topic.partition_count());
             let allowed = match records.len() < MAX_RECORDS_PER_OPERATION {
-                true => {
-                    self.topic_policy.check_destructive_change(name, "it cannot be deleted").and_then(|()| apply_quota(quota, partitions))
-                }
+                true => self
+                    .topic_policy
+                    .check_destructive_change(name, "it cannot be deleted")
+                    .and_then(|()| apply_quota(quota, partitions)),
                 false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)),
             };
             if allowed.is_ok() {
-                records.push(VersionedRecord::new(RemoveTopicRecord { topic_id: *id, ..Default::default() }, 0));
+                records.push(VersionedRecord::new(
+                    RemoveTopicRecord {
+                        topic_id: *id,
+                        ..Default::default()
+                    },
+                    0,
+                ));
             }
             respond(Some(name), *id, to_api_error(allowed));
         }
-        ControllerResult { records: self.with_backups(records), response: DeleteTopicsResponse { responses, ..Default::default() } }
+        ControllerResult {
+            records: self.with_backups(records),
+            response: DeleteTopicsResponse {
+                responses,
+                ..Default::default()
+            },
+        }
     }
 }
 
 /// Returns the error for names that differ only in '.' and '_', which collide in metrics.
 fn name_collision_error(name: &str, existing: &str) -> ApiError {
-    ApiError::new(ErrorCode::InvalidTopicException, format!("Topic '{name}' collides with existing topic: {existing}"))
+    ApiError::new(
+        ErrorCode::InvalidTopicException,
+        format!("Topic '{name}' collides with existing topic: {existing}"),
+    )
 }
 
 #[doc(hidden)]
@@ -526,12 +763,21 @@ pub fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
 /// Returns the items that occur once, in their order, and those that occur several times.
 fn split_duplicates<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
     let repeated = find_duplicates(items.iter().copied());
-    (items.iter().copied().filter(|item| !repeated.contains(item)).collect(), repeated)
+    (
+        items
+            .iter()
+            .copied()
+            .filter(|item| !repeated.contains(item))
+            .collect(),
+        repeated,
+    )
 }
 
 /// Returns the items that occur more than once. The controller rejects duplicate topics.
 #[doc(hidden)]
 pub fn find_duplicates<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
-    items.filter(|item| !seen.insert(item.clone())).collect_set()
+    items
+        .filter(|item| !seen.insert(item.clone()))
+        .collect_set()
 }

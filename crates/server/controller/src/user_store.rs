@@ -9,7 +9,9 @@ use ottla_security::sasl::ScramUser;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::internal::user_store::{is_marker, marker_name};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, RemoveUserScramCredentialRecord, UserScramCredentialRecord};
+use ottla_wire::protocol::messages::{
+    AlterUserScramCredentialsRequest, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
+};
 
 use super::Controller;
 use super::api_error::ApiError;
@@ -24,7 +26,13 @@ impl Controller {
     /// certificate directory no longer has. Replay them before [`Controller::user_import_records`].
     #[doc(hidden)]
     pub fn user_revocation_records(&self) -> Vec<VersionedRecord> {
-        let Some(store) = self.user_store.as_ref().filter(|_| self.metadata_version().has_scram()) else { return Vec::new() };
+        let Some(store) = self
+            .user_store
+            .as_ref()
+            .filter(|_| self.metadata_version().has_scram())
+        else {
+            return Vec::new();
+        };
         let (mut records, mut revoked) = (Vec::new(), Vec::new());
         for (user, id) in &store.revocations {
             if let Some(marker) = self.new_marker(&store.fingerprint(user, id.expose())) {
@@ -34,11 +42,16 @@ impl Controller {
         }
         for ((_, user), credential) in &self.image.scram.credentials {
             let marker = marker_name(&credential.salt);
-            let is_current =
-                store.passwords.get(user).is_some_and(|password| store.fingerprint(user, password.expose()) == credential.salt);
+            let is_current = store.passwords.get(user).is_some_and(|password| {
+                store.fingerprint(user, password.expose()) == credential.salt
+            });
             if self.has_password(&marker) && !is_current && !revoked.contains(&user) {
                 // Without the marker, the password works again if the old directory is put back.
-                records.extend(self.credential_removals(user).into_iter().chain(self.credential_removals(&marker)));
+                records.extend(
+                    self.credential_removals(user)
+                        .into_iter()
+                        .chain(self.credential_removals(&marker)),
+                );
             }
         }
         records
@@ -48,11 +61,24 @@ impl Controller {
     /// password keeps both until the next change, because clients may use either.
     #[doc(hidden)]
     pub fn user_import_records(&self) -> Vec<VersionedRecord> {
-        let Some(store) = self.user_store.as_ref().filter(|_| self.metadata_version().has_scram()) else { return Vec::new() };
+        let Some(store) = self
+            .user_store
+            .as_ref()
+            .filter(|_| self.metadata_version().has_scram())
+        else {
+            return Vec::new();
+        };
         let mut records = Vec::new();
-        for (user, password) in store.passwords.iter().filter(|(user, _)| !self.has_password(user)) {
+        for (user, password) in store
+            .passwords
+            .iter()
+            .filter(|(user, _)| !self.has_password(user))
+        {
             if let Some(marker) = self.new_marker(&store.fingerprint(user, password.expose())) {
-                records.extend([credential_record(user.clone(), store.credential(user, password.expose())), marker]);
+                records.extend([
+                    credential_record(user.clone(), store.credential(user, password.expose())),
+                    marker,
+                ]);
             }
         }
         records
@@ -70,17 +96,40 @@ impl Controller {
         if is_marker(user) || (user == NODE_USER && !is_removal) {
             return refused("This name is reserved for the nodes; choose another".to_owned());
         }
-        let remains = |name: &String| self.has_password(name) && request.deletions.iter().all(|deletion| deletion.name != *name);
-        if is_removal && store.administrators.iter().any(|name| name == user) && !store.administrators.iter().any(remains) {
-            return refused(format!("{user} is the last super user with a password; change the password instead"));
+        let remains = |name: &String| {
+            self.has_password(name)
+                && request
+                    .deletions
+                    .iter()
+                    .all(|deletion| deletion.name != *name)
+        };
+        if is_removal
+            && store.administrators.iter().any(|name| name == user)
+            && !store.administrators.iter().any(remains)
+        {
+            return refused(format!(
+                "{user} is the last super user with a password; change the password instead"
+            ));
         }
-        let marker = store.passwords.get(user).and_then(|password| self.new_marker(&store.fingerprint(user, password.expose())));
-        Ok(self.credential_removals(user).into_iter().chain(marker).collect())
+        let marker = store
+            .passwords
+            .get(user)
+            .and_then(|password| self.new_marker(&store.fingerprint(user, password.expose())));
+        Ok(self
+            .credential_removals(user)
+            .into_iter()
+            .chain(marker)
+            .collect())
     }
 
     pub(crate) fn mechanisms_of(&self, user: &str) -> impl Iterator<Item = i8> {
         let all = [Mechanism::ScramSha256.code(), Mechanism::ScramSha512.code()].into_iter();
-        all.filter(move |mechanism| self.image.scram.credentials.contains_key(&(*mechanism, user.to_owned())))
+        all.filter(move |mechanism| {
+            self.image
+                .scram
+                .credentials
+                .contains_key(&(*mechanism, user.to_owned()))
+        })
     }
 
     fn has_password(&self, user: &str) -> bool {
@@ -88,19 +137,53 @@ impl Controller {
     }
 
     fn credential_removals(&self, user: &str) -> Vec<VersionedRecord> {
-        let removal = |mechanism| RemoveUserScramCredentialRecord { name: user.to_owned(), mechanism, ..Default::default() };
-        self.mechanisms_of(user).map(|mechanism| VersionedRecord::new(removal(mechanism), 0)).collect()
+        let removal = |mechanism| RemoveUserScramCredentialRecord {
+            name: user.to_owned(),
+            mechanism,
+            ..Default::default()
+        };
+        self.mechanisms_of(user)
+            .map(|mechanism| VersionedRecord::new(removal(mechanism), 0))
+            .collect()
     }
 
     /// Returns the record for a marker, unless it exists. No password hashes to its key.
     fn new_marker(&self, fingerprint: &[u8]) -> Option<VersionedRecord> {
-        let (name, zeros, iterations) = (marker_name(fingerprint), Bytes::from_static(&[0; 64]), UserStore::MECHANISM.min_iterations());
-        let unusable = ScramUser { salt: zeros.clone(), stored_key: zeros.clone(), server_key: zeros, iterations };
+        let (name, zeros, iterations) = (
+            marker_name(fingerprint),
+            Bytes::from_static(&[0; 64]),
+            UserStore::MECHANISM.min_iterations(),
+        );
+        let unusable = ScramUser {
+            salt: zeros.clone(),
+            stored_key: zeros.clone(),
+            server_key: zeros,
+            iterations,
+        };
         (!self.has_password(&name)).then(|| credential_record(name, unusable))
     }
 }
 
-fn credential_record(name: String, ScramUser { salt, stored_key, server_key, iterations }: ScramUser) -> VersionedRecord {
+fn credential_record(
+    name: String,
+    ScramUser {
+        salt,
+        stored_key,
+        server_key,
+        iterations,
+    }: ScramUser,
+) -> VersionedRecord {
     let mechanism = UserStore::MECHANISM.code();
-    VersionedRecord::new(UserScramCredentialRecord { name, mechanism, salt, stored_key, server_key, iterations, ..Default::default() }, 0)
+    VersionedRecord::new(
+        UserScramCredentialRecord {
+            name,
+            mechanism,
+            salt,
+            stored_key,
+            server_key,
+            iterations,
+            ..Default::default()
+        },
+        0,
+    )
 }

@@ -3,12 +3,13 @@
 //! Apache Kafka drops unknown topic configs when it replays them (KAFKA-19851), so they are missing
 //! from its snapshots, and from every node that loads one. It keeps all broker configs, because
 //! plug-ins may have any. So each config is stored again as `ottla.topic.TOPIC_ID.NAME` of a broker
-//! with a negative id. No node applies or describes that broker's configs, and no request can change
-//! them. With the topic's id in the name, a later topic of the same name inherits nothing.
+//! with a negative id. No node applies or describes that broker's configs, and no request can
+//! change them. With the topic's id in the name, a later topic of the same name inherits nothing.
 //!
 //! Invariant: a config and its backup change in one batch. Invariant: the active controller's image
-//! has both, so only brokers need [`topic_configs`]. Sources: Kafka's `DefaultSupportedConfigChecker`,
-//! `ControllerConfigurationValidator` and `DynamicConfigPublisher`.
+//! has both, so only brokers need [`topic_configs`]. Sources: Kafka's
+//! `DefaultSupportedConfigChecker`, `ControllerConfigurationValidator` and
+//! `DynamicConfigPublisher`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -39,7 +40,8 @@ pub fn is_backup(resource: &ConfigResource) -> bool {
 }
 
 pub(super) fn is_backup_record(record: &ConfigRecord) -> bool {
-    record.resource_type == ConfigResourceType::Broker.code() && is_negative_broker_id(&record.resource_name)
+    record.resource_type == ConfigResourceType::Broker.code()
+        && is_negative_broker_id(&record.resource_name)
 }
 
 /// Returns whether a broker id is negative. `-0` is not, because requests can address it.
@@ -48,7 +50,11 @@ fn is_negative_broker_id(broker: &str) -> bool {
 }
 
 fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
-    config_record(&backup_resource(topic_id), &format!("{BACKUP_KEY_PREFIX}{topic_id}.{name}"), value)
+    config_record(
+        &backup_resource(topic_id),
+        &format!("{BACKUP_KEY_PREFIX}{topic_id}.{name}"),
+        value,
+    )
 }
 
 struct BackupEntry<'a> {
@@ -57,31 +63,68 @@ struct BackupEntry<'a> {
     value: &'a str,
 }
 
-fn backup_entries<'a>(image: &'a MetadataImage, holder: &ConfigResource) -> impl Iterator<Item = BackupEntry<'a>> + use<'a> {
-    image.configs.resource(holder).into_iter().flat_map(|configs| configs.iter()).filter_map(|(key, value)| {
-        let (topic_id, name) = key.strip_prefix(BACKUP_KEY_PREFIX)?.split_once('.')?;
-        validation_configs::contains(name).then_some(BackupEntry { topic_id: topic_id.parse().ok()?, name, value })
-    })
+fn backup_entries<'a>(
+    image: &'a MetadataImage,
+    holder: &ConfigResource,
+) -> impl Iterator<Item = BackupEntry<'a>> + use<'a> {
+    image
+        .configs
+        .resource(holder)
+        .into_iter()
+        .flat_map(|configs| configs.iter())
+        .filter_map(|(key, value)| {
+            let (topic_id, name) = key.strip_prefix(BACKUP_KEY_PREFIX)?.split_once('.')?;
+            validation_configs::contains(name).then_some(BackupEntry {
+                topic_id: topic_id.parse().ok()?,
+                name,
+                value,
+            })
+        })
 }
 
-fn topic_backup_entries(image: &MetadataImage, topic_id: Uuid) -> impl Iterator<Item = BackupEntry<'_>> {
-    backup_entries(image, &backup_resource(topic_id)).filter(move |entry| entry.topic_id == topic_id)
+fn topic_backup_entries(
+    image: &MetadataImage,
+    topic_id: Uuid,
+) -> impl Iterator<Item = BackupEntry<'_>> {
+    backup_entries(image, &backup_resource(topic_id))
+        .filter(move |entry| entry.topic_id == topic_id)
 }
 
 /// Returns whether the backup has each of a topic's own configs, with the same value.
 pub fn is_backed_up(image: &MetadataImage, topic: &str) -> bool {
-    let (Some(known), Some(own)) = (image.topics.topic(topic), image.configs.resource(&ConfigResource::topic(topic))) else { return true };
-    let has = |name: &str, value: &str| topic_backup_entries(image, known.id).any(|entry| entry.name == name && entry.value == value);
+    let (Some(known), Some(own)) = (
+        image.topics.topic(topic),
+        image.configs.resource(&ConfigResource::topic(topic)),
+    ) else {
+        return true;
+    };
+    let has = |name: &str, value: &str| {
+        topic_backup_entries(image, known.id)
+            .any(|entry| entry.name == name && entry.value == value)
+    };
     validation_configs::all().all(|name| own.get(name).is_none_or(|value| has(name, value)))
 }
 
 /// Returns a topic's configs, including any that survive only in the backup. The topic's own value
 /// wins, because older ottla releases do not update the backup.
-pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTreeMap<String, String>> {
-    let mut configs = image.configs.resource(&ConfigResource::topic(topic)).map_or_else(Cow::default, |own| Cow::Borrowed(&**own));
-    for entry in image.topics.topic(topic).into_iter().flat_map(|topic| topic_backup_entries(image, topic.id)) {
+pub fn topic_configs<'a>(
+    image: &'a MetadataImage,
+    topic: &str,
+) -> Cow<'a, BTreeMap<String, String>> {
+    let mut configs = image
+        .configs
+        .resource(&ConfigResource::topic(topic))
+        .map_or_else(Cow::default, |own| Cow::Borrowed(&**own));
+    for entry in image
+        .topics
+        .topic(topic)
+        .into_iter()
+        .flat_map(|topic| topic_backup_entries(image, topic.id))
+    {
         if !configs.contains_key(entry.name) {
-            configs.to_mut().insert(entry.name.to_owned(), entry.value.to_owned());
+            configs
+                .to_mut()
+                .insert(entry.name.to_owned(), entry.value.to_owned());
         }
     }
     configs
@@ -90,8 +133,13 @@ pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTree
 /// Returns the topics whose backup may have changed, possibly with duplicates. After loading an
 /// Apache Kafka snapshot, this is the only sign that their configs changed.
 pub fn changed_topics(delta: &MetadataDelta) -> impl Iterator<Item = &Arc<TopicImage>> {
-    let holders = delta.changed_configs().iter().filter(|resource| is_backup(resource));
-    let old_and_new = holders.flat_map(|holder| backup_entries(delta.image(), holder).chain(backup_entries(delta.next(), holder)));
+    let holders = delta
+        .changed_configs()
+        .iter()
+        .filter(|resource| is_backup(resource));
+    let old_and_new = holders.flat_map(|holder| {
+        backup_entries(delta.image(), holder).chain(backup_entries(delta.next(), holder))
+    });
     old_and_new.filter_map(|entry| delta.next().topics.topic_by_id(entry.topic_id))
 }
 
@@ -105,16 +153,28 @@ impl Controller {
             match &record.record {
                 MetadataRecord::Topic(topic) => created = Some(topic.topic_id),
                 MetadataRecord::Config(config)
-                    if config.resource_type == ConfigResourceType::Topic.code() && validation_configs::contains(&config.name) =>
+                    if config.resource_type == ConfigResourceType::Topic.code()
+                        && validation_configs::contains(&config.name) =>
                 {
-                    let topic_id = self.image.topics.topic(&config.resource_name).map(|topic| topic.id).or(created);
-                    let is_due =
-                        |id: &Uuid| config.value.is_some() || topic_backup_entries(&self.image, *id).any(|entry| entry.name == config.name);
-                    backups.extend(topic_id.filter(is_due).map(|topic_id| backup_record(topic_id, &config.name, config.value.clone())));
+                    let topic_id = self
+                        .image
+                        .topics
+                        .topic(&config.resource_name)
+                        .map(|topic| topic.id)
+                        .or(created);
+                    let is_due = |id: &Uuid| {
+                        config.value.is_some()
+                            || topic_backup_entries(&self.image, *id)
+                                .any(|entry| entry.name == config.name)
+                    };
+                    backups.extend(topic_id.filter(is_due).map(|topic_id| {
+                        backup_record(topic_id, &config.name, config.value.clone())
+                    }));
                 }
                 MetadataRecord::RemoveTopic(topic) => {
                     backups.extend(
-                        topic_backup_entries(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)),
+                        topic_backup_entries(&self.image, topic.topic_id)
+                            .map(|entry| backup_record(entry.topic_id, entry.name, None)),
                     );
                 }
                 _ => {}
@@ -131,10 +191,16 @@ impl Controller {
         let mut records = Vec::new();
         for (resource, configs) in self.image.configs.iter() {
             if is_backup(resource) {
-                records.extend(backup_entries(&self.image, resource).filter_map(|entry| self.restore_or_remove(&entry)));
+                records.extend(
+                    backup_entries(&self.image, resource)
+                        .filter_map(|entry| self.restore_or_remove(&entry)),
+                );
             } else if resource.type_ == ConfigResourceType::Topic {
-                let own = validation_configs::all().filter_map(|name| Some((name, configs.get(name)?)));
-                records.extend(own.filter_map(|(name, value)| self.maybe_back_up(&resource.name, name, value)));
+                let own =
+                    validation_configs::all().filter_map(|name| Some((name, configs.get(name)?)));
+                records.extend(
+                    own.filter_map(|(name, value)| self.maybe_back_up(&resource.name, name, value)),
+                );
             }
         }
         records
@@ -152,7 +218,8 @@ impl Controller {
 
     fn maybe_back_up(&self, topic: &str, name: &str, value: &str) -> Option<VersionedRecord> {
         let topic_id = self.image.topics.topic(topic)?.id;
-        let is_backed_up = topic_backup_entries(&self.image, topic_id).any(|entry| entry.name == name && entry.value == value);
+        let is_backed_up = topic_backup_entries(&self.image, topic_id)
+            .any(|entry| entry.name == name && entry.value == value);
         (!is_backed_up).then(|| backup_record(topic_id, name, Some(value.to_owned())))
     }
 }

@@ -20,7 +20,12 @@ mod tests {
 
     #[test]
     fn group_partition_matches_kafka() {
-        for (group, partition) in [("g1", 42), ("my-group", 12), ("console-consumer-1", 24), ("kr-txn", 44)] {
+        for (group, partition) in [
+            ("g1", 42),
+            ("my-group", 12),
+            ("console-consumer-1", 24),
+            ("kr-txn", 44),
+        ] {
             assert_eq!(partition_for(group, 50), partition, "{group}");
         }
     }

@@ -67,12 +67,19 @@ pub struct Effects<R, A, P> {
 
 impl<R, A, P> Default for Effects<R, A, P> {
     fn default() -> Effects<R, A, P> {
-        Effects { records: Vec::new(), divisible: false, replay: false, after_commit: None, completed: Vec::new() }
+        Effects {
+            records: Vec::new(),
+            divisible: false,
+            replay: false,
+            after_commit: None,
+            completed: Vec::new(),
+        }
     }
 }
 
 /// The `Effects` type of shard `S`.
-pub type EffectsOf<S> = Effects<<S as Shard>::Record, <S as Shard>::AfterCommit, <S as Shard>::Parked>;
+pub type EffectsOf<S> =
+    Effects<<S as Shard>::Record, <S as Shard>::AfterCommit, <S as Shard>::Parked>;
 
 /// A producer that appends records within a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,7 +169,12 @@ pub trait Shard: Send + 'static {
         Self: Sized;
 
     /// Runs a post-commit action once its records have been committed or have failed.
-    fn committed(&mut self, after: Self::AfterCommit, result: Result<(), ErrorCode>, now: Now) -> EffectsOf<Self>
+    fn committed(
+        &mut self,
+        after: Self::AfterCommit,
+        result: Result<(), ErrorCode>,
+        now: Now,
+    ) -> EffectsOf<Self>
     where
         Self: Sized;
 }
@@ -171,7 +183,12 @@ pub trait Shard: Send + 'static {
 #[derive(Clone, Debug, PartialEq)]
 pub enum LogEntry {
     /// A data record. `producer_id` is set if the record is transactional.
-    Record { offset: i64, producer_id: Option<i64>, key: Bytes, value: Option<Bytes> },
+    Record {
+        offset: i64,
+        producer_id: Option<i64>,
+        key: Bytes,
+        value: Option<Bytes>,
+    },
     /// The end of a transaction.
     EndTransaction { producer_id: i64, commit: bool },
 }
@@ -213,7 +230,12 @@ pub trait PartitionWriter: Send + Sync + 'static {
     }
 
     /// Waits until everything below `offset` is committed.
-    fn wait_until_committed(&self, partition: i32, since_epoch: i32, offset: i64) -> impl Future<Output = Result<(), ErrorCode>> + Send;
+    fn wait_until_committed(
+        &self,
+        partition: i32,
+        since_epoch: i32,
+        offset: i64,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + Send;
 
     /// Returns whether another broker has taken over, even if the metadata does not show it yet.
     #[doc(hidden)]
@@ -232,7 +254,12 @@ pub trait PartitionLoader: Send + Sync + 'static {
     /// Like [`PartitionLoader::load`], but reads from `offset` (0 for the log start) to the high
     /// watermark. Returns the high watermark.
     #[doc(hidden)]
-    fn load_committed(&self, partition: i32, offset: i64, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+    fn load_committed(
+        &self,
+        partition: i32,
+        offset: i64,
+        visit: &mut dyn FnMut(LogEntry),
+    ) -> Result<i64, ErrorCode> {
         let _ = (partition, offset, visit);
         Err(ErrorCode::UnsupportedVersion)
     }
@@ -248,12 +275,14 @@ pub trait PartitionLoader: Send + Sync + 'static {
 /// Maps a log error to the error code that the client should receive.
 pub fn operation_error(error: ErrorCode) -> ErrorCode {
     match error {
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
-            ErrorCode::CoordinatorNotAvailable
-        }
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend => ErrorCode::CoordinatorNotAvailable,
         ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => ErrorCode::UnknownServerError,
+        ErrorCode::MessageTooLarge
+        | ErrorCode::RecordListTooLarge
+        | ErrorCode::InvalidFetchSize => ErrorCode::UnknownServerError,
         other => other,
     }
 }
@@ -305,7 +334,11 @@ struct Handle<S: Shard> {
 
 impl<S: Shard> Clone for Handle<S> {
     fn clone(&self) -> Handle<S> {
-        Handle { leader_epoch: self.leader_epoch, state: Arc::clone(&self.state), jobs: self.jobs.clone() }
+        Handle {
+            leader_epoch: self.leader_epoch,
+            state: Arc::clone(&self.state),
+            jobs: self.jobs.clone(),
+        }
     }
 }
 
@@ -371,25 +404,55 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     /// reused, since [`Runtime::unload`] would have removed it if leadership had been lost.
     pub fn load(&self, partition: i32, leader_epoch: i32) {
         let mut shards = self.shards();
-        if let Some(handle) = shards.get_mut(&partition).filter(|handle| handle.state.load(Ordering::Acquire) != FAILED) {
+        if let Some(handle) = shards
+            .get_mut(&partition)
+            .filter(|handle| handle.state.load(Ordering::Acquire) != FAILED)
+        {
             if handle.leader_epoch >= leader_epoch {
                 return;
             }
             handle.leader_epoch = leader_epoch;
-            if handle.jobs.send(ShardJob::ContinueInEpoch(leader_epoch)).is_ok() {
+            if handle
+                .jobs
+                .send(ShardJob::ContinueInEpoch(leader_epoch))
+                .is_ok()
+            {
                 return;
             }
         }
         let (sender, jobs) = mpsc::unbounded_channel();
         let state = Arc::new(AtomicU8::new(LOADING));
-        shards.insert(partition, Handle { leader_epoch, state: Arc::clone(&state), jobs: sender });
+        shards.insert(
+            partition,
+            Handle {
+                leader_epoch,
+                state: Arc::clone(&state),
+                jobs: sender,
+            },
+        );
         drop(shards);
         let mut shard = (self.new_shard)(partition);
         shard.begin_epoch(leader_epoch);
         let (log, clock) = (Arc::clone(&self.log), Arc::clone(&self.clock));
-        let reads = PendingReads::new(partition, Arc::clone(&self.new_shard), Arc::clone(&self.loads));
-        let task = ShardTask::new(partition, leader_epoch, shard, reads, log, clock, self.commit_timeout);
-        self.tasks.spawn(Task::new(task.load_and_run(Arc::clone(&self.loads), state, jobs)));
+        let reads = PendingReads::new(
+            partition,
+            Arc::clone(&self.new_shard),
+            Arc::clone(&self.loads),
+        );
+        let task = ShardTask::new(
+            partition,
+            leader_epoch,
+            shard,
+            reads,
+            log,
+            clock,
+            self.commit_timeout,
+        );
+        self.tasks.spawn(Task::new(task.load_and_run(
+            Arc::clone(&self.loads),
+            state,
+            jobs,
+        )));
     }
 
     /// Stops serving a partition, because this broker no longer leads it.
@@ -411,9 +474,17 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         if self.log.is_deposed(partition) {
             return Err(ErrorCode::NotCoordinator);
         }
-        let handle = self.shards().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)?;
+        let handle = self
+            .shards()
+            .get(&partition)
+            .cloned()
+            .ok_or(ErrorCode::NotCoordinator)?;
         match handle.state.load(Ordering::Acquire) {
-            ACTIVE if handle.jobs.send(job).is_ok() => Ok(SentJob { partition, state: handle.state, log: Arc::clone(&self.log) }),
+            ACTIVE if handle.jobs.send(job).is_ok() => Ok(SentJob {
+                partition,
+                state: handle.state,
+                log: Arc::clone(&self.log),
+            }),
             LOADING => Err(ErrorCode::CoordinatorLoadInProgress),
             _ => Err(ErrorCode::NotCoordinator),
         }
@@ -436,7 +507,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             });
             (effects, reply)
         });
-        self.send(partition, job(operation))?.response(receiver).await?
+        self.send(partition, job(operation))?
+            .response(receiver)
+            .await?
     }
 
     /// Runs an operation and returns its result once its records are committed.
@@ -445,7 +518,15 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partition: i32,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(partition, |operation| ShardJob::Run { operation, batchable: false }, operation).await
+        self.run(
+            partition,
+            |operation| ShardJob::Run {
+                operation,
+                batchable: false,
+            },
+            operation,
+        )
+        .await
     }
 
     /// Like [`Runtime::write`], but may share a batch with other operations. The operation must not
@@ -455,7 +536,15 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partition: i32,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(partition, |operation| ShardJob::Run { operation, batchable: true }, operation).await
+        self.run(
+            partition,
+            |operation| ShardJob::Run {
+                operation,
+                batchable: true,
+            },
+            operation,
+        )
+        .await
     }
 
     /// Like [`Runtime::write`], but appends the records within a producer's transaction.
@@ -465,12 +554,24 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         producer: TransactionalProducer,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(partition, |operation| ShardJob::RunInTransaction { operation, producer }, operation).await
+        self.run(
+            partition,
+            |operation| ShardJob::RunInTransaction {
+                operation,
+                producer,
+            },
+            operation,
+        )
+        .await
     }
 
     /// Writes a transaction marker. The write is queued immediately, and the future resolves when
     /// the marker is committed. Log errors are returned unmapped.
-    pub fn end_transaction(&self, partition: i32, marker: TransactionMarker) -> impl Future<Output = Result<(), ErrorCode>> + use<S, W> {
+    pub fn end_transaction(
+        &self,
+        partition: i32,
+        marker: TransactionMarker,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + use<S, W> {
         let (sender, receiver) = oneshot::channel();
         let reply: Reply = Box::new(move |committed| {
             let _ = sender.send(committed);
@@ -480,12 +581,19 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     }
 
     /// Queues an operation on every shard without waiting. Loading shards run it once loaded.
-    pub fn tell_all(&self, operation: impl Fn(&mut S, Now) -> EffectsOf<S> + Send + Sync + 'static) {
+    pub fn tell_all(
+        &self,
+        operation: impl Fn(&mut S, Now) -> EffectsOf<S> + Send + Sync + 'static,
+    ) {
         let operation = Arc::new(operation);
         for handle in self.shards().values() {
             let operation = Arc::clone(&operation);
-            let operation: Operation<S> = Box::new(move |shard, now| (operation(shard, now), Box::new(|_| ())));
-            let _ = handle.jobs.send(ShardJob::Run { operation, batchable: false });
+            let operation: Operation<S> =
+                Box::new(move |shard, now| (operation(shard, now), Box::new(|_| ())));
+            let _ = handle.jobs.send(ShardJob::Run {
+                operation,
+                batchable: false,
+            });
         }
     }
 
@@ -497,12 +605,28 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl Fn(&View<'_, S>) -> Option<T> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        self.send(partition, ShardJob::Read(Box::new(ReadOperation { operation, answer: None, sender })))?.response(receiver).await?
+        self.send(
+            partition,
+            ShardJob::Read(Box::new(ReadOperation {
+                operation,
+                answer: None,
+                sender,
+            })),
+        )?
+        .response(receiver)
+        .await?
     }
 
     /// Reads the latest state and waits for it to be committed. Fails if the commit stalls.
-    pub async fn read<T: Send + 'static>(&self, partition: i32, operation: impl FnOnce(&S) -> T + Send + 'static) -> Result<T, ErrorCode> {
-        self.write(partition, move |shard, _| Ok((operation(shard), Effects::default()))).await
+    pub async fn read<T: Send + 'static>(
+        &self,
+        partition: i32,
+        operation: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        self.write(partition, move |shard, _| {
+            Ok((operation(shard), Effects::default()))
+        })
+        .await
     }
 
     /// Runs an operation that appends nothing, and returns its result without waiting for a commit.
@@ -517,7 +641,15 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             let _ = sender.send(operation(shard, now));
             (Effects::default(), Box::new(|_| ()))
         });
-        self.send(partition, ShardJob::Run { operation, batchable: false })?.response(receiver).await
+        self.send(
+            partition,
+            ShardJob::Run {
+                operation,
+                batchable: false,
+            },
+        )?
+        .response(receiver)
+        .await
     }
 
     /// Runs an operation and parks the request until the shard completes its waiter id.
@@ -527,6 +659,14 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send + 'static,
     ) -> Result<S::Parked, ErrorCode> {
         let (answer, receiver) = oneshot::channel();
-        self.send(partition, ShardJob::Park { operation: Box::new(operation), answer })?.response(receiver).await?
+        self.send(
+            partition,
+            ShardJob::Park {
+                operation: Box::new(operation),
+                answer,
+            },
+        )?
+        .response(receiver)
+        .await?
     }
 }

@@ -34,7 +34,11 @@ pub struct Timers<K, A> {
 
 impl<K: Eq + Hash + Clone, A> Default for Timers<K, A> {
     fn default() -> Timers<K, A> {
-        Timers { by_key: HashMap::new(), by_deadline: BTreeMap::new(), set: 0 }
+        Timers {
+            by_key: HashMap::new(),
+            by_deadline: BTreeMap::new(),
+            set: 0,
+        }
     }
 }
 
@@ -43,7 +47,9 @@ impl<K: Eq + Hash + Clone, A> Timers<K, A> {
     /// is due at once.
     pub fn schedule(&mut self, now: Now, key: K, delay_ms: i64, action: A) {
         self.cancel(&key);
-        let deadline = now.monotonic_ms.saturating_add(u64::try_from(delay_ms).unwrap_or(0));
+        let deadline = now
+            .monotonic_ms
+            .saturating_add(u64::try_from(delay_ms).unwrap_or(0));
         self.set += 1;
         self.by_key.insert(key.clone(), (deadline, self.set));
         self.by_deadline.insert((deadline, self.set), (key, action));
@@ -61,7 +67,10 @@ impl<K: Eq + Hash + Clone, A> Timers<K, A> {
 
     /// Returns when the next action is due, in monotonic milliseconds.
     pub fn next_deadline(&self) -> Option<u64> {
-        self.by_deadline.keys().next().map(|&(deadline, _)| deadline)
+        self.by_deadline
+            .keys()
+            .next()
+            .map(|&(deadline, _)| deadline)
     }
 
     /// Removes and returns the earliest action that is due at `now`.
@@ -94,7 +103,10 @@ mod tests {
     use super::*;
 
     fn at(ms: u64) -> Now {
-        Now { wall_ms: ms as i64, monotonic_ms: ms }
+        Now {
+            wall_ms: ms as i64,
+            monotonic_ms: ms,
+        }
     }
 
     #[test]
@@ -125,7 +137,9 @@ mod tests {
         for key in ["c", "a", "b"] {
             timers.schedule(at(0), key, 1, ());
         }
-        let order: Vec<_> = std::iter::from_fn(|| timers.pop_due(at(1))).map(|(key, ())| key).collect();
+        let order: Vec<_> = std::iter::from_fn(|| timers.pop_due(at(1)))
+            .map(|(key, ())| key)
+            .collect();
         assert_eq!(order, ["c", "a", "b"]);
     }
 }

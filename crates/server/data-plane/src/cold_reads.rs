@@ -23,12 +23,19 @@ impl ColdReads {
     /// Runs `fetch`, which reads up to `max_bytes` from `partition`. If that needs the disk, the
     /// result has no records, and their load begins.
     #[inline]
-    pub(crate) fn read<T>(&mut self, partition: &Partition, max_bytes: usize, fetch: impl FnOnce() -> T) -> T {
+    pub(crate) fn read<T>(
+        &mut self,
+        partition: &Partition,
+        max_bytes: usize,
+        fetch: impl FnOnce() -> T,
+    ) -> T {
         let (result, cold) = defer_cold_read(fetch);
         if let Some(cold) = cold
             && let Ok(log) = partition.log()
         {
-            self.reserved_bytes += max_bytes.min(usize::try_from(log.size_bytes()).unwrap_or(usize::MAX)).max(1);
+            self.reserved_bytes += max_bytes
+                .min(usize::try_from(log.size_bytes()).unwrap_or(usize::MAX))
+                .max(1);
             self.loads.push(log.start_load(cold));
         }
         result

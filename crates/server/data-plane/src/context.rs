@@ -162,9 +162,19 @@ impl Deref for Broker {
 impl Broker {
     pub async fn damage_report(&self) -> DamageReport {
         let replicas = Arc::clone(&self.replicas);
-        let report = spawn_blocking(move || replicas.host().repairs.report(replicas.log_dirs(), replicas.host().clock.now_ms()));
-        let report = report.await.unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)));
-        DamageReport { blocked_groups: self.shares.blocked_groups(), ..report }
+        let report = spawn_blocking(move || {
+            replicas
+                .host()
+                .repairs
+                .report(replicas.log_dirs(), replicas.host().clock.now_ms())
+        });
+        let report = report
+            .await
+            .unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)));
+        DamageReport {
+            blocked_groups: self.shares.blocked_groups(),
+            ..report
+        }
     }
 
     pub fn backup_status(&self) -> Option<BackupReport> {
@@ -177,7 +187,11 @@ impl Broker {
 
     /// Returns whether any other broker can take over this broker's partitions.
     pub fn has_failover_brokers(&self) -> bool {
-        self.image().cluster.brokers.values().any(|broker| broker.id != self.node_id() && broker.is_active())
+        self.image()
+            .cluster
+            .brokers
+            .values()
+            .any(|broker| broker.id != self.node_id() && broker.is_active())
     }
 }
 

@@ -23,14 +23,25 @@ pub struct DiskWait {
 
 impl DiskWait {
     pub fn new(timeout_ms: i32) -> DiskWait {
-        DiskWait { timeout_ms, deadline: OnceLock::new() }
+        DiskWait {
+            timeout_ms,
+            deadline: OnceLock::new(),
+        }
     }
 
     /// Waits until the disk responds. Fails at the timeout, or once another broker leads.
     pub(crate) async fn wait(&self, partition: &Partition) -> Result<(), ErrorCode> {
-        let timeout_ms = if self.timeout_ms > 0 { self.timeout_ms.unsigned_abs() } else { DEFAULT_TIMEOUT_MS };
-        let deadline = *self.deadline.get_or_init(|| Instant::now() + Duration::from_millis(timeout_ms.into()));
-        Box::pin(timeout_at(deadline, partition.await_disk())).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+        let timeout_ms = if self.timeout_ms > 0 {
+            self.timeout_ms.unsigned_abs()
+        } else {
+            DEFAULT_TIMEOUT_MS
+        };
+        let deadline = *self
+            .deadline
+            .get_or_init(|| Instant::now() + Duration::from_millis(timeout_ms.into()));
+        Box::pin(timeout_at(deadline, partition.await_disk()))
+            .await
+            .unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 
     /// Waits before an operation that fails by itself if the partition's disk is still stalled.

@@ -1,4 +1,5 @@
-//! Decodes requests and calls their handlers. The table of served APIs is `dispatch.rs` in `ottla-node`.
+//! Decodes requests and calls their handlers. The table of served APIs is `dispatch.rs` in
+//! `ottla-node`.
 //!
 //! Requests that cannot be served are treated as in Kafka. An unsupported version of ApiVersions
 //! gets a response in version 0, with UNSUPPORTED_VERSION and the supported versions. Any other
@@ -41,7 +42,8 @@ impl ThrottledReply {
     }
 }
 
-pub type DispatchOutcome<'a> = Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + Send + 'a>>;
+pub type DispatchOutcome<'a> =
+    Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + Send + 'a>>;
 
 /// An entry in the table of supported APIs.
 pub struct ServedApi {
@@ -65,21 +67,32 @@ pub enum Handler {
     Controller(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> DispatchOutcome<'a>),
 }
 
-/// Returns the [`DispatchOutcome`] of a request: decodes it, evaluates `$handle`, and encodes the response.
-/// The code is compiled at the optimization level of the crate that expands the macro.
+/// Returns the [`DispatchOutcome`] of a request: decodes it, evaluates `$handle`, and encodes the
+/// response. The code is compiled at the optimization level of the crate that expands the macro.
 #[macro_export]
 macro_rules! respond {
     ($node:ident, $ctx:ident, $body:ident, |$request:ident: $message:ident| $handle:expr) => {
         Box::pin(async move {
-            let $request = $crate::dispatch::decode::<ottla_wire::protocol::messages::$message>($body, $ctx.api_version)
-                .map_err(|source| $crate::reply::DispatchError::Malformed { key: $ctx.api_key, version: $ctx.api_version, source })?;
+            let $request = $crate::dispatch::decode::<ottla_wire::protocol::messages::$message>(
+                $body,
+                $ctx.api_version,
+            )
+            .map_err(|source| $crate::reply::DispatchError::Malformed {
+                key: $ctx.api_key,
+                version: $ctx.api_version,
+                source,
+            })?;
             $crate::dispatch::finalize_response($handle, $node, $ctx)
         })
     };
 }
 
 /// Applies the client's quotas, counts the errors in `response`, and encodes it.
-pub fn finalize_response(mut response: impl IntoReply, node: &Node, ctx: &RequestContext) -> Result<Reply, DispatchError> {
+pub fn finalize_response(
+    mut response: impl IntoReply,
+    node: &Node,
+    ctx: &RequestContext,
+) -> Result<Reply, DispatchError> {
     if ctx.account.is_some() {
         let throttle_ms = node.quotas.settle(ctx, response.has_response());
         response.set_throttle_time_ms(throttle_ms);
@@ -125,9 +138,16 @@ impl ListenerApis {
     pub fn new(served: &'static [ServedApi], kind: ListenerKind) -> ListenerApis {
         let mut apis: Vec<&ServedApi> = served.iter().filter(|api| api.is_on(kind)).collect();
         apis.shared_sort_by_key(|line| line.api.code());
-        let version =
-            |line: &&ServedApi| ApiVersion { api_key: line.api.code(), min_version: line.min, max_version: line.max, ..Default::default() };
-        ListenerApis { versions: apis.iter().map(version).collect(), apis }
+        let version = |line: &&ServedApi| ApiVersion {
+            api_key: line.api.code(),
+            min_version: line.min,
+            max_version: line.max,
+            ..Default::default()
+        };
+        ListenerApis {
+            versions: apis.iter().map(version).collect(),
+            apis,
+        }
     }
 
     /// A linear search is fastest, because Produce and Fetch have the first two keys.
@@ -143,18 +163,33 @@ pub fn decode<M: Message>(body: Bytes, version: i16) -> Result<M, DecodeError> {
 }
 
 /// Handles the request in `frame`, which arrived on a listener of `role`.
-pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<ThrottledReply, DispatchError> {
+pub async fn handle(
+    role: &Role,
+    peer: &Peer,
+    frame: Bytes,
+) -> Result<ThrottledReply, DispatchError> {
     let node = role.node();
     let (ctx, body) = read_header(node, peer, frame)?;
-    let unsupported = || DispatchError::UnsupportedVersion { key: ctx.api_key, version: ctx.api_version };
-    let api = (node.apis_on)(role.listener_kind()).find(ctx.api).ok_or_else(unsupported)?;
+    let unsupported = || DispatchError::UnsupportedVersion {
+        key: ctx.api_key,
+        version: ctx.api_version,
+    };
+    let api = (node.apis_on)(role.listener_kind())
+        .find(ctx.api)
+        .ok_or_else(unsupported)?;
     if !(api.min..=api.max).contains(&ctx.api_version) {
         if ctx.api != Api::ApiVersions {
             return Err(unsupported());
         }
-        let ctx = RequestContext { api_version: 0, ..ctx };
+        let ctx = RequestContext {
+            api_version: 0,
+            ..ctx
+        };
         let reply = handlers::api_versions::unsupported_version(&ctx).into_reply(&ctx)?;
-        return Ok(ThrottledReply { reply, throttle_ms: 0 });
+        return Ok(ThrottledReply {
+            reply,
+            throttle_ms: 0,
+        });
     }
     let started = Instant::now();
     let work = match (&api.handler, role) {
@@ -163,38 +198,76 @@ pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<ThrottledR
         (Handler::Broker(_), Role::Controller(_)) => return Err(unsupported()),
     };
     let handled = match &ctx.account {
-        None => work.await.map(|reply| ThrottledReply { reply, throttle_ms: 0 }),
+        None => work.await.map(|reply| ThrottledReply {
+            reply,
+            throttle_ms: 0,
+        }),
         Some(account) => TimedFuture::new(work, Arc::clone(account))
             .await
-            .map(|reply| ThrottledReply { reply, throttle_ms: node.quotas.settle(&ctx, true) }),
+            .map(|reply| ThrottledReply {
+                reply,
+                throttle_ms: node.quotas.settle(&ctx, true),
+            }),
     };
     let kind = (ctx.api, ctx.connection.fetches_as_follower());
-    node.metrics.requests.handled(kind, ctx.api_version, ctx.request_bytes, started.elapsed(), ctx.waited.duration());
+    node.metrics.requests.handled(
+        kind,
+        ctx.api_version,
+        ctx.request_bytes,
+        started.elapsed(),
+        ctx.waited.duration(),
+    );
     handled
 }
 
 /// Handles a request forwarded in an Envelope. Returns `None` if this is not the active controller.
-pub async fn handle_forwarded(node: &Node, client: &Peer, frame: Bytes) -> Result<Option<Reply>, DispatchError> {
+pub async fn handle_forwarded(
+    node: &Node,
+    client: &Peer,
+    frame: Bytes,
+) -> Result<Option<Reply>, DispatchError> {
     let (ctx, body) = read_header(node, client, frame)?;
     let is_refused = Arc::<AtomicBool>::default();
-    let ctx = RequestContext { forwarded: Some(Arc::clone(&is_refused)), ..ctx };
-    let api = (node.apis_on)(ListenerKind::Controller).find(ctx.api).filter(|line| (line.min..=line.max).contains(&ctx.api_version));
+    let ctx = RequestContext {
+        forwarded: Some(Arc::clone(&is_refused)),
+        ..ctx
+    };
+    let api = (node.apis_on)(ListenerKind::Controller)
+        .find(ctx.api)
+        .filter(|line| (line.min..=line.max).contains(&ctx.api_version));
     let reply = match api.map(|api| &api.handler) {
-        Some(Handler::Both(handle) | Handler::Controller(handle)) => handle(node, &ctx, body).await?,
+        Some(Handler::Both(handle) | Handler::Controller(handle)) => {
+            handle(node, &ctx, body).await?
+        }
         Some(Handler::Broker(_)) | None => {
-            return Err(DispatchError::UnsupportedVersion { key: ctx.api_key, version: ctx.api_version });
+            return Err(DispatchError::UnsupportedVersion {
+                key: ctx.api_key,
+                version: ctx.api_version,
+            });
         }
     };
     Ok(Some(reply).filter(|_| !is_refused.load(Ordering::Relaxed)))
 }
 
-fn read_header(node: &Node, peer: &Peer, frame: Bytes) -> Result<(RequestContext, Bytes), DispatchError> {
+fn read_header(
+    node: &Node,
+    peer: &Peer,
+    frame: Bytes,
+) -> Result<(RequestContext, Bytes), DispatchError> {
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);
     let mut ahead = reader.clone();
-    let (Ok(key), Ok(api_version)) = (ahead.i16(), ahead.i16()) else { return Err(DispatchError::Short { bytes: request_bytes }) };
-    let api = Api::from_code(key).ok_or(DispatchError::UnknownKey { key, version: api_version })?;
-    let header = frame::decode_request_header(&mut reader).map_err(DispatchError::MalformedHeader)?;
+    let (Ok(key), Ok(api_version)) = (ahead.i16(), ahead.i16()) else {
+        return Err(DispatchError::Short {
+            bytes: request_bytes,
+        });
+    };
+    let api = Api::from_code(key).ok_or(DispatchError::UnknownKey {
+        key,
+        version: api_version,
+    })?;
+    let header =
+        frame::decode_request_header(&mut reader).map_err(DispatchError::MalformedHeader)?;
     let ctx = RequestContext {
         api,
         api_key: api.key(),

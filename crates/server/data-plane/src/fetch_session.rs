@@ -129,7 +129,9 @@ impl FetchContext {
 
     /// Adds newly changed session partitions to `wanted`. Returns whether to respond immediately.
     pub(crate) fn take_changed(&mut self) -> bool {
-        let Some(mut session) = self.kind.session() else { return false };
+        let Some(mut session) = self.kind.session() else {
+            return false;
+        };
         for at in session.dirty.take() {
             self.wanted.extend(session.wake(at).cloned());
         }
@@ -139,7 +141,9 @@ impl FetchContext {
     /// Marks a partition idle until the returned watch fires. Call after [`FetchSessions::close`].
     pub(crate) fn rest(&self, wanted: &PartitionFetch) -> Option<Arc<Watch>> {
         let mut session = self.kind.session()?;
-        let at = *session.index.get(&(wanted.topic.clone(), wanted.partition))?;
+        let at = *session
+            .index
+            .get(&(wanted.topic.clone(), wanted.partition))?;
         let guard = session.dirty.watch(at);
         let watch = guard.watch();
         session.partitions[at].as_mut()?.watch = Some(guard);
@@ -158,7 +162,9 @@ enum SessionKind {
 impl SessionKind {
     /// Returns the session that the request continues, unless a later request has arrived.
     fn session(&self) -> Option<MutexGuard<'_, FetchSession>> {
-        let SessionKind::Incremental(session, epoch) = self else { return None };
+        let SessionKind::Incremental(session, epoch) = self else {
+            return None;
+        };
         Some(session.lock()).filter(|session| session.epoch == *epoch)
     }
 }
@@ -221,13 +227,23 @@ struct SessionCache {
 
 impl FetchSessions {
     pub fn new(max_sessions: usize, random: Random) -> FetchSessions {
-        FetchSessions { max_sessions, state: Mutex::new(SessionCache { slots: HashMap::new(), random, evictions: 0 }) }
+        FetchSessions {
+            max_sessions,
+            state: Mutex::new(SessionCache {
+                slots: HashMap::new(),
+                random,
+                evictions: 0,
+            }),
+        }
     }
 
     /// Returns the number of sessions and the number of partitions in them.
     pub fn size(&self) -> (usize, usize) {
         let state = self.state.lock();
-        (state.slots.len(), state.slots.values().map(|slot| slot.size).sum())
+        (
+            state.slots.len(),
+            state.slots.values().map(|slot| slot.size).sum(),
+        )
     }
 
     pub fn evictions(&self) -> u64 {
@@ -245,8 +261,12 @@ impl FetchSessions {
         forgotten: &[(TopicKey, i32)],
         now_ms: u64,
     ) -> Result<FetchContext, ErrorCode> {
-        let mut topics = requested.iter().map(|wanted| &wanted.topic).chain(forgotten.iter().map(|(topic, _)| topic));
-        let fits = !topics.any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
+        let mut topics = requested
+            .iter()
+            .map(|wanted| &wanted.topic)
+            .chain(forgotten.iter().map(|(topic, _)| topic));
+        let fits = !topics
+            .any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if session_id != NO_SESSION
                 && let Entry::Occupied(slot) = self.state.lock().slots.entry(session_id)
@@ -254,16 +274,29 @@ impl FetchSessions {
             {
                 slot.remove();
             }
-            let kind = if epoch == FINAL_EPOCH || !fits { SessionKind::Sessionless } else { SessionKind::WantsSession(Box::new(terms)) };
-            return Ok(FetchContext { wanted: requested, kind });
+            let kind = if epoch == FINAL_EPOCH || !fits {
+                SessionKind::Sessionless
+            } else {
+                SessionKind::WantsSession(Box::new(terms))
+            };
+            return Ok(FetchContext {
+                wanted: requested,
+                kind,
+            });
         }
         let mut state = self.state.lock();
-        let slot =
-            state.slots.get_mut(&session_id).filter(|slot| fits && slot.owner == terms.owner).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let slot = state
+            .slots
+            .get_mut(&session_id)
+            .filter(|slot| fits && slot.owner == terms.owner)
+            .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
         if session.epoch != epoch {
-            if epoch == INTERRUPT_FETCH_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
+            if epoch == INTERRUPT_FETCH_EPOCH
+                && terms.is_privileged
+                && session.viewpoint.follower == terms.viewpoint.follower
+            {
                 session.dirty.hurry();
             }
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -274,7 +307,10 @@ impl FetchSessions {
         session.update(&requested, forgotten);
         if session.index.is_empty() {
             state.slots.remove(&session_id);
-            return Ok(FetchContext { wanted: requested, kind: SessionKind::Sessionless });
+            return Ok(FetchContext {
+                wanted: requested,
+                kind: SessionKind::Sessionless,
+            });
         }
         slot.last_used_ms = now_ms;
         slot.size = session.index.len();
@@ -282,7 +318,10 @@ impl FetchSessions {
         session.epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         let (wanted, next_epoch) = (session.begin_request(terms, now_ms), session.epoch);
         drop(session);
-        Ok(FetchContext { wanted, kind: SessionKind::Incremental(shared, next_epoch) })
+        Ok(FetchContext {
+            wanted,
+            kind: SessionKind::Incremental(shared, next_epoch),
+        })
     }
 
     /// Returns the session id for the response and the results to include. `results` has one entry
@@ -296,13 +335,21 @@ impl FetchSessions {
         match &context.kind {
             SessionKind::Sessionless => (NO_SESSION, results),
             SessionKind::WantsSession(terms) => {
-                let id = self.create(&context.wanted, &results, SessionParams::clone(terms), now_ms);
+                let id = self.create(
+                    &context.wanted,
+                    &results,
+                    SessionParams::clone(terms),
+                    now_ms,
+                );
                 (id, results)
             }
             SessionKind::Incremental(session, _) => {
                 let mut session = session.lock();
                 results.retain(|(topic, data)| {
-                    let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) else { return true };
+                    let Some(&at) = session.index.get(&(topic.clone(), data.partition_index))
+                    else {
+                        return true;
+                    };
                     session.must_respond(at, data)
                 });
                 (session.id, results)
@@ -311,13 +358,26 @@ impl FetchSessions {
     }
 
     /// Creates a session. Returns 0 if the cache is full.
-    fn create(&self, wanted: &[PartitionFetch], results: &[(TopicKey, PartitionData)], terms: SessionParams, now_ms: u64) -> i32 {
-        let SessionParams { uses_topic_ids, is_privileged, owner, viewpoint } = terms;
+    fn create(
+        &self,
+        wanted: &[PartitionFetch],
+        results: &[(TopicKey, PartitionData)],
+        terms: SessionParams,
+        now_ms: u64,
+    ) -> i32 {
+        let SessionParams {
+            uses_topic_ids,
+            is_privileged,
+            owner,
+            viewpoint,
+        } = terms;
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
         let mut state = self.state.lock();
-        if state.slots.len() >= self.max_sessions && !state.evict(is_privileged, wanted.len(), now_ms) {
+        if state.slots.len() >= self.max_sessions
+            && !state.evict(is_privileged, wanted.len(), now_ms)
+        {
             return NO_SESSION;
         }
         let id = loop {
@@ -349,7 +409,14 @@ impl FetchSessions {
         let size = session.index.len();
         state.slots.insert(
             id,
-            SessionSlot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, owner, size },
+            SessionSlot {
+                session: Arc::new(Mutex::new(session)),
+                created_ms: now_ms,
+                last_used_ms: now_ms,
+                is_privileged,
+                owner,
+                size,
+            },
         );
         id
     }
@@ -359,15 +426,27 @@ impl SessionCache {
     /// Evicts a session for a new one with `size` partitions. Returns false if no session is
     /// evictable. Source: `FetchSessionCacheShard.tryEvict`.
     fn evict(&mut self, is_privileged: bool, size: usize, now_ms: u64) -> bool {
-        let stale = self.slots.iter().min_by_key(|(_, slot)| slot.last_used_ms).map(|(&id, slot)| (id, slot.last_used_ms));
+        let stale = self
+            .slots
+            .iter()
+            .min_by_key(|(_, slot)| slot.last_used_ms)
+            .map(|(&id, slot)| (id, slot.last_used_ms));
         let victim = match stale {
-            Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_AGE_MS => Some(id),
+            Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_AGE_MS => {
+                Some(id)
+            }
             _ => {
-                let is_old = |slot: &SessionSlot| now_ms.saturating_sub(slot.created_ms) > EVICTION_AGE_MS;
+                let is_old =
+                    |slot: &SessionSlot| now_ms.saturating_sub(slot.created_ms) > EVICTION_AGE_MS;
                 let worth = |slot: &SessionSlot| (slot.is_privileged, slot.size);
-                let removable = self.slots.iter().filter(|(_, slot)| is_old(slot) || is_privileged && !slot.is_privileged);
+                let removable = self
+                    .slots
+                    .iter()
+                    .filter(|(_, slot)| is_old(slot) || is_privileged && !slot.is_privileged);
                 let least = removable.min_by_key(|(_, slot)| worth(slot));
-                least.filter(|(_, slot)| worth(slot) < (is_privileged, size)).map(|(&id, _)| id)
+                least
+                    .filter(|(_, slot)| worth(slot) < (is_privileged, size))
+                    .map(|(&id, _)| id)
             }
         };
         let evicted = victim.is_some_and(|id| self.slots.remove(&id).is_some());
@@ -379,7 +458,10 @@ impl SessionCache {
 impl FetchSession {
     fn update(&mut self, requested: &[PartitionFetch], forgotten: &[(TopicKey, i32)]) {
         for wanted in requested {
-            let at = *self.index.entry((wanted.topic.clone(), wanted.partition)).or_insert(self.partitions.len());
+            let at = *self
+                .index
+                .entry((wanted.topic.clone(), wanted.partition))
+                .or_insert(self.partitions.len());
             match self.partitions.get_mut(at).and_then(Option::as_mut) {
                 Some(cached) => {
                     cached.wanted = wanted.clone();
@@ -388,7 +470,13 @@ impl FetchSession {
                 None => {
                     self.last_read_order += 1;
                     let turn = self.last_read_order;
-                    let cached = CachedPartition { wanted: wanted.clone(), turn, high_watermark: -1, log_start_offset: -1, watch: None };
+                    let cached = CachedPartition {
+                        wanted: wanted.clone(),
+                        turn,
+                        high_watermark: -1,
+                        log_start_offset: -1,
+                        watch: None,
+                    };
                     self.partitions.push(Some(cached));
                     self.awake.push(at);
                 }
@@ -409,7 +497,8 @@ impl FetchSession {
         self.partitions.retain(Option::is_some);
         for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
             cached.watch = None;
-            self.index.insert((cached.wanted.topic.clone(), cached.wanted.partition), at);
+            self.index
+                .insert((cached.wanted.topic.clone(), cached.wanted.partition), at);
         }
         self.awake = (0..self.partitions.len()).collect();
     }
@@ -425,9 +514,14 @@ impl FetchSession {
     /// Returns the partitions that a request must read, in read order.
     fn begin_request(&mut self, terms: SessionParams, now_ms: u64) -> Vec<PartitionFetch> {
         let count = self.partitions.len();
-        let mut due = (now_ms.saturating_sub(self.swept_ms).min(IDLE_REREAD_INTERVAL_MS) * count as u64 / IDLE_REREAD_INTERVAL_MS) as usize;
+        let mut due = (now_ms
+            .saturating_sub(self.swept_ms)
+            .min(IDLE_REREAD_INTERVAL_MS)
+            * count as u64
+            / IDLE_REREAD_INTERVAL_MS) as usize;
         if self.viewpoint != terms.viewpoint || self.is_privileged != terms.is_privileged {
-            (self.viewpoint, self.is_privileged, due) = (terms.viewpoint, terms.is_privileged, count);
+            (self.viewpoint, self.is_privileged, due) =
+                (terms.viewpoint, terms.is_privileged, count);
         }
         if due > 0 {
             for at in self.sweep_at..self.sweep_at + due {
@@ -440,17 +534,29 @@ impl FetchSession {
         for at in self.dirty.take() {
             self.wake(at);
         }
-        self.awake.retain(|&at| self.partitions[at].as_ref().is_some_and(|cached| cached.watch.is_none()));
-        self.awake.sort_unstable_by_key(|&at| self.partitions[at].as_ref().map(|cached| cached.turn));
+        self.awake.retain(|&at| {
+            self.partitions[at]
+                .as_ref()
+                .is_some_and(|cached| cached.watch.is_none())
+        });
+        self.awake
+            .sort_unstable_by_key(|&at| self.partitions[at].as_ref().map(|cached| cached.turn));
         self.awake.dedup();
         let mut wanted = Vec::with_capacity(self.awake.len());
-        wanted.extend(self.awake.iter().filter_map(|&at| self.partitions[at].as_ref()).map(|cached| cached.wanted.clone()));
+        wanted.extend(
+            self.awake
+                .iter()
+                .filter_map(|&at| self.partitions[at].as_ref())
+                .map(|cached| cached.wanted.clone()),
+        );
         wanted
     }
 
     /// Returns whether the response must include the partition. If it has records, moves it last.
     fn must_respond(&mut self, at: usize, data: &PartitionData) -> bool {
-        let Some(cached) = &mut self.partitions[at] else { return true };
+        let Some(cached) = &mut self.partitions[at] else {
+            return true;
+        };
         if has_records(data) {
             self.last_read_order += 1;
             cached.turn = self.last_read_order;
@@ -462,7 +568,9 @@ impl FetchSession {
 impl CachedPartition {
     /// Returns whether the response must include this partition, and caches the values sent.
     fn must_respond(&mut self, data: &PartitionData) -> bool {
-        let mut dirty = has_records(data) || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
+        let mut dirty = has_records(data)
+            || data.preferred_read_replica >= 0
+            || data.diverging_epoch.epoch >= 0;
         if self.high_watermark != data.high_watermark {
             self.high_watermark = data.high_watermark;
             dirty = true;
@@ -480,7 +588,9 @@ impl CachedPartition {
 }
 
 fn has_records(data: &PartitionData) -> bool {
-    data.records.as_ref().is_some_and(|records| !records.is_empty())
+    data.records
+        .as_ref()
+        .is_some_and(|records| !records.is_empty())
 }
 
 #[cfg(test)]

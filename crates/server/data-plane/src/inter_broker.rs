@@ -42,8 +42,13 @@ pub enum LeaderLocation {
 }
 
 impl InterBrokerClient {
-    pub fn new(config: &BrokerConfig, metadata: Arc<MetadataCache>, credentials: NodeCredentials) -> Arc<InterBrokerClient> {
-        let request_timeout = Duration::from_millis(u64::try_from(config.request_timeout_ms).unwrap_or(0));
+    pub fn new(
+        config: &BrokerConfig,
+        metadata: Arc<MetadataCache>,
+        credentials: NodeCredentials,
+    ) -> Arc<InterBrokerClient> {
+        let request_timeout =
+            Duration::from_millis(u64::try_from(config.request_timeout_ms).unwrap_or(0));
         let options = ConnectionOptions {
             client_id: format!("broker-{}", config.node_id),
             setup_timeout: SETUP_TIMEOUT,
@@ -66,7 +71,13 @@ impl InterBrokerClient {
 
     /// Returns a partition's leader, or `None` if it is leaderless or unknown.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<LeaderLocation> {
-        match self.metadata.image().topics.partition(topic, partition)?.leader {
+        match self
+            .metadata
+            .image()
+            .topics
+            .partition(topic, partition)?
+            .leader
+        {
             id if id == self.broker_id => Some(LeaderLocation::ThisBroker),
             id if id < 0 => None,
             id => Some(LeaderLocation::Other(id)),
@@ -75,16 +86,24 @@ impl InterBrokerClient {
 
     /// Sends a request to another broker in the highest common version. Returns NETWORK_EXCEPTION
     /// if no response arrives or the broker is fenced.
-    pub async fn call<R: Request>(&self, broker: i32, request: &R) -> Result<R::Response, ErrorCode> {
+    pub async fn call<R: Request>(
+        &self,
+        broker: i32,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
         let image = self.metadata.image();
-        let address = self.address(&image, broker).ok_or(ErrorCode::NetworkException)?;
+        let address = self
+            .address(&image, broker)
+            .ok_or(ErrorCode::NetworkException)?;
         let answer = tokio::select! {
             answer = self.connections.call(Purpose::Coordination(R::KEY), address, request, self.request_timeout) => answer,
             () = self.fenced(broker) => return Err(ErrorCode::NetworkException),
         };
         let response = answer.map_err(|error| self.report_failure(broker, address, &error))?;
         let mut is_denied = false;
-        response.each_error_code(&mut |code| is_denied |= code == ErrorCode::ClusterAuthorizationFailed.code());
+        response.each_error_code(&mut |code| {
+            is_denied |= code == ErrorCode::ClusterAuthorizationFailed.code()
+        });
         if is_denied {
             self.warn_of_failure(broker, address, "it denies this node CLUSTER_ACTION");
         } else {
@@ -97,38 +116,78 @@ impl InterBrokerClient {
     fn report_failure(&self, broker: i32, address: (&str, u16), error: &NodeError) -> ErrorCode {
         self.warn_of_failure(broker, address, &error.to_string());
         match error {
-            NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
+            NodeError::Request(
+                RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. },
+            ) => ErrorCode::UnsupportedVersion,
             _ => ErrorCode::NetworkException,
         }
     }
 
     fn warn_of_failure(&self, broker: i32, address: (&str, u16), cause: &str) {
-        self.troubles.failed(address, format!("this broker cannot work with broker {broker}: {cause}"));
+        self.troubles.failed(
+            address,
+            format!("this broker cannot work with broker {broker}: {cause}"),
+        );
     }
 
     /// Waits until a broker is fenced or has no address any more.
     async fn fenced(&self, broker: i32) {
-        self.metadata.wait_for(|image| self.address(image, broker).is_none()).await;
+        self.metadata
+            .wait_for(|image| self.address(image, broker).is_none())
+            .await;
     }
 
     /// Sends a request even to a fenced broker. For use when this node's metadata may be stale.
-    pub async fn call_even_if_fenced<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
+    pub async fn call_even_if_fenced<R: Request>(
+        &self,
+        broker: i32,
+        request: &R,
+    ) -> Option<R::Response> {
         let image = self.metadata.image();
-        let endpoint = image.cluster.broker(broker)?.listener(&self.listener_name)?;
-        self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, self.request_timeout).await.ok()
+        let endpoint = image
+            .cluster
+            .broker(broker)?
+            .listener(&self.listener_name)?;
+        self.connections
+            .call(
+                Purpose::Coordination(R::KEY),
+                (&endpoint.host, endpoint.port),
+                request,
+                self.request_timeout,
+            )
+            .await
+            .ok()
     }
 
     /// Sends a slow request, which would delay others on a shared connection.
     #[doc(hidden)]
-    pub async fn call_on_new_connection<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
-        let (image, connections) =
-            (self.metadata.image(), NodeConnections::with_credentials(self.options.clone(), self.credentials.clone()));
-        connections.call(Purpose::Coordination(R::KEY), self.address(&image, broker)?, request, self.request_timeout).await.ok()
+    pub async fn call_on_new_connection<R: Request>(
+        &self,
+        broker: i32,
+        request: &R,
+    ) -> Option<R::Response> {
+        let (image, connections) = (
+            self.metadata.image(),
+            NodeConnections::with_credentials(self.options.clone(), self.credentials.clone()),
+        );
+        connections
+            .call(
+                Purpose::Coordination(R::KEY),
+                self.address(&image, broker)?,
+                request,
+                self.request_timeout,
+            )
+            .await
+            .ok()
     }
 
     /// Returns a broker's host and port, or `None` if it is fenced.
     fn address<'a>(&self, image: &'a MetadataImage, broker: i32) -> Option<(&'a str, u16)> {
-        let endpoint = image.cluster.broker(broker).filter(|broker| !broker.fenced)?.listener(&self.listener_name)?;
+        let endpoint = image
+            .cluster
+            .broker(broker)
+            .filter(|broker| !broker.fenced)?
+            .listener(&self.listener_name)?;
         Some((endpoint.host.as_str(), endpoint.port))
     }
 }
@@ -141,10 +200,25 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_is_called_at_its_registered_address() {
-        let mock = MockBroker::start(|_: ListGroupsRequest| async { ListGroupsResponse { error_code: 7, ..Default::default() } }).await;
-        let response = mock.brokers.call(PEER_BROKER_ID, &ListGroupsRequest::default()).await;
+        let mock = MockBroker::start(|_: ListGroupsRequest| async {
+            ListGroupsResponse {
+                error_code: 7,
+                ..Default::default()
+            }
+        })
+        .await;
+        let response = mock
+            .brokers
+            .call(PEER_BROKER_ID, &ListGroupsRequest::default())
+            .await;
         assert_eq!(response.expect("an answer").error_code, 7);
-        assert_eq!(mock.brokers.call(PEER_BROKER_ID + 1, &ListGroupsRequest::default()).await.err(), Some(ErrorCode::NetworkException));
+        assert_eq!(
+            mock.brokers
+                .call(PEER_BROKER_ID + 1, &ListGroupsRequest::default())
+                .await
+                .err(),
+            Some(ErrorCode::NetworkException)
+        );
     }
 
     #[tokio::test]
@@ -156,9 +230,16 @@ mod tests {
         })
         .await;
         let brokers = Arc::clone(&mock.brokers);
-        let call = tokio::spawn(async move { brokers.call(PEER_BROKER_ID, &ListGroupsRequest::default()).await });
+        let call = tokio::spawn(async move {
+            brokers
+                .call(PEER_BROKER_ID, &ListGroupsRequest::default())
+                .await
+        });
         has_asked.recv().await.expect("a request");
         mock.register(true);
-        assert_eq!(call.await.expect("no panic").err(), Some(ErrorCode::NetworkException));
+        assert_eq!(
+            call.await.expect("no panic").err(),
+            Some(ErrorCode::NetworkException)
+        );
     }
 }

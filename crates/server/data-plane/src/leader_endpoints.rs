@@ -9,9 +9,18 @@ use ottla_wire::internal::Collect;
 use crate::context::Broker;
 
 /// Returns a partition's leader and leader epoch.
-pub(crate) fn leader_of(broker: &Broker, image: &MetadataImage, topic: &str, partition: i32) -> Option<(i32, i32)> {
+pub(crate) fn leader_of(
+    broker: &Broker,
+    image: &MetadataImage,
+    topic: &str,
+    partition: i32,
+) -> Option<(i32, i32)> {
     // A local replica learns of a new leader, and rejects requests, before the image is published.
-    let replica = broker.replicas.partition(topic, partition).ok().and_then(|replica| replica.latest_registration());
+    let replica = broker
+        .replicas
+        .partition(topic, partition)
+        .ok()
+        .and_then(|replica| replica.latest_registration());
     let registration = replica.or_else(|| image.topics.partition(topic, partition).cloned())?;
     Some((registration.leader, registration.leader_epoch))
 }
@@ -30,7 +39,12 @@ pub(crate) fn resolve_endpoints<T>(
         .filter_map(|id| {
             let broker = image.cluster.broker(id).filter(|broker| !broker.fenced)?;
             let endpoint = broker.listener(listener_name)?;
-            Some(make(id, endpoint.host.clone(), i32::from(endpoint.port), broker.rack.clone()))
+            Some(make(
+                id,
+                endpoint.host.clone(),
+                i32::from(endpoint.port),
+                broker.rack.clone(),
+            ))
         })
         .collect()
 }

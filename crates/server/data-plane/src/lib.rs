@@ -1,8 +1,8 @@
 //! The data plane of a broker: connections, and the requests of producers and consumers.
 //!
 //! A request passes through [`net`] (`listener` -> `connection` -> `socket`), [`dispatch`],
-//! [`handlers`], `ottla_replication::partition` and `ottla_log::storage::log`. Handlers get the parts
-//! of the node from [`context`].
+//! [`handlers`], `ottla_replication::partition` and `ottla_log::storage::log`. Handlers get the
+//! parts of the node from [`context`].
 //!
 //! This crate is optimized for speed, which compiles slowly. Code that records do not pass through
 //! belongs in `ottla-node` or `ottla-control-plane`.

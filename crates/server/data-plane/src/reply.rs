@@ -25,15 +25,27 @@ pub enum DispatchError {
     #[error("{} version {version} is not served", api_name(*key))]
     UnsupportedVersion { key: ApiKey, version: i16 },
     #[error("malformed {} request, version {version}: {source}", api_name(*key))]
-    Malformed { key: ApiKey, version: i16, source: DecodeError },
+    Malformed {
+        key: ApiKey,
+        version: i16,
+        source: DecodeError,
+    },
     #[error("malformed request header: {0}")]
     MalformedHeader(DecodeError),
     #[error("a response to {} version {version} could not be encoded: {source}", api_name(*key))]
-    Unencodable { key: ApiKey, version: i16, source: EncodeError },
+    Unencodable {
+        key: ApiKey,
+        version: i16,
+        source: EncodeError,
+    },
 }
 
 fn api_name(key: ApiKey) -> &'static str {
-    if key == ApiKey::LATER { "Envelope (or an API newer than Kafka 4.3)" } else { key.name() }
+    if key == ApiKey::LATER {
+        "Envelope (or an API newer than Kafka 4.3)"
+    } else {
+        key.name()
+    }
 }
 
 /// Converts a handler's return value into a reply.
@@ -51,7 +63,11 @@ impl<M: Message> IntoReply for M {
     fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError> {
         frame::encode_response(ctx.correlation_id, ctx.api_key, &self, ctx.api_version)
             .map(Reply::Frame)
-            .map_err(|source| DispatchError::Unencodable { key: ctx.api_key, version: ctx.api_version, source })
+            .map_err(|source| DispatchError::Unencodable {
+                key: ctx.api_key,
+                version: ctx.api_version,
+                source,
+            })
     }
 
     fn has_response(&self) -> bool {
@@ -60,7 +76,9 @@ impl<M: Message> IntoReply for M {
 
     fn set_throttle_time_ms(&mut self, throttle_ms: u32) {
         // Keep the longer throttle time, as the controller may have set one on a forwarded request.
-        let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX).max(self.throttle_time_ms());
+        let throttle_ms = i32::try_from(throttle_ms)
+            .unwrap_or(i32::MAX)
+            .max(self.throttle_time_ms());
         Message::set_throttle_time_ms(self, throttle_ms);
     }
 

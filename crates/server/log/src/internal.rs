@@ -36,7 +36,8 @@ pub mod empty_batches {
 /// Detection and reporting of corrupt log data.
 pub mod damage {
     pub use crate::storage::damage::{
-        Damage, DamageStats, report, report_damage, start_verifying_recent_writes, subscribe_to_damage, tick_verification_window,
+        Damage, DamageStats, report, report_damage, start_verifying_recent_writes,
+        subscribe_to_damage, tick_verification_window,
     };
 }
 
@@ -49,13 +50,16 @@ pub mod quarantine {
 /// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
 pub mod unapplied {
     pub use crate::metadata::config::unapplied::{
-        DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference, secret_reference_warning, target_broker_id, warnings,
+        DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference, secret_reference_warning,
+        target_broker_id, warnings,
     };
 }
 
 /// The interface between tiered storage and a log.
 pub mod tier {
-    pub use crate::storage::log::continuation::{RemoteEndState, epochs_ascend, parse_remote_epochs};
+    pub use crate::storage::log::continuation::{
+        RemoteEndState, epochs_ascend, parse_remote_epochs,
+    };
     pub use crate::storage::log::tier::{ReplicaHistory, TierConfig};
     pub use crate::storage::log::upload::{LocalSegment, SegmentUpload};
     pub use crate::storage::txn_index::AbortedTxn as Aborted;
@@ -84,13 +88,21 @@ pub mod validation {
     }
 
     /// Like [`InflaterPool::inspect`], and passes the batch to `read` if it was decompressed.
-    pub fn inspect_and_read(inflaters: &InflaterPool, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> BatchInspection {
+    pub fn inspect_and_read(
+        inflaters: &InflaterPool,
+        batch: &BatchView<'_>,
+        read: &mut dyn FnMut(&BatchView<'_>),
+    ) -> BatchInspection {
         inflaters.inspect_and_read(batch, Some(read))
     }
 }
 
 /// Validates `log.remote.copy.lag.{unit}` against the retention. `value` looks up a config.
-pub fn check_remote_copy_lag(unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
+pub fn check_remote_copy_lag(
+    unit: &str,
+    retention: i64,
+    value: &dyn Fn(&str) -> i64,
+) -> Result<(), ConfigError> {
     rules::validate_remote_copy_lag("log.", unit, retention, value)
 }
 
@@ -99,8 +111,8 @@ pub fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     format::needs_formatting(options)
 }
 
-/// Returns whether another process has locked a log directory. It fails if a node could not open the
-/// directory, and neither locks nor writes anything.
+/// Returns whether another process has locked a log directory. It fails if a node could not open
+/// the directory, and neither locks nor writes anything.
 pub fn is_in_use(dir: &Path) -> Result<bool, StorageError> {
     log_dirs::is_in_use(dir)
 }

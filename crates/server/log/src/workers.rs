@@ -68,10 +68,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Workers {
     /// Starts a runtime with the default worker count plus a spare. Stop it with [`Workers::stop`].
     pub fn start() -> io::Result<Runtime> {
-        let chosen = std::env::var("TOKIO_WORKER_THREADS").ok().map(|count| count.parse::<NonZero<usize>>()).transpose();
-        let chosen = chosen.map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
-        let count = chosen.or_else(|| std::thread::available_parallelism().ok()).map_or(1, NonZero::get);
-        let runtime = Builder::new_multi_thread().worker_threads(count + 1).max_blocking_threads(MAX_THREADS).enable_all().build()?;
+        let chosen = std::env::var("TOKIO_WORKER_THREADS")
+            .ok()
+            .map(|count| count.parse::<NonZero<usize>>())
+            .transpose();
+        let chosen = chosen
+            .map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
+        let count = chosen
+            .or_else(|| std::thread::available_parallelism().ok())
+            .map_or(1, NonZero::get);
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(count + 1)
+            .max_blocking_threads(MAX_THREADS)
+            .enable_all()
+            .build()?;
         let new = || Workers {
             runtime: runtime.handle().clone(),
             state: Mutex::default(),
@@ -90,7 +100,10 @@ impl Workers {
     pub fn stop(runtime: Runtime, timeout: Duration) {
         const STEPS: u32 = 100;
         IS_STOPPED.store(true, Ordering::SeqCst);
-        if let Some(workers) = WORKERS.get().filter(|workers| workers.runtime.id() == runtime.handle().id()) {
+        if let Some(workers) = WORKERS
+            .get()
+            .filter(|workers| workers.runtime.id() == runtime.handle().id())
+        {
             workers.release();
         }
         for _ in 0..STEPS {
@@ -104,7 +117,9 @@ impl Workers {
 
     /// Returns the workers of the caller's runtime, if [`Workers::start`] has made it.
     pub fn current() -> Option<&'static Workers> {
-        WORKERS.get().filter(|workers| Handle::try_current().is_ok_and(|current| current.id() == workers.runtime.id()))
+        WORKERS.get().filter(|workers| {
+            Handle::try_current().is_ok_and(|current| current.id() == workers.runtime.id())
+        })
     }
 
     /// Returns the number of workers, excluding the spare.
@@ -117,7 +132,10 @@ impl Workers {
         if self.release() {
             // A blocked worker strands the task in its LIFO slot, which no wake-up reaches.
             let tasks = lock(&self.tasks).clone();
-            tasks.iter().filter_map(Weak::upgrade).for_each(Pollable::schedule);
+            tasks
+                .iter()
+                .filter_map(Weak::upgrade)
+                .for_each(Pollable::schedule);
         }
     }
 
@@ -131,7 +149,9 @@ impl Workers {
     fn enqueue(&'static self, task: Option<Weak<dyn Pollable>>) {
         let mut pool = lock(&self.pool);
         pool.due.extend(task);
-        if !pool.due.is_empty() && pool.threads < self.count().max(MIN_POLLERS) + pool.blocked_threads {
+        if !pool.due.is_empty()
+            && pool.threads < self.count().max(MIN_POLLERS) + pool.blocked_threads
+        {
             pool.threads += 1;
             drop(pool);
             self.runtime.spawn_blocking(|| self.poll_due_tasks());
@@ -144,7 +164,9 @@ impl Workers {
         while let Some(task) = pool.due.pop_front() {
             drop(pool);
             // `block_on` applies Tokio's budget, so that a busy connection yields the thread.
-            let is_due = task.upgrade().is_some_and(|task| self.runtime.block_on(async { task.poll_in_pool() }));
+            let is_due = task
+                .upgrade()
+                .is_some_and(|task| self.runtime.block_on(async { task.poll_in_pool() }));
             pool = lock(&self.pool);
             pool.due.extend(is_due.then_some(task));
         }
@@ -180,7 +202,10 @@ impl Workers {
             state.is_spare_parked = false;
         } else if state.alarms == alarms {
             IS_IN_STALL_MODE.store(false, Ordering::SeqCst);
-            drop(self.released.wait_while(state, |state| state.alarms == alarms));
+            drop(
+                self.released
+                    .wait_while(state, |state| state.alarms == alarms),
+            );
         }
     }
 
@@ -221,13 +246,20 @@ pub async fn with_stall_protection<T>(work: impl Future<Output = T>) -> T {
     std::future::poll_fn(|context| {
         let _counted = PollWithoutWorker::begin();
         let mut poll = || calls::step(|| work.as_mut().poll(context));
-        if is_alarmed() { tokio::task::block_in_place(poll) } else { poll() }
+        if is_alarmed() {
+            tokio::task::block_in_place(poll)
+        } else {
+            poll()
+        }
     })
     .await
 }
 
 /// Awaits `work`, or returns `None` once `is_stalled` reports a stalled disk.
-pub async fn run_unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
+pub async fn run_unless_stalled<T>(
+    is_stalled: impl Fn() -> bool,
+    work: impl Future<Output = T>,
+) -> Option<T> {
     let mut work = pin!(work);
     loop {
         match tokio::time::timeout(STALL_CHECK_INTERVAL, &mut work).await {
@@ -262,8 +294,12 @@ impl<T> TaskState<T> {
     /// Polls the future unless it has ended, and returns whether it has ended now.
     #[inline]
     fn advance(&mut self, context: &mut Context<'_>) -> bool {
-        let TaskState::Running(work) = self else { return true };
-        calls::step(|| work.as_mut().poll(context)).map(|output| *self = TaskState::Ended(Some(output))).is_ready()
+        let TaskState::Running(work) = self else {
+            return true;
+        };
+        calls::step(|| work.as_mut().poll(context))
+            .map(|output| *self = TaskState::Ended(Some(output)))
+            .is_ready()
     }
 }
 
@@ -273,12 +309,18 @@ impl<T: Send + 'static> Task<T> {
     }
 
     fn from_boxed(work: Pin<Box<dyn Future<Output = T> + Send>>) -> Task<T> {
-        let shared =
-            Arc::new(Shared { work: Mutex::new(TaskState::Running(work)), wake_ups: AtomicUsize::new(0), waker: Mutex::default() });
+        let shared = Arc::new(Shared {
+            work: Mutex::new(TaskState::Running(work)),
+            wake_ups: AtomicUsize::new(0),
+            waker: Mutex::default(),
+        });
         if let Some(workers) = WORKERS.get() {
             workers.add(Arc::<Shared<T>>::downgrade(&shared));
         }
-        Task { shared, has_waker: false }
+        Task {
+            shared,
+            has_waker: false,
+        }
     }
 }
 
@@ -311,7 +353,9 @@ impl<T> Drop for Task<T> {
     fn drop(&mut self) {
         match self.shared.work.try_lock() {
             Ok(mut work) => *work = TaskState::Ended(None),
-            Err(TryLockError::WouldBlock) => tokio::task::block_in_place(|| *lock(&self.shared.work) = TaskState::Ended(None)),
+            Err(TryLockError::WouldBlock) => {
+                tokio::task::block_in_place(|| *lock(&self.shared.work) = TaskState::Ended(None))
+            }
             Err(TryLockError::Poisoned(_)) => {}
         }
     }
@@ -341,9 +385,15 @@ impl<T: Send + 'static> Pollable for Shared<T> {
     fn poll_in_pool(self: Arc<Self>) -> bool {
         let served = self.wake_ups.load(Ordering::SeqCst);
         let waker = Waker::from(Arc::new(PoolWaker(Arc::<Self>::downgrade(&self))));
-        let is_pending = || self.work.try_lock().is_ok_and(|mut work| !work.advance(&mut Context::from_waker(&waker)));
+        let is_pending = || {
+            self.work
+                .try_lock()
+                .is_ok_and(|mut work| !work.advance(&mut Context::from_waker(&waker)))
+        };
         // The spawned task collects the output or the panic. If it holds the lock, it polls again.
-        if !IS_IN_STALL_MODE.load(Ordering::SeqCst) || !catch_unwind(AssertUnwindSafe(is_pending)).unwrap_or(false) {
+        if !IS_IN_STALL_MODE.load(Ordering::SeqCst)
+            || !catch_unwind(AssertUnwindSafe(is_pending)).unwrap_or(false)
+        {
             self.wake_spawned_task();
         }
         self.wake_ups.fetch_sub(served, Ordering::SeqCst) != served
@@ -355,7 +405,11 @@ struct PoolWaker(Weak<dyn Pollable>);
 impl Wake for PoolWaker {
     fn wake(self: Arc<Self>) {
         let Some(task) = self.0.upgrade() else { return };
-        if IS_IN_STALL_MODE.load(Ordering::SeqCst) { task.schedule() } else { task.wake_spawned_task() }
+        if IS_IN_STALL_MODE.load(Ordering::SeqCst) {
+            task.schedule()
+        } else {
+            task.wake_spawned_task()
+        }
     }
 }
 
@@ -370,7 +424,10 @@ mod tests {
     #[test]
     fn tasks_run_although_every_worker_is_blocked_and_none_panics_at_the_stop() {
         let runtime = Workers::start().expect("a runtime");
-        let (workers, count) = (WORKERS.get().expect("started"), runtime.metrics().num_workers() - 1);
+        let (workers, count) = (
+            WORKERS.get().expect("started"),
+            runtime.metrics().num_workers() - 1,
+        );
         let (events, seen) = mpsc::channel();
         let disk = Arc::new(Mutex::new(()));
         let hang = lock(&disk);
@@ -391,7 +448,9 @@ mod tests {
                 drop(lock(&disk));
             }))
         };
-        let await_events = |count: usize| (0..count).for_each(|_| assert!(seen.recv_timeout(Duration::from_secs(60)).is_ok()));
+        let await_events = |count: usize| {
+            (0..count).for_each(|_| assert!(seen.recv_timeout(Duration::from_secs(60)).is_ok()))
+        };
         let mut blocked = vec![block()];
         await_events(1);
         workers.alarm();
@@ -402,7 +461,9 @@ mod tests {
             await_events(2);
         }
         drop(hang);
-        blocked.into_iter().for_each(|task| runtime.block_on(task).expect("ended"));
+        blocked
+            .into_iter()
+            .for_each(|task| runtime.block_on(task).expect("ended"));
 
         let (hang, late_disk) = (lock(&disk), Arc::clone(&disk));
         runtime.spawn(Task::new(async move {

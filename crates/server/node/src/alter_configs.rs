@@ -68,11 +68,19 @@ impl<'a> RequestRoute<'a> {
 type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), ResourceResult>;
 
 /// Checks that the client is authorized to make a config change on this kind of listener.
-pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
+pub(crate) fn authorize(
+    access: Access<'_>,
+    listener: ListenerKind,
+    alteration: &Alteration<'_>,
+) -> Result<(), ResourceResult> {
     let is_of_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
     let allowed = match listener {
         ListenerKind::Controller if is_of_loggers => access.check(ClusterAction, Resource::CLUSTER),
-        _ => access.check_configs(AlterConfigs, alteration.resource_type, alteration.resource_name),
+        _ => access.check_configs(
+            AlterConfigs,
+            alteration.resource_type,
+            alteration.resource_name,
+        ),
     };
     allowed.map_err(|error| (error, (!is_of_loggers).then(|| error.message().to_owned())))
 }
@@ -92,7 +100,10 @@ pub(crate) fn preprocess(
         .collect_set();
     let verdict = |alteration: &Alteration<'_>| {
         if repeated.contains(&(alteration.resource_type, alteration.resource_name)) {
-            return Some((ErrorCode::InvalidRequest, Some("Each resource must appear at most once.".to_owned())));
+            return Some((
+                ErrorCode::InvalidRequest,
+                Some("Each resource must appear at most once.".to_owned()),
+            ));
         }
         check(config, via, alteration, authorize).unwrap_or_else(Some)
     };
@@ -105,9 +116,22 @@ pub(crate) fn merge_results(
     verdicts: Vec<Option<ResourceResult>>,
     mut answers: BTreeMap<(i8, String), ResourceResult>,
 ) -> Vec<ResourceResult> {
-    let missing = || (ErrorCode::UnknownServerError, Some(ErrorCode::UnknownServerError.message().to_owned()));
-    let mut answer = |it: &Alteration<'_>| answers.remove(&(it.resource_type, it.resource_name.to_owned())).unwrap_or_else(missing);
-    alterations.iter().zip(verdicts).map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration))).collect()
+    let missing = || {
+        (
+            ErrorCode::UnknownServerError,
+            Some(ErrorCode::UnknownServerError.message().to_owned()),
+        )
+    };
+    let mut answer = |it: &Alteration<'_>| {
+        answers
+            .remove(&(it.resource_type, it.resource_name.to_owned()))
+            .unwrap_or_else(missing)
+    };
+    alterations
+        .iter()
+        .zip(verdicts)
+        .map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration)))
+        .collect()
 }
 
 fn check(
@@ -117,13 +141,27 @@ fn check(
     authorize: Authorize<'_>,
 ) -> Result<Option<ResourceResult>, ResourceResult> {
     let mut names = BTreeSet::new();
-    if !alteration.changes.iter().all(|change| names.insert(change.name)) {
-        return Err(invalid_request("Error due to duplicate config keys".to_owned()));
+    if !alteration
+        .changes
+        .iter()
+        .all(|change| names.insert(change.name))
+    {
+        return Err(invalid_request(
+            "Error due to duplicate config keys".to_owned(),
+        ));
     }
     let is_null = |change: &&Change<'_>| change.operation != DELETE && change.value.is_none();
-    let nulls: Vec<&str> = alteration.changes.iter().filter(is_null).map(|change| change.name).collect();
+    let nulls: Vec<&str> = alteration
+        .changes
+        .iter()
+        .filter(is_null)
+        .map(|change| change.name)
+        .collect();
     if !nulls.is_empty() {
-        return Err(invalid_request(format!("Null value not supported for : {}", nulls.join(", "))));
+        return Err(invalid_request(format!(
+            "Null value not supported for : {}",
+            nulls.join(", ")
+        )));
     }
     authorize(alteration)?;
     match ConfigResourceType::from_code(alteration.resource_type) {
@@ -132,11 +170,22 @@ fn check(
                 RequestRoute::Broker => validate_broker_change(config, alteration)?,
                 RequestRoute::Controller(image) => {
                     only_removes_cordoned_directories(image, alteration)?;
-                    let is_elsewhere = alteration.resource_name.parse().is_ok_and(|id: i32| id != config.static_config().node_id);
+                    let is_elsewhere = alteration
+                        .resource_name
+                        .parse()
+                        .is_ok_and(|id: i32| id != config.static_config().node_id);
                     if is_elsewhere {
-                        for Change { name, value, .. } in alteration.changes.iter().filter(|change| change.operation != DELETE) {
-                            references::check_numeric_reference(name, value.unwrap_or_default(), config.static_config())
-                                .map_err(|error| invalid_request(error.to_string()))?;
+                        for Change { name, value, .. } in alteration
+                            .changes
+                            .iter()
+                            .filter(|change| change.operation != DELETE)
+                        {
+                            references::check_numeric_reference(
+                                name,
+                                value.unwrap_or_default(),
+                                config.static_config(),
+                            )
+                            .map_err(|error| invalid_request(error.to_string()))?;
                         }
                     } else {
                         validate_broker_change(config, alteration)?;
@@ -150,10 +199,15 @@ fn check(
             validate_loggers(config.static_config().node_id, alteration)?;
             Ok(Some((ErrorCode::None, None)))
         }
-        Some(ConfigResourceType::Topic | ConfigResourceType::ClientMetrics | ConfigResourceType::Group) => Ok(None),
-        Some(ConfigResourceType::BrokerLogger) | None => {
-            Err(invalid_request(format!("Unknown resource type {}", alteration.resource_type)))
-        }
+        Some(
+            ConfigResourceType::Topic
+            | ConfigResourceType::ClientMetrics
+            | ConfigResourceType::Group,
+        ) => Ok(None),
+        Some(ConfigResourceType::BrokerLogger) | None => Err(invalid_request(format!(
+            "Unknown resource type {}",
+            alteration.resource_type
+        ))),
     }
 }
 
@@ -163,30 +217,60 @@ fn invalid_request(text: String) -> ResourceResult {
 
 /// Checks that the change adds nothing to `cordoned.log.dirs`, because only the broker itself knows
 /// its directories. Source: `ConfigurationControlManager.isCordonedLogDirsInvalid`.
-fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
+fn only_removes_cordoned_directories(
+    image: &MetadataImage,
+    alteration: &Alteration<'_>,
+) -> Result<(), ResourceResult> {
     const NAME: &str = "cordoned.log.dirs";
-    let resource = ConfigResource { type_: ConfigResourceType::Broker, name: alteration.resource_name.to_owned() };
-    let directories = |list: &str| -> BTreeSet<String> { list.split(',').map(|dir| dir.trim().to_owned()).collect() };
-    let current = image.configs.value(&resource, NAME).map(directories).unwrap_or_default();
-    let added = alteration.changes.iter().filter(|change| change.name == NAME && matches!(change.operation, SET | APPEND));
-    let mut wanted = added.filter_map(|change| change.value).filter(|list| !list.trim().is_empty()).flat_map(directories);
+    let resource = ConfigResource {
+        type_: ConfigResourceType::Broker,
+        name: alteration.resource_name.to_owned(),
+    };
+    let directories = |list: &str| -> BTreeSet<String> {
+        list.split(',').map(|dir| dir.trim().to_owned()).collect()
+    };
+    let current = image
+        .configs
+        .value(&resource, NAME)
+        .map(directories)
+        .unwrap_or_default();
+    let added = alteration
+        .changes
+        .iter()
+        .filter(|change| change.name == NAME && matches!(change.operation, SET | APPEND));
+    let mut wanted = added
+        .filter_map(|change| change.value)
+        .filter(|list| !list.trim().is_empty())
+        .flat_map(directories);
     if wanted.all(|directory| current.contains(&directory)) {
         return Ok(());
     }
-    let text = "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current configuration value.";
+    let text = "When updating cordoned.log.dirs via controllers,  the new value must be a subset \
+                of the current configuration value.";
     Err((ErrorCode::InvalidConfig, Some(text.to_owned())))
 }
 
 /// Checks that the broker's config would still be valid after the change.
-fn validate_broker_change(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
+fn validate_broker_change(
+    config: &DynamicConfig,
+    alteration: &Alteration<'_>,
+) -> Result<(), ResourceResult> {
     let name = alteration.resource_name;
     let per_broker = !name.is_empty();
     let id = config.static_config().node_id;
     if per_broker {
         match name.parse::<i32>() {
             Ok(given) if given == id => {}
-            Ok(_) => return Err(invalid_request(format!("Unexpected broker id, expected {id}, but received {name}"))),
-            Err(_) => return Err(invalid_request(format!("Node id must be an integer, but it is: {name}"))),
+            Ok(_) => {
+                return Err(invalid_request(format!(
+                    "Unexpected broker id, expected {id}, but received {name}"
+                )));
+            }
+            Err(_) => {
+                return Err(invalid_request(format!(
+                    "Node id must be an integer, but it is: {name}"
+                )));
+            }
         }
     }
     let snapshot = config.snapshot();
@@ -198,11 +282,13 @@ fn validate_broker_change(config: &DynamicConfig, alteration: &Alteration<'_>) -
     for change in &alteration.changes {
         apply(&mut configs, change)?;
     }
-    config.validate(&configs, per_broker).map_err(|error| match error {
-        ConfigError::InvalidConfiguration(text) => (ErrorCode::InvalidConfig, Some(text)),
-        // Kafka reports every other failure as an invalid request (KAFKA-13609).
-        error => invalid_request(error.to_string()),
-    })
+    config
+        .validate(&configs, per_broker)
+        .map_err(|error| match error {
+            ConfigError::InvalidConfiguration(text) => (ErrorCode::InvalidConfig, Some(text)),
+            // Kafka reports every other failure as an invalid request (KAFKA-13609).
+            error => invalid_request(error.to_string()),
+        })
 }
 
 fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceResult> {
@@ -216,11 +302,19 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceRe
         }
         APPEND | SUBTRACT => {
             let invalid_config = |text: String| (ErrorCode::InvalidConfig, Some(text));
-            let definition =
-                config::broker().get(change.name).ok_or_else(|| invalid_config(format!("Unknown config name: {}", change.name)))?;
+            let definition = config::broker()
+                .get(change.name)
+                .ok_or_else(|| invalid_config(format!("Unknown config name: {}", change.name)))?;
             if definition.config_type != ConfigType::List {
-                let verb = if change.operation == APPEND { "append" } else { "subtract" };
-                return Err(invalid_config(format!("Config value {verb} is not allowed for config key: {}", change.name)));
+                let verb = if change.operation == APPEND {
+                    "append"
+                } else {
+                    "subtract"
+                };
+                return Err(invalid_config(format!(
+                    "Config value {verb} is not allowed for config key: {}",
+                    change.name
+                )));
             }
             let default = match definition.default {
                 DefaultValue::Text(text) => text,
@@ -239,7 +333,11 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceRe
             let joined = values.join(",");
             configs.insert(change.name.to_owned(), joined);
         }
-        unknown => return Err(invalid_request(format!("Unknown operations type {unknown}"))),
+        unknown => {
+            return Err(invalid_request(format!(
+                "Unknown operations type {unknown}"
+            )));
+        }
     }
     Ok(())
 }
@@ -249,32 +347,56 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
     let name = alteration.resource_name;
     match name.parse::<i32>() {
         Ok(id) if id == node_id => {}
-        Ok(id) => return Err(invalid_request(format!("Unexpected node id. Expected {node_id}, but received {id}"))),
-        Err(_) => return Err(invalid_request(format!("Node id must be an integer, but it is: {name}"))),
+        Ok(id) => {
+            return Err(invalid_request(format!(
+                "Unexpected node id. Expected {node_id}, but received {id}"
+            )));
+        }
+        Err(_) => {
+            return Err(invalid_request(format!(
+                "Node id must be an integer, but it is: {name}"
+            )));
+        }
     }
     for change in &alteration.changes {
         let logger = change.name;
         if matches!(change.operation, SET | DELETE) && !loggers::exists(logger) {
-            return Err((ErrorCode::InvalidConfig, Some(format!("Logger {logger} does not exist!"))));
+            return Err((
+                ErrorCode::InvalidConfig,
+                Some(format!("Logger {logger} does not exist!")),
+            ));
         }
         let level = change.value.unwrap_or_default();
         match change.operation {
             SET if loggers::LEVELS.contains(&level) => {}
             SET => {
                 let text = format!(
-                    "Cannot set the log level of {logger} to {level} as it is not a supported log level. Valid log levels are {}",
+                    "Cannot set the log level of {logger} to {level} as it is not a supported log \
+                     level. Valid log levels are {}",
                     loggers::LEVELS.join(", ")
                 );
                 return Err((ErrorCode::InvalidConfig, Some(text)));
             }
             DELETE if logger == loggers::ROOT => {
-                return Err(invalid_request("Removing the log level of the root logger is not allowed".to_owned()));
+                return Err(invalid_request(
+                    "Removing the log level of the root logger is not allowed".to_owned(),
+                ));
             }
             DELETE => {}
-            APPEND => return Err(invalid_request("APPEND operation is not allowed for the BROKER_LOGGER resource".to_owned())),
-            SUBTRACT => return Err(invalid_request("SUBTRACT operation is not allowed for the BROKER_LOGGER resource".to_owned())),
+            APPEND => {
+                return Err(invalid_request(
+                    "APPEND operation is not allowed for the BROKER_LOGGER resource".to_owned(),
+                ));
+            }
+            SUBTRACT => {
+                return Err(invalid_request(
+                    "SUBTRACT operation is not allowed for the BROKER_LOGGER resource".to_owned(),
+                ));
+            }
             unknown => {
-                return Err(invalid_request(format!("Unknown operation type {unknown} is not allowed for the BROKER_LOGGER resource")));
+                return Err(invalid_request(format!(
+                    "Unknown operation type {unknown} is not allowed for the BROKER_LOGGER resource"
+                )));
             }
         }
     }
@@ -284,7 +406,14 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
 /// Applies log level changes, which the caller must have validated.
 pub(crate) fn alter_loggers(alteration: &Alteration<'_>) {
     for change in &alteration.changes {
-        loggers::set_level(change.name, if change.operation == SET { change.value } else { None });
+        loggers::set_level(
+            change.name,
+            if change.operation == SET {
+                change.value
+            } else {
+                None
+            },
+        );
     }
 }
 
@@ -299,14 +428,34 @@ mod tests {
 
     use super::*;
 
-    fn validation_error(resource: (i8, &str), changes: &[(&str, i8, Option<&str>)]) -> Option<(ErrorCode, String)> {
-        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
-        let changes = changes.iter().map(|&(name, operation, value)| Change { name, operation, value }).collect();
-        let alteration = Alteration { resource_type: resource.0, resource_name: resource.1, replaces_all: false, changes };
-        let [verdict] = &preprocess(&config, RequestRoute::Broker, &[alteration], &|_| Ok(()))[..] else {
+    fn validation_error(
+        resource: (i8, &str),
+        changes: &[(&str, i8, Option<&str>)],
+    ) -> Option<(ErrorCode, String)> {
+        let config = DynamicConfig::new(Arc::new(
+            BrokerConfig::from_properties(&Properties::new()).expect("valid"),
+        ));
+        let changes = changes
+            .iter()
+            .map(|&(name, operation, value)| Change {
+                name,
+                operation,
+                value,
+            })
+            .collect();
+        let alteration = Alteration {
+            resource_type: resource.0,
+            resource_name: resource.1,
+            replaces_all: false,
+            changes,
+        };
+        let [verdict] = &preprocess(&config, RequestRoute::Broker, &[alteration], &|_| Ok(()))[..]
+        else {
             panic!("one resource, one verdict")
         };
-        verdict.clone().map(|(code, text)| (code, text.unwrap_or_default()))
+        verdict
+            .clone()
+            .map(|(code, text)| (code, text.unwrap_or_default()))
     }
 
     fn invalid(text: &str) -> Option<(ErrorCode, String)> {
@@ -315,18 +464,42 @@ mod tests {
 
     #[test]
     fn valid_broker_changes_are_forwarded_to_the_controller() {
-        assert_eq!(validation_error((4, "1"), &[("log.retention.ms", SET, Some("5"))]), None);
-        assert_eq!(validation_error((4, ""), &[("message.max.bytes", SET, Some("5")), ("log.retention.ms", DELETE, None)]), None);
-        assert_eq!(validation_error((4, ""), &[("log.cleanup.policy", APPEND, Some("compact"))]), None);
-        assert_eq!(validation_error((2, "t"), &[("nonsense", SET, Some("5"))]), None);
+        assert_eq!(
+            validation_error((4, "1"), &[("log.retention.ms", SET, Some("5"))]),
+            None
+        );
+        assert_eq!(
+            validation_error(
+                (4, ""),
+                &[
+                    ("message.max.bytes", SET, Some("5")),
+                    ("log.retention.ms", DELETE, None)
+                ]
+            ),
+            None
+        );
+        assert_eq!(
+            validation_error((4, ""), &[("log.cleanup.policy", APPEND, Some("compact"))]),
+            None
+        );
+        assert_eq!(
+            validation_error((2, "t"), &[("nonsense", SET, Some("5"))]),
+            None
+        );
     }
 
     #[test]
     fn the_scrub_and_the_limit_for_a_hung_disk_change_only_with_a_restart() {
-        for name in ["log.scrub.interval.ms", "log.scrub.io.max.bytes.per.second", "log.dir.hang.timeout.ms"] {
+        for name in [
+            "log.scrub.interval.ms",
+            "log.scrub.io.max.bytes.per.second",
+            "log.dir.hang.timeout.ms",
+        ] {
             assert_eq!(
                 validation_error((4, "1"), &[(name, SET, Some("5000"))]),
-                invalid(&format!("Cannot update these configs dynamically: [{name}]"))
+                invalid(&format!(
+                    "Cannot update these configs dynamically: [{name}]"
+                ))
             );
         }
     }
@@ -334,8 +507,17 @@ mod tests {
     #[test]
     fn metrics_endpoint_security_configs_need_a_restart() {
         assert_eq!(
-            validation_error((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
-            invalid("Cannot update these configs dynamically: [metrics.password, metrics.ssl.client.auth]")
+            validation_error(
+                (4, "1"),
+                &[
+                    ("metrics.password", SET, Some("new")),
+                    ("metrics.ssl.client.auth", SET, Some("required"))
+                ]
+            ),
+            invalid(
+                "Cannot update these configs dynamically: [metrics.password, \
+                 metrics.ssl.client.auth]"
+            )
         );
     }
 
@@ -347,21 +529,30 @@ mod tests {
         );
         assert_eq!(
             validation_error((4, ""), &[("listeners", SET, Some("PLAINTEXT://:1"))]),
-            invalid("Cannot update these configs at default cluster level, broker id must be specified: [listeners]")
+            invalid(
+                "Cannot update these configs at default cluster level, broker id must be \
+                 specified: [listeners]"
+            )
         );
         assert_eq!(
             validation_error((4, "1"), &[("ssl.keystore.type", SET, Some("PEM"))]),
-            invalid("These security configs can be dynamically updated only per-listener using the listener prefix: [ssl.keystore.type]")
+            invalid(
+                "These security configs can be dynamically updated only per-listener using the \
+                 listener prefix: [ssl.keystore.type]"
+            )
         );
         assert_eq!(
             validation_error((4, "1"), &[("message.max.bytes", SET, Some("-1"))]),
-            invalid("Invalid value -1 for configuration message.max.bytes: Value must be at least 0")
+            invalid(
+                "Invalid value -1 for configuration message.max.bytes: Value must be at least 0"
+            )
         );
         assert_eq!(
             validation_error((4, "1"), &[("num.io.threads", SET, Some("100"))]),
             invalid(
-                "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread count update validation failed for \
-                 num.io.threads=100, value should not be greater than double the current value 8 for configuration Invalid dynamic \
+                "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread \
+                 count update validation failed for num.io.threads=100, value should not be \
+                 greater than double the current value 8 for configuration Invalid dynamic \
                  configuration"
             )
         );
@@ -371,10 +562,19 @@ mod tests {
         );
         assert_eq!(
             validation_error((4, "1"), &[("message.max.bytes", APPEND, Some("1"))]),
-            Some((ErrorCode::InvalidConfig, "Config value append is not allowed for config key: message.max.bytes".to_owned()))
+            Some((
+                ErrorCode::InvalidConfig,
+                "Config value append is not allowed for config key: message.max.bytes".to_owned()
+            ))
         );
-        assert_eq!(validation_error((4, "2"), &[]), invalid("Unexpected broker id, expected 1, but received 2"));
-        assert_eq!(validation_error((3, "x"), &[]), invalid("Unknown resource type 3"));
+        assert_eq!(
+            validation_error((4, "2"), &[]),
+            invalid("Unexpected broker id, expected 1, but received 2")
+        );
+        assert_eq!(
+            validation_error((3, "x"), &[]),
+            invalid("Unknown resource type 3")
+        );
     }
 
     #[test]
@@ -383,24 +583,51 @@ mod tests {
             validation_error((2, "t"), &[("a", SET, Some("1")), ("a", DELETE, None)]),
             invalid("Error due to duplicate config keys")
         );
-        assert_eq!(validation_error((2, "t"), &[("a", SET, None), ("b", APPEND, None)]), invalid("Null value not supported for : a, b"));
-        assert_eq!(validation_error((4, "1"), &[("log.retention.ms", 9, Some("1"))]), invalid("Unknown operations type 9"));
+        assert_eq!(
+            validation_error((2, "t"), &[("a", SET, None), ("b", APPEND, None)]),
+            invalid("Null value not supported for : a, b")
+        );
+        assert_eq!(
+            validation_error((4, "1"), &[("log.retention.ms", 9, Some("1"))]),
+            invalid("Unknown operations type 9")
+        );
     }
 
     #[test]
     fn duplicate_resources_are_rejected() {
-        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
-        let alteration = |resource_name| Alteration { resource_type: 2, resource_name, replaces_all: true, changes: Vec::new() };
-        let verdicts = preprocess(&config, RequestRoute::Broker, &[alteration("a"), alteration("b"), alteration("a")], &|_| Ok(()));
-        assert_eq!(verdicts.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false, true]);
+        let config = DynamicConfig::new(Arc::new(
+            BrokerConfig::from_properties(&Properties::new()).expect("valid"),
+        ));
+        let alteration = |resource_name| Alteration {
+            resource_type: 2,
+            resource_name,
+            replaces_all: true,
+            changes: Vec::new(),
+        };
+        let verdicts = preprocess(
+            &config,
+            RequestRoute::Broker,
+            &[alteration("a"), alteration("b"), alteration("a")],
+            &|_| Ok(()),
+        );
+        assert_eq!(
+            verdicts.iter().map(Option::is_some).collect::<Vec<_>>(),
+            [true, false, true]
+        );
     }
 
     #[test]
     fn the_root_logger_is_the_only_one() {
-        assert_eq!(validation_error((8, "1"), &[("root", SET, Some("DEBUG"))]), Some((ErrorCode::None, String::new())));
+        assert_eq!(
+            validation_error((8, "1"), &[("root", SET, Some("DEBUG"))]),
+            Some((ErrorCode::None, String::new()))
+        );
         assert_eq!(
             validation_error((8, "1"), &[("kafka.server", SET, Some("DEBUG"))]),
-            Some((ErrorCode::InvalidConfig, "Logger kafka.server does not exist!".to_owned()))
+            Some((
+                ErrorCode::InvalidConfig,
+                "Logger kafka.server does not exist!".to_owned()
+            ))
         );
         assert_eq!(
             validation_error((8, "1"), &[("root", DELETE, None)]),
@@ -410,16 +637,36 @@ mod tests {
 
     #[test]
     fn a_controller_skips_broker_validation_but_rejects_cordoning() {
-        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
+        let config = DynamicConfig::new(Arc::new(
+            BrokerConfig::from_properties(&Properties::new()).expect("valid"),
+        ));
         let mut image = MetadataImage::default();
         let verdict = |via: RequestRoute<'_>, operation: i8, value: &str| {
-            let changes = vec![Change { name: "cordoned.log.dirs", operation, value: Some(value) }];
-            let alteration = Alteration { resource_type: 4, resource_name: "9", replaces_all: false, changes };
-            preprocess(&config, via, &[alteration], &|_| Ok(())).remove(0).map(|(code, _)| code)
+            let changes = vec![Change {
+                name: "cordoned.log.dirs",
+                operation,
+                value: Some(value),
+            }];
+            let alteration = Alteration {
+                resource_type: 4,
+                resource_name: "9",
+                replaces_all: false,
+                changes,
+            };
+            preprocess(&config, via, &[alteration], &|_| Ok(()))
+                .remove(0)
+                .map(|(code, _)| code)
         };
-        assert_eq!(verdict(RequestRoute::Broker, SET, "/a"), Some(ErrorCode::InvalidRequest), "this is not broker 9");
+        assert_eq!(
+            verdict(RequestRoute::Broker, SET, "/a"),
+            Some(ErrorCode::InvalidRequest),
+            "this is not broker 9"
+        );
         assert_eq!(verdict(RequestRoute::OtherBroker, SET, "/a"), None);
-        assert_eq!(verdict(RequestRoute::Controller(&image), SET, "/a"), Some(ErrorCode::InvalidConfig));
+        assert_eq!(
+            verdict(RequestRoute::Controller(&image), SET, "/a"),
+            Some(ErrorCode::InvalidConfig)
+        );
         let mut delta = MetadataDelta::new(Arc::new(image));
         let cordoned = ConfigRecord {
             resource_type: 4,
@@ -431,7 +678,13 @@ mod tests {
         delta.replay(&cordoned.into()).expect("a valid record");
         image = delta.apply(Provenance::default());
         assert_eq!(verdict(RequestRoute::Controller(&image), SET, "/b"), None);
-        assert_eq!(verdict(RequestRoute::Controller(&image), SUBTRACT, "/c"), None);
-        assert_eq!(verdict(RequestRoute::Controller(&image), APPEND, "/c"), Some(ErrorCode::InvalidConfig));
+        assert_eq!(
+            verdict(RequestRoute::Controller(&image), SUBTRACT, "/c"),
+            None
+        );
+        assert_eq!(
+            verdict(RequestRoute::Controller(&image), APPEND, "/c"),
+            Some(ErrorCode::InvalidConfig)
+        );
     }
 }

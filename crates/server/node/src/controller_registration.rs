@@ -29,10 +29,19 @@ pub(crate) async fn run(node: Arc<Node>, registration: ControllerRegistrationReq
     }
 }
 
-async fn keep_registered(Node { controller, metadata, .. }: &Node, registration: ControllerRegistrationRequest) {
+async fn keep_registered(
+    Node {
+        controller,
+        metadata,
+        ..
+    }: &Node,
+    registration: ControllerRegistrationRequest,
+) {
     let mut pause = INITIAL_BACKOFF;
     loop {
-        metadata.wait_for(|image| needs_registration(image, &registration)).await;
+        metadata
+            .wait_for(|image| needs_registration(image, &registration))
+            .await;
         let response = controller.register_controller(registration.clone()).await;
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
@@ -42,7 +51,11 @@ async fn keep_registered(Node { controller, metadata, .. }: &Node, registration:
         } else {
             info!("registered as controller {}", registration.controller_id);
             // Time out, because a registration that is removed at once never appears in an image.
-            let _ = timeout(MAX_BACKOFF, metadata.wait_for(|image| !needs_registration(image, &registration))).await;
+            let _ = timeout(
+                MAX_BACKOFF,
+                metadata.wait_for(|image| !needs_registration(image, &registration)),
+            )
+            .await;
             pause = INITIAL_BACKOFF;
         }
     }
@@ -50,7 +63,10 @@ async fn keep_registered(Node { controller, metadata, .. }: &Node, registration:
 
 /// Returns whether the cluster supports controller registration and this process is not registered.
 fn needs_registration(image: &MetadataImage, registration: &ControllerRegistrationRequest) -> bool {
-    let is_wanted = image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_controller_registration());
+    let is_wanted = image
+        .features
+        .metadata_version
+        .is_some_and(|level| MetadataVersion(level).has_controller_registration());
     let known = image.cluster.controllers.get(&registration.controller_id);
     is_wanted && known.is_none_or(|known| known.incarnation_id != registration.incarnation_id)
 }

@@ -84,12 +84,28 @@ struct BrokerMonitor {
 /// Watches the other brokers of the cluster until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
     if !node.config().has_death_watch() {
-        return info!("{DEATH_WATCH_ENABLE}=false: a broker that dies is fenced after broker.session.timeout.ms");
+        return info!(
+            "{DEATH_WATCH_ENABLE}=false: a broker that dies is fenced after \
+             broker.session.timeout.ms"
+        );
     }
-    let (mut images, mut leader, mut shutdown) = (node.metadata.subscribe(), node.controller.leader(), node.shutdown_signal());
-    let unknown = QuorumLeader { id: -1, epoch: -1, address: None };
-    let mut watch =
-        BrokerMonitor { node: Arc::clone(&node), leader: unknown, predecessor: None, brokers: BTreeMap::new(), probes: JoinSet::new() };
+    let (mut images, mut leader, mut shutdown) = (
+        node.metadata.subscribe(),
+        node.controller.leader(),
+        node.shutdown_signal(),
+    );
+    let unknown = QuorumLeader {
+        id: -1,
+        epoch: -1,
+        address: None,
+    };
+    let mut watch = BrokerMonitor {
+        node: Arc::clone(&node),
+        leader: unknown,
+        predecessor: None,
+        brokers: BTreeMap::new(),
+        probes: JoinSet::new(),
+    };
     loop {
         watch.follow_leader(&leader.borrow_and_update());
         let image = Arc::clone(&images.borrow_and_update());
@@ -140,23 +156,51 @@ impl BrokerMonitor {
     }
 
     fn follow_brokers(&mut self, image: &MetadataImage) {
-        self.brokers.retain(|&(id, epoch), _| image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced));
-        for broker in image.cluster.brokers.values().filter(|broker| broker.id != self.node.node_id() && !broker.fenced) {
-            let new =
-                || WatchedBroker { address: None, is_probed: false, next_probe: Instant::now(), pause: INITIAL_BACKOFF, has_warned: false };
-            self.brokers.entry((broker.id, broker.epoch)).or_insert_with(new);
+        self.brokers.retain(|&(id, epoch), _| {
+            image
+                .cluster
+                .broker(id)
+                .is_some_and(|broker| broker.epoch == epoch && !broker.fenced)
+        });
+        for broker in image
+            .cluster
+            .brokers
+            .values()
+            .filter(|broker| broker.id != self.node.node_id() && !broker.fenced)
+        {
+            let new = || WatchedBroker {
+                address: None,
+                is_probed: false,
+                next_probe: Instant::now(),
+                pause: INITIAL_BACKOFF,
+                has_warned: false,
+            };
+            self.brokers
+                .entry((broker.id, broker.epoch))
+                .or_insert_with(new);
         }
     }
 
     /// Starts the probes that are due, and returns the time of the next probe.
     fn probe(&mut self, image: &MetadataImage) -> Option<Instant> {
         let connections = &self.node.heartbeat_connections;
-        let predecessor = |id: i32| self.predecessor.as_ref().filter(|leader| leader.id == id && !connections.has(id))?.address.clone();
+        let predecessor = |id: i32| {
+            self.predecessor
+                .as_ref()
+                .filter(|leader| leader.id == id && !connections.has(id))?
+                .address
+                .clone()
+        };
         let mut begun = BTreeSet::new();
         let mut next: Option<Instant> = None;
-        for (&process, watched) in self.brokers.iter().filter(|(_, watched)| !watched.is_probed) {
+        for (&process, watched) in self
+            .brokers
+            .iter()
+            .filter(|(_, watched)| !watched.is_probed)
+        {
             let (id, _) = process;
-            let is_suspect = self.is_active() && (connections.is_lost(id) || predecessor(id).is_some());
+            let is_suspect =
+                self.is_active() && (connections.is_lost(id) || predecessor(id).is_some());
             if watched.address.is_some() && !is_suspect {
                 continue;
             }
@@ -166,38 +210,70 @@ impl BrokerMonitor {
             }
             begun.insert(process);
             let Some(address) = watched.address.clone() else {
-                let addresses = image.cluster.broker(id).map(|broker| addresses(&self.node, broker)).unwrap_or_default();
-                self.probes.spawn(async move { (process, ProbeResult::Reached(first_reachable_address(addresses).await)) });
+                let addresses = image
+                    .cluster
+                    .broker(id)
+                    .map(|broker| addresses(&self.node, broker))
+                    .unwrap_or_default();
+                self.probes.spawn(async move {
+                    (
+                        process,
+                        ProbeResult::Reached(first_reachable_address(addresses).await),
+                    )
+                });
                 continue;
             };
-            let ports = [address].into_iter().chain(predecessor(id).filter(|_| !connections.is_lost(id))).collect();
-            let living = self.brokers.iter().filter(|((id, _), _)| connections.has(*id));
-            let references =
-                living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(REFERENCE_BROKERS).collect();
+            let ports = [address]
+                .into_iter()
+                .chain(predecessor(id).filter(|_| !connections.is_lost(id)))
+                .collect();
+            let living = self
+                .brokers
+                .iter()
+                .filter(|((id, _), _)| connections.has(*id));
+            let references = living
+                .filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?)))
+                .take(REFERENCE_BROKERS)
+                .collect();
             let node = Arc::clone(&self.node);
             self.probes.spawn(async move {
-                (process, ProbeResult::Examined { has_ended: end_session_if_dead(&node, process, ports, references).await })
+                (
+                    process,
+                    ProbeResult::Examined {
+                        has_ended: end_session_if_dead(&node, process, ports, references).await,
+                    },
+                )
             });
         }
-        self.brokers.iter_mut().filter(|(process, _)| begun.contains(process)).for_each(|(_, watched)| watched.is_probed = true);
+        self.brokers
+            .iter_mut()
+            .filter(|(process, _)| begun.contains(process))
+            .for_each(|(_, watched)| watched.is_probed = true);
         next
     }
 
     fn note(&mut self, process: BrokerIdAndEpoch, probed: ProbeResult) {
-        let Some(watched) = self.brokers.get_mut(&process) else { return };
+        let Some(watched) = self.brokers.get_mut(&process) else {
+            return;
+        };
         let (id, _) = process;
         watched.is_probed = false;
         watched.next_probe = Instant::now() + watched.pause;
         match probed {
             // The broker is fenced soon. Stop monitoring it until its listener accepts again.
             ProbeResult::Examined { has_ended: true } => watched.address = None,
-            ProbeResult::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(MAX_SUSPECT_BACKOFF),
+            ProbeResult::Examined { has_ended: false } => {
+                watched.pause = (2 * watched.pause).min(MAX_SUSPECT_BACKOFF)
+            }
             ProbeResult::Reached(None) => {
                 watched.pause = (2 * watched.pause).min(MAX_UNREACHABLE_BACKOFF);
-                if watched.pause >= WARN_AT_BACKOFF && !std::mem::replace(&mut watched.has_warned, true) {
+                if watched.pause >= WARN_AT_BACKOFF
+                    && !std::mem::replace(&mut watched.has_warned, true)
+                {
                     warn!(
-                        "this controller cannot connect to broker {id}, so it would notice its death only after \
-                         broker.session.timeout.ms; let it reach the broker's advertised listener, or set {DEATH_WATCH_ENABLE}=false"
+                        "this controller cannot connect to broker {id}, so it would notice its \
+                         death only after broker.session.timeout.ms; let it reach the broker's \
+                         advertised listener, or set {DEATH_WATCH_ENABLE}=false"
                     );
                 }
             }
@@ -205,7 +281,10 @@ impl BrokerMonitor {
                 watched.address = address;
                 watched.hurry();
                 if std::mem::take(&mut watched.has_warned) {
-                    info!("this controller can connect to broker {id} now, and would notice its death at once");
+                    info!(
+                        "this controller can connect to broker {id} now, and would notice its \
+                         death at once"
+                    );
                 }
             }
         }
@@ -218,7 +297,13 @@ fn addresses(node: &Node, broker: &BrokerRegistration) -> Vec<Address> {
     let address = |endpoint: &Endpoint| (endpoint.host.clone(), endpoint.port);
     let named = broker.listener(&node.config().inter_broker_listener_name);
     let mut addresses: Vec<Address> = named.map(address).into_iter().collect();
-    addresses.extend(broker.listeners.iter().filter(|endpoint| named.is_none_or(|named| named.name != endpoint.name)).map(address));
+    addresses.extend(
+        broker
+            .listeners
+            .iter()
+            .filter(|endpoint| named.is_none_or(|named| named.name != endpoint.name))
+            .map(address),
+    );
     addresses
 }
 
@@ -258,7 +343,15 @@ async fn end_session_if_dead(
         return false;
     }
     // This call may wait until a newly elected quorum leader becomes the active controller.
-    if node.controller.end_session(EndedBroker { broker_id, broker_epoch: Some(broker_epoch) }).await == ErrorCode::None {
+    if node
+        .controller
+        .end_session(EndedBroker {
+            broker_id,
+            broker_epoch: Some(broker_epoch),
+        })
+        .await
+        == ErrorCode::None
+    {
         info!("the process of broker {broker_id} has ended: nobody listens on its port any more");
         return true;
     }
@@ -279,18 +372,24 @@ async fn probe_listener(address: &Address) -> ConnectResult {
 /// Connects to a host. It counts as refused only if every resolved address refuses.
 async fn connect((host, port): &Address, limit: Duration) -> ConnectResult {
     let attempt = async {
-        let Ok(addresses) = lookup_host((host.as_str(), *port)).await else { return ConnectResult::Unknown };
+        let Ok(addresses) = lookup_host((host.as_str(), *port)).await else {
+            return ConnectResult::Unknown;
+        };
         let mut result = ConnectResult::Unknown;
         for address in addresses {
             match TcpStream::connect(address).await {
                 Ok(_) => return ConnectResult::Accepts,
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => result = ConnectResult::Refuses,
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+                    result = ConnectResult::Refuses
+                }
                 Err(_) => return ConnectResult::Unknown,
             }
         }
         result
     };
-    timeout(limit, attempt).await.unwrap_or(ConnectResult::Unknown)
+    timeout(limit, attempt)
+        .await
+        .unwrap_or(ConnectResult::Unknown)
 }
 
 #[cfg(test)]
@@ -301,9 +400,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_refuses_once_nobody_listens_there() {
-        let open = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
-        let address = ("127.0.0.1".to_owned(), open.local_addr().expect("bound").port());
-        assert_eq!(probe_listener(&address).await, ConnectResult::Accepts, "nobody accepts the connection, but the port is open");
+        let open = TcpListener::bind(("127.0.0.1", 0))
+            .await
+            .expect("a free port");
+        let address = (
+            "127.0.0.1".to_owned(),
+            open.local_addr().expect("bound").port(),
+        );
+        assert_eq!(
+            probe_listener(&address).await,
+            ConnectResult::Accepts,
+            "nobody accepts the connection, but the port is open"
+        );
         drop(open);
         assert_eq!(probe_listener(&address).await, ConnectResult::Refuses);
     }

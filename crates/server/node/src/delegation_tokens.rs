@@ -28,15 +28,26 @@ pub(super) fn check_login(ctx: &RequestContext) -> Result<(), ErrorCode> {
         SecurityProtocol::Ssl => *ctx.principal != Principal::anonymous(),
         SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => true,
     };
-    if is_authenticated && !ctx.token_authenticated { Ok(()) } else { Err(ErrorCode::DelegationTokenRequestNotAllowed) }
+    if is_authenticated && !ctx.token_authenticated {
+        Ok(())
+    } else {
+        Err(ErrorCode::DelegationTokenRequestNotAllowed)
+    }
 }
 
 /// Returns the delegation token secret key, or `None` if tokens are disabled.
 pub(super) fn key(node: &Node) -> Option<TokenKey> {
-    node.config().value("delegation.token.secret.key").as_str().and_then(TokenKey::new)
+    node.config()
+        .value("delegation.token.secret.key")
+        .as_str()
+        .and_then(TokenKey::new)
 }
 
-pub(super) async fn forward_to_controller<Q>(node: &Node, ctx: &RequestContext, request: Q) -> Q::Response
+pub(super) async fn forward_to_controller<Q>(
+    node: &Node,
+    ctx: &RequestContext,
+    request: Q,
+) -> Q::Response
 where
     Q: Refuse<Response: TryFrom<OperationResponse>>,
     Operation: From<TokenOperation<Q>>,
@@ -52,14 +63,24 @@ where
             renew_period_ms: config.long("delegation.token.expiry.time.ms"),
         })
     };
-    node.controller.on_behalf_of(ctx).change(request, None, operation).await
+    node.controller
+        .on_behalf_of(ctx)
+        .change(request, None, operation)
+        .await
 }
 
 /// Removes expired tokens regularly while this node is the active controller.
 pub(super) async fn remove_expired(node: Arc<Node>) {
-    let interval = Duration::from_millis(node.config().long("delegation.token.expiry.check.interval.ms").unsigned_abs());
+    let interval = Duration::from_millis(
+        node.config()
+            .long("delegation.token.expiry.check.interval.ms")
+            .unsigned_abs(),
+    );
     let mut shutdown = node.shutdown_signal();
-    while tokio::time::timeout(interval, shutdown.wait_for(is_stopping)).await.is_err() {
+    while tokio::time::timeout(interval, shutdown.wait_for(is_stopping))
+        .await
+        .is_err()
+    {
         while let count @ 1.. = node.controller.sweep_tokens().await {
             tracing::info!(count, "removed expired delegation tokens");
         }

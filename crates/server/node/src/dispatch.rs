@@ -1,8 +1,9 @@
 //! The table of served APIs. [`ottla_data_plane::dispatch`] looks up each request in it.
 //!
 //! ApiVersions and the fuzz targets derive from [`SERVED`], and a test compares the table in
-//! `docs/reference/compatibility.md` with it. To serve another API, add one line, sorted by name, and
-//! a file in `handlers`. An API that brokers and controllers answer differently (Fetch) has two lines.
+//! `docs/reference/compatibility.md` with it. To serve another API, add one line, sorted by name,
+//! and a file in `handlers`. An API that brokers and controllers answer differently (Fetch) has two
+//! lines.
 
 use std::sync::LazyLock;
 
@@ -30,7 +31,10 @@ macro_rules! authorized {
         $handle
     };
     (Cluster($operation:ident), $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
-        match $node.access($ctx).check(AclOperation::$operation, Resource::CLUSTER) {
+        match $node
+            .access($ctx)
+            .check(AclOperation::$operation, Resource::CLUSTER)
+        {
             Ok(()) => {
                 if AclOperation::$operation == AclOperation::ClusterAction {
                     $ctx.exempt_from_quotas();
@@ -54,7 +58,8 @@ macro_rules! handler {
     };
 }
 
-/// Each line has the form `Name(Request): min..=max on listeners needs permission => handler module;`.
+/// Each line has the form
+/// `Name(Request): min..=max on listeners needs permission => handler module;`.
 macro_rules! served_apis {
     ($($name:ident($message:ident): $min:literal..=$max:literal on $listeners:ident
        needs $permission:ident $(($operation:ident))? => $module:ident $(in $owner:ident)?;)*) => {
@@ -167,8 +172,10 @@ served_apis! {
 }
 
 pub(crate) fn apis_on(kind: ListenerKind) -> &'static ListenerApis {
-    static BROKER: LazyLock<ListenerApis> = LazyLock::new(|| ListenerApis::new(SERVED, ListenerKind::Broker));
-    static CONTROLLER: LazyLock<ListenerApis> = LazyLock::new(|| ListenerApis::new(SERVED, ListenerKind::Controller));
+    static BROKER: LazyLock<ListenerApis> =
+        LazyLock::new(|| ListenerApis::new(SERVED, ListenerKind::Broker));
+    static CONTROLLER: LazyLock<ListenerApis> =
+        LazyLock::new(|| ListenerApis::new(SERVED, ListenerKind::Controller));
     match kind {
         ListenerKind::Broker => &BROKER,
         ListenerKind::Controller => &CONTROLLER,
@@ -181,9 +188,17 @@ mod tests {
 
     #[test]
     fn only_brokers_serve_records() {
-        let serves = |kind, key: Api| apis_on(kind).versions.iter().any(|api| api.api_key == key.code());
+        let serves = |kind, key: Api| {
+            apis_on(kind)
+                .versions
+                .iter()
+                .any(|api| api.api_key == key.code())
+        };
         for key in [Api::Produce, Api::Metadata] {
-            assert!(serves(ListenerKind::Broker, key) && !serves(ListenerKind::Controller, key), "{key:?}");
+            assert!(
+                serves(ListenerKind::Broker, key) && !serves(ListenerKind::Controller, key),
+                "{key:?}"
+            );
         }
         for kind in [ListenerKind::Broker, ListenerKind::Controller] {
             assert!(serves(kind, Api::CreateTopics), "{kind:?}");

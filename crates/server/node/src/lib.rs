@@ -1,8 +1,9 @@
 //! Assembles a Kafka broker or controller from the other crates in `crates/server`.
 //!
-//! [`serve`] is the command line, and [`server`] starts and stops a node. [`dispatch`] has the table
-//! of served APIs, and `handlers` the administrative ones. The background tasks are here too:
-//! balancing, backups, log repair and the metrics endpoint. Programs use this crate as `ottla::broker`.
+//! [`serve`] is the command line, and [`server`] starts and stops a node. [`dispatch`] has the
+//! table of served APIs, and `handlers` the administrative ones. The background tasks are here too:
+//! balancing, backups, log repair and the metrics endpoint. Programs use this crate as
+//! `ottla::broker`.
 //!
 //! Invariant: only [`server`] constructs a node's components.
 
@@ -48,7 +49,9 @@ pub mod internal {
 
     /// Returns the hidden subcommand with which a node runs a co-located service.
     pub fn service_command() -> clap::Command {
-        clap::Command::new(child::COMMAND).about("Run a service for the node that has started this process").hide(true)
+        clap::Command::new(child::COMMAND)
+            .about("Run a service for the node that has started this process")
+            .hide(true)
     }
 
     /// Returns the [`serve::command`] definition, with a `--with` option for `services`.

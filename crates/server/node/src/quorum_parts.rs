@@ -5,7 +5,10 @@ macro_rules! metadata_partition {
     ($request:expr) => {
         match &$request.topics[..] {
             [topic] if topic.topic_name == ottla_wire::common::topic_name::CLUSTER_METADATA => {
-                topic.partitions.first().filter(|only| only.partition_index == 0)
+                topic
+                    .partitions
+                    .first()
+                    .filter(|only| only.partition_index == 0)
             }
             _ => None,
         }
@@ -16,7 +19,12 @@ macro_rules! metadata_partition {
 macro_rules! leader_endpoint {
     ($endpoint:ident, $ctx:expr, since $since:literal, $leader_id:expr, $address:expr) => {{
         let address = $address.filter(|_| $ctx.api_version >= $since);
-        let endpoint = address.map(|(host, port)| $endpoint { node_id: $leader_id, host, port: port.into(), ..Default::default() });
+        let endpoint = address.map(|(host, port)| $endpoint {
+            node_id: $leader_id,
+            host,
+            port: port.into(),
+            ..Default::default()
+        });
         endpoint.into_iter().collect()
     }};
 }

@@ -10,7 +10,8 @@ use tokio::sync::watch;
 /// The environment variable that tells a node to read service states from standard input.
 pub(crate) const READ_STDIN_ENV: &str = "OTTLA_SERVICES_ON_STDIN";
 
-static SERVICES: LazyLock<watch::Sender<Vec<ServiceReport>>> = LazyLock::new(watch::Sender::default);
+static SERVICES: LazyLock<watch::Sender<Vec<ServiceReport>>> =
+    LazyLock::new(watch::Sender::default);
 
 pub(crate) fn subscribe() -> watch::Receiver<Vec<ServiceReport>> {
     SERVICES.subscribe()
@@ -21,9 +22,16 @@ pub(crate) fn all() -> Vec<ServiceReport> {
 }
 
 pub(crate) fn set_state(name: &str, state: State) {
-    SERVICES.send_modify(|services| match services.iter_mut().find(|service| service.name == name) {
-        Some(service) => service.state = state,
-        None => services.push(ServiceReport { name: name.to_owned(), state, ends: 0, last_end: None }),
+    SERVICES.send_modify(|services| {
+        match services.iter_mut().find(|service| service.name == name) {
+            Some(service) => service.state = state,
+            None => services.push(ServiceReport {
+                name: name.to_owned(),
+                state,
+                ends: 0,
+                last_end: None,
+            }),
+        }
     });
 }
 
@@ -34,7 +42,8 @@ pub(crate) fn notify_subscribers() {
 pub(crate) fn record_exit(name: &str, now_ms: i64, cause: String) {
     SERVICES.send_modify(|services| {
         if let Some(service) = services.iter_mut().find(|service| service.name == name) {
-            (service.state, service.ends, service.last_end) = (State::Restarting, service.ends + 1, Some((now_ms, cause)));
+            (service.state, service.ends, service.last_end) =
+                (State::Restarting, service.ends + 1, Some((now_ms, cause)));
         }
     });
 }
@@ -50,8 +59,19 @@ pub(crate) fn metrics(out: &mut Exposition) {
     if services.is_empty() {
         return;
     }
-    let each =
-        |value: fn(&ServiceReport) -> f64| services.iter().map(move |service| (Labels::one("service", &service.name), value(service)));
-    out.gauge("ottla_service_up", "1 if the process of a service is ready and answers.", each(|it| f64::from(it.state == State::Running)));
-    out.counter("ottla_service_restarts", "How often the process of a service has ended.", each(|it| it.ends as f64));
+    let each = |value: fn(&ServiceReport) -> f64| {
+        services
+            .iter()
+            .map(move |service| (Labels::one("service", &service.name), value(service)))
+    };
+    out.gauge(
+        "ottla_service_up",
+        "1 if the process of a service is ready and answers.",
+        each(|it| f64::from(it.state == State::Running)),
+    );
+    out.counter(
+        "ottla_service_restarts",
+        "How often the process of a service has ended.",
+        each(|it| it.ends as f64),
+    );
 }

@@ -15,51 +15,113 @@ use ottla_wire::internal::SharedSort;
 use crate::backup::rounds::{BackupLoop, is_compacted};
 
 /// Returns `None` if tiered storage is neither configured nor needed on this broker.
-pub(crate) fn broker_report(broker: &Arc<Broker>, is_wanted: impl Fn(&TopicPartition) -> bool) -> Option<TierReport> {
+pub(crate) fn broker_report(
+    broker: &Arc<Broker>,
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> Option<TierReport> {
     let refused = broker.replicas.refused_partitions() as u64;
-    let Some(tiering) = &broker.tiering else { return (refused > 0).then(|| TierReport { refused, ..TierReport::default() }) };
+    let Some(tiering) = &broker.tiering else {
+        return (refused > 0).then(|| TierReport {
+            refused,
+            ..TierReport::default()
+        });
+    };
     let status = tiering.status();
-    let wanted = status.partitions.iter().filter(|it| is_wanted(&it.topic_partition));
+    let wanted = status
+        .partitions
+        .iter()
+        .filter(|it| is_wanted(&it.topic_partition));
     let partitions = wanted.map(|it| (it.topic_partition.clone(), partition_report(broker, it)));
-    let mut partitions: Vec<_> = partitions.filter(|(_, report)| *report != PartitionReport::default()).collect();
+    let mut partitions: Vec<_> = partitions
+        .filter(|(_, report)| *report != PartitionReport::default())
+        .collect();
     partitions.shared_sort_by(|a, b| a.0.cmp(&b.0));
     let mut unrestorable = BTreeMap::new();
     if let Some(backups) = BackupLoop::from_broker(broker) {
-        for partition in broker.replicas.partitions().iter().filter(|it| !it.is_stalled() && is_wanted(it.topic_partition())) {
-            unrestorable
-                .extend(why_unrestorable(broker, &backups, partition).map(|reason| (partition.topic_partition().topic.clone(), reason)));
+        for partition in broker
+            .replicas
+            .partitions()
+            .iter()
+            .filter(|it| !it.is_stalled() && is_wanted(it.topic_partition()))
+        {
+            unrestorable.extend(
+                why_unrestorable(broker, &backups, partition)
+                    .map(|reason| (partition.topic_partition().topic.clone(), reason)),
+            );
         }
     }
-    Some(TierReport { refused, problem: status.problem, backup: broker.backup_status(), partitions, unrestorable })
+    Some(TierReport {
+        refused,
+        problem: status.problem,
+        backup: broker.backup_status(),
+        partitions,
+        unrestorable,
+    })
 }
 
 /// Returns why a partition that this broker leads has records that will not reach the bucket.
-fn why_unrestorable(broker: &Broker, backups: &BackupLoop, partition: &Partition) -> Option<Unrestorable> {
+fn why_unrestorable(
+    broker: &Broker,
+    backups: &BackupLoop,
+    partition: &Partition,
+) -> Option<Unrestorable> {
     let (name, log) = (partition.topic_partition(), partition.leader_log(-1).ok()?);
     let (topic, drains) = (name.topic.as_str(), broker.replicas.is_draining(name));
     if is_tiering_topic(topic) || log.log_start_offset() >= log.high_watermark() {
         return None;
     }
     if let Some(config) = log.tier_config().filter(|_| !drains) {
-        return (config.copy_disable && log.highest_remote_offset()? + 1 < log.high_watermark()).then_some(Unrestorable::Excluded);
+        return (config.copy_disable && log.highest_remote_offset()? + 1 < log.high_watermark())
+            .then_some(Unrestorable::Excluded);
     }
     if is_compacted(topic, &log) {
-        return if backups.is_withheld(topic) { Some(Unrestorable::Secret) } else { drains.then_some(Unrestorable::Draining) };
+        return if backups.is_withheld(topic) {
+            Some(Unrestorable::Secret)
+        } else {
+            drains.then_some(Unrestorable::Draining)
+        };
     }
-    let is_deliberate = broker.image().configs.value(&ConfigResource::topic(topic), "remote.storage.enable").is_some();
-    Some(if is_deliberate { Unrestorable::Excluded } else { Unrestorable::NotTiered })
+    let is_deliberate = broker
+        .image()
+        .configs
+        .value(&ConfigResource::topic(topic), "remote.storage.enable")
+        .is_some();
+    Some(if is_deliberate {
+        Unrestorable::Excluded
+    } else {
+        Unrestorable::NotTiered
+    })
 }
 
 pub(crate) fn partition_report(broker: &Broker, status: &PartitionStatus) -> PartitionReport {
     let name = &status.topic_partition;
-    let Ok(log) = broker.replicas.partition(&name.topic, name.partition).and_then(|partition| partition.log()) else {
+    let Ok(log) = broker
+        .replicas
+        .partition(&name.topic, name.partition)
+        .and_then(|partition| partition.log())
+    else {
         return PartitionReport::default();
     };
-    let uploaded = log.highest_remote_offset().filter(|_| status.is_leader && status.is_ready);
+    let uploaded = log
+        .highest_remote_offset()
+        .filter(|_| status.is_leader && status.is_ready);
     PartitionReport {
-        sizes: uploaded.map(|offset| TierSizes { remote_bytes: status.remote_bytes, pending_bytes: log.size_bytes_from(offset + 1) }),
-        stalled_ms: status.copy_due_since_ms.map_or(0, |since_ms| (broker.clock.now_ms() - since_ms).max(0).unsigned_abs()),
-        problem: broker.replicas.drain(name).filter(|_| status.is_leader).and_then(|it| it.problem).or_else(|| status.problem.clone()),
-        unreadable: broker.remote_reads.as_ref().and_then(|reads| reads.account.trouble(name, log.log_start_offset())),
+        sizes: uploaded.map(|offset| TierSizes {
+            remote_bytes: status.remote_bytes,
+            pending_bytes: log.size_bytes_from(offset + 1),
+        }),
+        stalled_ms: status.copy_due_since_ms.map_or(0, |since_ms| {
+            (broker.clock.now_ms() - since_ms).max(0).unsigned_abs()
+        }),
+        problem: broker
+            .replicas
+            .drain(name)
+            .filter(|_| status.is_leader)
+            .and_then(|it| it.problem)
+            .or_else(|| status.problem.clone()),
+        unreadable: broker
+            .remote_reads
+            .as_ref()
+            .and_then(|reads| reads.account.trouble(name, log.log_start_offset())),
     }
 }

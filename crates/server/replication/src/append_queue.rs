@@ -33,17 +33,28 @@ pub struct AppendQueue {
 impl AppendQueue {
     /// Creates a queue that allows one concurrent expensive append per CPU.
     pub fn new(clock: Arc<dyn Clock>) -> AppendQueue {
-        AppendQueue::with_permits(clock, std::thread::available_parallelism().map_or(1, usize::from))
+        AppendQueue::with_permits(
+            clock,
+            std::thread::available_parallelism().map_or(1, usize::from),
+        )
     }
 
     fn with_permits(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
-        AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: InflaterPool::default(), trusts_compressed_batches: false }
+        AppendQueue {
+            clock,
+            heavy: Semaphore::new(turns),
+            inflaters: InflaterPool::default(),
+            trusts_compressed_batches: false,
+        }
     }
 
     /// Sets whether to trust a compressed batch's header without decompressing its records.
     #[doc(hidden)]
     pub fn with_trusted_headers(self, trusts_compressed_batches: bool) -> AppendQueue {
-        AppendQueue { trusts_compressed_batches, ..self }
+        AppendQueue {
+            trusts_compressed_batches,
+            ..self
+        }
     }
 
     /// Frees the decoders that are not in use. Called about once a second.
@@ -53,13 +64,23 @@ impl AppendQueue {
     }
 
     /// Runs `append` for `batch`, after waiting for a permit if the batch is expensive.
-    pub async fn run<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce() -> T) -> T {
-        self.run_inspected(partition, batch, None, |_| append()).await
+    pub async fn run<T>(
+        &self,
+        partition: &Partition,
+        batch: &BatchView<'_>,
+        append: impl FnOnce() -> T,
+    ) -> T {
+        self.run_inspected(partition, batch, None, |_| append())
+            .await
     }
 
     /// Decompresses a batch up to a limit, and passes it to `read` if it fit.
     #[doc(hidden)]
-    pub fn inflate(&self, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> BatchInspection {
+    pub fn inflate(
+        &self,
+        batch: &BatchView<'_>,
+        read: &mut dyn FnMut(&BatchView<'_>),
+    ) -> BatchInspection {
         validation::inspect_and_read(&self.inflaters, batch, read)
     }
 
@@ -81,7 +102,11 @@ impl AppendQueue {
         let appended = append(content);
         // A request may hold a thousand batches that each decompress in under a millisecond, so
         // yield at every clock tick.
-        let long_ms = if matches!(content, BatchInspection::Inflated { .. }) { 1 } else { LONG_APPEND_MS };
+        let long_ms = if matches!(content, BatchInspection::Inflated { .. }) {
+            1
+        } else {
+            LONG_APPEND_MS
+        };
         if self.clock.monotonic_ms().saturating_sub(started_ms) >= long_ms {
             tokio::task::yield_now().await;
         }
@@ -89,23 +114,42 @@ impl AppendQueue {
     }
 
     /// Inspects a batch at bounded cost. Returns its content and whether the append is expensive.
-    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>, known: Option<&BatchInspection>) -> (BatchInspection, bool) {
-        let Some(codec) = batch.header().compression().ok().filter(|&codec| codec != Compression::None) else {
+    fn inspect(
+        &self,
+        partition: &Partition,
+        batch: &BatchView<'_>,
+        known: Option<&BatchInspection>,
+    ) -> (BatchInspection, bool) {
+        let Some(codec) = batch
+            .header()
+            .compression()
+            .ok()
+            .filter(|&codec| codec != Compression::None)
+        else {
             return (BatchInspection::Unknown, false);
         };
         let content = match known {
             Some(content) => *content,
             None if self.trusts_compressed_batches
                 && partition.max_decompressed_message_bytes().is_none()
-                && partition.log().is_ok_and(|log| log.can_skip_decompression(batch.header())) =>
+                && partition
+                    .log()
+                    .is_ok_and(|log| log.can_skip_decompression(batch.header())) =>
             {
                 return (BatchInspection::Trusted, false);
             }
             None => self.inflaters.inspect(batch),
         };
-        let is_recompressed = || partition.log().is_ok_and(|log| log.config().compression_type.recompress(codec).is_some());
+        let is_recompressed = || {
+            partition
+                .log()
+                .is_ok_and(|log| log.config().compression_type.recompress(codec).is_some())
+        };
         match content {
-            BatchInspection::Inflated { size_bytes, .. } => (content, size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()),
+            BatchInspection::Inflated { size_bytes, .. } => (
+                content,
+                size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed(),
+            ),
             BatchInspection::Unknown | BatchInspection::Trusted => (content, true),
         }
     }
@@ -132,7 +176,8 @@ mod tests {
         let queue = Arc::new(AppendQueue::with_permits(SystemClock::shared(), PERMITS));
         let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let appends = (0..20).map(|number| {
-            let (queue, running, most) = (Arc::clone(&queue), Arc::clone(&running), Arc::clone(&most));
+            let (queue, running, most) =
+                (Arc::clone(&queue), Arc::clone(&running), Arc::clone(&most));
             tokio::spawn(async move {
                 let append = || {
                     most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);

@@ -39,7 +39,8 @@ pub struct CopyState {
 impl CopyState {
     /// Records a successful append, and the leader's high watermark.
     pub(super) fn copied(&self, leader_high_watermark: i64) {
-        self.leader_high_watermark.store(leader_high_watermark, Ordering::Relaxed);
+        self.leader_high_watermark
+            .store(leader_high_watermark, Ordering::Relaxed);
         self.has_failed.store(false, Ordering::Relaxed);
     }
 
@@ -50,7 +51,10 @@ impl CopyState {
 
     /// Returns how far `log_end_offset` is behind the last known leader high watermark.
     pub fn lag(&self, log_end_offset: i64) -> i64 {
-        self.leader_high_watermark.load(Ordering::Relaxed).saturating_sub(log_end_offset).max(0)
+        self.leader_high_watermark
+            .load(Ordering::Relaxed)
+            .saturating_sub(log_end_offset)
+            .max(0)
     }
 
     pub fn has_failed(&self) -> bool {

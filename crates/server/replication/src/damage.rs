@@ -40,7 +40,10 @@ pub struct Repairs {
 impl Repairs {
     pub fn note(&self, topic_partition: &TopicPartition, is_damaged: bool) {
         if is_damaged {
-            self.cases.lock().entry(topic_partition.clone()).or_default();
+            self.cases
+                .lock()
+                .entry(topic_partition.clone())
+                .or_default();
         } else {
             self.cases.lock().remove(topic_partition);
         }
@@ -49,14 +52,19 @@ impl Repairs {
     /// Records why a repair failed and whether data is lost. Returns whether the advice is new.
     pub fn advise(&self, topic_partition: &TopicPartition, advice: &str, is_lost: bool) -> bool {
         let mut cases = self.cases.lock();
-        let Some(case) = cases.get_mut(topic_partition) else { return false };
+        let Some(case) = cases.get_mut(topic_partition) else {
+            return false;
+        };
         case.is_lost = is_lost;
         case.advice.replace(advice.to_owned()).as_deref() != Some(advice)
     }
 
     /// Returns whether no other replica could supply the log's damaged records.
     pub(crate) fn is_lost(&self, topic_partition: &TopicPartition) -> bool {
-        self.cases.lock().get(topic_partition).is_some_and(|case| case.is_lost)
+        self.cases
+            .lock()
+            .get(topic_partition)
+            .is_some_and(|case| case.is_lost)
     }
 
     pub fn damaged_logs(&self) -> usize {
@@ -70,27 +78,58 @@ impl Repairs {
     /// Builds the damage report. May block on disk I/O, but skips disks known to be stalled.
     pub fn report(&self, log_dirs: &LogDirs, now_ms: i64) -> DamageReport {
         // Read the scrub counters first, so that the report includes all damage those scrubs found.
-        let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered.lock().clone());
-        let online = log_dirs.directories().into_iter().enumerate().filter(|(_, dir)| dir.online);
-        let scrubs_answered = online.map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0)).min().unwrap_or(scrubs_requested);
+        let (scrubs_requested, answered) = (
+            *self.scrubs_requested.borrow(),
+            self.scrubs_answered.lock().clone(),
+        );
+        let online = log_dirs
+            .directories()
+            .into_iter()
+            .enumerate()
+            .filter(|(_, dir)| dir.online);
+        let scrubs_answered = online
+            .map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0))
+            .min()
+            .unwrap_or(scrubs_requested);
         let mut damaged = Vec::new();
-        for log in log_dirs.logs().iter().filter(|log| log.has_damage() && !log.dir_health().may_block()) {
-            let advice = self.cases.lock().get(log.topic_partition()).and_then(|case| case.advice.clone());
+        for log in log_dirs
+            .logs()
+            .iter()
+            .filter(|log| log.has_damage() && !log.dir_health().may_block())
+        {
+            let advice = self
+                .cases
+                .lock()
+                .get(log.topic_partition())
+                .and_then(|case| case.advice.clone());
             damaged.extend(log.damage().iter().map(|damage| DamagedRange {
                 partition: log.topic_partition().to_string(),
                 description: format!("{} {damage}", damage.path.display()),
                 advice: advice.clone(),
             }));
         }
-        let [repaired, scrubbed_bytes] = [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
-        let stalled = log_dirs
-            .health_by_dir()
-            .into_iter()
-            .filter(|(_, health)| health.is_stalled() || (health.is_online() && health.unresponsive_ms() > 0));
-        let stalled = stalled.map(|(path, _)| std::path::absolute(&path).unwrap_or(path).display().to_string()).collect();
+        let [repaired, scrubbed_bytes] =
+            [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
+        let stalled = log_dirs.health_by_dir().into_iter().filter(|(_, health)| {
+            health.is_stalled() || (health.is_online() && health.unresponsive_ms() > 0)
+        });
+        let stalled = stalled
+            .map(|(path, _)| {
+                std::path::absolute(&path)
+                    .unwrap_or(path)
+                    .display()
+                    .to_string()
+            })
+            .collect();
         let discoveries = subscribe_to_damage();
-        let DamageStats { count: found, latest } = &*discoveries.borrow();
-        let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < REPORT_REPAIRED_FOR_MS).map(|(_, text)| text.clone());
+        let DamageStats {
+            count: found,
+            latest,
+        } = &*discoveries.borrow();
+        let latest = latest
+            .as_ref()
+            .filter(|(at_ms, _)| now_ms - at_ms < REPORT_REPAIRED_FOR_MS)
+            .map(|(_, text)| text.clone());
         DamageReport {
             damaged,
             found: *found,

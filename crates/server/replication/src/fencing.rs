@@ -6,7 +6,12 @@ use tracing::info;
 
 /// Logs any fencing or unfencing of this broker process in `delta`.
 pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImage) {
-    let (Some(before), Some(after)) = (delta.image().cluster.broker(broker_id), image.cluster.broker(broker_id)) else { return };
+    let (Some(before), Some(after)) = (
+        delta.image().cluster.broker(broker_id),
+        image.cluster.broker(broker_id),
+    ) else {
+        return;
+    };
     if before.epoch != after.epoch || !delta.changed_brokers().contains(&broker_id) {
         return;
     }
@@ -14,7 +19,9 @@ pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImag
     // change.
     let was_fenced_meanwhile = !after.fenced && before == after;
     if was_fenced_meanwhile || (after.fenced && !before.fenced) {
-        info!("the controller has fenced this broker, which leads no partition until it is unfenced");
+        info!(
+            "the controller has fenced this broker, which leads no partition until it is unfenced"
+        );
     }
     if was_fenced_meanwhile || (before.fenced && !after.fenced) {
         info!("the controller has unfenced this broker");

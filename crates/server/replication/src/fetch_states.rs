@@ -47,7 +47,12 @@ struct FollowedPartition {
 }
 
 impl FollowedPartition {
-    fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
+    fn append(
+        &mut self,
+        host: &Host,
+        asked: Position,
+        data: &PartitionData,
+    ) -> Result<Position, PartitionAppendError> {
         let records = records_of(data);
         let now_ms = host.clock.monotonic_ms();
         if self.is_throttled(host, now_ms) {
@@ -59,10 +64,18 @@ impl FollowedPartition {
             high_watermark: data.high_watermark,
             log_start_offset: data.log_start_offset,
         };
-        let position = self.partition.append_as_follower(self.leader_epoch, &fetched)?;
+        let position = self
+            .partition
+            .append_as_follower(self.leader_epoch, &fetched)?;
         self.partition.copy_state.copied(data.high_watermark);
         if !records.is_empty() {
-            host.counters.incoming.add(records.len(), self.partition.registration().adding_replicas.contains(&host.broker_id));
+            host.counters.incoming.add(
+                records.len(),
+                self.partition
+                    .registration()
+                    .adding_replicas
+                    .contains(&host.broker_id),
+            );
         }
         if position.fetch_offset >= data.high_watermark {
             self.caught_up_ms = Some(now_ms);
@@ -73,8 +86,13 @@ impl FollowedPartition {
     /// Returns whether the replication quota applies. It exempts ISR members and followers caught
     /// up within `replica.lag.time.max.ms`: the high watermark, and so producers, wait for them.
     fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
-        self.caught_up_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
-            && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
+        self.caught_up_ms
+            .is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
+            && host.follower_throttle.applies_to(
+                &host.image(),
+                host.broker_id,
+                self.partition.topic_partition(),
+            )
             && !self.partition.registration().isr.contains(&host.broker_id)
     }
 }
@@ -109,20 +127,38 @@ impl FetchStates {
     }
 
     /// Starts replicating a partition under this leader epoch.
-    pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
+    pub(crate) fn follow(
+        &mut self,
+        key: PartitionKey,
+        partition: Arc<Partition>,
+        leader_epoch: i32,
+    ) {
         self.leave(key);
-        self.followed.insert(key, FollowedPartition { partition, leader_epoch, caught_up_ms: None, is_start_settled: false, failures: 0 });
+        self.followed.insert(
+            key,
+            FollowedPartition {
+                partition,
+                leader_epoch,
+                caught_up_ms: None,
+                is_start_settled: false,
+                failures: 0,
+            },
+        );
         self.begin(key);
     }
 
     /// Returns a followed partition and its leader epoch.
     pub(crate) fn followed(&self, key: PartitionKey) -> Option<(Arc<Partition>, i32)> {
-        self.followed.get(&key).map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
+        self.followed
+            .get(&key)
+            .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
     }
 
     /// Starts fetching a partition at its log end offset.
     fn begin(&mut self, key: PartitionKey) {
-        let Some(followed) = self.followed.get(&key) else { return };
+        let Some(followed) = self.followed.get(&key) else {
+            return;
+        };
         let position = followed.partition.position(followed.leader_epoch);
         self.settle(key, position);
     }
@@ -138,19 +174,29 @@ impl FetchStates {
     /// Resumes partitions whose backoff has ended. Returns the milliseconds to the next retry.
     pub(crate) fn retry(&mut self) -> Option<u64> {
         let now_ms = self.host.clock.monotonic_ms();
-        let due: Vec<PartitionKey> = self.retries.iter().filter(|&(_, &at_ms)| at_ms <= now_ms).map(|(&key, _)| key).collect();
+        let due: Vec<PartitionKey> = self
+            .retries
+            .iter()
+            .filter(|&(_, &at_ms)| at_ms <= now_ms)
+            .map(|(&key, _)| key)
+            .collect();
         for key in due {
             self.retries.remove(&key);
             self.begin(key);
         }
-        self.retries.values().min().map(|&at_ms| at_ms.saturating_sub(now_ms))
+        self.retries
+            .values()
+            .min()
+            .map(|&at_ms| at_ms.saturating_sub(now_ms))
     }
 
     /// Waits for the fsyncs that `flush.messages` requires before the next fetch reports the new
     /// offsets. They started with the appends, so they run concurrently.
     pub(crate) async fn synced(&mut self) {
         while let Some(key) = self.syncing.pop() {
-            let Some(followed) = self.followed.get(&key) else { continue };
+            let Some(followed) = self.followed.get(&key) else {
+                continue;
+            };
             followed.partition.wait_for_follower_sync().await;
             if followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch)) {
                 self.begin(key);
@@ -162,30 +208,59 @@ impl FetchStates {
     }
 
     /// Applies one partition's fetch response, and records any follow-up work in `unsettled`.
-    pub(crate) fn take(&mut self, key: PartitionKey, data: &PartitionData, unsettled: &mut FollowUps) {
-        let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
+    pub(crate) fn take(
+        &mut self,
+        key: PartitionKey,
+        data: &PartitionData,
+        unsettled: &mut FollowUps,
+    ) {
+        let (Some(followed), Some(asked)) =
+            (self.followed.get_mut(&key), self.session.position(key))
+        else {
+            return;
+        };
         if !records_of(data).is_empty() {
             self.session.order.move_to_end(&key);
         }
         let error = ErrorCode::from_code(data.error_code);
         let result = match error {
             ErrorCode::None if asked.fetch_offset == PROBE_OFFSET => {
-                return self.restart(key, Ok(data.log_start_offset), Ok(data.diverging_epoch.end_offset));
+                return self.restart(
+                    key,
+                    Ok(data.log_start_offset),
+                    Ok(data.diverging_epoch.end_offset),
+                );
             }
             // Ignore the rest of the response until the divergence is resolved.
             ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
-                let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
+                let leader = EpochEnd {
+                    epoch: data.diverging_epoch.epoch,
+                    end_offset: data.diverging_epoch.end_offset,
+                };
                 return unsettled.diverging.push((key, leader));
             }
-            ErrorCode::None => match followed.partition.has_hole(asked.fetch_offset, records_of(data)) {
+            ErrorCode::None => match followed
+                .partition
+                .has_hole(asked.fetch_offset, records_of(data))
+            {
                 Ok(true) => {
-                    return unsettled.diverging.push((key, EpochEnd { epoch: asked.last_fetched_epoch, end_offset: asked.fetch_offset }));
+                    return unsettled.diverging.push((
+                        key,
+                        EpochEnd {
+                            epoch: asked.last_fetched_epoch,
+                            end_offset: asked.fetch_offset,
+                        },
+                    ));
                 }
                 Ok(false) => {
                     if asked.fetch_offset < data.high_watermark
-                        && let Some(offset) =
-                            followed.partition.min_skip_offset(records_of(data)).filter(|offset| *offset < data.high_watermark)
-                        && self.rebuilds.get(&key).is_none_or(|rebuilds| rebuilds.next_skip_ms <= self.host.clock.monotonic_ms())
+                        && let Some(offset) = followed
+                            .partition
+                            .min_skip_offset(records_of(data))
+                            .filter(|offset| *offset < data.high_watermark)
+                        && self.rebuilds.get(&key).is_none_or(|rebuilds| {
+                            rebuilds.next_skip_ms <= self.host.clock.monotonic_ms()
+                        })
                     {
                         return unsettled.tiered.push((key, RebuildCause::Behind(offset)));
                     }
@@ -193,7 +268,9 @@ impl FetchStates {
                 }
                 Err(error) => Err(error),
             },
-            ErrorCode::OffsetMovedToTieredStorage => return unsettled.tiered.push((key, RebuildCause::Moved)),
+            ErrorCode::OffsetMovedToTieredStorage => {
+                return unsettled.tiered.push((key, RebuildCause::Moved));
+            }
             ErrorCode::OffsetOutOfRange => return unsettled.out_of_range.push(key),
             error => Err(PartitionAppendError::Refused(error)),
         };
@@ -201,7 +278,11 @@ impl FetchStates {
     }
 
     /// Stops fetching a partition until its rebuild finishes and [`FetchStates::resume`] is called.
-    pub(crate) fn suspend(&mut self, key: PartitionKey, cause: RebuildCause) -> oneshot::Sender<RebuildResult> {
+    pub(crate) fn suspend(
+        &mut self,
+        key: PartitionKey,
+        cause: RebuildCause,
+    ) -> oneshot::Sender<RebuildResult> {
         let (sender, receiver) = oneshot::channel();
         self.session.forget(key);
         self.rebuilds.entry(key).or_default().running = Some((cause, receiver));
@@ -210,15 +291,39 @@ impl FetchStates {
 
     /// Resumes fetching a partition if its rebuild has finished.
     pub(crate) fn resume(&mut self, key: PartitionKey) {
-        let (Some(followed), Some(rebuilds)) = (self.followed.get(&key), self.rebuilds.get_mut(&key)) else { return };
-        let Some((cause, Ok(outcome))) = rebuilds.running.as_mut().map(|(cause, outcome)| (*cause, outcome.try_recv())) else { return };
-        let (now_ms, failures) = (self.host.clock.monotonic_ms(), if outcome.is_ok() { 0 } else { rebuilds.failures + 1 });
+        let (Some(followed), Some(rebuilds)) =
+            (self.followed.get(&key), self.rebuilds.get_mut(&key))
+        else {
+            return;
+        };
+        let Some((cause, Ok(outcome))) = rebuilds
+            .running
+            .as_mut()
+            .map(|(cause, outcome)| (*cause, outcome.try_recv()))
+        else {
+            return;
+        };
+        let (now_ms, failures) = (
+            self.host.clock.monotonic_ms(),
+            if outcome.is_ok() {
+                0
+            } else {
+                rebuilds.failures + 1
+            },
+        );
         *rebuilds = Rebuilds {
             running: None,
-            next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_CHECK_INTERVAL_MS },
+            next_skip_ms: now_ms
+                + if failures > 1 {
+                    SKIP_AFTER_FAILURES_MS
+                } else {
+                    SKIP_CHECK_INTERVAL_MS
+                },
             failures,
         };
-        let Err(problem) = outcome else { return self.begin(key) };
+        let Err(problem) = outcome else {
+            return self.begin(key);
+        };
         let name = followed.partition.topic_partition();
         // The first attempt often fails because the remote segment list lags slightly.
         if failures > 1 && failures.is_power_of_two() {
@@ -226,26 +331,45 @@ impl FetchStates {
         }
         if cause == RebuildCause::Moved {
             followed.partition.copy_state.failed();
-            self.retries.insert(key, now_ms + backoff_ms(failures + 3, self.max_backoff_ms));
+            self.retries
+                .insert(key, now_ms + backoff_ms(failures + 3, self.max_backoff_ms));
         } else {
             self.begin(key);
         }
     }
 
     /// Resumes fetching after the log was truncated.
-    pub(crate) fn changed(&mut self, key: PartitionKey, position: Result<Position, PartitionAppendError>) {
+    pub(crate) fn changed(
+        &mut self,
+        key: PartitionKey,
+        position: Result<Position, PartitionAppendError>,
+    ) {
         let asked = self.session.position(key);
-        self.followed.entry(key).and_modify(|followed| followed.is_start_settled = false);
+        self.followed
+            .entry(key)
+            .and_modify(|followed| followed.is_start_settled = false);
         self.settle(key, require_new_position(asked, position));
     }
 
     /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
-    pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
-        let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
+    pub(crate) fn restart(
+        &mut self,
+        key: PartitionKey,
+        start: Result<i64, ErrorCode>,
+        end: Result<i64, ErrorCode>,
+    ) {
+        let (Some(followed), Some(asked)) =
+            (self.followed.get_mut(&key), self.session.position(key))
+        else {
+            return;
+        };
         let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => {
-                require_new_position(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end))
-            }
+            (Ok(start), Ok(end)) => require_new_position(
+                Some(asked),
+                followed
+                    .partition
+                    .restart_as_follower(followed.leader_epoch, start, end),
+            ),
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };
         followed.is_start_settled |= restarted.is_ok();
@@ -254,20 +378,28 @@ impl FetchStates {
 
     /// Resumes fetching at the new position, backs off on error, or stops on a leader epoch change.
     fn settle(&mut self, key: PartitionKey, result: Result<Position, PartitionAppendError>) {
-        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let Some(followed) = self.followed.get_mut(&key) else {
+            return;
+        };
         let error = match result {
             Ok(position) => {
                 if !followed.is_start_settled && followed.partition.needs_leader_log_start() {
-                    let question = Position { fetch_offset: PROBE_OFFSET, last_fetched_epoch: followed.leader_epoch, ..position };
+                    let question = Position {
+                        fetch_offset: PROBE_OFFSET,
+                        last_fetched_epoch: followed.leader_epoch,
+                        ..position
+                    };
                     return self.session.want(key, followed.leader_epoch, question);
                 }
                 (followed.is_start_settled, followed.failures) = (true, 0);
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
-                if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
+                if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms)
+                {
                     // Resume throttled partitions at the same time, or the first would always use
                     // up the quota.
-                    self.retries.insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
+                    self.retries
+                        .insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
                     return self.session.forget(key);
                 }
                 if followed.partition.awaits_sync() {
@@ -278,8 +410,14 @@ impl FetchStates {
             Err(error) => error,
         };
         let name = followed.partition.topic_partition();
-        let is_followed = followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch));
-        if !is_followed || matches!(error, PartitionAppendError::Refused(ErrorCode::FencedLeaderEpoch)) {
+        let is_followed =
+            followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch));
+        if !is_followed
+            || matches!(
+                error,
+                PartitionAppendError::Refused(ErrorCode::FencedLeaderEpoch)
+            )
+        {
             debug!("{name}: waiting for newer metadata: {error}");
             return self.leave(key);
         }
@@ -289,21 +427,38 @@ impl FetchStates {
         }
         match &error {
             // The directory logs once that it is full.
-            PartitionAppendError::Log(ottla_log::storage::errors::AppendError::Storage(error)) if error.is_full() => {}
-            PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
-            PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
-                warn!("{name}: broker {} did not return its log start offset; give the brokers Describe on the topic", self.leader);
+            PartitionAppendError::Log(ottla_log::storage::errors::AppendError::Storage(error))
+                if error.is_full() => {}
+            PartitionAppendError::Log(_) => warn!(
+                "{name}: could not copy from broker {}, trying again: {error}",
+                self.leader
+            ),
+            PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed)
+                if followed.failures == 1 =>
+            {
+                warn!(
+                    "{name}: broker {} did not return its log start offset; give the brokers \
+                     Describe on the topic",
+                    self.leader
+                );
             }
-            PartitionAppendError::Refused(_) => debug!("{name}: broker {} rejected the replica fetch: {error}", self.leader),
+            PartitionAppendError::Refused(_) => debug!(
+                "{name}: broker {} rejected the replica fetch: {error}",
+                self.leader
+            ),
         }
         let pause_ms = backoff_ms(followed.failures, self.max_backoff_ms);
-        self.retries.insert(key, self.host.clock.monotonic_ms() + pause_ms);
+        self.retries
+            .insert(key, self.host.clock.monotonic_ms() + pause_ms);
         self.session.forget(key);
     }
 }
 
 fn records_of(data: &PartitionData) -> &[u8] {
-    data.records.as_ref().and_then(|records| records.as_bytes()).map_or(&[], |bytes| bytes)
+    data.records
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .map_or(&[], |bytes| bytes)
 }
 
 /// The partitions that need truncation, an offset reset or a rebuild before the next fetch.
@@ -318,9 +473,14 @@ pub(crate) struct FollowUps {
 }
 
 /// Treats an unchanged position as an error, to avoid a busy loop of identical responses.
-fn require_new_position(asked: Option<Position>, result: Result<Position, PartitionAppendError>) -> Result<Position, PartitionAppendError> {
+fn require_new_position(
+    asked: Option<Position>,
+    result: Result<Position, PartitionAppendError>,
+) -> Result<Position, PartitionAppendError> {
     match result {
-        Ok(position) if Some(position) == asked => Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange)),
+        Ok(position) if Some(position) == asked => {
+            Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange))
+        }
         result => result,
     }
 }

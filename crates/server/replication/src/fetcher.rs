@@ -27,7 +27,9 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_request::ReplicaState;
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -86,9 +88,17 @@ impl Context {
     /// Returns connection `number` from the pool for a broker.
     async fn connection(&self, broker_id: i32, number: u32) -> Result<Connection, String> {
         let listener = &self.config.inter_broker_listener_name;
-        let endpoint = self.host.image().cluster.broker(broker_id).and_then(|broker| broker.listener(listener).cloned());
+        let endpoint = self
+            .host
+            .image()
+            .cluster
+            .broker(broker_id)
+            .and_then(|broker| broker.listener(listener).cloned());
         let endpoint = endpoint.ok_or_else(|| format!("the broker has no listener {listener}"))?;
-        self.connections.connection(Purpose::Replication(number), &endpoint.host, endpoint.port).await.map_err(|error| error.to_string())
+        self.connections
+            .connection(Purpose::Replication(number), &endpoint.host, endpoint.port)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -105,8 +115,14 @@ struct State {
 
 impl State {
     fn disk_number(&mut self, partition: &Partition) -> u32 {
-        let Some(disk) = partition.disk() else { return 0 };
-        let number = self.disks.iter().take_while(|known| !Arc::ptr_eq(known, &disk)).count();
+        let Some(disk) = partition.disk() else {
+            return 0;
+        };
+        let number = self
+            .disks
+            .iter()
+            .take_while(|known| !Arc::ptr_eq(known, &disk))
+            .count();
         if number == self.disks.len() {
             self.disks.push(disk);
         }
@@ -135,7 +151,12 @@ impl PendingChanges {
 
     /// Waits until a new partition is assigned to the fetcher.
     async fn more(&self) {
-        while !self.changes().values().any(|change| matches!(change, AssignmentChange::Follow(..) | AssignmentChange::Resume)) {
+        while !self.changes().values().any(|change| {
+            matches!(
+                change,
+                AssignmentChange::Follow(..) | AssignmentChange::Resume
+            )
+        }) {
             self.changed.notified().await;
         }
     }
@@ -157,7 +178,9 @@ impl Backlog {
         let mut due = Vec::new();
         for (key, change) in changes {
             match change {
-                AssignmentChange::Follow(partition, leader_epoch) if !partition.registration().isr.contains(&broker_id) => {
+                AssignmentChange::Follow(partition, leader_epoch)
+                    if !partition.registration().isr.contains(&broker_id) =>
+                {
                     self.0.insert(key, (partition, leader_epoch));
                     due.push((key, AssignmentChange::Leave));
                 }
@@ -169,7 +192,9 @@ impl Backlog {
             }
         }
         for _ in 0..limit {
-            let Some((key, (partition, leader_epoch))) = self.0.pop_first() else { break };
+            let Some((key, (partition, leader_epoch))) = self.0.pop_first() else {
+                break;
+            };
             due.push((key, AssignmentChange::Follow(partition, leader_epoch)));
         }
         due
@@ -182,13 +207,29 @@ impl Backlog {
 
 impl Fetchers {
     /// Creates an empty set of fetchers, which will run on the caller's runtime.
-    pub fn new(host: Arc<Host>, connections: Arc<NodeConnections>, config: FetcherConfig) -> Fetchers {
-        let context = Arc::new(Context { host, connections, config, rebuilder: OnceLock::new() });
-        Fetchers { context, runtime: Handle::current(), state: Mutex::default() }
+    pub fn new(
+        host: Arc<Host>,
+        connections: Arc<NodeConnections>,
+        config: FetcherConfig,
+    ) -> Fetchers {
+        let context = Arc::new(Context {
+            host,
+            connections,
+            config,
+            rebuilder: OnceLock::new(),
+        });
+        Fetchers {
+            context,
+            runtime: Handle::current(),
+            state: Mutex::default(),
+        }
     }
 
     pub(super) fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
-        let _ = self.context.rebuilder.set(Rebuilder::new(remote, self.context.host.max_lag_ms));
+        let _ = self
+            .context
+            .rebuilder
+            .set(Rebuilder::new(remote, self.context.host.max_lag_ms));
     }
 
     /// Assigns each follower partition to a fetcher for its current leader. Called after every
@@ -200,30 +241,51 @@ impl Fetchers {
             return;
         }
         let (broker_id, image) = (self.context.host.broker_id, self.context.host.image());
-        let is_stopping = image.cluster.broker(broker_id).is_some_and(|own| own.in_controlled_shutdown);
+        let is_stopping = image
+            .cluster
+            .broker(broker_id)
+            .is_some_and(|own| own.in_controlled_shutdown);
         let mut changed: Vec<(FetcherKey, PartitionKey, AssignmentChange)> = Vec::new();
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
-            let leader = partition.leader_to_follow().filter(|_| should_replicate(partition, broker_id, is_stopping));
+            let leader = partition
+                .leader_to_follow()
+                .filter(|_| should_replicate(partition, broker_id, is_stopping));
             let known = state.assigned.get(&key).copied();
             // Keep the current fetcher until the leader epoch changes, or two fetchers could modify
             // the log.
             if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
                 continue;
             }
-            let target = leader.map(|(leader, epoch)| ((leader, self.fetcher_index(key), state.disk_number(partition)), epoch));
-            if let Some((fetcher, _)) = known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher)) {
+            let target = leader.map(|(leader, epoch)| {
+                (
+                    (
+                        leader,
+                        self.fetcher_index(key),
+                        state.disk_number(partition),
+                    ),
+                    epoch,
+                )
+            });
+            if let Some((fetcher, _)) =
+                known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher))
+            {
                 changed.push((fetcher, key, AssignmentChange::Leave));
             }
             match target {
                 Some((fetcher, epoch)) => {
-                    changed.push((fetcher, key, AssignmentChange::Follow(Arc::clone(partition), epoch)));
+                    changed.push((
+                        fetcher,
+                        key,
+                        AssignmentChange::Follow(Arc::clone(partition), epoch),
+                    ));
                     state.assigned.insert(key, (fetcher, epoch));
                 }
                 None => drop(state.assigned.remove(&key)),
             }
         }
-        let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, AssignmentChange)>> = HashMap::new();
+        let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, AssignmentChange)>> =
+            HashMap::new();
         for (fetcher, key, change) in changed {
             by_fetcher.entry(fetcher).or_default().push((key, change));
         }
@@ -245,14 +307,23 @@ impl Fetchers {
     }
 
     #[doc(hidden)]
-    pub async fn fetch_once(&self, broker_id: i32, request: &FetchRequest) -> Result<FetchResponse, String> {
+    pub async fn fetch_once(
+        &self,
+        broker_id: i32,
+        request: &FetchRequest,
+    ) -> Result<FetchResponse, String> {
         let connection = self.spare_connection(broker_id).await?;
-        connection.send(request).await.map_err(|error| error.to_string())
+        connection
+            .send(request)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     fn fetcher_index(&self, (topic_id, partition): PartitionKey) -> u32 {
-        let spread = u32::from_be_bytes([topic_id.0[0], topic_id.0[1], topic_id.0[2], topic_id.0[3]]);
-        spread.wrapping_add(partition.unsigned_abs()) % self.context.config.num_replica_fetchers.max(1)
+        let spread =
+            u32::from_be_bytes([topic_id.0[0], topic_id.0[1], topic_id.0[2], topic_id.0[3]]);
+        spread.wrapping_add(partition.unsigned_abs())
+            % self.context.config.num_replica_fetchers.max(1)
     }
 
     pub async fn stop(&self) {
@@ -289,9 +360,28 @@ struct Fetcher {
 }
 
 impl Fetcher {
-    fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<PendingChanges>) -> Fetcher {
-        let copies = FetchStates::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
-        Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), lane: None, failures: 0, troubles: None }
+    fn new(
+        (leader, number, disk): FetcherKey,
+        context: Arc<Context>,
+        inbox: Arc<PendingChanges>,
+    ) -> Fetcher {
+        let copies = FetchStates::new(
+            leader,
+            Arc::clone(&context.host),
+            context.config.replica_fetch_backoff_ms,
+        );
+        Fetcher {
+            leader,
+            number,
+            disk,
+            context,
+            inbox,
+            copies,
+            backlog: Backlog::default(),
+            lane: None,
+            failures: 0,
+            troubles: None,
+        }
     }
 
     async fn run(mut self) {
@@ -302,7 +392,11 @@ impl Fetcher {
             self.copies.synced().await;
             if self.copies.session.is_empty() {
                 self.copies.session.begin_again();
-                let pause = if self.backlog.is_empty() { until_retry.unwrap_or(Duration::MAX) } else { Duration::from_millis(1) };
+                let pause = if self.backlog.is_empty() {
+                    until_retry.unwrap_or(Duration::MAX)
+                } else {
+                    Duration::from_millis(1)
+                };
                 let _ = tokio::time::timeout(pause, inbox.more()).await;
                 continue;
             }
@@ -353,10 +447,19 @@ impl Fetcher {
             return;
         }
         // Without a fetch session every request lists all partitions, so add them all at once.
-        let limit = if self.copies.session.is_denied() { usize::MAX } else { MAX_JOINS_PER_FETCH };
-        for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
+        let limit = if self.copies.session.is_denied() {
+            usize::MAX
+        } else {
+            MAX_JOINS_PER_FETCH
+        };
+        for (key, change) in self
+            .backlog
+            .admit(changes, self.context.host.broker_id, limit)
+        {
             match change {
-                AssignmentChange::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
+                AssignmentChange::Follow(partition, leader_epoch) => {
+                    self.copies.follow(key, partition, leader_epoch)
+                }
                 AssignmentChange::Leave => self.copies.leave(key),
                 AssignmentChange::Resume => self.copies.resume(key),
             }
@@ -365,17 +468,29 @@ impl Fetcher {
 
     fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
         let Context { host, config, .. } = &*self.context;
-        let max_wait = until_retry.unwrap_or(Duration::MAX).min(Duration::from_millis(config.replica_fetch_wait_max_ms));
-        let max_wait = if self.copies.session.is_opening() || !self.backlog.is_empty() { Duration::ZERO } else { max_wait };
+        let max_wait = until_retry
+            .unwrap_or(Duration::MAX)
+            .min(Duration::from_millis(config.replica_fetch_wait_max_ms));
+        let max_wait = if self.copies.session.is_opening() || !self.backlog.is_empty() {
+            Duration::ZERO
+        } else {
+            max_wait
+        };
         let replica_epoch = host.broker_epoch();
         let mut request = FetchRequest {
-            replica_state: ReplicaState { replica_id: host.broker_id, replica_epoch, ..Default::default() },
+            replica_state: ReplicaState {
+                replica_id: host.broker_id,
+                replica_epoch,
+                ..Default::default()
+            },
             max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: config.replica_fetch_min_bytes,
             max_bytes: config.replica_fetch_response_max_bytes,
             ..Default::default()
         };
-        self.copies.session.fill(&mut request, config.replica_fetch_max_bytes);
+        self.copies
+            .session
+            .fill(&mut request, config.replica_fetch_max_bytes);
         request
     }
 
@@ -384,9 +499,16 @@ impl Fetcher {
         self.send_on(&self.connection().await?, request).await
     }
 
-    async fn send_on<R: Request>(&self, connection: &Connection, request: &R) -> Result<R::Response, String> {
+    async fn send_on<R: Request>(
+        &self,
+        connection: &Connection,
+        request: &R,
+    ) -> Result<R::Response, String> {
         let limit = Duration::from_millis(self.context.config.replica_socket_timeout_ms);
-        connection.send_within(request, limit).await.map_err(|error| error.to_string())
+        connection
+            .send_within(request, limit)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Sends a Fetch request to the leader, reusing the previous fetch's connection.
@@ -395,9 +517,17 @@ impl Fetcher {
         lane: &mut Option<(Connection, Arc<BrokerRegistration>)>,
         request: &FetchRequest,
     ) -> Result<FetchResponse, String> {
-        let leader = self.context.host.image().cluster.broker(self.leader).cloned();
+        let leader = self
+            .context
+            .host
+            .image()
+            .cluster
+            .broker(self.leader)
+            .cloned();
         if let Some((connection, known)) = lane
-            && leader.as_ref().is_some_and(|leader| Arc::ptr_eq(leader, known))
+            && leader
+                .as_ref()
+                .is_some_and(|leader| Arc::ptr_eq(leader, known))
             && !connection.is_closed()
             && connection.in_flight() == 0
         {
@@ -413,7 +543,13 @@ impl Fetcher {
         let fetchers = self.context.config.num_replica_fetchers.max(1);
         let mut lane = 0;
         loop {
-            let connection = self.context.connection(self.leader, self.number + (self.disk * MAX_CONNECTIONS + lane) * fetchers).await?;
+            let connection = self
+                .context
+                .connection(
+                    self.leader,
+                    self.number + (self.disk * MAX_CONNECTIONS + lane) * fetchers,
+                )
+                .await?;
             lane += 1;
             if connection.in_flight() == 0 || lane == MAX_CONNECTIONS {
                 return Ok(connection);
@@ -426,7 +562,10 @@ impl Fetcher {
         self.failures += 1;
         self.copies.session.begin_again();
         match self.failures {
-            1 => info!("could not fetch from broker {}, trying again: {reason}", self.leader),
+            1 => info!(
+                "could not fetch from broker {}, trying again: {reason}",
+                self.leader
+            ),
             _ => debug!("could not fetch from broker {}: {reason}", self.leader),
         }
         self.note(Some(reason));
@@ -440,10 +579,16 @@ impl Fetcher {
             return;
         }
         let (leader, image) = (self.leader, self.context.host.image());
-        let endpoint = image.cluster.broker(leader).and_then(|broker| broker.listener(&self.context.config.inter_broker_listener_name));
+        let endpoint = image
+            .cluster
+            .broker(leader)
+            .and_then(|broker| broker.listener(&self.context.config.inter_broker_listener_name));
         let address = endpoint.map_or(("", 0), |endpoint| (endpoint.host.as_str(), endpoint.port));
         if let Some(cause) = cause {
-            self.troubles.get_or_insert_default().failed(address, format!("this broker cannot copy from broker {leader}: {cause}"));
+            self.troubles.get_or_insert_default().failed(
+                address,
+                format!("this broker cannot copy from broker {leader}: {cause}"),
+            );
         } else if let Some(troubles) = self.troubles.take() {
             troubles.succeeded(address);
         }
@@ -456,8 +601,12 @@ impl Fetcher {
         }
         self.failures = 0;
         // An authorization failure is reported on every partition, so checking the first is enough.
-        let first = response.responses.first().and_then(|topic| topic.partitions.first());
-        let is_denied = first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        let first = response
+            .responses
+            .first()
+            .and_then(|topic| topic.partitions.first());
+        let is_denied =
+            first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
         self.note(is_denied.then_some("it denies this node CLUSTER_ACTION"));
         self.copies.session.confirm(response.session_id);
         let clock = Arc::clone(&self.context.host.clock);
@@ -466,11 +615,16 @@ impl Fetcher {
         for topic in response.responses {
             for data in topic.partitions {
                 if ottla_log::internal::is_any_stalled()
-                    && let Some((partition, _)) = self.copies.followed((topic.topic_id, data.partition_index))
+                    && let Some((partition, _)) =
+                        self.copies.followed((topic.topic_id, data.partition_index))
                 {
                     partition.await_end_of_stall().await;
                 }
-                self.copies.take((topic.topic_id, data.partition_index), &data, &mut unsettled);
+                self.copies.take(
+                    (topic.topic_id, data.partition_index),
+                    &data,
+                    &mut unsettled,
+                );
                 if clock.monotonic_ms().saturating_sub(begun_ms) >= YIELD_AFTER_MS {
                     tokio::task::yield_now().await;
                     begun_ms = clock.monotonic_ms();
@@ -490,13 +644,28 @@ impl Fetcher {
 
     /// Rebuilds a partition from remote storage in the background, while others keep fetching.
     fn rebuild(&mut self, key: PartitionKey, cause: RebuildCause) {
-        let Some((partition, epoch)) = self.copies.followed(key) else { return };
+        let Some((partition, epoch)) = self.copies.followed(key) else {
+            return;
+        };
         let (mut sender, leader) = (self.copies.suspend(key, cause), self.leader);
         let (context, inbox) = (Arc::clone(&self.context), Arc::clone(&self.inbox));
         let rebuild = async move {
-            let rebuilder = context.rebuilder.get().ok_or_else(|| "this broker has no remote storage".to_owned())?;
+            let rebuilder = context
+                .rebuilder
+                .get()
+                .ok_or_else(|| "this broker has no remote storage".to_owned())?;
             let connection = context.connection(leader, u32::MAX - 1).await?;
-            rebuilder.rebuild(LeaderClient { connection, partition, epoch, replica_id: context.host.broker_id }, cause).await
+            rebuilder
+                .rebuild(
+                    LeaderClient {
+                        connection,
+                        partition,
+                        epoch,
+                        replica_id: context.host.broker_id,
+                    },
+                    cause,
+                )
+                .await
         };
         tokio::spawn(Task::new(async move {
             let outcome = tokio::select! {
@@ -506,7 +675,10 @@ impl Fetcher {
             };
             let _ = sender.send(outcome);
             // Keep any pending assignment change, because it also ends the suspension.
-            inbox.changes().entry(key).or_insert(AssignmentChange::Resume);
+            inbox
+                .changes()
+                .entry(key)
+                .or_insert(AssignmentChange::Resume);
             inbox.changed.notify_one();
         }));
     }
@@ -516,13 +688,23 @@ impl Fetcher {
     async fn truncate(&mut self, diverging: &[(PartitionKey, EpochEnd)]) {
         let mut truncations = JoinSet::new();
         for &(key, leader) in diverging {
-            let Some((partition, leader_epoch)) = self.copies.followed(key) else { continue };
-            debug!("{}: the leader's epoch {} ends at {}", partition.topic_partition(), leader.epoch, leader.end_offset);
-            truncations.spawn_blocking(move || (key, partition.truncate_to_leader(leader_epoch, leader)));
+            let Some((partition, leader_epoch)) = self.copies.followed(key) else {
+                continue;
+            };
+            debug!(
+                "{}: the leader's epoch {} ends at {}",
+                partition.topic_partition(),
+                leader.epoch,
+                leader.end_offset
+            );
+            truncations
+                .spawn_blocking(move || (key, partition.truncate_to_leader(leader_epoch, leader)));
         }
         while let Some(truncated) = truncations.join_next().await {
             // A panic in one truncation must not affect the other partitions.
-            let Ok((key, position)) = truncated else { continue };
+            let Ok((key, position)) = truncated else {
+                continue;
+            };
             self.copies.changed(key, position);
         }
     }
@@ -532,35 +714,73 @@ impl Fetcher {
         let ends = self.list_offsets(&keys, LATEST_TIMESTAMP).await;
         let starts = self.list_offsets(&keys, EARLIEST_TIMESTAMP).await;
         for key in keys {
-            let offset = |of: &Offsets| of.get(&key).copied().unwrap_or(Err(ErrorCode::NetworkException));
+            let offset = |of: &Offsets| {
+                of.get(&key)
+                    .copied()
+                    .unwrap_or(Err(ErrorCode::NetworkException))
+            };
             self.copies.restart(key, offset(&starts), offset(&ends));
         }
     }
 
     /// Sends ListOffsets to the leader. Partitions without a response are omitted.
     async fn list_offsets(&self, keys: &[PartitionKey], timestamp: i64) -> Offsets {
-        let mut request = ListOffsetsRequest { replica_id: self.context.host.broker_id, ..Default::default() };
+        let mut request = ListOffsetsRequest {
+            replica_id: self.context.host.broker_id,
+            ..Default::default()
+        };
         let mut names = HashMap::new();
         for &(topic_id, partition_index) in keys {
-            let Some((partition, current_leader_epoch)) = self.copies.followed((topic_id, partition_index)) else { continue };
+            let Some((partition, current_leader_epoch)) =
+                self.copies.followed((topic_id, partition_index))
+            else {
+                continue;
+            };
             let name = &partition.topic_partition().topic;
-            if request.topics.last().is_none_or(|topic| topic.name != *name) {
+            if request
+                .topics
+                .last()
+                .is_none_or(|topic| topic.name != *name)
+            {
                 names.insert(name.clone(), topic_id);
-                request.topics.push(ListOffsetsTopic { name: name.clone(), ..Default::default() });
+                request.topics.push(ListOffsetsTopic {
+                    name: name.clone(),
+                    ..Default::default()
+                });
             }
-            let Some(topic) = request.topics.last_mut() else { continue };
-            topic.partitions.push(ListOffsetsPartition { partition_index, current_leader_epoch, timestamp, ..Default::default() });
+            let Some(topic) = request.topics.last_mut() else {
+                continue;
+            };
+            topic.partitions.push(ListOffsetsPartition {
+                partition_index,
+                current_leader_epoch,
+                timestamp,
+                ..Default::default()
+            });
         }
-        let topics = self.send(&request).await.map(|response| response.topics).unwrap_or_else(|reason| {
-            debug!("ListOffsets to broker {} failed: {reason}", self.leader);
-            Vec::new()
-        });
+        let topics = self
+            .send(&request)
+            .await
+            .map(|response| response.topics)
+            .unwrap_or_else(|reason| {
+                debug!("ListOffsets to broker {} failed: {reason}", self.leader);
+                Vec::new()
+            });
         let mut offsets = Offsets::new();
         for topic in topics {
-            let Some(&topic_id) = names.get(&topic.name) else { continue };
+            let Some(&topic_id) = names.get(&topic.name) else {
+                continue;
+            };
             offsets.extend(topic.partitions.into_iter().map(|it| {
                 let error = ErrorCode::from_code(it.error_code);
-                ((topic_id, it.partition_index), if error == ErrorCode::None { Ok(it.offset) } else { Err(error) })
+                (
+                    (topic_id, it.partition_index),
+                    if error == ErrorCode::None {
+                        Ok(it.offset)
+                    } else {
+                        Err(error)
+                    },
+                )
             }));
         }
         offsets
@@ -595,25 +815,53 @@ mod tests {
             leader_epoch: 0,
             partition_epoch: 0,
         };
-        Arc::new(Partition::new(&host, TopicPartition::new("t", index), TOPIC, Arc::new(registration), None))
+        Arc::new(Partition::new(
+            &host,
+            TopicPartition::new("t", index),
+            TOPIC,
+            Arc::new(registration),
+            None,
+        ))
     }
 
     #[test]
     fn only_out_of_sync_replicas_are_queued_in_the_backlog() {
         let mut backlog = Backlog::default();
         let mut followed = |changes: Vec<(i32, AssignmentChange)>| -> Vec<(i32, i32)> {
-            let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
+            let changes = changes
+                .into_iter()
+                .map(|(index, change)| ((TOPIC, index), change))
+                .collect();
             let epoch = |(key, change): (PartitionKey, AssignmentChange)| match change {
                 AssignmentChange::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
                 AssignmentChange::Leave | AssignmentChange::Resume => None,
             };
-            backlog.admit(changes, 1, 1).into_iter().filter_map(epoch).collect()
+            backlog
+                .admit(changes, 1, 1)
+                .into_iter()
+                .filter_map(epoch)
+                .collect()
         };
-        let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, AssignmentChange::Follow(replica(index, isr), leader_epoch));
-        let first = (0..5).map(|index| follow(index, &[2], 0)).chain([follow(5, &[1, 2], 0)]).collect();
+        let follow = |index: i32, isr: &[i32], leader_epoch: i32| {
+            (
+                index,
+                AssignmentChange::Follow(replica(index, isr), leader_epoch),
+            )
+        };
+        let first = (0..5)
+            .map(|index| follow(index, &[2], 0))
+            .chain([follow(5, &[1, 2], 0)])
+            .collect();
         assert_eq!(followed(first), [(5, 0), (0, 0)]);
         // A later change replaces the partition's queued change.
-        assert_eq!(followed(vec![(1, AssignmentChange::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
+        assert_eq!(
+            followed(vec![
+                (1, AssignmentChange::Leave),
+                follow(2, &[2], 1),
+                follow(3, &[1, 2], 1)
+            ]),
+            [(3, 1), (2, 1)]
+        );
         assert_eq!(followed(Vec::new()), [(4, 0)]);
         assert!(followed(Vec::new()).is_empty());
     }

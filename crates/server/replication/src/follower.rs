@@ -55,14 +55,16 @@ pub fn restart(log_end_offset: i64, leader_start_offset: i64, leader_end_offset:
     }
 }
 
-/// Returns the batches before the first one whose epoch is above `leader_epoch`. The leader may have
-/// changed and truncated its log after the follower sent its position, so the logs may have diverged
-/// before that batch (KAFKA-18723).
+/// Returns the batches before the first one whose epoch is above `leader_epoch`. The leader may
+/// have changed and truncated its log after the follower sent its position, so the logs may have
+/// diverged before that batch (KAFKA-18723).
 pub fn up_to_epoch(records: &[u8], leader_epoch: i32) -> &[u8] {
     let mut len = 0;
     for batch in Batches::new(records) {
         match batch {
-            Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => return &records[..len],
+            Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => {
+                return &records[..len];
+            }
             Ok(batch) => len += batch.bytes().len(),
             // The append will validate the remaining bytes.
             Err(_) => break,
@@ -107,7 +109,10 @@ mod tests {
 
     #[test]
     fn retries_slow_down_to_the_limit() {
-        assert_eq!([1, 2, 3, 9, 99].map(|failures| backoff_ms(failures, 1000)), [10, 20, 40, 1000, 1000]);
+        assert_eq!(
+            [1, 2, 3, 9, 99].map(|failures| backoff_ms(failures, 1000)),
+            [10, 20, 40, 1000, 1000]
+        );
         assert_eq!(backoff_ms(1, 5), 5);
     }
 }

@@ -26,7 +26,10 @@ pub(super) struct Gaps {
 
 impl Gaps {
     pub(super) fn new(unconfirmed: Vec<Range<i64>>) -> Gaps {
-        Gaps { unconfirmed: unconfirmed.into(), ..Gaps::default() }
+        Gaps {
+            unconfirmed: unconfirmed.into(),
+            ..Gaps::default()
+        }
     }
 
     /// Returns the next fetch offset: the first unverified gap, or else the log end offset.
@@ -54,8 +57,15 @@ impl Gaps {
 
     /// Returns the gap at `fetch_offset` if the leader's `records` show that it is data loss.
     pub(super) fn hole(&mut self, fetch_offset: i64, records: &[u8]) -> Option<Range<i64>> {
-        let gap = self.unconfirmed.front().filter(|gap| gap.start == fetch_offset)?.clone();
-        let mut headers = Batches::new(records).map_while(Result::ok).map(|batch| *batch.header()).peekable();
+        let gap = self
+            .unconfirmed
+            .front()
+            .filter(|gap| gap.start == fetch_offset)?
+            .clone();
+        let mut headers = Batches::new(records)
+            .map_while(Result::ok)
+            .map(|batch| *batch.header())
+            .peekable();
         headers.peek()?;
         // Compaction leaves empty batches, which differ between replicas.
         if headers.any(|header| header.base_offset < gap.end && header.record_count > 0) {
@@ -82,7 +92,10 @@ impl Gaps {
         if config.cleanup_policy.compact {
             return (records, None);
         }
-        let is_never_compacted = self.caught_up_under.as_ref().is_some_and(|known| Arc::ptr_eq(known, config));
+        let is_never_compacted = self
+            .caught_up_under
+            .as_ref()
+            .is_some_and(|known| Arc::ptr_eq(known, config));
         let (mut next_offset, mut len) = (fetch_offset, 0);
         for batch in Batches::new(records).map_while(Result::ok) {
             let base_offset = batch.header().base_offset;

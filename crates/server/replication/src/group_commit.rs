@@ -37,20 +37,42 @@ pub(crate) struct GroupCommit {
 
 impl GroupCommit {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> GroupCommit {
-        GroupCommit { runtime: Handle::try_current().ok(), clock, queues: Mutex::default() }
+        GroupCommit {
+            runtime: Handle::try_current().ok(),
+            clock,
+            queues: Mutex::default(),
+        }
     }
 
     /// Enables group commit for the partition's log if its config requires fsyncs. Called whenever
     /// the log or its config changes.
     pub(crate) fn serve(&self, partition: &Arc<Partition>) {
-        let (Some(runtime), Some(log)) = (&self.runtime, partition.log().ok().filter(|log| log.has_flush_settings())) else { return };
+        let (Some(runtime), Some(log)) = (
+            &self.runtime,
+            partition.log().ok().filter(|log| log.has_flush_settings()),
+        ) else {
+            return;
+        };
         let mut log_dir = log.dir();
         log_dir.pop();
-        let new_queue = || Arc::new(SyncQueue { runtime: runtime.clone(), clock: Arc::clone(&self.clock), state: Mutex::default() });
+        let new_queue = || {
+            Arc::new(SyncQueue {
+                runtime: runtime.clone(),
+                clock: Arc::clone(&self.clock),
+                state: Mutex::default(),
+            })
+        };
         let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
-        let timer =
-            Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(NO_FLUSH_SCHEDULED) });
-        log.set_syncer(Arc::new(PartitionSyncer { queue, partition: Arc::downgrade(partition), timer }));
+        let timer = Arc::new(FlushTimer {
+            queue: Arc::clone(&queue),
+            log: Arc::downgrade(&log),
+            at_ms: AtomicU64::new(NO_FLUSH_SCHEDULED),
+        });
+        log.set_syncer(Arc::new(PartitionSyncer {
+            queue,
+            partition: Arc::downgrade(partition),
+            timer,
+        }));
     }
 }
 
@@ -63,7 +85,11 @@ struct PartitionSyncer {
 
 impl Syncer for PartitionSyncer {
     fn sync_soon(&self) {
-        if let Some(partition) = self.partition.upgrade().filter(|partition| partition.request_sync()) {
+        if let Some(partition) = self
+            .partition
+            .upgrade()
+            .filter(|partition| partition.request_sync())
+        {
             self.queue.push(SyncJob::Sync(partition));
         }
     }
@@ -94,7 +120,9 @@ impl FlushTimer {
     }
 
     fn flush(self: &Arc<Self>) {
-        let Some(log) = self.log.upgrade() else { return };
+        let Some(log) = self.log.upgrade() else {
+            return;
+        };
         let (begun_ms, end_offset) = (self.queue.clock.monotonic_ms(), log.log_end_offset());
         // Ignore the error: a failed flush takes the log directory offline by itself.
         let _ = log.flush();
@@ -102,7 +130,13 @@ impl FlushTimer {
         if log.log_end_offset() != end_offset {
             // Reschedule here, because appends during the flush could not schedule another flush.
             let taken_ms = self.queue.clock.monotonic_ms().saturating_sub(begun_ms);
-            self.plan(log.config().flush_ms.max(0).cast_unsigned().saturating_sub(taken_ms));
+            self.plan(
+                log.config()
+                    .flush_ms
+                    .max(0)
+                    .cast_unsigned()
+                    .saturating_sub(taken_ms),
+            );
         }
     }
 }

@@ -119,7 +119,10 @@ impl Host {
         self.follower_throttle.update(image, self.broker_id);
         *self.image.write() = Arc::clone(image);
         let incarnation_id = self.incarnation_id.get();
-        let own = image.cluster.broker(self.broker_id).filter(|broker| incarnation_id.is_none_or(|id| *id == broker.incarnation_id));
+        let own = image
+            .cluster
+            .broker(self.broker_id)
+            .filter(|broker| incarnation_id.is_none_or(|id| *id == broker.incarnation_id));
         if let Some(own) = own {
             self.broker_epoch.store(own.epoch, Ordering::Release);
         }

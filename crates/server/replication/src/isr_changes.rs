@@ -8,8 +8,12 @@ use std::time::Duration;
 use ottla_log::internal::stall_ended;
 use ottla_log::metadata::image::LeaderRecoveryState;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
+use ottla_wire::protocol::messages::alter_partition_request::{
+    BrokerState, PartitionData, TopicData,
+};
+use ottla_wire::protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, alter_partition_response,
+};
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, warn};
 
@@ -66,17 +70,34 @@ type Changes = Vec<(Arc<Partition>, IsrChange)>;
 fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
     let results = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let made = results.filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code()).count();
-    host.counters.failed_isr_updates.fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
+    let made = results
+        .filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code())
+        .count();
+    host.counters
+        .failed_isr_updates
+        .fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
     if error != ErrorCode::None {
-        debug!("the controller refused to change {} partitions: {}", changes.len(), error.name());
-        changes.iter().for_each(|(partition, _)| host.request_isr_change(partition.topic_partition()));
+        debug!(
+            "the controller refused to change {} partitions: {}",
+            changes.len(),
+            error.name()
+        );
+        changes
+            .iter()
+            .for_each(|(partition, _)| host.request_isr_change(partition.topic_partition()));
         return true;
     }
-    let results =
-        changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), find_partition_result(response, partition))));
+    let results = changes.iter().map(|(partition, change)| {
+        (
+            Arc::clone(partition),
+            (change.clone(), find_partition_result(response, partition)),
+        )
+    });
     let repeated = for_each(host, results, |partition, (change, result)| {
-        result.clone().is_none_or(|result| partition.end_isr_change(change, result)).then(|| Arc::clone(partition))
+        result
+            .clone()
+            .is_none_or(|result| partition.end_isr_change(change, result))
+            .then(|| Arc::clone(partition))
     });
     if let Some(first) = repeated.first() {
         warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller did not apply some ISR changes, retrying");
@@ -89,12 +110,22 @@ fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartition
 
 fn pending_changes(replicas: &Replicas) -> Changes {
     let wanted = replicas.host().take_isr_changes().into_iter();
-    let wanted = wanted.filter_map(|wanted| Some((replicas.partition(&wanted.topic, wanted.partition).ok()?, ())));
-    for_each(replicas.host(), wanted, |partition, ()| Some((Arc::clone(partition), partition.pending_isr_change()?)))
+    let wanted = wanted.filter_map(|wanted| {
+        Some((
+            replicas.partition(&wanted.topic, wanted.partition).ok()?,
+            (),
+        ))
+    });
+    for_each(replicas.host(), wanted, |partition, ()| {
+        Some((Arc::clone(partition), partition.pending_isr_change()?))
+    })
 }
 
 fn shrink_isrs(replicas: &Replicas) {
-    let lagging = replicas.take_lagging().into_iter().map(|partition| (partition, ()));
+    let lagging = replicas
+        .take_lagging()
+        .into_iter()
+        .map(|partition| (partition, ()));
     for_each(replicas.host(), lagging, |partition, ()| {
         partition.maybe_shrink_isr();
         None::<()>
@@ -108,7 +139,16 @@ fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
     partitions: impl Iterator<Item = (Arc<Partition>, A)>,
     work: fn(&Arc<Partition>, &A) -> Option<T>,
 ) -> Vec<T> {
-    stall_bypass::run_all(PartitionWork { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
+    stall_bypass::run_all(
+        PartitionWork {
+            host: Arc::clone(host),
+            work,
+        },
+        partitions.collect(),
+    )
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 struct PartitionWork<A, T> {
@@ -135,14 +175,30 @@ impl<A: Send + Sync + 'static, T: Send + 'static> BypassableWork for PartitionWo
 
 /// Returns the request for `changes`, without this broker's epoch.
 fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
-    let mut request = AlterPartitionRequest { broker_id, ..Default::default() };
+    let mut request = AlterPartitionRequest {
+        broker_id,
+        ..Default::default()
+    };
     for (partition, change) in changes {
         let topic_id = partition.topic_id();
-        if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
-            request.topics.push(TopicData { topic_id, ..Default::default() });
+        if request
+            .topics
+            .last()
+            .is_none_or(|topic| topic.topic_id != topic_id)
+        {
+            request.topics.push(TopicData {
+                topic_id,
+                ..Default::default()
+            });
         }
-        let Some(topic) = request.topics.last_mut() else { continue };
-        let member = |&(broker_id, broker_epoch): &(i32, i64)| BrokerState { broker_id, broker_epoch, ..Default::default() };
+        let Some(topic) = request.topics.last_mut() else {
+            continue;
+        };
+        let member = |&(broker_id, broker_epoch): &(i32, i64)| BrokerState {
+            broker_id,
+            broker_epoch,
+            ..Default::default()
+        };
         topic.partitions.push(PartitionData {
             partition_index: partition.topic_partition().partition,
             leader_epoch: change.leader_epoch,
@@ -156,19 +212,31 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
     request
 }
 
-fn find_partition_result(response: &AlterPartitionResponse, partition: &Partition) -> Option<Result<AcceptedIsr, ErrorCode>> {
-    let topic = response.topics.iter().find(|topic| topic.topic_id == partition.topic_id())?;
-    let found = topic.partitions.iter().find(|it| it.partition_index == partition.topic_partition().partition)?;
+fn find_partition_result(
+    response: &AlterPartitionResponse,
+    partition: &Partition,
+) -> Option<Result<AcceptedIsr, ErrorCode>> {
+    let topic = response
+        .topics
+        .iter()
+        .find(|topic| topic.topic_id == partition.topic_id())?;
+    let found = topic
+        .partitions
+        .iter()
+        .find(|it| it.partition_index == partition.topic_partition().partition)?;
     Some(to_accepted_isr(found))
 }
 
-fn to_accepted_isr(data: &alter_partition_response::PartitionData) -> Result<AcceptedIsr, ErrorCode> {
+fn to_accepted_isr(
+    data: &alter_partition_response::PartitionData,
+) -> Result<AcceptedIsr, ErrorCode> {
     match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => Ok(AcceptedIsr {
             isr: data.isr.clone(),
             leader_epoch: data.leader_epoch,
             partition_epoch: data.partition_epoch,
-            leader_recovery_state: LeaderRecoveryState::from_code(data.leader_recovery_state).ok_or(ErrorCode::UnknownServerError)?,
+            leader_recovery_state: LeaderRecoveryState::from_code(data.leader_recovery_state)
+                .ok_or(ErrorCode::UnknownServerError)?,
         }),
         error => Err(error),
     }
@@ -184,7 +252,10 @@ mod tests {
 
     #[test]
     fn a_change_that_the_controller_has_not_made_is_counted() {
-        let (host, topic_id) = (Arc::new(Host::new(1, SystemClock::shared(), 1000)), Uuid::from_u128(1000));
+        let (host, topic_id) = (
+            Arc::new(Host::new(1, SystemClock::shared(), 1000)),
+            Uuid::from_u128(1000),
+        );
         let registration = PartitionRegistration {
             replicas: vec![1, 2],
             directories: Vec::new(),
@@ -198,16 +269,47 @@ mod tests {
             leader_epoch: 0,
             partition_epoch: 0,
         };
-        let partition = Arc::new(Partition::new(&host, TopicPartition::new("t", 0), topic_id, Arc::new(registration), None));
-        let changes: Changes = vec![(partition, IsrChange { leader_epoch: 0, partition_epoch: 0, isr: vec![(1, -1)] })];
+        let partition = Arc::new(Partition::new(
+            &host,
+            TopicPartition::new("t", 0),
+            topic_id,
+            Arc::new(registration),
+            None,
+        ));
+        let changes: Changes = vec![(
+            partition,
+            IsrChange {
+                leader_epoch: 0,
+                partition_epoch: 0,
+                isr: vec![(1, -1)],
+            },
+        )];
         let failed_after = |of_request: ErrorCode, of_partition: ErrorCode| {
-            let partitions = vec![alter_partition_response::PartitionData { error_code: of_partition.code(), ..Default::default() }];
-            let topics = vec![alter_partition_response::TopicData { topic_id, partitions, ..Default::default() }];
-            apply_response(&host, &changes, &AlterPartitionResponse { error_code: of_request.code(), topics, ..Default::default() });
+            let partitions = vec![alter_partition_response::PartitionData {
+                error_code: of_partition.code(),
+                ..Default::default()
+            }];
+            let topics = vec![alter_partition_response::TopicData {
+                topic_id,
+                partitions,
+                ..Default::default()
+            }];
+            apply_response(
+                &host,
+                &changes,
+                &AlterPartitionResponse {
+                    error_code: of_request.code(),
+                    topics,
+                    ..Default::default()
+                },
+            );
             host.counters.failed_isr_updates.load(Ordering::Relaxed)
         };
         assert_eq!(failed_after(ErrorCode::None, ErrorCode::None), 0);
-        assert_eq!(failed_after(ErrorCode::None, ErrorCode::IneligibleReplica), 1);
+        assert_eq!(
+            failed_after(ErrorCode::None, ErrorCode::IneligibleReplica),
+            1
+        );
         assert_eq!(failed_after(ErrorCode::NotController, ErrorCode::None), 2);
     }
 }

@@ -85,17 +85,26 @@ impl FollowerProgress {
 
     /// Returns whether the follower is at the log end, or was within `replica.lag.time.max.ms`.
     fn is_caught_up(&self, moment: &Moment<'_>) -> bool {
-        let is_recent = |caught_up_ms| moment.now_ms.saturating_sub(caught_up_ms) <= moment.max_lag_ms;
-        self.log_end_offset == moment.log_end_offset || self.last_caught_up_ms.is_some_and(is_recent)
+        let is_recent =
+            |caught_up_ms| moment.now_ms.saturating_sub(caught_up_ms) <= moment.max_lag_ms;
+        self.log_end_offset == moment.log_end_offset
+            || self.last_caught_up_ms.is_some_and(is_recent)
     }
 
     /// Returns whether the follower is eligible for the ISR: it is not fenced or shutting down, has
     /// not restarted since its last fetch, and its log directory is online.
     fn may_join(&self, moment: &Moment<'_>) -> bool {
         let directory = moment.registration.directory(self.replica_id);
-        let registered = moment.cluster.broker(self.replica_id).filter(|broker| broker.is_active());
-        let registered = registered.filter(|broker| directory.is_none_or(|id| broker.has_online_directory(id)));
-        registered.is_some_and(|broker| self.broker_epoch.is_some_and(|epoch| epoch == -1 || epoch == broker.epoch))
+        let registered = moment
+            .cluster
+            .broker(self.replica_id)
+            .filter(|broker| broker.is_active());
+        let registered =
+            registered.filter(|broker| directory.is_none_or(|id| broker.has_online_directory(id)));
+        registered.is_some_and(|broker| {
+            self.broker_epoch
+                .is_some_and(|epoch| epoch == -1 || epoch == broker.epoch)
+        })
     }
 }
 
@@ -129,8 +138,13 @@ impl Followers {
     /// Applies a registration's replica set. `is_new` means that its partition epoch is new, in
     /// which case it supersedes any pending ISR change.
     pub fn register(&mut self, broker_id: i32, registration: &PartitionRegistration, is_new: bool) {
-        self.progress.retain(|follower| registration.replicas.contains(&follower.replica_id));
-        for &replica_id in registration.replicas.iter().filter(|&&replica_id| replica_id != broker_id) {
+        self.progress
+            .retain(|follower| registration.replicas.contains(&follower.replica_id));
+        for &replica_id in registration
+            .replicas
+            .iter()
+            .filter(|&&replica_id| replica_id != broker_id)
+        {
             if self.of(replica_id).is_none() {
                 self.progress.push(FollowerProgress::new(replica_id));
             }
@@ -141,16 +155,35 @@ impl Followers {
     }
 
     /// Resets follower progress for a new leader epoch. Source: `Replica.resetReplicaState`.
-    pub fn begin_epoch(&mut self, isr: &[i32], epoch_start_offset: i64, is_new_leader: bool, now_ms: u64) {
+    pub fn begin_epoch(
+        &mut self,
+        isr: &[i32],
+        epoch_start_offset: i64,
+        is_new_leader: bool,
+        now_ms: u64,
+    ) {
         self.epoch_start_offset = epoch_start_offset;
         self.pending = None;
         for follower in &mut self.progress {
-            let known = if is_new_leader { FollowerProgress::new(follower.replica_id) } else { *follower };
+            let known = if is_new_leader {
+                FollowerProgress::new(follower.replica_id)
+            } else {
+                *follower
+            };
             // A follower outside the ISR must not hold the high watermark back.
             let since_ms = isr.contains(&follower.replica_id).then_some(now_ms);
-            let leader_end_at_last_fetch = if is_new_leader { -1 } else { epoch_start_offset };
+            let leader_end_at_last_fetch = if is_new_leader {
+                -1
+            } else {
+                epoch_start_offset
+            };
             let last_fetch_ms = if is_new_leader { None } else { since_ms };
-            *follower = FollowerProgress { leader_end_at_last_fetch, last_fetch_ms, last_caught_up_ms: since_ms, ..known };
+            *follower = FollowerProgress {
+                leader_end_at_last_fetch,
+                last_fetch_ms,
+                last_caught_up_ms: since_ms,
+                ..known
+            };
         }
     }
 
@@ -159,7 +192,9 @@ impl Followers {
     }
 
     fn of(&self, replica_id: i32) -> Option<&FollowerProgress> {
-        self.progress.iter().find(|follower| follower.replica_id == replica_id)
+        self.progress
+            .iter()
+            .find(|follower| follower.replica_id == replica_id)
     }
 
     pub fn contains(&self, replica_id: i32) -> bool {
@@ -168,17 +203,32 @@ impl Followers {
 
     /// Returns whether a follower refetches records that were available at its previous fetch.
     pub(crate) fn is_stuck(&self, replica_id: i32, fetch_offset: i64) -> bool {
-        self.of(replica_id).is_some_and(|it| it.log_end_offset == fetch_offset && it.leader_end_at_last_fetch > fetch_offset)
+        self.of(replica_id).is_some_and(|it| {
+            it.log_end_offset == fetch_offset && it.leader_end_at_last_fetch > fetch_offset
+        })
     }
 
     /// Records a follower's fetch offset as its log end offset. Fails if the fetch has a stale
     /// broker epoch. Source: `Replica.updateFetchStateOrThrow`.
-    pub fn note_fetch(&mut self, fetch: &FollowerFetch, fetch_offset: i64, moment: &Moment<'_>) -> Result<Progressed, ErrorCode> {
-        let registered = moment.cluster.broker(fetch.replica_id).filter(|broker| !broker.fenced);
-        if fetch.broker_epoch != -1 && registered.is_some_and(|broker| broker.epoch > fetch.broker_epoch) {
+    pub fn note_fetch(
+        &mut self,
+        fetch: &FollowerFetch,
+        fetch_offset: i64,
+        moment: &Moment<'_>,
+    ) -> Result<Progressed, ErrorCode> {
+        let registered = moment
+            .cluster
+            .broker(fetch.replica_id)
+            .filter(|broker| !broker.fenced);
+        if fetch.broker_epoch != -1
+            && registered.is_some_and(|broker| broker.epoch > fetch.broker_epoch)
+        {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let follower = self.progress.iter_mut().find(|follower| follower.replica_id == fetch.replica_id);
+        let follower = self
+            .progress
+            .iter_mut()
+            .find(|follower| follower.replica_id == fetch.replica_id);
         let follower = follower.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let caught_up_ms = if fetch_offset >= moment.log_end_offset {
             Some(moment.now_ms)
@@ -187,8 +237,10 @@ impl Followers {
         } else {
             None
         };
-        let progressed =
-            Progressed { end: follower.log_end_offset != fetch_offset, start: follower.log_start_offset != fetch.log_start_offset };
+        let progressed = Progressed {
+            end: follower.log_end_offset != fetch_offset,
+            start: follower.log_start_offset != fetch.log_start_offset,
+        };
         *follower = FollowerProgress {
             replica_id: fetch.replica_id,
             log_end_offset: fetch_offset,
@@ -209,56 +261,101 @@ impl Followers {
             return None;
         }
         let counts = |follower: &&FollowerProgress| self.counts(follower, moment);
-        let ends = self.progress.iter().filter(|follower| follower.log_end_offset < moment.log_end_offset).filter(counts);
-        Some(ends.map(|follower| follower.log_end_offset).min().unwrap_or(moment.log_end_offset))
+        let ends = self
+            .progress
+            .iter()
+            .filter(|follower| follower.log_end_offset < moment.log_end_offset)
+            .filter(counts);
+        Some(
+            ends.map(|follower| follower.log_end_offset)
+                .min()
+                .unwrap_or(moment.log_end_offset),
+        )
     }
 
     fn counts(&self, follower: &FollowerProgress, moment: &Moment<'_>) -> bool {
-        self.is_in_maximal_isr(follower.replica_id, moment) || (follower.is_caught_up(moment) && follower.may_join(moment))
+        self.is_in_maximal_isr(follower.replica_id, moment)
+            || (follower.is_caught_up(moment) && follower.may_join(moment))
     }
 
     /// Returns whether the high watermark waits for this follower.
     pub(crate) fn waits_for(&self, replica_id: i32, moment: &Moment<'_>) -> bool {
-        self.of(replica_id).is_some_and(|follower| self.counts(follower, moment))
+        self.of(replica_id)
+            .is_some_and(|follower| self.counts(follower, moment))
     }
 
     fn is_in_maximal_isr(&self, replica_id: i32, moment: &Moment<'_>) -> bool {
-        moment.registration.isr.contains(&replica_id) || self.pending.as_ref().is_some_and(|change| change.contains(replica_id))
+        moment.registration.isr.contains(&replica_id)
+            || self
+                .pending
+                .as_ref()
+                .is_some_and(|change| change.contains(replica_id))
     }
 
     pub fn maximal_isr_len(&self, registration: &PartitionRegistration) -> usize {
-        self.pending.as_ref().map_or(0, |change| change.isr.len()).max(registration.isr.len())
+        self.pending
+            .as_ref()
+            .map_or(0, |change| change.isr.len())
+            .max(registration.isr.len())
     }
 
     /// Returns the lowest log start offset of the replicas whose brokers are alive, for
     /// DeleteRecords. Source: `Partition.lowWatermarkIfLeader`.
     pub fn low_watermark(&self, log_start_offset: i64, cluster: &ClusterImage) -> i64 {
-        let is_alive = |follower: &&FollowerProgress| cluster.broker(follower.replica_id).is_some_and(|broker| !broker.fenced);
-        self.progress.iter().filter(is_alive).map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
+        let is_alive = |follower: &&FollowerProgress| {
+            cluster
+                .broker(follower.replica_id)
+                .is_some_and(|broker| !broker.fenced)
+        };
+        self.progress
+            .iter()
+            .filter(is_alive)
+            .map(|follower| follower.log_start_offset)
+            .fold(log_start_offset, i64::min)
     }
 
     pub(super) fn min_log_start_offset(&self, replicas: &[i32], log_start_offset: i64) -> i64 {
-        let chosen = self.progress.iter().filter(|follower| replicas.contains(&follower.replica_id));
-        chosen.map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
+        let chosen = self
+            .progress
+            .iter()
+            .filter(|follower| replicas.contains(&follower.replica_id));
+        chosen
+            .map(|follower| follower.log_start_offset)
+            .fold(log_start_offset, i64::min)
     }
 
-    /// Returns the in-sync follower in the reader's rack that has the most records, or `None` if the
-    /// reader should read from the leader. Sources: `ReplicaManager.findPreferredReadReplica`,
+    /// Returns the in-sync follower in the reader's rack that has the most records, or `None` if
+    /// the reader should read from the leader. Sources: `ReplicaManager.findPreferredReadReplica`,
     /// `RackAwareReplicaSelector`.
     pub fn preferred_replica(&self, reader: &Reader<'_>, moment: &Moment<'_>) -> Option<i32> {
         let is_near = |replica_id| {
-            let broker = moment.cluster.broker(replica_id).filter(|broker| !broker.fenced && broker.listener(reader.listener).is_some());
+            let broker = moment
+                .cluster
+                .broker(replica_id)
+                .filter(|broker| !broker.fenced && broker.listener(reader.listener).is_some());
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(reader.rack))
         };
         if is_near(moment.registration.leader) {
             return None;
         }
         let has_records = |follower: &&FollowerProgress| {
-            follower.log_start_offset <= reader.fetch_offset && reader.fetch_offset <= follower.log_end_offset
+            follower.log_start_offset <= reader.fetch_offset
+                && reader.fetch_offset <= follower.log_end_offset
         };
-        let in_sync = self.progress.iter().filter(|follower| moment.registration.isr.contains(&follower.replica_id));
-        let near = in_sync.filter(has_records).filter(|follower| is_near(follower.replica_id));
-        let best = near.max_by_key(|follower| (follower.log_end_offset, follower.last_caught_up_ms, follower.replica_id));
+        let in_sync = self
+            .progress
+            .iter()
+            .filter(|follower| moment.registration.isr.contains(&follower.replica_id));
+        let near = in_sync
+            .filter(has_records)
+            .filter(|follower| is_near(follower.replica_id));
+        let best = near.max_by_key(|follower| {
+            (
+                follower.log_end_offset,
+                follower.last_caught_up_ms,
+                follower.replica_id,
+            )
+        });
         best.map(|follower| follower.replica_id)
     }
 
@@ -299,8 +396,19 @@ impl Followers {
         if self.pending.is_some() {
             return false;
         }
-        let stays = |replica_id| replica_id == broker_id || self.of(replica_id).is_some_and(|follower| follower.is_caught_up(moment));
-        let isr: Vec<i32> = moment.registration.isr.iter().copied().filter(|&replica_id| stays(replica_id)).collect();
+        let stays = |replica_id| {
+            replica_id == broker_id
+                || self
+                    .of(replica_id)
+                    .is_some_and(|follower| follower.is_caught_up(moment))
+        };
+        let isr: Vec<i32> = moment
+            .registration
+            .isr
+            .iter()
+            .copied()
+            .filter(|&replica_id| stays(replica_id))
+            .collect();
         if isr.len() == moment.registration.isr.len() {
             return false;
         }
@@ -312,12 +420,18 @@ impl Followers {
         let epoch = |replica_id| match self.of(replica_id) {
             Some(follower) => follower.broker_epoch.unwrap_or(-1),
             // The leader has no follower state, so take its broker epoch from the metadata.
-            None => moment.cluster.broker(replica_id).map_or(-1, |broker| broker.epoch),
+            None => moment
+                .cluster
+                .broker(replica_id)
+                .map_or(-1, |broker| broker.epoch),
         };
         self.pending = Some(IsrChange {
             leader_epoch: moment.registration.leader_epoch,
             partition_epoch: moment.registration.partition_epoch,
-            isr: isr.into_iter().map(|replica_id| (replica_id, epoch(replica_id))).collect(),
+            isr: isr
+                .into_iter()
+                .map(|replica_id| (replica_id, epoch(replica_id)))
+                .collect(),
         });
     }
 }

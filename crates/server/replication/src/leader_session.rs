@@ -55,7 +55,10 @@ struct FetchTarget {
 impl LeaderSession {
     /// Adds a partition to the fetch, or updates its fetch position.
     pub fn want(&mut self, key: PartitionKey, leader_epoch: i32, position: Position) {
-        let wanted = FetchTarget { leader_epoch, position };
+        let wanted = FetchTarget {
+            leader_epoch,
+            position,
+        };
         let known = self.wanted.insert(key, wanted);
         if known.is_none() {
             self.order.join(&key);
@@ -87,13 +90,16 @@ impl LeaderSession {
     /// Returns whether the next request opens a large session. That request should not long-poll,
     /// because only incremental fetches can be interrupted.
     pub(crate) fn is_opening(&self) -> bool {
-        self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION_PARTITIONS
+        self.epoch == INITIAL_EPOCH
+            && !self.is_denied
+            && self.wanted.len() > SMALL_SESSION_PARTITIONS
     }
 
     /// Returns how long to wait after requesting an early response, which grows with the cost of a
     /// new session. Returns `None` if there is no large session to keep.
     pub(crate) fn hurry_timeout_ms(&self) -> Option<u64> {
-        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION_PARTITIONS).then_some(20 + self.wanted.len() as u64 / 100)
+        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION_PARTITIONS)
+            .then_some(20 + self.wanted.len() as u64 / 100)
     }
 
     pub fn position(&self, key: PartitionKey) -> Option<Position> {
@@ -104,10 +110,19 @@ impl LeaderSession {
     pub fn fill(&self, request: &mut FetchRequest, partition_max_bytes: i32) {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
         let mut add = |&(topic_id, partition): &PartitionKey, wanted: &FetchTarget| {
-            if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
-                request.topics.push(FetchTopic { topic_id, ..Default::default() });
+            if request
+                .topics
+                .last()
+                .is_none_or(|topic| topic.topic_id != topic_id)
+            {
+                request.topics.push(FetchTopic {
+                    topic_id,
+                    ..Default::default()
+                });
             }
-            let Some(topic) = request.topics.last_mut() else { return };
+            let Some(topic) = request.topics.last_mut() else {
+                return;
+            };
             topic.partitions.push(FetchPartition {
                 partition,
                 current_leader_epoch: wanted.leader_epoch,
@@ -119,9 +134,16 @@ impl LeaderSession {
             });
         };
         let is_full = self.epoch == INITIAL_EPOCH;
-        let unsent = self.unsent.iter().filter_map(|key| self.wanted.get_key_value(key));
+        let unsent = self
+            .unsent
+            .iter()
+            .filter_map(|key| self.wanted.get_key_value(key));
         if is_full || self.has_new {
-            let mut named: Vec<_> = if is_full { self.wanted.iter().collect() } else { unsent.collect() };
+            let mut named: Vec<_> = if is_full {
+                self.wanted.iter().collect()
+            } else {
+                unsent.collect()
+            };
             self.order.sort(&mut named, |(key, _)| key);
             named.into_iter().for_each(|(key, wanted)| add(key, wanted));
         } else {
@@ -131,9 +153,17 @@ impl LeaderSession {
             return;
         }
         for &(topic_id, partition) in &self.forgotten {
-            match request.forgotten_topics_data.last_mut().filter(|topic| topic.topic_id == topic_id) {
+            match request
+                .forgotten_topics_data
+                .last_mut()
+                .filter(|topic| topic.topic_id == topic_id)
+            {
                 Some(topic) => topic.partitions.push(partition),
-                None => request.forgotten_topics_data.push(ForgottenTopic { topic_id, partitions: vec![partition], ..Default::default() }),
+                None => request.forgotten_topics_data.push(ForgottenTopic {
+                    topic_id,
+                    partitions: vec![partition],
+                    ..Default::default()
+                }),
             }
         }
     }
@@ -166,7 +196,11 @@ mod tests {
     const TOPIC: Uuid = Uuid::from_u128(7);
 
     fn position_at(fetch_offset: i64) -> Position {
-        Position { fetch_offset, last_fetched_epoch: 1, log_start_offset: 0 }
+        Position {
+            fetch_offset,
+            last_fetched_epoch: 1,
+            log_start_offset: 0,
+        }
     }
 
     /// ((session id, epoch), requested offsets, forgotten partitions).
@@ -178,8 +212,14 @@ mod tests {
         let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
         (
             (request.session_id, request.session_epoch),
-            partitions.map(|it| (it.partition, it.fetch_offset)).collect(),
-            request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.clone()).collect(),
+            partitions
+                .map(|it| (it.partition, it.fetch_offset))
+                .collect(),
+            request
+                .forgotten_topics_data
+                .iter()
+                .flat_map(|topic| topic.partitions.clone())
+                .collect(),
         )
     }
 
@@ -227,7 +267,9 @@ mod tests {
             let mut session = LeaderSession::default();
             (0..3).for_each(|partition| session.want((TOPIC, partition), 1, position_at(5)));
             session.confirm(session_id);
-            [0, 2].iter().for_each(|&partition| session.order.move_to_end(&(TOPIC, partition)));
+            [0, 2]
+                .iter()
+                .for_each(|&partition| session.order.move_to_end(&(TOPIC, partition)));
             (0..3).for_each(|partition| session.forget((TOPIC, partition)));
             (0..3).for_each(|partition| session.want((TOPIC, partition), 1, position_at(5)));
             assert_eq!(request(&session).1, [(1, 5), (0, 5), (2, 5)]);
@@ -247,7 +289,11 @@ mod tests {
         session.begin_again();
         assert_eq!(state(&session), (true, None));
         session.confirm(NO_SESSION);
-        assert_eq!(state(&session), (false, None), "requests that never wait would spin");
+        assert_eq!(
+            state(&session),
+            (false, None),
+            "requests that never wait would spin"
+        );
     }
 
     #[test]

@@ -34,7 +34,9 @@ use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
 use ottla_log::storage::errors::{AppendError, StorageError};
 use ottla_log::storage::inflate::BatchInspection;
-use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
+use ottla_log::storage::log::{
+    AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard,
+};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
@@ -144,11 +146,20 @@ impl<L: ReplicaLog> Partition<L> {
         log: Option<Arc<L>>,
     ) -> Partition<L> {
         // Errors can be ignored here, because they take the log directory offline.
-        let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
+        let gaps = log
+            .as_ref()
+            .filter(|_| registration.replicas.len() > 1)
+            .and_then(|log| log.unexplained_gaps().ok());
         if gaps.as_ref().is_some_and(|gaps| !gaps.is_empty()) {
-            host.repairs.logs_with_gaps.lock().push(topic_partition.clone());
+            host.repairs
+                .logs_with_gaps
+                .lock()
+                .push(topic_partition.clone());
         }
-        let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), LastCopyTracker::new(registration.leader_epoch));
+        let (disk, agreement) = (
+            log.as_ref().and_then(|log| log.disk()),
+            LastCopyTracker::new(registration.leader_epoch),
+        );
         let state = State {
             log,
             registration,
@@ -222,7 +233,9 @@ impl<L: ReplicaLog> Partition<L> {
         append: impl Into<LeaderAppend>,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
+        self.append(required_acks, i32::MAX, |log, leader_epoch| {
+            log.append_as_leader(records, leader_epoch, append.into())
+        })
     }
 
     /// Appends with `acks=all` for a coordinator that loaded the partition in `since_epoch`. Fails
@@ -234,7 +247,9 @@ impl<L: ReplicaLog> Partition<L> {
         append: impl Into<LeaderAppend>,
         since_epoch: i32,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append(-1, since_epoch, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
+        self.append(-1, since_epoch, |log, leader_epoch| {
+            log.append_as_leader(records, leader_epoch, append.into())
+        })
     }
 
     fn append(
@@ -243,10 +258,13 @@ impl<L: ReplicaLog> Partition<L> {
         since_epoch: i32,
         append: impl FnOnce(&L, i32) -> Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.check_not_deposed().map_err(PartitionAppendError::Refused)?;
+        self.check_not_deposed()
+            .map_err(PartitionAppendError::Refused)?;
         // Hold the read lock during the append, so that the leader epoch cannot change midway.
         let state = self.state();
-        let log = state.leader_log_since(self.host.broker_id, since_epoch).map_err(PartitionAppendError::Refused)?;
+        let log = state
+            .leader_log_since(self.host.broker_id, since_epoch)
+            .map_err(PartitionAppendError::Refused)?;
         let isr = &state.registration.isr;
         if required_acks == -1 && (isr.len() as i64) < state.effective_min_insync_replicas(log) {
             return Err(PartitionAppendError::Refused(ErrorCode::NotEnoughReplicas));
@@ -256,7 +274,9 @@ impl<L: ReplicaLog> Partition<L> {
             // The disk may have been marked failed during the write, and leadership may have moved.
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
-        let advanced = appended.is_ok() && isr.as_slice() == [self.host.broker_id] && state.advance_high_watermark(&self.host);
+        let advanced = appended.is_ok()
+            && isr.as_slice() == [self.host.broker_id]
+            && state.advance_high_watermark(&self.host);
         let has_followers = state.followers.is_some();
         drop(state);
         if let Err(AppendError::Storage(error)) = &appended {
@@ -264,7 +284,8 @@ impl<L: ReplicaLog> Partition<L> {
         }
         let appended = appended?;
         // The write may have hung until after a hand-over.
-        self.check_not_deposed().map_err(PartitionAppendError::Refused)?;
+        self.check_not_deposed()
+            .map_err(PartitionAppendError::Refused)?;
         if has_followers {
             self.mark_for_isr_check();
             self.follower_waiters.wake_chained();
@@ -309,7 +330,10 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn is_committed(&self, offset: i64, since_epoch: i32) -> Result<bool, ErrorCode> {
         self.check_not_deposed()?;
         let state = self.state();
-        Ok(state.leader_log_since(self.host.broker_id, since_epoch)?.high_watermark() >= offset)
+        Ok(state
+            .leader_log_since(self.host.broker_id, since_epoch)?
+            .high_watermark()
+            >= offset)
     }
 
     /// Waits until [`Partition::is_committed`] returns true, or returns its error.
@@ -337,7 +361,11 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns the waiters on the log end if `is_follower`, else on the high watermark.
     pub fn waiters(&self, is_follower: bool) -> &Arc<WaiterSet> {
-        if is_follower { &self.follower_waiters } else { &self.waiters }
+        if is_follower {
+            &self.follower_waiters
+        } else {
+            &self.waiters
+        }
     }
 
     fn mark_for_isr_check(&self) {
@@ -364,7 +392,9 @@ impl<L: ReplicaLog> Partition<L> {
             {
                 self.host.request_upload(&self.topic_partition);
             }
-            if registration.leader_epoch > state.registration.leader_epoch || registration.leader != self.host.broker_id {
+            if registration.leader_epoch > state.registration.leader_epoch
+                || registration.leader != self.host.broker_id
+            {
                 self.is_deposed.store(false, Ordering::Release);
             }
             state.registration = Arc::clone(registration);
@@ -397,10 +427,15 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Swaps in the log from `replace`, if any, with appends blocked. Returns whether it did.
-    pub fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<L>>, E>) -> Result<bool, E> {
+    pub fn replace_log<E>(
+        &self,
+        replace: impl FnOnce() -> Result<Option<Arc<L>>, E>,
+    ) -> Result<bool, E> {
         let taken = {
             let mut state = self.state_mut();
-            let Some(log) = replace()? else { return Ok(false) };
+            let Some(log) = replace()? else {
+                return Ok(false);
+            };
             *self.state.disk() = log.disk();
             state.log = Some(log);
             self.sync_state.forget_failure();
@@ -431,7 +466,10 @@ impl<L: ReplicaLog> Partition<L> {
             return;
         }
         if self.state_mut().drop_offline_log(&self.host).is_some() {
-            tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
+            tracing::error!(
+                "{}: {error}; taking the partition offline",
+                self.topic_partition
+            );
             self.wake_all();
         }
     }
@@ -463,7 +501,9 @@ impl Partition {
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
         let limit = self.max_decompressed_message_bytes();
-        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_inspected(records, content, limit, leader_epoch, append))
+        self.append(required_acks, i32::MAX, |log, leader_epoch| {
+            log.append_inspected(records, content, limit, leader_epoch, append)
+        })
     }
 
     pub(super) fn max_decompressed_message_bytes(&self) -> Option<NonZeroU32> {
@@ -471,7 +511,8 @@ impl Partition {
     }
 
     pub(super) fn set_max_decompressed_message_bytes(&self, limit: Option<NonZeroU32>) {
-        self.max_decompressed_message_bytes.store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
+        self.max_decompressed_message_bytes
+            .store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
     }
 
     #[doc(hidden)]
@@ -483,7 +524,14 @@ impl Partition {
         required_acks: i16,
         transaction: AppendTransaction,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append_as_leader(records, LeaderAppend { origin, transaction }, required_acks)
+        self.append_as_leader(
+            records,
+            LeaderAppend {
+                origin,
+                transaction,
+            },
+            required_acks,
+        )
     }
 
     /// Starts transaction verification on the leader's log; see [`Log::maybe_begin_verification`].
@@ -496,7 +544,12 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
         self.check_disk()?;
         let log = self.leader_log(-1)?;
-        let begun = log.maybe_begin_verification(producer_id, producer_epoch, sequence, supports_epoch_bump);
+        let begun = log.maybe_begin_verification(
+            producer_id,
+            producer_epoch,
+            sequence,
+            supports_epoch_bump,
+        );
         begun.map_err(|error| append_error_code(&error))
     }
 }
@@ -507,7 +560,9 @@ impl<L: ReplicaLog> State<L> {
     fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
         self.tier_status = self.next_tier_status(host);
         let registration = &self.registration;
-        let leads = registration.leader == host.broker_id && host.is_registered() && self.tier_status != TierStatus::AwaitsStore;
+        let leads = registration.leader == host.broker_id
+            && host.is_registered()
+            && self.tier_status != TierStatus::AwaitsStore;
         let Some(log) = self.log.as_ref().filter(|_| leads) else {
             if self.leading_since.take().is_some() {
                 self.lost_leadership_ms = Some(host.clock.monotonic_ms());
@@ -518,7 +573,9 @@ impl<L: ReplicaLog> State<L> {
         log.set_lost_end(false)?;
         let is_new_leader = self.leading_since.is_none();
         let log_end_offset = log.log_end_offset();
-        let begins_epoch = log.latest_epoch().is_none_or(|epoch| epoch < registration.leader_epoch);
+        let begins_epoch = log
+            .latest_epoch()
+            .is_none_or(|epoch| epoch < registration.leader_epoch);
         if begins_epoch {
             // Lets followers with records of later epochs find where to truncate.
             log.assign_epoch_start_offset(registration.leader_epoch, log_end_offset)?;
@@ -531,7 +588,12 @@ impl<L: ReplicaLog> State<L> {
             let followers = self.followers.get_or_insert_default().get_mut();
             followers.register(host.broker_id, registration, is_new);
             if begins_epoch || is_new_leader {
-                followers.begin_epoch(&registration.isr, log_end_offset, is_new_leader, host.clock.monotonic_ms());
+                followers.begin_epoch(
+                    &registration.isr,
+                    log_end_offset,
+                    is_new_leader,
+                    host.clock.monotonic_ms(),
+                );
             }
         }
         self.advance_high_watermark(host);
@@ -583,13 +645,21 @@ impl<L: ReplicaLog> State<L> {
         }
         let log = self.log.as_ref().ok_or(ErrorCode::KafkaStorageError)?;
         // The metadata can list this broker as leader shortly before its registration arrives.
-        if self.leading_since.is_some() { Ok(log) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        if self.leading_since.is_some() {
+            Ok(log)
+        } else {
+            Err(ErrorCode::NotLeaderOrFollower)
+        }
     }
 
     /// Returns the log if this broker has been leader continuously since `since_epoch`.
     fn leader_log_since(&self, broker_id: i32, since_epoch: i32) -> Result<&Arc<L>, ErrorCode> {
         let log = self.leader_log(broker_id)?;
-        if self.leading_since.is_none_or(|since| since_epoch < since) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(log) }
+        if self.leading_since.is_none_or(|since| since_epoch < since) {
+            Err(ErrorCode::NotLeaderOrFollower)
+        } else {
+            Ok(log)
+        }
     }
 
     /// Returns `min.insync.replicas`, capped at the replica count. Source:

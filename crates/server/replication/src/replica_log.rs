@@ -19,10 +19,25 @@ pub trait ReplicaLog {
     fn last_stable_offset(&self) -> i64;
     fn latest_epoch(&self) -> Option<i32>;
     fn end_offset_for_epoch(&self, leader_epoch: i32) -> Option<(i32, i64)>;
-    fn assign_epoch_start_offset(&self, leader_epoch: i32, start_offset: i64) -> Result<(), StorageError>;
-    fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: LeaderAppend) -> Result<AppendInfo, AppendError>;
+    fn assign_epoch_start_offset(
+        &self,
+        leader_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), StorageError>;
+    fn append_as_leader(
+        &self,
+        records: &[u8],
+        leader_epoch: i32,
+        append: LeaderAppend,
+    ) -> Result<AppendInfo, AppendError>;
     fn append_as_follower(&self, records: &[u8]) -> Result<AppendInfo, AppendError>;
-    fn read(&self, fetch_offset: i64, max_bytes: usize, min_one_message: bool, isolation: FetchIsolation) -> Result<ReadInfo, ReadError>;
+    fn read(
+        &self,
+        fetch_offset: i64,
+        max_bytes: usize,
+        min_one_message: bool,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError>;
     #[doc(hidden)]
     fn read_for_consumer(
         &self,
@@ -132,11 +147,20 @@ impl ReplicaLog for Log {
         self.end_offset_for_epoch(leader_epoch)
     }
 
-    fn assign_epoch_start_offset(&self, leader_epoch: i32, start_offset: i64) -> Result<(), StorageError> {
+    fn assign_epoch_start_offset(
+        &self,
+        leader_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), StorageError> {
         self.assign_epoch_start_offset(leader_epoch, start_offset)
     }
 
-    fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: LeaderAppend) -> Result<AppendInfo, AppendError> {
+    fn append_as_leader(
+        &self,
+        records: &[u8],
+        leader_epoch: i32,
+        append: LeaderAppend,
+    ) -> Result<AppendInfo, AppendError> {
         self.append_as_leader(records, leader_epoch, append)
     }
 
@@ -144,7 +168,13 @@ impl ReplicaLog for Log {
         self.append_as_follower(records)
     }
 
-    fn read(&self, fetch_offset: i64, max_bytes: usize, min_one_message: bool, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+    fn read(
+        &self,
+        fetch_offset: i64,
+        max_bytes: usize,
+        min_one_message: bool,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
         self.read(fetch_offset, max_bytes, min_one_message, isolation)
     }
 
@@ -179,7 +209,11 @@ impl ReplicaLog for Log {
     }
 
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
-        Ok(self.unexplained_gaps()?.into_iter().chain(self.gap_before_last_batch()).collect())
+        Ok(self
+            .unexplained_gaps()?
+            .into_iter()
+            .chain(self.gap_before_last_batch())
+            .collect())
     }
 
     fn look_for_damage(&self, offset: i64, max_bytes: usize) {

@@ -35,7 +35,9 @@ pub use self::switch_off::Drain;
 #[doc(hidden)]
 pub use self::tiers::TierConfigs;
 use ottla_log::metadata::delta::MetadataDelta;
-use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::image::{
+    ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory,
+};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::log::Log;
@@ -95,8 +97,9 @@ struct HostedTopic {
     partitions: HashMap<i32, Arc<Partition>, FixedState>,
 }
 
-/// Returns a map with a faster hash than the default, because requests look up each of their partitions.
-/// The seed comes from the standard library, because foldhash's own is derived only from addresses.
+/// Returns a map with a faster hash than the default, because requests look up each of their
+/// partitions. The seed comes from the standard library, because foldhash's own is derived only
+/// from addresses.
 fn lookup_map<K, V>() -> HashMap<K, V, FixedState> {
     HashMap::with_hasher(FixedState::with_seed(RandomState::new().hash_one(0)))
 }
@@ -104,7 +107,11 @@ fn lookup_map<K, V>() -> HashMap<K, V, FixedState> {
 impl Replicas {
     /// Creates the replica manager. It has no partitions until the first image is published.
     pub fn new(broker_id: i32, log_dirs: Arc<LogDirs>, log_configs: LogConfigs) -> Replicas {
-        Replicas::on(Arc::new(Host::new(broker_id, SystemClock::shared(), MAX_LAG_MS)), log_dirs, log_configs)
+        Replicas::on(
+            Arc::new(Host::new(broker_id, SystemClock::shared(), MAX_LAG_MS)),
+            log_dirs,
+            log_configs,
+        )
     }
 
     /// Creates the replica manager with the given `host`, which supplies the clock and limits.
@@ -131,7 +138,10 @@ impl Replicas {
 
     #[doc(hidden)]
     pub fn with_record_limits(self, record_limits: RecordLimits) -> Replicas {
-        Replicas { record_limits, ..self }
+        Replicas {
+            record_limits,
+            ..self
+        }
     }
 
     /// Installs the replica fetchers. Call before the first image is published.
@@ -153,11 +163,15 @@ impl Replicas {
 
     /// Assigns follower partitions to the fetchers for their current leaders.
     fn assign_fetchers<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
-        let (stalled, others): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|partition| partition.is_stalled());
+        let (stalled, others): (Vec<_>, Vec<_>) = partitions
+            .into_iter()
+            .partition(|partition| partition.is_stalled());
         if let Some(fetchers) = self.fetchers.get() {
             fetchers.assign(others);
         }
-        stalled.iter().for_each(|partition| self.host.defer_partition(partition.topic_partition()));
+        stalled
+            .iter()
+            .for_each(|partition| self.host.defer_partition(partition.topic_partition()));
     }
 
     /// Registers a partition for group commit. Called whenever it gets a new log.
@@ -183,7 +197,10 @@ impl Replicas {
     /// NOT_LEADER_OR_FOLLOWER if it has no replica here.
     pub fn partition(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, ErrorCode> {
         let topics = self.topics.read();
-        if let Some(found) = topics.get(topic).and_then(|hosted| hosted.partitions.get(&partition)) {
+        if let Some(found) = topics
+            .get(topic)
+            .and_then(|hosted| hosted.partitions.get(&partition))
+        {
             return Ok(Arc::clone(found));
         }
         drop(topics);
@@ -196,13 +213,21 @@ impl Replicas {
     /// Returns all partitions on this broker in any order.
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.read();
-        topics.values().flat_map(|hosted| hosted.partitions.values().cloned()).collect()
+        topics
+            .values()
+            .flat_map(|hosted| hosted.partitions.values().cloned())
+            .collect()
     }
 
     /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag_flag`].
     pub(super) fn take_lagging(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.read();
-        topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag_flag()).cloned().collect()
+        topics
+            .values()
+            .flat_map(|hosted| hosted.partitions.values())
+            .filter(|partition| partition.take_lag_flag())
+            .cloned()
+            .collect()
     }
 
     /// Returns the last image that was applied to the partitions. Coordinators use this one,
@@ -214,16 +239,24 @@ impl Replicas {
     /// Returns the replica's log directory id to report to the controller, if any.
     #[doc(hidden)]
     pub fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
-        if self.lost.lock().contains(&partition_key(partition)) || self.tiers.is_refused(partition_key(partition)) {
+        if self.lost.lock().contains(&partition_key(partition))
+            || self.tiers.is_refused(partition_key(partition))
+        {
             return Some(directory::LOST);
         }
         // If the partition does not use its online log, that log may be a stale copy of an offline
         // one.
-        let is_unused = !partition.is_stalled() && partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
+        let is_unused = !partition.is_stalled()
+            && partition.log().is_err()
+            && self.log_dirs.log(partition.topic_partition()).is_some();
         // A withdrawn replica stays assigned to LOST, unless it moves to another directory.
-        let withdrawn_from =
-            self.log_dirs.directory_of(partition.topic_partition()).filter(|_| partition.is_withdrawn.load(Ordering::Acquire));
-        self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|&id| !is_unused && Some(id) != withdrawn_from)
+        let withdrawn_from = self
+            .log_dirs
+            .directory_of(partition.topic_partition())
+            .filter(|_| partition.is_withdrawn.load(Ordering::Acquire));
+        self.log_dirs
+            .announced_directory_of(partition.topic_partition())
+            .filter(|&id| !is_unused && Some(id) != withdrawn_from)
     }
 
     /// Marks partitions in newly failed log directories offline, and stops fetching them. Called
@@ -235,7 +268,14 @@ impl Replicas {
         let mut partitions = 0_usize;
         for partition in self.partitions() {
             let name = partition.topic_partition();
-            let known = || self.host.image().topics.topic_by_id(partition.topic_id())?.partition(name.partition).cloned();
+            let known = || {
+                self.host
+                    .image()
+                    .topics
+                    .topic_by_id(partition.topic_id())?
+                    .partition(name.partition)
+                    .cloned()
+            };
             if partition.leave_failed_disk(known) {
                 debug!("{name} is offline with its log directory");
                 self.assign_fetchers([&partition]);
@@ -245,7 +285,11 @@ impl Replicas {
             }
         }
         if partitions > 0 {
-            warn!(partitions, "replicas have gone offline with their log directory; kafka-log-dirs shows which directory has failed");
+            warn!(
+                partitions,
+                "replicas have gone offline with their log directory; kafka-log-dirs shows which \
+                 directory has failed"
+            );
         }
     }
 
@@ -255,7 +299,8 @@ impl Replicas {
             return;
         }
         let is_missing = |partition: &Arc<Partition>| {
-            partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(partition_key(partition)))
+            partition.is_stalled()
+                || (partition.log().is_err() && !self.tiers.is_refused(partition_key(partition)))
         };
         let missing: Vec<_> = self.partitions().into_iter().filter(is_missing).collect();
         if !missing.is_empty() {
@@ -263,27 +308,55 @@ impl Replicas {
         }
         self.assign_fetchers(&missing);
         // Do not block behind a slow metadata update; the next call retries.
-        let Some(_changing) = self.changing.try_lock() else { return };
+        let Some(_changing) = self.changing.try_lock() else {
+            return;
+        };
         let image = self.image();
-        let wanted = missing.iter().filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
-        self.change_all(&image, wanted.map(|partition| (PartitionAction::OpenLog, partition.topic_partition().clone())).collect());
+        let wanted = missing
+            .iter()
+            .filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
+        self.change_all(
+            &image,
+            wanted
+                .map(|partition| {
+                    (
+                        PartitionAction::OpenLog,
+                        partition.topic_partition().clone(),
+                    )
+                })
+                .collect(),
+        );
     }
 
     fn can_open_log(&self, partition: &Partition) -> bool {
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
-        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost.lock().contains(&partition_key(partition))
+        self.log_dirs
+            .can_create(partition.topic_partition(), assigned)
+            && !self.lost.lock().contains(&partition_key(partition))
     }
 
     /// Tries to create a partition's missing log. Returns whether it succeeded.
     fn open_missing_log(&self, partition: &Arc<Partition>, image: &MetadataImage) -> bool {
         let topic_partition = partition.topic_partition();
-        if partition.log().is_ok() || self.tiers.is_refused(partition_key(partition)) || !self.can_open_log(partition) {
+        if partition.log().is_ok()
+            || self.tiers.is_refused(partition_key(partition))
+            || !self.can_open_log(partition)
+        {
             return false;
         }
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
         let config = (self.log_configs)(image, &topic_partition.topic);
-        let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { return false };
-        self.tier_new_log(&log, self.tier_config(image, &topic_partition.topic), &partition.registration());
+        let Ok(log) = self
+            .log_dirs
+            .create(topic_partition, partition.topic_id(), assigned, config)
+        else {
+            return false;
+        };
+        self.tier_new_log(
+            &log,
+            self.tier_config(image, &topic_partition.topic),
+            &partition.registration(),
+        );
         info!("created the log of {topic_partition}");
         partition.set_online(log);
         self.register_group_commit(partition);
@@ -314,31 +387,64 @@ impl Replicas {
         self.quarantine_strays(image);
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {
-            partitions.extend(topic.partitions.iter().filter_map(|(&index, registration)| self.apply(topic, index, registration, image)));
+            partitions.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .filter_map(|(&index, registration)| {
+                        self.apply(topic, index, registration, image)
+                    }),
+            );
         }
         self.loaded.store(true, Ordering::SeqCst);
         self.assign_fetchers(&partitions);
         info!("serving {} partitions", partitions.len());
-        let offline = partitions.iter().filter(|partition| partition.log().is_err()).count().saturating_sub(self.refused_partitions());
+        let offline = partitions
+            .iter()
+            .filter(|partition| partition.log().is_err())
+            .count()
+            .saturating_sub(self.refused_partitions());
         if offline > 0 {
-            warn!(partitions = offline, "replicas are offline without their logs; kafka-log-dirs shows whether a directory has failed");
+            warn!(
+                partitions = offline,
+                "replicas are offline without their logs; kafka-log-dirs shows whether a directory \
+                 has failed"
+            );
         }
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        for (&(topic_id, index), &leader_epoch) in ottla_log::internal::maybe_unclean_elections(delta) {
-            let hosted = image.topics.topic_by_id(topic_id).and_then(|topic| self.partition(&topic.name, index).ok());
-            hosted.iter().for_each(|partition| partition.agreement.doubt(leader_epoch));
+        for (&(topic_id, index), &leader_epoch) in
+            ottla_log::internal::maybe_unclean_elections(delta)
+        {
+            let hosted = image
+                .topics
+                .topic_by_id(topic_id)
+                .and_then(|topic| self.partition(&topic.name, index).ok());
+            hosted
+                .iter()
+                .for_each(|partition| partition.agreement.doubt(leader_epoch));
         }
         let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
-            let hosted = topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index));
-            changes.extend(hosted.filter(|name| self.is_hosted(name)).map(|name| (PartitionAction::Remove, name)));
+            let hosted = topic
+                .partitions
+                .keys()
+                .map(|&index| TopicPartition::new(topic.name.clone(), index));
+            changes.extend(
+                hosted
+                    .filter(|name| self.is_hosted(name))
+                    .map(|name| (PartitionAction::Remove, name)),
+            );
         }
         for (topic, changed) in delta.changed_topics() {
             for &index in &changed.partitions {
                 let name = TopicPartition::new(topic.name.clone(), index);
-                if topic.partition(index).is_some_and(|it| it.replicas.contains(&self.host.broker_id)) || self.is_hosted(&name) {
+                if topic
+                    .partition(index)
+                    .is_some_and(|it| it.replicas.contains(&self.host.broker_id))
+                    || self.is_hosted(&name)
+                {
                     changes.push((PartitionAction::Apply, name));
                 }
             }
@@ -350,7 +456,8 @@ impl Replicas {
             let concerns_all = has_new_defaults
                 || changed.contains(&ConfigResource::broker_default())
                 || changed.contains(&ConfigResource::broker(self.host.broker_id));
-            let concerns = |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
+            let concerns =
+                |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
             self.update_hosted_partitions(image, PartitionAction::Configure, concerns);
         }
     }
@@ -360,9 +467,17 @@ impl Replicas {
     }
 
     /// Applies `change` to the local partitions of every topic selected by `concerns`.
-    fn update_hosted_partitions(&self, image: &Arc<MetadataImage>, change: PartitionAction, concerns: impl Fn(&str) -> bool) {
+    fn update_hosted_partitions(
+        &self,
+        image: &Arc<MetadataImage>,
+        change: PartitionAction,
+        concerns: impl Fn(&str) -> bool,
+    ) {
         let partitions = self.partitions();
-        let names = partitions.iter().map(|partition| partition.topic_partition()).filter(|name| concerns(&name.topic));
+        let names = partitions
+            .iter()
+            .map(|partition| partition.topic_partition())
+            .filter(|name| concerns(&name.topic));
         self.change_all(image, names.map(|name| (change, name.clone())).collect());
     }
 
@@ -370,7 +485,10 @@ impl Replicas {
     fn reapply_roles(&self, image: &Arc<MetadataImage>) {
         if !self.host.is_registered() {
             let id = self.host.broker_id;
-            error!("broker {id} was unregistered or is another process now, so this one neither leads nor follows; stop it");
+            error!(
+                "broker {id} was unregistered or is another process now, so this one neither leads \
+                 nor follows; stop it"
+            );
         }
         self.update_hosted_partitions(image, PartitionAction::ReapplyRole, |_| true);
     }
@@ -389,12 +507,17 @@ impl Replicas {
         }
         let existing = {
             let topics = self.topics.read();
-            topics.get(&topic.name).filter(|hosted| hosted.id == topic.id).and_then(|hosted| hosted.partitions.get(&index).cloned())
+            topics
+                .get(&topic.name)
+                .filter(|hosted| hosted.id == topic.id)
+                .and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
         if let Some(partition) = existing {
             // If this broker is elected in the same update that disables tiering, disable it before
             // leading.
-            if partition.log().is_ok_and(|log| log.is_tiered()) && self.tier_config(image, &topic.name).is_none() {
+            if partition.log().is_ok_and(|log| log.is_tiered())
+                && self.tier_config(image, &topic.name).is_none()
+            {
                 self.configure_tier(&partition, image);
             }
             partition.update(registration);
@@ -402,7 +525,13 @@ impl Replicas {
         }
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
         let log = self.open_log(&topic_partition, topic, registration, image);
-        let partition = Arc::new(Partition::new(&self.host, topic_partition, topic.id, Arc::clone(registration), log));
+        let partition = Arc::new(Partition::new(
+            &self.host,
+            topic_partition,
+            topic.id,
+            Arc::clone(registration),
+            log,
+        ));
         partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.register_group_commit(&partition);
         let replaced = {
@@ -410,15 +539,23 @@ impl Replicas {
             // Check that the topic still exists: newer images may have been applied during a disk
             // stall.
             self.host.image().topics.topic_by_id(topic.id)?;
-            let new = || HostedTopic { id: topic.id, partitions: lookup_map() };
+            let new = || HostedTopic {
+                id: topic.id,
+                partitions: lookup_map(),
+            };
             let hosted = topics.entry(topic.name.clone()).or_insert_with(new);
             let replaced = (hosted.id != topic.id).then(|| std::mem::replace(hosted, new()));
-            let Entry::Vacant(place) = hosted.partitions.entry(index) else { return None };
+            let Entry::Vacant(place) = hosted.partitions.entry(index) else {
+                return None;
+            };
             place.insert(Arc::clone(&partition));
             replaced
         };
         // The topic was recreated. Fail the requests that wait on the old partitions.
-        for old in replaced.iter().flat_map(|hosted| hosted.partitions.values()) {
+        for old in replaced
+            .iter()
+            .flat_map(|hosted| hosted.partitions.values())
+        {
             old.set_gone();
             self.assign_fetchers([old]);
         }
@@ -450,21 +587,45 @@ impl Replicas {
         }
         // The controller learns of new or moved logs with a delay, so the log may be in a directory
         // that is now offline. An empty replacement could then become leader.
-        let is_missing = || self.log_dirs.has_offline_directory() && self.log_dirs.directory_of(topic_partition).is_none();
-        if !self.loaded.load(Ordering::SeqCst) && may_lead(registration, self.host.broker_id) && is_missing() {
-            warn!("{topic_partition} is offline, because its log may be in an offline directory; repair that, or remove it from log.dirs");
-            self.lost.lock().insert((topic.id, topic_partition.partition));
+        let is_missing = || {
+            self.log_dirs.has_offline_directory()
+                && self.log_dirs.directory_of(topic_partition).is_none()
+        };
+        if !self.loaded.load(Ordering::SeqCst)
+            && may_lead(registration, self.host.broker_id)
+            && is_missing()
+        {
+            warn!(
+                "{topic_partition} is offline, because its log may be in an offline directory; \
+                 repair that, or remove it from log.dirs"
+            );
+            self.lost
+                .lock()
+                .insert((topic.id, topic_partition.partition));
             return None;
         }
         let config = (self.log_configs)(image, &topic.name);
-        let is_kept = self.log_dirs.log(topic_partition).is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
-        let created = match self.log_dirs.create(topic_partition, topic.id, assigned, Arc::clone(&config)) {
-            Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
-                warn!("the log of {topic_partition} belongs to an older topic of that name ({found}, not {wanted}); quarantining it");
-                self.log_dirs.mark_stray(topic_partition).and_then(|()| self.log_dirs.create(topic_partition, topic.id, assigned, config))
-            }
-            result => result,
-        };
+        let is_kept = self
+            .log_dirs
+            .log(topic_partition)
+            .is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
+        let created =
+            match self
+                .log_dirs
+                .create(topic_partition, topic.id, assigned, Arc::clone(&config))
+            {
+                Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
+                    warn!(
+                        "the log of {topic_partition} belongs to an older topic of that name \
+                         ({found}, not {wanted}); quarantining it"
+                    );
+                    self.log_dirs.mark_stray(topic_partition).and_then(|()| {
+                        self.log_dirs
+                            .create(topic_partition, topic.id, assigned, config)
+                    })
+                }
+                result => result,
+            };
         match created {
             Ok(log) if is_kept => {
                 self.set_tier_config(&log, tier_config);
@@ -486,7 +647,9 @@ impl Replicas {
     fn remove(&self, topic: &str, index: i32, topic_id: Option<Uuid>) {
         let removed = {
             let mut topics = self.topics.write();
-            let Some(hosted) = topics.get_mut(topic) else { return };
+            let Some(hosted) = topics.get_mut(topic) else {
+                return;
+            };
             let removed = hosted.partitions.remove(&index);
             if hosted.partitions.is_empty() {
                 topics.remove(topic);
@@ -496,7 +659,10 @@ impl Replicas {
         let Some(partition) = removed else { return };
         // Look the log up in `log_dirs`: a partition that is offline for lack of tiering does not
         // hold it.
-        let log = self.log_dirs.log(partition.topic_partition()).filter(|_| topic_id == Some(partition.topic_id()));
+        let log = self
+            .log_dirs
+            .log(partition.topic_partition())
+            .filter(|_| topic_id == Some(partition.topic_id()));
         let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
         partition.set_gone();
         self.lost.lock().remove(&partition_key(&partition));
@@ -505,18 +671,29 @@ impl Replicas {
         if let Some(log) = kept {
             self.quarantine_replaced(&log);
         } else if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
-            error!("the log of {} could not be deleted: {failure}", partition.topic_partition());
+            error!(
+                "the log of {} could not be deleted: {failure}",
+                partition.topic_partition()
+            );
         }
     }
 }
 
 fn assigned_directory(registration: &PartitionRegistration, broker_id: i32) -> Option<Uuid> {
-    registration.directory(broker_id).filter(|&id| id == directory::LOST || !directory::is_reserved(id))
+    registration
+        .directory(broker_id)
+        .filter(|&id| id == directory::LOST || !directory::is_reserved(id))
 }
 
 /// Returns whether this broker's replica can be elected leader without catching up first.
 fn may_lead(registration: &PartitionRegistration, broker_id: i32) -> bool {
-    [&registration.isr, &registration.elr, &registration.last_known_elr].iter().any(|brokers| brokers.contains(&broker_id))
+    [
+        &registration.isr,
+        &registration.elr,
+        &registration.last_known_elr,
+    ]
+    .iter()
+    .any(|brokers| brokers.contains(&broker_id))
 }
 
 fn partition_key(partition: &Partition) -> PartitionKey {
@@ -530,7 +707,9 @@ impl Publisher for Replicas {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let _changing = self.changing.lock();
-        self.unclean_elections.lock().update(delta, self.host.broker_id);
+        self.unclean_elections
+            .lock()
+            .update(delta, self.host.broker_id);
         let registration_changed = self.host.set_image(image);
         if self.loaded.load(Ordering::SeqCst) {
             if self.host.is_registered() {

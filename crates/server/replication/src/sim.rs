@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_log::metadata::image::{BrokerRegistration, ClusterImage, LeaderRecoveryState, NO_LEADER, PartitionRegistration};
+use ottla_log::metadata::image::{
+    BrokerRegistration, ClusterImage, LeaderRecoveryState, NO_LEADER, PartitionRegistration,
+};
 use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -71,12 +73,22 @@ impl ModelLog {
             return None;
         }
         let after = self.epochs.partition_point(|&(known, _)| known <= epoch);
-        let end_offset = self.epochs.get(after).map_or(self.end(), |&(_, start)| start);
-        Some(EpochEnd { epoch: after.checked_sub(1).map_or(epoch, |at| self.epochs[at].0), end_offset })
+        let end_offset = self
+            .epochs
+            .get(after)
+            .map_or(self.end(), |&(_, start)| start);
+        Some(EpochEnd {
+            epoch: after.checked_sub(1).map_or(epoch, |at| self.epochs[at].0),
+            end_offset,
+        })
     }
 
     fn position(&self) -> Position {
-        Position { fetch_offset: self.end(), last_fetched_epoch: self.epochs.last().map_or(-1, |&(epoch, _)| epoch), log_start_offset: 0 }
+        Position {
+            fetch_offset: self.end(),
+            last_fetched_epoch: self.epochs.last().map_or(-1, |&(epoch, _)| epoch),
+            log_start_offset: 0,
+        }
     }
 }
 
@@ -103,15 +115,39 @@ struct Broker {
 }
 
 enum Message {
-    Fetch { from: i32, to: i32, broker_epoch: i64, leader_epoch: i32, position: Position },
-    Fetched { to: i32, broker_epoch: i64, leader_epoch: i32, position: Position, response: Option<Response> },
-    AlterPartition { from: i32, broker_epoch: i64, change: IsrChange },
-    PartitionAltered { to: i32, broker_epoch: i64, change: IsrChange, response: Option<Result<Arc<PartitionRegistration>, ErrorCode>> },
+    Fetch {
+        from: i32,
+        to: i32,
+        broker_epoch: i64,
+        leader_epoch: i32,
+        position: Position,
+    },
+    Fetched {
+        to: i32,
+        broker_epoch: i64,
+        leader_epoch: i32,
+        position: Position,
+        response: Option<Response>,
+    },
+    AlterPartition {
+        from: i32,
+        broker_epoch: i64,
+        change: IsrChange,
+    },
+    PartitionAltered {
+        to: i32,
+        broker_epoch: i64,
+        change: IsrChange,
+        response: Option<Result<Arc<PartitionRegistration>, ErrorCode>>,
+    },
 }
 
 #[derive(Debug, Clone)]
 enum Response {
-    Records { records: Vec<Record>, high_watermark: i64 },
+    Records {
+        records: Vec<Record>,
+        high_watermark: i64,
+    },
     Diverging(EpochEnd),
 }
 
@@ -165,7 +201,10 @@ impl Sim {
             next_value: 0,
             brokers: Vec::new(),
             messages: Vec::new(),
-            metadata: vec![Metadata { cluster: ClusterImage::default(), partition: Some(Arc::clone(&partition)) }],
+            metadata: vec![Metadata {
+                cluster: ClusterImage::default(),
+                partition: Some(Arc::clone(&partition)),
+            }],
             elr: BTreeSet::new(),
             committed: Vec::new(),
             is_healed: false,
@@ -195,17 +234,28 @@ impl Sim {
     }
 
     fn send(&mut self, message: Message) {
-        let delay_ms = if !self.is_healed && self.random.one_in(20) { self.random.below(500) } else { self.random.below(8) };
+        let delay_ms = if !self.is_healed && self.random.one_in(20) {
+            self.random.below(500)
+        } else {
+            self.random.below(8)
+        };
         self.messages.push((self.now_ms + delay_ms, message));
     }
 
     fn registered(&self) -> Arc<PartitionRegistration> {
-        let newest = self.metadata.last().and_then(|metadata| metadata.partition.as_ref());
+        let newest = self
+            .metadata
+            .last()
+            .and_then(|metadata| metadata.partition.as_ref());
         Arc::clone(newest.expect("the partition is never deleted"))
     }
 
     /// Commits a change, and elects a leader if needed. Broker `unclean` may lack records.
-    fn commit(&mut self, unclean: Option<i32>, change: impl FnOnce(&mut ClusterImage, &mut PartitionRegistration)) {
+    fn commit(
+        &mut self,
+        unclean: Option<i32>,
+        change: impl FnOnce(&mut ClusterImage, &mut PartitionRegistration),
+    ) {
         let mut cluster = self.metadata.last().expect("never empty").cluster.clone();
         let before = self.registered();
         let mut partition = PartitionRegistration::clone(&before);
@@ -220,7 +270,11 @@ impl Sim {
         let is_active = |id: &i32| cluster.is_active(*id);
         if !is_active(&partition.leader) || !partition.isr.contains(&partition.leader) {
             let from_isr = partition.isr.iter().copied().find(|id| is_active(id));
-            let from_elr = self.elr.iter().copied().find(|id| partition.isr.is_empty() && is_active(id));
+            let from_elr = self
+                .elr
+                .iter()
+                .copied()
+                .find(|id| partition.isr.is_empty() && is_active(id));
             partition.leader = from_isr.or(from_elr).unwrap_or(NO_LEADER);
             if let Some(elected) = from_elr.filter(|_| from_isr.is_none()) {
                 partition.isr = vec![elected];
@@ -231,13 +285,24 @@ impl Sim {
             partition.partition_epoch += 1;
             partition.leader_epoch += i32::from(partition.leader != before.leader);
         }
-        self.metadata.push(Metadata { cluster, partition: Some(Arc::new(partition)) });
+        self.metadata.push(Metadata {
+            cluster,
+            partition: Some(Arc::new(partition)),
+        });
     }
 
     fn fence(&mut self, id: i32, unclean: Option<i32>) {
         self.commit(unclean, |cluster, partition| {
-            let Some(broker) = cluster.brokers.get(&id) else { return };
-            cluster.brokers.insert(id, Arc::new(BrokerRegistration { fenced: true, ..BrokerRegistration::clone(broker) }));
+            let Some(broker) = cluster.brokers.get(&id) else {
+                return;
+            };
+            cluster.brokers.insert(
+                id,
+                Arc::new(BrokerRegistration {
+                    fenced: true,
+                    ..BrokerRegistration::clone(broker)
+                }),
+            );
             partition.isr.retain(|&member| member != id);
         });
     }
@@ -250,7 +315,12 @@ impl Sim {
         self.fence(id, unclean);
         self.commit(None, |cluster, _| {
             let incarnation_id = Uuid::from_u128(epoch as u128);
-            let registration = BrokerRegistration { id, epoch, incarnation_id, ..Default::default() };
+            let registration = BrokerRegistration {
+                id,
+                epoch,
+                incarnation_id,
+                ..Default::default()
+            };
             cluster.brokers.insert(id, Arc::new(registration));
         });
         let broker = self.broker(id);
@@ -261,9 +331,20 @@ impl Sim {
         self.publish(id, self.metadata.len() - 1);
     }
 
-    fn alter_partition(&self, from: i32, broker_epoch: i64, change: &IsrChange) -> Result<Vec<i32>, ErrorCode> {
-        let (known, cluster) = (self.registered(), &self.metadata.last().expect("never empty").cluster);
-        if cluster.broker(from).is_none_or(|broker| broker.epoch != broker_epoch) {
+    fn alter_partition(
+        &self,
+        from: i32,
+        broker_epoch: i64,
+        change: &IsrChange,
+    ) -> Result<Vec<i32>, ErrorCode> {
+        let (known, cluster) = (
+            self.registered(),
+            &self.metadata.last().expect("never empty").cluster,
+        );
+        if cluster
+            .broker(from)
+            .is_none_or(|broker| broker.epoch != broker_epoch)
+        {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
         if change.leader_epoch < known.leader_epoch {
@@ -272,8 +353,11 @@ impl Sim {
         if change.partition_epoch < known.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
-        let is_eligible =
-            |&(id, epoch): &(i32, i64)| cluster.broker(id).is_some_and(|it| it.is_active() && (epoch == -1 || epoch == it.epoch));
+        let is_eligible = |&(id, epoch): &(i32, i64)| {
+            cluster
+                .broker(id)
+                .is_some_and(|it| it.is_active() && (epoch == -1 || epoch == it.epoch))
+        };
         if !change.isr.iter().all(is_eligible) {
             return Err(ErrorCode::IneligibleReplica);
         }
@@ -286,7 +370,12 @@ impl Sim {
         let metadata = self.metadata[next].clone();
         let broker = self.broker(id);
         (broker.seen, broker.cluster) = (next, metadata.cluster);
-        let Some(partition) = metadata.partition.filter(|it| it.partition_epoch >= broker.partition.partition_epoch) else { return };
+        let Some(partition) = metadata
+            .partition
+            .filter(|it| it.partition_epoch >= broker.partition.partition_epoch)
+        else {
+            return;
+        };
         let is_new = partition.partition_epoch > broker.partition.partition_epoch;
         broker.partition = partition;
         broker.take_role(is_new, now_ms);
@@ -295,14 +384,22 @@ impl Sim {
     fn fetch(&mut self, id: i32) {
         let exaggeration = i64::from(self.sabotage == InjectedBug::FollowersExaggerate);
         let broker = self.broker(id);
-        let (Some(broker_epoch), leader) = (broker.epoch, broker.partition.leader) else { return };
+        let (Some(broker_epoch), leader) = (broker.epoch, broker.partition.leader) else {
+            return;
+        };
         if broker.is_fetching || leader == id || leader == NO_LEADER {
             return;
         }
         broker.is_fetching = true;
         let mut position = broker.log.position();
         position.fetch_offset += exaggeration;
-        let message = Message::Fetch { from: id, to: leader, broker_epoch, leader_epoch: broker.partition.leader_epoch, position };
+        let message = Message::Fetch {
+            from: id,
+            to: leader,
+            broker_epoch,
+            leader_epoch: broker.partition.leader_epoch,
+            position,
+        };
         self.send(message);
     }
 
@@ -314,7 +411,10 @@ impl Sim {
         if broker.epoch.is_none() || broker.followers.is_none() || is_over {
             return;
         }
-        broker.log.append(Record { epoch: broker.partition.leader_epoch, value });
+        broker.log.append(Record {
+            epoch: broker.partition.leader_epoch,
+            value,
+        });
         broker.advance_high_watermark(now_ms);
         self.last_appends -= u32::from(self.is_healed);
     }
@@ -323,58 +423,111 @@ impl Sim {
     fn ask_controller(&mut self, id: i32) {
         let now_ms = self.now_ms;
         let broker = self.broker(id);
-        let (Some(broker_epoch), Some(mut followers)) = (broker.epoch, broker.followers.take()) else { return };
+        let (Some(broker_epoch), Some(mut followers)) = (broker.epoch, broker.followers.take())
+        else {
+            return;
+        };
         followers.maybe_shrink(id, &broker.moment(now_ms));
         let change = followers.pending().cloned().filter(|_| !broker.is_asking);
         broker.followers = Some(followers);
         broker.advance_high_watermark(now_ms);
         if let Some(change) = change {
             broker.is_asking = true;
-            self.send(Message::AlterPartition { from: id, broker_epoch, change });
+            self.send(Message::AlterPartition {
+                from: id,
+                broker_epoch,
+                change,
+            });
         }
     }
 
     fn deliver(&mut self, message: Message) {
         let now_ms = self.now_ms;
         match message {
-            Message::Fetch { from, to, broker_epoch, leader_epoch, position } => {
-                let response = self.broker(to).respond(from, broker_epoch, leader_epoch, position, now_ms);
-                self.send(Message::Fetched { to: from, broker_epoch, leader_epoch, position, response });
+            Message::Fetch {
+                from,
+                to,
+                broker_epoch,
+                leader_epoch,
+                position,
+            } => {
+                let response =
+                    self.broker(to)
+                        .respond(from, broker_epoch, leader_epoch, position, now_ms);
+                self.send(Message::Fetched {
+                    to: from,
+                    broker_epoch,
+                    leader_epoch,
+                    position,
+                    response,
+                });
             }
-            Message::Fetched { to, broker_epoch, leader_epoch, position, response } => {
+            Message::Fetched {
+                to,
+                broker_epoch,
+                leader_epoch,
+                position,
+                response,
+            } => {
                 let truncates = self.sabotage != InjectedBug::FollowersDoNotTruncate;
                 let broker = self.broker(to);
                 if broker.epoch != Some(broker_epoch) {
                     return;
                 }
                 broker.is_fetching = false;
-                let is_current = broker.partition.leader != to && broker.partition.leader_epoch == leader_epoch;
+                let is_current =
+                    broker.partition.leader != to && broker.partition.leader_epoch == leader_epoch;
                 match response.filter(|_| is_current) {
                     Some(Response::Diverging(leader)) if truncates => {
                         let own = broker.log.end_of_epoch(leader.epoch);
                         let offset = truncation_offset(leader, own, broker.log.end());
                         broker.log.truncate(offset);
                     }
-                    Some(Response::Records { records, high_watermark }) if position.fetch_offset == broker.log.end() => {
-                        records.into_iter().take_while(|record| record.epoch <= leader_epoch).for_each(|record| broker.log.append(record));
+                    Some(Response::Records {
+                        records,
+                        high_watermark,
+                    }) if position.fetch_offset == broker.log.end() => {
+                        records
+                            .into_iter()
+                            .take_while(|record| record.epoch <= leader_epoch)
+                            .for_each(|record| broker.log.append(record));
                         broker.log.advance(high_watermark);
                     }
                     _ => {}
                 }
             }
-            Message::AlterPartition { from, broker_epoch, change } => {
-                let mut response = self.alter_partition(from, broker_epoch, &change).map(|isr| {
-                    self.commit(None, |_, partition| partition.isr = isr);
-                    self.registered()
-                });
-                if response.as_ref().is_ok_and(|partition| partition.leader != from) {
+            Message::AlterPartition {
+                from,
+                broker_epoch,
+                change,
+            } => {
+                let mut response = self
+                    .alter_partition(from, broker_epoch, &change)
+                    .map(|isr| {
+                        self.commit(None, |_, partition| partition.isr = isr);
+                        self.registered()
+                    });
+                if response
+                    .as_ref()
+                    .is_ok_and(|partition| partition.leader != from)
+                {
                     response = Err(ErrorCode::NewLeaderElected);
                 }
                 let is_lost = !self.is_healed && self.random.one_in(10);
                 let response = Some(response).filter(|_| !is_lost);
-                self.send(Message::PartitionAltered { to: from, broker_epoch, change, response });
+                self.send(Message::PartitionAltered {
+                    to: from,
+                    broker_epoch,
+                    change,
+                    response,
+                });
             }
-            Message::PartitionAltered { to, broker_epoch, change, response } => {
+            Message::PartitionAltered {
+                to,
+                broker_epoch,
+                change,
+                response,
+            } => {
                 let broker = self.broker(to);
                 if broker.epoch == Some(broker_epoch) {
                     broker.end_isr_change(&change, response, now_ms);
@@ -403,7 +556,11 @@ impl Sim {
                 }
             }),
             _ => {
-                if let Some(at) = self.messages.iter().position(|&(at_ms, _)| at_ms <= self.now_ms) {
+                if let Some(at) = self
+                    .messages
+                    .iter()
+                    .position(|&(at_ms, _)| at_ms <= self.now_ms)
+                {
                     let (_, message) = self.messages.swap_remove(at);
                     self.deliver(message);
                 }
@@ -413,7 +570,10 @@ impl Sim {
     }
 
     fn fault(&mut self, id: i32) {
-        let is_active = self.metadata.last().is_some_and(|metadata| metadata.cluster.is_active(id));
+        let is_active = self
+            .metadata
+            .last()
+            .is_some_and(|metadata| metadata.cluster.is_active(id));
         if self.broker(id).epoch.is_none() || !is_active {
             return self.start(id);
         }
@@ -422,10 +582,21 @@ impl Sim {
             return self.fence(id, None);
         }
         self.broker(id).epoch = None;
-        let has_others = self.registered().isr.iter().chain(&self.elr).any(|&member| member != id);
+        let has_others = self
+            .registered()
+            .isr
+            .iter()
+            .chain(&self.elr)
+            .any(|&member| member != id);
         // Let only one broker lose records at a time, or committed records could be lost.
-        if has_others && !self.brokers.iter().any(|broker| broker.lost_records) && self.random.one_in(3) {
-            let kept = self.random.below(self.brokers[id as usize - 1].log.end() as u64 + 1) as i64;
+        if has_others
+            && !self.brokers.iter().any(|broker| broker.lost_records)
+            && self.random.one_in(3)
+        {
+            let kept = self
+                .random
+                .below(self.brokers[id as usize - 1].log.end() as u64 + 1)
+                as i64;
             let broker = self.broker(id);
             broker.log.truncate(kept);
             broker.lost_records = true;
@@ -438,7 +609,10 @@ impl Sim {
     fn heal(&mut self) {
         self.is_healed = true;
         for id in BROKERS {
-            let is_active = self.metadata.last().is_some_and(|metadata| metadata.cluster.is_active(id));
+            let is_active = self
+                .metadata
+                .last()
+                .is_some_and(|metadata| metadata.cluster.is_active(id));
             if self.broker(id).epoch.is_none() || !is_active {
                 self.start(id);
             }
@@ -452,10 +626,19 @@ impl Sim {
 
     /// Invariant: records exposed to consumers survive every leader change.
     fn committed_records_never_change(&mut self) {
-        for broker in self.brokers.iter().filter(|broker| broker.followers.is_some()) {
-            for (offset, record) in broker.log.records[..broker.log.high_watermark as usize].iter().enumerate() {
+        for broker in self
+            .brokers
+            .iter()
+            .filter(|broker| broker.followers.is_some())
+        {
+            for (offset, record) in broker.log.records[..broker.log.high_watermark as usize]
+                .iter()
+                .enumerate()
+            {
                 match self.committed.get(offset) {
-                    Some(known) => assert_eq!(known, record, "offset {offset} at leader {}", broker.id),
+                    Some(known) => {
+                        assert_eq!(known, record, "offset {offset} at leader {}", broker.id)
+                    }
                     None => self.committed.push(*record),
                 }
             }
@@ -467,7 +650,11 @@ impl Sim {
         for &id in self.registered().isr.iter().chain(&self.elr) {
             let broker = &self.brokers[id as usize - 1];
             if !broker.lost_records {
-                assert!(broker.log.records.starts_with(&self.committed), "broker {id} lacks some of {} records", self.committed.len());
+                assert!(
+                    broker.log.records.starts_with(&self.committed),
+                    "broker {id} lacks some of {} records",
+                    self.committed.len()
+                );
             }
         }
     }
@@ -478,13 +665,27 @@ impl Sim {
         for _ in 0..20_000 {
             self.step();
             let end = self.brokers[0].log.end();
-            let are_equal = self.brokers.iter().all(|broker| broker.log.records == self.brokers[0].log.records);
-            if are_equal && self.last_appends == 0 && self.registered().isr.len() == BROKERS.len() && self.committed.len() as i64 == end {
+            let are_equal = self
+                .brokers
+                .iter()
+                .all(|broker| broker.log.records == self.brokers[0].log.records);
+            if are_equal
+                && self.last_appends == 0
+                && self.registered().isr.len() == BROKERS.len()
+                && self.committed.len() as i64 == end
+            {
                 return;
             }
         }
-        let ends: Vec<_> = self.brokers.iter().map(|broker| (broker.log.end(), broker.log.high_watermark)).collect();
-        panic!("replicas did not converge: {:?}, log end offsets {ends:?}", self.registered());
+        let ends: Vec<_> = self
+            .brokers
+            .iter()
+            .map(|broker| (broker.log.end(), broker.log.high_watermark))
+            .collect();
+        panic!(
+            "replicas did not converge: {:?}, log end offsets {ends:?}",
+            self.registered()
+        );
     }
 }
 
@@ -507,7 +708,11 @@ impl Broker {
             return;
         }
         let is_new_leader = self.followers.is_none();
-        let begins_epoch = self.log.epochs.last().is_none_or(|&(latest, _)| latest < self.partition.leader_epoch);
+        let begins_epoch = self
+            .log
+            .epochs
+            .last()
+            .is_none_or(|&(latest, _)| latest < self.partition.leader_epoch);
         self.log.begin_epoch(self.partition.leader_epoch);
         let mut followers = self.followers.take().unwrap_or_default();
         followers.register(self.id, &self.partition, is_new);
@@ -519,19 +724,34 @@ impl Broker {
     }
 
     fn advance_high_watermark(&mut self, now_ms: u64) {
-        if let Some(offset) = self.followers.as_ref().and_then(|followers| followers.high_watermark(&self.moment(now_ms))) {
+        if let Some(offset) = self
+            .followers
+            .as_ref()
+            .and_then(|followers| followers.high_watermark(&self.moment(now_ms)))
+        {
             self.log.advance(offset);
         }
     }
 
-    fn respond(&mut self, from: i32, broker_epoch: i64, leader_epoch: i32, position: Position, now_ms: u64) -> Option<Response> {
+    fn respond(
+        &mut self,
+        from: i32,
+        broker_epoch: i64,
+        leader_epoch: i32,
+        position: Position,
+        now_ms: u64,
+    ) -> Option<Response> {
         if self.epoch.is_none() || self.partition.leader_epoch != leader_epoch {
             return None;
         }
         let mut followers = self.followers.take()?;
         let response = self.read(position);
         if matches!(response, Some(Response::Records { .. })) {
-            let fetch = FollowerFetch { replica_id: from, broker_epoch, log_start_offset: 0 };
+            let fetch = FollowerFetch {
+                replica_id: from,
+                broker_epoch,
+                log_start_offset: 0,
+            };
             let noted = followers.note_fetch(&fetch, position.fetch_offset, &self.moment(now_ms));
             if noted.is_err() {
                 self.followers = Some(followers);
@@ -552,15 +772,30 @@ impl Broker {
             }
         }
         let records = self.log.records.get(position.fetch_offset as usize..)?;
-        Some(Response::Records { records: records.iter().take(3).copied().collect(), high_watermark: self.log.high_watermark })
+        Some(Response::Records {
+            records: records.iter().take(3).copied().collect(),
+            high_watermark: self.log.high_watermark,
+        })
     }
 
-    fn end_isr_change(&mut self, change: &IsrChange, response: Option<Result<Arc<PartitionRegistration>, ErrorCode>>, now_ms: u64) {
+    fn end_isr_change(
+        &mut self,
+        change: &IsrChange,
+        response: Option<Result<Arc<PartitionRegistration>, ErrorCode>>,
+        now_ms: u64,
+    ) {
         self.is_asking = false;
-        let Some(followers) = self.followers.as_mut().filter(|followers| followers.pending() == Some(change)) else { return };
+        let Some(followers) = self
+            .followers
+            .as_mut()
+            .filter(|followers| followers.pending() == Some(change))
+        else {
+            return;
+        };
         match response {
             Some(Ok(partition))
-                if partition.partition_epoch >= self.partition.partition_epoch && partition.leader_epoch == self.partition.leader_epoch =>
+                if partition.partition_epoch >= self.partition.partition_epoch
+                    && partition.leader_epoch == self.partition.leader_epoch =>
             {
                 followers.end_change();
                 self.partition = partition;
@@ -582,15 +817,21 @@ fn run_simulation(seed: u64, sabotage: InjectedBug) {
 
 #[test]
 fn committed_records_survive_random_histories() {
-    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| {
-        run_simulation(seed, InjectedBug::None)
-    });
+    histories::play(
+        "replication::sim::committed_records_survive_random_histories",
+        HISTORIES,
+        |seed| run_simulation(seed, InjectedBug::None),
+    );
 }
 
 #[test]
 fn broken_followers_are_noticed() {
-    for sabotage in [InjectedBug::FollowersExaggerate, InjectedBug::FollowersDoNotTruncate] {
-        let is_noticed = (0..100).any(|seed| std::panic::catch_unwind(|| run_simulation(seed, sabotage)).is_err());
+    for sabotage in [
+        InjectedBug::FollowersExaggerate,
+        InjectedBug::FollowersDoNotTruncate,
+    ] {
+        let is_noticed = (0..100)
+            .any(|seed| std::panic::catch_unwind(|| run_simulation(seed, sabotage)).is_err());
         assert!(is_noticed, "{sabotage:?}");
     }
 }

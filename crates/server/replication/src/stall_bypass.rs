@@ -46,13 +46,25 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
     if items.is_empty() {
         return Vec::new();
     }
-    let state = Mutex::new(State { due: items.into(), current: None, outputs: Vec::new() });
-    let round = Arc::new(WorkQueue { work, state, ended: Condvar::new() });
+    let state = Mutex::new(State {
+        due: items.into(),
+        current: None,
+        outputs: Vec::new(),
+    });
+    let round = Arc::new(WorkQueue {
+        work,
+        state,
+        ended: Condvar::new(),
+    });
     round.start_helper();
     let mut state = round.state();
     while state.is_running() {
         let due = state.due.len();
-        state = round.ended.wait_timeout_while(state, STALL_TIMEOUT, |state| state.is_running()).unwrap_or_else(PoisonError::into_inner).0;
+        state = round
+            .ended
+            .wait_timeout_while(state, STALL_TIMEOUT, |state| state.is_running())
+            .unwrap_or_else(PoisonError::into_inner)
+            .0;
         let is_stuck = state.due.len() == due && is_any_stalled();
         if let Some(item) = state.current.take_if(|_| is_stuck) {
             round.work.leave(&item);
@@ -61,7 +73,10 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
             state = round.state();
         }
     }
-    std::mem::take(&mut state.outputs).into_iter().map(|output| output.unwrap_or_else(|panic| resume_unwind(panic))).collect()
+    std::mem::take(&mut state.outputs)
+        .into_iter()
+        .map(|output| output.unwrap_or_else(|panic| resume_unwind(panic)))
+        .collect()
 }
 
 impl<W: BypassableWork> State<W> {
@@ -77,7 +92,11 @@ impl<W: BypassableWork> WorkQueue<W> {
 
     fn start_helper(self: &Arc<Self>) {
         let round = Arc::clone(self);
-        if std::thread::Builder::new().name("partitions".to_owned()).spawn(move || round.help()).is_err() {
+        if std::thread::Builder::new()
+            .name("partitions".to_owned())
+            .spawn(move || round.help())
+            .is_err()
+        {
             self.help();
         }
     }
@@ -89,7 +108,11 @@ impl<W: BypassableWork> WorkQueue<W> {
             drop(state);
             let output = catch_unwind(AssertUnwindSafe(|| step(|| self.work.run(&item))));
             state = self.state();
-            if state.current.take_if(|current| Arc::ptr_eq(current, &item)).is_none() {
+            if state
+                .current
+                .take_if(|current| Arc::ptr_eq(current, &item))
+                .is_none()
+            {
                 drop(state);
                 return self.work.finish_abandoned(&item);
             }

@@ -51,23 +51,39 @@ pub struct Throttle {
 
 impl Throttle {
     pub fn new(side: Side) -> Throttle {
-        Throttle { side, bytes_per_second: AtomicU64::new(NO_LIMIT), used: Mutex::default() }
+        Throttle {
+            side,
+            bytes_per_second: AtomicU64::new(NO_LIMIT),
+            used: Mutex::default(),
+        }
     }
 
     /// Reloads the rate limit from the broker's dynamic configs.
     pub fn update(&self, image: &MetadataImage, broker_id: i32) {
-        let set_on = |resource: &ConfigResource| image.configs.value(resource, self.side.rate_config());
-        let text = set_on(&ConfigResource::broker(broker_id)).or_else(|| set_on(&ConfigResource::broker_default()));
-        let limit = text.and_then(|text| text.trim().parse().ok()).unwrap_or(NO_LIMIT);
+        let set_on =
+            |resource: &ConfigResource| image.configs.value(resource, self.side.rate_config());
+        let text = set_on(&ConfigResource::broker(broker_id))
+            .or_else(|| set_on(&ConfigResource::broker_default()));
+        let limit = text
+            .and_then(|text| text.trim().parse().ok())
+            .unwrap_or(NO_LIMIT);
         self.bytes_per_second.store(limit, Ordering::Relaxed);
     }
 
     /// Returns whether the broker's replica of this partition is throttled.
-    pub fn applies_to(&self, image: &MetadataImage, broker_id: i32, partition: &TopicPartition) -> bool {
+    pub fn applies_to(
+        &self,
+        image: &MetadataImage,
+        broker_id: i32,
+        partition: &TopicPartition,
+    ) -> bool {
         if self.bytes_per_second.load(Ordering::Relaxed) == NO_LIMIT {
             return false;
         }
-        let replicas = image.configs.value(&ConfigResource::topic(&partition.topic), self.side.replicas_config());
+        let replicas = image.configs.value(
+            &ConfigResource::topic(&partition.topic),
+            self.side.replicas_config(),
+        );
         replicas.is_some_and(|replicas| contains_replica(replicas, partition.partition, broker_id))
     }
 
@@ -78,7 +94,10 @@ impl Throttle {
             Some((latest, sum)) if *latest == second => *sum += bytes,
             _ => used.push_back((second, bytes)),
         }
-        while used.front().is_some_and(|&(oldest, _)| oldest + WINDOW_SECS <= second) {
+        while used
+            .front()
+            .is_some_and(|&(oldest, _)| oldest + WINDOW_SECS <= second)
+        {
             used.pop_front();
         }
     }
@@ -90,8 +109,12 @@ impl Throttle {
             return false;
         }
         let used = self.used.lock();
-        let recent = used.iter().filter(|&&(second, _)| second + WINDOW_SECS > now_ms / 1000);
-        let (oldest, sum) = recent.fold((u64::MAX, 0), |(oldest, sum), &(second, bytes)| (oldest.min(second), sum + bytes));
+        let recent = used
+            .iter()
+            .filter(|&&(second, _)| second + WINDOW_SECS > now_ms / 1000);
+        let (oldest, sum) = recent.fold((u64::MAX, 0), |(oldest, sum), &(second, bytes)| {
+            (oldest.min(second), sum + bytes)
+        });
         let elapsed_ms = now_ms.saturating_sub(oldest.saturating_mul(1000)).max(1000);
         u128::from(sum) * 1000 > u128::from(limit) * u128::from(elapsed_ms)
     }
@@ -100,7 +123,9 @@ impl Throttle {
 /// Returns whether a list such as `0:1,0:2` or `*` contains the replica.
 fn contains_replica(replicas: &str, partition: i32, broker_id: i32) -> bool {
     let is_it = |replica: &str| {
-        let ids = replica.split_once(':').map(|(partition, broker)| (partition.trim().parse(), broker.trim().parse()));
+        let ids = replica
+            .split_once(':')
+            .map(|(partition, broker)| (partition.trim().parse(), broker.trim().parse()));
         ids == Some((Ok(partition), Ok(broker_id)))
     };
     replicas.trim() == "*" || replicas.split(',').any(is_it)
@@ -126,6 +151,10 @@ mod tests {
     #[test]
     fn replicas_are_listed_by_partition_and_broker() {
         assert!(contains_replica("0:1, 3:2", 3, 2) && contains_replica("*", 5, 5));
-        assert!(!contains_replica("0:1,3:2", 3, 1) && !contains_replica("", 0, 0) && !contains_replica("3", 3, 3));
+        assert!(
+            !contains_replica("0:1,3:2", 3, 1)
+                && !contains_replica("", 0, 0)
+                && !contains_replica("3", 3, 3)
+        );
     }
 }

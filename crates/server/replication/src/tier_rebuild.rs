@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use ottla_client::conn::Connection;
 use ottla_log::internal::tier::RemoteEndState;
-use ottla_log::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
+use ottla_log::storage::log::{
+    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP,
+};
 use tokio::sync::Semaphore;
 
 use super::partition::Partition;
@@ -44,21 +46,47 @@ pub(super) struct Rebuilder {
 
 impl Rebuilder {
     pub(super) fn new(remote: Arc<dyn RemoteTier>, max_lag_ms: u64) -> Rebuilder {
-        let skip_timeout = Duration::from_millis(max_lag_ms / SKIP_TIMEOUT_DIVISOR).min(REBUILD_TIMEOUT);
-        Rebuilder { remote, permits: Semaphore::new(MAX_CONCURRENT_REBUILDS), skip_timeout }
+        let skip_timeout =
+            Duration::from_millis(max_lag_ms / SKIP_TIMEOUT_DIVISOR).min(REBUILD_TIMEOUT);
+        Rebuilder {
+            remote,
+            permits: Semaphore::new(MAX_CONCURRENT_REBUILDS),
+            skip_timeout,
+        }
     }
 
     pub(super) async fn rebuild(&self, leader: LeaderClient, cause: RebuildCause) -> RebuildResult {
-        let limit = if cause == RebuildCause::Moved { REBUILD_TIMEOUT } else { self.skip_timeout };
-        let found = tokio::time::timeout(limit, async { (self.permits.acquire().await, self.find_end(&leader, cause).await) });
-        let (_turn, end) = found.await.map_err(|_| format!("the store or its list of segments has not answered within {limit:?}"))?;
+        let limit = if cause == RebuildCause::Moved {
+            REBUILD_TIMEOUT
+        } else {
+            self.skip_timeout
+        };
+        let found = tokio::time::timeout(limit, async {
+            (
+                self.permits.acquire().await,
+                self.find_end(&leader, cause).await,
+            )
+        });
+        let (_turn, end) = found.await.map_err(|_| {
+            format!("the store or its list of segments has not answered within {limit:?}")
+        })?;
         let Some(end) = end? else { return Ok(false) };
         let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
-        let continued = tokio::task::spawn_blocking(move || leader.partition.continue_after(leader.epoch, start, &end)).await;
-        continued.map_err(|panic| panic.to_string())?.map(|_| true).map_err(|error| error.to_string())
+        let continued = tokio::task::spawn_blocking(move || {
+            leader.partition.continue_after(leader.epoch, start, &end)
+        })
+        .await;
+        continued
+            .map_err(|panic| panic.to_string())?
+            .map(|_| true)
+            .map_err(|error| error.to_string())
     }
 
-    async fn find_end(&self, leader: &LeaderClient, cause: RebuildCause) -> Result<Option<RemoteEndState>, String> {
+    async fn find_end(
+        &self,
+        leader: &LeaderClient,
+        cause: RebuildCause,
+    ) -> Result<Option<RemoteEndState>, String> {
         let last_uploaded = leader.offset(LATEST_TIERED_TIMESTAMP).await;
         if let RebuildCause::Behind(worthwhile) = cause {
             let (epoch, offset) = last_uploaded?;
@@ -76,19 +104,34 @@ impl Rebuilder {
         let (mut epoch, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if epoch > 0 {
             let (previous, its_end) = leader.end_of(epoch - 1).await?;
-            epoch = if its_end >= local_start { previous } else { epoch };
+            epoch = if its_end >= local_start {
+                previous
+            } else {
+                epoch
+            };
         }
         let mut places = vec![(epoch, local_start - 1)];
         // Ignore errors, because leaders before Kafka 3.9 cannot report their last uploaded offset.
-        places.extend(last_uploaded.ok().filter(|&(_, offset)| offset >= local_start));
-        if leader.partition.log().is_ok_and(|log| log.tier_config().is_some_and(|config| config.skips_uploaded)) {
+        places.extend(
+            last_uploaded
+                .ok()
+                .filter(|&(_, offset)| offset >= local_start),
+        );
+        if leader.partition.log().is_ok_and(|log| {
+            log.tier_config()
+                .is_some_and(|config| config.skips_uploaded)
+        }) {
             places.reverse();
         }
         let mut problem = String::new();
         for (epoch, offset) in places {
             match self.end_at(leader, epoch, offset).await {
                 Ok(Some(end)) => return Ok(Some(end)),
-                Ok(None) => problem = format!("no remote segment with offset {offset} of leader epoch {epoch} is listed"),
+                Ok(None) => {
+                    problem = format!(
+                        "no remote segment with offset {offset} of leader epoch {epoch} is listed"
+                    )
+                }
                 Err(found) => problem = found,
             }
         }
@@ -97,24 +140,55 @@ impl Rebuilder {
 
     /// Checks that remote storage has the records to skip that the leader still holds locally.
     /// After a reassignment, no other local copy may remain.
-    async fn confirm_skipped(&self, leader: &LeaderClient, last_offset: i64, end: &RemoteEndState) -> Result<(), String> {
+    async fn confirm_skipped(
+        &self,
+        leader: &LeaderClient,
+        last_offset: i64,
+        end: &RemoteEndState,
+    ) -> Result<(), String> {
         let (_, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if last_offset < local_start {
             return Ok(());
         }
         let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
-        let own = leader.partition.log().ok().filter(|log| log.size_bytes() > 0).map(|log| log.local_log_start_offset());
-        self.remote.confirm(&leader.partition, own.map_or(local_start, |own| own.min(local_start)).max(start), end).await
+        let own = leader
+            .partition
+            .log()
+            .ok()
+            .filter(|log| log.size_bytes() > 0)
+            .map(|log| log.local_log_start_offset());
+        self.remote
+            .confirm(
+                &leader.partition,
+                own.map_or(local_start, |own| own.min(local_start))
+                    .max(start),
+                end,
+            )
+            .await
     }
 
     /// Returns the end of this record's remote segment, if listed. All of it must match the leader.
-    async fn end_at(&self, leader: &LeaderClient, epoch: i32, offset: i64) -> Result<Option<RemoteEndState>, String> {
-        let Some(end) = self.remote.segment_end(&leader.partition, epoch, offset).await? else { return Ok(None) };
+    async fn end_at(
+        &self,
+        leader: &LeaderClient,
+        epoch: i32,
+        offset: i64,
+    ) -> Result<Option<RemoteEndState>, String> {
+        let Some(end) = self
+            .remote
+            .segment_end(&leader.partition, epoch, offset)
+            .await?
+        else {
+            return Ok(None);
+        };
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
         self.confirm_skipped(leader, offset, &end).await?;
         match leader.end_of(last_epoch).await? {
             (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(Some(end)),
-            _ => Err(format!("the remote segment with offset {offset} ends with records that the leader lacks; waiting for the next one")),
+            _ => Err(format!(
+                "the remote segment with offset {offset} ends with records that the leader lacks; \
+                 waiting for the next one"
+            )),
         }
     }
 }
@@ -130,11 +204,24 @@ pub(super) struct LeaderClient {
 impl LeaderClient {
     /// Looks up the leader epoch and offset for a ListOffsets sentinel timestamp.
     async fn offset(&self, timestamp: i64) -> Result<(i32, i64), String> {
-        let found = list_offset(&self.connection, self.partition.topic_partition(), self.replica_id, self.epoch, timestamp).await;
+        let found = list_offset(
+            &self.connection,
+            self.partition.topic_partition(),
+            self.replica_id,
+            self.epoch,
+            timestamp,
+        )
+        .await;
         found.map_err(|problem| format!("the leader {problem}"))
     }
 
     async fn end_of(&self, leader_epoch: i32) -> Result<(i32, i64), String> {
-        end_of_epoch(&self.connection, self.partition.topic_partition(), (self.replica_id, self.epoch), leader_epoch).await
+        end_of_epoch(
+            &self.connection,
+            self.partition.topic_partition(),
+            (self.replica_id, self.epoch),
+            leader_epoch,
+        )
+        .await
     }
 }

@@ -117,7 +117,10 @@ impl WaiterSet {
         let id = waiters.next_id;
         waiters.next_id += 1;
         waiters.registered.insert(id, Arc::clone(waiter));
-        Registration { set: Arc::clone(self), id }
+        Registration {
+            set: Arc::clone(self),
+            id,
+        }
     }
 
     /// Fires `watch` once [`WaiterSet::wake_ups`] differs from `seen`, possibly at once.
@@ -203,17 +206,32 @@ mod tests {
     #[test]
     fn chained_waiters_all_wake_even_if_the_first_is_cancelled() {
         for gives_up in [false, true] {
-            let (set, waiters) = (Arc::new(WaiterSet::default()), [(); 3].map(|()| Waiter::new()));
+            let (set, waiters) = (
+                Arc::new(WaiterSet::default()),
+                [(); 3].map(|()| Waiter::new()),
+            );
             let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
             let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
             let [mut first, mut second] = [0, 1].map(|at| Box::pin(waiters[at].woken()));
-            assert!(first.as_mut().poll(context).is_pending() && second.as_mut().poll(context).is_pending());
+            assert!(
+                first.as_mut().poll(context).is_pending()
+                    && second.as_mut().poll(context).is_pending()
+            );
             (0..2).for_each(|_| set.wake_chained());
-            assert!(second.as_mut().poll(context).is_pending(), "it waits for its turn");
+            assert!(
+                second.as_mut().poll(context).is_pending(),
+                "it waits for its turn"
+            );
             assert!(gives_up || first.as_mut().poll(context).is_ready());
             drop(first);
             assert!(second.as_mut().poll(context).is_ready());
-            assert!(Box::pin(waiters[2].woken()).as_mut().poll(context).is_ready(), "it did not sleep yet");
+            assert!(
+                Box::pin(waiters[2].woken())
+                    .as_mut()
+                    .poll(context)
+                    .is_ready(),
+                "it did not sleep yet"
+            );
         }
     }
 
@@ -231,7 +249,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_partition_change_before_the_sleep_is_not_lost() {
-        let (set, dirty, waiter) = (WaiterSet::default(), Arc::new(DirtyPartitions::default()), Waiter::new());
+        let (set, dirty, waiter) = (
+            WaiterSet::default(),
+            Arc::new(DirtyPartitions::default()),
+            Waiter::new(),
+        );
         let guard = dirty.watch(0);
         set.watch(guard.watch(), set.wake_ups());
         set.wake_all();
@@ -253,7 +275,12 @@ mod tests {
         let first = set.register(&a);
         let second = set.register(&b);
         drop(first);
-        assert!(set.lock().registered.values().all(|left| Arc::ptr_eq(left, &b)));
+        assert!(
+            set.lock()
+                .registered
+                .values()
+                .all(|left| Arc::ptr_eq(left, &b))
+        );
         assert_eq!(set.lock().registered.len(), 1);
         drop(second);
         assert!(set.lock().registered.is_empty());

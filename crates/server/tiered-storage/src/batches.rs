@@ -21,7 +21,9 @@ const MAX_MARKER_SIZE: usize = 256;
 
 /// Returns whether this control batch aborts a transaction.
 pub fn is_abort_marker(batch: &[u8]) -> bool {
-    let key = BatchView::parse(batch).ok().and_then(|batch| batch.records().next()?.ok()?.key);
+    let key = BatchView::parse(batch)
+        .ok()
+        .and_then(|batch| batch.records().next()?.ok()?.key);
     key.is_some_and(|key| ControlRecordType::parse(&key) == Some(ControlRecordType::Abort))
 }
 
@@ -34,7 +36,11 @@ pub(crate) struct InvalidBatch {
 
 impl std::fmt::Display for InvalidBatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "at position {} of the segment, {}", self.position, self.reason)
+        write!(
+            f,
+            "at position {} of the segment, {}",
+            self.position, self.reason
+        )
     }
 }
 
@@ -49,7 +55,12 @@ pub(crate) struct BatchCursor {
 
 impl BatchCursor {
     pub(crate) fn new(segment: &SegmentMetadata, position: u64) -> BatchCursor {
-        BatchCursor { position, next_offset: segment.start_offset, end_offset: segment.end_offset, size: segment.size_bytes }
+        BatchCursor {
+            position,
+            next_offset: segment.start_offset,
+            end_offset: segment.end_offset,
+            size: segment.size_bytes,
+        }
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
@@ -57,19 +68,29 @@ impl BatchCursor {
     }
 
     pub(crate) fn invalid_batch(&self, reason: impl Into<String>) -> InvalidBatch {
-        InvalidBatch { position: self.position, reason: reason.into() }
+        InvalidBatch {
+            position: self.position,
+            reason: reason.into(),
+        }
     }
 
     /// Parses the next batch header, and checks that it is valid at this position.
     pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, InvalidBatch> {
-        let header = BatchHeader::parse(bytes).map_err(|_| self.invalid_batch("no batch of format 2 begins"))?;
-        let (first, last, size) = (header.base_offset, header.last_offset(), header.size_bytes());
+        let header = BatchHeader::parse(bytes)
+            .map_err(|_| self.invalid_batch("no batch of format 2 begins"))?;
+        let (first, last, size) = (
+            header.base_offset,
+            header.last_offset(),
+            header.size_bytes(),
+        );
         if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
             return Err(self.invalid_batch(format!("a batch claims to have {size} bytes")));
         }
         if first < self.next_offset || last < first || last > self.end_offset {
-            return Err(self
-                .invalid_batch(format!("a batch has the offsets {first} to {last}, outside {} to {}", self.next_offset, self.end_offset)));
+            return Err(self.invalid_batch(format!(
+                "a batch has the offsets {first} to {last}, outside {} to {}",
+                self.next_offset, self.end_offset
+            )));
         }
         Ok(header)
     }
@@ -83,13 +104,21 @@ impl BatchCursor {
         if crc == header.crc {
             Ok(())
         } else {
-            Err(self.invalid_batch(format!("the batch with offset {} has a wrong CRC", header.base_offset)))
+            Err(self.invalid_batch(format!(
+                "the batch with offset {} has a wrong CRC",
+                header.base_offset
+            )))
         }
     }
 
     /// Verifies and advances past the batches within `max_bytes` that start below `upper_offset`.
     /// `bytes` must include the following header, which is needed to detect a too high offset.
-    pub(crate) fn verify_batches(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<BatchCursor, InvalidBatch> {
+    pub(crate) fn verify_batches(
+        mut self,
+        bytes: &[u8],
+        max_bytes: usize,
+        upper_offset: i64,
+    ) -> Result<BatchCursor, InvalidBatch> {
         let mut start = 0;
         while !self.is_at_end() {
             let header = self.header(&bytes[start..])?;
@@ -118,8 +147,16 @@ impl IndexCheck {
         self.unconfirmed.is_empty()
     }
 
-    fn confirm<E: IndexEntry<SIZE>, const SIZE: usize>(&mut self, base_offset: i64, is_right: impl Fn(E) -> bool) {
-        while self.unconfirmed.first_chunk::<SIZE>().is_some_and(|entry| is_right(E::parse(entry, base_offset))) {
+    fn confirm<E: IndexEntry<SIZE>, const SIZE: usize>(
+        &mut self,
+        base_offset: i64,
+        is_right: impl Fn(E) -> bool,
+    ) {
+        while self
+            .unconfirmed
+            .first_chunk::<SIZE>()
+            .is_some_and(|entry| is_right(E::parse(entry, base_offset)))
+        {
             self.unconfirmed.advance(SIZE);
         }
     }
@@ -145,7 +182,12 @@ pub(crate) struct SegmentVerifier {
 }
 
 impl SegmentVerifier {
-    pub(crate) fn new(segment: &SegmentMetadata, offset_index: Bytes, time_index: Bytes, txn_index: Vec<AbortedTxn>) -> SegmentVerifier {
+    pub(crate) fn new(
+        segment: &SegmentMetadata,
+        offset_index: Bytes,
+        time_index: Bytes,
+        txn_index: Vec<AbortedTxn>,
+    ) -> SegmentVerifier {
         SegmentVerifier {
             walk: BatchCursor::new(segment, 0),
             base_offset: segment.start_offset,
@@ -156,8 +198,14 @@ impl SegmentVerifier {
             indexed_timestamp: -1,
             open: BTreeSet::new(),
             txn_index,
-            offset_index: IndexCheck { unconfirmed: offset_index, rebuilt: Vec::new() },
-            time_index: IndexCheck { unconfirmed: time_index, rebuilt: Vec::new() },
+            offset_index: IndexCheck {
+                unconfirmed: offset_index,
+                rebuilt: Vec::new(),
+            },
+            time_index: IndexCheck {
+                unconfirmed: time_index,
+                rebuilt: Vec::new(),
+            },
         }
     }
 
@@ -166,14 +214,19 @@ impl SegmentVerifier {
             let (header, left, crc) = match self.current.take() {
                 Some(current) => current,
                 None => {
-                    let (head, rest) = bytes.split_at(bytes.len().min(BATCH_OVERHEAD - self.head.len()));
+                    let (head, rest) =
+                        bytes.split_at(bytes.len().min(BATCH_OVERHEAD - self.head.len()));
                     self.head.extend_from_slice(head);
                     bytes = rest;
                     if self.head.len() < BATCH_OVERHEAD {
                         break;
                     }
                     let header = self.walk.header(&self.head)?;
-                    (header, header.size_bytes() - BATCH_OVERHEAD, crc32c::crc32c(&self.head[CRC_START..]))
+                    (
+                        header,
+                        header.size_bytes() - BATCH_OVERHEAD,
+                        crc32c::crc32c(&self.head[CRC_START..]),
+                    )
                 }
             };
             let (body, rest) = bytes.split_at(bytes.len().min(left));
@@ -197,7 +250,11 @@ impl SegmentVerifier {
 
     pub(crate) fn finish(&mut self) -> Result<(), InvalidBatch> {
         self.update_time_index();
-        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.invalid_batch("the last batch is cut short")) }
+        if self.walk.is_at_end() {
+            Ok(())
+        } else {
+            Err(self.walk.invalid_batch("the last batch is cut short"))
+        }
     }
 
     /// Fails if the transaction index lacks an entry, because consumers would then see aborted
@@ -210,8 +267,16 @@ impl SegmentVerifier {
         } else if self.open.remove(&header.producer_id) {
             let is_abort = is_abort_marker(&self.head);
             let wanted = (header.base_offset, header.producer_id);
-            if is_abort && self.txn_index.binary_search_by_key(&wanted, |txn| (txn.last_offset, txn.producer_id)).is_err() {
-                return Err(self.walk.invalid_batch(format!("the transaction index lacks the abort at offset {}", header.base_offset)));
+            if is_abort
+                && self
+                    .txn_index
+                    .binary_search_by_key(&wanted, |txn| (txn.last_offset, txn.producer_id))
+                    .is_err()
+            {
+                return Err(self.walk.invalid_batch(format!(
+                    "the transaction index lacks the abort at offset {}",
+                    header.base_offset
+                )));
             }
         }
         Ok(())
@@ -219,17 +284,30 @@ impl SegmentVerifier {
 
     fn index(&mut self, header: &BatchHeader) {
         let (position, before) = (self.walk.position, self.latest.0);
-        let points_here = |entry: OffsetPosition| u64::try_from(entry.position) == Ok(position) && entry.offset >= header.base_offset;
-        self.offset_index.confirm::<OffsetPosition, 8>(self.base_offset, points_here);
-        let skips_nothing = |entry: TimestampOffset| entry.offset <= header.last_offset() && entry.timestamp >= before;
-        self.time_index.confirm::<TimestampOffset, 12>(self.base_offset, skips_nothing);
+        let points_here = |entry: OffsetPosition| {
+            u64::try_from(entry.position) == Ok(position) && entry.offset >= header.base_offset
+        };
+        self.offset_index
+            .confirm::<OffsetPosition, 8>(self.base_offset, points_here);
+        let skips_nothing = |entry: TimestampOffset| {
+            entry.offset <= header.last_offset() && entry.timestamp >= before
+        };
+        self.time_index
+            .confirm::<TimestampOffset, 12>(self.base_offset, skips_nothing);
 
-        let Ok(relative) = i32::try_from(header.last_offset() - self.base_offset) else { return };
+        let Ok(relative) = i32::try_from(header.last_offset() - self.base_offset) else {
+            return;
+        };
         if header.max_timestamp > before {
             self.latest = (header.max_timestamp, relative);
         }
         if position - self.indexed_position > INDEX_INTERVAL_BYTES {
-            self.offset_index.rebuilt.extend(relative.to_be_bytes().into_iter().chain((position as u32).to_be_bytes()));
+            self.offset_index.rebuilt.extend(
+                relative
+                    .to_be_bytes()
+                    .into_iter()
+                    .chain((position as u32).to_be_bytes()),
+            );
             self.indexed_position = position;
             self.update_time_index();
         }
@@ -238,7 +316,12 @@ impl SegmentVerifier {
     fn update_time_index(&mut self) {
         let (timestamp, relative) = self.latest;
         if timestamp > self.indexed_timestamp {
-            self.time_index.rebuilt.extend(timestamp.to_be_bytes().into_iter().chain(relative.to_be_bytes()));
+            self.time_index.rebuilt.extend(
+                timestamp
+                    .to_be_bytes()
+                    .into_iter()
+                    .chain(relative.to_be_bytes()),
+            );
             self.indexed_timestamp = timestamp;
         }
     }

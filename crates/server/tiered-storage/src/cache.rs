@@ -99,8 +99,18 @@ struct Entry {
 
 impl Cache {
     pub(crate) fn new(budget: u64, limits: [Limits; 3]) -> Arc<Cache> {
-        let state = State { pools: limits.map(|limits| Pool { limits, ..Pool::default() }), ..State::default() };
-        Arc::new(Cache { budget, downloads: Semaphore::new(permits_for_bytes(budget / 4) as usize), state: Mutex::new(state) })
+        let state = State {
+            pools: limits.map(|limits| Pool {
+                limits,
+                ..Pool::default()
+            }),
+            ..State::default()
+        };
+        Arc::new(Cache {
+            budget,
+            downloads: Semaphore::new(permits_for_bytes(budget / 4) as usize),
+            state: Mutex::new(state),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -114,9 +124,16 @@ impl Cache {
     }
 
     pub(crate) fn stats(&self) -> CacheStats {
-        let reserved = (u64::from(permits_for_bytes(self.budget / 4)) - self.downloads.available_permits() as u64) << 10;
+        let reserved = (u64::from(permits_for_bytes(self.budget / 4))
+            - self.downloads.available_permits() as u64)
+            << 10;
         let state = self.lock();
-        CacheStats { hits: state.hits, misses: state.misses, size_bytes: state.bytes() + reserved, budget_bytes: self.budget }
+        CacheStats {
+            hits: state.hits,
+            misses: state.misses,
+            size_bytes: state.bytes() + reserved,
+            budget_bytes: self.budget,
+        }
     }
 
     /// Returns a cached entry. On a miss, reserves `size` bytes and downloads it.
@@ -127,10 +144,20 @@ impl Cache {
         download: Download<T>,
     ) -> Result<Arc<T>, RemoteError> {
         let (mut outcome, timeout) = self.join(key, size, download);
-        let done = async move { outcome.wait_for(Option::is_some).await.ok().and_then(|outcome| (*outcome).clone()) };
-        let unavailable = |what: &str| RemoteError::Unavailable(format!("a download of the segment {} {what}", key.0));
+        let done = async move {
+            outcome
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|outcome| (*outcome).clone())
+        };
+        let unavailable = |what: &str| {
+            RemoteError::Unavailable(format!("a download of the segment {} {what}", key.0))
+        };
         let outcome = match timeout {
-            Some(timeout) => tokio::time::timeout(timeout, done).await.map_err(|_| unavailable("takes longer than get.timeout.ms"))?,
+            Some(timeout) => tokio::time::timeout(timeout, done)
+                .await
+                .map_err(|_| unavailable("takes longer than get.timeout.ms"))?,
             None => done.await,
         };
         let value = outcome.ok_or_else(|| unavailable("was cancelled"))??;
@@ -162,9 +189,15 @@ impl Cache {
     }
 
     /// Prefetches an entry if there is spare capacity, so that it neither delays nor evicts others.
-    pub(crate) fn prefetch<T: Send + Sync + 'static>(self: &Arc<Self>, key: Key, size: u64, download: impl FnOnce() -> Download<T>) {
+    pub(crate) fn prefetch<T: Send + Sync + 'static>(
+        self: &Arc<Self>,
+        key: Key,
+        size: u64,
+        download: impl FnOnce() -> Download<T>,
+    ) {
         let state = self.lock();
-        let has_room = state.unread + size <= self.budget / 3 && self.downloads.available_permits() >= permits_for_bytes(size) as usize;
+        let has_room = state.unread + size <= self.budget / 3
+            && self.downloads.available_permits() >= permits_for_bytes(size) as usize;
         if has_room && !state.entries.contains_key(&key) {
             self.start(state, key, size, size, download());
         }
@@ -179,7 +212,15 @@ impl Cache {
         download: Download<T>,
     ) -> watch::Receiver<DownloadResult> {
         let (sender, outcome) = watch::channel(None);
-        state.entries.insert(key, Entry { outcome: outcome.clone(), tick: None, weight: 0, unread });
+        state.entries.insert(
+            key,
+            Entry {
+                outcome: outcome.clone(),
+                tick: None,
+                weight: 0,
+                unread,
+            },
+        );
         state.unread += unread;
         state.misses += 1;
         let has_expiry_task = std::mem::replace(&mut state.has_expiry_task, true);
@@ -189,11 +230,26 @@ impl Cache {
         if !has_expiry_task {
             tokio::spawn(run_expiry_loop(Arc::downgrade(self)));
         }
-        let (cache, mut pending) = (Arc::clone(self), DownloadGuard { cache: Arc::clone(self), key, weight: None });
+        let (cache, mut pending) = (
+            Arc::clone(self),
+            DownloadGuard {
+                cache: Arc::clone(self),
+                key,
+                weight: None,
+            },
+        );
         tokio::spawn(async move {
-            let _reserved = cache.downloads.acquire_many(permits_for_bytes(size.max(MIN_RESERVATION_BYTES).min(cache.budget / 4))).await;
+            let _reserved = cache
+                .downloads
+                .acquire_many(permits_for_bytes(
+                    size.max(MIN_RESERVATION_BYTES).min(cache.budget / 4),
+                ))
+                .await;
             let result = download.await;
-            pending.weight = result.as_ref().ok().map(|(_, weight)| weight + ENTRY_OVERHEAD);
+            pending.weight = result
+                .as_ref()
+                .ok()
+                .map(|(_, weight)| weight + ENTRY_OVERHEAD);
             drop(pending);
             sender.send_replace(Some(result.map(|(value, _)| Arc::new(value) as Value)));
         });
@@ -203,8 +259,13 @@ impl Cache {
     /// Evicts a segment's completed entries.
     pub(crate) fn forget(&self, id: Uuid) {
         let mut state = self.lock();
-        let entries = state.entries.range((id, EntryKind::Manifest, 0)..=(id, EntryKind::Block, u64::MAX));
-        let keys: Vec<Key> = entries.filter(|(_, entry)| entry.tick.is_some()).map(|(key, _)| *key).collect();
+        let entries = state
+            .entries
+            .range((id, EntryKind::Manifest, 0)..=(id, EntryKind::Block, u64::MAX));
+        let keys: Vec<Key> = entries
+            .filter(|(_, entry)| entry.tick.is_some())
+            .map(|(key, _)| *key)
+            .collect();
         for key in keys {
             state.remove(key);
         }
@@ -240,7 +301,10 @@ impl Drop for DownloadGuard {
     fn drop(&mut self) {
         let mut state = self.cache.lock();
         // An entry that can never fit must not evict the others first.
-        match self.weight.filter(|weight| *weight <= self.cache.budget / 4 * 3) {
+        match self
+            .weight
+            .filter(|weight| *weight <= self.cache.budget / 4 * 3)
+        {
             Some(weight) => state.complete(self.key, weight),
             None => state.remove(self.key),
         }
@@ -267,7 +331,9 @@ impl State {
     }
 
     fn complete(&mut self, key: Key, weight: u64) {
-        let Some(entry) = self.entries.get_mut(&key) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
         let pool = &mut self.pools[key.1 as usize];
         self.tick += 1;
         (entry.tick, entry.weight) = (Some(self.tick), weight);
@@ -276,7 +342,9 @@ impl State {
     }
 
     fn remove(&mut self, key: Key) {
-        let Some(entry) = self.entries.remove(&key) else { return };
+        let Some(entry) = self.entries.remove(&key) else {
+            return;
+        };
         let pool = &mut self.pools[key.1 as usize];
         self.unread -= entry.unread;
         pool.bytes -= entry.weight;
@@ -292,8 +360,14 @@ impl State {
                 let (tick, (key, used)) = pool.by_use.first_key_value()?;
                 let is_due = is_full
                     || pool.limits.max_bytes.is_some_and(|max| pool.bytes > max)
-                    || pool.limits.max_entries.is_some_and(|max| pool.by_use.len() as u64 > max)
-                    || pool.limits.retention.is_some_and(|max| used.elapsed() > max);
+                    || pool
+                        .limits
+                        .max_entries
+                        .is_some_and(|max| pool.by_use.len() as u64 > max)
+                    || pool
+                        .limits
+                        .retention
+                        .is_some_and(|max| used.elapsed() > max);
                 is_due.then_some((*tick, *key))
             });
             let Some((_, key)) = due.min() else { return };

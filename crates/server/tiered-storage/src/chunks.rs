@@ -33,7 +33,11 @@ pub(crate) enum StoredChunkSizes {
 impl ChunkIndex {
     /// Returns an index for an uncompressed, unencrypted file, which can be read at any position.
     pub(crate) fn for_plain_file(file_size: u64) -> ChunkIndex {
-        ChunkIndex { chunk_size: DEFAULT_CHUNK_SIZE, file_size, stored: StoredChunkSizes::Fixed { overhead: 0 } }
+        ChunkIndex {
+            chunk_size: DEFAULT_CHUNK_SIZE,
+            file_size,
+            stored: StoredChunkSizes::Fixed { overhead: 0 },
+        }
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -45,14 +49,19 @@ impl ChunkIndex {
     }
 
     pub(crate) fn original_range(&self, chunks: Range<u64>) -> Range<u64> {
-        (chunks.start * self.chunk_size).min(self.file_size)..(chunks.end * self.chunk_size).min(self.file_size)
+        (chunks.start * self.chunk_size).min(self.file_size)
+            ..(chunks.end * self.chunk_size).min(self.file_size)
     }
 
     /// Returns the byte range of `chunks` in the stored object.
     pub(crate) fn stored(&self, chunks: Range<u64>) -> Range<u64> {
         let start = |chunk: u64| match &self.stored {
-            StoredChunkSizes::Fixed { overhead } => self.original_range(0..chunk).end + chunk * overhead,
-            StoredChunkSizes::Compressed { ends } => chunk.checked_sub(1).map_or(0, |before| u64::from(ends[before as usize])),
+            StoredChunkSizes::Fixed { overhead } => {
+                self.original_range(0..chunk).end + chunk * overhead
+            }
+            StoredChunkSizes::Compressed { ends } => chunk
+                .checked_sub(1)
+                .map_or(0, |before| u64::from(ends[before as usize])),
         };
         start(chunks.start)..start(chunks.end)
     }
@@ -68,7 +77,11 @@ impl ChunkIndex {
     /// Returns the blocks that hold these positions of the segment.
     pub(crate) fn blocks(&self, positions: Range<u64>) -> Range<u64> {
         let end = positions.end.min(self.file_size);
-        if positions.start < end { positions.start / self.block_size()..end.div_ceil(self.block_size()) } else { 0..0 }
+        if positions.start < end {
+            positions.start / self.block_size()..end.div_ceil(self.block_size())
+        } else {
+            0..0
+        }
     }
 
     pub(crate) fn chunks_in_block(&self, block: u64) -> Range<u64> {
@@ -88,13 +101,21 @@ pub(crate) fn compress(bytes: &[u8]) -> Vec<u8> {
 
 pub(crate) fn compress_into<'a>(bytes: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
     buffer.resize(zstd::zstd_safe::compress_bound(bytes.len()), 0);
-    let size = zstd::bulk::compress_to_buffer(bytes, buffer.as_mut_slice(), zstd::DEFAULT_COMPRESSION_LEVEL);
+    let size = zstd::bulk::compress_to_buffer(
+        bytes,
+        buffer.as_mut_slice(),
+        zstd::DEFAULT_COMPRESSION_LEVEL,
+    );
     &buffer[..size.expect("zstd compresses any bytes into a buffer of its own bound")]
 }
 
 /// Encodes chunk sizes as: count, minimum, delta width, deltas from the minimum, last size.
 pub(crate) fn pack_sizes(ends: &[u32]) -> Vec<u8> {
-    let sizes: Vec<u32> = ends.iter().zip([0_u32].iter().chain(ends)).map(|(end, start)| end - start).collect();
+    let sizes: Vec<u32> = ends
+        .iter()
+        .zip([0_u32].iter().chain(ends))
+        .map(|(end, start)| end - start)
+        .collect();
     let mut packed = (sizes.len() as u32).to_be_bytes().to_vec();
     if let Some((last, others)) = sizes.split_last() {
         if let (Some(base), Some(largest)) = (others.iter().min(), others.iter().max()) {
@@ -112,23 +133,40 @@ pub(crate) fn pack_sizes(ends: &[u32]) -> Vec<u8> {
 
 /// Decodes `count` chunk end positions. Returns `None` if malformed or a size exceeds `max_size`.
 pub(crate) fn unpack_sizes(frame: &[u8], count: usize, max_size: u64) -> Option<Vec<u32>> {
-    let number = |bytes: &[u8]| bytes.iter().fold(0_u64, |number, byte| (number << 8) | u64::from(*byte));
+    let number = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .fold(0_u64, |number, byte| (number << 8) | u64::from(*byte))
+    };
     let packed = zstd::bulk::decompress(frame, 9 + 4 * count).ok()?;
     let rest = packed.strip_prefix((count as u32).to_be_bytes().as_slice())?;
     if count == 0 {
         return Some(Vec::new());
     }
     let (rest, last) = rest.split_last_chunk::<4>()?;
-    let (base, width, others) = if count == 1 { (0, 1, rest) } else { (number(rest.get(..4)?), usize::from(*rest.get(4)?), &rest[5..]) };
+    let (base, width, others) = if count == 1 {
+        (0, 1, rest)
+    } else {
+        (
+            number(rest.get(..4)?),
+            usize::from(*rest.get(4)?),
+            &rest[5..],
+        )
+    };
     if !(1..=4).contains(&width) || others.len() != (count - 1) * width {
         return None;
     }
     let mut end = 0_u64;
-    let sizes = others.chunks(width).map(|difference| base + number(difference)).chain([number(last)]);
+    let sizes = others
+        .chunks(width)
+        .map(|difference| base + number(difference))
+        .chain([number(last)]);
     sizes
         .map(|size| {
             end += size;
-            u32::try_from(end).ok().filter(|_| (1..=max_size).contains(&size))
+            u32::try_from(end)
+                .ok()
+                .filter(|_| (1..=max_size).contains(&size))
         })
         .collect()
 }

@@ -17,7 +17,11 @@ pub enum RemoteError {
     #[error("{0}")]
     Key(String),
     #[error("{} is damaged at position {position}, so it is not uploaded: {reason}", path.display())]
-    LocalDamage { path: PathBuf, position: u64, reason: String },
+    LocalDamage {
+        path: PathBuf,
+        position: u64,
+        reason: String,
+    },
     /// Reading the local segment failed during an upload.
     #[error("{0}")]
     LocalRead(String),

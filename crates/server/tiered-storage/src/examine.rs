@@ -17,7 +17,11 @@ pub fn examine(data: &[u8]) {
         manifest.chunks.stored_size();
         assert_eq!(Manifest::parse(&manifest.to_bytes()), Ok(manifest));
     }
-    chunks::unpack_sizes(&chunks::compress(data), data.get(3).copied().map_or(0, usize::from), u64::MAX);
+    chunks::unpack_sizes(
+        &chunks::compress(data),
+        data.get(3).copied().map_or(0, usize::from),
+        u64::MAX,
+    );
     let bytes = Bytes::copy_from_slice(data);
     let _ = layout::parse_custom_location(&bytes);
     for layout in [Layout::Aiven, Layout::LocalTieredStorage] {
@@ -26,7 +30,11 @@ pub fn examine(data: &[u8]) {
     for index in IndexType::ALL {
         let _ = indexes::validate_index(index, bytes.clone());
     }
-    let segment = SegmentMetadata { end_offset: i64::MAX - 1, size_bytes: data.len() as u64, ..SegmentMetadata::default() };
+    let segment = SegmentMetadata {
+        end_offset: i64::MAX - 1,
+        size_bytes: data.len() as u64,
+        ..SegmentMetadata::default()
+    };
     let _ = BatchCursor::new(&segment, 0).verify_batches(data, data.len(), i64::MAX);
     let mut scan = SegmentVerifier::new(&segment, bytes.clone(), bytes, Vec::new());
     let _ = data.chunks(17).try_for_each(|piece| scan.feed(piece));

@@ -42,10 +42,26 @@ pub struct OpenTxn {
 
 impl OpenTxn {
     /// Builds a replacement for the lost marker: a commit if known, and otherwise an abort.
-    pub fn marker(&self, offset: i64, leader_epoch: i32, time_ms: i64) -> Result<Bytes, BatchError> {
-        let marker = BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(leader_epoch);
-        let mut marker = marker.producer(self.producer_id, self.producer_epoch, NO_SEQUENCE).transactional(true).control(true);
-        marker.append_control(time_ms, &ControlRecord::end_transaction(self.is_aborted == Some(false), self.coordinator_epoch.max(0)))?;
+    pub fn marker(
+        &self,
+        offset: i64,
+        leader_epoch: i32,
+        time_ms: i64,
+    ) -> Result<Bytes, BatchError> {
+        let marker = BatchBuilder::new(Compression::None)
+            .base_offset(offset)
+            .partition_leader_epoch(leader_epoch);
+        let mut marker = marker
+            .producer(self.producer_id, self.producer_epoch, NO_SEQUENCE)
+            .transactional(true)
+            .control(true);
+        marker.append_control(
+            time_ms,
+            &ControlRecord::end_transaction(
+                self.is_aborted == Some(false),
+                self.coordinator_epoch.max(0),
+            ),
+        )?;
         marker.finish()
     }
 }
@@ -53,14 +69,22 @@ impl OpenTxn {
 impl History {
     /// Returns the newest segment, whose leader epochs define the surviving history.
     pub(crate) fn newest_segment(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
-        segments
-            .iter()
-            .max_by_key(|segment| (epoch_at(&segment.leader_epochs, segment.end_offset), segment.end_offset, segment.event_timestamp_ms))
+        segments.iter().max_by_key(|segment| {
+            (
+                epoch_at(&segment.leader_epochs, segment.end_offset),
+                segment.end_offset,
+                segment.event_timestamp_ms,
+            )
+        })
     }
 
     /// Classifies `all` segments by `newest`'s leader epochs. Returns `None` if those contradict
     /// it.
-    pub(crate) fn new(newest: &SegmentMetadata, mut leader_epochs: Vec<(i32, i64)>, mut all: Vec<SegmentMetadata>) -> Option<History> {
+    pub(crate) fn new(
+        newest: &SegmentMetadata,
+        mut leader_epochs: Vec<(i32, i64)>,
+        mut all: Vec<SegmentMetadata>,
+    ) -> Option<History> {
         leader_epochs.retain(|(_, start)| *start <= newest.end_offset);
         let mut history = History {
             topic: newest.topic.clone(),
@@ -73,7 +97,11 @@ impl History {
         // Sort newest first, so that newer segments take precedence over overlapping older ones.
         all.shared_sort_by_cached_key(|segment| {
             let offsets = history.offsets_of(segment);
-            (Reverse(offsets.end), offsets.start, Reverse(segment.event_timestamp_ms))
+            (
+                Reverse(offsets.end),
+                offsets.start,
+                Reverse(segment.event_timestamp_ms),
+            )
         });
         let mut covered_from = i64::MAX;
         for segment in all {
@@ -97,8 +125,17 @@ impl History {
         if offset <= self.start_offset() {
             return Some(self);
         }
-        let newest = self.segments.last().filter(|last| offset <= last.end_offset)?.clone();
-        self.leader_epochs.drain(..self.leader_epochs.partition_point(|(_, start)| *start <= offset).saturating_sub(1));
+        let newest = self
+            .segments
+            .last()
+            .filter(|last| offset <= last.end_offset)?
+            .clone();
+        self.leader_epochs.drain(
+            ..self
+                .leader_epochs
+                .partition_point(|(_, start)| *start <= offset)
+                .saturating_sub(1),
+        );
         self.leader_epochs.first_mut()?.1 = offset;
         self.segments.append(&mut self.others);
         History::new(&newest, self.leader_epochs, self.segments)
@@ -107,16 +144,29 @@ impl History {
     /// Returns the segment's offset range that belongs to this history.
     pub fn offsets_of(&self, segment: &SegmentMetadata) -> Range<i64> {
         let (ours, theirs) = (&self.leader_epochs, &segment.leader_epochs);
-        let start = ours.first().into_iter().chain(theirs.first()).map(|(_, start)| *start).fold(segment.start_offset, i64::max);
-        let later =
-            ours[ours.partition_point(|(_, offset)| *offset <= start)..].iter().take_while(|(_, offset)| *offset <= segment.end_offset);
-        let borders = later.chain(theirs).map(|(_, offset)| *offset).chain([start]);
-        let differing = borders.filter(|offset| *offset >= start && epoch_at(ours, *offset) != epoch_at(theirs, *offset));
+        let start = ours
+            .first()
+            .into_iter()
+            .chain(theirs.first())
+            .map(|(_, start)| *start)
+            .fold(segment.start_offset, i64::max);
+        let later = ours[ours.partition_point(|(_, offset)| *offset <= start)..]
+            .iter()
+            .take_while(|(_, offset)| *offset <= segment.end_offset);
+        let borders = later
+            .chain(theirs)
+            .map(|(_, offset)| *offset)
+            .chain([start]);
+        let differing = borders.filter(|offset| {
+            *offset >= start && epoch_at(ours, *offset) != epoch_at(theirs, *offset)
+        });
         start..differing.fold(segment.end_offset + 1, i64::min)
     }
 
     pub fn start_offset(&self) -> i64 {
-        self.segments.first().map_or(0, |first| self.offsets_of(first).start)
+        self.segments
+            .first()
+            .map_or(0, |first| self.offsets_of(first).start)
     }
 
     /// Returns the offset after the last segment.
@@ -126,7 +176,11 @@ impl History {
 
     /// Returns the offset gaps that no segment covers.
     pub fn holes(&self) -> Vec<Range<i64>> {
-        self.segments.windows(2).map(|pair| self.offsets_between(&pair[0], &pair[1])).filter(|hole| !hole.is_empty()).collect()
+        self.segments
+            .windows(2)
+            .map(|pair| self.offsets_between(&pair[0], &pair[1]))
+            .filter(|hole| !hole.is_empty())
+            .collect()
     }
 
     /// Splits the history into contiguous runs at its offset gaps.
@@ -138,7 +192,10 @@ impl History {
             others: Vec::new(),
             ..*self
         };
-        self.segments.chunk_by(|earlier, later| self.offsets_between(earlier, later).is_empty()).map(run).collect()
+        self.segments
+            .chunk_by(|earlier, later| self.offsets_between(earlier, later).is_empty())
+            .map(run)
+            .collect()
     }
 
     fn offsets_between(&self, earlier: &SegmentMetadata, later: &SegmentMetadata) -> Range<i64> {
@@ -147,5 +204,7 @@ impl History {
 }
 
 fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> Option<i32> {
-    epochs[..epochs.partition_point(|(_, start)| *start <= offset)].last().map(|(epoch, _)| *epoch)
+    epochs[..epochs.partition_point(|(_, start)| *start <= offset)]
+        .last()
+        .map(|(epoch, _)| *epoch)
 }

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use ottla_log::internal::tier::parse_remote_epochs;
-use ottla_log::storage::inspect::{IndexEntry, OffsetPosition, TimestampOffset, snapshot_producers};
+use ottla_log::storage::inspect::{
+    IndexEntry, OffsetPosition, TimestampOffset, snapshot_producers,
+};
 
 use crate::segment::{AbortedTxn, IndexType};
 
@@ -11,9 +13,15 @@ const TXN_ENTRY_SIZE: usize = 34;
 /// Validates an index's structure without reading the batches, and removes any padding.
 pub(crate) fn validate_index(index: IndexType, bytes: Bytes) -> Result<Bytes, String> {
     match index {
-        IndexType::Offset => validate_ascending::<8>(bytes).ok_or_else(|| "the offset index is malformed".to_owned()),
-        IndexType::Timestamp => validate_ascending::<12>(bytes).ok_or_else(|| "the time index is malformed".to_owned()),
-        IndexType::ProducerSnapshot => snapshot_producers(&bytes).map(|_| bytes).map_err(|problem| problem.to_string()),
+        IndexType::Offset => {
+            validate_ascending::<8>(bytes).ok_or_else(|| "the offset index is malformed".to_owned())
+        }
+        IndexType::Timestamp => {
+            validate_ascending::<12>(bytes).ok_or_else(|| "the time index is malformed".to_owned())
+        }
+        IndexType::ProducerSnapshot => snapshot_producers(&bytes)
+            .map(|_| bytes)
+            .map_err(|problem| problem.to_string()),
         IndexType::LeaderEpoch => parse_leader_epochs(&bytes).map(|_| bytes),
         IndexType::Transaction => parse_aborted_txns(&bytes).map(|_| bytes),
     }
@@ -22,32 +30,63 @@ pub(crate) fn validate_index(index: IndexType, bytes: Bytes) -> Result<Bytes, St
 /// Checks that both big-endian fields (the second is 4 bytes) are non-negative and non-decreasing.
 fn validate_ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
     let (entries, rest) = bytes.as_chunks::<SIZE>();
-    let entries = &entries[..entries.iter().rposition(|entry| *entry != [0; SIZE]).map_or(0, |last| last + 1)];
+    let entries = &entries[..entries
+        .iter()
+        .rposition(|entry| *entry != [0; SIZE])
+        .map_or(0, |last| last + 1)];
     let second = SIZE - 4;
-    let is_sorted = entries.windows(2).all(|pair| pair[0][..second] <= pair[1][..second] && pair[0][second..] <= pair[1][second..]);
-    let is_positive = entries.last().is_none_or(|last| last[0] < 0x80 && last[second] < 0x80);
+    let is_sorted = entries.windows(2).all(|pair| {
+        pair[0][..second] <= pair[1][..second] && pair[0][second..] <= pair[1][second..]
+    });
+    let is_positive = entries
+        .last()
+        .is_none_or(|last| last[0] < 0x80 && last[second] < 0x80);
     (rest.is_empty() && is_sorted && is_positive).then(|| bytes.slice(..entries.len() * SIZE))
 }
 
 /// Returns the last entry of an offset index that is below `offset`.
-pub(crate) fn position_before(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
+pub(crate) fn position_before(
+    index: &[u8],
+    base_offset: i64,
+    offset: i64,
+) -> Option<OffsetPosition> {
     last_entry_where::<OffsetPosition, 8>(index, base_offset, |entry| entry.offset < offset)
 }
 
 /// Returns the first entry of an offset index that is not below `offset`.
-pub(crate) fn position_at_or_after(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
-    let (entries, parse) = (index.as_chunks::<8>().0, |entry: &[u8; 8]| OffsetPosition::parse(entry, base_offset));
-    entries.get(entries.partition_point(|entry| parse(entry).offset < offset)).map(parse)
+pub(crate) fn position_at_or_after(
+    index: &[u8],
+    base_offset: i64,
+    offset: i64,
+) -> Option<OffsetPosition> {
+    let (entries, parse) = (index.as_chunks::<8>().0, |entry: &[u8; 8]| {
+        OffsetPosition::parse(entry, base_offset)
+    });
+    entries
+        .get(entries.partition_point(|entry| parse(entry).offset < offset))
+        .map(parse)
 }
 
 /// Returns the last entry of a time index that is below `timestamp_ms`.
-pub(crate) fn time_entry_before(index: &[u8], base_offset: i64, timestamp_ms: i64) -> Option<TimestampOffset> {
-    last_entry_where::<TimestampOffset, 12>(index, base_offset, |entry| entry.timestamp < timestamp_ms)
+pub(crate) fn time_entry_before(
+    index: &[u8],
+    base_offset: i64,
+    timestamp_ms: i64,
+) -> Option<TimestampOffset> {
+    last_entry_where::<TimestampOffset, 12>(index, base_offset, |entry| {
+        entry.timestamp < timestamp_ms
+    })
 }
 
-fn last_entry_where<E: IndexEntry<SIZE>, const SIZE: usize>(index: &[u8], base_offset: i64, holds: impl Fn(E) -> bool) -> Option<E> {
+fn last_entry_where<E: IndexEntry<SIZE>, const SIZE: usize>(
+    index: &[u8],
+    base_offset: i64,
+    holds: impl Fn(E) -> bool,
+) -> Option<E> {
     let entries = index.as_chunks::<SIZE>().0;
-    entries[..entries.partition_point(|entry| holds(E::parse(entry, base_offset)))].last().map(|entry| E::parse(entry, base_offset))
+    entries[..entries.partition_point(|entry| holds(E::parse(entry, base_offset)))]
+        .last()
+        .map(|entry| E::parse(entry, base_offset))
 }
 
 pub(crate) fn parse_leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
@@ -60,8 +99,14 @@ pub(crate) fn parse_aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String
     let (entries, rest) = bytes.as_chunks::<TXN_ENTRY_SIZE>();
     let parse = |entry: &[u8; TXN_ENTRY_SIZE]| {
         let field = |n: usize| i64::from_be_bytes(entry[2..].as_chunks::<8>().0[n]);
-        let txn = AbortedTxn { producer_id: field(0), first_offset: field(1), last_offset: field(2), last_stable_offset: field(3) };
-        let is_sane = (0..=txn.last_offset).contains(&txn.first_offset) && txn.last_stable_offset <= txn.last_offset.saturating_add(1);
+        let txn = AbortedTxn {
+            producer_id: field(0),
+            first_offset: field(1),
+            last_offset: field(2),
+            last_stable_offset: field(3),
+        };
+        let is_sane = (0..=txn.last_offset).contains(&txn.first_offset)
+            && txn.last_stable_offset <= txn.last_offset.saturating_add(1);
         (entry.starts_with(&[0, 0]) && is_sane).then_some(txn)
     };
     let txns = entries.iter().map(parse).collect::<Option<Vec<_>>>();
@@ -73,7 +118,16 @@ pub(crate) fn encode_txn_index(txns: &[AbortedTxn]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(txns.len() * TXN_ENTRY_SIZE);
     for txn in txns {
         bytes.extend_from_slice(&[0, 0]);
-        bytes.extend([txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset].into_iter().flat_map(i64::to_be_bytes));
+        bytes.extend(
+            [
+                txn.producer_id,
+                txn.first_offset,
+                txn.last_offset,
+                txn.last_stable_offset,
+            ]
+            .into_iter()
+            .flat_map(i64::to_be_bytes),
+        );
     }
     bytes
 }

@@ -1,5 +1,5 @@
-//! The keys of a segment's objects, and the custom metadata that can override them. Sources: Aiven's
-//! `ObjectKeyFactory` and `SegmentCustomMetadataField`, Kafka's `RemoteLogSegmentFileset`.
+//! The keys of a segment's objects, and the custom metadata that can override them. Sources:
+//! Aiven's `ObjectKeyFactory` and `SegmentCustomMetadataField`, Kafka's `RemoteLogSegmentFileset`.
 
 use bytes::Bytes;
 use ottla_wire::common::topic_name;
@@ -30,7 +30,14 @@ impl Layout {
     pub(crate) fn suffixes(self) -> &'static [&'static str] {
         match self {
             Layout::Aiven => &[MANIFEST_SUFFIX, INDEXES_SUFFIX, LOG_SUFFIX],
-            Layout::LocalTieredStorage => &["snapshot", "leader_epoch_checkpoint", "txnindex", "timeindex", "index", LOG_SUFFIX],
+            Layout::LocalTieredStorage => &[
+                "snapshot",
+                "leader_epoch_checkpoint",
+                "txnindex",
+                "timeindex",
+                "index",
+                LOG_SUFFIX,
+            ],
         }
     }
 
@@ -47,7 +54,12 @@ impl Layout {
 
     /// Returns the part of a segment's keys between the prefix and the suffix.
     pub(crate) fn path(self, segment: &SegmentMetadata) -> String {
-        format!("{}{:020}-{}", self.folder(&segment.topic, segment.topic_id, segment.partition), segment.start_offset, segment.id)
+        format!(
+            "{}{:020}-{}",
+            self.folder(&segment.topic, segment.topic_id, segment.partition),
+            segment.start_offset,
+            segment.id
+        )
     }
 
     pub(crate) fn folder(self, topic: &str, topic_id: Uuid, partition: i32) -> String {
@@ -64,7 +76,14 @@ impl Layout {
         let (start_offset, id) = split_id(name)?;
         let (topic, topic_id, partition) = self.parse_folder(folder)?;
         let start_offset = start_offset.parse().ok()?;
-        let segment = SegmentMetadata { topic: topic.to_owned(), topic_id, partition, start_offset, id, ..SegmentMetadata::default() };
+        let segment = SegmentMetadata {
+            topic: topic.to_owned(),
+            topic_id,
+            partition,
+            start_offset,
+            id,
+            ..SegmentMetadata::default()
+        };
         let is_valid = (0..i64::MAX).contains(&start_offset) && self.suffixes().contains(&suffix);
         (is_valid && self.path(&segment) == path).then_some((segment, suffix))
     }
@@ -84,7 +103,11 @@ impl Layout {
             }
         };
         topic_name::validate(topic).ok()?;
-        Some((topic, topic_id, partition.parse().ok().filter(|partition| *partition >= 0)?))
+        Some((
+            topic,
+            topic_id,
+            partition.parse().ok().filter(|partition| *partition >= 0)?,
+        ))
     }
 }
 
@@ -98,7 +121,12 @@ fn split_id(text: &str) -> Option<(&str, Uuid)> {
 pub(crate) const CUSTOM_FIELDS: [&str; 3] = ["REMOTE_SIZE", "OBJECT_PREFIX", "OBJECT_KEY"];
 
 /// Encodes the `included` [`CUSTOM_FIELDS`] as custom metadata.
-pub(crate) fn encode_custom_metadata(included: [bool; 3], stored_bytes: u64, prefix: &str, path: &str) -> Option<Bytes> {
+pub(crate) fn encode_custom_metadata(
+    included: [bool; 3],
+    stored_bytes: u64,
+    prefix: &str,
+    path: &str,
+) -> Option<Bytes> {
     let (mut size, mut zigzag) = (Vec::new(), stored_bytes << 1);
     while zigzag >= 0x80 {
         size.push(zigzag as u8 | 0x80);
@@ -113,7 +141,11 @@ pub(crate) fn encode_custom_metadata(included: [bool; 3], stored_bytes: u64, pre
     };
     let mut writer = Writer::new();
     writer.uvarint(included.into_iter().map(u32::from).sum());
-    for (tag, value) in [Bytes::from(size), compact(prefix), compact(path)].iter().enumerate().filter(|(tag, _)| included[*tag]) {
+    for (tag, value) in [Bytes::from(size), compact(prefix), compact(path)]
+        .iter()
+        .enumerate()
+        .filter(|(tag, _)| included[*tag])
+    {
         writer.uvarint(tag as u32);
         writer.uvarint(value.len() as u32);
         writer.raw(value);
@@ -122,9 +154,15 @@ pub(crate) fn encode_custom_metadata(included: [bool; 3], stored_bytes: u64, pre
 }
 
 /// Returns the prefix and the path in custom metadata.
-pub(crate) fn parse_custom_location(custom: &Bytes) -> Result<(Option<String>, Option<String>), DecodeError> {
+pub(crate) fn parse_custom_location(
+    custom: &Bytes,
+) -> Result<(Option<String>, Option<String>), DecodeError> {
     let (mut reader, mut prefix, mut path) = (Reader::new(custom.clone()), None, None);
-    let count = if custom.is_empty() { 0 } else { reader.uvarint()? };
+    let count = if custom.is_empty() {
+        0
+    } else {
+        reader.uvarint()?
+    };
     for _ in 0..count {
         let (tag, len) = (reader.uvarint()?, reader.uvarint()?);
         let mut value = Reader::new(reader.take(len as usize)?);

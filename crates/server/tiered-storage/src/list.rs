@@ -39,7 +39,10 @@ struct RareFields {
 
 impl SegmentEntry {
     fn new(segment: &SegmentMetadata, state: SegmentState) -> Option<SegmentEntry> {
-        let &(last_epoch, _) = segment.leader_epochs.last().filter(|_| is_valid_segment(segment))?;
+        let &(last_epoch, _) = segment
+            .leader_epochs
+            .last()
+            .filter(|_| is_valid_segment(segment))?;
         let is_plain = segment.leader_epochs == [(last_epoch, segment.start_offset)];
         let mut entry = SegmentEntry {
             id: segment.id,
@@ -50,7 +53,12 @@ impl SegmentEntry {
             last_epoch,
             state,
             txn_index_empty: segment.txn_index_empty,
-            rare: (!is_plain).then(|| Box::new(RareFields { epochs: segment.leader_epochs[..].into(), custom_metadata: None })),
+            rare: (!is_plain).then(|| {
+                Box::new(RareFields {
+                    epochs: segment.leader_epochs[..].into(),
+                    custom_metadata: None,
+                })
+            }),
         };
         entry.take_custom_metadata(segment);
         Some(entry)
@@ -71,14 +79,17 @@ impl SegmentEntry {
     }
 
     fn offsets_of(&self, epoch: i32) -> Option<Range<i64>> {
-        let offsets = self.with_epochs(|epochs| epoch_offset_range(epochs, epoch, self.end_offset + 1))?;
+        let offsets =
+            self.with_epochs(|epochs| epoch_offset_range(epochs, epoch, self.end_offset + 1))?;
         Some(offsets.start.max(self.start_offset)..offsets.end)
     }
 }
 
 /// Returns the offset range of `epoch`, capped at `end`.
 fn epoch_offset_range(epochs: &[(i32, i64)], epoch: i32, end: i64) -> Option<Range<i64>> {
-    let at = epochs.binary_search_by_key(&epoch, |&(epoch, _)| epoch).ok()?;
+    let at = epochs
+        .binary_search_by_key(&epoch, |&(epoch, _)| epoch)
+        .ok()?;
     Some(epochs[at].1..epochs.get(at + 1).map_or(end, |next| next.1.min(end)))
 }
 
@@ -99,25 +110,37 @@ pub struct SegmentList {
 impl SegmentList {
     /// Applies a metadata event. As in Kafka, invalid state transitions are ignored.
     pub fn apply(&mut self, event: &Event) {
-        let Event { segment, state, is_update } = event;
+        let Event {
+            segment,
+            state,
+            is_update,
+        } = event;
         match self.position(segment.id) {
-            Some(at) if self.entries[at].state.can_transition_to(*state) => self.update(at, segment, *state),
-            None if !is_update && *state != SegmentState::DeleteFinished => self.add(segment, *state),
+            Some(at) if self.entries[at].state.can_transition_to(*state) => {
+                self.update(at, segment, *state)
+            }
+            None if !is_update && *state != SegmentState::DeleteFinished => {
+                self.add(segment, *state)
+            }
             _ => {}
         }
     }
 
     fn add(&mut self, segment: &SegmentMetadata, state: SegmentState) {
-        let Some(entry) = SegmentEntry::new(segment, state) else { return };
+        let Some(entry) = SegmentEntry::new(segment, state) else {
+            return;
+        };
         if self.topic.is_empty() {
-            (self.topic, self.topic_id, self.partition) = (segment.topic.clone(), segment.topic_id, segment.partition);
+            (self.topic, self.topic_id, self.partition) =
+                (segment.topic.clone(), segment.topic_id, segment.partition);
         }
         if self.entries.len() == self.entries.capacity() {
             // Grow by 25%, because doubling would waste up to 64 bytes per segment.
             self.entries.reserve_exact(self.entries.len() / 4 + 1);
         }
         self.end_offsets.insert(entry.id, entry.end_offset);
-        self.entries.insert(self.first_index_reaching(entry.end_offset), entry);
+        self.entries
+            .insert(self.first_index_reaching(entry.end_offset), entry);
     }
 
     fn update(&mut self, at: usize, segment: &SegmentMetadata, state: SegmentState) {
@@ -126,9 +149,13 @@ impl SegmentList {
         match (std::mem::replace(&mut entry.state, state), state) {
             (SegmentState::CopyFinished, SegmentState::DeleteStarted) => {
                 let offsets = entry.start_offset..entry.end_offset + 1;
-                let touched =
-                    self.deleted.partition_point(|it| it.end < offsets.start)..self.deleted.partition_point(|it| it.start <= offsets.end);
-                let joined = self.deleted[touched.clone()].iter().fold(offsets, |all, it| all.start.min(it.start)..all.end.max(it.end));
+                let touched = self.deleted.partition_point(|it| it.end < offsets.start)
+                    ..self.deleted.partition_point(|it| it.start <= offsets.end);
+                let joined = self.deleted[touched.clone()]
+                    .iter()
+                    .fold(offsets, |all, it| {
+                        all.start.min(it.start)..all.end.max(it.end)
+                    });
                 self.deleted.splice(touched, [joined]);
             }
             (SegmentState::CopyStarted, SegmentState::DeleteStarted) => self.abandoned_uploads += 1,
@@ -145,17 +172,26 @@ impl SegmentList {
     }
 
     fn first_index_reaching(&self, offset: i64) -> usize {
-        self.entries.partition_point(|entry| entry.end_offset < offset)
+        self.entries
+            .partition_point(|entry| entry.end_offset < offset)
     }
 
     fn position(&self, id: Uuid) -> Option<usize> {
         let first = self.first_index_reaching(*self.end_offsets.get(&id)?);
-        self.entries.range(first..).position(|entry| entry.id == id).map(|at| first + at)
+        self.entries
+            .range(first..)
+            .position(|entry| entry.id == id)
+            .map(|at| first + at)
     }
 
     /// Returns the finished segments that end at `offset` or later.
-    fn finished_segments_from(&self, offset: i64) -> impl DoubleEndedIterator<Item = &SegmentEntry> {
-        self.entries.range(self.first_index_reaching(offset)..).filter(|entry| entry.state == SegmentState::CopyFinished)
+    fn finished_segments_from(
+        &self,
+        offset: i64,
+    ) -> impl DoubleEndedIterator<Item = &SegmentEntry> {
+        self.entries
+            .range(self.first_index_reaching(offset)..)
+            .filter(|entry| entry.state == SegmentState::CopyFinished)
     }
 
     /// Returns an entry's metadata, without the broker id and event time, which are not kept.
@@ -172,7 +208,11 @@ impl SegmentList {
             event_timestamp_ms: -1,
             leader_epochs: entry.with_epochs(<[_]>::to_vec),
             size_bytes: entry.size_bytes.into(),
-            custom_metadata: entry.rare.as_ref().and_then(|rare| rare.custom_metadata.as_deref()).map(Bytes::copy_from_slice),
+            custom_metadata: entry
+                .rare
+                .as_ref()
+                .and_then(|rare| rare.custom_metadata.as_deref())
+                .map(Bytes::copy_from_slice),
             txn_index_empty: entry.txn_index_empty,
         }
     }
@@ -181,7 +221,10 @@ impl SegmentList {
     /// ones.
     pub fn with_stored_segments(&self, stored: &[SegmentMetadata]) -> SegmentList {
         let mut list = self.clone();
-        for segment in stored.iter().filter(|it| it.end_offset >= self.deletion_end_offset()) {
+        for segment in stored
+            .iter()
+            .filter(|it| it.end_offset >= self.deletion_end_offset())
+        {
             list.apply(&Event::new(segment, SegmentState::CopyStarted));
             list.apply(&Event::new(segment, SegmentState::CopyFinished));
         }
@@ -226,21 +269,35 @@ impl SegmentList {
     }
 
     pub fn last_finished(&self) -> Option<SegmentMetadata> {
-        self.finished_segments_from(0).next_back().map(|entry| self.metadata(entry))
+        self.finished_segments_from(0)
+            .next_back()
+            .map(|entry| self.metadata(entry))
     }
 
     /// Returns the number and the size of the finished segments.
     pub fn totals(&self) -> (u64, u64) {
-        self.finished_segments_from(0).fold((0, 0), |(count, bytes), entry| (count + 1, bytes + u64::from(entry.size_bytes)))
+        self.finished_segments_from(0)
+            .fold((0, 0), |(count, bytes), entry| {
+                (count + 1, bytes + u64::from(entry.size_bytes))
+            })
     }
 
     /// Returns an uploaded segment that contains `offset` in `epoch`, for a replica with no epoch
     /// history. Prefers a segment that ends at `offset`. Otherwise `choice` selects a candidate,
     /// and the caller retries if that segment's later records have diverged.
     pub fn holding(&self, epoch: i32, offset: i64, choice: usize) -> Option<SegmentMetadata> {
-        let holds = |entry: &&SegmentEntry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset));
-        let holding: Vec<&SegmentEntry> = self.finished_segments_from(offset).filter(holds).collect();
-        let at = if holding.first()?.end_offset == offset { 0 } else { choice % holding.len() };
+        let holds = |entry: &&SegmentEntry| {
+            entry
+                .offsets_of(epoch)
+                .is_some_and(|it| it.contains(&offset))
+        };
+        let holding: Vec<&SegmentEntry> =
+            self.finished_segments_from(offset).filter(holds).collect();
+        let at = if holding.first()?.end_offset == offset {
+            0
+        } else {
+            choice % holding.len()
+        };
         Some(self.metadata(holding[at]))
     }
 }

@@ -49,7 +49,11 @@ pub(crate) struct ManifestExtensions {
 
 impl Manifest {
     pub(crate) fn index_range(&self, index: usize) -> Range<u64> {
-        let start: u64 = self.index_sizes[..index].iter().copied().map(u64::from).sum();
+        let start: u64 = self.index_sizes[..index]
+            .iter()
+            .copied()
+            .map(u64::from)
+            .sum();
         start..start + u64::from(self.index_sizes[index])
     }
 
@@ -59,14 +63,31 @@ impl Manifest {
 
     /// Estimates the memory that the manifest takes.
     pub(crate) fn weight(&self) -> u64 {
-        let ends = if self.chunks.is_compressed() { self.chunks.count() as usize } else { 0 };
-        let additions = self.additions.as_ref().map_or(0, |ours| 4 * ours.chunk_crcs.len() + 32 * ours.aborted.len());
-        let key = self.encryption.as_ref().map_or(0, |key| key.wrapped_key.len() + 2 * key.aad.len());
-        (2048 + self.segment.topic.len() + 4 * ends + additions + key + 16 * self.segment.leader_epochs.len()) as u64
+        let ends = if self.chunks.is_compressed() {
+            self.chunks.count() as usize
+        } else {
+            0
+        };
+        let additions = self.additions.as_ref().map_or(0, |ours| {
+            4 * ours.chunk_crcs.len() + 32 * ours.aborted.len()
+        });
+        let key = self
+            .encryption
+            .as_ref()
+            .map_or(0, |key| key.wrapped_key.len() + 2 * key.aad.len());
+        (2048
+            + self.segment.topic.len()
+            + 4 * ends
+            + additions
+            + key
+            + 16 * self.segment.leader_epochs.len()) as u64
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let place = |index: usize| json::IndexLocation { position: self.index_range(index).start, size: self.index_sizes[index] };
+        let place = |index: usize| json::IndexLocation {
+            position: self.index_range(index).start,
+            size: self.index_sizes[index],
+        };
         let segment = &self.segment;
         let manifest = json::Manifest {
             version: "1".to_owned(),
@@ -79,15 +100,18 @@ impl Manifest {
                 transaction: Some(place(4)).filter(|place| place.size > 0),
             },
             compression: self.chunks.is_compressed(),
-            encryption: self
-                .encryption
-                .as_ref()
-                .map(|key| json::Encryption { data_key: key.wrapped_key.clone(), aad: STANDARD.encode(&key.aad) }),
+            encryption: self.encryption.as_ref().map(|key| json::Encryption {
+                data_key: key.wrapped_key.clone(),
+                aad: STANDARD.encode(&key.aad),
+            }),
             remote_log_segment_metadata: json::Segment {
                 remote_log_segment_id: json::SegmentId {
                     topic_id_partition: json::TopicIdPartition {
                         topic_id: segment.topic_id.to_string(),
-                        topic_partition: json::TopicPartition { topic: segment.topic.clone(), partition: segment.partition },
+                        topic_partition: json::TopicPartition {
+                            topic: segment.topic.clone(),
+                            partition: segment.partition,
+                        },
                     },
                     id: segment.id.to_string(),
                 },
@@ -99,7 +123,12 @@ impl Manifest {
                 segment_leader_epochs: segment.leader_epochs.iter().copied().collect(),
                 txn_idx_empty: self.index_sizes[4] == 0,
                 ottla: self.additions.as_ref().map(|ours| json::Extensions {
-                    chunk_crcs: STANDARD.encode(ours.chunk_crcs.iter().flat_map(|crc| crc.to_be_bytes()).collect::<Vec<u8>>()),
+                    chunk_crcs: STANDARD.encode(
+                        ours.chunk_crcs
+                            .iter()
+                            .flat_map(|crc| crc.to_be_bytes())
+                            .collect::<Vec<u8>>(),
+                    ),
                     index_crcs: ours.index_crcs,
                     aborted_txns: STANDARD.encode(indexes::encode_txn_index(&ours.aborted)),
                     omits_txn_index: ours.omits_txn_index,
@@ -118,26 +147,47 @@ impl Manifest {
 
     /// Parses a manifest. The error describes the corruption.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, String> {
-        let manifest: json::Manifest = serde_json::from_slice(bytes)
-            .map_err(|error| format!("it is not a manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;
+        let manifest: json::Manifest = serde_json::from_slice(bytes).map_err(|error| {
+            format!(
+                "it is not a manifest: {:.200}",
+                error.to_string().replace(char::is_control, " ")
+            )
+        })?;
         let described = manifest.remote_log_segment_metadata;
         // Either field enables the CRC check, so one flipped bit in a name cannot disable it.
         if described.ottla.is_some() || described.ottla_crc.is_some() {
-            let (covered, rest) = bytes.split_at(bytes.len().saturating_sub(crc_trailer(&[]).len()));
+            let (covered, rest) =
+                bytes.split_at(bytes.len().saturating_sub(crc_trailer(&[]).len()));
             require(rest == crc_trailer(covered).as_bytes(), "its CRC is wrong")?;
         }
         require(manifest.version == "1", "its version is unknown")?;
         let encryption = match manifest.encryption {
-            Some(key) => Some(Encryption { wrapped_key: key.data_key, aad: decode_base64(&key.aad)? }),
+            Some(key) => Some(Encryption {
+                wrapped_key: key.data_key,
+                aad: decode_base64(&key.aad)?,
+            }),
             None => None,
         };
-        let chunks = chunks_from_json(manifest.chunk_index, manifest.compression, encryption.is_some())?;
+        let chunks = chunks_from_json(
+            manifest.chunk_index,
+            manifest.compression,
+            encryption.is_some(),
+        )?;
         let index_sizes = index_sizes(manifest.segment_indexes)?;
-        let additions = described.ottla.map(|ours| extensions_from_json(&ours, chunks.count())).transpose()?;
-        let json::SegmentId { topic_id_partition: owner, id } = described.remote_log_segment_id;
+        let additions = described
+            .ottla
+            .map(|ours| extensions_from_json(&ours, chunks.count()))
+            .transpose()?;
+        let json::SegmentId {
+            topic_id_partition: owner,
+            id,
+        } = described.remote_log_segment_id;
         let segment = SegmentMetadata {
             topic: owner.topic_partition.topic,
-            topic_id: owner.topic_id.parse().map_err(|_| "its topic id is malformed")?,
+            topic_id: owner
+                .topic_id
+                .parse()
+                .map_err(|_| "its topic id is malformed")?,
             partition: owner.topic_partition.partition,
             id: id.parse().map_err(|_| "its segment id is malformed")?,
             start_offset: described.start_offset,
@@ -150,9 +200,22 @@ impl Manifest {
             custom_metadata: None,
             txn_index_empty: index_sizes[4] == 0,
         };
-        require((0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX, "its offsets are impossible")?;
-        require(epochs_ascend(&segment.leader_epochs), "its leader epochs are out of order")?;
-        Ok(Manifest { segment, chunks, index_sizes, encryption, additions })
+        require(
+            (0..=segment.end_offset).contains(&segment.start_offset)
+                && segment.end_offset < i64::MAX,
+            "its offsets are impossible",
+        )?;
+        require(
+            epochs_ascend(&segment.leader_epochs),
+            "its leader epochs are out of order",
+        )?;
+        Ok(Manifest {
+            segment,
+            chunks,
+            index_sizes,
+            encryption,
+            additions,
+        })
     }
 }
 
@@ -162,40 +225,74 @@ fn crc_trailer(covered: &[u8]) -> String {
 }
 
 fn require(holds: bool, otherwise: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+    if holds {
+        Ok(())
+    } else {
+        Err(otherwise.to_owned())
+    }
 }
 
 fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
-    STANDARD.decode(text).map_err(|_| "a field is not base64".to_owned())
+    STANDARD
+        .decode(text)
+        .map_err(|_| "a field is not base64".to_owned())
 }
 
 fn chunks_to_json(index: &ChunkIndex) -> json::Chunks {
-    let sizes = json::Chunks { original_chunk_size: index.chunk_size, original_file_size: index.file_size, ..json::Chunks::default() };
+    let sizes = json::Chunks {
+        original_chunk_size: index.chunk_size,
+        original_file_size: index.file_size,
+        ..json::Chunks::default()
+    };
     match &index.stored {
         StoredChunkSizes::Fixed { overhead } => json::Chunks {
             r#type: "fixed".to_owned(),
             transformed_chunk_size: Some(index.chunk_size + overhead),
-            final_transformed_chunk_size: Some(chunks::len(index.stored(index.count().saturating_sub(1)..index.count()))),
+            final_transformed_chunk_size: Some(chunks::len(
+                index.stored(index.count().saturating_sub(1)..index.count()),
+            )),
             ..sizes
         },
-        StoredChunkSizes::Compressed { ends } => {
-            json::Chunks { r#type: "variable".to_owned(), transformed_chunks: Some(STANDARD.encode(chunks::pack_sizes(ends))), ..sizes }
-        }
+        StoredChunkSizes::Compressed { ends } => json::Chunks {
+            r#type: "variable".to_owned(),
+            transformed_chunks: Some(STANDARD.encode(chunks::pack_sizes(ends))),
+            ..sizes
+        },
     }
 }
 
-fn chunks_from_json(json: json::Chunks, is_compressed: bool, is_encrypted: bool) -> Result<ChunkIndex, String> {
+fn chunks_from_json(
+    json: json::Chunks,
+    is_compressed: bool,
+    is_encrypted: bool,
+) -> Result<ChunkIndex, String> {
     const INVALID_CHUNK_SIZES: &str = "the sizes of its chunks are impossible";
     let (chunk_size, file_size) = (json.original_chunk_size, json.original_file_size);
-    require(chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64, INVALID_CHUNK_SIZES)?;
-    let overhead = if is_encrypted { encryption::CHUNK_OVERHEAD_BYTES as u64 } else { 0 };
-    let mut index = ChunkIndex { chunk_size, file_size, stored: StoredChunkSizes::Fixed { overhead } };
+    require(
+        chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64,
+        INVALID_CHUNK_SIZES,
+    )?;
+    let overhead = if is_encrypted {
+        encryption::CHUNK_OVERHEAD_BYTES as u64
+    } else {
+        0
+    };
+    let mut index = ChunkIndex {
+        chunk_size,
+        file_size,
+        stored: StoredChunkSizes::Fixed { overhead },
+    };
     if is_compressed {
-        require(json.r#type == "variable" && index.count() <= MAX_CHUNKS, INVALID_CHUNK_SIZES)?;
+        require(
+            json.r#type == "variable" && index.count() <= MAX_CHUNKS,
+            INVALID_CHUNK_SIZES,
+        )?;
         let packed = decode_base64(&json.transformed_chunks.ok_or(INVALID_CHUNK_SIZES)?)?;
-        let max_size = zstd::zstd_safe::compress_bound(chunk_size.min(file_size) as usize) as u64 + overhead;
+        let max_size =
+            zstd::zstd_safe::compress_bound(chunk_size.min(file_size) as usize) as u64 + overhead;
         index.stored = StoredChunkSizes::Compressed {
-            ends: chunks::unpack_sizes(&packed, index.count() as usize, max_size).ok_or(INVALID_CHUNK_SIZES)?,
+            ends: chunks::unpack_sizes(&packed, index.count() as usize, max_size)
+                .ok_or(INVALID_CHUNK_SIZES)?,
         };
     } else {
         require(json == chunks_to_json(&index), INVALID_CHUNK_SIZES)?;
@@ -205,20 +302,42 @@ fn chunks_from_json(json: json::Chunks, is_compressed: bool, is_encrypted: bool)
 
 fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
     let (mut sizes, mut position) = ([0; 5], 0);
-    let places = [json.offset, json.timestamp, json.producer_snapshot, json.leader_epoch].into_iter().chain(json.transaction);
+    let places = [
+        json.offset,
+        json.timestamp,
+        json.producer_snapshot,
+        json.leader_epoch,
+    ]
+    .into_iter()
+    .chain(json.transaction);
     for (size, place) in sizes.iter_mut().zip(places) {
-        require(place.position == position, "its indexes do not follow each other")?;
+        require(
+            place.position == position,
+            "its indexes do not follow each other",
+        )?;
         *size = place.size;
         position += u64::from(place.size);
     }
     Ok(sizes)
 }
 
-fn extensions_from_json(json: &json::Extensions, chunk_count: u64) -> Result<ManifestExtensions, String> {
+fn extensions_from_json(
+    json: &json::Extensions,
+    chunk_count: u64,
+) -> Result<ManifestExtensions, String> {
     let crcs = decode_base64(&json.chunk_crcs)?;
-    require(crcs.len() as u64 == 4 * chunk_count, "it does not have one CRC for each chunk")?;
+    require(
+        crcs.len() as u64 == 4 * chunk_count,
+        "it does not have one CRC for each chunk",
+    )?;
     Ok(ManifestExtensions {
-        chunk_crcs: crcs.as_chunks::<4>().0.iter().copied().map(u32::from_be_bytes).collect(),
+        chunk_crcs: crcs
+            .as_chunks::<4>()
+            .0
+            .iter()
+            .copied()
+            .map(u32::from_be_bytes)
+            .collect(),
         index_crcs: json.index_crcs,
         aborted: indexes::parse_aborted_txns(&decode_base64(&json.aborted_txns)?)?,
         omits_txn_index: json.omits_txn_index,

@@ -1,8 +1,8 @@
 //! The marker object that records which cluster owns a remote store.
 //!
 //! A cluster's id is not enough, because a clone has it too. So the owner keeps writing new random
-//! tokens, each first to its topic `__remote_log_owner` and then to the marker in the store. A cluster
-//! owns the store if its topic has the marker's token.
+//! tokens, each first to its topic `__remote_log_owner` and then to the marker in the store. A
+//! cluster owns the store if its topic has the marker's token.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ const TOKEN_KEYS_PER_BROKER: i64 = 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerMarker {
     pub cluster_id: String,
-    /// Distinguishes stores that the cluster claimed concurrently. Zero after [`transfer_ownership`].
+    /// Distinguishes stores that the cluster claimed concurrently. Zero after
+    /// [`transfer_ownership`].
     pub store_id: Uuid,
     pub token: Uuid,
 }
@@ -41,7 +42,11 @@ impl OwnerMarker {
     pub fn parse(bytes: &[u8]) -> Option<OwnerMarker> {
         let json: Value = serde_json::from_slice(bytes).ok()?;
         let id = |name: &str| json[name].as_str()?.parse::<Uuid>().ok();
-        let marker = OwnerMarker { cluster_id: json["clusterId"].as_str()?.to_owned(), store_id: id("storeId")?, token: id("token")? };
+        let marker = OwnerMarker {
+            cluster_id: json["clusterId"].as_str()?.to_owned(),
+            store_id: id("storeId")?,
+            token: id("token")?,
+        };
         (json["crc"] == marker.crc()).then_some(marker)
     }
 }
@@ -57,14 +62,23 @@ pub enum MarkerState {
 
 /// Returns the marker's URL, for messages.
 pub fn url(storage: &RemoteStorage) -> String {
-    storage.bucket().url_of(&storage.auxiliary_object_key(OBJECT_NAME))
+    storage
+        .bucket()
+        .url_of(&storage.auxiliary_object_key(OBJECT_NAME))
 }
 
 /// Returns the marker, and the precondition that makes [`write()`] a compare-and-swap.
 pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), RemoteError> {
-    match storage.bucket().get_versioned(&storage.auxiliary_object_key(OBJECT_NAME), MAX_BYTES).await {
+    match storage
+        .bucket()
+        .get_versioned(&storage.auxiliary_object_key(OBJECT_NAME), MAX_BYTES)
+        .await
+    {
         Ok((bytes, version)) => Ok((
-            OwnerMarker::parse(&bytes).map_or_else(|| MarkerState::Damaged(crc32c::crc32c(&bytes)), MarkerState::Marker),
+            OwnerMarker::parse(&bytes).map_or_else(
+                || MarkerState::Damaged(crc32c::crc32c(&bytes)),
+                MarkerState::Marker,
+            ),
             Condition::Unchanged(version),
         )),
         Err(error) if error.is_not_found() => Ok((MarkerState::Nothing, Condition::Absent)),
@@ -73,8 +87,19 @@ pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), R
 }
 
 /// Tries to replace the marker. Confirm with [`read`], because some stores ignore preconditions.
-pub async fn write(storage: &RemoteStorage, marker: &OwnerMarker, condition: Condition) -> Result<(), RemoteError> {
-    let written = storage.bucket().try_put(&storage.auxiliary_object_key(OBJECT_NAME), marker.to_bytes(), condition).await;
+pub async fn write(
+    storage: &RemoteStorage,
+    marker: &OwnerMarker,
+    condition: Condition,
+) -> Result<(), RemoteError> {
+    let written = storage
+        .bucket()
+        .try_put(
+            &storage.auxiliary_object_key(OBJECT_NAME),
+            marker.to_bytes(),
+            condition,
+        )
+        .await;
     written.map_err(|error| RemoteError::Unavailable(error.to_string()))
 }
 
@@ -82,21 +107,34 @@ pub async fn write(storage: &RemoteStorage, marker: &OwnerMarker, condition: Con
 pub async fn owner(storage: &RemoteStorage) -> Result<Option<String>, RemoteError> {
     match read(storage).await?.0 {
         MarkerState::Nothing => Ok(None),
-        MarkerState::Damaged(_) => Err(RemoteError::Damaged { object: url(storage), reason: "invalid ownership marker".to_owned() }),
+        MarkerState::Damaged(_) => Err(RemoteError::Damaged {
+            object: url(storage),
+            reason: "invalid ownership marker".to_owned(),
+        }),
         MarkerState::Marker(marker) => Ok(Some(marker.cluster_id)),
     }
 }
 
 /// Transfers the store to a new cluster. The old owner then stops uploading and deleting.
-pub async fn transfer_ownership(storage: &RemoteStorage, cluster_id: &str) -> Result<(), RemoteError> {
-    let marker = OwnerMarker { cluster_id: cluster_id.to_owned(), store_id: Uuid::ZERO, token: Uuid::random(&mut Random::from_entropy()) };
+pub async fn transfer_ownership(
+    storage: &RemoteStorage,
+    cluster_id: &str,
+) -> Result<(), RemoteError> {
+    let marker = OwnerMarker {
+        cluster_id: cluster_id.to_owned(),
+        store_id: Uuid::ZERO,
+        token: Uuid::random(&mut Random::from_entropy()),
+    };
     for _ in 0..10 {
         match read(storage).await? {
             (MarkerState::Marker(found), _) if found.cluster_id == cluster_id => return Ok(()),
             (_, condition) => write(storage, &marker, condition).await?,
         }
     }
-    Err(RemoteError::Unavailable(format!("another cluster keeps writing {}; stop it first", url(storage))))
+    Err(RemoteError::Unavailable(format!(
+        "another cluster keeps writing {}; stop it first",
+        url(storage)
+    )))
 }
 
 /// A record of `__remote_log_owner`. Keys and values are text.
@@ -109,23 +147,35 @@ pub struct OwnerRecord {
 impl OwnerRecord {
     /// Returns the record for a new token. `offset` is the topic's end offset.
     pub fn from_token(broker_id: i32, offset: i64, token: Uuid) -> OwnerRecord {
-        OwnerRecord { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS_PER_BROKER), value: Some(token.to_string()) }
+        OwnerRecord {
+            key: format!("token {broker_id}-{}", offset % TOKEN_KEYS_PER_BROKER),
+            value: Some(token.to_string()),
+        }
     }
 
     /// Builds a record that registers a store id. The first such record identifies the cluster's
     /// store, so each has a unique key to survive compaction.
     pub fn from_store_id(store_id: Uuid, unique: Uuid) -> OwnerRecord {
-        OwnerRecord { key: format!("store {unique}"), value: Some(store_id.to_string()) }
+        OwnerRecord {
+            key: format!("store {unique}"),
+            value: Some(store_id.to_string()),
+        }
     }
 
     /// Builds a record that lists where the cluster's brokers run, one word per broker.
     pub fn from_broker_locations(places: &[String]) -> OwnerRecord {
-        OwnerRecord { key: "broker places".to_owned(), value: Some(places.join(" ")) }
+        OwnerRecord {
+            key: "broker places".to_owned(),
+            value: Some(places.join(" ")),
+        }
     }
 
     /// Builds a record that starts a deleted topic's grace period, or removes the entry if `None`.
     pub fn from_deleted_topic(topic_id: Uuid, topic: Option<&DeletedTopic>) -> OwnerRecord {
-        OwnerRecord { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
+        OwnerRecord {
+            key: format!("deleted {topic_id}"),
+            value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)),
+        }
     }
 }
 
@@ -160,7 +210,10 @@ pub enum OwnerStatus {
 impl OwnerLog {
     /// Applies a record. Unknown ones, which a later release may write, are skipped.
     pub fn apply(&mut self, note: &OwnerRecord) {
-        let id = note.value.as_ref().and_then(|value| value.parse::<Uuid>().ok());
+        let id = note
+            .value
+            .as_ref()
+            .and_then(|value| value.parse::<Uuid>().ok());
         match (note.key.split_once(' '), id) {
             (Some(("token", key)), Some(token)) => {
                 self.tokens.insert(key.to_owned(), token);
@@ -168,12 +221,25 @@ impl OwnerLog {
             }
             (Some(("store", _)), _) => self.store_id = self.store_id.or(id),
             (Some(("broker", "places")), _) => {
-                self.places = note.value.as_deref().unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+                self.places = note
+                    .value
+                    .as_deref()
+                    .unwrap_or_default()
+                    .split_whitespace()
+                    .map(str::to_owned)
+                    .collect();
             }
             (Some(("deleted", topic_id)), _) => {
-                let Ok(topic_id) = topic_id.parse::<Uuid>() else { return };
+                let Ok(topic_id) = topic_id.parse::<Uuid>() else {
+                    return;
+                };
                 let words = note.value.as_ref().and_then(|value| value.split_once(' '));
-                match words.and_then(|(name, ms)| Some(DeletedTopic { name: name.to_owned(), deleted_ms: ms.parse().ok()? })) {
+                match words.and_then(|(name, ms)| {
+                    Some(DeletedTopic {
+                        name: name.to_owned(),
+                        deleted_ms: ms.parse().ok()?,
+                    })
+                }) {
                     Some(topic) => self.deleted_topics.insert(topic_id, topic),
                     None => self.deleted_topics.remove(&topic_id),
                 };
@@ -184,20 +250,34 @@ impl OwnerLog {
 
     /// Returns whether the marker has this cluster's id although the topic records no claim.
     pub fn has_unrecorded_claim(&self, found: &MarkerState, cluster_id: &str) -> bool {
-        self.store_id.is_none() && matches!(found, MarkerState::Marker(it) if it.cluster_id == cluster_id)
+        self.store_id.is_none()
+            && matches!(found, MarkerState::Marker(it) if it.cluster_id == cluster_id)
     }
 
     pub fn judge(&self, found: &MarkerState, cluster_id: &str) -> OwnerStatus {
-        const WRONG_BUCKET_MESSAGE: &str = "this broker has another bucket or prefix than its cluster has used";
-        let foreign = |reason: String, code: &dyn ToString| OwnerStatus::Foreign { reason, code: code.to_string() };
+        const WRONG_BUCKET_MESSAGE: &str =
+            "this broker has another bucket or prefix than its cluster has used";
+        let foreign = |reason: String, code: &dyn ToString| OwnerStatus::Foreign {
+            reason,
+            code: code.to_string(),
+        };
         match found {
             MarkerState::Nothing if self.store_id.is_none() => OwnerStatus::Free,
-            MarkerState::Nothing => foreign(format!("is missing, so {WRONG_BUCKET_MESSAGE}"), &self.last_token),
+            MarkerState::Nothing => foreign(
+                format!("is missing, so {WRONG_BUCKET_MESSAGE}"),
+                &self.last_token,
+            ),
             MarkerState::Damaged(crc) => foreign("is damaged".to_owned(), crc),
-            MarkerState::Marker(it) if it.cluster_id != cluster_id => foreign(format!("belongs to cluster {}", it.cluster_id), &it.token),
+            MarkerState::Marker(it) if it.cluster_id != cluster_id => {
+                foreign(format!("belongs to cluster {}", it.cluster_id), &it.token)
+            }
             MarkerState::Marker(it) if it.store_id.is_zero() => OwnerStatus::Free,
             MarkerState::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
-                foreign("belongs to another cluster with the same id, such as a clone or its original".to_owned(), &it.token)
+                foreign(
+                    "belongs to another cluster with the same id, such as a clone or its original"
+                        .to_owned(),
+                    &it.token,
+                )
             }
             MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => {
                 foreign(format!("shows that {WRONG_BUCKET_MESSAGE}"), &it.token)
@@ -212,7 +292,11 @@ mod tests {
     use super::*;
 
     fn marker(cluster_id: &str, store_id: u128, token: u128) -> OwnerMarker {
-        OwnerMarker { cluster_id: cluster_id.to_owned(), store_id: Uuid::from_u128(store_id), token: Uuid::from_u128(token) }
+        OwnerMarker {
+            cluster_id: cluster_id.to_owned(),
+            store_id: Uuid::from_u128(store_id),
+            token: Uuid::from_u128(token),
+        }
     }
 
     #[test]
@@ -227,11 +311,29 @@ mod tests {
         ] {
             notes.apply(&note);
         }
-        assert_eq!(notes.judge(&MarkerState::Marker(marker("a", 1, 5)), "a"), OwnerStatus::Ours);
-        assert_eq!(notes.judge(&MarkerState::Marker(marker("a", 0, 7)), "a"), OwnerStatus::Free);
-        let others = [marker("b", 1, 5), marker("b", 0, 7), marker("a", 1, 7), marker("a", 2, 6)].map(MarkerState::Marker);
-        for found in others.iter().chain(&[MarkerState::Nothing, MarkerState::Damaged(1)]) {
-            assert!(matches!(notes.judge(found, "a"), OwnerStatus::Foreign { .. }), "{found:?}");
+        assert_eq!(
+            notes.judge(&MarkerState::Marker(marker("a", 1, 5)), "a"),
+            OwnerStatus::Ours
+        );
+        assert_eq!(
+            notes.judge(&MarkerState::Marker(marker("a", 0, 7)), "a"),
+            OwnerStatus::Free
+        );
+        let others = [
+            marker("b", 1, 5),
+            marker("b", 0, 7),
+            marker("a", 1, 7),
+            marker("a", 2, 6),
+        ]
+        .map(MarkerState::Marker);
+        for found in others
+            .iter()
+            .chain(&[MarkerState::Nothing, MarkerState::Damaged(1)])
+        {
+            assert!(
+                matches!(notes.judge(found, "a"), OwnerStatus::Foreign { .. }),
+                "{found:?}"
+            );
         }
     }
 

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::messages::{
-    RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord, remote_log_segment_metadata_record as added,
+    RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord,
+    remote_log_segment_metadata_record as added,
     remote_log_segment_metadata_update_record as updated,
 };
 
@@ -36,12 +37,21 @@ pub enum SegmentState {
 
 impl SegmentState {
     fn from_id(id: i8) -> Result<SegmentState, String> {
-        let all = [Self::CopyStarted, Self::CopyFinished, Self::DeleteStarted, Self::DeleteFinished];
-        all.into_iter().find(|state| *state as i8 == id).ok_or_else(|| format!("unknown state {id}"))
+        let all = [
+            Self::CopyStarted,
+            Self::CopyFinished,
+            Self::DeleteStarted,
+            Self::DeleteFinished,
+        ];
+        all.into_iter()
+            .find(|state| *state as i8 == id)
+            .ok_or_else(|| format!("unknown state {id}"))
     }
 
     pub(crate) fn can_transition_to(self, next: SegmentState) -> bool {
-        self == next || next as i8 == self as i8 + 1 || (self, next) == (Self::CopyStarted, Self::DeleteStarted)
+        self == next
+            || next as i8 == self as i8 + 1
+            || (self, next) == (Self::CopyStarted, Self::DeleteStarted)
     }
 }
 
@@ -57,7 +67,11 @@ pub struct Event {
 impl Event {
     /// Creates the event that transitions a segment to `state`.
     pub fn new(segment: &SegmentMetadata, state: SegmentState) -> Event {
-        Event { segment: segment.clone(), state, is_update: state != SegmentState::CopyStarted }
+        Event {
+            segment: segment.clone(),
+            state,
+            is_update: state != SegmentState::CopyStarted,
+        }
     }
 
     /// Decodes an event. Returns `None` for record types that Kafka defines but never writes.
@@ -67,17 +81,25 @@ impl Event {
         let mut number = || reader.uvarint().map_err(malformed);
         let (frame, kind, version) = (number()?, number()?, number()?);
         if frame != u32::from(FRAME_VERSION) || kind > 3 || version != 0 {
-            return Err(format!("unknown frame {frame}, type {kind} or version {version}"));
+            return Err(format!(
+                "unknown frame {frame}, type {kind} or version {version}"
+            ));
         }
         match kind {
-            0 => Event::from_segment_record(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
-            1 => Event::from_update_record(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
+            0 => Event::from_segment_record(Message::decode(&mut reader, 0).map_err(malformed)?)
+                .map(Some),
+            1 => Event::from_update_record(Message::decode(&mut reader, 0).map_err(malformed)?)
+                .map(Some),
             _ => Ok(None),
         }
     }
 
     fn from_segment_record(record: RemoteLogSegmentMetadataRecord) -> Result<Event, String> {
-        let mut leader_epochs: Vec<_> = record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)).collect();
+        let mut leader_epochs: Vec<_> = record
+            .segment_leader_epochs
+            .iter()
+            .map(|entry| (entry.leader_epoch, entry.offset))
+            .collect();
         leader_epochs.sort_unstable();
         let id = record.remote_log_segment_id;
         let segment = SegmentMetadata {
@@ -91,14 +113,22 @@ impl Event {
             broker_id: record.broker_id,
             event_timestamp_ms: record.event_timestamp_ms,
             leader_epochs,
-            size_bytes: u64::try_from(record.segment_size_in_bytes).map_err(|_| "a negative size")?,
+            size_bytes: u64::try_from(record.segment_size_in_bytes)
+                .map_err(|_| "a negative size")?,
             custom_metadata: record.custom_metadata,
             txn_index_empty: record.txn_index_empty,
         };
         if !is_valid_segment(&segment) {
-            return Err(format!("segment {} has invalid offsets or leader epochs", segment.id));
+            return Err(format!(
+                "segment {} has invalid offsets or leader epochs",
+                segment.id
+            ));
         }
-        Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: false })
+        Ok(Event {
+            segment,
+            state: SegmentState::from_id(record.remote_log_segment_state)?,
+            is_update: false,
+        })
     }
 
     fn from_update_record(record: RemoteLogSegmentMetadataUpdateRecord) -> Result<Event, String> {
@@ -113,7 +143,11 @@ impl Event {
             custom_metadata: record.custom_metadata,
             ..Default::default()
         };
-        Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: true })
+        Ok(Event {
+            segment,
+            state: SegmentState::from_id(record.remote_log_segment_state)?,
+            is_update: true,
+        })
     }
 
     /// Encodes the event. Rejects segment metadata that would make Kafka's reader fail.
@@ -121,9 +155,18 @@ impl Event {
         let it = &self.segment;
         let (name, id, partition) = (it.topic.clone(), it.topic_id, it.partition);
         let body = if self.is_update {
-            let topic_id_partition = updated::TopicIdPartitionEntry { name, id, partition, ..Default::default() };
+            let topic_id_partition = updated::TopicIdPartitionEntry {
+                name,
+                id,
+                partition,
+                ..Default::default()
+            };
             let record = RemoteLogSegmentMetadataUpdateRecord {
-                remote_log_segment_id: updated::RemoteLogSegmentIdEntry { topic_id_partition, id: it.id, ..Default::default() },
+                remote_log_segment_id: updated::RemoteLogSegmentIdEntry {
+                    topic_id_partition,
+                    id: it.id,
+                    ..Default::default()
+                },
                 broker_id: it.broker_id,
                 event_timestamp_ms: it.event_timestamp_ms,
                 custom_metadata: it.custom_metadata.clone(),
@@ -132,20 +175,38 @@ impl Event {
             };
             record.to_bytes(0)
         } else {
-            let size = i32::try_from(it.size_bytes).ok().filter(|_| is_valid_segment(it));
-            let topic_id_partition = added::TopicIdPartitionEntry { name, id, partition, ..Default::default() };
-            let epoch =
-                |&(leader_epoch, offset): &(i32, i64)| added::SegmentLeaderEpochEntry { leader_epoch, offset, ..Default::default() };
+            let size = i32::try_from(it.size_bytes)
+                .ok()
+                .filter(|_| is_valid_segment(it));
+            let topic_id_partition = added::TopicIdPartitionEntry {
+                name,
+                id,
+                partition,
+                ..Default::default()
+            };
+            let epoch = |&(leader_epoch, offset): &(i32, i64)| added::SegmentLeaderEpochEntry {
+                leader_epoch,
+                offset,
+                ..Default::default()
+            };
             let record = RemoteLogSegmentMetadataRecord {
-                remote_log_segment_id: added::RemoteLogSegmentIdEntry { topic_id_partition, id: it.id, ..Default::default() },
+                remote_log_segment_id: added::RemoteLogSegmentIdEntry {
+                    topic_id_partition,
+                    id: it.id,
+                    ..Default::default()
+                },
                 start_offset: it.start_offset,
                 end_offset: it.end_offset,
                 broker_id: it.broker_id,
                 max_timestamp_ms: it.max_timestamp_ms,
                 event_timestamp_ms: it.event_timestamp_ms,
                 segment_leader_epochs: it.leader_epochs.iter().map(epoch).collect(),
-                segment_size_in_bytes: size
-                    .ok_or_else(|| format!("the segment at {} has no leader epoch or an invalid size", it.start_offset))?,
+                segment_size_in_bytes: size.ok_or_else(|| {
+                    format!(
+                        "the segment at {} has no leader epoch or an invalid size",
+                        it.start_offset
+                    )
+                })?,
                 custom_metadata: it.custom_metadata.clone(),
                 remote_log_segment_state: self.state as i8,
                 txn_index_empty: it.txn_index_empty,
@@ -154,18 +215,28 @@ impl Event {
             record.to_bytes(0)
         };
         let body = body.map_err(|error| error.to_string())?;
-        Ok([&[FRAME_VERSION, u8::from(self.is_update), 0][..], &body[..]].concat().into())
+        Ok(
+            [&[FRAME_VERSION, u8::from(self.is_update), 0][..], &body[..]]
+                .concat()
+                .into(),
+        )
     }
 }
 
 pub(crate) fn is_valid_segment(segment: &SegmentMetadata) -> bool {
-    let has_epochs = !segment.leader_epochs.is_empty() && segment.leader_epochs.iter().all(|&(_, offset)| offset >= 0);
-    has_epochs && (0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX
+    let has_epochs = !segment.leader_epochs.is_empty()
+        && segment.leader_epochs.iter().all(|&(_, offset)| offset >= 0);
+    has_epochs
+        && (0..=segment.end_offset).contains(&segment.start_offset)
+        && segment.end_offset < i64::MAX
 }
 
 /// Returns the bytes that are hashed, like a record key, to pick the metadata topic partition.
 pub fn partitioning_key(topic_id: Uuid, partition: i32) -> [u8; 4] {
     let (high, low) = topic_id.halves();
     let fold = |half: i64| (half ^ (half >> 32)) as i32;
-    [fold(low), fold(high), partition].into_iter().fold(1_i32, |hash, part| hash.wrapping_mul(31).wrapping_add(part)).to_be_bytes()
+    [fold(low), fold(high), partition]
+        .into_iter()
+        .fold(1_i32, |hash, part| hash.wrapping_mul(31).wrapping_add(part))
+        .to_be_bytes()
 }

@@ -38,7 +38,12 @@ pub enum Unrestorable {
 }
 
 impl Unrestorable {
-    pub const ALL: [Unrestorable; 4] = [Self::NotTiered, Self::Secret, Self::Draining, Self::Excluded];
+    pub const ALL: [Unrestorable; 4] = [
+        Self::NotTiered,
+        Self::Secret,
+        Self::Draining,
+        Self::Excluded,
+    ];
 
     /// Returns the name in the report, which is also the kind of the health finding.
     pub fn name(self) -> &'static str {
@@ -87,7 +92,10 @@ impl TierSizes {
 
 /// Asks for the report in the tagged fields of a request.
 pub fn add_request_tag(fields: &mut TaggedFields) {
-    fields.push(TaggedField { tag: REPORT_TAG, data: Bytes::new() });
+    fields.push(TaggedField {
+        tag: REPORT_TAG,
+        data: Bytes::new(),
+    });
 }
 
 pub fn is_requested(fields: &TaggedFields) -> bool {
@@ -95,7 +103,11 @@ pub fn is_requested(fields: &TaggedFields) -> bool {
 }
 
 fn find_report_bytes(fields: &TaggedFields) -> Option<&Bytes> {
-    fields.as_slice().iter().find(|field| field.tag == REPORT_TAG).map(|field| &field.data)
+    fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == REPORT_TAG)
+        .map(|field| &field.data)
 }
 
 impl TierReport {
@@ -108,10 +120,18 @@ impl TierReport {
             })
         };
         let backup = self.backup.as_ref().map(|it| json!({"behindMs": it.behind_ms, "intervalMs": it.interval_ms, "problem": it.problem}));
-        let mut report = json!({"refused": self.refused, "problem": self.problem, "backup": backup});
+        let mut report =
+            json!({"refused": self.refused, "problem": self.problem, "backup": backup});
         report["partitions"] = self.partitions.iter().map(partition).collect();
-        report["unrestorable"] = self.unrestorable.iter().map(|(topic, reason)| (topic.as_str(), reason.name())).collect();
-        fields.push(TaggedField { tag: REPORT_TAG, data: report.to_string().into() });
+        report["unrestorable"] = self
+            .unrestorable
+            .iter()
+            .map(|(topic, reason)| (topic.as_str(), reason.name()))
+            .collect();
+        fields.push(TaggedField {
+            tag: REPORT_TAG,
+            data: report.to_string().into(),
+        });
     }
 
     /// Parses the report from a response. Returns `None` if the broker sent no report.
@@ -121,12 +141,21 @@ impl TierReport {
         let partition = |it: &Value| {
             let sizes = it["remoteBytes"].as_u64().zip(it["pendingBytes"].as_u64());
             let report = PartitionReport {
-                sizes: sizes.map(|(remote_bytes, pending_bytes)| TierSizes { remote_bytes, pending_bytes }),
+                sizes: sizes.map(|(remote_bytes, pending_bytes)| TierSizes {
+                    remote_bytes,
+                    pending_bytes,
+                }),
                 stalled_ms: it["stalledMs"].as_u64()?,
                 problem: text(&it["problem"]),
                 unreadable: text(&it["unreadable"]),
             };
-            Some((TopicPartition::new(it["topic"].as_str()?, it["partition"].as_i64()?.try_into().ok()?), report))
+            Some((
+                TopicPartition::new(
+                    it["topic"].as_str()?,
+                    it["partition"].as_i64()?.try_into().ok()?,
+                ),
+                report,
+            ))
         };
         let backup = |it: &Value| {
             Some(BackupReport {
@@ -135,14 +164,24 @@ impl TierReport {
                 problem: text(&it["problem"]),
             })
         };
-        let reason = |name: &Value| Unrestorable::ALL.into_iter().find(|it| name.as_str() == Some(it.name()));
+        let reason = |name: &Value| {
+            Unrestorable::ALL
+                .into_iter()
+                .find(|it| name.as_str() == Some(it.name()))
+        };
         let unrestorable = report["unrestorable"].as_object().into_iter().flatten();
         Some(TierReport {
-            unrestorable: unrestorable.filter_map(|(topic, name)| Some((topic.clone(), reason(name)?))).collect(),
+            unrestorable: unrestorable
+                .filter_map(|(topic, name)| Some((topic.clone(), reason(name)?)))
+                .collect(),
             refused: report["refused"].as_u64()?,
             problem: text(&report["problem"]),
             backup: backup(&report["backup"]),
-            partitions: report["partitions"].as_array()?.iter().map(partition).collect::<Option<_>>()?,
+            partitions: report["partitions"]
+                .as_array()?
+                .iter()
+                .map(partition)
+                .collect::<Option<_>>()?,
         })
     }
 }

@@ -51,8 +51,13 @@ pub enum IndexType {
 
 impl IndexType {
     /// All index types in numeric order, which is also their order in an `.indexes` object.
-    pub const ALL: [IndexType; 5] =
-        [IndexType::Offset, IndexType::Timestamp, IndexType::ProducerSnapshot, IndexType::LeaderEpoch, IndexType::Transaction];
+    pub const ALL: [IndexType; 5] = [
+        IndexType::Offset,
+        IndexType::Timestamp,
+        IndexType::ProducerSnapshot,
+        IndexType::LeaderEpoch,
+        IndexType::Transaction,
+    ];
 }
 
 /// The content of a closed local segment.

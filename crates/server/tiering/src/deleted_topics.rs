@@ -28,13 +28,25 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
         match run_cleanup_round(&tiering, &mut swept).await {
             Ok(next_ms) => {
                 failures = 0;
-                let pause =
-                    next_ms.map(|next_ms| Duration::from_millis(next_ms.saturating_sub(tiering.clock.now_ms()).max(1).unsigned_abs()));
-                let _ = timeout(pause.unwrap_or(Duration::MAX), tiering.tier.updates.topics_changed.notified()).await;
+                let pause = next_ms.map(|next_ms| {
+                    Duration::from_millis(
+                        next_ms
+                            .saturating_sub(tiering.clock.now_ms())
+                            .max(1)
+                            .unsigned_abs(),
+                    )
+                });
+                let _ = timeout(
+                    pause.unwrap_or(Duration::MAX),
+                    tiering.tier.updates.topics_changed.notified(),
+                )
+                .await;
             }
             Err(problem) => {
                 if failures > QUIET_FAILURES {
-                    tiering.warnings.warn_limited("the objects of deleted topics cannot be removed", &problem);
+                    tiering
+                        .warnings
+                        .warn_limited("the objects of deleted topics cannot be removed", &problem);
                 }
                 failures = failures.saturating_add(1);
             }
@@ -45,25 +57,49 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 }
 
 /// Cleans up due topics and returns the next due time. `swept` lists topics awaiting a final sweep.
-async fn run_cleanup_round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i64>, String> {
+async fn run_cleanup_round(
+    tiering: &Tiering,
+    swept: &mut BTreeSet<Uuid>,
+) -> Result<Option<i64>, String> {
     let mut listed: BTreeMap<Uuid, (String, Vec<Key>)> = BTreeMap::new();
     let image = tiering.replicas.image();
     tiering.tier.lists.each(&mut |key, list| {
         if image.topics.topic_by_id(key.0).is_none() {
-            listed.entry(key.0).or_insert_with(|| (list.topic().to_owned(), Vec::new())).1.push(key);
+            listed
+                .entry(key.0)
+                .or_insert_with(|| (list.topic().to_owned(), Vec::new()))
+                .1
+                .push(key);
         }
     });
     let noted = sync_deletion_records(tiering, &listed).await?;
     swept.retain(|topic_id| noted.contains_key(topic_id) && !listed.contains_key(topic_id));
 
     let config = tiering.config.current();
-    let leads = tiering.replicas.image().topics.partition(OWNER_TOPIC, 0).is_some_and(|it| it.leader == tiering.broker_id());
-    let delay_ms = if leads { 0 } else { config.long("remote.log.manager.task.interval.ms").saturating_mul(INTERVALS_FOR_LEADER) };
+    let leads = tiering
+        .replicas
+        .image()
+        .topics
+        .partition(OWNER_TOPIC, 0)
+        .is_some_and(|it| it.leader == tiering.broker_id());
+    let delay_ms = if leads {
+        0
+    } else {
+        config
+            .long("remote.log.manager.task.interval.ms")
+            .saturating_mul(INTERVALS_FOR_LEADER)
+    };
     let (mut times, mut outcome) = (Vec::<i64>::new(), Ok(()));
     for (&topic_id, topic) in &noted {
-        let due_ms = topic.deleted_ms.saturating_add(config.long("remote.log.deleted.topic.retention.ms")).saturating_add(delay_ms);
+        let due_ms = topic
+            .deleted_ms
+            .saturating_add(config.long("remote.log.deleted.topic.retention.ms"))
+            .saturating_add(delay_ms);
         // Schedule a second sweep, because an in-flight upload can complete after the first.
-        let (last_ms, now_ms) = (due_ms.saturating_add(config.long("remote.log.sweep.interval.ms")), tiering.clock.now_ms());
+        let (last_ms, now_ms) = (
+            due_ms.saturating_add(config.long("remote.log.sweep.interval.ms")),
+            tiering.clock.now_ms(),
+        );
         times.extend([due_ms, last_ms].into_iter().find(|&ms| ms > now_ms));
         if now_ms < due_ms || (now_ms < last_ms && swept.contains(&topic_id)) {
             continue;
@@ -87,15 +123,28 @@ async fn sync_deletion_records(
     let mut noted = tiering.deleted_topics().await?;
     // A newly observed deletion overwrites any existing record, which may predate a topic restore.
     let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
-    unverified.extend(listed.iter().filter(|(id, _)| !noted.contains_key(*id)).map(|(id, (name, _))| (*id, name.clone())));
-    unverified.extend(noted.iter().filter(|(id, _)| exists(tiering, **id)).map(|(id, topic)| (*id, topic.name.clone())));
+    unverified.extend(
+        listed
+            .iter()
+            .filter(|(id, _)| !noted.contains_key(*id))
+            .map(|(id, (name, _))| (*id, name.clone())),
+    );
+    unverified.extend(
+        noted
+            .iter()
+            .filter(|(id, _)| exists(tiering, **id))
+            .map(|(id, topic)| (*id, topic.name.clone())),
+    );
     if !unverified.is_empty() {
         // Refresh the metadata first: a topic missing locally may be new rather than deleted.
         tiering.catch_up_with_controller().await?;
     }
     for (topic_id, name) in unverified {
         if !exists(tiering, topic_id) {
-            let topic = DeletedTopic { name, deleted_ms: tiering.clock.now_ms() };
+            let topic = DeletedTopic {
+                name,
+                deleted_ms: tiering.clock.now_ms(),
+            };
             tiering.record_deleted_topic(topic_id, Some(&topic)).await?;
             noted.insert(topic_id, topic);
         } else if noted.remove(&topic_id).is_some() {
@@ -107,15 +156,34 @@ async fn sync_deletion_records(
 }
 
 fn exists(tiering: &Tiering, topic_id: Uuid) -> bool {
-    tiering.replicas.image().topics.topic_by_id(topic_id).is_some()
+    tiering
+        .replicas
+        .image()
+        .topics
+        .topic_by_id(topic_id)
+        .is_some()
 }
 
-async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key]) -> Result<(), String> {
-    let is_gone = || !exists(tiering, topic_id) && !tiering.tier.updates.deleted_topics.lock().contains_key(&topic_id);
+async fn delete(
+    tiering: &Tiering,
+    topic_id: Uuid,
+    name: &str,
+    partitions: &[Key],
+) -> Result<(), String> {
+    let is_gone = || {
+        !exists(tiering, topic_id)
+            && !tiering
+                .tier
+                .updates
+                .deleted_topics
+                .lock()
+                .contains_key(&topic_id)
+    };
     for &key in partitions {
         loop {
-            let oldest: Vec<SegmentMetadata> =
-                tiering.tier.lists.with(key, |list| list.segments().take(MAX_SEGMENTS_PER_BATCH).collect())?;
+            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| {
+                list.segments().take(MAX_SEGMENTS_PER_BATCH).collect()
+            })?;
             if oldest.is_empty() || !is_gone() {
                 break;
             }
@@ -126,9 +194,13 @@ async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key
     let mut leftovers = tiering.storage().list(Some(name)).await.map_err(text)?;
     leftovers.retain(|listed| listed.topic_id == topic_id);
     tiering.delete_unlisted(&leftovers, &is_gone).await?;
-    let has_starts = LogStarts::exist_for_topic(tiering.storage(), topic_id).await.map_err(text)?;
+    let has_starts = LogStarts::exist_for_topic(tiering.storage(), topic_id)
+        .await
+        .map_err(text)?;
     if has_starts && tiering.may_delete(&is_gone).await? {
-        LogStarts::delete_topic(tiering.storage(), topic_id).await.map_err(text)?;
+        LogStarts::delete_topic(tiering.storage(), topic_id)
+            .await
+            .map_err(text)?;
     }
     if is_gone() {
         tiering.tier.lists.forget(topic_id);

@@ -22,9 +22,13 @@ use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_wire::protocol::messages::{CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest};
+use ottla_wire::protocol::messages::{
+    CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,
+};
 use ottla_wire::protocol::records::Records;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -65,21 +69,38 @@ pub(super) enum FetchResult {
 
 impl Cursor {
     pub(super) fn new(partition: i32, start_offset: i64) -> Cursor {
-        Cursor { partition, start_offset, next_offset: start_offset, last_epoch: -1 }
+        Cursor {
+            partition,
+            start_offset,
+            next_offset: start_offset,
+            last_epoch: -1,
+        }
     }
 
     /// Advances over fetched batches, and calls `visit` for each new record.
-    pub(super) fn advance(&mut self, bytes: &Bytes, visit: &mut dyn FnMut(Record)) -> Result<(), BatchError> {
-        for batch in Batches::new(bytes).take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))) {
+    pub(super) fn advance(
+        &mut self,
+        bytes: &Bytes,
+        visit: &mut dyn FnMut(Record),
+    ) -> Result<(), BatchError> {
+        for batch in Batches::new(bytes)
+            .take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. })))
+        {
             let batch = batch?;
             batch.verify_crc()?;
-            for record in batch.records_shared(bytes).filter(|_| !batch.header().is_control()) {
+            for record in batch
+                .records_shared(bytes)
+                .filter(|_| !batch.header().is_control())
+            {
                 let record = record?;
                 if record.offset >= self.next_offset {
                     visit(record);
                 }
             }
-            (self.next_offset, self.last_epoch) = (batch.header().next_offset(), batch.header().partition_leader_epoch);
+            (self.next_offset, self.last_epoch) = (
+                batch.header().next_offset(),
+                batch.header().partition_leader_epoch,
+            );
         }
         Ok(())
     }
@@ -87,20 +108,45 @@ impl Cursor {
 
 impl InternalTopics {
     /// Creates the topic client. If `client` is `None`, uses the inter-broker connection settings.
-    pub(super) fn new(parts: &TieringParts, client: Option<(String, Credentials)>) -> InternalTopics {
+    pub(super) fn new(
+        parts: &TieringParts,
+        client: Option<(String, Credentials)>,
+    ) -> InternalTopics {
         let (listener, credentials) = match client {
             Some((listener, credentials)) => (listener, watch::channel(Ok(credentials)).1),
-            None => (parts.config.static_config().inter_broker_listener_name.clone(), parts.credentials.clone()),
+            None => (
+                parts
+                    .config
+                    .static_config()
+                    .inter_broker_listener_name
+                    .clone(),
+                parts.credentials.clone(),
+            ),
         };
-        InternalTopics::with(Arc::clone(&parts.replicas), parts.controller.clone(), listener, credentials)
+        InternalTopics::with(
+            Arc::clone(&parts.replicas),
+            parts.controller.clone(),
+            listener,
+            credentials,
+        )
     }
 
     /// Returns a copy with its own connections, so that dropping it cancels a waiting fetch.
     pub(super) fn detached(&self) -> InternalTopics {
-        InternalTopics::with(Arc::clone(&self.replicas), self.controller.clone(), self.listener.clone(), self.credentials.clone())
+        InternalTopics::with(
+            Arc::clone(&self.replicas),
+            self.controller.clone(),
+            self.listener.clone(),
+            self.credentials.clone(),
+        )
     }
 
-    fn with(replicas: Arc<Replicas>, controller: ControllerHandle, listener: String, credentials: NodeCredentials) -> InternalTopics {
+    fn with(
+        replicas: Arc<Replicas>,
+        controller: ControllerHandle,
+        listener: String,
+        credentials: NodeCredentials,
+    ) -> InternalTopics {
         let options = ConnectionOptions {
             client_id: format!("{CLIENT_ID_PREFIX}{}", replicas.broker_id()),
             setup_timeout: WAIT,
@@ -119,7 +165,12 @@ impl InternalTopics {
     }
 
     pub(super) fn topic(&self, name: &str) -> Result<Arc<TopicImage>, String> {
-        self.replicas.image().topics.topic(name).cloned().ok_or_else(|| format!("the topic {name} does not exist yet"))
+        self.replicas
+            .image()
+            .topics
+            .topic(name)
+            .cloned()
+            .ok_or_else(|| format!("the topic {name} does not exist yet"))
     }
 
     /// Creates a topic if missing. It fsyncs every write, because segment deletions rely on its
@@ -142,84 +193,202 @@ impl InternalTopics {
             ("retention.bytes", "-1"),
             ("unclean.leader.election.enable", "false"),
         ];
-        let config = |it: &(&str, &str)| CreatableTopicConfig { name: it.0.to_owned(), value: Some(it.1.to_owned()), ..Default::default() };
+        let config = |it: &(&str, &str)| CreatableTopicConfig {
+            name: it.0.to_owned(),
+            value: Some(it.1.to_owned()),
+            ..Default::default()
+        };
         let topic = CreatableTopic {
             name: name.to_owned(),
             num_partitions: partitions,
             replication_factor: settings.replication_factor,
-            configs: common.iter().map(config).chain(configs.iter().map(config)).collect(),
+            configs: common
+                .iter()
+                .map(config)
+                .chain(configs.iter().map(config))
+                .collect(),
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: WAIT_MS.into(), ..Default::default() };
-        let result = self.controller.create_topics(request, None).await.topics.pop().unwrap_or_default();
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: WAIT_MS.into(),
+            ..Default::default()
+        };
+        let result = self
+            .controller
+            .create_topics(request, None)
+            .await
+            .topics
+            .pop()
+            .unwrap_or_default();
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None | ErrorCode::TopicAlreadyExists => Ok(()),
             ErrorCode::InvalidReplicationFactor => Err(format!(
-                "the topic {name} needs {} brokers; start them, or lower rlmm.config.remote.log.metadata.topic.replication.factor",
+                "the topic {name} needs {} brokers; start them, or lower \
+                 rlmm.config.remote.log.metadata.topic.replication.factor",
                 settings.replication_factor
             )),
-            code => Err(format!("the topic {name} cannot be created: {}", result.error_message.as_deref().unwrap_or(code.name()))),
+            code => Err(format!(
+                "the topic {name} cannot be created: {}",
+                result.error_message.as_deref().unwrap_or(code.name())
+            )),
         }
     }
 
     /// Returns the partition if this broker leads it.
     fn led(&self, topic: &TopicImage, index: i32) -> Option<Arc<Partition>> {
-        topic.partition(index).filter(|it| it.leader == self.replicas.broker_id())?;
-        self.replicas.partition(&topic.name, index).ok().filter(|partition| partition.topic_id() == topic.id)
+        topic
+            .partition(index)
+            .filter(|it| it.leader == self.replicas.broker_id())?;
+        self.replicas
+            .partition(&topic.name, index)
+            .ok()
+            .filter(|partition| partition.topic_id() == topic.id)
     }
 
-    async fn call<R: Request>(&self, topic: &TopicImage, index: i32, request: &R) -> Result<R::Response, String> {
+    async fn call<R: Request>(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        request: &R,
+    ) -> Result<R::Response, String> {
         let (image, name) = (self.replicas.image(), &topic.name);
-        let leader = topic.partition(index).and_then(|it| image.cluster.broker(it.leader));
+        let leader = topic
+            .partition(index)
+            .and_then(|it| image.cluster.broker(it.leader));
         let leader = leader.ok_or_else(|| format!("{name}-{index} has no leader"))?;
-        let endpoint = leader.listener(&self.listener).ok_or_else(|| format!("broker {} has no listener {}", leader.id, self.listener))?;
-        let response =
-            self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, RESPONSE_TIMEOUT).await;
+        let endpoint = leader
+            .listener(&self.listener)
+            .ok_or_else(|| format!("broker {} has no listener {}", leader.id, self.listener))?;
+        let response = self
+            .connections
+            .call(
+                Purpose::Coordination(R::KEY),
+                (&endpoint.host, endpoint.port),
+                request,
+                RESPONSE_TIMEOUT,
+            )
+            .await;
         response.map_err(|error| format!("broker {} does not serve {name}: {error}", leader.id))
     }
 
     /// Appends one batch with `acks=all` and returns the next offset. A failed append may still
     /// commit.
-    pub(super) async fn append(&self, topic: &TopicImage, index: i32, records: &[(Option<Bytes>, Option<Bytes>)]) -> Result<i64, String> {
+    pub(super) async fn append(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        records: &[(Option<Bytes>, Option<Bytes>)],
+    ) -> Result<i64, String> {
         let batch = {
-            let (mut batch, now_ms) = (BatchBuilder::new(Compression::None), self.replicas.host().clock.now_ms());
+            let (mut batch, now_ms) = (
+                BatchBuilder::new(Compression::None),
+                self.replicas.host().clock.now_ms(),
+            );
             for (key, value) in records {
-                batch.append(now_ms, key.as_deref(), value.as_deref(), &[]).map_err(text)?;
+                batch
+                    .append(now_ms, key.as_deref(), value.as_deref(), &[])
+                    .map_err(text)?;
             }
             batch.finish().map_err(text)?
         };
         if let Some(partition) = self.led(topic, index) {
-            return append_local(&partition, &batch).await.map_err(|code| error_message(topic, index, code));
+            return append_local(&partition, &batch)
+                .await
+                .map_err(|code| error_message(topic, index, code));
         }
-        let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)), ..Default::default() }];
-        let topic_data = vec![TopicProduceData { name: topic.name.clone(), topic_id: topic.id, partition_data, ..Default::default() }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WAIT_MS.into(), topic_data, ..Default::default() };
-        let result = self.call(topic, index, &request).await?.responses.pop().and_then(|mut it| it.partition_responses.pop());
-        to_partition_result(topic, index, result.map(|it| (it.error_code, it.base_offset + records.len() as i64)))
+        let partition_data = vec![PartitionProduceData {
+            index,
+            records: Some(Records::Bytes(batch)),
+            ..Default::default()
+        }];
+        let topic_data = vec![TopicProduceData {
+            name: topic.name.clone(),
+            topic_id: topic.id,
+            partition_data,
+            ..Default::default()
+        }];
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: WAIT_MS.into(),
+            topic_data,
+            ..Default::default()
+        };
+        let result = self
+            .call(topic, index, &request)
+            .await?
+            .responses
+            .pop()
+            .and_then(|mut it| it.partition_responses.pop());
+        to_partition_result(
+            topic,
+            index,
+            result.map(|it| (it.error_code, it.base_offset + records.len() as i64)),
+        )
     }
 
     /// Returns the earliest or the latest offset, as ListOffsets does.
-    pub(super) async fn offset(&self, topic: &TopicImage, index: i32, timestamp: i64) -> Result<i64, String> {
-        self.epoch_and_offset(topic, index, timestamp).await.map(|(_, offset)| offset)
+    pub(super) async fn offset(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        timestamp: i64,
+    ) -> Result<i64, String> {
+        self.epoch_and_offset(topic, index, timestamp)
+            .await
+            .map(|(_, offset)| offset)
     }
 
     /// Returns the leader epoch (or -1) and offset for a ListOffsets sentinel timestamp.
-    pub(super) async fn epoch_and_offset(&self, topic: &TopicImage, index: i32, timestamp: i64) -> Result<(i32, i64), String> {
+    pub(super) async fn epoch_and_offset(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        timestamp: i64,
+    ) -> Result<(i32, i64), String> {
         if let Some(partition) = self.led(topic, index) {
-            let log = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| error_message(topic, index, code))?;
+            let log = partition
+                .check_disk()
+                .and_then(|()| partition.leader_log(-1))
+                .map_err(|code| error_message(topic, index, code))?;
             let offset = match timestamp {
                 LATEST_TIMESTAMP if partition.knows_committed_offsets() => log.high_watermark(),
-                LATEST_TIMESTAMP => return Err(error_message(topic, index, ErrorCode::OffsetNotAvailable)),
+                LATEST_TIMESTAMP => {
+                    return Err(error_message(topic, index, ErrorCode::OffsetNotAvailable));
+                }
                 _ => log.log_start_offset(),
             };
             return Ok((log.epoch_of(offset).unwrap_or(-1), offset));
         }
         let current_leader_epoch = leader_epoch(topic, index);
-        let partitions = vec![ListOffsetsPartition { partition_index: index, current_leader_epoch, timestamp, ..Default::default() }];
-        let topics = vec![ListOffsetsTopic { name: topic.name.clone(), partitions, ..Default::default() }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        let result = self.call(topic, index, &request).await?.topics.pop().and_then(|mut it| it.partitions.pop());
-        to_partition_result(topic, index, result.map(|it| (it.error_code, (it.leader_epoch, it.offset))))
+        let partitions = vec![ListOffsetsPartition {
+            partition_index: index,
+            current_leader_epoch,
+            timestamp,
+            ..Default::default()
+        }];
+        let topics = vec![ListOffsetsTopic {
+            name: topic.name.clone(),
+            partitions,
+            ..Default::default()
+        }];
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics,
+            ..Default::default()
+        };
+        let result = self
+            .call(topic, index, &request)
+            .await?
+            .topics
+            .pop()
+            .and_then(|mut it| it.partitions.pop());
+        to_partition_result(
+            topic,
+            index,
+            result.map(|it| (it.error_code, (it.leader_epoch, it.offset))),
+        )
     }
 
     /// Reads partitions that have the same leader, and returns a result for each.
@@ -229,15 +398,21 @@ impl InternalTopics {
         cursors: &[Cursor],
         waits: bool,
     ) -> Result<Vec<Result<FetchResult, String>>, String> {
-        let led: Option<Vec<Arc<Partition>>> = cursors.iter().map(|cursor| self.led(topic, cursor.partition)).collect();
+        let led: Option<Vec<Arc<Partition>>> = cursors
+            .iter()
+            .map(|cursor| self.led(topic, cursor.partition))
+            .collect();
         let results = match led {
             Some(partitions) => fetch_local(&partitions, cursors, waits).await,
             None => self.fetch_remote(topic, cursors, waits).await?,
         };
-        let results = results.into_iter().zip(cursors).map(|(result, cursor)| match result {
-            Err(ErrorCode::OffsetOutOfRange) => Ok(FetchResult::Truncated),
-            result => result.map_err(|code| error_message(topic, cursor.partition, code)),
-        });
+        let results = results
+            .into_iter()
+            .zip(cursors)
+            .map(|(result, cursor)| match result {
+                Err(ErrorCode::OffsetOutOfRange) => Ok(FetchResult::Truncated),
+                result => result.map_err(|code| error_message(topic, cursor.partition, code)),
+            });
         Ok(results.collect())
     }
 
@@ -256,25 +431,51 @@ impl InternalTopics {
             ..Default::default()
         };
         let partitions = cursors.iter().map(wanted).collect();
-        let topics = vec![FetchTopic { topic: topic.name.clone(), topic_id: topic.id, partitions, ..Default::default() }];
+        let topics = vec![FetchTopic {
+            topic: topic.name.clone(),
+            topic_id: topic.id,
+            partitions,
+            ..Default::default()
+        }];
         let max_wait_ms = if waits { WAIT_MS.into() } else { 0 };
-        let request = FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: 32 * PARTITION_BYTES, topics, ..Default::default() };
+        let request = FetchRequest {
+            max_wait_ms,
+            min_bytes: 1,
+            max_bytes: 32 * PARTITION_BYTES,
+            topics,
+            ..Default::default()
+        };
         let response = self.call(topic, cursors[0].partition, &request).await?;
         let result = |cursor: &Cursor| {
             // A throttled response has no partitions.
-            let data = response.responses.iter().flat_map(|it| &it.partitions).find(|it| it.partition_index == cursor.partition);
+            let data = response
+                .responses
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .find(|it| it.partition_index == cursor.partition);
             let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
             match ErrorCode::from_code(data.error_code) {
-                ErrorCode::None if data.diverging_epoch.end_offset >= 0 || data.log_start_offset > cursor.start_offset => {
+                ErrorCode::None
+                    if data.diverging_epoch.end_offset >= 0
+                        || data.log_start_offset > cursor.start_offset =>
+                {
                     Ok(FetchResult::Truncated)
                 }
                 ErrorCode::None => {
-                    let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+                    let bytes = data
+                        .records
+                        .as_ref()
+                        .and_then(Records::as_bytes)
+                        .cloned()
+                        .unwrap_or_default();
                     // With several partitions, the others may have filled the response.
                     if !waits && cursors.len() == 1 {
                         check_not_withheld(&bytes, cursor, data.high_watermark)?;
                     }
-                    Ok(FetchResult::Records { bytes, high_watermark: data.high_watermark })
+                    Ok(FetchResult::Records {
+                        bytes,
+                        high_watermark: data.high_watermark,
+                    })
                 }
                 code => Err(code),
             }
@@ -285,22 +486,44 @@ impl InternalTopics {
 
 /// Fails for the empty response of a slow or stalled disk, which looks like the end of the log.
 fn check_not_withheld(bytes: &[u8], cursor: &Cursor, high_watermark: i64) -> Result<(), ErrorCode> {
-    if bytes.is_empty() && cursor.next_offset < high_watermark { Err(ErrorCode::RequestTimedOut) } else { Ok(()) }
+    if bytes.is_empty() && cursor.next_offset < high_watermark {
+        Err(ErrorCode::RequestTimedOut)
+    } else {
+        Ok(())
+    }
 }
 
 async fn append_local(partition: &Partition, batch: &[u8]) -> Result<i64, ErrorCode> {
     partition.check_disk()?;
-    let info = partition.append_as_leader(batch, AppendOrigin::Client, -1).map_err(|error| error.error_code())?;
+    let info = partition
+        .append_as_leader(batch, AppendOrigin::Client, -1)
+        .map_err(|error| error.error_code())?;
     let next_offset = info.last_offset + 1;
-    timeout(WAIT, partition.committed(next_offset, info.last_leader_epoch)).await.map_err(|_| ErrorCode::RequestTimedOut)??;
+    timeout(
+        WAIT,
+        partition.committed(next_offset, info.last_leader_epoch),
+    )
+    .await
+    .map_err(|_| ErrorCode::RequestTimedOut)??;
     Ok(next_offset)
 }
 
-async fn fetch_local(partitions: &[Arc<Partition>], cursors: &[Cursor], waits: bool) -> Vec<Result<FetchResult, ErrorCode>> {
+async fn fetch_local(
+    partitions: &[Arc<Partition>],
+    cursors: &[Cursor],
+    waits: bool,
+) -> Vec<Result<FetchResult, ErrorCode>> {
     let waiter = Waiter::new();
-    let _registrations: Vec<_> = partitions.iter().map(|partition| partition.register(&waiter)).collect();
+    let _registrations: Vec<_> = partitions
+        .iter()
+        .map(|partition| partition.register(&waiter))
+        .collect();
     loop {
-        let results: Vec<_> = partitions.iter().zip(cursors).map(|(partition, cursor)| read(partition, cursor)).collect();
+        let results: Vec<_> = partitions
+            .iter()
+            .zip(cursors)
+            .map(|(partition, cursor)| read(partition, cursor))
+            .collect();
         if !waits || !results.iter().all(|result| matches!(result, Ok(FetchResult::Records { bytes, .. }) if bytes.is_empty())) {
             return results;
         }
@@ -325,28 +548,49 @@ fn read(partition: &Partition, cursor: &Cursor) -> Result<FetchResult, ErrorCode
         Records::Bytes(bytes) => bytes,
         Records::File(slice) => {
             let mut buffer = vec![0; slice.len];
-            let count = fs::read_at(&slice.file, &partition.log()?.dir(), &mut buffer, slice.position);
+            let count = fs::read_at(
+                &slice.file,
+                &partition.log()?.dir(),
+                &mut buffer,
+                slice.position,
+            );
             buffer.truncate(count.map_err(|_| ErrorCode::KafkaStorageError)?);
             buffer.into()
         }
     };
-    Ok(FetchResult::Records { bytes, high_watermark: info.high_watermark })
+    Ok(FetchResult::Records {
+        bytes,
+        high_watermark: info.high_watermark,
+    })
 }
 
 fn leader_epoch(topic: &TopicImage, index: i32) -> i32 {
     topic.partition(index).map_or(-1, |it| it.leader_epoch)
 }
 
-fn to_partition_result<T>(topic: &TopicImage, index: i32, code_and_result: Option<(i16, T)>) -> Result<T, String> {
+fn to_partition_result<T>(
+    topic: &TopicImage,
+    index: i32,
+    code_and_result: Option<(i16, T)>,
+) -> Result<T, String> {
     match code_and_result {
         Some((0, result)) => Ok(result),
-        other => Err(error_message(topic, index, other.map_or(ErrorCode::UnknownServerError, |it| ErrorCode::from_code(it.0)))),
+        other => Err(error_message(
+            topic,
+            index,
+            other.map_or(ErrorCode::UnknownServerError, |it| {
+                ErrorCode::from_code(it.0)
+            }),
+        )),
     }
 }
 
 fn error_message(topic: &TopicImage, index: i32, code: ErrorCode) -> String {
     match code {
-        ErrorCode::TopicAuthorizationFailed => format!("this broker may not use the topic {}; allow its user Read and Write", topic.name),
+        ErrorCode::TopicAuthorizationFailed => format!(
+            "this broker may not use the topic {}; allow its user Read and Write",
+            topic.name
+        ),
         _ => format!("{}-{index} answers {}", topic.name, code.name()),
     }
 }
@@ -358,6 +602,9 @@ mod tests {
     #[test]
     fn an_empty_response_is_the_end_only_at_the_high_watermark() {
         let check = |bytes: &[u8], offset| check_not_withheld(bytes, &Cursor::new(0, offset), 5);
-        assert_eq!([check(b"", 4), check(b"", 5), check(b"batch", 4)], [Err(ErrorCode::RequestTimedOut), Ok(()), Ok(())]);
+        assert_eq!(
+            [check(b"", 4), check(b"", 5), check(b"batch", 4)],
+            [Err(ErrorCode::RequestTimedOut), Ok(()), Ok(())]
+        );
     }
 }

@@ -92,7 +92,11 @@ impl Tier {
 
     /// Returns the remote segment span that contains `offset`, or else the next span. Fails with
     /// REPLICA_NOT_AVAILABLE until the segment list is loaded.
-    pub fn span(&self, partition: &Partition, offset: i64) -> Result<Option<SegmentSpan>, ErrorCode> {
+    pub fn span(
+        &self,
+        partition: &Partition,
+        offset: i64,
+    ) -> Result<Option<SegmentSpan>, ErrorCode> {
         self.look(partition, |view| view.span(offset))
     }
 
@@ -106,9 +110,15 @@ impl Tier {
         self.look(partition, |view| view.find_span(offset, wanted))
     }
 
-    fn look<T>(&self, partition: &Partition, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, ErrorCode> {
+    fn look<T>(
+        &self,
+        partition: &Partition,
+        look: impl FnOnce(ReplicaView<'_>) -> T,
+    ) -> Result<T, ErrorCode> {
         let history = partition.log()?.history();
-        self.lists.with(partition_key(partition), |list| look(view(list, &history))).map_err(|_| ErrorCode::ReplicaNotAvailable)
+        self.lists
+            .with(partition_key(partition), |list| look(view(list, &history)))
+            .map_err(|_| ErrorCode::ReplicaNotAvailable)
     }
 }
 
@@ -128,7 +138,10 @@ impl Tiering {
             tiered: Mutex::default(),
             tier,
         });
-        tiering.tier.running.get_or_init(|| Arc::downgrade(&tiering));
+        tiering
+            .tier
+            .running
+            .get_or_init(|| Arc::downgrade(&tiering));
         tiering
     }
 
@@ -137,9 +150,21 @@ impl Tiering {
     }
 
     pub fn status(&self) -> Status {
-        let partitions = self.tiered.lock().values().map(|(replica, _)| replica.status()).collect();
-        let problem = self.ownership.problem(self.interval()).or_else(|| self.tier.lists.problem());
-        Status { problem, partitions, topics: self.tier.counters() }
+        let partitions = self
+            .tiered
+            .lock()
+            .values()
+            .map(|(replica, _)| replica.status())
+            .collect();
+        let problem = self
+            .ownership
+            .problem(self.interval())
+            .or_else(|| self.tier.lists.problem());
+        Status {
+            problem,
+            partitions,
+            topics: self.tier.counters(),
+        }
     }
 
     /// Runs all tiering tasks until the future is dropped.
@@ -148,22 +173,38 @@ impl Tiering {
         tasks.spawn(boxed(lists::follow_metadata_topic(Arc::clone(&self))));
         tasks.spawn(boxed(metadata_retention::run(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
-        tasks.spawn(boxed(clone_detection::track_broker_locations(Arc::clone(&self))));
+        tasks.spawn(boxed(clone_detection::track_broker_locations(Arc::clone(
+            &self,
+        ))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
         let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
         self.tier.updates.wake_all();
         loop {
             let (mut names, wakes_all) = self.tier.updates.take();
             if wakes_all {
-                self.storage().limit_index_cache(self.setting("remote.log.index.file.cache.total.size.bytes"));
-                names.extend(self.replicas.partitions().iter().map(|partition| partition.topic_partition().clone()));
+                self.storage().limit_index_cache(
+                    self.setting("remote.log.index.file.cache.total.size.bytes"),
+                );
+                names.extend(
+                    self.replicas
+                        .partitions()
+                        .iter()
+                        .map(|partition| partition.topic_partition().clone()),
+                );
             }
             if Instant::now() >= next_round {
-                self.tiered.lock().values().for_each(|(replica, _)| replica.wake_if_changed());
+                self.tiered
+                    .lock()
+                    .values()
+                    .for_each(|(replica, _)| replica.wake_if_changed());
                 names.append(&mut late);
                 next_round = Instant::now() + self.interval();
             }
-            late.extend(names.into_iter().filter(|name| !self.reconcile_task(name, &mut tasks)));
+            late.extend(
+                names
+                    .into_iter()
+                    .filter(|name| !self.reconcile_task(name, &mut tasks)),
+            );
             while tasks.try_join_next().is_some() {}
             let _ = tokio::time::timeout_at(next_round, self.tier.updates.arrived()).await;
         }
@@ -174,15 +215,28 @@ impl Tiering {
     fn reconcile_task(self: &Arc<Self>, name: &TopicPartition, tasks: &mut JoinSet<()>) -> bool {
         let image = self.replicas.image();
         let hosted = self.replicas.partition(&name.topic, name.partition).ok();
-        let assigned = image.topics.partition(&name.topic, name.partition).filter(|it| it.replicas.contains(&self.broker_id()));
-        let is_settled = assigned.and(image.topics.topic(&name.topic)).map(|topic| topic.id) == hosted.as_ref().map(|it| it.topic_id());
+        let assigned = image
+            .topics
+            .partition(&name.topic, name.partition)
+            .filter(|it| it.replicas.contains(&self.broker_id()));
+        let is_settled = assigned
+            .and(image.topics.topic(&name.topic))
+            .map(|topic| topic.id)
+            == hosted.as_ref().map(|it| it.topic_id());
         let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
-        let has_segments = |partition: &Partition| self.tier.lists.with(partition_key(partition), is_clean) == Ok(false);
-        let wanted =
-            hosted.filter(|partition| is_tiered(&image, &name.topic) || self.replicas.is_draining(name) || has_segments(partition));
+        let has_segments = |partition: &Partition| {
+            self.tier.lists.with(partition_key(partition), is_clean) == Ok(false)
+        };
+        let wanted = hosted.filter(|partition| {
+            is_tiered(&image, &name.topic)
+                || self.replicas.is_draining(name)
+                || has_segments(partition)
+        });
         let mut tiered = self.tiered.lock();
         match (tiered.get(name), wanted) {
-            (Some((replica, task)), Some(partition)) if Arc::ptr_eq(&replica.partition, &partition) && !task.is_finished() => {
+            (Some((replica, task)), Some(partition))
+                if Arc::ptr_eq(&replica.partition, &partition) && !task.is_finished() =>
+            {
                 replica.wake()
             }
             (_, wanted) => {
@@ -190,7 +244,8 @@ impl Tiering {
                     task.abort();
                 }
                 if let Some(replica) = wanted.map(Replica::new) {
-                    let task = tasks.spawn(boxed(replica::run(Arc::clone(self), Arc::clone(&replica))));
+                    let task =
+                        tasks.spawn(boxed(replica::run(Arc::clone(self), Arc::clone(&replica))));
                     tiered.insert(name.clone(), (replica, task));
                     self.tier.lists.want();
                 }
@@ -209,7 +264,10 @@ impl Tiering {
     }
 
     fn interval(&self) -> Duration {
-        Duration::from_millis(self.setting("remote.log.manager.task.interval.ms").min(u32::MAX.into()))
+        Duration::from_millis(
+            self.setting("remote.log.manager.task.interval.ms")
+                .min(u32::MAX.into()),
+        )
     }
 
     fn retry_backoff(&self, failures: u32) -> Duration {
@@ -219,14 +277,22 @@ impl Tiering {
     /// Waits for the active controller's current metadata, so that a paused or partitioned broker
     /// does not delete based on stale state.
     async fn catch_up_with_controller(&self) -> Result<(), String> {
-        if self.controller.wait_until_caught_up().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
+        if self.controller.wait_until_caught_up().await {
+            Ok(())
+        } else {
+            Err("the active controller does not answer".to_owned())
+        }
     }
 
     /// Returns how many leading `spans` exist in the object store, and the error for the next one.
     async fn confirm(&self, spans: &[SegmentSpan]) -> (usize, Result<(), RemoteError>) {
         let mut found = 0;
         for some in spans.chunks(MAX_SEGMENTS_PER_BATCH) {
-            for result in run_concurrently((0..some.len()).collect(), |at: usize| self.storage().confirm(&some[at].segment)).await {
+            for result in run_concurrently((0..some.len()).collect(), |at: usize| {
+                self.storage().confirm(&some[at].segment)
+            })
+            .await
+            {
                 if result.is_err() {
                     return (found, result);
                 }
@@ -237,43 +303,94 @@ impl Tiering {
     }
 
     /// Writes a state change of one partition's segments to `__remote_log_metadata`.
-    async fn announce(&self, segments: &[SegmentMetadata], state: SegmentState) -> Result<(), String> {
-        self.write(segments.iter().map(|segment| Event::new(segment, state)).collect()).await
+    async fn announce(
+        &self,
+        segments: &[SegmentMetadata],
+        state: SegmentState,
+    ) -> Result<(), String> {
+        self.write(
+            segments
+                .iter()
+                .map(|segment| Event::new(segment, state))
+                .collect(),
+        )
+        .await
     }
 
     /// Deletes segments of one partition. Checks `may_go_on` against fresh metadata before and
     /// after recording the deletion, because nothing fences a former leader's write.
-    async fn delete(&self, segments: &[SegmentMetadata], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
-        let Some(first) = segments.first() else { return Ok(()) };
-        let _turn = self.limits.deletions.permit(self.setting("remote.log.manager.expiration.thread.pool.size")).await;
+    async fn delete(
+        &self,
+        segments: &[SegmentMetadata],
+        may_go_on: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), String> {
+        let Some(first) = segments.first() else {
+            return Ok(());
+        };
+        let _turn = self
+            .limits
+            .deletions
+            .permit(self.setting("remote.log.manager.expiration.thread.pool.size"))
+            .await;
         if !self.may_delete(may_go_on).await? {
             return Ok(());
         }
-        let unannounced: Vec<SegmentMetadata> = self.tier.lists.with((first.topic_id, first.partition), |list| {
-            segments.iter().filter(|it| list.state(it.id).is_some_and(|state| state != SegmentState::DeleteStarted)).cloned().collect()
-        })?;
-        self.announce(&unannounced, SegmentState::DeleteStarted).await?;
+        let unannounced: Vec<SegmentMetadata> =
+            self.tier
+                .lists
+                .with((first.topic_id, first.partition), |list| {
+                    segments
+                        .iter()
+                        .filter(|it| {
+                            list.state(it.id)
+                                .is_some_and(|state| state != SegmentState::DeleteStarted)
+                        })
+                        .cloned()
+                        .collect()
+                })?;
+        self.announce(&unannounced, SegmentState::DeleteStarted)
+            .await?;
         if !self.may_delete(may_go_on).await? {
             return Ok(());
         }
-        let results = run_concurrently((0..segments.len()).collect(), |at: usize| self.storage().delete(&segments[at])).await;
-        let deleted: Vec<SegmentMetadata> = segments.iter().zip(&results).filter(|it| it.1.is_ok()).map(|it| it.0.clone()).collect();
+        let results = run_concurrently((0..segments.len()).collect(), |at: usize| {
+            self.storage().delete(&segments[at])
+        })
+        .await;
+        let deleted: Vec<SegmentMetadata> = segments
+            .iter()
+            .zip(&results)
+            .filter(|it| it.1.is_ok())
+            .map(|it| it.0.clone())
+            .collect();
         self.tier.count(&first.topic, |counters| {
             counters.delete_requests += segments.len() as u64;
             counters.delete_errors += (segments.len() - deleted.len()) as u64;
         });
-        self.announce(&deleted, SegmentState::DeleteFinished).await?;
-        results.into_iter().try_for_each(|result| result.map_err(text))
+        self.announce(&deleted, SegmentState::DeleteFinished)
+            .await?;
+        results
+            .into_iter()
+            .try_for_each(|result| result.map_err(text))
     }
 
     /// Deletes segments that are in the store but not in the remote segment list.
-    async fn delete_unlisted(&self, segments: &[ListedSegment], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
+    async fn delete_unlisted(
+        &self,
+        segments: &[ListedSegment],
+        may_go_on: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), String> {
         for some in segments.chunks(MAX_SEGMENTS_PER_BATCH) {
             if !self.may_delete(may_go_on).await? {
                 break;
             }
-            let results = run_concurrently((0..some.len()).collect(), |at: usize| self.storage().delete_listed(&some[at])).await;
-            results.into_iter().try_for_each(|result| result.map_err(text))?;
+            let results = run_concurrently((0..some.len()).collect(), |at: usize| {
+                self.storage().delete_listed(&some[at])
+            })
+            .await;
+            results
+                .into_iter()
+                .try_for_each(|result| result.map_err(text))?;
         }
         Ok(())
     }

@@ -28,7 +28,10 @@ pub(super) struct Limits {
 
 impl Limits {
     /// Runs blocking disk work on a bounded number of threads.
-    pub(super) async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
         let permit = self.disk.permit(DISK_THREADS).await;
         let mut task = spawn_blocking(work);
         let in_time = tokio::time::timeout(SLOW_DISK_CALL, &mut task).await;
@@ -42,10 +45,16 @@ impl Limits {
     /// Charges an upload to the quota, or returns the throttle time in milliseconds.
     ///
     /// Differs: in Kafka an upload ages out of the quota windows, so large segments exceed it.
-    pub(super) fn admit_upload(&self, config: &BrokerConfig, size_bytes: u64, monotonic_ms: u64) -> Result<(), u64> {
+    pub(super) fn admit_upload(
+        &self,
+        config: &BrokerConfig,
+        size_bytes: u64,
+        monotonic_ms: u64,
+    ) -> Result<(), u64> {
         let limit = config.long("remote.log.manager.copy.max.bytes.per.second") as f64;
         let windows = SampleWindows {
-            count: usize::try_from(config.long("remote.log.manager.copy.quota.window.num")).unwrap_or(1),
+            count: usize::try_from(config.long("remote.log.manager.copy.quota.window.num"))
+                .unwrap_or(1),
             size_ms: config.long("remote.log.manager.copy.quota.window.size.seconds") * 1000,
         };
         let (mut uploaded, now_ms) = (self.uploaded.lock(), monotonic_ms.cast_signed());
@@ -66,7 +75,10 @@ pub(super) struct ResizableSemaphore {
 
 impl Default for ResizableSemaphore {
     fn default() -> ResizableSemaphore {
-        ResizableSemaphore { permits: Semaphore::new(0), size: Mutex::new(0) }
+        ResizableSemaphore {
+            permits: Semaphore::new(0),
+            size: Mutex::new(0),
+        }
     }
 }
 
@@ -75,10 +87,15 @@ impl ResizableSemaphore {
         loop {
             {
                 let mut size = self.size.lock();
-                self.permits.add_permits(wanted_size.saturating_sub(*size) as usize);
+                self.permits
+                    .add_permits(wanted_size.saturating_sub(*size) as usize);
                 *size = wanted_size.max(*size);
             }
-            let permit = self.permits.acquire().await.expect("nothing closes the semaphore");
+            let permit = self
+                .permits
+                .acquire()
+                .await
+                .expect("nothing closes the semaphore");
             let mut size = self.size.lock();
             if *size <= wanted_size {
                 return permit;

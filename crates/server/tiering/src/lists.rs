@@ -60,7 +60,8 @@ struct Progress {
 
 impl Progress {
     fn is_ready(&self) -> bool {
-        self.ready_at.is_some_and(|offset| self.cursor.next_offset >= offset)
+        self.ready_at
+            .is_some_and(|offset| self.cursor.next_offset >= offset)
     }
 }
 
@@ -86,7 +87,11 @@ impl SegmentLists {
     }
 
     /// Calls `look` with a partition's segment list. Fails if that is not loaded.
-    pub(super) fn with<T>(&self, key: Key, look: impl FnOnce(&SegmentList) -> T) -> Result<T, String> {
+    pub(super) fn with<T>(
+        &self,
+        key: Key,
+        look: impl FnOnce(&SegmentList) -> T,
+    ) -> Result<T, String> {
         let shard = self.shard(key).ok_or_else(not_ready_error)?;
         let lists = shard.lists.lock();
         if !shard.progress().is_ready() {
@@ -114,9 +119,17 @@ impl SegmentLists {
     /// Visits each loaded, non-empty segment list. Returns whether all are loaded.
     pub(super) fn each(&self, visit: &mut dyn FnMut(Key, &SegmentList)) -> bool {
         let shards = self.shards.borrow().clone();
-        let ready: Vec<_> = shards.iter().filter(|shard| shard.progress().is_ready()).collect();
+        let ready: Vec<_> = shards
+            .iter()
+            .filter(|shard| shard.progress().is_ready())
+            .collect();
         for shard in &ready {
-            shard.lists.lock().iter().filter(|(_, list)| !list.is_empty()).for_each(|(key, list)| visit(*key, list));
+            shard
+                .lists
+                .lock()
+                .iter()
+                .filter(|(_, list)| !list.is_empty())
+                .for_each(|(key, list)| visit(*key, list));
         }
         !shards.is_empty() && ready.len() == shards.len()
     }
@@ -129,31 +142,54 @@ impl SegmentLists {
                 samples.extend(list.last_finished());
             }
         });
-        if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() { Ok(samples) } else { Err(not_ready_error()) }
+        if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() {
+            Ok(samples)
+        } else {
+            Err(not_ready_error())
+        }
     }
 
     /// Returns the offset up to which a partition of the topic is loaded.
     pub(super) fn loaded_until(&self, index: i32) -> i64 {
-        self.shards.borrow().get(index as usize).map_or(0, |shard| shard.progress().cursor.next_offset)
+        self.shards
+            .borrow()
+            .get(index as usize)
+            .map_or(0, |shard| shard.progress().cursor.next_offset)
     }
 
     pub(super) fn forget(&self, topic_id: Uuid) {
         let shards = self.shards.borrow().clone();
         for shard in shards {
-            shard.lists.lock().retain(|key, list| key.0 != topic_id || !list.is_empty());
+            shard
+                .lists
+                .lock()
+                .retain(|key, list| key.0 != topic_id || !list.is_empty());
         }
     }
 
     pub(super) fn problem(&self) -> Option<String> {
         let of_creation = self.creation_problem.lock().clone();
-        of_creation.or_else(|| self.shards.borrow().iter().find_map(|shard| shard.problem.lock().clone()))
+        of_creation.or_else(|| {
+            self.shards
+                .borrow()
+                .iter()
+                .find_map(|shard| shard.problem.lock().clone())
+        })
     }
 }
 
 impl Shard {
     fn new(topic_id: Uuid, partition: i32) -> Arc<Shard> {
-        let progress = watch::Sender::new(Progress { cursor: Cursor::new(partition, 0), ready_at: None });
-        Arc::new(Shard { topic_id, lists: Mutex::default(), progress, problem: Mutex::default() })
+        let progress = watch::Sender::new(Progress {
+            cursor: Cursor::new(partition, 0),
+            ready_at: None,
+        });
+        Arc::new(Shard {
+            topic_id,
+            lists: Mutex::default(),
+            progress,
+            problem: Mutex::default(),
+        })
     }
 
     fn progress(&self) -> Progress {
@@ -162,19 +198,38 @@ impl Shard {
 
     fn begin_again(&self, tiering: &Tiering, start_offset: i64) {
         let mut lists = self.lists.lock();
-        self.progress.send_replace(Progress { cursor: Cursor::new(self.progress().cursor.partition, start_offset), ready_at: None });
-        tiering.tier.updates.wake(lists.iter().map(|(key, list)| TopicPartition::new(list.topic(), key.1)));
+        self.progress.send_replace(Progress {
+            cursor: Cursor::new(self.progress().cursor.partition, start_offset),
+            ready_at: None,
+        });
+        tiering.tier.updates.wake(
+            lists
+                .iter()
+                .map(|(key, list)| TopicPartition::new(list.topic(), key.1)),
+        );
         lists.clear();
     }
 
-    fn apply(&self, tiering: &Tiering, shard_count: usize, bytes: &Bytes, high_watermark: i64) -> Result<(), String> {
+    fn apply(
+        &self,
+        tiering: &Tiering,
+        shard_count: usize,
+        bytes: &Bytes,
+        high_watermark: i64,
+    ) -> Result<(), String> {
         let (mut lists, before) = (self.lists.lock(), self.progress());
         if bytes.is_empty() && before.is_ready() {
             return Ok(());
         }
-        let mut progress = Progress { ready_at: before.ready_at.or(Some(high_watermark)), ..before };
+        let mut progress = Progress {
+            ready_at: before.ready_at.or(Some(high_watermark)),
+            ..before
+        };
         let (index, mut changed) = (before.cursor.partition, BTreeSet::<Key>::new());
-        let advanced = progress.cursor.advance(bytes, &mut |record| match record.value.map_or(Ok(None), Event::decode) {
+        let advanced = progress.cursor.advance(bytes, &mut |record| match record
+            .value
+            .map_or(Ok(None), Event::decode)
+        {
             Ok(Some(event)) => {
                 let key = (event.segment.topic_id, event.segment.partition);
                 // Like Kafka, ignore records that map to another partition after the count changed.
@@ -184,20 +239,36 @@ impl Shard {
                 }
             }
             Ok(None) => {}
-            Err(reason) => {
-                tiering.warnings.warn_limited(&format!("offset {} of {METADATA_TOPIC}-{index} is skipped", record.offset), &reason)
-            }
+            Err(reason) => tiering.warnings.warn_limited(
+                &format!(
+                    "offset {} of {METADATA_TOPIC}-{index} is skipped",
+                    record.offset
+                ),
+                &reason,
+            ),
         });
         self.progress.send_replace(progress);
         if progress.is_ready() && !before.is_ready() {
             changed.extend(lists.keys().copied());
         }
         let (updates, image) = (&tiering.tier.updates, tiering.replicas.image());
-        updates.wake(changed.iter().map(|key| TopicPartition::new(lists[key].topic(), key.1)));
-        if changed.iter().any(|key| image.topics.topic_by_id(key.0).is_none()) {
+        updates.wake(
+            changed
+                .iter()
+                .map(|key| TopicPartition::new(lists[key].topic(), key.1)),
+        );
+        if changed
+            .iter()
+            .any(|key| image.topics.topic_by_id(key.0).is_none())
+        {
             updates.topics_changed.notify_one();
         }
-        advanced.map_err(|error| format!("{METADATA_TOPIC}-{index} cannot be read at offset {}: {error}", progress.cursor.next_offset))
+        advanced.map_err(|error| {
+            format!(
+                "{METADATA_TOPIC}-{index} cannot be read at offset {}: {error}",
+                progress.cursor.next_offset
+            )
+        })
     }
 }
 
@@ -206,13 +277,18 @@ impl Tiering {
     /// them.
     pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), String> {
         for batch in events.chunks_mut(RECORDS_PER_BATCH) {
-            let (topic, shard) = self.topic_and_shard((batch[0].segment.topic_id, batch[0].segment.partition))?;
+            let (topic, shard) =
+                self.topic_and_shard((batch[0].segment.topic_id, batch[0].segment.partition))?;
             let mut records = Vec::new();
             for event in batch {
-                (event.segment.broker_id, event.segment.event_timestamp_ms) = (self.broker_id(), self.clock.now_ms());
+                (event.segment.broker_id, event.segment.event_timestamp_ms) =
+                    (self.broker_id(), self.clock.now_ms());
                 records.push((None, Some(event.encode()?)));
             }
-            let end_offset = self.metadata_topic.append(&topic, shard.progress().cursor.partition, &records).await?;
+            let end_offset = self
+                .metadata_topic
+                .append(&topic, shard.progress().cursor.partition, &records)
+                .await?;
             self.read_up_to(shard, end_offset).await?;
         }
         Ok(())
@@ -221,22 +297,35 @@ impl Tiering {
     /// Waits until a partition's segment list reflects all writes made before this call.
     pub(super) async fn catch_up_with_list(&self, key: Key) -> Result<(), String> {
         let (topic, shard) = self.topic_and_shard(key)?;
-        let end_offset = self.metadata_topic.offset(&topic, shard.progress().cursor.partition, LATEST_TIMESTAMP).await?;
+        let end_offset = self
+            .metadata_topic
+            .offset(&topic, shard.progress().cursor.partition, LATEST_TIMESTAMP)
+            .await?;
         self.read_up_to(shard, end_offset).await
     }
 
     fn topic_and_shard(&self, key: Key) -> Result<(Arc<TopicImage>, Arc<Shard>), String> {
         let topic = self.metadata_topic.topic(METADATA_TOPIC)?;
-        let shard = self.tier.lists.shard(key).filter(|shard| shard.topic_id == topic.id).ok_or_else(not_ready_error)?;
+        let shard = self
+            .tier
+            .lists
+            .shard(key)
+            .filter(|shard| shard.topic_id == topic.id)
+            .ok_or_else(not_ready_error)?;
         Ok((topic, shard))
     }
 
     async fn read_up_to(&self, shard: Arc<Shard>, end_offset: i64) -> Result<(), String> {
         let mut progress = shard.progress.subscribe();
         drop(shard);
-        let has_ended = progress.wait_for(|it| it.cursor.next_offset >= end_offset || !it.is_ready());
+        let has_ended =
+            progress.wait_for(|it| it.cursor.next_offset >= end_offset || !it.is_ready());
         let is_read = matches!(timeout(self.tier.settings.consume_wait, has_ended).await, Ok(Ok(it)) if it.is_ready());
-        if is_read { Ok(()) } else { Err(not_ready_error()) }
+        if is_read {
+            Ok(())
+        } else {
+            Err(not_ready_error())
+        }
     }
 }
 
@@ -244,28 +333,52 @@ impl Tiering {
 pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
     let (lists, mut readers) = (&tiering.tier.lists, JoinSet::new());
     loop {
-        let topic = tiering.metadata.image().topics.topic(METADATA_TOPIC).cloned();
+        let topic = tiering
+            .metadata
+            .image()
+            .topics
+            .topic(METADATA_TOPIC)
+            .cloned();
         readers.shutdown().await;
         let mut shards = lists.shards.borrow().clone();
-        if shards.first().map(|shard| (shard.topic_id, shards.len())) != topic.as_ref().map(|it| (it.id, it.partition_count())) {
+        if shards.first().map(|shard| (shard.topic_id, shards.len()))
+            != topic.as_ref().map(|it| (it.id, it.partition_count()))
+        {
             if !shards.is_empty() {
                 tracing::warn!(
-                    "{METADATA_TOPIC} was deleted or has more partitions; leaders will list their segments again from the store"
+                    "{METADATA_TOPIC} was deleted or has more partitions; leaders will list their \
+                     segments again from the store"
                 );
             }
-            shards = topic.iter().flat_map(|topic| topic.partitions.keys().map(|&index| Shard::new(topic.id, index))).collect();
+            shards = topic
+                .iter()
+                .flat_map(|topic| {
+                    topic
+                        .partitions
+                        .keys()
+                        .map(|&index| Shard::new(topic.id, index))
+                })
+                .collect();
             lists.shards.send_replace(shards.clone());
             tiering.tier.updates.wake_all();
         }
         let mut by_leader: BTreeMap<i32, Vec<Arc<Shard>>> = BTreeMap::new();
         if let Some(topic) = &topic {
             *lists.creation_problem.lock() = None;
-            topic.partitions.values().zip(shards).for_each(|(partition, shard)| by_leader.entry(partition.leader).or_default().push(shard));
+            topic
+                .partitions
+                .values()
+                .zip(shards)
+                .for_each(|(partition, shard)| {
+                    by_leader.entry(partition.leader).or_default().push(shard)
+                });
             for shards in by_leader.into_values() {
                 readers.spawn(boxed(read(Arc::clone(&tiering), Arc::clone(topic), shards)));
             }
         }
-        let has_changed = |image: &MetadataImage| image.topics.topic(METADATA_TOPIC).map(Arc::as_ptr) != topic.as_ref().map(Arc::as_ptr);
+        let has_changed = |image: &MetadataImage| {
+            image.topics.topic(METADATA_TOPIC).map(Arc::as_ptr) != topic.as_ref().map(Arc::as_ptr)
+        };
         tokio::select! {
             biased;
             _ = tiering.metadata.wait_for(has_changed) => {}
@@ -281,11 +394,19 @@ async fn create(tiering: &Tiering) {
         lists.wanted.notified().await;
     }
     let retention_ms = settings.retention_ms.to_string();
-    let configs = [("cleanup.policy", "delete"), ("retention.ms", retention_ms.as_str())];
+    let configs = [
+        ("cleanup.policy", "delete"),
+        ("retention.ms", retention_ms.as_str()),
+    ];
     for failures in 0..u32::MAX {
-        let created = tiering.metadata_topic.create(METADATA_TOPIC, settings.partitions, settings, &configs).await;
+        let created = tiering
+            .metadata_topic
+            .create(METADATA_TOPIC, settings.partitions, settings, &configs)
+            .await;
         if let Some(problem) = created.err().filter(|_| failures >= QUIET_FAILURES) {
-            tiering.warnings.warn_limited("failed to start tiered storage", &problem);
+            tiering
+                .warnings
+                .warn_limited("failed to start tiered storage", &problem);
             *lists.creation_problem.lock() = Some(problem);
         }
         sleep(tiering.retry_backoff(failures.min(4))).await;
@@ -296,14 +417,27 @@ async fn create(tiering: &Tiering) {
 async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Shard>>) {
     let (topics, mut failures, mut waits) = (tiering.metadata_topic.detached(), 0_u32, false);
     loop {
-        let problem = read_once(&tiering, &topics, &topic, &shards, waits).await.err();
-        failures = if problem.is_some() { (failures + 1).min(MAX_UNLOGGED_FAILURES) } else { 0 };
+        let problem = read_once(&tiering, &topics, &topic, &shards, waits)
+            .await
+            .err();
+        failures = if problem.is_some() {
+            (failures + 1).min(MAX_UNLOGGED_FAILURES)
+        } else {
+            0
+        };
         let problem = problem.filter(|_| failures == MAX_UNLOGGED_FAILURES);
-        shards.iter().for_each(|shard| shard.problem.lock().clone_from(&problem));
+        shards
+            .iter()
+            .for_each(|shard| shard.problem.lock().clone_from(&problem));
         if let Some(problem) = problem {
-            tiering.warnings.warn_limited("the list of remote segments cannot be read", &problem);
+            tiering
+                .warnings
+                .warn_limited("the list of remote segments cannot be read", &problem);
         }
-        waits = failures == 0 && shards.iter().all(|shard| shard.progress().ready_at.is_some());
+        waits = failures == 0
+            && shards
+                .iter()
+                .all(|shard| shard.progress().ready_at.is_some());
         if failures > 0 {
             sleep(RETRY_BACKOFF.exact(failures - 1)).await;
         }
@@ -319,20 +453,34 @@ async fn read_once(
 ) -> Result<(), String> {
     let cursors: Vec<Cursor> = shards.iter().map(|shard| shard.progress().cursor).collect();
     let mut outcome = Ok(());
-    for (at, fetched) in topics.fetch(topic, &cursors, waits).await?.into_iter().enumerate() {
+    for (at, fetched) in topics
+        .fetch(topic, &cursors, waits)
+        .await?
+        .into_iter()
+        .enumerate()
+    {
         let (shard, index) = (&shards[at], cursors[at].partition);
         let result = match fetched {
-            Ok(FetchResult::Records { bytes, high_watermark }) => {
+            Ok(FetchResult::Records {
+                bytes,
+                high_watermark,
+            }) => {
                 if !bytes.is_empty() {
                     // Yield, so that a long load does not starve client requests.
                     tokio::task::yield_now().await;
                 }
                 shard.apply(tiering, topic.partition_count(), &bytes, high_watermark)
             }
-            Ok(FetchResult::Truncated) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
-                tracing::info!("{METADATA_TOPIC}-{index} was truncated, so it is read from offset {start_offset}");
-                shard.begin_again(tiering, start_offset);
-            }),
+            Ok(FetchResult::Truncated) => topics
+                .offset(topic, index, EARLIEST_TIMESTAMP)
+                .await
+                .map(|start_offset| {
+                    tracing::info!(
+                        "{METADATA_TOPIC}-{index} was truncated, so it is read from offset \
+                         {start_offset}"
+                    );
+                    shard.begin_again(tiering, start_offset);
+                }),
             Err(problem) => Err(problem),
         };
         outcome = outcome.and(result);

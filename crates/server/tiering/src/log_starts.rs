@@ -25,7 +25,11 @@ pub(super) struct StartQueue {
 
 impl Tiering {
     /// Stores the new log start, so DeleteRecords cannot succeed while its records could reappear.
-    pub async fn confirm_deletion(&self, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
+    pub async fn confirm_deletion(
+        &self,
+        partition: &Partition,
+        offset: i64,
+    ) -> Result<(), ErrorCode> {
         self.store_log_start(partition, offset).await.map_err(|cause| {
             let name = partition.topic_partition();
             self.warnings.warn_limited(&format!("{name}: DeleteRecords is not confirmed until the store knows the new log start"), &cause);
@@ -35,23 +39,40 @@ impl Tiering {
 
     pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
         let (topic_id, index) = partition_key(partition);
-        timeout(STORE_TIMEOUT, LogStarts::read(self.storage(), topic_id, index))
-            .await
-            .map_err(|_| "the store does not answer")?
-            .map_err(text)
+        timeout(
+            STORE_TIMEOUT,
+            LogStarts::read(self.storage(), topic_id, index),
+        )
+        .await
+        .map_err(|_| "the store does not answer")?
+        .map_err(text)
     }
 
     /// Persists `offset` as the partition's log start offset in the object store.
-    pub(super) async fn store_log_start(&self, partition: &Partition, offset: i64) -> Result<(), String> {
+    pub(super) async fn store_log_start(
+        &self,
+        partition: &Partition,
+        offset: i64,
+    ) -> Result<(), String> {
         if offset <= 0 {
             return Ok(());
         }
-        let epochs = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| text(code.message()))?.history().epochs;
+        let epochs = partition
+            .check_disk()
+            .and_then(|()| partition.leader_log(-1))
+            .map_err(|code| text(code.message()))?
+            .history()
+            .epochs;
         // The first retained record's epoch is an upper bound on the epochs of the deleted records.
-        let first = epochs.iter().rfind(|(_, start)| *start <= offset).or(epochs.first());
+        let first = epochs
+            .iter()
+            .rfind(|(_, start)| *start <= offset)
+            .or(epochs.first());
         let epoch = first.map_or_else(|| partition.leader_epoch(), |(epoch, _)| *epoch);
         let stored = Box::pin(self.store_with_others(partition_key(partition), epoch, offset));
-        timeout(STORE_TIMEOUT, stored).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+        timeout(STORE_TIMEOUT, stored)
+            .await
+            .unwrap_or_else(|_| Err("the store does not answer".to_owned()))
     }
 
     /// Stores a log start together with all that are waiting. If it is alone or that fails, it
@@ -63,7 +84,10 @@ impl Tiering {
         tokio::task::yield_now().await;
         let mut stored = queue.stored.lock().await;
         queue.waiting.lock().remove(&key);
-        if stored.get(&key).is_some_and(|known| known.0 >= epoch && known.1 >= offset) {
+        if stored
+            .get(&key)
+            .is_some_and(|known| known.0 >= epoch && known.1 >= offset)
+        {
             return Ok(());
         }
         let mut batch = std::mem::take(&mut *queue.waiting.lock());
@@ -78,7 +102,9 @@ impl Tiering {
         }
         drop(stored);
         self.create_store_if_unused().await?;
-        let starts = LogStarts::read_with(storage, &LogStartBatches::default(), key.0, key.1).await.map_err(text)?;
+        let starts = LogStarts::read_with(storage, &LogStartBatches::default(), key.0, key.1)
+            .await
+            .map_err(text)?;
         if starts.has(epoch, offset) {
             return Ok(());
         }
@@ -91,7 +117,9 @@ impl Tiering {
     async fn store_batch(&self, batch: &BTreeMap<Key, (i32, i64)>) -> Result<(), String> {
         self.owns_bucket().await?;
         let mut batches = LogStartBatches::read(self.storage()).await.map_err(text)?;
-        batch.iter().for_each(|(key, (epoch, offset))| batches.add(*key, *epoch, *offset));
+        batch
+            .iter()
+            .for_each(|(key, (epoch, offset))| batches.add(*key, *epoch, *offset));
         batches.save(self.storage()).await.map_err(text)
     }
 }

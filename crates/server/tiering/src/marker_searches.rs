@@ -24,9 +24,20 @@ pub struct MarkerSearches(Mutex<VecDeque<(Uuid, MarkerSearch)>>);
 impl MarkerSearches {
     /// Resumes the cached marker search after a segment, or starts a new one at `from`.
     pub fn resume(&self, segment_id: Uuid, log: &Log, from: i64) -> MarkerSearch {
-        let known = self.0.lock().iter().find(|it| it.0 == segment_id).map(|it| it.1.clone());
-        let known = known.filter(|it| it.next_offset <= log.high_watermark() && log.epoch_of(it.next_offset - 1) == it.epoch);
-        known.unwrap_or(MarkerSearch { next_offset: from, epoch: None, aborts: BTreeMap::new() })
+        let known = self
+            .0
+            .lock()
+            .iter()
+            .find(|it| it.0 == segment_id)
+            .map(|it| it.1.clone());
+        let known = known.filter(|it| {
+            it.next_offset <= log.high_watermark() && log.epoch_of(it.next_offset - 1) == it.epoch
+        });
+        known.unwrap_or(MarkerSearch {
+            next_offset: from,
+            epoch: None,
+            aborts: BTreeMap::new(),
+        })
     }
 
     pub fn keep(&self, segment_id: Uuid, search: &MarkerSearch) {

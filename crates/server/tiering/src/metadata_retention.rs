@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use ottla_log::storage::log::Log;
 use ottla_tiered_storage::SegmentMetadata;
-use ottla_tiered_storage::records::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+use ottla_tiered_storage::records::SegmentState::{
+    CopyFinished, CopyStarted, DeleteFinished, DeleteStarted,
+};
 use ottla_tiered_storage::records::{Event, METADATA_TOPIC};
 
 use super::internal_topics::Cursor;
@@ -21,55 +23,114 @@ const MIN_OBSOLETE_RECORDS: i64 = 10_000;
 
 pub(super) async fn run(tiering: Arc<Tiering>) {
     loop {
-        tokio::time::sleep(Duration::from_millis(tiering.setting("remote.log.sweep.interval.ms")).max(tiering.interval())).await;
-        let Ok(topic) = tiering.metadata_topic.topic(METADATA_TOPIC) else { continue };
+        tokio::time::sleep(
+            Duration::from_millis(tiering.setting("remote.log.sweep.interval.ms"))
+                .max(tiering.interval()),
+        )
+        .await;
+        let Ok(topic) = tiering.metadata_topic.topic(METADATA_TOPIC) else {
+            continue;
+        };
         for index in 0..topic.partition_count() as i32 {
             if let Err(cause) = delete_obsolete_records(&tiering, index).await {
-                tracing::info!("{METADATA_TOPIC}-{index} keeps its obsolete records until the next sweep: {cause}");
+                tracing::info!(
+                    "{METADATA_TOPIC}-{index} keeps its obsolete records until the next sweep: \
+                     {cause}"
+                );
             }
         }
     }
 }
 
 async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(), String> {
-    let Some(partition) = tiering.replicas.partition(METADATA_TOPIC, index).ok().filter(|it| !it.is_stalled()) else { return Ok(()) };
+    let Some(partition) = tiering
+        .replicas
+        .partition(METADATA_TOPIC, index)
+        .ok()
+        .filter(|it| !it.is_stalled())
+    else {
+        return Ok(());
+    };
     let leader_epoch = partition.leader_epoch();
-    let Ok(log) = partition.leader_log(leader_epoch) else { return Ok(()) };
-    let (start, end, this) = (log.log_start_offset(), tiering.tier.lists.loaded_until(index), Arc::clone(tiering));
+    let Ok(log) = partition.leader_log(leader_epoch) else {
+        return Ok(());
+    };
+    let (start, end, this) = (
+        log.log_start_offset(),
+        tiering.tier.lists.loaded_until(index),
+        Arc::clone(tiering),
+    );
     if end - start < MIN_OBSOLETE_RECORDS || log.config().cleanup_policy.compact {
         return Ok(());
     }
-    let (first_needed, last_deleted) = tiering.limits.on_disk(move || find_obsolete_records(&this, &log, end)).await?;
+    let (first_needed, last_deleted) = tiering
+        .limits
+        .on_disk(move || find_obsolete_records(&this, &log, end))
+        .await?;
     let states = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished];
-    if first_needed - start - ((states.len() * last_deleted.len()) as i64) < MIN_OBSOLETE_RECORDS.max((end - start) / 3) {
+    if first_needed - start - ((states.len() * last_deleted.len()) as i64)
+        < MIN_OBSOLETE_RECORDS.max((end - start) / 3)
+    {
         return Ok(());
     }
     // A leader that has lost records finds the end of a partition without segments in these events.
     for segment in last_deleted.into_values() {
-        tiering.write(states.map(|state| Event::new(&segment, state)).to_vec()).await?;
+        tiering
+            .write(states.map(|state| Event::new(&segment, state)).to_vec())
+            .await?;
     }
-    tiering.limits.on_disk(move || partition.expire_before(leader_epoch, first_needed).map_err(|code| text(code.message()))).await
+    tiering
+        .limits
+        .on_disk(move || {
+            partition
+                .expire_before(leader_epoch, first_needed)
+                .map_err(|code| text(code.message()))
+        })
+        .await
 }
 
 /// Returns the offset of the first record that is needed, at most `end`, and from the records
 /// before it the last deleted segment of each partition that has none left. Blocks.
-fn find_obsolete_records(tiering: &Tiering, log: &Log, end: i64) -> Result<(i64, BTreeMap<Key, SegmentMetadata>), String> {
-    let (mut cursor, image) = (Cursor::new(log.topic_partition().partition, log.log_start_offset()), tiering.replicas.image());
+fn find_obsolete_records(
+    tiering: &Tiering,
+    log: &Log,
+    end: i64,
+) -> Result<(i64, BTreeMap<Key, SegmentMetadata>), String> {
+    let (mut cursor, image) = (
+        Cursor::new(log.topic_partition().partition, log.log_start_offset()),
+        tiering.replicas.image(),
+    );
     let mut last_deleted = BTreeMap::new();
     loop {
         let mut records = Vec::new();
-        let bytes = log.read_verified(cursor.next_offset, 1 << 20).map_err(text)?;
-        cursor.advance(&bytes, &mut |record| records.push(record)).map_err(text)?;
+        let bytes = log
+            .read_verified(cursor.next_offset, 1 << 20)
+            .map_err(text)?;
+        cursor
+            .advance(&bytes, &mut |record| records.push(record))
+            .map_err(text)?;
         if records.is_empty() {
             return Ok((cursor.next_offset.min(end), last_deleted));
         }
         for record in records {
             // Keep a record that this version cannot decode.
-            let event = record.value.and_then(|value| Event::decode(value).ok()?).filter(|_| record.offset < end);
-            let Some(Event { segment, is_update, .. }) = event else { return Ok((record.offset, last_deleted)) };
+            let event = record
+                .value
+                .and_then(|value| Event::decode(value).ok()?)
+                .filter(|_| record.offset < end);
+            let Some(Event {
+                segment, is_update, ..
+            }) = event
+            else {
+                return Ok((record.offset, last_deleted));
+            };
             let key = (segment.topic_id, segment.partition);
             let (is_listed, is_last) = tiering.tier.lists.with(key, |list| {
-                (list.state(segment.id).is_some(), list.last_finished().is_none() && list.deletion_end_offset() == segment.end_offset + 1)
+                (
+                    list.state(segment.id).is_some(),
+                    list.last_finished().is_none()
+                        && list.deletion_end_offset() == segment.end_offset + 1,
+                )
             })?;
             if is_listed {
                 return Ok((record.offset, last_deleted));

@@ -14,7 +14,9 @@ use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::plan::{check_encryption_keys, is_restored};
-use ottla_tiered_storage::marker::{self, DeletedTopic, MarkerState, OwnerLog, OwnerMarker, OwnerRecord, OwnerStatus};
+use ottla_tiered_storage::marker::{
+    self, DeletedTopic, MarkerState, OwnerLog, OwnerMarker, OwnerRecord, OwnerStatus,
+};
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
@@ -25,7 +27,11 @@ use self::takeover::TAKEOVER_CONFIG;
 use super::internal_topics::{Cursor, FetchResult, InternalTopics};
 use super::{Tiering, new_id, text};
 
-const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
+const TOPIC_CONFIGS: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("retention.ms", "-1"),
+    ("segment.bytes", "1048576"),
+];
 /// The limit on ownership marker reads per check. A first claim needs three, and races add more.
 const MAX_MARKER_READS: usize = 8;
 /// How often an idle cluster renews its ownership token, capped at `remote.log.sweep.interval.ms`.
@@ -56,36 +62,64 @@ struct State {
 
 fn parse_owner_record(record: Record) -> OwnerRecord {
     let string = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
-    OwnerRecord { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) }
+    OwnerRecord {
+        key: record.key.map(string).unwrap_or_default(),
+        value: record.value.map(string),
+    }
 }
 
 impl Ownership {
     pub(super) fn new(topics: InternalTopics, cluster_id: String) -> Ownership {
-        Ownership { topics, cluster_id, checks: AtomicU64::new(0), state: tokio::sync::Mutex::default(), problem: Mutex::default() }
+        Ownership {
+            topics,
+            cluster_id,
+            checks: AtomicU64::new(0),
+            state: tokio::sync::Mutex::default(),
+            problem: Mutex::default(),
+        }
     }
 
     /// Returns the last failure, unless it is older than the retry `interval`.
     pub(super) fn problem(&self, interval: Duration) -> Option<String> {
-        self.problem.lock().clone().filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60)).map(|(problem, _)| problem)
+        self.problem
+            .lock()
+            .clone()
+            .filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60))
+            .map(|(problem, _)| problem)
     }
 
     async fn read_owner_records(&self, state: &mut State) -> Result<(), String> {
         let topic = self.topics.topic(OWNER_TOPIC).ok();
         if state.read.map(|(id, _)| id) != topic.as_ref().map(|topic| topic.id) {
-            *state = State { read: topic.as_ref().map(|topic| (topic.id, Cursor::new(0, 0))), ..State::default() };
+            *state = State {
+                read: topic.as_ref().map(|topic| (topic.id, Cursor::new(0, 0))),
+                ..State::default()
+            };
         }
-        let (Some(topic), Some((_, cursor))) = (topic, &mut state.read) else { return Ok(()) };
+        let (Some(topic), Some((_, cursor))) = (topic, &mut state.read) else {
+            return Ok(());
+        };
         let end_offset = self.topics.offset(&topic, 0, LATEST_TIMESTAMP).await?;
         while cursor.next_offset != end_offset {
-            match self.topics.fetch(&topic, &[*cursor], false).await?.swap_remove(0)? {
+            match self
+                .topics
+                .fetch(&topic, &[*cursor], false)
+                .await?
+                .swap_remove(0)?
+            {
                 FetchResult::Records { bytes, .. } if bytes.is_empty() => break,
                 FetchResult::Records { bytes, .. } => {
-                    let read = cursor.advance(&bytes, &mut |record| state.notes.apply(&parse_owner_record(record)));
+                    let read = cursor.advance(&bytes, &mut |record| {
+                        state.notes.apply(&parse_owner_record(record))
+                    });
                     read.map_err(|error| format!("{OWNER_TOPIC} cannot be read: {error}"))?;
                 }
                 // After a truncation, keep the tokens already read. The next claim writes a new one
                 // for all brokers.
-                FetchResult::Truncated => *cursor = Cursor::new(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
+                FetchResult::Truncated => {
+                    *cursor =
+                        Cursor::new(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?)
+                }
             }
         }
         Ok(())
@@ -97,12 +131,30 @@ impl Ownership {
 pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
     let mut has_failed = false;
     loop {
-        let idle = Duration::from_millis(tiering.setting("remote.log.sweep.interval.ms").min(IDLE_RENEWAL_MS));
-        tokio::time::sleep(if has_failed { tiering.interval() } else { idle.max(tiering.interval()) }).await;
-        let leads = tiering.replicas.partition(OWNER_TOPIC, 0).is_ok_and(|partition| partition.is_leader());
-        let renewed = if leads { tiering.owns_bucket().await } else { Ok(()) };
+        let idle = Duration::from_millis(
+            tiering
+                .setting("remote.log.sweep.interval.ms")
+                .min(IDLE_RENEWAL_MS),
+        );
+        tokio::time::sleep(if has_failed {
+            tiering.interval()
+        } else {
+            idle.max(tiering.interval())
+        })
+        .await;
+        let leads = tiering
+            .replicas
+            .partition(OWNER_TOPIC, 0)
+            .is_ok_and(|partition| partition.is_leader());
+        let renewed = if leads {
+            tiering.owns_bucket().await
+        } else {
+            Ok(())
+        };
         if let (Err(cause), true) = (&renewed, has_failed) {
-            tiering.warnings.warn_limited("this cluster cannot confirm that it owns the store", cause);
+            tiering
+                .warnings
+                .warn_limited("this cluster cannot confirm that it owns the store", cause);
         }
         has_failed = renewed.is_err();
     }
@@ -122,19 +174,38 @@ impl Tiering {
         }
         self.read_own_replica().await?;
         self.check_store(false).await?;
-        self.check_not_a_clone(&mut *self.ownership.state.lock().await).await
+        self.check_not_a_clone(&mut *self.ownership.state.lock().await)
+            .await
     }
 
     /// Reads the unread ownership records of the local replica. Even uncommitted tokens are ours.
     async fn read_own_replica(&self) -> Result<(), String> {
-        let Some(partition) = self.replicas.partition(OWNER_TOPIC, 0).ok().filter(|it| !it.is_stalled()) else { return Ok(()) };
-        let Ok(log) = partition.log() else { return Ok(()) };
+        let Some(partition) = self
+            .replicas
+            .partition(OWNER_TOPIC, 0)
+            .ok()
+            .filter(|it| !it.is_stalled())
+        else {
+            return Ok(());
+        };
+        let Ok(log) = partition.log() else {
+            return Ok(());
+        };
         let mut state = self.ownership.state.lock().await;
-        let Some((_, mut cursor)) = state.read.filter(|(id, _)| *id == partition.topic_id()) else { return Ok(()) };
+        let Some((_, mut cursor)) = state.read.filter(|(id, _)| *id == partition.topic_id()) else {
+            return Ok(());
+        };
         while cursor.next_offset < log.log_end_offset() {
             let (log, offset) = (Arc::clone(&log), cursor.next_offset);
-            let bytes = self.limits.on_disk(move || log.read_verified(offset, 1 << 20).map_err(text)).await?;
-            cursor.advance(&bytes, &mut |record| state.notes.apply(&parse_owner_record(record))).map_err(text)?;
+            let bytes = self
+                .limits
+                .on_disk(move || log.read_verified(offset, 1 << 20).map_err(text))
+                .await?;
+            cursor
+                .advance(&bytes, &mut |record| {
+                    state.notes.apply(&parse_owner_record(record))
+                })
+                .map_err(text)?;
             if cursor.next_offset <= offset {
                 break;
             }
@@ -147,13 +218,23 @@ impl Tiering {
         let ownership = &self.ownership;
         let begun_before = ownership.checks.load(Ordering::Acquire);
         let mut state = ownership.state.lock().await;
-        if let Some((_, result)) = state.results[usize::from(claims)].as_ref().filter(|(number, _)| *number >= begun_before) {
+        if let Some((_, result)) = state.results[usize::from(claims)]
+            .as_ref()
+            .filter(|(number, _)| *number >= begun_before)
+        {
             return result.clone();
         }
         let number = ownership.checks.fetch_add(1, Ordering::AcqRel);
         let result = Box::pin(self.check_marker(&mut state, claims)).await;
-        let has_failed = matches!(state.results[usize::from(claims)].replace((number, result.clone())), Some((_, Err(_))));
-        *ownership.problem.lock() = result.clone().err().filter(|_| has_failed).map(|problem| (problem, Instant::now()));
+        let has_failed = matches!(
+            state.results[usize::from(claims)].replace((number, result.clone())),
+            Some((_, Err(_)))
+        );
+        *ownership.problem.lock() = result
+            .clone()
+            .err()
+            .filter(|_| has_failed)
+            .map(|problem| (problem, Instant::now()));
         result
     }
 
@@ -174,14 +255,25 @@ impl Tiering {
             }
             let has_changed = *first_found.get_or_insert_with(|| found.clone()) != found;
             let verdict = match state.notes.judge(&found, &ownership.cluster_id) {
-                OwnerStatus::Free if found == MarkerState::Nothing && is_restored(&self.replicas.image()) => OwnerStatus::Foreign {
-                    reason: "is missing, so this cluster was restored from another bucket or prefix".to_owned(),
-                    code: ownership.cluster_id.clone(),
-                },
+                OwnerStatus::Free
+                    if found == MarkerState::Nothing && is_restored(&self.replicas.image()) =>
+                {
+                    OwnerStatus::Foreign {
+                        reason:
+                            "is missing, so this cluster was restored from another bucket or prefix"
+                                .to_owned(),
+                        code: ownership.cluster_id.clone(),
+                    }
+                }
                 verdict => verdict,
             };
-            if !state.has_checked_keys && !matches!(verdict, OwnerStatus::Foreign { .. }) && is_restored(&self.replicas.image()) {
-                check_encryption_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
+            if !state.has_checked_keys
+                && !matches!(verdict, OwnerStatus::Foreign { .. })
+                && is_restored(&self.replicas.image())
+            {
+                check_encryption_keys(&Store::new(self.storage().clone()), &ownership.cluster_id)
+                    .await
+                    .map_err(text)?;
                 state.has_checked_keys = true;
             }
             if claims && !matches!(verdict, OwnerStatus::Foreign { .. }) {
@@ -192,38 +284,59 @@ impl Tiering {
                 _ if state.notes.store_id != store_id => {}
                 (OwnerStatus::Ours | OwnerStatus::Free, _) if !claims => return Ok(()),
                 (OwnerStatus::Ours, MarkerState::Marker(marker)) if store_id.is_none() => {
-                    self.note(state, OwnerRecord::from_store_id(marker.store_id, new_id())).await?
+                    self.note(state, OwnerRecord::from_store_id(marker.store_id, new_id()))
+                        .await?
                 }
                 (OwnerStatus::Ours, _) if has_changed => {
                     (state.unwritten, state.renewed_at) = (None, Some(Instant::now()));
                     return Ok(());
                 }
-                (OwnerStatus::Ours, _) if state.renewed_at.is_some_and(|at| at.elapsed() < self.interval()) => return Ok(()),
-                (OwnerStatus::Ours, MarkerState::Marker(marker)) if state.unwritten == Some(marker.token) => state.unwritten = None,
+                (OwnerStatus::Ours, _)
+                    if state
+                        .renewed_at
+                        .is_some_and(|at| at.elapsed() < self.interval()) =>
+                {
+                    return Ok(());
+                }
+                (OwnerStatus::Ours, MarkerState::Marker(marker))
+                    if state.unwritten == Some(marker.token) =>
+                {
+                    state.unwritten = None
+                }
                 (OwnerStatus::Ours | OwnerStatus::Free, _) => self.claim(state, condition).await?,
                 (OwnerStatus::Foreign { reason, code }, found) => {
                     let url = marker::url(self.storage());
                     if !self.is_takeover_requested(&code) {
                         return Err(format!(
-                            "the marker {url} {reason}; correct the store's settings, or, if no other cluster uses this store, set the \
-                             broker config {TAKEOVER_CONFIG}={code}"
+                            "the marker {url} {reason}; correct the store's settings, or, if no \
+                             other cluster uses this store, set the broker config \
+                             {TAKEOVER_CONFIG}={code}"
                         ));
                     }
                     self.prepare_takeover(&state.notes, &found).await?;
-                    tracing::warn!("this cluster takes the store over, as {TAKEOVER_CONFIG} asks, although {url} {reason}");
+                    tracing::warn!(
+                        "this cluster takes the store over, as {TAKEOVER_CONFIG} asks, although \
+                         {url} {reason}"
+                    );
                     self.record_locations(state).await?;
                     self.claim(state, condition).await?;
                 }
             }
         }
-        Err(format!("the remote store did not persist the write to {}", marker::url(self.storage())))
+        Err(format!(
+            "the remote store did not persist the write to {}",
+            marker::url(self.storage())
+        ))
     }
 
     /// Initializes a directory store, which listing requires, if this cluster has never claimed a
     /// store.
     pub(super) async fn create_store_if_unused(&self) -> Result<(), String> {
         let image = self.replicas.image();
-        if image.topics.topic(OWNER_TOPIC).is_some() || is_restored(&image) || self.storage().bucket().check().await.is_ok() {
+        if image.topics.topic(OWNER_TOPIC).is_some()
+            || is_restored(&image)
+            || self.storage().bucket().check().await.is_ok()
+        {
             return Ok(());
         }
         self.prepare_first_claim().await
@@ -233,8 +346,12 @@ impl Tiering {
     async fn prepare_first_claim(&self) -> Result<(), String> {
         let mut problem = None;
         for segment in self.tier.lists.samples(&self.replicas.image())? {
-            let Err(error) = self.storage().confirm(&segment).await else { return Ok(()) };
-            problem = Some(format!("this broker may have another bucket or prefix than its cluster has used: {error}"));
+            let Err(error) = self.storage().confirm(&segment).await else {
+                return Ok(());
+            };
+            problem = Some(format!(
+                "this broker may have another bucket or prefix than its cluster has used: {error}"
+            ));
         }
         match problem {
             Some(problem) => Err(problem),
@@ -247,21 +364,43 @@ impl Tiering {
         let token = state.unwritten.unwrap_or_else(new_id);
         if state.unwritten.is_none() {
             let offset = state.read.map_or(0, |(_, cursor)| cursor.next_offset);
-            self.note(state, OwnerRecord::from_token(self.broker_id(), offset, token)).await?;
+            self.note(
+                state,
+                OwnerRecord::from_token(self.broker_id(), offset, token),
+            )
+            .await?;
             state.unwritten = Some(token);
         }
         self.vouch_for_others(state).await?;
         // Derive the id from the URL, so that racing brokers agree even without conditional writes.
-        let by_url = || Uuid::from_u128(1 << 64 | u128::from(crc32c::crc32c(marker::url(self.storage()).as_bytes())));
-        let marker = OwnerMarker { cluster_id: self.ownership.cluster_id.clone(), store_id: store_id.unwrap_or_else(by_url), token };
-        marker::write(self.storage(), &marker, condition).await.map_err(text)
+        let by_url = || {
+            Uuid::from_u128(
+                1 << 64 | u128::from(crc32c::crc32c(marker::url(self.storage()).as_bytes())),
+            )
+        };
+        let marker = OwnerMarker {
+            cluster_id: self.ownership.cluster_id.clone(),
+            store_id: store_id.unwrap_or_else(by_url),
+            token,
+        };
+        marker::write(self.storage(), &marker, condition)
+            .await
+            .map_err(text)
     }
 
     async fn note(&self, state: &mut State, note: OwnerRecord) -> Result<(), String> {
         let topics = &self.ownership.topics;
-        topics.create(OWNER_TOPIC, 1, &self.tier.settings, &TOPIC_CONFIGS).await?;
+        topics
+            .create(OWNER_TOPIC, 1, &self.tier.settings, &TOPIC_CONFIGS)
+            .await?;
         let topic = topics.topic(OWNER_TOPIC)?;
-        topics.append(&topic, 0, &[(Some(note.key.into()), note.value.map(Bytes::from))]).await?;
+        topics
+            .append(
+                &topic,
+                0,
+                &[(Some(note.key.into()), note.value.map(Bytes::from))],
+            )
+            .await?;
         self.ownership.read_owner_records(state).await
     }
 
@@ -272,8 +411,13 @@ impl Tiering {
         Ok(state.notes.deleted_topics.clone())
     }
 
-    pub(super) async fn record_deleted_topic(&self, topic_id: Uuid, topic: Option<&DeletedTopic>) -> Result<(), String> {
+    pub(super) async fn record_deleted_topic(
+        &self,
+        topic_id: Uuid,
+        topic: Option<&DeletedTopic>,
+    ) -> Result<(), String> {
         let mut state = self.ownership.state.lock().await;
-        self.note(&mut state, OwnerRecord::from_deleted_topic(topic_id, topic)).await
+        self.note(&mut state, OwnerRecord::from_deleted_topic(topic_id, topic))
+            .await
     }
 }

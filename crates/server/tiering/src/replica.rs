@@ -44,7 +44,12 @@ pub(super) struct Replica {
 impl Replica {
     pub(super) fn new(partition: Arc<Partition>) -> Arc<Replica> {
         let status = Mutex::new(PartitionStatus::new(partition.topic_partition().clone()));
-        Arc::new(Replica { partition, woken: Notify::new(), seen: AtomicU64::new(0), status })
+        Arc::new(Replica {
+            partition,
+            woken: Notify::new(),
+            seen: AtomicU64::new(0),
+            status,
+        })
     }
 
     pub(super) fn wake(&self) {
@@ -79,13 +84,18 @@ enum Step {
 impl Step {
     fn effect_of_failure(self) -> &'static str {
         match self {
-            Step::Inherit => "the leader may lack its last records, and serves nobody until it knows the remote records",
+            Step::Inherit => {
+                "the leader may lack its last records, and serves nobody until it knows the remote \
+                 records"
+            }
             Step::RepairList => "old records cannot be read",
             Step::Release => "segments stay on the disk",
             Step::Expire => "retention is not applied",
             Step::Copy => "segments are not uploaded",
             Step::Delete | Step::Sweep => "expired objects are not deleted from the store",
-            Step::Start => "the log start is not compared with the store's, so deleted records can come back",
+            Step::Start => {
+                "the log start is not compared with the store's, so deleted records can come back"
+            }
         }
     }
 }
@@ -141,8 +151,13 @@ struct Role {
 impl Role {
     fn from_metadata(tiering: &Tiering, partition: &Partition) -> Role {
         let (image, name) = (tiering.replicas.image(), partition.topic_partition());
-        let registration = image.topics.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(name.partition));
-        let led = registration.filter(|it| it.leader == tiering.broker_id() && tiering.replicas.host().is_registered());
+        let registration = image
+            .topics
+            .topic_by_id(partition.topic_id())
+            .and_then(|topic| topic.partition(name.partition));
+        let led = registration.filter(|it| {
+            it.leader == tiering.broker_id() && tiering.replicas.host().is_registered()
+        });
         Role {
             leader_epoch: led.map(|it| it.leader_epoch),
             is_tiered: is_tiered(&image, &name.topic) || tiering.replicas.is_draining(name),
@@ -155,10 +170,18 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
     loop {
         let role = Role::from_metadata(&tiering, partition);
         if memory.role.replace(role) != Some(role) {
-            (memory.failures, memory.unannounced, memory.missing) = (BTreeMap::new(), None, Vec::new());
-            (memory.has_learned_start, memory.stored_start, memory.awaits_list_since_ms) = (false, 0, None);
+            (memory.failures, memory.unannounced, memory.missing) =
+                (BTreeMap::new(), None, Vec::new());
+            (
+                memory.has_learned_start,
+                memory.stored_start,
+                memory.awaits_list_since_ms,
+            ) = (false, 0, None);
             let status = PartitionStatus::new(partition.topic_partition().clone());
-            *replica.status.lock() = PartitionStatus { is_leader: role.leader_epoch.is_some(), ..status };
+            *replica.status.lock() = PartitionStatus {
+                is_leader: role.leader_epoch.is_some(),
+                ..status
+            };
         }
         (memory.due_ms, memory.awaited_offset) = (None, None);
         replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
@@ -176,7 +199,9 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
             () = Box::pin(run_round(&tiering, &replica, role, &mut memory)) => {}
         }
         if !has_changes {
-            let pause = memory.due_ms.map(|ms| Duration::from_millis(ms.saturating_sub(tiering.clock.monotonic_ms())));
+            let pause = memory
+                .due_ms
+                .map(|ms| Duration::from_millis(ms.saturating_sub(tiering.clock.monotonic_ms())));
             tokio::select! {
                 biased;
                 _ = timeout(pause.unwrap_or(Duration::MAX), replica.woken.notified()) => {}
@@ -187,10 +212,16 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
 }
 
 async fn wait_for_stable_offset(partition: &Partition, offset: Option<i64>) {
-    let Some(offset) = offset else { return std::future::pending().await };
+    let Some(offset) = offset else {
+        return std::future::pending().await;
+    };
     let waiter = Waiter::new();
     let _registration = partition.register(&waiter);
-    while partition.is_stalled() || !partition.log().is_ok_and(|log| log.last_stable_offset() >= offset) {
+    while partition.is_stalled()
+        || !partition
+            .log()
+            .is_ok_and(|log| log.last_stable_offset() >= offset)
+    {
         waiter.woken().await;
         // Debounce, so that a hanging transaction does not cause a wake-up on every append.
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -201,13 +232,23 @@ async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mu
     let partition = &replica.partition;
     let inherits = !partition.is_stalled() && partition.awaits_remote_state();
     let serving_epoch = role.leader_epoch.filter(|_| !inherits);
-    let log = partition.check_disk().and_then(|()| serving_epoch.map_or_else(|| partition.log(), |epoch| partition.leader_log(epoch)));
+    let log = partition.check_disk().and_then(|()| {
+        serving_epoch.map_or_else(|| partition.log(), |epoch| partition.leader_log(epoch))
+    });
     let Some(log) = log.ok().filter(|log| log.is_tiered() == role.is_tiered) else {
         memory.due_ms = Some(tiering.clock.monotonic_ms() + tiering.interval().as_millis() as u64);
         return;
     };
-    let mut round =
-        TieringRound { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
+    let mut round = TieringRound {
+        tiering,
+        replica,
+        role,
+        history: log.history(),
+        log,
+        local: Vec::new(),
+        highest_remote_offset: -1,
+        memory,
+    };
     if inherits {
         return round.take(Step::Inherit).await;
     }
@@ -217,7 +258,15 @@ async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mu
         return replica.wake();
     }
     let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
-        (Some(_), true) => &[Step::Start, Step::RepairList, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
+        (Some(_), true) => &[
+            Step::Start,
+            Step::RepairList,
+            Step::Release,
+            Step::Expire,
+            Step::Copy,
+            Step::Delete,
+            Step::Sweep,
+        ],
         (Some(_), false) => &[Step::Delete, Step::Sweep],
         (None, true) => &[Step::Release],
         (None, false) => &[],
@@ -244,31 +293,55 @@ impl TieringRound<'_> {
     fn look(&mut self) -> Result<(), String> {
         (self.history, self.local) = (self.log.history(), Vec::new());
         let found = self.trusted(|view| (view.highest_remote_offset(), view.list.totals()));
-        self.log.set_highest_remote_offset(&self.history, found.as_ref().ok().map(|(offset, _)| *offset));
+        self.log.set_highest_remote_offset(
+            &self.history,
+            found.as_ref().ok().map(|(offset, _)| *offset),
+        );
         let mut status = self.replica.status.lock();
         status.is_ready = found.is_ok();
-        (self.highest_remote_offset, (status.remote_segments, status.remote_bytes)) = found?;
+        (
+            self.highest_remote_offset,
+            (status.remote_segments, status.remote_bytes),
+        ) = found?;
         Ok(())
     }
 
     fn view<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
-        self.tiering.tier.lists.with(partition_key(&self.replica.partition), |list| look(view(list, &self.history)))
+        self.tiering
+            .tier
+            .lists
+            .with(partition_key(&self.replica.partition), |list| {
+                look(view(list, &self.history))
+            })
     }
 
     /// Calls `look` with a view of the remote segments that excludes known missing segments.
     fn trusted<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
-        self.view(|view| look(ReplicaView { without: &self.memory.missing, ..view }))
+        self.view(|view| {
+            look(ReplicaView {
+                without: &self.memory.missing,
+                ..view
+            })
+        })
     }
 
     async fn catch_up(&mut self) -> Result<(), String> {
-        self.tiering.catch_up_with_list(partition_key(&self.replica.partition)).await?;
+        self.tiering
+            .catch_up_with_list(partition_key(&self.replica.partition))
+            .await?;
         self.look()
     }
 
     async fn list_local_segments(&mut self) -> Result<(), String> {
-        if self.local.is_empty() && self.history.local_log_start_offset < self.history.log_end_offset {
+        if self.local.is_empty()
+            && self.history.local_log_start_offset < self.history.log_end_offset
+        {
             let log = Arc::clone(&self.log);
-            self.local = self.tiering.limits.on_disk(move || log.local_segments().map_err(text)).await?;
+            self.local = self
+                .tiering
+                .limits
+                .on_disk(move || log.local_segments().map_err(text))
+                .await?;
         }
         Ok(())
     }
@@ -300,7 +373,11 @@ impl TieringRound<'_> {
     }
 
     async fn take(&mut self, step: Step) {
-        let (count, retry_ms) = self.memory.failures.get(&step).map_or((0, 0), |failure| (failure.count, failure.retry_ms));
+        let (count, retry_ms) = self
+            .memory
+            .failures
+            .get(&step)
+            .map_or((0, 0), |failure| (failure.count, failure.retry_ms));
         if !self.is_due(retry_ms) {
             return;
         }
@@ -317,18 +394,31 @@ impl TieringRound<'_> {
         };
         self.memory.failures.remove(&step);
         if let Err(cause) = result {
-            let effect = format!("{}: {}", self.replica.partition.topic_partition(), step.effect_of_failure());
+            let effect = format!(
+                "{}: {}",
+                self.replica.partition.topic_partition(),
+                step.effect_of_failure()
+            );
             tracing::debug!("{effect}: {cause}");
             if count >= QUIET_FAILURES {
                 self.tiering.warnings.warn_limited(&effect, &cause);
             }
             let pause_ms = self.tiering.retry_backoff(count).as_millis() as u64;
-            let failure = Failure { count: count.saturating_add(1), retry_ms: self.now_ms() + pause_ms, cause };
+            let failure = Failure {
+                count: count.saturating_add(1),
+                retry_ms: self.now_ms() + pause_ms,
+                cause,
+            };
             self.memory.failures.insert(step, failure);
             self.schedule_round_in(pause_ms);
         }
-        let lasting = self.memory.failures.iter().find(|(_, failure)| failure.count > QUIET_FAILURES);
-        let problem = lasting.map(|(step, failure)| format!("{}: {}", step.effect_of_failure(), failure.cause));
+        let lasting = self
+            .memory
+            .failures
+            .iter()
+            .find(|(_, failure)| failure.count > QUIET_FAILURES);
+        let problem = lasting
+            .map(|(step, failure)| format!("{}: {}", step.effect_of_failure(), failure.cause));
         self.replica.status.lock().problem = problem.or_else(|| self.hanging_transaction());
     }
 }

@@ -10,7 +10,9 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_replication::partition::Partition;
-use ottla_replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off};
+use ottla_replication::tier::{
+    Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off,
+};
 use ottla_tiered_storage::list::ReplicaView;
 use ottla_tiered_storage::{IndexType, RemoteError, SegmentMetadata};
 use ottla_wire::common::random::Random;
@@ -86,10 +88,15 @@ impl Tier {
     }
 
     pub(super) fn forget_counters(&self, image: &MetadataImage) {
-        self.counters.lock().retain(|topic, _| image.topics.topic(topic).is_some());
+        self.counters
+            .lock()
+            .retain(|topic, _| image.topics.topic(topic).is_some());
     }
 
-    pub(super) async fn download_end(&self, segment: &SegmentMetadata) -> Result<RemoteEndState, RemoteError> {
+    pub(super) async fn download_end(
+        &self,
+        segment: &SegmentMetadata,
+    ) -> Result<RemoteEndState, RemoteError> {
         let storage = &self.settings.storage;
         Ok(RemoteEndState {
             next_offset: segment.end_offset + 1,
@@ -100,11 +107,19 @@ impl Tier {
 }
 
 impl RemoteTier for Tier {
-    fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a> {
+    fn segment_end<'a>(
+        &'a self,
+        partition: &'a Partition,
+        epoch: i32,
+        offset: i64,
+    ) -> SegmentEnd<'a> {
         Box::pin(async move {
             self.lists.ready(partition_key(partition)).await;
             let choice = Random::from_entropy().next_u64() as usize;
-            let Some(segment) = self.lists.with(partition_key(partition), |list| list.holding(epoch, offset, choice))? else {
+            let Some(segment) = self.lists.with(partition_key(partition), |list| {
+                list.holding(epoch, offset, choice)
+            })?
+            else {
                 return Ok(None);
             };
             let end = self.download_end(&segment).await;
@@ -116,17 +131,34 @@ impl RemoteTier for Tier {
         })
     }
 
-    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEndState) -> Confirmation<'a> {
+    fn confirm<'a>(
+        &'a self,
+        partition: &'a Partition,
+        offset: i64,
+        end: &'a RemoteEndState,
+    ) -> Confirmation<'a> {
         Box::pin(async move {
-            let tiering = self.running.get().and_then(Weak::upgrade).ok_or("this broker is not running")?;
+            let tiering = self
+                .running
+                .get()
+                .and_then(Weak::upgrade)
+                .ok_or("this broker is not running")?;
             tiering.check_store(false).await?;
             let (epochs, log_end_offset) = (&end.epochs()?, end.next_offset);
             let spans = self.lists.with(partition_key(partition), |list| {
-                let view =
-                    ReplicaView { list, epochs, log_start_offset: offset, local_log_start_offset: offset, log_end_offset, without: &[] };
+                let view = ReplicaView {
+                    list,
+                    epochs,
+                    log_start_offset: offset,
+                    local_log_start_offset: offset,
+                    log_end_offset,
+                    without: &[],
+                };
                 view.spans_covering(offset..log_end_offset)
             })?;
-            let spans = spans.ok_or_else(|| format!("not all records from offset {offset} on are listed as uploaded"))?;
+            let spans = spans.ok_or_else(|| {
+                format!("not all records from offset {offset} on are listed as uploaded")
+            })?;
             tiering.confirm(&spans).await.1.map_err(text)
         })
     }
@@ -142,17 +174,33 @@ impl Publisher for Tier {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        let wake =
-            |topic: &TopicImage| self.updates.wake(topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index)));
+        let wake = |topic: &TopicImage| {
+            self.updates.wake(
+                topic
+                    .partitions
+                    .keys()
+                    .map(|&index| TopicPartition::new(topic.name.clone(), index)),
+            )
+        };
         for topic in delta.deleted_topics() {
             wake(topic);
-            if is_tiered(delta.image(), &topic.name) || may_be_switched_off(delta.image(), &topic.name) {
-                self.updates.deleted_topics.lock().insert(topic.id, topic.name.clone());
+            if is_tiered(delta.image(), &topic.name)
+                || may_be_switched_off(delta.image(), &topic.name)
+            {
+                self.updates
+                    .deleted_topics
+                    .lock()
+                    .insert(topic.id, topic.name.clone());
             }
             self.updates.topics_changed.notify_one();
         }
         for (topic, changes) in delta.changed_topics() {
-            self.updates.wake(changes.partitions.iter().map(|&index| TopicPartition::new(topic.name.clone(), index)));
+            self.updates.wake(
+                changes
+                    .partitions
+                    .iter()
+                    .map(|&index| TopicPartition::new(topic.name.clone(), index)),
+            );
             if changes.created {
                 self.updates.topics_changed.notify_one();
             }

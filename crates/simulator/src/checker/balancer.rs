@@ -14,24 +14,50 @@ pub(super) fn starts_balancer_move(
     old: &PartitionRegistration,
     new: &PartitionRegistration,
 ) -> bool {
-    let list = before.configs.value(&ConfigResource::topic(topic), FOLLOWER.replicas).unwrap_or_default();
+    let list = before
+        .configs
+        .value(&ConfigResource::topic(topic), FOLLOWER.replicas)
+        .unwrap_or_default();
     let is_marked = |id: &i32| {
-        throttle_markers::entries(list)
-            .any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it) && throttle_markers::parse_entry(it) == Some((index, *id)))
+        throttle_markers::entries(list).any(|it| {
+            throttle_markers::has_marker(CONTROLLER_MARK, it)
+                && throttle_markers::parse_entry(it) == Some((index, *id))
+        })
     };
     let keeps_factor = new.adding_replicas.len() == new.removing_replicas.len();
-    !old.is_reassigning() && new.is_reassigning() && keeps_factor && new.adding_replicas.iter().all(is_marked)
+    !old.is_reassigning()
+        && new.is_reassigning()
+        && keeps_factor
+        && new.adding_replicas.iter().all(is_marked)
 }
 
 /// Returns any configured throttle. In a simulation, only the balancer sets throttles.
 pub(crate) fn find_throttle(image: &MetadataImage) -> Option<String> {
-    let is_throttle = |name: &str| throttle_markers::SIDES.iter().any(|side| [side.replicas, side.rate].contains(&name));
-    let mut all = image.configs.iter().flat_map(|(resource, configs)| configs.iter().map(move |(name, value)| (resource, name, value)));
-    all.find(|(_, name, _)| is_throttle(name)).map(|(resource, name, value)| format!("{name}={value} of {}", resource.name))
+    let is_throttle = |name: &str| {
+        throttle_markers::SIDES
+            .iter()
+            .any(|side| [side.replicas, side.rate].contains(&name))
+    };
+    let mut all = image.configs.iter().flat_map(|(resource, configs)| {
+        configs
+            .iter()
+            .map(move |(name, value)| (resource, name, value))
+    });
+    all.find(|(_, name, _)| is_throttle(name))
+        .map(|(resource, name, value)| format!("{name}={value} of {}", resource.name))
 }
 
-pub(super) fn check_move(name: &str, old: &PartitionRegistration, new: &PartitionRegistration) -> Result<()> {
-    let keeps_all = old.isr.iter().all(|id| new.isr.contains(id)) && old.replicas.iter().all(|id| new.replicas.contains(id));
-    require!(old.has_leader() && keeps_all, "the_balancer_only_adds", "{name}: {old:?} became {new:?}");
+pub(super) fn check_move(
+    name: &str,
+    old: &PartitionRegistration,
+    new: &PartitionRegistration,
+) -> Result<()> {
+    let keeps_all = old.isr.iter().all(|id| new.isr.contains(id))
+        && old.replicas.iter().all(|id| new.replicas.contains(id));
+    require!(
+        old.has_leader() && keeps_all,
+        "the_balancer_only_adds",
+        "{name}: {old:?} became {new:?}"
+    );
     Ok(())
 }

@@ -14,13 +14,21 @@ use crate::violation::require;
 /// Returns the partition of a live or to-be-deleted replica directory.
 fn partition_of(directory: &Path) -> Option<TopicPartition> {
     let name = directory.file_name()?.to_str()?;
-    let (topic, index) = if name.ends_with("-delete") { name.split_once('.')?.0 } else { name }.rsplit_once('-')?;
+    let (topic, index) = if name.ends_with("-delete") {
+        name.split_once('.')?.0
+    } else {
+        name
+    }
+    .rsplit_once('-')?;
     Some(TopicPartition::new(topic, index.parse().ok()?))
 }
 
 /// Checks after an append that all data below the recovery point, which recovery skips, is synced.
 pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
-    let Some((log_dir, partition)) = segment.parent().and_then(|directory| directory.parent().zip(partition_of(directory))) else {
+    let Some((log_dir, partition)) = segment
+        .parent()
+        .and_then(|directory| directory.parent().zip(partition_of(directory)))
+    else {
         return Ok(());
     };
     // The checkpoint refers to the current log, not to a future replica.
@@ -28,10 +36,16 @@ pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
     if !segment.starts_with(&served) && served.exists() {
         return Ok(());
     }
-    if let Some(&point) = read_offsets_or_none(&log_dir.join(RECOVERY_POINT_CHECKPOINT))?.get(&partition)
+    if let Some(&point) =
+        read_offsets_or_none(&log_dir.join(RECOVERY_POINT_CHECKPOINT))?.get(&partition)
         && let Some(last) = segments::last_offset(segment)
     {
-        require!(last >= point, "recovery_points_are_true", "node {} writes {partition} at {last}, below {point}", node.id);
+        require!(
+            last >= point,
+            "recovery_points_are_true",
+            "node {} writes {partition} at {last}, below {point}",
+            node.id
+        );
     }
     Ok(())
 }
@@ -40,7 +54,10 @@ impl InvariantChecker {
     /// Returns the partition's key if `node` is one of its replicas.
     fn assigned(&self, node: &Node, partition: &TopicPartition) -> Option<PartitionKey> {
         let topic = self.metadata.image().topics.topic(&partition.topic)?;
-        topic.partition(partition.partition).filter(|it| it.replicas.contains(&node.id)).map(|_| (topic.id, partition.partition))
+        topic
+            .partition(partition.partition)
+            .filter(|it| it.replicas.contains(&node.id))
+            .map(|_| (topic.id, partition.partition))
     }
 
     /// Records each partition's last committed offset on a starting node's disk.
@@ -49,11 +66,16 @@ impl InvariantChecker {
         if self.amnesia.contains_key(&node.id) {
             return;
         }
-        for (&key, ledger) in self.ledgers.iter().filter(|(key, _)| self.metadata.image().topics.topic_by_id(key.0).is_some()) {
+        for (&key, ledger) in self
+            .ledgers
+            .iter()
+            .filter(|(key, _)| self.metadata.image().topics.topic_by_id(key.0).is_some())
+        {
             if self.is_replica_damaged(node.id, &ledger.topic, key.1) {
                 continue;
             }
-            let is_committed = |(offset, record): &(i64, _)| ledger.records.get(offset) == Some(record);
+            let is_committed =
+                |(offset, record): &(i64, _)| ledger.records.get(offset) == Some(record);
             if let Some((offset, _)) = self.replica(node, key, 0).into_iter().rfind(is_committed) {
                 self.at_start.insert((node.id, key), offset);
             }
@@ -62,26 +84,48 @@ impl InvariantChecker {
 
     /// Checks a segment that a node has truncated or removed during startup.
     pub(crate) fn check_recovered_segment(&mut self, node: &Node, segment: &Path) {
-        let directory = segment.parent().filter(|directory| !directory.to_string_lossy().ends_with("-delete"));
-        let Some(key) = directory.and_then(partition_of).and_then(|partition| self.assigned(node, &partition)) else { return };
-        let Some(&offset) = self.at_start.get(&(node.id, key)) else { return };
+        let directory = segment
+            .parent()
+            .filter(|directory| !directory.to_string_lossy().ends_with("-delete"));
+        let Some(key) = directory
+            .and_then(partition_of)
+            .and_then(|partition| self.assigned(node, &partition))
+        else {
+            return;
+        };
+        let Some(&offset) = self.at_start.get(&(node.id, key)) else {
+            return;
+        };
         let replica = self.replica(node, key, offset);
         if let Some(ledger) = self.ledgers.get_mut(&key)
             && let Some((_, _, detail)) = ledger.find_mismatch(&replica, offset, offset + 1)
             // A startup that completes a rebuild relies on remote storage for the records.
             && !(replica.is_empty() && ledger.first_missing_remote_offset(offset..offset + 1).is_none())
         {
-            ledger.suspect_violation("a_start_keeps_committed_records", format!("node {} {detail}", node.id));
+            ledger.suspect_violation(
+                "a_start_keeps_committed_records",
+                format!("node {} {detail}", node.id),
+            );
         }
     }
 
     /// Checks a directory that a node marks for deletion. `failed` are its offline log dirs.
-    pub(crate) fn check_discarded_dir(&self, node: &Node, directory: &Path, failed: &[std::path::PathBuf]) -> Result<()> {
-        let Some((partition, key)) = partition_of(directory).and_then(|it| self.assigned(node, &it).map(|key| (it, key))) else {
+    pub(crate) fn check_discarded_dir(
+        &self,
+        node: &Node,
+        directory: &Path,
+        failed: &[std::path::PathBuf],
+    ) -> Result<()> {
+        let Some((partition, key)) =
+            partition_of(directory).and_then(|it| self.assigned(node, &it).map(|key| (it, key)))
+        else {
             return Ok(());
         };
         let others = segments::directories(&node.log_dirs, &partition.topic, key.0, key.1);
-        let is_last = !others.is_empty() && others.iter().all(|other| failed.iter().any(|log_dir| other.starts_with(log_dir)));
+        let is_last = !others.is_empty()
+            && others
+                .iter()
+                .all(|other| failed.iter().any(|log_dir| other.starts_with(log_dir)));
         require!(
             !is_last || !segments::matches_topic_id(directory, key.0),
             "a_copy_outlives_its_failed_disk",

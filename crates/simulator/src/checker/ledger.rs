@@ -46,7 +46,9 @@ pub(super) struct ReferenceLog {
 
 impl ReferenceLog {
     pub(super) fn end(&self) -> i64 {
-        self.records.last_key_value().map_or(0, |(offset, _)| offset + 1)
+        self.records
+            .last_key_value()
+            .map_or(0, |(offset, _)| offset + 1)
     }
 
     pub(super) fn is_tiered(&self) -> bool {
@@ -54,20 +56,33 @@ impl ReferenceLog {
     }
 
     pub(super) fn suspect_violation(&mut self, invariant: &'static str, detail: String) {
-        self.suspect_violation.get_or_insert(Violation { invariant, detail: format!("{}-{}: {detail}", self.topic, self.partition) });
+        self.suspect_violation.get_or_insert(Violation {
+            invariant,
+            detail: format!("{}-{}: {detail}", self.topic, self.partition),
+        });
     }
 
     pub(super) fn may_be_missing(&self, offset: i64, replica: &Records) -> bool {
-        offset < self.deletable_below || self.superseded.contains(&offset) || self.is_compactable(offset, replica)
+        offset < self.deletable_below
+            || self.superseded.contains(&offset)
+            || self.is_compactable(offset, replica)
     }
 
     fn is_compactable(&self, offset: i64, replica: &Records) -> bool {
         let record = &self.records[&offset];
-        let is_replaced = || self.records.range(offset + 1..).chain(replica.range(offset + 1..)).any(|(_, later)| later.key == record.key);
+        let is_replaced = || {
+            self.records
+                .range(offset + 1..)
+                .chain(replica.range(offset + 1..))
+                .any(|(_, later)| later.key == record.key)
+        };
         let is_compacted = || match record.kind {
             RecordKind::Plain => record.value.is_none() || is_replaced(),
             RecordKind::Transactional(producer_id) => {
-                first_transaction_outcome(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false)
+                first_transaction_outcome(
+                    self.records.range(offset..).chain(replica.range(offset..)),
+                    producer_id,
+                ) == Some(false)
                     || is_replaced()
             }
             RecordKind::Marker { .. } => true,
@@ -76,20 +91,40 @@ impl ReferenceLog {
     }
 
     /// Returns the first offset in a range where a replica differs from the reference log, and how.
-    pub(super) fn find_mismatch(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
-        // As in Kafka, a follower cannot learn where it diverges below the leader's log start offset.
+    pub(super) fn find_mismatch(
+        &self,
+        replica: &Records,
+        from: i64,
+        to: i64,
+    ) -> Option<(i64, &'static str, String)> {
+        // As in Kafka, a follower cannot learn where it diverges below the leader's log start
+        // offset.
         let from = from.max(self.deleted_below.min(self.deletable_below));
-        self.records.range(from..to.max(from)).find_map(|(&offset, record)| match replica.get(&offset) {
-            Some(own) if own != record => Some((offset, "no_offset_is_given_twice", format!("has {own:?} at {offset}, not {record:?}"))),
-            None if !self.may_be_missing(offset, replica) => {
-                Some((offset, "committed_records_survive", format!("lacks {record:?} at {offset}")))
-            }
-            _ => None,
-        })
+        self.records
+            .range(from..to.max(from))
+            .find_map(|(&offset, record)| match replica.get(&offset) {
+                Some(own) if own != record => Some((
+                    offset,
+                    "no_offset_is_given_twice",
+                    format!("has {own:?} at {offset}, not {record:?}"),
+                )),
+                None if !self.may_be_missing(offset, replica) => Some((
+                    offset,
+                    "committed_records_survive",
+                    format!("lacks {record:?} at {offset}"),
+                )),
+                _ => None,
+            })
     }
 
     /// Records a range of a leader's log as committed. Returns the first record lost as a result.
-    pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
+    pub(super) fn adopt(
+        &mut self,
+        node: i32,
+        replica: &Records,
+        mut from: i64,
+        to: i64,
+    ) -> Option<(i64, Record)> {
         let mut first_lost = None;
         if let Some((offset, invariant, detail)) = self.find_mismatch(replica, from, to) {
             self.suspect_violation(invariant, format!("the leader {node} {detail}"));
@@ -97,7 +132,11 @@ impl ReferenceLog {
             self.mark_lost_from(offset);
         }
         from = from.max(self.end());
-        self.records.extend(replica.range(from..to.max(from)).map(|(&offset, record)| (offset, record.clone())));
+        self.records.extend(
+            replica
+                .range(from..to.max(from))
+                .map(|(&offset, record)| (offset, record.clone())),
+        );
         first_lost
     }
 
@@ -105,15 +144,23 @@ impl ReferenceLog {
     /// were deletable or compactable went unnoticed, and new records at their offsets must not
     /// inherit that status.
     pub(super) fn resync_after_loss(&mut self, leader: &Records) {
-        let (known_end, end) = (self.end(), leader.last_key_value().map_or(0, |(last, _)| last + 1));
+        let (known_end, end) = (
+            self.end(),
+            leader.last_key_value().map_or(0, |(last, _)| last + 1),
+        );
         let mut served = leader.range(self.log_start_offset..);
-        let first_other = served.find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
+        let first_other = served
+            .find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
         let from = first_other.map_or(end, |(&offset, _)| offset);
         if from >= known_end {
             return;
         }
         self.mark_lost_from(from);
-        self.records.extend(leader.range(from..known_end).map(|(&offset, record)| (offset, record.clone())));
+        self.records.extend(
+            leader
+                .range(from..known_end)
+                .map(|(&offset, record)| (offset, record.clone())),
+        );
         let kept_from = from.max(self.log_start_offset);
         self.deleted_below = self.deleted_below.min(kept_from);
         if self.deletable_below != i64::MAX {
@@ -122,8 +169,14 @@ impl ReferenceLog {
     }
 
     fn mark_lost_from(&mut self, offset: i64) {
-        let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
-        self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();
+        let compactable = self
+            .records
+            .range(..offset)
+            .map(|(&kept, _)| kept)
+            .filter(|&kept| self.is_compactable(kept, &Records::new()));
+        self.superseded = compactable
+            .chain(self.superseded.range(..offset).copied())
+            .collect();
         self.lost.extend(self.records.split_off(&offset));
     }
 
@@ -134,10 +187,17 @@ impl ReferenceLog {
         for (&offset, record) in &self.records {
             match record.kind {
                 RecordKind::Plain => visible.extend([(offset, record)]),
-                RecordKind::Transactional(producer_id) => open.entry(producer_id).or_default().push((offset, record)),
-                RecordKind::Marker { producer_id, commits } => {
-                    visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default())
+                RecordKind::Transactional(producer_id) => {
+                    open.entry(producer_id).or_default().push((offset, record))
                 }
+                RecordKind::Marker {
+                    producer_id,
+                    commits,
+                } => visible.extend(
+                    open.remove(&producer_id)
+                        .filter(|_| commits)
+                        .unwrap_or_default(),
+                ),
             }
         }
         visible
@@ -148,14 +208,23 @@ impl ReferenceLog {
         let mut seen = HashSet::new();
         // Skip deletable records: as in Kafka, a replica starting after them lacks their producer
         // state.
-        self.visible().range(self.deletable_below..).find(|(_, record)| !seen.insert(&record.value)).map(|(&offset, _)| offset)
+        self.visible()
+            .range(self.deletable_below..)
+            .find(|(_, record)| !seen.insert(&record.value))
+            .map(|(&offset, _)| offset)
     }
 }
 
 /// Returns how the first transaction of a producer in these records ends.
-pub(super) fn first_transaction_outcome<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
+pub(super) fn first_transaction_outcome<'a>(
+    mut records: impl Iterator<Item = (&'a i64, &'a Record)>,
+    of: i64,
+) -> Option<bool> {
     records.find_map(|(_, record)| match record.kind {
-        RecordKind::Marker { producer_id, commits } if producer_id == of => Some(commits),
+        RecordKind::Marker {
+            producer_id,
+            commits,
+        } if producer_id == of => Some(commits),
         _ => None,
     })
 }
@@ -165,64 +234,162 @@ mod tests {
     use super::*;
 
     fn log(records: &[(i64, &'static str, &'static str)]) -> Records {
-        let record =
-            |key: &'static str, value: &'static str| Record { kind: RecordKind::Plain, key: Some(key.into()), value: Some(value.into()) };
-        records.iter().map(|&(offset, key, value)| (offset, record(key, value))).collect()
+        let record = |key: &'static str, value: &'static str| Record {
+            kind: RecordKind::Plain,
+            key: Some(key.into()),
+            value: Some(value.into()),
+        };
+        records
+            .iter()
+            .map(|&(offset, key, value)| (offset, record(key, value)))
+            .collect()
     }
 
     /// Returns the invariant violated when a new leader has the records in `second`.
-    fn violated_invariant(ledger: ReferenceLog, second: &[(i64, &'static str, &'static str)]) -> Option<&'static str> {
+    fn violated_invariant(
+        ledger: ReferenceLog,
+        second: &[(i64, &'static str, &'static str)],
+    ) -> Option<&'static str> {
         let mut ledger = ledger;
-        ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
+        ledger.adopt(
+            1,
+            &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]),
+            0,
+            3,
+        );
         ledger.adopt(2, &log(second), 0, 3);
-        ledger.suspect_violation.map(|suspect_violation| suspect_violation.invariant)
+        ledger
+            .suspect_violation
+            .map(|suspect_violation| suspect_violation.invariant)
     }
 
     #[test]
     fn missing_and_divergent_records_are_detected() {
-        assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]), None);
-        assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (2, "a", "3")]), Some("committed_records_survive"));
         assert_eq!(
-            violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]),
+            violated_invariant(
+                ReferenceLog::default(),
+                &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]
+            ),
+            None
+        );
+        assert_eq!(
+            violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (2, "a", "3")]),
+            Some("committed_records_survive")
+        );
+        assert_eq!(
+            violated_invariant(
+                ReferenceLog::default(),
+                &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]
+            ),
             Some("no_offset_is_given_twice")
         );
     }
 
     #[test]
     fn only_compactable_or_deletable_records_may_be_missing() {
-        let compacted = || ReferenceLog { compactable_below: i64::MAX, ..Default::default() };
-        assert_eq!(violated_invariant(compacted(), &[(1, "b", "2"), (2, "a", "3")]), None);
-        assert_eq!(violated_invariant(compacted(), &[(2, "a", "3")]), Some("committed_records_survive"));
-        let deleted = || ReferenceLog { deletable_below: 1, ..Default::default() };
-        assert_eq!(violated_invariant(deleted(), &[(1, "b", "2"), (2, "a", "3")]), None);
-        assert_eq!(violated_invariant(deleted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+        let compacted = || ReferenceLog {
+            compactable_below: i64::MAX,
+            ..Default::default()
+        };
+        assert_eq!(
+            violated_invariant(compacted(), &[(1, "b", "2"), (2, "a", "3")]),
+            None
+        );
+        assert_eq!(
+            violated_invariant(compacted(), &[(2, "a", "3")]),
+            Some("committed_records_survive")
+        );
+        let deleted = || ReferenceLog {
+            deletable_below: 1,
+            ..Default::default()
+        };
+        assert_eq!(
+            violated_invariant(deleted(), &[(1, "b", "2"), (2, "a", "3")]),
+            None
+        );
+        assert_eq!(
+            violated_invariant(deleted(), &[(2, "a", "3")]),
+            Some("committed_records_survive")
+        );
     }
 
     #[test]
     fn after_data_loss_only_superseded_records_may_be_missing() {
-        let mut ledger = ReferenceLog { compactable_below: i64::MAX, ..Default::default() };
-        ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
-        ledger.adopt(2, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "c", "4")]), 0, 3);
-        assert_eq!([0, 1, 2].map(|offset| ledger.may_be_missing(offset, &Records::new())), [true, false, false]);
+        let mut ledger = ReferenceLog {
+            compactable_below: i64::MAX,
+            ..Default::default()
+        };
+        ledger.adopt(
+            1,
+            &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]),
+            0,
+            3,
+        );
+        ledger.adopt(
+            2,
+            &log(&[(0, "a", "1"), (1, "b", "2"), (2, "c", "4")]),
+            0,
+            3,
+        );
+        assert_eq!(
+            [0, 1, 2].map(|offset| ledger.may_be_missing(offset, &Records::new())),
+            [true, false, false]
+        );
     }
 
     #[test]
     fn records_at_the_offsets_of_deleted_ones_must_survive() {
-        let mut ledger = ReferenceLog { deletable_below: 2, deleted_below: 2, ..Default::default() };
-        let (old, new) = (log(&[(0, "a", "1"), (1, "b", "2")]), log(&[(0, "c", "3"), (1, "d", "4")]));
+        let mut ledger = ReferenceLog {
+            deletable_below: 2,
+            deleted_below: 2,
+            ..Default::default()
+        };
+        let (old, new) = (
+            log(&[(0, "a", "1"), (1, "b", "2")]),
+            log(&[(0, "c", "3"), (1, "d", "4")]),
+        );
         ledger.adopt(1, &old, 0, 2);
         ledger.resync_after_loss(&new);
-        let verdicts = [&new, &old, &Records::new()].map(|replica| ledger.find_mismatch(replica, 0, 2).map(|(_, invariant, _)| invariant));
-        assert_eq!(verdicts, [None, Some("no_offset_is_given_twice"), Some("committed_records_survive")]);
+        let verdicts = [&new, &old, &Records::new()].map(|replica| {
+            ledger
+                .find_mismatch(replica, 0, 2)
+                .map(|(_, invariant, _)| invariant)
+        });
+        assert_eq!(
+            verdicts,
+            [
+                None,
+                Some("no_offset_is_given_twice"),
+                Some("committed_records_survive")
+            ]
+        );
     }
 
     #[test]
     fn value_is_a_duplicate_only_if_both_transactions_commit() {
         let duplicate = |first_commits| {
-            let record = |kind| Record { kind, key: None, value: Some("1".into()) };
-            let marker = |commits| record(RecordKind::Marker { producer_id: 7, commits });
-            let records = [record(RecordKind::Transactional(7)), marker(first_commits), record(RecordKind::Transactional(7)), marker(true)];
-            ReferenceLog { records: (0..).zip(records).collect(), ..Default::default() }.duplicate()
+            let record = |kind| Record {
+                kind,
+                key: None,
+                value: Some("1".into()),
+            };
+            let marker = |commits| {
+                record(RecordKind::Marker {
+                    producer_id: 7,
+                    commits,
+                })
+            };
+            let records = [
+                record(RecordKind::Transactional(7)),
+                marker(first_commits),
+                record(RecordKind::Transactional(7)),
+                marker(true),
+            ];
+            ReferenceLog {
+                records: (0..).zip(records).collect(),
+                ..Default::default()
+            }
+            .duplicate()
         };
         assert_eq!((duplicate(false), duplicate(true)), (None, Some(2)));
     }

@@ -34,13 +34,24 @@ pub(super) struct Metadata {
 }
 
 fn parse(values: Vec<Bytes>) -> Result<Vec<MetadataRecord>> {
-    values.into_iter().map(|value| Ok(MetadataRecord::from_value(value)?.0)).collect()
+    values
+        .into_iter()
+        .map(|value| Ok(MetadataRecord::from_value(value)?.0))
+        .collect()
 }
 
 impl Metadata {
     pub(super) fn new() -> Metadata {
         let (batches, images, early_snapshots, voters, leaders, votes) = Default::default();
-        Metadata { batches, loader: MetadataLoader::new(Arc::default()), images, early_snapshots, voters, leaders, votes }
+        Metadata {
+            batches,
+            loader: MetadataLoader::new(Arc::default()),
+            images,
+            early_snapshots,
+            voters,
+            leaders,
+            votes,
+        }
     }
 
     pub(super) fn image(&self) -> &Arc<MetadataImage> {
@@ -58,25 +69,52 @@ impl Metadata {
     /// Returns whether a node's log has reached the latest epoch. Until then its tail may diverge.
     pub(super) fn is_node_in_latest_epoch(&self, node: &Node) -> bool {
         const RECENT_OFFSETS: i64 = 100;
-        let last = segments::batches(&node.metadata_log, self.end_offset() - RECENT_OFFSETS, &node.damage).pop_last();
+        let last = segments::batches(
+            &node.metadata_log,
+            self.end_offset() - RECENT_OFFSETS,
+            &node.damage,
+        )
+        .pop_last();
         last.and_then(|(_, batch)| BatchHeader::parse(&batch).ok())
             .is_some_and(|it| it.partition_leader_epoch >= self.image().provenance.epoch)
     }
 
     /// Compares a range of a node's log with the reference log, and replays the new batches.
-    pub(super) fn committed(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<Vec<ImageChange>> {
-        let (stored, node) = (segments::batches(&node.metadata_log, from.min(self.end_offset()), &node.damage), node.id);
+    pub(super) fn committed(
+        &mut self,
+        node: &Node,
+        from: i64,
+        high_watermark: i64,
+    ) -> Result<Vec<ImageChange>> {
+        let (stored, node) = (
+            segments::batches(
+                &node.metadata_log,
+                from.min(self.end_offset()),
+                &node.damage,
+            ),
+            node.id,
+        );
         let mut steps = Vec::new();
         for (&offset, batch) in stored.range(..high_watermark) {
             if offset == self.end_offset() {
                 steps.extend(self.replay(batch)?);
                 self.batches.insert(offset, batch.clone());
             }
-            require!(self.batches.get(&offset) == Some(batch), "committed_metadata_stays", "node {node} has another batch at {offset}");
+            require!(
+                self.batches.get(&offset) == Some(batch),
+                "committed_metadata_stays",
+                "node {node} has another batch at {offset}"
+            );
         }
         let end = self.end_offset();
-        require!(end >= high_watermark, "committed_metadata_stays", "node {node} calls {high_watermark} committed, but has only {end}");
-        std::mem::take(&mut self.early_snapshots).into_iter().try_for_each(|(node, state)| self.compare(node, state))?;
+        require!(
+            end >= high_watermark,
+            "committed_metadata_stays",
+            "node {node} calls {high_watermark} committed, but has only {end}"
+        );
+        std::mem::take(&mut self.early_snapshots)
+            .into_iter()
+            .try_for_each(|(node, state)| self.compare(node, state))?;
         Ok(steps)
     }
 
@@ -89,39 +127,77 @@ impl Metadata {
                         self.change_voters(voters)?;
                     }
                 }
-                self.loader.passed(batch.last_offset, batch.epoch, batch.timestamp_ms);
+                self.loader
+                    .passed(batch.last_offset, batch.epoch, batch.timestamp_ms);
             }
             BatchContent::Data(values) => {
                 let (base_offset, records) = (batch.base_offset, &parse(values)?);
-                let loaded =
-                    self.loader.load(&CommittedBatch { base_offset, epoch: batch.epoch, timestamp_ms: batch.timestamp_ms, records });
-                require!(loaded.is_ok(), "controller_follows_the_log", "the batch at {base_offset} does not apply: {loaded:?}");
+                let loaded = self.loader.load(&CommittedBatch {
+                    base_offset,
+                    epoch: batch.epoch,
+                    timestamp_ms: batch.timestamp_ms,
+                    records,
+                });
+                require!(
+                    loaded.is_ok(),
+                    "controller_follows_the_log",
+                    "the batch at {base_offset} does not apply: {loaded:?}"
+                );
             }
         }
         let before = Arc::clone(self.image());
-        let Some((_, after)) = self.loader.take() else { return Ok(None) };
+        let Some((_, after)) = self.loader.take() else {
+            return Ok(None);
+        };
         check_epochs_monotonic(&before, &after)?;
-        self.images.insert(after.provenance.offset, Arc::clone(&after));
+        self.images
+            .insert(after.provenance.offset, Arc::clone(&after));
         Ok(Some((before, after)))
     }
 
     fn change_voters(&mut self, voters: VoterSet) -> Result<()> {
-        let lacks = |set: &VoterSet, other: &VoterSet| set.iter().filter(|voter| !other.contains(voter.key)).count();
+        let lacks = |set: &VoterSet, other: &VoterSet| {
+            set.iter()
+                .filter(|voter| !other.contains(voter.key))
+                .count()
+        };
         if let Some(before) = &self.voters {
             let changed = lacks(before, &voters) + lacks(&voters, before);
-            require!(changed <= 1, "one_voter_changes_at_a_time", "{before:?} became {voters:?}");
+            require!(
+                changed <= 1,
+                "one_voter_changes_at_a_time",
+                "{before:?} became {voters:?}"
+            );
         }
         self.voters = Some(voters);
         Ok(())
     }
 
     /// Checks a snapshot that a node has written or fetched.
-    pub(super) fn check_snapshot(&mut self, node: i32, id: SnapshotId, content: Vec<u8>) -> Result<()> {
+    pub(super) fn check_snapshot(
+        &mut self,
+        node: i32,
+        id: SnapshotId,
+        content: Vec<u8>,
+    ) -> Result<()> {
         let snapshot = Snapshot::parse(&content.into());
-        require!(snapshot.is_ok(), "images_are_equal", "node {node} has stored {id:?}, which cannot be read: {snapshot:?}");
+        require!(
+            snapshot.is_ok(),
+            "images_are_equal",
+            "node {node} has stored {id:?}, which cannot be read: {snapshot:?}"
+        );
         let mut loader = MetadataLoader::new(Arc::default());
-        loader.load_snapshot(&parse(snapshot?.values)?, Provenance { offset: id.end_offset - 1, epoch: id.epoch, timestamp_ms: 0 })?;
-        loader.take().map_or(Ok(()), |(_, state)| self.compare(node, state))
+        loader.load_snapshot(
+            &parse(snapshot?.values)?,
+            Provenance {
+                offset: id.end_offset - 1,
+                epoch: id.epoch,
+                timestamp_ms: 0,
+            },
+        )?;
+        loader
+            .take()
+            .map_or(Ok(()), |(_, state)| self.compare(node, state))
     }
 
     fn compare(&mut self, node: i32, state: Arc<MetadataImage>) -> Result<()> {
@@ -129,7 +205,11 @@ impl Metadata {
         if offset >= self.end_offset() {
             self.early_snapshots.push((node, state));
         } else if let Some((_, image)) = self.images.range(..=offset).next_back() {
-            require!(image.same_state(&state), "images_are_equal", "node {node} has another state at {offset}");
+            require!(
+                image.same_state(&state),
+                "images_are_equal",
+                "node {node} has another state at {offset}"
+            );
         }
         Ok(())
     }
@@ -138,11 +218,21 @@ impl Metadata {
         let epoch = state.epoch;
         if let Some(leader) = state.leader_id {
             let first = *self.leaders.entry(epoch).or_insert(leader);
-            require!(first == leader, "one_leader_an_epoch", "{first} and {leader} lead in epoch {epoch}");
+            require!(
+                first == leader,
+                "one_leader_an_epoch",
+                "{first} and {leader} lead in epoch {epoch}"
+            );
         }
         if let Some(voted) = state.voted {
             let first = *self.votes.entry((node, epoch)).or_insert(voted);
-            require!(first.id == voted.id, "one_vote_an_epoch", "node {node} votes for {} and {} in epoch {epoch}", first.id, voted.id);
+            require!(
+                first.id == voted.id,
+                "one_vote_an_epoch",
+                "node {node} votes for {} and {} in epoch {epoch}",
+                first.id,
+                voted.id
+            );
         }
         Ok(())
     }
@@ -151,21 +241,42 @@ impl Metadata {
 /// Checks the log end that a node reports against its files. A leader treats two logs as equal up
 /// to an offset at which they have the same epoch.
 pub(super) fn check_log_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
-    let (batches, node) = (segments::batches(&node.metadata_log, offset - 1, &node.damage), node.id);
+    let (batches, node) = (
+        segments::batches(&node.metadata_log, offset - 1, &node.damage),
+        node.id,
+    );
     if let Some((_, batch)) = batches.range(..offset).next_back() {
         let stored = BatchHeader::parse(batch)?.partition_leader_epoch;
-        require!(stored == epoch, "fetches_name_the_true_epoch", "node {node} names epoch {epoch} before {offset}, but has {stored}");
+        require!(
+            stored == epoch,
+            "fetches_name_the_true_epoch",
+            "node {node} names epoch {epoch} before {offset}, but has {stored}"
+        );
     }
     Ok(())
 }
 
 fn check_epochs_monotonic(before: &MetadataImage, after: &MetadataImage) -> Result<()> {
     for (topic, index, old, new) in super::changed_partitions(before, after) {
-        let rises = new.partition_epoch > old.partition_epoch && new.leader_epoch >= old.leader_epoch + i32::from(new.leader != old.leader);
-        require!(rises, "epochs_never_fall", "{}-{index}: {old:?} became {new:?}", topic.name);
+        let rises = new.partition_epoch > old.partition_epoch
+            && new.leader_epoch >= old.leader_epoch + i32::from(new.leader != old.leader);
+        require!(
+            rises,
+            "epochs_never_fall",
+            "{}-{index}: {old:?} became {new:?}",
+            topic.name
+        );
     }
     for old in before.cluster.brokers.values() {
-        require!(after.cluster.broker(old.id).is_none_or(|new| new.epoch >= old.epoch), "epochs_never_fall", "broker {}", old.id);
+        require!(
+            after
+                .cluster
+                .broker(old.id)
+                .is_none_or(|new| new.epoch >= old.epoch),
+            "epochs_never_fall",
+            "broker {}",
+            old.id
+        );
     }
     Ok(())
 }

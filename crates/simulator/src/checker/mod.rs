@@ -24,7 +24,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::Result;
-use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::image::{
+    ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory,
+};
 use ottla_log::raft::quorum_state::QuorumState;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::VoterSet;
@@ -109,34 +111,70 @@ pub(crate) struct InvariantChecker {
 fn changed_partitions<'a>(
     before: &'a MetadataImage,
     after: &'a MetadataImage,
-) -> impl Iterator<Item = (&'a Arc<TopicImage>, i32, &'a PartitionRegistration, &'a PartitionRegistration)> {
+) -> impl Iterator<
+    Item = (
+        &'a Arc<TopicImage>,
+        i32,
+        &'a PartitionRegistration,
+        &'a PartitionRegistration,
+    ),
+> {
     after.topics.iter().flat_map(move |topic| {
-        let old_topic = before.topics.topic_by_id(topic.id).filter(|old| !Arc::ptr_eq(old, topic));
+        let old_topic = before
+            .topics
+            .topic_by_id(topic.id)
+            .filter(|old| !Arc::ptr_eq(old, topic));
         let pairs = old_topic
             .into_iter()
             .flat_map(|old| &old.partitions)
-            .filter_map(move |(&index, old)| Some((topic, index, &**old, &**topic.partition(index)?)));
+            .filter_map(move |(&index, old)| {
+                Some((topic, index, &**old, &**topic.partition(index)?))
+            });
         pairs.filter(|(_, _, old, new)| old != new)
     })
 }
 
 /// Returns whether a stopping broker has handed over some, but not all, transferable leaderships.
 fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
-    let is_stopping = |id: &i32| after.cluster.broker(*id).is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
-    let mut former_leaders = changed_partitions(before, after).filter(|(_, _, old, new)| old.leader != new.leader).map(|it| it.2.leader);
-    let all = || after.topics.iter().flat_map(|topic| topic.partitions.values());
-    former_leaders.find(is_stopping).is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
+    let is_stopping = |id: &i32| {
+        after
+            .cluster
+            .broker(*id)
+            .is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced)
+    };
+    let mut former_leaders = changed_partitions(before, after)
+        .filter(|(_, _, old, new)| old.leader != new.leader)
+        .map(|it| it.2.leader);
+    let all = || {
+        after
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.values())
+    };
+    former_leaders
+        .find(is_stopping)
+        .is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
 }
 
 /// Returns whether a partition gets a leader although all eligible replicas have lost their disks.
-fn replaces_recreated_replica(image: &MetadataImage, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+fn replaces_recreated_replica(
+    image: &MetadataImage,
+    old: &PartitionRegistration,
+    new: &PartitionRegistration,
+) -> bool {
     let has_lost_disk = |&id: &i32| match old.directory(id) {
         // A replica that was handed over returns with its log.
         Some(directory::LOST) => id != new.leader,
-        assigned => assigned.zip(image.cluster.broker(id)).is_some_and(|(assigned, broker)| !broker.has_online_directory(assigned)),
+        assigned => assigned
+            .zip(image.cluster.broker(id))
+            .is_some_and(|(assigned, broker)| !broker.has_online_directory(assigned)),
     };
-    let eligible = [&old.isr, &old.elr, &old.last_known_elr].into_iter().find(|ids| !ids.is_empty());
-    !old.has_leader() && new.has_leader() && eligible.is_some_and(|ids| ids.iter().all(has_lost_disk))
+    let eligible = [&old.isr, &old.elr, &old.last_known_elr]
+        .into_iter()
+        .find(|ids| !ids.is_empty());
+    !old.has_leader()
+        && new.has_leader()
+        && eligible.is_some_and(|ids| ids.iter().all(has_lost_disk))
 }
 
 impl InvariantChecker {
@@ -184,12 +222,19 @@ impl InvariantChecker {
     }
 
     pub(crate) fn committed_records(&self) -> usize {
-        self.ledgers.values().map(|ledger| ledger.records.len()).sum()
+        self.ledgers
+            .values()
+            .map(|ledger| ledger.records.len())
+            .sum()
     }
 
     /// Returns the names of the partitions in which an election was allowed to lose records.
     pub(crate) fn permitted_losses(&self) -> Vec<String> {
-        self.ledgers.values().filter(|ledger| ledger.may_have_lost).map(|ledger| format!("{}-{}", ledger.topic, ledger.partition)).collect()
+        self.ledgers
+            .values()
+            .filter(|ledger| ledger.may_have_lost)
+            .map(|ledger| format!("{}-{}", ledger.topic, ledger.partition))
+            .collect()
     }
 
     pub(crate) fn record_coverage(&mut self, place: &'static str) {
@@ -197,20 +242,31 @@ impl InvariantChecker {
     }
 
     pub(crate) fn is_committed(&self, key: PartitionKey, offset: i64) -> bool {
-        self.ledgers.get(&key).is_some_and(|ledger| offset < ledger.end())
+        self.ledgers
+            .get(&key)
+            .is_some_and(|ledger| offset < ledger.end())
     }
 
     /// Returns whether a node has the committed records at these offsets, and must keep them.
-    pub(crate) fn has(&self, node: &Node, key: PartitionKey, offsets: &RangeInclusive<i64>) -> bool {
+    pub(crate) fn has(
+        &self,
+        node: &Node,
+        key: PartitionKey,
+        offsets: &RangeInclusive<i64>,
+    ) -> bool {
         let (ledger, (first, last)) = (&self.ledgers[&key], offsets.clone().into_inner());
         let replica = self.replica(node, key, first);
-        let is_whole = ledger.find_mismatch(&replica, first, last + 1).is_none() && replica.range(last..).next().is_some();
+        let is_whole = ledger.find_mismatch(&replica, first, last + 1).is_none()
+            && replica.range(last..).next().is_some();
         is_whole && !ledger.may_lose && first >= ledger.deletable_below.min(ledger.end())
     }
 
     /// Returns the topics that were compacted at some time.
     pub(crate) fn ever_compacted(&self) -> impl Iterator<Item = &str> {
-        self.ledgers.values().filter(|ledger| ledger.compactable_below > 0).map(|ledger| &*ledger.topic)
+        self.ledgers
+            .values()
+            .filter(|ledger| ledger.compactable_below > 0)
+            .map(|ledger| &*ledger.topic)
     }
 
     pub(crate) fn note_data_loss(&mut self, broker: i32, amnesia: DataLoss) {
@@ -228,12 +284,17 @@ impl InvariantChecker {
 
     /// Records that a replica was deleted or corrupted, and so may have lost records.
     pub(crate) fn mark_replica_damaged(&mut self, broker: i32, topic: &str, partition: i32) {
-        self.at_start.retain(|(id, key), _| (*id, &*self.ledgers[key].topic, key.1) != (broker, topic, partition));
-        self.harmed_replicas.push((broker, topic.to_owned(), partition));
+        self.at_start.retain(|(id, key), _| {
+            (*id, &*self.ledgers[key].topic, key.1) != (broker, topic, partition)
+        });
+        self.harmed_replicas
+            .push((broker, topic.to_owned(), partition));
     }
 
     fn is_replica_damaged(&self, broker: i32, topic: &str, partition: i32) -> bool {
-        self.harmed_replicas.iter().any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
+        self.harmed_replicas
+            .iter()
+            .any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
     }
 
     /// Returns the partition's end offset if `of_all` is set, or else an offset near the end.
@@ -244,30 +305,68 @@ impl InvariantChecker {
     }
 
     pub(crate) fn allow_deletion(&mut self, key: PartitionKey, below: i64) {
-        self.ledgers.entry(key).and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
+        self.ledgers
+            .entry(key)
+            .and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
     }
 
     /// Inspects sent bytes, and returns whether they request a snapshot. `node` is the sender, if
     /// it is a cluster node.
-    pub(crate) fn sent(&mut self, node: Option<&Node>, connection: SocketId, is_server: bool, bytes: &[u8]) -> Result<bool> {
+    pub(crate) fn sent(
+        &mut self,
+        node: Option<&Node>,
+        connection: SocketId,
+        is_server: bool,
+        bytes: &[u8],
+    ) -> Result<bool> {
         let mut wants_snapshot = false;
         let is_on_hung_disk = |key: PartitionKey| {
             let replica = node.zip(self.ledgers.get(&key));
-            replica.is_some_and(|(node, ledger)| !segments::directories(&node.hung_log_dirs, &ledger.topic, key.0, key.1).is_empty())
+            replica.is_some_and(|(node, ledger)| {
+                !segments::directories(&node.hung_log_dirs, &ledger.topic, key.0, key.1).is_empty()
+            })
         };
-        for claim in self.tap.sent(connection, is_server, bytes, is_on_hung_disk)? {
+        for claim in self
+            .tap
+            .sent(connection, is_server, bytes, is_on_hung_disk)?
+        {
             let Some(node) = node else { continue };
             match claim {
                 Observation::WantsSnapshot => wants_snapshot = true,
                 Observation::Hurries => self.record_coverage("hurried fetch sessions"),
-                Observation::Omitted(key, omission) => self.check_fetch_omission(node, key, omission)?,
-                Observation::Served { key, batches, aborted, is_shared } => {
-                    let counts_as = if is_shared { "remote reads of a share group" } else { "remote reads" };
+                Observation::Omitted(key, omission) => {
+                    self.check_fetch_omission(node, key, omission)?
+                }
+                Observation::Served {
+                    key,
+                    batches,
+                    aborted,
+                    is_shared,
+                } => {
+                    let counts_as = if is_shared {
+                        "remote reads of a share group"
+                    } else {
+                        "remote reads"
+                    };
                     self.served(node, key, &batches, aborted.as_deref(), counts_as);
                 }
-                Observation::Acquired { key, offsets, delivery_count } => {
-                    let partition = self.metadata.image().topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
-                    self.reports.shares.acquired(key.1, offsets, delivery_count, partition.is_some_and(|it| it.leader == node.id));
+                Observation::Acquired {
+                    key,
+                    offsets,
+                    delivery_count,
+                } => {
+                    let partition = self
+                        .metadata
+                        .image()
+                        .topics
+                        .topic_by_id(key.0)
+                        .and_then(|topic| topic.partition(key.1));
+                    self.reports.shares.acquired(
+                        key.1,
+                        offsets,
+                        delivery_count,
+                        partition.is_some_and(|it| it.leader == node.id),
+                    );
                     self.record_coverage("acquisitions of a share group");
                 }
                 Observation::IsReplica { id, epoch } => {
@@ -275,43 +374,80 @@ impl InvariantChecker {
                     // legitimately truncate them.
                     self.at_start.retain(|(of, _), _| *of != id);
                     let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
-                    require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
+                    require!(
+                        first == node.process,
+                        "one_process_an_epoch",
+                        "two processes fetch as broker {id} in epoch {epoch}"
+                    );
                 }
                 Observation::MetadataHighWatermark(offset) => {
-                    let before = self.last_watermarks.insert((connection, None), offset).unwrap_or(0);
-                    require!(offset >= before, "high_watermark_never_falls", "the metadata log of node {}: {before} to {offset}", node.id);
-                    let known = self.metadata_claims.get(&node.process).copied().unwrap_or(0);
+                    let before = self
+                        .last_watermarks
+                        .insert((connection, None), offset)
+                        .unwrap_or(0);
+                    require!(
+                        offset >= before,
+                        "high_watermark_never_falls",
+                        "the metadata log of node {}: {before} to {offset}",
+                        node.id
+                    );
+                    let known = self
+                        .metadata_claims
+                        .get(&node.process)
+                        .copied()
+                        .unwrap_or(0);
                     if offset > known {
                         self.metadata_claims.insert(node.process, offset);
                         self.replay(node, known, offset)?;
                     }
                 }
-                // Only the first fetch is checked, because the log can change while a later one is sent.
+                // Only the first fetch is checked, because the log can change while a later one is
+                // sent.
                 Observation::MetadataEnd { offset, epoch } => {
                     if self.metadata_fetchers.insert(node.process) {
                         metadata::check_log_end(node, offset, epoch)?;
                     }
                 }
-                Observation::HighWatermark { topic_id, partition, offset, log_start_offset } => {
+                Observation::HighWatermark {
+                    topic_id,
+                    partition,
+                    offset,
+                    log_start_offset,
+                } => {
                     let key = (topic_id, partition);
                     self.ledgers.entry(key).and_modify(|ledger| {
                         ledger.check_log_start(node.id, log_start_offset);
                         ledger.deleted_below = ledger.deleted_below.max(log_start_offset);
                         ledger.log_start_offset = log_start_offset;
                     });
-                    if let Some(before) = self.last_watermarks.insert((connection, Some(key)), offset).filter(|&before| before > offset)
+                    if let Some(before) = self
+                        .last_watermarks
+                        .insert((connection, Some(key)), offset)
+                        .filter(|&before| before > offset)
                         && let Some(ledger) = self.ledgers.get_mut(&key)
                     {
-                        ledger.suspect_violation("high_watermark_never_falls", format!("node {}: {before} to {offset}", node.id));
+                        ledger.suspect_violation(
+                            "high_watermark_never_falls",
+                            format!("node {}: {before} to {offset}", node.id),
+                        );
                     }
                     self.committed(node, key, offset);
                 }
-                Observation::Acknowledged { topic, topic_id, partition, base_offset, batch } => {
+                Observation::Acknowledged {
+                    topic,
+                    topic_id,
+                    partition,
+                    base_offset,
+                    batch,
+                } => {
                     let is_held = |key: &PartitionKey, ledger: &ReferenceLog| {
-                        ledger.topic == topic && !segments::directories(&node.log_dirs, &topic, key.0, partition).is_empty()
+                        ledger.topic == topic
+                            && !segments::directories(&node.log_dirs, &topic, key.0, partition)
+                                .is_empty()
                     };
-                    let named =
-                        self.ledgers.iter().filter(|(key, ledger)| key.1 == partition && (key.0 == topic_id || is_held(key, ledger)));
+                    let named = self.ledgers.iter().filter(|(key, ledger)| {
+                        key.1 == partition && (key.0 == topic_id || is_held(key, ledger))
+                    });
                     if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
                         self.acknowledged(node, key, base_offset, &batch);
                     }
@@ -321,28 +457,54 @@ impl InvariantChecker {
         Ok(wants_snapshot)
     }
 
-    fn check_fetch_omission(&mut self, node: &Node, key: PartitionKey, omission: FetchOmission) -> Result<()> {
+    fn check_fetch_omission(
+        &mut self,
+        node: &Node,
+        key: PartitionKey,
+        omission: FetchOmission,
+    ) -> Result<()> {
         let is_remote = matches!(omission, FetchOmission::Starved { offset, .. } | FetchOmission::OutOfRange(offset) if self.is_remote(node, key, offset));
-        let Some(ledger) = self.ledgers.get_mut(&key) else { return Ok(()) };
+        let Some(ledger) = self.ledgers.get_mut(&key) else {
+            return Ok(());
+        };
         match omission {
             FetchOmission::Skipped(offsets) => {
-                if let Some((offset, ..)) = ledger.find_mismatch(&Records::new(), offsets.start, offsets.end) {
+                if let Some((offset, ..)) =
+                    ledger.find_mismatch(&Records::new(), offsets.start, offsets.end)
+                {
                     ledger.suspect_violation(
                         "fetches_skip_nothing",
-                        format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end),
+                        format!(
+                            "node {} answers a fetch without {offset}, up to {}",
+                            node.id, offsets.end
+                        ),
                     );
                 }
             }
             FetchOmission::OutOfRange(offset) => {
-                if is_remote && ledger.find_mismatch(&Records::new(), offset, offset + 1).is_some() {
-                    ledger.suspect_violation("remote_reads_are_true", format!("node {} calls {offset} out of range", node.id));
+                if is_remote
+                    && ledger
+                        .find_mismatch(&Records::new(), offset, offset + 1)
+                        .is_some()
+                {
+                    ledger.suspect_violation(
+                        "remote_reads_are_true",
+                        format!("node {} calls {offset} out of range", node.id),
+                    );
                 }
             }
             // Remote reads may starve during an object store fault, so that other partitions can
             // proceed.
             FetchOmission::Starved { .. } if is_remote && self.store_was_disturbed => {}
             FetchOmission::Starved { times, .. } => {
-                require!(false, "no_partition_starves", "node {} passes {}-{} over {times} times in a row", node.id, ledger.topic, key.1);
+                require!(
+                    false,
+                    "no_partition_starves",
+                    "node {} passes {}-{} over {times} times in a row",
+                    node.id,
+                    ledger.topic,
+                    key.1
+                );
             }
         }
         Ok(())
@@ -350,15 +512,25 @@ impl InvariantChecker {
 
     /// Checks a file that a node has renamed to its final name.
     pub(crate) fn renamed(&mut self, node: &Node, path: &Path) -> Result<()> {
-        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .unwrap_or_default();
         if name == "quorum-state" {
-            self.metadata.check_quorum_state(node.id, QuorumState::parse(&std::fs::read_to_string(path)?)?)?;
-        } else if let Some(id) = SnapshotId::from_file_name(name).filter(|id| id.end_offset > 0 && name.ends_with(".checkpoint")) {
-            // The log before a snapshot may be deleted before any follower hears that it is committed.
+            self.metadata.check_quorum_state(
+                node.id,
+                QuorumState::parse(&std::fs::read_to_string(path)?)?,
+            )?;
+        } else if let Some(id) = SnapshotId::from_file_name(name)
+            .filter(|id| id.end_offset > 0 && name.ends_with(".checkpoint"))
+        {
+            // The log before a snapshot may be deleted before any follower hears that it is
+            // committed.
             if id.end_offset > self.metadata.end_offset() {
                 self.replay(node, self.metadata.end_offset(), id.end_offset)?;
             }
-            self.metadata.check_snapshot(node.id, id, std::fs::read(path)?)?;
+            self.metadata
+                .check_snapshot(node.id, id, std::fs::read(path)?)?;
         }
         Ok(())
     }
@@ -370,18 +542,32 @@ impl InvariantChecker {
     fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
         for (before, after) in self.metadata.committed(node, from, high_watermark)? {
             self.track_topic_configs(&after, false);
-            let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
+            let is_new = |id: &i32| {
+                after.cluster.broker(*id).map(|it| it.epoch)
+                    != before.cluster.broker(*id).map(|it| it.epoch)
+            };
             // A shutdown is unclean if replicas are still assigned to a disk removed from
             // `log.dirs`.
             let has_all_disks = |id: &i32| !self.unlisted.contains(id);
-            let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).filter(has_all_disks).collect();
+            let returned: Vec<i32> = self
+                .stopped_cleanly
+                .extract_if(.., is_new)
+                .filter(has_all_disks)
+                .collect();
             if is_step_of_handover(&before, &after) {
                 self.record_coverage("hand-overs in steps");
             }
             for (topic, index, old, new) in changed_partitions(&before, &after) {
-                let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
+                let is_dropped = |id: &&i32| {
+                    old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id)
+                };
                 let dropped = returned.iter().find(is_dropped);
-                require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
+                require!(
+                    dropped.is_none(),
+                    "a_clean_stop_counts",
+                    "{}-{index}: {dropped:?} has left the ELR",
+                    topic.name
+                );
                 if replaces_recreated_replica(&after, old, new) && old.replicas.len() > 1 {
                     self.record_coverage("elections after the last leader lost its disk");
                 }
@@ -390,11 +576,19 @@ impl InvariantChecker {
                     balancer::check_move(&format!("{}-{index}", topic.name), old, new)?;
                 }
                 if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
-                    self.to_keep.retain(|(_, key, ..)| *key != (topic.id, index));
-                    self.at_start.retain(|(_, key), _| *key != (topic.id, index));
-                    self.last_watermarks.retain(|(_, key), _| *key != Some((topic.id, index)));
+                    self.to_keep
+                        .retain(|(_, key, ..)| *key != (topic.id, index));
+                    self.at_start
+                        .retain(|(_, key), _| *key != (topic.id, index));
+                    self.last_watermarks
+                        .retain(|(_, key), _| *key != Some((topic.id, index)));
                 }
-                self.joined.extend(new.isr.iter().filter(|id| !old.isr.contains(id)).map(|&id| ((topic.id, index), id)));
+                self.joined.extend(
+                    new.isr
+                        .iter()
+                        .filter(|id| !old.isr.contains(id))
+                        .map(|&id| ((topic.id, index), id)),
+                );
                 if self.may_lose(&after, &topic.name, index, old, new)
                     && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
                 {
@@ -406,21 +600,36 @@ impl InvariantChecker {
     }
 
     /// Returns whether this partition change is allowed to lose committed records.
-    fn may_lose(&self, image: &MetadataImage, topic: &str, index: i32, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+    fn may_lose(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+        index: i32,
+        old: &PartitionRegistration,
+        new: &PartitionRegistration,
+    ) -> bool {
         if !new.has_leader() || new.leader_epoch == old.leader_epoch {
             return false;
         }
         let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
-        let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
+        let is_synced = self.syncs_all
+            || image
+                .configs
+                .value(&ConfigResource::topic(topic), "flush.messages")
+                == Some("1");
         let has_lost_data = |id: i32| {
             self.is_replica_damaged(id, topic, index)
-                || self.amnesia.get(&id).is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
+                || self
+                    .amnesia
+                    .get(&id)
+                    .is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
         };
         let may_lack_records = if replaces_recreated_replica(image, old, new) {
             // The most complete log must win, so a record is lost only with all its copies.
             let copies = MIN_INSYNC_REPLICAS.min(old.replicas.len() - old.adding_replicas.len());
-            self.elects_uncleanly || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
+            self.elects_uncleanly
+                || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
         } else {
             has_lost_data(new.leader)
         };
@@ -431,21 +640,45 @@ impl InvariantChecker {
     /// removed. A reverted config applies until the cluster converges, because a broker may lag.
     fn track_topic_configs(&mut self, image: &MetadataImage, is_calm: bool) {
         for topic in image.topics.iter() {
-            let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
-            let limit = |name| config(name).and_then(|value| value.parse::<i64>().ok()).filter(|limit| *limit >= 0);
-            let limits = Limits { ms: limit("retention.ms"), bytes: limit("retention.bytes") };
+            let config = |name| {
+                image
+                    .configs
+                    .value(&ConfigResource::topic(&*topic.name), name)
+            };
+            let limit = |name| {
+                config(name)
+                    .and_then(|value| value.parse::<i64>().ok())
+                    .filter(|limit| *limit >= 0)
+            };
+            let limits = Limits {
+                ms: limit("retention.ms"),
+                bytes: limit("retention.bytes"),
+            };
             // The share coordinator prunes its own topic, regardless of retention.
             let expires = limits != Limits::default() || topic.name == "__share_group_state";
-            let (is_tiered, is_compacted) = (config("remote.storage.enable") == Some("true"), config("cleanup.policy") == Some("compact"));
+            let (is_tiered, is_compacted) = (
+                config("remote.storage.enable") == Some("true"),
+                config("cleanup.policy") == Some("compact"),
+            );
             for &partition in topic.partitions.keys() {
-                let new = || ReferenceLog { topic: topic.name.clone(), partition, ..Default::default() };
-                let ledger = self.ledgers.entry((topic.id, partition)).or_insert_with(new);
+                let new = || ReferenceLog {
+                    topic: topic.name.clone(),
+                    partition,
+                    ..Default::default()
+                };
+                let ledger = self
+                    .ledgers
+                    .entry((topic.id, partition))
+                    .or_insert_with(new);
                 ledger.was_tiered |= is_tiered;
                 if ledger.was_tiered {
                     ledger.apply_tier_configs(is_tiered, limits, is_calm);
                 }
                 let (end, expires) = (ledger.end(), expires && !ledger.was_tiered);
-                for (below, is_allowed) in [(&mut ledger.deletable_below, expires), (&mut ledger.compactable_below, is_compacted)] {
+                for (below, is_allowed) in [
+                    (&mut ledger.deletable_below, expires),
+                    (&mut ledger.compactable_below, is_compacted),
+                ] {
                     if is_allowed {
                         *below = i64::MAX;
                     } else if is_calm && *below == i64::MAX {
@@ -461,62 +694,119 @@ impl InvariantChecker {
     /// segment. If the node has two copies, uses the longer; the other is on a failed disk or about
     /// to be deleted.
     fn replica(&self, node: &Node, key: PartitionKey, from: i64) -> Records {
-        let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
+        let directories =
+            segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
         let ledger = &self.ledgers[&key];
         let mut copies = directories.iter().map(|directory| {
             let mut records = segments::read_records(directory, from, &node.damage);
             if from < ledger.objects.uploaded_below
                 && let Some(&local_start) = segments::base_offsets(directory).first()
             {
-                records.extend(ledger.remote_records(from..local_start, &segments::read_leader_epochs(directory, &node.damage)));
+                records.extend(ledger.remote_records(
+                    from..local_start,
+                    &segments::read_leader_epochs(directory, &node.damage),
+                ));
             }
             records
         });
-        let rank =
-            |copy: &Records| (ledger.find_mismatch(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
-        if directories.len() > 1 { copies.max_by_key(rank) } else { copies.next() }.unwrap_or_default()
+        let rank = |copy: &Records| {
+            (
+                ledger
+                    .find_mismatch(copy, from, i64::MAX)
+                    .map_or(i64::MAX, |it| it.0),
+                copy.keys().next_back().copied(),
+            )
+        };
+        if directories.len() > 1 {
+            copies.max_by_key(rank)
+        } else {
+            copies.next()
+        }
+        .unwrap_or_default()
     }
 
     /// Returns whether the partition exists. The records of a deleted one are not checked.
     fn exists(&self, key: PartitionKey) -> bool {
-        self.metadata.image().topics.topic_by_id(key.0).is_some_and(|topic| topic.partition(key.1).is_some())
+        self.metadata
+            .image()
+            .topics
+            .topic_by_id(key.0)
+            .is_some_and(|topic| topic.partition(key.1).is_some())
     }
 
     fn committed(&mut self, node: &Node, key: PartitionKey, high_watermark: i64) {
         let known = self.claims.get(&(key, node.process)).copied().unwrap_or(0);
-        let Some(end) = self.ledgers.get(&key).map(ReferenceLog::end).filter(|_| high_watermark > known) else { return };
+        let Some(end) = self
+            .ledgers
+            .get(&key)
+            .map(ReferenceLog::end)
+            .filter(|_| high_watermark > known)
+        else {
+            return;
+        };
         let from = known.min(end);
         let replica = self.replica(node, key, from);
-        let Some(ledger) = self.ledgers.get_mut(&key) else { return };
+        let Some(ledger) = self.ledgers.get_mut(&key) else {
+            return;
+        };
         if let Some((offset, record)) = ledger.adopt(node.id, &replica, from, high_watermark) {
             let is_removable = offset < ledger.deletable_below.max(ledger.compactable_below);
-            let claims = self.claims.extract_if(.., |(of, _), _| *of == key).filter(|&(_, claimed)| claimed > offset && !is_removable);
-            self.to_keep.extend(claims.map(|((_, process), _)| (process, key, offset, record.clone())));
+            let claims = self
+                .claims
+                .extract_if(.., |(of, _), _| *of == key)
+                .filter(|&(_, claimed)| claimed > offset && !is_removable);
+            self.to_keep
+                .extend(claims.map(|((_, process), _)| (process, key, offset, record.clone())));
         }
-        self.claims.insert((key, node.process), high_watermark.min(ledger.end()));
+        self.claims
+            .insert((key, node.process), high_watermark.min(ledger.end()));
     }
 
-    fn acknowledged(&mut self, node: &Node, key: PartitionKey, base_offset: i64, batch: &bytes::Bytes) {
+    fn acknowledged(
+        &mut self,
+        node: &Node,
+        key: PartitionKey,
+        base_offset: i64,
+        batch: &bytes::Bytes,
+    ) {
         // The broker assigns consecutive offsets, regardless of the offsets in the client's batch.
-        let sent: Records = (base_offset..).zip(segments::decode_records(batch)).map(|(offset, (_, record))| (offset, record)).collect();
+        let sent: Records = (base_offset..)
+            .zip(segments::decode_records(batch))
+            .map(|(offset, (_, record))| (offset, record))
+            .collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
         // A coordinator that lost records reuses a producer epoch, so batches look like duplicates.
-        let may_be_dropped = self.ledgers.values().any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
-        if may_be_dropped && sent.values().any(|record| matches!(record.kind, RecordKind::Transactional(_))) {
+        let may_be_dropped = self
+            .ledgers
+            .values()
+            .any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
+        if may_be_dropped
+            && sent
+                .values()
+                .any(|record| matches!(record.kind, RecordKind::Transactional(_)))
+        {
             return;
         }
-        let Some(ledger) = self.ledgers.get_mut(&key) else { return };
+        let Some(ledger) = self.ledgers.get_mut(&key) else {
+            return;
+        };
         for (offset, record) in sent {
             // Retention or compaction can remove a record before the checker has read it.
             let may_be_gone = offset < ledger.deletable_below.max(ledger.compactable_below);
             if may_be_gone {
-                ledger.records.entry(offset).or_insert_with(|| record.clone());
+                ledger
+                    .records
+                    .entry(offset)
+                    .or_insert_with(|| record.clone());
             }
             if ledger.records.get(&offset) != Some(&record) {
                 ledger.suspect_violation(
                     "acknowledged_records_survive",
-                    format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id),
+                    format!(
+                        "node {} acknowledges {record:?} at {offset}, but lacks it",
+                        node.id
+                    ),
                 );
                 ledger.lost.push((offset, record));
             }
@@ -524,11 +814,19 @@ impl InvariantChecker {
     }
 
     /// Checks replicas that just joined an ISR. `registered` returns a broker's registered process.
-    pub(crate) fn check_new_isr_members(&mut self, registered: impl Fn(&MetadataImage, i32) -> Option<Node>) {
+    pub(crate) fn check_new_isr_members(
+        &mut self,
+        registered: impl Fn(&MetadataImage, i32) -> Option<Node>,
+    ) {
         for (key, id) in std::mem::take(&mut self.joined) {
             let image = self.image();
-            let partition = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
-            if let Some(node) = registered(&image, id).filter(|_| partition.is_some_and(|it| it.isr.contains(&id))) {
+            let partition = image
+                .topics
+                .topic_by_id(key.0)
+                .and_then(|topic| topic.partition(key.1));
+            if let Some(node) =
+                registered(&image, id).filter(|_| partition.is_some_and(|it| it.isr.contains(&id)))
+            {
                 self.check_replica(&node, key);
             }
         }
@@ -539,13 +837,19 @@ impl InvariantChecker {
         if let Some(ledger) = self.ledgers.get_mut(&key)
             && let Some((_, _, detail)) = ledger.find_mismatch(&replica, 0, i64::MAX)
         {
-            ledger.suspect_violation("isr_has_the_committed_records", format!("node {} {detail}", node.id));
+            ledger.suspect_violation(
+                "isr_has_the_committed_records",
+                format!("node {} {detail}", node.id),
+            );
         }
     }
 
     /// Fails if a suspected violation is not explained by any election so far.
     pub(crate) fn check_suspected_violations(&self) -> Result<()> {
-        let live = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
+        let live = self
+            .ledgers
+            .iter()
+            .filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
         live.filter_map(|(_, ledger)| ledger.suspect_violation.clone())
             .next()
             .map_or(Ok(()), |suspect_violation| Err(suspect_violation.into()))
@@ -555,7 +859,8 @@ impl InvariantChecker {
     pub(crate) fn calm(&mut self, nodes: &[Node]) -> Result<()> {
         let image = self.image();
         for node in nodes {
-            self.metadata.committed(node, 0, self.metadata.end_offset())?;
+            self.metadata
+                .committed(node, 0, self.metadata.end_offset())?;
         }
         for topic in image.topics.iter() {
             for (&index, partition) in &topic.partitions {
@@ -565,35 +870,60 @@ impl InvariantChecker {
                     self.committed(leader, key, self.ledgers[&key].end());
                     let records = self.replica(leader, key, 0);
                     self.check_no_tier_gap(leader, key, &records)?;
-                    if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
+                    if let Some(ledger) =
+                        self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose)
+                    {
                         ledger.resync_after_loss(&records);
                         self.claims.retain(|(of, _), _| *of != key);
                         self.last_watermarks.retain(|(_, of), _| *of != Some(key));
                     }
                 }
-                nodes.iter().filter(|node| partition.isr.contains(&node.id)).for_each(|node| self.check_replica(node, key));
+                nodes
+                    .iter()
+                    .filter(|node| partition.isr.contains(&node.id))
+                    .for_each(|node| self.check_replica(node, key));
             }
         }
         self.check_suspected_violations()?;
         for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
-            let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
+            let (topic, node) = (
+                &self.ledgers[&key].topic,
+                nodes.iter().find(|node| node.process == process),
+            );
             // A reassignment before the data loss may have deleted the former replica.
-            let replicas = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1)).map(|partition| &partition.replicas);
-            let Some(node) = node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id))) else { continue };
-            let places =
-                segments::quarantine_dirs(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
-            let is_kept =
-                places.into_iter().any(|place| segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record));
+            let replicas = image
+                .topics
+                .topic_by_id(key.0)
+                .and_then(|topic| topic.partition(key.1))
+                .map(|partition| &partition.replicas);
+            let Some(node) =
+                node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id)))
+            else {
+                continue;
+            };
+            let places = segments::quarantine_dirs(&node.log_dirs)
+                .into_iter()
+                .chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
+            let is_kept = places.into_iter().any(|place| {
+                segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record)
+            });
             require!(
-                is_kept || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
+                is_kept
+                    || self.ledgers[&key]
+                        .objects
+                        .records(offset..offset + 1)
+                        .any(|(_, _, stored)| *stored == record),
                 "committed_records_are_set_aside",
                 "{topic}-{}: node {} has destroyed {record:?} at {offset}",
                 key.1,
                 node.id
             );
         }
-        self.reports.check_records(&self.ledgers.values().collect::<Vec<_>>())?;
-        self.ledgers.values_mut().for_each(|ledger| (ledger.suspect_violation, ledger.may_lose) = (None, false));
+        self.reports
+            .check_records(&self.ledgers.values().collect::<Vec<_>>())?;
+        self.ledgers
+            .values_mut()
+            .for_each(|ledger| (ledger.suspect_violation, ledger.may_lose) = (None, false));
         self.track_topic_configs(&image, true);
         self.amnesia.clear();
         self.unlisted.clear();
@@ -620,27 +950,42 @@ impl InvariantChecker {
 
     /// Returns the partition and offset of an input record not yet delivered to the share group.
     pub(crate) fn find_undelivered_share_record(&self) -> Option<(i32, i64)> {
-        self.reports.shares.find_undelivered(self.ledgers.values()).filter(|_| self.transactions_hold())
+        self.reports
+            .shares
+            .find_undelivered(self.ledgers.values())
+            .filter(|_| self.transactions_hold())
     }
 
     /// Returns whether transaction and group guarantees apply, meaning no relevant data was lost.
     fn transactions_hold(&self) -> bool {
-        let is_needed = |ledger: &&ReferenceLog| ledger.topic.starts_with("__") || [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic);
-        self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))
+        let is_needed = |ledger: &&ReferenceLog| {
+            ledger.topic.starts_with("__") || [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic)
+        };
+        self.ledgers
+            .values()
+            .filter(is_needed)
+            .all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))
     }
 
     /// Returns an input record that the exactly-once copiers have not written to the output yet.
     pub(crate) fn not_copied(&self) -> Option<String> {
-        reports::find_uncopied_value(&self.ledgers.values().collect::<Vec<_>>()).filter(|_| self.transactions_hold())
+        reports::find_uncopied_value(&self.ledgers.values().collect::<Vec<_>>())
+            .filter(|_| self.transactions_hold())
     }
 
     /// Runs the final checks, after the audit consumer has read these topics.
     pub(crate) fn run_final_checks(&self, audited: &[(String, i32)]) -> Result<()> {
         if self.transactions_hold() {
-            self.reports.check_groups(&self.ledgers.values().collect::<Vec<_>>())?;
+            self.reports
+                .check_groups(&self.ledgers.values().collect::<Vec<_>>())?;
         }
-        let is_audited = |ledger: &ReferenceLog| audited.iter().any(|(topic, _)| *topic == ledger.topic);
-        let mut ledgers = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && is_audited(ledger));
-        ledgers.try_for_each(|(_, ledger)| self.reports.check_audit(ledger, self.transactions_hold()))
+        let is_audited =
+            |ledger: &ReferenceLog| audited.iter().any(|(topic, _)| *topic == ledger.topic);
+        let mut ledgers = self
+            .ledgers
+            .iter()
+            .filter(|(key, ledger)| self.exists(**key) && is_audited(ledger));
+        ledgers
+            .try_for_each(|(_, ledger)| self.reports.check_audit(ledger, self.transactions_hold()))
     }
 }

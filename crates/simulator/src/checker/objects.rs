@@ -16,10 +16,20 @@ const SUFFIXES: [&str; 3] = ["log", "indexes", "rsm-manifest"];
 /// Returns the partition and the segment of an object, and its index in [`SUFFIXES`].
 pub(super) fn parse_object_key(name: &str) -> Option<(PartitionKey, Uuid, usize)> {
     const ID_LEN: usize = 22;
-    let id_at_end = |text: &str| text.get(text.len().checked_sub(ID_LEN)?..)?.parse::<Uuid>().ok();
-    let [topic, partition, file] = name.split('/').collect::<Vec<_>>()[..] else { return None };
+    let id_at_end = |text: &str| {
+        text.get(text.len().checked_sub(ID_LEN)?..)?
+            .parse::<Uuid>()
+            .ok()
+    };
+    let [topic, partition, file] = name.split('/').collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let (stem, suffix) = file.split_once('.')?;
-    Some(((id_at_end(topic)?, partition.parse().ok()?), id_at_end(stem)?, SUFFIXES.iter().position(|it| *it == suffix)?))
+    Some((
+        (id_at_end(topic)?, partition.parse().ok()?),
+        id_at_end(stem)?,
+        SUFFIXES.iter().position(|it| *it == suffix)?,
+    ))
 }
 
 /// A remote segment whose three objects exist and are consistent.
@@ -31,12 +41,24 @@ pub(super) struct CompleteSegment {
 
 impl CompleteSegment {
     fn read(objects: &[Option<Bytes>; 3]) -> Option<CompleteSegment> {
-        let [Some(log), Some(indexes), Some(manifest)] = objects else { return None };
+        let [Some(log), Some(indexes), Some(manifest)] = objects else {
+            return None;
+        };
         let manifest: Value = serde_json::from_slice(manifest).ok()?;
         let is_compressed = manifest["compression"].as_bool()? && !log.is_empty();
-        let log = if is_compressed { Bytes::from(zstd::decode_all(&log[..]).ok()?) } else { log.clone() };
-        let index_bytes: u64 = manifest["segmentIndexes"].as_object()?.values().filter_map(|index| index["size"].as_u64()).sum();
-        if manifest["chunkIndex"]["originalFileSize"].as_u64()? != log.len() as u64 || index_bytes != indexes.len() as u64 {
+        let log = if is_compressed {
+            Bytes::from(zstd::decode_all(&log[..]).ok()?)
+        } else {
+            log.clone()
+        };
+        let index_bytes: u64 = manifest["segmentIndexes"]
+            .as_object()?
+            .values()
+            .filter_map(|index| index["size"].as_u64())
+            .sum();
+        if manifest["chunkIndex"]["originalFileSize"].as_u64()? != log.len() as u64
+            || index_bytes != indexes.len() as u64
+        {
             return None;
         }
         let segment = &manifest["remoteLogSegmentMetadata"];
@@ -44,8 +66,14 @@ impl CompleteSegment {
         let mut records = BTreeMap::new();
         for batch in Batches::new(&log) {
             let batch = batch.ok().filter(|batch| batch.verify_crc().is_ok())?;
-            let announced = decode_records(&log.slice_ref(batch.bytes())).into_iter().filter(|(offset, _)| offsets.contains(offset));
-            records.extend(announced.map(|(offset, record)| (offset, (batch.header().partition_leader_epoch, record))));
+            let announced = decode_records(&log.slice_ref(batch.bytes()))
+                .into_iter()
+                .filter(|(offset, _)| offsets.contains(offset));
+            records.extend(
+                announced.map(|(offset, record)| {
+                    (offset, (batch.header().partition_leader_epoch, record))
+                }),
+            );
         }
         Some(CompleteSegment { offsets, records })
     }
@@ -63,7 +91,12 @@ pub(super) struct RemoteObjects {
 impl RemoteObjects {
     /// Records an object write or delete. Returns the segment's previous content, if it was
     /// complete.
-    pub(super) fn set(&mut self, id: Uuid, place: usize, content: Option<Bytes>) -> Option<CompleteSegment> {
+    pub(super) fn set(
+        &mut self,
+        id: Uuid,
+        place: usize,
+        content: Option<Bytes>,
+    ) -> Option<CompleteSegment> {
         let (before, objects) = (self.whole.remove(&id), self.all.entry(id).or_default());
         objects[place] = content;
         if let Some(whole) = CompleteSegment::read(objects) {
@@ -78,7 +111,11 @@ impl RemoteObjects {
     /// Returns the records in a range with their epochs. Segments overlap, and after an unclean
     /// election they differ, so an offset can come several times.
     pub(super) fn records(&self, offsets: Range<i64>) -> impl Iterator<Item = (i64, i32, &Record)> {
-        let found = self.whole.values().flat_map(move |whole| whole.records.range(offsets.start..offsets.end.max(offsets.start)));
+        let found = self.whole.values().flat_map(move |whole| {
+            whole
+                .records
+                .range(offsets.start..offsets.end.max(offsets.start))
+        });
         found.map(|(&offset, (epoch, record))| (offset, *epoch, record))
     }
 }

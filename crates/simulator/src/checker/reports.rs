@@ -40,37 +40,65 @@ impl ClientReports {
         match report {
             Report::Acknowledged { place, value } => {
                 self.served.insert((place.topic.clone(), place.partition));
-                if let Some((writer, number)) = value.rsplit_once('-').filter(|_| place.topic == INPUT_TOPIC) {
+                if let Some((writer, number)) = value
+                    .rsplit_once('-')
+                    .filter(|_| place.topic == INPUT_TOPIC)
+                {
                     let number = number.parse()?;
-                    let last = self.acknowledged.insert((place.topic.clone(), place.partition, writer.to_owned()), number);
-                    require!(last < Some(number), "callbacks_come_in_order", "{value} at {place:?} came after number {last:?}");
+                    let last = self.acknowledged.insert(
+                        (place.topic.clone(), place.partition, writer.to_owned()),
+                        number,
+                    );
+                    require!(
+                        last < Some(number),
+                        "callbacks_come_in_order",
+                        "{value} at {place:?} came after number {last:?}"
+                    );
                 }
-                self.unchecked.push((place, value, "acknowledged_records_survive"));
+                self.unchecked
+                    .push((place, value, "acknowledged_records_survive"));
             }
             Report::Read { place, value } => {
                 if role == Role::Auditor {
                     self.audited.insert(place.clone());
                 } else {
-                    if self.committed.get(&(place.topic.clone(), place.partition)).is_some_and(|&committed| place.offset < committed) {
+                    if self
+                        .committed
+                        .get(&(place.topic.clone(), place.partition))
+                        .is_some_and(|&committed| place.offset < committed)
+                    {
                         self.read_again.push(place.clone());
                     }
                     self.read.insert(place.clone());
                 }
-                self.unchecked.push((place, value, "readers_see_committed_records_only"));
+                self.unchecked
+                    .push((place, value, "readers_see_committed_records_only"));
             }
-            Report::Committed(RecordPosition { topic, partition, offset }) => {
+            Report::Committed(RecordPosition {
+                topic,
+                partition,
+                offset,
+            }) => {
                 self.committed.insert((topic, partition), offset);
             }
             Report::Delivered { place, value } => {
-                self.shares.delivered.insert((place.partition, place.offset));
-                self.unchecked.push((place, value, "readers_see_committed_records_only"));
+                self.shares
+                    .delivered
+                    .insert((place.partition, place.offset));
+                self.unchecked
+                    .push((place, value, "readers_see_committed_records_only"));
             }
             Report::Accepted(place) => {
                 self.shares.accepted.insert((place.partition, place.offset));
                 self.has_accepted = true;
             }
-            Report::TransactionEnded { name, is_committed, records } => {
-                self.transactions.insert(name, if is_committed { records } else { 0 });
+            Report::TransactionEnded {
+                name,
+                is_committed,
+                records,
+            } => {
+                self.transactions
+                    .insert(name, if is_committed { records } else { 0 });
             }
         }
         Ok(())
@@ -81,45 +109,103 @@ impl ClientReports {
     pub(super) fn check_records(&mut self, ledgers: &[&ReferenceLog]) -> Result<()> {
         for (place, value, invariant) in std::mem::take(&mut self.unchecked) {
             let has_it = |ledger: &&ReferenceLog| {
-                let is_it =
-                    |offset: i64, record: &Record| (offset == place.offset || place.offset < 0) && text(record.value.as_ref()) == value;
-                ledger.records.range(place.offset..).any(|(&offset, record)| is_it(offset, record))
-                    || ledger.lost.iter().any(|(offset, record)| is_it(*offset, record))
+                let is_it = |offset: i64, record: &Record| {
+                    (offset == place.offset || place.offset < 0)
+                        && text(record.value.as_ref()) == value
+                };
+                ledger
+                    .records
+                    .range(place.offset..)
+                    .any(|(&offset, record)| is_it(offset, record))
+                    || ledger
+                        .lost
+                        .iter()
+                        .any(|(offset, record)| is_it(*offset, record))
             };
-            if !ledgers.iter().filter(|ledger| (&ledger.topic, ledger.partition) == (&place.topic, place.partition)).any(has_it) {
-                return Err(crate::violation::Violation { invariant, detail: format!("{value} was never committed at {place:?}") }.into());
+            if !ledgers
+                .iter()
+                .filter(|ledger| {
+                    (&ledger.topic, ledger.partition) == (&place.topic, place.partition)
+                })
+                .any(has_it)
+            {
+                return Err(crate::violation::Violation {
+                    invariant,
+                    detail: format!("{value} was never committed at {place:?}"),
+                }
+                .into());
             }
         }
-        for ledger in
-            ledgers.iter().filter(|ledger| !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT_TOPIC)
-        {
+        for ledger in ledgers.iter().filter(|ledger| {
+            !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT_TOPIC
+        }) {
             let duplicate = ledger.duplicate();
-            require!(duplicate.is_none(), "no_record_comes_twice", "{}-{} at {duplicate:?}", ledger.topic, ledger.partition);
+            require!(
+                duplicate.is_none(),
+                "no_record_comes_twice",
+                "{}-{} at {duplicate:?}",
+                ledger.topic,
+                ledger.partition
+            );
         }
         Ok(())
     }
 
     /// Checks the invariants that span partitions: transactions and group offsets.
     pub(super) fn check_groups(&self, ledgers: &[&ReferenceLog]) -> Result<()> {
-        let again = self.read_again.iter().find(|place| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*place.topic));
-        require!(again.is_none(), "committed_offsets_stay", "the readers got {again:?} again");
+        let again = self
+            .read_again
+            .iter()
+            .find(|place| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*place.topic));
+        require!(
+            again.is_none(),
+            "committed_offsets_stay",
+            "the readers got {again:?} again"
+        );
         let again = self.shares.acquired_again;
-        require!(again.is_none(), "accepted_records_stay_accepted", "the share group gets {again:?} of {INPUT_TOPIC} again");
+        require!(
+            again.is_none(),
+            "accepted_records_stay_accepted",
+            "the share group gets {again:?} of {INPUT_TOPIC} again"
+        );
         let mut shown: BTreeMap<String, usize> = BTreeMap::new();
-        for ledger in ledgers.iter().filter(|ledger| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic)) {
+        for ledger in ledgers
+            .iter()
+            .filter(|ledger| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic))
+        {
             let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
             let read = offsets(&self.read, ledger);
             let aborted = read.iter().find(|offset| !visible.contains_key(offset));
-            require!(aborted.is_none(), "readers_see_committed_records_only", "{topic}-{partition} at {aborted:?} is not committed");
-            let skipped = visible.range(..read.last().copied().unwrap_or(0)).find(|(offset, _)| !read.contains(offset));
-            require!(skipped.is_none(), "readers_skip_nothing", "{topic}-{partition}: {skipped:?}");
+            require!(
+                aborted.is_none(),
+                "readers_see_committed_records_only",
+                "{topic}-{partition} at {aborted:?} is not committed"
+            );
+            let skipped = visible
+                .range(..read.last().copied().unwrap_or(0))
+                .find(|(offset, _)| !read.contains(offset));
+            require!(
+                skipped.is_none(),
+                "readers_skip_nothing",
+                "{topic}-{partition}: {skipped:?}"
+            );
             let duplicate = ledger.duplicate();
-            require!(duplicate.is_none(), "exactly_once", "{topic}-{partition} has the record at {duplicate:?} twice");
-            visible.values().for_each(|record| *shown.entry(text(record.key.as_ref())).or_default() += 1);
+            require!(
+                duplicate.is_none(),
+                "exactly_once",
+                "{topic}-{partition} has the record at {duplicate:?} twice"
+            );
+            visible
+                .values()
+                .for_each(|record| *shown.entry(text(record.key.as_ref())).or_default() += 1);
         }
         for (name, &records) in &self.transactions {
             let shown = shown.get(name).copied().unwrap_or(0);
-            require!(shown == records, "transactions_are_atomic", "{name} shows {shown} records, not {records}");
+            require!(
+                shown == records,
+                "transactions_are_atomic",
+                "{name} shows {shown} records, not {records}"
+            );
         }
         Ok(())
     }
@@ -131,24 +217,47 @@ impl ClientReports {
             return Ok(());
         }
         let audited = offsets(&self.audited, ledger);
-        let missing = visible.keys().find(|&&offset| !audited.contains(&offset) && !ledger.may_be_missing(offset, &ledger.records));
-        require!(missing.is_none(), "committed_records_survive", "{topic}-{partition} does not serve {missing:?}");
+        let missing = visible.keys().find(|&&offset| {
+            !audited.contains(&offset) && !ledger.may_be_missing(offset, &ledger.records)
+        });
+        require!(
+            missing.is_none(),
+            "committed_records_survive",
+            "{topic}-{partition} does not serve {missing:?}"
+        );
         let aborted = audited.iter().find(|offset| !visible.contains_key(offset));
-        require!(aborted.is_none(), "readers_see_committed_records_only", "{topic}-{partition} serves {aborted:?}");
+        require!(
+            aborted.is_none(),
+            "readers_see_committed_records_only",
+            "{topic}-{partition} serves {aborted:?}"
+        );
         Ok(())
     }
 }
 
 fn offsets(places: &BTreeSet<RecordPosition>, ledger: &ReferenceLog) -> BTreeSet<i64> {
-    let place = |offset| RecordPosition { topic: ledger.topic.clone(), partition: ledger.partition, offset };
-    places.range(place(0)..place(i64::MAX)).map(|place| place.offset).collect()
+    let place = |offset| RecordPosition {
+        topic: ledger.topic.clone(),
+        partition: ledger.partition,
+        offset,
+    };
+    places
+        .range(place(0)..place(i64::MAX))
+        .map(|place| place.offset)
+        .collect()
 }
 
 /// Returns a value that is in the input topic but missing from the output topic.
 pub(super) fn find_uncopied_value(ledgers: &[&ReferenceLog]) -> Option<String> {
     let values = |topic: &str| -> BTreeSet<String> {
         let of_topic = ledgers.iter().filter(|ledger| ledger.topic == topic);
-        of_topic.flat_map(|ledger| ledger.visible().into_values()).map(|record| text(record.value.as_ref())).collect()
+        of_topic
+            .flat_map(|ledger| ledger.visible().into_values())
+            .map(|record| text(record.value.as_ref()))
+            .collect()
     };
-    values(INPUT_TOPIC).difference(&values(OUTPUT_TOPIC)).next().cloned()
+    values(INPUT_TOPIC)
+        .difference(&values(OUTPUT_TOPIC))
+        .next()
+        .cloned()
 }

@@ -30,14 +30,21 @@ impl Retention {
     /// Returns the first offset at or after `from` that retention must keep.
     pub(super) fn first_retained(&self, from: i64, now_ms: i64) -> i64 {
         let written = self.written.range(from..);
-        let expired = self.limits.ms.and_then(|ms| written.clone().take_while(|(_, (timestamp_ms, _))| timestamp_ms + ms <= now_ms).last());
+        let expired = self.limits.ms.and_then(|ms| {
+            written
+                .clone()
+                .take_while(|(_, (timestamp_ms, _))| timestamp_ms + ms <= now_ms)
+                .last()
+        });
         let last_needed = self.limits.bytes.and_then(|mut left| {
             written.rev().find(|(_, (_, size))| {
                 left -= size;
                 left <= 0
             })
         });
-        expired.map_or(from, |(offset, _)| offset + 1).max(last_needed.map_or(from, |(offset, _)| *offset))
+        expired
+            .map_or(from, |(offset, _)| offset + 1)
+            .max(last_needed.map_or(from, |(offset, _)| *offset))
     }
 }
 
@@ -48,11 +55,22 @@ mod tests {
     #[test]
     fn each_offset_counts_once_however_many_copies_it_has() {
         let first_retained = |ms, bytes| {
-            let mut retention = Retention { limits: Limits { ms, bytes }, ..Default::default() };
-            (0..10).chain(0..10).for_each(|offset| retention.appended(offset, offset, offset * 1000, 100));
+            let mut retention = Retention {
+                limits: Limits { ms, bytes },
+                ..Default::default()
+            };
+            (0..10)
+                .chain(0..10)
+                .for_each(|offset| retention.appended(offset, offset, offset * 1000, 100));
             retention.first_retained(0, 10_000)
         };
-        assert_eq!([None, Some(250), Some(300), Some(1001)].map(|bytes| first_retained(None, bytes)), [0, 7, 7, 0]);
-        assert_eq!([500, 5500, 20_000].map(|ms| first_retained(Some(ms), None)), [10, 5, 0]);
+        assert_eq!(
+            [None, Some(250), Some(300), Some(1001)].map(|bytes| first_retained(None, bytes)),
+            [0, 7, 7, 0]
+        );
+        assert_eq!(
+            [500, 5500, 20_000].map(|ms| first_retained(Some(ms), None)),
+            [10, 5, 0]
+        );
     }
 }

@@ -38,19 +38,39 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
     let segment = |path: PathBuf| {
         let (base_offset, suffix) = path.file_name()?.to_str()?.split_once('.')?;
         let is_swap = suffix == "log.swap";
-        (is_swap || suffix == "log").then_some((base_offset.parse::<i64>().ok()?, is_swap, path.clone()))
+        (is_swap || suffix == "log").then_some((
+            base_offset.parse::<i64>().ok()?,
+            is_swap,
+            path.clone(),
+        ))
     };
-    let mut segments: Vec<_> = list_dir(directory).into_iter().filter_map(segment).collect();
+    let mut segments: Vec<_> = list_dir(directory)
+        .into_iter()
+        .filter_map(segment)
+        .collect();
     segments.shared_sort();
-    let first = segments.iter().rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap).unwrap_or(0);
+    let first = segments
+        .iter()
+        .rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap)
+        .unwrap_or(0);
     let mut found = BTreeMap::new();
-    for (_, (_, _, path)) in segments.iter().enumerate().filter(|&(index, &(_, is_swap, _))| is_swap || index >= first) {
+    for (_, (_, _, path)) in segments
+        .iter()
+        .enumerate()
+        .filter(|&(index, &(_, is_swap, _))| is_swap || index >= first)
+    {
         let mut content = std::fs::read(path).unwrap_or_default();
-        damage.iter().for_each(|damage| damage.undo(path, &mut content));
+        damage
+            .iter()
+            .for_each(|damage| damage.undo(path, &mut content));
         let content = Bytes::from(content);
-        let wanted = Batches::new(&content).map_while(Result::ok).filter(|batch| batch.header().last_offset() >= from);
+        let wanted = Batches::new(&content)
+            .map_while(Result::ok)
+            .filter(|batch| batch.header().last_offset() >= from);
         for batch in wanted.take_while(|batch| batch.verify_crc().is_ok()) {
-            found.entry(batch.header().base_offset).or_insert_with(|| content.slice_ref(batch.bytes()));
+            found
+                .entry(batch.header().base_offset)
+                .or_insert_with(|| content.slice_ref(batch.bytes()));
         }
     }
     found
@@ -58,35 +78,70 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
 
 /// Reads a log's records starting at offset `from`.
 pub(super) fn read_records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> Records {
-    batches(directory, from, damage).values().flat_map(decode_records).filter(|(offset, _)| *offset >= from).collect()
+    batches(directory, from, damage)
+        .values()
+        .flat_map(decode_records)
+        .filter(|(offset, _)| *offset >= from)
+        .collect()
 }
 
 pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
-    let Ok(view) = BatchView::parse(batch) else { return Vec::new() };
+    let Ok(view) = BatchView::parse(batch) else {
+        return Vec::new();
+    };
     let header = view.header();
-    let records = view.records_shared(batch).map_while(Result::ok).map(|record| {
-        let kind = match (header.is_control(), header.is_transactional()) {
-            (true, _) => RecordKind::Marker { producer_id: header.producer_id, commits: record.key.as_deref() == Some(&[0, 0, 0, 1]) },
-            (false, true) => RecordKind::Transactional(header.producer_id),
-            (false, false) => RecordKind::Plain,
-        };
-        (record.offset, Record { kind, key: record.key, value: record.value })
-    });
+    let records = view
+        .records_shared(batch)
+        .map_while(Result::ok)
+        .map(|record| {
+            let kind = match (header.is_control(), header.is_transactional()) {
+                (true, _) => RecordKind::Marker {
+                    producer_id: header.producer_id,
+                    commits: record.key.as_deref() == Some(&[0, 0, 0, 1]),
+                },
+                (false, true) => RecordKind::Transactional(header.producer_id),
+                (false, false) => RecordKind::Plain,
+            };
+            (
+                record.offset,
+                Record {
+                    kind,
+                    key: record.key,
+                    value: record.value,
+                },
+            )
+        });
     records.collect()
 }
 
 /// Returns a partition's directories: the current log, a future replica, or both.
-pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, partition: i32) -> Vec<PathBuf> {
+pub(super) fn directories(
+    log_dirs: &[PathBuf],
+    topic: &str,
+    topic_id: Uuid,
+    partition: i32,
+) -> Vec<PathBuf> {
     let name = format!("{topic}-{partition}");
     let is_of_topic = |path: &PathBuf| matches_topic_id(path, topic_id);
-    let current: Vec<PathBuf> = log_dirs.iter().map(|log_dir| log_dir.join(&name)).filter(is_of_topic).collect();
+    let current: Vec<PathBuf> = log_dirs
+        .iter()
+        .map(|log_dir| log_dir.join(&name))
+        .filter(is_of_topic)
+        .collect();
     if !current.is_empty() {
         return current;
     }
     let is_copy = |path: &PathBuf| {
-        path.file_name().and_then(|it| it.to_str()).is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
+        path.file_name()
+            .and_then(|it| it.to_str())
+            .is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
     };
-    log_dirs.iter().flat_map(|log_dir| list_dir(log_dir)).filter(is_copy).filter(is_of_topic).collect()
+    log_dirs
+        .iter()
+        .flat_map(|log_dir| list_dir(log_dir))
+        .filter(is_copy)
+        .filter(is_of_topic)
+        .collect()
 }
 
 /// Returns whether a directory has this topic ID, or none yet.
@@ -98,39 +153,78 @@ pub(super) fn matches_topic_id(directory: &Path, topic_id: Uuid) -> bool {
 }
 
 pub(super) fn base_offset(segment: &Path) -> Option<i64> {
-    segment.file_name()?.to_str()?.split_once('.')?.0.parse().ok()
+    segment
+        .file_name()?
+        .to_str()?
+        .split_once('.')?
+        .0
+        .parse()
+        .ok()
 }
 
 /// Returns the base offsets of a log's segments, in ascending order.
 pub(super) fn base_offsets(directory: &Path) -> Vec<i64> {
-    let is_segment = |path: &&PathBuf| [".log", ".log.swap"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
-    list_dir(directory).iter().filter(is_segment).filter_map(|path| base_offset(path)).collect()
+    let is_segment = |path: &&PathBuf| {
+        [".log", ".log.swap"]
+            .iter()
+            .any(|suffix| path.to_string_lossy().ends_with(suffix))
+    };
+    list_dir(directory)
+        .iter()
+        .filter(is_segment)
+        .filter_map(|path| base_offset(path))
+        .collect()
 }
 
 /// Reads a log's leader epoch checkpoint as a map from start offset to epoch.
 pub(super) fn read_leader_epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTreeMap<i64, i32> {
     let path = directory.join("leader-epoch-checkpoint");
     let mut content = std::fs::read(&path).unwrap_or_default();
-    damage.iter().for_each(|damage| damage.undo(&path, &mut content));
-    let entry = |line: &str| line.split_once(' ').and_then(|(epoch, offset)| offset.parse::<i64>().ok().zip(epoch.parse::<i32>().ok()));
-    String::from_utf8_lossy(&content).lines().filter_map(entry).collect()
+    damage
+        .iter()
+        .for_each(|damage| damage.undo(&path, &mut content));
+    let entry = |line: &str| {
+        line.split_once(' ')
+            .and_then(|(epoch, offset)| offset.parse::<i64>().ok().zip(epoch.parse::<i32>().ok()))
+    };
+    String::from_utf8_lossy(&content)
+        .lines()
+        .filter_map(entry)
+        .collect()
 }
 
 /// Returns a segment's last offset, or `None` unless it ends with a complete batch.
 pub(super) fn last_offset(segment: &Path) -> Option<i64> {
     let content = std::fs::read(segment).ok()?;
     let batches: Vec<_> = Batches::new(&content).map_while(Result::ok).collect();
-    let is_whole = batches.iter().map(|batch| batch.bytes().len()).sum::<usize>() == content.len();
-    batches.last().filter(|_| is_whole).map(|batch| batch.header().last_offset())
+    let is_whole = batches
+        .iter()
+        .map(|batch| batch.bytes().len())
+        .sum::<usize>()
+        == content.len();
+    batches
+        .last()
+        .filter(|_| is_whole)
+        .map(|batch| batch.header().last_offset())
 }
 
 /// Returns the directories in which a node quarantines committed records that it truncated.
 pub(super) fn quarantine_dirs(log_dirs: &[PathBuf]) -> Vec<PathBuf> {
-    log_dirs.iter().flat_map(|log_dir| list_dir(log_dir)).map(|stray| stray.join("cut")).filter(|cut| cut.is_dir()).collect()
+    log_dirs
+        .iter()
+        .flat_map(|log_dir| list_dir(log_dir))
+        .map(|stray| stray.join("cut"))
+        .filter(|cut| cut.is_dir())
+        .collect()
 }
 
 pub(crate) fn list_dir(directory: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    let mut paths: Vec<PathBuf> = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .collect();
     paths.shared_sort();
     paths
 }

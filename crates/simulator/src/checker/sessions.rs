@@ -45,7 +45,9 @@ impl Session {
         is_on_hung_disk: impl Fn((Uuid, i32)) -> bool,
     ) -> Vec<((Uuid, i32), FetchOmission)> {
         let is_full = FULL_FETCH_EPOCHS.contains(&request.session_epoch);
-        if response.error_code != 0 || !(is_full || self.next == Some((request.session_id, request.session_epoch))) {
+        if response.error_code != 0
+            || !(is_full || self.next == Some((request.session_id, request.session_epoch)))
+        {
             *self = Session::default();
             return Vec::new();
         }
@@ -57,16 +59,33 @@ impl Session {
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let Some(wanted) = self.wanted.get_mut(&key) else { continue };
-                if data.error_code == ErrorCode::OffsetOutOfRange.code() && request.replica_state.replica_id < 0 {
+                let Some(wanted) = self.wanted.get_mut(&key) else {
+                    continue;
+                };
+                if data.error_code == ErrorCode::OffsetOutOfRange.code()
+                    && request.replica_state.replica_id < 0
+                {
                     omissions.push((key, FetchOmission::OutOfRange(wanted.offset)));
                 }
                 let can_read = data.error_code == 0 && data.diverging_epoch.epoch < 0;
-                let end = if request.isolation_level == 0 { data.high_watermark } else { data.last_stable_offset };
+                let end = if request.isolation_level == 0 {
+                    data.high_watermark
+                } else {
+                    data.last_stable_offset
+                };
                 wanted.readable_below = if can_read { end } else { 0 };
-                if let Some(records) = data.records.as_ref().and_then(|records| records.as_bytes()).filter(|bytes| !bytes.is_empty()) {
+                if let Some(records) = data
+                    .records
+                    .as_ref()
+                    .and_then(|records| records.as_bytes())
+                    .filter(|bytes| !bytes.is_empty())
+                {
                     served.push(key);
-                    omissions.extend(find_offset_gaps(wanted.offset, records).into_iter().map(|gap| (key, FetchOmission::Skipped(gap))));
+                    omissions.extend(
+                        find_offset_gaps(wanted.offset, records)
+                            .into_iter()
+                            .map(|gap| (key, FetchOmission::Skipped(gap))),
+                    );
                 }
             }
         }
@@ -75,29 +94,47 @@ impl Session {
         let max_skips = 2 * self.wanted.len() + 2;
         for (key, wanted) in &mut self.wanted {
             // A broker cannot read from a hung disk, and must keep serving its other disks.
-            let waits = wanted.offset < wanted.readable_below && !served.contains(key) && !is_on_hung_disk(*key);
-            wanted.passed_over = if waits { wanted.passed_over + usize::from(!served.is_empty()) } else { 0 };
-            omissions.extend(
-                (wanted.passed_over > max_skips)
-                    .then_some((*key, FetchOmission::Starved { offset: wanted.offset, times: wanted.passed_over })),
-            );
+            let waits = wanted.offset < wanted.readable_below
+                && !served.contains(key)
+                && !is_on_hung_disk(*key);
+            wanted.passed_over = if waits {
+                wanted.passed_over + usize::from(!served.is_empty())
+            } else {
+                0
+            };
+            omissions.extend((wanted.passed_over > max_skips).then_some((
+                *key,
+                FetchOmission::Starved {
+                    offset: wanted.offset,
+                    times: wanted.passed_over,
+                },
+            )));
         }
         omissions
     }
 
     fn apply_request(&mut self, request: &FetchRequest, is_full: bool) {
-        let before = if is_full { std::mem::take(&mut self.wanted) } else { BTreeMap::new() };
+        let before = if is_full {
+            std::mem::take(&mut self.wanted)
+        } else {
+            BTreeMap::new()
+        };
         for topic in &request.topics {
             for asked in &topic.partitions {
                 let key = (topic.topic_id, asked.partition);
-                let wanted = self.wanted.entry(key).or_insert_with(|| before.get(&key).copied().unwrap_or_default());
+                let wanted = self
+                    .wanted
+                    .entry(key)
+                    .or_insert_with(|| before.get(&key).copied().unwrap_or_default());
                 if wanted.offset != asked.fetch_offset {
                     (wanted.offset, wanted.passed_over) = (asked.fetch_offset, 0);
                 }
             }
         }
         for topic in &request.forgotten_topics_data {
-            self.wanted.retain(|(id, index), _| *id != topic.topic_id || !topic.partitions.contains(index));
+            self.wanted.retain(|(id, index), _| {
+                *id != topic.topic_id || !topic.partitions.contains(index)
+            });
         }
     }
 }
@@ -106,7 +143,10 @@ impl Session {
 /// batch, as a reader does.
 fn find_offset_gaps(mut next: i64, records: &[u8]) -> Vec<Range<i64>> {
     let mut gaps = Vec::new();
-    for batch in Batches::new(records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()) {
+    for batch in Batches::new(records)
+        .map_while(Result::ok)
+        .take_while(|batch| batch.verify_crc().is_ok())
+    {
         gaps.extend(Some(next..batch.header().base_offset).filter(|gap| !gap.is_empty()));
         next = next.max(batch.header().next_offset());
     }
@@ -123,9 +163,23 @@ mod tests {
     use super::*;
 
     /// Simulates a fetch of two partitions that returns one record, from partition `served`.
-    fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64), hung: Option<i32>) -> Vec<(i32, FetchOmission)> {
-        let asked = (0..).zip(offsets).map(|(partition, fetch_offset)| FetchPartition { partition, fetch_offset, ..Default::default() });
-        let topics = vec![FetchTopic { partitions: asked.collect(), ..Default::default() }];
+    fn fetch(
+        session: &mut Session,
+        offsets: [i64; 2],
+        (served, at): (i32, i64),
+        hung: Option<i32>,
+    ) -> Vec<(i32, FetchOmission)> {
+        let asked = (0..)
+            .zip(offsets)
+            .map(|(partition, fetch_offset)| FetchPartition {
+                partition,
+                fetch_offset,
+                ..Default::default()
+            });
+        let topics = vec![FetchTopic {
+            partitions: asked.collect(),
+            ..Default::default()
+        }];
         let mut batch = BatchBuilder::new(Compression::None).base_offset(at);
         batch.append(0, None, None, &[]).expect("appended");
         let batch = batch.finish().expect("a batch");
@@ -135,31 +189,81 @@ mod tests {
             records: (partition_index == served).then(|| batch.clone().into()),
             ..Default::default()
         };
-        let responses = vec![FetchableTopicResponse { partitions: vec![data(0), data(1)], ..Default::default() }];
-        let (request, response) = (FetchRequest { topics, ..Default::default() }, FetchResponse { responses, ..Default::default() });
+        let responses = vec![FetchableTopicResponse {
+            partitions: vec![data(0), data(1)],
+            ..Default::default()
+        }];
+        let (request, response) = (
+            FetchRequest {
+                topics,
+                ..Default::default()
+            },
+            FetchResponse {
+                responses,
+                ..Default::default()
+            },
+        );
         let omissions = session.follow(&request, &response, |(_, index)| hung == Some(index));
-        omissions.into_iter().map(|((_, index), omission)| (index, omission)).collect()
+        omissions
+            .into_iter()
+            .map(|((_, index), omission)| (index, omission))
+            .collect()
     }
 
     #[test]
     fn offsets_before_the_first_batch_are_skipped() {
         assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 3), None), []);
-        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 7), None), [(0, FetchOmission::Skipped(3..7))]);
+        assert_eq!(
+            fetch(&mut Session::default(), [3, 0], (0, 7), None),
+            [(0, FetchOmission::Skipped(3..7))]
+        );
     }
 
     #[test]
     fn partition_is_starved_only_if_never_served() {
         let mut session = Session::default();
-        assert!((0..20).all(|turn| fetch(&mut session, [(turn + 1) / 2, turn / 2], (turn as i32 % 2, turn / 2), None).is_empty()));
-        let found: Vec<_> = (10..17).flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset), None)).collect();
-        assert_eq!(found, [(1, FetchOmission::Starved { offset: 10, times: 7 })]);
+        assert!((0..20).all(|turn| {
+            fetch(
+                &mut session,
+                [(turn + 1) / 2, turn / 2],
+                (turn as i32 % 2, turn / 2),
+                None,
+            )
+            .is_empty()
+        }));
+        let found: Vec<_> = (10..17)
+            .flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset), None))
+            .collect();
+        assert_eq!(
+            found,
+            [(
+                1,
+                FetchOmission::Starved {
+                    offset: 10,
+                    times: 7
+                }
+            )]
+        );
     }
 
     #[test]
     fn only_a_partition_on_a_hung_disk_may_wait_and_only_during_the_hang() {
         let mut session = Session::default();
-        assert!((0..20).all(|offset| fetch(&mut session, [offset, 0], (0, offset), Some(1)).is_empty()));
-        let found: Vec<_> = (20..27).flat_map(|offset| fetch(&mut session, [offset, 0], (0, offset), Some(0))).collect();
-        assert_eq!(found, [(1, FetchOmission::Starved { offset: 0, times: 7 })]);
+        assert!(
+            (0..20).all(|offset| fetch(&mut session, [offset, 0], (0, offset), Some(1)).is_empty())
+        );
+        let found: Vec<_> = (20..27)
+            .flat_map(|offset| fetch(&mut session, [offset, 0], (0, offset), Some(0)))
+            .collect();
+        assert_eq!(
+            found,
+            [(
+                1,
+                FetchOmission::Starved {
+                    offset: 0,
+                    times: 7
+                }
+            )]
+        );
     }
 }

@@ -21,21 +21,43 @@ pub(super) struct ShareGroupTracker {
 
 impl ShareGroupTracker {
     /// Records an acquisition. As in Kafka, an isolated former leader may deliver from stale state.
-    pub(super) fn acquired(&mut self, partition: i32, offsets: RangeInclusive<i64>, delivery_count: i16, is_leader: bool) {
+    pub(super) fn acquired(
+        &mut self,
+        partition: i32,
+        offsets: RangeInclusive<i64>,
+        delivery_count: i16,
+        is_leader: bool,
+    ) {
         let (first, last) = offsets.clone().into_inner();
-        self.first_acquired.entry(partition).and_modify(|offset| *offset = first.min(*offset)).or_insert(first);
+        self.first_acquired
+            .entry(partition)
+            .and_modify(|offset| *offset = first.min(*offset))
+            .or_insert(first);
         if delivery_count >= DELIVERY_COUNT_LIMIT {
-            self.delivered.extend(offsets.map(|offset| (partition, offset)));
+            self.delivered
+                .extend(offsets.map(|offset| (partition, offset)));
         }
-        let again = self.accepted.range((partition, first)..=(partition, last)).next().filter(|_| is_leader);
+        let again = self
+            .accepted
+            .range((partition, first)..=(partition, last))
+            .next()
+            .filter(|_| is_leader);
         self.acquired_again = self.acquired_again.or(again.copied());
     }
 
     /// Returns a record that has not been delivered to the share group yet.
-    pub(super) fn find_undelivered<'a>(&self, ledgers: impl Iterator<Item = &'a ReferenceLog>) -> Option<PartitionOffset> {
-        ledgers.filter(|ledger| ledger.topic == INPUT_TOPIC).find_map(|ledger| {
-            let owed = ledger.records.range(self.first_acquired.get(&ledger.partition)?..);
-            owed.map(|(&offset, _)| (ledger.partition, offset)).find(|spot| !self.delivered.contains(spot))
-        })
+    pub(super) fn find_undelivered<'a>(
+        &self,
+        ledgers: impl Iterator<Item = &'a ReferenceLog>,
+    ) -> Option<PartitionOffset> {
+        ledgers
+            .filter(|ledger| ledger.topic == INPUT_TOPIC)
+            .find_map(|ledger| {
+                let owed = ledger
+                    .records
+                    .range(self.first_acquired.get(&ledger.partition)?..);
+                owed.map(|(&offset, _)| (ledger.partition, offset))
+                    .find(|spot| !self.delivered.contains(spot))
+            })
     }
 }

@@ -9,7 +9,9 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
-use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchResponse};
+use ottla_wire::protocol::messages::{
+    FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchResponse,
+};
 
 use super::sessions::{FetchOmission, Session};
 use crate::kernel::network::SocketId;
@@ -99,8 +101,10 @@ impl TrafficDecoder {
         let unfinished = &mut connection.unfinished[usize::from(is_server)];
         unfinished.extend_from_slice(bytes);
         let mut claims = Vec::new();
-        while let Some(len) =
-            unfinished.first_chunk().map(|len| u32::from_be_bytes(*len) as usize).filter(|len| unfinished.len() >= 4 + len)
+        while let Some(len) = unfinished
+            .first_chunk()
+            .map(|len| u32::from_be_bytes(*len) as usize)
+            .filter(|len| unfinished.len() >= 4 + len)
         {
             unfinished.advance(4);
             let frame = unfinished.split_to(len).freeze();
@@ -108,20 +112,29 @@ impl TrafficDecoder {
                 let mut reader = Reader::new(frame);
                 let header = decode_request_header(&mut reader)?;
                 let is = |key: &ApiKey| *key as i16 == header.request_api_key;
-                if let Some(key) = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch].into_iter().find(is) {
+                if let Some(key) = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch]
+                    .into_iter()
+                    .find(is)
+                {
                     let (version, body) = (header.request_api_version, reader.into_rest());
                     let asked = match key {
                         ApiKey::Produce => PendingRequest::Produce(body),
-                        ApiKey::Fetch => PendingRequest::Fetch(Box::new(FetchRequest::from_bytes(body, version)?)),
+                        ApiKey::Fetch => PendingRequest::Fetch(Box::new(FetchRequest::from_bytes(
+                            body, version,
+                        )?)),
                         _ => PendingRequest::ShareFetch,
                     };
                     if let PendingRequest::Fetch(request) = &asked {
                         claims.extend(observe_fetch_request(request));
                     }
-                    connection.requests.insert(header.correlation_id, (key, version, asked));
+                    connection
+                        .requests
+                        .insert(header.correlation_id, (key, version, asked));
                 }
                 claims.extend(is(&ApiKey::FetchSnapshot).then_some(Observation::WantsSnapshot));
-            } else if let Some((key, version, asked)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
+            } else if let Some((key, version, asked)) =
+                connection.requests.remove(&frame.clone().try_get_i32()?)
+            {
                 let mut reader = Reader::new(frame);
                 decode_response_header(&mut reader, key, version)?;
                 match asked {
@@ -133,11 +146,20 @@ impl TrafficDecoder {
                     }
                     PendingRequest::Fetch(request) => {
                         let response = FetchResponse::decode(&mut reader, version)?;
-                        let omissions = connection.session.follow(&request, &response, &is_on_hung_disk);
+                        let omissions =
+                            connection
+                                .session
+                                .follow(&request, &response, &is_on_hung_disk);
                         claims.extend(observe_fetch_response(&request, response));
-                        claims.extend(omissions.into_iter().map(|(key, omission)| Observation::Omitted(key, omission)));
+                        claims.extend(
+                            omissions
+                                .into_iter()
+                                .map(|(key, omission)| Observation::Omitted(key, omission)),
+                        );
                     }
-                    PendingRequest::ShareFetch => claims.extend(observe_share_fetch(&ShareFetchResponse::decode(&mut reader, version)?)),
+                    PendingRequest::ShareFetch => claims.extend(observe_share_fetch(
+                        &ShareFetchResponse::decode(&mut reader, version)?,
+                    )),
                 }
             }
         }
@@ -146,11 +168,24 @@ impl TrafficDecoder {
 }
 
 fn observe_fetch_request(request: &FetchRequest) -> Vec<Observation> {
-    let of_metadata = request.topics.iter().filter(|it| it.topic_id == METADATA_TOPIC_ID).flat_map(|it| &it.partitions);
-    let mut claims: Vec<Observation> =
-        of_metadata.map(|it| Observation::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }).collect();
+    let of_metadata = request
+        .topics
+        .iter()
+        .filter(|it| it.topic_id == METADATA_TOPIC_ID)
+        .flat_map(|it| &it.partitions);
+    let mut claims: Vec<Observation> = of_metadata
+        .map(|it| Observation::MetadataEnd {
+            offset: it.fetch_offset,
+            epoch: it.last_fetched_epoch,
+        })
+        .collect();
     let replica = &request.replica_state;
-    claims.extend((replica.replica_epoch >= 0).then_some(Observation::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }));
+    claims.extend(
+        (replica.replica_epoch >= 0).then_some(Observation::IsReplica {
+            id: replica.replica_id,
+            epoch: replica.replica_epoch,
+        }),
+    );
     claims.extend((request.session_epoch == COMPLETE_FETCH_EPOCH).then_some(Observation::Hurries));
     claims
 }
@@ -159,13 +194,26 @@ fn observe_share_fetch(response: &ShareFetchResponse) -> Vec<Observation> {
     let mut claims = Vec::new();
     for topic in &response.responses {
         for data in &topic.partitions {
-            claims.extend(data.acquired_records.iter().map(|range| Observation::Acquired {
-                key: (topic.topic_id, data.partition_index),
-                offsets: range.first_offset..=range.last_offset,
-                delivery_count: range.delivery_count,
-            }));
-            if let Some(batches) = data.records.as_ref().and_then(|records| records.as_bytes().cloned()) {
-                claims.push(Observation::Served { key: (topic.topic_id, data.partition_index), batches, aborted: None, is_shared: true });
+            claims.extend(
+                data.acquired_records
+                    .iter()
+                    .map(|range| Observation::Acquired {
+                        key: (topic.topic_id, data.partition_index),
+                        offsets: range.first_offset..=range.last_offset,
+                        delivery_count: range.delivery_count,
+                    }),
+            );
+            if let Some(batches) = data
+                .records
+                .as_ref()
+                .and_then(|records| records.as_bytes().cloned())
+            {
+                claims.push(Observation::Served {
+                    key: (topic.topic_id, data.partition_index),
+                    batches,
+                    aborted: None,
+                    is_shared: true,
+                });
             }
         }
     }
@@ -175,7 +223,11 @@ fn observe_share_fetch(response: &ShareFetchResponse) -> Vec<Observation> {
 fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Vec<Observation> {
     let mut claims = Vec::new();
     for topic in response.responses {
-        for data in topic.partitions.iter().filter(|data| data.error_code == 0 && data.high_watermark > 0) {
+        for data in topic
+            .partitions
+            .iter()
+            .filter(|data| data.error_code == 0 && data.high_watermark > 0)
+        {
             claims.push(match topic.topic_id {
                 METADATA_TOPIC_ID => Observation::MetadataHighWatermark(data.high_watermark),
                 topic_id => Observation::HighWatermark {
@@ -185,11 +237,23 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
                     log_start_offset: data.log_start_offset,
                 },
             });
-            let batches = data.records.as_ref().and_then(|records| records.as_bytes().cloned());
+            let batches = data
+                .records
+                .as_ref()
+                .and_then(|records| records.as_bytes().cloned());
             if let Some(batches) = batches.filter(|_| request.replica_state.replica_id < 0) {
-                let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.producer_id, it.first_offset));
+                let aborted = data
+                    .aborted_transactions
+                    .iter()
+                    .flatten()
+                    .map(|it| (it.producer_id, it.first_offset));
                 let aborted = (request.isolation_level == 1).then(|| aborted.collect());
-                claims.push(Observation::Served { key: (topic.topic_id, data.partition_index), batches, aborted, is_shared: false });
+                claims.push(Observation::Served {
+                    key: (topic.topic_id, data.partition_index),
+                    batches,
+                    aborted,
+                    is_shared: false,
+                });
             }
         }
     }
@@ -198,13 +262,35 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
 
 fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Observation>> {
     let mut claims = Vec::new();
-    for topic in response.responses.into_iter().filter(|_| request.acks == -1) {
-        let asked = request.topic_data.iter().filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
-        for answer in topic.partition_responses.iter().filter(|answer| answer.error_code == 0) {
-            let data = asked.clone().flat_map(|asked| &asked.partition_data).find(|data| data.index == answer.index);
-            let batch = data.and_then(|data| data.records.as_ref()?.as_bytes().cloned()).context("an answer to no batch")?;
+    for topic in response
+        .responses
+        .into_iter()
+        .filter(|_| request.acks == -1)
+    {
+        let asked = request
+            .topic_data
+            .iter()
+            .filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
+        for answer in topic
+            .partition_responses
+            .iter()
+            .filter(|answer| answer.error_code == 0)
+        {
+            let data = asked
+                .clone()
+                .flat_map(|asked| &asked.partition_data)
+                .find(|data| data.index == answer.index);
+            let batch = data
+                .and_then(|data| data.records.as_ref()?.as_bytes().cloned())
+                .context("an answer to no batch")?;
             let (topic, topic_id) = (topic.name.clone(), topic.topic_id);
-            claims.push(Observation::Acknowledged { topic, topic_id, partition: answer.index, base_offset: answer.base_offset, batch });
+            claims.push(Observation::Acknowledged {
+                topic,
+                topic_id,
+                partition: answer.index,
+                base_offset: answer.base_offset,
+                batch,
+            });
         }
     }
     Ok(claims)

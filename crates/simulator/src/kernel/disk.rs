@@ -65,7 +65,10 @@ enum Content {
     Directory(BTreeMap<OsString, Inode>),
     /// A hard link to the real file, plus its last synced content if it is dirty. The link keeps
     /// unlinked files alive without using up file descriptors.
-    File { real: PathBuf, synced: Option<Vec<u8>> },
+    File {
+        real: PathBuf,
+        synced: Option<Vec<u8>>,
+    },
 }
 
 struct Node {
@@ -106,7 +109,15 @@ pub(crate) struct Disk {
 impl Disk {
     pub(super) fn new(root: PathBuf) -> io::Result<Disk> {
         let (nodes, by_real_inode, unsynced) = Default::default();
-        let mut disk = Disk { root, health: Health::Good, nodes, by_real_inode, unsynced, bad_blocks: Vec::new(), moment: 0 };
+        let mut disk = Disk {
+            root,
+            health: Health::Good,
+            nodes,
+            by_real_inode,
+            unsynced,
+            bad_blocks: Vec::new(),
+            moment: 0,
+        };
         disk.restore(&DiskImage::default())?;
         Ok(disk)
     }
@@ -125,7 +136,10 @@ impl Disk {
     }
 
     fn name(&self, path: &Path) -> io::Result<EntryName> {
-        let name = path.parent().and_then(|parent| self.inode(parent)).zip(path.file_name().map(OsString::from));
+        let name = path
+            .parent()
+            .and_then(|parent| self.inode(parent))
+            .zip(path.file_name().map(OsString::from));
         name.ok_or_else(|| io::Error::other(format!("{} is not on the disk", path.display())))
     }
 
@@ -143,8 +157,14 @@ impl Disk {
                 Content::File { real, synced: None }
             }
         };
-        self.nodes.push(Node { content, modified_ns, written_at: 0, synced_at: 0 });
-        self.by_real_inode.insert(metadata.ino(), self.nodes.len() - 1);
+        self.nodes.push(Node {
+            content,
+            modified_ns,
+            written_at: 0,
+            synced_at: 0,
+        });
+        self.by_real_inode
+            .insert(metadata.ino(), self.nodes.len() - 1);
         Ok(self.nodes.len() - 1)
     }
 
@@ -160,7 +180,10 @@ impl Disk {
     }
 
     pub(super) fn renamed(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        self.change(vec![(self.name(from)?, None), (self.name(to)?, self.inode(to))]);
+        self.change(vec![
+            (self.name(from)?, None),
+            (self.name(to)?, self.inode(to)),
+        ]);
         Ok(())
     }
 
@@ -178,7 +201,11 @@ impl Disk {
         let at = self.tick();
         let node = &mut self.nodes[inode];
         (node.written_at, node.modified_ns) = (at, now_ns);
-        if let Content::File { real, synced: synced @ None } = &mut node.content {
+        if let Content::File {
+            real,
+            synced: synced @ None,
+        } = &mut node.content
+        {
             *synced = Some(fs::read(real)?);
         }
         Ok(())
@@ -188,29 +215,57 @@ impl Disk {
     pub(crate) fn overwrite(&mut self, path: &Path, beginning: &[u8]) -> io::Result<()> {
         match self.inode(path).map(|inode| &mut self.nodes[inode].content) {
             Some(Content::File { real, synced }) => {
-                synced.iter_mut().flatten().zip(beginning).for_each(|(byte, new)| *byte = *new);
-                File::options().write(true).open(real)?.write_all_at(beginning, 0)
+                synced
+                    .iter_mut()
+                    .flatten()
+                    .zip(beginning)
+                    .for_each(|(byte, new)| *byte = *new);
+                File::options()
+                    .write(true)
+                    .open(real)?
+                    .write_all_at(beginning, 0)
             }
-            _ => Err(io::Error::other(format!("{} is not a file on the disk", path.display()))),
+            _ => Err(io::Error::other(format!(
+                "{} is not a file on the disk",
+                path.display()
+            ))),
         }
     }
 
     pub(crate) fn add_bad_block(&mut self, path: &Path, position: u64) -> io::Result<Rc<BadBlock>> {
-        let block = Rc::new(BadBlock { file: Cell::new(Some(fs::metadata(path)?.ino())), position });
+        let block = Rc::new(BadBlock {
+            file: Cell::new(Some(fs::metadata(path)?.ino())),
+            position,
+        });
         self.bad_blocks.push(Rc::clone(&block));
         Ok(block)
     }
 
     fn bad_blocks_of(&self, inode: Inode) -> impl Iterator<Item = &Rc<BadBlock>> {
-        self.bad_blocks.iter().filter(move |block| block.file.get().and_then(|real| self.to_simulated_inode(real)) == Some(inode))
+        self.bad_blocks.iter().filter(move |block| {
+            block
+                .file
+                .get()
+                .and_then(|real| self.to_simulated_inode(real))
+                == Some(inode)
+        })
     }
 
     pub(super) fn is_unreadable(&self, inode: Inode, bytes: Range<u64>) -> bool {
-        self.bad_blocks_of(inode).any(|block| block.position < bytes.end && bytes.start < block.position + BLOCK_BYTES as u64)
+        self.bad_blocks_of(inode).any(|block| {
+            block.position < bytes.end && bytes.start < block.position + BLOCK_BYTES as u64
+        })
     }
 
-    pub(super) fn before_truncation(&mut self, inode: Inode, len: u64, now_ns: u64) -> io::Result<()> {
-        self.bad_blocks_of(inode).filter(|block| block.position >= len).for_each(|block| block.clear());
+    pub(super) fn before_truncation(
+        &mut self,
+        inode: Inode,
+        len: u64,
+        now_ns: u64,
+    ) -> io::Result<()> {
+        self.bad_blocks_of(inode)
+            .filter(|block| block.position >= len)
+            .for_each(|block| block.clear());
         self.before_write(inode, now_ns)
     }
 
@@ -231,11 +286,17 @@ impl Disk {
         for inode in only.map_or(0..self.nodes.len(), |inode| inode..inode + 1) {
             match &self.nodes[inode].content {
                 Content::Directory(_) => nodes.push((inode, None)),
-                Content::File { real, synced: Some(_) } => nodes.push((inode, Some(fs::read(real)?))),
+                Content::File {
+                    real,
+                    synced: Some(_),
+                } => nodes.push((inode, Some(fs::read(real)?))),
                 Content::File { synced: None, .. } => {}
             }
         }
-        Ok(PendingSync { at: self.tick(), nodes })
+        Ok(PendingSync {
+            at: self.tick(),
+            nodes,
+        })
     }
 
     pub(super) fn end_sync(&mut self, sync: PendingSync) {
@@ -253,7 +314,11 @@ impl Disk {
         }
         if !directories.is_empty() {
             self.persist_dir_changes(|change| {
-                change.at < sync.at && change.names.iter().any(|((parent, _), _)| directories.contains(parent))
+                change.at < sync.at
+                    && change
+                        .names
+                        .iter()
+                        .any(|((parent, _), _)| directories.contains(parent))
             });
         }
     }
@@ -290,24 +355,37 @@ impl Disk {
         let mut image = DiskImage::default();
         let (mut open, mut bad_blocks) = (vec![(PathBuf::new(), 0)], Vec::new());
         while let Some((path, inode)) = open.pop() {
-            bad_blocks.extend(self.bad_blocks_of(inode).map(|block| (self.root.join(&path), Rc::clone(block))));
+            bad_blocks.extend(
+                self.bad_blocks_of(inode)
+                    .map(|block| (self.root.join(&path), Rc::clone(block))),
+            );
             let content = match &self.nodes[inode].content {
                 Content::Directory(names) => {
                     open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
                     None
                 }
                 Content::File { real, synced: None } => Some(fs::read(real)?),
-                Content::File { synced: Some(synced), .. } if loses_all_content => Some(synced.clone()),
-                Content::File { real, synced: Some(synced) } => Some(simulate_torn_write(synced, fs::read(real)?, random)),
+                Content::File {
+                    synced: Some(synced),
+                    ..
+                } if loses_all_content => Some(synced.clone()),
+                Content::File {
+                    real,
+                    synced: Some(synced),
+                } => Some(simulate_torn_write(synced, fs::read(real)?, random)),
             };
             if inode != 0 {
-                image.0.insert(path, (content, self.nodes[inode].modified_ns));
+                image
+                    .0
+                    .insert(path, (content, self.nodes[inode].modified_ns));
             }
         }
         self.restore(&image)?;
         for (path, block) in bad_blocks {
             let file = fs::metadata(path)?;
-            block.file.set((block.position < file.len()).then_some(file.ino()));
+            block
+                .file
+                .set((block.position < file.len()).then_some(file.ino()));
             self.bad_blocks.push(block);
         }
         Ok(())
@@ -321,9 +399,20 @@ impl Disk {
             for entry in fs::read_dir(self.root.join(&directory))? {
                 let entry = entry?;
                 let path = directory.join(entry.file_name());
-                let content = if entry.file_type()?.is_dir() { None } else { Some(fs::read(entry.path())?) };
+                let content = if entry.file_type()?.is_dir() {
+                    None
+                } else {
+                    Some(fs::read(entry.path())?)
+                };
                 open.extend(content.is_none().then(|| path.clone()));
-                image.0.insert(path, (content, self.inode(&entry.path()).map_or(0, |inode| self.nodes[inode].modified_ns)));
+                image.0.insert(
+                    path,
+                    (
+                        content,
+                        self.inode(&entry.path())
+                            .map_or(0, |inode| self.nodes[inode].modified_ns),
+                    ),
+                );
             }
         }
         Ok(image)
@@ -359,7 +448,9 @@ fn simulate_torn_write(synced: &[u8], mut written: Vec<u8>, random: &mut Random)
         0 => synced.to_vec(),
         1 => written,
         2 => {
-            written.truncate(random.below(written.len() as u64 + 1) as usize / SECTOR_BYTES * SECTOR_BYTES);
+            written.truncate(
+                random.below(written.len() as u64 + 1) as usize / SECTOR_BYTES * SECTOR_BYTES,
+            );
             written.extend(synced.iter().skip(written.len()));
             written
         }
@@ -368,7 +459,10 @@ fn simulate_torn_write(synced: &[u8], mut written: Vec<u8>, random: &mut Random)
         _ => {
             let mut left = synced.to_vec();
             left.resize(written.len(), 0);
-            for (sector, new) in left.chunks_mut(SECTOR_BYTES).zip(written.chunks(SECTOR_BYTES)) {
+            for (sector, new) in left
+                .chunks_mut(SECTOR_BYTES)
+                .zip(written.chunks(SECTOR_BYTES))
+            {
                 if random.one_in(2) {
                     sector.copy_from_slice(new);
                 }
@@ -388,12 +482,14 @@ mod tests {
             fs::write(&path, "").expect("created");
             disk.created(&path, 0).expect("noted");
         }
-        disk.before_write(disk.inode(&path).expect("known"), 0).expect("noted");
+        disk.before_write(disk.inode(&path).expect("known"), 0)
+            .expect("noted");
         fs::write(path, content).expect("written");
     }
 
     fn begin_sync(disk: &mut Disk, name: &str) -> PendingSync {
-        disk.begin_sync(disk.inode(&disk.root.join(name))).expect("read")
+        disk.begin_sync(disk.inode(&disk.root.join(name)))
+            .expect("read")
     }
 
     fn sync(disk: &mut Disk, name: &str) {
@@ -415,11 +511,25 @@ mod tests {
             work(&mut disk);
             disk.cut_power(&mut Random::new(seed)).expect("cut");
             let file = |(path, (content, _)): (PathBuf, (Option<Vec<u8>>, u64))| {
-                format!("{}={}", path.display(), String::from_utf8_lossy(&content.unwrap_or_default()))
+                format!(
+                    "{}={}",
+                    path.display(),
+                    String::from_utf8_lossy(&content.unwrap_or_default())
+                )
             };
-            disk.image().expect("read").0.into_iter().map(file).collect::<Vec<_>>().join(" ")
+            disk.image()
+                .expect("read")
+                .0
+                .into_iter()
+                .map(file)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
-        (0..200).map(outcome).collect::<BTreeSet<_>>().into_iter().collect()
+        (0..200)
+            .map(outcome)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect()
     }
 
     #[test]
@@ -456,6 +566,16 @@ mod tests {
             write(disk, "a", "");
             write(disk, "c", "");
         });
-        assert_eq!(found, ["a= b=old", "a= b=old c=", "a=old", "a=old c=", "b=old", "b=old c="]);
+        assert_eq!(
+            found,
+            [
+                "a= b=old",
+                "a= b=old c=",
+                "a=old",
+                "a=old c=",
+                "b=old",
+                "b=old c="
+            ]
+        );
     }
 }

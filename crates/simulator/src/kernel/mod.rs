@@ -148,7 +148,12 @@ impl Kernel {
             host,
             directory: program.directory.clone(),
             first_thread: tracee,
-            threads: vec![Thread { tracee, registers: tracee.registers()?, next: NextAction::Run, wait: None }],
+            threads: vec![Thread {
+                tracee,
+                registers: tracee.registers()?,
+                next: NextAction::Run,
+                wait: None,
+            }],
             clock: vdso::Clock::install(tracee, WALL_OFFSET_NS)?,
             descriptors: BTreeMap::new(),
             pollers: Vec::new(),
@@ -166,7 +171,9 @@ impl Kernel {
     }
 
     pub(crate) fn is_paused(&self, id: ProcessId) -> bool {
-        self.processes.get(&id).is_some_and(|process| process.is_paused)
+        self.processes
+            .get(&id)
+            .is_some_and(|process| process.is_paused)
     }
 
     pub(crate) fn set_paused(&mut self, id: ProcessId, is_paused: bool) {
@@ -177,10 +184,14 @@ impl Kernel {
 
     /// Sends SIGTERM.
     pub(crate) fn terminate(&mut self, id: ProcessId) -> Result<()> {
-        let Some(process) = self.processes.get_mut(&id) else { return Ok(()) };
+        let Some(process) = self.processes.get_mut(&id) else {
+            return Ok(());
+        };
         if process.first_thread.has_signal_handler(Signal::SIGTERM)? {
             process.pending_signal = Some(Signal::SIGTERM);
-            process.wake(1, |wait| matches!(wait, WaitCondition::Futex { .. } | WaitCondition::Poller(_)));
+            process.wake(1, |wait| {
+                matches!(wait, WaitCondition::Futex { .. } | WaitCondition::Poller(_))
+            });
         } else {
             self.end(id, ProcessExit::Signal(Signal::SIGTERM));
         }
@@ -193,14 +204,23 @@ impl Kernel {
     }
 
     pub(crate) fn cut_power(&mut self, host: Host, disks: &[DiskId]) -> Result<()> {
-        let on_host: Vec<ProcessId> = self.processes.iter().filter(|(_, process)| process.host == host).map(|(&id, _)| id).collect();
+        let on_host: Vec<ProcessId> = self
+            .processes
+            .iter()
+            .filter(|(_, process)| process.host == host)
+            .map(|(&id, _)| id)
+            .collect();
         on_host.into_iter().for_each(|id| self.kill(id));
         self.network.cut_power(host);
-        disks.iter().try_for_each(|&disk| Ok(self.disks[disk].cut_power(&mut self.random)?))
+        disks
+            .iter()
+            .try_for_each(|&disk| Ok(self.disks[disk].cut_power(&mut self.random)?))
     }
 
     fn end(&mut self, id: ProcessId, end: ProcessExit) {
-        let Some(process) = self.processes.remove(&id) else { return };
+        let Some(process) = self.processes.remove(&id) else {
+            return;
+        };
         for descriptor in process.descriptors.values() {
             if let Descriptor::Socket(socket) = *descriptor {
                 self.socket_owners.remove(&socket);
@@ -220,7 +240,11 @@ impl Kernel {
                 return Ok(None);
             }
             for socket in std::mem::take(&mut self.network.changed) {
-                if let Some(process) = self.socket_owners.get(&socket).and_then(|owner| self.processes.get_mut(owner)) {
+                if let Some(process) = self
+                    .socket_owners
+                    .get(&socket)
+                    .and_then(|owner| self.processes.get_mut(owner))
+                {
                     process.signal_edge(&Descriptor::Socket(socket));
                 } else if self.network.is_internal_server_socket(socket) {
                     self.events.push_back(Event::Arrived(socket));
@@ -232,8 +256,15 @@ impl Kernel {
             match self.choose() {
                 Some((process, thread)) => self.step_thread(process, thread)?,
                 None => {
-                    let waits = self.processes.values().flat_map(|process| &process.threads).filter_map(|thread| thread.wait);
-                    let next_ns = waits.map(|(_, until_ns)| until_ns).chain(self.network.next_arrival_ns()).fold(deadline_ns, u64::min);
+                    let waits = self
+                        .processes
+                        .values()
+                        .flat_map(|process| &process.threads)
+                        .filter_map(|thread| thread.wait);
+                    let next_ns = waits
+                        .map(|(_, until_ns)| until_ns)
+                        .chain(self.network.next_arrival_ns())
+                        .fold(deadline_ns, u64::min);
                     self.advance_to(next_ns);
                 }
             }
@@ -243,19 +274,41 @@ impl Kernel {
     fn advance_to(&mut self, now_ns: u64) {
         self.now_ns = self.now_ns.max(now_ns);
         self.network.deliver(self.now_ns);
-        for thread in self.processes.values_mut().flat_map(|process| &mut process.threads) {
-            thread.wait.take_if(|(_, until_ns)| *until_ns <= self.now_ns);
+        for thread in self
+            .processes
+            .values_mut()
+            .flat_map(|process| &mut process.threads)
+        {
+            thread
+                .wait
+                .take_if(|(_, until_ns)| *until_ns <= self.now_ns);
         }
     }
 
     /// Picks the next thread to run: usually the previous one, while it is runnable.
     fn choose(&mut self) -> Option<(ProcessId, usize)> {
-        let awake = self.processes.get(&self.current.0).filter(|process| !process.is_paused);
-        let goes_on = awake.and_then(|process| process.threads.get(self.current.1)).is_some_and(|thread| thread.wait.is_none());
+        let awake = self
+            .processes
+            .get(&self.current.0)
+            .filter(|process| !process.is_paused);
+        let goes_on = awake
+            .and_then(|process| process.threads.get(self.current.1))
+            .is_some_and(|thread| thread.wait.is_none());
         if (std::mem::take(&mut self.has_acted) && self.random.one_in(8)) || !goes_on {
             let mut ready = Vec::new();
-            for (&id, process) in self.processes.iter().filter(|(_, process)| !process.is_paused) {
-                ready.extend(process.threads.iter().enumerate().filter(|(_, thread)| thread.wait.is_none()).map(|(index, _)| (id, index)));
+            for (&id, process) in self
+                .processes
+                .iter()
+                .filter(|(_, process)| !process.is_paused)
+            {
+                ready.extend(
+                    process
+                        .threads
+                        .iter()
+                        .enumerate()
+                        .filter(|(_, thread)| thread.wait.is_none())
+                        .map(|(index, _)| (id, index)),
+                );
             }
             self.current = *ready.get(self.random.below(ready.len().max(1) as u64) as usize)?;
         }
@@ -288,15 +341,26 @@ impl Kernel {
             StopReason::Call => thread.registers = tracee.registers()?,
             StopReason::Cloned(new) => {
                 thread.next = NextAction::Run;
-                process.threads.push(Thread { tracee: new, registers: new.registers()?, next: NextAction::Run, wait: None });
+                process.threads.push(Thread {
+                    tracee: new,
+                    registers: new.registers()?,
+                    next: NextAction::Run,
+                    wait: None,
+                });
             }
-            StopReason::Signal(Signal::SIGTERM) => thread.next = NextAction::Handle(Signal::SIGTERM),
+            StopReason::Signal(Signal::SIGTERM) => {
+                thread.next = NextAction::Handle(Signal::SIGTERM)
+            }
             StopReason::Signal(signal) => self.end(id, ProcessExit::Signal(signal)),
             StopReason::Exited => {
                 process.threads.remove(index);
                 // The real kernel has cleared the futex word that threads joining this one wait on.
                 let memory = process.first_thread;
-                let has_changed = |address, value| memory.read(address).is_ok_and(|word| u32::from_le_bytes(word) != value);
+                let has_changed = |address, value| {
+                    memory
+                        .read(address)
+                        .is_ok_and(|word| u32::from_le_bytes(word) != value)
+                };
                 process.wake(usize::MAX, |wait| matches!(wait, WaitCondition::Futex { address, value } if has_changed(address, value)));
             }
         }

@@ -65,8 +65,10 @@ impl Socket {
     /// Returns the socket's current `epoll` readiness flags.
     pub(super) fn readiness(&self) -> u32 {
         let only_if = |holds: bool, events: i32| if holds { events as u32 } else { 0 };
-        only_if(!self.received.is_empty() || !self.backlog.is_empty(), libc::EPOLLIN)
-            | only_if(self.is_connected(), libc::EPOLLOUT)
+        only_if(
+            !self.received.is_empty() || !self.backlog.is_empty(),
+            libc::EPOLLIN,
+        ) | only_if(self.is_connected(), libc::EPOLLOUT)
             | only_if(self.has_ended(), libc::EPOLLIN | libc::EPOLLRDHUP)
             | only_if(self.state == State::Failed, libc::EPOLLOUT | libc::EPOLLHUP)
             | only_if(self.error != 0, libc::EPOLLERR)
@@ -103,14 +105,51 @@ pub(crate) struct Network {
 impl Network {
     pub(super) fn new(random: Random) -> Network {
         let (sockets, listeners, sending, changed, cut, rejecting, powerless) = Default::default();
-        Network { sockets, listeners, sending, changed, cut, rejecting, powerless, served_host: None, max_latency_ns: 1_000_000, random }
+        Network {
+            sockets,
+            listeners,
+            sending,
+            changed,
+            cut,
+            rejecting,
+            powerless,
+            served_host: None,
+            max_latency_ns: 1_000_000,
+            random,
+        }
     }
 
     pub(super) fn open(&mut self, host: Host) -> SocketId {
-        let local = SocketAddrV4::new(address_of(host), 32768 + (self.sockets.len() % 28000) as u16);
-        let (remote, peer, is_server, error, backlog, received, has_end, under_way, stalled_until_ns) = Default::default();
+        let local = SocketAddrV4::new(
+            address_of(host),
+            32768 + (self.sockets.len() % 28000) as u16,
+        );
+        let (
+            remote,
+            peer,
+            is_server,
+            error,
+            backlog,
+            received,
+            has_end,
+            under_way,
+            stalled_until_ns,
+        ) = Default::default();
         let state = State::New;
-        let socket = Socket { host, state, local, remote, peer, is_server, error, backlog, received, has_end, under_way, stalled_until_ns };
+        let socket = Socket {
+            host,
+            state,
+            local,
+            remote,
+            peer,
+            is_server,
+            error,
+            backlog,
+            received,
+            has_end,
+            under_way,
+            stalled_until_ns,
+        };
         self.sockets.push(socket);
         self.sockets.len() - 1
     }
@@ -126,7 +165,14 @@ impl Network {
 
     pub(super) fn bind(&mut self, id: SocketId, address: SocketAddrV4) -> Result<(), i32> {
         let socket = &mut self.sockets[id];
-        let local = SocketAddrV4::new(*socket.local.ip(), if address.port() == 0 { socket.local.port() } else { address.port() });
+        let local = SocketAddrV4::new(
+            *socket.local.ip(),
+            if address.port() == 0 {
+                socket.local.port()
+            } else {
+                address.port()
+            },
+        );
         if !address.ip().is_unspecified() && address.ip() != local.ip() {
             return Err(libc::EADDRNOTAVAIL);
         }
@@ -150,7 +196,11 @@ impl Network {
     pub(super) fn send(&mut self, id: SocketId, mut bytes: Vec<u8>, now_ns: u64) {
         if bytes.len() > 1 && self.random.one_in(32) {
             let rest = bytes.split_off(1 + self.random.below(bytes.len() as u64 - 1) as usize);
-            self.transmit(id, Segment::Data(std::mem::replace(&mut bytes, rest)), now_ns);
+            self.transmit(
+                id,
+                Segment::Data(std::mem::replace(&mut bytes, rest)),
+                now_ns,
+            );
         }
         self.transmit(id, Segment::Data(bytes), now_ns);
     }
@@ -167,9 +217,19 @@ impl Network {
         match std::mem::replace(&mut socket.state, State::Closed) {
             State::Listening => {
                 self.listeners.remove(&socket.local);
-                std::mem::take(&mut socket.backlog).into_iter().for_each(|waiting| self.close(waiting, now_ns));
+                std::mem::take(&mut socket.backlog)
+                    .into_iter()
+                    .for_each(|waiting| self.close(waiting, now_ns));
             }
-            State::Connected => self.transmit(id, if has_unread { Segment::Reset } else { Segment::End }, now_ns),
+            State::Connected => self.transmit(
+                id,
+                if has_unread {
+                    Segment::Reset
+                } else {
+                    Segment::End
+                },
+                now_ns,
+            ),
             State::Connecting => socket.under_way.clear(),
             State::New | State::Failed | State::Closed => {}
         }
@@ -178,20 +238,41 @@ impl Network {
     /// Drops a host's unsent data. Its sockets must already be closed.
     pub(super) fn cut_power(&mut self, host: Host) {
         self.powerless.insert(host);
-        self.sockets.iter_mut().filter(|socket| socket.host == host).for_each(|socket| socket.under_way.clear());
+        self.sockets
+            .iter_mut()
+            .filter(|socket| socket.host == host)
+            .for_each(|socket| socket.under_way.clear());
     }
 
     pub(crate) fn connections(&self) -> Vec<Connection> {
-        let accepted = self.sockets.iter().enumerate().filter(|(_, socket)| socket.is_server && socket.is_connected());
+        let accepted = self
+            .sockets
+            .iter()
+            .enumerate()
+            .filter(|(_, socket)| socket.is_server && socket.is_connected());
         let connection = |(server, socket): (SocketId, &Socket)| {
-            let client = socket.peer.filter(|&client| self.sockets[client].is_connected())?;
-            Some(Connection { client, server, from: self.sockets[client].host, to: socket.host, port: socket.local.port() })
+            let client = socket
+                .peer
+                .filter(|&client| self.sockets[client].is_connected())?;
+            Some(Connection {
+                client,
+                server,
+                from: self.sockets[client].host,
+                to: socket.host,
+                port: socket.local.port(),
+            })
         };
         accepted.filter_map(connection).collect()
     }
 
     /// Opens a connection from the simulator itself and sends `bytes`.
-    pub(crate) fn call(&mut self, from: Host, to: SocketAddrV4, bytes: Vec<u8>, now_ns: u64) -> SocketId {
+    pub(crate) fn call(
+        &mut self,
+        from: Host,
+        to: SocketAddrV4,
+        bytes: Vec<u8>,
+        now_ns: u64,
+    ) -> SocketId {
         let id = self.open(from);
         self.connect(id, to, now_ns);
         self.send(id, bytes, now_ns);
@@ -217,12 +298,17 @@ impl Network {
     }
 
     pub(crate) fn remote_host(&self, id: SocketId) -> Option<Host> {
-        self.sockets[id].remote.map(|remote| remote.ip().octets()[3])
+        self.sockets[id]
+            .remote
+            .map(|remote| remote.ip().octets()[3])
     }
 
     /// Drains the bytes received by the in-simulator server. Also returns whether it reached EOF.
     pub(crate) fn take_received(&mut self, id: SocketId) -> (Vec<u8>, bool) {
-        (std::mem::take(&mut self.sockets[id].received).into(), self.sockets[id].has_ended())
+        (
+            std::mem::take(&mut self.sockets[id].received).into(),
+            self.sockets[id].has_ended(),
+        )
     }
 
     pub(crate) fn reply(&mut self, id: SocketId, bytes: Vec<u8>, now_ns: u64) {
@@ -259,7 +345,8 @@ impl Network {
     fn transmit(&mut self, id: SocketId, segment: Segment, now_ns: u64) {
         // Rounding arrival times lets segments arrive together, which saves wake-ups.
         const STEP_NS: u64 = 100_000;
-        let arrives_ns = (now_ns + self.random.below(self.max_latency_ns)).next_multiple_of(STEP_NS);
+        let arrives_ns =
+            (now_ns + self.random.below(self.max_latency_ns)).next_multiple_of(STEP_NS);
         self.sockets[id].under_way.push_back((arrives_ns, segment));
         self.sending.insert(id);
     }
@@ -269,22 +356,31 @@ impl Network {
         let socket = &self.sockets[id];
         let (arrives_ns, _) = socket.under_way.front()?;
         let to = self.remote_host(id).unwrap_or(socket.host);
-        let passes = !self.cut.contains(&(socket.host, to)) && !self.powerless.contains(&to) && socket.stalled_until_ns != u64::MAX;
+        let passes = !self.cut.contains(&(socket.host, to))
+            && !self.powerless.contains(&to)
+            && socket.stalled_until_ns != u64::MAX;
         passes.then_some(socket.stalled_until_ns.max(*arrives_ns))
     }
 
     pub(super) fn next_arrival_ns(&self) -> Option<u64> {
-        self.sending.iter().filter_map(|&id| self.socket_next_arrival_ns(id)).min()
+        self.sending
+            .iter()
+            .filter_map(|&id| self.socket_next_arrival_ns(id))
+            .min()
     }
 
     pub(super) fn deliver(&mut self, now_ns: u64) {
         for id in self.sending.clone() {
-            while self.socket_next_arrival_ns(id).is_some_and(|arrives_ns| arrives_ns <= now_ns)
+            while self
+                .socket_next_arrival_ns(id)
+                .is_some_and(|arrives_ns| arrives_ns <= now_ns)
                 && let Some((_, segment)) = self.sockets[id].under_way.pop_front()
             {
                 self.on_segment_arrival(id, segment, now_ns);
             }
-            if self.sockets[id].under_way.is_empty() || self.sockets[id].stalled_until_ns == u64::MAX {
+            if self.sockets[id].under_way.is_empty()
+                || self.sockets[id].stalled_until_ns == u64::MAX
+            {
                 self.sending.remove(&id);
             }
         }
@@ -294,7 +390,9 @@ impl Network {
         if let Segment::Connect(address) = segment {
             return self.accept(from, address, now_ns);
         }
-        let Some(to) = self.sockets[from].peer else { return };
+        let Some(to) = self.sockets[from].peer else {
+            return;
+        };
         let socket = &mut self.sockets[to];
         match (segment, socket.state) {
             (Segment::Reset, _) => self.fail(to, libc::ECONNRESET),
@@ -308,7 +406,11 @@ impl Network {
 
     fn accept(&mut self, client: SocketId, address: SocketAddrV4, now_ns: u64) {
         let (from, to) = (self.sockets[client].host, address.ip().octets()[3]);
-        let Some(&listener) = self.listeners.get(&address).filter(|_| !self.rejecting.contains(&(from, to))) else {
+        let Some(&listener) = self
+            .listeners
+            .get(&address)
+            .filter(|_| !self.rejecting.contains(&(from, to)))
+        else {
             return self.fail(client, libc::ECONNREFUSED);
         };
         let (server, remote) = (self.open(to), self.sockets[client].local);

@@ -83,7 +83,10 @@ pub(super) struct Process {
 impl Process {
     /// Wakes up to `most` threads whose wait matches `chosen`, and returns how many.
     pub(super) fn wake(&mut self, most: usize, chosen: impl Fn(WaitCondition) -> bool) -> usize {
-        let waiting = self.threads.iter_mut().filter(|thread| thread.wait.is_some_and(|(wait, _)| chosen(wait)));
+        let waiting = self
+            .threads
+            .iter_mut()
+            .filter(|thread| thread.wait.is_some_and(|(wait, _)| chosen(wait)));
         let wake = |thread: &mut Thread| {
             if let Some((WaitCondition::Futex { .. }, _)) = thread.wait.take() {
                 thread.next = NextAction::Return(0);
@@ -108,6 +111,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.first_thread.kill(self.threads.iter().map(|thread| thread.tracee));
+        self.first_thread
+            .kill(self.threads.iter().map(|thread| thread.tracee));
     }
 }

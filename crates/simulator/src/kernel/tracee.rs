@@ -1,7 +1,7 @@
 //! Launches, stops, inspects and resumes a real thread with `ptrace`.
 //!
-//! Invariant: all system calls are intercepted, except those in [`UNTRACED_CALLS`], whose effects no other
-//! program can observe.
+//! Invariant: all system calls are intercepted, except those in [`UNTRACED_CALLS`], whose effects
+//! no other program can observe.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -84,7 +84,9 @@ pub(crate) struct Program {
 
 /// Executes a traced program. `arguments` are the open file limit, then the command line.
 pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
-    let [limit, program, arguments @ ..] = arguments else { bail!("no program to launch") };
+    let [limit, program, arguments @ ..] = arguments else {
+        bail!("no program to launch")
+    };
     let limit: u64 = limit.to_string_lossy().parse()?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)?;
     setrlimit(Resource::RLIMIT_CPU, MAX_CPU_SECONDS, 2 * MAX_CPU_SECONDS)?;
@@ -92,8 +94,17 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;
     signal::raise(Signal::SIGSTOP)?;
-    let unseen: BTreeMap<_, _> = UNTRACED_CALLS.iter().map(|&call| (call, Vec::new())).collect_map();
-    let filter: BpfProgram = SeccompFilter::new(unseen, SeccompAction::Trace(0), SeccompAction::Allow, TargetArch::x86_64)?.try_into()?;
+    let unseen: BTreeMap<_, _> = UNTRACED_CALLS
+        .iter()
+        .map(|&call| (call, Vec::new()))
+        .collect_map();
+    let filter: BpfProgram = SeccompFilter::new(
+        unseen,
+        SeccompAction::Trace(0),
+        SeccompAction::Allow,
+        TargetArch::x86_64,
+    )?
+    .try_into()?;
     seccompiler::apply_filter(&filter)?;
     Err(Command::new(program).args(arguments).exec().into())
 }
@@ -115,15 +126,34 @@ impl Tracee {
     /// Starts a program and returns its main thread, stopped before the first instruction.
     pub(super) fn launch(program: &Program) -> Result<Tracee> {
         let mut command = Command::new("/proc/self/exe");
-        command.arg("launch").arg(program.max_open_files.to_string()).arg(&program.path).args(&program.arguments);
-        command.current_dir(&program.directory).env_clear().envs(program.variables.iter().cloned());
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        command
+            .arg("launch")
+            .arg(program.max_open_files.to_string())
+            .arg(&program.path)
+            .args(&program.arguments);
+        command
+            .current_dir(&program.directory)
+            .env_clear()
+            .envs(program.variables.iter().cloned());
+        let child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
         let tracee = Tracee(Pid::from_raw(child.id() as i32));
         if !matches!(tracee.status()?, WaitStatus::Stopped(..)) {
-            bail!("this system does not allow ptrace or personality; in a container, lift its seccomp profile");
+            bail!(
+                "this system does not allow ptrace or personality; in a container, lift its \
+                 seccomp profile"
+            );
         }
-        let events = Options::PTRACE_O_TRACESECCOMP | Options::PTRACE_O_TRACECLONE | Options::PTRACE_O_TRACEEXEC;
-        ptrace::setoptions(tracee.0, events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL)?;
+        let events = Options::PTRACE_O_TRACESECCOMP
+            | Options::PTRACE_O_TRACECLONE
+            | Options::PTRACE_O_TRACEEXEC;
+        ptrace::setoptions(
+            tracee.0,
+            events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL,
+        )?;
         loop {
             ptrace::cont(tracee.0, None)?;
             match tracee.status()? {
@@ -168,14 +198,35 @@ impl Tracee {
     }
 
     /// Executes `call` instead of the pending system call and returns the result.
-    pub(super) fn run_substitute_syscall(self, registers: &Registers, call: i64, [rdi, rsi, rdx]: [u64; 3]) -> Result<i64> {
-        ptrace::setregs(self.0, Registers { orig_rax: call as u64, rdi, rsi, rdx, ..*registers })?;
+    pub(super) fn run_substitute_syscall(
+        self,
+        registers: &Registers,
+        call: i64,
+        [rdi, rsi, rdx]: [u64; 3],
+    ) -> Result<i64> {
+        ptrace::setregs(
+            self.0,
+            Registers {
+                orig_rax: call as u64,
+                rdi,
+                rsi,
+                rdx,
+                ..*registers
+            },
+        )?;
         self.run_syscall()
     }
 
     /// Skips the pending system call and makes it return `result`.
     pub(super) fn answer(self, registers: &Registers, result: i64) -> Result<()> {
-        Ok(ptrace::setregs(self.0, Registers { orig_rax: u64::MAX, rax: result as u64, ..*registers })?)
+        Ok(ptrace::setregs(
+            self.0,
+            Registers {
+                orig_rax: u64::MAX,
+                rax: result as u64,
+                ..*registers
+            },
+        )?)
     }
 
     pub(super) fn registers(self) -> Result<Registers> {
@@ -184,7 +235,9 @@ impl Tracee {
 
     pub(super) fn has_signal_handler(self, signal: Signal) -> Result<bool> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0))?;
-        let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
+        let mask = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
         Ok(mask.context("no signal mask")? & (1 << (signal as u32 - 1)) != 0)
     }
 
@@ -192,13 +245,21 @@ impl Tracee {
     pub(super) fn kill(self, others: impl Iterator<Item = Tracee>) {
         let _ = signal::kill(self.0, Signal::SIGKILL);
         for thread in others.filter(|other| *other != self).chain([self]) {
-            while matches!(thread.status(), Ok(status) if !matches!(status, WaitStatus::Exited(..) | WaitStatus::Signaled(..))) {}
+            while matches!(thread.status(), Ok(status) if !matches!(status, WaitStatus::Exited(..) | WaitStatus::Signaled(..)))
+            {
+            }
         }
     }
 
     /// Reads and concatenates the given `(address, length)` memory ranges.
     pub(super) fn read_memory_ranges(self, pieces: &[(u64, usize)]) -> Result<Vec<u8>> {
-        let remote: Vec<RemoteIoVec> = pieces.iter().map(|&(base, len)| RemoteIoVec { base: base as usize, len }).collect();
+        let remote: Vec<RemoteIoVec> = pieces
+            .iter()
+            .map(|&(base, len)| RemoteIoVec {
+                base: base as usize,
+                len,
+            })
+            .collect();
         let mut bytes = vec![0; pieces.iter().map(|piece| piece.1).sum()];
         let read = process_vm_readv(self.0, &mut [IoSliceMut::new(&mut bytes)], &remote)?;
         bytes.truncate(read);
@@ -207,7 +268,14 @@ impl Tracee {
 
     pub(super) fn read<const N: usize>(self, address: u64) -> Result<[u8; N]> {
         let mut bytes = [0; N];
-        process_vm_readv(self.0, &mut [IoSliceMut::new(&mut bytes)], &[RemoteIoVec { base: address as usize, len: N }])?;
+        process_vm_readv(
+            self.0,
+            &mut [IoSliceMut::new(&mut bytes)],
+            &[RemoteIoVec {
+                base: address as usize,
+                len: N,
+            }],
+        )?;
         Ok(bytes)
     }
 
@@ -219,25 +287,48 @@ impl Tracee {
 
     pub(super) fn read_iovecs(self, address: u64, count: u64) -> Result<Vec<(u64, usize)>> {
         let bytes = self.read_memory_ranges(&[(address, 16 * count as usize)])?;
-        Ok(bytes.as_chunks().0.iter().map(|pair| u128::from_le_bytes(*pair)).map(|both| (both as u64, (both >> 64) as usize)).collect())
+        Ok(bytes
+            .as_chunks()
+            .0
+            .iter()
+            .map(|pair| u128::from_le_bytes(*pair))
+            .map(|both| (both as u64, (both >> 64) as usize))
+            .collect())
     }
 
     pub(super) fn read_path(self, address: u64) -> Result<PathBuf> {
         const MAX_PATH_BYTES: usize = 512;
         // Stop at the page boundary, since a read into an unmapped page fails entirely.
         let in_page = (4096 - address as usize % 4096).min(MAX_PATH_BYTES);
-        let bytes = self.read_memory_ranges(&[(address, in_page), (address + in_page as u64, MAX_PATH_BYTES - in_page)])?;
-        let end = bytes.iter().position(|&byte| byte == 0).context("a path is too long")?;
+        let bytes = self.read_memory_ranges(&[
+            (address, in_page),
+            (address + in_page as u64, MAX_PATH_BYTES - in_page),
+        ])?;
+        let end = bytes
+            .iter()
+            .position(|&byte| byte == 0)
+            .context("a path is too long")?;
         Ok(Path::new(OsStr::from_bytes(&bytes[..end])).to_owned())
     }
 
     pub(super) fn write(self, address: u64, bytes: &[u8]) -> Result<()> {
-        process_vm_writev(self.0, &[IoSlice::new(bytes)], &[RemoteIoVec { base: address as usize, len: bytes.len() }])?;
+        process_vm_writev(
+            self.0,
+            &[IoSlice::new(bytes)],
+            &[RemoteIoVec {
+                base: address as usize,
+                len: bytes.len(),
+            }],
+        )?;
         Ok(())
     }
 
     /// Writes a word, even to memory that the program itself cannot write.
     pub(super) fn poke(self, address: u64, word: u64) -> Result<()> {
-        Ok(ptrace::write(self.0, address as ptrace::AddressType, word as i64)?)
+        Ok(ptrace::write(
+            self.0,
+            address as ptrace::AddressType,
+            word as i64,
+        )?)
     }
 }

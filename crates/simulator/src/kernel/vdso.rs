@@ -34,8 +34,15 @@ impl Clock {
     /// Replaces the clock of a process that has not run yet.
     pub(super) fn install(tracee: Tracee, wall_lead_ns: u64) -> Result<Clock> {
         let maps = std::fs::read_to_string(format!("/proc/{}/maps", tracee.id()))?;
-        let line = maps.lines().find(|line| line.ends_with("[vdso]")).context("the process has no vDSO")?;
-        let bounds: Vec<u64> = line.split(['-', ' ']).take(2).map(|hex| u64::from_str_radix(hex, 16)).collect::<Result<_, _>>()?;
+        let line = maps
+            .lines()
+            .find(|line| line.ends_with("[vdso]"))
+            .context("the process has no vDSO")?;
+        let bounds: Vec<u64> = line
+            .split(['-', ' '])
+            .take(2)
+            .map(|hex| u64::from_str_radix(hex, 16))
+            .collect::<Result<_, _>>()?;
         let (start, end) = (bounds[0], bounds[1]);
         let before = tracee.read_memory_ranges(&[(start, (end - start) as usize)])?;
         let mut image = before.clone();
@@ -43,12 +50,21 @@ impl Clock {
         image[code..code + 48].copy_from_slice(&CLOCK_GETTIME);
         image[code + 48..code + 56].fill(0);
         image[code + 56..code + 64].copy_from_slice(&wall_lead_ns.to_le_bytes());
-        for (at, (old, new)) in before.as_chunks::<8>().0.iter().zip(image.as_chunks().0).enumerate() {
+        for (at, (old, new)) in before
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .zip(image.as_chunks().0)
+            .enumerate()
+        {
             if old != new {
                 tracee.poke(start + 8 * at as u64, u64::from_le_bytes(*new))?;
             }
         }
-        Ok(Clock { address: start + code as u64 + 48, shown_ns: 0 })
+        Ok(Clock {
+            address: start + code as u64 + 48,
+            shown_ns: 0,
+        })
     }
 
     pub(super) fn set_time(&mut self, tracee: Tracee, now_ns: u64) -> Result<()> {
@@ -62,11 +78,23 @@ impl Clock {
 /// Mangles all symbol names in the vDSO except `clock_gettime`, and returns its offset.
 fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
     const DYNAMIC_SYMBOLS: usize = 11;
-    let field = |image: &[u8], at: usize, len: usize| image[at..at + len].iter().rev().fold(0, |sum, &byte| sum << 8 | byte as usize);
-    let sections: Vec<usize> = (0..field(image, 0x3c, 2)).map(|index| field(image, 0x28, 8) + 64 * index).collect();
-    let symbols = *sections.iter().find(|&&section| field(image, section + 4, 4) == DYNAMIC_SYMBOLS)?;
+    let field = |image: &[u8], at: usize, len: usize| {
+        image[at..at + len]
+            .iter()
+            .rev()
+            .fold(0, |sum, &byte| sum << 8 | byte as usize)
+    };
+    let sections: Vec<usize> = (0..field(image, 0x3c, 2))
+        .map(|index| field(image, 0x28, 8) + 64 * index)
+        .collect();
+    let symbols = *sections
+        .iter()
+        .find(|&&section| field(image, section + 4, 4) == DYNAMIC_SYMBOLS)?;
     let names = field(image, sections[field(image, symbols + 0x28, 4)] + 0x18, 8);
-    let (first, size) = (field(image, symbols + 0x18, 8), field(image, symbols + 0x20, 8));
+    let (first, size) = (
+        field(image, symbols + 0x18, 8),
+        field(image, symbols + 0x20, 8),
+    );
     let mut clock = None;
     for symbol in (first..first + size).step_by(24) {
         let name = names + field(image, symbol, 4);

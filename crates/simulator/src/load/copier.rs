@@ -49,30 +49,61 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
             producer.abort_transaction().await?;
             rewind(&consumer, &records)?;
         }
-        Report::TransactionEnded { name, is_committed, records: records.len() }.print();
+        Report::TransactionEnded {
+            name,
+            is_committed,
+            records: records.len(),
+        }
+        .print();
     }
     Ok(())
 }
 
 /// Produces the records and adds the consumed offsets to the open transaction.
-async fn write(producer: &Producer, consumer: &Consumer, records: &[ConsumerRecord], name: &str) -> Result<Result<(), ClientError>> {
+async fn write(
+    producer: &Producer,
+    consumer: &Consumer,
+    records: &[ConsumerRecord],
+    name: &str,
+) -> Result<Result<(), ClientError>> {
     let mut offsets = BTreeMap::new();
     for record in records {
-        let (partition, key, value) = (Some(record.partition), Some(name.as_bytes()), record.value.as_deref());
-        if let Err(error) = producer.send(ProducerRecord { topic: OUTPUT_TOPIC, partition, key, value, ..Default::default() }).await {
+        let (partition, key, value) = (
+            Some(record.partition),
+            Some(name.as_bytes()),
+            record.value.as_deref(),
+        );
+        if let Err(error) = producer
+            .send(ProducerRecord {
+                topic: OUTPUT_TOPIC,
+                partition,
+                key,
+                value,
+                ..Default::default()
+            })
+            .await
+        {
             return Ok(Err(error));
         }
-        let next = OffsetAndMetadata { leader_epoch: record.leader_epoch, ..OffsetAndMetadata::from(record.offset + 1) };
+        let next = OffsetAndMetadata {
+            leader_epoch: record.leader_epoch,
+            ..OffsetAndMetadata::from(record.offset + 1)
+        };
         offsets.insert(TopicPartition::new(INPUT_TOPIC, record.partition), next);
     }
-    Ok(producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata()?).await)
+    Ok(producer
+        .send_offsets_to_transaction(&offsets, &consumer.group_metadata()?)
+        .await)
 }
 
 /// Seeks back to the start of `records` in each partition. Committed offsets are not used because,
 /// as in Kafka, an isolated former coordinator may return stale ones.
 fn rewind(consumer: &Consumer, records: &[ConsumerRecord]) -> Result<()> {
     for partition in consumer.assignment() {
-        if let Some(first) = records.iter().find(|record| record.partition == partition.partition) {
+        if let Some(first) = records
+            .iter()
+            .find(|record| record.partition == partition.partition)
+        {
             consumer.seek(&partition, first.offset)?;
         }
     }

@@ -51,7 +51,8 @@ pub(crate) enum Role {
     Writer,
     /// Consumes all topics in a consumer group and commits offsets.
     Reader,
-    /// Copies [`INPUT_TOPIC`] to [`OUTPUT_TOPIC`] exactly once, under the transactional ID with this number.
+    /// Copies [`INPUT_TOPIC`] to [`OUTPUT_TOPIC`] exactly once, under the transactional ID with
+    /// this number.
     Copier(u8),
     /// Reads [`INPUT_TOPIC`] in a share group, and accepts or releases each record.
     Sharer,
@@ -104,7 +105,9 @@ impl Report {
     fn print(&self) {
         let mut line = serde_json::to_vec(self).expect("a report is JSON");
         line.push(b'\n');
-        std::io::stdout().write_all(&line).expect("the simulator reads all output");
+        std::io::stdout()
+            .write_all(&line)
+            .expect("the simulator reads all output");
     }
 }
 
@@ -116,9 +119,21 @@ impl ClientTask {
             ("socket.connection.setup.timeout.ms", "2000"),
             ("socket.connection.setup.timeout.max.ms", "4000"),
         ];
-        let builder = ClientConfig::builder(kind).flag("bootstrap.servers", &self.servers).property("client.id", &self.name);
-        let builder = if self.role == Role::Sharer { builder.of_share_group() } else { builder };
-        Ok(usual.iter().chain(properties).fold(builder, |builder, (key, value)| builder.property(*key, *value)).build()?)
+        let builder = ClientConfig::builder(kind)
+            .flag("bootstrap.servers", &self.servers)
+            .property("client.id", &self.name);
+        let builder = if self.role == Role::Sharer {
+            builder.of_share_group()
+        } else {
+            builder
+        };
+        Ok(usual
+            .iter()
+            .chain(properties)
+            .fold(builder, |builder, (key, value)| {
+                builder.property(*key, *value)
+            })
+            .build()?)
     }
 
     fn consumer_config(&self, group: Option<&str>) -> Result<ClientConfig> {
@@ -131,9 +146,16 @@ impl ClientTask {
             ("default.api.timeout.ms", "10000"),
         ];
         if let Some(group) = group {
-            properties.extend([("group.id", group), ("group.protocol", &self.group_protocol), ("max.poll.interval.ms", "10000")]);
+            properties.extend([
+                ("group.id", group),
+                ("group.protocol", &self.group_protocol),
+                ("max.poll.interval.ms", "10000"),
+            ]);
             if self.group_protocol == "classic" {
-                properties.extend([("session.timeout.ms", "4000"), ("heartbeat.interval.ms", "1000")]);
+                properties.extend([
+                    ("session.timeout.ms", "4000"),
+                    ("heartbeat.interval.ms", "1000"),
+                ]);
             }
         } else {
             properties.push(("max.partition.fetch.bytes", &small_fetch_bytes));
@@ -143,18 +165,21 @@ impl ClientTask {
 
     /// Runs the client. Returns an error where a real application would restart.
     pub(crate) fn run(self) -> Result<()> {
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-            match self.role {
-                Role::Writer => writer::write(self).await,
-                Role::Reader => reader::read(&self).await,
-                Role::Copier(number) => copier::copy(&self, number).await,
-                Role::Sharer => share_consumer::run_share_consumer(&self).await,
-                Role::Latecomer => reader::catch_up(&self).await,
-                Role::Forger => malformed_producer::send_malformed_batches(&self).await,
-                Role::Provisioner(broker) => provisioner::set_quotas(&self, broker).await,
-                Role::Auditor => reader::audit_topics(&self).await,
-            }
-        })
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?
+            .block_on(async {
+                match self.role {
+                    Role::Writer => writer::write(self).await,
+                    Role::Reader => reader::read(&self).await,
+                    Role::Copier(number) => copier::copy(&self, number).await,
+                    Role::Sharer => share_consumer::run_share_consumer(&self).await,
+                    Role::Latecomer => reader::catch_up(&self).await,
+                    Role::Forger => malformed_producer::send_malformed_batches(&self).await,
+                    Role::Provisioner(broker) => provisioner::set_quotas(&self, broker).await,
+                    Role::Auditor => reader::audit_topics(&self).await,
+                }
+            })
     }
 }
 
@@ -163,7 +188,11 @@ async fn pause(random: &mut Random, max_ms: u64) {
 }
 
 fn record_position(record: &ConsumerRecord) -> RecordPosition {
-    RecordPosition { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
+    RecordPosition {
+        topic: record.topic.to_string(),
+        partition: record.partition,
+        offset: record.offset,
+    }
 }
 
 fn text(value: Option<&[u8]>) -> String {

@@ -14,14 +14,33 @@ use super::ClientTask;
 const CLIENT_IDS: u32 = 80;
 
 pub(super) async fn set_quotas(task: &ClientTask, broker: i32) -> Result<()> {
-    let cluster = Cluster::connect(&task.config(ClientKind::Admin, &[("default.api.timeout.ms", "5000")])?, &task.name).await?;
+    let cluster = Cluster::connect(
+        &task.config(ClientKind::Admin, &[("default.api.timeout.ms", "5000")])?,
+        &task.name,
+    )
+    .await?;
     let value = (1000 + Random::from_entropy().below(1_000_000)) as f64;
     let entry = |number| EntryData {
-        entity: vec![EntityData { entity_type: "client-id".to_owned(), entity_name: Some(format!("q{number}")), ..Default::default() }],
-        ops: vec![OpData { key: "producer_byte_rate".to_owned(), value, ..Default::default() }],
+        entity: vec![EntityData {
+            entity_type: "client-id".to_owned(),
+            entity_name: Some(format!("q{number}")),
+            ..Default::default()
+        }],
+        ops: vec![OpData {
+            key: "producer_byte_rate".to_owned(),
+            value,
+            ..Default::default()
+        }],
         ..Default::default()
     };
-    let request = AlterClientQuotasRequest { entries: (0..CLIENT_IDS).map(entry).collect(), ..Default::default() };
-    cluster.connection(broker, Use::General).await?.send(&request).await?;
+    let request = AlterClientQuotasRequest {
+        entries: (0..CLIENT_IDS).map(entry).collect(),
+        ..Default::default()
+    };
+    cluster
+        .connection(broker, Use::General)
+        .await?
+        .send(&request)
+        .await?;
     Ok(())
 }

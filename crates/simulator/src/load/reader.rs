@@ -12,7 +12,11 @@ use super::{ClientTask, RecordPosition, Report, pause, record_position, text};
 async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     let records = consumer.poll(Duration::from_millis(500)).await?;
     for record in &records {
-        Report::Read { place: record_position(record), value: text(record.value.as_deref()) }.print();
+        Report::Read {
+            place: record_position(record),
+            value: text(record.value.as_deref()),
+        }
+        .print();
     }
     Ok(records)
 }
@@ -23,9 +27,20 @@ pub(super) async fn read(task: &ClientTask) -> Result<()> {
     loop {
         let mut servers: Vec<&str> = task.servers.split(',').collect();
         random.shuffle(&mut servers);
-        let consumer = Consumer::new(&ClientTask { servers: servers.join(","), ..task.clone() }.consumer_config(Some("readers"))?).await?;
+        let consumer = Consumer::new(
+            &ClientTask {
+                servers: servers.join(","),
+                ..task.clone()
+            }
+            .consumer_config(Some("readers"))?,
+        )
+        .await?;
         consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
-        let polls = if random.one_in(50) { 40 } else { 2 + random.below(3) };
+        let polls = if random.one_in(50) {
+            40
+        } else {
+            2 + random.below(3)
+        };
         read_and_commit(&consumer, polls, &mut random).await?;
         consumer.close(Duration::from_secs(2)).await?;
     }
@@ -35,9 +50,20 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
     for _ in 0..polls {
         let records = poll(consumer).await?;
         let assigned = consumer.assignment();
-        if !records.is_empty() && random.one_in(2) && consumer.commit_sync().await.is_ok() && consumer.assignment() == assigned {
-            for last in records.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)).filter_map(<[_]>::last) {
-                Report::Committed(RecordPosition { offset: last.offset + 1, ..record_position(last) }).print();
+        if !records.is_empty()
+            && random.one_in(2)
+            && consumer.commit_sync().await.is_ok()
+            && consumer.assignment() == assigned
+        {
+            for last in records
+                .chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition))
+                .filter_map(<[_]>::last)
+            {
+                Report::Committed(RecordPosition {
+                    offset: last.offset + 1,
+                    ..record_position(last)
+                })
+                .print();
             }
         }
         pause(random, 1000).await;
@@ -47,7 +73,9 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
 
 async fn assign_all_partitions(task: &ClientTask) -> Result<(Consumer, Vec<TopicPartition>)> {
     let consumer = Consumer::new(&task.consumer_config(None)?).await?;
-    let all = task.topics.iter().flat_map(|(topic, count)| (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index)));
+    let all = task.topics.iter().flat_map(|(topic, count)| {
+        (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index))
+    });
     let partitions: Vec<TopicPartition> = all.collect();
     consumer.assign(partitions.clone());
     Ok((consumer, partitions))

@@ -8,11 +8,17 @@ use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 
-use super::{ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, pause};
+use super::{
+    ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, pause,
+};
 
 pub(super) async fn write(task: ClientTask) -> Result<()> {
     let mut writers = JoinSet::new();
-    for (topic, partitions) in task.topics.iter().filter(|(topic, _)| topic != OUTPUT_TOPIC) {
+    for (topic, partitions) in task
+        .topics
+        .iter()
+        .filter(|(topic, _)| topic != OUTPUT_TOPIC)
+    {
         writers.spawn(write_topic(task.clone(), topic.clone(), *partitions));
     }
     writers.join_next().await.transpose()?.unwrap_or(Ok(()))
@@ -25,8 +31,14 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
         ("max.block.ms", "2000"),
         // Randomly choose between single-record and multi-record batches.
         ("batch.size", ["1", "16384"][random.below(2) as usize]),
-        ("delivery.timeout.ms", ["4000", "20000"][random.below(2) as usize]),
-        ("compression.type", ["none", "none", "lz4", "snappy"][random.below(4) as usize]),
+        (
+            "delivery.timeout.ms",
+            ["4000", "20000"][random.below(2) as usize],
+        ),
+        (
+            "compression.type",
+            ["none", "none", "lz4", "snappy"][random.below(4) as usize],
+        ),
     ];
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
     let mut number = 0;
@@ -40,12 +52,31 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
             let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
             // Occasionally exceed the fetch size limit, but only in some topics.
             let is_large = topic != INPUT_TOPIC && random.one_in(10);
-            let headers: &[RecordHeader] = if is_large { &[padding_header(&mut random)] } else { &[] };
-            let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, headers, ..Default::default() };
+            let headers: &[RecordHeader] = if is_large {
+                &[padding_header(&mut random)]
+            } else {
+                &[]
+            };
+            let record = ProducerRecord {
+                topic: &topic,
+                partition: Some(partition),
+                key,
+                value: bytes,
+                headers,
+                ..Default::default()
+            };
             let (topic, value) = (topic.clone(), value.clone());
             let report = move |result: Result<RecordMetadata, _>| {
                 if let Ok(RecordMetadata { offset, .. }) = result {
-                    Report::Acknowledged { place: RecordPosition { topic, partition, offset: offset.unwrap_or(-1) }, value }.print();
+                    Report::Acknowledged {
+                        place: RecordPosition {
+                            topic,
+                            partition,
+                            offset: offset.unwrap_or(-1),
+                        },
+                        value,
+                    }
+                    .print();
                 }
             };
             // Ignore send errors: a rejected record has no delivery guarantee to check.
@@ -58,6 +89,11 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
 
 /// Returns an incompressible header, to make a record large.
 fn padding_header(random: &mut Random) -> RecordHeader {
-    let noise: Vec<u8> = (0..SMALL_FETCH_BYTES).map(|_| random.next_u64() as u8).collect();
-    RecordHeader { key: "ballast".into(), value: Some(noise.into()) }
+    let noise: Vec<u8> = (0..SMALL_FETCH_BYTES)
+        .map(|_| random.next_u64() as u8)
+        .collect();
+    RecordHeader {
+        key: "ballast".into(),
+        value: Some(noise.into()),
+    }
 }

@@ -29,7 +29,11 @@ const RESPONSE_TIMEOUT_NS: u64 = 2 * SECOND;
 const REMOTE_READ_OFFSETS: i64 = 8;
 
 /// Probes all required operations each second for `duration_ns`. `suspects` have network faults.
-pub(crate) fn probe_availability(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
+pub(crate) fn probe_availability(
+    world: &mut World<'_>,
+    suspects: &[Host],
+    duration_ns: u64,
+) -> Result<()> {
     let end_ns = world.kernel.now_ns + duration_ns;
     world.log_event("service", "is checked");
     let mut probes = Probes::default();
@@ -43,18 +47,40 @@ pub(crate) fn probe_availability(world: &mut World<'_>, suspects: &[Host], durat
     let mut owed_since: BTreeMap<Guarantee, u64> = BTreeMap::new();
     loop {
         let now_ns = world.kernel.now_ns;
-        let is_due = |duty: &Guarantee| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
-        let due_probe_targets = ClusterHealth::new(world, suspects).due_probe_targets(&remote_reads, is_due);
-        let owed: BTreeSet<&Guarantee> = due_probe_targets.iter().filter(|debt| debt.must_succeed).map(|debt| &debt.duty).collect_set();
+        let is_due = |duty: &Guarantee| {
+            done.get(duty)
+                .is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns))
+        };
+        let due_probe_targets =
+            ClusterHealth::new(world, suspects).due_probe_targets(&remote_reads, is_due);
+        let owed: BTreeSet<&Guarantee> = due_probe_targets
+            .iter()
+            .filter(|debt| debt.must_succeed)
+            .map(|debt| &debt.duty)
+            .collect_set();
         owed_since.retain(|duty, _| owed.contains(duty));
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
-            if waited_ns > if matches!(duty, Guarantee::Answer(..)) { RESPONSE_TIMEOUT_NS } else { AVAILABILITY_TIMEOUT_NS } {
+            if waited_ns
+                > if matches!(duty, Guarantee::Answer(..)) {
+                    RESPONSE_TIMEOUT_NS
+                } else {
+                    AVAILABILITY_TIMEOUT_NS
+                }
+            {
                 // Report data loss first, since it is the likelier root cause.
                 world.checker.check_suspected_violations()?;
-                let detail =
-                    format!("{} for {} s; {}", duty.describe(&world.checker.image()), waited_ns / SECOND, probes.last_answer(duty));
-                return Err(Violation { invariant: duty.invariant(), detail }.into());
+                let detail = format!(
+                    "{} for {} s; {}",
+                    duty.describe(&world.checker.image()),
+                    waited_ns / SECOND,
+                    probes.last_answer(duty)
+                );
+                return Err(Violation {
+                    invariant: duty.invariant(),
+                    detail,
+                }
+                .into());
             }
         }
         if due_probe_targets.is_empty() && now_ns >= end_ns {
@@ -64,9 +90,15 @@ pub(crate) fn probe_availability(world: &mut World<'_>, suspects: &[Host], durat
         }
         probes.send(world, &due_probe_targets)?;
         world.run_for(100 * MILLISECOND)?;
-        let tried =
-            due_probe_targets.iter().filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
-        for duty in tried.collect::<Vec<_>>().into_iter().chain(probes.collect(world)?) {
+        let tried = due_probe_targets
+            .iter()
+            .filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty))
+            .map(|debt| debt.duty.clone());
+        for duty in tried
+            .collect::<Vec<_>>()
+            .into_iter()
+            .chain(probes.collect(world)?)
+        {
             owed_since.remove(&duty);
             done.insert(duty, world.kernel.now_ns);
         }

@@ -47,7 +47,10 @@ impl StoreFault {
         match self {
             StoreFault::Down | StoreFault::Silent | StoreFault::Slow => true,
             StoreFault::FlippedBits | StoreFault::ShortReads => operation == Operation::Get,
-            StoreFault::FalseNotFound => matches!(operation, Operation::Get | Operation::Head | Operation::List),
+            StoreFault::FalseNotFound => matches!(
+                operation,
+                Operation::Get | Operation::Head | Operation::List
+            ),
             StoreFault::LostAnswers => matches!(operation, Operation::Put | Operation::Delete),
             StoreFault::LostWrites => operation == Operation::Put,
             StoreFault::NoDeletes => operation == Operation::Delete,
@@ -92,36 +95,72 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) fn new(mut random: Random) -> Store {
         let (illnesses, bucket, unfinished, pending) = Default::default();
-        Store { illnesses, bucket, unfinished, pending, max_latency_ns: pick(&mut random, &[2, 20, 60]) * MILLISECOND, random }
+        Store {
+            illnesses,
+            bucket,
+            unfinished,
+            pending,
+            max_latency_ns: pick(&mut random, &[2, 20, 60]) * MILLISECOND,
+            random,
+        }
     }
 
     pub(crate) fn object(&self, key: &str) -> Option<Bytes> {
-        self.bucket.objects.get(key).map(|object| object.content.clone())
+        self.bucket
+            .objects
+            .get(key)
+            .map(|object| object.content.clone())
     }
 
     pub(crate) fn save(&self, directory: &Path) -> std::io::Result<()> {
         self.bucket.objects.iter().try_for_each(|(key, object)| {
             let path = directory.join(key);
-            path.parent().into_iter().try_for_each(std::fs::create_dir_all)?;
+            path.parent()
+                .into_iter()
+                .try_for_each(std::fs::create_dir_all)?;
             std::fs::write(path, &object.content)
         })
     }
 
     /// Reads incoming request data from a connection.
-    pub(crate) fn receive(&mut self, network: &mut Network, socket: SocketId, now_ns: u64) -> Result<()> {
-        let Some(from) = network.remote_host(socket) else { return Ok(()) };
+    pub(crate) fn receive(
+        &mut self,
+        network: &mut Network,
+        socket: SocketId,
+        now_ns: u64,
+    ) -> Result<()> {
+        let Some(from) = network.remote_host(socket) else {
+            return Ok(());
+        };
         let (bytes, has_ended) = network.take_received(socket);
         let unfinished = self.unfinished.entry(socket).or_default();
         unfinished.extend_from_slice(&bytes);
         while let Some(request) = Request::parse_next(unfinished)? {
             let operation = Operation::from_request(&request)?;
-            let mut possible =
-                self.illnesses.iter().filter(|it| it.store_fault.affects(operation) && it.only_for.is_none_or(|host| host == from));
-            let store_fault = possible.find(|it| self.random.one_in(it.one_in)).map(|it| it.store_fault);
-            let most_ns =
-                if store_fault == Some(StoreFault::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
-            let exchange = CompletedRequest { from, operation, keys: s3::keys(&request), store_fault, status: None };
-            self.pending.push(PendingRequest { due_ns: now_ns + self.random.below(most_ns), socket, request, exchange });
+            let mut possible = self.illnesses.iter().filter(|it| {
+                it.store_fault.affects(operation) && it.only_for.is_none_or(|host| host == from)
+            });
+            let store_fault = possible
+                .find(|it| self.random.one_in(it.one_in))
+                .map(|it| it.store_fault);
+            let most_ns = if store_fault == Some(StoreFault::Slow) {
+                pick(&mut self.random, &[1, 4, 20]) * SECOND
+            } else {
+                self.max_latency_ns
+            };
+            let exchange = CompletedRequest {
+                from,
+                operation,
+                keys: s3::keys(&request),
+                store_fault,
+                status: None,
+            };
+            self.pending.push(PendingRequest {
+                due_ns: now_ns + self.random.below(most_ns),
+                socket,
+                request,
+                exchange,
+            });
         }
         if has_ended {
             self.unfinished.remove(&socket);
@@ -135,9 +174,24 @@ impl Store {
     }
 
     /// Executes the next request that is due.
-    pub(crate) fn serve(&mut self, network: &mut Network, now_ns: u64) -> Result<Option<CompletedRequest>> {
-        let Some(index) = self.pending.iter().position(|pending| pending.due_ns <= now_ns) else { return Ok(None) };
-        let PendingRequest { socket, request, mut exchange, .. } = self.pending.remove(index);
+    pub(crate) fn serve(
+        &mut self,
+        network: &mut Network,
+        now_ns: u64,
+    ) -> Result<Option<CompletedRequest>> {
+        let Some(index) = self
+            .pending
+            .iter()
+            .position(|pending| pending.due_ns <= now_ns)
+        else {
+            return Ok(None);
+        };
+        let PendingRequest {
+            socket,
+            request,
+            mut exchange,
+            ..
+        } = self.pending.remove(index);
         if exchange.store_fault == Some(StoreFault::Silent) {
             return Ok(Some(exchange));
         }
@@ -145,10 +199,13 @@ impl Store {
         let (whole, body_len) = (response.encode(&request), response.body.len() as u64);
         let has_content = response.status < 300 && body_len > 0;
         let (bytes, hangs_up) = match exchange.store_fault {
-            Some(StoreFault::Down | StoreFault::LostAnswers) if self.random.one_in(3) => (Vec::new(), true),
-            Some(StoreFault::ShortReads) if has_content && self.random.one_in(2) => {
-                (whole[..whole.len() - 1 - self.random.below(body_len) as usize].to_vec(), true)
+            Some(StoreFault::Down | StoreFault::LostAnswers) if self.random.one_in(3) => {
+                (Vec::new(), true)
             }
+            Some(StoreFault::ShortReads) if has_content && self.random.one_in(2) => (
+                whole[..whole.len() - 1 - self.random.below(body_len) as usize].to_vec(),
+                true,
+            ),
             Some(StoreFault::ShortReads) if has_content => {
                 response.body.truncate(self.random.below(body_len) as usize);
                 (response.encode(&request), false)
@@ -167,16 +224,29 @@ impl Store {
         Ok(Some(exchange))
     }
 
-    fn answer(&mut self, request: &Request, store_fault: Option<StoreFault>, now_ns: u64) -> Result<Response> {
+    fn answer(
+        &mut self,
+        request: &Request,
+        store_fault: Option<StoreFault>,
+        now_ns: u64,
+    ) -> Result<Response> {
         match store_fault {
             Some(StoreFault::Down) if self.random.one_in(4) => Ok(error(400, "ExpiredToken")),
             Some(StoreFault::Down) => Ok(error(503, "SlowDown")),
             Some(StoreFault::NoDeletes) => Ok(error(403, "AccessDenied")),
-            Some(StoreFault::LostAnswers) => self.bucket.answer(request, now_ns).map(|_| error(500, "InternalError")),
+            Some(StoreFault::LostAnswers) => self
+                .bucket
+                .answer(request, now_ns)
+                .map(|_| error(500, "InternalError")),
             Some(StoreFault::LostWrites) => self.bucket.clone().answer(request, now_ns),
-            Some(StoreFault::FalseNotFound) if Operation::from_request(request)? == Operation::List => {
-                let (mut shown, hides_one_in) = (self.bucket.clone(), pick(&mut self.random, &[1, 5]));
-                shown.objects.retain(|_, _| !self.random.one_in(hides_one_in));
+            Some(StoreFault::FalseNotFound)
+                if Operation::from_request(request)? == Operation::List =>
+            {
+                let (mut shown, hides_one_in) =
+                    (self.bucket.clone(), pick(&mut self.random, &[1, 5]));
+                shown
+                    .objects
+                    .retain(|_, _| !self.random.one_in(hides_one_in));
                 shown.answer(request, now_ns)
             }
             Some(StoreFault::FalseNotFound) => Ok(error(404, "NoSuchKey")),

@@ -37,16 +37,30 @@ impl Operation {
 }
 
 pub(super) fn error(status: u16, code: &str) -> Response {
-    Response::new(status, format!("<Error><Code>{code}</Code><Message>{code}</Message></Error>"))
+    Response::new(
+        status,
+        format!("<Error><Code>{code}</Code><Message>{code}</Message></Error>"),
+    )
 }
 
 /// Returns the keys that a request names, or the prefix of a listing.
 pub(super) fn keys(request: &Request) -> Vec<String> {
     if request.method == "POST" {
         let body = String::from_utf8_lossy(&request.body);
-        return body.split("<Key>").skip(1).filter_map(|rest| Some(rest.split_once("</Key>")?.0.to_owned())).collect();
+        return body
+            .split("<Key>")
+            .skip(1)
+            .filter_map(|rest| Some(rest.split_once("</Key>")?.0.to_owned()))
+            .collect();
     }
-    let in_path = || request.path.splitn(3, '/').nth(2).unwrap_or_default().to_owned();
+    let in_path = || {
+        request
+            .path
+            .splitn(3, '/')
+            .nth(2)
+            .unwrap_or_default()
+            .to_owned()
+    };
     vec![request.query.get("prefix").cloned().unwrap_or_else(in_path)]
 }
 
@@ -73,9 +87,15 @@ impl Bucket {
             Operation::List => Ok(self.list(key, request)),
             Operation::Delete => {
                 self.objects.retain(|key, _| !keys.contains(key));
-                let deleted: Vec<String> = keys.iter().map(|key| format!("<Deleted><Key>{key}</Key></Deleted>")).collect();
+                let deleted: Vec<String> = keys
+                    .iter()
+                    .map(|key| format!("<Deleted><Key>{key}</Key></Deleted>"))
+                    .collect();
                 Ok(match &*request.method {
-                    "POST" => Response::new(200, format!("<DeleteResult>{}</DeleteResult>", deleted.concat())),
+                    "POST" => Response::new(
+                        200,
+                        format!("<DeleteResult>{}</DeleteResult>", deleted.concat()),
+                    ),
                     _ => Response::new(204, ""),
                 })
             }
@@ -83,8 +103,19 @@ impl Bucket {
     }
 
     fn get(&self, key: &str, request: &Request) -> Result<Response> {
-        let Some(Object { content, modified, tag }) = self.objects.get(key) else { return Ok(error(404, "NoSuchKey")) };
-        let response = match request.headers.get("range").and_then(|range| range.strip_prefix("bytes=")?.split_once('-')) {
+        let Some(Object {
+            content,
+            modified,
+            tag,
+        }) = self.objects.get(key)
+        else {
+            return Ok(error(404, "NoSuchKey"));
+        };
+        let response = match request
+            .headers
+            .get("range")
+            .and_then(|range| range.strip_prefix("bytes=")?.split_once('-'))
+        {
             None => Response::new(200, &content[..]),
             Some((first, last)) => {
                 let (first, len) = (first.parse::<usize>()?, content.len());
@@ -92,27 +123,48 @@ impl Bucket {
                     return Ok(error(416, "InvalidRange"));
                 }
                 let last = last.parse().unwrap_or(usize::MAX).min(len - 1);
-                Response::new(206, &content[first..=last]).with("Content-Range", &format!("bytes {first}-{last}/{len}"))
+                Response::new(206, &content[first..=last])
+                    .with("Content-Range", &format!("bytes {first}-{last}/{len}"))
             }
         };
-        Ok(response.with("ETag", tag).with("Last-Modified", &modified.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string()))
+        Ok(response.with("ETag", tag).with(
+            "Last-Modified",
+            &modified.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string(),
+        ))
     }
 
     fn put(&mut self, key: &str, request: &Request, now_ns: u64) -> Result<Response> {
         let old_tag = self.objects.get(key).map(|object| &object.tag);
-        let has_changed = request.headers.get("if-match").is_some_and(|tag| Some(tag) != old_tag);
+        let has_changed = request
+            .headers
+            .get("if-match")
+            .is_some_and(|tag| Some(tag) != old_tag);
         if has_changed || (request.headers.contains_key("if-none-match") && old_tag.is_some()) {
             return Ok(error(412, "PreconditionFailed"));
         }
         self.writes += 1;
-        let (tag, modified) = (format!("\"{}\"", self.writes), Timestamp::from_nanosecond((WALL_OFFSET_NS + now_ns).into())?);
+        let (tag, modified) = (
+            format!("\"{}\"", self.writes),
+            Timestamp::from_nanosecond((WALL_OFFSET_NS + now_ns).into())?,
+        );
         let response = Response::new(200, "").with("ETag", &tag);
-        self.objects.insert(key.to_owned(), Object { content: request.body.clone(), modified, tag });
+        self.objects.insert(
+            key.to_owned(),
+            Object {
+                content: request.body.clone(),
+                modified,
+                tag,
+            },
+        );
         Ok(response)
     }
 
     fn list(&self, prefix: &str, request: &Request) -> Response {
-        let after = request.query.get("continuation-token").or(request.query.get("start-after")).map_or("", String::as_str);
+        let after = request
+            .query
+            .get("continuation-token")
+            .or(request.query.get("start-after"))
+            .map_or("", String::as_str);
         let has_folders = request.query.contains_key("delimiter");
         let names = self.objects.keys().filter_map(|key| {
             let slash = key.strip_prefix(prefix)?.find('/').filter(|_| has_folders);
@@ -121,9 +173,14 @@ impl Bucket {
         let names: BTreeSet<&str> = names.filter(|name| *name > after).collect_set();
         let (mut objects, mut folders, mut next) = (String::new(), String::new(), String::new());
         for name in names.iter().take(KEYS_PER_PAGE) {
-            if let Some(Object { content, modified, .. }) = self.objects.get(*name) {
+            if let Some(Object {
+                content, modified, ..
+            }) = self.objects.get(*name)
+            {
                 let size = content.len();
-                objects += &format!("<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>{modified:.3}</LastModified></Contents>");
+                objects += &format!(
+                    "<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>{modified:.3}</LastModified></Contents>"
+                );
             } else {
                 folders += &format!("<CommonPrefixes><Prefix>{name}</Prefix></CommonPrefixes>");
             }
@@ -131,6 +188,9 @@ impl Bucket {
                 next = format!("<NextContinuationToken>{name}</NextContinuationToken>");
             }
         }
-        Response::new(200, format!("<ListBucketResult>{objects}{folders}{next}</ListBucketResult>"))
+        Response::new(
+            200,
+            format!("<ListBucketResult>{objects}{folders}{next}</ListBucketResult>"),
+        )
     }
 }

@@ -82,7 +82,13 @@ pub(crate) struct Window {
 
 impl Display for Window {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, " in the {} window {}..{}", if self.is_session { "session" } else { "time" }, self.start, self.end)
+        write!(
+            f,
+            " in the {} window {}..{}",
+            if self.is_session { "session" } else { "time" },
+            self.start,
+            self.end
+        )
     }
 }
 
@@ -90,16 +96,29 @@ impl Case {
     /// Expands one entry of `tests` into a case per format and config.
     pub(crate) fn expand_runs(stem: &str, json: &Json) -> Result<Vec<Case>, String> {
         let name = json.required("name")?;
-        Case::expand_variants(format!("{stem} - {name}"), json).map_err(|reason| format!("the case '{name}': {reason}"))
+        Case::expand_variants(format!("{stem} - {name}"), json)
+            .map_err(|reason| format!("the case '{name}': {reason}"))
     }
 
     fn expand_variants(name: String, json: &Json) -> Result<Vec<Case>, String> {
         let mut base = Case {
             name,
-            statements: json.texts("statements")?.into_iter().map(str::to_owned).collect(),
-            properties: json.object("properties")?.into_iter().flat_map(Json::plain_members).collect(),
+            statements: json
+                .texts("statements")?
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            properties: json
+                .object("properties")?
+                .into_iter()
+                .flat_map(Json::plain_members)
+                .collect(),
             reads_doubles: false,
-            topics: json.list("topics")?.iter().map(parse_topic).collect::<Result<_, _>>()?,
+            topics: json
+                .list("topics")?
+                .iter()
+                .map(parse_topic)
+                .collect::<Result<_, _>>()?,
             inputs: parse_records(json, "inputs")?,
             outputs: parse_records(json, "outputs")?,
             json: json.clone(),
@@ -108,14 +127,25 @@ impl Case {
             return Err("the field 'statements' is missing".to_owned());
         }
         json.flag("enabled")?;
-        base.reads_doubles = base.properties.remove(EXACT_NUMBERS).is_some_and(|exact| exact == "false");
+        base.reads_doubles = base
+            .properties
+            .remove(EXACT_NUMBERS)
+            .is_some_and(|exact| exact == "false");
         let with_format = |format: &&str| Case {
             name: format!("{} - {format}", base.name),
-            statements: base.statements.iter().map(|statement| statement.replace("{FORMAT}", format)).collect(),
+            statements: base
+                .statements
+                .iter()
+                .map(|statement| statement.replace("{FORMAT}", format))
+                .collect(),
             ..base.clone()
         };
         let mut runs: Vec<Case> = json.texts("format")?.iter().map(with_format).collect();
-        let varied = base.properties.iter().find(|(_, value)| *value == "{CONFIG}").map(|(key, _)| key.clone());
+        let varied = base
+            .properties
+            .iter()
+            .find(|(_, value)| *value == "{CONFIG}")
+            .map(|(key, _)| key.clone());
         if runs.is_empty() {
             runs.push(base);
         }
@@ -125,11 +155,17 @@ impl Case {
         }
         let key = varied.ok_or("it has 'config', but no property is \"{CONFIG}\"")?;
         let with_config = |run: &Case, config: &Json| {
-            let mut run = Case { name: format!("{} - {key}={}", run.name, config.plain()), ..run.clone() };
+            let mut run = Case {
+                name: format!("{} - {key}={}", run.name, config.plain()),
+                ..run.clone()
+            };
             run.properties.insert(key.clone(), config.plain());
             run
         };
-        Ok(runs.iter().flat_map(|run| configs.iter().map(|config| with_config(run, config))).collect())
+        Ok(runs
+            .iter()
+            .flat_map(|run| configs.iter().map(|config| with_config(run, config)))
+            .collect())
     }
 
     pub(crate) fn reason_to_skip(&self) -> Option<String> {
@@ -137,11 +173,18 @@ impl Case {
             return Some("it is not enabled".to_owned());
         }
         self.statements.iter().find_map(|statement| {
-            let words: Vec<_> = tokens(statement).filter(|token| !token.is_trivia()).collect();
+            let words: Vec<_> = tokens(statement)
+                .filter(|token| !token.is_trivia())
+                .collect();
             let mut calls = words.windows(2).filter(|pair| pair[1].is("("));
-            let name =
-                calls.find_map(|pair| TEST_FUNCTIONS.iter().find(|name| name.eq_ignore_ascii_case(pair[0].text.trim_matches('`'))))?;
-            Some(format!("it calls {name}, a Java function of ksqlDB's own tests"))
+            let name = calls.find_map(|pair| {
+                TEST_FUNCTIONS
+                    .iter()
+                    .find(|name| name.eq_ignore_ascii_case(pair[0].text.trim_matches('`')))
+            })?;
+            Some(format!(
+                "it calls {name}, a Java function of ksqlDB's own tests"
+            ))
         })
     }
 }
@@ -154,15 +197,42 @@ fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
             continue;
         }
         let mut schema = schema_text(&json[&field("Schema")], json.text(&field("Format"))?)?;
-        let reference = |json: &Json| Ok((json.required("name")?.to_owned(), schema_text(&json["schema"], json.text("format")?)?));
-        let references: Vec<(String, SchemaText)> =
-            json.list(&field("SchemaReferences"))?.iter().map(reference).collect::<Result<_, String>>()?;
-        schema.references =
-            references.iter().map(|(name, _)| Reference { name: name.clone(), subject: name.clone(), version: 1 }).collect();
-        schemas.push(CaseSchema { part, id: json.number(&field("SchemaId"))?, schema, references });
+        let reference = |json: &Json| {
+            Ok((
+                json.required("name")?.to_owned(),
+                schema_text(&json["schema"], json.text("format")?)?,
+            ))
+        };
+        let references: Vec<(String, SchemaText)> = json
+            .list(&field("SchemaReferences"))?
+            .iter()
+            .map(reference)
+            .collect::<Result<_, String>>()?;
+        schema.references = references
+            .iter()
+            .map(|(name, _)| Reference {
+                name: name.clone(),
+                subject: name.clone(),
+                version: 1,
+            })
+            .collect();
+        schemas.push(CaseSchema {
+            part,
+            id: json.number(&field("SchemaId"))?,
+            schema,
+            references,
+        });
     }
-    let (partitions, replicas) = (json.number("partitions")?.unwrap_or(1), json.number("replicas")?.unwrap_or(1));
-    Ok(CaseTopic { name: json.required("name")?.to_owned(), partitions, replicas, schemas })
+    let (partitions, replicas) = (
+        json.number("partitions")?.unwrap_or(1),
+        json.number("replicas")?.unwrap_or(1),
+    );
+    Ok(CaseTopic {
+        name: json.required("name")?.to_owned(),
+        partitions,
+        replicas,
+        schemas,
+    })
 }
 
 fn schema_text(schema: &Json, format: Option<&str>) -> Result<SchemaText, String> {
@@ -172,26 +242,52 @@ fn schema_text(schema: &Json, format: Option<&str>) -> Result<SchemaText, String
         "PROTOBUF" => (SchemaType::Protobuf, schema.plain()),
         other => return Err(format!("the format {other} has no schemas")),
     };
-    Ok(SchemaText { schema_type, text: text.into(), references: Vec::new() })
+    Ok(SchemaText {
+        schema_type,
+        text: text.into(),
+        references: Vec::new(),
+    })
 }
 
 pub(crate) fn parse_records(json: &Json, name: &str) -> Result<Vec<Record>, String> {
-    let read = |(index, json)| parse_record(json).map_err(|reason| format!("{name}[{index}]: {reason}"));
+    let read =
+        |(index, json)| parse_record(json).map_err(|reason| format!("{name}[{index}]: {reason}"));
     json.list(name)?.iter().enumerate().map(read).collect()
 }
 
 fn parse_record(json: &Json) -> Result<Record, String> {
     let header = |json: &Json| {
-        let value = json.text("VALUE")?.map(|value| STANDARD.decode(value).map_err(|_| "a header's VALUE is not Base64")).transpose()?;
-        Ok(RecordHeader { key: json.text("KEY")?.ok_or("a header has no KEY")?.to_owned().into(), value: value.map(Into::into) })
+        let value = json
+            .text("VALUE")?
+            .map(|value| {
+                STANDARD
+                    .decode(value)
+                    .map_err(|_| "a header's VALUE is not Base64")
+            })
+            .transpose()?;
+        Ok(RecordHeader {
+            key: json
+                .text("KEY")?
+                .ok_or("a header has no KEY")?
+                .to_owned()
+                .into(),
+            value: value.map(Into::into),
+        })
     };
     Ok(Record {
         topic: json.required("topic")?.to_owned(),
         key: json["key"].clone(),
-        value: json.get("value").ok_or("the field 'value' is missing; null is a tombstone")?.clone(),
+        value: json
+            .get("value")
+            .ok_or("the field 'value' is missing; null is a tombstone")?
+            .clone(),
         timestamp: json.number("timestamp")?,
         window: json.object("window")?.map(parse_window).transpose()?,
-        headers: json.list("headers")?.iter().map(header).collect::<Result<_, String>>()?,
+        headers: json
+            .list("headers")?
+            .iter()
+            .map(header)
+            .collect::<Result<_, String>>()?,
     })
 }
 
@@ -199,7 +295,15 @@ fn parse_window(json: &Json) -> Result<Window, String> {
     let is_session = match json.required("type")?.to_lowercase().as_str() {
         "session" => true,
         "time" => false,
-        other => return Err(format!("a window's type is time or session, and not {other}")),
+        other => {
+            return Err(format!(
+                "a window's type is time or session, and not {other}"
+            ));
+        }
     };
-    Ok(Window { start: json.number("start")?.unwrap_or(0), end: json.number("end")?.unwrap_or(0), is_session })
+    Ok(Window {
+        start: json.number("start")?.unwrap_or(0),
+        end: json.number("end")?.unwrap_or(0),
+        is_session,
+    })
 }

@@ -24,38 +24,82 @@ pub(crate) struct Driver {
 
 impl Driver {
     /// `loses_final_results` makes windows expire as Java's do, which ksqlDB's cases expect.
-    pub(crate) fn start(query: &PersistentQuery, loses_final_results: bool) -> Result<Driver, String> {
+    pub(crate) fn start(
+        query: &PersistentQuery,
+        loses_final_results: bool,
+    ) -> Result<Driver, String> {
         let first_incident = Arc::new(OnceLock::new());
         let first = first_incident.clone();
-        let log: ProcessingLog = Arc::new(move |incident: Incident| drop(first.set(incident.message)));
-        let mut driver = TestDriver::named(&query.application_id, |app| query.build(app, &log)).map_err(|error| error.to_string())?;
+        let log: ProcessingLog =
+            Arc::new(move |incident: Incident| drop(first.set(incident.message)));
+        let mut driver = TestDriver::named(&query.application_id, |app| query.build(app, &log))
+            .map_err(|error| error.to_string())?;
         for (name, value) in query.streams_properties() {
             // Ignore errors: properties were validated, and client or thread configs do not apply.
             drop(driver.set(&name, &value));
         }
         if loses_final_results {
-            driver.set("emit.final.compat", "true").map_err(|error| error.to_string())?;
+            driver
+                .set("emit.final.compat", "true")
+                .map_err(|error| error.to_string())?;
         }
-        Ok(Driver { driver, log, first_incident, seen: HashMap::new() })
+        Ok(Driver {
+            driver,
+            log,
+            first_incident,
+            seen: HashMap::new(),
+        })
     }
 
     /// Replaces the query with another of the same id, and keeps its state.
     pub(crate) fn replace(&mut self, query: &PersistentQuery) -> Result<(), String> {
-        self.driver.upgrade(|app| query.build(app, &self.log)).map_err(|error| error.to_string())
+        self.driver
+            .upgrade(|app| query.build(app, &self.log))
+            .map_err(|error| error.to_string())
     }
 
     /// Processes a record and returns the query's output, including internal topics.
-    pub(crate) fn pipe(&mut self, topic: &str, raw: &TopicRecord) -> Result<Vec<(String, TopicRecord)>, String> {
-        let mut record = RawRecord::new(raw.key.clone().map(Into::into), raw.value.clone().map(Into::into), raw.timestamp);
+    pub(crate) fn pipe(
+        &mut self,
+        topic: &str,
+        raw: &TopicRecord,
+    ) -> Result<Vec<(String, TopicRecord)>, String> {
+        let mut record = RawRecord::new(
+            raw.key.clone().map(Into::into),
+            raw.value.clone().map(Into::into),
+            raw.timestamp,
+        );
         record.headers = raw.headers.clone();
         *self.seen.entry(topic.to_owned()).or_default() += 1;
-        self.driver.pipe(topic, record).map_err(|error| format!("Exception caught in process. {error}"))?;
+        self.driver
+            .pipe(topic, record)
+            .map_err(|error| format!("Exception caught in process. {error}"))?;
         let mut written = Vec::new();
         for topic in self.driver.topics() {
-            let (records, seen) = (self.driver.records(topic), self.seen.entry(topic.to_owned()).or_default());
-            for RawRecord { key, value, timestamp, headers, .. } in records.iter().skip(std::mem::replace(seen, records.len())).cloned() {
-                written
-                    .push((topic.to_owned(), TopicRecord { key: key.map(Into::into), value: value.map(Into::into), timestamp, headers }));
+            let (records, seen) = (
+                self.driver.records(topic),
+                self.seen.entry(topic.to_owned()).or_default(),
+            );
+            for RawRecord {
+                key,
+                value,
+                timestamp,
+                headers,
+                ..
+            } in records
+                .iter()
+                .skip(std::mem::replace(seen, records.len()))
+                .cloned()
+            {
+                written.push((
+                    topic.to_owned(),
+                    TopicRecord {
+                        key: key.map(Into::into),
+                        value: value.map(Into::into),
+                        timestamp,
+                        headers,
+                    },
+                ));
             }
         }
         Ok(written)

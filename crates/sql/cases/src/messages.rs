@@ -12,7 +12,9 @@ const KSQLDB_DOC_LINKS: [&str; 6] = [
 
 /// Returns whether `error` contains `expected`, ignoring documentation links.
 pub(crate) fn contains_message(error: &str, expected: &str) -> bool {
-    let words = KSQLDB_DOC_LINKS.iter().fold(expected.to_owned(), |words, link| words.replace(link, ""));
+    let words = KSQLDB_DOC_LINKS
+        .iter()
+        .fold(expected.to_owned(), |words, link| words.replace(link, ""));
     error.contains(&words)
 }
 
@@ -23,7 +25,10 @@ mod tests {
     #[test]
     fn message_match_ignores_only_doc_links() {
         let expected = "No GROUP BY. See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES";
-        assert!(contains_message("No GROUP BY.\nAdd EMIT CHANGES if you like.", expected));
+        assert!(contains_message(
+            "No GROUP BY.\nAdd EMIT CHANGES if you like.",
+            expected
+        ));
         assert!(!contains_message("No GROUP BY.", expected));
     }
 }

@@ -23,8 +23,12 @@ impl Outcome {
     pub fn to_json(&self) -> serde_json::Value {
         match &self.verdict {
             CaseStatus::Passed => json!({"name": self.name, "result": "passed"}),
-            CaseStatus::Failed(reason) => json!({"name": self.name, "result": "failed", "reason": reason}),
-            CaseStatus::Skipped(reason) => json!({"name": self.name, "result": "skipped", "reason": reason}),
+            CaseStatus::Failed(reason) => {
+                json!({"name": self.name, "result": "failed", "reason": reason})
+            }
+            CaseStatus::Skipped(reason) => {
+                json!({"name": self.name, "result": "skipped", "reason": reason})
+            }
         }
     }
 }
@@ -63,6 +67,10 @@ impl Summary {
 
 impl Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)
+        write!(
+            f,
+            "{} passed, {} failed, {} skipped",
+            self.passed, self.failed, self.skipped
+        )
     }
 }

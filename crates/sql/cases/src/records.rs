@@ -11,8 +11,12 @@ use ottla_data::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
 use ottla_java::decimal;
 use ottla_serdes::internal::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
-use ottla_sql_formats::internal::{SchemaCodec, message_name, options_of, rescale_exact, unregistered_schema};
-use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject};
+use ottla_sql_formats::internal::{
+    SchemaCodec, message_name, options_of, rescale_exact, unregistered_schema,
+};
+use ottla_sql_formats::{
+    Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject,
+};
 use ottla_sql_language::{Column, SqlType, double_text};
 use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::protocol::batch::RecordHeader;
@@ -38,25 +42,61 @@ pub(crate) struct DecodedRecord {
 
 pub(crate) fn layout_of_source(source: &Source) -> QueryTopic {
     let (key_format, value_format) = (source.key_format.clone(), source.value_format.clone());
-    QueryTopic { name: source.topic.clone(), schema: source.schema.clone(), key_format, window: source.window, value_format }
+    QueryTopic {
+        name: source.topic.clone(),
+        schema: source.schema.clone(),
+        key_format,
+        window: source.window,
+        value_format,
+    }
 }
 
 /// Returns a topic's layout, taken from the stream or table backed by that topic.
 pub(crate) fn topic_layout(engine: &Engine, topic: &str) -> Result<QueryTopic, String> {
-    let of_source = engine.sources().find(|source| source.topic == topic).map(|source| layout_of_source(source));
-    let internal = || engine.queries().flat_map(|query| query.topics()).find(|own| own.name == topic);
-    of_source.or_else(internal).ok_or_else(|| format!("no stream or table has the topic '{topic}'"))
+    let of_source = engine
+        .sources()
+        .find(|source| source.topic == topic)
+        .map(|source| layout_of_source(source));
+    let internal = || {
+        engine
+            .queries()
+            .flat_map(|query| query.topics())
+            .find(|own| own.name == topic)
+    };
+    of_source
+        .or_else(internal)
+        .ok_or_else(|| format!("no stream or table has the topic '{topic}'"))
 }
 
 /// Splits a serialized key into the key bytes and the window suffix.
-pub(crate) fn split_window<'a>(layout: &QueryTopic, key: &'a [u8]) -> Result<(&'a [u8], Option<Window>), String> {
-    let last =
-        |bytes: &'a [u8]| bytes.split_last_chunk().map(|(rest, time)| (rest, i64::from_be_bytes(*time))).ok_or("the key has no window");
-    let Some(window) = layout.window else { return Ok((key, None)) };
+pub(crate) fn split_window<'a>(
+    layout: &QueryTopic,
+    key: &'a [u8],
+) -> Result<(&'a [u8], Option<Window>), String> {
+    let last = |bytes: &'a [u8]| {
+        bytes
+            .split_last_chunk()
+            .map(|(rest, time)| (rest, i64::from_be_bytes(*time)))
+            .ok_or("the key has no window")
+    };
+    let Some(window) = layout.window else {
+        return Ok((key, None));
+    };
     let (rest, start) = last(key)?;
     let is_session = window.kind == WindowType::Session;
-    let (rest, end) = if is_session { last(rest)? } else { (rest, start.saturating_add(window.size_ms.unwrap_or(0))) };
-    Ok((rest, Some(Window { start, end, is_session })))
+    let (rest, end) = if is_session {
+        last(rest)?
+    } else {
+        (rest, start.saturating_add(window.size_ms.unwrap_or(0)))
+    };
+    Ok((
+        rest,
+        Some(Window {
+            start,
+            end,
+            is_session,
+        }),
+    ))
 }
 
 #[derive(Clone, Copy)]
@@ -69,18 +109,34 @@ pub(crate) struct Codec<'a> {
 impl Codec<'_> {
     pub(crate) fn write(self, record: &Record) -> Result<TopicRecord, String> {
         let write = |part: Part, json| {
-            self.bytes(part, json).map_err(|reason| format!("cannot write the {} {json} to '{}': {reason}", part.name(), record.topic))
+            self.bytes(part, json).map_err(|reason| {
+                format!(
+                    "cannot write the {} {json} to '{}': {reason}",
+                    part.name(),
+                    record.topic
+                )
+            })
         };
         let mut key = write(Part::Key, &record.key)?;
         match (&mut key, self.layout.window, record.window) {
             (Some(key), Some(kind), Some(window)) => {
-                key.extend((kind.kind == WindowType::Session).then(|| window.end.to_be_bytes()).into_iter().flatten());
+                key.extend(
+                    (kind.kind == WindowType::Session)
+                        .then(|| window.end.to_be_bytes())
+                        .into_iter()
+                        .flatten(),
+                );
                 key.extend(window.start.to_be_bytes());
             }
             (None, ..) | (_, None, None) => {}
-            (_, Some(_), None) => return Err(format!("an input of '{}' needs a window", record.topic)),
+            (_, Some(_), None) => {
+                return Err(format!("an input of '{}' needs a window", record.topic));
+            }
             (_, None, Some(_)) => {
-                return Err(format!("an input of '{}' has a window, and its source has none", record.topic));
+                return Err(format!(
+                    "an input of '{}' has a window, and its source has none",
+                    record.topic
+                ));
             }
         }
         Ok(TopicRecord {
@@ -94,71 +150,152 @@ impl Codec<'_> {
     pub(crate) fn read(self, raw: &TopicRecord) -> Result<DecodedRecord, String> {
         let read = |part: Part, bytes: Option<&[u8]>| {
             let value = bytes.map_or(Ok(Value::Null), |bytes| self.value(part, bytes));
-            value.map_err(|reason| format!("cannot read a {} of '{}': {reason}", part.name(), self.layout.name))
+            value.map_err(|reason| {
+                format!(
+                    "cannot read a {} of '{}': {reason}",
+                    part.name(),
+                    self.layout.name
+                )
+            })
         };
-        let (key, window) = raw.key.as_deref().map(|key| split_window(self.layout, key)).transpose()?.unzip();
-        let (key, value) = (read(Part::Key, key)?, read(Part::Value, raw.value.as_deref())?);
-        Ok(DecodedRecord { key, window: window.flatten(), value, timestamp: raw.timestamp, headers: raw.headers.clone() })
+        let (key, window) = raw
+            .key
+            .as_deref()
+            .map(|key| split_window(self.layout, key))
+            .transpose()?
+            .unzip();
+        let (key, value) = (
+            read(Part::Key, key)?,
+            read(Part::Value, raw.value.as_deref())?,
+        );
+        Ok(DecodedRecord {
+            key,
+            window: window.flatten(),
+            value,
+            timestamp: raw.timestamp,
+            headers: raw.headers.clone(),
+        })
     }
 
     fn format(&self, part: Part) -> (&FormatSpec, Vec<Column>) {
         match part {
-            Part::Key => (&self.layout.key_format, self.layout.schema.key().cloned().collect()),
-            Part::Value => (&self.layout.value_format, self.layout.schema.value().cloned().collect()),
+            Part::Key => (
+                &self.layout.key_format,
+                self.layout.schema.key().cloned().collect(),
+            ),
+            Part::Value => (
+                &self.layout.value_format,
+                self.layout.schema.value().cloned().collect(),
+            ),
         }
     }
 
     fn bytes(self, part: Part, json: &Json) -> Result<Option<Vec<u8>>, String> {
         let (spec, columns) = self.format(part);
-        let text = || json.as_str().map(|text| text.as_bytes().to_vec()).ok_or("it must be a string");
+        let text = || {
+            json.as_str()
+                .map(|text| text.as_bytes().to_vec())
+                .ok_or("it must be a string")
+        };
         let number = || json.as_decimal().ok_or("it must be a number");
-        Ok(Some(match (spec.format, columns.first().map(|column| &column.sql_type)) {
-            _ if json.is_null() => return Ok(None),
-            (Format::None, _) => return Ok(None),
-            (Format::Json, _) => json.to_string().into_bytes(),
-            (Format::Kafka, Some(SqlType::Integer)) => parse_scalar::<i32>(json)?.to_be_bytes().to_vec(),
-            (Format::Kafka, Some(SqlType::BigInt)) => decimal::long_value(&number()?).to_be_bytes().to_vec(),
-            (Format::Kafka, Some(SqlType::Double)) => parse_scalar::<f64>(json)?.to_be_bytes().to_vec(),
-            (Format::Kafka | Format::Delimited, _) => text()?,
-            (format, _) => {
-                let subject = subject(&self.layout.name, part);
-                let stored = match format {
-                    Format::ProtobufNoSr => unregistered_schema(spec, &columns).map_err(|error| error.message)?,
-                    _ => self.registry.latest(&subject).map_err(text_of)?.ok_or_else(|| format!("the subject {subject} has no schema"))?,
-                };
-                let physical = SchemaCodec::from_message_name(&stored, message_name(spec), options(spec)).map_err(text_of)?;
-                let mut bytes = if format.uses_registry() { physical.prefix().to_vec() } else { Vec::new() };
-                physical.write(&to_connect(json, physical.schema().ok_or("its schema has no type")?)?, &mut bytes).map_err(text_of)?;
-                bytes
-            }
-        }))
+        Ok(Some(
+            match (spec.format, columns.first().map(|column| &column.sql_type)) {
+                _ if json.is_null() => return Ok(None),
+                (Format::None, _) => return Ok(None),
+                (Format::Json, _) => json.to_string().into_bytes(),
+                (Format::Kafka, Some(SqlType::Integer)) => {
+                    parse_scalar::<i32>(json)?.to_be_bytes().to_vec()
+                }
+                (Format::Kafka, Some(SqlType::BigInt)) => {
+                    decimal::long_value(&number()?).to_be_bytes().to_vec()
+                }
+                (Format::Kafka, Some(SqlType::Double)) => {
+                    parse_scalar::<f64>(json)?.to_be_bytes().to_vec()
+                }
+                (Format::Kafka | Format::Delimited, _) => text()?,
+                (format, _) => {
+                    let subject = subject(&self.layout.name, part);
+                    let stored = match format {
+                        Format::ProtobufNoSr => {
+                            unregistered_schema(spec, &columns).map_err(|error| error.message)?
+                        }
+                        _ => self
+                            .registry
+                            .latest(&subject)
+                            .map_err(text_of)?
+                            .ok_or_else(|| format!("the subject {subject} has no schema"))?,
+                    };
+                    let physical =
+                        SchemaCodec::from_message_name(&stored, message_name(spec), options(spec))
+                            .map_err(text_of)?;
+                    let mut bytes = if format.uses_registry() {
+                        physical.prefix().to_vec()
+                    } else {
+                        Vec::new()
+                    };
+                    physical
+                        .write(
+                            &to_connect(json, physical.schema().ok_or("its schema has no type")?)?,
+                            &mut bytes,
+                        )
+                        .map_err(text_of)?;
+                    bytes
+                }
+            },
+        ))
     }
 
     fn value(self, part: Part, bytes: &[u8]) -> Result<Value, String> {
         let (spec, columns) = self.format(part);
         let size = |_| format!("it has {} bytes", bytes.len());
-        let read = |stored: &StoredSchema, path: &[i32], data| SchemaCodec::from_message_indexes(stored, path, options(spec))?.read(data);
-        Ok(match (spec.format, columns.first().map(|column| &column.sql_type)) {
-            (Format::None, _) => Value::Null,
-            (Format::Json, _) => self.json_to_value(&crate::json::parse(str::from_utf8(bytes).map_err(text_of)?)?)?,
-            (Format::Kafka, Some(SqlType::Integer)) => Value::Int32(i32::from_be_bytes(bytes.try_into().map_err(size)?)),
-            (Format::Kafka, Some(SqlType::BigInt)) => Value::Int64(i64::from_be_bytes(bytes.try_into().map_err(size)?)),
-            (Format::Kafka, Some(SqlType::Double)) => {
-                let digits = double_text(f64::from_be_bytes(bytes.try_into().map_err(size)?));
-                decimal::parse(&digits).map_or(Value::String(digits), Value::from)
-            }
-            (Format::Kafka | Format::Delimited, _) => String::from_utf8_lossy(bytes).into_owned().into(),
-            (Format::ProtobufNoSr, _) => read(&unregistered_schema(spec, &columns).map_err(text_of)?, &[0], bytes).map_err(text_of)?,
-            (format, _) => {
-                let frame = Framed::read(part, &[], bytes).ok_or("it names no schema")?;
-                let stored = self.registry.schema(frame.id, Some(&subject(&self.layout.name, part))).map_err(text_of)?;
-                let stored = stored.filter(|it| Some(it.schema.schema_type) == format.schema_type()).ok_or("it names a wrong schema")?;
-                let mut buffer = [0; _];
-                let is_protobuf = stored.schema.schema_type == SchemaType::Protobuf;
-                let (path, data) = if is_protobuf { frame.message(&mut buffer).map_err(text_of)? } else { (&[][..], frame.data()) };
-                read(&stored, path, data).map_err(text_of)?
-            }
-        })
+        let read = |stored: &StoredSchema, path: &[i32], data| {
+            SchemaCodec::from_message_indexes(stored, path, options(spec))?.read(data)
+        };
+        Ok(
+            match (spec.format, columns.first().map(|column| &column.sql_type)) {
+                (Format::None, _) => Value::Null,
+                (Format::Json, _) => self.json_to_value(&crate::json::parse(
+                    str::from_utf8(bytes).map_err(text_of)?,
+                )?)?,
+                (Format::Kafka, Some(SqlType::Integer)) => {
+                    Value::Int32(i32::from_be_bytes(bytes.try_into().map_err(size)?))
+                }
+                (Format::Kafka, Some(SqlType::BigInt)) => {
+                    Value::Int64(i64::from_be_bytes(bytes.try_into().map_err(size)?))
+                }
+                (Format::Kafka, Some(SqlType::Double)) => {
+                    let digits = double_text(f64::from_be_bytes(bytes.try_into().map_err(size)?));
+                    decimal::parse(&digits).map_or(Value::String(digits), Value::from)
+                }
+                (Format::Kafka | Format::Delimited, _) => {
+                    String::from_utf8_lossy(bytes).into_owned().into()
+                }
+                (Format::ProtobufNoSr, _) => read(
+                    &unregistered_schema(spec, &columns).map_err(text_of)?,
+                    &[0],
+                    bytes,
+                )
+                .map_err(text_of)?,
+                (format, _) => {
+                    let frame = Framed::read(part, &[], bytes).ok_or("it names no schema")?;
+                    let stored = self
+                        .registry
+                        .schema(frame.id, Some(&subject(&self.layout.name, part)))
+                        .map_err(text_of)?;
+                    let stored = stored
+                        .filter(|it| Some(it.schema.schema_type) == format.schema_type())
+                        .ok_or("it names a wrong schema")?;
+                    let mut buffer = [0; _];
+                    let is_protobuf = stored.schema.schema_type == SchemaType::Protobuf;
+                    let (path, data) = if is_protobuf {
+                        frame.message(&mut buffer).map_err(text_of)?
+                    } else {
+                        (&[][..], frame.data())
+                    };
+                    read(&stored, path, data).map_err(text_of)?
+                }
+            },
+        )
     }
 
     fn json_to_value(self, json: &Json) -> Result<Value, String> {
@@ -172,10 +309,18 @@ impl Codec<'_> {
                 Err(_) => json.as_decimal().ok_or("a number is too large")?.into(),
             },
             Json::Double(number) => Value::Float64(*number),
-            Json::Array(items) => Value::Array(items.iter().map(|item| self.json_to_value(item)).collect::<Result<_, _>>()?),
-            Json::Object(members) => {
-                Value::Map(members.iter().map(|(name, it)| Ok(((**name).into(), self.json_to_value(it)?))).collect::<Result<_, String>>()?)
-            }
+            Json::Array(items) => Value::Array(
+                items
+                    .iter()
+                    .map(|item| self.json_to_value(item))
+                    .collect::<Result<_, _>>()?,
+            ),
+            Json::Object(members) => Value::Map(
+                members
+                    .iter()
+                    .map(|(name, it)| Ok(((**name).into(), self.json_to_value(it)?)))
+                    .collect::<Result<_, String>>()?,
+            ),
         })
     }
 }
@@ -191,7 +336,9 @@ fn options(spec: &FormatSpec) -> Options {
 }
 
 fn parse_scalar<T: std::str::FromStr>(json: &Json) -> Result<T, String> {
-    json.plain().parse().map_err(|_| format!("{json} is not of the type {}", std::any::type_name::<T>()))
+    json.plain()
+        .parse()
+        .map_err(|_| format!("{json} is not of the type {}", std::any::type_name::<T>()))
 }
 
 /// Converts JSON to a Connect value. Names are case-insensitive; unknown fields are dropped.
@@ -200,31 +347,72 @@ fn to_connect(json: &Json, schema: &SchemaRef) -> Result<Value, String> {
     Ok(match (&schema.ty, schema.logical(), json) {
         (.., Json::Null) => Value::Null,
         (_, Some(Logical::Decimal), _) => {
-            let number: BigDecimal = decimal::parse(json.plain().trim()).ok_or_else(|| format!("{json} is not a decimal"))?;
-            let precision = schema.parameters.get("connect.decimal.precision").and_then(|precision| precision.parse().ok()).unwrap_or(64);
-            let scale = schema.scale().and_then(|scale| u16::try_from(scale).ok()).unwrap_or(0);
+            let number: BigDecimal = decimal::parse(json.plain().trim())
+                .ok_or_else(|| format!("{json} is not a decimal"))?;
+            let precision = schema
+                .parameters
+                .get("connect.decimal.precision")
+                .and_then(|precision| precision.parse().ok())
+                .unwrap_or(64);
+            let scale = schema
+                .scale()
+                .and_then(|scale| u16::try_from(scale).ok())
+                .unwrap_or(0);
             let is_text = json.as_str().is_some();
-            let number = if is_text { number.with_scale_round(scale.into(), bigdecimal::RoundingMode::HalfUp) } else { number };
+            let number = if is_text {
+                number.with_scale_round(scale.into(), bigdecimal::RoundingMode::HalfUp)
+            } else {
+                number
+            };
             rescale_exact(number, precision, scale.into())?.into()
         }
-        (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, ..) => Value::Int64(parse_scalar(json)?),
+        (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, ..) => {
+            Value::Int64(parse_scalar(json)?)
+        }
         (Type::Float32, ..) => Value::Float32(real()? as f32),
         (Type::Float64, ..) => Value::Float64(real()?),
         (Type::Boolean, ..) => Value::Boolean(json.plain().eq_ignore_ascii_case("true")),
         (Type::String, ..) => json.plain().into(),
-        (Type::Bytes, _, Json::String(text)) => Value::Bytes(STANDARD.decode(&**text).map_err(|_| format!("{json} is not Base64"))?.into()),
-        (Type::Array(of_items), _, Json::Array(items)) => {
-            Value::Array(items.iter().map(|item| to_connect(item, of_items)).collect::<Result<_, _>>()?)
-        }
+        (Type::Bytes, _, Json::String(text)) => Value::Bytes(
+            STANDARD
+                .decode(&**text)
+                .map_err(|_| format!("{json} is not Base64"))?
+                .into(),
+        ),
+        (Type::Array(of_items), _, Json::Array(items)) => Value::Array(
+            items
+                .iter()
+                .map(|item| to_connect(item, of_items))
+                .collect::<Result<_, _>>()?,
+        ),
         (Type::Map(keys, values), _, Json::Object(members)) => {
-            let entry =
-                |(key, value): &(Cow<'static, str>, Json)| Ok((to_connect(&Json::String(key.clone()), keys)?, to_connect(value, values)?));
+            let entry = |(key, value): &(Cow<'static, str>, Json)| {
+                Ok((
+                    to_connect(&Json::String(key.clone()), keys)?,
+                    to_connect(value, values)?,
+                ))
+            };
             Value::Map(members.iter().map(entry).collect::<Result<_, String>>()?)
         }
         (Type::Struct(fields), _, Json::Object(members)) => {
-            let upper: HashMap<String, &Json> = members.iter().map(|(name, member)| (name.to_uppercase(), member)).collect();
-            let member = |name: &String| members.get(name).or_else(|| upper.get(&name.to_uppercase()).copied()).unwrap_or(&Json::Null);
-            Struct::new(schema.clone(), fields.iter().map(|it| to_connect(member(&it.name), &it.schema)).collect::<Result<_, _>>()?).into()
+            let upper: HashMap<String, &Json> = members
+                .iter()
+                .map(|(name, member)| (name.to_uppercase(), member))
+                .collect();
+            let member = |name: &String| {
+                members
+                    .get(name)
+                    .or_else(|| upper.get(&name.to_uppercase()).copied())
+                    .unwrap_or(&Json::Null)
+            };
+            Struct::new(
+                schema.clone(),
+                fields
+                    .iter()
+                    .map(|it| to_connect(member(&it.name), &it.schema))
+                    .collect::<Result<_, _>>()?,
+            )
+            .into()
         }
         (ty, ..) => return Err(format!("{json} is not of the type {}", ty.name())),
     })

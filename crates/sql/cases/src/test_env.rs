@@ -23,7 +23,9 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 /// Reads a text file, detecting its encoding.
 pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
-    std::fs::File::open(file).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)).map_err(|error| error.to_string())?;
+    std::fs::File::open(file)
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| error.to_string())?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!("it has more than {} MiB", MAX_FILE_BYTES >> 20));
     }
@@ -48,29 +50,53 @@ impl TestEnv {
     }
 
     pub(crate) fn with_registry(registry: MemoryRegistry) -> Result<TestEnv, String> {
-        let properties =
-            [("ksql.service.id", SERVICE_ID), ("auto.offset.reset", "earliest"), ("ksql.streams.statestore.cache.max.bytes", "0")];
-        let (properties, registry) = (properties.map(|(key, value)| (key.to_owned(), value.to_owned())), Arc::new(registry));
-        let engine = Engine::new(&properties.into(), Some(registry.clone())).map_err(|error| error.message)?;
-        Ok(TestEnv { engine, topics: MemoryTopics::default(), registry })
+        let properties = [
+            ("ksql.service.id", SERVICE_ID),
+            ("auto.offset.reset", "earliest"),
+            ("ksql.streams.statestore.cache.max.bytes", "0"),
+        ];
+        let (properties, registry) = (
+            properties.map(|(key, value)| (key.to_owned(), value.to_owned())),
+            Arc::new(registry),
+        );
+        let engine = Engine::new(&properties.into(), Some(registry.clone()))
+            .map_err(|error| error.message)?;
+        Ok(TestEnv {
+            engine,
+            topics: MemoryTopics::default(),
+            registry,
+        })
     }
 
     /// Builds a case's environment. Also returns its schemas in registration order.
     pub(crate) fn from_case(case: &Case) -> Result<(TestEnv, Vec<PresetSchema>), String> {
-        let (world, mut references, mut schemas) = (TestEnv::new()?, IndexMap::new(), IndexMap::new());
+        let (world, mut references, mut schemas) =
+            (TestEnv::new()?, IndexMap::new(), IndexMap::new());
         for topic in &case.topics {
-            world.topics.insert(&topic.name, topic.partitions, topic.replicas);
+            world
+                .topics
+                .insert(&topic.name, topic.partitions, topic.replicas);
             for given in &topic.schemas {
                 references.extend(given.references.iter().cloned());
-                schemas.insert((topic.name.clone(), given.part), (given.schema.clone(), given.id));
+                schemas.insert(
+                    (topic.name.clone(), given.part),
+                    (given.schema.clone(), given.id),
+                );
             }
         }
-        let named = || case.inputs.iter().chain(&case.outputs).map(|record| record.topic.as_str());
+        let named = || {
+            case.inputs
+                .iter()
+                .chain(&case.outputs)
+                .map(|record| record.topic.as_str())
+        };
         let mut types = TestEnv::new()?;
         for piece in split(&case.statements.join("\n")) {
             // An invalid statement is reported later, when it is executed.
             match piece.parse(&types.engine, Grammar::Server) {
-                Ok(statement @ Statement::CreateType { .. }) => drop(types.execute(&statement, piece.text, &case.properties)),
+                Ok(statement @ Statement::CreateType { .. }) => {
+                    drop(types.execute(&statement, piece.text, &case.properties))
+                }
                 Ok(Statement::CreateSource(create)) if !create.elements.is_empty() => {
                     world.ensure_topic(&create, DEFAULT_PARTITIONS);
                     for (place, schema) in declared_schemas(&create, &case.properties) {
@@ -87,14 +113,28 @@ impl TestEnv {
         // `HashMap` order, key before value.
         let (buckets, mut presets) = (capacity(world.topics.all().len()), Vec::new());
         schemas.sort_by_cached_key(|(topic, part), (_, id)| {
-            (id.is_none(), bucket(topic.as_str(), buckets), topic.clone(), *part == Part::Value)
+            (
+                id.is_none(),
+                bucket(topic.as_str(), buckets),
+                topic.clone(),
+                *part == Part::Value,
+            )
         });
-        let references = references.into_iter().zip(FIRST_REFERENCE_ID..).map(|((subject, schema), id)| (subject, schema, Some(id)));
-        let own = schemas.into_iter().map(|((topic, part), (schema, id))| (subject(&topic, part), schema, id));
+        let references = references
+            .into_iter()
+            .zip(FIRST_REFERENCE_ID..)
+            .map(|((subject, schema), id)| (subject, schema, Some(id)));
+        let own = schemas
+            .into_iter()
+            .map(|((topic, part), (schema, id))| (subject(&topic, part), schema, id));
         for (subject, schema, id) in references.chain(own) {
-            let id = id.map_or_else(|| world.registry.register(&subject, &schema), |id| world.registry.import(&subject, &schema, id));
+            let id = id.map_or_else(
+                || world.registry.register(&subject, &schema),
+                |id| world.registry.import(&subject, &schema, id),
+            );
             presets.push(PresetSchema {
-                id: id.map_err(|error| format!("cannot register the schema of {subject}: {error}"))?,
+                id: id
+                    .map_err(|error| format!("cannot register the schema of {subject}: {error}"))?,
                 subject,
                 schema,
             });
@@ -105,11 +145,24 @@ impl TestEnv {
     pub(crate) fn ensure_topic(&self, create: &CreateSource, default_partitions: i32) {
         let number = |name: &str| {
             let value = &create.properties.get(name)?.value;
-            value.as_i64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number > 0)
+            value
+                .as_i64()
+                .or_else(|| value.as_str()?.parse().ok())
+                .filter(|number| *number > 0)
         };
-        if let Some(topic) = topic_of(create).filter(|topic| self.topics.describe(topic) == Ok(None)) {
-            let partitions = number("PARTITIONS").and_then(|number| number.try_into().ok()).unwrap_or(default_partitions);
-            self.topics.insert(topic, partitions, number("REPLICAS").and_then(|number| number.try_into().ok()).unwrap_or(1));
+        if let Some(topic) =
+            topic_of(create).filter(|topic| self.topics.describe(topic) == Ok(None))
+        {
+            let partitions = number("PARTITIONS")
+                .and_then(|number| number.try_into().ok())
+                .unwrap_or(default_partitions);
+            self.topics.insert(
+                topic,
+                partitions,
+                number("REPLICAS")
+                    .and_then(|number| number.try_into().ok())
+                    .unwrap_or(1),
+            );
         }
     }
 
@@ -121,23 +174,45 @@ impl TestEnv {
             Statement::CreateAsSelect(create) => (&create.name, &mut create.properties),
             _ => return,
         };
-        let topic = properties.get("KAFKA_TOPIC").and_then(|topic| topic.value.as_str()).unwrap_or(&name.name);
+        let topic = properties
+            .get("KAFKA_TOPIC")
+            .and_then(|topic| topic.value.as_str())
+            .unwrap_or(&name.name);
         if self.topics.describe(topic) != Ok(None) {
-            let is_count = |value: &Value| value.as_i64().is_some_and(|count| (1..=i16::MAX.into()).contains(&count));
-            properties.0.retain(|property| !(matches!(&*property.name, "PARTITIONS" | "REPLICAS") && is_count(&property.value)));
+            let is_count = |value: &Value| {
+                value
+                    .as_i64()
+                    .is_some_and(|count| (1..=i16::MAX.into()).contains(&count))
+            };
+            properties.0.retain(|property| {
+                !(matches!(&*property.name, "PARTITIONS" | "REPLICAS") && is_count(&property.value))
+            });
         }
     }
 
-    pub(crate) fn execute(&mut self, statement: &Statement, text: &str, session: &Properties) -> SqlResult<AppliedCommand> {
+    pub(crate) fn execute(
+        &mut self,
+        statement: &Statement,
+        text: &str,
+        session: &Properties,
+    ) -> SqlResult<AppliedCommand> {
         self.engine.execute(statement, text, session, &self.topics)
     }
 
     /// Returns the source that a statement creates in an empty catalog.
-    pub(crate) fn declare(&mut self, create: &CreateSource, session: &Properties) -> Result<Arc<Source>, String> {
+    pub(crate) fn declare(
+        &mut self,
+        create: &CreateSource,
+        session: &Properties,
+    ) -> Result<Arc<Source>, String> {
         self.ensure_topic(create, 1);
         let statement = Statement::CreateSource(create.clone());
-        self.execute(&statement, &format!("{statement};"), session).map_err(|error| error.message)?;
-        self.engine.source(&create.name.name).cloned().ok_or_else(|| format!("the statement makes no source {}", create.name.name))
+        self.execute(&statement, &format!("{statement};"), session)
+            .map_err(|error| error.message)?;
+        self.engine
+            .source(&create.name.name)
+            .cloned()
+            .ok_or_else(|| format!("the statement makes no source {}", create.name.name))
     }
 }
 
@@ -146,9 +221,28 @@ fn topic_of(create: &CreateSource) -> Option<&str> {
 }
 
 /// Returns the schemas derived from the columns that a statement declares.
-fn declared_schemas(create: &CreateSource, session: &Properties) -> Vec<((String, Part), SchemaText)> {
-    let Ok(mut scratch) = TestEnv::new() else { return Vec::new() };
-    let Ok(source) = scratch.declare(create, session) else { return Vec::new() };
-    let schema = |part| Some(((source.topic.clone(), part), scratch.registry.latest(&subject(&source.topic, part)).ok()??.schema));
-    [Part::Key, Part::Value].into_iter().filter_map(schema).collect()
+fn declared_schemas(
+    create: &CreateSource,
+    session: &Properties,
+) -> Vec<((String, Part), SchemaText)> {
+    let Ok(mut scratch) = TestEnv::new() else {
+        return Vec::new();
+    };
+    let Ok(source) = scratch.declare(create, session) else {
+        return Vec::new();
+    };
+    let schema = |part| {
+        Some((
+            (source.topic.clone(), part),
+            scratch
+                .registry
+                .latest(&subject(&source.topic, part))
+                .ok()??
+                .schema,
+        ))
+    };
+    [Part::Key, Part::Value]
+        .into_iter()
+        .filter_map(schema)
+        .collect()
 }

@@ -7,8 +7,8 @@ use ottla_sql::Properties;
 use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
 use ottla_sql_server::DEFAULT_PORT;
 use ottla_sql_topics::{
-    AnyType, Route, ServerCatalog, as_ksql_filter, ensure_semicolon, is_ad_hoc, is_standard, normalize_for_direct, parse_standard,
-    sources_in,
+    AnyType, Route, ServerCatalog, as_ksql_filter, ensure_semicolon, is_ad_hoc, is_standard,
+    normalize_for_direct, parse_standard, sources_in,
 };
 
 use crate::diagnostic;
@@ -18,7 +18,8 @@ use crate::remote::RemoteBackend;
 use crate::screen::{Format, Screen};
 use crate::script::begins_with;
 
-const DIRECT_HINT: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
+const DIRECT_HINT: &str =
+    "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
 
 pub(crate) enum Backend {
     Remote(RemoteBackend),
@@ -35,57 +36,110 @@ impl Backend {
         names_brokers: bool,
     ) -> anyhow::Result<Backend> {
         // The profile's server counts as auto-detected, like the local one.
-        let of_profile = ottla_cli::profile::service(session, options, "sql").ok().flatten().map(|service| service.url);
-        let is_given = |flag: &str| options.has(flag) && (flag != "profile" || of_profile.is_none());
-        let [remote, direct] = [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
+        let of_profile = ottla_cli::profile::service(session, options, "sql")
+            .ok()
+            .flatten()
+            .map(|service| service.url);
+        let is_given =
+            |flag: &str| options.has(flag) && (flag != "profile" || of_profile.is_none());
+        let [remote, direct] =
+            [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
         let wants_server = url.is_some() || remote.is_some();
         if let Some(flag) = direct.filter(|_| wants_server) {
-            return Err(Usage(format!("--{flag} is for queries without a server; a server has its own brokers and registry")).into());
+            return Err(Usage(format!(
+                "--{flag} is for queries without a server; a server has its own brokers and \
+                 registry"
+            ))
+            .into());
         }
-        let url = url.or(session.variable("KSQL_URL").filter(|url| !url.is_empty() && !options.has("profile"))).map(str::to_owned);
-        if direct.is_none() && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers) {
+        let url = url
+            .or(session
+                .variable("KSQL_URL")
+                .filter(|url| !url.is_empty() && !options.has("profile")))
+            .map(str::to_owned);
+        if direct.is_none()
+            && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers)
+        {
             let default_url = of_profile.unwrap_or_else(|| format!("localhost:{DEFAULT_PORT}"));
-            let mut server = RemoteBackend::new(session, options, url.as_deref().unwrap_or(&default_url))?;
+            let mut server =
+                RemoteBackend::new(session, options, url.as_deref().unwrap_or(&default_url))?;
             let is_named = url.is_some() || wants_server;
             if is_named || server.is_reachable().await {
-                server.found_with = (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));
+                server.found_with =
+                    (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));
                 return Ok(Backend::Remote(server));
             }
         }
-        Ok(Backend::Direct(Box::new(DirectBackend::connect(session, options).await?)))
+        Ok(Backend::Direct(Box::new(
+            DirectBackend::connect(session, options).await?,
+        )))
     }
 
     /// Returns a direct backend if the statement bypasses a server that the user has not named.
-    pub(crate) async fn route(&self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<Option<Backend>> {
-        let Backend::Remote(server) = self else { return Ok(None) };
-        let Some(options) = server.found_with.as_ref().filter(|_| ServerCatalog::may_bypass_server(statement)) else { return Ok(None) };
+    pub(crate) async fn route(
+        &self,
+        screen: &mut Screen<'_>,
+        statement: &str,
+        properties: &Properties,
+    ) -> anyhow::Result<Option<Backend>> {
+        let Backend::Remote(server) = self else {
+            return Ok(None);
+        };
+        let Some(options) = server
+            .found_with
+            .as_ref()
+            .filter(|_| ServerCatalog::may_bypass_server(statement))
+        else {
+            return Ok(None);
+        };
         let catalog = server.catalog().await?;
         let mut direct = DirectBackend::connect(screen.session, options).await.ok();
-        match (catalog.route(direct.as_mut().map(|direct| &mut direct.topics), statement).await, &mut direct) {
+        match (
+            catalog
+                .route(direct.as_mut().map(|direct| &mut direct.topics), statement)
+                .await,
+            &mut direct,
+        ) {
             (Route::Server(notice), _) => {
                 notice.iter().try_for_each(|notice| screen.notice(notice))?;
                 return Ok(None);
             }
             // Programs expect the server's description of a query.
             (Route::DeclaredTopics, _)
-                if screen.format != Format::Table && begins_with(statement, &["EXPLAIN"]) && as_ksql_filter(statement).is_some() =>
+                if screen.format != Format::Table
+                    && begins_with(statement, &["EXPLAIN"])
+                    && as_ksql_filter(statement).is_some() =>
             {
-                screen.notice("the server explains this query, which runs here in standard SQL; --output table shows that plan")?;
+                screen.notice(
+                    "the server explains this query, which runs here in standard SQL; --output \
+                     table shows that plan",
+                )?;
                 return Ok(None);
             }
             (Route::DeclaredTopics, Some(direct)) => {
-                catalog.retention_warnings(&direct.topics, statement).await.iter().try_for_each(|warning| screen.warn(warning))?;
+                catalog
+                    .retention_warnings(&direct.topics, statement)
+                    .await
+                    .iter()
+                    .try_for_each(|warning| screen.warn(warning))?;
                 direct.has_server_sources = true;
-                direct.starts_at_end = !is_ad_hoc(statement) && !server.reads_from_earliest(properties).await;
+                direct.starts_at_end =
+                    !is_ad_hoc(statement) && !server.reads_from_earliest(properties).await;
             }
             _ if sources_in(statement).is_none_or(|names| names.is_empty()) => {}
-            _ => screen.notice("the server has no such stream or table, so the answer is from the topic")?,
+            _ => screen.notice(
+                "the server has no such stream or table, so the answer is from the topic",
+            )?,
         }
         Ok(direct.map(|direct| Backend::Direct(Box::new(direct))))
     }
 
     pub(crate) fn text_to_check(&self, statement: &str) -> String {
-        if self.is_undecided() && sources_in(statement).is_some() { normalize_for_direct(statement) } else { self.text_to_send(statement) }
+        if self.is_undecided() && sources_in(statement).is_some() {
+            normalize_for_direct(statement)
+        } else {
+            self.text_to_send(statement)
+        }
     }
 
     pub(crate) fn check_syntax(&self, statement: &str) -> SqlResult<()> {
@@ -104,7 +158,11 @@ impl Backend {
     }
 
     pub(crate) fn text_to_send(&self, statement: &str) -> String {
-        if let Backend::Direct(_) = self { normalize_for_direct(statement) } else { ensure_semicolon(statement) }
+        if let Backend::Direct(_) = self {
+            normalize_for_direct(statement)
+        } else {
+            ensure_semicolon(statement)
+        }
     }
 
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
@@ -130,9 +188,18 @@ impl Backend {
     }
 
     /// Runs a statement. Returns false if unreadable records were skipped.
-    pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<bool> {
+    pub(crate) async fn execute(
+        &mut self,
+        screen: &mut Screen<'_>,
+        statement: &str,
+        properties: &Properties,
+    ) -> anyhow::Result<bool> {
         match self {
-            Backend::Remote(server) => match server.execute(screen, statement, properties).await.map_err(anyhow::Error::downcast) {
+            Backend::Remote(server) => match server
+                .execute(screen, statement, properties)
+                .await
+                .map_err(anyhow::Error::downcast)
+            {
                 Ok(()) => Ok(true),
                 Err(Ok(refusal)) => Err(with_direct_hint(refusal, statement).into()),
                 Err(Err(failure)) => Err(failure),
@@ -145,10 +212,19 @@ impl Backend {
 /// Suggests a direct query: a server knows only declared sources and ksqlDB's dialect.
 fn with_direct_hint(mut error: SqlError, statement: &str) -> SqlError {
     let first_line = error.message.lines().next().unwrap_or_default();
-    let is_limit =
-        ["Syntax Error", "Pull queries don't support", "Can't find any functions"].iter().any(|words| first_line.contains(words));
-    if first_line.split_once(' ').is_some_and(|(_, rest)| rest == "does not exist.") {
-        let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without the server: ottla sql -b HOST:PORT";
+    let is_limit = [
+        "Syntax Error",
+        "Pull queries don't support",
+        "Can't find any functions",
+    ]
+    .iter()
+    .any(|words| first_line.contains(words));
+    if first_line
+        .split_once(' ')
+        .is_some_and(|(_, rest)| rest == "does not exist.")
+    {
+        let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without \
+                      the server: ottla sql -b HOST:PORT";
         error.message = error.message.replacen("does not exist.", advice, 1);
     } else if is_limit && is_standard(statement) && parse_standard(statement, &AnyType).is_ok() {
         diagnostic::add_line(&mut error, DIRECT_HINT);

@@ -10,26 +10,47 @@ use ottla_cli::session::Session;
 use ottla_sql_cases::{CaseStatus, Outcome};
 use ottla_wire::common::escape;
 
-pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) -> anyhow::Result<Exit> {
+pub(crate) fn run(
+    session: &mut Session,
+    options: &Options,
+    paths: &[String],
+) -> anyhow::Result<Exit> {
     options.require_used_with("inputs", &["outputs"])?;
     options.conflict("outputs", &["filter"])?;
     let (is_ksql, mut written) = (options.has("as-ksql"), Ok(()));
     let has_failed = if let Some(outputs) = options.value("outputs")? {
-        let [statements] = paths else { return Err(Usage::new("--outputs requires exactly one SQL file").into()) };
-        ottla_sql_cases::run_files(Path::new(statements), options.value("inputs")?.map(Path::new), Path::new(outputs)).map(|outcome| {
+        let [statements] = paths else {
+            return Err(Usage::new("--outputs requires exactly one SQL file").into());
+        };
+        ottla_sql_cases::run_files(
+            Path::new(statements),
+            options.value("inputs")?.map(Path::new),
+            Path::new(outputs),
+        )
+        .map(|outcome| {
             written = print(session, &outcome, is_ksql, true);
             matches!(outcome.verdict, CaseStatus::Failed(_))
         })
     } else {
         let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
         let filter = options.value("filter")?.map(str::to_owned);
-        let settings =
-            ottla_sql_cases::Options { filter, program: ottla_wire::internal::process::executable_path().ok(), only_sql: is_ksql };
-        let mut report =
-            |outcome: &Outcome| written = std::mem::replace(&mut written, Ok(())).and_then(|()| print(session, outcome, is_ksql, false));
+        let settings = ottla_sql_cases::Options {
+            filter,
+            program: ottla_wire::internal::process::executable_path().ok(),
+            only_sql: is_ksql,
+        };
+        let mut report = |outcome: &Outcome| {
+            written = std::mem::replace(&mut written, Ok(()))
+                .and_then(|()| print(session, outcome, is_ksql, false))
+        };
         ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {
-            let line = if session.format() == Format::Json { summary.to_json().to_string() } else { summary.to_string() };
-            written = std::mem::replace(&mut written, Ok(())).and_then(|()| writeln!(session.out, "{line}"));
+            let line = if session.format() == Format::Json {
+                summary.to_json().to_string()
+            } else {
+                summary.to_string()
+            };
+            written = std::mem::replace(&mut written, Ok(()))
+                .and_then(|()| writeln!(session.out, "{line}"));
             summary.failed > 0
         })
     };
@@ -44,16 +65,26 @@ pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) ->
     }
 }
 
-fn print(session: &mut Session, outcome: &Outcome, is_ksql: bool, is_alone: bool) -> io::Result<()> {
+fn print(
+    session: &mut Session,
+    outcome: &Outcome,
+    is_ksql: bool,
+    is_alone: bool,
+) -> io::Result<()> {
     let is_json = session.format() == Format::Json;
     let out = &mut session.out;
     match &outcome.verdict {
         _ if is_json => writeln!(out, "{}", outcome.to_json())?,
         CaseStatus::Passed if is_ksql => writeln!(out, "\t >>> Test passed!")?,
-        CaseStatus::Failed(reason) if is_ksql && is_alone => writeln!(out, "\t>>>>> Test failed: {}", escape::line(reason))?,
-        CaseStatus::Failed(reason) if is_ksql => {
-            writeln!(out, "\t>>>>> Test failed: {}: {}", escape::line(&outcome.name), escape::line(reason))?
+        CaseStatus::Failed(reason) if is_ksql && is_alone => {
+            writeln!(out, "\t>>>>> Test failed: {}", escape::line(reason))?
         }
+        CaseStatus::Failed(reason) if is_ksql => writeln!(
+            out,
+            "\t>>>>> Test failed: {}: {}",
+            escape::line(&outcome.name),
+            escape::line(reason)
+        )?,
         CaseStatus::Passed if !is_alone => {}
         _ => writeln!(out, "{outcome}")?,
     }

@@ -14,18 +14,42 @@ pub(crate) fn format_json(cell: &Cell, depth: Option<usize>) -> String {
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
     match (cell, depth) {
         (Cell::String(text), _) => quoted(text),
-        (Cell::Array(items), None) => format!("[{}]", join_strings(items.iter().map(|item| format_json(item, None)), ",")),
-        (Cell::Array(items), _) => format!("[{} ]", join_strings(items.iter().map(|item| format!(" {}", format_json(item, depth))), ",")),
+        (Cell::Array(items), None) => format!(
+            "[{}]",
+            join_strings(items.iter().map(|item| format_json(item, None)), ",")
+        ),
+        (Cell::Array(items), _) => format!(
+            "[{} ]",
+            join_strings(
+                items
+                    .iter()
+                    .map(|item| format!(" {}", format_json(item, depth))),
+                ","
+            )
+        ),
         (Cell::Object(members), None) => {
             format!(
                 "{{{}}}",
-                join_strings(members.iter().map(|(name, value)| format!("{}:{}", quoted(name), format_json(value, None))), ",")
+                join_strings(
+                    members.iter().map(|(name, value)| format!(
+                        "{}:{}",
+                        quoted(name),
+                        format_json(value, None)
+                    )),
+                    ","
+                )
             )
         }
         (Cell::Object(members), _) if members.is_empty() => "{ }".to_owned(),
         (Cell::Object(members), Some(depth)) => {
             let margin = "  ".repeat(depth);
-            let lines = members.iter().map(|(name, value)| format!("{margin}  {} : {}", quoted(name), format_json(value, Some(depth + 1))));
+            let lines = members.iter().map(|(name, value)| {
+                format!(
+                    "{margin}  {} : {}",
+                    quoted(name),
+                    format_json(value, Some(depth + 1))
+                )
+            });
             format!("{{\n{}\n{margin}}}", join_strings(lines, ",\n"))
         }
         _ => cell.to_string(),
@@ -37,5 +61,8 @@ fn join_strings(texts: impl Iterator<Item = String>, separator: &str) -> String 
 }
 
 pub(crate) fn parse(json: &str) -> Option<Cell> {
-    Parser::new(json, DIALECT).value().ok().map(Json::into_owned)
+    Parser::new(json, DIALECT)
+        .value()
+        .ok()
+        .map(Json::into_owned)
 }

@@ -16,36 +16,68 @@ pub(crate) struct History(Option<PathBuf>);
 
 impl History {
     pub(crate) fn from_session(session: &Session) -> History {
-        let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let variable = |name: &str| {
+            session
+                .variable(name)
+                .filter(|value| !value.is_empty())
+                .map(PathBuf::from)
+        };
         History(
-            variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state"))).map(|dir| dir.join("ottla/sql-history")),
+            variable("XDG_STATE_HOME")
+                .or_else(|| Some(variable("HOME")?.join(".local/state")))
+                .map(|dir| dir.join("ottla/sql-history")),
         )
     }
 
     /// Loads the most recent entries, and trims the file once it reaches twice the limit.
     pub(crate) fn load(&self) -> Vec<String> {
-        let Some((path, text)) = self.0.as_ref().and_then(|path| Some((path, fs::read_to_string(path).ok()?))) else { return Vec::new() };
+        let Some((path, text)) = self
+            .0
+            .as_ref()
+            .and_then(|path| Some((path, fs::read_to_string(path).ok()?)))
+        else {
+            return Vec::new();
+        };
         let lines: Vec<&str> = text.lines().collect();
         let kept = &lines[lines.len().saturating_sub(MAX_ENTRIES)..];
         if lines.len() > 2 * MAX_ENTRIES {
             // Trimming is best effort.
             let _ = fs::write(path, kept.join("\n") + "\n");
         }
-        kept.iter().filter_map(|line| serde_json::from_str(line).ok()).collect()
+        kept.iter()
+            .filter_map(|line| serde_json::from_str(line).ok())
+            .collect()
     }
 
     pub(crate) fn add(&self, typed: &str) -> io::Result<()> {
         let Some(path) = &self.0 else { return Ok(()) };
         path.parent().into_iter().try_for_each(fs::create_dir_all)?;
-        let line = serde_json::Value::from(strip_url_credentials(&mask_secrets(typed))).to_string() + "\n";
-        OpenOptions::new().create(true).append(true).mode(0o600).open(path)?.write_all(line.as_bytes())
+        let line =
+            serde_json::Value::from(strip_url_credentials(&mask_secrets(typed))).to_string() + "\n";
+        OpenOptions::new()
+            .create(true)
+            .append(true)
+            .mode(0o600)
+            .open(path)?
+            .write_all(line.as_bytes())
     }
 }
 
 pub(crate) fn strip_url_credentials(text: &str) -> String {
     let without = |(index, part): (usize, &str)| {
-        let authority = part.split(['/', ' ', '\'', '\n']).next().unwrap_or_default();
-        part[authority.rfind('@').filter(|_| index > 0).map_or(0, |at| at + 1)..].to_owned()
+        let authority = part
+            .split(['/', ' ', '\'', '\n'])
+            .next()
+            .unwrap_or_default();
+        part[authority
+            .rfind('@')
+            .filter(|_| index > 0)
+            .map_or(0, |at| at + 1)..]
+            .to_owned()
     };
-    text.split("://").enumerate().map(without).collect::<Vec<_>>().join("://")
+    text.split("://")
+        .enumerate()
+        .map(without)
+        .collect::<Vec<_>>()
+        .join("://")
 }

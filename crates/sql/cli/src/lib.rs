@@ -45,7 +45,8 @@ use self::shell::Shell;
 
 /// Runs `ottla sql`. `words` are the arguments after the command name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
-    let is_ksql = words.first().is_some_and(|first| first == "--as-ksql") && !words.iter().any(|word| word == "test");
+    let is_ksql = words.first().is_some_and(|first| first == "--as-ksql")
+        && !words.iter().any(|word| word == "test");
     let mut session = if is_ksql {
         Session::from_process("ksql".to_owned(), Exit::FAILURE)
     } else {
@@ -81,7 +82,9 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     match action {
         Action::Server(file) => server::run(session, &options, file),
         Action::Test(paths) => cases::run(session, &options, paths),
-        Action::Shell { url, statements } => run_shell(session, &options, url, statements, names_brokers),
+        Action::Shell { url, statements } => {
+            run_shell(session, &options, url, statements, names_brokers)
+        }
     }
 }
 
@@ -96,13 +99,17 @@ fn run_shell(
     session.report_retries();
     let file = options.value("file")?.filter(|path| *path != "-");
     let script = match (statements, file) {
-        (Some(_), _) if options.has("file") => return Err(Usage::new("give either statements or --file").into()),
+        (Some(_), _) if options.has("file") => {
+            return Err(Usage::new("give either statements or --file").into());
+        }
         (Some(statements), _) => Some(statements.to_owned()),
         (None, Some(path)) => Some(script::read(path)?),
         (None, None) if session.terminals.stdin && !options.has("file") => None,
         (None, None) => {
             let mut bytes = Vec::new();
-            std::io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
+            std::io::stdin()
+                .read_to_end(&mut bytes)
+                .context("cannot read standard input")?;
             Some(text::decode(&bytes).into_owned())
         }
     };

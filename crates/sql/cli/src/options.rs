@@ -5,8 +5,16 @@ use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
 
-const STATEMENT_FLAGS: &[&str] =
-    &["execute", "file", "define", "keep-case", "query-row-limit", "query-timeout", "config-file", "wait-limit"];
+const STATEMENT_FLAGS: &[&str] = &[
+    "execute",
+    "file",
+    "define",
+    "keep-case",
+    "query-row-limit",
+    "query-timeout",
+    "config-file",
+    "wait-limit",
+];
 pub(crate) const REMOTE_FLAGS: &[&str] = &["url", "user", "password-file", "ca"];
 pub(crate) const DIRECT_FLAGS: &[&str] = &[
     "bootstrap-server",
@@ -55,19 +63,24 @@ pub fn command() -> Command {
             flag("keep-case", "Spell column and field names as the records do, not in upper case"),
             value("query-row-limit", "COUNT", "Maximum rows per query"),
             value("query-timeout", "MS", "Maximum run time per query"),
-            value("max-memory", "MB", "Memory limit for local aggregations, joins and sorts before they spill to disk [default: 1024]"),
+            value("max-memory", "MB", "Memory limit for local aggregations, joins and sorts before \
+                                       they spill to disk [default: 1024]"),
             file("config-file", "Properties file with TLS and query settings"),
             flag("as-ksql", "Match the output of ksqlDB's tools").hide(true),
         ])
         .next_help_heading("Server options")
         .args([
-            value("listeners", "URLS", "URLs to listen on, such as http://0.0.0.0:8088 [default: http://localhost:8088]"),
+            value("listeners", "URLS", "URLs to listen on, such as http://0.0.0.0:8088 [default: \
+                                        http://localhost:8088]"),
             value("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port"),
-            value("override", "KEY=VALUE", "Override a property. Takes precedence over the file and other options; may be repeated"),
+            value("override", "KEY=VALUE", "Override a property. Takes precedence over the file \
+                                            and other options; may be repeated"),
             file("queries-file", "Run this file in headless mode, without a REST API"),
             value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
-            flag("from-environment", "Read Confluent's KSQL_* environment variables. They override the file"),
-            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
+            flag("from-environment", "Read Confluent's KSQL_* environment variables. They override \
+                                      the file"),
+            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together \
+                                      with a parent process"),
         ])
         .next_help_heading("Test options")
         .args([
@@ -97,24 +110,54 @@ pub fn command() -> Command {
         );
     args::with_general_args(command)
         .mut_arg("help", |help| help.short('h'))
-        .mut_arg("output", |output| output.value_parser(["plain", "table", "json", "csv"]))
+        .mut_arg("output", |output| {
+            output.value_parser(["plain", "table", "json", "csv"])
+        })
 }
 
 /// Returns the requested action. Rejects flags that belong to another action.
 pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
     let words = options.stray();
-    let (action, what, own) = match (words.first().map(String::as_str), words.get(1..).unwrap_or_default()) {
+    let (action, what, own) = match (
+        words.first().map(String::as_str),
+        words.get(1..).unwrap_or_default(),
+    ) {
         (Some("test"), []) => return Err(Usage::new("PATH is missing: ottla sql test PATH...")),
         (Some("test"), paths) => (Action::Test(paths), "test", TEST_FLAGS.to_vec()),
-        (Some("server"), [_, extra, ..]) => return Err(Usage(format!("unexpected argument '{extra}': ottla sql server [FILE]"))),
-        (Some("server"), file) => (Action::Server(file.first().map(String::as_str)), "a server", SERVER_FLAGS.to_vec()),
-        _ => (parse_shell_action(options)?, "a statement", [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat()),
+        (Some("server"), [_, extra, ..]) => {
+            return Err(Usage(format!(
+                "unexpected argument '{extra}': ottla sql server [FILE]"
+            )));
+        }
+        (Some("server"), file) => (
+            Action::Server(file.first().map(String::as_str)),
+            "a server",
+            SERVER_FLAGS.to_vec(),
+        ),
+        _ => (
+            parse_shell_action(options)?,
+            "a statement",
+            [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat(),
+        ),
     };
-    let all = [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS, SERVER_FLAGS, TEST_FLAGS].concat();
-    match all.into_iter().find(|flag| !own.contains(flag) && options.has(flag)) {
+    let all = [
+        STATEMENT_FLAGS,
+        REMOTE_FLAGS,
+        DIRECT_FLAGS,
+        SERVER_FLAGS,
+        TEST_FLAGS,
+    ]
+    .concat();
+    match all
+        .into_iter()
+        .find(|flag| !own.contains(flag) && options.has(flag))
+    {
         Some("wait-limit") => Err(Usage(format!("{what} does not take --timeout"))),
         Some(flag) => Err(Usage(format!("{what} does not take --{flag}"))),
-        None if !matches!(action, Action::Shell { .. }) && options.has("output") && options.last("output") == Some("csv") => {
+        None if !matches!(action, Action::Shell { .. })
+            && options.has("output")
+            && options.last("output") == Some("csv") =>
+        {
             Err(Usage(format!("{what} does not take --output csv")))
         }
         None => Ok(action),
@@ -123,15 +166,23 @@ pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
 
 fn parse_shell_action(options: &Options) -> Result<Action<'_>, Usage> {
     let is_url = |word: &&str| word.starts_with("http://") || word.starts_with("https://");
-    let (mut urls, mut statements): (Vec<&str>, Vec<&str>) = options.stray().iter().map(String::as_str).partition(is_url);
+    let (mut urls, mut statements): (Vec<&str>, Vec<&str>) =
+        options.stray().iter().map(String::as_str).partition(is_url);
     urls.extend(options.values("url"));
     statements.extend(options.values("execute"));
     if urls.len() > 1 {
         return Err(Usage::new("specify only one server URL"));
     }
     match statements[..] {
-        [_, _, ..] => Err(Usage::new("put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'")),
-        [word] if word.ends_with(".sql") && !word.contains(' ') => Err(Usage(format!("use --file to run a SQL file: --file {word}"))),
-        _ => Ok(Action::Shell { url: urls.pop(), statements: statements.pop() }),
+        [_, _, ..] => Err(Usage::new(
+            "put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'",
+        )),
+        [word] if word.ends_with(".sql") && !word.contains(' ') => Err(Usage(format!(
+            "use --file to run a SQL file: --file {word}"
+        ))),
+        _ => Ok(Action::Shell {
+            url: urls.pop(),
+            statements: statements.pop(),
+        }),
     }
 }

@@ -50,38 +50,78 @@ pub(crate) struct RemoteBackend {
 }
 
 impl RemoteBackend {
-    pub(crate) fn new(session: &mut Session, options: &Options, url: &str) -> anyhow::Result<RemoteBackend> {
-        let mut tls = options.value("config-file")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+    pub(crate) fn new(
+        session: &mut Session,
+        options: &Options,
+        url: &str,
+    ) -> anyhow::Result<RemoteBackend> {
+        let mut tls = options
+            .value("config-file")?
+            .map(|path| properties_file(session, path))
+            .transpose()?
+            .unwrap_or_default();
         tls.retain(|key, _| key.starts_with("ssl."));
-        let of_profile = profile::service(session, options, "sql").ok().flatten().filter(|service| service.is_at(url));
+        let of_profile = profile::service(session, options, "sql")
+            .ok()
+            .flatten()
+            .filter(|service| service.is_at(url));
         if let Some(service) = of_profile.as_ref().filter(|_| tls.is_empty()) {
             tls = service.tls()?;
         }
         if let Some(path) = options.value("ca")? {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
-            tls.extend([("location", path), ("type", "PEM")].map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())));
+            tls.extend(
+                [("location", path), ("type", "PEM")]
+                    .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())),
+            );
         }
         let url = match url.trim().trim_end_matches('/') {
-            url if url.contains('@') => return Err(Usage::new("pass credentials with --user and a password, not in the URL").into()),
+            url if url.contains('@') => {
+                return Err(Usage::new(
+                    "pass credentials with --user and a password, not in the URL",
+                )
+                .into());
+            }
             url if url.contains("://") => url.to_owned(),
-            address => format!("{}://{address}", if tls.is_empty() { "http" } else { "https" }),
+            address => format!(
+                "{}://{address}",
+                if tls.is_empty() { "http" } else { "https" }
+            ),
         };
         if options.has("ca") && !url.starts_with("https://") {
             return Err(Usage::new("--ca needs a URL that begins with https://").into());
         }
-        let variable = |name| session.variable(name).filter(|value| !value.is_empty()).map(str::to_owned);
-        let password = options.value("password-file")?.map(secret::from_file).transpose()?;
+        let variable = |name| {
+            session
+                .variable(name)
+                .filter(|value| !value.is_empty())
+                .map(str::to_owned)
+        };
+        let password = options
+            .value("password-file")?
+            .map(secret::from_file)
+            .transpose()?;
         options.require_used_with("password-file", &["user"])?;
-        let basic = |user: &str, password: &str| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
-        let authorization = match (options.value("user")?, password.or_else(|| variable("KSQL_PASSWORD"))) {
+        let basic = |user: &str, password: &str| {
+            format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
+        };
+        let authorization = match (
+            options.value("user")?,
+            password.or_else(|| variable("KSQL_PASSWORD")),
+        ) {
             (Some(user), Some(password)) => Some(basic(user, &password)),
             (Some(_), None) => return Err(Usage::new("--user needs a password").into()),
             (None, _) => match (variable("KSQL_TOKEN"), &of_profile) {
-                (None, Some(service)) => service.login()?.map(|(user, password)| basic(&user, &password)),
+                (None, Some(service)) => service
+                    .login()?
+                    .map(|(user, password)| basic(&user, &password)),
                 (token, _) => token.map(|token| format!("Bearer {token}")),
             },
         };
-        let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose()?.map(Arc::new);
+        let tls = (!tls.is_empty())
+            .then(|| ClientTls::new(&tls.into_iter().collect()))
+            .transpose()?
+            .map(Arc::new);
         let (limit, usual) = (session.wait_limit(), Limits::default());
         let limits = Limits {
             connect_timeout: limit.unwrap_or(usual.connect_timeout),
@@ -99,46 +139,76 @@ impl RemoteBackend {
     }
 
     fn request(&self, path: &str, body: Option<Value>) -> Result<Request<Bytes>, Failure> {
-        let method = if body.is_some() { Method::POST } else { Method::GET };
-        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.url));
-        request = request.header(ACCEPT, MEDIA_TYPE).header(CONTENT_TYPE, MEDIA_TYPE);
+        let method = if body.is_some() {
+            Method::POST
+        } else {
+            Method::GET
+        };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", self.url));
+        request = request
+            .header(ACCEPT, MEDIA_TYPE)
+            .header(CONTENT_TYPE, MEDIA_TYPE);
         if let Some(login) = &self.authorization {
             request = request.header(AUTHORIZATION, login);
         }
         request
-            .body(body.map(|body| Bytes::from(body.to_string())).unwrap_or_default())
+            .body(
+                body.map(|body| Bytes::from(body.to_string()))
+                    .unwrap_or_default(),
+            )
             .map_err(|_| Failure::new(format!("{} is not a URL", self.url)))
     }
 
     fn body(&self, statement: &str, properties: &Properties) -> Option<Value> {
-        Some(json!({"ksql": statement, "streamsProperties": properties, "commandSequenceNumber": self.sequence}))
+        Some(
+            json!({"ksql": statement, "streamsProperties": properties, "commandSequenceNumber": self.sequence}),
+        )
     }
 
     fn unreachable(&self, error: &HttpError) -> Failure {
         let failure = Failure::new(format!("{}: {error}", self.url));
         match error.kind {
-            HttpErrorKind::Unreachable => failure.advise("check the URL, or start a server with 'ottla serve --with sql'"),
+            HttpErrorKind::Unreachable => {
+                failure.advise("check the URL, or start a server with 'ottla serve --with sql'")
+            }
             _ => failure,
         }
     }
 
     /// Returns whether a SQL server responds, even with an authentication error.
     pub(crate) async fn is_reachable(&self) -> bool {
-        let Ok(request) = self.request("/info", None) else { return false };
-        let is_ours = |body: &[u8]| {
-            serde_json::from_slice::<Value>(body).is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string())
+        let Ok(request) = self.request("/info", None) else {
+            return false;
         };
-        self.http.send(request).await.is_ok_and(|response| is_ours(response.body()))
+        let is_ours = |body: &[u8]| {
+            serde_json::from_slice::<Value>(body)
+                .is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string())
+        };
+        self.http
+            .send(request)
+            .await
+            .is_ok_and(|response| is_ours(response.body()))
     }
 
-    async fn send_request(&self, path: &str, body: Option<Value>, statement: &str) -> anyhow::Result<Value> {
+    async fn send_request(
+        &self,
+        path: &str,
+        body: Option<Value>,
+        statement: &str,
+    ) -> anyhow::Result<Value> {
         let changes = body.is_some();
-        let response = self.http.send(self.request(path, body)?).await.map_err(|error| match error.kind {
-            HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => {
-                self.unreachable(&error).advise("the statement may still take effect")
-            }
-            _ => self.unreachable(&error),
-        })?;
+        let response =
+            self.http
+                .send(self.request(path, body)?)
+                .await
+                .map_err(|error| match error.kind {
+                    HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => self
+                        .unreachable(&error)
+                        .advise("the statement may still take effect"),
+                    _ => self.unreachable(&error),
+                })?;
         match serde_json::from_slice(response.body()) {
             Ok(answer) if response.status().is_success() => Ok(answer),
             _ => Err(self.response_error(response.status(), response.body(), statement)),
@@ -148,78 +218,138 @@ impl RemoteBackend {
     fn response_error(&self, status: StatusCode, body: &[u8], statement: &str) -> anyhow::Error {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         match (status, body["message"].as_str()) {
-            (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Failure::new(format!("{} refuses the login", self.url)).into(),
-            (StatusCode::UNAUTHORIZED, _) => {
-                Failure::new(format!("{} needs a login", self.url)).advise("give --user and a password").into()
+            (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => {
+                Failure::new(format!("{} refuses the login", self.url)).into()
             }
-            (_, Some(message)) => {
-                let number = |name: &str| body["place"][name].as_u64().and_then(|number| u32::try_from(number).ok());
-                let place =
-                    number("line").zip(number("column")).and_then(|(line, column)| diagnostic::word_span_at(statement, line, column));
-                SqlError { message: message.to_owned(), place: place.or_else(|| diagnostic::parse_error_span(message, statement)) }.into()
-            }
-            (_, None) => Failure::new(format!("{} returned HTTP {status} and does not appear to be a SQL server", self.url))
-                .advise("check the URL")
+            (StatusCode::UNAUTHORIZED, _) => Failure::new(format!("{} needs a login", self.url))
+                .advise("give --user and a password")
                 .into(),
+            (_, Some(message)) => {
+                let number = |name: &str| {
+                    body["place"][name]
+                        .as_u64()
+                        .and_then(|number| u32::try_from(number).ok())
+                };
+                let place = number("line")
+                    .zip(number("column"))
+                    .and_then(|(line, column)| diagnostic::word_span_at(statement, line, column));
+                SqlError {
+                    message: message.to_owned(),
+                    place: place.or_else(|| diagnostic::parse_error_span(message, statement)),
+                }
+                .into()
+            }
+            (_, None) => Failure::new(format!(
+                "{} returned HTTP {status} and does not appear to be a SQL server",
+                self.url
+            ))
+            .advise("check the URL")
+            .into(),
         }
     }
 
     /// Describes the server for the greeting. Fails if it does not respond.
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
         let info = &self.send_request("/info", None, "").await?["KsqlServerInfo"];
-        Ok(format!("Statements go to the server {}, of the service {}.", self.url, text(&info["ksqlServiceId"])))
+        Ok(format!(
+            "Statements go to the server {}, of the service {}.",
+            self.url,
+            text(&info["ksqlServiceId"])
+        ))
     }
 
     pub(crate) async fn catalog(&self) -> anyhow::Result<ServerCatalog> {
-        Ok(ServerCatalog::new(&self.send_request("/info", None, "").await?, &self.describe_all().await?))
+        Ok(ServerCatalog::new(
+            &self.send_request("/info", None, "").await?,
+            &self.describe_all().await?,
+        ))
     }
 
     /// Returns whether a push query would start at the beginning, by `SET` or the server's config.
     pub(crate) async fn reads_from_earliest(&self, properties: &Properties) -> bool {
         let is_reset = |name: &str| session_property(name) == Some("auto.offset.reset");
-        let mut value = properties.iter().find(|(name, _)| is_reset(name)).map(|(_, value)| value.clone());
+        let mut value = properties
+            .iter()
+            .find(|(name, _)| is_reset(name))
+            .map(|(_, value)| value.clone());
         if value.is_none() {
             // A user who may not list the properties gets ksqlDB's default.
-            let listed = self.send_request("/ksql", self.body("SHOW PROPERTIES;", properties), "").await.unwrap_or_default();
-            value = items(&listed[0]["properties"]).iter().find(|it| is_reset(&text(&it["name"]))).map(|it| text(&it["value"]));
+            let listed = self
+                .send_request("/ksql", self.body("SHOW PROPERTIES;", properties), "")
+                .await
+                .unwrap_or_default();
+            value = items(&listed[0]["properties"])
+                .iter()
+                .find(|it| is_reset(&text(&it["name"])))
+                .map(|it| text(&it["value"]));
         }
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("earliest"))
     }
 
     pub(crate) async fn check_property(&self, name: &str) -> anyhow::Result<()> {
-        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
+        if !name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        {
             return Err(SqlError::new(format!("'{name}' is not the name of a property.")).into());
         }
-        self.send_request(&format!("/is_valid_property/{name}"), None, "").await.map(drop)
+        self.send_request(&format!("/is_valid_property/{name}"), None, "")
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
-        let columns = |source: &Value| items(&source["fields"]).iter().map(|field| text(&field["name"])).collect();
+        let columns = |source: &Value| {
+            items(&source["fields"])
+                .iter()
+                .map(|field| text(&field["name"]))
+                .collect()
+        };
         let described = self.describe_all().await?;
-        let sources = items(&described).iter().flat_map(|entity| items(&entity["sourceDescriptions"]));
-        Ok(sources.map(|source| (text(&source["name"]), columns(source))).collect())
+        let sources = items(&described)
+            .iter()
+            .flat_map(|entity| items(&entity["sourceDescriptions"]));
+        Ok(sources
+            .map(|source| (text(&source["name"]), columns(source)))
+            .collect())
     }
 
     async fn describe_all(&self) -> anyhow::Result<Value> {
-        self.send_request("/ksql", self.body(ServerCatalog::STATEMENTS, &Properties::new()), "").await
+        self.send_request(
+            "/ksql",
+            self.body(ServerCatalog::STATEMENTS, &Properties::new()),
+            "",
+        )
+        .await
     }
 
-    pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<()> {
+    pub(crate) async fn execute(
+        &mut self,
+        screen: &mut Screen<'_>,
+        statement: &str,
+        properties: &Properties,
+    ) -> anyhow::Result<()> {
         let is_print = begins_with(statement, &["PRINT"]);
         if is_print || begins_with(statement, &["SELECT"]) {
             return self.query(screen, statement, properties, is_print).await;
         }
         if self.is_of_profile
-            && !["SHOW", "LIST", "DESCRIBE", "EXPLAIN", "ASSERT", "WITH"].into_iter().any(|word| begins_with(statement, &[word]))
+            && !["SHOW", "LIST", "DESCRIBE", "EXPLAIN", "ASSERT", "WITH"]
+                .into_iter()
+                .any(|word| begins_with(statement, &[word]))
         {
             let info = self.send_request("/info", None, statement).await?;
             profile::allows_service_change(
                 screen.session,
-                info["KsqlServerInfo"]["kafkaClusterId"].as_str().unwrap_or_default(),
+                info["KsqlServerInfo"]["kafkaClusterId"]
+                    .as_str()
+                    .unwrap_or_default(),
                 "the SQL server",
             )?;
         }
-        let answer = self.send_request("/ksql", self.body(statement, properties), statement).await?;
+        let answer = self
+            .send_request("/ksql", self.body(statement, properties), statement)
+            .await?;
         self.sequence = items(&answer)
             .iter()
             .map(|entity| entity["commandSequenceNumber"].as_i64())
@@ -231,15 +361,32 @@ impl RemoteBackend {
         Ok(())
     }
 
-    async fn query(&self, screen: &mut Screen<'_>, statement: &str, properties: &Properties, is_print: bool) -> anyhow::Result<()> {
+    async fn query(
+        &self,
+        screen: &mut Screen<'_>,
+        statement: &str,
+        properties: &Properties,
+        is_print: bool,
+    ) -> anyhow::Result<()> {
         if screen.keeps_case && !is_print {
-            screen.warn("--keep-case has no effect on a query that a server runs; declare the columns in backticks")?;
+            screen.warn(
+                "--keep-case has no effect on a query that a server runs; declare the columns in \
+                 backticks",
+            )?;
         }
         let request = self.request("/query", self.body(statement, properties))?;
-        let response = self.http.open(request).await.map_err(|error| self.unreachable(&error))?;
+        let response = self
+            .http
+            .open(request)
+            .await
+            .map_err(|error| self.unreachable(&error))?;
         let (status, mut body) = (response.status(), response.into_body());
         if !status.is_success() {
-            let body = Limited::new(body, MAX_LINE_BYTES).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+            let body = Limited::new(body, MAX_LINE_BYTES)
+                .collect()
+                .await
+                .map(|body| body.to_bytes())
+                .unwrap_or_default();
             return Err(self.response_error(status, &body, statement));
         }
         let (mut line, mut printed) = (Vec::new(), 0);
@@ -248,7 +395,9 @@ impl RemoteBackend {
                 Ok(frame) => frame,
                 Err(_) => {
                     // Don't wait for the newline: the server only sends it with the next row.
-                    if !is_print && let Some(entry) = parse_entry(&line).filter(|_| line.ends_with(b"}")) {
+                    if !is_print
+                        && let Some(entry) = parse_entry(&line).filter(|_| line.ends_with(b"}"))
+                    {
                         line.clear();
                         if !print_entry(screen, &entry)? {
                             return Ok(());
@@ -258,16 +407,33 @@ impl RemoteBackend {
                     body.frame().await
                 }
             };
-            let lost = |_| Failure::new(format!("{} has closed the connection in the middle of the result", self.url));
+            let lost = |_| {
+                Failure::new(format!(
+                    "{} has closed the connection in the middle of the result",
+                    self.url
+                ))
+            };
             let frame = frame.transpose().map_err(lost)?;
             let is_last = frame.is_none();
-            let data = frame.map_or(Bytes::from_static(b"\n"), |frame| frame.into_data().unwrap_or_default());
+            let data = frame.map_or(Bytes::from_static(b"\n"), |frame| {
+                frame.into_data().unwrap_or_default()
+            });
             for part in data.split_inclusive(|byte| *byte == b'\n') {
                 line.extend_from_slice(part);
                 if line.len() > MAX_LINE_BYTES {
-                    return Err(anyhow!("{} sent a row larger than {} MiB", self.url, MAX_LINE_BYTES >> 20));
+                    return Err(anyhow!(
+                        "{} sent a row larger than {} MiB",
+                        self.url,
+                        MAX_LINE_BYTES >> 20
+                    ));
                 }
-                if line.ends_with(b"\n") && !self.handle_line(screen, &std::mem::take(&mut line), is_print.then_some(&mut printed))? {
+                if line.ends_with(b"\n")
+                    && !self.handle_line(
+                        screen,
+                        &std::mem::take(&mut line),
+                        is_print.then_some(&mut printed),
+                    )?
+                {
                     return Ok(());
                 }
             }
@@ -278,12 +444,21 @@ impl RemoteBackend {
     }
 
     /// Prints a response line; returns false to stop. `printed` counts `PRINT` records.
-    fn handle_line(&self, screen: &mut Screen, line: &[u8], printed: Option<&mut u64>) -> anyhow::Result<bool> {
+    fn handle_line(
+        &self,
+        screen: &mut Screen,
+        line: &[u8],
+        printed: Option<&mut u64>,
+    ) -> anyhow::Result<bool> {
         if line.iter().all(|byte| b"[], \r\n".contains(byte)) {
             return Ok(true);
         }
         let Some(printed) = printed else {
-            return print_entry(screen, &parse_entry(line).ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?);
+            return print_entry(
+                screen,
+                &parse_entry(line)
+                    .ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?,
+            );
         };
         // An error that occurs after the HTTP status was sent arrives as the last line.
         if let Ok(error) = serde_json::from_slice::<Value>(line)
@@ -308,7 +483,11 @@ impl RemoteBackend {
 
 /// Parses one line of a `/query` response, which holds one JSON array element.
 fn parse_entry(line: &[u8]) -> Option<Cell> {
-    cell::parse(str::from_utf8(line).ok()?.trim_start_matches(['[', ',', ' ']))
+    cell::parse(
+        str::from_utf8(line)
+            .ok()?
+            .trim_start_matches(['[', ',', ' ']),
+    )
 }
 
 /// Returns false if the caller should stop reading rows.
@@ -318,18 +497,22 @@ fn print_entry(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
     }
     if let Some(header) = member(entry, "header") {
         let schema = member(header, "schema").map(cell::text).unwrap_or_default();
-        screen
-            .begin(&parse_schema(&schema, &NoTypes).map_err(|error| anyhow!("cannot read the columns {schema}: {error}"))?, Some(header))?;
+        screen.begin(
+            &parse_schema(&schema, &NoTypes)
+                .map_err(|error| anyhow!("cannot read the columns {schema}: {error}"))?,
+            Some(header),
+        )?;
     }
-    if let Some(message) =
-        member(entry, "finalMessage").filter(|_| screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql)
-    {
+    if let Some(message) = member(entry, "finalMessage").filter(|_| {
+        screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql
+    }) {
         screen.line(&cell::text(message))?;
     }
     match member(entry, "row").map(|row| (member(row, "columns"), member(row, "tombstone"))) {
-        Some((Some(Cell::Array(cells)), tombstone)) => {
-            Ok(screen.row(cells.clone(), tombstone.is_some_and(|flag| cell::text(flag) == "true"))?)
-        }
+        Some((Some(Cell::Array(cells)), tombstone)) => Ok(screen.row(
+            cells.clone(),
+            tombstone.is_some_and(|flag| cell::text(flag) == "true"),
+        )?),
         _ => Ok(true),
     }
 }

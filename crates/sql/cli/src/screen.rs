@@ -28,12 +28,20 @@ pub(crate) enum Format {
 
 impl Format {
     /// The operands of the `OUTPUT` command.
-    pub(crate) const NAMES: [(&str, Format); 4] =
-        [("TABULAR", Format::Plain), ("TABLE", Format::Table), ("JSON", Format::Json), ("CSV", Format::Csv)];
+    pub(crate) const NAMES: [(&str, Format); 4] = [
+        ("TABULAR", Format::Plain),
+        ("TABLE", Format::Table),
+        ("JSON", Format::Json),
+        ("CSV", Format::Csv),
+    ];
 }
 
 fn csv_of_texts(texts: &[impl AsRef<str>]) -> String {
-    csv_line(&Vec::from_iter(texts.iter().map(|text| Cell::String(text.as_ref().to_owned().into())))) + "\n"
+    csv_line(&Vec::from_iter(
+        texts
+            .iter()
+            .map(|text| Cell::String(text.as_ref().to_owned().into())),
+    )) + "\n"
 }
 
 pub(crate) struct Screen<'a> {
@@ -59,35 +67,67 @@ struct CurrentResult {
 }
 
 impl<'a> Screen<'a> {
-    pub(crate) fn new(session: &'a mut Session, options: &Options, row_limit: Option<u64>) -> Screen<'a> {
+    pub(crate) fn new(
+        session: &'a mut Session,
+        options: &Options,
+        row_limit: Option<u64>,
+    ) -> Screen<'a> {
         let format = match session.format() {
             _ if options.last("output") == Some("csv") => Format::Csv,
             output::Format::Plain => Format::Plain,
             output::Format::Table => Format::Table,
             output::Format::Json => Format::Json,
         };
-        let overflow = if session.terminals.stdout { Overflow::Wrap } else { Overflow::Extend };
+        let overflow = if session.terminals.stdout {
+            Overflow::Wrap
+        } else {
+            Overflow::Extend
+        };
         let (is_ksql, keeps_case) = (options.has("as-ksql"), options.has("keep-case"));
-        Screen { session, format, is_ksql, keeps_case, spool: None, overflow, column_width: 0, row_limit, rows: None }
+        Screen {
+            session,
+            format,
+            is_ksql,
+            keeps_case,
+            spool: None,
+            overflow,
+            column_width: 0,
+            row_limit,
+            rows: None,
+        }
     }
 
     pub(crate) fn write(&mut self, text: &str) -> io::Result<()> {
-        self.spool.iter_mut().try_for_each(|spool| spool.write_all(text.as_bytes()))?;
+        self.spool
+            .iter_mut()
+            .try_for_each(|spool| spool.write_all(text.as_bytes()))?;
         self.session.out.write_all(text.as_bytes())
     }
 
     /// Prints a line of text. With CSV it goes to stderr, because it is not a row.
     pub(crate) fn line(&mut self, text: &str) -> io::Result<()> {
-        if self.format == Format::Csv { self.notice(text) } else { self.write(&format!("{text}\n")) }
+        if self.format == Format::Csv {
+            self.notice(text)
+        } else {
+            self.write(&format!("{text}\n"))
+        }
     }
 
     /// Prints a status line as ksqlDB's CLI does, without corrupting JSON output.
     pub(crate) fn print_status(&mut self, text: &str) -> io::Result<()> {
-        if self.format != Format::Json || self.is_ksql { self.line(text) } else { self.notice(text) }
+        if self.format != Format::Json || self.is_ksql {
+            self.line(text)
+        } else {
+            self.notice(text)
+        }
     }
 
     pub(crate) fn notice(&mut self, text: &str) -> io::Result<()> {
-        if self.session.quiet() { Ok(()) } else { self.warn(text) }
+        if self.session.quiet() {
+            Ok(())
+        } else {
+            self.warn(text)
+        }
     }
 
     /// Prints a line to stderr, after flushing pending rows.
@@ -107,46 +147,84 @@ impl<'a> Screen<'a> {
 
     pub(crate) fn table(&mut self, headings: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
         let text = match self.format {
-            Format::Table => {
-                Grid::new(headings.iter().map(|heading| ((*heading).to_owned(), false))).draw(rows, self.session.width(), self.color())
-            }
-            Format::Csv => std::iter::once(csv_of_texts(headings)).chain(rows.iter().map(|row| csv_of_texts(row))).collect(),
+            Format::Table => Grid::new(
+                headings
+                    .iter()
+                    .map(|heading| ((*heading).to_owned(), false)),
+            )
+            .draw(rows, self.session.width(), self.color()),
+            Format::Csv => std::iter::once(csv_of_texts(headings))
+                .chain(rows.iter().map(|row| csv_of_texts(row)))
+                .collect(),
             _ => grid::ksql_table(headings, rows, self.session.width().unwrap_or(PIPE_WIDTH)),
         };
         self.write(&text)
     }
 
     fn cell_width(&self, columns: usize) -> usize {
-        let shared = (self.session.width().unwrap_or(PIPE_WIDTH) / columns.max(1)).saturating_sub(2).max(5);
-        if self.column_width > 0 { self.column_width } else { shared }
+        let shared = (self.session.width().unwrap_or(PIPE_WIDTH) / columns.max(1))
+            .saturating_sub(2)
+            .max(5);
+        if self.column_width > 0 {
+            self.column_width
+        } else {
+            shared
+        }
     }
 
     /// Starts printing a query result. `header` is the server's response header, if any.
-    pub(crate) fn begin(&mut self, schema: &LogicalSchema, header: Option<&Cell>) -> io::Result<()> {
-        let names: Vec<String> = schema.columns.iter().map(|column| column.name.to_string()).collect();
+    pub(crate) fn begin(
+        &mut self,
+        schema: &LogicalSchema,
+        header: Option<&Cell>,
+    ) -> io::Result<()> {
+        let names: Vec<String> = schema
+            .columns
+            .iter()
+            .map(|column| column.name.to_string())
+            .collect();
         // A continuous query begins again when the type of a column changes.
         if self.rows.as_ref().is_some_and(|rows| rows.names == names) {
             return Ok(());
         }
         match (self.format, header) {
-            (Format::Plain, _) => self.write(&grid::ksql_heading(&names, self.cell_width(names.len()), self.overflow))?,
+            (Format::Plain, _) => self.write(&grid::ksql_heading(
+                &names,
+                self.cell_width(names.len()),
+                self.overflow,
+            ))?,
             (Format::Csv, _) => self.write(&csv_of_texts(&names))?,
             (Format::Json, Some(header)) if self.is_ksql => self.json(header)?,
             _ => {}
         }
-        let grid = Grid::new(schema.columns.iter().map(|column| (column.name.to_string(), column.sql_type.is_number())));
-        self.rows = Some(CurrentResult { names, grid, waiting: Vec::new(), count: 0 });
+        let grid = Grid::new(
+            schema
+                .columns
+                .iter()
+                .map(|column| (column.name.to_string(), column.sql_type.is_number())),
+        );
+        self.rows = Some(CurrentResult {
+            names,
+            grid,
+            waiting: Vec::new(),
+            count: 0,
+        });
         Ok(())
     }
 
     /// Prints a row. Returns false if the caller should stop sending rows.
     pub(crate) fn row(&mut self, mut cells: Vec<Cell>, is_tombstone: bool) -> io::Result<bool> {
         let width = self.cell_width(cells.len());
-        let Some(rows) = &mut self.rows else { return Ok(true) };
+        let Some(rows) = &mut self.rows else {
+            return Ok(true);
+        };
         rows.count += 1;
         let wants_more = self.row_limit.is_none_or(|limit| rows.count < limit);
         if is_tombstone && self.format != Format::Json {
-            cells.iter_mut().filter(|cell| cell.is_null()).for_each(|cell| *cell = Cell::String("<TOMBSTONE>".into()));
+            cells
+                .iter_mut()
+                .filter(|cell| cell.is_null())
+                .for_each(|cell| *cell = Cell::String("<TOMBSTONE>".into()));
         }
         let texts = || cells.iter().map(cell::text).collect::<Vec<_>>();
         match self.format {
@@ -162,9 +240,17 @@ impl<'a> Screen<'a> {
                 let mut members = if self.is_ksql {
                     vec![("columns".into(), Cell::Array(cells))]
                 } else {
-                    rows.names.iter().map(|name| name.clone().into()).zip(cells).collect()
+                    rows.names
+                        .iter()
+                        .map(|name| name.clone().into())
+                        .zip(cells)
+                        .collect()
                 };
-                let mark = if self.is_ksql { "tombstone" } else { "@tombstone" };
+                let mark = if self.is_ksql {
+                    "tombstone"
+                } else {
+                    "@tombstone"
+                };
                 members.extend(is_tombstone.then(|| (mark.into(), Cell::Bool(true))));
                 self.json(&Cell::Object(members.into()))?;
             }
@@ -175,7 +261,9 @@ impl<'a> Screen<'a> {
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         let (width, color) = (self.session.width(), self.color());
         if let Some(rows) = self.rows.as_mut().filter(|rows| !rows.waiting.is_empty()) {
-            let text = rows.grid.draw(&std::mem::take(&mut rows.waiting), width, color);
+            let text = rows
+                .grid
+                .draw(&std::mem::take(&mut rows.waiting), width, color);
             self.write(&text)?;
         }
         self.session.out.flush()
@@ -190,7 +278,12 @@ impl<'a> Screen<'a> {
             }
             if !self.session.quiet() {
                 self.session.out.flush()?;
-                writeln!(self.session.err, "({} {})", rows.count, if rows.count == 1 { "row" } else { "rows" })?;
+                writeln!(
+                    self.session.err,
+                    "({} {})",
+                    rows.count,
+                    if rows.count == 1 { "row" } else { "rows" }
+                )?;
             }
         }
         self.session.out.flush()

@@ -7,15 +7,30 @@ use ottla_wire::common::text;
 /// The shell commands and their help texts.
 pub(crate) const COMMANDS: [(&str, &str); 10] = [
     ("HELP", "Print this list"),
-    ("EXIT", "Leave the shell, as Ctrl-D does; QUIT does the same"),
+    (
+        "EXIT",
+        "Leave the shell, as Ctrl-D does; QUIT does the same",
+    ),
     ("CLEAR", "Clear the screen"),
-    ("HISTORY", "Print the statements of this and earlier sessions"),
+    (
+        "HISTORY",
+        "Print the statements of this and earlier sessions",
+    ),
     ("VERSION", "Print the version of the shell"),
     ("SERVER", "Print where statements go"),
-    ("OUTPUT", "With TABLE, TABULAR, JSON or CSV: choose the form of results"),
-    ("SPOOL", "With a file: copy results to it; with OFF: stop that"),
+    (
+        "OUTPUT",
+        "With TABLE, TABULAR, JSON or CSV: choose the form of results",
+    ),
+    (
+        "SPOOL",
+        "With a file: copy results to it; with OFF: stop that",
+    ),
     ("RUN SCRIPT", "With a file: run its statements"),
-    ("SET CLI", "With WRAP ON, WRAP OFF or COLUMN-WIDTH n: shape the rows of TABULAR"),
+    (
+        "SET CLI",
+        "With WRAP ON, WRAP OFF or COLUMN-WIDTH n: shape the rows of TABULAR",
+    ),
 ];
 
 #[derive(Debug, PartialEq)]
@@ -27,7 +42,10 @@ pub(crate) enum Step<'a> {
 }
 
 pub(crate) fn read(path: &str) -> anyhow::Result<String> {
-    Ok(text::decode(&std::fs::read(path).with_context(|| format!("cannot read {path}"))?).into_owned())
+    Ok(
+        text::decode(&std::fs::read(path).with_context(|| format!("cannot read {path}"))?)
+            .into_owned(),
+    )
 }
 
 /// Returns the steps, each with the number of its first line.
@@ -37,9 +55,17 @@ pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
         let (skipped, from) = rest.split_at(first.place.start as usize);
         line += skipped.matches('\n').count();
         let (length, step) = parse_command(from).unwrap_or_else(|| {
-            let end = tokens(from).find(|token| token.is(";")).map(|token| token.place.end as usize);
+            let end = tokens(from)
+                .find(|token| token.is(";"))
+                .map(|token| token.place.end as usize);
             let length = end.unwrap_or(from.len());
-            (length, Step::Statement { text: &from[..length], is_terminated: end.is_some() })
+            (
+                length,
+                Step::Statement {
+                    text: &from[..length],
+                    is_terminated: end.is_some(),
+                },
+            )
         });
         steps.push((line, step));
         line += from[..length].matches('\n').count();
@@ -49,24 +75,54 @@ pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
 }
 
 fn parse_command(text: &str) -> Option<(usize, Step<'_>)> {
-    let name = COMMANDS.iter().map(|(name, _)| *name).chain(["QUIT"]).find(|name| {
-        let mut words = tokens(text).filter(|token| !token.is_trivia());
-        name.split(' ').all(|word| words.next().is_some_and(|token| token.is(word)))
-    })?;
-    let start = tokens(text).filter(|token| !token.is_trivia()).nth(name.matches(' ').count())?.place.end as usize;
+    let name = COMMANDS
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(["QUIT"])
+        .find(|name| {
+            let mut words = tokens(text).filter(|token| !token.is_trivia());
+            name.split(' ')
+                .all(|word| words.next().is_some_and(|token| token.is(word)))
+        })?;
+    let start = tokens(text)
+        .filter(|token| !token.is_trivia())
+        .nth(name.matches(' ').count())?
+        .place
+        .end as usize;
     let line = text[start..].lines().next().unwrap_or_default();
-    let end = tokens(line).find(|token| token.is(";")).map_or(line.len(), |token| token.place.start as usize);
+    let end = tokens(line)
+        .find(|token| token.is(";"))
+        .map_or(line.len(), |token| token.place.start as usize);
     let operand = line[..end].trim();
-    let quoted = tokens(operand).next().filter(|token| token.kind == TokenKind::String);
-    Some((start + end, Step::Command(name, quoted.map_or_else(|| operand.to_owned(), |token| token.unquoted()))))
+    let quoted = tokens(operand)
+        .next()
+        .filter(|token| token.kind == TokenKind::String);
+    Some((
+        start + end,
+        Step::Command(
+            name,
+            quoted.map_or_else(|| operand.to_owned(), |token| token.unquoted()),
+        ),
+    ))
 }
 
 /// Returns whether the input is complete, so no continuation line is needed.
 pub(crate) fn is_complete(text: &str) -> bool {
-    !matches!(split_steps(text).last(), Some((_, Step::Statement { is_terminated: false, .. })))
+    !matches!(
+        split_steps(text).last(),
+        Some((
+            _,
+            Step::Statement {
+                is_terminated: false,
+                ..
+            }
+        ))
+    )
 }
 
 pub(crate) fn begins_with(statement: &str, words: &[&str]) -> bool {
     let mut own = tokens(statement).filter(|token| !token.is_trivia());
-    words.iter().all(|word| own.next().is_some_and(|token| token.is(word)))
+    words
+        .iter()
+        .all(|word| own.next().is_some_and(|token| token.is(word)))
 }

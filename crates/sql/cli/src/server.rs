@@ -14,24 +14,43 @@ use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
 use ottla_sql_server::{DEFAULT_PORT, ENV_PREFIX, JAVA_OPTIONS, Server, java_properties, overlay};
 
-pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Exit> {
+pub(crate) fn run(
+    session: &mut Session,
+    options: &Options,
+    file: Option<&str>,
+) -> anyhow::Result<Exit> {
     ottla_wire::internal::adopt_java_options(JAVA_OPTIONS);
-    let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
+    let format = if options.last("log-format") == Some("json") {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
+    };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
     let properties = properties(session, options, file)?;
     open_files::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(serve(properties, options.has("until-stdin-ends")));
     runtime.shutdown_background();
     result.map(|()| Exit::SUCCESS)
 }
 
-fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut all = file.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+fn properties(
+    session: &mut Session,
+    options: &Options,
+    file: Option<&str>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut all = file
+        .map(|path| properties_file(session, path))
+        .transpose()?
+        .unwrap_or_default();
     if options.has("from-environment") {
         overlay(&mut all, variables::properties(ENV_PREFIX))?;
         // Listen on all interfaces: loopback is unreachable from outside a container.
-        all.entry("listeners".to_owned()).or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
+        all.entry("listeners".to_owned())
+            .or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
     }
     overlay(&mut all, java_properties()?)?;
     if let Some(path) = options.value("command-config")? {
@@ -39,7 +58,10 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     }
     options.conflict("port", &["listeners"])?;
     if let Some(port) = options.parsed::<u16>("port")? {
-        all.insert("listeners".to_owned(), listeners::localhost_listener(&all, port));
+        all.insert(
+            "listeners".to_owned(),
+            listeners::localhost_listener(&all, port),
+        );
     }
     for (flag, key) in [
         ("listeners", "listeners"),
@@ -47,13 +69,20 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
         ("schema-registry", "ksql.schema.registry.url"),
         ("queries-file", "ksql.queries.file"),
     ] {
-        overlay(&mut all, options.value(flag)?.map(|value| (key.to_owned(), value.to_owned())))?;
+        overlay(
+            &mut all,
+            options
+                .value(flag)?
+                .map(|value| (key.to_owned(), value.to_owned())),
+        )?;
     }
     if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
     for text in options.values("override") {
-        let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
+        let pair = text
+            .split_once('=')
+            .filter(|(key, _)| !key.trim().is_empty());
         let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
         overlay(&mut all, [(key.trim().to_owned(), value.to_owned())])?;
     }

@@ -12,7 +12,9 @@ use ottla_cli::terminal::mark_trusted;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::standard::is_query;
-use ottla_sql_language::{NoTypes, SqlError, Variables, is_secret_name, parse_statement, substitute};
+use ottla_sql_language::{
+    NoTypes, SqlError, Variables, is_secret_name, parse_statement, substitute,
+};
 use ottla_sql_server::SUBSTITUTION_KEY;
 use ottla_sql_topics::{is_ad_hoc, is_standard};
 use serde_json::json;
@@ -38,21 +40,43 @@ pub(crate) struct Shell<'a> {
 
 impl<'a> Shell<'a> {
     pub(crate) fn new(session: &'a mut Session, options: &Options) -> anyhow::Result<Shell<'a>> {
-        let mut properties = options.value("config-file")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
+        let mut properties = options
+            .value("config-file")?
+            .map(|path| properties_file(session, path))
+            .transpose()?
+            .unwrap_or_default();
         properties.retain(|key, _| !key.starts_with("ssl."));
         let mut variables = Variables::new();
         for definition in options.values("define") {
-            let (name, value) = definition.split_once('=').ok_or_else(|| Usage::new("--define takes NAME=VALUE"))?;
+            let (name, value) = definition
+                .split_once('=')
+                .ok_or_else(|| Usage::new("--define takes NAME=VALUE"))?;
             variables.define(name.trim(), value);
         }
-        let positive = |flag| options.parsed::<std::num::NonZeroU64>(flag).map(|number| number.map(u64::from));
+        let positive = |flag| {
+            options
+                .parsed::<std::num::NonZeroU64>(flag)
+                .map(|number| number.map(u64::from))
+        };
         let screen = Screen::new(session, options, positive("query-row-limit")?);
         let query_timeout = positive("query-timeout")?.map(Duration::from_millis);
-        Ok(Shell { screen, has_ended: false, properties, variables, query_timeout, nesting: 0 })
+        Ok(Shell {
+            screen,
+            has_ended: false,
+            properties,
+            variables,
+            query_timeout,
+            nesting: 0,
+        })
     }
 
     /// Runs a script, stopping at the first error and printing it. `file` is the script's path.
-    pub(crate) async fn run(&mut self, backend: &mut Backend, text: &str, file: Option<&str>) -> anyhow::Result<Exit> {
+    pub(crate) async fn run(
+        &mut self,
+        backend: &mut Backend,
+        text: &str,
+        file: Option<&str>,
+    ) -> anyhow::Result<Exit> {
         let steps = script::split_steps(text);
         // Check all syntax first, so that a late typo does not leave a script half executed.
         for (line, step) in steps.iter().filter(|_| steps.len() > 1) {
@@ -85,7 +109,13 @@ impl<'a> Shell<'a> {
         Ok(worst)
     }
 
-    fn fail(&mut self, error: &anyhow::Error, statement: &str, file: Option<&str>, line: usize) -> anyhow::Result<Exit> {
+    fn fail(
+        &mut self,
+        error: &anyhow::Error,
+        statement: &str,
+        file: Option<&str>,
+        line: usize,
+    ) -> anyhow::Result<Exit> {
         let session = &mut *self.screen.session;
         if is_broken_pipe(error) {
             return Err(std::io::Error::from(std::io::ErrorKind::BrokenPipe).into());
@@ -94,17 +124,38 @@ impl<'a> Shell<'a> {
             session.report(error);
             return Ok(Exit::FAILURE);
         };
-        let line = line + refused.place.map_or(0, |place| place.line.saturating_sub(1) as usize);
-        let origin = file.map(|file| format!("{file}:{line}: ")).unwrap_or_default();
-        write!(session.err, "{origin}{}", diagnostic::format_error(refused, statement))?;
+        let line = line
+            + refused
+                .place
+                .map_or(0, |place| place.line.saturating_sub(1) as usize);
+        let origin = file
+            .map(|file| format!("{file}:{line}: "))
+            .unwrap_or_default();
+        write!(
+            session.err,
+            "{origin}{}",
+            diagnostic::format_error(refused, statement)
+        )?;
         Ok(Exit::FAILURE)
     }
 
     /// Runs one statement. Sets `shown` to the text that error positions refer to.
-    async fn statement(&mut self, backend: &mut Backend, typed: &str, shown: &mut String) -> anyhow::Result<StepOutcome> {
+    async fn statement(
+        &mut self,
+        backend: &mut Backend,
+        typed: &str,
+        shown: &mut String,
+    ) -> anyhow::Result<StepOutcome> {
         typed.clone_into(shown);
-        let substitutes = self.properties.get(SUBSTITUTION_KEY).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
-        let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
+        let substitutes = self
+            .properties
+            .get(SUBSTITUTION_KEY)
+            .is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let filled = if substitutes {
+            substitute(typed, &self.variables)?
+        } else {
+            typed.to_owned()
+        };
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
         let mut topics = tokio::select! {
             topics = backend.route(&mut self.screen, &filled, &self.properties) => topics?,
@@ -113,11 +164,16 @@ impl<'a> Shell<'a> {
         let backend = topics.as_mut().unwrap_or(backend);
         *shown = backend.text_to_send(&filled);
         let begins = |words: &[&str]| begins_with(shown, words);
-        if ["SET", "UNSET", "DEFINE", "UNDEFINE"].iter().any(|word| begins(&[word]))
+        if ["SET", "UNSET", "DEFINE", "UNDEFINE"]
+            .iter()
+            .any(|word| begins(&[word]))
             || begins(&["SHOW", "VARIABLES"])
             || begins(&["LIST", "VARIABLES"])
         {
-            return self.run_session_statement(backend, parse_statement(shown, &NoTypes)?).await.map(|()| StepOutcome::Complete);
+            return self
+                .run_session_statement(backend, parse_statement(shown, &NoTypes)?)
+                .await
+                .map(|()| StepOutcome::Complete);
         }
         // The server would report the first standard SQL keyword instead of the real typo.
         if backend.is_undecided() && is_standard(shown) {
@@ -126,14 +182,23 @@ impl<'a> Shell<'a> {
         self.execute(backend, shown, &mut interrupt).await
     }
 
-    async fn execute(&mut self, backend: &mut Backend, shown: &str, interrupt: &mut Signal) -> anyhow::Result<StepOutcome> {
+    async fn execute(
+        &mut self,
+        backend: &mut Backend,
+        shown: &str,
+        interrupt: &mut Signal,
+    ) -> anyhow::Result<StepOutcome> {
         let is_print = begins_with(shown, &["PRINT"]);
         let (is_query, has_end) = (is_query(shown) || is_print, is_ad_hoc(shown));
-        let limit = self.query_timeout.filter(|_| is_query).unwrap_or(Duration::MAX);
+        let limit = self
+            .query_timeout
+            .filter(|_| is_query)
+            .unwrap_or(Duration::MAX);
         let done = tokio::select! {
             is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { StepOutcome::Complete } else { StepOutcome::WithGaps },
             () = tokio::time::sleep(limit) => if has_end {
-                self.screen.warn("the result is incomplete, because --query-timeout has ended the query")?;
+                self.screen.warn("the result is incomplete, because --query-timeout has ended the \
+                                  query")?;
                 StepOutcome::WithGaps
             } else {
                 StepOutcome::Complete
@@ -142,82 +207,159 @@ impl<'a> Shell<'a> {
         };
         match (&done, &*backend) {
             (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
-                self.screen.line(if is_print { "Topic printing ceased" } else { "Query terminated" })?;
+                self.screen.line(if is_print {
+                    "Topic printing ceased"
+                } else {
+                    "Query terminated"
+                })?;
             }
-            (_, Backend::Direct(direct)) if is_query && direct.server_form(&self.screen, shown).is_some() => {
+            (_, Backend::Direct(direct))
+                if is_query && direct.server_form(&self.screen, shown).is_some() =>
+            {
                 self.screen.line("Query terminated")?
             }
-            (StepOutcome::Stopped(_), Backend::Remote(_)) if !is_query => {
-                self.screen.warn("interrupted; the statement may still take effect")?
-            }
+            (StepOutcome::Stopped(_), Backend::Remote(_)) if !is_query => self
+                .screen
+                .warn("interrupted; the statement may still take effect")?,
             _ => {}
         }
         Ok(done)
     }
 
-    async fn run_session_statement(&mut self, backend: &Backend, statement: Statement) -> anyhow::Result<()> {
-        let shown = |name: &str, value: &str| if is_secret_name(name) { "[hidden]".to_owned() } else { value.to_owned() };
+    async fn run_session_statement(
+        &mut self,
+        backend: &Backend,
+        statement: Statement,
+    ) -> anyhow::Result<()> {
+        let shown = |name: &str, value: &str| {
+            if is_secret_name(name) {
+                "[hidden]".to_owned()
+            } else {
+                value.to_owned()
+            }
+        };
         match statement {
             Statement::Set { name, value } => {
                 backend.check_property(&name, &value).await?;
-                let from = self.properties.get(&name).map(|old| format!(" from '{}'", shown(&name, old))).unwrap_or_default();
-                let (to, revert) =
-                    (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
-                self.screen.print_status(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
+                let from = self
+                    .properties
+                    .get(&name)
+                    .map(|old| format!(" from '{}'", shown(&name, old)))
+                    .unwrap_or_default();
+                let (to, revert) = (
+                    shown(&name, &value),
+                    if from.is_empty() {
+                        " Use the UNSET command to revert your change."
+                    } else {
+                        ""
+                    },
+                );
+                self.screen.print_status(&format!(
+                    "Successfully changed local property '{name}'{from} to '{to}'.{revert}"
+                ))?;
                 // Request properties are unordered, so remove earlier values set under an alias.
-                self.properties.retain(|known, _| session_property(known).is_none_or(|known| Some(known) != session_property(&name)));
+                self.properties.retain(|known, _| {
+                    session_property(known)
+                        .is_none_or(|known| Some(known) != session_property(&name))
+                });
                 self.properties.insert(name, value);
             }
             Statement::Unset { name } => {
-                let never = || SqlError::new(format!("Cannot unset local property '{name}' which was never set in the first place"));
+                let never = || {
+                    SqlError::new(format!(
+                        "Cannot unset local property '{name}' which was never set in the first \
+                         place"
+                    ))
+                };
                 let old = self.properties.remove(&name).ok_or_else(never)?;
-                self.screen.print_status(&format!("Successfully unset local property '{name}' (value was '{}').", shown(&name, &old)))?;
+                self.screen.print_status(&format!(
+                    "Successfully unset local property '{name}' (value was '{}').",
+                    shown(&name, &old)
+                ))?;
             }
             Statement::Define { name, value } => self.variables.define(name, value),
-            Statement::Undefine { name } if !self.variables.undefine(&name) => {
-                self.screen.warn(&format!("the variable {name} was not defined"))?
-            }
+            Statement::Undefine { name } if !self.variables.undefine(&name) => self
+                .screen
+                .warn(&format!("the variable {name} was not defined"))?,
             Statement::Undefine { .. } => {}
             _ => {
-                let variables: Vec<_> =
-                    self.variables.iter().map(|(name, value)| json!({"name": name, "value": shown(name, value)})).collect();
-                entities::print(&mut self.screen, &[json!({"@type": "variables", "variables": variables})])?;
+                let variables: Vec<_> = self
+                    .variables
+                    .iter()
+                    .map(|(name, value)| json!({"name": name, "value": shown(name, value)}))
+                    .collect();
+                entities::print(
+                    &mut self.screen,
+                    &[json!({"@type": "variables", "variables": variables})],
+                )?;
             }
         }
         Ok(())
     }
 
-    async fn command(&mut self, backend: &mut Backend, name: &str, operand: &str) -> anyhow::Result<StepOutcome> {
+    async fn command(
+        &mut self,
+        backend: &mut Backend,
+        name: &str,
+        operand: &str,
+    ) -> anyhow::Result<StepOutcome> {
         let (screen, upper) = (&mut self.screen, operand.to_ascii_uppercase());
         match (name, &upper.split_whitespace().collect::<Vec<_>>()[..]) {
             ("EXIT" | "QUIT", []) => self.has_ended = true,
             ("HELP", _) => {
-                screen.line("A statement ends with a semicolon. Tab completes a word, and Ctrl-C ends a query.\n")?;
-                screen.table(&["Command", "Effect"], &COMMANDS.map(|(name, effect)| vec![name.to_owned(), effect.to_owned()]))?;
+                screen.line(
+                    "A statement ends with a semicolon. Tab completes a word, and Ctrl-C ends a \
+                     query.\n",
+                )?;
+                screen.table(
+                    &["Command", "Effect"],
+                    &COMMANDS.map(|(name, effect)| vec![name.to_owned(), effect.to_owned()]),
+                )?;
             }
-            ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(mark_trusted("\x1b[H\x1b[2J").as_bytes())?,
+            ("CLEAR", []) if screen.session.terminals.stdout => screen
+                .session
+                .out
+                .write_all(mark_trusted("\x1b[H\x1b[2J").as_bytes())?,
             ("CLEAR", []) => {}
             ("HISTORY", []) => {
                 History::from_session(screen.session)
                     .load()
                     .iter()
                     .zip(1..)
-                    .try_for_each(|(entry, number)| screen.line(&format!("{number:>4}: {entry}")))?;
+                    .try_for_each(|(entry, number)| {
+                        screen.line(&format!("{number:>4}: {entry}"))
+                    })?;
             }
-            ("VERSION", []) => screen.line(concat!("Version: ottla ", env!("CARGO_PKG_VERSION")))?,
+            ("VERSION", []) => {
+                screen.line(concat!("Version: ottla ", env!("CARGO_PKG_VERSION")))?
+            }
             ("SERVER", []) => screen.line(&backend.describe().await?)?,
             ("OUTPUT", []) => {
-                let name = Format::NAMES.into_iter().find(|(_, format)| *format == screen.format);
-                screen.print_status(&format!("Current output format: {}", name.map_or("TABULAR", |(name, _)| name)))?;
+                let name = Format::NAMES
+                    .into_iter()
+                    .find(|(_, format)| *format == screen.format);
+                screen.print_status(&format!(
+                    "Current output format: {}",
+                    name.map_or("TABULAR", |(name, _)| name)
+                ))?;
             }
             ("OUTPUT", [form @ ("TABLE" | "TABULAR" | "JSON" | "CSV")]) => {
-                screen.format = Format::NAMES.into_iter().find(|(name, _)| name == form).map_or(Format::Plain, |found| found.1);
+                screen.format = Format::NAMES
+                    .into_iter()
+                    .find(|(name, _)| name == form)
+                    .map_or(Format::Plain, |found| found.1);
                 screen.print_status(&format!("Output format set to {form}"))?;
             }
             ("SET CLI", ["WRAP", state @ ("ON" | "OFF")]) => {
-                screen.overflow = if *state == "ON" { Overflow::Wrap } else { Overflow::Truncate }
+                screen.overflow = if *state == "ON" {
+                    Overflow::Wrap
+                } else {
+                    Overflow::Truncate
+                }
             }
-            ("SET CLI", ["COLUMN-WIDTH", width]) if width.parse::<u16>().is_ok() => screen.column_width = width.parse()?,
+            ("SET CLI", ["COLUMN-WIDTH", width]) if width.parse::<u16>().is_ok() => {
+                screen.column_width = width.parse()?
+            }
             ("SPOOL", ["OFF"]) => screen.spool = None,
             ("SPOOL", [_, ..]) => {
                 // Append, so that naming the wrong file does not overwrite it.
@@ -226,20 +368,35 @@ impl<'a> Shell<'a> {
                     .append(true)
                     .open(operand)
                     .with_context(|| format!("cannot write {operand}"))?;
-                screen.print_status(&format!("Session will be spooled to {operand}\nEnter SPOOL OFF to disable"))?;
+                screen.print_status(&format!(
+                    "Session will be spooled to {operand}\nEnter SPOOL OFF to disable"
+                ))?;
                 screen.spool = Some(file);
             }
             ("RUN SCRIPT", [_, ..]) if self.nesting == MAX_NESTING => {
-                return Err(Failure::new(format!("scripts are nested more than {MAX_NESTING} deep")).into());
+                return Err(Failure::new(format!(
+                    "scripts are nested more than {MAX_NESTING} deep"
+                ))
+                .into());
             }
             ("RUN SCRIPT", [_, ..]) => {
                 let text = script::read(operand)?;
                 self.nesting += 1;
                 let exit = Box::pin(self.run(backend, &text, Some(operand))).await;
                 self.nesting -= 1;
-                return exit.map(|exit| if exit == Exit::SUCCESS { StepOutcome::Complete } else { StepOutcome::Stopped(exit) });
+                return exit.map(|exit| {
+                    if exit == Exit::SUCCESS {
+                        StepOutcome::Complete
+                    } else {
+                        StepOutcome::Stopped(exit)
+                    }
+                });
             }
-            _ => return Err(Failure::new(format!("{name} cannot be used like this")).advise("HELP lists the commands").into()),
+            _ => {
+                return Err(Failure::new(format!("{name} cannot be used like this"))
+                    .advise("HELP lists the commands")
+                    .into());
+            }
         }
         Ok(StepOutcome::Complete)
     }

@@ -20,15 +20,21 @@ pub(crate) struct Catalog {
 impl Catalog {
     /// Looks up a query by id, ignoring case.
     pub(crate) fn query(&self, id: &str) -> Option<&Arc<PersistentQuery>> {
-        self.queries.get(id).or_else(|| self.queries.get(&id.to_uppercase()))
+        self.queries
+            .get(id)
+            .or_else(|| self.queries.get(&id.to_uppercase()))
     }
 
     pub(crate) fn writers(&self, name: &str) -> impl Iterator<Item = &Arc<PersistentQuery>> {
-        self.queries.values().filter(move |query| query.sink.as_ref().is_some_and(|sink| &*sink.name == name))
+        self.queries
+            .values()
+            .filter(move |query| query.sink.as_ref().is_some_and(|sink| &*sink.name == name))
     }
 
     /// Returns the query started by this source's CREATE statement, unless terminated.
     pub(crate) fn creating_query(&self, name: &str) -> Option<&Arc<PersistentQuery>> {
-        self.queries.values().find(|query| !query.is_insert && &*query.sink.as_ref().unwrap_or(&query.sources[0]).name == name)
+        self.queries.values().find(|query| {
+            !query.is_insert && &*query.sink.as_ref().unwrap_or(&query.sources[0]).name == name
+        })
     }
 }

@@ -15,17 +15,30 @@ pub(crate) struct DryRunRegistry {
 }
 
 impl SchemaRegistry for DryRunRegistry {
-    fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
+    fn schema(
+        &self,
+        id: SchemaId,
+        subject: Option<&str>,
+    ) -> Result<Option<StoredSchema>, RegistryError> {
         match subject {
             // An INSERT fetches the latest schema, then looks it up again by id.
-            Some(subject) if id == SchemaId::Id(DRY_RUN_ID) && self.changed.iter().any(|(name, _)| name == subject) => self.latest(subject),
+            Some(subject)
+                if id == SchemaId::Id(DRY_RUN_ID)
+                    && self.changed.iter().any(|(name, _)| name == subject) =>
+            {
+                self.latest(subject)
+            }
             _ => self.real.schema(id, subject),
         }
     }
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
         match self.changed.iter().find(|(name, _)| name == subject) {
-            Some((_, schema)) => Ok(schema.clone().map(|schema| StoredSchema { id: DRY_RUN_ID, schema, dependencies: Vec::new() })),
+            Some((_, schema)) => Ok(schema.clone().map(|schema| StoredSchema {
+                id: DRY_RUN_ID,
+                schema,
+                dependencies: Vec::new(),
+            })),
             None => self.real.latest(subject),
         }
     }
@@ -36,7 +49,11 @@ impl SchemaRegistry for DryRunRegistry {
     }
 
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {
-        if self.changed.iter().any(|(name, _)| name == subject) { Ok(()) } else { self.real.check(subject, schema) }
+        if self.changed.iter().any(|(name, _)| name == subject) {
+            Ok(())
+        } else {
+            self.real.check(subject, schema)
+        }
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {

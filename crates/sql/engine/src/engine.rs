@@ -50,13 +50,23 @@ impl TypeRegistry for Engine {
 
 impl Engine {
     /// Creates an engine from the server properties, ignoring unknown ones.
-    pub fn new(properties: &Properties, registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Engine> {
-        Ok(Engine { catalog: Arc::default(), settings: Arc::new(Settings::from_server_properties(properties)?), registry })
+    pub fn new(
+        properties: &Properties,
+        registry: Option<Arc<dyn SchemaRegistry>>,
+    ) -> SqlResult<Engine> {
+        Ok(Engine {
+            catalog: Arc::default(),
+            settings: Arc::new(Settings::from_server_properties(properties)?),
+            registry,
+        })
     }
 
     /// Returns a copy of this engine that uses a different Schema Registry client.
     pub fn with_registry(&self, registry: Option<Arc<dyn SchemaRegistry>>) -> Engine {
-        Engine { registry, ..self.clone() }
+        Engine {
+            registry,
+            ..self.clone()
+        }
     }
 
     /// Sets the memory budgets for later statements. Persistent queries have their own, so that
@@ -75,12 +85,28 @@ impl Engine {
     /// Checks a CREATE, ALTER, DROP (of sources and types), INSERT INTO … SELECT, TERMINATE, PAUSE
     /// or RESUME, and changes nothing. `text` is the statement after the substitution of variables,
     /// and `statement` its tree.
-    pub fn plan(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Plan> {
-        self.admit(statement, text, session, topics).map(|(plan, _)| plan)
+    pub fn plan(
+        &self,
+        statement: &Statement,
+        text: &str,
+        session: &Properties,
+        topics: &dyn Topics,
+    ) -> SqlResult<Plan> {
+        self.admit(statement, text, session, topics)
+            .map(|(plan, _)| plan)
     }
 
-    fn admit(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<(Plan, CatalogChange)> {
-        let (settings, facts) = (self.settings.with_session(session)?, InferredSchemas::default());
+    fn admit(
+        &self,
+        statement: &Statement,
+        text: &str,
+        session: &Properties,
+        topics: &dyn Topics,
+    ) -> SqlResult<(Plan, CatalogChange)> {
+        let (settings, facts) = (
+            self.settings.with_session(session)?,
+            InferredSchemas::default(),
+        );
         let situation = StatementEnv {
             catalog: &self.catalog,
             settings: &settings,
@@ -96,20 +122,44 @@ impl Engine {
     /// planned is rejected and changes nothing.
     pub fn apply(&mut self, command: &Command) -> SqlResult<AppliedCommand> {
         if command.version > VERSION {
-            return Err(SqlError::new(format!("The command {} was written by a later release of ottla. Upgrade this server.", command.id)));
+            return Err(SqlError::new(format!(
+                "The command {} was written by a later release of ottla. Upgrade this server.",
+                command.id
+            )));
         }
         let settings = self.settings.replay_settings(command)?;
-        let Command { overrides, facts, statement, text, .. } = command;
-        let situation = StatementEnv { catalog: &self.catalog, settings: &settings, overrides, facts, registry: &self.registry, statement };
+        let Command {
+            overrides,
+            facts,
+            statement,
+            text,
+            ..
+        } = command;
+        let situation = StatementEnv {
+            catalog: &self.catalog,
+            settings: &settings,
+            overrides,
+            facts,
+            registry: &self.registry,
+            statement,
+        };
         let change = plan_change(&self.parse(text)?, situation)?;
         Ok(change.commit(Arc::make_mut(&mut self.catalog)))
     }
 
     /// Runs a statement end to end: `plan`, `perform`, `apply` and `clean_up`.
-    pub fn execute(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<AppliedCommand> {
+    pub fn execute(
+        &mut self,
+        statement: &Statement,
+        text: &str,
+        session: &Properties,
+        topics: &dyn Topics,
+    ) -> SqlResult<AppliedCommand> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.perform(topics)?;
-        let applied = self.apply(&plan.command).inspect_err(|_| plan.roll_back(topics))?;
+        let applied = self
+            .apply(&plan.command)
+            .inspect_err(|_| plan.roll_back(topics))?;
         plan.clean_up(topics)?;
         Ok(applied)
     }
@@ -131,14 +181,30 @@ impl Engine {
     }
 
     /// Builds the record for `INSERT … VALUES`. The timestamp is ROWTIME if given, else `now`.
-    pub fn insert_values(&self, insert: &InsertValues, session: &Properties, now: i64) -> SqlResult<NewRecord> {
+    pub fn insert_values(
+        &self,
+        insert: &InsertValues,
+        session: &Properties,
+        now: i64,
+    ) -> SqlResult<NewRecord> {
         let settings = self.settings.with_session(session)?;
-        Inserter::new(&insert.target, &self.catalog.metastore, &settings, &self.registry)?.values(insert, &settings, now)
+        Inserter::new(
+            &insert.target,
+            &self.catalog.metastore,
+            &settings,
+            &self.registry,
+        )?
+        .values(insert, &settings, now)
     }
 
     /// Creates a reusable row writer for one source, used by `/inserts-stream`.
     pub fn inserter(&self, target: &Identifier, session: &Properties) -> SqlResult<Inserter> {
-        Inserter::new(target, &self.catalog.metastore, &self.settings.with_session(session)?, &self.registry)
+        Inserter::new(
+            target,
+            &self.catalog.metastore,
+            &self.settings.with_session(session)?,
+            &self.registry,
+        )
     }
 
     /// Whether `auto.offset.reset` is `earliest` for the session.
@@ -146,24 +212,44 @@ impl Engine {
         Ok(self.settings.with_session(session)?.starts_at_beginning() == Some(true))
     }
 
-    pub fn select(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<Select> {
+    pub fn select(
+        &self,
+        query: &Query,
+        session: &Properties,
+        topics: &dyn Topics,
+    ) -> SqlResult<Select> {
         let settings = self.settings.with_session(session)?;
-        let purpose = if query.is_pull() { QueryKind::Pull } else { QueryKind::Push };
+        let purpose = if query.is_pull() {
+            QueryKind::Pull
+        } else {
+            QueryKind::Push
+        };
         feature_flags::check_query(query, &settings)?;
         let analysis = Analysis::from_query(query, purpose, &self.catalog.metastore)?;
         if query.is_pull() {
             pull::rules::check(query, &analysis, &settings)?;
             if analysis.scope.first().source.kind == SourceKind::Table {
-                return PullQuery::new(query, &analysis, &self.catalog, &settings).map(Select::Pull);
+                return PullQuery::new(query, &analysis, &self.catalog, &settings)
+                    .map(Select::Pull);
             }
         }
-        let around = PlanContext { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics };
+        let around = PlanContext {
+            catalog: &self.catalog,
+            settings: &settings,
+            registry: &self.registry,
+            topics,
+        };
         TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
     }
 
     /// Plans a SELECT, without its EMIT, that the shell runs on live topics without a server. Any
     /// table can be read, and no row is late.
-    pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
+    pub fn one_off(
+        &self,
+        query: &Query,
+        session: &Properties,
+        topics: &dyn Topics,
+    ) -> SqlResult<TransientQuery> {
         let settings = self.settings.with_session(session)?;
         feature_flags::check_query(query, &settings)?;
         let analysis = Analysis::from_query(query, QueryKind::OneOff, &self.catalog.metastore)?;
@@ -171,27 +257,51 @@ impl Engine {
             query,
             &analysis,
             QueryKind::OneOff,
-            PlanContext { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics },
+            PlanContext {
+                catalog: &self.catalog,
+                settings: &settings,
+                registry: &self.registry,
+                topics,
+            },
         )
     }
 
     pub fn ad_hoc_settings(&self, session: &Properties) -> SqlResult<AdHocSettings> {
-        Ok(AdHocSettings::from_settings(&self.settings.with_session(session)?))
+        Ok(AdHocSettings::from_settings(
+            &self.settings.with_session(session)?,
+        ))
     }
 
     /// Creates a record decoder for an ad-hoc query. `used` has one flag per value column.
-    pub fn reader(&self, source: &Arc<Source>, used: &[bool], session: &Properties) -> SqlResult<SourceReader> {
+    pub fn reader(
+        &self,
+        source: &Arc<Source>,
+        used: &[bool],
+        session: &Properties,
+    ) -> SqlResult<SourceReader> {
         let settings = self.settings.with_session(session)?;
-        Ok(SourceReader::new(&Context::new(&settings, QueryKind::OneOff, &self.registry).reading(source, true)?, used))
+        Ok(SourceReader::new(
+            &Context::new(&settings, QueryKind::OneOff, &self.registry).reading(source, true)?,
+            used,
+        ))
     }
 
     /// Registers a source without a statement. The shell uses this for inferred topic schemas.
     pub fn declare(&mut self, source: Source) {
-        Arc::make_mut(&mut self.catalog).metastore.sources.insert(source.name.clone(), Arc::new(source));
+        Arc::make_mut(&mut self.catalog)
+            .metastore
+            .sources
+            .insert(source.name.clone(), Arc::new(source));
     }
 
     /// Returns the result of `EXPLAIN statement`.
-    pub fn explain(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Explanation> {
+    pub fn explain(
+        &self,
+        statement: &Statement,
+        text: &str,
+        session: &Properties,
+        topics: &dyn Topics,
+    ) -> SqlResult<Explanation> {
         match statement {
             Statement::Query(query) => Ok(match self.select(query, session, topics)? {
                 Select::Transient(query) => query.explain(),
@@ -199,9 +309,14 @@ impl Engine {
             }),
             Statement::CreateAsSelect(_) | Statement::InsertInto(_) => {
                 let (_, change) = self.admit(statement, text, session, topics)?;
-                change.started.map(|query| query.explain()).ok_or_else(|| SqlError::new(change.message))
+                change
+                    .started
+                    .map(|query| query.explain())
+                    .ok_or_else(|| SqlError::new(change.message))
             }
-            _ => Err(SqlError::new("The provided statement does not run a ksql query")),
+            _ => Err(SqlError::new(
+                "The provided statement does not run a ksql query",
+            )),
         }
     }
 

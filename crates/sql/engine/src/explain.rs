@@ -22,9 +22,23 @@ impl Explanation {
         if let Some(sink) = sink {
             execution_plan += &format_step_line(0, "SINK", &sink.schema, query, &sink.name);
         }
-        describe(step, query, usize::from(sink.is_some()), &mut execution_plan);
-        let sources = step.source_steps().map(|reading| reading.source.name.clone()).collect();
-        Explanation { schema: step.schema.clone(), window: step.key.window, sources, sink: sink.cloned(), execution_plan }
+        describe(
+            step,
+            query,
+            usize::from(sink.is_some()),
+            &mut execution_plan,
+        );
+        let sources = step
+            .source_steps()
+            .map(|reading| reading.source.name.clone())
+            .collect();
+        Explanation {
+            schema: step.schema.clone(),
+            window: step.key.window,
+            sources,
+            sink: sink.cloned(),
+            execution_plan,
+        }
     }
 }
 
@@ -34,9 +48,21 @@ fn describe(step: &Step, query: &str, mut depth: usize, text: &mut String) {
         *text += &format_step_line(depth, step.op.title(), &step.schema, query, &step.name);
         depth += 1;
     }
-    step.inputs.iter().for_each(|input| describe(input, query, depth, text));
+    step.inputs
+        .iter()
+        .for_each(|input| describe(input, query, depth, text));
 }
 
-fn format_step_line(depth: usize, title: &str, schema: &LogicalSchema, query: &str, step: &str) -> String {
-    format!("{} > [ {title} ] | Schema: {} | Logger: {query}.{step}\n", "\t\t".repeat(depth), schema.to_sql(Quoting::IfNeeded))
+fn format_step_line(
+    depth: usize,
+    title: &str,
+    schema: &LogicalSchema,
+    query: &str,
+    step: &str,
+) -> String {
+    format!(
+        "{} > [ {title} ] | Schema: {} | Logger: {query}.{step}\n",
+        "\t\t".repeat(depth),
+        schema.to_sql(Quoting::IfNeeded)
+    )
 }

@@ -9,7 +9,9 @@ use ottla_wire::common::topic_name;
 use crate::command::QueryStartParams;
 use crate::explain::Explanation;
 use crate::processing_log::{Logger, ProcessingLog};
-use crate::properties::{EXACTLY_ONCE, GUARANTEE, PERSISTENT_PREFIX, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
+use crate::properties::{
+    EXACTLY_ONCE, GUARANTEE, PERSISTENT_PREFIX, SERVICE_ID, Settings, THROW_ON_TIMESTAMP,
+};
 use crate::property_map::Properties;
 use crate::run::data::{Key, Values};
 use crate::run::state_limit::StateLimit;
@@ -45,11 +47,27 @@ pub(crate) struct QueryIdentity<'a> {
 }
 
 impl PersistentQuery {
-    pub(crate) fn new(identity: QueryIdentity<'_>, settings: &Settings, step: Step, output: Option<Sink>) -> SqlResult<PersistentQuery> {
-        let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX].map(|property| settings.text(property).unwrap_or_default());
-        let legal: String =
-            identity.id.chars().map(|letter| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }).collect();
-        let streams = settings.persistent_config(step.source_steps().all(|reading| reading.from_beginning));
+    pub(crate) fn new(
+        identity: QueryIdentity<'_>,
+        settings: &Settings,
+        step: Step,
+        output: Option<Sink>,
+    ) -> SqlResult<PersistentQuery> {
+        let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX]
+            .map(|property| settings.text(property).unwrap_or_default());
+        let legal: String = identity
+            .id
+            .chars()
+            .map(|letter| {
+                if letter.is_ascii_alphanumeric() || "._-".contains(letter) {
+                    letter
+                } else {
+                    '_'
+                }
+            })
+            .collect();
+        let streams =
+            settings.persistent_config(step.source_steps().all(|reading| reading.from_beginning));
         let query = PersistentQuery {
             application_id: format!("_confluent-ksql-{service}{prefix}{legal}"),
             id: identity.id,
@@ -67,9 +85,14 @@ impl PersistentQuery {
         };
         // A foreign-key join's subscription topic has the longest internal topic name.
         let longest = |topic: &QueryTopic| format!("{}-subscription-registration", topic.name);
-        let problem = query.internal_topics().iter().find_map(|topic| topic_name::validate(&longest(topic)).err());
+        let problem = query
+            .internal_topics()
+            .iter()
+            .find_map(|topic| topic_name::validate(&longest(topic)).err());
         problem.map_or(Ok(query), |problem| {
-            Err(SqlError::new(format!("Invalid internal topic name for this query. Choose a shorter name. {problem}")))
+            Err(SqlError::new(format!(
+                "Invalid internal topic name for this query. Choose a shorter name. {problem}"
+            )))
         })
     }
 
@@ -82,7 +105,11 @@ impl PersistentQuery {
     }
 
     /// Like [`PersistentQuery::build`], but without the fast path that bypasses the operators.
-    pub(crate) fn build_operators<'a>(&self, app: &'a Topology, log: &ProcessingLog) -> Builder<'a> {
+    pub(crate) fn build_operators<'a>(
+        &self,
+        app: &'a Topology,
+        log: &ProcessingLog,
+    ) -> Builder<'a> {
         let builder = Builder {
             app,
             log: Logger::new(&self.id, log),
@@ -98,13 +125,23 @@ impl PersistentQuery {
 
     /// The size limit of each group's state, if the query ends in an aggregation.
     fn room(&self) -> Option<StateLimit> {
-        let (Op::Aggregate(aggregation), Some(output)) = (&self.step.origin().op, &self.output) else { return None };
+        let (Op::Aggregate(aggregation), Some(output)) = (&self.step.origin().op, &self.output)
+        else {
+            return None;
+        };
         let changelog = self.topic_of(&aggregation.store, "changelog").name;
-        Some(StateLimit::new(&self.step, (changelog, &aggregation.store), output, &self.streams))
+        Some(StateLimit::new(
+            &self.step,
+            (changelog, &aggregation.store),
+            output,
+            &self.streams,
+        ))
     }
 
     pub fn is_exactly_once(&self) -> bool {
-        self.streams.get(GUARANTEE).is_some_and(|guarantee| guarantee == EXACTLY_ONCE)
+        self.streams
+            .get(GUARANTEE)
+            .is_some_and(|guarantee| guarantee == EXACTLY_ONCE)
     }
 
     /// Returns the unprefixed Streams config. Precedence: session, server, defaults.
@@ -119,15 +156,25 @@ impl PersistentQuery {
 
     /// The sink, and the repartition topics and changelogs that hold rows.
     pub fn topics(&self) -> Vec<QueryTopic> {
-        self.sink.iter().map(|sink| sink.layout()).chain(self.internal_topics()).collect()
+        self.sink
+            .iter()
+            .map(|sink| sink.layout())
+            .chain(self.internal_topics())
+            .collect()
     }
 
     /// Returns the window store, and how many ms after its end a window closes.
     pub fn windows(&self) -> Option<(Store<Key, Values>, i64)> {
         self.step.walk().into_iter().find_map(|step| {
-            let Op::Aggregate(aggregation) = &step.op else { return None };
+            let Op::Aggregate(aggregation) = &step.op else {
+                return None;
+            };
             let window = aggregation.window?;
-            let gap = if window.advance.is_none() { window.size + 1 } else { 0 };
+            let gap = if window.advance.is_none() {
+                window.size + 1
+            } else {
+                0
+            };
             Some((records::store(&aggregation.store), window.grace + gap))
         })
     }
@@ -142,7 +189,10 @@ impl PersistentQuery {
     }
 
     pub(crate) fn topic_of(&self, channel: &Channel, ending: &str) -> QueryTopic {
-        QueryTopic { name: format!("{}-{}-{ending}", self.application_id, channel.layout.name), ..QueryTopic::clone(&channel.layout) }
+        QueryTopic {
+            name: format!("{}-{}-{ending}", self.application_id, channel.layout.name),
+            ..QueryTopic::clone(&channel.layout)
+        }
     }
 
     pub(crate) fn internal_topics(&self) -> Vec<QueryTopic> {
@@ -152,8 +202,16 @@ impl PersistentQuery {
                 Op::Repartition(topic) => topics.push(self.topic_of(topic, "repartition")),
                 Op::Materialize(store) => topics.push(self.topic_of(store, "changelog")),
                 Op::Aggregate(aggregation) => {
-                    topics.extend(aggregation.repartition.iter().map(|topic| self.topic_of(topic, "repartition")));
-                    topics.push(QueryTopic { window: step.key.window, ..self.topic_of(&aggregation.store, "changelog") });
+                    topics.extend(
+                        aggregation
+                            .repartition
+                            .iter()
+                            .map(|topic| self.topic_of(topic, "repartition")),
+                    );
+                    topics.push(QueryTopic {
+                        window: step.key.window,
+                        ..self.topic_of(&aggregation.store, "changelog")
+                    });
                 }
                 Op::Join(joining) => {
                     if let JoinStrategy::Streams { stores, .. } = &joining.how {

@@ -35,16 +35,27 @@ pub(crate) struct Logger {
 
 impl Logger {
     pub(crate) fn new(query: &str, log: &ProcessingLog) -> Logger {
-        Logger { name: query.into(), log: log.clone() }
+        Logger {
+            name: query.into(),
+            log: log.clone(),
+        }
     }
 
     pub(crate) fn step_logger(&self, step: &str) -> Logger {
-        Logger { name: format!("{}.{step}", self.name).into(), log: self.log.clone() }
+        Logger {
+            name: format!("{}.{step}", self.name).into(),
+            log: self.log.clone(),
+        }
     }
 
     #[cold]
     pub(crate) fn report(&self, kind: IncidentKind, message: impl Display, record: String) {
-        (self.log)(Incident { logger: self.name.to_string(), kind, message: message.to_string(), record: Some(record) });
+        (self.log)(Incident {
+            logger: self.name.to_string(),
+            kind,
+            message: message.to_string(),
+            record: Some(record),
+        });
     }
 
     #[cold]
@@ -54,5 +65,8 @@ impl Logger {
 }
 
 pub(crate) fn row_text(row: &[Value]) -> String {
-    format!("[{}]", crate::wording::join_commas(row.iter().cloned().map(Expr::literal)))
+    format!(
+        "[{}]",
+        crate::wording::join_commas(row.iter().cloned().map(Expr::literal))
+    )
 }

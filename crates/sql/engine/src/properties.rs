@@ -10,15 +10,21 @@ use crate::command::{Command, QueryStartParams};
 use crate::property_map::Properties;
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
-const FUNCTION_PROPERTIES: [&str; 2] = ["ksql.functions.collect_list.limit", "ksql.functions.collect_set.limit"];
+const FUNCTION_PROPERTIES: [&str; 2] = [
+    "ksql.functions.collect_list.limit",
+    "ksql.functions.collect_set.limit",
+];
 pub(crate) const OFFSET_RESET: &str = "auto.offset.reset";
 pub(crate) const GUARANTEE: &str = "processing.guarantee";
 pub(crate) const EXACTLY_ONCE: &str = "exactly_once_v2";
 const COMMIT_INTERVAL: &str = "commit.interval.ms";
 
 /// ksqlDB's overrides of the Streams defaults.
-const STREAMS_DEFAULTS: [(&str, &str); 3] =
-    [(COMMIT_INTERVAL, "2000"), (GUARANTEE, "at_least_once"), ("statestore.cache.max.bytes", "10000000")];
+const STREAMS_DEFAULTS: [(&str, &str); 3] = [
+    (COMMIT_INTERVAL, "2000"),
+    (GUARANTEE, "at_least_once"),
+    ("statestore.cache.max.bytes", "10000000"),
+];
 /// Short, because pull queries see only committed rows. An idle query does not commit.
 const PERSISTENT_COMMIT_INTERVAL: &str = "100";
 
@@ -94,14 +100,18 @@ pub const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_
 
 /// The engine's own properties with their defaults, for `SHOW PROPERTIES`.
 pub fn default_properties() -> Vec<(&'static str, Option<&'static str>)> {
-    ALL.iter().map(|property| (property.name, property.default)).collect()
+    ALL.iter()
+        .map(|property| (property.name, property.default))
+        .collect()
 }
 
 /// Rejects an invalid value, or a property that sessions may not set.
 pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
     if let Some(property) = find(name) {
         if property.reach == PropertyScope::Server {
-            return Err(SqlError::new(format!("Cannot override property '{name}': it belongs in the server's properties.")));
+            return Err(SqlError::new(format!(
+                "Cannot override property '{name}': it belongs in the server's properties."
+            )));
         }
         return property.check(value);
     }
@@ -110,7 +120,9 @@ pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
     }
     match streams_name(name) {
         Some(name) => crate::streams_properties::check(name, value),
-        None => Err(SqlError::new(format!("Not recognizable as ksql, streams, consumer, or producer property: '{name}'"))),
+        None => Err(SqlError::new(format!(
+            "Not recognizable as ksql, streams, consumer, or producer property: '{name}'"
+        ))),
     }
 }
 
@@ -119,9 +131,9 @@ pub fn session_property(name: &str) -> Option<&str> {
     match find(name) {
         Some(property) => (property.reach != PropertyScope::Server).then_some(name),
         None if FUNCTION_PROPERTIES.contains(&name) => Some(name),
-        None => {
-            streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::strip_client_prefix)
-        }
+        None => streams_name(name)
+            .filter(|name| crate::streams_properties::is_known(name))
+            .map(crate::streams_properties::strip_client_prefix),
     }
 }
 
@@ -131,7 +143,9 @@ fn find(name: &str) -> Option<&'static Property> {
 
 /// Maps a session property, with or without prefix, to its Streams config name.
 fn streams_name(name: &str) -> Option<&str> {
-    let name = name.strip_prefix(STREAMS_PREFIX).or(Some(name).filter(|name| !name.starts_with("ksql.")))?;
+    let name = name
+        .strip_prefix(STREAMS_PREFIX)
+        .or(Some(name).filter(|name| !name.starts_with("ksql.")))?;
     Some(match name {
         "consumer.auto.offset.reset" => OFFSET_RESET,
         "cache.max.bytes.buffering" => "statestore.cache.max.bytes",
@@ -142,17 +156,27 @@ fn streams_name(name: &str) -> Option<&str> {
 impl Property {
     fn check(&self, value: &str) -> SqlResult<()> {
         let expected = match self.kind {
-            PropertyType::Flag if parse_bool(value).is_none() => "Expected value to be either true or false",
-            PropertyType::Count if value.trim().parse::<u32>().is_err() => "Not a number of type INT",
+            PropertyType::Flag if parse_bool(value).is_none() => {
+                "Expected value to be either true or false"
+            }
+            PropertyType::Count if value.trim().parse::<u32>().is_err() => {
+                "Not a number of type INT"
+            }
             PropertyType::Format => return Format::from_name(value.trim()).map(drop),
             _ => return Ok(()),
         };
-        Err(SqlError::new(format!("Invalid value {value} for configuration {}: {expected}", self.name)))
+        Err(SqlError::new(format!(
+            "Invalid value {value} for configuration {}: {expected}",
+            self.name
+        )))
     }
 }
 
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
-    [("true", true), ("false", false)].into_iter().find(|(word, _)| text.trim().eq_ignore_ascii_case(word)).map(|(_, value)| value)
+    [("true", true), ("false", false)]
+        .into_iter()
+        .find(|(word, _)| text.trim().eq_ignore_ascii_case(word))
+        .map(|(_, value)| value)
 }
 
 /// The effective settings for one statement.
@@ -169,22 +193,37 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn from_server_properties(properties: &Properties) -> SqlResult<Settings> {
-        let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
-        let settings = Settings::default().with(properties.iter().filter(|(name, _)| is_ours(name)))?;
+        let is_ours = |name: &str| {
+            name.starts_with("ksql.")
+                || streams_name(name).is_some_and(crate::streams_properties::is_known)
+        };
+        let settings =
+            Settings::default().with(properties.iter().filter(|(name, _)| is_ours(name)))?;
         // Validate here, because this value is never passed to Streams.
-        settings.streams.get(OFFSET_RESET).map_or(Ok(()), |reset| crate::streams_properties::check(OFFSET_RESET, reset))?;
+        settings.streams.get(OFFSET_RESET).map_or(Ok(()), |reset| {
+            crate::streams_properties::check(OFFSET_RESET, reset)
+        })?;
         Ok(settings)
     }
 
     pub(crate) fn with_session(&self, session: &Properties) -> SqlResult<Settings> {
-        self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != PropertyScope::Server)))
+        self.clone().with(session.iter().filter(|(name, _)| {
+            find(name).is_none_or(|property| property.reach != PropertyScope::Server)
+        }))
     }
 
     /// Returns the settings for replaying a command: its stored ones, plus server settings that do
     /// not affect plans.
     pub(crate) fn replay_settings(&self, command: &Command) -> SqlResult<Settings> {
-        let overrides = command.overrides.iter().filter(|(name, _)| streams_name(name).is_some());
-        let mut settings = Settings { streams: self.streams.clone(), start: command.start.clone(), ..Settings::default() };
+        let overrides = command
+            .overrides
+            .iter()
+            .filter(|(name, _)| streams_name(name).is_some());
+        let mut settings = Settings {
+            streams: self.streams.clone(),
+            start: command.start.clone(),
+            ..Settings::default()
+        };
         settings.functions.budget = Arc::clone(&self.stored_budget);
         settings.with(overrides.chain(&command.settings))
     }
@@ -192,8 +231,13 @@ impl Settings {
     /// Returns the settings to store in a command. Defaults are included, so that it means the same
     /// on any server and release.
     pub(crate) fn kept(&self) -> Properties {
-        let shaping = ALL.iter().filter(|property| property.reach == PropertyScope::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
-        let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
+        let shaping = ALL
+            .iter()
+            .filter(|property| property.reach == PropertyScope::Plan)
+            .chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
+        let shaping = shaping.filter_map(|property| {
+            Some((property.name.to_owned(), self.text(*property)?.to_owned()))
+        });
         shaping
             .chain(
                 self.own
@@ -204,25 +248,41 @@ impl Settings {
             .collect()
     }
 
-    fn with<'a>(mut self, properties: impl Iterator<Item = (&'a String, &'a String)>) -> SqlResult<Settings> {
+    fn with<'a>(
+        mut self,
+        properties: impl Iterator<Item = (&'a String, &'a String)>,
+    ) -> SqlResult<Settings> {
         for (name, value) in properties {
             if let Some(name) = streams_name(name) {
                 let is_word = crate::streams_properties::is_known(name);
-                self.streams.insert(name.to_owned(), if is_word { value.trim().to_ascii_lowercase() } else { value.clone() });
+                self.streams.insert(
+                    name.to_owned(),
+                    if is_word {
+                        value.trim().to_ascii_lowercase()
+                    } else {
+                        value.clone()
+                    },
+                );
             } else if find(name).is_some() || FUNCTION_PROPERTIES.contains(&name.as_str()) {
                 find(name).map_or(Ok(()), |property| property.check(value))?;
                 self.own.insert(name.clone(), value.clone());
             }
         }
         let budget = Arc::clone(&self.functions.budget);
-        self.functions =
-            ottla_sql_functions::Settings::from_properties(self.own.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
+        self.functions = ottla_sql_functions::Settings::from_properties(
+            self.own
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        )?;
         self.functions.budget = budget;
         Ok(self)
     }
 
     pub(crate) fn text(&self, property: Property) -> Option<&str> {
-        self.own.get(property.name).map(|value| value.trim()).or(property.default)
+        self.own
+            .get(property.name)
+            .map(|value| value.trim())
+            .or(property.default)
     }
 
     pub(crate) fn flag(&self, property: Property) -> Option<bool> {
@@ -244,14 +304,28 @@ impl Settings {
 
     /// Returns a query's Streams config. By default, undeserializable records are skipped.
     pub(crate) fn streams_config(&self, reads_from_beginning: bool) -> Properties {
-        let mut properties: Properties = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let mut properties: Properties = STREAMS_DEFAULTS
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         properties.extend(self.streams.clone());
-        for (handler, switch) in
-            [("deserialization.exception.handler", FAIL_ON_UNREADABLE), ("production.exception.handler", FAIL_ON_PRODUCTION)]
-        {
-            properties.entry(handler.to_owned()).or_insert_with(|| if self.is_on(switch) { "fail" } else { "resume" }.to_owned());
+        for (handler, switch) in [
+            ("deserialization.exception.handler", FAIL_ON_UNREADABLE),
+            ("production.exception.handler", FAIL_ON_PRODUCTION),
+        ] {
+            properties
+                .entry(handler.to_owned())
+                .or_insert_with(|| if self.is_on(switch) { "fail" } else { "resume" }.to_owned());
         }
-        properties.insert(OFFSET_RESET.to_owned(), if reads_from_beginning { "earliest" } else { "latest" }.to_owned());
+        properties.insert(
+            OFFSET_RESET.to_owned(),
+            if reads_from_beginning {
+                "earliest"
+            } else {
+                "latest"
+            }
+            .to_owned(),
+        );
         properties
     }
 
@@ -259,9 +333,17 @@ impl Settings {
     pub(crate) fn persistent_config(&self, reads_from_beginning: bool) -> Properties {
         let mut properties = self.streams_config(reads_from_beginning);
         if !self.sets(COMMIT_INTERVAL) {
-            properties.insert(COMMIT_INTERVAL.to_owned(), PERSISTENT_COMMIT_INTERVAL.to_owned());
+            properties.insert(
+                COMMIT_INTERVAL.to_owned(),
+                PERSISTENT_COMMIT_INTERVAL.to_owned(),
+            );
         }
-        if !self.sets(GUARANTEE) && self.start.as_ref().is_some_and(|start| start.is_exactly_once) {
+        if !self.sets(GUARANTEE)
+            && self
+                .start
+                .as_ref()
+                .is_some_and(|start| start.is_exactly_once)
+        {
             properties.insert(GUARANTEE.to_owned(), EXACTLY_ONCE.to_owned());
         }
         properties
@@ -274,11 +356,15 @@ impl Settings {
 
     /// Whether `max.task.idle.ms` makes a task wait for an empty input.
     pub(crate) fn waits_for_inputs(&self) -> bool {
-        self.streams.get("max.task.idle.ms").is_some_and(|text| text.trim().parse().is_ok_and(|ms: i64| ms > 0))
+        self.streams
+            .get("max.task.idle.ms")
+            .is_some_and(|text| text.trim().parse().is_ok_and(|ms: i64| ms > 0))
     }
 
     /// Whether to read from the earliest offset. If `None`, the source kind decides.
     pub(crate) fn starts_at_beginning(&self) -> Option<bool> {
-        self.streams.get(OFFSET_RESET).map(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
+        self.streams
+            .get(OFFSET_RESET)
+            .map(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
     }
 }

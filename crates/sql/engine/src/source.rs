@@ -4,7 +4,9 @@ use std::fmt;
 
 use ottla_sql_formats::{Format, FormatSpec};
 use ottla_sql_language::ast::SourceKind;
-use ottla_sql_language::{Column, LogicalSchema, Name, Namespace, PSEUDO_COLUMNS, SqlType, WINDOWEND, WINDOWSTART};
+use ottla_sql_language::{
+    Column, LogicalSchema, Name, Namespace, PSEUDO_COLUMNS, SqlType, WINDOWEND, WINDOWSTART,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WindowType {
@@ -77,21 +79,42 @@ impl Source {
     }
 
     pub(crate) fn key(&self) -> KeyFormat {
-        KeyFormat { spec: self.key_format.clone(), window: self.window }
+        KeyFormat {
+            spec: self.key_format.clone(),
+            window: self.window,
+        }
     }
 
     /// Returns the schema visible to queries. Its value columns are, in order: the source's values,
     /// headers, pseudo-columns, key columns and window bounds.
     pub(crate) fn query_schema(&self) -> LogicalSchema {
         let schema = &self.schema;
-        let pseudo = PSEUDO_COLUMNS.into_iter().map(|(name, sql_type)| Column::value(name, sql_type));
-        let row = schema.value().chain(schema.headers()).map(to_value_column).chain(pseudo).chain(schema.key().map(to_value_column));
-        schema.key().cloned().chain(row).chain(self.window.iter().flat_map(|_| window_bounds())).collect()
+        let pseudo = PSEUDO_COLUMNS
+            .into_iter()
+            .map(|(name, sql_type)| Column::value(name, sql_type));
+        let row = schema
+            .value()
+            .chain(schema.headers())
+            .map(to_value_column)
+            .chain(pseudo)
+            .chain(schema.key().map(to_value_column));
+        schema
+            .key()
+            .cloned()
+            .chain(row)
+            .chain(self.window.iter().flat_map(|_| window_bounds()))
+            .collect()
     }
 
     pub(crate) fn layout(&self) -> QueryTopic {
         let (key_format, value_format) = (self.key_format.clone(), self.value_format.clone());
-        QueryTopic { name: self.topic.clone(), schema: self.schema.clone(), key_format, window: self.window, value_format }
+        QueryTopic {
+            name: self.topic.clone(),
+            schema: self.schema.clone(),
+            key_format,
+            window: self.window,
+            value_format,
+        }
     }
 }
 
@@ -115,16 +138,28 @@ impl KeyFormat {
     /// Returns this format if it supports the given key columns, otherwise JSON.
     pub(crate) fn for_key(&self, key: &[Column]) -> KeyFormat {
         let format = self.spec.format;
-        let fits =
-            (key.len() < 2 || format.supports_several_columns()) && key.iter().all(|column| format.supports_key_type(&column.sql_type));
-        let spec = if fits { self.spec.clone() } else { FormatSpec::new(Format::Json) };
+        let fits = (key.len() < 2 || format.supports_several_columns())
+            && key
+                .iter()
+                .all(|column| format.supports_key_type(&column.sql_type));
+        let spec = if fits {
+            self.spec.clone()
+        } else {
+            FormatSpec::new(Format::Json)
+        };
         let wrapping = spec.format.key_wrapping(key.len());
-        KeyFormat { spec: spec.with_wrapping(wrapping), window: self.window }
+        KeyFormat {
+            spec: spec.with_wrapping(wrapping),
+            window: self.window,
+        }
     }
 }
 
 pub(crate) fn to_value_column(column: &Column) -> Column {
-    Column { namespace: Namespace::Value, ..column.clone() }
+    Column {
+        namespace: Namespace::Value,
+        ..column.clone()
+    }
 }
 
 pub(crate) fn window_bounds() -> [Column; 2] {

@@ -23,7 +23,8 @@ pub struct AdHocSettings {
 impl AdHocSettings {
     pub(crate) fn from_settings(settings: &Settings) -> AdHocSettings {
         let fails = |(name, handler): (&String, &String)| {
-            name.ends_with("deserialization.exception.handler") && handler.to_ascii_lowercase().contains("fail")
+            name.ends_with("deserialization.exception.handler")
+                && handler.to_ascii_lowercase().contains("fail")
         };
         AdHocSettings {
             functions: settings.functions.clone(),
@@ -59,13 +60,33 @@ impl SourceReader {
     /// Decodes the key columns, followed by the window bounds.
     pub fn key(&self, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         let failure = |error: BoxError| {
-            let fault = if error.is::<Unavailable>() { ErrorCause::Setup } else { ErrorCause::Record };
-            RecordError { fault, message: error.to_string() }
+            let fault = if error.is::<Unavailable>() {
+                ErrorCause::Setup
+            } else {
+                ErrorCause::Record
+            };
+            RecordError {
+                fault,
+                message: error.to_string(),
+            }
         };
-        Ok(self.keys.decode(&self.topic, Some(bytes)).map_err(failure)?.map(|Key { mut columns, window }| {
-            columns.extend(window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
-            columns
-        }))
+        Ok(self
+            .keys
+            .decode(&self.topic, Some(bytes))
+            .map_err(failure)?
+            .map(
+                |Key {
+                     mut columns,
+                     window,
+                 }| {
+                    columns.extend(
+                        window
+                            .iter()
+                            .flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]),
+                    );
+                    columns
+                },
+            ))
     }
 
     pub fn value(&self, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
@@ -74,6 +95,8 @@ impl SourceReader {
 
     /// Extracts the TIMESTAMP column's value. `None` if the source has no such column.
     pub fn time(&self, key: &[Value], value: &[Value]) -> Option<Result<i64, String>> {
-        self.time.as_ref().map(|time| time.read_in(if time.in_key { key } else { value }))
+        self.time
+            .as_ref()
+            .map(|time| time.read_in(if time.in_key { key } else { value }))
     }
 }

@@ -143,7 +143,12 @@ pub(crate) struct JoinStep {
 }
 
 pub(crate) enum JoinStrategy {
-    Streams { before: i64, after: i64, grace: Option<i64>, stores: Box<[Channel; 2]> },
+    Streams {
+        before: i64,
+        after: i64,
+        grace: Option<i64>,
+        stores: Box<[Channel; 2]>,
+    },
     StreamTable,
     Tables,
     ForeignKey(CompiledTerm),
@@ -152,7 +157,14 @@ pub(crate) enum JoinStrategy {
 impl Step {
     /// Appends a step with the same kind and key format.
     pub(crate) fn then(self, name: impl Into<String>, op: Op, schema: LogicalSchema) -> Step {
-        Step { name: name.into(), op, schema, kind: self.kind, key: self.key.clone(), inputs: vec![self] }
+        Step {
+            name: name.into(),
+            op,
+            schema,
+            kind: self.kind,
+            key: self.key.clone(),
+            inputs: vec![self],
+        }
     }
 
     /// Returns the plan's steps in post-order, from the leftmost source to this step.
@@ -163,7 +175,13 @@ impl Step {
     }
 
     pub(crate) fn source_steps(&self) -> std::vec::IntoIter<&Arc<SourceStep>> {
-        let source_steps = self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None });
+        let source_steps = self.walk().into_iter().filter_map(|step| {
+            if let Op::Read(reading) = &step.op {
+                Some(reading)
+            } else {
+                None
+            }
+        });
         source_steps.collect::<Vec<_>>().into_iter()
     }
 
@@ -179,7 +197,8 @@ impl Step {
     }
 
     pub(crate) fn reads_from_beginning(&self, topic: &str) -> bool {
-        self.source_steps().any(|reading| reading.source.topic == topic && reading.from_beginning)
+        self.source_steps()
+            .any(|reading| reading.source.topic == topic && reading.from_beginning)
     }
 
     /// Returns the plan for a scalable push query: only new records, and tables as changelogs. As
@@ -189,23 +208,39 @@ impl Step {
             Op::Materialize(_) => return self.inputs[0].as_latest_changes(),
             Op::Read(reading) => {
                 let needs_key = reading.source.schema.key().next().is_some();
-                Op::Read(Arc::new(SourceStep { from_beginning: false, needs_key, ..SourceStep::clone(reading) }))
+                Op::Read(Arc::new(SourceStep {
+                    from_beginning: false,
+                    needs_key,
+                    ..SourceStep::clone(reading)
+                }))
             }
             other => other.clone(),
         };
         let inputs = self.inputs.iter().map(Step::as_latest_changes).collect();
-        Step { name: self.name.clone(), op, inputs, schema: self.schema.clone(), kind: SourceKind::Stream, key: self.key.clone() }
+        Step {
+            name: self.name.clone(),
+            op,
+            inputs,
+            schema: self.schema.clone(),
+            kind: SourceKind::Stream,
+            key: self.key.clone(),
+        }
     }
 
     /// An upper bound on stateful sub-topologies. Only a repartition starts a new sub-topology.
     pub(crate) fn max_stateful_tasks(&self) -> usize {
         let (mut stores, mut parts) = (0, 1);
         for step in self.walk() {
-            stores += usize::from(matches!(step.op, Op::Materialize(_) | Op::Aggregate(_) | Op::Join(_)));
+            stores += usize::from(matches!(
+                step.op,
+                Op::Materialize(_) | Op::Aggregate(_) | Op::Join(_)
+            ));
             parts += match &step.op {
                 Op::Repartition(_) => 1,
                 Op::Aggregate(aggregation) => usize::from(aggregation.repartition.is_some()),
-                Op::Join(joining) => usize::from(matches!(joining.how, JoinStrategy::ForeignKey(_))),
+                Op::Join(joining) => {
+                    usize::from(matches!(joining.how, JoinStrategy::ForeignKey(_)))
+                }
                 _ => 0,
             };
         }

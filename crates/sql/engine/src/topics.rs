@@ -31,8 +31,16 @@ pub struct NewTopic {
 
 impl NewTopic {
     fn info(&self) -> TopicInfo {
-        let retention_ms = self.configs.iter().find(|(name, _)| name == "retention.ms").and_then(|(_, value)| value.parse().ok());
-        TopicInfo { partitions: self.partitions, replicas: self.replicas.unwrap_or(1), retention_ms }
+        let retention_ms = self
+            .configs
+            .iter()
+            .find(|(name, _)| name == "retention.ms")
+            .and_then(|(_, value)| value.parse().ok());
+        TopicInfo {
+            partitions: self.partitions,
+            replicas: self.replicas.unwrap_or(1),
+            retention_ms,
+        }
     }
 }
 
@@ -41,11 +49,22 @@ pub struct MemoryTopics(Mutex<BTreeMap<String, TopicInfo>>);
 
 impl MemoryTopics {
     pub fn insert(&self, name: &str, partitions: i32, replicas: i16) {
-        self.0.lock().insert(name.to_owned(), TopicInfo { partitions, replicas, retention_ms: None });
+        self.0.lock().insert(
+            name.to_owned(),
+            TopicInfo {
+                partitions,
+                replicas,
+                retention_ms: None,
+            },
+        );
     }
 
     pub fn all(&self) -> Vec<(String, TopicInfo)> {
-        self.0.lock().iter().map(|(name, info)| (name.clone(), *info)).collect()
+        self.0
+            .lock()
+            .iter()
+            .map(|(name, info)| (name.clone(), *info))
+            .collect()
     }
 }
 
@@ -74,7 +93,10 @@ pub struct DryRunTopics<'a> {
 
 impl<'a> DryRunTopics<'a> {
     pub fn new(real: &'a dyn Topics) -> DryRunTopics<'a> {
-        DryRunTopics { real, changed: Mutex::default() }
+        DryRunTopics {
+            real,
+            changed: Mutex::default(),
+        }
     }
 }
 
@@ -85,7 +107,9 @@ impl Topics for DryRunTopics<'_> {
     }
 
     fn create(&self, topic: &NewTopic) -> Result<(), String> {
-        self.changed.lock().insert(topic.name.clone(), Some(topic.info()));
+        self.changed
+            .lock()
+            .insert(topic.name.clone(), Some(topic.info()));
         Ok(())
     }
 
@@ -97,5 +121,8 @@ impl Topics for DryRunTopics<'_> {
 
 /// Describes a query's input topic, failing if it does not exist.
 pub(crate) fn require_topic(topics: &dyn Topics, topic: &str) -> SqlResult<TopicInfo> {
-    topics.describe(topic).map_err(SqlError::new)?.ok_or_else(|| SqlError::new(format!("Kafka topic does not exist: {topic}")))
+    topics
+        .describe(topic)
+        .map_err(SqlError::new)?
+        .ok_or_else(|| SqlError::new(format!("Kafka topic does not exist: {topic}")))
 }

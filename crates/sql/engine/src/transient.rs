@@ -75,19 +75,36 @@ pub(crate) struct PlanContext<'a> {
 }
 
 impl TransientQuery {
-    pub(crate) fn new(query: &Query, analysis: &Analysis, purpose: QueryKind, around: PlanContext<'_>) -> SqlResult<TransientQuery> {
+    pub(crate) fn new(
+        query: &Query,
+        analysis: &Analysis,
+        purpose: QueryKind,
+        around: PlanContext<'_>,
+    ) -> SqlResult<TransientQuery> {
         let settings = around.settings;
-        let planned = planner::plan(analysis, &Context::new(settings, purpose, around.registry), None)?;
+        let planned = planner::plan(
+            analysis,
+            &Context::new(settings, purpose, around.registry),
+            None,
+        )?;
         let (step, sources) = (&planned.step, planned.step.sources());
         sources
             .iter()
             .try_for_each(|source| require_topic(around.topics, &source.topic).map(drop))
             .map_err(|error| error.at(query.from.source.place))?;
-        planned.copartitioned.iter().try_for_each(|pair| pair.check(around.topics))?;
+        planned
+            .copartitioned
+            .iter()
+            .try_for_each(|pair| pair.check(around.topics))?;
         let is_scalable = purpose == QueryKind::Push && is_scalable(query, analysis, around);
         // A scalable push query emits only new records, even for a table.
-        let step = if is_scalable { step.as_latest_changes() } else { step.clone() };
-        let streams = settings.streams_config(step.source_steps().all(|reading| reading.from_beginning));
+        let step = if is_scalable {
+            step.as_latest_changes()
+        } else {
+            step.clone()
+        };
+        let streams =
+            settings.streams_config(step.source_steps().all(|reading| reading.from_beginning));
         Ok(TransientQuery {
             schema: step.schema.value().cloned().collect(),
             sources,
@@ -105,7 +122,12 @@ impl TransientQuery {
     }
 
     /// Adds the query's operators to `app`. `rows` is called for each result, on a stream thread.
-    pub fn build(&self, app: &Topology, log: &ProcessingLog, rows: Arc<dyn Fn(OutputRow) + Send + Sync>) {
+    pub fn build(
+        &self,
+        app: &Topology,
+        log: &ProcessingLog,
+        rows: Arc<dyn Fn(OutputRow) + Send + Sync>,
+    ) {
         let log = Logger::new("transient", log);
         let builder = Builder {
             app,
@@ -118,17 +140,32 @@ impl TransientQuery {
         };
         let (repeats_key, is_table) = (self.repeats_key.clone(), self.kind == SourceKind::Table);
         builder.transient(&self.step, move |key, row| {
-            let Key { columns: key, window } = key.unwrap_or_default();
+            let Key {
+                columns: key,
+                window,
+            } = key.unwrap_or_default();
             match row {
-                Some(columns) => rows(OutputRow { columns, tombstone: false, key, window }),
+                Some(columns) => rows(OutputRow {
+                    columns,
+                    tombstone: false,
+                    key,
+                    window,
+                }),
                 None if is_table => {
                     let field = |field: &Option<KeyField>| match field {
-                        Some(KeyField::Column(index)) => key.get(*index).cloned().unwrap_or_default(),
+                        Some(KeyField::Column(index)) => {
+                            key.get(*index).cloned().unwrap_or_default()
+                        }
                         Some(KeyField::Start) => window.map(|(start, _)| start).into(),
                         Some(KeyField::End) => window.map(|(_, end)| end).into(),
                         None => Value::Null,
                     };
-                    rows(OutputRow { columns: repeats_key.iter().map(field).collect(), tombstone: true, key, window });
+                    rows(OutputRow {
+                        columns: repeats_key.iter().map(field).collect(),
+                        tombstone: true,
+                        key,
+                        window,
+                    });
                 }
                 None => {}
             }
@@ -151,7 +188,10 @@ impl TransientQuery {
     }
 
     pub fn explain(&self) -> Explanation {
-        Explanation { schema: self.schema.clone(), ..Explanation::new("transient", &self.step, None) }
+        Explanation {
+            schema: self.schema.clone(),
+            ..Explanation::new("transient", &self.step, None)
+        }
     }
 }
 
@@ -164,7 +204,9 @@ fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> b
         .filter_map(column_name);
     around.settings.is_on(SCALABLE_PUSH)
         && query.emit == Some(Emit::Changes)
-        && !(analysis.scope.is_join() || analysis.is_aggregation || !analysis.partition_by.is_empty())
+        && !(analysis.scope.is_join()
+            || analysis.is_aggregation
+            || !analysis.partition_by.is_empty())
         && around.settings.starts_at_beginning() != Some(true)
         && around.catalog.writers(&query.from.source.name).count() == 1
         && !columns.any(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
@@ -179,9 +221,18 @@ pub struct FinalRows {
 
 impl FinalRows {
     pub fn add(&mut self, row: OutputRow) {
-        let (key_bytes, columns) = (size_of::<OutputRow>() + bytes_of_row(&row.key), (!row.tombstone).then_some(row.columns));
+        let (key_bytes, columns) = (
+            size_of::<OutputRow>() + bytes_of_row(&row.key),
+            (!row.tombstone).then_some(row.columns),
+        );
         self.bytes += columns.as_deref().map_or(0, bytes_of_row);
-        match self.rows.insert(Key { columns: row.key, window: row.window }, columns) {
+        match self.rows.insert(
+            Key {
+                columns: row.key,
+                window: row.window,
+            },
+            columns,
+        ) {
             Some(old) => self.bytes -= old.as_deref().map_or(0, bytes_of_row),
             None => self.bytes += key_bytes,
         }

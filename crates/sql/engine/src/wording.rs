@@ -13,15 +13,27 @@ pub(crate) fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult
 }
 
 pub(crate) fn error_with_position(place: Span, message: impl Display) -> SqlError {
-    SqlError::new(if place.is_known() { format!("{place}: {message}") } else { message.to_string() }).at(place)
+    SqlError::new(if place.is_known() {
+        format!("{place}: {message}")
+    } else {
+        message.to_string()
+    })
+    .at(place)
 }
 
 pub(crate) fn join_commas(parts: impl IntoIterator<Item = impl Display>) -> String {
-    parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(", ")
+    parts
+        .into_iter()
+        .map(|part| part.to_string())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Joins items into a list such as `A, B and C`, with `word` as the conjunction.
-pub(crate) fn join_with_conjunction(parts: impl IntoIterator<Item = impl Display>, word: &str) -> String {
+pub(crate) fn join_with_conjunction(
+    parts: impl IntoIterator<Item = impl Display>,
+    word: &str,
+) -> String {
     let mut parts: Vec<_> = parts.into_iter().map(|part| part.to_string()).collect();
     match parts.pop() {
         Some(last) if parts.is_empty() => last,

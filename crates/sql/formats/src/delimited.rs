@@ -24,16 +24,28 @@ impl Delimited {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Delimited> {
         let delimiter = parse_delimiter(spec.property(property::DELIMITER).unwrap_or(","))?;
         if delimiter == '"' {
-            return Err(SqlError::new("The quoteChar character and the delimiter cannot be the same ('\"')"));
+            return Err(SqlError::new(
+                "The quoteChar character and the delimiter cannot be the same ('\"')",
+            ));
         }
-        let is_nested = |column: &&Column| matches!(column.sql_type, SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_));
+        let is_nested = |column: &&Column| {
+            matches!(
+                column.sql_type,
+                SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)
+            )
+        };
         if let Some(Column { name, sql_type, .. }) = columns.iter().find(is_nested) {
             return Err(SqlError::new(format!(
                 "The 'DELIMITED' format does not support type '{}', column: `{name}`",
                 sql_type.base_name()
             )));
         }
-        Ok(Delimited { columns: columns.to_vec(), delimiter, is_strict: spec.is_strict, is_internal: spec.is_internal })
+        Ok(Delimited {
+            columns: columns.to_vec(),
+            delimiter,
+            is_strict: spec.is_strict,
+            is_internal: spec.is_internal,
+        })
     }
 
     /// Consumes one field from `rest`, but not its terminator.
@@ -46,12 +58,19 @@ impl Delimited {
         };
         let mut field = String::new();
         loop {
-            let (text, after) = quoted.split_once('"').ok_or("A quoted field has no closing quote")?;
+            let (text, after) = quoted
+                .split_once('"')
+                .ok_or("A quoted field has no closing quote")?;
             field.push_str(text);
             let Some(more) = after.strip_prefix('"') else {
-                *rest = after.trim_start_matches(|letter: char| letter.is_whitespace() && !ends(letter));
+                *rest = after
+                    .trim_start_matches(|letter: char| letter.is_whitespace() && !ends(letter));
                 let is_complete = rest.is_empty() || rest.starts_with(ends);
-                return if is_complete { Ok(field.into()) } else { Err("Text follows a closing quote".to_owned()) };
+                return if is_complete {
+                    Ok(field.into())
+                } else {
+                    Err("Text follows a closing quote".to_owned())
+                };
             };
             field.push('"');
             quoted = more;
@@ -62,12 +81,16 @@ impl Delimited {
         let unfit = || format!("Cannot read \"{text}\" as {sql_type}");
         Ok(match sql_type {
             SqlType::Boolean if text.eq_ignore_ascii_case("true") => Value::Boolean(true),
-            SqlType::Boolean if self.is_strict && !text.eq_ignore_ascii_case("false") => return Err(unfit()),
+            SqlType::Boolean if self.is_strict && !text.eq_ignore_ascii_case("false") => {
+                return Err(unfit());
+            }
             SqlType::Boolean => Value::Boolean(false),
             SqlType::Integer => Value::Integer(text.parse().map_err(|_| unfit())?),
             SqlType::BigInt => Value::BigInt(text.parse().map_err(|_| unfit())?),
             SqlType::Double => Value::Double(parse_double(text).ok_or_else(unfit)?),
-            SqlType::Decimal { precision, scale } => decimals::rescale_exact(decimals::parse(text)?, *precision, *scale)?.into(),
+            SqlType::Decimal { precision, scale } => {
+                decimals::rescale_exact(decimals::parse(text)?, *precision, *scale)?.into()
+            }
             SqlType::Date => Value::Date(text.parse().map_err(|_| unfit())?),
             SqlType::Time => time(text.parse().map_err(|_| unfit())?)?,
             SqlType::Timestamp => Value::Timestamp(text.parse().map_err(|_| unfit())?),
@@ -103,19 +126,26 @@ impl RowCodec for Delimited {
             let is_text = self.is_internal && rest.starts_with('"');
             let field = self.field(&mut rest).map_err(RecordError::bad_record)?;
             if let Some(column) = self.columns.get(count) {
-                let value =
-                    if field.is_empty() && !is_text { Ok(Value::Null) } else { self.value(&field, &column.sql_type, input.uses(count)) };
-                row.push(value.map_err(|reason| RecordError::bad_record(format!("{reason}, column: `{}`", column.name)))?);
+                let value = if field.is_empty() && !is_text {
+                    Ok(Value::Null)
+                } else {
+                    self.value(&field, &column.sql_type, input.uses(count))
+                };
+                row.push(value.map_err(|reason| {
+                    RecordError::bad_record(format!("{reason}, column: `{}`", column.name))
+                })?);
             }
             count += 1;
-            let Some(more) = rest.strip_prefix(self.delimiter) else { break };
+            let Some(more) = rest.strip_prefix(self.delimiter) else {
+                break;
+            };
             rest = more;
         }
         match self.columns.len() {
             expected if expected == count => Ok(row),
-            expected => {
-                Err(RecordError::bad_record(format!("Column count mismatch on deserialization. expected: {expected}, got: {count}")))
-            }
+            expected => Err(RecordError::bad_record(format!(
+                "Column count mismatch on deserialization. expected: {expected}, got: {count}"
+            ))),
         }
     }
 
@@ -128,12 +158,16 @@ impl RowCodec for Delimited {
                 Value::Null => continue,
                 Value::String(text) => Cow::Borrowed(text),
                 Value::Boolean(value) => value.to_string().into(),
-                Value::Integer(number) | Value::Date(number) | Value::Time(number) => number.to_string().into(),
+                Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
+                    number.to_string().into()
+                }
                 Value::BigInt(number) | Value::Timestamp(number) => number.to_string().into(),
                 Value::Double(number) => double_text(*number).into(),
                 Value::Decimal(number) => number.to_plain_string().into(),
                 Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
-                Value::Array(_) | Value::Map(_) | Value::Struct(_) => return Err(type_mismatch(&column.sql_type)),
+                Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+                    return Err(type_mismatch(&column.sql_type));
+                }
             };
             if self.needs_quotes(&text, index == 0) {
                 out.push(b'"');

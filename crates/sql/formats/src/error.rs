@@ -35,18 +35,27 @@ impl RecordError {
         if let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE_LEN) {
             message.replace_range(end.., "…");
         }
-        RecordError { fault: ErrorCause::Record, message }
+        RecordError {
+            fault: ErrorCause::Record,
+            message,
+        }
     }
 
     #[cold]
     pub(crate) fn bad_setup(message: impl Display) -> RecordError {
-        RecordError { fault: ErrorCause::Setup, message: message.to_string() }
+        RecordError {
+            fault: ErrorCause::Setup,
+            message: message.to_string(),
+        }
     }
 
     /// Prefixes the message with the operation that failed.
     #[cold]
     pub(crate) fn after(self, doing: impl Display) -> RecordError {
-        RecordError { message: format!("{doing}{}", self.message), ..self }
+        RecordError {
+            message: format!("{doing}{}", self.message),
+            ..self
+        }
     }
 }
 
@@ -64,8 +73,14 @@ pub enum RegistryError {
 impl From<RegistryError> for RecordError {
     fn from(error: RegistryError) -> RecordError {
         match error {
-            RegistryError::Unavailable(message) => RecordError { fault: ErrorCause::RegistryDown, message },
-            RegistryError::Refused(message) => RecordError { fault: ErrorCause::Setup, message },
+            RegistryError::Unavailable(message) => RecordError {
+                fault: ErrorCause::RegistryDown,
+                message,
+            },
+            RegistryError::Refused(message) => RecordError {
+                fault: ErrorCause::Setup,
+                message,
+            },
         }
     }
 }

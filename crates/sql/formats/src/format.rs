@@ -50,7 +50,11 @@ impl Wrapping {
 
     /// Converts the `WRAP_SINGLE_VALUE` property.
     pub fn from_flag(wraps: bool) -> Wrapping {
-        if wraps { Wrapping::Wrap } else { Wrapping::Unwrap }
+        if wraps {
+            Wrapping::Wrap
+        } else {
+            Wrapping::Unwrap
+        }
     }
 }
 
@@ -81,7 +85,9 @@ impl Format {
 
     /// Parses a format name, ignoring case.
     pub fn from_name(name: &str) -> SqlResult<Format> {
-        let found = Format::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name));
+        let found = Format::ALL
+            .into_iter()
+            .find(|format| format.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| SqlError::new(format!("Unknown format: {}", name.to_uppercase())))
     }
 
@@ -113,8 +119,18 @@ impl Format {
     pub fn supports_key_type(self, sql_type: &SqlType) -> bool {
         match self {
             Format::None => false,
-            Format::Kafka => matches!(sql_type, SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::String | SqlType::Bytes),
-            Format::Delimited => !matches!(sql_type, SqlType::Decimal { .. } | SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)),
+            Format::Kafka => matches!(
+                sql_type,
+                SqlType::Integer
+                    | SqlType::BigInt
+                    | SqlType::Double
+                    | SqlType::String
+                    | SqlType::Bytes
+            ),
+            Format::Delimited => !matches!(
+                sql_type,
+                SqlType::Decimal { .. } | SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)
+            ),
             _ => true,
         }
     }
@@ -125,26 +141,43 @@ impl Format {
 
     /// Returns the wrapping of a key. A single column is unwrapped if the format offers a choice.
     pub fn key_wrapping(self, columns: usize) -> Option<Wrapping> {
-        (columns == 1 && self.supports(Wrapping::Wrap) && self.supports(Wrapping::Unwrap)).then_some(Wrapping::Unwrap)
+        (columns == 1 && self.supports(Wrapping::Wrap) && self.supports(Wrapping::Unwrap))
+            .then_some(Wrapping::Unwrap)
     }
 
     /// `stated` is `WRAP_SINGLE_VALUE`; `configured` is `ksql.persistence.wrap.single.values`.
-    pub fn value_wrapping(self, columns: usize, stated: Option<bool>, configured: Option<bool>) -> SqlResult<Option<Wrapping>> {
+    pub fn value_wrapping(
+        self,
+        columns: usize,
+        stated: Option<bool>,
+        configured: Option<bool>,
+    ) -> SqlResult<Option<Wrapping>> {
         match stated {
-            Some(wraps) if !self.supports(Wrapping::from_flag(wraps)) => {
-                Err(SqlError::new(format!("Format '{self}' does not support 'WRAP_SINGLE_VALUE' set to '{wraps}'.")))
-            }
-            Some(_) if columns != 1 => Err(SqlError::new("'WRAP_SINGLE_VALUE' is only valid for single-field value schemas")),
+            Some(wraps) if !self.supports(Wrapping::from_flag(wraps)) => Err(SqlError::new(
+                format!("Format '{self}' does not support 'WRAP_SINGLE_VALUE' set to '{wraps}'."),
+            )),
+            Some(_) if columns != 1 => Err(SqlError::new(
+                "'WRAP_SINGLE_VALUE' is only valid for single-field value schemas",
+            )),
             Some(wraps) => Ok(Some(Wrapping::from_flag(wraps))),
-            None => Ok(configured.map(Wrapping::from_flag).filter(|wrapping| columns == 1 && self.supports(*wrapping))),
+            None => Ok(configured
+                .map(Wrapping::from_flag)
+                .filter(|wrapping| columns == 1 && self.supports(*wrapping))),
         }
     }
 
     fn properties(self) -> &'static [&'static str] {
-        use property::{DELIMITER, FULL_SCHEMA_NAME, NULLABLE_REPRESENTATION, SCHEMA_ID, UNWRAP_PRIMITIVES};
+        use property::{
+            DELIMITER, FULL_SCHEMA_NAME, NULLABLE_REPRESENTATION, SCHEMA_ID, UNWRAP_PRIMITIVES,
+        };
         match self {
             Format::Avro | Format::JsonSr => &[FULL_SCHEMA_NAME, SCHEMA_ID],
-            Format::Protobuf => &[FULL_SCHEMA_NAME, SCHEMA_ID, UNWRAP_PRIMITIVES, NULLABLE_REPRESENTATION],
+            Format::Protobuf => &[
+                FULL_SCHEMA_NAME,
+                SCHEMA_ID,
+                UNWRAP_PRIMITIVES,
+                NULLABLE_REPRESENTATION,
+            ],
             Format::ProtobufNoSr => &[UNWRAP_PRIMITIVES, NULLABLE_REPRESENTATION],
             Format::Delimited => &[DELIMITER],
             Format::Json | Format::Kafka | Format::None => &[],
@@ -184,7 +217,13 @@ pub struct FormatSpec {
 
 impl FormatSpec {
     pub fn new(format: Format) -> FormatSpec {
-        FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false }
+        FormatSpec {
+            format,
+            properties: BTreeMap::new(),
+            wrapping: None,
+            is_strict: false,
+            is_internal: false,
+        }
     }
 
     #[must_use]
@@ -218,16 +257,38 @@ impl FormatSpec {
 
     /// Rejects unsupported properties and invalid values.
     pub fn validate_properties(&self) -> SqlResult<()> {
-        let unknown: Vec<&str> = self.properties.keys().map(String::as_str).filter(|key| !self.format.properties().contains(key)).collect();
+        let unknown: Vec<&str> = self
+            .properties
+            .keys()
+            .map(String::as_str)
+            .filter(|key| !self.format.properties().contains(key))
+            .collect();
         if !unknown.is_empty() {
-            return Err(SqlError::new(format!("{} does not support the following configs: [{}]", self.format, unknown.join(", "))));
+            return Err(SqlError::new(format!(
+                "{} does not support the following configs: [{}]",
+                self.format,
+                unknown.join(", ")
+            )));
         }
-        if let Some((key, _)) = self.properties.iter().find(|(_, value)| java::trim(value).is_empty()) {
-            let all: Vec<String> = self.properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            return Err(SqlError::new(format!("{key} cannot be empty. Format configuration: {{{}}}", all.join(", "))));
+        if let Some((key, _)) = self
+            .properties
+            .iter()
+            .find(|(_, value)| java::trim(value).is_empty())
+        {
+            let all: Vec<String> = self
+                .properties
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect();
+            return Err(SqlError::new(format!(
+                "{key} cannot be empty. Format configuration: {{{}}}",
+                all.join(", ")
+            )));
         }
         match self.property(property::SCHEMA_ID) {
-            Some(id) if self.schema_id().is_none() => Err(SqlError::new(format!("The schema id '{id}' is not a number"))),
+            Some(id) if self.schema_id().is_none() => Err(SqlError::new(format!(
+                "The schema id '{id}' is not a number"
+            ))),
             _ => Ok(()),
         }
     }
@@ -248,13 +309,18 @@ pub fn avro_key_schema_name(source: &str) -> String {
 pub fn parse_delimiter(text: &str) -> SqlResult<char> {
     let problem = match (text, text.parse::<char>()) {
         _ if java::trim(text).is_empty() => {
-            "Delimiter cannot be empty, if you meant to have a tab or space for delimiter, please use the special values 'TAB' or 'SPACE'"
+            "Delimiter cannot be empty, if you meant to have a tab or space for delimiter, please \
+             use the special values 'TAB' or 'SPACE'"
                 .to_owned()
         }
         ("TAB", _) => return Ok('\t'),
         ("SPACE", _) => return Ok(' '),
         (_, Ok(delimiter)) if delimiter.len_utf16() == 1 => return Ok(delimiter),
-        _ => format!("Invalid delimiter value: '{text}'. Delimiter must be a single character or TAB,SPACE"),
+        _ => format!(
+            "Invalid delimiter value: '{text}'. Delimiter must be a single character or TAB,SPACE"
+        ),
     };
-    Err(SqlError::new(format!("{problem}\nExample valid value: ';'")))
+    Err(SqlError::new(format!(
+        "{problem}\nExample valid value: ';'"
+    )))
 }

@@ -73,16 +73,24 @@ pub struct Member {
 
 impl Member {
     pub(crate) fn new(spelling: &str, kind: InferredType) -> Member {
-        Member { name: spelling.into(), spelling: spelling.to_owned(), kind, is_alias: false }
+        Member {
+            name: spelling.into(),
+            spelling: spelling.to_owned(),
+            kind,
+            is_alias: false,
+        }
     }
 }
 
 /// Sets the SQL names. If `are_columns`, system column names are avoided.
 pub(crate) fn assign_names(mut members: Vec<Member>, are_columns: bool) -> Vec<Member> {
     let mut spellings = HashMap::<String, usize>::new();
-    members.iter().for_each(|member| *spellings.entry(member.spelling.to_uppercase()).or_default() += 1);
+    members
+        .iter()
+        .for_each(|member| *spellings.entry(member.spelling.to_uppercase()).or_default() += 1);
     for member in &mut members {
-        let upper = Some(member.spelling.to_uppercase()).filter(|upper| spellings[upper] == 1 && !(are_columns && is_system_column(upper)));
+        let upper = Some(member.spelling.to_uppercase())
+            .filter(|upper| spellings[upper] == 1 && !(are_columns && is_system_column(upper)));
         member.name = upper.as_deref().unwrap_or(&member.spelling).into();
     }
     members
@@ -94,7 +102,10 @@ impl InferredType {
             InferredType::Declared(sql_type) => sql_type.clone(),
             InferredType::Boolean => SqlType::Boolean,
             InferredType::BigInt | InferredType::EpochCounts { .. } => SqlType::BigInt,
-            InferredType::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
+            InferredType::Decimal => SqlType::Decimal {
+                precision: MAX_DIGITS,
+                scale: 0,
+            },
             InferredType::Double => SqlType::Double,
             InferredType::Unknown
             | InferredType::Times
@@ -104,10 +115,15 @@ impl InferredType {
             | InferredType::Text(_) => SqlType::String,
             InferredType::Array(item) => SqlType::array(item.sql_type()),
             InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
-            InferredType::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
-            InferredType::Struct(members) => {
-                SqlType::Struct(members.iter().map(|member| Field::new(member.name.clone(), member.kind.sql_type())).collect())
+            InferredType::Struct(members) if members.is_empty() => {
+                SqlType::map(SqlType::String, SqlType::String)
             }
+            InferredType::Struct(members) => SqlType::Struct(
+                members
+                    .iter()
+                    .map(|member| Field::new(member.name.clone(), member.kind.sql_type()))
+                    .collect(),
+            ),
         }
     }
 
@@ -116,21 +132,37 @@ impl InferredType {
         match self {
             InferredType::Array(inner) | InferredType::Map(inner) => inner.is_sampled(),
             InferredType::Struct(members) => members.iter().any(|member| member.kind.is_sampled()),
-            _ => matches!(self, InferredType::BigInt | InferredType::Decimal | InferredType::Text(_)),
+            _ => matches!(
+                self,
+                InferredType::BigInt | InferredType::Decimal | InferredType::Text(_)
+            ),
         }
     }
 
     /// Returns a type that holds the values of both. The fields of `self` come first.
     pub(crate) fn merge(self, other: InferredType) -> InferredType {
-        use InferredType::{Array, Boolean, Dates, Declared, EpochTimes, LocalTimes, Map, Struct, Text, Times, Unknown};
+        use InferredType::{
+            Array, Boolean, Dates, Declared, EpochTimes, LocalTimes, Map, Struct, Text, Times,
+            Unknown,
+        };
         let is_time = |kind: &InferredType| {
-            matches!(kind, Dates | LocalTimes | Times | EpochTimes { .. } | Declared(SqlType::Date | SqlType::Timestamp))
+            matches!(
+                kind,
+                Dates
+                    | LocalTimes
+                    | Times
+                    | EpochTimes { .. }
+                    | Declared(SqlType::Date | SqlType::Timestamp)
+            )
         };
         match (self, other) {
             (kind, Unknown) | (Unknown, kind) => kind,
             (Array(own), Array(other)) => Array(own.merge(*other).into()),
             (Map(own), Map(other)) => Map(own.merge(*other).into()),
-            (Map(values), Struct(members)) => Map(members.into_iter().fold(*values, |all, member| all.merge(member.kind)).into()),
+            (Map(values), Struct(members)) => Map(members
+                .into_iter()
+                .fold(*values, |all, member| all.merge(member.kind))
+                .into()),
             (Struct(members), Map(values)) => Map(values).merge(Struct(members)),
             (Struct(own), Struct(other)) => Struct(merge_members(own, other)),
             (own, other) if own == other => own,
@@ -139,12 +171,23 @@ impl InferredType {
             (own, other) => match (number_digits(&own), number_digits(&other)) {
                 (Some(first), Some(second)) => Declared(match (own.sql_type(), other.sql_type()) {
                     (SqlType::Double, _) | (_, SqlType::Double) => SqlType::Double,
-                    (SqlType::Integer | SqlType::BigInt, SqlType::Integer | SqlType::BigInt) => SqlType::BigInt,
-                    _ => SqlType::Decimal { precision: first.0.max(second.0) + first.1.max(second.1), scale: first.1.max(second.1) },
+                    (SqlType::Integer | SqlType::BigInt, SqlType::Integer | SqlType::BigInt) => {
+                        SqlType::BigInt
+                    }
+                    _ => SqlType::Decimal {
+                        precision: first.0.max(second.0) + first.1.max(second.1),
+                        scale: first.1.max(second.1),
+                    },
                 }),
                 (None, None) if ![&own, &other].contains(&&Text(StringContent::Numbers)) => {
-                    let has_times = [&own, &other].into_iter().any(|kind| is_time(kind) || *kind == Text(StringContent::Times));
-                    Text(if has_times { StringContent::Times } else { StringContent::Plain })
+                    let has_times = [&own, &other]
+                        .into_iter()
+                        .any(|kind| is_time(kind) || *kind == Text(StringContent::Times));
+                    Text(if has_times {
+                        StringContent::Times
+                    } else {
+                        StringContent::Plain
+                    })
                 }
                 _ => Text(StringContent::Numbers),
             },
@@ -164,12 +207,24 @@ fn number_digits(kind: &InferredType) -> Option<(u32, u32)> {
 /// Matches fields by spelling, or else ignoring case: ksqlDB writes a topic's fields in upper case.
 fn merge_members(mut members: Vec<Member>, others: Vec<Member>) -> Vec<Member> {
     let spelled: HashSet<String> = others.iter().map(|other| other.spelling.clone()).collect();
-    let key =
-        |own: &Member| if spelled.contains(&own.spelling) { (true, own.spelling.clone()) } else { (false, own.spelling.to_uppercase()) };
+    let key = |own: &Member| {
+        if spelled.contains(&own.spelling) {
+            (true, own.spelling.clone())
+        } else {
+            (false, own.spelling.to_uppercase())
+        }
+    };
     let mut places: HashMap<_, usize> = members.iter().map(key).zip(0..).collect();
     for other in others {
-        match places.remove(&(true, other.spelling.clone())).or_else(|| places.remove(&(false, other.spelling.to_uppercase()))) {
-            Some(place) => members[place].kind = std::mem::replace(&mut members[place].kind, InferredType::Unknown).merge(other.kind),
+        match places
+            .remove(&(true, other.spelling.clone()))
+            .or_else(|| places.remove(&(false, other.spelling.to_uppercase())))
+        {
+            Some(place) => {
+                members[place].kind =
+                    std::mem::replace(&mut members[place].kind, InferredType::Unknown)
+                        .merge(other.kind)
+            }
             None => members.push(other),
         }
     }
@@ -178,21 +233,40 @@ fn merge_members(mut members: Vec<Member>, others: Vec<Member>) -> Vec<Member> {
 
 /// Converts a decoded value to the type that its schema states. `None` if it does not fit.
 pub(crate) fn declared_value(json: &Json<'_>, sql_type: &SqlType) -> Option<Value> {
-    let moment = |text: &str| text.parse::<DateTime>().ok().map(|moment| moment.duration_since(EPOCH));
+    let moment = |text: &str| {
+        text.parse::<DateTime>()
+            .ok()
+            .map(|moment| moment.duration_since(EPOCH))
+    };
     Some(match (sql_type, json) {
-        (SqlType::String, _) => json.as_str().map_or_else(|| as_json(json).into(), Value::from),
+        (SqlType::String, _) => json
+            .as_str()
+            .map_or_else(|| as_json(json).into(), Value::from),
         (SqlType::Double, Json::Number(text)) => Value::Double(text.parse().ok()?),
         (SqlType::Double, _) => coerce(json, sql_type, false)?,
         (SqlType::Decimal { .. }, Json::Number(text)) => decimals::parse(text).ok()?.into(),
-        (SqlType::Decimal { scale, .. }, Json::String(text)) if text.len() <= MAX_BASE64_DECIMAL => {
-            let Value::Bytes(bytes) = coerce(json, &SqlType::Bytes, true)? else { return None };
+        (SqlType::Decimal { scale, .. }, Json::String(text))
+            if text.len() <= MAX_BASE64_DECIMAL =>
+        {
+            let Value::Bytes(bytes) = coerce(json, &SqlType::Bytes, true)? else {
+                return None;
+            };
             ottla_java::decimal::from_bytes(&bytes, (*scale).into()).into()
         }
-        (SqlType::Date, Json::String(text)) if text.len() == DATE_LENGTH => Value::Date((moment(text)?.as_hours() / 24) as i32),
-        (SqlType::Time, Json::String(text)) => Value::Time(text.parse::<Time>().ok()?.duration_since(Time::midnight()).as_millis() as i32),
-        (SqlType::Timestamp, Json::String(text)) => {
-            Value::Timestamp(moment(text.strip_suffix('Z')?)?.as_nanos().div_euclid(1_000_000) as i64)
+        (SqlType::Date, Json::String(text)) if text.len() == DATE_LENGTH => {
+            Value::Date((moment(text)?.as_hours() / 24) as i32)
         }
+        (SqlType::Time, Json::String(text)) => Value::Time(
+            text.parse::<Time>()
+                .ok()?
+                .duration_since(Time::midnight())
+                .as_millis() as i32,
+        ),
+        (SqlType::Timestamp, Json::String(text)) => Value::Timestamp(
+            moment(text.strip_suffix('Z')?)?
+                .as_nanos()
+                .div_euclid(1_000_000) as i64,
+        ),
         _ => coerce(json, sql_type, true)?,
     })
 }
@@ -200,22 +274,43 @@ pub(crate) fn declared_value(json: &Json<'_>, sql_type: &SqlType) -> Option<Valu
 /// Formats a count since 1970 that was written before its field got a logical type.
 pub(crate) fn epoch_text(count: &str, digits: u8, is_local: bool) -> Option<String> {
     let (count, per_second) = (count.parse::<i64>().ok()?, 10_i64.pow(digits.into()));
-    let second = EPOCH.checked_add(SignedDuration::from_secs(count.div_euclid(per_second))).ok().filter(|time| time.year() >= 0)?;
+    let second = EPOCH
+        .checked_add(SignedDuration::from_secs(count.div_euclid(per_second)))
+        .ok()
+        .filter(|time| time.year() >= 0)?;
     let (fraction, width) = (count.rem_euclid(per_second), usize::from(digits));
-    Some(format!("{second}.{fraction:0width$}{}", if is_local { "" } else { "Z" }))
+    Some(format!(
+        "{second}.{fraction:0width$}{}",
+        if is_local { "" } else { "Z" }
+    ))
 }
 
 /// Returns the count since 1970 of a decoded time.
 pub(crate) fn epoch_count(json: &Json<'_>, digits: u8) -> Option<i64> {
-    let Json::String(text) = json else { return json.as_long() };
-    let nanos = text.trim_end_matches('Z').parse::<DateTime>().ok()?.duration_since(EPOCH).as_nanos();
+    let Json::String(text) = json else {
+        return json.as_long();
+    };
+    let nanos = text
+        .trim_end_matches('Z')
+        .parse::<DateTime>()
+        .ok()?
+        .duration_since(EPOCH)
+        .as_nanos();
     i64::try_from(nanos.div_euclid(10_i128.pow(9 - u32::from(digits)))).ok()
 }
 
 /// Whether [`declared_value`] drops digits after the milliseconds.
 pub(crate) fn is_truncated(json: &Json<'_>, sql_type: &SqlType) -> bool {
-    let fraction = json.as_str().filter(|_| matches!(sql_type, SqlType::Time | SqlType::Timestamp)).and_then(|text| text.rsplit_once('.'));
-    fraction.is_some_and(|(_, digits)| digits.bytes().skip(3).any(|digit| matches!(digit, b'1'..=b'9')))
+    let fraction = json
+        .as_str()
+        .filter(|_| matches!(sql_type, SqlType::Time | SqlType::Timestamp))
+        .and_then(|text| text.rsplit_once('.'));
+    fraction.is_some_and(|(_, digits)| {
+        digits
+            .bytes()
+            .skip(3)
+            .any(|digit| matches!(digit, b'1'..=b'9'))
+    })
 }
 
 pub(crate) fn fits_decimal(number: &str) -> bool {
@@ -223,5 +318,7 @@ pub(crate) fn fits_decimal(number: &str) -> bool {
 }
 
 pub(crate) fn has_utc_offset(time: &str) -> bool {
-    time.bytes().skip(DATE_LENGTH).any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'))
+    time.bytes()
+        .skip(DATE_LENGTH)
+        .any(|byte| matches!(byte, b'Z' | b'z' | b'+' | b'-'))
 }

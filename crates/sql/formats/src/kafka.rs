@@ -17,14 +17,29 @@ pub(crate) struct Kafka {
 impl Kafka {
     pub(crate) fn new(columns: &[Column], is_strict: bool) -> SqlResult<Kafka> {
         match columns {
-            [column] if Format::Kafka.supports_key_type(&column.sql_type) => Ok(Kafka { sql_type: column.sql_type.clone(), is_strict }),
-            [column] => Err(SqlError::new(format!("The 'KAFKA' format does not support type '{}'", column.sql_type.base_name()))),
-            _ => Err(SqlError::new(format!("The 'KAFKA' format only supports a single field. Got: {}", format_columns(columns)))),
+            [column] if Format::Kafka.supports_key_type(&column.sql_type) => Ok(Kafka {
+                sql_type: column.sql_type.clone(),
+                is_strict,
+            }),
+            [column] => Err(SqlError::new(format!(
+                "The 'KAFKA' format does not support type '{}'",
+                column.sql_type.base_name()
+            ))),
+            _ => Err(SqlError::new(format!(
+                "The 'KAFKA' format only supports a single field. Got: {}",
+                format_columns(columns)
+            ))),
         }
     }
 
     fn to_fixed_bytes<const N: usize>(&self, bytes: &[u8]) -> Result<[u8; N], RecordError> {
-        let wrong = |_| RecordError::bad_record(format!("The KAFKA format of {} has {N} bytes, and not {}", self.sql_type, bytes.len()));
+        let wrong = |_| {
+            RecordError::bad_record(format!(
+                "The KAFKA format of {} has {N} bytes, and not {}",
+                self.sql_type,
+                bytes.len()
+            ))
+        };
         bytes.try_into().map_err(wrong)
     }
 }
@@ -36,9 +51,14 @@ impl RowCodec for Kafka {
             SqlType::Integer => Value::Integer(i32::from_be_bytes(self.to_fixed_bytes(bytes)?)),
             SqlType::BigInt => Value::BigInt(i64::from_be_bytes(self.to_fixed_bytes(bytes)?)),
             SqlType::Double => Value::Double(f64::from_be_bytes(self.to_fixed_bytes(bytes)?)),
-            SqlType::String if self.is_strict && str::from_utf8(bytes).is_err() => return Err(RecordError::bad_record("It is not UTF-8")),
+            SqlType::String if self.is_strict && str::from_utf8(bytes).is_err() => {
+                return Err(RecordError::bad_record("It is not UTF-8"));
+            }
             _ if !input.uses(0) => Value::Null,
-            SqlType::String => Value::String(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), Arc::from)),
+            SqlType::String => Value::String(
+                str::from_utf8(bytes)
+                    .map_or_else(|_| String::from_utf8_lossy(bytes).into(), Arc::from),
+            ),
             _ => Value::Bytes(Bytes::copy_from_slice(bytes)),
         }])
     }
@@ -49,7 +69,9 @@ impl RowCodec for Kafka {
             (SqlType::Integer, Value::Integer(number)) => out.extend(number.to_be_bytes()),
             (SqlType::BigInt, Value::BigInt(number)) => out.extend(number.to_be_bytes()),
             // Canonicalize NaN like Java, so that equal keys have equal bytes.
-            (SqlType::Double, Value::Double(number)) => out.extend(if number.is_nan() { f64::NAN } else { *number }.to_be_bytes()),
+            (SqlType::Double, Value::Double(number)) => {
+                out.extend(if number.is_nan() { f64::NAN } else { *number }.to_be_bytes())
+            }
             (SqlType::String, Value::String(text)) => out.extend_from_slice(text.as_bytes()),
             (SqlType::Bytes, Value::Bytes(bytes)) => out.extend_from_slice(bytes),
             _ => return Err(type_mismatch(&self.sql_type)),
@@ -61,7 +83,9 @@ impl RowCodec for Kafka {
         match self.sql_type {
             SqlType::Integer => bytes.len() == size_of::<i32>(),
             SqlType::BigInt => bytes.len() == size_of::<i64>(),
-            SqlType::Double => bytes.try_into().is_ok_and(|bytes| !f64::from_be_bytes(bytes).is_nan()),
+            SqlType::Double => bytes
+                .try_into()
+                .is_ok_and(|bytes| !f64::from_be_bytes(bytes).is_nan()),
             SqlType::String => bytes.is_ascii() || str::from_utf8(bytes).is_ok(),
             _ => true,
         }

@@ -39,22 +39,35 @@ pub(crate) trait RowCodec: Any + Send + Sync {
 
 /// Formats columns like Java's `List.toString`.
 pub(crate) fn format_columns(columns: &[Column]) -> String {
-    format!("[{}]", columns.iter().map(Column::to_string).collect::<Vec<_>>().join(", "))
+    format!(
+        "[{}]",
+        columns
+            .iter()
+            .map(Column::to_string)
+            .collect::<Vec<_>>()
+            .join(", ")
+    )
 }
 
 pub(crate) fn time(ms: i64) -> Result<Value, String> {
     match ms {
         0..=DAY_MS => Ok(Value::Time(ms as i32)),
-        _ => Err(format!("Time values must use number of milliseconds greater than 0 and less than {DAY_MS}.")),
+        _ => Err(format!(
+            "Time values must use number of milliseconds greater than 0 and less than {DAY_MS}."
+        )),
     }
 }
 
 /// Decodes Base64. Padding is optional, like in Java.
 pub(crate) fn from_base64(text: &str) -> Result<Value, String> {
-    const CONFIG: GeneralPurposeConfig =
-        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent);
     const DECODER: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
-    DECODER.decode(text).map(|bytes| Value::Bytes(bytes.into())).map_err(|_| format!("Value is not a valid Base64 encoded string: {text}"))
+    DECODER
+        .decode(text)
+        .map(|bytes| Value::Bytes(bytes.into()))
+        .map_err(|_| format!("Value is not a valid Base64 encoded string: {text}"))
 }
 
 /// Builds a map in Java `HashMap` iteration order, which MAP_KEYS and others expose. `is_presized`
@@ -62,7 +75,11 @@ pub(crate) fn from_base64(text: &str) -> Result<Value, String> {
 pub(crate) fn java_map(mut entries: Entries, is_presized: bool) -> Value {
     let count = entries.len();
     if count > 1 {
-        let buckets = if is_presized { (count * 4).div_ceil(3).next_power_of_two() } else { capacity(count) };
+        let buckets = if is_presized {
+            (count * 4).div_ceil(3).next_power_of_two()
+        } else {
+            capacity(count)
+        };
         entries.sort_by_cached_key(|key, _| key.as_str().map_or(0, |key| bucket(key, buckets)));
     }
     Value::Map(entries.into())

@@ -28,7 +28,9 @@ pub use ottla_schema::SchemaType;
 pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
 
 pub use self::error::{ErrorCause, RecordError, RegistryError};
-pub use self::format::{Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property};
+pub use self::format::{
+    Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property,
+};
 pub use self::guess::{Projection, Sample, SchemaDrift, SchemaGuess, UsedFields, guess, is_blank};
 pub use self::inferred_type::{InferredType, Member, StringContent};
 pub use self::json::{RowBuffer, Transcoder};

@@ -8,13 +8,18 @@ use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType}
 
 use crate::format::{Format, FormatSpec, property};
 use crate::layout::format_columns;
-use crate::registered::{DEFAULT_PRECISION, PRECISION, SchemaCodec, generate_schema, message_name, options_of};
+use crate::registered::{
+    DEFAULT_PRECISION, PRECISION, SchemaCodec, generate_schema, message_name, options_of,
+};
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Returns the schema that ksqlDB registers for these columns, or `None` if the format uses no
 /// registry. A schema id in `spec` is ignored.
 pub fn schema_of(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Option<SchemaText>> {
-    spec.format.uses_registry().then(|| generate_schema(spec, columns)).transpose()
+    spec.format
+        .uses_registry()
+        .then(|| generate_schema(spec, columns))
+        .transpose()
 }
 
 /// The columns of a registered schema.
@@ -34,10 +39,14 @@ impl InferredColumns {
         if self.names.len() < 2 {
             return Ok(());
         }
-        let names: String = self.names.iter().map(|name| format!("- {name}\n")).collect();
+        let names: String = self
+            .names
+            .iter()
+            .map(|name| format!("- {name}\n"))
+            .collect();
         Err(SqlError::new(format!(
-            "{} schema has multiple schema definitions. \n\n{names}\nPlease specify a schema full name in the WITH clause using \
-             {}_SCHEMA_FULL_NAME",
+            "{} schema has multiple schema definitions. \n\n{names}\nPlease specify a schema full \
+             name in the WITH clause using {}_SCHEMA_FULL_NAME",
             capitalized(part),
             part.name().to_uppercase()
         )))
@@ -51,88 +60,162 @@ fn capitalized(part: Part) -> &'static str {
 /// Infers columns from the schema id in `spec`, or else from the topic's latest schema. Name case
 /// is preserved only with an id. An unwrapped key becomes ROWKEY, and an unwrapped value ROWVAL.
 /// Keys are always unwrapped if the format allows it, regardless of `spec`.
-pub fn infer(registry: &dyn SchemaRegistry, topic: Option<&str>, part: Part, spec: &FormatSpec) -> SqlResult<InferredColumns> {
+pub fn infer(
+    registry: &dyn SchemaRegistry,
+    topic: Option<&str>,
+    part: Part,
+    spec: &FormatSpec,
+) -> SqlResult<InferredColumns> {
     spec.validate_properties()?;
     let (id, subject) = (spec.schema_id(), topic.map(|topic| subject(topic, part)));
-    let source = [topic.map(|topic| format!("topic: {topic}")), id.map(|id| format!("schema id: {id}"))];
+    let source = [
+        topic.map(|topic| format!("topic: {topic}")),
+        id.map(|id| format!("schema id: {id}")),
+    ];
     let source = source.into_iter().flatten().collect::<Vec<_>>().join(", ");
     let expected = spec.format.schema_type();
-    let expected = expected.ok_or_else(|| SqlError::new(format!("{} does not implement Schema Registry support", spec.format)))?;
+    let expected = expected.ok_or_else(|| {
+        SqlError::new(format!(
+            "{} does not implement Schema Registry support",
+            spec.format
+        ))
+    })?;
     let found = match (id, &subject) {
         (Some(id), _) => registry.schema(SchemaId::Id(id), subject.as_deref()),
         (None, Some(subject)) => registry.latest(subject),
         (None, None) => Ok(None),
     };
-    let failed = |error| SqlError::new(format!("Schema registry fetch for topic {} request failed for {source}: {error}", part.name()));
-    let stored = found.map_err(failed)?.ok_or_else(|| not_found(topic, id, part))?;
+    let failed = |error| {
+        SqlError::new(format!(
+            "Schema registry fetch for topic {} request failed for {source}: {error}",
+            part.name()
+        ))
+    };
+    let stored = found
+        .map_err(failed)?
+        .ok_or_else(|| not_found(topic, id, part))?;
     let actual = stored.schema.schema_type;
     if actual != expected {
         return Err(SqlError::new(format!(
-            "{} schema is not in the expected format. You may want to set {}_FORMAT to '{actual}'.\n{source}\n\
+            "{} schema is not in the expected format. You may want to set {}_FORMAT to \
+             '{actual}'.\n{source}\n\
              expected format: {expected}\nactual format from Schema Registry: {actual}",
             capitalized(part),
             part.name().to_uppercase()
         )));
     }
-    let spec = if part == Part::Key { spec.clone().with_wrapping(spec.format.key_wrapping(1)) } else { spec.clone() };
+    let spec = if part == Part::Key {
+        spec.clone().with_wrapping(spec.format.key_wrapping(1))
+    } else {
+        spec.clone()
+    };
     let unusable = |reason: &dyn std::fmt::Display| {
         SqlError::new(format!(
-            "Unable to verify if the {} schema for {source} is compatible with ksqlDB.\nReason: {reason}\n\nSchema:{}",
+            "Unable to verify if the {} schema for {source} is compatible with ksqlDB.\nReason: \
+             {reason}\n\nSchema:{}",
             part.name(),
             stored.schema.text
         ))
     };
-    let columns = columns_of(&stored, part, &spec, id.is_some()).map_err(|error| unusable(&error))?;
+    let columns =
+        columns_of(&stored, part, &spec, id.is_some()).map_err(|error| unusable(&error))?;
     if part == Part::Key && columns.len() > 1 {
         return Err(SqlError::new(format!(
-            "The key schema for {source} contains multiple columns, which is not supported by ksqlDB at this time.\nSchema:{}",
+            "The key schema for {source} contains multiple columns, which is not supported by \
+             ksqlDB at this time.\nSchema:{}",
             stored.schema.text
         )));
     }
     let parsed = stored.parse().map_err(|error| unusable(&error))?;
-    let names = if actual == SchemaType::Protobuf { top_level_names(&*parsed) } else { Vec::from_iter(parsed.name()) };
-    Ok(InferredColumns { columns, name: parsed.name(), names, stored })
+    let names = if actual == SchemaType::Protobuf {
+        top_level_names(&*parsed)
+    } else {
+        Vec::from_iter(parsed.name())
+    };
+    Ok(InferredColumns {
+        columns,
+        name: parsed.name(),
+        names,
+        stored,
+    })
 }
 
 fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
-    let (kind, id_line) = (part.name(), id.map(|id| format!("Schema Id: {id}\n")).unwrap_or_default());
+    let (kind, id_line) = (
+        part.name(),
+        id.map(|id| format!("Schema Id: {id}\n"))
+            .unwrap_or_default(),
+    );
     let opening = match topic {
         Some(topic) => format!(
-            "Schema for message {kind}s on topic '{topic}' does not exist in the Schema Registry.\nSubject: {}\n{id_line}\
-             Possible causes include:\n- The topic itself does not exist\n\t-> Use SHOW TOPICS; to check\n\
+            "Schema for message {kind}s on topic '{topic}' does not exist in the Schema \
+             Registry.\nSubject: {}\n{id_line}\
+             Possible causes include:\n- The topic itself does not exist\n\t-> Use SHOW TOPICS; to \
+             check\n\
              - Messages on the topic are not serialized using a format Schema Registry supports\n\
              \t-> Use PRINT '{topic}' FROM BEGINNING; to verify\n",
             subject(topic, part)
         ),
         None => format!(
-            "Schema for message {kind}s on schema id'{} does not exist in the Schema Registry.\n{id_line}Possible causes include:\n",
+            "Schema for message {kind}s on schema id'{} does not exist in the Schema \
+             Registry.\n{id_line}Possible causes include:\n",
             id.unwrap_or_default()
         ),
     };
-    SqlError::new(opening + "- The schema is registered on a different instance of the Schema Registry")
+    SqlError::new(
+        opening + "- The schema is registered on a different instance of the Schema Registry",
+    )
 }
 
-fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, keeps_case: bool) -> SqlResult<Vec<Column>> {
-    let physical =
-        SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
-    let schema = physical.schema().ok_or_else(|| SqlError::new("the schema allows values of every type"))?;
-    let root = sql_type(schema, keeps_case)?.ok_or_else(|| SqlError::new("Unsupported type at root of schema"))?;
+fn columns_of(
+    stored: &StoredSchema,
+    part: Part,
+    spec: &FormatSpec,
+    keeps_case: bool,
+) -> SqlResult<Vec<Column>> {
+    let physical = SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec))
+        .map_err(|error| SqlError::new(error.message))?;
+    let schema = physical
+        .schema()
+        .ok_or_else(|| SqlError::new("the schema allows values of every type"))?;
+    let root = sql_type(schema, keeps_case)?
+        .ok_or_else(|| SqlError::new("Unsupported type at root of schema"))?;
     let fields = match root {
-        bare if spec.is_unwrapped() => vec![Field::new(if part == Part::Key { "ROWKEY" } else { "ROWVAL" }, bare)],
+        bare if spec.is_unwrapped() => vec![Field::new(
+            if part == Part::Key {
+                "ROWKEY"
+            } else {
+                "ROWVAL"
+            },
+            bare,
+        )],
         SqlType::Struct(fields) if fields.is_empty() => {
-            return Err(SqlError::new("Schema does not include any columns with types that ksqlDB supports."));
+            return Err(SqlError::new(
+                "Schema does not include any columns with types that ksqlDB supports.",
+            ));
         }
         SqlType::Struct(fields) => fields.to_vec(),
         _ if part == Part::Key => return Err(SqlError::new("Key schemas are always unwrapped.")),
         _ => {
             return Err(SqlError::new(
-                "Schema returned from schema registry is anonymous type. To use this schema with ksqlDB, set 'WRAP_SINGLE_VALUE=false' \
-                 in the WITH clause properties.",
+                "Schema returned from schema registry is anonymous type. To use this schema with \
+                 ksqlDB, set 'WRAP_SINGLE_VALUE=false' in the WITH clause properties.",
             ));
         }
     };
-    let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
-    Ok(fields.into_iter().map(|field| Column { name: field.name, sql_type: field.sql_type, namespace: namespace.clone() }).collect())
+    let namespace = if part == Part::Key {
+        Namespace::Key
+    } else {
+        Namespace::Value
+    };
+    Ok(fields
+        .into_iter()
+        .map(|field| Column {
+            name: field.name,
+            sql_type: field.sql_type,
+            namespace: namespace.clone(),
+        })
+        .collect())
 }
 
 /// Returns `None` for a type that SQL lacks. Structs omit such fields.
@@ -142,8 +225,14 @@ fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
         (_, Some(Logical::Time)) => SqlType::Time,
         (_, Some(Logical::Timestamp)) => SqlType::Timestamp,
         (_, Some(Logical::Decimal)) => {
-            let precision = schema.parameters.get(PRECISION).and_then(|precision| precision.parse().ok());
-            SqlType::decimal(precision.unwrap_or(DEFAULT_PRECISION), schema.scale().unwrap_or(0).into())?
+            let precision = schema
+                .parameters
+                .get(PRECISION)
+                .and_then(|precision| precision.parse().ok());
+            SqlType::decimal(
+                precision.unwrap_or(DEFAULT_PRECISION),
+                schema.scale().unwrap_or(0).into(),
+            )?
         }
         (Type::Int8 | Type::Int16 | Type::Int32, _) => SqlType::Integer,
         (Type::Int64, _) => SqlType::BigInt,
@@ -153,14 +242,25 @@ fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
         (Type::Bytes, _) => SqlType::Bytes,
         (Type::Array(items), _) => return Ok(sql_type(items, keeps_case)?.map(SqlType::array)),
         (Type::Map(key, value), _) => {
-            let has_text = matches!(key.ty, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 | Type::Boolean | Type::String);
-            return Ok(sql_type(value, keeps_case)?.filter(|_| has_text).map(|value| SqlType::map(SqlType::String, value)));
+            let has_text = matches!(
+                key.ty,
+                Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 | Type::Boolean | Type::String
+            );
+            return Ok(sql_type(value, keeps_case)?
+                .filter(|_| has_text)
+                .map(|value| SqlType::map(SqlType::String, value)));
         }
         (Type::Struct(fields), _) => {
             let mut known = Vec::new();
             for field in fields {
-                let name = if keeps_case { field.name.clone() } else { field.name.to_uppercase() };
-                known.extend(sql_type(&field.schema, keeps_case)?.map(|sql_type| Field::new(name, sql_type)));
+                let name = if keeps_case {
+                    field.name.clone()
+                } else {
+                    field.name.to_uppercase()
+                };
+                known.extend(
+                    sql_type(&field.schema, keeps_case)?.map(|sql_type| Field::new(name, sql_type)),
+                );
             }
             SqlType::structure(known)?
         }
@@ -181,30 +281,43 @@ pub(crate) fn spec_for_insert(
         return Ok(spec.clone());
     }
     let subject = subject(topic, part);
-    let latest =
-        registry.latest(&subject).map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?;
+    let latest = registry.latest(&subject).map_err(|error| {
+        SqlError::new(format!(
+            "Could not get latest schema for subject {subject}: {error}"
+        ))
+    })?;
     let latest = match (latest, part) {
         (Some(latest), _) => latest,
         (None, Part::Value) => return Ok(spec.clone()),
         (None, Part::Key) => {
             return Err(SqlError::new(format!(
-                "Failed to fetch key schema ({subject}). Please check if schema exists in Schema Registry and/or check connection with \
-                 Schema Registry."
+                "Failed to fetch key schema ({subject}). Please check if schema exists in Schema \
+                 Registry and/or check connection with Schema Registry."
             )));
         }
     };
     if part == Part::Key {
-        let own = StoredSchema { id: 0, schema: generate_schema(spec, columns)?, dependencies: Vec::new() };
+        let own = StoredSchema {
+            id: 0,
+            schema: generate_schema(spec, columns)?,
+            dependencies: Vec::new(),
+        };
         let mut existing = columns_of(&latest, part, spec, false)?;
         if existing != columns_of(&own, part, spec, false)? {
-            existing.iter_mut().for_each(|column| column.namespace = Namespace::Value);
+            existing
+                .iter_mut()
+                .for_each(|column| column.namespace = Namespace::Value);
             return Err(SqlError::new(format!(
-                "Cannot INSERT VALUES into data source `{source}`. ksqlDB generated schema would overwrite existing key schema.\n\t\
+                "Cannot INSERT VALUES into data source `{source}`. ksqlDB generated schema would \
+                 overwrite existing key schema.\n\t\
                  Existing Schema: {}\n\tksqlDB Generated: {}",
                 format_columns(&existing),
                 format_columns(columns)
             )));
         }
     }
-    Ok(spec.clone().with(property::SCHEMA_ID, spec.schema_id().unwrap_or(latest.id).to_string()))
+    Ok(spec.clone().with(
+        property::SCHEMA_ID,
+        spec.schema_id().unwrap_or(latest.id).to_string(),
+    ))
 }

@@ -27,7 +27,9 @@ impl<'a> Arguments<'a> {
     /// Returns an integer, a date or time's underlying number, or a time unit in milliseconds.
     pub(crate) fn integer(self, index: usize) -> Outcome<i64> {
         match self.get(index) {
-            Value::Integer(number) | Value::Date(number) | Value::Time(number) => Ok((*number).into()),
+            Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
+                Ok((*number).into())
+            }
             Value::BigInt(number) | Value::Timestamp(number) => Ok(*number),
             _ => Err(Failure::wrong_type()),
         }
@@ -42,7 +44,11 @@ impl<'a> Arguments<'a> {
     }
 
     pub(crate) fn bytes(self, index: usize) -> Outcome<&'a Bytes> {
-        if let Value::Bytes(bytes) = self.get(index) { Ok(bytes) } else { Err(Failure::wrong_type()) }
+        if let Value::Bytes(bytes) = self.get(index) {
+            Ok(bytes)
+        } else {
+            Err(Failure::wrong_type())
+        }
     }
 
     /// Returns the elements of an array or the fields of a struct, and none for NULL.
@@ -51,12 +57,20 @@ impl<'a> Arguments<'a> {
     }
 
     pub(crate) fn map(self, index: usize) -> Outcome<&'a Entries> {
-        if let Value::Map(entries) = self.get(index) { Ok(entries) } else { Err(Failure::wrong_type()) }
+        if let Value::Map(entries) = self.get(index) {
+            Ok(entries)
+        } else {
+            Err(Failure::wrong_type())
+        }
     }
 }
 
 pub(crate) fn items(value: &Value) -> &[Value] {
-    if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
+    if let Value::Array(items) | Value::Struct(items) = value {
+        items
+    } else {
+        &[]
+    }
 }
 
 pub(crate) fn double(value: &Value) -> Outcome<f64> {

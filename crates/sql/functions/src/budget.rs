@@ -24,7 +24,10 @@ const STEPS_PER_CHECK: usize = 64;
 pub enum OverBudget {
     #[error("A row takes more than {0} bytes. Select less, or raise {ROW_BYTES}.")]
     Row(usize),
-    #[error("The large rows of all queries together take more than {0} bytes. Try again, or raise {LARGE_ROWS_BYTES}.")]
+    #[error(
+        "The large rows of all queries together take more than {0} bytes. Try again, or raise \
+         {LARGE_ROWS_BYTES}."
+    )]
     LargeRows(usize),
     #[error("A row takes more than {} ms to compute. Simplify the query, or raise {ROW_TIMEOUT}.", .0.as_millis())]
     RowTime(Duration),
@@ -58,12 +61,21 @@ impl Default for Budget {
 
 impl Budget {
     pub fn new(row_bytes: usize, large_rows_bytes: usize, row_time: Duration) -> Budget {
-        Budget { row_bytes, large_rows_bytes, row_time, small_bytes: row_bytes.min(LARGE_ROW_MIN_BYTES), taken: AtomicUsize::new(0) }
+        Budget {
+            row_bytes,
+            large_rows_bytes,
+            row_time,
+            small_bytes: row_bytes.min(LARGE_ROW_MIN_BYTES),
+            taken: AtomicUsize::new(0),
+        }
     }
 
     /// Reserves memory for a large row until the returned guard is dropped.
     pub fn charge(self: &Arc<Budget>, bytes: usize) -> Result<MemoryReservation, OverBudget> {
-        let mut charge = MemoryReservation { budget: Arc::clone(self), bytes: 0 };
+        let mut charge = MemoryReservation {
+            budget: Arc::clone(self),
+            bytes: 0,
+        };
         charge.raise_to(bytes).map(|()| charge)
     }
 }
@@ -76,9 +88,15 @@ pub struct MemoryReservation {
 
 impl MemoryReservation {
     fn raise_to(&mut self, bytes: usize) -> Result<(), OverBudget> {
-        let (more, limit) = (bytes.saturating_sub(self.bytes), self.budget.large_rows_bytes);
+        let (more, limit) = (
+            bytes.saturating_sub(self.bytes),
+            self.budget.large_rows_bytes,
+        );
         let add = |taken: usize| taken.checked_add(more).filter(|sum| *sum <= limit);
-        self.budget.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).map_err(|_| OverBudget::LargeRows(limit))?;
+        self.budget
+            .taken
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .map_err(|_| OverBudget::LargeRows(limit))?;
         self.bytes += more;
         Ok(())
     }
@@ -92,7 +110,10 @@ impl Drop for MemoryReservation {
 
 /// Estimates a row's size, both in memory and serialized.
 pub fn row_bytes(row: &[Value], columns: &[Column]) -> usize {
-    row.iter().zip(columns).map(|(value, column)| ELEMENT_BYTES + size_of(value, Some(&column.sql_type))).sum()
+    row.iter()
+        .zip(columns)
+        .map(|(value, column)| ELEMENT_BYTES + size_of(value, Some(&column.sql_type)))
+        .sum()
 }
 
 /// Estimates a value's size, including the field names that JSON repeats for each struct.
@@ -101,7 +122,9 @@ pub(crate) fn size_of(value: &Value, sql_type: Option<&SqlType>) -> usize {
     match value {
         Value::String(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
-        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => nested_size(value, sql_type),
+        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+            nested_size(value, sql_type)
+        }
         _ => 0,
     }
 }
@@ -112,15 +135,31 @@ fn nested_size(value: &Value, sql_type: Option<&SqlType>) -> usize {
         (Value::Struct(values), Some(SqlType::Struct(fields))) => values
             .iter()
             .zip(fields.iter())
-            .map(|(value, field)| ELEMENT_BYTES + field.name.len() + size_of(value, Some(&field.sql_type)))
+            .map(|(value, field)| {
+                ELEMENT_BYTES + field.name.len() + size_of(value, Some(&field.sql_type))
+            })
             .sum(),
         (Value::Array(items) | Value::Struct(items), _) => {
-            let of_items = if let Some(SqlType::Array(of_items)) = sql_type { Some(&**of_items) } else { None };
-            items.iter().map(|item| ELEMENT_BYTES + size_of(item, of_items)).sum()
+            let of_items = if let Some(SqlType::Array(of_items)) = sql_type {
+                Some(&**of_items)
+            } else {
+                None
+            };
+            items
+                .iter()
+                .map(|item| ELEMENT_BYTES + size_of(item, of_items))
+                .sum()
         }
         (Value::Map(entries), _) => {
-            let of_values = if let Some(SqlType::Map(_, of_values)) = sql_type { Some(&**of_values) } else { None };
-            entries.iter().map(|(key, value)| ELEMENT_BYTES + size_of(key, None) + size_of(value, of_values)).sum()
+            let of_values = if let Some(SqlType::Map(_, of_values)) = sql_type {
+                Some(&**of_values)
+            } else {
+                None
+            };
+            entries
+                .iter()
+                .map(|(key, value)| ELEMENT_BYTES + size_of(key, None) + size_of(value, of_values))
+                .sum()
         }
         _ => 0,
     }
@@ -139,24 +178,44 @@ pub struct Meter {
 
 impl Meter {
     pub fn with_deadline(deadline: Option<Instant>) -> Meter {
-        Meter { deadline, ..Meter::default() }
+        Meter {
+            deadline,
+            ..Meter::default()
+        }
     }
 
     /// Charges for a value that stays live until the row is complete.
     #[inline]
-    pub fn keep(&mut self, budget: &Arc<Budget>, value: &Value, sql_type: Option<&SqlType>) -> Result<(), OverBudget> {
+    pub fn keep(
+        &mut self,
+        budget: &Arc<Budget>,
+        value: &Value,
+        sql_type: Option<&SqlType>,
+    ) -> Result<(), OverBudget> {
         self.keep_bytes(budget, size_of(value, sql_type))
     }
 
     #[inline]
-    pub(crate) fn keep_bytes(&mut self, budget: &Arc<Budget>, bytes: usize) -> Result<(), OverBudget> {
+    pub(crate) fn keep_bytes(
+        &mut self,
+        budget: &Arc<Budget>,
+        bytes: usize,
+    ) -> Result<(), OverBudget> {
         self.held += ELEMENT_BYTES + bytes;
         self.ensure_capacity(budget, 0)
     }
 
     #[inline]
-    pub(crate) fn ensure_capacity(&mut self, budget: &Arc<Budget>, bytes: usize) -> Result<(), OverBudget> {
-        if self.held + bytes <= budget.small_bytes { Ok(()) } else { self.grow(budget, self.held + bytes) }
+    pub(crate) fn ensure_capacity(
+        &mut self,
+        budget: &Arc<Budget>,
+        bytes: usize,
+    ) -> Result<(), OverBudget> {
+        if self.held + bytes <= budget.small_bytes {
+            Ok(())
+        } else {
+            self.grow(budget, self.held + bytes)
+        }
     }
 
     #[cold]
@@ -164,14 +223,23 @@ impl Meter {
         if bytes > budget.row_bytes {
             return Err(OverBudget::Row(budget.row_bytes));
         }
-        self.charge.get_or_insert_with(|| MemoryReservation { budget: Arc::clone(budget), bytes: 0 }).raise_to(bytes)
+        self.charge
+            .get_or_insert_with(|| MemoryReservation {
+                budget: Arc::clone(budget),
+                bytes: 0,
+            })
+            .raise_to(bytes)
     }
 
     /// Accounts for one operation on `bytes` bytes.
     #[inline]
     pub(crate) fn step(&mut self, budget: &Budget, bytes: usize) -> Result<(), OverBudget> {
         self.steps += 1 + (bytes >> 10);
-        if self.steps < STEPS_PER_CHECK { Ok(()) } else { self.check_clock(budget) }
+        if self.steps < STEPS_PER_CHECK {
+            Ok(())
+        } else {
+            self.check_clock(budget)
+        }
     }
 
     #[cold]

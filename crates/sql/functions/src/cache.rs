@@ -21,11 +21,17 @@ pub(crate) struct Cache<T> {
 
 impl<T> Cache<T> {
     pub(crate) fn new(compile: impl Fn(&str) -> Outcome<T> + Send + Sync + 'static) -> Cache<T> {
-        Cache { compile: Box::new(compile), first: OnceLock::new(), others: Mutex::default() }
+        Cache {
+            compile: Box::new(compile),
+            first: OnceLock::new(),
+            others: Mutex::default(),
+        }
     }
 
     pub(crate) fn with<R>(&self, text: &str, action: impl FnOnce(&T) -> Outcome<R>) -> Outcome<R> {
-        let (first, compiled) = self.first.get_or_init(|| (text.to_owned(), (self.compile)(text)));
+        let (first, compiled) = self
+            .first
+            .get_or_init(|| (text.to_owned(), (self.compile)(text)));
         let other;
         let compiled = if first == text {
             compiled
@@ -44,6 +50,9 @@ impl<T> Cache<T> {
         if others.len() == CAPACITY {
             others.clear();
         }
-        others.entry(text.to_owned()).or_insert(Arc::new((self.compile)(text))).clone()
+        others
+            .entry(text.to_owned())
+            .or_insert(Arc::new((self.compile)(text)))
+            .clone()
     }
 }

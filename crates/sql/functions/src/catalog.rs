@@ -6,7 +6,9 @@ use ottla_wire::internal::SharedSort;
 
 use crate::aggregate;
 use crate::function::Function;
-use crate::scalar::{arrays, bytes, conditional, dates, json, lambdas, maps, math, regex, strings, tables, urls};
+use crate::scalar::{
+    arrays, bytes, conditional, dates, json, lambdas, maps, math, regex, strings, tables, urls,
+};
 
 /// Returns every function, in the order of their names.
 pub fn functions() -> &'static [Function] {
@@ -38,5 +40,8 @@ pub fn functions() -> &'static [Function] {
 
 pub fn function(name: &str) -> Option<&'static Function> {
     let name = name.to_ascii_uppercase();
-    functions().binary_search_by(|function| function.name.cmp(&name)).ok().map(|index| &functions()[index])
+    functions()
+        .binary_search_by(|function| function.name.cmp(&name))
+        .ok()
+        .map(|index| &functions()[index])
 }

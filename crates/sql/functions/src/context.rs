@@ -37,7 +37,16 @@ impl<'a> Context<'a> {
         code: impl FnOnce(&mut Context) -> Outcome<T>,
     ) -> Result<T, OverBudget> {
         let before = meter.held;
-        let mut context = Context { row, variables: Vec::new(), report, reports: 0, work: 0, budget, meter, over: None };
+        let mut context = Context {
+            row,
+            variables: Vec::new(),
+            report,
+            reports: 0,
+            work: 0,
+            budget,
+            meter,
+            over: None,
+        };
         let outcome = code(&mut context);
         context.meter.held = before;
         match (context.over, outcome) {
@@ -65,9 +74,14 @@ impl<'a> Context<'a> {
     fn charge_work(&mut self, bytes: usize) -> Outcome<()> {
         self.work = self.work.saturating_add(bytes);
         if self.work > MAX_WORK_BYTES {
-            fail!("The expression processes more than the limit of {} MiB for one row", MAX_WORK_BYTES >> 20);
+            fail!(
+                "The expression processes more than the limit of {} MiB for one row",
+                MAX_WORK_BYTES >> 20
+            );
         }
-        self.meter.step(self.budget, bytes).map_err(|over| self.fail_over_budget(over))
+        self.meter
+            .step(self.budget, bytes)
+            .map_err(|over| self.fail_over_budget(over))
     }
 
     #[cold]
@@ -85,7 +99,9 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn ensure_capacity(&mut self, bytes: usize) -> Outcome<()> {
-        self.meter.ensure_capacity(self.budget, bytes).map_err(|over| self.fail_over_budget(over))
+        self.meter
+            .ensure_capacity(self.budget, bytes)
+            .map_err(|over| self.fail_over_budget(over))
     }
 
     /// Charges the work of traversing a value.
@@ -113,11 +129,14 @@ impl<'a> Context<'a> {
     pub(crate) fn call(&mut self, body: &Code, arguments: &[&Value]) -> Outcome {
         self.charge_work(LAMBDA_CALL_COST_BYTES)?;
         let (outer, before) = (self.variables.len(), self.held());
-        self.variables.extend(arguments.iter().map(|argument| (*argument).clone()));
+        self.variables
+            .extend(arguments.iter().map(|argument| (*argument).clone()));
         let outcome = body(self);
         self.variables.truncate(outer);
         if self.held() > before {
-            self.meter.held = self.held().min(before + outcome.as_ref().map_or(0, |value| size_of(value, None)));
+            self.meter.held = self
+                .held()
+                .min(before + outcome.as_ref().map_or(0, |value| size_of(value, None)));
         }
         outcome
     }

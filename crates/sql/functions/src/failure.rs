@@ -16,7 +16,10 @@ pub(crate) type Outcome<T = Value> = Result<T, Failure>;
 
 impl Failure {
     pub(crate) fn new(message: impl Into<String>) -> Failure {
-        Failure { message: message.into(), is_fatal: false }
+        Failure {
+            message: message.into(),
+            is_fatal: false,
+        }
     }
 
     /// Whether the query must stop, because every later result of an aggregate would be wrong.
@@ -25,11 +28,17 @@ impl Failure {
     }
 
     pub(crate) fn fatal(self) -> Failure {
-        Failure { is_fatal: true, ..self }
+        Failure {
+            is_fatal: true,
+            ..self
+        }
     }
 
     pub(crate) fn within(self, what: impl std::fmt::Display) -> Failure {
-        Failure { message: format!("{what}: {}", self.message), ..self }
+        Failure {
+            message: format!("{what}: {}", self.message),
+            ..self
+        }
     }
 
     pub(crate) fn wrong_type() -> Failure {

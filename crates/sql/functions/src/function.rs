@@ -79,8 +79,16 @@ pub(crate) struct AggregateImpl {
 }
 
 impl AggregateImpl {
-    pub(crate) fn new(state_type: SqlType, result_type: SqlType, fold: impl Fold + 'static) -> SqlResult<AggregateImpl> {
-        Ok(AggregateImpl { state_type, result_type, fold: Arc::new(fold) })
+    pub(crate) fn new(
+        state_type: SqlType,
+        result_type: SqlType,
+        fold: impl Fold + 'static,
+    ) -> SqlResult<AggregateImpl> {
+        Ok(AggregateImpl {
+            state_type,
+            result_type,
+            fold: Arc::new(fold),
+        })
     }
 }
 
@@ -118,15 +126,30 @@ impl Function {
             Body::Aggregate(_) => FunctionKind::Aggregate,
             _ => FunctionKind::Scalar,
         };
-        Function { name, kind, category, description, overloads, body, accepts_null: false, spelling: None }
+        Function {
+            name,
+            kind,
+            category,
+            description,
+            overloads,
+            body,
+            accepts_null: false,
+            spelling: None,
+        }
     }
 
     pub(crate) const fn accepting_null(self) -> Function {
-        Function { accepts_null: true, ..self }
+        Function {
+            accepts_null: true,
+            ..self
+        }
     }
 
     pub(crate) const fn with_spelling(self, spelling: &'static str) -> Function {
-        Function { spelling: Some(spelling), ..self }
+        Function {
+            spelling: Some(spelling),
+            ..self
+        }
     }
 
     pub(crate) const fn in_upper_case(self) -> Function {
@@ -134,7 +157,8 @@ impl Function {
     }
 
     pub(crate) fn spelling(&self) -> String {
-        self.spelling.map_or_else(|| self.name.to_ascii_lowercase(), str::to_owned)
+        self.spelling
+            .map_or_else(|| self.name.to_ascii_lowercase(), str::to_owned)
     }
 
     pub(crate) fn signatures(&self) -> Vec<Signature> {
@@ -145,7 +169,11 @@ impl Function {
         let variant = |signature: Signature| Variant {
             return_type: signature.result.to_string(),
             parameters: (signature.formals.into_iter())
-                .map(|formal| Parameter { type_name: formal.declared.to_string(), name: formal.name, is_variadic: formal.is_variadic })
+                .map(|formal| Parameter {
+                    type_name: formal.declared.to_string(),
+                    name: formal.name,
+                    is_variadic: formal.is_variadic,
+                })
                 .collect(),
         };
         self.signatures().into_iter().map(variant).collect()

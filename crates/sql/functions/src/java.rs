@@ -22,12 +22,18 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
         (Value::Integer(left), Value::Integer(right))
         | (Value::Date(left), Value::Date(right))
         | (Value::Time(left), Value::Time(right)) => left.cmp(right),
-        (Value::BigInt(left), Value::BigInt(right)) | (Value::Timestamp(left), Value::Timestamp(right)) => left.cmp(right),
-        (Value::Double(left), Value::Double(right)) if left.is_nan() || right.is_nan() => left.is_nan().cmp(&right.is_nan()),
+        (Value::BigInt(left), Value::BigInt(right))
+        | (Value::Timestamp(left), Value::Timestamp(right)) => left.cmp(right),
+        (Value::Double(left), Value::Double(right)) if left.is_nan() || right.is_nan() => {
+            left.is_nan().cmp(&right.is_nan())
+        }
         (Value::Double(left), Value::Double(right)) => left.total_cmp(right),
         (Value::Decimal(left), Value::Decimal(right)) => left.cmp(right),
         (Value::String(left), Value::String(right)) => compare_text(left, right),
-        (Value::Bytes(left), Value::Bytes(right)) => left.iter().map(|byte| *byte as i8).cmp(right.iter().map(|byte| *byte as i8)),
+        (Value::Bytes(left), Value::Bytes(right)) => left
+            .iter()
+            .map(|byte| *byte as i8)
+            .cmp(right.iter().map(|byte| *byte as i8)),
         _ => fail!("Arrays, maps and structs have no order"),
     })
 }
@@ -45,8 +51,14 @@ pub(crate) fn min_or_max(values: &[Value], wanted: Ordering) -> Outcome {
 
 /// Returns string-keyed entries in the order of a presized Java `HashMap`.
 pub(crate) fn to_hash_map_order(entries: &Entries) -> Vec<(&Value, &Value)> {
-    let order = hash::map_order(entries.keys().map(|key| key.as_str().unwrap_or("")), entries.len());
-    order.into_iter().filter_map(|index| entries.get_index(index)).collect()
+    let order = hash::map_order(
+        entries.keys().map(|key| key.as_str().unwrap_or("")),
+        entries.len(),
+    );
+    order
+        .into_iter()
+        .filter_map(|index| entries.get_index(index))
+        .collect()
 }
 
 pub(crate) fn base64(bytes: &[u8]) -> String {
@@ -55,10 +67,14 @@ pub(crate) fn base64(bytes: &[u8]) -> String {
 
 /// Decodes Base64. Padding is optional, like in Java.
 pub(crate) fn from_base64(text: &str) -> Outcome<Bytes> {
-    const CONFIG: GeneralPurposeConfig =
-        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent);
     const ENGINE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
-    ENGINE.decode(text).map(Bytes::from).map_err(|error| Failure::new(format!("Illegal base64: {error}")))
+    ENGINE
+        .decode(text)
+        .map(Bytes::from)
+        .map_err(|error| Failure::new(format!("Illegal base64: {error}")))
 }
 
 /// Formats like Java's `toString`, except that bytes print as Base64, not as their length.
@@ -82,22 +98,42 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         (Value::Time(ms), _) => push_bounded(out, &format_time((*ms).into())[..8]),
         (Value::Timestamp(ms), _) => {
             let text = format_timestamp(*ms).replace('T', " ");
-            push_bounded(out, text.strip_suffix("00").or(text.strip_suffix('0')).unwrap_or(&text))
+            push_bounded(
+                out,
+                text.strip_suffix("00")
+                    .or(text.strip_suffix('0'))
+                    .unwrap_or(&text),
+            )
         }
-        (Value::Array(items), SqlType::Array(of)) => push_list(out, ["[", ", ", "]"], items.iter(), |item, out| write(item, of, out)),
-        (Value::Map(entries), SqlType::Map(key_type, value_type)) => {
-            push_list(out, ["{", ", ", "}"], to_hash_map_order(entries), |(key, value), out| {
+        (Value::Array(items), SqlType::Array(of)) => {
+            push_list(out, ["[", ", ", "]"], items.iter(), |item, out| {
+                write(item, of, out)
+            })
+        }
+        (Value::Map(entries), SqlType::Map(key_type, value_type)) => push_list(
+            out,
+            ["{", ", ", "}"],
+            to_hash_map_order(entries),
+            |(key, value), out| {
                 write(key, key_type, out)?;
                 push_bounded(out, "=")?;
                 write(value, value_type, out)
-            })
-        }
+            },
+        ),
         (Value::Struct(values), SqlType::Struct(fields)) => {
-            let present = fields.iter().zip(values.iter()).filter(|(_, value)| !value.is_null());
-            push_list(out, ["Struct{", ",", "}"], present, |(field, value), out| {
-                push_bounded(out, &format!("{}=", field.name))?;
-                write(value, &field.sql_type, out)
-            })
+            let present = fields
+                .iter()
+                .zip(values.iter())
+                .filter(|(_, value)| !value.is_null());
+            push_list(
+                out,
+                ["Struct{", ",", "}"],
+                present,
+                |(field, value), out| {
+                    push_bounded(out, &format!("{}=", field.name))?;
+                    write(value, &field.sql_type, out)
+                },
+            )
         }
         _ => Err(Failure::wrong_type()),
     }

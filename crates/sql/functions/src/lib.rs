@@ -34,7 +34,10 @@ mod signature;
 mod tests;
 mod time;
 
-pub use budget::{Budget, LARGE_ROW_MIN_BYTES, LARGE_ROWS_BYTES, MemoryReservation, Meter, OverBudget, ROW_BYTES, ROW_TIMEOUT, row_bytes};
+pub use budget::{
+    Budget, LARGE_ROW_MIN_BYTES, LARGE_ROWS_BYTES, MemoryReservation, Meter, OverBudget, ROW_BYTES,
+    ROW_TIMEOUT, row_bytes,
+};
 pub use cast::{can_coerce, coerce};
 pub use catalog::{function, functions};
 pub use compile::{Aggregate, CompiledExpr, Compiler, TableFunction, resolve_constant};
@@ -45,4 +48,6 @@ pub use limits::MAX_VALUE_BYTES;
 pub use memory::bytes_of;
 pub use scalar::json::parse_json_path;
 pub use settings::Settings;
-pub use time::{TimestampFormat, format_date, format_time, format_timestamp, parse_partial_timestamp, time_text};
+pub use time::{
+    TimestampFormat, format_date, format_time, format_timestamp, parse_partial_timestamp, time_text,
+};

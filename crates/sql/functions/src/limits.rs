@@ -20,7 +20,10 @@ const MAX_TYPE_PARTS: usize = 100_000;
 
 pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {
     if bytes > MAX_VALUE_BYTES {
-        fail!("The value would be larger than the limit of {} MiB", MAX_VALUE_BYTES >> 20);
+        fail!(
+            "The value would be larger than the limit of {} MiB",
+            MAX_VALUE_BYTES >> 20
+        );
     }
     Ok(())
 }
@@ -36,10 +39,12 @@ pub(crate) fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
         Value::String(text) => *total += text.len(),
         Value::Bytes(bytes) => *total += bytes.len(),
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
-        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| add_element_size(item, total))?,
-        Value::Map(entries) => {
-            entries.iter().try_for_each(|(key, value)| add_element_size(key, total).and_then(|()| add_size(value, total)))?
-        }
+        Value::Array(items) | Value::Struct(items) => items
+            .iter()
+            .try_for_each(|item| add_element_size(item, total))?,
+        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| {
+            add_element_size(key, total).and_then(|()| add_size(value, total))
+        })?,
         _ => {}
     }
     check_bytes(*total)
@@ -72,13 +77,19 @@ pub(crate) fn push_list<T>(
 
 /// Collects items into an array, failing at the size limit.
 pub(crate) fn collect_array(items: impl IntoIterator<Item = Value>) -> Outcome {
-    let items: Vec<Value> = items.into_iter().take(MAX_VALUE_BYTES / ELEMENT_BYTES + 1).collect();
+    let items: Vec<Value> = items
+        .into_iter()
+        .take(MAX_VALUE_BYTES / ELEMENT_BYTES + 1)
+        .collect();
     check_elements(items.len())?;
     Ok(Value::Array(items.into()))
 }
 
 /// Replaces the elements of an aggregate's state, within the size limit.
-pub(crate) fn replace_state(state: &mut Value, items: impl IntoIterator<Item = Value>) -> Outcome<()> {
+pub(crate) fn replace_state(
+    state: &mut Value,
+    items: impl IntoIterator<Item = Value>,
+) -> Outcome<()> {
     let next = Value::array(items);
     add_size(&next, &mut 0)?;
     *state = next;
@@ -90,7 +101,9 @@ pub(crate) fn check_type(sql_type: &SqlType) -> SqlResult<()> {
     while let Some(next) = pending.pop() {
         parts += 1;
         if parts > MAX_TYPE_PARTS {
-            return Err(SqlError::new(format!("The type of this expression is too complex: more than {MAX_TYPE_PARTS} parts.")));
+            return Err(SqlError::new(format!(
+                "The type of this expression is too complex: more than {MAX_TYPE_PARTS} parts."
+            )));
         }
         match next {
             SqlType::Array(item) => pending.push(item),

@@ -10,11 +10,16 @@ pub fn bytes_of(value: &Value) -> usize {
     /// The per-entry overhead of a map: its hash and index slot.
     const ENTRY_OVERHEAD: usize = 24;
     let held = match value {
-        Value::Decimal(number) => size_of::<BigDecimal>() + number.as_bigint_and_scale().0.bits() as usize / 8,
+        Value::Decimal(number) => {
+            size_of::<BigDecimal>() + number.as_bigint_and_scale().0.bits() as usize / 8
+        }
         Value::String(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
         Value::Array(items) | Value::Struct(items) => items.iter().map(bytes_of).sum(),
-        Value::Map(entries) => entries.iter().map(|(name, item)| ENTRY_OVERHEAD + bytes_of(name) + bytes_of(item)).sum(),
+        Value::Map(entries) => entries
+            .iter()
+            .map(|(name, item)| ENTRY_OVERHEAD + bytes_of(name) + bytes_of(item))
+            .sum(),
         _ => return size_of::<Value>(),
     };
     size_of::<Value>() + ALLOCATION_OVERHEAD + held

@@ -34,11 +34,23 @@ impl Default for Settings {
 
 impl Settings {
     /// Reads the function settings from a statement's properties, ignoring other keys.
-    pub fn from_properties<'a>(properties: impl IntoIterator<Item = (&'a str, &'a str)>) -> SqlResult<Settings> {
+    pub fn from_properties<'a>(
+        properties: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> SqlResult<Settings> {
         let mut settings = Settings::default();
         for (name, value) in properties {
-            let invalid = |expected: &str| SqlError::new(format!("Invalid value {value} for configuration {name}: {expected}"));
-            let flag = || value.trim().to_ascii_lowercase().parse().map_err(|_| invalid("Expected value to be either true or false"));
+            let invalid = |expected: &str| {
+                SqlError::new(format!(
+                    "Invalid value {value} for configuration {name}: {expected}"
+                ))
+            };
+            let flag = || {
+                value
+                    .trim()
+                    .to_ascii_lowercase()
+                    .parse()
+                    .map_err(|_| invalid("Expected value to be either true or false"))
+            };
             let limit = || match value.trim().parse::<i32>() {
                 Ok(limit) => Ok(usize::try_from(limit).unwrap_or(usize::MAX)),
                 Err(_) => Err(invalid("Not a number of type INT")),

@@ -1,8 +1,8 @@
 //! Function signatures and overload resolution.
 //!
-//! Functions state their overloads as text: `VARCHAR input, INT length -> VARCHAR`. A single letter is a
-//! generic type. `INT|BIGINT: # value -> #` stands for two overloads. After a parameter's type, `...`
-//! repeats it, `!` makes NULL a failure, and `=` demands a literal.
+//! Functions state their overloads as text: `VARCHAR input, INT length -> VARCHAR`. A single letter
+//! is a generic type. `INT|BIGINT: # value -> #` stands for two overloads. After a parameter's
+//! type, `...` repeats it, `!` makes NULL a failure, and `=` demands a literal.
 
 use std::fmt;
 
@@ -63,16 +63,29 @@ fn split_top_level(text: &str) -> impl Iterator<Item = &str> {
         depth += i32::from("<(".contains(character)) - i32::from(">)".contains(character));
         character == ',' && depth == 0
     };
-    text.split(is_boundary).map(str::trim).filter(|item| !item.is_empty())
+    text.split(is_boundary)
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 impl ParamType {
     fn parse(text: &str) -> Option<ParamType> {
-        let list = |text| split_top_level(text).map(ParamType::parse).collect::<Option<Vec<_>>>();
-        if let Some((inputs, result)) = text.strip_prefix('(').and_then(|text| text.split_once(')')) {
-            return Some(ParamType::Lambda(list(inputs)?, ParamType::parse(result)?.into()));
+        let list = |text| {
+            split_top_level(text)
+                .map(ParamType::parse)
+                .collect::<Option<Vec<_>>>()
+        };
+        if let Some((inputs, result)) = text.strip_prefix('(').and_then(|text| text.split_once(')'))
+        {
+            return Some(ParamType::Lambda(
+                list(inputs)?,
+                ParamType::parse(result)?.into(),
+            ));
         }
-        let (name, inner) = text.strip_suffix('>').and_then(|text| text.split_once('<')).unwrap_or((text, ""));
+        let (name, inner) = text
+            .strip_suffix('>')
+            .and_then(|text| text.split_once('<'))
+            .unwrap_or((text, ""));
         Some(match (name, list(inner)?.as_slice()) {
             ("ARRAY", [item]) => ParamType::Array(item.clone().into()),
             ("ENTRY", [value]) => ParamType::Entry(value.clone().into()),
@@ -96,7 +109,12 @@ impl ParamType {
     }
 
     /// Returns the type to which an argument of type `actual` is converted, if it is accepted.
-    pub(crate) fn bind(&self, actual: &SqlType, may_cast: bool, bindings: &mut Bindings) -> Option<SqlType> {
+    pub(crate) fn bind(
+        &self,
+        actual: &SqlType,
+        may_cast: bool,
+        bindings: &mut Bindings,
+    ) -> Option<SqlType> {
         let may_cast = may_cast && !self.is_generic();
         match (self, actual) {
             (ParamType::Any, _) => Some(actual.clone()),
@@ -107,9 +125,14 @@ impl ParamType {
                     Some(actual.clone())
                 }
             },
-            (ParamType::Array(item), SqlType::Array(actual)) => item.bind(actual, may_cast, bindings).map(SqlType::array),
+            (ParamType::Array(item), SqlType::Array(actual)) => {
+                item.bind(actual, may_cast, bindings).map(SqlType::array)
+            }
             (ParamType::Map(key, value), SqlType::Map(actual_key, actual_value)) => {
-                Some(SqlType::map(key.bind(actual_key, may_cast, bindings)?, value.bind(actual_value, may_cast, bindings)?))
+                Some(SqlType::map(
+                    key.bind(actual_key, may_cast, bindings)?,
+                    value.bind(actual_value, may_cast, bindings)?,
+                ))
             }
             (ParamType::Decimal, SqlType::Integer | SqlType::BigInt) if !may_cast => None,
             (ParamType::Decimal, SqlType::Decimal { .. } | SqlType::Integer | SqlType::BigInt) => {
@@ -120,7 +143,9 @@ impl ParamType {
                 let widens = match plain {
                     SqlType::BigInt => *actual == SqlType::Integer,
                     SqlType::Double => actual.is_number(),
-                    _ => *actual == SqlType::String && (plain.is_time() || *plain == SqlType::Bytes),
+                    _ => {
+                        *actual == SqlType::String && (plain.is_time() || *plain == SqlType::Bytes)
+                    }
                 };
                 (plain == actual || may_cast && widens).then(|| plain.clone())
             }
@@ -129,21 +154,40 @@ impl ParamType {
     }
 
     pub(crate) fn resolve(&self, bindings: &Bindings) -> SqlResult<SqlType> {
-        let unknown = || SqlError::new(format!("Could not find mapping for generic type: {self}. Cast NULL to the type that you mean."));
+        let unknown = || {
+            SqlError::new(format!(
+                "Could not find mapping for generic type: {self}. Cast NULL to the type that you \
+                 mean."
+            ))
+        };
         match self {
             ParamType::Plain(plain) => Ok(plain.clone()),
             ParamType::Generic(name) => bindings.generic(*name).cloned().ok_or_else(unknown),
             ParamType::Array(item) => item.resolve(bindings).map(SqlType::array),
-            ParamType::Map(key, value) => Ok(SqlType::map(key.resolve(bindings)?, value.resolve(bindings)?)),
+            ParamType::Map(key, value) => Ok(SqlType::map(
+                key.resolve(bindings)?,
+                value.resolve(bindings)?,
+            )),
             ParamType::Entry(value) => {
                 let field = ottla_sql_language::Field::new;
-                SqlType::structure([field("K", SqlType::String), field("V", value.resolve(bindings)?)])
+                SqlType::structure([
+                    field("K", SqlType::String),
+                    field("V", value.resolve(bindings)?),
+                ])
             }
             ParamType::Decimal => {
                 let first = bindings.decimals.first().ok_or_else(unknown)?;
-                bindings.decimals.iter().try_fold(first.clone(), |wide, next| decimal::widen(&wide, next))
+                bindings
+                    .decimals
+                    .iter()
+                    .try_fold(first.clone(), |wide, next| decimal::widen(&wide, next))
             }
-            ParamType::WholeDecimal => SqlType::decimal(decimal::digit_counts(&ParamType::Decimal.resolve(bindings)?).0.max(1), 0),
+            ParamType::WholeDecimal => SqlType::decimal(
+                decimal::digit_counts(&ParamType::Decimal.resolve(bindings)?)
+                    .0
+                    .max(1),
+                0,
+            ),
             ParamType::Any | ParamType::Unit | ParamType::Lambda(..) => Err(unknown()),
         }
     }
@@ -151,7 +195,10 @@ impl ParamType {
 
 impl Bindings {
     pub(crate) fn generic(&self, name: char) -> Option<&SqlType> {
-        self.generics.iter().find(|(known, _)| *known == name).map(|(_, bound)| bound)
+        self.generics
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, bound)| bound)
     }
 }
 
@@ -177,13 +224,25 @@ impl Signature {
                 is_literal: declared.ends_with('='),
             })
         };
-        Some(Signature { formals: split_top_level(formals).map(formal).collect::<Option<_>>()?, result: ParamType::parse(result)? })
+        Some(Signature {
+            formals: split_top_level(formals)
+                .map(formal)
+                .collect::<Option<_>>()?,
+            result: ParamType::parse(result)?,
+        })
     }
 
     /// Returns the parameter for each of `count` arguments, if the overload accepts that many.
     pub(crate) fn formals_for(&self, count: usize) -> Option<Vec<&FormalParam>> {
-        let repeats = count.checked_sub(self.formals.iter().filter(|formal| !formal.is_variadic).count())?;
-        let formals = self.formals.iter().flat_map(|formal| std::iter::repeat_n(formal, if formal.is_variadic { repeats } else { 1 }));
+        let repeats = count.checked_sub(
+            self.formals
+                .iter()
+                .filter(|formal| !formal.is_variadic)
+                .count(),
+        )?;
+        let formals = self.formals.iter().flat_map(|formal| {
+            std::iter::repeat_n(formal, if formal.is_variadic { repeats } else { 1 })
+        });
         Some(formals.collect::<Vec<_>>()).filter(|formals| formals.len() == count)
     }
 
@@ -193,16 +252,27 @@ impl Signature {
             (ParamType::Lambda(inputs, _), ArgType::Lambda(count)) => inputs.len() == *count,
             (ParamType::Lambda(..), _) => false,
             (_, ArgType::Null) | (ParamType::Unit, ArgType::Unit) => true,
-            (declared, ArgType::Typed(actual)) => declared.bind(actual, may_cast, &mut bindings).is_some(),
+            (declared, ArgType::Typed(actual)) => {
+                declared.bind(actual, may_cast, &mut bindings).is_some()
+            }
             _ => false,
         };
-        self.formals_for(actuals.len()).is_some_and(|formals| formals.iter().zip(actuals).all(fits))
+        self.formals_for(actuals.len())
+            .is_some_and(|formals| formals.iter().zip(actuals).all(fits))
     }
 
     /// The priority among matching overloads. The highest wins.
     fn rank(&self) -> impl Ord {
-        let generics = self.formals.iter().filter(|formal| formal.declared.is_generic()).count();
-        (!self.formals.iter().any(|formal| formal.is_variadic), self.formals.len(), std::cmp::Reverse(generics))
+        let generics = self
+            .formals
+            .iter()
+            .filter(|formal| formal.declared.is_generic())
+            .count();
+        (
+            !self.formals.iter().any(|formal| formal.is_variadic),
+            self.formals.len(),
+            std::cmp::Reverse(generics),
+        )
     }
 }
 
@@ -213,27 +283,46 @@ pub(crate) fn resolve_overload<'a>(
     actuals: &[ArgType],
     may_cast: bool,
 ) -> SqlResult<&'a Signature> {
-    let taking = |may_cast| signatures.iter().filter(|signature| signature.accepts_args(actuals, may_cast)).collect::<Vec<_>>();
-    let mut candidates = Some(taking(false)).filter(|exact| !exact.is_empty()).unwrap_or_else(|| taking(may_cast));
+    let taking = |may_cast| {
+        signatures
+            .iter()
+            .filter(|signature| signature.accepts_args(actuals, may_cast))
+            .collect::<Vec<_>>()
+    };
+    let mut candidates = Some(taking(false))
+        .filter(|exact| !exact.is_empty())
+        .unwrap_or_else(|| taking(may_cast));
     candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
     let given = || join_commas(actuals);
     let problem = match candidates[..] {
-        [] => format!("does not accept parameters ({}).\nValid alternatives are:", given()),
+        [] => format!(
+            "does not accept parameters ({}).\nValid alternatives are:",
+            given()
+        ),
         [first, second, ..] if first.rank() == second.rank() && !actuals.is_empty() => format!(
             "cannot be resolved due to ambiguous method parameters ({}).\n\
-             Use CAST() to explicitly cast your parameters to one of the supported function calls.\nValid function calls are:",
+             Use CAST() to explicitly cast your parameters to one of the supported function \
+             calls.\nValid function calls are:",
             given()
         ),
         [best, ..] => return Ok(best),
     };
-    let valid: String = signatures.iter().map(|signature| format!("{name}({})\n", join_commas(&signature.formals))).collect();
+    let valid: String = signatures
+        .iter()
+        .map(|signature| format!("{name}({})\n", join_commas(&signature.formals)))
+        .collect();
     Err(SqlError::new(format!(
-        "Function '{name}' {problem}\n{valid}For detailed information on a function run: DESCRIBE FUNCTION <Function-Name>;"
+        "Function '{name}' {problem}\n{valid}For detailed information on a function run: DESCRIBE \
+         FUNCTION <Function-Name>;"
     )))
 }
 
 pub(crate) fn join_commas(items: &[impl fmt::Display]) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    items
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 impl fmt::Display for ParamType {
@@ -249,14 +338,22 @@ impl fmt::Display for ParamType {
             ParamType::Array(item) => write!(f, "ARRAY<{item}>"),
             ParamType::Map(key, value) => write!(f, "MAP<{key}, {value}>"),
             ParamType::Entry(value) => write!(f, "STRUCT<K VARCHAR, V {value}>"),
-            ParamType::Lambda(inputs, result) => write!(f, "LAMBDA ({}) => {result}", join_commas(inputs)),
+            ParamType::Lambda(inputs, result) => {
+                write!(f, "LAMBDA ({}) => {result}", join_commas(inputs))
+            }
         }
     }
 }
 
 impl fmt::Display for FormalParam {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{} {}", self.declared, if self.is_variadic { "..." } else { "" }, self.name)
+        write!(
+            f,
+            "{}{} {}",
+            self.declared,
+            if self.is_variadic { "..." } else { "" },
+            self.name
+        )
     }
 }
 

@@ -29,14 +29,24 @@ impl Aliases {
         let mut aliases = Aliases::default();
         for name in names {
             let (stem, number) = split_numeric_suffix(name);
-            aliases.taken.entry(stem.to_owned()).or_default().insert(number);
+            aliases
+                .taken
+                .entry(stem.to_owned())
+                .or_default()
+                .insert(number);
         }
         aliases
     }
 
     /// Generates an alias: a struct field's own name if unused, otherwise a numbered name.
     pub fn of(&mut self, expression: &Expr) -> Name {
-        self.alias_for_field(if let ExprKind::Dereference { field, .. } = &expression.kind { Some(field) } else { None })
+        self.alias_for_field(
+            if let ExprKind::Dereference { field, .. } = &expression.kind {
+                Some(field)
+            } else {
+                None
+            },
+        )
     }
 
     /// Like [`Aliases::of`], given just the struct field name (`None` for other expressions).
@@ -46,10 +56,18 @@ impl Aliases {
 
     pub fn unique_alias(&mut self, stem: &str) -> Name {
         let next = self.next.entry(stem.to_owned()).or_default();
-        while self.taken.get(stem).is_some_and(|taken| taken.contains(next)) {
+        while self
+            .taken
+            .get(stem)
+            .is_some_and(|taken| taken.contains(next))
+        {
             *next += 1;
         }
-        let name = if *next == 0 && stem != GENERATED_PREFIX { stem.into() } else { format!("{stem}_{next}").into() };
+        let name = if *next == 0 && stem != GENERATED_PREFIX {
+            stem.into()
+        } else {
+            format!("{stem}_{next}").into()
+        };
         *next += 1;
         name
     }
@@ -61,6 +79,10 @@ pub fn join_column_name(source: &str, column: &str) -> Name {
 }
 
 fn split_numeric_suffix(name: &str) -> (&str, u32) {
-    let numbered = name.rsplit_once('_').filter(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    numbered.and_then(|(stem, digits)| Some((stem, digits.parse().ok()?))).unwrap_or((name, 0))
+    let numbered = name
+        .rsplit_once('_')
+        .filter(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit()));
+    numbered
+        .and_then(|(stem, digits)| Some((stem, digits.parse().ok()?)))
+        .unwrap_or((name, 0))
 }

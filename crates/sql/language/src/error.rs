@@ -22,7 +22,10 @@ impl Span {
 
     /// The span from the start of this one to the end of `last`.
     pub fn through(self, last: Span) -> Span {
-        Span { end: last.end.max(self.end), ..self }
+        Span {
+            end: last.end.max(self.end),
+            ..self
+        }
     }
 }
 
@@ -47,7 +50,10 @@ pub type SqlResult<T> = Result<T, SqlError>;
 
 impl SqlError {
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), place: None }
+        Self {
+            message: message.into(),
+            place: None,
+        }
     }
 
     /// Sets the span unless already set, so that the innermost location wins.

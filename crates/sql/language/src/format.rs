@@ -5,8 +5,9 @@ use std::fmt::{self, Display, Formatter};
 use ottla_wire::internal::SharedSort;
 
 use crate::ast::{
-    ConnectorKind, Constraint, CreateAsSelect, CreateSource, Emit, Expr, ExprKind, Identifier, InsertValues, Interval, Join, JoinKind,
-    Listing, LogicalOperator, Print, Properties, Query, Relation, SelectItem, Statement, TableElement, Window, WindowKind, Within,
+    ConnectorKind, Constraint, CreateAsSelect, CreateSource, Emit, Expr, ExprKind, Identifier,
+    InsertValues, Interval, Join, JoinKind, Listing, LogicalOperator, Print, Properties, Query,
+    Relation, SelectItem, Statement, TableElement, Window, WindowKind, Within,
 };
 use crate::mask::{CONNECTOR_CLASS, MASK};
 use crate::name::{Quoting, quoted_if_needed};
@@ -36,12 +37,18 @@ impl<F: Fn(&mut Formatter<'_>) -> fmt::Result> Display for DisplayFn<F> {
 
 fn commas<T: Display>(items: impl Iterator<Item = T> + Clone) -> impl Display {
     DisplayFn(move |f: &mut Formatter<'_>| {
-        items.clone().enumerate().try_for_each(|(index, item)| write!(f, "{}{item}", if index == 0 { "" } else { ", " }))
+        items
+            .clone()
+            .enumerate()
+            .try_for_each(|(index, item)| write!(f, "{}{item}", if index == 0 { "" } else { ", " }))
     })
 }
 
 fn optional(prefix: &'static str, item: Option<impl Display>) -> impl Display {
-    DisplayFn(move |f: &mut Formatter<'_>| item.as_ref().map_or(Ok(()), |item| write!(f, "{prefix}{item}")))
+    DisplayFn(move |f: &mut Formatter<'_>| {
+        item.as_ref()
+            .map_or(Ok(()), |item| write!(f, "{prefix}{item}"))
+    })
 }
 
 fn text_if(condition: bool, text: &str) -> &str {
@@ -57,7 +64,9 @@ struct Literal<'a>(&'a Value, Quoting);
 impl Display for Literal<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self(value, quoting) = *self;
-        let all = |values: &'_ [Value]| commas(values.iter().map(|value| Literal(value, quoting))).to_string();
+        let all = |values: &'_ [Value]| {
+            commas(values.iter().map(|value| Literal(value, quoting))).to_string()
+        };
         match value {
             Value::Null => f.write_str("null"),
             Value::Boolean(value) => value.fmt(f),
@@ -66,7 +75,15 @@ impl Display for Literal<'_> {
             Value::Double(number) => write!(f, "{number:E}"),
             Value::Decimal(number) => {
                 // Add a decimal point, or the literal would be reparsed as an integer.
-                write!(f, "{}{}", number.to_plain_string(), text_if(number.fractional_digit_count() <= 0 && quoting != Quoting::Never, "."))
+                write!(
+                    f,
+                    "{}{}",
+                    number.to_plain_string(),
+                    text_if(
+                        number.fractional_digit_count() <= 0 && quoting != Quoting::Never,
+                        "."
+                    )
+                )
             }
             Value::String(text) => f.write_str(&string(text)),
             Value::Bytes(bytes) => write!(f, "TO_BYTES('{bytes:x}', 'hex')"),
@@ -76,7 +93,11 @@ impl Display for Literal<'_> {
                 write!(
                     f,
                     "MAP({})",
-                    commas(entries.iter().map(|(key, value)| format!("{}:={}", Literal(key, quoting), Literal(value, quoting))))
+                    commas(entries.iter().map(|(key, value)| format!(
+                        "{}:={}",
+                        Literal(key, quoting),
+                        Literal(value, quoting)
+                    )))
                 )
             }
         }
@@ -102,7 +123,15 @@ impl<'a> Sql<'a> {
     /// Formats the operand of `[` or `->`, which bind more tightly than a sign.
     fn base(self, base: &'a Expr) -> impl Display {
         let is_signed = matches!(base.kind, ExprKind::Sign { .. });
-        DisplayFn(move |f: &mut Formatter<'_>| write!(f, "{}{}{}", text_if(is_signed, "("), self.of(base), text_if(is_signed, ")")))
+        DisplayFn(move |f: &mut Formatter<'_>| {
+            write!(
+                f,
+                "{}{}{}",
+                text_if(is_signed, "("),
+                self.of(base),
+                text_if(is_signed, ")")
+            )
+        })
     }
 
     fn sign(self, f: &mut Formatter<'_>, negative: bool, value: &'a Expr) -> fmt::Result {
@@ -119,44 +148,129 @@ impl<'a> Sql<'a> {
 impl Display for Sql<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let name = |name: &str| self.1.apply(name);
-        let mut binary = |left, operator: &str, right| write!(f, "({} {operator} {})", self.of(left), self.of(right));
+        let mut binary = |left, operator: &str, right| {
+            write!(f, "({} {operator} {})", self.of(left), self.of(right))
+        };
         match &self.0.kind {
-            ExprKind::Arithmetic { operator, left, right } => binary(left, operator.symbol(), right),
-            ExprKind::Comparison { operator, left, right } => binary(left, operator.symbol(), right),
-            ExprKind::Logical { operator, left, right } => {
-                binary(left, if *operator == LogicalOperator::And { "AND" } else { "OR" }, right)
-            }
+            ExprKind::Arithmetic {
+                operator,
+                left,
+                right,
+            } => binary(left, operator.symbol(), right),
+            ExprKind::Comparison {
+                operator,
+                left,
+                right,
+            } => binary(left, operator.symbol(), right),
+            ExprKind::Logical {
+                operator,
+                left,
+                right,
+            } => binary(
+                left,
+                if *operator == LogicalOperator::And {
+                    "AND"
+                } else {
+                    "OR"
+                },
+                right,
+            ),
             ExprKind::Literal(value) => Literal(value, self.1).fmt(f),
-            ExprKind::Column { source: Some(source), name: column } => write!(f, "{}.{}", name(source), name(column)),
-            ExprKind::Column { source: None, name: only } | ExprKind::LambdaVariable(only) => f.write_str(&name(only)),
+            ExprKind::Column {
+                source: Some(source),
+                name: column,
+            } => write!(f, "{}.{}", name(source), name(column)),
+            ExprKind::Column {
+                source: None,
+                name: only,
+            }
+            | ExprKind::LambdaVariable(only) => f.write_str(&name(only)),
             ExprKind::IntervalUnit(unit) => f.write_str(unit.name()),
-            ExprKind::Dereference { base, field } => write!(f, "{}->{}", self.base(base), name(field)),
-            ExprKind::Subscript { base, index } => write!(f, "{}[{}]", self.base(base), self.of(index)),
+            ExprKind::Dereference { base, field } => {
+                write!(f, "{}->{}", self.base(base), name(field))
+            }
+            ExprKind::Subscript { base, index } => {
+                write!(f, "{}[{}]", self.base(base), self.of(index))
+            }
             ExprKind::Sign { negative, value } => self.sign(f, *negative, value),
             ExprKind::Not(value) => write!(f, "(NOT {})", self.of(value)),
             ExprKind::IsNull(value) => write!(f, "({} IS NULL)", self.of(value)),
             ExprKind::IsNotNull(value) => write!(f, "({} IS NOT NULL)", self.of(value)),
-            ExprKind::Between { value, min, max } => write!(f, "({} BETWEEN {} AND {})", self.of(value), self.of(min), self.of(max)),
-            ExprKind::In { value, list } => write!(f, "({} IN ({}))", self.of(value), self.all(list)),
-            ExprKind::Like { value, pattern, escape } => {
+            ExprKind::Between { value, min, max } => write!(
+                f,
+                "({} BETWEEN {} AND {})",
+                self.of(value),
+                self.of(min),
+                self.of(max)
+            ),
+            ExprKind::In { value, list } => {
+                write!(f, "({} IN ({}))", self.of(value), self.all(list))
+            }
+            ExprKind::Like {
+                value,
+                pattern,
+                escape,
+            } => {
                 let escape = optional(" ESCAPE ", escape.map(|escape| string(&escape.to_string())));
                 write!(f, "({} LIKE {}{escape})", self.of(value), self.of(pattern))
             }
-            ExprKind::Case { operand, whens, default } => {
-                write!(f, "(CASE{}", optional(" ", operand.as_ref().map(|operand| self.of(operand))))?;
-                whens.iter().try_for_each(|(when, then)| write!(f, " WHEN {} THEN {}", self.of(when), self.of(then)))?;
-                write!(f, "{} END)", optional(" ELSE ", default.as_ref().map(|default| self.of(default))))
+            ExprKind::Case {
+                operand,
+                whens,
+                default,
+            } => {
+                write!(
+                    f,
+                    "(CASE{}",
+                    optional(" ", operand.as_ref().map(|operand| self.of(operand)))
+                )?;
+                whens.iter().try_for_each(|(when, then)| {
+                    write!(f, " WHEN {} THEN {}", self.of(when), self.of(then))
+                })?;
+                write!(
+                    f,
+                    "{} END)",
+                    optional(" ELSE ", default.as_ref().map(|default| self.of(default)))
+                )
             }
-            ExprKind::Cast { value, to } => write!(f, "CAST({} AS {})", self.of(value), to.to_sql(self.1)),
-            ExprKind::Call { name, arguments } if arguments.is_empty() && &**name == "COUNT" => f.write_str("COUNT(*)"),
-            ExprKind::Call { name: function, arguments } => write!(f, "{}({})", name(function), self.all(arguments)),
-            ExprKind::Lambda { parameters, body } => write!(f, "({}) => {}", commas(parameters.iter().map(|one| name(one))), self.of(body)),
+            ExprKind::Cast { value, to } => {
+                write!(f, "CAST({} AS {})", self.of(value), to.to_sql(self.1))
+            }
+            ExprKind::Call { name, arguments } if arguments.is_empty() && &**name == "COUNT" => {
+                f.write_str("COUNT(*)")
+            }
+            ExprKind::Call {
+                name: function,
+                arguments,
+            } => write!(f, "{}({})", name(function), self.all(arguments)),
+            ExprKind::Lambda { parameters, body } => write!(
+                f,
+                "({}) => {}",
+                commas(parameters.iter().map(|one| name(one))),
+                self.of(body)
+            ),
             ExprKind::Array(items) => write!(f, "ARRAY[{}]", self.all(items)),
             ExprKind::Map(entries) => {
-                write!(f, "MAP({})", commas(entries.iter().map(|(key, value)| format!("{}:={}", self.of(key), self.of(value)))))
+                write!(
+                    f,
+                    "MAP({})",
+                    commas(entries.iter().map(|(key, value)| format!(
+                        "{}:={}",
+                        self.of(key),
+                        self.of(value)
+                    )))
+                )
             }
             ExprKind::Struct(fields) => {
-                write!(f, "STRUCT({})", commas(fields.iter().map(|(field, value)| format!("{}:={}", name(field), self.of(value)))))
+                write!(
+                    f,
+                    "STRUCT({})",
+                    commas(fields.iter().map(|(field, value)| format!(
+                        "{}:={}",
+                        name(field),
+                        self.of(value)
+                    )))
+                )
             }
         }
     }
@@ -177,10 +291,15 @@ impl Display for Identifier {
 impl Display for SelectItem {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Self::All { source: Some(source), .. } => write!(f, "{source}.*"),
+            Self::All {
+                source: Some(source),
+                ..
+            } => write!(f, "{source}.*"),
             Self::All { source: None, .. } => f.write_str("*"),
             Self::StructAll { base } => write!(f, "{}->*", sql(base)),
-            Self::Single { expression, alias } => write!(f, "{}{}", sql(expression), optional(" ", alias.as_ref())),
+            Self::Single { expression, alias } => {
+                write!(f, "{}{}", sql(expression), optional(" ", alias.as_ref()))
+            }
         }
     }
 }
@@ -196,17 +315,32 @@ impl Display for Window {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.kind {
             WindowKind::Tumbling { size } => write!(f, "TUMBLING ( SIZE {size}"),
-            WindowKind::Hopping { size, advance } => write!(f, "HOPPING ( SIZE {size} , ADVANCE BY {advance}"),
+            WindowKind::Hopping { size, advance } => {
+                write!(f, "HOPPING ( SIZE {size} , ADVANCE BY {advance}")
+            }
             WindowKind::Session { gap } => write!(f, "SESSION ( {gap}"),
         }?;
-        write!(f, "{}{} )", optional(" , RETENTION ", self.retention), optional(" , GRACE PERIOD ", self.grace))
+        write!(
+            f,
+            "{}{} )",
+            optional(" , RETENTION ", self.retention),
+            optional(" , GRACE PERIOD ", self.grace)
+        )
     }
 }
 
 impl Display for Within {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Self { before, after, grace } = *self;
-        let size = if before == after { before.to_string() } else { format!("({before}, {after})") };
+        let Self {
+            before,
+            after,
+            grace,
+        } = *self;
+        let size = if before == after {
+            before.to_string()
+        } else {
+            format!("({before}, {after})")
+        };
         write!(f, "WITHIN {size}{}", optional(" GRACE PERIOD ", grace))
     }
 }
@@ -225,7 +359,13 @@ impl Display for Join {
             JoinKind::Right => "RIGHT OUTER",
             JoinKind::Outer => "FULL OUTER",
         };
-        write!(f, "{kind} JOIN {}{} ON ({})", self.relation, optional(" ", self.within), sql(&self.on))
+        write!(
+            f,
+            "{kind} JOIN {}{} ON ({})",
+            self.relation,
+            optional(" ", self.within),
+            sql(&self.on)
+        )
     }
 }
 
@@ -233,16 +373,41 @@ impl Display for Query {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.select[..] {
             [only] => write!(f, "SELECT {only}"),
-            items => write!(f, "SELECT\n  {}", items.iter().map(SelectItem::to_string).collect::<Vec<_>>().join(",\n  ")),
+            items => write!(
+                f,
+                "SELECT\n  {}",
+                items
+                    .iter()
+                    .map(SelectItem::to_string)
+                    .collect::<Vec<_>>()
+                    .join(",\n  ")
+            ),
         }?;
         write!(f, "\nFROM {}", self.from)?;
-        self.joins.iter().try_for_each(|join| write!(f, "\n{join}"))?;
-        self.window.iter().try_for_each(|window| write!(f, "\nWINDOW {window} "))?;
+        self.joins
+            .iter()
+            .try_for_each(|join| write!(f, "\n{join}"))?;
+        self.window
+            .iter()
+            .try_for_each(|window| write!(f, "\nWINDOW {window} "))?;
         optional("\nWHERE ", self.filter.as_ref().map(sql)).fmt(f)?;
-        for (clause, expressions) in [("\nGROUP BY ", &self.group_by), ("\nPARTITION BY ", &self.partition_by)] {
-            optional(clause, (!expressions.is_empty()).then(|| commas(expressions.iter().map(sql)))).fmt(f)?;
+        for (clause, expressions) in [
+            ("\nGROUP BY ", &self.group_by),
+            ("\nPARTITION BY ", &self.partition_by),
+        ] {
+            optional(
+                clause,
+                (!expressions.is_empty()).then(|| commas(expressions.iter().map(sql))),
+            )
+            .fmt(f)?;
         }
-        let emit = self.emit.map(|emit| if emit == Emit::Final { "FINAL" } else { "CHANGES" });
+        let emit = self.emit.map(|emit| {
+            if emit == Emit::Final {
+                "FINAL"
+            } else {
+                "CHANGES"
+            }
+        });
         write!(
             f,
             "{}{}{}",
@@ -261,11 +426,21 @@ impl Display for Properties {
         }
         let mut sorted: Vec<_> = self.0.iter().collect();
         sorted.shared_sort_by_key(|property| &property.name);
-        let name = |name: &str| if quoted_if_needed(name) == name { name.to_owned() } else { string(name) };
+        let name = |name: &str| {
+            if quoted_if_needed(name) == name {
+                name.to_owned()
+            } else {
+                string(name)
+            }
+        };
         write!(
             f,
             " WITH ({})",
-            commas(sorted.iter().map(|property| format!("{}={}", name(&property.name), Literal(&property.value, Quoting::IfNeeded))))
+            commas(sorted.iter().map(|property| format!(
+                "{}={}",
+                name(&property.name),
+                Literal(&property.value, Quoting::IfNeeded)
+            )))
         )
     }
 }
@@ -273,7 +448,12 @@ impl Display for Properties {
 impl Display for TableElement {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.constraint {
-            Some(Constraint::PrimaryKey) => write!(f, "{} {} PRIMARY KEY", self.name, self.sql_type.to_sql(Quoting::IfNeeded)),
+            Some(Constraint::PrimaryKey) => write!(
+                f,
+                "{} {} PRIMARY KEY",
+                self.name,
+                self.sql_type.to_sql(Quoting::IfNeeded)
+            ),
             _ => f.write_str(&self.to_column().to_sql(Quoting::IfNeeded)),
         }
     }
@@ -281,14 +461,25 @@ impl Display for TableElement {
 
 /// Writes the part of a statement that starts at the STREAM or TABLE keyword.
 fn write_source(f: &mut Formatter<'_>, source: &CreateSource) -> fmt::Result {
-    write!(f, "{} {}{}", source.kind.keyword(), text_if(source.if_not_exists, "IF NOT EXISTS "), source.name)?;
+    write!(
+        f,
+        "{} {}{}",
+        source.kind.keyword(),
+        text_if(source.if_not_exists, "IF NOT EXISTS "),
+        source.name
+    )?;
     if !source.elements.is_empty() {
         write!(f, " ({})", commas(source.elements.iter()))?;
     }
     source.properties.fmt(f)
 }
 
-fn write_values(f: &mut Formatter<'_>, command: &str, insert: &InsertValues, keyword: &str) -> fmt::Result {
+fn write_values(
+    f: &mut Formatter<'_>,
+    command: &str,
+    insert: &InsertValues,
+    keyword: &str,
+) -> fmt::Result {
     write!(f, "{command} {} ", insert.target)?;
     if !insert.columns.is_empty() {
         write!(f, "({}) ", commas(insert.columns.iter()))?;
@@ -297,15 +488,26 @@ fn write_values(f: &mut Formatter<'_>, command: &str, insert: &InsertValues, key
 }
 
 fn connector_kind(kind: ConnectorKind) -> &'static str {
-    if kind == ConnectorKind::Source { "SOURCE" } else { "SINK" }
+    if kind == ConnectorKind::Source {
+        "SOURCE"
+    } else {
+        "SINK"
+    }
 }
 
 impl Display for Listing {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Properties => f.write_str("PROPERTIES"),
-            Self::Topics { all, extended } => write!(f, "{}TOPICS{}", text_if(all, "ALL "), text_if(extended, " EXTENDED")),
-            Self::Sources { kind, extended } => write!(f, "{}S{}", kind.keyword(), text_if(extended, " EXTENDED")),
+            Self::Topics { all, extended } => write!(
+                f,
+                "{}TOPICS{}",
+                text_if(all, "ALL "),
+                text_if(extended, " EXTENDED")
+            ),
+            Self::Sources { kind, extended } => {
+                write!(f, "{}S{}", kind.keyword(), text_if(extended, " EXTENDED"))
+            }
             Self::Queries { extended } => write!(f, "QUERIES{}", text_if(extended, " EXTENDED")),
             Self::Functions => f.write_str("FUNCTIONS"),
             Self::Connectors(None) => f.write_str("CONNECTORS"),
@@ -319,66 +521,159 @@ impl Display for Listing {
 
 impl Display for Statement {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let id = |id: &Option<Identifier>| id.as_ref().map_or_else(|| "ALL".to_owned(), Identifier::to_string);
+        let id = |id: &Option<Identifier>| {
+            id.as_ref()
+                .map_or_else(|| "ALL".to_owned(), Identifier::to_string)
+        };
         let unless_there = |flag: &bool| text_if(*flag, "IF NOT EXISTS ");
         let if_there = |flag: &bool| text_if(*flag, "IF EXISTS ");
         match self {
             Self::Query(query) => query.fmt(f),
             Self::CreateSource(create) => {
-                write!(f, "CREATE {}{}", text_if(create.or_replace, "OR REPLACE "), text_if(create.is_source, "SOURCE "))?;
+                write!(
+                    f,
+                    "CREATE {}{}",
+                    text_if(create.or_replace, "OR REPLACE "),
+                    text_if(create.is_source, "SOURCE ")
+                )?;
                 write_source(f, create)
             }
-            Self::CreateAsSelect(CreateAsSelect { kind, name, properties, query, or_replace, if_not_exists }) => {
+            Self::CreateAsSelect(CreateAsSelect {
+                kind,
+                name,
+                properties,
+                query,
+                or_replace,
+                if_not_exists,
+            }) => {
                 let replace = text_if(*or_replace, "OR REPLACE ");
-                write!(f, "CREATE {replace}{} {}{name}{properties} AS {query}", kind.keyword(), unless_there(if_not_exists))
+                write!(
+                    f,
+                    "CREATE {replace}{} {}{name}{properties} AS {query}",
+                    kind.keyword(),
+                    unless_there(if_not_exists)
+                )
             }
-            Self::InsertInto(insert) => write!(f, "INSERT INTO {}{} {}", insert.target, insert.properties, insert.query),
+            Self::InsertInto(insert) => write!(
+                f,
+                "INSERT INTO {}{} {}",
+                insert.target, insert.properties, insert.query
+            ),
             Self::InsertValues(insert) => write_values(f, "INSERT INTO", insert, "VALUES"),
-            Self::DropSource { kind, name, if_exists, delete_topic } => {
-                write!(f, "DROP {} {}{name}{}", kind.keyword(), if_there(if_exists), text_if(*delete_topic, " DELETE TOPIC"))
+            Self::DropSource {
+                kind,
+                name,
+                if_exists,
+                delete_topic,
+            } => {
+                write!(
+                    f,
+                    "DROP {} {}{name}{}",
+                    kind.keyword(),
+                    if_there(if_exists),
+                    text_if(*delete_topic, " DELETE TOPIC")
+                )
             }
             Self::AlterSource { kind, name, add } => {
-                let add: Vec<_> =
-                    add.iter().map(|(name, sql_type)| format!("ADD COLUMN {name} {}", sql_type.to_sql(Quoting::IfNeeded))).collect();
+                let add: Vec<_> = add
+                    .iter()
+                    .map(|(name, sql_type)| {
+                        format!("ADD COLUMN {name} {}", sql_type.to_sql(Quoting::IfNeeded))
+                    })
+                    .collect();
                 write!(f, "ALTER {} {name}\n{}", kind.keyword(), add.join(",\n"))
             }
-            Self::CreateType { name, sql_type, if_not_exists } => {
-                write!(f, "CREATE TYPE {}{name} AS {}", unless_there(if_not_exists), sql_type.to_sql(Quoting::IfNeeded))
+            Self::CreateType {
+                name,
+                sql_type,
+                if_not_exists,
+            } => {
+                write!(
+                    f,
+                    "CREATE TYPE {}{name} AS {}",
+                    unless_there(if_not_exists),
+                    sql_type.to_sql(Quoting::IfNeeded)
+                )
             }
-            Self::DropType { name, if_exists } => write!(f, "DROP TYPE {}{name}", if_there(if_exists)),
-            Self::CreateConnector { kind, name, config, if_not_exists } => {
+            Self::DropType { name, if_exists } => {
+                write!(f, "DROP TYPE {}{name}", if_there(if_exists))
+            }
+            Self::CreateConnector {
+                kind,
+                name,
+                config,
+                if_not_exists,
+            } => {
                 let entries = config.0.iter().map(|entry| {
-                    let value =
-                        if entry.name == CONNECTOR_CLASS { Literal(&entry.value, Quoting::IfNeeded).to_string() } else { MASK.to_owned() };
+                    let value = if entry.name == CONNECTOR_CLASS {
+                        Literal(&entry.value, Quoting::IfNeeded).to_string()
+                    } else {
+                        MASK.to_owned()
+                    };
                     format!("{}={value}", string(&entry.name))
                 });
-                write!(f, "CREATE {} CONNECTOR {}{name} WITH ({})", connector_kind(*kind), unless_there(if_not_exists), commas(entries))
+                write!(
+                    f,
+                    "CREATE {} CONNECTOR {}{name} WITH ({})",
+                    connector_kind(*kind),
+                    unless_there(if_not_exists),
+                    commas(entries)
+                )
             }
-            Self::DropConnector { name, if_exists } => write!(f, "DROP CONNECTOR {}{name}", if_there(if_exists)),
+            Self::DropConnector { name, if_exists } => {
+                write!(f, "DROP CONNECTOR {}{name}", if_there(if_exists))
+            }
             Self::Terminate(query) => write!(f, "TERMINATE {}", id(query)),
             Self::Pause(query) => write!(f, "PAUSE {}", id(query)),
             Self::Resume(query) => write!(f, "RESUME {}", id(query)),
             Self::List(listing) => write!(f, "SHOW {listing}"),
             Self::Describe { name, extended } => {
                 // Unquoted, this would parse as `DESCRIBE TABLES`.
-                let name = if &*name.name == "TABLES" { "`TABLES`".to_owned() } else { name.to_string() };
+                let name = if &*name.name == "TABLES" {
+                    "`TABLES`".to_owned()
+                } else {
+                    name.to_string()
+                };
                 write!(f, "DESCRIBE {name}{}", text_if(*extended, " EXTENDED"))
             }
-            Self::DescribeAll { kind, extended } => write!(f, "DESCRIBE {}S{}", kind.keyword(), text_if(*extended, " EXTENDED")),
+            Self::DescribeAll { kind, extended } => write!(
+                f,
+                "DESCRIBE {}S{}",
+                kind.keyword(),
+                text_if(*extended, " EXTENDED")
+            ),
             Self::DescribeFunction(name) => write!(f, "DESCRIBE FUNCTION {name}"),
             Self::DescribeConnector(name) => write!(f, "DESCRIBE CONNECTOR {name}"),
             Self::ExplainQuery(query) => write!(f, "EXPLAIN \n{query}"),
             Self::Explain { statement, .. } => write!(f, "EXPLAIN \n{statement}"),
-            Self::Print(Print { topic, from_beginning, interval, limit }) => {
+            Self::Print(Print {
+                topic,
+                from_beginning,
+                interval,
+                limit,
+            }) => {
                 let interval = optional(" INTERVAL ", (*interval != 1).then_some(interval));
-                write!(f, "PRINT {}{}{interval}{}", string(topic), text_if(*from_beginning, " FROM BEGINNING"), optional(" LIMIT ", *limit))
+                write!(
+                    f,
+                    "PRINT {}{}{interval}{}",
+                    string(topic),
+                    text_if(*from_beginning, " FROM BEGINNING"),
+                    optional(" LIMIT ", *limit)
+                )
             }
             Self::Set { name, value } => write!(f, "SET {}={}", string(name), string(value)),
             Self::Unset { name } => write!(f, "UNSET {}", string(name)),
-            Self::AlterSystem { name, value } => write!(f, "ALTER SYSTEM {}={}", string(name), string(value)),
+            Self::AlterSystem { name, value } => {
+                write!(f, "ALTER SYSTEM {}={}", string(name), string(value))
+            }
             Self::Define { name, value } => write!(f, "DEFINE {name}={}", string(value)),
             Self::Undefine { name } => write!(f, "UNDEFINE {name}"),
-            Self::AssertTopic { topic, exists, properties, timeout } => {
+            Self::AssertTopic {
+                topic,
+                exists,
+                properties,
+                timeout,
+            } => {
                 write!(
                     f,
                     "ASSERT {}TOPIC {}{properties}{}",
@@ -387,7 +682,12 @@ impl Display for Statement {
                     optional(" TIMEOUT ", *timeout)
                 )
             }
-            Self::AssertSchema { subject, id, exists, timeout } => {
+            Self::AssertSchema {
+                subject,
+                id,
+                exists,
+                timeout,
+            } => {
                 let subject = optional(" SUBJECT ", subject.as_deref().map(string));
                 write!(
                     f,
@@ -400,7 +700,9 @@ impl Display for Statement {
             Self::RunScript(path) => write!(f, "RUN SCRIPT {}", string(path)),
             Self::AssertValues(insert) => write_values(f, "ASSERT VALUES", insert, "VALUES"),
             Self::AssertTombstone(insert) => write_values(f, "ASSERT NULL VALUES", insert, "KEY"),
-            Self::AssertSource(create) => f.write_str("ASSERT ").and_then(|()| write_source(f, create)),
+            Self::AssertSource(create) => f
+                .write_str("ASSERT ")
+                .and_then(|()| write_source(f, create)),
         }
     }
 }

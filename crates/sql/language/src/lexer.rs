@@ -31,7 +31,13 @@ pub const KEYWORDS: &[&str] = &[
 
 /// Whether `word` is reserved, ignoring case.
 pub fn is_reserved(word: &str) -> bool {
-    RESERVED.binary_search_by(|reserved| reserved.bytes().cmp(word.bytes().map(|byte| byte.to_ascii_uppercase()))).is_ok()
+    RESERVED
+        .binary_search_by(|reserved| {
+            reserved
+                .bytes()
+                .cmp(word.bytes().map(|byte| byte.to_ascii_uppercase()))
+        })
+        .is_ok()
 }
 
 /// Whether the name parses back unchanged when unquoted.
@@ -79,12 +85,16 @@ pub struct Token<'a> {
 impl Token<'_> {
     /// Whether this is the given keyword, in any case, or the given symbol.
     pub fn is(&self, text: &str) -> bool {
-        matches!(self.kind, TokenKind::Word | TokenKind::Symbol) && self.text.eq_ignore_ascii_case(text)
+        matches!(self.kind, TokenKind::Word | TokenKind::Symbol)
+            && self.text.eq_ignore_ascii_case(text)
     }
 
     /// Whether the grammar ignores the token.
     pub fn is_trivia(&self) -> bool {
-        matches!(self.kind, TokenKind::Whitespace | TokenKind::Comment | TokenKind::Directive)
+        matches!(
+            self.kind,
+            TokenKind::Whitespace | TokenKind::Comment | TokenKind::Directive
+        )
     }
 
     /// Returns the token's text, unquoted if it is a string or quoted name.
@@ -99,31 +109,63 @@ impl Token<'_> {
 
 /// Returns the name of a confusable character, such as a pasted curly quote, and a suggested fix.
 pub(crate) fn describe_confusable(token: &Token<'_>) -> Option<(&'static str, &'static str)> {
-    Some(match token.text.chars().next().filter(|_| token.kind == TokenKind::Unknown)? {
-        '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "Replace it with an ordinary space."),
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' => ("invisible", "Delete it."),
-        '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' => ("a typographic quote", "Use ' for strings and \" for identifiers."),
-        '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "Write - instead."),
-        other if other.is_whitespace() => ("an unusual space", "Replace it with an ordinary space."),
-        _ => return None,
-    })
+    Some(
+        match token
+            .text
+            .chars()
+            .next()
+            .filter(|_| token.kind == TokenKind::Unknown)?
+        {
+            '\u{a0}' | '\u{2007}' | '\u{202f}' => {
+                ("a no-break space", "Replace it with an ordinary space.")
+            }
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' => ("invisible", "Delete it."),
+            '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' => (
+                "a typographic quote",
+                "Use ' for strings and \" for identifiers.",
+            ),
+            '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "Write - instead."),
+            other if other.is_whitespace() => {
+                ("an unusual space", "Replace it with an ordinary space.")
+            }
+            _ => return None,
+        },
+    )
 }
 
 /// All tokens of `text`, with whitespace and comments.
 pub fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
-    tokens_from(text, Span { start: 0, end: 0, line: 1, column: 1 })
+    tokens_from(
+        text,
+        Span {
+            start: 0,
+            end: 0,
+            line: 1,
+            column: 1,
+        },
+    )
 }
 
 /// Tokenizes a fragment that starts at position `origin` in a larger script.
 pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = Token<'_>> {
-    let Span { mut start, mut line, mut column, .. } = origin;
+    let Span {
+        mut start,
+        mut line,
+        mut column,
+        ..
+    } = origin;
     std::iter::from_fn(move || {
         if text.is_empty() {
             return None;
         }
         let (kind, length) = scan(text);
         let (token, rest) = text.split_at(length);
-        let place = Span { start, end: start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX)), line, column };
+        let place = Span {
+            start,
+            end: start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX)),
+            line,
+            column,
+        };
         for character in token.chars() {
             match character {
                 '\n' => (line, column) = (line.saturating_add(1), 1),
@@ -132,7 +174,11 @@ pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = 
             }
         }
         (text, start) = (rest, place.end);
-        Some(Token { kind, text: token, place })
+        Some(Token {
+            kind,
+            text: token,
+            place,
+        })
     })
 }
 
@@ -151,26 +197,53 @@ fn scan_while(bytes: &[u8], from: usize, test: impl Fn(u8) -> bool) -> usize {
 fn scan(text: &str) -> (TokenKind, usize) {
     let bytes = text.as_bytes();
     match bytes {
-        [b' ' | b'\t' | b'\r' | b'\n', ..] => {
-            (TokenKind::Whitespace, scan_while(bytes, 0, |byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n')))
-        }
+        [b' ' | b'\t' | b'\r' | b'\n', ..] => (
+            TokenKind::Whitespace,
+            scan_while(bytes, 0, |byte| {
+                matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
+            }),
+        ),
         [b'-', b'-', rest @ ..] => {
-            let kind = if rest.starts_with(b"@") { TokenKind::Directive } else { TokenKind::Comment };
-            (kind, scan_while(bytes, 2, |byte| !matches!(byte, b'\r' | b'\n')))
+            let kind = if rest.starts_with(b"@") {
+                TokenKind::Directive
+            } else {
+                TokenKind::Comment
+            };
+            (
+                kind,
+                scan_while(bytes, 2, |byte| !matches!(byte, b'\r' | b'\n')),
+            )
         }
-        [b'/', b'*', ..] => text[2..].find("*/").map_or((TokenKind::Unterminated, text.len()), |end| (TokenKind::Comment, end + 4)),
+        [b'/', b'*', ..] => text[2..]
+            .find("*/")
+            .map_or((TokenKind::Unterminated, text.len()), |end| {
+                (TokenKind::Comment, end + 4)
+            }),
         [b'\'', ..] => scan_quoted(bytes, TokenKind::String),
         [b'"' | b'`', ..] => scan_quoted(bytes, TokenKind::QuotedName),
         [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => scan_number(bytes),
-        [b'A'..=b'Z' | b'a'..=b'z' | b'_', ..] => (TokenKind::Word, scan_while(bytes, 0, is_word_byte)),
+        [b'A'..=b'Z' | b'a'..=b'z' | b'_', ..] => {
+            (TokenKind::Word, scan_while(bytes, 0, is_word_byte))
+        }
         [b'$', b'{', b'A'..=b'Z' | b'a'..=b'z' | b'_', ..] => {
             let end = scan_while(bytes, 2, is_word_byte);
-            if bytes.get(end) == Some(&b'}') { (TokenKind::Variable, end + 1) } else { (TokenKind::Unknown, 1) }
+            if bytes.get(end) == Some(&b'}') {
+                (TokenKind::Variable, end + 1)
+            } else {
+                (TokenKind::Unknown, 1)
+            }
         }
-        [b'<' | b'-' | b'=', b'>', ..] | [b'!' | b'<' | b'>' | b':', b'=', ..] | [b'|', b'|', ..] => (TokenKind::Symbol, 2),
+        [b'<' | b'-' | b'=', b'>', ..]
+        | [b'!' | b'<' | b'>' | b':', b'=', ..]
+        | [b'|', b'|', ..] => (TokenKind::Symbol, 2),
         [first, ..] if b"=<>+-*/%()[],.;".contains(first) => (TokenKind::Symbol, 1),
-        _ if text.starts_with(BYTE_ORDER_MARK) => (TokenKind::Whitespace, BYTE_ORDER_MARK.len_utf8()),
-        _ => (TokenKind::Unknown, text.chars().next().map_or(0, char::len_utf8)),
+        _ if text.starts_with(BYTE_ORDER_MARK) => {
+            (TokenKind::Whitespace, BYTE_ORDER_MARK.len_utf8())
+        }
+        _ => (
+            TokenKind::Unknown,
+            text.chars().next().map_or(0, char::len_utf8),
+        ),
     }
 }
 
@@ -195,12 +268,18 @@ fn scan_number(bytes: &[u8]) -> (TokenKind, usize) {
         (kind, end) = (TokenKind::Decimal, digits(end + 1));
     }
     match bytes[end..] {
-        [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => (kind, end) = (TokenKind::Float, digits(end + 2)),
+        [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => {
+            (kind, end) = (TokenKind::Float, digits(end + 2))
+        }
         _ => {}
     }
     // A name may begin with a digit, and the longest match wins.
     let word = scan_while(bytes, 0, is_word_byte);
-    if word > end { (TokenKind::Word, word) } else { (kind, end) }
+    if word > end {
+        (TokenKind::Word, word)
+    } else {
+        (kind, end)
+    }
 }
 
 #[cfg(test)]
@@ -217,16 +296,25 @@ mod tests {
     #[test]
     fn leading_digits_use_the_longest_match() {
         use TokenKind::{Decimal, Float, Integer, Word};
-        for (text, kind) in
-            [("12", Integer), ("1.", Decimal), (".5", Decimal), ("1e5", Float), ("1.E-5", Float), ("1e5x", Word), ("2nd", Word)]
-        {
+        for (text, kind) in [
+            ("12", Integer),
+            ("1.", Decimal),
+            (".5", Decimal),
+            ("1e5", Float),
+            ("1.E-5", Float),
+            ("1e5x", Word),
+            ("2nd", Word),
+        ] {
             assert_eq!(scan(text), (kind, text.len()), "{text}");
         }
     }
 
     #[test]
     fn an_empty_comment_ends_with_its_line() {
-        let words: Vec<_> = tokens("--\nSHOW").filter(|token| !token.is_trivia()).map(|token| (token.text, token.place.line)).collect();
+        let words: Vec<_> = tokens("--\nSHOW")
+            .filter(|token| !token.is_trivia())
+            .map(|token| (token.text, token.place.line))
+            .collect();
         assert_eq!(words, [("SHOW", 2)]);
     }
 

@@ -10,9 +10,20 @@ pub(crate) const CONNECTOR_CLASS: &str = "connector.class";
 
 pub fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    ["passw", "passphrase", "secret", "jaas", "user.info", "token", "credential", "keystore.key", "key.pem", "oauthbearer.config"]
-        .iter()
-        .any(|word| name.contains(word))
+    [
+        "passw",
+        "passphrase",
+        "secret",
+        "jaas",
+        "user.info",
+        "token",
+        "credential",
+        "keystore.key",
+        "key.pem",
+        "oauthbearer.config",
+    ]
+    .iter()
+    .any(|word| name.contains(word))
 }
 
 /// Masks connector config values and any value with a secret-like name. Keeps line numbers.
@@ -20,7 +31,10 @@ pub fn mask_secrets(text: &str) -> String {
     let all: Vec<_> = tokens(text).collect();
     let mut masked = String::with_capacity(text.len());
     for statement in all.split_inclusive(|token| token.is(";")) {
-        let words: Vec<_> = statement.iter().filter(|token| !token.is_trivia()).collect();
+        let words: Vec<_> = statement
+            .iter()
+            .filter(|token| !token.is_trivia())
+            .collect();
         let mut hidden = mark_secret_tokens(&words).into_iter();
         for token in statement {
             if !token.is_trivia() && hidden.next() == Some(true) {
@@ -35,18 +49,30 @@ pub fn mask_secrets(text: &str) -> String {
 }
 
 pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
-    let is_connector = words.iter().any(|word| word.is("CONNECTOR") || word.text.contains(CONNECTOR_CLASS));
-    let config = words.iter().position(|word| word.is("(") || word.is("WITH")).filter(|_| is_connector);
-    let sets = words.first().is_some_and(|first| ["SET", "ALTER", "DEFINE"].iter().any(|word| first.is(word)));
+    let is_connector = words
+        .iter()
+        .any(|word| word.is("CONNECTOR") || word.text.contains(CONNECTOR_CLASS));
+    let config = words
+        .iter()
+        .position(|word| word.is("(") || word.is("WITH"))
+        .filter(|_| is_connector);
+    let sets = words
+        .first()
+        .is_some_and(|first| ["SET", "ALTER", "DEFINE"].iter().any(|word| first.is(word)));
     let is_secret = |index: usize| {
         let word = words[index];
         if word.kind == TokenKind::Symbol || words.get(index + 1).is_some_and(|next| next.is("=")) {
             return false;
         }
-        let key = index.checked_sub(2).filter(|key| words[key + 1].is("=")).map(|key| words[key].unquoted());
+        let key = index
+            .checked_sub(2)
+            .filter(|key| words[key + 1].is("="))
+            .map(|key| words[key].unquoted());
         match config {
             Some(start) => {
-                index > start && !(word.kind != TokenKind::Unterminated && key.is_some_and(|key| key.eq_ignore_ascii_case(CONNECTOR_CLASS)))
+                index > start
+                    && !(word.kind != TokenKind::Unterminated
+                        && key.is_some_and(|key| key.eq_ignore_ascii_case(CONNECTOR_CLASS)))
             }
             None => sets && key.is_some_and(|key| is_secret_name(&key)),
         }

@@ -14,7 +14,11 @@ pub fn quoted(name: &str) -> String {
 
 /// Backquotes the name unless it is an unreserved upper-case word.
 pub fn quoted_if_needed(name: &str) -> String {
-    if is_plain_identifier(name) { name.to_owned() } else { quoted(name) }
+    if is_plain_identifier(name) {
+        name.to_owned()
+    } else {
+        quoted(name)
+    }
 }
 
 /// Which names are printed in backquotes.

@@ -12,8 +12,11 @@ pub const WINDOWSTART: &str = "WINDOWSTART";
 pub const WINDOWEND: &str = "WINDOWEND";
 
 /// The columns that every record has without declaring them.
-pub const PSEUDO_COLUMNS: [(&str, SqlType); 3] =
-    [(ROWTIME, SqlType::BigInt), (ROWPARTITION, SqlType::Integer), (ROWOFFSET, SqlType::BigInt)];
+pub const PSEUDO_COLUMNS: [(&str, SqlType); 3] = [
+    (ROWTIME, SqlType::BigInt),
+    (ROWPARTITION, SqlType::Integer),
+    (ROWOFFSET, SqlType::BigInt),
+];
 
 pub fn is_pseudo_column(name: &str) -> bool {
     matches!(name, ROWTIME | ROWPARTITION | ROWOFFSET)
@@ -46,11 +49,19 @@ pub struct Column {
 
 impl Column {
     pub fn key(name: impl Into<Name>, sql_type: SqlType) -> Self {
-        Self { name: name.into(), sql_type, namespace: Namespace::Key }
+        Self {
+            name: name.into(),
+            sql_type,
+            namespace: Namespace::Key,
+        }
     }
 
     pub fn value(name: impl Into<Name>, sql_type: SqlType) -> Self {
-        Self { name: name.into(), sql_type, namespace: Namespace::Value }
+        Self {
+            name: name.into(),
+            sql_type,
+            namespace: Namespace::Value,
+        }
     }
 
     /// The column as SQL, such as `` `ID` INTEGER KEY ``.
@@ -61,7 +72,11 @@ impl Column {
             Namespace::Headers(None) => " HEADERS".to_owned(),
             Namespace::Headers(Some(key)) => format!(" HEADER('{}')", key.replace('\'', "''")),
         };
-        format!("{} {}{constraint}", quoting.apply(&self.name), self.sql_type.to_sql(quoting))
+        format!(
+            "{} {}{constraint}",
+            quoting.apply(&self.name),
+            self.sql_type.to_sql(quoting)
+        )
     }
 }
 
@@ -83,15 +98,21 @@ impl LogicalSchema {
     }
 
     pub fn key(&self) -> impl Iterator<Item = &Column> + Clone {
-        self.columns.iter().filter(|column| column.namespace == Namespace::Key)
+        self.columns
+            .iter()
+            .filter(|column| column.namespace == Namespace::Key)
     }
 
     pub fn value(&self) -> impl Iterator<Item = &Column> + Clone {
-        self.columns.iter().filter(|column| column.namespace == Namespace::Value)
+        self.columns
+            .iter()
+            .filter(|column| column.namespace == Namespace::Value)
     }
 
     pub fn headers(&self) -> impl Iterator<Item = &Column> + Clone {
-        self.columns.iter().filter(|column| matches!(column.namespace, Namespace::Headers(_)))
+        self.columns
+            .iter()
+            .filter(|column| matches!(column.namespace, Namespace::Headers(_)))
     }
 
     /// The first column of this name, in any namespace.
@@ -101,17 +122,25 @@ impl LogicalSchema {
 
     /// Finds a key column by name, along with its index in the key.
     pub fn find_key(&self, name: &str) -> Option<(usize, &Column)> {
-        self.key().enumerate().find(|(_, column)| &*column.name == name)
+        self.key()
+            .enumerate()
+            .find(|(_, column)| &*column.name == name)
     }
 
     /// Finds a value column by name, along with its index in the value.
     pub fn find_value(&self, name: &str) -> Option<(usize, &Column)> {
-        self.value().enumerate().find(|(_, column)| &*column.name == name)
+        self.value()
+            .enumerate()
+            .find(|(_, column)| &*column.name == name)
     }
 
     /// Formats the columns as a comma-separated SQL list.
     pub fn to_sql(&self, quoting: Quoting) -> String {
-        self.columns.iter().map(|column| column.to_sql(quoting)).collect::<Vec<_>>().join(", ")
+        self.columns
+            .iter()
+            .map(|column| column.to_sql(quoting))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use crate::ast::Statement;
 use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::{Token, TokenKind, is_reserved, tokens};
-use crate::parser::{Grammar, MAX_STATEMENT_BYTES, TypeRegistry, check_syntax_at, parse_at, too_long_error, undefined_variable};
+use crate::parser::{
+    Grammar, MAX_STATEMENT_BYTES, TypeRegistry, check_syntax_at, parse_at, too_long_error,
+    undefined_variable,
+};
 
 /// The text of one statement of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,33 +46,65 @@ impl StatementText<'_> {
 /// Splits a script into its non-empty statements.
 pub fn split(script: &str) -> Vec<StatementText<'_>> {
     let (mut pieces, mut directives, mut open) = (Vec::new(), Vec::new(), None::<Span>);
-    let text_of = |place: Span| script.get(place.start as usize..place.end as usize).unwrap_or_default();
+    let text_of = |place: Span| {
+        script
+            .get(place.start as usize..place.end as usize)
+            .unwrap_or_default()
+    };
     for token in tokens(script) {
         if token.kind == TokenKind::Directive {
-            let (name, value) = token.text[3..].split_once(':').unwrap_or((&token.text[3..], ""));
-            directives.push(Directive { name: name.trim().to_lowercase(), value: value.trim().to_owned(), place: token.place });
+            let (name, value) = token.text[3..]
+                .split_once(':')
+                .unwrap_or((&token.text[3..], ""));
+            directives.push(Directive {
+                name: name.trim().to_lowercase(),
+                value: value.trim().to_owned(),
+                place: token.place,
+            });
         } else if token.is(";") {
             if let Some(place) = open.take().map(|place| place.through(token.place)) {
-                pieces.push(StatementText { text: text_of(place), place, directives: std::mem::take(&mut directives), terminated: true });
+                pieces.push(StatementText {
+                    text: text_of(place),
+                    place,
+                    directives: std::mem::take(&mut directives),
+                    terminated: true,
+                });
             }
         } else if !token.is_trivia() {
             open = Some(open.unwrap_or(token.place).through(token.place));
         }
     }
-    if let Some(place) = open.or_else(|| directives.last().map(|last| Span { start: last.place.end, ..last.place })) {
-        pieces.push(StatementText { text: text_of(place), place, directives, terminated: false });
+    if let Some(place) = open.or_else(|| {
+        directives.last().map(|last| Span {
+            start: last.place.end,
+            ..last.place
+        })
+    }) {
+        pieces.push(StatementText {
+            text: text_of(place),
+            place,
+            directives,
+            terminated: false,
+        });
     }
     pieces
 }
 
 /// Parses a whole script with the server grammar.
 pub fn parse(script: &str, types: &dyn TypeRegistry) -> SqlResult<Vec<Statement>> {
-    split(script).iter().filter(|piece| !piece.text.is_empty()).map(|piece| piece.parse(types, Grammar::Server)).collect()
+    split(script)
+        .iter()
+        .filter(|piece| !piece.text.is_empty())
+        .map(|piece| piece.parse(types, Grammar::Server))
+        .collect()
 }
 
 /// Whether the text ends with a semicolon outside quotes and comments.
 pub fn is_complete(text: &str) -> bool {
-    tokens(text).filter(|token| !token.is_trivia()).last().is_some_and(|last| last.is(";"))
+    tokens(text)
+        .filter(|token| !token.is_trivia())
+        .last()
+        .is_some_and(|last| last.is(";"))
 }
 
 /// A session's variables. Names are case-insensitive.
@@ -92,7 +127,9 @@ impl Variables {
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(&name.to_lowercase()).map(|(_, value)| value.as_str())
+        self.0
+            .get(&name.to_lowercase())
+            .map(|(_, value)| value.as_str())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -101,7 +138,9 @@ impl Variables {
 
     /// Names and values, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.values().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.0
+            .values()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 }
 
@@ -116,7 +155,8 @@ pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
         match token.kind {
             TokenKind::Variable => {
                 let value = variables.get(&token.text[2..token.text.len() - 1]);
-                let value = value.ok_or_else(|| SqlError::new(undefined_variable(token)).at(token.place))?;
+                let value = value
+                    .ok_or_else(|| SqlError::new(undefined_variable(token)).at(token.place))?;
                 // Two hyphens would begin a comment.
                 if value.starts_with('-') && result.ends_with('-') {
                     result.push(' ');
@@ -134,28 +174,48 @@ pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
 }
 
 fn as_one_token(value: &str, variable: Token<'_>) -> SqlResult<String> {
-    if let Some(inner) = value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
-        return Ok(format!("'{}'", inner.replace("''", "'").replace('\'', "''")));
+    if let Some(inner) = value
+        .strip_prefix('\'')
+        .and_then(|rest| rest.strip_suffix('\''))
+    {
+        return Ok(format!(
+            "'{}'",
+            inner.replace("''", "'").replace('\'', "''")
+        ));
     }
     let unsigned = value.strip_prefix('-').unwrap_or(value);
-    let fits = tokens(unsigned).next().filter(|token| token.text == unsigned).is_some_and(|token| match token.kind {
-        TokenKind::Integer | TokenKind::Decimal | TokenKind::Float => true,
-        TokenKind::QuotedName => unsigned == value,
-        TokenKind::Word => unsigned == value && (!is_reserved(value) || token.is("TRUE") || token.is("FALSE")),
-        _ => false,
-    });
+    let fits = tokens(unsigned)
+        .next()
+        .filter(|token| token.text == unsigned)
+        .is_some_and(|token| match token.kind {
+            TokenKind::Integer | TokenKind::Decimal | TokenKind::Float => true,
+            TokenKind::QuotedName => unsigned == value,
+            TokenKind::Word => {
+                unsigned == value && (!is_reserved(value) || token.is("TRUE") || token.is("FALSE"))
+            }
+            _ => false,
+        });
     if fits {
         return Ok(value.to_owned());
     }
-    let rule = "must be a name that is not reserved, a number, TRUE, FALSE or a string in single quotes";
-    Err(SqlError::new(format!("Illegal argument at {}. Outside a string, the value of {} {rule}.", variable.place, variable.text))
-        .at(variable.place))
+    let rule =
+        "must be a name that is not reserved, a number, TRUE, FALSE or a string in single quotes";
+    Err(SqlError::new(format!(
+        "Illegal argument at {}. Outside a string, the value of {} {rule}.",
+        variable.place, variable.text
+    ))
+    .at(variable.place))
 }
 
 /// Appends a string literal with the defined variables filled in. `$${` stands for `${`.
 fn substitute_in_string(mut rest: &str, variables: &Variables, result: &mut String) {
-    while let Some((before, after)) = rest.split_once("${").filter(|_| result.len() <= MAX_STATEMENT_BYTES) {
-        let length = after.find(['}', '$']).filter(|length| after[*length..].starts_with('}'));
+    while let Some((before, after)) = rest
+        .split_once("${")
+        .filter(|_| result.len() <= MAX_STATEMENT_BYTES)
+    {
+        let length = after
+            .find(['}', '$'])
+            .filter(|length| after[*length..].starts_with('}'));
         let found = length.and_then(|length| Some((variables.get(&after[..length])?, length)));
         match (before.strip_suffix('$'), found) {
             (None, Some((value, length))) => {

@@ -35,7 +35,10 @@ pub struct Field {
 
 impl Field {
     pub fn new(name: impl Into<Name>, sql_type: SqlType) -> Self {
-        Self { name: name.into(), sql_type }
+        Self {
+            name: name.into(),
+            sql_type,
+        }
     }
 }
 
@@ -51,7 +54,10 @@ impl SqlType {
         } else if precision > i64::from(MAX_PRECISION) {
             format!("DECIMAL precision must be <= {MAX_PRECISION}: DECIMAL({precision},{scale})")
         } else {
-            return Ok(Self::Decimal { precision: precision as u32, scale: scale as u32 });
+            return Ok(Self::Decimal {
+                precision: precision as u32,
+                scale: scale as u32,
+            });
         };
         Err(SqlError::new(problem))
     }
@@ -70,7 +76,9 @@ impl SqlType {
         let mut seen = std::collections::HashMap::new();
         for field in fields.iter() {
             if let Some(first) = seen.insert(&field.name, field) {
-                return Err(SqlError::new(format!("Duplicate field names found in STRUCT: '{first}' and '{field}'")));
+                return Err(SqlError::new(format!(
+                    "Duplicate field names found in STRUCT: '{first}' and '{field}'"
+                )));
             }
         }
         Ok(Self::Struct(fields))
@@ -113,7 +121,10 @@ impl SqlType {
 
     /// Whether this is INTEGER, BIGINT, DECIMAL or DOUBLE.
     pub fn is_number(&self) -> bool {
-        matches!(self, Self::Integer | Self::BigInt | Self::Decimal { .. } | Self::Double)
+        matches!(
+            self,
+            Self::Integer | Self::BigInt | Self::Decimal { .. } | Self::Double
+        )
     }
 
     /// Whether this is DATE, TIME or TIMESTAMP.
@@ -123,8 +134,13 @@ impl SqlType {
 
     /// The position and the type of a STRUCT's field.
     pub fn field(&self, name: &str) -> Option<(usize, &SqlType)> {
-        let Self::Struct(fields) = self else { return None };
-        fields.iter().position(|field| &*field.name == name).map(|index| (index, &fields[index].sql_type))
+        let Self::Struct(fields) = self else {
+            return None;
+        };
+        fields
+            .iter()
+            .position(|field| &*field.name == name)
+            .map(|index| (index, &fields[index].sql_type))
     }
 
     /// Whether this type or any nested type matches the predicate.
@@ -143,7 +159,11 @@ impl SqlType {
         1 + match self {
             Self::Array(item) => item.depth(),
             Self::Map(key, value) => key.depth().max(value.depth()),
-            Self::Struct(fields) => fields.iter().map(|field| field.sql_type.depth()).max().unwrap_or(0),
+            Self::Struct(fields) => fields
+                .iter()
+                .map(|field| field.sql_type.depth())
+                .max()
+                .unwrap_or(0),
             _ => 0,
         }
     }
@@ -153,11 +173,21 @@ impl SqlType {
         match self {
             Self::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
             Self::Array(item) => format!("ARRAY<{}>", item.to_sql(quoting)),
-            Self::Map(key, value) => format!("MAP<{}, {}>", key.to_sql(quoting), value.to_sql(quoting)),
+            Self::Map(key, value) => {
+                format!("MAP<{}, {}>", key.to_sql(quoting), value.to_sql(quoting))
+            }
             Self::Struct(fields) if fields.is_empty() => "STRUCT< >".to_owned(),
             Self::Struct(fields) => {
-                let fields: Vec<_> =
-                    fields.iter().map(|field| format!("{} {}", quoting.apply(&field.name), field.sql_type.to_sql(quoting))).collect();
+                let fields: Vec<_> = fields
+                    .iter()
+                    .map(|field| {
+                        format!(
+                            "{} {}",
+                            quoting.apply(&field.name),
+                            field.sql_type.to_sql(quoting)
+                        )
+                    })
+                    .collect();
                 format!("STRUCT<{}>", fields.join(", "))
             }
             other => other.base_name().to_owned(),

@@ -58,7 +58,11 @@ impl Value {
     }
 
     pub fn as_bool(&self) -> Option<bool> {
-        if let Self::Boolean(value) = self { Some(*value) } else { None }
+        if let Self::Boolean(value) = self {
+            Some(*value)
+        } else {
+            None
+        }
     }
 
     pub fn as_i64(&self) -> Option<i64> {
@@ -70,12 +74,20 @@ impl Value {
     }
 
     pub fn as_str(&self) -> Option<&str> {
-        if let Self::String(text) = self { Some(text) } else { None }
+        if let Self::String(text) = self {
+            Some(text)
+        } else {
+            None
+        }
     }
 }
 
 fn canonical_bits(value: f64) -> u64 {
-    if value.is_nan() { f64::NAN.to_bits() } else { value.to_bits() }
+    if value.is_nan() {
+        f64::NAN.to_bits()
+    } else {
+        value.to_bits()
+    }
 }
 
 impl PartialEq for Value {
@@ -83,10 +95,14 @@ impl PartialEq for Value {
         match (self, other) {
             (Self::Null, Self::Null) => true,
             (Self::Boolean(a), Self::Boolean(b)) => a == b,
-            (Self::Integer(a), Self::Integer(b)) | (Self::Date(a), Self::Date(b)) | (Self::Time(a), Self::Time(b)) => a == b,
+            (Self::Integer(a), Self::Integer(b))
+            | (Self::Date(a), Self::Date(b))
+            | (Self::Time(a), Self::Time(b)) => a == b,
             (Self::BigInt(a), Self::BigInt(b)) | (Self::Timestamp(a), Self::Timestamp(b)) => a == b,
             (Self::Double(a), Self::Double(b)) => canonical_bits(*a) == canonical_bits(*b),
-            (Self::Decimal(a), Self::Decimal(b)) => a.as_bigint_and_scale() == b.as_bigint_and_scale(),
+            (Self::Decimal(a), Self::Decimal(b)) => {
+                a.as_bigint_and_scale() == b.as_bigint_and_scale()
+            }
             (Self::String(a), Self::String(b)) => a == b,
             (Self::Bytes(a), Self::Bytes(b)) => a == b,
             (Self::Array(a), Self::Array(b)) | (Self::Struct(a), Self::Struct(b)) => a == b,
@@ -118,7 +134,11 @@ impl Hash for Value {
                     Hash::hash(&entry, &mut hasher);
                     hasher.finish()
                 };
-                entries.iter().map(hash_of).fold(0, u64::wrapping_add).hash(state);
+                entries
+                    .iter()
+                    .map(hash_of)
+                    .fold(0, u64::wrapping_add)
+                    .hash(state);
             }
         }
     }

@@ -41,7 +41,13 @@ pub(crate) struct ApiError {
 
 impl ApiError {
     pub(crate) fn new(code: u32, message: impl Display) -> ApiError {
-        ApiError { code, message: message.to_string(), statement: None, place: None, entities: Vec::new() }
+        ApiError {
+            code,
+            message: message.to_string(),
+            statement: None,
+            place: None,
+            entities: Vec::new(),
+        }
     }
 
     pub(crate) fn from_status(status: StatusCode, message: impl Display) -> ApiError {
@@ -58,11 +64,24 @@ impl ApiError {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let ApiError { code, message, statement, place, entities } = self;
-        let Some(statement) = statement else { return json!({ "@type": "generic_error", "error_code": code, "message": message }) };
-        let mut error =
-            json!({ "@type": "statement_error", "error_code": code, "message": message, "statementText": statement, "entities": entities });
-        if let Some(Span { start, end, line, column }) = place {
+        let ApiError {
+            code,
+            message,
+            statement,
+            place,
+            entities,
+        } = self;
+        let Some(statement) = statement else {
+            return json!({ "@type": "generic_error", "error_code": code, "message": message });
+        };
+        let mut error = json!({ "@type": "statement_error", "error_code": code, "message": message, "statementText": statement, "entities": entities });
+        if let Some(Span {
+            start,
+            end,
+            line,
+            column,
+        }) = place
+        {
             error["place"] = json!({ "start": start, "end": end, "line": line, "column": column });
         }
         error
@@ -70,7 +89,9 @@ impl ApiError {
 
     pub(crate) fn into_response(self) -> Response<Bytes> {
         let mut response = json_response(&self.to_json());
-        let status = u16::try_from(self.code / 100).ok().and_then(|status| StatusCode::from_u16(status).ok());
+        let status = u16::try_from(self.code / 100)
+            .ok()
+            .and_then(|status| StatusCode::from_u16(status).ok());
         *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         response
     }
@@ -84,13 +105,18 @@ impl From<Denied> for ApiError {
 
 impl From<SqlError> for ApiError {
     fn from(SqlError { message, place }: SqlError) -> ApiError {
-        ApiError { place, ..ApiError::new(BAD_STATEMENT, message) }
+        ApiError {
+            place,
+            ..ApiError::new(BAD_STATEMENT, message)
+        }
     }
 }
 
 pub(crate) fn response(content_type: &'static str, body: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = Response::new(body.into());
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
@@ -99,11 +125,18 @@ pub(crate) fn json_response(body: &Value) -> Response<Bytes> {
 }
 
 /// Runs `work` on the blocking thread pool, for engine calls that do broker or registry I/O.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::new(SERVER_ERROR, "Internal Server Error")))
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|_| Err(ApiError::new(SERVER_ERROR, "Internal Server Error")))
 }
 
 /// A retriable pull query error.
 pub(crate) fn unavailable(cause: impl Display) -> ApiError {
-    ApiError::new(NOT_READY, format!("Unable to execute pull query: {cause}. Try again in a moment."))
+    ApiError::new(
+        NOT_READY,
+        format!("Unable to execute pull query: {cause}. Try again in a moment."),
+    )
 }

@@ -19,9 +19,14 @@ async fn poll_until_ok<F: Future<Output = Result<Option<String>>>>(
     wait: Option<Interval>,
     objection: impl Fn() -> F,
 ) -> Result<()> {
-    let wait = wait.map_or(node.config.assert_timeout, |wait| Duration::from_millis(wait.millis().unsigned_abs()));
+    let wait = wait.map_or(node.config.assert_timeout, |wait| {
+        Duration::from_millis(wait.millis().unsigned_abs())
+    });
     if wait > MAX_WAIT {
-        return Err(ApiError::new(BAD_STATEMENT, "The TIMEOUT of an assertion may be 10 MINUTES at most."));
+        return Err(ApiError::new(
+            BAD_STATEMENT,
+            "The TIMEOUT of an assertion may be 10 MINUTES at most.",
+        ));
     }
     let deadline = Instant::now() + wait;
     while let Some(objection) = objection().await? {
@@ -33,24 +38,55 @@ async fn poll_until_ok<F: Future<Output = Result<Option<String>>>>(
     Ok(())
 }
 
-pub(crate) async fn assert_topic(node: &Node, topic: &str, exists: bool, properties: &Properties, wait: Option<Interval>) -> Result<Value> {
-    if let Some(other) = properties.0.iter().find(|it| !matches!(&*it.name, "PARTITIONS" | "REPLICAS") || it.value.as_i64().is_none()) {
+pub(crate) async fn assert_topic(
+    node: &Node,
+    topic: &str,
+    exists: bool,
+    properties: &Properties,
+    wait: Option<Interval>,
+) -> Result<Value> {
+    if let Some(other) = properties
+        .0
+        .iter()
+        .find(|it| !matches!(&*it.name, "PARTITIONS" | "REPLICAS") || it.value.as_i64().is_none())
+    {
         return Err(ApiError::new(
             BAD_STATEMENT,
-            format!("Cannot assert {}: only PARTITIONS and REPLICAS, each with a whole number.", other.name),
+            format!(
+                "Cannot assert {}: only PARTITIONS and REPLICAS, each with a whole number.",
+                other.name
+            ),
         ));
     }
     let objection = || async {
-        let found = match node.kafka.describe(topic).await.map_err(|error| ApiError::new(SERVER_ERROR, error))? {
+        let found = match node
+            .kafka
+            .describe(topic)
+            .await
+            .map_err(|error| ApiError::new(SERVER_ERROR, error))?
+        {
             Some(_) if !exists => return Ok(Some(format!("Topic {topic} exists"))),
             None => return Ok(exists.then(|| format!("Topic {topic} does not exist"))),
             Some(found) => found.partitions,
         };
-        let actual = [("PARTITIONS", found.len()), ("REPLICAS", found.first().map_or(0, |partition| partition.replicas.len()))];
+        let actual = [
+            ("PARTITIONS", found.len()),
+            (
+                "REPLICAS",
+                found
+                    .first()
+                    .map_or(0, |partition| partition.replicas.len()),
+            ),
+        ];
         Ok(actual.into_iter().find_map(|(name, actual)| {
-            let expected = properties.get(name)?.value.as_i64().filter(|expected| *expected != actual as i64)?;
+            let expected = properties
+                .get(name)?
+                .value
+                .as_i64()
+                .filter(|expected| *expected != actual as i64)?;
             Some(format!(
-                "Mismatched configuration for topic {topic}: For config {}, expected {expected} got {actual}",
+                "Mismatched configuration for topic {topic}: For config {}, expected {expected} \
+                 got {actual}",
                 name.to_lowercase()
             ))
         }))
@@ -67,19 +103,33 @@ pub(crate) async fn assert_schema(
     exists: bool,
     wait: Option<Interval>,
 ) -> Result<Value> {
-    let registry =
-        node.registry_of(caller)?.ok_or_else(|| ApiError::new(BAD_STATEMENT, "ASSERT SCHEMA needs ksql.schema.registry.url."))?;
-    let named =
-        subject.iter().map(|subject| format!(" subject name {subject}")).chain(id.map(|id| format!(" id {id}"))).collect::<String>();
+    let registry = node.registry_of(caller)?.ok_or_else(|| {
+        ApiError::new(
+            BAD_STATEMENT,
+            "ASSERT SCHEMA needs ksql.schema.registry.url.",
+        )
+    })?;
+    let named = subject
+        .iter()
+        .map(|subject| format!(" subject name {subject}"))
+        .chain(id.map(|id| format!(" id {id}")))
+        .collect::<String>();
     let objection = || {
         let (registry, subject) = (registry.clone(), subject.clone());
-        let objection = format!("Schema with{named} {}", if exists { "does not exist" } else { "exists" });
+        let objection = format!(
+            "Schema with{named} {}",
+            if exists { "does not exist" } else { "exists" }
+        );
         blocking(move || {
             let found = match id {
                 Some(id) => registry.schema(SchemaId::Id(id), subject.as_deref()),
                 None => registry.latest(&subject.unwrap_or_default()),
             };
-            Ok((found.map_err(|error| ApiError::new(SERVER_ERROR, error))?.is_some() != exists).then_some(objection))
+            Ok((found
+                .map_err(|error| ApiError::new(SERVER_ERROR, error))?
+                .is_some()
+                != exists)
+                .then_some(objection))
         })
     };
     poll_until_ok(node, wait, objection).await?;

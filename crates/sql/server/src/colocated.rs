@@ -6,7 +6,8 @@ use ottla_sql::Properties;
 use ottla_wire::common::errors::one_line;
 
 use crate::config::{
-    CONNECT_URL, DEFAULT_PORT, ENV_PREFIX, InheritedSecurity, JAVA_OPTIONS, REGISTRY, REGISTRY_USER, STREAMS_PREFIX, prefixed,
+    CONNECT_URL, DEFAULT_PORT, ENV_PREFIX, InheritedSecurity, JAVA_OPTIONS, REGISTRY,
+    REGISTRY_USER, STREAMS_PREFIX, prefixed,
 };
 use crate::layers::{java_properties, overlay};
 use crate::server::Server;
@@ -30,23 +31,53 @@ fn start_boxed(context: ServiceContext) -> Pending<'static, Result<RunningServic
 }
 
 /// Builds the server's properties from the broker context and the user's (`given`).
-fn properties(context: &ServiceContext, given: Properties) -> anyhow::Result<(Properties, InheritedSecurity)> {
+fn properties(
+    context: &ServiceContext,
+    given: Properties,
+) -> anyhow::Result<(Properties, InheritedSecurity)> {
     let registry_url = format!("{REGISTRY}url");
     let mut all = Properties::from([
-        ("bootstrap.servers".to_owned(), context.bootstrap_servers.clone()),
+        (
+            "bootstrap.servers".to_owned(),
+            context.bootstrap_servers.clone(),
+        ),
         ("listeners".to_owned(), context.listener()),
-        (registry_url.clone(), context.sibling("schema-registry").unwrap_or_default()),
-        (CONNECT_URL.to_owned(), context.sibling("connect").unwrap_or_default()),
+        (
+            registry_url.clone(),
+            context.sibling("schema-registry").unwrap_or_default(),
+        ),
+        (
+            CONNECT_URL.to_owned(),
+            context.sibling("connect").unwrap_or_default(),
+        ),
     ]);
-    let mut lent = InheritedSecurity { users: context.users()?, ..InheritedSecurity::default() };
+    let mut lent = InheritedSecurity {
+        users: context.users()?,
+        ..InheritedSecurity::default()
+    };
     if let Some(security) = context.security.clone() {
-        let trust: Properties = security.client.clone().into_iter().filter(|(key, _)| key.starts_with("ssl.truststore.")).collect();
-        all.extend(prefixed(STREAMS_PREFIX, security.client).into_iter().chain(prefixed("listener.name.https.", security.tls)));
+        let trust: Properties = security
+            .client
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| key.starts_with("ssl.truststore."))
+            .collect();
+        all.extend(
+            prefixed(STREAMS_PREFIX, security.client)
+                .into_iter()
+                .chain(prefixed("listener.name.https.", security.tls)),
+        );
         // Send cluster passwords only to co-located services, never to user-configured URLs.
         if !given.contains_key(&registry_url) {
             all.extend(prefixed(REGISTRY, trust.clone()));
-            all.insert(format!("{REGISTRY}basic.auth.credentials.source"), "USER_INFO".to_owned());
-            all.insert(REGISTRY_USER.to_owned(), format!("{}:{}", security.user, security.password.expose()));
+            all.insert(
+                format!("{REGISTRY}basic.auth.credentials.source"),
+                "USER_INFO".to_owned(),
+            );
+            all.insert(
+                REGISTRY_USER.to_owned(),
+                format!("{}:{}", security.user, security.password.expose()),
+            );
             lent.has_registry_login = !given.contains_key(REGISTRY_USER);
         }
         lent.has_own_connect = !given.contains_key(CONNECT_URL);
@@ -67,12 +98,21 @@ async fn start(context: ServiceContext) -> Result<RunningService, String> {
         properties(&context, given)
     };
     let (all, lent) = read().map_err(|error| one_line(&error))?;
-    let server = Server::start_with(all, lent).await.map_err(|error| match error.port_in_use {
-        Some(_) => format!("{error}; choose another with --with sql=PORT"),
-        None => error.message,
-    })?;
-    let ready = ReadyInfo { line: server.ready_line(), url: server.url().to_owned(), ..ReadyInfo::default() };
-    Ok(RunningService::until_stopped(ready, Box::pin(server.stop())))
+    let server = Server::start_with(all, lent)
+        .await
+        .map_err(|error| match error.port_in_use {
+            Some(_) => format!("{error}; choose another with --with sql=PORT"),
+            None => error.message,
+        })?;
+    let ready = ReadyInfo {
+        line: server.ready_line(),
+        url: server.url().to_owned(),
+        ..ReadyInfo::default()
+    };
+    Ok(RunningService::until_stopped(
+        ready,
+        Box::pin(server.stop()),
+    ))
 }
 
 #[cfg(test)]
@@ -86,11 +126,35 @@ mod tests {
     fn the_administrators_password_goes_only_to_the_registry_of_the_same_node() {
         let logins = |named: &[&str]| {
             let [client, tls, rules] = Default::default();
-            let security = Security { client, tls, rules, user: "admin".to_owned(), password: Secret::new("hunter2") };
-            let context = ServiceContext { security: Some(security), ..ServiceContext::default() };
-            let given = named.iter().map(|key| ((*key).to_owned(), "http://other.example".to_owned())).collect();
-            properties(&context, given).unwrap().0.values().filter(|value| value.contains("hunter2")).count()
+            let security = Security {
+                client,
+                tls,
+                rules,
+                user: "admin".to_owned(),
+                password: Secret::new("hunter2"),
+            };
+            let context = ServiceContext {
+                security: Some(security),
+                ..ServiceContext::default()
+            };
+            let given = named
+                .iter()
+                .map(|key| ((*key).to_owned(), "http://other.example".to_owned()))
+                .collect();
+            properties(&context, given)
+                .unwrap()
+                .0
+                .values()
+                .filter(|value| value.contains("hunter2"))
+                .count()
         };
-        assert_eq!([logins(&[]), logins(&[CONNECT_URL]), logins(&["ksql.schema.registry.url"])], [1, 1, 0]);
+        assert_eq!(
+            [
+                logins(&[]),
+                logins(&[CONNECT_URL]),
+                logins(&["ksql.schema.registry.url"])
+            ],
+            [1, 1, 0]
+        );
     }
 }

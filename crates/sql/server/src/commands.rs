@@ -50,31 +50,56 @@ pub(crate) struct CommandTopic {
 
 impl CommandTopic {
     /// Finds or creates the topic, and reads it to its end.
-    pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(CommandTopic, ReadPosition)> {
+    pub(crate) async fn load(
+        kafka: &Kafka,
+        config: &Config,
+        engine: Engine,
+    ) -> anyhow::Result<(CommandTopic, ReadPosition)> {
         let name = config.command_topic();
         let cannot_open = || format!("cannot open the command topic {name}");
         // Check before reading the topic, so a concurrently started query does not look orphaned.
-        let leftover = find_orphaned_resource(kafka, config).await.with_context(cannot_open)?;
+        let leftover = find_orphaned_resource(kafka, config)
+            .await
+            .with_context(cannot_open)?;
         let was_deleted = |leftover| {
             let prefix = config.query_prefix();
             anyhow!(
-                "the command topic {name} is gone or empty, but {leftover} remains from earlier queries, and new queries would \
-                 inherit that state; restore the topic, choose another ksql.service.id, or delete the groups and topics that begin \
-                 with {prefix}"
+                "the command topic {name} is gone or empty, but {leftover} remains from earlier \
+                 queries, and new queries would inherit that state; restore the topic, choose \
+                 another ksql.service.id, or delete the groups and topics that begin with {prefix}"
             )
         };
-        if kafka.describe(&name).await.with_context(cannot_open)?.is_none() {
+        if kafka
+            .describe(&name)
+            .await
+            .with_context(cannot_open)?
+            .is_none()
+        {
             if let Some(leftover) = leftover {
                 return Err(was_deleted(leftover));
             }
             create(kafka, config).await.with_context(cannot_open)?;
         }
-        let topic =
-            CompactedTopic::open(kafka.cluster(), NewTopic { name: name.clone(), ..Default::default() }).await.with_context(cannot_open)?;
+        let topic = CompactedTopic::open(
+            kafka.cluster(),
+            NewTopic {
+                name: name.clone(),
+                ..Default::default()
+            },
+        )
+        .await
+        .with_context(cannot_open)?;
         if topic.partitions != 1 {
-            bail!("the command topic {name} has {} partitions, and must have one; choose another ksql.service.id", topic.partitions);
+            bail!(
+                "the command topic {name} has {} partitions, and must have one; choose another \
+                 ksql.service.id",
+                topic.partitions
+            );
         }
-        let (producer, ledger) = (kafka.producer(config.command_timeout)?, Mutex::new(Ledger::new(engine)));
+        let (producer, ledger) = (
+            kafka.producer(config.command_timeout)?,
+            Mutex::new(Ledger::new(engine)),
+        );
         let commands = CommandTopic {
             topic,
             producer,
@@ -88,13 +113,16 @@ impl CommandTopic {
         while !position.is_at_end() {
             match commands.read(&mut position, Duration::ZERO).await {
                 Ok(()) => attempts = kafka.cluster().attempts("reading"),
-                Err(ReadError::Unavailable(error)) => attempts.pause(error).await.with_context(cannot_open)?,
+                Err(ReadError::Unavailable(error)) => {
+                    attempts.pause(error).await.with_context(cannot_open)?
+                }
                 Err(broken) => bail!("the command topic {name} {broken}"),
             }
         }
         if position.start() > 0 {
             bail!(
-                "the command topic {name} has lost the statements before offset {}; restore it, or choose another ksql.service.id",
+                "the command topic {name} has lost the statements before offset {}; restore it, or \
+                 choose another ksql.service.id",
                 position.start()
             );
         }
@@ -105,7 +133,9 @@ impl CommandTopic {
             return Err(was_deleted(leftover));
         }
         check_retention(kafka, &name).await?;
-        commands.progress.send_modify(|progress| progress.offset = position.offset());
+        commands
+            .progress
+            .send_modify(|progress| progress.offset = position.offset());
         Ok((commands, position))
     }
 
@@ -121,17 +151,28 @@ impl CommandTopic {
         self.ledger.lock()
     }
 
-    async fn read(&self, position: &mut ReadPosition, wait: Duration) -> std::result::Result<(), ReadError> {
+    async fn read(
+        &self,
+        position: &mut ReadPosition,
+        wait: Duration,
+    ) -> std::result::Result<(), ReadError> {
         let (mut taken, strays) = (Ok(()), self.ledger().strays);
         let mut take = |_: &BatchHeader, records: &[Record]| {
             if taken.is_ok() {
-                let take = |record: &Record| self.ledger().take(record.offset, record.value.as_deref().unwrap_or_default());
+                let take = |record: &Record| {
+                    self.ledger()
+                        .take(record.offset, record.value.as_deref().unwrap_or_default())
+                };
                 taken = run_blocking(|| records.iter().try_for_each(take));
             }
         };
         self.topic.read(position, wait, &mut take).await?;
         if let count @ 1.. = self.ledger().strays - strays {
-            warn!("Skipped {count} records of the command topic {} that are not statements; only servers should write to it", self.name());
+            warn!(
+                "Skipped {count} records of the command topic {} that are not statements; only \
+                 servers should write to it",
+                self.name()
+            );
         }
         taken.map_err(ReadError::Broken)
     }
@@ -141,28 +182,62 @@ impl CommandTopic {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {
             let counted = self.ledger().counted;
-            let read = self.read(&mut position, if failures == 0 { FETCH_MAX_WAIT } else { Duration::ZERO }).await;
+            let read = self
+                .read(
+                    &mut position,
+                    if failures == 0 {
+                        FETCH_MAX_WAIT
+                    } else {
+                        Duration::ZERO
+                    },
+                )
+                .await;
             if self.ledger().counted != counted {
                 changed(&self.ledger());
             }
             let (trouble, is_broken) = match read {
-                Ok(()) if position.start() > 0 => (Some(format!("The command topic {name} has lost its first statements")), true),
+                Ok(()) if position.start() > 0 => (
+                    Some(format!(
+                        "The command topic {name} has lost its first statements"
+                    )),
+                    true,
+                ),
                 Ok(()) => (None, false),
-                Err(ReadError::Unavailable(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                    (Some(format!("The command topic {name} does not exist any more")), false)
+                Err(ReadError::Unavailable(error))
+                    if error.is(ErrorCode::UnknownTopicOrPartition) =>
+                {
+                    (
+                        Some(format!("The command topic {name} does not exist any more")),
+                        false,
+                    )
                 }
-                Err(ReadError::Unavailable(error)) => (Some(format!("Cannot read the command topic {name}: {error}")), false),
+                Err(ReadError::Unavailable(error)) => (
+                    Some(format!("Cannot read the command topic {name}: {error}")),
+                    false,
+                ),
                 Err(broken) => (Some(format!("The command topic {name} {broken}")), true),
             };
             match &trouble {
-                Some(trouble) if is_broken => error!("{trouble}. Queries keep running, but this server accepts no more changes"),
+                Some(trouble) if is_broken => error!(
+                    "{trouble}. Queries keep running, but this server accepts no more changes"
+                ),
                 // Warn on the second failure: the first is often just a leader change.
-                Some(trouble) if failures == 2 && !self.ledger().is_terminated => warn!("{trouble}"),
+                Some(trouble) if failures == 2 && !self.ledger().is_terminated => {
+                    warn!("{trouble}")
+                }
                 None if failures > 2 => info!("Resumed reading the command topic {name}"),
                 _ => {}
             }
-            failures = if trouble.is_some() { failures.saturating_add(1) } else { 0 };
-            self.progress.send_replace(Progress { offset: position.offset(), trouble, is_broken });
+            failures = if trouble.is_some() {
+                failures.saturating_add(1)
+            } else {
+                0
+            };
+            self.progress.send_replace(Progress {
+                offset: position.offset(),
+                trouble,
+                is_broken,
+            });
             if is_broken {
                 return;
             }
@@ -175,13 +250,24 @@ impl CommandTopic {
     /// Waits until the reader has passed the record at `offset`.
     pub(crate) async fn await_offset(&self, offset: i64) -> Result<()> {
         let mut progress = self.progress.subscribe();
-        let _ = timeout(self.timeout, progress.wait_for(|progress| progress.offset > offset || progress.is_broken)).await;
+        let _ = timeout(
+            self.timeout,
+            progress.wait_for(|progress| progress.offset > offset || progress.is_broken),
+        )
+        .await;
         match &*self.progress.borrow() {
-            Progress { trouble: Some(trouble), is_broken: true, .. } => Err(degraded_error(trouble)),
+            Progress {
+                trouble: Some(trouble),
+                is_broken: true,
+                ..
+            } => Err(degraded_error(trouble)),
             Progress { offset: next, .. } if *next > offset => Ok(()),
             _ => Err(ApiError::new(
                 CATCH_UP_TIMEOUT,
-                format!("Timed out while waiting for a previous command to execute. command sequence number: {offset}"),
+                format!(
+                    "Timed out while waiting for a previous command to execute. command sequence \
+                     number: {offset}"
+                ),
             )),
         }
     }
@@ -193,16 +279,28 @@ impl CommandTopic {
             let offset = self.progress.borrow().offset;
             match self.topic.end(offset).await {
                 Ok(end) => return self.await_offset(end - 1).await,
-                Err(ReadError::Unavailable(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                    return Err(degraded_error(&format!("The command topic {} does not exist any more", self.name())));
+                Err(ReadError::Unavailable(error))
+                    if error.is(ErrorCode::UnknownTopicOrPartition) =>
+                {
+                    return Err(degraded_error(&format!(
+                        "The command topic {} does not exist any more",
+                        self.name()
+                    )));
                 }
                 Err(ReadError::Unavailable(error)) => {
-                    attempts
-                        .pause(error)
-                        .await
-                        .map_err(|error| ApiError::new(CATCH_UP_TIMEOUT, format!("Cannot read the command topic: {error}")))?;
+                    attempts.pause(error).await.map_err(|error| {
+                        ApiError::new(
+                            CATCH_UP_TIMEOUT,
+                            format!("Cannot read the command topic: {error}"),
+                        )
+                    })?;
                 }
-                Err(broken) => return Err(degraded_error(&format!("The command topic {} {broken}", self.name()))),
+                Err(broken) => {
+                    return Err(degraded_error(&format!(
+                        "The command topic {} {broken}",
+                        self.name()
+                    )));
+                }
             }
         }
     }
@@ -210,49 +308,115 @@ impl CommandTopic {
     /// Appends an entry that was planned after `follows` accepted entries.
     ///
     /// On [`CATCH_UP_TIMEOUT`] the outcome is unknown. Any other error means it was not applied.
-    pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<EntryOutcome> {
+    pub(crate) async fn write(
+        &self,
+        key: &str,
+        follows: u64,
+        action: Action,
+    ) -> Result<EntryOutcome> {
         let token = Uuid::random(&mut Random::from_entropy()).to_string();
-        let value = serde_json::to_vec(&Entry { ottla: FORMAT_VERSION, follows, token: token.clone(), action });
-        let (key, value) = (serde_json::Value::from(key).to_string(), value.map_err(|error| ApiError::new(SERVER_ERROR, error))?);
-        let record =
-            ProducerRecord { topic: self.name(), partition: Some(0), key: Some(key.as_bytes()), value: Some(&value), ..Default::default() };
-        let too_large = |error| ApiError::new(BAD_STATEMENT, format!("The statement is too large for the command topic: {error}"));
+        let value = serde_json::to_vec(&Entry {
+            ottla: FORMAT_VERSION,
+            follows,
+            token: token.clone(),
+            action,
+        });
+        let (key, value) = (
+            serde_json::Value::from(key).to_string(),
+            value.map_err(|error| ApiError::new(SERVER_ERROR, error))?,
+        );
+        let record = ProducerRecord {
+            topic: self.name(),
+            partition: Some(0),
+            key: Some(key.as_bytes()),
+            value: Some(&value),
+            ..Default::default()
+        };
+        let too_large = |error| {
+            ApiError::new(
+                BAD_STATEMENT,
+                format!("The statement is too large for the command topic: {error}"),
+            )
+        };
         self.producer.check_size(&record).map_err(too_large)?;
-        let unwritten = |error| ApiError::new(SERVER_ERROR, format!("Could not write the statement into the command topic: {error}"));
-        let read = match self.producer.send(record).await.map_err(unwritten)?.wait().await {
+        let unwritten = |error| {
+            ApiError::new(
+                SERVER_ERROR,
+                format!("Could not write the statement into the command topic: {error}"),
+            )
+        };
+        let read = match self
+            .producer
+            .send(record)
+            .await
+            .map_err(unwritten)?
+            .wait()
+            .await
+        {
             Ok(written) => self.await_offset(written.offset.unwrap_or(0)).await,
             Err(error) if error.is(ErrorCode::MessageTooLarge) => return Err(too_large(error)),
-            Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => return Err(unwritten(error)),
+            Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => {
+                return Err(unwritten(error));
+            }
             Err(error) => self.catch_up().await.and(Err(unwritten(error))),
         };
         self.ledger().outcome_of(&token).ok_or_else(|| {
-            let cause =
-                read.err().map_or_else(|| "Failed to read the statement back from the command topic".to_owned(), |error| error.message);
+            let cause = read.err().map_or_else(
+                || "Failed to read the statement back from the command topic".to_owned(),
+                |error| error.message,
+            );
             ApiError::new(
                 CATCH_UP_TIMEOUT,
-                format!("{}. The statement may still take effect: check before retrying.", cause.trim_end_matches('.')),
+                format!(
+                    "{}. The statement may still take effect: check before retrying.",
+                    cause.trim_end_matches('.')
+                ),
             )
         })
     }
 }
 
 fn degraded_error(trouble: &str) -> ApiError {
-    ApiError::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries keep running, but it accepts no changes."))
+    ApiError::new(
+        SERVER_ERROR,
+        format!(
+            "{trouble}. The server is DEGRADED: its queries keep running, but it accepts no \
+             changes."
+        ),
+    )
 }
 
 /// Returns any existing consumer group or internal topic of this service's queries.
 async fn find_orphaned_resource(kafka: &Kafka, config: &Config) -> anyhow::Result<Option<String>> {
     let prefix = config.query_prefix();
-    let groups = kafka.groups().await?.into_iter().map(|group| ("group", group));
-    let topics = kafka.admin.list_topics().await?.into_iter().map(|topic| ("topic", topic.name));
-    Ok(groups.chain(topics).find(|(_, name)| name.starts_with(&prefix)).map(|(kind, name)| format!("the {kind} {name}")))
+    let groups = kafka
+        .groups()
+        .await?
+        .into_iter()
+        .map(|group| ("group", group));
+    let topics = kafka
+        .admin
+        .list_topics()
+        .await?
+        .into_iter()
+        .map(|topic| ("topic", topic.name));
+    Ok(groups
+        .chain(topics)
+        .find(|(_, name)| name.starts_with(&prefix))
+        .map(|(kind, name)| format!("the {kind} {name}")))
 }
 
 async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
-    let replicas = config.command_replicas.min(i16::try_from(kafka.cluster().metadata().brokers.len().max(1)).unwrap_or(i16::MAX));
+    let replicas = config
+        .command_replicas
+        .min(i16::try_from(kafka.cluster().metadata().brokers.len().max(1)).unwrap_or(i16::MAX));
     let mut configs = config.command_configs.clone();
-    let for_ever =
-        [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1"), ("unclean.leader.election.enable", "false")];
+    let for_ever = [
+        ("cleanup.policy", "delete"),
+        ("retention.ms", "-1"),
+        ("retention.bytes", "-1"),
+        ("unclean.leader.election.enable", "false"),
+    ];
     // With a single replica, fsync every write so that commands survive a power loss.
     configs.extend(
         for_ever
@@ -276,12 +440,29 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
 /// Rejects an existing command topic whose config would lose statements.
 async fn check_retention(kafka: &Kafka, name: &str) -> anyhow::Result<()> {
     let resources = [ottla_client::admin::ConfigResource::topic(name)];
-    let entries: Vec<_> = kafka.admin.describe_configs(&resources, None, false, false).await.into_values().flatten().flatten().collect();
-    for (key, needed) in [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")] {
-        if let Some(value) =
-            entries.iter().find(|entry| entry.name == key).and_then(|entry| entry.value.as_ref()).filter(|value| *value != needed)
+    let entries: Vec<_> = kafka
+        .admin
+        .describe_configs(&resources, None, false, false)
+        .await
+        .into_values()
+        .flatten()
+        .flatten()
+        .collect();
+    for (key, needed) in [
+        ("cleanup.policy", "delete"),
+        ("retention.ms", "-1"),
+        ("retention.bytes", "-1"),
+    ] {
+        if let Some(value) = entries
+            .iter()
+            .find(|entry| entry.name == key)
+            .and_then(|entry| entry.value.as_ref())
+            .filter(|value| *value != needed)
         {
-            bail!("the command topic {name} has {key}={value}, and would lose statements; set {key}={needed} with kafka-configs");
+            bail!(
+                "the command topic {name} has {key}={value}, and would lose statements; set \
+                 {key}={needed} with kafka-configs"
+            );
         }
     }
     Ok(())

@@ -135,65 +135,130 @@ impl Config {
         warnings.extend(config_providers::resolve_strictly(&mut given, |_| true)?);
         given.retain(|key, _| !key.starts_with("config.providers"));
         let keys = &mut Keys(given);
-        if keys.0.get("ksql.readonly.topics").is_some_and(|topics| topics.trim().is_empty()) {
-            bail!("ksql.readonly.topics is empty, so statements could write to the system's topics; name a topic, or remove the key");
+        if keys
+            .0
+            .get("ksql.readonly.topics")
+            .is_some_and(|topics| topics.trim().is_empty())
+        {
+            bail!(
+                "ksql.readonly.topics is empty, so statements could write to the system's topics; \
+                 name a topic, or remove the key"
+            );
         }
-        let service_id = keys.0.get("ksql.service.id").map_or("default_", |id| id.trim()).to_owned();
-        topic_name::validate(&format!("{service_id}_command_topic")).map_err(|problem| anyhow!("ksql.service.id: {problem}"))?;
-        let shared_tls: Properties =
-            keys.0.iter().filter(|(key, _)| is_client_tls(key)).map(|(key, value)| (key.clone(), value.clone())).collect();
-        let protocol = [&format!("{STREAMS_PREFIX}security.protocol"), "security.protocol"].iter().find_map(|key| keys.0.get(*key));
-        let brokers_have_tls = protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
+        let service_id = keys
+            .0
+            .get("ksql.service.id")
+            .map_or("default_", |id| id.trim())
+            .to_owned();
+        topic_name::validate(&format!("{service_id}_command_topic"))
+            .map_err(|problem| anyhow!("ksql.service.id: {problem}"))?;
+        let shared_tls: Properties = keys
+            .0
+            .iter()
+            .filter(|(key, _)| is_client_tls(key))
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect();
+        let protocol = [
+            &format!("{STREAMS_PREFIX}security.protocol"),
+            "security.protocol",
+        ]
+        .iter()
+        .find_map(|key| keys.0.get(*key));
+        let brokers_have_tls =
+            protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
         let ports = read_listeners(keys, lent, brokers_have_tls, warnings)?;
-        let hidden = keys.list("ksql.hidden.topics").unwrap_or_else(|| SYSTEM_TOPICS.split(',').map(str::to_owned).collect());
+        let hidden = keys
+            .list("ksql.hidden.topics")
+            .unwrap_or_else(|| SYSTEM_TOPICS.split(',').map(str::to_owned).collect());
         let mut config = Config {
             given: shown,
             registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
             connect: read_connect_config(
                 keys,
-                lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::uses_cluster_users),
+                lent.has_own_connect
+                    || !ports
+                        .options
+                        .logins
+                        .as_ref()
+                        .is_some_and(Logins::uses_cluster_users),
             )?,
             processing_log: processing_log(keys, &service_id)?,
             queries_file: keys.text("ksql.queries.file"),
             command_replicas: keys.number("ksql.internal.topic.replicas")?.unwrap_or(3),
-            command_configs: keys.take(&|key| key.strip_prefix("ksql.internal.topic.").filter(|key| *key == "min.insync.replicas")),
+            command_configs: keys.take(&|key| {
+                key.strip_prefix("ksql.internal.topic.")
+                    .filter(|key| *key == "min.insync.replicas")
+            }),
             command_timeout: keys.millis("ksql.server.command.response.timeout.ms", 15_000)?,
             insert_timeout: keys.millis("ksql.insert.into.values.timeout.ms", 10_000)?,
             assert_timeout: keys.millis("ksql.assert.topic.default.timeout.ms", 1_000)?,
             forward_timeout: keys.millis("ksql.query.pull.forwarding.timeout.ms", 20_000)?,
             first_retry: keys.millis("ksql.query.retry.backoff.initial.ms", 1_000)?,
             longest_retry: keys.millis("ksql.query.retry.backoff.max.ms", 60_000)?,
-            kept_errors: keys.number("ksql.query.error.max.queue.size")?.unwrap_or(10),
+            kept_errors: keys
+                .number("ksql.query.error.max.queue.size")?
+                .unwrap_or(10),
             push_limit: keys.number(PUSH_LIMIT)?.unwrap_or(100),
             pull_limit: keys.number(PULL_LIMIT)?.unwrap_or(256),
             budgets: Budgets::read(keys)?,
             substitutes_variables: keys.boolean(SUBSTITUTION_KEY)?.unwrap_or(true),
-            denied_overrides: keys.list("ksql.properties.overrides.denylist").unwrap_or_default(),
-            hidden_topics: hidden.iter().map(|it| Pattern::whole(it)).collect::<Result<_, _>>().context("ksql.hidden.topics")?,
+            denied_overrides: keys
+                .list("ksql.properties.overrides.denylist")
+                .unwrap_or_default(),
+            hidden_topics: hidden
+                .iter()
+                .map(|it| Pattern::whole(it))
+                .collect::<Result<_, _>>()
+                .context("ksql.hidden.topics")?,
             engine: keys.take(&|key| is_engine_key(key).then_some(key)),
-            streams: if brokers_have_tls { shared_tls } else { Properties::new() },
+            streams: if brokers_have_tls {
+                shared_tls
+            } else {
+                Properties::new()
+            },
             service_id,
         };
         let idle = keys.take(&|key| IGNORED_KEYS.contains(&key).then_some(key));
         if !idle.is_empty() {
-            warnings.push(format!("these properties have no effect: {}", idle.into_keys().collect::<Vec<_>>().join(", ")));
+            warnings.push(format!(
+                "these properties have no effect: {}",
+                idle.into_keys().collect::<Vec<_>>().join(", ")
+            ));
         }
         let own = keys.take(&|key| key.strip_prefix(STREAMS_PREFIX));
-        config.streams.extend(keys.take(&|key| (!key.starts_with("ksql.")).then_some(key)).into_iter().chain(own));
+        config.streams.extend(
+            keys.take(&|key| (!key.starts_with("ksql.")).then_some(key))
+                .into_iter()
+                .chain(own),
+        );
         config.streams.retain(|_, value| !value.trim().is_empty());
-        config.streams.entry("bootstrap.servers".to_owned()).or_insert_with(|| "localhost:9092".to_owned());
-        if let Some(key) = ["application.id", "application.server"].iter().find(|key| config.streams.contains_key(**key)) {
-            bail!("{key} is not supported: the server derives it from ksql.service.id and ksql.advertised.listener");
+        config
+            .streams
+            .entry("bootstrap.servers".to_owned())
+            .or_insert_with(|| "localhost:9092".to_owned());
+        if let Some(key) = ["application.id", "application.server"]
+            .iter()
+            .find(|key| config.streams.contains_key(**key))
+        {
+            bail!(
+                "{key} is not supported: the server derives it from ksql.service.id and \
+                 ksql.advertised.listener"
+            );
         }
         if let Some((key, _)) = keys.0.iter().find(|(_, value)| !value.trim().is_empty()) {
-            let hint = suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
+            let hint =
+                suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
             bail!(
                 "{} is not supported; {}",
                 escape::line(key),
-                hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?"))
+                hint.map_or("remove it".to_owned(), |near| format!(
+                    "did you mean {near}?"
+                ))
             );
         }
-        config.engine.extend(prefixed(STREAMS_PREFIX, config.streams.clone()));
+        config
+            .engine
+            .extend(prefixed(STREAMS_PREFIX, config.streams.clone()));
         Ok((config, ports))
     }
 
@@ -203,17 +268,25 @@ impl Config {
 
     /// The name prefix of the groups and internal topics of persistent queries.
     pub(crate) fn query_prefix(&self) -> String {
-        let kind = self.engine.get("ksql.persistent.prefix").map_or("query_", |prefix| prefix.trim());
+        let kind = self
+            .engine
+            .get("ksql.persistent.prefix")
+            .map_or("query_", |prefix| prefix.trim());
         format!("_confluent-ksql-{}{kind}", self.service_id)
     }
 
     pub(crate) fn is_hidden_topic(&self, topic: &str) -> bool {
-        self.hidden_topics.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false))
+        self.hidden_topics
+            .iter()
+            .any(|pattern| pattern.is_match(topic).unwrap_or(false))
     }
 }
 
 pub(crate) fn prefixed(prefix: &str, properties: Properties) -> Properties {
-    properties.into_iter().map(|(key, value)| (format!("{prefix}{key}"), value)).collect()
+    properties
+        .into_iter()
+        .map(|(key, value)| (format!("{prefix}{key}"), value))
+        .collect()
 }
 
 fn is_engine_key(key: &str) -> bool {
@@ -231,29 +304,60 @@ fn read_listeners(
     brokers_have_tls: bool,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<ListenerConfig> {
-    if brokers_have_tls && !keys.0.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https:")) {
+    if brokers_have_tls
+        && !keys
+            .0
+            .get("listeners")
+            .is_some_and(|urls| urls.to_ascii_lowercase().contains("https:"))
+    {
         keys.0.retain(|key, _| !is_client_tls(key));
     }
     const ADVERTISED: &str = "ksql.advertised.listener";
     let advertised = keys.text(ADVERTISED).map(|text| {
-        let is_whole = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.port_u16().is_some() && !text.contains('@');
-        text.parse().ok().filter(is_whole).with_context(|| format!("{ADVERTISED} must be a URL such as http://sql-1:{DEFAULT_PORT}"))
+        let is_whole = |url: &Uri| {
+            matches!(url.scheme_str(), Some("http" | "https"))
+                && url.port_u16().is_some()
+                && !text.contains('@')
+        };
+        text.parse().ok().filter(is_whole).with_context(|| {
+            format!("{ADVERTISED} must be a URL such as http://sql-1:{DEFAULT_PORT}")
+        })
     });
     let mut limits = Limits::with_fd_fraction(4);
-    limits.read_timeout = keys.number("ksql.idle.connection.timeout.seconds")?.map_or(limits.read_timeout, Duration::from_secs);
+    limits.read_timeout = keys
+        .number("ksql.idle.connection.timeout.seconds")?
+        .map_or(limits.read_timeout, Duration::from_secs);
     let mut logins = access::logins(keys, lent.users.clone(), "ksql", JAVA_OPTIONS)?;
-    if let Some(logins) = logins.as_mut().filter(|logins| !logins.uses_cluster_users()) {
+    if let Some(logins) = logins
+        .as_mut()
+        .filter(|logins| !logins.uses_cluster_users())
+    {
         logins.kept_topics = lent.kept_topics.as_slice().into();
     }
     let advertised: Option<Uri> = advertised.transpose()?;
-    let host = advertised.as_ref().zip(listeners::default_port(keys, DEFAULT_PORT)).map(|(url, port)| {
-        listeners::default_host(ADVERTISED, url.host(), url.scheme_str() == Some("http") && url.port_u16() == Some(port))
-    });
+    let host = advertised
+        .as_ref()
+        .zip(listeners::default_port(keys, DEFAULT_PORT))
+        .map(|(url, port)| {
+            listeners::default_host(
+                ADVERTISED,
+                url.host(),
+                url.scheme_str() == Some("http") && url.port_u16() == Some(port),
+            )
+        });
     Ok(ListenerConfig {
-        listeners: listeners::read(keys, host.as_deref().unwrap_or("localhost"), DEFAULT_PORT, warnings)?,
+        listeners: listeners::read(
+            keys,
+            host.as_deref().unwrap_or("localhost"),
+            DEFAULT_PORT,
+            warnings,
+        )?,
         options: Options {
             name: "sql",
-            names: AllowedHosts { key: "host.name", ..AllowedHosts::default() },
+            names: AllowedHosts {
+                key: "host.name",
+                ..AllowedHosts::default()
+            },
             logins,
             cors: access::cors(keys)?,
             limits,
@@ -263,28 +367,60 @@ fn read_listeners(
     })
 }
 
-fn read_connect_config(keys: &mut Keys, forwards_credentials: bool) -> anyhow::Result<Option<ConnectConfig>> {
+fn read_connect_config(
+    keys: &mut Keys,
+    forwards_credentials: bool,
+) -> anyhow::Result<Option<ConnectConfig>> {
     const SOURCE: &str = "ksql.connect.basic.auth.credentials.source";
     const FILE: &str = "ksql.connect.basic.auth.credentials.file";
-    let url = if keys.0.contains_key(CONNECT_URL) { keys.text(CONNECT_URL) } else { Some("http://localhost:8083".to_owned()) };
-    let user = match keys.text(SOURCE).map(|source| source.to_ascii_uppercase()).as_deref() {
+    let url = if keys.0.contains_key(CONNECT_URL) {
+        keys.text(CONNECT_URL)
+    } else {
+        Some("http://localhost:8083".to_owned())
+    };
+    let user = match keys
+        .text(SOURCE)
+        .map(|source| source.to_ascii_uppercase())
+        .as_deref()
+    {
         None | Some("NONE") => keys.text(CONNECT_USER),
         Some("FILE") => {
-            let file = keys.text(FILE).with_context(|| format!("{SOURCE} is FILE, but {FILE} is not set"))?;
-            let entries = properties::parse(&read_text(Path::new(&file)).map_err(anyhow::Error::msg)?)?;
+            let file = keys
+                .text(FILE)
+                .with_context(|| format!("{SOURCE} is FILE, but {FILE} is not set"))?;
+            let entries =
+                properties::parse(&read_text(Path::new(&file)).map_err(anyhow::Error::msg)?)?;
             let both = entries.get("username").zip(entries.get("password"));
-            Some(both.map(|(user, password)| format!("{user}:{password}")).with_context(|| format!("{file} needs username and password"))?)
+            Some(
+                both.map(|(user, password)| format!("{user}:{password}"))
+                    .with_context(|| format!("{file} needs username and password"))?,
+            )
         }
         Some(other) => bail!("{SOURCE} must be NONE or FILE, not {other:?}"),
     };
-    let tls = keys.take(&|key| key.strip_prefix("ksql.connect.").filter(|key| key.starts_with("ssl.")));
-    let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose().context("in ksql.connect.ssl.*")?;
+    let tls = keys.take(&|key| {
+        key.strip_prefix("ksql.connect.")
+            .filter(|key| key.starts_with("ssl."))
+    });
+    let tls = (!tls.is_empty())
+        .then(|| ClientTls::new(&tls.into_iter().collect()))
+        .transpose()
+        .context("in ksql.connect.ssl.*")?;
     let timeout = keys.millis("ksql.connect.request.timeout.ms", 30_000)?;
     let Some(url) = url else { return Ok(None) };
-    if url.contains('@') || !url.parse().is_ok_and(|url: Uri| matches!(url.scheme_str(), Some("http" | "https"))) {
-        bail!("{CONNECT_URL} must be a URL such as http://localhost:8083; a login belongs in {CONNECT_USER}");
+    if url.contains('@')
+        || !url
+            .parse()
+            .is_ok_and(|url: Uri| matches!(url.scheme_str(), Some("http" | "https")))
+    {
+        bail!(
+            "{CONNECT_URL} must be a URL such as http://localhost:8083; a login belongs in \
+             {CONNECT_USER}"
+        );
     }
-    let authorization = user.map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user)))).transpose()?;
+    let authorization = user
+        .map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user))))
+        .transpose()?;
     Ok(Some(ConnectConfig {
         url: url.trim_end_matches('/').to_owned(),
         authorization,
@@ -296,13 +432,30 @@ fn read_connect_config(keys: &mut Keys, forwards_credentials: bool) -> anyhow::R
 
 fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<ProcessingLogConfig> {
     let key = |name: &str| format!("ksql.logging.processing.{name}");
-    let size = (keys.number(&key("topic.partitions"))?.unwrap_or(1), keys.number(&key("topic.replication.factor"))?.unwrap_or(1));
-    let creation = keys.boolean(&key("topic.auto.create"))?.unwrap_or(false).then_some(size);
-    let stream = keys.text(&key("stream.name")).unwrap_or_else(|| "KSQL_PROCESSING_LOG".to_owned());
-    let stream = keys.boolean(&key("stream.auto.create"))?.unwrap_or(false).then_some(stream);
-    let usual = (creation.is_some() || stream.is_some()).then(|| format!("{service_id}ksql_processing_log"));
+    let size = (
+        keys.number(&key("topic.partitions"))?.unwrap_or(1),
+        keys.number(&key("topic.replication.factor"))?.unwrap_or(1),
+    );
+    let creation = keys
+        .boolean(&key("topic.auto.create"))?
+        .unwrap_or(false)
+        .then_some(size);
+    let stream = keys
+        .text(&key("stream.name"))
+        .unwrap_or_else(|| "KSQL_PROCESSING_LOG".to_owned());
+    let stream = keys
+        .boolean(&key("stream.auto.create"))?
+        .unwrap_or(false)
+        .then_some(stream);
+    let usual = (creation.is_some() || stream.is_some())
+        .then(|| format!("{service_id}ksql_processing_log"));
     let topic = keys.text(&key("topic.name")).or(usual);
-    Ok(ProcessingLogConfig { topic, creation, stream, includes_rows: keys.boolean(&key("rows.include"))?.unwrap_or(false) })
+    Ok(ProcessingLogConfig {
+        topic,
+        creation,
+        stream,
+        includes_rows: keys.boolean(&key("rows.include"))?.unwrap_or(false),
+    })
 }
 
 #[cfg(test)]
@@ -312,18 +465,32 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<(Config, ListenerConfig), String> {
-        Config::read(properties::parse(text).unwrap(), &InheritedSecurity::default(), &mut Vec::new()).map_err(|error| one_line(&error))
+        Config::read(
+            properties::parse(text).unwrap(),
+            &InheritedSecurity::default(),
+            &mut Vec::new(),
+        )
+        .map_err(|error| one_line(&error))
     }
 
     #[test]
     fn server_listens_on_localhost_by_default() {
-        assert_eq!(read("").unwrap().1.listeners[0].url(), "http://localhost:8088");
+        assert_eq!(
+            read("").unwrap().1.listeners[0].url(),
+            "http://localhost:8088"
+        );
     }
 
     #[test]
     fn streams_prefix_takes_precedence_and_tls_applies_to_broker_clients() {
         let (config, _) = read("security.protocol=SSL\nssl.truststore.location=a\nlinger.ms=1\nksql.streams.linger.ms=2").unwrap();
-        assert_eq!((&*config.streams["linger.ms"], &*config.streams["ssl.truststore.location"]), ("2", "a"));
+        assert_eq!(
+            (
+                &*config.streams["linger.ms"],
+                &*config.streams["ssl.truststore.location"]
+            ),
+            ("2", "a")
+        );
     }
 
     #[test]
@@ -334,10 +501,16 @@ mod tests {
             ("ksql.service.id=a b", "ksql.service.id"),
             ("ksql.advertised.listener=a:1", "ksql.advertised.listener"),
             ("ksql.connect.url=http://ann:hunter2@a:1", CONNECT_USER),
-            ("authentication.method=BASIC", "authentication.password.file"),
+            (
+                "authentication.method=BASIC",
+                "authentication.password.file",
+            ),
         ] {
             let error = read(text).err().expect(text);
-            assert!(error.contains(named) && !error.contains("hunter2"), "{error}");
+            assert!(
+                error.contains(named) && !error.contains("hunter2"),
+                "{error}"
+            );
         }
     }
 }

@@ -90,7 +90,11 @@ impl Host for QueryGuard {
     }
 
     fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64> {
-        self.first_offsets.get()?.get(&topic_id.to_string())?.get(usize::try_from(partition).ok()?).copied()
+        self.first_offsets
+            .get()?
+            .get(&topic_id.to_string())?
+            .get(usize::try_from(partition).ok()?)
+            .copied()
     }
 
     fn origin(&self) -> Option<Uuid> {

@@ -40,8 +40,21 @@ pub(crate) struct PeerResponse {
 }
 
 impl PeerResponse {
-    pub(crate) fn new(name: String, pull: Arc<PullPlan>, body: Incoming, read_timeout: Duration) -> PeerResponse {
-        PeerResponse { name, pull, body: Some(body), read_timeout, received: Vec::new(), whole_bytes: 0, has_columns: false }
+    pub(crate) fn new(
+        name: String,
+        pull: Arc<PullPlan>,
+        body: Incoming,
+        read_timeout: Duration,
+    ) -> PeerResponse {
+        PeerResponse {
+            name,
+            pull,
+            body: Some(body),
+            read_timeout,
+            received: Vec::new(),
+            whole_bytes: 0,
+            has_columns: false,
+        }
     }
 
     /// Prefetches the first rows, or all rows if the response is short.
@@ -49,7 +62,11 @@ impl PeerResponse {
         while self.body.is_some() && self.whole_bytes < PREFETCH_BYTES {
             self.receive().await?;
         }
-        if self.whole_bytes > MAX_INLINE_PARSE_BYTES { run_blocking(|| self.take_rows()) } else { self.take_rows() }
+        if self.whole_bytes > MAX_INLINE_PARSE_BYTES {
+            run_blocking(|| self.take_rows())
+        } else {
+            self.take_rows()
+        }
     }
 
     fn failure(&self, cause: impl Display) -> ApiError {
@@ -58,21 +75,37 @@ impl PeerResponse {
 
     /// Waits for the next chunk of the response body, or EOF.
     async fn receive(&mut self) -> Result<()> {
-        let Some(body) = &mut self.body else { return Ok(()) };
-        let next = timeout(self.read_timeout, poll_fn(|context| Pin::new(&mut *body).poll_frame(context))).await;
-        let next = next.map_err(|_| self.failure(format_args!("no rows within {} ms", self.read_timeout.as_millis())))?;
+        let Some(body) = &mut self.body else {
+            return Ok(());
+        };
+        let next = timeout(
+            self.read_timeout,
+            poll_fn(|context| Pin::new(&mut *body).poll_frame(context)),
+        )
+        .await;
+        let next = next.map_err(|_| {
+            self.failure(format_args!(
+                "no rows within {} ms",
+                self.read_timeout.as_millis()
+            ))
+        })?;
         let Some(frame) = next else {
             (self.body, self.whole_bytes) = (None, self.received.len());
             return Ok(());
         };
-        let frame = frame.map_err(|_| self.failure("the connection ended in the middle of the response"))?;
+        let frame = frame
+            .map_err(|_| self.failure("the connection ended in the middle of the response"))?;
         let piece = frame.into_data().unwrap_or_default();
         if let Some(last_break) = piece.iter().rposition(|byte| *byte == b'\n') {
             self.whole_bytes = self.received.len() + last_break + 1;
         }
         self.received.extend_from_slice(&piece);
         if self.received.len() - self.whole_bytes > MAX_LINE_BYTES {
-            let message = format!("A row of {} has more than {} MiB. Select less.", self.name, MAX_LINE_BYTES >> 20);
+            let message = format!(
+                "A row of {} has more than {} MiB. Select less.",
+                self.name,
+                MAX_LINE_BYTES >> 20
+            );
             return Err(ApiError::new(SERVER_ERROR, message));
         }
         Ok(())
@@ -80,26 +113,49 @@ impl PeerResponse {
 
     /// Parses the complete lines received so far into rows.
     fn take_rows(&mut self) -> Result<Vec<Row>> {
-        let whole: Vec<u8> = self.received.drain(..std::mem::take(&mut self.whole_bytes)).collect();
-        let mut lines = whole.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        let whole: Vec<u8> = self
+            .received
+            .drain(..std::mem::take(&mut self.whole_bytes))
+            .collect();
+        let mut lines = whole
+            .split(|byte| *byte == b'\n')
+            .filter(|line| !line.is_empty());
         let columns = &self.pull.query.schema.columns;
         if !self.has_columns {
             let head = lines.next().unwrap_or_default();
-            let names = columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
-            if !serde_json::from_slice(head).is_ok_and(|head: serde_json::Value| head["columnNames"] == names) {
+            let names = columns
+                .iter()
+                .map(|column| &*column.name)
+                .collect::<serde_json::Value>();
+            if !serde_json::from_slice(head)
+                .is_ok_and(|head: serde_json::Value| head["columnNames"] == names)
+            {
                 return Err(self.failure(error_message(head)));
             }
             self.has_columns = true;
         }
-        let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, columns);
-        lines.map(|line| row(line).ok_or_else(|| self.failure(error_message(line)))).collect()
+        let row = |line| {
+            read_row(
+                &serde_json::from_slice::<Vec<&RawValue>>(line).ok()?,
+                columns,
+            )
+        };
+        lines
+            .map(|line| row(line).ok_or_else(|| self.failure(error_message(line))))
+            .collect()
     }
 }
 
 fn error_message(line: &[u8]) -> String {
     let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
-    let message = error["message"].as_str().unwrap_or("the response does not match the query's columns");
-    let cause = message.trim_start_matches("Unable to execute pull query: ").split(". Try again").next().unwrap_or_default();
+    let message = error["message"]
+        .as_str()
+        .unwrap_or("the response does not match the query's columns");
+    let cause = message
+        .trim_start_matches("Unable to execute pull query: ")
+        .split(". Try again")
+        .next()
+        .unwrap_or_default();
     cause.trim_end_matches('.').to_owned()
 }
 

@@ -31,12 +31,25 @@ pub(crate) struct GuaranteeChoice {
 
 impl GuaranteeSelector {
     /// A replacement query keeps the guarantee of the one that it replaces.
-    pub(crate) async fn decide(&self, kafka: &Kafka, query: &PersistentQuery, replaced: Option<&PersistentQuery>) -> GuaranteeChoice {
+    pub(crate) async fn decide(
+        &self,
+        kafka: &Kafka,
+        query: &PersistentQuery,
+        replaced: Option<&PersistentQuery>,
+    ) -> GuaranteeChoice {
         if query.has_own_guarantee {
-            return GuaranteeChoice { is_exactly_once: query.is_exactly_once(), warning: None };
+            return GuaranteeChoice {
+                is_exactly_once: query.is_exactly_once(),
+                warning: None,
+            };
         }
         let obstacle = match (replaced, exactly_once_conflict(&query.streams_properties())) {
-            (Some(old), _) if !old.is_exactly_once() => return GuaranteeChoice { is_exactly_once: false, warning: None },
+            (Some(old), _) if !old.is_exactly_once() => {
+                return GuaranteeChoice {
+                    is_exactly_once: false,
+                    warning: None,
+                };
+            }
             (None, None) => self.probe_transactions(kafka, query).await,
             (_, conflict) => conflict,
         };
@@ -51,16 +64,27 @@ impl GuaranteeSelector {
         if let Some(shortage) = shortage_of_replicas(kafka).await {
             return Some(shortage);
         }
-        let wait = if self.has_timed_out.load(Ordering::Relaxed) { LATER_PROBE_TIMEOUT } else { FIRST_PROBE_TIMEOUT };
+        let wait = if self.has_timed_out.load(Ordering::Relaxed) {
+            LATER_PROBE_TIMEOUT
+        } else {
+            FIRST_PROBE_TIMEOUT
+        };
         let ids = [format!("{}-probe", query.application_id)];
         let answers = timeout(wait, kafka.admin.fence_producers(&ids)).await;
-        self.has_timed_out.store(answers.is_err(), Ordering::Relaxed);
+        self.has_timed_out
+            .store(answers.is_err(), Ordering::Relaxed);
         let Ok(answers) = answers else {
-            return Some(format!("no transaction coordinator has answered; the brokers may be too few for {REPLICAS} or {MIN_IN_SYNC}"));
+            return Some(format!(
+                "no transaction coordinator has answered; the brokers may be too few for \
+                 {REPLICAS} or {MIN_IN_SYNC}"
+            ));
         };
         let error = answers.into_values().find_map(Result::err)?;
         Some(if error.is(ErrorCode::TransactionalIdAuthorizationFailed) {
-            format!("the server's login lacks Write on the transactional ids that begin with {}-", query.application_id)
+            format!(
+                "the server's login lacks Write on the transactional ids that begin with {}-",
+                query.application_id
+            )
         } else {
             format!("the brokers refuse a transaction: {error}")
         })
@@ -69,8 +93,8 @@ impl GuaranteeSelector {
 
 pub(crate) fn at_least_once_warning(id: &str, obstacle: &str) -> String {
     format!(
-        "The query {id} runs at least once, so a crash can repeat rows. It does not run exactly once because {}. \
-         Set processing.guarantee to choose yourself.",
+        "The query {id} runs at least once, so a crash can repeat rows. It does not run exactly \
+         once because {}. Set processing.guarantee to choose yourself.",
         obstacle.trim_end_matches('.')
     )
 }
@@ -78,37 +102,68 @@ pub(crate) fn at_least_once_warning(id: &str, obstacle: &str) -> String {
 /// Returns the property conflict that rules out exactly-once, if any.
 fn exactly_once_conflict(properties: &Properties) -> Option<String> {
     let value = |prefixes: &[&str], name: &str| {
-        prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{name}"))).map(|value| value.trim().to_ascii_lowercase())
+        prefixes
+            .iter()
+            .find_map(|prefix| properties.get(&format!("{prefix}{name}")))
+            .map(|value| value.trim().to_ascii_lowercase())
     };
-    let millis = |prefixes: &[&str], name: &str| value(prefixes, name).and_then(|value| value.parse::<u64>().ok());
-    let reads_uncommitted = |own| value(&[own, "consumer.", ""], "isolation.level").is_some_and(|level| level != "read_committed");
+    let millis = |prefixes: &[&str], name: &str| {
+        value(prefixes, name).and_then(|value| value.parse::<u64>().ok())
+    };
+    let reads_uncommitted = |own| {
+        value(&[own, "consumer.", ""], "isolation.level")
+            .is_some_and(|level| level != "read_committed")
+    };
     if reads_uncommitted("main.consumer.") || reads_uncommitted("global.consumer.") {
         return Some("isolation.level is read_uncommitted".to_owned());
     }
     // Default to the Streams timeout, which is shorter than the producer's default.
     let transaction_ms = millis(&["producer.", ""], "transaction.timeout.ms").unwrap_or(10_000);
     if millis(&[""], "commit.interval.ms").is_some_and(|commit_ms| commit_ms >= transaction_ms) {
-        return Some(format!("commit.interval.ms is not below transaction.timeout.ms, which is {transaction_ms}"));
+        return Some(format!(
+            "commit.interval.ms is not below transaction.timeout.ms, which is {transaction_ms}"
+        ));
     }
     if value(&["producer.", ""], "enable.idempotence").is_some_and(|is_on| is_on == "false") {
         return Some("enable.idempotence is false".to_owned());
     }
-    let idempotent = client_config(ClientKind::Producer, properties, &[("enable.idempotence", "true")]);
-    idempotent.err().map(|error| format!("its producer cannot be idempotent: {error}"))
+    let idempotent = client_config(
+        ClientKind::Producer,
+        properties,
+        &[("enable.idempotence", "true")],
+    );
+    idempotent
+        .err()
+        .map(|error| format!("its producer cannot be idempotent: {error}"))
 }
 
 /// Detects too few brokers for the transaction log, which they report only as "no coordinator".
 async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
     let broker = *kafka.cluster().metadata().brokers.keys().next()?;
-    let resources = [ConfigResource::new(ConfigResourceType::Broker, broker.to_string())];
+    let resources = [ConfigResource::new(
+        ConfigResourceType::Broker,
+        broker.to_string(),
+    )];
     if kafka.describe(TRANSACTION_LOG).await.ok()?.is_some() {
         return None;
     }
     let keys = [REPLICAS.to_owned()];
-    let described = kafka.admin.describe_configs(&resources, Some(&keys), false, false).await;
-    let replicas: usize = described.into_values().flatten().flatten().find(|entry| entry.name == REPLICAS)?.value?.parse().ok()?;
+    let described = kafka
+        .admin
+        .describe_configs(&resources, Some(&keys), false, false)
+        .await;
+    let replicas: usize = described
+        .into_values()
+        .flatten()
+        .flatten()
+        .find(|entry| entry.name == REPLICAS)?
+        .value?
+        .parse()
+        .ok()?;
     let brokers = kafka.brokers();
-    (replicas > brokers).then(|| format!("the brokers' {REPLICAS} is {replicas}, and the cluster has only {brokers}"))
+    (replicas > brokers).then(|| {
+        format!("the brokers' {REPLICAS} is {replicas}, and the cluster has only {brokers}")
+    })
 }
 
 #[cfg(test)]
@@ -118,10 +173,16 @@ mod tests {
     #[test]
     fn each_property_that_rules_out_transactions_is_named() {
         let conflict_of = |lines: &str| {
-            exactly_once_conflict(&ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}")).unwrap())
+            exactly_once_conflict(
+                &ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}"))
+                    .unwrap(),
+            )
         };
         for (line, named) in [
-            ("consumer.isolation.level=read_uncommitted", "isolation.level"),
+            (
+                "consumer.isolation.level=read_uncommitted",
+                "isolation.level",
+            ),
             ("commit.interval.ms=10000", "commit.interval.ms"),
             ("producer.enable.idempotence=false", "enable.idempotence"),
             ("acks=1", "acks"),
@@ -129,6 +190,11 @@ mod tests {
         ] {
             assert!(conflict_of(line).expect(line).contains(named), "{line}");
         }
-        assert_eq!(conflict_of("commit.interval.ms=10000\ntransaction.timeout.ms=20000\nisolation.level=read_committed"), None);
+        assert_eq!(
+            conflict_of(
+                "commit.interval.ms=10000\ntransaction.timeout.ms=20000\nisolation.level=read_committed"
+            ),
+            None
+        );
     }
 }

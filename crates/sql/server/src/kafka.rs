@@ -5,11 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_client::admin::{self, ConfigResource, IsolationLevel, ListGroupsFilter, OffsetSpec, TopicDescription};
+use ottla_client::admin::{
+    self, ConfigResource, IsolationLevel, ListGroupsFilter, OffsetSpec, TopicDescription,
+};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::internal::is_property_of;
 use ottla_client::internal::replication_factor;
-use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition};
+use ottla_client::{
+    Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition,
+};
 use ottla_sql::{NewTopic, Properties, TopicInfo, Topics};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;
@@ -30,25 +34,50 @@ pub(crate) struct Kafka {
 }
 
 /// Builds a client config. Precedence: `fixed`, client-prefixed properties, unprefixed ones.
-pub(crate) fn client_config(kind: ClientKind, properties: &Properties, fixed: &[(&str, &str)]) -> anyhow::Result<ClientConfig> {
+pub(crate) fn client_config(
+    kind: ClientKind,
+    properties: &Properties,
+    fixed: &[(&str, &str)],
+) -> anyhow::Result<ClientConfig> {
     let prefix = match kind {
         ClientKind::Producer => "producer.",
         ClientKind::Consumer => "consumer.",
         _ => "admin.",
     };
-    let with = |prefix: &'static str| properties.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())));
-    let all: BTreeMap<_, _> =
-        with("").chain(with(prefix)).filter(|(key, _)| is_property_of(kind, key)).chain(fixed.iter().copied()).collect_map();
+    let with = |prefix: &'static str| {
+        properties
+            .iter()
+            .filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())))
+    };
+    let all: BTreeMap<_, _> = with("")
+        .chain(with(prefix))
+        .filter(|(key, _)| is_property_of(kind, key))
+        .chain(fixed.iter().copied())
+        .collect_map();
     Ok(ClientConfig::builder(kind).file(all).build()?)
 }
 
 impl Kafka {
     pub(crate) async fn connect(properties: &Properties) -> anyhow::Result<Kafka> {
         let admin = Admin::new(
-            Cluster::connect(&client_config(ClientKind::Admin, properties, &[])?.with_call_timeout(CALL_TIMEOUT), CLIENT_ID).await?,
+            Cluster::connect(
+                &client_config(ClientKind::Admin, properties, &[])?.with_call_timeout(CALL_TIMEOUT),
+                CLIENT_ID,
+            )
+            .await?,
         );
-        let cluster_id = admin.describe_cluster(false).await?.cluster_id.unwrap_or_default();
-        Ok(Kafka { admin, clock: SystemClock::shared(), cluster_id, properties: Arc::new(properties.clone()), runtime: Handle::current() })
+        let cluster_id = admin
+            .describe_cluster(false)
+            .await?
+            .cluster_id
+            .unwrap_or_default();
+        Ok(Kafka {
+            admin,
+            clock: SystemClock::shared(),
+            cluster_id,
+            properties: Arc::new(properties.clone()),
+            runtime: Handle::current(),
+        })
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
@@ -62,51 +91,103 @@ impl Kafka {
     /// A producer without topic auto-creation. Records expire after `timeout`, so none lands late.
     pub(crate) fn producer(&self, timeout: Duration) -> anyhow::Result<Producer> {
         let timeout = timeout.as_millis().to_string();
-        let timeouts = ["delivery.timeout.ms", "request.timeout.ms", "max.block.ms"].map(|key| (key, timeout.as_str()));
-        let fixed = [&timeouts[..], &[("linger.ms", "0"), ("acks", "all"), ("enable.idempotence", "true")]].concat();
+        let timeouts = ["delivery.timeout.ms", "request.timeout.ms", "max.block.ms"]
+            .map(|key| (key, timeout.as_str()));
+        let fixed = [
+            &timeouts[..],
+            &[
+                ("linger.ms", "0"),
+                ("acks", "all"),
+                ("enable.idempotence", "true"),
+            ],
+        ]
+        .concat();
         let config = client_config(ClientKind::Producer, &self.properties, &fixed)?;
-        Ok(Producer::start(&config, self.cluster().clone(), AutoCreate::Never, Arc::clone(&self.clock))?)
+        Ok(Producer::start(
+            &config,
+            self.cluster().clone(),
+            AutoCreate::Never,
+            Arc::clone(&self.clock),
+        )?)
     }
 
     pub(crate) fn consumer_config(&self) -> anyhow::Result<ClientConfig> {
-        let fixed = [("allow.auto.create.topics", "false"), ("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
+        let fixed = [
+            ("allow.auto.create.topics", "false"),
+            ("isolation.level", "read_committed"),
+            ("auto.offset.reset", "earliest"),
+        ];
         client_config(ClientKind::Consumer, &self.properties, &fixed)
     }
 
     /// Describes a topic, bypassing the metadata cache.
-    pub(crate) async fn describe(&self, topic: &str) -> Result<Option<TopicDescription>, ClientError> {
-        match self.admin.describe_topics(&[topic.to_owned()]).await.remove(topic) {
+    pub(crate) async fn describe(
+        &self,
+        topic: &str,
+    ) -> Result<Option<TopicDescription>, ClientError> {
+        match self
+            .admin
+            .describe_topics(&[topic.to_owned()])
+            .await
+            .remove(topic)
+        {
             Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(None),
             described => described.transpose(),
         }
     }
 
     pub(crate) async fn groups(&self) -> Result<BTreeSet<String>, ClientError> {
-        Ok(self.admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect())
+        Ok(self
+            .admin
+            .list_groups(&ListGroupsFilter::default())
+            .await?
+            .groups
+            .into_iter()
+            .map(|group| group.group_id)
+            .collect())
     }
 
     /// Returns a Streams group's source topics, without internal ones. Blocks.
     pub(crate) fn group_source_topics(&self, group: &str) -> Result<BTreeSet<String>, ClientError> {
         let groups = [group.to_owned()];
-        let described = match self.runtime.block_on(self.admin.describe_streams_groups(&groups)).remove(group) {
+        let described = match self
+            .runtime
+            .block_on(self.admin.describe_streams_groups(&groups))
+            .remove(group)
+        {
             Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => None,
             described => described.transpose()?,
         };
-        let subtopologies = described.and_then(|group| group.topology?.subtopologies).unwrap_or_default();
-        Ok(subtopologies.into_iter().flat_map(|part| part.source_topics).filter(|topic| !topic.starts_with(group)).collect())
+        let subtopologies = described
+            .and_then(|group| group.topology?.subtopologies)
+            .unwrap_or_default();
+        Ok(subtopologies
+            .into_iter()
+            .flat_map(|part| part.source_topics)
+            .filter(|topic| !topic.starts_with(group))
+            .collect())
     }
 
     /// Creates a topic and waits until it appears in broker metadata.
     pub(crate) async fn create(&self, topic: admin::NewTopic) -> Result<(), ClientError> {
         let name = topic.name.clone();
-        self.admin.create_topics(&[topic], false).await.remove(&name).transpose()?;
+        self.admin
+            .create_topics(&[topic], false)
+            .await
+            .remove(&name)
+            .transpose()?;
         self.cluster().forget_topic(&name);
         self.await_existence(&name, true).await;
         Ok(())
     }
 
     pub(crate) async fn delete(&self, topic: &str) -> Result<(), ClientError> {
-        match self.admin.delete_topics(&[topic.to_owned()]).await.remove(topic) {
+        match self
+            .admin
+            .delete_topics(&[topic.to_owned()])
+            .await
+            .remove(topic)
+        {
             Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => return Err(error),
             _ => self.cluster().forget_topic(topic),
         }
@@ -116,8 +197,14 @@ impl Kafka {
 
     /// Waits for a topic's creation or deletion to propagate from the controller to brokers.
     async fn await_existence(&self, topic: &str, exists: bool) {
-        for pause in (0..10).map(|attempt| Backoff::new(Duration::from_millis(5), Duration::MAX).exact(attempt)) {
-            if self.describe(topic).await.is_ok_and(|found| found.is_some() == exists) {
+        for pause in (0..10)
+            .map(|attempt| Backoff::new(Duration::from_millis(5), Duration::MAX).exact(attempt))
+        {
+            if self
+                .describe(topic)
+                .await
+                .is_ok_and(|found| found.is_some() == exists)
+            {
                 return;
             }
             sleep(pause).await;
@@ -125,29 +212,64 @@ impl Kafka {
     }
 
     /// Lists offsets, omitting partitions whose request failed.
-    pub(crate) async fn offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> BTreeMap<TopicPartition, i64> {
-        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
-        let listed = self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-        listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset))).collect()
+    pub(crate) async fn offsets(
+        &self,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+    ) -> BTreeMap<TopicPartition, i64> {
+        let specs = partitions
+            .iter()
+            .map(|partition| (partition.clone(), spec))
+            .collect_map();
+        let listed = self
+            .admin
+            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+            .await;
+        listed
+            .into_iter()
+            .filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset)))
+            .collect()
     }
 
     pub(crate) fn topics(&self) -> BlockingTopics {
-        BlockingTopics { kafka: self.clone(), created: Mutex::default(), lost_create_race: AtomicBool::new(false) }
+        BlockingTopics {
+            kafka: self.clone(),
+            created: Mutex::default(),
+            lost_create_race: AtomicBool::new(false),
+        }
     }
 
     async fn info(&self, topic: &str) -> Result<Option<TopicInfo>, ClientError> {
-        let Some(described) = self.describe(topic).await? else { return Ok(None) };
+        let Some(described) = self.describe(topic).await? else {
+            return Ok(None);
+        };
         let (resources, keys) = ([ConfigResource::topic(topic)], ["retention.ms".to_owned()]);
         // Tolerate errors: the user may have Read but not DescribeConfigs on the topic.
-        let configs = self.admin.describe_configs(&resources, Some(&keys), false, false).await.into_values().flatten().flatten();
-        let retention_ms = configs.filter(|entry| entry.name == keys[0]).find_map(|entry| entry.value?.parse().ok());
+        let configs = self
+            .admin
+            .describe_configs(&resources, Some(&keys), false, false)
+            .await
+            .into_values()
+            .flatten()
+            .flatten();
+        let retention_ms = configs
+            .filter(|entry| entry.name == keys[0])
+            .find_map(|entry| entry.value?.parse().ok());
         let replicas = replication_factor(&self.admin, &described).await;
-        Ok(Some(TopicInfo { partitions: described.partitions.len() as i32, replicas: replicas as i16, retention_ms }))
+        Ok(Some(TopicInfo {
+            partitions: described.partitions.len() as i32,
+            replicas: replicas as i16,
+            retention_ms,
+        }))
     }
 }
 
 pub(crate) fn partitions_of(topic: &TopicDescription) -> Vec<TopicPartition> {
-    topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition)).collect()
+    topic
+        .partitions
+        .iter()
+        .map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition))
+        .collect()
 }
 
 pub(crate) struct BlockingTopics {
@@ -169,10 +291,21 @@ impl BlockingTopics {
 
 impl Topics for BlockingTopics {
     fn describe(&self, topic: &str) -> Result<Option<TopicInfo>, String> {
-        self.kafka.runtime.block_on(self.kafka.info(topic)).map_err(|error| format!("Failed to describe the Kafka topic {topic}: {error}"))
+        self.kafka
+            .runtime
+            .block_on(self.kafka.info(topic))
+            .map_err(|error| format!("Failed to describe the Kafka topic {topic}: {error}"))
     }
 
-    fn create(&self, NewTopic { name, partitions, replicas, configs }: &NewTopic) -> Result<(), String> {
+    fn create(
+        &self,
+        NewTopic {
+            name,
+            partitions,
+            replicas,
+            configs,
+        }: &NewTopic,
+    ) -> Result<(), String> {
         let topic = admin::NewTopic {
             name: name.clone(),
             num_partitions: Some(*partitions),
@@ -183,13 +316,19 @@ impl Topics for BlockingTopics {
         self.kafka
             .runtime
             .block_on(self.kafka.create(topic))
-            .inspect_err(|error| self.lost_create_race.store(error.is(ErrorCode::TopicAlreadyExists), Ordering::Relaxed))
+            .inspect_err(|error| {
+                self.lost_create_race
+                    .store(error.is(ErrorCode::TopicAlreadyExists), Ordering::Relaxed)
+            })
             .map_err(|error| format!("Failed to create the Kafka topic {name}: {error}"))?;
         self.created.lock().push(name.clone());
         Ok(())
     }
 
     fn delete(&self, topic: &str) -> Result<(), String> {
-        self.kafka.runtime.block_on(self.kafka.delete(topic)).map_err(|error| error.to_string())
+        self.kafka
+            .runtime
+            .block_on(self.kafka.delete(topic))
+            .map_err(|error| error.to_string())
     }
 }

@@ -18,20 +18,38 @@ const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the lag of the query's local tasks, or else of its group. `None` if unknown.
 pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &QueryStatus) -> Option<i64> {
     match &seen.streams {
-        Some(streams) if streams.state() == StreamsState::Running || !streams.tasks().is_empty() => Some(streams.lag()),
-        _ => timeout(LAG_TIMEOUT, group_lag(kafka, query)).await.ok().flatten(),
+        Some(streams)
+            if streams.state() == StreamsState::Running || !streams.tasks().is_empty() =>
+        {
+            Some(streams.lag())
+        }
+        _ => timeout(LAG_TIMEOUT, group_lag(kafka, query))
+            .await
+            .ok()
+            .flatten(),
     }
 }
 
 async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
-    let committed = kafka.admin.list_group_offsets(&query.application_id, None, false).await.ok()?;
-    let topics: BTreeSet<&str> =
-        query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect_set();
+    let committed = kafka
+        .admin
+        .list_group_offsets(&query.application_id, None, false)
+        .await
+        .ok()?;
+    let topics: BTreeSet<&str> = query
+        .sources
+        .iter()
+        .map(|source| &*source.topic)
+        .chain(committed.keys().map(|it| &*it.topic))
+        .collect_set();
     let mut partitions = Vec::new();
     for topic in topics {
         partitions.extend(partitions_of(&kafka.describe(topic).await.ok()??));
     }
-    let (starts, ends) = tokio::join!(kafka.offsets(&partitions, OffsetSpec::Earliest), kafka.offsets(&partitions, OffsetSpec::Latest));
+    let (starts, ends) = tokio::join!(
+        kafka.offsets(&partitions, OffsetSpec::Earliest),
+        kafka.offsets(&partitions, OffsetSpec::Latest)
+    );
     let mut lag = 0;
     for partition in &partitions {
         let (start, end) = (*starts.get(partition)?, *ends.get(partition)?);

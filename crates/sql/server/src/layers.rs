@@ -11,11 +11,19 @@ const SCRIPT_KEYS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
 
 /// Applies overrides. A key also replaces its `ksql.streams.` form, which would otherwise win. TLS
 /// keys do not, because unprefixed they configure the listeners.
-pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, String)>) -> anyhow::Result<()> {
+pub fn overlay(
+    all: &mut Properties,
+    above: impl IntoIterator<Item = (String, String)>,
+) -> anyhow::Result<()> {
     let (above, mut below) = (above.into_iter().collect::<Properties>(), all.clone());
-    let is_replaced =
-        |key: &str| key.strip_prefix(STREAMS_PREFIX).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."));
-    below.extend(all.extract_if(.., |key, _| is_replaced(key)).map(|(key, value)| (key[STREAMS_PREFIX.len()..].to_owned(), value)));
+    let is_replaced = |key: &str| {
+        key.strip_prefix(STREAMS_PREFIX)
+            .is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."))
+    };
+    below.extend(
+        all.extract_if(.., |key, _| is_replaced(key))
+            .map(|(key, value)| (key[STREAMS_PREFIX.len()..].to_owned(), value)),
+    );
     securing::check_overlay(&below, &above)?;
     all.extend(above);
     Ok(())
@@ -25,12 +33,30 @@ pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, St
 /// `ksql.service.id`, for example, would orphan the existing command topic.
 pub fn java_properties() -> anyhow::Result<Properties> {
     let is_own = |name: &str| {
-        name.starts_with("ksql.") || ["bootstrap.", "listener", "sasl.", "security.protocol", "ssl."].iter().any(|it| name.starts_with(it))
+        name.starts_with("ksql.")
+            || [
+                "bootstrap.",
+                "listener",
+                "sasl.",
+                "security.protocol",
+                "ssl.",
+            ]
+            .iter()
+            .any(|it| name.starts_with(it))
     };
     let mut all = securing::java_option_properties(is_own)?;
-    let idle: Vec<String> = all.extract_if(.., |name, _| !securing::is_security_key(name)).map(|(name, _)| name).collect();
-    for name in idle.iter().filter(|name| !SCRIPT_KEYS.contains(&name.as_str())) {
-        warn!("-D{name} has no effect in Java's options; set it in the server's file, or with --override");
+    let idle: Vec<String> = all
+        .extract_if(.., |name, _| !securing::is_security_key(name))
+        .map(|(name, _)| name)
+        .collect();
+    for name in idle
+        .iter()
+        .filter(|name| !SCRIPT_KEYS.contains(&name.as_str()))
+    {
+        warn!(
+            "-D{name} has no effect in Java's options; set it in the server's file, or with \
+             --override"
+        );
     }
     Ok(all)
 }

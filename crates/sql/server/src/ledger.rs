@@ -36,7 +36,10 @@ pub(crate) enum Action {
 
 #[derive(Clone)]
 pub(crate) enum EntryOutcome {
-    Accepted { offset: i64, applied: AppliedCommand },
+    Accepted {
+        offset: i64,
+        applied: AppliedCommand,
+    },
     Lost,
 }
 
@@ -81,24 +84,45 @@ impl Ledger {
     pub(crate) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
         let Some(entry) = read(offset, value)? else {
             if self.counted == 0 {
-                return Err(format!("has a record at offset {offset} that is not a statement; choose another ksql.service.id"));
+                return Err(format!(
+                    "has a record at offset {offset} that is not a statement; choose another \
+                     ksql.service.id"
+                ));
             }
             self.strays += 1;
             return Ok(());
         };
         if entry.follows > self.counted {
-            return Err(format!("has lost statements before offset {offset}; restore it from a backup, or choose another ksql.service.id"));
+            return Err(format!(
+                "has lost statements before offset {offset}; restore it from a backup, or choose \
+                 another ksql.service.id"
+            ));
         }
         let outcome_of = match entry.action {
             _ if entry.follows < self.counted || self.is_terminated => EntryOutcome::Lost,
             Action::Command(command) => {
-                let refused = |error| format!("has a statement at offset {offset} that this server cannot carry out: {error}");
-                EntryOutcome::Accepted { offset, applied: self.apply(&command).map_err(refused)? }
+                let refused = |error| {
+                    format!(
+                        "has a statement at offset {offset} that this server cannot carry out: \
+                         {error}"
+                    )
+                };
+                EntryOutcome::Accepted {
+                    offset,
+                    applied: self.apply(&command).map_err(refused)?,
+                }
             }
             Action::Terminate {} => {
                 self.is_terminated = true;
-                self.retired.extend(self.engine.queries().map(|query| query.application_id.clone()));
-                EntryOutcome::Accepted { offset, applied: AppliedCommand::default() }
+                self.retired.extend(
+                    self.engine
+                        .queries()
+                        .map(|query| query.application_id.clone()),
+                );
+                EntryOutcome::Accepted {
+                    offset,
+                    applied: AppliedCommand::default(),
+                }
             }
         };
         self.counted += u64::from(matches!(outcome_of, EntryOutcome::Accepted { .. }));
@@ -111,36 +135,63 @@ impl Ledger {
 
     fn apply(&mut self, command: &Command) -> Result<AppliedCommand, String> {
         let applied = self.engine.apply(command).map_err(|error| error.message)?;
-        self.retired.extend(applied.terminated.iter().map(|query| query.application_id.clone()));
-        applied.resumed.iter().for_each(|query| *self.resumes.entry(query.id.clone()).or_default() += 1);
+        self.retired.extend(
+            applied
+                .terminated
+                .iter()
+                .map(|query| query.application_id.clone()),
+        );
+        applied
+            .resumed
+            .iter()
+            .for_each(|query| *self.resumes.entry(query.id.clone()).or_default() += 1);
         let query_id = applied.started.as_ref().map(|query| query.id.clone());
-        self.statuses.insert(command.id.clone(), Status { message: applied.message.clone(), query_id });
+        self.statuses.insert(
+            command.id.clone(),
+            Status {
+                message: applied.message.clone(),
+                query_id,
+            },
+        );
         Ok(applied)
     }
 
     pub(crate) fn outcome_of(&self, token: &str) -> Option<EntryOutcome> {
-        self.outcomes.iter().find(|(known, _)| known == token).map(|(_, outcome_of)| outcome_of.clone())
+        self.outcomes
+            .iter()
+            .find(|(known, _)| known == token)
+            .map(|(_, outcome_of)| outcome_of.clone())
     }
 
     /// Returns (query, is paused, resume count) for each query that should be running.
     pub(crate) fn desired_queries(&self) -> Vec<(Arc<PersistentQuery>, bool, u64)> {
         let wish = |query: &Arc<PersistentQuery>| {
-            (Arc::clone(query), self.engine.is_paused(&query.id), self.resumes.get(&query.id).copied().unwrap_or(0))
+            (
+                Arc::clone(query),
+                self.engine.is_paused(&query.id),
+                self.resumes.get(&query.id).copied().unwrap_or(0),
+            )
         };
-        self.engine.queries().filter(|_| !self.is_terminated).map(wish).collect()
+        self.engine
+            .queries()
+            .filter(|_| !self.is_terminated)
+            .map(wish)
+            .collect()
     }
 }
 
 fn read(offset: i64, value: &[u8]) -> Result<Option<Entry>, String> {
     let fields: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
     match fields["ottla"].as_u64() {
-        Some(format) if format > u64::from(FORMAT_VERSION) => {
-            Err(format!("has a record of a later release of ottla at offset {offset}; upgrade this server"))
-        }
-        Some(_) => serde_json::from_value(fields).map(Some).map_err(|_| format!("has a damaged record at offset {offset}")),
+        Some(format) if format > u64::from(FORMAT_VERSION) => Err(format!(
+            "has a record of a later release of ottla at offset {offset}; upgrade this server"
+        )),
+        Some(_) => serde_json::from_value(fields)
+            .map(Some)
+            .map_err(|_| format!("has a damaged record at offset {offset}")),
         None if fields["statement"].is_string() => Err(format!(
-            "has a statement of ksqlDB at offset {offset}, whose plans and state ottla cannot take over; choose another ksql.service.id, \
-             and run the statements again"
+            "has a statement of ksqlDB at offset {offset}, whose plans and state ottla cannot take \
+             over; choose another ksql.service.id, and run the statements again"
         )),
         None => Ok(None),
     }
@@ -153,9 +204,23 @@ mod tests {
     use super::*;
 
     fn entry(ledger: &Ledger, token: &str, text: &str) -> Vec<u8> {
-        let plan = ledger.engine.plan(&ledger.engine.parse(text).unwrap(), text, &Properties::new(), &MemoryTopics::default()).unwrap();
+        let plan = ledger
+            .engine
+            .plan(
+                &ledger.engine.parse(text).unwrap(),
+                text,
+                &Properties::new(),
+                &MemoryTopics::default(),
+            )
+            .unwrap();
         let action = Action::Command(Box::new(plan.command));
-        serde_json::to_vec(&Entry { ottla: FORMAT_VERSION, follows: ledger.counted, token: token.to_owned(), action }).unwrap()
+        serde_json::to_vec(&Entry {
+            ottla: FORMAT_VERSION,
+            follows: ledger.counted,
+            token: token.to_owned(),
+            action,
+        })
+        .unwrap()
     }
 
     fn ledger() -> Ledger {
@@ -165,25 +230,43 @@ mod tests {
     #[test]
     fn only_the_first_of_two_concurrent_entries_is_accepted() {
         let mut ledger = ledger();
-        let (first, second) = (entry(&ledger, "a", "CREATE TYPE A AS INT;"), entry(&ledger, "b", "CREATE TYPE B AS INT;"));
+        let (first, second) = (
+            entry(&ledger, "a", "CREATE TYPE A AS INT;"),
+            entry(&ledger, "b", "CREATE TYPE B AS INT;"),
+        );
         for (offset, value) in [&first, &second].into_iter().enumerate() {
             ledger.take(offset as i64, value).unwrap();
         }
         assert!(matches!(
             (ledger.outcome_of("a"), ledger.outcome_of("b")),
-            (Some(EntryOutcome::Accepted { offset: 0, .. }), Some(EntryOutcome::Lost))
+            (
+                Some(EntryOutcome::Accepted { offset: 0, .. }),
+                Some(EntryOutcome::Lost)
+            )
         ));
-        assert_eq!(ledger.engine.types().map(|(name, _)| &**name).collect::<Vec<_>>(), ["A"]);
+        assert_eq!(
+            ledger
+                .engine
+                .types()
+                .map(|(name, _)| &**name)
+                .collect::<Vec<_>>(),
+            ["A"]
+        );
     }
 
     #[test]
     fn a_gap_and_a_record_of_another_program_stop_the_reader() {
         let mut writer = ledger();
-        writer.take(0, &entry(&writer, "a", "CREATE TYPE A AS INT;")).unwrap();
+        writer
+            .take(0, &entry(&writer, "a", "CREATE TYPE A AS INT;"))
+            .unwrap();
         let second = entry(&writer, "b", "CREATE TYPE B AS INT;");
-        for (value, problem) in
-            [(&second[..], "has lost"), (br#"{"statement":"x"}"#, "of ksqlDB"), (br#"{"ottla":2}"#, "later"), (b"", "not a statement")]
-        {
+        for (value, problem) in [
+            (&second[..], "has lost"),
+            (br#"{"statement":"x"}"#, "of ksqlDB"),
+            (br#"{"ottla":2}"#, "later"),
+            (b"", "not a statement"),
+        ] {
             assert!(ledger().take(1, value).unwrap_err().contains(problem));
         }
     }

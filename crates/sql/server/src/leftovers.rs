@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ErrorCode;
-use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource};
+use ottla_client::admin::{
+    AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource,
+};
 use ottla_sql_formats::{Part, SchemaRegistry, subject};
 use ottla_wire::internal::Backoff;
 use tokio::time::sleep;
@@ -21,7 +23,12 @@ const MAX_ATTEMPTS: u32 = 60;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5));
 
 /// Cleans up a query. Topics in `declared` back streams or tables and are never deleted.
-pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistry>>, application: &str, declared: &BTreeSet<String>) {
+pub(crate) async fn remove(
+    kafka: &Kafka,
+    registry: Option<Arc<dyn SchemaRegistry>>,
+    application: &str,
+    declared: &BTreeSet<String>,
+) {
     let mut problem = String::new();
     for attempt in 0..MAX_ATTEMPTS {
         match try_to_remove(kafka, &registry, application, declared).await {
@@ -30,7 +37,10 @@ pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistr
         }
         sleep(RETRY_BACKOFF.exact(attempt)).await;
     }
-    warn!("Failed to delete the group {application} and its topics: {problem}. Will retry at the next startup");
+    warn!(
+        "Failed to delete the group {application} and its topics: {problem}. Will retry at the \
+         next startup"
+    );
 }
 
 async fn try_to_remove(
@@ -40,38 +50,82 @@ async fn try_to_remove(
     declared: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
     let groups = [application.to_owned()];
-    let group = match kafka.admin.describe_streams_groups(&groups).await.remove(application) {
+    let group = match kafka
+        .admin
+        .describe_streams_groups(&groups)
+        .await
+        .remove(application)
+    {
         Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => None,
         described => described.transpose()?,
     };
-    anyhow::ensure!(group.as_ref().is_none_or(|group| group.members.is_empty()), "another server still runs the query");
-    let subtopologies = group.and_then(|group| group.topology?.subtopologies).unwrap_or_default();
-    let internal = subtopologies.into_iter().flat_map(|it| it.state_changelog_topics.into_iter().chain(it.repartition_source_topics));
+    anyhow::ensure!(
+        group.as_ref().is_none_or(|group| group.members.is_empty()),
+        "another server still runs the query"
+    );
+    let subtopologies = group
+        .and_then(|group| group.topology?.subtopologies)
+        .unwrap_or_default();
+    let internal = subtopologies.into_iter().flat_map(|it| {
+        it.state_changelog_topics
+            .into_iter()
+            .chain(it.repartition_source_topics)
+    });
     let prefix = format!("{application}-");
-    let topics: Vec<_> = internal.map(|topic| topic.name).filter(|name| name.starts_with(&prefix) && !declared.contains(name)).collect();
+    let topics: Vec<_> = internal
+        .map(|topic| topic.name)
+        .filter(|name| name.starts_with(&prefix) && !declared.contains(name))
+        .collect();
     for topic in &topics {
         kafka.delete(topic).await?;
     }
     if let Some(registry) = registry.clone().filter(|_| !topics.is_empty()) {
-        let subjects: Vec<_> = topics.iter().flat_map(|topic| [subject(topic, Part::Key), subject(topic, Part::Value)]).collect();
+        let subjects: Vec<_> = topics
+            .iter()
+            .flat_map(|topic| [subject(topic, Part::Key), subject(topic, Part::Value)])
+            .collect();
         // Soft-delete, because sink records may reference the same schema ids.
         let delete = move || {
-            registry.subjects(&prefix)?.iter().filter(|it| subjects.contains(it)).try_for_each(|it| registry.delete_subject(it, false))
+            registry
+                .subjects(&prefix)?
+                .iter()
+                .filter(|it| subjects.contains(it))
+                .try_for_each(|it| registry.delete_subject(it, false))
         };
         tokio::task::spawn_blocking(delete).await??;
     }
     // Deleting a group does not delete its configs, so remove them explicitly.
     let resource = ConfigResource::new(ConfigResourceType::Group, application);
-    let configs = kafka.admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.into_values().flatten().flatten();
+    let configs = kafka
+        .admin
+        .describe_configs(std::slice::from_ref(&resource), None, false, false)
+        .await
+        .into_values()
+        .flatten()
+        .flatten();
     let own = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);
-    let deletions: Vec<_> = own.map(|entry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Delete, value: None }).collect();
+    let deletions: Vec<_> = own
+        .map(|entry| AlterConfigOp {
+            name: entry.name,
+            type_: AlterConfigOpType::Delete,
+            value: None,
+        })
+        .collect();
     if !deletions.is_empty() {
-        kafka.admin.incremental_alter_configs(&[(resource, deletions)].into(), false).await.into_values().collect::<Result<(), _>>()?;
+        kafka
+            .admin
+            .incremental_alter_configs(&[(resource, deletions)].into(), false)
+            .await
+            .into_values()
+            .collect::<Result<(), _>>()?;
     }
     match kafka.admin.delete_groups(&groups).await.remove(application) {
         Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => {}
         Some(Err(error)) => return Err(error.into()),
-        _ => info!("Deleted the group {application} and its {} internal topics", topics.len()),
+        _ => info!(
+            "Deleted the group {application} and its {} internal topics",
+            topics.len()
+        ),
     }
     Ok(())
 }

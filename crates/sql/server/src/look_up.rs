@@ -25,7 +25,11 @@ const FIRST_BATCH_BYTES: usize = 256 << 10;
 const FIRST_BATCH_TIME_LIMIT: Duration = Duration::from_millis(20);
 
 pub(crate) fn to_api_error(error: StreamsError) -> ApiError {
-    if matches!(error, StreamsError::Unavailable(_)) { unavailable(error) } else { ApiError::new(SERVER_ERROR, error) }
+    if matches!(error, StreamsError::Unavailable(_)) {
+        unavailable(error)
+    } else {
+        ApiError::new(SERVER_ERROR, error)
+    }
 }
 
 pub(crate) struct LookUp {
@@ -68,7 +72,9 @@ impl LookUp {
             Some(row) => row,
             None if now > self.deadline => return Err(budgets.refusal(&OverBudget::Deadline)),
             None => {
-                let _turn = (!self.is_plain).then(|| acquire_permit(&self.config, self.deadline)).transpose()?;
+                let _turn = (!self.is_plain)
+                    .then(|| acquire_permit(&self.config, self.deadline))
+                    .transpose()?;
                 match self.own.step(Some(self.deadline)) {
                     None => return Ok(Step::End),
                     Some(Ok(None)) => return Ok(Step::Dropped),
@@ -79,14 +85,21 @@ impl LookUp {
             }
         };
         self.left -= 1;
-        Ok(Step::Row(if self.is_for_server { row.iter().map(to_forwarded_value).collect() } else { row }))
+        Ok(Step::Row(if self.is_for_server {
+            row.iter().map(to_forwarded_value).collect()
+        } else {
+            row
+        }))
     }
 
     /// Returns the first batch of events. Only plain queries may run it on a request thread.
     pub(crate) fn first_rows(&mut self, is_wanted: impl Fn() -> bool) -> Result<Vec<Event>> {
         let (began, mut events, mut bytes) = (Instant::now(), Vec::new(), 0);
         let mut now = began;
-        while events.len() < FIRST_BATCH_ROWS && is_wanted() && !(self.is_plain && now - began > FIRST_BATCH_TIME_LIMIT) {
+        while events.len() < FIRST_BATCH_ROWS
+            && is_wanted()
+            && !(self.is_plain && now - began > FIRST_BATCH_TIME_LIMIT)
+        {
             match self.step(now)? {
                 Step::Row(row) => {
                     bytes += row_bytes(&row, &self.schema.columns);
@@ -109,7 +122,9 @@ impl LookUp {
 
     /// Sends the remaining rows and the final event. Blocks.
     pub(crate) fn send_rest(mut self, outbox: &Outbox) {
-        let last = self.send_rows(outbox).map_or_else(Event::Failed, |()| Event::End(None));
+        let last = self
+            .send_rows(outbox)
+            .map_or_else(Event::Failed, |()| Event::End(None));
         let _ = outbox.events.blocking_send(last);
     }
 
@@ -131,6 +146,15 @@ impl LookUp {
 
 fn acquire_permit(config: &Config, deadline: Instant) -> Result<SemaphorePermit<'_>> {
     let turns = &config.budgets.pull_permits;
-    let waited = || Handle::current().block_on(timeout_at(deadline.into(), turns.acquire())).ok()?.ok();
-    turns.try_acquire().ok().or_else(waited).ok_or_else(|| config.budgets.refusal(&OverBudget::Deadline))
+    let waited = || {
+        Handle::current()
+            .block_on(timeout_at(deadline.into(), turns.acquire()))
+            .ok()?
+            .ok()
+    };
+    turns
+        .try_acquire()
+        .ok()
+        .or_else(waited)
+        .ok_or_else(|| config.budgets.refusal(&OverBudget::Deadline))
 }

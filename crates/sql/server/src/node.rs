@@ -32,7 +32,10 @@ pub(crate) struct CatalogView {
 
 impl CatalogView {
     pub(crate) fn new(engine: Engine) -> Arc<CatalogView> {
-        Arc::new(CatalogView { engine, plans: Plans::default() })
+        Arc::new(CatalogView {
+            engine,
+            plans: Plans::default(),
+        })
     }
 }
 
@@ -74,7 +77,10 @@ impl Node {
     }
 
     pub(crate) fn registry_of(&self, caller: &Caller) -> Result<Option<Arc<dyn SchemaRegistry>>> {
-        Ok(self.registries.of(caller)?.map(|registry| registry as Arc<dyn SchemaRegistry>))
+        Ok(self
+            .registries
+            .of(caller)?
+            .map(|registry| registry as Arc<dyn SchemaRegistry>))
     }
 
     /// Returns an engine that uses the caller's registry client.
@@ -93,11 +99,16 @@ impl Node {
     /// Reconciles the catalog view and the running queries with the ledger.
     pub(crate) fn follow(&self, ledger: &Ledger) {
         *self.view.write() = CatalogView::new(ledger.engine.clone());
-        self.persistent.reconcile(ledger.desired_queries(), &declared_topics(&ledger.engine));
+        self.persistent
+            .reconcile(ledger.desired_queries(), &declared_topics(&ledger.engine));
         for transient in self.transients.all() {
             let mut sources = transient.query.iter().flat_map(|query| &query.sources);
-            if let Some(gone) = sources.find(|source| ledger.engine.source(&source.name).is_none()) {
-                transient.end(Err(ApiError::new(BAD_STATEMENT, format!("{} was dropped.", gone.name))));
+            if let Some(gone) = sources.find(|source| ledger.engine.source(&source.name).is_none())
+            {
+                transient.end(Err(ApiError::new(
+                    BAD_STATEMENT,
+                    format!("{} was dropped.", gone.name),
+                )));
             }
         }
     }

@@ -31,7 +31,11 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn new(config: &Arc<Config>, client: ClientKey, schema: Option<Arc<LogicalSchema>>) -> (Outbox, mpsc::Receiver<Event>) {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        client: ClientKey,
+        schema: Option<Arc<LogicalSchema>>,
+    ) -> (Outbox, mpsc::Receiver<Event>) {
         let (events, receiver) = mpsc::channel(MAX_QUEUED);
         (
             Outbox {
@@ -48,7 +52,9 @@ impl Outbox {
 
     fn bytes_of(&self, event: &Event) -> usize {
         match (event, &self.schema) {
-            (Event::Row(row) | Event::Tombstone(row), Some(schema)) => row_bytes(row, &schema.columns),
+            (Event::Row(row) | Event::Tombstone(row), Some(schema)) => {
+                row_bytes(row, &schema.columns)
+            }
             (Event::Line(line), _) => line.len(),
             _ => 0,
         }
@@ -61,14 +67,23 @@ impl Outbox {
 
     async fn send_sized(&self, bytes: usize, mut event: Event) -> Result<()> {
         if bytes > LARGE_ROW_MIN_BYTES {
-            let _charge = self.config.budgets.reserve_queued_row(&self.client, bytes)?;
+            let _charge = self
+                .config
+                .budgets
+                .reserve_queued_row(&self.client, bytes)?;
             let _turn = tokio::select! {
                 Ok(turn) = Arc::clone(&self.large_row_permit).acquire_owned() => turn,
                 () = self.events.closed() => return Ok(()),
             };
             event = Event::Large(Box::new(event), RowReservation { _charge, _turn });
         }
-        if let Some(place) = self.events.reserve_many(slots_for(bytes)).await.ok().and_then(|mut places| places.next()) {
+        if let Some(place) = self
+            .events
+            .reserve_many(slots_for(bytes))
+            .await
+            .ok()
+            .and_then(|mut places| places.next())
+        {
             place.send(event);
         }
         Ok(())
@@ -78,8 +93,14 @@ impl Outbox {
     pub(crate) fn blocking_send(&self, event: Event) -> Result<()> {
         let bytes = self.bytes_of(&event);
         let has_room = bytes <= LARGE_ROW_MIN_BYTES && self.events.capacity() >= slots_for(bytes);
-        match if has_room { self.events.try_send(event) } else { Err(TrySendError::Full(event)) } {
-            Err(TrySendError::Full(event)) => run_blocking(|| self.runtime.block_on(self.send_sized(bytes, event))),
+        match if has_room {
+            self.events.try_send(event)
+        } else {
+            Err(TrySendError::Full(event))
+        } {
+            Err(TrySendError::Full(event)) => {
+                run_blocking(|| self.runtime.block_on(self.send_sized(bytes, event)))
+            }
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
         }
     }
@@ -87,5 +108,7 @@ impl Outbox {
 
 /// Returns how many queue slots must be free to send an event of this size.
 fn slots_for(bytes: usize) -> usize {
-    MAX_QUEUED.saturating_sub(MAX_QUEUED_BYTES / bytes.max(1)).max(1)
+    MAX_QUEUED
+        .saturating_sub(MAX_QUEUED_BYTES / bytes.max(1))
+        .max(1)
 }

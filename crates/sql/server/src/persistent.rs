@@ -9,7 +9,9 @@ use ottla_resource_limits::{Jobs, Quarantine, run_blocking};
 use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::internal::{hosted, stall_of};
-use ottla_streams::{Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState};
+use ottla_streams::{
+    Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState,
+};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::internal::{Backoff, Collect};
@@ -27,8 +29,10 @@ use crate::retries::RestartPolicy;
 use crate::{first_offsets, leftovers};
 
 /// Group configs that avoid the three-second delay before a new group's first assignment.
-const GROUP_DEFAULTS: [(&str, &str); 2] =
-    [("group.streams.initial.rebalance.delay.ms", "0"), ("group.streams.assignment.interval.ms", "0")];
+const GROUP_DEFAULTS: [(&str, &str); 2] = [
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("group.streams.assignment.interval.ms", "0"),
+];
 /// How long a stopping query may keep emitting the rows of its current record.
 const LAST_RECORD_WAIT: Duration = Duration::from_secs(10);
 
@@ -56,25 +60,69 @@ impl QueryEnv {
         address: Option<String>,
         command_topic: Option<Uuid>,
     ) -> QueryEnv {
-        let jobs = Jobs::new(config.streams.get("state.dir").map(|path| Path::new(path.trim())), format!("sql {}", kafka.cluster_id));
-        QueryEnv { config, kafka, registry, pool, log, address, command_topic, jobs }
+        let jobs = Jobs::new(
+            config
+                .streams
+                .get("state.dir")
+                .map(|path| Path::new(path.trim())),
+            format!("sql {}", kafka.cluster_id),
+        );
+        QueryEnv {
+            config,
+            kafka,
+            registry,
+            pool,
+            log,
+            address,
+            command_topic,
+            jobs,
+        }
     }
 
     /// Counts a query's stateful tasks. Metadata errors are left for its start to report.
-    pub(crate) async fn stateful_tasks(&self, max_stateful_tasks: usize, sources: &[Arc<Source>]) -> usize {
+    pub(crate) async fn stateful_tasks(
+        &self,
+        max_stateful_tasks: usize,
+        sources: &[Arc<Source>],
+    ) -> usize {
         let mut partitions = 1;
         for source in sources.iter().filter(|_| max_stateful_tasks > 0) {
-            partitions = partitions.max(self.kafka.describe(&source.topic).await.ok().flatten().map_or(0, |topic| topic.partitions.len()));
+            partitions = partitions.max(
+                self.kafka
+                    .describe(&source.topic)
+                    .await
+                    .ok()
+                    .flatten()
+                    .map_or(0, |topic| topic.partitions.len()),
+            );
         }
         max_stateful_tasks * partitions
     }
 
-    pub(crate) async fn reserve_files(&self, files: &mut FilePermits, query: &PersistentQuery) -> Result<(), ApiError> {
-        let stateful_tasks = self.stateful_tasks(query.max_stateful_tasks(), &query.sources).await;
-        let threads: usize = self.config.streams.get("num.stream.threads").and_then(|count| count.trim().parse().ok()).unwrap_or(1);
+    pub(crate) async fn reserve_files(
+        &self,
+        files: &mut FilePermits,
+        query: &PersistentQuery,
+    ) -> Result<(), ApiError> {
+        let stateful_tasks = self
+            .stateful_tasks(query.max_stateful_tasks(), &query.sources)
+            .await;
+        let threads: usize = self
+            .config
+            .streams
+            .get("num.stream.threads")
+            .and_then(|count| count.trim().parse().ok())
+            .unwrap_or(1);
         // Each thread has a consumer and a producer, and with state also a restore consumer.
         let clients = threads * if stateful_tasks > 0 { 3 } else { 2 };
-        self.config.budgets.reserve_files(files, &FileDemand { clients, brokers: self.kafka.brokers(), stateful_tasks })
+        self.config.budgets.reserve_files(
+            files,
+            &FileDemand {
+                clients,
+                brokers: self.kafka.brokers(),
+                stateful_tasks,
+            },
+        )
     }
 
     pub(crate) fn configure_app(
@@ -84,19 +132,40 @@ impl QueryEnv {
         sources: &[Arc<Source>],
         from_beginning: impl Fn(&str) -> bool,
     ) -> Streams {
-        let streams = properties.into_iter().fold(streams.pool(&self.pool), |streams, (name, value)| streams.property(name, value));
-        let reset = |topic: &str| if from_beginning(topic) { OffsetReset::Earliest } else { OffsetReset::Latest };
-        sources.iter().fold(streams, |streams, source| streams.offset_reset(&source.topic, reset(&source.topic)))
+        let streams = properties
+            .into_iter()
+            .fold(streams.pool(&self.pool), |streams, (name, value)| {
+                streams.property(name, value)
+            });
+        let reset = |topic: &str| {
+            if from_beginning(topic) {
+                OffsetReset::Earliest
+            } else {
+                OffsetReset::Latest
+            }
+        };
+        sources.iter().fold(streams, |streams, source| {
+            streams.offset_reset(&source.topic, reset(&source.topic))
+        })
     }
 
     fn application(&self, query: &PersistentQuery) -> Streams {
-        let mut properties: Properties = GROUP_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let mut properties: Properties = GROUP_DEFAULTS
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         properties.extend(query.streams_properties());
-        properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
+        properties.extend(
+            self.address
+                .clone()
+                .map(|address| ("application.server".to_owned(), address)),
+        );
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
         // If start offsets were stored, any partition missing from them was added later.
         let has_ends = first_offsets::stored_offsets(query).is_some();
-        self.configure_app(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
+        self.configure_app(streams, properties, &query.sources, |topic| {
+            has_ends || query.from_beginning(topic)
+        })
     }
 
     pub(crate) async fn remove_state(&self, application: &str) {
@@ -115,7 +184,12 @@ impl QueryEnv {
 }
 
 pub(crate) fn declared_topics(engine: &Engine) -> Arc<BTreeSet<String>> {
-    Arc::new(engine.sources().map(|source| source.topic.clone()).collect())
+    Arc::new(
+        engine
+            .sources()
+            .map(|source| source.topic.clone())
+            .collect(),
+    )
 }
 
 #[derive(Clone)]
@@ -149,7 +223,11 @@ pub(crate) struct QueryStatus {
 impl QueryStatus {
     /// Returns the query state, using ksqlDB's state names.
     pub(crate) fn state(&self) -> &'static str {
-        let is_well = !self.has_failed || self.streams.as_ref().is_some_and(|streams| streams.state() == StreamsState::Running);
+        let is_well = !self.has_failed
+            || self
+                .streams
+                .as_ref()
+                .is_some_and(|streams| streams.state() == StreamsState::Running);
         match (self.is_paused, is_well) {
             (true, _) => "PAUSED",
             (false, true) if self.stall().is_some() => "UNRESPONSIVE",
@@ -165,7 +243,11 @@ impl QueryStatus {
 
     pub(crate) fn counters(&self) -> Counters {
         let mut counters = self.earlier;
-        counters += self.streams.as_ref().map(|streams| streams.counters()).unwrap_or_default();
+        counters += self
+            .streams
+            .as_ref()
+            .map(|streams| streams.counters())
+            .unwrap_or_default();
         counters
     }
 }
@@ -185,24 +267,57 @@ pub(crate) struct QuerySupervisor {
 
 impl QuerySupervisor {
     pub(crate) fn new(query_env: QueryEnv) -> QuerySupervisor {
-        QuerySupervisor { query_env: Arc::new(query_env), runs: Mutex::default(), tasks: Mutex::default() }
+        QuerySupervisor {
+            query_env: Arc::new(query_env),
+            runs: Mutex::default(),
+            tasks: Mutex::default(),
+        }
     }
 
     /// Runs `desired_queries` (query, is paused, resume count) and terminates all others.
-    pub(crate) fn reconcile(&self, desired_queries: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
+    pub(crate) fn reconcile(
+        &self,
+        desired_queries: Vec<(Arc<PersistentQuery>, bool, u64)>,
+        declared: &Arc<BTreeSet<String>>,
+    ) {
         let (mut runs, mut tasks) = (self.runs.lock(), self.tasks.lock());
         while tasks.try_join_next().is_some() {}
         runs.retain(|_, run| !run.seen.borrow().has_ended);
-        let ids: BTreeSet<_> = desired_queries.iter().map(|(query, ..)| &query.id).collect_set();
+        let ids: BTreeSet<_> = desired_queries
+            .iter()
+            .map(|(query, ..)| &query.id)
+            .collect_set();
         runs.iter()
             .filter(|(id, _)| !ids.contains(id))
-            .for_each(|(_, run)| _ = run.desired.send_replace(DesiredState::Retire(Arc::clone(declared))));
+            .for_each(|(_, run)| {
+                _ = run
+                    .desired
+                    .send_replace(DesiredState::Retire(Arc::clone(declared)))
+            });
         for (query, is_paused, resumes) in &desired_queries {
-            let desired = DesiredState::Run { query: Arc::clone(query), is_paused: *is_paused };
+            let desired = DesiredState::Run {
+                query: Arc::clone(query),
+                is_paused: *is_paused,
+            };
             let Some(run) = runs.get_mut(&query.id) else {
-                let ((desired, desired_rx), (seeing, seen)) = (watch::channel(desired), watch::channel(QueryStatus::default()));
-                tasks.spawn(supervise(Arc::clone(&self.query_env), query.application_id.clone(), desired_rx, seeing));
-                runs.insert(query.id.clone(), SupervisedQuery { desired, seen, resumes: *resumes });
+                let ((desired, desired_rx), (seeing, seen)) = (
+                    watch::channel(desired),
+                    watch::channel(QueryStatus::default()),
+                );
+                tasks.spawn(supervise(
+                    Arc::clone(&self.query_env),
+                    query.application_id.clone(),
+                    desired_rx,
+                    seeing,
+                ));
+                runs.insert(
+                    query.id.clone(),
+                    SupervisedQuery {
+                        desired,
+                        seen,
+                        resumes: *resumes,
+                    },
+                );
                 continue;
             };
             let is_resumed = std::mem::replace(&mut run.resumes, *resumes) != *resumes;
@@ -220,39 +335,67 @@ impl QuerySupervisor {
     /// Finishes the clean-up after a query that was terminated before this server started.
     pub(crate) fn remove_later(&self, application: String, declared: Arc<BTreeSet<String>>) {
         let query_env = Arc::clone(&self.query_env);
-        self.tasks.lock().spawn(async move { query_env.remove(&application, &declared).await });
+        self.tasks
+            .lock()
+            .spawn(async move { query_env.remove(&application, &declared).await });
     }
 
     pub(crate) fn seen(&self, id: &str) -> QueryStatus {
-        self.runs.lock().get(id).map(|run| run.seen.borrow().clone()).unwrap_or_default()
+        self.runs
+            .lock()
+            .get(id)
+            .map(|run| run.seen.borrow().clone())
+            .unwrap_or_default()
     }
 
     /// Returns the Streams application, if it is running exactly this version of the query.
     pub(crate) fn streams(&self, query: &Arc<PersistentQuery>) -> Option<Arc<RunningStreams>> {
         let runs = self.runs.lock();
         let seen = runs.get(&query.id)?.seen.borrow();
-        seen.streams.clone().filter(|_| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query)))
+        seen.streams.clone().filter(|_| {
+            seen.started
+                .as_ref()
+                .is_some_and(|started| Arc::ptr_eq(started, query))
+        })
     }
 
-    async fn await_status(&self, id: &str, test: impl FnMut(&QueryStatus) -> bool) -> Option<QueryStatus> {
+    async fn await_status(
+        &self,
+        id: &str,
+        test: impl FnMut(&QueryStatus) -> bool,
+    ) -> Option<QueryStatus> {
         let mut seen = self.runs.lock().get(id)?.seen.clone();
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
     /// Waits for the query to start, so that a startup error reaches the client.
-    pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
-        let is_tried = |seen: &QueryStatus| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
+    pub(crate) async fn await_start(
+        &self,
+        query: &Arc<PersistentQuery>,
+        within: Duration,
+    ) -> Result<(), StreamsError> {
+        let is_tried = |seen: &QueryStatus| {
+            seen.started
+                .as_ref()
+                .is_some_and(|started| Arc::ptr_eq(started, query))
+        };
         let started = async {
             match self.await_status(&query.id, is_tried).await {
-                Some(QueryStatus { streams: Some(streams), .. }) => streams.running().await,
-                seen => seen.and_then(|mut seen| seen.errors.pop_back()).map_or(Ok(()), |(_, error)| Err(error)),
+                Some(QueryStatus {
+                    streams: Some(streams),
+                    ..
+                }) => streams.running().await,
+                seen => seen
+                    .and_then(|mut seen| seen.errors.pop_back())
+                    .map_or(Ok(()), |(_, error)| Err(error)),
             }
         };
         timeout(within, started).await.unwrap_or(Ok(()))
     }
 
     pub(crate) async fn await_pause(&self, id: &str, is_paused: bool) {
-        self.await_status(id, |seen| seen.is_paused == is_paused).await;
+        self.await_status(id, |seen| seen.is_paused == is_paused)
+            .await;
     }
 
     /// Waits until the query has stopped producing on this server.
@@ -268,7 +411,12 @@ impl QuerySupervisor {
 
     /// Lets all queries commit and leave their groups.
     pub(crate) async fn stop(&self) {
-        let ids: Vec<_> = self.runs.lock().iter().map(|(id, run)| (id.clone(), run.desired.send_replace(DesiredState::Stop)).0).collect();
+        let ids: Vec<_> = self
+            .runs
+            .lock()
+            .iter()
+            .map(|(id, run)| (id.clone(), run.desired.send_replace(DesiredState::Stop)).0)
+            .collect();
         for id in ids {
             self.await_end(&id).await;
         }
@@ -311,31 +459,58 @@ async fn supervise(
         }
         let began = Instant::now();
         let confinement = QueryGuard::new(config, &query.statement, Some(job.clone()));
-        let outcome = run_query_once(&query_env, &query, (&confinement, &mut files), &mut desired_rx, &seen).await;
+        let outcome = run_query_once(
+            &query_env,
+            &query,
+            (&confinement, &mut files),
+            &mut desired_rx,
+            &seen,
+        )
+        .await;
         job.stopped();
-        seen.send_modify(|seen| (seen.earlier, seen.streams, seen.has_failed) = (seen.counters(), None, outcome.is_err()));
+        seen.send_modify(|seen| {
+            (seen.earlier, seen.streams, seen.has_failed) =
+                (seen.counters(), None, outcome.is_err())
+        });
         let Err(failure) = outcome else { continue };
         if began.elapsed() > config.longest_retry {
             failures = 0;
         }
-        let pause = (!retries.should_stop_restarting(&failure, began.elapsed(), confinement.restart_would_duplicate()))
-            .then(|| pauses.exact(failures));
+        let pause = (!retries.should_stop_restarting(
+            &failure,
+            began.elapsed(),
+            confinement.restart_would_duplicate(),
+        ))
+        .then(|| pauses.exact(failures));
         let failure = match pause {
             Some(pause) => {
-                error!("The query {} has failed, and starts again in {pause:?}: {failure}", query.id);
+                error!(
+                    "The query {} has failed, and starts again in {pause:?}: {failure}",
+                    query.id
+                );
                 failure
             }
             None => {
-                let why = "It does not start again by itself, because each try would write the same rows again";
-                let how = if query_env.address.is_some() { format!("RESUME {}; or a restart", query.id) } else { "A restart".to_owned() };
-                let message = format!("{}. {why}. {how} of the server starts it.", failure.to_string().trim_end_matches('.'));
+                let why = "It does not start again by itself, because each try would write the \
+                           same rows again";
+                let how = if query_env.address.is_some() {
+                    format!("RESUME {}; or a restart", query.id)
+                } else {
+                    "A restart".to_owned()
+                };
+                let message = format!(
+                    "{}. {why}. {how} of the server starts it.",
+                    failure.to_string().trim_end_matches('.')
+                );
                 error!("The query {} has failed: {message}", query.id);
                 StreamsError::State(message)
             }
         };
         seen.send_modify(|seen| {
-            seen.errors.push_back((query_env.kafka.clock.now_ms(), failure));
-            seen.errors.drain(..seen.errors.len().saturating_sub(config.kept_errors));
+            seen.errors
+                .push_back((query_env.kafka.clock.now_ms(), failure));
+            seen.errors
+                .drain(..seen.errors.len().saturating_sub(config.kept_errors));
             (seen.failures, seen.started) = (seen.failures + 1, Some(Arc::clone(&query)));
         });
         tokio::select! {
@@ -347,7 +522,12 @@ async fn supervise(
     }
 }
 
-fn quarantine(query_env: &QueryEnv, query: &Arc<PersistentQuery>, reason: &Quarantine, seen: &watch::Sender<QueryStatus>) {
+fn quarantine(
+    query_env: &QueryEnv,
+    query: &Arc<PersistentQuery>,
+    reason: &Quarantine,
+    seen: &watch::Sender<QueryStatus>,
+) {
     let (id, folder) = (&query.id, reason.folder.display());
     let advice = match query_env.address {
         Some(_) => format!("send RESUME {id};"),
@@ -370,16 +550,35 @@ async fn run_query_once(
     seen: &watch::Sender<QueryStatus>,
 ) -> Result<(), StreamsError> {
     // Stored and headless queries were not checked when they were submitted.
-    crate::permissions::check_sources(&query_env.kafka, &query.sources).await.map_err(|error| StreamsError::Unavailable(error.message))?;
-    query_env.reserve_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
-    confinement.set_start_offsets(first_offsets::stored_offsets(query).cloned().unwrap_or_default());
+    crate::permissions::check_sources(&query_env.kafka, &query.sources)
+        .await
+        .map_err(|error| StreamsError::Unavailable(error.message))?;
+    query_env
+        .reserve_files(files, query)
+        .await
+        .map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+    confinement.set_start_offsets(
+        first_offsets::stored_offsets(query)
+            .cloned()
+            .unwrap_or_default(),
+    );
     confinement.set_command_topic_id(query_env.command_topic);
     confinement.forbid_sink_auto_create(query.sink.as_deref());
-    let streams = Arc::new(hosted(run_blocking(|| query_env.application(query)), confinement.clone()).start().await?);
+    let streams = Arc::new(
+        hosted(
+            run_blocking(|| query_env.application(query)),
+            confinement.clone(),
+        )
+        .start()
+        .await?,
+    );
     info!("Started the query {}", query.id);
     loop {
         let is_paused = match &*desired_rx.borrow_and_update() {
-            DesiredState::Run { query: desired_queries, is_paused } if Arc::ptr_eq(desired_queries, query) => *is_paused,
+            DesiredState::Run {
+                query: desired_queries,
+                is_paused,
+            } if Arc::ptr_eq(desired_queries, query) => *is_paused,
             _ => break,
         };
         if is_paused {
@@ -388,7 +587,11 @@ async fn run_query_once(
             streams.resume()
         }
         seen.send_modify(|seen| {
-            (seen.streams, seen.started, seen.is_paused) = (Some(Arc::clone(&streams)), Some(Arc::clone(query)), is_paused)
+            (seen.streams, seen.started, seen.is_paused) = (
+                Some(Arc::clone(&streams)),
+                Some(Arc::clone(query)),
+                is_paused,
+            )
         });
         let recovers = async {
             if streams.running().await.is_ok() {
@@ -414,7 +617,10 @@ async fn run_query_once(
         never = giving_up => never,
     };
     if let Err(error) = stopped {
-        warn!("The query {} failed to commit while stopping: {error}", query.id);
+        warn!(
+            "The query {} failed to commit while stopping: {error}",
+            query.id
+        );
     }
     Ok(())
 }

@@ -52,34 +52,64 @@ impl Plans {
     }
 
     /// A plan for a statement that differs from an earlier one only in its key.
-    pub(crate) fn find_by_statement(&self, text: &str, properties: &Properties) -> Option<Arc<PullPlan>> {
+    pub(crate) fn find_by_statement(
+        &self,
+        text: &str,
+        properties: &Properties,
+    ) -> Option<Arc<PullPlan>> {
         let (beginning, literal) = split_literal(text)?;
-        let like = self.by_prefix.get(beginning.as_bytes()).filter(|like| like.properties == *properties)?;
-        let query = like.query.with_key(read_key(literal, like.query.only_key.as_ref()?)?).ok()?;
-        Some(Arc::new(PullPlan { query, text: text.to_owned(), properties: properties.clone() }))
+        let like = self
+            .by_prefix
+            .get(beginning.as_bytes())
+            .filter(|like| like.properties == *properties)?;
+        let query = like
+            .query
+            .with_key(read_key(literal, like.query.only_key.as_ref()?)?)
+            .ok()?;
+        Some(Arc::new(PullPlan {
+            query,
+            text: text.to_owned(),
+            properties: properties.clone(),
+        }))
     }
 
     /// Caches a plan. `body` is `None` if the request affects more than the plan.
     pub(crate) fn keep(&self, body: Option<&[u8]>, statement: &Query, pull: &Arc<PullPlan>) {
         let filter = statement.filter.as_ref();
-        if let Some(((beginning, literal), key)) = split_literal(&pull.text).zip(pull.query.only_key.as_ref())
-            && filter.is_some_and(|filter| filter.walk().any(|part| part.place.start as usize == beginning.len()))
+        if let Some(((beginning, literal), key)) =
+            split_literal(&pull.text).zip(pull.query.only_key.as_ref())
+            && filter.is_some_and(|filter| {
+                filter
+                    .walk()
+                    .any(|part| part.place.start as usize == beginning.len())
+            })
             && read_key(literal, key).as_ref() == Some(key)
         {
             self.by_prefix.put(beginning.as_bytes(), pull);
         }
         // Plans hold evaluated keys and bounds, which go stale with calls like UNIX_TIMESTAMP.
-        let calls = filter.is_some_and(|filter| filter.walk().any(|part| matches!(part.kind, ExprKind::Call { .. })));
-        body.filter(|_| !calls).into_iter().for_each(|body| self.by_request.put(body, pull));
+        let calls = filter.is_some_and(|filter| {
+            filter
+                .walk()
+                .any(|part| matches!(part.kind, ExprKind::Call { .. }))
+        });
+        body.filter(|_| !calls)
+            .into_iter()
+            .for_each(|body| self.by_request.put(body, pull));
     }
 }
 
 /// Splits off a statement's trailing string or integer literal.
 fn split_literal(text: &str) -> Option<(&str, &str)> {
-    let text = text.strip_suffix(';').filter(|text| text.len() < MAX_TEXT_BYTES && !text.contains("${"))?.trim_ascii_end();
+    let text = text
+        .strip_suffix(';')
+        .filter(|text| text.len() < MAX_TEXT_BYTES && !text.contains("${"))?
+        .trim_ascii_end();
     let start = match text.strip_suffix('\'') {
         Some(open) => open.rfind('\'')?,
-        None => text.trim_end_matches(|last: char| last.is_ascii_digit()).len(),
+        None => text
+            .trim_end_matches(|last: char| last.is_ascii_digit())
+            .len(),
     };
     Some(text.split_at(start))
 }
@@ -87,7 +117,10 @@ fn split_literal(text: &str) -> Option<(&str, &str)> {
 /// Parses a literal, provided that it has the same type as `like` without coercion.
 fn read_key(literal: &str, like: &Value) -> Option<Value> {
     match like {
-        Value::String(_) => literal.strip_prefix('\'')?.strip_suffix('\'').map(Value::from),
+        Value::String(_) => literal
+            .strip_prefix('\'')?
+            .strip_suffix('\'')
+            .map(Value::from),
         Value::Integer(_) => literal.parse().ok().map(Value::Integer),
         Value::BigInt(_) => literal.parse().ok().map(Value::BigInt),
         _ => None,

@@ -34,44 +34,116 @@ fn to_api_error(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(SERVER_ERROR, format!("Cannot read the topic: {error}"))
 }
 
-pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, text: &str) -> Result<QueryResponse> {
+pub(crate) async fn start(
+    node: &Arc<Node>,
+    session: &Session,
+    print: Print,
+    text: &str,
+) -> Result<QueryResponse> {
     let caller = &session.caller;
-    let from_beginning = print.from_beginning || node.view().engine.starts_at_beginning(&session.properties)?;
-    let Some(topic) = node.kafka.describe(&print.topic).await.map_err(to_api_error)? else {
-        let topics = node.kafka.admin.list_topics().await.unwrap_or_default().into_iter();
+    let from_beginning = print.from_beginning
+        || node
+            .view()
+            .engine
+            .starts_at_beginning(&session.properties)?;
+    let Some(topic) = node
+        .kafka
+        .describe(&print.topic)
+        .await
+        .map_err(to_api_error)?
+    else {
+        let topics = node
+            .kafka
+            .admin
+            .list_topics()
+            .await
+            .unwrap_or_default()
+            .into_iter();
         let alike: String = topics
-            .filter(|it| it.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &it.name))
+            .filter(|it| {
+                it.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &it.name)
+            })
             .map(|it| format!("\nDid you mean: print '{}';", it.name))
             .collect();
-        let rule = "or the KSQL user does not have permissions to list the topic. Topic names are case-sensitive.";
-        return Err(ApiError::new(BAD_STATEMENT, format!("Could not find topic '{}', {rule}{alike}", print.topic)));
+        let rule = "or the KSQL user does not have permissions to list the topic. Topic names are \
+                    case-sensitive.";
+        return Err(ApiError::new(
+            BAD_STATEMENT,
+            format!("Could not find topic '{}', {rule}{alike}", print.topic),
+        ));
     };
     if topic.is_internal || print.topic == node.commands.name() {
-        return Err(ApiError::new(BAD_STATEMENT, format!("The topic {} is internal; read it with kafka-console-consumer.", print.topic)));
+        return Err(ApiError::new(
+            BAD_STATEMENT,
+            format!(
+                "The topic {} is internal; read it with kafka-console-consumer.",
+                print.topic
+            ),
+        ));
     }
-    let hides_secrets = node.kafka.admin.topic_owner(&print.topic).await.map_err(to_api_error)? == Some(TopicOwner::ConnectConfigs);
-    let slot = node.transients.admit(caller.holder(), "print", text, None, node.config.push_limit)?;
-    let files = node
-        .config
-        .budgets
-        .reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
-    let (consumer, partitions) =
-        (Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?).await.map_err(to_api_error)?, partitions_of(&topic));
+    let hides_secrets = node
+        .kafka
+        .admin
+        .topic_owner(&print.topic)
+        .await
+        .map_err(to_api_error)?
+        == Some(TopicOwner::ConnectConfigs);
+    let slot =
+        node.transients
+            .admit(caller.holder(), "print", text, None, node.config.push_limit)?;
+    let files = node.config.budgets.reserve_client_files(
+        &caller.holder(),
+        &FileDemand {
+            clients: 1,
+            brokers: node.kafka.brokers(),
+            stateful_tasks: 0,
+        },
+    )?;
+    let (consumer, partitions) = (
+        Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?)
+            .await
+            .map_err(to_api_error)?,
+        partitions_of(&topic),
+    );
     consumer.assign(partitions.clone());
-    if from_beginning { consumer.seek_to_beginning(&partitions) } else { consumer.seek_to_end(&partitions) }.map_err(to_api_error)?;
+    if from_beginning {
+        consumer.seek_to_beginning(&partitions)
+    } else {
+        consumer.seek_to_end(&partitions)
+    }
+    .map_err(to_api_error)?;
     for partition in &partitions {
         consumer.position(partition).await.map_err(to_api_error)?;
     }
-    let window = node.view().engine.sources().find(|source| source.topic == print.topic).and_then(|source| source.window);
-    let options = CodecOptions { plain_json: true, bare_values: true, ..Default::default() };
-    let (registry, caller, kafka) = (node.registries.of(caller)?, caller.clone(), node.kafka.clone());
-    let mut sides = [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
-        window,
-        registry: registry.clone().map(|it| (Decoder::new(it.client().clone(), part, options.clone()), it as Arc<dyn SchemaRegistry>)),
-        part,
-        last_schema: None,
-        format: None,
-    });
+    let window = node
+        .view()
+        .engine
+        .sources()
+        .find(|source| source.topic == print.topic)
+        .and_then(|source| source.window);
+    let options = CodecOptions {
+        plain_json: true,
+        bare_values: true,
+        ..Default::default()
+    };
+    let (registry, caller, kafka) = (
+        node.registries.of(caller)?,
+        caller.clone(),
+        node.kafka.clone(),
+    );
+    let mut sides =
+        [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
+            window,
+            registry: registry.clone().map(|it| {
+                (
+                    Decoder::new(it.client().clone(), part, options.clone()),
+                    it as Arc<dyn SchemaRegistry>,
+                )
+            }),
+            part,
+            last_schema: None,
+            format: None,
+        });
     let (outbox, more) = Outbox::new(&node.config, caller.holder(), None);
     tokio::spawn(async move {
         let ended = tokio::select! {
@@ -82,18 +154,26 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
             ended = poll_blocking(run(&consumer, &print, hides_secrets, &mut sides, &outbox)) => ended,
         };
         drop((consumer, files));
-        let Ok(room) = outbox.events.reserve().await else { return };
+        let Ok(room) = outbox.events.reserve().await else {
+            return;
+        };
         drop(slot);
         room.send(ended.map_or_else(Event::Failed, |()| Event::End(None)));
     });
-    Ok(QueryResponse { head: None, ready: Vec::new(), more: Some(more) })
+    Ok(QueryResponse {
+        head: None,
+        ready: Vec::new(),
+        more: Some(more),
+    })
 }
 
 /// Assigns newly added partitions, which are read from the earliest offset.
 async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> Result<()> {
     loop {
         sleep(PARTITION_CHECK_INTERVAL).await;
-        let Ok(Some(described)) = kafka.describe(topic).await else { continue };
+        let Ok(Some(described)) = kafka.describe(topic).await else {
+            continue;
+        };
         if described.partitions.len() > consumer.assignment().len() {
             consumer.cluster().expire_topic(topic);
             consumer.assign(partitions_of(&described));
@@ -108,9 +188,17 @@ async fn run(
     [key, value]: &mut [PartFormatter; 2],
     outbox: &Outbox,
 ) -> Result<()> {
-    let (mut left, mut seen, mut announced) = (print.limit.map_or(u64::MAX, u64::from), 0_u64, [String::new(), String::new()]);
+    let (mut left, mut seen, mut announced) = (
+        print.limit.map_or(u64::MAX, u64::from),
+        0_u64,
+        [String::new(), String::new()],
+    );
     while left > 0 {
-        for record in consumer.poll(Duration::from_secs(60)).await.map_err(to_api_error)? {
+        for record in consumer
+            .poll(Duration::from_secs(60))
+            .await
+            .map_err(to_api_error)?
+        {
             seen += 1;
             if left == 0 || (seen - 1) % u64::from(print.interval) != 0 {
                 continue;
@@ -121,17 +209,29 @@ async fn run(
                 .as_deref()
                 .filter(|_| hides_secrets)
                 .zip(record.value.as_deref())
-                .and_then(|(key, value)| ottla_connect_rest::stored_secrets::without_stored_secrets(key, value));
-            let texts =
-                [key.text(&record, record.key.as_deref()).await, value.text(&record, hidden.as_deref().or(record.value.as_deref())).await];
+                .and_then(|(key, value)| {
+                    ottla_connect_rest::stored_secrets::without_stored_secrets(key, value)
+                });
+            let texts = [
+                key.text(&record, record.key.as_deref()).await,
+                value
+                    .text(&record, hidden.as_deref().or(record.value.as_deref()))
+                    .await,
+            ];
             let mut lines = Vec::new();
-            for ((label, side), announced) in [("Key", &*key), ("Value", &*value)].into_iter().zip(&mut announced) {
+            for ((label, side), announced) in [("Key", &*key), ("Value", &*value)]
+                .into_iter()
+                .zip(&mut announced)
+            {
                 let format = side.format.as_deref().unwrap_or(NO_DATA);
                 if announced != format {
                     format.clone_into(announced);
                     lines.push(format!("{label} format: {format}"));
                 }
-                let notices = side.registry.iter().flat_map(|(decoder, _)| decoder.notices().take());
+                let notices = side
+                    .registry
+                    .iter()
+                    .flat_map(|(decoder, _)| decoder.notices().take());
                 lines.extend(notices.map(|notice| format!("Warning: {}", notice.text)));
             }
             lines.push(format!(
@@ -142,7 +242,9 @@ async fn run(
                 record.partition
             ));
             for line in lines {
-                outbox.send(Event::Line(escape::line(&line).into_owned())).await?;
+                outbox
+                    .send(Event::Line(escape::line(&line).into_owned()))
+                    .await?;
             }
         }
     }
@@ -150,7 +252,15 @@ async fn run(
 }
 
 fn format_timestamp(ms: i64) -> String {
-    if ms < 0 { "N/A".to_owned() } else { format!("{} {} Z", format_date(ms / 86_400_000).replace('-', "/"), format_time(ms)) }
+    if ms < 0 {
+        "N/A".to_owned()
+    } else {
+        format!(
+            "{} {} Z",
+            format_date(ms / 86_400_000).replace('-', "/"),
+            format_time(ms)
+        )
+    }
 }
 
 /// Formats either the keys or the values.
@@ -166,10 +276,17 @@ struct PartFormatter {
 
 impl PartFormatter {
     async fn text(&mut self, record: &ConsumerRecord, bytes: Option<&[u8]>) -> String {
-        let Some(bytes) = bytes else { return "<null>".to_owned() };
-        let windowed = self.window.and_then(|window| Some((window, split_window(bytes, window)?)));
+        let Some(bytes) = bytes else {
+            return "<null>".to_owned();
+        };
+        let windowed = self
+            .window
+            .and_then(|window| Some((window, split_window(bytes, window)?)));
         let bytes = windowed.as_ref().map_or(bytes, |(_, (key, _))| key);
-        let (format, text) = self.registered(record, bytes).await.unwrap_or_else(|| format_schemaless(bytes));
+        let (format, text) = self
+            .registered(record, bytes)
+            .await
+            .unwrap_or_else(|| format_schemaless(bytes));
         let Some((window, (_, bounds))) = windowed else {
             self.format = Some(format.to_owned());
             return text;
@@ -178,29 +295,50 @@ impl PartFormatter {
         format!("[{text}@{bounds}]")
     }
 
-    async fn registered(&mut self, record: &ConsumerRecord, bytes: &[u8]) -> Option<(&'static str, String)> {
+    async fn registered(
+        &mut self,
+        record: &ConsumerRecord,
+        bytes: &[u8],
+    ) -> Option<(&'static str, String)> {
         // Small integers also start with a zero magic byte.
-        let (decoder, registry) = self.registry.as_mut().filter(|_| bytes.len() > 5 && !bytes.starts_with(&[0; 5]))?;
+        let (decoder, registry) = self
+            .registry
+            .as_mut()
+            .filter(|_| bytes.len() > 5 && !bytes.starts_with(&[0; 5]))?;
         if let Some(id) = decoder.missing(&record.topic, &record.headers, bytes) {
             decoder.fetch(&record.topic, id).await;
         }
         let mut json = Vec::new();
         let decoded = decoder.decode(&record.topic, &record.headers, bytes, &mut json);
-        let Ok(Decoded::Json { id: Some(id), unknown_fields }) = decoded else { return None };
+        let Ok(Decoded::Json {
+            id: Some(id),
+            unknown_fields,
+        }) = decoded
+        else {
+            return None;
+        };
         if unknown_fields > 0 {
             decoder.notices().warn(&unknown_fields_notice(self.part));
         }
         if self.last_schema.is_none_or(|(last, _)| last != id) {
             let registry = Arc::clone(registry);
-            let stored = blocking(move || Ok(registry.schema(id, None).ok().flatten())).await.ok().flatten();
-            let format = stored.map_or("SCHEMA_REGISTRY", |stored| match stored.schema.schema_type {
-                SchemaType::Avro => "AVRO",
-                SchemaType::Json => "JSON_SR",
-                SchemaType::Protobuf => "PROTOBUF",
+            let stored = blocking(move || Ok(registry.schema(id, None).ok().flatten()))
+                .await
+                .ok()
+                .flatten();
+            let format = stored.map_or("SCHEMA_REGISTRY", |stored| {
+                match stored.schema.schema_type {
+                    SchemaType::Avro => "AVRO",
+                    SchemaType::Json => "JSON_SR",
+                    SchemaType::Protobuf => "PROTOBUF",
+                }
             });
             self.last_schema = Some((id, format));
         }
-        Some((self.last_schema?.1, String::from_utf8_lossy(&json).into_owned()))
+        Some((
+            self.last_schema?.1,
+            String::from_utf8_lossy(&json).into_owned(),
+        ))
     }
 }
 
@@ -211,28 +349,51 @@ fn split_window(bytes: &[u8], window: WindowInfo) -> Option<(&[u8], String)> {
     if window.size_ms.is_some() {
         return Some((rest, format!("{start}/-")));
     }
-    rest.split_last_chunk().map(|(key, end)| (key, format!("{start}/{}", i64::from_be_bytes(*end))))
+    rest.split_last_chunk()
+        .map(|(key, end)| (key, format!("{start}/{}", i64::from_be_bytes(*end))))
 }
 
 fn format_schemaless(bytes: &[u8]) -> (&'static str, String) {
-    let is_printable = |text: &&str| !text.contains(|character: char| character.is_control() && !character.is_whitespace());
+    let is_printable = |text: &&str| {
+        !text.contains(|character: char| character.is_control() && !character.is_whitespace())
+    };
     if let Some(text) = str::from_utf8(bytes).ok().filter(is_printable) {
         let is_json = serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok();
-        return (if is_json { "JSON or KAFKA_STRING" } else { "KAFKA_STRING" }, text.to_owned());
+        return (
+            if is_json {
+                "JSON or KAFKA_STRING"
+            } else {
+                "KAFKA_STRING"
+            },
+            text.to_owned(),
+        );
     }
     if let Ok(bytes) = bytes.try_into() {
         return ("KAFKA_INT", i32::from_be_bytes(bytes).to_string());
     }
-    match bytes.try_into().map(|bytes| (i64::from_be_bytes(bytes), f64::from_be_bytes(bytes))) {
+    match bytes
+        .try_into()
+        .map(|bytes| (i64::from_be_bytes(bytes), f64::from_be_bytes(bytes)))
+    {
         // Prefer DOUBLE for typical magnitudes, whose bytes would be a 19-digit BIGINT.
-        Ok((_, double)) if (1e-9..1e15).contains(&double.abs()) => ("KAFKA_DOUBLE or KAFKA_BIGINT", number::double(double)),
+        Ok((_, double)) if (1e-9..1e15).contains(&double.abs()) => {
+            ("KAFKA_DOUBLE or KAFKA_BIGINT", number::double(double))
+        }
         Ok((whole, _)) => ("KAFKA_BIGINT or KAFKA_DOUBLE", whole.to_string()),
         Err(_) => {
             let escaped = bytes.iter().fold(String::new(), |mut text, byte| {
-                let _ = if (b' '..=b'~').contains(byte) { write!(text, "{}", char::from(*byte)) } else { write!(text, "\\x{byte:02X}") };
+                let _ = if (b' '..=b'~').contains(byte) {
+                    write!(text, "{}", char::from(*byte))
+                } else {
+                    write!(text, "\\x{byte:02X}")
+                };
                 text
             });
-            ("Does not match any supported format. It may be a STRING with encoding other than UTF8, or some other format.", escaped)
+            (
+                "Does not match any supported format. It may be a STRING with encoding other than \
+                 UTF8, or some other format.",
+                escaped,
+            )
         }
     }
 }
@@ -243,7 +404,17 @@ mod tests {
 
     #[test]
     fn bytes_are_shown_as_what_they_most_likely_are() {
-        let all = [&b"{\"a\":1}"[..], b"abcd", &7_i32.to_be_bytes(), &(-7_i64).to_be_bytes(), &1.5_f64.to_be_bytes(), b"a\xff"];
-        assert_eq!(all.map(|bytes| format_schemaless(bytes).1), ["{\"a\":1}", "abcd", "7", "-7", "1.5", "a\\xFF"]);
+        let all = [
+            &b"{\"a\":1}"[..],
+            b"abcd",
+            &7_i32.to_be_bytes(),
+            &(-7_i64).to_be_bytes(),
+            &1.5_f64.to_be_bytes(),
+            b"a\xff",
+        ];
+        assert_eq!(
+            all.map(|bytes| format_schemaless(bytes).1),
+            ["{\"a\":1}", "abcd", "7", "-7", "1.5", "a\\xFF"]
+        );
     }
 }

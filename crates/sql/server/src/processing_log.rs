@@ -30,20 +30,29 @@ pub(crate) struct Counts {
 pub(crate) fn create_stream_sql(stream: &str, topic: &str) -> String {
     let cause = "cause ARRAY<STRING>";
     format!(
-        "CREATE STREAM IF NOT EXISTS {stream} (logger STRING, level STRING, time BIGINT, message STRUCT<type INT, \
-         deserializationError STRUCT<target STRING, errorMessage STRING, recordB64 STRING, {cause}, `topic` STRING>, \
-         recordProcessingError STRUCT<errorMessage STRING, record STRING, {cause}>, productionError STRUCT<errorMessage STRING>, \
-         serializationError STRUCT<target STRING, errorMessage STRING, record STRING, {cause}, `topic` STRING>, \
-         kafkaStreamsThreadError STRUCT<errorMessage STRING, threadName STRING, {cause}>>) \
-         WITH (KAFKA_TOPIC='{topic}', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');"
+        "CREATE STREAM IF NOT EXISTS {stream} (logger STRING, level STRING, time BIGINT, message \
+         STRUCT<type INT, deserializationError STRUCT<target STRING, errorMessage STRING, \
+         recordB64 STRING, {cause}, `topic` STRING>, recordProcessingError STRUCT<errorMessage \
+         STRING, record STRING, {cause}>, productionError STRUCT<errorMessage STRING>, \
+         serializationError STRUCT<target STRING, errorMessage STRING, record STRING, {cause}, \
+         `topic` STRING>, kafkaStreamsThreadError STRUCT<errorMessage STRING, threadName STRING, \
+         {cause}>>) WITH (KAFKA_TOPIC='{topic}', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');"
     )
 }
 
 /// Starts the log, which runs until its last clone is dropped.
-pub(crate) async fn start(kafka: &Kafka, config: &ProcessingLogConfig, counts: &Arc<Counts>) -> anyhow::Result<ProcessingLog> {
+pub(crate) async fn start(
+    kafka: &Kafka,
+    config: &ProcessingLogConfig,
+    counts: &Arc<Counts>,
+) -> anyhow::Result<ProcessingLog> {
     if let (Some(name), Some((partitions, replicas))) = (&config.topic, config.creation) {
-        let topic =
-            NewTopic { name: name.clone(), num_partitions: Some(partitions), replication_factor: Some(replicas), ..Default::default() };
+        let topic = NewTopic {
+            name: name.clone(),
+            num_partitions: Some(partitions),
+            replication_factor: Some(replicas),
+            ..Default::default()
+        };
         match kafka.create(topic).await {
             Err(error) if !error.is(ErrorCode::TopicAlreadyExists) => {
                 anyhow::bail!("cannot create the processing log's topic {name}: {error}")
@@ -51,14 +60,31 @@ pub(crate) async fn start(kafka: &Kafka, config: &ProcessingLogConfig, counts: &
             _ => {}
         }
     }
-    let topic = config.topic.clone().map(|topic| kafka.producer(Duration::from_secs(10)).map(|producer| (topic, producer))).transpose()?;
+    let topic = config
+        .topic
+        .clone()
+        .map(|topic| {
+            kafka
+                .producer(Duration::from_secs(10))
+                .map(|producer| (topic, producer))
+        })
+        .transpose()?;
     let (sender, incidents) = mpsc::channel(QUEUE_SIZE);
     tokio::spawn(write(incidents, topic, Arc::clone(counts)));
-    let (counts, clock, includes_rows) = (Arc::clone(counts), Arc::clone(&kafka.clock), config.includes_rows);
+    let (counts, clock, includes_rows) = (
+        Arc::clone(counts),
+        Arc::clone(&kafka.clock),
+        config.includes_rows,
+    );
     Ok(Arc::new(move |mut incident: Incident| {
         counts.incidents.fetch_add(1, Ordering::Relaxed);
         incident.record = incident.record.filter(|_| includes_rows);
-        for text in incident.record.iter_mut().chain([&mut incident.message]).filter(|text| text.len() > MAX_RECORD_BYTES) {
+        for text in incident
+            .record
+            .iter_mut()
+            .chain([&mut incident.message])
+            .filter(|text| text.len() > MAX_RECORD_BYTES)
+        {
             *text = text[..text.floor_char_boundary(MAX_RECORD_BYTES)].to_owned();
         }
         if sender.try_send((clock.now_ms(), incident)).is_err() {
@@ -67,27 +93,61 @@ pub(crate) async fn start(kafka: &Kafka, config: &ProcessingLogConfig, counts: &
     }))
 }
 
-async fn write(mut incidents: mpsc::Receiver<(i64, Incident)>, topic: Option<(String, Producer)>, counts: Arc<Counts>) {
+async fn write(
+    mut incidents: mpsc::Receiver<(i64, Incident)>,
+    topic: Option<(String, Producer)>,
+    counts: Arc<Counts>,
+) {
     let (mut second, mut lines) = (0, 0);
     while let Some((time, incident)) = incidents.recv().await {
-        (second, lines) = (time / 1000, if time / 1000 == second { lines + 1 } else { 1 });
+        (second, lines) = (
+            time / 1000,
+            if time / 1000 == second { lines + 1 } else { 1 },
+        );
         if lines <= MAX_LINES_PER_SECOND {
-            let record = incident.record.as_ref().map(|record| format!("; the record: {record}")).unwrap_or_default();
-            warn!("{}", escape::line(&format!("{}: {}{record}", incident.logger, incident.message)));
+            let record = incident
+                .record
+                .as_ref()
+                .map(|record| format!("; the record: {record}"))
+                .unwrap_or_default();
+            warn!(
+                "{}",
+                escape::line(&format!(
+                    "{}: {}{record}",
+                    incident.logger, incident.message
+                ))
+            );
         }
-        let Some((topic, producer)) = &topic else { continue };
+        let Some((topic, producer)) = &topic else {
+            continue;
+        };
         let (value, of_delivery) = (entry(time, incident).to_string(), Arc::clone(&counts));
-        let record = ProducerRecord { topic, timestamp: Some(time), value: Some(value.as_bytes()), ..Default::default() };
+        let record = ProducerRecord {
+            topic,
+            timestamp: Some(time),
+            value: Some(value.as_bytes()),
+            ..Default::default()
+        };
         match producer.send(record).await {
-            Ok(delivery) => {
-                drop(tokio::spawn(async move { of_delivery.dropped.fetch_add(delivery.wait().await.is_err().into(), Ordering::Relaxed) }))
-            }
+            Ok(delivery) => drop(tokio::spawn(async move {
+                of_delivery
+                    .dropped
+                    .fetch_add(delivery.wait().await.is_err().into(), Ordering::Relaxed)
+            })),
             Err(_) => drop(counts.dropped.fetch_add(1, Ordering::Relaxed)),
         }
     }
 }
 
-fn entry(time: i64, Incident { logger, kind, message, record }: Incident) -> Value {
+fn entry(
+    time: i64,
+    Incident {
+        logger,
+        kind,
+        message,
+        record,
+    }: Incident,
+) -> Value {
     let target = |is_key| if is_key { "key" } else { "value" };
     let message = match kind {
         IncidentKind::Deserialization { topic, is_key } => json!({

@@ -17,7 +17,9 @@ use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::api_error::{ApiError, BAD_REQUEST, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
+use crate::api_error::{
+    ApiError, BAD_REQUEST, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable,
+};
 use crate::config::PULL_LIMIT;
 use crate::forwarded::{PeerResponse, RemoteRows};
 use crate::look_up::{FIRST_BATCH_ROWS, LookUp, to_api_error};
@@ -41,60 +43,129 @@ pub(crate) struct ForwardedPart {
 impl ForwardedPart {
     pub(crate) fn from_arguments(arguments: &Arguments) -> Result<Option<ForwardedPart>> {
         let property = |name| arguments.request_properties.as_ref()?.get(name);
-        let Some(list) = property(PARTITIONS_PROPERTY) else { return Ok(None) };
-        let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
-        let partitions = numbers
-            .ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS_PROPERTY} must be a comma-separated list of numbers.")))?;
-        Ok(Some(ForwardedPart { partitions, application: property(APPLICATION_PROPERTY).and_then(|it| it.as_str()).map(str::to_owned) }))
+        let Some(list) = property(PARTITIONS_PROPERTY) else {
+            return Ok(None);
+        };
+        let numbers = list
+            .as_str()
+            .and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
+        let partitions = numbers.ok_or_else(|| {
+            ApiError::new(
+                BAD_REQUEST,
+                format!("{PARTITIONS_PROPERTY} must be a comma-separated list of numbers."),
+            )
+        })?;
+        Ok(Some(ForwardedPart {
+            partitions,
+            application: property(APPLICATION_PROPERTY)
+                .and_then(|it| it.as_str())
+                .map(str::to_owned),
+        }))
     }
 }
 
 /// A globally unique name for the query that materializes the table.
 fn application(node: &Node, pull: &PullPlan) -> String {
-    format!("{}/{}", node.kafka.cluster_id, pull.query.query.application_id)
+    format!(
+        "{}/{}",
+        node.kafka.cluster_id, pull.query.query.application_id
+    )
 }
 
 fn acquire_permit(node: &Node, caller: &Caller) -> Result<shares::Share> {
-    let busy =
-        || ApiError::new(TOO_MANY_REQUESTS, format!("Host is at concurrency limit for pull queries. Try again, or raise {PULL_LIMIT}."));
+    let busy = || {
+        ApiError::new(
+            TOO_MANY_REQUESTS,
+            format!(
+                "Host is at concurrency limit for pull queries. Try again, or raise {PULL_LIMIT}."
+            ),
+        )
+    };
     node.slow_pulls.take(&caller.holder(), 1).ok_or_else(busy)
 }
 
 /// Runs a pull query. Forwarded requests carry the caller's credentials.
-pub(crate) async fn run(node: &Node, pull: &Arc<PullPlan>, share: Option<ForwardedPart>, caller: &Caller) -> Result<QueryResponse> {
+pub(crate) async fn run(
+    node: &Node,
+    pull: &Arc<PullPlan>,
+    share: Option<ForwardedPart>,
+    caller: &Caller,
+) -> Result<QueryResponse> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;
     permissions::authorize_topic(caller, AclOperation::Read, query.topic())?;
     let streams = node.persistent.streams(&query.query).ok_or_else(|| {
-        let error = node.persistent.seen(&query.query.id).errors.pop_back().map(|(_, error)| format!(": {error}"));
-        unavailable(format_args!("the query {} does not run{}", query.query.id, error.unwrap_or_default()))
+        let error = node
+            .persistent
+            .seen(&query.query.id)
+            .errors
+            .pop_back()
+            .map(|(_, error)| format!(": {error}"));
+        unavailable(format_args!(
+            "the query {} does not run{}",
+            query.query.id,
+            error.unwrap_or_default()
+        ))
     })?;
-    let is_for_server = share.as_ref().is_some_and(|share| share.application.is_some());
+    let is_for_server = share
+        .as_ref()
+        .is_some_and(|share| share.application.is_some());
     let mut remote = BTreeMap::<String, Vec<i32>>::new();
     let local = match share {
-        Some(share) if share.application.as_ref().is_some_and(|wanted| *wanted != application(node, pull)) => {
-            return Err(unavailable("the table is materialized by a different query on this server"));
+        Some(share)
+            if share
+                .application
+                .as_ref()
+                .is_some_and(|wanted| *wanted != application(node, pull)) =>
+        {
+            return Err(unavailable(
+                "the table is materialized by a different query on this server",
+            ));
         }
         Some(share) => share.partitions,
         None => {
             let mut owners = streams.owners(&query.store).map_err(to_api_error)?;
             if let Some(keys) = query.keys() {
-                let wanted: BTreeSet<_> = keys.iter().map(|key| partition_for_key(key, owners.len())).collect_set();
+                let wanted: BTreeSet<_> = keys
+                    .iter()
+                    .map(|key| partition_for_key(key, owners.len()))
+                    .collect_set();
                 owners.retain(|owner| wanted.contains(&owner.partition));
             }
             for owner in owners.iter().filter(|owner| !owner.is_local) {
-                let active = owner
-                    .active
-                    .as_ref()
-                    .ok_or_else(|| unavailable(format_args!("partition {} is not assigned to any server", owner.partition)))?;
-                remote.entry(active.to_string()).or_default().push(owner.partition);
+                let active = owner.active.as_ref().ok_or_else(|| {
+                    unavailable(format_args!(
+                        "partition {} is not assigned to any server",
+                        owner.partition
+                    ))
+                })?;
+                remote
+                    .entry(active.to_string())
+                    .or_default()
+                    .push(owner.partition);
             }
-            owners.iter().filter(|owner| owner.is_local).map(|owner| owner.partition).collect()
+            owners
+                .iter()
+                .filter(|owner| owner.is_local)
+                .map(|owner| owner.partition)
+                .collect()
         }
     };
-    let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(to_api_error)?, &node.persistent.query_env.log);
-    let remote_rows = if remote.is_empty() { RemoteRows::default() } else { forward_to_owners(node, pull, remote, caller).await? };
-    let is_short = remote_rows.is_complete() && query.key_count().is_some_and(|keys| keys <= FIRST_BATCH_ROWS);
+    let own = query.rows(
+        streams
+            .store_in(query.typed_store(), &local)
+            .map_err(to_api_error)?,
+        &node.persistent.query_env.log,
+    );
+    let remote_rows = if remote.is_empty() {
+        RemoteRows::default()
+    } else {
+        forward_to_owners(node, pull, remote, caller).await?
+    };
+    let is_short = remote_rows.is_complete()
+        && query
+            .key_count()
+            .is_some_and(|keys| keys <= FIRST_BATCH_ROWS);
     let mut look_up = LookUp {
         config: Arc::clone(&node.config),
         schema: Arc::clone(&query.schema),
@@ -108,43 +179,87 @@ pub(crate) async fn run(node: &Node, pull: &Arc<PullPlan>, share: Option<Forward
     };
     let head = Some((format!("query_{number}"), Arc::clone(&query.schema)));
     let is_complete = |ready: &[Event]| matches!(ready.last(), Some(Event::End(_)));
-    let mut ready = if is_short && query.is_plain { look_up.first_rows(|| true)? } else { Vec::new() };
+    let mut ready = if is_short && query.is_plain {
+        look_up.first_rows(|| true)?
+    } else {
+        Vec::new()
+    };
     if is_complete(&ready) {
-        return Ok(QueryResponse { head, ready, more: None });
+        return Ok(QueryResponse {
+            head,
+            ready,
+            more: None,
+        });
     }
-    let (mut permit, (outbox, more)) =
-        (acquire_permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
+    let (mut permit, (outbox, more)) = (
+        acquire_permit(node, caller)?,
+        Outbox::new(
+            &node.config,
+            caller.holder(),
+            Some(Arc::clone(&query.schema)),
+        ),
+    );
     if is_short && !query.is_plain {
         let events = outbox.events.clone();
-        (ready, look_up, permit) = blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit))).await?;
+        (ready, look_up, permit) =
+            blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit)))
+                .await?;
         if is_complete(&ready) {
-            return Ok(QueryResponse { head, ready, more: None });
+            return Ok(QueryResponse {
+                head,
+                ready,
+                more: None,
+            });
         }
     }
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         look_up.send_rest(&outbox);
     });
-    Ok(QueryResponse { head, ready, more: Some(more) })
+    Ok(QueryResponse {
+        head,
+        ready,
+        more: Some(more),
+    })
 }
 
-async fn forward_to_owners(node: &Node, pull: &Arc<PullPlan>, remote: BTreeMap<String, Vec<i32>>, caller: &Caller) -> Result<RemoteRows> {
+async fn forward_to_owners(
+    node: &Node,
+    pull: &Arc<PullPlan>,
+    remote: BTreeMap<String, Vec<i32>>,
+    caller: &Caller,
+) -> Result<RemoteRows> {
     let _permit = acquire_permit(node, caller)?;
     let mut asking = JoinSet::new();
     for (server, partitions) in remote {
         node.counts.forwarded.fetch_add(1, Ordering::Relaxed);
-        let partitions = partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+        let partitions = partitions
+            .iter()
+            .map(i32::to_string)
+            .collect::<Vec<_>>()
+            .join(",");
         let share = json!({ PARTITIONS_PROPERTY: partitions, APPLICATION_PROPERTY: application(node, pull) });
-        let body = json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": share });
+        let body =
+            json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": share });
         let request = Request::post(format!("{}://{server}/query-stream", node.scheme))
             .header(ACCEPT, DELIMITED)
             .header(CONTENT_TYPE, "application/json");
-        let mut request = request.body(Bytes::from(body.to_string())).map_err(unavailable)?;
-        request.headers_mut().extend(caller.login().map(|login| (AUTHORIZATION, login.clone())));
-        let (opening, pull, max_wait) = (node.peers.open(request), Arc::clone(pull), node.config.forward_timeout);
+        let mut request = request
+            .body(Bytes::from(body.to_string()))
+            .map_err(unavailable)?;
+        request
+            .headers_mut()
+            .extend(caller.login().map(|login| (AUTHORIZATION, login.clone())));
+        let (opening, pull, max_wait) = (
+            node.peers.open(request),
+            Arc::clone(pull),
+            node.config.forward_timeout,
+        );
         let name = format!("the server {server}, which has the partitions {partitions}");
         asking.spawn(async move {
-            let response = opening.await.map_err(|error| unavailable(format_args!("{name}: {}", error.message)))?;
+            let response = opening
+                .await
+                .map_err(|error| unavailable(format_args!("{name}: {}", error.message)))?;
             let mut peer = PeerResponse::new(name, pull, response.into_body(), max_wait);
             let rows = peer.first_rows().await?;
             Ok::<_, ApiError>((rows, peer))

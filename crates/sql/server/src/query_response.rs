@@ -76,9 +76,16 @@ const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 impl MediaType {
     /// Negotiates the media type from `Accept`. `/query` has the older defaults.
     pub(crate) fn negotiate(headers: &HeaderMap, is_older_route: bool) -> MediaType {
-        let (for_json, usual) =
-            if is_older_route { (MediaType::Objects, MediaType::Objects) } else { (MediaType::Array, MediaType::Delimited) };
-        let mut listed = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
+        let (for_json, usual) = if is_older_route {
+            (MediaType::Objects, MediaType::Objects)
+        } else {
+            (MediaType::Array, MediaType::Delimited)
+        };
+        let mut listed = headers
+            .get_all(ACCEPT)
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|value| value.split([',', ';']));
         let known = listed.find_map(|name| match name.trim() {
             DELIMITED => Some(MediaType::Delimited),
             OBJECTS => Some(MediaType::Objects),
@@ -110,7 +117,11 @@ impl AsRef<[u8]> for ReservedBytes {
 
 impl From<ReservedBytes> for Bytes {
     fn from(charged: ReservedBytes) -> Bytes {
-        if charged.1.is_some() { Bytes::from_owner(charged) } else { charged.0.into() }
+        if charged.1.is_some() {
+            Bytes::from_owner(charged)
+        } else {
+            charged.0.into()
+        }
     }
 }
 
@@ -137,16 +148,36 @@ impl BodyWriter {
             out: Vec::with_capacity(512),
             charge: None,
         };
-        let Some((id, schema)) = head else { return Ok(BodyWriter { media: MediaType::Delimited, ..writer }) };
-        writer.out.extend((media != MediaType::Delimited).then_some(b'['));
+        let Some((id, schema)) = head else {
+            return Ok(BodyWriter {
+                media: MediaType::Delimited,
+                ..writer
+            });
+        };
+        writer
+            .out
+            .extend((media != MediaType::Delimited).then_some(b'['));
         match media {
-            MediaType::Delimited | MediaType::Array => writer.element(|out| write_columns(out, &id, &schema.columns)),
-            MediaType::Objects => writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string() } })),
+            MediaType::Delimited | MediaType::Array => {
+                writer.element(|out| write_columns(out, &id, &schema.columns))
+            }
+            MediaType::Objects => {
+                writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string() } }))
+            }
             MediaType::Protobuf => {
-                let columns: Vec<_> =
-                    schema.columns.iter().map(|column| Column::value(column.name.clone(), column.sql_type.clone())).collect();
-                writer.protobuf = Some(Serde::new(&FormatSpec::new(Format::ProtobufNoSr), Part::Value, &columns, None)?);
-                let text = schema_of(&FormatSpec::new(Format::Protobuf), &columns)?.map(|schema| schema.text.to_string());
+                let columns: Vec<_> = schema
+                    .columns
+                    .iter()
+                    .map(|column| Column::value(column.name.clone(), column.sql_type.clone()))
+                    .collect();
+                writer.protobuf = Some(Serde::new(
+                    &FormatSpec::new(Format::ProtobufNoSr),
+                    Part::Value,
+                    &columns,
+                    None,
+                )?);
+                let text = schema_of(&FormatSpec::new(Format::Protobuf), &columns)?
+                    .map(|schema| schema.text.to_string());
                 writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string(), "protoSchema": text } }));
             }
         }
@@ -156,7 +187,11 @@ impl BodyWriter {
 
     fn write_separator(&mut self) {
         if !std::mem::replace(&mut self.is_separated, true) {
-            self.out.extend(if self.media == MediaType::Array { &b","[..] } else { b",\n" });
+            self.out.extend(if self.media == MediaType::Array {
+                &b","[..]
+            } else {
+                b",\n"
+            });
         }
     }
 
@@ -171,8 +206,11 @@ impl BodyWriter {
         if self.is_ended {
             return;
         }
-        let (schema, has_objects, is_last) =
-            (self.schema.clone(), matches!(self.media, MediaType::Objects | MediaType::Protobuf), event.is_last());
+        let (schema, has_objects, is_last) = (
+            self.schema.clone(),
+            matches!(self.media, MediaType::Objects | MediaType::Protobuf),
+            event.is_last(),
+        );
         let columns = schema.as_ref().map_or(&[][..], |schema| &schema.columns);
         match event {
             Event::Row(row) => match self.protobuf.as_ref().map(|serde| serde.to_bytes("", &row)) {
@@ -196,7 +234,8 @@ impl BodyWriter {
         }
         if is_last {
             self.is_ended = true;
-            self.out.extend((self.media != MediaType::Delimited).then_some(b']'));
+            self.out
+                .extend((self.media != MediaType::Delimited).then_some(b']'));
         }
     }
 
@@ -217,16 +256,24 @@ fn write_columns(out: &mut Vec<u8>, id: &str, columns: &[Column]) {
     out.extend(br#"{"queryId":"#);
     write_string(out, id);
     out.extend(br#","columnNames":"#);
-    write_list(out, b"[]", columns.iter(), |out, column| write_string(out, &column.name));
+    write_list(out, b"[]", columns.iter(), |out, column| {
+        write_string(out, &column.name)
+    });
     out.extend(br#","columnTypes":"#);
-    write_list(out, b"[]", columns.iter(), |out, column| write_string(out, &column.sql_type.to_string()));
+    write_list(out, b"[]", columns.iter(), |out, column| {
+        write_string(out, &column.sql_type.to_string())
+    });
     out.push(b'}');
 }
 
 fn write_object(out: &mut Vec<u8>, row: &Row, columns: &[Column], is_tombstone: bool) {
     out.extend(br#"{"row":{"columns":"#);
     write_row(out, row, columns);
-    out.extend(if is_tombstone { &br#","tombstone":true}}"#[..] } else { b"}}" });
+    out.extend(if is_tombstone {
+        &br#","tombstone":true}}"#[..]
+    } else {
+        b"}}"
+    });
 }
 
 /// The error for a query that died without a final event, so that it does not look complete.
@@ -236,11 +283,24 @@ fn truncation_error() -> Event {
 
 impl QueryResponse {
     /// `ends_with_message` is true if the last event will carry a final message or error.
-    pub(crate) fn into_response(self, media: MediaType, ends_with_message: bool) -> Result<Response<Bytes>> {
-        let content_type = if self.head.is_some() { media.name() } else { "text/plain; charset=utf-8" };
+    pub(crate) fn into_response(
+        self,
+        media: MediaType,
+        ends_with_message: bool,
+    ) -> Result<Response<Bytes>> {
+        let content_type = if self.head.is_some() {
+            media.name()
+        } else {
+            "text/plain; charset=utf-8"
+        };
         // Nested column types can make the header far larger than the statement.
         let is_nested = self.head.as_ref().is_some_and(|(_, schema)| {
-            schema.columns.iter().any(|column| matches!(column.sql_type, SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)))
+            schema.columns.iter().any(|column| {
+                matches!(
+                    column.sql_type,
+                    SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)
+                )
+            })
         });
         let writer = if is_nested && self.more.is_some() {
             run_blocking(|| BodyWriter::new(media, self.head))
@@ -250,7 +310,9 @@ impl QueryResponse {
         let mut writer = writer.map_err(|error| ApiError::new(BAD_STATEMENT, error.message))?;
         self.ready.into_iter().for_each(|event| writer.write(event));
         let mut response = response(content_type, writer.take(ends_with_message));
-        let Some(mut more) = self.more else { return Ok(response) };
+        let Some(mut more) = self.more else {
+            return Ok(response);
+        };
         let body = continue_body(&mut response);
         tokio::spawn(async move {
             while !writer.is_ended {
@@ -277,8 +339,16 @@ impl QueryResponse {
 
     /// Sends the schema and then each row as a separate WebSocket message.
     pub(crate) async fn send_to(mut self, socket: mpsc::Sender<Message>) {
-        let columns = self.head.as_ref().map_or(&[][..], |(_, schema)| &schema.columns);
-        if self.head.is_some() && socket.send(Message::Text(fields(columns).to_string().into())).await.is_err() {
+        let columns = self
+            .head
+            .as_ref()
+            .map_or(&[][..], |(_, schema)| &schema.columns);
+        if self.head.is_some()
+            && socket
+                .send(Message::Text(fields(columns).to_string().into()))
+                .await
+                .is_err()
+        {
             return;
         }
         let mut ready = self.ready.into_iter();
@@ -291,9 +361,16 @@ impl QueryResponse {
                 (event, _) => event,
             };
             let text = match event.unwrap_or_else(truncation_error) {
-                Event::End(_) => return socket.send(Message::Close(1000, "done".to_owned())).await.unwrap_or(()),
+                Event::End(_) => {
+                    return socket
+                        .send(Message::Close(1000, "done".to_owned()))
+                        .await
+                        .unwrap_or(());
+                }
                 Event::Failed(refusal) => return close_with_error(&socket, refusal).await,
-                Event::Large(event, charge) => ReservedBytes(run_blocking(|| message_text(&event, columns)), Some(charge)),
+                Event::Large(event, charge) => {
+                    ReservedBytes(run_blocking(|| message_text(&event, columns)), Some(charge))
+                }
                 event => ReservedBytes(message_text(&event, columns), None),
             };
             if socket.send(Message::Text(text.into())).await.is_err() {
@@ -317,6 +394,19 @@ fn message_text(event: &Event, columns: &[Column]) -> Vec<u8> {
 
 /// Closes a WebSocket with an error. The close frame truncates it, so a message is sent first.
 pub(crate) async fn close_with_error(socket: &mpsc::Sender<Message>, refusal: ApiError) {
-    let _ = socket.send(Message::Text(json!({ "error": refusal.message }).to_string().into())).await;
-    let _ = socket.send(Message::Close(if refusal.code < SERVER_ERROR { 1003 } else { 1011 }, refusal.message)).await;
+    let _ = socket
+        .send(Message::Text(
+            json!({ "error": refusal.message }).to_string().into(),
+        ))
+        .await;
+    let _ = socket
+        .send(Message::Close(
+            if refusal.code < SERVER_ERROR {
+                1003
+            } else {
+                1011
+            },
+            refusal.message,
+        ))
+        .await;
 }

@@ -28,15 +28,25 @@ pub(crate) struct Registries {
 impl Registries {
     /// `is_lent` means that the credentials come from `--secure`, not from the operator.
     pub(crate) fn new(properties: &Properties, is_lent: bool) -> anyhow::Result<Registries> {
-        let own = HttpRegistry::from_server_properties(properties).with_context(|| format!("in {REGISTRY}*"))?.map(Arc::new);
+        let own = HttpRegistry::from_server_properties(properties)
+            .with_context(|| format!("in {REGISTRY}*"))?
+            .map(Arc::new);
         let mut for_callers = properties.clone();
         // A caller's password must not be resolved as a config provider reference.
         for_callers.retain(|key, _| !key.contains("config.providers"));
-        Ok(Registries { own, for_callers: is_lent.then_some(for_callers), of_callers: Mutex::default() })
+        Ok(Registries {
+            own,
+            for_callers: is_lent.then_some(for_callers),
+            of_callers: Mutex::default(),
+        })
     }
 
     pub(crate) fn of(&self, caller: &Caller) -> Result<Option<Arc<HttpRegistry>>> {
-        let Some(properties) = self.for_callers.as_ref().filter(|_| self.own.is_some() && !caller.is_the_service()) else {
+        let Some(properties) = self
+            .for_callers
+            .as_ref()
+            .filter(|_| self.own.is_some() && !caller.is_the_service())
+        else {
             return Ok(self.own.clone());
         };
         let (login, mut known) = (caller.user_info(), self.of_callers.lock());
@@ -45,7 +55,9 @@ impl Registries {
         }
         let mut properties = properties.clone();
         properties.insert(REGISTRY_USER.to_owned(), login.clone());
-        let registry = HttpRegistry::from_server_properties(&properties).map_err(|error| ApiError::new(SERVER_ERROR, error))?.map(Arc::new);
+        let registry = HttpRegistry::from_server_properties(&properties)
+            .map_err(|error| ApiError::new(SERVER_ERROR, error))?
+            .map(Arc::new);
         if known.len() >= MAX_CALLERS {
             known.clear();
         }

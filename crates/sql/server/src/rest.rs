@@ -40,19 +40,63 @@ enum Handler {
 }
 
 const ROUTES: &[Route<Handler>] = &[
-    route("POST", "query-stream", READS, Handler::Query { is_older_route: false }),
-    route("POST", "query", READS, Handler::Query { is_older_route: true }),
+    route(
+        "POST",
+        "query-stream",
+        READS,
+        Handler::Query {
+            is_older_route: false,
+        },
+    ),
+    route(
+        "POST",
+        "query",
+        READS,
+        Handler::Query {
+            is_older_route: true,
+        },
+    ),
     route("POST", "ksql", MAY_CHANGE, Handler::Statements),
     route("GET", "ws/query", READS, Handler::WebSocket),
-    route("POST", "inserts-stream", MAY_CHANGE.upload(), Handler::Inserts),
+    route(
+        "POST",
+        "inserts-stream",
+        MAY_CHANGE.upload(),
+        Handler::Inserts,
+    ),
     route("POST", "close-query", CHANGES, Handler::CloseQuery),
-    route("POST", "ksql/terminate", CHANGES.with_required_acl(AclOperation::Alter), Handler::Terminate),
+    route(
+        "POST",
+        "ksql/terminate",
+        CHANGES.with_required_acl(AclOperation::Alter),
+        Handler::Terminate,
+    ),
     route("GET", "", READS, Handler::Root),
     route("GET", "info", READS, Handler::Info),
-    route("GET", "clusterStatus", READS.with_required_acl(AclOperation::Describe), Handler::ClusterStatus),
-    route("GET", "status", READS.with_required_acl(AclOperation::Describe), Handler::Statuses),
-    route("GET", "status/*/**", READS.with_required_acl(AclOperation::Describe), Handler::Status),
-    route("GET", "is_valid_property/*/**", READS, Handler::IsValidProperty),
+    route(
+        "GET",
+        "clusterStatus",
+        READS.with_required_acl(AclOperation::Describe),
+        Handler::ClusterStatus,
+    ),
+    route(
+        "GET",
+        "status",
+        READS.with_required_acl(AclOperation::Describe),
+        Handler::Statuses,
+    ),
+    route(
+        "GET",
+        "status/*/**",
+        READS.with_required_acl(AclOperation::Describe),
+        Handler::Status,
+    ),
+    route(
+        "GET",
+        "is_valid_property/*/**",
+        READS,
+        Handler::IsValidProperty,
+    ),
     // Unauthenticated, like in ksqlDB, so that load balancers can call it.
     route("GET", "healthcheck", READS.open(), Handler::HealthCheck),
     route("GET", "v1/metadata", READS.open(), Handler::Metadata),
@@ -76,7 +120,11 @@ fn segments(path: &str) -> Vec<&str> {
 
 impl Rest {
     async fn respond(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
-        let (node, uri, caller) = (&self.node, request.uri().clone(), Caller::from_request(&request));
+        let (node, uri, caller) = (
+            &self.node,
+            request.uri().clone(),
+            Caller::from_request(&request),
+        );
         if *node.stopping.borrow() {
             return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."));
         }
@@ -84,22 +132,32 @@ impl Rest {
         let handler = match routes::find(ROUTES, request.method(), &path) {
             Ok(route) => route.handler,
             Err(NoRoute::Method(methods)) if methods == ["POST"] => {
-                let mut response = self.refusal(StatusCode::METHOD_NOT_ALLOWED, "This route takes POST");
-                response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+                let mut response =
+                    self.refusal(StatusCode::METHOD_NOT_ALLOWED, "This route takes POST");
+                response
+                    .headers_mut()
+                    .insert(ALLOW, HeaderValue::from_static("POST"));
                 return Ok(response);
             }
             Err(_) => return Err(ApiError::new(NOT_FOUND, "Not Found")),
         };
-        let operand = || percent_decode_str(&path[1..].join("/")).decode_utf8_lossy().into_owned();
+        let operand = || {
+            percent_decode_str(&path[1..].join("/"))
+                .decode_utf8_lossy()
+                .into_owned()
+        };
         // Box the other routes' futures, to keep this future small for pull queries.
         let entity = match handler {
-            Handler::Query { is_older_route } => return select::handle_http(node, &request, is_older_route).await,
+            Handler::Query { is_older_route } => {
+                return select::handle_http(node, &request, is_older_route).await;
+            }
             Handler::WebSocket => return select::handle_websocket(node, &mut request),
             Handler::Inserts => return Box::pin(inserts::stream(node, &mut request)).await,
             Handler::CloseQuery => {
                 let CloseQuery { query_id } = read_body(request.body())?;
-                let query =
-                    node.transients.find(&query_id).ok_or_else(|| ApiError::new(BAD_REQUEST, format!("No query with id {query_id}")))?;
+                let query = node.transients.find(&query_id).ok_or_else(|| {
+                    ApiError::new(BAD_REQUEST, format!("No query with id {query_id}"))
+                })?;
                 permissions::check_owner(&caller, &query)?;
                 query.end(Ok(()));
                 return Ok(Response::default());
@@ -107,22 +165,34 @@ impl Rest {
             Handler::Root => {
                 let mut response = Response::default();
                 *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
-                response.headers_mut().insert(LOCATION, HeaderValue::from_static("/info"));
+                response
+                    .headers_mut()
+                    .insert(LOCATION, HeaderValue::from_static("/info"));
                 return Ok(response);
             }
             Handler::HealthCheck => {
                 let health = Box::pin(health::check(node)).await;
                 let mut response = json_response(&health);
-                *response.status_mut() = if health["isHealthy"] == true { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+                *response.status_mut() = if health["isHealthy"] == true {
+                    StatusCode::OK
+                } else {
+                    StatusCode::SERVICE_UNAVAILABLE
+                };
                 return Ok(response);
             }
-            Handler::Statements => Box::pin(statements::handle_request(node, request.body(), caller)).await?,
-            Handler::Terminate => Box::pin(termination::terminate(node, request.body(), &caller)).await?,
+            Handler::Statements => {
+                Box::pin(statements::handle_request(node, request.body(), caller)).await?
+            }
+            Handler::Terminate => {
+                Box::pin(termination::terminate(node, request.body(), &caller)).await?
+            }
             Handler::Info => health::info(node),
             Handler::ClusterStatus => Box::pin(health::cluster_status(node)).await,
             Handler::Statuses => health::statuses(node),
             Handler::Status => health::status(node, &operand())?,
-            Handler::IsValidProperty => check_name(&operand(), &node.config).map(|()| true.into())?,
+            Handler::IsValidProperty => {
+                check_name(&operand(), &node.config).map(|()| true.into())?
+            }
             Handler::Metadata => health::metadata(node),
             Handler::ClusterId => health::cluster_id(node),
         };
@@ -145,7 +215,9 @@ impl Api for Rest {
     }
 
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
-        routes::find(ROUTES, method, &segments(path)).ok().map(|route| route.rules)
+        routes::find(ROUTES, method, &segments(path))
+            .ok()
+            .map(|route| route.rules)
     }
 
     fn streams(&self) -> bool {
@@ -164,12 +236,20 @@ impl MonitoredServer for Rest {
     }
 
     fn not_serving(&self) -> Option<&'static str> {
-        self.node.stopping.borrow().then_some("the server is shutting down")
+        self.node
+            .stopping
+            .borrow()
+            .then_some("the server is shutting down")
     }
 
     fn unready(&self) -> Option<String> {
-        let is_at_work =
-            |id: &str| self.node.persistent.seen(id).streams.is_some_and(|it| it.state() == ottla_streams::StreamsState::Running);
+        let is_at_work = |id: &str| {
+            self.node
+                .persistent
+                .seen(id)
+                .streams
+                .is_some_and(|it| it.state() == ottla_streams::StreamsState::Running)
+        };
         let idle = || {
             self.node
                 .view()

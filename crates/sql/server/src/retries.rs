@@ -20,13 +20,21 @@ pub(crate) struct RestartPolicy {
 
 impl RestartPolicy {
     /// Records a failure, and returns whether automatic restarts must stop.
-    pub(crate) fn should_stop_restarting(&mut self, failure: &StreamsError, ran_for: Duration, restart_would_duplicate: bool) -> bool {
+    pub(crate) fn should_stop_restarting(
+        &mut self,
+        failure: &StreamsError,
+        ran_for: Duration,
+        restart_would_duplicate: bool,
+    ) -> bool {
         // Match on the message, because Streams converts callback errors to strings.
         let names = |keys: [&str; 2]| keys.iter().any(|key| failure.to_string().contains(key));
         if matches!(failure, StreamsError::Unavailable(_)) {
             return false;
         }
-        let is_repeated = self.last.replace(failure.clone()).is_some_and(|last| last == *failure || ran_for < RECOVERED_AFTER);
+        let is_repeated = self
+            .last
+            .replace(failure.clone())
+            .is_some_and(|last| last == *failure || ran_for < RECOVERED_AFTER);
         match failure {
             _ if names([ROW_BYTES, QUERY_BYTES_KEY]) => true,
             // A timeout or an exhausted shared budget may be transient.
@@ -45,12 +53,27 @@ mod tests {
     fn query_restarts_unless_it_keeps_writing_duplicates() {
         let waits = |failure: &dyn Fn(usize) -> StreamsError, restart_would_duplicate| {
             let mut retries = RestartPolicy::default();
-            [0, 1].map(|partition| retries.should_stop_restarting(&failure(partition), Duration::ZERO, restart_would_duplicate))
+            [0, 1].map(|partition| {
+                retries.should_stop_restarting(
+                    &failure(partition),
+                    Duration::ZERO,
+                    restart_would_duplicate,
+                )
+            })
         };
         let refused = |_| StreamsError::Cluster("the changelog is not authorized".to_owned());
         assert_eq!(waits(&refused, true), [false, true]);
         assert_eq!(waits(&refused, false), [false, false]);
-        assert_eq!(waits(&|_| StreamsError::Unavailable("no broker".to_owned()), true), [false, false]);
-        assert_eq!(waits(&|partition| StreamsError::State(format!("{ROW_TIMEOUT} in s-{partition}")), false), [false, true]);
+        assert_eq!(
+            waits(&|_| StreamsError::Unavailable("no broker".to_owned()), true),
+            [false, false]
+        );
+        assert_eq!(
+            waits(
+                &|partition| StreamsError::State(format!("{ROW_TIMEOUT} in s-{partition}")),
+                false
+            ),
+            [false, true]
+        );
     }
 }

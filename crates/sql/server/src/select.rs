@@ -22,17 +22,38 @@ use crate::{permissions, print, pull, push};
 /// Requests below this size are parsed inline without delaying others.
 const MAX_INLINE_REQUEST_BYTES: usize = 4_096;
 
-pub(crate) async fn handle_http(node: &Arc<Node>, request: &Request<Bytes>, is_older_route: bool) -> Result<Response<Bytes>> {
-    let (answer, ends_with_message) = start(node, request.body(), &Caller::from_request(request)).await?;
-    answer.into_response(MediaType::negotiate(request.headers(), is_older_route), ends_with_message)
+pub(crate) async fn handle_http(
+    node: &Arc<Node>,
+    request: &Request<Bytes>,
+    is_older_route: bool,
+) -> Result<Response<Bytes>> {
+    let (answer, ends_with_message) =
+        start(node, request.body(), &Caller::from_request(request)).await?;
+    answer.into_response(
+        MediaType::negotiate(request.headers(), is_older_route),
+        ends_with_message,
+    )
 }
 
-pub(crate) fn handle_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
-    let parameter = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("request="));
-    let parameter = parameter.ok_or_else(|| ApiError::new(BAD_REQUEST, "missing request parameter"))?;
+pub(crate) fn handle_websocket(
+    node: &Arc<Node>,
+    request: &mut Request<Bytes>,
+) -> Result<Response<Bytes>> {
+    let parameter = request
+        .uri()
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .find_map(|pair| pair.strip_prefix("request="));
+    let parameter =
+        parameter.ok_or_else(|| ApiError::new(BAD_REQUEST, "missing request parameter"))?;
     let body: Vec<u8> = percent_decode_str(&parameter.replace('+', " ")).collect();
-    let (response, socket) =
-        websocket::accept(request).ok_or_else(|| ApiError::new(BAD_REQUEST, "This route needs a WebSocket; without one, use /query."))?;
+    let (response, socket) = websocket::accept(request).ok_or_else(|| {
+        ApiError::new(
+            BAD_REQUEST,
+            "This route needs a WebSocket; without one, use /query.",
+        )
+    })?;
     let (node, caller) = (Arc::clone(node), Caller::from_request(request));
     tokio::spawn(async move {
         match start(&node, &body, &caller).await {
@@ -46,16 +67,29 @@ pub(crate) fn handle_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -
 /// Starts a query. Returns the response, and whether it will end with a final message.
 async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryResponse, bool)> {
     if let Some(pull) = node.view().plans.of_request(body) {
-        return pull::run(node, &pull, None, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
+        return pull::run(node, &pull, None, caller)
+            .await
+            .map(|answer| (answer, false))
+            .map_err(|refusal| refusal.about(&pull.text));
     }
     // Boxed, to keep the outer future small when the plan is cached.
     let started = Box::pin(plan_and_start(node, body, caller));
     // Variables can make a short request long, and JSON may escape their dollar signs.
-    let is_short = body.len() < MAX_INLINE_REQUEST_BYTES && !body.contains(&b'$') && !body.windows(2).any(|pair| pair == b"\\u");
-    if is_short { started.await } else { poll_blocking(started).await }
+    let is_short = body.len() < MAX_INLINE_REQUEST_BYTES
+        && !body.contains(&b'$')
+        && !body.windows(2).any(|pair| pair == b"\\u");
+    if is_short {
+        started.await
+    } else {
+        poll_blocking(started).await
+    }
 }
 
-async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryResponse, bool)> {
+async fn plan_and_start(
+    node: &Arc<Node>,
+    body: &[u8],
+    caller: &Caller,
+) -> Result<(QueryResponse, bool)> {
     let arguments: Arguments = read_body(body)?;
     let session = Session::from_request(&arguments, &node.config, caller.clone())?;
     let script = arguments.sql.as_deref().unwrap_or_default();
@@ -63,23 +97,43 @@ async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Resul
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
-    if let Some(pull) = node.view().plans.find_by_statement(script.trim_ascii(), &session.properties) {
-        return pull::run(node, &pull, share, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
+    if let Some(pull) = node
+        .view()
+        .plans
+        .find_by_statement(script.trim_ascii(), &session.properties)
+    {
+        return pull::run(node, &pull, share, caller)
+            .await
+            .map(|answer| (answer, false))
+            .map_err(|refusal| refusal.about(&pull.text));
     }
     let text = match &split_statements(script)?[..] {
         [only] => only.text,
         all => {
-            return Err(
-                ApiError::new(BAD_STATEMENT, format!("Expected exactly one KSQL statement; found {} instead", all.len())).about(script)
-            );
+            return Err(ApiError::new(
+                BAD_STATEMENT,
+                format!(
+                    "Expected exactly one KSQL statement; found {} instead",
+                    all.len()
+                ),
+            )
+            .about(script));
         }
     };
     let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
     permissions::check_statement(caller, &node.view().engine, &statement)?;
     let started = match statement {
         Statement::Query(query) => select(node, body, share, session, query.into(), &text).await,
-        Statement::Print(print) => print::start(node, &session, print, &text).await.map(|answer| (answer, false)),
-        _ => return Err(ApiError::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
+        Statement::Print(print) => print::start(node, &session, print, &text)
+            .await
+            .map(|answer| (answer, false)),
+        _ => {
+            return Err(ApiError::new(
+                BAD_STATEMENT,
+                "Statement type not supported for this resource: send it to /ksql.",
+            )
+            .about(&text));
+        }
     };
     started.map_err(|mut refusal| {
         if refusal.code == BAD_STATEMENT && !refusal.message.contains("\nStatement: ") {
@@ -95,7 +149,10 @@ fn has_calls(query: &Query) -> bool {
         SelectItem::StructAll { base } => Some(base),
         SelectItem::Single { expression, .. } => Some(expression),
     });
-    selected.chain(&query.filter).flat_map(|expression| expression.walk()).any(|part| matches!(part.kind, ExprKind::Call { .. }))
+    selected
+        .chain(&query.filter)
+        .flat_map(|expression| expression.walk())
+        .any(|part| matches!(part.kind, ExprKind::Call { .. }))
 }
 
 async fn select(
@@ -112,19 +169,41 @@ async fn select(
     }
     let view = node.view_with_source(&query.from.source.name).await;
     let (topics, properties, caller) = (node.kafka.topics(), session.properties, &session.caller);
-    let is_lookup = query.is_pull() && view.engine.source(&query.from.source.name).is_some_and(|source| source.kind == SourceKind::Table);
+    let is_lookup = query.is_pull()
+        && view
+            .engine
+            .source(&query.from.source.name)
+            .is_some_and(|source| source.kind == SourceKind::Table);
     // Planning a short lookup is fast unless it needs the registry or evaluates calls.
     let is_quick = is_lookup
         && text.len() < MAX_INLINE_REQUEST_BYTES
         && !has_calls(&query)
-        && view.engine.source(&query.from.source.name).is_some_and(|it| !it.key_format.format.uses_registry());
+        && view
+            .engine
+            .source(&query.from.source.name)
+            .is_some_and(|it| !it.key_format.format.uses_registry());
     let (engine, overrides) = (node.engine_of(caller, &view.engine)?, properties.clone());
     let plan = move || Ok(engine.select(&query, &overrides, &topics)?);
-    let query = match if is_quick { plan()? } else { blocking(plan).await? } {
-        Select::Transient(query) => return poll_blocking(push::start(node, caller, query, text)).await.map(|answer| (answer, true)),
+    let query = match if is_quick {
+        plan()?
+    } else {
+        blocking(plan).await?
+    } {
+        Select::Transient(query) => {
+            return poll_blocking(push::start(node, caller, query, text))
+                .await
+                .map(|answer| (answer, true));
+        }
         Select::Pull(query) => query,
     };
-    let pull = Arc::new(PullPlan { query, text: text.to_owned(), properties });
-    view.plans.keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
-    pull::run(node, &pull, share, caller).await.map(|answer| (answer, false))
+    let pull = Arc::new(PullPlan {
+        query,
+        text: text.to_owned(),
+        properties,
+    });
+    view.plans
+        .keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
+    pull::run(node, &pull, share, caller)
+        .await
+        .map(|answer| (answer, false))
 }

@@ -62,13 +62,26 @@ impl Server {
 
     /// Returns a boxed future, so that it is not recompiled in every calling crate.
     #[inline(never)]
-    pub(crate) fn start_with(properties: Properties, lent: InheritedSecurity) -> Pending<'static, Result<Server, StartError>> {
+    pub(crate) fn start_with(
+        properties: Properties,
+        lent: InheritedSecurity,
+    ) -> Pending<'static, Result<Server, StartError>> {
         Box::pin(async {
             // Tools that launch ksqlDB wait for this exact log line.
-            start(properties, lent).await.inspect(|_| info!("Server up and running")).map_err(|error| {
-                let port_in_use = if let Some(BindError::InUse(port)) = error.downcast_ref() { Some(*port) } else { None };
-                StartError { message: one_line(&error), port_in_use }
-            })
+            start(properties, lent)
+                .await
+                .inspect(|_| info!("Server up and running"))
+                .map_err(|error| {
+                    let port_in_use = if let Some(BindError::InUse(port)) = error.downcast_ref() {
+                        Some(*port)
+                    } else {
+                        None
+                    };
+                    StartError {
+                        message: one_line(&error),
+                        port_in_use,
+                    }
+                })
         })
     }
 
@@ -87,7 +100,9 @@ impl Server {
 
     /// Returns when a client has ended the service with `/ksql/terminate`.
     pub async fn terminated(&self) {
-        let Some(ServingState { node, .. }) = &self.served else { return std::future::pending().await };
+        let Some(ServingState { node, .. }) = &self.served else {
+            return std::future::pending().await;
+        };
         let mut progress = node.commands.progress.subscribe();
         while !node.commands.ledger().is_terminated && progress.changed().await.is_ok() {}
         let _turn = node.commands.writing.lock().await;
@@ -97,7 +112,13 @@ impl Server {
     /// Commits, leaves the groups and closes the ports.
     pub async fn stop(mut self) {
         info!("Server shutting down");
-        if let Some(ServingState { node, following, serving, close_ports }) = &mut self.served {
+        if let Some(ServingState {
+            node,
+            following,
+            serving,
+            close_ports,
+        }) = &mut self.served
+        {
             end_requests(node);
             drop(close_ports.take());
             let _ = serving.await;
@@ -110,12 +131,23 @@ impl Server {
 
 fn end_requests(node: &Node) {
     node.stopping.send_replace(true);
-    node.transients.all().iter().for_each(|transient| transient.end(Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."))));
+    node.transients.all().iter().for_each(|transient| {
+        transient.end(Err(ApiError::new(
+            SHUTTING_DOWN,
+            "The server is shutting down.",
+        )))
+    });
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(ServingState { node, following, serving, .. }) = &self.served {
+        if let Some(ServingState {
+            node,
+            following,
+            serving,
+            ..
+        }) = &self.served
+        {
             end_requests(node);
             [following, serving].into_iter().for_each(JoinHandle::abort);
         }
@@ -139,27 +171,76 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         endpoint.port = bound.port();
         if ports.options.logins.is_none() && !bound.ip().is_loopback() {
             warn!(
-                "{} has no login, so all who reach it can read, write and delete topics; set authentication.password.file",
+                "{} has no login, so all who reach it can read, write and delete topics; set \
+                 authentication.password.file",
                 endpoint.url()
             );
         }
-        listeners.push(Listener { socket, tls: endpoint.tls.clone() });
+        listeners.push(Listener {
+            socket,
+            tls: endpoint.tls.clone(),
+        });
     }
     let wanted = ports.advertised.as_ref().and_then(|url| url.scheme_str());
-    let own = ports.listeners.iter().find(|endpoint| Some(endpoint.scheme()) == wanted).unwrap_or(&ports.listeners[0]);
-    let machine = || ports.host_name.clone().unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
-    let (host, port) = match &ports.advertised {
-        Some(url) => (url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned(), url.port_u16().unwrap_or(own.port)),
-        None => (if own.is_on_all_addresses() { machine() } else { own.host.clone() }, own.port),
+    let own = ports
+        .listeners
+        .iter()
+        .find(|endpoint| Some(endpoint.scheme()) == wanted)
+        .unwrap_or(&ports.listeners[0]);
+    let machine = || {
+        ports.host_name.clone().unwrap_or_else(|| {
+            rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned()
+        })
     };
-    ports.options.names.own =
-        ports.listeners.iter().map(|endpoint| &endpoint.host).chain([&host]).chain(&ports.host_name).cloned().collect();
-    let limits = http_client::Limits { response_timeout: config.forward_timeout, ..Default::default() };
+    let (host, port) = match &ports.advertised {
+        Some(url) => (
+            url.host()
+                .unwrap_or_default()
+                .trim_matches(['[', ']'])
+                .to_owned(),
+            url.port_u16().unwrap_or(own.port),
+        ),
+        None => (
+            if own.is_on_all_addresses() {
+                machine()
+            } else {
+                own.host.clone()
+            },
+            own.port,
+        ),
+    };
+    ports.options.names.own = ports
+        .listeners
+        .iter()
+        .map(|endpoint| &endpoint.host)
+        .chain([&host])
+        .chain(&ports.host_name)
+        .cloned()
+        .collect();
+    let limits = http_client::Limits {
+        response_timeout: config.forward_timeout,
+        ..Default::default()
+    };
     Ok(BoundPorts {
         listeners,
-        urls: ports.listeners.iter().map(|endpoint| endpoint.url()).collect(),
-        scheme: if wanted.unwrap_or(own.scheme()) == "https" { "https" } else { "http" },
-        address: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
+        urls: ports
+            .listeners
+            .iter()
+            .map(|endpoint| endpoint.url())
+            .collect(),
+        scheme: if wanted.unwrap_or(own.scheme()) == "https" {
+            "https"
+        } else {
+            "http"
+        },
+        address: if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
+        },
         peers: HttpClient::new(own.client_tls()?, limits),
     })
 }
@@ -170,39 +251,99 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     warnings.iter().for_each(|warning| warn!("{warning}"));
     let (connectors, config) = (Connectors::new(config.connect.take()), Arc::new(config));
     let registries = Registries::new(&config.registry, lent.has_registry_login)?;
-    let registry = registries.own.clone().map(|registry| registry as Arc<dyn SchemaRegistry>);
-    let engine = Engine::new(&config.engine, registry.clone())?
-        .with_budgets(config.budgets.client_rows.clone(), config.budgets.persistent_rows.clone());
-    let bound = if config.queries_file.is_none() { Some(bind(&mut ports, &config).await?) } else { None };
-    let pool = StreamsPool::connect(config.streams.clone(), std::thread::available_parallelism().map_or(1, usize::from)).await?;
-    let (kafka, counts) = (Kafka::connect(&config.streams).await?, ServerCounters::default());
+    let registry = registries
+        .own
+        .clone()
+        .map(|registry| registry as Arc<dyn SchemaRegistry>);
+    let engine = Engine::new(&config.engine, registry.clone())?.with_budgets(
+        config.budgets.client_rows.clone(),
+        config.budgets.persistent_rows.clone(),
+    );
+    let bound = if config.queries_file.is_none() {
+        Some(bind(&mut ports, &config).await?)
+    } else {
+        None
+    };
+    let pool = StreamsPool::connect(
+        config.streams.clone(),
+        std::thread::available_parallelism().map_or(1, usize::from),
+    )
+    .await?;
+    let (kafka, counts) = (
+        Kafka::connect(&config.streams).await?,
+        ServerCounters::default(),
+    );
     let loaded = match bound {
-        Some(bound) => Some((bound, CommandTopic::load(&kafka, &config, engine.clone()).await?)),
+        Some(bound) => Some((
+            bound,
+            CommandTopic::load(&kafka, &config, engine.clone()).await?,
+        )),
         None => None,
     };
     let log = processing_log::start(&kafka, &config.processing_log, &counts.processing_log).await?;
     let address = loaded.as_ref().map(|(bound, _)| bound.address.clone());
-    let command_topic = loaded.as_ref().map(|(_, (commands, _))| commands.topic_id());
-    let query_env = QueryEnv::new(Arc::clone(&config), kafka.clone(), registry.clone(), pool, log, address, command_topic);
-    let mut server = Server { urls: Vec::new(), persistent: Arc::new(QuerySupervisor::new(query_env)), served: None };
-    let Some((BoundPorts { listeners, urls, scheme, address, peers }, (commands, position))) = loaded else {
+    let command_topic = loaded
+        .as_ref()
+        .map(|(_, (commands, _))| commands.topic_id());
+    let query_env = QueryEnv::new(
+        Arc::clone(&config),
+        kafka.clone(),
+        registry.clone(),
+        pool,
+        log,
+        address,
+        command_topic,
+    );
+    let mut server = Server {
+        urls: Vec::new(),
+        persistent: Arc::new(QuerySupervisor::new(query_env)),
+        served: None,
+    };
+    let Some((
+        BoundPorts {
+            listeners,
+            urls,
+            scheme,
+            address,
+            peers,
+        },
+        (commands, position),
+    )) = loaded
+    else {
         if kafka.describe(&config.command_topic()).await?.is_some() {
             bail!(
-                "the service {} has a command topic, whose queries would share state with those in the queries file; choose another \
-                 ksql.service.id",
+                "the service {} has a command topic, whose queries would share state with those in \
+                 the queries file; choose another ksql.service.id",
                 config.service_id
             );
         }
         let groups = kafka.groups().await?;
-        let load = move || headless::load(config.queries_file.as_deref().unwrap_or_default(), engine, &kafka, &config, &groups);
+        let load = move || {
+            headless::load(
+                config.queries_file.as_deref().unwrap_or_default(),
+                engine,
+                &kafka,
+                &config,
+                &groups,
+            )
+        };
         let engine = tokio::task::spawn_blocking(load).await??;
         for query in engine.queries().filter(|query| !query.has_own_guarantee) {
             warn!(
                 "{}",
-                guarantee::at_least_once_warning(&query.id, "it is in a queries file, where the server cannot store that decision")
+                guarantee::at_least_once_warning(
+                    &query.id,
+                    "it is in a queries file, where the server cannot store that decision"
+                )
             );
         }
-        server.persistent.reconcile(engine.queries().map(|query| (Arc::clone(query), false, 0)).collect(), &declared_topics(&engine));
+        server.persistent.reconcile(
+            engine
+                .queries()
+                .map(|query| (Arc::clone(query), false, 0))
+                .collect(),
+            &declared_topics(&engine),
+        );
         return Ok(server);
     };
     let node = Arc::new(Node {
@@ -226,27 +367,62 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     node.follow(&node.commands.ledger());
     finish_removals(&node).await?;
     let (follower, (close_ports, closed)) = (Arc::clone(&node), oneshot::channel::<()>());
-    let following = tokio::spawn(async move { follower.commands.follow(position, |ledger| follower.follow(ledger)).await });
-    let api = Arc::new(Rest { node: Arc::clone(&node) });
-    let serving = tokio::spawn(http_server::serve(api, ports.options, listeners, Box::pin(async { _ = closed.await })));
-    (server.urls, server.served) =
-        (urls, Some(ServingState { node: Arc::clone(&node), following, serving, close_ports: Some(close_ports) }));
-    let (log, is_new) = (&node.config.processing_log, node.commands.ledger().counted == 0);
-    if let Some((stream, topic)) = log.stream.as_ref().zip(log.topic.as_ref()).filter(|_| is_new) {
-        statements::run(&node, &processing_log::create_stream_sql(stream, topic), Session::default())
+    let following = tokio::spawn(async move {
+        follower
+            .commands
+            .follow(position, |ledger| follower.follow(ledger))
             .await
-            .context("cannot declare the processing log's stream")?;
+    });
+    let api = Arc::new(Rest {
+        node: Arc::clone(&node),
+    });
+    let serving = tokio::spawn(http_server::serve(
+        api,
+        ports.options,
+        listeners,
+        Box::pin(async { _ = closed.await }),
+    ));
+    (server.urls, server.served) = (
+        urls,
+        Some(ServingState {
+            node: Arc::clone(&node),
+            following,
+            serving,
+            close_ports: Some(close_ports),
+        }),
+    );
+    let (log, is_new) = (
+        &node.config.processing_log,
+        node.commands.ledger().counted == 0,
+    );
+    if let Some((stream, topic)) = log
+        .stream
+        .as_ref()
+        .zip(log.topic.as_ref())
+        .filter(|_| is_new)
+    {
+        statements::run(
+            &node,
+            &processing_log::create_stream_sql(stream, topic),
+            Session::default(),
+        )
+        .await
+        .context("cannot declare the processing log's stream")?;
     }
     Ok(server)
 }
 
 /// Finishes the cleanup of queries terminated while this server was down or stopping.
 async fn finish_removals(node: &Node) -> anyhow::Result<()> {
-    let (retired, declared) = (node.commands.ledger().retired.clone(), declared_topics(&node.view().engine));
+    let (retired, declared) = (
+        node.commands.ledger().retired.clone(),
+        declared_topics(&node.view().engine),
+    );
     let groups = node.kafka.groups().await?;
     for application in retired {
         if groups.contains(&application) {
-            node.persistent.remove_later(application, Arc::clone(&declared));
+            node.persistent
+                .remove_later(application, Arc::clone(&declared));
         } else {
             node.persistent.query_env.remove_state(&application).await;
         }

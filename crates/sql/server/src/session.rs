@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use ottla_service::caller::Caller;
 use ottla_sql::{Properties, check_property, session_property};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::{Grammar, Span, SqlError, StatementText, TypeRegistry, Variables, split, substitute};
+use ottla_sql_language::{
+    Grammar, Span, SqlError, StatementText, TypeRegistry, Variables, split, substitute,
+};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -50,14 +52,35 @@ pub(crate) struct Arguments {
 pub(crate) fn read_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| {
         // Omit the parser's message, which may quote a secret.
-        let what = if error.is_data() { "a field is missing or has the wrong type" } else { "it is malformed" };
-        ApiError::new(BAD_REQUEST, format!("Invalid JSON in request: {what} at line {}, column {}", error.line(), error.column()))
+        let what = if error.is_data() {
+            "a field is missing or has the wrong type"
+        } else {
+            "it is malformed"
+        };
+        ApiError::new(
+            BAD_REQUEST,
+            format!(
+                "Invalid JSON in request: {what} at line {}, column {}",
+                error.line(),
+                error.column()
+            ),
+        )
     })
 }
 
-fn stringify_values(values: &Option<BTreeMap<String, Value>>) -> impl Iterator<Item = (&String, String)> {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    values.iter().flatten().filter(|(_, value)| !value.is_null()).map(move |(name, value)| (name, text(value)))
+fn stringify_values(
+    values: &Option<BTreeMap<String, Value>>,
+) -> impl Iterator<Item = (&String, String)> {
+    let text = |value: &Value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+    };
+    values
+        .iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null())
+        .map(move |(name, value)| (name, text(value)))
 }
 
 fn short_name(name: &str) -> &str {
@@ -76,9 +99,18 @@ pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
 
 fn denial_reason(name: &str, config: &Config) -> Option<String> {
     let short = short_name(name);
-    let is_listed = config.denied_overrides.iter().any(|denied| short_name(denied) == short);
-    let is_of_server = !short.starts_with("ksql.") && SERVER_ONLY.iter().any(|part| short.contains(part));
-    (is_listed || is_of_server).then(|| format!("One or more properties overrides set locally are prohibited by the KSQL server: [{name}]"))
+    let is_listed = config
+        .denied_overrides
+        .iter()
+        .any(|denied| short_name(denied) == short);
+    let is_of_server =
+        !short.starts_with("ksql.") && SERVER_ONLY.iter().any(|part| short.contains(part));
+    (is_listed || is_of_server).then(|| {
+        format!(
+            "One or more properties overrides set locally are prohibited by the KSQL server: \
+             [{name}]"
+        )
+    })
 }
 
 #[derive(Clone, Default)]
@@ -93,12 +125,22 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn from_request(arguments: &Arguments, config: &Config, caller: Caller) -> Result<Session> {
-        let mut session = Session { caller, ..Session::default() };
+    pub(crate) fn from_request(
+        arguments: &Arguments,
+        config: &Config,
+        caller: Caller,
+    ) -> Result<Session> {
+        let mut session = Session {
+            caller,
+            ..Session::default()
+        };
         for (name, value) in stringify_values(&arguments.properties) {
-            session.set(name, &value, config).map_err(|refusal| ApiError::new(BAD_REQUEST, refusal.message))?;
+            session
+                .set(name, &value, config)
+                .map_err(|refusal| ApiError::new(BAD_REQUEST, refusal.message))?;
         }
-        stringify_values(&arguments.session_variables).for_each(|(name, value)| session.variables.define(name, value));
+        stringify_values(&arguments.session_variables)
+            .for_each(|(name, value)| session.variables.define(name, value));
         Ok(session)
     }
 
@@ -107,8 +149,12 @@ impl Session {
             return Err(ApiError::new(BAD_STATEMENT, denial));
         }
         if name == SUBSTITUTION_KEY {
-            let invalid =
-                |_| SqlError::new(format!("Invalid value {value} for configuration {name}: Expected value to be either true or false"));
+            let invalid = |_| {
+                SqlError::new(format!(
+                    "Invalid value {value} for configuration {name}: Expected value to be either \
+                     true or false"
+                ))
+            };
             self.substitutes = Some(value.trim().to_ascii_lowercase().parse().map_err(invalid)?);
             return Ok(());
         }
@@ -120,17 +166,31 @@ impl Session {
 
     fn unset(&mut self, name: &str) {
         self.substitutes = self.substitutes.filter(|_| name != SUBSTITUTION_KEY);
-        self.properties.retain(|known, _| short_name(known) != short_name(name));
+        self.properties
+            .retain(|known, _| short_name(known) != short_name(name));
     }
 
     /// Substitutes variables and parses the statement. Returns the new text and the AST.
-    pub(crate) fn prepare(&self, text: &str, types: &dyn TypeRegistry, config: &Config) -> Result<(String, Statement)> {
+    pub(crate) fn prepare(
+        &self,
+        text: &str,
+        types: &dyn TypeRegistry,
+        config: &Config,
+    ) -> Result<(String, Statement)> {
         let substitutes = self.substitutes.unwrap_or(config.substitutes_variables);
-        let filled = if substitutes { substitute(text, &self.variables) } else { Ok(text.to_owned()) };
+        let filled = if substitutes {
+            substitute(text, &self.variables)
+        } else {
+            Ok(text.to_owned())
+        };
         let filled = filled.map_err(|error| ApiError::from(error).about(text))?;
-        let parsed = split(&filled).first().map(|piece| piece.parse(types, Grammar::Server));
+        let parsed = split(&filled)
+            .first()
+            .map(|piece| piece.parse(types, Grammar::Server));
         let statement = parsed.unwrap_or_else(|| Err(SqlError::new("There is no statement.")));
-        statement.map_err(|error| ApiError::from(error).about(&filled)).map(|statement| (filled, statement))
+        statement
+            .map_err(|error| ApiError::from(error).about(&filled))
+            .map(|statement| (filled, statement))
     }
 
     /// Executes SET, UNSET, DEFINE or UNDEFINE. Returns false for every other statement.
@@ -143,7 +203,10 @@ impl Session {
                 if self.defined_bytes > MAX_VARIABLES_BYTES {
                     return Err(ApiError::new(
                         BAD_STATEMENT,
-                        format!("The variables of a request must not exceed {MAX_VARIABLES_BYTES} bytes."),
+                        format!(
+                            "The variables of a request must not exceed {MAX_VARIABLES_BYTES} \
+                             bytes."
+                        ),
                     ));
                 }
                 self.variables.define(name, value);
@@ -156,11 +219,17 @@ impl Session {
 }
 
 pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
-    let pieces: Vec<_> = split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect();
+    let pieces: Vec<_> = split(script)
+        .into_iter()
+        .filter(|piece| !piece.text.is_empty())
+        .collect();
     if pieces.len() > MAX_STATEMENTS {
         return Err(ApiError::new(
             BAD_REQUEST,
-            format!("A request may have at most {MAX_STATEMENTS} statements, but this one has {}.", pieces.len()),
+            format!(
+                "A request may have at most {MAX_STATEMENTS} statements, but this one has {}.",
+                pieces.len()
+            ),
         ));
     }
     // Statements with variables, as in `LIMIT ${n}`, may parse only after substitution.
@@ -173,7 +242,24 @@ pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
     Ok(pieces)
 }
 
-fn relative_span(statement: Span, Span { start, end, line, column }: Span) -> Span {
-    let column = if line == statement.line { column + 1 - statement.column } else { column };
-    Span { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }
+fn relative_span(
+    statement: Span,
+    Span {
+        start,
+        end,
+        line,
+        column,
+    }: Span,
+) -> Span {
+    let column = if line == statement.line {
+        column + 1 - statement.column
+    } else {
+        column
+    };
+    Span {
+        start: start - statement.start,
+        end: end - statement.start,
+        line: line + 1 - statement.line,
+        column,
+    }
 }

@@ -32,7 +32,13 @@ impl Transient {
     }
 
     pub(crate) async fn await_end_request(&self) -> Result<()> {
-        self.ending.subscribe().wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or(Ok(()))
+        self.ending
+            .subscribe()
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|why| why.clone())
+            .unwrap_or(Ok(()))
     }
 
     pub(crate) fn set_running(&self) {
@@ -62,18 +68,34 @@ impl Transients {
 
     /// Registers a query with the id prefix `kind`. One client may use all slots until another
     /// needs one, which evicts its newest query.
-    pub(crate) fn admit(&self, owner: ClientKey, kind: &str, text: &str, query: Option<TransientQuery>, limit: usize) -> Result<QuerySlot> {
+    pub(crate) fn admit(
+        &self,
+        owner: ClientKey,
+        kind: &str,
+        text: &str,
+        query: Option<TransientQuery>,
+        limit: usize,
+    ) -> Result<QuerySlot> {
         let mut all = self.lock();
         if all.len() >= limit {
             let full = format!("Maximum number of push queries exceeded: this server runs {limit}");
             let mut counts = HashMap::<&ClientKey, usize>::new();
-            all.values().for_each(|it| *counts.entry(&it.owner).or_default() += 1);
+            all.values()
+                .for_each(|it| *counts.entry(&it.owner).or_default() += 1);
             let newest = all.values().max_by_key(|it| (counts[&it.owner], it.number));
-            let Some(newest) = newest.filter(|it| counts[&it.owner] > counts.get(&owner).map_or(1, |own| own + 1)).cloned() else {
-                return Err(ApiError::new(TOO_MANY_PUSH_QUERIES, format!("{full}. End one, or raise {PUSH_LIMIT}.")));
+            let Some(newest) = newest
+                .filter(|it| counts[&it.owner] > counts.get(&owner).map_or(1, |own| own + 1))
+                .cloned()
+            else {
+                return Err(ApiError::new(
+                    TOO_MANY_PUSH_QUERIES,
+                    format!("{full}. End one, or raise {PUSH_LIMIT}."),
+                ));
             };
-            let message =
-                format!("{full}, most of them yours, so this query was evicted for another client. Close a query, or raise {PUSH_LIMIT}.");
+            let message = format!(
+                "{full}, most of them yours, so this query was evicted for another client. Close a \
+                 query, or raise {PUSH_LIMIT}."
+            );
             newest.end(Err(ApiError::new(TOO_MANY_PUSH_QUERIES, message)));
             all.remove(&newest.id);
         }
@@ -89,7 +111,10 @@ impl Transients {
             is_running: Default::default(),
         });
         all.insert(id, Arc::clone(&transient));
-        Ok(QuerySlot { transient, list: self.clone() })
+        Ok(QuerySlot {
+            transient,
+            list: self.clone(),
+        })
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Transient>> {
@@ -97,11 +122,18 @@ impl Transients {
     }
 
     pub(crate) fn running(&self) -> Vec<Arc<Transient>> {
-        self.lock().values().filter(|transient| *transient.is_running.borrow()).cloned().collect()
+        self.lock()
+            .values()
+            .filter(|transient| *transient.is_running.borrow())
+            .cloned()
+            .collect()
     }
 
     /// Finds a query by id, ignoring case because SQL uppercases identifiers.
     pub(crate) fn find(&self, id: &str) -> Option<Arc<Transient>> {
-        self.lock().values().find(|transient| transient.id.eq_ignore_ascii_case(id)).cloned()
+        self.lock()
+            .values()
+            .find(|transient| transient.id.eq_ignore_ascii_case(id))
+            .cloned()
     }
 }

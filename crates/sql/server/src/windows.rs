@@ -13,13 +13,22 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
     let (store, delay) = query.windows()?;
     let count = || -> Result<String, StreamsError> {
         let (mut read, mut open, mut next) = (0, 0, None::<(i64, i32, i64)>);
-        for owner in streams.owners(store.name())?.into_iter().filter(|owner| owner.is_local) {
+        for owner in streams
+            .owners(store.name())?
+            .into_iter()
+            .filter(|owner| owner.is_local)
+        {
             // Windows have their own stream time, which filtered-out records do not advance.
             let (mut time, mut closings) = (i64::MIN, BTreeMap::<i64, usize>::new());
-            for entry in streams.store_in(store.clone(), &[owner.partition])?.all_windows(..)? {
+            for entry in streams
+                .store_in(store.clone(), &[owner.partition])?
+                .all_windows(..)?
+            {
                 let entry = entry?;
                 time = time.max(entry.timestamp);
-                *closings.entry(entry.key.end.saturating_add(delay)).or_default() += 1;
+                *closings
+                    .entry(entry.key.end.saturating_add(delay))
+                    .or_default() += 1;
                 read += 1;
                 if read > MAX_SCANNED_WINDOWS {
                     return Ok(format!("not counted among more than {MAX_SCANNED_WINDOWS}"));
@@ -27,13 +36,27 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
             }
             closings.retain(|closing, _| *closing > time);
             open += closings.values().sum::<usize>();
-            next = next.into_iter().chain(closings.keys().next().map(|closing| (*closing, owner.partition, time))).min();
+            next = next
+                .into_iter()
+                .chain(
+                    closings
+                        .keys()
+                        .next()
+                        .map(|closing| (*closing, owner.partition, time)),
+                )
+                .min();
         }
         let next = next.map(|(closing, partition, time)| {
             let [closing, time] = [closing, time].map(format_timestamp);
-            format!(", next-close: when partition {partition} gets a row of {closing} or later (its newest is of {time})")
+            format!(
+                ", next-close: when partition {partition} gets a row of {closing} or later (its \
+                 newest is of {time})"
+            )
         });
         Ok(format!("{open}{}", next.unwrap_or_default()))
     };
-    Some(format!("open-windows: {}", count().unwrap_or_else(|error| format!("unknown, because {error}"))))
+    Some(format!(
+        "open-windows: {}",
+        count().unwrap_or_else(|error| format!("unknown, because {error}"))
+    ))
 }

@@ -27,14 +27,18 @@ pub(crate) fn to_sqlite(value: &Value) -> Stored {
     match value {
         Value::Null => Stored::Null,
         Value::Boolean(flag) => Stored::Integer(i64::from(*flag)),
-        Value::Integer(number) | Value::Date(number) | Value::Time(number) => Stored::Integer(i64::from(*number)),
+        Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
+            Stored::Integer(i64::from(*number))
+        }
         Value::BigInt(number) | Value::Timestamp(number) => Stored::Integer(*number),
         // SQLite stores NaN as NULL, so use a string, which sorts after all numbers.
         Value::Double(number) if number.is_nan() => Stored::Text("NaN".to_owned()),
         Value::Double(number) => Stored::Real(*number),
         Value::String(text) => Stored::Text(String::from(&**text)),
         Value::Bytes(bytes) => Stored::Blob(bytes.to_vec()),
-        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => Stored::Blob(encode_key(value)),
+        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+            Stored::Blob(encode_key(value))
+        }
     }
 }
 
@@ -45,7 +49,9 @@ pub(crate) fn from_sqlite(stored: ValueRef<'_>, ty: &Type) -> Value {
         (ValueRef::Integer(number), _) => from_integer(number, ty),
         (ValueRef::Real(number), Type::Double) => Value::Double(number),
         (ValueRef::Text(_), Type::Double) => Value::Double(f64::NAN),
-        (ValueRef::Text(text), Type::String | Type::TimeText(_)) => std::str::from_utf8(text).ok().into(),
+        (ValueRef::Text(text), Type::String | Type::TimeText(_)) => {
+            std::str::from_utf8(text).ok().into()
+        }
         (ValueRef::Blob(bytes), Type::Bytes) => Value::Bytes(Bytes::copy_from_slice(bytes)),
         (ValueRef::Blob(key), _) => from_key(key, ty),
         _ => Value::Null,
@@ -65,7 +71,10 @@ pub(crate) fn append_key(value: &Value, key: &mut Vec<u8>) {
             key.push(END);
         }
         Value::Map(entries) => {
-            entries.iter().flat_map(|(name, item)| [name, item]).for_each(|part| append_key(part, key));
+            entries
+                .iter()
+                .flat_map(|(name, item)| [name, item])
+                .for_each(|part| append_key(part, key));
             key.push(END);
         }
         _ => key.extend_from_slice(&sortable_bytes(ordinal_of(value).unwrap_or_default())),
@@ -84,14 +93,25 @@ pub(crate) fn from_key(key: &[u8], ty: &Type) -> Value {
 
 /// Returns whether `ordinal_of` supports this type.
 pub(crate) fn has_ordinals(ty: &Type) -> bool {
-    matches!(ty, Type::Boolean | Type::Integer | Type::BigInt | Type::Double | Type::Date | Type::Time | Type::Timestamp)
+    matches!(
+        ty,
+        Type::Boolean
+            | Type::Integer
+            | Type::BigInt
+            | Type::Double
+            | Type::Date
+            | Type::Time
+            | Type::Timestamp
+    )
 }
 
 /// Maps a fixed-size value to an order-preserving integer.
 pub(crate) fn ordinal_of(value: &Value) -> Option<i64> {
     match value {
         Value::Boolean(flag) => Some(i64::from(*flag)),
-        Value::Integer(number) | Value::Date(number) | Value::Time(number) => Some(i64::from(*number)),
+        Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
+            Some(i64::from(*number))
+        }
         Value::BigInt(number) | Value::Timestamp(number) => Some(*number),
         Value::Double(number) if number.is_nan() => Some(i64::MAX),
         Value::Double(number) => {
@@ -148,8 +168,14 @@ fn append_bytes(bytes: &[u8], key: &mut Vec<u8>) {
 fn append_decimal(number: &BigDecimal, key: &mut Vec<u8>) {
     let (unscaled, scale) = number.as_bigint_and_scale();
     let (sign, digits) = unscaled.to_radix_be(10);
-    let Some(last) = digits.iter().rposition(|digit| *digit != 0) else { return key.push(ZERO) };
-    let (marker, mask) = if sign == Sign::Minus { (NEGATIVE, u8::MAX) } else { (POSITIVE, 0) };
+    let Some(last) = digits.iter().rposition(|digit| *digit != 0) else {
+        return key.push(ZERO);
+    };
+    let (marker, mask) = if sign == Sign::Minus {
+        (NEGATIVE, u8::MAX)
+    } else {
+        (POSITIVE, 0)
+    };
     let exponent = (digits.len() as i64).saturating_sub(scale);
     key.push(marker);
     key.extend(sortable_bytes(exponent).map(|byte| byte ^ mask));
@@ -166,14 +192,24 @@ impl<'a> KeyReader<'a> {
         }
         match ty {
             Type::Decimal { .. } => self.decimal().map(Value::from),
-            Type::String | Type::TimeText(_) => String::from_utf8(self.bytes()?).ok().map(Value::from),
+            Type::String | Type::TimeText(_) => {
+                String::from_utf8(self.bytes()?).ok().map(Value::from)
+            }
             Type::Bytes => Some(Value::Bytes(self.bytes()?.into())),
             Type::Array(item) => self.sequence(std::iter::repeat(&**item)).map(Value::array),
-            Type::Struct(fields) => self.sequence(fields.iter().map(|(_, field)| field)).map(Value::structure),
-            Type::Interval => self.sequence([Type::BigInt, Type::BigInt].iter()).map(Value::structure),
+            Type::Struct(fields) => self
+                .sequence(fields.iter().map(|(_, field)| field))
+                .map(Value::structure),
+            Type::Interval => self
+                .sequence([Type::BigInt, Type::BigInt].iter())
+                .map(Value::structure),
             Type::Map(name, item) => {
                 let parts = self.sequence([&**name, &**item].into_iter().cycle())?;
-                Some(Value::map(parts.chunks_exact(2).map(|entry| (entry[0].clone(), entry[1].clone()))))
+                Some(Value::map(
+                    parts
+                        .chunks_exact(2)
+                        .map(|entry| (entry[0].clone(), entry[1].clone())),
+                ))
             }
             _ => Some(from_ordinal(from_sortable_bytes(self.take()?), ty)),
         }
@@ -206,8 +242,15 @@ impl<'a> KeyReader<'a> {
             _ => return Some(BigDecimal::from(0)),
         };
         let exponent = from_sortable_bytes(self.take::<8>()?.map(|byte| byte ^ mask));
-        let digits: Vec<u8> = self.until(END ^ mask)?.iter().map(|byte| (byte ^ mask).wrapping_sub(b'0')).collect();
-        Some(BigDecimal::new(BigInt::from_radix_be(sign, &digits, 10)?, (digits.len() as i64).saturating_sub(exponent)))
+        let digits: Vec<u8> = self
+            .until(END ^ mask)?
+            .iter()
+            .map(|byte| (byte ^ mask).wrapping_sub(b'0'))
+            .collect();
+        Some(BigDecimal::new(
+            BigInt::from_radix_be(sign, &digits, 10)?,
+            (digits.len() as i64).saturating_sub(exponent),
+        ))
     }
 
     fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -218,7 +261,9 @@ impl<'a> KeyReader<'a> {
 
     /// Consumes through the next `stop` byte, and returns the bytes before it.
     fn until(&mut self, stop: u8) -> Option<&'a [u8]> {
-        let (before, rest) = self.0.split_at(self.0.iter().position(|byte| *byte == stop)?);
+        let (before, rest) = self
+            .0
+            .split_at(self.0.iter().position(|byte| *byte == stop)?);
         self.0 = &rest[1..];
         Some(before)
     }

@@ -39,7 +39,10 @@ impl Frame {
     pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), FatalError> {
         self.row_bytes += bytes;
         if self.row_bytes > MAX_ROW_BYTES {
-            return Err(format!("One row needs more than {} MiB. Select smaller values, or fewer of them.", MAX_ROW_BYTES >> 20));
+            return Err(format!(
+                "One row needs more than {} MiB. Select smaller values, or fewer of them.",
+                MAX_ROW_BYTES >> 20
+            ));
         }
         Ok(())
     }
@@ -48,7 +51,10 @@ impl Frame {
         Ok(self.evaluate(condition)?.as_bool() == Some(true))
     }
 
-    pub(crate) fn null_unless_fatal(&mut self, outcome: Result<Value, Failure>) -> Result<Value, FatalError> {
+    pub(crate) fn null_unless_fatal(
+        &mut self,
+        outcome: Result<Value, Failure>,
+    ) -> Result<Value, FatalError> {
         outcome.or_else(|failure| match failure {
             Failure::Fatal(message) => Err(message),
             Failure::NoValue(message) => {
@@ -70,8 +76,11 @@ impl Frame {
                     self.stack.push(value);
                 }
                 let values = &self.stack[start..];
-                let outcome =
-                    if !function.accepts_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(values) };
+                let outcome = if !function.accepts_null && values.iter().any(Value::is_null) {
+                    Ok(Value::Null)
+                } else {
+                    (function.body)(values)
+                };
                 self.stack.truncate(start);
                 let value = self.null_unless_fatal(outcome)?;
                 self.charge(bytes_of(&value)).map(|()| value)
@@ -81,7 +90,10 @@ impl Frame {
             (Kind::Not, [value]) => Ok(self.evaluate(value)?.as_bool().map(|value| !value).into()),
             (Kind::IsNull, [value]) => Ok(self.evaluate(value)?.is_null().into()),
             (Kind::Compare(operator), [left, right]) => {
-                Ok(apply_comparison(*operator, &self.evaluate(left)?, &self.evaluate(right)?).into())
+                Ok(
+                    apply_comparison(*operator, &self.evaluate(left)?, &self.evaluate(right)?)
+                        .into(),
+                )
             }
             (Kind::Case, [whens @ .., default]) => {
                 for pair in whens.chunks_exact(2) {
@@ -93,10 +105,18 @@ impl Frame {
             }
             (Kind::Coalesce, _) => {
                 let mut values = arguments.iter().map(|argument| self.evaluate(argument));
-                values.find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
+                values
+                    .find(|value| !matches!(value, Ok(Value::Null)))
+                    .unwrap_or(Ok(Value::Null))
             }
-            (Kind::Lambda(iteration), [array, rest @ .., body]) => self.iterate(*iteration, array, rest.first(), body),
-            _ => Err("A subquery is not allowed in a lambda. Select its result in a WITH, and use that column.".to_owned()),
+            (Kind::Lambda(iteration), [array, rest @ .., body]) => {
+                self.iterate(*iteration, array, rest.first(), body)
+            }
+            _ => Err(
+                "A subquery is not allowed in a lambda. Select its result in a WITH, and use that \
+                 column."
+                    .to_owned(),
+            ),
         }
     }
 
@@ -113,9 +133,17 @@ impl Frame {
         Ok(result)
     }
 
-    fn iterate(&mut self, iteration: Iteration, array: &Expr, start: Option<&Expr>, body: &Expr) -> Result<Value, FatalError> {
+    fn iterate(
+        &mut self,
+        iteration: Iteration,
+        array: &Expr,
+        start: Option<&Expr>,
+        body: &Expr,
+    ) -> Result<Value, FatalError> {
         let mut state = start.map_or(Ok(Value::Null), |start| self.evaluate(start))?;
-        let Value::Array(items) = self.evaluate(array)? else { return Ok(state) };
+        let Value::Array(items) = self.evaluate(array)? else {
+            return Ok(state);
+        };
         let mut results = Vec::new();
         self.charge(size_of_val(&*items))?;
         for value in items.iter() {
@@ -135,11 +163,19 @@ impl Frame {
                 }
             }
         }
-        Ok(if matches!(iteration, Iteration::Reduce { .. }) { state } else { Value::array(results) })
+        Ok(if matches!(iteration, Iteration::Reduce { .. }) {
+            state
+        } else {
+            Value::array(results)
+        })
     }
 }
 
-pub(crate) fn apply_comparison(operator: ComparisonOperator, left: &Value, right: &Value) -> Option<bool> {
+pub(crate) fn apply_comparison(
+    operator: ComparisonOperator,
+    left: &Value,
+    right: &Value,
+) -> Option<bool> {
     let order = compare(left, right);
     Some(match operator {
         ComparisonOperator::IsDistinctFrom => order.is_ne(),

@@ -80,7 +80,12 @@ pub(crate) enum Iteration {
 
 impl Expr {
     pub(crate) fn new(kind: Kind, ty: Type, arguments: Vec<Expr>) -> Expr {
-        Expr { origin: Origin::derive(&ty, &arguments), kind, ty, arguments }
+        Expr {
+            origin: Origin::derive(&ty, &arguments),
+            kind,
+            ty,
+            arguments,
+        }
     }
 
     pub(crate) fn column(id: ColumnId, ty: Type) -> Expr {
@@ -93,12 +98,22 @@ impl Expr {
 
     /// Builds a call, folding it if its arguments are constant and evaluation succeeds.
     pub(crate) fn call(function: Function, ty: Type, arguments: Vec<Expr>) -> Expr {
-        let constants: Option<Vec<Value>> = arguments.iter().map(|argument| argument.as_constant().cloned()).collect();
+        let constants: Option<Vec<Value>> = arguments
+            .iter()
+            .map(|argument| argument.as_constant().cloned())
+            .collect();
         let value = constants.filter(|_| !function.is_volatile).map(|values| {
-            if !function.accepts_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(&values) }
+            if !function.accepts_null && values.iter().any(Value::is_null) {
+                Ok(Value::Null)
+            } else {
+                (function.body)(&values)
+            }
         });
         match value {
-            Some(Ok(value)) => Expr { origin: Origin::derive(&ty, &arguments), ..Expr::constant(value, ty) },
+            Some(Ok(value)) => Expr {
+                origin: Origin::derive(&ty, &arguments),
+                ..Expr::constant(value, ty)
+            },
             _ => Expr::new(Kind::Call(function), ty, arguments),
         }
     }
@@ -126,8 +141,12 @@ impl Expr {
         let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect_set();
         for node in self.walk() {
             match node.kind {
-                Kind::Lambda(Iteration::Transform { item } | Iteration::Filter { item }) => _ = columns.remove(&item),
-                Kind::Lambda(Iteration::Reduce { item, state }) => columns.retain(|column| ![item, state].contains(column)),
+                Kind::Lambda(Iteration::Transform { item } | Iteration::Filter { item }) => {
+                    _ = columns.remove(&item)
+                }
+                Kind::Lambda(Iteration::Reduce { item, state }) => {
+                    columns.retain(|column| ![item, state].contains(column))
+                }
                 _ => {}
             }
         }
@@ -135,7 +154,8 @@ impl Expr {
     }
 
     pub(crate) fn has_subquery(&self) -> bool {
-        self.walk().any(|node| matches!(node.kind, Kind::Subquery(_)))
+        self.walk()
+            .any(|node| matches!(node.kind, Kind::Subquery(_)))
     }
 
     /// Returns whether the result depends only on the referenced columns.
@@ -144,15 +164,24 @@ impl Expr {
     }
 
     pub(crate) fn is_volatile(&self) -> bool {
-        self.walk().any(|node| matches!(&node.kind, Kind::Call(function) if function.is_volatile))
+        self.walk()
+            .any(|node| matches!(&node.kind, Kind::Call(function) if function.is_volatile))
     }
 
     pub(crate) fn as_constant(&self) -> Option<&Value> {
-        if let Kind::Constant(value) = &self.kind { Some(value) } else { None }
+        if let Kind::Constant(value) = &self.kind {
+            Some(value)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn as_column(&self) -> Option<ColumnId> {
-        if let Kind::Column(id) = self.kind { Some(id) } else { None }
+        if let Kind::Column(id) = self.kind {
+            Some(id)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn walk(&self) -> impl Iterator<Item = &Expr> {

@@ -29,16 +29,30 @@ pub(crate) struct Function {
 }
 
 impl Function {
-    pub(crate) fn new(name: impl Into<Arc<str>>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Function {
-        Function { name: name.into(), accepts_null: false, is_volatile: false, body: Arc::new(body) }
+    pub(crate) fn new(
+        name: impl Into<Arc<str>>,
+        body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static,
+    ) -> Function {
+        Function {
+            name: name.into(),
+            accepts_null: false,
+            is_volatile: false,
+            body: Arc::new(body),
+        }
     }
 
     pub(crate) fn accepting_null(self) -> Function {
-        Function { accepts_null: true, ..self }
+        Function {
+            accepts_null: true,
+            ..self
+        }
     }
 
     pub(crate) fn volatile(self) -> Function {
-        Function { is_volatile: true, ..self }
+        Function {
+            is_volatile: true,
+            ..self
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! Runs a query in standard SQL over tables that the caller reads. This crate has no API: any release
-//! may change it.
+//! Runs a query in standard SQL over tables that the caller reads. This crate has no API: any
+//! release may change it.
 //!
 //! SQLite joins, groups and sorts, and spills to disk. It has no decimals, times or nested types,
 //! and converts between its own types silently, so this crate checks all types and computes all
@@ -45,5 +45,13 @@ pub use self::types::{TimeForm, Type};
 
 /// Returns all function names, including operators implemented as functions.
 pub fn function_names() -> Vec<String> {
-    [functions::names(), aggregates::names(), bind::own_function_names()].concat().into_iter().map(str::to_uppercase).collect()
+    [
+        functions::names(),
+        aggregates::names(),
+        bind::own_function_names(),
+    ]
+    .concat()
+    .into_iter()
+    .map(str::to_uppercase)
+    .collect()
 }

@@ -168,7 +168,11 @@ pub(crate) struct SortKey {
 
 impl SortKey {
     pub(crate) fn ascending(column: ColumnId) -> SortKey {
-        SortKey { column, is_descending: false, nulls_first: false }
+        SortKey {
+            column,
+            is_descending: false,
+            nulls_first: false,
+        }
     }
 }
 
@@ -178,30 +182,52 @@ pub(crate) fn columns_of_order(order: &[SortKey]) -> impl Iterator<Item = Column
 
 impl Read {
     pub(crate) fn produced(&self) -> Vec<ColumnId> {
-        let computed = self.steps.iter().filter_map(|step| if let Step::Compute(id, _) = step { Some(*id) } else { None });
-        self.columns.iter().copied().chain([self.sequence, self.is_tombstone]).chain(computed).collect()
+        let computed = self.steps.iter().filter_map(|step| {
+            if let Step::Compute(id, _) = step {
+                Some(*id)
+            } else {
+                None
+            }
+        });
+        self.columns
+            .iter()
+            .copied()
+            .chain([self.sequence, self.is_tombstone])
+            .chain(computed)
+            .collect()
     }
 
     /// Whether the scan already yields this order.
     pub(crate) fn is_sorted_by_keys(&self, order: &[SortKey]) -> bool {
-        order.first().is_none_or(|first| *first == SortKey::ascending(self.sequence))
+        order
+            .first()
+            .is_none_or(|first| *first == SortKey::ascending(self.sequence))
     }
 }
 
 impl Default for Plan {
     /// Returns a plan that yields a single row with no columns.
     fn default() -> Plan {
-        Plan::leaf(Op::Values { columns: Vec::new(), rows: vec![Vec::new()] })
+        Plan::leaf(Op::Values {
+            columns: Vec::new(),
+            rows: vec![Vec::new()],
+        })
     }
 }
 
 impl Plan {
     pub(crate) fn leaf(op: Op) -> Plan {
-        Plan { op, inputs: Vec::new() }
+        Plan {
+            op,
+            inputs: Vec::new(),
+        }
     }
 
     pub(crate) fn push(&mut self, op: Op) {
-        *self = Plan { op, inputs: vec![std::mem::take(self)] };
+        *self = Plan {
+            op,
+            inputs: vec![std::mem::take(self)],
+        };
     }
 
     pub(crate) fn filter(&mut self, conditions: Vec<Expr>) {
@@ -229,7 +255,10 @@ impl Plan {
         match &self.op {
             Op::Aggregate(grouping) => columns.extend(&grouping.keys),
             Op::Set(_) => {}
-            _ => self.inputs.iter().for_each(|input| columns.extend(input.output_columns())),
+            _ => self
+                .inputs
+                .iter()
+                .for_each(|input| columns.extend(input.output_columns())),
         }
         columns
     }
@@ -237,14 +266,19 @@ impl Plan {
     /// The correlated columns, which come from an enclosing query.
     pub(crate) fn outer(&self) -> Columns {
         let produced: Columns = self.walk().flat_map(|plan| plan.op.produced()).collect();
-        self.walk().flat_map(|plan| plan.op.used()).filter(|column| !produced.contains(column)).collect()
+        self.walk()
+            .flat_map(|plan| plan.op.used())
+            .filter(|column| !produced.contains(column))
+            .collect()
     }
 
     /// Whether it reads the working table of an enclosing recursive CTE.
     pub(crate) fn reads_working_table(&self) -> bool {
         match &self.op {
             Op::Working(_) => true,
-            Op::Set(Set { working: Some(_), .. }) => false,
+            Op::Set(Set {
+                working: Some(_), ..
+            }) => false,
             _ => self.inputs.iter().any(Plan::reads_working_table),
         }
     }
@@ -254,7 +288,9 @@ impl Op {
     pub(crate) fn produced(&self) -> Vec<ColumnId> {
         match self {
             Op::Read(read) => read.produced(),
-            Op::Values { columns, .. } | Op::Set(Set { columns, .. }) | Op::Working(columns) => columns.clone(),
+            Op::Values { columns, .. } | Op::Set(Set { columns, .. }) | Op::Working(columns) => {
+                columns.clone()
+            }
             Op::Compute(columns) => columns.iter().map(|(id, _)| *id).collect(),
             Op::Unnest { item, ordinal, .. } => vec![*item, *ordinal],
             Op::Aggregate(grouping) => grouping.calls.iter().map(|(id, _)| *id).collect(),
@@ -277,18 +313,33 @@ impl Op {
 
     /// Returns the columns that the operator reads from its inputs or an enclosing query.
     pub(crate) fn used(&self) -> Columns {
-        let mut used: Columns = self.expressions().into_iter().flat_map(Expr::columns).collect();
+        let mut used: Columns = self
+            .expressions()
+            .into_iter()
+            .flat_map(Expr::columns)
+            .collect();
         match self {
             Op::Aggregate(Grouping { keys, calls }) => {
                 used.extend(keys);
                 for (_, call) in calls {
-                    used.extend(call.arguments.iter().copied().chain(call.filter).chain(columns_of_order(&call.order)));
+                    used.extend(
+                        call.arguments
+                            .iter()
+                            .copied()
+                            .chain(call.filter)
+                            .chain(columns_of_order(&call.order)),
+                    );
                 }
             }
             Op::Window(calls) => {
                 for (_, call) in calls {
                     used.extend(
-                        call.arguments.iter().chain(&call.partition).copied().chain(call.filter).chain(columns_of_order(&call.order)),
+                        call.arguments
+                            .iter()
+                            .chain(&call.partition)
+                            .copied()
+                            .chain(call.filter)
+                            .chain(columns_of_order(&call.order)),
                     );
                 }
             }

@@ -27,10 +27,25 @@ pub struct PlannedQuery {
 }
 
 /// Validates and plans a query over `tables`.
-pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<PlannedQuery, PlanError> {
-    let BoundQuery { mut program, schema, has_star, warnings } = bind(query, tables, settings)?;
+pub fn plan(
+    query: &Query,
+    tables: &[Table],
+    settings: &Settings,
+) -> Result<PlannedQuery, PlanError> {
+    let BoundQuery {
+        mut program,
+        schema,
+        has_star,
+        warnings,
+    } = bind(query, tables, settings)?;
     let scans = rewrite(&mut program, tables);
-    Ok(PlannedQuery { schema, has_star, program, scans, warnings })
+    Ok(PlannedQuery {
+        schema,
+        has_star,
+        program,
+        scans,
+        warnings,
+    })
 }
 
 impl PlannedQuery {
@@ -51,7 +66,11 @@ impl PlannedQuery {
 
     /// Runs the query, blocking until all rows are emitted or the host stops it.
     pub fn run(&self, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
-        let mut host = WarningHost { host, warnings: &self.warnings, sent: 0 };
+        let mut host = WarningHost {
+            host,
+            warnings: &self.warnings,
+            sent: 0,
+        };
         run(&self.program, &mut host, limits)?;
         host.flush()
     }

@@ -67,7 +67,10 @@ impl Type {
     }
 
     pub fn is_number(&self) -> bool {
-        matches!(self, Type::Integer | Type::BigInt | Type::Double | Type::Decimal { .. })
+        matches!(
+            self,
+            Type::Integer | Type::BigInt | Type::Double | Type::Decimal { .. }
+        )
     }
 
     pub fn is_text(&self) -> bool {
@@ -112,7 +115,12 @@ impl Type {
             Type::Timestamp => SqlType::Timestamp,
             Type::Array(item) => SqlType::array(item.to_sql()),
             Type::Map(key, value) => SqlType::map(key.to_sql(), value.to_sql()),
-            Type::Struct(fields) => SqlType::Struct(fields.iter().map(|(name, field)| Field::new(name.clone(), field.to_sql())).collect()),
+            Type::Struct(fields) => SqlType::Struct(
+                fields
+                    .iter()
+                    .map(|(name, field)| Field::new(name.clone(), field.to_sql()))
+                    .collect(),
+            ),
         }
     }
 }
@@ -131,8 +139,15 @@ impl From<&SqlType> for Type {
             SqlType::Time => Type::Time,
             SqlType::Timestamp => Type::Timestamp,
             SqlType::Array(item) => Type::array(Type::from(&**item)),
-            SqlType::Map(key, value) => Type::Map(Arc::new(Type::from(&**key)), Arc::new(Type::from(&**value))),
-            SqlType::Struct(fields) => Type::Struct(fields.iter().map(|field| (field.name.clone(), Type::from(&field.sql_type))).collect()),
+            SqlType::Map(key, value) => {
+                Type::Map(Arc::new(Type::from(&**key)), Arc::new(Type::from(&**value)))
+            }
+            SqlType::Struct(fields) => Type::Struct(
+                fields
+                    .iter()
+                    .map(|field| (field.name.clone(), Type::from(&field.sql_type)))
+                    .collect(),
+            ),
         }
     }
 }

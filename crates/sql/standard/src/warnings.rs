@@ -32,7 +32,11 @@ impl Warnings {
     }
 
     /// Returns a check that warns the first time that `applies` holds.
-    pub(crate) fn when(self: &Arc<Self>, message: String, applies: impl Fn(&[Value]) -> bool + Send + Sync + 'static) -> Check {
+    pub(crate) fn when(
+        self: &Arc<Self>,
+        message: String,
+        applies: impl Fn(&[Value]) -> bool + Send + Sync + 'static,
+    ) -> Check {
         let (warnings, has_warned) = (Arc::clone(self), AtomicBool::new(false));
         Check(Arc::new(move |values| {
             if !has_warned.load(Relaxed) && applies(values) {
@@ -52,7 +56,11 @@ impl Check {
                 (self.0)(values);
                 body(values)
             });
-        } else if let Some(values) = arguments.iter().map(|argument| argument.as_constant().cloned()).collect::<Option<Row>>() {
+        } else if let Some(values) = arguments
+            .iter()
+            .map(|argument| argument.as_constant().cloned())
+            .collect::<Option<Row>>()
+        {
             (self.0)(&values);
         }
         call

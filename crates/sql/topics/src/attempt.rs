@@ -46,8 +46,21 @@ struct Task {
 
 impl Task {
     fn is_for(&self, scan: &Scan) -> bool {
-        let Scan { table, columns, times, offsets, partitions } = &self.scan;
-        (table, columns, times, offsets, partitions) == (&scan.table, &scan.columns, &scan.times, &scan.offsets, &scan.partitions)
+        let Scan {
+            table,
+            columns,
+            times,
+            offsets,
+            partitions,
+        } = &self.scan;
+        (table, columns, times, offsets, partitions)
+            == (
+                &scan.table,
+                &scan.columns,
+                &scan.times,
+                &scan.offsets,
+                &scan.partitions,
+            )
     }
 }
 
@@ -88,12 +101,18 @@ impl<'a, 't> Attempt<'a, 't> {
         interest: &UsedFields,
         checks_ahead: &'t mut bool,
     ) -> anyhow::Result<Attempt<'a, 't>> {
-        let watch = |table: &Table| TableState { layout: table.layout(), has_warned_of_loss: false };
+        let watch = |table: &Table| TableState {
+            layout: table.layout(),
+            has_warned_of_loss: false,
+        };
         let mut attempt = Attempt {
             run,
             watches: tables.iter().map(watch).collect(),
             tables,
-            interest: UsedFields { has_star: planned.has_star || interest.has_star, ..interest.clone() },
+            interest: UsedFields {
+                has_star: planned.has_star || interest.has_star,
+                ..interest.clone()
+            },
             tasks: Vec::new(),
             scanning: None,
             tail: None,
@@ -101,7 +120,10 @@ impl<'a, 't> Attempt<'a, 't> {
             output: Output::new(run, planned.schema.clone(), None),
         };
         // Fetch all offsets up front: a blocked sink could make later requests time out.
-        planned.scans().iter().try_for_each(|scan| attempt.task_of(scan).map(drop))?;
+        planned
+            .scans()
+            .iter()
+            .try_for_each(|scan| attempt.task_of(scan).map(drop))?;
         Ok(attempt)
     }
 
@@ -109,9 +131,22 @@ impl<'a, 't> Attempt<'a, 't> {
         if let Some(known) = self.tasks.iter().position(|task| task.is_for(scan)) {
             return Ok(known);
         }
-        let (spans, all) = (self.tables[scan.table].spans_of(scan, self.run)?, self.watches[scan.table].layout.to_engine_table().columns);
-        let columns = scan.columns.iter().map(|place| all[*place].clone()).collect();
-        self.tasks.push(Task { scan: scan.clone(), size: count_offsets(&spans), spans, columns, is_done: false });
+        let (spans, all) = (
+            self.tables[scan.table].spans_of(scan, self.run)?,
+            self.watches[scan.table].layout.to_engine_table().columns,
+        );
+        let columns = scan
+            .columns
+            .iter()
+            .map(|place| all[*place].clone())
+            .collect();
+        self.tasks.push(Task {
+            scan: scan.clone(),
+            size: count_offsets(&spans),
+            spans,
+            columns,
+            is_done: false,
+        });
         Ok(self.tasks.len() - 1)
     }
 
@@ -127,7 +162,10 @@ impl<'a, 't> Attempt<'a, 't> {
     fn release(&mut self) -> anyhow::Result<()> {
         let is_open = |scan: &&mut ActiveScan<'a>| {
             let task = &self.tasks[scan.task];
-            *self.checks_ahead && !task.is_done && self.tables[scan.table].may_change() && task.size <= MAX_CHECKED_RECORDS
+            *self.checks_ahead
+                && !task.is_done
+                && self.tables[scan.table].may_change()
+                && task.size <= MAX_CHECKED_RECORDS
         };
         if let Some(scan) = self.scanning.as_mut().filter(is_open) {
             // Holding rows is cheapest. Records take less memory, but are then decoded twice.
@@ -135,7 +173,11 @@ impl<'a, 't> Attempt<'a, 't> {
                 return Ok(());
             }
             (*self.checks_ahead, scan.has_record) = (false, false);
-            if self.tables[scan.table].widen_for_all(scan.reading.read_ahead(self.run.max_bytes() / 4)?, &mut scan.decoder, self.run)? {
+            if self.tables[scan.table].widen_for_all(
+                scan.reading.read_ahead(self.run.max_bytes() / 4)?,
+                &mut scan.decoder,
+                self.run,
+            )? {
                 return Err(RestartQuery.into());
             }
         }
@@ -144,20 +186,58 @@ impl<'a, 't> Attempt<'a, 't> {
 
     /// Handles a record that is not a plain row. Returns its entry, if any.
     fn handle_decode_outcome(&mut self, verdict: DecodeOutcome) -> anyhow::Result<Option<Entry>> {
-        let Some(ActiveScan { task, table, reading, decoder, .. }) = &mut self.scanning else { return Ok(None) };
-        let (record, unknown, output) = (reading.current(), decoder.take_unknown_data(), &mut self.output);
-        let (watch, table, run) = (&mut self.watches[*table], &mut self.tables[*table], self.run);
-        let is_told = watch.has_warned_of_loss && unknown.loss().is_some() && !matches!(verdict, DecodeOutcome::Unreadable(_));
+        let Some(ActiveScan {
+            task,
+            table,
+            reading,
+            decoder,
+            ..
+        }) = &mut self.scanning
+        else {
+            return Ok(None);
+        };
+        let (record, unknown, output) = (
+            reading.current(),
+            decoder.take_unknown_data(),
+            &mut self.output,
+        );
+        let (watch, table, run) = (
+            &mut self.watches[*table],
+            &mut self.tables[*table],
+            self.run,
+        );
+        let is_told = watch.has_warned_of_loss
+            && unknown.loss().is_some()
+            && !matches!(verdict, DecodeOutcome::Unreadable(_));
         let is_wider = !is_told && table.widen(unknown.parts, &record, run);
-        let is_scanned = |name: &str| self.tasks.iter().flat_map(|task| &task.columns).any(|column| &*column.name == name);
-        let is_used = |name: &str| self.interest.has_star || self.interest.names(name) || is_scanned(name);
+        let is_scanned = |name: &str| {
+            self.tasks
+                .iter()
+                .flat_map(|task| &task.columns)
+                .any(|column| &*column.name == name)
+        };
+        let is_used =
+            |name: &str| self.interest.has_star || self.interest.names(name) || is_scanned(name);
         if is_wider && output.is_held() && !table.layout().reads_like(&watch.layout, is_used) {
             // Scale the look-ahead with the wasted work, to keep restarts few.
-            let until = SamplingStop::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC_RECORDS));
-            table.sample_more(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
+            let until =
+                SamplingStop::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC_RECORDS));
+            table.sample_more(
+                reading,
+                &self.tasks[*task].columns,
+                &self.interest,
+                until,
+                run,
+            )?;
             return Err(RestartQuery.into());
         }
-        if is_wider && !output.is_held() && self.tail.as_ref().is_some_and(|tail| tail.prepare_resume(reading, &watch.layout, table)) {
+        if is_wider
+            && !output.is_held()
+            && self
+                .tail
+                .as_ref()
+                .is_some_and(|tail| tail.prepare_resume(reading, &watch.layout, table))
+        {
             return Err(RestartQuery.into());
         }
         if let Some(loss) = unknown.loss().filter(|_| !watch.has_warned_of_loss) {
@@ -167,12 +247,21 @@ impl<'a, 't> Attempt<'a, 't> {
         match verdict {
             DecodeOutcome::Row => return Ok(Some(Entry::Row)),
             DecodeOutcome::Tombstone => return Ok(Some(Entry::Tombstone)),
-            DecodeOutcome::Unreadable(message) if run.settings.stops_at_unreadable => bail!("cannot read {}: {message}", record.place()),
-            DecodeOutcome::BadTimestamp(cause) if run.settings.stops_without_time => bail!("{} has no time: {cause}", record.place()),
+            DecodeOutcome::Unreadable(message) if run.settings.stops_at_unreadable => {
+                bail!("cannot read {}: {message}", record.place())
+            }
+            DecodeOutcome::BadTimestamp(cause) if run.settings.stops_without_time => {
+                bail!("{} has no time: {cause}", record.place())
+            }
             _ if !output.is_first_skip(table, &record) => {}
             DecodeOutcome::Empty => output.count_empty(),
-            DecodeOutcome::BadTimestamp(cause) => output.fail(Some(&record), &format!("Failed to extract timestamp from row: {cause}"))?,
-            DecodeOutcome::Unreadable(message) => output.skip_unreadable(&record, &message, is_wider.then_some(table))?,
+            DecodeOutcome::BadTimestamp(cause) => output.fail(
+                Some(&record),
+                &format!("Failed to extract timestamp from row: {cause}"),
+            )?,
+            DecodeOutcome::Unreadable(message) => {
+                output.skip_unreadable(&record, &message, is_wider.then_some(table))?
+            }
         }
         Ok(None)
     }
@@ -181,7 +270,9 @@ impl<'a, 't> Attempt<'a, 't> {
     fn fetch(&mut self) -> anyhow::Result<bool> {
         self.output.warn_for_registry()?;
         self.output.flush()?;
-        let Some(scanning) = &mut self.scanning else { return Ok(false) };
+        let Some(scanning) = &mut self.scanning else {
+            return Ok(false);
+        };
         let has_more = scanning.reading.fetch()?;
         if let Some(tail) = self.tail.as_mut().filter(|_| !has_more) {
             self.output.release(self.tables)?;
@@ -193,9 +284,18 @@ impl<'a, 't> Attempt<'a, 't> {
         // Offset gaps may mean compaction, or records deleted during the scan. A blocked sink can
         // make this check time out, which must not fail a finished query.
         let has_gaps = !has_more && scanning.reading.count < task.size;
-        if has_gaps && self.run.worker.wait(self.run.cluster().has_log_start_advanced(&task.spans)).unwrap_or(false) {
+        if has_gaps
+            && self
+                .run
+                .worker
+                .wait(self.run.cluster().has_log_start_advanced(&task.spans))
+                .unwrap_or(false)
+        {
             let topic = &self.tables[scanning.table].source().topic;
-            self.output.warn(format!("the result may be incomplete, because records of {topic} were deleted while the query ran"))?;
+            self.output.warn(format!(
+                "the result may be incomplete, because records of {topic} were deleted while the \
+                 query ran"
+            ))?;
         }
         if self.output.is_overdue() {
             self.release()?;
@@ -212,16 +312,25 @@ impl Host for Attempt<'_, '_> {
         self.scanning = Some(ActiveScan {
             task,
             table: scan.table,
-            reading: self.run.read(&self.tasks[task].spans, decoder.needs_headers())?,
+            reading: self
+                .run
+                .read(&self.tasks[task].spans, decoder.needs_headers())?,
             decoder,
-            times: if layout.is_bounded_by_time() { scan.times.clone() } else { i64::MIN..=i64::MAX },
+            times: if layout.is_bounded_by_time() {
+                scan.times.clone()
+            } else {
+                i64::MIN..=i64::MAX
+            },
             has_record: false,
         });
         Ok(())
     }
 
     fn max_records(&self, scan: &Scan) -> u64 {
-        self.tasks.iter().find(|task| task.is_for(scan)).map_or(u64::MAX, |task| task.size)
+        self.tasks
+            .iter()
+            .find(|task| task.is_for(scan))
+            .map_or(u64::MAX, |task| task.size)
     }
 
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
@@ -261,8 +370,14 @@ impl Host for Attempt<'_, '_> {
     }
 
     fn report(&mut self, message: &str, is_of_record: bool) {
-        let scanning = self.scanning.as_ref().filter(|scanning| is_of_record && scanning.has_record);
+        let scanning = self
+            .scanning
+            .as_ref()
+            .filter(|scanning| is_of_record && scanning.has_record);
         // Ignore the error: it can only be a cancellation, which the next fetch or row detects.
-        let _ = self.output.fail(scanning.map(|scanning| scanning.reading.current()).as_ref(), message);
+        let _ = self.output.fail(
+            scanning.map(|scanning| scanning.reading.current()).as_ref(),
+            message,
+        );
     }
 }

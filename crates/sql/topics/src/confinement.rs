@@ -21,7 +21,11 @@ pub struct DiskLimitExceeded(pub(crate) u64);
 
 impl fmt::Display for DiskLimitExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the query was stopped, because it has written more than {} MB to temporary files", self.0 >> 20)
+        write!(
+            f,
+            "the query was stopped, because it has written more than {} MB to temporary files",
+            self.0 >> 20
+        )
     }
 }
 
@@ -38,6 +42,11 @@ impl Writes {
     pub(crate) fn bytes(&self) -> Option<u64> {
         let mut text = [0; 512];
         let length = self.0.read_at(&mut text, 0).ok()?;
-        str::from_utf8(&text[..length]).ok()?.lines().find_map(|line| line.strip_prefix("wchar: "))?.parse().ok()
+        str::from_utf8(&text[..length])
+            .ok()?
+            .lines()
+            .find_map(|line| line.strip_prefix("wchar: "))?
+            .parse()
+            .ok()
     }
 }

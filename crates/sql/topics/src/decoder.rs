@@ -8,7 +8,9 @@ use std::mem::take;
 
 use bytes::Bytes;
 use ottla_sql::{SourceReader, header_column};
-use ottla_sql_formats::{ErrorCause, Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank};
+use ottla_sql_formats::{
+    ErrorCause, Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank,
+};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
 use ottla_sql_standard::is_time_text;
@@ -41,12 +43,17 @@ pub(crate) struct UnknownData {
 impl UnknownData {
     /// Describes what the record's row lacks.
     pub(crate) fn loss(&self) -> Option<String> {
-        let omitted = self
-            .member
-            .as_ref()
-            .map(|name| format!("the field '{name}', which the guessed columns leave out; CREATE STREAM declares others"));
+        let omitted = self.member.as_ref().map(|name| {
+            format!(
+                "the field '{name}', which the guessed columns leave out; CREATE STREAM declares \
+                 others"
+            )
+        });
         omitted.or_else(|| {
-            Some(format!("a time in '{}' that is truncated to milliseconds; ottla consume shows it whole", self.truncated.as_ref()?))
+            Some(format!(
+                "a time in '{}' that is truncated to milliseconds; ottla consume shows it whole",
+                self.truncated.as_ref()?
+            ))
         })
     }
 }
@@ -93,11 +100,16 @@ pub(crate) enum BlankValuePolicy {
 impl BlankValuePolicy {
     pub(crate) fn from_layout(layout: &Layout) -> BlankValuePolicy {
         let source = &layout.source;
-        let is_text = source.schema.value().all(|column| column.sql_type == SqlType::String);
+        let is_text = source
+            .schema
+            .value()
+            .all(|column| column.sql_type == SqlType::String);
         match (source.value_format.format, &layout.guesses) {
             _ if source.kind == SourceKind::Table => BlankValuePolicy::None,
             // When explicitly declared, these formats treat blank values as valid data.
-            (Format::Kafka | Format::Delimited | Format::ProtobufNoSr, None) => BlankValuePolicy::None,
+            (Format::Kafka | Format::Delimited | Format::ProtobufNoSr, None) => {
+                BlankValuePolicy::None
+            }
             // A binary number may consist of whitespace bytes, so skip only empty values.
             (Format::Kafka, _) if !is_text => BlankValuePolicy::Empty,
             _ => BlankValuePolicy::Whitespace,
@@ -106,7 +118,12 @@ impl BlankValuePolicy {
 
     pub(crate) fn skips(self, record: &Record<'_>) -> bool {
         // Without a prefix, any bytes can be a valid Avro or Protobuf record.
-        let Some(value) = record.value.filter(|_| record.schema_id_header(Part::Value).is_none()) else { return false };
+        let Some(value) = record
+            .value
+            .filter(|_| record.schema_id_header(Part::Value).is_none())
+        else {
+            return false;
+        };
         match self {
             BlankValuePolicy::None => false,
             BlankValuePolicy::Empty => value.is_empty(),
@@ -117,11 +134,19 @@ impl BlankValuePolicy {
 
 impl Decoder {
     /// `columns` are positions in [`Layout::to_engine_table`].
-    pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<Decoder> {
+    pub(crate) fn new(
+        layout: &Layout,
+        columns: &[usize],
+        interest: &UsedFields,
+        run: &QueryContext<'_>,
+    ) -> anyhow::Result<Decoder> {
         let source = &layout.source;
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
         let picks = column_origins(layout, key_count, columns);
-        let (mut used_keys, mut used_values) = (vec![false; key_count], vec![false; source.schema.value().count()]);
+        let (mut used_keys, mut used_values) = (
+            vec![false; key_count],
+            vec![false; source.schema.value().count()],
+        );
         for pick in &picks {
             match pick {
                 ColumnOrigin::Key(place) => used_keys[*place] = true,
@@ -131,20 +156,31 @@ impl Decoder {
         }
         let mut blanks = BlankValuePolicy::from_layout(layout);
         let [key, value] = match &layout.guesses {
-            None => [source.key_format.format, source.value_format.format].map(PartReader::Declared),
+            None => {
+                [source.key_format.format, source.value_format.format].map(PartReader::Declared)
+            }
             Some([key, value]) => {
                 let reader = |guess: &SchemaGuess, used: &[bool]| match guess.spec.format {
                     Format::Kafka => Serde::new(&guess.spec, guess.part, &guess.columns, None)
                         .map(|serde| PartReader::Guessed(guess.clone().into(), serde)),
-                    _ => Ok(PartReader::Projected(Projection::new(guess, used, interest, is_time_text).into())),
+                    _ => Ok(PartReader::Projected(
+                        Projection::new(guess, used, interest, is_time_text).into(),
+                    )),
                 };
                 let key = match () {
                     () if used_keys.contains(&true) => reader(key, &used_keys)?,
-                    () if key_count == 0 && (interest.has_star || interest.names("ROWKEY")) => PartReader::Absent,
+                    () if key_count == 0 && (interest.has_star || interest.names("ROWKEY")) => {
+                        PartReader::Absent
+                    }
                     () => PartReader::Unread,
                 };
                 // A query for the bytes alone also returns the records that cannot be decoded.
-                let uses_bytes = picks.iter().any(|pick| matches!(pick, ColumnOrigin::Record(RecordColumn::Raw | RecordColumn::Size)));
+                let uses_bytes = picks.iter().any(|pick| {
+                    matches!(
+                        pick,
+                        ColumnOrigin::Record(RecordColumn::Raw | RecordColumn::Size)
+                    )
+                });
                 if uses_bytes && !used_values.contains(&true) {
                     blanks = BlankValuePolicy::None;
                     [key, PartReader::Unread]
@@ -154,9 +190,16 @@ impl Decoder {
             }
         };
         Ok(Decoder {
-            parts: [(key, vec![Value::Null; key_count]), (value, vec![Value::Null; used_values.len()])],
+            parts: [
+                (key, vec![Value::Null; key_count]),
+                (value, vec![Value::Null; used_values.len()]),
+            ],
             is_table: source.kind == SourceKind::Table,
-            declared: layout.guesses.is_none().then(|| run.engine.reader(source, &used_values, run.properties)).transpose()?,
+            declared: layout
+                .guesses
+                .is_none()
+                .then(|| run.engine.reader(source, &used_values, run.properties))
+                .transpose()?,
             picks,
             blanks,
             unknown_data: UnknownData::default(),
@@ -164,9 +207,13 @@ impl Decoder {
     }
 
     pub(crate) fn needs_headers(&self) -> bool {
-        self.picks
-            .iter()
-            .any(|pick| matches!(pick, ColumnOrigin::Header(_) | ColumnOrigin::Record(RecordColumn::Headers | RecordColumn::HeaderList)))
+        self.picks.iter().any(|pick| {
+            matches!(
+                pick,
+                ColumnOrigin::Header(_)
+                    | ColumnOrigin::Record(RecordColumn::Headers | RecordColumn::HeaderList)
+            )
+        })
     }
 
     pub(crate) fn has_unknown_data(&self) -> bool {
@@ -178,18 +225,31 @@ impl Decoder {
     }
 
     /// Decodes a row or tombstone into `row`. Fails only on errors that affect every record.
-    pub(crate) fn read(&mut self, record: &Record<'_>, row: &mut Row) -> anyhow::Result<DecodeOutcome> {
+    pub(crate) fn read(
+        &mut self,
+        record: &Record<'_>,
+        row: &mut Row,
+    ) -> anyhow::Result<DecodeOutcome> {
         let value = record.value;
         let needed = if self.is_table { record.key } else { value };
         if needed.is_none() && self.declared.is_some() || self.blanks.skips(record) {
             return Ok(DecodeOutcome::Empty);
         }
-        match self.read_part(Part::Key, record).and(self.read_part(Part::Value, record)) {
-            Err(error) if error.is_skippable() => return Ok(DecodeOutcome::Unreadable(error.message)),
+        match self
+            .read_part(Part::Key, record)
+            .and(self.read_part(Part::Value, record))
+        {
+            Err(error) if error.is_skippable() => {
+                return Ok(DecodeOutcome::Unreadable(error.message));
+            }
             outcome => outcome?,
         }
         let [(_, keys), (_, values)] = &mut self.parts;
-        let time = match self.declared.as_ref().and_then(|reader| reader.time(keys, values)) {
+        let time = match self
+            .declared
+            .as_ref()
+            .and_then(|reader| reader.time(keys, values))
+        {
             None => record.timestamp,
             Some(Ok(time)) => time,
             // A tombstone has no timestamp column but must still apply: use the record timestamp.
@@ -206,13 +266,20 @@ impl Decoder {
                 ColumnOrigin::Again(place) => row[*place].clone(),
             });
         }
-        Ok(if value.is_some() || !self.is_table { DecodeOutcome::Row } else { DecodeOutcome::Tombstone })
+        Ok(if value.is_some() || !self.is_table {
+            DecodeOutcome::Row
+        } else {
+            DecodeOutcome::Tombstone
+        })
     }
 
     fn read_part(&mut self, part: Part, record: &Record<'_>) -> Result<(), RecordError> {
         let index = usize::from(part == Part::Value);
         let (reader, columns) = &mut self.parts[index];
-        let unfit = |message: String| RecordError { fault: ErrorCause::Record, message };
+        let unfit = |message: String| RecordError {
+            fault: ErrorCause::Record,
+            message,
+        };
         let outcome = match (reader, record.part(part)) {
             (PartReader::Unread, _) => return Ok(()),
             (_, None) => {
@@ -225,27 +292,43 @@ impl Decoder {
                 return Ok(());
             }
             (PartReader::Declared(format), Some(bytes)) => {
-                let Some(reader) = &self.declared else { return Ok(()) };
+                let Some(reader) = &self.declared else {
+                    return Ok(());
+                };
                 // A schema id in a header has the bytes of a prefix.
-                let id = record.schema_id_header(part).filter(|_| format.uses_registry());
+                let id = record
+                    .schema_id_header(part)
+                    .filter(|_| format.uses_registry());
                 let bytes = id.map_or(Cow::Borrowed(bytes), |id| [id, bytes].concat().into());
-                let row = if part == Part::Key { reader.key(&bytes) } else { reader.value(&bytes) };
+                let row = if part == Part::Key {
+                    reader.key(&bytes)
+                } else {
+                    reader.value(&bytes)
+                };
                 return row.map(|row| *columns = row.unwrap_or_default());
             }
-            (PartReader::Guessed(guess, _), Some(bytes)) if guess.is_refuted_by(bytes) => {
-                Err(unfit(format!("The {} does not fit the guessed type", part.name())))
-            }
-            (PartReader::Guessed(_, serde), Some(bytes)) => serde.read(record.topic, bytes).map(|row| *columns = row.unwrap_or_default()),
-            (PartReader::Projected(projection), Some(bytes)) => match projection.read(record.headers, bytes, columns) {
-                Ok(surprise) if surprise.is_none() => return Ok(()),
-                Ok(surprise) => {
-                    self.unknown_data.parts[index] = true;
-                    self.unknown_data.member = self.unknown_data.member.take().or(surprise.member);
-                    self.unknown_data.truncated = self.unknown_data.truncated.take().or(surprise.truncated);
-                    surprise.record_mismatch.map_or(Ok(()), |record_mismatch| Err(unfit(record_mismatch)))
+            (PartReader::Guessed(guess, _), Some(bytes)) if guess.is_refuted_by(bytes) => Err(
+                unfit(format!("The {} does not fit the guessed type", part.name())),
+            ),
+            (PartReader::Guessed(_, serde), Some(bytes)) => serde
+                .read(record.topic, bytes)
+                .map(|row| *columns = row.unwrap_or_default()),
+            (PartReader::Projected(projection), Some(bytes)) => {
+                match projection.read(record.headers, bytes, columns) {
+                    Ok(surprise) if surprise.is_none() => return Ok(()),
+                    Ok(surprise) => {
+                        self.unknown_data.parts[index] = true;
+                        self.unknown_data.member =
+                            self.unknown_data.member.take().or(surprise.member);
+                        self.unknown_data.truncated =
+                            self.unknown_data.truncated.take().or(surprise.truncated);
+                        surprise
+                            .record_mismatch
+                            .map_or(Ok(()), |record_mismatch| Err(unfit(record_mismatch)))
+                    }
+                    Err(error) => Err(error),
                 }
-                Err(error) => Err(error),
-            },
+            }
         };
         self.unknown_data.parts[index] |= outcome.is_err();
         outcome
@@ -258,12 +341,17 @@ fn record_column(column: RecordColumn, record: &Record<'_>, time: i64) -> Value 
         RecordColumn::Time => Value::BigInt(time),
         RecordColumn::Partition => Value::Integer(record.partition),
         RecordColumn::Offset => Value::BigInt(record.offset),
-        RecordColumn::Headers => {
-            Value::map(record.headers.iter().map(|header| (text(&header.key), header.value.as_ref().map_or(Value::Null, text))))
-        }
+        RecordColumn::Headers => Value::map(record.headers.iter().map(|header| {
+            (
+                text(&header.key),
+                header.value.as_ref().map_or(Value::Null, text),
+            )
+        })),
         RecordColumn::HeaderList => header_column(None, record.headers),
         RecordColumn::Raw => record.value.map(Bytes::copy_from_slice).into(),
-        RecordColumn::Size => record.value.map_or(Value::Null, |value| Value::BigInt(value.len() as i64)),
+        RecordColumn::Size => record
+            .value
+            .map_or(Value::Null, |value| Value::BigInt(value.len() as i64)),
         RecordColumn::Tombstone => Value::Boolean(record.value.is_none()),
     }
 }
@@ -273,11 +361,18 @@ fn column_origins(layout: &Layout, key_count: usize, columns: &[usize]) -> Vec<C
     let value_count = source.schema.value().count();
     let headers: Vec<&Column> = source.schema.headers().collect();
     let pick = |(position, &column): (usize, &usize)| {
-        if let Some(earlier) = columns[..position].iter().position(|other| *other == column) {
+        if let Some(earlier) = columns[..position]
+            .iter()
+            .position(|other| *other == column)
+        {
             return ColumnOrigin::Again(earlier);
         }
-        let Some(place) = column.checked_sub(key_count) else { return ColumnOrigin::Key(column) };
-        let Some(place) = place.checked_sub(value_count) else { return ColumnOrigin::Value(place) };
+        let Some(place) = column.checked_sub(key_count) else {
+            return ColumnOrigin::Key(column);
+        };
+        let Some(place) = place.checked_sub(value_count) else {
+            return ColumnOrigin::Value(place);
+        };
         match headers.get(place).map(|header| &header.namespace) {
             Some(Namespace::Headers(key)) => ColumnOrigin::Header(key.clone()),
             _ => ColumnOrigin::Record(of_record[place - headers.len()].0),

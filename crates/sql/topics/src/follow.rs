@@ -10,10 +10,14 @@ use std::time::Instant;
 
 use anyhow::bail;
 use ottla_client::ConsumerRecord;
-use ottla_sql::{FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery};
+use ottla_sql::{
+    FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery,
+};
 use ottla_sql_formats::UsedFields;
 use ottla_sql_language::SqlError;
-use ottla_sql_language::ast::{Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within};
+use ottla_sql_language::ast::{
+    Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within,
+};
 use ottla_sql_language::standard::parse_query;
 use ottla_streams::Batch;
 
@@ -30,19 +34,46 @@ use crate::stream_input::StreamInput;
 use crate::table::{Columns, Table, add_aliases};
 
 /// The default window for a stream-stream join without WITHIN.
-const UNBOUNDED_JOIN_WINDOW: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
+const UNBOUNDED_JOIN_WINDOW: Interval = Interval {
+    amount: 100_000,
+    unit: TimeUnit::Days,
+};
 
 /// Runs until the query's limit, if any. Returns false if unreadable records were skipped.
 pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyhow::Result<bool> {
     let mut query = parse(run, text)?;
-    let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
-    let mut tables = resolve_tables(run, &Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
-    let is_stream = |name: &Identifier| run.engine.source(&name.name).is_none_or(|source| source.kind == SourceKind::Stream);
-    for join in query.joins.iter_mut().filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source)) {
-        join.within.get_or_insert(Within { before: UNBOUNDED_JOIN_WINDOW, after: UNBOUNDED_JOIN_WINDOW, grace: None });
+    let relations =
+        std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
+    let mut tables = resolve_tables(
+        run,
+        &Vec::from_iter(relations.map(|relation| relation.source.clone())),
+        text,
+    )?;
+    let is_stream = |name: &Identifier| {
+        run.engine
+            .source(&name.name)
+            .is_none_or(|source| source.kind == SourceKind::Stream)
+    };
+    for join in query
+        .joins
+        .iter_mut()
+        .filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source))
+    {
+        join.within.get_or_insert(Within {
+            before: UNBOUNDED_JOIN_WINDOW,
+            after: UNBOUNDED_JOIN_WINDOW,
+            grace: None,
+        });
     }
-    let has_star = query.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }));
-    let interest = UsedFields { names: names_in(text), has_star, ..UsedFields::default() };
+    let has_star = query
+        .select
+        .iter()
+        .any(|item| !matches!(item, SelectItem::Single { .. }));
+    let interest = UsedFields {
+        names: names_in(text),
+        has_star,
+        ..UsedFields::default()
+    };
     for table in &mut tables {
         if let Columns::Guessed(offer) = &mut table.columns {
             offer.truncate_times(run)?;
@@ -51,16 +82,31 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
     if plan(run, &query, &tables).is_err() {
         add_aliases(&mut tables, &interest, run)?;
     }
-    let lacks_name = |error: SqlError| ["cannot be resolved", "Could not find field"].iter().any(|words| error.message.contains(words));
+    let lacks_name = |error: SqlError| {
+        ["cannot be resolved", "Could not find field"]
+            .iter()
+            .any(|words| error.message.contains(words))
+    };
     for index in 0..tables.len() {
-        while plan(run, &query, &tables).is_err_and(lacks_name) && tables[index].search(&interest, run)? {}
+        while plan(run, &query, &tables).is_err_and(lacks_name)
+            && tables[index].search(&interest, run)?
+        {}
         let table = &mut tables[index];
-        while table.offer().is_some_and(|offer| offer.uses_unseen_field(&interest)) && table.search(&interest, run)? {}
+        while table
+            .offer()
+            .is_some_and(|offer| offer.uses_unseen_field(&interest))
+            && table.search(&interest, run)?
+        {}
     }
     loop {
         let mut following = LiveQuery::new(run, &query, &interest, &mut tables)?;
         if explains {
-            return show_plan(run, "ksqlDB", &following.query.schema, &following.query.explain().execution_plan);
+            return show_plan(
+                run,
+                "ksqlDB",
+                &following.query.schema,
+                &following.query.explain().execution_plan,
+            );
         }
         match following.run() {
             Ok(()) => return following.output.finish(following.tables),
@@ -73,30 +119,45 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
 /// Returns the query without its EMIT.
 fn parse(run: &QueryContext<'_>, text: &str) -> Result<Query, SqlError> {
     match run.engine.parse(text) {
-        Ok(Statement::Query(query)) if query.emit == Some(Emit::Final) => {
-            Err(SqlError::new("EMIT FINAL needs a server. Without EMIT, a query gives the final results of all windows."))
-        }
-        Ok(Statement::Query(query)) => Ok(Query { emit: None, ..Query::clone(&query) }),
+        Ok(Statement::Query(query)) if query.emit == Some(Emit::Final) => Err(SqlError::new(
+            "EMIT FINAL needs a server. Without EMIT, a query gives the final results of all \
+             windows.",
+        )),
+        Ok(Statement::Query(query)) => Ok(Query {
+            emit: None,
+            ..Query::clone(&query)
+        }),
         Ok(_) => Err(SqlError::new("This statement is not a query.")),
         Err(mut error) => {
             if parse_query(text, run.engine).is_ok() {
-                error.message += "\nWith EMIT, a query that aggregates, joins or reads a table has ksqlDB's grammar, not standard SQL.";
+                error.message += "\nWith EMIT, a query that aggregates, joins or reads a table has \
+                                  ksqlDB's grammar, not standard SQL.";
             }
             Err(error)
         }
     }
 }
 
-fn plan(run: &QueryContext<'_>, parsed: &Query, tables: &[Table]) -> Result<TransientQuery, SqlError> {
+fn plan(
+    run: &QueryContext<'_>,
+    parsed: &Query,
+    tables: &[Table],
+) -> Result<TransientQuery, SqlError> {
     let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
     let offers = || tables.iter().filter_map(Table::offer);
     offers().for_each(|offer| engine.declare(StreamInput::source(&offer.source)));
     // Declare every topic with one partition, because a single task reads them all.
-    tables.iter().for_each(|table| topics.insert(&table.source().topic, 1, 1));
-    engine.one_off(parsed, run.properties, &topics).map_err(|mut error| {
-        error.message.extend(offers().map(|offer| offer.explanation()));
-        error
-    })
+    tables
+        .iter()
+        .for_each(|table| topics.insert(&table.source().topic, 1, 1));
+    engine
+        .one_off(parsed, run.properties, &topics)
+        .map_err(|mut error| {
+            error
+                .message
+                .extend(offers().map(|offer| offer.explanation()));
+            error
+        })
 }
 
 struct TableState {
@@ -122,16 +183,28 @@ struct LiveQuery<'a> {
 }
 
 impl<'a> LiveQuery<'a> {
-    fn new(run: &'a QueryContext<'a>, parsed: &Query, interest: &UsedFields, tables: &'a mut [Table]) -> anyhow::Result<LiveQuery<'a>> {
+    fn new(
+        run: &'a QueryContext<'a>,
+        parsed: &Query,
+        interest: &UsedFields,
+        tables: &'a mut [Table],
+    ) -> anyhow::Result<LiveQuery<'a>> {
         let query = plan(run, parsed, tables)?;
         let watch = |layout: Layout| {
             let input = StreamInput::new(&layout, interest, run)?;
-            anyhow::Ok(TableState { blanks: BlankValuePolicy::from_layout(&layout), layout, input, has_warned_of_loss: false })
+            anyhow::Ok(TableState {
+                blanks: BlankValuePolicy::from_layout(&layout),
+                layout,
+                input,
+                has_warned_of_loss: false,
+            })
         };
         let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
         let properties = query.streams_properties();
-        let properties = properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let properties = properties
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         let (waiting_bytes, max_bytes) = (Arc::new(AtomicUsize::new(0)), run.max_bytes());
         let waiting = Arc::clone(&waiting_bytes);
         // Cap the buffer, since a join's fan-out is unbounded. Overflow fails the query.
@@ -142,11 +215,18 @@ impl<'a> LiveQuery<'a> {
         };
         let task = Batch::new(properties, |app| query.build(app, &log, Arc::new(take)))?;
         let mut output = Output::new(run, query.schema.clone(), query.limit.map(u64::from));
-        query.warnings.iter().try_for_each(|warning| output.warn(warning.clone()))?;
+        query
+            .warnings
+            .iter()
+            .try_for_each(|warning| output.warn(warning.clone()))?;
         let finals = (query.kind == SourceKind::Table).then(FinalRows::default);
         Ok(LiveQuery {
             run,
-            watches: tables.iter().map(Table::layout).map(watch).collect::<anyhow::Result<_>>()?,
+            watches: tables
+                .iter()
+                .map(Table::layout)
+                .map(watch)
+                .collect::<anyhow::Result<_>>()?,
             tables,
             query,
             task,
@@ -162,12 +242,21 @@ impl<'a> LiveQuery<'a> {
         let (run, mut all) = (self.run, OffsetRanges::new());
         for kind in [SourceKind::Table, SourceKind::Stream] {
             let mut spans = OffsetRanges::new();
-            self.tables.iter().filter(|table| table.source().kind == kind).for_each(|table| spans.extend(table.snapshot.spans.clone()));
+            self.tables
+                .iter()
+                .filter(|table| table.source().kind == kind)
+                .for_each(|table| spans.extend(table.snapshot.spans.clone()));
             spans.retain(|partition, _| !all.contains_key(partition));
             if kind == SourceKind::Stream && run.request.starts_at_end {
                 spans.values_mut().for_each(|span| span.start = span.end);
             }
-            let mut reading = run.read(&spans, self.query.sources.iter().any(|source| source.schema.headers().next().is_some()))?;
+            let mut reading = run.read(
+                &spans,
+                self.query
+                    .sources
+                    .iter()
+                    .any(|source| source.schema.headers().next().is_some()),
+            )?;
             while self.output.wants_rows() && reading.fetch()? {
                 while self.output.wants_rows() && reading.advance() {
                     self.take(&reading.current().owned())?;
@@ -177,14 +266,20 @@ impl<'a> LiveQuery<'a> {
             all.extend(spans);
         }
         self.output.release(self.tables)?;
-        let mut rows = self.finals.take().map(FinalRows::into_rows).unwrap_or_default().into_iter();
+        let mut rows = self
+            .finals
+            .take()
+            .map(FinalRows::into_rows)
+            .unwrap_or_default()
+            .into_iter();
         rows.try_for_each(|columns| self.output.show(columns, false))?;
         run.cluster().follow(&all)?;
         let mut checked = Instant::now();
         while self.output.wants_rows() {
             self.emit_current_rows()?;
             if checked.elapsed() > PARTITION_CHECK_INTERVAL {
-                run.worker.wait(run.cluster().assign_new_partitions(&mut all))?;
+                run.worker
+                    .wait(run.cluster().assign_new_partitions(&mut all))?;
                 checked = Instant::now();
             }
             for record in run.worker.wait(run.cluster().poll())? {
@@ -205,16 +300,26 @@ impl<'a> LiveQuery<'a> {
     }
 
     fn take(&mut self, record: &ConsumerRecord) -> anyhow::Result<()> {
-        let readers = || self.watches.iter().filter(|watch| watch.layout.source.topic == *record.topic);
+        let readers = || {
+            self.watches
+                .iter()
+                .filter(|watch| watch.layout.source.topic == *record.topic)
+        };
         let is_of = |kind| readers().any(|watch| watch.layout.source.kind == kind);
-        let is_blank = readers().all(|watch| watch.blanks.skips(&Record::from_consumer_record(record)));
-        if is_blank || record.value.is_none() && is_of(SourceKind::Stream) || record.key.is_none() && is_of(SourceKind::Table) {
+        let is_blank =
+            readers().all(|watch| watch.blanks.skips(&Record::from_consumer_record(record)));
+        if is_blank
+            || record.value.is_none() && is_of(SourceKind::Stream)
+            || record.key.is_none() && is_of(SourceKind::Table)
+        {
             self.output.count_empty();
         }
         if is_blank {
             return Ok(());
         }
-        let Some(converted) = self.convert(record)? else { return Ok(()) };
+        let Some(converted) = self.convert(record)? else {
+            return Ok(());
+        };
         self.task.process(&converted)?;
         self.check(&Record::from_consumer_record(record))?;
         self.collect()
@@ -223,7 +328,10 @@ impl<'a> LiveQuery<'a> {
     /// Reports a record's errors, or requests a restart with wider columns.
     fn check(&mut self, record: &Record<'_>) -> anyhow::Result<()> {
         let (run, output) = (self.run, &mut self.output);
-        let guessed = self.tables.iter().position(|table| table.offer().is_some() && table.source().topic == **record.topic);
+        let guessed = self
+            .tables
+            .iter()
+            .position(|table| table.offer().is_some() && table.source().topic == **record.topic);
         while let Ok(incident) = self.incidents.try_recv() {
             if !matches!(incident.kind, IncidentKind::Deserialization { .. }) {
                 output.fail(Some(record), &incident.message)?;
@@ -233,7 +341,11 @@ impl<'a> LiveQuery<'a> {
             if wider.is_some() && output.is_held() {
                 return Err(RestartQuery.into());
             }
-            output.skip_unreadable(record, &incident.message, wider.map(|index| &self.tables[index]))?;
+            output.skip_unreadable(
+                record,
+                &incident.message,
+                wider.map(|index| &self.tables[index]),
+            )?;
         }
         Ok(())
     }
@@ -241,19 +353,48 @@ impl<'a> LiveQuery<'a> {
     /// Returns the record as the engine reads it, or `None` if it is skipped.
     fn convert(&mut self, record: &ConsumerRecord) -> anyhow::Result<Option<ConsumerRecord>> {
         let (mut converted, record) = (record.clone(), Record::from_consumer_record(record));
-        let reader = self.watches.iter_mut().zip(&mut *self.tables).find(|(watch, _)| watch.layout.source.topic == **record.topic);
-        let Some((TableState { input: Some(input), has_warned_of_loss, .. }, table)) = reader else { return Ok(Some(converted)) };
-        let (failure, unknown) = (input.convert(&mut converted)?, input.decoder.take_unknown_data());
-        let is_only_truncated = unknown.truncated.is_some() && unknown.member.is_none() && failure.is_none();
-        if self.output.is_held() && !is_only_truncated && table.widen(unknown.parts, &record, self.run) {
+        let reader = self
+            .watches
+            .iter_mut()
+            .zip(&mut *self.tables)
+            .find(|(watch, _)| watch.layout.source.topic == **record.topic);
+        let Some((
+            TableState {
+                input: Some(input),
+                has_warned_of_loss,
+                ..
+            },
+            table,
+        )) = reader
+        else {
+            return Ok(Some(converted));
+        };
+        let (failure, unknown) = (
+            input.convert(&mut converted)?,
+            input.decoder.take_unknown_data(),
+        );
+        let is_only_truncated =
+            unknown.truncated.is_some() && unknown.member.is_none() && failure.is_none();
+        if self.output.is_held()
+            && !is_only_truncated
+            && table.widen(unknown.parts, &record, self.run)
+        {
             return Err(RestartQuery.into());
         }
-        if let Some(loss) = unknown.loss().filter(|_| !std::mem::replace(has_warned_of_loss, true)) {
+        if let Some(loss) = unknown
+            .loss()
+            .filter(|_| !std::mem::replace(has_warned_of_loss, true))
+        {
             self.output.warn_of_loss(&record, &loss)?;
         }
         match failure {
-            Some(message) if self.run.settings.stops_at_unreadable => bail!("cannot read {}: {message}", record.place()),
-            Some(message) => self.output.skip_unreadable(&record, &message, None).map(|()| None),
+            Some(message) if self.run.settings.stops_at_unreadable => {
+                bail!("cannot read {}: {message}", record.place())
+            }
+            Some(message) => self
+                .output
+                .skip_unreadable(&record, &message, None)
+                .map(|()| None),
             None => Ok(Some(converted)),
         }
     }
@@ -261,8 +402,12 @@ impl<'a> LiveQuery<'a> {
     fn collect(&mut self) -> anyhow::Result<()> {
         let kept = self.task.state_bytes() + self.finals.as_ref().map_or(0, FinalRows::bytes);
         if kept + self.waiting_bytes.swap(0, Ordering::Relaxed) > self.run.max_bytes() {
-            let advice = "narrow it with WHERE, raise --max-memory, or use a server, which keeps state on disk";
-            bail!("the query needs more than {} MB of memory; {advice}", self.run.max_bytes() >> 20);
+            let advice = "narrow it with WHERE, raise --max-memory, or use a server, which keeps \
+                          state on disk";
+            bail!(
+                "the query needs more than {} MB of memory; {advice}",
+                self.run.max_bytes() >> 20
+            );
         }
         while let Ok(row) = self.rows.try_recv() {
             match &mut self.finals {

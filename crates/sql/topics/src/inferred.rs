@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_sql::Source;
-use ottla_sql_formats::{InferredType, Part, Sample, SchemaGuess, StringContent, UsedFields, guess};
+use ottla_sql_formats::{
+    InferredType, Part, Sample, SchemaGuess, StringContent, UsedFields, guess,
+};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, Quoting, SqlResult, quoted_if_needed};
 use ottla_sql_standard::is_time_text;
@@ -40,9 +42,24 @@ pub(crate) struct InferredTopic {
 }
 
 impl InferredTopic {
-    pub(crate) fn sample(run: &QueryContext<'_>, name: Name, topic: &str, spans: &OffsetRanges) -> anyhow::Result<InferredTopic> {
-        let each = (SAMPLE_RECORDS / spans.values().filter(|span| !span.is_empty()).count().max(1) as i64).max(10);
-        let [mut first, mut middle, mut last] = [OffsetRanges::new(), OffsetRanges::new(), OffsetRanges::new()];
+    pub(crate) fn sample(
+        run: &QueryContext<'_>,
+        name: Name,
+        topic: &str,
+        spans: &OffsetRanges,
+    ) -> anyhow::Result<InferredTopic> {
+        let each = (SAMPLE_RECORDS
+            / spans
+                .values()
+                .filter(|span| !span.is_empty())
+                .count()
+                .max(1) as i64)
+            .max(10);
+        let [mut first, mut middle, mut last] = [
+            OffsetRanges::new(),
+            OffsetRanges::new(),
+            OffsetRanges::new(),
+        ];
         for (partition, span) in spans {
             let middle_start = span.end.min(span.start + each);
             let middle_end = middle_start.max(span.end - each);
@@ -51,31 +68,57 @@ impl InferredTopic {
             last.insert(partition.clone(), middle_end..span.end);
         }
         let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
-        let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)? & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
+        let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)?
+            & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
         // The head and tail may hold only aborted records or tombstones.
         let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS;
         let has_middle = match () {
-            () if samples[1].is_empty() || is_small => sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?,
+            () if samples[1].is_empty() || is_small => {
+                sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?
+            }
             () => count_offsets(&middle) == 0,
         };
         let registry = run.shared.registry.as_ref();
-        let [key, value] = [guess(topic, &mut samples[0], registry)?, guess(topic, &mut samples[1], registry)?];
+        let [key, value] = [
+            guess(topic, &mut samples[0], registry)?,
+            guess(topic, &mut samples[1], registry)?,
+        ];
         let (source, guesses) = source_of(name, topic, key.clone(), value);
-        Ok(InferredTopic { source, guesses, is_whole: has_ends && has_middle, samples, has_grown: [false; 2], own_key: key })
+        Ok(InferredTopic {
+            source,
+            guesses,
+            is_whole: has_ends && has_middle,
+            samples,
+            has_grown: [false; 2],
+            own_key: key,
+        })
     }
 
     /// Adds a record's key or value to the sample. Returns false for an outlier.
     pub(crate) fn learn(&mut self, part: Part, record: &Record<'_>) -> bool {
         let index = usize::from(part == Part::Value);
-        let Some(bytes) = record.part(part).filter(|bytes| !self.guesses[index].is_outlier(record.headers, bytes)) else { return false };
+        let Some(bytes) = record
+            .part(part)
+            .filter(|bytes| !self.guesses[index].is_outlier(record.headers, bytes))
+        else {
+            return false;
+        };
         self.samples[index].add(record.headers, bytes);
         self.has_grown[index] = true;
         true
     }
 
-    /// Adds the aliases that a query names, such as a member of a oneof. Returns whether it has any.
-    pub(crate) fn add_aliases(&mut self, interest: &UsedFields, run: &QueryContext<'_>) -> SqlResult<bool> {
-        self.has_grown = self.samples.each_mut().map(|sample| sample.request_aliases(&interest.names));
+    /// Adds the aliases that a query names, such as a member of a oneof. Returns whether it has
+    /// any.
+    pub(crate) fn add_aliases(
+        &mut self,
+        interest: &UsedFields,
+        run: &QueryContext<'_>,
+    ) -> SqlResult<bool> {
+        self.has_grown = self
+            .samples
+            .each_mut()
+            .map(|sample| sample.request_aliases(&interest.names));
         let has_changed = self.reinfer_schema(run)?;
         // The values of the aliases have not been sampled.
         self.is_whole &= !has_changed;
@@ -84,31 +127,47 @@ impl InferredTopic {
 
     /// Keeps the schemas' times in milliseconds, because the streaming engine has no finer type.
     pub(crate) fn truncate_times(&mut self, run: &QueryContext<'_>) -> SqlResult<()> {
-        self.samples.iter_mut().for_each(|sample| sample.truncates_times = true);
-        self.has_grown = self.guesses.each_ref().map(|guess| guess.spec.format.uses_registry());
+        self.samples
+            .iter_mut()
+            .for_each(|sample| sample.truncates_times = true);
+        self.has_grown = self
+            .guesses
+            .each_ref()
+            .map(|guess| guess.spec.format.uses_registry());
         self.reinfer_schema(run).map(drop)
     }
 
     /// Infers the schema again, and returns whether the columns changed.
     pub(crate) fn reinfer_schema(&mut self, run: &QueryContext<'_>) -> SqlResult<bool> {
         let registry = run.shared.registry.as_ref();
-        let (topic, [key_has_grown, value_has_grown]) = (&self.source.topic, std::mem::take(&mut self.has_grown));
+        let (topic, [key_has_grown, value_has_grown]) =
+            (&self.source.topic, std::mem::take(&mut self.has_grown));
         if !key_has_grown && !value_has_grown {
             return Ok(false);
         }
         if key_has_grown {
             self.own_key = guess(topic, &mut self.samples[0], registry)?;
         }
-        let value = if value_has_grown { guess(topic, &mut self.samples[1], registry)? } else { self.guesses[1].clone() };
-        let (source, guesses) = source_of(self.source.name.clone(), topic, self.own_key.clone(), value);
+        let value = if value_has_grown {
+            guess(topic, &mut self.samples[1], registry)?
+        } else {
+            self.guesses[1].clone()
+        };
+        let (source, guesses) =
+            source_of(self.source.name.clone(), topic, self.own_key.clone(), value);
         self.source = source;
         Ok(std::mem::replace(&mut self.guesses, guesses) != self.guesses)
     }
 
     /// Returns the columns and fields that the query references, with their inferred types.
     fn named<'a>(&'a self, interest: &UsedFields) -> Vec<(&'a Name, &'a InferredType)> {
-        let columns = self.guesses.iter().flat_map(|guess| guess.columns.iter().zip(&guess.members));
-        let mut open: Vec<_> = columns.map(|(column, member)| (&column.name, &member.kind)).collect();
+        let columns = self
+            .guesses
+            .iter()
+            .flat_map(|guess| guess.columns.iter().zip(&guess.members));
+        let mut open: Vec<_> = columns
+            .map(|(column, member)| (&column.name, &member.kind))
+            .collect();
         let mut named = Vec::new();
         while let Some((name, mut kind)) = open.pop() {
             while let InferredType::Array(inner) | InferredType::Map(inner) = kind {
@@ -126,9 +185,10 @@ impl InferredTopic {
 
     /// Returns whether the query references a column or field with no sampled value.
     pub(crate) fn uses_unseen_field(&self, interest: &UsedFields) -> bool {
-        self.named(interest)
-            .iter()
-            .any(|(_, kind)| matches!(kind, InferredType::Unknown) || matches!(kind, InferredType::Struct(members) if members.is_empty()))
+        self.named(interest).iter().any(|(_, kind)| {
+            matches!(kind, InferredType::Unknown)
+                || matches!(kind, InferredType::Struct(members) if members.is_empty())
+        })
     }
 
     /// Warns about string columns that partly hold numbers or times.
@@ -141,25 +201,39 @@ impl InferredTopic {
             };
             let (topic, name) = (&self.source.topic, quoted_if_needed(name));
             Some(format!(
-                "{name} of {topic} mixes {has} with other values, so it is compared and sorted as text; \
-                 TRY_CAST({name} AS {sql_type}) gives the {has}, and NULL for the rest"
+                "{name} of {topic} mixes {has} with other values, so it is compared and sorted as \
+                 text; TRY_CAST({name} AS {sql_type}) gives the {has}, and NULL for the rest"
             ))
         };
         let named = self.named(&mentions.interest).into_iter().rev();
-        named.filter(|(name, _)| mentions.uncast.contains(&name.to_uppercase())).filter_map(warning).collect()
+        named
+            .filter(|(name, _)| mentions.uncast.contains(&name.to_uppercase()))
+            .filter_map(warning)
+            .collect()
     }
 
     /// Warns about fields that cannot be columns because their names are reserved.
     pub(crate) fn hidden_fields(&self) -> Vec<String> {
         let (topic, mut names) = (&self.source.topic, self.guesses[1].reserved.clone());
         names.shared_sort();
-        names.iter().map(|name| format!("the field {name} of {topic} is left out, because SQL has a column of that name")).collect()
+        names
+            .iter()
+            .map(|name| {
+                format!(
+                    "the field {name} of {topic} is left out, because SQL has a column of that name"
+                )
+            })
+            .collect()
     }
 
     /// Suggests a CREATE STREAM statement if the values look like CSV.
     pub(crate) fn hint(&self) -> Option<String> {
-        let (delimiter, count) = self.samples[1].delimiter().filter(|(_, count)| *count <= MAX_ADVISED_COLUMNS)?;
-        let columns: Vec<String> = (1..=count).map(|number| format!("C{number} STRING")).collect();
+        let (delimiter, count) = self.samples[1]
+            .delimiter()
+            .filter(|(_, count)| *count <= MAX_ADVISED_COLUMNS)?;
+        let columns: Vec<String> = (1..=count)
+            .map(|number| format!("C{number} STRING"))
+            .collect();
         let delimiter = match delimiter {
             ',' => String::new(),
             '\t' => ", VALUE_DELIMITER='TAB'".to_owned(),
@@ -167,8 +241,8 @@ impl InferredTopic {
         };
         let (name, topic) = (quoted_if_needed(&self.source.name), &self.source.topic);
         Some(format!(
-            "the values of {topic} look like CSV; this gives each field a column: \
-             CREATE STREAM {name} ({}) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='DELIMITED'{delimiter});",
+            "the values of {topic} look like CSV; this gives each field a column: CREATE STREAM \
+             {name} ({}) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='DELIMITED'{delimiter});",
             columns.join(", ")
         ))
     }
@@ -176,41 +250,96 @@ impl InferredTopic {
     /// Returns the lines that are appended to a query's error.
     pub(crate) fn explanation(&self) -> String {
         let columns = self.source.schema.columns.iter();
-        let columns: Vec<String> =
-            columns.map(|column| format!("{} {}", quoted_if_needed(&column.name), column.sql_type.base_name())).collect();
-        let hint = self.hint().map(|hint| format!("\nHint: {hint}")).unwrap_or_default();
-        format!("\nThe records of {} show: {}{hint}", self.source.topic, columns.join(", "))
+        let columns: Vec<String> = columns
+            .map(|column| {
+                format!(
+                    "{} {}",
+                    quoted_if_needed(&column.name),
+                    column.sql_type.base_name()
+                )
+            })
+            .collect();
+        let hint = self
+            .hint()
+            .map(|hint| format!("\nHint: {hint}"))
+            .unwrap_or_default();
+        format!(
+            "\nThe records of {} show: {}{hint}",
+            self.source.topic,
+            columns.join(", ")
+        )
     }
 
     /// Returns a CREATE STREAM statement for the inferred columns.
     pub(crate) fn declaration(&self) -> String {
         let source = &self.source;
-        let columns: Vec<String> = source.schema.columns.iter().map(|column| column.to_sql(Quoting::IfNeeded)).collect();
-        let (key, value) = (source.key_format.format.name(), source.value_format.format.name());
-        let bare = if source.value_format.is_unwrapped() { ", WRAP_SINGLE_VALUE=false" } else { "" };
-        let with = format!("KAFKA_TOPIC='{}', KEY_FORMAT='{key}', VALUE_FORMAT='{value}'{bare}", source.topic);
-        format!("CREATE STREAM {} ({}) WITH ({with});", quoted_if_needed(&source.name), columns.join(", "))
+        let columns: Vec<String> = source
+            .schema
+            .columns
+            .iter()
+            .map(|column| column.to_sql(Quoting::IfNeeded))
+            .collect();
+        let (key, value) = (
+            source.key_format.format.name(),
+            source.value_format.format.name(),
+        );
+        let bare = if source.value_format.is_unwrapped() {
+            ", WRAP_SINGLE_VALUE=false"
+        } else {
+            ""
+        };
+        let with = format!(
+            "KAFKA_TOPIC='{}', KEY_FORMAT='{key}', VALUE_FORMAT='{value}'{bare}",
+            source.topic
+        );
+        format!(
+            "CREATE STREAM {} ({}) WITH ({with});",
+            quoted_if_needed(&source.name),
+            columns.join(", ")
+        )
     }
 }
 
 /// Samples records until it has a value and `max_bytes`. Returns whether it read them all.
-fn sample_records(run: &QueryContext<'_>, spans: &OffsetRanges, max_bytes: usize, samples: &mut [Sample; 2]) -> anyhow::Result<bool> {
+fn sample_records(
+    run: &QueryContext<'_>,
+    spans: &OffsetRanges,
+    max_bytes: usize,
+    samples: &mut [Sample; 2],
+) -> anyhow::Result<bool> {
     let (mut reading, mut bytes) = (run.read(spans, false)?, 0);
     while let Some(record) = reading.next()? {
         if bytes >= max_bytes && !samples[1].is_empty() {
             return Ok(false);
         }
         for (sample, part) in samples.iter_mut().zip(PARTS) {
-            record.part(part).into_iter().for_each(|bytes| sample.add(record.headers, bytes));
+            record
+                .part(part)
+                .into_iter()
+                .for_each(|bytes| sample.add(record.headers, bytes));
         }
         bytes += record.size();
     }
     Ok(true)
 }
 
-fn source_of(name: Name, topic: &str, mut key: SchemaGuess, value: SchemaGuess) -> (Arc<Source>, [SchemaGuess; 2]) {
-    let mut taken: HashSet<Name> = key.columns.iter().chain(&value.columns).map(|column| column.name.clone()).collect();
-    for column in key.columns.iter_mut().filter(|column| value.columns.iter().any(|other| other.name == column.name)) {
+fn source_of(
+    name: Name,
+    topic: &str,
+    mut key: SchemaGuess,
+    value: SchemaGuess,
+) -> (Arc<Source>, [SchemaGuess; 2]) {
+    let mut taken: HashSet<Name> = key
+        .columns
+        .iter()
+        .chain(&value.columns)
+        .map(|column| column.name.clone())
+        .collect();
+    for column in key
+        .columns
+        .iter_mut()
+        .filter(|column| value.columns.iter().any(|other| other.name == column.name))
+    {
         while !taken.insert(column.name.clone()) {
             column.name = format!("{}_", column.name).into();
         }

@@ -45,8 +45,8 @@ pub use self::links::without_links;
 pub use self::run::Request;
 pub use self::server_catalog::{Route, ServerCatalog};
 pub use self::statement::{
-    AnyType, as_ksql_filter, ensure_semicolon, has_query, is_ad_hoc, is_standard, normalize_for_direct, parse_standard, source_words,
-    sources_in, with_quoted_topics,
+    AnyType, as_ksql_filter, ensure_semicolon, has_query, is_ad_hoc, is_standard,
+    normalize_for_direct, parse_standard, source_words, sources_in, with_quoted_topics,
 };
 pub use self::topics::{Description, FIXED_CONFIG, Topics, consumer_config};
 pub use self::worker::{Progress, Sink};

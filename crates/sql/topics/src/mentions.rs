@@ -26,7 +26,10 @@ fn is_keyword(token: &Token<'_>) -> bool {
 
 /// Returns the identifiers in `text`, uppercased.
 pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
-    tokens(text).filter(is_name).map(|token| token.unquoted().to_uppercase()).collect_set()
+    tokens(text)
+        .filter(is_name)
+        .map(|token| token.unquoted().to_uppercase())
+        .collect_set()
 }
 
 impl ColumnUsage {
@@ -34,17 +37,28 @@ impl ColumnUsage {
     pub(crate) fn analyze(text: &str, mut names: BTreeSet<String>) -> ColumnUsage {
         let words: Vec<Token<'_>> = tokens(text).filter(|token| !token.is_trivia()).collect();
         // In `a.*`, `a` may be a struct rather than a table.
-        let starred = words.windows(3).filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
+        let starred = words
+            .windows(3)
+            .filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
         names.extend(starred.map(|three| three[0].unquoted().to_uppercase()));
-        let (mut opened, mut whole, mut uncast) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut opened, mut whole, mut uncast) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (index, word) in words.iter().enumerate().filter(|(_, word)| is_name(word)) {
-            let (name, before, after) = (word.unquoted().to_uppercase(), &words[..index], &words[index + 1..]);
-            let is_alias = before.last().is_some_and(|last| last.is("AS") || last.is(")"));
+            let (name, before, after) = (
+                word.unquoted().to_uppercase(),
+                &words[..index],
+                &words[index + 1..],
+            );
+            let is_alias = before
+                .last()
+                .is_some_and(|last| last.is("AS") || last.is(")"));
             if !is_cast(before, after) && !is_alias && names.contains(&name) {
                 uncast.insert(name.clone());
             }
             match after {
-                [step, field, ..] if is_path_separator(step) && is_name(field) => opened.insert(name),
+                [step, field, ..] if is_path_separator(step) && is_name(field) => {
+                    opened.insert(name)
+                }
                 _ => whole.insert(name),
             };
         }
@@ -53,15 +67,34 @@ impl ColumnUsage {
         let has_star = words.iter().any(|word| word.is("NATURAL"));
         let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
         opened.retain(|name| !takes_unnamed && !whole.contains(name));
-        ColumnUsage { interest: UsedFields { names, opened, has_star }, uncast }
+        ColumnUsage {
+            interest: UsedFields {
+                names,
+                opened,
+                has_star,
+            },
+            uncast,
+        }
     }
 }
 
 /// Returns the names after `* EXCLUDE`. The query does not use those columns, but they must exist.
 fn excluded_names(words: &[Token<'_>]) -> Vec<String> {
-    let is_start = |index: &usize| words[index - 2].is("*") && (words[index - 1].is("EXCLUDE") || words[index - 1].is("EXCEPT"));
-    let list = |index: usize| words[index..].iter().take_while(|word| is_name(word) && !word.is("FROM") || word.is("(") || word.is(","));
-    (2..words.len()).filter(is_start).flat_map(list).filter(|word| is_name(word)).map(|word| word.unquoted().to_uppercase()).collect()
+    let is_start = |index: &usize| {
+        words[index - 2].is("*")
+            && (words[index - 1].is("EXCLUDE") || words[index - 1].is("EXCEPT"))
+    };
+    let list = |index: usize| {
+        words[index..]
+            .iter()
+            .take_while(|word| is_name(word) && !word.is("FROM") || word.is("(") || word.is(","))
+    };
+    (2..words.len())
+        .filter(is_start)
+        .flat_map(list)
+        .filter(|word| is_name(word))
+        .map(|word| word.unquoted().to_uppercase())
+        .collect()
 }
 
 /// Whether the name between these tokens is the whole operand of a cast.
@@ -73,7 +106,9 @@ fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
         before = rest;
     }
     match (before, after) {
-        ([.., call, opening], [next, ..]) if opening.is("(") && next.is("AS") => call.is("CAST") || call.is("TRY_CAST"),
+        ([.., call, opening], [next, ..]) if opening.is("(") && next.is("AS") => {
+            call.is("CAST") || call.is("TRY_CAST")
+        }
         (_, [next, ..]) => next.text.starts_with(':'),
         _ => false,
     }
@@ -81,9 +116,17 @@ fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
 
 /// Returns whether three tokens may contain a `*` projection or start a column alias list.
 fn takes_unnamed_columns(words: &[Token<'_>]) -> bool {
-    let [first, second, third] = words else { return false };
-    let is_star =
-        second.is("*") && (is_path_separator(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));
-    let is_alias = third.is("(") && is_name(second) && (first.is("AS") || first.kind != TokenKind::Symbol && !is_keyword(first));
+    let [first, second, third] = words else {
+        return false;
+    };
+    let is_star = second.is("*")
+        && (is_path_separator(first)
+            || third.is(",")
+            || third.is(")")
+            || third.is("EXCLUDE")
+            || is_keyword(third));
+    let is_alias = third.is("(")
+        && is_name(second)
+        && (first.is("AS") || first.kind != TokenKind::Symbol && !is_keyword(first));
     is_star && !first.is("(") || is_alias && (first.is("AS") || !is_keyword(second))
 }

@@ -46,8 +46,17 @@ struct BufferedOutput {
 }
 
 /// Sends the result of EXPLAIN, with a row for each line.
-pub(crate) fn show_plan(run: &QueryContext<'_>, dialect: &str, schema: &LogicalSchema, plan: &str) -> anyhow::Result<bool> {
-    let mut output = Output::new(run, LogicalSchema::new(vec![Column::value("PLAN", SqlType::String)]), None);
+pub(crate) fn show_plan(
+    run: &QueryContext<'_>,
+    dialect: &str,
+    schema: &LogicalSchema,
+    plan: &str,
+) -> anyhow::Result<bool> {
+    let mut output = Output::new(
+        run,
+        LogicalSchema::new(vec![Column::value("PLAN", SqlType::String)]),
+        None,
+    );
     for line in format!("Dialect: {dialect}\nColumns: {schema}\n{plan}").lines() {
         output.show(vec![Value::String(line.replace('\t', " ").into())], false)?;
     }
@@ -55,14 +64,25 @@ pub(crate) fn show_plan(run: &QueryContext<'_>, dialect: &str, schema: &LogicalS
 }
 
 impl<'a> Output<'a> {
-    pub(crate) fn new(run: &'a QueryContext<'a>, schema: LogicalSchema, limit: Option<u64>) -> Output<'a> {
+    pub(crate) fn new(
+        run: &'a QueryContext<'a>,
+        schema: LogicalSchema,
+        limit: Option<u64>,
+    ) -> Output<'a> {
         Output {
             run,
             schema,
-            held: Some(BufferedOutput { since: Instant::now(), warnings: Vec::new() }),
+            held: Some(BufferedOutput {
+                since: Instant::now(),
+                warnings: Vec::new(),
+            }),
             rows: Vec::new(),
             bytes: 0,
-            left: limit.into_iter().chain(run.row_limit).min().unwrap_or(u64::MAX),
+            left: limit
+                .into_iter()
+                .chain(run.row_limit)
+                .min()
+                .unwrap_or(u64::MAX),
             unreadable: 0,
             failed: 0,
             empty: 0,
@@ -71,7 +91,12 @@ impl<'a> Output<'a> {
     }
 
     /// Prepares for a continuous query's next attempt, whose columns may have wider types.
-    pub(crate) fn resumed(mut self, schema: LogicalSchema, limit: Option<u64>, tables: &[Table]) -> anyhow::Result<Output<'a>> {
+    pub(crate) fn resumed(
+        mut self,
+        schema: LogicalSchema,
+        limit: Option<u64>,
+        tables: &[Table],
+    ) -> anyhow::Result<Output<'a>> {
         if self.is_held() {
             return Ok(Output::new(self.run, schema, limit));
         }
@@ -95,18 +120,31 @@ impl<'a> Output<'a> {
     /// Returns whether the buffering time limit has expired.
     pub(crate) fn is_overdue(&self) -> bool {
         let may_be_released = !self.rows.is_empty() && !self.run.cluster().confinement.holds_rows;
-        may_be_released && self.held.as_ref().is_some_and(|held| held.since.elapsed() > MAX_BUFFER_TIME)
+        may_be_released
+            && self
+                .held
+                .as_ref()
+                .is_some_and(|held| held.since.elapsed() > MAX_BUFFER_TIME)
     }
 
     pub(crate) fn show(&mut self, columns: Row, tombstone: bool) -> anyhow::Result<()> {
         if !self.wants_rows() {
             return Ok(());
         }
-        let row = OutputRow { columns, tombstone, key: Vec::new(), window: None };
+        let row = OutputRow {
+            columns,
+            tombstone,
+            key: Vec::new(),
+            window: None,
+        };
         self.left -= 1;
         self.bytes += row.bytes();
         self.rows.push(row);
-        if self.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES { self.flush() } else { Ok(()) }
+        if self.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES {
+            self.flush()
+        } else {
+            Ok(())
+        }
     }
 
     /// Sends pending rows to the sink, unless output is still being held back.
@@ -115,16 +153,24 @@ impl<'a> Output<'a> {
             return Ok(());
         }
         self.bytes = 0;
-        self.run.worker.send(Event::Rows(std::mem::take(&mut self.rows)))
+        self.run
+            .worker
+            .send(Event::Rows(std::mem::take(&mut self.rows)))
     }
 
     /// Sends the buffered output to the sink. After this, the query cannot restart.
     pub(crate) fn release(&mut self, tables: &[Table]) -> anyhow::Result<()> {
-        let Some(held) = self.held.take() else { return Ok(()) };
+        let Some(held) = self.held.take() else {
+            return Ok(());
+        };
         let (worker, offers) = (self.run.worker, || tables.iter().filter_map(Table::offer));
-        offers().filter_map(|offer| offer.hint()).try_for_each(|hint| worker.send(Event::Notice(hint)))?;
+        offers()
+            .filter_map(|offer| offer.hint())
+            .try_for_each(|hint| worker.send(Event::Notice(hint)))?;
         let hidden = offers().flat_map(|offer| offer.hidden_fields());
-        hidden.chain(held.warnings).try_for_each(|warning| worker.send(Event::Warning(warning)))?;
+        hidden
+            .chain(held.warnings)
+            .try_for_each(|warning| worker.send(Event::Warning(warning)))?;
         self.begin(tables)?;
         self.bytes = 0;
         worker.send(Event::Rows(std::mem::take(&mut self.rows)))
@@ -132,10 +178,22 @@ impl<'a> Output<'a> {
 
     fn begin(&self, tables: &[Table]) -> anyhow::Result<()> {
         let worker = self.run.worker;
-        let Request { text, keeps_case, .. } = self.run.request;
-        let columns = Vec::from_iter(tables.iter().flat_map(|table| Vec::from_iter(table.layout().members().cloned())));
-        json_case_warning(&columns, text).into_iter().try_for_each(|warning| worker.send(Event::Warning(warning)))?;
-        worker.send(Event::Begin(if *keeps_case { with_original_case(&self.schema, &columns, text) } else { self.schema.clone() }))
+        let Request {
+            text, keeps_case, ..
+        } = self.run.request;
+        let columns = Vec::from_iter(
+            tables
+                .iter()
+                .flat_map(|table| Vec::from_iter(table.layout().members().cloned())),
+        );
+        json_case_warning(&columns, text)
+            .into_iter()
+            .try_for_each(|warning| worker.send(Event::Warning(warning)))?;
+        worker.send(Event::Begin(if *keeps_case {
+            with_original_case(&self.schema, &columns, text)
+        } else {
+            self.schema.clone()
+        }))
     }
 
     pub(crate) fn warn(&mut self, warning: String) -> anyhow::Result<()> {
@@ -148,7 +206,12 @@ impl<'a> Output<'a> {
     }
 
     pub(crate) fn warn_for_registry(&mut self) -> anyhow::Result<()> {
-        self.run.registry().map(|registry| registry.notices()).unwrap_or_default().into_iter().try_for_each(|notice| self.warn(notice))
+        self.run
+            .registry()
+            .map(|registry| registry.notices())
+            .unwrap_or_default()
+            .into_iter()
+            .try_for_each(|notice| self.warn(notice))
     }
 
     pub(crate) fn warn_of_loss(&mut self, record: &Record<'_>, loss: &str) -> anyhow::Result<()> {
@@ -160,7 +223,11 @@ impl<'a> Output<'a> {
     }
 
     /// Records an evaluation error that produced NULL or dropped a row.
-    pub(crate) fn fail(&mut self, record: Option<&Record<'_>>, message: &str) -> anyhow::Result<()> {
+    pub(crate) fn fail(
+        &mut self,
+        record: Option<&Record<'_>>,
+        message: &str,
+    ) -> anyhow::Result<()> {
         self.failed += 1;
         match record {
             _ if self.failed > MAX_SHOWN_ERRORS => Ok(()),
@@ -170,7 +237,10 @@ impl<'a> Output<'a> {
     }
 
     pub(crate) fn is_first_skip(&mut self, table: &Table, record: &Record<'_>) -> bool {
-        self.skipped.len() >= MAX_TRACKED_SKIPS || self.skipped.insert((table.source().name.clone(), record.partition, record.offset))
+        self.skipped.len() >= MAX_TRACKED_SKIPS
+            || self
+                .skipped
+                .insert((table.source().name.clone(), record.partition, record.offset))
     }
 
     pub(crate) fn count_empty(&mut self) {
@@ -178,14 +248,26 @@ impl<'a> Output<'a> {
     }
 
     /// Reports a skipped record. `wider` is its table, if the inferred schema was widened for it.
-    pub(crate) fn skip_unreadable(&mut self, record: &Record<'_>, message: &str, wider: Option<&Table>) -> anyhow::Result<()> {
+    pub(crate) fn skip_unreadable(
+        &mut self,
+        record: &Record<'_>,
+        message: &str,
+        wider: Option<&Table>,
+    ) -> anyhow::Result<()> {
         self.unreadable += 1;
         if self.unreadable > MAX_SHOWN_ERRORS {
             return Ok(());
         }
         // A declared stream maps schemas to other types.
-        let plain = wider.and_then(Table::offer).filter(|offer| offer.guesses.iter().all(|guess| !guess.spec.format.uses_registry()));
-        let advice = plain.map(|offer| format!("; it fits after: {}", offer.declaration())).unwrap_or_default();
+        let plain = wider.and_then(Table::offer).filter(|offer| {
+            offer
+                .guesses
+                .iter()
+                .all(|guess| !guess.spec.format.uses_registry())
+        });
+        let advice = plain
+            .map(|offer| format!("; it fits after: {}", offer.declaration()))
+            .unwrap_or_default();
         self.warn(format!("skipped {}: {message}{advice}", record.place()))
     }
 
@@ -194,18 +276,31 @@ impl<'a> Output<'a> {
         self.warn_for_registry()?;
         self.release(tables)?;
         self.flush()?;
-        let (worker, Output { unreadable, failed, empty, .. }) = (self.run.worker, &*self);
+        let (
+            worker,
+            Output {
+                unreadable,
+                failed,
+                empty,
+                ..
+            },
+        ) = (self.run.worker, &*self);
         worker.send(Event::End)?;
         if *empty > 0 {
             worker.send(Event::Notice(format!(
-                "records left out because they are blank, or lack the value or key that their declaration needs: {empty}"
+                "records left out because they are blank, or lack the value or key that their \
+                 declaration needs: {empty}"
             )))?;
         }
         if *failed > MAX_SHOWN_ERRORS {
-            worker.send(Event::Warning(format!("failures in all, each of which gave NULL or left out its row: {failed}")))?;
+            worker.send(Event::Warning(format!(
+                "failures in all, each of which gave NULL or left out its row: {failed}"
+            )))?;
         }
         if *unreadable > 0 {
-            worker.send(Event::Warning(format!("the result is incomplete; records that could not be read: {unreadable}")))?;
+            worker.send(Event::Warning(format!(
+                "the result is incomplete; records that could not be read: {unreadable}"
+            )))?;
         }
         Ok(*unreadable == 0)
     }

@@ -34,7 +34,16 @@ pub(crate) struct Record<'a> {
 
 impl<'a> Record<'a> {
     pub(crate) fn from_consumer_record(record: &'a ConsumerRecord) -> Record<'a> {
-        let ConsumerRecord { topic, partition, offset, timestamp, key, value, headers, .. } = record;
+        let ConsumerRecord {
+            topic,
+            partition,
+            offset,
+            timestamp,
+            key,
+            value,
+            headers,
+            ..
+        } = record;
         Record {
             topic,
             partition: *partition,
@@ -61,11 +70,19 @@ impl<'a> Record<'a> {
     }
 
     pub(crate) fn part(&self, part: Part) -> Option<&'a [u8]> {
-        if part == Part::Key { self.key } else { self.value }
+        if part == Part::Key {
+            self.key
+        } else {
+            self.value
+        }
     }
 
     pub(crate) fn schema_id_header(&self, part: Part) -> Option<&'a [u8]> {
-        self.headers.iter().rfind(|header| header.key == part.header().as_bytes())?.value.as_deref()
+        self.headers
+            .iter()
+            .rfind(|header| header.key == part.header().as_bytes())?
+            .value
+            .as_deref()
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -73,7 +90,10 @@ impl<'a> Record<'a> {
     }
 
     pub(crate) fn place(&self) -> String {
-        format!("{}, partition {}, offset {}", self.topic, self.partition, self.offset)
+        format!(
+            "{}, partition {}, offset {}",
+            self.topic, self.partition, self.offset
+        )
     }
 }
 
@@ -88,7 +108,14 @@ struct BufferedRecord {
 }
 
 fn header_bytes(headers: &[RecordHeader]) -> usize {
-    headers.iter().map(|header| size_of::<RecordHeader>() + header.key.len() + header.value.as_ref().map_or(0, Bytes::len)).sum()
+    headers
+        .iter()
+        .map(|header| {
+            size_of::<RecordHeader>()
+                + header.key.len()
+                + header.value.as_ref().map_or(0, Bytes::len)
+        })
+        .sum()
 }
 
 struct PartitionBuffer {
@@ -114,7 +141,9 @@ impl PartitionBuffer {
     }
 
     fn size(&self) -> usize {
-        self.bytes.len() - self.front + self.header_bytes + self.waiting.len() * size_of::<BufferedRecord>()
+        self.bytes.len() - self.front
+            + self.header_bytes
+            + self.waiting.len() * size_of::<BufferedRecord>()
     }
 
     fn record<'a>(&'a self, start: usize, slot: &'a BufferedRecord) -> Record<'a> {
@@ -138,12 +167,25 @@ impl PartitionBuffer {
         }
         self.bytes.extend_from_slice(key.unwrap_or_default());
         self.bytes.extend_from_slice(value.unwrap_or_default());
-        let is_kept = |name: &[u8]| keeps_headers || [Part::Key, Part::Value].iter().any(|part| name == part.header().as_bytes());
+        let is_kept = |name: &[u8]| {
+            keeps_headers
+                || [Part::Key, Part::Value]
+                    .iter()
+                    .any(|part| name == part.header().as_bytes())
+        };
         let headers = || {
             let kept = record.headers().filter(|(name, _)| is_kept(name));
-            kept.map(|(name, value)| RecordHeader { key: Bytes::copy_from_slice(name), value: value.map(Bytes::copy_from_slice) }).collect()
+            kept.map(|(name, value)| RecordHeader {
+                key: Bytes::copy_from_slice(name),
+                value: value.map(Bytes::copy_from_slice),
+            })
+            .collect()
         };
-        let headers: Vec<RecordHeader> = if record.header_count() > 0 { headers() } else { Vec::new() };
+        let headers: Vec<RecordHeader> = if record.header_count() > 0 {
+            headers()
+        } else {
+            Vec::new()
+        };
         self.header_bytes += header_bytes(&headers);
         self.waiting.push_back(BufferedRecord {
             offset: record.offset,
@@ -189,15 +231,35 @@ impl<'a> MergeReader<'a> {
             position: span.start,
             is_paused: false,
         };
-        let lanes: Vec<PartitionBuffer> = spans.iter().filter(|(_, span)| !span.is_empty()).map(lane).collect();
-        cluster.assign(lanes.iter().map(|lane| (lane.partition.clone(), lane.span.start)).collect())?;
+        let lanes: Vec<PartitionBuffer> = spans
+            .iter()
+            .filter(|(_, span)| !span.is_empty())
+            .map(lane)
+            .collect();
+        cluster.assign(
+            lanes
+                .iter()
+                .map(|lane| (lane.partition.clone(), lane.span.start))
+                .collect(),
+        )?;
         let (heads, current) = Default::default();
-        Ok(MergeReader { cluster, worker, keeps_headers, lanes, heads, current, total: count_offsets(spans), count: 0 })
+        Ok(MergeReader {
+            cluster,
+            worker,
+            keeps_headers,
+            lanes,
+            heads,
+            current,
+            total: count_offsets(spans),
+            count: 0,
+        })
     }
 
     /// Advances to the next record. Returns false if [`MergeReader::fetch`] must run first.
     pub(crate) fn advance(&mut self) -> bool {
-        let Some(mut head) = self.heads.peek_mut() else { return false };
+        let Some(mut head) = self.heads.peek_mut() else {
+            return false;
+        };
         let index = head.0.1;
         let lane = &mut self.lanes[index];
         let slot = lane.waiting.pop_front().unwrap_or_default();
@@ -226,7 +288,10 @@ impl<'a> MergeReader<'a> {
     }
 
     /// Fetches up to `max_bytes` ahead, and returns the buffered records without consuming them.
-    pub(crate) fn read_ahead(&mut self, max_bytes: usize) -> anyhow::Result<impl Iterator<Item = Record<'_>>> {
+    pub(crate) fn read_ahead(
+        &mut self,
+        max_bytes: usize,
+    ) -> anyhow::Result<impl Iterator<Item = Record<'_>>> {
         let worker = self.worker;
         worker.wait(self.fill(max_bytes))?;
         self.heads.clear();
@@ -243,10 +308,20 @@ impl<'a> MergeReader<'a> {
     pub(crate) fn fetch(&mut self) -> anyhow::Result<bool> {
         let worker = self.worker;
         worker.wait(self.fill(0))?;
-        let head = |(index, lane): (usize, &PartitionBuffer)| lane.waiting.front().map(|slot| Reverse((slot.timestamp, index)));
+        let head = |(index, lane): (usize, &PartitionBuffer)| {
+            lane.waiting
+                .front()
+                .map(|slot| Reverse((slot.timestamp, index)))
+        };
         self.heads.clear();
-        self.heads.extend(self.lanes.iter().enumerate().filter_map(head));
-        let passed = |lane: &PartitionBuffer| lane.waiting.front().map_or(lane.span.end, |slot| slot.offset).abs_diff(lane.span.start);
+        self.heads
+            .extend(self.lanes.iter().enumerate().filter_map(head));
+        let passed = |lane: &PartitionBuffer| {
+            lane.waiting
+                .front()
+                .map_or(lane.span.end, |slot| slot.offset)
+                .abs_diff(lane.span.start)
+        };
         worker.set_progress(self.heads.peek().map(|Reverse((_, index))| Progress {
             topic: Arc::clone(&self.lanes[*index].topic),
             read: self.lanes.iter().map(passed).sum(),
@@ -255,11 +330,17 @@ impl<'a> MergeReader<'a> {
         Ok(!self.heads.is_empty())
     }
 
-    /// Starts a scan of the records after `spans`, which only [`MergeReader::poll_new_records`] extends.
+    /// Starts a scan of the records after `spans`, which only [`MergeReader::poll_new_records`]
+    /// extends.
     pub(crate) fn seek_to_ends(&mut self, spans: &OffsetRanges) -> anyhow::Result<()> {
-        let endless = spans.iter().map(|(partition, span)| (partition.clone(), span.end..i64::MAX)).collect();
+        let endless = spans
+            .iter()
+            .map(|(partition, span)| (partition.clone(), span.end..i64::MAX))
+            .collect();
         *self = MergeReader::new(self.cluster, self.worker, &endless, self.keeps_headers)?;
-        self.lanes.iter_mut().for_each(|lane| lane.span.end = lane.span.start);
+        self.lanes
+            .iter_mut()
+            .for_each(|lane| lane.span.end = lane.span.start);
         Ok(())
     }
 
@@ -267,13 +348,22 @@ impl<'a> MergeReader<'a> {
     pub(crate) fn poll_new_records(&mut self) -> anyhow::Result<()> {
         let (lanes, cluster, keeps_headers) = (&mut self.lanes, self.cluster, self.keeps_headers);
         let visit = |lent: &LentRecord<'_>| {
-            let Ok(index) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition)) else { return };
+            let Ok(index) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition))
+            else {
+                return;
+            };
             let lane = &mut lanes[index];
             lane.push(lent, keeps_headers);
             lane.position = lent.record.offset.saturating_add(1);
             lane.span.end = lane.position;
         };
-        self.worker.wait(async { Ok(cluster.consumer.poll_visit(POLL_TIMEOUT, visit).await.map(drop)?) })?;
+        self.worker.wait(async {
+            Ok(cluster
+                .consumer
+                .poll_visit(POLL_TIMEOUT, visit)
+                .await
+                .map(drop)?)
+        })?;
         self.fetch()?;
         self.worker.set_progress(None);
         Ok(())
@@ -282,13 +372,22 @@ impl<'a> MergeReader<'a> {
     /// Returns each partition's first unprocessed offset. The current record counts as unprocessed.
     pub(crate) fn next_offsets(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
         self.lanes.iter().enumerate().map(|(index, lane)| {
-            let next = if index == self.current.0 { Some(&self.current.2) } else { lane.waiting.front() };
-            (lane.partition.clone(), next.map_or(lane.position.min(lane.span.end), |slot| slot.offset))
+            let next = if index == self.current.0 {
+                Some(&self.current.2)
+            } else {
+                lane.waiting.front()
+            };
+            (
+                lane.partition.clone(),
+                next.map_or(lane.position.min(lane.span.end), |slot| slot.offset),
+            )
         })
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.lanes.iter().all(|lane| lane.waiting.is_empty() && lane.is_fetched())
+        self.lanes
+            .iter()
+            .all(|lane| lane.waiting.is_empty() && lane.is_fetched())
     }
 
     pub(crate) fn next(&mut self) -> anyhow::Result<Option<Record<'_>>> {
@@ -296,7 +395,8 @@ impl<'a> MergeReader<'a> {
     }
 
     fn is_reading_ahead(&self, max_bytes: usize) -> bool {
-        self.lanes.iter().map(PartitionBuffer::size).sum::<usize>() < max_bytes && !self.lanes.iter().all(PartitionBuffer::is_fetched)
+        self.lanes.iter().map(PartitionBuffer::size).sum::<usize>() < max_bytes
+            && !self.lanes.iter().all(PartitionBuffer::is_fetched)
     }
 
     async fn fill(&mut self, bytes_ahead: usize) -> anyhow::Result<()> {
@@ -304,21 +404,37 @@ impl<'a> MergeReader<'a> {
         let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
         // A partition with a drained buffer may still be paused.
         self.note_positions(bytes_ahead).await?;
-        while self.lanes.iter().any(PartitionBuffer::is_stalled) || self.is_reading_ahead(bytes_ahead) {
+        while self.lanes.iter().any(PartitionBuffer::is_stalled)
+            || self.is_reading_ahead(bytes_ahead)
+        {
             let (lanes, keeps_headers, mut index) = (&mut self.lanes, self.keeps_headers, 0);
             let visit = |lent: &LentRecord<'_>| {
                 if lanes[index].partition != *lent.topic_partition {
-                    let Ok(found) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition)) else { return };
+                    let Ok(found) =
+                        lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition))
+                    else {
+                        return;
+                    };
                     index = found;
                 }
                 if lent.record.offset < lanes[index].span.end {
                     lanes[index].push(lent, keeps_headers);
                 }
             };
-            self.cluster.consumer.poll_visit(POLL_TIMEOUT, visit).await?;
-            idle = if self.note_positions(bytes_ahead).await? { Duration::ZERO } else { idle + POLL_TIMEOUT };
+            self.cluster
+                .consumer
+                .poll_visit(POLL_TIMEOUT, visit)
+                .await?;
+            idle = if self.note_positions(bytes_ahead).await? {
+                Duration::ZERO
+            } else {
+                idle + POLL_TIMEOUT
+            };
             if idle > limit {
-                bail!("the brokers have sent no record for {} ms", limit.as_millis());
+                bail!(
+                    "the brokers have sent no record for {} ms",
+                    limit.as_millis()
+                );
             }
         }
         Ok(())

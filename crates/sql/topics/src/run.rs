@@ -30,7 +30,8 @@ impl SessionClients {
 
 #[derive(Clone, Default)]
 pub struct Request {
-    /// A query or its EXPLAIN. In ksqlDB's dialect, error spans refer to the text with quoted topics.
+    /// A query or its EXPLAIN. In ksqlDB's dialect, error spans refer to the text with quoted
+    /// topics.
     pub text: String,
     /// The session properties from `SET`.
     pub properties: Properties,
@@ -65,7 +66,11 @@ impl<'a> QueryContext<'a> {
     }
 
     /// Starts a scan, abandoning the previous one.
-    pub(crate) fn read(&self, spans: &OffsetRanges, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
+    pub(crate) fn read(
+        &self,
+        spans: &OffsetRanges,
+        keeps_headers: bool,
+    ) -> anyhow::Result<MergeReader<'a>> {
         MergeReader::new(self.cluster(), self.worker, spans, keeps_headers)
     }
 }

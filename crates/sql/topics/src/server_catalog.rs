@@ -36,11 +36,18 @@ impl ServerCatalog {
     /// Parses the server's responses to `/info` and [`ServerCatalog::STATEMENTS`].
     pub fn new<'a>(info: impl Into<Json<'a>>, described: impl Into<Json<'a>>) -> ServerCatalog {
         let (info, described) = (info.into(), described.into());
-        let listed = |member: &'static str| items(&described).iter().flat_map(move |entity| items(&entity[member]));
+        let listed = |member: &'static str| {
+            items(&described)
+                .iter()
+                .flat_map(move |entity| items(&entity[member]))
+        };
         let functions = listed("functions").map(|listed| text(&listed["name"]).to_uppercase());
         ServerCatalog {
             cluster_id: text(&info["KsqlServerInfo"]["kafkaClusterId"]),
-            descriptions: listed("sourceDescriptions").cloned().map(Json::into_owned).collect(),
+            descriptions: listed("sourceDescriptions")
+                .cloned()
+                .map(Json::into_owned)
+                .collect(),
             custom_functions: functions.filter(|name| function(name).is_none()).collect(),
         }
     }
@@ -55,19 +62,37 @@ impl ServerCatalog {
     pub async fn route(&self, topics: Option<&mut Topics>, statement: &str) -> Route {
         let names = sources_in(statement).unwrap_or_default();
         let is_declared = names.iter().any(|name| self.description(name).is_some());
-        let is_table = |name: &Name| self.description(name).is_some_and(|source| source["type"].as_str() == Some("TABLE"));
+        let is_table = |name: &Name| {
+            self.description(name)
+                .is_some_and(|source| source["type"].as_str() == Some("TABLE"))
+        };
         if is_declared && !uses_standard_engine(statement, is_table) {
             return Route::Server(None);
         }
-        let server = |reason: &str| Route::Server(Some(format!("the server runs this statement in ksqlDB's dialect, because {reason}")));
-        let Some(topics) = topics else { return server("its brokers cannot be reached from here") };
-        if !topics.admin().describe_cluster(false).await.is_ok_and(|cluster| cluster.cluster_id.as_ref() == Some(&self.cluster_id)) {
+        let server = |reason: &str| {
+            Route::Server(Some(format!(
+                "the server runs this statement in ksqlDB's dialect, because {reason}"
+            )))
+        };
+        let Some(topics) = topics else {
+            return server("its brokers cannot be reached from here");
+        };
+        if !topics
+            .admin()
+            .describe_cluster(false)
+            .await
+            .is_ok_and(|cluster| cluster.cluster_id.as_ref() == Some(&self.cluster_id))
+        {
             return server("it uses another cluster");
         }
         if !is_declared {
             return Route::Topics;
         }
-        if parse_standard(statement, &NoTypes).is_err() || called_names(statement).iter().any(|name| self.custom_functions.contains(name)) {
+        if parse_standard(statement, &NoTypes).is_err()
+            || called_names(statement)
+                .iter()
+                .any(|name| self.custom_functions.contains(name))
+        {
             return server("it uses a custom type or function");
         }
         match stand_in::declare(topics, &names, &self.descriptions).await {
@@ -81,11 +106,16 @@ impl ServerCatalog {
         let mut warnings = Vec::new();
         let names = sources_in(statement).unwrap_or_default();
         for name in names {
-            let Some(table) = self.description(&name) else { continue };
+            let Some(table) = self.description(&name) else {
+                continue;
+            };
             let topic = text(&table["topic"]);
-            if text(&table["statement"]).starts_with("CREATE SOURCE TABLE") && topics.has_deleted_records(&topic).await {
+            if text(&table["statement"]).starts_with("CREATE SOURCE TABLE")
+                && topics.has_deleted_records(&topic).await
+            {
                 warnings.push(format!(
-                    "the oldest records of {topic} were deleted, so {name} may have more rows on the server; query it with ottla sql URL"
+                    "the oldest records of {topic} were deleted, so {name} may have more rows on \
+                     the server; query it with ottla sql URL"
                 ));
             }
         }
@@ -93,6 +123,8 @@ impl ServerCatalog {
     }
 
     fn description(&self, name: &str) -> Option<&Json<'static>> {
-        self.descriptions.iter().find(|known| text(&known["name"]).eq_ignore_ascii_case(name))
+        self.descriptions
+            .iter()
+            .find(|known| text(&known["name"]).eq_ignore_ascii_case(name))
     }
 }

@@ -10,8 +10,14 @@ use ottla_wire::internal::SharedSort;
 use crate::topics::Topics;
 
 /// The properties of a derived source that DESCRIBE does not show.
-const PROPERTIES_NOT_IN_DESCRIBE: [&str; 6] =
-    ["WRAP_SINGLE_VALUE", "KEY_SCHEMA_ID", "VALUE_SCHEMA_ID", "KEY_SCHEMA_FULL_NAME", "VALUE_SCHEMA_FULL_NAME", "TIMESTAMP_FORMAT"];
+const PROPERTIES_NOT_IN_DESCRIBE: [&str; 6] = [
+    "WRAP_SINGLE_VALUE",
+    "KEY_SCHEMA_ID",
+    "VALUE_SCHEMA_ID",
+    "KEY_SCHEMA_FULL_NAME",
+    "VALUE_SCHEMA_FULL_NAME",
+    "TIMESTAMP_FORMAT",
+];
 
 /// Formats whose inherited delimiter or NULL encoding cannot be recovered from a schema.
 const FORMATS_WITH_OPTIONS: [&str; 2] = ["DELIMITED", "PROTOBUF_NOSR"];
@@ -21,17 +27,33 @@ const TOPIC_SETTINGS: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "
 
 /// Declares the `names` found in the server's `descriptions`. Returns true only if all are certain
 /// to be decoded the same way as on the server.
-pub(crate) async fn declare(topics: &mut Topics, names: &[Name], descriptions: &[Json<'_>]) -> bool {
+pub(crate) async fn declare(
+    topics: &mut Topics,
+    names: &[Name],
+    descriptions: &[Json<'_>],
+) -> bool {
     for description in descriptions {
         let name = text(&description["name"]);
         if !names.iter().any(|named| named.eq_ignore_ascii_case(&name)) {
             continue;
         }
-        let Some(statement) = declaration(description).filter(|_| names.iter().any(|named| **named == name)) else { return false };
-        let Ok(parsed) = topics.engine().parse(&statement) else { return false };
+        let Some(statement) =
+            declaration(description).filter(|_| names.iter().any(|named| **named == name))
+        else {
+            return false;
+        };
+        let Ok(parsed) = topics.engine().parse(&statement) else {
+            return false;
+        };
         // The server's defaults may differ from ours, and ALTER may have added columns.
-        if topics.declare(&parsed, &statement, &Properties::new()).await.is_err()
-            || !topics.engine().source(&name).is_some_and(|own| matches_description(own, description))
+        if topics
+            .declare(&parsed, &statement, &Properties::new())
+            .await
+            .is_err()
+            || !topics
+                .engine()
+                .source(&name)
+                .is_some_and(|own| matches_description(own, description))
         {
             return false;
         }
@@ -40,8 +62,14 @@ pub(crate) async fn declare(topics: &mut Topics, names: &[Name], descriptions: &
 }
 
 fn matches_description(own: &Source, theirs: &Json<'_>) -> bool {
-    let facts = [own.kind.keyword(), &own.topic, own.key_format.format.name(), own.value_format.format.name()];
-    facts == ["type", "topic", "keyFormat", "valueFormat"].map(|member| text(&theirs[member])) && local_columns(own) == columns(theirs)
+    let facts = [
+        own.kind.keyword(),
+        &own.topic,
+        own.key_format.format.name(),
+        own.value_format.format.name(),
+    ];
+    facts == ["type", "topic", "keyFormat", "valueFormat"].map(|member| text(&theirs[member]))
+        && local_columns(own) == columns(theirs)
 }
 
 /// Formats a local source's columns like [`columns`], for comparison.
@@ -53,9 +81,19 @@ fn local_columns(source: &Source) -> Vec<String> {
             Namespace::Headers(_) => " HEADERS",
             Namespace::Value => "",
         };
-        format!("{} {}{role}", quoted(&column.name), own_type_sql(&column.sql_type))
+        format!(
+            "{} {}{role}",
+            quoted(&column.name),
+            own_type_sql(&column.sql_type)
+        )
     };
-    source.schema.key().chain(source.schema.value()).chain(source.schema.headers()).map(column).collect()
+    source
+        .schema
+        .key()
+        .chain(source.schema.value())
+        .chain(source.schema.headers())
+        .map(column)
+        .collect()
 }
 
 /// Formats a type without map key types, which DESCRIBE responses omit.
@@ -65,7 +103,9 @@ fn own_type_sql(sql_type: &SqlType) -> String {
         SqlType::Array(item) => format!("ARRAY<{}>", own_type_sql(item)),
         SqlType::Map(_, value) => format!("MAP<STRING, {}>", own_type_sql(value)),
         SqlType::Struct(fields) => {
-            let fields = fields.iter().map(|field| format!("{} {}", quoted(&field.name), own_type_sql(&field.sql_type)));
+            let fields = fields
+                .iter()
+                .map(|field| format!("{} {}", quoted(&field.name), own_type_sql(&field.sql_type)));
             format!("STRUCT<{}>", fields.collect::<Vec<_>>().join(", "))
         }
         other => other.base_name().to_owned(),
@@ -76,21 +116,43 @@ pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
     let statement = text(&description["statement"]);
     match parse_statement(&statement, &NoTypes).ok()? {
         Statement::CreateSource(mut create) => {
-            create.properties.0.retain(|property| !TOPIC_SETTINGS.contains(&&*property.name));
-            Some(format!("{};", Statement::CreateSource(create).to_string().trim_end_matches(';')))
+            create
+                .properties
+                .0
+                .retain(|property| !TOPIC_SETTINGS.contains(&&*property.name));
+            Some(format!(
+                "{};",
+                Statement::CreateSource(create)
+                    .to_string()
+                    .trim_end_matches(';')
+            ))
         }
         Statement::CreateAsSelect(_) => {
             let [name, kind, topic, key, value] =
-                ["name", "type", "topic", "keyFormat", "valueFormat"].map(|member| text(&description[member]));
+                ["name", "type", "topic", "keyFormat", "valueFormat"]
+                    .map(|member| text(&description[member]));
             let is_undescribed = tokens(&statement)
                 .filter(|token| matches!(token.kind, TokenKind::Word | TokenKind::String))
-                .any(|token| PROPERTIES_NOT_IN_DESCRIBE.iter().any(|property| token.unquoted().eq_ignore_ascii_case(property)));
-            let has_times =
-                !description["windowType"].is_null() || description["timestamp"].as_str().is_some_and(|column| !column.is_empty());
+                .any(|token| {
+                    PROPERTIES_NOT_IN_DESCRIBE
+                        .iter()
+                        .any(|property| token.unquoted().eq_ignore_ascii_case(property))
+                });
+            let has_times = !description["windowType"].is_null()
+                || description["timestamp"]
+                    .as_str()
+                    .is_some_and(|column| !column.is_empty());
             let with = format!("KAFKA_TOPIC='{topic}', KEY_FORMAT='{key}', VALUE_FORMAT='{value}'");
-            let has_options = [&key, &value].iter().any(|format| FORMATS_WITH_OPTIONS.contains(&format.as_str()));
-            (!is_undescribed && !has_times && !has_options)
-                .then(|| format!("CREATE {kind} {} ({}) WITH ({with});", quoted(&name), columns(description).join(", ")))
+            let has_options = [&key, &value]
+                .iter()
+                .any(|format| FORMATS_WITH_OPTIONS.contains(&format.as_str()));
+            (!is_undescribed && !has_times && !has_options).then(|| {
+                format!(
+                    "CREATE {kind} {} ({}) WITH ({with});",
+                    quoted(&name),
+                    columns(description).join(", ")
+                )
+            })
         }
         _ => None,
     }
@@ -107,26 +169,50 @@ fn columns(description: &Json<'_>) -> Vec<String> {
         format!("{}{role}", field_sql(field))
     };
     let mut fields: Vec<&Json<'_>> = items(&description["fields"]).iter().collect();
-    fields.shared_sort_by_key(|field| (field["type"].as_str() != Some("KEY"), field["type"].as_str() == Some("HEADER")));
+    fields.shared_sort_by_key(|field| {
+        (
+            field["type"].as_str() != Some("KEY"),
+            field["type"].as_str() == Some("HEADER"),
+        )
+    });
     fields.into_iter().map(column).collect()
 }
 
 fn field_sql(field: &Json<'_>) -> String {
-    format!("{} {}", quoted(&text(&field["name"])), type_sql(&field["schema"]))
+    format!(
+        "{} {}",
+        quoted(&text(&field["name"])),
+        type_sql(&field["schema"])
+    )
 }
 
 fn type_sql(schema: &Json<'_>) -> String {
     match schema["type"].as_str().unwrap_or_default() {
-        "DECIMAL" => format!("DECIMAL({}, {})", text(&schema["parameters"]["precision"]), text(&schema["parameters"]["scale"])),
+        "DECIMAL" => format!(
+            "DECIMAL({}, {})",
+            text(&schema["parameters"]["precision"]),
+            text(&schema["parameters"]["scale"])
+        ),
         "ARRAY" => format!("ARRAY<{}>", type_sql(&schema["memberSchema"])),
         "MAP" => format!("MAP<STRING, {}>", type_sql(&schema["memberSchema"])),
-        "STRUCT" => format!("STRUCT<{}>", items(&schema["fields"]).iter().map(field_sql).collect::<Vec<_>>().join(", ")),
+        "STRUCT" => format!(
+            "STRUCT<{}>",
+            items(&schema["fields"])
+                .iter()
+                .map(field_sql)
+                .collect::<Vec<_>>()
+                .join(", ")
+        ),
         other => other.to_owned(),
     }
 }
 
 pub(crate) fn items<'a, 'j>(value: &'a Json<'j>) -> &'a [Json<'j>] {
-    if let Json::Array(items) = value { items } else { &[] }
+    if let Json::Array(items) = value {
+        items
+    } else {
+        &[]
+    }
 }
 
 /// Returns a string or number as plain text, and null as an empty string.

@@ -22,26 +22,41 @@ pub(crate) struct StreamInput {
 }
 
 fn as_json(spec: &FormatSpec) -> Option<FormatSpec> {
-    spec.format.uses_registry().then(|| FormatSpec::new(Format::Json).with_wrapping(spec.wrapping))
+    spec.format
+        .uses_registry()
+        .then(|| FormatSpec::new(Format::Json).with_wrapping(spec.wrapping))
 }
 
 impl StreamInput {
     /// Returns the source that the engine is to read instead.
     pub(crate) fn source(source: &Source) -> Source {
-        let [key_format, value_format] =
-            [&source.key_format, &source.value_format].map(|spec| as_json(spec).unwrap_or_else(|| spec.clone()));
-        Source { key_format, value_format, ..source.clone() }
+        let [key_format, value_format] = [&source.key_format, &source.value_format]
+            .map(|spec| as_json(spec).unwrap_or_else(|| spec.clone()));
+        Source {
+            key_format,
+            value_format,
+            ..source.clone()
+        }
     }
 
     /// Returns `None` for a declared source.
-    pub(crate) fn new(layout: &Layout, interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<Option<StreamInput>> {
-        let Some(guesses) = &layout.guesses else { return Ok(None) };
+    pub(crate) fn new(
+        layout: &Layout,
+        interest: &UsedFields,
+        run: &QueryContext<'_>,
+    ) -> anyhow::Result<Option<StreamInput>> {
+        let Some(guesses) = &layout.guesses else {
+            return Ok(None);
+        };
         let (all, key_count) = (&layout.source.schema.columns, guesses[0].columns.len());
-        let columns =
-            Vec::from_iter((0..all.len()).filter(|place| *place < key_count || interest.has_star || interest.names(&all[*place].name)));
-        let [key, value] = guesses
-            .each_ref()
-            .map(|guess| as_json(&guess.spec).map(|spec| Serde::new(&spec, guess.part, &guess.columns, None)).transpose());
+        let columns = Vec::from_iter((0..all.len()).filter(|place| {
+            *place < key_count || interest.has_star || interest.names(&all[*place].name)
+        }));
+        let [key, value] = guesses.each_ref().map(|guess| {
+            as_json(&guess.spec)
+                .map(|spec| Serde::new(&spec, guess.part, &guess.columns, None))
+                .transpose()
+        });
         Ok(Some(StreamInput {
             decoder: Decoder::new(layout, &columns, interest, run)?,
             columns,
@@ -51,15 +66,32 @@ impl StreamInput {
     }
 
     /// Converts a record in place. Returns why it cannot be read, if so.
-    pub(crate) fn convert(&mut self, record: &mut ConsumerRecord) -> anyhow::Result<Option<String>> {
+    pub(crate) fn convert(
+        &mut self,
+        record: &mut ConsumerRecord,
+    ) -> anyhow::Result<Option<String>> {
         let (mut used, mut row) = (Row::new(), vec![Value::Null; self.counts.1]);
-        match self.decoder.read(&Record::from_consumer_record(record), &mut used)? {
-            // The engine reads plain records itself, and accepts any string where times were sampled.
-            DecodeOutcome::Unreadable(message) => return Ok(self.writers.iter().any(Option::is_some).then_some(message)),
-            _ => self.columns.iter().zip(used).for_each(|(place, value)| row[*place] = value),
+        match self
+            .decoder
+            .read(&Record::from_consumer_record(record), &mut used)?
+        {
+            // The engine reads plain records itself, and accepts any string where times were
+            // sampled.
+            DecodeOutcome::Unreadable(message) => {
+                return Ok(self.writers.iter().any(Option::is_some).then_some(message));
+            }
+            _ => self
+                .columns
+                .iter()
+                .zip(used)
+                .for_each(|(place, value)| row[*place] = value),
         }
         let (keys, values) = row.split_at(self.counts.0);
-        for (writer, (bytes, values)) in self.writers.iter().zip([(&mut record.key, keys), (&mut record.value, values)]) {
+        for (writer, (bytes, values)) in self
+            .writers
+            .iter()
+            .zip([(&mut record.key, keys), (&mut record.value, values)])
+        {
             if let Some(writer) = writer.as_ref().filter(|_| bytes.is_some()) {
                 *bytes = writer.to_bytes(&record.topic, values)?.map(Bytes::from);
             }

@@ -47,7 +47,14 @@ impl Table {
             Columns::Guessed(offer) => offer.is_whole,
             Columns::Declared(_) => true,
         };
-        Table { columns, snapshot, is_searched, searched: 0, guesses: 0, futile_guesses: 0 }
+        Table {
+            columns,
+            snapshot,
+            is_searched,
+            searched: 0,
+            guesses: 0,
+            futile_guesses: 0,
+        }
     }
 
     pub(crate) fn source(&self) -> &Arc<Source> {
@@ -58,11 +65,18 @@ impl Table {
     }
 
     pub(crate) fn offer(&self) -> Option<&InferredTopic> {
-        if let Columns::Guessed(offer) = &self.columns { Some(offer) } else { None }
+        if let Columns::Guessed(offer) = &self.columns {
+            Some(offer)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn layout(&self) -> Layout {
-        Layout { source: Arc::clone(self.source()), guesses: self.offer().map(|offer| offer.guesses.clone()) }
+        Layout {
+            source: Arc::clone(self.source()),
+            guesses: self.offer().map(|offer| offer.guesses.clone()),
+        }
     }
 
     /// Returns whether a record outside the sample could change the columns.
@@ -71,30 +85,51 @@ impl Table {
     }
 
     /// Returns the offsets to scan. Timestamps may be out of order, so their upper bound is unused.
-    pub(crate) fn spans_of(&self, scan: &Scan, run: &QueryContext<'_>) -> anyhow::Result<OffsetRanges> {
+    pub(crate) fn spans_of(
+        &self,
+        scan: &Scan,
+        run: &QueryContext<'_>,
+    ) -> anyhow::Result<OffsetRanges> {
         let mut spans = self.snapshot.spans.clone();
         // Scan tables fully: a record outside the bounds may update or delete a row inside.
         if self.source().kind == SourceKind::Table {
             return Ok(spans);
         }
         for span in spans.values_mut() {
-            *span = span.start.max(*scan.offsets.start())..span.end.min(scan.offsets.end().saturating_add(1));
+            *span = span.start.max(*scan.offsets.start())
+                ..span.end.min(scan.offsets.end().saturating_add(1));
         }
         let is_bounded_by_time = self.layout().is_bounded_by_time();
         let is_timeless = is_bounded_by_time && scan.times.is_empty();
         spans.retain(|partition, span| {
-            !is_timeless && span.start < span.end && scan.partitions.as_ref().is_none_or(|wanted| wanted.contains(&partition.partition))
+            !is_timeless
+                && span.start < span.end
+                && scan
+                    .partitions
+                    .as_ref()
+                    .is_none_or(|wanted| wanted.contains(&partition.partition))
         });
         if is_bounded_by_time && *scan.times.start() > 0 && !spans.is_empty() {
-            run.worker.wait(run.cluster().skip_to_time(&mut spans, *scan.times.start()))?;
+            run.worker
+                .wait(run.cluster().skip_to_time(&mut spans, *scan.times.start()))?;
         }
         Ok(spans)
     }
 
     /// Adds a record's key and/or value to the sample. Returns whether the schema changed.
-    pub(crate) fn widen(&mut self, parts: [bool; 2], record: &Record<'_>, run: &QueryContext<'_>) -> bool {
-        let Columns::Guessed(offer) = &mut self.columns else { return false };
-        if self.guesses >= MAX_SCHEMA_REVISIONS || self.futile_guesses >= MAX_FUTILE_GUESSES || !add_to_sample(offer, parts, record) {
+    pub(crate) fn widen(
+        &mut self,
+        parts: [bool; 2],
+        record: &Record<'_>,
+        run: &QueryContext<'_>,
+    ) -> bool {
+        let Columns::Guessed(offer) = &mut self.columns else {
+            return false;
+        };
+        if self.guesses >= MAX_SCHEMA_REVISIONS
+            || self.futile_guesses >= MAX_FUTILE_GUESSES
+            || !add_to_sample(offer, parts, record)
+        {
             return false;
         }
         let has_changed = offer.reinfer_schema(run).unwrap_or(false);
@@ -110,7 +145,9 @@ impl Table {
         decoder: &mut Decoder,
         run: &QueryContext<'_>,
     ) -> anyhow::Result<bool> {
-        let Columns::Guessed(offer) = &mut self.columns else { return Ok(false) };
+        let Columns::Guessed(offer) = &mut self.columns else {
+            return Ok(false);
+        };
         let mut row = Vec::new();
         for record in records {
             decoder.read(&record, &mut row)?;
@@ -120,13 +157,23 @@ impl Table {
     }
 
     /// Reads the topic until a referenced column changes. Returns whether one did.
-    pub(crate) fn search(&mut self, interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<bool> {
+    pub(crate) fn search(
+        &mut self,
+        interest: &UsedFields,
+        run: &QueryContext<'_>,
+    ) -> anyhow::Result<bool> {
         if self.is_searched {
             return Ok(false);
         }
         let mut reading = run.read(&self.snapshot.spans, false)?;
         // Searches restart from the beginning, so each must read much further than the last.
-        let has_changed = self.sample_more(&mut reading, &[], interest, SamplingStop::Change(self.searched.saturating_mul(4)), run)?;
+        let has_changed = self.sample_more(
+            &mut reading,
+            &[],
+            interest,
+            SamplingStop::Change(self.searched.saturating_mul(4)),
+            run,
+        )?;
         (self.searched, self.is_searched) = (reading.count, reading.has_ended());
         Ok(has_changed)
     }
@@ -146,17 +193,29 @@ impl Table {
                 Some(current) => current,
                 None => {
                     let is_wanted = |column: &TableColumn| {
-                        interest.has_star || interest.names(&column.name) || scanned.iter().any(|own| own.name == column.name)
+                        interest.has_star
+                            || interest.names(&column.name)
+                            || scanned.iter().any(|own| own.name == column.name)
                     };
                     let layout = self.layout();
                     let mut columns = layout.to_engine_table().columns;
                     columns.truncate(layout.source.schema.columns.len());
-                    Decoder::new(&layout, &Vec::from_iter((0..columns.len()).filter(|place| is_wanted(&columns[*place]))), interest, run)?
+                    Decoder::new(
+                        &layout,
+                        &Vec::from_iter(
+                            (0..columns.len()).filter(|place| is_wanted(&columns[*place])),
+                        ),
+                        interest,
+                        run,
+                    )?
                 }
             };
-            let Columns::Guessed(offer) = &mut self.columns else { return Ok(false) };
+            let Columns::Guessed(offer) = &mut self.columns else {
+                return Ok(false);
+            };
             // If values look unwrapped, sample every record: the majority may still be objects.
-            let takes_all = !offer.guesses[1].is_json_object() && !offer.source.value_format.format.uses_registry();
+            let takes_all = !offer.guesses[1].is_json_object()
+                && !offer.source.value_format.format.uses_registry();
             while reading.advance() {
                 let record = reading.current();
                 current.read(&record, &mut row)?;
@@ -180,7 +239,11 @@ impl Table {
 
 /// Adds the aliases that a rejected query names. Returns whether there are any. A valid query gets
 /// none, so they cannot change its meaning.
-pub(crate) fn add_aliases(tables: &mut [Table], interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<bool> {
+pub(crate) fn add_aliases(
+    tables: &mut [Table],
+    interest: &UsedFields,
+    run: &QueryContext<'_>,
+) -> anyhow::Result<bool> {
     let mut has_any = false;
     for table in tables {
         if let Columns::Guessed(offer) = &mut table.columns

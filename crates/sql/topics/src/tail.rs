@@ -13,7 +13,8 @@ use crate::reading::MergeReader;
 use crate::run::QueryContext;
 use crate::table::Table;
 
-pub(crate) const NOT_STREAMING: &str = "This query needs the end of its input, for example to sort or for a subquery. Remove EMIT CHANGES.";
+pub(crate) const NOT_STREAMING: &str = "This query needs the end of its input, for example to sort \
+                                        or for a subquery. Remove EMIT CHANGES.";
 
 pub(crate) struct Tail<'a> {
     run: &'a QueryContext<'a>,
@@ -29,8 +30,15 @@ pub(crate) struct Tail<'a> {
 }
 
 impl<'a> Tail<'a> {
-    pub(crate) fn new(run: &'a QueryContext<'a>, query: &'a Query, planned: &PlannedQuery, has_limit: bool) -> Tail<'a> {
-        let limits = tokens(&run.request.text).filter(|token| token.is("LIMIT") || token.is("FETCH") || token.is("OFFSET")).count();
+    pub(crate) fn new(
+        run: &'a QueryContext<'a>,
+        query: &'a Query,
+        planned: &PlannedQuery,
+        has_limit: bool,
+    ) -> Tail<'a> {
+        let limits = tokens(&run.request.text)
+            .filter(|token| token.is("LIMIT") || token.is("FETCH") || token.is("OFFSET"))
+            .count();
         Tail {
             run,
             query,
@@ -42,11 +50,19 @@ impl<'a> Tail<'a> {
     }
 
     /// Waits briefly for new records. Call it whenever `reading` has none left.
-    pub(crate) fn poll(&mut self, reading: &mut MergeReader<'_>, table: &Table) -> anyhow::Result<()> {
+    pub(crate) fn poll(
+        &mut self,
+        reading: &mut MergeReader<'_>,
+        table: &Table,
+    ) -> anyhow::Result<()> {
         let known = self.partitions.as_ref().map(OffsetRanges::len);
-        let partitions = self.partitions.get_or_insert_with(|| table.snapshot.spans.clone());
+        let partitions = self
+            .partitions
+            .get_or_insert_with(|| table.snapshot.spans.clone());
         if known.is_some() && self.checked.elapsed() > PARTITION_CHECK_INTERVAL {
-            self.run.worker.wait(self.run.cluster().assign_new_partitions(partitions))?;
+            self.run
+                .worker
+                .wait(self.run.cluster().assign_new_partitions(partitions))?;
             self.checked = Instant::now();
         }
         if known != Some(partitions.len()) {
@@ -57,15 +73,33 @@ impl<'a> Tail<'a> {
 
     /// Lets the next attempt start at the current record, for which `table` was widened. Returns
     /// false if the query cannot continue with those columns.
-    pub(crate) fn prepare_resume(&self, reading: &MergeReader<'_>, earlier: &Layout, table: &mut Table) -> bool {
+    pub(crate) fn prepare_resume(
+        &self,
+        reading: &MergeReader<'_>,
+        earlier: &Layout,
+        table: &mut Table,
+    ) -> bool {
         // One bad value must not turn a column of numbers into text, and so fail every comparison.
         let (names, columns) = (self.query.names(), &table.source().schema.columns);
-        let mut used = earlier.source.schema.columns.iter().filter(|old| names.iter().any(|name| name.eq_ignore_ascii_case(&old.name)));
-        if used.any(|old| columns.iter().any(|new| new.name == old.name && becomes_text(&old.sql_type, &new.sql_type))) {
+        let mut used = earlier.source.schema.columns.iter().filter(|old| {
+            names
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(&old.name))
+        });
+        if used.any(|old| {
+            columns
+                .iter()
+                .any(|new| new.name == old.name && becomes_text(&old.sql_type, &new.sql_type))
+        }) {
             return false;
         }
-        let planned = plan(self.query, &[table.layout().to_engine_table()], &self.run.settings.functions);
-        let can_resume = !self.counts_rows && planned.is_ok_and(|planned| column_names(&planned) == self.columns);
+        let planned = plan(
+            self.query,
+            &[table.layout().to_engine_table()],
+            &self.run.settings.functions,
+        );
+        let can_resume = !self.counts_rows
+            && planned.is_ok_and(|planned| column_names(&planned) == self.columns);
         if can_resume {
             for (partition, start) in reading.next_offsets() {
                 let span = table.snapshot.spans.entry(partition).or_insert(0..0);
@@ -77,15 +111,22 @@ impl<'a> Tail<'a> {
 }
 
 fn column_names(planned: &PlannedQuery) -> Vec<Name> {
-    planned.schema.columns.iter().map(|column| column.name.clone()).collect()
+    planned
+        .schema
+        .columns
+        .iter()
+        .map(|column| column.name.clone())
+        .collect()
 }
 
 fn becomes_text(old: &SqlType, new: &SqlType) -> bool {
     match (old, new) {
-        (SqlType::Array(old), SqlType::Array(new)) | (SqlType::Map(_, old), SqlType::Map(_, new)) => becomes_text(old, new),
-        (SqlType::Struct(old), SqlType::Struct(new)) => {
-            old.iter().any(|old| new.iter().any(|new| new.name == old.name && becomes_text(&old.sql_type, &new.sql_type)))
-        }
+        (SqlType::Array(old), SqlType::Array(new))
+        | (SqlType::Map(_, old), SqlType::Map(_, new)) => becomes_text(old, new),
+        (SqlType::Struct(old), SqlType::Struct(new)) => old.iter().any(|old| {
+            new.iter()
+                .any(|new| new.name == old.name && becomes_text(&old.sql_type, &new.sql_type))
+        }),
         _ => old != new && *new == SqlType::String,
     }
 }

@@ -22,7 +22,10 @@ use crate::statement::{split_explain, uses_standard_engine, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
 
 /// Consumer properties that a session cannot override.
-pub const FIXED_CONFIG: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
+pub const FIXED_CONFIG: [(&str, &str); 2] = [
+    ("isolation.level", "read_committed"),
+    ("auto.offset.reset", "earliest"),
+];
 
 /// Completes the config of the consumer for [`Topics::new`].
 pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, ConfigError> {
@@ -32,7 +35,11 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
         // A long poll at the end of a partition would delay the next scan.
         ("fetch.max.wait.ms", "50"),
     ];
-    let config = own.into_iter().chain(FIXED_CONFIG).fold(builder, |builder, (key, value)| builder.flag(key, value)).build()?;
+    let config = own
+        .into_iter()
+        .chain(FIXED_CONFIG)
+        .fold(builder, |builder, (key, value)| builder.flag(key, value))
+        .build()?;
     // Keep fetches small: a paused partition pins its whole response, and samples are small.
     config.or_default("max.partition.fetch.bytes", "262144")
 }
@@ -51,7 +58,12 @@ pub struct Description {
 
 impl Topics {
     /// `max_bytes` is the approximate memory limit for a query's grouping, joins and sorts.
-    pub fn new(admin: Admin, consumer: Consumer, registry: Option<Arc<dyn SchemaRegistry>>, max_bytes: usize) -> SqlResult<Topics> {
+    pub fn new(
+        admin: Admin,
+        consumer: Consumer,
+        registry: Option<Arc<dyn SchemaRegistry>>,
+        max_bytes: usize,
+    ) -> SqlResult<Topics> {
         Topics::with_confinement(admin, consumer, registry, max_bytes, Confinement::default())
     }
 
@@ -62,8 +74,23 @@ impl Topics {
         max_bytes: usize,
         confinement: Confinement,
     ) -> SqlResult<Topics> {
-        let (engine, cluster) = (Engine::new(&Properties::new(), registry.clone())?, Cluster { admin, consumer, confinement });
-        Ok(Topics { shared: Arc::new(SessionClients { cluster, registry, max_bytes, query_lock: Arc::default() }), engine })
+        let (engine, cluster) = (
+            Engine::new(&Properties::new(), registry.clone())?,
+            Cluster {
+                admin,
+                consumer,
+                confinement,
+            },
+        );
+        Ok(Topics {
+            shared: Arc::new(SessionClients {
+                cluster,
+                registry,
+                max_bytes,
+                query_lock: Arc::default(),
+            }),
+            engine,
+        })
     }
 
     /// Waits until the thread of a cancelled query has ended, and closes the consumer.
@@ -78,7 +105,11 @@ impl Topics {
     }
 
     pub(crate) async fn has_deleted_records(&self, topic: &str) -> bool {
-        self.shared.cluster.snapshot(topic).await.is_ok_and(|snapshot| snapshot.spans.values().any(|span| span.start > 0))
+        self.shared
+            .cluster
+            .snapshot(topic)
+            .await
+            .is_ok_and(|snapshot| snapshot.spans.values().any(|span| span.start > 0))
     }
 
     /// The engine that holds the declared sources and types.
@@ -97,24 +128,47 @@ impl Topics {
     }
 
     /// Executes CREATE or DROP locally, without creating topics or registering schemas.
-    pub async fn declare(&mut self, statement: &Statement, text: &str, properties: &Properties) -> anyhow::Result<()> {
+    pub async fn declare(
+        &mut self,
+        statement: &Statement,
+        text: &str,
+        properties: &Properties,
+    ) -> anyhow::Result<()> {
         let (names, topics) = (self.names().await?, MemoryTopics::default());
         names.iter().for_each(|name| topics.insert(name, 1, 1));
         if let Statement::CreateSource(create) = statement
-            && let Some(Value::String(name)) = create.properties.get("KAFKA_TOPIC").map(|topic| &topic.value)
+            && let Some(Value::String(name)) = create
+                .properties
+                .get("KAFKA_TOPIC")
+                .map(|topic| &topic.value)
             && let Some(name) = names.iter().find(|known| known.as_str() == &**name)
         {
             // PARTITIONS and REPLICAS are compared with the real topic.
-            for topic in self.admin().describe_topics(std::slice::from_ref(name)).await.into_values() {
+            for topic in self
+                .admin()
+                .describe_topics(std::slice::from_ref(name))
+                .await
+                .into_values()
+            {
                 let topic = topic?;
                 let replicas = replication_factor(self.admin(), &topic).await;
-                topics.insert(name, topic.partitions.len().try_into()?, replicas.try_into()?);
+                topics.insert(
+                    name,
+                    topic.partitions.len().try_into()?,
+                    replicas.try_into()?,
+                );
             }
         }
         let mut engine = self.engine.clone();
         engine.apply(&engine.plan(statement, text, properties, &topics)?.command)?;
-        if let Some(source) = engine.sources().find(|source| !names.contains(&source.topic) && self.engine.source(&source.name).is_none()) {
-            return Err(SqlError::new(format!("There is no topic {}, and without a server none is created.", source.topic)).into());
+        if let Some(source) = engine.sources().find(|source| {
+            !names.contains(&source.topic) && self.engine.source(&source.name).is_none()
+        }) {
+            return Err(SqlError::new(format!(
+                "There is no topic {}, and without a server none is created.",
+                source.topic
+            ))
+            .into());
         }
         self.engine = engine;
         Ok(())
@@ -123,12 +177,18 @@ impl Topics {
     /// Describes a declared source, or else a topic. `text` is what the name's span refers to.
     pub async fn describe(&self, name: &Identifier, text: &str) -> anyhow::Result<Description> {
         if let Some(source) = self.engine.source(&name.name) {
-            return Ok(Description { source: Arc::clone(source), hint: None });
+            return Ok(Description {
+                source: Arc::clone(source),
+                hint: None,
+            });
         }
         let (name, text) = (name.clone(), text.to_owned());
         let describe = move |run: &QueryContext<'_>| {
             let table = resolve_tables(run, &[name], &text)?.remove(0);
-            Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(InferredTopic::hint) })
+            Ok(Description {
+                source: Arc::clone(table.source()),
+                hint: table.offer().and_then(InferredTopic::hint),
+            })
         };
         self.run(Request::default(), describe, &mut NullSink).await
     }
@@ -138,7 +198,11 @@ impl Topics {
     pub async fn answer(&self, request: Request, sink: &mut impl Sink) -> anyhow::Result<bool> {
         let query = |run: &QueryContext<'_>| {
             let (explains, text) = split_explain(&run.request.text);
-            match uses_standard_engine(&text, |name| run.engine.source(name).is_some_and(|source| source.kind == SourceKind::Table)) {
+            match uses_standard_engine(&text, |name| {
+                run.engine
+                    .source(name)
+                    .is_some_and(|source| source.kind == SourceKind::Table)
+            }) {
                 true => run_ad_hoc_query(run, &text, explains),
                 false => follow(run, &with_quoted_topics(&text), explains),
             }
@@ -157,13 +221,26 @@ impl Topics {
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
         let job = move |worker: &Worker| {
             let (properties, row_limit) = (&request.properties, request.row_limit);
-            let outcome =
-                work(&QueryContext { shared: &shared, worker, engine: &engine, properties, request: &request, settings, row_limit });
+            let outcome = work(&QueryContext {
+                shared: &shared,
+                worker,
+                engine: &engine,
+                properties,
+                request: &request,
+                settings,
+                row_limit,
+            });
             shared.cluster.rest();
             drop(query_lock);
             outcome
         };
-        worker::run(Box::new(job), self.shared.cluster.confinement.max_written_bytes, sink).await.map_err(|mut error| {
+        worker::run(
+            Box::new(job),
+            self.shared.cluster.confinement.max_written_bytes,
+            sink,
+        )
+        .await
+        .map_err(|mut error| {
             if let Some(refusal) = error.downcast_mut::<SqlError>() {
                 refusal.message = without_links(&refusal.message);
             }
@@ -174,8 +251,17 @@ impl Topics {
 
 /// A compile-time check that these futures are `Send`, which servers require.
 #[expect(dead_code, reason = "the compiler checks it")]
-fn futures_are_send<'a>(topics: &'a Topics, request: Request, name: &'a Identifier, sink: &'a mut NullSink) -> impl Send + 'a {
-    (topics.answer(request, sink), topics.describe(name, ""), topics.names())
+fn futures_are_send<'a>(
+    topics: &'a Topics,
+    request: Request,
+    name: &'a Identifier,
+    sink: &'a mut NullSink,
+) -> impl Send + 'a {
+    (
+        topics.answer(request, sink),
+        topics.describe(name, ""),
+        topics.names(),
+    )
 }
 
 pub(crate) struct NullSink;

@@ -93,7 +93,10 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Blocks until the work is done or the query is cancelled.
-    pub(crate) fn wait<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    pub(crate) fn wait<T>(
+        &self,
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
         let mut work = pin!(work);
         self.runtime.block_on(poll_fn(|context| {
             let mut waker = self.shared.waker.lock();
@@ -132,18 +135,30 @@ impl Drop for CancelGuard {
 
 pub(crate) type Job<T> = Box<dyn FnOnce(&Worker) -> anyhow::Result<T> + Send>;
 
-pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Option<u64>, sink: &mut impl Sink) -> anyhow::Result<T> {
+pub(crate) async fn run<T: Send + 'static>(
+    job: Job<T>,
+    max_written_bytes: Option<u64>,
+    sink: &mut impl Sink,
+) -> anyhow::Result<T> {
     let ((events, mut received), (finished, outcome)) = (mpsc::channel(2), oneshot::channel());
     let cancel_guard = CancelGuard(Arc::default());
-    let worker = Worker { runtime: Handle::current(), shared: Arc::clone(&cancel_guard.0), events };
-    let thread = std::thread::Builder::new().name("sql-query".to_owned()).stack_size(STACK_BYTES);
+    let worker = Worker {
+        runtime: Handle::current(),
+        shared: Arc::clone(&cancel_guard.0),
+        events,
+    };
+    let thread = std::thread::Builder::new()
+        .name("sql-query".to_owned())
+        .stack_size(STACK_BYTES);
     let work = move || {
         if let Some(writes) = max_written_bytes.and_then(|_| Writes::for_current_thread()) {
             worker.shared.writes.get_or_init(|| writes);
         }
         drop(finished.send(job(&worker)));
     };
-    thread.spawn(work).context("cannot start a thread for the query")?;
+    thread
+        .spawn(work)
+        .context("cannot start a thread for the query")?;
     let mut ticks = interval_at(Instant::now() + PROGRESS_DELAY, PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -170,7 +185,10 @@ pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Optio
 fn deliver(event: Event, sink: &mut dyn Sink) -> anyhow::Result<()> {
     match event {
         Event::Begin(schema) => sink.begin(&schema),
-        Event::Rows(rows) => rows.iter().try_for_each(|row| sink.row(&row.columns, row.tombstone)).and_then(|()| sink.flush()),
+        Event::Rows(rows) => rows
+            .iter()
+            .try_for_each(|row| sink.row(&row.columns, row.tombstone))
+            .and_then(|()| sink.flush()),
         Event::End => sink.end(),
         Event::Warning(text) => sink.warn(&text),
         Event::Notice(text) => sink.notice(&text),

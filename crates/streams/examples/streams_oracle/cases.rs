@@ -69,49 +69,102 @@ pub(crate) fn generate(seed: u64) -> Case {
     let mut random = Random::new(seed);
     let operators = loop {
         let operators = draw_operators(&mut random, seed.is_multiple_of(SEEDS_FOR_ONE_VERSIONED));
-        let Ok(description) = Topology::describe("app", |app| operators::build(app, &operators)) else { continue };
+        let Ok(description) = Topology::describe("app", |app| operators::build(app, &operators))
+        else {
+            continue;
+        };
         // Avoid Java quirks: wrong joins of a table with itself, and a driver-wide stream time.
-        let has_copies = description.stores().iter().any(|store| store.ends_with("-left-store"));
+        let has_copies = description
+            .stores()
+            .iter()
+            .any(|store| store.ends_with("-left-store"));
         // Java fires simultaneous timers in an undefined order.
-        let timers = operators.iter().filter(|operator| operator.name == "process" && operator.flag).count();
-        if !has_copies && timers <= usize::from(!description.to_string().contains("Sub-topology: 1")) {
+        let timers = operators
+            .iter()
+            .filter(|operator| operator.name == "process" && operator.flag)
+            .count();
+        if !has_copies
+            && timers <= usize::from(!description.to_string().contains("Sub-topology: 1"))
+        {
             break operators;
         }
     };
-    let sources: Vec<_> = (0..operators.len()).filter(|at| operators[*at].inputs.is_empty()).collect();
+    let sources: Vec<_> = (0..operators.len())
+        .filter(|at| operators[*at].inputs.is_empty())
+        .collect();
     // Java throws when a left join looks up a null key in a versioned table.
-    let needs_keys = operators.iter().any(|operator| operator.name == "versioned")
-        && operators.iter().any(|operator| operator.name == "join_table" && operator.variant != 0);
+    let needs_keys = operators
+        .iter()
+        .any(|operator| operator.name == "versioned")
+        && operators
+            .iter()
+            .any(|operator| operator.name == "join_table" && operator.variant != 0);
     let mut time = 0;
     let mut record = || {
         time += [0, 0, 1, 1, 2, 3, 5 - time % 5, 10 - time % 10, 1, 25][random.below(10) as usize];
-        let timestamp = if random.one_in(4) { (time - random.below(20) as i64).max(0) } else { time };
-        let key = (!random.one_in(12) || needs_keys).then(|| operators::KEYS[random.below(3) as usize].to_owned());
-        let value = (!random.one_in(7))
-            .then(|| random.below(50).to_string().repeat(if random.one_in(10) { 1 + random.below(40) as usize } else { 1 }));
-        (sources[random.below(sources.len() as u64) as usize], key, value, timestamp, random.one_in(4))
+        let timestamp = if random.one_in(4) {
+            (time - random.below(20) as i64).max(0)
+        } else {
+            time
+        };
+        let key = (!random.one_in(12) || needs_keys)
+            .then(|| operators::KEYS[random.below(3) as usize].to_owned());
+        let value = (!random.one_in(7)).then(|| {
+            random.below(50).to_string().repeat(if random.one_in(10) {
+                1 + random.below(40) as usize
+            } else {
+                1
+            })
+        });
+        (
+            sources[random.below(sources.len() as u64) as usize],
+            key,
+            value,
+            timestamp,
+            random.one_in(4),
+        )
     };
     let records = (0..50).map(|_| record()).collect();
-    Case { seed, operators, records, written: Vec::new() }
+    Case {
+        seed,
+        operators,
+        records,
+        written: Vec::new(),
+    }
 }
 
 fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
     let mut drawn: Vec<(Operator, OutputKind)> = Vec::new();
     let draw = |random: &mut Random, name: &str, inputs| {
-        let [size, step, grace] = [1 + random.below(12), random.below(12), random.below(3) * random.below(6)];
-        Operator { name: name.to_owned(), inputs, variant: random.below(3), flag: random.one_in(2), size, step, grace }
+        let [size, step, grace] = [
+            1 + random.below(12),
+            random.below(12),
+            random.below(3) * random.below(6),
+        ];
+        Operator {
+            name: name.to_owned(),
+            inputs,
+            variant: random.below(3),
+            flag: random.one_in(2),
+            size,
+            step,
+            grace,
+        }
     };
     for _ in 0..1 + random.below(6) {
         let has_windows = drawn.iter().any(|(_, kind)| *kind == Windows);
         let choices: Vec<_> = OPERATORS
             .iter()
-            .filter(|(_, needs, _)| (has_windows || needs[0] != Windows) && (!versioned || needs.contains(&Table)))
+            .filter(|(_, needs, _)| {
+                (has_windows || needs[0] != Windows) && (!versioned || needs.contains(&Table))
+            })
             .collect();
         let (name, needs, gives) = *choices[random.below(choices.len() as u64) as usize];
         let mut inputs = Vec::new();
         for need in needs {
-            let fitting: Vec<_> =
-                (0..drawn.len()).filter(|at| drawn[*at].1 == *need && (!inputs.contains(at) || random.one_in(4))).collect();
+            let fitting: Vec<_> = (0..drawn.len())
+                .filter(|at| drawn[*at].1 == *need && (!inputs.contains(at) || random.one_in(4)))
+                .collect();
             if fitting.is_empty() || *need != Windows && random.one_in(6) {
                 let source = match need {
                     Table if versioned && !random.one_in(4) => "versioned",
@@ -122,7 +175,13 @@ fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
                 inputs.push(drawn.len());
                 drawn.push((draw(random, source, Vec::new()), *need));
             } else {
-                inputs.push(fitting[if random.one_in(2) { fitting.len() - 1 } else { random.below(fitting.len() as u64) as usize }]);
+                inputs.push(
+                    fitting[if random.one_in(2) {
+                        fitting.len() - 1
+                    } else {
+                        random.below(fitting.len() as u64) as usize
+                    }],
+                );
             }
         }
         let mut operator = draw(random, name, inputs);

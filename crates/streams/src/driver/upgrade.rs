@@ -12,14 +12,21 @@ impl TestDriver {
     pub fn upgrade(&mut self, topology: impl FnOnce(&Topology)) -> Result<(), StreamsError> {
         self.commit()?;
         let plan = Topology::build(&self.plan.description.application_id, topology)?;
-        let places: Vec<_> = self.queues.iter().map(|queue| self.queue_partition(queue)).collect();
+        let places: Vec<_> = self
+            .queues
+            .iter()
+            .map(|queue| self.queue_partition(queue))
+            .collect();
         let mut old: HashMap<_, _> = places.into_iter().zip(self.queues.drain(..)).collect();
         self.plan = plan;
         self.slots.clear();
         self.topics.values_mut().for_each(|log| log.queues = None);
         self.run_recording_error(|driver| {
             for at in 0..driver.queues.len() {
-                if let Some(Queue { records, committed, .. }) = old.remove(&driver.queue_partition(&driver.queues[at])) {
+                if let Some(Queue {
+                    records, committed, ..
+                }) = old.remove(&driver.queue_partition(&driver.queues[at]))
+                {
                     (driver.queues[at].records, driver.queues[at].committed) = (records, committed);
                 }
             }
@@ -29,6 +36,13 @@ impl TestDriver {
 
     fn queue_partition(&self, queue: &Queue) -> (String, i32) {
         let slot = &self.slots[queue.task];
-        (slot.task.sources().nth(queue.input).map(|(_, topic)| topic.to_owned()).unwrap_or_default(), slot.partition)
+        (
+            slot.task
+                .sources()
+                .nth(queue.input)
+                .map(|(_, topic)| topic.to_owned())
+                .unwrap_or_default(),
+            slot.partition,
+        )
     }
 }

@@ -14,7 +14,9 @@ use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
 use crate::format::Format;
-use crate::layout::{FieldReader, malformed, prefix_range, prepend_timestamp, put_sized, split_timestamp};
+use crate::layout::{
+    FieldReader, malformed, prefix_range, prepend_timestamp, put_sized, split_timestamp,
+};
 use crate::stores;
 use crate::topic::Store;
 
@@ -38,8 +40,17 @@ struct Subscription<'a> {
 
 impl<'a> Subscription<'a> {
     fn bytes(&self, partition: i32) -> Vec<u8> {
-        let head = [if self.hash.is_some() { 1 } else { 1 | NO_HASH }, self.instruction];
-        [&head, self.hash.as_slice().as_flattened(), self.key, &partition.to_be_bytes()].concat()
+        let head = [
+            if self.hash.is_some() { 1 } else { 1 | NO_HASH },
+            self.instruction,
+        ];
+        [
+            &head,
+            self.hash.as_slice().as_flattened(),
+            self.key,
+            &partition.to_be_bytes(),
+        ]
+        .concat()
     }
 
     fn parse(bytes: &'a [u8]) -> Flow<Subscription<'a>> {
@@ -48,15 +59,28 @@ impl<'a> Subscription<'a> {
         if version & !NO_HASH > 1 || instruction > PROPAGATE_IF_FOUND {
             return Err(malformed().into());
         }
-        let hash = (version & NO_HASH == 0).then(|| fields.array()).transpose()?;
-        let partition = (version & 1 == 1).then(|| fields.last().map(i32::from_be_bytes)).transpose()?;
-        Ok(Subscription { instruction, hash, key: fields.0, partition })
+        let hash = (version & NO_HASH == 0)
+            .then(|| fields.array())
+            .transpose()?;
+        let partition = (version & 1 == 1)
+            .then(|| fields.last().map(i32::from_be_bytes))
+            .transpose()?;
+        Ok(Subscription {
+            instruction,
+            hash,
+            key: fields.0,
+            partition,
+        })
     }
 
     /// Sends Java's `SubscriptionResponseWrapper`.
     fn answer(&self, cx: &mut Cx, answers: &Sink, row: Option<&[u8]>) {
-        let bytes =
-            [&[if self.hash.is_some() { 0 } else { NO_HASH }], self.hash.as_slice().as_flattened(), row.unwrap_or_default()].concat();
+        let bytes = [
+            &[if self.hash.is_some() { 0 } else { NO_HASH }],
+            self.hash.as_slice().as_flattened(),
+            row.unwrap_or_default(),
+        ]
+        .concat();
         answers.send_bytes(cx, self.partition, Some(self.key), Some(&bytes));
     }
 }
@@ -84,17 +108,43 @@ struct Join<K, V, F, W, R> {
 
 impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
     fn hash(&self, value: Option<&V>) -> Flow<Hash> {
-        Ok(value.map_or(Ok(None), |value| self.left_value.encode(&self.hash_topic, value))?.map(|bytes| murmur3(&bytes)))
+        Ok(value
+            .map_or(Ok(None), |value| {
+                self.left_value.encode(&self.hash_topic, value)
+            })?
+            .map(|bytes| murmur3(&bytes)))
     }
 
     fn target(&self, value: Option<&V>) -> Flow<Option<Vec<u8>>> {
-        value.and_then(&self.foreign_key).and_then(non_null).map_or(Ok(None), |key| self.right_key.encode(&self.subscriptions.topic, &key))
+        value
+            .and_then(&self.foreign_key)
+            .and_then(non_null)
+            .map_or(Ok(None), |key| {
+                self.right_key.encode(&self.subscriptions.topic, &key)
+            })
     }
 
-    fn subscribe(&self, cx: &mut Cx, key: &K, hash: Hash, target: Option<&[u8]>, instruction: u8) -> Flow {
-        let Some(key) = self.left_key.encode(&self.answers.topic, key)? else { return cx.drop_null() };
-        let bytes = Subscription { instruction, hash, key: &key, partition: None }.bytes(cx.partition);
-        self.subscriptions.sink.send_bytes(cx, None, target, Some(&bytes));
+    fn subscribe(
+        &self,
+        cx: &mut Cx,
+        key: &K,
+        hash: Hash,
+        target: Option<&[u8]>,
+        instruction: u8,
+    ) -> Flow {
+        let Some(key) = self.left_key.encode(&self.answers.topic, key)? else {
+            return cx.drop_null();
+        };
+        let bytes = Subscription {
+            instruction,
+            hash,
+            key: &key,
+            partition: None,
+        }
+        .bytes(cx.partition);
+        self.subscriptions
+            .sink
+            .send_bytes(cx, None, target, Some(&bytes));
         Ok(())
     }
 
@@ -103,16 +153,33 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         if !change.latest || change.new.is_none() && change.old.is_none() {
             return Ok(());
         }
-        let (old, new, hash) = (self.target(change.old.as_ref())?, self.target(change.new.as_ref())?, self.hash(change.new.as_ref())?);
-        let mut send = |target: &Option<Vec<u8>>, instruction| self.subscribe(cx, key, hash, target.as_deref(), instruction);
+        let (old, new, hash) = (
+            self.target(change.old.as_ref())?,
+            self.target(change.new.as_ref())?,
+            self.hash(change.new.as_ref())?,
+        );
+        let mut send = |target: &Option<Vec<u8>>, instruction| {
+            self.subscribe(cx, key, hash, target.as_deref(), instruction)
+        };
         let moved = old.is_some() && old != new;
         if !self.is_left && new.is_none() {
-            return if moved { send(&old, DELETE_AND_PROPAGATE) } else { Ok(()) };
+            return if moved {
+                send(&old, DELETE_AND_PROPAGATE)
+            } else {
+                Ok(())
+            };
         }
         if moved {
             send(&old, DELETE_NO_PROPAGATE)?;
         }
-        send(&new, if self.is_left || moved { PROPAGATE_ALWAYS } else { PROPAGATE_IF_FOUND })
+        send(
+            &new,
+            if self.is_left || moved {
+                PROPAGATE_ALWAYS
+            } else {
+                PROPAGATE_IF_FOUND
+            },
+        )
     }
 
     fn subscribed(&self, cx: &mut Cx, target: Option<&[u8]>, bytes: Option<&[u8]>) -> Flow {
@@ -127,9 +194,14 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 self.store,
                 &key,
                 was,
-                (subscription.instruction >= PROPAGATE_ALWAYS).then(|| prepend_timestamp(cx.record.timestamp, bytes)),
+                (subscription.instruction >= PROPAGATE_ALWAYS)
+                    .then(|| prepend_timestamp(cx.record.timestamp, bytes)),
             )?;
-            if let Some(key) = self.right_key.decode(&self.subscriptions.topic, Some(target)).map_err(deserialize_error)? {
+            if let Some(key) = self
+                .right_key
+                .decode(&self.subscriptions.topic, Some(target))
+                .map_err(deserialize_error)?
+            {
                 row = (self.right_rows)(cx, &key, LATEST)?;
             }
         }
@@ -140,16 +212,26 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             DELETE_AND_PROPAGATE => None,
             _ => self.right_bytes(row.as_ref())?,
         };
-        cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| subscription.answer(cx, &self.answers.sink, row.as_deref()));
+        cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| {
+            subscription.answer(cx, &self.answers.sink, row.as_deref())
+        });
         Ok(())
     }
 
     fn right_bytes(&self, row: Option<&W>) -> Flow<Option<Vec<u8>>> {
-        row.map_or(Ok(None), |row| self.right_value.encode(&self.answers.topic, row))
+        row.map_or(Ok(None), |row| {
+            self.right_value.encode(&self.answers.topic, row)
+        })
     }
 
     fn right_changed(&self, cx: &mut Cx, key: &F, change: &Change<W>) -> Flow {
-        let Some(key) = self.right_key.encode(&self.subscriptions.topic, key)?.filter(|_| change.latest) else { return Ok(()) };
+        let Some(key) = self
+            .right_key
+            .encode(&self.subscriptions.topic, key)?
+            .filter(|_| change.latest)
+        else {
+            return Ok(());
+        };
         notify_subscribers(
             cx,
             self.store,
@@ -168,8 +250,19 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 _ => return Err(malformed().into()),
             };
             // This wire format cannot distinguish an empty row from a missing one.
-            let row = if fields.0.is_empty() { None } else { self.right_value.decode(&self.answers.topic, Some(fields.0))? };
-            Ok((self.left_key.decode(&self.answers.topic, key)?.ok_or_else(malformed)?, hash, row))
+            let row = if fields.0.is_empty() {
+                None
+            } else {
+                self.right_value
+                    .decode(&self.answers.topic, Some(fields.0))?
+            };
+            Ok((
+                self.left_key
+                    .decode(&self.answers.topic, key)?
+                    .ok_or_else(malformed)?,
+                hash,
+                row,
+            ))
         };
         let (key, hash, mut right): (K, Hash, Option<W>) = decode().map_err(deserialize_error)?;
         cx.arrive(cx.record.timestamp)?;
@@ -185,7 +278,11 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             }
             right = None;
         }
-        self.out.emit(cx, key, left.and_then(|left| (self.join)(&left, right.as_ref())))
+        self.out.emit(
+            cx,
+            key,
+            left.and_then(|left| (self.join)(&left, right.as_ref())),
+        )
     }
 }
 
@@ -196,13 +293,21 @@ fn subscription_prefix(key: &[u8]) -> Vec<u8> {
     prefix
 }
 
-fn notify_subscribers(cx: &mut Cx, store: usize, answers: Sink, span: KeyRange, row: Option<Vec<u8>>) -> Flow {
+fn notify_subscribers(
+    cx: &mut Cx,
+    store: usize,
+    answers: Sink,
+    span: KeyRange,
+    row: Option<Vec<u8>>,
+) -> Flow {
     let (page, rest) = stores::read_batch(cx, store, span)?;
     for (_, stored) in page {
         Subscription::parse(split_timestamp(&stored)?.1)?.answer(cx, &answers, row.as_deref());
     }
     if let Some(rest) = rest {
-        cx.defer(true, move |cx| notify_subscribers(cx, store, answers, rest, row));
+        cx.defer(true, move |cx| {
+            notify_subscribers(cx, store, answers, rest, row)
+        });
     }
     Ok(())
 }
@@ -218,7 +323,13 @@ impl<K: Data, V: Data> Table<K, V> {
         foreign_key: impl Fn(&V) -> Option<F> + Send + Sync + 'static,
         join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        self.join_foreign(name, other, false, Box::new(foreign_key), Box::new(move |left, right| Some(join(left, right?))))
+        self.join_foreign(
+            name,
+            other,
+            false,
+            Box::new(foreign_key),
+            Box::new(move |left, right| Some(join(left, right?))),
+        )
     }
 
     /// Like [`join_by`](Self::join_by), but keeps rows with a `None` or unmatched foreign key.
@@ -229,7 +340,13 @@ impl<K: Data, V: Data> Table<K, V> {
         foreign_key: impl Fn(&V) -> Option<F> + Send + Sync + 'static,
         join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        self.join_foreign(name, other, true, Box::new(foreign_key), Box::new(move |left, right| Some(join(left, right))))
+        self.join_foreign(
+            name,
+            other,
+            true,
+            Box::new(foreign_key),
+            Box::new(move |left, right| Some(join(left, right))),
+        )
     }
 
     fn join_foreign<F: Data, W: Data, R: Data>(
@@ -242,21 +359,52 @@ impl<K: Data, V: Data> Table<K, V> {
     ) -> Table<K, R> {
         (other.demand)(UpstreamRequirement::Old);
         (self.demand)(UpstreamRequirement::Old);
-        let (left_rows, right_rows, place) = (self.enable_lookup(), other.enable_lookup(), format!("the join {name}"));
+        let (left_rows, right_rows, place) = (
+            self.enable_lookup(),
+            other.enable_lookup(),
+            format!("the join {name}"),
+        );
         let (left, right, app) = (self.changes.node, other.changes.node, &self.changes.app);
         let mut builder = app.builder();
-        let (left_key, left_value) =
-            (require_format(&mut builder, self.changes.key.clone(), &place), require_format(&mut builder, self.value.clone(), &place));
-        let (right_key, right_value) =
-            (require_format(&mut builder, other.changes.key.clone(), &place), require_format(&mut builder, other.value.clone(), &place));
-        let subscriptions = Repartition::new(&mut builder, left, &format!("{name}-subscription-registration-topic"), right_key.shape, None);
-        let answers = Repartition::new(&mut builder, right, &format!("{name}-subscription-response-topic"), left_key.shape, None);
+        let (left_key, left_value) = (
+            require_format(&mut builder, self.changes.key.clone(), &place),
+            require_format(&mut builder, self.value.clone(), &place),
+        );
+        let (right_key, right_value) = (
+            require_format(&mut builder, other.changes.key.clone(), &place),
+            require_format(&mut builder, other.value.clone(), &place),
+        );
+        let subscriptions = Repartition::new(
+            &mut builder,
+            left,
+            &format!("{name}-subscription-registration-topic"),
+            right_key.shape,
+            None,
+        );
+        let answers = Repartition::new(
+            &mut builder,
+            right,
+            &format!("{name}-subscription-response-topic"),
+            left_key.shape,
+            None,
+        );
         builder.nodes[answers.node].writers.push(subscriptions.node);
         builder.copartition(subscriptions.node, right);
         builder.copartition(answers.node, left);
-        let store = builder.store(subscriptions.node, &format!("{name}-subscription-store"), StoreKind::KeyValue, 0);
-        let results =
-            Stream { app: app.share(), node: answers.node, out: Outlet::new(), key: Some(left_key.clone()), value: None, rekeyed: false };
+        let store = builder.store(
+            subscriptions.node,
+            &format!("{name}-subscription-store"),
+            StoreKind::KeyValue,
+            0,
+        );
+        let results = Stream {
+            app: app.share(),
+            node: answers.node,
+            out: Outlet::new(),
+            key: Some(left_key.clone()),
+            value: None,
+            rekeyed: false,
+        };
         let (hash_topic, out) = (format!("{}-vh", subscriptions.topic), results.out.clone());
         let this = Arc::new(Join {
             is_left,
@@ -278,12 +426,29 @@ impl<K: Data, V: Data> Table<K, V> {
         builder.inputs[this.subscriptions.input]
             .source
             .readers
-            .push(Box::new(move |cx, key, value| on_subscription.subscribed(cx, key, value)));
-        builder.inputs[this.answers.input].source.readers.push(Box::new(move |cx, key, value| on_answer.on_response(cx, key, value)));
+            .push(Box::new(move |cx, key, value| {
+                on_subscription.subscribed(cx, key, value)
+            }));
+        builder.inputs[this.answers.input]
+            .source
+            .readers
+            .push(Box::new(move |cx, key, value| {
+                on_answer.on_response(cx, key, value)
+            }));
         drop(builder);
-        self.changes.out.attach(move |cx, key, change| on_left.left_changed(cx, &key, &change));
-        other.changes.out.attach(move |cx, key, change| this.right_changed(cx, &key, &change));
-        results.stored(Store::named(format!("{name}-store")).if_needed(), |result| result).0
+        self.changes
+            .out
+            .attach(move |cx, key, change| on_left.left_changed(cx, &key, &change));
+        other
+            .changes
+            .out
+            .attach(move |cx, key, change| this.right_changed(cx, &key, &change));
+        results
+            .stored(
+                Store::named(format!("{name}-store")).if_needed(),
+                |result| result,
+            )
+            .0
     }
 }
 
@@ -293,18 +458,35 @@ fn murmur3(bytes: &[u8]) -> [u8; 16] {
     const C2: u64 = 0x4cf5_ad43_2745_937f;
     let mix = |block: u128| {
         (
-            (block as u64).wrapping_mul(C1).rotate_left(31).wrapping_mul(C2),
-            ((block >> 64) as u64).wrapping_mul(C2).rotate_left(33).wrapping_mul(C1),
+            (block as u64)
+                .wrapping_mul(C1)
+                .rotate_left(31)
+                .wrapping_mul(C2),
+            ((block >> 64) as u64)
+                .wrapping_mul(C2)
+                .rotate_left(33)
+                .wrapping_mul(C1),
         )
     };
     let (mut h1, mut h2) = (104_729_u64, 104_729_u64);
     let (blocks, tail) = bytes.as_chunks::<16>();
     for block in blocks {
         let (k1, k2) = mix(u128::from_le_bytes(*block));
-        h1 = (h1 ^ k1).rotate_left(27).wrapping_add(h2).wrapping_mul(5).wrapping_add(0x52dc_e729);
-        h2 = (h2 ^ k2).rotate_left(31).wrapping_add(h1).wrapping_mul(5).wrapping_add(0x3849_5ab5);
+        h1 = (h1 ^ k1)
+            .rotate_left(27)
+            .wrapping_add(h2)
+            .wrapping_mul(5)
+            .wrapping_add(0x52dc_e729);
+        h2 = (h2 ^ k2)
+            .rotate_left(31)
+            .wrapping_add(h1)
+            .wrapping_mul(5)
+            .wrapping_add(0x3849_5ab5);
     }
-    let (k1, k2) = mix(tail.iter().rev().fold(0, |block, byte| block << 8 | u128::from(*byte)));
+    let (k1, k2) = mix(tail
+        .iter()
+        .rev()
+        .fold(0, |block, byte| block << 8 | u128::from(*byte)));
     let add = |(h1, h2): (u64, u64)| (h1.wrapping_add(h2), h2.wrapping_add(h1.wrapping_add(h2)));
     let avalanche = |h: u64| {
         let h = (h ^ h >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);

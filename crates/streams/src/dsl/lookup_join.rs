@@ -19,10 +19,17 @@ pub struct GlobalTable<K, V>(Arc<TypedStore<K, V>>);
 impl Topology {
     /// Reads all partitions of a topic into a store.
     #[doc(alias = "globalTable")]
-    pub fn global_table<K: Data, V: Data>(&self, topic: Topic<K, V>, store: impl Into<Store<K, V>>) -> GlobalTable<K, V> {
+    pub fn global_table<K: Data, V: Data>(
+        &self,
+        topic: Topic<K, V>,
+        store: impl Into<Store<K, V>>,
+    ) -> GlobalTable<K, V> {
         let store = store.into();
         if store.options.history_ms.is_some() || store.options.if_needed {
-            self.builder().refuse(format!("the store {} of a global table cannot be versioned or left out", store.name));
+            self.builder().refuse(format!(
+                "the store {} of a global table cannot be versioned or left out",
+                store.name
+            ));
         }
         GlobalTable(Arc::new(self.read_table(topic, store, true).1))
     }
@@ -30,22 +37,28 @@ impl Topology {
 
 impl<K: Data, V: Data> GlobalTable<K, V> {
     fn get(&self, cx: &mut Cx, key: &K) -> Flow<Option<V>> {
-        let (Some(key), Some(global)) = (self.0.key_bytes(key)?, &cx.global) else { return Ok(None) };
-        let stored = global.get(self.0.store, &key).map_err(|error| cx.stop(error))?;
+        let (Some(key), Some(global)) = (self.0.key_bytes(key)?, &cx.global) else {
+            return Ok(None);
+        };
+        let stored = global
+            .get(self.0.store, &key)
+            .map_err(|error| cx.stop(error))?;
         Ok(self.0.read(stored.as_deref())?.map(|row| row.0))
     }
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Joins each record with the table's row for its key, and drops it if there is none. If the key
-    /// has changed, the stream goes through `APP-NAME-repartition` first.
+    /// Joins each record with the table's row for its key, and drops it if there is none. If the
+    /// key has changed, the stream goes through `APP-NAME-repartition` first.
     pub fn join<W: Data, R: Clone + 'static>(
         &self,
         name: &str,
         table: &Table<K, W>,
         join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        self.join_table(name, table, false, move |value, row| row.map(|row| join(value, row)))
+        self.join_table(name, table, false, move |value, row| {
+            row.map(|row| join(value, row))
+        })
     }
 
     /// Like [`join`](Self::join), but keeps unmatched and null-key records.
@@ -66,9 +79,15 @@ impl<K: Data, V: Data> Stream<K, V> {
         left: bool,
         join: impl Fn(&V, Option<&W>) -> Option<R> + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        let input = Stream { key: self.key.clone().or(table.changes.key.clone()), ..self.clone() }.repartition_if_needed(name);
+        let input = Stream {
+            key: self.key.clone().or(table.changes.key.clone()),
+            ..self.clone()
+        }
+        .repartition_if_needed(name);
         let lookup = table.enable_lookup();
-        self.app.builder().copartition(input.node, table.changes.node);
+        self.app
+            .builder()
+            .copartition(input.node, table.changes.node);
         if left {
             self.app.builder().keep_null_keys(input.node);
         }
@@ -80,7 +99,8 @@ impl<K: Data, V: Data> Stream<K, V> {
                 Some(_) => return cx.drop_null(),
                 None => return cx.drop_keyless(),
             };
-            join(&value, row.as_ref().map(|row| &row.0)).map_or(Ok(()), |result| out.pass(cx, key, result))
+            join(&value, row.as_ref().map(|row| &row.0))
+                .map_or(Ok(()), |result| out.pass(cx, key, result))
         })
     }
 }
@@ -93,7 +113,9 @@ impl<K: Clone + 'static, V: Data> Stream<K, V> {
         key: impl Fn(&K, &V) -> Option<G> + Send + Sync + 'static,
         join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        self.global(table.clone(), key, move |value, row| row.map(|row| join(value, row)))
+        self.global(table.clone(), key, move |value, row| {
+            row.map(|row| join(value, row))
+        })
     }
 
     /// Like [`join_global`](Self::join_global), but keeps unmatched records.

@@ -30,7 +30,10 @@ impl<K, V> Clone for Outlet<K, V> {
 
 impl<K: Clone, V: Clone> Outlet<K, V> {
     pub(crate) fn new() -> Self {
-        Outlet(Arc::new(Operators { growing: Mutex::default(), complete: OnceLock::new() }))
+        Outlet(Arc::new(Operators {
+            growing: Mutex::default(),
+            complete: OnceLock::new(),
+        }))
     }
 
     pub(crate) fn is(&self, other: &Self) -> bool {
@@ -45,7 +48,10 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
         });
     }
 
-    pub(crate) fn attach_any_key(&self, operator: impl Fn(&mut Cx, Option<K>, V) -> Flow + Send + Sync + 'static) {
+    pub(crate) fn attach_any_key(
+        &self,
+        operator: impl Fn(&mut Cx, Option<K>, V) -> Flow + Send + Sync + 'static,
+    ) {
         self.0.growing.lock().push(Box::new(operator));
     }
 
@@ -55,8 +61,13 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
 
     /// Forwards a record to each downstream operator, depth first.
     pub(crate) fn pass(&self, cx: &mut Cx, key: Option<K>, value: V) -> Flow {
-        let operators = self.0.complete.get_or_init(|| std::mem::take(&mut self.0.growing.lock()));
-        let Some((last, others)) = operators.split_last() else { return Ok(()) };
+        let operators = self
+            .0
+            .complete
+            .get_or_init(|| std::mem::take(&mut self.0.growing.lock()));
+        let Some((last, others)) = operators.split_last() else {
+            return Ok(());
+        };
         for operator in others {
             operator(cx, key.clone(), value.clone())?;
         }
@@ -76,18 +87,32 @@ pub(crate) struct Sink {
 
 impl Sink {
     pub(crate) fn new(builder: &mut Builder, node: usize, topic: TopicDescription) -> Sink {
-        let sink = Sink { index: builder.sinks.len(), topic: topic.name.as_str().into(), shape: topic.shape };
+        let sink = Sink {
+            index: builder.sinks.len(),
+            topic: topic.name.as_str().into(),
+            shape: topic.shape,
+        };
         builder.sinks.push((node, topic));
         sink
     }
 
     pub(crate) fn last(builder: &Builder) -> Option<Sink> {
         let (_, topic) = builder.sinks.last()?;
-        Some(Sink { index: builder.sinks.len() - 1, topic: topic.name.as_str().into(), shape: topic.shape })
+        Some(Sink {
+            index: builder.sinks.len() - 1,
+            topic: topic.name.as_str().into(),
+            shape: topic.shape,
+        })
     }
 
     /// Writes a record, unless its key is null and `null_keys` is false.
-    pub(crate) fn send(&self, cx: &mut Cx, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
+    pub(crate) fn send(
+        &self,
+        cx: &mut Cx,
+        key: Append<'_>,
+        value: Append<'_>,
+        null_keys: bool,
+    ) -> Flow {
         self.send_routed(cx, Route::default(), key, value, null_keys)
     }
 
@@ -103,20 +128,41 @@ impl Sink {
         if key.is_none() && !null_keys {
             return cx.drop_keyless();
         }
-        let key = |topic: &str, out: &mut Vec<u8>| key.map_or(Ok(false), |key| keys.append(topic, key, out));
-        self.send_routed(cx, route, &key, &|topic, out| values.append(topic, value, out), null_keys)
+        let key = |topic: &str, out: &mut Vec<u8>| {
+            key.map_or(Ok(false), |key| keys.append(topic, key, out))
+        };
+        self.send_routed(
+            cx,
+            route,
+            &key,
+            &|topic, out| values.append(topic, value, out),
+            null_keys,
+        )
     }
 
-    fn send_routed(&self, cx: &mut Cx, route: Route<'_>, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
+    fn send_routed(
+        &self,
+        cx: &mut Cx,
+        route: Route<'_>,
+        key: Append<'_>,
+        value: Append<'_>,
+        null_keys: bool,
+    ) -> Flow {
         let topic = route.topic.map_or(&*self.topic, |(topic, _)| topic);
         let (mut key_bytes, mut value_bytes) = std::mem::take(&mut cx.scratch);
         key_bytes.clear();
         value_bytes.clear();
-        match key(topic, &mut key_bytes).and_then(|has_key| Ok((has_key, value(topic, &mut value_bytes)?))) {
+        match key(topic, &mut key_bytes)
+            .and_then(|has_key| Ok((has_key, value(topic, &mut value_bytes)?)))
+        {
             Ok((false, _)) if !null_keys => cx.drop_null()?,
             Ok((has_key, has_value)) => {
-                let pair = (has_key.then_some(&key_bytes[..]), has_value.then_some(&value_bytes[..]));
-                cx.outputs.push_result(self.address(route, cx.partition), pair, &cx.record);
+                let pair = (
+                    has_key.then_some(&key_bytes[..]),
+                    has_value.then_some(&value_bytes[..]),
+                );
+                cx.outputs
+                    .push_result(self.address(route, cx.partition), pair, &cx.record);
             }
             Err(error) => cx.handle(Stage::Production, None, &error)?,
         }
@@ -124,23 +170,45 @@ impl Sink {
         Ok(cx.check_memory()?)
     }
 
-    pub(crate) fn send_bytes(&self, cx: &mut Cx, partition: Option<i32>, key: Option<&[u8]>, value: Option<&[u8]>) {
+    pub(crate) fn send_bytes(
+        &self,
+        cx: &mut Cx,
+        partition: Option<i32>,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) {
         let by_key = self.address(Route::default(), cx.partition);
-        let to = OutputAddress { placement: partition.map_or(by_key.placement, Placement::Exact), ..by_key };
+        let to = OutputAddress {
+            placement: partition.map_or(by_key.placement, Placement::Exact),
+            ..by_key
+        };
         cx.outputs.push_result(to, (key, value), &cx.record);
     }
 
     /// Has `write` serialize the value directly into the output buffer. False cancels the write.
     #[inline]
-    pub(crate) fn send_in_place(&self, cx: &mut Cx, key: Option<&[u8]>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
-        cx.outputs.push_in_place(self.address(Route::default(), cx.partition), key, write, &cx.record)
+    pub(crate) fn send_in_place(
+        &self,
+        cx: &mut Cx,
+        key: Option<&[u8]>,
+        write: impl FnOnce(&mut Vec<u8>) -> bool,
+    ) -> bool {
+        cx.outputs.push_in_place(
+            self.address(Route::default(), cx.partition),
+            key,
+            write,
+            &cx.record,
+        )
     }
 
     /// Resolves the destination. Null-key records go to `own_partition`, the task's partition.
     #[inline]
     fn address<'a>(&self, route: Route<'a>, own_partition: i32) -> OutputAddress<'a> {
         let shape = route.topic.map_or(self.shape, |(_, shape)| shape);
-        let by_key = Placement::ByKey { ignored: shape.size_bytes(), otherwise: own_partition };
+        let by_key = Placement::ByKey {
+            ignored: shape.size_bytes(),
+            otherwise: own_partition,
+        };
         OutputAddress {
             destination: Destination::Sink(self.index),
             chosen: route.topic.map(|(topic, _)| topic),
@@ -159,16 +227,34 @@ pub(crate) struct Repartition {
 
 impl Repartition {
     /// `name` is the topic name without the application id prefix.
-    pub(crate) fn new(builder: &mut Builder, writer: usize, name: &str, shape: KeyWindowing, partitions: Option<i32>) -> Repartition {
-        let topic = TopicDescription { internal: true, partitions, ..TopicDescription::external(&builder.internal_name(name), shape) };
+    pub(crate) fn new(
+        builder: &mut Builder,
+        writer: usize,
+        name: &str,
+        shape: KeyWindowing,
+        partitions: Option<i32>,
+    ) -> Repartition {
+        let topic = TopicDescription {
+            internal: true,
+            partitions,
+            ..TopicDescription::external(&builder.internal_name(name), shape)
+        };
         let input = builder.input(topic.clone(), false);
         let node = builder.inputs[input].node;
         builder.nodes[node].writers.push(writer);
         let sink = Sink::new(builder, writer, topic);
-        Repartition { topic: sink.topic.clone(), sink, input, node }
+        Repartition {
+            topic: sink.topic.clone(),
+            sink,
+            input,
+            node,
+        }
     }
 }
 
 pub(crate) fn repartition_name(name: &str) -> String {
-    format!("{}-repartition", name.strip_suffix("-repartition").unwrap_or(name))
+    format!(
+        "{}-repartition",
+        name.strip_suffix("-repartition").unwrap_or(name)
+    )
 }

@@ -33,9 +33,17 @@ pub struct ProcessorContext<'a, K, V> {
 }
 
 impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
-    fn run(cx: &mut Cx, out: Forward<'_, K, V>, work: impl FnOnce(&mut ProcessorContext<'_, K, V>) -> Flow) -> Flow {
+    fn run(
+        cx: &mut Cx,
+        out: Forward<'_, K, V>,
+        work: impl FnOnce(&mut ProcessorContext<'_, K, V>) -> Flow,
+    ) -> Flow {
         let headers = cx.record.headers.clone();
-        let mut context = ProcessorContext { cx, out, failed: None };
+        let mut context = ProcessorContext {
+            cx,
+            out,
+            failed: None,
+        };
         let result = work(&mut context);
         context.cx.record.headers = headers;
         context.failed.map_or(result, Err)
@@ -69,7 +77,9 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
     /// Forwards a record with the given timestamp. A negative one is a processing error.
     pub fn forward_at(&mut self, key: K, value: V, timestamp: i64) {
         if self.failed.is_none() && timestamp < 0 {
-            self.failed = Some(format!("a processor has forwarded the negative timestamp {timestamp}").into());
+            self.failed = Some(
+                format!("a processor has forwarded the negative timestamp {timestamp}").into(),
+            );
         } else if self.failed.is_none() {
             self.failed = self.cx.at(timestamp, |cx| (self.out)(cx, key, value)).err();
         }
@@ -80,8 +90,14 @@ impl<K, V> ProcessorContext<'_, K, V> {
     /// Fails the application if the store belongs to other tasks, where writes would be lost.
     fn open(&mut self, store: usize) -> Flow<&mut Cx> {
         let description = &self.cx.description;
-        if !description.subtopologies[self.cx.subtopology].stores.contains(&store) {
-            let problem = format!("a processor uses the store {}, which was not passed to its process", description.stores[store].name);
+        if !description.subtopologies[self.cx.subtopology]
+            .stores
+            .contains(&store)
+        {
+            let problem = format!(
+                "a processor uses the store {}, which was not passed to its process",
+                description.stores[store].name
+            );
             return Err(self.cx.stop(StreamsError::Topology(problem)).into());
         }
         Ok(self.cx)
@@ -108,40 +124,79 @@ impl Topology {
 
     /// Adds a window store for [`Stream::process`]. A window expires once another starts `size`
     /// later, unless [`Store::retention`] is set.
-    pub fn window_store<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, size: Duration) -> WindowStore<K, V> {
-        WindowStore(self.add_store(store.into(), StoreKind::Windows { size_ms: millis(size) }, millis(size).max(1)))
+    pub fn window_store<K: Data, V: Data>(
+        &self,
+        store: impl Into<Store<K, V>>,
+        size: Duration,
+    ) -> WindowStore<K, V> {
+        WindowStore(self.add_store(
+            store.into(),
+            StoreKind::Windows {
+                size_ms: millis(size),
+            },
+            millis(size).max(1),
+        ))
     }
 
-    fn add_store<K: Data, V: Data>(&self, store: Store<K, V>, kind: StoreKind, least_ms: i64) -> KeyValueStore<K, V> {
+    fn add_store<K: Data, V: Data>(
+        &self,
+        store: Store<K, V>,
+        kind: StoreKind,
+        least_ms: i64,
+    ) -> KeyValueStore<K, V> {
         let mut builder = self.builder();
         let node = builder.node(&[]);
-        KeyValueStore { rows: TypedStore::new(&mut builder, node, store, kind, least_ms), node }
+        KeyValueStore {
+            rows: TypedStore::new(&mut builder, node, store, kind, least_ms),
+            node,
+        }
     }
 }
 
 impl<K: Data, V: Data> KeyValueStore<K, V> {
     fn key(&self, key: &K) -> Flow<Vec<u8>> {
-        Ok(self.rows.key_bytes(key)?.ok_or("a store cannot have a null key")?)
+        Ok(self
+            .rows
+            .key_bytes(key)?
+            .ok_or("a store cannot have a null key")?)
     }
 
     /// Returns the key's value, including this task's uncommitted writes.
-    pub fn get<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K) -> Result<Option<V>, BoxError> {
-        let stored = cx.open(self.rows.store)?.get(self.rows.store, &self.key(key)?)?;
+    pub fn get<A, B>(
+        &self,
+        cx: &mut ProcessorContext<'_, A, B>,
+        key: &K,
+    ) -> Result<Option<V>, BoxError> {
+        let stored = cx
+            .open(self.rows.store)?
+            .get(self.rows.store, &self.key(key)?)?;
         Ok(self.rows.read(stored.as_deref())?.map(|row| row.0))
     }
 
     /// Sets the key's value. A null value deletes the row, and a null key is an error.
-    pub fn put<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K, value: &V) -> Result<(), BoxError> {
+    pub fn put<A, B>(
+        &self,
+        cx: &mut ProcessorContext<'_, A, B>,
+        key: &K,
+        value: &V,
+    ) -> Result<(), BoxError> {
         self.write(cx.open(self.rows.store)?, key, Some(value))
     }
 
     /// Deletes the key's row, if it has one.
-    pub fn delete<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K) -> Result<(), BoxError> {
+    pub fn delete<A, B>(
+        &self,
+        cx: &mut ProcessorContext<'_, A, B>,
+        key: &K,
+    ) -> Result<(), BoxError> {
         self.write(cx.open(self.rows.store)?, key, None)
     }
 
     fn write(&self, cx: &mut Cx, key: &K, value: Option<&V>) -> Flow {
-        let (key, stored) = (self.key(key)?, self.rows.stored(cx.record.timestamp.max(0), value)?);
+        let (key, stored) = (
+            self.key(key)?,
+            self.rows.stored(cx.record.timestamp.max(0), value)?,
+        );
         let was = cx.get(self.rows.store, &key)?;
         cx.write(self.rows.store, &key, was, stored)?;
         Ok(())
@@ -157,7 +212,10 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         keys: impl RangeBounds<K>,
         mut visit: impl FnMut(&mut ProcessorContext<'a, A, B>, K, V) -> Result<bool, BoxError>,
     ) -> Result<(), BoxError> {
-        let (from, to) = (encode_bound(keys.start_bound(), |key| self.key(key))?, encode_bound(keys.end_bound(), |key| self.key(key))?);
+        let (from, to) = (
+            encode_bound(keys.start_bound(), |key| self.key(key))?,
+            encode_bound(keys.end_bound(), |key| self.key(key))?,
+        );
         for ScanRange { span, reverse } in self.rows.key.order.scan_ranges(from, to, false) {
             let mut cursor = Cursor::new(self.rows.store, span, reverse);
             while let Some((key, stored)) = cursor.next(cx.open(self.rows.store)?)? {
@@ -180,9 +238,14 @@ impl<K: Data, V: Data> WindowStore<K, V> {
         key: &K,
         starts: impl RangeBounds<i64>,
     ) -> Result<Vec<(i64, V)>, BoxError> {
-        let (rows, (first, last), mut found) = (&self.0.rows, inclusive_bounds(&starts), Vec::new());
+        let (rows, (first, last), mut found) =
+            (&self.0.rows, inclusive_bounds(&starts), Vec::new());
         let cx = cx.open(rows.store)?;
-        let mut cursor = Cursor::new(rows.store, stores::timed_rows(cx, rows.store, &self.0.key(key)?, first, last), false);
+        let mut cursor = Cursor::new(
+            rows.store,
+            stores::timed_rows(cx, rows.store, &self.0.key(key)?, first, last),
+            false,
+        );
         while let Some((row, stored)) = cursor.next(cx)? {
             let start = TimedKey::parse(&row)?.time;
             found.extend(rows.read(Some(&stored))?.map(|(value, _)| (start, value)));
@@ -191,18 +254,37 @@ impl<K: Data, V: Data> WindowStore<K, V> {
     }
 
     /// Writes a window, unless it has expired already.
-    pub fn put<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K, start: i64, value: &V) -> Result<(), BoxError> {
+    pub fn put<A, B>(
+        &self,
+        cx: &mut ProcessorContext<'_, A, B>,
+        key: &K,
+        start: i64,
+        value: &V,
+    ) -> Result<(), BoxError> {
         self.write(cx.open(self.0.rows.store)?, key, start, Some(value))
     }
 
     /// Deletes the key's window with this start, if it has one.
-    pub fn delete<A, B>(&self, cx: &mut ProcessorContext<'_, A, B>, key: &K, start: i64) -> Result<(), BoxError> {
+    pub fn delete<A, B>(
+        &self,
+        cx: &mut ProcessorContext<'_, A, B>,
+        key: &K,
+        start: i64,
+    ) -> Result<(), BoxError> {
         self.write(cx.open(self.0.rows.store)?, key, start, None)
     }
 
     fn write(&self, cx: &mut Cx, key: &K, start: i64, value: Option<&V>) -> Flow {
-        let (store, key, stored) = (self.0.rows.store, self.0.key(key)?, self.0.rows.stored(cx.record.timestamp.max(0), value)?);
-        let row = TimedKey { key: &key[..], time: start, extra: 0 };
+        let (store, key, stored) = (
+            self.0.rows.store,
+            self.0.key(key)?,
+            self.0.rows.stored(cx.record.timestamp.max(0), value)?,
+        );
+        let row = TimedKey {
+            key: &key[..],
+            time: start,
+            extra: 0,
+        };
         let was = cx.get(store, &row.row())?;
         stores::write_timed(cx, store, &row, was, stored)?;
         Ok(stores::expire(cx, store)?)
@@ -265,10 +347,15 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     #[doc(alias = "flatMap")]
     pub fn transform<L: Clone + 'static, W: Clone + 'static>(
         &self,
-        work: impl Fn(&mut ProcessorContext<'_, L, W>, K, V) -> Result<(), BoxError> + Send + Sync + 'static,
+        work: impl Fn(&mut ProcessorContext<'_, L, W>, K, V) -> Result<(), BoxError>
+        + Send
+        + Sync
+        + 'static,
     ) -> Stream<L, W> {
         self.feed(self.child(), move |cx, key, value, out| {
-            ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| work(cx, key, value))
+            ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| {
+                work(cx, key, value)
+            })
         })
     }
 }
@@ -282,10 +369,15 @@ impl<K: Data, V: Data> Stream<K, V> {
         &self,
         name: &str,
         stores: &S,
-        work: impl Fn(&mut ProcessorContext<'_, L, W>, &S, K, V) -> Result<(), BoxError> + Send + Sync + 'static,
+        work: impl Fn(&mut ProcessorContext<'_, L, W>, &S, K, V) -> Result<(), BoxError>
+        + Send
+        + Sync
+        + 'static,
     ) -> Processed<S, L, W> {
         let given = stores.clone();
-        self.with_stores(name, stores, |input| input.transform(move |cx, key, value| work(cx, &given, key, value)))
+        self.with_stores(name, stores, |input| {
+            input.transform(move |cx, key, value| work(cx, &given, key, value))
+        })
     }
 
     /// Like [`process`](Self::process), but the results keep the record's key, so no later operator
@@ -296,22 +388,45 @@ impl<K: Data, V: Data> Stream<K, V> {
         &self,
         name: &str,
         stores: &S,
-        work: impl Fn(&mut ProcessorContext<'_, (), W>, &S, &K, V) -> Result<(), BoxError> + Send + Sync + 'static,
+        work: impl Fn(&mut ProcessorContext<'_, (), W>, &S, &K, V) -> Result<(), BoxError>
+        + Send
+        + Sync
+        + 'static,
     ) -> Processed<S, K, W> {
         let given = stores.clone();
         self.with_stores(name, stores, |input| {
             input.feed(input.keyed_child(), move |cx, key, value, out| {
-                ProcessorContext::run(cx, &|cx, (), value| out.emit(cx, key.clone(), value), |cx| work(cx, &given, &key, value))
+                ProcessorContext::run(
+                    cx,
+                    &|cx, (), value| out.emit(cx, key.clone(), value),
+                    |cx| work(cx, &given, &key, value),
+                )
             })
         })
     }
 
     /// Adds an operator to the sub-topology that owns its stores.
-    fn with_stores<S: Stores, L, W>(&self, name: &str, stores: &S, add: impl FnOnce(&Stream<K, V>) -> Stream<L, W>) -> Processed<S, L, W> {
+    fn with_stores<S: Stores, L, W>(
+        &self,
+        name: &str,
+        stores: &S,
+        add: impl FnOnce(&Stream<K, V>) -> Stream<L, W>,
+    ) -> Processed<S, L, W> {
         let nodes = stores.nodes();
-        let stream = add(&if nodes.is_empty() { self.clone() } else { self.repartition_if_needed(name) });
-        nodes.into_iter().for_each(|node| self.app.builder().link(node, stream.node));
-        Processed { stream, name: name.to_owned(), stores: stores.clone(), timers: 0 }
+        let stream = add(&if nodes.is_empty() {
+            self.clone()
+        } else {
+            self.repartition_if_needed(name)
+        });
+        nodes
+            .into_iter()
+            .for_each(|node| self.app.builder().link(node, stream.node));
+        Processed {
+            stream,
+            name: name.to_owned(),
+            stores: stores.clone(),
+            timers: 0,
+        }
     }
 }
 
@@ -322,7 +437,10 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
     pub fn every(
         self,
         interval: Duration,
-        work: impl Fn(&mut ProcessorContext<'_, K, V>, &S, i64) -> Result<(), BoxError> + Send + Sync + 'static,
+        work: impl Fn(&mut ProcessorContext<'_, K, V>, &S, i64) -> Result<(), BoxError>
+        + Send
+        + Sync
+        + 'static,
     ) -> Self {
         self.timer(false, interval, Arc::new(work))
     }
@@ -331,7 +449,10 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
     pub fn every_by_clock(
         self,
         interval: Duration,
-        work: impl Fn(&mut ProcessorContext<'_, K, V>, &S, i64) -> Result<(), BoxError> + Send + Sync + 'static,
+        work: impl Fn(&mut ProcessorContext<'_, K, V>, &S, i64) -> Result<(), BoxError>
+        + Send
+        + Sync
+        + 'static,
     ) -> Self {
         self.timer(true, interval, Arc::new(work))
     }
@@ -339,19 +460,39 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
     fn timer(self, by_clock: bool, interval: Duration, work: TimerWork<S, K, V>) -> Self {
         let (mut builder, interval_ms) = (self.stream.app.builder(), millis(interval));
         if interval_ms == 0 {
-            builder.refuse(format!("a timer of {} needs an interval of at least 1 ms", self.name));
+            builder.refuse(format!(
+                "a timer of {} needs an interval of at least 1 ms",
+                self.name
+            ));
         }
         // The interval is part of the timer's identity, so changing it resets the schedule.
-        let next =
-            builder.durable_register(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
+        let next = builder.durable_register(
+            &self.name,
+            &format!("timer {} {by_clock} {interval_ms}", self.timers),
+            if by_clock { -1 } else { 0 },
+        );
         let (out, stores) = (self.stream.out.clone(), self.stores.clone());
         let fire = Box::new(move |cx: &mut Cx, time| {
-            ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| work(cx, &stores, time))
+            ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| {
+                work(cx, &stores, time)
+            })
         });
-        builder.timers.push((self.stream.node, Timer { by_clock, interval_ms, next, fire }));
+        builder.timers.push((
+            self.stream.node,
+            Timer {
+                by_clock,
+                interval_ms,
+                next,
+                fire,
+            },
+        ));
         drop(builder);
-        Processed { timers: self.timers + 1, ..self }
+        Processed {
+            timers: self.timers + 1,
+            ..self
+        }
     }
 }
 
-type TimerWork<S, K, V> = Arc<dyn Fn(&mut ProcessorContext<'_, K, V>, &S, i64) -> Flow + Send + Sync>;
+type TimerWork<S, K, V> =
+    Arc<dyn Fn(&mut ProcessorContext<'_, K, V>, &S, i64) -> Flow + Send + Sync>;

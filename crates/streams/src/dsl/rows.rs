@@ -12,7 +12,11 @@ use crate::topic::Store;
 use crate::topology::Builder;
 
 /// Returns the given or default format. With neither, sets `problem` and returns a placeholder.
-pub(crate) fn resolve_format<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
+pub(crate) fn resolve_format<T: Data>(
+    given: Option<Format<T>>,
+    problem: &mut Option<String>,
+    place: &str,
+) -> Format<T> {
     given.or_else(T::format).unwrap_or_else(|| {
         let name = std::any::type_name::<T>();
         let suggested_fix = if name.contains("Windowed<") {
@@ -20,16 +24,26 @@ pub(crate) fn resolve_format<T: Data>(given: Option<Format<T>>, problem: &mut Op
         } else {
             "use key_format or value_format"
         };
-        problem.get_or_insert_with(|| format!("{place} needs a format for {name}; {suggested_fix}"));
-        Format::new(|_, _, _| Err("no format".into()), |_, _| Err("no format".into()))
+        problem
+            .get_or_insert_with(|| format!("{place} needs a format for {name}; {suggested_fix}"));
+        Format::new(
+            |_, _, _| Err("no format".into()),
+            |_, _| Err("no format".into()),
+        )
     })
 }
 
 /// Like `resolve_format`, but a missing format is always a topology error.
-pub(crate) fn require_format<T: Data>(builder: &mut Builder, given: Option<Format<T>>, place: &str) -> Format<T> {
+pub(crate) fn require_format<T: Data>(
+    builder: &mut Builder,
+    given: Option<Format<T>>,
+    place: &str,
+) -> Format<T> {
     let mut problem = None;
     let format = resolve_format(given, &mut problem, place);
-    problem.into_iter().for_each(|problem| builder.refuse(problem));
+    problem
+        .into_iter()
+        .for_each(|problem| builder.refuse(problem));
     format
 }
 
@@ -56,59 +70,121 @@ pub(crate) struct TypedStore<K, V> {
 
 impl<K: Data, V: Data> TypedStore<K, V> {
     /// Adds a store. `min_retention_ms` is the retention that its operator needs.
-    pub(crate) fn new(builder: &mut Builder, node: usize, store: Store<K, V>, kind: StoreKind, min_retention_ms: i64) -> TypedStore<K, V> {
-        let Store { name, key, value, options } = store;
+    pub(crate) fn new(
+        builder: &mut Builder,
+        node: usize,
+        store: Store<K, V>,
+        kind: StoreKind,
+        min_retention_ms: i64,
+    ) -> TypedStore<K, V> {
+        let Store {
+            name,
+            key,
+            value,
+            options,
+        } = store;
         let has_windows = matches!(kind, StoreKind::Windows { .. } | StoreKind::Sessions);
         let retention_ms = options.retention_ms.unwrap_or(min_retention_ms);
         if retention_ms < min_retention_ms {
             builder.refuse(format!(
-                "the retention of {name} is {retention_ms} ms, but its windows and their grace need {min_retention_ms} ms"
+                "the retention of {name} is {retention_ms} ms, but its windows and their grace \
+                 need {min_retention_ms} ms"
             ));
         } else if options.retention_ms.is_some() && !has_windows {
-            builder.refuse(format!("{name} has no windows, so it cannot have a retention"));
+            builder.refuse(format!(
+                "{name} has no windows, so it cannot have a retention"
+            ));
         } else if options.history_ms.is_some() && kind != StoreKind::Versioned {
-            builder.refuse(format!("{name} cannot be versioned: only table_in, to_table and materialize keep versions"));
+            builder.refuse(format!(
+                "{name} cannot be versioned: only table_in, to_table and materialize keep versions"
+            ));
         } else if options.source_as_changelog {
-            builder.refuse(format!("only the store of table_in can use its source as its changelog, and {name} is not such a store"));
+            builder.refuse(format!(
+                "only the store of table_in can use its source as its changelog, and {name} is not \
+                 such a store"
+            ));
         } else if options.if_needed {
-            builder.refuse(format!("{name} is always needed, so it cannot have the option if_needed"));
+            builder.refuse(format!(
+                "{name} is always needed, so it cannot have the option if_needed"
+            ));
         }
         let at = builder.store(node, &name, kind, retention_ms);
         let (spec, place) = (&mut builder.stores[at], format!("the store {name}"));
         spec.description.cached = !options.uncached && (has_windows || kind == StoreKind::KeyValue);
-        let (key, value) = (resolve_format(key, &mut spec.problem, &place), resolve_format(value, &mut spec.problem, &place));
+        let (key, value) = (
+            resolve_format(key, &mut spec.problem, &place),
+            resolve_format(value, &mut spec.problem, &place),
+        );
         if has_json_in_random_order(std::any::type_name::<K>()) {
-            let suggested_fix = "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";
-            spec.problem.get_or_insert(format!("the keys of {place} have a hash table in AsJson, whose order is random, {suggested_fix}"));
+            let suggested_fix =
+                "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";
+            spec.problem.get_or_insert(format!(
+                "the keys of {place} have a hash table in AsJson, whose order is random, \
+                 {suggested_fix}"
+            ));
         }
-        TypedStore { store: at, topic: spec.description.format_topic.as_str().into(), key, value }
+        TypedStore {
+            store: at,
+            topic: spec.description.format_topic.as_str().into(),
+            key,
+            value,
+        }
     }
 
     /// Adds an uncached store for an operator's internal use.
-    pub(crate) fn internal(builder: &mut Builder, node: usize, name: &str, kind: StoreKind, formats: Formats<K, V>) -> TypedStore<K, V> {
-        TypedStore::new(builder, node, Store { key: formats.0, value: formats.1, ..Store::named(name).uncached() }, kind, 0)
+    pub(crate) fn internal(
+        builder: &mut Builder,
+        node: usize,
+        name: &str,
+        kind: StoreKind,
+        formats: Formats<K, V>,
+    ) -> TypedStore<K, V> {
+        TypedStore::new(
+            builder,
+            node,
+            Store {
+                key: formats.0,
+                value: formats.1,
+                ..Store::named(name).uncached()
+            },
+            kind,
+            0,
+        )
     }
 
     /// Serializes a key. Returns `None` for null.
     pub(crate) fn key_bytes(&self, key: &K) -> Flow<Option<Vec<u8>>> {
-        if key.is_null() { Ok(None) } else { self.key.encode(&self.topic, key) }
+        if key.is_null() {
+            Ok(None)
+        } else {
+            self.key.encode(&self.topic, key)
+        }
     }
 
     pub(crate) fn value_bytes(&self, value: Option<&V>) -> Flow<Option<Vec<u8>>> {
-        value.filter(|value| !value.is_null()).map_or(Ok(None), |value| self.value.encode(&self.topic, value))
+        value
+            .filter(|value| !value.is_null())
+            .map_or(Ok(None), |value| self.value.encode(&self.topic, value))
     }
 
     pub(crate) fn read_key(&self, bytes: &[u8]) -> Flow<K> {
-        Ok(self.key.decode(&self.topic, Some(bytes))?.ok_or_else(malformed)?)
+        Ok(self
+            .key
+            .decode(&self.topic, Some(bytes))?
+            .ok_or_else(malformed)?)
     }
 
     pub(crate) fn read_value(&self, bytes: Option<&[u8]>) -> Flow<Option<V>> {
-        bytes.map_or(Ok(None), |bytes| self.value.decode(&self.topic, Some(bytes)))
+        bytes.map_or(Ok(None), |bytes| {
+            self.value.decode(&self.topic, Some(bytes))
+        })
     }
 
     /// Serializes a value and timestamp for the store. Returns `None` for null.
     pub(crate) fn stored(&self, timestamp: i64, value: Option<&V>) -> Flow<Option<Blob>> {
-        let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+        let Some(value) = value.filter(|value| !value.is_null()) else {
+            return Ok(None);
+        };
         // Start with an empty buffer, in case the format writes at absolute positions.
         let mut out = Vec::with_capacity(64);
         if !self.value.append(&self.topic, value, &mut out)? {
@@ -119,8 +195,12 @@ impl<K: Data, V: Data> TypedStore<K, V> {
     }
 
     pub(crate) fn read(&self, stored: Option<&[u8]>) -> Flow<Option<(V, i64)>> {
-        let Some((timestamp, bytes)) = stored.map(split_timestamp).transpose()? else { return Ok(None) };
-        Ok(self.read_value(Some(bytes))?.map(|value| (value, timestamp)))
+        let Some((timestamp, bytes)) = stored.map(split_timestamp).transpose()? else {
+            return Ok(None);
+        };
+        Ok(self
+            .read_value(Some(bytes))?
+            .map(|value| (value, timestamp)))
     }
 }
 

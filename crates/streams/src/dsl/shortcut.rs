@@ -37,12 +37,25 @@ impl FastPathContext<'_> {
 /// either match that stream's output, or write nothing and return false to fall back.
 pub fn shortcut<F>(app: &Topology, source: &str, take: F)
 where
-    F: Fn(&mut FastPathContext<'_>, Option<&[u8]>, Option<&[u8]>) -> Result<bool, BoxError> + Send + Sync + 'static,
+    F: Fn(&mut FastPathContext<'_>, Option<&[u8]>, Option<&[u8]>) -> Result<bool, BoxError>
+        + Send
+        + Sync
+        + 'static,
 {
     let mut builder = app.builder();
-    let Some(sink) = Sink::last(&builder) else { return };
-    let Some(input) = builder.inputs.iter_mut().find(|input| input.topic.name == source) else { return };
-    let Some(stream) = input.source.readers.pop() else { return };
+    let Some(sink) = Sink::last(&builder) else {
+        return;
+    };
+    let Some(input) = builder
+        .inputs
+        .iter_mut()
+        .find(|input| input.topic.name == source)
+    else {
+        return;
+    };
+    let Some(stream) = input.source.readers.pop() else {
+        return;
+    };
     input.source.readers.push(Box::new(move |cx, key, value| {
         let (timestamp, written) = (cx.record.timestamp, cx.outputs.len());
         if !take(&mut FastPathContext { cx, sink: &sink }, key, value)? {

@@ -21,7 +21,11 @@ impl<K: Data, V: Data> Stream<K, V> {
     }
 
     /// Writes each record to partition `number(value)`, modulo the topic's partition count.
-    pub fn to_partition(&self, topic: Topic<K, V>, number: impl Fn(&V) -> u32 + Send + Sync + 'static) {
+    pub fn to_partition(
+        &self,
+        topic: Topic<K, V>,
+        number: impl Fn(&V) -> u32 + Send + Sync + 'static,
+    ) {
         self.write(topic, move |_, value| Some(number(value)));
     }
 
@@ -30,12 +34,17 @@ impl<K: Data, V: Data> Stream<K, V> {
     #[doc(alias = "TopicNameExtractor")]
     pub fn route(&self, choose: impl Fn(&V) -> Topic<K, V> + Send + Sync + 'static) {
         let router = Router::new(self);
-        self.out.attach_any_key(move |cx, key, value| router.send(cx, &choose(&value), key.as_ref(), &value));
+        self.out.attach_any_key(move |cx, key, value| {
+            router.send(cx, &choose(&value), key.as_ref(), &value)
+        });
     }
 
     /// Like [`route`](Self::route), with the record's key and context. An error goes to the
     /// processing handler.
-    pub fn route_with_context(&self, choose: impl Fn(&K, &V, &RecordContext) -> Result<Topic<K, V>, BoxError> + Send + Sync + 'static) {
+    pub fn route_with_context(
+        &self,
+        choose: impl Fn(&K, &V, &RecordContext) -> Result<Topic<K, V>, BoxError> + Send + Sync + 'static,
+    ) {
         let router = Router::new(self);
         self.out.attach(move |cx, key, value| {
             let topic = choose(&key, &value, &cx.record)?;
@@ -43,22 +52,43 @@ impl<K: Data, V: Data> Stream<K, V> {
         });
     }
 
-    fn write(&self, topic: Topic<K, V>, number: impl Fn(Option<&K>, &V) -> Option<u32> + Send + Sync + 'static) {
+    fn write(
+        &self,
+        topic: Topic<K, V>,
+        number: impl Fn(Option<&K>, &V) -> Option<u32> + Send + Sync + 'static,
+    ) {
         let mut builder = self.app.builder();
-        let ((key, value), place) = (self.formats_in(&topic), format!("the topic {}", topic.name()));
+        let ((key, value), place) = (
+            self.formats_in(&topic),
+            format!("the topic {}", topic.name()),
+        );
         if topic.is_pattern {
             builder.refuse(format!("{} {PATTERN_NOT_WRITABLE}", topic.name()));
         }
-        let (key, value) = (require_format(&mut builder, key, &place), require_format(&mut builder, value, &place));
-        let sink = Sink::new(&mut builder, self.node, TopicDescription::external(topic.name(), key.shape));
+        let (key, value) = (
+            require_format(&mut builder, key, &place),
+            require_format(&mut builder, value, &place),
+        );
+        let sink = Sink::new(
+            &mut builder,
+            self.node,
+            TopicDescription::external(topic.name(), key.shape),
+        );
         self.out.attach_any_key(move |cx, k, v| {
-            let route = Route { number: number(k.as_ref(), &v), ..Route::default() };
+            let route = Route {
+                number: number(k.as_ref(), &v),
+                ..Route::default()
+            };
             sink.send_record(cx, route, (&key, k.as_ref()), (&value, &v), true)
         });
     }
 
     fn formats_in(&self, topic: &Topic<K, V>) -> (Option<Format<K>>, Option<Format<V>>) {
-        let (key, value) = topic.formats(self.key.as_ref().map_or(KeyWindowing::Plain, |format| format.shape));
+        let (key, value) = topic.formats(
+            self.key
+                .as_ref()
+                .map_or(KeyWindowing::Plain, |format| format.shape),
+        );
         (key.or(self.key.clone()), value.or(self.value.clone()))
     }
 }
@@ -73,22 +103,50 @@ struct Router<K, V> {
 impl<K: Data, V: Data> Router<K, V> {
     fn new(stream: &Stream<K, V>) -> Router<K, V> {
         let (key, value) = stream.formats_in(&Topic::new(""));
-        let topic =
-            TopicDescription { naming: Naming::Chosen, ..TopicDescription::external("(chosen for each record)", KeyWindowing::Plain) };
-        Router { sink: Sink::new(&mut stream.app.builder(), stream.node, topic), key, value }
+        let topic = TopicDescription {
+            naming: Naming::Chosen,
+            ..TopicDescription::external("(chosen for each record)", KeyWindowing::Plain)
+        };
+        Router {
+            sink: Sink::new(&mut stream.app.builder(), stream.node, topic),
+            key,
+            value,
+        }
     }
 
     fn send(&self, cx: &mut Cx, topic: &Topic<K, V>, key: Option<&K>, value: &V) -> Flow {
         let name = topic.name();
-        let windowed = (topic.shape != KeyWindowing::Plain).then(|| K::format_with(topic.shape)).flatten();
-        let formats = topic.key.as_ref().or(windowed.as_ref()).or(self.key.as_ref()).zip(topic.value.as_ref().or(self.value.as_ref()));
-        let checked =
-            if topic.is_pattern { Err(format!("{name} {PATTERN_NOT_WRITABLE}")) } else { cx.description.check_routed_topic(name) };
-        match checked.and_then(|()| formats.ok_or_else(|| format!("the topic {name} needs formats; use key_format or value_format"))) {
+        let windowed = (topic.shape != KeyWindowing::Plain)
+            .then(|| K::format_with(topic.shape))
+            .flatten();
+        let formats = topic
+            .key
+            .as_ref()
+            .or(windowed.as_ref())
+            .or(self.key.as_ref())
+            .zip(topic.value.as_ref().or(self.value.as_ref()));
+        let checked = if topic.is_pattern {
+            Err(format!("{name} {PATTERN_NOT_WRITABLE}"))
+        } else {
+            cx.description.check_routed_topic(name)
+        };
+        match checked.and_then(|()| {
+            formats.ok_or_else(|| {
+                format!("the topic {name} needs formats; use key_format or value_format")
+            })
+        }) {
             Ok((keys, values)) => {
-                let number = topic.partitioner.as_ref().zip(key).and_then(|(partitioner, key)| partitioner.number(key));
-                let route = Route { topic: Some((name, keys.shape)), number };
-                self.sink.send_record(cx, route, (keys, key), (values, value), true)
+                let number = topic
+                    .partitioner
+                    .as_ref()
+                    .zip(key)
+                    .and_then(|(partitioner, key)| partitioner.number(key));
+                let route = Route {
+                    topic: Some((name, keys.shape)),
+                    number,
+                };
+                self.sink
+                    .send_record(cx, route, (keys, key), (values, value), true)
             }
             Err(problem) => Ok(cx.handle(Stage::Production, None, &problem.into())?),
         }

@@ -25,10 +25,28 @@ struct WindowScan<'a, K, V, A> {
 }
 
 impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
-    pub(super) fn add_to_sliding(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, size: i64) -> Flow {
+    pub(super) fn add_to_sliding(
+        &self,
+        cx: &mut Cx,
+        record: &InputRecord<'_, K, V>,
+        size: i64,
+    ) -> Flow {
         let (store, time) = (self.rows.store, record.timestamp);
-        let span = stores::timed_rows(cx, store, record.bytes, time - 2 * size, time.saturating_add(1));
-        let pass = WindowScan { windows: self, record, size, starts: Vec::new(), right: None, previous: None };
+        let span = stores::timed_rows(
+            cx,
+            store,
+            record.bytes,
+            time - 2 * size,
+            time.saturating_add(1),
+        );
+        let pass = WindowScan {
+            windows: self,
+            record,
+            size,
+            starts: Vec::new(),
+            right: None,
+            previous: None,
+        };
         if time < size {
             pass.process_early_record(cx, Cursor::new(store, span, false))
         } else {
@@ -40,7 +58,9 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
 impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
     /// The next window's start, the timestamp of its newest record, and its row.
     fn next(&mut self, cx: &mut Cx, cursor: &mut Cursor) -> Flow<Option<(i64, i64, Blob)>> {
-        let Some((row, stored)) = cursor.next(cx)? else { return Ok(None) };
+        let Some((row, stored)) = cursor.next(cx)? else {
+            return Ok(None);
+        };
         let start = TimedKey::parse(&row)?.time;
         self.starts.push(start);
         Ok(Some((start, split_timestamp(&stored)?.0, stored)))
@@ -67,14 +87,27 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
                 self.previous = Some(newest);
             }
         }
-        if let Some(previous) = self.previous.filter(|previous| previous + 1 >= left_start && !self.starts.contains(&(previous + 1))) {
+        if let Some(previous) = self
+            .previous
+            .filter(|previous| previous + 1 >= left_start && !self.starts.contains(&(previous + 1)))
+        {
             self.add(cx, previous + 1, None, None)?;
             // Unlike Java, avoid creating this window twice when it is also the left window.
-            self.starts.extend(Some(previous + 1).filter(|_| !cx.settings.compat));
+            self.starts
+                .extend(Some(previous + 1).filter(|_| !cx.settings.compat));
         }
         if !self.starts.contains(&left_start) {
-            let before = before.filter(|_| self.previous.is_some_and(|previous| previous >= left_start));
-            let was = cx.get(self.windows.rows.store, &TimedKey { key: self.record.bytes, time: left_start, extra: 0 }.row())?;
+            let before =
+                before.filter(|_| self.previous.is_some_and(|previous| previous >= left_start));
+            let was = cx.get(
+                self.windows.rows.store,
+                &TimedKey {
+                    key: self.record.bytes,
+                    time: left_start,
+                    extra: 0,
+                }
+                .row(),
+            )?;
             self.add(cx, left_start, was, before.as_deref())?;
         }
         self.create_right_window(cx)
@@ -84,7 +117,8 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         let (time, mut first) = (self.record.timestamp, None);
         while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
             if start == 0 {
-                (first, self.previous) = (Some(stored), Some(newest).filter(|newest| *newest < time));
+                (first, self.previous) =
+                    (Some(stored), Some(newest).filter(|newest| *newest < time));
             } else if start <= time {
                 self.right = Some(stored.clone());
                 self.add(cx, start, Some(stored.clone()), Some(&stored))?;
@@ -92,7 +126,10 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         }
         self.right = self.right.or(first.clone());
         self.create_right_window(cx)?;
-        if let Some(previous) = self.previous.filter(|previous| !self.starts.contains(&(previous + 1))) {
+        if let Some(previous) = self
+            .previous
+            .filter(|previous| !self.starts.contains(&(previous + 1)))
+        {
             self.add(cx, previous + 1, None, None)?;
         }
         self.add(cx, 0, first.clone(), first.as_deref())
@@ -103,15 +140,33 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         if start.saturating_add(self.size) < self.record.close {
             return Ok(());
         }
-        self.windows.add(cx, self.record, start, was, self.windows.rows.read(base)?)
+        self.windows
+            .add(cx, self.record, start, was, self.windows.rows.read(base)?)
     }
 
     fn create_right_window(&self, cx: &mut Cx) -> Flow {
         let start = self.record.timestamp.saturating_add(1);
         match self.windows.rows.read(self.right.as_deref())? {
-            Some((sum, newest)) if newest > self.record.timestamp && !self.starts.contains(&start) => {
-                let row = TimedKey { key: self.record.bytes, time: start, extra: 0 };
-                self.windows.put(cx, self.record.key, row, None, Change { new: Some(sum), old: None, latest: true }, newest)
+            Some((sum, newest))
+                if newest > self.record.timestamp && !self.starts.contains(&start) =>
+            {
+                let row = TimedKey {
+                    key: self.record.bytes,
+                    time: start,
+                    extra: 0,
+                };
+                self.windows.put(
+                    cx,
+                    self.record.key,
+                    row,
+                    None,
+                    Change {
+                        new: Some(sum),
+                        old: None,
+                        latest: true,
+                    },
+                    newest,
+                )
             }
             _ => Ok(()),
         }

@@ -36,7 +36,13 @@ pub struct Stream<K, V> {
 
 impl<K, V> Clone for Stream<K, V> {
     fn clone(&self) -> Self {
-        Stream { app: self.app.share(), out: self.out.clone(), key: self.key.clone(), value: self.value.clone(), ..*self }
+        Stream {
+            app: self.app.share(),
+            out: self.out.clone(),
+            key: self.key.clone(),
+            value: self.value.clone(),
+            ..*self
+        }
     }
 }
 
@@ -47,16 +53,34 @@ impl<K, V> fmt::Debug for Stream<K, V> {
 }
 
 pub(super) fn deserialize_error(error: BoxError) -> BoxError {
-    if error.is::<Unavailable>() { error } else { DeserializeError(error).into() }
+    if error.is::<Unavailable>() {
+        error
+    } else {
+        DeserializeError(error).into()
+    }
 }
 
-fn describe_input<K: Data, V: Data>(builder: &mut Builder, topic: &Topic<K, V>, shape: KeyWindowing) -> TopicDescription {
-    let named = TopicDescription { partitioner: topic.partitioner.clone(), ..TopicDescription::external(topic.name(), shape) };
+fn describe_input<K: Data, V: Data>(
+    builder: &mut Builder,
+    topic: &Topic<K, V>,
+    shape: KeyWindowing,
+) -> TopicDescription {
+    let named = TopicDescription {
+        partitioner: topic.partitioner.clone(),
+        ..TopicDescription::external(topic.name(), shape)
+    };
     match topic.is_pattern.then(|| Pattern::whole(topic.name())) {
         None => named,
-        Some(Ok(pattern)) => TopicDescription { name: format!("/{}/", topic.name()), naming: Naming::Pattern(pattern), ..named },
+        Some(Ok(pattern)) => TopicDescription {
+            name: format!("/{}/", topic.name()),
+            naming: Naming::Pattern(pattern),
+            ..named
+        },
         Some(Err(error)) => {
-            builder.refuse(format!("the pattern {} is not a regular expression: {error}", topic.name()));
+            builder.refuse(format!(
+                "the pattern {} is not a regular expression: {error}",
+                topic.name()
+            ));
             named
         }
     }
@@ -69,8 +93,14 @@ impl Topology {
     }
 
     /// Reads a topic as a stream, and takes each record's timestamp from its value.
-    pub fn stream_at<K: Data, V: Data>(&self, mut topic: Topic<K, V>, time: impl Fn(&V) -> i64 + Send + Sync + 'static) -> Stream<K, V> {
-        topic.extractor = Some(Arc::new(move |_, value, record| Ok(Some(value.map_or(record.timestamp, &time)))));
+    pub fn stream_at<K: Data, V: Data>(
+        &self,
+        mut topic: Topic<K, V>,
+        time: impl Fn(&V) -> i64 + Send + Sync + 'static,
+    ) -> Stream<K, V> {
+        topic.extractor = Some(Arc::new(move |_, value, record| {
+            Ok(Some(value.map_or(record.timestamp, &time)))
+        }));
         self.stream(topic)
     }
 
@@ -83,17 +113,29 @@ impl Topology {
         format: fn(Format<V>) -> Option<Format<W>>,
     ) -> Stream<K, W> {
         let mut builder = self.builder();
-        let ((key, value), place) = (topic.formats(KeyWindowing::Plain), format!("the topic {}", topic.name()));
-        let (key, value) = (require_format(&mut builder, key, &place), require_format(&mut builder, value, &place));
+        let ((key, value), place) = (
+            topic.formats(KeyWindowing::Plain),
+            format!("the topic {}", topic.name()),
+        );
+        let (key, value) = (
+            require_format(&mut builder, key, &place),
+            require_format(&mut builder, value, &place),
+        );
         let described = describe_input(&mut builder, &topic, key.shape);
         let input = builder.input(described, global);
         builder.inputs[input].source.framing = topic.framing;
         if let Some(preview) = topic.preview {
-            builder.inputs[input].source.time.get_or_insert_with(|| Box::new(move |record, key, value| Ok(preview(key, value, record))));
+            builder.inputs[input].source.time.get_or_insert_with(|| {
+                Box::new(move |record, key, value| Ok(preview(key, value, record)))
+            });
         }
         drop(builder);
         let stream = self.read(input, key, value.clone(), topic.extractor, present);
-        Stream { value: format(value), rekeyed: topic.is_pattern, ..stream }
+        Stream {
+            value: format(value),
+            rekeyed: topic.is_pattern,
+            ..stream
+        }
     }
 
     fn read<K: Data, V: Data, W: Clone + 'static>(
@@ -106,26 +148,49 @@ impl Topology {
     ) -> Stream<K, W> {
         let mut builder = self.builder();
         let input = &mut builder.inputs[input];
-        let stream =
-            Stream { app: self.share(), node: input.node, out: Outlet::new(), key: Some(key.clone()), value: None, rekeyed: false };
+        let stream = Stream {
+            app: self.share(),
+            node: input.node,
+            out: Outlet::new(),
+            key: Some(key.clone()),
+            value: None,
+            rekeyed: false,
+        };
         let (out, by_content) = (stream.out.clone(), extractor.is_some());
-        let decode = Arc::new(move |record: &RecordContext, key_bytes: Option<&[u8]>, value_bytes: Option<&[u8]>| -> Flow<_> {
-            let (key, value) = (key.decode(&record.topic, key_bytes)?, value.decode(&record.topic, value_bytes)?);
-            let timestamp = extractor.as_ref().map_or(Ok(None), |extract| extract(key.as_ref(), value.as_ref(), record))?;
-            Ok((key, value, timestamp))
-        });
+        let decode = Arc::new(
+            move |record: &RecordContext,
+                  key_bytes: Option<&[u8]>,
+                  value_bytes: Option<&[u8]>|
+                  -> Flow<_> {
+                let (key, value) = (
+                    key.decode(&record.topic, key_bytes)?,
+                    value.decode(&record.topic, value_bytes)?,
+                );
+                let timestamp = extractor.as_ref().map_or(Ok(None), |extract| {
+                    extract(key.as_ref(), value.as_ref(), record)
+                })?;
+                Ok((key, value, timestamp))
+            },
+        );
         if by_content && input.source.time.is_none() {
             let decode = decode.clone();
-            input.source.time = Some(Box::new(move |record, key, value| Ok(decode(record, key, value)?.2.unwrap_or(-1))));
+            input.source.time = Some(Box::new(move |record, key, value| {
+                Ok(decode(record, key, value)?.2.unwrap_or(-1))
+            }));
         }
         input.source.readers.push(Box::new(move |cx, key, value| {
-            let (key, value, timestamp) = decode(&cx.record, key, value).map_err(deserialize_error)?;
+            let (key, value, timestamp) =
+                decode(&cx.record, key, value).map_err(deserialize_error)?;
             if by_content && timestamp.is_none() {
                 return cx.drop_keyless();
             }
             let Some(value) = present(value) else {
                 // With content-based timestamps, a null value must not advance stream time.
-                return if by_content { cx.drop_null() } else { cx.arrive(cx.record.timestamp).and_then(|()| cx.drop_null()) };
+                return if by_content {
+                    cx.drop_null()
+                } else {
+                    cx.arrive(cx.record.timestamp).and_then(|()| cx.drop_null())
+                };
             };
             cx.arrive(timestamp.unwrap_or(cx.record.timestamp))?;
             out.pass(cx, key, value)
@@ -138,12 +203,23 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     /// Creates the output stream of a new downstream operator, not yet connected.
     pub(super) fn child<L: Clone, W: Clone>(&self) -> Stream<L, W> {
         let node = self.app.builder().node(&[self.node]);
-        Stream { app: self.app.share(), node, out: Outlet::new(), key: None, value: None, rekeyed: true }
+        Stream {
+            app: self.app.share(),
+            node,
+            out: Outlet::new(),
+            key: None,
+            value: None,
+            rekeyed: true,
+        }
     }
 
     /// Like `child`, for an operator that keeps the keys.
     pub(super) fn keyed_child<W: Clone>(&self) -> Stream<K, W> {
-        Stream { key: self.key.clone(), rekeyed: self.rekeyed, ..self.child() }
+        Stream {
+            key: self.key.clone(),
+            rekeyed: self.rekeyed,
+            ..self.child()
+        }
     }
 
     pub(super) fn feed<L: Clone + 'static, W: Clone + 'static>(
@@ -152,7 +228,8 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         operator: impl Fn(&mut Cx, K, V, &Outlet<L, W>) -> Flow + Send + Sync + 'static,
     ) -> Stream<L, W> {
         let out = child.out.clone();
-        self.out.attach(move |cx, key, value| operator(cx, key, value, &out));
+        self.out
+            .attach(move |cx, key, value| operator(cx, key, value, &out));
         child
     }
 
@@ -163,23 +240,33 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         operator: impl Fn(&mut Cx, Option<K>, V, &Outlet<L, W>) -> Flow + Send + Sync + 'static,
     ) -> Stream<L, W> {
         let out = child.out.clone();
-        self.out.attach_any_key(move |cx, key, value| operator(cx, key, value, &out));
+        self.out
+            .attach_any_key(move |cx, key, value| operator(cx, key, value, &out));
         child
     }
 
     /// Like `child`, for an operator that keeps the keys and the values.
     fn same_type_child(&self) -> Stream<K, V> {
-        Stream { value: self.value.clone(), ..self.keyed_child() }
+        Stream {
+            value: self.value.clone(),
+            ..self.keyed_child()
+        }
     }
 
     /// Sets the format in which later operators store and repartition the keys.
     pub fn key_format(&self, format: Format<K>) -> Stream<K, V> {
-        Stream { key: Some(format), ..self.clone() }
+        Stream {
+            key: Some(format),
+            ..self.clone()
+        }
     }
 
     /// Sets the format in which later operators store and repartition the values.
     pub fn value_format(&self, format: Format<V>) -> Stream<K, V> {
-        Stream { value: Some(format), ..self.clone() }
+        Stream {
+            value: Some(format),
+            ..self.clone()
+        }
     }
 
     /// Keeps the records whose value matches.
@@ -188,16 +275,25 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     }
 
     /// Like [`filter`](Self::filter), with the key.
-    pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
+    pub fn filter_with_key(
+        &self,
+        keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static,
+    ) -> Stream<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
     /// Like [`filter`](Self::filter). An error goes to the processing handler.
-    pub fn try_filter<E: Into<BoxError>>(&self, keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static) -> Stream<K, V> {
-        self.feed_any_key(
-            self.same_type_child(),
-            move |cx, key, value, out| if keep(&value).map_err(Into::into)? { out.pass(cx, key, value) } else { Ok(()) },
-        )
+    pub fn try_filter<E: Into<BoxError>>(
+        &self,
+        keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static,
+    ) -> Stream<K, V> {
+        self.feed_any_key(self.same_type_child(), move |cx, key, value, out| {
+            if keep(&value).map_err(Into::into)? {
+                out.pass(cx, key, value)
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// Like [`try_filter`](Self::try_filter), with the record's key, offset, timestamp and headers.
@@ -205,26 +301,42 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
     ) -> Stream<K, V> {
-        self.feed(
-            self.same_type_child(),
-            move |cx, key, value, out| if keep(&key, &value, &cx.record)? { out.emit(cx, key, value) } else { Ok(()) },
-        )
+        self.feed(self.same_type_child(), move |cx, key, value, out| {
+            if keep(&key, &value, &cx.record)? {
+                out.emit(cx, key, value)
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// Maps each value, keeping its key.
     #[doc(alias = "mapValues")]
-    pub fn map<W: Clone + 'static>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Stream<K, W> {
-        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value)))
+    pub fn map<W: Clone + 'static>(
+        &self,
+        map: impl Fn(V) -> W + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
+            out.pass(cx, key, map(value))
+        })
     }
 
     /// Like [`map`](Self::map), with the key.
-    pub fn map_with_key<W: Clone + 'static>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Stream<K, W> {
+    pub fn map_with_key<W: Clone + 'static>(
+        &self,
+        map: impl Fn(&K, V) -> W + Send + Sync + 'static,
+    ) -> Stream<K, W> {
         self.map_with_context(move |key, value, _| Ok(map(key, value)))
     }
 
     /// Like [`map`](Self::map). An error goes to the processing handler.
-    pub fn try_map<W: Clone + 'static, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Stream<K, W> {
-        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value).map_err(Into::into)?))
+    pub fn try_map<W: Clone + 'static, E: Into<BoxError>>(
+        &self,
+        map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
+            out.pass(cx, key, map(value).map_err(Into::into)?)
+        })
     }
 
     /// Like [`try_map`](Self::try_map), with the record's key, offset, timestamp and headers.
@@ -239,13 +351,21 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     }
 
     /// Maps each value, dropping the record if the result is `None`.
-    pub fn filter_map<W: Clone + 'static>(&self, map: impl Fn(V) -> Option<W> + Send + Sync + 'static) -> Stream<K, W> {
-        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| map(value).map_or(Ok(()), |value| out.pass(cx, key, value)))
+    pub fn filter_map<W: Clone + 'static>(
+        &self,
+        map: impl Fn(V) -> Option<W> + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
+            map(value).map_or(Ok(()), |value| out.pass(cx, key, value))
+        })
     }
 
     /// Turns each value into any number of values with the same key.
     #[doc(alias = "flatMapValues")]
-    pub fn flat_map<I: IntoIterator<Item: Clone + 'static>>(&self, map: impl Fn(V) -> I + Send + Sync + 'static) -> Stream<K, I::Item> {
+    pub fn flat_map<I: IntoIterator<Item: Clone + 'static>>(
+        &self,
+        map: impl Fn(V) -> I + Send + Sync + 'static,
+    ) -> Stream<K, I::Item> {
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
             map(value).into_iter().try_for_each(|value| {
                 cx.check_host()?;
@@ -261,28 +381,51 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         map: impl Fn(&K, V, &RecordContext) -> Result<I, BoxError> + Send + Sync + 'static,
     ) -> Stream<K, I::Item> {
         self.feed(self.keyed_child(), move |cx, key, value, out| {
-            map(&key, value, &cx.record)?.into_iter().try_for_each(|value| {
-                cx.check_host()?;
-                out.emit(cx, key.clone(), value)
-            })
+            map(&key, value, &cx.record)?
+                .into_iter()
+                .try_for_each(|value| {
+                    cx.check_host()?;
+                    out.emit(cx, key.clone(), value)
+                })
         })
     }
 
     /// Gives each record a new key. The next operator that needs the key repartitions.
     #[doc(alias = "selectKey")]
-    pub fn key_by<L: Clone + 'static>(&self, key: impl Fn(&V) -> L + Send + Sync + 'static) -> Stream<L, V> {
-        self.feed_any_key(Stream { value: self.value.clone(), ..self.child() }, move |cx, _, value, out| out.emit(cx, key(&value), value))
+    pub fn key_by<L: Clone + 'static>(
+        &self,
+        key: impl Fn(&V) -> L + Send + Sync + 'static,
+    ) -> Stream<L, V> {
+        self.feed_any_key(
+            Stream {
+                value: self.value.clone(),
+                ..self.child()
+            },
+            move |cx, _, value, out| out.emit(cx, key(&value), value),
+        )
     }
 
     /// Like [`key_by`](Self::key_by), with the old key.
-    pub fn key_by_with_key<L: Clone + 'static>(&self, key: impl Fn(K, &V) -> L + Send + Sync + 'static) -> Stream<L, V> {
-        self.feed(Stream { value: self.value.clone(), ..self.child() }, move |cx, old, value, out| out.emit(cx, key(old, &value), value))
+    pub fn key_by_with_key<L: Clone + 'static>(
+        &self,
+        key: impl Fn(K, &V) -> L + Send + Sync + 'static,
+    ) -> Stream<L, V> {
+        self.feed(
+            Stream {
+                value: self.value.clone(),
+                ..self.child()
+            },
+            move |cx, old, value, out| out.emit(cx, key(old, &value), value),
+        )
     }
 
     /// Declares the stream already partitioned by key, skipping repartitioning. If it is not,
     /// aggregates are split across tasks and joins miss rows.
     pub fn assume_partitioned(&self) -> Stream<K, V> {
-        Stream { rekeyed: false, ..self.clone() }
+        Stream {
+            rekeyed: false,
+            ..self.clone()
+        }
     }
 
     /// Calls a closure for each record, again if it is reprocessed. It is not called for a null
@@ -308,26 +451,47 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 
     /// Splits the stream into matching and non-matching records.
     #[doc(alias = "branch")]
-    pub fn split(&self, matches: impl Fn(&V) -> bool + Send + Sync + 'static) -> (Stream<K, V>, Stream<K, V>) {
+    pub fn split(
+        &self,
+        matches: impl Fn(&V) -> bool + Send + Sync + 'static,
+    ) -> (Stream<K, V>, Stream<K, V>) {
         let [yes, no] = [(); 2].map(|()| self.same_type_child());
         let rest = no.out.clone();
-        (self.feed_any_key(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.pass(cx, key, value)), no)
+        (
+            self.feed_any_key(yes, move |cx, key, value, out| {
+                if matches(&value) { out } else { &rest }.pass(cx, key, value)
+            }),
+            no,
+        )
     }
 
     /// Merges two streams, keeping this stream's formats. Like in Java, merging a stream with
     /// itself does not duplicate records.
     pub fn merge(&self, other: &Stream<K, V>) -> Stream<K, V> {
         let node = self.app.builder().node(&[self.node, other.node]);
-        let merged = Stream { node, out: Outlet::new(), rekeyed: self.rekeyed || other.rekeyed, ..self.clone() };
+        let merged = Stream {
+            node,
+            out: Outlet::new(),
+            rekeyed: self.rekeyed || other.rekeyed,
+            ..self.clone()
+        };
         let pass = |cx: &mut Cx, key, value, out: &Outlet<K, V>| out.pass(cx, key, value);
         let merged = self.feed_any_key(merged, pass);
-        if self.out.is(&other.out) { merged } else { other.feed_any_key(merged, pass) }
+        if self.out.is(&other.out) {
+            merged
+        } else {
+            other.feed_any_key(merged, pass)
+        }
     }
 
     /// Maps each value asynchronously, with up to `limit` calls in flight in each task. Results
     /// come in the order of their records, and a commit waits for them. After a crash the calls
     /// since the last commit are made again.
-    pub fn map_async<W, E, F>(&self, limit: usize, map: impl Fn(V) -> F + Send + Sync + 'static) -> Stream<K, W>
+    pub fn map_async<W, E, F>(
+        &self,
+        limit: usize,
+        map: impl Fn(V) -> F + Send + Sync + 'static,
+    ) -> Stream<K, W>
     where
         K: Send,
         W: Clone + Send + 'static,
@@ -347,7 +511,13 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
                 let result = call.await.map_err(Into::into);
                 Box::new(move |cx: &mut Cx| out.pass(cx, key, result?)) as DeferredWork
             });
-            cx.calls.push(PendingAsyncCall { queue, limit, record: cx.record.clone(), source: cx.source.clone(), future });
+            cx.calls.push(PendingAsyncCall {
+                queue,
+                limit,
+                record: cx.record.clone(),
+                source: cx.source.clone(),
+                future,
+            });
             Ok(())
         })
     }
@@ -368,31 +538,73 @@ impl<K: Data, V: Data> Stream<K, V> {
 
     /// Like [`repartition`](Self::repartition), with a custom partitioner. `partitions` defaults to
     /// the partition count of the upstream or joined topics.
-    pub fn repartition_by(&self, name: &str, partitioner: &Partitioner<K>, partitions: Option<i32>) -> Stream<K, V> {
+    pub fn repartition_by(
+        &self,
+        name: &str,
+        partitioner: &Partitioner<K>,
+        partitions: Option<i32>,
+    ) -> Stream<K, V> {
         self.through(name, partitions, Some(partitioner.untyped.clone()))
     }
 
     pub(super) fn repartition_if_needed(&self, name: &str) -> Stream<K, V> {
-        if self.rekeyed { self.through(name, None, None) } else { self.clone() }
+        if self.rekeyed {
+            self.through(name, None, None)
+        } else {
+            self.clone()
+        }
     }
 
-    fn through(&self, name: &str, partitions: Option<i32>, partitioner: Option<AnyPartitioner>) -> Stream<K, V> {
+    fn through(
+        &self,
+        name: &str,
+        partitions: Option<i32>,
+        partitioner: Option<AnyPartitioner>,
+    ) -> Stream<K, V> {
         let mut builder = self.app.builder();
         if let Some(partitions @ ..1) = partitions {
-            builder.refuse(format!("the repartition {name} needs at least 1 partition, not {partitions}"));
+            builder.refuse(format!(
+                "the repartition {name} needs at least 1 partition, not {partitions}"
+            ));
         }
         let place = format!("the repartition {name}");
-        let (key, value) =
-            (require_format(&mut builder, self.key.clone(), &place), require_format(&mut builder, self.value.clone(), &place));
-        let Repartition { sink, input, node, .. } =
-            Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
+        let (key, value) = (
+            require_format(&mut builder, self.key.clone(), &place),
+            require_format(&mut builder, self.value.clone(), &place),
+        );
+        let Repartition {
+            sink, input, node, ..
+        } = Repartition::new(
+            &mut builder,
+            self.node,
+            &repartition_name(name),
+            key.shape,
+            partitions,
+        );
         builder.inputs[input].topic.partitioner = partitioner.clone();
         let null_keys = builder.nodes[node].keeps_null_keys.clone();
         drop(builder);
-        let read = Stream { value: Some(value.clone()), ..self.app.read(input, key.clone(), value.clone(), None, |value| value) };
+        let read = Stream {
+            value: Some(value.clone()),
+            ..self
+                .app
+                .read(input, key.clone(), value.clone(), None, |value| value)
+        };
         self.out.attach_any_key(move |cx, k, v| {
-            let number = partitioner.as_ref().zip(k.as_ref()).and_then(|(partitioner, key)| partitioner.number(key));
-            sink.send_record(cx, Route { number, ..Route::default() }, (&key, k.as_ref()), (&value, &v), null_keys.is_set())
+            let number = partitioner
+                .as_ref()
+                .zip(k.as_ref())
+                .and_then(|(partitioner, key)| partitioner.number(key));
+            sink.send_record(
+                cx,
+                Route {
+                    number,
+                    ..Route::default()
+                },
+                (&key, k.as_ref()),
+                (&value, &v),
+                null_keys.is_set(),
+            )
         });
         read
     }

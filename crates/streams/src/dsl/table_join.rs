@@ -22,7 +22,12 @@ impl<K: Data, V: Data> Table<K, V> {
         other: &Table<K, W>,
         join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        self.join_tables(name, other, [false, false], Arc::new(move |left, right| non_null(join(left?, right?))))
+        self.join_tables(
+            name,
+            other,
+            [false, false],
+            Arc::new(move |left, right| non_null(join(left?, right?))),
+        )
     }
 
     /// Like [`join`](Self::join), with a row for each key of this table.
@@ -33,7 +38,12 @@ impl<K: Data, V: Data> Table<K, V> {
         other: &Table<K, W>,
         join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        self.join_tables(name, other, [true, false], Arc::new(move |left, right| non_null(join(left?, right))))
+        self.join_tables(
+            name,
+            other,
+            [true, false],
+            Arc::new(move |left, right| non_null(join(left?, right))),
+        )
     }
 
     /// Like [`join`](Self::join), with a row for each key of either table.
@@ -44,20 +54,34 @@ impl<K: Data, V: Data> Table<K, V> {
         other: &Table<K, W>,
         join: impl Fn(Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        let join =
-            move |left: Option<&V>, right: Option<&W>| (left.is_some() || right.is_some()).then(|| join(left, right)).and_then(non_null);
+        let join = move |left: Option<&V>, right: Option<&W>| {
+            (left.is_some() || right.is_some())
+                .then(|| join(left, right))
+                .and_then(non_null)
+        };
         self.join_tables(name, other, [true, true], Arc::new(join))
     }
 
     /// `alone` says for each side whether its unmatched rows are emitted.
-    fn join_tables<W: Data, R: Data>(&self, name: &str, other: &Table<K, W>, alone: [bool; 2], join: Join<V, W, R>) -> Table<K, R> {
+    fn join_tables<W: Data, R: Data>(
+        &self,
+        name: &str,
+        other: &Table<K, W>,
+        alone: [bool; 2],
+        join: Join<V, W, R>,
+    ) -> Table<K, R> {
         // Detect self-joins, where each side would see the other's update too early.
         let feeds = |holders: &[usize], node| {
             let above = self.changes.app.builder().ancestors(node, false);
             holders.iter().any(|holder| above.contains(holder))
         };
-        let (left, right) = if feeds(&self.holders, other.changes.node) || feeds(&other.holders, self.changes.node) {
-            (self.materialize(format!("{name}-left-store")), other.materialize(format!("{name}-right-store")))
+        let (left, right) = if feeds(&self.holders, other.changes.node)
+            || feeds(&other.holders, self.changes.node)
+        {
+            (
+                self.materialize(format!("{name}-left-store")),
+                other.materialize(format!("{name}-right-store")),
+            )
         } else {
             (self.clone(), other.clone())
         };
@@ -67,30 +91,66 @@ impl<K: Data, V: Data> Table<K, V> {
         if alone[1] {
             (right.demand)(UpstreamRequirement::Old);
         }
-        let (left_rows, right_rows, sends_old) = (left.enable_lookup(), right.enable_lookup(), Flag::default());
+        let (left_rows, right_rows, sends_old) =
+            (left.enable_lookup(), right.enable_lookup(), Flag::default());
         let mut builder = left.changes.app.builder();
         builder.copartition(left.changes.node, right.changes.node);
         let node = builder.node(&[left.changes.node, right.changes.node]);
         let key = left.changes.key.clone().or(right.changes.key.clone());
-        let changes = Stream { app: left.changes.app.share(), node, out: Outlet::new(), key, value: None, rekeyed: false };
+        let changes = Stream {
+            app: left.changes.app.share(),
+            node,
+            out: Outlet::new(),
+            key,
+            value: None,
+            rekeyed: false,
+        };
         let (forwards, backwards) = (join.clone(), join.clone());
-        left.changes.out.attach(join_side_operator(right_rows.clone(), alone[0], sends_old.clone(), changes.out.clone(), forwards));
+        left.changes.out.attach(join_side_operator(
+            right_rows.clone(),
+            alone[0],
+            sends_old.clone(),
+            changes.out.clone(),
+            forwards,
+        ));
         let backwards = Arc::new(move |right: Option<&W>, left: Option<&V>| backwards(left, right));
-        right.changes.out.attach(join_side_operator(left_rows.clone(), alone[1], sends_old.clone(), changes.out.clone(), backwards));
+        right.changes.out.attach(join_side_operator(
+            left_rows.clone(),
+            alone[1],
+            sends_old.clone(),
+            changes.out.clone(),
+            backwards,
+        ));
         let lookup = move |cx: &mut Cx, key: &K, _| {
-            let ((left, left_time), (right, right_time)) = (left_rows(cx, key, LATEST)?.unzip(), right_rows(cx, key, LATEST)?.unzip());
+            let ((left, left_time), (right, right_time)) = (
+                left_rows(cx, key, LATEST)?.unzip(),
+                right_rows(cx, key, LATEST)?.unzip(),
+            );
             Ok(join(left.as_ref(), right.as_ref()).zip(left_time.max(right_time)))
         };
         let demands = [left.demand.clone(), right.demand.clone()];
         let demand = move |demand| {
             if demand != UpstreamRequirement::Lookup {
-                demands.iter().for_each(|side| _ = side(UpstreamRequirement::Old));
+                demands
+                    .iter()
+                    .for_each(|side| _ = side(UpstreamRequirement::Old));
                 sends_old.set();
             }
             true
         };
-        let (holders, grace_ms) = ([&left.holders[..], &right.holders].concat(), left.grace_ms.max(right.grace_ms));
-        Table { changes, value: None, lookup: Arc::new(lookup), demand: Rc::new(demand), holders, versioned: false, grace_ms }
+        let (holders, grace_ms) = (
+            [&left.holders[..], &right.holders].concat(),
+            left.grace_ms.max(right.grace_ms),
+        );
+        Table {
+            changes,
+            value: None,
+            lookup: Arc::new(lookup),
+            demand: Rc::new(demand),
+            holders,
+            versioned: false,
+            grace_ms,
+        }
     }
 }
 
@@ -110,7 +170,21 @@ fn join_side_operator<K: Data, V: Data, W: Data, R: Data>(
             return Ok(());
         }
         let new = join(change.new.as_ref(), other.as_ref());
-        let old = if sends_old.is_set() { join(change.old.as_ref(), other.as_ref()) } else { None };
-        cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| out.emit(cx, key, Change { new, old, latest: true }))
+        let old = if sends_old.is_set() {
+            join(change.old.as_ref(), other.as_ref())
+        } else {
+            None
+        };
+        cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| {
+            out.emit(
+                cx,
+                key,
+                Change {
+                    new,
+                    old,
+                    latest: true,
+                },
+            )
+        })
     }
 }

@@ -51,7 +51,14 @@ pub enum Hopping {}
 impl Hopping {
     /// Windows of this size. `advance` must be from 1 ms up to the size.
     pub const fn of(size: Duration, advance: Duration) -> TimeWindows {
-        TimeWindows(WindowOptions { kind: Kind::Hopping { size: millis(size), advance: millis(advance) }, grace_ms: 0, idle_ms: None })
+        TimeWindows(WindowOptions {
+            kind: Kind::Hopping {
+                size: millis(size),
+                advance: millis(advance),
+            },
+            grace_ms: 0,
+            idle_ms: None,
+        })
     }
 }
 
@@ -63,20 +70,30 @@ pub enum Sliding {}
 impl Sliding {
     /// Windows of this size, which include their start and their end.
     pub const fn of(size: Duration) -> TimeWindows {
-        TimeWindows(WindowOptions { kind: Kind::Sliding { size: millis(size) }, grace_ms: 0, idle_ms: None })
+        TimeWindows(WindowOptions {
+            kind: Kind::Sliding { size: millis(size) },
+            grace_ms: 0,
+            idle_ms: None,
+        })
     }
 }
 
 impl TimeWindows {
     /// Keeps a window open until stream time is this far past its end. The default is 0.
     pub const fn grace(self, grace: Duration) -> TimeWindows {
-        TimeWindows(WindowOptions { grace_ms: millis(grace), ..self.0 })
+        TimeWindows(WindowOptions {
+            grace_ms: millis(grace),
+            ..self.0
+        })
     }
 
     /// After the task has been idle with no lag for `idle`, advances stream time by wall-clock time
     /// until all windows close. Later records for those windows count as late.
     pub const fn close_after_idle(self, idle: Duration) -> TimeWindows {
-        TimeWindows(WindowOptions { idle_ms: Some(millis(idle)), ..self.0 })
+        TimeWindows(WindowOptions {
+            idle_ms: Some(millis(idle)),
+            ..self.0
+        })
     }
 }
 
@@ -88,17 +105,27 @@ pub struct Sessions(WindowOptions);
 impl Sessions {
     /// Sessions that end when their key has no record for longer than `gap`.
     pub const fn with_gap(gap: Duration) -> Sessions {
-        Sessions(WindowOptions { kind: Kind::Sessions { gap: millis(gap) }, grace_ms: 0, idle_ms: None })
+        Sessions(WindowOptions {
+            kind: Kind::Sessions { gap: millis(gap) },
+            grace_ms: 0,
+            idle_ms: None,
+        })
     }
 
     /// Closes a session once stream time passes its end + gap + `grace`. The default is 0.
     pub const fn grace(self, grace: Duration) -> Sessions {
-        Sessions(WindowOptions { grace_ms: millis(grace), ..self.0 })
+        Sessions(WindowOptions {
+            grace_ms: millis(grace),
+            ..self.0
+        })
     }
 
     /// See [`TimeWindows::close_after_idle`].
     pub const fn close_after_idle(self, idle: Duration) -> Sessions {
-        Sessions(WindowOptions { idle_ms: Some(millis(idle)), ..self.0 })
+        Sessions(WindowOptions {
+            idle_ms: Some(millis(idle)),
+            ..self.0
+        })
     }
 }
 
@@ -150,19 +177,30 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
     /// Aggregates each key in windows of a fixed size.
     #[doc(alias = "windowedBy")]
     pub fn window(&self, windows: TimeWindows) -> WindowedStream<K, V> {
-        WindowedStream(PendingAggregation { grouped: self.clone(), rules: windows.0, late: None })
+        WindowedStream(PendingAggregation {
+            grouped: self.clone(),
+            rules: windows.0,
+            late: None,
+        })
     }
 
     /// Aggregates each key in sessions.
     pub fn sessions(&self, sessions: Sessions) -> SessionStream<K, V> {
-        SessionStream(PendingAggregation { grouped: self.clone(), rules: sessions.0, late: None })
+        SessionStream(PendingAggregation {
+            grouped: self.clone(),
+            rules: sessions.0,
+            late: None,
+        })
     }
 }
 
 impl<K: Data, V: Data> WindowedStream<K, V> {
     /// Writes late records, whose windows are all closed, to this topic.
     pub fn late_to(&self, topic: Topic<K, V>) -> WindowedStream<K, V> {
-        WindowedStream(PendingAggregation { late: Some(topic), ..self.0.clone() })
+        WindowedStream(PendingAggregation {
+            late: Some(topic),
+            ..self.0.clone()
+        })
     }
 
     /// Counts the records of each key and window.
@@ -171,8 +209,16 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
     }
 
     /// Combines each window's values with `add`, starting from the first value.
-    pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
-        self.0.aggregate(self.0.grouped.with_value_format(store.into()), Aggregator::reduce(add), None)
+    pub fn reduce(
+        &self,
+        store: impl Into<Store<K, V>>,
+        add: impl Fn(&mut V, &V) + Send + Sync + 'static,
+    ) -> WindowedTable<K, V> {
+        self.0.aggregate(
+            self.0.grouped.with_value_format(store.into()),
+            Aggregator::reduce(add),
+            None,
+        )
     }
 
     /// Starts each window with `initial`, and adds each value to it.
@@ -193,23 +239,36 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
         initial: A,
         add: impl Fn(&K, &mut A, &V) -> Result<(), BoxError> + Send + Sync + 'static,
     ) -> WindowedTable<K, A> {
-        self.0.aggregate(store.into(), Aggregator::fold(initial, add), None)
+        self.0
+            .aggregate(store.into(), Aggregator::fold(initial, add), None)
     }
 }
 
 impl<K: Data, V: Data> SessionStream<K, V> {
     /// Writes late records, whose session is closed, to this topic.
     pub fn late_to(&self, topic: Topic<K, V>) -> SessionStream<K, V> {
-        SessionStream(PendingAggregation { late: Some(topic), ..self.0.clone() })
+        SessionStream(PendingAggregation {
+            late: Some(topic),
+            ..self.0.clone()
+        })
     }
 
     /// Counts the records of each session.
     pub fn count(&self, store: impl Into<Store<K, i64>>) -> WindowedTable<K, i64> {
-        self.fold(store, 0, |count, _| *count += 1, |count, other| *count += other)
+        self.fold(
+            store,
+            0,
+            |count, _| *count += 1,
+            |count, other| *count += other,
+        )
     }
 
     /// Reduces the values of each session. `add` also merges sessions.
-    pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
+    pub fn reduce(
+        &self,
+        store: impl Into<Store<K, V>>,
+        add: impl Fn(&mut V, &V) + Send + Sync + 'static,
+    ) -> WindowedTable<K, V> {
         let add = Arc::new(add);
         let merge = infallible({
             let add = add.clone();
@@ -247,18 +306,26 @@ impl<K: Data, V: Data> SessionStream<K, V> {
         add: impl Fn(&K, &mut A, &V) -> Result<(), BoxError> + Send + Sync + 'static,
         merge: impl Fn(&K, &mut A, A) -> Result<(), BoxError> + Send + Sync + 'static,
     ) -> WindowedTable<K, A> {
-        self.0.aggregate(store.into(), Aggregator::fold(initial, add), Some(Box::new(merge)))
+        self.0.aggregate(
+            store.into(),
+            Aggregator::fold(initial, add),
+            Some(Box::new(merge)),
+        )
     }
 }
 
 impl Kind {
     fn problem(self) -> Option<String> {
         match self {
-            Kind::Hopping { size: 0, .. } | Kind::Sliding { size: 0 } => Some("a size of at least 1 ms".into()),
-            Kind::Hopping { size, advance } if advance == 0 || advance > size => Some("an advance from 1 ms up to their size".into()),
-            Kind::Hopping { size, advance } if size / advance > MAX_WINDOWS => {
-                Some(format!("a longer advance, because a record can be in at most {MAX_WINDOWS} of them"))
+            Kind::Hopping { size: 0, .. } | Kind::Sliding { size: 0 } => {
+                Some("a size of at least 1 ms".into())
             }
+            Kind::Hopping { size, advance } if advance == 0 || advance > size => {
+                Some("an advance from 1 ms up to their size".into())
+            }
+            Kind::Hopping { size, advance } if size / advance > MAX_WINDOWS => Some(format!(
+                "a longer advance, because a record can be in at most {MAX_WINDOWS} of them"
+            )),
             _ => None,
         }
     }
@@ -271,20 +338,54 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
         aggregator: Aggregator<K, V, A>,
         merge: Option<Merge<K, A>>,
     ) -> WindowedTable<K, A> {
-        let (input, name, WindowOptions { kind, grace_ms, idle_ms }) = (self.grouped.input(&store), store.name.clone(), self.rules);
+        let (
+            input,
+            name,
+            WindowOptions {
+                kind,
+                grace_ms,
+                idle_ms,
+            },
+        ) = (self.grouped.input(&store), store.name.clone(), self.rules);
         let (store_kind, shape, grace, retention, slack_ms) = match kind {
-            Kind::Hopping { size, .. } => (StoreKind::Windows { size_ms: size }, KeyWindowing::Time(size), grace_ms, size + grace_ms, 0),
-            Kind::Sliding { size } => (StoreKind::Windows { size_ms: size }, KeyWindowing::Time(size), grace_ms, 2 * size + grace_ms, 2),
-            Kind::Sessions { gap } => (StoreKind::Sessions, KeyWindowing::Session, gap + grace_ms, gap + grace_ms, 1),
+            Kind::Hopping { size, .. } => (
+                StoreKind::Windows { size_ms: size },
+                KeyWindowing::Time(size),
+                grace_ms,
+                size + grace_ms,
+                0,
+            ),
+            Kind::Sliding { size } => (
+                StoreKind::Windows { size_ms: size },
+                KeyWindowing::Time(size),
+                grace_ms,
+                2 * size + grace_ms,
+                2,
+            ),
+            Kind::Sessions { gap } => (
+                StoreKind::Sessions,
+                KeyWindowing::Session,
+                gap + grace_ms,
+                gap + grace_ms,
+                1,
+            ),
         };
         let updates: Stream<Windowed<K>, Change<A>> = input.child();
-        let (finals, late) = (updates.child(), Stream { value: input.value.clone(), ..input.keyed_child() });
+        let (finals, late) = (
+            updates.child(),
+            Stream {
+                value: input.value.clone(),
+                ..input.keyed_child()
+            },
+        );
         self.late.iter().for_each(|topic| late.to(topic.clone()));
         store.key = store.key.or(input.key.clone());
         let value = store.value.clone();
 
         let mut builder = input.app.builder();
-        kind.problem().into_iter().for_each(|need| builder.refuse(format!("the windows of {name} need {need}")));
+        kind.problem()
+            .into_iter()
+            .for_each(|need| builder.refuse(format!("the windows of {name} need {need}")));
         let this = Arc::new(Windows {
             kind,
             grace,
@@ -297,17 +398,33 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             sends_old: Flag::default(),
             sends_finals: Flag::default(),
         });
-        let (flushed, idle, spec) = (this.clone(), this.clone(), &mut builder.stores[this.rows.store]);
+        let (flushed, idle, spec) = (
+            this.clone(),
+            this.clone(),
+            &mut builder.stores[this.rows.store],
+        );
         spec.description.slack_ms = slack_ms;
-        spec.hooks.forward = Some(Box::new(move |cx, row, old, new| flushed.forward(cx, row, old, new)));
-        builder.waiting.push((updates.node, BufferingHook { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        spec.hooks.forward = Some(Box::new(move |cx, row, old, new| {
+            flushed.forward(cx, row, old, new)
+        }));
+        builder.waiting.push((
+            updates.node,
+            BufferingHook {
+                idle_ms,
+                advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
+            },
+        ));
         drop(builder);
 
         let holder = updates.node;
         let table = |changes: Stream<Windowed<K>, Change<A>>, closed: bool| {
             let (windows, sends_old) = (this.clone(), this.sends_old.clone());
             Table {
-                changes: Stream { key: Some(this.rows.key.clone().shaped(shape)), rekeyed: false, ..changes },
+                changes: Stream {
+                    key: Some(this.rows.key.clone().shaped(shape)),
+                    rekeyed: false,
+                    ..changes
+                },
                 value: value.clone(),
                 lookup: Arc::new(move |cx, window, _| windows.look_up(cx, window, closed)),
                 demand: Rc::new(move |demand| {
@@ -321,19 +438,37 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 grace_ms: Some((grace, matches!(kind, Kind::Hopping { .. }))),
             }
         };
-        let result = WindowedTable { updates: table(updates, false), finals: table(finals, true), sends_finals: this.sends_finals.clone() };
+        let result = WindowedTable {
+            updates: table(updates, false),
+            finals: table(finals, true),
+            sends_finals: this.sends_finals.clone(),
+        };
         let late = late.out;
         input.out.attach(move |cx, key, value| {
             // Like in Java, only sliding windows drop null values.
-            let Some(bytes) = this.rows.key_bytes(&key)?.filter(|_| !(matches!(kind, Kind::Sliding { .. }) && value.is_null())) else {
+            let Some(bytes) = this
+                .rows
+                .key_bytes(&key)?
+                .filter(|_| !(matches!(kind, Kind::Sliding { .. }) && value.is_null()))
+            else {
                 return cx.drop_null();
             };
             let timestamp = cx.record.timestamp;
             cx.state.raise(this.time, timestamp);
-            let record = InputRecord { key: &key, bytes: &bytes, value: &value, timestamp, close: this.close_time(cx) };
+            let record = InputRecord {
+                key: &key,
+                bytes: &bytes,
+                value: &value,
+                timestamp,
+                close: this.close_time(cx),
+            };
             let taken = match (kind, &merge) {
-                (Kind::Hopping { size, advance }, _) => this.add_to_hopping(cx, &record, size, advance)?,
-                (Kind::Sessions { gap }, Some(merge)) => this.add_to_session(cx, &record, gap, merge)?,
+                (Kind::Hopping { size, advance }, _) => {
+                    this.add_to_hopping(cx, &record, size, advance)?
+                }
+                (Kind::Sessions { gap }, Some(merge)) => {
+                    this.add_to_session(cx, &record, gap, merge)?
+                }
                 (Kind::Sliding { size }, _) if timestamp.saturating_add(size) >= record.close => {
                     this.add_to_sliding(cx, &record, size).map(|()| true)?
                 }
@@ -344,7 +479,8 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 late.emit(cx, key, value)?;
             }
             // For sliding windows, Java skips emitting final results after an early or late record.
-            let skips = cx.settings.compat && matches!(kind, Kind::Sliding { size } if timestamp < size || !taken);
+            let skips = cx.settings.compat
+                && matches!(kind, Kind::Sliding { size } if timestamp < size || !taken);
             if skips { Ok(()) } else { this.close(cx) }
         });
         result

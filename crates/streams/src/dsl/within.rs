@@ -10,7 +10,10 @@ use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow, MAX_ROWS_PER_STEP};
 use crate::description::{Register, StoreKind};
-use crate::layout::{FieldReader, TimedKey, leading_time, malformed, prepend_timestamp, put_sized, split_timestamp, time_range};
+use crate::layout::{
+    FieldReader, TimedKey, leading_time, malformed, prepend_timestamp, put_sized, split_timestamp,
+    time_range,
+};
 use crate::plan::BufferingHook;
 use crate::stores::{self, Cursor, unmatched_key};
 use crate::time::millis;
@@ -34,7 +37,8 @@ impl Within {
         Within::between(difference, difference)
     }
 
-    /// The other stream's record may be up to `before` earlier and `after` later than this stream's.
+    /// The other stream's record may be up to `before` earlier and `after` later than this
+    /// stream's.
     pub const fn between(before: Duration, after: Duration) -> Within {
         Within {
             before_ms: millis(before),
@@ -49,30 +53,45 @@ impl Within {
 
     /// Sets the grace period for out-of-order records. The default is 0.
     pub fn grace(self, grace: Duration) -> Within {
-        Within { grace_ms: millis(grace), ..self }
+        Within {
+            grace_ms: millis(grace),
+            ..self
+        }
     }
 
     /// Makes a left or outer join emit unmatched records immediately, and again for each later
     /// match, like Java's deprecated `JoinWindows.of`.
     pub fn eager(self) -> Within {
-        Within { eager: true, ..self }
+        Within {
+            eager: true,
+            ..self
+        }
     }
 
     /// Makes the grace period infinite. Unmatched records are emitted only when an application that
     /// runs `until_end` has read everything.
     pub fn until_end(self) -> Within {
-        Within { until_end: true, ..self.grace(Duration::MAX) }
+        Within {
+            until_end: true,
+            ..self.grace(Duration::MAX)
+        }
     }
 
     /// After the task has been idle with no lag for `idle`, advances stream time by wall-clock time
     /// until all unmatched records are emitted.
     pub fn close_after_idle(self, idle: Duration) -> Within {
-        Within { idle_ms: Some(millis(idle)), ..self }
+        Within {
+            idle_ms: Some(millis(idle)),
+            ..self
+        }
     }
 
     /// Names the left, right and outer-join stores, as when migrating an unnamed join from Java.
     pub fn store_names(self, left: &str, right: &str, unmatched: &str) -> Within {
-        Within { store_names: Some([left, right, unmatched].map(str::to_owned)), ..self }
+        Within {
+            store_names: Some([left, right, unmatched].map(str::to_owned)),
+            ..self
+        }
     }
 }
 
@@ -114,8 +133,13 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
     ) -> Flow {
         let timestamp = cx.record.timestamp;
         let time = cx.state.raise(self.time, timestamp);
-        let emit = |cx: &mut Cx, partner: Option<&B>| join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result));
-        let (bytes, stored) = (this.rows.key_bytes(&key)?, this.rows.stored(timestamp, Some(&value))?);
+        let emit = |cx: &mut Cx, partner: Option<&B>| {
+            join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result))
+        };
+        let (bytes, stored) = (
+            this.rows.key_bytes(&key)?,
+            this.rows.stored(timestamp, Some(&value))?,
+        );
         // Java emits expired unmatched records only if this record's key and value are non-null.
         if !cx.settings.compat {
             self.release(cx)?;
@@ -130,10 +154,19 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 let last = timestamp.saturating_add(this.ahead_ms);
                 // Re-serialize the key: the other side's changelog may use a different schema id.
                 let theirs = &other.rows.key_bytes(&key)?.unwrap_or_default();
-                let span = stores::timed_rows(cx, other.rows.store, theirs, timestamp - other.ahead_ms, last);
-                let (mut partners, mut matched) = (Cursor::new(other.rows.store, span, false), false);
+                let span = stores::timed_rows(
+                    cx,
+                    other.rows.store,
+                    theirs,
+                    timestamp - other.ahead_ms,
+                    last,
+                );
+                let (mut partners, mut matched) =
+                    (Cursor::new(other.rows.store, span, false), false);
                 while let Some((_, partner)) = partners.next(cx)? {
-                    let Some((partner, at)) = other.rows.read(Some(&partner))? else { continue };
+                    let Some((partner, at)) = other.rows.read(Some(&partner))? else {
+                        continue;
+                    };
                     matched = true;
                     self.forget(cx, &unmatched_key(other.is_left, at, theirs))?;
                     cx.at(timestamp.max(at), |cx| emit(cx, Some(&partner)))?;
@@ -158,9 +191,19 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         let Some(bytes) = bytes else { return Ok(()) };
         // Probe for a free sequence number, because Java does not persist its counter.
         let row = loop {
-            let sequence = cx.state.raise(this.sequence, cx.state.register(this.sequence) + 1) & i64::from(i32::MAX);
-            let row = TimedKey { key: &bytes[..], time: timestamp, extra: sequence };
-            if timestamp > cx.state.register(cx.description.stores[this.rows.store].time) || cx.get(this.rows.store, &row.row())?.is_none()
+            let sequence = cx
+                .state
+                .raise(this.sequence, cx.state.register(this.sequence) + 1)
+                & i64::from(i32::MAX);
+            let row = TimedKey {
+                key: &bytes[..],
+                time: timestamp,
+                extra: sequence,
+            };
+            if timestamp
+                > cx.state
+                    .register(cx.description.stores[this.rows.store].time)
+                || cx.get(this.rows.store, &row.row())?.is_none()
             {
                 break row;
             }
@@ -180,12 +223,22 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
 
     fn emit_unmatched(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
         for value in read_list(list)? {
-            let (is_left, bytes, value) = (key[0] == 1, &key[9..], value.get(1..).ok_or_else(malformed)?);
+            let (is_left, bytes, value) = (
+                key[0] == 1,
+                &key[9..],
+                value.get(1..).ok_or_else(malformed)?,
+            );
             cx.release(cx.record_at(leading_time(key)?), bytes, Some(value), |cx| {
                 let (key, result) = if is_left {
-                    (self.left.rows.read_key(bytes)?, (self.join)(self.left.rows.read_value(Some(value))?.as_ref(), None))
+                    (
+                        self.left.rows.read_key(bytes)?,
+                        (self.join)(self.left.rows.read_value(Some(value))?.as_ref(), None),
+                    )
                 } else {
-                    (self.right.rows.read_key(bytes)?, (self.join)(None, self.right.rows.read_value(Some(value))?.as_ref()))
+                    (
+                        self.right.rows.read_key(bytes)?,
+                        (self.join)(None, self.right.rows.read_value(Some(value))?.as_ref()),
+                    )
                 };
                 result.map_or(Ok(()), |result| self.out.emit(cx, key, result))
             })?;
@@ -195,12 +248,15 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
 
     /// Returns the latest timestamp whose join window has closed, as `[right, left]`.
     fn due(&self, cx: &Cx) -> [i64; 2] {
-        [self.right.ahead_ms, self.left.ahead_ms].map(|ahead_ms| cx.state.register(self.time) - ahead_ms - self.grace_ms - 1)
+        [self.right.ahead_ms, self.left.ahead_ms]
+            .map(|ahead_ms| cx.state.register(self.time) - ahead_ms - self.grace_ms - 1)
     }
 
     /// Emits the unmatched records whose join window has closed.
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
-        let Some(store) = self.unmatched else { return Ok(()) };
+        let Some(store) = self.unmatched else {
+            return Ok(());
+        };
         let (due, oldest) = (self.due(cx), [self.right.oldest, self.left.oldest]);
         if (0..2).all(|side| cx.state.register(oldest[side]) > due[side]) {
             return Ok(());
@@ -212,7 +268,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 (0..2).for_each(|side| _ = cx.state.raise(oldest[side], due[side] + 1));
                 return Ok(());
             };
-            cx.state.set(oldest[usize::from(key[0])], leading_time(&key)?);
+            cx.state
+                .set(oldest[usize::from(key[0])], leading_time(&key)?);
             self.emit_unmatched(cx, &key, &list)?;
         }
         let this = self.clone();
@@ -223,12 +280,23 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
     /// Mimics Java, which scans until both sides have an unexpired record (in a left join, to the
     /// end), and then emits nothing until the last scanned record expires.
     fn release_as_java(&self, cx: &mut Cx, ahead_ms: i64) -> Flow {
-        let Some(store) = self.unmatched else { return Ok(()) };
-        if cx.state.register(self.java_oldest).wrapping_add(ahead_ms + self.grace_ms) >= cx.state.register(self.time) {
+        let Some(store) = self.unmatched else {
+            return Ok(());
+        };
+        if cx
+            .state
+            .register(self.java_oldest)
+            .wrapping_add(ahead_ms + self.grace_ms)
+            >= cx.state.register(self.time)
+        {
             return Ok(());
         }
         cx.state.set(self.java_oldest, i64::MAX);
-        let (due, mut open, mut records) = (self.due(cx), [false; 2], Unmatched::new(cx, store, [(0, i64::MAX); 2])?);
+        let (due, mut open, mut records) = (
+            self.due(cx),
+            [false; 2],
+            Unmatched::new(cx, store, [(0, i64::MAX); 2])?,
+        );
         while let Some((key, list)) = records.next(cx)? {
             let (side, timestamp) = (usize::from(key[0]), leading_time(&key)?);
             cx.state.set(self.java_oldest, timestamp);
@@ -247,13 +315,21 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
     }
 
     fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
-        let newest = [self.left.rows.store, self.right.rows.store].map(|store| cx.state.register(cx.description.stores[store].time));
+        let newest = [self.left.rows.store, self.right.rows.store]
+            .map(|store| cx.state.register(cx.description.stores[store].time));
         let newest = newest[0].max(newest[1]);
         if newest < 0 || by_ms == 0 && cx.settings.compat {
             return Ok(());
         }
-        let all_due = newest.saturating_add(self.left.ahead_ms.max(self.right.ahead_ms) + self.grace_ms + 1);
-        cx.state.raise(self.time, cx.state.register(self.time).saturating_add(by_ms).min(all_due));
+        let all_due =
+            newest.saturating_add(self.left.ahead_ms.max(self.right.ahead_ms) + self.grace_ms + 1);
+        cx.state.raise(
+            self.time,
+            cx.state
+                .register(self.time)
+                .saturating_add(by_ms)
+                .min(all_due),
+        );
         self.release(cx)
     }
 }
@@ -287,18 +363,35 @@ const SIZED_ENTRIES: u8 = 1;
 
 fn read_list(stored: &[u8]) -> Flow<Vec<&[u8]>> {
     let mut fields = FieldReader(split_timestamp(stored)?.1);
-    let [SIZED_ENTRIES] = fields.array()? else { return Err(malformed().into()) };
-    (0..fields.i32()?).map(|_| Ok(fields.sized()?.ok_or_else(malformed)?)).collect()
+    let [SIZED_ENTRIES] = fields.array()? else {
+        return Err(malformed().into());
+    };
+    (0..fields.i32()?)
+        .map(|_| Ok(fields.sized()?.ok_or_else(malformed)?))
+        .collect()
 }
 
 /// Appends a value to the list of its key, timestamp and side.
 fn buffer_unmatched(cx: &mut Cx, store: usize, key: &[u8], is_left: bool, value: &[u8]) -> Flow {
     let was = cx.get(store, key)?;
-    let (mut values, value) = (was.as_deref().map(read_list).transpose()?.unwrap_or_default(), [&[u8::from(is_left)], value].concat());
+    let (mut values, value) = (
+        was.as_deref()
+            .map(read_list)
+            .transpose()?
+            .unwrap_or_default(),
+        [&[u8::from(is_left)], value].concat(),
+    );
     values.push(&value);
     let mut list = [&[SIZED_ENTRIES], &(values.len() as i32).to_be_bytes()[..]].concat();
-    values.into_iter().for_each(|value| put_sized(&mut list, Some(value)));
-    cx.write(store, key, was, Some(prepend_timestamp(cx.record.timestamp, &list)))?;
+    values
+        .into_iter()
+        .for_each(|value| put_sized(&mut list, Some(value)));
+    cx.write(
+        store,
+        key,
+        was,
+        Some(prepend_timestamp(cx.record.timestamp, &list)),
+    )?;
     Ok(())
 }
 
@@ -312,7 +405,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         within: Within,
         join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        self.join_streams(name, other, within, [false, false], Box::new(move |left, right| Some(join(left?, right?))))
+        self.join_streams(
+            name,
+            other,
+            within,
+            [false, false],
+            Box::new(move |left, right| Some(join(left?, right?))),
+        )
     }
 
     /// Like [`join_within`](Self::join_within), and emits this stream's unmatched records once
@@ -324,7 +423,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         within: Within,
         join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        self.join_streams(name, other, within, [true, false], Box::new(move |left, right| Some(join(left?, right))))
+        self.join_streams(
+            name,
+            other,
+            within,
+            [true, false],
+            Box::new(move |left, right| Some(join(left?, right))),
+        )
     }
 
     /// Like [`left_join_within`](Self::left_join_within), but emits both sides' unmatched records.
@@ -335,7 +440,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         within: Within,
         join: impl Fn(Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        self.join_streams(name, other, within, [true, true], Box::new(move |left, right| Some(join(left, right))))
+        self.join_streams(
+            name,
+            other,
+            within,
+            [true, true],
+            Box::new(move |left, right| Some(join(left, right))),
+        )
     }
 
     fn join_streams<W: Data, R: Clone + 'static>(
@@ -346,15 +457,35 @@ impl<K: Data, V: Data> Stream<K, V> {
         alone: [bool; 2],
         join: Joiner<V, W, R>,
     ) -> Stream<K, R> {
-        let Within { before_ms, after_ms, grace_ms, eager, until_end, idle_ms, store_names } = within;
+        let Within {
+            before_ms,
+            after_ms,
+            grace_ms,
+            eager,
+            until_end,
+            idle_ms,
+            store_names,
+        } = within;
         let key = self.key.clone().or(other.key.clone());
-        let left = Stream { key: key.clone(), ..self.clone() }.repartition_if_needed(&format!("{name}-left"));
-        let right = Stream { key: key.clone(), ..other.clone() }.repartition_if_needed(&format!("{name}-right"));
+        let left = Stream {
+            key: key.clone(),
+            ..self.clone()
+        }
+        .repartition_if_needed(&format!("{name}-left"));
+        let right = Stream {
+            key: key.clone(),
+            ..other.clone()
+        }
+        .repartition_if_needed(&format!("{name}-right"));
         let [left_name, right_name, unmatched_name] = store_names.unwrap_or_else(|| {
             let outer = |is_outer| if is_outer { "outer-" } else { "" };
             let kind = if alone[1] { "outer" } else { "left" };
-            [format!("{}this", outer(alone[1])), format!("{}other", outer(alone[0])), format!("{kind}-shared")]
-                .map(|part| format!("{name}-{part}-join-store"))
+            [
+                format!("{}this", outer(alone[1])),
+                format!("{}other", outer(alone[0])),
+                format!("{kind}-shared"),
+            ]
+            .map(|part| format!("{name}-{part}-join-store"))
         });
         let mut builder = self.app.builder();
         builder.copartition(left.node, right.node);
@@ -362,15 +493,40 @@ impl<K: Data, V: Data> Stream<K, V> {
         if alone[0] {
             builder.keep_null_keys(node);
         }
-        let joined = Stream { app: self.app.share(), node, out: Outlet::new(), key: key.clone(), value: None, rekeyed: false };
-        let left_rows = TypedStore::internal(&mut builder, node, &left_name, StoreKind::JoinWindows, (key.clone(), left.value.clone()));
-        let right_rows = TypedStore::internal(&mut builder, node, &right_name, StoreKind::JoinWindows, (key, right.value.clone()));
+        let joined = Stream {
+            app: self.app.share(),
+            node,
+            out: Outlet::new(),
+            key: key.clone(),
+            value: None,
+            rekeyed: false,
+        };
+        let left_rows = TypedStore::internal(
+            &mut builder,
+            node,
+            &left_name,
+            StoreKind::JoinWindows,
+            (key.clone(), left.value.clone()),
+        );
+        let right_rows = TypedStore::internal(
+            &mut builder,
+            node,
+            &right_name,
+            StoreKind::JoinWindows,
+            (key, right.value.clone()),
+        );
         for store in [left_rows.store, right_rows.store] {
             let description = &mut builder.stores[store].description;
             (description.retention_ms, description.slack_ms) = (before_ms + after_ms + grace_ms, 1);
         }
-        let mut registers = |name: &str| (builder.durable_register(name, "sequence", 0), builder.volatile_register(0));
-        let ((left_sequence, left_oldest), (right_sequence, right_oldest)) = (registers(&left_name), registers(&right_name));
+        let mut registers = |name: &str| {
+            (
+                builder.durable_register(name, "sequence", 0),
+                builder.volatile_register(0),
+            )
+        };
+        let ((left_sequence, left_oldest), (right_sequence, right_oldest)) =
+            (registers(&left_name), registers(&right_name));
         let this = Arc::new(Join {
             left: Side {
                 rows: left_rows,
@@ -391,7 +547,8 @@ impl<K: Data, V: Data> Stream<K, V> {
             join,
             grace_ms,
             until_end,
-            unmatched: (alone[0] && !eager).then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
+            unmatched: (alone[0] && !eager)
+                .then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
             time: builder.durable_register(&left_name, "time", -1),
             java_oldest: builder.volatile_register(i64::MAX),
             out: joined.out.clone(),
@@ -399,14 +556,30 @@ impl<K: Data, V: Data> Stream<K, V> {
         let (idle, on_left) = (this.clone(), this.clone());
         if until_end {
             let ending = this.clone();
-            builder.endings.push((node, Box::new(move |cx, by_ms| ending.advance(cx, by_ms))));
+            builder
+                .endings
+                .push((node, Box::new(move |cx, by_ms| ending.advance(cx, by_ms))));
         }
-        builder.waiting.push((node, BufferingHook { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        builder.waiting.push((
+            node,
+            BufferingHook {
+                idle_ms,
+                advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
+            },
+        ));
         left.out.attach(move |cx, key, value| {
-            on_left.arrive(cx, (&on_left.left, &on_left.right), key, value, |left, right| (on_left.join)(Some(left), right))
+            on_left.arrive(
+                cx,
+                (&on_left.left, &on_left.right),
+                key,
+                value,
+                |left, right| (on_left.join)(Some(left), right),
+            )
         });
         right.out.attach(move |cx, key, value| {
-            this.arrive(cx, (&this.right, &this.left), key, value, |right, left| (this.join)(left, Some(right)))
+            this.arrive(cx, (&this.right, &this.left), key, value, |right, left| {
+                (this.join)(left, Some(right))
+            })
         });
         joined
     }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
-use ottla_client::protocol::messages::streams_group_heartbeat_response::{EndpointToPartitions, TopicPartition};
+use ottla_client::protocol::messages::streams_group_heartbeat_response::{
+    EndpointToPartitions, TopicPartition,
+};
 use ottla_client::{Admin, Cluster};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::internal::sync::Mutex;
@@ -77,9 +79,15 @@ pub(super) struct Status {
     pub(super) ends: BTreeMap<ottla_client::TopicPartition, i64>,
     pub(super) stalls: Stalls,
     /// The number of times that a thread has restarted from its last commit.
-    #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only the metrics show it"))]
+    #[cfg_attr(
+        not(feature = "metrics"),
+        allow(dead_code, reason = "only the metrics show it")
+    )]
     pub(super) restarts: u64,
-    #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only the metrics show it"))]
+    #[cfg_attr(
+        not(feature = "metrics"),
+        allow(dead_code, reason = "only the metrics show it")
+    )]
     pub(super) committed_at_ms: Option<i64>,
     /// Whether a global table's topic was truncated, losing records that the local state has.
     pub(super) is_global_truncated: bool,
@@ -88,11 +96,22 @@ pub(super) struct Status {
 impl Status {
     /// Returns all members' tasks, including lost ones if `with_dropped`.
     pub(super) fn tasks(&self, with_dropped: bool) -> Vec<TaskStatus> {
-        let all = self.members.iter().flat_map(|member| member.tasks.iter().chain(member.dropped.iter().filter(|_| with_dropped)));
+        let all = self.members.iter().flat_map(|member| {
+            member
+                .tasks
+                .iter()
+                .chain(member.dropped.iter().filter(|_| with_dropped))
+        });
         let mut tasks: Vec<TaskStatus> = all.cloned().collect();
-        for task in tasks.iter_mut().filter(|task| matches!(task.role, TaskRole::Active | TaskRole::Global)) {
+        for task in tasks
+            .iter_mut()
+            .filter(|task| matches!(task.role, TaskRole::Active | TaskRole::Global))
+        {
             for input in &mut task.inputs {
-                let end = self.ends.get(&ottla_client::TopicPartition::new(&input.topic, task.id.partition));
+                let end = self.ends.get(&ottla_client::TopicPartition::new(
+                    &input.topic,
+                    task.id.partition,
+                ));
                 input.end_offset = input.end_offset.max(end.copied().unwrap_or(0));
             }
         }
@@ -102,7 +121,11 @@ impl Status {
 
     /// Returns why the application makes no progress.
     pub(super) fn stall(&self) -> Option<String> {
-        self.stalls.cause(self.members.iter().filter_map(|member| member.restarts.as_ref()))
+        self.stalls.cause(
+            self.members
+                .iter()
+                .filter_map(|member| member.restarts.as_ref()),
+        )
     }
 }
 
@@ -147,15 +170,24 @@ impl Application {
     /// Returns the global tables' topics, or the other tasks' named inputs and changelogs.
     pub(super) fn topics(&self, global: bool) -> impl Iterator<Item = &str> {
         let (description, is_grouped) = (self.description(), self.mode == Mode::Grouped);
-        description.subtopologies.iter().filter(move |it| it.global == global).flat_map(move |subtopology| {
-            let inputs = subtopology.inputs.iter().filter(move |input| input.is_fixed() && (is_grouped || !input.internal));
-            inputs.map(|input| input.name.as_str()).chain(subtopology.stores.iter().filter_map(move |store| {
-                match &description.stores[*store].changelog {
-                    Changelog::Own(topic) if is_grouped && !global => Some(topic.as_str()),
-                    _ => None,
-                }
-            }))
-        })
+        description
+            .subtopologies
+            .iter()
+            .filter(move |it| it.global == global)
+            .flat_map(move |subtopology| {
+                let inputs = subtopology
+                    .inputs
+                    .iter()
+                    .filter(move |input| input.is_fixed() && (is_grouped || !input.internal));
+                inputs
+                    .map(|input| input.name.as_str())
+                    .chain(subtopology.stores.iter().filter_map(move |store| {
+                        match &description.stores[*store].changelog {
+                            Changelog::Own(topic) if is_grouped && !global => Some(topic.as_str()),
+                            _ => None,
+                        }
+                    }))
+            })
     }
 
     pub(super) async fn list_offsets(
@@ -167,10 +199,18 @@ impl Application {
         if specs.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let listed = self.admin.list_offsets(&specs, isolation).await.into_iter().map(|(partition, listed)| match listed {
-            Ok(listed) => Ok((partition, listed.offset)),
-            Err(error) => Err(client_error(format_args!("cannot list the offsets of {partition}"), &error)),
-        });
+        let listed = self
+            .admin
+            .list_offsets(&specs, isolation)
+            .await
+            .into_iter()
+            .map(|(partition, listed)| match listed {
+                Ok(listed) => Ok((partition, listed.offset)),
+                Err(error) => Err(client_error(
+                    format_args!("cannot list the offsets of {partition}"),
+                    &error,
+                )),
+            });
         listed.collect()
     }
 
@@ -192,44 +232,77 @@ impl Application {
 
     /// Writes and closes the state that has been parked for `time`.
     pub(super) fn close_parked(&self, time: Duration) -> Result<(), StreamsError> {
-        let closed: Vec<_> = self.parked().extract_if(.., |_, (_, since)| since.elapsed() >= time).collect();
-        closed.into_iter().map(|(_, (state, _))| state.close()).fold(Ok(()), Result::and)
+        let closed: Vec<_> = self
+            .parked()
+            .extract_if(.., |_, (_, since)| since.elapsed() >= time)
+            .collect();
+        closed
+            .into_iter()
+            .map(|(_, (state, _))| state.close())
+            .fold(Ok(()), Result::and)
     }
 
     pub(super) fn publish(&self, member: usize, mut published: MemberStatus, counters: Counters) {
         let mut status = self.status();
         if published.tasks.is_empty() && (published.assigned.is_none() || !published.is_running) {
             let before = std::mem::take(&mut status.members[member]);
-            published.dropped = if before.tasks.is_empty() { before.dropped } else { before.tasks };
+            published.dropped = if before.tasks.is_empty() {
+                before.dropped
+            } else {
+                before.tasks
+            };
         }
         status.members[member] = published;
         status.counters += counters;
         let state = match &status.members {
-            members if members.iter().any(|member| member.assigned.is_none()) => StreamsState::Rebalancing,
+            members if members.iter().any(|member| member.assigned.is_none()) => {
+                StreamsState::Rebalancing
+            }
             members if members.iter().all(|member| member.is_running) => StreamsState::Running,
             _ => StreamsState::Restoring,
         };
-        self.state.send_if_modified(|known| std::mem::replace(known, state) != state);
+        self.state
+            .send_if_modified(|known| std::mem::replace(known, state) != state);
     }
 
     pub(super) fn current_state(&self) -> StreamsState {
         let state = *self.state.borrow();
         let has_ended = matches!(state, StreamsState::Stopped | StreamsState::Failed);
-        if !has_ended && self.status().stall().is_some() { StreamsState::Stalled } else { state }
+        if !has_ended && self.status().stall().is_some() {
+            StreamsState::Stalled
+        } else {
+            state
+        }
     }
 
     pub(super) fn learn_endpoints(&self, endpoints: &[EndpointToPartitions]) {
         let tasks = |topics: &[TopicPartition]| {
             let mut tasks = BTreeSet::new();
             for topic in topics {
-                let reader = self.description().subtopologies.iter().position(|it| it.inputs.iter().any(|input| input.name == topic.topic));
-                tasks.extend(topic.partitions.iter().filter_map(|partition| Some(TaskId::new(reader?, *partition))));
+                let reader = self
+                    .description()
+                    .subtopologies
+                    .iter()
+                    .position(|it| it.inputs.iter().any(|input| input.name == topic.topic));
+                tasks.extend(
+                    topic
+                        .partitions
+                        .iter()
+                        .filter_map(|partition| Some(TaskId::new(reader?, *partition))),
+                );
             }
             tasks
         };
         let known = endpoints.iter().map(|it| {
-            let endpoint = Endpoint { host: it.user_endpoint.host.clone(), port: it.user_endpoint.port };
-            (endpoint, tasks(&it.active_partitions), tasks(&it.standby_partitions))
+            let endpoint = Endpoint {
+                host: it.user_endpoint.host.clone(),
+                port: it.user_endpoint.port,
+            };
+            (
+                endpoint,
+                tasks(&it.active_partitions),
+                tasks(&it.standby_partitions),
+            )
         });
         self.status().endpoints = known.collect();
     }
@@ -262,10 +335,23 @@ impl Application {
     /// Waits until the members must abort.
     pub(super) async fn aborted(&self) {
         let mut ending = self.ending.subscribe();
-        drop(ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()).await);
-        if tokio::time::timeout(STOP_TIMEOUT, ending.wait_for(|ending| ending.error.is_some())).await.is_err() {
-            let message =
-                format!("the final commit took more than {} s; uncommitted records will be reprocessed on restart", STOP_TIMEOUT.as_secs());
+        drop(
+            ending
+                .wait_for(|ending| ending.is_stopping || ending.error.is_some())
+                .await,
+        );
+        if tokio::time::timeout(
+            STOP_TIMEOUT,
+            ending.wait_for(|ending| ending.error.is_some()),
+        )
+        .await
+        .is_err()
+        {
+            let message = format!(
+                "the final commit took more than {} s; uncommitted records will be reprocessed on \
+                 restart",
+                STOP_TIMEOUT.as_secs()
+            );
             self.fail(StreamsError::Unavailable(message));
         }
     }

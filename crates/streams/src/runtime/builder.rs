@@ -65,7 +65,10 @@ pub struct Streams {
 
 /// Attaches a [`Host`] to an application.
 pub fn hosted(streams: Streams, host: Arc<dyn Host>) -> Streams {
-    Streams { host: Some(host), ..streams }
+    Streams {
+        host: Some(host),
+        ..streams
+    }
 }
 
 impl Streams {
@@ -104,16 +107,27 @@ impl Streams {
         let bytes = std::fs::read(file).map_err(|error| error.to_string());
         match bytes.and_then(|bytes| properties::read(&bytes).map_err(|error| error.to_string())) {
             Ok(read) => {
-                read.warnings.iter().for_each(|warning| tracing::warn!("{}: {warning}", file.display()));
+                read.warnings
+                    .iter()
+                    .for_each(|warning| tracing::warn!("{}: {warning}", file.display()));
                 self.properties.extend(read.properties);
             }
-            Err(cause) => self.plan = self.plan.and(Err(StreamsError::Config(format!("cannot read {}: {cause}", file.display())))),
+            Err(cause) => {
+                self.plan = self.plan.and(Err(StreamsError::Config(format!(
+                    "cannot read {}: {cause}",
+                    file.display()
+                ))))
+            }
         }
         self
     }
 
     /// Sets the error handler for this stage.
-    pub fn on_error(mut self, stage: Stage, handler: impl Fn(&Failure<'_>) -> Response + Send + Sync + 'static) -> Streams {
+    pub fn on_error(
+        mut self,
+        stage: Stage,
+        handler: impl Fn(&Failure<'_>) -> Response + Send + Sync + 'static,
+    ) -> Streams {
         self.handlers.push((stage, Arc::new(handler)));
         self
     }
@@ -155,11 +169,22 @@ impl Streams {
     ///
     /// If no `tracing` subscriber is installed, logs to stderr, filtered by `RUST_LOG`.
     pub async fn run(self) -> Result<(), StreamsError> {
-        let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn,ottla_streams=info"));
-        let log = tracing_subscriber::fmt().with_env_filter(filter).with_target(false).with_ansi(std::io::stderr().is_terminal());
+        let filter = EnvFilter::try_from_default_env()
+            .unwrap_or_else(|_| EnvFilter::new("warn,ottla_streams=info"));
+        let log = tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_target(false)
+            .with_ansi(std::io::stderr().is_terminal());
         drop(log.with_writer(std::io::stderr).try_init());
-        let listen = |kind| signal(kind).map_err(|error| StreamsError::Unavailable(format!("cannot listen for signals: {error}")));
-        let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let listen = |kind| {
+            signal(kind).map_err(|error| {
+                StreamsError::Unavailable(format!("cannot listen for signals: {error}"))
+            })
+        };
+        let (mut interrupt, mut terminate) = (
+            listen(SignalKind::interrupt())?,
+            listen(SignalKind::terminate())?,
+        );
         let mut signalled = async || {
             tokio::select! {
                 _ = interrupt.recv() => {}
@@ -188,7 +213,9 @@ impl Streams {
 
     /// Returns a boxed future, so that the runtime is not recompiled in every calling crate.
     #[inline(never)]
-    fn start_boxed(self) -> Pin<Box<dyn Future<Output = Result<RunningStreams, StreamsError>> + Send>> {
+    fn start_boxed(
+        self,
+    ) -> Pin<Box<dyn Future<Output = Result<RunningStreams, StreamsError>> + Send>> {
         Box::pin(self.launch())
     }
 
@@ -196,25 +223,71 @@ impl Streams {
         let merged_properties = self.merged_properties()?;
         #[cfg(feature = "metrics")]
         let metrics_listener = self.metrics_listener.clone();
-        let Streams { id, plan, handlers, offset_resets, mode, pool, host, .. } = self;
-        let (plan, mut settings) = (plan?, Settings { logged: mode == Mode::Grouped, ..Settings::default() });
+        let Streams {
+            id,
+            plan,
+            handlers,
+            offset_resets,
+            mode,
+            pool,
+            host,
+            ..
+        } = self;
+        let (plan, mut settings) = (
+            plan?,
+            Settings {
+                logged: mode == Mode::Grouped,
+                ..Settings::default()
+            },
+        );
         config::check_names(&merged_properties, &mut settings)?;
-        handlers.into_iter().for_each(|(stage, handler)| *settings.handler(stage) = handler);
+        handlers
+            .into_iter()
+            .for_each(|(stage, handler)| *settings.handler(stage) = handler);
         let subtopologies = &plan.description.subtopologies;
-        let is_read = |topic: &String| subtopologies.iter().any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic));
-        if let Some(topic) = offset_resets.keys().find(|topic| !is_read(topic) && !plan.description.is_matched(topic)) {
-            return Err(StreamsError::Config(format!("offset_reset names {topic}, which no stream or table reads")));
+        let is_read = |topic: &String| {
+            subtopologies
+                .iter()
+                .any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic))
+        };
+        if let Some(topic) = offset_resets
+            .keys()
+            .find(|topic| !is_read(topic) && !plan.description.is_matched(topic))
+        {
+            return Err(StreamsError::Config(format!(
+                "offset_reset names {topic}, which no stream or table reads"
+            )));
         }
-        let is_input = |topic: &&String| subtopologies.iter().flat_map(|it| &it.inputs).any(|input| input.name == **topic);
-        if let Some(topic) = settings.dead_letter_topic.as_ref().filter(|topic| is_input(topic) || plan.description.is_matched(topic)) {
-            let problem = "which the application reads, so a record could fail for ever; choose another topic";
-            return Err(StreamsError::Config(format!("errors.dead.letter.queue.topic.name is {topic}, {problem}")));
+        let is_input = |topic: &&String| {
+            subtopologies
+                .iter()
+                .flat_map(|it| &it.inputs)
+                .any(|input| input.name == **topic)
+        };
+        if let Some(topic) = settings
+            .dead_letter_topic
+            .as_ref()
+            .filter(|topic| is_input(topic) || plan.description.is_matched(topic))
+        {
+            let problem = "which the application reads, so a record could fail for ever; choose \
+                           another topic";
+            return Err(StreamsError::Config(format!(
+                "errors.dead.letter.queue.topic.name is {topic}, {problem}"
+            )));
         }
         let own_clients = ClientConfigs::default();
-        let mut config = Config::new(&id, &merged_properties, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
+        let mut config = Config::new(
+            &id,
+            &merged_properties,
+            pool.as_ref().map_or(&own_clients, |pool| &pool.clients),
+        )?;
         settings.is_log_exact = config.exactly_once;
         // Allow for earlier records' uncommitted changes, up to a quarter of the state memory.
-        settings.max_held_bytes = host.as_ref().map_or(usize::MAX, |host| host.memory_limit().1.saturating_add(config.memory_bytes / 4));
+        settings.max_held_bytes = host.as_ref().map_or(usize::MAX, |host| {
+            host.memory_limit()
+                .1
+                .saturating_add(config.memory_bytes / 4)
+        });
         settings.host = host;
         let workers = match mode {
             _ if subtopologies.iter().all(|it| it.global) => 0,
@@ -230,7 +303,14 @@ impl Streams {
         if has_global && workers > 0 {
             config.memory_bytes /= 2;
         }
-        let directory = Directory::lock(&config.state_dir, if mode == Mode::Grouped { &id } else { GROUPLESS_STATE_DIR });
+        let directory = Directory::lock(
+            &config.state_dir,
+            if mode == Mode::Grouped {
+                &id
+            } else {
+                GROUPLESS_STATE_DIR
+            },
+        );
         let directory = directory.map_err(|error| state_dir_error(&config.state_dir, &error))?;
         let pool = match pool {
             Some(pool) => pool,
@@ -244,17 +324,29 @@ impl Streams {
         let admin = Admin::new(pool.cluster.clone());
         let global = directory.claim("global").filter(|_| has_global);
         let (description, memory_bytes) = (Arc::clone(&plan.description), config.memory_bytes);
-        let group = (mode == Mode::Grouped).then(|| (admin.clone(), id.clone(), config.group_configs.clone()));
+        let group = (mode == Mode::Grouped)
+            .then(|| (admin.clone(), id.clone(), config.group_configs.clone()));
         let prepared = pool.io().spawn(async move {
             if let Some((admin, id, configs)) = group {
                 configure_group(&admin, &id, &configs).await?;
             }
             let Some(claim) = global else { return Ok(None) };
-            let open = move || TaskState::open(description, claim, memory_bytes, mode == Mode::Grouped).map(Arc::new).map(Some);
-            tokio::task::spawn_blocking(open).await.map_err(|error| StreamsError::State(error.to_string()))?
+            let open = move || {
+                TaskState::open(description, claim, memory_bytes, mode == Mode::Grouped)
+                    .map(Arc::new)
+                    .map(Some)
+            };
+            tokio::task::spawn_blocking(open)
+                .await
+                .map_err(|error| StreamsError::State(error.to_string()))?
         });
-        let global = prepared.await.map_err(|error| StreamsError::State(error.to_string()))??;
-        let is_paused = settings.host.as_ref().is_some_and(|host| host.starts_paused());
+        let global = prepared
+            .await
+            .map_err(|error| StreamsError::State(error.to_string()))??;
+        let is_paused = settings
+            .host
+            .as_ref()
+            .is_some_and(|host| host.starts_paused());
         let app = Arc::new(Application {
             group_topology: group_topology(&plan.description, &config),
             patterns: Patterns::default(),
@@ -268,7 +360,10 @@ impl Streams {
             changing_topology: tokio::sync::Mutex::default(),
             retentions: tokio::sync::OnceCell::new(),
             wakes: (0..members).map(|_| Arc::default()).collect(),
-            status: Mutex::new(Status { members: (0..members).map(|_| MemberStatus::default()).collect(), ..Status::default() }),
+            status: Mutex::new(Status {
+                members: (0..members).map(|_| MemberStatus::default()).collect(),
+                ..Status::default()
+            }),
             state: watch::Sender::new(StreamsState::Rebalancing),
             ending: watch::Sender::default(),
             id,
@@ -287,7 +382,8 @@ impl Streams {
         if let Some(port) = metrics_port {
             beside.spawn_on(port.serve(Arc::clone(&app)), app.pool.io());
         }
-        app.pool.spawn_work(None, supervise(Arc::clone(&app), workers, beside));
+        app.pool
+            .spawn_work(None, supervise(Arc::clone(&app), workers, beside));
         Ok(RunningStreams(app))
     }
 
@@ -300,41 +396,79 @@ impl Streams {
 
     /// Merges the application's properties over the pool's defaults.
     fn merged_properties(&self) -> Result<Properties, StreamsError> {
-        topic_name::validate(&self.id)
-            .map_err(|cause| StreamsError::Config(format!("the application id must be valid in a topic name: {cause}")))?;
-        let Some(pool) = &self.pool else { return Ok(self.properties.clone()) };
+        topic_name::validate(&self.id).map_err(|cause| {
+            StreamsError::Config(format!(
+                "the application id must be valid in a topic name: {cause}"
+            ))
+        })?;
+        let Some(pool) = &self.pool else {
+            return Ok(self.properties.clone());
+        };
         for (key, value) in &self.properties {
-            let is_shared =
-                key.starts_with("admin.") || (is_property_of(ClientKind::Admin, key) && !["client.id", "retries"].contains(&&**key));
+            let is_shared = key.starts_with("admin.")
+                || (is_property_of(ClientKind::Admin, key)
+                    && !["client.id", "retries"].contains(&&**key));
             if is_shared && pool.properties.get(key) != Some(value) {
-                return Err(StreamsError::Config(format!("{key} belongs to the connections that the pool shares: set it there")));
+                return Err(StreamsError::Config(format!(
+                    "{key} belongs to the connections that the pool shares: set it there"
+                )));
             }
         }
-        Ok(pool.properties.clone().into_iter().chain(self.properties.clone()).collect())
+        Ok(pool
+            .properties
+            .clone()
+            .into_iter()
+            .chain(self.properties.clone())
+            .collect())
     }
 }
 
 fn state_dir_error(root: &Path, error: &std::io::Error) -> StreamsError {
-    StreamsError::State(format!("cannot keep state in {}: {error}; set state.dir to another directory", root.display()))
+    StreamsError::State(format!(
+        "cannot keep state in {}: {error}; set state.dir to another directory",
+        root.display()
+    ))
 }
 
 /// Sets group configs, and briefly waits for them to take effect on the brokers.
-async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Result<(), StreamsError> {
+async fn configure_group(
+    admin: &Admin,
+    group: &str,
+    configs: &Properties,
+) -> Result<(), StreamsError> {
     let resource = ConfigResource::new(ConfigResourceType::Group, group);
     let keys: Vec<String> = configs.keys().cloned().collect();
     let are_set = async || {
-        let described = admin.describe_configs(std::slice::from_ref(&resource), Some(&keys), false, false).await;
+        let described = admin
+            .describe_configs(std::slice::from_ref(&resource), Some(&keys), false, false)
+            .await;
         let entries: Vec<_> = described.into_values().flatten().flatten().collect();
-        configs.iter().all(|(key, value)| entries.iter().any(|entry| entry.name == *key && entry.value.as_ref() == Some(value)))
+        configs.iter().all(|(key, value)| {
+            entries
+                .iter()
+                .any(|entry| entry.name == *key && entry.value.as_ref() == Some(value))
+        })
     };
     if configs.is_empty() || are_set().await {
         return Ok(());
     }
-    let set =
-        |(name, value): (&String, &String)| AlterConfigOp { name: name.clone(), type_: AlterConfigOpType::Set, value: Some(value.clone()) };
+    let set = |(name, value): (&String, &String)| AlterConfigOp {
+        name: name.clone(),
+        type_: AlterConfigOpType::Set,
+        value: Some(value.clone()),
+    };
     let changes = BTreeMap::from([(resource.clone(), configs.iter().map(set).collect())]);
-    let altered: Result<(), _> = admin.incremental_alter_configs(&changes, false).await.into_values().collect();
-    altered.map_err(|error| client_error(format_args!("cannot set {} for the group {group}", keys.join(", ")), &error))?;
+    let altered: Result<(), _> = admin
+        .incremental_alter_configs(&changes, false)
+        .await
+        .into_values()
+        .collect();
+    altered.map_err(|error| {
+        client_error(
+            format_args!("cannot set {} for the group {group}", keys.join(", ")),
+            &error,
+        )
+    })?;
     for _ in 0..50 {
         if are_set().await {
             break;

@@ -63,18 +63,33 @@ impl ThreadTasks {
     /// Returns the task and input that read a sink, if the sink is an in-memory queue.
     #[inline]
     fn local_reader(app: &Application, destination: Destination) -> Option<(usize, usize, &str)> {
-        let (Destination::Sink(sink), false) = (destination, app.mode == Mode::Grouped) else { return None };
+        let (Destination::Sink(sink), false) = (destination, app.mode == Mode::Grouped) else {
+            return None;
+        };
         let sink = Some(&app.description().sinks[sink]).filter(|sink| sink.internal)?;
         let mut subtopologies = app.description().subtopologies.iter().enumerate();
-        subtopologies.find_map(|(id, it)| Some((id, it.inputs.iter().position(|input| input.name == sink.name)?, sink.name.as_str())))
+        subtopologies.find_map(|(id, it)| {
+            Some((
+                id,
+                it.inputs.iter().position(|input| input.name == sink.name)?,
+                sink.name.as_str(),
+            ))
+        })
     }
 
     /// Whether the task is under backpressure from an in-memory queue.
     pub(super) fn is_backpressured(&self, id: TaskId) -> bool {
-        let sinks = self.app.description().subtopologies[id.subtopology].sinks.iter();
-        sinks.filter_map(|sink| ThreadTasks::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
-            self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > BACKPRESSURE_QUEUE_LEN)
-        })
+        let sinks = self.app.description().subtopologies[id.subtopology]
+            .sinks
+            .iter();
+        sinks
+            .filter_map(|sink| ThreadTasks::local_reader(&self.app, Destination::Sink(*sink)))
+            .any(|(subtopology, input, _)| {
+                self.all.values().any(|work| {
+                    work.id.subtopology == subtopology
+                        && work.task.queued(input) > BACKPRESSURE_QUEUE_LEN
+                })
+            })
     }
 
     /// Propagates upstream lag to in-memory queues, so that their readers' other inputs do not
@@ -84,26 +99,49 @@ impl ThreadTasks {
         let subtopologies = &app.description().subtopologies;
         let mut queues: Vec<(usize, usize, usize)> = Vec::new();
         for (writer, subtopology) in subtopologies.iter().enumerate() {
-            let readers = subtopology.sinks.iter().filter_map(|sink| ThreadTasks::local_reader(&app, Destination::Sink(*sink)));
+            let readers = subtopology
+                .sinks
+                .iter()
+                .filter_map(|sink| ThreadTasks::local_reader(&app, Destination::Sink(*sink)));
             queues.extend(readers.map(|(reader, input, _)| (writer, reader, input)));
         }
         let mut has_changed = false;
         for &(_, reader, input) in &queues {
-            let mut before: BTreeSet<usize> =
-                queues.iter().filter(|&&(_, to, at)| (to, at) == (reader, input)).map(|&(from, ..)| from).collect_set();
-            while let Some(&(from, ..)) = queues.iter().find(|(from, to, _)| before.contains(to) && !before.contains(from)) {
+            let mut before: BTreeSet<usize> = queues
+                .iter()
+                .filter(|&&(_, to, at)| (to, at) == (reader, input))
+                .map(|&(from, ..)| from)
+                .collect_set();
+            while let Some(&(from, ..)) = queues
+                .iter()
+                .find(|(from, to, _)| before.contains(to) && !before.contains(from))
+            {
                 before.insert(from);
             }
             // Skip cycles, such as foreign-key joins, where the tasks would deadlock.
             if before.contains(&reader) {
                 continue;
             }
-            let is_backpressured = before.iter().any(|subtopology| self.is_backpressured(TaskId::new(*subtopology, 0)));
-            let is_behind = self.all.values().any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
-            for work in self.all.values_mut().filter(|work| work.id.subtopology == reader) {
+            let is_backpressured = before
+                .iter()
+                .any(|subtopology| self.is_backpressured(TaskId::new(*subtopology, 0)));
+            let is_behind = self
+                .all
+                .values()
+                .any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
+            for work in self
+                .all
+                .values_mut()
+                .filter(|work| work.id.subtopology == reader)
+            {
                 // A task with a full queue must not wait for the tasks that it blocks.
-                let is_full = (0..subtopologies[reader].inputs.len()).any(|at| work.task.queued(at) > BACKPRESSURE_QUEUE_LEN);
-                let lag = Some(i64::from(if is_backpressured { !is_full } else { is_behind }));
+                let is_full = (0..subtopologies[reader].inputs.len())
+                    .any(|at| work.task.queued(at) > BACKPRESSURE_QUEUE_LEN);
+                let lag = Some(i64::from(if is_backpressured {
+                    !is_full
+                } else {
+                    is_behind
+                }));
                 has_changed |= work.task.lag(input) != lag;
                 work.task.set_lag(input, lag);
             }
@@ -114,36 +152,68 @@ impl ThreadTasks {
     /// Sends a task's outputs, unless they can wait for the commit.
     pub(super) async fn send_if_due(&mut self, id: TaskId) -> Result<(), StreamsError> {
         let can_wait = self.link.is_some() && self.app.config.exactly_once;
-        let is_due = self.all.get_mut(&id).is_some_and(|work| !can_wait || work.task.outputs().size_bytes() >= MAX_DEFERRED_BYTES);
+        let is_due = self.all.get_mut(&id).is_some_and(|work| {
+            !can_wait || work.task.outputs().size_bytes() >= MAX_DEFERRED_BYTES
+        });
         if is_due { self.send(id).await } else { Ok(()) }
     }
 
     async fn send(&mut self, id: TaskId) -> Result<(), StreamsError> {
         let app = &*self.app;
-        let Some(work) = self.all.get_mut(&id) else { return Ok(()) };
+        let Some(work) = self.all.get_mut(&id) else {
+            return Ok(());
+        };
         let mut local = Vec::new();
         if app.mode != Mode::Grouped {
             let partitions = &app.status().partitions;
             for output in work.task.outputs().iter() {
-                let Some((subtopology, input, topic)) = ThreadTasks::local_reader(app, output.destination) else { continue };
-                let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
-                let record =
-                    Record { offset: self.local_offset, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() };
+                let Some((subtopology, input, topic)) =
+                    ThreadTasks::local_reader(app, output.destination)
+                else {
+                    continue;
+                };
+                let (key, value) = (
+                    output.key.map(Bytes::copy_from_slice),
+                    output.value.map(Bytes::copy_from_slice),
+                );
+                let record = Record {
+                    offset: self.local_offset,
+                    timestamp: output.timestamp,
+                    key,
+                    value,
+                    headers: output.headers.to_vec(),
+                };
                 self.local_offset += 1;
-                local.push((TaskId::new(subtopology, output.partition(partitions.get(topic).copied().unwrap_or(1))), input, record));
+                local.push((
+                    TaskId::new(
+                        subtopology,
+                        output.partition(partitions.get(topic).copied().unwrap_or(1)),
+                    ),
+                    input,
+                    record,
+                ));
             }
         }
         if local.len() < work.task.outputs().len() {
             let writer = match &mut self.writer {
                 Some(writer) => writer,
-                none => none.insert(Writer::start(&self.app, self.thread, self.link.as_deref()).await?),
+                none => {
+                    none.insert(Writer::start(&self.app, self.thread, self.link.as_deref()).await?)
+                }
             };
-            writer.send(&mut self.all, id, &|destination| ThreadTasks::local_reader(app, destination).is_some()).await?;
+            writer
+                .send(&mut self.all, id, &|destination| {
+                    ThreadTasks::local_reader(app, destination).is_some()
+                })
+                .await?;
         } else {
             work.task.outputs().clear();
         }
         for (reader, input, record) in local {
-            self.all.get_mut(&reader).into_iter().for_each(|work| work.task.push(input, record.clone()));
+            self.all
+                .get_mut(&reader)
+                .into_iter()
+                .for_each(|work| work.task.push(input, record.clone()));
         }
         Ok(())
     }
@@ -155,8 +225,14 @@ impl ThreadTasks {
         {
             let is_waiting = work.task.is_waiting();
             self.send_if_due(id).await?;
-            if is_waiting && timeout(self.app.config.max_poll_interval, self.wake.notified()).await.is_err() {
-                return Err(StreamsError::Unavailable("a call of map_async took longer than max.poll.interval.ms".to_owned()));
+            if is_waiting
+                && timeout(self.app.config.max_poll_interval, self.wake.notified())
+                    .await
+                    .is_err()
+            {
+                return Err(StreamsError::Unavailable(
+                    "a call of map_async took longer than max.poll.interval.ms".to_owned(),
+                ));
             }
         }
         self.send_if_due(id).await
@@ -167,11 +243,21 @@ impl ThreadTasks {
         let (mut stores, mut committed) = (BTreeSet::new(), Offsets::new());
         for work in self.all.values().filter(|work| !work.unlogged.is_empty()) {
             stores.extend(work.unlogged.keys().copied());
-            committed.extend(work.inputs.iter().map(|input| (input.partition.clone(), input.committed.clone())));
+            committed.extend(
+                work.inputs
+                    .iter()
+                    .map(|input| (input.partition.clone(), input.committed.clone())),
+            );
         }
-        let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty()) else { return Ok(()) };
+        let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty())
+        else {
+            return Ok(());
+        };
         // Store stream times, or a restart would derive them from a changelog that is ahead.
-        for offset in committed.values_mut().filter(|offset| offset_metadata::decode(&offset.metadata).is_none()) {
+        for offset in committed
+            .values_mut()
+            .filter(|offset| offset_metadata::decode(&offset.metadata).is_none())
+        {
             offset.metadata = offset_metadata::init_stream_times(&offset.metadata);
         }
         let mut asked_at: Option<Instant> = None;
@@ -184,7 +270,9 @@ impl ThreadTasks {
                     break;
                 }
                 asked_at = Some(Instant::now());
-                writer.commit(&mut self.all, Some((link, &committed))).await?;
+                writer
+                    .commit(&mut self.all, Some((link, &committed)))
+                    .await?;
             }
             for id in Vec::from_iter(self.all.keys().copied()) {
                 writer.log(&mut self.all, id, store).await?;
@@ -196,7 +284,12 @@ impl ThreadTasks {
 
     /// Commits all tasks with uncommitted work.
     pub(super) async fn commit(&mut self) -> Result<(), StreamsError> {
-        let ids: Vec<TaskId> = self.all.values().filter(|work| work.needs_commit()).map(|work| work.id).collect();
+        let ids: Vec<TaskId> = self
+            .all
+            .values()
+            .filter(|work| work.needs_commit())
+            .map(|work| work.id)
+            .collect();
         if ids.is_empty() {
             return Ok(());
         }
@@ -209,37 +302,71 @@ impl ThreadTasks {
         let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
             // Offsets and checkpoints refer to topics by name, so check that none was recreated.
-            let used =
-                work.inputs.iter().map(|it| (&it.partition, it.topic_id)).chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
+            let used = work
+                .inputs
+                .iter()
+                .map(|it| (&it.partition, it.topic_id))
+                .chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
             for (partition, topic_id) in used {
-                if metadata.topic(&partition.topic).is_some_and(|topic| topic.id != topic_id) {
-                    return Err(StreamsError::Unavailable(format!("the topic {} was deleted and created again", partition.topic)));
+                if metadata
+                    .topic(&partition.topic)
+                    .is_some_and(|topic| topic.id != topic_id)
+                {
+                    return Err(StreamsError::Unavailable(format!(
+                        "the topic {} was deleted and created again",
+                        partition.topic
+                    )));
                 }
             }
             for offset in work.task.offsets() {
-                let Some(input) = work.inputs.iter().find(|input| input.index == offset.input) else { continue };
+                let Some(input) = work.inputs.iter().find(|input| input.index == offset.input)
+                else {
+                    continue;
+                };
                 let metadata = match input.first_partitions {
                     Some(count) => with_partitions(&offset.metadata, input.topic_id, count),
                     None => offset.metadata,
                 };
-                let next = OffsetAndMetadata { offset: offset.offset, leader_epoch: input.leader_epoch, metadata };
+                let next = OffsetAndMetadata {
+                    offset: offset.offset,
+                    leader_epoch: input.leader_epoch,
+                    metadata,
+                };
                 offsets.insert(input.partition.clone(), next);
             }
         }
         self.send_changelogs_after_outputs().await?;
         if let Some(writer) = &mut self.writer {
-            writer.commit(&mut self.all, self.link.as_deref().map(|link| (link, &offsets))).await?;
+            writer
+                .commit(
+                    &mut self.all,
+                    self.link.as_deref().map(|link| (link, &offsets)),
+                )
+                .await?;
             writer.mark_results_committed();
         }
         let now_ms = self.app.clock.now_ms();
         for work in self.all.values_mut().filter(|work| ids.contains(&work.id)) {
-            let sources = work.logs.iter().filter(|log| log.is_source).filter_map(|log| Some((log, offsets.get(&log.partition)?)));
-            let mut checkpoints: Vec<_> = sources.map(|(log, next)| log.checkpoint(next.offset, next.leader_epoch, now_ms)).collect();
+            let sources = work
+                .logs
+                .iter()
+                .filter(|log| log.is_source)
+                .filter_map(|log| Some((log, offsets.get(&log.partition)?)));
+            let mut checkpoints: Vec<_> = sources
+                .map(|(log, next)| log.checkpoint(next.offset, next.leader_epoch, now_ms))
+                .collect();
             for (store, delivery) in std::mem::take(&mut work.logged) {
                 // If no offset is returned, keep the old checkpoint; a restore just replays more.
-                let offset = delivery.wait().await.map_err(|error| client_error("cannot write to a changelog", &error))?.offset;
+                let offset = delivery
+                    .wait()
+                    .await
+                    .map_err(|error| client_error("cannot write to a changelog", &error))?
+                    .offset;
                 let log = work.logs.iter().find(|log| log.stores.contains(&store));
-                checkpoints.extend(log.zip(offset).map(|(log, offset)| log.checkpoint(offset + 1, None, now_ms)));
+                checkpoints.extend(
+                    log.zip(offset)
+                        .map(|(log, offset)| log.checkpoint(offset + 1, None, now_ms)),
+                );
             }
             work.state.apply(work.task.take_writes(), checkpoints)?;
             work.must_commit = false;

@@ -39,7 +39,10 @@ pub(super) struct TaskFileLock {
 }
 
 pub(super) fn default_root() -> PathBuf {
-    std::env::temp_dir().join(format!("ottla-streams-{}", rustix::process::geteuid().as_raw()))
+    std::env::temp_dir().join(format!(
+        "ottla-streams-{}",
+        rustix::process::geteuid().as_raw()
+    ))
 }
 
 impl Directory {
@@ -47,19 +50,35 @@ impl Directory {
     pub(super) fn lock(root: &Path, application_id: &str) -> io::Result<Arc<Directory>> {
         let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
         create(root)?;
-        if root == default_root() && fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw() {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the state directory belongs to another user"));
+        if root == default_root()
+            && fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw()
+        {
+            return Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                "the state directory belongs to another user",
+            ));
         }
         let mut number = 0;
         loop {
             number += 1;
             let path = root.join(application_id).join(format!("ottla-{number}"));
             create(&path)?;
-            let lock = File::options().read(true).write(true).create(true).truncate(false).open(path.join("process"))?;
+            let lock = File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(path.join("process"))?;
             match lock.try_lock() {
                 Ok(()) => {
                     let process_id = process_id(&lock)?;
-                    return Ok(Arc::new(Directory { path, process_id, opened: Instant::now(), released: Mutex::default(), lock }));
+                    return Ok(Arc::new(Directory {
+                        path,
+                        process_id,
+                        opened: Instant::now(),
+                        released: Mutex::default(),
+                        lock,
+                    }));
                 }
                 Err(TryLockError::WouldBlock) => {}
                 Err(TryLockError::Error(error)) => return Err(error),
@@ -83,19 +102,35 @@ impl Directory {
     /// Locks a task's file. Returns `None` if another thread still holds it.
     pub(super) fn claim(self: &Arc<Directory>, name: &str) -> Option<TaskFileLock> {
         let is_taken = self.released().insert(name.to_owned(), None) == Some(None);
-        (!is_taken).then(|| TaskFileLock { directory: Arc::clone(self), name: name.to_owned() })
+        (!is_taken).then(|| TaskFileLock {
+            directory: Arc::clone(self),
+            name: name.to_owned(),
+        })
     }
 
     /// Deletes the state files of tasks that have been unassigned for at least `delay`.
     pub(super) fn remove_unused(&self, delay: Duration) {
         let released = self.released();
-        for path in fs::read_dir(&self.path).into_iter().flatten().flatten().map(|entry| entry.path()) {
-            let name = path.file_stem().and_then(|name| name.to_str()).filter(|_| path.extension().is_some_and(|it| it == EXTENSION));
-            let since = name.and_then(|name| released.get(name).copied().unwrap_or(Some(self.opened)));
+        for path in fs::read_dir(&self.path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+        {
+            let name = path
+                .file_stem()
+                .and_then(|name| name.to_str())
+                .filter(|_| path.extension().is_some_and(|it| it == EXTENSION));
+            let since =
+                name.and_then(|name| released.get(name).copied().unwrap_or(Some(self.opened)));
             if since.is_some_and(|since| since.elapsed() >= delay) {
                 match fs::remove_file(&path) {
-                    Ok(()) => tracing::info!(file = %path.display(), "deleted the state of a task that runs elsewhere"),
-                    Err(error) => tracing::warn!(file = %path.display(), %error, "failed to delete unused task state"),
+                    Ok(()) => {
+                        tracing::info!(file = %path.display(), "deleted the state of a task that runs elsewhere")
+                    }
+                    Err(error) => {
+                        tracing::warn!(file = %path.display(), %error, "failed to delete unused task state")
+                    }
                 }
             }
         }
@@ -111,7 +146,10 @@ impl Directory {
         for entry in entries {
             let entry = entry?;
             let is_ours = entry.file_name().to_string_lossy().starts_with("ottla-");
-            if let Some(_locked) = File::open(entry.path().join("process")).ok().filter(|lock| is_ours && lock.try_lock().is_ok()) {
+            if let Some(_locked) = File::open(entry.path().join("process"))
+                .ok()
+                .filter(|lock| is_ours && lock.try_lock().is_ok())
+            {
                 fs::remove_dir_all(entry.path())?;
             }
         }
@@ -123,11 +161,19 @@ impl Directory {
 
 /// Reads the process id from the locked file, or writes a new one.
 fn process_id(file: &File) -> io::Result<Uuid> {
-    let place = format!("{} {}", rustix::system::uname().nodename().to_string_lossy(), file.metadata()?.ino());
+    let place = format!(
+        "{} {}",
+        rustix::system::uname().nodename().to_string_lossy(),
+        file.metadata()?.ino()
+    );
     let mut bytes = Vec::new();
     file.take(4096).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    let known = text.trim_end().split_once(' ').filter(|(_, written_at)| *written_at == place).and_then(|(id, _)| id.parse().ok());
+    let known = text
+        .trim_end()
+        .split_once(' ')
+        .filter(|(_, written_at)| *written_at == place)
+        .and_then(|(id, _)| id.parse().ok());
     if let Some(id) = known {
         return Ok(id);
     }
@@ -139,13 +185,17 @@ fn process_id(file: &File) -> io::Result<Uuid> {
 
 impl TaskFileLock {
     pub(super) fn path(&self) -> PathBuf {
-        self.directory.path.join(format!("{}.{EXTENSION}", self.name))
+        self.directory
+            .path
+            .join(format!("{}.{EXTENSION}", self.name))
     }
 }
 
 impl Drop for TaskFileLock {
     fn drop(&mut self) {
-        self.directory.released().insert(std::mem::take(&mut self.name), Some(Instant::now()));
+        self.directory
+            .released()
+            .insert(std::mem::take(&mut self.name), Some(Instant::now()));
     }
 }
 
@@ -163,7 +213,11 @@ mod tests {
         drop(first);
         assert_eq!(lock("app").process_id, id);
         fs::create_dir_all(root.path().join("copy/ottla-1")).expect("a directory");
-        fs::copy(root.path().join("app/ottla-1/process"), root.path().join("copy/ottla-1/process")).expect("copied");
+        fs::copy(
+            root.path().join("app/ottla-1/process"),
+            root.path().join("copy/ottla-1/process"),
+        )
+        .expect("copied");
         assert_ne!(lock("copy").process_id, id);
     }
 
@@ -174,7 +228,9 @@ mod tests {
         let [used, unused] = ["0_0", "0_1"].map(|name| directory.claim(name).expect("free"));
         assert!(directory.claim("0_0").is_none());
         let paths = [used.path(), unused.path()];
-        paths.iter().for_each(|path| fs::write(path, "state").expect("written"));
+        paths
+            .iter()
+            .for_each(|path| fs::write(path, "state").expect("written"));
         drop(unused);
         directory.remove_unused(Duration::from_secs(600));
         assert!(paths[1].exists());

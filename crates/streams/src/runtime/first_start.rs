@@ -30,17 +30,31 @@ impl InitialPartitionCounts {
 
     /// Records that a topic had at most this many partitions at the first start.
     pub(super) fn limit(&mut self, topic: &str, partitions: usize) {
-        self.0.get_mut(topic).into_iter().for_each(|(_, known)| *known = partitions.min(*known));
+        self.0
+            .get_mut(topic)
+            .into_iter()
+            .for_each(|(_, known)| *known = partitions.min(*known));
     }
 
     /// Reads the counts from the group's offsets. Offsets from a tool, Java or an earlier run lack
     /// them, so the highest committed partition is used instead.
     pub(super) fn learn(&mut self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
         for (topic, (id, known)) in &mut self.0 {
-            let (own, name) = (offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)), metadata_key(*id));
-            let carried = own.clone().filter_map(|(_, offset)| offset_metadata::get_entry(&offset.metadata, &name)).min();
-            let covered = own.map(|(partition, _)| i64::from(partition.partition) + 1).next_back();
-            *known = carried.or(covered).and_then(|count| usize::try_from(count).ok()).map_or(*known, |count| count.min(*known));
+            let (own, name) = (
+                offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)),
+                metadata_key(*id),
+            );
+            let carried = own
+                .clone()
+                .filter_map(|(_, offset)| offset_metadata::get_entry(&offset.metadata, &name))
+                .min();
+            let covered = own
+                .map(|(partition, _)| i64::from(partition.partition) + 1)
+                .next_back();
+            *known = carried
+                .or(covered)
+                .and_then(|count| usize::try_from(count).ok())
+                .map_or(*known, |count| count.min(*known));
         }
     }
 
@@ -48,9 +62,13 @@ impl InitialPartitionCounts {
     pub(super) fn load_from_file(&mut self, file: &OffsetFile) {
         for (topic, (id, known)) in &mut self.0 {
             let name = metadata_key(*id);
-            let mut copied = (0..*known as i32).filter_map(|partition| file.get(&TopicPartition::new(topic, partition)));
-            let carried = copied.find_map(|offset| offset_metadata::get_entry(&offset.metadata, &name));
-            *known = carried.and_then(|count| usize::try_from(count).ok()).map_or(*known, |count| count.min(*known));
+            let mut copied = (0..*known as i32)
+                .filter_map(|partition| file.get(&TopicPartition::new(topic, partition)));
+            let carried =
+                copied.find_map(|offset| offset_metadata::get_entry(&offset.metadata, &name));
+            *known = carried
+                .and_then(|count| usize::try_from(count).ok())
+                .map_or(*known, |count| count.min(*known));
         }
     }
 
@@ -59,7 +77,8 @@ impl InitialPartitionCounts {
     }
 
     pub(super) fn was_added_later(&self, partition: &TopicPartition) -> bool {
-        self.partitions(&partition.topic).is_some_and(|count| partition.partition as usize >= count)
+        self.partitions(&partition.topic)
+            .is_some_and(|count| partition.partition as usize >= count)
     }
 }
 

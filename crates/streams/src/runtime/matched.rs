@@ -40,7 +40,11 @@ impl Patterns {
 
     /// Returns whether the topic first matched after startup.
     pub(super) fn is_new(&self, topic: &str) -> bool {
-        self.found().matched.contains_key(topic) && self.first_topics.get().is_some_and(|first| !first.contains(topic))
+        self.found().matched.contains_key(topic)
+            && self
+                .first_topics
+                .get()
+                .is_some_and(|first| !first.contains(topic))
     }
 
     /// Returns whether the threads must commit and restart because the matched topics changed.

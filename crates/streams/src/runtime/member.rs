@@ -105,16 +105,44 @@ struct Member {
 }
 
 /// Runs one member until the application stops or fails.
-pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -> Result<(), StreamsError> {
+pub(super) async fn run(
+    app: Arc<Application>,
+    number: usize,
+    is_global: bool,
+) -> Result<(), StreamsError> {
     let (wake, thread) = (Arc::clone(&app.wakes[number]), number + 1);
     let member_id = format!("{}-{thread}", app.directory.process_id);
-    let link = (app.mode == Mode::Grouped && !is_global).then(|| Arc::new(MemberLink::new(app.id.clone(), member_id, Arc::clone(&wake))));
-    let input = reader(&app, if is_global { &app.config.global } else { &app.config.input }, &format!("{thread}-consumer"))?;
+    let link = (app.mode == Mode::Grouped && !is_global).then(|| {
+        Arc::new(MemberLink::new(
+            app.id.clone(),
+            member_id,
+            Arc::clone(&wake),
+        ))
+    });
+    let input = reader(
+        &app,
+        if is_global {
+            &app.config.global
+        } else {
+            &app.config.input
+        },
+        &format!("{thread}-consumer"),
+    )?;
     let (leave, must_leave) = oneshot::channel::<()>();
-    let heartbeats = link.clone().map(|link| tokio::spawn(membership::run(Arc::clone(&app), link, must_leave)));
+    let heartbeats = link
+        .clone()
+        .map(|link| tokio::spawn(membership::run(Arc::clone(&app), link, must_leave)));
     let mut member = Member {
         has_spare_group: link.is_some() && number == 0,
-        works: ThreadTasks { app: Arc::clone(&app), link, thread, wake, all: BTreeMap::new(), writer: None, local_offset: 0 },
+        works: ThreadTasks {
+            app: Arc::clone(&app),
+            link,
+            thread,
+            wake,
+            all: BTreeMap::new(),
+            writer: None,
+            local_offset: 0,
+        },
         app: Arc::clone(&app),
         number,
         is_global,
@@ -147,8 +175,14 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
     Ok(())
 }
 
-fn reader(app: &Application, config: &ClientConfig, name: &str) -> Result<Arc<PartitionReader>, StreamsError> {
-    PartitionReader::start(config, &app.cluster, &format!("{}-{name}", app.id)).map(Arc::new).map_err(from_consumer_error)
+fn reader(
+    app: &Application,
+    config: &ClientConfig,
+    name: &str,
+) -> Result<Arc<PartitionReader>, StreamsError> {
+    PartitionReader::start(config, &app.cluster, &format!("{}-{name}", app.id))
+        .map(Arc::new)
+        .map_err(from_consumer_error)
 }
 
 impl Member {
@@ -156,9 +190,17 @@ impl Member {
         loop {
             // Create these futures before polling, so that no wake-up is missed.
             let (input, changelogs) = (Arc::clone(&self.input), self.changelogs.clone());
-            let (fetched, logged) = (input.changed(), changelogs.as_ref().unwrap_or(&input).changed());
-            let is_stopping = self.app.ending.borrow().is_stopping || (!self.is_global && self.app.patterns.is_changing());
-            let outcome = if is_stopping { self.commit().await.map(|()| false) } else { self.run_once().await };
+            let (fetched, logged) = (
+                input.changed(),
+                changelogs.as_ref().unwrap_or(&input).changed(),
+            );
+            let is_stopping = self.app.ending.borrow().is_stopping
+                || (!self.is_global && self.app.patterns.is_changing());
+            let outcome = if is_stopping {
+                self.commit().await.map(|()| false)
+            } else {
+                self.run_once().await
+            };
             if std::mem::take(&mut self.has_updates) {
                 self.publish();
             }
@@ -166,7 +208,10 @@ impl Member {
                 // Safe to give up while stopping: the tasks' next owner reprocesses uncommitted
                 // work.
                 Err(StreamsError::Unavailable(reason)) if is_stopping => {
-                    tracing::warn!(application = self.app.id, "stopping without a final commit: {reason}");
+                    tracing::warn!(
+                        application = self.app.id,
+                        "stopping without a final commit: {reason}"
+                    );
                     return Ok(());
                 }
                 outcome if is_stopping => return outcome.map(drop),
@@ -177,7 +222,9 @@ impl Member {
                     () = logged => {}
                     () = sleep_until(self.next_deadline()) => {}
                 },
-                Err(StreamsError::Unavailable(reason)) if self.works.link.is_some() => self.restart_from_commit(reason).await?,
+                Err(StreamsError::Unavailable(reason)) if self.works.link.is_some() => {
+                    self.restart_from_commit(reason).await?
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -186,7 +233,11 @@ impl Member {
     /// Runs one loop iteration. Returns whether more work may be ready at once.
     async fn run_once(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = self.follow_assignment().await?;
-        if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
+        if let Some(error) = self
+            .input
+            .take_error()
+            .or_else(|| self.changelogs.as_ref()?.take_error())
+        {
             if self.is_global && matches!(error, ConsumerError::LogTruncation { .. }) {
                 self.app.status().is_global_truncated = true;
             }
@@ -197,29 +248,59 @@ impl Member {
             (is_busy, self.has_updates) = (true, true);
         }
         is_busy |= self.restore()?;
-        if self.works.all.values().any(|work| work.is_running() && work.must_commit) {
+        if self
+            .works
+            .all
+            .values()
+            .any(|work| work.is_running() && work.must_commit)
+        {
             self.commit().await?;
             is_busy = true;
         }
         let may_process = self.is_global || self.app.may_process();
-        let ids: Vec<TaskId> = self.works.all.values().filter(|work| may_process && work.is_running()).map(|work| work.id).collect();
+        let ids: Vec<TaskId> = self
+            .works
+            .all
+            .values()
+            .filter(|work| may_process && work.is_running())
+            .map(|work| work.id)
+            .collect();
         self.works.update_local_lags();
         for id in ids {
             let is_backpressured = self.works.is_backpressured(id);
-            let Some(work) = self.works.all.get_mut(&id) else { continue };
+            let Some(work) = self.works.all.get_mut(&id) else {
+                continue;
+            };
             if is_backpressured {
                 // Report zero lag, so that the task does not wait for more input and block other
                 // tasks.
-                work.inputs.iter().for_each(|input| work.task.set_lag(input.index, Some(0)));
+                work.inputs
+                    .iter()
+                    .for_each(|input| work.task.set_lag(input.index, Some(0)));
             } else {
-                work.feed(&self.input, self.app.mode == Mode::UntilEnd && !self.is_global)?;
+                work.feed(
+                    &self.input,
+                    self.app.mode == Mode::UntilEnd && !self.is_global,
+                )?;
             }
-            let (queued, has_worked) = (self.works.local_offset, work.process(self.app.clock.now_ms())?);
-            with_stall_detection(&self.app, self.works.thread, "a write", self.works.send_if_due(id)).await?;
+            let (queued, has_worked) = (
+                self.works.local_offset,
+                work.process(self.app.clock.now_ms())?,
+            );
+            with_stall_detection(
+                &self.app,
+                self.works.thread,
+                "a write",
+                self.works.send_if_due(id),
+            )
+            .await?;
             is_busy |= has_worked || queued != self.works.local_offset;
             if has_worked {
                 self.commit_if_due().await?;
-                self.works.link.iter().for_each(|link| link.state().seen_at = Instant::now());
+                self.works
+                    .link
+                    .iter()
+                    .for_each(|link| link.state().seen_at = Instant::now());
             }
         }
         is_busy |= self.works.update_local_lags();
@@ -236,30 +317,55 @@ impl Member {
 
     fn next_deadline(&self) -> Instant {
         let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
-        let running = self.works.all.values().filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
+        let running = self
+            .works
+            .all
+            .values()
+            .filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
         let waits = running
             .filter_map(|work| work.task.deadline())
             .map(|at| Duration::from_millis(at.saturating_sub(now_ms).max(1).unsigned_abs()));
-        let wait = waits.chain([self.maintenance_interval()]).min().unwrap_or_default();
-        let commit = self.committed_at.filter(|_| self.works.need_commit()).map(|at| at + self.commit_interval());
-        commit.into_iter().chain(Some(self.maintained_at).filter(|at| *at > now)).fold(now + wait, Instant::min)
+        let wait = waits
+            .chain([self.maintenance_interval()])
+            .min()
+            .unwrap_or_default();
+        let commit = self
+            .committed_at
+            .filter(|_| self.works.need_commit())
+            .map(|at| at + self.commit_interval());
+        commit
+            .into_iter()
+            .chain(Some(self.maintained_at).filter(|at| *at > now))
+            .fold(now + wait, Instant::min)
     }
 
     fn maintenance_interval(&self) -> Duration {
         let config = &self.app.config;
-        MAINTENANCE_INTERVAL.min(config.purge_interval).min(config.max_poll_interval / 4).max(Duration::from_millis(10))
+        MAINTENANCE_INTERVAL
+            .min(config.purge_interval)
+            .min(config.max_poll_interval / 4)
+            .max(Duration::from_millis(10))
     }
 
     fn commit_interval(&self) -> Duration {
         // Global table rows are visible only after a commit.
-        if self.is_global { Duration::ZERO } else { self.app.config.commit_interval }
+        if self.is_global {
+            Duration::ZERO
+        } else {
+            self.app.config.commit_interval
+        }
     }
 
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
         let held_bytes: usize = self.works.all.values().map(OpenTask::held_bytes).sum();
-        let is_full = held_bytes > config.memory_bytes / 4 / config.threads || self.works.writer.as_ref().is_some_and(Writer::is_full);
-        let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full);
+        let is_full = held_bytes > config.memory_bytes / 4 / config.threads
+            || self.works.writer.as_ref().is_some_and(Writer::is_full);
+        let is_due = self.works.need_commit()
+            && (self
+                .committed_at
+                .is_none_or(|at| at.elapsed() >= self.commit_interval())
+                || is_full);
         if is_due {
             self.commit().await?;
         }
@@ -268,10 +374,20 @@ impl Member {
 
     async fn commit(&mut self) -> Result<(), StreamsError> {
         if self.works.need_commit() {
-            with_stall_detection(&self.app, self.works.thread, "a commit", self.works.commit()).await?;
+            with_stall_detection(
+                &self.app,
+                self.works.thread,
+                "a commit",
+                self.works.commit(),
+            )
+            .await?;
             self.app.status().committed_at_ms = Some(self.app.clock.now_ms());
-            (self.committed_at, self.failures, self.has_updates) = (Some(Instant::now()), None, true);
-            self.works.all.values_mut().for_each(|work| self.counters += work.task.take_counters());
+            (self.committed_at, self.failures, self.has_updates) =
+                (Some(Instant::now()), None, true);
+            self.works
+                .all
+                .values_mut()
+                .for_each(|work| self.counters += work.task.take_counters());
         }
         Ok(())
     }
@@ -298,8 +414,20 @@ impl Member {
         };
         self.opening = None;
         let tasks = target.clone().unwrap_or_default();
-        let stays = |work: &OpenTask| if work.role == TaskRole::Standby { &tasks.standby } else { &tasks.active }.contains(&work.id);
-        if self.works.all.values().any(|work| work.is_running() && !stays(work)) {
+        let stays = |work: &OpenTask| {
+            if work.role == TaskRole::Standby {
+                &tasks.standby
+            } else {
+                &tasks.active
+            }
+            .contains(&work.id)
+        };
+        if self
+            .works
+            .all
+            .values()
+            .any(|work| work.is_running() && !stays(work))
+        {
             self.commit().await?;
         }
         self.close(|work| !stays(work));
@@ -310,9 +438,22 @@ impl Member {
                 // Starting the producer ends a previous run's open transaction, which blocks
                 // restores.
                 let starting = Writer::start(&self.app, self.works.thread, Some(&link));
-                self.works.writer = Some(with_stall_detection(&self.app, self.works.thread, "the start of the producer", starting).await?);
+                self.works.writer = Some(
+                    with_stall_detection(
+                        &self.app,
+                        self.works.thread,
+                        "the start of the producer",
+                        starting,
+                    )
+                    .await?,
+                );
             }
-            let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
+            let list = |ids: &std::collections::BTreeSet<TaskId>| {
+                ids.iter()
+                    .map(TaskId::to_string)
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            };
             tracing::info!(
                 application = self.app.id,
                 thread = self.works.thread,
@@ -328,28 +469,63 @@ impl Member {
     /// Starts opening newly assigned tasks, and redistributes the memory budget.
     fn set_target_tasks(&mut self, target: Tasks) {
         let (app, all) = (&self.app, &self.works.all);
-        let has_stores = |id: &&TaskId| app.description().subtopologies.get(id.subtopology).is_some_and(|it| !it.stores.is_empty());
-        let sharers = target.active.iter().chain(&target.standby).filter(has_stores).count().max(1) * app.config.threads;
+        let has_stores = |id: &&TaskId| {
+            app.description()
+                .subtopologies
+                .get(id.subtopology)
+                .is_some_and(|it| !it.stores.is_empty())
+        };
+        let sharers = target
+            .active
+            .iter()
+            .chain(&target.standby)
+            .filter(has_stores)
+            .count()
+            .max(1)
+            * app.config.threads;
         let memory_bytes = app.config.memory_bytes / sharers;
-        all.values().filter(|_| !self.is_global).for_each(|work| work.state.set_memory_bytes(memory_bytes));
+        all.values()
+            .filter(|_| !self.is_global)
+            .for_each(|work| work.state.set_memory_bytes(memory_bytes));
         let mut tasks = target.clone();
-        [&mut tasks.active, &mut tasks.standby].into_iter().for_each(|ids| ids.retain(|id| !all.contains_key(id)));
+        [&mut tasks.active, &mut tasks.standby]
+            .into_iter()
+            .for_each(|ids| ids.retain(|id| !all.contains_key(id)));
         let are_new = self.works.link.is_none() && self.target.is_some();
-        let opening =
-            TaskOpener { app: Arc::clone(app), link: self.works.link.clone(), is_global: self.is_global, tasks, memory_bytes, are_new };
+        let opening = TaskOpener {
+            app: Arc::clone(app),
+            link: self.works.link.clone(),
+            is_global: self.is_global,
+            tasks,
+            memory_bytes,
+            are_new,
+        };
         self.opening = Some(Job::start(&self.works.wake, opening.open()));
         (self.target, self.has_updates) = (Some(target), true);
     }
 
     fn add(&mut self, mut work: OpenTask) -> Result<(), StreamsError> {
-        work.task.set_async(Some(self.app.pool.io().clone()), Arc::new(WakeMember(Arc::clone(&self.works.wake))).into());
+        work.task.set_async(
+            Some(self.app.pool.io().clone()),
+            Arc::new(WakeMember(Arc::clone(&self.works.wake))).into(),
+        );
         if work.role == TaskRole::Global {
-            std::mem::take(&mut work.inputs).into_iter().for_each(|input| work.read(input, &self.input));
+            std::mem::take(&mut work.inputs)
+                .into_iter()
+                .for_each(|input| work.read(input, &self.input));
         } else {
-            for log in work.logs.iter().filter(|log| work.role == TaskRole::Standby || log.position < log.end) {
+            for log in work
+                .logs
+                .iter()
+                .filter(|log| work.role == TaskRole::Standby || log.position < log.end)
+            {
                 let changelogs = match &mut self.changelogs {
                     Some(changelogs) => changelogs,
-                    none => none.insert(reader(&self.app, &self.app.config.restore, &format!("{}-restore-consumer", self.works.thread))?),
+                    none => none.insert(reader(
+                        &self.app,
+                        &self.app.config.restore,
+                        &format!("{}-restore-consumer", self.works.thread),
+                    )?),
                 };
                 changelogs.add(&log.partition, log.topic_id, log.position, log.leader_epoch);
             }
@@ -361,13 +537,24 @@ impl Member {
     /// Restores from changelogs, and activates the tasks that have caught up.
     fn restore(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = false;
-        for work in self.works.all.values_mut().filter(|work| !work.is_running()) {
+        for work in self
+            .works
+            .all
+            .values_mut()
+            .filter(|work| !work.is_running())
+        {
             if let Some(changelogs) = &self.changelogs {
                 is_busy |= work.restore(changelogs, self.app.clock.now_ms())?;
             }
             if work.role == TaskRole::Restoring && work.is_restored() {
-                self.changelogs.iter().for_each(|changelogs| work.logs.iter_mut().for_each(|log| log.stop_reading(changelogs)));
-                std::mem::take(&mut work.inputs).into_iter().for_each(|input| work.read(input, &self.input));
+                self.changelogs.iter().for_each(|changelogs| {
+                    work.logs
+                        .iter_mut()
+                        .for_each(|log| log.stop_reading(changelogs))
+                });
+                std::mem::take(&mut work.inputs)
+                    .into_iter()
+                    .for_each(|input| work.read(input, &self.input));
                 (work.role, is_busy) = (TaskRole::Active, true);
             }
         }
@@ -383,8 +570,14 @@ impl Member {
         self.check_retentions();
         for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
             work.back_up_offsets(&self.app.offset_file);
-            work.inputs.iter().for_each(|input| self.input.remove(&input.partition));
-            self.changelogs.iter().for_each(|changelogs| work.logs.iter_mut().for_each(|log| log.stop_reading(changelogs)));
+            work.inputs
+                .iter()
+                .for_each(|input| self.input.remove(&input.partition));
+            self.changelogs.iter().for_each(|changelogs| {
+                work.logs
+                    .iter_mut()
+                    .for_each(|log| log.stop_reading(changelogs))
+            });
             self.app.park(id, work.state);
         }
     }
@@ -400,12 +593,28 @@ impl Member {
 
     /// Rolls back to the last commit and rejoins, or fails after `task.timeout.ms`.
     async fn restart_from_commit(&mut self, reason: String) -> Result<(), StreamsError> {
-        let (count, since) = self.failures.as_ref().map_or((0, Instant::now()), |restarts| (restarts.count, restarts.since));
+        let (count, since) = self
+            .failures
+            .as_ref()
+            .map_or((0, Instant::now()), |restarts| {
+                (restarts.count, restarts.since)
+            });
         if count >= 2 && since.elapsed() >= self.app.config.task_timeout {
-            return Err(StreamsError::Unavailable(format!("nothing was committed for longer than task.timeout.ms: {reason}")));
+            return Err(StreamsError::Unavailable(format!(
+                "nothing was committed for longer than task.timeout.ms: {reason}"
+            )));
         }
-        tracing::warn!(application = self.app.id, thread = self.works.thread, "starting over from the last commit: {reason}");
-        self.failures = Some(Restarts { count: count + 1, since, last_at: Instant::now(), reason });
+        tracing::warn!(
+            application = self.app.id,
+            thread = self.works.thread,
+            "starting over from the last commit: {reason}"
+        );
+        self.failures = Some(Restarts {
+            count: count + 1,
+            since,
+            last_at: Instant::now(),
+            reason,
+        });
         self.app.status().restarts += 1;
         self.drop_all().await;
         while self.input.take_error().is_some() {}
@@ -418,7 +627,10 @@ impl Member {
     fn handle_reached_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
         let has_all = self.target.is_some() && self.opening.is_none();
         if !has_all
-            || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_initial_ends())
+            || !self.works.all.values().all(|work| {
+                work.role == TaskRole::Standby
+                    || work.is_running() && work.has_reached_initial_ends()
+            })
         {
             return Ok(false);
         }
@@ -430,9 +642,13 @@ impl Member {
         } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
             self.has_updates |= self.failures.take().is_some();
             // Records that were repartitioned in memory may still wait for `max.task.idle.ms`.
-            let is_at_end = self.app.mode == Mode::UntilEnd && !self.works.all.values().any(|work| work.task.has_records());
+            let is_at_end = self.app.mode == Mode::UntilEnd
+                && !self.works.all.values().any(|work| work.task.has_records());
             if is_at_end && self.endings < self.app.plan.endings {
-                self.works.all.values_mut().try_for_each(|work| work.task.end_input(self.endings))?;
+                self.works
+                    .all
+                    .values_mut()
+                    .try_for_each(|work| work.task.end_input(self.endings))?;
                 self.endings += 1;
                 return Ok(true);
             } else if is_at_end {
@@ -448,17 +664,36 @@ impl Member {
             return;
         }
         self.restores_logged_at = Instant::now();
-        let restoring = self.works.all.values().filter(|work| work.role == TaskRole::Restoring);
-        for log in restoring.flat_map(|work| &work.logs).filter(|log| log.position < log.end) {
-            tracing::info!(application = self.app.id, "restoring {}: at offset {} of {}", log.partition, log.position, log.end);
+        let restoring = self
+            .works
+            .all
+            .values()
+            .filter(|work| work.role == TaskRole::Restoring);
+        for log in restoring
+            .flat_map(|work| &work.logs)
+            .filter(|log| log.position < log.end)
+        {
+            tracing::info!(
+                application = self.app.id,
+                "restoring {}: at offset {} of {}",
+                log.partition,
+                log.position,
+                log.end
+            );
         }
     }
 
     fn start_maintenance(&mut self) -> Result<(), StreamsError> {
         let (app, link) = (Arc::clone(&self.app), self.works.link.clone());
         self.maintained_at = Instant::now() + self.maintenance_interval();
-        self.works.all.values().try_for_each(|work| work.state.sync(SYNC_INTERVAL))?;
-        self.works.all.values().for_each(|work| work.back_up_offsets(&app.offset_file));
+        self.works
+            .all
+            .values()
+            .try_for_each(|work| work.state.sync(SYNC_INTERVAL))?;
+        self.works
+            .all
+            .values()
+            .for_each(|work| work.back_up_offsets(&app.offset_file));
         app.offset_file.save();
         if self.number == 0 {
             app.close_parked(REVOKED_STATE_TTL.min(app.config.state_cleanup_delay))?;
@@ -472,46 +707,105 @@ impl Member {
         let mut consumed = BTreeMap::new();
         if self.purged_at.elapsed() >= app.config.purge_interval {
             self.purged_at = Instant::now();
-            for work in self.works.all.values_mut().filter(|work| work.is_running() && !work.must_commit) {
+            for work in self
+                .works
+                .all
+                .values_mut()
+                .filter(|work| work.is_running() && !work.must_commit)
+            {
                 let inputs = &app.description().subtopologies[work.id.subtopology].inputs;
-                let is_internal = |input: &Input| inputs.get(input.index).is_some_and(|topic| topic.internal);
-                for input in work.inputs.iter_mut().filter(|input| is_internal(input) && input.committed.offset > input.purged) {
+                let is_internal =
+                    |input: &Input| inputs.get(input.index).is_some_and(|topic| topic.internal);
+                for input in work
+                    .inputs
+                    .iter_mut()
+                    .filter(|input| is_internal(input) && input.committed.offset > input.purged)
+                {
                     input.purged = input.committed.offset;
                     consumed.insert(input.partition.clone(), input.purged);
                 }
             }
         }
-        let standbys = self.works.all.values().filter(|work| work.role == TaskRole::Standby);
-        let followed: Vec<_> = standbys.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
+        let standbys = self
+            .works
+            .all
+            .values()
+            .filter(|work| work.role == TaskRole::Standby);
+        let followed: Vec<_> = standbys
+            .flat_map(|work| &work.inputs)
+            .map(|input| input.partition.clone())
+            .collect();
         // Offsets expire by commit time once the group is empty, so a restart would reprocess idle
         // partitions. Renew them soon after startup too, in case no run lasts a full interval.
         let is_first_due = !self.has_renewed
-            && self.works.all.values().all(|work| work.role != TaskRole::Restoring)
-            && self.works.all.values().flat_map(|work| &work.inputs).any(|input| input.committed.offset > 0);
-        let is_renewal_due = is_first_due || self.renewed_at.elapsed() >= app.config.max_poll_interval;
-        let renewed = self.works.all.values().filter(|work| is_renewal_due && work.is_running());
-        let renewed: Vec<_> = renewed.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
+            && self
+                .works
+                .all
+                .values()
+                .all(|work| work.role != TaskRole::Restoring)
+            && self
+                .works
+                .all
+                .values()
+                .flat_map(|work| &work.inputs)
+                .any(|input| input.committed.offset > 0);
+        let is_renewal_due =
+            is_first_due || self.renewed_at.elapsed() >= app.config.max_poll_interval;
+        let renewed = self
+            .works
+            .all
+            .values()
+            .filter(|work| is_renewal_due && work.is_running());
+        let renewed: Vec<_> = renewed
+            .flat_map(|work| &work.inputs)
+            .map(|input| input.partition.clone())
+            .collect();
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
         let copies_group = self.number == 0 && lost_offsets::uses_offset_backup(&app);
         // Failures are retried in the next maintenance run.
         let maintenance = async move {
             if !consumed.is_empty()
-                && let Some((partition, Err(error))) = app.admin.delete_records(&consumed).await.into_iter().find(|(_, it)| it.is_err())
+                && let Some((partition, Err(error))) = app
+                    .admin
+                    .delete_records(&consumed)
+                    .await
+                    .into_iter()
+                    .find(|(_, it)| it.is_err())
             {
-                tracing::warn!(application = app.id, "cannot delete the processed records of {partition}, which keeps growing: {error}");
+                tracing::warn!(
+                    application = app.id,
+                    "cannot delete the processed records of {partition}, which keeps growing: \
+                     {error}"
+                );
             }
             // Without a group, new partitions must be discovered here.
             drop(opening::fetch_topic_metadata(&app, is_global, app.mode == Mode::Alone).await);
-            let has_spare_group = had_spare_group && !topology_change::delete_backup_group(&app).await.unwrap_or(false);
-            let Some(link) = link else { return MaintenanceResult { committed: Offsets::new(), has_spare_group, must_renew: false } };
-            let committed = offsets::committed(&app, &link, &followed).await.unwrap_or_default();
+            let has_spare_group = had_spare_group
+                && !topology_change::delete_backup_group(&app)
+                    .await
+                    .unwrap_or(false);
+            let Some(link) = link else {
+                return MaintenanceResult {
+                    committed: Offsets::new(),
+                    has_spare_group,
+                    must_renew: false,
+                };
+            };
+            let committed = offsets::committed(&app, &link, &followed)
+                .await
+                .unwrap_or_default();
             // Check connectivity first: a failed commit would drop tasks that can still serve
             // queries.
-            let must_renew = !renewed.is_empty() && offsets::committed(&app, &link, &renewed).await.is_ok();
+            let must_renew =
+                !renewed.is_empty() && offsets::committed(&app, &link, &renewed).await.is_ok();
             if copies_group && let Ok(of_group) = offsets::fetch_all(&app).await {
                 app.offset_file.record_group_offsets(&of_group);
             }
-            MaintenanceResult { committed, has_spare_group, must_renew }
+            MaintenanceResult {
+                committed,
+                has_spare_group,
+                must_renew,
+            }
         };
         self.maintenance = Some(Job::start(&self.works.wake, maintenance));
         Ok(())
@@ -519,9 +813,19 @@ impl Member {
 
     fn check_retentions(&mut self) {
         for (store, kept_ms) in self.app.retentions.get().into_iter().flatten() {
-            let has_store = |work: &&mut OpenTask| work.logs.iter().any(|log| log.stores.contains(store));
-            for work in self.works.all.values_mut().filter(|work| work.is_running()).filter(has_store) {
-                if work.task.check_retention(*store, *kept_ms, self.app.clock.now_ms()) {
+            let has_store =
+                |work: &&mut OpenTask| work.logs.iter().any(|log| log.stores.contains(store));
+            for work in self
+                .works
+                .all
+                .values_mut()
+                .filter(|work| work.is_running())
+                .filter(has_store)
+            {
+                if work
+                    .task
+                    .check_retention(*store, *kept_ms, self.app.clock.now_ms())
+                {
                     work.state.force_persistence();
                 }
                 self.has_updates = true;
@@ -534,22 +838,53 @@ impl Member {
         self.has_spare_group = findings.has_spare_group;
         if findings.must_renew {
             (self.renewed_at, self.has_renewed) = (Instant::now(), true);
-            self.works.all.values_mut().filter(|work| work.is_running()).for_each(|work| work.must_commit = true);
+            self.works
+                .all
+                .values_mut()
+                .filter(|work| work.is_running())
+                .for_each(|work| work.must_commit = true);
         }
         let (app, metadata) = (Arc::clone(&self.app), self.app.cluster.metadata());
         for work in self.works.all.values_mut() {
-            for log in work.logs.iter_mut().filter(|_| work.role == TaskRole::Standby) {
-                log.end = log.end.max(findings.committed.get(&log.partition).map_or(0, |committed| committed.offset));
+            for log in work
+                .logs
+                .iter_mut()
+                .filter(|_| work.role == TaskRole::Standby)
+            {
+                log.end = log.end.max(
+                    findings
+                        .committed
+                        .get(&log.partition)
+                        .map_or(0, |committed| committed.offset),
+                );
             }
-            for committed in work.inputs.iter().filter_map(|input| findings.committed.get(&input.partition)) {
+            for committed in work
+                .inputs
+                .iter()
+                .filter_map(|input| findings.committed.get(&input.partition))
+            {
                 if work.role == TaskRole::Standby {
                     work.task.load_store_times(&committed.metadata);
                 }
             }
             for (index, input) in patterns::inputs(&app, work.id.subtopology, &mut work.task) {
-                let is_new = work.is_running() && !input.internal && work.inputs.iter().all(|known| known.index != index);
-                if let Some(topic) = metadata.topic(&input.name).filter(|topic| is_new && topic.partition(work.id.partition).is_some()) {
-                    work.read(Input::new(index, TopicPartition::new(&input.name, work.id.partition), topic.id, 0.into(), 0), &self.input);
+                let is_new = work.is_running()
+                    && !input.internal
+                    && work.inputs.iter().all(|known| known.index != index);
+                if let Some(topic) = metadata
+                    .topic(&input.name)
+                    .filter(|topic| is_new && topic.partition(work.id.partition).is_some())
+                {
+                    work.read(
+                        Input::new(
+                            index,
+                            TopicPartition::new(&input.name, work.id.partition),
+                            topic.id,
+                            0.into(),
+                            0,
+                        ),
+                        &self.input,
+                    );
                     work.must_commit = true;
                 }
             }
@@ -568,12 +903,18 @@ impl Member {
         let works = || self.works.all.values();
         let status = MemberStatus {
             assigned: self.target.as_ref().map(|target| target.active.clone()),
-            is_running: is_complete && self.opening.is_none() && works().all(|work| work.role != TaskRole::Restoring),
+            is_running: is_complete
+                && self.opening.is_none()
+                && works().all(|work| work.role != TaskRole::Restoring),
             tasks: works().map(OpenTask::status).collect(),
             dropped: Vec::new(),
             restarts: self.failures.clone(),
-            leases: works().filter(|work| is_complete && work.is_running()).map(|work| (work.id, work.state.lease())).collect(),
+            leases: works()
+                .filter(|work| is_complete && work.is_running())
+                .map(|work| (work.id, work.state.lease()))
+                .collect(),
         };
-        self.app.publish(self.number, status, std::mem::take(&mut self.counters));
+        self.app
+            .publish(self.number, status, std::mem::take(&mut self.counters));
     }
 }

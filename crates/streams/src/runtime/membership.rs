@@ -1,7 +1,7 @@
 //! A thread's streams group membership: heartbeat requests and responses.
 //!
-//! Heartbeats run on an I/O thread, so that slow closures cannot stop them. They share a [`MemberLink`]
-//! with the thread that runs the tasks.
+//! Heartbeats run on an I/O thread, so that slow closures cannot stop them. They share a
+//! [`MemberLink`] with the thread that runs the tasks.
 //!
 //! Invariants: a task is reported as revoked only after it is committed and closed. A member that
 //! lost its tasks rejoins only after dropping them all. Until then it commits with its old epoch,
@@ -18,9 +18,16 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_client::consumer::ConsumerGroupMetadata;
-use ottla_client::internal::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, WakeReason, classify_heartbeat_error};
-use ottla_client::protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds};
-use ottla_client::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ottla_client::internal::{
+    HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, WakeReason,
+    classify_heartbeat_error,
+};
+use ottla_client::protocol::messages::streams_group_heartbeat_request::{
+    Endpoint, KeyValue, TaskIds,
+};
+use ottla_client::protocol::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 use ottla_client::{ApiError, ClientError, ErrorCode};
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
@@ -44,7 +51,8 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for a non-streams group with the same id to become empty. Exceeds the default
 /// session timeout of 45 s.
 const OTHER_GROUP_TIMEOUT: Duration = Duration::from_secs(60);
-const NOT_SUPPORTED: &str = "the brokers do not serve streams groups, which need ottla, or Kafka 4.2 or later with streams.version=1";
+const NOT_SUPPORTED: &str = "the brokers do not serve streams groups, which need ottla, or Kafka \
+                             4.2 or later with streams.version=1";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tasks {
@@ -78,8 +86,22 @@ pub(super) struct LinkState {
 
 impl MemberLink {
     pub(super) fn new(group_id: String, member_id: String, wake_member: Arc<Notify>) -> MemberLink {
-        let state = LinkState { epoch: 0, target: None, owned: Tasks::default(), lost: None, must_rejoin: false, seen_at: Instant::now() };
-        MemberLink { group_id, member_id, state: Mutex::new(state), wake_member, wake_heartbeats: Notify::new(), must_check: Notify::new() }
+        let state = LinkState {
+            epoch: 0,
+            target: None,
+            owned: Tasks::default(),
+            lost: None,
+            must_rejoin: false,
+            seen_at: Instant::now(),
+        };
+        MemberLink {
+            group_id,
+            member_id,
+            state: Mutex::new(state),
+            wake_member,
+            wake_heartbeats: Notify::new(),
+            must_check: Notify::new(),
+        }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, LinkState> {
@@ -88,7 +110,11 @@ impl MemberLink {
 
     pub(super) fn member(&self) -> ConsumerGroupMetadata {
         let generation_id = self.state().epoch;
-        ConsumerGroupMetadata { generation_id, member_id: self.member_id.clone(), ..ConsumerGroupMetadata::new(&self.group_id) }
+        ConsumerGroupMetadata {
+            generation_id,
+            member_id: self.member_id.clone(),
+            ..ConsumerGroupMetadata::new(&self.group_id)
+        }
     }
 
     /// Reports the tasks that the member has now.
@@ -169,12 +195,27 @@ async fn check_assignments(app: &Application, link: &MemberLink) {
     let ids = |tasks: &BTreeMap<String, Vec<i32>>| task_set(tasks.iter());
     loop {
         link.must_check.notified().await;
-        let described = app.admin.describe_streams_groups(std::slice::from_ref(&app.id)).await;
-        let member = described.into_values().flatten().flat_map(|group| group.members).find(|it| it.member_id == link.member_id);
-        let assigned = member.map(|it| Tasks { active: ids(&it.assignment.active), standby: ids(&it.assignment.standby) });
+        let described = app
+            .admin
+            .describe_streams_groups(std::slice::from_ref(&app.id))
+            .await;
+        let member = described
+            .into_values()
+            .flatten()
+            .flat_map(|group| group.members)
+            .find(|it| it.member_id == link.member_id);
+        let assigned = member.map(|it| Tasks {
+            active: ids(&it.assignment.active),
+            standby: ids(&it.assignment.standby),
+        });
         let mut state = link.state();
-        if state.lost.is_none() && !state.must_rejoin && assigned != Some(state.target.clone().unwrap_or_default()) {
-            state.lost = Some("a heartbeat has failed, and the member may have missed an assignment".to_owned());
+        if state.lost.is_none()
+            && !state.must_rejoin
+            && assigned != Some(state.target.clone().unwrap_or_default())
+        {
+            state.lost = Some(
+                "a heartbeat has failed, and the member may have missed an assignment".to_owned(),
+            );
             link.wake_member.notify_one();
         }
     }
@@ -201,10 +242,16 @@ impl HeartbeatProtocol for Membership {
             (self.epoch, self.reported) = (0, None);
         }
         if state.seen_at.elapsed() > self.app.config.max_poll_interval {
-            tracing::warn!(application = self.app.id, "a thread was busy for longer than max.poll.interval.ms: it leaves the group");
+            tracing::warn!(
+                application = self.app.id,
+                "a thread was busy for longer than max.poll.interval.ms: it leaves the group"
+            );
             return MemberAction::Leave;
         }
-        MemberAction::Stay { has_changes: self.reported.as_ref() != Some(&state.owned), subscription: state.owned.clone() }
+        MemberAction::Stay {
+            has_changes: self.reported.as_ref() != Some(&state.owned),
+            subscription: state.owned.clone(),
+        }
     }
 
     fn next_turn(&self, _: Instant) -> Option<Instant> {
@@ -228,15 +275,33 @@ impl HeartbeatProtocol for Membership {
         if self.epoch == 0 {
             let config = &self.app.config;
             // A new tag forces a write, so a zombie coordinator cannot serve stale offsets.
-            let tag = ("ottla.join".to_owned(), format!("{:x}", Random::from_entropy().next_u64()));
+            let tag = (
+                "ottla.join".to_owned(),
+                format!("{:x}", Random::from_entropy().next_u64()),
+            );
             let tags = config.client_tags.clone().into_iter().chain([tag]);
-            request.client_tags = Some(tags.map(|(key, value)| KeyValue { key, value, ..Default::default() }).collect());
+            request.client_tags = Some(
+                tags.map(|(key, value)| KeyValue {
+                    key,
+                    value,
+                    ..Default::default()
+                })
+                .collect(),
+            );
             request.topology = Some(patterns::group_topology(&self.app));
-            request.rebalance_timeout_ms = i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
+            request.rebalance_timeout_ms =
+                i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
             request.process_id = Some(self.app.directory.process_id.to_string());
-            request.rack_id = config.input.string("client.rack").filter(|rack| !rack.trim().is_empty()).map(str::to_owned);
-            request.user_endpoint =
-                config.server.as_ref().map(|it| Endpoint { host: it.host.clone(), port: it.port, ..Default::default() });
+            request.rack_id = config
+                .input
+                .string("client.rack")
+                .filter(|rack| !rack.trim().is_empty())
+                .map(str::to_owned);
+            request.user_endpoint = config.server.as_ref().map(|it| Endpoint {
+                host: it.host.clone(),
+                port: it.port,
+                ..Default::default()
+            });
             request.endpoint_information_epoch = -1;
         }
         request
@@ -249,16 +314,32 @@ impl HeartbeatProtocol for Membership {
     fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> HeartbeatOutcome {
         if response.error_code != 0 {
             (self.reported, self.has_failed) = (None, true);
-            return self.handle_error(ErrorCode::from_code(response.error_code), response.error_message);
+            return self.handle_error(
+                ErrorCode::from_code(response.error_code),
+                response.error_message,
+            );
         }
         self.epoch = response.member_epoch;
         self.endpoints_epoch = response.endpoint_information_epoch;
         if let Some(endpoints) = &response.partitions_by_user_endpoint {
             self.app.learn_endpoints(endpoints);
         }
-        let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
-        let has_status = |code: i8| response.status.iter().flatten().any(|status| status.status_code == code);
-        let is_held_up = [MISSING_SOURCE_TOPICS, MISSING_INTERNAL_TOPICS, INCORRECTLY_PARTITIONED_TOPICS].into_iter().any(has_status);
+        let interval =
+            Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
+        let has_status = |code: i8| {
+            response
+                .status
+                .iter()
+                .flatten()
+                .any(|status| status.status_code == code)
+        };
+        let is_held_up = [
+            MISSING_SOURCE_TOPICS,
+            MISSING_INTERNAL_TOPICS,
+            INCORRECTLY_PARTITIONED_TOPICS,
+        ]
+        .into_iter()
+        .any(has_status);
         let is_pending = is_held_up || has_status(ASSIGNMENT_DELAYED);
         self.handle_status(&response, interval);
 
@@ -269,8 +350,14 @@ impl HeartbeatProtocol for Membership {
             let tasks = |ids: &[ottla_client::protocol::messages::streams_group_heartbeat_response::TaskIds]| {
                 task_set(ids.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))
             };
-            let given = response.active_tasks.as_ref().zip(response.standby_tasks.as_ref());
-            let given = given.map(|(active, standby)| Tasks { active: tasks(active), standby: tasks(standby) });
+            let given = response
+                .active_tasks
+                .as_ref()
+                .zip(response.standby_tasks.as_ref());
+            let given = given.map(|(active, standby)| Tasks {
+                active: tasks(active),
+                standby: tasks(standby),
+            });
             let target = given.or(state.target.clone()).unwrap_or_default();
             let target = Some(target).filter(|target| !is_pending || *target != Tasks::default());
             if state.target != target {
@@ -281,21 +368,37 @@ impl HeartbeatProtocol for Membership {
         if std::mem::take(&mut self.has_failed) && response.active_tasks.is_none() {
             self.link.must_check.notify_one();
         }
-        let waits = is_pending || state.target.as_ref().is_none_or(|target| target.active.is_empty());
+        let waits = is_pending
+            || state
+                .target
+                .as_ref()
+                .is_none_or(|target| target.active.is_empty());
         self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
         // Back off as the wait grows, since the member may never be assigned tasks.
-        let pause = self.waits_since.map_or(interval, |since| interval.min(since.elapsed() / 20));
+        let pause = self
+            .waits_since
+            .map_or(interval, |since| interval.min(since.elapsed() / 20));
         HeartbeatOutcome::Fine(pause.max(MIN_HEARTBEAT_INTERVAL))
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
         (self.reported, self.has_failed) = (None, true);
         if error.is_unsupported_version() {
-            return ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into();
+            return ApiError::new(
+                ErrorCode::UnsupportedVersion,
+                Some(NOT_SUPPORTED.to_owned()),
+            )
+            .into();
         }
         // The first FindCoordinator request has to wait for `__consumer_offsets` to be created.
-        if error.recovery().is_retriable() && self.has_problem_persisted(ErrorCode::NetworkException.code(), Duration::from_secs(3)) {
-            self.warn(format!("the group's coordinator cannot be reached, and the application keeps trying: {error}"));
+        if error.recovery().is_retriable()
+            && self
+                .has_problem_persisted(ErrorCode::NetworkException.code(), Duration::from_secs(3))
+        {
+            self.warn(format!(
+                "the group's coordinator cannot be reached, and the application keeps trying: \
+                 {error}"
+            ));
         }
         error
     }
@@ -312,16 +415,25 @@ impl HeartbeatProtocol for Membership {
 
     fn on_error(&mut self, error: ClientError) {
         let topics: Vec<&str> = self.app.topics(false).collect();
-        self.app.fail(client_error(format!("the group cannot use the topics {}", topics.join(", ")), &error));
+        self.app.fail(client_error(
+            format!("the group cannot use the topics {}", topics.join(", ")),
+            &error,
+        ));
     }
 
     fn on_fatal(&mut self, error: ClientError) {
         let is_topology = error.is(ErrorCode::StreamsInvalidTopologyEpoch)
-            || (error.is(ErrorCode::InvalidRequest) && error.to_string().contains("Topology updates are not supported"));
+            || (error.is(ErrorCode::InvalidRequest)
+                && error
+                    .to_string()
+                    .contains("Topology updates are not supported"));
         if is_topology && self.epoch == 0 {
             self.has_other_topology.store(true, Ordering::Relaxed);
         } else {
-            self.app.fail(client_error(format!("failed to join or stay in the group {}", self.app.id), &error));
+            self.app.fail(client_error(
+                format!("failed to join or stay in the group {}", self.app.id),
+                &error,
+            ));
         }
     }
 
@@ -338,7 +450,11 @@ impl Membership {
             member_epoch,
             // Reset after a failure: a new coordinator restarts this epoch at 0, making it
             // ambiguous.
-            endpoint_information_epoch: if self.has_failed { -1 } else { self.endpoints_epoch },
+            endpoint_information_epoch: if self.has_failed {
+                -1
+            } else {
+                self.endpoints_epoch
+            },
             ..Default::default()
         }
     }
@@ -348,12 +464,16 @@ impl Membership {
             // The member was removed from the group, which was then deleted.
             ErrorCode::GroupIdNotFound if self.epoch > 0 => HeartbeatOutcome::Fenced,
             ErrorCode::GroupIdNotFound => {
-                let cause = "it is a group of consumers, or of Java's Streams with group.protocol=classic";
+                let cause =
+                    "it is a group of consumers, or of Java's Streams with group.protocol=classic";
                 if self.has_problem_persisted(code.code(), OTHER_GROUP_TIMEOUT) {
-                    let message = format!("{cause}; stop its members, or choose another application id");
+                    let message =
+                        format!("{cause}; stop its members, or choose another application id");
                     return HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into());
                 }
-                self.warn(format!("waiting for the members of the group to leave, because {cause}"));
+                self.warn(format!(
+                    "waiting for the members of the group to leave, because {cause}"
+                ));
                 HeartbeatOutcome::Retry
             }
             code => classify_heartbeat_error(code, message, &self.app.id, NOT_SUPPORTED),
@@ -362,8 +482,12 @@ impl Membership {
 
     /// Handles the heartbeat's status codes, failing the application on unrecoverable ones.
     fn handle_status(&mut self, response: &StreamsGroupHeartbeatResponse, interval: Duration) {
-        let Some(status) =
-            response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
+        let Some(status) = response
+            .status
+            .iter()
+            .flatten()
+            .filter(|it| it.status_code != ASSIGNMENT_DELAYED)
+            .max_by_key(|it| it.status_code)
         else {
             self.problem = None;
             self.app.status().stalls.group_warning = None;
@@ -371,30 +495,47 @@ impl Membership {
         };
         let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
         let (max_wait, advice) = match status.status_code {
-            MISSING_SOURCE_TOPICS if self.app.patterns.request_refresh() => {
-                (patterns::MISSING_TOPIC_GRACE.max(2 * interval), "Create them, and start the application again.")
+            MISSING_SOURCE_TOPICS if self.app.patterns.request_refresh() => (
+                patterns::MISSING_TOPIC_GRACE.max(2 * interval),
+                "Create them, and start the application again.",
+            ),
+            MISSING_SOURCE_TOPICS => (
+                2 * interval,
+                "Create them, and start the application again.",
+            ),
+            MISSING_INTERNAL_TOPICS if detail.contains("Unauthorized") => {
+                (2 * interval, "Allow the application to create them.")
             }
-            MISSING_SOURCE_TOPICS => (2 * interval, "Create them, and start the application again."),
-            MISSING_INTERNAL_TOPICS if detail.contains("Unauthorized") => (2 * interval, "Allow the application to create them."),
-            MISSING_INTERNAL_TOPICS => (self.app.config.task_timeout.max(2 * interval), "The brokers have not created them."),
+            MISSING_INTERNAL_TOPICS => (
+                self.app.config.task_timeout.max(2 * interval),
+                "The brokers have not created them.",
+            ),
             INCORRECTLY_PARTITIONED_TOPICS => (
                 Duration::ZERO,
-                "Topics that are joined need the same number of partitions. If an input topic has grown, reset the application with \
-                 kafka-streams-application-reset.",
+                "Topics that are joined need the same number of partitions. If an input topic has \
+                 grown, reset the application with kafka-streams-application-reset.",
             ),
             SHUTDOWN_APPLICATION => (Duration::ZERO, "See the log of that member."),
             _ => return self.warn(detail.clone()),
         };
         if self.has_problem_persisted(code, max_wait) {
-            self.app.fail(StreamsError::Cluster(format!("{} {advice}", detail.trim_end())));
-        } else if status.status_code == MISSING_SOURCE_TOPICS || self.has_problem_persisted(code, interval) {
+            self.app.fail(StreamsError::Cluster(format!(
+                "{} {advice}",
+                detail.trim_end()
+            )));
+        } else if status.status_code == MISSING_SOURCE_TOPICS
+            || self.has_problem_persisted(code, interval)
+        {
             self.warn(format!("waiting: {detail}"));
         }
     }
 
     /// Records an error code, and returns whether it has persisted for at least `time`.
     fn has_problem_persisted(&mut self, code: i16, time: Duration) -> bool {
-        let since = self.problem.filter(|(known, _)| *known == code).map_or_else(Instant::now, |(_, since)| since);
+        let since = self
+            .problem
+            .filter(|(known, _)| *known == code)
+            .map_or_else(Instant::now, |(_, since)| since);
         self.problem = Some((code, since));
         since.elapsed() >= time
     }
@@ -410,14 +551,32 @@ impl Membership {
 
 /// Converts (sub-topology id, partitions) pairs to task ids.
 fn task_set<'a>(partitions: impl Iterator<Item = (&'a String, &'a Vec<i32>)>) -> BTreeSet<TaskId> {
-    let known = partitions.filter_map(|(subtopology, partitions)| Some((subtopology.parse::<usize>().ok()?, partitions)));
-    known.flat_map(|(subtopology, partitions)| partitions.iter().map(move |it| TaskId::new(subtopology, *it))).collect()
+    let known = partitions.filter_map(|(subtopology, partitions)| {
+        Some((subtopology.parse::<usize>().ok()?, partitions))
+    });
+    known
+        .flat_map(|(subtopology, partitions)| {
+            partitions
+                .iter()
+                .map(move |it| TaskId::new(subtopology, *it))
+        })
+        .collect()
 }
 
 fn task_ids(tasks: &BTreeSet<TaskId>) -> Vec<TaskIds> {
     let mut partitions: BTreeMap<_, Vec<i32>> = BTreeMap::new();
     for task in tasks {
-        partitions.entry(task.subtopology).or_default().push(task.partition);
+        partitions
+            .entry(task.subtopology)
+            .or_default()
+            .push(task.partition);
     }
-    partitions.into_iter().map(|(id, partitions)| TaskIds { subtopology_id: id.to_string(), partitions, ..Default::default() }).collect()
+    partitions
+        .into_iter()
+        .map(|(id, partitions)| TaskIds {
+            subtopology_id: id.to_string(),
+            partitions,
+            ..Default::default()
+        })
+        .collect()
 }

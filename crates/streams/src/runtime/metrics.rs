@@ -21,8 +21,12 @@ const STATES: [(&str, StreamsState); 4] = [
     ("running", StreamsState::Running),
     ("stalled", StreamsState::Stalled),
 ];
-const ROLES: [(&str, TaskRole); 4] =
-    [("active", TaskRole::Active), ("restoring", TaskRole::Restoring), ("standby", TaskRole::Standby), ("global", TaskRole::Global)];
+const ROLES: [(&str, TaskRole); 4] = [
+    ("active", TaskRole::Active),
+    ("restoring", TaskRole::Restoring),
+    ("standby", TaskRole::Standby),
+    ("global", TaskRole::Global),
+];
 
 pub(super) struct MetricsPort {
     host: String,
@@ -32,20 +36,47 @@ pub(super) struct MetricsPort {
 impl MetricsPort {
     /// Binds the metrics port on the pool's I/O runtime.
     pub(super) async fn bind(pool: &Pool, address: String) -> Result<MetricsPort, StreamsError> {
-        let parts = split_host_port(address.trim(), BracketMode::Paired).filter(|(host, _)| !host.is_empty());
-        let Some((host, port)) = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?))) else {
-            return Err(StreamsError::Config(format!("metrics_listener must be HOST:PORT, not {address:?}")));
+        let parts = split_host_port(address.trim(), BracketMode::Paired)
+            .filter(|(host, _)| !host.is_empty());
+        let Some((host, port)) =
+            parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?)))
+        else {
+            return Err(StreamsError::Config(format!(
+                "metrics_listener must be HOST:PORT, not {address:?}"
+            )));
         };
-        let bound = pool.io().spawn(TcpListener::bind((host.clone(), port))).await.unwrap_or_else(|error| Err(error.into()));
-        let unusable = |error| StreamsError::Config(format!("cannot serve metrics at {address:?}: {error}; choose another address"));
-        Ok(MetricsPort { host, socket: bound.map_err(unusable)? })
+        let bound = pool
+            .io()
+            .spawn(TcpListener::bind((host.clone(), port)))
+            .await
+            .unwrap_or_else(|error| Err(error.into()));
+        let unusable = |error| {
+            StreamsError::Config(format!(
+                "cannot serve metrics at {address:?}: {error}; choose another address"
+            ))
+        };
+        Ok(MetricsPort {
+            host,
+            socket: bound.map_err(unusable)?,
+        })
     }
 
     pub(super) async fn serve(self, app: Arc<Application>) {
         if let Ok(address) = self.socket.local_addr() {
-            tracing::info!(application = app.id, "serving metrics at http://{address}/metrics");
+            tracing::info!(
+                application = app.id,
+                "serving metrics at http://{address}/metrics"
+            );
         }
-        metrics_port::serve(app, MetricsSecurity { host: Some(self.host), ..MetricsSecurity::default() }, vec![self.socket]).await;
+        metrics_port::serve(
+            app,
+            MetricsSecurity {
+                host: Some(self.host),
+                ..MetricsSecurity::default()
+            },
+            vec![self.socket],
+        )
+        .await;
     }
 }
 
@@ -53,25 +84,66 @@ fn exposition(app: &Application, format: Format) -> String {
     let state = app.current_state();
     let status = app.status();
     let (tasks, with_dropped) = (status.tasks(false), status.tasks(true));
-    let (counters, restarts, committed_at_ms) = (status.counters, status.restarts, status.committed_at_ms);
+    let (counters, restarts, committed_at_ms) =
+        (status.counters, status.restarts, status.committed_at_ms);
     drop(status);
 
     let own = || Labels::one("application", &app.id);
     let with = |name, value| Labels::new([("application", app.id.as_str()), (name, value)]);
     let mut text = Exposition::new(format);
     let states = STATES.map(|(name, it)| (with("state", name), f64::from(it == state)));
-    text.gauge("ottla_streams_state", "1 for the state that the application is in.", states);
-    let roles = ROLES.map(|(name, role)| (with("role", name), tasks.iter().filter(|task| task.role == role).count() as f64));
-    text.gauge("ottla_streams_tasks", "The tasks of this process by their role.", roles);
-    text.counter("ottla_streams_records", "Records that were processed and committed.", [(own(), counters.processed as f64)]);
-    let losses = dropped_by_reason(counters).map(|(reason, count)| (with("reason", reason), count as f64));
-    text.counter("ottla_streams_dropped_records", "Records that gave no result.", losses);
-    text.counter("ottla_streams_restarts", "How often a thread has started over from its last commit.", [(own(), restarts as f64)]);
-    let lag = |role| with_dropped.iter().filter(|task| task.role == role).map(TaskStatus::lag).sum::<i64>() as f64;
+    text.gauge(
+        "ottla_streams_state",
+        "1 for the state that the application is in.",
+        states,
+    );
+    let roles = ROLES.map(|(name, role)| {
+        (
+            with("role", name),
+            tasks.iter().filter(|task| task.role == role).count() as f64,
+        )
+    });
+    text.gauge(
+        "ottla_streams_tasks",
+        "The tasks of this process by their role.",
+        roles,
+    );
+    text.counter(
+        "ottla_streams_records",
+        "Records that were processed and committed.",
+        [(own(), counters.processed as f64)],
+    );
+    let losses =
+        dropped_by_reason(counters).map(|(reason, count)| (with("reason", reason), count as f64));
+    text.counter(
+        "ottla_streams_dropped_records",
+        "Records that gave no result.",
+        losses,
+    );
+    text.counter(
+        "ottla_streams_restarts",
+        "How often a thread has started over from its last commit.",
+        [(own(), restarts as f64)],
+    );
+    let lag = |role| {
+        with_dropped
+            .iter()
+            .filter(|task| task.role == role)
+            .map(TaskStatus::lag)
+            .sum::<i64>() as f64
+    };
     let lags = ROLES.map(|(name, role)| (with("role", name), lag(role)));
-    text.gauge("ottla_streams_lag", "Offsets that the tasks have yet to commit or restore.", lags);
+    text.gauge(
+        "ottla_streams_lag",
+        "Offsets that the tasks have yet to commit or restore.",
+        lags,
+    );
     let last_commit = committed_at_ms.map(|ms| (own(), ms as f64 / 1000.0));
-    text.gauge("ottla_streams_last_commit_timestamp_seconds", "When a thread has last committed.", last_commit);
+    text.gauge(
+        "ottla_streams_last_commit_timestamp_seconds",
+        "When a thread has last committed.",
+        last_commit,
+    );
     text.into_text()
 }
 
@@ -82,11 +154,18 @@ impl MonitoredServer for Application {
 
     /// Stalls do not count as unhealthy: they are usually cluster issues that a restart cannot fix.
     fn unhealthy(&self) -> Option<&'static str> {
-        self.ending.borrow().error.is_some().then_some("the application has failed")
+        self.ending
+            .borrow()
+            .error
+            .is_some()
+            .then_some("the application has failed")
     }
 
     fn not_serving(&self) -> Option<&'static str> {
-        self.ending.borrow().is_stopping.then_some("the application is stopping")
+        self.ending
+            .borrow()
+            .is_stopping
+            .then_some("the application is stopping")
     }
 
     fn unready(&self) -> Option<String> {
@@ -100,8 +179,14 @@ impl MonitoredServer for Application {
 
     fn report(&self, failure: Failure) {
         match failure {
-            Failure::Accept(error) => tracing::warn!(application = self.id, "cannot accept a connection for metrics: {error}"),
-            failure => tracing::debug!(application = self.id, "metrics connection closed: {failure:?}"),
+            Failure::Accept(error) => tracing::warn!(
+                application = self.id,
+                "cannot accept a connection for metrics: {error}"
+            ),
+            failure => tracing::debug!(
+                application = self.id,
+                "metrics connection closed: {failure:?}"
+            ),
         }
     }
 }

@@ -6,8 +6,12 @@ use ottla_client::cluster::CoordinatorKind;
 use ottla_client::internal::{fetch_committed, offset_commit_topics_by_id};
 use ottla_client::pool::Use;
 use ottla_client::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_client::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use ottla_client::protocol::messages::{MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetForLeaderEpochRequest};
+use ottla_client::protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_client::protocol::messages::{
+    MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetForLeaderEpochRequest,
+};
 use ottla_client::{ApiError, ClientError, ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
@@ -27,7 +31,9 @@ async fn with_retries<T, F: Future<Output = Result<T, ClientError>>>(
     topic: Option<&str>,
     attempt: impl Fn() -> F,
 ) -> Result<T, ClientError> {
-    let coordinator = topic.is_none().then_some((CoordinatorKind::Group, app.id.as_str()));
+    let coordinator = topic
+        .is_none()
+        .then_some((CoordinatorKind::Group, app.id.as_str()));
     let mut attempts = app.cluster.attempts("the request");
     loop {
         let error = match attempt().await {
@@ -40,53 +46,101 @@ async fn with_retries<T, F: Future<Output = Result<T, ClientError>>>(
 }
 
 /// Fetches stable committed offsets, waiting for pending transactions.
-pub(super) async fn committed(app: &Application, link: &MemberLink, partitions: &[TopicPartition]) -> Result<Offsets, StreamsError> {
+pub(super) async fn committed(
+    app: &Application,
+    link: &MemberLink,
+    partitions: &[TopicPartition],
+) -> Result<Offsets, StreamsError> {
     if partitions.is_empty() {
         return Ok(Offsets::new());
     }
     let member = || Some(link.member()).map(|member| (member.member_id, member.generation_id));
-    let found = with_retries(app, None, || fetch_committed(&app.cluster, &app.id, true, &member, partitions)).await;
-    found.map_err(|error| client_error(format_args!("cannot read the offsets of the group {}", app.id), &error))
+    let found = with_retries(app, None, || {
+        fetch_committed(&app.cluster, &app.id, true, &member, partitions)
+    })
+    .await;
+    found.map_err(|error| {
+        client_error(
+            format_args!("cannot read the offsets of the group {}", app.id),
+            &error,
+        )
+    })
 }
 
 /// Returns the offsets of all partitions, without waiting for the transactions of other members.
 pub(super) async fn fetch_all(app: &Application) -> Result<Offsets, StreamsError> {
     let listed = match app.admin.list_group_offsets(&app.id, None, false).await {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        listed => listed.map_err(|error| client_error(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
+        listed => listed.map_err(|error| {
+            client_error(
+                format_args!("cannot read the offsets of the group {}", app.id),
+                &error,
+            )
+        })?,
     };
-    Ok(listed.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??))).collect())
+    Ok(listed
+        .into_iter()
+        .filter_map(|(partition, offset)| Some((partition, offset.ok()??)))
+        .collect())
 }
 
 /// Commits outside a transaction.
-pub(super) async fn commit(app: &Application, link: &MemberLink, offsets: &Offsets) -> Result<(), ClientError> {
+pub(super) async fn commit(
+    app: &Application,
+    link: &MemberLink,
+    offsets: &Offsets,
+) -> Result<(), ClientError> {
     let attempt = || async {
         let member = link.member();
         let request = OffsetCommitRequest {
             group_id: member.group_id,
             generation_id_or_member_epoch: member.generation_id,
             member_id: member.member_id,
-            topics: offset_commit_topics_by_id(offsets.iter().map(|(partition, offset)| (partition, Uuid::ZERO, offset))),
+            topics: offset_commit_topics_by_id(
+                offsets
+                    .iter()
+                    .map(|(partition, offset)| (partition, Uuid::ZERO, offset)),
+            ),
             ..Default::default()
         };
-        let coordinator = app.cluster.coordinator(CoordinatorKind::Group, &app.id).await?;
-        let response = app.cluster.connection(coordinator, Use::General).await?.send_at(&request, COMMIT_VERSION).await?;
-        response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|partition| {
-            match ErrorCode::from_code(partition.error_code) {
-                // The next heartbeat response will either bring the new epoch or fence the member.
-                code @ ErrorCode::StaleMemberEpoch if link.state().lost.is_none() => {
-                    Err(ApiError::new(ErrorCode::CoordinatorLoadInProgress, Some(code.message().to_owned())).into())
+        let coordinator = app
+            .cluster
+            .coordinator(CoordinatorKind::Group, &app.id)
+            .await?;
+        let response = app
+            .cluster
+            .connection(coordinator, Use::General)
+            .await?
+            .send_at(&request, COMMIT_VERSION)
+            .await?;
+        response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .try_for_each(|partition| {
+                match ErrorCode::from_code(partition.error_code) {
+                    // The next heartbeat response will either bring the new epoch or fence the
+                    // member.
+                    code @ ErrorCode::StaleMemberEpoch if link.state().lost.is_none() => {
+                        Err(ApiError::new(
+                            ErrorCode::CoordinatorLoadInProgress,
+                            Some(code.message().to_owned()),
+                        )
+                        .into())
+                    }
+                    _ => ApiError::check(partition.error_code, None),
                 }
-                _ => ApiError::check(partition.error_code, None),
-            }
-        })
+            })
     };
     with_retries(app, None, attempt).await
 }
 
 /// Gets partition leaders from the coordinator, which has just written the assignment. A broker cut
 /// off from the controller could report stale leaders and end offsets.
-pub(super) async fn refresh_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), StreamsError> {
+pub(super) async fn refresh_leaders(
+    app: &Application,
+    partitions: &[TopicPartition],
+) -> Result<(), StreamsError> {
     if partitions.is_empty() {
         return Ok(());
     }
@@ -95,17 +149,40 @@ pub(super) async fn refresh_leaders(app: &Application, partitions: &[TopicPartit
         .map_err(|error| client_error("failed to find the partition leaders for the tasks", &error))
 }
 
-async fn request_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {
-    let names: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
-    let topics: Vec<_> = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }).collect();
-    let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
-    let coordinator = app.cluster.coordinator(CoordinatorKind::Group, &app.id).await?;
+async fn request_leaders(
+    app: &Application,
+    partitions: &[TopicPartition],
+) -> Result<(), ClientError> {
+    let names: BTreeSet<&str> = partitions
+        .iter()
+        .map(|partition| partition.topic.as_str())
+        .collect_set();
+    let topics: Vec<_> = names
+        .into_iter()
+        .map(|name| MetadataRequestTopic {
+            name: Some(name.to_owned()),
+            ..Default::default()
+        })
+        .collect();
+    let request = MetadataRequest {
+        topics: Some(topics),
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
+    let coordinator = app
+        .cluster
+        .coordinator(CoordinatorKind::Group, &app.id)
+        .await?;
     let response = app.cluster.send_to(coordinator, &request).await?;
     ApiError::check(response.error_code, None)?;
     let known = app.cluster.metadata();
     for partition in partitions {
-        let Some(topic) = known.topic(&partition.topic) else { continue };
-        let Some((leader, epoch)) = leader_in(&response, topic.id, partition.partition) else { continue };
+        let Some(topic) = known.topic(&partition.topic) else {
+            continue;
+        };
+        let Some((leader, epoch)) = leader_in(&response, topic.id, partition.partition) else {
+            continue;
+        };
         if leader < 0 {
             return Err(ErrorCode::LeaderNotAvailable.into());
         }
@@ -116,13 +193,23 @@ async fn request_leaders(app: &Application, partitions: &[TopicPartition]) -> Re
 
 /// Returns a partition's leader and epoch, if the topic id matches.
 fn leader_in(response: &MetadataResponse, topic_id: Uuid, partition: i32) -> Option<(i32, i32)> {
-    let topic = response.topics.iter().find(|topic| topic.topic_id == topic_id)?;
-    topic.partitions.iter().find(|it| it.partition_index == partition).map(|it| (it.leader_id, it.leader_epoch))
+    let topic = response
+        .topics
+        .iter()
+        .find(|topic| topic.topic_id == topic_id)?;
+    topic
+        .partitions
+        .iter()
+        .find(|it| it.partition_index == partition)
+        .map(|it| (it.leader_id, it.leader_epoch))
 }
 
 /// Returns the end offset of each offset's leader epoch, if the leader knows it. An end below the
 /// committed offset means that processed records were truncated (KIP-320).
-pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
+pub(super) async fn epoch_ends(
+    app: &Application,
+    offsets: &Offsets,
+) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
     let mut questions = Vec::new();
     for (partition, offset) in offsets {
         if let Some(epoch) = offset.leader_epoch {
@@ -136,34 +223,83 @@ pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<B
     Ok(ends)
 }
 
-async fn epoch_end(app: &Application, partition: &TopicPartition, epoch: i32) -> Result<Option<(TopicPartition, i64)>, StreamsError> {
-    let found = with_retries(app, Some(partition.topic.as_str()), || request_epoch_end(app, partition, epoch)).await;
-    let end = found.map_err(|error| client_error(format_args!("cannot compare a stored offset of {partition} with its log"), &error))?;
+async fn epoch_end(
+    app: &Application,
+    partition: &TopicPartition,
+    epoch: i32,
+) -> Result<Option<(TopicPartition, i64)>, StreamsError> {
+    let found = with_retries(app, Some(partition.topic.as_str()), || {
+        request_epoch_end(app, partition, epoch)
+    })
+    .await;
+    let end = found.map_err(|error| {
+        client_error(
+            format_args!("cannot compare a stored offset of {partition} with its log"),
+            &error,
+        )
+    })?;
     Ok(end.map(|end| (partition.clone(), end)))
 }
 
-async fn request_epoch_end(app: &Application, partition: &TopicPartition, leader_epoch: i32) -> Result<Option<i64>, ClientError> {
+async fn request_epoch_end(
+    app: &Application,
+    partition: &TopicPartition,
+    leader_epoch: i32,
+) -> Result<Option<i64>, ClientError> {
     let (leader, current_leader_epoch) = app.cluster.leader(partition).await?;
-    let asked = OffsetForLeaderPartition { partition: partition.partition, current_leader_epoch, leader_epoch, ..Default::default() };
-    let topic = OffsetForLeaderTopic { topic: partition.topic.clone(), partitions: vec![asked], ..Default::default() };
-    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let asked = OffsetForLeaderPartition {
+        partition: partition.partition,
+        current_leader_epoch,
+        leader_epoch,
+        ..Default::default()
+    };
+    let topic = OffsetForLeaderTopic {
+        topic: partition.topic.clone(),
+        partitions: vec![asked],
+        ..Default::default()
+    };
+    let request = OffsetForLeaderEpochRequest {
+        replica_id: -1,
+        topics: vec![topic],
+        ..Default::default()
+    };
     let response = app.cluster.send_to(leader, &request).await?;
-    let Some(end) = response.topics.first().and_then(|topic| topic.partitions.first()) else { return Ok(None) };
+    let Some(end) = response
+        .topics
+        .first()
+        .and_then(|topic| topic.partitions.first())
+    else {
+        return Ok(None);
+    };
     ApiError::check(end.error_code, None)?;
     Ok((end.leader_epoch >= 0 && end.end_offset >= 0).then_some(end.end_offset))
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+    use ottla_client::protocol::messages::metadata_response::{
+        MetadataResponsePartition, MetadataResponseTopic,
+    };
 
     use super::*;
 
     #[test]
     fn a_leader_is_taken_only_from_the_same_topic() {
-        let partition = MetadataResponsePartition { partition_index: 1, leader_id: 2, leader_epoch: 5, ..Default::default() };
-        let topic = MetadataResponseTopic { topic_id: Uuid([7; 16]), partitions: vec![partition], ..Default::default() };
-        let response = MetadataResponse { topics: vec![topic], ..Default::default() };
+        let partition = MetadataResponsePartition {
+            partition_index: 1,
+            leader_id: 2,
+            leader_epoch: 5,
+            ..Default::default()
+        };
+        let topic = MetadataResponseTopic {
+            topic_id: Uuid([7; 16]),
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let response = MetadataResponse {
+            topics: vec![topic],
+            ..Default::default()
+        };
         assert_eq!(leader_in(&response, Uuid([7; 16]), 1), Some((2, 5)));
         assert_eq!(leader_in(&response, Uuid([7; 16]), 0), None);
         assert_eq!(leader_in(&response, Uuid([8; 16]), 1), None);

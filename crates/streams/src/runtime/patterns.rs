@@ -35,12 +35,24 @@ pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
     loop {
         let found = list_matches(app).await?;
         let mut must_wait = false;
-        for (input, _) in description.patterns().filter(|(input, _)| !found.matched.values().any(|matched| matched == input)) {
-            let has_named = description.subtopologies[input.0].inputs.iter().any(TopicDescription::is_fixed);
-            let waits = app.mode == Mode::Grouped && !has_named && found.matched.values().all(|matched| matched.0 != input.0);
+        for (input, _) in description
+            .patterns()
+            .filter(|(input, _)| !found.matched.values().any(|matched| matched == input))
+        {
+            let has_named = description.subtopologies[input.0]
+                .inputs
+                .iter()
+                .any(TopicDescription::is_fixed);
+            let waits = app.mode == Mode::Grouped
+                && !has_named
+                && found.matched.values().all(|matched| matched.0 != input.0);
             if warned.insert(input) {
                 let action = if waits { "waiting: " } else { "" };
-                tracing::warn!(application = app.id, "{action}no topic matches {}", description.pattern_name(input));
+                tracing::warn!(
+                    application = app.id,
+                    "{action}no topic matches {}",
+                    description.pattern_name(input)
+                );
             }
             must_wait |= waits;
         }
@@ -48,7 +60,11 @@ pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
             *app.patterns.found() = found;
             app.patterns.has_waited.store(false, Ordering::SeqCst);
             app.patterns.was_refused.store(false, Ordering::SeqCst);
-            tracing::info!(application = app.id, topics = app.patterns.topics().join(" "), "subscribed by pattern");
+            tracing::info!(
+                application = app.id,
+                topics = app.patterns.topics().join(" "),
+                "subscribed by pattern"
+            );
             return Ok(());
         }
         pause(app).await;
@@ -65,8 +81,14 @@ pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> 
         let found = list_matches(app).await?;
         let mut known = app.patterns.found();
         if app.mode == Mode::Alone {
-            if let Some(topic) = known.matched.keys().find(|topic| !found.matched.contains_key(*topic)) {
-                return Err(StreamsError::Cluster(format!("the topic {topic} was deleted; start the application again")));
+            if let Some(topic) = known
+                .matched
+                .keys()
+                .find(|topic| !found.matched.contains_key(*topic))
+            {
+                return Err(StreamsError::Cluster(format!(
+                    "the topic {topic} was deleted; start the application again"
+                )));
             }
             *known = found;
         } else if known.matched != found.matched {
@@ -78,14 +100,27 @@ pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> 
 async fn pause(app: &Application) {
     sleep(REFRESH_BACKOFF).await;
     let interval = MAX_REFRESH_INTERVAL.min(app.config.input.millis("metadata.max.age.ms"));
-    drop(timeout(interval.saturating_sub(REFRESH_BACKOFF), app.patterns.needs_refresh.notified()).await);
+    drop(
+        timeout(
+            interval.saturating_sub(REFRESH_BACKOFF),
+            app.patterns.needs_refresh.notified(),
+        )
+        .await,
+    );
 }
 
 /// Lists the matching topics, retrying while the brokers are unreachable.
 async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> {
     let response = loop {
-        match app.cluster.refresh(Topics::All, AutoCreate::Never).await.map_err(|error| client_error("cannot list the topics", &error)) {
-            Err(StreamsError::Unavailable(reason)) => tracing::warn!(application = app.id, "{reason}"),
+        match app
+            .cluster
+            .refresh(Topics::All, AutoCreate::Never)
+            .await
+            .map_err(|error| client_error("cannot list the topics", &error))
+        {
+            Err(StreamsError::Unavailable(reason)) => {
+                tracing::warn!(application = app.id, "{reason}")
+            }
             response => break response?,
         }
         pause(app).await;
@@ -93,15 +128,24 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
     let mut found = MatchSnapshot::default();
     for topic in response.topics {
         let Some(name) = topic.name else { continue };
-        found.matched.extend(app.description().matching(&name)?.map(|input| (name.clone(), input)));
+        found.matched.extend(
+            app.description()
+                .matching(&name)?
+                .map(|input| (name.clone(), input)),
+        );
         found.partitions.insert(name, topic.partitions.len());
     }
     for (topic, input) in &found.matched {
         let count = found.partitions[topic];
-        let widest = found.partitions.entry(app.description().pattern_name(*input).to_owned()).or_default();
+        let widest = found
+            .partitions
+            .entry(app.description().pattern_name(*input).to_owned())
+            .or_default();
         *widest = count.max(*widest);
     }
-    app.patterns.first_topics.get_or_init(|| found.matched.keys().cloned().collect());
+    app.patterns
+        .first_topics
+        .get_or_init(|| found.matched.keys().cloned().collect());
     Ok(found)
 }
 
@@ -110,31 +154,71 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
 /// Repartition topics get a fixed partition count. Otherwise brokers would derive it from the
 /// largest input, and fail the application when a topic with more partitions appears.
 pub(super) fn group_topology(app: &Application) -> Topology {
-    let (description, found, mut topology) = (app.description(), app.patterns.found(), app.group_topology.clone());
+    let (description, found, mut topology) = (
+        app.description(),
+        app.patterns.found(),
+        app.group_topology.clone(),
+    );
     if description.patterns().next().is_none() {
         return topology;
     }
-    let existing = |topic: &str| found.partitions.get(topic).copied().filter(|count| *count > 0);
+    let existing = |topic: &str| {
+        found
+            .partitions
+            .get(topic)
+            .copied()
+            .filter(|count| *count > 0)
+    };
     // The brokers report co-partitioning errors.
-    let computed = description.partition_counts(|topic| existing(topic).unwrap_or(1)).unwrap_or_default();
+    let computed = description
+        .partition_counts(|topic| existing(topic).unwrap_or(1))
+        .unwrap_or_default();
     for subtopology in &mut topology.subtopologies {
-        let matched = found.matched.iter().filter(|(_, (id, _))| id.to_string() == subtopology.subtopology_id);
-        subtopology.source_topics.retain(|topic| description.patterns().all(|(input, _)| description.pattern_name(input) != topic));
-        subtopology.source_topics.extend(matched.map(|(topic, _)| topic.clone()));
+        let matched = found
+            .matched
+            .iter()
+            .filter(|(_, (id, _))| id.to_string() == subtopology.subtopology_id);
+        subtopology.source_topics.retain(|topic| {
+            description
+                .patterns()
+                .all(|(input, _)| description.pattern_name(input) != topic)
+        });
+        subtopology
+            .source_topics
+            .extend(matched.map(|(topic, _)| topic.clone()));
         subtopology.source_topics.shared_sort();
-        for topic in subtopology.repartition_source_topics.iter_mut().filter(|topic| topic.partitions == 0) {
-            topic.partitions = existing(&topic.name).or(computed.get(&topic.name).copied()).unwrap_or(0) as i32;
+        for topic in subtopology
+            .repartition_source_topics
+            .iter_mut()
+            .filter(|topic| topic.partitions == 0)
+        {
+            topic.partitions = existing(&topic.name)
+                .or(computed.get(&topic.name).copied())
+                .unwrap_or(0) as i32;
         }
     }
     topology
 }
 
 /// Adds a task input for each matching topic, and returns all inputs with their indexes.
-pub(super) fn inputs(app: &Application, subtopology: usize, task: &mut Task) -> Vec<(usize, TopicDescription)> {
+pub(super) fn inputs(
+    app: &Application,
+    subtopology: usize,
+    task: &mut Task,
+) -> Vec<(usize, TopicDescription)> {
     let described = &app.description().subtopologies[subtopology].inputs;
     let mut inputs: Vec<_> = described.iter().cloned().enumerate().collect();
-    for (topic, (_, pattern)) in app.patterns.found().matched.iter().filter(|(_, (id, _))| *id == subtopology) {
-        inputs.push((task.input_for(*pattern, topic), TopicDescription::external(topic, described[*pattern].shape)));
+    for (topic, (_, pattern)) in app
+        .patterns
+        .found()
+        .matched
+        .iter()
+        .filter(|(_, (id, _))| *id == subtopology)
+    {
+        inputs.push((
+            task.input_for(*pattern, topic),
+            TopicDescription::external(topic, described[*pattern].shape),
+        ));
     }
     inputs
 }
@@ -144,7 +228,10 @@ pub(super) fn record_task_counts(app: &Application) {
     let (matched, description) = (app.patterns.found().matched.clone(), app.description());
     let partitions = &mut app.status().partitions;
     for (input, _) in description.patterns() {
-        let counts = matched.iter().filter(|(_, matched)| **matched == input).filter_map(|(topic, _)| partitions.get(topic).copied());
+        let counts = matched
+            .iter()
+            .filter(|(_, matched)| **matched == input)
+            .filter_map(|(topic, _)| partitions.get(topic).copied());
         let widest = counts.max().unwrap_or(1);
         partitions.insert(description.pattern_name(input).to_owned(), widest);
     }
@@ -152,19 +239,34 @@ pub(super) fn record_task_counts(app: &Application) {
 
 /// Backs off and returns true if the members may differ only by a stale list of matching topics.
 /// `theirs` are the group's source topics.
-pub(super) async fn back_off_if_matches_differ(app: &Application, theirs: BTreeSet<String>) -> bool {
+pub(super) async fn back_off_if_matches_differ(
+    app: &Application,
+    theirs: BTreeSet<String>,
+) -> bool {
     if app.description().patterns().next().is_none() {
         return false;
     }
     app.patterns.request_refresh();
-    let ours: BTreeSet<String> = group_topology(app).subtopologies.into_iter().flat_map(|part| part.source_topics).collect_set();
-    if ours == theirs || !ours.symmetric_difference(&theirs).all(|topic| app.description().is_matched(topic)) {
+    let ours: BTreeSet<String> = group_topology(app)
+        .subtopologies
+        .into_iter()
+        .flat_map(|part| part.source_topics)
+        .collect_set();
+    if ours == theirs
+        || !ours
+            .symmetric_difference(&theirs)
+            .all(|topic| app.description().is_matched(topic))
+    {
         // Retry once: other members may have replaced the group since the rejection.
         return !app.patterns.was_refused.swap(true, Ordering::SeqCst);
     }
     if !app.patterns.has_waited.swap(true, Ordering::SeqCst) {
-        let topics = Vec::from_iter(ours.symmetric_difference(&theirs).map(String::as_str)).join(", ");
-        tracing::warn!(application = app.id, "waiting until all processes agree whether to read {topics}");
+        let topics =
+            Vec::from_iter(ours.symmetric_difference(&theirs).map(String::as_str)).join(", ");
+        tracing::warn!(
+            application = app.id,
+            "waiting until all processes agree whether to read {topics}"
+        );
     }
     sleep(REFRESH_BACKOFF).await;
     true

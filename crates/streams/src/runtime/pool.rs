@@ -16,7 +16,8 @@ use crate::error::StreamsError;
 use crate::host::Host;
 use crate::settings::Settings;
 
-/// Threads and connections for many applications in one process; see [`Streams::pool`](crate::Streams::pool).
+/// Threads and connections for many applications in one process; see
+/// [`Streams::pool`](crate::Streams::pool).
 ///
 /// Applications share metadata and coordinator connections. Each has its own fetch and produce
 /// connections, because brokers process a connection's requests serially. Clones share the pool,
@@ -41,8 +42,13 @@ struct Threads {
 impl Threads {
     fn start(builder: &mut Builder, name: &str, count: usize) -> Result<Threads, StreamsError> {
         let runtime = builder.thread_name(name).worker_threads(count).build();
-        let runtime = runtime.map_err(|error| StreamsError::Unavailable(format!("cannot start a thread: {error}")))?;
-        Ok(Threads { handle: runtime.handle().clone(), runtime: Some(runtime) })
+        let runtime = runtime.map_err(|error| {
+            StreamsError::Unavailable(format!("cannot start a thread: {error}"))
+        })?;
+        Ok(Threads {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+        })
     }
 }
 
@@ -61,8 +67,13 @@ impl StreamsPool {
         properties: impl IntoIterator<Item = (K, V)>,
         threads: usize,
     ) -> Result<StreamsPool, StreamsError> {
-        let properties = properties.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        Pool::connect(properties, ClientConfigs::default(), "streams", threads).await.map(StreamsPool)
+        let properties = properties
+            .into_iter()
+            .map(|(key, value)| (key.into(), value.into()))
+            .collect();
+        Pool::connect(properties, ClientConfigs::default(), "streams", threads)
+            .await
+            .map(StreamsPool)
     }
 }
 
@@ -74,15 +85,36 @@ impl Pool {
         threads: usize,
     ) -> Result<Arc<Pool>, StreamsError> {
         config::check_names(&properties, &mut Settings::default())?;
-        let (admin, name) = (clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?, name.to_owned());
+        let (admin, name) = (
+            clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?,
+            name.to_owned(),
+        );
         let threads = threads.max(1);
         // Give user closures the same stack size as a main thread.
-        let work = Threads::start(Builder::new_multi_thread().thread_stack_size(8 << 20), "streams-tasks", threads)?;
-        let io = Threads::start(Builder::new_multi_thread().enable_all(), "streams-io", threads.div_ceil(2))?;
-        let connected = io.handle.spawn(async move { Cluster::connect(&admin, &name).await }).await;
+        let work = Threads::start(
+            Builder::new_multi_thread().thread_stack_size(8 << 20),
+            "streams-tasks",
+            threads,
+        )?;
+        let io = Threads::start(
+            Builder::new_multi_thread().enable_all(),
+            "streams-io",
+            threads.div_ceil(2),
+        )?;
+        let connected = io
+            .handle
+            .spawn(async move { Cluster::connect(&admin, &name).await })
+            .await;
         let connected = connected.map_err(|error| StreamsError::Unavailable(error.to_string()))?;
-        let cluster = connected.map_err(|error| client_error("cannot connect to the cluster", &error))?;
-        Ok(Arc::new(Pool { properties, clients, cluster, work, io }))
+        let cluster =
+            connected.map_err(|error| client_error("cannot connect to the cluster", &error))?;
+        Ok(Arc::new(Pool {
+            properties,
+            clients,
+            cluster,
+            work,
+            io,
+        }))
     }
 
     pub(super) fn io(&self) -> &Handle {
@@ -90,7 +122,11 @@ impl Pool {
     }
 
     /// Runs a blocking future on the task threads. Its spawns and I/O use the I/O threads.
-    pub(super) fn spawn_work(&self, host: Option<Arc<dyn Host>>, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    pub(super) fn spawn_work(
+        &self,
+        host: Option<Arc<dyn Host>>,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
         let (io, mut work) = (self.io.handle.clone(), Box::pin(work));
         self.work.handle.spawn(poll_fn(move |context| {
             let mut polled = Poll::Pending;

@@ -45,7 +45,11 @@ pub(super) struct ChangelogPartition {
 }
 
 /// Lists a task's changelog partitions, with offsets not yet set.
-pub(super) fn task_changelogs(description: &Description, id: TaskId, is_standby: bool) -> Vec<ChangelogPartition> {
+pub(super) fn task_changelogs(
+    description: &Description,
+    id: TaskId,
+    is_standby: bool,
+) -> Vec<ChangelogPartition> {
     let subtopology = &description.subtopologies[id.subtopology];
     let mut logs: Vec<ChangelogPartition> = Vec::new();
     for &store in &subtopology.stores {
@@ -56,36 +60,57 @@ pub(super) fn task_changelogs(description: &Description, id: TaskId, is_standby:
             (Changelog::Source(topic), _) => (topic, true),
             (Changelog::None, _) => continue,
         };
-        let at = logs.iter().position(|log| log.partition.topic == *topic).unwrap_or_else(|| {
-            let partition = TopicPartition::new(topic, id.partition);
-            // Standbys must expire rows while restoring. Active tasks do so on their next record.
-            let is_plain = described.kind == StoreKind::KeyValue || described.kind.expires() && !is_standby;
-            let sorter = (!is_source && is_plain).then(Sorter::default);
-            let name = partition.to_string();
-            logs.push(ChangelogPartition {
-                name,
-                partition,
-                topic_id: Uuid::ZERO,
-                stores: Vec::new(),
-                is_source,
-                position: 0,
-                leader_epoch: None,
-                end: 0,
-                sorter,
-                ahead: None,
+        let at = logs
+            .iter()
+            .position(|log| log.partition.topic == *topic)
+            .unwrap_or_else(|| {
+                let partition = TopicPartition::new(topic, id.partition);
+                // Standbys must expire rows while restoring. Active tasks do so on their next
+                // record.
+                let is_plain = described.kind == StoreKind::KeyValue
+                    || described.kind.expires() && !is_standby;
+                let sorter = (!is_source && is_plain).then(Sorter::default);
+                let name = partition.to_string();
+                logs.push(ChangelogPartition {
+                    name,
+                    partition,
+                    topic_id: Uuid::ZERO,
+                    stores: Vec::new(),
+                    is_source,
+                    position: 0,
+                    leader_epoch: None,
+                    end: 0,
+                    sorter,
+                    ahead: None,
+                });
+                logs.len() - 1
             });
-            logs.len() - 1
-        });
         logs[at].stores.push(store);
         // Include the retention: raising it requires restoring rows that expired locally.
-        logs[at].name += &format!(" {} {:?} {}", described.name, described.kind, described.retention_ms);
+        logs[at].name += &format!(
+            " {} {:?} {}",
+            described.name, described.kind, described.retention_ms
+        );
     }
     logs
 }
 
 impl ChangelogPartition {
-    pub(super) fn checkpoint(&self, offset: i64, leader_epoch: Option<i32>, now_ms: i64) -> (String, Checkpoint) {
-        (self.name.clone(), Checkpoint { topic_id: self.topic_id, offset, at_ms: now_ms, leader_epoch })
+    pub(super) fn checkpoint(
+        &self,
+        offset: i64,
+        leader_epoch: Option<i32>,
+        now_ms: i64,
+    ) -> (String, Checkpoint) {
+        (
+            self.name.clone(),
+            Checkpoint {
+                topic_id: self.topic_id,
+                offset,
+                at_ms: now_ms,
+                leader_epoch,
+            },
+        )
     }
 
     /// Returns why restoration cannot resume from this checkpoint. `position` must be the log start
@@ -99,17 +124,25 @@ impl ChangelogPartition {
     ) -> Option<&'static str> {
         // A transaction's checkpoint points at its commit marker, which need not be restored.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
-        let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());
+        let age = Duration::from_millis(
+            now_ms
+                .saturating_sub(checkpoint.at_ms)
+                .max(0)
+                .unsigned_abs(),
+        );
         if checkpoint.topic_id != self.topic_id {
             Some("belongs to an earlier topic of that name, or to another cluster")
         } else if checkpoint.offset > self.end {
             Some("is ahead of the changelog")
-        } else if checkpoint.leader_epoch.is_some() && epoch_end.is_none_or(|end| checkpoint.offset > end) {
+        } else if checkpoint.leader_epoch.is_some()
+            && epoch_end.is_none_or(|end| checkpoint.offset > end)
+        {
             Some("has records that the changelog has lost")
         } else if needed < self.position {
             Some("needs records that the changelog no longer has")
         } else {
-            (needed < self.end && age > config.delete_retention).then_some("is so old that compaction may have removed deletions")
+            (needed < self.end && age > config.delete_retention)
+                .then_some("is so old that compaction may have removed deletions")
         }
     }
 
@@ -146,33 +179,60 @@ impl ChangelogPartition {
                     stored.extend_from_slice(&record.timestamp.to_be_bytes());
                     stored.extend_from_slice(record.value.unwrap_or_default());
                     if let (Some(key), Ok(())) = (record.key, &restored) {
-                        restored = task.restore_into(store, key, record.value.map(|_| &stored[..]), |key, value| sorter.push(key, value));
+                        restored = task.restore_into(
+                            store,
+                            key,
+                            record.value.map(|_| &stored[..]),
+                            |key, value| sorter.push(key, value),
+                        );
                     }
                 });
                 restored.clone()?;
-                if !more.map_err(|error| unreadable_batch_error(&self.partition, batches.position().0, &error))? {
+                if !more.map_err(|error| {
+                    unreadable_batch_error(&self.partition, batches.position().0, &error)
+                })? {
                     break;
                 }
                 if sorter.memory_bytes() > memory_bytes {
                     state.spill(&mut sorter)?;
                 }
             }
-            (self.position, self.leader_epoch) = (batches.position().0, batches.position().1.or(self.leader_epoch));
+            (self.position, self.leader_epoch) = (
+                batches.position().0,
+                batches.position().1.or(self.leader_epoch),
+            );
             if self.position >= self.end || sorter.runs() >= MAX_RUNS {
-                state.load(store, std::mem::take(&mut sorter), self.checkpoint(self.position, self.leader_epoch, now_ms))?;
+                state.load(
+                    store,
+                    std::mem::take(&mut sorter),
+                    self.checkpoint(self.position, self.leader_epoch, now_ms),
+                )?;
             }
             self.sorter = Some(sorter);
             return Ok(true);
         }
         loop {
-            let next = first.take().map_or_else(|| batches.next_record(), |record| Ok(Some(record)));
-            let next = next.map_err(|error| unreadable_batch_error(&self.partition, batches.position().0, &error))?;
+            let next = first
+                .take()
+                .map_or_else(|| batches.next_record(), |record| Ok(Some(record)));
+            let next = next.map_err(|error| {
+                unreadable_batch_error(&self.partition, batches.position().0, &error)
+            })?;
             self.leader_epoch = batches.position().1.or(self.leader_epoch);
             let Some(record) = next else {
-                self.position = if self.is_source { batches.position().0.min(self.end) } else { batches.position().0 };
+                self.position = if self.is_source {
+                    batches.position().0.min(self.end)
+                } else {
+                    batches.position().0
+                };
                 // Only transaction markers remain in the response, possibly beyond the current end.
                 if self.position < batches.position().0 {
-                    reader.add(&self.partition, self.topic_id, self.position, self.leader_epoch);
+                    reader.add(
+                        &self.partition,
+                        self.topic_id,
+                        self.position,
+                        self.leader_epoch,
+                    );
                 }
                 break;
             };
@@ -181,13 +241,24 @@ impl ChangelogPartition {
                 break;
             }
             for store in &self.stores {
-                task.restore(*store, record.key.as_deref(), record.value.as_deref(), record.timestamp)?;
+                task.restore(
+                    *store,
+                    record.key.as_deref(),
+                    record.value.as_deref(),
+                    record.timestamp,
+                )?;
             }
             if task.written_bytes() > memory_bytes / 2 {
-                state.apply(task.take_writes(), [self.checkpoint(record.offset + 1, self.leader_epoch, now_ms)])?;
+                state.apply(
+                    task.take_writes(),
+                    [self.checkpoint(record.offset + 1, self.leader_epoch, now_ms)],
+                )?;
             }
         }
-        state.apply(task.take_writes(), [self.checkpoint(self.position, self.leader_epoch, now_ms)])?;
+        state.apply(
+            task.take_writes(),
+            [self.checkpoint(self.position, self.leader_epoch, now_ms)],
+        )?;
         Ok(true)
     }
 

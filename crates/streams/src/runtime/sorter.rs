@@ -31,12 +31,20 @@ pub(super) struct Sorter {
 }
 
 fn header(key: &[u8], value: Option<&[u8]>) -> [u8; HEADER_BYTES] {
-    (u64::from(value.map_or(TOMBSTONE_LEN, |value| value.len() as u32)) << 32 | key.len() as u64).to_le_bytes()
+    (u64::from(value.map_or(TOMBSTONE_LEN, |value| value.len() as u32)) << 32 | key.len() as u64)
+        .to_le_bytes()
 }
 
 fn lengths(header: &[u8]) -> (usize, Option<usize>) {
-    let both = header.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-    (both as u32 as usize, Some((both >> 32) as u32).filter(|length| *length != TOMBSTONE_LEN).map(|length| length as usize))
+    let both = header
+        .first_chunk()
+        .map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    (
+        both as u32 as usize,
+        Some((both >> 32) as u32)
+            .filter(|length| *length != TOMBSTONE_LEN)
+            .map(|length| length as usize),
+    )
 }
 
 fn entry(bytes: &[u8]) -> (&[u8], Option<&[u8]>) {
@@ -51,7 +59,8 @@ impl Sorter {
         let length = key.len().min(prefix.len());
         prefix[..length].copy_from_slice(&key[..length]);
         let prefix = u128::from_be_bytes(prefix);
-        self.index.push(([(prefix >> 64) as u64, prefix as u64], self.entries.len()));
+        self.index
+            .push(([(prefix >> 64) as u64, prefix as u64], self.entries.len()));
         self.entries.extend_from_slice(&header(key, value));
         self.entries.extend_from_slice(key);
         self.entries.extend_from_slice(value.unwrap_or_default());
@@ -76,7 +85,8 @@ impl Sorter {
                 alike.sort_unstable_by_key(|(_, at)| key(*at));
             }
             for writes in alike.chunk_by(|a, b| key(a.1) == key(b.1)) {
-                let (key, value) = entry(&entries[writes.iter().fold(0, |last, (_, at)| last.max(*at))..]);
+                let (key, value) =
+                    entry(&entries[writes.iter().fold(0, |last, (_, at)| last.max(*at))..]);
                 visit(key, value)?;
             }
         }
@@ -93,16 +103,25 @@ impl Sorter {
         let file = match self.file.take() {
             Some(file) => file,
             None => {
-                let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+                let file = File::options()
+                    .read(true)
+                    .write(true)
+                    .create(true)
+                    .truncate(true)
+                    .open(path)?;
                 std::fs::remove_file(path)?;
                 file
             }
         };
         let mut writer = BufWriter::with_capacity(BUFFER_BYTES, file);
         self.drain_memory(&mut |key, value| {
-            [&header(key, value), key, value.unwrap_or_default()].iter().try_for_each(|bytes| writer.write_all(bytes))
+            [&header(key, value), key, value.unwrap_or_default()]
+                .iter()
+                .try_for_each(|bytes| writer.write_all(bytes))
         })?;
-        let file = writer.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let file = writer
+            .into_inner()
+            .map_err(io::IntoInnerError::into_error)?;
         self.runs.push(file.metadata()?.len());
         self.file = Some(file);
         Ok(())
@@ -115,9 +134,22 @@ impl Sorter {
         }
         self.spill(path)?;
         (self.entries, self.index) = (Vec::new(), Vec::new());
-        let Some(file) = &self.file else { return Ok(()) };
-        let bounds = [0].into_iter().chain(self.runs.iter().copied()).zip(&self.runs);
-        let mut runs: Vec<SortedRun<'_>> = bounds.map(|(at, end)| SortedRun::new(Section { file, at, end: *end })).collect();
+        let Some(file) = &self.file else {
+            return Ok(());
+        };
+        let bounds = [0]
+            .into_iter()
+            .chain(self.runs.iter().copied())
+            .zip(&self.runs);
+        let mut runs: Vec<SortedRun<'_>> = bounds
+            .map(|(at, end)| {
+                SortedRun::new(Section {
+                    file,
+                    at,
+                    end: *end,
+                })
+            })
+            .collect();
         // For equal keys, the newest run's entry is popped first.
         let mut heads = BinaryHeap::new();
         for (number, run) in runs.iter_mut().enumerate() {
@@ -146,7 +178,9 @@ struct Section<'a> {
 
 impl Read for Section<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wanted = buffer.len().min(usize::try_from(self.end - self.at).unwrap_or(usize::MAX));
+        let wanted = buffer
+            .len()
+            .min(usize::try_from(self.end - self.at).unwrap_or(usize::MAX));
         let count = self.file.read_at(&mut buffer[..wanted], self.at)?;
         self.at += count as u64;
         Ok(count)
@@ -162,7 +196,11 @@ struct SortedRun<'a> {
 
 impl SortedRun<'_> {
     fn new(section: Section<'_>) -> SortedRun<'_> {
-        SortedRun { reader: BufReader::with_capacity(BUFFER_BYTES, section), value: Vec::new(), has_value: false }
+        SortedRun {
+            reader: BufReader::with_capacity(BUFFER_BYTES, section),
+            value: Vec::new(),
+            has_value: false,
+        }
     }
 
     /// Reads the next entry and returns its key, reusing the `key` buffer.
@@ -174,7 +212,10 @@ impl SortedRun<'_> {
         self.reader.read_exact(&mut header)?;
         let (key_length, value_length) = lengths(&header);
         self.has_value = value_length.is_some();
-        for (bytes, length) in [(&mut key, key_length), (&mut self.value, value_length.unwrap_or(0))] {
+        for (bytes, length) in [
+            (&mut key, key_length),
+            (&mut self.value, value_length.unwrap_or(0)),
+        ] {
             bytes.resize(length, 0);
             self.reader.read_exact(bytes)?;
         }

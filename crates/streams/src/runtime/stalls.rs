@@ -32,7 +32,10 @@ pub(super) struct Stalls {
 
 impl Stalls {
     pub(super) fn note_output(&mut self, thread: usize, topic: &str, id: Option<Uuid>) {
-        self.outputs.entry(thread).or_default().insert(topic.to_owned(), id);
+        self.outputs
+            .entry(thread)
+            .or_default()
+            .insert(topic.to_owned(), id);
     }
 
     pub(super) fn forget_outputs(&mut self, thread: usize) {
@@ -40,11 +43,25 @@ impl Stalls {
     }
 
     /// Returns the most informative reason for the stall.
-    pub(super) fn cause<'a>(&self, mut restarts: impl Iterator<Item = &'a Restarts>) -> Option<String> {
+    pub(super) fn cause<'a>(
+        &self,
+        mut restarts: impl Iterator<Item = &'a Restarts>,
+    ) -> Option<String> {
         // Ignore old failures: a recovered thread may be in a long restore before it commits.
-        let keeps_failing =
-            restarts.find(|it| it.count > 1 && it.since.elapsed() >= WRITE_STALL_TIME && it.last_at.elapsed() < TASK_STALL_TIME);
-        let restarting = || keeps_failing.map(|restarts| format!("a thread keeps starting over: {}", restarts.reason));
-        self.of_threads.values().next().cloned().or_else(restarting).or_else(|| self.of_inputs.clone())
+        let keeps_failing = restarts.find(|it| {
+            it.count > 1
+                && it.since.elapsed() >= WRITE_STALL_TIME
+                && it.last_at.elapsed() < TASK_STALL_TIME
+        });
+        let restarting = || {
+            keeps_failing
+                .map(|restarts| format!("a thread keeps starting over: {}", restarts.reason))
+        };
+        self.of_threads
+            .values()
+            .next()
+            .cloned()
+            .or_else(restarting)
+            .or_else(|| self.of_inputs.clone())
     }
 }

@@ -1,7 +1,7 @@
 //! A task's committed state: recent writes in memory, backed by a lazily created file.
 //!
-//! Only the task's thread writes. Queries read from any thread, and wait only while writes are added
-//! to memory, never for the disk.
+//! Only the task's thread writes. Queries read from any thread, and wait only while writes are
+//! added to memory, never for the disk.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -78,8 +78,15 @@ impl TaskState {
             needs_file: false,
         };
         let rows = RwLock::new(description.stores.iter().map(|_| Rows::default()).collect());
-        let state =
-            TaskState { description, rows, disk: Mutex::new(disk), terms: AtomicU64::new(0), is_kept, path: claim.path(), _claim: claim };
+        let state = TaskState {
+            description,
+            rows,
+            disk: Mutex::new(disk),
+            terms: AtomicU64::new(0),
+            is_kept,
+            path: claim.path(),
+            _claim: claim,
+        };
         if !state.path.is_file() {
             return Ok(state);
         }
@@ -111,7 +118,12 @@ impl TaskState {
     fn catch_corruption<T>(&self, work: impl FnOnce() -> FileResult<T>) -> Result<T, StreamsError> {
         let outcome = catch_unwind(AssertUnwindSafe(work)).map_err(|_| "it is damaged".to_owned());
         let outcome = outcome.and_then(|outcome| outcome.map_err(|error| error.to_string()));
-        outcome.map_err(|cause| StreamsError::State(format!("the state in {} cannot be used: {cause}", self.path.display())))
+        outcome.map_err(|cause| {
+            StreamsError::State(format!(
+                "the state in {} cannot be used: {cause}",
+                self.path.display()
+            ))
+        })
     }
 
     pub(super) fn clear(&self) -> Result<(), StreamsError> {
@@ -120,7 +132,13 @@ impl TaskState {
         (disk.checkpoints, disk.recent_bytes, disk.unsynced) = (Checkpoints::new(), 0, 0);
         let file = disk.file.take();
         drop(catch_unwind(AssertUnwindSafe(|| drop(file))));
-        self.catch_corruption(|| if self.path.is_file() { Ok(std::fs::remove_file(&self.path)?) } else { Ok(()) })
+        self.catch_corruption(|| {
+            if self.path.is_file() {
+                Ok(std::fs::remove_file(&self.path)?)
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// Flushes and closes the file, even if other references to the state remain.
@@ -160,7 +178,9 @@ impl TaskState {
             disk.unsynced += writes.len();
             for (key, value) in writes {
                 let key_bytes = key.len() + ENTRY_BYTES;
-                let size = |value: &Option<Blob>| key_bytes + value.as_ref().map_or(0, |value| value.len());
+                let size = |value: &Option<Blob>| {
+                    key_bytes + value.as_ref().map_or(0, |value| value.len())
+                };
                 let replaced = if value.is_none() && rows.table.is_none() {
                     rows.recent.remove(&key)
                 } else {
@@ -172,11 +192,20 @@ impl TaskState {
         }
         drop(rows);
         disk.checkpoints.extend(checkpoints);
-        if disk.recent_bytes > disk.memory_bytes / 2 { self.write_out(&mut disk, None, false) } else { Ok(()) }
+        if disk.recent_bytes > disk.memory_bytes / 2 {
+            self.write_out(&mut disk, None, false)
+        } else {
+            Ok(())
+        }
     }
 
     /// Like [`TaskState::apply`], but bulk-loads one store from a sorter.
-    pub(super) fn load(&self, store: usize, sorter: Sorter, checkpoint: (String, Checkpoint)) -> Result<(), StreamsError> {
+    pub(super) fn load(
+        &self,
+        store: usize,
+        sorter: Sorter,
+        checkpoint: (String, Checkpoint),
+    ) -> Result<(), StreamsError> {
         if sorter.runs() == 0 && sorter.memory_bytes() < MEMORY_ONLY_MAX_BYTES {
             let mut writes = Vec::new();
             let mut collect = |key: &[u8], value: Option<&[u8]>| {
@@ -209,8 +238,10 @@ impl TaskState {
     /// Syncs the state to disk, unless it is small or was synced within `interval`.
     pub(super) fn sync(&self, interval: Duration) -> Result<(), StreamsError> {
         let mut disk = self.disk();
-        let is_small =
-            !disk.needs_file && disk.file.is_none() && disk.recent_bytes < MEMORY_ONLY_MAX_BYTES && disk.unsynced < MEMORY_ONLY_MAX_WRITES;
+        let is_small = !disk.needs_file
+            && disk.file.is_none()
+            && disk.recent_bytes < MEMORY_ONLY_MAX_BYTES
+            && disk.unsynced < MEMORY_ONLY_MAX_WRITES;
         if !self.is_kept || is_small || disk.unsynced == 0 || disk.synced_at.elapsed() < interval {
             return Ok(());
         }
@@ -218,9 +249,16 @@ impl TaskState {
     }
 
     /// Flushes the recent writes to the file, followed by the `sorted` writes, if any.
-    fn write_out(&self, disk: &mut Disk, sorted: Option<(usize, Sorter)>, must_sync: bool) -> Result<(), StreamsError> {
+    fn write_out(
+        &self,
+        disk: &mut Disk,
+        sorted: Option<(usize, Sorter)>,
+        must_sync: bool,
+    ) -> Result<(), StreamsError> {
         // A new file is synced at once, or after a crash it would look damaged.
-        let syncs = self.is_kept && disk.file.is_none() || must_sync || disk.synced_at.elapsed() >= SYNC_INTERVAL;
+        let syncs = self.is_kept && disk.file.is_none()
+            || must_sync
+            || disk.synced_at.elapsed() >= SYNC_INTERVAL;
         let name = |store: usize| &self.description.stores[store].name;
         let outcome = self.catch_corruption(|| {
             let file = match &mut disk.file {
@@ -234,8 +272,17 @@ impl TaskState {
                 }
             };
             let change = file.change()?;
-            for (store, rows) in self.rows().iter().enumerate().filter(|(_, rows)| !rows.recent.is_empty()) {
-                change.write(name(store), |write| rows.recent.iter().try_for_each(|(key, value)| write(key, value.as_deref())))?;
+            for (store, rows) in self
+                .rows()
+                .iter()
+                .enumerate()
+                .filter(|(_, rows)| !rows.recent.is_empty())
+            {
+                change.write(name(store), |write| {
+                    rows.recent
+                        .iter()
+                        .try_for_each(|(key, value)| write(key, value.as_deref()))
+                })?;
             }
             if let Some((store, sorter)) = sorted {
                 change.write(name(store), |write| sorter.finish(&self.runs_path(), write))?;
@@ -244,16 +291,29 @@ impl TaskState {
             self.read_from(file)
         });
         // After a failure the checkpoints may be ahead of the rows, so they must never be written.
-        disk.unsynced = if syncs || outcome.is_err() { 0 } else { disk.unsynced };
+        disk.unsynced = if syncs || outcome.is_err() {
+            0
+        } else {
+            disk.unsynced
+        };
         outcome?;
         disk.recent_bytes = 0;
-        disk.synced_at = if syncs { Instant::now() } else { disk.synced_at };
+        disk.synced_at = if syncs {
+            Instant::now()
+        } else {
+            disk.synced_at
+        };
         Ok(())
     }
 
     /// Reloads all stores from the file.
     fn read_from(&self, file: &StateFile) -> FileResult<()> {
-        let fresh = self.description.stores.iter().map(|store| Ok(Rows { recent: BTreeMap::new(), table: file.rows(&store.name)? }));
+        let fresh = self.description.stores.iter().map(|store| {
+            Ok(Rows {
+                recent: BTreeMap::new(),
+                table: file.rows(&store.name)?,
+            })
+        });
         let fresh = fresh.collect::<FileResult<_>>()?;
         // Free the old rows after releasing the lock.
         let _old = std::mem::replace(&mut *self.rows.write(), fresh);
@@ -262,7 +322,10 @@ impl TaskState {
 
     /// Returns the state for queries, which fail after [`TaskState::revoke_leases`].
     pub(super) fn lease(self: &Arc<TaskState>) -> Arc<dyn ByteStore> {
-        Arc::new(Lease { state: Arc::downgrade(self), term: self.terms.load(Ordering::SeqCst) })
+        Arc::new(Lease {
+            state: Arc::downgrade(self),
+            term: self.terms.load(Ordering::SeqCst),
+        })
     }
 
     pub(super) fn revoke_leases(&self) {
@@ -274,21 +337,53 @@ impl ByteStore for TaskState {
     fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
         let rows = &self.rows()[store];
         match (rows.recent.get(key), &rows.table) {
-            (None, Some(table)) => self.catch_corruption(|| Ok(table.get(key)?.map(|value| value.value().into()))),
+            (None, Some(table)) => {
+                self.catch_corruption(|| Ok(table.get(key)?.map(|value| value.value().into())))
+            }
             (value, _) => Ok(value.cloned().flatten()),
         }
     }
 
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError> {
+    fn scan(
+        &self,
+        store: usize,
+        from: &[u8],
+        to: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut ScanVisitor<'_>,
+    ) -> Result<(), StreamsError> {
         let rows = &self.rows()[store];
         let mut range = rows.recent.range::<[u8], _>(bounds(from, to));
-        let mut recent = std::iter::from_fn(|| if reverse { range.next_back() } else { range.next() }).peekable();
+        let mut recent = std::iter::from_fn(|| {
+            if reverse {
+                range.next_back()
+            } else {
+                range.next()
+            }
+        })
+        .peekable();
         self.catch_corruption(|| {
-            let mut stored = rows.table.as_ref().map(|table| table.range(bounds(from, to))).transpose()?;
-            while let Some(entry) = stored.as_mut().and_then(|range| if reverse { range.next_back() } else { range.next() }) {
+            let mut stored = rows
+                .table
+                .as_ref()
+                .map(|table| table.range(bounds(from, to)))
+                .transpose()?;
+            while let Some(entry) = stored.as_mut().and_then(|range| {
+                if reverse {
+                    range.next_back()
+                } else {
+                    range.next()
+                }
+            }) {
                 let (key, value) = entry?;
                 let (key, mut is_hidden) = (key.value(), false);
-                while let Some((newer, value)) = recent.next_if(|(newer, _)| if reverse { ***newer >= *key } else { ***newer <= *key }) {
+                while let Some((newer, value)) = recent.next_if(|(newer, _)| {
+                    if reverse {
+                        ***newer >= *key
+                    } else {
+                        ***newer <= *key
+                    }
+                }) {
                     is_hidden = **newer == *key;
                     if value.as_ref().is_some_and(|value| !visit(newer, value)) {
                         return Ok(());
@@ -311,12 +406,21 @@ struct Lease {
 }
 
 impl Lease {
-    fn read<T>(&self, read: impl FnOnce(&TaskState) -> Result<T, StreamsError>) -> Result<T, StreamsError> {
+    fn read<T>(
+        &self,
+        read: impl FnOnce(&TaskState) -> Result<T, StreamsError>,
+    ) -> Result<T, StreamsError> {
         // Validate the lease after reading, because revocation may clear rows mid-read.
-        let outcome = self.state.upgrade().map(|state| (read(&state), state.terms.load(Ordering::SeqCst)));
+        let outcome = self
+            .state
+            .upgrade()
+            .map(|state| (read(&state), state.terms.load(Ordering::SeqCst)));
         match outcome {
             Some((outcome, term)) if term == self.term => outcome,
-            _ => Err(StreamsError::Unavailable("a partition of the store has left this process; ask for the store again".to_owned())),
+            _ => Err(StreamsError::Unavailable(
+                "a partition of the store has left this process; ask for the store again"
+                    .to_owned(),
+            )),
         }
     }
 }
@@ -326,7 +430,14 @@ impl ByteStore for Lease {
         self.read(|state| state.get(store, key))
     }
 
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError> {
+    fn scan(
+        &self,
+        store: usize,
+        from: &[u8],
+        to: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut ScanVisitor<'_>,
+    ) -> Result<(), StreamsError> {
         self.read(|state| state.scan(store, from, to, reverse, visit))
     }
 }
@@ -353,10 +464,18 @@ mod tests {
             time: Register(0),
             oldest: Register(0),
         };
-        Arc::new(Description { stores: vec![store], ..Description::default() })
+        Arc::new(Description {
+            stores: vec![store],
+            ..Description::default()
+        })
     }
 
-    fn rows(store: &dyn ByteStore, from: u8, reverse: bool, limit: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
+    fn rows(
+        store: &dyn ByteStore,
+        from: u8,
+        reverse: bool,
+        limit: usize,
+    ) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut rows = Vec::new();
         let scanned = store.scan(0, &[from], Some(&[from + 5]), reverse, &mut |key, value| {
             rows.push((key.to_vec(), value.to_vec()));

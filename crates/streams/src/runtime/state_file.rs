@@ -9,7 +9,8 @@ use std::path::Path;
 
 use ottla_wire::common::uuid::Uuid;
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
+    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    TableDefinition, WriteTransaction,
 };
 
 use super::sorter::EntryVisitor;
@@ -43,23 +44,38 @@ pub(super) struct FileTransaction(WriteTransaction);
 impl StateFile {
     /// Opens a file and verifies all pages, because redb does not validate later reads.
     pub(super) fn open(path: &Path, cache_bytes: usize) -> FileResult<(StateFile, Checkpoints)> {
-        let database = Database::builder().set_cache_size(cache_bytes).set_check_integrity_on_open(true).open(path)?;
+        let database = Database::builder()
+            .set_cache_size(cache_bytes)
+            .set_check_integrity_on_open(true)
+            .open(path)?;
         let mut checkpoints = Checkpoints::new();
         for entry in database.begin_read()?.open_table(CHECKPOINTS)?.range(..)? {
             let (name, bytes) = entry?;
-            let checkpoint = decode(bytes.value()).ok_or_else(|| io::Error::other("a checkpoint is malformed"))?;
-            checkpoints.insert(String::from_utf8_lossy(name.value()).into_owned(), checkpoint);
+            let checkpoint = decode(bytes.value())
+                .ok_or_else(|| io::Error::other("a checkpoint is malformed"))?;
+            checkpoints.insert(
+                String::from_utf8_lossy(name.value()).into_owned(),
+                checkpoint,
+            );
         }
         Ok((StateFile(database), checkpoints))
     }
 
     pub(super) fn create(path: &Path, cache_bytes: usize) -> FileResult<StateFile> {
-        Ok(StateFile(Database::builder().set_cache_size(cache_bytes).create(path)?))
+        Ok(StateFile(
+            Database::builder()
+                .set_cache_size(cache_bytes)
+                .create(path)?,
+        ))
     }
 
     /// Returns a snapshot of a store's table, or `None` if it was never written.
     pub(super) fn rows(&self, store: &str) -> FileResult<Option<Table>> {
-        match self.0.begin_read()?.open_table(TableDefinition::new(&table_name(store))) {
+        match self
+            .0
+            .begin_read()?
+            .open_table(TableDefinition::new(&table_name(store)))
+        {
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
             table => Ok(Some(table?)),
         }
@@ -72,12 +88,22 @@ impl StateFile {
 
 impl FileTransaction {
     /// Writes the entries that `sorted` yields, which must be in ascending key order.
-    pub(super) fn write(&self, store: &str, sorted: impl FnOnce(&mut EntryVisitor<'_>) -> io::Result<()>) -> FileResult<()> {
-        let mut table = self.0.open_table(TableDefinition::<Bytes, Bytes>::new(&table_name(store)))?;
+    pub(super) fn write(
+        &self,
+        store: &str,
+        sorted: impl FnOnce(&mut EntryVisitor<'_>) -> io::Result<()>,
+    ) -> FileResult<()> {
+        let mut table = self
+            .0
+            .open_table(TableDefinition::<Bytes, Bytes>::new(&table_name(store)))?;
         if table.is_empty()? {
             // Appending with a cursor fills pages completely and avoids a lookup per key.
             let mut cursor = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
-            sorted(&mut |key, value| value.map_or(Ok(()), |value| cursor.insert_before(key, value).map_err(io::Error::other)))?;
+            sorted(&mut |key, value| {
+                value.map_or(Ok(()), |value| {
+                    cursor.insert_before(key, value).map_err(io::Error::other)
+                })
+            })?;
             return Ok(cursor.close()?);
         }
         Ok(sorted(&mut |key, value| {
@@ -92,13 +118,26 @@ impl FileTransaction {
     /// Commits. Without `syncs`, a crash reverts to the last synced commit.
     pub(super) fn commit(mut self, checkpoints: &Checkpoints, syncs: bool) -> FileResult<()> {
         let mut table = self.0.open_table(CHECKPOINTS)?;
-        for (name, Checkpoint { topic_id, offset, at_ms, leader_epoch }) in checkpoints {
+        for (
+            name,
+            Checkpoint {
+                topic_id,
+                offset,
+                at_ms,
+                leader_epoch,
+            },
+        ) in checkpoints
+        {
             let mut bytes = [&topic_id.0[..], &offset.to_be_bytes(), &at_ms.to_be_bytes()].concat();
             bytes.extend(leader_epoch.iter().flat_map(|epoch| epoch.to_be_bytes()));
             table.insert(name.as_bytes(), bytes.as_slice())?;
         }
         drop(table);
-        self.0.set_durability(if syncs { Durability::Immediate } else { Durability::None })?;
+        self.0.set_durability(if syncs {
+            Durability::Immediate
+        } else {
+            Durability::None
+        })?;
         Ok(self.0.commit()?)
     }
 }
@@ -111,6 +150,15 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
     let (topic_id, rest) = bytes.split_first_chunk()?;
     let (offset, rest) = rest.split_first_chunk()?;
     let (at_ms, rest) = rest.split_first_chunk()?;
-    let leader_epoch = if rest.is_empty() { None } else { Some(i32::from_be_bytes(rest.try_into().ok()?)) };
-    Some(Checkpoint { topic_id: Uuid(*topic_id), offset: i64::from_be_bytes(*offset), at_ms: i64::from_be_bytes(*at_ms), leader_epoch })
+    let leader_epoch = if rest.is_empty() {
+        None
+    } else {
+        Some(i32::from_be_bytes(rest.try_into().ok()?))
+    };
+    Some(Checkpoint {
+        topic_id: Uuid(*topic_id),
+        offset: i64::from_be_bytes(*offset),
+        at_ms: i64::from_be_bytes(*at_ms),
+        leader_epoch,
+    })
 }

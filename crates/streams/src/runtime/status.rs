@@ -32,7 +32,10 @@ pub struct TaskId {
 
 impl TaskId {
     pub(super) fn new(subtopology: usize, partition: i32) -> TaskId {
-        TaskId { subtopology, partition }
+        TaskId {
+            subtopology,
+            partition,
+        }
     }
 }
 
@@ -87,7 +90,10 @@ pub struct InputStatus {
 impl TaskStatus {
     /// Returns the number of offsets that the task has yet to commit or restore.
     pub fn lag(&self) -> i64 {
-        self.inputs.iter().map(|input| (input.end_offset - input.offset).max(0)).sum()
+        self.inputs
+            .iter()
+            .map(|input| (input.end_offset - input.offset).max(0))
+            .sum()
     }
 }
 
@@ -105,7 +111,11 @@ pub struct Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Endpoint { host, port } = self;
-        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+        if host.contains(':') {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{host}:{port}")
+        }
     }
 }
 

@@ -16,17 +16,27 @@ use crate::error::StreamsError;
 /// Runs the members and then closes the state. The first `workers` members are not global. The
 /// background tasks in `beside` end with them.
 pub(super) async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
-    tokio::join!(run_workers(&app, workers), run_members(&app, workers..app.wakes.len(), true));
+    tokio::join!(
+        run_workers(&app, workers),
+        run_members(&app, workers..app.wakes.len(), true)
+    );
     let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
     // Discard truncated global state now: the next start could not detect it once the log regrows.
     if app.status().is_global_truncated {
         global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
     }
-    app.close_parked(Duration::ZERO).and(global).unwrap_or_else(|error| app.fail(error));
+    app.close_parked(Duration::ZERO)
+        .and(global)
+        .unwrap_or_else(|error| app.fail(error));
     app.offset_file.save();
     app.directory.unlock();
     beside.shutdown().await;
-    app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });
+    app.state
+        .send_replace(if app.ending.borrow().error.is_some() {
+            StreamsState::Failed
+        } else {
+            StreamsState::Stopped
+        });
 }
 
 /// Runs the non-global members, restarting them whenever the matching topics change.
@@ -60,9 +70,15 @@ async fn run_members(app: &Arc<Application>, numbers: Range<usize>, are_global: 
     let members = numbers.map(|number| {
         let own = Arc::clone(app);
         let member = app.pool.spawn_work(app.settings.host.clone(), async move {
-            member::run(Arc::clone(&own), number, are_global).await.unwrap_or_else(|error| own.fail(error));
+            member::run(Arc::clone(&own), number, are_global)
+                .await
+                .unwrap_or_else(|error| own.fail(error));
         });
-        async { member.await.unwrap_or_else(|error| app.fail(StreamsError::State(format!("a thread has ended: {error}")))) }
+        async {
+            member.await.unwrap_or_else(|error| {
+                app.fail(StreamsError::State(format!("a thread has ended: {error}")))
+            })
+        }
     });
     futures_util::future::join_all(members).await;
 }

@@ -28,22 +28,44 @@ fn is_input_topic(app: &Application, topic: &str) -> bool {
 }
 
 async fn offsets_of(admin: &Admin, group: &str) -> Result<Offsets, ClientError> {
-    let listed = admin.list_group_offsets(group, None, true).await?.into_iter();
-    listed.filter_map(|(partition, offset)| offset.map(|offset| Some((partition, offset?))).transpose()).collect()
+    let listed = admin
+        .list_group_offsets(group, None, true)
+        .await?
+        .into_iter();
+    listed
+        .filter_map(|(partition, offset)| {
+            offset.map(|offset| Some((partition, offset?))).transpose()
+        })
+        .collect()
 }
 
 async fn commit(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), ClientError> {
     if offsets.is_empty() {
         return Ok(());
     }
-    let results = admin.alter_group_offsets(group, offsets).await.into_values();
+    let results = admin
+        .alter_group_offsets(group, offsets)
+        .await
+        .into_values();
     // Ignore offsets of topics that were deleted in the meantime.
-    results.filter(|result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))).collect()
+    results
+        .filter(|result| {
+            !result
+                .as_ref()
+                .is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
+        })
+        .collect()
 }
 
 async fn delete(admin: &Admin, group: &str) -> Result<(), ClientError> {
     let results = admin.delete_groups(&[group.to_owned()]).await.into_values();
-    results.filter(|result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::GroupIdNotFound))).collect()
+    results
+        .filter(|result| {
+            !result
+                .as_ref()
+                .is_err_and(|error| error.is(ErrorCode::GroupIdNotFound))
+        })
+        .collect()
 }
 
 /// Recreates the empty group with its offsets but no topology, so that the caller can rejoin.
@@ -54,52 +76,98 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         return Ok(());
     };
     let (admin, group, spare) = (&app.admin, &app.id, backup_group_id(app));
-    let failed = |error| fault::client_error(format!("the topology has changed, and the group {group} cannot be replaced"), &error);
-    let described = match admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group) {
+    let failed = |error| {
+        fault::client_error(
+            format!("the topology has changed, and the group {group} cannot be replaced"),
+            &error,
+        )
+    };
+    let described = match admin
+        .describe_streams_groups(std::slice::from_ref(group))
+        .await
+        .remove(group)
+    {
         Some(Ok(described)) => described,
         Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
         // Another thread or process has already replaced the group.
         _ => return Ok(()),
     };
-    let (own, others): (Vec<_>, Vec<_>) = described.members.iter().partition(|it| it.process_id == app.directory.process_id.to_string());
+    let (own, others): (Vec<_>, Vec<_>) = described
+        .members
+        .iter()
+        .partition(|it| it.process_id == app.directory.process_id.to_string());
     if !is_sure && !described.members.is_empty() {
         // Other members may have replaced the group since the rejection.
         return Ok(());
     }
-    let parts = described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    let parts = described
+        .topology
+        .iter()
+        .flat_map(|topology| topology.subtopologies.iter().flatten());
     if let Some(other) = others.first() {
         let theirs = parts.flat_map(|part| part.source_topics.clone()).collect();
         if patterns::back_off_if_matches_differ(app, theirs).await {
             return Ok(());
         }
         return Err(StreamsError::Cluster(format!(
-            "The group {group} has a member with another topology ({} at {}). If that is another program, choose another application \
-             id. If it is an older version, stop all its instances first; a killed one leaves when its session ends.",
+            "The group {group} has a member with another topology ({} at {}). If that is another \
+             program, choose another application id. If it is an older version, stop all its \
+             instances first; a killed one leaves when its session ends.",
             other.client_id, other.host
         )));
     }
-    let mut inputs: Vec<String> = parts.clone().flat_map(|part| part.source_topics.clone()).collect();
+    let mut inputs: Vec<String> = parts
+        .clone()
+        .flat_map(|part| part.source_topics.clone())
+        .collect();
     inputs.retain(|topic| is_input_topic(app, topic));
     leftovers::await_pending_offsets(app, &inputs).await?;
     leftovers::check_no_stranded_records(
         app,
-        &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())),
+        &Vec::from_iter(
+            parts
+                .flat_map(|part| &part.repartition_source_topics)
+                .map(|topic| topic.name.as_str()),
+        ),
     )
     .await?;
     for member in own {
         // We hold the state directory lock, so this member is left over from a crashed run.
         let member_id = member.member_id.clone();
-        let farewell = StreamsGroupHeartbeatRequest { group_id: group.clone(), member_id, member_epoch: -1, ..Default::default() };
-        app.cluster.send_to(described.coordinator.id, &farewell).await.map_err(failed)?;
+        let farewell = StreamsGroupHeartbeatRequest {
+            group_id: group.clone(),
+            member_id,
+            member_epoch: -1,
+            ..Default::default()
+        };
+        app.cluster
+            .send_to(described.coordinator.id, &farewell)
+            .await
+            .map_err(failed)?;
     }
-    tracing::warn!(application = group, "the topology's topics have changed: replacing the group and keeping its offsets");
-    commit(admin, &spare, &offsets_of(admin, group).await.map_err(failed)?).await.map_err(failed)?;
+    tracing::warn!(
+        application = group,
+        "the topology's topics have changed: replacing the group and keeping its offsets"
+    );
+    commit(
+        admin,
+        &spare,
+        &offsets_of(admin, group).await.map_err(failed)?,
+    )
+    .await
+    .map_err(failed)?;
     match delete(admin, group).await {
         Err(error) if error.is(ErrorCode::NonEmptyGroup) => return Ok(()),
         outcome => outcome.map_err(failed)?,
     }
     // Fails if a member has joined meanwhile. Its tasks then use the backup group.
-    if let Err(error) = commit(admin, group, &offsets_of(admin, &spare).await.map_err(failed)?).await {
+    if let Err(error) = commit(
+        admin,
+        group,
+        &offsets_of(admin, &spare).await.map_err(failed)?,
+    )
+    .await
+    {
         tracing::debug!(%error, "keeping the offsets in the backup group for now");
     }
     Ok(())
@@ -109,7 +177,12 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
 pub(super) async fn backup_offsets(app: &Application) -> Result<Offsets, ClientError> {
     match offsets_of(&app.admin, &backup_group_id(app)).await {
         // Without access to the backup group, no topology change can have started.
-        Err(error) if error.is(ErrorCode::GroupAuthorizationFailed) || error.is(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
+        Err(error)
+            if error.is(ErrorCode::GroupAuthorizationFailed)
+                || error.is(ErrorCode::GroupIdNotFound) =>
+        {
+            Ok(Offsets::new())
+        }
         offsets => offsets,
     }
 }
@@ -122,8 +195,13 @@ pub(super) async fn delete_backup_group(app: &Application) -> Result<bool, Clien
         return Ok(true);
     }
     let own = offsets_of(&app.admin, &app.id).await?;
-    if spare.keys().any(|partition| !own.contains_key(partition) && is_input_topic(app, &partition.topic)) {
+    if spare
+        .keys()
+        .any(|partition| !own.contains_key(partition) && is_input_topic(app, &partition.topic))
+    {
         return Ok(false);
     }
-    delete(&app.admin, &backup_group_id(app)).await.map(|()| true)
+    delete(&app.admin, &backup_group_id(app))
+        .await
+        .map(|()| true)
 }

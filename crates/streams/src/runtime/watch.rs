@@ -43,14 +43,23 @@ pub(super) async fn with_stall_detection<T>(
     if reported.is_some() {
         app.status().stalls.of_threads.remove(&thread);
         if outcome.is_ok() {
-            tracing::info!(application = app.id, thread, "{what} completed after a stall");
+            tracing::info!(
+                application = app.id,
+                thread,
+                "{what} completed after a stall"
+            );
         }
     }
     outcome
 }
 
 /// Diagnoses a slow write; returns only on topic deletion. `reported` is the last logged cause.
-async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mut Option<String>) -> StreamsError {
+async fn watch_write(
+    app: &Application,
+    thread: usize,
+    what: &str,
+    reported: &mut Option<String>,
+) -> StreamsError {
     let began = Instant::now();
     loop {
         sleep(PROBE_INTERVAL).await;
@@ -59,7 +68,10 @@ async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mu
             Err(deleted) => return deleted,
         };
         if began.elapsed() >= WRITE_STALL_TIME && reported.as_ref() != Some(&cause) {
-            let stall = format!("{what} has been waiting for more than {} s: {cause}", WRITE_STALL_TIME.as_secs());
+            let stall = format!(
+                "{what} has been waiting for more than {} s: {cause}",
+                WRITE_STALL_TIME.as_secs()
+            );
             tracing::warn!(application = app.id, thread, "{stall}");
             app.status().stalls.of_threads.insert(thread, stall);
             *reported = Some(cause);
@@ -69,28 +81,51 @@ async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mu
 
 /// Diagnoses a thread's output topics from broker metadata. Fails if one was deleted.
 async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, StreamsError> {
-    let outputs = app.status().stalls.outputs.get(&thread).cloned().unwrap_or_default();
+    let outputs = app
+        .status()
+        .stalls
+        .outputs
+        .get(&thread)
+        .cloned()
+        .unwrap_or_default();
     let names = Vec::from_iter(outputs.keys().cloned());
-    let response = match timeout(PROBE_TIMEOUT, app.cluster.refresh(Topics::Named(&names), AutoCreate::Never)).await {
+    let response = match timeout(
+        PROBE_TIMEOUT,
+        app.cluster
+            .refresh(Topics::Named(&names), AutoCreate::Never),
+    )
+    .await
+    {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => return Ok(client_error("no broker answers", &error).to_string()),
         Err(_) => return Ok("no broker answers".to_owned()),
     };
     let mut cause = None;
     for topic in &response.topics {
-        let Some((name, id)) = topic.name.as_ref().and_then(|name| outputs.get_key_value(name)) else { continue };
+        let Some((name, id)) = topic
+            .name
+            .as_ref()
+            .and_then(|name| outputs.get_key_value(name))
+        else {
+            continue;
+        };
         let is_gone = match ErrorCode::from_code(topic.error_code) {
             ErrorCode::None => *id != Some(topic.topic_id),
             code => code == ErrorCode::UnknownTopicOrPartition,
         };
         if is_gone && id.is_some() {
-            return Err(StreamsError::Unavailable(format!("the topic {name} was deleted")));
+            return Err(StreamsError::Unavailable(format!(
+                "the topic {name} was deleted"
+            )));
         }
         cause = cause.or_else(|| topic_problem(name, topic));
     }
     Ok(cause.unwrap_or_else(|| match names.is_empty() {
         true => "it waits for a coordinator or for map_async".to_owned(),
-        false => format!("it waits for a coordinator, for map_async, or for the leaders of {}", names.join(", ")),
+        false => format!(
+            "it waits for a coordinator, for map_async, or for the leaders of {}",
+            names.join(", ")
+        ),
     }))
 }
 
@@ -98,15 +133,35 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
 fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
     match ErrorCode::from_code(topic.error_code) {
         ErrorCode::None => {}
-        ErrorCode::UnknownTopicOrPartition => return Some(format!("the topic {name} does not exist")),
-        code => return Some(format!("the topic {name} cannot be used: {}", code.message())),
+        ErrorCode::UnknownTopicOrPartition => {
+            return Some(format!("the topic {name} does not exist"));
+        }
+        code => {
+            return Some(format!(
+                "the topic {name} cannot be used: {}",
+                code.message()
+            ));
+        }
     }
-    if let Some(partition) = topic.partitions.iter().find(|partition| partition.leader_id < 0) {
-        return Some(format!("{name}-{} has no leader", partition.partition_index));
+    if let Some(partition) = topic
+        .partitions
+        .iter()
+        .find(|partition| partition.leader_id < 0)
+    {
+        return Some(format!(
+            "{name}-{} has no leader",
+            partition.partition_index
+        ));
     }
-    let partition = topic.partitions.iter().find(|partition| partition.isr_nodes.len() < partition.replica_nodes.len())?;
+    let partition = topic
+        .partitions
+        .iter()
+        .find(|partition| partition.isr_nodes.len() < partition.replica_nodes.len())?;
     let (in_sync, replicas) = (partition.isr_nodes.len(), partition.replica_nodes.len());
-    Some(format!("{name}-{} has only {in_sync} of its {replicas} replicas in sync", partition.partition_index))
+    Some(format!(
+        "{name}-{} has only {in_sync} of its {replicas} replicas in sync",
+        partition.partition_index
+    ))
 }
 
 /// Polls the inputs' end offsets, and reports lagging tasks that make no progress.
@@ -119,28 +174,62 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
     let threshold = (TASK_STALL_TIME + app.config.commit_interval).saturating_add(idle);
     loop {
         sleep(END_OFFSETS_INTERVAL).await;
-        let unlisted = refresh_end_offsets(&app).await.err().map(|error| error.to_string());
+        let unlisted = refresh_end_offsets(&app)
+            .await
+            .err()
+            .map(|error| error.to_string());
 
         let is_unassigned = *app.state.borrow() == StreamsState::Rebalancing;
         unassigned_since = is_unassigned.then(|| unassigned_since.unwrap_or_else(Instant::now));
-        let unassigned = unassigned_since.filter(|since| since.elapsed() >= TASK_STALL_TIME).map(|_| {
-            let warning = app.status().stalls.group_warning.as_ref().map(|warning| format!(": {warning}")).unwrap_or_default();
-            format!("the group has given a thread no assignment for {} s{warning}", TASK_STALL_TIME.as_secs())
-        });
+        let unassigned = unassigned_since
+            .filter(|since| since.elapsed() >= TASK_STALL_TIME)
+            .map(|_| {
+                let warning = app
+                    .status()
+                    .stalls
+                    .group_warning
+                    .as_ref()
+                    .map(|warning| format!(": {warning}"))
+                    .unwrap_or_default();
+                format!(
+                    "the group has given a thread no assignment for {} s{warning}",
+                    TASK_STALL_TIME.as_secs()
+                )
+            });
 
         let mut tasks = app.status().tasks(true);
         tasks.retain(|task| should_advance(&app, task));
-        let stuck = standstills.find_stalled_task(&tasks, Instant::now(), threshold).map(|task| {
-            let work = if task.role == TaskRole::Restoring { "restored" } else { "committed" };
-            let behind = Vec::from_iter(task.inputs.iter().filter(|it| it.offset < it.end_offset).map(|it| it.topic.as_str()));
-            format!("the task {} has {work} nothing for {} s, although it is behind in {}", task.id, threshold.as_secs(), behind.join(", "))
-        });
+        let stuck = standstills
+            .find_stalled_task(&tasks, Instant::now(), threshold)
+            .map(|task| {
+                let work = if task.role == TaskRole::Restoring {
+                    "restored"
+                } else {
+                    "committed"
+                };
+                let behind = Vec::from_iter(
+                    task.inputs
+                        .iter()
+                        .filter(|it| it.offset < it.end_offset)
+                        .map(|it| it.topic.as_str()),
+                );
+                format!(
+                    "the task {} has {work} nothing for {} s, although it is behind in {}",
+                    task.id,
+                    threshold.as_secs(),
+                    behind.join(", ")
+                )
+            });
 
         let stall = unlisted.or(unassigned).or(stuck);
         let before = std::mem::replace(&mut app.status().stalls.of_inputs, stall.clone());
         match stall {
-            Some(stall) if before.as_ref() != Some(&stall) => tracing::warn!(application = app.id, "no progress: {stall}"),
-            None if before.is_some() => tracing::info!(application = app.id, "processing resumed after a stall"),
+            Some(stall) if before.as_ref() != Some(&stall) => {
+                tracing::warn!(application = app.id, "no progress: {stall}")
+            }
+            None if before.is_some() => {
+                tracing::info!(application = app.id, "processing resumed after a stall")
+            }
             _ => {}
         }
     }
@@ -160,10 +249,18 @@ async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
     let admin = Admin::new(app.cluster.until(Instant::now() + END_OFFSETS_TIMEOUT));
     let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
     let mut outcome = Ok(());
-    for (role, config) in [(TaskRole::Active, &app.config.input), (TaskRole::Global, &app.config.global)] {
+    for (role, config) in [
+        (TaskRole::Active, &app.config.input),
+        (TaskRole::Global, &app.config.global),
+    ] {
         let mut specs = BTreeMap::new();
         for task in tasks.iter().filter(|task| task.role == role) {
-            specs.extend(task.inputs.iter().map(|input| (TopicPartition::new(&input.topic, task.id.partition), OffsetSpec::Latest)));
+            specs.extend(task.inputs.iter().map(|input| {
+                (
+                    TopicPartition::new(&input.topic, task.id.partition),
+                    OffsetSpec::Latest,
+                )
+            }));
         }
         if specs.is_empty() {
             continue;
@@ -188,7 +285,9 @@ fn end_offset_error(partition: &TopicPartition, error: ClientError) -> StreamsEr
     let what = format!("no broker returned the end offset of {partition}");
     match error {
         ClientError::TimedOut { last: None, .. } => StreamsError::Unavailable(what),
-        ClientError::TimedOut { last: Some(last), .. } => client_error(what, &last),
+        ClientError::TimedOut {
+            last: Some(last), ..
+        } => client_error(what, &last),
         error => client_error(what, &error),
     }
 }
@@ -199,14 +298,26 @@ struct StallTracker(BTreeMap<TaskId, (i64, Instant)>);
 
 impl StallTracker {
     /// Updates the tracked progress, and returns a task that has been stalled for too long.
-    fn find_stalled_task<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, threshold: Duration) -> Option<&'a TaskStatus> {
+    fn find_stalled_task<'a>(
+        &mut self,
+        tasks: &'a [TaskStatus],
+        now: Instant,
+        threshold: Duration,
+    ) -> Option<&'a TaskStatus> {
         let before = std::mem::take(&mut self.0);
         for task in tasks.iter().filter(|task| task.lag() > 0) {
             let place = task.inputs.iter().map(|input| input.offset).sum();
-            let since = before.get(&task.id).filter(|(known, _)| *known == place).map_or(now, |(_, since)| *since);
+            let since = before
+                .get(&task.id)
+                .filter(|(known, _)| *known == place)
+                .map_or(now, |(_, since)| *since);
             self.0.insert(task.id, (place, since));
         }
-        let (id, _) = self.0.iter().filter(|(_, (_, since))| now - *since >= threshold).min_by_key(|(_, (_, since))| *since)?;
+        let (id, _) = self
+            .0
+            .iter()
+            .filter(|(_, (_, since))| now - *since >= threshold)
+            .min_by_key(|(_, (_, since))| *since)?;
         tasks.iter().find(|task| task.id == *id)
     }
 }
@@ -220,11 +331,40 @@ mod tests {
     fn task_stalls_only_with_lag_and_no_progress() {
         let (mut standstills, start) = (StallTracker::default(), Instant::now());
         let mut is_stuck = |seconds: u64, offsets: [i64; 2]| {
-            let inputs = offsets.map(|offset| InputStatus { topic: "t".to_owned(), offset, end_offset: 9 }).into();
-            let task = TaskStatus { id: TaskId::new(0, 0), role: TaskRole::Active, inputs, stream_time: None, warnings: Vec::new() };
-            standstills.find_stalled_task(&[task], start + Duration::from_secs(seconds), TASK_STALL_TIME).is_some()
+            let inputs = offsets
+                .map(|offset| InputStatus {
+                    topic: "t".to_owned(),
+                    offset,
+                    end_offset: 9,
+                })
+                .into();
+            let task = TaskStatus {
+                id: TaskId::new(0, 0),
+                role: TaskRole::Active,
+                inputs,
+                stream_time: None,
+                warnings: Vec::new(),
+            };
+            standstills
+                .find_stalled_task(
+                    &[task],
+                    start + Duration::from_secs(seconds),
+                    TASK_STALL_TIME,
+                )
+                .is_some()
         };
-        let looks = [(0, [0, 0]), (29, [0, 0]), (30, [0, 0]), (60, [0, 1]), (90, [0, 1]), (120, [9, 9]), (150, [9, 9])];
-        assert_eq!(looks.map(|(seconds, offsets)| is_stuck(seconds, offsets)), [false, false, true, false, true, false, false]);
+        let looks = [
+            (0, [0, 0]),
+            (29, [0, 0]),
+            (30, [0, 0]),
+            (60, [0, 1]),
+            (90, [0, 1]),
+            (120, [9, 9]),
+            (150, [9, 9]),
+        ];
+        assert_eq!(
+            looks.map(|(seconds, offsets)| is_stuck(seconds, offsets)),
+            [false, false, true, false, true, false, false]
+        );
     }
 }

@@ -52,7 +52,13 @@ pub(super) struct Input {
 }
 
 impl Input {
-    pub(super) fn new(index: usize, partition: TopicPartition, topic_id: Uuid, start: OffsetAndMetadata, end: i64) -> Input {
+    pub(super) fn new(
+        index: usize,
+        partition: TopicPartition,
+        topic_id: Uuid,
+        start: OffsetAndMetadata,
+        end: i64,
+    ) -> Input {
         let (position, leader_epoch) = (start.offset, start.leader_epoch);
         Input {
             index,
@@ -71,9 +77,17 @@ impl Input {
     }
 
     /// Queues fetched records below offset `stop`. Returns whether it consumed a fetch response.
-    fn feed(&mut self, task: &mut Task, reader: &PartitionReader, stop: i64) -> Result<bool, StreamsError> {
+    fn feed(
+        &mut self,
+        task: &mut Task,
+        reader: &PartitionReader,
+        stop: i64,
+    ) -> Result<bool, StreamsError> {
         let mut has_taken = false;
-        while self.position < stop && task.queued(self.index) < MAX_SLICE_RECORDS && task.queued_bytes(self.index) < QUEUE_BYTES {
+        while self.position < stop
+            && task.queued(self.index) < MAX_SLICE_RECORDS
+            && task.queued_bytes(self.index) < QUEUE_BYTES
+        {
             let batches = match &mut self.batches {
                 Some(batches) => batches,
                 none => match reader.take(&self.partition) {
@@ -94,26 +108,43 @@ impl Input {
                 is_past_stop = record.offset >= stop;
                 if !is_past_stop {
                     position = record.offset + 1;
-                    task.push_copy(self.index, record.offset, record.timestamp, (record.key, record.value), headers_of(record));
+                    task.push_copy(
+                        self.index,
+                        record.offset,
+                        record.timestamp,
+                        (record.key, record.value),
+                        headers_of(record),
+                    );
                 }
             });
-            let has_batch = visited.map_err(|error| unreadable_batch_error(&self.partition, self.position, &error))?;
-            (self.position, self.leader_epoch) = (position, batches.position().1.or(self.leader_epoch));
+            let has_batch = visited
+                .map_err(|error| unreadable_batch_error(&self.partition, self.position, &error))?;
+            (self.position, self.leader_epoch) =
+                (position, batches.position().1.or(self.leader_epoch));
             if is_past_stop || !has_batch {
                 self.position = batches.position().0.min(stop);
                 task.advance(self.index, self.position);
                 self.batches = None;
             }
         }
-        task.set_lag(self.index, Some(if self.position < stop { (self.end - self.position).max(1) } else { 0 }));
+        task.set_lag(
+            self.index,
+            Some(if self.position < stop {
+                (self.end - self.position).max(1)
+            } else {
+                0
+            }),
+        );
         Ok(has_taken)
     }
 }
 
 #[inline]
 fn headers_of(record: &RecordRef<'_>) -> Headers {
-    let copy =
-        |(key, value): (&[u8], Option<&[u8]>)| RecordHeader { key: Bytes::copy_from_slice(key), value: value.map(Bytes::copy_from_slice) };
+    let copy = |(key, value): (&[u8], Option<&[u8]>)| RecordHeader {
+        key: Bytes::copy_from_slice(key),
+        value: value.map(Bytes::copy_from_slice),
+    };
     (record.header_count() > 0).then(|| record.headers().map(copy).collect())
 }
 
@@ -145,12 +176,19 @@ impl OpenTask {
 
     /// Estimates the memory that a commit would free.
     pub(super) fn held_bytes(&self) -> usize {
-        self.task.written_bytes() + self.unlogged.values().map(Outputs::size_bytes).sum::<usize>()
+        self.task.written_bytes()
+            + self
+                .unlogged
+                .values()
+                .map(Outputs::size_bytes)
+                .sum::<usize>()
     }
 
     /// Returns whether the task has committed up to the end offsets captured when it opened.
     pub(super) fn has_reached_initial_ends(&self) -> bool {
-        self.inputs.iter().all(|input| input.committed.offset >= input.first_end)
+        self.inputs
+            .iter()
+            .all(|input| input.committed.offset >= input.first_end)
     }
 
     pub(super) fn back_up_offsets(&self, file: &OffsetFile) {
@@ -160,11 +198,21 @@ impl OpenTask {
     }
 
     /// Applies one fetch response per changelog. Returns whether any was available.
-    pub(super) fn restore(&mut self, reader: &PartitionReader, now_ms: i64) -> Result<bool, StreamsError> {
+    pub(super) fn restore(
+        &mut self,
+        reader: &PartitionReader,
+        now_ms: i64,
+    ) -> Result<bool, StreamsError> {
         let memory_bytes = self.state.memory_bytes() / 2 / self.logs.len().max(1);
         let mut has_read = false;
         for log in &mut self.logs {
-            has_read |= log.read(reader, (&mut self.task, &self.state), self.role == TaskRole::Standby, memory_bytes, now_ms)?;
+            has_read |= log.read(
+                reader,
+                (&mut self.task, &self.state),
+                self.role == TaskRole::Standby,
+                memory_bytes,
+                now_ms,
+            )?;
         }
         Ok(has_read)
     }
@@ -174,7 +222,11 @@ impl OpenTask {
     }
 
     pub(super) fn read(&mut self, input: Input, reader: &PartitionReader) {
-        let OffsetAndMetadata { offset, leader_epoch, metadata } = &input.committed;
+        let OffsetAndMetadata {
+            offset,
+            leader_epoch,
+            metadata,
+        } = &input.committed;
         self.task.resume(input.index, *offset, metadata);
         self.task.set_lag(input.index, None);
         reader.add(&input.partition, input.topic_id, *offset, *leader_epoch);
@@ -182,7 +234,11 @@ impl OpenTask {
     }
 
     /// Queues fetched records for the task. With `until_end`, stops at the initial end offsets.
-    pub(super) fn feed(&mut self, reader: &PartitionReader, until_end: bool) -> Result<(), StreamsError> {
+    pub(super) fn feed(
+        &mut self,
+        reader: &PartitionReader,
+        until_end: bool,
+    ) -> Result<(), StreamsError> {
         loop {
             let mut has_taken = false;
             for input in &mut self.inputs {
@@ -210,12 +266,30 @@ impl OpenTask {
     }
 
     pub(super) fn status(&self) -> TaskStatus {
-        let status = |partition: &TopicPartition, offset, end_offset| InputStatus { topic: partition.topic.clone(), offset, end_offset };
+        let status = |partition: &TopicPartition, offset, end_offset| InputStatus {
+            topic: partition.topic.clone(),
+            offset,
+            end_offset,
+        };
         let inputs = match self.is_running() {
-            true => self.inputs.iter().map(|input| status(&input.partition, input.committed.offset, input.end)).collect(),
-            false => self.logs.iter().map(|log| status(&log.partition, log.position, log.end)).collect(),
+            true => self
+                .inputs
+                .iter()
+                .map(|input| status(&input.partition, input.committed.offset, input.end))
+                .collect(),
+            false => self
+                .logs
+                .iter()
+                .map(|log| status(&log.partition, log.position, log.end))
+                .collect(),
         };
         let warnings = self.task.warnings().map(str::to_owned).collect();
-        TaskStatus { id: self.id, role: self.role, inputs, stream_time: self.task.stream_time(), warnings }
+        TaskStatus {
+            id: self.id,
+            role: self.role,
+            inputs,
+            stream_time: self.task.stream_time(),
+            warnings,
+        }
     }
 }

@@ -67,23 +67,42 @@ impl OutputTopic {
 
     /// Handles a rejected record: an output is skipped if its handler allows, a dead-letter record
     /// loses the offending part, and anything else is an error.
-    fn refuse(&self, work: &mut OpenTask, entry: &mut Entry, output: &Output<'_>, refusal: &Rejection) -> Result<(), StreamsError> {
-        let (topic, error) = (&self.name, refusal.error(&self.name, self.is_internal, output.key));
-        let Origin { topic: source, offset } = output.origin;
+    fn refuse(
+        &self,
+        work: &mut OpenTask,
+        entry: &mut Entry,
+        output: &Output<'_>,
+        refusal: &Rejection,
+    ) -> Result<(), StreamsError> {
+        let (topic, error) = (
+            &self.name,
+            refusal.error(&self.name, self.is_internal, output.key),
+        );
+        let Origin {
+            topic: source,
+            offset,
+        } = output.origin;
         let origin = match offset {
             ..0 => String::new(),
-            _ => format!(" for the record at offset {offset} of {source}-{}", work.id.partition),
+            _ => format!(
+                " for the record at offset {offset} of {source}-{}",
+                work.id.partition
+            ),
         };
         match output.destination {
             Destination::DeadLetters if entry.strip_rejected_part(refusal.flaw) => {
                 if refusal.flaw != Violation::Time {
-                    tracing::warn!("writing the dead-letter record{origin} to {topic} without its value. {}", escape::line(&refusal.cause));
+                    tracing::warn!(
+                        "writing the dead-letter record{origin} to {topic} without its value. {}",
+                        escape::line(&refusal.cause)
+                    );
                 }
                 Ok(())
             }
-            Destination::DeadLetters | Destination::Changelog(_) => {
-                Err(client_error(format_args!("cannot write to {topic}{origin}"), &error))
-            }
+            Destination::DeadLetters | Destination::Changelog(_) => Err(client_error(
+                format_args!("cannot write to {topic}{origin}"),
+                &error,
+            )),
             _ => {
                 entry.state = SendState::Skipped;
                 work.task.refused(topic, output, error.into())
@@ -111,14 +130,25 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Creates the producer. Transactions commit group offsets, so they require membership.
-    pub(super) async fn start(app: &Arc<Application>, thread: usize, link: Option<&MemberLink>) -> Result<Writer, StreamsError> {
+    pub(super) async fn start(
+        app: &Arc<Application>,
+        thread: usize,
+        link: Option<&MemberLink>,
+    ) -> Result<Writer, StreamsError> {
         let is_transactional = app.config.exactly_once && link.is_some();
-        let transactional_id = is_transactional.then(|| format!("{}-{}-{thread}", app.id, app.directory.process_id));
+        let transactional_id =
+            is_transactional.then(|| format!("{}-{}-{thread}", app.id, app.directory.process_id));
         let mut config = ClientConfig::clone(&app.config.producer);
         if let Some(id) = &transactional_id {
-            config = config.or_default("transactional.id", id).map_err(|error| StreamsError::Config(error.to_string()))?;
+            config = config
+                .or_default("transactional.id", id)
+                .map_err(|error| StreamsError::Config(error.to_string()))?;
         }
-        let cluster = app.cluster.with_own_connections(Use::General, &config, &format!("{}-{thread}-producer", app.id));
+        let cluster = app.cluster.with_own_connections(
+            Use::General,
+            &config,
+            &format!("{}-{thread}-producer", app.id),
+        );
         let producer = Producer::start(&config, cluster, AutoCreate::Never, Arc::clone(&app.clock));
         let producer = producer.map_err(|error| client_error("cannot start a producer", &error))?;
         let failures = Arc::<Mutex<Failures>>::default();
@@ -127,10 +157,9 @@ impl Writer {
             heard.lock().push((tag as usize, error));
         }));
         if let Some(id) = &transactional_id {
-            producer
-                .init_transactions()
-                .await
-                .map_err(|error| client_error(format_args!("cannot use the transactional id {id}"), &error))?;
+            producer.init_transactions().await.map_err(|error| {
+                client_error(format_args!("cannot use the transactional id {id}"), &error)
+            })?;
         }
         Ok(Writer {
             app: Arc::clone(app),
@@ -157,7 +186,8 @@ impl Writer {
     }
 
     fn begin(&mut self) -> Result<(), ClientError> {
-        if self.transactional_id.is_some() && !std::mem::replace(&mut self.is_in_transaction, true) {
+        if self.transactional_id.is_some() && !std::mem::replace(&mut self.is_in_transaction, true)
+        {
             self.producer.begin_transaction()?;
         }
         Ok(())
@@ -172,31 +202,52 @@ impl Writer {
         is_local: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<(), StreamsError> {
         let has_transactions = self.transactional_id.is_some();
-        let waits = |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
+        let waits =
+            |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
         // Loop, because a rejected record may add a dead-letter record.
         while let Some(work) = tasks.get_mut(&id)
             && work.task.outputs().len() > 0
         {
-            let spare = if work.task.is_behind() { self.journal.buffer_pool.pop() } else { None };
+            let spare = if work.task.is_behind() {
+                self.journal.buffer_pool.pop()
+            } else {
+                None
+            };
             let outputs = std::mem::replace(work.task.outputs(), spare.unwrap_or_default());
             for output in outputs.iter().filter(|_| !has_transactions) {
                 if let Destination::Changelog(store) = output.destination {
                     work.unlogged.entry(store).or_default().append(&output);
                 }
             }
-            self.write(tasks, id, outputs, &|destination| !is_local(destination) && !waits(destination)).await?;
+            self.write(tasks, id, outputs, &|destination| {
+                !is_local(destination) && !waits(destination)
+            })
+            .await?;
         }
         Ok(())
     }
 
     /// Sends one store's deferred changelog records.
-    pub(super) async fn log(&mut self, tasks: &mut Tasks, id: TaskId, store: usize) -> Result<(), StreamsError> {
-        let Some(unlogged) = tasks.get_mut(&id).and_then(|work| work.unlogged.remove(&store)) else { return Ok(()) };
+    pub(super) async fn log(
+        &mut self,
+        tasks: &mut Tasks,
+        id: TaskId,
+        store: usize,
+    ) -> Result<(), StreamsError> {
+        let Some(unlogged) = tasks
+            .get_mut(&id)
+            .and_then(|work| work.unlogged.remove(&store))
+        else {
+            return Ok(());
+        };
         if self.app.description().stores[store].kind != StoreKind::Sessions {
             return self.write(tasks, id, unlogged, &|_| true).await;
         }
         let (target, _) = self.look_up(Destination::Changelog(store), None).await?;
-        for (at, part) in order_session_updates(&unlogged, self.topics[target].rules.max_bytes).into_iter().enumerate() {
+        for (at, part) in order_session_updates(&unlogged, self.topics[target].rules.max_bytes)
+            .into_iter()
+            .enumerate()
+        {
             if at > 0 {
                 self.commit(tasks, None).await?;
             }
@@ -212,14 +263,21 @@ impl Writer {
         outputs: Outputs,
         goes: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<(), StreamsError> {
-        let Some(work) = tasks.get_mut(&id) else { return Ok(()) };
-        let (first, entries) = (self.journal.entries.len(), self.admit(work, &outputs, goes).await?);
+        let Some(work) = tasks.get_mut(&id) else {
+            return Ok(());
+        };
+        let (first, entries) = (
+            self.journal.entries.len(),
+            self.admit(work, &outputs, goes).await?,
+        );
         if !entries.is_empty() {
             self.journal.size_bytes += outputs.size_bytes() + size_of_val(&entries[..]);
             self.journal.parts.push((id, outputs));
             self.journal.entries.extend(entries);
         }
-        let attempt = self.send_unsent(tasks, first..self.journal.entries.len()).await;
+        let attempt = self
+            .send_unsent(tasks, first..self.journal.entries.len())
+            .await;
         let must_empty = self.transactional_id.is_none() && self.is_full();
         if attempt.is_err() || must_empty || !self.failures().is_empty() {
             self.recover(tasks, attempt).await?;
@@ -244,7 +302,11 @@ impl Writer {
         // Cache missing topics, or the client would send a metadata request per record.
         let mut missing = BTreeSet::new();
         let mut now_ms = self.app.clock.now_ms();
-        for (index, output) in outputs.iter().enumerate().filter(|(_, output)| goes(output.destination)) {
+        for (index, output) in outputs
+            .iter()
+            .enumerate()
+            .filter(|(_, output)| goes(output.destination))
+        {
             let address = (output.destination, output.chosen);
             let (target, partitions) = match known.iter().find(|(other, _)| *other == address) {
                 Some((_, facts)) => *facts,
@@ -256,7 +318,11 @@ impl Writer {
                         work.task.refused(
                             topic,
                             &output,
-                            format!("cannot route a record to the topic {topic}, which does not exist; create it").into(),
+                            format!(
+                                "cannot route a record to the topic {topic}, which does not exist; \
+                                 create it"
+                            )
+                            .into(),
                         )?;
                         continue;
                     }
@@ -265,8 +331,18 @@ impl Writer {
                     facts
                 }
             };
-            let (place, partition) = ((self.journal.parts.len(), index), output.partition(partitions));
-            let mut entry = Entry { place, target, partition, state: SendState::Unsent, has_own_time: true, has_own_value: true };
+            let (place, partition) = (
+                (self.journal.parts.len(), index),
+                output.partition(partitions),
+            );
+            let mut entry = Entry {
+                place,
+                target,
+                partition,
+                state: SendState::Unsent,
+                has_own_time: true,
+                has_own_value: true,
+            };
             while entry.state == SendState::Unsent
                 && let Some(refusal) = self.precheck(&entry, &output, now_ms)
             {
@@ -291,7 +367,10 @@ impl Writer {
         let record = entry.record(&target.name, output);
         match self.producer.check_size(&record) {
             Ok(()) => target.rules.check(&record, now_ms, self.is_compressed),
-            Err(error) => Some(Rejection { flaw: Violation::Size, cause: error.to_string() }),
+            Err(error) => Some(Rejection {
+                flaw: Violation::Size,
+                cause: error.to_string(),
+            }),
         }
     }
 
@@ -301,9 +380,14 @@ impl Writer {
             if entry.state != SendState::Unsent {
                 continue;
             }
-            self.begin().map_err(|error| ("cannot begin a transaction".to_owned(), error))?;
-            let (topic, (task, output)) = (&self.topics[entry.target].name, self.journal.output(&entry));
-            let sent = self.producer.send_tagged(entry.record(topic, &output), at as u64).await;
+            self.begin()
+                .map_err(|error| ("cannot begin a transaction".to_owned(), error))?;
+            let (topic, (task, output)) =
+                (&self.topics[entry.target].name, self.journal.output(&entry));
+            let sent = self
+                .producer
+                .send_tagged(entry.record(topic, &output), at as u64)
+                .await;
             let delivery = sent.map_err(|error| (format!("cannot write to {topic}"), error))?;
             if let Destination::Changelog(store) = output.destination
                 && let Some(work) = tasks.get_mut(&task)
@@ -320,45 +404,92 @@ impl Writer {
 
     /// Dynamically routed topics are never auto-created, or bad data could create any number.
     async fn is_missing(&self, topic: &str) -> bool {
-        self.app.cluster.topic(topic, AutoCreate::Never).await.is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
+        self.app
+            .cluster
+            .topic(topic, AutoCreate::Never)
+            .await
+            .is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
     }
 
     /// Returns the index of a destination's topic, and its number of partitions.
-    async fn look_up(&mut self, destination: Destination, chosen: Option<&str>) -> Result<(usize, usize), StreamsError> {
+    async fn look_up(
+        &mut self,
+        destination: Destination,
+        chosen: Option<&str>,
+    ) -> Result<(usize, usize), StreamsError> {
         let (app, description) = (&self.app, self.app.description());
         // Like in Java, output topics may be auto-created, but internal topics may not.
         let (name, is_internal) = match destination {
-            Destination::Sink(sink) => (chosen.unwrap_or(&description.sinks[sink].name), description.sinks[sink].internal),
-            Destination::DeadLetters => (app.settings.dead_letter_topic.as_deref().unwrap_or_default(), false),
+            Destination::Sink(sink) => (
+                chosen.unwrap_or(&description.sinks[sink].name),
+                description.sinks[sink].internal,
+            ),
+            Destination::DeadLetters => (
+                app.settings
+                    .dead_letter_topic
+                    .as_deref()
+                    .unwrap_or_default(),
+                false,
+            ),
             Destination::Changelog(store) => match &description.stores[store].changelog {
                 Changelog::Own(topic) | Changelog::Source(topic) => (topic.as_str(), true),
                 Changelog::None => ("", true),
             },
         };
-        let index =
-            self.topics.iter().position(|known| known.destination == destination && known.name == name).unwrap_or(self.topics.len());
+        let index = self
+            .topics
+            .iter()
+            .position(|known| known.destination == destination && known.name == name)
+            .unwrap_or(self.topics.len());
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, None);
         }
-        let host = app.settings.host.as_ref().filter(|_| matches!(destination, Destination::Sink(_)));
+        let host = app
+            .settings
+            .host
+            .as_ref()
+            .filter(|_| matches!(destination, Destination::Sink(_)));
         let policy = host.and_then(|host| host.output_policy());
         let must_exist = is_internal || chosen.is_some() || policy.is_some();
-        let topic = app.cluster.topic(name, if must_exist { AutoCreate::Never } else { AutoCreate::Allowed }).await;
+        let topic = app
+            .cluster
+            .topic(
+                name,
+                if must_exist {
+                    AutoCreate::Never
+                } else {
+                    AutoCreate::Allowed
+                },
+            )
+            .await;
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
                 let suggested_fix = match policy {
-                    Some(policy) => format!("create it with as many partitions as it had, and with cleanup.policy={policy}"),
+                    Some(policy) => format!(
+                        "create it with as many partitions as it had, and with \
+                         cleanup.policy={policy}"
+                    ),
                     None => "create it, and start the application again".to_owned(),
                 };
-                StreamsError::Cluster(format!("the output topic {name} does not exist; {suggested_fix}"))
+                StreamsError::Cluster(format!(
+                    "the output topic {name} does not exist; {suggested_fix}"
+                ))
             }
-            Some(ErrorCode::UnknownTopicOrPartition) => StreamsError::Unavailable(format!("the internal topic {name} does not exist")),
+            Some(ErrorCode::UnknownTopicOrPartition) => {
+                StreamsError::Unavailable(format!("the internal topic {name} does not exist"))
+            }
             _ => client_error(format_args!("cannot write to {name}"), &error),
         })?;
         if index == self.topics.len() {
-            app.status().stalls.note_output(self.thread, name, Some(topic.id));
-            let mut target =
-                OutputTopic { destination, name: name.to_owned(), is_internal, rules: TopicRules::from_configs(&Properties::new()) };
+            app.status()
+                .stalls
+                .note_output(self.thread, name, Some(topic.id));
+            let mut target = OutputTopic {
+                destination,
+                name: name.to_owned(),
+                is_internal,
+                rules: TopicRules::from_configs(&Properties::new()),
+            };
             target.read_rules(app).await;
             self.topics.push(target);
         }
@@ -366,15 +497,20 @@ impl Writer {
     }
 
     /// Commits everything sent, with the offsets if there is a group.
-    pub(super) async fn commit(&mut self, tasks: &mut Tasks, group: Option<(&MemberLink, &Offsets)>) -> Result<(), StreamsError> {
+    pub(super) async fn commit(
+        &mut self,
+        tasks: &mut Tasks,
+        group: Option<(&MemberLink, &Offsets)>,
+    ) -> Result<(), StreamsError> {
         loop {
             while let Some(id) = self.asked.pop_first() {
                 self.send(tasks, id, &|_| false).await?;
             }
             let attempt = match group {
-                Some((link, offsets)) if self.transactional_id.is_some() => {
-                    self.commit_transaction(link, offsets).await.map_err(|error| ("cannot commit".to_owned(), error))
-                }
+                Some((link, offsets)) if self.transactional_id.is_some() => self
+                    .commit_transaction(link, offsets)
+                    .await
+                    .map_err(|error| ("cannot commit".to_owned(), error)),
                 _ => {
                     self.producer.flush().await;
                     Ok(())
@@ -388,27 +524,40 @@ impl Writer {
         self.empty_journal(tasks);
         match group {
             Some((link, offsets)) if self.transactional_id.is_none() => {
-                offsets::commit(&self.app, link, offsets).await.map_err(|error| client_error("cannot commit", &error))
+                offsets::commit(&self.app, link, offsets)
+                    .await
+                    .map_err(|error| client_error("cannot commit", &error))
             }
             _ => Ok(()),
         }
     }
 
-    async fn commit_transaction(&mut self, link: &MemberLink, offsets: &Offsets) -> Result<(), ClientError> {
+    async fn commit_transaction(
+        &mut self,
+        link: &MemberLink,
+        offsets: &Offsets,
+    ) -> Result<(), ClientError> {
         self.begin()?;
-        self.producer.send_offsets_to_transaction(offsets, &link.member()).await?;
+        self.producer
+            .send_offsets_to_transaction(offsets, &link.member())
+            .await?;
         self.producer.commit_transaction().await?;
         self.is_in_transaction = false;
         Ok(())
     }
 
     fn note_results(&mut self) {
-        self.has_uncommitted_results |= self.transactional_id.is_none() && self.journal.has_sent_results();
+        self.has_uncommitted_results |=
+            self.transactional_id.is_none() && self.journal.has_sent_results();
     }
 
     fn empty_journal(&mut self, tasks: &Tasks) {
         self.note_results();
-        self.journal.clear(tasks.values().any(|work| work.is_running() && work.task.is_behind()));
+        self.journal.clear(
+            tasks
+                .values()
+                .any(|work| work.is_running() && work.task.is_behind()),
+        );
     }
 
     pub(super) fn mark_results_committed(&mut self) {
@@ -422,7 +571,13 @@ impl Writer {
         let undelivered = self.failures().first().cloned();
         match (undelivered, attempt) {
             (Some((at, error)), attempt) if attempt.is_ok() || !error.is_of_transaction() => {
-                client_error(format_args!("cannot write to {}", self.topics[self.journal.entries[at].target].name), &error)
+                client_error(
+                    format_args!(
+                        "cannot write to {}",
+                        self.topics[self.journal.entries[at].target].name
+                    ),
+                    &error,
+                )
             }
             (_, Err((what, error))) => client_error(what, &error),
             (_, Ok(())) => StreamsError::Unavailable("a record was not delivered".to_owned()),
@@ -438,7 +593,13 @@ impl Writer {
         self.app.status().stalls.forget_outputs(self.thread);
         // Only a broker's rejection proves that a record was not written.
         self.mark_failed_unsent(|error| matches!(error, ClientError::Api(_)));
-        if let Some(host) = self.app.settings.host.as_ref().filter(|_| self.has_uncommitted_results) {
+        if let Some(host) = self
+            .app
+            .settings
+            .host
+            .as_ref()
+            .filter(|_| self.has_uncommitted_results)
+        {
             host.note_repeats();
         }
     }
@@ -455,7 +616,12 @@ fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
         last.insert(it.key.unwrap_or_default(), it);
     }
     let mut sorted = Vec::from_iter(last);
-    sorted.sort_by_key(|&(key, it)| (&key[..key.len().saturating_sub(SESSION_SUFFIX_BYTES)], it.value.is_none()));
+    sorted.sort_by_key(|&(key, it)| {
+        (
+            &key[..key.len().saturating_sub(SESSION_SUFFIX_BYTES)],
+            it.value.is_none(),
+        )
+    });
     let (mut parts, mut part) = (Vec::new(), Outputs::default());
     for (_, it) in sorted {
         part.append(&it);

@@ -4,7 +4,12 @@
 use super::*;
 
 /// Checks the result in both the default and the Java-compatible mode.
-fn check(topology: impl Fn(&Topology), run: impl Fn(&mut TestDriver) -> String, ours: &str, javas: &str) {
+fn check(
+    topology: impl Fn(&Topology),
+    run: impl Fn(&mut TestDriver) -> String,
+    ours: &str,
+    javas: &str,
+) {
     assert_eq!(run(&mut TestDriver::new(&topology)), ours);
     assert_eq!(run(&mut java_compatible_driver(&topology)), javas);
 }
@@ -23,7 +28,13 @@ fn a_final_result_is_not_lost_when_time_jumps() {
 
 #[test]
 fn a_restart_opens_no_closed_window() {
-    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts").to(WINDOWS));
+    let mut test = TestDriver::new(|app| {
+        app.stream(IN)
+            .group_by_key()
+            .window(ten_ms_windows())
+            .count("counts")
+            .to(WINDOWS)
+    });
     send_all(&mut test, "k@1 j@16 k@2");
     test.crash_and_restore();
     send_all(&mut test, "k@3");
@@ -34,7 +45,12 @@ fn a_restart_opens_no_closed_window() {
 fn two_views_of_one_table_join_into_one_row() {
     let mut test = TestDriver::new(|app| {
         let table = app.table(IN);
-        let joined = table.map(|value| value + 1).join("join", &table.map(|value| value * 10), |a, b| format_pair(Some(a), Some(b)));
+        let joined =
+            table
+                .map(|value| value + 1)
+                .join("join", &table.map(|value| value * 10), |a, b| {
+                    format_pair(Some(a), Some(b))
+                });
         joined.to(TEXTS);
         joined.group_by(|_| "all".to_owned()).count("rows").to(OUT);
     });
@@ -46,22 +62,45 @@ fn two_views_of_one_table_join_into_one_row() {
 
 #[test]
 fn a_new_row_has_no_old_value_to_subtract() {
-    let topology = |app: &Topology| app.stream(IN).group_by_key().count("counts").group_by(|_| "keys".to_owned()).count("keys").to(OUT);
+    let topology = |app: &Topology| {
+        app.stream(IN)
+            .group_by_key()
+            .count("counts")
+            .group_by(|_| "keys".to_owned())
+            .count("keys")
+            .to(OUT)
+    };
     let run = |test: &mut TestDriver| {
         send_all(test, "a@0 b@0 c@0");
         rows(test, OUT)
     };
-    check(topology, run, "keys=1 keys=2 keys=3", "keys=1 keys=1 keys=1");
+    check(
+        topology,
+        run,
+        "keys=1 keys=2 keys=3",
+        "keys=1 keys=1 keys=1",
+    );
 }
 
 #[test]
 fn a_suppression_forwards_the_old_value_that_it_has_emitted() {
     let topology = |app: &Topology| {
-        let held = app.table(IN).suppress("held", 10.millis(), Buffer::unbounded());
-        held.group_by_with_key(|key, _| key.clone()).fold("sums", 0, |sum, value| *sum += value, |sum, value| *sum -= value).to(OUT);
+        let held = app
+            .table(IN)
+            .suppress("held", 10.millis(), Buffer::unbounded());
+        held.group_by_with_key(|key, _| key.clone())
+            .fold(
+                "sums",
+                0,
+                |sum, value| *sum += value,
+                |sum, value| *sum -= value,
+            )
+            .to(OUT);
     };
     let run = |test: &mut TestDriver| {
-        [(1, 0), (2, 10), (3, 11), (4, 21)].into_iter().for_each(|(value, timestamp)| test.send_at(IN, "k", value, timestamp));
+        [(1, 0), (2, 10), (3, 11), (4, 21)]
+            .into_iter()
+            .for_each(|(value, timestamp)| test.send_at(IN, "k", value, timestamp));
         rows(test, OUT)
     };
     check(topology, run, "k=2 k=4", "k=2 k=3");
@@ -69,23 +108,52 @@ fn a_suppression_forwards_the_old_value_that_it_has_emitted() {
 
 #[test]
 fn a_session_lives_for_its_whole_gap() {
-    let topology = |app: &Topology| app.stream(IN).group_by_key().sessions(Sessions::with_gap(10.millis())).count("visits").to(WINDOWS);
-    check(topology, windows_after("k@0 j@10 k@10"), "k[0,0]=1 j[10,10]=1 k[0,0]=- k[0,10]=2", "k[0,0]=1 j[10,10]=1 k[10,10]=1");
+    let topology = |app: &Topology| {
+        app.stream(IN)
+            .group_by_key()
+            .sessions(Sessions::with_gap(10.millis()))
+            .count("visits")
+            .to(WINDOWS)
+    };
+    check(
+        topology,
+        windows_after("k@0 j@10 k@10"),
+        "k[0,0]=1 j[10,10]=1 k[0,0]=- k[0,10]=2",
+        "k[0,0]=1 j[10,10]=1 k[10,10]=1",
+    );
 }
 
 #[test]
 fn a_sliding_window_is_suppressed_until_its_last_millisecond() {
     let topology = |app: &Topology| {
-        let counts = app.stream(IN).group_by_key().window(Sliding::of(10.millis())).count("counts");
-        counts.suppress_until_closed("held", Buffer::unbounded()).to(WINDOWS);
+        let counts = app
+            .stream(IN)
+            .group_by_key()
+            .window(Sliding::of(10.millis()))
+            .count("counts");
+        counts
+            .suppress_until_closed("held", Buffer::unbounded())
+            .to(WINDOWS);
     };
-    check(topology, windows_after("k@20 k@20 j@21"), "k[10,20]=2", "k[10,20]=1 k[10,20]=2 j[11,21]=1");
+    check(
+        topology,
+        windows_after("k@20 k@20 j@21"),
+        "k[10,20]=2",
+        "k[10,20]=1 k[10,20]=2 j[11,21]=1",
+    );
 }
 
 #[test]
 fn unmatched_join_record_is_emitted_when_its_window_closes() {
     let topology = |app: &Topology| {
-        app.stream(IN).left_join_within("join", &app.stream(OTHER), Within::of(10.millis()), |a, b| format_pair(Some(a), b)).to(TEXTS);
+        app.stream(IN)
+            .left_join_within(
+                "join",
+                &app.stream(OTHER),
+                Within::of(10.millis()),
+                |a, b| format_pair(Some(a), b),
+            )
+            .to(TEXTS);
     };
     let run = |test: &mut TestDriver| {
         send_all(test, "a@0 b@5 c@9 d@11 e@16");
@@ -96,8 +164,16 @@ fn unmatched_join_record_is_emitted_when_its_window_closes() {
 
 #[test]
 fn a_foreign_key_that_moves_to_a_missing_row_deletes_the_result() {
-    let topology =
-        |app: &Topology| app.table(IN).join_by("join", &app.table(OTHER), |value| Some((value / 10).to_string()), |a, b| a + b).to(OUT);
+    let topology = |app: &Topology| {
+        app.table(IN)
+            .join_by(
+                "join",
+                &app.table(OTHER),
+                |value| Some((value / 10).to_string()),
+                |a, b| a + b,
+            )
+            .to(OUT)
+    };
     let run = |test: TestDriver| {
         let mut test = test.commit_every(100);
         test.send(OTHER, "1", 100);
@@ -108,5 +184,11 @@ fn a_foreign_key_that_moves_to_a_missing_row_deletes_the_result() {
         test.send(IN, "k", 21);
         rows(&mut test, OUT)
     };
-    assert_eq!((run(TestDriver::new(topology)), run(java_compatible_driver(topology))), ("k=110 k=-".into(), "k=110".into()));
+    assert_eq!(
+        (
+            run(TestDriver::new(topology)),
+            run(java_compatible_driver(topology))
+        ),
+        ("k=110 k=-".into(), "k=110".into())
+    );
 }

@@ -25,7 +25,10 @@ fn java_compatible_driver(topology: impl FnOnce(&Topology)) -> TestDriver {
 
 /// Sends records that are written as `key@timestamp`, each with the value 1.
 fn send_all(test: &mut TestDriver, records: &str) {
-    for (key, timestamp) in records.split(' ').filter_map(|record| record.split_once('@')) {
+    for (key, timestamp) in records
+        .split(' ')
+        .filter_map(|record| record.split_once('@'))
+    {
         test.send_at(IN, key, 1, timestamp.parse().unwrap());
     }
 }
@@ -33,15 +36,37 @@ fn send_all(test: &mut TestDriver, records: &str) {
 /// The new records of `WINDOWS`, as `key[start,end]=value`.
 fn windows(test: &mut TestDriver) -> String {
     let show = |(window, value, _): (Windowed<String>, Option<i64>, i64)| {
-        format!("{}[{},{}]={}", window.key, window.start, window.end, value.map_or("-".into(), |value| value.to_string()))
+        format!(
+            "{}[{},{}]={}",
+            window.key,
+            window.start,
+            window.end,
+            value.map_or("-".into(), |value| value.to_string())
+        )
     };
-    test.read(WINDOWS).into_iter().map(show).collect::<Vec<_>>().join(" ")
+    test.read(WINDOWS)
+        .into_iter()
+        .map(show)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// The new records of a topic, as `key=value`.
-fn rows<V: ottla_streams::Data + ToString>(test: &mut TestDriver, topic: Topic<String, V>) -> String {
-    let show = |(key, value, _): (String, Option<V>, i64)| format!("{key}={}", value.map_or("-".into(), |value| value.to_string()));
-    test.read(topic).into_iter().map(show).collect::<Vec<_>>().join(" ")
+fn rows<V: ottla_streams::Data + ToString>(
+    test: &mut TestDriver,
+    topic: Topic<String, V>,
+) -> String {
+    let show = |(key, value, _): (String, Option<V>, i64)| {
+        format!(
+            "{key}={}",
+            value.map_or("-".into(), |value| value.to_string())
+        )
+    };
+    test.read(topic)
+        .into_iter()
+        .map(show)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[track_caller]
@@ -51,7 +76,9 @@ fn assert_error_contains(outcome: Result<(), StreamsError>, words: &str) {
 }
 
 fn format_pair(left: Option<&i64>, right: Option<&i64>) -> String {
-    [left, right].map(|side| side.map_or("null".into(), i64::to_string)).join("+")
+    [left, right]
+        .map(|side| side.map_or("null".into(), i64::to_string))
+        .join("+")
 }
 
 /// Windows of 10 ms with 5 ms of grace.
@@ -60,5 +87,10 @@ fn ten_ms_windows() -> ottla_streams::TimeWindows {
 }
 
 fn final_counts(app: &Topology) {
-    app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts").when_closed().to(WINDOWS);
+    app.stream(IN)
+        .group_by_key()
+        .window(ten_ms_windows())
+        .count("counts")
+        .when_closed()
+        .to(WINDOWS);
 }

@@ -23,24 +23,40 @@ use ottla_wire::protocol::api_key::{self, ApiKey};
 use ottla_wire::protocol::codec::VersionRange;
 use serde::Serialize;
 
-pub const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-broker-api-versions",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 /// Health checks run this tool, and rely on it timing out as quickly as Kafka's tool.
 const TIMEOUT_MS: &str = "5000";
 
 fn command() -> Command {
-    let command = args::command("kafka-broker-api-versions", "Show the API versions that each broker supports")
-        .args(connection_args())
-        .after_help("Example:\n  kafka-broker-api-versions --bootstrap-server localhost:9092");
+    let command = args::command(
+        "kafka-broker-api-versions",
+        "Show the API versions that each broker supports",
+    )
+    .args(connection_args())
+    .after_help("Example:\n  kafka-broker-api-versions --bootstrap-server localhost:9092");
     args::with_general_args(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     connect::require_servers(session, options)?;
     let result = connect::admin_config(session, options, None).and_then(|config| {
-        let has_limits = ["request.timeout.ms", "socket.connection.setup.timeout.ms"].iter().any(|key| config.is_set(key));
-        let config = if has_limits { config } else { config.or_default("default.api.timeout.ms", TIMEOUT_MS)? };
-        connect::with_client(session, &config, async |session, admin| show(session, admin).await)
+        let has_limits = ["request.timeout.ms", "socket.connection.setup.timeout.ms"]
+            .iter()
+            .any(|key| config.is_set(key));
+        let config = if has_limits {
+            config
+        } else {
+            config.or_default("default.api.timeout.ms", TIMEOUT_MS)?
+        };
+        connect::with_client(session, &config, async |session, admin| {
+            show(session, admin).await
+        })
     });
     result.map_err(|error| connect::as_java_exception(session, error, "listNodes"))
 }
@@ -80,9 +96,9 @@ fn lookup_api(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
 impl ApiSupport {
     fn new(key: i16, theirs: Option<VersionRange>, compat: bool) -> ApiSupport {
         let known = lookup_api(key, compat);
-        let usable = known
-            .zip(theirs)
-            .and_then(|((_, ours), theirs)| (ours.max >= theirs.min && theirs.max >= ours.min).then_some(ours.max.min(theirs.max)));
+        let usable = known.zip(theirs).and_then(|((_, ours), theirs)| {
+            (ours.max >= theirs.min && theirs.max >= ours.min).then_some(ours.max.min(theirs.max))
+        });
         ApiSupport {
             key,
             name: known.map_or("UNKNOWN", |(name, _)| name),
@@ -104,7 +120,11 @@ impl ApiSupport {
     /// Returns Kafka's message for why no version is usable, or `None` for an unknown API.
     fn unusable_reason(&self) -> Option<&'static str> {
         let ours = self.known_version?;
-        Some(if self.min_version.is_some_and(|min| ours < min) { "node too new" } else { "node too old" })
+        Some(if self.min_version.is_some_and(|min| ours < min) {
+            "node too new"
+        } else {
+            "node too old"
+        })
     }
 }
 
@@ -126,22 +146,42 @@ fn list_apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<ApiSuppor
         .filter(|api| api.on_broker_listener() && lookup_api(api.code(), compat).is_some())
         .map(|api| (api.code(), None));
     let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
-    all.extend(served.into_iter().map(|(key, versions)| (key, Some(versions))));
-    all.into_iter().map(|(key, versions)| ApiSupport::new(key, versions, compat)).collect()
+    all.extend(
+        served
+            .into_iter()
+            .map(|(key, versions)| (key, Some(versions))),
+    );
+    all.into_iter()
+        .map(|(key, versions)| ApiSupport::new(key, versions, compat))
+        .collect()
 }
 
 pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
     let mut answers = Vec::new();
-    for (id, answer) in session.with_progress("Asking the brokers", admin.describe_api_versions()).await {
-        let Some(broker) = admin.cluster().metadata().brokers.get(&id).cloned() else { continue };
+    for (id, answer) in session
+        .with_progress("Asking the brokers", admin.describe_api_versions())
+        .await
+    {
+        let Some(broker) = admin.cluster().metadata().brokers.get(&id).cloned() else {
+            continue;
+        };
         match answer {
             Ok(served) => answers.push((broker, list_apis(served, session.compat()))),
             Err(error) if session.compat() => {
-                writeln!(session.out, "{} -> ERROR: {}", format_node(&broker), java_exception::exception(&error))?;
+                writeln!(
+                    session.out,
+                    "{} -> ERROR: {}",
+                    format_node(&broker),
+                    java_exception::exception(&error)
+                )?;
             }
             Err(error) => {
-                exit = session.report(&Failure::new(format!("cannot query broker {id}: {error}")).caused_by(&error).into());
+                exit = session.report(
+                    &Failure::new(format!("cannot query broker {id}: {error}"))
+                        .caused_by(&error)
+                        .into(),
+                );
             }
         }
     }
@@ -156,12 +196,25 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         Format::Plain => {
             for (broker, apis) in &answers {
                 let lines: Vec<String> = apis.iter().map(ToString::to_string).collect();
-                writeln!(session.out, "{} -> (\n\t{}\n)", format_node(broker), lines.join(",\n\t"))?;
+                writeln!(
+                    session.out,
+                    "{} -> (\n\t{}\n)",
+                    format_node(broker),
+                    lines.join(",\n\t")
+                )?;
             }
         }
         Format::Json => {
-            let brokers: Vec<_> =
-                answers.iter().map(|(it, apis)| BrokerJson { id: it.id, node_id: it.id, host: &it.host, port: it.port, apis }).collect();
+            let brokers: Vec<_> = answers
+                .iter()
+                .map(|(it, apis)| BrokerJson {
+                    id: it.id,
+                    node_id: it.id,
+                    host: &it.host,
+                    port: it.port,
+                    apis,
+                })
+                .collect();
             print_json(session, &brokers)?;
         }
         Format::Table => print_tables(session, answers)?,
@@ -181,11 +234,17 @@ struct BrokerJson<'a> {
 
 fn format_node(broker: &Broker) -> String {
     let rack = broker.rack.as_deref().unwrap_or("null");
-    format!("{}:{} (id: {} rack: {rack} isFenced: false)", broker.host, broker.port, broker.id)
+    format!(
+        "{}:{} (id: {} rack: {rack} isFenced: false)",
+        broker.host, broker.port, broker.id
+    )
 }
 
 /// Prints one table per set of brokers with identical APIs, so that differences stand out.
-fn print_tables(session: &mut Session, answers: Vec<(Broker, Vec<ApiSupport>)>) -> anyhow::Result<()> {
+fn print_tables(
+    session: &mut Session,
+    answers: Vec<(Broker, Vec<ApiSupport>)>,
+) -> anyhow::Result<()> {
     let mut alike: Vec<(Vec<Broker>, Vec<ApiSupport>)> = Vec::new();
     for (broker, apis) in answers {
         match alike.iter_mut().find(|(_, known)| *known == apis) {
@@ -194,15 +253,33 @@ fn print_tables(session: &mut Session, answers: Vec<(Broker, Vec<ApiSupport>)>) 
         }
     }
     for (at, (brokers, apis)) in alike.iter().enumerate() {
-        let names: Vec<String> = brokers.iter().map(|broker| format!("{} ({}:{})", broker.id, broker.host, broker.port)).collect();
-        let heading = format!("Broker{} {}", if names.len() == 1 { "" } else { "s" }, names.join(", "));
+        let names: Vec<String> = brokers
+            .iter()
+            .map(|broker| format!("{} ({}:{})", broker.id, broker.host, broker.port))
+            .collect();
+        let heading = format!(
+            "Broker{} {}",
+            if names.len() == 1 { "" } else { "s" },
+            names.join(", ")
+        );
         let before = if at > 0 { "\n" } else { "" };
-        writeln!(session.out, "{before}{}", paint(&heading, Tone::Strong, session.color()))?;
-        let mut table = Table::new([text("REQUEST"), number("KEY"), text("VERSIONS"), text("USABLE")]);
+        writeln!(
+            session.out,
+            "{before}{}",
+            paint(&heading, Tone::Strong, session.color())
+        )?;
+        let mut table = Table::new([
+            text("REQUEST"),
+            number("KEY"),
+            text("VERSIONS"),
+            text("USABLE"),
+        ]);
         for api in apis {
             let usable = match (api.usable_version, api.min_version) {
                 (Some(usable), _) => TableCell::from(usable),
-                (None, Some(_)) => TableCell::with_tone(api.unusable_reason().unwrap_or("-"), Tone::Warning),
+                (None, Some(_)) => {
+                    TableCell::with_tone(api.unusable_reason().unwrap_or("-"), Tone::Warning)
+                }
                 (None, None) => TableCell::from("-"),
             };
             let versions = match api.min_version {
@@ -222,12 +299,29 @@ mod tests {
 
     #[test]
     fn line_shows_broker_and_usable_versions() {
-        let line = |key, min, max| ApiSupport::new(key, Some(VersionRange::new(min, max)), false).to_string();
-        assert_eq!(line(ApiKey::Metadata.code(), 0, 5), "Metadata(3): 0 to 5 [usable: 5]");
-        assert_eq!(line(ApiKey::DeleteShareGroupState.code(), 0, 0), "DeleteShareGroupState(86): 0 [usable: 0]");
-        assert_eq!(line(ApiKey::Metadata.code(), 90, 91), "Metadata(3): 90 to 91 [unusable: node too new]");
-        assert_eq!(line(ApiKey::CreateAcls.code(), 0, 0), "CreateAcls(30): 0 [unusable: node too old]");
+        let line = |key, min, max| {
+            ApiSupport::new(key, Some(VersionRange::new(min, max)), false).to_string()
+        };
+        assert_eq!(
+            line(ApiKey::Metadata.code(), 0, 5),
+            "Metadata(3): 0 to 5 [usable: 5]"
+        );
+        assert_eq!(
+            line(ApiKey::DeleteShareGroupState.code(), 0, 0),
+            "DeleteShareGroupState(86): 0 [usable: 0]"
+        );
+        assert_eq!(
+            line(ApiKey::Metadata.code(), 90, 91),
+            "Metadata(3): 90 to 91 [unusable: node too new]"
+        );
+        assert_eq!(
+            line(ApiKey::CreateAcls.code(), 0, 0),
+            "CreateAcls(30): 0 [unusable: node too old]"
+        );
         assert_eq!(line(9999, 0, 3), "UNKNOWN(9999): 0 to 3");
-        assert_eq!(ApiSupport::new(ApiKey::Metadata.code(), None, false).to_string(), "Metadata(3): UNSUPPORTED");
+        assert_eq!(
+            ApiSupport::new(ApiKey::Metadata.code(), None, false).to_string(),
+            "Metadata(3): UNSUPPORTED"
+        );
     }
 }

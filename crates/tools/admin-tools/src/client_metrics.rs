@@ -17,18 +17,32 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, time};
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, Results};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType,
+    Results,
+};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::suggest;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-pub const TOOL: Tool = Tool { name: "kafka-client-metrics", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-client-metrics",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 /// The properties of a client that `--match` can select by.
-pub const SELECTORS: [&str; 6] =
-    ["client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
+pub const SELECTORS: [&str; 6] = [
+    "client_id",
+    "client_instance_id",
+    "client_software_name",
+    "client_software_version",
+    "client_source_address",
+    "client_source_port",
+];
 
 fn command() -> Command {
     let command = args::command("kafka-client-metrics", "Manage client metrics subscriptions")
@@ -45,10 +59,12 @@ fn command() -> Command {
             value("name", "NAME", "Subscription name"),
             flag("generate-name", "With --alter: generate a unique name"),
             value("interval", "MS", "Push interval, such as 30s").long_help(
-                "Push interval, in milliseconds or with a unit such as 30s [default: 5 minutes]. An empty value restores the default",
+                "Push interval, in milliseconds or with a unit such as 30s [default: 5 minutes]. \
+                 An empty value restores the default",
             ),
             value("metrics", "PREFIX,...", "Metric name prefixes")
-                .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for all metrics"),
+                .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for \
+                            all metrics"),
             value("match", "SELECTOR=REGEX,...", "Apply only to matching clients").long_help(format!(
                 "Apply only to clients that match all selectors. Valid selectors: {}",
                 args::join_names(SELECTORS, "and")
@@ -74,18 +90,35 @@ enum Action {
 
 /// Returns an argument error, which Kafka's tool reports without its usage text.
 fn arg_error(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
-    if session.compat() { Failure::new(kafkas).into() } else { Usage::new(ours).into() }
+    if session.compat() {
+        Failure::new(kafkas).into()
+    } else {
+        Usage::new(ours).into()
+    }
 }
 
 fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> {
-    let actions = [("alter", Action::Alter), ("delete", Action::Delete), ("describe", Action::Describe), ("list", Action::List)];
+    let actions = [
+        ("alter", Action::Alter),
+        ("delete", Action::Delete),
+        ("describe", Action::Describe),
+        ("list", Action::List),
+    ];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (given.next(), given.next()) else {
-        return Err(Usage::new("Command must include exactly one action: --alter, --delete, --describe or --list.").into());
+        return Err(Usage::new(
+            "Command must include exactly one action: --alter, --delete, --describe or --list.",
+        )
+        .into());
     };
     if !connect::has_servers(session, options) {
-        let ours = "--bootstrap-server is missing (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)";
-        return Err(arg_error(session, "--bootstrap-server must be specified.", ours));
+        let ours = "--bootstrap-server is missing (or KAFKA_BOOTSTRAP_SERVERS, or \
+                    bootstrap.servers in the --command-config file)";
+        return Err(arg_error(
+            session,
+            "--bootstrap-server must be specified.",
+            ours,
+        ));
     }
     let of_alter = ["generate-name", "interval", "match", "metrics"];
     options.conflict("delete", &of_alter)?;
@@ -98,9 +131,11 @@ fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> 
             let text = "One of --name or --generate-name must be specified with --alter.";
             Err(arg_error(session, text, text))
         }
-        Action::Delete if !options.has("name") => {
-            Err(arg_error(session, "A client metrics resource name must be specified with --delete.", "--delete needs --name NAME"))
-        }
+        Action::Delete if !options.has("name") => Err(arg_error(
+            session,
+            "A client metrics resource name must be specified with --delete.",
+            "--delete needs --name NAME",
+        )),
         _ => Ok(action),
     }
 }
@@ -111,11 +146,16 @@ fn split_list_flag<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>>
         let items: Vec<&str> = text.split(',').filter(|item| !item.is_empty()).collect();
         if items.is_empty() { vec![text] } else { items }
     };
-    options.has(name).then(|| options.values(name).into_iter().flat_map(items).collect())
+    options
+        .has(name)
+        .then(|| options.values(name).into_iter().flat_map(items).collect())
 }
 
 /// Returns the configs to set. An empty value removes a config.
-fn parse_changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'static str, String>> {
+fn parse_changes(
+    session: &Session,
+    options: &Options,
+) -> anyhow::Result<BTreeMap<&'static str, String>> {
     let mut changes = BTreeMap::new();
     if let Some(interval) = options.value("interval")? {
         let is_number = interval.is_empty() || interval.parse::<i32>().is_ok();
@@ -127,18 +167,24 @@ fn parse_changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMa
                 return Err(arg_error(
                     session,
                     kafkas,
-                    &format!("--interval takes milliseconds or a duration such as 30s, not '{interval}'"),
+                    &format!(
+                        "--interval takes milliseconds or a duration such as 30s, not '{interval}'"
+                    ),
                 ));
             }
         };
         changes.insert("interval.ms", interval);
     }
     if let Some(selectors) = split_list_flag(options, "match") {
-        let mut names = selectors.iter().filter_map(|selector| Some(selector.split_once('=')?.0.trim()));
+        let mut names = selectors
+            .iter()
+            .filter_map(|selector| Some(selector.split_once('=')?.0.trim()));
         if let Some(unknown) = names.find(|name| !session.compat() && !SELECTORS.contains(name))
             && let Some(near) = suggest::closest(unknown, SELECTORS)
         {
-            return Err(Failure::new(format!("unknown client selector {unknown}")).advise(format!("did you mean {near}?")).into());
+            return Err(Failure::new(format!("unknown client selector {unknown}"))
+                .advise(format!("did you mean {near}?"))
+                .into());
         }
         changes.insert("match", selectors.join(","));
     }
@@ -153,7 +199,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let changes = parse_changes(session, options)?;
     let config = match connect::admin_config(session, options, None) {
         // Kafka's tool prints only this message if it cannot read a file.
-        Err(error) if session.compat() && error.downcast_ref().is_some_and(|it| matches!(it, connect::ConnectError::File { .. })) => {
+        Err(error)
+            if session.compat()
+                && error
+                    .downcast_ref()
+                    .is_some_and(|it| matches!(it, connect::ConnectError::File { .. })) =>
+        {
             return Err(connect::to_kafka_error(error));
         }
         config => config,
@@ -170,7 +221,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             // Print a readable error where Kafka's tool prints a stack trace.
             session.report(&error);
-            writeln!(session.out, "Error while executing client metrics command : {}", kafka_message(error))?;
+            writeln!(
+                session.out,
+                "Error while executing client metrics command : {}",
+                kafka_message(error)
+            )?;
             Ok(Exit::FAILURE)
         }
         result => result,
@@ -194,7 +249,12 @@ fn subscription(name: &str) -> ConfigResource {
 
 async fn list_names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
     let listing = admin.list_config_resources(ConfigResourceType::ClientMetrics);
-    let mut names: Vec<String> = session.with_progress("Listing", listing).await?.into_iter().map(|resource| resource.name).collect();
+    let mut names: Vec<String> = session
+        .with_progress("Listing", listing)
+        .await?
+        .into_iter()
+        .map(|resource| resource.name)
+        .collect();
     names.shared_sort();
     Ok(names)
 }
@@ -216,7 +276,10 @@ async fn describe(session: &mut Session, options: &Options, admin: &Admin) -> an
         None => all,
         Some(name) if all.iter().any(|known| known == name) => vec![name.to_owned()],
         Some(name) if session.compat() => {
-            writeln!(session.out, "The client metric resource {name} doesn't exist and doesn't have dynamic config.")?;
+            writeln!(
+                session.out,
+                "The client metric resource {name} doesn't exist and doesn't have dynamic config."
+            )?;
             return Ok(Exit::SUCCESS);
         }
         Some(name) => return Err(not_found_error(name, &all).into()),
@@ -234,29 +297,63 @@ fn not_found_error(name: &str, all: &[String]) -> Failure {
 
 async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow::Result<Exit> {
     let resources: Vec<ConfigResource> = names.iter().map(|name| subscription(name)).collect();
-    let mut described: Results<ConfigResource, Vec<ConfigEntry>> = admin.describe_configs(&resources, None, false, false).await;
+    let mut described: Results<ConfigResource, Vec<ConfigEntry>> =
+        admin.describe_configs(&resources, None, false, false).await;
     let mut documents = Vec::new();
-    let mut table = Table::new([text("NAME").cut(Elide::Middle), number("INTERVAL-MS").or("MS"), text("METRICS"), text("MATCH")]);
+    let mut table = Table::new([
+        text("NAME").cut(Elide::Middle),
+        number("INTERVAL-MS").or("MS"),
+        text("METRICS"),
+        text("MATCH"),
+    ]);
     for resource in &resources {
         if session.format() == Format::Plain {
-            writeln!(session.out, "Client metrics configs for {} are:", resource.name)?;
+            writeln!(
+                session.out,
+                "Client metrics configs for {} are:",
+                resource.name
+            )?;
         }
-        let mut entries = described.remove(resource).unwrap_or_else(|| Ok(Vec::new()))?;
+        let mut entries = described
+            .remove(resource)
+            .unwrap_or_else(|| Ok(Vec::new()))?;
         entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
-        let value = |name: &str| entries.iter().find(|entry| entry.name == name).and_then(|entry| entry.value.as_deref());
+        let value = |name: &str| {
+            entries
+                .iter()
+                .find(|entry| entry.name == name)
+                .and_then(|entry| entry.value.as_deref())
+        };
         match session.format() {
             Format::Plain => {
                 for entry in &entries {
-                    writeln!(session.out, "  {}={}", entry.name, entry.value.as_deref().unwrap_or("null"))?;
+                    writeln!(
+                        session.out,
+                        "  {}={}",
+                        entry.name,
+                        entry.value.as_deref().unwrap_or("null")
+                    )?;
                 }
             }
             Format::Table => {
-                let texts = [value("metrics"), value("match")].map(|value| TableCell::from(value.unwrap_or_default()));
+                let texts = [value("metrics"), value("match")]
+                    .map(|value| TableCell::from(value.unwrap_or_default()));
                 let [metrics, selectors] = texts;
-                table.row([resource.name.as_str().into(), value("interval.ms").unwrap_or_default().into(), metrics, selectors]);
+                table.row([
+                    resource.name.as_str().into(),
+                    value("interval.ms").unwrap_or_default().into(),
+                    metrics,
+                    selectors,
+                ]);
             }
             Format::Json => {
-                let listed = |name| -> Vec<&str> { value(name).unwrap_or_default().split(',').filter(|item| !item.is_empty()).collect() };
+                let listed = |name| -> Vec<&str> {
+                    value(name)
+                        .unwrap_or_default()
+                        .split(',')
+                        .filter(|item| !item.is_empty())
+                        .collect()
+                };
                 let interval_ms = value("interval.ms").and_then(|text| text.parse::<i64>().ok());
                 documents.push(json!({
                     "name": resource.name, "intervalMs": interval_ms, "metrics": listed("metrics"), "match": listed("match"),
@@ -282,7 +379,14 @@ async fn apply_changes(
     document: Value,
 ) -> anyhow::Result<Exit> {
     let changes = BTreeMap::from([(subscription(name), ops)]);
-    for result in session.with_progress("Changing", admin.incremental_alter_configs(&changes, dry_run)).await.into_values() {
+    for result in session
+        .with_progress(
+            "Changing",
+            admin.incremental_alter_configs(&changes, dry_run),
+        )
+        .await
+        .into_values()
+    {
         result?;
     }
     if session.format() == Format::Json {
@@ -295,19 +399,45 @@ async fn apply_changes(
     Ok(Exit::SUCCESS)
 }
 
-async fn alter(session: &mut Session, options: &Options, changes: &BTreeMap<&str, String>, admin: &Admin) -> anyhow::Result<Exit> {
+async fn alter(
+    session: &mut Session,
+    options: &Options,
+    changes: &BTreeMap<&str, String>,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let name = match options.value("name")? {
         Some(name) => name.to_owned(),
         None => Uuid::random(&mut Random::from_entropy()).to_string(),
     };
     let ops = changes.iter().map(|(config, value)| match value.as_str() {
-        "" => AlterConfigOp { name: (*config).to_owned(), type_: AlterConfigOpType::Delete, value: None },
-        _ => AlterConfigOp { name: (*config).to_owned(), type_: AlterConfigOpType::Set, value: Some(value.clone()) },
+        "" => AlterConfigOp {
+            name: (*config).to_owned(),
+            type_: AlterConfigOpType::Delete,
+            value: None,
+        },
+        _ => AlterConfigOp {
+            name: (*config).to_owned(),
+            type_: AlterConfigOpType::Set,
+            value: Some(value.clone()),
+        },
     });
     let dry_run = options.has("dry-run");
-    let texts = [format!("Altered client metrics config for {name}."), format!("The client metrics config for {name} can be altered.")];
-    let document = json!({"name": name, "change": "altered", "dryRun": dry_run, "configs": changes});
-    apply_changes(session, admin, &name, ops.collect(), dry_run, texts, document).await
+    let texts = [
+        format!("Altered client metrics config for {name}."),
+        format!("The client metrics config for {name} can be altered."),
+    ];
+    let document =
+        json!({"name": name, "change": "altered", "dryRun": dry_run, "configs": changes});
+    apply_changes(
+        session,
+        admin,
+        &name,
+        ops.collect(),
+        dry_run,
+        texts,
+        document,
+    )
+    .await
 }
 
 async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
@@ -318,18 +448,38 @@ async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyh
         if !all.iter().any(|known| known == name) {
             // Only a warning, because cleanup scripts do not care whether the subscription existed.
             session.warn(not_found_error(name, &all));
-        } else if !dry_run && !session.confirm(&format!("Delete the subscription '{name}'?"), false)? {
+        } else if !dry_run
+            && !session.confirm(&format!("Delete the subscription '{name}'?"), false)?
+        {
             return Ok(Exit::FAILURE);
         }
     }
     let resource = subscription(name);
-    let described = admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.remove(&resource);
-    let ops = described.unwrap_or_else(|| Ok(Vec::new()))?.into_iter().map(|entry| AlterConfigOp {
-        name: entry.name,
-        type_: AlterConfigOpType::Delete,
-        value: None,
-    });
-    let texts = [format!("Deleted client metrics config for {name}."), format!("The client metrics config for {name} would be deleted.")];
+    let described = admin
+        .describe_configs(std::slice::from_ref(&resource), None, false, false)
+        .await
+        .remove(&resource);
+    let ops = described
+        .unwrap_or_else(|| Ok(Vec::new()))?
+        .into_iter()
+        .map(|entry| AlterConfigOp {
+            name: entry.name,
+            type_: AlterConfigOpType::Delete,
+            value: None,
+        });
+    let texts = [
+        format!("Deleted client metrics config for {name}."),
+        format!("The client metrics config for {name} would be deleted."),
+    ];
     let document = json!({"name": name, "change": "deleted", "dryRun": dry_run});
-    apply_changes(session, admin, name, ops.collect(), dry_run, texts, document).await
+    apply_changes(
+        session,
+        admin,
+        name,
+        ops.collect(),
+        dry_run,
+        texts,
+        document,
+    )
+    .await
 }

@@ -20,7 +20,10 @@ mod unregister_controller;
 use std::io::Write;
 
 use clap::Command;
-use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, deprecated_config_arg, flag, value};
+use ottla_cli::args::{
+    self, Commands, Options, ToolCommand, bootstrap_controller, connection_args,
+    deprecated_config_arg, flag, value,
+};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
@@ -37,14 +40,31 @@ use super::broker_api_versions;
 use crate::moves::{self, guard};
 use plan::{ResizeKind, ResizeRequest};
 
-pub const TOOL: Tool = Tool { name: "kafka-cluster", parser: Parser::Argparse4jOrFail, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-cluster",
+    parser: Parser::Argparse4jOrFail,
+    command,
+    run,
+};
 
-const CONNECTION_FLAGS: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "command-config", args::FORMER_COMMAND_CONFIG];
+const CONNECTION_FLAGS: [&str; 4] = [
+    "bootstrap-server",
+    "bootstrap-controller",
+    "command-config",
+    args::FORMER_COMMAND_CONFIG,
+];
 
 /// Flags of the commands that move replicas. They cannot bootstrap from controllers, which do not
 /// describe topics or log dirs.
-const RESIZE_FLAGS: [&str; 7] =
-    [CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "throttle", "disable-rack-aware"];
+const RESIZE_FLAGS: [&str; 7] = [
+    CONNECTION_FLAGS[0],
+    CONNECTION_FLAGS[2],
+    CONNECTION_FLAGS[3],
+    "id",
+    "dry-run",
+    "throttle",
+    "disable-rack-aware",
+];
 
 const REBALANCE_FLAGS: [&str; 11] = [
     CONNECTION_FLAGS[0],
@@ -63,59 +83,164 @@ const REBALANCE_FLAGS: [&str; 11] = [
 const COMMANDS: Commands = Commands {
     shared: &[],
     commands: &[
-        ToolCommand { name: "cluster-id", options: &CONNECTION_FLAGS },
+        ToolCommand {
+            name: "cluster-id",
+            options: &CONNECTION_FLAGS,
+        },
         ToolCommand {
             name: "unregister",
-            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "force"],
+            options: &[
+                CONNECTION_FLAGS[0],
+                CONNECTION_FLAGS[1],
+                CONNECTION_FLAGS[2],
+                CONNECTION_FLAGS[3],
+                "id",
+                "dry-run",
+                "force",
+            ],
         },
         ToolCommand {
             name: "list-endpoints",
-            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "include-fenced-brokers"],
+            options: &[
+                CONNECTION_FLAGS[0],
+                CONNECTION_FLAGS[1],
+                CONNECTION_FLAGS[2],
+                CONNECTION_FLAGS[3],
+                "include-fenced-brokers",
+            ],
         },
-        ToolCommand { name: "add-broker", options: &RESIZE_FLAGS },
-        ToolCommand { name: "drain", options: &RESIZE_FLAGS },
-        ToolCommand { name: "decommission", options: &RESIZE_FLAGS },
-        ToolCommand { name: "rebalance", options: &REBALANCE_FLAGS },
-        ToolCommand { name: "balancer", options: &CONNECTION_FLAGS },
-        ToolCommand { name: "scrub", options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id"] },
+        ToolCommand {
+            name: "add-broker",
+            options: &RESIZE_FLAGS,
+        },
+        ToolCommand {
+            name: "drain",
+            options: &RESIZE_FLAGS,
+        },
+        ToolCommand {
+            name: "decommission",
+            options: &RESIZE_FLAGS,
+        },
+        ToolCommand {
+            name: "rebalance",
+            options: &REBALANCE_FLAGS,
+        },
+        ToolCommand {
+            name: "balancer",
+            options: &CONNECTION_FLAGS,
+        },
+        ToolCommand {
+            name: "scrub",
+            options: &[
+                CONNECTION_FLAGS[0],
+                CONNECTION_FLAGS[2],
+                CONNECTION_FLAGS[3],
+                "id",
+            ],
+        },
         ToolCommand {
             name: "quarantine",
-            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "topic", "name", "dry-run"],
+            options: &[
+                CONNECTION_FLAGS[0],
+                CONNECTION_FLAGS[2],
+                CONNECTION_FLAGS[3],
+                "id",
+                "topic",
+                "name",
+                "dry-run",
+            ],
         },
         ToolCommand {
             name: "unregister-controller",
-            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run"],
+            options: &[
+                CONNECTION_FLAGS[0],
+                CONNECTION_FLAGS[1],
+                CONNECTION_FLAGS[2],
+                CONNECTION_FLAGS[3],
+                "id",
+                "dry-run",
+            ],
         },
-        ToolCommand { name: "api-versions", options: &CONNECTION_FLAGS },
+        ToolCommand {
+            name: "api-versions",
+            options: &CONNECTION_FLAGS,
+        },
     ],
 };
 
 fn command() -> Command {
     let [server, config] = connection_args();
-    let command = args::command("kafka-cluster", "Inspect a cluster, and add, remove or rebalance brokers")
-        .arg(COMMANDS.arg())
-        .args([
-            value("id", "ID", "Node ID (-i). add-broker, drain, decommission, scrub and quarantine accept a list, such as 4,5").alias("i"),
-            value(
-                "throttle",
-                "BYTES",
-                "Bytes per second per broker, such as 10m. The default is 50m for rebalance, and otherwise unlimited",
-            ),
-            flag("disable-rack-aware", "Ignore racks when placing replicas"),
-            flag("leaders-only", "Balance only leaders, without copying data (rebalance)"),
-            value("exclude-topics", "REGEXES", "Topics to repair but not balance, such as 'logs,pinned-.*' (rebalance)"),
-            flag("continuous", "Keep running and rebalance when needed (rebalance)"),
-            value("heal-after", "DURATION", "Delay before --continuous replaces lost replicas [default: 15m]"),
-            value("even-after", "DURATION", "Delay before --continuous corrects an imbalance [default: 10m]"),
-            value("topic", "TOPIC", "Select only the logs of this topic (quarantine)"),
-            value("name", "NAME", "Select only the log with this directory name or path (quarantine)"),
-            flag("dry-run", "Preview the changes without applying them"),
-            flag("force", "Proceed even if the broker holds the last replica of a partition (unregister)"),
-            flag("include-fenced-brokers", "Include fenced brokers (list-endpoints)"),
-        ])
-        .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), deprecated_config_arg("config")])
-        .after_help(
-            "Commands:\n  \
+    let command = args::command(
+        "kafka-cluster",
+        "Inspect a cluster, and add, remove or rebalance brokers",
+    )
+    .arg(COMMANDS.arg())
+    .args([
+        value(
+            "id",
+            "ID",
+            "Node ID (-i). add-broker, drain, decommission, scrub and quarantine accept a list, \
+             such as 4,5",
+        )
+        .alias("i"),
+        value(
+            "throttle",
+            "BYTES",
+            "Bytes per second per broker, such as 10m. The default is 50m for rebalance, and \
+             otherwise unlimited",
+        ),
+        flag("disable-rack-aware", "Ignore racks when placing replicas"),
+        flag(
+            "leaders-only",
+            "Balance only leaders, without copying data (rebalance)",
+        ),
+        value(
+            "exclude-topics",
+            "REGEXES",
+            "Topics to repair but not balance, such as 'logs,pinned-.*' (rebalance)",
+        ),
+        flag(
+            "continuous",
+            "Keep running and rebalance when needed (rebalance)",
+        ),
+        value(
+            "heal-after",
+            "DURATION",
+            "Delay before --continuous replaces lost replicas [default: 15m]",
+        ),
+        value(
+            "even-after",
+            "DURATION",
+            "Delay before --continuous corrects an imbalance [default: 10m]",
+        ),
+        value(
+            "topic",
+            "TOPIC",
+            "Select only the logs of this topic (quarantine)",
+        ),
+        value(
+            "name",
+            "NAME",
+            "Select only the log with this directory name or path (quarantine)",
+        ),
+        flag("dry-run", "Preview the changes without applying them"),
+        flag(
+            "force",
+            "Proceed even if the broker holds the last replica of a partition (unregister)",
+        ),
+        flag(
+            "include-fenced-brokers",
+            "Include fenced brokers (list-endpoints)",
+        ),
+    ])
+    .args([
+        server.alias("b"),
+        bootstrap_controller().alias("C"),
+        config.alias("c"),
+        deprecated_config_arg("config"),
+    ])
+    .after_help(
+        "Commands:\n  \
              cluster-id             Show the cluster ID\n  \
              list-endpoints         List brokers, or controllers (--bootstrap-controller)\n  \
              api-versions           Show the API versions that the nodes support\n  \
@@ -137,7 +262,7 @@ fn command() -> Command {
              kafka-cluster rebalance --bootstrap-server localhost:9092 --dry-run\n  \
              kafka-cluster balancer status --bootstrap-server localhost:9092\n  \
              kafka-cluster unregister --bootstrap-server localhost:9092 --id 3",
-        );
+    );
     args::with_general_args(command)
 }
 
@@ -145,8 +270,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen_with_verb(options, &["balancer", "quarantine"])?;
     options.check_bootstrap_flags()?;
     // Kafka 4.3 lacks the other commands, and compatibility mode would auto-confirm their prompts.
-    if options.uses_kafka_errors() && !matches!(command, "cluster-id" | "unregister" | "list-endpoints") {
-        return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")).into());
+    if options.uses_kafka_errors()
+        && !matches!(command, "cluster-id" | "unregister" | "list-endpoints")
+    {
+        return Err(Usage(format!(
+            "invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')"
+        ))
+        .into());
     }
     let request = match command {
         "add-broker" => Some(resize_request(options, ResizeKind::Add)?),
@@ -154,42 +284,87 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "decommission" => Some(resize_request(options, ResizeKind::Decommission)?),
         _ => None,
     };
-    let rebalancing = (command == "rebalance").then(|| rebalance::Request::read(options)).transpose()?;
-    let verb = if command == "balancer" { balancer::Action::read(options)? } else { balancer::Action::Status };
-    let brokers = if matches!(command, "scrub" | "quarantine") { broker_ids(options)? } else { Vec::new() };
+    let rebalancing = (command == "rebalance")
+        .then(|| rebalance::Request::read(options))
+        .transpose()?;
+    let verb = if command == "balancer" {
+        balancer::Action::read(options)?
+    } else {
+        balancer::Action::Status
+    };
+    let brokers = if matches!(command, "scrub" | "quarantine") {
+        broker_ids(options)?
+    } else {
+        Vec::new()
+    };
     let is_purge = command == "quarantine" && quarantine::is_purge(options)?;
     let node = match command {
         "unregister" | "unregister-controller" => Some(node_id(options)?),
         _ => None,
     };
-    connect::require_servers_or(session, options, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")?;
-    let call = if command == "unregister" { "unregisterBroker" } else { "listNodes" };
+    connect::require_servers_or(
+        session,
+        options,
+        "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required",
+    )?;
+    let call = if command == "unregister" {
+        "unregisterBroker"
+    } else {
+        "listNodes"
+    };
     let fenced = options.has("include-fenced-brokers");
     if fenced && options.has("bootstrap-controller") {
-        return Err(Failure::new("The option --include-fenced-brokers is only supported with --bootstrap-server option").into());
+        return Err(Failure::new(
+            "The option --include-fenced-brokers is only supported with --bootstrap-server option",
+        )
+        .into());
     }
-    connect::with_admin(session, options, call, async |session, admin| match (command, node, &rebalancing, &request) {
-        ("cluster-id", ..) => cluster_id(session, admin).await,
-        ("unregister", Some(broker), ..) => unregister(session, admin, broker, options.has("dry-run"), options.has("force")).await,
-        ("unregister-controller", Some(id), ..) => unregister_controller::run(session, admin, id, options.has("dry-run")).await,
-        ("api-versions", ..) => broker_api_versions::show(session, admin).await,
-        (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
-        (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
-        ("balancer", ..) => Box::pin(balancer::run(session, admin, verb)).await,
-        ("scrub", ..) => Box::pin(scrub::run(session, admin, &brokers)).await,
-        ("quarantine", ..) => Box::pin(quarantine::run(session, admin, options, &brokers, is_purge)).await,
-        _ => list_endpoints(session, admin, fenced).await,
+    connect::with_admin(session, options, call, async |session, admin| {
+        match (command, node, &rebalancing, &request) {
+            ("cluster-id", ..) => cluster_id(session, admin).await,
+            ("unregister", Some(broker), ..) => {
+                unregister(
+                    session,
+                    admin,
+                    broker,
+                    options.has("dry-run"),
+                    options.has("force"),
+                )
+                .await
+            }
+            ("unregister-controller", Some(id), ..) => {
+                unregister_controller::run(session, admin, id, options.has("dry-run")).await
+            }
+            ("api-versions", ..) => broker_api_versions::show(session, admin).await,
+            (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
+            (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
+            ("balancer", ..) => Box::pin(balancer::run(session, admin, verb)).await,
+            ("scrub", ..) => Box::pin(scrub::run(session, admin, &brokers)).await,
+            ("quarantine", ..) => {
+                Box::pin(quarantine::run(session, admin, options, &brokers, is_purge)).await
+            }
+            _ => list_endpoints(session, admin, fenced).await,
+        }
     })
 }
 
 fn node_id(options: &Options) -> Result<i32, Usage> {
-    options.integer("id", "/-i")?.ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
+    options
+        .integer("id", "/-i")?
+        .ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
 }
 
 fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
     let mut ids: Vec<i32> = Vec::new();
-    for text in options.values("id").into_iter().flat_map(|text| text.split(',')) {
-        let id = text.trim().parse().map_err(|_| options.not_a_number("id", text))?;
+    for text in options
+        .values("id")
+        .into_iter()
+        .flat_map(|text| text.split(','))
+    {
+        let id = text
+            .trim()
+            .parse()
+            .map_err(|_| options.not_a_number("id", text))?;
         if !ids.contains(&id) {
             ids.push(id);
         }
@@ -203,10 +378,20 @@ fn resize_request(options: &Options, goal: ResizeKind) -> Result<ResizeRequest, 
         return Err(Usage::new("--id is missing"));
     }
     let throttle = match moves::parse_rate(options, "throttle")? {
-        Some(..=0) => return Err(Usage::new("--throttle must be above 0; omit it for no limit")),
+        Some(..=0) => {
+            return Err(Usage::new(
+                "--throttle must be above 0; omit it for no limit",
+            ));
+        }
         rate => rate.map(i64::unsigned_abs),
     };
-    Ok(ResizeRequest { goal, ids, throttle, ignores_racks: options.has("disable-rack-aware"), is_dry_run: options.has("dry-run") })
+    Ok(ResizeRequest {
+        goal,
+        ids,
+        throttle,
+        ignores_racks: options.has("disable-rack-aware"),
+        is_dry_run: options.has("dry-run"),
+    })
 }
 
 async fn cluster_id(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
@@ -214,14 +399,21 @@ async fn cluster_id(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit
     match (session.format(), cluster.cluster_id) {
         (Format::Json, id) => print_json(session, &json!({"clusterId": id}))?,
         (_, Some(id)) => writeln!(session.out, "Cluster ID: {id}")?,
-        (_, None) => writeln!(session.out, "No cluster ID found. The Kafka version is probably too old.")?,
+        (_, None) => writeln!(
+            session.out,
+            "No cluster ID found. The Kafka version is probably too old."
+        )?,
     }
     Ok(Exit::SUCCESS)
 }
 
 /// If a broker is too old for the request, prints the message of Kafka's tool on standard output
 /// and returns success, as that tool does.
-fn report_unsupported(session: &mut Session, error: &ClientError, kafkas: &str) -> anyhow::Result<Option<Exit>> {
+fn report_unsupported(
+    session: &mut Session,
+    error: &ClientError,
+    kafkas: &str,
+) -> anyhow::Result<Option<Exit>> {
     if !session.compat() || !error.is_unsupported_version() {
         return Ok(None);
     }
@@ -229,31 +421,53 @@ fn report_unsupported(session: &mut Session, error: &ClientError, kafkas: &str) 
     Ok(Some(Exit::SUCCESS))
 }
 
-async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool, is_forced: bool) -> anyhow::Result<Exit> {
+async fn unregister(
+    session: &mut Session,
+    admin: &Admin,
+    id: i32,
+    dry_run: bool,
+    is_forced: bool,
+) -> anyhow::Result<Exit> {
     if !session.compat() {
         // Controllers do not return the registered brokers.
-        let registered = if admin.cluster().is_of_controllers() { None } else { Some(admin.describe_cluster(true).await?.brokers) };
-        let broker = registered.as_ref().and_then(|brokers| brokers.iter().find(|broker| broker.id == id));
+        let registered = if admin.cluster().is_of_controllers() {
+            None
+        } else {
+            Some(admin.describe_cluster(true).await?.brokers)
+        };
+        let broker = registered
+            .as_ref()
+            .and_then(|brokers| brokers.iter().find(|broker| broker.id == id));
         let state = broker.map_or_else(String::new, |it| {
-            let state = if it.is_fenced { "not running" } else { "running" };
+            let state = if it.is_fenced {
+                "not running"
+            } else {
+                "running"
+            };
             format!(" ({}:{}, {state})", it.host, it.port)
         });
         if registered.is_none() {
             session.warn(format_args!(
-                "cannot check through a controller whether broker {id} holds replicas; use --bootstrap-server to check"
+                "cannot check through a controller whether broker {id} holds replicas; use \
+                 --bootstrap-server to check"
             ));
         } else {
             let placements = guard::placements(admin).await?;
             if let Err(failure) = guard::check_empty(&placements, id) {
                 if !is_forced && placements.iter().any(|it| it.is_last_in_sync(id)) {
-                    let advice = format!("use 'decommission --id {id}' to move them first, or --force to unregister it anyway");
+                    let advice = format!(
+                        "use 'decommission --id {id}' to move them first, or --force to unregister \
+                         it anyway"
+                    );
                     return Err(failure.advise(advice).into());
                 }
                 session.warn(failure);
             }
             if guard::may_have_hidden_topics(admin).await {
-                session
-                    .warn(format_args!("no permission to describe all topics, so broker {id} may hold the last replica of a hidden topic"));
+                session.warn(format_args!(
+                    "no permission to describe all topics, so broker {id} may hold the last \
+                     replica of a hidden topic"
+                ));
             }
         }
         if dry_run {
@@ -263,7 +477,11 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
             return Ok(Exit::FAILURE);
         }
     } else if dry_run || is_forced {
-        return Err(Usage(format!("unrecognized arguments: '--{}'", if dry_run { "dry-run" } else { "force" })).into());
+        return Err(Usage(format!(
+            "unrecognized arguments: '--{}'",
+            if dry_run { "dry-run" } else { "force" }
+        ))
+        .into());
     }
     match admin.unregister_broker(id).await {
         Ok(()) => {}
@@ -271,16 +489,24 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
             let kafkas = "The target cluster does not support the broker unregistration API.";
             return match report_unsupported(session, &error, kafkas)? {
                 Some(exit) => Ok(exit),
-                None if error.is(ErrorCode::BrokerIdNotRegistered) && !session.compat() => Err(Failure::new(error.to_string())
-                    .caused_by(&error)
-                    .advise("run 'list-endpoints --include-fenced-brokers' to see the registered brokers")
-                    .into()),
+                None if error.is(ErrorCode::BrokerIdNotRegistered) && !session.compat() => {
+                    Err(Failure::new(error.to_string())
+                        .caused_by(&error)
+                        .advise(
+                            "run 'list-endpoints --include-fenced-brokers' to see the registered \
+                             brokers",
+                        )
+                        .into())
+                }
                 None => Err(error.into()),
             };
         }
     }
     match session.format() {
-        Format::Json => print_json(session, &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": false}))?,
+        Format::Json => print_json(
+            session,
+            &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": false}),
+        )?,
         _ => writeln!(session.out, "Broker {id} is no longer registered.")?,
     }
     Ok(Exit::SUCCESS)
@@ -297,7 +523,10 @@ fn preview_unregister(
         return Err(Failure::new(format!("broker {id} is not registered")).into());
     }
     match session.format() {
-        Format::Json => print_json(session, &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": true}))?,
+        Format::Json => print_json(
+            session,
+            &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": true}),
+        )?,
         _ => writeln!(session.out, "Broker {id}{state} would be unregistered.")?,
     }
     Ok(Exit::SUCCESS)
@@ -320,19 +549,37 @@ struct Endpoint<'a> {
 /// The first version of DescribeCluster that returns fenced brokers.
 const FENCED_BROKERS_VERSION: i16 = 2;
 
-async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> anyhow::Result<Exit> {
-    let version = admin.cluster().any_connection().await?.served().range(ApiKey::DescribeCluster).map_or(0, |range| range.max);
+async fn list_endpoints(
+    session: &mut Session,
+    admin: &Admin,
+    fenced: bool,
+) -> anyhow::Result<Exit> {
+    let version = admin
+        .cluster()
+        .any_connection()
+        .await?
+        .served()
+        .range(ApiKey::DescribeCluster)
+        .map_or(0, |range| range.max);
     if fenced && version < FENCED_BROKERS_VERSION {
         if session.compat() {
-            writeln!(session.out, "Attempted to write a non-default includeFencedBrokers at version {version}")?;
+            writeln!(
+                session.out,
+                "Attempted to write a non-default includeFencedBrokers at version {version}"
+            )?;
             return Ok(Exit::SUCCESS);
         }
         let text = "brokers older than Kafka 4.0 do not report fenced brokers";
-        return Err(Failure::new(text).advise("remove --include-fenced-brokers").into());
+        return Err(Failure::new(text)
+            .advise("remove --include-fenced-brokers")
+            .into());
     }
     let cluster = match admin.describe_cluster(fenced).await {
         Ok(cluster) => cluster,
-        Err(error) => return report_unsupported(session, &error, &error.to_string())?.map_or_else(|| Err(error.into()), Ok),
+        Err(error) => {
+            return report_unsupported(session, &error, &error.to_string())?
+                .map_or_else(|| Err(error.into()), Ok);
+        }
     };
     let of_controllers = admin.cluster().is_of_controllers();
     let endpoints = cluster.brokers.iter().map(|it| Endpoint {
@@ -342,7 +589,11 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
         port: it.port,
         rack: it.rack.as_deref(),
         state: (!of_controllers).then_some(if it.is_fenced { "fenced" } else { "unfenced" }),
-        endpoint_type: if of_controllers { "controller" } else { "broker" },
+        endpoint_type: if of_controllers {
+            "controller"
+        } else {
+            "broker"
+        },
     });
     let endpoints: Vec<Endpoint<'_>> = endpoints.collect();
     match session.format() {
@@ -356,33 +607,81 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
 /// Formats the columns as Kafka's tool does: the columns of hosts and racks are as wide as the
 /// longest value, even if the heading is wider.
 fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
-    let longest = |texts: &mut dyn Iterator<Item = &str>, none: usize| texts.map(|text| text.encode_utf16().count()).max().unwrap_or(none);
+    let longest = |texts: &mut dyn Iterator<Item = &str>, none: usize| {
+        texts
+            .map(|text| text.encode_utf16().count())
+            .max()
+            .unwrap_or(none)
+    };
     let host_width = longest(&mut endpoints.iter().map(|it| it.host), 100);
-    let rack_width = longest(&mut endpoints.iter().filter_map(|it| it.rack).filter(|rack| !rack.is_empty()), 10);
+    let rack_width = longest(
+        &mut endpoints
+            .iter()
+            .filter_map(|it| it.rack)
+            .filter(|rack| !rack.is_empty()),
+        10,
+    );
     let mut text = String::new();
     let mut line = |[id, host, port, rack]: [&str; 4], state: Option<&str>, endpoint_type: &str| {
         let state = state.map_or_else(String::new, |state| format!("{state:<10} "));
-        text.push_str(&format!("{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state}{endpoint_type:<15}\n"));
+        text.push_str(&format!(
+            "{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} \
+             {state}{endpoint_type:<15}\n"
+        ));
     };
     let has_state = endpoints.iter().all(|it| it.state.is_some());
-    line(["ID", "HOST", "PORT", "RACK"], has_state.then_some("STATE"), "ENDPOINT_TYPE");
+    line(
+        ["ID", "HOST", "PORT", "RACK"],
+        has_state.then_some("STATE"),
+        "ENDPOINT_TYPE",
+    );
     for it in endpoints {
-        line([&it.id.to_string(), it.host, &it.port.to_string(), it.rack.unwrap_or("null")], it.state, it.endpoint_type);
+        line(
+            [
+                &it.id.to_string(),
+                it.host,
+                &it.port.to_string(),
+                it.rack.unwrap_or("null"),
+            ],
+            it.state,
+            it.endpoint_type,
+        );
     }
     text
 }
 
 fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
-    let node = if of_controllers { "CONTROLLER" } else { "BROKER" };
-    let mut columns = vec![number(node), text("HOST").cut(Elide::Middle), number("PORT"), text("RACK")];
+    let node = if of_controllers {
+        "CONTROLLER"
+    } else {
+        "BROKER"
+    };
+    let mut columns = vec![
+        number(node),
+        text("HOST").cut(Elide::Middle),
+        number("PORT"),
+        text("RACK"),
+    ];
     if !of_controllers {
         columns.push(text("STATE"));
     }
     let mut table = Table::new(columns);
     for it in endpoints {
-        let mut row = vec![it.id.into(), it.host.into(), it.port.into(), it.rack.unwrap_or("-").into()];
+        let mut row = vec![
+            it.id.into(),
+            it.host.into(),
+            it.port.into(),
+            it.rack.unwrap_or("-").into(),
+        ];
         if let Some(state) = it.state {
-            row.push(TableCell::with_tone(state, if state == "fenced" { Tone::Warning } else { Tone::Good }));
+            row.push(TableCell::with_tone(
+                state,
+                if state == "fenced" {
+                    Tone::Warning
+                } else {
+                    Tone::Good
+                },
+            ));
         }
         table.row(row);
     }
@@ -395,15 +694,30 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_the_longest_host() {
-        let broker =
-            |id, host, rack| Endpoint { id, node_id: id, host, port: 9092, rack, state: Some("unfenced"), endpoint_type: "broker" };
+        let broker = |id, host, rack| Endpoint {
+            id,
+            node_id: id,
+            host,
+            port: 9092,
+            rack,
+            state: Some("unfenced"),
+            endpoint_type: "broker",
+        };
         assert_eq!(
             format_plain(&[broker(1, "a", None), broker(2, "bcdef", Some("r1"))]),
             "ID         HOST  PORT       RACK STATE      ENDPOINT_TYPE  \n\
              1          a     9092       null unfenced   broker         \n\
              2          bcdef 9092       r1 unfenced   broker         \n"
         );
-        let controller = Endpoint { id: 3, node_id: 3, host: "c", port: 9093, rack: None, state: None, endpoint_type: "controller" };
+        let controller = Endpoint {
+            id: 3,
+            node_id: 3,
+            host: "c",
+            port: 9093,
+            rack: None,
+            state: None,
+            endpoint_type: "controller",
+        };
         assert_eq!(
             format_plain(&[controller]),
             "ID         HOST PORT       RACK       ENDPOINT_TYPE  \n3          c 9093       null       controller     \n"

@@ -8,11 +8,17 @@ use ottla_wire::internal::Collect;
 pub type Configs = BTreeMap<String, String>;
 
 pub fn values(entries: &[ConfigEntry]) -> Configs {
-    entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
+    entries
+        .iter()
+        .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
+        .collect_map()
 }
 
 /// Returns the topic-level config overrides.
 pub fn topic_overrides(entries: &[ConfigEntry]) -> Configs {
-    let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
-    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
+    let own = entries
+        .iter()
+        .filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
+        .collect_map()
 }

@@ -23,7 +23,12 @@ use serde_json::{Value, json};
 
 use crate::topic_partitions::{self, Partitions};
 
-pub const TOOL: Tool = Tool { name: "kafka-get-offsets", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-get-offsets",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 /// The `--time` keywords and their numeric equivalents.
 pub const TIME_KEYWORDS: [(&str, i64, OffsetSpec); 6] = [
@@ -32,33 +37,56 @@ pub const TIME_KEYWORDS: [(&str, i64, OffsetSpec); 6] = [
     ("max-timestamp", -3, OffsetSpec::MaxTimestamp),
     ("earliest-local", -4, OffsetSpec::EarliestLocal),
     ("latest-tiered", -5, OffsetSpec::LatestTiered),
-    ("earliest-pending-upload", -6, OffsetSpec::EarliestPendingUpload),
+    (
+        "earliest-pending-upload",
+        -6,
+        OffsetSpec::EarliestPendingUpload,
+    ),
 ];
 
 fn command() -> Command {
-    let command = args::command("kafka-get-offsets", "Show partition offsets, now or at a point in time")
-        .args(connection_args())
-        .next_help_heading("Partitions")
-        .args([
-            value("topic", "TOPIC", "Topic name or regular expression. May be repeated [default: all topics]"),
-            value("partitions", "N,...", "Partitions to show [default: all]"),
-            value("topic-partitions", "TOPIC:N,...", "Topics and partitions, such as t1:1,t2:0-3").long_help(
-                "Topics and partitions, such as t1:1,t2:0-3,t3,t4:5-,:-3. Replaces --topic and --partitions. A topic can be a \
-                 regular expression, or empty for all topics. Ranges exclude their end: 0-3 is 0, 1 and 2",
-            ),
-            flag("exclude-internal-topics", "Exclude internal topics"),
-        ])
-        .next_help_heading("Offsets")
-        .args([value("time", "TIME", "latest (default), earliest, or a time such as -2h").long_help(
-            "Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5) or \
-             earliest-pending-upload (-6). A time selects the first record at or after it: -2h, 2026-01-31, 2026-01-31T08:30:00 \
-             (UTC unless it has an offset), or Unix milliseconds [default: latest]",
-        )])
-        .after_help(
-            "Examples:\n  \
+    let command = args::command(
+        "kafka-get-offsets",
+        "Show partition offsets, now or at a point in time",
+    )
+    .args(connection_args())
+    .next_help_heading("Partitions")
+    .args([
+        value(
+            "topic",
+            "TOPIC",
+            "Topic name or regular expression. May be repeated [default: all topics]",
+        ),
+        value("partitions", "N,...", "Partitions to show [default: all]"),
+        value(
+            "topic-partitions",
+            "TOPIC:N,...",
+            "Topics and partitions, such as t1:1,t2:0-3",
+        )
+        .long_help(
+            "Topics and partitions, such as t1:1,t2:0-3,t3,t4:5-,:-3. Replaces --topic and \
+             --partitions. A topic can be a regular expression, or empty for all topics. Ranges \
+             exclude their end: 0-3 is 0, 1 and 2",
+        ),
+        flag("exclude-internal-topics", "Exclude internal topics"),
+    ])
+    .next_help_heading("Offsets")
+    .args([value(
+        "time",
+        "TIME",
+        "latest (default), earliest, or a time such as -2h",
+    )
+    .long_help(
+        "Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), \
+         latest-tiered (-5) or earliest-pending-upload (-6). A time selects the first record at or \
+         after it: -2h, 2026-01-31, 2026-01-31T08:30:00 (UTC unless it has an offset), or Unix \
+         milliseconds [default: latest]",
+    )])
+    .after_help(
+        "Examples:\n  \
              kafka-get-offsets --bootstrap-server localhost:9092 --topic orders\n  \
              kafka-get-offsets --bootstrap-server localhost:9092 --topic orders --time -2h",
-        );
+    );
     args::with_general_args(command)
 }
 
@@ -75,7 +103,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             let words = java_exception::message(&error);
-            Err(Failure::new(format!("Error occurred: {words}")).with_java_exception(java_exception::from_error(&error)).into())
+            Err(Failure::new(format!("Error occurred: {words}"))
+                .with_java_exception(java_exception::from_error(&error))
+                .into())
         }
         other => other,
     }
@@ -83,7 +113,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
-        return Err(Usage::new("--topic-partitions cannot be used with --topic or --partitions").into());
+        return Err(
+            Usage::new("--topic-partitions cannot be used with --topic or --partitions").into(),
+        );
     }
     let spec = offset_spec(session, options)?;
     let filters = parse_filters(options)?;
@@ -92,17 +124,34 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         let (partitions, mut exit) = select_partitions(session, options, &admin, &filters).await?;
-        let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect_map();
-        let results = session.with_progress("Reading offsets", admin.list_offsets(&specs, IsolationLevel::ReadUncommitted)).await;
+        let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
+            .into_iter()
+            .map(|partition| (partition, spec))
+            .collect_map();
+        let results = session
+            .with_progress(
+                "Reading offsets",
+                admin.list_offsets(&specs, IsolationLevel::ReadUncommitted),
+            )
+            .await;
         let mut offsets = Vec::new();
         for (partition, result) in results {
             match result {
                 Ok(offset) => offsets.push((partition, offset)),
                 Err(error) if session.compat() => {
                     let cause = java_exception::exception(&error);
-                    writeln!(session.err, "Skip getting offsets for topic-partition {partition} due to error: {cause}")?;
+                    writeln!(
+                        session.err,
+                        "Skip getting offsets for topic-partition {partition} due to error: {cause}"
+                    )?;
                 }
-                Err(error) => exit = session.report(&Failure::new(format!("{partition}: {error}")).caused_by(&error).into()),
+                Err(error) => {
+                    exit = session.report(
+                        &Failure::new(format!("{partition}: {error}"))
+                            .caused_by(&error)
+                            .into(),
+                    )
+                }
             }
         }
         print(session, offsets)?;
@@ -113,7 +162,10 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Parses `--time`. For a date or time, prints the resolved timestamp.
 fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<OffsetSpec> {
     let asked = options.value("time")?.unwrap_or("latest");
-    if let Some((_, _, spec)) = TIME_KEYWORDS.iter().find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number)) {
+    if let Some((_, _, spec)) = TIME_KEYWORDS
+        .iter()
+        .find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number))
+    {
         return Ok(*spec);
     }
     if let Ok(timestamp) = asked.parse::<i64>() {
@@ -124,9 +176,12 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         return Ok(OffsetSpec::Timestamp(timestamp));
     }
     if session.compat() {
-        let known = "-1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / \
-                     -6 or earliest-pending-upload";
-        let message = format!("Malformed time argument {asked}. Please use {known}, or a specified long format timestamp");
+        let known = "-1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / \
+                     -5 or latest-tiered / -6 or earliest-pending-upload";
+        let message = format!(
+            "Malformed time argument {asked}. Please use {known}, or a specified long format \
+             timestamp"
+        );
         return Err(Failure::new(message).into());
     }
     let moment = time::parse_time(asked, SystemClock::new().now_ms()).map_err(|error| {
@@ -134,7 +189,10 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         Usage(format!("--time: {error}; or one of {words}"))
     })?;
     if !session.quiet() {
-        session.warn(format_args!("offsets since {}", time::utc_and_local_text(moment)));
+        session.warn(format_args!(
+            "offsets since {}",
+            time::utc_and_local_text(moment)
+        ));
     }
     Ok(OffsetSpec::Timestamp(moment.max(0)))
 }
@@ -143,35 +201,68 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
     if let Some(rules) = options.value("topic-partitions")? {
         // Java's `split` drops empty parts at the end too.
         let kept = rules.trim_end_matches(',');
-        let rules: Vec<&str> = if kept.is_empty() && !rules.is_empty() { Vec::new() } else { kept.split(',').collect() };
-        return rules.into_iter().map(|rule| Ok(parse_filter(options, rule)?)).collect();
+        let rules: Vec<&str> = if kept.is_empty() && !rules.is_empty() {
+            Vec::new()
+        } else {
+            kept.split(',').collect()
+        };
+        return rules
+            .into_iter()
+            .map(|rule| Ok(parse_filter(options, rule)?))
+            .collect();
     }
     let partitions = match options.value("partitions")?.filter(|text| !text.is_empty()) {
         // Kafka's tool does not accept ranges here.
         Some(text) => Partitions::parse(text)
             .filter(|_| !(options.uses_kafka_errors() && text.contains('-')))
-            .ok_or_else(|| Usage(format!("--partitions expects a comma separated list of numeric partition ids, but received: {text}")))?,
+            .ok_or_else(|| {
+                Usage(format!(
+                    "--partitions expects a comma separated list of numeric partition ids, but \
+                     received: {text}"
+                ))
+            })?,
         None => Partitions::all(),
     };
     if options.uses_kafka_errors() {
-        return Ok(vec![Filter { topic: options.value("topic")?.map(str::to_owned), partitions }]);
+        return Ok(vec![Filter {
+            topic: options.value("topic")?.map(str::to_owned),
+            partitions,
+        }]);
     }
     let topics = options.values("topic");
     let all = topics.is_empty().then_some(None);
-    let topics = topics.into_iter().map(|topic| Some(topic.to_owned())).chain(all);
-    Ok(topics.map(|topic| Filter { topic, partitions: partitions.clone() }).collect())
+    let topics = topics
+        .into_iter()
+        .map(|topic| Some(topic.to_owned()))
+        .chain(all);
+    Ok(topics
+        .map(|topic| Filter {
+            topic,
+            partitions: partitions.clone(),
+        })
+        .collect())
 }
 
 /// Parses `TOPIC:RANGE`. Both parts are optional.
 fn parse_filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
     let (topic, range) = rule.split_once(':').unwrap_or((rule, ""));
-    let partitions = topic_partitions::parse_range(range).map(Partitions::from).ok_or_else(|| {
-        options.mistake(
-            format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}"),
-            format!("--topic-partitions: '{rule}' is not TOPIC:PARTITION, as in orders:0, orders:0-3 or orders"),
-        )
-    })?;
-    Ok(Filter { topic: Some(topic.to_owned()).filter(|topic| !topic.is_empty()), partitions })
+    let partitions = topic_partitions::parse_range(range)
+        .map(Partitions::from)
+        .ok_or_else(|| {
+            options.mistake(
+                format!(
+                    "org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}"
+                ),
+                format!(
+                    "--topic-partitions: '{rule}' is not TOPIC:PARTITION, as in orders:0, \
+                     orders:0-3 or orders"
+                ),
+            )
+        })?;
+    Ok(Filter {
+        topic: Some(topic.to_owned()).filter(|topic| !topic.is_empty()),
+        partitions,
+    })
 }
 
 /// Returns the partitions that the filters select. If a filter names a topic or a partition that
@@ -182,23 +273,43 @@ async fn select_partitions(
     admin: &Admin,
     filters: &[Filter],
 ) -> anyhow::Result<(Vec<TopicPartition>, Exit)> {
-    let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
-    let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
+    let listings = session
+        .with_progress("Listing topics", admin.list_topics())
+        .await?;
+    let all: Vec<Candidate> = listings
+        .into_iter()
+        .map(|it| Candidate {
+            name: it.name,
+            internal: it.is_internal,
+        })
+        .collect();
     let metadata = admin.cluster().metadata();
     let mut found: Vec<TopicPartition> = Vec::new();
     let mut failures = Vec::new();
     for filter in filters {
         let wanted: Vec<String> = filter.topic.iter().cloned().collect();
-        let selection = select::select(&all, &wanted, options.has("exclude-internal-topics"), !session.compat())?;
+        let selection = select::select(
+            &all,
+            &wanted,
+            options.has("exclude-internal-topics"),
+            !session.compat(),
+        )?;
         for name in &selection.missing {
             failures.push(select::unlisted_topic_error(admin, name, &all, false).await);
         }
-        let topics = selection.names.iter().filter_map(|name| metadata.topic(name));
+        let topics = selection
+            .names
+            .iter()
+            .filter_map(|name| metadata.topic(name));
         let before = found.len();
         let mut most = 0;
         for topic in topics {
             most = most.max(topic.partitions.len() as i32);
-            let numbers = topic.partitions.iter().map(|partition| partition.partition).filter(|it| filter.partitions.contains(*it));
+            let numbers = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.partition)
+                .filter(|it| filter.partitions.contains(*it));
             found.extend(numbers.map(|number| TopicPartition::new(topic.name.clone(), number)));
         }
         if let [name] = &selection.names[..]
@@ -208,13 +319,19 @@ async fn select_partitions(
             let failure = Failure::new(format!("topic '{name}' has no partition {missing}"));
             failures.push(failure.advise(format!("the last partition is {}", most - 1)));
         } else if found.len() == before && most > 0 {
-            failures.push(Failure::new("no topic has such a partition").advise(format!("the last partition is {}", most - 1)));
+            failures.push(
+                Failure::new("no topic has such a partition")
+                    .advise(format!("the last partition is {}", most - 1)),
+            );
         }
     }
     found.shared_sort();
     found.dedup();
     if session.compat() && found.is_empty() {
-        return Err(Failure::new("Could not match any topic-partitions with the specified filters").into());
+        return Err(Failure::new(
+            "Could not match any topic-partitions with the specified filters",
+        )
+        .into());
     }
     let mut exit = Exit::SUCCESS;
     if !session.compat() {
@@ -228,12 +345,17 @@ async fn select_partitions(
     Ok((found, exit))
 }
 
-fn print(session: &mut Session, mut offsets: Vec<(TopicPartition, ListedOffset)>) -> anyhow::Result<()> {
+fn print(
+    session: &mut Session,
+    mut offsets: Vec<(TopicPartition, ListedOffset)>,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Plain => {
             // Kafka sorts partitions as strings, so 10 comes before 2.
             offsets.shared_sort_by_key(|(partition, _)| partition.to_string());
-            for (TopicPartition { topic, partition }, listed) in offsets.iter().filter(|(_, listed)| listed.offset >= 0) {
+            for (TopicPartition { topic, partition }, listed) in
+                offsets.iter().filter(|(_, listed)| listed.offset >= 0)
+            {
                 writeln!(session.out, "{topic}:{partition}:{}", listed.offset)?;
             }
         }
@@ -248,14 +370,25 @@ fn print(session: &mut Session, mut offsets: Vec<(TopicPartition, ListedOffset)>
         Format::Table if offsets.is_empty() => {}
         Format::Table => {
             let with_times = offsets.iter().any(|(_, listed)| listed.timestamp >= 0);
-            let mut columns = vec![text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("OFFSET")];
+            let mut columns = vec![
+                text("TOPIC").cut(Elide::Middle),
+                number("PARTITION").or("PART"),
+                number("OFFSET"),
+            ];
             columns.extend(with_times.then(|| text("TIME")));
             let mut table = Table::new(columns);
             for (partition, listed) in &offsets {
-                let shown = |number: i64, text: String| TableCell::from(if number >= 0 { text } else { "-".to_owned() });
-                let mut row =
-                    vec![TableCell::from(&partition.topic), partition.partition.into(), shown(listed.offset, listed.offset.to_string())];
-                row.extend(with_times.then(|| shown(listed.timestamp, time::local_text(listed.timestamp))));
+                let shown = |number: i64, text: String| {
+                    TableCell::from(if number >= 0 { text } else { "-".to_owned() })
+                };
+                let mut row = vec![
+                    TableCell::from(&partition.topic),
+                    partition.partition.into(),
+                    shown(listed.offset, listed.offset.to_string()),
+                ];
+                row.extend(
+                    with_times.then(|| shown(listed.timestamp, time::local_text(listed.timestamp))),
+                );
                 table.row(row);
             }
             table.print(session)?;

@@ -19,7 +19,12 @@ use serde::Serialize;
 use super::group_tools::TIMEOUT_MS;
 use super::group_tools::list::state_tone;
 
-pub const TOOL: Tool = Tool { name: "kafka-groups", parser: Parser::JoptWithRequired, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-groups",
+    parser: Parser::JoptWithRequired,
+    command,
+    run,
+};
 
 fn command() -> Command {
     let command = args::command("kafka-groups", "List groups of every type")
@@ -28,9 +33,21 @@ fn command() -> Command {
         .args([flag("list", "List groups")])
         .next_help_heading("Which groups")
         .args([
-            value("group-type", "TYPE", "Filter by type: classic, consumer, share or streams"),
-            value("protocol", "PROTOCOL", "Filter by protocol, such as consumer or connect"),
-            flag("consumer", "List only consumer groups. Includes classic groups whose protocol is consumer or empty"),
+            value(
+                "group-type",
+                "TYPE",
+                "Filter by type: classic, consumer, share or streams",
+            ),
+            value(
+                "protocol",
+                "PROTOCOL",
+                "Filter by protocol, such as consumer or connect",
+            ),
+            flag(
+                "consumer",
+                "List only consumer groups. Includes classic groups whose protocol is consumer or \
+                 empty",
+            ),
             flag("share", "List only share groups"),
             flag("streams", "List only streams groups"),
         ])
@@ -55,17 +72,26 @@ struct Filter {
 impl Filter {
     fn read(session: &Session, options: &Options) -> Result<Filter, Usage> {
         if !connect::has_servers(session, options) {
-            let also =
-                if session.compat() { "" } else { " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)" };
-            return Err(Usage(format!("Missing required option(s) [bootstrap-server]{also}")));
+            let also = if session.compat() {
+                ""
+            } else {
+                " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
+            };
+            return Err(Usage(format!(
+                "Missing required option(s) [bootstrap-server]{also}"
+            )));
         }
         if !options.has("list") {
-            return Err(Usage::new("Command must include exactly one action: --list."));
+            return Err(Usage::new(
+                "Command must include exactly one action: --list.",
+            ));
         }
         let type_ = match options.value("group-type")? {
             Some(text) => match GroupType::parse(text) {
                 GroupType::Unknown => {
-                    let ours = format!("--group-type takes classic, consumer, share or streams, not '{text}'");
+                    let ours = format!(
+                        "--group-type takes classic, consumer, share or streams, not '{text}'"
+                    );
                     return Err(options.mistake("--group-type must be a valid group type.", ours));
                 }
                 type_ => Some(type_),
@@ -78,7 +104,10 @@ impl Filter {
         }
         let flagged = [("share", GroupType::Share), ("streams", GroupType::Streams)];
         Ok(Filter {
-            type_: type_.or(flagged.into_iter().find(|(name, _)| options.has(name)).map(|(_, type_)| type_)),
+            type_: type_.or(flagged
+                .into_iter()
+                .find(|(name, _)| options.has(name))
+                .map(|(_, type_)| type_)),
             protocol: options.value("protocol")?.map(str::to_owned),
             of_consumers: options.has("consumer"),
         })
@@ -86,10 +115,14 @@ impl Filter {
 
     fn passes(&self, group: &GroupListing) -> bool {
         if self.of_consumers {
-            return matches!(group.protocol.as_str(), "consumer" | "") || group.type_ == Some(GroupType::Consumer);
+            return matches!(group.protocol.as_str(), "consumer" | "")
+                || group.type_ == Some(GroupType::Consumer);
         }
         self.type_.is_none_or(|type_| group.type_ == Some(type_))
-            && self.protocol.as_ref().is_none_or(|protocol| *protocol == group.protocol)
+            && self
+                .protocol
+                .as_ref()
+                .is_none_or(|protocol| *protocol == group.protocol)
     }
 }
 
@@ -109,7 +142,10 @@ impl From<GroupListing> for Row {
             group: group.group_id,
             group_type: group.type_.map_or(String::new(), |type_| type_.to_string()),
             protocol: group.protocol,
-            state: group.state.filter(|state| *state != GroupState::Unknown).map(|state| state.to_string()),
+            state: group
+                .state
+                .filter(|state| *state != GroupState::Unknown)
+                .map(|state| state.to_string()),
         }
     }
 }
@@ -118,8 +154,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let filter = Filter::read(session, options)?;
     match list(session, options, &filter) {
         // File read errors are excluded, because Kafka's tool reads the file outside its try block.
-        Err(error) if session.compat() && !is_broken_pipe(&error) && !matches!(error.downcast_ref(), Some(ConnectError::File { .. })) => {
-            writeln!(session.out, "Error while executing groups command : {}", kafka_message(&error))?;
+        Err(error)
+            if session.compat()
+                && !is_broken_pipe(&error)
+                && !matches!(error.downcast_ref(), Some(ConnectError::File { .. })) =>
+        {
+            writeln!(
+                session.out,
+                "Error while executing groups command : {}",
+                kafka_message(&error)
+            )?;
             Ok(session.report(&error))
         }
         other => other,
@@ -131,7 +175,10 @@ fn kafka_message(error: &anyhow::Error) -> String {
     if connect::is_unresolvable(error) {
         return connect::ADMIN_CREATION_ERROR.to_owned();
     }
-    match (error.downcast_ref::<ClientError>(), error.downcast_ref::<ConnectError>()) {
+    match (
+        error.downcast_ref::<ClientError>(),
+        error.downcast_ref::<ConnectError>(),
+    ) {
         (Some(ClientError::Api(error)), _) => error.message().to_owned(),
         // Kafka's tool times out with an exception that has no message.
         (Some(ClientError::TimedOut { .. } | ClientError::Connect(_)), _) => "null".to_owned(),
@@ -146,7 +193,12 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
     let listed = runtime.block_on(async {
         let admin = connect::connect_with_retry::<Admin>(session, &config).await?;
         // Filter on the client, because brokers before Kafka 3.8 do not support group types.
-        session.with_progress("Listing groups", admin.list_groups(&ListGroupsFilter::default())).await
+        session
+            .with_progress(
+                "Listing groups",
+                admin.list_groups(&ListGroupsFilter::default()),
+            )
+            .await
     });
     // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
@@ -156,9 +208,18 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
         if session.compat() {
             return Err(error.into());
         }
-        exit = session.report(&Failure::new(format!("cannot query broker {broker}: {error}")).caused_by(&error).into());
+        exit = session.report(
+            &Failure::new(format!("cannot query broker {broker}: {error}"))
+                .caused_by(&error)
+                .into(),
+        );
     }
-    let rows: Vec<Row> = listed.groups.into_iter().filter(|group| filter.passes(group)).map(Row::from).collect();
+    let rows: Vec<Row> = listed
+        .groups
+        .into_iter()
+        .filter(|group| filter.passes(group))
+        .map(Row::from)
+        .collect();
     match session.format() {
         Format::Json => print_json(session, &rows)?,
         Format::Table => table(&rows).print(session)?,
@@ -170,17 +231,30 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
 /// Formats the list as Kafka's tool does. All columns are as wide as the widest cell of any column,
 /// and a row has one more space than the heading.
 fn format_plain(rows: &[Row]) -> String {
-    let width = max_width(rows.iter().flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]), 20);
+    let width = max_width(
+        rows.iter()
+            .flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]),
+        20,
+    );
     let mut lines = pad(&["GROUP", "TYPE", "PROTOCOL"].map(|heading| (heading, width))) + "\n";
     for row in rows {
-        lines += &pad(&[(&row.group, width), (&row.group_type, width), (&row.protocol, width)]);
+        lines += &pad(&[
+            (&row.group, width),
+            (&row.group_type, width),
+            (&row.protocol, width),
+        ]);
         lines += " \n";
     }
     lines
 }
 
 fn table(rows: &[Row]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("TYPE"), text("PROTOCOL").optional(), text("STATE").optional()]);
+    let mut table = Table::new([
+        text("GROUP").cut(Elide::Middle),
+        text("TYPE"),
+        text("PROTOCOL").optional(),
+        text("STATE").optional(),
+    ]);
     for row in rows {
         let state = row.state.as_deref().unwrap_or_default();
         table.row([
@@ -198,12 +272,20 @@ mod tests {
     use super::*;
 
     fn group(type_: Option<GroupType>, protocol: &str) -> GroupListing {
-        GroupListing { group_id: "g".to_owned(), type_, protocol: protocol.to_owned(), state: None }
+        GroupListing {
+            group_id: "g".to_owned(),
+            type_,
+            protocol: protocol.to_owned(),
+            state: None,
+        }
     }
 
     #[test]
     fn consumer_filter_matches_classic_and_consumer_types() {
-        let filter = Filter { of_consumers: true, ..Filter::default() };
+        let filter = Filter {
+            of_consumers: true,
+            ..Filter::default()
+        };
         assert!(filter.passes(&group(Some(GroupType::Consumer), "consumer")));
         assert!(filter.passes(&group(Some(GroupType::Classic), "")));
         assert!(filter.passes(&group(None, "consumer")));
@@ -213,7 +295,11 @@ mod tests {
 
     #[test]
     fn type_and_protocol_filters_must_both_match() {
-        let filter = Filter { type_: Some(GroupType::Classic), protocol: Some("connect".to_owned()), of_consumers: false };
+        let filter = Filter {
+            type_: Some(GroupType::Classic),
+            protocol: Some("connect".to_owned()),
+            of_consumers: false,
+        };
         assert!(filter.passes(&group(Some(GroupType::Classic), "connect")));
         assert!(!filter.passes(&group(Some(GroupType::Classic), "consumer")));
         assert!(!filter.passes(&group(None, "connect")));

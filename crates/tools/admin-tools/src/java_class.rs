@@ -15,28 +15,55 @@ const FLAG: &str = "--java-class";
 
 const CONFLUENT_CLASSES: [(&str, &str); 3] = [
     ("ksql", "io.confluent.ksql.Ksql"),
-    ("ksql-server-start", "io.confluent.ksql.rest.server.KsqlServerMain"),
-    ("schema-registry-start", "io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain"),
+    (
+        "ksql-server-start",
+        "io.confluent.ksql.rest.server.KsqlServerMain",
+    ),
+    (
+        "schema-registry-start",
+        "io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain",
+    ),
 ];
 
 /// Name suffixes of tools that run until stopped. Short-lived tools are not re-executed.
-const LONG_RUNNING_TOOLS: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
+const LONG_RUNNING_TOOLS: [&str; 6] = [
+    "-consumer",
+    "-producer",
+    "-perf-test",
+    "-e2e-latency",
+    "-replica-verification",
+    "-message-copier",
+];
 
 fn classes() -> impl Iterator<Item = (&'static str, &'static str)> {
-    CLASSES.iter().map(|(tool, class, _)| (*tool, *class)).chain(CONFLUENT_CLASSES)
+    CLASSES
+        .iter()
+        .map(|(tool, class, _)| (*tool, *class))
+        .chain(CONFLUENT_CLASSES)
 }
 
 /// Returns the arguments to append to a tool's command line.
 pub(crate) fn class_args<'a>(tool: &str, file: Option<&'a str>) -> Vec<&'a str> {
     // Confluent's console tools run Kafka's classes.
-    let tool = tool.split_once("-console-").map_or_else(|| tool.to_owned(), |(_, kind)| format!("kafka-console-{kind}"));
-    classes().find(|(name, _)| *name == tool).map_or_else(Vec::new, |(_, class)| [FLAG, class].into_iter().chain(file).collect())
+    let tool = tool.split_once("-console-").map_or_else(
+        || tool.to_owned(),
+        |(_, kind)| format!("kafka-console-{kind}"),
+    );
+    classes()
+        .find(|(name, _)| *name == tool)
+        .map_or_else(Vec::new, |(_, class)| {
+            [FLAG, class].into_iter().chain(file).collect()
+        })
 }
 
 /// Removes [`class_args`] from the end of the arguments. Returns whether they were there.
 pub fn strip_class_args(args: &mut Vec<OsString>) -> bool {
-    let found = args.windows(2).rposition(|pair| pair[0] == FLAG && classes().any(|(_, class)| pair[1] == class));
-    let Some(at) = found.filter(|at| args.len() - at <= 3) else { return false };
+    let found = args
+        .windows(2)
+        .rposition(|pair| pair[0] == FLAG && classes().any(|(_, class)| pair[1] == class));
+    let Some(at) = found.filter(|at| args.len() - at <= 3) else {
+        return false;
+    };
     args.truncate(at);
     true
 }
@@ -49,14 +76,22 @@ pub fn reexec_with_class(tool: &str, called: &OsStr, args: &[OsString]) {
         && !words.is_empty()
         && let Some(program) = program_path(called)
     {
-        let _ = Command::new(program).arg0(called).args(args).args(words).exec();
+        let _ = Command::new(program)
+            .arg0(called)
+            .args(args)
+            .args(words)
+            .exec();
     }
 }
 
 /// Returns the invoked symlink, or else the executable. It determines the process name.
 fn program_path(called: &OsStr) -> Option<PathBuf> {
     let file = ottla_wire::internal::process::executable_path().ok()?;
-    let folders = if called.as_encoded_bytes().contains(&b'/') { ".".into() } else { std::env::var_os("PATH").unwrap_or_default() };
+    let folders = if called.as_encoded_bytes().contains(&b'/') {
+        ".".into()
+    } else {
+        std::env::var_os("PATH").unwrap_or_default()
+    };
     let mut links = std::env::split_paths(&folders).map(|folder| folder.join(called));
     let link = links.find(|link| link.canonicalize().is_ok_and(|target| target == file));
     Some(link.unwrap_or(file))

@@ -26,7 +26,12 @@ use serde_json::json;
 use super::group_tools::partitions::check_existence;
 use super::json_file::{self, Node};
 
-pub const TOOL: Tool = Tool { name: "kafka-leader-election", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-leader-election",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 /// The default API timeout, unless the client properties override it.
 const TIMEOUT_MS: &str = "30000";
@@ -34,28 +39,42 @@ const TIMEOUT_MS: &str = "30000";
 const SCOPE_FLAGS: [&str; 3] = ["topic", "all-topic-partitions", "path-to-json-file"];
 
 fn command() -> Command {
-    let command = args::command("kafka-leader-election", "Trigger partition leader elections")
-        .args(connection_args())
-        .arg(deprecated_config_arg("admin.config"))
-        .args([
-            value("election-type", "TYPE", "Election type: preferred or unclean").long_help(
-                "Election type. preferred elects the first replica if it is in sync. unclean elects any live replica of a partition \
-                 without a leader, and loses the records that this replica is missing",
-            ),
-            value("topic", "TOPIC", "Topic name"),
-            value("partition", "N", "With --topic: partition number [default: all]"),
-            flag("all-topic-partitions", "Select all eligible partitions"),
-            file(
-                "path-to-json-file",
-                "Read the partitions from a JSON file. Format: {\"partitions\": [{\"topic\": \"orders\", \"partition\": 1}]}",
-            ),
-            flag("dry-run", "Preview the changes without applying them"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-leader-election --bootstrap-server localhost:9092 --election-type preferred --all-topic-partitions\n  \
-             kafka-leader-election --bootstrap-server localhost:9092 --election-type unclean --topic orders --partition 0",
-        );
+    let command = args::command(
+        "kafka-leader-election",
+        "Trigger partition leader elections",
+    )
+    .args(connection_args())
+    .arg(deprecated_config_arg("admin.config"))
+    .args([
+        value(
+            "election-type",
+            "TYPE",
+            "Election type: preferred or unclean",
+        )
+        .long_help(
+            "Election type. preferred elects the first replica if it is in sync. unclean elects \
+             any live replica of a partition without a leader, and loses the records that this \
+             replica is missing",
+        ),
+        value("topic", "TOPIC", "Topic name"),
+        value(
+            "partition",
+            "N",
+            "With --topic: partition number [default: all]",
+        ),
+        flag("all-topic-partitions", "Select all eligible partitions"),
+        file(
+            "path-to-json-file",
+            "Read the partitions from a JSON file. Format: {\"partitions\": [{\"topic\": \
+             \"orders\", \"partition\": 1}]}",
+        ),
+        flag("dry-run", "Preview the changes without applying them"),
+    ])
+    .after_help(
+        "Examples:\n  kafka-leader-election --bootstrap-server localhost:9092 --election-type \
+         preferred --all-topic-partitions\n  kafka-leader-election --bootstrap-server \
+         localhost:9092 --election-type unclean --topic orders --partition 0",
+    );
     args::with_general_args(command)
 }
 
@@ -70,18 +89,24 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     check(session, options)?;
     let election_type = election_type(options)?;
     let scope = scope(session, options)?;
-    let config = connect::admin_config(session, options, None).map_err(|error| match session.compat() {
-        true => connect::to_kafka_error(error),
-        false => error,
-    })?;
-    let config = config.or_default("default.api.timeout.ms", TIMEOUT_MS)?.or_default("request.timeout.ms", "15000")?;
+    let config =
+        connect::admin_config(session, options, None).map_err(|error| match session.compat() {
+            true => connect::to_kafka_error(error),
+            false => error,
+        })?;
+    let config = config
+        .or_default("default.api.timeout.ms", TIMEOUT_MS)?
+        .or_default("request.timeout.ms", "15000")?;
     let dry_run = options.has("dry-run");
     let result = connect::with_client(session, &config, async |session, admin| {
         let partitions = partitions(admin, scope).await?;
         if dry_run {
             return preview(session, admin, election_type, partitions).await;
         }
-        if let Some(named) = partitions.as_ref().filter(|_| options.has("path-to-json-file") && !session.compat()) {
+        if let Some(named) = partitions
+            .as_ref()
+            .filter(|_| options.has("path-to-json-file") && !session.compat())
+        {
             check_existence(session, admin, &named.iter().cloned().collect()).await?;
         }
         if election_type == ElectionType::Unclean {
@@ -89,14 +114,19 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 Some(partitions) => join_partitions(partitions),
                 None => "all partitions without a leader".to_owned(),
             };
-            if !session.confirm(&format!("Elect any live replica for {what}? Records that it lacks will be lost."), false)? {
+            if !session.confirm(
+                &format!("Elect any live replica for {what}? Records that it lacks will be lost."),
+                false,
+            )? {
                 return Ok(Exit::FAILURE);
             }
         }
         elect(session, admin, election_type, partitions).await
     });
     match result {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(kafka_error(session, error)?),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            Err(kafka_error(session, error)?)
+        }
         other => other,
     }
 }
@@ -108,9 +138,15 @@ fn kafka_error(session: &mut Session, error: anyhow::Error) -> anyhow::Result<an
     }
     let message = match error.downcast_ref::<ClientError>() {
         None => return Ok(error),
-        Some(ClientError::Api(api)) if api.code == ErrorCode::ClusterAuthorizationFailed => "Not authorized to perform leader election",
+        Some(ClientError::Api(api)) if api.code == ErrorCode::ClusterAuthorizationFailed => {
+            "Not authorized to perform leader election"
+        }
         Some(other @ ClientError::Api(_)) => {
-            return Ok(Failure::new(format!("java.util.concurrent.ExecutionException: {}", java_exception::exception(other))).into());
+            return Ok(Failure::new(format!(
+                "java.util.concurrent.ExecutionException: {}",
+                java_exception::exception(other)
+            ))
+            .into());
         }
         Some(_) => "Timeout waiting for election results",
     };
@@ -130,13 +166,19 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
     if !missing.is_empty() {
         let ours = args::join_names(missing.iter().map(|name| format!("--{name}")), "and");
         let verb = if missing.len() == 1 { "is" } else { "are" };
-        return Err(options.mistake(format!("Missing required option(s): {}", missing.join(", ")), format!("{ours} {verb} missing")));
+        return Err(options.mistake(
+            format!("Missing required option(s): {}", missing.join(", ")),
+            format!("{ours} {verb} missing"),
+        ));
     }
     options.conflict(args::FORMER_COMMAND_CONFIG, &["command-config"])?;
     if SCOPE_FLAGS.iter().filter(|name| options.has(name)).count() != 1 {
         let ours = args::join_names(SCOPE_FLAGS.map(|name| format!("--{name}")), "or");
         return Err(options.mistake(
-            format!("One and only one of the following options is required: {}", SCOPE_FLAGS.join(", ")),
+            format!(
+                "One and only one of the following options is required: {}",
+                SCOPE_FLAGS.join(", ")
+            ),
             format!("select partitions with one of {ours}"),
         ));
     }
@@ -144,30 +186,47 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
         return Err(Usage::new("Missing required option(s): partition"));
     }
     if options.has("partition") && !options.has("topic") {
-        return Err(options.mistake("Option partition is only allowed if topic is used", "--partition works only with --topic"));
+        return Err(options.mistake(
+            "Option partition is only allowed if topic is used",
+            "--partition works only with --topic",
+        ));
     }
     Ok(())
 }
 
 fn election_type(options: &Options) -> Result<ElectionType, Usage> {
     let text = options.value("election-type")?.unwrap_or_default();
-    let types = [("preferred", ElectionType::Preferred), ("unclean", ElectionType::Unclean)];
-    let found = types.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, election_type)| *election_type);
+    let types = [
+        ("preferred", ElectionType::Preferred),
+        ("unclean", ElectionType::Unclean),
+    ];
+    let found = types
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(text))
+        .map(|(_, election_type)| *election_type);
     found.ok_or_else(|| {
         let near = suggest::closest(text, ["preferred", "unclean"]);
         let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
         let kafkas = format!("Cannot parse argument '{text}' of option election-type");
-        options.mistake(kafkas, format!("--election-type takes preferred or unclean, not '{text}'{hint}"))
+        options.mistake(
+            kafkas,
+            format!("--election-type takes preferred or unclean, not '{text}'{hint}"),
+        )
     })
 }
 
 fn scope(session: &Session, options: &Options) -> anyhow::Result<PartitionScope> {
     if let Some(path) = options.value("path-to-json-file")? {
-        return Ok(PartitionScope::Partitions(read_partitions_file(path, session.compat())?));
+        return Ok(PartitionScope::Partitions(read_partitions_file(
+            path,
+            session.compat(),
+        )?));
     }
     let partition: Option<i32> = options.parsed("partition")?;
     Ok(match (options.value("topic")?, partition) {
-        (Some(topic), Some(partition)) => PartitionScope::Partitions([TopicPartition::new(topic, partition)].into()),
+        (Some(topic), Some(partition)) => {
+            PartitionScope::Partitions([TopicPartition::new(topic, partition)].into())
+        }
         (Some(topic), None) => PartitionScope::Topic(topic.to_owned()),
         (None, _) => PartitionScope::All,
     })
@@ -183,10 +242,22 @@ fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPa
         Err(error) => Failure::new(format!("cannot read {path}: {error}")),
     })?;
     let root = Node::root(&value, path, kafkas_way);
-    let missing = || root.refuse("Replica election data is missing \"partitions\" field", "'partitions' is missing");
+    let missing = || {
+        root.refuse(
+            "Replica election data is missing \"partitions\" field",
+            "'partitions' is missing",
+        )
+    };
     let (mut partitions, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
-    for entry in root.get("partitions", &["partitions", "version"])?.ok_or_else(missing)?.items()? {
-        let (topic, number) = (entry.field("topic", &ENTRY_KEYS)?, entry.field("partition", &ENTRY_KEYS)?);
+    for entry in root
+        .get("partitions", &["partitions", "version"])?
+        .ok_or_else(missing)?
+        .items()?
+    {
+        let (topic, number) = (
+            entry.field("topic", &ENTRY_KEYS)?,
+            entry.field("partition", &ENTRY_KEYS)?,
+        );
         let partition = TopicPartition::new(topic.topic()?, number.integer("Integer")?);
         if !partitions.insert(partition.clone()) {
             duplicates.insert(partition);
@@ -196,23 +267,37 @@ fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPa
         return Ok(partitions);
     }
     let twice = join_partitions(&duplicates);
-    Err(root
-        .refuse(format!("Replica election data contains duplicate partitions: [{twice}]"), format_args!("more than one entry for {twice}")))
+    Err(root.refuse(
+        format!("Replica election data contains duplicate partitions: [{twice}]"),
+        format_args!("more than one entry for {twice}"),
+    ))
 }
 
 fn join_partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
-    partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    partitions
+        .into_iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Resolves the scope to a list of partitions, or `None` for all.
-async fn partitions(admin: &Admin, scope: PartitionScope) -> Result<Option<Vec<TopicPartition>>, ClientError> {
+async fn partitions(
+    admin: &Admin,
+    scope: PartitionScope,
+) -> Result<Option<Vec<TopicPartition>>, ClientError> {
     Ok(match scope {
         PartitionScope::All => None,
         PartitionScope::Partitions(partitions) => Some(partitions.into_iter().collect()),
         PartitionScope::Topic(topic) => {
             let mut all = Vec::new();
             for (topic, described) in admin.describe_topics(&[topic]).await {
-                all.extend(described?.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
+                all.extend(
+                    described?
+                        .partitions
+                        .iter()
+                        .map(|it| TopicPartition::new(topic.clone(), it.partition)),
+                );
             }
             Some(all)
         }
@@ -232,7 +317,12 @@ async fn elect(
     election_type: ElectionType,
     partitions: Option<Vec<TopicPartition>>,
 ) -> anyhow::Result<Exit> {
-    let results = session.with_progress("Electing", admin.elect_leaders(election_type, partitions.as_deref())).await?;
+    let results = session
+        .with_progress(
+            "Electing",
+            admin.elect_leaders(election_type, partitions.as_deref()),
+        )
+        .await?;
     let (mut succeeded, mut noop, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for (partition, result) in results {
         match result {
@@ -245,47 +335,92 @@ async fn elect(
     if session.format() == Format::Json {
         let result = |it: &TopicPartition, result: &str| json!({"topic": it.topic, "partition": it.partition, "result": result});
         let done = succeeded.iter().map(|it| result(it, "elected"));
-        print_json(session, &done.chain(noop.iter().map(|it| result(it, "not needed"))).collect::<Vec<_>>())?;
+        print_json(
+            session,
+            &done
+                .chain(noop.iter().map(|it| result(it, "not needed")))
+                .collect::<Vec<_>>(),
+        )?;
     } else {
         if !succeeded.is_empty() {
-            writeln!(session.out, "Successfully completed leader election ({election}) for partitions {}", join_partitions(&succeeded))?;
+            writeln!(
+                session.out,
+                "Successfully completed leader election ({election}) for partitions {}",
+                join_partitions(&succeeded)
+            )?;
         }
         if !noop.is_empty() {
-            writeln!(session.out, "Valid replica already elected for partitions {}", join_partitions(&noop))?;
+            writeln!(
+                session.out,
+                "Valid replica already elected for partitions {}",
+                join_partitions(&noop)
+            )?;
         }
-        if succeeded.is_empty() && noop.is_empty() && failed.is_empty() && session.terminals.stdout && !session.compat() {
+        if succeeded.is_empty()
+            && noop.is_empty()
+            && failed.is_empty()
+            && session.terminals.stdout
+            && !session.compat()
+        {
             writeln!(session.out, "No partition needs an election.")?;
         }
     }
     if failed.is_empty() {
         return Ok(Exit::SUCCESS);
     }
-    let down =
-        if session.compat() { Vec::new() } else { find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await };
+    let down = if session.compat() {
+        Vec::new()
+    } else {
+        find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await
+    };
     for (partition, error) in &failed {
         if session.compat() {
             let exception = java_exception::exception(error);
-            writeln!(session.out, "Error completing leader election ({election}) for partition: {partition}: {exception}")?;
-        } else if let Some((_, id)) = down.iter().find(|(it, _)| it == partition && error.is(ErrorCode::PreferredLeaderNotAvailable)) {
+            writeln!(
+                session.out,
+                "Error completing leader election ({election}) for partition: {partition}: \
+                 {exception}"
+            )?;
+        } else if let Some((_, id)) = down
+            .iter()
+            .find(|(it, _)| it == partition && error.is(ErrorCode::PreferredLeaderNotAvailable))
+        {
             session.report(
-                &Failure::new(format!("{partition}: {error}")).caused_by(error).advise(ottla_cli::brokers::down(*id).message).into(),
+                &Failure::new(format!("{partition}: {error}"))
+                    .caused_by(error)
+                    .advise(ottla_cli::brokers::down(*id).message)
+                    .into(),
             );
         } else {
             session.report(&with_advice(partition, error).into());
         }
     }
     match session.compat() {
-        true => Err(Failure::new(format!("{} replica(s) could not be elected", failed.len())).into()),
+        true => {
+            Err(Failure::new(format!("{} replica(s) could not be elected", failed.len())).into())
+        }
         false => Ok(Exit::FAILURE),
     }
 }
 
 /// Returns the partitions whose preferred replica is offline, with that broker's id.
-async fn find_offline_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
-    let down = ottla_cli::brokers::RegisteredBrokers::fetch(admin).await.map(|registered| registered.down()).unwrap_or_default();
-    let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect_set();
+async fn find_offline_preferred(
+    admin: &Admin,
+    partitions: impl Iterator<Item = &TopicPartition>,
+) -> Vec<(TopicPartition, i32)> {
+    let down = ottla_cli::brokers::RegisteredBrokers::fetch(admin)
+        .await
+        .map(|registered| registered.down())
+        .unwrap_or_default();
+    let topics: BTreeSet<String> = partitions
+        .filter(|_| !down.is_empty())
+        .map(|partition| partition.topic.clone())
+        .collect_set();
     let mut found = Vec::new();
-    for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {
+    for (topic, described) in admin
+        .describe_topics(&topics.into_iter().collect::<Vec<_>>())
+        .await
+    {
         for info in described.map(|it| it.partitions).unwrap_or_default() {
             let first = info.replicas.first().filter(|id| down.contains(id));
             found.extend(first.map(|id| (TopicPartition::new(topic.clone(), info.partition), *id)));
@@ -297,7 +432,9 @@ async fn find_offline_preferred(admin: &Admin, partitions: impl Iterator<Item = 
 fn with_advice(partition: &TopicPartition, error: &ClientError) -> Failure {
     let failure = Failure::new(format!("{partition}: {error}")).caused_by(error);
     match error.code() {
-        Some(ErrorCode::PreferredLeaderNotAvailable) => failure.advise("the first replica is down or not in sync"),
+        Some(ErrorCode::PreferredLeaderNotAvailable) => {
+            failure.advise("the first replica is down or not in sync")
+        }
         Some(ErrorCode::EligibleLeadersNotAvailable) => failure.advise("no replica is alive"),
         _ => failure,
     }
@@ -317,15 +454,23 @@ pub fn predict_outcome(election_type: ElectionType, info: &TopicPartitionInfo) -
     let preferred = info.replicas.first().copied();
     match election_type {
         ElectionType::Preferred if info.leader == preferred => None,
-        ElectionType::Preferred => Some(match preferred.filter(|replica| info.isr.contains(replica)) {
-            Some(replica) => format!("{replica} would lead"),
-            None => "the preferred replica is not in sync".to_owned(),
-        }),
+        ElectionType::Preferred => Some(
+            match preferred.filter(|replica| info.isr.contains(replica)) {
+                Some(replica) => format!("{replica} would lead"),
+                None => "the preferred replica is not in sync".to_owned(),
+            },
+        ),
         ElectionType::Unclean if info.leader.is_some() => None,
-        ElectionType::Unclean => Some(match info.replicas.iter().find(|replica| !info.offline_replicas.contains(replica)) {
-            Some(replica) => format!("{replica} would lead, and records may be lost"),
-            None => "no replica is alive".to_owned(),
-        }),
+        ElectionType::Unclean => Some(
+            match info
+                .replicas
+                .iter()
+                .find(|replica| !info.offline_replicas.contains(replica))
+            {
+                Some(replica) => format!("{replica} would lead, and records may be lost"),
+                None => "no replica is alive".to_owned(),
+            },
+        ),
     }
 }
 
@@ -338,25 +483,47 @@ async fn preview(
 ) -> anyhow::Result<Exit> {
     let topics: BTreeSet<String> = match &partitions {
         Some(partitions) => partitions.iter().map(|it| it.topic.clone()).collect(),
-        None => admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(),
+        None => admin
+            .list_topics()
+            .await?
+            .into_iter()
+            .map(|topic| topic.name)
+            .collect(),
     };
     let mut exit = Exit::SUCCESS;
     let mut candidates = Vec::new();
     let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect_set();
-    for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {
+    for (topic, described) in admin
+        .describe_topics(&topics.into_iter().collect::<Vec<_>>())
+        .await
+    {
         let Ok(described) = described else { continue };
         for info in described.partitions {
             let partition = TopicPartition::new(topic.clone(), info.partition);
             if unknown.remove(&partition) || partitions.is_none() {
                 let outlook = predict_outcome(election_type, &info);
-                candidates.push(Candidate { partition, leader: info.leader, replicas: info.replicas, outlook });
+                candidates.push(Candidate {
+                    partition,
+                    leader: info.leader,
+                    replicas: info.replicas,
+                    outlook,
+                });
             }
         }
     }
     // If the user asks for all partitions, only those that would change are shown.
     candidates.retain(|it| partitions.is_some() || it.outlook.is_some());
-    let replicas = |it: &Candidate| it.replicas.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let leader = |it: &Candidate| it.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
+    let replicas = |it: &Candidate| {
+        it.replicas
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let leader = |it: &Candidate| {
+        it.leader
+            .map_or_else(|| "none".to_owned(), |leader| leader.to_string())
+    };
     match session.format() {
         Format::Json => {
             let shown = candidates.iter().map(|it| {
@@ -366,18 +533,39 @@ async fn preview(
             print_json(session, &shown.collect::<Vec<_>>())?;
         }
         Format::Table if !candidates.is_empty() => {
-            let mut table = Table::new([text("TOPIC"), number("PARTITION"), text("LEADER"), text("REPLICAS"), text("ELECTION")]);
+            let mut table = Table::new([
+                text("TOPIC"),
+                number("PARTITION"),
+                text("LEADER"),
+                text("REPLICAS"),
+                text("ELECTION"),
+            ]);
             for it in &candidates {
                 let outlook = it.outlook.as_deref().unwrap_or("not needed");
-                let cells = [it.partition.topic.as_str().into(), it.partition.partition.into(), leader(it).into()];
-                table.row(cells.into_iter().chain([replicas(it).into(), TableCell::from(outlook)]).collect::<Vec<_>>());
+                let cells = [
+                    it.partition.topic.as_str().into(),
+                    it.partition.partition.into(),
+                    leader(it).into(),
+                ];
+                table.row(
+                    cells
+                        .into_iter()
+                        .chain([replicas(it).into(), TableCell::from(outlook)])
+                        .collect::<Vec<_>>(),
+                );
             }
             table.print(session)?;
         }
         _ => {
             for it in &candidates {
                 let outlook = it.outlook.as_deref().unwrap_or("no election is needed");
-                writeln!(session.out, "{}: leader {}, replicas {}: {outlook}", it.partition, leader(it), replicas(it))?;
+                writeln!(
+                    session.out,
+                    "{}: leader {}, replicas {}: {outlook}",
+                    it.partition,
+                    leader(it),
+                    replicas(it)
+                )?;
             }
             if candidates.is_empty() && unknown.is_empty() {
                 writeln!(session.out, "No partition needs an election.")?;
@@ -398,30 +586,58 @@ mod tests {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(content).expect("written");
         let path = file.path().display().to_string();
-        read_partitions_file(&path, kafkas_way).map(|it| join_partitions(&it)).map_err(|failure| failure.to_string().replace(&path, "FILE"))
+        read_partitions_file(&path, kafkas_way)
+            .map(|it| join_partitions(&it))
+            .map_err(|failure| failure.to_string().replace(&path, "FILE"))
     }
 
     #[test]
     fn file_parses_in_any_editor_format() {
-        let plain = "{\"partitions\":\r\n [{\"topic\": \"b\", \"partition\": 1},\r\n {\"partition\": 0, \"topic\": \"a\"}]}\r\n";
-        let utf16: Vec<u8> = std::iter::once(0xfeff).chain(plain.encode_utf16()).flat_map(u16::to_le_bytes).collect();
-        for content in [plain.as_bytes(), format!("\u{feff}{plain}").as_bytes(), &utf16] {
+        let plain = "{\"partitions\":\r\n [{\"topic\": \"b\", \"partition\": 1},\r\n \
+                     {\"partition\": 0, \"topic\": \"a\"}]}\r\n";
+        let utf16: Vec<u8> = std::iter::once(0xfeff)
+            .chain(plain.encode_utf16())
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        for content in [
+            plain.as_bytes(),
+            format!("\u{feff}{plain}").as_bytes(),
+            &utf16,
+        ] {
             assert_eq!(parse_temp_file(content, false), Ok("a-0, b-1".to_owned()));
         }
-        assert_eq!(parse_temp_file(plain.as_bytes(), true), Ok("a-0, b-1".to_owned()));
-        assert_eq!(parse_temp_file(b"{\"partitions\":[]} and more", true), Ok(String::new()));
-        assert_eq!(parse_temp_file(&utf16, true), Err("Replica election data is empty".to_owned()));
+        assert_eq!(
+            parse_temp_file(plain.as_bytes(), true),
+            Ok("a-0, b-1".to_owned())
+        );
+        assert_eq!(
+            parse_temp_file(b"{\"partitions\":[]} and more", true),
+            Ok(String::new())
+        );
+        assert_eq!(
+            parse_temp_file(&utf16, true),
+            Err("Replica election data is empty".to_owned())
+        );
     }
 
     #[test]
     fn invalid_file_is_rejected_with_the_reason() {
         for (content, reason) in [
-            ("nonsense", "FILE: not JSON: expected ident at line 1 column 2"),
+            (
+                "nonsense",
+                "FILE: not JSON: expected ident at line 1 column 2",
+            ),
             ("", "FILE: the file is empty"),
             ("{}", "FILE: 'partitions' is missing"),
             ("[]", "FILE: expected an object, not []"),
-            (r#"{"partitions":[{"topic":"a"}]}"#, "FILE: partitions[0]: 'partition' is missing"),
-            (r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#, "FILE: more than one entry for a-1"),
+            (
+                r#"{"partitions":[{"topic":"a"}]}"#,
+                "FILE: partitions[0]: 'partition' is missing",
+            ),
+            (
+                r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#,
+                "FILE: more than one entry for a-1",
+            ),
         ] {
             let error = parse_temp_file(content.as_bytes(), false).expect_err("refused");
             assert!(error.starts_with(reason), "{error}");

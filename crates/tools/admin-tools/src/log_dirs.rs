@@ -22,24 +22,32 @@ use ottla_client::admin::{LogDirDescription, Results};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
-pub const TOOL: Tool = Tool { name: "kafka-log-dirs", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-log-dirs",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 type LogDirsByBroker = BTreeMap<i32, BTreeMap<String, LogDirDescription>>;
 
 fn command() -> Command {
-    let command = args::command("kafka-log-dirs", "Show the disk usage of broker log directories")
-        .args(connection_args())
-        .next_help_heading("Directories")
-        .args([
-            flag("describe", "Describe log directories (the default)"),
-            value("broker-list", "ID,...", "Brokers to show [default: all]"),
-            value("topic-list", "TOPIC,...", "Topics to show [default: all]"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-log-dirs --bootstrap-server localhost:9092 --describe\n  \
-             kafka-log-dirs --bootstrap-server localhost:9092 --describe --topic-list orders --output json",
-        );
+    let command = args::command(
+        "kafka-log-dirs",
+        "Show the disk usage of broker log directories",
+    )
+    .args(connection_args())
+    .next_help_heading("Directories")
+    .args([
+        flag("describe", "Describe log directories (the default)"),
+        value("broker-list", "ID,...", "Brokers to show [default: all]"),
+        value("topic-list", "TOPIC,...", "Topics to show [default: all]"),
+    ])
+    .after_help(
+        "Examples:\n  kafka-log-dirs --bootstrap-server localhost:9092 \
+         --describe\n  kafka-log-dirs --bootstrap-server localhost:9092 --describe --topic-list \
+         orders --output json",
+    );
     args::with_general_args(command)
 }
 
@@ -49,22 +57,34 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options.require("describe")?;
     }
     match execute(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::with_kafka_message(&error)),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            Err(java_exception::with_kafka_message(&error))
+        }
         other => other,
     }
 }
 
 fn split_commas(list: Option<&str>) -> impl Iterator<Item = &str> {
-    list.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty())
+    list.unwrap_or_default()
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
 }
 
 fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let topics: BTreeSet<&str> = split_commas(options.value("topic-list")?).collect_set();
     let id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
-        text.parse::<i32>().map_err(|_| options.mistake(kafkas, format!("--broker-list takes broker ids, not '{text}'")))
+        text.parse::<i32>().map_err(|_| {
+            options.mistake(
+                kafkas,
+                format!("--broker-list takes broker ids, not '{text}'"),
+            )
+        })
     };
-    let wanted: BTreeSet<i32> = split_commas(options.value("broker-list")?).map(id).collect::<Result<_, Usage>>()?;
+    let wanted: BTreeSet<i32> = split_commas(options.value("broker-list")?)
+        .map(id)
+        .collect::<Result<_, Usage>>()?;
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listNodes").await?;
@@ -74,23 +94,41 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
         if !unknown.is_empty() && session.compat() {
             let (unknown, known) = (join_ids(&unknown), join_ids(&running));
-            let text = format!("The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}");
+            let text = format!(
+                "The given brokers do not exist from --broker-list: {unknown}. Current existent \
+                 brokers: {known}"
+            );
             return Err(Failure::new(format!("ERROR: {text}")).into());
         }
         // An offline broker is fatal only if it is the only one requested.
-        unknown.iter().filter(|id| !registered.is_down(**id) || wanted.len() == 1).try_for_each(|id| registered.check(*id))?;
+        unknown
+            .iter()
+            .filter(|id| !registered.is_down(**id) || wanted.len() == 1)
+            .try_for_each(|id| registered.check(*id))?;
         for failure in unknown.iter().filter_map(|id| registered.check(*id).err()) {
             session.report(&failure.into());
         }
         if wanted.is_empty() && !session.compat() {
             registered.warn_offline(session);
         }
-        let asked = if wanted.is_empty() { running } else { &wanted & &running };
+        let asked = if wanted.is_empty() {
+            running
+        } else {
+            &wanted & &running
+        };
         if session.format() == Format::Plain {
-            writeln!(session.out, "Querying brokers for log directories information")?;
+            writeln!(
+                session.out,
+                "Querying brokers for log directories information"
+            )?;
         }
         let ids: Vec<i32> = asked.iter().copied().collect();
-        let results = session.with_progress("Reading log directories", admin.describe_log_dirs(&ids, None)).await;
+        let results = session
+            .with_progress(
+                "Reading log directories",
+                admin.describe_log_dirs(&ids, None),
+            )
+            .await;
         let (brokers, mut exit) = collect_results(session, results)?;
         if !unknown.is_empty() {
             exit = Exit::FAILURE;
@@ -103,8 +141,16 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         match session.format() {
             Format::Plain => {
                 let asked = brokers.keys().copied().collect();
-                writeln!(session.out, "Received log directory information from brokers {}", join_ids(&asked))?;
-                writeln!(session.out, "{}", java_json::text(&to_json(&brokers, &topics, false)))?;
+                writeln!(
+                    session.out,
+                    "Received log directory information from brokers {}",
+                    join_ids(&asked)
+                )?;
+                writeln!(
+                    session.out,
+                    "{}",
+                    java_json::text(&to_json(&brokers, &topics, false))
+                )?;
             }
             Format::Json => print_json(session, &to_json(&brokers, &topics, true))?,
             Format::Table => print_tables(session, &brokers, &topics)?,
@@ -114,11 +160,22 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn join_ids(ids: &BTreeSet<i32>) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    ids.iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn has_topic(brokers: &LogDirsByBroker, topic: &str) -> bool {
-    brokers.values().flat_map(BTreeMap::values).any(|directory| directory.replicas.keys().any(|partition| partition.topic == topic))
+    brokers
+        .values()
+        .flat_map(BTreeMap::values)
+        .any(|directory| {
+            directory
+                .replicas
+                .keys()
+                .any(|partition| partition.topic == topic)
+        })
 }
 
 /// Returns the successful results. Failed brokers are reported, or fatal in compatibility mode.
@@ -134,7 +191,13 @@ fn collect_results(
                 brokers.insert(broker, directories);
             }
             Err(error) if session.compat() => return Err(error.into()),
-            Err(error) => exit = session.report(&Failure::new(format!("broker {broker}: {error}")).caused_by(&error).into()),
+            Err(error) => {
+                exit = session.report(
+                    &Failure::new(format!("broker {broker}: {error}"))
+                        .caused_by(&error)
+                        .into(),
+                )
+            }
         }
     }
     Ok((brokers, exit))
@@ -143,14 +206,19 @@ fn collect_results(
 /// Returns Kafka's JSON, with fields in Java's `HashMap` order. `is_extended` adds ottla's fields.
 fn to_json(brokers: &LogDirsByBroker, topics: &BTreeSet<&str>, is_extended: bool) -> Value {
     let directory = |(path, directory): (&String, &LogDirDescription)| {
-        let shown = directory.replicas.iter().filter(|(partition, _)| topics.is_empty() || topics.contains(partition.topic.as_str()));
+        let shown = directory.replicas.iter().filter(|(partition, _)| {
+            topics.is_empty() || topics.contains(partition.topic.as_str())
+        });
         let partitions: Vec<Value> = shown
             .map(|(partition, replica)| {
                 let name = partition.to_string();
                 json!({"partition": name, "size": replica.size, "offsetLag": replica.offset_lag, "isFuture": replica.is_future})
             })
             .collect();
-        let error = directory.error.as_ref().map(|error| format!("org.apache.kafka.common.errors.{}", error.code.exception()));
+        let error = directory
+            .error
+            .as_ref()
+            .map(|error| format!("org.apache.kafka.common.errors.{}", error.code.exception()));
         let mut document = json!({"partitions": partitions, "error": error, "logDir": path});
         if is_extended {
             document["totalBytes"] = directory.total_bytes.into();
@@ -190,7 +258,11 @@ impl ReplicaTotals {
 }
 
 /// Prints the directories and then the topics, with the largest first.
-fn print_tables(session: &mut Session, brokers: &LogDirsByBroker, topics: &BTreeSet<&str>) -> anyhow::Result<()> {
+fn print_tables(
+    session: &mut Session,
+    brokers: &LogDirsByBroker,
+    topics: &BTreeSet<&str>,
+) -> anyhow::Result<()> {
     let mut directories = Table::new([
         number("BROKER"),
         text("LOG-DIR").cut(Elide::Front),
@@ -208,32 +280,62 @@ fn print_tables(session: &mut Session, brokers: &LogDirsByBroker, topics: &BTree
                 if !topics.is_empty() && !topics.contains(partition.topic.as_str()) {
                     continue;
                 }
-                for total in [&mut total, &mut all, by_topic.entry(&partition.topic).or_default()] {
+                for total in [
+                    &mut total,
+                    &mut all,
+                    by_topic.entry(&partition.topic).or_default(),
+                ] {
                     total.add(replica.size, replica.is_future);
                 }
             }
             let state = match &directory.error {
                 Some(error) => TableCell::with_tone(error.message(), Tone::Bad),
                 None if directory.is_cordoned => TableCell::with_tone("cordoned", Tone::Warning),
-                None if total.moving > 0 => TableCell::with_tone(format!("{} moving in", total.moving), Tone::Warning),
+                None if total.moving > 0 => {
+                    TableCell::with_tone(format!("{} moving in", total.moving), Tone::Warning)
+                }
                 None => TableCell::with_tone("ok", Tone::Good),
             };
-            let free = directory.usable_bytes.map_or_else(|| "-".to_owned(), format_size);
-            let cells = [TableCell::from(broker), path.into(), total.replicas.into(), format_size(total.bytes).into(), free.into(), state];
+            let free = directory
+                .usable_bytes
+                .map_or_else(|| "-".to_owned(), format_size);
+            let cells = [
+                TableCell::from(broker),
+                path.into(),
+                total.replicas.into(),
+                format_size(total.bytes).into(),
+                free.into(),
+                state,
+            ];
             directories.row(cells);
         }
     }
     let label = |text| TableCell::with_tone(text, Tone::Quiet);
-    directories.row([label(""), label("TOTAL"), all.replicas.into(), format_size(all.bytes).into(), label(""), label("")]);
+    directories.row([
+        label(""),
+        label("TOTAL"),
+        all.replicas.into(),
+        format_size(all.bytes).into(),
+        label(""),
+        label(""),
+    ]);
     directories.print(session)?;
     if by_topic.is_empty() {
         return Ok(());
     }
-    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("REPLICAS"), number("SIZE")]);
+    let mut table = Table::new([
+        text("TOPIC").cut(Elide::Middle),
+        number("REPLICAS"),
+        number("SIZE"),
+    ]);
     let mut by_size: Vec<(&str, ReplicaTotals)> = by_topic.into_iter().collect();
     by_size.shared_sort_by_key(|(_, total)| -total.bytes);
     for (topic, total) in by_size {
-        table.row([TableCell::from(topic), total.replicas.into(), format_size(total.bytes).into()]);
+        table.row([
+            TableCell::from(topic),
+            total.replicas.into(),
+            format_size(total.bytes).into(),
+        ]);
     }
     writeln!(session.out)?;
     table.print(session)?;

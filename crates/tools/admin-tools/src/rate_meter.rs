@@ -26,7 +26,11 @@ impl Meter {
     pub fn per_second(&self) -> Option<f64> {
         let ((start_ms, before), (end_ms, now)) = (self.0.front()?, self.0.back()?);
         let seconds = end_ms.saturating_sub(*start_ms) as f64 / 1000.0;
-        let advanced: Vec<i64> = now.iter().filter_map(|(partition, offset)| Some(offset - before.get(partition)?)).collect();
-        (seconds > 0.0 && !advanced.is_empty()).then(|| advanced.iter().sum::<i64>() as f64 / seconds)
+        let advanced: Vec<i64> = now
+            .iter()
+            .filter_map(|(partition, offset)| Some(offset - before.get(partition)?))
+            .collect();
+        (seconds > 0.0 && !advanced.is_empty())
+            .then(|| advanced.iter().sum::<i64>() as f64 / seconds)
     }
 }

@@ -94,8 +94,12 @@ impl Screen {
         if io::stdin().is_terminal() {
             // These blocking calls cannot be cancelled, so they run on detached threads.
             let keys = sender.clone();
-            std::thread::Builder::new().name("keys".to_owned()).spawn(move || read_keys(&keys))?;
-            std::thread::Builder::new().name("hang-up".to_owned()).spawn(move || await_hang_up(&sender))?;
+            std::thread::Builder::new()
+                .name("keys".to_owned())
+                .spawn(move || read_keys(&keys))?;
+            std::thread::Builder::new()
+                .name("hang-up".to_owned())
+                .spawn(move || await_hang_up(&sender))?;
         }
         Ok(screen)
     }
@@ -126,7 +130,9 @@ impl Screen {
 
     /// Returns the terminal size as (columns, rows).
     pub fn size(&self) -> (u16, u16) {
-        let size = termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
+        let size = termios::tcgetwinsize(io::stdout())
+            .ok()
+            .filter(|size| size.ws_col > 0 && size.ws_row > 0);
         size.map_or((80, 24), |size| (size.ws_col, size.ws_row))
     }
 
@@ -140,7 +146,9 @@ impl Screen {
         // Hold the lock so that another thread's panic hook cannot restore the terminal mid-write.
         let state = state();
         match *state {
-            State::FullScreen(_) => io::stdout().write_all(codes).and_then(|()| io::stdout().flush()),
+            State::FullScreen(_) => io::stdout()
+                .write_all(codes)
+                .and_then(|()| io::stdout().flush()),
             State::Normal => Ok(()),
         }
     }
@@ -158,26 +166,50 @@ fn enter_full_screen() -> io::Result<()> {
         return Ok(());
     }
     if matches!(*state, State::Normal) {
-        *state = State::FullScreen(io::stdin().is_terminal().then(|| termios::tcgetattr(io::stdin())).transpose()?);
+        *state = State::FullScreen(
+            io::stdin()
+                .is_terminal()
+                .then(|| termios::tcgetattr(io::stdin()))
+                .transpose()?,
+        );
     }
     if let State::FullScreen(Some(original)) = &*state {
         let mut by_key = original.clone();
         // Keep the Ctrl-C and Ctrl-Z signals. Disable Ctrl-S, which would look like a hang.
-        by_key.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
+        by_key
+            .local_modes
+            .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
         by_key.input_modes.remove(InputModes::IXON);
         by_key.special_codes[SpecialCodeIndex::VMIN] = 1;
         by_key.special_codes[SpecialCodeIndex::VTIME] = 0;
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &by_key)?;
     }
-    execute!(io::stdout(), event::EnableBracketedPaste, terminal::EnterAlternateScreen, cursor::Hide, terminal::DisableLineWrap)
+    execute!(
+        io::stdout(),
+        event::EnableBracketedPaste,
+        terminal::EnterAlternateScreen,
+        cursor::Hide,
+        terminal::DisableLineWrap
+    )
 }
 
 fn restore() {
     let mut state = state();
-    let State::FullScreen(original) = std::mem::replace(&mut *state, State::Normal) else { return };
+    let State::FullScreen(original) = std::mem::replace(&mut *state, State::Normal) else {
+        return;
+    };
     // Ignore errors: the terminal may already be closed.
-    let _ = execute!(io::stdout(), style::ResetColor, event::DisableBracketedPaste);
-    let _ = execute!(io::stdout(), terminal::EnableLineWrap, cursor::Show, terminal::LeaveAlternateScreen);
+    let _ = execute!(
+        io::stdout(),
+        style::ResetColor,
+        event::DisableBracketedPaste
+    );
+    let _ = execute!(
+        io::stdout(),
+        terminal::EnableLineWrap,
+        cursor::Show,
+        terminal::LeaveAlternateScreen
+    );
     if let Some(original) = original {
         let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &original);
     }
@@ -270,12 +302,22 @@ mod tests {
             });
         }
         let outside = pty::openpt(pty::OpenptFlags::RDWR | pty::OpenptFlags::NOCTTY).unwrap();
-        pty::grantpt(&outside).and_then(|()| pty::unlockpt(&outside)).unwrap();
-        let name = pty::ptsname(&outside, Vec::new()).unwrap().into_string().unwrap();
+        pty::grantpt(&outside)
+            .and_then(|()| pty::unlockpt(&outside))
+            .unwrap();
+        let name = pty::ptsname(&outside, Vec::new())
+            .unwrap()
+            .into_string()
+            .unwrap();
         let inside = || File::options().read(true).write(true).open(&name).unwrap();
         let test = std::thread::current().name().unwrap().to_owned();
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", &test, "--nocapture"]).env(CHILD_PROCESS_VAR, "1").stdin(inside()).stdout(inside()).stderr(inside());
+        command
+            .args(["--exact", &test, "--nocapture"])
+            .env(CHILD_PROCESS_VAR, "1")
+            .stdin(inside())
+            .stdout(inside())
+            .stderr(inside());
         let mut child = command.spawn().unwrap();
         drop(command);
         let (mut outside, mut shown) = (File::from(outside), Vec::new());
@@ -283,8 +325,18 @@ mod tests {
         let _ = outside.read_to_end(&mut shown);
         let shown = String::from_utf8_lossy(&shown);
         assert!(child.wait().unwrap().success(), "{shown}");
-        let (_, afterwards) = shown.split_once("\x1b[?1049l").expect("the screen was left");
-        assert!(afterwards.contains("on purpose") && !shown.contains("too late"), "{shown}");
-        assert!(termios::tcgetattr(&outside).unwrap().local_modes.contains(LocalModes::ICANON | LocalModes::ECHO));
+        let (_, afterwards) = shown
+            .split_once("\x1b[?1049l")
+            .expect("the screen was left");
+        assert!(
+            afterwards.contains("on purpose") && !shown.contains("too late"),
+            "{shown}"
+        );
+        assert!(
+            termios::tcgetattr(&outside)
+                .unwrap()
+                .local_modes
+                .contains(LocalModes::ICANON | LocalModes::ECHO)
+        );
     }
 }

@@ -11,33 +11,73 @@ use ottla_wire::protocol::messages::DescribeLogDirsRequest;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
 /// Returns the tiered storage sizes that the leaders report. Apache Kafka reports none.
-pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, TierSizes> {
+pub async fn tier_sizes(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+) -> BTreeMap<TopicPartition, TierSizes> {
     let mut sizes = BTreeMap::new();
     if partitions.is_empty() {
         return sizes;
     }
     let leaders = admin.cluster().leaders(partitions).await;
-    let by_leader = by_topic(leaders.into_iter().zip(partitions).filter_map(|(leader, it)| Some((leader.ok()?.0, it.clone()))));
+    let by_leader = by_topic(
+        leaders
+            .into_iter()
+            .zip(partitions)
+            .filter_map(|(leader, it)| Some((leader.ok()?.0, it.clone()))),
+    );
     for (leader, led) in by_leader {
-        let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() };
-        let topics = by_topic(led.into_iter().map(|it| (it.topic, it.partition))).into_iter().map(topic).collect();
-        let mut request = DescribeLogDirsRequest { topics: Some(topics), ..Default::default() };
+        let topic = |(topic, partitions)| DescribableLogDirTopic {
+            topic,
+            partitions,
+            ..Default::default()
+        };
+        let topics = by_topic(led.into_iter().map(|it| (it.topic, it.partition)))
+            .into_iter()
+            .map(topic)
+            .collect();
+        let mut request = DescribeLogDirsRequest {
+            topics: Some(topics),
+            ..Default::default()
+        };
         report::add_request_tag(&mut request.unknown_tagged_fields);
         let response = admin.cluster().send_to(leader, &request).await;
-        let report = response.ok().and_then(|response| TierReport::from_fields(&response.unknown_tagged_fields)).unwrap_or_default();
-        sizes.extend(report.partitions.into_iter().filter_map(|(name, it)| Some((name, it.sizes?))));
+        let report = response
+            .ok()
+            .and_then(|response| TierReport::from_fields(&response.unknown_tagged_fields))
+            .unwrap_or_default();
+        sizes.extend(
+            report
+                .partitions
+                .into_iter()
+                .filter_map(|(name, it)| Some((name, it.sizes?))),
+        );
     }
     sizes
 }
 
 /// Returns each partition's size on its leader. Empty without Describe permission on the cluster.
-pub async fn partition_sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPartition, i64> {
+pub async fn partition_sizes(
+    admin: &Admin,
+    led: &[(TopicPartition, i32)],
+) -> BTreeMap<TopicPartition, i64> {
     let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
-    let partitions: Vec<TopicPartition> = led.iter().map(|(partition, _)| partition.clone()).collect();
-    let described = admin.describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions)).await;
+    let partitions: Vec<TopicPartition> =
+        led.iter().map(|(partition, _)| partition.clone()).collect();
+    let described = admin
+        .describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions))
+        .await;
     let size = |(partition, leader): &(TopicPartition, i32)| {
-        let mut replicas = described.get(leader)?.as_ref().ok()?.values().filter_map(|directory| directory.replicas.get(partition));
-        Some((partition.clone(), replicas.find(|replica| !replica.is_future)?.size))
+        let mut replicas = described
+            .get(leader)?
+            .as_ref()
+            .ok()?
+            .values()
+            .filter_map(|directory| directory.replicas.get(partition));
+        Some((
+            partition.clone(),
+            replicas.find(|replica| !replica.is_future)?.size,
+        ))
     };
     let mut sizes = led.iter().filter_map(size).collect_map();
     add_remote_bytes(admin, &mut sizes).await;
@@ -46,13 +86,29 @@ pub async fn partition_sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BT
 
 /// Adds the remote bytes to local sizes, and removes partitions whose total is unknown.
 pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition, i64>) {
-    let specs = |spec| sizes.keys().map(|partition| (partition.clone(), spec)).collect_map();
+    let specs = |spec| {
+        sizes
+            .keys()
+            .map(|partition| (partition.clone(), spec))
+            .collect_map()
+    };
     // Querying in this order ensures that retention cannot make a local partition look tiered.
-    let local_starts = admin.list_offsets(&specs(OffsetSpec::EarliestLocal), IsolationLevel::ReadUncommitted).await;
-    let starts = admin.list_offsets(&specs(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
+    let local_starts = admin
+        .list_offsets(
+            &specs(OffsetSpec::EarliestLocal),
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
+    let starts = admin
+        .list_offsets(
+            &specs(OffsetSpec::Earliest),
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
     let mut partly_remote = Vec::new();
     for (partition, start) in starts {
-        if matches!((start, local_starts.get(&partition)), (Ok(start), Some(Ok(local))) if start.offset < local.offset) {
+        if matches!((start, local_starts.get(&partition)), (Ok(start), Some(Ok(local))) if start.offset < local.offset)
+        {
             sizes.remove(&partition);
             partly_remote.push(partition);
         }

@@ -10,20 +10,34 @@ pub const TARGET_FLAG: &str = "to-connect-to";
 
 /// Explains the problem and suggests a fix. `flag` is [`FLAG`] or [`TARGET_FLAG`].
 pub fn explain(problem: &UnreachableListeners, flag: &str) -> String {
-    let UnreachableListeners { bootstrap, advertised, reason, .. } = problem;
+    let UnreachableListeners {
+        bootstrap,
+        advertised,
+        reason,
+        ..
+    } = problem;
     // Keep only the first part, dropping resolver details and duplicate advice.
     let reason = reason.split(": ").next().unwrap_or_default();
     let workaround = workaround(problem, flag);
     format!(
-        "the cluster at {bootstrap} advertises {advertised}, where it is not reachable ({reason}); fix advertised.listeners, or {workaround}"
+        "the cluster at {bootstrap} advertises {advertised}, where it is not reachable ({reason}); \
+         fix advertised.listeners, or {workaround}"
     )
 }
 
 pub(crate) fn workaround(problem: &UnreachableListeners, flag: &str) -> String {
-    let mapping = |actual: &str| format!("--{flag} {}", shell_word(&format!("{}={actual}", problem.advertised)));
+    let mapping = |actual: &str| {
+        format!(
+            "--{flag} {}",
+            shell_word(&format!("{}={actual}", problem.advertised))
+        )
+    };
     match problem.brokers {
         1 => format!("add {}", mapping(&problem.bootstrap)),
         // With several brokers, the metadata does not identify the bootstrap server.
-        brokers => format!("forward a port to each of the {brokers} brokers and map each one, as in {}", mapping("HOST:PORT")),
+        brokers => format!(
+            "forward a port to each of the {brokers} brokers and map each one, as in {}",
+            mapping("HOST:PORT")
+        ),
     }
 }

@@ -14,8 +14,8 @@
 //!
 //! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
 //! rejected instead of read as `--execute`. The parser also understands flags of earlier releases
-//! (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The short commands also have
-//! flags of one letter (`short_flags`).
+//! (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The short commands also
+//! have flags of one letter (`short_flags`).
 
 mod commands;
 mod connection;
@@ -47,22 +47,37 @@ pub use rewrite::resolve_flag;
 /// Defines a flag without a value.
 pub fn flag(name: &'static str, help: &'static str) -> Arg {
     // Users may repeat the flag.
-    Arg::new(name).long(name).action(ArgAction::SetTrue).overrides_with(name).help(help)
+    Arg::new(name)
+        .long(name)
+        .action(ArgAction::SetTrue)
+        .overrides_with(name)
+        .help(help)
 }
 
 /// Defines a flag that needs a value. Repeated values are kept, for the caller to accept or reject.
 pub fn value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).action(ArgAction::Append).num_args(1).allow_hyphen_values(true).value_name(value_name).help(help)
+    Arg::new(name)
+        .long(name)
+        .action(ArgAction::Append)
+        .num_args(1)
+        .allow_hyphen_values(true)
+        .value_name(value_name)
+        .help(help)
 }
 
 pub fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
-    value(name, value_name, help).num_args(0..=1).require_equals(true).default_missing_value("")
+    value(name, value_name, help)
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("")
 }
 
 /// Defines a flag that takes one or more values up to the next flag, like argparse4j's
 /// `nargs("+")`.
 pub fn values(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
-    value(name, value_name, help).num_args(1..).require_equals(true)
+    value(name, value_name, help)
+        .num_args(1..)
+        .require_equals(true)
 }
 
 /// Defines a flag that takes the name of a file.
@@ -75,28 +90,46 @@ pub(crate) const HELP_COLUMNS: usize = 110;
 
 /// Defines a command without arguments. [`with_general_args`] completes the definition.
 pub fn command(name: &'static str, about: &'static str) -> Command {
-    Command::new(name).about(about).disable_help_flag(true).disable_version_flag(true).max_term_width(HELP_COLUMNS)
+    Command::new(name)
+        .about(about)
+        .disable_help_flag(true)
+        .disable_version_flag(true)
+        .max_term_width(HELP_COLUMNS)
 }
 
 /// Adds the flags that every tool has. They come last in the help.
 pub fn with_general_args(mut command: Command) -> Command {
-    if command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list")) {
+    if command
+        .get_arguments()
+        .any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list"))
+    {
         command = command.arg(connection::connect_to());
     }
     // Every tool that connects to a broker or registry also accepts `--profile`.
-    let connects =
-        command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list" | "schema-registry"));
+    let connects = command.get_arguments().any(|arg| {
+        matches!(
+            arg.get_id().as_str(),
+            "bootstrap-server" | "broker-list" | "schema-registry"
+        )
+    });
     if connects {
-        let help = "Use a saved connection. See 'ottla profile' [default: KAFKA_PROFILE, or the current profile]";
+        let help = "Use a saved connection. See 'ottla profile' [default: KAFKA_PROFILE, or the \
+                    current profile]";
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
     }
     // Skip tools where `--timeout` already exists or abbreviates `--timeout-ms`.
-    if !command.get_arguments().any(|arg| arg.get_long().is_some_and(|long| long.starts_with("timeout"))) {
+    if !command.get_arguments().any(|arg| {
+        arg.get_long()
+            .is_some_and(|long| long.starts_with("timeout"))
+    }) {
         command = command.arg(match connects {
-            true => {
-                wait_limit("Timeout for connecting and for each request. Takes milliseconds or a duration such as 5s. The default is 60s in most tools").help_heading("Connection")
-            }
-            false => wait_limit("Ignored, because this command does not wait for a cluster").help_heading("General"),
+            true => wait_limit(
+                "Timeout for connecting and for each request. Takes milliseconds or a duration \
+                 such as 5s. The default is 60s in most tools",
+            )
+            .help_heading("Connection"),
+            false => wait_limit("Ignored, because this command does not wait for a cluster")
+                .help_heading("General"),
         });
     }
     command.next_help_heading("General").args([
@@ -106,7 +139,10 @@ pub fn with_general_args(mut command: Command) -> Command {
             .num_args(1)
             .value_name("FORMAT")
             .value_parser(["plain", "table", "json"])
-            .help("Output format. The default is table on a terminal, and otherwise plain, which matches Apache Kafka")
+            .help(
+                "Output format. The default is table on a terminal, and otherwise plain, which \
+                 matches Apache Kafka",
+            )
             .env("KAFKA_OUTPUT")
             .hide_env_values(true),
         Arg::new("color")
@@ -119,7 +155,10 @@ pub fn with_general_args(mut command: Command) -> Command {
         flag("yes", "Skip confirmation prompts"),
         flag("quiet", "Suppress progress and notices"),
         flag("help", "Print help (-h for a summary)"),
-        flag("version", "Print the compatible Kafka version and the ottla version"),
+        flag(
+            "version",
+            "Print the compatible Kafka version and the ottla version",
+        ),
     ])
 }
 
@@ -137,25 +176,39 @@ pub fn connection_args() -> [Arg; 2] {
         value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to")
             .help_heading("Connection")
             .long_help(
-                "Brokers to connect to (also -b). Defaults to the first of: bootstrap.servers in the --command-config file, --profile, \
-                 KAFKA_BOOTSTRAP_SERVERS, the current profile. 'ottla' commands fall back to localhost:9092, and use port 9092 \
-                 for a host without a port",
+                "Brokers to connect to (also -b). Defaults to the first of: bootstrap.servers in \
+                 the --command-config file, --profile, KAFKA_BOOTSTRAP_SERVERS, the current \
+                 profile. 'ottla' commands fall back to localhost:9092, and use port 9092 for a \
+                 host without a port",
             )
             .value_hint(ValueHint::Other),
-        file("command-config", "Client properties file. Use it for TLS, SASL and timeout settings").help_heading("Connection"),
+        file(
+            "command-config",
+            "Client properties file. Use it for TLS, SASL and timeout settings",
+        )
+        .help_heading("Connection"),
     ]
 }
 
 /// Defines `--bootstrap-controller`, the alternative to `--bootstrap-server`.
 pub fn bootstrap_controller() -> Arg {
-    value("bootstrap-controller", "HOST:PORT,...", "Connect to controllers instead of brokers")
-        .help_heading("Connection")
-        .value_hint(ValueHint::Other)
+    value(
+        "bootstrap-controller",
+        "HOST:PORT,...",
+        "Connect to controllers instead of brokers",
+    )
+    .help_heading("Connection")
+    .value_hint(ValueHint::Other)
 }
 
 /// Defines a tool's deprecated name for `--command-config`. It still works and prints a notice.
 pub fn deprecated_config_arg(long: &'static str) -> Arg {
-    file(FORMER_COMMAND_CONFIG, "Deprecated alias for --command-config").long(long).hide(true)
+    file(
+        FORMER_COMMAND_CONFIG,
+        "Deprecated alias for --command-config",
+    )
+    .long(long)
+    .hide(true)
 }
 
 /// The clap id of [`deprecated_config_arg`], whatever its name on the command line.
@@ -172,9 +225,15 @@ enum Arity {
 fn arity(arg: &Arg) -> Arity {
     if !arg.get_action().takes_values() {
         Arity::Nothing
-    } else if arg.get_num_args().is_some_and(|range| range.min_values() == 0) {
+    } else if arg
+        .get_num_args()
+        .is_some_and(|range| range.min_values() == 0)
+    {
         Arity::Optional
-    } else if arg.get_num_args().is_some_and(|range| range.max_values() > 1) {
+    } else if arg
+        .get_num_args()
+        .is_some_and(|range| range.max_values() > 1)
+    {
         Arity::Values
     } else {
         Arity::Value
@@ -220,7 +279,12 @@ impl Options {
     }
 
     /// Like [`Options::parse`], but the error for an unknown option names other tools that have it.
-    pub fn parse_among(other_tools: OtherTools, command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
+    pub fn parse_among(
+        other_tools: OtherTools,
+        command: Command,
+        args: &[String],
+        strict: bool,
+    ) -> Result<Options, Usage> {
         let mut rewritten = rewrite(&command, args, strict, other_tools)?;
         if !strict {
             connection::expand(&command, &mut rewritten.words);
@@ -231,8 +295,15 @@ impl Options {
     /// Translates an `ottla` subcommand's options into the underlying Kafka tool's. `words` are
     /// `--name` and `--name=value` arguments, used verbatim.
     pub fn to_tool_options(&self, command: Command, words: Vec<String>) -> Result<Options, Usage> {
-        let rewritten = RewrittenArgs { words, notices: self.notices.clone(), ..RewrittenArgs::default() };
-        Ok(Options { is_short: true, ..Options::from_rewritten(command, rewritten, &self.typed, false)? })
+        let rewritten = RewrittenArgs {
+            words,
+            notices: self.notices.clone(),
+            ..RewrittenArgs::default()
+        };
+        Ok(Options {
+            is_short: true,
+            ..Options::from_rewritten(command, rewritten, &self.typed, false)?
+        })
     }
 
     /// Returns whether the user has typed a short command, such as `ottla consume orders`.
@@ -245,18 +316,48 @@ impl Options {
         &self.given
     }
 
-    fn from_rewritten(command: Command, rewritten: RewrittenArgs, args: &[String], strict: bool) -> Result<Options, Usage> {
+    fn from_rewritten(
+        command: Command,
+        rewritten: RewrittenArgs,
+        args: &[String],
+        strict: bool,
+    ) -> Result<Options, Usage> {
         let name = command.get_name().to_owned();
-        let long = |word: &String| word.trim_start_matches('-').split('=').next().unwrap_or_default().to_owned();
-        let renamed = command.get_arguments().filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
+        let long = |word: &String| {
+            word.trim_start_matches('-')
+                .split('=')
+                .next()
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let renamed = command
+            .get_arguments()
+            .filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
         let longs = renamed.filter(|(id, long)| id != long).collect();
-        let leading = rewritten.words.iter().take(rewritten.before_stray).map(long).collect();
+        let leading = rewritten
+            .words
+            .iter()
+            .take(rewritten.before_stray)
+            .map(long)
+            .collect();
         let given = rewritten.words.clone();
-        let matches =
-            command.try_get_matches_from(std::iter::once(name).chain(rewritten.words)).map_err(|error| to_usage_error(&error, strict))?;
+        let matches = command
+            .try_get_matches_from(std::iter::once(name).chain(rewritten.words))
+            .map_err(|error| to_usage_error(&error, strict))?;
         let (typed, stray, notices) = (args.to_vec(), rewritten.stray, rewritten.notices);
         let stray_after = rewritten.stray_after;
-        Ok(Options { matches, stray, stray_after, leading, notices, longs, in_kafkas_words: strict, typed, given, is_short: false })
+        Ok(Options {
+            matches,
+            stray,
+            stray_after,
+            leading,
+            notices,
+            longs,
+            in_kafkas_words: strict,
+            typed,
+            given,
+            is_short: false,
+        })
     }
 
     /// Selects Kafka's error messages or ours.
@@ -277,7 +378,10 @@ impl Options {
     /// Returns the name and value of every occurrence of these flags, in command-line order.
     pub fn occurrences(&self, names: &[&str]) -> Vec<(&str, &str)> {
         let words = self.given.iter().map(|word| word.trim_start_matches('-'));
-        words.map(|word| word.split_once('=').unwrap_or((word, ""))).filter(|(name, _)| names.contains(name)).collect()
+        words
+            .map(|word| word.split_once('=').unwrap_or((word, "")))
+            .filter(|(name, _)| names.contains(name))
+            .collect()
     }
 
     /// Returns the non-option arguments.
@@ -292,17 +396,29 @@ impl Options {
 
     /// Returns a usage error with Kafka's message in compatibility mode, and otherwise with ours.
     pub fn mistake(&self, kafkas: impl Into<String>, ours: impl Into<String>) -> Usage {
-        Usage(if self.in_kafkas_words { kafkas.into() } else { ours.into() })
+        Usage(if self.in_kafkas_words {
+            kafkas.into()
+        } else {
+            ours.into()
+        })
     }
 
     /// Returns the single value of a flag, or `None` if this tool does not define the flag.
     pub(crate) fn value_if_defined(&self, name: &str) -> Result<Option<&str>, Usage> {
-        if self.matches.try_contains_id(name).is_ok() { self.value(name) } else { Ok(None) }
+        if self.matches.try_contains_id(name).is_ok() {
+            self.value(name)
+        } else {
+            Ok(None)
+        }
     }
 
     /// Returns all values of a flag, or none if this tool does not define the flag.
     pub(crate) fn values_if_defined(&self, name: &str) -> Vec<&str> {
-        if self.matches.try_contains_id(name).is_ok() { self.values(name) } else { Vec::new() }
+        if self.matches.try_contains_id(name).is_ok() {
+            self.values(name)
+        } else {
+            Vec::new()
+        }
     }
 
     pub(crate) fn long_name<'a>(&'a self, id: &'a str) -> &'a str {
@@ -316,7 +432,10 @@ impl Options {
 
     /// Returns all values of a flag in order. An omitted optional value is an empty string.
     pub fn values(&self, name: &str) -> Vec<&str> {
-        self.matches.get_many::<String>(name).map(|values| values.map(String::as_str).collect()).unwrap_or_default()
+        self.matches
+            .get_many::<String>(name)
+            .map(|values| values.map(String::as_str).collect())
+            .unwrap_or_default()
     }
 
     /// Returns the single value of a flag.
@@ -336,7 +455,9 @@ impl Options {
 
     /// Returns the single value of a flag as a number.
     pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Usage> {
-        self.value(name)?.map(|value| value.parse().map_err(|_| self.not_a_number(name, value))).transpose()
+        self.value(name)?
+            .map(|value| value.parse().map_err(|_| self.not_a_number(name, value)))
+            .transpose()
     }
 
     /// Builds the usage error for an invalid numeric value.
@@ -345,21 +466,38 @@ impl Options {
             Ok(_) => format!("--{name} {value} is out of range"),
             Err(_) => format!("--{name} takes a number, not '{value}'"),
         };
-        self.mistake(format!("Cannot parse argument '{value}' of option {name}"), ours)
+        self.mistake(
+            format!("Cannot parse argument '{value}' of option {name}"),
+            ours,
+        )
     }
 
     /// Returns the value of `--profile`, which only tools that connect to a cluster have.
     pub fn profile(&self) -> Option<&str> {
-        self.matches.try_get_many::<String>("profile").ok().flatten()?.next_back().map(String::as_str)
+        self.matches
+            .try_get_many::<String>("profile")
+            .ok()
+            .flatten()?
+            .next_back()
+            .map(String::as_str)
     }
 
     /// Returns the `--timeout` value (see [`wait_limit`]).
     pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
-        let Some(text) = self.matches.try_get_many::<String>(TIMEOUT_ARG_ID).ok().flatten().and_then(Iterator::last) else {
+        let Some(text) = self
+            .matches
+            .try_get_many::<String>(TIMEOUT_ARG_ID)
+            .ok()
+            .flatten()
+            .and_then(Iterator::last)
+        else {
             return Ok(None);
         };
-        let millis: u64 =
-            text.parse().map_err(|_| Usage(format!("--timeout takes a duration such as 5s, or milliseconds, not '{text}'")))?;
+        let millis: u64 = text.parse().map_err(|_| {
+            Usage(format!(
+                "--timeout takes a duration such as 5s, or milliseconds, not '{text}'"
+            ))
+        })?;
         Ok(Some(Duration::from_millis(millis)))
     }
 
@@ -370,7 +508,9 @@ impl Options {
 
     /// Returns an error if `used` was given together with one of `others`.
     pub fn conflict(&self, used: &str, others: &[&str]) -> Result<(), Usage> {
-        let other = others.iter().find(|other| self.has(used) && self.has(other));
+        let other = others
+            .iter()
+            .find(|other| self.has(used) && self.has(other));
         let used = self.long_name(used);
         match other {
             Some(other) => Err(self.mistake(
@@ -391,7 +531,10 @@ impl Options {
             [word] => format!("; did you mean --{name} {word}?"),
             _ => String::new(),
         };
-        Err(self.mistake(format!("Missing required argument \"[{name}]\""), format!("--{name} is missing{meant}")))
+        Err(self.mistake(
+            format!("Missing required argument \"[{name}]\""),
+            format!("--{name} is missing{meant}"),
+        ))
     }
 
     /// Returns an error if `name` was given without any of `with`.
@@ -399,7 +542,9 @@ impl Options {
         if self.has(name) && !with.iter().any(|other| self.has(other)) {
             let with = join_names(with.iter().map(|other| format!("--{other}")), "or");
             return Err(self.mistake(
-                format!("Option(s) [{name}] are unavailable given other options on the command line"),
+                format!(
+                    "Option(s) [{name}] are unavailable given other options on the command line"
+                ),
                 format!("--{name} works only with {with}"),
             ));
         }
@@ -420,10 +565,16 @@ fn to_usage_error(error: &clap::Error, strict: bool) -> Usage {
         return Usage(first.trim_start_matches("error: ").to_owned());
     }
     let option = text(ContextKind::InvalidArg);
-    let option = option.split_whitespace().next().unwrap_or_default().trim_start_matches('-');
+    let option = option
+        .split_whitespace()
+        .next()
+        .unwrap_or_default()
+        .trim_start_matches('-');
     let value = text(ContextKind::InvalidValue);
     if strict {
-        return Usage(format!("Cannot parse argument '{value}' of option {option}"));
+        return Usage(format!(
+            "Cannot parse argument '{value}' of option {option}"
+        ));
     }
     let valid = match error.get(ContextKind::ValidValue) {
         Some(ContextValue::Strings(valid)) => join_names(valid.iter().cloned(), "or"),
@@ -434,7 +585,12 @@ fn to_usage_error(error: &clap::Error, strict: bool) -> Usage {
 
 /// Converts command-line arguments to strings. Kafka's names and patterns are always UTF-8.
 pub fn args_to_utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
-    args.into_iter().map(|arg| arg.into_string().map_err(|arg| Usage(format!("{} is not UTF-8", arg.to_string_lossy())))).collect()
+    args.into_iter()
+        .map(|arg| {
+            arg.into_string()
+                .map_err(|arg| Usage(format!("{} is not UTF-8", arg.to_string_lossy())))
+        })
+        .collect()
 }
 
 #[cfg(test)]

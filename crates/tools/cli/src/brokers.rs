@@ -16,8 +16,16 @@ pub struct RegisteredBrokers(BTreeMap<i32, DescribedBroker>);
 impl RegisteredBrokers {
     pub async fn fetch(admin: &Admin) -> Result<RegisteredBrokers, ClientError> {
         // Do not request fenced nodes from controllers, which list only controllers.
-        let cluster = admin.describe_cluster(!admin.cluster().is_of_controllers()).await?;
-        Ok(RegisteredBrokers(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect_map()))
+        let cluster = admin
+            .describe_cluster(!admin.cluster().is_of_controllers())
+            .await?;
+        Ok(RegisteredBrokers(
+            cluster
+                .brokers
+                .into_iter()
+                .map(|broker| (broker.id, broker))
+                .collect_map(),
+        ))
     }
 
     pub fn all(&self) -> impl Iterator<Item = &DescribedBroker> {
@@ -25,11 +33,17 @@ impl RegisteredBrokers {
     }
 
     pub fn running(&self) -> BTreeSet<i32> {
-        self.all().filter(|broker| !broker.is_fenced).map(|broker| broker.id).collect_set()
+        self.all()
+            .filter(|broker| !broker.is_fenced)
+            .map(|broker| broker.id)
+            .collect_set()
     }
 
     pub fn down(&self) -> BTreeSet<i32> {
-        self.all().filter(|broker| broker.is_fenced).map(|broker| broker.id).collect_set()
+        self.all()
+            .filter(|broker| broker.is_fenced)
+            .map(|broker| broker.id)
+            .collect_set()
     }
 
     pub fn is_down(&self, id: i32) -> bool {
@@ -39,11 +53,15 @@ impl RegisteredBrokers {
     /// Returns an error if the broker is down or does not exist.
     pub fn check(&self, id: i32) -> Result<(), Failure> {
         match self.0.get(&id) {
-            Some(broker) if broker.is_fenced => Err(down(id).advise(format!("start it at {}:{} and try again", broker.host, broker.port))),
+            Some(broker) if broker.is_fenced => Err(down(id).advise(format!(
+                "start it at {}:{} and try again",
+                broker.host, broker.port
+            ))),
             Some(_) => Ok(()),
             None => {
                 let known: Vec<String> = self.0.keys().map(ToString::to_string).collect();
-                Err(Failure::new(format!("the cluster has no broker {id}")).advise(format!("it has {}", known.join(","))))
+                Err(Failure::new(format!("the cluster has no broker {id}"))
+                    .advise(format!("it has {}", known.join(","))))
             }
         }
     }
@@ -63,12 +81,21 @@ pub fn down(id: i32) -> Failure {
 
 /// Fails if any of these brokers is offline or unknown. Skipped in compatibility mode and when
 /// connected to controllers, which do not list brokers.
-pub async fn require_online(session: &Session, admin: &Admin, ids: impl IntoIterator<Item = i32>) -> anyhow::Result<()> {
+pub async fn require_online(
+    session: &Session,
+    admin: &Admin,
+    ids: impl IntoIterator<Item = i32>,
+) -> anyhow::Result<()> {
     let running = admin.cluster().metadata();
-    let missing: Vec<i32> = ids.into_iter().filter(|id| !running.brokers.contains_key(id)).collect();
+    let missing: Vec<i32> = ids
+        .into_iter()
+        .filter(|id| !running.brokers.contains_key(id))
+        .collect();
     if missing.is_empty() || session.compat() || admin.cluster().is_of_controllers() {
         return Ok(());
     }
     let registered = RegisteredBrokers::fetch(admin).await?;
-    Ok(missing.into_iter().try_for_each(|id| registered.check(id))?)
+    Ok(missing
+        .into_iter()
+        .try_for_each(|id| registered.check(id))?)
 }

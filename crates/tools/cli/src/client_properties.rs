@@ -7,7 +7,11 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::connect_error::ConnectError;
 
-pub(crate) const BOOTSTRAP_PROPERTIES: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
+pub(crate) const BOOTSTRAP_PROPERTIES: [&str; 3] = [
+    "bootstrap.servers",
+    "metadata.broker.list",
+    "bootstrap.controllers",
+];
 
 /// Reads a properties file without printing warnings.
 pub fn read_properties(path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
@@ -31,11 +35,22 @@ fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
 
 pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
     // For a directory, this produces the same error as Java: open succeeds but read fails.
-    let bytes = read_bytes(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
-    let mut file = properties::read(&bytes).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })?;
+    let bytes = read_bytes(path).map_err(|source| ConnectError::File {
+        path: path.to_owned(),
+        source,
+    })?;
+    let mut file = properties::read(&bytes).map_err(|source| ConnectError::Malformed {
+        path: path.to_owned(),
+        source,
+    })?;
     // `--secure` writes the URLs of services as `#! KEY=URL`, which other programs skip.
-    for (key, url) in String::from_utf8_lossy(&bytes).lines().filter_map(|line| line.strip_prefix("#! ottla.")?.split_once('=')) {
-        file.properties.entry(format!("ottla.{key}")).or_insert_with(|| url.to_owned());
+    for (key, url) in String::from_utf8_lossy(&bytes)
+        .lines()
+        .filter_map(|line| line.strip_prefix("#! ottla.")?.split_once('='))
+    {
+        file.properties
+            .entry(format!("ottla.{key}"))
+            .or_insert_with(|| url.to_owned());
     }
     Ok(file)
 }

@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::admin::Admin;
-use ottla_client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Profile, ProfileChooser};
+use ottla_client::{
+    ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Profile, ProfileChooser,
+};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::args::{FORMER_COMMAND_CONFIG, Options};
@@ -21,27 +23,42 @@ use super::session::{Session, runtime};
 use super::{java_exception, profile};
 
 pub use super::client_properties::read_properties;
-pub use super::connect_error::{ADMIN_CREATION_ERROR, ConnectError, advice, is_unresolvable, to_kafka_error, unwrap_client_error};
+pub use super::connect_error::{
+    ADMIN_CREATION_ERROR, ConnectError, advice, is_unresolvable, to_kafka_error,
+    unwrap_client_error,
+};
 pub use waiting::{Client, call_timeout, connect_or_defer, connect_with_retry, connect_within};
 
 pub fn describe_servers(config: &ClientConfig) -> String {
-    config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    config
+        .bootstrap_servers()
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Reads a properties file, and warns about lines that are probably mistakes.
-pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
+pub fn properties_file(
+    session: &mut Session,
+    path: &str,
+) -> Result<BTreeMap<String, String>, ConnectError> {
     let file = read_file(path)?;
     for warning in file.warnings {
         session.warn(format_args!("{path}: {warning}"));
     }
     if let Some(local) = session.local_broker() {
-        file.properties.keys().for_each(|name| local.check_property(name));
+        file.properties
+            .keys()
+            .for_each(|name| local.check_property(name));
     }
     Ok(file.properties)
 }
 
 fn servers_from_env(session: &Session) -> Option<String> {
-    session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)
+    session
+        .variable("KAFKA_BOOTSTRAP_SERVERS")
+        .map(str::to_owned)
 }
 
 /// Returns `KAFKA_BOOTSTRAP_SERVERS`, except in compatibility mode: Kafka's tools ignore it.
@@ -57,12 +74,24 @@ pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
 /// Returns the profile with the properties of all sources, in the tools' order of precedence.
 pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
     const SERVERS: &str = "bootstrap.servers";
-    let mut given = options.value("command-config")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
-    given.extend(options.value("bootstrap-server")?.map(|servers| (SERVERS.to_owned(), servers.to_owned())));
+    let mut given = options
+        .value("command-config")?
+        .map(|path| properties_file(session, path))
+        .transpose()?
+        .unwrap_or_default();
+    given.extend(
+        options
+            .value("bootstrap-server")?
+            .map(|servers| (SERVERS.to_owned(), servers.to_owned())),
+    );
     let variable = env_servers_unless_compat(session).filter(|servers| !servers.trim().is_empty());
-    let mut profile = profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref()).map_err(Failure::new)?;
+    let mut profile =
+        profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref())
+            .map_err(Failure::new)?;
     if options.profile().is_none() || !profile.properties.contains_key(SERVERS) {
-        profile.properties.extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
+        profile
+            .properties
+            .extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
     }
     profile.properties.extend(given);
     if !profile.properties.contains_key(SERVERS) {
@@ -79,7 +108,9 @@ pub fn client_builder(
     kind: ClientKind,
     files: impl IntoIterator<Item = &'static str>,
 ) -> anyhow::Result<ClientConfigBuilder> {
-    let mut builder = ClientConfig::builder(kind).profile_from(profile(session)?).environment(env_servers_unless_compat(session));
+    let mut builder = ClientConfig::builder(kind)
+        .profile_from(profile(session)?)
+        .environment(env_servers_unless_compat(session));
     for name in files {
         if let Some(path) = options.value(name)? {
             builder = builder.file(properties_file(session, path)?);
@@ -94,14 +125,20 @@ pub fn client_builder(
 /// Returns whether bootstrap servers are configured by any source.
 pub fn has_servers(session: &Session, options: &Options) -> bool {
     if !options.values_if_defined("bootstrap-server").is_empty()
-        || options.value_if_defined("bootstrap-controller").is_ok_and(|value| value.is_some())
+        || options
+            .value_if_defined("bootstrap-controller")
+            .is_ok_and(|value| value.is_some())
     {
         return true;
     }
     if session.compat() {
         return false;
     }
-    let says_where = |properties: &BTreeMap<String, String>| properties.keys().any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
+    let says_where = |properties: &BTreeMap<String, String>| {
+        properties
+            .keys()
+            .any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()))
+    };
     session.local_broker().is_some()
         || servers_from_env(session).is_some()
         // Treat an invalid profile as having an address, so that its own error is reported later.
@@ -115,7 +152,11 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
 
 /// Returns an error if no bootstrap servers are configured.
 pub fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
-    require_servers_or(session, options, "Missing required argument \"[bootstrap-server]\"")
+    require_servers_or(
+        session,
+        options,
+        "Missing required argument \"[bootstrap-server]\"",
+    )
 }
 
 /// Like [`require_servers`], but with a tool-specific Kafka error message.
@@ -123,7 +164,8 @@ pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) ->
     if has_servers(session, options) {
         return Ok(());
     }
-    let ours = "--bootstrap-server must be specified (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)";
+    let ours = "--bootstrap-server must be specified (or KAFKA_BOOTSTRAP_SERVERS, or \
+                bootstrap.servers in the --command-config file)";
     Err(options.mistake(kafkas, ours))
 }
 
@@ -132,20 +174,30 @@ pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Resu
     let servers = options.value(flag)?.unwrap_or_default();
     match ClientConfig::with_servers(ClientKind::Admin, servers) {
         _ if !session.compat() => Ok(()),
-        _ if servers.trim().is_empty() => Err(Usage::new("Error while validating the bootstrap address")),
-        Err(_) => Err(Usage::new("Please provide valid host:port like host1:9091,host2:9092")),
+        _ if servers.trim().is_empty() => {
+            Err(Usage::new("Error while validating the bootstrap address"))
+        }
+        Err(_) => Err(Usage::new(
+            "Please provide valid host:port like host1:9091,host2:9092",
+        )),
         Ok(_) => Ok(()),
     }
 }
 
 /// Returns an admin client's configuration from `--bootstrap-server` or `--bootstrap-controller`,
 /// `--command-config` and the environment, and prints its warnings. `timeout_ms` limits each call.
-pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option<u64>) -> anyhow::Result<ClientConfig> {
+pub fn admin_config(
+    session: &mut Session,
+    options: &Options,
+    timeout_ms: Option<u64>,
+) -> anyhow::Result<ClientConfig> {
     let properties = match command_config(session, options)? {
         Some(path) => properties_file(session, path)?,
         None => BTreeMap::new(),
     };
-    let mut config = admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
+    let mut config = admin_builder(session, options, properties)?
+        .build()
+        .map_err(ConnectError::from)?;
     session.set_cluster(config.profile());
     if let Some(timeout_ms) = timeout_ms {
         config = config.with_call_timeout(Duration::from_millis(timeout_ms));
@@ -155,15 +207,24 @@ pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option
 }
 
 /// Returns the path given by `--command-config` or its deprecated alias.
-fn command_config<'a>(session: &mut Session, options: &'a Options) -> anyhow::Result<Option<&'a str>> {
+fn command_config<'a>(
+    session: &mut Session,
+    options: &'a Options,
+) -> anyhow::Result<Option<&'a str>> {
     let current = options.value("command-config")?;
-    let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else { return Ok(current) };
+    let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else {
+        return Ok(current);
+    };
     let former = options.long_name(FORMER_COMMAND_CONFIG);
     if current.is_some() {
-        return Err(Usage(format!("--{former} and --command-config cannot be specified together.")).into());
+        return Err(Usage(format!(
+            "--{former} and --command-config cannot be specified together."
+        ))
+        .into());
     }
     session.deprecated(&format!(
-        "Option --{former} has been deprecated and will be removed in a future version. Use --command-config instead."
+        "Option --{former} has been deprecated and will be removed in a future version. Use \
+         --command-config instead."
     ))?;
     Ok(Some(path))
 }
@@ -174,7 +235,10 @@ pub fn admin_builder(
     options: &Options,
     mut properties: BTreeMap<String, String>,
 ) -> anyhow::Result<ClientConfigBuilder> {
-    let (servers, controllers) = (options.value("bootstrap-server")?, options.value_if_defined("bootstrap-controller")?);
+    let (servers, controllers) = (
+        options.value("bootstrap-server")?,
+        options.value_if_defined("bootstrap-controller")?,
+    );
     // A flag overrides both `bootstrap.servers` and `bootstrap.controllers`, which are exclusive.
     if servers.is_some() || controllers.is_some() {
         properties.retain(|key, _| !BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
@@ -195,15 +259,27 @@ pub fn admin_builder(
 
 /// Connects an admin client as [`connect_with_retry`] does. With `KAFKA_CLI_COMPAT`, an unreachable
 /// cluster is reported as the timeout of `call`, the first admin call of Kafka's tool.
-pub async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
+pub async fn admin(
+    session: &Session,
+    config: &ClientConfig,
+    call: &str,
+) -> Result<Admin, ClientError> {
     let connected = connect_with_retry(session, config).await;
-    connected.map_err(|error| if session.compat() && is_unreachable_error(&error) { node_assignment_timeout(call) } else { error })
+    connected.map_err(|error| {
+        if session.compat() && is_unreachable_error(&error) {
+            node_assignment_timeout(call)
+        } else {
+            error
+        }
+    })
 }
 
 /// Returns whether Kafka's client would have retried until its call timed out.
 fn is_unreachable_error(error: &ClientError) -> bool {
     match error {
-        ClientError::Connect(failures) => failures.authentication().is_none() && !has_no_address(failures),
+        ClientError::Connect(failures) => {
+            failures.authentication().is_none() && !has_no_address(failures)
+        }
         ClientError::TimedOut { call, .. } => *call == "connect",
         _ => false,
     }
@@ -211,7 +287,13 @@ fn is_unreachable_error(error: &ClientError) -> bool {
 
 /// Builds the Java admin client's timeout error for a call that reached no broker.
 fn node_assignment_timeout(call: &str) -> ClientError {
-    ApiError::new(ErrorCode::RequestTimedOut, Some(format!("Timed out waiting for a node assignment. Call: {call}"))).into()
+    ApiError::new(
+        ErrorCode::RequestTimedOut,
+        Some(format!(
+            "Timed out waiting for a node assignment. Call: {call}"
+        )),
+    )
+    .into()
 }
 
 /// Connects an admin client and runs `work` with it. With `KAFKA_CLI_COMPAT`, errors use the
@@ -222,7 +304,8 @@ pub fn with_admin(
     call: &str,
     work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
 ) -> anyhow::Result<Exit> {
-    let result = admin_config(session, options, None).and_then(|config| with_client(session, &config, work));
+    let result =
+        admin_config(session, options, None).and_then(|config| with_client(session, &config, work));
     result.map_err(|error| as_java_exception(session, error, call))
 }
 
@@ -247,14 +330,19 @@ const TIMEOUT_EXCEPTION: &str = "org.apache.kafka.common.errors.TimeoutException
 
 /// Returns the message if an error of [`with_admin`] is a Java `TimeoutException`.
 pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
-    error.to_string().strip_prefix(TIMEOUT_EXCEPTION).map(str::to_owned)
+    error
+        .to_string()
+        .strip_prefix(TIMEOUT_EXCEPTION)
+        .map(str::to_owned)
 }
 
 /// In compatibility mode, converts an error to the exception that Kafka's tool gets from `call`.
 pub fn as_java_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         _ if !session.compat() || is_broken_pipe(&error) => error,
-        Some(cause) if is_unreachable_error(cause) => Failure::new(java_exception::exception(&node_assignment_timeout(call))).into(),
+        Some(cause) if is_unreachable_error(cause) => {
+            Failure::new(java_exception::exception(&node_assignment_timeout(call))).into()
+        }
         _ => java_exception::with_kafka_message(&error),
     }
 }

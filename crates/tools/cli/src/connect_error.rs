@@ -17,7 +17,10 @@ pub enum ConnectError {
     #[error("cannot read {path}: {source}")]
     File { path: String, source: io::Error },
     #[error("{path}: {source}")]
-    Malformed { path: String, source: properties::ParsePropertiesError },
+    Malformed {
+        path: String,
+        source: properties::ParsePropertiesError,
+    },
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
@@ -33,8 +36,12 @@ impl ConnectError {
                 _ => source.to_string(),
             },
             ConnectError::Malformed { .. } => "Malformed \\uxxxx encoding.".to_owned(),
-            ConnectError::Config(error) if error.key() == "bootstrap.servers" => ADMIN_CREATION_ERROR.to_owned(),
-            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => ADMIN_CREATION_ERROR.to_owned(),
+            ConnectError::Config(error) if error.key() == "bootstrap.servers" => {
+                ADMIN_CREATION_ERROR.to_owned()
+            }
+            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => {
+                ADMIN_CREATION_ERROR.to_owned()
+            }
             ConnectError::Config(error) => error.to_string(),
         }
     }
@@ -53,18 +60,24 @@ impl ConnectError {
 
     /// Returns the Java exception class for an I/O error or an invalid property.
     pub(crate) fn kafka_class(&self) -> Option<&'static str> {
-        self.kafka_exception().or(matches!(self, ConnectError::Config(_)).then_some(CONFIG_EXCEPTION))
+        self.kafka_exception()
+            .or(matches!(self, ConnectError::Config(_)).then_some(CONFIG_EXCEPTION))
     }
 
     pub fn explained(&self) -> Failure {
         let failure = Failure::new(self.to_string());
         match self {
-            ConnectError::Config(ConfigError::Missing { key }) if key == "bootstrap.servers" => Failure::new("no broker to connect to")
-                .advise("give --bootstrap-server, KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file"),
-            ConnectError::Config(error) if error.key() == "bootstrap.servers" => {
-                failure.advise("expected a comma-separated list of HOST:PORT, such as localhost:9092")
+            ConnectError::Config(ConfigError::Missing { key }) if key == "bootstrap.servers" => {
+                Failure::new("no broker to connect to").advise(
+                    "give --bootstrap-server, KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the \
+                     --command-config file",
+                )
             }
-            ConnectError::Config(ConfigError::Invalid { key, value, .. }) if properties::is_quoted(value) => {
+            ConnectError::Config(error) if error.key() == "bootstrap.servers" => failure
+                .advise("expected a comma-separated list of HOST:PORT, such as localhost:9092"),
+            ConnectError::Config(ConfigError::Invalid { key, value, .. })
+                if properties::is_quoted(value) =>
+            {
                 failure.advise(format!("write {key} without the quotes"))
             }
             _ => failure,
@@ -80,7 +93,9 @@ pub const ADMIN_CREATION_ERROR: &str = "Failed to create new KafkaAdminClient";
 /// Converts a [`ConnectError`] to the message of Kafka's exception.
 pub fn to_kafka_error(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ConnectError>() {
-        Some(connect) => Failure::new(connect.kafka_message()).with_java_exception(connect.kafka_class().map(str::to_owned)).into(),
+        Some(connect) => Failure::new(connect.kafka_message())
+            .with_java_exception(connect.kafka_class().map(str::to_owned))
+            .into(),
         None => error,
     }
 }
@@ -99,9 +114,10 @@ fn wrong_listener_hint(error: &ClientError) -> Option<&'static str> {
         ClientError::Api(error) if error.code == ErrorCode::MismatchedEndpointType => {
             Some("a broker listens there: use --bootstrap-server for it")
         }
-        ClientError::Request(RequestError::UnsupportedVersion { api: ApiKey::Metadata, .. }) => {
-            Some("this may be a controller; use a broker's port, often 9092")
-        }
+        ClientError::Request(RequestError::UnsupportedVersion {
+            api: ApiKey::Metadata,
+            ..
+        }) => Some("this may be a controller; use a broker's port, often 9092"),
         _ => None,
     }
 }
@@ -116,19 +132,33 @@ pub fn unwrap_client_error(error: ConsumerError) -> anyhow::Error {
 
 /// Returns advice for a connection that failed, if there is any.
 pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
-    if let Some(advice) = error.chain().find_map(|cause| wrong_listener_hint(cause.downcast_ref()?)) {
+    if let Some(advice) = error
+        .chain()
+        .find_map(|cause| wrong_listener_hint(cause.downcast_ref()?))
+    {
         return Some(advice);
     }
-    let failures = error.chain().find_map(|cause| match cause.downcast_ref::<ClientError>() {
-        Some(ClientError::Connect(failures)) => Some(failures),
-        _ => None,
-    })?;
+    let failures = error
+        .chain()
+        .find_map(|cause| match cause.downcast_ref::<ClientError>() {
+            Some(ClientError::Connect(failures)) => Some(failures),
+            _ => None,
+        })?;
     match failures.authentication() {
-        Some(conn::AuthenticationError::Login(_)) => return Some("check the credentials; the broker's log has the reason"),
-        Some(conn::AuthenticationError::Mechanism(_)) => return Some("set sasl.mechanism in the --command-config file"),
+        Some(conn::AuthenticationError::Login(_)) => {
+            return Some("check the credentials; the broker's log has the reason");
+        }
+        Some(conn::AuthenticationError::Mechanism(_)) => {
+            return Some("set sasl.mechanism in the --command-config file");
+        }
         _ => {}
     }
-    let all = |matches: fn(&conn::ConnectError) -> bool| failures.failures.iter().all(|failure| matches(&failure.error));
+    let all = |matches: fn(&conn::ConnectError) -> bool| {
+        failures
+            .failures
+            .iter()
+            .all(|failure| matches(&failure.error))
+    };
     if all(|error| matches!(error, conn::ConnectError::Io(_))) {
         Some("is a broker running there?")
     } else if all(|error| matches!(error, conn::ConnectError::TimedOut(_))) {
@@ -142,5 +172,8 @@ pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
 
 /// Returns whether DNS resolution failed for every bootstrap address.
 pub(crate) fn has_no_address(failures: &ConnectFailures) -> bool {
-    failures.failures.iter().all(|failure| matches!(failure.error, conn::ConnectError::Resolve(_)))
+    failures
+        .failures
+        .iter()
+        .all(|failure| matches!(failure.error, conn::ConnectError::Resolve(_)))
 }

@@ -25,7 +25,10 @@ pub(crate) struct Consent {
 impl Consent {
     /// `can_ask` is whether an interactive prompt is possible.
     pub(crate) fn new(can_ask: bool) -> Consent {
-        Consent { can_ask, state: Mutex::default() }
+        Consent {
+            can_ask,
+            state: Mutex::default(),
+        }
     }
 
     /// Records that the user has confirmed, with `--yes` or at one of the tool's own prompts.
@@ -50,16 +53,30 @@ impl Consent {
         let mut state = self.state.lock();
         if matches!(*state, State::Unasked | State::Expected) {
             if !self.can_ask {
-                return Err(format!("profile '{profile}' requires confirmation; add --yes to proceed"));
+                return Err(format!(
+                    "profile '{profile}' requires confirmation; add --yes to proceed"
+                ));
             }
-            *state = if read_confirmation(profile).unwrap_or(false) { State::Given } else { State::Refused };
+            *state = if read_confirmation(profile).unwrap_or(false) {
+                State::Given
+            } else {
+                State::Refused
+            };
         }
-        if *state == State::Given { Ok(()) } else { Err("nothing was changed".to_owned()) }
+        if *state == State::Given {
+            Ok(())
+        } else {
+            Err("nothing was changed".to_owned())
+        }
     }
 }
 
 fn read_confirmation(profile: &str) -> io::Result<bool> {
-    write!(io::stderr(), "This changes '{}'. Continue? [y/N] ", escape::line(profile))?;
+    write!(
+        io::stderr(),
+        "This changes '{}'. Continue? [y/N] ",
+        escape::line(profile)
+    )?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(is_yes(&answer))

@@ -24,10 +24,18 @@ pub fn wrap_examples(text: &str, width: usize) -> String {
 
 /// Wraps the description after a name within its column, or below the name if that is too narrow.
 fn wrap_description(line: &str, width: usize) -> String {
-    let description = line.trim_start().split_once("  ").map_or("", |(_, rest)| rest.trim_start());
+    let description = line
+        .trim_start()
+        .split_once("  ")
+        .map_or("", |(_, rest)| rest.trim_start());
     let name = &line[..line.len() - description.len()];
-    let (first, indent) = if width >= name.len() + 30 { (name.to_owned(), name.len()) } else { (format!("{}\n    ", name.trim_end()), 4) };
-    first + &wrap_words(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
+    let (first, indent) = if width >= name.len() + 30 {
+        (name.to_owned(), name.len())
+    } else {
+        (format!("{}\n    ", name.trim_end()), 4)
+    };
+    first
+        + &wrap_words(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
 }
 
 /// Indents a command and wraps it with backslash continuations.
@@ -36,7 +44,10 @@ pub fn wrap_command(line: &str, width: usize) -> String {
     let parts = split_at_breaks(line, width.saturating_sub("       \\".len()));
     for (at, part) in parts.iter().enumerate() {
         let end = if at + 1 < parts.len() { " \\".len() } else { 0 };
-        match lines.last_mut().filter(|last| at == 0 || last.len() + 1 + part.len() + end <= width) {
+        match lines
+            .last_mut()
+            .filter(|last| at == 0 || last.len() + 1 + part.len() + end <= width)
+        {
             Some(last) => last.extend([" ", part]),
             None => lines.push(format!("      {part}")),
         }
@@ -58,10 +69,10 @@ fn split_at_breaks(line: &str, longest: usize) -> Vec<String> {
     });
     let mut parts: Vec<String> = Vec::new();
     for word in words.filter(|word| !word.is_empty()) {
-        match parts
-            .last_mut()
-            .filter(|last| !word.trim_start_matches(['[', '(']).starts_with("--") && last.len() + 1 + word.len() <= longest)
-        {
+        match parts.last_mut().filter(|last| {
+            !word.trim_start_matches(['[', '(']).starts_with("--")
+                && last.len() + 1 + word.len() <= longest
+        }) {
             Some(last) => last.extend([" ", word]),
             None => parts.push(word.to_owned()),
         }

@@ -60,7 +60,11 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(message: impl Into<String>) -> Failure {
-        Failure { message: message.into(), advice: None, exception: None }
+        Failure {
+            message: message.into(),
+            advice: None,
+            exception: None,
+        }
     }
 
     pub fn with_java_exception(mut self, exception: impl Into<Option<String>>) -> Failure {
@@ -98,7 +102,11 @@ pub fn excerpt(text: impl AsRef<[u8]>) -> String {
 }
 
 pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error.chain().any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe))
+    error.chain().any(|cause| {
+        cause
+            .downcast_ref::<io::Error>()
+            .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    })
 }
 
 #[cfg(test)]
@@ -108,7 +116,9 @@ mod tests {
 
     #[test]
     fn broken_pipe_is_detected_through_error_context() {
-        let error = Err::<(), _>(io::Error::from(io::ErrorKind::BrokenPipe)).context("printing").unwrap_err();
+        let error = Err::<(), _>(io::Error::from(io::ErrorKind::BrokenPipe))
+            .context("printing")
+            .unwrap_err();
         assert!(is_broken_pipe(&error));
         assert!(!is_broken_pipe(&anyhow::anyhow!("other")));
     }

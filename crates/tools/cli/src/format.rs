@@ -25,8 +25,17 @@ impl Format {
 
 /// Decides whether to use color. Precedence: `--color`, non-empty NO_COLOR, CLICOLOR_FORCE,
 /// CLICOLOR=0, TERM=dumb, then whether stdout is a terminal.
-pub(crate) fn wants_color(asked: Option<&str>, terminal: bool, environment: &BTreeMap<String, String>) -> bool {
-    let variable = |name: &str| environment.get(name).map(String::as_str).filter(|value| !value.is_empty());
+pub(crate) fn wants_color(
+    asked: Option<&str>,
+    terminal: bool,
+    environment: &BTreeMap<String, String>,
+) -> bool {
+    let variable = |name: &str| {
+        environment
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
+    };
     match asked {
         Some("always") => true,
         Some("never") => false,
@@ -42,17 +51,30 @@ mod tests {
     use super::*;
 
     fn environment(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect()
     }
 
     #[test]
     fn color_settings_precedence() {
-        let color = |asked, terminal, pairs: &[(&str, &str)]| wants_color(asked, terminal, &environment(pairs));
+        let color = |asked, terminal, pairs: &[(&str, &str)]| {
+            wants_color(asked, terminal, &environment(pairs))
+        };
         assert!(color(None, true, &[]));
         assert!(!color(None, false, &[]));
-        assert!(!color(None, true, &[("NO_COLOR", "1"), ("CLICOLOR_FORCE", "1")]));
+        assert!(!color(
+            None,
+            true,
+            &[("NO_COLOR", "1"), ("CLICOLOR_FORCE", "1")]
+        ));
         assert!(color(None, true, &[("NO_COLOR", "")]));
-        assert!(color(None, false, &[("CLICOLOR_FORCE", "1"), ("CLICOLOR", "0")]));
+        assert!(color(
+            None,
+            false,
+            &[("CLICOLOR_FORCE", "1"), ("CLICOLOR", "0")]
+        ));
         assert!(!color(None, true, &[("CLICOLOR", "0")]));
         assert!(!color(None, true, &[("TERM", "dumb")]));
         assert!(color(Some("always"), false, &[("NO_COLOR", "1")]));

@@ -27,11 +27,28 @@ pub fn wants_summary(words: &[impl AsRef<OsStr>]) -> bool {
 }
 
 /// Prints the summary if `words` have `-h`, and otherwise the full help.
-pub fn help(session: &mut Session, command: Command, words: &[impl AsRef<OsStr>]) -> anyhow::Result<Exit> {
-    let (program, width) = (session.program(), session.width().unwrap_or(80).min(args::HELP_COLUMNS));
+pub fn help(
+    session: &mut Session,
+    command: Command,
+    words: &[impl AsRef<OsStr>],
+) -> anyhow::Result<Exit> {
+    let (program, width) = (
+        session.program(),
+        session.width().unwrap_or(80).min(args::HELP_COLUMNS),
+    );
     let page = Page::new(&command, program);
-    let layout = Layout { command: &command, page: &page, program, width, color: session.color() };
-    let text = if wants_summary(words) { layout.summary() } else { layout.full() };
+    let layout = Layout {
+        command: &command,
+        page: &page,
+        program,
+        width,
+        color: session.color(),
+    };
+    let text = if wants_summary(words) {
+        layout.summary()
+    } else {
+        layout.full()
+    };
     writeln!(session.out, "{text}")?;
     Ok(Exit::SUCCESS)
 }
@@ -39,12 +56,19 @@ pub fn help(session: &mut Session, command: Command, words: &[impl AsRef<OsStr>]
 /// Prints the help of a Kafka tool in compatibility mode. Tools with jopt-simple print it on
 /// standard error and fail. Tools with argparse4j print it on standard output, and `is_success`
 /// says whether they succeed.
-pub fn print_compat_help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
+pub fn print_compat_help(
+    session: &mut Session,
+    command: Command,
+    by_argparse: bool,
+    is_success: bool,
+) -> anyhow::Result<Exit> {
     let program = session.program().to_owned();
     // Clap would wrap the examples as prose, so they are printed separately.
     let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
-    let examples =
-        command.get_after_help().map(|text| format!("\n{}\n", examples::wrap_examples(&text.to_string(), width))).unwrap_or_default();
+    let examples = command
+        .get_after_help()
+        .map(|text| format!("\n{}\n", examples::wrap_examples(&text.to_string(), width)))
+        .unwrap_or_default();
     let mut command = command.after_help(None::<&'static str>);
     let text = command.clone().bin_name(program).render_help();
     if !by_argparse {
@@ -55,11 +79,19 @@ pub fn print_compat_help(session: &mut Session, command: Command, by_argparse: b
         return Ok(Exit::FAILURE);
     }
     if session.color() {
-        write!(session.out, "{}{examples}", terminal::mark_trusted(&text.ansi().to_string()))?;
+        write!(
+            session.out,
+            "{}{examples}",
+            terminal::mark_trusted(&text.ansi().to_string())
+        )?;
     } else {
         write!(session.out, "{text}{examples}")?;
     }
-    Ok(if is_success { Exit::SUCCESS } else { Exit::FAILURE })
+    Ok(if is_success {
+        Exit::SUCCESS
+    } else {
+        Exit::FAILURE
+    })
 }
 
 /// Prints the Kafka version and, outside compatibility mode, ottla's version.
@@ -73,32 +105,67 @@ pub fn version_with_commit(session: &mut Session, commit: &str) -> anyhow::Resul
         writeln!(session.out, "{KAFKA_VERSION}")?;
     } else {
         let label = if commit.is_empty() { "" } else { " commit " };
-        writeln!(session.out, "{KAFKA_VERSION} (ottla {}){label}{commit}", env!("CARGO_PKG_VERSION"))?;
+        writeln!(
+            session.out,
+            "{KAFKA_VERSION} (ottla {}){label}{commit}",
+            env!("CARGO_PKG_VERSION")
+        )?;
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Parses the positional arguments of a command whose only option is `--help`, and checks their
 /// count. Returns `None` if help was printed.
-pub fn parse_operands<'a>(session: &mut Session, command: Command, words: &'a [OsString]) -> anyhow::Result<Option<&'a [OsString]>> {
-    if words.iter().any(|word| ["-h", "--help", "-help"].iter().any(|help| word == help)) {
+pub fn parse_operands<'a>(
+    session: &mut Session,
+    command: Command,
+    words: &'a [OsString],
+) -> anyhow::Result<Option<&'a [OsString]>> {
+    if words
+        .iter()
+        .any(|word| ["-h", "--help", "-help"].iter().any(|help| word == help))
+    {
         help(session, command, words)?;
         return Ok(None);
     }
     let wanted: Vec<&Arg> = command.get_positionals().collect();
-    if let Some(option) = words.iter().map(|word| word.to_string_lossy()).find(|word| word.starts_with('-')) {
-        let is_for_directory = wanted.iter().any(|arg| arg.get_value_hint() == ValueHint::DirPath);
-        let hint = if is_for_directory { format!("; for a directory with that name, use './{option}'") } else { String::new() };
+    if let Some(option) = words
+        .iter()
+        .map(|word| word.to_string_lossy())
+        .find(|word| word.starts_with('-'))
+    {
+        let is_for_directory = wanted
+            .iter()
+            .any(|arg| arg.get_value_hint() == ValueHint::DirPath);
+        let hint = if is_for_directory {
+            format!("; for a directory with that name, use './{option}'")
+        } else {
+            String::new()
+        };
         return Err(Usage(format!("unknown option '{option}'{hint}")).into());
     }
     if let Some(missing) = wanted.get(words.len()).filter(|arg| arg.is_required_set()) {
-        let name = missing.get_value_names().and_then(|names| names.first()).map(ToString::to_string).unwrap_or_default();
-        let choices: Vec<String> = missing.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
-        let choices = if choices.is_empty() { String::new() } else { format!(", one of {}", choices.join(", ")) };
+        let name = missing
+            .get_value_names()
+            .and_then(|names| names.first())
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let choices: Vec<String> = missing
+            .get_possible_values()
+            .iter()
+            .map(|value| value.get_name().to_owned())
+            .collect();
+        let choices = if choices.is_empty() {
+            String::new()
+        } else {
+            format!(", one of {}", choices.join(", "))
+        };
         return Err(Usage(format!("{name} is missing{choices}")).into());
     }
     match words.get(wanted.len()) {
-        Some(extra) => Err(Usage(format!("unexpected argument '{}'", extra.to_string_lossy())).into()),
+        Some(extra) => {
+            Err(Usage(format!("unexpected argument '{}'", extra.to_string_lossy())).into())
+        }
         None => Ok(Some(words)),
     }
 }

@@ -8,7 +8,9 @@ use ottla_client::consumer::ConsumerError;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::connect_error::{ADMIN_CREATION_ERROR, CONFIG_EXCEPTION, ConnectError, has_no_address, is_unresolvable};
+use crate::connect_error::{
+    ADMIN_CREATION_ERROR, CONFIG_EXCEPTION, ConnectError, has_no_address, is_unresolvable,
+};
 use crate::exit::{Failure, one_line};
 
 const ERRORS_PACKAGE: &str = "org.apache.kafka.common.errors";
@@ -53,21 +55,33 @@ pub fn message(error: &anyhow::Error) -> String {
     if let Some(error) = error.downcast_ref::<ClientError>() {
         return exception(error);
     }
-    error.downcast_ref::<ConnectError>().map_or_else(|| one_line(error), ConnectError::kafka_message)
+    error
+        .downcast_ref::<ConnectError>()
+        .map_or_else(|| one_line(error), ConnectError::kafka_message)
 }
 
 /// Replaces an error's text with the result of [`message`].
 pub fn with_kafka_message(error: &anyhow::Error) -> anyhow::Error {
-    Failure::new(message(error)).with_java_exception(from_error(error)).into()
+    Failure::new(message(error))
+        .with_java_exception(from_error(error))
+        .into()
 }
 
 /// Returns the text of a Java exception, which is its class and its message.
 pub fn exception(error: &ClientError) -> String {
     if let Some(refusal) = error.authentication() {
-        return format!("org.apache.kafka.common.errors.{}: {}", refusal.exception(), bare_message(error));
+        return format!(
+            "org.apache.kafka.common.errors.{}: {}",
+            refusal.exception(),
+            bare_message(error)
+        );
     }
     match error {
-        ClientError::Api(error) => format!("org.apache.kafka.common.errors.{}: {}", error.code.exception(), error.message()),
+        ClientError::Api(error) => format!(
+            "org.apache.kafka.common.errors.{}: {}",
+            error.code.exception(),
+            error.message()
+        ),
         other => format!("org.apache.kafka.common.errors.TimeoutException: {other}"),
     }
 }
@@ -75,15 +89,24 @@ pub fn exception(error: &ClientError) -> String {
 /// Returns an error's Java exception, which scripts match on, with Kafka's message if known.
 pub fn from_error(error: &anyhow::Error) -> Option<String> {
     let typed = error.chain().find_map(|cause| {
-        (cause.downcast_ref::<Failure>().and_then(|failure| failure.exception.clone()))
-            .or_else(|| from_client_error(cause.downcast_ref()?))
-            .or_else(|| from_consumer_error(cause.downcast_ref()?))
-            .or_else(|| cause.downcast_ref::<ConnectError>()?.kafka_class().map(str::to_owned))
+        (cause
+            .downcast_ref::<Failure>()
+            .and_then(|failure| failure.exception.clone()))
+        .or_else(|| from_client_error(cause.downcast_ref()?))
+        .or_else(|| from_consumer_error(cause.downcast_ref()?))
+        .or_else(|| {
+            cause
+                .downcast_ref::<ConnectError>()?
+                .kafka_class()
+                .map(str::to_owned)
+        })
     });
     // Fall back to matching the text, because aggregated failures lose their error types.
     typed.or_else(|| {
         let text = one_line(error);
-        let is_quoted = |code: &&ErrorCode| !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'));
+        let is_quoted = |code: &&ErrorCode| {
+            !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'))
+        };
         from_client_error(&(*ErrorCode::ALL.iter().find(is_quoted)?).into())
     })
 }
@@ -92,15 +115,21 @@ pub fn from_error(error: &anyhow::Error) -> Option<String> {
 pub fn from_client_error(error: &ClientError) -> Option<String> {
     match error {
         ClientError::Api(_) => Some(exception(error)),
-        _ if matches!(error.authentication(), Some(AuthenticationError::Tls(_))) => {
-            Some(format!("{}{CAUSED_BY}javax.net.ssl.SSLHandshakeException", exception(error)))
-        }
+        _ if matches!(error.authentication(), Some(AuthenticationError::Tls(_))) => Some(format!(
+            "{}{CAUSED_BY}javax.net.ssl.SSLHandshakeException",
+            exception(error)
+        )),
         _ if error.authentication().is_some() => Some(exception(error)),
         _ if error.is_unsupported_version() => Some(class_name(ErrorCode::UnsupportedVersion)),
         ClientError::Config(_) => Some(CONFIG_EXCEPTION.to_owned()),
-        ClientError::Connect(failures) if has_no_address(failures) => Some(CONFIG_EXCEPTION.to_owned()),
+        ClientError::Connect(failures) if has_no_address(failures) => {
+            Some(CONFIG_EXCEPTION.to_owned())
+        }
         ClientError::Connect(_) | ClientError::Request(_) | ClientError::TimedOut { .. } => {
-            let cause = error.code().filter(|code| *code != ErrorCode::RequestTimedOut).map(|code| format!(": {}", class_name(code)));
+            let cause = error
+                .code()
+                .filter(|code| *code != ErrorCode::RequestTimedOut)
+                .map(|code| format!(": {}", class_name(code)));
             Some(class_name(ErrorCode::RequestTimedOut) + &cause.unwrap_or_default())
         }
         _ => error.code().map(class_name),
@@ -122,23 +151,42 @@ fn from_consumer_error(error: &ConsumerError) -> Option<String> {
 /// Returns the Java exception class for an error code.
 pub fn class_name(code: ErrorCode) -> String {
     // `InvalidRecordException` is not in Kafka's `errors` package.
-    let package = if code == ErrorCode::InvalidRecord { "org.apache.kafka.common" } else { ERRORS_PACKAGE };
+    let package = if code == ErrorCode::InvalidRecord {
+        "org.apache.kafka.common"
+    } else {
+        ERRORS_PACKAGE
+    };
     format!("{package}.{}", code.exception())
 }
 
 /// Wraps an error as Kafka's tool does when it rethrows a future's exception inside another one.
 pub fn wrap_rethrown(error: ClientError) -> anyhow::Error {
-    KafkaFailure { kafka: format!("java.util.concurrent.ExecutionException: {}", exception(&error)), error }.into()
+    KafkaFailure {
+        kafka: format!(
+            "java.util.concurrent.ExecutionException: {}",
+            exception(&error)
+        ),
+        error,
+    }
+    .into()
 }
 
 /// Wraps an error as Kafka's tool sees it from `Future.get()`.
 pub fn wrap_future_error(error: ClientError) -> anyhow::Error {
-    KafkaFailure { kafka: exception(&error), error }.into()
+    KafkaFailure {
+        kafka: exception(&error),
+        error,
+    }
+    .into()
 }
 
 /// Wraps an error as Kafka's tool prints it after unwrapping the exception's cause.
 pub fn wrap_cause(error: ClientError) -> anyhow::Error {
-    KafkaFailure { kafka: bare_message(&error), error }.into()
+    KafkaFailure {
+        kafka: bare_message(&error),
+        error,
+    }
+    .into()
 }
 
 /// Returns the message of a Java exception without its class.
@@ -152,15 +200,25 @@ pub(crate) fn bare_message(error: &ClientError) -> String {
 
 /// Fails if some offsets of a group were not set, naming all such partitions as Kafka does.
 pub fn check_offsets_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()> {
-    let failed: Vec<(String, ClientError)> =
-        outcomes.into_iter().filter_map(|(partition, outcome)| Some((partition.to_string(), outcome.err()?))).collect();
-    let names: Vec<&str> = failed.iter().map(|(partition, _)| partition.as_str()).collect();
+    let failed: Vec<(String, ClientError)> = outcomes
+        .into_iter()
+        .filter_map(|(partition, outcome)| Some((partition.to_string(), outcome.err()?)))
+        .collect();
+    let names: Vec<&str> = failed
+        .iter()
+        .map(|(partition, _)| partition.as_str())
+        .collect();
     let names = names.join(", ");
     match failed.first() {
         None => Ok(()),
         Some((_, error @ ClientError::Api(_))) => {
-            let kafka = format!("Failed altering group offsets for the following partitions: [{names}]");
-            Err(anyhow::Error::from(KafkaFailure { kafka, error: error.clone() }).context(format!("cannot set the offset of {names}")))
+            let kafka =
+                format!("Failed altering group offsets for the following partitions: [{names}]");
+            Err(anyhow::Error::from(KafkaFailure {
+                kafka,
+                error: error.clone(),
+            })
+            .context(format!("cannot set the offset of {names}")))
         }
         Some((_, error)) => Err(wrap_cause(error.clone())),
     }

@@ -14,7 +14,10 @@ mod tests {
         for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
             let [_, _, _, doubles, _]: [String; 5] = serde_json::from_str(line).unwrap();
             // `serde_json` rounds an integer beyond 64 bits.
-            if let Some(value) = serde_json::from_str(&doubles).ok().filter(|value: &serde_json::Value| !value.is_f64()) {
+            if let Some(value) = serde_json::from_str(&doubles)
+                .ok()
+                .filter(|value: &serde_json::Value| !value.is_f64())
+            {
                 assert_eq!(super::text(&value), doubles);
             }
         }

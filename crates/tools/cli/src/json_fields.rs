@@ -9,7 +9,8 @@ use crate::exit::{Failure, excerpt};
 
 /// Rejects JSON with duplicate object keys, which parsers would silently overwrite.
 pub fn reject_duplicate_keys(text: &str, ignores_case: bool) -> Result<(), Failure> {
-    let checked = UniqueKeys { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
+    let checked =
+        UniqueKeys { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
     checked.map_err(|error| Failure::new(error.to_string()).advise("remove the duplicate key"))
 }
 
@@ -37,8 +38,15 @@ impl<'de> Visitor<'de> for UniqueKeys {
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
         let mut seen = BTreeSet::new();
         while let Some(name) = fields.next_key::<String>()? {
-            if !seen.insert(if self.ignores_case { name.to_ascii_lowercase() } else { name.clone() }) {
-                return Err(de::Error::custom(format_args!("'{}' is there twice", excerpt(&name))));
+            if !seen.insert(if self.ignores_case {
+                name.to_ascii_lowercase()
+            } else {
+                name.clone()
+            }) {
+                return Err(de::Error::custom(format_args!(
+                    "'{}' is there twice",
+                    excerpt(&name)
+                )));
             }
             fields.next_value_seed(self)?;
         }

@@ -14,7 +14,8 @@ use crate::client_properties::BOOTSTRAP_PROPERTIES;
 pub(crate) const ADDRESS: &str = "localhost:9092";
 
 /// The advice when no local broker is listening.
-pub(crate) const ADVICE: &str = "start a local broker with 'ottla serve', or select a cluster with --bootstrap-server or 'ottla profile'";
+pub(crate) const ADVICE: &str = "start a local broker with 'ottla serve', or select a cluster with \
+                                 --bootstrap-server or 'ottla profile'";
 
 /// Tracks whether this invocation fell back to the default local address.
 #[derive(Debug, Default)]
@@ -28,7 +29,8 @@ impl LocalBroker {
     /// Spring's `spring.kafka.bootstrap-servers`, because the user means another cluster.
     pub(crate) fn check_property(&self, property: &str) {
         let name = property.to_ascii_lowercase();
-        let names_brokers = name.ends_with("brokers") || (name.contains("bootstrap") && name.contains("server"));
+        let names_brokers =
+            name.ends_with("brokers") || (name.contains("bootstrap") && name.contains("server"));
         if names_brokers && !BOOTSTRAP_PROPERTIES.contains(&property) {
             self.is_fallback_disabled.store(true, Ordering::Relaxed);
         }
@@ -45,9 +47,13 @@ impl LocalBroker {
 
     /// Returns whether the error means that nothing listens at the fallback address.
     pub(crate) fn is_absent(&self, error: &ClientError) -> bool {
-        let ClientError::Connect(failures) = error else { return false };
+        let ClientError::Connect(failures) = error else {
+            return false;
+        };
         self.is_taken.load(Ordering::Relaxed)
-            && failures.failures.iter().all(|failure| failure.server == ADDRESS && matches!(failure.error, ConnectError::Io(_)))
+            && failures.failures.iter().all(|failure| {
+                failure.server == ADDRESS && matches!(failure.error, ConnectError::Io(_))
+            })
     }
 }
 
@@ -58,7 +64,13 @@ mod tests {
 
     fn connection_refused(server: &str) -> ClientError {
         let error = ConnectError::Io("connection refused".to_owned());
-        ClientError::Connect(ConnectFailures { failures: vec![ConnectFailure { server: server.to_owned(), address: None, error }] })
+        ClientError::Connect(ConnectFailures {
+            failures: vec![ConnectFailure {
+                server: server.to_owned(),
+                address: None,
+                error,
+            }],
+        })
     }
 
     #[test]

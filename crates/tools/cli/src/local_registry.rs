@@ -25,17 +25,34 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the local registry, if neither a cluster nor a registry was configured.
 pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> {
     if !schema_registry::is_unconfigured(session, options)
-        || !tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker()).await.ok()??
+        || !tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker())
+            .await
+            .ok()??
     {
         return None;
     }
-    schema_registry::find(session, options, &BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())])).ok()?.map(Registry::discovered)
+    schema_registry::find(
+        session,
+        options,
+        &BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())]),
+    )
+    .ok()?
+    .map(Registry::discovered)
 }
 
 /// Returns whether the local registry and broker have the same cluster id, or `None` if unknown.
 async fn belongs_to_local_broker() -> Option<bool> {
-    let request = Request::get(format!("{URL}/v1/metadata/id")).body(Default::default()).ok()?;
-    let http = HttpClient::with_proxy(None, None, Limits { response_bytes: 64 << 10, ..Limits::default() });
+    let request = Request::get(format!("{URL}/v1/metadata/id"))
+        .body(Default::default())
+        .ok()?;
+    let http = HttpClient::with_proxy(
+        None,
+        None,
+        Limits {
+            response_bytes: 64 << 10,
+            ..Limits::default()
+        },
+    );
     let answer: Value = serde_json::from_slice(http.send(request).await.ok()?.body()).ok()?;
     let id = answer["scope"]["clusters"]["kafka-cluster"].as_str()?;
     let config = ClientConfig::with_servers(ClientKind::Admin, local_broker::ADDRESS).ok()?;

@@ -56,8 +56,12 @@ impl OutageNotices {
             tokio::time::sleep(MIN_OUTAGE_TIME).await;
             let now = self.lost.borrow().clone();
             match self.reachability.unreported_diagnosis() {
-                Some(problem) => self.waiting.push_back(advertised::explain(&problem, self.flag)),
-                None => self.waiting.extend(notices(&self.reported, &now, |server| self.reachability.has_reached(server))),
+                Some(problem) => self
+                    .waiting
+                    .push_back(advertised::explain(&problem, self.flag)),
+                None => self.waiting.extend(notices(&self.reported, &now, |server| {
+                    self.reachability.has_reached(server)
+                })),
             }
             self.reported = now;
         }
@@ -85,10 +89,20 @@ impl Session {
     /// Does the same as [`Session::report_lost_brokers`] for the target cluster of a copy.
     pub fn report_lost_target_brokers(&self, cluster: &Cluster) -> NoticeGuard {
         self.track_reachability(cluster, advertised::TARGET_FLAG);
-        self.print_notices(|cluster| OutageNotices { flag: advertised::TARGET_FLAG, ..OutageNotices::new(cluster) }, cluster)
+        self.print_notices(
+            |cluster| OutageNotices {
+                flag: advertised::TARGET_FLAG,
+                ..OutageNotices::new(cluster)
+            },
+            cluster,
+        )
     }
 
-    fn print_notices(&self, notices_of: fn(&Cluster) -> OutageNotices, cluster: &Cluster) -> NoticeGuard {
+    fn print_notices(
+        &self,
+        notices_of: fn(&Cluster) -> OutageNotices,
+        cluster: &Cluster,
+    ) -> NoticeGuard {
         if self.has_quiet_flag() {
             return NoticeGuard(None);
         }
@@ -106,12 +120,27 @@ impl Session {
 }
 
 /// Returns a notice for each broker lost or recovered since `reported`.
-fn notices(reported: &LostBrokers, now: &LostBrokers, was_reached: impl Fn(&str) -> bool) -> Vec<String> {
-    let lost = now.iter().filter(|(server, _)| !reported.contains_key(*server));
+fn notices(
+    reported: &LostBrokers,
+    now: &LostBrokers,
+    was_reached: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let lost = now
+        .iter()
+        .filter(|(server, _)| !reported.contains_key(*server));
     let back = reported.keys().filter(|server| !now.contains_key(*server));
-    let lost = lost
-        .map(|(server, reason)| format!("{} {server}: {reason}; trying again", if was_reached(server) { "lost" } else { "cannot reach" }));
-    lost.chain(back.map(|server| format!("{server} is back"))).collect()
+    let lost = lost.map(|(server, reason)| {
+        format!(
+            "{} {server}: {reason}; trying again",
+            if was_reached(server) {
+                "lost"
+            } else {
+                "cannot reach"
+            }
+        )
+    });
+    lost.chain(back.map(|server| format!("{server} is back")))
+        .collect()
 }
 
 #[cfg(test)]
@@ -120,10 +149,25 @@ mod tests {
 
     #[test]
     fn each_outage_is_reported_once() {
-        let lost = |servers: &[&str]| servers.iter().map(|server| ((*server).to_owned(), "connection refused".to_owned())).collect();
-        let (none, a, b): (LostBrokers, LostBrokers, LostBrokers) = (lost(&[]), lost(&["a:1"]), lost(&["b:2"]));
-        assert_eq!(notices(&none, &a, |_| true), ["lost a:1: connection refused; trying again"]);
+        let lost = |servers: &[&str]| {
+            servers
+                .iter()
+                .map(|server| ((*server).to_owned(), "connection refused".to_owned()))
+                .collect()
+        };
+        let (none, a, b): (LostBrokers, LostBrokers, LostBrokers) =
+            (lost(&[]), lost(&["a:1"]), lost(&["b:2"]));
+        assert_eq!(
+            notices(&none, &a, |_| true),
+            ["lost a:1: connection refused; trying again"]
+        );
         assert_eq!(notices(&a, &a, |_| true), &[] as &[String]);
-        assert_eq!(notices(&a, &b, |_| false), ["cannot reach b:2: connection refused; trying again", "a:1 is back"]);
+        assert_eq!(
+            notices(&a, &b, |_| false),
+            [
+                "cannot reach b:2: connection refused; trying again",
+                "a:1 is back"
+            ]
+        );
     }
 }

@@ -20,11 +20,20 @@ pub struct Outcome {
 
 impl Outcome {
     pub fn new(items: usize) -> Outcome {
-        Outcome { several: items > 1, exit: Exit::SUCCESS, done: Vec::new() }
+        Outcome {
+            several: items > 1,
+            exit: Exit::SUCCESS,
+            done: Vec::new(),
+        }
     }
 
     /// Records a change, with an optional human-readable `text` and a JSON `document`.
-    pub fn done(&mut self, session: &mut Session, text: Option<&str>, document: Value) -> io::Result<()> {
+    pub fn done(
+        &mut self,
+        session: &mut Session,
+        text: Option<&str>,
+        document: Value,
+    ) -> io::Result<()> {
         if session.format() == Format::Json {
             self.done.push(document);
         } else if let Some(text) = text {
@@ -33,14 +42,22 @@ impl Outcome {
         Ok(())
     }
 
-    pub fn failed(&mut self, session: &mut Session, name: &str, error: impl Into<anyhow::Error>) -> anyhow::Result<()> {
+    pub fn failed(
+        &mut self,
+        session: &mut Session,
+        name: &str,
+        error: impl Into<anyhow::Error>,
+    ) -> anyhow::Result<()> {
         let error = error.into();
         // Kafka's tool stops at the first error.
         if !self.several || session.compat() {
             return Err(error);
         }
-        self.exit =
-            session.report(&Failure::new(format!("{name}: {error}")).with_java_exception(java_exception::from_error(&error)).into());
+        self.exit = session.report(
+            &Failure::new(format!("{name}: {error}"))
+                .with_java_exception(java_exception::from_error(&error))
+                .into(),
+        );
         Ok(())
     }
 

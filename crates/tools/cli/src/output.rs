@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets};
+use comfy_table::{
+    Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets,
+};
 use ottla_wire::common::escape;
 use ottla_wire::internal::Collect;
 use serde::Serialize;
@@ -68,13 +70,19 @@ pub struct TableCell {
 
 impl<T: ToString> From<T> for TableCell {
     fn from(text: T) -> TableCell {
-        TableCell { text: text.to_string(), tone: Tone::Normal }
+        TableCell {
+            text: text.to_string(),
+            tone: Tone::Normal,
+        }
     }
 }
 
 impl TableCell {
     pub fn with_tone(text: impl ToString, tone: Tone) -> TableCell {
-        TableCell { text: text.to_string(), tone }
+        TableCell {
+            text: text.to_string(),
+            tone,
+        }
     }
 }
 
@@ -101,17 +109,34 @@ pub struct Column {
 }
 
 pub const fn text(heading: &'static str) -> Column {
-    Column { heading, short_heading: heading, numeric: false, cut: Elide::End, optional: false, whole: false }
+    Column {
+        heading,
+        short_heading: heading,
+        numeric: false,
+        cut: Elide::End,
+        optional: false,
+        whole: false,
+    }
 }
 
 pub const fn number(heading: &'static str) -> Column {
-    Column { heading, short_heading: heading, numeric: true, cut: Elide::End, optional: false, whole: false }
+    Column {
+        heading,
+        short_heading: heading,
+        numeric: true,
+        cut: Elide::End,
+        optional: false,
+        whole: false,
+    }
 }
 
 impl Column {
     /// Sets a shorter heading for narrow terminals.
     pub const fn or(self, short_heading: &'static str) -> Column {
-        Column { short_heading, ..self }
+        Column {
+            short_heading,
+            ..self
+        }
     }
 
     pub const fn cut(self, cut: Elide) -> Column {
@@ -120,16 +145,26 @@ impl Column {
 
     /// Allows the table to omit this column before it truncates anything important.
     pub const fn optional(self) -> Column {
-        Column { optional: true, ..self }
+        Column {
+            optional: true,
+            ..self
+        }
     }
 
     /// Wraps overlong cells instead of truncating them.
     pub const fn whole(self) -> Column {
-        Column { whole: true, ..self }
+        Column {
+            whole: true,
+            ..self
+        }
     }
 
     pub fn heading(&self, short: bool) -> &'static str {
-        if short { self.short_heading } else { self.heading }
+        if short {
+            self.short_heading
+        } else {
+            self.heading
+        }
     }
 }
 
@@ -159,7 +194,11 @@ struct Layout {
 
 impl Table {
     pub fn new(columns: impl Into<Vec<Column>>) -> Table {
-        Table { columns: columns.into(), rows: Vec::new(), notes: BTreeMap::new() }
+        Table {
+            columns: columns.into(),
+            rows: Vec::new(),
+            notes: BTreeMap::new(),
+        }
     }
 
     pub fn row(&mut self, cells: impl Into<Vec<TableCell>>) {
@@ -168,7 +207,11 @@ impl Table {
 
     /// The non-generic part of [`Table::row`], so that it is compiled only once.
     fn push(&mut self, mut cells: Vec<TableCell>) {
-        debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
+        debug_assert_eq!(
+            cells.len(),
+            self.columns.len(),
+            "a row has a cell for each column"
+        );
         for cell in &mut cells {
             if cell.text.contains(escape::is_terminal_control) {
                 cell.text = printable(&cell.text);
@@ -179,21 +222,36 @@ impl Table {
 
     /// Adds a note below the last row.
     pub fn note(&mut self, text: &str) {
-        self.notes.insert(self.rows.len().saturating_sub(1), text.to_owned());
+        self.notes
+            .insert(self.rows.len().saturating_sub(1), text.to_owned());
     }
 
     /// Fits the table into `limit`: drops optional columns from the right, then uses the short
     /// headings, then narrows the widest text columns, names last. Numbers are never truncated.
     fn layout(&self, limit: Option<usize>) -> Layout {
-        let content: Vec<usize> =
-            (0..self.columns.len()).map(|at| self.rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0)).collect();
-        let natural = |at: usize, short: bool| content[at].max(self.columns[at].heading(short).width());
+        let content: Vec<usize> = (0..self.columns.len())
+            .map(|at| {
+                self.rows
+                    .iter()
+                    .map(|row| row[at].text.width())
+                    .max()
+                    .unwrap_or(0)
+            })
+            .collect();
+        let natural =
+            |at: usize, short: bool| content[at].max(self.columns[at].heading(short).width());
         let readable = |at: usize, short: bool| {
             let width = natural(at, short);
-            if self.columns[at].numeric || self.columns[at].cut == Elide::Middle { width } else { width.min(READABLE_WIDTH) }
+            if self.columns[at].numeric || self.columns[at].cut == Elide::Middle {
+                width
+            } else {
+                width.min(READABLE_WIDTH)
+            }
         };
         let fits = |widths: &mut dyn Iterator<Item = usize>| {
-            limit.is_none_or(|limit| widths.map(|width| width + COLUMN_GAP).sum::<usize>() <= limit + COLUMN_GAP)
+            limit.is_none_or(|limit| {
+                widths.map(|width| width + COLUMN_GAP).sum::<usize>() <= limit + COLUMN_GAP
+            })
         };
         let mut shown: Vec<usize> = (0..self.columns.len()).collect();
         let mut short = false;
@@ -206,44 +264,77 @@ impl Table {
                 break;
             }
         }
-        let mut columns: Vec<(usize, usize)> = shown.into_iter().map(|at| (at, natural(at, short))).collect();
+        let mut columns: Vec<(usize, usize)> = shown
+            .into_iter()
+            .map(|at| (at, natural(at, short)))
+            .collect();
         const ALL: &[Elide] = &[Elide::End, Elide::Middle, Elide::Front];
-        let steps: [(&[Elide], usize); 4] =
-            [(&[Elide::End, Elide::Front], READABLE_WIDTH), (&[Elide::Front], MIN_WIDTH), (ALL, MIN_WIDTH), (ALL, 1)];
+        let steps: [(&[Elide], usize); 4] = [
+            (&[Elide::End, Elide::Front], READABLE_WIDTH),
+            (&[Elide::Front], MIN_WIDTH),
+            (ALL, MIN_WIDTH),
+            (ALL, 1),
+        ];
         for (cuts, narrowest) in steps {
             let may_shrink = |column: &Column| !column.numeric && cuts.contains(&column.cut);
             while !fits(&mut columns.iter().map(|&(_, width)| width)) {
-                let texts = columns.iter_mut().filter(|(at, width)| may_shrink(&self.columns[*at]) && *width > narrowest);
+                let texts = columns
+                    .iter_mut()
+                    .filter(|(at, width)| may_shrink(&self.columns[*at]) && *width > narrowest);
                 match texts.max_by_key(|(_, width)| *width) {
                     Some((_, width)) => *width -= 1,
                     None => break,
                 }
             }
         }
-        Layout { columns, short_headings: short }
+        Layout {
+            columns,
+            short_headings: short,
+        }
     }
 
     /// Returns whether a column must wrap because truncation would make two cells identical.
     fn wraps(&self, at: usize, width: usize) -> bool {
-        let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect_set();
-        self.columns[at].whole || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect_set().len() < texts.len()
+        let texts: BTreeSet<&str> = self
+            .rows
+            .iter()
+            .map(|row| row[at].text.as_str())
+            .filter(|text| text.width() > width)
+            .collect_set();
+        self.columns[at].whole
+            || texts
+                .iter()
+                .map(|text| cut(text, width, self.columns[at].cut))
+                .collect_set()
+                .len()
+                < texts.len()
     }
 
     /// Renders the table, with a newline after each line. Without `width` nothing is truncated.
     pub fn render(&self, width: Option<usize>, color: bool) -> String {
         let layout = self.layout(width);
         let mut drawing = Drawing::new();
-        drawing.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+        drawing
+            .load_style(presets::NOTHING)
+            .set_content_arrangement(ContentArrangement::Disabled);
         if color {
             drawing.enforce_styling();
         } else {
             drawing.force_no_tty();
         }
         drawing.set_header(layout.columns.iter().map(|&(at, width)| {
-            let heading = cut(self.columns[at].heading(layout.short_headings), width, self.columns[at].cut);
+            let heading = cut(
+                self.columns[at].heading(layout.short_headings),
+                width,
+                self.columns[at].cut,
+            );
             style_cell(Cell::new(heading), Tone::Strong, color)
         }));
-        let wraps: Vec<bool> = layout.columns.iter().map(|&(at, width)| self.wraps(at, width)).collect();
+        let wraps: Vec<bool> = layout
+            .columns
+            .iter()
+            .map(|&(at, width)| self.wraps(at, width))
+            .collect();
         // Lines that span all columns, keyed by the table line above them. The heading is line 0.
         let (mut across, mut last_line) = (BTreeMap::<usize, Vec<String>>::new(), 0);
         let limit = width.unwrap_or(usize::MAX);
@@ -255,25 +346,53 @@ impl Table {
                     vec![cut(text, width, self.columns[at].cut)]
                 } else if cells.is_empty() {
                     // Print a long first-column name on its own line, above the rest of the row.
-                    across.entry(last_line).or_default().extend(split_by_width(text, limit).iter().map(|piece| paint(piece, *tone, color)));
+                    across.entry(last_line).or_default().extend(
+                        split_by_width(text, limit)
+                            .iter()
+                            .map(|piece| paint(piece, *tone, color)),
+                    );
                     Vec::new()
                 } else {
                     split_by_width(text, width)
                 };
                 cells.push((lines, *tone));
             }
-            for line in 0..cells.iter().map(|(lines, _)| lines.len()).max().unwrap_or(0) {
-                let cell =
-                    |(lines, tone): &(Vec<String>, Tone)| style_cell(Cell::new(lines.get(line).map_or("", String::as_str)), *tone, color);
+            for line in 0..cells
+                .iter()
+                .map(|(lines, _)| lines.len())
+                .max()
+                .unwrap_or(0)
+            {
+                let cell = |(lines, tone): &(Vec<String>, Tone)| {
+                    style_cell(
+                        Cell::new(lines.get(line).map_or("", String::as_str)),
+                        *tone,
+                        color,
+                    )
+                };
                 drawing.add_row(cells.iter().map(cell));
                 last_line += 1;
             }
-            let note = self.notes.get(&index).into_iter().flat_map(|note| wrap_words(note, limit.saturating_sub(NOTE_INDENT.len())));
-            across.entry(last_line).or_default().extend(note.map(|line| [NOTE_INDENT, &paint(&line, Tone::Quiet, color)].concat()));
+            let note = self
+                .notes
+                .get(&index)
+                .into_iter()
+                .flat_map(|note| wrap_words(note, limit.saturating_sub(NOTE_INDENT.len())));
+            across
+                .entry(last_line)
+                .or_default()
+                .extend(note.map(|line| [NOTE_INDENT, &paint(&line, Tone::Quiet, color)].concat()));
         }
         for (place, &(at, _)) in layout.columns.iter().enumerate() {
             if let Some(drawn) = drawing.column_mut(place) {
-                drawn.set_padding((0, if place + 1 == layout.columns.len() { 0 } else { COLUMN_GAP as u16 }));
+                drawn.set_padding((
+                    0,
+                    if place + 1 == layout.columns.len() {
+                        0
+                    } else {
+                        COLUMN_GAP as u16
+                    },
+                ));
                 if self.columns[at].numeric {
                     drawn.set_cell_alignment(CellAlignment::Right);
                 }
@@ -282,9 +401,19 @@ impl Table {
         let mut text = String::new();
         for (number, line) in drawing.lines().enumerate() {
             // Cells are already escaped, so the only escape sequences in the line are its colors.
-            text.push_str(&if color { mark_trusted(line.trim_end()) } else { line.trim_end().to_owned() });
+            text.push_str(&if color {
+                mark_trusted(line.trim_end())
+            } else {
+                line.trim_end().to_owned()
+            });
             text.push('\n');
-            text.extend(across.get(&number).into_iter().flatten().flat_map(|line| [line.as_str(), "\n"]));
+            text.extend(
+                across
+                    .get(&number)
+                    .into_iter()
+                    .flatten()
+                    .flat_map(|line| [line.as_str(), "\n"]),
+            );
         }
         text
     }
@@ -299,12 +428,19 @@ impl Table {
 pub fn wrap_words(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
-        match lines.last_mut().filter(|line| line.width() + 1 + word.width() <= width) {
+        match lines
+            .last_mut()
+            .filter(|line| line.width() + 1 + word.width() <= width)
+        {
             Some(line) => line.extend([" ", word]),
             None => lines.push(word.to_owned()),
         }
     }
-    if lines.is_empty() { vec![String::new()] } else { lines }
+    if lines.is_empty() {
+        vec![String::new()]
+    } else {
+        lines
+    }
 }
 
 /// Splits `text` into one or more pieces of at most `width` columns, keeping every character.
@@ -345,7 +481,11 @@ pub fn cut(text: &str, width: usize, part: Elide) -> String {
     };
     let start = as_many_as_fit(&mut text.chars(), front);
     let end = as_many_as_fit(&mut text.chars().rev(), back);
-    start.into_iter().chain(['…']).chain(end.into_iter().rev()).collect()
+    start
+        .into_iter()
+        .chain(['…'])
+        .chain(end.into_iter().rev())
+        .collect()
 }
 
 /// Prints a result as JSON, indented on a terminal and on one line in a pipe.
@@ -361,14 +501,23 @@ pub fn print_json(session: &mut Session, value: &impl Serialize) -> anyhow::Resu
 
 /// Pads all cells but the last like Java's `%-Ns`, and joins them with a space. Never truncates.
 pub fn pad(cells: &[(&str, usize)]) -> String {
-    let padded: Vec<String> = cells.iter().map(|(text, width)| format!("{text:<width$}")).collect();
+    let padded: Vec<String> = cells
+        .iter()
+        .map(|(text, width)| format!("{text:<width$}"))
+        .collect();
     padded.join(" ")
 }
 
 /// Formats a table as `ToolsUtils.prettyPrintTable` does: padded cells, each followed by a tab.
 pub fn format_tab_table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let length = |text: &str| text.encode_utf16().count();
-    let width = |at: usize| rows.iter().map(|row| length(&row[at])).chain([length(headings[at])]).max().unwrap_or(0);
+    let width = |at: usize| {
+        rows.iter()
+            .map(|row| length(&row[at]))
+            .chain([length(headings[at])])
+            .max()
+            .unwrap_or(0)
+    };
     let widths: Vec<usize> = (0..headings.len()).map(width).collect();
     let headings = headings.iter().map(ToString::to_string).collect();
     let mut text = String::new();
@@ -388,12 +537,19 @@ pub const MISSING: &str = "-";
 
 /// Returns the value as text, or a dash if there is none.
 pub fn or_dash<T: ToString>(value: &Option<T>) -> String {
-    value.as_ref().map_or_else(|| MISSING.to_owned(), ToString::to_string)
+    value
+        .as_ref()
+        .map_or_else(|| MISSING.to_owned(), ToString::to_string)
 }
 
 /// Returns the width of the widest string, with a minimum of `least`.
 pub fn max_width<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
-    texts.into_iter().map(|text| text.chars().count()).max().unwrap_or(0).max(least)
+    texts
+        .into_iter()
+        .map(|text| text.chars().count())
+        .max()
+        .unwrap_or(0)
+        .max(least)
 }
 
 #[cfg(test)]
@@ -403,7 +559,11 @@ mod tests {
     #[test]
     fn right_aligns_numbers_and_truncates_only_the_widest_column() {
         let mut table = Table::new([text("TOPIC"), number("LAG"), text("HOST")]);
-        table.row([TableCell::from("a-rather-long-topic-name"), 1234567.into(), "/10.0.0.1".into()]);
+        table.row([
+            TableCell::from("a-rather-long-topic-name"),
+            1234567.into(),
+            "/10.0.0.1".into(),
+        ]);
         table.row([TableCell::from("b"), 5.into(), "-".into()]);
         assert_eq!(
             table.render(None, false),
@@ -428,7 +588,16 @@ mod tests {
             text("HOST").optional(),
             text("CLIENT").optional(),
         ]);
-        table.row(["orders", "123456789", "console-consumer-9b86f69", "/127.0.0.1", "console-consumer"].map(TableCell::from));
+        table.row(
+            [
+                "orders",
+                "123456789",
+                "console-consumer-9b86f69",
+                "/127.0.0.1",
+                "console-consumer",
+            ]
+            .map(TableCell::from),
+        );
         assert_eq!(
             table.render(Some(66), false),
             "TOPIC   CURRENT-OFFSET  MEMBER                    HOST\n\
@@ -451,7 +620,10 @@ mod tests {
         let mut table = Table::new([text("GROUP"), number("LAG")]);
         table.row(["注文-読者", "1"].map(TableCell::from));
         table.row(["a\u{1b}[2Jb", "2"].map(TableCell::from));
-        assert_eq!(table.render(None, false), "GROUP        LAG\n注文-読者      1\na\\u001b[2Jb    2\n");
+        assert_eq!(
+            table.render(None, false),
+            "GROUP        LAG\n注文-読者      1\na\\u001b[2Jb    2\n"
+        );
         assert_eq!(cut("注文-読者", 6, Elide::End), "注文-…");
         assert_eq!(cut("注文-読者", 6, Elide::Front), "…-読者");
         assert_eq!(cut("abcdefgh", 6, Elide::Middle), "abc…gh");
@@ -460,7 +632,10 @@ mod tests {
     #[test]
     fn uses_normal_not_bright_colors() {
         let mut table = Table::new([number("LAG"), text("STATE")]);
-        table.row([TableCell::with_tone(5, Tone::Warning), TableCell::with_tone("ok", Tone::Good)]);
+        table.row([
+            TableCell::with_tone(5, Tone::Warning),
+            TableCell::with_tone("ok", Tone::Good),
+        ]);
         assert_eq!(
             table.render(None, true),
             "\u{1b}[1mLAG  \u{1b}[0m\u{1b}[1mSTATE\u{1b}[0m\n\u{1b}[38;5;3m  5  \u{1b}[39m\u{1b}[38;5;2mok   \u{1b}[39m\n"
@@ -469,13 +644,22 @@ mod tests {
 
     #[test]
     fn padding_matches_java() {
-        assert_eq!(pad(&[("GROUP", 8), ("LAG", 5), ("x", 0)]), "GROUP    LAG   x");
-        assert_eq!(pad(&[("longer than that", 8), ("", 3)]), "longer than that    ");
+        assert_eq!(
+            pad(&[("GROUP", 8), ("LAG", 5), ("x", 0)]),
+            "GROUP    LAG   x"
+        );
+        assert_eq!(
+            pad(&[("longer than that", 8), ("", 3)]),
+            "longer than that    "
+        );
     }
 
     #[test]
     fn tabs_end_the_cells() {
         assert_eq!(format_tab_table(&["Id", "State"], &[]), "Id\tState\t\n");
-        assert_eq!(format_tab_table(&["Id", "State"], &[vec!["long".into(), "ok".into()]]), "Id  \tState\t\nlong\tok   \t\n");
+        assert_eq!(
+            format_tab_table(&["Id", "State"], &[vec!["long".into(), "ok".into()]]),
+            "Id  \tState\t\nlong\tok   \t\n"
+        );
     }
 }

@@ -22,8 +22,14 @@ pub struct WithProgress<'a, T> {
 }
 
 impl<'a, T> WithProgress<'a, T> {
-    pub(crate) fn new(work: BoxedFuture<'a, T>, background: BoxedFuture<'a, ()>) -> WithProgress<'a, T> {
-        WithProgress { work, background: Some(background) }
+    pub(crate) fn new(
+        work: BoxedFuture<'a, T>,
+        background: BoxedFuture<'a, ()>,
+    ) -> WithProgress<'a, T> {
+        WithProgress {
+            work,
+            background: Some(background),
+        }
     }
 }
 
@@ -32,7 +38,12 @@ impl<T> Future for WithProgress<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         let polled = self.work.as_mut().poll(context);
-        if polled.is_ready() || self.background.as_mut().is_some_and(|background| background.as_mut().poll(context).is_ready()) {
+        if polled.is_ready()
+            || self
+                .background
+                .as_mut()
+                .is_some_and(|background| background.as_mut().poll(context).is_ready())
+        {
             self.background = None;
         }
         polled
@@ -42,7 +53,9 @@ impl<T> Future for WithProgress<'_, T> {
 /// Returns a never-ending future that shows a spinner with the message, if any, until dropped.
 pub(crate) fn spinner(message: Option<String>) -> BoxedFuture<'static, ()> {
     Box::pin(async move {
-        let Some(message) = message else { return pending().await };
+        let Some(message) = message else {
+            return pending().await;
+        };
         tokio::time::sleep(SPINNER_DELAY).await;
         let spinner = Spinner(ProgressBar::new_spinner().with_message(message));
         spinner.0.enable_steady_tick(Duration::from_millis(100));

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::admin::{
-    AclBindingFilter, Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, Results,
+    AclBindingFilter, Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource,
+    ConfigResourceType, ConfigSource, Results,
 };
 use ottla_client::internal::{prefer_broker, with_latency_allowance};
 use ottla_client::pool::Use;
@@ -50,7 +51,9 @@ pub enum ExpectedTopic {
 impl ExpectedTopic {
     /// `found` is the id and the partition count of the topic, if the broker has it.
     fn matches(self, found: Option<(Uuid, usize)>) -> bool {
-        let Some((found_id, partitions)) = found else { return matches!(self, ExpectedTopic::Deleted(_)) };
+        let Some((found_id, partitions)) = found else {
+            return matches!(self, ExpectedTopic::Deleted(_));
+        };
         match self {
             ExpectedTopic::Created(id) => id.is_zero() || found_id.is_zero() || id == found_id,
             ExpectedTopic::MinPartitions(count) => partitions >= count.unsigned_abs() as usize,
@@ -70,17 +73,31 @@ impl CommittedChanges {
     /// Waits until every reachable broker shows the changes, and warns about those that do not.
     /// Returns at once in compatibility mode, as Kafka's tools do.
     pub async fn wait_for_brokers(self, session: &mut Session, admin: &Admin) {
-        let is_empty = self.topics.is_empty() && self.topic_configs.is_empty() && self.acls.is_empty() && self.new_user.is_none();
+        let is_empty = self.topics.is_empty()
+            && self.topic_configs.is_empty()
+            && self.acls.is_empty()
+            && self.new_user.is_none();
         if is_empty || session.compat() || admin.cluster().is_of_controllers() {
             return;
         }
 
-        let results = session.with_progress("Waiting for the brokers", self.spawn_checks(admin).join_all()).await;
+        let results = session
+            .with_progress(
+                "Waiting for the brokers",
+                self.spawn_checks(admin).join_all(),
+            )
+            .await;
         let late = results.into_iter().flatten().collect_set();
         if !late.is_empty() {
-            let (noun, verb) = if late.len() == 1 { ("broker", "does") } else { ("brokers", "do") };
+            let (noun, verb) = if late.len() == 1 {
+                ("broker", "does")
+            } else {
+                ("brokers", "do")
+            };
             let ids = join_names(late.iter().map(i32::to_string), "and");
-            session.warn_unless_scripted(format_args!("the change was accepted, but {noun} {ids} {verb} not show it yet"));
+            session.warn_unless_scripted(format_args!(
+                "the change was accepted, but {noun} {ids} {verb} not show it yet"
+            ));
         }
     }
 
@@ -99,7 +116,12 @@ impl CommittedChanges {
     async fn is_late(&self, admin: &Admin, broker: i32) -> bool {
         let cluster = admin.cluster();
         let deadline = Instant::now() + PROPAGATION_TIMEOUT.min(cluster.call_timeout());
-        match timeout(with_latency_allowance(cluster, CONNECT_TIMEOUT), cluster.connection(broker, Use::General)).await {
+        match timeout(
+            with_latency_allowance(cluster, CONNECT_TIMEOUT),
+            cluster.connection(broker, Use::General),
+        )
+        .await
+        {
             Ok(Ok(_)) => {}
             // The next command cannot get stale metadata from a broker that it cannot reach.
             Ok(Err(_)) => return false,
@@ -108,7 +130,12 @@ impl CommittedChanges {
 
         let polling = async {
             let mut attempts = 0;
-            while tokio::join!(self.shows_topics(admin), self.shows_configs(admin), self.shows_access(admin)) != (true, true, true) {
+            while tokio::join!(
+                self.shows_topics(admin),
+                self.shows_configs(admin),
+                self.shows_access(admin)
+            ) != (true, true, true)
+            {
                 sleep(cluster.backoff().pause(attempts)).await;
                 attempts += 1;
             }
@@ -122,33 +149,59 @@ impl CommittedChanges {
         }
         let names: Vec<String> = self.topics.keys().cloned().collect();
         let described = admin.describe_topics(&names).await;
-        self.topics.iter().all(|(name, expected)| match &described[name] {
-            Ok(topic) => expected.matches(Some((topic.topic_id, topic.partitions.len()))),
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => expected.matches(None),
-            Err(error) => is_unverifiable(error),
-        })
+        self.topics
+            .iter()
+            .all(|(name, expected)| match &described[name] {
+                Ok(topic) => expected.matches(Some((topic.topic_id, topic.partitions.len()))),
+                Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                    expected.matches(None)
+                }
+                Err(error) => is_unverifiable(error),
+            })
     }
 
     async fn shows_configs(&self, admin: &Admin) -> bool {
         let topics: Vec<ConfigResource> = self.topic_configs.keys().cloned().collect();
-        let keys = Vec::from_iter(self.topic_configs.values().flatten().map(|op| op.name.clone()).collect_set());
-        let described = admin.describe_configs(&topics, Some(&keys), false, false).await;
-        self.topic_configs.iter().all(|(topic, ops)| match &described[topic] {
-            Ok(entries) => entries.iter().all(|entry| ops.iter().filter(|op| op.name == entry.name).all(|op| is_applied(op, entry))),
-            Err(error) => is_unverifiable(error),
-        })
+        let keys = Vec::from_iter(
+            self.topic_configs
+                .values()
+                .flatten()
+                .map(|op| op.name.clone())
+                .collect_set(),
+        );
+        let described = admin
+            .describe_configs(&topics, Some(&keys), false, false)
+            .await;
+        self.topic_configs
+            .iter()
+            .all(|(topic, ops)| match &described[topic] {
+                Ok(entries) => entries.iter().all(|entry| {
+                    ops.iter()
+                        .filter(|op| op.name == entry.name)
+                        .all(|op| is_applied(op, entry))
+                }),
+                Err(error) => is_unverifiable(error),
+            })
     }
 
     async fn shows_access(&self, admin: &Admin) -> bool {
         for (filter, must_match) in &self.acls {
             let described = admin.describe_acls(filter).await;
-            if !described.map_or_else(|error| is_unverifiable(&error), |acls| acls.is_empty() != *must_match) {
+            if !described.map_or_else(
+                |error| is_unverifiable(&error),
+                |acls| acls.is_empty() != *must_match,
+            ) {
                 return false;
             }
         }
 
-        let Some(user) = &self.new_user else { return true };
-        match admin.describe_user_scram_credentials(std::slice::from_ref(user)).await {
+        let Some(user) = &self.new_user else {
+            return true;
+        };
+        match admin
+            .describe_user_scram_credentials(std::slice::from_ref(user))
+            .await
+        {
             Ok(users) => users.values().all(Result::is_ok),
             Err(error) => is_unverifiable(&error),
         }
@@ -156,13 +209,29 @@ impl CommittedChanges {
 }
 
 /// Deletes topics that `admin` has listed, and waits until the brokers no longer show them.
-pub async fn delete_topics(session: &mut Session, admin: &Admin, names: &[String]) -> Results<String, ()> {
+pub async fn delete_topics(
+    session: &mut Session,
+    admin: &Admin,
+    names: &[String],
+) -> Results<String, ()> {
     let before = admin.cluster().metadata();
-    let results = session.with_progress("Deleting", admin.delete_topics(names)).await;
+    let results = session
+        .with_progress("Deleting", admin.delete_topics(names))
+        .await;
 
-    let deleted = results.iter().filter(|(_, result)| result.is_ok()).filter_map(|(name, _)| before.topic(name));
-    let topics = deleted.map(|topic| (topic.name.clone(), ExpectedTopic::Deleted(topic.id))).collect_map();
-    CommittedChanges { topics, ..Default::default() }.wait_for_brokers(session, admin).await;
+    let deleted = results
+        .iter()
+        .filter(|(_, result)| result.is_ok())
+        .filter_map(|(name, _)| before.topic(name));
+    let topics = deleted
+        .map(|topic| (topic.name.clone(), ExpectedTopic::Deleted(topic.id)))
+        .collect_map();
+    CommittedChanges {
+        topics,
+        ..Default::default()
+    }
+    .wait_for_brokers(session, admin)
+    .await;
     results
 }
 
@@ -173,10 +242,22 @@ pub async fn alter_configs(
     mut changes: BTreeMap<ConfigResource, Vec<AlterConfigOp>>,
     validate_only: bool,
 ) -> Results<ConfigResource, ()> {
-    let results = session.with_progress("Changing configs", admin.incremental_alter_configs(&changes, validate_only)).await;
+    let results = session
+        .with_progress(
+            "Changing configs",
+            admin.incremental_alter_configs(&changes, validate_only),
+        )
+        .await;
 
-    changes.retain(|resource, _| !validate_only && resource.type_ == ConfigResourceType::Topic && results[resource].is_ok());
-    CommittedChanges { topic_configs: changes, ..Default::default() }.wait_for_brokers(session, admin).await;
+    changes.retain(|resource, _| {
+        !validate_only && resource.type_ == ConfigResourceType::Topic && results[resource].is_ok()
+    });
+    CommittedChanges {
+        topic_configs: changes,
+        ..Default::default()
+    }
+    .wait_for_brokers(session, admin)
+    .await;
     results
 }
 
@@ -189,10 +270,14 @@ fn is_applied(op: &AlterConfigOp, entry: &ConfigEntry) -> bool {
     let is_override = entry.source == ConfigSource::DynamicTopicConfig;
     let wanted = op.value.as_deref().unwrap_or_default();
     // A broker hides sensitive values.
-    let Some(shown) = entry.value.as_deref() else { return entry.is_sensitive || wanted.is_empty() };
+    let Some(shown) = entry.value.as_deref() else {
+        return entry.is_sensitive || wanted.is_empty();
+    };
     let has_wanted = list_items(wanted).all(|item| list_contains(shown, item));
     match op.type_ {
-        AlterConfigOpType::Set => is_override && has_wanted && list_items(shown).all(|item| list_contains(wanted, item)),
+        AlterConfigOpType::Set => {
+            is_override && has_wanted && list_items(shown).all(|item| list_contains(wanted, item))
+        }
         AlterConfigOpType::Delete => !is_override,
         AlterConfigOpType::Append => has_wanted,
         AlterConfigOpType::Subtract => !list_items(wanted).any(|item| list_contains(shown, item)),
@@ -201,10 +286,18 @@ fn is_applied(op: &AlterConfigOp, entry: &ConfigEntry) -> bool {
 
 /// Splits a config value. Any value that is not a list has one item.
 fn list_items(value: &str) -> impl Iterator<Item = &str> {
-    value.split(',').map(str::trim).filter(|item| !item.is_empty())
+    value
+        .split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 /// A broker reports parsed values, such as `0.5` for `0.50` and `true` for `TRUE`.
 fn list_contains(list: &str, wanted: &str) -> bool {
-    list_items(list).any(|item| item.eq_ignore_ascii_case(wanted) || item.parse::<f64>().is_ok_and(|number| wanted.parse() == Ok(number)))
+    list_items(list).any(|item| {
+        item.eq_ignore_ascii_case(wanted)
+            || item
+                .parse::<f64>()
+                .is_ok_and(|number| wanted.parse() == Ok(number))
+    })
 }

@@ -34,23 +34,37 @@ static NOTICES: Mutex<Option<Notices>> = Mutex::new(None);
 
 impl Notices {
     /// Records a retry, and returns the line to print, if any.
-    fn record(&mut self, kind: RetryKind, cause: &dyn Display, failing_for: Duration, now: Instant) -> Option<String> {
+    fn record(
+        &mut self,
+        kind: RetryKind,
+        cause: &dyn Display,
+        failing_for: Duration,
+        now: Instant,
+    ) -> Option<String> {
         if failing_for < MIN_INTERRUPTED_RETRY {
             return None;
         }
         let cause = printable(cause.to_string().trim_end_matches('.'));
         self.last = Some((cause.clone(), now));
-        self.printed.retain(|_, seen| now.duration_since(*seen) < FORGET_AFTER);
+        self.printed
+            .retain(|_, seen| now.duration_since(*seen) < FORGET_AFTER);
         let has_room = self.printed.len() < MAX_CAUSES || self.printed.contains_key(&cause);
         let is_due = failing_for >= NOTICE_DELAY && has_room && !self.ignored.contains(&kind);
-        (is_due && self.printed.insert(cause.clone(), now).is_none()).then(|| format!("{}{cause}; trying again\n", self.prefix))
+        (is_due && self.printed.insert(cause.clone(), now).is_none())
+            .then(|| format!("{}{cause}; trying again\n", self.prefix))
     }
 }
 
 pub(crate) fn start(prefix: String) {
-    *NOTICES.lock() = Some(Notices { prefix, ..Notices::default() });
+    *NOTICES.lock() = Some(Notices {
+        prefix,
+        ..Notices::default()
+    });
     observe_retries(|kind, cause, failing_for| {
-        let line = NOTICES.lock().as_mut().and_then(|notices| notices.record(kind, cause, failing_for, Instant::now()));
+        let line = NOTICES
+            .lock()
+            .as_mut()
+            .and_then(|notices| notices.record(kind, cause, failing_for, Instant::now()));
         if let Some(line) = line {
             // Ignore write errors: stderr may be closed.
             let _ = io::stderr().write_all(line.as_bytes());
@@ -65,7 +79,11 @@ pub fn stop() {
 
 /// Stops the notices for a kind of error that the tool reports itself.
 pub fn ignore(kind: RetryKind) {
-    if let Some(notices) = NOTICES.lock().as_mut().filter(|notices| !notices.ignored.contains(&kind)) {
+    if let Some(notices) = NOTICES
+        .lock()
+        .as_mut()
+        .filter(|notices| !notices.ignored.contains(&kind))
+    {
         notices.ignored.push(kind);
     }
 }
@@ -84,9 +102,19 @@ mod tests {
     fn only_a_lasting_error_is_printed_and_only_once() {
         let (mut notices, start) = (Notices::default(), Instant::now());
         let mut is_printed = |(second, failing_for)| {
-            notices.record(RetryKind::Other, &"No.", Duration::from_secs(failing_for), start + Duration::from_secs(second)).is_some()
+            notices
+                .record(
+                    RetryKind::Other,
+                    &"No.",
+                    Duration::from_secs(failing_for),
+                    start + Duration::from_secs(second),
+                )
+                .is_some()
         };
         assert!(!(0..100).any(|second| is_printed((second, 1))));
-        assert_eq!([(104, 4), (150, 50), (200, 100), (300, 4)].map(is_printed), [true, false, false, true]);
+        assert_eq!(
+            [(104, 4), (150, 50), (200, 100), (300, 4)].map(is_printed),
+            [true, false, false, true]
+        );
     }
 }

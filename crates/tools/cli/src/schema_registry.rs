@@ -1,8 +1,8 @@
 //! Resolves the schema registry URL and credentials for a command.
 //!
 //! The URL comes from the first of these: `--schema-registry`, the properties on the command line
-//! and in its files, `--profile`, `KAFKA_PROFILE` or `KAFKA_SCHEMA_REGISTRY_URL` (which must agree),
-//! the profile in use.
+//! and in its files, `--profile`, `KAFKA_PROFILE` or `KAFKA_SCHEMA_REGISTRY_URL` (which must
+//! agree), the profile in use.
 //!
 //! Invariant: a profile's credentials and certificates go only to the profile's own registry, and
 //! credentials configured together with a URL go only to that URL.
@@ -10,7 +10,9 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ValueHint};
-use ottla_serdes::internal::{self as serdes, Registry, RegistryConfig, RegistryUrl, URL, USER_INFO};
+use ottla_serdes::internal::{
+    self as serdes, Registry, RegistryConfig, RegistryUrl, URL, USER_INFO,
+};
 
 use crate::args::{Options, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
@@ -26,19 +28,29 @@ type Properties = BTreeMap<String, String>;
 const URL_ENV_VAR: &str = "KAFKA_SCHEMA_REGISTRY_URL";
 
 /// The names of the flags that [`args`] defines.
-pub const FLAGS: [&str; 4] = ["schema-registry", "schema-registry-user", "schema-registry-password-file", "schema-registry-ca"];
+pub const FLAGS: [&str; 4] = [
+    "schema-registry",
+    "schema-registry-user",
+    "schema-registry-password-file",
+    "schema-registry-ca",
+];
 
 /// Defines the schema registry's URL and authentication flags.
 pub fn args() -> [Arg; 4] {
     let [url, user, password, authority] = FLAGS;
     [
-        value(url, "URL,...", "Schema Registry URL").value_hint(ValueHint::Url).long_help(
-            "Schema Registry URL. Defaults to the first of: the schema.registry.url property, --profile, KAFKA_SCHEMA_REGISTRY_URL, \
-             the current profile",
-        ),
+        value(url, "URL,...", "Schema Registry URL")
+            .value_hint(ValueHint::Url)
+            .long_help(
+                "Schema Registry URL. Defaults to the first of: the schema.registry.url property, \
+                 --profile, KAFKA_SCHEMA_REGISTRY_URL, the current profile",
+            ),
         value(user, "USER[:PASSWORD]", "Schema Registry username").value_hint(ValueHint::Other),
         file(password, "Read the password from a file"),
-        file(authority, "CA certificate (PEM) for the Schema Registry [default: system trust store]"),
+        file(
+            authority,
+            "CA certificate (PEM) for the Schema Registry [default: system trust store]",
+        ),
     ]
     .map(|arg| arg.help_heading("Connection"))
 }
@@ -48,61 +60,119 @@ pub fn args() -> [Arg; 4] {
 /// Reads whichever of [`args`], `--command-config`, `--command-property` and their deprecated
 /// aliases the tool defines. Properties in `own`, such as a formatter's, take precedence. Registry
 /// changes are subject to profile guards.
-pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Option<Registry>> {
+pub fn find(
+    session: &mut Session,
+    options: &Options,
+    own: &Properties,
+) -> anyhow::Result<Option<Registry>> {
     let mut layers = client_properties(options)?;
     layers.extend([own.clone(), flag_properties(options)?]);
     let (given, is_withheld) = merge(layers);
-    let named_brokers = options.value_if_defined("bootstrap-server")?.or(options.value_if_defined("broker-list")?);
-    let named_brokers = named_brokers.or_else(|| BOOTSTRAP_PROPERTIES.iter().find_map(|key| given.get(*key).map(String::as_str)));
-    let variable = |name| session.variable(name).filter(|value| !value.trim().is_empty() && !session.compat());
+    let named_brokers = options
+        .value_if_defined("bootstrap-server")?
+        .or(options.value_if_defined("broker-list")?);
+    let named_brokers = named_brokers.or_else(|| {
+        BOOTSTRAP_PROPERTIES
+            .iter()
+            .find_map(|key| given.get(*key).map(String::as_str))
+    });
+    let variable = |name| {
+        session
+            .variable(name)
+            .filter(|value| !value.trim().is_empty() && !session.compat())
+    };
     let choice = ProfileSelection::read(session, session.requested_profile())?;
     let profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
-    let service = profile.as_ref().and_then(|profile| ProfileService::from_properties(profile.properties, "schema-registry"));
-    let Some((mut properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())? else {
-        return match FLAGS.iter().find(|flag| !options.values_if_defined(flag).is_empty()) {
+    let service = profile
+        .as_ref()
+        .and_then(|profile| ProfileService::from_properties(profile.properties, "schema-registry"));
+    let Some((mut properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())?
+    else {
+        return match FLAGS
+            .iter()
+            .find(|flag| !options.values_if_defined(flag).is_empty())
+        {
             Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL")).into()),
             None => Ok(None),
         };
     };
-    if let Some(service) = service.filter(|service| properties.get(URL).is_some_and(|url| service.is_at(url))) {
+    if let Some(service) =
+        service.filter(|service| properties.get(URL).is_some_and(|url| service.is_at(url)))
+    {
         inherit_security(&mut properties, &service)?;
     }
-    let withheld = || "not sending the credentials from the properties, because they are for a different schema registry".to_owned();
+    let withheld = || {
+        "not sending the credentials from the properties, because they are for a different schema \
+         registry"
+            .to_owned()
+    };
     let notice = notice.or_else(|| (is_withheld && !has_credentials(&properties)).then(withheld));
     let mut config = RegistryConfig::new(&properties)?;
     config.call_limit = session.wait_limit();
     for warning in config.warnings.iter().chain(&notice) {
         session.warn(warning);
     }
-    Ok(Some(Registry::new(config, Some(choice.registry_guard(&urls(&properties))))))
+    Ok(Some(Registry::new(
+        config,
+        Some(choice.registry_guard(&urls(&properties))),
+    )))
 }
 
 /// Adds the brokers' TLS settings and password, unless the registry has its own.
 fn inherit_security(properties: &mut Properties, service: &ProfileService) -> anyhow::Result<()> {
-    if !properties.keys().any(|key| key.starts_with("schema.registry.ssl.")) {
-        properties.extend(service.tls()?.into_iter().map(|(key, value)| (format!("schema.registry.{key}"), value)));
+    if !properties
+        .keys()
+        .any(|key| key.starts_with("schema.registry.ssl."))
+    {
+        properties.extend(
+            service
+                .tls()?
+                .into_iter()
+                .map(|(key, value)| (format!("schema.registry.{key}"), value)),
+        );
     }
     if !has_credentials(properties) {
-        properties.extend(service.login()?.map(|(user, password)| (USER_INFO.to_owned(), format!("{user}:{password}"))));
+        properties.extend(
+            service
+                .login()?
+                .map(|(user, password)| (USER_INFO.to_owned(), format!("{user}:{password}"))),
+        );
     }
     Ok(())
 }
 
 /// Like [`find`], but fails if no registry is configured.
-pub fn require(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Registry> {
-    let missing = || Usage(format!("--schema-registry URL must be specified (or the {URL} property, a profile, or {URL_ENV_VAR})"));
+pub fn require(
+    session: &mut Session,
+    options: &Options,
+    own: &Properties,
+) -> anyhow::Result<Registry> {
+    let missing = || {
+        Usage(format!(
+            "--schema-registry URL must be specified (or the {URL} property, a profile, or \
+             {URL_ENV_VAR})"
+        ))
+    };
     Ok(find(session, options, own)?.ok_or_else(missing)?)
 }
 
 /// Returns whether the command uses the default local broker and has no registry setting.
 pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
-    let is_naming =
-        |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str()) || (is_registry_property(key) && key != serdes::RULES_DISABLED);
-    session.local_broker().is_some_and(|local| !local.is_fallback_disabled())
+    let is_naming = |key: &String| {
+        BOOTSTRAP_PROPERTIES.contains(&key.as_str())
+            || (is_registry_property(key) && key != serdes::RULES_DISABLED)
+    };
+    session
+        .local_broker()
+        .is_some_and(|local| !local.is_fallback_disabled())
         && session.requested_profile().is_none()
         && session.variable("KAFKA_BOOTSTRAP_SERVERS").is_none()
-        && FLAGS.iter().chain(&["bootstrap-server", "connect-to"]).all(|flag| options.values_if_defined(flag).is_empty())
-        && client_properties(options).is_ok_and(|layers| !layers.iter().flat_map(Properties::keys).any(is_naming))
+        && FLAGS
+            .iter()
+            .chain(&["bootstrap-server", "connect-to"])
+            .all(|flag| options.values_if_defined(flag).is_empty())
+        && client_properties(options)
+            .is_ok_and(|layers| !layers.iter().flat_map(Properties::keys).any(is_naming))
         && ProfileSelection::read(session, None).is_ok_and(|choice| !choice.has_address())
 }
 
@@ -110,26 +180,37 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
     let [url, user, password, authority] = FLAGS.map(|flag| options.value_if_defined(flag));
     let mut properties = Properties::new();
     if let Some(url) = url? {
-        RegistryUrl::parse_list(url).map_err(|problem| Usage(format!("--schema-registry: {problem}")))?;
+        RegistryUrl::parse_list(url)
+            .map_err(|problem| Usage(format!("--schema-registry: {problem}")))?;
         properties.insert(URL.to_owned(), url.to_owned());
     }
     let user_info = match (user?, password?) {
         (None, None) => None,
         (Some(user), None) if user.contains(':') => Some(user.to_owned()),
-        (Some(user), Some(path)) if !user.contains(':') => Some(format!("{user}:{}", secret::from_file(path)?)),
+        (Some(user), Some(path)) if !user.contains(':') => {
+            Some(format!("{user}:{}", secret::from_file(path)?))
+        }
         _ => {
-            return Err(
-                Usage::new("use --schema-registry-user USER with --schema-registry-password-file FILE, or pass USER:PASSWORD").into()
-            );
+            return Err(Usage::new(
+                "use --schema-registry-user USER with --schema-registry-password-file FILE, or \
+                 pass USER:PASSWORD",
+            )
+            .into());
         }
     };
     if let Some(user_info) = user_info {
-        properties.insert("basic.auth.credentials.source".to_owned(), "USER_INFO".to_owned());
+        properties.insert(
+            "basic.auth.credentials.source".to_owned(),
+            "USER_INFO".to_owned(),
+        );
         properties.insert(USER_INFO.to_owned(), user_info);
     }
     if let Some(path) = authority? {
         // Store an absolute path, because a profile is used from other directories too.
-        properties.insert(format!("{TRUSTSTORE}location"), std::path::absolute(path)?.to_string_lossy().into_owned());
+        properties.insert(
+            format!("{TRUSTSTORE}location"),
+            std::path::absolute(path)?.to_string_lossy().into_owned(),
+        );
         properties.insert(format!("{TRUSTSTORE}type"), "PEM".to_owned());
     }
     Ok(properties)
@@ -137,13 +218,24 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
 
 /// Validates a new profile's registry settings. Errors in a properties file are only warnings,
 /// because the profile still works for tools that need no registry.
-pub fn check_profile(session: &mut Session, options: &Options, properties: Properties) -> anyhow::Result<()> {
+pub fn check_profile(
+    session: &mut Session,
+    options: &Options,
+    properties: Properties,
+) -> anyhow::Result<()> {
     let flag = FLAGS.iter().find(|flag| options.has(flag));
     if !properties.contains_key(URL) {
-        return flag.map_or(Ok(()), |flag| Err(Usage(format!("--{flag} needs --schema-registry URL")).into()));
+        return flag.map_or(Ok(()), |flag| {
+            Err(Usage(format!("--{flag} needs --schema-registry URL")).into())
+        });
     }
-    match serdes::registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)) {
-        Ok(config) => config.warnings.iter().for_each(|warning| session.warn(warning)),
+    match serdes::registry_properties(properties)
+        .and_then(|properties| RegistryConfig::new(&properties))
+    {
+        Ok(config) => config
+            .warnings
+            .iter()
+            .for_each(|warning| session.warn(warning)),
         Err(error) if flag.is_some() => return Err(error.into()),
         Err(error) => session.warn(format_args!("cannot use this schema registry: {error}")),
     }
@@ -152,13 +244,26 @@ pub fn check_profile(session: &mut Session, options: &Options, properties: Prope
 
 /// Returns the client properties of each file, then of the command line, without warnings.
 fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
-    let values = |flags: &[&str]| flags.iter().flat_map(|flag| options.values_if_defined(flag)).collect::<Vec<_>>();
+    let values = |flags: &[&str]| {
+        flags
+            .iter()
+            .flat_map(|flag| options.values_if_defined(flag))
+            .collect::<Vec<_>>()
+    };
     let mut layers = Vec::new();
-    for path in values(&["consumer.config", "consumer-config", "producer.config", "command-config"]) {
+    for path in values(&[
+        "consumer.config",
+        "consumer-config",
+        "producer.config",
+        "command-config",
+    ]) {
         layers.push(read_properties(path)?);
     }
     let mut typed = Properties::new();
-    for (key, value) in values(&["consumer-property", "producer-property", "command-property"]).iter().filter_map(|it| it.split_once('=')) {
+    for (key, value) in values(&["consumer-property", "producer-property", "command-property"])
+        .iter()
+        .filter_map(|it| it.split_once('='))
+    {
         typed.insert(key.to_owned(), value.to_owned());
     }
     layers.push(typed);
@@ -171,7 +276,11 @@ fn merge(layers: Vec<Properties>) -> (Properties, bool) {
     let (mut merged, mut is_withheld) = (Properties::new(), false);
     for layer in layers {
         let own = urls(&merged);
-        if !own.is_empty() && !urls(&layer).iter().all(|url| own.iter().any(|own| own.covers(url))) {
+        if !own.is_empty()
+            && !urls(&layer)
+                .iter()
+                .all(|url| own.iter().any(|own| own.covers(url)))
+        {
             is_withheld |= has_credentials(&merged);
             merged.retain(|key, _| !serdes::is_auth_property(key));
         }
@@ -185,21 +294,30 @@ const TRUSTSTORE: &str = "schema.registry.ssl.truststore.";
 /// Overlays `upper` on `lower`. Credentials and truststore settings are each replaced as a whole.
 fn overlay(lower: &mut Properties, upper: Properties) {
     if has_credentials(&upper) {
-        lower.retain(|key, _| !(serdes::is_credential(key) || (serdes::is_auth_property(key) && key.ends_with(".source"))));
+        lower.retain(|key, _| {
+            !(serdes::is_credential(key)
+                || (serdes::is_auth_property(key) && key.ends_with(".source")))
+        });
     }
-    if upper.contains_key(&format!("{TRUSTSTORE}type")) && upper.contains_key(&format!("{TRUSTSTORE}location")) {
+    if upper.contains_key(&format!("{TRUSTSTORE}type"))
+        && upper.contains_key(&format!("{TRUSTSTORE}location"))
+    {
         lower.retain(|key, _| !key.starts_with(TRUSTSTORE));
     }
     lower.extend(upper);
 }
 
 fn has_credentials(properties: &Properties) -> bool {
-    properties.keys().any(|key| serdes::is_credential(key)) || urls(properties).iter().any(|url| url.user_info.is_some())
+    properties.keys().any(|key| serdes::is_credential(key))
+        || urls(properties).iter().any(|url| url.user_info.is_some())
 }
 
 /// Parses the registry URLs. Returns none if invalid; [`RegistryConfig::new`] reports the error.
 fn urls(properties: &Properties) -> Vec<RegistryUrl> {
-    properties.get(URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default()
+    properties
+        .get(URL)
+        .and_then(|urls| RegistryUrl::parse_list(urls).ok())
+        .unwrap_or_default()
 }
 
 /// Returns the properties of the registry, and a notice if a profile's credentials are withheld.
@@ -208,18 +326,30 @@ fn choose(
     variable: Option<&str>,
     profile: Option<&ChosenProfile<'_>>,
 ) -> anyhow::Result<Option<(Properties, Option<String>)>> {
-    let has_url = |properties: &Properties| properties.get(URL).is_some_and(|url| !url.trim().is_empty());
+    let has_url = |properties: &Properties| {
+        properties
+            .get(URL)
+            .is_some_and(|url| !url.trim().is_empty())
+    };
     // An empty URL on the command line turns the registry off.
     let is_typed = given.contains_key(URL);
     let profile = profile.filter(|profile| has_url(profile.properties));
-    if let Some(url) = variable.filter(|_| !is_typed && profile.is_none_or(|profile| profile.by != ChosenBy::Flag)) {
+    if let Some(url) =
+        variable.filter(|_| !is_typed && profile.is_none_or(|profile| profile.by != ChosenBy::Flag))
+    {
         given.insert(URL.to_owned(), url.to_owned());
     }
     if !has_url(&given) && (is_typed || profile.is_none()) {
         return Ok(None);
     }
-    let Some(profile) = profile else { return Ok(Some((serdes::registry_properties(given)?, None))) };
-    for (key, value) in profile.properties.iter().filter(|(key, _)| key.starts_with("config.providers")) {
+    let Some(profile) = profile else {
+        return Ok(Some((serdes::registry_properties(given)?, None)));
+    };
+    for (key, value) in profile
+        .properties
+        .iter()
+        .filter(|(key, _)| key.starts_with("config.providers"))
+    {
         given.entry(key.clone()).or_insert_with(|| value.clone());
     }
     let given = serdes::registry_properties(given)?;
@@ -228,18 +358,35 @@ fn choose(
     let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
     if !urls(&given).iter().all(is_own) {
         if !is_typed && profile.by == ChosenBy::Variable {
-            let failure = Failure::new(format!("KAFKA_PROFILE selects '{name}', but {URL_ENV_VAR} points to a different schema registry"));
-            return Err(failure.advise(format!("unset one of them, or add --profile {name}")).into());
+            let failure = Failure::new(format!(
+                "KAFKA_PROFILE selects '{name}', but {URL_ENV_VAR} points to a different schema \
+                 registry"
+            ));
+            return Err(failure
+                .advise(format!("unset one of them, or add --profile {name}"))
+                .into());
         }
-        let is_missed = profile.by != ChosenBy::Use && has_credentials(&properties) && !has_credentials(&given);
+        let is_missed =
+            profile.by != ChosenBy::Use && has_credentials(&properties) && !has_credentials(&given);
         return Ok(Some((
             given,
-            is_missed.then(|| format!("not sending the credentials of profile '{name}' to a different schema registry")),
+            is_missed.then(|| {
+                format!(
+                    "not sending the credentials of profile '{name}' to a different schema registry"
+                )
+            }),
         )));
     }
     // Keep the credentials embedded in the profile's URL when an explicit URL replaces it.
-    if let Some(user_info) = own.iter().find_map(|url| url.user_info.as_ref()).filter(|_| given.contains_key(URL)) {
-        overlay(&mut properties, Properties::from([(USER_INFO.to_owned(), user_info.expose().to_owned())]));
+    if let Some(user_info) = own
+        .iter()
+        .find_map(|url| url.user_info.as_ref())
+        .filter(|_| given.contains_key(URL))
+    {
+        overlay(
+            &mut properties,
+            Properties::from([(USER_INFO.to_owned(), user_info.expose().to_owned())]),
+        );
     }
     overlay(&mut properties, given);
     Ok(Some((properties, None)))
@@ -254,8 +401,21 @@ mod tests {
     /// Returns the values of the chosen properties, in the order of their keys.
     fn chosen_values(given: &str, variable: Option<&str>, profile: &str, by: ChosenBy) -> String {
         let parse = |text| ottla_wire::common::properties::parse(text).unwrap();
-        match choose(parse(given), variable, Some(&ChosenProfile { name: "prod", properties: &parse(profile), by })) {
-            Ok(found) => found.unwrap_or_default().0.into_values().collect::<Vec<_>>().join(" "),
+        match choose(
+            parse(given),
+            variable,
+            Some(&ChosenProfile {
+                name: "prod",
+                properties: &parse(profile),
+                by,
+            }),
+        ) {
+            Ok(found) => found
+                .unwrap_or_default()
+                .0
+                .into_values()
+                .collect::<Vec<_>>()
+                .join(" "),
             Err(error) => error.to_string(),
         }
     }
@@ -264,13 +424,32 @@ mod tests {
     fn profile_credentials_go_only_to_its_registry() {
         for by in [ChosenBy::Flag, ChosenBy::Variable, ChosenBy::Use] {
             assert_eq!(chosen_values("", None, PROFILE, by), "ann:p k https://own");
-            assert_eq!(chosen_values("schema.registry.url=https://OWN:443/", None, PROFILE, by), "ann:p k https://OWN:443/");
-            for other in ["https://other", "http://own", "https://own,https://other"] {
-                assert_eq!(chosen_values(&format!("{URL}={other}"), None, PROFILE, by), other);
-            }
-            assert_eq!(chosen_values("schema.registry.url=https://other", None, "basic.auth.user.info=ann:p", by), "https://other");
             assert_eq!(
-                chosen_values("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by),
+                chosen_values("schema.registry.url=https://OWN:443/", None, PROFILE, by),
+                "ann:p k https://OWN:443/"
+            );
+            for other in ["https://other", "http://own", "https://own,https://other"] {
+                assert_eq!(
+                    chosen_values(&format!("{URL}={other}"), None, PROFILE, by),
+                    other
+                );
+            }
+            assert_eq!(
+                chosen_values(
+                    "schema.registry.url=https://other",
+                    None,
+                    "basic.auth.user.info=ann:p",
+                    by
+                ),
+                "https://other"
+            );
+            assert_eq!(
+                chosen_values(
+                    "schema.registry.url=https://own",
+                    None,
+                    "schema.registry.url=https://ann:p@own",
+                    by
+                ),
                 "ann:p https://own"
             );
         }
@@ -280,53 +459,98 @@ mod tests {
     fn file_credentials_go_only_to_its_registry() {
         let login = |file: &str, url: &str| {
             let typed = Properties::from([(URL.to_owned(), url.to_owned())]);
-            let (merged, is_withheld) = merge(vec![ottla_wire::common::properties::parse(file).unwrap(), typed]);
+            let (merged, is_withheld) = merge(vec![
+                ottla_wire::common::properties::parse(file).unwrap(),
+                typed,
+            ]);
             (merged.contains_key(USER_INFO), is_withheld)
         };
         assert_eq!(login(PROFILE, "https://other"), (false, true));
         assert_eq!(login(PROFILE, "https://own:443"), (true, false));
-        assert_eq!(login("basic.auth.user.info=ann:p", "https://other"), (true, false));
+        assert_eq!(
+            login("basic.auth.user.info=ann:p", "https://other"),
+            (true, false)
+        );
     }
 
     #[test]
     fn env_var_overrides_the_current_but_not_a_named_profile() {
         let with_variable = |by| chosen_values("", Some("http://other"), PROFILE, by);
         assert_eq!(with_variable(ChosenBy::Flag), "ann:p k https://own");
-        assert!(with_variable(ChosenBy::Variable).ends_with("unset one of them, or add --profile prod"));
+        assert!(
+            with_variable(ChosenBy::Variable).ends_with("unset one of them, or add --profile prod")
+        );
         assert_eq!(with_variable(ChosenBy::Use), "http://other");
     }
 
     #[test]
     fn flags_override_credentials_or_disable_the_registry() {
-        assert_eq!(chosen_values("bearer.auth.token=t", None, PROFILE, ChosenBy::Use), "t k https://own");
-        assert_eq!(chosen_values("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
+        assert_eq!(
+            chosen_values("bearer.auth.token=t", None, PROFILE, ChosenBy::Use),
+            "t k https://own"
+        );
+        assert_eq!(
+            chosen_values(
+                "schema.registry.url=",
+                Some("http://other"),
+                PROFILE,
+                ChosenBy::Use
+            ),
+            ""
+        );
     }
 
     /// Resolves the registry for a command line, with the read-only profile `prod` active.
     fn find_with_prod_profile(line: &str) -> Option<Registry> {
         let home = tempfile::tempdir().unwrap();
         let prod = r#"{"properties": {"bootstrap.servers": "127.0.0.1:2", "schema.registry.url": "http://127.0.0.1:1"}, "readOnly": true}"#;
-        std::fs::write(home.path().join("profiles.json"), format!(r#"{{"current": "prod", "profiles": {{"prod": {prod}}}}}"#)).unwrap();
-        let mut session = Session::for_test([("KAFKA_CONFIG_DIR".to_owned(), home.path().display().to_string())].into());
-        let command = crate::args::command("tool", "").args(crate::args::connection_args()).args(args());
+        std::fs::write(
+            home.path().join("profiles.json"),
+            format!(r#"{{"current": "prod", "profiles": {{"prod": {prod}}}}}"#),
+        )
+        .unwrap();
+        let mut session = Session::for_test(
+            [(
+                "KAFKA_CONFIG_DIR".to_owned(),
+                home.path().display().to_string(),
+            )]
+            .into(),
+        );
+        let command = crate::args::command("tool", "")
+            .args(crate::args::connection_args())
+            .args(args());
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        let options = Options::parse(crate::args::with_general_args(command), &words, false).unwrap();
+        let options =
+            Options::parse(crate::args::with_general_args(command), &words, false).unwrap();
         session.choose(&options);
         find(&mut session, &options, &Properties::new()).unwrap()
     }
 
     #[test]
     fn the_registry_of_the_profile_in_use_serves_only_its_own_cluster() {
-        assert!(find_with_prod_profile("").is_some() && find_with_prod_profile("--bootstrap-server localhost:2").is_some());
+        assert!(
+            find_with_prod_profile("").is_some()
+                && find_with_prod_profile("--bootstrap-server localhost:2").is_some()
+        );
         assert!(find_with_prod_profile("--bootstrap-server localhost:3").is_none());
         assert!(find_with_prod_profile("--bootstrap-server localhost:3 --profile prod").is_some());
     }
 
     #[tokio::test]
     async fn a_guard_protects_its_registry_however_the_url_is_given() {
-        for line in ["", "--bootstrap-server localhost:3 --schema-registry http://localhost:1/contexts/.a"] {
-            let refusal = find_with_prod_profile(line).unwrap().delete_subject("orders-value", false).await.unwrap_err();
-            assert_eq!(refusal.to_string(), "profile 'prod' is read-only, and this would change the schema registry");
+        for line in [
+            "",
+            "--bootstrap-server localhost:3 --schema-registry http://localhost:1/contexts/.a",
+        ] {
+            let refusal = find_with_prod_profile(line)
+                .unwrap()
+                .delete_subject("orders-value", false)
+                .await
+                .unwrap_err();
+            assert_eq!(
+                refusal.to_string(),
+                "profile 'prod' is read-only, and this would change the schema registry"
+            );
         }
     }
 }

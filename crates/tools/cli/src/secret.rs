@@ -12,27 +12,43 @@ use super::session::Session;
 
 /// Reads a password from a single-line file, ignoring a trailing newline.
 pub fn from_file(path: &str) -> anyhow::Result<String> {
-    let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
+    let bytes = std::fs::read(path).map_err(|source| ConnectError::File {
+        path: path.to_owned(),
+        source,
+    })?;
     let content = text::decode(&bytes);
     let mut lines = text::lines(&content).filter(|line| !line.is_empty());
     match (lines.next(), lines.next()) {
         (Some(password), None) => Ok(password.to_owned()),
         (None, _) => Err(Failure::new(format!("{path} is empty")).into()),
-        (Some(_), Some(_)) => {
-            Err(Failure::new(format!("{path} has more than one line")).advise("a password file must contain only the password").into())
-        }
+        (Some(_), Some(_)) => Err(Failure::new(format!("{path} has more than one line"))
+            .advise("a password file must contain only the password")
+            .into()),
     }
 }
 
 /// Asks twice for a new password on the terminal. Returns `None` if the user presses Ctrl-C.
-pub fn prompt_new_password(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
+pub fn prompt_new_password(
+    session: &mut Session,
+    question: &str,
+) -> anyhow::Result<Option<String>> {
     if !session.can_prompt() {
         let failure = Failure::new("cannot prompt for a password without a terminal");
-        return Err(failure.advise("use --password-file FILE, which may be /dev/stdin").into());
+        return Err(failure
+            .advise("use --password-file FILE, which may be /dev/stdin")
+            .into());
     }
-    let Some(password) = read_hidden(session, &format!("{question}: "))? else { return Ok(None) };
-    let Some(repeated) = read_hidden(session, "The same again: ")? else { return Ok(None) };
-    if password == repeated { Ok(Some(password)) } else { Err(Failure::new("the passwords do not match; nothing was changed").into()) }
+    let Some(password) = read_hidden(session, &format!("{question}: "))? else {
+        return Ok(None);
+    };
+    let Some(repeated) = read_hidden(session, "The same again: ")? else {
+        return Ok(None);
+    };
+    if password == repeated {
+        Ok(Some(password))
+    } else {
+        Err(Failure::new("the passwords do not match; nothing was changed").into())
+    }
 }
 
 /// Restores the terminal's settings when it is dropped.
@@ -46,11 +62,15 @@ impl Drop for EchoGuard {
 }
 
 fn read_hidden(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
-    write!(session.err, "{question}").and_then(|()| session.err.flush()).context("cannot ask")?;
+    write!(session.err, "{question}")
+        .and_then(|()| session.err.flush())
+        .context("cannot ask")?;
     let before = tcgetattr(io::stdin()).context("cannot ask")?;
     let mut by_key = before.clone();
     // Read Ctrl-C as a key, because a signal would leave echo disabled.
-    by_key.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
+    by_key
+        .local_modes
+        .remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
     tcsetattr(io::stdin(), OptionalActions::Now, &by_key).context("cannot ask")?;
     let restored = EchoGuard(before);
     let typed = read_raw_line(io::stdin().lock());

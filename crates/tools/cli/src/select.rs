@@ -32,14 +32,37 @@ pub struct Selection {
 }
 
 /// Selects topics from `all`. If `wanted` is empty, this selects all topics.
-pub fn select(all: &[Candidate], wanted: &[String], exclude_internal: bool, names_first: bool) -> Result<Selection, Failure> {
-    select_by(all, wanted, exclude_internal, if names_first { NameMatching::First } else { NameMatching::ArePatterns })
+pub fn select(
+    all: &[Candidate],
+    wanted: &[String],
+    exclude_internal: bool,
+    names_first: bool,
+) -> Result<Selection, Failure> {
+    select_by(
+        all,
+        wanted,
+        exclude_internal,
+        if names_first {
+            NameMatching::First
+        } else {
+            NameMatching::ArePatterns
+        },
+    )
 }
 
 /// Selects topics to delete, alter or move. Dots in a valid topic name are literal, so that naming
 /// a deleted topic cannot match a similar one.
-pub fn select_for_change(all: &[Candidate], wanted: &[String], exclude_internal: bool) -> Result<Selection, Failure> {
-    select_by(all, wanted, exclude_internal, NameMatching::AreNeverPatterns)
+pub fn select_for_change(
+    all: &[Candidate],
+    wanted: &[String],
+    exclude_internal: bool,
+) -> Result<Selection, Failure> {
+    select_by(
+        all,
+        wanted,
+        exclude_internal,
+        NameMatching::AreNeverPatterns,
+    )
 }
 
 /// How to interpret an argument that is valid both as a topic name and as a pattern.
@@ -50,11 +73,20 @@ enum NameMatching {
     AreNeverPatterns,
 }
 
-fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule: NameMatching) -> Result<Selection, Failure> {
+fn select_by(
+    all: &[Candidate],
+    wanted: &[String],
+    exclude_internal: bool,
+    rule: NameMatching,
+) -> Result<Selection, Failure> {
     let allowed = |candidate: &&Candidate| !(exclude_internal && candidate.internal);
     let mut selection = Selection::default();
     if wanted.is_empty() {
-        selection.names = all.iter().filter(allowed).map(|candidate| candidate.name.clone()).collect();
+        selection.names = all
+            .iter()
+            .filter(allowed)
+            .map(|candidate| candidate.name.clone())
+            .collect();
     }
     for argument in wanted {
         let found = match_one(all, argument, rule)?;
@@ -64,7 +96,9 @@ fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule:
             selection.missing.push(argument.clone());
         }
         selection.by_pattern |= found.by_pattern && !names.is_empty();
-        selection.names.extend(names.into_iter().map(|candidate| candidate.name.clone()));
+        selection
+            .names
+            .extend(names.into_iter().map(|candidate| candidate.name.clone()));
     }
     selection.names.shared_sort();
     selection.names.dedup();
@@ -76,37 +110,66 @@ struct TopicMatches<'a> {
     by_pattern: bool,
 }
 
-fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: NameMatching) -> Result<TopicMatches<'a>, Failure> {
+fn match_one<'a>(
+    all: &'a [Candidate],
+    argument: &str,
+    rule: NameMatching,
+) -> Result<TopicMatches<'a>, Failure> {
     let names_first = rule != NameMatching::ArePatterns;
     if names_first {
         if let Some(exact) = all.iter().find(|candidate| candidate.name == argument) {
-            return Ok(TopicMatches { matches: vec![exact], by_pattern: false });
+            return Ok(TopicMatches {
+                matches: vec![exact],
+                by_pattern: false,
+            });
         }
         // If every item in a comma-separated list is the name of a topic, the list is not a
         // pattern.
-        let parts: Option<Vec<&Candidate>> =
-            argument.split(',').map(|part| all.iter().find(|candidate| candidate.name == part.trim())).collect();
+        let parts: Option<Vec<&Candidate>> = argument
+            .split(',')
+            .map(|part| all.iter().find(|candidate| candidate.name == part.trim()))
+            .collect();
         if let Some(matches) = parts {
-            return Ok(TopicMatches { matches, by_pattern: false });
+            return Ok(TopicMatches {
+                matches,
+                by_pattern: false,
+            });
         }
     }
     let mut pattern = pattern_text(argument);
     if rule == NameMatching::AreNeverPatterns {
-        let literal = |part: &str| if topic_name::validate(part).is_ok() { part.replace('.', "\\.") } else { part.to_owned() };
-        pattern = pattern.split('|').map(literal).collect::<Vec<_>>().join("|");
+        let literal = |part: &str| {
+            if topic_name::validate(part).is_ok() {
+                part.replace('.', "\\.")
+            } else {
+                part.to_owned()
+            }
+        };
+        pattern = pattern
+            .split('|')
+            .map(literal)
+            .collect::<Vec<_>>()
+            .join("|");
     }
     let regex = Pattern::whole(&pattern).map_err(|error| match names_first {
-        true => Failure::new(format!("'{pattern}' is not a valid regular expression")).advise(error.to_string()),
+        true => Failure::new(format!("'{pattern}' is not a valid regular expression"))
+            .advise(error.to_string()),
         false => Failure::new(format!("{pattern} is an invalid regex.")),
     })?;
     let mut matches: Vec<&Candidate> = Vec::new();
     for candidate in all {
-        if regex.is_match(&candidate.name).map_err(|error| Failure::new(format!("'{pattern}' {error}")))? {
+        if regex
+            .is_match(&candidate.name)
+            .map_err(|error| Failure::new(format!("'{pattern}' {error}")))?
+        {
             matches.push(candidate);
         }
     }
     let by_pattern = !matches.iter().all(|candidate| candidate.name == argument);
-    Ok(TopicMatches { matches, by_pattern })
+    Ok(TopicMatches {
+        matches,
+        by_pattern,
+    })
 }
 
 /// Normalizes a pattern as Kafka does: commas become `|`; spaces and outer quotes are removed.
@@ -117,7 +180,12 @@ fn pattern_text(argument: &str) -> String {
 
 /// Builds the error for a topic missing from `all`. Describes it by name first, because listings
 /// omit unauthorized topics.
-pub async fn unlisted_topic_error(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+pub async fn unlisted_topic_error(
+    admin: &Admin,
+    name: &str,
+    all: &[Candidate],
+    kafkas_words: bool,
+) -> Failure {
     if !kafkas_words && is_hidden(admin, name).await {
         return Failure::new(format!("not authorized to access topic '{name}'"));
     }
@@ -133,7 +201,8 @@ pub async fn is_hidden(admin: &Admin, name: &str) -> bool {
 /// Returns the error for a missing topic: Kafka's message, or ours with the most similar name.
 fn not_found_error(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if kafkas_words {
-        return Failure::new(format!("Topic '{name}' does not exist as expected")).illegal_argument();
+        return Failure::new(format!("Topic '{name}' does not exist as expected"))
+            .illegal_argument();
     }
     let failure = Failure::new(format!("topic '{name}' does not exist")).illegal_argument();
     match suggest::closest(name, all.iter().map(|candidate| candidate.name.as_str())) {
@@ -148,7 +217,10 @@ mod tests {
 
     fn all() -> Vec<Candidate> {
         ["__consumer_offsets", "a.b", "axb", "orders", "orders-eu"]
-            .map(|name| Candidate { name: name.into(), internal: name.starts_with("__") })
+            .map(|name| Candidate {
+                name: name.into(),
+                internal: name.starts_with("__"),
+            })
             .into()
     }
 
@@ -162,13 +234,19 @@ mod tests {
         assert_eq!(names(&["a.b"], true), ["a.b"]);
         assert_eq!(names(&["a.b"], false), ["a.b", "axb"]);
         assert_eq!(names(&["a.b,orders"], true), ["a.b", "orders"]);
-        assert_eq!(names(&["a.b,orders.*"], true), ["a.b", "axb", "orders", "orders-eu"]);
+        assert_eq!(
+            names(&["a.b,orders.*"], true),
+            ["a.b", "axb", "orders", "orders-eu"]
+        );
     }
 
     #[test]
     fn a_pattern_matches_whole_names() {
         assert_eq!(names(&["order"], true), [""; 0]);
-        assert_eq!(names(&["orders.*|axb"], true), ["axb", "orders", "orders-eu"]);
+        assert_eq!(
+            names(&["orders.*|axb"], true),
+            ["axb", "orders", "orders-eu"]
+        );
         assert_eq!(names(&["(?!__|orders).*"], true), ["a.b", "axb"]);
         assert_eq!(names(&["orders", "axb", "orders"], true), ["axb", "orders"]);
     }
@@ -176,10 +254,20 @@ mod tests {
     #[test]
     fn a_pattern_selects_what_it_does_in_java() {
         for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
-            let (regex, name, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
+            let (regex, name, matches, ..): (String, String, bool, String, String, String) =
+                serde_json::from_str(line).unwrap();
             // Kafka rewrites commas and spaces before it compiles a pattern.
             if pattern_text(&regex) == regex {
-                let selection = select(&[Candidate { name, internal: false }], &[regex], false, false).unwrap();
+                let selection = select(
+                    &[Candidate {
+                        name,
+                        internal: false,
+                    }],
+                    &[regex],
+                    false,
+                    false,
+                )
+                .unwrap();
                 assert_eq!(selection.names.len(), usize::from(matches), "{line}");
             }
         }
@@ -196,16 +284,37 @@ mod tests {
     #[test]
     fn missing_topic_error_suggests_a_similar_name() {
         let selection = select(&all(), &["oders".into(), "axb".into()], false, true).unwrap();
-        assert_eq!((selection.names, selection.missing), (vec!["axb".to_owned()], vec!["oders".to_owned()]));
-        assert_eq!(not_found_error("oders", &all(), false).to_string(), "topic 'oders' does not exist; did you mean 'orders'?");
+        assert_eq!(
+            (selection.names, selection.missing),
+            (vec!["axb".to_owned()], vec!["oders".to_owned()])
+        );
+        assert_eq!(
+            not_found_error("oders", &all(), false).to_string(),
+            "topic 'oders' does not exist; did you mean 'orders'?"
+        );
     }
 
     #[test]
     fn distinguishes_patterns_from_names() {
-        assert!(select(&all(), &["orders.*".into()], false, true).unwrap().by_pattern);
-        assert!(!select(&all(), &["orders".into()], false, true).unwrap().by_pattern);
-        let message = |names_first| select(&all(), &["[a".into()], false, names_first).unwrap_err().to_string();
+        assert!(
+            select(&all(), &["orders.*".into()], false, true)
+                .unwrap()
+                .by_pattern
+        );
+        assert!(
+            !select(&all(), &["orders".into()], false, true)
+                .unwrap()
+                .by_pattern
+        );
+        let message = |names_first| {
+            select(&all(), &["[a".into()], false, names_first)
+                .unwrap_err()
+                .to_string()
+        };
         assert_eq!(message(false), "[a is an invalid regex.");
-        assert_eq!(message(true), "'[a' is not a valid regular expression; unclosed character class");
+        assert_eq!(
+            message(true),
+            "'[a' is not a valid regular expression; unclosed character class"
+        );
     }
 }

@@ -89,13 +89,28 @@ impl Session {
     ///
     /// Deliberately not generic, so that the stream code is compiled in this speed-optimized crate.
     pub fn from_process(program: String, usage_exit: Exit) -> Session {
-        let terminals =
-            Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
-        let environment =
-            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
+        let terminals = Terminals {
+            stdin: io::stdin().is_terminal(),
+            stdout: io::stdout().is_terminal(),
+            stderr: io::stderr().is_terminal(),
+        };
+        let environment = std::env::vars_os()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+            .collect_map();
         let out = BufWriter::new(io::stdout());
-        let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(EscapingWriter::output(out)) } else { Box::new(out) };
-        let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program, usage_exit);
+        let out: Box<dyn Write + Send> = if terminals.stdout {
+            Box::new(EscapingWriter::output(out))
+        } else {
+            Box::new(out)
+        };
+        let mut session = Session::new(
+            out,
+            Box::new(io::stderr()),
+            terminals,
+            environment,
+            program,
+            usage_exit,
+        );
         // Escape standard error even in a pipe, because it usually ends up in a log.
         if terminals.stderr || !session.compat {
             session.err = Box::new(EscapingWriter::errors(io::stderr()));
@@ -111,7 +126,9 @@ impl Session {
         program: String,
         usage_exit: Exit,
     ) -> Session {
-        let compat = environment.get("KAFKA_CLI_COMPAT").is_some_and(|version| !version.is_empty());
+        let compat = environment
+            .get("KAFKA_CLI_COMPAT")
+            .is_some_and(|version| !version.is_empty());
         let color = !compat && wants_color(None, terminals.stdout, &environment);
         Session {
             out,
@@ -144,7 +161,14 @@ impl Session {
 
     /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
     pub fn for_test(environment: BTreeMap<String, String>) -> Session {
-        Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
+        Session::new(
+            Box::new(io::sink()),
+            Box::new(io::sink()),
+            Terminals::default(),
+            environment,
+            "tool".to_owned(),
+            Exit::FAILURE,
+        )
     }
 
     /// Treats a terminal as a pipe, without optional notices and confirmations, because `docker
@@ -156,7 +180,11 @@ impl Session {
     pub fn enter_script_mode(&mut self, kafka_never_asks: bool) {
         self.is_script = true;
         self.skips_confirmations = kafka_never_asks && self.can_prompt();
-        self.terminals = Terminals { stdout: false, stderr: false, ..self.terminals };
+        self.terminals = Terminals {
+            stdout: false,
+            stderr: false,
+            ..self.terminals
+        };
         self.color = !self.compat && wants_color(None, false, &self.environment);
     }
 
@@ -187,7 +215,10 @@ impl Session {
     pub fn default_to_local_broker(&mut self) {
         self.local_broker = Some(Arc::default());
         if std::mem::take(&mut self.compat) && !self.terminals.stderr {
-            self.err = Box::new(EscapingWriter::errors(std::mem::replace(&mut self.err, Box::new(io::sink()))));
+            self.err = Box::new(EscapingWriter::errors(std::mem::replace(
+                &mut self.err,
+                Box::new(io::sink()),
+            )));
         }
     }
 
@@ -197,17 +228,27 @@ impl Session {
 
     /// Returns whether the error is a failed connection to the localhost fallback.
     pub(crate) fn lacks_local_broker(&self, error: &ClientError) -> bool {
-        self.local_broker.as_ref().is_some_and(|local| local.is_absent(error))
+        self.local_broker
+            .as_ref()
+            .is_some_and(|local| local.is_absent(error))
     }
 
     /// Applies the common options (`--output`, `--color`, `--quiet`, `--yes`, `--profile`).
     pub fn choose(&mut self, options: &Options) {
-        let asked = if self.compat && !options.has("output") { None } else { options.last("output") };
+        let asked = if self.compat && !options.has("output") {
+            None
+        } else {
+            options.last("output")
+        };
         if self.is_script {
             self.terminals.stdout = self.real_terminals.stdout && asked == Some("table");
         }
         self.format = Format::choose(asked, self.terminals.stdout && !self.compat);
-        self.color = wants_color(options.last("color"), self.terminals.stdout && !self.compat, &self.environment);
+        self.color = wants_color(
+            options.last("color"),
+            self.terminals.stdout && !self.compat,
+            &self.environment,
+        );
         self.quiet = options.has("quiet");
         self.yes = options.has("yes");
         if self.yes {
@@ -217,7 +258,9 @@ impl Session {
         self.connect_to = options.mappings(advertised::FLAG);
         self.target_connect_to = options.mappings(advertised::TARGET_FLAG);
         if let Some(local) = &self.local_broker {
-            for (_, pair) in options.occurrences(&["command-property", "consumer-property", "producer-property"]) {
+            for (_, pair) in
+                options.occurrences(&["command-property", "consumer-property", "producer-property"])
+            {
                 local.check_property(pair.split('=').next().unwrap_or_default());
             }
         }
@@ -249,20 +292,34 @@ impl Session {
 
     /// Writes client logs to standard error if `KAFKA_LOG` is set, for example to `debug`.
     pub fn log_to_stderr(&mut self) {
-        let Some(filter) = self.variable("KAFKA_LOG").filter(|filter| !filter.is_empty()) else { return };
-        let parse =
-            |filter: String| tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string());
+        let Some(filter) = self
+            .variable("KAFKA_LOG")
+            .filter(|filter| !filter.is_empty())
+        else {
+            return;
+        };
+        let parse = |filter: String| {
+            tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter))
+                .map_err(|it| it.to_string())
+        };
         let filter = match loggers::checked_filter(filter).and_then(parse) {
             Ok(filter) => filter,
             Err(problem) => return self.warn(format_args!("KAFKA_LOG has no effect: {problem}")),
         };
-        let logging = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(self.terminals.stderr);
+        let logging = tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_writer(io::stderr)
+            .with_ansi(self.terminals.stderr);
         // A test process may call this twice; the first subscriber stays. Write errors are ignored,
         // because reporting them on standard error would panic.
-        let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
+        let _ = logging
+            .log_internal_errors(false)
+            .event_format(loggers::Line)
+            .try_init();
     }
 
-    /// Prints the errors that any client of this process keeps retrying, unless `--quiet` was given.
+    /// Prints the errors that any client of this process keeps retrying, unless `--quiet` was
+    /// given.
     pub fn report_retries(&self) {
         if !self.quiet {
             retry_notices::start(self.background_prefix());
@@ -272,11 +329,23 @@ impl Session {
     /// Returns the start of a notice from a background task. On a terminal it clears the current
     /// line; any progress bar is redrawn below the notice.
     pub(crate) fn background_prefix(&self) -> String {
-        format!("{}{}: ", if self.terminals.stderr { "\r\x1b[K" } else { "" }, self.program)
+        format!(
+            "{}{}: ",
+            if self.terminals.stderr {
+                "\r\x1b[K"
+            } else {
+                ""
+            },
+            self.program
+        )
     }
 
     /// Adapts messages to the command the user typed: replaces these phrases, and the program name.
-    pub fn reword(&mut self, program: Option<String>, wording: &'static [(&'static str, &'static str)]) {
+    pub fn reword(
+        &mut self,
+        program: Option<String>,
+        wording: &'static [(&'static str, &'static str)],
+    ) {
         self.program = program.unwrap_or_else(|| std::mem::take(&mut self.program));
         self.wording = wording;
     }
@@ -322,21 +391,36 @@ impl Session {
         if !self.terminals.stdout {
             return None;
         }
-        rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|&columns| columns > 0)
+        rustix::termios::tcgetwinsize(io::stdout())
+            .ok()
+            .map(|size| usize::from(size.ws_col))
+            .filter(|&columns| columns > 0)
     }
 
     /// Registers the secrets in these arguments for redaction in warnings and errors.
     pub fn redact_secrets_in(&mut self, words: &[String]) {
-        let named = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}"));
-        self.secrets = named.map(|secret| (secret.clone(), secret_text::redact(&secret))).collect();
-        let logins = words.iter().flat_map(|word| secret_text::url_credentials(word));
-        self.secrets.extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
-        self.secrets.shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
+        let named = words
+            .iter()
+            .flat_map(|word| secret_text::secrets(word))
+            .map(|(name, rest)| format!("{name}={rest}"));
+        self.secrets = named
+            .map(|secret| (secret.clone(), secret_text::redact(&secret)))
+            .collect();
+        let logins = words
+            .iter()
+            .flat_map(|word| secret_text::url_credentials(word));
+        self.secrets
+            .extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
+        self.secrets
+            .shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
     }
 
     /// Warns once if the arguments contain secrets.
     pub fn warn_of_secrets(&mut self, options: &Options) {
-        let warning = options.occurrences(&secret_text::FLAGS).into_iter().find_map(|(flag, value)| secret_text::warning(flag, value));
+        let warning = options
+            .occurrences(&secret_text::FLAGS)
+            .into_iter()
+            .find_map(|(flag, value)| secret_text::warning(flag, value));
         if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet()) {
             self.warn(warning);
         }
@@ -344,30 +428,60 @@ impl Session {
 
     /// Returns a name for plain output, escaped on a terminal so that it cannot span lines.
     pub fn shown(&self, name: &str) -> String {
-        if self.real_terminals.stdout { printable(name) } else { name.to_owned() }
+        if self.real_terminals.stdout {
+            printable(name)
+        } else {
+            name.to_owned()
+        }
     }
 
     /// Prints a heading and the affected items to stderr before a prompt.
-    pub fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
+    pub fn announce(
+        &mut self,
+        heading: &str,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> io::Result<()> {
         if self.skips_confirmations && self.is_script_on_terminal() {
             return Ok(());
         }
-        let names: Vec<String> = names.into_iter().map(|name| printable(name.as_ref())).collect();
+        let names: Vec<String> = names
+            .into_iter()
+            .map(|name| printable(name.as_ref()))
+            .collect();
         writeln!(self.err, "{heading} ({}):", names.len())?;
-        names.iter().try_for_each(|name| writeln!(self.err, "  {name}"))
+        names
+            .iter()
+            .try_for_each(|name| writeln!(self.err, "  {name}"))
     }
 
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
     fn user_error(&mut self, message: String) -> Failure {
         let message = self.without_secrets(message);
-        let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
+        let message = self
+            .wording
+            .iter()
+            .fold(message, |message, (phrase, ours)| {
+                message.replace(phrase, ours)
+            });
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
-        Failure { message: if self.compat { message } else { escape::line(&message).into_owned() }, advice, exception: None }
+        Failure {
+            message: if self.compat {
+                message
+            } else {
+                escape::line(&message).into_owned()
+            },
+            advice,
+            exception: None,
+        }
     }
 
     fn without_secrets(&self, message: String) -> String {
-        self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden))
+        self.secrets
+            .iter()
+            .fold(message, |message, (secret, hidden)| {
+                message.replace(secret, hidden)
+            })
     }
 
     /// Formats an error. Kafka-equivalent tools append the Java exception, which scripts search
@@ -376,10 +490,16 @@ impl Session {
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
         let line = self.user_error(message).to_string();
         let stands_in = self.compat || self.program.starts_with("kafka-");
-        let Some(exception) = java_exception::from_error(error).filter(|_| stands_in) else { return line };
+        let Some(exception) = java_exception::from_error(error).filter(|_| stands_in) else {
+            return line;
+        };
         let exception = self.without_secrets(exception);
         let exception = escape::line(&exception);
-        let (thrown, cause) = exception.split_at(exception.find(java_exception::CAUSED_BY).unwrap_or(exception.len()));
+        let (thrown, cause) = exception.split_at(
+            exception
+                .find(java_exception::CAUSED_BY)
+                .unwrap_or(exception.len()),
+        );
         let (class, reason) = thrown.split_once(": ").unwrap_or((thrown, ""));
         let name = class.rsplit('.').next().unwrap_or_default();
         match line.contains(name) {
@@ -387,7 +507,9 @@ impl Session {
             true => line + cause,
             false if self.compat => format!("{line}\nCaused by: {exception}"),
             false if self.terminals.stderr => format!("{line} ({name})"),
-            false if line.contains(reason.trim_end_matches('.')) => format!("{line} ({class}{cause})"),
+            false if line.contains(reason.trim_end_matches('.')) => {
+                format!("{line} ({class}{cause})")
+            }
             false => format!("{line} ({exception})"),
         }
     }
@@ -401,7 +523,10 @@ impl Session {
     /// Prints client config warnings. Compatibility mode omits those that Kafka's tools do not
     /// print in the same situation, because scripts count the lines.
     pub fn print_config_warnings<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
-        const ADVISORY_PHRASES: [&str; 2] = ["are not known and have no effect", "and other users can read it"];
+        const ADVISORY_PHRASES: [&str; 2] = [
+            "are not known and have no effect",
+            "and other users can read it",
+        ];
         let wants_advice = (!self.compat || self.terminals.stderr) && !self.is_script_on_terminal();
         for warning in warnings {
             if wants_advice || !ADVISORY_PHRASES.iter().any(|words| warning.contains(words)) {
@@ -433,17 +558,40 @@ impl Session {
 
     /// Returns why a client cannot reach the advertised addresses, unless already reported.
     fn unreported_diagnosis(&mut self) -> Option<(UnreachableListeners, &'static str)> {
-        let affected = self.clients.get_mut().iter().filter(|(client, _)| client.diagnosis().is_some());
-        affected.map(|(client, flag)| Some((client.unreported_diagnosis()?, *flag))).collect::<Option<Vec<_>>>()?.pop()
+        let affected = self
+            .clients
+            .get_mut()
+            .iter()
+            .filter(|(client, _)| client.diagnosis().is_some());
+        affected
+            .map(|(client, flag)| Some((client.unreported_diagnosis()?, *flag)))
+            .collect::<Option<Vec<_>>>()?
+            .pop()
     }
 
     /// Prints an error as one line, plus a help hint for usage errors, and returns its exit code.
     pub fn report(&mut self, error: &anyhow::Error) -> Exit {
-        let explained = error.downcast_ref::<ConnectError>().filter(|_| !self.compat).map(ConnectError::explained);
-        let kafkas = error.downcast_ref::<Failure>().filter(|_| self.compat).map(|failure| failure.message.clone());
-        let mut line = explained.map(|failure| failure.to_string()).or(kafkas).unwrap_or_else(|| super::exit::one_line(error));
-        let lacks_broker = error.chain().filter_map(|cause| cause.downcast_ref()).any(|cause| self.lacks_local_broker(cause));
-        let advice = if lacks_broker { Some(local_broker::ADVICE) } else { connect_error::advice(error) };
+        let explained = error
+            .downcast_ref::<ConnectError>()
+            .filter(|_| !self.compat)
+            .map(ConnectError::explained);
+        let kafkas = error
+            .downcast_ref::<Failure>()
+            .filter(|_| self.compat)
+            .map(|failure| failure.message.clone());
+        let mut line = explained
+            .map(|failure| failure.to_string())
+            .or(kafkas)
+            .unwrap_or_else(|| super::exit::one_line(error));
+        let lacks_broker = error
+            .chain()
+            .filter_map(|cause| cause.downcast_ref())
+            .any(|cause| self.lacks_local_broker(cause));
+        let advice = if lacks_broker {
+            Some(local_broker::ADVICE)
+        } else {
+            connect_error::advice(error)
+        };
         match self.unreported_diagnosis() {
             // The wrong-cluster error already explains the cause, so do not repeat it.
             Some((problem, flag)) if line.contains("set advertised.listeners") => {
@@ -452,19 +600,31 @@ impl Session {
             Some((problem, flag)) => self.warn(advertised::explain(&problem, flag)),
             None => {}
         }
-        let is_explained = self.clients.get_mut().iter().any(|(client, _)| client.diagnosis().is_some());
+        let is_explained = self
+            .clients
+            .get_mut()
+            .iter()
+            .any(|(client, _)| client.diagnosis().is_some());
         if let Some(advice) = advice.filter(|_| !self.compat && !is_explained) {
             line = format!("{line}; {advice}");
         }
         let line = self.with_exception(line, error);
         let usage = error.downcast_ref::<Usage>().is_some();
         // Kafka's tools print the message without a prefix, and scripts may rely on that.
-        let prefix = if self.compat { String::new() } else { format!("{}: ", self.program) };
+        let prefix = if self.compat {
+            String::new()
+        } else {
+            format!("{}: ", self.program)
+        };
         let _ = writeln!(self.err, "{prefix}{line}");
         if usage {
             let _ = writeln!(self.err, "Try '{} --help' for the options.", self.program);
         }
-        if usage { self.usage_exit } else { Exit::FAILURE }
+        if usage {
+            self.usage_exit
+        } else {
+            Exit::FAILURE
+        }
     }
 
     /// Finishes a command: flushes output, prints any error, and returns the exit code.
@@ -473,10 +633,15 @@ impl Session {
         let flushed = self.out.flush();
         match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
             Ok(exit) => {
-                if let Some((problem, flag)) = self.unreported_diagnosis().filter(|_| exit != Exit::SUCCESS) {
+                if let Some((problem, flag)) = self
+                    .unreported_diagnosis()
+                    .filter(|_| exit != Exit::SUCCESS)
+                {
                     self.warn(advertised::explain(&problem, flag));
                 }
-                if let Some(cause) = retry_notices::current_cause().filter(|_| exit.0 > 128 && !self.prints_kafkas_notices()) {
+                if let Some(cause) = retry_notices::current_cause()
+                    .filter(|_| exit.0 > 128 && !self.prints_kafkas_notices())
+                {
                     self.warn(format_args!("interrupted while retrying: {cause}"));
                 }
                 exit
@@ -494,15 +659,26 @@ impl Session {
         }
         if !(self.terminals.stdin && self.terminals.stderr) {
             if needed {
-                return Err(Failure::new("confirmation required").advise("add --yes to proceed").into());
+                return Err(Failure::new("confirmation required")
+                    .advise("add --yes to proceed")
+                    .into());
             }
             return Ok(true);
         }
-        let cluster = self.cluster.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
+        let cluster = self
+            .cluster
+            .as_ref()
+            .map(|name| format!("[{name}] "))
+            .unwrap_or_default();
         let question = printable(&format!("{cluster}{question}"));
-        write!(self.err, "{question} [y/N] ").and_then(|()| self.err.flush()).context("cannot ask")?;
+        write!(self.err, "{question} [y/N] ")
+            .and_then(|()| self.err.flush())
+            .context("cannot ask")?;
         let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer).context("cannot read the answer")?;
+        io::stdin()
+            .lock()
+            .read_line(&mut answer)
+            .context("cannot read the answer")?;
         let yes = is_yes(&answer);
         if yes {
             self.consent.give();
@@ -513,11 +689,20 @@ impl Session {
     }
 
     /// Awaits `work` with a spinner, and prints `notice` on standard error if it is slow.
-    pub fn with_notice<'a, T>(&'a mut self, message: &str, notice: &'a str, work: impl Future<Output = T> + 'a) -> WithProgress<'a, T> {
+    pub fn with_notice<'a, T>(
+        &'a mut self,
+        message: &str,
+        notice: &'a str,
+        work: impl Future<Output = T> + 'a,
+    ) -> WithProgress<'a, T> {
         WithProgress::new(Box::pin(work), self.spinner_then_notice(message, notice))
     }
 
-    fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> BoxedFuture<'a, ()> {
+    fn spinner_then_notice<'a>(
+        &'a mut self,
+        message: &str,
+        notice: &'a str,
+    ) -> BoxedFuture<'a, ()> {
         let spinner = self.spinner(message);
         Box::pin(async move {
             // The spinner never completes, so this runs it until the timeout.
@@ -537,19 +722,27 @@ impl Session {
     }
 
     /// Awaits `work`. If it is slow and standard error is a terminal, shows a spinner.
-    pub fn with_progress<'a, T>(&self, message: &str, work: impl Future<Output = T> + 'a) -> WithProgress<'a, T> {
+    pub fn with_progress<'a, T>(
+        &self,
+        message: &str,
+        work: impl Future<Output = T> + 'a,
+    ) -> WithProgress<'a, T> {
         WithProgress::new(Box::pin(work), self.spinner(message))
     }
 
     fn spinner(&self, message: &str) -> BoxedFuture<'static, ()> {
-        let is_hidden = self.quiet || self.compat || !self.terminals.stderr || self.consent.may_prompt();
+        let is_hidden =
+            self.quiet || self.compat || !self.terminals.stderr || self.consent.may_prompt();
         progress::spinner((!is_hidden).then(|| printable(message)))
     }
 }
 
 /// Creates the single-threaded async runtime for a command.
 pub fn runtime() -> anyhow::Result<Runtime> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     Ok(Runtime(runtime))
 }
 

@@ -38,7 +38,9 @@ impl Signals {
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: may_handle_sighup().then(|| signal(SignalKind::hangup())).transpose()?,
+            hangup: may_handle_sighup()
+                .then(|| signal(SignalKind::hangup()))
+                .transpose()?,
             deferred: None,
         })
     }
@@ -58,7 +60,11 @@ impl Signals {
 
     /// Runs `work` to completion, deferring a signal to [`Signals::next`]. Fails with the exit code
     /// on a second signal, or when the timeout after the first expires.
-    pub async fn run_deferring_signal<T>(&mut self, max_wait: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
+    pub async fn run_deferring_signal<T>(
+        &mut self,
+        max_wait: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Exit> {
         let mut work = pin!(work);
         let exit = tokio::select! {
             biased;
@@ -80,7 +86,10 @@ impl Signals {
 /// does yield, so it may take longer.
 ///
 /// Requires a runtime with a worker thread. `work` must register its signal handlers immediately.
-pub async fn exit_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+pub async fn exit_if_stuck<T>(
+    program: String,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
     let turns = Arc::new(PollCounter::default());
     let watching = async {
         let signals = Signals::listen().context("cannot listen for signals")?;
@@ -98,7 +107,10 @@ pub async fn exit_if_stuck<T>(program: String, work: impl Future<Output = anyhow
 async fn watch(program: String, mut signals: Signals, turns: Arc<PollCounter>) {
     let exit = signals.next().await;
     turns.wait_until_stuck(GRACE_PERIOD / STUCK_CHECKS).await;
-    let notice = format!("{program}: still busy {} s after the signal; exiting without committing or flushing", GRACE_PERIOD.as_secs());
+    let notice = format!(
+        "{program}: still busy {} s after the signal; exiting without committing or flushing",
+        GRACE_PERIOD.as_secs()
+    );
     // Print from another thread, because stderr itself may be blocked.
     let printing = tokio::task::spawn_blocking(move || writeln!(io::stderr(), "{notice}"));
     let _ = tokio::time::timeout(Duration::from_secs(1), printing).await;
@@ -127,7 +139,11 @@ impl PollCounter {
         while looks < STUCK_CHECKS {
             tokio::time::sleep(interval).await;
             let now = self.0.load(Ordering::Relaxed);
-            looks = if now == turn && now % 2 == 1 { looks + 1 } else { 0 };
+            looks = if now == turn && now % 2 == 1 {
+                looks + 1
+            } else {
+                0
+            };
             turn = now;
         }
     }
@@ -147,7 +163,10 @@ mod tests {
             watched.wait_until_stuck(INTERVAL).await;
             sender.send(())
         });
-        turns.count(async { stuck.recv_timeout(Duration::from_secs(600)) }).await.unwrap();
+        turns
+            .count(async { stuck.recv_timeout(Duration::from_secs(600)) })
+            .await
+            .unwrap();
     }
 
     /// The watchdog and the future share a thread, so checks always fall between polls.

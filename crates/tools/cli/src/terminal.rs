@@ -30,7 +30,11 @@ pub fn mark_trusted_bytes(codes: &[u8]) -> Vec<u8> {
 
 /// Returns whether this output ends with a line feed, ignoring the trusted-output marker.
 pub fn ends_line(bytes: &[u8]) -> bool {
-    TRUST_MARKER.get().and_then(|mark| bytes.strip_suffix(mark.as_bytes())).unwrap_or(bytes).ends_with(b"\n")
+    TRUST_MARKER
+        .get()
+        .and_then(|mark| bytes.strip_suffix(mark.as_bytes()))
+        .unwrap_or(bytes)
+        .ends_with(b"\n")
 }
 
 /// Escapes all control characters, including newlines and tabs, which can occur in group ids.
@@ -53,8 +57,12 @@ impl<W: Write> EscapingWriter<W> {
 
     fn write_escaped(&mut self, bytes: &[u8]) -> io::Result<()> {
         for chunk in bytes.utf8_chunks() {
-            self.0.write_all(escape::escaped(chunk.valid(), &['\n', '\t']).as_bytes())?;
-            chunk.invalid().iter().try_for_each(|byte| write!(self.0, "\\x{byte:02x}"))?;
+            self.0
+                .write_all(escape::escaped(chunk.valid(), &['\n', '\t']).as_bytes())?;
+            chunk
+                .invalid()
+                .iter()
+                .try_for_each(|byte| write!(self.0, "\\x{byte:02x}"))?;
         }
         Ok(())
     }
@@ -66,7 +74,11 @@ impl<W: Write> Write for EscapingWriter<W> {
         if let Some(mark) = TRUST_MARKER.get() {
             for at in memmem::find_iter(bytes, mark.as_bytes()) {
                 let part = &bytes[start..at];
-                if is_own { self.0.write_all(part) } else { self.write_escaped(part) }?;
+                if is_own {
+                    self.0.write_all(part)
+                } else {
+                    self.write_escaped(part)
+                }?;
                 (start, is_own) = (at + mark.len(), !is_own);
             }
         }

@@ -17,9 +17,17 @@ const CLOCK_SKEW_MS: i64 = 2000;
 /// Parses a time as Kafka's tools do, into epoch milliseconds. Errors have Java's message.
 pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     let Some((_, time)) = text.split_once('T') else {
-        return Err("java.text.ParseException: Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned());
+        return Err(
+            "java.text.ParseException: Error parsing timestamp. It does not contain a 'T' \
+             according to ISO8601 format"
+                .to_owned(),
+        );
     };
-    let zoned = if time.contains(['+', '-', 'Z']) { text.to_owned() } else { format!("{text}Z") };
+    let zoned = if time.contains(['+', '-', 'Z']) {
+        text.to_owned()
+    } else {
+        format!("{text}Z")
+    };
     let unparseable = || format!("java.text.ParseException: Unparseable date: \"{zoned}\"");
     // Kafka's date pattern requires fractional seconds.
     if !time.contains('.') {
@@ -41,13 +49,21 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     }
     // More than 8 digits means epoch milliseconds rather than a YYYYMMDD date.
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return wrong_unit_hint(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
+        return wrong_unit_hint(text).map_or_else(
+            || text.parse().map_err(|_| format!("{text} is out of range")),
+            Err,
+        );
     }
     parse_rfc3339(text).ok_or_else(|| match strip_sign(text) {
         length if duration_ms(length).is_err() => {
-            format!("'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z or +02:00, or now")
+            format!(
+                "'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z \
+                 or +02:00, or now"
+            )
         }
-        length if length == text => format!("'{text}' is a duration, not a time; did you mean -{text}, that long ago?"),
+        length if length == text => {
+            format!("'{text}' is a duration, not a time; did you mean -{text}, that long ago?")
+        }
         length => format!("'{text}' is not a time; did you mean -{length}, that long ago?"),
     })
 }
@@ -59,7 +75,8 @@ pub fn parse_past_time(text: &str, now_ms: i64, everything: &str) -> Result<i64,
     if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
         let (then, now) = (utc_text(ms), utc_text(now_ms));
         return Err(format!(
-            "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass every record, use {everything}"
+            "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass \
+             every record, use {everything}"
         ));
     }
     // Clamp to 0, because negative ListOffsets timestamps are sentinels (-1 is latest).
@@ -74,7 +91,10 @@ pub fn parse_time_ago(text: &str, now_ms: i64) -> Result<i64, String> {
 
 /// Strips leading signs and a trailing "ago" from a duration.
 fn strip_sign(text: &str) -> &str {
-    text.trim().trim_start_matches(['-', '+']).trim_end_matches("ago").trim()
+    text.trim()
+        .trim_start_matches(['-', '+'])
+        .trim_end_matches("ago")
+        .trim()
 }
 
 /// Returns a hint if a number looks like a date or another unit rather than epoch milliseconds.
@@ -82,9 +102,13 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
     if !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let as_date = matches!(number.len(), 12 | 14) && (number.starts_with("19") || number.starts_with("20"));
+    let as_date =
+        matches!(number.len(), 12 | 14) && (number.starts_with("19") || number.starts_with("20"));
     if as_date && let Ok(time) = format!("{}T{}", &number[..8], &number[8..]).parse::<DateTime>() {
-        return Some(format!("{number} looks like a date, but a number counts milliseconds since 1970; did you mean {time}?"));
+        return Some(format!(
+            "{number} looks like a date, but a number counts milliseconds since 1970; did you mean \
+             {time}?"
+        ));
     }
     let (unit, meant) = match number.len() {
         9..=11 => ("seconds", format!("{number}000")),
@@ -92,8 +116,13 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
         18.. => ("nanoseconds", number[..number.len() - 6].to_owned()),
         _ => return None,
     };
-    let time = meant.parse().map_or_else(|_| "out of range".to_owned(), utc_text);
-    Some(format!("{number} looks like {unit}, but a number counts milliseconds since 1970; did you mean {meant} ({time})?"))
+    let time = meant
+        .parse()
+        .map_or_else(|_| "out of range".to_owned(), utc_text);
+    Some(format!(
+        "{number} looks like {unit}, but a number counts milliseconds since 1970; did you mean \
+         {meant} ({time})?"
+    ))
 }
 
 /// Parses a date with or without a time of day. Without an offset it is in UTC.
@@ -103,7 +132,10 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     }
     // The parsers below would ignore a time zone in brackets.
     if text.contains('[') {
-        return text.parse::<Zoned>().ok().map(|zoned| zoned.timestamp().as_millisecond());
+        return text
+            .parse::<Zoned>()
+            .ok()
+            .map(|zoned| zoned.timestamp().as_millisecond());
     }
     // Java also accepts an offset that consists only of hours, such as +02.
     if let Some((rest, hours)) = text.rsplit_once(['+', '-'])
@@ -111,15 +143,28 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
         && hours.len() <= 2
         && let (Ok(datetime), Ok(hours)) = (rest.parse::<DateTime>(), hours.parse::<i8>())
     {
-        let hours = if text[rest.len()..].starts_with('-') { -hours } else { hours };
+        let hours = if text[rest.len()..].starts_with('-') {
+            -hours
+        } else {
+            hours
+        };
         let offset = Offset::from_hours(hours).ok()?;
-        return datetime.to_zoned(offset.to_time_zone()).ok().map(|zoned| zoned.timestamp().as_millisecond());
+        return datetime
+            .to_zoned(offset.to_time_zone())
+            .ok()
+            .map(|zoned| zoned.timestamp().as_millisecond());
     }
     let datetime = match text.parse::<DateTime>() {
         Ok(datetime) => datetime,
-        Err(_) => text.parse::<Date>().ok()?.to_datetime(jiff::civil::Time::midnight()),
+        Err(_) => text
+            .parse::<Date>()
+            .ok()?
+            .to_datetime(jiff::civil::Time::midnight()),
     };
-    datetime.to_zoned(TimeZone::UTC).ok().map(|zoned| zoned.timestamp().as_millisecond())
+    datetime
+        .to_zoned(TimeZone::UTC)
+        .ok()
+        .map(|zoned| zoned.timestamp().as_millisecond())
 }
 
 /// Parses a duration as `java.time.Duration` does, and returns milliseconds.
@@ -148,10 +193,18 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
             let number = &rest[..end];
             // Only seconds can have a fraction.
             let amount_ms = match number.split_once(['.', ',']) {
-                Some((whole, fraction)) if unit == 'S' && fraction.len() <= 9 && fraction.bytes().all(|b| b.is_ascii_digit()) => {
+                Some((whole, fraction))
+                    if unit == 'S'
+                        && fraction.len() <= 9
+                        && fraction.bytes().all(|b| b.is_ascii_digit()) =>
+                {
                     let whole_ms = whole.parse::<i64>().ok()?.checked_mul(1000)?;
                     let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-                    if whole.starts_with('-') { whole_ms - millis } else { whole_ms + millis }
+                    if whole.starts_with('-') {
+                        whole_ms - millis
+                    } else {
+                        whole_ms + millis
+                    }
                 }
                 Some(_) => return None,
                 None => number.parse::<i64>().ok()?.checked_mul(*unit_ms)?,
@@ -164,20 +217,36 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
     };
     read(days, &[('D', 86_400_000)]).ok_or_else(unparseable)?;
     read(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1000)]).ok_or_else(unparseable)?;
-    if parts == 0 { Err(unparseable()) } else { Ok(sign * total_ms) }
+    if parts == 0 {
+        Err(unparseable())
+    } else {
+        Ok(sign * total_ms)
+    }
 }
 
 /// Parses a non-negative duration, ISO 8601 or short (`90s`, `2h 30m`, `1d`), into milliseconds.
 pub fn duration_ms(text: &str) -> Result<i64, String> {
     let Some(length) = signed_duration(text) else {
-        return Err(format!("'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"));
+        return Err(format!(
+            "'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"
+        ));
     };
     if length.is_negative() {
-        return Err(format!("'{text}' is a negative duration; did you mean {}?", strip_sign(text).replace('-', "")));
+        return Err(format!(
+            "'{text}' is a negative duration; did you mean {}?",
+            strip_sign(text).replace('-', "")
+        ));
     }
-    let has_thousands = text.split(',').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    let has_thousands = text
+        .split(',')
+        .skip(1)
+        .any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
     if has_thousands && !text.starts_with(['P', 'p']) {
-        return Err(format!("'{text}' can mean {} or {}; specify one of these", text.replace(',', ""), text.replace(',', ".")));
+        return Err(format!(
+            "'{text}' can mean {} or {}; specify one of these",
+            text.replace(',', ""),
+            text.replace(',', ".")
+        ));
     }
     if length.subsec_nanos() % 1_000_000 != 0 {
         return Err(format!("'{text}' is not a whole number of milliseconds"));
@@ -195,7 +264,11 @@ fn signed_duration(text: &str) -> Option<SignedDuration> {
         return Some(SignedDuration::from_millis(ms));
     }
     // A day is 24 hours, as in Java. jiff parses "ago" as a negative sign.
-    text.trim().parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
+    text.trim()
+        .parse::<jiff::Span>()
+        .ok()?
+        .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
+        .ok()
 }
 
 /// Formats a time in UTC and local time, so that users can check how their input was parsed.
@@ -214,7 +287,10 @@ pub fn utc_text(ms: i64) -> String {
 /// Formats a time in the local time zone, with its UTC offset.
 pub fn local_text(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
-        Ok(timestamp) => timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string(),
+        Ok(timestamp) => timestamp
+            .to_zoned(TimeZone::system())
+            .strftime("%Y-%m-%dT%H:%M:%S%:z")
+            .to_string(),
         Err(_) => ms.to_string(),
     }
 }
@@ -222,7 +298,10 @@ pub fn local_text(ms: i64) -> String {
 /// Formats the local time like Java's `yyyy-MM-dd'T'HH:mm`.
 pub fn local_minute(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
-        Ok(timestamp) => timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string(),
+        Ok(timestamp) => timestamp
+            .to_zoned(TimeZone::system())
+            .strftime("%Y-%m-%dT%H:%M")
+            .to_string(),
         Err(_) => ms.to_string(),
     }
 }
@@ -250,8 +329,12 @@ impl TimeFormat {
             "local" => return Ok(TimeFormat::Local),
             _ => {}
         }
-        let invalid =
-            |reason: &str| format!("'{text}' is not a valid time format{reason}; try utc, local, ms, or a pattern such as %H:%M:%S");
+        let invalid = |reason: &str| {
+            format!(
+                "'{text}' is not a valid time format{reason}; try utc, local, ms, or a pattern \
+                 such as %H:%M:%S"
+            )
+        };
         if !text.contains('%') {
             return Err(invalid(""));
         }
@@ -263,8 +346,15 @@ impl TimeFormat {
 
     /// Formats epoch milliseconds. The value -1 means no timestamp, and stays a number.
     pub fn text(&self, ms: i64) -> String {
-        let Some(timestamp) = Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) else { return ms.to_string() };
-        let local = |pattern: &str| timestamp.to_zoned(TimeZone::system()).strftime(pattern).to_string();
+        let Some(timestamp) = Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) else {
+            return ms.to_string();
+        };
+        let local = |pattern: &str| {
+            timestamp
+                .to_zoned(TimeZone::system())
+                .strftime(pattern)
+                .to_string()
+        };
         match self {
             TimeFormat::Millis => ms.to_string(),
             TimeFormat::Utc => timestamp.strftime("%Y-%m-%dT%H:%M:%S.%3fZ").to_string(),
@@ -282,28 +372,61 @@ mod tests {
 
     #[test]
     fn kafka_datetime_requires_milliseconds() {
-        assert_eq!(kafka_datetime("2026-01-31T08:30:00.000"), Ok(SAMPLE_TIME_MS));
-        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02:00"), Ok(SAMPLE_TIME_MS));
-        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02"), Ok(SAMPLE_TIME_MS));
-        assert_eq!(kafka_datetime("2026-01-31T08:30:00.250Z"), Ok(SAMPLE_TIME_MS + 250));
+        assert_eq!(
+            kafka_datetime("2026-01-31T08:30:00.000"),
+            Ok(SAMPLE_TIME_MS)
+        );
+        assert_eq!(
+            kafka_datetime("2026-01-31T10:30:00.000+02:00"),
+            Ok(SAMPLE_TIME_MS)
+        );
+        assert_eq!(
+            kafka_datetime("2026-01-31T10:30:00.000+02"),
+            Ok(SAMPLE_TIME_MS)
+        );
+        assert_eq!(
+            kafka_datetime("2026-01-31T08:30:00.250Z"),
+            Ok(SAMPLE_TIME_MS + 250)
+        );
         assert_eq!(
             kafka_datetime("2026-01-31T08:30:00"),
             Err("java.text.ParseException: Unparseable date: \"2026-01-31T08:30:00Z\"".into())
         );
-        assert!(kafka_datetime("2026-01-31").unwrap_err().contains("does not contain a 'T'"));
+        assert!(
+            kafka_datetime("2026-01-31")
+                .unwrap_err()
+                .contains("does not contain a 'T'")
+        );
         assert!(kafka_datetime("2026-13-31T08:30:00.000").is_err());
     }
 
     #[test]
     fn parses_short_time_forms() {
-        for text in ["2026-01-31T08:30:00", "2026-01-31T08:30", "2026-01-31 08:30", "2026-01-31T10:30+02:00", "1769848200000"] {
+        for text in [
+            "2026-01-31T08:30:00",
+            "2026-01-31T08:30",
+            "2026-01-31 08:30",
+            "2026-01-31T10:30+02:00",
+            "1769848200000",
+        ] {
             assert_eq!(parse_time(text, 0), Ok(SAMPLE_TIME_MS), "{text}");
         }
         assert_eq!(parse_time("2026-01-31", 0), Ok(SAMPLE_TIME_MS - 30_600_000));
-        assert_eq!(parse_time("-2h", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS - 7_200_000));
+        assert_eq!(
+            parse_time("-2h", SAMPLE_TIME_MS),
+            Ok(SAMPLE_TIME_MS - 7_200_000)
+        );
         assert_eq!(parse_time("now", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS));
-        assert!(parse_time("yesterday", SAMPLE_TIME_MS).unwrap_err().starts_with("'yesterday' is not a time; try -2h"));
-        assert!(parse_time("2h", SAMPLE_TIME_MS).unwrap_err().ends_with("did you mean -2h, that long ago?"));
+        assert!(
+            parse_time("yesterday", SAMPLE_TIME_MS)
+                .unwrap_err()
+                .starts_with("'yesterday' is not a time; try -2h")
+        );
+        assert!(
+            parse_time("2h", SAMPLE_TIME_MS)
+                .unwrap_err()
+                .ends_with("did you mean -2h, that long ago?")
+        );
     }
 
     #[test]
@@ -326,7 +449,12 @@ mod tests {
 
     #[test]
     fn parses_short_durations() {
-        for (text, ms) in [("90s", 90_000), ("2h30m", 9_000_000), ("1d", 86_400_000), ("2h 30m", 9_000_000)] {
+        for (text, ms) in [
+            ("90s", 90_000),
+            ("2h30m", 9_000_000),
+            ("1d", 86_400_000),
+            ("2h 30m", 9_000_000),
+        ] {
             assert_eq!(duration_ms(text), Ok(ms), "{text}");
         }
         assert!(duration_ms("soon").is_err());
@@ -334,14 +462,30 @@ mod tests {
 
     #[test]
     fn timestamps_use_the_requested_format() {
-        let text = |format: &str| TimeFormat::parse(format).map(|format| format.text(SAMPLE_TIME_MS + 7));
+        let text =
+            |format: &str| TimeFormat::parse(format).map(|format| format.text(SAMPLE_TIME_MS + 7));
         assert_eq!(text("ms"), Ok("1769848200007".into()));
         assert_eq!(text("UTC"), Ok("2026-01-31T08:30:00.007Z".into()));
         assert_eq!(text("%Y").unwrap(), "2026");
         assert_eq!(TimeFormat::Utc.text(-1), "-1");
-        assert!(text("iso").unwrap_err().starts_with("'iso' is not a valid time format; try utc"));
-        assert!(text("%!").unwrap_err().starts_with("'%!' is not a valid time format ("));
+        assert!(
+            text("iso")
+                .unwrap_err()
+                .starts_with("'iso' is not a valid time format; try utc")
+        );
+        assert!(
+            text("%!")
+                .unwrap_err()
+                .starts_with("'%!' is not a valid time format (")
+        );
         // The string depends on the local time zone, so compare the parsed instant.
-        assert_eq!(text("local").unwrap().parse::<Timestamp>().unwrap().as_millisecond(), SAMPLE_TIME_MS + 7);
+        assert_eq!(
+            text("local")
+                .unwrap()
+                .parse::<Timestamp>()
+                .unwrap()
+                .as_millisecond(),
+            SAMPLE_TIME_MS + 7
+        );
     }
 }

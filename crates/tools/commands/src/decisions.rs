@@ -7,7 +7,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 pub use crate::health::advice::{complete_advice, repeat_flags};
-pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff};
+pub use crate::schemas::decisions::{
+    SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
+};
 use ottla_admin_tools::acls::explain;
 use ottla_admin_tools::group_tools::partitions::check_partitions;
 use ottla_admin_tools::group_tools::target::{self, CommittedOffsets, ResetTarget};
@@ -18,7 +20,9 @@ use ottla_admin_tools::streams_groups::offsets::committed_in_inputs;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo};
+use ottla_client::admin::{
+    AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo,
+};
 use ottla_client::{ClientConfig, TopicPartition};
 use ottla_security::acl::Resource;
 use ottla_wire::protocol::acls::ResourceType;
@@ -50,7 +54,13 @@ impl StderrCapture {
     /// Returns the captured lines without the program name prefix.
     fn lines(&self) -> Vec<String> {
         let text = String::from_utf8_lossy(&self.0.borrow()).into_owned();
-        text.lines().map(|line| line.split_once(": ").map_or(line, |(_, notice)| notice).to_owned()).collect()
+        text.lines()
+            .map(|line| {
+                line.split_once(": ")
+                    .map_or(line, |(_, notice)| notice)
+                    .to_owned()
+            })
+            .collect()
     }
 }
 
@@ -62,7 +72,11 @@ pub async fn health(config: &ClientConfig, connection: &str) -> anyhow::Result<V
 /// Returns whether a [`health`] report contains an authorization failure.
 pub fn health_was_denied(report: &Value) -> bool {
     let mut checks = report["checks"].as_array().into_iter().flatten();
-    checks.any(|check| check["notChecked"].to_string().contains(crate::health::DENIED_PREFIX))
+    checks.any(|check| {
+        check["notChecked"]
+            .to_string()
+            .contains(crate::health::DENIED_PREFIX)
+    })
 }
 
 /// Returns the open transactions that are hanging: no coordinator will complete them.
@@ -70,7 +84,12 @@ pub async fn filter_hanging(
     admin: &Admin,
     open: Vec<(TopicPartition, ProducerState)>,
 ) -> anyhow::Result<Vec<(TopicPartition, ProducerState)>> {
-    ottla_admin_tools::transactions::hanging::retain_hanging(&StderrCapture::default().session(), admin, open).await
+    ottla_admin_tools::transactions::hanging::retain_hanging(
+        &StderrCapture::default().session(),
+        admin,
+        open,
+    )
+    .await
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,8 +118,16 @@ pub async fn plan_reset(
     to: ResetTo,
 ) -> anyhow::Result<OffsetResetPlan> {
     let committed = committed_offsets(admin, group, kind).await?;
-    if let Some(foreign) = named.iter().flatten().find(|partition| kind == GroupType::Streams && !committed.contains_key(partition)) {
-        return Err(Failure::new(format!("{foreign} is not an input of group '{group}'")).advise("choose a topic that it reads").into());
+    if let Some(foreign) = named
+        .iter()
+        .flatten()
+        .find(|partition| kind == GroupType::Streams && !committed.contains_key(partition))
+    {
+        return Err(
+            Failure::new(format!("{foreign} is not an input of group '{group}'"))
+                .advise("choose a topic that it reads")
+                .into(),
+        );
     }
     let target = match to {
         ResetTo::Earliest => ResetTarget::Earliest,
@@ -109,33 +136,63 @@ pub async fn plan_reset(
         ResetTo::ShiftBy(by) => ResetTarget::ShiftBy(by),
         ResetTo::Since(moment) => ResetTarget::Since(moment),
     };
-    let (notices, partitions) = (StderrCapture::default(), named.unwrap_or_else(|| committed.keys().cloned().collect()));
+    let (notices, partitions) = (
+        StderrCapture::default(),
+        named.unwrap_or_else(|| committed.keys().cloned().collect()),
+    );
     let mut session = notices.session();
     check_partitions(&session, admin, &partitions).await?;
-    let new = target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
+    let new =
+        target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
     if matches!(kind, GroupType::Classic | GroupType::Consumer) {
         let described = admin.describe_consumer_groups(&[group.to_owned()]).await;
-        ottla_admin_tools::group_status::reset_warnings(admin, described.into_values().flatten().collect())
-            .await
-            .iter()
-            .for_each(|it| session.warn(it));
+        ottla_admin_tools::group_status::reset_warnings(
+            admin,
+            described.into_values().flatten().collect(),
+        )
+        .await
+        .iter()
+        .for_each(|it| session.warn(it));
     }
-    let old = committed.into_iter().filter_map(|(partition, committed)| Some((partition, committed?.offset))).collect();
-    Ok(OffsetResetPlan { old, new, notices: notices.lines() })
+    let old = committed
+        .into_iter()
+        .filter_map(|(partition, committed)| Some((partition, committed?.offset)))
+        .collect();
+    Ok(OffsetResetPlan {
+        old,
+        new,
+        notices: notices.lines(),
+    })
 }
 
 /// Returns a group's offsets. For a streams group, only those of its input topics.
-pub async fn committed_offsets(admin: &Admin, group: &str, kind: GroupType) -> anyhow::Result<CommittedOffsets> {
+pub async fn committed_offsets(
+    admin: &Admin,
+    group: &str,
+    kind: GroupType,
+) -> anyhow::Result<CommittedOffsets> {
     let mut committed = CommittedOffsets::new();
     match kind {
         GroupType::Share => {
-            for offsets in admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await.into_values() {
-                committed
-                    .extend(offsets?.into_iter().map(|(partition, it)| (partition, it.ok().flatten().map(|it| it.start_offset.into()))));
+            for offsets in admin
+                .list_share_group_offsets(&[(group.to_owned(), None)].into())
+                .await
+                .into_values()
+            {
+                committed.extend(offsets?.into_iter().map(|(partition, it)| {
+                    (
+                        partition,
+                        it.ok().flatten().map(|it| it.start_offset.into()),
+                    )
+                }));
             }
         }
         GroupType::Streams => {
-            for description in admin.describe_streams_groups(&[group.to_owned()]).await.into_values() {
+            for description in admin
+                .describe_streams_groups(&[group.to_owned()])
+                .await
+                .into_values()
+            {
                 committed = committed_in_inputs(admin, &description?).await?;
             }
         }
@@ -145,31 +202,67 @@ pub async fn committed_offsets(admin: &Admin, group: &str, kind: GroupType) -> a
 }
 
 /// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.
-pub async fn plan_deletion(admin: &Admin, before: BTreeMap<TopicPartition, i64>) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
+pub async fn plan_deletion(
+    admin: &Admin,
+    before: BTreeMap<TopicPartition, i64>,
+) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
     let notices = StderrCapture::default();
-    let doomed = ottla_admin_tools::delete_records::offsets_to_delete(&mut notices.session(), admin, before).await?;
-    Ok(doomed.ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
+    let doomed =
+        ottla_admin_tools::delete_records::offsets_to_delete(&mut notices.session(), admin, before)
+            .await?;
+    Ok(doomed
+        .ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
 }
 
 /// Predicts a leader election's outcome, or returns `None` if no election is needed.
-pub fn predict_election(election_type: ElectionType, partition: &TopicPartitionInfo) -> Option<String> {
+pub fn predict_election(
+    election_type: ElectionType,
+    partition: &TopicPartitionInfo,
+) -> Option<String> {
     ottla_admin_tools::leader_election::predict_outcome(election_type, partition)
 }
 
 /// Validates reassignments: fails if any would lose a replica, otherwise returns warnings. A move
 /// with no target replicas is a cancellation.
-pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)]) -> anyhow::Result<Vec<String>> {
-    let (registered, running) = (RegisteredBrokers::fetch(admin).await?, admin.list_partition_reassignments(None).await?);
+pub async fn check_moves(
+    admin: &Admin,
+    moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)],
+) -> anyhow::Result<Vec<String>> {
+    let (registered, running) = (
+        RegisteredBrokers::fetch(admin).await?,
+        admin.list_partition_reassignments(None).await?,
+    );
     let mut copies = Vec::new();
-    for (partition, TopicPartitionInfo { leader, replicas, isr, .. }, targets) in moves {
-        let placement = Placement { partition: partition.clone(), leader: *leader, replicas: replicas.clone(), isr: isr.clone() };
+    for (
+        partition,
+        TopicPartitionInfo {
+            leader,
+            replicas,
+            isr,
+            ..
+        },
+        targets,
+    ) in moves
+    {
+        let placement = Placement {
+            partition: partition.clone(),
+            leader: *leader,
+            replicas: replicas.clone(),
+            isr: isr.clone(),
+        };
         match (targets, running.get(partition)) {
             (Some(targets), _) => {
                 guard::check_targets(&registered, replicas, targets)?;
-                copies.push(Move::with_unknown_size(placement.partition, placement.replicas, targets.clone()));
+                copies.push(Move::with_unknown_size(
+                    placement.partition,
+                    placement.replicas,
+                    targets.clone(),
+                ));
             }
             (None, Some(running)) => guard::check_cancel(&placement, &running.adding_replicas)?,
-            (None, None) => return Err(Failure::new(format!("{partition} is not being moved")).into()),
+            (None, None) => {
+                return Err(Failure::new(format!("{partition} is not being moved")).into());
+            }
         }
     }
     let notices = StderrCapture::default();
@@ -178,8 +271,18 @@ pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartition
 }
 
 /// Returns the `kafka-acls --explain` JSON for the access described by `asked`.
-pub fn explain_access(acls: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
-    Ok(explain::explain_as_json(acls, has_networks, asked, program)?)
+pub fn explain_access(
+    acls: Vec<AclBinding>,
+    has_networks: bool,
+    asked: AclBinding,
+    program: &str,
+) -> anyhow::Result<Value> {
+    Ok(explain::explain_as_json(
+        acls,
+        has_networks,
+        asked,
+        program,
+    )?)
 }
 
 /// Formats the `--add` or `--remove` arguments that select exactly this ACL.
@@ -188,5 +291,8 @@ pub fn acl_arguments(acl: &AclBinding) -> String {
 }
 
 pub fn acl_is_about_topic(acl: &AclBinding, name: &str) -> bool {
-    explain::binding_to_acl(acl.clone()).is_about(Resource { resource_type: ResourceType::Topic, name })
+    explain::binding_to_acl(acl.clone()).is_about(Resource {
+        resource_type: ResourceType::Topic,
+        name,
+    })
 }

@@ -15,15 +15,39 @@ const COMMON_COMMANDS: &[(&str, &[Row])] = &[
     (
         "Common commands",
         &[
-            ("topics", "Create, inspect and delete topics", "kafka-topics"),
-            ("produce", "Write records to a topic", "kafka-console-producer"),
-            ("consume", "Read records from a topic", "kafka-console-consumer"),
+            (
+                "topics",
+                "Create, inspect and delete topics",
+                "kafka-topics",
+            ),
+            (
+                "produce",
+                "Write records to a topic",
+                "kafka-console-producer",
+            ),
+            (
+                "consume",
+                "Read records from a topic",
+                "kafka-console-consumer",
+            ),
             ("lag", "Show consumer group lag", "kafka-consumer-groups"),
-            ("groups", "Inspect groups and reset offsets", "kafka-consumer-groups"),
+            (
+                "groups",
+                "Inspect groups and reset offsets",
+                "kafka-consumer-groups",
+            ),
             ("configs", "View and change configs", "kafka-configs"),
             ("acls", "Manage access control lists", "kafka-acls"),
-            ("browse", "Browse a cluster in the terminal ('ottla ui' for the web console)", ""),
-            ("copy", "Copy a topic to another topic, a cluster or a file", ""),
+            (
+                "browse",
+                "Browse a cluster in the terminal ('ottla ui' for the web console)",
+                "",
+            ),
+            (
+                "copy",
+                "Copy a topic to another topic, a cluster or a file",
+                "",
+            ),
             ("sql", "Query topics with SQL", "ksql"),
             ("schemas", "Manage schemas in a Schema Registry", ""),
             ("connect", "Run Kafka Connect, or manage its connectors", ""),
@@ -33,7 +57,11 @@ const COMMON_COMMANDS: &[(&str, &[Row])] = &[
         "Brokers and clusters",
         &[
             ("quickstart", "Run a short demo on a temporary broker", ""),
-            ("serve", "Run a local broker, which the commands above use by default", ""),
+            (
+                "serve",
+                "Run a local broker, which the commands above use by default",
+                "",
+            ),
             ("profile", "Save and switch between cluster connections", ""),
             ("health", "Check cluster health and suggest fixes", ""),
         ],
@@ -43,18 +71,86 @@ const COMMON_COMMANDS: &[(&str, &[Row])] = &[
 /// The commands of `ottla help --all` by subject, each list with the most used first. A command
 /// that is missing here is shown under [`OTHER_GROUP_TITLE`].
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Common commands", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "ui", "copy"]),
+    (
+        "Common commands",
+        &[
+            "topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "ui",
+            "copy",
+        ],
+    ),
     ("Getting started", &["quickstart", "serve"]),
-    ("Records", &["console-producer", "console-consumer", "console-share-consumer", "get-offsets", "delete-records"]),
-    ("Topics and brokers", &["log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
-    ("Groups and transactions", &["consumer-groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
-    ("Cluster", &["health", "cluster", "restore", "features", "metadata-quorum", "broker-api-versions"]),
-    ("Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
+    (
+        "Records",
+        &[
+            "console-producer",
+            "console-consumer",
+            "console-share-consumer",
+            "get-offsets",
+            "delete-records",
+        ],
+    ),
+    (
+        "Topics and brokers",
+        &[
+            "log-dirs",
+            "reassign-partitions",
+            "leader-election",
+            "replica-verification",
+            "client-metrics",
+        ],
+    ),
+    (
+        "Groups and transactions",
+        &[
+            "consumer-groups",
+            "share-groups",
+            "streams-groups",
+            "streams-application-reset",
+            "transactions",
+        ],
+    ),
+    (
+        "Cluster",
+        &[
+            "health",
+            "cluster",
+            "restore",
+            "features",
+            "metadata-quorum",
+            "broker-api-versions",
+        ],
+    ),
+    (
+        "Schema Registry",
+        &[
+            "schemas",
+            "schema-registry",
+            "schema-registry-start",
+            "schema-registry-stop",
+        ],
+    ),
     (
         "Kafka Connect",
-        &["connect", "connect-standalone", "connect-distributed", "connect-internal-topics", "mirror-maker", "connect-mirror-maker"],
+        &[
+            "connect",
+            "connect-standalone",
+            "connect-distributed",
+            "connect-internal-topics",
+            "mirror-maker",
+            "connect-mirror-maker",
+        ],
     ),
-    ("SQL", &["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]),
+    (
+        "SQL",
+        &[
+            "sql",
+            "ksql",
+            "ksql-server-start",
+            "ksql-server-stop",
+            "ksql-test-runner",
+            "run-ksql-test",
+        ],
+    ),
     (
         "Confluent's console tools",
         &[
@@ -67,7 +163,18 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Security", &["users", "certificates", "delegation-tokens"]),
-    ("Servers and storage", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
+    (
+        "Servers and storage",
+        &[
+            "server-start",
+            "server-stop",
+            "environment",
+            "storage",
+            "check",
+            "dump-log",
+            "metadata-shell",
+        ],
+    ),
     (
         "Benchmarks and tests",
         &[
@@ -82,7 +189,10 @@ const GROUPS: &[(&str, &[&str])] = &[
             "client-compatibility",
         ],
     ),
-    ("Setup", &["profile", "completion", "install-man", "links", "run-class"]),
+    (
+        "Setup",
+        &["profile", "completion", "install-man", "links", "run-class"],
+    ),
 ];
 const OTHER_GROUP_TITLE: &str = "Other commands";
 
@@ -118,35 +228,90 @@ type Group<'a> = (&'a str, Vec<(&'a str, String)>);
 /// Prints the most used commands. `commands` lists all (name, description) pairs.
 pub(super) fn print_common(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
     let row = |&(name, about, tool): &(&'static str, &str, &str)| {
-        let about = if tool.is_empty() { about.to_owned() } else { format!("{about:<PURPOSE_COLUMNS$}  ({tool})") };
-        commands.iter().any(|(known, _)| known == name).then_some((name, about))
+        let about = if tool.is_empty() {
+            about.to_owned()
+        } else {
+            format!("{about:<PURPOSE_COLUMNS$}  ({tool})")
+        };
+        commands
+            .iter()
+            .any(|(known, _)| known == name)
+            .then_some((name, about))
     };
-    let groups: Vec<Group> = COMMON_COMMANDS.iter().map(|(title, rows)| (*title, rows.iter().filter_map(row).collect())).collect();
+    let groups: Vec<Group> = COMMON_COMMANDS
+        .iter()
+        .map(|(title, rows)| (*title, rows.iter().filter_map(row).collect()))
+        .collect();
     print(session, &groups)?;
-    writeln!(session.out, "Run 'ottla COMMAND -h' for help, or 'ottla help --all' for all {} commands.", commands.len())
+    writeln!(
+        session.out,
+        "Run 'ottla COMMAND -h' for help, or 'ottla help --all' for all {} commands.",
+        commands.len()
+    )
 }
 
 pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
-    let rows = || commands.iter().map(|(name, about)| (name.as_str(), about.clone()));
-    let named = |names: &[&str]| names.iter().filter_map(|name| rows().find(|(known, _)| known == name)).collect();
-    let mut groups: Vec<Group> = GROUPS.iter().map(|(title, names)| (*title, named(names))).collect();
-    groups.push((OTHER_GROUP_TITLE, rows().filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name))).collect()));
+    let rows = || {
+        commands
+            .iter()
+            .map(|(name, about)| (name.as_str(), about.clone()))
+    };
+    let named = |names: &[&str]| {
+        names
+            .iter()
+            .filter_map(|name| rows().find(|(known, _)| known == name))
+            .collect()
+    };
+    let mut groups: Vec<Group> = GROUPS
+        .iter()
+        .map(|(title, names)| (*title, named(names)))
+        .collect();
+    groups.push((
+        OTHER_GROUP_TITLE,
+        rows()
+            .filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name)))
+            .collect(),
+    ));
     print(session, &groups)?;
-    writeln!(session.out, "\nRun 'ottla COMMAND -h' for help on a command. Run 'ottla links DIR' to install")?;
-    writeln!(session.out, "the tools under their Kafka names, such as kafka-topics.")
+    writeln!(
+        session.out,
+        "\nRun 'ottla COMMAND -h' for help on a command. Run 'ottla links DIR' to install"
+    )?;
+    writeln!(
+        session.out,
+        "the tools under their Kafka names, such as kafka-topics."
+    )
 }
 
 fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
     let color = session.color();
     let out = &mut session.out;
-    writeln!(out, "Kafka as one native program: the broker and its command-line tools.\nUsage: ottla COMMAND [OPTIONS]")?;
-    let width = max_width(groups.iter().flat_map(|(_, rows)| rows).map(|(name, _)| *name), 0);
+    writeln!(
+        out,
+        "Kafka as one native program: the broker and its command-line tools.\nUsage: ottla COMMAND \
+         [OPTIONS]"
+    )?;
+    let width = max_width(
+        groups
+            .iter()
+            .flat_map(|(_, rows)| rows)
+            .map(|(name, _)| *name),
+        0,
+    );
     for (title, rows) in groups.iter().filter(|(_, rows)| !rows.is_empty()) {
-        writeln!(out, "\n{}", paint(&format!("{title}:"), Tone::Strong, color))?;
+        writeln!(
+            out,
+            "\n{}",
+            paint(&format!("{title}:"), Tone::Strong, color)
+        )?;
         for (name, about) in rows {
             let (mut name, room) = (*name, COLUMNS.saturating_sub(width + 4));
             // Wrap only if needed, because wrapping collapses the alignment spaces.
-            for line in if about.len() <= room { vec![about.clone()] } else { wrap_words(about, room) } {
+            for line in if about.len() <= room {
+                vec![about.clone()]
+            } else {
+                wrap_words(about, room)
+            } {
                 writeln!(out, "  {:<width$}  {line}", std::mem::take(&mut name))?;
             }
         }
@@ -155,8 +320,12 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
 }
 
 pub(super) fn unknown_command(word: &str, commands: &[(String, String)]) -> Usage {
-    let synonym = SYNONYMS.iter().find(|(words, _)| words.contains(&word)).map(|(_, command)| *command);
-    match synonym.or_else(|| suggest::closest(word, commands.iter().map(|(name, _)| name.as_str()))) {
+    let synonym = SYNONYMS
+        .iter()
+        .find(|(words, _)| words.contains(&word))
+        .map(|(_, command)| *command);
+    match synonym.or_else(|| suggest::closest(word, commands.iter().map(|(name, _)| name.as_str())))
+    {
         Some(near) => Usage(format!("unknown command '{word}'; did you mean '{near}'?")),
         None => Usage(format!("unknown command '{word}'")),
     }

@@ -16,7 +16,9 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
 use ottla_client::internal::{CONNECT_TO, prepare_login};
 use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, service_url_property, split_command};
+use ottla_security::internal::{
+    PASSWORD_COMMAND, TOKEN_COMMAND, service_url_property, split_command,
+};
 use ottla_wire::internal::Collect;
 use serde_json::json;
 
@@ -25,36 +27,67 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects to a protected profile's cluster to cache its id.
 fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
-    if !(entry.read_only || entry.ask_first) || entry.merged().is_ok_and(|properties| is_only_registry(&properties)) {
+    if !(entry.read_only || entry.ask_first)
+        || entry
+            .merged()
+            .is_ok_and(|properties| is_only_registry(&properties))
+    {
         return Ok(());
     }
-    let config = active(session, Some(name)).ok().and_then(|it| ClientConfig::builder(ClientKind::Admin).profile_from(it).build().ok());
+    let config = active(session, Some(name)).ok().and_then(|it| {
+        ClientConfig::builder(ClientKind::Admin)
+            .profile_from(it)
+            .build()
+            .ok()
+    });
     let runtime = runtime()?;
     let met = config.is_some_and(|config| {
         // A credential command may prompt for a passphrase, and must not outlive this process.
         runtime.block_on(async {
-            prepare_login(&config).await.is_ok() && matches!(tokio::time::timeout(PROBE_TIMEOUT, Admin::connect(&config)).await, Ok(Ok(_)))
+            prepare_login(&config).await.is_ok()
+                && matches!(
+                    tokio::time::timeout(PROBE_TIMEOUT, Admin::connect(&config)).await,
+                    Ok(Ok(_))
+                )
         })
     });
     runtime.shutdown_background();
     if !met && !session.quiet() {
-        session
-            .warn(format_args!("the cluster of '{name}' is unreachable; until a tool connects, it may be unprotected at other addresses"));
+        session.warn(format_args!(
+            "the cluster of '{name}' is unreachable; until a tool connects, it may be unprotected \
+             at other addresses"
+        ));
     }
     Ok(())
 }
 
 fn is_only_registry(properties: &BTreeMap<String, String>) -> bool {
     let has = |key: &str| properties.contains_key(key);
-    has("schema.registry.url") && !["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"].into_iter().any(has)
+    has("schema.registry.url")
+        && ![
+            "bootstrap.servers",
+            "metadata.broker.list",
+            "bootstrap.controllers",
+        ]
+        .into_iter()
+        .any(has)
 }
 
 fn warn_env_overrides(session: &mut Session, profiles: &Profiles) {
-    let Some(current) = &profiles.current else { return };
-    let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"].into_iter().find_map(|name| {
-        let value = session.variable(name).filter(|value| !value.trim().is_empty() && *value != current.as_str())?;
-        Some(format!("{name}={value} overrides profile '{current}'; unset it, or add --profile {current} to each call"))
-    });
+    let Some(current) = &profiles.current else {
+        return;
+    };
+    let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"]
+        .into_iter()
+        .find_map(|name| {
+            let value = session
+                .variable(name)
+                .filter(|value| !value.trim().is_empty() && *value != current.as_str())?;
+            Some(format!(
+                "{name}={value} overrides profile '{current}'; unset it, or add --profile \
+                 {current} to each call"
+            ))
+        });
     if let Some(warning) = overriding {
         session.warn(warning);
     }
@@ -63,10 +96,11 @@ fn warn_env_overrides(session: &mut Session, profiles: &Profiles) {
 pub(super) fn command() -> Command {
     let command = args::command("profile", "Save and switch cluster connections")
         .long_about(
-            "Save a cluster's addresses, client properties and services under a name. Every tool takes --profile NAME, \
-             and 'ottla profile use NAME' sets the current one. A profile can also make its cluster read-only, or require a \
-             confirmation before changes.\n\n\
-             Profiles are stored in profiles.json in $KAFKA_CONFIG_DIR, $XDG_CONFIG_HOME/ottla or ~/.config/ottla.",
+            "Save a cluster's addresses, client properties and services under a name. Every tool \
+             takes --profile NAME, and 'ottla profile use NAME' sets the current one. A profile \
+             can also make its cluster read-only, or require a confirmation before changes.\n\n\
+             Profiles are stored in profiles.json in $KAFKA_CONFIG_DIR, $XDG_CONFIG_HOME/ottla or \
+             ~/.config/ottla.",
         )
         .args([
             Arg::new("action")
@@ -105,7 +139,9 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
     let mut words = options.stray().iter().map(String::as_str);
     let (action, name) = (words.next().unwrap_or("list"), words.next());
     if let Some(extra) = words.next() {
@@ -124,36 +160,57 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "read-only",
         "ask-first",
     ];
-    if let Some(flag) = of_create.iter().chain(&schema_registry::FLAGS).find(|flag| action != "create" && options.has(flag)) {
-        return Err(Usage(format!("--{flag} works only with create; to change a profile, create it again")).into());
+    if let Some(flag) = of_create
+        .iter()
+        .chain(&schema_registry::FLAGS)
+        .find(|flag| action != "create" && options.has(flag))
+    {
+        return Err(Usage(format!(
+            "--{flag} works only with create; to change a profile, create it again"
+        ))
+        .into());
     }
     if options.has("none") && (action != "use" || name.is_some()) {
         return Err(Usage::new("--none is only valid as 'ottla profile use --none'").into());
     }
     let mut profiles = Profiles::load(session)?;
-    let named = || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
+    let named =
+        || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
     match action {
         "list" if name.is_none() => {
             list(session, &profiles)?;
             warn_env_overrides(session, &profiles);
         }
-        "list" => return Err(Usage(format!("list takes no name; did you mean 'ottla profile show {}'?", name.unwrap_or_default())).into()),
+        "list" => {
+            return Err(Usage(format!(
+                "list takes no name; did you mean 'ottla profile show {}'?",
+                name.unwrap_or_default()
+            ))
+            .into());
+        }
         "show" => {
             let current = profiles.current.clone();
-            let name = name
-                .map(str::to_owned)
-                .or(current)
-                .ok_or_else(|| Usage::new("no current profile is set; run 'ottla profile show NAME'"))?;
+            let name = name.map(str::to_owned).or(current).ok_or_else(|| {
+                Usage::new("no current profile is set; run 'ottla profile show NAME'")
+            })?;
             show(session, &name, profiles.get(&name)?)?;
         }
         "create" => create(session, &options, profiles, named()?)?,
         "use" => {
-            let name = if options.has("none") { None } else { Some(named()?) };
+            let name = if options.has("none") {
+                None
+            } else {
+                Some(named()?)
+            };
             name.map(|name| profiles.get(name)).transpose()?;
             profiles.current = name.map(str::to_owned);
             profiles.save(session)?;
             if !session.quiet() {
-                session.warn(name.map_or("the current profile is unset".to_owned(), |name| format!("switched to profile '{name}'")));
+                session.warn(
+                    name.map_or("the current profile is unset".to_owned(), |name| {
+                        format!("switched to profile '{name}'")
+                    }),
+                );
             }
             warn_env_overrides(session, &profiles);
             if let Some(name) = name {
@@ -169,14 +226,31 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                 profiles.save(session)?;
             }
         }
-        other => return Err(Usage(format!("unknown action '{other}'; expected list, create, use, show or delete")).into()),
+        other => {
+            return Err(Usage(format!(
+                "unknown action '{other}'; expected list, create, use, show or delete"
+            ))
+            .into());
+        }
     }
     Ok(Exit::SUCCESS)
 }
 
-fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name: &str) -> anyhow::Result<()> {
-    if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter)) {
-        return Err(Usage(format!("'{name}' is not a valid profile name: use letters, digits, '-', '_' and '.'")).into());
+fn create(
+    session: &mut Session,
+    options: &Options,
+    mut profiles: Profiles,
+    name: &str,
+) -> anyhow::Result<()> {
+    if name.is_empty()
+        || !name
+            .chars()
+            .all(|letter| letter.is_alphanumeric() || "-_.".contains(letter))
+    {
+        return Err(Usage(format!(
+            "'{name}' is not a valid profile name: use letters, digits, '-', '_' and '.'"
+        ))
+        .into());
     }
     session.warn_of_secrets(options);
     let mut properties = BTreeMap::new();
@@ -189,7 +263,11 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     if let Some(servers) = options.value("bootstrap-server")? {
         properties.insert("bootstrap.servers".to_owned(), servers.to_owned());
     }
-    properties.extend(options.mappings("connect-to").map(|mappings| (CONNECT_TO.to_owned(), mappings)));
+    properties.extend(
+        options
+            .mappings("connect-to")
+            .map(|mappings| (CONNECT_TO.to_owned(), mappings)),
+    );
     properties.extend(schema_registry::flag_properties(options)?);
     add_services(options, &mut properties)?;
     // The path must be absolute, because the tools will run in other directories.
@@ -197,22 +275,37 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
         Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
         None => None,
     };
-    let mut entry = Entry { file, properties, read_only: options.has("read-only"), ask_first: options.has("ask-first") };
+    let mut entry = Entry {
+        file,
+        properties,
+        read_only: options.has("read-only"),
+        ask_first: options.has("ask-first"),
+    };
     add_commands(options, &mut entry)?;
     // Validate the profile now rather than on first use.
     let merged = entry.merged()?;
     // A registry changes how records are printed and produced, so a profile never gains one later.
-    if let Some(url) = merged.get(&service_url_property("schema-registry")).filter(|_| !merged.contains_key("schema.registry.url")) {
-        entry.properties.insert("schema.registry.url".to_owned(), url.clone());
+    if let Some(url) = merged
+        .get(&service_url_property("schema-registry"))
+        .filter(|_| !merged.contains_key("schema.registry.url"))
+    {
+        entry
+            .properties
+            .insert("schema.registry.url".to_owned(), url.clone());
     }
     if !is_only_registry(&merged) {
-        let config = ClientConfig::builder(ClientKind::Admin).file(merged).build().map_err(connect::ConnectError::from)?;
+        let config = ClientConfig::builder(ClientKind::Admin)
+            .file(merged)
+            .build()
+            .map_err(connect::ConnectError::from)?;
         for warning in config.warnings() {
             session.warn(warning);
         }
     }
     schema_registry::check_profile(session, options, entry.merged()?)?;
-    if profiles.profiles.contains_key(name) && !session.confirm(&format!("Replace profile '{name}'?"), true)? {
+    if profiles.profiles.contains_key(name)
+        && !session.confirm(&format!("Replace profile '{name}'?"), true)?
+    {
         return Ok(());
     }
     profiles.profiles.insert(name.to_owned(), entry);
@@ -223,29 +316,45 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     let is_first = profiles.profiles.len() == 1 && profiles.current.is_none();
     profiles.save(session)?;
     if is_first && !session.quiet() {
-        session.warn(format_args!("created; 'ottla profile use {name}' makes it the default"));
+        session.warn(format_args!(
+            "created; 'ottla profile use {name}' makes it the default"
+        ));
     }
     cache_cluster_id(session, name, profiles.get(name)?)
 }
 
-/// Adds `--connect-url` and `--sql-url`. With either, `--schema-registry` shares the brokers' login too.
+/// Adds `--connect-url` and `--sql-url`. With either, `--schema-registry` shares the brokers' login
+/// too.
 fn add_services(options: &Options, properties: &mut BTreeMap<String, String>) -> Result<(), Usage> {
     for service in ["connect", "sql"] {
-        let Some(url) = options.value(&format!("{service}-url"))? else { continue };
-        if !(url.starts_with("http://") || url.starts_with("https://")) || url.contains(['@', ',']) {
-            return Err(Usage(format!("--{service}-url takes one URL without credentials, such as https://HOST:PORT")));
+        let Some(url) = options.value(&format!("{service}-url"))? else {
+            continue;
+        };
+        if !(url.starts_with("http://") || url.starts_with("https://")) || url.contains(['@', ','])
+        {
+            return Err(Usage(format!(
+                "--{service}-url takes one URL without credentials, such as https://HOST:PORT"
+            )));
         }
         properties.insert(service_url_property(service), url.to_owned());
-        let registry = options.value("schema-registry")?.filter(|url| !url.contains(['@', ',']));
-        properties.extend(registry.map(|url| (service_url_property("schema-registry"), url.to_owned())));
+        let registry = options
+            .value("schema-registry")?
+            .filter(|url| !url.contains(['@', ',']));
+        properties
+            .extend(registry.map(|url| (service_url_property("schema-registry"), url.to_owned())));
     }
     Ok(())
 }
 
 /// Adds the client properties implied by `--password-command` and `--token-command`.
 fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
-    for (flag, key) in [("password-command", PASSWORD_COMMAND), ("token-command", TOKEN_COMMAND)] {
-        let Some(line) = options.value(flag)? else { continue };
+    for (flag, key) in [
+        ("password-command", PASSWORD_COMMAND),
+        ("token-command", TOKEN_COMMAND),
+    ] {
+        let Some(line) = options.value(flag)? else {
+            continue;
+        };
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
         // Make the program path absolute, because tools run from other directories.
         if words[0].contains('/') && !words[0].starts_with('/') {
@@ -254,16 +363,29 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
         let given = entry.merged()?;
         if !given.contains_key("sasl.mechanism") && !given.contains_key("sasl.mechanisms") {
             if key == PASSWORD_COMMAND {
-                return Err(
-                    Usage(format!("--{flag} needs a mechanism; add --command-property sasl.mechanism=SCRAM-SHA-512, or PLAIN")).into()
-                );
+                return Err(Usage(format!(
+                    "--{flag} needs a mechanism; add --command-property \
+                     sasl.mechanism=SCRAM-SHA-512, or PLAIN"
+                ))
+                .into());
             }
-            entry.properties.insert("sasl.mechanism".to_owned(), "OAUTHBEARER".to_owned());
+            entry
+                .properties
+                .insert("sasl.mechanism".to_owned(), "OAUTHBEARER".to_owned());
         }
         match given.get("security.protocol") {
-            None => drop(entry.properties.insert("security.protocol".to_owned(), "SASL_SSL".to_owned())),
+            None => drop(
+                entry
+                    .properties
+                    .insert("security.protocol".to_owned(), "SASL_SSL".to_owned()),
+            ),
             Some(protocol) if protocol.trim().to_uppercase().starts_with("SASL_") => {}
-            Some(_) => return Err(Usage(format!("--{flag} needs security.protocol=SASL_SSL or SASL_PLAINTEXT")).into()),
+            Some(_) => {
+                return Err(Usage(format!(
+                    "--{flag} needs security.protocol=SASL_SSL or SASL_PLAINTEXT"
+                ))
+                .into());
+            }
         }
         entry.properties.insert(key.to_owned(), line.to_owned());
     }
@@ -271,7 +393,10 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
 }
 
 fn redact_properties(properties: &BTreeMap<String, String>) -> BTreeMap<&str, String> {
-    properties.iter().map(|(key, value)| (key.as_str(), redacted_value(key, value))).collect_map()
+    properties
+        .iter()
+        .map(|(key, value)| (key.as_str(), redacted_value(key, value)))
+        .collect_map()
 }
 
 /// Returns the label and color for a profile's access mode.
@@ -285,7 +410,10 @@ fn access_label(entry: &Entry) -> (&'static str, Tone) {
 
 fn servers(entry: &Entry) -> String {
     match entry.merged() {
-        Ok(properties) => properties.get("bootstrap.servers").cloned().unwrap_or_else(|| "-".to_owned()),
+        Ok(properties) => properties
+            .get("bootstrap.servers")
+            .cloned()
+            .unwrap_or_else(|| "-".to_owned()),
         Err(error) => ottla_cli::exit::one_line(&error),
     }
 }
@@ -295,7 +423,10 @@ fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => {
             let one = |(name, entry): (&String, &Entry)| as_json(name, entry, is_current(name));
-            output::print_json(session, &profiles.profiles.iter().map(one).collect::<Vec<_>>())
+            output::print_json(
+                session,
+                &profiles.profiles.iter().map(one).collect::<Vec<_>>(),
+            )
         }
         Format::Plain => {
             for name in profiles.profiles.keys() {
@@ -305,14 +436,22 @@ fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
         }
         Format::Table => {
             if profiles.profiles.is_empty() {
-                session.warn("no profiles found; create one with 'ottla profile create NAME -b HOST:PORT'");
+                session.warn(
+                    "no profiles found; create one with 'ottla profile create NAME -b HOST:PORT'",
+                );
                 return Ok(());
             }
-            let mut table = Table::new([text(""), text("PROFILE"), text("CHANGES"), text("SERVERS")]);
+            let mut table =
+                Table::new([text(""), text("PROFILE"), text("CHANGES"), text("SERVERS")]);
             for (name, entry) in &profiles.profiles {
                 let (changes, tone) = access_label(entry);
                 let mark = if is_current(name) { "*" } else { "" };
-                table.row([mark.into(), name.into(), TableCell::with_tone(changes, tone), servers(entry).into()]);
+                table.row([
+                    mark.into(),
+                    name.into(),
+                    TableCell::with_tone(changes, tone),
+                    servers(entry).into(),
+                ]);
             }
             Ok(table.print(session)?)
         }
@@ -336,11 +475,17 @@ fn show(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
         return output::print_json(session, &as_json(name, entry, is_current));
     }
     // The output is a properties file, with the profile's details as comments.
-    writeln!(session.out, "# profile: {name}\n# changes: {}", access_label(entry).0)?;
+    writeln!(
+        session.out,
+        "# profile: {name}\n# changes: {}",
+        access_label(entry).0
+    )?;
     if let Some(file) = &entry.file {
         writeln!(session.out, "# file: {file}")?;
     }
-    let properties = entry.merged().map_err(|error| Failure::new(ottla_cli::exit::one_line(&error)))?;
+    let properties = entry
+        .merged()
+        .map_err(|error| Failure::new(ottla_cli::exit::one_line(&error)))?;
     for (key, value) in redact_properties(&properties) {
         writeln!(session.out, "{key}={value}")?;
     }
@@ -360,7 +505,10 @@ mod tests {
                 continue;
             }
             let text = std::fs::read_to_string(&path).unwrap();
-            let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+            let text = text
+                .split("#[cfg(test)]\nmod tests")
+                .next()
+                .unwrap_or_default();
             if text.contains("ClientConfig::builder(") && !text.contains(".profile_from(") {
                 found.push(path.display().to_string());
             }
@@ -370,11 +518,23 @@ mod tests {
     #[test]
     fn every_tool_builds_its_clients_with_the_profile() {
         let mut found = Vec::new();
-        for folder in ["src", "../admin-tools/src", "../cli/src", "../record-tools/src"] {
-            find_files_ignoring_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
+        for folder in [
+            "src",
+            "../admin-tools/src",
+            "../cli/src",
+            "../record-tools/src",
+        ] {
+            find_files_ignoring_profile(
+                &Path::new(env!("CARGO_MANIFEST_DIR")).join(folder),
+                &mut found,
+            );
         }
         // This file builds a configuration only to check a new profile.
         found.retain(|path| !path.ends_with("src/profile.rs"));
-        assert!(found.is_empty(), "use connect::client_builder, or add .profile_from(connect::profile(session)?): {found:?}");
+        assert!(
+            found.is_empty(),
+            "use connect::client_builder, or add .profile_from(connect::profile(session)?): \
+             {found:?}"
+        );
     }
 }

@@ -31,7 +31,11 @@ impl<'a> Iterator for Tokens<'a> {
         let length = match bytes.first()? {
             b'{' | b'}' | b'[' | b']' | b',' | b':' => 1,
             b'"' => string_length(bytes)?,
-            _ => bytes.iter().position(|byte| matches!(byte, b',' | b']' | b'}' | ..=b' ')).unwrap_or(bytes.len()).max(1),
+            _ => bytes
+                .iter()
+                .position(|byte| matches!(byte, b',' | b']' | b'}' | ..=b' '))
+                .unwrap_or(bytes.len())
+                .max(1),
         };
         let (token, rest) = rest.split_at_checked(length)?;
         self.0 = rest;

@@ -19,8 +19,13 @@ pub(crate) struct Latencies {
 
 impl Latencies {
     pub(crate) fn new() -> Latencies {
-        let histogram = Histogram::new_with_bounds(1, MAX_LATENCY_US, SIGNIFICANT_DIGITS).expect("the bounds are good ones");
-        Latencies { histogram, sum_us: 0, max_us: 0 }
+        let histogram = Histogram::new_with_bounds(1, MAX_LATENCY_US, SIGNIFICANT_DIGITS)
+            .expect("the bounds are good ones");
+        Latencies {
+            histogram,
+            sum_us: 0,
+            max_us: 0,
+        }
     }
 
     pub(crate) fn record(&mut self, us: u64) {
@@ -55,7 +60,10 @@ impl Latencies {
         let mut object = serde_json::Map::new();
         object.insert("mean".to_owned(), rounded(self.mean_ms()));
         for percent in ["50", "90", "95", "99", "99.9", "99.99"] {
-            object.insert(format!("p{percent}"), ms(self.percentile_us(percent.parse().unwrap_or_default())));
+            object.insert(
+                format!("p{percent}"),
+                ms(self.percentile_us(percent.parse().unwrap_or_default())),
+            );
         }
         object.insert("max".to_owned(), ms(self.max_us));
         Value::Object(object)
@@ -64,12 +72,20 @@ impl Latencies {
 
 /// Formats microseconds as milliseconds: `whole` as in Kafka's tools, or with decimals.
 pub(crate) fn milliseconds(us: u64, whole: bool) -> String {
-    if whole { (us / 1000).to_string() } else { fixed(us as f64 / 1e3, 3) }
+    if whole {
+        (us / 1000).to_string()
+    } else {
+        fixed(us as f64 / 1e3, 3)
+    }
 }
 
 /// Returns a number rounded to three decimal places, or null if it is not finite.
 pub(crate) fn rounded(value: f64) -> Value {
-    if value.is_finite() { json!((value * 1e3).round() / 1e3) } else { Value::Null }
+    if value.is_finite() {
+        json!((value * 1e3).round() / 1e3)
+    } else {
+        Value::Null
+    }
 }
 
 #[cfg(test)]
@@ -83,9 +99,17 @@ mod tests {
             latencies.record(us);
         }
         assert_eq!((latencies.mean_ms(), latencies.max_ms()), (50.0005, 100.0));
-        for (percent, exact) in [(50.0, 50_000_u64), (99.0, 99_000), (99.9, 99_900), (100.0, 100_000)] {
+        for (percent, exact) in [
+            (50.0, 50_000_u64),
+            (99.0, 99_000),
+            (99.9, 99_900),
+            (100.0, 100_000),
+        ] {
             let found = latencies.percentile_us(percent);
-            assert!(found <= 100_000 && found.abs_diff(exact) <= exact / 1000, "{percent}: {found}");
+            assert!(
+                found <= 100_000 && found.abs_diff(exact) <= exact / 1000,
+                "{percent}: {found}"
+            );
         }
         latencies.clear();
         assert!(latencies.mean_ms().is_nan());
@@ -97,6 +121,9 @@ mod tests {
 
     #[test]
     fn whole_milliseconds_are_what_kafka_prints() {
-        assert_eq!((milliseconds(1999, true), milliseconds(1999, false)), ("1".to_owned(), "1.999".to_owned()));
+        assert_eq!(
+            (milliseconds(1999, true), milliseconds(1999, false)),
+            ("1".to_owned(), "1.999".to_owned())
+        );
     }
 }

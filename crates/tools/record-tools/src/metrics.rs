@@ -16,15 +16,25 @@ pub(crate) struct Metric {
 
 impl Metric {
     pub(crate) fn new(group: &str, name: &str, tags: &[(&str, &str)], value: f64) -> Metric {
-        let tags: Vec<String> = tags.iter().map(|(tag, value)| format!("{tag}={value}")).collect();
-        Metric { name: format!("{group}:{name}:{{{}}}", tags.join(", ")), value }
+        let tags: Vec<String> = tags
+            .iter()
+            .map(|(tag, value)| format!("{tag}={value}"))
+            .collect();
+        Metric {
+            name: format!("{group}:{name}:{{{}}}", tags.join(", ")),
+            value,
+        }
     }
 }
 
 /// Prints the metrics sorted by name.
 pub(crate) fn print(out: &mut dyn Write, mut metrics: Vec<Metric>) -> io::Result<()> {
     metrics.shared_sort_by(|a, b| a.name.cmp(&b.name));
-    let width = metrics.iter().map(|metric| metric.name.len()).max().unwrap_or_default();
+    let width = metrics
+        .iter()
+        .map(|metric| metric.name.len())
+        .max()
+        .unwrap_or_default();
     writeln!(out, "\n{:width$}   Value", "Metric Name")?;
     for Metric { name, value } in &metrics {
         writeln!(out, "{name:width$} : {}", fixed(*value, 3))?;
@@ -40,7 +50,10 @@ mod tests {
     fn metrics_are_aligned_as_in_kafka() {
         let mut out = Vec::new();
         let tags = [("client-id", "c"), ("topic", "t")];
-        let metrics = vec![Metric::new("producer-topic-metrics", "x", &tags, 10.0), Metric::new("producer-metrics", "x", &tags[..1], 0.5)];
+        let metrics = vec![
+            Metric::new("producer-topic-metrics", "x", &tags, 10.0),
+            Metric::new("producer-metrics", "x", &tags[..1], 0.5),
+        ];
         print(&mut out, metrics).unwrap();
         assert_eq!(
             String::from_utf8(out).unwrap(),

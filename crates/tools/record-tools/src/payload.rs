@@ -54,12 +54,18 @@ impl JavaRandom {
     const MASK: u64 = (1 << 48) - 1;
 
     pub(crate) fn new(seed: u64) -> JavaRandom {
-        JavaRandom { seed: (seed ^ JavaRandom::MULTIPLIER) & JavaRandom::MASK }
+        JavaRandom {
+            seed: (seed ^ JavaRandom::MULTIPLIER) & JavaRandom::MASK,
+        }
     }
 
     fn letter(&mut self) -> u8 {
         loop {
-            self.seed = self.seed.wrapping_mul(JavaRandom::MULTIPLIER).wrapping_add(0xb) & JavaRandom::MASK;
+            self.seed = self
+                .seed
+                .wrapping_mul(JavaRandom::MULTIPLIER)
+                .wrapping_add(0xb)
+                & JavaRandom::MASK;
             let drawn = (self.seed >> 17) as u32;
             let number = drawn % 26;
             if drawn - number <= (1 << 31) - 26 {
@@ -94,7 +100,13 @@ impl RandomPayloads {
     pub(crate) fn new(seed: u64, size: usize, batch_size: usize, fresh: bool) -> RandomPayloads {
         let pool = RandomPayloads::POOL_BYTES.max(batch_size.saturating_mul(2));
         let distinct = if fresh { 0 } else { pool.div_ceil(size.max(1)) };
-        RandomPayloads { random: SplittableRandom::new(seed), size, records: Vec::new(), distinct, next: 0 }
+        RandomPayloads {
+            random: SplittableRandom::new(seed),
+            size,
+            records: Vec::new(),
+            distinct,
+            next: 0,
+        }
     }
 
     pub(crate) fn next(&mut self) -> &[u8] {
@@ -121,13 +133,19 @@ mod tests {
     #[test]
     fn random_payloads_match_kafkas_tool() {
         let mut letters = RandomPayloads::new(0, 20, 16384, false);
-        let records: Vec<String> = (0..3).map(|_| String::from_utf8_lossy(letters.next()).into_owned()).collect();
+        let records: Vec<String> = (0..3)
+            .map(|_| String::from_utf8_lossy(letters.next()).into_owned())
+            .collect();
         assert_eq!(records, GOLDEN);
         let mut fresh = RandomPayloads::new(0, 20, 16384, true);
         assert!((0..3).all(|at| fresh.next() == GOLDEN[at].as_bytes()));
     }
 
-    const GOLDEN: [&str; 3] = ["YQHHNEBSEPDNSEIFGAMS", "UJXKOLTXSPLGHDIOYZJF", "NIDSPWHZMKVJAXDBZFCO"];
+    const GOLDEN: [&str; 3] = [
+        "YQHHNEBSEPDNSEIFGAMS",
+        "UJXKOLTXSPLGHDIOYZJF",
+        "NIDSPWHZMKVJAXDBZFCO",
+    ];
 
     #[test]
     fn payloads_repeat_only_after_the_pool_is_exhausted() {
@@ -144,7 +162,9 @@ mod tests {
     #[test]
     fn payloads_are_chosen_as_by_kafkas_tool() {
         let mut random = SplittableRandom::new(0);
-        let chosen: Vec<&str> = (0..10).map(|_| ["a", "", "b", ""][random.below(4) as usize]).collect();
+        let chosen: Vec<&str> = (0..10)
+            .map(|_| ["a", "", "b", ""][random.below(4) as usize])
+            .collect();
         assert_eq!(chosen, ["", "", "", "b", "b", "", "", "", "", ""]);
     }
 
@@ -152,7 +172,9 @@ mod tests {
     #[test]
     fn e2e_latency_payloads_match_kafkas_tool() {
         let mut random = JavaRandom::new(0);
-        let drawn: Vec<Vec<u8>> = (0..6).map(|at| random.repeat_random_letter(at % 2)).collect();
+        let drawn: Vec<Vec<u8>> = (0..6)
+            .map(|at| random.repeat_random_letter(at % 2))
+            .collect();
         assert_eq!(drawn, [&b""[..], b"S", b"", b"V", b"", b"J"]);
     }
 }

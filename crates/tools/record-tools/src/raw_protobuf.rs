@@ -1,4 +1,5 @@
-//! Decodes Protobuf without a schema, to JSON with field numbers as names, like `protoc --decode_raw`.
+//! Decodes Protobuf without a schema, to JSON with field numbers as names, like
+//! `protoc --decode_raw`.
 
 use std::collections::BTreeMap;
 
@@ -25,13 +26,29 @@ pub(crate) fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
             WireValue::Sized(inner) | WireValue::Group(inner) => decode_delimited(inner, depth + 1),
         });
     }
-    let unwrapped = |mut values: Vec<Value>| if values.len() == 1 { values.remove(0) } else { values.into() };
-    Some(fields.into_iter().map(|(number, values)| (number.to_string(), unwrapped(values))).collect())
+    let unwrapped = |mut values: Vec<Value>| {
+        if values.len() == 1 {
+            values.remove(0)
+        } else {
+            values.into()
+        }
+    };
+    Some(
+        fields
+            .into_iter()
+            .map(|(number, values)| (number.to_string(), unwrapped(values)))
+            .collect(),
+    )
 }
 
 /// Prefers printable text to a message, because many short words are also valid messages.
 fn decode_delimited(bytes: &[u8], depth: usize) -> Value {
     let text = readable::as_text(bytes);
-    let message = text.is_none_or(|text| text.contains(char::is_control)).then(|| decode(bytes, depth)).flatten();
-    message.or_else(|| text.map(Value::from)).unwrap_or_else(|| readable::render(bytes, readable::Layout::OneLine).into())
+    let message = text
+        .is_none_or(|text| text.contains(char::is_control))
+        .then(|| decode(bytes, depth))
+        .flatten();
+    message
+        .or_else(|| text.map(Value::from))
+        .unwrap_or_else(|| readable::render(bytes, readable::Layout::OneLine).into())
 }

@@ -1,7 +1,8 @@
 //! Pretty-prints a key, value or header as JSON, text or hex, in tokens that can be coloured.
 //!
-//! Invariant: only [`TokenKind::Break`] and [`TokenKind::Tab`] pieces contain terminal control characters. In
-//! JSON, only the whitespace between tokens and unnecessary escapes such as `\u00fc` change.
+//! Invariant: only [`TokenKind::Break`] and [`TokenKind::Tab`] pieces contain terminal control
+//! characters. In JSON, only the whitespace between tokens and unnecessary escapes such as `\u00fc`
+//! change.
 
 use ottla_wire::common::escape;
 
@@ -57,7 +58,9 @@ pub enum Layout {
 /// Renders `bytes`, calling `each` for every output token.
 pub fn render_tokens(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
     match as_text(bytes) {
-        Some(text) if text.trim_ascii_start().starts_with(['{', '[']) && is_json(text) => render_json(text, layout, each),
+        Some(text) if text.trim_ascii_start().starts_with(['{', '[']) && is_json(text) => {
+            render_json(text, layout, each)
+        }
         Some(text) => render_text(text, TokenKind::Plain, layout, each),
         None => {
             let mut digits = b"0x".to_vec();
@@ -78,7 +81,9 @@ pub fn render(bytes: &[u8], layout: Layout) -> String {
 /// alone is not enough, since a small serialized integer is valid UTF-8.
 pub fn as_text(bytes: &[u8]) -> Option<&str> {
     let is_binary = |byte: &u8| matches!(byte, 0..=6 | 0x0e..=0x1a | 0x1c..=0x1f);
-    str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_binary))
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|_| !bytes.iter().any(is_binary))
 }
 
 /// Checks for a zero magic byte and a nonzero schema id. Only a hint: large numbers match too.
@@ -87,7 +92,12 @@ pub fn may_have_schema_id(bytes: &[u8]) -> bool {
 }
 
 pub fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
-    out.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+    out.extend(
+        bytes
+            .iter()
+            .flat_map(|byte| [byte >> 4, byte & 15])
+            .map(|digit| b"0123456789abcdef"[usize::from(digit)]),
+    );
 }
 
 fn render_text(text: &str, kind: TokenKind, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
@@ -109,7 +119,8 @@ fn render_text(text: &str, kind: TokenKind, layout: Layout, each: &mut dyn FnMut
 }
 
 fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
-    let has_lines = |depth: usize| layout == Layout::Indented && depth * INDENT <= INDENTATION.len();
+    let has_lines =
+        |depth: usize| layout == Layout::Indented && depth * INDENT <= INDENTATION.len();
     let (mut tokens, mut depth) = (Tokens::new(text), 0);
     while let Some(token) = tokens.next() {
         match token.as_bytes()[0] {
@@ -133,8 +144,17 @@ fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)
             }
             b':' => each(TokenKind::Plain, if has_lines(depth) { ": " } else { ":" }),
             b'"' => {
-                let kind = if tokens.peek() == Some(b':') { TokenKind::Name } else { TokenKind::String };
-                render_text(with_fewest_escapes(token).as_deref().unwrap_or(token), kind, layout, each);
+                let kind = if tokens.peek() == Some(b':') {
+                    TokenKind::Name
+                } else {
+                    TokenKind::String
+                };
+                render_text(
+                    with_fewest_escapes(token).as_deref().unwrap_or(token),
+                    kind,
+                    layout,
+                    each,
+                );
             }
             b't' | b'f' | b'n' => each(TokenKind::Literal, token),
             _ => each(TokenKind::Number, token),
@@ -144,7 +164,10 @@ fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)
 
 /// Rewrites a JSON string. Returns `None` if it has no escapes, or has an unpaired surrogate.
 fn with_fewest_escapes(string: &str) -> Option<String> {
-    let text: String = string.contains('\\').then(|| serde_json::from_str(string))?.ok()?;
+    let text: String = string
+        .contains('\\')
+        .then(|| serde_json::from_str(string))?
+        .ok()?;
     serde_json::to_string(&text).ok()
 }
 

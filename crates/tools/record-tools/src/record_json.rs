@@ -72,24 +72,40 @@ pub struct ParsedRecord {
 /// An error from parsing a JSON record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordJsonError {
-    #[error("line {line} is not valid JSON: {reason}; write a record as in {{\"key\":\"k\",\"value\":\"v\"}}")]
+    #[error(
+        "line {line} is not valid JSON: {reason}; write a record as in \
+         {{\"key\":\"k\",\"value\":\"v\"}}"
+    )]
     Syntax { line: u64, reason: String },
     #[error("line {line}: {}expected {expected}, found {found}", field_prefix(.field))]
-    Shape { line: u64, field: String, expected: &'static str, found: &'static str },
+    Shape {
+        line: u64,
+        field: String,
+        expected: &'static str,
+        found: &'static str,
+    },
     #[error("line {line}: unknown field '{field}'; {}", unknown_field_hint(.field))]
     Unknown { line: u64, field: String },
     #[error("line {line}: {field} is missing{}", if .field == "value" { "; to delete a key, write \"value\":null" } else { "" })]
     Missing { line: u64, field: String },
     #[error("line {line}: {field}: {reason}")]
-    Invalid { line: u64, field: String, reason: String },
+    Invalid {
+        line: u64,
+        field: String,
+        reason: String,
+    },
 }
 
 impl RecordJsonError {
     /// Returns whether the input may still be valid as a multi-line record or as several records.
     pub(crate) fn may_be_valid_with_more_input(&self) -> bool {
         match self {
-            RecordJsonError::Syntax { reason, .. } => reason.starts_with("EOF ") || reason.starts_with("trailing characters"),
-            RecordJsonError::Shape { field, found, .. } => field.is_empty() && *found == kind_of(&Value::Array(Vec::new())),
+            RecordJsonError::Syntax { reason, .. } => {
+                reason.starts_with("EOF ") || reason.starts_with("trailing characters")
+            }
+            RecordJsonError::Shape { field, found, .. } => {
+                field.is_empty() && *found == kind_of(&Value::Array(Vec::new()))
+            }
             _ => false,
         }
     }
@@ -99,7 +115,11 @@ impl RecordJsonError {
 const FIELDS: [&str; 6] = ["key", "value", "headers", "topic", "partition", "timestamp"];
 
 /// The field names of `kcat -J`, each with the equivalent name here.
-const KCAT_ALIASES: [(&str, &str); 3] = [("payload", "value"), ("ts", "timestamp"), ("tstype", "timestampType")];
+const KCAT_ALIASES: [(&str, &str); 3] = [
+    ("payload", "value"),
+    ("ts", "timestamp"),
+    ("tstype", "timestampType"),
+];
 
 /// The fields of an object in their order, including those that are repeated.
 struct Fields(Vec<(String, Value)>);
@@ -129,12 +149,19 @@ fn unknown_field_hint(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
         Some(near) => format!("did you mean '{near}'?"),
         None if field.contains('.') => "header fields are key and value".to_owned(),
-        None => format!("a record has {}; to send your own JSON documents, use --input values", FIELDS.join(", ")),
+        None => format!(
+            "a record has {}; to send your own JSON documents, use --input values",
+            FIELDS.join(", ")
+        ),
     }
 }
 
 fn field_prefix(field: &str) -> String {
-    if field.is_empty() { String::new() } else { format!("{field}: ") }
+    if field.is_empty() {
+        String::new()
+    } else {
+        format!("{field}: ")
+    }
 }
 
 /// Appends a consumed record as one newline-terminated line of JSON.
@@ -150,7 +177,13 @@ pub fn write_line(out: &mut Vec<u8>, record: &PrintableRecord<'_>) {
         headers: record.headers,
         key: record.key,
         value: record.value,
-        decoded: record.shown.map(|shown| if let DataFormat::Json(id) = shown { Some(id) } else { None }),
+        decoded: record.shown.map(|shown| {
+            if let DataFormat::Json(id) = shown {
+                Some(id)
+            } else {
+                None
+            }
+        }),
     };
     write(out, &record);
 }
@@ -159,8 +192,21 @@ pub fn write_line(out: &mut Vec<u8>, record: &PrintableRecord<'_>) {
 pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
     out.extend_from_slice(b"{\"topic\":");
     write_text(out, record.topic);
-    append(out, format_args!(",\"partition\":{},\"offset\":{},\"timestamp\":", record.partition, record.offset));
-    append(out, format_args!("{},\"timestampType\":\"{}\",\"leaderEpoch\":", record.timestamp, record.timestamp_type.name()));
+    append(
+        out,
+        format_args!(
+            ",\"partition\":{},\"offset\":{},\"timestamp\":",
+            record.partition, record.offset
+        ),
+    );
+    append(
+        out,
+        format_args!(
+            "{},\"timestampType\":\"{}\",\"leaderEpoch\":",
+            record.timestamp,
+            record.timestamp_type.name()
+        ),
+    );
     match record.leader_epoch {
         Some(epoch) => append(out, format_args!("{epoch}")),
         None => out.extend_from_slice(b"null"),
@@ -183,8 +229,15 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
     out.extend_from_slice(b"}\n");
 }
 
-fn write_part(out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>, decoded: Option<Option<SchemaId>>) {
-    let (Some(json), Some(id)) = (bytes, decoded) else { return write_bytes(out, bytes) };
+fn write_part(
+    out: &mut Vec<u8>,
+    name: &str,
+    bytes: Option<&[u8]>,
+    decoded: Option<Option<SchemaId>>,
+) {
+    let (Some(json), Some(id)) = (bytes, decoded) else {
+        return write_bytes(out, bytes);
+    };
     out.extend_from_slice(json);
     match id {
         Some(SchemaId::Id(id)) => append(out, format_args!(",\"{name}SchemaId\":{id}")),
@@ -198,30 +251,47 @@ fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
 }
 
 pub(crate) fn write_text(out: &mut Vec<u8>, text: &str) {
-    serde_json::to_writer(out, text).expect("a string has a JSON form, and a Vec takes all that is written");
+    serde_json::to_writer(out, text)
+        .expect("a string has a JSON form, and a Vec takes all that is written");
 }
 
 fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => out.extend_from_slice(b"null"),
         Some((_, Ok(text))) => write_text(out, text),
-        Some((bytes, Err(_))) => append(out, format_args!("{{\"base64\":\"{}\"}}", STANDARD.encode(bytes))),
+        Some((bytes, Err(_))) => append(
+            out,
+            format_args!("{{\"base64\":\"{}\"}}", STANDARD.encode(bytes)),
+        ),
     }
 }
 
 /// Parses a record from a line. `line` is the line's number for the errors, counted from 1.
 /// `by_schema` says whether the key and the value are JSON that a schema will encode.
-pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<ParsedRecord, RecordJsonError> {
+pub(crate) fn read(
+    text: &[u8],
+    line: u64,
+    by_schema: [bool; 2],
+) -> Result<ParsedRecord, RecordJsonError> {
     let at = LineContext { line };
-    let syntax = |error: serde_json::Error| RecordJsonError::Syntax { line, reason: parse_error_message(&error) };
+    let syntax = |error: serde_json::Error| RecordJsonError::Syntax {
+        line,
+        reason: parse_error_message(&error),
+    };
     if !text.trim_ascii_start().starts_with(b"{") {
-        return Err(at.type_error("", "an object", &serde_json::from_slice::<Value>(text).map_err(syntax)?));
+        return Err(at.type_error(
+            "",
+            "an object",
+            &serde_json::from_slice::<Value>(text).map_err(syntax)?,
+        ));
     }
     let Fields(fields) = serde_json::from_slice(text).map_err(syntax)?;
     // Returns the text of a value that is neither a string nor bytes.
     let as_json = |field: &str| -> Option<Bytes> {
         let fields: BTreeMap<Cow<'_, str>, &RawValue> = serde_json::from_slice(text).ok()?;
-        fields.get(field).map(|value| Tokens::new(value.get()).collect::<String>().into())
+        fields
+            .get(field)
+            .map(|value| Tokens::new(value.get()).collect::<String>().into())
     };
     let mut record = ParsedRecord::default();
     let mut has_value = false;
@@ -230,51 +300,100 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Parse
     let mut holds_bytes = [false; 2];
     let mut seen = [false; FIELDS.len()];
     for (field, value) in fields {
-        let name = KCAT_ALIASES.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
-        if FIELDS.iter().position(|known| *known == name).is_some_and(|place| std::mem::replace(&mut seen[place], true)) {
-            return Err(RecordJsonError::Invalid { line, field: name.to_owned(), reason: "the field appears twice".to_owned() });
+        let name = KCAT_ALIASES
+            .iter()
+            .find(|(kcats, _)| *kcats == field)
+            .map_or(field.as_str(), |(_, ours)| *ours);
+        if FIELDS
+            .iter()
+            .position(|known| *known == name)
+            .is_some_and(|place| std::mem::replace(&mut seen[place], true))
+        {
+            return Err(RecordJsonError::Invalid {
+                line,
+                field: name.to_owned(),
+                reason: "the field appears twice".to_owned(),
+            });
         }
         if let Some(part) = ["key", "value"].iter().position(|part| *part == name) {
-            holds_bytes[part] = !is_json(&value) && (value.is_object() || (value.is_string() && is_exported));
+            holds_bytes[part] =
+                !is_json(&value) && (value.is_object() || (value.is_string() && is_exported));
         }
         match name {
             "topic" => record.topic = Some(at.text(&field, value)?),
             "partition" => record.partition = at.number(&field, value, 0)?,
             "timestamp" => record.timestamp = at.timestamp(&field, value)?,
             "headers" => record.headers = at.headers(value)?,
-            "key" if is_json(&value) || (by_schema[0] && !value.is_null()) => record.key = as_json(&field),
+            "key" if is_json(&value) || (by_schema[0] && !value.is_null()) => {
+                record.key = as_json(&field)
+            }
             "key" => record.key = at.bytes(&field, value)?,
             "value" => {
                 let is_text = is_json(&value) || (by_schema[1] && !value.is_null());
-                record.value = if is_text { as_json(&field) } else { at.bytes(&field, value)? };
+                record.value = if is_text {
+                    as_json(&field)
+                } else {
+                    at.bytes(&field, value)?
+                };
                 has_value = true;
             }
             "keySchemaId" if by_schema[0] => was_decoded[0] = true,
             "valueSchemaId" if by_schema[1] => was_decoded[1] = true,
             "keySchemaId" | "valueSchemaId" => {
                 let part = name.trim_end_matches("SchemaId");
-                let reason = format!("it was decoded; name its schema, as with --{part}-schema-id, or export it with --decode never");
-                return Err(RecordJsonError::Invalid { line, field: part.to_owned(), reason });
+                let reason = format!(
+                    "it was decoded; name its schema, as with --{part}-schema-id, or export it \
+                     with --decode never"
+                );
+                return Err(RecordJsonError::Invalid {
+                    line,
+                    field: part.to_owned(),
+                    reason,
+                });
             }
             "offset" => _ = at.number::<i64>(&field, value, 0)?,
             "leaderEpoch" => _ = at.number::<i32>(&field, value, -1)?,
             "deliveryCount" => _ = at.number::<i16>(&field, value, 0)?,
             "timestampType" => _ = at.text(&field, value)?,
             "broker" => _ = at.number::<i32>(&field, value, -1)?,
-            _ => return Err(RecordJsonError::Unknown { line, field: excerpt(&field) }),
+            _ => {
+                return Err(RecordJsonError::Unknown {
+                    line,
+                    field: excerpt(&field),
+                });
+            }
         }
     }
     // A lenient schema would otherwise encode the exported form of the bytes as data.
-    if let Some(part) = (0..2).find(|part| by_schema[*part] && holds_bytes[*part] && !was_decoded[*part]) {
-        let reason = "it was exported as bytes; send it without a schema, or export it with --decode always".to_owned();
-        return Err(RecordJsonError::Invalid { line, field: ["key", "value"][part].to_owned(), reason });
+    if let Some(part) =
+        (0..2).find(|part| by_schema[*part] && holds_bytes[*part] && !was_decoded[*part])
+    {
+        let reason =
+            "it was exported as bytes; send it without a schema, or export it with --decode always"
+                .to_owned();
+        return Err(RecordJsonError::Invalid {
+            line,
+            field: ["key", "value"][part].to_owned(),
+            reason,
+        });
     }
     // A null that was decoded by a schema is a value, not a tombstone.
-    for (part, _) in [&mut record.key, &mut record.value].into_iter().zip(was_decoded).filter(|(_, was_decoded)| *was_decoded) {
+    for (part, _) in [&mut record.key, &mut record.value]
+        .into_iter()
+        .zip(was_decoded)
+        .filter(|(_, was_decoded)| *was_decoded)
+    {
         part.get_or_insert(Bytes::from_static(b"null"));
     }
     // The value is required, so that a mistake cannot produce a tombstone.
-    if has_value { Ok(record) } else { Err(RecordJsonError::Missing { line, field: "value".to_owned() }) }
+    if has_value {
+        Ok(record)
+    } else {
+        Err(RecordJsonError::Missing {
+            line,
+            field: "value".to_owned(),
+        })
+    }
 }
 
 /// Returns whether a value is neither text, nor bytes, nor null.
@@ -312,7 +431,12 @@ struct LineContext {
 
 impl LineContext {
     fn type_error(self, field: &str, expected: &'static str, value: &Value) -> RecordJsonError {
-        RecordJsonError::Shape { line: self.line, field: field.to_owned(), expected, found: kind_of(value) }
+        RecordJsonError::Shape {
+            line: self.line,
+            field: field.to_owned(),
+            expected,
+            found: kind_of(value),
+        }
     }
 
     fn object(self, field: &str, value: Value) -> Result<Map<String, Value>, RecordJsonError> {
@@ -329,24 +453,44 @@ impl LineContext {
         }
     }
 
-    fn number<N: TryFrom<i64>>(self, field: &str, value: Value, least: i64) -> Result<Option<N>, RecordJsonError> {
+    fn number<N: TryFrom<i64>>(
+        self,
+        field: &str,
+        value: Value,
+        least: i64,
+    ) -> Result<Option<N>, RecordJsonError> {
         let number = match &value {
             Value::Null => return Ok(None),
             Value::Number(number) => number,
             other => return Err(self.type_error(field, "a whole number", other)),
         };
-        let fitting = number.as_i64().filter(|number| *number >= least).and_then(|number| N::try_from(number).ok());
+        let fitting = number
+            .as_i64()
+            .filter(|number| *number >= least)
+            .and_then(|number| N::try_from(number).ok());
         match fitting {
             Some(number) => Ok(Some(number)),
-            None => Err(RecordJsonError::Invalid { line: self.line, field: field.to_owned(), reason: format!("{number} is out of range") }),
+            None => Err(RecordJsonError::Invalid {
+                line: self.line,
+                field: field.to_owned(),
+                reason: format!("{number} is out of range"),
+            }),
         }
     }
 
     fn timestamp(self, field: &str, value: Value) -> Result<Option<i64>, RecordJsonError> {
-        let Value::String(text) = &value else { return Ok(self.number::<i64>(field, value, -1)?.filter(|ms| *ms != -1)) };
-        let invalid = |reason: String| RecordJsonError::Invalid { line: self.line, field: field.to_owned(), reason };
+        let Value::String(text) = &value else {
+            return Ok(self.number::<i64>(field, value, -1)?.filter(|ms| *ms != -1));
+        };
+        let invalid = |reason: String| RecordJsonError::Invalid {
+            line: self.line,
+            field: field.to_owned(),
+            reason,
+        };
         match time::parse_time(&excerpt(text), SystemClock::new().now_ms()).map_err(invalid)? {
-            ..0 => Err(invalid("it is before 1970; Kafka timestamps cannot be negative".to_owned())),
+            ..0 => Err(invalid(
+                "it is before 1970; Kafka timestamps cannot be negative".to_owned(),
+            )),
             ms => Ok(Some(ms)),
         }
     }
@@ -358,16 +502,22 @@ impl LineContext {
             Value::Object(fields) => {
                 let encoded = match fields.get("base64") {
                     Some(encoded) if fields.len() == 1 => encoded,
-                    _ => return Err(self.type_error(field, EXPECTED_BYTES, &Value::Object(fields))),
+                    _ => {
+                        return Err(self.type_error(field, EXPECTED_BYTES, &Value::Object(fields)));
+                    }
                 };
                 let name = || format!("{field}.base64");
-                let Value::String(encoded) = encoded else { return Err(self.type_error(&name(), "a string", encoded)) };
+                let Value::String(encoded) = encoded else {
+                    return Err(self.type_error(&name(), "a string", encoded));
+                };
                 let bytes = STANDARD.decode(encoded);
-                bytes.map(|bytes| Some(bytes.into())).map_err(|error| RecordJsonError::Invalid {
-                    line: self.line,
-                    field: name(),
-                    reason: error.to_string(),
-                })
+                bytes
+                    .map(|bytes| Some(bytes.into()))
+                    .map_err(|error| RecordJsonError::Invalid {
+                        line: self.line,
+                        field: name(),
+                        reason: error.to_string(),
+                    })
             }
             other => Err(self.type_error(field, EXPECTED_BYTES, &other)),
         }
@@ -377,17 +527,31 @@ impl LineContext {
         let headers = match value {
             Value::Null => return Ok(Vec::new()),
             // kcat writes headers as a flat list of alternating names and values.
-            Value::Array(items) if items.first().is_some_and(Value::is_string) && items.len().is_multiple_of(2) => {
-                items.chunks(2).map(|pair| serde_json::json!({"key": pair[0], "value": pair[1]})).collect()
+            Value::Array(items)
+                if items.first().is_some_and(Value::is_string) && items.len().is_multiple_of(2) =>
+            {
+                items
+                    .chunks(2)
+                    .map(|pair| serde_json::json!({"key": pair[0], "value": pair[1]}))
+                    .collect()
             }
             Value::Array(headers) => headers,
             // Exclude `{"key":…,"value":…}`, which is probably a header list missing its brackets.
-            Value::Object(fields) if !(fields.contains_key("key") && fields.contains_key("value")) => {
-                fields.into_iter().map(|(key, value)| serde_json::json!({"key": key, "value": value})).collect()
+            Value::Object(fields)
+                if !(fields.contains_key("key") && fields.contains_key("value")) =>
+            {
+                fields
+                    .into_iter()
+                    .map(|(key, value)| serde_json::json!({"key": key, "value": value}))
+                    .collect()
             }
             other => return Err(self.type_error("headers", EXPECTED_HEADERS, &other)),
         };
-        headers.into_iter().enumerate().map(|(at, header)| self.header(&format!("headers[{at}]"), header)).collect()
+        headers
+            .into_iter()
+            .enumerate()
+            .map(|(at, header)| self.header(&format!("headers[{at}]"), header))
+            .collect()
     }
 
     fn header(self, name: &str, header: Value) -> Result<RecordHeader, RecordJsonError> {
@@ -395,13 +559,23 @@ impl LineContext {
         for (field, content) in self.object(name, header)? {
             let part = format!("{name}.{field}");
             match field.as_str() {
-                "key" if content.is_null() => return Err(self.type_error(&part, EXPECTED_NON_NULL_BYTES, &content)),
+                "key" if content.is_null() => {
+                    return Err(self.type_error(&part, EXPECTED_NON_NULL_BYTES, &content));
+                }
                 "key" => key = self.bytes(&part, content)?,
                 "value" => value = self.bytes(&part, content)?,
-                _ => return Err(RecordJsonError::Unknown { line: self.line, field: part }),
+                _ => {
+                    return Err(RecordJsonError::Unknown {
+                        line: self.line,
+                        field: part,
+                    });
+                }
             }
         }
-        let key = key.ok_or_else(|| RecordJsonError::Missing { line: self.line, field: format!("{name}.key") })?;
+        let key = key.ok_or_else(|| RecordJsonError::Missing {
+            line: self.line,
+            field: format!("{name}.key"),
+        })?;
         Ok(RecordHeader { key, value })
     }
 }
@@ -427,7 +601,8 @@ mod tests {
         let fast = |line: &[u8]| {
             let (mut parser, mut headers) = (exported::Parser::default(), Vec::new());
             let record = parser.parse(line, &mut headers)?;
-            let [key, value] = [record.key, record.value].map(|bytes| bytes.map(Bytes::copy_from_slice));
+            let [key, value] =
+                [record.key, record.value].map(|bytes| bytes.map(Bytes::copy_from_slice));
             Some(ParsedRecord {
                 topic: Some(record.topic.to_owned()),
                 partition: record.partition,
@@ -438,22 +613,46 @@ mod tests {
             })
         };
         assert_eq!(fast(line).as_ref(), Some(expected));
-        for (at, byte) in (0..line.len()).flat_map(|at| b"\"\\09-,]}bfru \t\xff".map(|byte| (at, byte))) {
+        for (at, byte) in
+            (0..line.len()).flat_map(|at| b"\"\\09-,]}bfru \t\xff".map(|byte| (at, byte)))
+        {
             let mut changed = line.to_vec();
             changed[at] = byte;
-            assert!(fast(&changed).is_none_or(|record| read(&changed, 1) == Ok(record)), "{}", changed.escape_ascii());
+            assert!(
+                fast(&changed).is_none_or(|record| read(&changed, 1) == Ok(record)),
+                "{}",
+                changed.escape_ascii()
+            );
         }
     }
 
     #[test]
     fn exported_bytes_are_not_encoded_a_second_time() {
-        let value =
-            |text: &str| super::read(text.as_bytes(), 1, [false, true]).map(|record| record.value).map_err(|error| error.to_string());
-        for text in [r#"{"offset":0,"value":"\u0000a"}"#, r#"{"value":{"base64":"AA=="}}"#] {
-            assert!(value(text).unwrap_err().starts_with("line 1: value: it was exported as bytes"), "{text}");
+        let value = |text: &str| {
+            super::read(text.as_bytes(), 1, [false, true])
+                .map(|record| record.value)
+                .map_err(|error| error.to_string())
+        };
+        for text in [
+            r#"{"offset":0,"value":"\u0000a"}"#,
+            r#"{"value":{"base64":"AA=="}}"#,
+        ] {
+            assert!(
+                value(text)
+                    .unwrap_err()
+                    .starts_with("line 1: value: it was exported as bytes"),
+                "{text}"
+            );
         }
-        for text in [r#"{"offset":0,"key":"k","value":"a","valueSchemaId":1}"#, r#"{"value":"a"}"#] {
-            assert_eq!(value(text), Ok(Some(Bytes::from_static(b"\"a\""))), "{text}");
+        for text in [
+            r#"{"offset":0,"key":"k","value":"a","valueSchemaId":1}"#,
+            r#"{"value":"a"}"#,
+        ] {
+            assert_eq!(
+                value(text),
+                Ok(Some(Bytes::from_static(b"\"a\""))),
+                "{text}"
+            );
         }
     }
 
@@ -491,7 +690,11 @@ mod tests {
                 decoded: [None; 2],
             };
             write(&mut line, &record);
-            assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1, "one line");
+            assert_eq!(
+                line.iter().filter(|byte| **byte == b'\n').count(),
+                1,
+                "one line"
+            );
             let read = read(&line, 1).unwrap();
             let expected = ParsedRecord {
                 topic: Some("t".to_owned()),
@@ -503,14 +706,24 @@ mod tests {
             };
             assert_eq!(read, expected);
             line.clear();
-            write(&mut line, &RecordToWrite { offset: 10, delivery_count: None, ..record });
+            write(
+                &mut line,
+                &RecordToWrite {
+                    offset: 10,
+                    delivery_count: None,
+                    ..record
+                },
+            );
             check_fast_path(line.trim_ascii_end(), &expected);
         }
     }
 
     #[test]
     fn exported_line_has_the_exact_format() {
-        let headers = [RecordHeader { key: Bytes::from_static(b"a"), value: Some(Bytes::from_static(b"x")) }];
+        let headers = [RecordHeader {
+            key: Bytes::from_static(b"a"),
+            value: Some(Bytes::from_static(b"x")),
+        }];
         let mut line = Vec::new();
         let record = RecordToWrite {
             topic: "t",
@@ -535,38 +748,90 @@ mod tests {
 
     #[test]
     fn only_the_value_is_needed() {
-        assert_eq!(read(b"{\"value\":\"x\"}", 1).unwrap(), ParsedRecord { value: Some("x".into()), ..ParsedRecord::default() });
-        assert_eq!(read(b"{\"value\":null,\"headers\":null,\"timestamp\":-1}", 1).unwrap(), ParsedRecord::default());
-        assert_eq!(error("{\"key\":\"x\"}"), "line 7: value is missing; to delete a key, write \"value\":null");
+        assert_eq!(
+            read(b"{\"value\":\"x\"}", 1).unwrap(),
+            ParsedRecord {
+                value: Some("x".into()),
+                ..ParsedRecord::default()
+            }
+        );
+        assert_eq!(
+            read(b"{\"value\":null,\"headers\":null,\"timestamp\":-1}", 1).unwrap(),
+            ParsedRecord::default()
+        );
+        assert_eq!(
+            error("{\"key\":\"x\"}"),
+            "line 7: value is missing; to delete a key, write \"value\":null"
+        );
     }
 
     #[test]
     fn non_string_json_is_sent_as_json_text() {
         let value = |text: &str| read(text.as_bytes(), 1).unwrap().value.unwrap();
         assert_eq!(
-            value(r#"{"value": {"id": 1.0, "name": "a \"b : c\\", "big": 12345678901234567890123}}"#),
+            value(
+                r#"{"value": {"id": 1.0, "name": "a \"b : c\\", "big": 12345678901234567890123}}"#
+            ),
             r#"{"id":1.0,"name":"a \"b : c\\","big":12345678901234567890123}"#
         );
         assert_eq!(value("{\"value\":[1,\n  2]}"), "[1,2]");
         assert_eq!(value("{\"value\":5}"), "5");
-        assert_eq!(value("{\"value\":{\"base64\":\"/w==\",\"more\":true}}"), "{\"base64\":\"/w==\",\"more\":true}");
-        assert_eq!(read(b"{\"key\":17,\"value\":null}", 1).unwrap().key, Some("17".into()));
+        assert_eq!(
+            value("{\"value\":{\"base64\":\"/w==\",\"more\":true}}"),
+            "{\"base64\":\"/w==\",\"more\":true}"
+        );
+        assert_eq!(
+            read(b"{\"key\":17,\"value\":null}", 1).unwrap().key,
+            Some("17".into())
+        );
     }
 
     #[test]
     fn errors_name_the_line_and_field() {
-        assert!(error("hello").starts_with("line 7 is not valid JSON: expected value at column 1; write a record as in {"));
+        assert!(error("hello").starts_with(
+            "line 7 is not valid JSON: expected value at column 1; write a record as in {"
+        ));
         assert_eq!(error("[]"), "line 7: expected an object, found a list");
-        assert_eq!(error("{\"vale\":null}"), "line 7: unknown field 'vale'; did you mean 'value'?");
-        assert!(error("{\"id\":1}").starts_with("line 7: unknown field 'id'; a record has key, value, headers"));
-        assert_eq!(error("{\"value\":{\"base64\":1}}"), "line 7: value.base64: expected a string, found a number");
-        assert!(error("{\"value\":{\"base64\":\"*\"}}").starts_with("line 7: value.base64: Invalid"));
-        assert_eq!(error("{\"partition\":-1}"), "line 7: partition: -1 is out of range");
-        assert_eq!(error("{\"partition\":2147483648}"), "line 7: partition: 2147483648 is out of range");
-        assert_eq!(error("{\"timestamp\":1.5}"), "line 7: timestamp: 1.5 is out of range");
-        assert_eq!(error("{\"headers\":1}"), "line 7: headers: expected a list, as in [{\"key\":\"k\",\"value\":\"v\"}], found a number");
-        assert_eq!(error("{\"headers\":[{\"key\":\"a\"},{}]}"), "line 7: headers[1].key is missing");
-        assert_eq!(error("{\"headers\":[{\"key\":null}]}"), "line 7: headers[0].key: expected a string or {\"base64\": \"…\"}, found null");
+        assert_eq!(
+            error("{\"vale\":null}"),
+            "line 7: unknown field 'vale'; did you mean 'value'?"
+        );
+        assert!(
+            error("{\"id\":1}")
+                .starts_with("line 7: unknown field 'id'; a record has key, value, headers")
+        );
+        assert_eq!(
+            error("{\"value\":{\"base64\":1}}"),
+            "line 7: value.base64: expected a string, found a number"
+        );
+        assert!(
+            error("{\"value\":{\"base64\":\"*\"}}").starts_with("line 7: value.base64: Invalid")
+        );
+        assert_eq!(
+            error("{\"partition\":-1}"),
+            "line 7: partition: -1 is out of range"
+        );
+        assert_eq!(
+            error("{\"partition\":2147483648}"),
+            "line 7: partition: 2147483648 is out of range"
+        );
+        assert_eq!(
+            error("{\"timestamp\":1.5}"),
+            "line 7: timestamp: 1.5 is out of range"
+        );
+        assert_eq!(
+            error("{\"headers\":1}"),
+            "line 7: headers: expected a list, as in [{\"key\":\"k\",\"value\":\"v\"}], found a \
+             number"
+        );
+        assert_eq!(
+            error("{\"headers\":[{\"key\":\"a\"},{}]}"),
+            "line 7: headers[1].key is missing"
+        );
+        assert_eq!(
+            error("{\"headers\":[{\"key\":null}]}"),
+            "line 7: headers[0].key: expected a string or {\"base64\": \"…\"}, found null"
+        );
         assert_eq!(
             error("{\"headers\":[{\"key\":\"a\",\"v\":1}]}"),
             "line 7: unknown field 'headers[0].v'; header fields are key and value"

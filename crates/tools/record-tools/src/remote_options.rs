@@ -15,7 +15,11 @@ use ottla_wire::common::config_providers;
 pub fn args(help: &'static str) -> [Arg; 2] {
     [
         value("remote", "URL", help).value_hint(ValueHint::DirPath),
-        file("remote-config", "With --remote: broker properties file with the bucket's credentials and encryption keys (rsm.config.*)"),
+        file(
+            "remote-config",
+            "With --remote: broker properties file with the bucket's credentials and encryption \
+             keys (rsm.config.*)",
+        ),
     ]
 }
 
@@ -27,12 +31,18 @@ pub struct RemoteOptions {
 impl RemoteOptions {
     pub fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<RemoteOptions>> {
         options.require_used_with("remote-config", &["remote"])?;
-        let Some(url) = options.value("remote")? else { return Ok(None) };
+        let Some(url) = options.value("remote")? else {
+            return Ok(None);
+        };
         RemoteOptions::from_url(session, url, options.value("remote-config")?).map(Some)
     }
 
     /// Builds the options for a bucket URL. `config` is the path of a broker properties file.
-    pub fn from_url(session: &mut Session, url: &str, config: Option<&str>) -> anyhow::Result<RemoteOptions> {
+    pub fn from_url(
+        session: &mut Session,
+        url: &str,
+        config: Option<&str>,
+    ) -> anyhow::Result<RemoteOptions> {
         let mut properties = match config {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
@@ -41,14 +51,27 @@ impl RemoteOptions {
         retain_store_settings(&mut properties);
         config_providers::resolve(&mut properties)?;
         properties.retain(|name, _| !name.starts_with("config.providers"));
-        Ok(RemoteOptions { url: url.to_owned(), properties })
+        Ok(RemoteOptions {
+            url: url.to_owned(),
+            properties,
+        })
     }
 
     pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {
         let opening = RemoteStorage::discover(&self.url, &self.properties);
-        let storage = session.with_notice("Opening the bucket", "still waiting for the bucket", opening).await.map_err(to_user_error)?;
+        let storage = session
+            .with_notice(
+                "Opening the bucket",
+                "still waiting for the bucket",
+                opening,
+            )
+            .await
+            .map_err(to_user_error)?;
         if !session.quiet() {
-            storage.warnings().iter().for_each(|warning| session.warn(warning));
+            storage
+                .warnings()
+                .iter()
+                .for_each(|warning| session.warn(warning));
         }
         Ok(storage)
     }
@@ -58,9 +81,22 @@ impl RemoteOptions {
 /// unprefixed keys are accepted instead.
 fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
     const PREFIX_PROPERTY: &str = "remote.log.storage.manager.impl.prefix";
-    const GROUPS: [&str; 10] =
-        ["chunk.", "compression.", "custom.", "delete.", "encryption.", "fetch.", "key.", "segment.", "storage.", "upload."];
-    let prefix = properties.get(PREFIX_PROPERTY).map_or("rsm.config.", |prefix| prefix.trim()).to_owned();
+    const GROUPS: [&str; 10] = [
+        "chunk.",
+        "compression.",
+        "custom.",
+        "delete.",
+        "encryption.",
+        "fetch.",
+        "key.",
+        "segment.",
+        "storage.",
+        "upload.",
+    ];
+    let prefix = properties
+        .get(PREFIX_PROPERTY)
+        .map_or("rsm.config.", |prefix| prefix.trim())
+        .to_owned();
     let has_prefix = properties.keys().any(|name| name.starts_with(&prefix));
     properties.retain(|name, _| match has_prefix {
         _ if name.starts_with("config.providers") => true,
@@ -73,16 +109,23 @@ fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
 pub fn to_user_error(error: RemoteError) -> anyhow::Error {
     let failure = Failure::new(error.to_string());
     match error {
-        RemoteError::Key(_) => failure.advise("pass these settings with --remote-config FILE").into(),
-        RemoteError::Damaged { .. } | RemoteError::Missing { .. } => failure.advise("'ottla check --remote' lists all damage").into(),
+        RemoteError::Key(_) => failure
+            .advise("pass these settings with --remote-config FILE")
+            .into(),
+        RemoteError::Damaged { .. } | RemoteError::Missing { .. } => failure
+            .advise("'ottla check --remote' lists all damage")
+            .into(),
         _ => failure.into(),
     }
 }
 
 /// Returns the error for a bucket without segments.
 pub fn no_segments_error(storage: &RemoteStorage, of_what: &str) -> anyhow::Error {
-    let advice = "only closed segments of tiered topics are uploaded, and the URL must end with the brokers' prefix";
-    Failure::new(format!("{storage} has no segment{of_what}")).advise(advice).into()
+    let advice = "only closed segments of tiered topics are uploaded, and the URL must end with \
+                  the brokers' prefix";
+    Failure::new(format!("{storage} has no segment{of_what}"))
+        .advise(advice)
+        .into()
 }
 
 #[cfg(test)]
@@ -91,17 +134,33 @@ mod tests {
 
     fn retained(text: &str) -> String {
         let pairs = text.split(' ').map(|pair| pair.split_once('=').unwrap());
-        let mut properties = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let mut properties = pairs
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
         retain_store_settings(&mut properties);
         Vec::from_iter(properties.into_keys()).join(" ")
     }
 
     #[test]
     fn broker_properties_are_not_passed_to_the_store() {
-        assert_eq!(retained("node.id=1 log.retention.hours=-1 remote.backup.interval.ms=1 compression.type=lz4"), "");
-        assert_eq!(retained("node.id=1 key.prefix=a config.providers=env"), "config.providers key.prefix");
-        assert_eq!(retained("node.id=1 plugin.secret=a rsm.config.key.prefix=a"), "rsm.config.key.prefix");
+        assert_eq!(
+            retained(
+                "node.id=1 log.retention.hours=-1 remote.backup.interval.ms=1 compression.type=lz4"
+            ),
+            ""
+        );
+        assert_eq!(
+            retained("node.id=1 key.prefix=a config.providers=env"),
+            "config.providers key.prefix"
+        );
+        assert_eq!(
+            retained("node.id=1 plugin.secret=a rsm.config.key.prefix=a"),
+            "rsm.config.key.prefix"
+        );
         let prefix = "remote.log.storage.manager.impl.prefix";
-        assert_eq!(retained(&format!("{prefix}=my. my.key.prefix=a plugin.secret=a")), format!("my.key.prefix {prefix}"));
+        assert_eq!(
+            retained(&format!("{prefix}=my. my.key.prefix=a plugin.secret=a")),
+            format!("my.key.prefix {prefix}")
+        );
     }
 }

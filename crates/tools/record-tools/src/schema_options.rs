@@ -53,9 +53,18 @@ pub(crate) fn file_args() -> [Arg; 5] {
     [
         file("value-schema", "Value schema (.avsc, .proto or .json)"),
         file("key-schema", "Key schema (.avsc, .proto or .json)"),
-        value("value-message", "NAME", "Protobuf message type for values [default: the first]"),
+        value(
+            "value-message",
+            "NAME",
+            "Protobuf message type for values [default: the first]",
+        ),
         value("key-message", "NAME", "Protobuf message type for keys"),
-        value("schema-path", "DIR", "Directory to search for schema imports. May be repeated").value_hint(ValueHint::DirPath),
+        value(
+            "schema-path",
+            "DIR",
+            "Directory to search for schema imports. May be repeated",
+        )
+        .value_hint(ValueHint::DirPath),
     ]
 }
 
@@ -70,20 +79,34 @@ pub(crate) fn load(
     folders: &[PathBuf],
     references: References,
 ) -> anyhow::Result<LocalSchema> {
-    Ok(load_schema(Path::new(path), schema_type, folders, references)?)
+    Ok(load_schema(
+        Path::new(path),
+        schema_type,
+        folders,
+        references,
+    )?)
 }
 
 /// Returns the folders of `--schema-path`.
 pub(crate) fn schema_search_paths(options: &Options) -> Result<Vec<PathBuf>, Usage> {
     if options.has("schema-path") && !options.has("key-schema") && !options.has("value-schema") {
-        return Err(Usage::new("--schema-path needs --value-schema FILE or --key-schema FILE"));
+        return Err(Usage::new(
+            "--schema-path needs --value-schema FILE or --key-schema FILE",
+        ));
     }
-    Ok(options.values("schema-path").into_iter().map(PathBuf::from).collect())
+    Ok(options
+        .values("schema-path")
+        .into_iter()
+        .map(PathBuf::from)
+        .collect())
 }
 
 /// Returns the schema type of a Confluent class. `role` is `Formatter` or `Reader`.
 pub(crate) fn format_of_class(class: &str, role: &str) -> Option<SchemaType> {
-    match class.trim_start_matches("io.confluent.kafka.formatter.").strip_suffix(role)? {
+    match class
+        .trim_start_matches("io.confluent.kafka.formatter.")
+        .strip_suffix(role)?
+    {
         "AvroMessage" => Some(SchemaType::Avro),
         "protobuf.ProtobufMessage" | "ProtobufMessage" => Some(SchemaType::Protobuf),
         "json.JsonSchemaMessage" | "JsonSchemaMessage" => Some(SchemaType::Json),
@@ -105,16 +128,32 @@ pub(crate) fn take_registry_properties(properties: &mut Properties) -> Propertie
 }
 
 pub(crate) fn take_boolean(properties: &mut Properties, key: &str) -> Result<Option<bool>, Usage> {
-    let Some(text) = properties.remove(key) else { return Ok(None) };
-    text.trim().to_ascii_lowercase().parse().map(Some).map_err(|_| Usage(format!("{key} takes true or false, not '{text}'")))
+    let Some(text) = properties.remove(key) else {
+        return Ok(None);
+    };
+    text.trim()
+        .to_ascii_lowercase()
+        .parse()
+        .map(Some)
+        .map_err(|_| Usage(format!("{key} takes true or false, not '{text}'")))
 }
 
 /// Rejects leftover Confluent properties, unless they only disable an unsupported feature.
 pub(crate) fn refuse_unsupported(properties: &mut Properties) -> Result<(), Usage> {
-    let is_unsupported = |key: &str| UNSUPPORTED.iter().any(|beginning| key.starts_with(beginning));
-    properties.retain(|key, value| !(is_unsupported(key) && key != "skip.known.types" && value.trim().eq_ignore_ascii_case("false")));
+    let is_unsupported = |key: &str| {
+        UNSUPPORTED
+            .iter()
+            .any(|beginning| key.starts_with(beginning))
+    };
+    properties.retain(|key, value| {
+        !(is_unsupported(key)
+            && key != "skip.known.types"
+            && value.trim().eq_ignore_ascii_case("false"))
+    });
     match properties.keys().find(|key| is_unsupported(key)) {
-        Some(key) => Err(Usage(format!("the property {key} is not supported; remove it"))),
+        Some(key) => Err(Usage(format!(
+            "the property {key} is not supported; remove it"
+        ))),
         None => Ok(()),
     }
 }
@@ -131,7 +170,8 @@ pub(crate) fn registry(
         return Ok(found);
     }
     let mut own = own.clone();
-    own.entry(URL.to_owned()).or_insert_with(|| DEFAULT_REGISTRY_URL.to_owned());
+    own.entry(URL.to_owned())
+        .or_insert_with(|| DEFAULT_REGISTRY_URL.to_owned());
     schema_registry::find(session, options, &own)
 }
 

@@ -39,7 +39,11 @@ const FIELDS: [(char, Field); 10] = [
 impl Field {
     /// Returns the field's placeholder, such as `%k`.
     pub(crate) fn token(self) -> String {
-        FIELDS.iter().find(|(_, field)| *field == self).map(|(letter, _)| format!("%{letter}")).unwrap_or_default()
+        FIELDS
+            .iter()
+            .find(|(_, field)| *field == self)
+            .map(|(letter, _)| format!("%{letter}"))
+            .unwrap_or_default()
     }
 }
 
@@ -80,7 +84,10 @@ pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
 }
 
 fn unknown_token_message(token: Option<char>) -> String {
-    let known: Vec<String> = FIELDS.iter().map(|(letter, _)| format!("%{letter}")).collect();
+    let known: Vec<String> = FIELDS
+        .iter()
+        .map(|(letter, _)| format!("%{letter}"))
+        .collect();
     let instead = match token {
         // Suggest the equivalents of rpk's placeholders.
         Some('v') => "use %s for the value".to_owned(),
@@ -104,7 +111,12 @@ pub(crate) fn unescape(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
             out.push(b'\\');
             return Ok(());
         };
-        let digits = |text: &str, radix: u32, most: usize| text.chars().take(most).take_while(|digit| digit.is_digit(radix)).count();
+        let digits = |text: &str, radix: u32, most: usize| {
+            text.chars()
+                .take(most)
+                .take_while(|digit| digit.is_digit(radix))
+                .count()
+        };
         let (start, radix, length) = match letter {
             'x' => (1, 16, digits(&rest[1..], 16, 2)),
             '0' => (0, 8, digits(rest, 8, 4)),
@@ -121,7 +133,8 @@ pub(crate) fn unescape(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
             }
         };
         let (number, after) = rest[start..].split_at(length);
-        let byte = u8::from_str_radix(number, radix).map_err(|_| format!("\\{}{number} is not a character", &rest[..start]))?;
+        let byte = u8::from_str_radix(number, radix)
+            .map_err(|_| format!("\\{}{number} is not a character", &rest[..start]))?;
         out.push(byte);
         rest = after;
     }
@@ -158,19 +171,36 @@ mod tests {
 
     #[test]
     fn escapes_match_kcat() {
-        assert_eq!(parse("\\t\\r\\x41\\x7e5\\0\\033\\10\\\\\\q\\"), Ok(vec![text(b"\t\r\x41~5\0\x1b\n\\q\\")]));
+        assert_eq!(
+            parse("\\t\\r\\x41\\x7e5\\0\\033\\10\\\\\\q\\"),
+            Ok(vec![text(b"\t\r\x41~5\0\x1b\n\\q\\")])
+        );
         assert_eq!(parse("100%%\\n"), Ok(vec![text(b"100%\n")]));
         assert_eq!(parse("ü\\ü"), Ok(vec![text("üü".as_bytes())]));
-        assert_eq!(parse("\\%s"), Ok(vec![text(b"\\"), Part::Field(Field::Value)]));
+        assert_eq!(
+            parse("\\%s"),
+            Ok(vec![text(b"\\"), Part::Field(Field::Value)])
+        );
         assert_eq!(parse("\\xg"), Err("\\x is not a character".to_owned()));
         assert_eq!(parse("\\999"), Err("\\999 is not a character".to_owned()));
     }
 
     #[test]
     fn other_tokens_are_refused() {
-        assert_eq!(parse("%v\\n"), Err("unknown token %v; use %s for the value".to_owned()));
-        assert!(parse("%q").unwrap_err().starts_with("unknown token %q; use %t, %p"));
-        assert!(parse("%").unwrap_err().starts_with("the template ends with a single %"));
+        assert_eq!(
+            parse("%v\\n"),
+            Err("unknown token %v; use %s for the value".to_owned())
+        );
+        assert!(
+            parse("%q")
+                .unwrap_err()
+                .starts_with("unknown token %q; use %t, %p")
+        );
+        assert!(
+            parse("%")
+                .unwrap_err()
+                .starts_with("the template ends with a single %")
+        );
         assert!(parse("%ü").unwrap_err().starts_with("unknown token %ü"));
     }
 }

@@ -24,25 +24,44 @@ pub(crate) struct TextSearch {
 impl TextSearch {
     /// Ignores case unless the text has an uppercase letter.
     pub(crate) fn from_text(text: &str) -> Result<TextSearch, regex::Error> {
-        let build = |pattern: &str| RegexBuilder::new(pattern).case_insensitive(!text.contains(char::is_uppercase)).build();
+        let build = |pattern: &str| {
+            RegexBuilder::new(pattern)
+                .case_insensitive(!text.contains(char::is_uppercase))
+                .build()
+        };
         let mut with_gaps = String::new();
         for piece in text.split_inclusive(PUNCTUATION) {
             let (padded, sign) = piece.split_at(piece.trim_end_matches(PUNCTUATION).len());
             let token = padded.trim_ascii();
             let (before, after) = padded.split_once(token).unwrap_or_default();
-            with_gaps += &format!("(?:{before}|{GAP_PATTERN}){}(?:{after}|{GAP_PATTERN}){}", regex::escape(token), regex::escape(sign));
+            with_gaps += &format!(
+                "(?:{before}|{GAP_PATTERN}){}(?:{after}|{GAP_PATTERN}){}",
+                regex::escape(token),
+                regex::escape(sign)
+            );
         }
         Ok(TextSearch {
             pattern: build(&regex::escape(text))?,
-            with_gaps: text.contains(PUNCTUATION).then(|| build(&with_gaps)).transpose()?,
+            with_gaps: text
+                .contains(PUNCTUATION)
+                .then(|| build(&with_gaps))
+                .transpose()?,
             is_one_token: !text.contains(PUNCTUATION) && !text.contains('\\'),
-            may_be_hex: text.trim_start_matches("0x").bytes().all(|byte| byte.is_ascii_hexdigit()),
+            may_be_hex: text
+                .trim_start_matches("0x")
+                .bytes()
+                .all(|byte| byte.is_ascii_hexdigit()),
         })
     }
 
     pub(crate) fn from_regex(text: &str) -> Result<TextSearch, regex::Error> {
         let pattern = RegexBuilder::new(text).size_limit(1 << 20).build()?;
-        Ok(TextSearch { pattern, with_gaps: None, is_one_token: false, may_be_hex: true })
+        Ok(TextSearch {
+            pattern,
+            with_gaps: None,
+            is_one_token: false,
+            may_be_hex: true,
+        })
     }
 
     /// `is_hex` is set if the bytes are displayed in hex even if they are text.
@@ -61,18 +80,24 @@ impl TextSearch {
         }
         let shown = readable::render(bytes, Layout::OneLine);
         let is_in_json = |unescapes| self.matches_tokens(&shown, unescapes) && is_json(&shown);
-        self.pattern.is_match(shown.as_bytes()) || (self.with_gaps.is_some() && is_in_json(false)) || (has_escapes && is_in_json(true))
+        self.pattern.is_match(shown.as_bytes())
+            || (self.with_gaps.is_some() && is_in_json(false))
+            || (has_escapes && is_in_json(true))
     }
 
     fn matches_tokens(&self, json: &str, unescapes: bool) -> bool {
         let mut text = Vec::with_capacity(2 * json.len());
         for token in Tokens::new(json) {
-            match (unescapes && token.contains('\\')).then(|| serde_json::from_str::<String>(token)) {
+            match (unescapes && token.contains('\\')).then(|| serde_json::from_str::<String>(token))
+            {
                 Some(Ok(string)) => text.extend(format!("\"{string}\"").bytes()),
                 _ => text.extend_from_slice(token.as_bytes()),
             }
             text.extend(self.with_gaps.is_some().then_some(GAP));
         }
-        self.with_gaps.as_ref().unwrap_or(&self.pattern).is_match(&text)
+        self.with_gaps
+            .as_ref()
+            .unwrap_or(&self.pattern)
+            .is_match(&text)
     }
 }

@@ -24,9 +24,16 @@ struct Realm {
 
 impl Realm {
     fn new() -> Realm {
-        let realm = Realm { kdc: TestKdc::start(REALM), dir: tempfile::tempdir().expect("a directory") };
+        let realm = Realm {
+            kdc: TestKdc::start(REALM),
+            dir: tempfile::tempdir().expect("a directory"),
+        };
         realm.write("krb5.conf", realm.kdc.krb5_conf());
-        for (name, file) in [(BROKER, "broker.keytab"), ("alice", "alice.keytab"), ("bob", "bob.keytab")] {
+        for (name, file) in [
+            (BROKER, "broker.keytab"),
+            ("alice", "alice.keytab"),
+            ("bob", "bob.keytab"),
+        ] {
             realm.kdc.add(name, SECRET);
             realm.write(file, realm.kdc.keytab(&[name]));
         }
@@ -40,15 +47,28 @@ impl Realm {
     /// Builds an ottla command for this realm, isolated from any other Kerberos configuration.
     fn ottla(&self, words: &str) -> std::process::Command {
         let mut command = program("ottla");
-        let variables =
-            [("KRB5_CONFIG", "krb5.conf"), ("KRB5CCNAME", "cache"), ("KRB5_KTNAME", "default.keytab"), ("XDG_CONFIG_HOME", "/nonexistent")];
-        command.args(words.split(' ')).env_clear().envs(variables).current_dir(&self.dir).stdin(std::process::Stdio::null());
+        let variables = [
+            ("KRB5_CONFIG", "krb5.conf"),
+            ("KRB5CCNAME", "cache"),
+            ("KRB5_KTNAME", "default.keytab"),
+            ("XDG_CONFIG_HOME", "/nonexistent"),
+        ];
+        command
+            .args(words.split(' '))
+            .env_clear()
+            .envs(variables)
+            .current_dir(&self.dir)
+            .stdin(std::process::Stdio::null());
         command
     }
 
     /// Writes the properties of a broker whose listener SASL_PLAINTEXT has these JAAS options.
     fn configure(&self, options: &str, more: &str) {
-        let jaas = if options.is_empty() { String::new() } else { format!("listener.name.sasl_plaintext.gssapi.{}", jaas(options)) };
+        let jaas = if options.is_empty() {
+            String::new()
+        } else {
+            format!("listener.name.sasl_plaintext.gssapi.{}", jaas(options))
+        };
         let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0\nmetrics.listener=127.0.0.1:0";
         self.write("server.properties", format!("{listeners}\n{jaas}\n{more}"));
     }
@@ -57,18 +77,44 @@ impl Realm {
         self.configure(options, more);
         let dir = tempfile::tempdir().expect("a directory");
         let log = std::fs::File::create(dir.path().join("log")).expect("a file");
-        let broker = Broker::start_command(self.ottla("serve server.properties --ephemeral").env("KAFKA_LOG", "debug").stderr(log));
-        SecuredBroker { broker, authority: new_authority("CN=unused"), dir }
+        let broker = Broker::start_command(
+            self.ottla("serve server.properties --ephemeral")
+                .env("KAFKA_LOG", "debug")
+                .stderr(log),
+        );
+        SecuredBroker {
+            broker,
+            authority: new_authority("CN=unused"),
+            dir,
+        }
     }
 
     /// Lists the topics with these properties and Java options. Returns the error, if there is one.
-    fn list(&self, node: &SecuredBroker, properties: &str, java_options: &str) -> Result<(), String> {
+    fn list(
+        &self,
+        node: &SecuredBroker,
+        properties: &str,
+        java_options: &str,
+    ) -> Result<(), String> {
         let port = node.address("SASL_PLAINTEXT").port();
-        self.write("client.properties", format!("bootstrap.servers=localhost:{port}\nsecurity.protocol=SASL_PLAINTEXT\n{properties}"));
-        let output = self.ottla("topics --list --command-config client.properties").env("KAFKA_OPTS", java_options).output().expect("runs");
+        self.write(
+            "client.properties",
+            format!(
+                "bootstrap.servers=localhost:{port}\nsecurity.protocol=SASL_PLAINTEXT\n{properties}"
+            ),
+        );
+        let output = self
+            .ottla("topics --list --command-config client.properties")
+            .env("KAFKA_OPTS", java_options)
+            .output()
+            .expect("runs");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!said.contains(SECRET), "{said}");
-        if output.status.success() { Ok(()) } else { Err(said) }
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(said)
+        }
     }
 }
 
@@ -78,11 +124,16 @@ fn jaas(options: &str) -> String {
 
 fn last_user(node: &SecuredBroker) -> String {
     let log = std::fs::read_to_string(node.dir.path().join("log")).expect("the log");
-    let (_, rest) = log.rsplit_once("authenticated with GSSAPI as \"").expect("a login");
+    let (_, rest) = log
+        .rsplit_once("authenticated with GSSAPI as \"")
+        .expect("a login");
     rest.split('"').next().expect("a name").to_owned()
 }
 
 #[track_caller]
 fn assert_one_line(said: &str, words: &str) {
-    assert!(said.lines().count() == 1 && said.contains(words), "expected one line with {words:?}: {said}");
+    assert!(
+        said.lines().count() == 1 && said.contains(words),
+        "expected one line with {words:?}: {said}"
+    );
 }

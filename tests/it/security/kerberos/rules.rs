@@ -11,7 +11,9 @@ fn short_name(namer: &ShortNamer, principal: &str) -> Result<String, String> {
 /// The test cases are generated and documented by tests/interop/KerberosRules.java.
 #[test]
 fn names_are_those_of_apache_kafka() {
-    let mut rows = include_str!("../../../golden/kerberos/rules.tsv").lines().map(|line| line.split('\t').collect::<Vec<_>>());
+    let mut rows = include_str!("../../../golden/kerberos/rules.tsv")
+        .lines()
+        .map(|line| line.split('\t').collect::<Vec<_>>());
     let principals = rows.next().expect("a heading");
     for row in rows {
         let rules: Vec<&str> = row[0].split_terminator(',').collect();
@@ -20,7 +22,12 @@ fn names_are_those_of_apache_kafka() {
         let Ok(namer) = namer else { continue };
         for (principal, expected) in principals.iter().zip(&row).skip(1) {
             let expected = Some(*expected).filter(|name| !["", "-"].contains(name));
-            assert_eq!(short_name(&namer, principal).ok().as_deref(), expected, "{} for {principal}", row[0]);
+            assert_eq!(
+                short_name(&namer, principal).ok().as_deref(),
+                expected,
+                "{} for {principal}",
+                row[0]
+            );
         }
     }
 }
@@ -29,10 +36,18 @@ fn names_are_those_of_apache_kafka() {
 fn no_principal_can_impersonate_another_user() {
     let namer = ShortNamer::parse(&["DEFAULT"], Some("EXAMPLE.COM")).expect("valid");
     for principal in [r"admin\/x@EXAMPLE.COM", r"admin\@EXAMPLE.COM@OTHER"] {
-        assert!(short_name(&namer, principal).expect_err(principal).contains("takes only NAME@REALM"));
+        assert!(
+            short_name(&namer, principal)
+                .expect_err(principal)
+                .contains("takes only NAME@REALM")
+        );
     }
     let without_realm = ShortNamer::parse(&["DEFAULT"], None).expect("valid");
-    assert!(short_name(&without_realm, "admin@EXAMPLE.COM").expect_err("no default realm").contains("has no rule for"));
+    assert!(
+        short_name(&without_realm, "admin@EXAMPLE.COM")
+            .expect_err("no default realm")
+            .contains("has no rule for")
+    );
 }
 
 proptest! {

@@ -31,12 +31,23 @@ fn with_header(header: &str) -> String {
 
 /// Starts a mock that passes part uploads to `answer`, and accepts all other requests.
 fn store(mut answer: impl FnMut(&str) -> String + Send + 'static) -> Mock {
-    Mock::start(move |request| if request.starts_with("PUT") { answer(request) } else { response(200, ACCEPTED) })
+    Mock::start(move |request| {
+        if request.starts_with("PUT") {
+            answer(request)
+        } else {
+            response(200, ACCEPTED)
+        }
+    })
 }
 
 /// Returns a bucket with parts as small as [`PART`].
 fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
-    let keys = AwsCredentials { access_key_id: "ID".into(), secret_access_key: Secret::new("s"), session_token: None, expires_at_ms: None };
+    let keys = AwsCredentials {
+        access_key_id: "ID".into(),
+        secret_access_key: Secret::new("s"),
+        session_token: None,
+        expires_at_ms: None,
+    };
     let connection = ConnectionSettings {
         way: ProxyMode::Direct,
         tls: tls.map(Arc::new),
@@ -65,21 +76,47 @@ fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
 
 async fn tls_bucket(mock: &Mock) -> Bucket {
     let authority = Authority::new("CN=ca", Validity::days(1)).unwrap();
-    let issued = authority.issue("CN=store", &["127.0.0.1"], Validity::days(1)).unwrap();
-    let keys = [("ssl.keystore.key", issued.key.expose()), ("ssl.keystore.certificate.chain", issued.certificate.as_str())];
-    let server = Arc::new(ServerTls::new(&Settings::from_iter(keys), SecurityProtocol::Ssl).unwrap());
-    let (listener, behind) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), mock.url.replace("http://", ""));
+    let issued = authority
+        .issue("CN=store", &["127.0.0.1"], Validity::days(1))
+        .unwrap();
+    let keys = [
+        ("ssl.keystore.key", issued.key.expose()),
+        (
+            "ssl.keystore.certificate.chain",
+            issued.certificate.as_str(),
+        ),
+    ];
+    let server =
+        Arc::new(ServerTls::new(&Settings::from_iter(keys), SecurityProtocol::Ssl).unwrap());
+    let (listener, behind) = (
+        TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        mock.url.replace("http://", ""),
+    );
     let url = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let (server, behind) = (Arc::clone(&server), behind.clone());
             tokio::spawn(async move {
                 let mut socket = TlsStream::accept(socket, &server).await.ok()?;
-                tokio::io::copy_bidirectional(&mut socket, &mut TcpStream::connect(behind).await.ok()?).await.ok()
+                tokio::io::copy_bidirectional(
+                    &mut socket,
+                    &mut TcpStream::connect(behind).await.ok()?,
+                )
+                .await
+                .ok()
             });
         }
     });
-    bucket(&url, Some(ClientTls::new(&Settings::from_iter([("ssl.truststore.certificates", authority.certificate())])).unwrap()))
+    bucket(
+        &url,
+        Some(
+            ClientTls::new(&Settings::from_iter([(
+                "ssl.truststore.certificates",
+                authority.certificate(),
+            )]))
+            .unwrap(),
+        ),
+    )
 }
 
 async fn upload_two_parts(bucket: &Bucket, key: &str) -> Result<u64, Error> {
@@ -100,20 +137,36 @@ async fn uploads_share_four_part_slots_and_each_is_guaranteed_one() {
                 taken.fetch_add(1, Ordering::Relaxed);
             }
         });
-        wait_until("the parts are under way", || mock.count(&[&format!("PUT /b/{key}?")]) >= parts);
+        wait_until("the parts are under way", || {
+            mock.count(&[&format!("PUT /b/{key}?")]) >= parts
+        });
     }
-    assert_eq!((taken.load(Ordering::Relaxed), mock.count(&["PUT"])), (5, 5));
+    assert_eq!(
+        (taken.load(Ordering::Relaxed), mock.count(&["PUT"])),
+        (5, 5)
+    );
 }
 
 #[tokio::test]
 async fn parts_keep_their_order_when_the_first_arrives_last() {
     let mut first = Some(error_response(503, "SlowDown"));
     let mock = store(move |request| {
-        let number = if request.contains("partNumber=1") { "one" } else { "two" };
-        first.take_if(|_| number == "one").unwrap_or_else(|| response(200, "").replace("\"1\"", number))
+        let number = if request.contains("partNumber=1") {
+            "one"
+        } else {
+            "two"
+        };
+        first
+            .take_if(|_| number == "one")
+            .unwrap_or_else(|| response(200, "").replace("\"1\"", number))
     });
-    upload_two_parts(&bucket(&mock.url, None), "a").await.unwrap();
-    assert_eq!(mock.count(&["one</ETag><PartNumber>1<", "two</ETag><PartNumber>2<"]), 1);
+    upload_two_parts(&bucket(&mock.url, None), "a")
+        .await
+        .unwrap();
+    assert_eq!(
+        mock.count(&["one</ETag><PartNumber>1<", "two</ETag><PartNumber>2<"]),
+        1
+    );
 }
 
 #[tokio::test]
@@ -121,22 +174,46 @@ async fn a_confirmed_crc_replaces_the_sha_256_of_a_part_only_over_tls() {
     let mock = store(|_| with_header(CRC));
     let secured = tls_bucket(&mock).await;
     upload_two_parts(&secured, "secured").await.unwrap();
-    assert_eq!((mock.count(&["PUT"]), mock.count(&[CRC, "UNSIGNED-PAYLOAD", ";x-amz-checksum-crc32;"])), (2, 2));
+    assert_eq!(
+        (
+            mock.count(&["PUT"]),
+            mock.count(&[CRC, "UNSIGNED-PAYLOAD", ";x-amz-checksum-crc32;"])
+        ),
+        (2, 2)
+    );
     secured.put("whole", PART.into()).await.unwrap();
-    upload_two_parts(&bucket(&mock.url, None), "plain").await.unwrap();
+    upload_two_parts(&bucket(&mock.url, None), "plain")
+        .await
+        .unwrap();
     assert_eq!((mock.count(&[CRC]), mock.count(&[SHA256])), (2, 3));
 }
 
 #[tokio::test]
 async fn a_part_whose_crc_is_not_confirmed_is_sent_again_with_its_sha_256() {
-    for answer in [response(200, ""), with_header("x-amz-checksum-crc32: AAAAAA=="), error_response(501, "NotImplemented")] {
-        let mock = store(move |request| if request.contains(CRC) { answer.clone() } else { response(200, "") });
+    for answer in [
+        response(200, ""),
+        with_header("x-amz-checksum-crc32: AAAAAA=="),
+        error_response(501, "NotImplemented"),
+    ] {
+        let mock = store(move |request| {
+            if request.contains(CRC) {
+                answer.clone()
+            } else {
+                response(200, "")
+            }
+        });
         let bucket = tls_bucket(&mock).await;
         for key in ["first", "later"] {
             upload_two_parts(&bucket, key).await.unwrap();
             assert_eq!(mock.count(&[key, SHA256]), 2);
         }
-        assert_eq!((mock.count(&["first", CRC]).min(1), mock.count(&["later", CRC])), (1, 0));
+        assert_eq!(
+            (
+                mock.count(&["first", CRC]).min(1),
+                mock.count(&["later", CRC])
+            ),
+            (1, 0)
+        );
     }
 }
 
@@ -150,5 +227,8 @@ async fn a_server_that_cannot_join_parts_with_crcs_gets_the_next_upload_without(
     let bucket = tls_bucket(&mock).await;
     upload_two_parts(&bucket, "first").await.unwrap_err();
     upload_two_parts(&bucket, "later").await.unwrap();
-    assert_eq!((mock.count(&["first", CRC]), mock.count(&["later", SHA256])), (2, 2));
+    assert_eq!(
+        (mock.count(&["first", CRC]), mock.count(&["later", SHA256])),
+        (2, 2)
+    );
 }

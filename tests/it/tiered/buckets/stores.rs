@@ -13,14 +13,22 @@ async fn directory() -> (tempfile::TempDir, Bucket) {
 }
 
 async fn keys(bucket: &Bucket, prefix: &str) -> Vec<String> {
-    bucket.list(prefix).await.unwrap().into_iter().map(|object| object.key).collect()
+    bucket
+        .list(prefix)
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|object| object.key)
+        .collect()
 }
 
 /// Set `OTTLA_TEST_BUCKET` to a URL to also test a real store.
 #[tokio::test]
 async fn all_stores_behave_alike() {
     let (_dir, files) = directory().await;
-    let real = std::env::var("OTTLA_TEST_BUCKET").ok().map(|url| Bucket::from_url(&url).unwrap());
+    let real = std::env::var("OTTLA_TEST_BUCKET")
+        .ok()
+        .map(|url| Bucket::from_url(&url).unwrap());
     for store in [Memory::new().bucket(), files].into_iter().chain(real) {
         let bucket = store.with_prefix("ottla-test/p-");
         let all = ["t-1/0/a b+ü%2F", "t-1/0/b", "t-1/1/a", "t-2/0/a", "u"];
@@ -34,16 +42,40 @@ async fn all_stores_behave_alike() {
         assert_eq!(bucket.folders("t-1/").await.unwrap(), ["t-1/0", "t-1/1"]);
         assert_eq!(bucket.get_range(all[0], 2..5).await.unwrap(), "234");
         assert_eq!(bucket.head("u").await.unwrap().size, 10);
-        for wrong in [bucket.get("u", 9).await, bucket.get_range("u", 8..11).await, bucket.get_range("u", 20..30).await] {
+        for wrong in [
+            bucket.get("u", 9).await,
+            bucket.get_range("u", 8..11).await,
+            bucket.get_range("u", 20..30).await,
+        ] {
             assert_eq!(wrong.unwrap_err().kind(), ErrorKind::Corrupt, "{bucket}");
         }
-        assert!(bucket.get("none", 1).await.unwrap_err().is_not_found() && bucket.head("t-1").await.unwrap_err().is_not_found());
-        assert_eq!(bucket.put("a/../../b", Bytes::new()).await.unwrap_err().kind(), ErrorKind::Invalid);
+        assert!(
+            bucket.get("none", 1).await.unwrap_err().is_not_found()
+                && bucket.head("t-1").await.unwrap_err().is_not_found()
+        );
+        assert_eq!(
+            bucket
+                .put("a/../../b", Bytes::new())
+                .await
+                .unwrap_err()
+                .kind(),
+            ErrorKind::Invalid
+        );
 
         assert!(bucket.honours_conditions().await.unwrap(), "{bucket}");
         let read = Condition::Unchanged(bucket.get_versioned("u", 10).await.unwrap().1);
-        bucket.put_if("u", Bytes::new(), read.clone()).await.unwrap();
-        assert_eq!(bucket.put_if("u", "late".into(), read).await.unwrap_err().kind(), ErrorKind::Conflict);
+        bucket
+            .put_if("u", Bytes::new(), read.clone())
+            .await
+            .unwrap();
+        assert_eq!(
+            bucket
+                .put_if("u", "late".into(), read)
+                .await
+                .unwrap_err()
+                .kind(),
+            ErrorKind::Conflict
+        );
 
         let (large, mut upload) = (Bytes::from("1234567".repeat(1_300_000)), bucket.upload("u"));
         upload.write(large.slice(..1000)).await.unwrap();
@@ -68,12 +100,26 @@ async fn a_directory_that_is_gone_or_not_mounted_is_not_empty() {
     let (root, mut upload) = (dir.path().join("store"), bucket.upload("t/b"));
     upload.write("1".into()).await.unwrap();
     std::fs::rename(&root, dir.path().join("away")).unwrap();
-    assert_eq!(upload.finish().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(
+        upload.finish().await.unwrap_err().kind(),
+        ErrorKind::Unavailable
+    );
     for state in ["does not exist", "is empty"] {
-        let reads = [bucket.get("t/a", 1).await.err(), bucket.head("a").await.err(), bucket.list("t/").await.err()];
-        let others = [bucket.folders("").await.err(), bucket.put("t/a", "1".into()).await.err(), bucket.delete("t/a").await.err()];
+        let reads = [
+            bucket.get("t/a", 1).await.err(),
+            bucket.head("a").await.err(),
+            bucket.list("t/").await.err(),
+        ];
+        let others = [
+            bucket.folders("").await.err(),
+            bucket.put("t/a", "1".into()).await.err(),
+            bucket.delete("t/a").await.err(),
+        ];
         for error in reads.into_iter().chain(others).map(Option::unwrap) {
-            assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains(state), "{error}");
+            assert!(
+                error.kind() == ErrorKind::Unavailable && error.to_string().contains(state),
+                "{error}"
+            );
         }
         std::fs::create_dir_all(root.join("lost+found")).unwrap();
     }
@@ -91,9 +137,15 @@ async fn a_directory_of_another_program_stays_a_store_without_its_last_object() 
 #[tokio::test]
 async fn a_write_removes_what_a_crash_has_left_but_no_running_upload() {
     let (dir, bucket) = directory().await;
-    let (left, mut running) = (dir.path().join("store/.ottla-store/1.tmp"), bucket.upload("a"));
+    let (left, mut running) = (
+        dir.path().join("store/.ottla-store/1.tmp"),
+        bucket.upload("a"),
+    );
     running.write("1".into()).await.unwrap();
-    std::fs::File::create(&left).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    std::fs::File::create(&left)
+        .unwrap()
+        .set_modified(SystemTime::UNIX_EPOCH)
+        .unwrap();
     bucket.put("b", "2".into()).await.unwrap();
     assert!(!left.exists() && running.finish().await == Ok(1));
 }
@@ -104,9 +156,18 @@ async fn one_of_many_conditional_writers_wins() {
     for round in 0..5 {
         let mut writers = tokio::task::JoinSet::new();
         for bucket in vec![bucket.clone(); 8] {
-            writers.spawn(async move { bucket.put_if(&format!("{round}/owner"), "me".into(), Condition::Absent).await });
+            writers.spawn(async move {
+                bucket
+                    .put_if(&format!("{round}/owner"), "me".into(), Condition::Absent)
+                    .await
+            });
         }
-        let lost: Vec<ErrorKind> = writers.join_all().await.into_iter().filter_map(|result| Some(result.err()?.kind())).collect();
+        let lost: Vec<ErrorKind> = writers
+            .join_all()
+            .await
+            .into_iter()
+            .filter_map(|result| Some(result.err()?.kind()))
+            .collect();
         assert_eq!(lost, [ErrorKind::Conflict; 7]);
     }
 }
@@ -118,17 +179,27 @@ async fn the_probe_distinguishes_ignored_conditional_writes_from_an_outage() {
     memory.set_faults(|_, _| Some(Fault::LoseAnswer));
     assert!(bucket.honours_conditions().await.is_err());
     memory.set_faults(|_, _| Some(Fault::IgnoreCondition));
-    assert_eq!((bucket.honours_conditions().await, memory.objects().len()), (Ok(false), 0));
+    assert_eq!(
+        (bucket.honours_conditions().await, memory.objects().len()),
+        (Ok(false), 0)
+    );
 }
 
 #[tokio::test]
 async fn the_probe_outlasts_a_stray_conflict_and_removes_old_probes() {
     let (memory, mut first) = (Memory::new(), Some(Fault::Fail(ErrorKind::Conflict)));
-    for (key, at_ms) in [(".ottla-probe-left", 0), ("other", 0), (".ottla-probe-running", 86_400_000)] {
+    for (key, at_ms) in [
+        (".ottla-probe-left", 0),
+        ("other", 0),
+        (".ottla-probe-running", 86_400_000),
+    ] {
         memory.set_clock(move || at_ms);
         memory.insert(key, Bytes::new());
     }
     memory.set_faults(move |_, _| first.take());
     assert_eq!(memory.bucket().honours_conditions().await, Ok(true));
-    assert_eq!(Vec::from_iter(memory.objects().into_keys()), [".ottla-probe-running", "other"]);
+    assert_eq!(
+        Vec::from_iter(memory.objects().into_keys()),
+        [".ottla-probe-running", "other"]
+    );
 }

@@ -27,7 +27,10 @@ impl Call {
 
     #[track_caller]
     fn says(self, text: &str) -> Call {
-        assert!(self.err.contains(text) || self.out.contains(text), "no {text:?}: {self:?}");
+        assert!(
+            self.err.contains(text) || self.out.contains(text),
+            "no {text:?}: {self:?}"
+        );
         self
     }
 
@@ -40,9 +43,19 @@ impl Call {
 
 fn ottla(bucket: impl AsRef<Path>, line: &str) -> Call {
     let mut command = program("ottla");
-    let output = command.env_clear().args(line.split_whitespace()).arg("--remote").arg(bucket.as_ref()).output().expect("runs");
+    let output = command
+        .env_clear()
+        .args(line.split_whitespace())
+        .arg("--remote")
+        .arg(bucket.as_ref())
+        .output()
+        .expect("runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Call { is_success: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
+    Call {
+        is_success: output.status.success(),
+        out: text(&output.stdout),
+        err: text(&output.stderr),
+    }
 }
 
 /// Builds a consume command that prints each record's offset and value.
@@ -52,9 +65,14 @@ fn consume(dir: &TempDir, options: &str) -> Call {
 
 const COMMITTED: &str = "--isolation-level read_committed";
 
-async fn bucket(layout: Layout, log: &Partition, segments: &[Range<i64>]) -> (TempDir, RemoteStorage) {
+async fn bucket(
+    layout: Layout,
+    log: &Partition,
+    segments: &[Range<i64>],
+) -> (TempDir, RemoteStorage) {
     let dir = tempfile::tempdir().expect("a directory");
-    let storage = RemoteStorage::with_bucket(Bucket::directory(dir.path()), layout, &settings("")).expect("valid");
+    let storage = RemoteStorage::with_bucket(Bucket::directory(dir.path()), layout, &settings(""))
+        .expect("valid");
     storage.bucket().create().await.expect("created");
     for offsets in segments {
         log.upload(&storage, offsets.clone()).await;
@@ -65,28 +83,56 @@ async fn bucket(layout: Layout, log: &Partition, segments: &[Range<i64>]) -> (Te
 #[test]
 fn the_plug_ins_own_objects_are_read_and_checked() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("node.id=1;{}", encryption_settings()).replace(';', "\nrsm.config.")).unwrap();
-    let all = (0..20).map(|n| format!("record {n}\n")).collect::<Vec<_>>().concat();
+    std::fs::write(
+        &file,
+        format!("node.id=1;{}", encryption_settings()).replace(';', "\nrsm.config."),
+    )
+    .unwrap();
+    let all = (0..20)
+        .map(|n| format!("record {n}\n"))
+        .collect::<Vec<_>>()
+        .concat();
     for name in ["plain", "compressed", "encrypted", "compressed-encrypted"] {
-        let (dir, keys) = (format!("{GOLDEN}/{name}"), format!("--remote-config {}", file.path().display()));
+        let (dir, keys) = (
+            format!("{GOLDEN}/{name}"),
+            format!("--remote-config {}", file.path().display()),
+        );
         ottla(&dir, &format!("consume orders {keys}")).prints(&all);
-        ottla(&dir, &format!("check {keys}"))
-            .prints("orders-0 (topic id z7Z-BUTcSwS8aWN723hcPg): offsets 0 to 19\n1 partition, 1 segment: nothing is wrong\n");
+        ottla(&dir, &format!("check {keys}")).prints(
+            "orders-0 (topic id z7Z-BUTcSwS8aWN723hcPg): offsets 0 to 19\n1 partition, 1 segment: \
+             nothing is wrong\n",
+        );
     }
-    ottla(format!("{GOLDEN}/encrypted"), "consume orders").fails("is encrypted with the key 'k1'").says("--remote-config");
+    ottla(format!("{GOLDEN}/encrypted"), "consume orders")
+        .fails("is encrypted with the key 'k1'")
+        .says("--remote-config");
 }
 
 #[tokio::test]
 async fn the_usual_options_work_on_overlapping_segments_of_both_layouts() {
     for layout in [Layout::Aiven, Layout::LocalTieredStorage] {
-        let (dir, storage) = bucket(layout, &Partition::new("..-./._-../."), &[0..4, 2..7, 3..5, 7..10]).await;
-        consume(&dir, "").prints("0.1.2-3.4.6-7.8.9.").says("the bucket has the offsets 0 to 9 of t-0");
+        let (dir, storage) = bucket(
+            layout,
+            &Partition::new("..-./._-../."),
+            &[0..4, 2..7, 3..5, 7..10],
+        )
+        .await;
+        consume(&dir, "")
+            .prints("0.1.2-3.4.6-7.8.9.")
+            .says("the bucket has the offsets 0 to 9 of t-0");
         consume(&dir, "-o 3..8").prints("3.4.6-7.");
         consume(&dir, "-p 0 -o 5 -n 2").prints("6-7.");
         consume(&dir, &format!("--from {} --to {}", TIME + 3, TIME + 7)).prints("3.4.6-");
         consume(&dir, "--tail 2 --key=-").prints("2-6-");
-        Partition { number: 2, ..Partition::new("+++++++++") }.upload(&storage, 7..9).await;
-        consume(&dir, "--tail 3").prints("8.8+9.").says("no segment of t-1");
+        Partition {
+            number: 2,
+            ..Partition::new("+++++++++")
+        }
+        .upload(&storage, 7..9)
+        .await;
+        consume(&dir, "--tail 3")
+            .prints("8.8+9.")
+            .says("no segment of t-1");
         consume(&dir, "--key +").prints("7+8+");
         ottla(&dir, "consume --include t.* -p 2").fails("--partition needs");
         ottla(&dir, "consume --include t.* -o 8.. --format %p").prints("002");
@@ -113,7 +159,9 @@ async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
     consume(&dir, "").prints("0a1b2.4.6b7a8.");
     consume(&dir, COMMITTED).prints("1b2.4.6b8.");
     convert_to_aiven_manifests(&storage).await;
-    consume(&dir, COMMITTED).prints("1b2.4.").says("the offsets 6 to 8 of t-0 are left out");
+    consume(&dir, COMMITTED)
+        .prints("1b2.4.")
+        .says("the offsets 6 to 8 of t-0 are left out");
     log.upload(&storage, 9..11).await;
     consume(&dir, COMMITTED).prints("1b2.4.6b8.");
 }
@@ -130,11 +178,18 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
 
 #[tokio::test]
 async fn a_tail_is_the_end_of_the_last_leaders_log() {
-    let (log, segments) = (Partition::new(&format!("-{}", ".".repeat(39))), Vec::from_iter((0..40).map(|offset| offset..offset + 1)));
+    let (log, segments) = (
+        Partition::new(&format!("-{}", ".".repeat(39))),
+        Vec::from_iter((0..40).map(|offset| offset..offset + 1)),
+    );
     let (dir, storage) = bucket(Layout::Aiven, &log, &segments).await;
-    consume(&dir, "--tail 1 --key=-").prints("0-").says("the offsets 0 to 39");
+    consume(&dir, "--tail 1 --key=-")
+        .prints("0-")
+        .says("the offsets 0 to 39");
     // A new leader's segment starts early. After an unclean election it also ends early.
-    Partition::new(&format!("-{}/+", ".".repeat(39))).upload(&storage, 10..41).await;
+    Partition::new(&format!("-{}/+", ".".repeat(39)))
+        .upload(&storage, 10..41)
+        .await;
     consume(&dir, "--tail 2").prints("39.40+");
     Partition::new("-..../+/+").upload(&storage, 5..7).await;
     consume(&dir, "--tail 3").prints("4.5+6+");
@@ -142,9 +197,24 @@ async fn a_tail_is_the_end_of_the_last_leaders_log() {
 
 #[tokio::test]
 async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
-    let (dir, _) = bucket(Layout::LocalTieredStorage, &Partition::new(".a.A...."), &[0..3, 5..8]).await;
-    assert_eq!(consume(&dir, "").fails("the offsets 3 to 4 of t-0 are missing").out, "0.1a2.5.6.7.");
-    assert_eq!(consume(&dir, COMMITTED).fails("the offsets 1 to 2 of t-0 are left out").out, "0.5.6.7.");
+    let (dir, _) = bucket(
+        Layout::LocalTieredStorage,
+        &Partition::new(".a.A...."),
+        &[0..3, 5..8],
+    )
+    .await;
+    assert_eq!(
+        consume(&dir, "")
+            .fails("the offsets 3 to 4 of t-0 are missing")
+            .out,
+        "0.1a2.5.6.7."
+    );
+    assert_eq!(
+        consume(&dir, COMMITTED)
+            .fails("the offsets 1 to 2 of t-0 are left out")
+            .out,
+        "0.5.6.7."
+    );
     consume(&dir, &format!("--from {}", TIME + 4)).fails("are missing");
     consume(&dir, "--tail 4").fails("are missing");
     consume(&dir, "--tail 3").prints("5.6.7.");
@@ -156,8 +226,17 @@ async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
 async fn a_lagging_replica_is_read_up_to_its_last_complete_segment() {
     for object in [3, 4] {
         let (dir, storage) = bucket(Layout::Aiven, &Partition::new("..."), &[0..2, 2..3]).await;
-        storage.bucket().delete(&storage.bucket().list("t-").await.unwrap()[object].key).await.unwrap();
-        assert_eq!(consume(&dir, "--tail 1").fails("from offset 2 on lack objects").out, "1.");
+        storage
+            .bucket()
+            .delete(&storage.bucket().list("t-").await.unwrap()[object].key)
+            .await
+            .unwrap();
+        assert_eq!(
+            consume(&dir, "--tail 1")
+                .fails("from offset 2 on lack objects")
+                .out,
+            "1."
+        );
         consume(&dir, "-o 0..2").prints("0.1.");
         consume(&dir, "-n 1").prints("0.");
     }
@@ -167,23 +246,50 @@ async fn a_lagging_replica_is_read_up_to_its_last_complete_segment() {
 async fn the_user_chooses_between_topics_of_one_name() {
     let (dir, storage) = bucket(Layout::Aiven, &Partition::new(".."), &[0..1, 1..2]).await;
     let topic_id = Uuid::from_u128(2000);
-    Partition { topic_id, ..Partition::new("+") }.upload(&storage, 0..1).await;
-    consume(&dir, "").fails("--topic-id").says(&topic_id.to_string());
+    Partition {
+        topic_id,
+        ..Partition::new("+")
+    }
+    .upload(&storage, 0..1)
+    .await;
+    consume(&dir, "")
+        .fails("--topic-id")
+        .says(&topic_id.to_string());
     consume(&dir, &format!("--topic-id {topic_id}")).prints("0+");
 }
 
 #[tokio::test]
 async fn each_damaged_object_is_named() {
-    let (dir, storage) = bucket(Layout::Aiven, &Partition::new("....."), &[0..1, 1..2, 2..3, 3..4, 4..5]).await;
+    let (dir, storage) = bucket(
+        Layout::Aiven,
+        &Partition::new("....."),
+        &[0..1, 1..2, 2..3, 3..4, 4..5],
+    )
+    .await;
     let objects = storage.bucket().list("t-").await.unwrap();
-    let logs: Vec<&str> = objects.iter().map(|object| object.key.as_str()).filter(|key| key.ends_with(".log")).collect();
+    let logs: Vec<&str> = objects
+        .iter()
+        .map(|object| object.key.as_str())
+        .filter(|key| key.ends_with(".log"))
+        .collect();
     let mut bytes = std::fs::read(dir.path().join(logs[1])).unwrap();
     bytes[14] ^= 1;
     std::fs::write(dir.path().join(logs[1]), &bytes).unwrap();
     std::fs::write(dir.path().join(logs[2]), &bytes[..9]).unwrap();
     std::fs::remove_file(dir.path().join(logs[3])).unwrap();
     assert_eq!(consume(&dir, "").fails(logs[1]).out, "0.");
-    ottla(&dir, "check").fails("3 findings").says(logs[1]).says(logs[2]).says(logs[3]);
-    let report: serde_json::Value = serde_json::from_str(&ottla(&dir, "check --topic t --output json").out).unwrap();
-    assert_eq!(report["partitions"][0]["findings"].as_array().unwrap().len(), 3);
+    ottla(&dir, "check")
+        .fails("3 findings")
+        .says(logs[1])
+        .says(logs[2])
+        .says(logs[3]);
+    let report: serde_json::Value =
+        serde_json::from_str(&ottla(&dir, "check --topic t --output json").out).unwrap();
+    assert_eq!(
+        report["partitions"][0]["findings"]
+            .as_array()
+            .unwrap()
+            .len(),
+        3
+    );
 }

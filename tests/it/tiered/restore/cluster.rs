@@ -12,8 +12,8 @@ use test_support::files::copy_dir;
 use test_support::ports::free_address;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, await_backup, content, end, expect_success, lose_disks, new_id, ottla, reported_range, restore,
-    restore_and_start, send, serve, try_restore,
+    BACKUP, COMPACTED, Clients, await_backup, content, end, expect_success, lose_disks, new_id,
+    ottla, reported_range, restore, restore_and_start, send, serve, try_restore,
 };
 use crate::tiered::fixture::{LATEST_TIERED, TieredCluster, files, value};
 
@@ -23,7 +23,11 @@ const LOAD_TOPICS: [&str; 3] = ["orders", "payments", "state"];
 type Committed = Arc<Mutex<BTreeMap<&'static str, BTreeMap<i64, i64>>>>;
 
 /// Writes transactions to all topics until the cluster stops, aborting every third transaction.
-async fn run_transactional_load(producer: Producer, first: i64, committed: Committed) -> Result<(), ClientError> {
+async fn run_transactional_load(
+    producer: Producer,
+    first: i64,
+    committed: Committed,
+) -> Result<(), ClientError> {
     for round in 0..2_000 {
         producer.begin_transaction()?;
         let (commits, mut written) = (round % 3 != 0, Vec::new());
@@ -32,7 +36,12 @@ async fn run_transactional_load(producer: Producer, first: i64, committed: Commi
             written.push((topic, send(&producer, topic, number).await?, number));
         }
         for (topic, offset, number) in written.into_iter().filter(|_| commits) {
-            committed.lock().expect("a lock").entry(topic).or_default().insert(offset, number);
+            committed
+                .lock()
+                .expect("a lock")
+                .entry(topic)
+                .or_default()
+                .insert(offset, number);
         }
         end(&producer, commits).await?;
     }
@@ -40,7 +49,10 @@ async fn run_transactional_load(producer: Producer, first: i64, committed: Commi
 }
 
 fn records_in_range(records: &BTreeMap<i64, i64>, offsets: Range<i64>) -> BTreeMap<i64, i64> {
-    records.range(offsets).map(|(offset, number)| (*offset, *number)).collect()
+    records
+        .range(offsets)
+        .map(|(offset, number)| (*offset, *number))
+        .collect()
 }
 
 #[test]
@@ -52,12 +64,21 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     let (clients, committed) = (Clients::new(tiered.bootstrap()), Committed::default());
     let zombie = clients.producer("zombie");
     let start = |n: i64| {
-        clients.runtime.spawn(run_transactional_load(clients.producer(&format!("writer-{n}")), n * 100_000, Arc::clone(&committed)))
+        clients.runtime.spawn(run_transactional_load(
+            clients.producer(&format!("writer-{n}")),
+            n * 100_000,
+            Arc::clone(&committed),
+        ))
     };
     let writers = [0, 1].map(start);
     clients.commit("behind", "orders", 20);
     clients.commit("ahead", "orders", 1_000_000);
-    await_backup(&tiered, "", |it| LOAD_TOPICS.iter().all(|topic| reported_range(it, topic).end > 60) && it["groups"][1].is_object());
+    await_backup(&tiered, "", |it| {
+        LOAD_TOPICS
+            .iter()
+            .all(|topic| reported_range(it, topic).end > 60)
+            && it["groups"][1].is_object()
+    });
     clients.delete_records("payments", 13);
     assert!(!writers.iter().any(|writer| writer.is_finished()));
     lose_disks(&mut tiered, &all);
@@ -65,9 +86,23 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
 
     let dry = restore(&tiered, "--dry-run");
     let report = restore_and_start(&mut tiered, &all);
-    assert_eq!((&report["partitions"], reported_range(&report, "payments").start), (&dry["partitions"], 13));
-    assert_eq!(report["groups"], json!([{"group": "ahead", "moved": ["orders-0"]}, {"group": "behind", "moved": []}]));
-    let mut expected = LOAD_TOPICS.map(|topic| records_in_range(&committed.lock().expect("a lock")[topic], reported_range(&report, topic)));
+    assert_eq!(
+        (
+            &report["partitions"],
+            reported_range(&report, "payments").start
+        ),
+        (&dry["partitions"], 13)
+    );
+    assert_eq!(
+        report["groups"],
+        json!([{"group": "ahead", "moved": ["orders-0"]}, {"group": "behind", "moved": []}])
+    );
+    let mut expected = LOAD_TOPICS.map(|topic| {
+        records_in_range(
+            &committed.lock().expect("a lock")[topic],
+            reported_range(&report, topic),
+        )
+    });
     assert_eq!(LOAD_TOPICS.map(|topic| clients.read(topic, None)), expected);
     assert!(tiered.partition("orders").expect("restored").leader_epoch > 1_000_000);
 
@@ -79,13 +114,23 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     expected[0].extend(new.clone());
     expected[2].extend(clients.write("state", 500_000..500_003, true));
     let described = tiered.tool("kafka-transactions describe --transactional-id writer-0");
-    assert!(described.split_whitespace().any(|word| word.parse::<i64>().is_ok_and(|id| id >> 20 == 1 << 20)), "{described}");
+    assert!(
+        described
+            .split_whitespace()
+            .any(|word| word.parse::<i64>().is_ok_and(|id| id >> 20 == 1 << 20)),
+        "{described}"
+    );
     assert_eq!(clients.read("orders", Some("ahead")), new);
-    assert_eq!(clients.read("orders", Some("behind")), records_in_range(&expected[0], 20..i64::MAX));
+    assert_eq!(
+        clients.read("orders", Some("behind")),
+        records_in_range(&expected[0], 20..i64::MAX)
+    );
 
     // Destroy the restored cluster too, and restore it as a single node.
     await_backup(&tiered, "", |it| {
-        ["orders", "state"].iter().all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3)
+        ["orders", "state"]
+            .iter()
+            .all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3)
     });
     lose_disks(&mut tiered, &all);
     let data = tiered.dir.path().join("single").display().to_string();
@@ -94,7 +139,11 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     let node = serve(&tiered, &["--data", &data]);
     let clients = Clients::new(node.address.to_string());
     for (topic, records) in LOAD_TOPICS.iter().zip(&expected) {
-        assert_eq!(clients.read(topic, None), records_in_range(records, reported_range(&second, topic)), "{topic}");
+        assert_eq!(
+            clients.read(topic, None),
+            records_in_range(records, reported_range(&second, topic)),
+            "{topic}"
+        );
     }
     let mut unread = records_in_range(&new, reported_range(&second, "orders"));
     unread.extend(clients.write("orders", 600_000..600_002, true));
@@ -111,31 +160,49 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         tiered.await_offset(topic, LATEST_TIERED, 9);
     }
     let report = await_backup(&tiered, "", |it| {
-        reported_range(it, "committed").end == 10 && it["tornTransactions"][0]["transactionalId"] == "writer-0"
+        reported_range(it, "committed").end == 10
+            && it["tornTransactions"][0]["transactionalId"] == "writer-0"
     });
-    assert_eq!(report["tornTransactions"][0]["cut"], json!([{"partition": "committed-0", "firstOffset": 0}]));
+    assert_eq!(
+        report["tornTransactions"][0]["cut"],
+        json!([{"partition": "committed-0", "firstOffset": 0}])
+    );
     lose_disks(&mut tiered, &[1]);
 
     let (cluster_id, controllers) = (new_id(), [4, 5, 6].map(|id| (id, free_address())));
-    let voters = controllers.map(|(id, address)| format!("{id}@{address}:{}", new_id())).join(",");
-    let servers = controllers.map(|(_, address)| address.to_string()).join(",");
+    let voters = controllers
+        .map(|(id, address)| format!("{id}@{address}:{}", new_id()))
+        .join(",");
+    let servers = controllers
+        .map(|(_, address)| address.to_string())
+        .join(",");
     let starting = controllers.map(|(id, address)| {
         let (file, data) = (tiered.properties(id), tiered.data(id));
         std::fs::copy(tiered.properties(1), &file).expect("copied");
         let own = format!(
-            "node.id={id} log.dirs={0}/a,{0}/b metadata.log.dir={0}/metadata listeners=PLAINTEXT://{1},CONTROLLER://{address} \
-             controller.quorum.voters= controller.quorum.bootstrap.servers={servers}",
+            "node.id={id} log.dirs={0}/a,{0}/b metadata.log.dir={0}/metadata \
+             listeners=PLAINTEXT://{1},CONTROLLER://{address} controller.quorum.voters= \
+             controller.quorum.bootstrap.servers={servers}",
             data.display(),
             free_address()
         );
         tiered.configure(id, &Vec::from_iter(own.split(' ')));
-        restore(&tiered, &format!("--config {file} --cluster-id {cluster_id} --brokers 4,5,6 --initial-controllers {voters}"));
+        restore(
+            &tiered,
+            &format!(
+                "--config {file} --cluster-id {cluster_id} --brokers 4,5,6 --initial-controllers \
+                 {voters}"
+            ),
+        );
         std::thread::spawn(move || Broker::start_command(&mut command(&["--config", &file])))
     });
     let nodes = starting.map(|node| node.join().expect("started"));
     let clients = Clients::new(nodes[0].address.to_string());
     assert_eq!(clients.read("aborted", None), BTreeMap::new());
-    assert_eq!(clients.read("committed", None), (0..10).map(|number| (number, number)).collect());
+    assert_eq!(
+        clients.read("committed", None),
+        (0..10).map(|number| (number, number)).collect()
+    );
 }
 
 #[test]
@@ -145,12 +212,25 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
     tiered.produce("t", 0..125);
     await_backup(&tiered, "", |it| reported_range(it, "t").end == 120);
     tiered.take(1).kill();
-    let (before, data) = (content(&tiered.store()), tiered.data(9).display().to_string());
-    expect_success(try_restore(&tiered, &format!("--data {data} --read-only --keep-expired")));
+    let (before, data) = (
+        content(&tiered.store()),
+        tiered.data(9).display().to_string(),
+    );
+    expect_success(try_restore(
+        &tiered,
+        &format!("--data {data} --read-only --keep-expired"),
+    ));
     let node = serve(&tiered, &["--data", &data]);
-    assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..120).map(|number| (number, number)).collect());
+    assert_eq!(
+        Clients::new(node.address.to_string()).read("t", None),
+        (0..120).map(|number| (number, number)).collect()
+    );
     assert!(
-        expect_success(ottla(&format!("configs --describe --topic t --bootstrap-server {}", node.address))).contains(" retention.ms=-1")
+        expect_success(ottla(&format!(
+            "configs --describe --topic t --bootstrap-server {}",
+            node.address
+        )))
+        .contains(" retention.ms=-1")
     );
     node.terminate();
     assert!(content(&tiered.store()) == before);
@@ -161,11 +241,19 @@ fn a_share_group_goes_on_at_the_restored_end() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);
-    tiered.tool("kafka-configs --alter --group queue --add-config share.auto.offset.reset=earliest");
-    let consume = |count: usize| format!("kafka-console-share-consumer --topic t --group queue --timeout-ms 60000 --max-messages {count}");
+    tiered
+        .tool("kafka-configs --alter --group queue --add-config share.auto.offset.reset=earliest");
+    let consume = |count: usize| {
+        format!(
+            "kafka-console-share-consumer --topic t --group queue --timeout-ms 60000 \
+             --max-messages {count}"
+        )
+    };
     tiered.tool(&consume(25));
     await_backup(&tiered, "", |it| {
-        reported_range(it, "t").end == 20 && it["groups"] == json!([{"group": "queue", "moved": ["t-0"]}]) && it["warnings"] == json!([])
+        reported_range(it, "t").end == 20
+            && it["groups"] == json!([{"group": "queue", "moved": ["t-0"]}])
+            && it["warnings"] == json!([])
     });
     lose_disks(&mut tiered, &[1]);
     restore_and_start(&mut tiered, &[1]);
@@ -177,13 +265,36 @@ fn a_share_group_goes_on_at_the_restored_end() {
 fn the_first_format_is_readable_and_a_corrupt_backup_falls_back_to_the_previous() {
     let mut tiered = TieredCluster::formatted(1, &BACKUP);
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
-    copy_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"), &tiered.store());
+    copy_dir(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"),
+        &tiered.store(),
+    );
     let warnings = restore(&tiered, "--dry-run")["warnings"].take();
-    let are_of_retention = warnings.as_array().expect("a list").iter().all(|it| it.to_string().contains("retention"));
-    assert!(are_of_retention && warnings[0].to_string().contains("lacks the retention settings"), "{warnings}");
-    let newest = files(&tiered.store()).into_iter().rfind(|path| path.to_string_lossy().contains("/metadata/")).expect("a backup");
+    let are_of_retention = warnings
+        .as_array()
+        .expect("a list")
+        .iter()
+        .all(|it| it.to_string().contains("retention"));
+    assert!(
+        are_of_retention
+            && warnings[0]
+                .to_string()
+                .contains("lacks the retention settings"),
+        "{warnings}"
+    );
+    let newest = files(&tiered.store())
+        .into_iter()
+        .rfind(|path| path.to_string_lossy().contains("/metadata/"))
+        .expect("a backup");
     std::fs::write(newest, "ottla-backup").expect("written");
-    assert!(restore_and_start(&mut tiered, &[1])["warnings"].to_string().contains("an older version is used"));
+    assert!(
+        restore_and_start(&mut tiered, &[1])["warnings"]
+            .to_string()
+            .contains("an older version is used")
+    );
     tiered.assert_has("state", 0..5);
-    assert_eq!(Clients::new(tiered.bootstrap()).read("t", Some("readers")), BTreeMap::from([(3, 3), (4, 4)]));
+    assert_eq!(
+        Clients::new(tiered.bootstrap()).read("t", Some("readers")),
+        BTreeMap::from([(3, 3), (4, 4)])
+    );
 }

@@ -7,16 +7,28 @@ use std::time::{Duration, SystemTime};
 use ottla::common::random::Random;
 use test_support::files::copy_dir;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, lose_disks, reported_loss, reported_range, restore, serve};
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, await_backup, lose_disks, reported_loss, reported_range, restore,
+    serve,
+};
 use crate::tiered::fixture::{TieredCluster, files};
 
 #[test]
 fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_states() {
     let (mut tiered, topics) = (TieredCluster::start(2, &BACKUP), ["t", "state"]);
     // Only the leader rolls early, so the next leader's segment overlaps the small ones.
-    tiered.create("t", "1:2", &["remote.upload.interval.ms=1000", "internal.segment.bytes=1000000", "local.retention.bytes=-2"]);
+    tiered.create(
+        "t",
+        "1:2",
+        &[
+            "remote.upload.interval.ms=1000",
+            "internal.segment.bytes=1000000",
+            "local.retention.bytes=-2",
+        ],
+    );
     tiered.create("state", "1:2", &COMPACTED);
-    let (mut written, mut ends, mut settled) = ([BTreeMap::new(), BTreeMap::new()], [0, 0], Vec::new());
+    let (mut written, mut ends, mut settled) =
+        ([BTreeMap::new(), BTreeMap::new()], [0, 0], Vec::new());
     for (round, counts) in (0..).zip([[3, 3], [3, 70], [3, 3], [3, 3], [3, 70], [3, 70], [3, 3]]) {
         if round == 3 {
             tiered.take(1).terminate();
@@ -27,7 +39,9 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
             written[at].extend(records.into_iter().filter(|_| round != 2));
             ends[at] += count + 1;
         }
-        await_backup(&tiered, "", |it| topics.map(|topic| reported_range(it, topic).end) == ends);
+        await_backup(&tiered, "", |it| {
+            topics.map(|topic| reported_range(it, topic).end) == ends
+        });
         if round == 0 {
             settled = files(&tiered.store());
         }
@@ -39,25 +53,43 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
         std::fs::remove_dir_all(tiered.store()).expect("removed");
         copy_dir(&original, &tiered.store());
         let (mut random, objects) = (Random::new(seed), files(&tiered.store()));
-        let first_metadata = objects.iter().find(|path| path.to_string_lossy().contains("/metadata/"));
+        let first_metadata = objects
+            .iter()
+            .find(|path| path.to_string_lossy().contains("/metadata/"));
         for path in &objects {
             if random.below(20) < seed && !settled.contains(path) && Some(path) != first_metadata {
                 std::fs::remove_file(path).expect("removed");
             } else {
                 let time = SystemTime::now() - Duration::from_secs(random.below(100_000));
-                File::options().write(true).open(path).and_then(|file| file.set_modified(time)).expect("set");
+                File::options()
+                    .write(true)
+                    .open(path)
+                    .and_then(|file| file.set_modified(time))
+                    .expect("set");
             }
         }
         let data = tiered.data(10 + seed as usize).display().to_string();
-        let [dry, report] = ["--dry-run", ""].map(|flag| restore(&tiered, &format!("--data {data} {flag}")));
+        let [dry, report] =
+            ["--dry-run", ""].map(|flag| restore(&tiered, &format!("--data {data} {flag}")));
         for key in ["partitions", "groups", "tornTransactions", "warnings"] {
             assert_eq!(dry[key], report[key], "seed {seed}");
         }
-        let node = serve(&tiered, &["--data", &data, "--override", "remote.log.manager.task.interval.ms=200"]);
+        let node = serve(
+            &tiered,
+            &[
+                "--data",
+                &data,
+                "--override",
+                "remote.log.manager.task.interval.ms=200",
+            ],
+        );
         let clients = Clients::new(node.address.to_string());
         for (at, topic) in topics.into_iter().enumerate() {
             let range = reported_range(&report, topic);
-            assert!(seed > 0 || (range == (0..ends[at]) && reported_loss(&report, topic).0 == 0), "{report}");
+            assert!(
+                seed > 0 || (range == (0..ends[at]) && reported_loss(&report, topic).0 == 0),
+                "{report}"
+            );
             shortened[at] |= range.end < ends[at];
             let mut expected = clients.write(topic, 9000..9001, true);
             expected.extend(written[at].range(range));

@@ -6,7 +6,10 @@ use ottla::client::admin::NewTopic;
 use ottla::protocol::messages::MetadataRequest;
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, reported_range, restore, try_restore};
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, reported_range, restore,
+    try_restore,
+};
 use crate::tiered::elections::break_store;
 use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};
 
@@ -20,63 +23,122 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     let state = clients.write("state", 0..5, true);
     clients.commit("readers", "t", 28);
     await_backup(&tiered, "", |it| {
-        reported_range(it, "t").end == 30 && reported_range(it, "state").end == 6 && it["groups"][0].is_object()
+        reported_range(it, "t").end == 30
+            && reported_range(it, "state").end == 6
+            && it["groups"][0].is_object()
     });
     clients.delete_records("t", 12);
     let of_topic = |topic: &str| format!("--topic {topic} --bootstrap-server {}", clients.servers);
     assert_refused(&try_restore(&tiered, &of_topic("t")), "exists");
-    assert_refused(&try_restore(&tiered, &of_topic("typo")), "no deleted topic typo");
+    assert_refused(
+        &try_restore(&tiered, &of_topic("typo")),
+        "no deleted topic typo",
+    );
     let configs = tiered.tool("kafka-configs --describe --topic t");
     for (topic, offsets) in [("t", 12..35), ("state", 0..6)] {
         tiered.tool(&format!("kafka-topics --delete --topic {topic}"));
         for id in [1, 2] {
-            let known = || tiered.node(id).connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
-            wait_until("the broker has heard of the deletion", || known().iter().all(|it| it.name.as_deref() != Some(topic)));
+            let known = || {
+                tiered
+                    .node(id)
+                    .connect()
+                    .call(
+                        &MetadataRequest {
+                            topics: None,
+                            ..Default::default()
+                        },
+                        12,
+                    )
+                    .topics
+            };
+            wait_until("the broker has heard of the deletion", || {
+                known().iter().all(|it| it.name.as_deref() != Some(topic))
+            });
         }
-        assert_eq!(reported_range(&await_backup(&tiered, &of_topic(topic), |_| true), topic), offsets);
-        assert!(tiered.partition(topic).is_none(), "a dry run changes nothing");
-        assert_eq!(reported_range(&restore(&tiered, &of_topic(topic)), topic), offsets);
-        wait_until("both are in sync", || tiered.partition(topic).is_some_and(|it| it.isr_nodes.len() == 2));
+        assert_eq!(
+            reported_range(&await_backup(&tiered, &of_topic(topic), |_| true), topic),
+            offsets
+        );
+        assert!(
+            tiered.partition(topic).is_none(),
+            "a dry run changes nothing"
+        );
+        assert_eq!(
+            reported_range(&restore(&tiered, &of_topic(topic)), topic),
+            offsets
+        );
+        wait_until("both are in sync", || {
+            tiered
+                .partition(topic)
+                .is_some_and(|it| it.isr_nodes.len() == 2)
+        });
     }
     assert_eq!(tiered.tool("kafka-configs --describe --topic t"), configs);
     let group = tiered.tool("kafka-consumer-groups --describe --group readers");
-    assert!(group.lines().any(|line| line.split_whitespace().take(5).eq(["readers", "t", "0", "28", "35"])), "{group}");
+    assert!(
+        group.lines().any(|line| line
+            .split_whitespace()
+            .take(5)
+            .eq(["readers", "t", "0", "28", "35"])),
+        "{group}"
+    );
     tiered.produce("t", 35..46);
     tiered.await_offset("t", LATEST_TIERED, 44);
     for id in [1, 2] {
         tiered.take(id).terminate();
         tiered.start_node(id);
-        assert_eq!((tiered.offset("t", EARLIEST), &clients.read("state", None)), (12, &state));
+        assert_eq!(
+            (tiered.offset("t", EARLIEST), &clients.read("state", None)),
+            (12, &state)
+        );
         tiered.assert_has("t", 12..45);
     }
 
     // A deleted compacted topic's backup is also removed after the grace period.
-    let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]["topicId"]
+    let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]
+        ["topicId"]
         .as_str()
         .expect("an id")
         .to_owned();
     let folder = tiered.store().join("ottla/backup/logs").join(id);
     assert!(!files(&folder).is_empty());
-    tiered.tool("kafka-configs --alter --broker-defaults --add-config remote.log.deleted.topic.retention.ms=500");
+    tiered.tool(
+        "kafka-configs --alter --broker-defaults --add-config \
+         remote.log.deleted.topic.retention.ms=500",
+    );
     tiered.tool("kafka-topics --delete --topic state");
     wait_until("the backup is gone", || files(&folder).is_empty());
 }
 
 #[test]
 fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
-    let tiered = TieredCluster::start(2, &[BACKUP[0], BACKUP[2], "remote.backup.interval.ms=3600000"]);
+    let tiered = TieredCluster::start(
+        2,
+        &[BACKUP[0], BACKUP[2], "remote.backup.interval.ms=3600000"],
+    );
     let clients = Clients::new(tiered.bootstrap());
     tiered.fill("lost", "1");
     // Whichever broker gets the request, the other one leads two of the topics.
-    let topics = [("t1", "1", &[][..]), ("t2", "2", &[]), ("t3", "1", &COMPACTED), ("t4", "2", &COMPACTED)];
+    let topics = [
+        ("t1", "1", &[][..]),
+        ("t2", "2", &[]),
+        ("t3", "1", &COMPACTED),
+        ("t4", "2", &COMPACTED),
+    ];
     for (topic, leader, configs) in topics {
         tiered.create(topic, leader, configs);
         clients.write(topic, 0..5, true);
-        wait_until("the transaction has ended", || tiered.offset(topic, -1) == 6);
+        wait_until("the transaction has ended", || {
+            tiered.offset(topic, -1) == 6
+        });
     }
     tiered.tool("kafka-topics --delete --topic t[1-4] --yes");
     for (topic, ..) in topics {
-        let report = await_backup(&tiered, &format!("--topic {topic} --bootstrap-server {}", clients.servers), |_| true);
+        let report = await_backup(
+            &tiered,
+            &format!("--topic {topic} --bootstrap-server {}", clients.servers),
+            |_| true,
+        );
         assert_eq!(reported_range(&report, topic), 0..6);
     }
     break_store(&tiered);
@@ -86,7 +148,14 @@ fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
 
 #[test]
 fn restoring_a_topic_needs_alter_on_the_cluster() {
-    let tiered = TieredCluster::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
+    let tiered = TieredCluster::start(
+        1,
+        &[
+            &BACKUP[..],
+            &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"],
+        ]
+        .concat(),
+    );
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
     let id =
@@ -95,10 +164,27 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
     let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
     await_backup(&tiered, &of_topic, |_| true);
     let configs = BTreeMap::from([("ottla.restore".to_owned(), format!("{id} 1000000 1:-5"))]);
-    let (topics, clients) = ([NewTopic { name: "t".to_owned(), configs, ..Default::default() }], Clients::new(tiered.bootstrap()));
-    let create = || format!("{:?}", clients.runtime.block_on(clients.admin().create_topics(&topics, false)));
+    let (topics, clients) = (
+        [NewTopic {
+            name: "t".to_owned(),
+            configs,
+            ..Default::default()
+        }],
+        Clients::new(tiered.bootstrap()),
+    );
+    let create = || {
+        format!(
+            "{:?}",
+            clients
+                .runtime
+                .block_on(clients.admin().create_topics(&topics, false))
+        )
+    };
     assert!(create().contains("has stopped since it built its logs"));
-    tiered.tool("kafka-acls --add --allow-principal User:* --cluster --operation Create --operation Describe --operation ClusterAction");
+    tiered.tool(
+        "kafka-acls --add --allow-principal User:* --cluster --operation Create --operation \
+         Describe --operation ClusterAction",
+    );
     assert!(create().contains("ClusterAuthorizationFailed"));
     assert_refused(&try_restore(&tiered, &of_topic), "Alter on the cluster");
 }

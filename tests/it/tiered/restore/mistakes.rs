@@ -3,8 +3,8 @@
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, expect_success, lose_disks, new_id, ottla, partition_row,
-    reported_range, restore, restore_and_start, serve, try_restore,
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, expect_success, lose_disks,
+    new_id, ottla, partition_row, reported_range, restore, restore_and_start, serve, try_restore,
 };
 use crate::tiered::fixture::TieredCluster;
 use crate::tiered::ownership::take_over;
@@ -22,15 +22,34 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     written.extend(Clients::new(tiered.bootstrap()).write("state", 70..71, true));
     let report = await_backup(&tiered, "", |it| reported_range(it, "state").end == 73);
     tiered.take(1).kill();
-    let (before, id, node) = (content(tiered.dir.path()), new_id(), format!("--config {}", tiered.properties(1)));
-    let (old_id, elsewhere) = (report["oldClusterId"].as_str().expect("an id"), tiered.data(7).display().to_string());
+    let (before, id, node) = (
+        content(tiered.dir.path()),
+        new_id(),
+        format!("--config {}", tiered.properties(1)),
+    );
+    let (old_id, elsewhere) = (
+        report["oldClusterId"].as_str().expect("an id"),
+        tiered.data(7).display().to_string(),
+    );
     for (options, reason) in [
         (format!("--yes {node} --cluster-id {id}"), "is not empty"),
-        (format!("--yes --data {}", tiered.store().display()), "is not empty"),
+        (
+            format!("--yes --data {}", tiered.store().display()),
+            "is not empty",
+        ),
         (format!("--data {elsewhere}"), "--yes"),
-        (format!("--yes --data {elsewhere} --cluster-id {old_id}"), "was used before"),
-        (format!("--yes --data {elsewhere} --of-cluster {id}"), old_id),
-        (format!("--yes --data {elsewhere} --bootstrap-server 127.0.0.1:1"), "--topic"),
+        (
+            format!("--yes --data {elsewhere} --cluster-id {old_id}"),
+            "was used before",
+        ),
+        (
+            format!("--yes --data {elsewhere} --of-cluster {id}"),
+            old_id,
+        ),
+        (
+            format!("--yes --data {elsewhere} --bootstrap-server 127.0.0.1:1"),
+            "--topic",
+        ),
         ("--yes".to_owned(), "specify what to restore"),
     ] {
         assert_refused(&try_restore(&tiered, &options), reason);
@@ -38,22 +57,47 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     restore(&tiered, &format!("--dry-run --data {elsewhere}"));
     assert!(content(tiered.dir.path()) == before);
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
-    assert_refused(&try_restore(&tiered, &format!("--yes {node}")), "--cluster-id");
-    assert_refused(&try_restore(&tiered, &format!("--yes {node} --cluster-id {id} --brokers 2")), "node 1 is a broker");
+    assert_refused(
+        &try_restore(&tiered, &format!("--yes {node}")),
+        "--cluster-id",
+    );
+    assert_refused(
+        &try_restore(
+            &tiered,
+            &format!("--yes {node} --cluster-id {id} --brokers 2"),
+        ),
+        "node 1 is a broker",
+    );
 
     // A corrupt backup piece fails the restore after the directory has been formatted.
-    let pieces: Vec<_> = before.iter().filter(|(path, _)| path.to_string_lossy().contains("-piece-")).collect();
-    pieces.iter().for_each(|(path, bytes)| std::fs::write(path, &bytes[1..]).expect("written"));
+    let pieces: Vec<_> = before
+        .iter()
+        .filter(|(path, _)| path.to_string_lossy().contains("-piece-"))
+        .collect();
+    pieces
+        .iter()
+        .for_each(|(path, bytes)| std::fs::write(path, &bytes[1..]).expect("written"));
     let whole = format!("{node} --cluster-id {id}");
     for options in ["--dry-run", "--yes", "--dry-run"] {
-        assert_refused(&try_restore(&tiered, &format!("{options} {whole}")), "is damaged");
+        assert_refused(
+            &try_restore(&tiered, &format!("{options} {whole}")),
+            "is damaged",
+        );
     }
     assert_refused(&ottla(&format!("serve {node}")), "has not finished");
-    pieces.iter().for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
-    assert_refused(&try_restore(&tiered, &format!("--yes {node} --cluster-id {}", new_id())), &format!("--cluster-id {id}"));
+    pieces
+        .iter()
+        .for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
+    assert_refused(
+        &try_restore(&tiered, &format!("--yes {node} --cluster-id {}", new_id())),
+        &format!("--cluster-id {id}"),
+    );
     restore(&tiered, &whole);
     tiered.start_node(1);
-    assert_eq!(Clients::new(tiered.bootstrap()).read("state", None), written);
+    assert_eq!(
+        Clients::new(tiered.bootstrap()).read("state", None),
+        written
+    );
 
     // Repeating the restore now would discard the cluster's newer changes.
     tiered.create("later", "1", &COMPACTED[..2]);
@@ -74,11 +118,19 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     // The empty cluster even has the same id, as with an image that formats at each start.
     let (before, aside) = (content(&tiered.store()), tiered.data(8));
     std::fs::rename(tiered.data(1), &aside).expect("moved");
-    let old_id = restore(&tiered, "--dry-run")["oldClusterId"].as_str().expect("an id").to_owned();
-    expect_success(ottla(&format!("storage format --config {} --cluster-id {old_id}", tiered.properties(1))));
+    let old_id = restore(&tiered, "--dry-run")["oldClusterId"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
+    expect_success(ottla(&format!(
+        "storage format --config {} --cluster-id {old_id}",
+        tiered.properties(1)
+    )));
     let is_refused = |tiered: &TieredCluster| {
         let health = String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).into_owned();
-        health.lines().any(|line| line.contains("cannot back up") && line.contains("remote.log.storage.takeover"))
+        health.lines().any(|line| {
+            line.contains("cannot back up") && line.contains("remote.log.storage.takeover")
+        })
     };
     tiered.start_node(1);
     wait_until("the empty cluster is refused", || is_refused(&tiered));
@@ -89,10 +141,18 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     tiered.start_node(1);
     let data = tiered.data(9).display().to_string();
     restore(&tiered, &format!("--data {data} --nodes 2"));
-    assert_eq!(tiered.delete_records("t", 25), ottla::protocol::error_code::ErrorCode::KafkaStorageError);
+    assert_eq!(
+        tiered.delete_records("t", 25),
+        ottla::protocol::error_code::ErrorCode::KafkaStorageError
+    );
     wait_until("the old cluster is refused", || is_refused(&tiered));
     let nodes = serve(&tiered, &["--data", &data, "--nodes", "2"]);
-    assert_eq!(Clients::new(nodes.address.to_string()).read("t", None).len(), 20);
+    assert_eq!(
+        Clients::new(nodes.address.to_string())
+            .read("t", None)
+            .len(),
+        20
+    );
     nodes.terminate();
     assert_eq!(tiered.remote_segments("t"), [0, 10]);
 }
@@ -105,26 +165,54 @@ fn a_node_formatted_with_the_restored_id_does_not_touch_the_backup() {
     let report = await_backup(&tiered, "", |it| reported_range(it, "t").end == 10);
     lose_disks(&mut tiered, &[1]);
     let id = new_id();
-    restore(&tiered, &format!("--data {} --cluster-id {id}", tiered.data(9).display()));
-    expect_success(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
+    restore(
+        &tiered,
+        &format!("--data {} --cluster-id {id}", tiered.data(9).display()),
+    );
+    expect_success(ottla(&format!(
+        "storage format --config {} --cluster-id {id}",
+        tiered.properties(1)
+    )));
     tiered.start_node(1);
-    wait_until("it is refused", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("but not its past"));
+    wait_until("it is refused", || {
+        String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout)
+            .contains("but not its past")
+    });
     tiered.take(1).kill();
-    for cluster in [id.to_string().as_str(), report["oldClusterId"].as_str().expect("an id")] {
-        assert_eq!(reported_range(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);
+    for cluster in [
+        id.to_string().as_str(),
+        report["oldClusterId"].as_str().expect("an id"),
+    ] {
+        assert_eq!(
+            reported_range(
+                &restore(&tiered, &format!("--dry-run --of-cluster {cluster}")),
+                "t"
+            ),
+            0..10
+        );
     }
 }
 
 #[test]
 fn a_restored_cluster_takes_its_bucket_back_and_deletes_what_had_expired_before() {
-    let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &["remote.log.delete.delay.ms=3600000"]].concat());
+    let mut tiered = TieredCluster::start(
+        1,
+        &[&BACKUP[..], &["remote.log.delete.delay.ms=3600000"]].concat(),
+    );
     tiered.fill("t", "1");
-    assert_eq!(tiered.delete_records("t", 35), ottla::protocol::error_code::ErrorCode::None);
-    await_backup(&tiered, "", |it| partition_row(it, "t", 0)["startOffset"] == 35);
+    assert_eq!(
+        tiered.delete_records("t", 35),
+        ottla::protocol::error_code::ErrorCode::None
+    );
+    await_backup(&tiered, "", |it| {
+        partition_row(it, "t", 0)["startOffset"] == 35
+    });
     lose_disks(&mut tiered, &[1]);
     tiered.configure(1, &["remote.log.sweep.interval.ms=200"]);
     let report = restore_and_start(&mut tiered, &[1]);
-    await_backup(&tiered, "", |it| it["oldClusterId"] != report["oldClusterId"]);
+    await_backup(&tiered, "", |it| {
+        it["oldClusterId"] != report["oldClusterId"]
+    });
 
     restore(&tiered, &format!("--data {}", tiered.data(9).display()));
     take_over(&tiered);

@@ -10,8 +10,8 @@ use test_support::files::copy_dir;
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, Clients, assert_refused, await_backup, content, expect_success, lose_disks, new_id, ottla, reported_range, restore_and_start,
-    try_restore,
+    BACKUP, Clients, assert_refused, await_backup, content, expect_success, lose_disks, new_id,
+    ottla, reported_range, restore_and_start, try_restore,
 };
 use crate::tiered::fixture::TieredCluster;
 
@@ -40,35 +40,62 @@ fn fill(tiered: &TieredCluster, assignment: &str) {
 }
 
 fn tool(node: &Broker, line: &str) -> String {
-    expect_success(ottla(&format!("{line} --bootstrap-server {}", node.address)))
+    expect_success(ottla(&format!(
+        "{line} --bootstrap-server {}",
+        node.address
+    )))
 }
 
 fn await_expiry(node: &Broker, topic: &str) {
-    let line = format!("get-offsets --topic {topic} --time earliest --bootstrap-server {}", node.address);
-    wait_until(format!("{topic} has expired"), || ottla(&line).stdout == format!("{topic}:0:30\n").as_bytes());
+    let line = format!(
+        "get-offsets --topic {topic} --time earliest --bootstrap-server {}",
+        node.address
+    );
+    wait_until(format!("{topic} has expired"), || {
+        ottla(&line).stdout == format!("{topic}:0:30\n").as_bytes()
+    });
 }
 
 fn assert_keeps_records(node: &Broker, count: i64) {
-    tool(node, "configs --alter --topic control --add-config retention.ms=1");
+    tool(
+        node,
+        "configs --alter --topic control --add-config retention.ms=1",
+    );
     await_expiry(node, "control");
-    assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..count).map(|number| (number, number)).collect());
+    assert_eq!(
+        Clients::new(node.address.to_string()).read("t", None),
+        (0..count).map(|number| (number, number)).collect()
+    );
 }
 
 fn printed_options(output: &Output) -> String {
     let notices = String::from_utf8_lossy(&output.stderr);
-    notices.split_once("start it with: ottla serve ").unwrap_or_else(|| panic!("{output:?}")).1.trim().to_owned()
+    notices
+        .split_once("start it with: ottla serve ")
+        .unwrap_or_else(|| panic!("{output:?}"))
+        .1
+        .trim()
+        .to_owned()
 }
 
 fn start(options: &str) -> Broker {
     let mut serve = command(&Vec::from_iter(options.split(' ')));
-    Broker::start_command(serve.args(["--listen", "127.0.0.1:0"]).args(TIMERS.into_iter().flat_map(|timer| ["--override", timer])))
+    Broker::start_command(
+        serve
+            .args(["--listen", "127.0.0.1:0"])
+            .args(TIMERS.into_iter().flat_map(|timer| ["--override", timer])),
+    )
 }
 
 /// Restores a cluster from its own copy of the bucket.
 fn restore_copy(tiered: &TieredCluster, dir: &Path, options: &str) -> Output {
     let (store, data) = (dir.join("store"), dir.join("data"));
     copy_dir(&tiered.store(), &store);
-    ottla(&format!("restore --from {} --data {} --yes --output json {options}", store.display(), data.display()))
+    ottla(&format!(
+        "restore --from {} --data {} --yes --output json {options}",
+        store.display(),
+        data.display()
+    ))
 }
 
 fn warnings(output: Output) -> Value {
@@ -77,7 +104,14 @@ fn warnings(output: Output) -> Value {
 
 #[test]
 fn the_printed_command_keeps_what_the_old_properties_kept() {
-    let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &["log.retention.hours=-1", "offsets.retention.minutes=999999"]].concat());
+    let mut tiered = TieredCluster::start(
+        1,
+        &[
+            &BACKUP[..],
+            &["log.retention.hours=-1", "offsets.retention.minutes=999999"],
+        ]
+        .concat(),
+    );
     fill(&tiered, "1");
     lose_disks(&mut tiered, &[1]);
     let announced = warnings(try_restore(&tiered, "--dry-run"));
@@ -87,10 +121,19 @@ fn the_printed_command_keeps_what_the_old_properties_kept() {
         let node = start(&printed_options(&output));
         assert_eq!(warnings(output), announced);
         assert_keeps_records(&node, 30);
-        assert!(tool(&node, "configs --describe --broker 1 --all").contains(" offsets.retention.minutes=999999 "));
+        assert!(
+            tool(&node, "configs --describe --broker 1 --all")
+                .contains(" offsets.retention.minutes=999999 ")
+        );
 
-        let advice = announced[0].as_str().and_then(|text| text.split_once(": ottla ")).expect("a command").1;
-        expect_success(ottla(&advice.replace("HOST:PORT", &node.address.to_string())));
+        let advice = announced[0]
+            .as_str()
+            .and_then(|text| text.split_once(": ottla "))
+            .expect("a command")
+            .1;
+        expect_success(ottla(
+            &advice.replace("HOST:PORT", &node.address.to_string()),
+        ));
         await_expiry(&node, "t");
         assert_eq!(node.terminate(), Some(0));
     }
@@ -101,10 +144,20 @@ fn a_topic_that_was_deleted_before_the_restore_keeps_its_records_too() {
     let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &["log.retention.hours=-1"]].concat());
     fill(&tiered, "1");
     tiered.tool("kafka-topics --delete --topic t");
-    await_backup(&tiered, &format!("--topic t --bootstrap-server {}", tiered.bootstrap()), |_| true);
+    await_backup(
+        &tiered,
+        &format!("--topic t --bootstrap-server {}", tiered.bootstrap()),
+        |_| true,
+    );
     lose_disks(&mut tiered, &[1]);
-    let node = start(&printed_options(&try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()))));
-    expect_success(try_restore(&tiered, &format!("--topic t --bootstrap-server {}", node.address)));
+    let node = start(&printed_options(&try_restore(
+        &tiered,
+        &format!("--yes --data {}", tiered.data(9).display()),
+    )));
+    expect_success(try_restore(
+        &tiered,
+        &format!("--topic t --bootstrap-server {}", node.address),
+    ));
     assert_keeps_records(&node, 35);
 }
 
@@ -116,33 +169,68 @@ fn each_broker_needs_the_longest_retention_of_the_old_ones() {
     fill(&tiered, "1");
     lose_disks(&mut tiered, &[0, 1, 2]);
 
-    let (before, config) = (content(&tiered.store()), format!("--config {}", tiered.properties(2)));
+    let (before, config) = (
+        content(&tiered.store()),
+        format!("--config {}", tiered.properties(2)),
+    );
     let advice = "set log.retention.ms=-1 in that file";
     let dry = try_restore(&tiered, &format!("{config} --dry-run"));
-    assert!(dry.status.success() && String::from_utf8_lossy(&dry.stderr).contains(advice), "{dry:?}");
+    assert!(
+        dry.status.success() && String::from_utf8_lossy(&dry.stderr).contains(advice),
+        "{dry:?}"
+    );
     for more in ["", "--keep-expired"] {
-        assert_refused(&try_restore(&tiered, &format!("{config} --cluster-id {} --yes {more}", new_id())), advice);
+        assert_refused(
+            &try_restore(
+                &tiered,
+                &format!("{config} --cluster-id {} --yes {more}", new_id()),
+            ),
+            advice,
+        );
     }
     assert!(content(&tiered.store()) == before && !tiered.data(2).exists());
 
     tiered.configure(2, &["log.retention.ms=-1"]);
-    assert_eq!(restore_and_start(&mut tiered, &[0, 1, 2])["warnings"], json!([]));
+    assert_eq!(
+        restore_and_start(&mut tiered, &[0, 1, 2])["warnings"],
+        json!([])
+    );
     assert_keeps_records(tiered.node(2), 30);
-    assert!(!tiered.tool("kafka-configs --describe --broker-defaults").contains("log."), "the properties still decide");
+    assert!(
+        !tiered
+            .tool("kafka-configs --describe --broker-defaults")
+            .contains("log."),
+        "the properties still decide"
+    );
 }
 
 #[test]
 fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.fill("t", "1");
-    await_backup(&tiered, "", |it| reported_range(it, "t") == (0..30) && it["warnings"] == json!([]));
+    await_backup(&tiered, "", |it| {
+        reported_range(it, "t") == (0..30) && it["warnings"] == json!([])
+    });
     lose_disks(&mut tiered, &[1]);
-    let output = try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()));
+    let output = try_restore(
+        &tiered,
+        &format!("--yes --data {}", tiered.data(9).display()),
+    );
     let options = printed_options(&output);
-    assert_eq!(options, format!("--data {} --remote {}", tiered.data(9).display(), tiered.store().display()));
+    assert_eq!(
+        options,
+        format!(
+            "--data {} --remote {}",
+            tiered.data(9).display(),
+            tiered.store().display()
+        )
+    );
     assert_eq!(warnings(output), json!([]));
     let node = start(&options);
     assert!(!tool(&node, "configs --describe --broker-defaults").contains("log."));
-    tool(&node, "configs --alter --topic t --delete-config retention.ms");
+    tool(
+        &node,
+        "configs --alter --topic t --delete-config retention.ms",
+    );
     await_expiry(&node, "t");
 }

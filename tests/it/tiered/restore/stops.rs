@@ -7,13 +7,17 @@ use serde_json::json;
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, partition_row, reported_loss, reported_range, restore,
-    restore_and_start,
+    BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, partition_row,
+    reported_loss, reported_range, restore, restore_and_start,
 };
 use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 use crate::tiered::in_memory::Node;
 
-const LONG_INTERVALS: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=3600000", LONG_SHUTDOWN];
+const LONG_INTERVALS: [&str; 3] = [
+    "remote.backup.enable=true",
+    "remote.backup.interval.ms=3600000",
+    LONG_SHUTDOWN,
+];
 
 #[test]
 fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
@@ -32,26 +36,58 @@ fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
     // Wait for the commit marker, which is written after the commit response.
     tiered.await_offset("state", -1, 6);
     let running = await_backup(&tiered, "", |it| reported_range(it, "slow").end == 10);
-    assert_eq!((&running["stoppedCleanly"], reported_loss(&running, "slow").1), (&json!(false), true));
+    assert_eq!(
+        (
+            &running["stoppedCleanly"],
+            reported_loss(&running, "slow").1
+        ),
+        (&json!(false), true)
+    );
 
     assert_eq!(tiered.take(1).terminate(), Some(0));
     let stopped = restore(&tiered, "--dry-run");
-    assert_eq!(["slow", "prompt", "state"].map(|topic| reported_range(&stopped, topic)), [0..10, 0..15, 0..6]);
-    assert_eq!(["slow", "prompt", "state"].map(|topic| reported_loss(&stopped, topic)), [(5, false), (0, false), (0, false)]);
+    assert_eq!(
+        ["slow", "prompt", "state"].map(|topic| reported_range(&stopped, topic)),
+        [0..10, 0..15, 0..6]
+    );
+    assert_eq!(
+        ["slow", "prompt", "state"].map(|topic| reported_loss(&stopped, topic)),
+        [(5, false), (0, false), (0, false)]
+    );
 
     // The next start clears the clean shutdown marker before it serves clients.
     tiered.start_node(1);
     lose_disks(&mut tiered, &[1]);
     let report = restore_and_start(&mut tiered, &[1]);
-    assert_eq!((&report["stoppedCleanly"], reported_loss(&report, "state")), (&json!(false), (0, true)));
+    assert_eq!(
+        (&report["stoppedCleanly"], reported_loss(&report, "state")),
+        (&json!(false), (0, true))
+    );
     let clients = Clients::new(tiered.bootstrap());
-    assert_eq!((clients.read("prompt", Some("readers")).len(), clients.read("state", None)), (3, state));
-    assert!(tiered.tool("kafka-configs --describe --client app").contains("12345"));
+    assert_eq!(
+        (
+            clients.read("prompt", Some("readers")).len(),
+            clients.read("state", None)
+        ),
+        (3, state)
+    );
+    assert!(
+        tiered
+            .tool("kafka-configs --describe --client app")
+            .contains("12345")
+    );
 }
 
 #[test]
 fn the_last_of_several_brokers_backs_up_what_it_has_taken_over() {
-    let mut tiered = TieredCluster::start(2, &[&LONG_INTERVALS[..], &["rlmm.config.remote.log.metadata.topic.min.isr=2"]].concat());
+    let mut tiered = TieredCluster::start(
+        2,
+        &[
+            &LONG_INTERVALS[..],
+            &["rlmm.config.remote.log.metadata.topic.min.isr=2"],
+        ]
+        .concat(),
+    );
     tiered.create("state", "1:2", &COMPACTED);
     await_backup(&tiered, "", |it| partition_row(it, "state", 0).is_object());
     Clients::new(tiered.bootstrap()).write("state", 0..5, true);
@@ -59,10 +95,19 @@ fn the_last_of_several_brokers_backs_up_what_it_has_taken_over() {
     tiered.take(1).terminate();
     Clients::new(tiered.bootstrap()).write("state", 5..7, true);
     tiered.await_offset("state", -1, 9);
-    assert!(reported_loss(&restore(&tiered, "--dry-run"), "state").1, "a broker still runs");
+    assert!(
+        reported_loss(&restore(&tiered, "--dry-run"), "state").1,
+        "a broker still runs"
+    );
     tiered.take(2).terminate();
     let report = restore(&tiered, "--dry-run");
-    assert_eq!((reported_range(&report, "state"), reported_loss(&report, "state")), (0..9, (0, false)));
+    assert_eq!(
+        (
+            reported_range(&report, "state"),
+            reported_loss(&report, "state")
+        ),
+        (0..9, (0, false))
+    );
 }
 
 #[test]
@@ -77,8 +122,18 @@ fn a_failed_shutdown_backup_is_reported() {
 
 #[test]
 fn a_bucket_that_hangs_does_not_hold_up_a_stop() {
-    let node = Node::start_with_records(1, &[("remote.backup.enable", "true"), ("remote.backup.shutdown.timeout.ms", "500")]);
-    node.inject_fault(Operation::Put, "backup", Fault::Delay(Duration::from_secs(3600)));
+    let node = Node::start_with_records(
+        1,
+        &[
+            ("remote.backup.enable", "true"),
+            ("remote.backup.shutdown.timeout.ms", "500"),
+        ],
+    );
+    node.inject_fault(
+        Operation::Put,
+        "backup",
+        Fault::Delay(Duration::from_secs(3600)),
+    );
     let store = node.store.clone();
     let stopping = std::thread::spawn(move || drop(node));
     wait_until("the node has stopped", || stopping.is_finished());

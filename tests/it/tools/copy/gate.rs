@@ -44,10 +44,24 @@ impl Gate {
     }
 
     pub(super) fn start_with(options: &[&str]) -> Gate {
-        let (listener, own) = (TcpListener::bind("127.0.0.1:0").expect("a port"), free_address());
-        let advertised = format!("advertised.listeners=PLAINTEXT://{}", listener.local_addr().expect("bound"));
-        let mut broker =
-            Broker::start_command(command(&["--ephemeral", "--listen", &own.to_string(), "--override", &advertised]).args(options));
+        let (listener, own) = (
+            TcpListener::bind("127.0.0.1:0").expect("a port"),
+            free_address(),
+        );
+        let advertised = format!(
+            "advertised.listeners=PLAINTEXT://{}",
+            listener.local_addr().expect("bound")
+        );
+        let mut broker = Broker::start_command(
+            command(&[
+                "--ephemeral",
+                "--listen",
+                &own.to_string(),
+                "--override",
+                &advertised,
+            ])
+            .args(options),
+        );
         broker.address = own;
         let (passing, (holds, held)) = (Arc::new(AtomicI64::new(-1)), channel());
         let counter = Arc::clone(&passing);
@@ -60,7 +74,11 @@ impl Gate {
                 });
             }
         });
-        Gate { broker, passing, held }
+        Gate {
+            broker,
+            passing,
+            held,
+        }
     }
 
     pub(super) fn hold_after(&self, requests: u64) {
@@ -68,11 +86,18 @@ impl Gate {
     }
 
     pub(super) fn held(&self) -> HeldRequest {
-        self.held.recv_timeout(Duration::from_secs(60)).expect("a Produce request")
+        self.held
+            .recv_timeout(Duration::from_secs(60))
+            .expect("a Produce request")
     }
 }
 
-fn forward(mut client: &TcpStream, broker: SocketAddr, passing: &AtomicI64, holds: &Sender<HeldRequest>) -> io::Result<()> {
+fn forward(
+    mut client: &TcpStream,
+    broker: SocketAddr,
+    passing: &AtomicI64,
+    holds: &Sender<HeldRequest>,
+) -> io::Result<()> {
     let mut upstream = TcpStream::connect(broker)?;
     client.set_nodelay(true).and(upstream.set_nodelay(true))?;
     let (mut responses, mut to_client) = (upstream.try_clone()?, client.try_clone()?);
@@ -86,7 +111,13 @@ fn forward(mut client: &TcpStream, broker: SocketAddr, passing: &AtomicI64, hold
         let is_produce = frame[4..6] == [0, 0];
         if is_produce && passing.fetch_sub(1, Ordering::SeqCst) == 0 {
             let (goes_on, verdict) = channel();
-            holds.send(HeldRequest { frame: frame.clone(), broker, goes_on }).map_err(|_| io::ErrorKind::BrokenPipe)?;
+            holds
+                .send(HeldRequest {
+                    frame: frame.clone(),
+                    broker,
+                    goes_on,
+                })
+                .map_err(|_| io::ErrorKind::BrokenPipe)?;
             verdict.recv().map_err(io::Error::other)?;
         }
         upstream.write_all(&frame)?;

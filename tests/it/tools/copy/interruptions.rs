@@ -11,22 +11,42 @@ use test_support::records::batch;
 use tokio::process::Child;
 
 use super::gate::{Gate, HeldRequest};
-use super::{UNLIMITED_RETENTION, assert_has, commit, committed, configs, copy, json, read, trim, write};
+use super::{
+    UNLIMITED_RETENTION, assert_has, commit, committed, configs, copy, json, read, trim, write,
+};
 use crate::tools::{assert_fails, call_at, run_ok};
 
 /// Starts a copy, and returns once the gate proxy is holding back one of its requests.
 fn run_until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, HeldRequest) {
     gate.hold_after(passing);
-    let child = copy.command.stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+    let child = copy
+        .command
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
     (child, gate.held())
 }
 
 /// Fills a topic with ten-record batches, two of which together exceed its size limit.
 fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
     let mut connection = gate.broker.connect();
-    connection.create_topic_with(topic, partitions, &[UNLIMITED_RETENTION, ("max.message.bytes", "8000")]);
-    for (partition, batch) in (0..partitions).flat_map(|partition| (0..batches).map(move |batch| (partition, batch))) {
-        write(&mut connection, (topic, partition), batch * 10..batch * 10 + 10, 500, Compression::None);
+    connection.create_topic_with(
+        topic,
+        partitions,
+        &[UNLIMITED_RETENTION, ("max.message.bytes", "8000")],
+    );
+    for (partition, batch) in
+        (0..partitions).flat_map(|partition| (0..batches).map(move |batch| (partition, batch)))
+    {
+        write(
+            &mut connection,
+            (topic, partition),
+            batch * 10..batch * 10 + 10,
+            500,
+            Compression::None,
+        );
     }
 }
 
@@ -37,13 +57,24 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
     commit(&gate.broker, "g", "source", 123).await;
     for seed in 0..3 {
         let (mut random, target) = (Random::new(seed), format!("target-{seed}"));
-        let copy = || copy(dir.path(), &gate.broker, &format!("source {target} --group g"));
+        let copy = || {
+            copy(
+                dir.path(),
+                &gate.broker,
+                &format!("source {target} --group g"),
+            )
+        };
         let mut late: Vec<HeldRequest> = Vec::new();
         for _ in 0..7 {
-            let (mut child, held) = run_until_held(&gate, copy(), if random.one_in(2) { 0 } else { random.below(8) });
+            let (mut child, held) = run_until_held(
+                &gate,
+                copy(),
+                if random.one_in(2) { 0 } else { random.below(8) },
+            );
             // Deliver the killed runs' requests after this run has inspected the target.
             random.shuffle(&mut late);
-            late.drain(..random.below(late.len() as u64 + 1) as usize).for_each(|request| request.deliver_without_reply());
+            late.drain(..random.below(late.len() as u64 + 1) as usize)
+                .for_each(|request| request.deliver_without_reply());
             if random.one_in(3) {
                 held.deliver_without_reply();
             }
@@ -64,22 +95,44 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
             let expected = read(&mut connection, "source", partition, 0);
             assert_has(&mut connection, &target, partition, &expected);
         }
-        assert_eq!(committed(&gate.broker, "g", &target).await, Some(123), "seed {seed}");
+        assert_eq!(
+            committed(&gate.broker, "g", &target).await,
+            Some(123),
+            "seed {seed}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
-    let (gate, dir) = (Gate::start_with(&["--override", "producer.id.expiration.check.interval.ms=20"]), tempfile::tempdir().unwrap());
+    let (gate, dir) = (
+        Gate::start_with(&["--override", "producer.id.expiration.check.interval.ms=20"]),
+        tempfile::tempdir().unwrap(),
+    );
     fill(&gate, "source", 1, 10);
-    let (mut child, held) = run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 1);
+    let (mut child, held) =
+        run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 1);
     held.deliver_without_reply();
     child.kill().await.unwrap();
     let began = Instant::now();
-    while run_ok(call_at(&gate.broker, "kafka-transactions|describe-producers|--topic=target|--partition=0")).await.lines().count() > 1 {
-        assert!(began.elapsed() < Duration::from_secs(60), "the producer does not expire");
+    while run_ok(call_at(
+        &gate.broker,
+        "kafka-transactions|describe-producers|--topic=target|--partition=0",
+    ))
+    .await
+    .lines()
+    .count()
+        > 1
+    {
+        assert!(
+            began.elapsed() < Duration::from_secs(60),
+            "the producer does not expire"
+        );
     }
-    assert_eq!(json(copy(dir.path(), &gate.broker, "source target")).await["copied"]["records"], 80);
+    assert_eq!(
+        json(copy(dir.path(), &gate.broker, "source target")).await["copied"]["records"],
+        80
+    );
     let mut connection = gate.broker.connect();
     let expected = read(&mut connection, "source", 0, 0);
     assert_has(&mut connection, "target", 0, &expected);
@@ -89,19 +142,37 @@ async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
 async fn a_concurrent_run_waits_and_ctrl_c_preserves_timestamps() {
     let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
     fill(&gate, "source", 1, 10);
-    let copy = || copy(dir.path(), &gate.broker, "source target --config message.timestamp.type=LogAppendTime");
+    let copy = || {
+        copy(
+            dir.path(),
+            &gate.broker,
+            "source target --config message.timestamp.type=LogAppendTime",
+        )
+    };
     let (child, held) = run_until_held(&gate, copy(), 3);
     assert_fails(copy(), "another process is making the same copy").await;
-    kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::INT).unwrap();
+    kill_process(
+        Pid::from_raw(child.id().unwrap() as i32).unwrap(),
+        Signal::INT,
+    )
+    .unwrap();
     let output = child.wait_with_output().await.unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(130) && said.contains("its original message.timestamp.type restored"), "{output:?}");
+    assert!(
+        output.status.code() == Some(130)
+            && said.contains("its original message.timestamp.type restored"),
+        "{output:?}"
+    );
     held.deliver_without_reply();
     assert_eq!(json(copy()).await["copied"]["records"], 60);
     let mut connection = gate.broker.connect();
     let expected = read(&mut connection, "source", 0, 0);
     assert_has(&mut connection, "target", 0, &expected);
-    assert!(configs(&gate.broker, "target").await.contains("message.timestamp.type=LogAppendTime"));
+    assert!(
+        configs(&gate.broker, "target")
+            .await
+            .contains("message.timestamp.type=LogAppendTime")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,16 +181,30 @@ async fn a_late_request_cannot_take_the_place_of_other_records() {
     fill(&gate, "source", 1, 10);
     let mut connection = gate.broker.connect();
     let all = read(&mut connection, "source", 0, 0);
-    let (mut child, late) = run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 2);
+    let (mut child, late) =
+        run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 2);
     child.kill().await.unwrap();
     // The in-doubt records are deleted, and later ones must not reuse their sequence numbers.
     trim(dir.path(), &gate.broker, "source", 40).await;
-    assert_fails(copy(dir.path(), &gate.broker, "source target"), "no longer has offsets 20 to 39 of partition 0").await;
-    let (child, held) = run_until_held(&gate, copy(dir.path(), &gate.broker, "source target --allow-gaps"), 1);
+    assert_fails(
+        copy(dir.path(), &gate.broker, "source target"),
+        "no longer has offsets 20 to 39 of partition 0",
+    )
+    .await;
+    let (child, held) = run_until_held(
+        &gate,
+        copy(dir.path(), &gate.broker, "source target --allow-gaps"),
+        1,
+    );
     late.deliver_without_reply();
     held.pass();
     assert!(child.wait_with_output().await.unwrap().status.success());
-    assert_has(&mut connection, "target", 0, &[&all[..20], &all[40..]].concat());
+    assert_has(
+        &mut connection,
+        "target",
+        0,
+        &[&all[..20], &all[40..]].concat(),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,32 +212,61 @@ async fn concurrent_changes_to_the_target_are_detected() {
     let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
     fill(&gate, "source", 1, 10);
     let copy = |words: &str| copy(dir.path(), &gate.broker, words);
-    let failure = async |child: Child| String::from_utf8(child.wait_with_output().await.unwrap().stderr).unwrap();
+    let failure = async |child: Child| {
+        String::from_utf8(child.wait_with_output().await.unwrap().stderr).unwrap()
+    };
     let mut connection = gate.broker.connect();
     let all = read(&mut connection, "source", 0, 0);
 
     let (child, held) = run_until_held(&gate, copy("source shared"), 0);
     connection.produce("shared", 0, batch(&["foreign"]), -1);
     held.pass();
-    assert!(failure(child).await.contains("shared-0 has records that this copy has not written"));
+    assert!(
+        failure(child)
+            .await
+            .contains("shared-0 has records that this copy has not written")
+    );
     run_ok(copy("source shared --append")).await;
     let foreign = read(&mut connection, "shared", 0, 0);
-    assert_has(&mut connection, "shared", 0, &[&foreign[..1], &all].concat());
+    assert_has(
+        &mut connection,
+        "shared",
+        0,
+        &[&foreign[..1], &all].concat(),
+    );
 
     let (child, held) = run_until_held(&gate, copy("source reborn"), 1);
-    run_ok(call_at(&gate.broker, "kafka-topics|--delete|--topic=reborn")).await;
+    run_ok(call_at(
+        &gate.broker,
+        "kafka-topics|--delete|--topic=reborn",
+    ))
+    .await;
     connection.create_topic_with("reborn", 1, &[UNLIMITED_RETENTION]);
     held.pass();
-    assert!(failure(child).await.contains("was deleted and created again"));
+    assert!(
+        failure(child)
+            .await
+            .contains("was deleted and created again")
+    );
     run_ok(copy("source reborn")).await;
     assert_has(&mut connection, "reborn", 0, &all);
 
     let (mut child, _held) = run_until_held(&gate, copy("source emptied"), 1);
     child.kill().await.unwrap();
     trim(dir.path(), &gate.broker, "emptied", 10).await;
-    assert_fails(copy("source emptied"), "has already removed records that show how far the copy got").await;
+    assert_fails(
+        copy("source emptied"),
+        "has already removed records that show how far the copy got",
+    )
+    .await;
     let result = json(copy("source emptied --allow-gaps")).await;
-    assert!(result["warnings"][0].as_str().unwrap().contains("counts 10 records as copied"), "{result}");
+    assert!(
+        result["warnings"][0]
+            .as_str()
+            .unwrap()
+            .contains("counts 10 records as copied"),
+        "{result}"
+    );
     assert_eq!(read(&mut connection, "emptied", 0, 10), all[10..]);
 }
 
@@ -164,20 +278,50 @@ async fn an_older_journal_and_replaced_times_are_found_in_the_target() {
     let mut connection = gate.broker.connect();
 
     run_ok(copy("source target --journal-dir journals")).await;
-    let journal = std::fs::read_dir(dir.path().join("journals")).unwrap().next().unwrap().unwrap().path();
+    let journal = std::fs::read_dir(dir.path().join("journals"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
     let older = std::fs::read(&journal).unwrap();
-    write(&mut connection, ("source", 0), 20..30, 500, Compression::None);
+    write(
+        &mut connection,
+        ("source", 0),
+        20..30,
+        500,
+        Compression::None,
+    );
     run_ok(copy("source target --journal-dir journals")).await;
     std::fs::write(&journal, older).unwrap();
-    assert_fails(copy("source target --journal-dir journals --append"), "at offset 20 that its journal does not expect").await;
+    assert_fails(
+        copy("source target --journal-dir journals --append"),
+        "at offset 20 that its journal does not expect",
+    )
+    .await;
 
     let (mut child, held) = run_until_held(&gate, copy("source stamped"), 0);
     child.kill().await.unwrap();
-    run_ok(call_at(&gate.broker, "kafka-configs|--alter|--topic=stamped|--add-config=message.timestamp.type=LogAppendTime")).await;
+    run_ok(call_at(
+        &gate.broker,
+        "kafka-configs|--alter|--topic=stamped|--add-config=message.timestamp.type=LogAppendTime",
+    ))
+    .await;
     let began = Instant::now();
-    while connection.produce("stamped", 0, batch(&["foreign"]), -1).log_append_time_ms < 0 {
-        assert!(began.elapsed() < Duration::from_secs(60), "the config does not arrive");
+    while connection
+        .produce("stamped", 0, batch(&["foreign"]), -1)
+        .log_append_time_ms
+        < 0
+    {
+        assert!(
+            began.elapsed() < Duration::from_secs(60),
+            "the config does not arrive"
+        );
     }
     held.deliver_without_reply();
-    assert_fails(copy("source stamped --append"), "overwrote record timestamps").await;
+    assert_fails(
+        copy("source stamped --append"),
+        "overwrote record timestamps",
+    )
+    .await;
 }

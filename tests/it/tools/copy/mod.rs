@@ -28,7 +28,9 @@ const UNLIMITED_RETENTION: (&str, &str) = ("retention.ms", "-1");
 /// Builds an `ottla copy` command that keeps its journals and files in `dir`.
 fn copy(dir: &Path, broker: &Broker, words: &str) -> Call {
     let line = format!("ottla copy --bootstrap-server {} {words}", broker.address);
-    call(&line).variable("XDG_STATE_HOME", &dir.display().to_string()).within(dir)
+    call(&line)
+        .variable("XDG_STATE_HOME", &dir.display().to_string())
+        .within(dir)
 }
 
 async fn json(call: Call) -> Value {
@@ -36,14 +38,35 @@ async fn json(call: Call) -> Value {
 }
 
 /// Writes one batch with a record for each number, of about `size` bytes each.
-fn write(connection: &mut Connection, (topic, partition): (&str, i32), numbers: Range<i64>, size: usize, compression: Compression) {
+fn write(
+    connection: &mut Connection,
+    (topic, partition): (&str, i32),
+    numbers: Range<i64>,
+    size: usize,
+    compression: Compression,
+) {
     let mut builder = BatchBuilder::new(compression);
     for number in numbers {
-        let headers = [RecordHeader { key: "n".into(), value: (number % 3 > 0).then(|| number.to_string().into()) }];
+        let headers = [RecordHeader {
+            key: "n".into(),
+            value: (number % 3 > 0).then(|| number.to_string().into()),
+        }];
         let (key, value) = (format!("key {}", number % 7), format!("{number:<size$}"));
-        builder.append(OLD_TIMESTAMP_MS + number, Some(key.as_bytes()), (number % 11 < 10).then_some(value.as_bytes()), &headers).unwrap();
+        builder
+            .append(
+                OLD_TIMESTAMP_MS + number,
+                Some(key.as_bytes()),
+                (number % 11 < 10).then_some(value.as_bytes()),
+                &headers,
+            )
+            .unwrap();
     }
-    assert_eq!(connection.produce(topic, partition, builder.finish().unwrap(), -1).error_code, 0);
+    assert_eq!(
+        connection
+            .produce(topic, partition, builder.finish().unwrap(), -1)
+            .error_code,
+        0
+    );
 }
 
 /// Reads a partition from offset `from` with `read_uncommitted`.
@@ -55,10 +78,23 @@ fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> 
         if next >= data.high_watermark {
             return records;
         }
-        let bytes: Bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
-        for batch in Batches::new(&bytes).take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))).map(Result::unwrap) {
+        let bytes: Bytes = data
+            .records
+            .as_ref()
+            .and_then(Records::as_bytes)
+            .cloned()
+            .unwrap_or_default();
+        for batch in Batches::new(&bytes)
+            .take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. })))
+            .map(Result::unwrap)
+        {
             if !batch.header().is_control() {
-                records.extend(batch.records().map(Result::unwrap).filter(|record| record.offset >= next));
+                records.extend(
+                    batch
+                        .records()
+                        .map(Result::unwrap)
+                        .filter(|record| record.offset >= next),
+                );
             }
             next = batch.header().next_offset();
         }
@@ -69,7 +105,14 @@ fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> 
 fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected: &[Record]) {
     let found = read(connection, topic, partition, 0);
     for ((offset, expected), found) in (0..).zip(expected).zip(&found) {
-        assert_eq!(*found, Record { offset, ..expected.clone() }, "{topic}-{partition}");
+        assert_eq!(
+            *found,
+            Record {
+                offset,
+                ..expected.clone()
+            },
+            "{topic}-{partition}"
+        );
     }
     assert_eq!(found.len(), expected.len(), "{topic}-{partition}");
 }
@@ -83,21 +126,46 @@ async fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
 }
 
 async fn committed(broker: &Broker, group: &str, topic: &str) -> Option<i64> {
-    let output = call_at(broker, &format!("kafka-consumer-groups|--describe|--group={group}")).output().await;
+    let output = call_at(
+        broker,
+        &format!("kafka-consumer-groups|--describe|--group={group}"),
+    )
+    .output()
+    .await;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let mut rows = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    rows.find(|row| row.starts_with(&[group, topic, "0"]))?[3].parse().ok()
+    let mut rows = text
+        .lines()
+        .map(|line| line.split_whitespace().collect::<Vec<_>>());
+    rows.find(|row| row.starts_with(&[group, topic, "0"]))?[3]
+        .parse()
+        .ok()
 }
 
 /// Deletes the records of partition 0 before an offset.
 async fn trim(dir: &Path, broker: &Broker, topic: &str, offset: i64) {
     let path = dir.join("trim.json");
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":0,"offset":{offset}}}]}}"#)).unwrap();
-    run_ok(call_at(broker, &format!("kafka-delete-records|--yes|--offset-json-file|{}", path.display()))).await;
+    run_ok(call_at(
+        broker,
+        &format!(
+            "kafka-delete-records|--yes|--offset-json-file|{}",
+            path.display()
+        ),
+    ))
+    .await;
 }
 
 /// Returns the configs that are set on a topic, as `kafka-topics` prints them.
 async fn configs(broker: &Broker, topic: &str) -> String {
-    let described = run_ok(call_at(broker, &format!("kafka-topics|--describe|--topic={topic}"))).await;
-    described.lines().next().and_then(|line| line.split("Configs: ").nth(1)).expect("configs").to_owned()
+    let described = run_ok(call_at(
+        broker,
+        &format!("kafka-topics|--describe|--topic={topic}"),
+    ))
+    .await;
+    described
+        .lines()
+        .next()
+        .and_then(|line| line.split("Configs: ").nth(1))
+        .expect("configs")
+        .to_owned()
 }

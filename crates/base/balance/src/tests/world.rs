@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::MIB;
 use crate::{
-    Balancer, Broker, Cause, Cluster, Directory, Event, Move, Partition, PartitionName, Plan, ProblemKind, RoundOutput, StoredReplica,
+    Balancer, Broker, Cause, Cluster, Directory, Event, Move, Partition, PartitionName, Plan,
+    ProblemKind, RoundOutput, StoredReplica,
 };
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -51,24 +52,56 @@ impl World {
     pub(super) fn from_racks(racks: &str) -> World {
         let machine = |rack: char| Machine {
             rack: (rack != '-').then(|| rack.to_string()),
-            disks: vec![Disk { total: 16_384 * MIB, ..Disk::default() }],
+            disks: vec![Disk {
+                total: 16_384 * MIB,
+                ..Disk::default()
+            }],
             ..Machine::default()
         };
-        World { machines: (1..).zip(racks.chars().map(machine)).collect(), ..World::default() }
+        World {
+            machines: (1..).zip(racks.chars().map(machine)).collect(),
+            ..World::default()
+        }
     }
 
     /// Adds `count` partitions of `mib` MiB each. Topics must be added in name order.
     pub(super) fn with(mut self, topic: &str, count: usize, replicas: &[i32], mib: u64) -> World {
         for _ in 0..count {
-            let last = self.logs.last().map(|it| &it.state.name).filter(|it| *it.topic == *topic);
-            let name = last.map_or(PartitionName { topic: topic.into(), partition: 0 }, |it| PartitionName {
-                partition: it.partition + 1,
-                ..it.clone()
-            });
-            let (replicas, isr, leader) = (replicas.to_vec(), replicas.to_vec(), replicas.first().copied());
+            let last = self
+                .logs
+                .last()
+                .map(|it| &it.state.name)
+                .filter(|it| *it.topic == *topic);
+            let name = last.map_or(
+                PartitionName {
+                    topic: topic.into(),
+                    partition: 0,
+                },
+                |it| PartitionName {
+                    partition: it.partition + 1,
+                    ..it.clone()
+                },
+            );
+            let (replicas, isr, leader) = (
+                replicas.to_vec(),
+                replicas.to_vec(),
+                replicas.first().copied(),
+            );
             let disks = replicas.iter().map(|id| (*id, 0)).collect();
-            let state = Partition { name, replicas, isr, leader, min_isr: 1, size: mib * MIB, ..Partition::default() };
-            self.logs.push(Log { state, disks, ..Log::default() });
+            let state = Partition {
+                name,
+                replicas,
+                isr,
+                leader,
+                min_isr: 1,
+                size: mib * MIB,
+                ..Partition::default()
+            };
+            self.logs.push(Log {
+                state,
+                disks,
+                ..Log::default()
+            });
         }
         self
     }
@@ -92,19 +125,38 @@ impl World {
         for Log { state, disks, .. } in &mut self.logs {
             let is_offline = |id: &i32| self.machines[id].disks[disks[id]].is_offline;
             state.offline = disks.keys().copied().filter(is_offline).collect();
-            state.isr = state.replicas.iter().copied().filter(|id| !self.machines[id].is_down && !is_offline(id)).collect();
-            state.leader = state.leader.filter(|id| state.isr.contains(id)).or(state.isr.first().copied());
+            state.isr = state
+                .replicas
+                .iter()
+                .copied()
+                .filter(|id| !self.machines[id].is_down && !is_offline(id))
+                .collect();
+            state.leader = state
+                .leader
+                .filter(|id| state.isr.contains(id))
+                .or(state.isr.first().copied());
         }
     }
 
     fn stored(&self) -> BTreeMap<(i32, usize), Vec<StoredReplica>> {
         let mut stored = BTreeMap::<_, Vec<StoredReplica>>::new();
         for (partition, log) in self.logs.iter().enumerate() {
-            for (id, disk, is_future) in
-                log.disks.iter().map(|it| (it.0, it.1, false)).chain(log.future_replicas.iter().map(|it| (it.0, it.1, true)))
+            for (id, disk, is_future) in log
+                .disks
+                .iter()
+                .map(|it| (it.0, it.1, false))
+                .chain(log.future_replicas.iter().map(|it| (it.0, it.1, true)))
             {
-                let size = if is_future || !log.state.replicas.contains(id) { log.copied } else { log.state.size };
-                stored.entry((*id, *disk)).or_default().push(StoredReplica { partition, size, is_future });
+                let size = if is_future || !log.state.replicas.contains(id) {
+                    log.copied
+                } else {
+                    log.state.size
+                };
+                stored.entry((*id, *disk)).or_default().push(StoredReplica {
+                    partition,
+                    size,
+                    is_future,
+                });
             }
         }
         stored
@@ -113,36 +165,76 @@ impl World {
     /// Returns how full each disk is, in percent.
     pub(super) fn fullness(&self) -> BTreeMap<(i32, usize), f64> {
         let stored = self.stored();
-        let disks = self.machines.iter().flat_map(|(id, it)| it.disks.iter().enumerate().map(move |(at, disk)| ((*id, at), disk)));
-        let used = |key, disk: &Disk| disk.other + stored.get(&key).into_iter().flatten().map(|it| it.size).sum::<u64>();
-        disks.map(|(key, disk)| (key, 100.0 * used(key, disk) as f64 / disk.total as f64)).collect()
+        let disks = self.machines.iter().flat_map(|(id, it)| {
+            it.disks
+                .iter()
+                .enumerate()
+                .map(move |(at, disk)| ((*id, at), disk))
+        });
+        let used = |key, disk: &Disk| {
+            disk.other
+                + stored
+                    .get(&key)
+                    .into_iter()
+                    .flatten()
+                    .map(|it| it.size)
+                    .sum::<u64>()
+        };
+        disks
+            .map(|(key, disk)| (key, 100.0 * used(key, disk) as f64 / disk.total as f64))
+            .collect()
     }
 
     pub(super) fn view(&self) -> Cluster {
-        let (mut cluster, mut stored) = (Cluster::new(self.logs.iter().map(|it| it.state.clone()).collect()), self.stored());
+        let (mut cluster, mut stored) = (
+            Cluster::new(self.logs.iter().map(|it| it.state.clone()).collect()),
+            self.stored(),
+        );
         for (id, machine) in &self.machines {
             let directory = |(at, disk): (usize, &Disk)| {
-                let replicas = stored.remove(&(*id, at)).filter(|_| !disk.is_offline).unwrap_or_default();
+                let replicas = stored
+                    .remove(&(*id, at))
+                    .filter(|_| !disk.is_offline)
+                    .unwrap_or_default();
                 let used = disk.other + replicas.iter().map(|it| it.size).sum::<u64>();
                 let space = Some((disk.total, disk.total.saturating_sub(used)));
-                Directory { path: at.to_string(), space, is_offline: disk.is_offline, is_cordoned: disk.is_cordoned, replicas }
+                Directory {
+                    path: at.to_string(),
+                    space,
+                    is_offline: disk.is_offline,
+                    is_cordoned: disk.is_cordoned,
+                    replicas,
+                }
             };
-            let directories = (!machine.is_down && !machine.is_silent).then(|| machine.disks.iter().enumerate().map(directory).collect());
+            let directories = (!machine.is_down && !machine.is_silent)
+                .then(|| machine.disks.iter().enumerate().map(directory).collect());
             let is_cordoned = machine.disks.iter().all(|it| it.is_cordoned);
-            cluster.add(*id, Broker { rack: machine.rack.clone(), is_running: !machine.is_down, is_cordoned, directories });
+            cluster.add(
+                *id,
+                Broker {
+                    rack: machine.rack.clone(),
+                    is_running: !machine.is_down,
+                    is_cordoned,
+                    directories,
+                },
+            );
         }
         cluster
     }
 
     fn log(&mut self, name: &PartitionName) -> &mut Log {
-        let at = self.logs.binary_search_by(|it| it.state.name.cmp(name)).expect("a partition");
+        let at = self
+            .logs
+            .binary_search_by(|it| it.state.name.cmp(name))
+            .expect("a partition");
         &mut self.logs[at]
     }
 
     pub(super) fn reassign(&mut self, at: usize, to: &[i32]) {
         let log = &mut self.logs[at];
         log.disks.retain(|id, _| log.state.replicas.contains(id));
-        to.iter().for_each(|id| _ = log.disks.entry(*id).or_insert(0));
+        to.iter()
+            .for_each(|id| _ = log.disks.entry(*id).or_insert(0));
         (log.state.target, log.state.is_marked) = (Some(to.to_vec()), false);
     }
 
@@ -158,22 +250,51 @@ impl World {
         let log = self.log(&one.name);
         let state = &mut log.state;
         assert!(
-            state.leader.is_some() && state.target.is_none() && log.future_replicas.is_empty() && state.replicas == one.from,
+            state.leader.is_some()
+                && state.target.is_none()
+                && log.future_replicas.is_empty()
+                && state.replicas == one.from,
             "{one:?}"
         );
-        assert_eq!(one.to.iter().collect::<BTreeSet<_>>().len(), one.from.len(), "the replication factor of {one:?}");
+        assert_eq!(
+            one.to.iter().collect::<BTreeSet<_>>().len(),
+            one.from.len(),
+            "the replication factor of {one:?}"
+        );
         for copy in &one.copies {
             let disks = &machines[&copy.broker].disks;
-            let open = disks.iter().position(|it| !it.is_offline && !it.is_cordoned).expect("an open directory");
-            let disk = copy.directory.as_ref().map_or(open, |path| path.parse().expect("a number"));
-            assert!(!machines[&copy.broker].is_down && !disks[disk].is_offline && !disks[disk].is_cordoned, "{one:?}");
-            if one.from.contains(&copy.broker) { &mut log.future_replicas } else { &mut log.disks }.insert(copy.broker, disk);
+            let open = disks
+                .iter()
+                .position(|it| !it.is_offline && !it.is_cordoned)
+                .expect("an open directory");
+            let disk = copy
+                .directory
+                .as_ref()
+                .map_or(open, |path| path.parse().expect("a number"));
+            assert!(
+                !machines[&copy.broker].is_down
+                    && !disks[disk].is_offline
+                    && !disks[disk].is_cordoned,
+                "{one:?}"
+            );
+            if one.from.contains(&copy.broker) {
+                &mut log.future_replicas
+            } else {
+                &mut log.disks
+            }
+            .insert(copy.broker, disk);
         }
-        assert!(one.to.iter().all(|id| log.disks.contains_key(id)), "{one:?}");
+        assert!(
+            one.to.iter().all(|id| log.disks.contains_key(id)),
+            "{one:?}"
+        );
         if one.to.iter().all(|id| one.from.contains(id)) {
             state.replicas.clone_from(&one.to);
         } else {
-            assert!(one.reason.is_replica_repair() || one.from.len() >= state.min_isr, "{one:?} refuses acks=all");
+            assert!(
+                one.reason.is_replica_repair() || one.from.len() >= state.min_isr,
+                "{one:?} refuses acks=all"
+            );
             state.target = Some(one.to.clone());
         }
         (state.is_marked, log.copied) = (true, 0);
@@ -184,18 +305,29 @@ impl World {
         self.now += after;
         let round = balancer.round(self.now, &self.view());
         for name in &round.cancel {
-            assert!(self.log(name).state.is_marked, "the move of {name} is a person's");
+            assert!(
+                self.log(name).state.is_marked,
+                "the move of {name} is a person's"
+            );
             self.cancel(name);
         }
         for (name, id, path) in &round.take_back {
             let log = self.log(name);
-            assert!(log.state.is_marked && log.disks[id].to_string() == *path, "{name} is not in {path}");
-            log.future_replicas.remove(id).expect("a move between directories");
+            assert!(
+                log.state.is_marked && log.disks[id].to_string() == *path,
+                "{name} is not in {path}"
+            );
+            log.future_replicas
+                .remove(id)
+                .expect("a move between directories");
         }
         round.begin.iter().for_each(|one| self.begin(one));
         for name in &round.elect {
             let state = &mut self.log(name).state;
-            assert!(state.isr.contains(&state.replicas[0]), "the election of {name} is unclean");
+            assert!(
+                state.isr.contains(&state.replicas[0]),
+                "the election of {name} is unclean"
+            );
             state.leader = Some(state.replicas[0]);
         }
         round
@@ -232,14 +364,21 @@ impl World {
     }
 
     pub(super) fn rebalance(&mut self) -> Plan {
-        let (mut balancer, plan) = Balancer::with_one_off_plan(self.now, &self.view(), false, false);
+        let (mut balancer, plan) =
+            Balancer::with_one_off_plan(self.now, &self.view(), false, false);
         assert_eq!(self.finish(&mut balancer), []);
         plan
     }
 
     /// Sums `weight` over each broker's replicas.
     pub(super) fn sum(&self, weight: impl Fn(&Partition, i32) -> u64) -> Vec<u64> {
-        let of = |id: &i32| self.logs.iter().filter(|it| it.state.replicas.contains(id)).map(|it| weight(&it.state, *id)).sum();
+        let of = |id: &i32| {
+            self.logs
+                .iter()
+                .filter(|it| it.state.replicas.contains(id))
+                .map(|it| weight(&it.state, *id))
+                .sum()
+        };
         self.machines.keys().map(of).collect()
     }
 
@@ -253,9 +392,22 @@ impl World {
 }
 
 pub(super) fn abandoned_move_causes(round: &RoundOutput) -> Vec<Cause> {
-    round.events.iter().filter_map(|event| if let Event::GivenUp(_, cause) = event { Some(*cause) } else { None }).collect()
+    round
+        .events
+        .iter()
+        .filter_map(|event| {
+            if let Event::GivenUp(_, cause) = event {
+                Some(*cause)
+            } else {
+                None
+            }
+        })
+        .collect()
 }
 
 pub(super) fn problems(plan: &Plan) -> Vec<(ProblemKind, Cause)> {
-    plan.problems.iter().map(|it| (it.trouble, it.cause)).collect()
+    plan.problems
+        .iter()
+        .map(|it| (it.trouble, it.cause))
+        .collect()
 }

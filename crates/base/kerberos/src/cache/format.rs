@@ -21,20 +21,28 @@ pub(crate) struct CachedTicket {
 
 pub(crate) fn parse_file(bytes: &[u8]) -> Option<Contents> {
     let mut file = Cursor(bytes);
-    let version = file.u16().filter(|version| matches!(version, 0x0503 | 0x0504))?;
+    let version = file
+        .u16()
+        .filter(|version| matches!(version, 0x0503 | 0x0504))?;
     if version == 0x0504 {
         file.read_u16_prefixed()?;
     }
     let owner = read_principal(&mut file)?;
     // Stop at the first incomplete ticket, which another program may still be appending.
-    Some(Contents { owner, tickets: std::iter::from_fn(|| read_ticket(&mut file, version == 0x0503)).collect() })
+    Some(Contents {
+        owner,
+        tickets: std::iter::from_fn(|| read_ticket(&mut file, version == 0x0503)).collect(),
+    })
 }
 
 pub(crate) fn read_principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
     let (_name_type, count) = (bytes.u32()?, bytes.u32().filter(|count| *count <= 255)?);
     let mut text = || Some(String::from_utf8_lossy(bytes.read_u32_prefixed()?).into_owned());
     let realm = text()?;
-    Some(Principal { components: (0..count).map(|_| text()).collect::<Option<_>>()?, realm })
+    Some(Principal {
+        components: (0..count).map(|_| text()).collect::<Option<_>>()?,
+        realm,
+    })
 }
 
 pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<CachedTicket> {
@@ -42,10 +50,17 @@ pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Opti
     if repeats_enctype {
         bytes.u16()?;
     }
-    let key = TypedData { kind: i64::from(bytes.u16()? as i16), bytes: bytes.read_u32_prefixed()?.to_vec() };
+    let key = TypedData {
+        kind: i64::from(bytes.u16()? as i16),
+        bytes: bytes.read_u32_prefixed()?.to_vec(),
+    };
     let mut time = || bytes.u32().map(i64::from);
     let (authenticated, start, end, renew_till) = (time()?, time()?, time()?, time()?);
-    let times = TicketTimes { start: if start == 0 { authenticated } else { start }, end, renew_till };
+    let times = TicketTimes {
+        start: if start == 0 { authenticated } else { start },
+        end,
+        renew_till,
+    };
     let (_is_user_to_user, flags) = (bytes.u8()?, bytes.u32()?);
     for _addresses_then_authorization in 0..2 {
         for _ in 0..bytes.u32()? {
@@ -53,6 +68,16 @@ pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Opti
             bytes.read_u32_prefixed()?;
         }
     }
-    let (ticket, _second_ticket) = (bytes.read_u32_prefixed()?.to_vec(), bytes.read_u32_prefixed()?);
-    Some(CachedTicket { client, service, key, times, flags, ticket })
+    let (ticket, _second_ticket) = (
+        bytes.read_u32_prefixed()?.to_vec(),
+        bytes.read_u32_prefixed()?,
+    );
+    Some(CachedTicket {
+        client,
+        service,
+        key,
+        times,
+        flags,
+        ticket,
+    })
 }

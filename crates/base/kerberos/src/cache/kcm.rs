@@ -18,16 +18,30 @@ const MAX_TICKETS: usize = 10_000;
 
 /// Reads the cache `name`, or the user's default cache if `name` is empty.
 pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
-    let mut daemon = UnixStream::connect(socket).map_err(|error| io::Error::other(format!("no KCM daemon at {socket}: {error}")))?;
+    let mut daemon = UnixStream::connect(socket)
+        .map_err(|error| io::Error::other(format!("no KCM daemon at {socket}: {error}")))?;
     daemon.set_read_timeout(Some(TIMEOUT))?;
     daemon.set_write_timeout(Some(TIMEOUT))?;
     let missing = || io::Error::from(io::ErrorKind::NotFound);
-    let name = if name.is_empty() { call(&mut daemon, GET_DEFAULT_CACHE, &[])?.ok_or_else(missing)? } else { name.into() };
-    let name = [name.split(|byte| *byte == 0).next().unwrap_or_default(), &[0]].concat();
-    let owner =
-        call(&mut daemon, GET_PRINCIPAL, &name)?.and_then(|reply| format::read_principal(&mut Cursor(&reply))).ok_or_else(missing)?;
+    let name = if name.is_empty() {
+        call(&mut daemon, GET_DEFAULT_CACHE, &[])?.ok_or_else(missing)?
+    } else {
+        name.into()
+    };
+    let name = [
+        name.split(|byte| *byte == 0).next().unwrap_or_default(),
+        &[0],
+    ]
+    .concat();
+    let owner = call(&mut daemon, GET_PRINCIPAL, &name)?
+        .and_then(|reply| format::read_principal(&mut Cursor(&reply)))
+        .ok_or_else(missing)?;
     let mut tickets = Vec::new();
-    for id in call(&mut daemon, GET_CRED_UUID_LIST, &name)?.ok_or_else(missing)?.chunks_exact(16).take(MAX_TICKETS) {
+    for id in call(&mut daemon, GET_CRED_UUID_LIST, &name)?
+        .ok_or_else(missing)?
+        .chunks_exact(16)
+        .take(MAX_TICKETS)
+    {
         let reply = call(&mut daemon, GET_CRED_BY_UUID, &[&name, id].concat())?;
         tickets.extend(
             reply
@@ -41,14 +55,21 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
 /// Sends a KCM request. Returns `None` on an error response, such as for a missing entry.
 fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<Option<Vec<u8>>> {
     // The request header: protocol version 2.0 and a 16-bit opcode.
-    daemon.write_all(&with_u32_length(&[&[2, 0, 0, operation], arguments].concat()))?;
+    daemon.write_all(&with_u32_length(
+        &[&[2, 0, 0, operation], arguments].concat(),
+    ))?;
     let mut number = || {
         let mut bytes = [0; 4];
-        daemon.read_exact(&mut bytes).map(|()| u32::from_be_bytes(bytes))
+        daemon
+            .read_exact(&mut bytes)
+            .map(|()| u32::from_be_bytes(bytes))
     };
     let (len, status) = (number()?, number()?);
     if status != 0 || len > MAX_REPLY_BYTES {
-        return Err(io::Error::other(format!("the KCM daemon failed with status {} and {len} bytes", status as i32)));
+        return Err(io::Error::other(format!(
+            "the KCM daemon failed with status {} and {len} bytes",
+            status as i32
+        )));
     }
     let mut reply = vec![0; len as usize];
     daemon.read_exact(&mut reply)?;

@@ -24,9 +24,14 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
         ("persistent", Some(uid)) => (persistent_keyring_id(uid)?, "_krb".to_owned()),
         ("user", Some(name)) => (user_keyring_id(), format!("_krb_{name}")),
         ("session" | "legacy", Some(name)) | (name, None) => (SESSION, format!("_krb_{name}")),
-        _ => return Err(io::Error::other("only a persistent, user or session keyring survives after kinit exits")),
+        _ => {
+            return Err(io::Error::other(
+                "only a persistent, user or session keyring survives after kinit exits",
+            ));
+        }
     };
-    find(&read_kernel_key, anchor, &collection, parts.next(), wanted).ok_or_else(|| io::ErrorKind::NotFound.into())
+    find(&read_kernel_key, anchor, &collection, parts.next(), wanted)
+        .ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 /// Returns the user's persistent keyring, linking it into the process keyring as the kernel
@@ -35,20 +40,30 @@ fn persistent_keyring_id(uid: &str) -> io::Result<i32> {
     if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
         return Err(io::Error::other("the keyring belongs to another user"));
     }
-    let linked = KeyRing::get_persistent(KeyRingIdentifier::Process).ok().and_then(|_| members(&read_kernel_key, PROCESS));
-    Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user_keyring_id, |member| member.id))
+    let linked = KeyRing::get_persistent(KeyRingIdentifier::Process)
+        .ok()
+        .and_then(|_| members(&read_kernel_key, PROCESS));
+    Ok(linked
+        .into_iter()
+        .flatten()
+        .find(|member| member.name.starts_with("_persistent."))
+        .map_or_else(user_keyring_id, |member| member.id))
 }
 
 /// Returns the user keyring's id. A process must link to it before reading its keys.
 fn user_keyring_id() -> i32 {
-    let _ = KeyRing::from_special_id(KeyRingIdentifier::Process, true).and_then(|own| own.link_keyring_id(KeyRingIdentifier::User));
+    let _ = KeyRing::from_special_id(KeyRingIdentifier::Process, true)
+        .and_then(|own| own.link_keyring_id(KeyRingIdentifier::User));
     KeyRingIdentifier::User as i32
 }
 
 fn read_kernel_key(id: i32) -> Option<(String, Vec<u8>)> {
     let (key, mut content) = (Key::from_id(KeySerialId::new(id)), vec![0; MAX_KEY_BYTES]);
     let len = key.read(&mut content).ok()?;
-    Some((key.metadata().ok()?.get_description().to_owned(), content.get(..len)?.to_vec()))
+    Some((
+        key.metadata().ok()?.get_description().to_owned(),
+        content.get(..len)?.to_vec(),
+    ))
 }
 
 struct Member {
@@ -60,29 +75,66 @@ struct Member {
 fn members(keys: KeyReader<'_>, keyring: i32) -> Option<Vec<Member>> {
     let (_, ids) = keys(keyring)?;
     let ids = ids.as_chunks().0.iter().map(|id| i32::from_ne_bytes(*id));
-    Some(ids.filter_map(|id| keys(id).map(|(name, content)| Member { id, name, content })).collect())
+    Some(
+        ids.filter_map(|id| keys(id).map(|(name, content)| Member { id, name, content }))
+            .collect(),
+    )
 }
 
 /// Selects a cache by name, or else by the principal `wanted`, or else the primary cache.
-fn find(keys: KeyReader<'_>, anchor: i32, collection: &str, named: Option<&str>, wanted: Option<&Principal>) -> Option<Contents> {
-    let mut caches = members(keys, members(keys, anchor)?.iter().find(|member| member.name == collection)?.id)?;
-    let primary = caches.swap_remove(caches.iter().position(|member| member.name == "krb_ccache:primary")?);
+fn find(
+    keys: KeyReader<'_>,
+    anchor: i32,
+    collection: &str,
+    named: Option<&str>,
+    wanted: Option<&Principal>,
+) -> Option<Contents> {
+    let mut caches = members(
+        keys,
+        members(keys, anchor)?
+            .iter()
+            .find(|member| member.name == collection)?
+            .id,
+    )?;
+    let primary = caches.swap_remove(
+        caches
+            .iter()
+            .position(|member| member.name == "krb_ccache:primary")?,
+    );
     // The primary cache's name comes after a 4-byte version number.
-    let name = named.map(str::as_bytes).or_else(|| Cursor(primary.content.get(4..)?).read_u32_prefixed())?;
+    let name = named
+        .map(str::as_bytes)
+        .or_else(|| Cursor(primary.content.get(4..)?).read_u32_prefixed())?;
     let contents = |cache: &Member| {
         let members = members(keys, cache.id)?;
-        let owner = format::read_principal(&mut Cursor(&members.iter().find(|member| member.name == "__krb5_princ__")?.content))?;
+        let owner = format::read_principal(&mut Cursor(
+            &members
+                .iter()
+                .find(|member| member.name == "__krb5_princ__")?
+                .content,
+        ))?;
         Some(Contents {
             owner,
-            tickets: members.iter().filter_map(|member| format::read_ticket(&mut Cursor(&member.content), false)).collect(),
+            tickets: members
+                .iter()
+                .filter_map(|member| format::read_ticket(&mut Cursor(&member.content), false))
+                .collect(),
         })
     };
-    let chosen = caches.iter().find(|cache| cache.name.as_bytes() == name).and_then(contents);
-    let is_wanted = |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
+    let chosen = caches
+        .iter()
+        .find(|cache| cache.name.as_bytes() == name)
+        .and_then(contents);
+    let is_wanted =
+        |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
     if named.is_some() || wanted.is_none() || chosen.as_ref().is_some_and(is_wanted) {
         return chosen;
     }
-    caches.iter().filter_map(contents).find(is_wanted).or(chosen)
+    caches
+        .iter()
+        .filter_map(contents)
+        .find(is_wanted)
+        .or(chosen)
 }
 
 #[cfg(test)]
@@ -95,8 +147,17 @@ mod tests {
     #[test]
     fn cache_is_selected_by_name_then_principal_then_primary() {
         let kdc = TestKdc::start("A");
-        let (ann, bob, service, realm) = (kdc.principal("ann"), kdc.principal("bob"), kdc.principal("krbtgt/A"), kdc.realm());
-        let ring = |ids: &[i32]| ids.iter().flat_map(|id| id.to_ne_bytes()).collect::<Vec<u8>>();
+        let (ann, bob, service, realm) = (
+            kdc.principal("ann"),
+            kdc.principal("bob"),
+            kdc.principal("krbtgt/A"),
+            kdc.realm(),
+        );
+        let ring = |ids: &[i32]| {
+            ids.iter()
+                .flat_map(|id| id.to_ne_bytes())
+                .collect::<Vec<u8>>()
+        };
         let keys = [
             ("_persistent.0", ring(&[1])),
             ("_krb", ring(&[2, 3, 4])),
@@ -105,10 +166,19 @@ mod tests {
             ("two", ring(&[6, 7, 99])),
             ("__krb5_princ__", encode_cache_principal(&ann)),
             ("__krb5_princ__", encode_cache_principal(&bob)),
-            ("krbtgt/A@A", encode_cache_ticket(&realm.issue(&service, &realm.new_ticket(&bob)))),
+            (
+                "krbtgt/A@A",
+                encode_cache_ticket(&realm.issue(&service, &realm.new_ticket(&bob))),
+            ),
         ];
-        let keys = |id| keys.get(id as usize).map(|(name, content)| ((*name).to_owned(), content.clone()));
-        let found = |named, wanted| find(&keys, 0, "_krb", named, wanted).map(|contents| (contents.owner, contents.tickets.len()));
+        let keys = |id| {
+            keys.get(id as usize)
+                .map(|(name, content)| ((*name).to_owned(), content.clone()))
+        };
+        let found = |named, wanted| {
+            find(&keys, 0, "_krb", named, wanted)
+                .map(|contents| (contents.owner, contents.tickets.len()))
+        };
         assert_eq!(found(None, None), Some((bob.clone(), 1)));
         assert_eq!(found(None, Some(&ann)), Some((ann.clone(), 0)));
         assert_eq!(found(Some("one"), Some(&bob)), Some((ann.clone(), 0)));

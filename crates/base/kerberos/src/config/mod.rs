@@ -66,38 +66,79 @@ impl Config {
     }
 
     fn from_profile(profile: Profile) -> Result<Config, Error> {
-        let mut config = Config { profile, ..Config::default() };
-        let duration = |name| config.setting(name, parse_duration_secs, "seconds, or a time such as 10h");
+        let mut config = Config {
+            profile,
+            ..Config::default()
+        };
+        let duration =
+            |name| config.setting(name, parse_duration_secs, "seconds, or a time such as 10h");
         let (skew, lifetime) = (duration("clockskew")?, duration("ticket_lifetime")?);
-        let number = |name| config.setting(name, |text| text.parse::<u32>().ok().map(i64::from), "a number");
+        let number = |name| {
+            config.setting(
+                name,
+                |text| text.parse::<u32>().ok().map(i64::from),
+                "a number",
+            )
+        };
         let (limit, retries) = (number("udp_preference_limit")?, number("max_retries")?);
-        let timeout_ms = config.setting("kdc_timeout", timeout_ms, "milliseconds, or a time such as 5s")?;
+        let timeout_ms = config.setting(
+            "kdc_timeout",
+            timeout_ms,
+            "milliseconds, or a time such as 5s",
+        )?;
         let switch = |name| config.setting(name, parse_boolean, "true or false");
-        let (lookup, canonicalize) = (switch("dns_lookup_kdc")?.or(switch("dns_fallback")?), switch("dns_canonicalize_hostname")?);
+        let (lookup, canonicalize) = (
+            switch("dns_lookup_kdc")?.or(switch("dns_fallback")?),
+            switch("dns_canonicalize_hostname")?,
+        );
 
         config.clock_skew_secs = skew.unwrap_or(config.clock_skew_secs);
-        config.ticket_lifetime_secs = lifetime.filter(|secs| *secs > 0).unwrap_or(config.ticket_lifetime_secs);
-        config.udp_preference_limit = limit.map_or(config.udp_preference_limit, |limit| limit as usize);
-        config.max_retries = retries.map_or(config.max_retries, |retries| retries.clamp(1, 10) as u32);
-        config.kdc_timeout = timeout_ms.filter(|ms| *ms > 0).map_or(config.kdc_timeout, |ms| Duration::from_millis(ms.min(120_000) as u64));
+        config.ticket_lifetime_secs = lifetime
+            .filter(|secs| *secs > 0)
+            .unwrap_or(config.ticket_lifetime_secs);
+        config.udp_preference_limit =
+            limit.map_or(config.udp_preference_limit, |limit| limit as usize);
+        config.max_retries =
+            retries.map_or(config.max_retries, |retries| retries.clamp(1, 10) as u32);
+        config.kdc_timeout = timeout_ms
+            .filter(|ms| *ms > 0)
+            .map_or(config.kdc_timeout, |ms| {
+                Duration::from_millis(ms.min(120_000) as u64)
+            });
         config.dns_lookup_kdc = lookup != Some(0);
         config.dns_canonicalize_hostname = canonicalize != Some(0);
         Ok(config)
     }
 
-    fn setting(&self, name: &str, read: fn(&str) -> Option<i64>, expected: &str) -> Result<Option<i64>, Error> {
-        let Some(value) = self.profile.get(&[LIBDEFAULTS, name]) else { return Ok(None) };
-        read(value).map(Some).ok_or_else(|| Error::new(format!("{name} in {} is \"{value}\"; write {expected}", self.origin())))
+    fn setting(
+        &self,
+        name: &str,
+        read: fn(&str) -> Option<i64>,
+        expected: &str,
+    ) -> Result<Option<i64>, Error> {
+        let Some(value) = self.profile.get(&[LIBDEFAULTS, name]) else {
+            return Ok(None);
+        };
+        read(value).map(Some).ok_or_else(|| {
+            Error::new(format!(
+                "{name} in {} is \"{value}\"; write {expected}",
+                self.origin()
+            ))
+        })
     }
 
     /// Returns the config file's name, for error messages.
     pub(crate) fn origin(&self) -> String {
-        self.profile.files.first().map_or_else(|| "krb5.conf".to_owned(), |file| file.display().to_string())
+        self.profile
+            .files
+            .first()
+            .map_or_else(|| "krb5.conf".to_owned(), |file| file.display().to_string())
     }
 
     /// Overrides the default realm and its KDCs, like `java.security.krb5.realm` and `.kdc`.
     pub fn set_default_realm(&mut self, realm: &str, kdcs: &[&str]) {
-        self.profile.replace(&[LIBDEFAULTS, "default_realm"], &[realm]);
+        self.profile
+            .replace(&[LIBDEFAULTS, "default_realm"], &[realm]);
         if !kdcs.is_empty() {
             self.profile.replace(&["realms", realm, "kdc"], kdcs);
         }
@@ -114,7 +155,11 @@ impl Config {
 
     pub(crate) fn default_cache(&self) -> Result<String, Error> {
         // macOS's `kinit` uses an `API:` cache, so a missing-file error would be misleading.
-        let default = if cfg!(target_os = "macos") { "API:" } else { "/tmp/krb5cc_%{uid}" };
+        let default = if cfg!(target_os = "macos") {
+            "API:"
+        } else {
+            "/tmp/krb5cc_%{uid}"
+        };
         self.file_name("KRB5CCNAME", "default_ccache_name", default)
     }
 
@@ -122,37 +167,65 @@ impl Config {
         if let Some(name) = std::env::var(variable).ok().filter(|name| !name.is_empty()) {
             return Ok(name);
         }
-        expand(self.profile.get(&[LIBDEFAULTS, setting]).unwrap_or(default))
-            .map_err(|token| Error::new(format!("{setting} in {} has the unknown token %{{{token}}}; set {variable}", self.origin())))
+        expand(self.profile.get(&[LIBDEFAULTS, setting]).unwrap_or(default)).map_err(|token| {
+            Error::new(format!(
+                "{setting} in {} has the unknown token %{{{token}}}; set {variable}",
+                self.origin()
+            ))
+        })
     }
 
     pub(crate) fn kcm_socket(&self) -> &str {
-        self.profile.get(&[LIBDEFAULTS, "kcm_socket"]).unwrap_or("/var/run/.heim_org.h5l.kcm-socket")
+        self.profile
+            .get(&[LIBDEFAULTS, "kcm_socket"])
+            .unwrap_or("/var/run/.heim_org.h5l.kcm-socket")
     }
 
     /// Returns a realm's `kdc` entries. As in Java, one line may list several.
     pub(crate) fn kdcs(&self, realm: &str) -> Vec<&str> {
-        self.profile.all(&["realms", realm, "kdc"]).into_iter().flat_map(words).collect()
+        self.profile
+            .all(&["realms", realm, "kdc"])
+            .into_iter()
+            .flat_map(words)
+            .collect()
     }
 
     /// Looks up a lowercase host, or its closest parent domain, in `[domain_realm]`.
     pub(crate) fn realm_of_host(&self, host: &str) -> Option<&str> {
-        let domains = host.match_indices('.').flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
-        [host].into_iter().chain(domains).find_map(|name| self.profile.get(&["domain_realm", name]))
+        let domains = host
+            .match_indices('.')
+            .flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
+        [host]
+            .into_iter()
+            .chain(domains)
+            .find_map(|name| self.profile.get(&["domain_realm", name]))
     }
 
     /// Returns the intermediate realms in `[capaths]` from the client realm to the service realm.
     pub(crate) fn realms_between(&self, client: &str, service: &str) -> Vec<&str> {
-        self.profile.all(&["capaths", client, service]).into_iter().flat_map(words).filter(|realm| *realm != ".").collect()
+        self.profile
+            .all(&["capaths", client, service])
+            .into_iter()
+            .flat_map(words)
+            .filter(|realm| *realm != ".")
+            .collect()
     }
 
     /// Returns the supported encryption types in `setting`, falling back to `permitted_enctypes`.
     pub(crate) fn enctypes(&self, setting: &str) -> Result<Vec<Enctype>, Error> {
-        let found = [setting, "permitted_enctypes"].into_iter().find_map(|name| Some((name, self.profile.get(&[LIBDEFAULTS, name])?)));
-        let Some((name, list)) = found else { return Ok(Enctype::ALL.to_vec()) };
+        let found = [setting, "permitted_enctypes"]
+            .into_iter()
+            .find_map(|name| Some((name, self.profile.get(&[LIBDEFAULTS, name])?)));
+        let Some((name, list)) = found else {
+            return Ok(Enctype::ALL.to_vec());
+        };
         let mut enctypes = Vec::new();
         for word in words(&list.to_ascii_lowercase()) {
-            for enctype in Enctype::ALL.into_iter().filter(|enctype| enctype.names().contains(&word.trim_start_matches(['+', '-']))) {
+            for enctype in Enctype::ALL.into_iter().filter(|enctype| {
+                enctype
+                    .names()
+                    .contains(&word.trim_start_matches(['+', '-']))
+            }) {
                 if word.starts_with('-') {
                     enctypes.retain(|other| *other != enctype);
                 } else if !enctypes.contains(&enctype) {
@@ -162,7 +235,10 @@ impl Config {
         }
         if enctypes.is_empty() {
             let origin = self.origin();
-            return Err(Error::new(format!("{name} in {origin} is \"{list}\", and only AES is supported; add aes256-cts-hmac-sha1-96")));
+            return Err(Error::new(format!(
+                "{name} in {origin} is \"{list}\", and only AES is supported; add \
+                 aes256-cts-hmac-sha1-96"
+            )));
         }
         Ok(enctypes)
     }
@@ -173,7 +249,12 @@ fn config_files(path: Option<&Path>, variable: Option<OsString>) -> Vec<PathBuf>
     let named: Vec<PathBuf> = match (path, variable.filter(|list| !list.is_empty())) {
         (Some(path), _) => vec![path.to_owned()],
         (None, Some(list)) => std::env::split_paths(&list).collect(),
-        (None, None) => return Some(PathBuf::from(SYSTEM_FILE)).filter(|file| file.exists()).into_iter().collect(),
+        (None, None) => {
+            return Some(PathBuf::from(SYSTEM_FILE))
+                .filter(|file| file.exists())
+                .into_iter()
+                .collect();
+        }
     };
     let present: Vec<PathBuf> = named.iter().filter(|file| file.exists()).cloned().collect();
     if present.is_empty() { named } else { present }
@@ -196,13 +277,20 @@ fn parse_duration_secs(text: &str) -> Option<i64> {
             (sum, rest) = (sum + number(count)? * secs, after);
         }
     }
-    if rest.is_empty() { Some(sum) } else { Some(sum + number(rest)?) }
+    if rest.is_empty() {
+        Some(sum)
+    } else {
+        Some(sum + number(rest)?)
+    }
 }
 
 /// Parses a KDC timeout. Bare numbers are milliseconds in Java but seconds in Heimdal, so values
 /// too small to be milliseconds (below 100) are read as seconds.
 fn timeout_ms(text: &str) -> Option<i64> {
-    text.parse::<i64>().ok().filter(|ms| *ms >= 100).or_else(|| Some(parse_duration_secs(text)? * 1000))
+    text.parse::<i64>()
+        .ok()
+        .filter(|ms| *ms >= 100)
+        .or_else(|| Some(parse_duration_secs(text)? * 1000))
 }
 
 fn parse_boolean(text: &str) -> Option<i64> {
@@ -222,7 +310,9 @@ fn expand(name: &str) -> Result<String, &str> {
         expanded += &match token {
             "uid" | "USERID" => rustix::process::getuid().as_raw().to_string(),
             "euid" => rustix::process::geteuid().as_raw().to_string(),
-            "username" => std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).map_err(|_| token)?,
+            "username" => std::env::var("USER")
+                .or_else(|_| std::env::var("LOGNAME"))
+                .map_err(|_| token)?,
             "TEMP" => std::env::temp_dir().display().to_string(),
             "null" => String::new(),
             _ => return Err(token),

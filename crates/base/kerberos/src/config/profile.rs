@@ -26,7 +26,11 @@ pub(super) struct Profile {
 
 impl Profile {
     pub(super) fn all<'a>(&'a self, path: &[&str]) -> Vec<&'a str> {
-        self.relations.iter().filter(|(names, _)| names == path).map(|(_, value)| value.as_str()).collect()
+        self.relations
+            .iter()
+            .filter(|(names, _)| names == path)
+            .map(|(_, value)| value.as_str())
+            .collect()
     }
 
     /// Returns the first value, which takes precedence.
@@ -37,14 +41,26 @@ impl Profile {
     pub(super) fn replace(&mut self, path: &[&str], values: &[&str]) {
         self.relations.retain(|(names, _)| names != path);
         let names: Vec<String> = path.iter().map(|name| (*name).to_owned()).collect();
-        self.relations.extend(values.iter().map(|value| (names.clone(), (*value).to_owned())));
+        self.relations.extend(
+            values
+                .iter()
+                .map(|value| (names.clone(), (*value).to_owned())),
+        );
     }
 
     /// Reads a file, or the files of a directory.
     pub(super) fn read(&mut self, path: &Path, depth: usize) -> Result<(), Error> {
-        let unreadable = |error| Error::new(format!("cannot read the Kerberos configuration {}: {error}", path.display()));
+        let unreadable = |error| {
+            Error::new(format!(
+                "cannot read the Kerberos configuration {}: {error}",
+                path.display()
+            ))
+        };
         if depth > MAX_DEPTH || self.files.len() >= MAX_FILES {
-            return Err(Error::new(format!("too many includes in krb5.conf at {}; check for an include cycle", path.display())));
+            return Err(Error::new(format!(
+                "too many includes in krb5.conf at {}; check for an include cycle",
+                path.display()
+            )));
         }
         self.files.push(path.to_owned());
         if !path.is_dir() {
@@ -52,10 +68,15 @@ impl Profile {
             return self.parse(&text::decode(&bytes), &path.display().to_string(), depth);
         }
         let entries = path.read_dir().map_err(unreadable)?.flatten();
-        let mut files: Vec<PathBuf> =
-            entries.filter(|entry| is_included(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect();
+        let mut files: Vec<PathBuf> = entries
+            .filter(|entry| is_included(&entry.file_name().to_string_lossy()))
+            .map(|entry| entry.path())
+            .collect();
         files.shared_sort();
-        files.iter().filter(|file| file.is_file()).try_for_each(|file| self.read(file, depth + 1))
+        files
+            .iter()
+            .filter(|file| file.is_file())
+            .try_for_each(|file| self.read(file, depth + 1))
     }
 
     pub(super) fn parse(&mut self, content: &str, origin: &str, depth: usize) -> Result<(), Error> {
@@ -68,14 +89,20 @@ impl Profile {
             if line.is_empty() || line.starts_with(['#', ';']) {
                 continue;
             }
-            let (word, argument) = line.split_once([' ', '\t']).map_or((line, ""), |(word, rest)| (word, rest.trim_start()));
+            let (word, argument) = line
+                .split_once([' ', '\t'])
+                .map_or((line, ""), |(word, rest)| (word, rest.trim_start()));
             let group = unopened.take();
             if matches!(word, "include" | "includedir") && !argument.starts_with('=') {
                 self.read(Path::new(argument), depth + 1)?;
             } else if word == "module" && path.is_empty() {
-                return Err(malformed("a module cannot be loaded; set KRB5_CONFIG to a file that has the settings"));
+                return Err(malformed(
+                    "a module cannot be loaded; set KRB5_CONFIG to a file that has the settings",
+                ));
             } else if let Some(rest) = line.strip_prefix('[') {
-                let (section, _) = rest.split_once(']').ok_or_else(|| malformed("the name of the section lacks its ]"))?;
+                let (section, _) = rest
+                    .split_once(']')
+                    .ok_or_else(|| malformed("the name of the section lacks its ]"))?;
                 if path.len() > 1 {
                     return Err(malformed("a group before this section lacks its }"));
                 }
@@ -90,20 +117,36 @@ impl Profile {
                 }
                 path.pop();
             } else {
-                let (name, value) = line.split_once('=').ok_or_else(|| malformed("this is not a setting; write NAME = VALUE"))?;
+                let (name, value) = line
+                    .split_once('=')
+                    .ok_or_else(|| malformed("this is not a setting; write NAME = VALUE"))?;
                 let name = name.trim().trim_end_matches('*').to_owned();
                 match value.trim() {
                     "" => unopened = Some(name),
                     "{" => path.push(name),
-                    value if value.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with(['#', ';'])) => path.push(name),
-                    value => self.relations.push(([&path[..], &[name]].concat(), unquoted(value))),
+                    value
+                        if value
+                            .strip_prefix('{')
+                            .is_some_and(|rest| rest.trim_start().starts_with(['#', ';'])) =>
+                    {
+                        path.push(name)
+                    }
+                    value => self
+                        .relations
+                        .push(([&path[..], &[name]].concat(), unquoted(value))),
                 }
             }
-            if path.len() > MAX_DEPTH || path.last().is_some_and(|name| name.len() > MAX_NAME_BYTES) {
-                return Err(malformed("this group is nested too deeply, or its name is too long"));
+            if path.len() > MAX_DEPTH || path.last().is_some_and(|name| name.len() > MAX_NAME_BYTES)
+            {
+                return Err(malformed(
+                    "this group is nested too deeply, or its name is too long",
+                ));
             }
             if self.relations.len() > MAX_RELATIONS {
-                return Err(malformed(&format!("there are more than {MAX_RELATIONS} settings; set KRB5_CONFIG to a shorter file")));
+                return Err(malformed(&format!(
+                    "there are more than {MAX_RELATIONS} settings; set KRB5_CONFIG to a shorter \
+                     file"
+                )));
             }
         }
         Ok(())
@@ -112,23 +155,33 @@ impl Profile {
 
 /// Returns false for editor and package backup files, such as `a.conf~` and `a.rpmsave`.
 fn is_included(name: &str) -> bool {
-    !name.starts_with('.') && (name.ends_with(".conf") || name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)))
+    !name.starts_with('.')
+        && (name.ends_with(".conf")
+            || name
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)))
 }
 
 fn unquoted(value: &str) -> String {
     let Some(quoted) = value.strip_prefix('"') else {
         // Strip trailing comments. MIT and Java keep them in the value, which is never intended.
-        let comment = value.match_indices(['#', ';']).find(|(at, _)| value[..*at].ends_with([' ', '\t']));
-        return comment.map_or(value, |(at, _)| value[..at].trim_end()).to_owned();
+        let comment = value
+            .match_indices(['#', ';'])
+            .find(|(at, _)| value[..*at].ends_with([' ', '\t']));
+        return comment
+            .map_or(value, |(at, _)| value[..at].trim_end())
+            .to_owned();
     };
     let (mut text, mut characters) = (String::new(), quoted.chars());
     while let Some(character) = characters.next().filter(|character| *character != '"') {
-        text.push(match (character == '\\').then(|| characters.next()).flatten() {
-            Some('n') => '\n',
-            Some('t') => '\t',
-            Some('b') => '\x08',
-            other => other.unwrap_or(character),
-        });
+        text.push(
+            match (character == '\\').then(|| characters.next()).flatten() {
+                Some('n') => '\n',
+                Some('t') => '\t',
+                Some('b') => '\x08',
+                other => other.unwrap_or(character),
+            },
+        );
     }
     text
 }

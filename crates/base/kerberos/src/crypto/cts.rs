@@ -15,7 +15,9 @@ impl Aes {
     pub(super) fn new(key: &[u8]) -> Aes {
         match Aes128::new_from_slice(key) {
             Ok(cipher) => Aes::Short(Box::new(cipher)),
-            Err(_) => Aes::Long(Box::new(Aes256::new_from_slice(key).expect("a key has 16 or 32 bytes"))),
+            Err(_) => Aes::Long(Box::new(
+                Aes256::new_from_slice(key).expect("a key has 16 or 32 bytes"),
+            )),
         }
     }
 
@@ -51,7 +53,10 @@ impl Aes {
 
     /// Decrypts `cipher`, which must be at least one block long.
     pub(super) fn decrypt(&self, cipher: &[u8]) -> Vec<u8> {
-        let mut blocks: Vec<Block> = cipher.chunks(BLOCK).map(|chunk| xor([0; BLOCK], chunk)).collect();
+        let mut blocks: Vec<Block> = cipher
+            .chunks(BLOCK)
+            .map(|chunk| xor([0; BLOCK], chunk))
+            .collect();
         // Undo the ciphertext stealing, leaving standard CBC with zero padding.
         if let [.., before, last] = &mut blocks[..] {
             let kept = (cipher.len() - 1) % BLOCK + 1;
@@ -67,6 +72,9 @@ impl Aes {
 }
 
 fn xor(mut block: Block, other: &[u8]) -> Block {
-    block.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
+    block
+        .iter_mut()
+        .zip(other)
+        .for_each(|(byte, other)| *byte ^= other);
     block
 }

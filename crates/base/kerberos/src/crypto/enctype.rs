@@ -13,10 +13,17 @@ pub(crate) enum Enctype {
 
 impl Enctype {
     /// All encryption types, in MIT's and Java's order of preference.
-    pub(crate) const ALL: [Enctype; 4] = [Enctype::Aes256Sha1, Enctype::Aes128Sha1, Enctype::Aes256Sha384, Enctype::Aes128Sha256];
+    pub(crate) const ALL: [Enctype; 4] = [
+        Enctype::Aes256Sha1,
+        Enctype::Aes128Sha1,
+        Enctype::Aes256Sha384,
+        Enctype::Aes128Sha256,
+    ];
 
     pub(crate) fn find(number: i64) -> Option<Enctype> {
-        Enctype::ALL.into_iter().find(|enctype| *enctype as i64 == number)
+        Enctype::ALL
+            .into_iter()
+            .find(|enctype| *enctype as i64 == number)
     }
 
     /// Looks up an encryption type by number. Errors are prefixed with `subject`.
@@ -24,8 +31,8 @@ impl Enctype {
         let name = Enctype::name_of(number);
         Enctype::find(number).ok_or_else(|| {
             Error::new(format!(
-                "{subject} uses {name}, and only AES is supported; give the account AES keys (in Active Directory: \
-                 msDS-SupportedEncryptionTypes)"
+                "{subject} uses {name}, and only AES is supported; give the account AES keys (in \
+                 Active Directory: msDS-SupportedEncryptionTypes)"
             ))
         })
     }
@@ -40,7 +47,12 @@ impl Enctype {
             24 => "the weak rc4-hmac-exp",
             25 => "camellia128-cts-cmac",
             26 => "camellia256-cts-cmac",
-            _ => return Enctype::find(number).map_or_else(|| format!("encryption type {number}"), |known| known.name().to_owned()),
+            _ => {
+                return Enctype::find(number).map_or_else(
+                    || format!("encryption type {number}"),
+                    |known| known.name().to_owned(),
+                );
+            }
         };
         name.to_owned()
     }
@@ -52,10 +64,40 @@ impl Enctype {
     /// Returns the krb5.conf names that select this type, including family names.
     pub(crate) fn names(self) -> &'static [&'static str] {
         match self {
-            Enctype::Aes128Sha1 => &["aes128-cts-hmac-sha1-96", "aes128-cts", "aes128-sha1", "17", "aes-sha1", "aes", "default"],
-            Enctype::Aes256Sha1 => &["aes256-cts-hmac-sha1-96", "aes256-cts", "aes256-sha1", "18", "aes-sha1", "aes", "default"],
-            Enctype::Aes128Sha256 => &["aes128-cts-hmac-sha256-128", "aes128-sha2", "19", "aes-sha2", "aes", "default"],
-            Enctype::Aes256Sha384 => &["aes256-cts-hmac-sha384-192", "aes256-sha2", "20", "aes-sha2", "aes", "default"],
+            Enctype::Aes128Sha1 => &[
+                "aes128-cts-hmac-sha1-96",
+                "aes128-cts",
+                "aes128-sha1",
+                "17",
+                "aes-sha1",
+                "aes",
+                "default",
+            ],
+            Enctype::Aes256Sha1 => &[
+                "aes256-cts-hmac-sha1-96",
+                "aes256-cts",
+                "aes256-sha1",
+                "18",
+                "aes-sha1",
+                "aes",
+                "default",
+            ],
+            Enctype::Aes128Sha256 => &[
+                "aes128-cts-hmac-sha256-128",
+                "aes128-sha2",
+                "19",
+                "aes-sha2",
+                "aes",
+                "default",
+            ],
+            Enctype::Aes256Sha384 => &[
+                "aes256-cts-hmac-sha384-192",
+                "aes256-sha2",
+                "20",
+                "aes-sha2",
+                "aes",
+                "default",
+            ],
         }
     }
 

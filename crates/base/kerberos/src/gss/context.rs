@@ -40,7 +40,11 @@ impl Context {
     /// Wraps `message` with integrity protection only, without encryption.
     pub fn wrap(&mut self, message: &[u8]) -> Vec<u8> {
         let (flags, usage) = self.direction(self.is_acceptor);
-        let mut header = [[5, 4, flags, 0xff, 0, 0, 0, 0], self.next_sent.to_be_bytes()].concat();
+        let mut header = [
+            [5, 4, flags, 0xff, 0, 0, 0, 0],
+            self.next_sent.to_be_bytes(),
+        ]
+        .concat();
         let covered = [message, &header].concat();
         self.next_sent = self.next_sent.wrapping_add(1);
         let checksum = self.key.checksum(usage, &covered);
@@ -49,16 +53,23 @@ impl Context {
     }
 
     pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
-        let refused = |cause: &str| Error::new(format!("the peer's GSS-API token {cause}; connect again"));
-        let Some((&header @ [5, 4, flags, 0xff, ..], body)) = token.split_first_chunk::<HEADER_LEN>() else {
+        let refused =
+            |cause: &str| Error::new(format!("the peer's GSS-API token {cause}; connect again"));
+        let Some((&header @ [5, 4, flags, 0xff, ..], body)) =
+            token.split_first_chunk::<HEADER_LEN>()
+        else {
             return Err(refused("is not a wrap token of RFC 4121"));
         };
         let (expected, usage) = self.direction(!self.is_acceptor);
         if flags & (SENT_BY_ACCEPTOR | ACCEPTOR_SUBKEY) != expected {
             return Err(refused("names the wrong sender or key"));
         }
-        let message = self.open(header, body, usage).ok_or_else(|| refused("was changed in transit, or made with another key"))?;
-        let sequence = header[8..].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+        let message = self
+            .open(header, body, usage)
+            .ok_or_else(|| refused("was changed in transit, or made with another key"))?;
+        let sequence = header[8..]
+            .iter()
+            .fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         if sequence != self.next_received && !(self.may_receive_zero && sequence == 0) {
             return Err(refused("is repeated or out of order"));
         }
@@ -67,7 +78,8 @@ impl Context {
     }
 
     fn open(&self, mut header: [u8; HEADER_LEN], body: &[u8], usage: Usage) -> Option<Vec<u8>> {
-        let [extra, rotation] = [4, 6].map(|at| usize::from(u16::from_be_bytes([header[at], header[at + 1]])));
+        let [extra, rotation] =
+            [4, 6].map(|at| usize::from(u16::from_be_bytes([header[at], header[at + 1]])));
         let mut body = body.to_vec();
         let rotation = rotation.checked_rem(body.len())?;
         body.rotate_left(rotation);
@@ -81,12 +93,22 @@ impl Context {
         }
         header[4..6].fill(0);
         let (message, checksum) = body.split_at(body.len().checked_sub(extra)?);
-        self.key.verify(usage, &[message, &header].concat(), checksum).then(|| message.to_vec())
+        self.key
+            .verify(usage, &[message, &header].concat(), checksum)
+            .then(|| message.to_vec())
     }
 
     /// Returns the flags and the key usage of one side's tokens.
     fn direction(&self, from_acceptor: bool) -> (u8, Usage) {
-        let subkey = if self.has_acceptor_subkey { ACCEPTOR_SUBKEY } else { 0 };
-        if from_acceptor { (subkey | SENT_BY_ACCEPTOR, Usage::AcceptorSeal) } else { (subkey, Usage::InitiatorSeal) }
+        let subkey = if self.has_acceptor_subkey {
+            ACCEPTOR_SUBKEY
+        } else {
+            0
+        };
+        if from_acceptor {
+            (subkey | SENT_BY_ACCEPTOR, Usage::AcceptorSeal)
+        } else {
+            (subkey, Usage::InitiatorSeal)
+        }
     }
 }

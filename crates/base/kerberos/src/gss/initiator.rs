@@ -7,7 +7,9 @@ use super::token::{self, MUTUAL, MUTUAL_REQUIRED, REPLAY_SEQUENCE_CONFIDENTIALIT
 use crate::credential::{Credential, unique_timestamp};
 use crate::crypto::{Key, Usage, random_number};
 use crate::error::{Error, clock_skew};
-use crate::messages::{ApReply, ApRequest, Authenticator, EncryptedData, KrbError, Timestamp, TypedData};
+use crate::messages::{
+    ApReply, ApRequest, Authenticator, EncryptedData, KrbError, Timestamp, TypedData,
+};
 
 /// The client's side of a context that is not established yet.
 #[derive(Debug)]
@@ -21,19 +23,31 @@ pub struct Initiator {
 impl Initiator {
     /// Starts context establishment, and returns the initial token to send to the acceptor.
     pub fn start(ticket: &Credential, mutual: bool) -> Result<(Initiator, Vec<u8>), Error> {
-        let (subkey, sequence, time) =
-            (Key::random(ticket.key.enctype())?, random_number()?, unique_timestamp(SystemClock::new().now_ms()));
-        let (options, flags) = if mutual { (MUTUAL_REQUIRED, MUTUAL) } else { (0, 0) };
+        let (subkey, sequence, time) = (
+            Key::random(ticket.key.enctype())?,
+            random_number()?,
+            unique_timestamp(SystemClock::new().now_ms()),
+        );
+        let (options, flags) = if mutual {
+            (MUTUAL_REQUIRED, MUTUAL)
+        } else {
+            (0, 0)
+        };
         let authenticator = Authenticator {
             client: ticket.client.clone(),
-            checksum: Some(token::checksum(flags | REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY)),
+            checksum: Some(token::checksum(
+                flags | REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY,
+            )),
             time,
             subkey: Some(TypedData::from_key(&subkey)),
             sequence: Some(sequence),
             authorization: Vec::new(),
         };
-        let request =
-            ApRequest::write(options, &ticket.ticket, &EncryptedData::new(&ticket.key, Usage::Authenticator, &authenticator.write())?);
+        let request = ApRequest::write(
+            options,
+            &ticket.ticket,
+            &EncryptedData::new(&ticket.key, Usage::Authenticator, &authenticator.write())?,
+        );
         let context = Context {
             client: authenticator.client,
             service: ticket.service.clone(),
@@ -44,28 +58,49 @@ impl Initiator {
             next_received: sequence.into(),
             may_receive_zero: !mutual,
         };
-        Ok((Initiator { context, session_key: ticket.key.clone(), time, mutual }, token::frame(token::REQUEST, &request)))
+        Ok((
+            Initiator {
+                context,
+                session_key: ticket.key.clone(),
+                time,
+                mutual,
+            },
+            token::frame(token::REQUEST, &request),
+        ))
     }
 
     /// Completes the context. `reply` is the acceptor's token, or `None` without mutual auth.
     pub fn finish(self, reply: Option<&[u8]>) -> Result<Context, Error> {
-        let Initiator { mut context, session_key, time, mutual } = self;
+        let Initiator {
+            mut context,
+            session_key,
+            time,
+            mutual,
+        } = self;
         let service = &context.service;
-        if let Some(error) = reply.and_then(|reply| KrbError::read(token::unframe(token::ERROR, reply)?)) {
+        if let Some(error) =
+            reply.and_then(|reply| KrbError::read(token::unframe(token::ERROR, reply)?))
+        {
             return Err(match error.code {
                 37 => clock_skew(&service.to_string(), error.server_time - time.secs),
-                code => Error::new(format!("{service} refuses the ticket with Kerberos error {code}; see its log")),
+                code => Error::new(format!(
+                    "{service} refuses the ticket with Kerberos error {code}; see its log"
+                )),
             });
         }
         if !mutual && reply.is_none() {
             return Ok(context);
         }
-        let reply = reply.and_then(|reply| ApReply::open(token::unframe(token::REPLY, reply)?, &session_key));
+        let reply = reply
+            .and_then(|reply| ApReply::open(token::unframe(token::REPLY, reply)?, &session_key));
         let Some(reply) = reply.filter(|reply| reply.time == time) else {
-            return Err(Error::new(format!("the server did not prove that it is {service}; check its address and its keytab")));
+            return Err(Error::new(format!(
+                "the server did not prove that it is {service}; check its address and its keytab"
+            )));
         };
         if let Some(subkey) = reply.subkey {
-            (context.key, context.has_acceptor_subkey) = (subkey.to_key(&format!("the session with {service}"))?, true);
+            (context.key, context.has_acceptor_subkey) =
+                (subkey.to_key(&format!("the session with {service}"))?, true);
         }
         context.next_received = reply.sequence.unwrap_or(0).into();
         Ok(context)

@@ -16,7 +16,12 @@ use crate::principal::Principal;
 /// Feeds fuzz input to the token parsers.
 pub(crate) fn fuzz(bytes: &[u8]) {
     token::unframe(token::REQUEST, bytes).and_then(ApRequest::read);
-    let (name, Ok(key)) = (Principal::ticket_granting("A", "A"), Key::random(Enctype::Aes128Sha1)) else { return };
+    let (name, Ok(key)) = (
+        Principal::ticket_granting("A", "A"),
+        Key::random(Enctype::Aes128Sha1),
+    ) else {
+        return;
+    };
     let mut context = context::Context {
         client: name.clone(),
         service: name,
@@ -27,5 +32,8 @@ pub(crate) fn fuzz(bytes: &[u8]) {
         next_received: 0,
         may_receive_zero: false,
     };
-    assert!(context.unwrap(bytes).is_err(), "a forged token was accepted");
+    assert!(
+        context.unwrap(bytes).is_err(),
+        "a forged token was accepted"
+    );
 }

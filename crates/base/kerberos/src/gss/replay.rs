@@ -44,7 +44,15 @@ struct ClientEntries {
 impl Default for ReplayCache {
     fn default() -> ReplayCache {
         let (max_per_client, max_entries) = (MAX_PER_CLIENT, MAX_ENTRIES);
-        ReplayCache { max_per_client, max_entries, clients: HashMap::new(), len: 0, floor: 0, skew_secs: 0, swept_at: 0 }
+        ReplayCache {
+            max_per_client,
+            max_entries,
+            clients: HashMap::new(),
+            len: 0,
+            floor: 0,
+            skew_secs: 0,
+            swept_at: 0,
+        }
     }
 }
 
@@ -63,19 +71,32 @@ impl ReplayCache {
             self.sweep(now);
         }
         if self.clients.len() >= self.max_entries && !self.clients.contains_key(client) {
-            let text = format!("{client} is refused, because {} principals fill the replay cache; connect again", self.clients.len());
+            let text = format!(
+                "{client} is refused, because {} principals fill the replay cache; connect again",
+                self.clients.len()
+            );
             return Err(Error::with_kind(Kind::Transient, &text));
         }
-        let (micros, hash) = (time.secs * 1_000_000 + i64::from(time.micros), digest(&SHA256, cipher));
+        let (micros, hash) = (
+            time.secs * 1_000_000 + i64::from(time.micros),
+            digest(&SHA256, cipher),
+        );
         let seen = self.clients.entry(client.clone()).or_default();
-        if micros <= self.floor.max(seen.floor) || !seen.authenticators.insert((micros, std::array::from_fn(|index| hash.as_ref()[index])))
+        if micros <= self.floor.max(seen.floor)
+            || !seen
+                .authenticators
+                .insert((micros, std::array::from_fn(|index| hash.as_ref()[index])))
         {
             return Err(Error::with_kind(
                 Kind::Transient,
                 &format!("the request of {client} is a replay, or too old to tell; connect again"),
             ));
         }
-        let share = if self.len < self.max_entries { self.max_per_client } else { 1 };
+        let share = if self.len < self.max_entries {
+            self.max_per_client
+        } else {
+            1
+        };
         if seen.authenticators.len() <= share {
             self.len += 1;
         } else if let Some((oldest, _)) = seen.authenticators.pop_first() {
@@ -88,7 +109,11 @@ impl ReplayCache {
         let limit = (now - self.skew_secs) * 1_000_000;
         self.swept_at = now;
         self.clients.retain(|_, seen| {
-            while let Some(&(oldest, _)) = seen.authenticators.first().filter(|(micros, _)| *micros < limit) {
+            while let Some(&(oldest, _)) = seen
+                .authenticators
+                .first()
+                .filter(|(micros, _)| *micros < limit)
+            {
                 seen.authenticators.pop_first();
                 (self.floor, self.len) = (self.floor.max(oldest), self.len - 1);
             }

@@ -27,17 +27,28 @@ pub(super) fn frame(kind: u8, message: &[u8]) -> Vec<u8> {
 
 /// Strips the GSS framing from a token of type `kind`.
 pub(super) fn unframe(kind: u8, token: &[u8]) -> Option<&[u8]> {
-    let frame = Value::read(token).filter(|frame| frame.tag == APPLICATION && frame.encoded.len() == token.len())?;
-    frame.content.strip_prefix(MECHANISM)?.strip_prefix(&[kind, 0])
+    let frame = Value::read(token)
+        .filter(|frame| frame.tag == APPLICATION && frame.encoded.len() == token.len())?;
+    frame
+        .content
+        .strip_prefix(MECHANISM)?
+        .strip_prefix(&[kind, 0])
 }
 
 /// Returns the "checksum" of an authenticator, which in this mechanism only carries the flags.
 pub(super) fn checksum(flags: u32) -> TypedData {
-    TypedData { kind: CHECKSUM_TYPE, bytes: [&BINDINGS[..], &[0; 16], &flags.to_le_bytes()].concat() }
+    TypedData {
+        kind: CHECKSUM_TYPE,
+        bytes: [&BINDINGS[..], &[0; 16], &flags.to_le_bytes()].concat(),
+    }
 }
 
 /// Reads the context flags, ignoring channel bindings and delegated credentials.
 pub(super) fn flags(checksum: &TypedData) -> Option<u32> {
-    let flags = checksum.bytes.strip_prefix(&BINDINGS).filter(|_| checksum.kind == CHECKSUM_TYPE)?.get(16..20)?;
+    let flags = checksum
+        .bytes
+        .strip_prefix(&BINDINGS)
+        .filter(|_| checksum.kind == CHECKSUM_TYPE)?
+        .get(16..20)?;
     flags.try_into().ok().map(u32::from_le_bytes)
 }

@@ -20,21 +20,46 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn name_servers() -> Vec<SocketAddr> {
     let file = read_file(Path::new("/etc/resolv.conf"), 1 << 20).unwrap_or_default();
-    let address = |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();
-    String::from_utf8_lossy(&file).lines().filter_map(address).map(|ip| SocketAddr::new(ip, 53)).take(3).collect()
+    let address = |line: &str| {
+        line.strip_prefix("nameserver")?
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()
+    };
+    String::from_utf8_lossy(&file)
+        .lines()
+        .filter_map(address)
+        .map(|ip| SocketAddr::new(ip, 53))
+        .take(3)
+        .collect()
 }
 
 /// Returns the SRV targets of `name` in priority order, or `None` if no server responds.
-pub(super) async fn lookup_srv(name_servers: &[SocketAddr], name: &str) -> Option<Vec<(String, u16)>> {
-    let Some(query) = query(name) else { return Some(Vec::new()) };
+pub(super) async fn lookup_srv(
+    name_servers: &[SocketAddr],
+    name: &str,
+) -> Option<Vec<(String, u16)>> {
+    let Some(query) = query(name) else {
+        return Some(Vec::new());
+    };
     for &server in name_servers {
         let ask = async {
-            let answer = net::request_udp(server, &query, RESEND_INTERVAL).await.ok()?;
+            let answer = net::request_udp(server, &query, RESEND_INTERVAL)
+                .await
+                .ok()?;
             let is_truncated = answer.get(2)? & 2 != 0;
-            if is_truncated { net::request_tcp(server, &query, 2).await.ok() } else { Some(answer) }
+            if is_truncated {
+                net::request_tcp(server, &query, 2).await.ok()
+            } else {
+                Some(answer)
+            }
         };
         let answer = tokio::time::timeout(TIMEOUT, ask).await.ok().flatten();
-        if let Some(found) = answer.filter(|answer| answer.starts_with(&query[..2])).and_then(|answer| parse(&answer)) {
+        if let Some(found) = answer
+            .filter(|answer| answer.starts_with(&query[..2]))
+            .and_then(|answer| parse(&answer))
+        {
             return Some(found);
         }
     }
@@ -45,7 +70,11 @@ fn query(name: &str) -> Option<Vec<u8>> {
     // The DNS header: a random id, the recursion-desired flag, and one question.
     let mut query = [&random::<2>().ok()?[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
     for label in name.trim_end_matches('.').split('.') {
-        query.push(u8::try_from(label.len()).ok().filter(|len| (1..64).contains(len))?);
+        query.push(
+            u8::try_from(label.len())
+                .ok()
+                .filter(|len| (1..64).contains(len))?,
+        );
         query.extend(label.bytes());
     }
     query.extend([0, 0, SRV as u8, 0, 1]);
@@ -54,7 +83,13 @@ fn query(name: &str) -> Option<Vec<u8>> {
 
 pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let mut rest = Cursor(message);
-    let (_id, flags, questions, answers, _other_counts) = (rest.u16()?, rest.u16()?, rest.u16()?, rest.u16()?, rest.u32()?);
+    let (_id, flags, questions, answers, _other_counts) = (
+        rest.u16()?,
+        rest.u16()?,
+        rest.u16()?,
+        rest.u16()?,
+        rest.u32()?,
+    );
     // Only NOERROR and NXDOMAIN are definitive responses.
     if !matches!(flags & 0x800f, 0x8000 | 0x8003) {
         return None;
@@ -66,14 +101,29 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let mut found = Vec::new();
     for _ in 0..answers {
         read_name(&mut rest, message)?;
-        let (kind, _class, _lifetime, mut data) = (rest.u16()?, rest.u16()?, rest.u32()?, Cursor(rest.read_u16_prefixed()?));
+        let (kind, _class, _lifetime, mut data) = (
+            rest.u16()?,
+            rest.u16()?,
+            rest.u32()?,
+            Cursor(rest.read_u16_prefixed()?),
+        );
         if kind == SRV {
             let (priority, weight, port) = (data.u16()?, data.u16()?, data.u16()?);
-            found.push(((priority, Reverse(weight)), read_name(&mut data, message)?, port));
+            found.push((
+                (priority, Reverse(weight)),
+                read_name(&mut data, message)?,
+                port,
+            ));
         }
     }
     found.shared_sort_by_key(|(rank, ..)| *rank);
-    Some(found.into_iter().filter(|(_, host, _)| !host.is_empty()).map(|(_, host, port)| (host, port)).collect())
+    Some(
+        found
+            .into_iter()
+            .filter(|(_, host, _)| !host.is_empty())
+            .map(|(_, host, port)| (host, port))
+            .collect(),
+    )
 }
 
 /// Reads a DNS name, following compression pointers into `message`, which may form a loop.
@@ -99,8 +149,13 @@ fn read_name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
 pub(crate) async fn resolve_fqdn(host: &str) -> Option<String> {
     let host = host.to_owned();
     let look_up = move || {
-        let name = dns_lookup::lookup_addr(&dns_lookup::lookup_host(&host).ok()?.next()?).ok()?.to_ascii_lowercase();
+        let name = dns_lookup::lookup_addr(&dns_lookup::lookup_host(&host).ok()?.next()?)
+            .ok()?
+            .to_ascii_lowercase();
         name.strip_prefix(&host)?.starts_with('.').then_some(name)
     };
-    tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(look_up)).await.ok()?.ok()?
+    tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(look_up))
+        .await
+        .ok()?
+        .ok()?
 }

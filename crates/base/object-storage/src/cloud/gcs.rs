@@ -14,7 +14,9 @@ use ottla_security::internal::{Lease, RenewingCache, sign_jwt, variable};
 use serde_json::Value;
 
 use super::hashes::add_md5;
-use super::tokens::{self, METADATA_SERVICE, access_token, lease, post_form, read_file, send_without_proxy};
+use super::tokens::{
+    self, METADATA_SERVICE, access_token, lease, post_form, read_file, send_without_proxy,
+};
 use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, excerpt, invalid};
@@ -43,57 +45,110 @@ struct Gcs {
 
 pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     let bucket = settings.word("gcs.bucket.name")?;
-    let emulator = variable("STORAGE_EMULATOR_HOST").filter(|_| !settings.has("gcs.endpoint.url")).map(with_scheme);
+    let emulator = variable("STORAGE_EMULATOR_HOST")
+        .filter(|_| !settings.has("gcs.endpoint.url"))
+        .map(with_scheme);
     let source = source(settings, emulator.is_some())?;
     settings.set_if_absent("gcs.endpoint.url", "STORAGE_EMULATOR_HOST", emulator)?;
-    let endpoint = settings.endpoint("gcs.endpoint.url")?.unwrap_or_else(|| "https://storage.googleapis.com".to_owned());
-    let part_bytes = settings.number(CHUNK_SIZE, (256 << 10)..=MAX_PART_BYTES)?.unwrap_or(PART_BYTES);
+    let endpoint = settings
+        .endpoint("gcs.endpoint.url")?
+        .unwrap_or_else(|| "https://storage.googleapis.com".to_owned());
+    let part_bytes = settings
+        .number(CHUNK_SIZE, (256 << 10)..=MAX_PART_BYTES)?
+        .unwrap_or(PART_BYTES);
     if part_bytes < MIN_PART_BYTES {
-        settings.warn(CHUNK_SIZE, "counts as 5 MiB, because ottla uploads in parts and GCS refuses smaller ones");
+        settings.warn(
+            CHUNK_SIZE,
+            "counts as 5 MiB, because ottla uploads in parts and GCS refuses smaller ones",
+        );
     }
     let connection = ConnectionSettings::read(settings)?;
-    let dialect = Gcs { source, way: connection.way.clone(), token: RenewingCache::new("token for GCS") };
+    let dialect = Gcs {
+        source,
+        way: connection.way.clone(),
+        token: RenewingCache::new("token for GCS"),
+    };
     let transport = Transport::new(format!("{endpoint}/{bucket}"), connection, dialect);
     let api = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&bucket)
         .with_base_url(&endpoint)
-        .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: String::new() })))
-        .with_signing_credentials(Arc::new(StaticCredentialProvider::new(GcpSigningCredential { email: String::new(), private_key: None })))
+        .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
+            bearer: String::new(),
+        })))
+        .with_signing_credentials(Arc::new(StaticCredentialProvider::new(
+            GcpSigningCredential {
+                email: String::new(),
+                private_key: None,
+            },
+        )))
         .with_skip_signature(true)
         .with_retry(no_retries())
         .with_http_connector(transport.clone());
-    Cloud::new(format!("gs://{bucket}"), api.build(), transport, part_bytes.max(MIN_PART_BYTES))
+    Cloud::new(
+        format!("gs://{bucket}"),
+        api.build(),
+        transport,
+        part_bytes.max(MIN_PART_BYTES),
+    )
 }
 
 fn with_scheme(host: String) -> String {
-    if host.contains("://") { host } else { format!("http://{host}") }
+    if host.contains("://") {
+        host
+    } else {
+        format!("http://{host}")
+    }
 }
 
 fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> {
     settings.check_at_most_one(&[JSON, PATH, DEFAULT, "credentials"])?;
     if let Some(text) = settings.text(JSON) {
-        return Ok(Some(Source::Json(parse(&text).map_err(|problem| settings.wrong(JSON, &problem))?)));
+        return Ok(Some(Source::Json(
+            parse(&text).map_err(|problem| settings.wrong(JSON, &problem))?,
+        )));
     }
-    let (uses_role_credentials, wants_default) = (settings.uses_role_credentials()?, settings.flag(DEFAULT)?);
-    if wants_default == Some(false) || (is_emulator && !uses_role_credentials && !settings.has(PATH)) {
+    let (uses_role_credentials, wants_default) =
+        (settings.uses_role_credentials()?, settings.flag(DEFAULT)?);
+    if wants_default == Some(false)
+        || (is_emulator && !uses_role_credentials && !settings.has(PATH))
+    {
         return Ok(None);
     }
     if !uses_role_credentials {
-        let of_gcloud = std::env::home_dir().map(|home| home.join(".config/gcloud/application_default_credentials.json"));
-        let of_gcloud = of_gcloud.filter(|path| path.exists()).map(|path| path.display().to_string());
-        settings.set_if_absent(PATH, "GOOGLE_APPLICATION_CREDENTIALS", variable("GOOGLE_APPLICATION_CREDENTIALS"))?;
+        let of_gcloud = std::env::home_dir()
+            .map(|home| home.join(".config/gcloud/application_default_credentials.json"));
+        let of_gcloud = of_gcloud
+            .filter(|path| path.exists())
+            .map(|path| path.display().to_string());
+        settings.set_if_absent(
+            PATH,
+            "GOOGLE_APPLICATION_CREDENTIALS",
+            variable("GOOGLE_APPLICATION_CREDENTIALS"),
+        )?;
         settings.set_if_absent(PATH, "the login of gcloud", of_gcloud)?;
     }
     if let Some(path) = settings.text(PATH) {
-        read_file(&path).and_then(|text| parse(&text)).map_err(|problem| settings.wrong(PATH, &problem))?;
+        read_file(&path)
+            .and_then(|text| parse(&text))
+            .map_err(|problem| settings.wrong(PATH, &problem))?;
         return Ok(Some(Source::File(path)));
     }
     // Requesting Google's default credential chain also enables the instance role, its last step.
     if !uses_role_credentials && wants_default.is_none() {
-        return Err(invalid(format!("there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ROLE_HINT}")));
+        return Err(invalid(format!(
+            "there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ROLE_HINT}"
+        )));
     }
-    settings.set_if_absent("credentials.endpoint", "GCE_METADATA_HOST", variable("GCE_METADATA_HOST").map(with_scheme))?;
-    Ok(Some(Source::Instance(settings.endpoint("credentials.endpoint")?.unwrap_or_else(|| METADATA_SERVICE.to_owned()))))
+    settings.set_if_absent(
+        "credentials.endpoint",
+        "GCE_METADATA_HOST",
+        variable("GCE_METADATA_HOST").map(with_scheme),
+    )?;
+    Ok(Some(Source::Instance(
+        settings
+            .endpoint("credentials.endpoint")?
+            .unwrap_or_else(|| METADATA_SERVICE.to_owned()),
+    )))
 }
 
 fn parse(text: &str) -> Result<Value, String> {
@@ -102,7 +157,10 @@ fn parse(text: &str) -> Result<Value, String> {
         Some("service_account") => &["client_email", "private_key"],
         Some("authorized_user") => &["client_id", "client_secret", "refresh_token"],
         Some(other) => {
-            return Err(format!("the type {} is not supported: use the key of a service account; {ROLE_HINT}", excerpt(other)));
+            return Err(format!(
+                "the type {} is not supported: use the key of a service account; {ROLE_HINT}",
+                excerpt(other)
+            ));
         }
         None if json["access_token"].is_string() => &[],
         None => &["type"],
@@ -119,25 +177,40 @@ impl Gcs {
             Source::Json(json) => json.clone(),
             Source::File(path) => parse(&read_file(path)?)?,
             Source::Instance(service) => {
-                let request = Request::get(format!("{service}/computeMetadata/v1/instance/service-accounts/default/token"));
-                return access_token(&send_without_proxy(request.header("metadata-flavor", "Google")).await?, now_ms);
+                let request = Request::get(format!(
+                    "{service}/computeMetadata/v1/instance/service-accounts/default/token"
+                ));
+                return access_token(
+                    &send_without_proxy(request.header("metadata-flavor", "Google")).await?,
+                    now_ms,
+                );
             }
         };
         let field = |name: &'static str| json[name].as_str().unwrap_or_default();
-        let issuer = json["token_uri"].as_str().unwrap_or("https://oauth2.googleapis.com/token");
+        let issuer = json["token_uri"]
+            .as_str()
+            .unwrap_or("https://oauth2.googleapis.com/token");
         let response = match field("type") {
             "service_account" => {
                 let now = now_ms / 1000;
-                let claims =
-                    serde_json::json!({"iss": field("client_email"), "scope": SCOPE, "aud": issuer, "iat": now, "exp": now + 3600});
-                let signed =
-                    sign_jwt(field("private_key").as_bytes(), None, &claims).map_err(|problem| format!("private_key {problem}"))?;
-                let fields = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", signed.expose())];
+                let claims = serde_json::json!({"iss": field("client_email"), "scope": SCOPE, "aud": issuer, "iat": now, "exp": now + 3600});
+                let signed = sign_jwt(field("private_key").as_bytes(), None, &claims)
+                    .map_err(|problem| format!("private_key {problem}"))?;
+                let fields = [
+                    ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
+                    ("assertion", signed.expose()),
+                ];
                 post_form(&self.way, issuer, &fields).await?
             }
             "authorized_user" => {
-                let [id, secret, token] = ["client_id", "client_secret", "refresh_token"].map(|name| (name, field(name)));
-                post_form(&self.way, issuer, &[("grant_type", "refresh_token"), id, secret, token]).await?
+                let [id, secret, token] =
+                    ["client_id", "client_secret", "refresh_token"].map(|name| (name, field(name)));
+                post_form(
+                    &self.way,
+                    issuer,
+                    &[("grant_type", "refresh_token"), id, secret, token],
+                )
+                .await?
             }
             _ => return Ok(lease(field("access_token").to_owned(), None, now_ms)),
         };
@@ -151,9 +224,20 @@ impl Dialect for Gcs {
         request.headers_mut().remove(AUTHORIZATION);
         if let Some(source) = &self.source {
             let now_ms = crate::now_ms();
-            let token = self.token.get(now_ms, Box::pin(self.fetch(source, now_ms))).await;
-            let token = token.map_err(|problem| denied(format!("cannot get a token: {problem}; check {}", self.login())))?;
-            request.headers_mut().insert(AUTHORIZATION, header_value("authorization", &format!("Bearer {token}"))?);
+            let token = self
+                .token
+                .get(now_ms, Box::pin(self.fetch(source, now_ms)))
+                .await;
+            let token = token.map_err(|problem| {
+                denied(format!(
+                    "cannot get a token: {problem}; check {}",
+                    self.login()
+                ))
+            })?;
+            request.headers_mut().insert(
+                AUTHORIZATION,
+                header_value("authorization", &format!("Bearer {token}"))?,
+            );
         }
         add_md5(request, body).await
     }

@@ -55,7 +55,12 @@ pub(crate) struct Cloud {
 }
 
 impl Cloud {
-    fn new(url: String, api: object_store::Result<impl Api>, transport: Transport, part_bytes: u64) -> Result<Cloud> {
+    fn new(
+        url: String,
+        api: object_store::Result<impl Api>,
+        transport: Transport,
+        part_bytes: u64,
+    ) -> Result<Cloud> {
         let api = Box::new(api.map_err(|error| invalid(excerpt(&error.to_string())))?);
         Ok(Cloud {
             url,
@@ -67,22 +72,41 @@ impl Cloud {
         })
     }
 
-    async fn read(&self, key: &str, options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
+    async fn read(
+        &self,
+        key: &str,
+        options: GetOptions,
+        max_bytes: u64,
+    ) -> Result<(Bytes, ObjectMeta)> {
         loop {
             let read = self.read_once(key, options.clone(), max_bytes).await;
             let found = match &read {
                 Ok((_, meta)) => Some(version_of(meta).with_unquoted_etag()),
-                Err(error) if error.is_not_found() || error.answer().is_some_and(|answer| answer.status == 404) => None,
+                Err(error)
+                    if error.is_not_found()
+                        || error.answer().is_some_and(|answer| answer.status == 404) =>
+                {
+                    None
+                }
                 Err(_) => return read,
             };
-            let Some(pause) = self.recent_writes.retry_after(key, found.as_ref()) else { return read };
+            let Some(pause) = self.recent_writes.retry_after(key, found.as_ref()) else {
+                return read;
+            };
             tokio::time::sleep(pause).await;
         }
     }
 
-    async fn read_once(&self, key: &str, mut options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
+    async fn read_once(
+        &self,
+        key: &str,
+        mut options: GetOptions,
+        max_bytes: u64,
+    ) -> Result<(Bytes, ObjectMeta)> {
         let is_head = options.head;
-        options.extensions.insert(ExpectedResponse::AtMost(max_bytes));
+        options
+            .extensions
+            .insert(ExpectedResponse::AtMost(max_bytes));
         match self.api.get_opts(&path(key)?, options).await {
             Ok(found) if is_head => Ok((Bytes::new(), found.meta)),
             Ok(found) => {
@@ -96,22 +120,53 @@ impl Cloud {
     /// Uses a list request to check whether a bare 404, as from HEAD, means a missing object rather
     /// than a missing bucket or a wrong server.
     async fn classify_404(&self, key: &str, error: Error) -> Error {
-        if !error.answer().is_some_and(|answer| answer.status == 404 && answer.code.is_empty()) {
+        if !error
+            .answer()
+            .is_some_and(|answer| answer.status == 404 && answer.code.is_empty())
+        {
             return error;
         }
-        match self.page(key, PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() }).await {
-            Ok(page) if page.result.objects.iter().any(|object| object.location.as_ref() == key) => error,
+        match self
+            .page(
+                key,
+                PaginatedListOptions {
+                    max_keys: Some(1),
+                    ..PaginatedListOptions::default()
+                },
+            )
+            .await
+        {
+            Ok(page)
+                if page
+                    .result
+                    .objects
+                    .iter()
+                    .any(|object| object.location.as_ref() == key) =>
+            {
+                error
+            }
             Ok(_) => not_found(),
             Err(error) => error,
         }
     }
 
-    async fn page(&self, prefix: &str, mut options: PaginatedListOptions) -> Result<PaginatedListResult> {
+    async fn page(
+        &self,
+        prefix: &str,
+        mut options: PaginatedListOptions,
+    ) -> Result<PaginatedListResult> {
         options.extensions.insert(ExpectedResponse::List);
-        self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await.map_err(convert_error)
+        self.api
+            .list_paginated((!prefix.is_empty()).then_some(prefix), options)
+            .await
+            .map_err(convert_error)
     }
 
-    async fn pages(&self, prefix: &str, mut options: PaginatedListOptions) -> Result<(Vec<Object>, Vec<String>)> {
+    async fn pages(
+        &self,
+        prefix: &str,
+        mut options: PaginatedListOptions,
+    ) -> Result<(Vec<Object>, Vec<String>)> {
         let (mut objects, mut folders, mut tokens) = (Vec::new(), Vec::new(), BTreeSet::new());
         loop {
             let page = self.page(prefix, options.clone()).await?;
@@ -120,7 +175,11 @@ impl Cloud {
             match page.page_token.filter(|token| !token.is_empty()) {
                 None => return Ok((objects, folders)),
                 Some(token) if tokens.insert(token.clone()) => options.page_token = Some(token),
-                Some(_) => return Err(unavailable("the server repeats a page of the list; check the endpoint")),
+                Some(_) => {
+                    return Err(unavailable(
+                        "the server repeats a page of the list; check the endpoint",
+                    ));
+                }
             }
         }
     }
@@ -133,10 +192,19 @@ impl Store for Cloud {
     }
 
     async fn check(&self, prefix: &str) -> Result<()> {
-        let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
-        let listed = self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await;
+        let options = PaginatedListOptions {
+            max_keys: Some(1),
+            ..PaginatedListOptions::default()
+        };
+        let listed = self
+            .api
+            .list_paginated((!prefix.is_empty()).then_some(prefix), options)
+            .await;
         // Only transport errors count: `object_store` may reject another program's key.
-        listed.err().and_then(|error| find_transport_error(&error)).map_or(Ok(()), Err)
+        listed
+            .err()
+            .and_then(|error| find_transport_error(&error))
+            .map_or(Ok(()), Err)
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
@@ -146,27 +214,48 @@ impl Store for Cloud {
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         match self.transport.get_range(key, range).await {
-            Err(error) if error.answer().is_some_and(|answer| answer.status == 416) => Ok(Bytes::new()),
+            Err(error) if error.answer().is_some_and(|answer| answer.status == 416) => {
+                Ok(Bytes::new())
+            }
             Err(error) => Err(self.classify_404(key, error).await),
             read => read,
         }
     }
 
     async fn head(&self, key: &str) -> Result<Object> {
-        Ok(object(self.read(key, GetOptions::default().with_head(true), 0).await?.1))
+        Ok(object(
+            self.read(key, GetOptions::default().with_head(true), 0)
+                .await?
+                .1,
+        ))
     }
 
     async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version> {
-        let replaced = if let Some(Condition::Unchanged(version)) = &condition { Some(version.clone().with_unquoted_etag()) } else { None };
+        let replaced = if let Some(Condition::Unchanged(version)) = &condition {
+            Some(version.clone().with_unquoted_etag())
+        } else {
+            None
+        };
         let mode = match condition {
             None => PutMode::Overwrite,
             Some(Condition::Absent) => PutMode::Create,
-            Some(Condition::Unchanged(Version(Tag::OfServer(version)))) if version.e_tag.is_some() => PutMode::Update(version),
+            Some(Condition::Unchanged(Version(Tag::OfServer(version))))
+                if version.e_tag.is_some() =>
+            {
+                PutMode::Update(version)
+            }
             Some(Condition::Unchanged(_)) => return Err(conflict()),
         };
-        let written = self.api.put_opts(&path(key)?, data.into(), mode.into()).await.map_err(convert_error)?;
+        let written = self
+            .api
+            .put_opts(&path(key)?, data.into(), mode.into())
+            .await
+            .map_err(convert_error)?;
         let written = Version(Tag::OfServer(written.into()));
-        self.recent_writes.record(key, replaced.filter(|replaced| *replaced != written.clone().with_unquoted_etag()));
+        self.recent_writes.record(
+            key,
+            replaced.filter(|replaced| *replaced != written.clone().with_unquoted_etag()),
+        );
         Ok(written)
     }
 
@@ -178,8 +267,17 @@ impl Store for Cloud {
         let mut objects = self.pages(prefix, PaginatedListOptions::default()).await?.0;
         // Some tools store empty directory markers, whose trailing slash `object_store` strips.
         if objects.iter().any(|object| object.size == 0) {
-            let parents = objects.iter().flat_map(|object| object.key.match_indices('/').map(move |(end, _)| &object.key[..end]));
-            let folders: BTreeSet<String> = parents.collect::<BTreeSet<&str>>().into_iter().map(str::to_owned).collect_set();
+            let parents = objects.iter().flat_map(|object| {
+                object
+                    .key
+                    .match_indices('/')
+                    .map(move |(end, _)| &object.key[..end])
+            });
+            let folders: BTreeSet<String> = parents
+                .collect::<BTreeSet<&str>>()
+                .into_iter()
+                .map(str::to_owned)
+                .collect_set();
             objects.retain(|object| object.size > 0 || !folders.contains(&object.key));
         }
         // For Azure, `object_store` leaves out the object whose key is the prefix itself.
@@ -193,7 +291,16 @@ impl Store for Cloud {
     }
 
     async fn folders(&self, prefix: &str) -> Result<Vec<String>> {
-        Ok(self.pages(prefix, PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() }).await?.1)
+        Ok(self
+            .pages(
+                prefix,
+                PaginatedListOptions {
+                    delimiter: Some("/".into()),
+                    ..PaginatedListOptions::default()
+                },
+            )
+            .await?
+            .1)
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
@@ -207,24 +314,41 @@ impl Store for Cloud {
 
 /// Converts a key, rejecting overlong keys: no cloud accepts them, and `object_store` may panic.
 fn path(key: &str) -> Result<Path> {
-    Path::parse(key).ok().filter(|_| key.len() <= 4096).ok_or_else(|| invalid("the key is too long or not valid"))
+    Path::parse(key)
+        .ok()
+        .filter(|_| key.len() <= 4096)
+        .ok_or_else(|| invalid("the key is too long or not valid"))
 }
 
 fn version_of(meta: &ObjectMeta) -> Version {
-    Version(Tag::OfServer(UpdateVersion { e_tag: meta.e_tag.clone(), version: meta.version.clone() }))
+    Version(Tag::OfServer(UpdateVersion {
+        e_tag: meta.e_tag.clone(),
+        version: meta.version.clone(),
+    }))
 }
 
 fn object(meta: ObjectMeta) -> Object {
-    Object { key: meta.location.into(), size: meta.size, modified_ms: meta.last_modified.timestamp_millis() }
+    Object {
+        key: meta.location.into(),
+        size: meta.size,
+        modified_ms: meta.last_modified.timestamp_millis(),
+    }
 }
 
 fn find_transport_error(error: &object_store::Error) -> Option<Error> {
     let first: &(dyn std::error::Error + 'static) = error;
-    std::iter::successors(Some(first), |&error| error.source()).find_map(|error| error.downcast_ref::<Error>()).cloned()
+    std::iter::successors(Some(first), |&error| error.source())
+        .find_map(|error| error.downcast_ref::<Error>())
+        .cloned()
 }
 
 /// Converts an error. `object_store` sees no credentials or error responses, so it leaks none.
 fn convert_error(error: object_store::Error) -> Error {
-    let unusable = || unavailable(format!("the response is not usable: {}; check the endpoint", excerpt(&error.to_string())));
+    let unusable = || {
+        unavailable(format!(
+            "the response is not usable: {}; check the endpoint",
+            excerpt(&error.to_string())
+        ))
+    };
     find_transport_error(&error).unwrap_or_else(unusable)
 }

@@ -44,7 +44,14 @@ impl Drop for MemoryPermit {
 
 impl MultipartWriter {
     pub(super) fn new(cloud: Arc<Cloud>, key: String) -> MultipartWriter {
-        MultipartWriter { cloud, key, filling: None, id: None, sending: JoinSet::new(), sent: BTreeMap::new() }
+        MultipartWriter {
+            cloud,
+            key,
+            filling: None,
+            id: None,
+            sending: JoinSet::new(),
+            sent: BTreeMap::new(),
+        }
     }
 
     /// Allocates a part. It waits only for this upload's parts, so a hung upload blocks no other.
@@ -60,18 +67,31 @@ impl MultipartWriter {
         }
         held_bytes.fetch_add(bytes, Ordering::Relaxed);
         // Preallocate the whole part: untouched pages cost no memory, whereas growing would copy.
-        Ok((Buffer::with_capacity(bytes), MemoryPermit { held_bytes, bytes }))
+        Ok((
+            Buffer::with_capacity(bytes),
+            MemoryPermit { held_bytes, bytes },
+        ))
     }
 
     async fn begin_sending(&mut self, (part, share): (Buffer, MemoryPermit)) -> Result<()> {
         let (cloud, path) = (Arc::clone(&self.cloud), path(&self.key)?);
         let id = match self.id.take() {
             Some(id) => id,
-            None => cloud.api.create_multipart(&path).await.map_err(convert_error)?,
+            None => cloud
+                .api
+                .create_multipart(&path)
+                .await
+                .map_err(convert_error)?,
         };
-        let (id, number) = (self.id.insert(id).clone(), self.sent.len() + self.sending.len());
+        let (id, number) = (
+            self.id.insert(id).clone(),
+            self.sent.len() + self.sending.len(),
+        );
         self.sending.spawn(async move {
-            let sent = cloud.api.put_part(&path, &id, number, part.freeze().into()).await;
+            let sent = cloud
+                .api
+                .put_part(&path, &id, number, part.freeze().into())
+                .await;
             drop(share);
             Ok((number, sent.map_err(convert_error)?))
         });
@@ -86,16 +106,34 @@ impl MultipartWriter {
 
     /// Aborts the upload in a separate task, which outlives a cancelled caller.
     fn begin_abort(&mut self) -> Option<JoinHandle<()>> {
-        let (id, cloud, path) = (self.id.take()?, Arc::clone(&self.cloud), path(&self.key).ok()?);
+        let (id, cloud, path) = (
+            self.id.take()?,
+            Arc::clone(&self.cloud),
+            path(&self.key).ok()?,
+        );
         let mut sending = std::mem::take(&mut self.sending);
-        Some(tokio::runtime::Handle::try_current().ok()?.spawn(async move {
-            sending.shutdown().await;
-            if let Err(error) = cloud.api.abort_multipart(&path, &id).await.map_err(convert_error)
-                && error.answer().is_none_or(|answer| answer.code != "NoSuchUpload")
-            {
-                tracing::warn!("The parts of {}/{path} stay in the bucket until a lifecycle rule removes them: {error}", cloud.url);
-            }
-        }))
+        Some(
+            tokio::runtime::Handle::try_current()
+                .ok()?
+                .spawn(async move {
+                    sending.shutdown().await;
+                    if let Err(error) = cloud
+                        .api
+                        .abort_multipart(&path, &id)
+                        .await
+                        .map_err(convert_error)
+                        && error
+                            .answer()
+                            .is_none_or(|answer| answer.code != "NoSuchUpload")
+                    {
+                        tracing::warn!(
+                            "The parts of {}/{path} stay in the bucket until a lifecycle rule \
+                             removes them: {error}",
+                            cloud.url
+                        );
+                    }
+                }),
+        )
     }
 }
 
@@ -122,7 +160,11 @@ impl Writer for MultipartWriter {
         let last = self.filling.take();
         let Some(id) = self.id.clone() else {
             let (whole, _share) = last.unzip();
-            return self.cloud.put(&self.key, whole.unwrap_or_default().freeze(), None).await.map(drop);
+            return self
+                .cloud
+                .put(&self.key, whole.unwrap_or_default().freeze(), None)
+                .await
+                .map(drop);
         };
         if let Some(last) = last {
             self.begin_sending(last).await?;
@@ -131,7 +173,11 @@ impl Writer for MultipartWriter {
             self.note(ended)?;
         }
         let parts = std::mem::take(&mut self.sent).into_values().collect();
-        self.cloud.api.complete_multipart(&path(&self.key)?, &id, parts).await.map_err(convert_error)?;
+        self.cloud
+            .api
+            .complete_multipart(&path(&self.key)?, &id, parts)
+            .await
+            .map_err(convert_error)?;
         self.id = None;
         self.cloud.recent_writes.record(&self.key, None);
         Ok(())

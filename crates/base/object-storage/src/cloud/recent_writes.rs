@@ -30,6 +30,9 @@ impl RecentWrites {
         let writes = self.0.lock();
         let (at, _, replaced) = writes.iter().rfind(|(_, written, _)| written == key)?;
         let is_stale = at.elapsed() < MAX_LAG && (found.is_none() || found == replaced.as_ref());
-        is_stale.then(|| at.elapsed().clamp(Duration::from_millis(50), Duration::from_secs(1)))
+        is_stale.then(|| {
+            at.elapsed()
+                .clamp(Duration::from_millis(50), Duration::from_secs(1))
+        })
     }
 }

@@ -56,43 +56,96 @@ pub struct S3Options {
 pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     // Ignore an unreadable profile here: a credential source that needs it reports that.
     let of_user = |names: &[&str], key: &str| {
-        names.iter().find_map(|name| variable(name)).or_else(|| ServerCredentials::setting(&[], key).ok().flatten())
+        names
+            .iter()
+            .find_map(|name| variable(name))
+            .or_else(|| ServerCredentials::setting(&[], key).ok().flatten())
     };
     let bucket = settings.word("s3.bucket.name")?;
-    settings.set_if_absent("s3.endpoint.url", "AWS_ENDPOINT_URL", of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"))?;
+    settings.set_if_absent(
+        "s3.endpoint.url",
+        "AWS_ENDPOINT_URL",
+        of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"),
+    )?;
     let endpoint = settings.endpoint("s3.endpoint.url")?;
-    let region = of_user(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region").or_else(|| region_of_host(endpoint.as_deref()?));
-    settings.set_if_absent("s3.region", "AWS_REGION", Some(region.unwrap_or_else(|| "us-east-1".to_owned())))?;
+    let region = of_user(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
+        .or_else(|| region_of_host(endpoint.as_deref()?));
+    settings.set_if_absent(
+        "s3.region",
+        "AWS_REGION",
+        Some(region.unwrap_or_else(|| "us-east-1".to_owned())),
+    )?;
 
     let mut connection = ConnectionSettings::read(settings)?;
     if let Some(ms) = settings.number("s3.api.call.attempt.timeout", 1..=i64::MAX as u64)? {
-        (connection.attempt_timeout, connection.max_timeouts) = (Duration::from_millis(ms), usize::MAX);
+        (connection.attempt_timeout, connection.max_timeouts) =
+            (Duration::from_millis(ms), usize::MAX);
     }
     if let Some(ms) = settings.number("s3.api.call.timeout", 1..=i64::MAX as u64)? {
-        (connection.call_timeout, connection.max_timeouts) = (Duration::from_millis(ms), usize::MAX);
+        (connection.call_timeout, connection.max_timeouts) =
+            (Duration::from_millis(ms), usize::MAX);
     }
-    if let Some(path) = of_user(&["AWS_CA_BUNDLE"], "ca_bundle").filter(|_| endpoint.as_ref().is_none_or(|url| url.starts_with("https"))) {
-        let trust: ottla_security::settings::Settings = [("ssl.ca.location", path)].into_iter().collect();
-        connection.tls = Some(Arc::new(ClientTls::new(&trust).map_err(|error| invalid(format!("AWS_CA_BUNDLE: {error}")))?));
+    if let Some(path) = of_user(&["AWS_CA_BUNDLE"], "ca_bundle")
+        .filter(|_| endpoint.as_ref().is_none_or(|url| url.starts_with("https")))
+    {
+        let trust: ottla_security::settings::Settings =
+            [("ssl.ca.location", path)].into_iter().collect();
+        connection.tls =
+            Some(Arc::new(ClientTls::new(&trust).map_err(|error| {
+                invalid(format!("AWS_CA_BUNDLE: {error}"))
+            })?));
     }
     if settings.flag("aws.certificate.check.enabled")? == Some(false) {
-        settings.warn("aws.certificate.check.enabled", "is false, but ottla always checks certificates; name yours in AWS_CA_BUNDLE");
+        settings.warn(
+            "aws.certificate.check.enabled",
+            "is false, but ottla always checks certificates; name yours in AWS_CA_BUNDLE",
+        );
     }
-    let class = settings.text("s3.storage.class").filter(|class| class != "STANDARD");
-    if class.as_ref().is_some_and(|class| !READABLE_STORAGE_CLASSES.contains(&class.as_str())) {
-        return Err(settings.wrong("s3.storage.class", &format!("ottla can read objects only in {}", READABLE_STORAGE_CLASSES.join(", "))));
+    let class = settings
+        .text("s3.storage.class")
+        .filter(|class| class != "STANDARD");
+    if class
+        .as_ref()
+        .is_some_and(|class| !READABLE_STORAGE_CLASSES.contains(&class.as_str()))
+    {
+        return Err(settings.wrong(
+            "s3.storage.class",
+            &format!(
+                "ottla can read objects only in {}",
+                READABLE_STORAGE_CLASSES.join(", ")
+            ),
+        ));
     }
-    let md5_flags = [settings.flag("s3.legacy.md5.plugin.enabled")?, settings.flag("aws.checksum.check.enabled")?];
+    let md5_flags = [
+        settings.flag("s3.legacy.md5.plugin.enabled")?,
+        settings.flag("aws.checksum.check.enabled")?,
+    ];
     // AWS's wildcard certificate does not cover bucket names that contain dots.
-    let fits_host = endpoint.is_none() && !bucket.contains(|character: char| character.is_ascii_uppercase() || "._".contains(character));
+    let fits_host = endpoint.is_none()
+        && !bucket
+            .contains(|character: char| character.is_ascii_uppercase() || "._".contains(character));
     let options = S3Options {
         region: settings.word("s3.region")?,
-        is_path_style: settings.flag("s3.path.style.access.enabled")?.unwrap_or(!fits_host),
-        login_name: if settings.has("aws.access.key.id") { settings.name("aws.*") } else { "the AWS credentials".to_owned() },
+        is_path_style: settings
+            .flag("s3.path.style.access.enabled")?
+            .unwrap_or(!fits_host),
+        login_name: if settings.has("aws.access.key.id") {
+            settings.name("aws.*")
+        } else {
+            "the AWS credentials".to_owned()
+        },
         login: AwsLogin::read(settings)?,
-        headers: class.map(|class| ("x-amz-storage-class", class)).into_iter().collect(),
+        headers: class
+            .map(|class| ("x-amz-storage-class", class))
+            .into_iter()
+            .collect(),
         sends_md5: md5_flags.contains(&Some(true)),
-        part_bytes: settings.number("s3.multipart.upload.part.size", MIN_PART_BYTES..=MAX_PART_BYTES)?.unwrap_or(PART_BYTES),
+        part_bytes: settings
+            .number(
+                "s3.multipart.upload.part.size",
+                MIN_PART_BYTES..=MAX_PART_BYTES,
+            )?
+            .unwrap_or(PART_BYTES),
         region_name: settings.name("s3.region"),
         bucket,
         endpoint,
@@ -103,14 +156,42 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
 
 impl S3Options {
     pub(crate) fn open(self) -> Result<Cloud> {
-        let S3Options { bucket, region, login, headers, sends_md5, login_name, region_name, .. } = self;
-        let endpoint = self.endpoint.unwrap_or_else(|| sts_url(Some(&region), false).replacen("sts", "s3", 1));
+        let S3Options {
+            bucket,
+            region,
+            login,
+            headers,
+            sends_md5,
+            login_name,
+            region_name,
+            ..
+        } = self;
+        let endpoint = self
+            .endpoint
+            .unwrap_or_else(|| sts_url(Some(&region), false).replacen("sts", "s3", 1));
         let endpoint = settings::endpoint(&endpoint).map_err(invalid)?;
         // Virtual-hosted style does not work with an IP address.
-        let in_host = settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1)).ok().filter(|_| !self.is_path_style);
+        let in_host = settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1))
+            .ok()
+            .filter(|_| !self.is_path_style);
         let url = in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}"));
-        let transport = Transport::new(url.clone(), self.connection, S3 { region, login, headers, sends_md5, login_name, region_name });
-        let nobody = AwsCredential { key_id: String::new(), secret_key: String::new(), token: None };
+        let transport = Transport::new(
+            url.clone(),
+            self.connection,
+            S3 {
+                region,
+                login,
+                headers,
+                sends_md5,
+                login_name,
+                region_name,
+            },
+        );
+        let nobody = AwsCredential {
+            key_id: String::new(),
+            secret_key: String::new(),
+            token: None,
+        };
         let api = AmazonS3Builder::new()
             .with_bucket_name(&bucket)
             .with_endpoint(url)
@@ -119,7 +200,12 @@ impl S3Options {
             .with_skip_signature(true)
             .with_retry(no_retries())
             .with_http_connector(transport.clone());
-        Cloud::new(format!("s3://{bucket}"), api.build(), transport, self.part_bytes)
+        Cloud::new(
+            format!("s3://{bucket}"),
+            api.build(),
+            transport,
+            self.part_bytes,
+        )
     }
 }
 
@@ -138,7 +224,9 @@ impl Dialect for S3 {
         let query = request.uri().query().unwrap_or_default();
         if (request.method() == Method::PUT && query.is_empty()) || query.starts_with("uploads") {
             for (name, value) in &self.headers {
-                request.headers_mut().insert(*name, header_value(name, value)?);
+                request
+                    .headers_mut()
+                    .insert(*name, header_value(name, value)?);
             }
         }
         let keys = self.login.get().await?;
@@ -146,17 +234,27 @@ impl Dialect for S3 {
             add_md5(request, body).await?;
         }
         let Some(keys) = keys else { return Ok(()) };
-        let token = keys.session_token.as_ref().map(|token| token.expose().to_owned());
+        let token = keys
+            .session_token
+            .as_ref()
+            .map(|token| token.expose().to_owned());
         // The signer panics on invalid header characters.
         header_value("authorization", &keys.access_key_id)?;
         header_value("x-amz-security-token", token.as_deref().unwrap_or_default())?;
-        let credential = AwsCredential { secret_key: keys.secret_access_key.expose().to_owned(), key_id: keys.access_key_id, token };
+        let credential = AwsCredential {
+            secret_key: keys.secret_access_key.expose().to_owned(),
+            key_id: keys.access_key_id,
+            token,
+        };
         let sha256 = match request.headers().contains_key(part_crcs::HEADER) {
             true => None,
             false => Some(hash_body(body, |body| digest(&SHA256, body).as_ref().to_vec()).await?),
         };
-        let signer = AwsAuthorizer::new(&credential, "s3", &self.region).with_sign_payload(sha256.is_some());
-        signer.try_authorize(request, sha256.as_deref()).map_err(|error| invalid(error.to_string()))
+        let signer =
+            AwsAuthorizer::new(&credential, "s3", &self.region).with_sign_payload(sha256.is_some());
+        signer
+            .try_authorize(request, sha256.as_deref())
+            .map_err(|error| invalid(error.to_string()))
     }
 
     fn signs_crcs(&self) -> bool {
@@ -168,9 +266,15 @@ impl Dialect for S3 {
     }
 
     fn advice(&self, refusal: &Response<Bytes>) -> Option<String> {
-        let of_header = refusal.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok()).map(str::to_owned);
-        let region = of_header.or_else(|| xml_text(&String::from_utf8_lossy(refusal.body()), "Region"))?;
-        let is_elsewhere = matches!(refusal.status().as_u16(), 301 | 307 | 400) && region != self.region;
+        let of_header = refusal
+            .headers()
+            .get("x-amz-bucket-region")
+            .and_then(|region| region.to_str().ok())
+            .map(str::to_owned);
+        let region =
+            of_header.or_else(|| xml_text(&String::from_utf8_lossy(refusal.body()), "Region"))?;
+        let is_elsewhere =
+            matches!(refusal.status().as_u16(), 301 | 307 | 400) && region != self.region;
         is_elsewhere.then(|| format!("set {} to {}", self.region_name, excerpt(&region)))
     }
 }

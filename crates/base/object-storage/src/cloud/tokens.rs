@@ -23,8 +23,17 @@ pub(super) async fn send_without_proxy(request: Builder) -> Result<String, Strin
     send_request(ProxyMode::Direct, request, String::new()).await
 }
 
-pub(super) async fn post_form(way: &ProxyMode, url: &str, fields: &[(&str, &str)]) -> Result<String, String> {
-    send_request(way.clone(), Request::post(url).header("content-type", "application/x-www-form-urlencoded"), encode_form(fields)).await
+pub(super) async fn post_form(
+    way: &ProxyMode,
+    url: &str,
+    fields: &[(&str, &str)],
+) -> Result<String, String> {
+    send_request(
+        way.clone(),
+        Request::post(url).header("content-type", "application/x-www-form-urlencoded"),
+        encode_form(fields),
+    )
+    .await
 }
 
 pub(super) fn encode_form(fields: &[(&str, &str)]) -> String {
@@ -32,10 +41,23 @@ pub(super) fn encode_form(fields: &[(&str, &str)]) -> String {
 }
 
 async fn send_request(way: ProxyMode, request: Builder, body: String) -> Result<String, String> {
-    let request = request.body(Bytes::from(body)).map_err(|_| "invalid address or token for the credentials service")?;
-    let place =
-        format!("{}{}", request.uri().host().unwrap_or_default(), request.uri().port().map(|port| format!(":{port}")).unwrap_or_default());
-    let limits = Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(10), response_bytes: 1 << 20 };
+    let request = request
+        .body(Bytes::from(body))
+        .map_err(|_| "invalid address or token for the credentials service")?;
+    let place = format!(
+        "{}{}",
+        request.uri().host().unwrap_or_default(),
+        request
+            .uri()
+            .port()
+            .map(|port| format!(":{port}"))
+            .unwrap_or_default()
+    );
+    let limits = Limits {
+        connect_timeout: Duration::from_secs(5),
+        response_timeout: Duration::from_secs(10),
+        response_bytes: 1 << 20,
+    };
     let sending = HttpClient::with_proxy_mode(way, None, limits).send(request);
     let response = sending.await.map_err(|error| format!("{place}: {error}"))?;
     let text = String::from_utf8_lossy(response.body()).into_owned();
@@ -43,7 +65,10 @@ async fn send_request(way: ProxyMode, request: Builder, body: String) -> Result<
         return Ok(text);
     }
     // Report only the error code, because the rest of the body may echo the request.
-    let code = json(&text)["error"].as_str().map(|code| format!(": {}", excerpt(code))).unwrap_or_default();
+    let code = json(&text)["error"]
+        .as_str()
+        .map(|code| format!(": {}", excerpt(code)))
+        .unwrap_or_default();
     Err(format!("{place} answered {}{code}", response.status()))
 }
 
@@ -59,14 +84,30 @@ pub(super) fn read_file(path: &str) -> Result<String, String> {
 /// Parses an OAuth 2 token response. Azure encodes numbers as strings.
 pub(super) fn access_token(response: &str, now_ms: i64) -> Result<Lease<String>, String> {
     let response = json(response);
-    let token = response["access_token"].as_str().ok_or("the response has no access_token")?;
-    let seconds = |name: &str| response[name].as_i64().or_else(|| response[name].as_str()?.parse().ok());
+    let token = response["access_token"]
+        .as_str()
+        .ok_or("the response has no access_token")?;
+    let seconds = |name: &str| {
+        response[name]
+            .as_i64()
+            .or_else(|| response[name].as_str()?.parse().ok())
+    };
     let millis = |name: &str| seconds(name).map(|seconds| seconds.saturating_mul(1000));
-    Ok(lease(token.to_owned(), millis("expires_on").or(millis("expires_in").map(|left| left.saturating_add(now_ms))), now_ms))
+    Ok(lease(
+        token.to_owned(),
+        millis("expires_on").or(millis("expires_in").map(|left| left.saturating_add(now_ms))),
+        now_ms,
+    ))
 }
 
 /// Wraps credentials in a lease that is renewed halfway to their expiry.
 pub(super) fn lease<T>(value: T, expires_at_ms: Option<i64>, now_ms: i64) -> Lease<T> {
-    let keep_ms = expires_at_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms) / 2).max(RELOAD_INTERVAL_MS);
-    Lease { value, renew_at_ms: now_ms.saturating_add(keep_ms), expires_at_ms: expires_at_ms.unwrap_or(i64::MAX) }
+    let keep_ms = expires_at_ms
+        .map_or(0, |at_ms| at_ms.saturating_sub(now_ms) / 2)
+        .max(RELOAD_INTERVAL_MS);
+    Lease {
+        value,
+        renew_at_ms: now_ms.saturating_add(keep_ms),
+        expires_at_ms: expires_at_ms.unwrap_or(i64::MAX),
+    }
 }

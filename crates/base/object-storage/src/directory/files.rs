@@ -48,8 +48,13 @@ impl Drop for TempFile {
 impl Root {
     pub(super) fn create(&self) -> Result<()> {
         let work = self.0.join(WORK_DIR);
-        let missing = work.ancestors().take_while(|folder| !folder.exists()).count();
-        fs::create_dir_all(&work).and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync)).map_err(convert_io_error)
+        let missing = work
+            .ancestors()
+            .take_while(|folder| !folder.exists())
+            .count();
+        fs::create_dir_all(&work)
+            .and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync))
+            .map_err(convert_io_error)
     }
 
     /// Fails if the directory is missing or empty, which suggests an unmounted file system.
@@ -57,28 +62,45 @@ impl Root {
         if self.0.join(WORK_DIR).is_dir() {
             return Ok(());
         }
-        let state = match ignore_not_found(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND))
-        {
+        let state = match ignore_not_found(fs::read_dir(&self.0))?.map(|all| {
+            all.flatten()
+                .any(|entry| entry.file_name() != LOST_AND_FOUND)
+        }) {
             Some(true) => return Ok(()),
             Some(false) => "is empty",
             None => "does not exist",
         };
-        Err(unavailable(format!("the directory {} {state}; check the path, and that its file system is mounted", self.0.display())))
+        Err(unavailable(format!(
+            "the directory {} {state}; check the path, and that its file system is mounted",
+            self.0.display()
+        )))
     }
 
     fn open(&self, key: &str) -> Result<(File, Metadata)> {
-        let opened = ignore_not_found(File::open(self.0.join(key)).and_then(|file| file.metadata().map(|metadata| (file, metadata))))?;
-        opened.filter(|(_, metadata)| metadata.is_file()).ok_or_else(|| self.check().err().unwrap_or_else(not_found))
+        let opened = ignore_not_found(
+            File::open(self.0.join(key))
+                .and_then(|file| file.metadata().map(|metadata| (file, metadata))),
+        )?;
+        opened
+            .filter(|(_, metadata)| metadata.is_file())
+            .ok_or_else(|| self.check().err().unwrap_or_else(not_found))
     }
 
-    pub(super) fn read(&self, key: &str, range: Range<u64>, max_bytes: u64, mut data: Buffer) -> Result<Bytes> {
+    pub(super) fn read(
+        &self,
+        key: &str,
+        range: Range<u64>,
+        max_bytes: u64,
+        mut data: Buffer,
+    ) -> Result<Bytes> {
         let (file, metadata) = self.open(key)?;
         let size = range.end.min(metadata.len()).saturating_sub(range.start);
         if size > max_bytes {
             return Err(too_large(max_bytes));
         }
         data.resize(size as usize, 0);
-        file.read_exact_at(&mut data, range.start).map_err(convert_io_error)?;
+        file.read_exact_at(&mut data, range.start)
+            .map_err(convert_io_error)?;
         Ok(data.freeze())
     }
 
@@ -97,21 +119,44 @@ impl Root {
     pub(super) fn begin(&self) -> Result<TempFile> {
         let work = self.work_folder()?;
         let path = work.join(format!("{}.tmp", crate::unique_suffix()));
-        let unfinished = TempFile { file: File::create_new(&path).map_err(convert_io_error)?, path };
+        let unfinished = TempFile {
+            file: File::create_new(&path).map_err(convert_io_error)?,
+            path,
+        };
         // Use a new file's mtime as the current time: a file server's clock may be skewed.
-        let now = unfinished.file.metadata().and_then(|metadata| metadata.modified()).map_err(convert_io_error)?;
+        let now = unfinished
+            .file
+            .metadata()
+            .and_then(|metadata| metadata.modified())
+            .map_err(convert_io_error)?;
         for entry in fs::read_dir(work).map_err(convert_io_error)?.flatten() {
-            let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|then| now.duration_since(then).ok());
-            if age > Some(STALE_TEMP_FILE_AGE) && entry.path().extension().is_some_and(|extension| extension == "tmp") {
+            let age = entry
+                .metadata()
+                .and_then(|metadata| metadata.modified())
+                .ok()
+                .and_then(|then| now.duration_since(then).ok());
+            if age > Some(STALE_TEMP_FILE_AGE)
+                && entry
+                    .path()
+                    .extension()
+                    .is_some_and(|extension| extension == "tmp")
+            {
                 let _ = fs::remove_file(entry.path());
             }
         }
         Ok(unfinished)
     }
 
-    pub(super) fn finish(&self, unfinished: &TempFile, key: &str, condition: Option<Condition>) -> Result<()> {
+    pub(super) fn finish(
+        &self,
+        unfinished: &TempFile,
+        key: &str,
+        condition: Option<Condition>,
+    ) -> Result<()> {
         unfinished.file.sync_all().map_err(convert_io_error)?;
-        let _lock = condition.map(|condition| self.lock_and_check_condition(key, &condition)).transpose()?;
+        let _lock = condition
+            .map(|condition| self.lock_and_check_condition(key, &condition))
+            .transpose()?;
         let folders: Vec<PathBuf> = self.folders_of(key).collect();
         for tries in 1.. {
             self.check()?;
@@ -123,19 +168,35 @@ impl Root {
             }
         }
         // Sync existing directories too: another writer may have just created them.
-        folders.iter().chain([&self.0]).try_for_each(|folder| sync(folder)).map_err(convert_io_error)
+        folders
+            .iter()
+            .chain([&self.0])
+            .try_for_each(|folder| sync(folder))
+            .map_err(convert_io_error)
     }
 
     /// Takes the cross-process lock for conditional writes, and checks the condition.
     fn lock_and_check_condition(&self, key: &str, condition: &Condition) -> Result<File> {
-        let lock = File::options().append(true).create(true).open(self.0.join(WORK_DIR).join("lock")).map_err(convert_io_error)?;
+        let lock = File::options()
+            .append(true)
+            .create(true)
+            .open(self.0.join(WORK_DIR).join("lock"))
+            .map_err(convert_io_error)?;
         lock.lock().map_err(convert_io_error)?;
-        let end = if matches!(condition, Condition::Absent) { 0 } else { u64::MAX };
+        let end = if matches!(condition, Condition::Absent) {
+            0
+        } else {
+            u64::MAX
+        };
         let current = match self.read(key, 0..end, u64::MAX, Buffer::default()) {
             Err(error) if error.is_not_found() => None,
             current => Some(current?),
         };
-        if condition.holds(current.as_ref()) { Ok(lock) } else { Err(conflict()) }
+        if condition.holds(current.as_ref()) {
+            Ok(lock)
+        } else {
+            Err(conflict())
+        }
     }
 
     pub(super) fn delete(&self, key: &str) -> Result<()> {
@@ -150,7 +211,8 @@ impl Root {
     }
 
     fn folders_of<'a>(&'a self, key: &'a str) -> impl DoubleEndedIterator<Item = PathBuf> + 'a {
-        key.match_indices('/').map(move |(end, _)| self.0.join(&key[..end]))
+        key.match_indices('/')
+            .map(move |(end, _)| self.0.join(&key[..end]))
     }
 
     /// Lists objects under `prefix`, stopping after `enough` objects.
@@ -159,7 +221,11 @@ impl Root {
         let (mut objects, mut unvisited) = (Vec::new(), vec![prefix.to_owned()]);
         while let Some(prefix) = unvisited.pop().filter(|_| objects.len() < enough) {
             for (key, metadata) in self.entries(&prefix)? {
-                if metadata.is_dir() { unvisited.push(key + "/") } else { objects.push(object(key, &metadata)) }
+                if metadata.is_dir() {
+                    unvisited.push(key + "/")
+                } else {
+                    objects.push(object(key, &metadata))
+                }
             }
         }
         // The file system may have been unmounted during the walk.
@@ -181,7 +247,10 @@ impl Root {
     fn entries(&self, prefix: &str) -> Result<Vec<(String, Metadata)>> {
         let (folder, beginning) = prefix.split_at(prefix.rfind('/').map_or(0, |slash| slash + 1));
         let mut entries = Vec::new();
-        for entry in ignore_not_found(fs::read_dir(self.0.join(folder)))?.into_iter().flatten() {
+        for entry in ignore_not_found(fs::read_dir(self.0.join(folder)))?
+            .into_iter()
+            .flatten()
+        {
             let entry = entry.map_err(convert_io_error)?;
             if let Ok(name) = entry.file_name().into_string()
                 && name.starts_with(beginning)
@@ -199,12 +268,21 @@ fn object(key: String, metadata: &Metadata) -> Object {
     Object {
         key,
         size: metadata.len(),
-        modified_ms: metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000),
+        modified_ms: metadata
+            .mtime()
+            .saturating_mul(1000)
+            .saturating_add(metadata.mtime_nsec() / 1_000_000),
     }
 }
 
 fn make_folder(folder: &Path) -> io::Result<()> {
-    fs::create_dir(folder).or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+    fs::create_dir(folder).or_else(|error| {
+        if error.kind() == io::ErrorKind::AlreadyExists {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 fn sync(folder: &Path) -> io::Result<()> {
@@ -214,7 +292,14 @@ fn sync(folder: &Path) -> io::Result<()> {
 /// Maps "not found" to `None`. A name that is too long cannot exist either.
 fn ignore_not_found<T>(result: io::Result<T>) -> Result<Option<T>> {
     match result {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::InvalidFilename) => {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound
+                    | io::ErrorKind::NotADirectory
+                    | io::ErrorKind::InvalidFilename
+            ) =>
+        {
             Ok(None)
         }
         result => result.map(Some).map_err(convert_io_error),
@@ -223,9 +308,9 @@ fn ignore_not_found<T>(result: io::Result<T>) -> Result<Option<T>> {
 
 fn convert_io_error(error: io::Error) -> Error {
     match error.kind() {
-        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            denied(format!("{error}; let this user read and write the directory"))
-        }
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => denied(format!(
+            "{error}; let this user read and write the directory"
+        )),
         _ => unavailable(format!("{error}; check the directory and its file system")),
     }
 }

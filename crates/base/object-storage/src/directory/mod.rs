@@ -32,20 +32,38 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn new(root: PathBuf) -> Directory {
         let root = std::path::absolute(&root).unwrap_or(root);
-        Directory { root: Arc::new(Root(root)), threads: Arc::new(Semaphore::new(MAX_THREADS)) }
+        Directory {
+            root: Arc::new(Root(root)),
+            threads: Arc::new(Semaphore::new(MAX_THREADS)),
+        }
     }
 
-    async fn run<T: Send + 'static>(&self, key: &str, work: impl FnOnce(&Root, &str) -> Result<T> + Send + 'static) -> Result<T> {
-        let (root, key, threads) = (Arc::clone(&self.root), key.to_owned(), Arc::clone(&self.threads));
+    async fn run<T: Send + 'static>(
+        &self,
+        key: &str,
+        work: impl FnOnce(&Root, &str) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (root, key, threads) = (
+            Arc::clone(&self.root),
+            key.to_owned(),
+            Arc::clone(&self.threads),
+        );
         let running = async move {
             let permit = threads.acquire_owned().await;
             let thread = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 work(&root, &key)
             });
-            thread.await.map_err(|error| unavailable(error.to_string()))?
+            thread
+                .await
+                .map_err(|error| unavailable(error.to_string()))?
         };
-        let late = |_| unavailable(format!("no answer within {} s; check the directory's file system", TIMEOUT.as_secs()));
+        let late = |_| {
+            unavailable(format!(
+                "no answer within {} s; check the directory's file system",
+                TIMEOUT.as_secs()
+            ))
+        };
         tokio::time::timeout(TIMEOUT, running).await.map_err(late)?
     }
 }
@@ -53,7 +71,11 @@ impl Directory {
 #[async_trait]
 impl Store for Directory {
     fn url(&self) -> String {
-        self.root.0.to_string_lossy().trim_end_matches('/').to_owned()
+        self.root
+            .0
+            .to_string_lossy()
+            .trim_end_matches('/')
+            .to_owned()
     }
 
     async fn create(&self) -> Result<()> {
@@ -65,14 +87,26 @@ impl Store for Directory {
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
-        let data = self.run(key, move |root, key| root.read(key, 0..u64::MAX, max_bytes, Buffer::default())).await?;
+        let data = self
+            .run(key, move |root, key| {
+                root.read(key, 0..u64::MAX, max_bytes, Buffer::default())
+            })
+            .await?;
         Ok((data.clone(), Version(Tag::Content(data))))
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         // Allocate here, or each of the many blocking threads would retain freed memory.
-        let buffer = Buffer::with_capacity(range.end.saturating_sub(range.start).min(MAX_RESERVED_BYTES) as usize);
-        self.run(key, move |root, key| root.read(key, range, u64::MAX, buffer)).await
+        let buffer = Buffer::with_capacity(
+            range
+                .end
+                .saturating_sub(range.start)
+                .min(MAX_RESERVED_BYTES) as usize,
+        );
+        self.run(key, move |root, key| {
+            root.read(key, range, u64::MAX, buffer)
+        })
+        .await
     }
 
     async fn head(&self, key: &str) -> Result<Object> {
@@ -81,16 +115,24 @@ impl Store for Directory {
 
     async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version> {
         let version = Version(Tag::Content(data.clone()));
-        self.run(key, move |root, key| root.finish(&root.begin()?.append(&data)?, key, condition)).await?;
+        self.run(key, move |root, key| {
+            root.finish(&root.begin()?.append(&data)?, key, condition)
+        })
+        .await?;
         Ok(version)
     }
 
     fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer> {
-        Box::new(FileWriter { store: self, key, file: None })
+        Box::new(FileWriter {
+            store: self,
+            key,
+            file: None,
+        })
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
-        self.run(prefix, |root, prefix| root.list(prefix, usize::MAX)).await
+        self.run(prefix, |root, prefix| root.list(prefix, usize::MAX))
+            .await
     }
 
     async fn folders(&self, prefix: &str) -> Result<Vec<String>> {
@@ -112,13 +154,23 @@ struct FileWriter {
 impl Writer for FileWriter {
     async fn write(&mut self, data: Bytes) -> Result<()> {
         let file = self.file.take();
-        self.file = Some(self.store.run("", move |root, _| file.map_or_else(|| root.begin(), Ok)?.append(&data)).await?);
+        self.file = Some(
+            self.store
+                .run("", move |root, _| {
+                    file.map_or_else(|| root.begin(), Ok)?.append(&data)
+                })
+                .await?,
+        );
         Ok(())
     }
 
     async fn finish(&mut self) -> Result<()> {
         let file = self.file.take();
-        self.store.run(&self.key, move |root, key| root.finish(&file.map_or_else(|| root.begin(), Ok)?, key, None)).await
+        self.store
+            .run(&self.key, move |root, key| {
+                root.finish(&file.map_or_else(|| root.begin(), Ok)?, key, None)
+            })
+            .await
     }
 
     async fn abort(&mut self) {
@@ -133,7 +185,8 @@ impl Writer for FileWriter {
 
 impl Drop for FileWriter {
     fn drop(&mut self) {
-        if let (Some(file), Ok(runtime)) = (self.file.take(), tokio::runtime::Handle::try_current()) {
+        if let (Some(file), Ok(runtime)) = (self.file.take(), tokio::runtime::Handle::try_current())
+        {
             runtime.spawn_blocking(move || drop(file));
         }
     }

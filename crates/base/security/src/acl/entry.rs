@@ -18,28 +18,46 @@ pub struct Resource<'a> {
 }
 
 impl<'a> Resource<'a> {
-    pub const CLUSTER: Resource<'static> = Resource { resource_type: ResourceType::Cluster, name: "kafka-cluster" };
+    pub const CLUSTER: Resource<'static> = Resource {
+        resource_type: ResourceType::Cluster,
+        name: "kafka-cluster",
+    };
 
     pub fn topic(name: &'a str) -> Resource<'a> {
-        Resource { resource_type: ResourceType::Topic, name }
+        Resource {
+            resource_type: ResourceType::Topic,
+            name,
+        }
     }
 
     pub fn group(name: &'a str) -> Resource<'a> {
-        Resource { resource_type: ResourceType::Group, name }
+        Resource {
+            resource_type: ResourceType::Group,
+            name,
+        }
     }
 
     pub fn transactional_id(name: &'a str) -> Resource<'a> {
-        Resource { resource_type: ResourceType::TransactionalId, name }
+        Resource {
+            resource_type: ResourceType::TransactionalId,
+            name,
+        }
     }
 
     /// Returns the resource for the delegation token whose id is `name`.
     pub fn delegation_token(name: &'a str) -> Resource<'a> {
-        Resource { resource_type: ResourceType::DelegationToken, name }
+        Resource {
+            resource_type: ResourceType::DelegationToken,
+            name,
+        }
     }
 
     /// Returns the user resource for a full principal, such as `User:alice`.
     pub fn user(name: &'a str) -> Resource<'a> {
-        Resource { resource_type: ResourceType::User, name }
+        Resource {
+            resource_type: ResourceType::User,
+            name,
+        }
     }
 }
 
@@ -59,7 +77,9 @@ impl Acl {
     pub fn is_about(&self, resource: Resource<'_>) -> bool {
         self.resource_type == resource.resource_type
             && match self.pattern_type {
-                PatternType::Literal => self.is_wildcard_resource() || resource.name == self.resource_name,
+                PatternType::Literal => {
+                    self.is_wildcard_resource() || resource.name == self.resource_name
+                }
                 _ => resource.name.starts_with(&self.resource_name),
             }
     }
@@ -70,7 +90,8 @@ impl Acl {
 
     /// Returns whether the ACL applies to `principal`. `User:*` matches principals of any type.
     pub fn is_for(&self, principal: &Principal) -> bool {
-        self.principal == "User:*" || self.principal.split_once(':') == Some((&principal.principal_type, &principal.name))
+        self.principal == "User:*"
+            || self.principal.split_once(':') == Some((&principal.principal_type, &principal.name))
     }
 
     /// Matches the host without CIDR support, unlike
@@ -82,7 +103,10 @@ impl Acl {
     /// Returns whether the ACL names or implies the operation. Only ALLOW ACLs imply others.
     pub fn covers(&self, operation: AclOperation) -> bool {
         use AclOperation::*;
-        let is_implied = matches!((self.operation, operation), (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs));
+        let is_implied = matches!(
+            (self.operation, operation),
+            (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
+        );
         self.names(operation) || is_implied && self.permission_type == AclPermissionType::Allow
     }
 
@@ -98,11 +122,20 @@ impl Acl {
 
 impl fmt::Display for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } = self;
+        let Acl {
+            resource_type,
+            resource_name,
+            pattern_type,
+            principal,
+            host,
+            operation,
+            permission_type,
+        } = self;
         write!(
             f,
-            "StandardAcl[resourceType={resource_type}, resourceName={resource_name}, patternType={pattern_type}, principal={principal}, \
-             host={host}, operation={operation}, permissionType={permission_type}]"
+            "StandardAcl[resourceType={resource_type}, resourceName={resource_name}, \
+             patternType={pattern_type}, principal={principal}, host={host}, \
+             operation={operation}, permissionType={permission_type}]"
         )
     }
 }

@@ -34,7 +34,11 @@ impl Index {
     }
 
     fn patterns_for_acl(&mut self, acl: &Acl) -> &mut Patterns {
-        let by_type = if acl.pattern_type == PatternType::Literal { &mut self.literals } else { &mut self.prefixes };
+        let by_type = if acl.pattern_type == PatternType::Literal {
+            &mut self.literals
+        } else {
+            &mut self.prefixes
+        };
         by_type.entry(acl.resource_type).or_default()
     }
 
@@ -43,11 +47,24 @@ impl Index {
     }
 
     /// Returns the patterns that match, from the most specific one to `*`.
-    pub(super) fn matching_patterns(&self, resource: Resource<'_>) -> impl Iterator<Item = &PatternAcls> {
-        let Resource { resource_type, name } = resource;
+    pub(super) fn matching_patterns(
+        &self,
+        resource: Resource<'_>,
+    ) -> impl Iterator<Item = &PatternAcls> {
+        let Resource {
+            resource_type,
+            name,
+        } = resource;
         let literal = |name: &str| self.literals.get(&resource_type)?.get(name);
-        let prefixes = self.prefixes.get(&resource_type).into_iter().flat_map(move |prefixes| prefixes.matching_prefixes(name));
-        literal(name).into_iter().chain(prefixes).chain(literal(WILDCARD))
+        let prefixes = self
+            .prefixes
+            .get(&resource_type)
+            .into_iter()
+            .flat_map(move |prefixes| prefixes.matching_prefixes(name));
+        literal(name)
+            .into_iter()
+            .chain(prefixes)
+            .chain(literal(WILDCARD))
     }
 }
 
@@ -65,18 +82,31 @@ impl Patterns {
     }
 
     fn matching_prefixes(&self, name: &str) -> impl Iterator<Item = &PatternAcls> {
-        self.lengths.range(..=name.len()).rev().filter_map(move |(length, _)| self.get(name.get(..*length)?))
+        self.lengths
+            .range(..=name.len())
+            .rev()
+            .filter_map(move |(length, _)| self.get(name.get(..*length)?))
     }
 
     fn insert(&mut self, acl: Arc<Acl>) {
-        *Arc::make_mut(&mut self.lengths).entry(acl.resource_name.len()).or_default() += 1;
-        let pattern = Arc::make_mut(self.by_name.entry(acl.resource_name.as_str().into()).or_default());
-        pattern.0.insert(pattern.first_index_for_user(user_name(&acl)), acl);
+        *Arc::make_mut(&mut self.lengths)
+            .entry(acl.resource_name.len())
+            .or_default() += 1;
+        let pattern = Arc::make_mut(
+            self.by_name
+                .entry(acl.resource_name.as_str().into())
+                .or_default(),
+        );
+        pattern
+            .0
+            .insert(pattern.first_index_for_user(user_name(&acl)), acl);
     }
 
     fn remove(&mut self, acl: &Arc<Acl>) {
         let name = acl.resource_name.as_str();
-        let Some(pattern) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
+        let Some(pattern) = self.by_name.get_mut(name).map(Arc::make_mut) else {
+            return;
+        };
         pattern.0.retain(|other| !Arc::ptr_eq(other, acl));
         if pattern.0.is_empty() {
             self.by_name.remove(name);
@@ -94,11 +124,16 @@ pub(super) struct PatternAcls(Vec<Arc<Acl>>);
 
 impl PatternAcls {
     pub(super) fn acls_for(&self, principal: &Principal) -> impl Iterator<Item = &Acl> + Clone {
-        self.acls_for_user(&principal.name).chain(self.acls_for_user(WILDCARD)).filter(move |acl| acl.is_for(principal))
+        self.acls_for_user(&principal.name)
+            .chain(self.acls_for_user(WILDCARD))
+            .filter(move |acl| acl.is_for(principal))
     }
 
     fn acls_for_user(&self, name: &str) -> impl Iterator<Item = &Acl> + Clone {
-        self.0[self.first_index_for_user(name)..].iter().map(Arc::as_ref).take_while(move |acl| user_name(acl) == name)
+        self.0[self.first_index_for_user(name)..]
+            .iter()
+            .map(Arc::as_ref)
+            .take_while(move |acl| user_name(acl) == name)
     }
 
     fn first_index_for_user(&self, name: &str) -> usize {

@@ -73,9 +73,19 @@ pub struct Authorizer {
 impl Authorizer {
     /// Returns an authorizer without ACLs.
     pub fn new(settings: &Settings) -> Result<Authorizer, SettingError> {
-        let names = settings.raw(SUPER_USERS).unwrap_or_default().split(';').map(str::trim).filter(|name| !name.is_empty());
+        let names = settings
+            .raw(SUPER_USERS)
+            .unwrap_or_default()
+            .split(';')
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
         let parse = |name| {
-            Principal::parse(name).ok_or_else(|| settings.error(SUPER_USERS, format!("{name} has no principal type: use User:{name}")))
+            Principal::parse(name).ok_or_else(|| {
+                settings.error(
+                    SUPER_USERS,
+                    format!("{name} has no principal type: use User:{name}"),
+                )
+            })
         };
         Ok(Authorizer {
             super_users: names.map(parse).collect::<Result<_, _>>()?,
@@ -107,8 +117,12 @@ impl Authorizer {
 
     /// Returns whether an ACL applies to a client with this address.
     pub fn matches_host(&self, acl: &Acl, host: &str) -> bool {
-        let contains_host = |network: Network| host.parse().is_ok_and(|address| network.contains(address));
-        acl.is_for_host(host) || self.matches_networks && acl.host.contains('/') && Network::parse(&acl.host).is_ok_and(contains_host)
+        let contains_host =
+            |network: Network| host.parse().is_ok_and(|address| network.contains(address));
+        acl.is_for_host(host)
+            || self.matches_networks
+                && acl.host.contains('/')
+                && Network::parse(&acl.host).is_ok_and(contains_host)
     }
 
     pub fn is_super_user(&self, principal: &Principal) -> bool {
@@ -116,19 +130,36 @@ impl Authorizer {
     }
 
     /// Authorizes an operation without allocating. `host` must be formatted by [`host_text`].
-    pub fn decide(&self, principal: &Principal, host: &str, operation: AclOperation, resource: Resource<'_>) -> Decision<'_> {
+    pub fn decide(
+        &self,
+        principal: &Principal,
+        host: &str,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Decision<'_> {
         if self.is_super_user(principal) {
             return Decision::SuperUser;
         }
-        let mut decision = if self.allows_if_no_acl_found { Decision::DefaultAllow } else { Decision::DefaultDeny };
+        let mut decision = if self.allows_if_no_acl_found {
+            Decision::DefaultAllow
+        } else {
+            Decision::DefaultDeny
+        };
         for pattern in self.index.matching_patterns(resource) {
-            let matching = pattern.acls_for(principal).filter(|acl| acl.covers(operation) && self.matches_host(acl, host));
+            let matching = pattern
+                .acls_for(principal)
+                .filter(|acl| acl.covers(operation) && self.matches_host(acl, host));
             // If several ACLs match, Kafka reports the first DENY or else the last ALLOW.
-            match matching.clone().max_by_key(|acl| (acl.permission_type != Allow, acl.rank())) {
+            match matching
+                .clone()
+                .max_by_key(|acl| (acl.permission_type != Allow, acl.rank()))
+            {
                 Some(acl) if acl.permission_type == Allow => decision = Decision::MatchingAcl(acl),
                 Some(acl) => {
                     let denying = matching.filter(|acl| acl.permission_type != Allow);
-                    return Decision::MatchingAcl(denying.min_by_key(|acl| acl.rank()).unwrap_or(acl));
+                    return Decision::MatchingAcl(
+                        denying.min_by_key(|acl| acl.rank()).unwrap_or(acl),
+                    );
                 }
                 None if decision == Decision::DefaultAllow => decision = Decision::DefaultDeny,
                 None => {}
@@ -138,26 +169,59 @@ impl Authorizer {
     }
 
     /// Returns whether the operation is allowed on any resource of this type. May scan all ACLs.
-    pub fn allows_any(&self, principal: &Principal, host: &str, operation: AclOperation, resource_type: ResourceType) -> bool {
+    pub fn allows_any(
+        &self,
+        principal: &Principal,
+        host: &str,
+        operation: AclOperation,
+        resource_type: ResourceType,
+    ) -> bool {
         // Like Kafka, try a dummy resource name first, to handle super users and the no-ACL
         // default.
-        if self.decide(principal, host, operation, Resource { resource_type, name: "hardcode" }).is_allowed() {
+        if self
+            .decide(
+                principal,
+                host,
+                operation,
+                Resource {
+                    resource_type,
+                    name: "hardcode",
+                },
+            )
+            .is_allowed()
+        {
             return true;
         }
         let is_overruled = |allow: &Acl| {
-            let patterns = self.index.matching_patterns(Resource { resource_type, name: &allow.resource_name });
-            let mut acls = patterns.flat_map(|pattern| pattern.acls_for(principal)).filter(|acl| self.matches_host(acl, host));
-            acls.any(|acl| acl.permission_type == Deny && acl.names(operation) && covers_resources(acl, allow))
+            let patterns = self.index.matching_patterns(Resource {
+                resource_type,
+                name: &allow.resource_name,
+            });
+            let mut acls = patterns
+                .flat_map(|pattern| pattern.acls_for(principal))
+                .filter(|acl| self.matches_host(acl, host));
+            acls.any(|acl| {
+                acl.permission_type == Deny && acl.names(operation) && covers_resources(acl, allow)
+            })
         };
-        let allows = |acl: &&Acl| acl.resource_type == resource_type && acl.permission_type == Allow && acl.names(operation);
-        self.index.acls().filter(allows).any(|acl| acl.is_for(principal) && self.matches_host(acl, host) && !is_overruled(acl))
+        let allows = |acl: &&Acl| {
+            acl.resource_type == resource_type
+                && acl.permission_type == Allow
+                && acl.names(operation)
+        };
+        self.index
+            .acls()
+            .filter(allows)
+            .any(|acl| acl.is_for(principal) && self.matches_host(acl, host) && !is_overruled(acl))
     }
 }
 
 /// Returns whether `outer`, which matches the name in `inner`, covers all resources of `inner`.
 fn covers_resources(outer: &Acl, inner: &Acl) -> bool {
     outer.is_wildcard_resource()
-        || !inner.is_wildcard_resource() && (outer.pattern_type == PatternType::Prefixed || inner.pattern_type == PatternType::Literal)
+        || !inner.is_wildcard_resource()
+            && (outer.pattern_type == PatternType::Prefixed
+                || inner.pattern_type == PatternType::Literal)
 }
 
 /// Formats an address for ACL matching: IPv6 has all eight groups, as in `0:0:0:0:0:0:0:1`.
@@ -165,6 +229,9 @@ fn covers_resources(outer: &Acl, inner: &Acl) -> bool {
 pub fn host_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
+        IpAddr::V6(address) => address
+            .segments()
+            .map(|group| format!("{group:x}"))
+            .join(":"),
     }
 }

@@ -10,38 +10,86 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 
-const NAMES: &[&str] = &["*", "*a", "!", "a", "a*", "ab", "abc", "aé", "b", "hard", "é"];
+const NAMES: &[&str] = &[
+    "*", "*a", "!", "a", "a*", "ab", "abc", "aé", "b", "hard", "é",
+];
 const PRINCIPALS: &[&str] = &["User:a", "User:*", "User:root", "Group:a", "Group:*"];
-const OPERATIONS: &[AclOperation] = &[All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
+const OPERATIONS: &[AclOperation] = &[
+    All,
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    DescribeConfigs,
+    AlterConfigs,
+];
 
 fn acls() -> impl Strategy<Value = Acl> {
-    let pattern = (select(&[ResourceType::Topic, ResourceType::Group]), select(NAMES), select(&[Literal, Prefixed]));
-    let entry = (select(PRINCIPALS), select(&["*", "here", "there"]), select(OPERATIONS), select(&[Allow, Deny]));
-    (pattern, entry).prop_map(|((resource_type, name, pattern_type), (principal, host, operation, permission_type))| Acl {
-        resource_type,
-        resource_name: name.to_owned(),
-        pattern_type,
-        principal: principal.to_owned(),
-        host: host.to_owned(),
-        operation,
-        permission_type,
-    })
+    let pattern = (
+        select(&[ResourceType::Topic, ResourceType::Group]),
+        select(NAMES),
+        select(&[Literal, Prefixed]),
+    );
+    let entry = (
+        select(PRINCIPALS),
+        select(&["*", "here", "there"]),
+        select(OPERATIONS),
+        select(&[Allow, Deny]),
+    );
+    (pattern, entry).prop_map(
+        |((resource_type, name, pattern_type), (principal, host, operation, permission_type))| {
+            Acl {
+                resource_type,
+                resource_name: name.to_owned(),
+                pattern_type,
+                principal: principal.to_owned(),
+                host: host.to_owned(),
+                operation,
+                permission_type,
+            }
+        },
+    )
 }
 
 /// A reference authorizer built on sets: granted and implied operations minus denied ones.
-fn allowed_operations(acls: &BTreeMap<u8, Acl>, who: &str, topic: &str, is_open: bool) -> BTreeSet<AclOperation> {
-    let about: Vec<&Acl> = acls.values().filter(|acl| acl.is_about(Resource::topic(topic))).collect();
+fn allowed_operations(
+    acls: &BTreeMap<u8, Acl>,
+    who: &str,
+    topic: &str,
+    is_open: bool,
+) -> BTreeSet<AclOperation> {
+    let about: Vec<&Acl> = acls
+        .values()
+        .filter(|acl| acl.is_about(Resource::topic(topic)))
+        .collect();
     if who == "User:root" || is_open && about.is_empty() {
         return OPERATIONS.iter().copied().collect();
     }
     let operations = |permission: AclPermissionType| -> BTreeSet<AclOperation> {
-        let own = about
-            .iter()
-            .filter(|acl| acl.permission_type == permission && acl.host != "there" && [who, "User:*"].contains(&&*acl.principal));
-        own.flat_map(|acl| if acl.operation == All { OPERATIONS.to_vec() } else { vec![acl.operation] }).collect()
+        let own = about.iter().filter(|acl| {
+            acl.permission_type == permission
+                && acl.host != "there"
+                && [who, "User:*"].contains(&&*acl.principal)
+        });
+        own.flat_map(|acl| {
+            if acl.operation == All {
+                OPERATIONS.to_vec()
+            } else {
+                vec![acl.operation]
+            }
+        })
+        .collect()
     };
     let mut granted = operations(Allow);
-    for (given, implied) in [(Read, Describe), (Write, Describe), (Delete, Describe), (Alter, Describe), (AlterConfigs, DescribeConfigs)] {
+    for (given, implied) in [
+        (Read, Describe),
+        (Write, Describe),
+        (Delete, Describe),
+        (Alter, Describe),
+        (AlterConfigs, DescribeConfigs),
+    ] {
         if granted.contains(&given) {
             granted.insert(implied);
         }
@@ -90,11 +138,23 @@ proptest! {
 #[test]
 fn super_user_requires_a_principal_type() {
     let error = Authorizer::new(&Settings::from_iter([(SUPER_USERS, "User:a;admin")])).unwrap_err();
-    assert_eq!(error.0, "super.users: admin has no principal type: use User:admin");
+    assert_eq!(
+        error.0,
+        "super.users: admin has no principal type: use User:admin"
+    );
 }
 
 #[test]
 fn hosts_are_written_as_java_writes_them() {
-    let texts = ["192.0.2.1", "::ffff:192.0.2.1", "::1", "2001:DB8::0a"].map(|text| host_text(text.parse().unwrap()));
-    assert_eq!(texts, ["192.0.2.1", "192.0.2.1", "0:0:0:0:0:0:0:1", "2001:db8:0:0:0:0:0:a"]);
+    let texts = ["192.0.2.1", "::ffff:192.0.2.1", "::1", "2001:DB8::0a"]
+        .map(|text| host_text(text.parse().unwrap()));
+    assert_eq!(
+        texts,
+        [
+            "192.0.2.1",
+            "192.0.2.1",
+            "0:0:0:0:0:0:0:1",
+            "2001:db8:0:0:0:0:0:a"
+        ]
+    );
 }

@@ -17,7 +17,10 @@ impl AwsCredentials {
     /// Reads credentials from the settings in `names`: key id, secret key and session token.
     /// Returns `None` if neither key is set. Setting only one is an error, to avoid silently
     /// falling back to another identity.
-    pub fn named(names: [&str; 3], value: &dyn Fn(&str) -> Option<String>) -> Result<Option<AwsCredentials>, String> {
+    pub fn named(
+        names: [&str; 3],
+        value: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Option<AwsCredentials>, String> {
         match names.map(value) {
             [Some(access_key_id), Some(secret), token] => Ok(Some(AwsCredentials {
                 access_key_id,
@@ -26,17 +29,31 @@ impl AwsCredentials {
                 expires_at_ms: None,
             })),
             [None, None, _] => Ok(None),
-            _ => Err(format!("only one of {} and {} is set: set both", names[0], names[1])),
+            _ => Err(format!(
+                "only one of {} and {} is set: set both",
+                names[0], names[1]
+            )),
         }
     }
 
     /// Reads the fields common to an STS response and `credential_process` output.
-    pub fn from_fields(field: &dyn Fn(&str) -> Option<String>) -> Result<AwsCredentials, &'static str> {
+    pub fn from_fields(
+        field: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<AwsCredentials, &'static str> {
         let keys = AwsCredentials::named(["AccessKeyId", "SecretAccessKey", "SessionToken"], field);
-        let keys = keys.ok().flatten().ok_or("no AccessKeyId or no SecretAccessKey")?;
-        let expiration = field("Expiration").map(|text| text.parse::<Timestamp>()).transpose();
-        let expiration = expiration.map_err(|_| "an Expiration that is not a time such as 2030-01-31T12:00:00Z")?;
-        Ok(AwsCredentials { expires_at_ms: expiration.map(Timestamp::as_millisecond), ..keys })
+        let keys = keys
+            .ok()
+            .flatten()
+            .ok_or("no AccessKeyId or no SecretAccessKey")?;
+        let expiration = field("Expiration")
+            .map(|text| text.parse::<Timestamp>())
+            .transpose();
+        let expiration = expiration
+            .map_err(|_| "an Expiration that is not a time such as 2030-01-31T12:00:00Z")?;
+        Ok(AwsCredentials {
+            expires_at_ms: expiration.map(Timestamp::as_millisecond),
+            ..keys
+        })
     }
 
     /// Parses `credential_process` output. The error is a phrase to append to "it printed".

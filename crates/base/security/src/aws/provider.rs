@@ -42,18 +42,35 @@ pub struct ServerCredentials(Provider);
 impl ServerCredentials {
     /// Uses the default credential chain. Credentials are loaded on first use.
     pub fn from_default_chain() -> ServerCredentials {
-        let sts = StsOptions { region: None, uses_fips: false, max_retries: 3, max_backoff: Duration::from_secs(2) };
-        ServerCredentials(Provider { runner: None, ..Provider::new(Identity::DefaultChain, sts, false, Duration::ZERO) })
+        let sts = StsOptions {
+            region: None,
+            uses_fips: false,
+            max_retries: 3,
+            max_backoff: Duration::from_secs(2),
+        };
+        ServerCredentials(Provider {
+            runner: None,
+            ..Provider::new(Identity::DefaultChain, sts, false, Duration::ZERO)
+        })
     }
 
     /// Uses only these credential sources. `lack` is the error if none is configured.
     pub fn from_sources(places: &'static [AwsSource], lack: String) -> ServerCredentials {
-        ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::from_default_chain().0 })
+        ServerCredentials(Provider {
+            identity: Identity::Among(places, lack),
+            ..ServerCredentials::from_default_chain().0
+        })
     }
 
     /// Assumes a role with `keys`.
     pub fn from_role(role: Role, keys: AwsCredentials) -> ServerCredentials {
-        ServerCredentials(Provider { identity: Identity::Role { role, keys: Some(keys) }, ..ServerCredentials::from_default_chain().0 })
+        ServerCredentials(Provider {
+            identity: Identity::Role {
+                role,
+                keys: Some(keys),
+            },
+            ..ServerCredentials::from_default_chain().0
+        })
     }
 
     /// Returns whether any source of the default chain is configured.
@@ -77,8 +94,19 @@ impl ServerCredentials {
 
 impl Provider {
     /// Creates a provider that loads lazily. `process_limit` is the `credential_process` timeout.
-    pub(crate) fn new(identity: Identity, sts: StsOptions, logs_caller: bool, process_limit: Duration) -> Provider {
-        Provider { identity, sts, logs_caller, runner: Some(Runner::new(process_limit)), held: RenewingCache::new("key for AWS") }
+    pub(crate) fn new(
+        identity: Identity,
+        sts: StsOptions,
+        logs_caller: bool,
+        process_limit: Duration,
+    ) -> Provider {
+        Provider {
+            identity,
+            sts,
+            logs_caller,
+            runner: Some(Runner::new(process_limit)),
+            held: RenewingCache::new("key for AWS"),
+        }
     }
 
     pub(crate) fn credentials(&self, now_ms: i64) -> FetchFuture<'_, AwsCredentials> {
@@ -91,17 +119,25 @@ impl Provider {
     }
 
     fn profile(&self) -> Option<&str> {
-        if let Identity::Profile(name) = &self.identity { Some(name) } else { None }
+        if let Identity::Profile(name) = &self.identity {
+            Some(name)
+        } else {
+            None
+        }
     }
 
     fn source(&self, profiles: &Profiles) -> Result<Source, String> {
         match &self.identity {
             Identity::DefaultChain => Source::from_default_chain(profiles),
-            Identity::Among(places, lack) => Source::first_configured(places, profiles)?.ok_or_else(|| lack.clone()),
+            Identity::Among(places, lack) => {
+                Source::first_configured(places, profiles)?.ok_or_else(|| lack.clone())
+            }
             Identity::Profile(name) => Source::from_profile(profiles, name),
             Identity::Role { role, keys } => {
-                let mut source =
-                    keys.clone().map_or_else(|| Source::from_default_chain(profiles), |keys| Ok(BaseSource::Keys(keys).into()))?;
+                let mut source = keys.clone().map_or_else(
+                    || Source::from_default_chain(profiles),
+                    |keys| Ok(BaseSource::Keys(keys).into()),
+                )?;
                 source.roles.push(role.clone());
                 Ok(source)
             }
@@ -114,9 +150,14 @@ impl Provider {
         let sts = || Sts::new(&self.sts, &profiles, self.profile(), now_ms);
         let mut credentials = match &first {
             BaseSource::Keys(keys) => keys.clone(),
-            BaseSource::Process(words) => self.run(words, now_ms).await.map_err(|problem| format!("credential_process: {problem}"))?,
+            BaseSource::Process(words) => self
+                .run(words, now_ms)
+                .await
+                .map_err(|problem| format!("credential_process: {problem}"))?,
             BaseSource::WebIdentity { role, token_file } => {
-                sts()?.assume_role_with_web_identity(role, text_file::read(token_file)?.trim()).await?
+                sts()?
+                    .assume_role_with_web_identity(role, text_file::read(token_file)?.trim())
+                    .await?
             }
         };
         for role in &roles {
@@ -124,27 +165,47 @@ impl Provider {
         }
         if self.logs_caller && tracing::enabled!(tracing::Level::DEBUG) {
             match async { sts()?.caller_identity(&credentials).await }.await {
-                Ok(arn) => tracing::debug!("The identity of the credentials is {}", arn.escape_debug()),
-                Err(problem) => tracing::warn!("Cannot find the identity of the credentials: {problem}"),
+                Ok(arn) => {
+                    tracing::debug!("The identity of the credentials is {}", arn.escape_debug())
+                }
+                Err(problem) => {
+                    tracing::warn!("Cannot find the identity of the credentials: {problem}")
+                }
             }
         }
         let renew_at_ms = match (credentials.expires_at_ms, first) {
             // Renew at 80% of the lifetime, before connections re-authenticate at 85%.
-            (Some(expires_at_ms), _) => now_ms.saturating_add(expires_at_ms.saturating_sub(now_ms) / 5 * 4),
+            (Some(expires_at_ms), _) => {
+                now_ms.saturating_add(expires_at_ms.saturating_sub(now_ms) / 5 * 4)
+            }
             // Always reload static keys: it is cheap, and they may be temporary without a stated
             // expiry.
             (None, BaseSource::Keys(_)) => now_ms,
             (None, _) => i64::MAX,
         };
-        Ok(Lease { renew_at_ms, expires_at_ms: credentials.expires_at_ms.unwrap_or(i64::MAX), value: credentials })
+        Ok(Lease {
+            renew_at_ms,
+            expires_at_ms: credentials.expires_at_ms.unwrap_or(i64::MAX),
+            value: credentials,
+        })
     }
 
     async fn run(&self, words: &[String], now_ms: i64) -> Result<AwsCredentials, String> {
         let printed = |what: &str| format!("{} printed {what}", runner::program_name(words));
-        let runner = self.runner.as_ref().ok_or("a server runs no commands: give it keys or a web identity")?;
-        let credentials = AwsCredentials::from_process_output(runner.output(words).await?.expose()).map_err(printed)?;
-        match credentials.expires_at_ms.filter(|expires_at_ms| *expires_at_ms <= now_ms) {
-            Some(at_ms) => Err(printed(&format!("credentials that expired {} s ago: log in again", now_ms.abs_diff(at_ms) / 1000))),
+        let runner = self
+            .runner
+            .as_ref()
+            .ok_or("a server runs no commands: give it keys or a web identity")?;
+        let credentials = AwsCredentials::from_process_output(runner.output(words).await?.expose())
+            .map_err(printed)?;
+        match credentials
+            .expires_at_ms
+            .filter(|expires_at_ms| *expires_at_ms <= now_ms)
+        {
+            Some(at_ms) => Err(printed(&format!(
+                "credentials that expired {} s ago: log in again",
+                now_ms.abs_diff(at_ms) / 1000
+            ))),
             None => Ok(credentials),
         }
     }

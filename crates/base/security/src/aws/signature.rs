@@ -41,7 +41,9 @@ impl Signer<'_> {
             ("X-Amz-Expires", expires_seconds.to_string()),
             ("X-Amz-SignedHeaders", signed_header_names(&request.headers)),
         ]);
-        request.query.extend(self.session_token("X-Amz-Security-Token"));
+        request
+            .query
+            .extend(self.session_token("X-Amz-Security-Token"));
         let signature = self.signature(&request);
         request.query.push(("X-Amz-Signature", signature));
         request.query
@@ -53,27 +55,68 @@ impl Signer<'_> {
         added.extend(self.session_token("x-amz-security-token"));
         request.headers.extend(added.clone());
         request.headers.sort_unstable();
-        let (credential, names, signature) = (self.credential(), signed_header_names(&request.headers), self.signature(&request));
-        added.push(("authorization", format!("{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}")));
+        let (credential, names, signature) = (
+            self.credential(),
+            signed_header_names(&request.headers),
+            self.signature(&request),
+        );
+        added.push((
+            "authorization",
+            format!(
+                "{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}"
+            ),
+        ));
         added
     }
 
     /// Computes the SigV4 signature. The request's headers must be sorted.
     fn signature(&self, request: &SignedRequest<'_>) -> String {
-        let SignedRequest { method, path, query, headers, body } = request;
-        let line = |(name, value): &(&str, String)| format!("{name}:{}\n", value.split_ascii_whitespace().collect::<Vec<_>>().join(" "));
+        let SignedRequest {
+            method,
+            path,
+            query,
+            headers,
+            body,
+        } = request;
+        let line = |(name, value): &(&str, String)| {
+            format!(
+                "{name}:{}\n",
+                value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
+            )
+        };
         let lines: String = headers.iter().map(line).collect();
-        let canonical = format!("{method}\n{path}\n{}\n{lines}\n{}\n{}", query_string(query), signed_header_names(headers), sha256(body));
-        let text = format!("{ALGORITHM}\n{}\n{}\n{}", self.time(), self.scope(), sha256(canonical.as_bytes()));
+        let canonical = format!(
+            "{method}\n{path}\n{}\n{lines}\n{}\n{}",
+            query_string(query),
+            signed_header_names(headers),
+            sha256(body)
+        );
+        let text = format!(
+            "{ALGORITHM}\n{}\n{}\n{}",
+            self.time(),
+            self.scope(),
+            sha256(canonical.as_bytes())
+        );
         let mut key = format!("AWS4{}", self.credentials.secret_access_key.expose()).into_bytes();
-        for part in [self.date().as_str(), self.region, self.service, "aws4_request", &text] {
-            key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
+        for part in [
+            self.date().as_str(),
+            self.region,
+            self.service,
+            "aws4_request",
+            &text,
+        ] {
+            key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
+                .as_ref()
+                .to_vec();
         }
         hex(&key)
     }
 
     fn session_token(&self, name: &'static str) -> Option<(&'static str, String)> {
-        self.credentials.session_token.as_ref().map(|token| (name, token.expose().to_owned()))
+        self.credentials
+            .session_token
+            .as_ref()
+            .map(|token| (name, token.expose().to_owned()))
     }
 
     fn credential(&self) -> String {
@@ -81,7 +124,12 @@ impl Signer<'_> {
     }
 
     fn scope(&self) -> String {
-        format!("{}/{}/{}/aws4_request", self.date(), self.region, self.service)
+        format!(
+            "{}/{}/{}/aws4_request",
+            self.date(),
+            self.region,
+            self.service
+        )
     }
 
     fn date(&self) -> String {
@@ -89,20 +137,31 @@ impl Signer<'_> {
     }
 
     fn time(&self) -> String {
-        format!("{:.0}", Timestamp::from_millisecond(self.now_ms).unwrap_or_default()).replace(['-', ':'], "")
+        format!(
+            "{:.0}",
+            Timestamp::from_millisecond(self.now_ms).unwrap_or_default()
+        )
+        .replace(['-', ':'], "")
     }
 }
 
 /// Builds the canonical, URL-encoded query string.
 pub(crate) fn query_string(query: &NameValuePairs) -> String {
     // A space sorts before any character of a name, so this sorts by name, then by value.
-    let mut parameters: Vec<String> = query.iter().map(|(name, value)| format!("{} {}", uri_encode(name), uri_encode(value))).collect();
+    let mut parameters: Vec<String> = query
+        .iter()
+        .map(|(name, value)| format!("{} {}", uri_encode(name), uri_encode(value)))
+        .collect();
     parameters.sort_unstable();
     parameters.join("&").replace(' ', "=")
 }
 
 fn signed_header_names(headers: &NameValuePairs) -> String {
-    headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";")
+    headers
+        .iter()
+        .map(|(name, _)| *name)
+        .collect::<Vec<_>>()
+        .join(";")
 }
 
 fn sha256(bytes: &[u8]) -> String {

@@ -13,11 +13,17 @@ use crate::environment::variable;
 use crate::java_properties;
 use crate::quote::quote;
 
-pub(super) const DEFAULT_CHAIN: [AwsSource; 4] = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
+pub(super) const DEFAULT_CHAIN: [AwsSource; 4] = [
+    AwsSource::Variables,
+    AwsSource::JavaOptions,
+    AwsSource::WebIdentity,
+    AwsSource::Profile,
+];
 const MAX_PROFILE_CHAIN: usize = 16;
 /// Constant across renewals, because a server may treat a new session name as another principal.
 const SESSION_NAME: &str = "ottla";
-const EXPORT_COMMAND_HINT: &str = "credential_process = aws configure export-credentials --format process";
+const EXPORT_COMMAND_HINT: &str =
+    "credential_process = aws configure export-credentials --format process";
 
 /// The base credentials, and the chain of roles to assume with them.
 pub(crate) struct Source {
@@ -42,7 +48,10 @@ pub struct Role {
 
 impl From<BaseSource> for Source {
     fn from(first: BaseSource) -> Source {
-        Source { first, roles: Vec::new() }
+        Source {
+            first,
+            roles: Vec::new(),
+        }
     }
 }
 
@@ -58,20 +67,48 @@ pub enum AwsSource {
 impl AwsSource {
     fn read(self, profiles: &Profiles) -> Result<Option<Source>, String> {
         let java = java_properties::all().map_err(|error| error.0)?;
-        let option = |name: &str| java.get(name).map(|option| option.value.clone()).filter(|value| !value.is_empty());
+        let option = |name: &str| {
+            java.get(name)
+                .map(|option| option.value.clone())
+                .filter(|value| !value.is_empty())
+        };
         let keys = match self {
             AwsSource::Variables => keys_from_env()?,
-            AwsSource::JavaOptions => AwsCredentials::named(["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"], &option)?,
+            AwsSource::JavaOptions => AwsCredentials::named(
+                ["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"],
+                &option,
+            )?,
             AwsSource::WebIdentity => {
-                let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") else { return Ok(None) };
-                let arn = variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
-                let session_name = variable("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION_NAME.to_owned());
-                let role = Role { arn, session_name, external_id: None, duration_seconds: None };
-                return Ok(Some(BaseSource::WebIdentity { role, token_file: token_file.into() }.into()));
+                let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") else {
+                    return Ok(None);
+                };
+                let arn = variable("AWS_ROLE_ARN")
+                    .ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
+                let session_name =
+                    variable("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION_NAME.to_owned());
+                let role = Role {
+                    arn,
+                    session_name,
+                    external_id: None,
+                    duration_seconds: None,
+                };
+                return Ok(Some(
+                    BaseSource::WebIdentity {
+                        role,
+                        token_file: token_file.into(),
+                    }
+                    .into(),
+                ));
             }
             AwsSource::Profile => {
-                let usual = profiles.get("default").is_some_and(has_credentials).then(|| "default".to_owned());
-                return profiles::profile_name_from_env().or(usual).map(|name| Source::from_profile(profiles, &name)).transpose();
+                let usual = profiles
+                    .get("default")
+                    .is_some_and(has_credentials)
+                    .then(|| "default".to_owned());
+                return profiles::profile_name_from_env()
+                    .or(usual)
+                    .map(|name| Source::from_profile(profiles, &name))
+                    .transpose();
             }
         };
         Ok(keys.map(|keys| BaseSource::Keys(keys).into()))
@@ -79,35 +116,67 @@ impl AwsSource {
 }
 
 impl Source {
-    pub(crate) fn first_configured(places: &[AwsSource], profiles: &Profiles) -> Result<Option<Source>, String> {
-        places.iter().find_map(|place| place.read(profiles).transpose()).transpose()
+    pub(crate) fn first_configured(
+        places: &[AwsSource],
+        profiles: &Profiles,
+    ) -> Result<Option<Source>, String> {
+        places
+            .iter()
+            .find_map(|place| place.read(profiles).transpose())
+            .transpose()
     }
 
     pub(crate) fn from_default_chain(profiles: &Profiles) -> Result<Source, String> {
         if let Some(source) = Source::first_configured(&DEFAULT_CHAIN, profiles)? {
             return Ok(source);
         }
-        let of_container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
-        Err(match of_container.into_iter().find(|name| variable(name).is_some()) {
-            Some(name) => format!("the container role of {name} is not supported: use a profile with {EXPORT_COMMAND_HINT}"),
-            None => format!(
-                "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; \
-                 an instance role needs a profile with {EXPORT_COMMAND_HINT}"
-            ),
-        })
+        let of_container = [
+            "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+        ];
+        Err(
+            match of_container
+                .into_iter()
+                .find(|name| variable(name).is_some())
+            {
+                Some(name) => format!(
+                    "the container role of {name} is not supported: use a profile with \
+                     {EXPORT_COMMAND_HINT}"
+                ),
+                None => format!(
+                    "there are no AWS credentials: set AWS_ACCESS_KEY_ID and \
+                     AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; an instance role needs a profile with \
+                     {EXPORT_COMMAND_HINT}"
+                ),
+            },
+        )
     }
 
     pub(crate) fn from_profile(profiles: &Profiles, name: &str) -> Result<Source, String> {
         let (mut name, mut roles) = (name.to_owned(), Vec::new());
         for _ in 0..MAX_PROFILE_CHAIN {
-            let profile = profiles.get(&name).ok_or_else(|| format!("there is no AWS profile {} in {}", quote(&name), profiles.files))?;
-            match read_chain_step(&name, profile, &mut roles).map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))? {
-                ChainStep::End(first) => return Ok(Source { first, roles: roles.into_iter().rev().collect() }),
+            let profile = profiles.get(&name).ok_or_else(|| {
+                format!(
+                    "there is no AWS profile {} in {}",
+                    quote(&name),
+                    profiles.files
+                )
+            })?;
+            match read_chain_step(&name, profile, &mut roles)
+                .map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))?
+            {
+                ChainStep::End(first) => {
+                    return Ok(Source {
+                        first,
+                        roles: roles.into_iter().rev().collect(),
+                    });
+                }
                 ChainStep::Next(source) => name = source,
             }
         }
         Err(format!(
-            "the source_profile of the AWS profile {} forms a cycle, or a chain of over {MAX_PROFILE_CHAIN} profiles",
+            "the source_profile of the AWS profile {} forms a cycle, or a chain of over \
+             {MAX_PROFILE_CHAIN} profiles",
             quote(&name)
         ))
     }
@@ -120,11 +189,28 @@ enum ChainStep {
 }
 
 /// Reads one profile of a chain, and adds its role to `roles`.
-fn read_chain_step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<ChainStep, String> {
+fn read_chain_step(
+    name: &str,
+    profile: &AwsProfile,
+    roles: &mut Vec<Role>,
+) -> Result<ChainStep, String> {
     let value = |key: &str| profiles::value(profile, key);
-    let unsupported =
-        |what: &str| format!("{what} is not supported: use another profile with {EXPORT_COMMAND_HINT} --profile {}", name.escape_debug());
-    let keys = || AwsCredentials::named(["aws_access_key_id", "aws_secret_access_key", "aws_session_token"], &value);
+    let unsupported = |what: &str| {
+        format!(
+            "{what} is not supported: use another profile with {EXPORT_COMMAND_HINT} --profile {}",
+            name.escape_debug()
+        )
+    };
+    let keys = || {
+        AwsCredentials::named(
+            [
+                "aws_access_key_id",
+                "aws_secret_access_key",
+                "aws_session_token",
+            ],
+            &value,
+        )
+    };
     let Some(arn) = value("role_arn") else {
         if let Some(line) = value("credential_process") {
             return Ok(ChainStep::End(BaseSource::Process(
@@ -136,7 +222,10 @@ fn read_chain_step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> R
             return Err(unsupported(&format!("authentication with {key}")));
         }
         let lack = match has_shell_syntax(profile) {
-            true => "its keys are written for a shell: remove export, set or $Env: before their names, and the quotes",
+            true => {
+                "its keys are written for a shell: remove export, set or $Env: before their names, \
+                 and the quotes"
+            }
             false => "it has no credentials: add aws_access_key_id, role_arn or credential_process",
         };
         return Ok(ChainStep::End(BaseSource::Keys(keys()?.ok_or(lack)?)));
@@ -145,36 +234,74 @@ fn read_chain_step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> R
         return Err(unsupported("mfa_serial"));
     }
     let session_name = value("role_session_name").unwrap_or_else(|| SESSION_NAME.to_owned());
-    let role = Role { arn, session_name, external_id: value("external_id"), duration_seconds: value("duration_seconds") };
+    let role = Role {
+        arn,
+        session_name,
+        external_id: value("external_id"),
+        duration_seconds: value("duration_seconds"),
+    };
     if let Some(token_file) = value("web_identity_token_file") {
-        return Ok(ChainStep::End(BaseSource::WebIdentity { role, token_file: token_file.into() }));
+        return Ok(ChainStep::End(BaseSource::WebIdentity {
+            role,
+            token_file: token_file.into(),
+        }));
     }
     roles.push(role);
     let keys = match (value("source_profile"), value("credential_source")) {
         (Some(source), None) if source != name => return Ok(ChainStep::Next(source)),
-        (Some(_), None) => keys()?.ok_or("the profile is its own source_profile, but has no aws_access_key_id")?,
-        (None, Some(source)) if source.eq_ignore_ascii_case("Environment") => {
-            keys_from_env()?.ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?
+        (Some(_), None) => {
+            keys()?.ok_or("the profile is its own source_profile, but has no aws_access_key_id")?
         }
-        (None, Some(source)) => return Err(unsupported(&format!("the credential_source {}", quote(&source)))),
+        (None, Some(source)) if source.eq_ignore_ascii_case("Environment") => keys_from_env()?
+            .ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?,
+        (None, Some(source)) => {
+            return Err(unsupported(&format!(
+                "the credential_source {}",
+                quote(&source)
+            )));
+        }
         _ => return Err("role_arn needs either source_profile or credential_source".to_owned()),
     };
     Ok(ChainStep::End(BaseSource::Keys(keys)))
 }
 
 /// The profile keys that indicate a browser-based AWS CLI login, such as SSO.
-const SSO_KEYS: [&str; 4] = ["sso_session", "sso_start_url", "sso_account_id", "login_session"];
+const SSO_KEYS: [&str; 4] = [
+    "sso_session",
+    "sso_start_url",
+    "sso_account_id",
+    "login_session",
+];
 
 fn has_credentials(profile: &AwsProfile) -> bool {
-    let others = ["role_arn", "credential_process", "aws_access_key_id", "aws_secret_access_key"];
-    SSO_KEYS.iter().chain(&others).any(|key| profiles::value(profile, key).is_some()) || has_shell_syntax(profile)
+    let others = [
+        "role_arn",
+        "credential_process",
+        "aws_access_key_id",
+        "aws_secret_access_key",
+    ];
+    SSO_KEYS
+        .iter()
+        .chain(&others)
+        .any(|key| profiles::value(profile, key).is_some())
+        || has_shell_syntax(profile)
 }
 
 /// Detects shell `export` lines, which users paste from the AWS portal into a profile.
 fn has_shell_syntax(profile: &AwsProfile) -> bool {
-    profile.keys().filter_map(|key| key.strip_suffix("aws_access_key_id")).any(|before| before.ends_with([' ', ':']))
+    profile
+        .keys()
+        .filter_map(|key| key.strip_suffix("aws_access_key_id"))
+        .any(|before| before.ends_with([' ', ':']))
 }
 
 fn keys_from_env() -> Result<Option<AwsCredentials>, String> {
-    AwsCredentials::named(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"], &variable)
+    AwsCredentials::named(
+        [
+            "AWS_ACCESS_KEY_ID",
+            "AWS_SECRET_ACCESS_KEY",
+            "AWS_SESSION_TOKEN",
+        ],
+        &variable,
+    )
 }

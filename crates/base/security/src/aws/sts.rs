@@ -33,17 +33,35 @@ pub(super) struct Sts {
 
 impl Sts {
     /// Creates an STS client. `chosen` is the explicitly configured profile name, if any.
-    pub(super) fn new(options: &StsOptions, profiles: &Profiles, chosen: Option<&str>, now_ms: i64) -> Result<Sts, String> {
-        let region =
-            options.region.clone().map_or_else(|| super::region::configured_region(profiles, chosen), |region| Ok(Some(region)))?;
+    pub(super) fn new(
+        options: &StsOptions,
+        profiles: &Profiles,
+        chosen: Option<&str>,
+        now_ms: i64,
+    ) -> Result<Sts, String> {
+        let region = options.region.clone().map_or_else(
+            || super::region::configured_region(profiles, chosen),
+            |region| Ok(Some(region)),
+        )?;
         let region = region.filter(|region| region != GLOBAL_REGION);
         let wants_fips = profiles.setting(chosen, &["AWS_USE_FIPS_ENDPOINT"], "use_fips_endpoint");
-        let uses_fips = options.uses_fips || wants_fips.is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let url = profiles.setting(chosen, &["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
-        let url = http::parse_url(&url.unwrap_or_else(|| sts_url(region.as_deref(), uses_fips))).filter(|url| url.query().is_none());
-        let url = url.ok_or("the endpoint of STS is not a URL: set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]")?;
-        let trust: Settings =
-            profiles.setting(chosen, &["AWS_CA_BUNDLE"], "ca_bundle").map(|path| ("ssl.ca.location", path)).into_iter().collect();
+        let uses_fips =
+            options.uses_fips || wants_fips.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let url = profiles.setting(
+            chosen,
+            &["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"],
+            "endpoint_url",
+        );
+        let url = http::parse_url(&url.unwrap_or_else(|| sts_url(region.as_deref(), uses_fips)))
+            .filter(|url| url.query().is_none());
+        let url = url.ok_or(
+            "the endpoint of STS is not a URL: set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]",
+        )?;
+        let trust: Settings = profiles
+            .setting(chosen, &["AWS_CA_BUNDLE"], "ca_bundle")
+            .map(|path| ("ssl.ca.location", path))
+            .into_iter()
+            .collect();
         let endpoint = Endpoint {
             tls: http::is_secure(&url)
                 .then(|| ClientTls::new(&trust).map(Arc::new))
@@ -61,46 +79,118 @@ impl Sts {
                 retry_for: Duration::MAX,
             },
             // Keep only a message's first line: the rest echoes the request and its session token.
-            explain: |body| ["Code", "Message"].iter().filter_map(|name| Some(xml_text(body, name)?.lines().next()?.to_owned())).collect(),
+            explain: |body| {
+                ["Code", "Message"]
+                    .iter()
+                    .filter_map(|name| Some(xml_text(body, name)?.lines().next()?.to_owned()))
+                    .collect()
+            },
         };
-        Ok(Sts { endpoint, region: region.unwrap_or_else(|| "us-east-1".to_owned()), now_ms })
+        Ok(Sts {
+            endpoint,
+            region: region.unwrap_or_else(|| "us-east-1".to_owned()),
+            now_ms,
+        })
     }
 
-    pub(super) async fn assume_role(&self, role: &Role, caller: &AwsCredentials) -> Result<AwsCredentials, String> {
-        self.assume(role, self.signed(role_form("AssumeRole", role, "ExternalId", role.external_id.as_deref()), caller)).await
+    pub(super) async fn assume_role(
+        &self,
+        role: &Role,
+        caller: &AwsCredentials,
+    ) -> Result<AwsCredentials, String> {
+        self.assume(
+            role,
+            self.signed(
+                role_form(
+                    "AssumeRole",
+                    role,
+                    "ExternalId",
+                    role.external_id.as_deref(),
+                ),
+                caller,
+            ),
+        )
+        .await
     }
 
     /// Calls AssumeRoleWithWebIdentity. The token authenticates it, so the request is unsigned.
-    pub(super) async fn assume_role_with_web_identity(&self, role: &Role, token: &str) -> Result<AwsCredentials, String> {
-        self.assume(role, role_form("AssumeRoleWithWebIdentity", role, "WebIdentityToken", Some(token))).await
+    pub(super) async fn assume_role_with_web_identity(
+        &self,
+        role: &Role,
+        token: &str,
+    ) -> Result<AwsCredentials, String> {
+        self.assume(
+            role,
+            role_form(
+                "AssumeRoleWithWebIdentity",
+                role,
+                "WebIdentityToken",
+                Some(token),
+            ),
+        )
+        .await
     }
 
     /// Returns the ARN of the user or the role to whom the credentials belong.
     pub(super) async fn caller_identity(&self, caller: &AwsCredentials) -> Result<String, String> {
-        let body = self.endpoint.fetch(Some(&self.signed(action_form("GetCallerIdentity"), caller))).await?;
-        xml_text(&body, "Arn").ok_or_else(|| format!("the response of {} has no Arn", self.endpoint))
+        let body = self
+            .endpoint
+            .fetch(Some(&self.signed(action_form("GetCallerIdentity"), caller)))
+            .await?;
+        xml_text(&body, "Arn")
+            .ok_or_else(|| format!("the response of {} has no Arn", self.endpoint))
     }
 
     async fn assume(&self, role: &Role, form: Form) -> Result<AwsCredentials, String> {
-        let failed = |problem: String| format!("cannot assume the role {} at {problem}", role.arn.escape_debug());
+        let failed = |problem: String| {
+            format!(
+                "cannot assume the role {} at {problem}",
+                role.arn.escape_debug()
+            )
+        };
         let body = self.endpoint.fetch(Some(&form)).await.map_err(failed)?;
         let credentials = AwsCredentials::from_fields(&|name| xml_text(&body, name));
-        credentials.map_err(|problem| failed(format!("{}: the response has {problem}", self.endpoint)))
+        credentials
+            .map_err(|problem| failed(format!("{}: the response has {problem}", self.endpoint)))
     }
 
     fn signed(&self, form: Form, credentials: &AwsCredentials) -> Form {
         let (url, body) = (&self.endpoint.url, form.body());
-        let headers = vec![("host", http::authority(url).to_owned()), ("content-type", FORM_TYPE.to_owned())];
-        let request = SignedRequest { method: "POST", path: url.path(), query: Vec::new(), headers, body: body.as_bytes() };
-        Form { headers: Signer { credentials, region: &self.region, service: "sts", now_ms: self.now_ms }.sign(request), ..form }
+        let headers = vec![
+            ("host", http::authority(url).to_owned()),
+            ("content-type", FORM_TYPE.to_owned()),
+        ];
+        let request = SignedRequest {
+            method: "POST",
+            path: url.path(),
+            query: Vec::new(),
+            headers,
+            body: body.as_bytes(),
+        };
+        Form {
+            headers: Signer {
+                credentials,
+                region: &self.region,
+                service: "sts",
+                now_ms: self.now_ms,
+            }
+            .sign(request),
+            ..form
+        }
     }
 }
 
 /// Returns the standard STS endpoint for `region`, or the global endpoint for `None`.
 pub fn sts_url(region: Option<&str>, uses_fips: bool) -> String {
-    let Some(region) = region.or(uses_fips.then_some("us-east-1")) else { return "https://sts.amazonaws.com".to_owned() };
+    let Some(region) = region.or(uses_fips.then_some("us-east-1")) else {
+        return "https://sts.amazonaws.com".to_owned();
+    };
     // GovCloud's standard endpoints are already FIPS endpoints.
-    let service = if uses_fips && !region.starts_with("us-gov-") { "sts-fips" } else { "sts" };
+    let service = if uses_fips && !region.starts_with("us-gov-") {
+        "sts-fips"
+    } else {
+        "sts"
+    };
     let domain = match region.split('-').next() {
         Some("cn") => "amazonaws.com.cn",
         Some("eusc") => "amazonaws.eu",
@@ -110,7 +200,13 @@ pub fn sts_url(region: Option<&str>, uses_fips: bool) -> String {
 }
 
 fn action_form(action: &str) -> Form {
-    Form { headers: Vec::new(), fields: vec![("Action", action.to_owned()), ("Version", "2011-06-15".to_owned())] }
+    Form {
+        headers: Vec::new(),
+        fields: vec![
+            ("Action", action.to_owned()),
+            ("Version", "2011-06-15".to_owned()),
+        ],
+    }
 }
 
 fn role_form(action: &str, role: &Role, name: &'static str, value: Option<&str>) -> Form {
@@ -121,7 +217,11 @@ fn role_form(action: &str, role: &Role, name: &'static str, value: Option<&str>)
         (name, value),
     ];
     let mut form = action_form(action);
-    form.fields.extend(fields.into_iter().filter_map(|(name, value)| Some((name, uri_encode(value?)))));
+    form.fields.extend(
+        fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, uri_encode(value?)))),
+    );
     form
 }
 
@@ -129,6 +229,18 @@ fn role_form(action: &str, role: &Role, name: &'static str, value: Option<&str>)
 /// occur once, and have neither attributes nor children.
 pub fn xml_text(body: &str, name: &str) -> Option<String> {
     let (text, _) = body.split_once(&format!("<{name}>"))?.1.split_once('<')?;
-    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
-    Some(entities.iter().fold(text.trim().to_owned(), |text, (entity, character)| text.replace(entity, character)))
+    let entities = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&apos;", "'"),
+        ("&amp;", "&"),
+    ];
+    Some(
+        entities
+            .iter()
+            .fold(text.trim().to_owned(), |text, (entity, character)| {
+                text.replace(entity, character)
+            }),
+    )
 }

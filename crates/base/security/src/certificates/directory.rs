@@ -19,7 +19,10 @@ use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Validity};
 use super::files::{self, Files};
-use super::state::{ADMIN, CA_VALIDITY_DAYS, State, needs_no_escaping, random_hex, validate_host_name, validate_user_name};
+use super::state::{
+    ADMIN, CA_VALIDITY_DAYS, State, needs_no_escaping, random_hex, validate_host_name,
+    validate_user_name,
+};
 use crate::sasl::user_store::NODE_USER;
 use crate::secret::Secret;
 
@@ -41,7 +44,12 @@ pub struct Request<'a> {
 
 impl Default for Request<'_> {
     fn default() -> Self {
-        Request { hosts: Vec::new(), aliases: Vec::new(), users: Vec::new(), validity: Validity::days(730) }
+        Request {
+            hosts: Vec::new(),
+            aliases: Vec::new(),
+            users: Vec::new(),
+            validity: Validity::days(730),
+        }
     }
 }
 
@@ -67,12 +75,29 @@ impl Directory {
     /// and removes those users. `admin` and the users of `request` get a new password and
     /// certificate.
     #[doc(hidden)]
-    pub fn revoke_and_update(path: &Path, revoked: &[&str], request: &Request<'_>) -> Result<Directory, CertificatesError> {
-        let hosts = request.hosts.iter().copied().map(validate_host_name).collect::<Result<Vec<_>, _>>()?;
-        let users = [ADMIN].iter().chain(&request.users).copied().map(validate_user_name).collect::<Result<Vec<_>, _>>()?;
+    pub fn revoke_and_update(
+        path: &Path,
+        revoked: &[&str],
+        request: &Request<'_>,
+    ) -> Result<Directory, CertificatesError> {
+        let hosts = request
+            .hosts
+            .iter()
+            .copied()
+            .map(validate_host_name)
+            .collect::<Result<Vec<_>, _>>()?;
+        let users = [ADMIN]
+            .iter()
+            .chain(&request.users)
+            .copied()
+            .map(validate_user_name)
+            .collect::<Result<Vec<_>, _>>()?;
         let path = validate_path(path)?;
         if !revoked.is_empty() && !path.join(STATE_FILE).exists() {
-            return Err(CertificatesError(format!("{} has no {STATE_FILE}, so there is nothing to revoke", path.display())));
+            return Err(CertificatesError(format!(
+                "{} has no {STATE_FILE}, so there is nothing to revoke",
+                path.display()
+            )));
         }
         create_folder(&path).map_err(io_error("create", &path))?;
         let _lock = lock(&path)?;
@@ -80,18 +105,39 @@ impl Directory {
         let found = read_state(&path)?;
         let is_new = found.is_none();
         let mut state = found.map_or_else(State::new, Ok)?;
-        state.advertised_host = state.advertised_host.or_else(|| hosts.iter().find(|host| !host.starts_with('*')).cloned());
-        request.aliases.iter().copied().flat_map(validate_host_name).chain(hosts).for_each(|host| state.add_host(host));
+        state.advertised_host = state
+            .advertised_host
+            .or_else(|| hosts.iter().find(|host| !host.starts_with('*')).cloned());
+        request
+            .aliases
+            .iter()
+            .copied()
+            .flat_map(validate_host_name)
+            .chain(hosts)
+            .for_each(|host| state.add_host(host));
 
-        let mut directory = Directory { path, state, is_new, has_edited_properties: false };
+        let mut directory = Directory {
+            path,
+            state,
+            is_new,
+            has_edited_properties: false,
+        };
         directory.record_existing_certificates();
-        revoked.iter().try_for_each(|holder| directory.revoke(holder))?;
-        users.into_iter().try_for_each(|user| directory.state.add_user(user))?;
+        revoked
+            .iter()
+            .try_for_each(|holder| directory.revoke(holder))?;
+        users
+            .into_iter()
+            .try_for_each(|user| directory.state.add_user(user))?;
         directory.write(request.validity)?;
-        for user in revoked.iter().filter(|user| needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)) {
+        for user in revoked.iter().filter(|user| {
+            needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)
+        }) {
             // Delete only the generated files, since the folder may also contain the user's own.
             let folder = directory.user_folder(user);
-            files::USER_FILES.iter().for_each(|name| drop(fs::remove_file(folder.join(name))));
+            files::USER_FILES
+                .iter()
+                .for_each(|name| drop(fs::remove_file(folder.join(name))));
             let _ = fs::remove_dir(folder);
         }
         Ok(directory)
@@ -99,43 +145,76 @@ impl Directory {
 
     /// Writes the URLs of the co-located services to each user's `client.properties`.
     #[doc(hidden)]
-    pub fn set_services(&self, services: BTreeMap<String, String>) -> Result<(), CertificatesError> {
+    pub fn set_services(
+        &self,
+        services: BTreeMap<String, String>,
+    ) -> Result<(), CertificatesError> {
         let _lock = lock(&self.path)?;
         // Read the state again, because `ottla certificates` may have run in the meantime.
-        let Some(mut state) = read_state(&self.path)?.filter(|state| state.services != services) else { return Ok(()) };
+        let Some(mut state) = read_state(&self.path)?.filter(|state| state.services != services)
+        else {
+            return Ok(());
+        };
         state.services = services;
         write_folder(&self.path, vec![(STATE_FILE, state.to_json())])?;
         state.passwords.iter().try_for_each(|(user, password)| {
-            write_folder(&self.user_folder(user), vec![("client.properties", files::client_properties(&state, user, password))])
+            write_folder(
+                &self.user_folder(user),
+                vec![(
+                    "client.properties",
+                    files::client_properties(&state, user, password),
+                )],
+            )
         })
     }
 
     /// Returns the generated password of a user or of the nodes.
     #[doc(hidden)]
     pub fn password(&self, user: &str) -> Option<&Secret> {
-        if user == NODE_USER { Some(&self.state.node_password) } else { self.state.passwords.get(user) }
+        if user == NODE_USER {
+            Some(&self.state.node_password)
+        } else {
+            self.state.passwords.get(user)
+        }
     }
 
     /// Adds the existing certificates to the ledger, since older releases kept none.
     fn record_existing_certificates(&mut self) {
-        let of_users = self.state.passwords.keys().map(|user| (user.clone(), self.user_folder(user).join("client.pem")));
-        let all: Vec<_> = of_users.chain([(NODE_USER.to_owned(), self.server_folder().join("server.pem"))]).collect();
+        let of_users = self
+            .state
+            .passwords
+            .keys()
+            .map(|user| (user.clone(), self.user_folder(user).join("client.pem")));
+        let all: Vec<_> = of_users
+            .chain([(
+                NODE_USER.to_owned(),
+                self.server_folder().join("server.pem"),
+            )])
+            .collect();
         for (holder, file) in all {
-            self.state.ledger.note(&holder, &fs::read(file).unwrap_or_default());
+            self.state
+                .ledger
+                .note(&holder, &fs::read(file).unwrap_or_default());
         }
     }
 
     fn revoke(&mut self, holder: &str) -> Result<(), CertificatesError> {
-        let (has_certificate, is_user) = (self.state.ledger.revoke(holder), self.state.passwords.remove(holder).is_some());
+        let (has_certificate, is_user) = (
+            self.state.ledger.revoke(holder),
+            self.state.passwords.remove(holder).is_some(),
+        );
         if has_certificate || is_user {
             if holder != NODE_USER {
-                self.state.revocations.insert(holder.to_owned(), random_hex()?);
+                self.state
+                    .revocations
+                    .insert(holder.to_owned(), random_hex()?);
             }
             return Ok(());
         }
         let known = self.users().join(", ");
         Err(CertificatesError(format!(
-            "'{}' has no certificate from this directory: choose from {known}, {NODE_USER}, or use 'ottla users remove'",
+            "'{}' has no certificate from this directory: choose from {known}, {NODE_USER}, or use \
+             'ottla users remove'",
             holder.escape_debug()
         )))
     }
@@ -145,14 +224,21 @@ impl Directory {
     pub fn revocation_warnings(&self, revoked: &[&str]) -> Vec<String> {
         let unknown = revoked.iter().filter(|holder| self.state.ledger.incomplete.iter().any(|name| name == **holder)).map(|holder| {
             format!(
-                "an older release issued certificates for {holder} and recorded only the last: if an earlier one has leaked, start \
-                 over with a new directory"
+                "an older release issued certificates for {holder} and recorded only the last: if \
+                 an earlier one has leaked, start over with a new directory"
             )
         });
         let folder = self.server_folder();
         let properties = fs::read(folder.join("server.properties")).unwrap_or_default();
-        let unread = (!revoked.is_empty() && !text::decode(&properties).contains("ssl.crl.location"))
-            .then(|| format!("your server.properties lacks ssl.crl.location={0}/crl.pem: add it, and restart the nodes", folder.display()));
+        let unread = (!revoked.is_empty()
+            && !text::decode(&properties).contains("ssl.crl.location"))
+        .then(|| {
+            format!(
+                "your server.properties lacks ssl.crl.location={0}/crl.pem: add it, and restart \
+                 the nodes",
+                folder.display()
+            )
+        });
         unknown.chain(unread).collect()
     }
 
@@ -168,7 +254,11 @@ impl Directory {
     /// Returns the advertised host, formatted for use in `host:port`.
     pub fn advertised_host(&self) -> String {
         let host = self.state.advertised_host.as_deref().unwrap_or("localhost");
-        if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
+        if host.contains(':') {
+            format!("[{host}]")
+        } else {
+            host.to_owned()
+        }
     }
 
     /// Returns the path of the CA's private key file, which nodes and clients do not need.
@@ -191,30 +281,62 @@ impl Directory {
 
     /// Returns the shell command that starts a node.
     pub fn serve_command(&self) -> String {
-        format!("ottla serve --config {}", shell_word(&self.server_folder().join("server.properties").to_string_lossy()))
+        format!(
+            "ottla serve --config {}",
+            shell_word(
+                &self
+                    .server_folder()
+                    .join("server.properties")
+                    .to_string_lossy()
+            )
+        )
     }
 
     /// Returns a shell command that connects to `address` as the administrator.
     pub fn connect_command(&self, address: &str) -> String {
         let file = self.user_folder(ADMIN).join("client.properties");
-        format!("ottla topics --list --bootstrap-server {} --command-config {}", shell_word(address), shell_word(&file.to_string_lossy()))
+        format!(
+            "ottla topics --list --bootstrap-server {} --command-config {}",
+            shell_word(address),
+            shell_word(&file.to_string_lossy())
+        )
     }
 
     fn write(&mut self, validity: Validity) -> Result<(), CertificatesError> {
         let authority = &self.state.authority;
         let of_node = authority.issue(&format!("CN={NODE_USER}"), &self.hosts(), validity)?;
-        let of_users = self.state.passwords.keys().map(|user| authority.issue(&format!("CN={user}"), &[], validity));
+        let of_users = self
+            .state
+            .passwords
+            .keys()
+            .map(|user| authority.issue(&format!("CN={user}"), &[], validity));
         let of_users = of_users.collect::<Result<Vec<_>, _>>()?;
-        let list = authority.revocation_list(self.state.ledger.revoked_serials(), Validity::days(CA_VALIDITY_DAYS))?;
-        self.state.ledger.forget_expired(jiff::Timestamp::now().as_second());
-        for (holder, issued) in self.state.passwords.keys().map(String::as_str).zip(&of_users).chain([(NODE_USER, &of_node)]) {
-            self.state.ledger.note(holder, issued.certificate.as_bytes());
+        let list = authority.revocation_list(
+            self.state.ledger.revoked_serials(),
+            Validity::days(CA_VALIDITY_DAYS),
+        )?;
+        self.state
+            .ledger
+            .forget_expired(jiff::Timestamp::now().as_second());
+        for (holder, issued) in self
+            .state
+            .passwords
+            .keys()
+            .map(String::as_str)
+            .zip(&of_users)
+            .chain([(NODE_USER, &of_node)])
+        {
+            self.state
+                .ledger
+                .note(holder, issued.certificate.as_bytes());
         }
         let mut of_nodes = files::node_files(&self.state, &of_node, list);
         let found = fs::read(self.server_folder().join("server.properties"));
-        self.has_edited_properties = found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
+        self.has_edited_properties =
+            found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
         if !self.has_edited_properties {
-            let properties = files::server_properties(&self.server_folder(), &self.advertised_host());
+            let properties =
+                files::server_properties(&self.server_folder(), &self.advertised_host());
             self.state.properties_hash = Some(hash(properties.as_bytes()));
             of_nodes.push(("server.properties", properties));
         }
@@ -222,7 +344,10 @@ impl Directory {
         write_folder(&self.server_folder(), of_nodes)?;
         for ((user, password), issued) in self.state.passwords.iter().zip(of_users) {
             let folder = self.user_folder(user);
-            write_folder(&folder, files::user_files(&folder, user, password, &issued, &self.state))?;
+            write_folder(
+                &folder,
+                files::user_files(&folder, user, password, &issued, &self.state),
+            )?;
         }
         Ok(())
     }
@@ -231,30 +356,55 @@ impl Directory {
 /// Returns the absolute path. Fails if it is not usable in a `${file:PATH:key}` reference.
 fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     let path = std::path::absolute(path).map_err(io_error("use", path))?;
-    if path.to_str().is_none_or(|text| text.contains([':', '}', '\n'])) {
-        return Err(CertificatesError(format!("cannot use {path:?} in a Kafka properties file: choose a path without ':' and '}}'")));
+    if path
+        .to_str()
+        .is_none_or(|text| text.contains([':', '}', '\n']))
+    {
+        return Err(CertificatesError(format!(
+            "cannot use {path:?} in a Kafka properties file: choose a path without ':' and '}}'"
+        )));
     }
-    if path.is_file() { Err(CertificatesError(format!("{} is not a directory", path.display()))) } else { Ok(path) }
+    if path.is_file() {
+        Err(CertificatesError(format!(
+            "{} is not a directory",
+            path.display()
+        )))
+    } else {
+        Ok(path)
+    }
 }
 
 /// Reads the state (`None` for an empty directory). Fails if it has only other files, maybe keys.
 fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     let file = path.join(STATE_FILE);
     if file.exists() {
-        let state = State::from_json(&text::decode(&fs::read(&file).map_err(io_error("read", &file))?));
-        return state
-            .map(Some)
-            .ok_or_else(|| CertificatesError(format!("{} is malformed: restore it, or choose a new directory", file.display())));
+        let state = State::from_json(&text::decode(
+            &fs::read(&file).map_err(io_error("read", &file))?,
+        ));
+        return state.map(Some).ok_or_else(|| {
+            CertificatesError(format!(
+                "{} is malformed: restore it, or choose a new directory",
+                file.display()
+            ))
+        });
     }
-    let mut names = fs::read_dir(path).map_err(io_error("read", path))?.flatten().map(|entry| entry.file_name());
+    let mut names = fs::read_dir(path)
+        .map_err(io_error("read", path))?
+        .flatten()
+        .map(|entry| entry.file_name());
     if names.all(|name| name == "lost+found" || name.to_string_lossy().starts_with('.')) {
         return Ok(None);
     }
-    Err(CertificatesError(format!("{} is not empty and has no {STATE_FILE}: choose a new directory", path.display())))
+    Err(CertificatesError(format!(
+        "{} is not empty and has no {STATE_FILE}: choose a new directory",
+        path.display()
+    )))
 }
 
 fn lock(path: &Path) -> Result<File, CertificatesError> {
-    File::open(path).and_then(|folder| folder.lock().map(|()| folder)).map_err(io_error("lock", path))
+    File::open(path)
+        .and_then(|folder| folder.lock().map(|()| folder))
+        .map_err(io_error("lock", path))
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {
@@ -269,14 +419,20 @@ fn write_folder(folder: &Path, files: Files) -> Result<(), CertificatesError> {
             replace_file(&path, &content).map_err(io_error("write", &path))?;
         }
     }
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error("write", folder))
+    File::open(folder)
+        .and_then(|folder| folder.sync_all())
+        .map_err(io_error("write", folder))
 }
 
 fn replace_file(path: &Path, content: &str) -> io::Result<()> {
     let unfinished = path.with_file_name(TEMP_FILE);
     // An interrupted run may have left a temporary file.
     let _ = fs::remove_file(&unfinished);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&unfinished)?;
     // Preserve the file's owner, so that a service can still read it after root renews it.
     let _ = fs::metadata(path).and_then(|old| fchown(&file, Some(old.uid()), Some(old.gid())));
     file.write_all(content.as_bytes())?;

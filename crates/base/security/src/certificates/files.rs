@@ -12,7 +12,13 @@ const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginMod
 const OVERWRITE_NOTICE: &str = "# `ottla certificates` overwrites this file.";
 
 /// The files that [`user_files`] makes.
-pub(super) const USER_FILES: [&str; 5] = ["ca.pem", "client.pem", "client.properties", "client-mtls.properties", "librdkafka.conf"];
+pub(super) const USER_FILES: [&str; 5] = [
+    "ca.pem",
+    "client.pem",
+    "client.properties",
+    "client-mtls.properties",
+    "librdkafka.conf",
+];
 
 /// A list of (file name, content) pairs.
 pub(super) type Files = Vec<(&'static str, String)>;
@@ -20,13 +26,27 @@ pub(super) type Files = Vec<(&'static str, String)>;
 /// Returns the node files that the properties from [`node_security_properties`] refer to.
 pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
-    let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
-    let revoked: String = state.revocations.iter().map(|(user, id)| format!("{REVOKED_PREFIX}{user}={id}\n")).collect();
+    let users: String = state
+        .passwords
+        .iter()
+        .map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose()))
+        .collect();
+    let revoked: String = state
+        .revocations
+        .iter()
+        .map(|(user, id)| format!("{REVOKED_PREFIX}{user}={id}\n"))
+        .collect();
     let logins = format!(
-        "{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n{revoked}"
+        "{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" \
+         password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n{revoked}"
     );
     let authority = state.authority.certificate().to_owned();
-    vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
+    vec![
+        ("ca.pem", authority),
+        ("server.pem", issued.keystore()),
+        ("crl.pem", revocation_list),
+        ("logins.properties", logins),
+    ]
 }
 
 /// Returns the security properties for SASL_SSL, SSL and CONTROLLER, using files in `folder`.
@@ -64,7 +84,11 @@ super.users=User:{NODE_USER};User:{ADMIN}
 
 /// Returns the `server.properties` for a single node that advertises `host`.
 pub(super) fn server_properties(folder: &Path, host: &str) -> String {
-    let bound = if ["localhost", "127.0.0.1", "[::1]"].contains(&host) { host } else { "" };
+    let bound = if ["localhost", "127.0.0.1", "[::1]"].contains(&host) {
+        host
+    } else {
+        ""
+    };
     format!(
         "\
 # A secured node, for ottla and Apache Kafka. Once you edit this file, `ottla certificates` keeps it.
@@ -102,14 +126,22 @@ fn indent_pem(pem: &str) -> String {
 }
 
 fn truststore(state: &State) -> String {
-    format!("ssl.truststore.type=PEM\nssl.truststore.certificates={}\n", indent_pem(state.authority.certificate()))
+    format!(
+        "ssl.truststore.type=PEM\nssl.truststore.certificates={}\n",
+        indent_pem(state.authority.certificate())
+    )
 }
 
 /// Returns the text of a user's `client.properties`.
 pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
     let (password, truststore) = (password.expose(), truststore(state));
-    // These are comments, because programs built with earlier releases of Streams reject unknown keys.
-    let services: String = state.services.iter().map(|(name, url)| format!("#! {}={url}\n", service_url_property(name))).collect();
+    // These are comments, because programs built with earlier releases of Streams reject unknown
+    // keys.
+    let services: String = state
+        .services
+        .iter()
+        .map(|(name, url)| format!("#! {}={url}\n", service_url_property(name)))
+        .collect();
     format!(
         "{OVERWRITE_NOTICE}
 security.protocol=SASL_SSL
@@ -120,9 +152,19 @@ sasl.jaas.config={PLAIN_MODULE} username=\"{user}\" password=\"{password}\";
 }
 
 /// Returns a user's files. The properties contain the certificates, so they work on any machine.
-pub(super) fn user_files(folder: &Path, user: &str, password: &Secret, issued: &Issued, state: &State) -> Files {
+pub(super) fn user_files(
+    folder: &Path,
+    user: &str,
+    password: &Secret,
+    issued: &Issued,
+    state: &State,
+) -> Files {
     let (with_password, truststore) = (client_properties(state, user, password), truststore(state));
-    let (folder, password, authority) = (folder.display(), password.expose(), state.authority.certificate());
+    let (folder, password, authority) = (
+        folder.display(),
+        password.expose(),
+        state.authority.certificate(),
+    );
     let [chain, key] = [issued.certificate.as_str(), issued.key.expose()].map(indent_pem);
     let with_certificate = format!(
         "{OVERWRITE_NOTICE}
@@ -143,7 +185,16 @@ ssl.endpoint.identification.algorithm=https
 ssl.ca.location={folder}/ca.pem
 "
     );
-    USER_FILES.into_iter().zip([authority.to_owned(), issued.keystore(), with_password, with_certificate, librdkafka]).collect()
+    USER_FILES
+        .into_iter()
+        .zip([
+            authority.to_owned(),
+            issued.keystore(),
+            with_password,
+            with_certificate,
+            librdkafka,
+        ])
+        .collect()
 }
 
 /// Escapes a value for a properties file, which Java reads as Latin-1.

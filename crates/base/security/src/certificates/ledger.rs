@@ -34,8 +34,16 @@ impl IssuedCertificates {
             })
         };
         Some(IssuedCertificates {
-            entries: json["certificates"].as_array()?.iter().map(entry).collect::<Option<_>>()?,
-            incomplete: json["incomplete"].as_array()?.iter().map(|name| name.as_str().map(str::to_owned)).collect::<Option<_>>()?,
+            entries: json["certificates"]
+                .as_array()?
+                .iter()
+                .map(entry)
+                .collect::<Option<_>>()?,
+            incomplete: json["incomplete"]
+                .as_array()?
+                .iter()
+                .map(|name| name.as_str().map(str::to_owned))
+                .collect::<Option<_>>()?,
         })
     }
 
@@ -46,24 +54,39 @@ impl IssuedCertificates {
 
     /// Adds the first certificate in `pem` to the ledger, if any.
     pub(super) fn note(&mut self, holder: &str, pem: &[u8]) {
-        if let Some(own) = first_certificate(pem).filter(|own| self.entries.iter().all(|known| known.serial != own.serial)) {
-            self.entries.push(Entry { holder: holder.to_owned(), serial: own.serial, not_after: own.not_after, is_revoked: false });
+        if let Some(own) = first_certificate(pem)
+            .filter(|own| self.entries.iter().all(|known| known.serial != own.serial))
+        {
+            self.entries.push(Entry {
+                holder: holder.to_owned(),
+                serial: own.serial,
+                not_after: own.not_after,
+                is_revoked: false,
+            });
         }
     }
 
     /// Revokes all of `holder`'s certificates. Returns false if the ledger has none.
     pub(super) fn revoke(&mut self, holder: &str) -> bool {
-        self.entries.iter_mut().filter(|entry| entry.holder == holder).for_each(|entry| entry.is_revoked = true);
+        self.entries
+            .iter_mut()
+            .filter(|entry| entry.holder == holder)
+            .for_each(|entry| entry.is_revoked = true);
         self.entries.iter().any(|entry| entry.holder == holder)
     }
 
     /// Drops expired entries, except revoked ones: a wrong clock must not undo a revocation.
     pub(super) fn forget_expired(&mut self, now: i64) {
         const YEAR: i64 = 365 * 24 * 3600;
-        self.entries.retain(|entry| entry.is_revoked || entry.not_after > now - YEAR);
+        self.entries
+            .retain(|entry| entry.is_revoked || entry.not_after > now - YEAR);
     }
 
     pub(super) fn revoked_serials(&self) -> Vec<Vec<u8>> {
-        self.entries.iter().filter(|entry| entry.is_revoked).map(|entry| entry.serial.clone()).collect()
+        self.entries
+            .iter()
+            .filter(|entry| entry.is_revoked)
+            .map(|entry| entry.serial.clone())
+            .collect()
     }
 }

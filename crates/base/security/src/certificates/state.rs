@@ -40,7 +40,10 @@ impl State {
     pub(super) fn new() -> Result<State, CertificatesError> {
         Ok(State {
             // The random suffix distinguishes the CAs of different directories in error messages.
-            authority: Authority::new(&format!("CN=ottla CA {}", &random_hex()?[..8]), Validity::days(CA_VALIDITY_DAYS))?,
+            authority: Authority::new(
+                &format!("CN=ottla CA {}", &random_hex()?[..8]),
+                Validity::days(CA_VALIDITY_DAYS),
+            )?,
             hosts: ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into(),
             advertised_host: None,
             node_password: Secret::new(random_hex()?),
@@ -56,18 +59,46 @@ impl State {
     pub(super) fn from_json(json: &str) -> Option<State> {
         let json: Value = serde_json::from_str(json).ok()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
-        let password = |value: &Value| text(value).filter(|password| needs_no_escaping(password)).map(Secret::new);
-        let user = |(name, value): (&String, &Value)| Some((validate_user_name(name).ok()?, password(value)?));
-        let passwords: BTreeMap<String, Secret> = json["passwords"].as_object()?.iter().map(user).collect::<Option<_>>()?;
+        let password = |value: &Value| {
+            text(value)
+                .filter(|password| needs_no_escaping(password))
+                .map(Secret::new)
+        };
+        let user = |(name, value): (&String, &Value)| {
+            Some((validate_user_name(name).ok()?, password(value)?))
+        };
+        let passwords: BTreeMap<String, Secret> = json["passwords"]
+            .as_object()?
+            .iter()
+            .map(user)
+            .collect::<Option<_>>()?;
         let mut ledger = IssuedCertificates::default();
         match json.get("issued") {
             Some(issued) => ledger = IssuedCertificates::from_json(issued)?,
-            None => ledger.incomplete = passwords.keys().cloned().chain([NODE_USER.to_owned()]).collect(),
+            None => {
+                ledger.incomplete = passwords
+                    .keys()
+                    .cloned()
+                    .chain([NODE_USER.to_owned()])
+                    .collect()
+            }
         }
-        let map = |key: &str| json.get(key).map_or(Some(BTreeMap::<String, String>::new()), |map| serde_json::from_value(map.clone()).ok());
+        let map = |key: &str| {
+            json.get(key)
+                .map_or(Some(BTreeMap::<String, String>::new()), |map| {
+                    serde_json::from_value(map.clone()).ok()
+                })
+        };
         Some(State {
-            authority: Authority(Issued { certificate: text(&json["certificate"])?, key: Secret::new(text(&json["key"])?) }),
-            hosts: json["hosts"].as_array()?.iter().map(|host| validate_host_name(host.as_str()?).ok()).collect::<Option<_>>()?,
+            authority: Authority(Issued {
+                certificate: text(&json["certificate"])?,
+                key: Secret::new(text(&json["key"])?),
+            }),
+            hosts: json["hosts"]
+                .as_array()?
+                .iter()
+                .map(|host| validate_host_name(host.as_str()?).ok())
+                .collect::<Option<_>>()?,
             advertised_host: text(&json["advertisedHost"]),
             node_password: password(&json["nodePassword"])?,
             passwords,
@@ -102,10 +133,18 @@ impl State {
 
     pub(super) fn add_user(&mut self, user: String) -> Result<(), CertificatesError> {
         // On case-insensitive file systems, both users would get the same folder.
-        if let Some(twin) = self.passwords.keys().find(|known| **known != user && known.eq_ignore_ascii_case(&user)) {
-            return Err(CertificatesError(format!("the users {user} and {twin} differ only in case: choose another name")));
+        if let Some(twin) = self
+            .passwords
+            .keys()
+            .find(|known| **known != user && known.eq_ignore_ascii_case(&user))
+        {
+            return Err(CertificatesError(format!(
+                "the users {user} and {twin} differ only in case: choose another name"
+            )));
         }
-        self.passwords.entry(user).or_insert(Secret::new(random_hex()?));
+        self.passwords
+            .entry(user)
+            .or_insert(Secret::new(random_hex()?));
         Ok(())
     }
 }
@@ -113,14 +152,20 @@ impl State {
 /// Validates and normalizes a DNS name (optionally a `*.` wildcard) or an IP address.
 pub(super) fn validate_host_name(host: &str) -> Result<String, CertificatesError> {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(address) if address.is_unspecified() => {
-            Err(CertificatesError(format!("clients cannot connect to {host}: name the machine's own address")))
-        }
+        Ok(address) if address.is_unspecified() => Err(CertificatesError(format!(
+            "clients cannot connect to {host}: name the machine's own address"
+        ))),
         Ok(address) => Ok(address.to_string()),
-        Err(_) if !host.contains(['[', ']', ':']) && server_name(host.strip_prefix("*.").unwrap_or(host)).is_ok() => {
+        Err(_)
+            if !host.contains(['[', ']', ':'])
+                && server_name(host.strip_prefix("*.").unwrap_or(host)).is_ok() =>
+        {
             Ok(host.trim_end_matches('.').to_lowercase())
         }
-        Err(_) => Err(CertificatesError(format!("'{}' is not a host: give one name or IP address, without a port", host.escape_debug()))),
+        Err(_) => Err(CertificatesError(format!(
+            "'{}' is not a host: give one name or IP address, without a port",
+            host.escape_debug()
+        ))),
     }
 }
 
@@ -128,18 +173,25 @@ pub(super) fn validate_user_name(user: &str) -> Result<String, CertificatesError
     let problem = match user {
         NODE_USER | "ANONYMOUS" => "is reserved: choose another name",
         _ if !needs_no_escaping(user) => {
-            "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, '.', '_' and '-'"
+            "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, \
+             '.', '_' and '-'"
         }
         _ => return Ok(user.to_owned()),
     };
-    Err(CertificatesError(format!("'{}' {problem}", user.escape_debug())))
+    Err(CertificatesError(format!(
+        "'{}' {problem}",
+        user.escape_debug()
+    )))
 }
 
 /// Returns whether `text` needs no escapes in a path, a subject, a properties file or a JAAS text.
 pub(super) fn needs_no_escaping(text: &str) -> bool {
     text.len() <= 64
         && !text.is_empty()
-        && text.bytes().enumerate().all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))
+        && text
+            .bytes()
+            .enumerate()
+            .all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))
 }
 
 pub(super) fn random_hex() -> Result<String, CertificatesError> {

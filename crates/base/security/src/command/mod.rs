@@ -22,16 +22,31 @@ const COMMANDS: [&str; 2] = [PASSWORD_COMMAND, TOKEN_COMMAND];
 
 /// Returns whether this property, with any prefix, holds a command to run.
 pub fn is_command(name: &str) -> bool {
-    COMMANDS.iter().any(|command| name.trim().ends_with(command))
+    COMMANDS
+        .iter()
+        .any(|command| name.trim().ends_with(command))
 }
 
 /// Removes and returns the command properties, so that config providers do not expand them. A
 /// provider reference is an error: write access to a secret must not allow running commands.
-pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(String, String)>, SettingError> {
-    let commands: Vec<(String, String)> = properties.extract_if(.., |name, _| is_command(name)).collect();
-    for provider in properties.get("config.providers").into_iter().flat_map(|names| names.split(',')) {
-        if let Some((name, _)) = commands.iter().find(|(_, line)| line.contains(&format!("${{{}:", provider.trim()))) {
-            return Err(SettingError(format!("{name}: commands cannot come from a config provider; write the command itself")));
+pub fn take_commands(
+    properties: &mut BTreeMap<String, String>,
+) -> Result<Vec<(String, String)>, SettingError> {
+    let commands: Vec<(String, String)> = properties
+        .extract_if(.., |name, _| is_command(name))
+        .collect();
+    for provider in properties
+        .get("config.providers")
+        .into_iter()
+        .flat_map(|names| names.split(','))
+    {
+        if let Some((name, _)) = commands
+            .iter()
+            .find(|(_, line)| line.contains(&format!("${{{}:", provider.trim())))
+        {
+            return Err(SettingError(format!(
+                "{name}: commands cannot come from a config provider; write the command itself"
+            )));
         }
     }
     Ok(commands)
@@ -39,9 +54,18 @@ pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(S
 
 /// Rejects all command properties except `used`, the one that the SASL mechanism reads.
 pub(crate) fn reject_unused(settings: &Settings, used: Option<&str>) -> Result<(), SettingError> {
-    match COMMANDS.into_iter().find(|key| Some(*key) != used && settings.text(key).is_some()) {
-        Some(PASSWORD_COMMAND) => Err(settings.error(PASSWORD_COMMAND, "needs sasl.mechanism=PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")),
-        Some(key) => Err(settings.error(key, "needs sasl.mechanism=OAUTHBEARER without an AWS or Strimzi handler class")),
+    match COMMANDS
+        .into_iter()
+        .find(|key| Some(*key) != used && settings.text(key).is_some())
+    {
+        Some(PASSWORD_COMMAND) => Err(settings.error(
+            PASSWORD_COMMAND,
+            "needs sasl.mechanism=PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+        )),
+        Some(key) => Err(settings.error(
+            key,
+            "needs sasl.mechanism=OAUTHBEARER without an AWS or Strimzi handler class",
+        )),
         None => Ok(()),
     }
 }
@@ -49,8 +73,14 @@ pub(crate) fn reject_unused(settings: &Settings, used: Option<&str>) -> Result<(
 /// Rejects commands in a node's own SASL settings. These can be altered over the network, and a
 /// program that allows commands for its clients may embed a node.
 pub(crate) fn reject_in_node_config(settings: &Settings) -> Result<(), SettingError> {
-    match COMMANDS.into_iter().find(|key| settings.text(key).is_some()) {
-        Some(key) => Err(settings.error(key, "nodes run no commands to obtain credentials: remove this property")),
+    match COMMANDS
+        .into_iter()
+        .find(|key| settings.text(key).is_some())
+    {
+        Some(key) => Err(settings.error(
+            key,
+            "nodes run no commands to obtain credentials: remove this property",
+        )),
         None => Ok(()),
     }
 }
@@ -66,8 +96,13 @@ pub(crate) struct SecretCommand {
 
 impl SecretCommand {
     /// Parses the command in property `key` without running it. Returns `None` if unset.
-    pub(crate) fn new(settings: &Settings, key: &'static str) -> Result<Option<SecretCommand>, SettingError> {
-        let Some(line) = settings.text(key) else { return Ok(None) };
+    pub(crate) fn new(
+        settings: &Settings,
+        key: &'static str,
+    ) -> Result<Option<SecretCommand>, SettingError> {
+        let Some(line) = settings.text(key) else {
+            return Ok(None);
+        };
         runner::check_allowed().map_err(|problem| settings.error(key, problem))?;
         Ok(Some(SecretCommand {
             key,
@@ -78,12 +113,19 @@ impl SecretCommand {
     }
 
     pub(crate) async fn output(&self) -> Result<Secret, String> {
-        self.runner.output(&self.words).await.map_err(|problem| format!("{}: {problem}", self.key))
+        self.runner
+            .output(&self.words)
+            .await
+            .map_err(|problem| format!("{}: {problem}", self.key))
     }
 
     /// Builds the error for invalid command output, without including the output.
     pub(crate) fn printed(&self, what: &str) -> String {
-        format!("{}: {} printed {what}", self.key, runner::program_name(&self.words))
+        format!(
+            "{}: {} printed {what}",
+            self.key,
+            runner::program_name(&self.words)
+        )
     }
 }
 
@@ -104,10 +146,15 @@ mod tests {
     async fn commands_are_disabled_by_default() {
         for key in COMMANDS {
             let settings: Settings = [(key, "true")].into_iter().collect();
-            assert!(SecretCommand::new(&settings, key).is_err_and(|error| error.0.contains("allow_commands")));
+            assert!(
+                SecretCommand::new(&settings, key)
+                    .is_err_and(|error| error.0.contains("allow_commands"))
+            );
         }
         // A `credential_process` bypasses the properties and calls the runner directly.
-        let output = Runner::new(Duration::from_secs(60)).output(&["true".to_owned()]).await;
+        let output = Runner::new(Duration::from_secs(60))
+            .output(&["true".to_owned()])
+            .await;
         assert!(output.is_err_and(|problem| problem.contains("allow_commands")));
     }
 }

@@ -39,8 +39,8 @@ static WRAPPER: OnceLock<Wrapper> = OnceLock::new();
 /// A hook around each command run. It must call its argument exactly once.
 type Wrapper = fn(&dyn Fn());
 
-/// Lets the clients of this process run `sasl.password.command`, `sasl.oauthbearer.token.command` and
-/// the `credential_process` of an AWS profile. Without this call, they refuse all three.
+/// Lets the clients of this process run `sasl.password.command`, `sasl.oauthbearer.token.command`
+/// and the `credential_process` of an AWS profile. Without this call, they refuse all three.
 ///
 /// Call this before building a client config. It is process-wide and irreversible, so programs that
 /// accept untrusted client properties must not call it.
@@ -55,9 +55,13 @@ pub fn wrap_commands(wrapper: Wrapper) {
 }
 
 pub(super) fn check_allowed() -> Result<(), String> {
-    const DISABLED_MESSAGE: &str =
-        "this program runs no commands, because it has not called allow_commands: give it the secret in another way";
-    if IS_ALLOWED.load(Ordering::Relaxed) { Ok(()) } else { Err(DISABLED_MESSAGE.to_owned()) }
+    const DISABLED_MESSAGE: &str = "this program runs no commands, because it has not called \
+                                    allow_commands: give it the secret in another way";
+    if IS_ALLOWED.load(Ordering::Relaxed) {
+        Ok(())
+    } else {
+        Err(DISABLED_MESSAGE.to_owned())
+    }
 }
 
 /// Runs commands for one client.
@@ -69,14 +73,22 @@ pub(crate) struct Runner {
 
 impl Runner {
     pub(crate) fn new(limit: Duration) -> Runner {
-        Runner { limit, taken: Mutex::default() }
+        Runner {
+            limit,
+            taken: Mutex::default(),
+        }
     }
 
     /// Runs a command and returns its stdout if it succeeds.
     pub(crate) async fn output(&self, words: &[String]) -> Result<Secret, String> {
         let mut run = self.join_or_start(words)?;
-        let ended = run.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
-        let (_, output) = ended.ok_or_else(|| format!("failed to wait for command {}", program_name(words)))?;
+        let ended = run
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|ended| ended.clone());
+        let (_, output) =
+            ended.ok_or_else(|| format!("failed to wait for command {}", program_name(words)))?;
         output.inspect(|_| *self.taken.lock() = Some(run))
     }
 
@@ -84,7 +96,10 @@ impl Runner {
         check_allowed()?;
         let (mut runs, taken) = (LATEST_RUNS.lock(), self.taken.lock());
         runs.retain(|(_, run)| {
-            let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < RESULT_TTL);
+            let is_recent = run
+                .borrow()
+                .as_ref()
+                .is_none_or(|(ended_at, _)| ended_at.elapsed() < RESULT_TTL);
             is_recent && !taken.as_ref().is_some_and(|taken| taken.same_channel(run))
         });
         if let Some((_, run)) = runs.iter().find(|(command, _)| command == words) {
@@ -93,16 +108,22 @@ impl Runner {
         let (sender, run) = watch::channel(None);
         let (command, limit) = (words.to_vec(), self.limit);
         let wait = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let output =
-                runtime.map_err(|error| spawn_error_message(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build();
+            let output = runtime
+                .map_err(|error| spawn_error_message(&command, &error))
+                .and_then(|it| it.block_on(execute(&command, limit)));
             sender.send_replace(Some((Instant::now(), output)));
         };
         let wrapped = move || match WRAPPER.get() {
             Some(wrapper) => wrapper(&wait),
             None => wait(),
         };
-        std::thread::Builder::new().name("command".to_owned()).spawn(wrapped).map_err(|error| spawn_error_message(words, &error))?;
+        std::thread::Builder::new()
+            .name("command".to_owned())
+            .spawn(wrapped)
+            .map_err(|error| spawn_error_message(words, &error))?;
         runs.push((words.to_vec(), run.clone()));
         Ok(run)
     }
@@ -111,28 +132,51 @@ impl Runner {
 /// Returns the program name for error messages, truncated at the first space so that a wrongly
 /// quoted command does not leak its arguments.
 pub(crate) fn program_name(words: &[String]) -> String {
-    quote(words.first().and_then(|program| program.split_whitespace().next()).unwrap_or_default())
+    quote(
+        words
+            .first()
+            .and_then(|program| program.split_whitespace().next())
+            .unwrap_or_default(),
+    )
 }
 
 fn spawn_error_message(words: &[String], error: &std::io::Error) -> String {
     match error.kind() {
-        ErrorKind::NotFound if words.first().is_some_and(|program| program.contains(char::is_whitespace)) => {
-            format!("cannot find the program whose name begins with {}: put no quotes around the whole command", program_name(words))
+        ErrorKind::NotFound
+            if words
+                .first()
+                .is_some_and(|program| program.contains(char::is_whitespace)) =>
+        {
+            format!(
+                "cannot find the program whose name begins with {}: put no quotes around the whole \
+                 command",
+                program_name(words)
+            )
         }
-        ErrorKind::NotFound => format!("cannot find the program {}: install it, or give its whole path", program_name(words)),
+        ErrorKind::NotFound => format!(
+            "cannot find the program {}: install it, or give its whole path",
+            program_name(words)
+        ),
         _ => format!("cannot run {}: {error}", program_name(words)),
     }
 }
 
 async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let mut command = Command::new(words.first().map_or("", String::as_str));
-    command.args(words.iter().skip(1)).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| spawn_error_message(words, &error))?;
+    command
+        .args(words.iter().skip(1))
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command
+        .spawn()
+        .map_err(|error| spawn_error_message(words, &error))?;
     let (mut output, mut errors) = (Vec::new(), Vec::new());
     let pipes = (child.stdout.take(), child.stderr.take());
     let too_much = || format!("printed more than {} MiB", MAX_OUTPUT_BYTES >> 20);
     let work = async {
-        let reading = async { tokio::try_join!(read(pipes.0, &mut output), read(pipes.1, &mut errors)) };
+        let reading =
+            async { tokio::try_join!(read(pipes.0, &mut output), read(pipes.1, &mut errors)) };
         let draining = async {
             let _ = child.wait().await;
             sleep(DRAIN_TIMEOUT).await;
@@ -142,25 +186,40 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
             read = reading => read.map(drop).map_err(|OutputTooLarge| too_much())?,
             () = draining => {}
         }
-        let status = child.wait().await.map_err(|error| format!("was lost: {error}"))?;
+        let status = child
+            .wait()
+            .await
+            .map_err(|error| format!("was lost: {error}"))?;
         match status.code() {
             Some(0) => Ok(()),
             Some(code) => Err(format!("failed with exit code {code}")),
             None => Err(format!("was ended by {status}")),
         }
     };
-    let ended = timeout(limit, work).await.unwrap_or_else(|_| Err(format!("did not finish within {} ms", limit.as_millis())));
+    let ended = timeout(limit, work)
+        .await
+        .unwrap_or_else(|_| Err(format!("did not finish within {} ms", limit.as_millis())));
     let output = text::decode(&output);
-    let Err(problem) = ended else { return Ok(Secret::new(output)) };
+    let Err(problem) = ended else {
+        return Ok(Secret::new(output));
+    };
     // Ignore errors, since the program may have already exited.
     let _ = child.kill().await;
-    let said = last_line(&text::decode(&errors), &output, words).map(|line| format!(": {}", quote(&line)));
-    Err(format!("{} {problem}{}", program_name(words), said.unwrap_or_default()))
+    let said =
+        last_line(&text::decode(&errors), &output, words).map(|line| format!(": {}", quote(&line)));
+    Err(format!(
+        "{} {problem}{}",
+        program_name(words),
+        said.unwrap_or_default()
+    ))
 }
 
 struct OutputTooLarge;
 
-async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Result<(), OutputTooLarge> {
+async fn read(
+    pipe: Option<impl AsyncRead + Unpin>,
+    bytes: &mut Vec<u8>,
+) -> Result<(), OutputTooLarge> {
     let Some(mut pipe) = pipe else { return Ok(()) };
     while pipe.read_buf(bytes).await.is_ok_and(|count| count > 0) {
         if bytes.len() > MAX_OUTPUT_BYTES {
@@ -174,17 +233,26 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Resu
 /// Programs such as `sh -x` may echo secrets there.
 fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
     const HIDDEN: &str = "[hidden]";
-    let line = errors.rsplit(['\n', '\r']).map(str::trim).find(|line| !line.is_empty())?;
+    let line = errors
+        .rsplit(['\n', '\r'])
+        .map(str::trim)
+        .find(|line| !line.is_empty())?;
     let mut line: String = line.chars().take(4096).collect();
     let first = output.lines().next().unwrap_or_default().trim();
-    let arguments = words.iter().skip(1).map(String::as_str).filter(|word| word.len() >= 16);
+    let arguments = words
+        .iter()
+        .skip(1)
+        .map(String::as_str)
+        .filter(|word| word.len() >= 16);
     for secret in arguments.chain([first]).filter(|secret| !secret.is_empty()) {
         line = line.replace(secret, HIDDEN);
     }
     let is_separator = |c: char| c.is_whitespace() || "\"',:=".contains(c);
-    let shown = line.split_inclusive(is_separator).map(|piece| match piece.trim_end_matches(is_separator) {
-        word if word.len() >= 6 && output.contains(word) => piece.replacen(word, HIDDEN, 1),
-        _ => piece.to_owned(),
+    let shown = line.split_inclusive(is_separator).map(|piece| {
+        match piece.trim_end_matches(is_separator) {
+            word if word.len() >= 6 && output.contains(word) => piece.replacen(word, HIDDEN, 1),
+            _ => piece.to_owned(),
+        }
     });
     Some(shown.collect())
 }

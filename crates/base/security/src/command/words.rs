@@ -5,20 +5,31 @@
 
 /// Returns the program and its arguments.
 pub fn split_command(line: &str) -> Result<Vec<String>, String> {
-    let needs_shell = |what: char| format!("no shell runs the command, so {what} has no meaning: quote it, or write sh -c 'COMMAND'");
+    let needs_shell = |what: char| {
+        format!(
+            "no shell runs the command, so {what} has no meaning: quote it, or write sh -c \
+             'COMMAND'"
+        )
+    };
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut chars = line.chars().peekable();
     while let Some(next) = chars.next() {
         match (quote, next) {
             (_, '\0') => return Err("the command contains a NUL character: remove it".to_owned()),
             (Some(open), _) if next == open => quote = None,
-            (Some('"'), '\\') => word.get_or_insert_default().push(chars.next_if(|next| "\"\\$`".contains(*next)).unwrap_or('\\')),
+            (Some('"'), '\\') => word.get_or_insert_default().push(
+                chars
+                    .next_if(|next| "\"\\$`".contains(*next))
+                    .unwrap_or('\\'),
+            ),
             (Some(_), _) => word.get_or_insert_default().push(next),
             (None, '\'' | '"') => {
                 quote = Some(next);
                 word.get_or_insert_default();
             }
-            (None, '\\') => word.get_or_insert_default().push(chars.next_if(|next| *next != '\0').unwrap_or('\\')),
+            (None, '\\') => word
+                .get_or_insert_default()
+                .push(chars.next_if(|next| *next != '\0').unwrap_or('\\')),
             (None, '|' | '&' | ';' | '<' | '>' | '$' | '`') => return Err(needs_shell(next)),
             (None, '~') if word.is_none() => return Err(needs_shell(next)),
             (None, _) if next.is_ascii_whitespace() => words.extend(word.take()),
@@ -28,9 +39,10 @@ pub fn split_command(line: &str) -> Result<Vec<String>, String> {
     words.extend(word);
     match (quote, words.first()) {
         (Some(open), _) => Err(format!("the command has a {open} that is not closed")),
-        (None, Some(program)) if program.contains('=') && !program.contains('/') => {
-            Err("no shell runs the command, so it cannot begin with NAME=VALUE: write env before that".to_owned())
-        }
+        (None, Some(program)) if program.contains('=') && !program.contains('/') => Err(
+            "no shell runs the command, so it cannot begin with NAME=VALUE: write env before that"
+                .to_owned(),
+        ),
         (None, Some(program)) if !program.is_empty() => Ok(words),
         (None, _) => Err("the command names no program".to_owned()),
     }

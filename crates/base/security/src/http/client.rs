@@ -46,12 +46,17 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { connect_timeout: Duration::from_secs(10), response_timeout: Duration::from_secs(60), response_bytes: 64 << 20 }
+        Limits {
+            connect_timeout: Duration::from_secs(10),
+            response_timeout: Duration::from_secs(60),
+            response_bytes: 64 << 20,
+        }
     }
 }
 
 /// A response future. It is boxed, so that only this crate compiles hyper's client.
-pub type ResponseFuture<Body = Bytes> = Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send>>;
+pub type ResponseFuture<Body = Bytes> =
+    Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send>>;
 
 /// Sends requests to any number of servers. Clones share their connections.
 #[derive(Clone, Debug)]
@@ -71,23 +76,48 @@ impl HttpClient {
     }
 
     /// Like [`HttpClient::new`], but every request goes through the proxy if there is one.
-    pub fn with_proxy(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
-        HttpClient::with_proxy_mode(proxy.map_or(ProxyMode::Direct, ProxyMode::Through), tls, limits)
+    pub fn with_proxy(
+        proxy: Option<Proxy>,
+        tls: Option<Arc<ClientTls>>,
+        limits: Limits,
+    ) -> HttpClient {
+        HttpClient::with_proxy_mode(
+            proxy.map_or(ProxyMode::Direct, ProxyMode::Through),
+            tls,
+            limits,
+        )
     }
 
     /// Like [`HttpClient::new`], but with an explicit proxy mode.
-    pub fn with_proxy_mode(way: ProxyMode, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
+    pub fn with_proxy_mode(
+        way: ProxyMode,
+        tls: Option<Arc<ClientTls>>,
+        limits: Limits,
+    ) -> HttpClient {
         let connect_timeout = limits.connect_timeout;
         HttpClient::from_connector(
-            Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None },
+            Connector {
+                tls: Mutex::new(tls),
+                tls_advice: None,
+                way,
+                connect_timeout,
+                handshake_timeout: None,
+            },
             limits,
         )
     }
 
     pub(super) fn from_connector(connector: Connector, limits: Limits) -> HttpClient {
         let (connector, mut builder) = (Arc::new(connector), Client::builder(TokioExecutor::new()));
-        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(MAX_IDLE_CONNECTIONS);
-        HttpClient(Arc::new(ClientInner { pool: builder.build(PoolConnector(Arc::clone(&connector))), connector, limits }))
+        builder
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS);
+        HttpClient(Arc::new(ClientInner {
+            pool: builder.build(PoolConnector(Arc::clone(&connector))),
+            connector,
+            limits,
+        }))
     }
 
     /// Sends a request with an absolute URL, and returns the response whatever its status is. The
@@ -110,28 +140,49 @@ impl HttpClient {
 
 impl ClientInner {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let Limits { response_timeout, response_bytes, .. } = self.limits;
+        let Limits {
+            response_timeout,
+            response_bytes,
+            ..
+        } = self.limits;
         let again = (request.method() == Method::GET).then(|| request.clone());
         let (response, began) = match (self.begin(request, false).await, again) {
             // The server may have just closed the pooled connection. Retry only read-only requests.
-            (Err(error), Some(again)) if error.kind == HttpErrorKind::Lost => self.begin(again, false).await?,
+            (Err(error), Some(again)) if error.kind == HttpErrorKind::Lost => {
+                self.begin(again, false).await?
+            }
             (begun, _) => begun?,
         };
         let (head, body) = response.into_parts();
-        let reading = timeout(response_timeout.saturating_sub(began.elapsed()), Limited::new(body, response_bytes).collect());
-        match reading.await.map_err(|_| HttpErrorKind::TimedOut.timeout_error("response", response_timeout))? {
+        let reading = timeout(
+            response_timeout.saturating_sub(began.elapsed()),
+            Limited::new(body, response_bytes).collect(),
+        );
+        match reading
+            .await
+            .map_err(|_| HttpErrorKind::TimedOut.timeout_error("response", response_timeout))?
+        {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
             Err(error) if error.is::<LengthLimitError>() => {
                 let whole = Some(response_bytes).filter(|bytes| bytes % (1 << 20) == 0);
-                let limit = whole.map_or_else(|| format!("{response_bytes} bytes"), |bytes| format!("{} MiB", bytes >> 20));
-                Err(HttpErrorKind::InvalidResponse.with_message(format!("the response is larger than {limit}")))
+                let limit = whole.map_or_else(
+                    || format!("{response_bytes} bytes"),
+                    |bytes| format!("{} MiB", bytes >> 20),
+                );
+                Err(HttpErrorKind::InvalidResponse
+                    .with_message(format!("the response is larger than {limit}")))
             }
-            Err(_) => Err(HttpErrorKind::Lost.with_message("the connection ended in the middle of the response")),
+            Err(_) => Err(HttpErrorKind::Lost
+                .with_message("the connection ended in the middle of the response")),
         }
     }
 
     /// Sends the request. Returns the response head, and when the connection was obtained.
-    async fn begin(&self, mut request: Request<Bytes>, tracks_progress: bool) -> Result<(Response<Incoming>, Instant), HttpError> {
+    async fn begin(
+        &self,
+        mut request: Request<Bytes>,
+        tracks_progress: bool,
+    ) -> Result<(Response<Incoming>, Instant), HttpError> {
         self.address(&mut request)?;
         // Yield so that a single-threaded runtime notices connections closed by the server.
         tokio::task::yield_now().await;
@@ -167,17 +218,31 @@ impl ClientInner {
 
     /// Validates the URL and sets the connection-level headers.
     fn address(&self, request: &mut Request<Bytes>) -> Result<(), HttpError> {
-        let invalid = || HttpErrorKind::InvalidUrl.with_message("expected http://HOST[:PORT]/PATH or https://HOST[:PORT]/PATH");
+        let invalid = || {
+            HttpErrorKind::InvalidUrl
+                .with_message("expected http://HOST[:PORT]/PATH or https://HOST[:PORT]/PATH")
+        };
         host_and_port(request.uri()).ok_or_else(invalid)?;
         let host = HeaderValue::from_str(authority(request.uri())).map_err(|_| invalid())?;
-        let login = self.connector.forwarding_proxy(request.uri()).and_then(Proxy::authorization);
+        let login = self
+            .connector
+            .forwarding_proxy(request.uri())
+            .and_then(Proxy::authorization);
         // The caller may be forwarding a request that it received with another HTTP version.
         *request.version_mut() = Version::HTTP_11;
         // hyper omits Content-Length for an empty body, but object stores require it.
-        let states_zero = request.body().is_empty() && request.headers().get(header::CONTENT_LENGTH).is_some_and(|length| length == "0");
+        let states_zero = request.body().is_empty()
+            && request
+                .headers()
+                .get(header::CONTENT_LENGTH)
+                .is_some_and(|length| length == "0");
         let headers = request.headers_mut();
         headers.insert(header::HOST, host);
-        headers.extend(login.and_then(|login| HeaderValue::try_from(login).ok()).map(|login| (header::PROXY_AUTHORIZATION, login)));
+        headers.extend(
+            login
+                .and_then(|login| HeaderValue::try_from(login).ok())
+                .map(|login| (header::PROXY_AUTHORIZATION, login)),
+        );
         if !states_zero {
             headers.remove(header::CONTENT_LENGTH);
         }
@@ -192,10 +257,14 @@ impl ClientInner {
             }
             if let Some(cause) = cause.downcast_ref::<io::Error>() {
                 // In TLS 1.3, the server's rejection of a client only surfaces after the handshake.
-                return self.connector.tls_failure(cause).unwrap_or_else(|| HttpErrorKind::Lost.of(cause));
+                return self
+                    .connector
+                    .tls_failure(cause)
+                    .unwrap_or_else(|| HttpErrorKind::Lost.of(cause));
             }
             if cause.downcast_ref().is_some_and(hyper::Error::is_parse) {
-                let message = "the response is not HTTP; check the port, and whether the server expects https://";
+                let message = "the response is not HTTP; check the port, and whether the server \
+                               expects https://";
                 return HttpErrorKind::InvalidResponse.with_message(message);
             }
         }
@@ -232,7 +301,11 @@ mod tests {
     }
 
     fn request(method: Method, url: &str) -> Request<Bytes> {
-        Request::builder().method(method).uri(url).body(Bytes::new()).unwrap()
+        Request::builder()
+            .method(method)
+            .uri(url)
+            .body(Bytes::new())
+            .unwrap()
     }
 
     #[tokio::test]
@@ -240,29 +313,77 @@ mod tests {
         let url = format!("http://{}/", server(&[&[OK, OK], &[OK], &[OK]]).await);
         let client = HttpClient::new(None, Limits::default());
         for _ in 0..3 {
-            assert_eq!(client.send(request(Method::GET, &url)).await.unwrap().body(), "ok");
+            assert_eq!(
+                client
+                    .send(request(Method::GET, &url))
+                    .await
+                    .unwrap()
+                    .body(),
+                "ok"
+            );
         }
-        assert_eq!(client.send(request(Method::DELETE, &url)).await.unwrap_err().kind, HttpErrorKind::Lost);
+        assert_eq!(
+            client
+                .send(request(Method::DELETE, &url))
+                .await
+                .unwrap_err()
+                .kind,
+            HttpErrorKind::Lost
+        );
     }
 
     #[tokio::test]
     async fn a_redirect_is_returned_and_not_followed() {
-        let address = server(&[&["HTTP/1.1 307 Moved\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n", OK]]).await;
-        let response = HttpClient::new(None, Limits::default()).send(request(Method::GET, &format!("http://{address}/"))).await;
+        let address = server(&[&[
+            "HTTP/1.1 307 Moved\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n",
+            OK,
+        ]])
+        .await;
+        let response = HttpClient::new(None, Limits::default())
+            .send(request(Method::GET, &format!("http://{address}/")))
+            .await;
         assert_eq!(response.unwrap().status(), 307);
     }
 
     #[tokio::test]
     async fn a_failure_names_its_cause() {
-        let failure =
-            async |limits, url: String| HttpClient::new(None, limits).send(request(Method::GET, &url)).await.unwrap_err().to_string();
+        let failure = async |limits, url: String| {
+            HttpClient::new(None, limits)
+                .send(request(Method::GET, &url))
+                .await
+                .unwrap_err()
+                .to_string()
+        };
         let usual = Limits::default();
-        let small = Limits { response_bytes: 1, ..usual };
-        let impatient = Limits { response_timeout: Duration::from_millis(20), ..usual };
-        assert_eq!(failure(small, format!("http://{}", server(&[&[OK]]).await)).await, "the response is larger than 1 bytes");
-        assert_eq!(failure(impatient, format!("http://{}", server(&[&[""]]).await)).await, "no response within 20 ms");
-        assert!(failure(usual, format!("http://{}", server(&[&["SSH-2.0\r\n"]]).await)).await.starts_with("the response is not HTTP"));
-        assert!(failure(usual, "/subjects".to_owned()).await.starts_with("expected http://"));
+        let small = Limits {
+            response_bytes: 1,
+            ..usual
+        };
+        let impatient = Limits {
+            response_timeout: Duration::from_millis(20),
+            ..usual
+        };
+        assert_eq!(
+            failure(small, format!("http://{}", server(&[&[OK]]).await)).await,
+            "the response is larger than 1 bytes"
+        );
+        assert_eq!(
+            failure(impatient, format!("http://{}", server(&[&[""]]).await)).await,
+            "no response within 20 ms"
+        );
+        assert!(
+            failure(
+                usual,
+                format!("http://{}", server(&[&["SSH-2.0\r\n"]]).await)
+            )
+            .await
+            .starts_with("the response is not HTTP")
+        );
+        assert!(
+            failure(usual, "/subjects".to_owned())
+                .await
+                .starts_with("expected http://")
+        );
     }
 
     #[tokio::test]
@@ -280,12 +401,25 @@ mod tests {
             socket.write_all(response.as_bytes()).await.unwrap();
             String::from_utf8(head).unwrap()
         };
-        let (response, head) = tokio::join!(client.send(request(Method::GET, "http://server.invalid/a?b")), answer(OK));
+        let (response, head) = tokio::join!(
+            client.send(request(Method::GET, "http://server.invalid/a?b")),
+            answer(OK)
+        );
         assert_eq!(response.unwrap().body(), "ok");
-        assert!(head.starts_with("GET http://server.invalid/a?b ") && head.contains("Basic YW5uOnNlY3JldA=="), "{head}");
+        assert!(
+            head.starts_with("GET http://server.invalid/a?b ")
+                && head.contains("Basic YW5uOnNlY3JldA=="),
+            "{head}"
+        );
         let refusal = "HTTP/1.1 407 No\r\n\r\n";
-        let (response, head) = tokio::join!(client.send(request(Method::GET, "https://server.invalid/")), answer(refusal));
+        let (response, head) = tokio::join!(
+            client.send(request(Method::GET, "https://server.invalid/")),
+            answer(refusal)
+        );
         assert!(head.starts_with("CONNECT server.invalid:443 "), "{head}");
-        assert_eq!(response.unwrap_err().message, "through the proxy of proxy.url: the proxy answered 407: check its user and password");
+        assert_eq!(
+            response.unwrap_err().message,
+            "through the proxy of proxy.url: the proxy answered 407: check its user and password"
+        );
     }
 }

@@ -30,7 +30,8 @@ use crate::transport::{self, TlsStream};
 /// How long the preferred route (direct or proxy) is tried before the other is raced against it.
 const FALLBACK_DELAY: Duration = Duration::from_secs(1);
 
-type ConnectFuture<'a> = Pin<Box<dyn Future<Output = Result<HttpConnection, HttpError>> + Send + 'a>>;
+type ConnectFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<HttpConnection, HttpError>> + Send + 'a>>;
 
 /// Whether connections are made directly or through a proxy.
 #[derive(Clone, Debug)]
@@ -59,7 +60,11 @@ impl Connector {
     /// Returns the proxy to forward the request to without a tunnel. Many proxies allow CONNECT
     /// only to port 443.
     pub(super) fn forwarding_proxy(&self, url: &Uri) -> Option<&Proxy> {
-        if let ProxyMode::Through(proxy) = &self.way { Some(proxy).filter(|_| !is_secure(url)) } else { None }
+        if let ProxyMode::Through(proxy) = &self.way {
+            Some(proxy).filter(|_| !is_secure(url))
+        } else {
+            None
+        }
     }
 
     async fn open(&self, url: &Uri) -> Result<HttpConnection, HttpError> {
@@ -68,8 +73,12 @@ impl Connector {
             ProxyMode::Through(proxy) => self.connect(url, Some(proxy)).await,
             ProxyMode::OfEnvironment => match proxy_from_env(url)? {
                 None => self.connect(url, None).await,
-                Some(proxy) if proxy.is_preferred => race_connections(self.connect(url, Some(&proxy)), self.connect(url, None)).await,
-                Some(proxy) => race_connections(self.connect(url, None), self.connect(url, Some(&proxy))).await,
+                Some(proxy) if proxy.is_preferred => {
+                    race_connections(self.connect(url, Some(&proxy)), self.connect(url, None)).await
+                }
+                Some(proxy) => {
+                    race_connections(self.connect(url, None), self.connect(url, Some(&proxy))).await
+                }
             },
         }
     }
@@ -82,42 +91,68 @@ impl Connector {
                 return socks.tunnel(host, port).await;
             }
             match proxy {
-                None => TcpStream::connect((host, port)).await.map_err(|error| HttpErrorKind::Unreachable.of(&error)),
+                None => TcpStream::connect((host, port))
+                    .await
+                    .map_err(|error| HttpErrorKind::Unreachable.of(&error)),
                 Some(proxy) if is_forwarded => proxy.connect().await,
                 Some(proxy) => proxy.tunnel(host, port).await,
             }
         };
         let secured = async move {
             let began = tokio::time::Instant::now();
-            let timeout_error = |_| HttpErrorKind::Unreachable.timeout_error("connection", self.connect_timeout);
-            let socket = timeout(self.connect_timeout, open).await.map_err(timeout_error)??;
-            socket.set_nodelay(true).map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
+            let timeout_error =
+                |_| HttpErrorKind::Unreachable.timeout_error("connection", self.connect_timeout);
+            let socket = timeout(self.connect_timeout, open)
+                .await
+                .map_err(timeout_error)??;
+            socket
+                .set_nodelay(true)
+                .map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
             let progress = Arc::new(SendProgress::new(&socket));
             if !is_secure(url) {
-                return Ok(HttpConnection { stream: TokioIo::new(Box::new(socket)), is_forwarded, progress });
+                return Ok(HttpConnection {
+                    stream: TokioIo::new(Box::new(socket)),
+                    is_forwarded,
+                    progress,
+                });
             }
             let stream = match self.handshake_timeout {
                 Some(limit) => timeout(limit, self.tls_handshake(socket, host))
                     .await
                     .map_err(|_| HttpErrorKind::Unreachable.timeout_error("response", limit)),
-                None => timeout(self.connect_timeout.saturating_sub(began.elapsed()), self.tls_handshake(socket, host))
-                    .await
-                    .map_err(timeout_error),
+                None => timeout(
+                    self.connect_timeout.saturating_sub(began.elapsed()),
+                    self.tls_handshake(socket, host),
+                )
+                .await
+                .map_err(timeout_error),
             };
-            Ok(HttpConnection { stream: TokioIo::new(stream??), is_forwarded, progress })
+            Ok(HttpConnection {
+                stream: TokioIo::new(stream??),
+                is_forwarded,
+                progress,
+            })
         };
         Box::pin(async move {
             secured.await.map_err(|error: HttpError| match proxy {
-                Some(proxy) => error.kind.with_message(format!("through the proxy of {}: {error}", proxy.source)),
+                Some(proxy) => error
+                    .kind
+                    .with_message(format!("through the proxy of {}: {error}", proxy.source)),
                 None => error,
             })
         })
     }
 
-    async fn tls_handshake(&self, socket: TcpStream, host: &str) -> Result<Box<dyn Stream>, HttpError> {
+    async fn tls_handshake(
+        &self,
+        socket: TcpStream,
+        host: &str,
+    ) -> Result<Box<dyn Stream>, HttpError> {
         match TlsStream::connect(socket, host, &*self.tls()?).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(error) => Err(self.tls_failure(&error).unwrap_or_else(|| HttpErrorKind::Unreachable.of(&error))),
+            Err(error) => Err(self
+                .tls_failure(&error)
+                .unwrap_or_else(|| HttpErrorKind::Unreachable.of(&error))),
         }
     }
 
@@ -125,7 +160,10 @@ impl Connector {
         let mut tls = self.tls.lock();
         let ready = match tls.take() {
             Some(ready) => ready,
-            None => Arc::new(ClientTls::new(&Settings::default()).map_err(|error| HttpErrorKind::Tls.with_message(error.0))?),
+            None => Arc::new(
+                ClientTls::new(&Settings::default())
+                    .map_err(|error| HttpErrorKind::Tls.with_message(error.0))?,
+            ),
         };
         Ok(Arc::clone(tls.insert(ready)))
     }
@@ -133,21 +171,35 @@ impl Connector {
     pub(super) fn tls_failure(&self, error: &io::Error) -> Option<HttpError> {
         let cause = transport::tls_error(error)?;
         if transport::is_not_tls(cause) {
-            return Some(HttpErrorKind::Tls.with_message("the server does not speak TLS; its URL probably begins with http://"));
+            return Some(HttpErrorKind::Tls.with_message(
+                "the server does not speak TLS; its URL probably begins with http://",
+            ));
         }
-        let advice = self.tls_advice.map(|advice| format!(" ({advice})")).unwrap_or_default();
+        let advice = self
+            .tls_advice
+            .map(|advice| format!(" ({advice})"))
+            .unwrap_or_default();
         Some(HttpErrorKind::Tls.with_message(self.tls().ok()?.explain(cause) + &advice))
     }
 }
 
 pub(super) fn proxy_from_env(url: &Uri) -> Result<Option<Proxy>, HttpError> {
     let (host, port) = host_and_port(url).unwrap_or_default();
-    let java = JavaOptions::from_env().map_err(|problem| HttpErrorKind::Proxy.with_message(problem))?;
-    Ok(Proxy::find(url.scheme_str().unwrap_or_default(), host, port, java))
+    let java =
+        JavaOptions::from_env().map_err(|problem| HttpErrorKind::Proxy.with_message(problem))?;
+    Ok(Proxy::find(
+        url.scheme_str().unwrap_or_default(),
+        host,
+        port,
+        java,
+    ))
 }
 
 /// Races two connection attempts. `other` starts when `preferred` fails or its head start ends.
-async fn race_connections(mut preferred: ConnectFuture<'_>, mut other: ConnectFuture<'_>) -> Result<HttpConnection, HttpError> {
+async fn race_connections(
+    mut preferred: ConnectFuture<'_>,
+    mut other: ConnectFuture<'_>,
+) -> Result<HttpConnection, HttpError> {
     let (result, is_preferred) = match timeout(FALLBACK_DELAY, &mut preferred).await {
         Ok(result) => (result, true),
         Err(_) => tokio::select! {
@@ -160,8 +212,19 @@ async fn race_connections(mut preferred: ConnectFuture<'_>, mut other: ConnectFu
         Ok(link) => return Ok(link),
         Err(error) => error,
     };
-    let last = if is_preferred { other.await } else { preferred.await };
-    last.map_err(|last| if first.kind.may_pass() { first.kind } else { last.kind }.with_message(format!("{first}; {last}")))
+    let last = if is_preferred {
+        other.await
+    } else {
+        preferred.await
+    };
+    last.map_err(|last| {
+        if first.kind.may_pass() {
+            first.kind
+        } else {
+            last.kind
+        }
+        .with_message(format!("{first}; {last}"))
+    })
 }
 
 /// Adapts the connector to hyper's connection pool.
@@ -192,23 +255,41 @@ pub(super) struct HttpConnection {
 
 impl Connection for HttpConnection {
     fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_forwarded).extra(Arc::clone(&self.progress))
+        Connected::new()
+            .proxy(self.is_forwarded)
+            .extra(Arc::clone(&self.progress))
     }
 }
 
 impl Read for HttpConnection {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
 impl Write for HttpConnection {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes).map_ok(|written| self.progress.record(written))
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream)
+            .poll_write(context, bytes)
+            .map_ok(|written| self.progress.record(written))
     }
 
-    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, pieces: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, pieces).map_ok(|written| self.progress.record(written))
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream)
+            .poll_write_vectored(context, pieces)
+            .map_ok(|written| self.progress.record(written))
     }
 
     fn is_write_vectored(&self) -> bool {

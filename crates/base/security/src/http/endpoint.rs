@@ -55,14 +55,19 @@ pub(crate) struct Form {
 
 impl Form {
     pub(crate) fn body(&self) -> String {
-        self.fields.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
+        self.fields
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect::<Vec<_>>()
+            .join("&")
     }
 }
 
 impl Endpoint {
     /// POSTs `form`, or sends a GET without one, and returns the body. Retries transient failures.
     ///
-    /// The future is boxed, because otherwise each crate that awaits it would compile hyper's client.
+    /// The future is boxed, because otherwise each crate that awaits it would compile hyper's
+    /// client.
     #[inline(never)]
     pub(crate) fn fetch<'a>(&'a self, form: Option<&'a Form>) -> FetchFuture<'a, String> {
         Box::pin(self.fetch_with_retries(form))
@@ -74,7 +79,13 @@ impl Endpoint {
 
     async fn fetch_with_retries(&self, form: Option<&Form>) -> Result<String, String> {
         let (began, mut failures) = (Instant::now(), 0);
-        let RetryPolicy { first_backoff, max_backoff, max_retries, retry_for, .. } = self.retry_policy;
+        let RetryPolicy {
+            first_backoff,
+            max_backoff,
+            max_retries,
+            retry_for,
+            ..
+        } = self.retry_policy;
         loop {
             let Failure { problem, may_pass } = match self.attempt(form).await {
                 Ok((status, body)) if status.is_success() => return Ok(body),
@@ -93,8 +104,15 @@ impl Endpoint {
     /// Makes one attempt with a fresh client, since attempts may be hours apart or on other
     /// runtimes.
     async fn attempt(&self, form: Option<&Form>) -> Result<(StatusCode, String), Failure> {
-        let request = self.request(form).map_err(|error| Failure { problem: error.to_string(), may_pass: false })?;
-        let RetryPolicy { connect_timeout, read_timeout, .. } = self.retry_policy;
+        let request = self.request(form).map_err(|error| Failure {
+            problem: error.to_string(),
+            may_pass: false,
+        })?;
+        let RetryPolicy {
+            connect_timeout,
+            read_timeout,
+            ..
+        } = self.retry_policy;
         let connector = Connector {
             tls: Mutex::new(self.tls.clone()),
             tls_advice: Some(self.tls_advice),
@@ -104,36 +122,66 @@ impl Endpoint {
         };
         let client = HttpClient::from_connector(
             connector,
-            Limits { connect_timeout, response_timeout: read_timeout, response_bytes: MAX_BODY_BYTES },
+            Limits {
+                connect_timeout,
+                response_timeout: read_timeout,
+                response_bytes: MAX_BODY_BYTES,
+            },
         );
-        let response = client.send(request).await.map_err(|error| Failure { may_pass: error.kind.may_pass(), problem: error.message })?;
-        Ok((response.status(), text::decode(response.body()).into_owned()))
+        let response = client.send(request).await.map_err(|error| Failure {
+            may_pass: error.kind.may_pass(),
+            problem: error.message,
+        })?;
+        Ok((
+            response.status(),
+            text::decode(response.body()).into_owned(),
+        ))
     }
 
     fn request(&self, form: Option<&Form>) -> hyper::http::Result<Request<Bytes>> {
-        let mut request = Request::get(&self.url).header(header::USER_AGENT, "ottla").header(header::CACHE_CONTROL, "no-cache");
+        let mut request = Request::get(&self.url)
+            .header(header::USER_AGENT, "ottla")
+            .header(header::CACHE_CONTROL, "no-cache");
         if let Some(accept) = self.accept {
             request = request.header(header::ACCEPT, accept);
         }
-        let Some(form) = form else { return request.body(Bytes::new()) };
+        let Some(form) = form else {
+            return request.body(Bytes::new());
+        };
         for (name, value) in &form.headers {
             request = request.header(*name, value);
         }
-        request.method(Method::POST).header(header::CONTENT_TYPE, FORM_TYPE).body(form.body().into())
+        request
+            .method(Method::POST)
+            .header(header::CONTENT_TYPE, FORM_TYPE)
+            .body(form.body().into())
     }
 
     fn status_error(&self, status: StatusCode, body: &str) -> Failure {
         let mut parts = vec![format!("the server answered {status}")];
         parts.extend((self.explain)(body).iter().map(|part| quote(part)));
-        parts.extend(status.is_redirection().then(|| "use the URL that it redirects to".to_owned()));
-        Failure { problem: parts.join(": "), may_pass: status.is_server_error() || [408, 429].contains(&status.as_u16()) }
+        parts.extend(
+            status
+                .is_redirection()
+                .then(|| "use the URL that it redirects to".to_owned()),
+        );
+        Failure {
+            problem: parts.join(": "),
+            may_pass: status.is_server_error() || [408, 429].contains(&status.as_u16()),
+        }
     }
 }
 
 /// Shows the URL without its query, which may hold a secret.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}{}", self.url.scheme_str().unwrap_or_default(), authority(&self.url), self.url.path())
+        write!(
+            f,
+            "{}://{}{}",
+            self.url.scheme_str().unwrap_or_default(),
+            authority(&self.url),
+            self.url.path()
+        )
     }
 }
 

@@ -32,11 +32,17 @@ pub enum HttpErrorKind {
 impl HttpErrorKind {
     /// Returns whether the error is retriable.
     pub fn may_pass(self) -> bool {
-        matches!(self, HttpErrorKind::Unreachable | HttpErrorKind::TimedOut | HttpErrorKind::Lost)
+        matches!(
+            self,
+            HttpErrorKind::Unreachable | HttpErrorKind::TimedOut | HttpErrorKind::Lost
+        )
     }
 
     pub(super) fn with_message(self, message: impl Into<String>) -> HttpError {
-        HttpError { kind: self, message: message.into() }
+        HttpError {
+            kind: self,
+            message: message.into(),
+        }
     }
 
     pub(super) fn timeout_error(self, what: &str, limit: Duration) -> HttpError {
@@ -48,6 +54,11 @@ impl HttpErrorKind {
         if text.starts_with("failed to lookup address") {
             return self.with_message("the host name cannot be resolved");
         }
-        self.with_message(text.split(" (os error").next().unwrap_or_default().to_lowercase())
+        self.with_message(
+            text.split(" (os error")
+                .next()
+                .unwrap_or_default()
+                .to_lowercase(),
+        )
     }
 }

@@ -1,7 +1,7 @@
 //! ottla's shared HTTP client. It is in this crate because SASL mechanisms depend on it.
 //!
-//! [`client`] sends requests over hyper-util's pool, [`connector`] opens its connections, directly or
-//! through a [`proxy`], and [`endpoint`] asks a server for keys, a token or credentials.
+//! [`client`] sends requests over hyper-util's pool, [`connector`] opens its connections, directly
+//! or through a [`proxy`], and [`endpoint`] asks a server for keys, a token or credentials.
 
 pub(crate) mod client;
 pub(crate) mod connector;

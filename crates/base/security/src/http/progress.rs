@@ -18,8 +18,12 @@ pub(super) struct SendProgress {
 
 impl SendProgress {
     pub(super) fn new(socket: &TcpStream) -> SendProgress {
-        let ports = [socket.local_addr(), socket.peer_addr()].map(|address| address.map_or(0, |it| it.port()));
-        SendProgress { ports, written_bytes: AtomicUsize::new(0) }
+        let ports = [socket.local_addr(), socket.peer_addr()]
+            .map(|address| address.map_or(0, |it| it.port()));
+        SendProgress {
+            ports,
+            written_bytes: AtomicUsize::new(0),
+        }
     }
 
     pub(super) fn record(&self, bytes: usize) -> usize {
@@ -32,9 +36,16 @@ impl SendProgress {
         let (ports, mut last, mut unchanged) = (self.ports, None, 0);
         while unchanged < SAMPLES_PER_TIMEOUT {
             tokio::time::sleep(limit / SAMPLES_PER_TIMEOUT).await;
-            let queued = tokio::task::spawn_blocking(move || send_queue_bytes(ports)).await.ok().flatten();
+            let queued = tokio::task::spawn_blocking(move || send_queue_bytes(ports))
+                .await
+                .ok()
+                .flatten();
             let sample = (self.written_bytes.load(Ordering::Relaxed), queued);
-            unchanged = if last.replace(sample) == Some(sample) { unchanged + 1 } else { 0 };
+            unchanged = if last.replace(sample) == Some(sample) {
+                unchanged + 1
+            } else {
+                0
+            };
         }
     }
 }
@@ -43,10 +54,14 @@ impl SendProgress {
 /// upload. The `SIOCOUTQ` ioctl would need unsafe code.
 fn send_queue_bytes(ports: [u16; 2]) -> Option<u64> {
     let [local, remote] = ports.map(|port| format!(":{port:04X}"));
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
-    tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok)).find_map(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let is_match = fields.next()?.ends_with(&local) && fields.next()?.ends_with(&remote);
-        u64::from_str_radix(fields.nth(1).filter(|_| is_match)?.split_once(':')?.0, 16).ok()
-    })
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"]
+        .into_iter()
+        .flat_map(File::open);
+    tables
+        .flat_map(|table| BufReader::new(table).lines().map_while(Result::ok))
+        .find_map(|line| {
+            let mut fields = line.split_whitespace().skip(1);
+            let is_match = fields.next()?.ends_with(&local) && fields.next()?.ends_with(&remote);
+            u64::from_str_radix(fields.nth(1).filter(|_| is_match)?.split_once(':')?.0, 16).ok()
+        })
 }

@@ -9,19 +9,39 @@ use tokio::net::TcpStream;
 use crate::secret::Secret;
 
 /// Asks the proxy to resolve `host` and connect the socket to it.
-pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secret)>, host: &str, port: u16) -> io::Result<()> {
+pub(super) async fn connect(
+    socket: &mut TcpStream,
+    login: Option<&(Secret, Secret)>,
+    host: &str,
+    port: u16,
+) -> io::Result<()> {
     let refused = |problem: &str| Err(io::Error::new(ErrorKind::PermissionDenied, problem));
-    let methods: &[u8] = if login.is_some() { &[5, 2, 0, 2] } else { &[5, 1, 0] };
+    let methods: &[u8] = if login.is_some() {
+        &[5, 2, 0, 2]
+    } else {
+        &[5, 1, 0]
+    };
     socket.write_all(methods).await?;
     match (socket.read_u16().await?.to_be_bytes(), login) {
         ([5, 0], _) => {}
         ([5, 2], Some((user, password))) => {
-            socket.write_all(&[vec![1], length_prefixed(user.expose())?, length_prefixed(password.expose())?].concat()).await?;
+            socket
+                .write_all(
+                    &[
+                        vec![1],
+                        length_prefixed(user.expose())?,
+                        length_prefixed(password.expose())?,
+                    ]
+                    .concat(),
+                )
+                .await?;
             if socket.read_u16().await?.to_be_bytes()[1] != 0 {
                 return refused("the proxy refuses the login: check its user and password");
             }
         }
-        ([5, _], _) => return refused("the proxy requires authentication: give it a user and a password"),
+        ([5, _], _) => {
+            return refused("the proxy requires authentication: give it a user and a password");
+        }
         _ => return refused("the proxy does not speak SOCKS5: check its port"),
     }
     let (kind, address) = match host.parse() {
@@ -29,17 +49,27 @@ pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secr
         Ok(IpAddr::V6(address)) => (4, address.octets().to_vec()),
         Err(_) => (3, length_prefixed(host)?),
     };
-    socket.write_all(&[vec![5, 1, 0, kind], address, port.to_be_bytes().to_vec()].concat()).await?;
+    socket
+        .write_all(&[vec![5, 1, 0, kind], address, port.to_be_bytes().to_vec()].concat())
+        .await?;
     let address_bytes = match socket.read_u32().await?.to_be_bytes() {
         [5, 0, _, 1] => 4,
         [5, 0, _, 4] => 16,
         [5, 0, _, 3] => usize::from(socket.read_u8().await?),
-        [_, code, ..] => return Err(io::Error::other(format!("the proxy cannot reach {host}:{port} (code {code})"))),
+        [_, code, ..] => {
+            return Err(io::Error::other(format!(
+                "the proxy cannot reach {host}:{port} (code {code})"
+            )));
+        }
     };
-    socket.read_exact(&mut vec![0; address_bytes + 2]).await.map(drop)
+    socket
+        .read_exact(&mut vec![0; address_bytes + 2])
+        .await
+        .map(drop)
 }
 
 fn length_prefixed(text: &str) -> io::Result<Vec<u8>> {
-    let length = u8::try_from(text.len()).map_err(|_| io::Error::other("a name or a password has more than 255 bytes"))?;
+    let length = u8::try_from(text.len())
+        .map_err(|_| io::Error::other("a name or a password has more than 255 bytes"))?;
     Ok([&[length], text.as_bytes()].concat())
 }

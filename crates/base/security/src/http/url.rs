@@ -17,7 +17,11 @@ pub(crate) fn authority(url: &Uri) -> &str {
 
 /// Returns the URL's host, without IPv6 brackets, and its port.
 pub(super) fn host_and_port(url: &Uri) -> Option<(&str, u16)> {
-    let host = url.host().filter(|_| matches!(url.scheme_str(), Some("http" | "https")) && !authority(url).contains('@'))?;
-    let port = url.port_u16().or((host == authority(url)).then(|| if is_secure(url) { 443 } else { 80 }))?;
+    let host = url.host().filter(|_| {
+        matches!(url.scheme_str(), Some("http" | "https")) && !authority(url).contains('@')
+    })?;
+    let port = url
+        .port_u16()
+        .or((host == authority(url)).then(|| if is_secure(url) { 443 } else { 80 }))?;
     Some((host.trim_matches(['[', ']']), port))
 }

@@ -21,12 +21,17 @@ pub struct LoginModule {
 impl LoginModule {
     /// Returns an option's trimmed value, or `None` if it is unset or empty.
     pub fn text(&self, key: &str) -> Option<&str> {
-        self.options.get(key).map(|value| value.expose().trim()).filter(|value| !value.is_empty())
+        self.options
+            .get(key)
+            .map(|value| value.expose().trim())
+            .filter(|value| !value.is_empty())
     }
 
     /// Returns the options whose names start with `prefix`, with the prefix stripped.
     pub fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.options.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.expose())))
+        self.options
+            .iter()
+            .filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.expose())))
     }
 }
 
@@ -34,7 +39,11 @@ impl LoginModule {
 pub fn parse_property(text: &str) -> Result<LoginModule, String> {
     let mut parser = Parser::new(text);
     let module = parser.module()?;
-    if parser.rest.is_empty() { Ok(module) } else { Err(parser.expected("nothing after the first login module")) }
+    if parser.rest.is_empty() {
+        Ok(module)
+    } else {
+        Err(parser.expected("nothing after the first login module"))
+    }
 }
 
 /// Parses a JAAS file into the login modules of each section.
@@ -65,14 +74,19 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Parser<'a> {
-        Parser { text, rest: skip_blanks(text) }
+        Parser {
+            text,
+            rest: skip_blanks(text),
+        }
     }
 
     fn module(&mut self) -> Result<LoginModule, String> {
         const FLAG: &str = "the word required";
         let class = self.value("the class of a login module")?;
         let before_flag = *self;
-        if !["required", "requisite", "sufficient", "optional"].contains(&self.value(FLAG)?.to_lowercase().as_str()) {
+        if !["required", "requisite", "sufficient", "optional"]
+            .contains(&self.value(FLAG)?.to_lowercase().as_str())
+        {
             return Err(before_flag.expected(FLAG));
         }
         let mut options = BTreeMap::new();
@@ -89,7 +103,9 @@ impl<'a> Parser<'a> {
         let (value, rest) = if self.rest.starts_with(['"', '\'']) {
             unquote(self.rest).ok_or_else(|| self.expected("a closing quote for the string"))?
         } else {
-            let rest = self.rest.trim_start_matches(|c: char| c.is_alphanumeric() || "._-$*".contains(c));
+            let rest = self
+                .rest
+                .trim_start_matches(|c: char| c.is_alphanumeric() || "._-$*".contains(c));
             if rest.len() == self.rest.len() {
                 return Err(self.expected(what));
             }
@@ -100,11 +116,18 @@ impl<'a> Parser<'a> {
     }
 
     fn take(&mut self, sign: char) -> bool {
-        self.rest.strip_prefix(sign).inspect(|rest| self.rest = skip_blanks(rest)).is_some()
+        self.rest
+            .strip_prefix(sign)
+            .inspect(|rest| self.rest = skip_blanks(rest))
+            .is_some()
     }
 
     fn require(&mut self, sign: char) -> Result<(), String> {
-        if self.take(sign) { Ok(()) } else { Err(self.expected(&format!("'{sign}'"))) }
+        if self.take(sign) {
+            Ok(())
+        } else {
+            Err(self.expected(&format!("'{sign}'")))
+        }
     }
 
     fn expected(&self, what: &str) -> String {
@@ -113,7 +136,10 @@ impl<'a> Parser<'a> {
         }
         let read = &self.text[..self.text.len() - self.rest.len()];
         let column = read.chars().rev().take_while(|c| *c != '\n').count() + 1;
-        format!("expected {what} at line {}, column {column}", read.split('\n').count())
+        format!(
+            "expected {what} at line {}, column {column}",
+            read.split('\n').count()
+        )
     }
 }
 
@@ -150,7 +176,11 @@ fn unescape(chars: &mut std::str::Chars<'_>) -> Option<char> {
     let text = chars.as_str();
     Some(match chars.next()? {
         first @ '0'..='7' => {
-            let digits = text.chars().take(if first <= '3' { 3 } else { 2 }).take_while(|c| c.is_digit(8)).count();
+            let digits = text
+                .chars()
+                .take(if first <= '3' { 3 } else { 2 })
+                .take_while(|c| c.is_digit(8))
+                .count();
             *chars = text[digits..].chars();
             char::from(u8::from_str_radix(&text[..digits], 8).ok()?)
         }

@@ -4,7 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair};
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair,
+};
 use serde_json::{Value, json};
 
 use super::jwt::{self, Object};
@@ -24,7 +26,10 @@ pub(super) enum Assertion {
 
 impl Assertion {
     pub(super) fn is_configured(settings: &Settings) -> bool {
-        settings.text(&key("file")).or(settings.text(&key("claim.iss"))).is_some()
+        settings
+            .text(&key("file"))
+            .or(settings.text(&key("claim.iss")))
+            .is_some()
     }
 
     pub(super) fn new(settings: &Settings) -> Result<Assertion, SettingError> {
@@ -39,7 +44,11 @@ impl Assertion {
 
     pub(super) fn create(&self, now_ms: i64) -> Result<Secret, String> {
         match self {
-            Assertion::File(path) => Ok(Secret::new(text_file::read(path).map_err(error_prefixer("file"))?.trim())),
+            Assertion::File(path) => Ok(Secret::new(
+                text_file::read(path)
+                    .map_err(error_prefixer("file"))?
+                    .trim(),
+            )),
             Assertion::Signed(signer) => signer.sign(now_ms / 1000),
         }
     }
@@ -63,14 +72,24 @@ pub(super) struct Signer {
 impl Signer {
     fn new(settings: &Settings) -> Result<Signer, SettingError> {
         let text = |name: &str| settings.text(&key(name));
-        let claim = |name: &str| Some((name.strip_prefix("claim.")?.to_owned(), text(name)?.into()));
-        let no_key = || SettingError(format!("an assertion needs {} or {}", key("private.key.file"), key("file")));
+        let claim =
+            |name: &str| Some((name.strip_prefix("claim.")?.to_owned(), text(name)?.into()));
+        let no_key = || {
+            SettingError(format!(
+                "an assertion needs {} or {}",
+                key("private.key.file"),
+                key("file")
+            ))
+        };
         Ok(Signer {
             algorithm: text("algorithm").unwrap_or("RS256").to_uppercase(),
             key_file: text("private.key.file").ok_or_else(no_key)?.into(),
             passphrase: text("private.key.passphrase").map(Secret::new),
             template_file: text("template.file").map(PathBuf::from),
-            claims: ["claim.aud", "claim.iss", "claim.sub"].into_iter().filter_map(claim).collect(),
+            claims: ["claim.aud", "claim.iss", "claim.sub"]
+                .into_iter()
+                .filter_map(claim)
+                .collect(),
             exp_seconds: settings.number(&key("claim.exp.seconds"), 300)?,
             nbf_seconds: settings.number(&key("claim.nbf.seconds"), 60)?,
             includes_jti: settings.boolean(&key("claim.jti.include"), false)?,
@@ -78,7 +97,12 @@ impl Signer {
     }
 
     fn sign(&self, now_seconds: i64) -> Result<Secret, String> {
-        let template = self.template_file.as_deref().map(read_template).transpose().map_err(error_prefixer("template.file"))?;
+        let template = self
+            .template_file
+            .as_deref()
+            .map(read_template)
+            .transpose()
+            .map_err(error_prefixer("template.file"))?;
         let (header, payload) = template.unwrap_or_default();
         let mut header = Value::from(header);
         header["alg"] = json!(self.algorithm);
@@ -99,16 +123,28 @@ impl Signer {
 /// Reads the JWT header and claims from an assertion template file.
 fn read_template(path: &Path) -> Result<(Object, Object), String> {
     let json: Option<Object> = serde_json::from_str(&text_file::read(path)?).ok();
-    let part = |name| json.as_ref()?.get(name).map_or(Some(Object::new()), |part| part.as_object().cloned());
-    part("header").zip(part("payload")).ok_or_else(|| format!("{} is not JSON with the objects \"header\" and \"payload\"", path.display()))
+    let part = |name| {
+        json.as_ref()?
+            .get(name)
+            .map_or(Some(Object::new()), |part| part.as_object().cloned())
+    };
+    part("header").zip(part("payload")).ok_or_else(|| {
+        format!(
+            "{} is not JSON with the objects \"header\" and \"payload\"",
+            path.display()
+        )
+    })
 }
 
 /// Signs a JWT with RS256, using the first key in a JKS, PKCS12 or PEM keystore. The error is a
 /// phrase to append to the keystore's file name.
 pub fn sign_jwt(store: &[u8], password: Option<&str>, claims: &Value) -> Result<Secret, String> {
-    let der = Store::read(store, password).and_then(|store| store.first_key(password.unwrap_or_default()));
+    let der = Store::read(store, password)
+        .and_then(|store| store.first_key(password.unwrap_or_default()));
     let der = der.map_err(|error| error.to_string())?;
-    let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).map_err(|_| "has no RSA key of 2048 to 4096 bits")?;
+    let key = RsaKeyPair::from_pkcs8(&der)
+        .or_else(|_| RsaKeyPair::from_der(&der))
+        .map_err(|_| "has no RSA key of 2048 to 4096 bits")?;
     SigningKey::Rsa(key).sign(&json!({"alg": "RS256", "typ": "JWT"}), claims)
 }
 
@@ -118,24 +154,56 @@ pub(super) enum SigningKey {
 }
 
 impl SigningKey {
-    pub(super) fn read(path: &Path, passphrase: Option<&Secret>, algorithm: &str) -> Result<SigningKey, String> {
+    pub(super) fn read(
+        path: &Path,
+        passphrase: Option<&Secret>,
+        algorithm: &str,
+    ) -> Result<SigningKey, String> {
         let text = text_file::read(path)?;
         // Kafka also accepts bare base64 without the PEM header and footer.
-        let label = if passphrase.is_some() { "ENCRYPTED PRIVATE KEY" } else { "PRIVATE KEY" };
-        let pem = if text.contains("--BEGIN") { text } else { format!("-----BEGIN {label}-----{text}-----END {label}-----") };
-        let der = Store::read(pem.as_bytes(), None).and_then(|store| store.first_key(passphrase.map_or("", Secret::expose)));
+        let label = if passphrase.is_some() {
+            "ENCRYPTED PRIVATE KEY"
+        } else {
+            "PRIVATE KEY"
+        };
+        let pem = if text.contains("--BEGIN") {
+            text
+        } else {
+            format!("-----BEGIN {label}-----{text}-----END {label}-----")
+        };
+        let der = Store::read(pem.as_bytes(), None)
+            .and_then(|store| store.first_key(passphrase.map_or("", Secret::expose)));
         let der = der.map_err(|error| match error {
-            StoreError::KeyPassword => format!("{} {error}: check {}", path.display(), key("private.key.passphrase")),
+            StoreError::KeyPassword => format!(
+                "{} {error}: check {}",
+                path.display(),
+                key("private.key.passphrase")
+            ),
             StoreError::Damaged => format!("{} is not a private key in PEM", path.display()),
             _ => format!("{} {error}", path.display()),
         })?;
         let parsed = match algorithm {
-            "RS256" => RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).map(SigningKey::Rsa).ok(),
-            "ES256" => EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &SystemRandom::new()).map(SigningKey::P256).ok(),
+            "RS256" => RsaKeyPair::from_pkcs8(&der)
+                .or_else(|_| RsaKeyPair::from_der(&der))
+                .map(SigningKey::Rsa)
+                .ok(),
+            "ES256" => EcdsaKeyPair::from_pkcs8(
+                &ECDSA_P256_SHA256_FIXED_SIGNING,
+                &der,
+                &SystemRandom::new(),
+            )
+            .map(SigningKey::P256)
+            .ok(),
             _ => None,
         };
-        const KEY_REQUIREMENTS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a P-256 key in PKCS#8 with its public half";
-        parsed.ok_or_else(|| format!("{} cannot sign with {algorithm}: {KEY_REQUIREMENTS}", path.display()))
+        const KEY_REQUIREMENTS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a \
+                                        P-256 key in PKCS#8 with its public half";
+        parsed.ok_or_else(|| {
+            format!(
+                "{} cannot sign with {algorithm}: {KEY_REQUIREMENTS}",
+                path.display()
+            )
+        })
     }
 
     pub(super) fn sign(&self, header: &Value, claims: &Value) -> Result<Secret, String> {
@@ -143,10 +211,19 @@ impl SigningKey {
         let signature = match self {
             SigningKey::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];
-                key.sign(&RSA_PKCS1_SHA256, &random, signed.as_bytes(), &mut signature).map(|()| jwt::encode(signature))
+                key.sign(
+                    &RSA_PKCS1_SHA256,
+                    &random,
+                    signed.as_bytes(),
+                    &mut signature,
+                )
+                .map(|()| jwt::encode(signature))
             }
             SigningKey::P256(key) => key.sign(&random, signed.as_bytes()).map(jwt::encode),
         };
-        Ok(Secret::new(format!("{signed}.{}", signature.map_err(|_| "the private key cannot sign the assertion")?)))
+        Ok(Secret::new(format!(
+            "{signed}.{}",
+            signature.map_err(|_| "the private key cannot sign the assertion")?
+        )))
     }
 }

@@ -19,22 +19,43 @@ use crate::tls::ClientTls;
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
 /// Reads the URL from `key`, and the backoff from the properties that begin with `retry_prefix`.
-pub(super) fn endpoint(settings: &Settings, module: &LoginModule, key: &str, retry_prefix: &str) -> Result<Endpoint, SettingError> {
+pub(super) fn endpoint(
+    settings: &Settings,
+    module: &LoginModule,
+    key: &str,
+    retry_prefix: &str,
+) -> Result<Endpoint, SettingError> {
     let url = settings.text(key).and_then(http::parse_url);
-    let url = url.ok_or_else(|| settings.error(key, "expected https://HOST[:PORT]/PATH, http://HOST[:PORT]/PATH or file:/PATH"))?;
+    let url = url.ok_or_else(|| {
+        settings.error(
+            key,
+            "expected https://HOST[:PORT]/PATH, http://HOST[:PORT]/PATH or file:/PATH",
+        )
+    })?;
     let tls = http::is_secure(&url).then(|| ClientTls::new(&tls_settings(module)?).map(Arc::new));
     let millis = |key: &str, default| settings.number(key, default).map(Duration::from_millis);
     // In Java, zero means no timeout.
-    let limit = |key| millis(key, DEFAULT_TIMEOUT_MS).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
+    let limit = |key| {
+        millis(key, DEFAULT_TIMEOUT_MS).map(|limit| {
+            if limit.is_zero() {
+                Duration::MAX
+            } else {
+                limit
+            }
+        })
+    };
     Ok(Endpoint {
         url,
-        tls: tls.transpose().map_err(|problem| settings.error(jaas::PROPERTY, problem))?,
+        tls: tls
+            .transpose()
+            .map_err(|problem| settings.error(jaas::PROPERTY, problem))?,
         tls_advice: "ssl.* options for this URL go into sasl.jaas.config",
         accept: Some("application/json, */*"),
         retry_policy: RetryPolicy {
             connect_timeout: limit("sasl.login.connect.timeout.ms")?,
             read_timeout: limit("sasl.login.read.timeout.ms")?,
-            first_backoff: millis(&format!("{retry_prefix}.retry.backoff.ms"), 100)?.max(Duration::from_millis(1)),
+            first_backoff: millis(&format!("{retry_prefix}.retry.backoff.ms"), 100)?
+                .max(Duration::from_millis(1)),
             max_backoff: Duration::MAX,
             max_retries: u32::MAX,
             retry_for: millis(&format!("{retry_prefix}.retry.backoff.max.ms"), 10_000)?,
@@ -49,7 +70,9 @@ fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
         return Ok(module.below("").collect());
     }
     let options = java_properties::all()?;
-    let of_java = java_properties::HTTPS_PROPERTIES.into_iter().filter_map(|(name, key)| Some((key, options.get(name)?.value.as_str())));
+    let of_java = java_properties::HTTPS_PROPERTIES
+        .into_iter()
+        .filter_map(|(name, key)| Some((key, options.get(name)?.value.as_str())));
     let mut settings: Settings = module.below("").collect();
     of_java.for_each(|(key, value)| settings.set(key, value));
     Ok(settings)
@@ -58,5 +81,9 @@ fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
 /// Returns the fields that RFC 6749 defines for an error.
 fn parse_error_fields(body: &str) -> Vec<String> {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
-    ["error", "error_description"].iter().filter_map(|name| json[name].as_str()).map(str::to_owned).collect()
+    ["error", "error_description"]
+        .iter()
+        .filter_map(|name| json[name].as_str())
+        .map(str::to_owned)
+        .collect()
 }

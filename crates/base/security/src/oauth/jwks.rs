@@ -2,13 +2,16 @@
 //!
 //! Differs: ES512, Ed448 and shared secrets (HS256) are not supported.
 
-use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use ring::signature::{
+    self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
+};
 use serde_json::Value;
 
 use super::jwt::{Jwt, decode};
 use crate::quote::quote;
 
-pub(super) const ALGORITHMS: &str = "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA";
+pub(super) const ALGORITHMS: &str =
+    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA";
 
 /// A JSON Web Key Set.
 #[derive(Debug)]
@@ -38,10 +41,15 @@ enum Algorithm {
 impl Jwks {
     /// Parses a JWKS, skipping non-signing keys and unsupported key types.
     pub fn parse(text: &str) -> Result<Jwks, String> {
-        let json: Value = serde_json::from_str(text).map_err(|error| format!("it is not JSON ({error})"))?;
+        let json: Value =
+            serde_json::from_str(text).map_err(|error| format!("it is not JSON ({error})"))?;
         match json["keys"].as_array() {
-            Some(keys) => Ok(Jwks { keys: keys.iter().filter_map(Key::parse).collect() }),
-            None if json["jwks_uri"].is_string() => Err("this is an OIDC discovery document; use the URL in its field jwks_uri".to_owned()),
+            Some(keys) => Ok(Jwks {
+                keys: keys.iter().filter_map(Key::parse).collect(),
+            }),
+            None if json["jwks_uri"].is_string() => Err(
+                "this is an OIDC discovery document; use the URL in its field jwks_uri".to_owned(),
+            ),
             None => Err("the JWKS has no \"keys\" array".to_owned()),
         }
     }
@@ -53,16 +61,29 @@ impl Jwks {
     /// Checks that one of the keys has signed `jwt`.
     pub fn verify(&self, jwt: &Jwt<'_>) -> Result<(), String> {
         let name = jwt.algorithm();
-        let algorithm = Algorithm::parse(name).ok_or_else(|| format!("the token's algorithm is {}, not {ALGORITHMS}", quote(name)))?;
+        let algorithm = Algorithm::parse(name)
+            .ok_or_else(|| format!("the token's algorithm is {}, not {ALGORITHMS}", quote(name)))?;
         if jwt.header.contains_key("crit") {
-            return Err("the token has a critical header extension, and none is supported".to_owned());
+            return Err(
+                "the token has a critical header extension, and none is supported".to_owned(),
+            );
         }
         let id = jwt.header.get("kid").and_then(Value::as_str);
-        let mut keys = self.keys.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
+        let mut keys = self
+            .keys
+            .iter()
+            .filter(|key| id.is_none() || key.id.as_deref() == id)
+            .peekable();
         if let (Some(id), None) = (id, keys.peek()) {
-            return Err(format!("the token is signed with the key {}, which the JWKS does not have", quote(id)));
+            return Err(format!(
+                "the token is signed with the key {}, which the JWKS does not have",
+                quote(id)
+            ));
         }
-        if keys.any(|key| key.algorithm.as_deref().is_none_or(|only| only == name) && key.verifies_signature(&algorithm, jwt)) {
+        if keys.any(|key| {
+            key.algorithm.as_deref().is_none_or(|only| only == name)
+                && key.verifies_signature(&algorithm, jwt)
+        }) {
             return Ok(());
         }
         Err("the token's signature matches no key of the JWKS".to_owned())
@@ -72,30 +93,64 @@ impl Jwks {
 impl Key {
     fn parse(json: &Value) -> Option<Key> {
         let text = |name: &str| json[name].as_str();
-        let may_verify = json["key_ops"].as_array().is_none_or(|operations| operations.iter().any(|operation| operation == "verify"));
+        let may_verify = json["key_ops"]
+            .as_array()
+            .is_none_or(|operations| operations.iter().any(|operation| operation == "verify"));
         if !may_verify || text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
         // Strip leading zero bytes, since issuers pad numbers inconsistently.
-        let number = |name| Some(decode(text(name)?)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
-        let padded = |name, len: usize| number(name).and_then(|number| Some([vec![0; len.checked_sub(number.len())?], number].concat()));
+        let number = |name| {
+            Some(
+                decode(text(name)?)?
+                    .into_iter()
+                    .skip_while(|byte| *byte == 0)
+                    .collect::<Vec<u8>>(),
+            )
+        };
+        let padded = |name, len: usize| {
+            number(name)
+                .and_then(|number| Some([vec![0; len.checked_sub(number.len())?], number].concat()))
+        };
         let point = |len| Some([vec![4], padded("x", len)?, padded("y", len)?].concat());
         let curve = text("crv").unwrap_or_default().to_owned();
         let numbers = match (text("kty")?, curve.as_str()) {
-            ("RSA", _) => KeyParams::Rsa(RsaPublicKeyComponents { n: number("n").filter(|n| n.len() >= 2048 / 8)?, e: number("e")? }),
-            ("EC", "P-256") => KeyParams::Point { curve, point: point(32)? },
-            ("EC", "P-384") => KeyParams::Point { curve, point: point(48)? },
-            ("OKP", "Ed25519") => KeyParams::Point { curve, point: decode(text("x")?)? },
+            ("RSA", _) => KeyParams::Rsa(RsaPublicKeyComponents {
+                n: number("n").filter(|n| n.len() >= 2048 / 8)?,
+                e: number("e")?,
+            }),
+            ("EC", "P-256") => KeyParams::Point {
+                curve,
+                point: point(32)?,
+            },
+            ("EC", "P-384") => KeyParams::Point {
+                curve,
+                point: point(48)?,
+            },
+            ("OKP", "Ed25519") => KeyParams::Point {
+                curve,
+                point: decode(text("x")?)?,
+            },
             _ => return None,
         };
-        Some(Key { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), numbers })
+        Some(Key {
+            id: text("kid").map(str::to_owned),
+            algorithm: text("alg").map(str::to_owned),
+            numbers,
+        })
     }
 
     fn verifies_signature(&self, algorithm: &Algorithm, jwt: &Jwt<'_>) -> bool {
         match (&self.numbers, algorithm) {
-            (KeyParams::Rsa(key), Algorithm::Rsa(parameters)) => key.verify(parameters, jwt.signed.as_bytes(), &jwt.signature).is_ok(),
-            (KeyParams::Point { curve, point }, Algorithm::Curve(needed, algorithm)) if curve == needed => {
-                UnparsedPublicKey::new(*algorithm, point).verify(jwt.signed.as_bytes(), &jwt.signature).is_ok()
+            (KeyParams::Rsa(key), Algorithm::Rsa(parameters)) => key
+                .verify(parameters, jwt.signed.as_bytes(), &jwt.signature)
+                .is_ok(),
+            (KeyParams::Point { curve, point }, Algorithm::Curve(needed, algorithm))
+                if curve == needed =>
+            {
+                UnparsedPublicKey::new(*algorithm, point)
+                    .verify(jwt.signed.as_bytes(), &jwt.signature)
+                    .is_ok()
             }
             _ => false,
         }

@@ -25,13 +25,21 @@ impl Jwt<'_> {
         let object = |part| serde_json::from_slice(&decode(part)?).ok();
         let jwt = token.rsplit_once('.').and_then(|(signed, signature)| {
             let (header, claims) = signed.split_once('.')?;
-            Some(Jwt { header: object(header)?, claims: object(claims)?, signed, signature: decode(signature)? })
+            Some(Jwt {
+                header: object(header)?,
+                claims: object(claims)?,
+                signed,
+                signature: decode(signature)?,
+            })
         });
         jwt.ok_or_else(|| "the token is not a JWT".to_owned())
     }
 
     pub(super) fn algorithm(&self) -> &str {
-        self.header.get("alg").and_then(Value::as_str).unwrap_or_default()
+        self.header
+            .get("alg")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
     }
 
     pub(super) fn claim(&self, name: &str) -> Option<&Value> {
@@ -40,8 +48,13 @@ impl Jwt<'_> {
 
     /// Returns a timestamp claim, converted to milliseconds.
     pub(super) fn time_ms(&self, name: &str) -> Result<Option<i64>, String> {
-        let Some(value) = self.claim(name) else { return Ok(None) };
-        let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0).ok_or_else(|| format!("the token's claim {name} is not a time"))?;
+        let Some(value) = self.claim(name) else {
+            return Ok(None);
+        };
+        let seconds = value
+            .as_f64()
+            .filter(|seconds| *seconds >= 0.0)
+            .ok_or_else(|| format!("the token's claim {name} is not a time"))?;
         Ok(Some((seconds * 1000.0).round() as i64))
     }
 
@@ -56,7 +69,11 @@ impl Jwt<'_> {
 
 /// Returns the part of a token that the signature covers.
 pub(super) fn signed_part(header: &Value, claims: &Value) -> String {
-    format!("{}.{}", encode(header.to_string()), encode(claims.to_string()))
+    format!(
+        "{}.{}",
+        encode(header.to_string()),
+        encode(claims.to_string())
+    )
 }
 
 pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
@@ -65,5 +82,11 @@ pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
 
 /// Decodes base64url. Also accepts padding and the standard alphabet, which some issuers use.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
-    BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()
+    BASE64_URL_SAFE_NO_PAD
+        .decode(
+            text.trim_end_matches('=')
+                .replace('+', "-")
+                .replace('/', "_"),
+        )
+        .ok()
 }

@@ -43,31 +43,53 @@ pub(super) struct KeySource {
 }
 
 impl KeySource {
-    pub(super) async fn start(settings: &Settings, module: &LoginModule) -> Result<KeySource, SettingError> {
+    pub(super) async fn start(
+        settings: &Settings,
+        module: &LoginModule,
+    ) -> Result<KeySource, SettingError> {
         let location = JwksLocation::new(settings, module)?;
         const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
         let interval = Duration::from_millis(settings.number(REFRESH, 3_600_000)?);
         if interval.is_zero() {
             return Err(settings.error(REFRESH, "must be at least 1"));
         }
-        let timing = RefreshTiming { interval, pause: MIN_RELOAD_INTERVAL, max_age: Duration::MAX };
-        KeySource::load(location, timing).await.map_err(|problem| settings.error(JWKS_URL, problem))
+        let timing = RefreshTiming {
+            interval,
+            pause: MIN_RELOAD_INTERVAL,
+            max_age: Duration::MAX,
+        };
+        KeySource::load(location, timing)
+            .await
+            .map_err(|problem| settings.error(JWKS_URL, problem))
     }
 
-    pub(super) async fn load(location: JwksLocation, timing: RefreshTiming) -> Result<KeySource, String> {
+    pub(super) async fn load(
+        location: JwksLocation,
+        timing: RefreshTiming,
+    ) -> Result<KeySource, String> {
         let keys = location.load().await?;
         if keys.is_empty() {
-            return Err(format!("the JWKS has no key for {ALGORITHMS}; an RSA key needs at least 2048 bits"));
+            return Err(format!(
+                "the JWKS has no key for {ALGORITHMS}; an RSA key needs at least 2048 bits"
+            ));
         }
         let (sender, keys) = watch::channel((keys, Instant::now()));
         let reload = Arc::new(Notify::new());
-        Ok(KeySource { keys, max_age: timing.max_age, task: tokio::spawn(refresh(location, timing, reload.clone(), sender)), reload })
+        Ok(KeySource {
+            keys,
+            max_age: timing.max_age,
+            task: tokio::spawn(refresh(location, timing, reload.clone(), sender)),
+            reload,
+        })
     }
 
     pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Result<(), String> {
         let (keys, loaded_at) = &*self.keys.borrow();
         if loaded_at.elapsed() > self.max_age {
-            return Err(format!("the issuer's keys have expired, because they could not be reloaded for {} s", self.max_age.as_secs()));
+            return Err(format!(
+                "the issuer's keys have expired, because they could not be reloaded for {} s",
+                self.max_age.as_secs()
+            ));
         }
         keys.verify(jwt).inspect_err(|_| self.reload.notify_one())
     }
@@ -79,7 +101,12 @@ impl Drop for KeySource {
     }
 }
 
-async fn refresh(location: JwksLocation, timing: RefreshTiming, reload: Arc<Notify>, keys: watch::Sender<(Jwks, Instant)>) {
+async fn refresh(
+    location: JwksLocation,
+    timing: RefreshTiming,
+    reload: Arc<Notify>,
+    keys: watch::Sender<(Jwks, Instant)>,
+) {
     let (interval, pause) = (timing.interval, timing.pause.min(timing.interval));
     let mut wait = interval;
     loop {
@@ -90,7 +117,9 @@ async fn refresh(location: JwksLocation, timing: RefreshTiming, reload: Arc<Noti
                 interval - pause
             }
             Err(problem) => {
-                tracing::warn!("Cannot reload {JWKS_URL}, so the previous keys stay in use: {problem}");
+                tracing::warn!(
+                    "Cannot reload {JWKS_URL}, so the previous keys stay in use: {problem}"
+                );
                 Duration::ZERO
             }
         };
@@ -104,12 +133,22 @@ pub(super) enum JwksLocation {
 }
 
 impl JwksLocation {
-    pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<JwksLocation, SettingError> {
+    pub(super) fn new(
+        settings: &Settings,
+        module: &LoginModule,
+    ) -> Result<JwksLocation, SettingError> {
         java_properties::check_allowed(settings, JWKS_URL, java_properties::ALLOWED_URLS)?;
-        Ok(match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
-            Some(path) => JwksLocation::File(path),
-            None => JwksLocation::Http(Box::new(issuer::endpoint(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),
-        })
+        Ok(
+            match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
+                Some(path) => JwksLocation::File(path),
+                None => JwksLocation::Http(Box::new(issuer::endpoint(
+                    settings,
+                    module,
+                    JWKS_URL,
+                    "sasl.oauthbearer.jwks.endpoint",
+                )?)),
+            },
+        )
     }
 
     async fn load(&self) -> Result<Jwks, String> {

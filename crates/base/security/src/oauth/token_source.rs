@@ -31,7 +31,10 @@ enum Source {
 }
 
 impl TokenSource {
-    pub(crate) fn new(settings: &Settings, module: &LoginModule) -> Result<TokenSource, SettingError> {
+    pub(crate) fn new(
+        settings: &Settings,
+        module: &LoginModule,
+    ) -> Result<TokenSource, SettingError> {
         TokenSource::with_retriever(settings, module, &|| Retriever::new(settings, module))
     }
 
@@ -48,29 +51,48 @@ impl TokenSource {
         JWT_RETRIEVER.read(settings)?;
         JWT_VALIDATOR.read(settings)?;
         let has_unsecured_options = module.below("unsecuredLogin").next().is_some();
-        let is_unsecured = LOGIN_HANDLER.read(settings)?.map_or(has_unsecured_options, |class| class == UNSECURED_LOGIN);
+        let is_unsecured = LOGIN_HANDLER
+            .read(settings)?
+            .map_or(has_unsecured_options, |class| class == UNSECURED_LOGIN);
         if let Some(command) = SecretCommand::new(settings, TOKEN_COMMAND)? {
             if is_unsecured || settings.text(TOKEN_URL).is_some() {
-                return Err(
-                    settings.error(TOKEN_COMMAND, format!("conflicts with {TOKEN_URL} and the unsigned token options: set only one"))
-                );
+                return Err(settings.error(
+                    TOKEN_COMMAND,
+                    format!(
+                        "conflicts with {TOKEN_URL} and the unsigned token options: set only one"
+                    ),
+                ));
             }
-            return Ok(TokenSource(Cache::source(Origin::Command(command), settings)?));
+            return Ok(TokenSource(Cache::source(
+                Origin::Command(command),
+                settings,
+            )?));
         }
         if is_unsecured {
-            let login = UnsecuredLogin::new(module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
+            let login = UnsecuredLogin::new(module)
+                .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
             return Ok(TokenSource(Source::Unsecured(login)));
         }
         java_properties::check_allowed(settings, TOKEN_URL, java_properties::ALLOWED_URLS)?;
         for file in ["file", "private.key.file", "template.file"] {
-            java_properties::check_allowed(settings, &format!("sasl.oauthbearer.assertion.{file}"), java_properties::ALLOWED_FILES)?;
+            java_properties::check_allowed(
+                settings,
+                &format!("sasl.oauthbearer.assertion.{file}"),
+                java_properties::ALLOWED_FILES,
+            )?;
         }
-        if let Some(method) = settings.text(METHOD).filter(|method| !method.eq_ignore_ascii_case("oidc")) {
+        if let Some(method) = settings
+            .text(METHOD)
+            .filter(|method| !method.eq_ignore_ascii_case("oidc"))
+        {
             return Err(settings.error(METHOD, format!("{method} is not supported: use oidc")));
         }
         let url = settings.text(TOKEN_URL);
         let url = url.ok_or_else(|| {
-            SettingError(format!("OAUTHBEARER needs a token: set {TOKEN_URL} to the issuer's URL or to file:/PATH, or {TOKEN_COMMAND}"))
+            SettingError(format!(
+                "OAUTHBEARER needs a token: set {TOKEN_URL} to the issuer's URL or to file:/PATH, \
+                 or {TOKEN_COMMAND}"
+            ))
         })?;
         Ok(TokenSource(match text_file::path_of_url(url) {
             Some(path) => {
@@ -83,7 +105,9 @@ impl TokenSource {
 
     /// Returns whether fetching a token may take longer than the connection timeout.
     pub(crate) fn is_slow(&self) -> bool {
-        let Source::Renewed(cache) = &self.0 else { return false };
+        let Source::Renewed(cache) = &self.0 else {
+            return false;
+        };
         match &cache.origin {
             Origin::Issuer(retriever) => retriever.endpoint.has_proxy(),
             Origin::Command(_) => true,
@@ -113,17 +137,31 @@ enum Origin {
 
 impl Cache {
     fn source(origin: Origin, settings: &Settings) -> Result<Source, SettingError> {
-        Ok(Source::Renewed(Box::new(Cache { origin, schedule: RefreshSchedule::new(settings)?, held: RenewingCache::new("OAuth token") })))
+        Ok(Source::Renewed(Box::new(Cache {
+            origin,
+            schedule: RefreshSchedule::new(settings)?,
+            held: RenewingCache::new("OAuth token"),
+        })))
     }
 
     async fn fetch(&self, now_ms: i64) -> Result<Lease<Secret>, String> {
-        let Token { value, expires_at_ms } = match &self.origin {
+        let Token {
+            value,
+            expires_at_ms,
+        } = match &self.origin {
             Origin::Issuer(retriever) => retriever.retrieve(now_ms).await?,
             Origin::Command(command) => run_token_command(command, now_ms).await?,
         };
         let [chance] = os_random::bytes()?;
-        let delay_ms = self.schedule.delay_ms(expires_at_ms.saturating_sub(now_ms), f64::from(chance) / 256.0);
-        Ok(Lease { value, renew_at_ms: now_ms.saturating_add(delay_ms), expires_at_ms })
+        let delay_ms = self.schedule.delay_ms(
+            expires_at_ms.saturating_sub(now_ms),
+            f64::from(chance) / 256.0,
+        );
+        Ok(Lease {
+            value,
+            renew_at_ms: now_ms.saturating_add(delay_ms),
+            expires_at_ms,
+        })
     }
 }
 
@@ -142,7 +180,10 @@ async fn run_token_command(command: &SecretCommand, now_ms: i64) -> Result<Token
 /// Returns whether `text` has the characters that RFC 6750 allows in a token.
 pub(crate) fn is_token(text: &str) -> bool {
     let text = text.trim_end_matches('=');
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.".contains(&byte))
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.".contains(&byte))
 }
 
 /// The properties `sasl.login.refresh.*`.
@@ -155,7 +196,11 @@ struct RefreshSchedule {
 
 impl RefreshSchedule {
     fn new(settings: &Settings) -> Result<RefreshSchedule, SettingError> {
-        let millis = |key, default: u16| settings.number(key, default).map(|seconds| i64::from(seconds) * 1000);
+        let millis = |key, default: u16| {
+            settings
+                .number(key, default)
+                .map(|seconds| i64::from(seconds) * 1000)
+        };
         Ok(RefreshSchedule {
             factor: settings.number("sasl.login.refresh.window.factor", 0.8)?,
             jitter: settings.number("sasl.login.refresh.window.jitter", 0.05)?,

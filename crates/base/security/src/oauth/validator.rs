@@ -37,7 +37,10 @@ pub(crate) struct BadToken {
 
 impl From<String> for BadToken {
     fn from(reason: String) -> BadToken {
-        BadToken { status: r#"{"status":"invalid_token"}"#.to_owned(), reason }
+        BadToken {
+            status: r#"{"status":"invalid_token"}"#.to_owned(),
+            reason,
+        }
     }
 }
 
@@ -67,22 +70,39 @@ struct UnsecuredTokenRules {
 }
 
 impl Validator {
-    pub(crate) async fn new(settings: &Settings, module: &LoginModule) -> Result<Validator, SettingError> {
+    pub(crate) async fn new(
+        settings: &Settings,
+        module: &LoginModule,
+    ) -> Result<Validator, SettingError> {
         JWT_VALIDATOR.read(settings)?;
         if strimzi::broker::is_handler_configured(settings) {
             let rules = Rules::Strimzi(strimzi::broker::Rules::new(settings, module).await?);
-            return Ok(Validator { subject_claim: String::new(), clock_skew_ms: 0, rules });
+            return Ok(Validator {
+                subject_claim: String::new(),
+                clock_skew_ms: 0,
+                rules,
+            });
         }
         if SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
-            return Validator::unsecured(module).map_err(|problem| settings.error(jaas::PROPERTY, problem));
+            return Validator::unsecured(module)
+                .map_err(|problem| settings.error(jaas::PROPERTY, problem));
         }
         Validator::check_source(settings)?;
         Ok(Validator {
-            subject_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
-            clock_skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30u32)?) * 1000,
+            subject_claim: settings
+                .text("sasl.oauthbearer.sub.claim.name")
+                .unwrap_or("sub")
+                .to_owned(),
+            clock_skew_ms: i64::from(
+                settings.number("sasl.oauthbearer.clock.skew.seconds", 30u32)?,
+            ) * 1000,
             rules: Rules::Signed(SignedTokenRules {
                 keys: KeySource::start(settings, module).await?,
-                audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+                audiences: settings
+                    .list(AUDIENCE)
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
                 allows_any_audience: settings.boolean(UNVERIFIED_AUDIENCE, false)?,
                 issuer: settings.text(ISSUER).map(str::to_owned),
             }),
@@ -91,13 +111,18 @@ impl Validator {
 
     /// Checks that a JWKS is configured, unless the handler does not require that property.
     pub(crate) fn check_source(settings: &Settings) -> Result<(), SettingError> {
-        let has_source = strimzi::broker::is_handler_configured(settings) || settings.text(JWKS_URL).is_some();
+        let has_source =
+            strimzi::broker::is_handler_configured(settings) || settings.text(JWKS_URL).is_some();
         if has_source || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
             return Ok(());
         }
-        let (handler, class) = (settings.prefixed(SERVER_HANDLER.key), java_class::full_name(UNSECURED_VALIDATOR));
+        let (handler, class) = (
+            settings.prefixed(SERVER_HANDLER.key),
+            java_class::full_name(UNSECURED_VALIDATOR),
+        );
         Err(SettingError(format!(
-            "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in a test, {handler}={class})"
+            "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in \
+             a test, {handler}={class})"
         )))
     }
 
@@ -110,31 +135,56 @@ impl Validator {
         {
             return Ok(warnings);
         }
-        for (claim, expected, allowance) in [("audience", AUDIENCE, UNVERIFIED_AUDIENCE), ("issuer", ISSUER, UNVERIFIED_ISSUER)] {
+        for (claim, expected, allowance) in [
+            ("audience", AUDIENCE, UNVERIFIED_AUDIENCE),
+            ("issuer", ISSUER, UNVERIFIED_ISSUER),
+        ] {
             let is_allowed = settings.boolean(allowance, false)?;
             if !settings.list(expected).is_empty() {
                 continue;
             }
             warnings.push(match settings.text(allowance) {
                 None => {
-                    format!("OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set {expected}, or {allowance}=true")
+                    format!(
+                        "OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set \
+                         {expected}, or {allowance}=true"
+                    )
                 }
-                Some(_) if is_allowed => format!("OAUTHBEARER accepts tokens with any {claim}, because {expected} is not set"),
-                Some(_) => return Err(settings.error(allowance, format!("the value false needs an {claim} to verify; set {expected}"))),
+                Some(_) if is_allowed => format!(
+                    "OAUTHBEARER accepts tokens with any {claim}, because {expected} is not set"
+                ),
+                Some(_) => {
+                    return Err(settings.error(
+                        allowance,
+                        format!("the value false needs an {claim} to verify; set {expected}"),
+                    ));
+                }
             });
         }
         Ok(warnings)
     }
 
     fn unsecured(module: &LoginModule) -> Result<Validator, &'static str> {
-        let option = |name, default| module.text(&format!("unsecuredValidator{name}")).unwrap_or(default);
-        let skew: u32 =
-            option("AllowableClockSkewMs", "0").parse().map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be 0 or more")?;
+        let option = |name, default| {
+            module
+                .text(&format!("unsecuredValidator{name}"))
+                .unwrap_or(default)
+        };
+        let skew: u32 = option("AllowableClockSkewMs", "0")
+            .parse()
+            .map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be 0 or more")?;
         let rules = Rules::Unsecured(UnsecuredTokenRules {
             scope_claim: option("ScopeClaimName", "scope").to_owned(),
-            required_scopes: option("RequiredScope", "").split_whitespace().map(str::to_owned).collect(),
+            required_scopes: option("RequiredScope", "")
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect(),
         });
-        Ok(Validator { subject_claim: option("PrincipalClaimName", "sub").to_owned(), clock_skew_ms: skew.into(), rules })
+        Ok(Validator {
+            subject_claim: option("PrincipalClaimName", "sub").to_owned(),
+            clock_skew_ms: skew.into(),
+            rules,
+        })
     }
 
     pub(crate) fn is_unsecured(&self) -> bool {
@@ -147,21 +197,39 @@ impl Validator {
             Rules::Signed(rules) => rules.check(&jwt).map(|()| "nbf")?,
             Rules::Unsecured(rules) => rules.check(&jwt).map(|()| "iat")?,
             Rules::Strimzi(rules) => {
-                return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| ValidatedToken { name, expires_at_ms })?);
+                return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| {
+                    ValidatedToken {
+                        name,
+                        expires_at_ms,
+                    }
+                })?);
             }
         };
-        let name = jwt.claim(&self.subject_claim).and_then(Value::as_str).map(|name| name.trim_matches(|c| c <= ' '));
-        let name = name.filter(|name| !name.is_empty()).ok_or_else(|| missing_claim_message(&self.subject_claim))?;
-        let expires_at_ms = jwt.time_ms("exp")?.ok_or_else(|| missing_claim_message("exp"))?;
+        let name = jwt
+            .claim(&self.subject_claim)
+            .and_then(Value::as_str)
+            .map(|name| name.trim_matches(|c| c <= ' '));
+        let name = name
+            .filter(|name| !name.is_empty())
+            .ok_or_else(|| missing_claim_message(&self.subject_claim))?;
+        let expires_at_ms = jwt
+            .time_ms("exp")?
+            .ok_or_else(|| missing_claim_message("exp"))?;
         let starts_at_ms = jwt.time_ms(start_claim)?.unwrap_or(0);
         let problem = if now_ms - self.clock_skew_ms >= expires_at_ms {
             format!("expired {} s ago", (now_ms - expires_at_ms) / 1000)
         } else if now_ms + self.clock_skew_ms < starts_at_ms {
-            format!("is not valid for another {} s: compare the clocks", starts_at_ms.saturating_sub(now_ms) / 1000)
+            format!(
+                "is not valid for another {} s: compare the clocks",
+                starts_at_ms.saturating_sub(now_ms) / 1000
+            )
         } else if expires_at_ms < starts_at_ms.max(jwt.time_ms("iat")?.unwrap_or(0)) {
             "expires before it becomes valid".to_owned()
         } else {
-            return Ok(ValidatedToken { name: name.to_owned(), expires_at_ms });
+            return Ok(ValidatedToken {
+                name: name.to_owned(),
+                expires_at_ms,
+            });
         };
         Err(format!("the token of {} {problem}", quote(name)).into())
     }
@@ -170,11 +238,18 @@ impl Validator {
 impl SignedTokenRules {
     fn check(&self, jwt: &Jwt<'_>) -> Result<(), String> {
         self.keys.verify(jwt)?;
-        jwt.time_ms("iat")?.ok_or_else(|| missing_claim_message("iat"))?;
+        jwt.time_ms("iat")?
+            .ok_or_else(|| missing_claim_message("iat"))?;
         if let Some(expected) = &self.issuer {
-            let issuer = jwt.claim("iss").and_then(Value::as_str).ok_or_else(|| missing_claim_message("iss"))?;
+            let issuer = jwt
+                .claim("iss")
+                .and_then(Value::as_str)
+                .ok_or_else(|| missing_claim_message("iss"))?;
             if issuer != expected {
-                return Err(format!("the token's issuer is {}, but {ISSUER} is {expected:?}", quote(issuer)));
+                return Err(format!(
+                    "the token's issuer is {}, but {ISSUER} is {expected:?}",
+                    quote(issuer)
+                ));
             }
         }
         // A token's `aud` claim is enforced even if the broker has no expected audience.
@@ -183,8 +258,18 @@ impl SignedTokenRules {
             None if self.audiences.is_empty() => Ok(()),
             Some(_) if self.audiences.is_empty() && self.allows_any_audience => Ok(()),
             None => Err(missing_claim_message("aud")),
-            Some(_) if self.audiences.iter().any(|expected| audiences.contains(&expected.as_str())) => Ok(()),
-            Some(_) => Err(format!("the token's audience is {}, which {AUDIENCE} does not list", quote(&audiences.join(",")))),
+            Some(_)
+                if self
+                    .audiences
+                    .iter()
+                    .any(|expected| audiences.contains(&expected.as_str())) =>
+            {
+                Ok(())
+            }
+            Some(_) => Err(format!(
+                "the token's audience is {}, which {AUDIENCE} does not list",
+                quote(&audiences.join(","))
+            )),
         }
     }
 }
@@ -192,12 +277,23 @@ impl SignedTokenRules {
 impl UnsecuredTokenRules {
     fn check(&self, jwt: &Jwt<'_>) -> Result<(), BadToken> {
         if jwt.algorithm() != "none" || !jwt.signature.is_empty() {
-            return Err("the token is signed, but the listener has the handler for unsecured tokens".to_owned().into());
+            return Err(
+                "the token is signed, but the listener has the handler for unsecured tokens"
+                    .to_owned()
+                    .into(),
+            );
         }
         let scopes = jwt.strings(&self.scope_claim);
-        match self.required_scopes.iter().find(|required| !scopes.iter().any(|scope| scope.trim() == *required)) {
+        match self
+            .required_scopes
+            .iter()
+            .find(|required| !scopes.iter().any(|scope| scope.trim() == *required))
+        {
             Some(lacking) => Err(BadToken {
-                status: format!(r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#, self.required_scopes.join(", ")),
+                status: format!(
+                    r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#,
+                    self.required_scopes.join(", ")
+                ),
                 reason: format!("the token lacks the scope {lacking}"),
             }),
             None => Ok(()),

@@ -32,9 +32,15 @@ pub struct SaslClient {
 #[derive(Clone)]
 enum Credentials {
     Gssapi(Arc<GssapiClient>),
-    Plain { user: String, password: Secret },
+    Plain {
+        user: String,
+        password: Secret,
+    },
     Scram(Arc<ScramClient>),
-    OAuthBearer { tokens: Arc<TokenSource>, extensions: Secret },
+    OAuthBearer {
+        tokens: Arc<TokenSource>,
+        extensions: Secret,
+    },
     PasswordCommand(Arc<PasswordCommand>),
     MskIam(Arc<MskIam>),
 }
@@ -43,23 +49,45 @@ impl SaslClient {
     /// Creates a SASL client from client properties, without any network I/O.
     pub fn new(settings: &Settings) -> Result<SaslClient, SettingError> {
         if SaslClient::lacks_mechanism(settings)? {
-            return Err(SettingError(format!("sasl.mechanism is not set, and its default {GSSAPI} has no Kerberos login")));
+            return Err(SettingError(format!(
+                "sasl.mechanism is not set, and its default {GSSAPI} has no Kerberos login"
+            )));
         }
-        let name = settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).unwrap_or(GSSAPI);
+        let name = settings
+            .text("sasl.mechanism")
+            .or(settings.text("sasl.mechanisms"))
+            .unwrap_or(GSSAPI);
         if let Some(iam) = MskIam::new(settings, name)? {
-            let mechanism = if name == msk_iam::MECHANISM { msk_iam::MECHANISM } else { Mechanism::OAuthBearer.name() };
-            return Ok(SaslClient { mechanism, credentials: Credentials::MskIam(Arc::new(iam)) });
+            let mechanism = if name == msk_iam::MECHANISM {
+                msk_iam::MECHANISM
+            } else {
+                Mechanism::OAuthBearer.name()
+            };
+            return Ok(SaslClient {
+                mechanism,
+                credentials: Credentials::MskIam(Arc::new(iam)),
+            });
         }
-        let mechanism = Mechanism::parse(name).map_err(|problem| settings.error("sasl.mechanism", problem))?;
+        let mechanism =
+            Mechanism::parse(name).map_err(|problem| settings.error("sasl.mechanism", problem))?;
         if let Some(login) = password_command(mechanism, settings)? {
             check_classes(settings, false)?;
-            return Ok(SaslClient { mechanism: mechanism.name(), credentials: Credentials::PasswordCommand(Arc::new(login)) });
+            return Ok(SaslClient {
+                mechanism: mechanism.name(),
+                credentials: Credentials::PasswordCommand(Arc::new(login)),
+            });
         }
         if mechanism == Mechanism::Gssapi {
-            return SaslClient::from_jaas(mechanism, settings, &JaasContext::for_kerberos(settings, None)?);
+            return SaslClient::from_jaas(
+                mechanism,
+                settings,
+                &JaasContext::for_kerberos(settings, None)?,
+            );
         }
         let context = match librdkafka_login(settings)? {
-            Some(module) => JaasContext { modules: vec![module] },
+            Some(module) => JaasContext {
+                modules: vec![module],
+            },
             None => JaasContext::load_for_client(settings)?,
         };
         SaslClient::from_jaas(mechanism, settings, &context)
@@ -67,36 +95,64 @@ impl SaslClient {
 
     /// Returns whether neither `sasl.mechanism` nor credentials for the default, GSSAPI, are set.
     pub(crate) fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
-        Ok(settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).is_none() && !gssapi::client::is_configured(settings)?)
+        Ok(settings
+            .text("sasl.mechanism")
+            .or(settings.text("sasl.mechanisms"))
+            .is_none()
+            && !gssapi::client::is_configured(settings)?)
     }
 
     /// Creates the SASL client for inter-node connections, from the properties of `listener`.
-    pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
+    pub fn of_node(
+        settings: &Settings,
+        listener: &str,
+        mechanism: &str,
+    ) -> Result<SaslClient, SettingError> {
         let settings = settings.of_mechanism(mechanism);
         command::reject_in_node_config(&settings)?;
-        let mechanism = Mechanism::parse(mechanism)
-            .map_err(|problem| SettingError(format!("invalid inter-node SASL mechanism on listener {listener}: {problem}")))?;
+        let mechanism = Mechanism::parse(mechanism).map_err(|problem| {
+            SettingError(format!(
+                "invalid inter-node SASL mechanism on listener {listener}: {problem}"
+            ))
+        })?;
         if mechanism == Mechanism::Gssapi {
             let context = JaasContext::for_kerberos(&settings, Some(listener))?;
             // Require a JAAS module, so that a node never uses the Kerberos tickets of its OS user.
             gssapi::options::module(&settings, &context)?;
             return SaslClient::from_jaas(mechanism, &settings, &context);
         }
-        SaslClient::from_jaas(mechanism, &settings, &JaasContext::load_for_listener(&settings, listener)?)
+        SaslClient::from_jaas(
+            mechanism,
+            &settings,
+            &JaasContext::load_for_listener(&settings, listener)?,
+        )
     }
 
-    fn from_jaas(mechanism: Mechanism, settings: &Settings, context: &JaasContext) -> Result<SaslClient, SettingError> {
+    fn from_jaas(
+        mechanism: Mechanism,
+        settings: &Settings,
+        context: &JaasContext,
+    ) -> Result<SaslClient, SettingError> {
         let is_strimzi = mechanism == Mechanism::OAuthBearer && strimzi::client::is_named(settings);
         check_classes(settings, is_strimzi)?;
         let credentials = match mechanism {
-            Mechanism::Gssapi => Credentials::Gssapi(Arc::new(GssapiClient::new(settings, context)?)),
+            Mechanism::Gssapi => {
+                Credentials::Gssapi(Arc::new(GssapiClient::new(settings, context)?))
+            }
             Mechanism::Plain => {
-                let Account { user, password, .. } = Account::find(settings, context, jaas::PLAIN_MODULE)?;
+                let Account { user, password, .. } =
+                    Account::find(settings, context, jaas::PLAIN_MODULE)?;
                 Credentials::Plain { user, password }
             }
             Mechanism::Scram(mechanism) => {
-                let Account { user, password, is_token } = Account::find(settings, context, jaas::SCRAM_MODULE)?;
-                Credentials::Scram(Arc::new(ScramClient::new(mechanism, user, password, is_token)))
+                let Account {
+                    user,
+                    password,
+                    is_token,
+                } = Account::find(settings, context, jaas::SCRAM_MODULE)?;
+                Credentials::Scram(Arc::new(ScramClient::new(
+                    mechanism, user, password, is_token,
+                )))
             }
             Mechanism::OAuthBearer => {
                 let module = context.module(jaas::OAUTH_MODULE);
@@ -105,11 +161,18 @@ impl SaslClient {
                 } else {
                     (TokenSource::new(settings, &module)?, module)
                 };
-                let extensions = oauthbearer::extensions(&module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
-                Credentials::OAuthBearer { tokens: Arc::new(tokens), extensions }
+                let extensions = oauthbearer::extensions(&module)
+                    .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
+                Credentials::OAuthBearer {
+                    tokens: Arc::new(tokens),
+                    extensions,
+                }
             }
         };
-        Ok(SaslClient { mechanism: mechanism.name(), credentials })
+        Ok(SaslClient {
+            mechanism: mechanism.name(),
+            credentials,
+        })
     }
 
     pub fn mechanism(&self) -> &'static str {
@@ -121,7 +184,9 @@ impl SaslClient {
         Box::pin(async move {
             match &self.credentials {
                 Credentials::PasswordCommand(command) => command.password(now_ms).await.map(drop),
-                Credentials::OAuthBearer { tokens, .. } if tokens.is_slow() => tokens.token(now_ms).await.map(drop),
+                Credentials::OAuthBearer { tokens, .. } if tokens.is_slow() => {
+                    tokens.token(now_ms).await.map(drop)
+                }
                 Credentials::MskIam(iam) => iam.credentials(now_ms).await.map(drop),
                 _ => Ok(()),
             }
@@ -131,34 +196,55 @@ impl SaslClient {
     /// Starts a SASL exchange and returns the initial message. OAUTHBEARER may fetch a token first.
     /// Fails for mechanisms that need the broker's host name; use the client library for those.
     pub async fn begin(&self, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), String> {
-        self.begin_for_host("", now_ms).await.map_err(|failure| failure.reason)
+        self.begin_for_host("", now_ms)
+            .await
+            .map_err(|failure| failure.reason)
     }
 
     /// Starts a SASL exchange. `host` is the broker's unresolved host name, or empty if unknown.
-    pub(crate) async fn begin_for_host(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
+    pub(crate) async fn begin_for_host(
+        &self,
+        host: &str,
+        now_ms: i64,
+    ) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
         let (state, message) = match &self.credentials {
             Credentials::Gssapi(client) => {
                 let (exchange, message) = Box::pin(client.begin(host)).await?;
                 (State::Gssapi(exchange), message)
             }
-            Credentials::Plain { user, password } => (State::SentPassword, plain::client_message(user, password)),
+            Credentials::Plain { user, password } => {
+                (State::SentPassword, plain::client_message(user, password))
+            }
             Credentials::Scram(client) => {
                 let (exchange, message) = client.begin(os_random::nonce()?);
                 (State::Scram(exchange), message)
             }
             Credentials::OAuthBearer { tokens, extensions } => {
                 // Boxed so that the HTTP client does not inflate every connection's future.
-                (State::SentToken, oauthbearer::client_message(&Box::pin(tokens.token(now_ms)).await?, extensions)?)
+                (
+                    State::SentToken,
+                    oauthbearer::client_message(
+                        &Box::pin(tokens.token(now_ms)).await?,
+                        extensions,
+                    )?,
+                )
             }
             Credentials::PasswordCommand(command) => match command.password(now_ms).await? {
-                Password::Plain { user, password } => (State::SentPassword, plain::client_message(&user, &password)),
+                Password::Plain { user, password } => {
+                    (State::SentPassword, plain::client_message(&user, &password))
+                }
                 Password::Scram(client) => {
                     let (exchange, message) = client.begin(os_random::nonce()?);
                     (State::Scram(exchange), message)
                 }
             },
-            Credentials::MskIam(iam) if self.mechanism == msk_iam::MECHANISM => (State::SentSignature, iam.message(host, now_ms).await?),
-            Credentials::MskIam(iam) => (State::SentToken, oauthbearer::client_message(&iam.token(host, now_ms).await?, &Secret::new(""))?),
+            Credentials::MskIam(iam) if self.mechanism == msk_iam::MECHANISM => {
+                (State::SentSignature, iam.message(host, now_ms).await?)
+            }
+            Credentials::MskIam(iam) => (
+                State::SentToken,
+                oauthbearer::client_message(&iam.token(host, now_ms).await?, &Secret::new(""))?,
+            ),
         };
         Ok((ClientExchange(state), message))
     }
@@ -166,22 +252,34 @@ impl SaslClient {
 
 impl fmt::Debug for SaslClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SaslClient").field(&self.mechanism()).finish()
+        f.debug_tuple("SaslClient")
+            .field(&self.mechanism())
+            .finish()
     }
 }
 
 /// Rejects configured Java classes for which ottla has no equivalent.
 fn check_classes(settings: &Settings, is_strimzi: bool) -> Result<(), SettingError> {
     let properties = [java_class::CLIENT_HANDLER, java_class::LOGIN];
-    properties.into_iter().chain((!is_strimzi).then_some(java_class::LOGIN_HANDLER)).try_for_each(|it| it.read(settings).map(drop))
+    properties
+        .into_iter()
+        .chain((!is_strimzi).then_some(java_class::LOGIN_HANDLER))
+        .try_for_each(|it| it.read(settings).map(drop))
 }
 
 /// Reads `sasl.password.command`, and rejects commands that `mechanism` cannot use.
-fn password_command(mechanism: Mechanism, settings: &Settings) -> Result<Option<PasswordCommand>, SettingError> {
+fn password_command(
+    mechanism: Mechanism,
+    settings: &Settings,
+) -> Result<Option<PasswordCommand>, SettingError> {
     let (used, scram) = match mechanism {
         Mechanism::Plain => (Some(PASSWORD_COMMAND), None),
         Mechanism::Scram(scram) => (Some(PASSWORD_COMMAND), Some(scram)),
-        _ => ((mechanism == Mechanism::OAuthBearer && !strimzi::client::is_named(settings)).then_some(TOKEN_COMMAND), None),
+        _ => (
+            (mechanism == Mechanism::OAuthBearer && !strimzi::client::is_named(settings))
+                .then_some(TOKEN_COMMAND),
+            None,
+        ),
     };
     command::reject_unused(settings, used)?;
     PasswordCommand::new(settings, scram)
@@ -192,10 +290,16 @@ fn librdkafka_login(settings: &Settings) -> Result<Option<LoginModule>, SettingE
     match [jaas::PROPERTY, "sasl.username", "sasl.password"].map(|key| settings.text(key)) {
         [Some(_), ..] | [_, None, None] => Ok(None),
         [_, Some(user), Some(password)] => {
-            let options = [("username", user), ("password", password)].map(|(key, value)| (key.to_owned(), Secret::new(value)));
-            Ok(Some(LoginModule { class: jaas::PLAIN_MODULE.to_owned(), options: options.into() }))
+            let options = [("username", user), ("password", password)]
+                .map(|(key, value)| (key.to_owned(), Secret::new(value)));
+            Ok(Some(LoginModule {
+                class: jaas::PLAIN_MODULE.to_owned(),
+                options: options.into(),
+            }))
         }
-        _ => Err(SettingError("only one of sasl.username and sasl.password is set: set both".to_owned())),
+        _ => Err(SettingError(
+            "only one of sasl.username and sasl.password is set: set both".to_owned(),
+        )),
     }
 }
 
@@ -207,19 +311,39 @@ struct Account {
 
 impl Account {
     /// Finds the user name and password in the `class` module or, as in Java, in any other.
-    fn find(settings: &Settings, context: &JaasContext, class: &str) -> Result<Account, SettingError> {
-        [&context.module(class)].into_iter().chain(&context.modules).find_map(Account::from_module).ok_or_else(|| {
-            let property = settings.prefixed(jaas::PROPERTY);
-            SettingError(format!(
-                "the login needs a user name and a password: set {property}={class} required username=\"NAME\" password=\"PASSWORD\";"
-            ))
-        })
+    fn find(
+        settings: &Settings,
+        context: &JaasContext,
+        class: &str,
+    ) -> Result<Account, SettingError> {
+        [&context.module(class)]
+            .into_iter()
+            .chain(&context.modules)
+            .find_map(Account::from_module)
+            .ok_or_else(|| {
+                let property = settings.prefixed(jaas::PROPERTY);
+                SettingError(format!(
+                    "the login needs a user name and a password: set {property}={class} required \
+                     username=\"NAME\" password=\"PASSWORD\";"
+                ))
+            })
     }
 
     fn from_module(module: &LoginModule) -> Option<Account> {
-        let option = |key| module.options.get(key).filter(|value| !value.expose().is_empty());
-        let is_token = module.text("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        Some(Account { user: option("username")?.expose().to_owned(), password: option("password")?.clone(), is_token })
+        let option = |key| {
+            module
+                .options
+                .get(key)
+                .filter(|value| !value.expose().is_empty())
+        };
+        let is_token = module
+            .text("tokenauth")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        Some(Account {
+            user: option("username")?.expose().to_owned(),
+            password: option("password")?.clone(),
+            is_token,
+        })
     }
 }
 

@@ -11,6 +11,9 @@ pub struct CredentialError {
 /// Errors are retriable by default, because the server that issues credentials may recover.
 impl From<String> for CredentialError {
     fn from(reason: String) -> CredentialError {
-        CredentialError { reason, is_final: false }
+        CredentialError {
+            reason,
+            is_final: false,
+        }
     }
 }

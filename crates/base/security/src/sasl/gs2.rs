@@ -6,8 +6,19 @@ pub(super) const HEADER: &str = "n,,";
 /// Splits a client's first message into the authorization id, which may be empty, and the rest.
 pub(super) fn split_header(message: &[u8]) -> Option<(String, &str)> {
     // The flag `y` means that the client supports channel binding but the broker does not.
-    let (id, rest) = str::from_utf8(message).ok()?.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
-    Some((if id.is_empty() { String::new() } else { unescape(id.strip_prefix("a=")?)? }, rest))
+    let (id, rest) = str::from_utf8(message)
+        .ok()?
+        .strip_prefix(['n', 'y'])?
+        .strip_prefix(',')?
+        .split_once(',')?;
+    Some((
+        if id.is_empty() {
+            String::new()
+        } else {
+            unescape(id.strip_prefix("a=")?)?
+        },
+        rest,
+    ))
 }
 
 pub(super) fn escape(name: &str) -> String {
@@ -21,5 +32,7 @@ pub(super) fn unescape(escaped: &str) -> Option<String> {
 
 /// Splits `key=value`. A key consists of letters.
 pub(super) fn attribute(text: &str) -> Option<(&str, &str)> {
-    text.split_once('=').filter(|(key, value)| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic()) && !value.is_empty())
+    text.split_once('=').filter(|(key, value)| {
+        !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic()) && !value.is_empty()
+    })
 }

@@ -4,7 +4,8 @@ use ottla_wire::common::scram;
 
 /// Kafka's default SASL mechanism.
 pub(super) const GSSAPI: &str = "GSSAPI";
-pub(super) const SUPPORTED_MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
+pub(super) const SUPPORTED_MECHANISMS: &str =
+    "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {

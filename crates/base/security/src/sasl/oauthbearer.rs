@@ -22,18 +22,40 @@ pub(super) fn extensions(module: &LoginModule) -> Result<Secret, String> {
     let encode = |(key, value): (&str, &str)| {
         let extension = format!("{key}={value}");
         if key == "auth" || attribute(&extension) != Some((key, value)) {
-            return Err(format!("invalid SASL extension {key:?}: the name must be alphabetic and not auth, and the value printable ASCII"));
+            return Err(format!(
+                "invalid SASL extension {key:?}: the name must be alphabetic and not auth, and the \
+                 value printable ASCII"
+            ));
         }
         Ok(extension + SEPARATOR)
     };
-    module.below("extension_").chain(module.below("unsecuredLoginExtension_")).map(encode).collect::<Result<String, _>>().map(Secret::new)
+    module
+        .below("extension_")
+        .chain(module.below("unsecuredLoginExtension_"))
+        .map(encode)
+        .collect::<Result<String, _>>()
+        .map(Secret::new)
 }
 
 pub(super) fn client_message(token: &Secret, extensions: &Secret) -> Result<Vec<u8>, String> {
     if !is_token(token.expose()) {
-        return Err("the response of sasl.oauthbearer.token.endpoint.url is not a token: it is empty, or has spaces or quotes".to_owned());
+        return Err(
+            "the response of sasl.oauthbearer.token.endpoint.url is not a token: it is empty, or \
+             has spaces or quotes"
+                .to_owned(),
+        );
     }
-    Ok([gs2::HEADER, SEPARATOR, "auth=Bearer ", token.expose(), SEPARATOR, extensions.expose(), SEPARATOR].concat().into_bytes())
+    Ok([
+        gs2::HEADER,
+        SEPARATOR,
+        "auth=Bearer ",
+        token.expose(),
+        SEPARATOR,
+        extensions.expose(),
+        SEPARATOR,
+    ]
+    .concat()
+    .into_bytes())
 }
 
 pub(super) enum TokenResult {
@@ -42,8 +64,17 @@ pub(super) enum TokenResult {
     BadToken(Refusal),
 }
 
-pub(super) fn validate_client_message(validator: &Validator, message: &[u8], now_ms: i64) -> Result<TokenResult, Refusal> {
-    let malformed = || Refusal::invalid_credentials(Mechanism::OAuthBearer.name(), "the OAUTHBEARER message is malformed");
+pub(super) fn validate_client_message(
+    validator: &Validator,
+    message: &[u8],
+    now_ms: i64,
+) -> Result<TokenResult, Refusal> {
+    let malformed = || {
+        Refusal::invalid_credentials(
+            Mechanism::OAuthBearer.name(),
+            "the OAUTHBEARER message is malformed",
+        )
+    };
     let (id, token) = parse(message).ok_or_else(malformed)?;
     let bearer = match validator.validate(token, now_ms) {
         Ok(bearer) => bearer,
@@ -51,19 +82,28 @@ pub(super) fn validate_client_message(validator: &Validator, message: &[u8], now
     };
     check_authorization_id(&id, &bearer.name).map_err(|refusal| {
         let told = format!(
-            "Authentication failed: Client requested an authorization id ({id:.1000}) that is different from the token's principal name ({:.1000})",
+            "Authentication failed: Client requested an authorization id ({id:.1000}) that is \
+             different from the token's principal name ({:.1000})",
             bearer.name
         );
         Refusal { told, ..refusal }
     })?;
-    Ok(TokenResult::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::from_user(&bearer.name) }))
+    Ok(TokenResult::Accepted(Login {
+        expires_at_ms: Some(bearer.expires_at_ms),
+        ..Login::from_user(&bearer.name)
+    }))
 }
 
 /// Parses the authorization id and the token, ignoring SASL extensions.
 fn parse(message: &[u8]) -> Option<(String, &str)> {
     let (authorization_id, rest) = gs2::split_header(message)?;
     let mut auth = None;
-    for part in rest.strip_prefix(SEPARATOR)?.strip_suffix(SEPARATOR)?.strip_suffix(SEPARATOR)?.split(SEPARATOR) {
+    for part in rest
+        .strip_prefix(SEPARATOR)?
+        .strip_suffix(SEPARATOR)?
+        .strip_suffix(SEPARATOR)?
+        .split(SEPARATOR)
+    {
         if let ("auth", value) = attribute(part)? {
             auth = Some(value);
         }
@@ -74,5 +114,9 @@ fn parse(message: &[u8]) -> Option<(String, &str)> {
 }
 
 fn attribute(text: &str) -> Option<(&str, &str)> {
-    gs2::attribute(text).filter(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte)))
+    gs2::attribute(text).filter(|(_, value)| {
+        value
+            .bytes()
+            .all(|byte| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte))
+    })
 }

@@ -23,9 +23,16 @@ pub(super) struct PlainServer {
 
 impl PlainServer {
     pub(super) fn new(module: &LoginModule, store: Option<UserStore>) -> PlainServer {
-        let passwords: BTreeMap<_, _> = module.below("user_").map(|(user, password)| (user.to_owned(), Secret::new(password))).collect();
+        let passwords: BTreeMap<_, _> = module
+            .below("user_")
+            .map(|(user, password)| (user.to_owned(), Secret::new(password)))
+            .collect();
         // A listener with the operator's own list of users admits only those.
-        let store = store.filter(|store| passwords.get(NODE_USER).is_some_and(|own| store.node_password.matches(own.expose().as_bytes())));
+        let store = store.filter(|store| {
+            passwords
+                .get(NODE_USER)
+                .is_some_and(|own| store.node_password.matches(own.expose().as_bytes()))
+        });
         PlainServer { passwords, store }
     }
 
@@ -38,26 +45,58 @@ impl PlainServer {
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(4, '\0').collect();
         let [authorization_id, user, password] = parts[..] else {
-            let told = format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len());
+            let told = format!(
+                "Invalid SASL/PLAIN response: expected 3 tokens, got {}",
+                parts.len()
+            );
             return Err(Refusal::new(told, "the PLAIN message is malformed"));
         };
         if user.is_empty() {
-            return Err(Refusal::new("Authentication failed: username not specified", "the user name is empty"));
+            return Err(Refusal::new(
+                "Authentication failed: username not specified",
+                "the user name is empty",
+            ));
         }
         if password.is_empty() {
-            return Err(Refusal::new("Authentication failed: password not specified", format!("empty password for user {}", quote(user))));
+            return Err(Refusal::new(
+                "Authentication failed: password not specified",
+                format!("empty password for user {}", quote(user)),
+            ));
         }
         // Compare even for unknown users, so that timing does not reveal which users exist.
-        let is_imported = |listed: &Secret| self.store.as_ref().is_some_and(|store| store.is_imported(users, user, listed.expose()));
-        let expected = self.passwords.get(user).filter(|listed| !is_imported(listed));
-        if !expected.unwrap_or(&Secret::new("")).matches(password.as_bytes()) {
-            let verified = self.store.as_ref().and_then(|store| store.verify(users, user, password));
+        let is_imported = |listed: &Secret| {
+            self.store
+                .as_ref()
+                .is_some_and(|store| store.is_imported(users, user, listed.expose()))
+        };
+        let expected = self
+            .passwords
+            .get(user)
+            .filter(|listed| !is_imported(listed));
+        if !expected
+            .unwrap_or(&Secret::new(""))
+            .matches(password.as_bytes())
+        {
+            let verified = self
+                .store
+                .as_ref()
+                .and_then(|store| store.verify(users, user, password));
             if verified != Some(true) {
-                let problem = if expected.is_some() || verified.is_some() { "wrong password for" } else { "unknown" };
-                return Err(Refusal::new(INVALID, format!("{problem} user {}", quote(user))));
+                let problem = if expected.is_some() || verified.is_some() {
+                    "wrong password for"
+                } else {
+                    "unknown"
+                };
+                return Err(Refusal::new(
+                    INVALID,
+                    format!("{problem} user {}", quote(user)),
+                ));
             }
         }
         check_authorization_id(authorization_id, user)?;
-        Ok(Step::Done { reply: Vec::new(), login: Login::from_user(user) })
+        Ok(Step::Done {
+            reply: Vec::new(),
+            login: Login::from_user(user),
+        })
     }
 }

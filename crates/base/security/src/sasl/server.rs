@@ -46,8 +46,14 @@ enum ConfiguredMechanism {
 
 /// Validates the SASL settings of `listener` for the next restart, without contacting an issuer.
 pub fn check_mechanisms(settings: &Settings, listener: &str) -> Result<(), SettingError> {
-    let prepared = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() }.configure_mechanisms(settings, listener)?;
-    let mut with_keys = prepared.iter().filter(|(_, prepared)| matches!(prepared, ConfiguredMechanism::AwaitsKeys(_)));
+    let prepared = SaslServer {
+        mechanisms: Vec::new(),
+        warnings: Vec::new(),
+    }
+    .configure_mechanisms(settings, listener)?;
+    let mut with_keys = prepared
+        .iter()
+        .filter(|(_, prepared)| matches!(prepared, ConfiguredMechanism::AwaitsKeys(_)));
     with_keys.try_for_each(|(name, _)| Validator::check_source(&settings.of_mechanism(name)))
 }
 
@@ -55,14 +61,21 @@ impl SaslServer {
     /// Reads the properties of `listener`. For OAUTHBEARER it loads the issuer's keys, and keeps
     /// them current until the server and its exchanges are dropped.
     pub async fn new(settings: &Settings, listener: &str) -> Result<SaslServer, SettingError> {
-        let mut server = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() };
+        let mut server = SaslServer {
+            mechanisms: Vec::new(),
+            warnings: Vec::new(),
+        };
         for (name, prepared) in server.configure_mechanisms(settings, listener)? {
             let checker = match prepared {
                 ConfiguredMechanism::Ready(checker) => checker,
                 ConfiguredMechanism::AwaitsKeys(module) => {
                     let validator = Validator::new(&settings.of_mechanism(name), &module).await?;
                     if validator.is_unsecured() {
-                        server.warnings.push("OAUTHBEARER accepts tokens without a signature: anybody can log in as any user".to_owned());
+                        server.warnings.push(
+                            "OAUTHBEARER accepts tokens without a signature: anybody can log in as \
+                             any user"
+                                .to_owned(),
+                        );
                     }
                     Authenticator::OAuthBearer(Arc::new(validator))
                 }
@@ -84,12 +97,18 @@ impl SaslServer {
         let has_others = names.iter().any(|name| *name != GSSAPI);
         let mut all = Vec::new();
         for name in names {
-            let mechanism = Mechanism::parse(name).map_err(|problem| settings.error(ENABLED_MECHANISMS, problem))?;
+            let mechanism = Mechanism::parse(name)
+                .map_err(|problem| settings.error(ENABLED_MECHANISMS, problem))?;
             match self.prepare(mechanism, settings, listener) {
                 Ok(prepared) => all.push((mechanism.name(), prepared)),
-                Err(error) if name == GSSAPI && has_others => self.warnings.push(format!("GSSAPI is not offered: {error}")),
+                Err(error) if name == GSSAPI && has_others => self
+                    .warnings
+                    .push(format!("GSSAPI is not offered: {error}")),
                 Err(error) if settings.text(ENABLED_MECHANISMS).is_none() => {
-                    return Err(SettingError(format!("{ENABLED_MECHANISMS} is not set, so listener {listener} offers GSSAPI: {error}")));
+                    return Err(SettingError(format!(
+                        "{ENABLED_MECHANISMS} is not set, so listener {listener} offers GSSAPI: \
+                         {error}"
+                    )));
                 }
                 Err(error) => return Err(error),
             }
@@ -97,11 +116,21 @@ impl SaslServer {
         Ok(all)
     }
 
-    fn prepare(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<ConfiguredMechanism, SettingError> {
+    fn prepare(
+        &mut self,
+        mechanism: Mechanism,
+        of_listener: &Settings,
+        listener: &str,
+    ) -> Result<ConfiguredMechanism, SettingError> {
         let settings = &of_listener.of_mechanism(mechanism.name());
         // Strimzi's validator checks the other configured classes itself.
-        if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_handler_configured(settings) {
-            for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
+        if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_handler_configured(settings)
+        {
+            for property in [
+                java_class::SERVER_HANDLER,
+                java_class::LOGIN,
+                java_class::LOGIN_HANDLER,
+            ] {
                 property.read(settings)?;
             }
         }
@@ -110,24 +139,46 @@ impl SaslServer {
             _ => JaasContext::load_for_listener(settings, listener)?,
         };
         let property = settings.prefixed(jaas::PROPERTY);
-        if settings.text(jaas::PROPERTY).is_some() && settings.prefixed_text(jaas::PROPERTY).is_none() {
-            self.warnings.push(format!("{} is ignored: a node reads {property}", settings.name(jaas::PROPERTY)));
+        if settings.text(jaas::PROPERTY).is_some()
+            && settings.prefixed_text(jaas::PROPERTY).is_none()
+        {
+            self.warnings.push(format!(
+                "{} is ignored: a node reads {property}",
+                settings.name(jaas::PROPERTY)
+            ));
         }
         Ok(ConfiguredMechanism::Ready(match mechanism {
-            Mechanism::Gssapi => Authenticator::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
+            Mechanism::Gssapi => Authenticator::Gssapi(Arc::new(GssapiServer::new(
+                of_listener,
+                &context,
+                &mut self.warnings,
+            )?)),
             Mechanism::Plain => {
-                let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE), UserStore::load(settings)?);
-                let no_users = format!("no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";", jaas::PLAIN_MODULE);
+                let server = PlainServer::new(
+                    &context.module(jaas::PLAIN_MODULE),
+                    UserStore::load(settings)?,
+                );
+                let no_users = format!(
+                    "no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";",
+                    jaas::PLAIN_MODULE
+                );
                 if context.modules.is_empty() {
                     return Err(SettingError(format!("listener {listener} has {no_users}")));
                 }
-                self.warnings.extend((!server.has_users()).then_some(no_users));
+                self.warnings
+                    .extend((!server.has_users()).then_some(no_users));
                 Authenticator::Plain(Arc::new(server))
             }
-            Mechanism::Scram(mechanism) => Authenticator::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::from_settings(settings)))),
+            Mechanism::Scram(mechanism) => Authenticator::Scram(Arc::new(ScramServer::new(
+                mechanism,
+                TokenKey::from_settings(settings),
+            ))),
             Mechanism::OAuthBearer => {
-                self.warnings.extend(Validator::check_expected_claims(settings)?);
-                return Ok(ConfiguredMechanism::AwaitsKeys(context.module(jaas::OAUTH_MODULE)));
+                self.warnings
+                    .extend(Validator::check_expected_claims(settings)?);
+                return Ok(ConfiguredMechanism::AwaitsKeys(
+                    context.module(jaas::OAUTH_MODULE),
+                ));
             }
         }))
     }
@@ -144,14 +195,22 @@ impl SaslServer {
 
     /// Starts a SASL exchange. Returns `None` if `mechanism` is not enabled.
     pub fn begin(&self, mechanism: &str) -> Option<ServerExchange> {
-        let (mechanism, checker) = self.mechanisms.iter().find(|(name, _)| *name == mechanism)?;
-        Some(ServerExchange { mechanism, state: State::Begun(checker.clone()) })
+        let (mechanism, checker) = self
+            .mechanisms
+            .iter()
+            .find(|(name, _)| *name == mechanism)?;
+        Some(ServerExchange {
+            mechanism,
+            state: State::Begun(checker.clone()),
+        })
     }
 }
 
 impl fmt::Debug for SaslServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SaslServer").field(&self.mechanisms()).finish()
+        f.debug_tuple("SaslServer")
+            .field(&self.mechanisms())
+            .finish()
     }
 }
 
@@ -172,28 +231,45 @@ enum State {
 impl ServerExchange {
     /// Processes the client's next SASL message.
     pub fn step(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Step {
-        self.advance(message, users, now_ms).unwrap_or_else(Step::Refused)
+        self.advance(message, users, now_ms)
+            .unwrap_or_else(Step::Refused)
     }
 
     fn advance(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Refusal> {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::Begun(Authenticator::Gssapi(server)) => Ok(self.apply_gssapi_step(server.accept(message)?)),
+            State::Begun(Authenticator::Gssapi(server)) => {
+                Ok(self.apply_gssapi_step(server.accept(message)?))
+            }
             State::HasTicket(accepted) => Ok(self.apply_gssapi_step(accepted.step(message)?)),
             State::Begun(Authenticator::Plain(server)) => server.check(message, users),
             State::Begun(Authenticator::Scram(server)) => {
-                let nonce = os_random::nonce().map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
+                let nonce = os_random::nonce()
+                    .map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
                 let challenged = server.challenge(message, users, &nonce)?;
-                Ok(self.challenge(challenged.challenge.clone(), State::AwaitsProof(server, challenged)))
+                Ok(self.challenge(
+                    challenged.challenge.clone(),
+                    State::AwaitsProof(server, challenged),
+                ))
             }
-            State::Begun(Authenticator::OAuthBearer(validator)) => {
-                Ok(match oauthbearer::validate_client_message(&validator, message, now_ms)? {
-                    TokenResult::Accepted(login) => Step::Done { reply: Vec::new(), login },
-                    TokenResult::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
-                })
+            State::Begun(Authenticator::OAuthBearer(validator)) => Ok(
+                match oauthbearer::validate_client_message(&validator, message, now_ms)? {
+                    TokenResult::Accepted(login) => Step::Done {
+                        reply: Vec::new(),
+                        login,
+                    },
+                    TokenResult::BadToken(refusal) => {
+                        self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal))
+                    }
+                },
+            ),
+            State::AwaitsProof(server, challenged) => {
+                server.verify(&challenged, message, users, now_ms)
             }
-            State::AwaitsProof(server, challenged) => server.verify(&challenged, message, users, now_ms),
             State::AwaitsAcknowledgement(refusal) => Err(refusal),
-            State::Ended => Err(Refusal::invalid_credentials(self.mechanism, "unexpected message from the client after authentication")),
+            State::Ended => Err(Refusal::invalid_credentials(
+                self.mechanism,
+                "unexpected message from the client after authentication",
+            )),
         }
     }
 
@@ -208,7 +284,10 @@ impl ServerExchange {
                 self.state = State::HasTicket(accepted);
                 Step::Challenge(challenge)
             }
-            HandshakeStep::Done(login) => Step::Done { reply: Vec::new(), login },
+            HandshakeStep::Done(login) => Step::Done {
+                reply: Vec::new(),
+                login,
+            },
         }
     }
 
@@ -223,6 +302,8 @@ impl ServerExchange {
 
 impl fmt::Debug for ServerExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ServerExchange").field(&self.mechanism).finish()
+        f.debug_tuple("ServerExchange")
+            .field(&self.mechanism)
+            .finish()
     }
 }

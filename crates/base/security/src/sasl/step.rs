@@ -38,7 +38,11 @@ pub struct Login {
 
 impl Login {
     pub(super) fn from_user(name: &str) -> Login {
-        Login { principal: Principal::user(name), token_authenticated: false, expires_at_ms: None }
+        Login {
+            principal: Principal::user(name),
+            token_authenticated: false,
+            expires_at_ms: None,
+        }
     }
 }
 
@@ -54,13 +58,19 @@ pub struct Refusal {
 
 impl Refusal {
     pub(super) fn new(told: impl Into<String>, reason: impl Into<String>) -> Refusal {
-        Refusal { told: told.into(), reason: reason.into() }
+        Refusal {
+            told: told.into(),
+            reason: reason.into(),
+        }
     }
 
     /// Returns a generic authentication failure that hides `reason` from the client.
     pub(super) fn invalid_credentials(mechanism: &str, reason: impl Into<String>) -> Refusal {
         Refusal::new(
-            format!("Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"),
+            format!(
+                "Authentication failed during authentication due to invalid credentials with SASL \
+                 mechanism {mechanism}"
+            ),
             reason,
         )
     }
@@ -71,6 +81,10 @@ pub(super) fn check_authorization_id(id: &str, user: &str) -> Result<(), Refusal
     if id.is_empty() || id == user {
         return Ok(());
     }
-    let told = "Authentication failed: Client requested an authorization id that is different from username";
-    Err(Refusal::new(told, format!("user {} asked to act as {}", quote(user), quote(id))))
+    let told = "Authentication failed: Client requested an authorization id that is different from \
+                username";
+    Err(Refusal::new(
+        told,
+        format!("user {} asked to act as {}", quote(user), quote(id)),
+    ))
 }

@@ -46,54 +46,122 @@ impl UserStore {
 
     /// Returns `None` if [`INITIAL_USERS_FILE`] is not set.
     pub fn load(settings: &Settings) -> Result<Option<UserStore>, SettingError> {
-        let Some(path) = settings.text(INITIAL_USERS_FILE) else { return Ok(None) };
-        let text = text_file::read(Path::new(path)).map_err(|problem| settings.error(INITIAL_USERS_FILE, problem))?;
-        let invalid = || settings.error(INITIAL_USERS_FILE, format!("{path} is not a logins.properties from 'ottla certificates'"));
+        let Some(path) = settings.text(INITIAL_USERS_FILE) else {
+            return Ok(None);
+        };
+        let text = text_file::read(Path::new(path))
+            .map_err(|problem| settings.error(INITIAL_USERS_FILE, problem))?;
+        let invalid = || {
+            settings.error(
+                INITIAL_USERS_FILE,
+                format!("{path} is not a logins.properties from 'ottla certificates'"),
+            )
+        };
         let file = properties::parse(&text).map_err(|_| invalid())?;
-        let module = file.get("plain").and_then(|text| jaas::parse_property(text).ok()).ok_or_else(invalid)?;
-        let mut passwords = module.below("user_").map(|(user, password)| (user.to_owned(), Secret::new(password))).collect_map();
-        let revocations = file.iter().filter_map(|(key, id)| Some((key.strip_prefix(REVOKED_PREFIX)?.to_owned(), Secret::new(id))));
-        let super_users = settings.raw(SUPER_USERS).unwrap_or_default().split(';').filter_map(|name| name.trim().strip_prefix("User:"));
+        let module = file
+            .get("plain")
+            .and_then(|text| jaas::parse_property(text).ok())
+            .ok_or_else(invalid)?;
+        let mut passwords = module
+            .below("user_")
+            .map(|(user, password)| (user.to_owned(), Secret::new(password)))
+            .collect_map();
+        let revocations = file.iter().filter_map(|(key, id)| {
+            Some((
+                key.strip_prefix(REVOKED_PREFIX)?.to_owned(),
+                Secret::new(id),
+            ))
+        });
+        let super_users = settings
+            .raw(SUPER_USERS)
+            .unwrap_or_default()
+            .split(';')
+            .filter_map(|name| name.trim().strip_prefix("User:"));
         Ok(Some(UserStore {
             node_password: passwords.remove(NODE_USER).ok_or_else(invalid)?,
             passwords,
             revocations: revocations.collect_map(),
-            administrators: super_users.filter(|name| *name != NODE_USER).map(str::to_owned).collect(),
+            administrators: super_users
+                .filter(|name| *name != NODE_USER)
+                .map(str::to_owned)
+                .collect(),
             verified: Mutex::default(),
         }))
     }
 
     /// Identifies a user's password or revocation without revealing it.
     pub fn fingerprint(&self, user: &str, secret: &str) -> Bytes {
-        derive_salt(Self::MECHANISM, self.node_password.expose().as_bytes(), &format!("{user}\0{secret}"))
+        derive_salt(
+            Self::MECHANISM,
+            self.node_password.expose().as_bytes(),
+            &format!("{user}\0{secret}"),
+        )
     }
 
     /// Returns the credential to import for a generated password. Its salt is the fingerprint.
     pub fn credential(&self, user: &str, password: &str) -> ScramUser {
-        Keys::derive(Self::MECHANISM, password, self.fingerprint(user, password), Self::MECHANISM.min_iterations()).user
+        Keys::derive(
+            Self::MECHANISM,
+            password,
+            self.fingerprint(user, password),
+            Self::MECHANISM.min_iterations(),
+        )
+        .user
     }
 
     pub fn is_imported(&self, users: &dyn Users, user: &str, password: &str) -> bool {
-        users.scram(Self::MECHANISM, &user_store::marker_name(&self.fingerprint(user, password))).is_some()
+        users
+            .scram(
+                Self::MECHANISM,
+                &user_store::marker_name(&self.fingerprint(user, password)),
+            )
+            .is_some()
     }
 
     /// Checks a password against the user's SCRAM credentials. Returns `None` if there are none.
     pub fn verify(&self, users: &dyn Users, user: &str, password: &str) -> Option<bool> {
         let mechanisms = [Mechanism::ScramSha512, Mechanism::ScramSha256].into_iter();
-        let mut stored: Vec<_> = mechanisms.filter_map(|mechanism| Some((mechanism, users.scram(mechanism, user)?))).collect();
-        stored.retain(|(mechanism, credential)| credential.iterations >= mechanism.min_iterations());
+        let mut stored: Vec<_> = mechanisms
+            .filter_map(|mechanism| Some((mechanism, users.scram(mechanism, user)?)))
+            .collect();
+        stored
+            .retain(|(mechanism, credential)| credential.iterations >= mechanism.min_iterations());
         if stored.is_empty() {
             // Hash anyway, so that timing does not reveal which users exist.
             std::hint::black_box(self.credential(user, password));
             return None;
         }
-        let (fingerprint, last) = (self.fingerprint(user, password), self.verified.lock().get(user).cloned());
-        if last.is_some_and(|(key, known)| known == fingerprint && stored.iter().any(|(_, credential)| credential.stored_key == key)) {
+        let (fingerprint, last) = (
+            self.fingerprint(user, password),
+            self.verified.lock().get(user).cloned(),
+        );
+        if last.is_some_and(|(key, known)| {
+            known == fingerprint
+                && stored
+                    .iter()
+                    .any(|(_, credential)| credential.stored_key == key)
+        }) {
             return Some(true);
         }
-        for (mechanism, ScramUser { salt, stored_key, iterations, .. }) in stored {
-            if bool::from(Keys::derive(mechanism, password, salt, iterations).user.stored_key[..].ct_eq(&stored_key[..])) {
-                self.verified.lock().insert(user.to_owned(), (stored_key, fingerprint));
+        for (
+            mechanism,
+            ScramUser {
+                salt,
+                stored_key,
+                iterations,
+                ..
+            },
+        ) in stored
+        {
+            if bool::from(
+                Keys::derive(mechanism, password, salt, iterations)
+                    .user
+                    .stored_key[..]
+                    .ct_eq(&stored_key[..]),
+            ) {
+                self.verified
+                    .lock()
+                    .insert(user.to_owned(), (stored_key, fingerprint));
                 return Some(true);
             }
         }

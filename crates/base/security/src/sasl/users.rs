@@ -24,7 +24,9 @@ pub struct ScramUser {
 
 impl fmt::Debug for ScramUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ScramUser").field("iterations", &self.iterations).finish_non_exhaustive()
+        f.debug_struct("ScramUser")
+            .field("iterations", &self.iterations)
+            .finish_non_exhaustive()
     }
 }
 

@@ -27,13 +27,25 @@ impl Identity {
         let mismatch = || StoreError::KeyMismatch(own.subject.to_string());
         let load = |key| PROVIDER.key_provider.load_private_key(key).ok();
         let key = match elliptic_curve_secret(key) {
-            Some(secret) => load(with_public_key(secret, &own.public_key.bits)).ok_or_else(mismatch)?,
-            None => load(PrivateKeyDer::try_from(key.to_vec()).map_err(|_| StoreError::Damaged)?).ok_or(StoreError::UnsupportedKey)?,
+            Some(secret) => {
+                load(with_public_key(secret, &own.public_key.bits)).ok_or_else(mismatch)?
+            }
+            None => load(PrivateKeyDer::try_from(key.to_vec()).map_err(|_| StoreError::Damaged)?)
+                .ok_or(StoreError::UnsupportedKey)?,
         };
-        if key.public_key().is_none_or(|public_key| public_key.as_ref() != own.public_key.der) {
+        if key
+            .public_key()
+            .is_none_or(|public_key| public_key.as_ref() != own.public_key.der)
+        {
             return Err(mismatch());
         }
-        let signer = Arc::new(CertifiedKey::new(chain.iter().map(|certificate| certificate.der.clone()).collect(), key));
+        let signer = Arc::new(CertifiedKey::new(
+            chain
+                .iter()
+                .map(|certificate| certificate.der.clone())
+                .collect(),
+            key,
+        ));
         Ok(Identity { chain, signer })
     }
 
@@ -44,8 +56,20 @@ impl Identity {
 
 /// Returns the private scalar of an EC key in SEC1 or PKCS#8 format.
 fn elliptic_curve_secret(key: &[u8]) -> Option<&[u8]> {
-    let of_sec1 = |key| Value::read(key)?.item(1).filter(|secret| secret.tag == OCTET_STRING).map(|secret| secret.content);
-    of_sec1(key).or_else(|| of_sec1(Value::read(key)?.item(2).filter(|inner| inner.tag == OCTET_STRING)?.content))
+    let of_sec1 = |key| {
+        Value::read(key)?
+            .item(1)
+            .filter(|secret| secret.tag == OCTET_STRING)
+            .map(|secret| secret.content)
+    };
+    of_sec1(key).or_else(|| {
+        of_sec1(
+            Value::read(key)?
+                .item(2)
+                .filter(|inner| inner.tag == OCTET_STRING)?
+                .content,
+        )
+    })
 }
 
 /// Adds the public key, which Java omits from EC keys and ring needs. ring checks that they match.
@@ -54,6 +78,15 @@ fn with_public_key(secret: &[u8], public_key: &[u8]) -> PrivateKeyDer<'static> {
     const PUBLIC_KEY: u8 = 0xa1;
     let leading_zeros = vec![0; (public_key.len() / 2).saturating_sub(secret.len())];
     let secret = encode(OCTET_STRING, &[&leading_zeros, secret].concat());
-    let public_key = encode(PUBLIC_KEY, &encode(BIT_STRING, &[&[0], public_key].concat()));
-    PrivateKeyDer::Sec1(encode(SEQUENCE, &[encode(INTEGER, &[1]), secret, public_key].concat()).into())
+    let public_key = encode(
+        PUBLIC_KEY,
+        &encode(BIT_STRING, &[&[0], public_key].concat()),
+    );
+    PrivateKeyDer::Sec1(
+        encode(
+            SEQUENCE,
+            &[encode(INTEGER, &[1]), secret, public_key].concat(),
+        )
+        .into(),
+    )
 }

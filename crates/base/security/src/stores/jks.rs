@@ -14,7 +14,13 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
     let (store, rest) = parse_or_corrupt(|| read_entries(bytes))?;
     let checksum = parse_or_corrupt(|| rest.get(..SHA1_OUTPUT_LEN))?;
     match password {
-        Some(password) if sha1(&[&utf16(password), b"Mighty Aphrodite", &bytes[..bytes.len() - rest.len()]]) != checksum => {
+        Some(password)
+            if sha1(&[
+                &utf16(password),
+                b"Mighty Aphrodite",
+                &bytes[..bytes.len() - rest.len()],
+            ]) != checksum =>
+        {
             Err(StoreError::Password)
         }
         _ => Ok(store),
@@ -27,11 +33,20 @@ fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
     input.try_get_u32().ok().filter(|version| *version == 2)?;
     let mut store = Store::default();
     for _ in 0..input.try_get_u32().ok()? {
-        let (kind, _alias, _created) = (input.try_get_u32().ok()?, read_length_prefixed(input, 2)?, input.try_get_i64().ok()?);
+        let (kind, _alias, _created) = (
+            input.try_get_u32().ok()?,
+            read_length_prefixed(input, 2)?,
+            input.try_get_i64().ok()?,
+        );
         match kind {
             KEY_ENTRY => {
                 let key = StoredKey::Encrypted(read_length_prefixed(input, 4)?.to_vec());
-                store.add_key(key, (0..input.try_get_u32().ok()?).map(|_| certificate(input)).collect::<Option<_>>()?);
+                store.add_key(
+                    key,
+                    (0..input.try_get_u32().ok()?)
+                        .map(|_| certificate(input))
+                        .collect::<Option<_>>()?,
+                );
             }
             CERTIFICATE_ENTRY => store.trusted.push(certificate(input)?),
             _ => return None,

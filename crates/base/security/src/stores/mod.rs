@@ -35,7 +35,10 @@ pub enum StoreError {
     KeyMismatch(String),
     #[error("has a key that is not supported: use {}", PublicKey::SUPPORTED)]
     UnsupportedKey,
-    #[error("is protected by {0}, which is not supported: convert it with keytool -importkeystore, or a key with openssl pkcs8 -topk8")]
+    #[error(
+        "is protected by {0}, which is not supported: convert it with keytool -importkeystore, or \
+         a key with openssl pkcs8 -topk8"
+    )]
     UnsupportedProtection(String),
 }
 
@@ -73,36 +76,67 @@ impl Store {
         match bytes {
             [] => Err(StoreError::Empty),
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, password),
-            [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::UnsupportedProtection("JCEKS".to_owned())),
+            [0xce, 0xce, 0xce, 0xce, ..] => {
+                Err(StoreError::UnsupportedProtection("JCEKS".to_owned()))
+            }
             // Check beyond the first byte, because the SEQUENCE tag is also the ASCII digit 0.
-            [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, 2, 1, ..] => match Certificate::parse(bytes) {
-                Some(certificate) => Ok(Store { keys: Vec::new(), trusted: vec![certificate] }),
-                None => pkcs12::read(bytes, password),
-            },
+            [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, 2, 1, ..] => {
+                match Certificate::parse(bytes) {
+                    Some(certificate) => Ok(Store {
+                        keys: Vec::new(),
+                        trusted: vec![certificate],
+                    }),
+                    None => pkcs12::read(bytes, password),
+                }
+            }
             _ => pem::read(bytes),
         }
     }
 
     /// Attaches a separately configured certificate chain to the key.
     pub(crate) fn set_chain(&mut self, chain: &[Certificate]) {
-        self.keys.iter_mut().for_each(|(_, own)| *own = chain.to_vec());
+        self.keys
+            .iter_mut()
+            .for_each(|(_, own)| *own = chain.to_vec());
     }
 
     /// Decrypts the keys, skipping unsupported key types. Fails if all are unsupported.
     pub fn identities(self, key_password: &str) -> Result<Vec<Identity>, StoreError> {
-        let if_none = if self.keys.is_empty() { StoreError::NoKey } else { StoreError::UnsupportedKey };
-        let all = self.keys.into_iter().map(|(key, chain)| Identity::new(&key.decrypt(key_password)?, chain));
-        let usable: Vec<_> = all.filter(|identity| !matches!(identity, Err(StoreError::UnsupportedKey))).collect::<Result<_, _>>()?;
-        if usable.is_empty() { Err(if_none) } else { Ok(usable) }
+        let if_none = if self.keys.is_empty() {
+            StoreError::NoKey
+        } else {
+            StoreError::UnsupportedKey
+        };
+        let all = self
+            .keys
+            .into_iter()
+            .map(|(key, chain)| Identity::new(&key.decrypt(key_password)?, chain));
+        let usable: Vec<_> = all
+            .filter(|identity| !matches!(identity, Err(StoreError::UnsupportedKey)))
+            .collect::<Result<_, _>>()?;
+        if usable.is_empty() {
+            Err(if_none)
+        } else {
+            Ok(usable)
+        }
     }
 
     /// Decrypts the first key, which needs no certificate.
     pub(crate) fn first_key(self, key_password: &str) -> Result<Vec<u8>, StoreError> {
-        self.keys.into_iter().next().ok_or(StoreError::NoKey)?.0.decrypt(key_password)
+        self.keys
+            .into_iter()
+            .next()
+            .ok_or(StoreError::NoKey)?
+            .0
+            .decrypt(key_password)
     }
 
     pub(crate) fn certificates(self) -> Result<Vec<Certificate>, StoreError> {
-        if self.trusted.is_empty() { Err(StoreError::NoCertificate) } else { Ok(self.trusted) }
+        if self.trusted.is_empty() {
+            Err(StoreError::NoCertificate)
+        } else {
+            Ok(self.trusted)
+        }
     }
 
     fn add_key(&mut self, key: StoredKey, chain: Vec<Certificate>) {

@@ -29,7 +29,12 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
     let mut bags = Bags::default();
     for safe in parse_or_corrupt(|| Value::read(&content)?.items())? {
         let safe = read_content_info(safe, password)?;
-        parse_or_corrupt(|| Value::read(&safe)?.items()?.into_iter().try_for_each(|bag| bags.add(bag)))?;
+        parse_or_corrupt(|| {
+            Value::read(&safe)?
+                .items()?
+                .into_iter()
+                .try_for_each(|bag| bags.add(bag))
+        })?;
     }
     Ok(bags.into_store())
 }
@@ -39,8 +44,10 @@ fn read_content_info(info: Value<'_>, password: Option<&str>) -> Result<Vec<u8>,
     match parse_or_corrupt(|| info.item(0)?.oid())?.as_str() {
         DATA => Ok(content.octets()),
         ENCRYPTED_DATA => {
-            let [_, algorithm, data] = parse_or_corrupt(|| <[Value; 3]>::try_from(content.item(1)?.items()?).ok())?;
-            decrypt(algorithm, &data.octets(), password.unwrap_or_default())?.ok_or(StoreError::Password)
+            let [_, algorithm, data] =
+                parse_or_corrupt(|| <[Value; 3]>::try_from(content.item(1)?.items()?).ok())?;
+            decrypt(algorithm, &data.octets(), password.unwrap_or_default())?
+                .ok_or(StoreError::Password)
         }
         _ => Err(StoreError::UnsupportedProtection("a public key".to_owned())),
     }
@@ -72,17 +79,34 @@ impl Bags {
         }
         let value = bag.item(1)?.item(0)?;
         match bag.item(0)?.oid()?.as_str() {
-            KEY_BAG => self.keys.push((StoredKey::Plain(value.encoded.to_vec()), attributes)),
-            ENCRYPTED_KEY_BAG => self.keys.push((StoredKey::Encrypted(value.encoded.to_vec()), attributes)),
-            CERTIFICATE_BAG => self.certificates.push((Certificate::parse(&value.item(1)?.item(0)?.octets())?, attributes)),
+            KEY_BAG => self
+                .keys
+                .push((StoredKey::Plain(value.encoded.to_vec()), attributes)),
+            ENCRYPTED_KEY_BAG => self
+                .keys
+                .push((StoredKey::Encrypted(value.encoded.to_vec()), attributes)),
+            CERTIFICATE_BAG => self.certificates.push((
+                Certificate::parse(&value.item(1)?.item(0)?.octets())?,
+                attributes,
+            )),
             _ => {}
         }
         Some(())
     }
 
     fn into_store(mut self) -> Store {
-        let trusts_all = self.keys.is_empty() && self.with(|attributes| attributes.is_trusted).next().is_none();
-        let mut store = Store { keys: Vec::new(), trusted: self.with(|attributes| trusts_all || attributes.is_trusted).cloned().collect() };
+        let trusts_all = self.keys.is_empty()
+            && self
+                .with(|attributes| attributes.is_trusted)
+                .next()
+                .is_none();
+        let mut store = Store {
+            keys: Vec::new(),
+            trusted: self
+                .with(|attributes| trusts_all || attributes.is_trusted)
+                .cloned()
+                .collect(),
+        };
         for (key, attributes) in std::mem::take(&mut self.keys) {
             store.add_key(key, self.build_chain(&attributes));
         }
@@ -90,7 +114,10 @@ impl Bags {
     }
 
     fn with(&self, condition: impl Fn(&Attributes) -> bool) -> impl Iterator<Item = &Certificate> {
-        self.certificates.iter().filter(move |(_, attributes)| condition(attributes)).map(|(certificate, _)| certificate)
+        self.certificates
+            .iter()
+            .filter(move |(_, attributes)| condition(attributes))
+            .map(|(certificate, _)| certificate)
     }
 
     /// Finds a key's certificate and follows its issuers, because the file does not order them.
@@ -101,7 +128,9 @@ impl Bags {
         let mut chain: Vec<Certificate> = Vec::new();
         while let Some(last) = next.filter(|next| chain.iter().all(|known| known.der != next.der)) {
             chain.push(last.clone());
-            next = self.with(|_| true).find(|issuer| issuer.subject == last.issuer && last.is_signed_by(issuer) != Some(false));
+            next = self.with(|_| true).find(|issuer| {
+                issuer.subject == last.issuer && last.is_signed_by(issuer) != Some(false)
+            });
         }
         chain
     }

@@ -55,9 +55,17 @@ impl LoadedConfig {
     /// Reloads changed files if valid. During replacement a file may be missing or half written.
     fn refresh(&mut self, settings: &Settings, now: Instant) {
         self.next_reload = Some(now + RELOAD_INTERVAL);
-        let duties = TlsUsage { connects: true, ..TlsUsage::default() };
-        let reload_stores = self.material.reload_stores(settings, |new| duties.check_change(&self.material, new, settings));
-        let refusal = reload_stores.taken.and_then(|new| self.install(new).err()).or(reload_stores.refusal);
+        let duties = TlsUsage {
+            connects: true,
+            ..TlsUsage::default()
+        };
+        let reload_stores = self.material.reload_stores(settings, |new| {
+            duties.check_change(&self.material, new, settings)
+        });
+        let refusal = reload_stores
+            .taken
+            .and_then(|new| self.install(new).err())
+            .or(reload_stores.refusal);
         if let Some(error) = refusal.as_ref().filter(|_| refusal != self.refusal) {
             tracing::warn!("keeping the previous certificates: {error}");
         }
@@ -72,9 +80,23 @@ impl ClientTls {
         let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
         let material = TlsStores::read(settings)?;
         warnings.extend(material.keys.warning.clone());
-        let next_reload = material.is_reloadable().then(|| Instant::now() + RELOAD_INTERVAL);
-        let loaded = Mutex::new(LoadedConfig { trust: material.trust_for_peers()?, material, config: None, next_reload, refusal: None });
-        Ok(ClientTls { settings: settings.clone(), protocols, checks_name: verifies_host_name(settings)?, warnings, loaded })
+        let next_reload = material
+            .is_reloadable()
+            .then(|| Instant::now() + RELOAD_INTERVAL);
+        let loaded = Mutex::new(LoadedConfig {
+            trust: material.trust_for_peers()?,
+            material,
+            config: None,
+            next_reload,
+            refusal: None,
+        });
+        Ok(ClientTls {
+            settings: settings.clone(),
+            protocols,
+            checks_name: verifies_host_name(settings)?,
+            warnings,
+            loaded,
+        })
     }
 
     /// Returns the config for a new connection, reloading files at most every few seconds.
@@ -84,17 +106,26 @@ impl ClientTls {
 
     pub(super) fn config_at(&self, now: Instant) -> Arc<ClientConfig> {
         let mut loaded = self.loaded.lock();
-        if loaded.next_reload.is_some_and(|next_reload| now >= next_reload) {
+        if loaded
+            .next_reload
+            .is_some_and(|next_reload| now >= next_reload)
+        {
             loaded.refresh(&self.settings, now);
         }
-        let config = loaded.config.take().unwrap_or_else(|| self.build(&loaded, self.checks_name));
+        let config = loaded
+            .config
+            .take()
+            .unwrap_or_else(|| self.build(&loaded, self.checks_name));
         Arc::clone(loaded.config.insert(config))
     }
 
     /// Disables automatic reloading, because a node reloads these files together with its
     /// listener's. Takes over the certificates of `predecessor`, if any.
     #[doc(hidden)]
-    pub fn delegate_reload_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
+    pub fn delegate_reload_to_node(
+        &self,
+        predecessor: Option<&ClientTls>,
+    ) -> Result<(), SettingError> {
         self.loaded.lock().next_reload = None;
         predecessor.map_or(Ok(()), |predecessor| self.install(predecessor.material()))
     }
@@ -113,18 +144,41 @@ impl ClientTls {
 
     /// Describes the server's chain, its trusted CA and the client's own chain. If the CA
     /// certificate was renewed, the newer one is reported.
-    pub(crate) fn certificates(&self, presented: &[CertificateDer<'static>]) -> Vec<CertificateInfo> {
+    pub(crate) fn certificates(
+        &self,
+        presented: &[CertificateDer<'static>],
+    ) -> Vec<CertificateInfo> {
         let info = |store: &'static str, it: &Certificate| CertificateInfo {
             store,
             subject: it.subject.text().to_owned(),
             not_after_ms: it.not_after * 1000,
         };
         let loaded = self.loaded.lock();
-        let chain: Vec<Certificate> = presented.iter().filter_map(|der| Certificate::parse(der)).collect();
-        let issuers = loaded.trust.certificates.iter().filter(|trusted| chain.iter().any(|it| it.issuer.text() == trusted.subject.text()));
+        let chain: Vec<Certificate> = presented
+            .iter()
+            .filter_map(|der| Certificate::parse(der))
+            .collect();
+        let issuers = loaded.trust.certificates.iter().filter(|trusted| {
+            chain
+                .iter()
+                .any(|it| it.issuer.text() == trusted.subject.text())
+        });
         let mut all: Vec<CertificateInfo> = chain.iter().map(|it| info("peer", it)).collect();
-        all.extend(issuers.max_by_key(|it| it.not_after).map(|it| info("truststore", it)));
-        all.extend(loaded.material.keys.content.0.iter().flat_map(|identity| &identity.chain).map(|it| info("keystore", it)));
+        all.extend(
+            issuers
+                .max_by_key(|it| it.not_after)
+                .map(|it| info("truststore", it)),
+        );
+        all.extend(
+            loaded
+                .material
+                .keys
+                .content
+                .0
+                .iter()
+                .flat_map(|identity| &identity.chain)
+                .map(|it| info("keystore", it)),
+        );
         all
     }
 
@@ -135,12 +189,24 @@ impl ClientTls {
 
     /// Describes a TLS error as a phrase to append to `host:port: `.
     pub fn explain(&self, error: &rustls::Error) -> String {
-        describe_tls_error(error, Side::Client, &self.loaded.lock().material.keys.content, &self.protocols)
+        describe_tls_error(
+            error,
+            Side::Client,
+            &self.loaded.lock().material.keys.content,
+            &self.protocols,
+        )
     }
 
     fn build(&self, loaded: &LoadedConfig, checks_name: bool) -> Arc<ClientConfig> {
-        let verifier = Arc::new(ServerVerifier { trust: Arc::clone(&loaded.trust), checks_name });
-        let builder = self.protocols.builder(ClientConfig::builder_with_provider).dangerous().with_custom_certificate_verifier(verifier);
+        let verifier = Arc::new(ServerVerifier {
+            trust: Arc::clone(&loaded.trust),
+            checks_name,
+        });
+        let builder = self
+            .protocols
+            .builder(ClientConfig::builder_with_provider)
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
         let mut config = builder.with_client_cert_resolver(loaded.material.keys.content.clone());
         // Disable resumption: rustls caches sessions by host, but brokers may differ only by port.
         config.resumption = Resumption::disabled();
@@ -153,14 +219,27 @@ pub(super) fn verifies_host_name(settings: &Settings) -> Result<bool, SettingErr
     match settings.raw(KEY).unwrap_or("https").to_lowercase().as_str() {
         "https" | "ldap" | "ldaps" => Ok(true),
         "" | "none" => Ok(false),
-        other => Err(settings.error(KEY, format!("{other} is not known: use https, or an empty value to skip the check of the host name"))),
+        other => Err(settings.error(
+            KEY,
+            format!(
+                "{other} is not known: use https, or an empty value to skip the check of the host \
+                 name"
+            ),
+        )),
     }
 }
 
 /// Returns the name that a server's certificate must have. `host` is a name or an address.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, String> {
     let bare = host.trim_matches(['[', ']']);
-    let without_zone = bare.split_once('%').filter(|(address, _)| address.contains(':')).map_or(bare, |(address, _)| address);
-    ServerName::try_from(without_zone.to_owned())
-        .map_err(|_| format!("\"{}\" is neither a host name nor an IP address", host.escape_debug()))
+    let without_zone = bare
+        .split_once('%')
+        .filter(|(address, _)| address.contains(':'))
+        .map_or(bare, |(address, _)| address);
+    ServerName::try_from(without_zone.to_owned()).map_err(|_| {
+        format!(
+            "\"{}\" is neither a host name nor an IP address",
+            host.escape_debug()
+        )
+    })
 }

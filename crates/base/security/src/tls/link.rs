@@ -29,20 +29,27 @@ pub struct Renewal {
 }
 
 impl Link<'_> {
-    /// Checks that other nodes can accept this one. Returns a warning if that depends on their files
-    /// or settings. `other_voters` is 0 unless this node is a voter.
+    /// Checks that other nodes can accept this one. Returns a warning if that depends on their
+    /// files or settings. `other_voters` is 0 unless this node is a voter.
     pub fn check_start(&self, other_voters: usize) -> Result<Option<String>, SettingError> {
-        let Some(own) = self.material().filter(|_| self.is_between_nodes) else { return Ok(None) };
-        let tls_usage = TlsUsage { connects: self.asks_for_certificates(), ..self.tls_usage() };
+        let Some(own) = self.material().filter(|_| self.is_between_nodes) else {
+            return Ok(None);
+        };
+        let tls_usage = TlsUsage {
+            connects: self.asks_for_certificates(),
+            ..self.tls_usage()
+        };
         if let Some(doubt) = tls_usage.check_start(&own, other_voters)? {
             return Ok(Some(doubt));
         }
-        let is_refused = tls_usage.serves && !tls_usage.hosts.iter().any(|host| validation::matches_host(&own.keys.content, host));
-        Ok(tls_usage
-            .hosts
-            .first()
-            .filter(|_| is_refused)
-            .map(|host| format!("other nodes will refuse the certificate, which is not for {host}")))
+        let is_refused = tls_usage.serves
+            && !tls_usage
+                .hosts
+                .iter()
+                .any(|host| validation::matches_host(&own.keys.content, host));
+        Ok(tls_usage.hosts.first().filter(|_| is_refused).map(|host| {
+            format!("other nodes will refuse the certificate, which is not for {host}")
+        }))
     }
 
     /// Checks that [`Link::renew`] would accept all changed files.
@@ -55,8 +62,14 @@ impl Link<'_> {
         let ReloadResult { taken, refusal } = self.reload_stores();
         let has_changed = taken.is_some();
         match self.install(taken) {
-            Ok(()) => Renewal { has_changed, refusal },
-            Err(error) => Renewal { has_changed: false, refusal: Some(error) },
+            Ok(()) => Renewal {
+                has_changed,
+                refusal,
+            },
+            Err(error) => Renewal {
+                has_changed: false,
+                refusal: Some(error),
+            },
         }
     }
 
@@ -65,36 +78,56 @@ impl Link<'_> {
             incoming.install(new, &self.settings)?;
         }
         // At startup the server and client sides read the files separately, so they may differ.
-        let Some((outgoing, new)) = self.outgoing.zip(taken.or_else(|| self.material())) else { return Ok(()) };
+        let Some((outgoing, new)) = self.outgoing.zip(taken.or_else(|| self.material())) else {
+            return Ok(());
+        };
         let old = outgoing.material();
-        if old.has_same_keystore(&new) && old.has_same_truststore(&new) { Ok(()) } else { outgoing.install(new) }
+        if old.has_same_keystore(&new) && old.has_same_truststore(&new) {
+            Ok(())
+        } else {
+            outgoing.install(new)
+        }
     }
 
     fn reload_stores(&self) -> ReloadResult {
-        let Some(old) = self.material() else { return ReloadResult::default() };
+        let Some(old) = self.material() else {
+            return ReloadResult::default();
+        };
         old.reload_stores(&self.settings, |new| {
-            self.incoming.map_or(Ok(()), |incoming| incoming.check_change(new, &self.settings))?;
+            self.incoming.map_or(Ok(()), |incoming| {
+                incoming.check_change(new, &self.settings)
+            })?;
             self.tls_usage().check_change(&old, new, &self.settings)
         })
     }
 
     fn material(&self) -> Option<TlsStores> {
-        self.incoming.map(ServerTls::material).or_else(|| self.outgoing.map(ClientTls::material))
+        self.incoming
+            .map(ServerTls::material)
+            .or_else(|| self.outgoing.map(ClientTls::material))
     }
 
     fn asks_for_certificates(&self) -> bool {
-        self.incoming.map_or_else(|| would_ask_for_certificates(&self.settings, self.protocol), ServerTls::asks_for_certificates)
+        self.incoming.map_or_else(
+            || would_ask_for_certificates(&self.settings, self.protocol),
+            ServerTls::asks_for_certificates,
+        )
     }
 
     fn tls_usage(&self) -> TlsUsage<'_> {
         // A broker may not know whether controllers require client certificates, so assume they do.
-        let connects = self.is_between_nodes && self.incoming.is_none_or(ServerTls::asks_for_certificates);
+        let connects =
+            self.is_between_nodes && self.incoming.is_none_or(ServerTls::asks_for_certificates);
         TlsUsage {
             serves: self.incoming.is_some(),
             connects,
             is_between_nodes: self.is_between_nodes,
             is_known_by_subject: connects && !self.protocol.uses_sasl(),
-            hosts: if verifies_host_name(&self.settings).unwrap_or(true) { &self.hosts[..] } else { &[] },
+            hosts: if verifies_host_name(&self.settings).unwrap_or(true) {
+                &self.hosts[..]
+            } else {
+                &[]
+            },
         }
     }
 }

@@ -54,27 +54,49 @@ const TRUSTSTORE_LOADER: StoreLoader<Option<Arc<Trust>>> = StoreLoader {
 impl<T> StoreLoader<T> {
     fn load_store(&self, sources: &RawStore<'_>) -> Result<LoadedStore<T>, SettingError> {
         let (fingerprint, is_reloadable) = (sources.fingerprint(), sources.is_reloadable());
-        Ok(LoadedStore { content: (self.decode)(sources)?, warning: sources.warning(), fingerprint, is_reloadable })
+        Ok(LoadedStore {
+            content: (self.decode)(sources)?,
+            warning: sources.warning(),
+            fingerprint,
+            is_reloadable,
+        })
     }
 
-    fn changed(&self, old: &LoadedStore<T>, settings: &Settings) -> Result<Option<LoadedStore<T>>, SettingError> {
+    fn changed(
+        &self,
+        old: &LoadedStore<T>,
+        settings: &Settings,
+    ) -> Result<Option<LoadedStore<T>>, SettingError> {
         let settings = settings.reload_provider_values(&self.properties.concat())?;
         let sources = (self.read)(&settings)?;
-        (sources.fingerprint() != old.fingerprint).then(|| self.load_store(&sources)).transpose()
+        (sources.fingerprint() != old.fingerprint)
+            .then(|| self.load_store(&sources))
+            .transpose()
     }
 }
 
 impl TlsStores {
     pub(super) fn read(settings: &Settings) -> Result<TlsStores, SettingError> {
-        let (keys, trust) = (RawStore::read_keystore(settings)?, RawStore::read_truststore(settings)?);
-        Ok(TlsStores { keys: KEYSTORE_LOADER.load_store(&keys)?, trust: TRUSTSTORE_LOADER.load_store(&trust)? })
+        let (keys, trust) = (
+            RawStore::read_keystore(settings)?,
+            RawStore::read_truststore(settings)?,
+        );
+        Ok(TlsStores {
+            keys: KEYSTORE_LOADER.load_store(&keys)?,
+            trust: TRUSTSTORE_LOADER.load_store(&trust)?,
+        })
     }
 
     pub(super) fn trust_for_peers(&self) -> Result<Arc<Trust>, SettingError> {
-        let trust = self.trust.content.clone().unwrap_or_else(|| Arc::new(system_trust()));
+        let trust = self
+            .trust
+            .content
+            .clone()
+            .unwrap_or_else(|| Arc::new(system_trust()));
         match sources::revocation_property()? {
             Some(option) if trust.revocations.lists.is_empty() => Err(SettingError(format!(
-                "{option} asks for revocation lists, which ottla does not download: put them into a file and set {}",
+                "{option} asks for revocation lists, which ottla does not download: put them into \
+                 a file and set {}",
                 revocation::PROPERTY
             ))),
             _ => Ok(trust),
@@ -82,7 +104,10 @@ impl TlsStores {
     }
 
     pub(super) fn has_truststore(&self) -> bool {
-        self.trust.content.as_ref().is_some_and(|trust| trust.property.is_some())
+        self.trust
+            .content
+            .as_ref()
+            .is_some_and(|trust| trust.property.is_some())
     }
 
     pub(super) fn is_reloadable(&self) -> bool {
@@ -98,22 +123,45 @@ impl TlsStores {
     }
 
     /// Reloads the keystore and truststore, keeping only the changes that `check` accepts.
-    pub(super) fn reload_stores(&self, settings: &Settings, check: impl Fn(&TlsStores) -> Result<(), SettingError>) -> ReloadResult {
-        let (keys, trust) = (KEYSTORE_LOADER.changed(&self.keys, settings), TRUSTSTORE_LOADER.changed(&self.trust, settings));
+    pub(super) fn reload_stores(
+        &self,
+        settings: &Settings,
+        check: impl Fn(&TlsStores) -> Result<(), SettingError>,
+    ) -> ReloadResult {
+        let (keys, trust) = (
+            KEYSTORE_LOADER.changed(&self.keys, settings),
+            TRUSTSTORE_LOADER.changed(&self.trust, settings),
+        );
         let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
         let (keys, trust) = (keys.ok().flatten(), trust.ok().flatten());
         let candidates = [
-            keys.clone().zip(trust.clone()).map(|(keys, trust)| TlsStores { keys, trust }),
-            trust.map(|trust| TlsStores { trust, ..self.clone() }),
-            keys.map(|keys| TlsStores { keys, ..self.clone() }),
+            keys.clone()
+                .zip(trust.clone())
+                .map(|(keys, trust)| TlsStores { keys, trust }),
+            trust.map(|trust| TlsStores {
+                trust,
+                ..self.clone()
+            }),
+            keys.map(|keys| TlsStores {
+                keys,
+                ..self.clone()
+            }),
         ];
         for candidate in candidates.into_iter().flatten() {
             match check(&candidate) {
-                Ok(()) => return ReloadResult { taken: Some(candidate), refusal },
+                Ok(()) => {
+                    return ReloadResult {
+                        taken: Some(candidate),
+                        refusal,
+                    };
+                }
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
-        ReloadResult { taken: None, refusal }
+        ReloadResult {
+            taken: None,
+            refusal,
+        }
     }
 }
 

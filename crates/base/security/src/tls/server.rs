@@ -77,8 +77,20 @@ impl ServerTls {
         let client_auth = ClientAuth::new(settings, protocol, &mut warnings)?;
         let rules = MappingRules::parse(settings.raw(MAPPING_RULES).unwrap_or("DEFAULT"));
         let rules = rules.map_err(|problem| settings.error(MAPPING_RULES, problem))?;
-        let loaded = RwLock::new(Arc::new(LoadedConfigs::new(settings, TlsStores::read(settings)?, &protocols, client_auth)?));
-        Ok(ServerTls { protocols, client_auth, rules, warnings, loaded, reloading: Mutex::new(()) })
+        let loaded = RwLock::new(Arc::new(LoadedConfigs::new(
+            settings,
+            TlsStores::read(settings)?,
+            &protocols,
+            client_auth,
+        )?));
+        Ok(ServerTls {
+            protocols,
+            client_auth,
+            rules,
+            warnings,
+            loaded,
+            reloading: Mutex::new(()),
+        })
     }
 
     /// Returns the config for a new connection.
@@ -90,14 +102,28 @@ impl ServerTls {
     pub(crate) fn config_for(&self, offered: Option<&[NamedGroup]>) -> Arc<ServerConfig> {
         let loaded = self.loaded();
         let usual = &loaded.config.crypto_provider().kx_groups;
-        let has_usual = offered.is_none_or(|offered| usual.iter().any(|group| offered.contains(&group.name())));
-        Arc::clone(if has_usual { &loaded.config } else { &loaded.with_all_groups })
+        let has_usual =
+            offered.is_none_or(|offered| usual.iter().any(|group| offered.contains(&group.name())));
+        Arc::clone(if has_usual {
+            &loaded.config
+        } else {
+            &loaded.with_all_groups
+        })
     }
 
     /// Derives a client's principal from its verified certificate chain.
     pub fn principal(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Principal, String> {
-        let Some(own) = chain.and_then(<[_]>::first) else { return Ok(Principal::anonymous()) };
-        self.rules.apply(Certificate::parse(own).ok_or("the certificate is malformed")?.subject.text()).map(Principal::user)
+        let Some(own) = chain.and_then(<[_]>::first) else {
+            return Ok(Principal::anonymous());
+        };
+        self.rules
+            .apply(
+                Certificate::parse(own)
+                    .ok_or("the certificate is malformed")?
+                    .subject
+                    .text(),
+            )
+            .map(Principal::user)
     }
 
     /// Checks that [`ServerTls::reload`] would accept `settings`.
@@ -109,24 +135,42 @@ impl ServerTls {
     /// On error, the previous stores stay in use.
     pub fn reload(&self, settings: &Settings) -> Result<bool, SettingError> {
         let _reloading = self.reloading.lock();
-        let Some(new) = self.load_changes(settings)? else { return Ok(false) };
+        let Some(new) = self.load_changes(settings)? else {
+            return Ok(false);
+        };
         self.install(new, settings).map(|()| true)
     }
 
     /// Returns one entry per store and subject, with the latest expiry among duplicates.
     pub fn certificates(&self) -> Vec<CertificateInfo> {
         let loaded = self.loaded();
-        let own = loaded.keys.0.iter().flat_map(|identity| &identity.chain).map(|certificate| ("keystore", certificate));
+        let own = loaded
+            .keys
+            .0
+            .iter()
+            .flat_map(|identity| &identity.chain)
+            .map(|certificate| ("keystore", certificate));
         let trust = loaded.material.trust.content.as_deref();
-        let trusted = trust.filter(|trust| trust.property.is_some()).into_iter().flat_map(|trust| &trust.certificates);
+        let trusted = trust
+            .filter(|trust| trust.property.is_some())
+            .into_iter()
+            .flat_map(|trust| &trust.certificates);
         let trusted = trusted.map(|certificate| ("truststore", certificate));
         let lists = trust.into_iter().flat_map(|trust| &trust.revocations.lists);
         let lists = lists.filter_map(|list| Some(("crl", list.issuer.text(), list.next_update?)));
-        let mut all: Vec<_> = own.chain(trusted).map(|(store, it)| (store, it.subject.text(), it.not_after)).chain(lists).collect();
+        let mut all: Vec<_> = own
+            .chain(trusted)
+            .map(|(store, it)| (store, it.subject.text(), it.not_after))
+            .chain(lists)
+            .collect();
         all.shared_sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
         all.dedup_by_key(|(store, subject, _)| (*store, *subject));
         all.into_iter()
-            .map(|(store, subject, end)| CertificateInfo { store, subject: subject.to_owned(), not_after_ms: end * 1000 })
+            .map(|(store, subject, end)| CertificateInfo {
+                store,
+                subject: subject.to_owned(),
+                not_after_ms: end * 1000,
+            })
             .collect()
     }
 
@@ -145,8 +189,18 @@ impl ServerTls {
     }
 
     fn load_changes(&self, settings: &Settings) -> Result<Option<TlsStores>, SettingError> {
-        let (old, duties) = (self.material(), TlsUsage { serves: true, ..TlsUsage::default() });
-        old.reload_stores(settings, |new| self.check_change(new, settings).and_then(|()| duties.check_change(&old, new, settings))).whole()
+        let (old, duties) = (
+            self.material(),
+            TlsUsage {
+                serves: true,
+                ..TlsUsage::default()
+            },
+        );
+        old.reload_stores(settings, |new| {
+            self.check_change(new, settings)
+                .and_then(|()| duties.check_change(&old, new, settings))
+        })
+        .whole()
     }
 
     pub(super) fn material(&self) -> TlsStores {
@@ -155,7 +209,12 @@ impl ServerTls {
 
     /// Returns the truststore if clients are verified and a CA is allowed to have no CRL.
     pub(crate) fn trust_with_partial_crls(&self) -> Option<Arc<Trust>> {
-        self.loaded().material.trust.content.clone().filter(|trust| trust.revocations.are_partial && self.asks_for_certificates())
+        self.loaded()
+            .material
+            .trust
+            .content
+            .clone()
+            .filter(|trust| trust.revocations.are_partial && self.asks_for_certificates())
     }
 
     pub(super) fn asks_for_certificates(&self) -> bool {
@@ -163,37 +222,69 @@ impl ServerTls {
     }
 
     /// Validates a dynamic update of the listener's keystore and truststore.
-    pub(super) fn check_change(&self, new: &TlsStores, settings: &Settings) -> Result<(), SettingError> {
-        let needs_restart = |change: &str| Err(SettingError(format!("cannot {change} a running listener: restart the node")));
-        match (self.loaded().material.has_truststore(), new.has_truststore()) {
+    pub(super) fn check_change(
+        &self,
+        new: &TlsStores,
+        settings: &Settings,
+    ) -> Result<(), SettingError> {
+        let needs_restart = |change: &str| {
+            Err(SettingError(format!(
+                "cannot {change} a running listener: restart the node"
+            )))
+        };
+        match (
+            self.loaded().material.has_truststore(),
+            new.has_truststore(),
+        ) {
             (false, true) => needs_restart("add a truststore to"),
-            (true, false) if self.asks_for_certificates() => needs_restart("remove the truststore of"),
-            _ => LoadedConfigs::new(settings, new.clone(), &self.protocols, self.client_auth).map(drop),
+            (true, false) if self.asks_for_certificates() => {
+                needs_restart("remove the truststore of")
+            }
+            _ => LoadedConfigs::new(settings, new.clone(), &self.protocols, self.client_auth)
+                .map(drop),
         }
     }
 
     pub(super) fn install(&self, new: TlsStores, settings: &Settings) -> Result<(), SettingError> {
-        let loaded = Arc::new(LoadedConfigs::new(settings, new, &self.protocols, self.client_auth)?);
+        let loaded = Arc::new(LoadedConfigs::new(
+            settings,
+            new,
+            &self.protocols,
+            self.client_auth,
+        )?);
         *self.loaded.write() = loaded;
         Ok(())
     }
 }
 
 pub(super) fn would_ask_for_certificates(settings: &Settings, protocol: SecurityProtocol) -> bool {
-    ClientAuth::new(settings, protocol, &mut Vec::new()).is_ok_and(|client_auth| client_auth != ClientAuth::None)
+    ClientAuth::new(settings, protocol, &mut Vec::new())
+        .is_ok_and(|client_auth| client_auth != ClientAuth::None)
 }
 
 impl ClientAuth {
-    fn new(settings: &Settings, protocol: SecurityProtocol, warnings: &mut Vec<String>) -> Result<ClientAuth, SettingError> {
+    fn new(
+        settings: &Settings,
+        protocol: SecurityProtocol,
+        warnings: &mut Vec<String>,
+    ) -> Result<ClientAuth, SettingError> {
         const KEY: &str = "ssl.client.auth";
         let client_auth = match settings.text(KEY).unwrap_or("none").to_lowercase().as_str() {
             "none" => return Ok(ClientAuth::None),
             "requested" => ClientAuth::Requested,
             "required" => ClientAuth::Required,
-            other => return Err(settings.error(KEY, format!("{other} is not one of required, requested and none"))),
+            other => {
+                return Err(settings.error(
+                    KEY,
+                    format!("{other} is not one of required, requested and none"),
+                ));
+            }
         };
         if protocol.uses_sasl() && settings.prefixed_text(KEY).is_none() {
-            warnings.push(format!("{KEY} has no effect on a SASL_SSL listener: set {}", settings.prefixed(KEY)));
+            warnings.push(format!(
+                "{KEY} has no effect on a SASL_SSL listener: set {}",
+                settings.prefixed(KEY)
+            ));
             return Ok(ClientAuth::None);
         }
         Ok(client_auth)
@@ -207,20 +298,43 @@ impl LoadedConfigs {
         protocols: &Protocols,
         client_auth: ClientAuth,
     ) -> Result<LoadedConfigs, SettingError> {
-        let keys = Arc::new(usable_keys(settings, material.keys.content.0.clone(), protocols)?);
+        let keys = Arc::new(usable_keys(
+            settings,
+            material.keys.content.0.clone(),
+            protocols,
+        )?);
         let refusal = |own: &Certificate| {
-            Some(format!("clients will refuse the certificate {}, which {}", own.subject, keys::certificate_problem(own, Side::Server)?))
+            Some(format!(
+                "clients will refuse the certificate {}, which {}",
+                own.subject,
+                keys::certificate_problem(own, Side::Server)?
+            ))
         };
-        let refusals: Option<Vec<String>> = keys.0.iter().map(Identity::certificate).map(refusal).collect();
-        let mut warnings: Vec<String> = refusals.into_iter().flatten().chain(material.keys.warning.clone()).collect();
+        let refusals: Option<Vec<String>> = keys
+            .0
+            .iter()
+            .map(Identity::certificate)
+            .map(refusal)
+            .collect();
+        let mut warnings: Vec<String> = refusals
+            .into_iter()
+            .flatten()
+            .chain(material.keys.warning.clone())
+            .collect();
 
         let mut verifier = None;
         if client_auth != ClientAuth::None {
             if !material.has_truststore() {
-                warnings
-                    .push("ssl.truststore.location is not set, so client certificates of all public authorities are accepted".to_owned());
+                warnings.push(
+                    "ssl.truststore.location is not set, so client certificates of all public \
+                     authorities are accepted"
+                        .to_owned(),
+                );
             }
-            verifier = Some(Arc::new(ClientVerifier::new(material.trust_for_peers()?, client_auth == ClientAuth::Required)));
+            verifier = Some(Arc::new(ClientVerifier::new(
+                material.trust_for_peers()?,
+                client_auth == ClientAuth::Required,
+            )));
         }
         let build = |protocols: &Protocols| {
             let builder = protocols.builder(ServerConfig::builder_with_provider);
@@ -238,21 +352,43 @@ impl LoadedConfigs {
             }
             Arc::new(config)
         };
-        let (config, with_all_groups) = (build(&protocols.with_fast_key_exchanges()), build(protocols));
-        Ok(LoadedConfigs { config, with_all_groups, keys, material, warnings })
+        let (config, with_all_groups) = (
+            build(&protocols.with_fast_key_exchanges()),
+            build(protocols),
+        );
+        Ok(LoadedConfigs {
+            config,
+            with_all_groups,
+            keys,
+            material,
+            warnings,
+        })
     }
 }
 
 /// Returns the keys that one of the cipher suites can use.
-fn usable_keys(settings: &Settings, mut identities: Vec<Identity>, protocols: &Protocols) -> Result<Keys, SettingError> {
+fn usable_keys(
+    settings: &Settings,
+    mut identities: Vec<Identity>,
+    protocols: &Protocols,
+) -> Result<Keys, SettingError> {
     if identities.is_empty() {
         let property = settings.prefixed("ssl.keystore.location");
-        return Err(SettingError(format!("TLS needs a certificate: set {property} (`ottla certificates` makes one)")));
+        return Err(SettingError(format!(
+            "TLS needs a certificate: set {property} (`ottla certificates` makes one)"
+        )));
     }
-    identities
-        .retain(|identity| protocols.suites().iter().any(|suite| suite.usable_for_signature_algorithm(identity.signer.key.algorithm())));
+    identities.retain(|identity| {
+        protocols
+            .suites()
+            .iter()
+            .any(|suite| suite.usable_for_signature_algorithm(identity.signer.key.algorithm()))
+    });
     if identities.is_empty() {
-        return Err(settings.error("ssl.cipher.suites", "has no suite for the type of key in the keystore"));
+        return Err(settings.error(
+            "ssl.cipher.suites",
+            "has no suite for the type of key in the keystore",
+        ));
     }
     Ok(Keys(identities))
 }

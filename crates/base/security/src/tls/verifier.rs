@@ -6,7 +6,10 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved,
+    SignatureScheme,
+};
 
 use crate::provider::PROVIDER;
 use crate::x509::certificate::{Certificate, PublicKey, Side};
@@ -20,16 +23,33 @@ type VerifyResult = Result<HandshakeSignatureValid, Error>;
 /// Implements the methods common to rustls' client and server verifier traits.
 macro_rules! signature_methods {
     () => {
-        fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> VerifyResult {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            own: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> VerifyResult {
             verify_tls12(message, &public_key(own)?, signed)
         }
 
-        fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> VerifyResult {
-            verify_tls13_signature_with_raw_key(message, &public_key(own)?.der.into(), signed, &PROVIDER.signature_verification_algorithms)
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            own: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> VerifyResult {
+            verify_tls13_signature_with_raw_key(
+                message,
+                &public_key(own)?.der.into(),
+                signed,
+                &PROVIDER.signature_verification_algorithms,
+            )
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            PROVIDER.signature_verification_algorithms.supported_schemes()
+            PROVIDER
+                .signature_verification_algorithms
+                .supported_schemes()
         }
     };
 }
@@ -49,7 +69,13 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(own, others, Side::Server, self.checks_name.then(|| host.to_str()).as_deref(), now)?;
+        self.trust.verify(
+            own,
+            others,
+            Side::Server,
+            self.checks_name.then(|| host.to_str()).as_deref(),
+            now,
+        )?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -66,10 +92,21 @@ pub(super) struct ClientVerifier {
 
 impl ClientVerifier {
     pub(super) fn new(trust: Arc<Trust>, is_required: bool) -> ClientVerifier {
-        let names = trust.certificates.iter().map(|trusted| &trusted.subject.der);
+        let names = trust
+            .certificates
+            .iter()
+            .map(|trusted| &trusted.subject.der);
         let fits = names.clone().map(|name| 2 + name.len()).sum::<usize>() <= MAX_AUTHORITIES_BYTES;
-        let authorities = if fits { names.cloned().map(DistinguishedName::from).collect() } else { Vec::new() };
-        ClientVerifier { trust, is_required, authorities }
+        let authorities = if fits {
+            names.cloned().map(DistinguishedName::from).collect()
+        } else {
+            Vec::new()
+        };
+        ClientVerifier {
+            trust,
+            is_required,
+            authorities,
+        }
     }
 }
 
@@ -96,12 +133,18 @@ impl ClientCertVerifier for ClientVerifier {
 }
 
 fn public_key(certificate: &[u8]) -> Result<PublicKey, CertificateError> {
-    Certificate::parse(certificate).map(|certificate| certificate.public_key).ok_or(CertificateError::BadEncoding)
+    Certificate::parse(certificate)
+        .map(|certificate| certificate.public_key)
+        .ok_or(CertificateError::BadEncoding)
 }
 
 /// Verifies a TLS 1.2 signature. rustls' own helper rejects X.509 v1 certificates.
 fn verify_tls12(message: &[u8], key: &PublicKey, signed: &DigitallySignedStruct) -> VerifyResult {
-    let known = PROVIDER.signature_verification_algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
+    let known = PROVIDER
+        .signature_verification_algorithms
+        .mapping
+        .iter()
+        .find(|(scheme, _)| *scheme == signed.scheme);
     let (_, algorithms) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     key.verifies(algorithms, message, signed.signature())
         .then(HandshakeSignatureValid::assertion)

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version};
+use x509_parser::prelude::{
+    FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version,
+};
 
 use super::ecdsa;
 use super::name::Name;
@@ -92,11 +94,17 @@ impl Certificate {
     pub(crate) fn parse(der: &[u8]) -> Option<Certificate> {
         let (rest, parsed) = X509Certificate::from_der(der).ok()?;
         let repeats_an_extension = parsed.extensions_map().is_err();
-        if !rest.is_empty() || repeats_an_extension || parsed.signature.algorithm != parsed.signature_algorithm.algorithm {
+        if !rest.is_empty()
+            || repeats_an_extension
+            || parsed.signature.algorithm != parsed.signature_algorithm.algorithm
+        {
             return None;
         }
         let mut extensions = Extensions::default();
-        parsed.extensions().iter().for_each(|extension| extensions.add(extension));
+        parsed
+            .extensions()
+            .iter()
+            .for_each(|extension| extensions.add(extension));
         let key = parsed.public_key();
         let algorithm = Value::read(key.raw)?.item(0)?.content.to_vec();
         Some(Certificate {
@@ -106,7 +114,11 @@ impl Certificate {
             issuer: Name::from_der(parsed.issuer.as_raw())?,
             not_before: parsed.validity.not_before.timestamp(),
             not_after: parsed.validity.not_after.timestamp(),
-            public_key: PublicKey { der: key.raw.to_vec(), bits: key.subject_public_key.data.to_vec(), algorithm },
+            public_key: PublicKey {
+                der: key.raw.to_vec(),
+                bits: key.subject_public_key.data.to_vec(),
+                algorithm,
+            },
             extensions,
             serial: parsed.serial.to_bytes_be(),
             signature: Signature::from_der(der, &parsed.signature_value.data)?,
@@ -133,23 +145,35 @@ impl Certificate {
 
     /// Returns why the certificate's key usage forbids its use by `side`, if it does.
     pub(crate) fn usage_problem(&self, side: Side) -> Option<&'static str> {
-        let cannot_sign = self.extensions.forbids_signing_handshakes.then_some("is not for TLS: its key usage lacks digitalSignature");
+        let cannot_sign = self
+            .extensions
+            .forbids_signing_handshakes
+            .then_some("is not for TLS: its key usage lacks digitalSignature");
         self.extended_usage_problem(side).or(cannot_sign)
     }
 
     pub(crate) fn extended_usage_problem(&self, side: Side) -> Option<&'static str> {
-        self.extensions.forbidden_sides.contains(&side).then_some(match side {
-            Side::Server => "is not for servers: its extended key usage lacks serverAuth",
-            Side::Client => "is not for clients: its extended key usage lacks clientAuth",
-        })
+        self.extensions
+            .forbidden_sides
+            .contains(&side)
+            .then_some(match side {
+                Side::Server => "is not for servers: its extended key usage lacks serverAuth",
+                Side::Client => "is not for clients: its extended key usage lacks clientAuth",
+            })
     }
 }
 
 impl Signature {
     /// `der` is the signed structure, and `value` is its trailing signature value.
     pub(super) fn from_der(der: &[u8], value: &[u8]) -> Option<Signature> {
-        let [signed_part, algorithm, _] = Value::read(der)?.items()?[..] else { return None };
-        Some(Signature { signed_part: signed_part.encoded.to_vec(), algorithm: algorithm.content.to_vec(), value: value.to_vec() })
+        let [signed_part, algorithm, _] = Value::read(der)?.items()?[..] else {
+            return None;
+        };
+        Some(Signature {
+            signed_part: signed_part.encoded.to_vec(),
+            algorithm: algorithm.content.to_vec(),
+            value: value.to_vec(),
+        })
     }
 
     /// Returns whether `key` made the signature, or `None` if the algorithm is not supported.
@@ -158,18 +182,28 @@ impl Signature {
             return Some(scheme.verifies(&key.bits, &self.signed_part, &self.value));
         }
         let named = self.ring_algorithms();
-        (!named.is_empty() && key.is_supported()).then(|| key.verifies(&named, &self.signed_part, &self.value))
+        (!named.is_empty() && key.is_supported())
+            .then(|| key.verifies(&named, &self.signed_part, &self.value))
     }
 
     /// Returns this crate's own ECDSA scheme for a signature that ring does not support.
     pub(super) fn fallback_scheme(&self, key: &PublicKey) -> Option<ecdsa::Scheme> {
-        ecdsa::Scheme::from_algorithms(&key.algorithm, &self.algorithm)
-            .filter(|_| !self.ring_algorithms().into_iter().any(|named| key.supports_algorithm(named)))
+        ecdsa::Scheme::from_algorithms(&key.algorithm, &self.algorithm).filter(|_| {
+            !self
+                .ring_algorithms()
+                .into_iter()
+                .any(|named| key.supports_algorithm(named))
+        })
     }
 
     fn ring_algorithms(&self) -> Vec<&'static dyn SignatureVerificationAlgorithm> {
-        let all = PROVIDER.signature_verification_algorithms.all.iter().copied();
-        all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == self.algorithm).collect()
+        let all = PROVIDER
+            .signature_verification_algorithms
+            .all
+            .iter()
+            .copied();
+        all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == self.algorithm)
+            .collect()
     }
 }
 
@@ -178,15 +212,29 @@ impl PublicKey {
     pub(crate) const SUPPORTED: &str = "RSA with 2048 to 4096 bits, EC P-256, EC P-384 or Ed25519";
 
     pub(crate) fn is_supported(&self) -> bool {
-        let is_short_rsa = self.algorithm == rustls::pki_types::alg_id::RSA_ENCRYPTION.as_ref() && self.bits.len() < 2048 / 8;
-        !is_short_rsa && PROVIDER.signature_verification_algorithms.all.iter().any(|algorithm| self.supports_algorithm(*algorithm))
+        let is_short_rsa = self.algorithm == rustls::pki_types::alg_id::RSA_ENCRYPTION.as_ref()
+            && self.bits.len() < 2048 / 8;
+        !is_short_rsa
+            && PROVIDER
+                .signature_verification_algorithms
+                .all
+                .iter()
+                .any(|algorithm| self.supports_algorithm(*algorithm))
     }
 
     /// Returns whether this key signed `message` with one of the algorithms.
-    pub(crate) fn verifies(&self, algorithms: &[&dyn SignatureVerificationAlgorithm], message: &[u8], signature: &[u8]) -> bool {
-        algorithms
-            .iter()
-            .any(|algorithm| self.supports_algorithm(*algorithm) && algorithm.verify_signature(&self.bits, message, signature).is_ok())
+    pub(crate) fn verifies(
+        &self,
+        algorithms: &[&dyn SignatureVerificationAlgorithm],
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        algorithms.iter().any(|algorithm| {
+            self.supports_algorithm(*algorithm)
+                && algorithm
+                    .verify_signature(&self.bits, message, signature)
+                    .is_ok()
+        })
     }
 
     fn supports_algorithm(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
@@ -197,7 +245,13 @@ impl PublicKey {
 impl Extensions {
     fn add(&mut self, extension: &X509Extension<'_>) {
         /// Key usage, alternative names, basic constraints, policy constraints, extended key usage.
-        const RESTRICTING_EXTENSION_OIDS: [&str; 5] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.36", "2.5.29.37"];
+        const RESTRICTING_EXTENSION_OIDS: [&str; 5] = [
+            "2.5.29.15",
+            "2.5.29.17",
+            "2.5.29.19",
+            "2.5.29.36",
+            "2.5.29.37",
+        ];
         let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
         match oid.as_str() {
             "2.5.29.17" => self.encoded_alternative_names = Some(extension.value.to_vec()),
@@ -206,8 +260,12 @@ impl Extensions {
             _ => {}
         }
         match extension.parsed_extension() {
-            ParsedExtension::SubjectAlternativeName(names) => self.alternative_names = names.general_names.iter().map(Into::into).collect(),
-            ParsedExtension::BasicConstraints(basic) => (self.is_authority, self.max_path_length) = (basic.ca, basic.path_len_constraint),
+            ParsedExtension::SubjectAlternativeName(names) => {
+                self.alternative_names = names.general_names.iter().map(Into::into).collect()
+            }
+            ParsedExtension::BasicConstraints(basic) => {
+                (self.is_authority, self.max_path_length) = (basic.ca, basic.path_len_constraint)
+            }
             // Name constraints and CRL distribution points are decoded where they are used.
             _ if ["2.5.29.30", "2.5.29.31"].contains(&oid.as_str()) => {}
             ParsedExtension::KeyUsage(usage) => {
@@ -215,28 +273,50 @@ impl Extensions {
                 self.forbids_signing_lists = !usage.crl_sign();
                 self.forbids_signing_handshakes = !usage.digital_signature();
             }
-            ParsedExtension::ExtendedKeyUsage(usage) => self.allow(usage.any || usage.server_auth, usage.any || usage.client_auth),
-            ParsedExtension::NSCertType(kind) => self.allow(kind.ssl_ca() || kind.ssl_server(), kind.ssl_ca() || kind.ssl_client()),
+            ParsedExtension::ExtendedKeyUsage(usage) => self.allow(
+                usage.any || usage.server_auth,
+                usage.any || usage.client_auth,
+            ),
+            ParsedExtension::NSCertType(kind) => self.allow(
+                kind.ssl_ca() || kind.ssl_server(),
+                kind.ssl_ca() || kind.ssl_client(),
+            ),
             ParsedExtension::CertificatePolicies(all) => {
-                self.policies.own = all.iter().map(|it| it.policy_id.as_bytes().to_vec()).collect()
+                self.policies.own = all
+                    .iter()
+                    .map(|it| it.policy_id.as_bytes().to_vec())
+                    .collect()
             }
             ParsedExtension::PolicyMappings(all) => {
-                let pairs = all.mappings.iter().map(|it| (it.issuer_domain_policy.as_bytes(), it.subject_domain_policy.as_bytes()));
-                self.policies.mappings = pairs.map(|(from, to)| (from.to_vec(), to.to_vec())).collect();
+                let pairs = all.mappings.iter().map(|it| {
+                    (
+                        it.issuer_domain_policy.as_bytes(),
+                        it.subject_domain_policy.as_bytes(),
+                    )
+                });
+                self.policies.mappings = pairs
+                    .map(|(from, to)| (from.to_vec(), to.to_vec()))
+                    .collect();
             }
-            ParsedExtension::InhibitAnyPolicy(inhibit) => self.policies.no_any_after = Some(inhibit.skip_certs),
+            ParsedExtension::InhibitAnyPolicy(inhibit) => {
+                self.policies.no_any_after = Some(inhibit.skip_certs)
+            }
             ParsedExtension::PolicyConstraints(limits) => {
                 self.policies.required_after = limits.require_explicit_policy;
                 self.policies.no_mapping_after = limits.inhibit_policy_mapping;
             }
-            _ if extension.critical || RESTRICTING_EXTENSION_OIDS.contains(&oid.as_str()) => self.not_understood = Some(oid),
+            _ if extension.critical || RESTRICTING_EXTENSION_OIDS.contains(&oid.as_str()) => {
+                self.not_understood = Some(oid)
+            }
             _ => {}
         }
     }
 
     fn allow(&mut self, servers: bool, clients: bool) {
-        self.forbidden_sides.extend((!servers).then_some(Side::Server));
-        self.forbidden_sides.extend((!clients).then_some(Side::Client));
+        self.forbidden_sides
+            .extend((!servers).then_some(Side::Server));
+        self.forbidden_sides
+            .extend((!clients).then_some(Side::Client));
     }
 }
 
@@ -245,13 +325,24 @@ impl From<&GeneralName<'_>> for AlternativeName {
         const DNS_TAG: u32 = 2;
         match *name {
             GeneralName::DNSName(name) => AlternativeName::Dns(name.to_owned()),
-            GeneralName::Invalid(tag, bytes) if tag.0 == DNS_TAG => AlternativeName::Dns(String::from_utf8_lossy(bytes).into_owned()),
-            GeneralName::IPAddress(bytes) => {
-                let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-                address.map_or_else(|_| AlternativeName::Other(format!("{bytes:02x?}")), AlternativeName::Address)
+            GeneralName::Invalid(tag, bytes) if tag.0 == DNS_TAG => {
+                AlternativeName::Dns(String::from_utf8_lossy(bytes).into_owned())
             }
-            GeneralName::URI(text) | GeneralName::RFC822Name(text) => AlternativeName::Other(text.to_owned()),
-            GeneralName::DirectoryName(ref name) => AlternativeName::Other(format!("{:02x?}", name.as_raw())),
+            GeneralName::IPAddress(bytes) => {
+                let address = <[u8; 4]>::try_from(bytes)
+                    .map(IpAddr::from)
+                    .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                address.map_or_else(
+                    |_| AlternativeName::Other(format!("{bytes:02x?}")),
+                    AlternativeName::Address,
+                )
+            }
+            GeneralName::URI(text) | GeneralName::RFC822Name(text) => {
+                AlternativeName::Other(text.to_owned())
+            }
+            GeneralName::DirectoryName(ref name) => {
+                AlternativeName::Other(format!("{:02x?}", name.as_raw()))
+            }
             GeneralName::OtherName(_, bytes) => AlternativeName::Other(format!("{bytes:02x?}")),
             _ => AlternativeName::Other("of an unusual type".to_owned()),
         }
@@ -276,5 +367,8 @@ pub(crate) fn not_valid_before(seconds: i64) -> String {
 }
 
 fn date(seconds: i64) -> String {
-    jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d %H:%M UTC").to_string()
+    jiff::Timestamp::from_second(seconds)
+        .unwrap_or(jiff::Timestamp::MAX)
+        .strftime("%Y-%m-%d %H:%M UTC")
+        .to_string()
 }

@@ -13,22 +13,39 @@ macro_rules! verify_with {
     ($curve:ident) => {
         |key, hash, signature| {
             let signature = $curve::ecdsa::Signature::from_der(signature).ok()?;
-            $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).ok()?.verify_prehash(hash, &signature).ok()
+            $curve::ecdsa::VerifyingKey::from_sec1_bytes(key)
+                .ok()?
+                .verify_prehash(hash, &signature)
+                .ok()
         }
     };
 }
 
-const CURVES: [(AlgorithmIdentifier, VerifyFn); 3] =
-    [(alg_id::ECDSA_P256, verify_with!(p256)), (alg_id::ECDSA_P384, verify_with!(p384)), (alg_id::ECDSA_P521, verify_with!(p521))];
+const CURVES: [(AlgorithmIdentifier, VerifyFn); 3] = [
+    (alg_id::ECDSA_P256, verify_with!(p256)),
+    (alg_id::ECDSA_P384, verify_with!(p384)),
+    (alg_id::ECDSA_P521, verify_with!(p521)),
+];
 
 /// An ECDSA signature scheme: a curve and a hash algorithm.
 pub(super) struct Scheme(VerifyFn, &'static Algorithm);
 
 impl Scheme {
-    pub(super) fn from_algorithms(key_algorithm: &[u8], signature_algorithm: &[u8]) -> Option<Scheme> {
-        let hashes = [(alg_id::ECDSA_SHA256, &SHA256), (alg_id::ECDSA_SHA384, &SHA384), (alg_id::ECDSA_SHA512, &SHA512)];
-        let (_, hash) = hashes.into_iter().find(|(id, _)| id.as_ref() == signature_algorithm)?;
-        let (_, verify) = CURVES.into_iter().find(|(id, _)| id.as_ref() == key_algorithm)?;
+    pub(super) fn from_algorithms(
+        key_algorithm: &[u8],
+        signature_algorithm: &[u8],
+    ) -> Option<Scheme> {
+        let hashes = [
+            (alg_id::ECDSA_SHA256, &SHA256),
+            (alg_id::ECDSA_SHA384, &SHA384),
+            (alg_id::ECDSA_SHA512, &SHA512),
+        ];
+        let (_, hash) = hashes
+            .into_iter()
+            .find(|(id, _)| id.as_ref() == signature_algorithm)?;
+        let (_, verify) = CURVES
+            .into_iter()
+            .find(|(id, _)| id.as_ref() == key_algorithm)?;
         Some(Scheme(verify, hash))
     }
 

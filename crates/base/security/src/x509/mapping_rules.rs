@@ -37,10 +37,15 @@ impl MappingRules {
                 (None, "") => {}
                 (None, "DEFAULT") => rules.push(Rule::Default),
                 (Some((pattern, replacement, _)), case @ ("" | "L" | "U")) => {
-                    let replace = ReplaceRule::new(pattern, replacement, case).map_err(|problem| format!("{rule}: {problem}"))?;
+                    let replace = ReplaceRule::new(pattern, replacement, case)
+                        .map_err(|problem| format!("{rule}: {problem}"))?;
                     rules.push(Rule::Replace(Box::new(replace)));
                 }
-                _ => return Err(format!("{rule} is neither DEFAULT nor RULE:pattern/replacement/[LU]")),
+                _ => {
+                    return Err(format!(
+                        "{rule} is neither DEFAULT nor RULE:pattern/replacement/[LU]"
+                    ));
+                }
             }
             rest = next.trim_start();
         }
@@ -49,7 +54,12 @@ impl MappingRules {
 
     /// Maps a certificate `subject` to a user name, or explains why it cannot be mapped.
     pub fn apply(&self, subject: &str) -> Result<String, String> {
-        let refusal = |problem: &str| format!("ssl.principal.mapping.rules {problem} \"{}\"", sanitize_for_log(subject));
+        let refusal = |problem: &str| {
+            format!(
+                "ssl.principal.mapping.rules {problem} \"{}\"",
+                sanitize_for_log(subject)
+            )
+        };
         let found = self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(Ok(subject.to_owned())),
             Rule::Replace(replace) => replace.apply(subject).transpose(),
@@ -65,10 +75,15 @@ impl MappingRules {
 
 impl ReplaceRule {
     fn new(pattern: &str, replacement: &str, case: &str) -> Result<ReplaceRule, String> {
-        let pattern = Regex::new(pattern).map_err(|problem| sanitize_for_log(&problem.to_string()))?;
+        let pattern =
+            Regex::new(pattern).map_err(|problem| sanitize_for_log(&problem.to_string()))?;
         // Kafka keeps a reference to a missing group as literal text, unless there are no groups.
         let replacement = pattern.replacement(replacement, MissingGroup::Literal)?;
-        Ok(ReplaceRule { pattern, replacement, change_case: case_converter(case) })
+        Ok(ReplaceRule {
+            pattern,
+            replacement,
+            change_case: case_converter(case),
+        })
     }
 
     /// Replaces every match if the pattern matches the whole subject, so `RULE:.*/x/` gives `xx`.
@@ -76,7 +91,11 @@ impl ReplaceRule {
         if !self.pattern.matches(subject)? {
             return Ok(None);
         }
-        Ok(Some((self.change_case)(&self.pattern.replace(subject, &self.replacement, true)?)))
+        Ok(Some((self.change_case)(&self.pattern.replace(
+            subject,
+            &self.replacement,
+            true,
+        )?)))
     }
 }
 

@@ -12,8 +12,14 @@ impl Trust {
     pub(crate) fn issuers_with_crl(&self) -> CrlIssuers {
         let mut listed = CrlIssuers::new();
         for list in &self.revocations.lists {
-            let trusted = self.certificates.iter().find(|it| it.subject == list.issuer);
-            listed.insert(sanitize_for_log(trusted.map_or(&list.issuer, |it| &it.subject).text()), trusted.is_some());
+            let trusted = self
+                .certificates
+                .iter()
+                .find(|it| it.subject == list.issuer);
+            listed.insert(
+                sanitize_for_log(trusted.map_or(&list.issuer, |it| &it.subject).text()),
+                trusted.is_some(),
+            );
         }
         listed
     }
@@ -22,8 +28,15 @@ impl Trust {
     /// truststore. A CA that never was in it may be an intermediate that peers present.
     pub(crate) fn find_missing_crl(&self, before: &CrlIssuers) -> Option<String> {
         let now = self.issuers_with_crl();
-        let is_trusted = |name: &str| self.certificates.iter().any(|it| sanitize_for_log(it.subject.text()) == name);
-        let lost = before.iter().find(|&(name, &was_trusted)| !now.contains_key(name) && (!was_trusted || is_trusted(name)));
-        lost.filter(|_| self.revocations.are_partial).map(|(name, _)| format!("\"{name}\""))
+        let is_trusted = |name: &str| {
+            self.certificates
+                .iter()
+                .any(|it| sanitize_for_log(it.subject.text()) == name)
+        };
+        let lost = before.iter().find(|&(name, &was_trusted)| {
+            !now.contains_key(name) && (!was_trusted || is_trusted(name))
+        });
+        lost.filter(|_| self.revocations.are_partial)
+            .map(|(name, _)| format!("\"{name}\""))
     }
 }

@@ -1,8 +1,8 @@
 //! Formats distinguished names. ACLs match on the result, so it must be identical to Java's.
 //! Sources: RFC 2253, `X500Principal.getName`.
 //!
-//! This follows Java 25. Java 17.0.15 reads every type of string as UTF-8, which garbles a BMPString
-//! and the letters of a TeletexString that are not ASCII.
+//! This follows Java 25. Java 17.0.15 reads every type of string as UTF-8, which garbles a
+//! BMPString and the letters of a TeletexString that are not ASCII.
 
 use std::fmt;
 
@@ -43,7 +43,9 @@ impl Name {
         for part in Value::read(der)?.items()?.iter().rev() {
             let mut attributes = Vec::new();
             for attribute in part.items()? {
-                let [oid, value] = attribute.items()?[..] else { return None };
+                let [oid, value] = attribute.items()?[..] else {
+                    return None;
+                };
                 let oid = oid.oid()?;
                 if oid == COMMON_NAME && common_name.is_none() {
                     common_name = decode_string(value);
@@ -53,8 +55,17 @@ impl Name {
             parts.push(attributes.join("+"));
         }
         let text = parts.join(",");
-        let canonical = text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ");
-        Some(Name { der: der.to_vec(), common_name, text, canonical })
+        let canonical = text
+            .to_lowercase()
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        Some(Name {
+            der: der.to_vec(),
+            common_name,
+            text,
+            canonical,
+        })
     }
 
     /// Returns the name in RFC 2253 format, such as `CN=Alice,O=Example\, Inc`.
@@ -79,7 +90,13 @@ impl fmt::Display for Name {
 /// Truncates a string from a peer's certificate and keeps it on one line, for safe logging.
 pub(crate) fn sanitize_for_log(text: &str) -> String {
     const LIMIT: usize = 300;
-    let shown = text.chars().take(LIMIT).map(|character| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character });
+    let shown = text.chars().take(LIMIT).map(|character| {
+        if character.is_control() {
+            char::REPLACEMENT_CHARACTER
+        } else {
+            character
+        }
+    });
     shown.chain(text.chars().nth(LIMIT).map(|_| '…')).collect()
 }
 
@@ -90,16 +107,33 @@ pub(super) type Rdn = Vec<(String, Vec<u8>)>;
 pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
     const UNIVERSAL: u8 = 0x1c;
     let attribute = |attribute: Value<'_>| {
-        let [oid, value] = attribute.items()?[..] else { return None };
+        let [oid, value] = attribute.items()?[..] else {
+            return None;
+        };
         let character = |unit: &[u8]| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?));
-        let text: Option<String> =
-            if value.tag == UNIVERSAL { value.content.chunks(4).map(character).collect() } else { decode_string(value) };
-        let text = text.map(|text| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "));
-        Some((oid.oid()?, text.map_or_else(|| value.encoded.to_vec(), String::into_bytes)))
+        let text: Option<String> = if value.tag == UNIVERSAL {
+            value.content.chunks(4).map(character).collect()
+        } else {
+            decode_string(value)
+        };
+        let text = text.map(|text| {
+            text.to_lowercase()
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+        });
+        Some((
+            oid.oid()?,
+            text.map_or_else(|| value.encoded.to_vec(), String::into_bytes),
+        ))
     };
     let mut parts = Vec::new();
     for part in Value::read(der)?.items()? {
-        let mut part: Rdn = part.items()?.into_iter().map(attribute).collect::<Option<_>>()?;
+        let mut part: Rdn = part
+            .items()?
+            .into_iter()
+            .map(attribute)
+            .collect::<Option<_>>()?;
         part.shared_sort();
         parts.push(part);
     }
@@ -107,14 +141,28 @@ pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
 }
 
 pub(crate) fn oid_of(keyword: &str) -> Option<&'static str> {
-    KEYWORDS.iter().find(|(_, known)| *known == keyword).map(|(oid, _)| *oid)
+    KEYWORDS
+        .iter()
+        .find(|(_, known)| *known == keyword)
+        .map(|(oid, _)| *oid)
 }
 
 fn attribute_text(oid: &str, value: Value<'_>) -> String {
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
+    let keyword = KEYWORDS
+        .iter()
+        .find(|(known, _)| *known == oid)
+        .map(|(_, keyword)| *keyword);
     match keyword.zip(decode_string(value)) {
         Some((keyword, text)) => format!("{keyword}={}", escape(&text)),
-        None => format!("{}=#{}", keyword.unwrap_or(oid), value.encoded.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
+        None => format!(
+            "{}=#{}",
+            keyword.unwrap_or(oid),
+            value
+                .encoded
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect::<String>()
+        ),
     }
 }
 
@@ -129,20 +177,27 @@ fn decode_string(value: Value<'_>) -> Option<String> {
     let unit = |pair: &[u8]| pair.try_into().map_or(0xfffd, u16::from_be_bytes);
     match value.tag {
         UTF8 => Some(String::from_utf8_lossy(value.content).into_owned()),
-        PRINTABLE | TELETEX | IA5 | GENERAL => Some(value.content.iter().copied().map(char::from).collect()),
-        BMP => Some(String::from_utf16_lossy(&value.content.chunks(2).map(unit).collect::<Vec<_>>())),
+        PRINTABLE | TELETEX | IA5 | GENERAL => {
+            Some(value.content.iter().copied().map(char::from).collect())
+        }
+        BMP => Some(String::from_utf16_lossy(
+            &value.content.chunks(2).map(unit).collect::<Vec<_>>(),
+        )),
         _ => None,
     }
 }
 
 fn escape(text: &str) -> String {
     const BLANKS: [char; 2] = [' ', '\r'];
-    let between_blanks = text.len() - text.trim_start_matches(BLANKS).len()..text.trim_end_matches(BLANKS).len();
+    let between_blanks =
+        text.len() - text.trim_start_matches(BLANKS).len()..text.trim_end_matches(BLANKS).len();
     let mut escaped = String::with_capacity(text.len());
     for (at, character) in text.char_indices() {
         match character {
             '\0' => escaped.push_str("\\00"),
-            _ if ",=+<>#;\"\\".contains(character) || !between_blanks.contains(&at) => escaped.extend(['\\', character]),
+            _ if ",=+<>#;\"\\".contains(character) || !between_blanks.contains(&at) => {
+                escaped.extend(['\\', character])
+            }
             _ => escaped.push(character),
         }
     }

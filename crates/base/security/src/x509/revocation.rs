@@ -63,20 +63,40 @@ impl RevocationList {
     /// Parses a CRL. The error message is meant to follow the file name.
     pub(crate) fn parse(der: &[u8]) -> Result<RevocationList, String> {
         const DAMAGED: &str = "is not a revocation list in PEM or DER, or is damaged";
-        let (_, parsed) = CertificateRevocationList::from_der(der).ok().filter(|(rest, _)| rest.is_empty()).ok_or(DAMAGED)?;
+        let (_, parsed) = CertificateRevocationList::from_der(der)
+            .ok()
+            .filter(|(rest, _)| rest.is_empty())
+            .ok_or(DAMAGED)?;
         let mut scope = CrlScope::default();
-        for extension in parsed.extensions().iter().chain(parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions())) {
+        for extension in parsed.extensions().iter().chain(
+            parsed
+                .iter_revoked_certificates()
+                .flat_map(|entry| entry.extensions()),
+        ) {
             match ber::oid(extension.oid.as_bytes()).ok_or(DAMAGED)?.as_str() {
                 ISSUING_DISTRIBUTION_POINT => {
-                    scope = CrlScope::parse(extension.value)
-                        .ok_or("has a CRL that is indirect or limited to some revocation reasons: use a full list")?;
+                    scope = CrlScope::parse(extension.value).ok_or(
+                        "has a CRL that is indirect or limited to some revocation reasons: use a \
+                         full list",
+                    )?;
                 }
-                DELTA_INDICATOR => return Err("has a delta list, which is not supported: use a full list".to_owned()),
-                oid if extension.critical => return Err(format!("has a list with the unknown critical extension {oid}")),
+                DELTA_INDICATOR => {
+                    return Err(
+                        "has a delta list, which is not supported: use a full list".to_owned()
+                    );
+                }
+                oid if extension.critical => {
+                    return Err(format!(
+                        "has a list with the unknown critical extension {oid}"
+                    ));
+                }
                 _ => {}
             }
         }
-        let mut serials: Vec<_> = parsed.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()).collect();
+        let mut serials: Vec<_> = parsed
+            .iter_revoked_certificates()
+            .map(|entry| entry.serial().to_bytes_be())
+            .collect();
         serials.shared_sort();
         Ok(RevocationList {
             issuer: Name::from_der(parsed.issuer().as_raw()).ok_or(DAMAGED)?,
@@ -111,7 +131,14 @@ impl CrlScope {
         let mut scope = CrlScope::default();
         for field in Value::read(encoded)?.items()? {
             match (field.tag, field.content) {
-                (0xa0, _) => scope.points = field.item(0)?.items()?.iter().map(|name| name.encoded.to_vec()).collect(),
+                (0xa0, _) => {
+                    scope.points = field
+                        .item(0)?
+                        .items()?
+                        .iter()
+                        .map(|name| name.encoded.to_vec())
+                        .collect()
+                }
                 (0x81 | 0x82 | 0x84 | 0x85, [0]) => {}
                 (0x81 | 0x82, _) => scope.is_for_authorities = Some(field.tag == 0x82),
                 _ => return None,
@@ -122,33 +149,60 @@ impl CrlScope {
 
     fn covers(&self, certificate: &Certificate) -> bool {
         let own = &certificate.extensions;
-        let is_named = |point: &Vec<u8>| own.distribution_points.windows(point.len()).any(|bytes| bytes == point);
-        self.is_for_authorities.is_none_or(|only| only == own.is_authority) && (self.points.is_empty() || self.points.iter().any(is_named))
+        let is_named = |point: &Vec<u8>| {
+            own.distribution_points
+                .windows(point.len())
+                .any(|bytes| bytes == point)
+        };
+        self.is_for_authorities
+            .is_none_or(|only| only == own.is_authority)
+            && (self.points.is_empty() || self.points.iter().any(is_named))
     }
 }
 
 impl Revocations {
     /// Checks a certificate path against the CRLs. Errors are appended to "the certificate".
-    pub(super) fn check(&self, path: &[&Certificate], demand: CrlCheck, now: i64) -> Result<(), String> {
+    pub(super) fn check(
+        &self,
+        path: &[&Certificate],
+        demand: CrlCheck,
+        now: i64,
+    ) -> Result<(), String> {
         if self.lists.is_empty() || demand == CrlCheck::Nothing {
             return Ok(());
         }
         for (at, certificate) in path.iter().enumerate() {
             let issuer = path.get(at + 1);
-            let mut lists: Vec<_> = self.lists.iter().filter(|list| list.issuer == certificate.issuer).collect();
-            let needs_list = issuer.is_some() && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
+            let mut lists: Vec<_> = self
+                .lists
+                .iter()
+                .filter(|list| list.issuer == certificate.issuer)
+                .collect();
+            let needs_list = issuer.is_some()
+                && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
             // A trust anchor need not be covered by a CRL, but a CRL can still revoke it.
             lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
             if demand == CrlCheck::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
-                return Err(if at == 0 { "is revoked".to_owned() } else { format!("chains to {}, which is revoked", certificate.subject) });
+                return Err(if at == 0 {
+                    "is revoked".to_owned()
+                } else {
+                    format!("chains to {}, which is revoked", certificate.subject)
+                });
             }
             lists.retain(|list| list.scope.covers(certificate));
             if needs_list && !lists.iter().any(|list| list.expiry_before(now).is_none()) {
                 let name = &certificate.issuer;
-                return Err(match lists.iter().filter_map(|list| list.next_update).max() {
-                    Some(end) => format!("may be revoked: the list of {name} in {PROPERTY} {}", expired_on(end)),
-                    None => format!("may be revoked: {PROPERTY} has no list for it that {name} has signed"),
-                });
+                return Err(
+                    match lists.iter().filter_map(|list| list.next_update).max() {
+                        Some(end) => format!(
+                            "may be revoked: the list of {name} in {PROPERTY} {}",
+                            expired_on(end)
+                        ),
+                        None => format!(
+                            "may be revoked: {PROPERTY} has no list for it that {name} has signed"
+                        ),
+                    },
+                );
             }
         }
         Ok(())

@@ -10,18 +10,32 @@ fn map(rules: &str, subject: &str) -> Result<String, String> {
 #[test]
 fn subject_names_and_principals_match_java() {
     for line in include_str!("../../../../../tests/golden/tls/names.jsonl").lines() {
-        let (hex, subject, rules, user): (String, String, String, Option<String>) = serde_json::from_str(line).unwrap();
-        let der: Vec<u8> = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
+        let (hex, subject, rules, user): (String, String, String, Option<String>) =
+            serde_json::from_str(line).unwrap();
+        let der: Vec<u8> = (0..hex.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+            .collect();
         assert_eq!(Name::from_der(&der).unwrap().text(), subject, "{line}");
-        assert_eq!(map(&rules, &subject).ok(), user.filter(|user| !user.is_empty()), "{line}");
+        assert_eq!(
+            map(&rules, &subject).ok(),
+            user.filter(|user| !user.is_empty()),
+            "{line}"
+        );
     }
 }
 
 #[test]
 fn mapping_rule_regexes_match_java() {
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
-        let (regex, subject, matches, replacement, _, all): (String, String, bool, String, String, String) =
-            serde_json::from_str(line).unwrap();
+        let (regex, subject, matches, replacement, _, all): (
+            String,
+            String,
+            bool,
+            String,
+            String,
+            String,
+        ) = serde_json::from_str(line).unwrap();
         let rules = MappingRules::parse(&format!("RULE:{regex}/{replacement}/")).unwrap();
         assert_eq!(rules.apply(&subject).ok(), matches.then_some(all), "{line}");
     }
@@ -30,10 +44,22 @@ fn mapping_rule_regexes_match_java() {
 #[test]
 fn failed_principal_mapping_reports_its_reason() {
     for (rules, error) in [
-        ("RULE:CN=(.*)//", "ssl.principal.mapping.rules gives an empty name to \"CN=a\""),
-        ("RULE:CN/x/", "ssl.principal.mapping.rules has no rule for \"CN=a\""),
-        ("RULE:CN=.*/$1/,DEFAULT", "RULE:CN=.*/$1/: a $ in the replacement must name a group of the pattern"),
-        ("DEFAULT,RULE:(.*)/$1", "RULE:(.*)/$1 is neither DEFAULT nor RULE:pattern/replacement/[LU]"),
+        (
+            "RULE:CN=(.*)//",
+            "ssl.principal.mapping.rules gives an empty name to \"CN=a\"",
+        ),
+        (
+            "RULE:CN/x/",
+            "ssl.principal.mapping.rules has no rule for \"CN=a\"",
+        ),
+        (
+            "RULE:CN=.*/$1/,DEFAULT",
+            "RULE:CN=.*/$1/: a $ in the replacement must name a group of the pattern",
+        ),
+        (
+            "DEFAULT,RULE:(.*)/$1",
+            "RULE:(.*)/$1 is neither DEFAULT nor RULE:pattern/replacement/[LU]",
+        ),
     ] {
         assert_eq!(map(rules, "CN=a").unwrap_err(), error);
     }

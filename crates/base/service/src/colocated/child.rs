@@ -14,7 +14,10 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, anyhow, bail};
 use ottla_wire::common::errors::one_line;
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags,
+};
 use tokio::io::{AsyncBufReadExt, BufReader, ReadHalf};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
@@ -39,23 +42,44 @@ pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream
         gone => gone?,
     };
     let (own, theirs) = UnixStream::pair()?;
-    let (input, mut space) = (io::stdin(), [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+    let (input, mut space) = (
+        io::stdin(),
+        [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))],
+    );
     let (passed, mut control) = ([input.as_fd()], SendAncillaryBuffer::new(&mut space));
     control.push(SendAncillaryMessage::ScmRights(&passed));
-    rustix::net::sendmsg(&own, &[IoSlice::new(b"\n")], &mut control, SendFlags::empty())?;
+    rustix::net::sendmsg(
+        &own,
+        &[IoSlice::new(b"\n")],
+        &mut control,
+        SendFlags::empty(),
+    )?;
     let mut command = Command::new(program);
-    command.arg0("ottla").args([COMMAND, name]).args((format == LogFormat::Json).then_some("json")).stdin(OwnedFd::from(theirs));
+    command
+        .arg0("ottla")
+        .args([COMMAND, name])
+        .args((format == LogFormat::Json).then_some("json"))
+        .stdin(OwnedFd::from(theirs));
     Ok((command, own))
 }
 
 /// Runs a service with the arguments after `ottla service`, until the node stops it.
 pub fn main(words: &[OsString], known: &[ColocatedService]) -> ExitCode {
-    let colocated = known.iter().find(|colocated| words.first().is_some_and(|name| name == colocated.name));
+    let colocated = known
+        .iter()
+        .find(|colocated| words.first().is_some_and(|name| name == colocated.name));
     let (Some(colocated), Ok(mut node)) = (colocated, take_socket()) else {
-        let _ = writeln!(io::stderr(), "ottla {COMMAND}: only a node runs this; use 'ottla serve --with NAME'");
+        let _ = writeln!(
+            io::stderr(),
+            "ottla {COMMAND}: only a node runs this; use 'ottla serve --with NAME'"
+        );
         return ExitCode::FAILURE;
     };
-    let format = if words.get(1).is_some_and(|word| word == "json") { LogFormat::Json } else { LogFormat::Text };
+    let format = if words.get(1).is_some_and(|word| word == "json") {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
+    };
     match run(colocated, format, &node) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -70,8 +94,15 @@ fn take_socket() -> io::Result<UnixStream> {
     let socket = io::stdin().as_fd().try_clone_to_owned()?;
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    rustix::net::recvmsg(&socket, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::DONTWAIT)?;
-    let Some(RecvAncillaryMessage::ScmRights(mut passed)) = control.drain().next() else { return Err(io::ErrorKind::InvalidData.into()) };
+    rustix::net::recvmsg(
+        &socket,
+        &mut [IoSliceMut::new(&mut [0])],
+        &mut control,
+        RecvFlags::DONTWAIT,
+    )?;
+    let Some(RecvAncillaryMessage::ScmRights(mut passed)) = control.drain().next() else {
+        return Err(io::ErrorKind::InvalidData.into());
+    };
     rustix::stdio::dup2_stdin(passed.next().ok_or(io::ErrorKind::InvalidData)?)?;
     Ok(socket.into())
 }
@@ -83,11 +114,15 @@ fn lower_priority() {
     #[cfg(target_os = "linux")]
     {
         const OOM_SCORE: &str = "/proc/self/oom_score_adj";
-        let score = std::fs::read_to_string(OOM_SCORE).ok().and_then(|score| score.trim().parse::<i32>().ok()).unwrap_or(0);
+        let score = std::fs::read_to_string(OOM_SCORE)
+            .ok()
+            .and_then(|score| score.trim().parse::<i32>().ok())
+            .unwrap_or(0);
         let _ = std::fs::write(OOM_SCORE, (score.max(0) + 900).min(1000).to_string());
         let _ = rustix::thread::set_name(c"ottla");
         // This also kills a frozen process, which cannot notice that its socket has closed.
-        let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+        let _ =
+            rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
     #[cfg(not(target_os = "linux"))]
     let _ = exit_with_parent();
@@ -105,16 +140,29 @@ fn exit_with_parent() -> io::Result<()> {
         }
         kill_process(getpid(), Signal::KILL)
     };
-    std::thread::Builder::new().name("parent".to_owned()).spawn(watch).map(drop)
+    std::thread::Builder::new()
+        .name("parent".to_owned())
+        .spawn(watch)
+        .map(drop)
 }
 
 fn run(colocated: &ColocatedService, format: LogFormat, node: &UnixStream) -> anyhow::Result<()> {
     lower_priority();
     open_files::raise_limit();
-    colocated.java_options.into_iter().for_each(ottla_wire::internal::adopt_java_options);
+    colocated
+        .java_options
+        .into_iter()
+        .for_each(ottla_wire::internal::adopt_java_options);
     loggers::start(format, io::stderr).map_err(anyhow::Error::msg)?;
-    let mut builder = if colocated.is_parallel { Builder::new_multi_thread() } else { Builder::new_current_thread() };
-    let runtime = builder.enable_all().build().context("cannot start the runtime")?;
+    let mut builder = if colocated.is_parallel {
+        Builder::new_multi_thread()
+    } else {
+        Builder::new_current_thread()
+    };
+    let runtime = builder
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(serve(colocated, node));
     // Do not wait for the tasks: one may be blocked forever.
     runtime.shutdown_background();
@@ -129,16 +177,25 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
     // `into_split` would shut the socket down before `main` has reported a failure.
     let (commands, mut answers) = tokio::io::split(tokio::net::UnixStream::from_std(socket)?);
     // Run on the service's runtime, so that the node notices when that is stuck.
-    tokio::spawn(handle_commands(BufReader::new(commands), StopSignals::new(false)?, reports.clone(), Some(start), Some(stop)));
+    tokio::spawn(handle_commands(
+        BufReader::new(commands),
+        StopSignals::new(false)?,
+        reports.clone(),
+        Some(start),
+        Some(stop),
+    ));
     tokio::spawn(async move {
         while let Some(report) = waiting.recv().await {
-            let _ = tokio::io::AsyncWriteExt::write_all(&mut answers, report.to_line().as_bytes()).await;
+            let _ = tokio::io::AsyncWriteExt::write_all(&mut answers, report.to_line().as_bytes())
+                .await;
         }
     });
     let starting = async {
         let context: Box<ServiceContext> = started.await?;
         ottla_wire::internal::topic_owner::set_colocated_topics(&context.sibling_topics);
-        (colocated.start)(*context).await.map_err(|problem| anyhow!(problem))
+        (colocated.start)(*context)
+            .await
+            .map_err(|problem| anyhow!(problem))
     };
     let running = tokio::select! {
         running = starting => running?,
@@ -171,14 +228,21 @@ async fn handle_commands(
             }
         };
         // The node is gone, so there is no broker to flush to.
-        let Ok(Some(line)) = line else { std::process::exit(1) };
+        let Ok(Some(line)) = line else {
+            std::process::exit(1)
+        };
         match ServiceCommand::from_line(&line) {
-            Some(ServiceCommand::Start(context)) => _ = start.take().map(|start| start.send(context)),
-            Some(ServiceCommand::Levels(levels)) => levels.iter().for_each(|(name, level)| _ = loggers().set_level(name, level.as_deref())),
+            Some(ServiceCommand::Start(context)) => {
+                _ = start.take().map(|start| start.send(context))
+            }
+            Some(ServiceCommand::Levels(levels)) => levels
+                .iter()
+                .for_each(|(name, level)| _ = loggers().set_level(name, level.as_deref())),
             Some(ServiceCommand::Stop) => drop(stop.take()),
             Some(ServiceCommand::Ping) | None => {}
         }
-        let seen = Some(loggers().seen()).filter(|seen| std::mem::replace(&mut told, seen.len()) != seen.len());
+        let seen = Some(loggers().seen())
+            .filter(|seen| std::mem::replace(&mut told, seen.len()) != seen.len());
         let _ = reports.send(Report::Alive(seen.unwrap_or_default()));
     }
 }
@@ -202,12 +266,25 @@ mod tests {
             return writeln!(io::stdout(), "survived").unwrap();
         }
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", r#""$0" --exact "$1" & wait"#]).arg(std::env::current_exe().unwrap()).arg(std::thread::current().name().unwrap());
-        let mut parent = shell.env(IN_CHILD, "1").stdout(Stdio::piped()).spawn().unwrap();
+        shell
+            .args(["-c", r#""$0" --exact "$1" & wait"#])
+            .arg(std::env::current_exe().unwrap())
+            .arg(std::thread::current().name().unwrap());
+        let mut parent = shell
+            .env(IN_CHILD, "1")
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
         let mut output = io::BufReader::new(parent.stdout.take().unwrap());
-        let is_watching = output.by_ref().lines().any(|line| line.unwrap().ends_with("watching"));
+        let is_watching = output
+            .by_ref()
+            .lines()
+            .any(|line| line.unwrap().ends_with("watching"));
         parent.kill().unwrap();
         parent.wait().unwrap();
-        assert_eq!((is_watching, io::read_to_string(output).unwrap().as_str()), (true, ""));
+        assert_eq!(
+            (is_watching, io::read_to_string(output).unwrap().as_str()),
+            (true, "")
+        );
     }
 }

@@ -39,7 +39,12 @@ fn list(value: &Value) -> Vec<String> {
 }
 
 fn map<T>(value: &Value, read: fn(&Value) -> T) -> BTreeMap<String, T> {
-    value.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), read(value))).collect_map()
+    value
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.clone(), read(value)))
+        .collect_map()
 }
 
 fn encode_line(kind: &str, content: &Value) -> String {
@@ -55,8 +60,16 @@ impl ServiceCommand {
     pub fn to_line(&self) -> String {
         match self {
             ServiceCommand::Start(context) => {
-                let ServiceContext { bootstrap_servers, listen, security, properties, in_container, siblings, sibling_topics, token } =
-                    &**context;
+                let ServiceContext {
+                    bootstrap_servers,
+                    listen,
+                    security,
+                    properties,
+                    in_container,
+                    siblings,
+                    sibling_topics,
+                    token,
+                } = &**context;
                 let security = security.as_ref().map(|Security { client, tls, rules, user, password }| {
                     json!({ "client": client, "tls": tls, "rules": rules, "user": user, "password": password.expose() })
                 });
@@ -78,20 +91,24 @@ impl ServiceCommand {
             ("start", it) => ServiceCommand::Start(Box::new(ServiceContext {
                 bootstrap_servers: text(&it["bootstrapServers"]),
                 listen: text(&it["listen"]),
-                security: Some(&it["security"]).filter(|it| !it.is_null()).map(|it| Security {
-                    client: map(&it["client"], text),
-                    tls: map(&it["tls"], text),
-                    rules: map(&it["rules"], text),
-                    user: text(&it["user"]),
-                    password: Secret::new(text(&it["password"])),
-                }),
+                security: Some(&it["security"])
+                    .filter(|it| !it.is_null())
+                    .map(|it| Security {
+                        client: map(&it["client"], text),
+                        tls: map(&it["tls"], text),
+                        rules: map(&it["rules"], text),
+                        user: text(&it["user"]),
+                        password: Secret::new(text(&it["password"])),
+                    }),
                 properties: map(&it["properties"], text),
                 in_container: it["inContainer"] == true,
                 siblings: map(&it["siblings"], text),
                 sibling_topics: map(&it["siblingTopics"], text),
                 token: it["token"].as_str().map(Secret::new),
             })),
-            ("levels", levels) => ServiceCommand::Levels(map(&levels, |level| level.as_str().map(str::to_owned))),
+            ("levels", levels) => {
+                ServiceCommand::Levels(map(&levels, |level| level.as_str().map(str::to_owned)))
+            }
             ("ping", _) => ServiceCommand::Ping,
             ("stop", _) => ServiceCommand::Stop,
             _ => return None,
@@ -102,9 +119,15 @@ impl ServiceCommand {
 impl Report {
     pub(super) fn to_line(&self) -> String {
         match self {
-            Report::Ready(ReadyInfo { line: text, url, topics, token }) => {
-                encode_line("ready", &json!({ "line": text, "url": url, "topics": topics, "token": token.as_ref().map(Secret::expose) }))
-            }
+            Report::Ready(ReadyInfo {
+                line: text,
+                url,
+                topics,
+                token,
+            }) => encode_line(
+                "ready",
+                &json!({ "line": text, "url": url, "topics": topics, "token": token.as_ref().map(Secret::expose) }),
+            ),
             Report::Alive(loggers) => encode_line("alive", &json!(loggers)),
             Report::Signalled => encode_line("signalled", &Value::Null),
             Report::Failed(reason) => encode_line("failed", &json!(reason)),

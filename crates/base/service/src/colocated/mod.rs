@@ -56,14 +56,30 @@ pub struct ServiceContext {
 impl ServiceContext {
     /// Returns the local URL of another co-located service.
     pub fn sibling(&self, name: &str) -> Option<String> {
-        Some(self.siblings.get(name)?.replace("://0.0.0.0:", "://localhost:").replace("://[::]:", "://localhost:"))
+        Some(
+            self.siblings
+                .get(name)?
+                .replace("://0.0.0.0:", "://localhost:")
+                .replace("://[::]:", "://localhost:"),
+        )
     }
 
     /// Returns the value of `listeners`.
     pub fn listener(&self) -> String {
         // In a container, listen on all interfaces, because loopback is unreachable from outside.
-        let listen = self.listen.strip_prefix("localhost").filter(|_| self.in_container).unwrap_or(&self.listen);
-        format!("{}://{listen}", if self.security.is_some() { "https" } else { "http" })
+        let listen = self
+            .listen
+            .strip_prefix("localhost")
+            .filter(|_| self.in_container)
+            .unwrap_or(&self.listen);
+        format!(
+            "{}://{listen}",
+            if self.security.is_some() {
+                "https"
+            } else {
+                "http"
+            }
+        )
     }
 
     /// Returns the properties from environment variables with `prefix`; only read in a container.
@@ -72,16 +88,32 @@ impl ServiceContext {
             return Ok(variables::properties(prefix));
         }
         if self.security.is_none() {
-            securing::check_unread_variables(prefix, &self.properties, &format!("set its key with --override {name}.KEY=VALUE"))?;
+            securing::check_unread_variables(
+                prefix,
+                &self.properties,
+                &format!("set its key with --override {name}.KEY=VALUE"),
+            )?;
         }
         Ok(Properties::new())
     }
 
     /// Returns the default users under `--secure`. The service's properties can override them.
     pub fn users(&self) -> anyhow::Result<Option<Users>> {
-        let Some(Security { client, rules, user, password, .. }) = &self.security else { return Ok(None) };
+        let Some(Security {
+            client,
+            rules,
+            user,
+            password,
+            ..
+        }) = &self.security
+        else {
+            return Ok(None);
+        };
         let (mut users, mut client) = (Users::default(), client.clone());
-        client.insert("bootstrap.servers".to_owned(), self.bootstrap_servers.clone());
+        client.insert(
+            "bootstrap.servers".to_owned(),
+            self.bootstrap_servers.clone(),
+        );
         users.add(user, password.clone());
         users.add_cluster(ClusterUsers::new(client, rules)?);
         Ok(Some(users))
@@ -126,6 +158,10 @@ pub struct RunningService {
 impl RunningService {
     /// Wraps a service that runs until it is stopped.
     pub fn until_stopped(ready: ReadyInfo, stop: Pending<'static, ()>) -> RunningService {
-        RunningService { ready, failed: Box::pin(std::future::pending()), stop }
+        RunningService {
+            ready,
+            failed: Box::pin(std::future::pending()),
+            stop,
+        }
     }
 }

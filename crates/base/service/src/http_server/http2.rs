@@ -30,33 +30,57 @@ pub(super) struct NegotiatedConnection {
 }
 
 /// Performs the TLS handshake if the client starts one, and detects the HTTP version.
-pub(super) async fn open(tls: Option<&ServerTls>, mut stream: TcpStream, offers_http2: bool) -> io::Result<NegotiatedConnection> {
+pub(super) async fn open(
+    tls: Option<&ServerTls>,
+    mut stream: TcpStream,
+    offers_http2: bool,
+) -> io::Result<NegotiatedConnection> {
     let mut first = [0];
     stream.peek(&mut first).await?;
     if let Some(tls) = tls.filter(|_| first == [HANDSHAKE_RECORD]) {
         if !offers_http2 {
-            let stream = TlsStream::accept(stream, tls).await.map_err(|(error, _)| error)?;
-            return Ok(NegotiatedConnection { stream: Box::new(stream), is_encrypted: true, is_http2: false });
+            let stream = TlsStream::accept(stream, tls)
+                .await
+                .map_err(|(error, _)| error)?;
+            return Ok(NegotiatedConnection {
+                stream: Box::new(stream),
+                is_encrypted: true,
+                is_http2: false,
+            });
         }
         let mut config = (*tls.config()).clone();
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        return Ok(NegotiatedConnection { stream: Box::new(stream), is_encrypted: true, is_http2 });
+        return Ok(NegotiatedConnection {
+            stream: Box::new(stream),
+            is_encrypted: true,
+            is_http2,
+        });
     }
     // POST, PUT and PATCH share their first byte with the HTTP/2 preface.
     if !offers_http2 || first[0] != PREFACE[0] {
-        return Ok(NegotiatedConnection { stream: Box::new(stream), is_encrypted: false, is_http2: false });
+        return Ok(NegotiatedConnection {
+            stream: Box::new(stream),
+            is_encrypted: false,
+            is_http2: false,
+        });
     }
     let mut start = vec![0; 4];
     stream.read_exact(&mut start).await?;
     let (is_http2, (reader, writer)) = (PREFACE.starts_with(&start), stream.into_split());
-    Ok(NegotiatedConnection { stream: Box::new(join(io::Cursor::new(start).chain(reader), writer)), is_encrypted: false, is_http2 })
+    Ok(NegotiatedConnection {
+        stream: Box::new(join(io::Cursor::new(start).chain(reader), writer)),
+        is_encrypted: false,
+        is_http2,
+    })
 }
 
 /// Returns whether an HTTP/1.1 request offers an upgrade to HTTP/2. Browsers never do.
 pub(super) fn offers_h2c_upgrade(headers: &HeaderMap) -> bool {
-    headers.get(UPGRADE).is_some_and(|protocol| protocol == "h2c")
+    headers
+        .get(UPGRADE)
+        .is_some_and(|protocol| protocol == "h2c")
         && headers.contains_key("http2-settings")
         && !headers.contains_key(ORIGIN)
 }
@@ -69,12 +93,19 @@ pub(super) async fn complete_upgrade(upgrade: OnUpgrade) -> io::Result<Box<dyn S
     let mut stream = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
     let mut start = vec![0; PREFACE.len() + FRAME_HEAD_BYTES];
     stream.read_exact(&mut start).await?;
-    let settings = start[PREFACE.len()..][..3].iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
+    let settings = start[PREFACE.len()..][..3]
+        .iter()
+        .fold(0, |length, byte| length << 8 | usize::from(*byte));
     if !start.starts_with(PREFACE) || settings > MAX_SETTINGS_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the client did not switch to HTTP/2"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the client did not switch to HTTP/2",
+        ));
     }
     start.resize(start.len() + settings, 0);
-    stream.read_exact(&mut start[PREFACE.len() + FRAME_HEAD_BYTES..]).await?;
+    stream
+        .read_exact(&mut start[PREFACE.len() + FRAME_HEAD_BYTES..])
+        .await?;
     start.extend(UPGRADE_HEADERS_FRAME);
     let (reader, writer) = split(stream);
     Ok(Box::new(join(io::Cursor::new(start).chain(reader), writer)))

@@ -150,10 +150,12 @@ pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindE
         "localhost" => "127.0.0.1",
         host => host,
     };
-    TcpListener::bind((host, port)).await.map_err(|error| match error.kind() {
-        io::ErrorKind::AddrInUse => BindError::InUse(port),
-        _ => BindError::Other(url.to_owned(), error),
-    })
+    TcpListener::bind((host, port))
+        .await
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::AddrInUse => BindError::InUse(port),
+            _ => BindError::Other(url.to_owned(), error),
+        })
 }
 
 /// Per-connection state shared by its requests.
@@ -182,11 +184,30 @@ struct Server {
 }
 
 /// Serves the API until `stop` completes, then drains in-flight requests.
-pub fn serve(api: Arc<dyn Api>, options: Options, listeners: Vec<Listener>, stop: Pending<'static, ()>) -> Pending<'static, ()> {
-    let is_loopback = |listener: &Listener| listener.socket.local_addr().is_ok_and(|bound| bound.ip().is_loopback());
+pub fn serve(
+    api: Arc<dyn Api>,
+    options: Options,
+    listeners: Vec<Listener>,
+    stop: Pending<'static, ()>,
+) -> Pending<'static, ()> {
+    let is_loopback = |listener: &Listener| {
+        listener
+            .socket
+            .local_addr()
+            .is_ok_and(|bound| bound.ip().is_loopback())
+    };
     let is_local = options.logins.is_none() && listeners.iter().all(is_loopback);
-    let origins = options.cors.iter().flat_map(|cors| cors.origins.clone()).collect();
-    let Limits { connections, body_bytes, all_bodies_bytes, .. } = options.limits;
+    let origins = options
+        .cors
+        .iter()
+        .flat_map(|cors| cors.origins.clone())
+        .collect();
+    let Limits {
+        connections,
+        body_bytes,
+        all_bodies_bytes,
+        ..
+    } = options.limits;
     let server = Arc::new(Server {
         api,
         browsers: CrossSiteGuard::new(options.names.clone(), origins, is_local),
@@ -199,16 +220,26 @@ pub fn serve(api: Arc<dyn Api>, options: Options, listeners: Vec<Listener>, stop
         options,
     });
     Box::pin(async move {
-        let mut accepting: JoinSet<()> = listeners.into_iter().map(|listener| Arc::clone(&server).accept(listener)).collect();
+        let mut accepting: JoinSet<()> = listeners
+            .into_iter()
+            .map(|listener| Arc::clone(&server).accept(listener))
+            .collect();
         stop.await;
         server.stopping.send_replace(true);
-        let _ = timeout(STOP_TIMEOUT, async { while accepting.join_next().await.is_some() {} }).await;
+        let _ = timeout(STOP_TIMEOUT, async {
+            while accepting.join_next().await.is_some() {}
+        })
+        .await;
     })
 }
 
 impl Server {
     async fn stopped(&self) {
-        let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
+        let _ = self
+            .stopping
+            .subscribe()
+            .wait_for(|stopping| *stopping)
+            .await;
     }
 
     async fn accept(self: Arc<Self>, Listener { socket, tls }: Listener) {
@@ -218,7 +249,12 @@ impl Server {
                 match socket.accept().await {
                     Ok((stream, address)) => {
                         let slot = self.pool.take(address.ip()).await;
-                        connections.spawn(Arc::clone(&self).serve_connection(stream, address, slot, tls.clone()));
+                        connections.spawn(Arc::clone(&self).serve_connection(
+                            stream,
+                            address,
+                            slot,
+                            tls.clone(),
+                        ));
                     }
                     Err(error) => {
                         self.api.report(Failure::Accept(error));
@@ -236,15 +272,37 @@ impl Server {
         while connections.join_next().await.is_some() {}
     }
 
-    async fn serve_connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr, slot: Arc<Slot>, tls: Option<Arc<ServerTls>>) {
+    async fn serve_connection(
+        self: Arc<Self>,
+        stream: TcpStream,
+        address: SocketAddr,
+        slot: Arc<Slot>,
+        tls: Option<Arc<ServerTls>>,
+    ) {
         let _ = stream.set_nodelay(true);
-        let Limits { read_timeout, keeps_alive, .. } = self.options.limits;
+        let Limits {
+            read_timeout,
+            keeps_alive,
+            ..
+        } = self.options.limits;
         if self.api.streams() {
             // TCP keepalive detects a client that vanishes during an idle stream.
-            let _ = sockopt::set_socket_keepalive(&stream, true).and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
+            let _ = sockopt::set_socket_keepalive(&stream, true)
+                .and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
         }
-        let opening = self.step(address, &slot, http2::open(tls.as_deref(), stream, self.api.streams()));
-        let Some(NegotiatedConnection { mut stream, is_encrypted, is_http2 }) = opening.await else { return };
+        let opening = self.step(
+            address,
+            &slot,
+            http2::open(tls.as_deref(), stream, self.api.streams()),
+        );
+        let Some(NegotiatedConnection {
+            mut stream,
+            is_encrypted,
+            is_http2,
+        }) = opening.await
+        else {
+            return;
+        };
         let client = Arc::new(Client {
             address,
             slot,
@@ -258,7 +316,8 @@ impl Server {
         let service = || {
             service_fn(|request| {
                 client.has_asked.store(true, Ordering::Relaxed);
-                let (server, client, first) = (Arc::clone(&self), Arc::clone(&client), first.lock().take());
+                let (server, client, first) =
+                    (Arc::clone(&self), Arc::clone(&client), first.lock().take());
                 async move {
                     let response = match first {
                         Some(admitted) => server.call(admitted).await,
@@ -270,25 +329,48 @@ impl Server {
         };
         if !is_http2 {
             let mut builder = http1::Builder::new();
-            builder.timer(TokioTimer::new()).header_read_timeout(read_timeout).max_buf_size(MAX_HEAD_BYTES).keep_alive(keeps_alive);
+            builder
+                .timer(TokioTimer::new())
+                .header_read_timeout(read_timeout)
+                .max_buf_size(MAX_HEAD_BYTES)
+                .keep_alive(keeps_alive);
             // On an idle stream, only EOF shows that the client has gone.
             builder.half_close(!self.api.streams());
-            let connection = builder.serve_connection(TokioIo::new(stream), service()).with_upgrades();
-            self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
-            let Some(mut admitted) = client.upgrading.lock().take() else { return };
+            let connection = builder
+                .serve_connection(TokioIo::new(stream), service())
+                .with_upgrades();
+            self.drive(&client, pin!(connection), |connection| {
+                connection.graceful_shutdown()
+            })
+            .await;
+            let Some(mut admitted) = client.upgrading.lock().take() else {
+                return;
+            };
             let upgrading = http2::complete_upgrade(hyper::upgrade::on(&mut admitted.request));
-            let Some(upgraded) = self.step(address, &client.slot, upgrading).await else { return };
+            let Some(upgraded) = self.step(address, &client.slot, upgrading).await else {
+                return;
+            };
             (stream, *admitted.request.version_mut()) = (upgraded, Version::HTTP_2);
             *first.lock() = Some(admitted);
         }
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-        builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD_BYTES as u32);
+        builder
+            .timer(TokioTimer::new())
+            .max_header_list_size(MAX_HEAD_BYTES as u32);
         let connection = builder.serve_connection(TokioIo::new(stream), service());
-        self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
+        self.drive(&client, pin!(connection), |connection| {
+            connection.graceful_shutdown()
+        })
+        .await;
     }
 
     /// Runs a handshake, unless it times out or the connection is evicted.
-    async fn step<T>(&self, address: SocketAddr, slot: &Slot, handshake: impl Future<Output = io::Result<T>>) -> Option<T> {
+    async fn step<T>(
+        &self,
+        address: SocketAddr,
+        slot: &Slot,
+        handshake: impl Future<Output = io::Result<T>>,
+    ) -> Option<T> {
         let failure = tokio::select! {
             biased;
             done = timeout(self.options.limits.read_timeout, handshake) => match done {
@@ -304,7 +386,12 @@ impl Server {
     }
 
     /// Runs a connection until it ends, stalls or is evicted, or the server stops.
-    async fn drive<C: Future<Output = hyper::Result<()>>>(&self, client: &Client, mut connection: Pin<&mut C>, close: fn(Pin<&mut C>)) {
+    async fn drive<C: Future<Output = hyper::Result<()>>>(
+        &self,
+        client: &Client,
+        mut connection: Pin<&mut C>,
+        close: fn(Pin<&mut C>),
+    ) {
         let served = loop {
             tokio::select! {
                 biased;

@@ -55,21 +55,47 @@ async fn drain_body(mut body: Incoming) {
 }
 
 impl Server {
-    pub(super) async fn answer(&self, mut request: Request<Incoming>, client: &Client) -> Response<Bytes> {
+    pub(super) async fn answer(
+        &self,
+        mut request: Request<Incoming>,
+        client: &Client,
+    ) -> Response<Bytes> {
         // Copy HTTP/2's `:authority` to the `Host` header, which the checks use.
-        if let Some(host) = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
+        if let Some(host) = request
+            .uri()
+            .authority()
+            .and_then(|authority| HeaderValue::from_str(authority.as_str()).ok())
+        {
             request.headers_mut().entry(header::HOST).or_insert(host);
         }
-        let cors = self.options.cors.as_ref().zip(request.headers().get(header::ORIGIN).cloned());
-        let Some((cors, origin)) = cors.filter(|(cors, origin)| cors.origins.iter().any(|it| it == "*" || origin == it.as_str())) else {
+        let cors = self
+            .options
+            .cors
+            .as_ref()
+            .zip(request.headers().get(header::ORIGIN).cloned());
+        let Some((cors, origin)) = cors.filter(|(cors, origin)| {
+            cors.origins
+                .iter()
+                .any(|it| it == "*" || origin == it.as_str())
+        }) else {
             return self.guard(request, client).await;
         };
         // A CORS preflight request carries no credentials.
-        let asks = request.method() == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        let mut response = if asks { Response::default() } else { self.guard(request, client).await };
+        let asks = request.method() == Method::OPTIONS
+            && request
+                .headers()
+                .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
+        let mut response = if asks {
+            Response::default()
+        } else {
+            self.guard(request, client).await
+        };
         let headers = response.headers_mut();
         if cors.origins.iter().any(|it| origin == it.as_str()) {
-            headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+            headers.insert(
+                header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
+                HeaderValue::from_static("true"),
+            );
         }
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, cors.methods.clone());
@@ -90,15 +116,27 @@ impl Server {
             None => CHANGES,
         };
         // Log the query string only for modifying requests, because a read's may contain SQL.
-        let target = request.uri().path_and_query().filter(|_| rules.effect != Effect::Reads).map_or(path, |target| target.as_str());
+        let target = request
+            .uri()
+            .path_and_query()
+            .filter(|_| rules.effect != Effect::Reads)
+            .map_or(path, |target| target.as_str());
         let login = request.headers().get(header::AUTHORIZATION).cloned();
-        let stranger = Caller::new(self.options.name, client.address.ip(), format!("{method} {target}"), login);
+        let stranger = Caller::new(
+            self.options.name,
+            client.address.ip(),
+            format!("{method} {target}"),
+            login,
+        );
         let (caller, lease) = match self.admit(&request, client, rules, stranger.clone()).await {
             Ok(admitted) => admitted,
             Err(refusal) => {
                 // Dropping an HTTP/2 body resets the stream, so clients may lose the response.
                 if request.version() == Version::HTTP_2 {
-                    tokio::spawn(timeout(self.options.limits.read_timeout, drain_body(request.into_body())));
+                    tokio::spawn(timeout(
+                        self.options.limits.read_timeout,
+                        drain_body(request.into_body()),
+                    ));
                 }
                 return self.refuse(&stranger, refusal);
             }
@@ -107,13 +145,32 @@ impl Server {
             return endpoint::answer(&*self.api, &request).await;
         }
         request.extensions_mut().insert(caller.clone());
-        request.extensions_mut().insert::<BusyGuard>(Arc::new(lease));
+        request
+            .extensions_mut()
+            .insert::<BusyGuard>(Arc::new(lease));
         if rules.is_upload {
-            return self.call(AdmittedRequest { request: Upload::attach(request), effect: rules.effect, memory: None }).await;
+            return self
+                .call(AdmittedRequest {
+                    request: Upload::attach(request),
+                    effect: rules.effect,
+                    memory: None,
+                })
+                .await;
         }
         let (head, mut body) = request.into_parts();
-        let late = |_| (StatusCode::REQUEST_TIMEOUT, "The body of the request did not arrive in time".to_owned());
-        let read = timeout(self.options.limits.read_timeout, self.read(&mut body, &caller)).await.map_err(late).and_then(|read| read);
+        let late = |_| {
+            (
+                StatusCode::REQUEST_TIMEOUT,
+                "The body of the request did not arrive in time".to_owned(),
+            )
+        };
+        let read = timeout(
+            self.options.limits.read_timeout,
+            self.read(&mut body, &caller),
+        )
+        .await
+        .map_err(late)
+        .and_then(|read| read);
         let (body, memory) = match read {
             Ok(read) => read,
             Err(refusal) => {
@@ -123,13 +180,24 @@ impl Server {
                 return self.refuse(&caller, refusal);
             }
         };
-        let admitted = AdmittedRequest { request: Request::from_parts(head, body), effect: rules.effect, memory };
-        if client.may_upgrade && admitted.request.version() == Version::HTTP_11 && http2::offers_h2c_upgrade(admitted.request.headers()) {
+        let admitted = AdmittedRequest {
+            request: Request::from_parts(head, body),
+            effect: rules.effect,
+            memory,
+        };
+        if client.may_upgrade
+            && admitted.request.version() == Version::HTTP_11
+            && http2::offers_h2c_upgrade(admitted.request.headers())
+        {
             *client.upgrading.lock() = Some(admitted);
             let mut response = Response::default();
             *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-            response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("h2c"));
+            response
+                .headers_mut()
+                .insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+            response
+                .headers_mut()
+                .insert(header::UPGRADE, HeaderValue::from_static("h2c"));
             return response;
         }
         self.call(admitted).await
@@ -144,56 +212,100 @@ impl Server {
     ) -> Result<(Caller, Lease), Refusal> {
         let path = request.uri().path();
         // Exempt probes from authentication and limits, so a kubelet always gets a response.
-        if endpoint::is_probe(path) && rules.is_open && !request.headers().contains_key(header::ORIGIN) {
+        if endpoint::is_probe(path)
+            && rules.is_open
+            && !request.headers().contains_key(header::ORIGIN)
+        {
             return Ok((caller, client.slot.lease(false, None)));
         }
         if client.lacks_tls {
             let (status, message) = self.api.refusal_without_tls();
             return Err((status, message.to_owned()));
         }
-        self.browsers.check(request.headers(), client.is_encrypted).map_err(|why| (StatusCode::FORBIDDEN, why))?;
+        self.browsers
+            .check(request.headers(), client.is_encrypted)
+            .map_err(|why| (StatusCode::FORBIDDEN, why))?;
         let logins = self.options.logins.as_ref();
         let needed = logins.filter(|logins| !rules.is_open && !logins.is_open(path));
         if let Some(logins) = needed {
             let _waiting = self.reserve_request_slot(&caller.holder())?;
-            let rights = logins.check(&self.throttle, &caller).await.map_err(|unwelcome| match unwelcome {
-                AuthError::Unknown(why) => {
-                    caller.refused(why);
-                    (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())
-                }
-                AuthError::LacksRole => (StatusCode::FORBIDDEN, "User cannot access the resource.".to_owned()),
-                AuthError::Unchecked(error) => {
-                    (StatusCode::SERVICE_UNAVAILABLE, format!("Failed to verify the credentials with the brokers: {error}"))
-                }
-            })?;
+            let rights = logins
+                .check(&self.throttle, &caller)
+                .await
+                .map_err(|unwelcome| match unwelcome {
+                    AuthError::Unknown(why) => {
+                        caller.refused(why);
+                        (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())
+                    }
+                    AuthError::LacksRole => (
+                        StatusCode::FORBIDDEN,
+                        "User cannot access the resource.".to_owned(),
+                    ),
+                    AuthError::Unchecked(error) => (
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        format!("Failed to verify the credentials with the brokers: {error}"),
+                    ),
+                })?;
             caller = caller.with_permissions(rights);
         }
         if let Some(operation) = rules.needs {
-            caller.require(operation, Resource::CLUSTER).map_err(|denied| (StatusCode::FORBIDDEN, denied.0))?;
+            caller
+                .require(operation, Resource::CLUSTER)
+                .map_err(|denied| (StatusCode::FORBIDDEN, denied.0))?;
         }
         let share = self.reserve_request_slot(&caller.holder())?;
-        Ok((caller, client.slot.lease(needed.is_some() || logins.is_none(), Some(share))))
+        Ok((
+            caller,
+            client
+                .slot
+                .lease(needed.is_some() || logins.is_none(), Some(share)),
+        ))
     }
 
     fn reserve_request_slot(&self, holder: &ClientKey) -> Result<Share, Refusal> {
         self.requests.take(holder, 1).ok_or_else(|| {
-            let limits = format!("{} per client, {} in total", self.requests.per_client_limit(), self.options.limits.connections);
-            (StatusCode::TOO_MANY_REQUESTS, format!("The limit of requests in progress is reached ({limits}); try again"))
+            let limits = format!(
+                "{} per client, {} in total",
+                self.requests.per_client_limit(),
+                self.options.limits.connections
+            );
+            (
+                StatusCode::TOO_MANY_REQUESTS,
+                format!("The limit of requests in progress is reached ({limits}); try again"),
+            )
         })
     }
 
     fn refuse(&self, caller: &Caller, (status, message): Refusal) -> Response<Bytes> {
         caller.refused(&message);
         let mut response = self.api.refusal(status, &message);
-        if let Some(logins) = self.options.logins.as_ref().filter(|_| status == StatusCode::UNAUTHORIZED) {
+        if let Some(logins) = self
+            .options
+            .logins
+            .as_ref()
+            .filter(|_| status == StatusCode::UNAUTHORIZED)
+        {
             let challenge = HeaderValue::try_from(format!("Basic realm={:?}", logins.realm));
-            response.headers_mut().entry(header::WWW_AUTHENTICATE).or_insert(challenge.unwrap_or(HeaderValue::from_static("Basic")));
+            response
+                .headers_mut()
+                .entry(header::WWW_AUTHENTICATE)
+                .or_insert(challenge.unwrap_or(HeaderValue::from_static("Basic")));
         }
         response
     }
 
-    pub(super) async fn call(&self, AdmittedRequest { request, effect, memory }: AdmittedRequest) -> Response<Bytes> {
-        let (caller, lease) = (Caller::from_request(&request), request.extensions().get::<BusyGuard>().cloned());
+    pub(super) async fn call(
+        &self,
+        AdmittedRequest {
+            request,
+            effect,
+            memory,
+        }: AdmittedRequest,
+    ) -> Response<Bytes> {
+        let (caller, lease) = (
+            Caller::from_request(&request),
+            request.extensions().get::<BusyGuard>().cloned(),
+        );
         let mut response = if effect == Effect::Reads {
             let response = self.api.answer(request).await;
             audit_result(&caller, effect, response.status());
@@ -206,7 +318,10 @@ impl Server {
                 audit_result(&caller, effect, response.status());
                 response
             });
-            answering.await.unwrap_or_else(|_| self.api.refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error"))
+            answering.await.unwrap_or_else(|_| {
+                self.api
+                    .refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
+            })
         };
         if let Some(lease) = lease {
             response.extensions_mut().insert(lease);
@@ -219,32 +334,65 @@ impl Server {
         if response.body().len() < METERED_RESPONSE_MIN_BYTES {
             return response;
         }
-        match self.responses.take(&caller.holder(), response.body().len().min(self.responses.per_client_limit())) {
-            Some(share) => response.map(|body| Bytes::from_owner(MeteredBody { body, _share: share })),
+        match self.responses.take(
+            &caller.holder(),
+            response.body().len().min(self.responses.per_client_limit()),
+        ) {
+            Some(share) => response.map(|body| {
+                Bytes::from_owner(MeteredBody {
+                    body,
+                    _share: share,
+                })
+            }),
             None => {
                 let message = "The memory limit for unread responses is reached; try again";
-                self.refuse(caller, (StatusCode::SERVICE_UNAVAILABLE, message.to_owned()))
+                self.refuse(
+                    caller,
+                    (StatusCode::SERVICE_UNAVAILABLE, message.to_owned()),
+                )
             }
         }
     }
 
     /// Reads a body, reserving memory as bytes arrive instead of trusting its declared length.
-    async fn read(&self, body: &mut Incoming, caller: &Caller) -> Result<(Bytes, Option<Share>), Refusal> {
+    async fn read(
+        &self,
+        body: &mut Incoming,
+        caller: &Caller,
+    ) -> Result<(Bytes, Option<Share>), Refusal> {
         let limit = self.options.limits.body_bytes;
-        let too_large = || (StatusCode::PAYLOAD_TOO_LARGE, format!("The body of the request is larger than {limit} bytes"));
+        let too_large = || {
+            (
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("The body of the request is larger than {limit} bytes"),
+            )
+        };
         if body.size_hint().lower() > limit as u64 {
             return Err(too_large());
         }
         let (mut bytes, mut memory) = (Vec::new(), None::<Share>);
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| (StatusCode::BAD_REQUEST, "The body of the request is incomplete".to_owned()))?;
-            let Ok(data) = frame.into_data() else { continue };
+            let frame = frame.map_err(|_| {
+                (
+                    StatusCode::BAD_REQUEST,
+                    "The body of the request is incomplete".to_owned(),
+                )
+            })?;
+            let Ok(data) = frame.into_data() else {
+                continue;
+            };
             if bytes.len() + data.len() > limit {
                 return Err(too_large());
             }
             memory = memory.or_else(|| self.bodies.take(&caller.holder(), 0));
-            if !memory.as_mut().is_some_and(|memory| memory.grow(data.len())) {
-                return Err((StatusCode::SERVICE_UNAVAILABLE, "The memory limit for request bodies is reached; try again".to_owned()));
+            if !memory
+                .as_mut()
+                .is_some_and(|memory| memory.grow(data.len()))
+            {
+                return Err((
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "The memory limit for request bodies is reached; try again".to_owned(),
+                ));
             }
             bytes.extend_from_slice(&data);
         }

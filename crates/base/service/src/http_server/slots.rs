@@ -54,7 +54,12 @@ pub(super) struct Lease {
 
 impl ConnectionSlots {
     pub(super) fn new(limit: usize, max_unauthenticated: usize) -> Arc<ConnectionSlots> {
-        Arc::new(ConnectionSlots { limit, max_unauthenticated, occupants: Mutex::default(), freed: Notify::new() })
+        Arc::new(ConnectionSlots {
+            limit,
+            max_unauthenticated,
+            occupants: Mutex::default(),
+            freed: Notify::new(),
+        })
     }
 
     /// Waits for a free slot, evicting an idle connection if possible.
@@ -65,14 +70,26 @@ impl ConnectionSlots {
                 let mut occupants = self.occupants.lock();
                 let is_full = occupants.by_number.len() >= self.limit;
                 if !is_full && occupants.unauthenticated < self.max_unauthenticated {
-                    let (number, (wait_for_eviction, told)) = (occupants.next, watch::channel(false));
+                    let (number, (wait_for_eviction, told)) =
+                        (occupants.next, watch::channel(false));
                     let holder = ClientKey::from_address(address);
                     occupants.by_number.insert(
                         number,
-                        SlotState { holder, is_admitted: false, requests: 0, idle_since: Instant::now(), wait_for_eviction },
+                        SlotState {
+                            holder,
+                            is_admitted: false,
+                            requests: 0,
+                            idle_since: Instant::now(),
+                            wait_for_eviction,
+                        },
                     );
-                    (occupants.next, occupants.unauthenticated) = (number + 1, occupants.unauthenticated + 1);
-                    return Arc::new(Slot { pool: Arc::clone(self), number, wait_for_eviction: told });
+                    (occupants.next, occupants.unauthenticated) =
+                        (number + 1, occupants.unauthenticated + 1);
+                    return Arc::new(Slot {
+                        pool: Arc::clone(self),
+                        number,
+                        wait_for_eviction: told,
+                    });
                 }
                 occupants.evict_idle(is_full, &ClientKey::from_address(address));
             }
@@ -83,18 +100,30 @@ impl ConnectionSlots {
 
 impl SlotTable {
     fn evict_idle(&self, is_full: bool, newcomer: &ClientKey) {
-        let idle = || self.by_number.values().filter(|it| it.requests == 0 && !*it.wait_for_eviction.borrow());
+        let idle = || {
+            self.by_number
+                .values()
+                .filter(|it| it.requests == 0 && !*it.wait_for_eviction.borrow())
+        };
         // A few new unauthenticated connections are probably just about to send a request.
         let are_many = self.unauthenticated * 8 > self.by_number.len();
-        let is_silent = |it: &SlotState| !it.is_admitted && it.idle_since.elapsed() > EVICTION_GRACE_PERIOD * 10;
-        let of_admitted = is_full && !are_many && !idle().any(is_silent) && idle().any(|it| it.is_admitted);
+        let is_silent = |it: &SlotState| {
+            !it.is_admitted && it.idle_since.elapsed() > EVICTION_GRACE_PERIOD * 10
+        };
+        let of_admitted =
+            is_full && !are_many && !idle().any(is_silent) && idle().any(|it| it.is_admitted);
         let candidates = || idle().filter(|it| it.is_admitted == of_admitted);
         let mut counts = HashMap::<&ClientKey, usize>::new();
         candidates().for_each(|it| *counts.entry(&it.holder).or_default() += 1);
-        let chosen = candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
+        let chosen =
+            candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
         // Also evict from addresses with too many connections, so none can hold them all.
-        let has_too_many = |it: &SlotState| it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1);
-        if let Some(chosen) = chosen.filter(|it| it.idle_since.elapsed() >= EVICTION_GRACE_PERIOD || has_too_many(it)) {
+        let has_too_many = |it: &SlotState| {
+            it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1)
+        };
+        if let Some(chosen) =
+            chosen.filter(|it| it.idle_since.elapsed() >= EVICTION_GRACE_PERIOD || has_too_many(it))
+        {
             chosen.wait_for_eviction.send_replace(true);
         }
     }
@@ -106,7 +135,13 @@ impl Slot {
     }
 
     fn with<T: Default>(&self, work: impl FnOnce(&mut SlotState) -> T) -> T {
-        self.pool.occupants.lock().by_number.get_mut(&self.number).map(work).unwrap_or_default()
+        self.pool
+            .occupants
+            .lock()
+            .by_number
+            .get_mut(&self.number)
+            .map(work)
+            .unwrap_or_default()
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -119,7 +154,11 @@ impl Slot {
 
     /// Begins a request. `admits` marks the connection as admitted: the request passed all checks.
     pub(super) fn lease(self: &Arc<Self>, admits: bool, share: Option<Share>) -> Lease {
-        let SlotTable { by_number, unauthenticated, .. } = &mut *self.pool.occupants.lock();
+        let SlotTable {
+            by_number,
+            unauthenticated,
+            ..
+        } = &mut *self.pool.occupants.lock();
         if let Some(own) = by_number.get_mut(&self.number) {
             own.requests += 1;
             if admits && !std::mem::replace(&mut own.is_admitted, true) {
@@ -127,7 +166,10 @@ impl Slot {
                 self.pool.freed.notify_waiters();
             }
         }
-        Lease { slot: Arc::clone(self), _share: share }
+        Lease {
+            slot: Arc::clone(self),
+            _share: share,
+        }
     }
 }
 
@@ -146,7 +188,11 @@ impl Drop for Lease {
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut occupants = self.pool.occupants.lock();
-        if occupants.by_number.remove(&self.number).is_some_and(|own| !own.is_admitted) {
+        if occupants
+            .by_number
+            .remove(&self.number)
+            .is_some_and(|own| !own.is_admitted)
+        {
             occupants.unauthenticated -= 1;
         }
         self.pool.freed.notify_waiters();
@@ -170,7 +216,12 @@ mod tests {
             _ = pool.take("10.0.0.3".parse().unwrap()) => panic!("there is no room yet"),
             () = held[3].wait_for_eviction() => {}
         }
-        assert_eq!(held.iter().filter(|slot| *slot.wait_for_eviction.borrow()).count(), 1);
+        assert_eq!(
+            held.iter()
+                .filter(|slot| *slot.wait_for_eviction.borrow())
+                .count(),
+            1
+        );
         held.remove(3);
         pool.take("10.0.0.3".parse().unwrap()).await;
     }

@@ -53,9 +53,15 @@ fn format_event(event: &Event<'_>) -> String {
     let metadata = event.metadata();
     let mut fields = Fields(Map::new());
     let timestamp = jiff::Timestamp::now();
-    fields.0.insert("timestamp".to_owned(), format!("{timestamp:.6}").into());
-    fields.0.insert("level".to_owned(), metadata.level().as_str().into());
-    fields.0.insert("target".to_owned(), logger_name(metadata.target()).into());
+    fields
+        .0
+        .insert("timestamp".to_owned(), format!("{timestamp:.6}").into());
+    fields
+        .0
+        .insert("level".to_owned(), metadata.level().as_str().into());
+    fields
+        .0
+        .insert("target".to_owned(), logger_name(metadata.target()).into());
     event.record(&mut fields);
     format!("{}\n", escape::line(&Value::Object(fields.0).to_string()))
 }
@@ -63,7 +69,9 @@ fn format_event(event: &Event<'_>) -> String {
 impl<S: Subscriber> Layer<S> for JsonLogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         // Ignore a write error, because there is nowhere else to report it.
-        let _ = std::io::stderr().lock().write_all(format_event(event).as_bytes());
+        let _ = std::io::stderr()
+            .lock()
+            .write_all(format_event(event).as_bytes());
     }
 }
 
@@ -89,14 +97,32 @@ mod tests {
         let caught = Arc::new(Mutex::new(Vec::new()));
         let subscriber = tracing_subscriber::registry().with(CapturedLines(Arc::clone(&caught)));
         tracing::subscriber::with_default(subscriber, || {
-            tracing::warn!(offset = 7, topic = "a\n\"b\"", ratio = 0.5, ok = true, "two\nlines of {}", 1);
+            tracing::warn!(
+                offset = 7,
+                topic = "a\n\"b\"",
+                ratio = 0.5,
+                ok = true,
+                "two\nlines of {}",
+                1
+            );
         });
         let lines = caught.lock();
         assert_eq!(lines.len(), 1);
         assert_eq!(lines[0].matches('\n').count(), 1);
         let found: Value = serde_json::from_str(&lines[0]).expect("an object");
-        assert_eq!((&found["level"], &found["offset"], &found["ok"]), (&Value::from("WARN"), &Value::from(7), &Value::from(true)));
-        assert_eq!((&found["topic"], &found["message"]), (&Value::from("a\n\"b\""), &Value::from("two\nlines of 1")));
-        assert!(found["timestamp"].as_str().is_some_and(|text| text.ends_with('Z')), "{found}");
+        assert_eq!(
+            (&found["level"], &found["offset"], &found["ok"]),
+            (&Value::from("WARN"), &Value::from(7), &Value::from(true))
+        );
+        assert_eq!(
+            (&found["topic"], &found["message"]),
+            (&Value::from("a\n\"b\""), &Value::from("two\nlines of 1"))
+        );
+        assert!(
+            found["timestamp"]
+                .as_str()
+                .is_some_and(|text| text.ends_with('Z')),
+            "{found}"
+        );
     }
 }

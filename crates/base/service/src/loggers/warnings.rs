@@ -22,7 +22,11 @@ impl<S: Subscriber> Layer<S> for Warnings {
             let mut text = Text::default();
             event.record(&mut text);
             let Text { message, fields } = text;
-            let _ = self.0.send(if fields.is_empty() { message } else { format!("{message} ({})", fields.join(", ")) });
+            let _ = self.0.send(if fields.is_empty() {
+                message
+            } else {
+                format!("{message} ({})", fields.join(", "))
+            });
         }
     }
 }

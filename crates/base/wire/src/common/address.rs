@@ -27,7 +27,8 @@ pub fn split_host_port(address: &str, brackets: BracketMode) -> Option<(&str, &s
 
 /// Returns whether a host contains only characters that Kafka allows. True for an empty host.
 pub fn has_host_characters(host: &str) -> bool {
-    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte))
+    host.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte))
 }
 
 #[cfg(test)]
@@ -47,7 +48,8 @@ mod tests {
             ("[[::1]]:1", [Some("[::1]"), Some("[::1]"), Some("::1")]),
         ];
         for (address, hosts) in hosts {
-            let found = [BracketMode::Paired, BracketMode::Optional, BracketMode::Any].map(|brackets| split_host_port(address, brackets));
+            let found = [BracketMode::Paired, BracketMode::Optional, BracketMode::Any]
+                .map(|brackets| split_host_port(address, brackets));
             assert_eq!(found, hosts.map(|host| host.zip(Some("1"))), "{address}");
         }
     }

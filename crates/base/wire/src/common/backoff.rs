@@ -18,7 +18,9 @@ impl Backoff {
 
     /// Returns the delay for a zero-based failure count, without jitter.
     pub fn exact(&self, failures: u32) -> Duration {
-        self.first.saturating_mul(1u32.checked_shl(failures).unwrap_or(u32::MAX)).min(self.longest)
+        self.first
+            .saturating_mul(1u32.checked_shl(failures).unwrap_or(u32::MAX))
+            .min(self.longest)
     }
 
     /// As [`Backoff::exact`], with 20 % jitter, so that clients do not retry in lockstep.
@@ -38,7 +40,10 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_the_maximum_without_overflow() {
         let backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
-        assert_eq!([0, 1, 2, 3, 32, u32::MAX].map(|failures| backoff.exact(failures).as_secs()), [1, 2, 4, 5, 5, 5]);
+        assert_eq!(
+            [0, 1, 2, 3, 32, u32::MAX].map(|failures| backoff.exact(failures).as_secs()),
+            [1, 2, 4, 5, 5, 5]
+        );
         let endless = Backoff::new(Duration::MAX / 2, Duration::MAX);
         assert!(endless.spread(40, &mut Random::new(1)) > Duration::from_secs(5));
     }

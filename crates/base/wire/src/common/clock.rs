@@ -26,7 +26,9 @@ pub struct SystemClock {
 
 impl SystemClock {
     pub fn new() -> SystemClock {
-        SystemClock { start: Instant::now() }
+        SystemClock {
+            start: Instant::now(),
+        }
     }
 
     /// Returns a shared system clock.
@@ -65,7 +67,10 @@ pub struct ManualClock {
 impl ManualClock {
     /// Returns a clock that shows `now_ms`.
     pub fn new(now_ms: i64) -> ManualClock {
-        ManualClock { now_ms: AtomicI64::new(now_ms), start_ms: AtomicI64::new(now_ms) }
+        ManualClock {
+            now_ms: AtomicI64::new(now_ms),
+            start_ms: AtomicI64::new(now_ms),
+        }
     }
 
     /// Moves both clocks forward.

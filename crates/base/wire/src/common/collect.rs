@@ -57,7 +57,10 @@ mod tests {
         let pairs = [(2, "first"), (1, "only"), (2, "last")];
         assert_eq!(pairs.into_iter().collect_map(), BTreeMap::from_iter(pairs));
         assert_eq!(pairs.into_iter().collect_set(), BTreeSet::from_iter(pairs));
-        assert_eq!(pairs.into_iter().map(Ok::<_, ()>).try_collect_map(), Ok(BTreeMap::from_iter(pairs)));
+        assert_eq!(
+            pairs.into_iter().map(Ok::<_, ()>).try_collect_map(),
+            Ok(BTreeMap::from_iter(pairs))
+        );
     }
 
     #[test]

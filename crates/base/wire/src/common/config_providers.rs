@@ -25,7 +25,11 @@ pub enum ProviderError {
     NoClass { key: String },
     /// A property of the provider itself is invalid.
     #[error("Invalid value {value} for configuration {key}: {reason}")]
-    Invalid { key: String, value: String, reason: String },
+    Invalid {
+        key: String,
+        value: String,
+        reason: String,
+    },
     /// The provider fails for the reference in the value of `key`.
     #[error("{reason} (for the configuration {key})")]
     Failed { key: String, reason: String },
@@ -50,14 +54,28 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, Pro
 /// a `${NAME}` placeholder. Provider output is not checked, so use a provider to supply such a
 /// string literally.
 #[doc(hidden)]
-pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(&str) -> bool) -> Result<Vec<String>, ProviderError> {
+pub fn resolve_strictly(
+    values: &mut BTreeMap<String, String>,
+    matters: impl Fn(&str) -> bool,
+) -> Result<Vec<String>, ProviderError> {
     let providers = providers(values)?;
     let mut kept = Vec::new();
-    for (key, value) in values.iter_mut().filter(|(key, _)| !key.starts_with("config.providers")) {
+    for (key, value) in values
+        .iter_mut()
+        .filter(|(key, _)| !key.starts_with("config.providers"))
+    {
         // Skip principal mapping rules, where `${name}` refers to a regex capture group.
-        if let Some(text) = placeholder(key, value).filter(|_| matters(key) && !key.ends_with(".rules")) {
-            let reason = format!("{text} has not been replaced: write the value, or ${{env:NAME}} with config.providers");
-            return Err(ProviderError::Failed { key: key.clone(), reason });
+        if let Some(text) =
+            placeholder(key, value).filter(|_| matters(key) && !key.ends_with(".rules"))
+        {
+            let reason = format!(
+                "{text} has not been replaced: write the value, or ${{env:NAME}} with \
+                 config.providers"
+            );
+            return Err(ProviderError::Failed {
+                key: key.clone(),
+                reason,
+            });
         }
         let mut resolved = String::new();
         let mut rest = value.as_str();
@@ -70,16 +88,24 @@ pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(
             let text = &rest[reference.start..reference.end];
             match found {
                 Some(found) => resolved.push_str(&found),
-                None if !providers.contains_key(reference.provider) && is_part_of_password(key, rest, reference.start, reference.end) => {
+                None if !providers.contains_key(reference.provider)
+                    && is_part_of_password(key, rest, reference.start, reference.end) =>
+                {
                     resolved.push_str(text);
                 }
                 None => {
                     let reason = match providers.contains_key(reference.provider) {
                         true => format!("the provider '{}' has no such value", reference.provider),
-                        false => format!("config.providers names no provider '{}'", reference.provider),
+                        false => format!(
+                            "config.providers names no provider '{}'",
+                            reference.provider
+                        ),
                     };
                     if matters(key) {
-                        return Err(ProviderError::Failed { key: key.clone(), reason: format!("{text} cannot be resolved: {reason}") });
+                        return Err(ProviderError::Failed {
+                            key: key.clone(),
+                            reason: format!("{text} cannot be resolved: {reason}"),
+                        });
                     }
                     kept.push(format!("{key} keeps the text {text}: {reason}"));
                     resolved.push_str(text);
@@ -99,39 +125,84 @@ fn placeholder<'a>(key: &str, text: &'a str) -> Option<&'a str> {
         let rest = &text[start + 2..];
         let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
         let end = start + length + 3;
-        (length > 0 && rest[length..].starts_with('}') && !is_part_of_password(key, text, start, end)).then(|| &text[start..end])
+        (length > 0
+            && rest[length..].starts_with('}')
+            && !is_part_of_password(key, text, start, end))
+        .then(|| &text[start..end])
     })
 }
 
 /// Returns whether the `${…}` at `start..end` is literal password text, as in `pa${ss}word`. False
 /// if it is the whole password, or contains a path or a name such as `APP_SECRET` or `env`.
 fn is_part_of_password(key: &str, text: &str, start: usize, end: usize) -> bool {
-    let is_secret = ["password", "secret", "secret.key", "jaas.config"].iter().any(|ending| key.ends_with(ending));
+    let is_secret = ["password", "secret", "secret.key", "jaas.config"]
+        .iter()
+        .any(|ending| key.ends_with(ending));
     let is_edge = |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || "\"'=;".contains(c));
-    let is_whole = is_edge(text[..start].chars().next_back()) && is_edge(text[end..].chars().next());
-    let name = text[start + 2..end - 1].split(':').next().unwrap_or_default();
-    let is_variable = name.len() > 3 && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
-    is_secret && !is_whole && !is_variable && !text[start..end].contains(":/") && !["env", "file", "dir", "directory"].contains(&name)
+    let is_whole =
+        is_edge(text[..start].chars().next_back()) && is_edge(text[end..].chars().next());
+    let name = text[start + 2..end - 1]
+        .split(':')
+        .next()
+        .unwrap_or_default();
+    let is_variable = name.len() > 3
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    is_secret
+        && !is_whole
+        && !is_variable
+        && !text[start..end].contains(":/")
+        && !["env", "file", "dir", "directory"].contains(&name)
 }
 
 fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderError> {
     let mut providers = Providers::new();
     let names = values.get("config.providers").map_or("", String::as_str);
-    for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+    for name in names
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+    {
         let key = format!("config.providers.{name}.class");
-        let class = values.get(&key).map(|class| class.trim()).ok_or_else(|| ProviderError::NoClass { key: key.clone() })?;
-        check_allowed(class).map_err(|reason| ProviderError::Invalid { key: key.clone(), value: class.to_owned(), reason })?;
+        let class = values
+            .get(&key)
+            .map(|class| class.trim())
+            .ok_or_else(|| ProviderError::NoClass { key: key.clone() })?;
+        check_allowed(class).map_err(|reason| ProviderError::Invalid {
+            key: key.clone(),
+            value: class.to_owned(),
+            reason,
+        })?;
         let parameter = |parameter: &str| {
             let key = format!("config.providers.{name}.param.{parameter}");
             values.get(&key).cloned().map(|value| (key, value))
         };
         let provider = match class.strip_prefix(PACKAGE).unwrap_or(class) {
-            "EnvVarConfigProvider" => Provider::Environment(parameter("allowlist.pattern").map(pattern).transpose()?),
-            "FileConfigProvider" => Provider::File(parameter("allowed.paths").map(allowed_paths).transpose()?.flatten()),
-            "DirectoryConfigProvider" => Provider::Directory(parameter("allowed.paths").map(allowed_paths).transpose()?.flatten()),
+            "EnvVarConfigProvider" => {
+                Provider::Environment(parameter("allowlist.pattern").map(pattern).transpose()?)
+            }
+            "FileConfigProvider" => Provider::File(
+                parameter("allowed.paths")
+                    .map(allowed_paths)
+                    .transpose()?
+                    .flatten(),
+            ),
+            "DirectoryConfigProvider" => Provider::Directory(
+                parameter("allowed.paths")
+                    .map(allowed_paths)
+                    .transpose()?
+                    .flatten(),
+            ),
             _ => {
-                let reason = format!("the providers built in are {PACKAGE}{{EnvVar,File,Directory}}ConfigProvider");
-                return Err(ProviderError::Invalid { key, value: class.to_owned(), reason });
+                let reason = format!(
+                    "the providers built in are {PACKAGE}{{EnvVar,File,Directory}}ConfigProvider"
+                );
+                return Err(ProviderError::Invalid {
+                    key,
+                    value: class.to_owned(),
+                    reason,
+                });
             }
         };
         providers.insert(name.to_owned(), provider);
@@ -143,7 +214,14 @@ fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderErr
 fn check_allowed(class: &str) -> Result<(), String> {
     let short = |class: &str| class.trim_start_matches(PACKAGE).to_owned();
     match JavaOptions::from_env()?.get("org.apache.kafka.automatic.config.providers") {
-        Some(allowed) if !allowed.list().into_iter().any(|it| short(it) == short(class)) => Err(format!("{allowed} does not list it")),
+        Some(allowed)
+            if !allowed
+                .list()
+                .into_iter()
+                .any(|it| short(it) == short(class)) =>
+        {
+            Err(format!("{allowed} does not list it"))
+        }
         _ => Ok(()),
     }
 }
@@ -152,13 +230,27 @@ fn check_allowed(class: &str) -> Result<(), String> {
 /// them to [`resolve`] again picks up renewed certificates.
 #[doc(hidden)]
 pub fn reloadable_ssl_values(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let can_change = |value: &str| Reference::find(value).map(|it| Path::new(it.path)).is_some_and(|path| path.is_file() || path.is_dir());
-    let is_kept = |key: &str, value: &str| key.starts_with("config.providers") || (key.contains("ssl.") && can_change(value));
-    values.iter().filter(|(key, value)| is_kept(key, value)).map(|(key, value)| (key.clone(), value.clone())).collect()
+    let can_change = |value: &str| {
+        Reference::find(value)
+            .map(|it| Path::new(it.path))
+            .is_some_and(|path| path.is_file() || path.is_dir())
+    };
+    let is_kept = |key: &str, value: &str| {
+        key.starts_with("config.providers") || (key.contains("ssl.") && can_change(value))
+    };
+    values
+        .iter()
+        .filter(|(key, value)| is_kept(key, value))
+        .map(|(key, value)| (key.clone(), value.clone()))
+        .collect()
 }
 
 fn pattern((key, value): (String, String)) -> Result<Pattern, ProviderError> {
-    Pattern::whole(&value).map_err(|error| ProviderError::Invalid { key, value, reason: error.to_string() })
+    Pattern::whole(&value).map_err(|error| ProviderError::Invalid {
+        key,
+        value,
+        reason: error.to_string(),
+    })
 }
 
 fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>, ProviderError> {
@@ -172,9 +264,17 @@ fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>,
             (false, _) => format!("Path {text} is not absolute"),
             (true, false) => format!("Path {text} does not exist"),
         };
-        Err(ProviderError::Invalid { key: key.clone(), value: value.clone(), reason })
+        Err(ProviderError::Invalid {
+            key: key.clone(),
+            value: value.clone(),
+            reason,
+        })
     };
-    value.split(',').map(path).collect::<Result<_, _>>().map(Some)
+    value
+        .split(',')
+        .map(path)
+        .collect::<Result<_, _>>()
+        .map(Some)
 }
 
 /// Removes `.` and `..` lexically, without accessing the file system.
@@ -208,7 +308,13 @@ impl<'a> Reference<'a> {
             let end = start + text[start..].find('}')?;
             if let Some((provider, rest)) = text[start + 2..end].split_once(':') {
                 let (path, key) = rest.split_once(':').unwrap_or(("", rest));
-                return Some(Reference { start, end: end + 1, provider, path, key });
+                return Some(Reference {
+                    start,
+                    end: end + 1,
+                    provider,
+                    path,
+                    key,
+                });
             }
             from = end;
         }
@@ -216,29 +322,53 @@ impl<'a> Reference<'a> {
     }
 }
 
-fn look_up(key: &str, provider: &Provider, reference: &Reference<'_>) -> Result<Option<String>, ProviderError> {
-    let failed = |reason: String| ProviderError::Failed { key: key.to_owned(), reason };
+fn look_up(
+    key: &str,
+    provider: &Provider,
+    reference: &Reference<'_>,
+) -> Result<Option<String>, ProviderError> {
+    let failed = |reason: String| ProviderError::Failed {
+        key: key.to_owned(),
+        reason,
+    };
     let path = match provider {
         // Read exactly the checked path: through a symlink, `link/..` may lead elsewhere.
-        Provider::File(Some(_)) | Provider::Directory(Some(_)) => normalize_path(Path::new(reference.path)),
+        Provider::File(Some(_)) | Provider::Directory(Some(_)) => {
+            normalize_path(Path::new(reference.path))
+        }
         _ => PathBuf::from(reference.path),
     };
-    let is_allowed =
-        |allowed: &Option<Vec<PathBuf>>| allowed.as_ref().is_none_or(|allowed| allowed.iter().any(|prefix| path.starts_with(prefix)));
+    let is_allowed = |allowed: &Option<Vec<PathBuf>>| {
+        allowed
+            .as_ref()
+            .is_none_or(|allowed| allowed.iter().any(|prefix| path.starts_with(prefix)))
+    };
     match provider {
-        Provider::Environment(_) if !reference.path.is_empty() => {
-            Err(failed(format!("Path is not supported for EnvVarConfigProvider, invalid value '{}'", reference.path)))
-        }
+        Provider::Environment(_) if !reference.path.is_empty() => Err(failed(format!(
+            "Path is not supported for EnvVarConfigProvider, invalid value '{}'",
+            reference.path
+        ))),
         Provider::Environment(allowlist) => {
-            let is_allowed = allowlist.as_ref().map_or(Ok(true), |pattern| pattern.is_match(reference.key));
+            let is_allowed = allowlist
+                .as_ref()
+                .map_or(Ok(true), |pattern| pattern.is_match(reference.key));
             let is_allowed = is_allowed.map_err(|error| failed(error.to_string()))?;
             Ok(std::env::var(reference.key).ok().filter(|_| is_allowed))
         }
-        Provider::File(allowed) | Provider::Directory(allowed) if reference.path.is_empty() || !is_allowed(allowed) => Ok(None),
+        Provider::File(allowed) | Provider::Directory(allowed)
+            if reference.path.is_empty() || !is_allowed(allowed) =>
+        {
+            Ok(None)
+        }
         Provider::File(_) => {
-            let bytes =
-                std::fs::read(&path).map_err(|error| failed(format!("Could not read properties from file {}: {error}", path.display())))?;
-            let mut file = properties::read(&bytes).map_err(|error| failed(format!("{}: {error}", path.display())))?;
+            let bytes = std::fs::read(&path).map_err(|error| {
+                failed(format!(
+                    "Could not read properties from file {}: {error}",
+                    path.display()
+                ))
+            })?;
+            let mut file = properties::read(&bytes)
+                .map_err(|error| failed(format!("{}: {error}", path.display())))?;
             Ok(file.properties.remove(reference.key))
         }
         Provider::Directory(_) => {
@@ -246,7 +376,9 @@ fn look_up(key: &str, provider: &Provider, reference: &Reference<'_>) -> Result<
             if reference.key.contains('/') || !file.is_file() {
                 return Ok(None);
             }
-            std::fs::read_to_string(&file).map(Some).map_err(|error| failed(format!("Could not read file {}: {error}", file.display())))
+            std::fs::read_to_string(&file)
+                .map(Some)
+                .map_err(|error| failed(format!("Could not read file {}: {error}", file.display())))
         }
     }
 }
@@ -256,15 +388,27 @@ mod tests {
     use super::*;
 
     fn resolved(pairs: &[(&str, &str)]) -> Result<(BTreeMap<String, String>, Vec<String>), String> {
-        let mut values = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let mut values = pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         let kept = resolve(&mut values).map_err(|error| error.to_string())?;
         Ok((values, kept))
     }
 
     const CLASS: [(&str, &str); 3] = [
-        ("config.providers.env.class", "org.apache.kafka.common.config.provider.EnvVarConfigProvider"),
-        ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
-        ("config.providers.dir.class", "org.apache.kafka.common.config.provider.DirectoryConfigProvider"),
+        (
+            "config.providers.env.class",
+            "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        ),
+        (
+            "config.providers.file.class",
+            "org.apache.kafka.common.config.provider.FileConfigProvider",
+        ),
+        (
+            "config.providers.dir.class",
+            "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+        ),
     ];
 
     #[test]
@@ -272,22 +416,55 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::write(dir.path().join("x.properties"), "a=1\nb\\:c=2\n").expect("written");
         let at = dir.path().display();
-        let value = format!("${{env:CARGO_MANIFEST_DIR}}|${{file:{at}/x.properties:a}}|${{file:{at}/x.properties:b:c}}|${{dir:{at}:none}}");
-        let (values, kept) = resolved(&[&CLASS[..], &[("config.providers", "env, file,dir"), ("x", &value)]].concat()).expect("resolved");
+        let value = format!(
+            "${{env:CARGO_MANIFEST_DIR}}|${{file:{at}/x.properties:a}}|${{file:{at}/x.properties:b:c}}|${{dir:{at}:none}}"
+        );
+        let (values, kept) = resolved(
+            &[
+                &CLASS[..],
+                &[("config.providers", "env, file,dir"), ("x", &value)],
+            ]
+            .concat(),
+        )
+        .expect("resolved");
         let root = std::env::var("CARGO_MANIFEST_DIR").expect("set by cargo");
         assert_eq!(values["x"], format!("{root}|1|2|${{dir:{at}:none}}"));
-        assert_eq!(kept, [format!("x keeps the text ${{dir:{at}:none}}: the provider 'dir' has no such value")]);
-        let (values, _) = resolved(&[&CLASS[..], &[("config.providers", "dir"), ("x", &format!("${{dir:{at}:x.properties}}"))]].concat())
-            .expect("resolved");
+        assert_eq!(
+            kept,
+            [format!(
+                "x keeps the text ${{dir:{at}:none}}: the provider 'dir' has no such value"
+            )]
+        );
+        let (values, _) = resolved(
+            &[
+                &CLASS[..],
+                &[
+                    ("config.providers", "dir"),
+                    ("x", &format!("${{dir:{at}:x.properties}}")),
+                ],
+            ]
+            .concat(),
+        )
+        .expect("resolved");
         assert_eq!(values["x"], "a=1\nb\\:c=2\n");
     }
 
     #[test]
     fn unresolved_reference_is_kept_and_reported() {
-        let (values, kept) =
-            resolved(&[("log.dirs", "x/${env:DIR}"), ("y", "${DIR} $ ${env"), ("z", "${a}${b:c}")]).expect("nothing to do");
-        assert_eq!((&*values["log.dirs"], &*values["y"], &*values["z"]), ("x/${env:DIR}", "${DIR} $ ${env", "${a}${b:c}"));
-        assert_eq!(kept[0], "log.dirs keeps the text ${env:DIR}: config.providers names no provider 'env'");
+        let (values, kept) = resolved(&[
+            ("log.dirs", "x/${env:DIR}"),
+            ("y", "${DIR} $ ${env"),
+            ("z", "${a}${b:c}"),
+        ])
+        .expect("nothing to do");
+        assert_eq!(
+            (&*values["log.dirs"], &*values["y"], &*values["z"]),
+            ("x/${env:DIR}", "${DIR} $ ${env", "${a}${b:c}")
+        );
+        assert_eq!(
+            kept[0],
+            "log.dirs keeps the text ${env:DIR}: config.providers names no provider 'env'"
+        );
         assert_eq!(kept.len(), 2);
     }
 
@@ -307,15 +484,34 @@ mod tests {
             ("y", &indirect),
         ];
         let (values, kept) = resolved(&[&CLASS[..], &given].concat()).expect("resolved");
-        assert_eq!((&*values["x"], &*values["y"], kept.len()), ("${env:CARGO_MANIFEST_DIR}", &*indirect, 2));
-        let relative = [("config.providers", "file"), ("config.providers.file.param.allowed.paths", "in")];
-        assert!(resolved(&[&CLASS[..], &relative].concat()).expect_err("relative").ends_with("Path in is not absolute"));
+        assert_eq!(
+            (&*values["x"], &*values["y"], kept.len()),
+            ("${env:CARGO_MANIFEST_DIR}", &*indirect, 2)
+        );
+        let relative = [
+            ("config.providers", "file"),
+            ("config.providers.file.param.allowed.paths", "in"),
+        ];
+        assert!(
+            resolved(&[&CLASS[..], &relative].concat())
+                .expect_err("relative")
+                .ends_with("Path in is not absolute")
+        );
     }
 
     #[test]
     fn a_provider_that_is_not_built_in_is_refused_by_name() {
-        let error = resolved(&[("config.providers", "vault"), ("config.providers.vault.class", "com.example.Vault")]).expect_err("unknown");
-        assert!(error.starts_with("Invalid value com.example.Vault for configuration config.providers.vault.class: "), "{error}");
+        let error = resolved(&[
+            ("config.providers", "vault"),
+            ("config.providers.vault.class", "com.example.Vault"),
+        ])
+        .expect_err("unknown");
+        assert!(
+            error.starts_with(
+                "Invalid value com.example.Vault for configuration config.providers.vault.class: "
+            ),
+            "{error}"
+        );
         let error = resolved(&[("config.providers", "x")]).expect_err("no class");
         assert!(error.contains("\"config.providers.x.class\""), "{error}");
     }

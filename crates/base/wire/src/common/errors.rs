@@ -24,9 +24,13 @@ mod tests {
 
     #[test]
     fn causes_are_joined_once() {
-        let error = Err::<(), _>(io::Error::other("disk on fire")).context("cannot read x").unwrap_err();
+        let error = Err::<(), _>(io::Error::other("disk on fire"))
+            .context("cannot read x")
+            .unwrap_err();
         assert_eq!(one_line(&error), "cannot read x: disk on fire");
-        let said = Err::<(), _>(io::Error::other("disk on fire")).context("x: disk on fire").unwrap_err();
+        let said = Err::<(), _>(io::Error::other("disk on fire"))
+            .context("x: disk on fire")
+            .unwrap_err();
         assert_eq!(one_line(&said), "x: disk on fire");
     }
 }

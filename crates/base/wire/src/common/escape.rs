@@ -7,7 +7,8 @@ use std::fmt::Write;
 
 /// Returns whether a character is a control (C0, DEL, C1), line separator or bidirectional control.
 pub fn is_terminal_control(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Appends a character's escape. The escapes are JSON's, so escaped JSON keeps its meaning.
@@ -22,13 +23,18 @@ fn push_escape(out: &mut String, character: char) {
 
 /// Replaces terminal control characters with escapes such as `\u001b`, except those in `kept`.
 pub fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
-    let needs_escape = |character: char| is_terminal_control(character) && !kept.contains(&character);
+    let needs_escape =
+        |character: char| is_terminal_control(character) && !kept.contains(&character);
     if !text.contains(needs_escape) {
         return text.into();
     }
     let mut out = String::with_capacity(text.len() + 8);
     for character in text.chars() {
-        if needs_escape(character) { push_escape(&mut out, character) } else { out.push(character) }
+        if needs_escape(character) {
+            push_escape(&mut out, character)
+        } else {
+            out.push(character)
+        }
     }
     out.into()
 }
@@ -41,15 +47,28 @@ pub fn line(text: &str) -> Cow<'_, str> {
 /// Returns the string as one shell word, quoted if necessary.
 pub fn shell_word(text: &str) -> String {
     // In zsh, a word that begins with `=` stands for the path of a program.
-    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "-_.,:=/@".contains(letter)) && !text.starts_with('=');
-    if is_plain && !text.is_empty() { text.to_owned() } else { shell_quoted(text) }
+    let is_plain = text
+        .chars()
+        .all(|letter| letter.is_alphanumeric() || "-_.,:=/@".contains(letter))
+        && !text.starts_with('=');
+    if is_plain && !text.is_empty() {
+        text.to_owned()
+    } else {
+        shell_quoted(text)
+    }
 }
 
 /// Quotes a string for a shell.
 pub fn shell_quoted(text: &str) -> String {
     if !text.contains(is_terminal_control) {
         // Put backslashes outside the quotes, because fish treats them as escapes inside.
-        let quoted = |character| if matches!(character, '\'' | '\\') { format!("'\\{character}'") } else { String::from(character) };
+        let quoted = |character| {
+            if matches!(character, '\'' | '\\') {
+                format!("'\\{character}'")
+            } else {
+                String::from(character)
+            }
+        };
         return format!("'{}'", text.chars().map(quoted).collect::<String>());
     }
     // `$'…'` needs bash or zsh. With no quote inside, it is harmless in other shells.
@@ -74,9 +93,15 @@ fn is_blank(character: char) -> bool {
 /// Escapes a name for a CSV cell. A name that looks like a formula, or would not survive CSV
 /// parsing, gets a leading apostrophe and escapes.
 pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
-    let is_formula = name.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let is_formula = name
+        .trim_start_matches('\'')
+        .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let looks_escaped = name.starts_with('\'') && name.contains('\\');
-    if !(is_formula || looks_escaped || name.contains(is_terminal_control) || name.trim_matches(is_blank) != name) {
+    if !(is_formula
+        || looks_escaped
+        || name.contains(is_terminal_control)
+        || name.trim_matches(is_blank) != name)
+    {
         return name.into();
     }
     let mut text = "'".to_owned();
@@ -84,7 +109,9 @@ pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
         let is_at_an_end = at == 0 || at + character.len_utf8() == name.len();
         match character {
             '\\' => text.push_str(r"\\"),
-            _ if is_terminal_control(character) || (is_at_an_end && is_blank(character)) => push_escape(&mut text, character),
+            _ if is_terminal_control(character) || (is_at_an_end && is_blank(character)) => {
+                push_escape(&mut text, character)
+            }
             _ => text.push(character),
         }
     }
@@ -94,9 +121,16 @@ pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
 /// Quotes text as a CSV cell that is no formula, even for a spreadsheet that splits on semicolons.
 pub fn quote_csv_text(text: &str) -> String {
     let mut cell = escape_csv_cell(text).into_owned();
-    let is_formula = |rest: &str| rest.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let is_formula = |rest: &str| {
+        rest.trim_start_matches([' ', '"'])
+            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+    };
     if text.split(';').skip(1).any(is_formula) {
-        let escaped = if cell == text { format!("'{}", text.replace('\\', r"\\")) } else { cell };
+        let escaped = if cell == text {
+            format!("'{}", text.replace('\\', r"\\"))
+        } else {
+            cell
+        };
         cell = escaped.replace(';', r"\u003b");
     }
     format!("\"{}\"", cell.replace('"', "\"\""))
@@ -104,7 +138,10 @@ pub fn quote_csv_text(text: &str) -> String {
 
 /// The inverse of [`escape_csv_cell`]. Any other string is returned unchanged.
 pub fn unescape_csv_cell(text: &str) -> String {
-    text.strip_prefix('\'').and_then(unescaped).filter(|name| escape_csv_cell(name) == text).unwrap_or_else(|| text.to_owned())
+    text.strip_prefix('\'')
+        .and_then(unescaped)
+        .filter(|name| escape_csv_cell(name) == text)
+        .unwrap_or_else(|| text.to_owned())
 }
 
 fn unescaped(text: &str) -> Option<String> {
@@ -116,7 +153,10 @@ fn unescaped(text: &str) -> Option<String> {
                 'n' => '\n',
                 'r' => '\r',
                 't' => '\t',
-                'u' => char::from_u32(u32::from_str_radix(&characters.by_ref().take(4).collect::<String>(), 16).ok()?)?,
+                'u' => char::from_u32(
+                    u32::from_str_radix(&characters.by_ref().take(4).collect::<String>(), 16)
+                        .ok()?,
+                )?,
                 other => other,
             },
             other => other,

@@ -4,8 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Bucket bounds in milliseconds, from a page-cache hit to the longest common client timeout.
-const BUCKET_BOUNDS_MS: [f64; 18] =
-    [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 2500.0, 5000.0, 10_000.0, 30_000.0];
+const BUCKET_BOUNDS_MS: [f64; 18] = [
+    0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 2500.0,
+    5000.0, 10_000.0, 30_000.0,
+];
 
 /// A histogram of durations.
 #[derive(Debug, Default)]
@@ -28,7 +30,10 @@ impl Histogram {
         let ms = duration.as_secs_f64() * 1000.0;
         let bucket = BUCKET_BOUNDS_MS.partition_point(|&bound| bound < ms);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
-        self.sum_ns.fetch_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.sum_ns.fetch_add(
+            u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
     }
 
     /// Runs `work`, observes its duration and returns its result.
@@ -40,7 +45,10 @@ impl Histogram {
     }
 
     pub fn read(&self) -> Observations {
-        let mut read = Observations { sum_ns: self.sum_ns.load(Ordering::Relaxed), ..Observations::default() };
+        let mut read = Observations {
+            sum_ns: self.sum_ns.load(Ordering::Relaxed),
+            ..Observations::default()
+        };
         for (count, bucket) in read.buckets.iter_mut().zip(&self.buckets) {
             *count = bucket.load(Ordering::Relaxed);
         }
@@ -70,7 +78,10 @@ impl Observations {
 
     /// Returns the observations since `earlier` was read from the same histogram.
     pub fn since(&self, earlier: &Observations) -> Observations {
-        let mut later = Observations { sum_ns: self.sum_ns.saturating_sub(earlier.sum_ns), ..Observations::default() };
+        let mut later = Observations {
+            sum_ns: self.sum_ns.saturating_sub(earlier.sum_ns),
+            ..Observations::default()
+        };
         for (at, count) in later.buckets.iter_mut().enumerate() {
             *count = self.buckets[at].saturating_sub(earlier.buckets[at]);
         }
@@ -86,12 +97,19 @@ impl Observations {
     /// Adds the observations of another histogram.
     pub fn add(&mut self, other: &Observations) {
         self.sum_ns += other.sum_ns;
-        self.buckets.iter_mut().zip(other.buckets).for_each(|(count, more)| *count += more);
+        self.buckets
+            .iter_mut()
+            .zip(other.buckets)
+            .for_each(|(count, more)| *count += more);
     }
 
     /// Returns the average in milliseconds, or 0 without observations.
     pub fn mean(&self) -> f64 {
-        if self.count() == 0 { 0.0 } else { self.sum_ms() / self.count() as f64 }
+        if self.count() == 0 {
+            0.0
+        } else {
+            self.sum_ms() / self.count() as f64
+        }
     }
 
     /// Estimates a quantile in milliseconds as Prometheus' `histogram_quantile` does, which assumes
@@ -103,7 +121,11 @@ impl Observations {
         for (upper, count) in self.cumulative() {
             if count > below && count as f64 >= rank {
                 let share = (rank - below as f64) / (count - below) as f64;
-                return if upper.is_finite() { lower + (upper - lower) * share } else { lower };
+                return if upper.is_finite() {
+                    lower + (upper - lower) * share
+                } else {
+                    lower
+                };
             }
             (lower, below) = (upper, count);
         }
@@ -117,25 +139,49 @@ mod tests {
 
     fn histogram_from(us: impl IntoIterator<Item = u64>) -> Histogram {
         let histogram = Histogram::default();
-        us.into_iter().for_each(|us| histogram.observe(Duration::from_micros(us)));
+        us.into_iter()
+            .for_each(|us| histogram.observe(Duration::from_micros(us)));
         histogram
     }
 
     #[test]
     fn an_observation_is_in_the_first_bucket_that_holds_it() {
         let read = histogram_from([50, 51, 1000, 60_000_000]).read();
-        let risen: Vec<(f64, u64)> = read.cumulative().filter(|&(bound, _)| [0.05, 0.1, 0.5, 1.0, 30_000.0].contains(&bound)).collect();
-        assert_eq!(risen, [(0.05, 1), (0.1, 2), (0.5, 2), (1.0, 3), (30_000.0, 3)]);
-        assert_eq!((read.count(), read.cumulative().last()), (4, Some((f64::INFINITY, 4))));
-        assert!((read.sum_ms() - 60_001.101).abs() < 1e-6, "{}", read.sum_ms());
+        let risen: Vec<(f64, u64)> = read
+            .cumulative()
+            .filter(|&(bound, _)| [0.05, 0.1, 0.5, 1.0, 30_000.0].contains(&bound))
+            .collect();
+        assert_eq!(
+            risen,
+            [(0.05, 1), (0.1, 2), (0.5, 2), (1.0, 3), (30_000.0, 3)]
+        );
+        assert_eq!(
+            (read.count(), read.cumulative().last()),
+            (4, Some((f64::INFINITY, 4)))
+        );
+        assert!(
+            (read.sum_ms() - 60_001.101).abs() < 1e-6,
+            "{}",
+            read.sum_ms()
+        );
     }
 
     #[test]
     fn quantiles_are_estimated_within_a_bucket() {
         // 90 durations in the 0.5 to 1 ms bucket, and 10 in the 50 to 100 ms bucket.
-        let read = histogram_from(std::iter::repeat_n(900, 90).chain(std::iter::repeat_n(80_000, 10))).read();
-        assert!((read.quantile(0.5) - (0.5 + 0.5 * 50.0 / 90.0)).abs() < 1e-9, "{}", read.quantile(0.5));
-        assert!((read.quantile(0.95) - 75.0).abs() < 1e-9, "{}", read.quantile(0.95));
+        let read =
+            histogram_from(std::iter::repeat_n(900, 90).chain(std::iter::repeat_n(80_000, 10)))
+                .read();
+        assert!(
+            (read.quantile(0.5) - (0.5 + 0.5 * 50.0 / 90.0)).abs() < 1e-9,
+            "{}",
+            read.quantile(0.5)
+        );
+        assert!(
+            (read.quantile(0.95) - 75.0).abs() < 1e-9,
+            "{}",
+            read.quantile(0.95)
+        );
         assert_eq!(histogram_from([60_000_000]).read().quantile(0.99), 30_000.0);
         assert_eq!(Observations::default().quantile(0.99), 0.0);
     }

@@ -16,14 +16,26 @@ struct Seeds {
 impl Seeds {
     /// Returns seeds for `usual` histories, unless the environment sets another number.
     fn from_env(usual: u64, variable: impl Fn(&str) -> Option<String>) -> Seeds {
-        let number = |name: &str| variable(name).map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")));
-        Seeds { first: number("OTTLA_SEED").unwrap_or(0), count: number("OTTLA_HISTORIES").unwrap_or(usual) }
+        let number = |name: &str| {
+            variable(name).map(|text| {
+                text.parse()
+                    .unwrap_or_else(|_| panic!("{name}={text} is not a number"))
+            })
+        };
+        Seeds {
+            first: number("OTTLA_SEED").unwrap_or(0),
+            count: number("OTTLA_HISTORIES").unwrap_or(usual),
+        }
     }
 
     fn play(self, test: &str, mut history: impl FnMut(u64)) {
         for seed in self.first..self.first.saturating_add(self.count) {
             let played = catch_unwind(AssertUnwindSafe(|| history(seed)));
-            assert!(played.is_ok(), "to reproduce the failure above: OTTLA_SEED={seed} OTTLA_HISTORIES=1 cargo test --lib {test}");
+            assert!(
+                played.is_ok(),
+                "to reproduce the failure above: OTTLA_SEED={seed} OTTLA_HISTORIES=1 cargo test \
+                 --lib {test}"
+            );
         }
     }
 }
@@ -43,9 +55,18 @@ mod tests {
 
     #[test]
     fn environment_sets_count_and_first_seed() {
-        assert_eq!(Seeds::from_env(100, |_| None), Seeds { first: 0, count: 100 });
+        assert_eq!(
+            Seeds::from_env(100, |_| None),
+            Seeds {
+                first: 0,
+                count: 100
+            }
+        );
         let variables = |name: &str| Some(if name == "OTTLA_SEED" { "7" } else { "3" }.to_owned());
-        assert_eq!(Seeds::from_env(100, variables), Seeds { first: 7, count: 3 });
+        assert_eq!(
+            Seeds::from_env(100, variables),
+            Seeds { first: 7, count: 3 }
+        );
         let mut played = Vec::new();
         Seeds::from_env(100, variables).play("it", |seed| played.push(seed));
         assert_eq!(played, [7, 8, 9]);
@@ -53,9 +74,14 @@ mod tests {
 
     #[test]
     fn failure_prints_how_to_reproduce_it() {
-        let failed = catch_unwind(|| Seeds { first: 0, count: 9 }.play("some::histories", |seed| assert!(seed < 4)));
+        let failed = catch_unwind(|| {
+            Seeds { first: 0, count: 9 }.play("some::histories", |seed| assert!(seed < 4))
+        });
         let text = failed.expect_err("seed 4 fails");
         let text = text.downcast_ref::<String>().expect("a text");
-        assert!(text.ends_with("OTTLA_SEED=4 OTTLA_HISTORIES=1 cargo test --lib some::histories"), "{text}");
+        assert!(
+            text.ends_with("OTTLA_SEED=4 OTTLA_HISTORIES=1 cargo test --lib some::histories"),
+            "{text}"
+        );
     }
 }

@@ -39,7 +39,11 @@ pub struct SystemProperty {
 impl SystemProperty {
     /// Splits the value at commas.
     pub fn list(&self) -> Vec<&str> {
-        self.value.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+        self.value
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .collect()
     }
 
     pub fn is_true(&self) -> bool {
@@ -59,14 +63,24 @@ pub struct JavaOptions(BTreeMap<String, SystemProperty>);
 impl JavaOptions {
     /// Reads the JVM options from the environment. Fails on an unreadable options file.
     pub fn from_env() -> Result<&'static JavaOptions, String> {
-        static DEFAULT_OPTIONS: LazyLock<Result<JavaOptions, String>> = LazyLock::new(|| JavaOptions::from_variables(None));
-        SERVICE_OPTIONS.get().unwrap_or_else(|| &DEFAULT_OPTIONS).as_ref().map_err(String::clone)
+        static DEFAULT_OPTIONS: LazyLock<Result<JavaOptions, String>> =
+            LazyLock::new(|| JavaOptions::from_variables(None));
+        SERVICE_OPTIONS
+            .get()
+            .unwrap_or_else(|| &DEFAULT_OPTIONS)
+            .as_ref()
+            .map_err(String::clone)
     }
 
     fn from_variables(own: Option<&'static str>) -> Result<JavaOptions, String> {
         let mut options = JavaOptions::default();
         for variable in VARIABLES.into_iter().chain(own) {
-            options.add(variable, &std::env::var_os(variable).unwrap_or_default().to_string_lossy())?;
+            options.add(
+                variable,
+                &std::env::var_os(variable)
+                    .unwrap_or_default()
+                    .to_string_lossy(),
+            )?;
         }
         Ok(options)
     }
@@ -74,12 +88,19 @@ impl JavaOptions {
     /// Parses a variable's value, including any options files that it references.
     pub fn add(&mut self, variable: &'static str, text: &str) -> Result<(), String> {
         for word in words(text) {
-            let Some(path) = word.strip_prefix('@').or(word.strip_prefix("-XX:VMOptionsFile=")) else {
+            let Some(path) = word
+                .strip_prefix('@')
+                .or(word.strip_prefix("-XX:VMOptionsFile="))
+            else {
                 self.add_word(variable, word);
                 continue;
             };
-            let text = std::fs::File::open(path).and_then(|file| std::io::read_to_string(std::io::Read::take(file, MAX_FILE_BYTES)));
-            let text = text.map_err(|error| format!("cannot read {path} (referenced by {variable}): {error}"))?;
+            let text = std::fs::File::open(path).and_then(|file| {
+                std::io::read_to_string(std::io::Read::take(file, MAX_FILE_BYTES))
+            });
+            let text = text.map_err(|error| {
+                format!("cannot read {path} (referenced by {variable}): {error}")
+            })?;
             text.lines()
                 .flat_map(|line| words(line).take_while(|word| !word.starts_with('#')))
                 .for_each(|word| self.add_word(variable, word));
@@ -90,7 +111,14 @@ impl JavaOptions {
     fn add_word(&mut self, variable: &'static str, word: &str) {
         if let Some(property) = word.strip_prefix("-D") {
             let (name, value) = property.split_once('=').unwrap_or((property, ""));
-            self.0.insert(name.to_owned(), SystemProperty { name: name.to_owned(), value: unquoted(value).to_owned(), variable });
+            self.0.insert(
+                name.to_owned(),
+                SystemProperty {
+                    name: name.to_owned(),
+                    value: unquoted(value).to_owned(),
+                    variable,
+                },
+            );
         }
     }
 

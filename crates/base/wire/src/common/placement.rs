@@ -38,7 +38,8 @@ impl Brokers {
             self.index = 0;
             self.offset = (self.offset + 1) % self.ids.len();
         }
-        let id = (self.index < self.ids.len()).then(|| self.ids[(self.index + self.offset) % self.ids.len()])?;
+        let id = (self.index < self.ids.len())
+            .then(|| self.ids[(self.index + self.offset) % self.ids.len()])?;
         self.index += 1;
         Some(id)
     }
@@ -63,7 +64,10 @@ pub fn place(
         let index = match racks.iter().position(|rack| rack.name == broker.rack) {
             Some(index) => index,
             None => {
-                racks.push(Rack { name: broker.rack.clone(), ..Rack::default() });
+                racks.push(Rack {
+                    name: broker.rack.clone(),
+                    ..Rack::default()
+                });
                 racks.len() - 1
             }
         };
@@ -76,16 +80,23 @@ pub fn place(
         }
     }
     if replication_factor <= 0 {
-        return Err(format!("Invalid replication factor {replication_factor}: the replication factor must be positive."));
+        return Err(format!(
+            "Invalid replication factor {replication_factor}: the replication factor must be \
+             positive."
+        ));
     }
     if unfenced == 0 {
-        return Err("All brokers are currently fenced, or have all their log directories cordoned.".to_owned());
+        return Err(
+            "All brokers are currently fenced, or have all their log directories cordoned."
+                .to_owned(),
+        );
     }
     let replication_factor = replication_factor as usize;
     if replication_factor > total {
         return Err(format!(
-            "The target replication factor of {replication_factor} cannot be reached because only {total} broker(s) are registered \
-             or some brokers have all their log directories cordoned."
+            "The target replication factor of {replication_factor} cannot be reached because only \
+             {total} broker(s) are registered or some brokers have all their log directories \
+             cordoned."
         ));
     }
     racks.shared_sort_by(|a, b| a.name.cmp(&b.name));
@@ -107,7 +118,12 @@ pub fn place(
             }
             since_shuffle = 0;
         }
-        placements.push(place_partition(&mut racks, offset, round, replication_factor));
+        placements.push(place_partition(
+            &mut racks,
+            offset,
+            round,
+            replication_factor,
+        ));
         round += 1;
         since_shuffle += 1;
         offset = (offset + 1) % racks.len();
@@ -115,7 +131,12 @@ pub fn place(
     Ok(placements)
 }
 
-fn place_partition(racks: &mut [Rack], offset: usize, round: usize, replication_factor: usize) -> Vec<i32> {
+fn place_partition(
+    racks: &mut [Rack],
+    offset: usize,
+    round: usize,
+    replication_factor: usize,
+) -> Vec<i32> {
     let count = racks.len();
     let mut replicas = Vec::with_capacity(replication_factor);
     let mut first = offset;
@@ -134,7 +155,11 @@ fn place_partition(racks: &mut [Rack], offset: usize, round: usize, replication_
             skip = None;
         } else {
             let rack = &mut racks[index];
-            if let Some(id) = rack.unfenced.next(round).or_else(|| rack.fenced.next(round)) {
+            if let Some(id) = rack
+                .unfenced
+                .next(round)
+                .or_else(|| rack.fenced.next(round))
+            {
                 replicas.push(id);
             }
         }
@@ -148,21 +173,37 @@ mod tests {
     use super::*;
 
     fn broker(id: i32, rack: Option<&str>, fenced: bool) -> UsableBroker {
-        UsableBroker { id, rack: rack.map(str::to_owned), fenced }
+        UsableBroker {
+            id,
+            rack: rack.map(str::to_owned),
+            fenced,
+        }
     }
 
     #[test]
     fn replicas_are_distinct_and_leaders_unfenced() {
         for seed in 0..50 {
             let mut random = Random::new(seed);
-            let brokers: Vec<_> = (0..7).map(|id| broker(id, [Some("a"), Some("b"), None][id as usize % 3], id % 4 == 3)).collect();
+            let brokers: Vec<_> = (0..7)
+                .map(|id| {
+                    broker(
+                        id,
+                        [Some("a"), Some("b"), None][id as usize % 3],
+                        id % 4 == 3,
+                    )
+                })
+                .collect();
             let placements = place(brokers.into_iter(), 100, 3, &mut random).expect("placed");
             for replicas in placements {
                 let mut distinct = replicas.clone();
                 distinct.sort_unstable();
                 distinct.dedup();
                 assert_eq!(distinct.len(), 3, "seed {seed}: {replicas:?}");
-                assert_ne!(replicas[0] % 4, 3, "seed {seed}: a fenced leader in {replicas:?}");
+                assert_ne!(
+                    replicas[0] % 4,
+                    3,
+                    "seed {seed}: a fenced leader in {replicas:?}"
+                );
             }
         }
     }
@@ -172,20 +213,36 @@ mod tests {
         let brokers = (0..3).map(|id| broker(id, None, false));
         let placements = place(brokers, 30, 1, &mut Random::new(1)).expect("placed");
         for id in 0..3 {
-            assert_eq!(placements.iter().filter(|replicas| replicas[0] == id).count(), 10);
+            assert_eq!(
+                placements
+                    .iter()
+                    .filter(|replicas| replicas[0] == id)
+                    .count(),
+                10
+            );
         }
     }
 
     #[test]
     fn too_few_brokers_is_an_error() {
-        let error = place([broker(1, None, false)].into_iter(), 1, 3, &mut Random::new(1));
+        let error = place(
+            [broker(1, None, false)].into_iter(),
+            1,
+            3,
+            &mut Random::new(1),
+        );
         assert_eq!(
             error,
-            Err("The target replication factor of 3 cannot be reached because only 1 broker(s) are registered or some brokers \
-                 have all their log directories cordoned."
+            Err("The target replication factor of 3 cannot be reached because only 1 broker(s) are \
+                 registered or some brokers have all their log directories cordoned."
                 .to_owned())
         );
-        let error = place([broker(1, None, true)].into_iter(), 1, 1, &mut Random::new(1));
+        let error = place(
+            [broker(1, None, true)].into_iter(),
+            1,
+            1,
+            &mut Random::new(1),
+        );
         assert!(error.is_err_and(|text| text.starts_with("All brokers are currently fenced")));
     }
 }

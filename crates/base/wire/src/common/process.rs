@@ -12,19 +12,26 @@ const SIGHUP: i32 = 1;
 /// which would select that tool if executed.
 pub fn executable_path() -> io::Result<PathBuf> {
     let path = std::env::current_exe()?;
-    if cfg!(target_os = "linux") { Ok(path) } else { path.canonicalize() }
+    if cfg!(target_os = "linux") {
+        Ok(path)
+    } else {
+        path.canonicalize()
+    }
 }
 
 /// Returns whether a SIGHUP handler may be installed. False if the signal is or may be ignored
 /// (`nohup`), because a handler would override that.
 pub fn may_handle_sighup() -> bool {
-    static IS_IGNORED: LazyLock<Option<bool>> = LazyLock::new(|| is_ignored_by_status().or_else(is_ignored_by_child));
+    static IS_IGNORED: LazyLock<Option<bool>> =
+        LazyLock::new(|| is_ignored_by_status().or_else(is_ignored_by_child));
     *IS_IGNORED == Some(false)
 }
 
 fn is_ignored_by_status() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok())?;
+    let ignored = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok())?;
     Some(ignored & (1 << (SIGHUP - 1)) != 0)
 }
 
@@ -32,9 +39,18 @@ fn is_ignored_by_status() -> Option<bool> {
 /// would need unsafe code, and macOS `ps` does not report it.
 fn is_ignored_by_child() -> Option<bool> {
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", "kill -HUP $$"]).env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    shell
+        .args(["-c", "kill -HUP $$"])
+        .env_clear()
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
     let status = shell.status().ok()?;
-    if status.signal() == Some(SIGHUP) { Some(false) } else { status.success().then_some(true) }
+    if status.signal() == Some(SIGHUP) {
+        Some(false)
+    } else {
+        status.success().then_some(true)
+    }
 }
 
 #[cfg(test)]
@@ -46,7 +62,10 @@ mod tests {
     #[test]
     fn child_process_detects_ignored_sighup() {
         if std::env::var_os(IN_CHILD).is_some() {
-            return assert_eq!((is_ignored_by_child(), may_handle_sighup()), (Some(true), false));
+            return assert_eq!(
+                (is_ignored_by_child(), may_handle_sighup()),
+                (Some(true), false)
+            );
         }
         // The tests themselves may run under `nohup`.
         #[cfg(target_os = "linux")]

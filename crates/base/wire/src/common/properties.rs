@@ -54,14 +54,19 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, ParsePropertiesErro
 /// Parses the content of a file.
 pub fn read(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
     let mut utf8 = Vec::with_capacity(bytes.len());
-    Utf8Reader::new(bytes).read_to_end(&mut utf8).expect("memory can be read");
+    Utf8Reader::new(bytes)
+        .read_to_end(&mut utf8)
+        .expect("memory can be read");
     parse_lines(&utf8)
 }
 
 /// Returns whether `value` is in quotes. In a properties file they are a part of the value.
 pub fn is_quoted(value: &str) -> bool {
     let value = value.trim();
-    value.len() >= 2 && ['"', '\''].iter().any(|&quote| value.starts_with(quote) && value.ends_with(quote))
+    value.len() >= 2
+        && ['"', '\'']
+            .iter()
+            .any(|&quote| value.starts_with(quote) && value.ends_with(quote))
 }
 
 fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
@@ -89,13 +94,20 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
             while let Some((_, next)) = lines.next_if(|(_, next)| is_pem_line(next)) {
                 value.extend(["\n", &decode(next).0]);
             }
-            file.warnings.push(format!("line {line}: Java reads only the first line of {key}; end all but its last with a backslash"));
+            file.warnings.push(format!(
+                "line {line}: Java reads only the first line of {key}; end all but its last with a \
+                 backslash"
+            ));
         }
         if is_latin1 {
-            file.warnings.push(format!("line {line}: {key} is not UTF-8 and was read as Latin-1; save the file as UTF-8"));
+            file.warnings.push(format!(
+                "line {line}: {key} is not UTF-8 and was read as Latin-1; save the file as UTF-8"
+            ));
         }
         if is_quoted(&value) {
-            file.warnings.push(format!("line {line}: the quotes around the value of {key} count as part of it; remove them"));
+            file.warnings.push(format!(
+                "line {line}: the quotes around the value of {key} count as part of it; remove them"
+            ));
         }
         file.properties.insert(key, value);
     }
@@ -110,7 +122,11 @@ fn is_unterminated_pem(value: &str) -> bool {
 fn is_pem_line(line: &[u8]) -> bool {
     let (line, _) = decode(line);
     let digits = line.trim_end().trim_end_matches('=');
-    line.starts_with("-----") || (!digits.is_empty() && digits.chars().all(|c| c.is_ascii_alphanumeric() || c == '+' || c == '/'))
+    line.starts_with("-----")
+        || (!digits.is_empty()
+            && digits
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || c == '+' || c == '/'))
 }
 
 /// Splits into lines, without their terminators.
@@ -118,7 +134,9 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(bytes);
     std::iter::from_fn(move || {
         let bytes = rest?;
-        let Some(end) = bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')) else { return rest.take() };
+        let Some(end) = bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')) else {
+            return rest.take();
+        };
         let after = &bytes[end..];
         rest = Some(after.strip_prefix(b"\r\n").unwrap_or(&after[1..]));
         Some(&bytes[..end])
@@ -127,7 +145,10 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Decodes a line without its leading blanks. Also returns whether it was read as Latin-1.
 fn decode(line: &[u8]) -> (Cow<'_, str>, bool) {
-    let blank = line.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\x0c')).count();
+    let blank = line
+        .iter()
+        .take_while(|byte| matches!(byte, b' ' | b'\t' | b'\x0c'))
+        .count();
     let line = &line[blank..];
     match str::from_utf8(line) {
         Ok(text) => (text.into(), false),
@@ -152,7 +173,9 @@ fn split(line: &str) -> (&str, &str) {
         .map_or(line.len(), |(at, _)| at);
     let blank = [' ', '\t', '\x0c'];
     let rest = line[end..].trim_start_matches(blank);
-    let value = rest.strip_prefix(['=', ':']).map_or(rest, |value| value.trim_start_matches(blank));
+    let value = rest
+        .strip_prefix(['=', ':'])
+        .map_or(rest, |value| value.trim_start_matches(blank));
     (&line[..end], value)
 }
 
@@ -205,8 +228,16 @@ mod tests {
     #[test]
     fn multiline_pem_key_is_one_value() {
         let pem = "-----BEGIN PRIVATE KEY-----\nMIGH+/\nAg==\n-----END PRIVATE KEY-----";
-        let file = read(format!("ssl.keystore.key={pem}\nacks=1\n").as_bytes()).expect("well-formed");
-        assert_eq!(Vec::from_iter(file.properties), [single_pair("acks", "1"), single_pair("ssl.keystore.key", pem)].concat());
+        let file =
+            read(format!("ssl.keystore.key={pem}\nacks=1\n").as_bytes()).expect("well-formed");
+        assert_eq!(
+            Vec::from_iter(file.properties),
+            [
+                single_pair("acks", "1"),
+                single_pair("ssl.keystore.key", pem)
+            ]
+            .concat()
+        );
         assert_eq!(file.warnings.len(), 1);
     }
 
@@ -234,8 +265,13 @@ mod tests {
     }
     #[test]
     fn accepts_lf_crlf_and_cr() {
-        for text in ["a=1\nb=2,\\\n  3\nc=4", "a=1\r\nb=2,\\\r\n  3\r\nc=4\r\n", "a=1\rb=2,\\\r  3\rc=4\r"] {
-            let expected = [("a", "1"), ("b", "2,3"), ("c", "4")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        for text in [
+            "a=1\nb=2,\\\n  3\nc=4",
+            "a=1\r\nb=2,\\\r\n  3\r\nc=4\r\n",
+            "a=1\rb=2,\\\r  3\rc=4\r",
+        ] {
+            let expected = [("a", "1"), ("b", "2,3"), ("c", "4")]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()));
             assert_eq!(pairs(text), expected, "{text:?}");
         }
     }
@@ -243,31 +279,59 @@ mod tests {
     #[test]
     fn a_file_is_read_in_the_encoding_it_was_saved_in() {
         let text = "# für\nk=für😀\n";
-        let utf16 = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| [mark.to_vec(), text.encode_utf16().flat_map(bytes).collect()].concat();
+        let utf16 = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| {
+            [mark.to_vec(), text.encode_utf16().flat_map(bytes).collect()].concat()
+        };
         for (name, bytes) in [
             ("UTF-8", text.as_bytes().to_vec()),
-            ("UTF-8 with a mark", [b"\xef\xbb\xbf", text.as_bytes()].concat()),
-            ("UTF-16, little end first", utf16(b"\xff\xfe", u16::to_le_bytes)),
-            ("UTF-16, big end first", utf16(b"\xfe\xff", u16::to_be_bytes)),
+            (
+                "UTF-8 with a mark",
+                [b"\xef\xbb\xbf", text.as_bytes()].concat(),
+            ),
+            (
+                "UTF-16, little end first",
+                utf16(b"\xff\xfe", u16::to_le_bytes),
+            ),
+            (
+                "UTF-16, big end first",
+                utf16(b"\xfe\xff", u16::to_be_bytes),
+            ),
             ("UTF-16 without a mark", utf16(b"", u16::to_le_bytes)),
         ] {
             let file = read(&bytes).expect("well-formed");
-            assert_eq!((file.properties.into_iter().collect::<Vec<_>>(), file.warnings), (single_pair("k", "für😀"), Vec::new()), "{name}");
+            assert_eq!(
+                (
+                    file.properties.into_iter().collect::<Vec<_>>(),
+                    file.warnings
+                ),
+                (single_pair("k", "für😀"), Vec::new()),
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn latin1_is_detected_per_line_and_warns_except_in_comments() {
         // The comment is Latin-1, the first value UTF-8, the second Latin-1.
-        let file = read(b"# f\xfcr\nlog.dirs=/f\xc3\xbcr\ngroup.id=caf\xe9\n").expect("well-formed");
-        assert_eq!((&*file.properties["log.dirs"], &*file.properties["group.id"]), ("/für", "café"));
-        assert_eq!(file.warnings, ["line 3: group.id is not UTF-8 and was read as Latin-1; save the file as UTF-8"]);
+        let file =
+            read(b"# f\xfcr\nlog.dirs=/f\xc3\xbcr\ngroup.id=caf\xe9\n").expect("well-formed");
+        assert_eq!(
+            (&*file.properties["log.dirs"], &*file.properties["group.id"]),
+            ("/für", "café")
+        );
+        assert_eq!(
+            file.warnings,
+            ["line 3: group.id is not UTF-8 and was read as Latin-1; save the file as UTF-8"]
+        );
     }
 
     #[test]
     fn quoted_value_causes_a_warning() {
         let file = read(b"node.id=\"7\"\nlog.dirs=/a\"b\"\n").expect("well-formed");
         assert_eq!(file.properties["node.id"], "\"7\"");
-        assert_eq!(file.warnings, ["line 1: the quotes around the value of node.id count as part of it; remove them"]);
+        assert_eq!(
+            file.warnings,
+            ["line 1: the quotes around the value of node.id count as part of it; remove them"]
+        );
     }
 }

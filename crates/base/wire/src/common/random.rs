@@ -20,7 +20,9 @@ impl Random {
             x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
             x ^ (x >> 31)
         };
-        Random { state: [next(), next(), next(), next()] }
+        Random {
+            state: [next(), next(), next(), next()],
+        }
     }
 
     /// Returns a generator seeded by the operating system.

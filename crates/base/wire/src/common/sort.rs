@@ -66,8 +66,12 @@ mod tests {
 
     #[test]
     fn every_short_sequence_is_sorted_and_equal_keys_keep_their_order() {
-        for (len, digits) in (0..=6).flat_map(|len| (0..5_u32.pow(len)).map(move |digits| (len, digits))) {
-            let mut expected: Vec<(u32, u32)> = (0..len).map(|index| (digits / 5_u32.pow(index) % 5, index)).collect();
+        for (len, digits) in
+            (0..=6).flat_map(|len| (0..5_u32.pow(len)).map(move |digits| (len, digits)))
+        {
+            let mut expected: Vec<(u32, u32)> = (0..len)
+                .map(|index| (digits / 5_u32.pow(index) % 5, index))
+                .collect();
             let (mut by_key, mut by_cached_key) = (expected.clone(), expected.clone());
             expected.sort_unstable();
             by_key.shared_sort_by_key(|item| item.0);

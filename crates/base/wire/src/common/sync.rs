@@ -1,10 +1,12 @@
 //! The standard library's locks, without poisoning.
 //!
-//! A panic in one request must not make every later request panic. Use `std::sync::Mutex` only where
-//! the code acts on a poisoned lock. `parking_lot` is not an option: its locks are not
+//! A panic in one request must not make every later request panic. Use `std::sync::Mutex` only
+//! where the code acts on a poisoned lock. `parking_lot` is not an option: its locks are not
 //! `RefUnwindSafe`, so released types that contain one could no longer be used in `catch_unwind`.
 
-use std::sync::{self, LockResult, MutexGuard, RwLockReadGuard, RwLockWriteGuard, TryLockError, TryLockResult};
+use std::sync::{
+    self, LockResult, MutexGuard, RwLockReadGuard, RwLockWriteGuard, TryLockError, TryLockResult,
+};
 
 fn ignore_poison<G>(result: LockResult<G>) -> G {
     match result {
@@ -82,7 +84,11 @@ mod tests {
             let _guards = (mutex.lock(), rw_lock.write());
             std::panic::panic_any(mutex.try_lock().is_none() && rw_lock.try_read().is_none());
         });
-        assert_eq!(result.unwrap_err().downcast_ref(), Some(&true), "a held lock is not available");
+        assert_eq!(
+            result.unwrap_err().downcast_ref(),
+            Some(&true),
+            "a held lock is not available"
+        );
         assert_eq!((*mutex.lock(), *rw_lock.read()), (1, 2));
         assert!(mutex.try_lock().is_some() && rw_lock.try_write().is_some());
     }

@@ -37,12 +37,18 @@ impl Encoding {
             _ => u16::from_le_bytes([pair[0], pair[1]]),
         };
         let mut units: Vec<u16> = bytes.chunks_exact(2).map(unit).collect();
-        if !is_all && units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
+        if !is_all
+            && units
+                .last()
+                .is_some_and(|last| (0xd800..0xdc00).contains(last))
+        {
             units.pop();
         }
         let cut_off = is_all && bytes.len() % 2 == 1;
         bytes.drain(..if is_all { bytes.len() } else { units.len() * 2 });
-        let mut text: String = char::decode_utf16(units).map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
+        let mut text: String = char::decode_utf16(units)
+            .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
+            .collect();
         if cut_off {
             text.push(char::REPLACEMENT_CHARACTER);
         }
@@ -65,8 +71,9 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
 
 fn windows_1252(byte: u8) -> char {
     const FROM_0X80: [char; 32] = [
-        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘', '’', '“', '”', '•',
-        '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
+        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž',
+        '\u{8f}', '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}',
+        'ž', 'Ÿ',
     ];
     match byte {
         0x80..=0x9f => FROM_0X80[usize::from(byte - 0x80)],
@@ -83,7 +90,10 @@ pub fn lines(text: &str) -> impl Iterator<Item = &str> {
         }
         let end = rest.find(['\n', '\r']).unwrap_or(rest.len());
         let (line, after) = rest.split_at(end);
-        rest = after.strip_prefix("\r\n").or_else(|| after.strip_prefix(['\n', '\r'])).unwrap_or(after);
+        rest = after
+            .strip_prefix("\r\n")
+            .or_else(|| after.strip_prefix(['\n', '\r']))
+            .unwrap_or(after);
         Some(line)
     })
 }
@@ -104,7 +114,12 @@ pub struct Utf8Reader<R> {
 
 impl<R: Read> Utf8Reader<R> {
     pub fn new(input: R) -> Utf8Reader<R> {
-        Utf8Reader { input, encoding: None, raw: Vec::new(), ready: io::Cursor::default() }
+        Utf8Reader {
+            input,
+            encoding: None,
+            raw: Vec::new(),
+            ready: io::Cursor::default(),
+        }
     }
 }
 
@@ -174,7 +189,10 @@ mod tests {
 
     #[test]
     fn lines_end_in_three_ways() {
-        assert_eq!(lines("a\nb\r\nc\rd\n\n\re\r").collect::<Vec<_>>(), ["a", "b", "c", "d", "", "", "e"]);
+        assert_eq!(
+            lines("a\nb\r\nc\rd\n\n\re\r").collect::<Vec<_>>(),
+            ["a", "b", "c", "d", "", "", "e"]
+        );
         assert_eq!(lines("").count(), 0);
     }
 
@@ -192,16 +210,22 @@ mod tests {
         // Without a BOM, UTF-16 is recognised only if its first two bytes arrive together.
         for bytes in &encoded_samples()[..4] {
             let mut text = String::new();
-            Utf8Reader::new(OneByteReader(bytes)).read_to_string(&mut text).unwrap();
+            Utf8Reader::new(OneByteReader(bytes))
+                .read_to_string(&mut text)
+                .unwrap();
             assert_eq!(text, TEXT, "{bytes:x?}");
         }
         for bytes in encoded_samples() {
             let mut text = String::new();
-            Utf8Reader::new(bytes.as_slice()).read_to_string(&mut text).unwrap();
+            Utf8Reader::new(bytes.as_slice())
+                .read_to_string(&mut text)
+                .unwrap();
             assert_eq!(text, TEXT, "{bytes:x?}");
         }
         let mut bytes = Vec::new();
-        Utf8Reader::new(&b"caf\xe9"[..]).read_to_end(&mut bytes).unwrap();
+        Utf8Reader::new(&b"caf\xe9"[..])
+            .read_to_end(&mut bytes)
+            .unwrap();
         assert_eq!(bytes, b"caf\xe9");
     }
 }

@@ -14,7 +14,10 @@ const MAX_LENGTH: usize = 249;
 
 /// Returns whether a coordinator stores its state in this topic.
 pub fn is_internal(name: &str) -> bool {
-    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
+    matches!(
+        name,
+        CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE
+    )
 }
 
 /// Returns Kafka's error text if the name is not valid for a topic.
@@ -28,7 +31,10 @@ pub fn validate(name: &str) -> Result<(), String> {
             format!("the length of '{name}' is longer than the max allowed length {MAX_LENGTH}")
         }
         _ if !name.bytes().all(is_legal) => {
-            format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
+            format!(
+                "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' \
+                 and '-'"
+            )
         }
         _ => return Ok(()),
     };
@@ -53,11 +59,21 @@ mod tests {
     fn names_are_letters_digits_dots_underscores_and_dashes() {
         assert_eq!(validate("A.b_c-9"), Ok(()));
         assert_eq!(validate(&"x".repeat(249)), Ok(()));
-        assert_eq!(validate(""), Err("Topic name is invalid: the empty string is not allowed".to_owned()));
-        assert_eq!(validate(".."), Err("Topic name is invalid: '..' is not allowed".to_owned()));
+        assert_eq!(
+            validate(""),
+            Err("Topic name is invalid: the empty string is not allowed".to_owned())
+        );
+        assert_eq!(
+            validate(".."),
+            Err("Topic name is invalid: '..' is not allowed".to_owned())
+        );
         assert_eq!(
             validate("a b"),
-            Err("Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'".to_owned())
+            Err(
+                "Topic name is invalid: 'a b' contains one or more characters other than ASCII \
+                 alphanumerics, '.', '_' and '-'"
+                    .to_owned()
+            )
         );
         assert!(validate(&"x".repeat(250)).is_err());
     }

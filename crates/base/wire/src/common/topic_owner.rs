@@ -22,10 +22,26 @@ pub enum TopicOwner {
 /// For each topic with a configurable name: the service's own key, and the environment variable
 /// that lists such topics for other programs.
 const SETTINGS: [(TopicOwner, &str, &str); 4] = [
-    (TopicOwner::Registry, "kafkastore.topic", "OTTLA_REGISTRY_TOPICS"),
-    (TopicOwner::ConnectOffsets, "offset.storage.topic", "OTTLA_CONNECT_OFFSET_TOPICS"),
-    (TopicOwner::ConnectStates, "status.storage.topic", "OTTLA_CONNECT_STATUS_TOPICS"),
-    (TopicOwner::ConnectConfigs, "config.storage.topic", "OTTLA_CONNECT_CONFIG_TOPICS"),
+    (
+        TopicOwner::Registry,
+        "kafkastore.topic",
+        "OTTLA_REGISTRY_TOPICS",
+    ),
+    (
+        TopicOwner::ConnectOffsets,
+        "offset.storage.topic",
+        "OTTLA_CONNECT_OFFSET_TOPICS",
+    ),
+    (
+        TopicOwner::ConnectStates,
+        "status.storage.topic",
+        "OTTLA_CONNECT_STATUS_TOPICS",
+    ),
+    (
+        TopicOwner::ConnectConfigs,
+        "config.storage.topic",
+        "OTTLA_CONNECT_CONFIG_TOPICS",
+    ),
 ];
 /// The environment variable that lists topics whose names only look like a service's.
 const USER_TOPICS_ENV: &str = "OTTLA_USER_TOPICS";
@@ -40,9 +56,18 @@ const CONNECT_SUFFIXES: [(TopicOwner, [&str; 2]); 3] = [
 static COLOCATED: OnceLock<BTreeMap<String, String>> = OnceLock::new();
 static FROM_ENV: LazyLock<BTreeMap<String, Option<TopicOwner>>> = LazyLock::new(|| {
     let mut owners = BTreeMap::new();
-    for (variable, owner) in [(USER_TOPICS_ENV, None)].into_iter().chain(SETTINGS.map(|(owner, _, variable)| (variable, Some(owner)))) {
-        let topics = std::env::var(variable).unwrap_or_default().replace(',', " ");
-        owners.extend(topics.split_whitespace().map(|topic| (topic.to_owned(), owner)));
+    for (variable, owner) in [(USER_TOPICS_ENV, None)]
+        .into_iter()
+        .chain(SETTINGS.map(|(owner, _, variable)| (variable, Some(owner))))
+    {
+        let topics = std::env::var(variable)
+            .unwrap_or_default()
+            .replace(',', " ");
+        owners.extend(
+            topics
+                .split_whitespace()
+                .map(|topic| (topic.to_owned(), owner)),
+        );
     }
     owners
 });
@@ -57,11 +82,18 @@ pub fn set_colocated_topics(topics: &BTreeMap<String, String>) {
 fn split_connect_suffix(topic: &str) -> Option<(&str, TopicOwner)> {
     // A worker's child JVM appends this to the worker's topics.
     let topic = topic.strip_suffix("-java").unwrap_or(topic);
-    CONNECT_SUFFIXES.into_iter().find_map(|(owner, words)| Some((words.iter().find_map(|word| topic.strip_suffix(word))?, owner)))
+    CONNECT_SUFFIXES.into_iter().find_map(|(owner, words)| {
+        Some((
+            words.iter().find_map(|word| topic.strip_suffix(word))?,
+            owner,
+        ))
+    })
 }
 
 fn has_all_connect_topics(stem: &str, exists: &dyn Fn(&str) -> bool) -> bool {
-    CONNECT_SUFFIXES.iter().all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))))
+    CONNECT_SUFFIXES
+        .iter()
+        .all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))))
 }
 
 /// Returns whether a topic may be Connect's config topic. It accepts more names than
@@ -80,24 +112,37 @@ impl TopicOwner {
     /// Returns the owner of an internal topic. `exists` checks whether the cluster has a topic.
     pub fn from_name(topic: &str, exists: &dyn Fn(&str) -> bool) -> Option<TopicOwner> {
         if let Some(key) = COLOCATED.get().and_then(|topics| topics.get(topic)) {
-            return SETTINGS.into_iter().find(|(_, known, _)| *known == key.as_str()).map(|(owner, ..)| owner);
+            return SETTINGS
+                .into_iter()
+                .find(|(_, known, _)| *known == key.as_str())
+                .map(|(owner, ..)| owner);
         }
         if let Some(owner) = FROM_ENV.get(topic) {
             return *owner;
         }
         match topic {
-            "__consumer_offsets" | "__transaction_state" | "__share_group_state" | "__remote_log_metadata" | "__remote_log_owner" => {
-                Some(TopicOwner::Brokers)
-            }
+            "__consumer_offsets"
+            | "__transaction_state"
+            | "__share_group_state"
+            | "__remote_log_metadata"
+            | "__remote_log_owner" => Some(TopicOwner::Brokers),
             "_schemas" => Some(TopicOwner::Registry),
-            _ if topic.starts_with("_confluent-ksql-") && topic.ends_with("_command_topic") => Some(TopicOwner::SqlCommands),
+            _ if topic.starts_with("_confluent-ksql-") && topic.ends_with("_command_topic") => {
+                Some(TopicOwner::SqlCommands)
+            }
             _ if topic.starts_with("_confluent-ksql-") => Some(TopicOwner::SqlQueries),
             _ if topic.ends_with(".checkpoints.internal") => Some(TopicOwner::MirrorMaker),
-            _ if topic.starts_with("mm2-") && topic.ends_with(".internal") => match topic.split('.').next()? {
-                "mm2-offset-syncs" => Some(TopicOwner::MirrorMaker),
-                first => split_connect_suffix(first).filter(|(stem, _)| *stem == "mm2-").map(|(_, owner)| owner),
-            },
-            _ if topic.starts_with("__amazon_msk_connect_configs_") => Some(TopicOwner::ConnectConfigs),
+            _ if topic.starts_with("mm2-") && topic.ends_with(".internal") => {
+                match topic.split('.').next()? {
+                    "mm2-offset-syncs" => Some(TopicOwner::MirrorMaker),
+                    first => split_connect_suffix(first)
+                        .filter(|(stem, _)| *stem == "mm2-")
+                        .map(|(_, owner)| owner),
+                }
+            }
+            _ if topic.starts_with("__amazon_msk_connect_configs_") => {
+                Some(TopicOwner::ConnectConfigs)
+            }
             _ => TopicOwner::from_connect_name(topic, exists),
         }
     }
@@ -105,27 +150,41 @@ impl TopicOwner {
     fn from_connect_name(topic: &str, exists: &dyn Fn(&str) -> bool) -> Option<TopicOwner> {
         let (stem, owner) = split_connect_suffix(topic)?;
         // The names in Kafka's, Debezium's and Strimzi's examples count alone, also as mirrored
-        // copies. Others need all three topics, so that a user's "vpn-connect-status" does not match.
-        let usual = ["connect-configs", "connect-configs-java", "connect_configs", "connect-cluster-configs"];
+        // copies. Others need all three topics, so that a user's "vpn-connect-status" does not
+        // match.
+        let usual = [
+            "connect-configs",
+            "connect-configs-java",
+            "connect_configs",
+            "connect-cluster-configs",
+        ];
         let is_workers = usual.iter().any(|name| topic.ends_with(name))
             || if stem.contains("connect") || stem.contains("mirrormaker") {
                 has_all_connect_topics(stem, exists)
             } else {
-                CONNECT_SUFFIXES.iter().all(|(_, [default, _])| exists(&format!("{stem}{default}")))
+                CONNECT_SUFFIXES
+                    .iter()
+                    .all(|(_, [default, _])| exists(&format!("{stem}{default}")))
             };
         is_workers.then_some(owner)
     }
 
     /// Returns whether the topic's records can contain passwords.
     pub fn has_secrets(self) -> bool {
-        matches!(self, TopicOwner::ConnectConfigs | TopicOwner::ConnectOffsets | TopicOwner::ConnectStates | TopicOwner::SqlCommands)
+        matches!(
+            self,
+            TopicOwner::ConnectConfigs
+                | TopicOwner::ConnectOffsets
+                | TopicOwner::ConnectStates
+                | TopicOwner::SqlCommands
+        )
     }
 
     /// Returns the error message for a query on the topic.
     pub fn query_error(self, topic: &str) -> String {
         format!(
-            "A query cannot read '{topic}', which may contain passwords: {}. Read it with 'ottla consume'. If it is your own topic, \
-             start the server with {USER_TOPICS_ENV}={topic}",
+            "A query cannot read '{topic}', which may contain passwords: {}. Read it with 'ottla \
+             consume'. If it is your own topic, start the server with {USER_TOPICS_ENV}={topic}",
             self.purpose()
         )
     }
@@ -135,18 +194,30 @@ impl TopicOwner {
         match self {
             TopicOwner::Brokers => "the brokers keep their own state in this topic",
             TopicOwner::Registry => "the schema registry keeps its schemas in this topic",
-            TopicOwner::ConnectConfigs => "Kafka Connect keeps the configs of its connectors in this topic",
-            TopicOwner::ConnectOffsets => "Kafka Connect keeps the offsets of its source connectors in this topic",
-            TopicOwner::ConnectStates => "Kafka Connect keeps the states of its connectors in this topic",
+            TopicOwner::ConnectConfigs => {
+                "Kafka Connect keeps the configs of its connectors in this topic"
+            }
+            TopicOwner::ConnectOffsets => {
+                "Kafka Connect keeps the offsets of its source connectors in this topic"
+            }
+            TopicOwner::ConnectStates => {
+                "Kafka Connect keeps the states of its connectors in this topic"
+            }
             TopicOwner::MirrorMaker => "MirrorMaker keeps its offset translations in this topic",
-            TopicOwner::SqlCommands => "the SQL server keeps its streams, tables and queries in this topic",
+            TopicOwner::SqlCommands => {
+                "the SQL server keeps its streams, tables and queries in this topic"
+            }
             TopicOwner::SqlQueries => "an SQL query keeps its state in this topic",
         }
     }
 
     /// Returns the warning phrase to show before the topic is changed.
     pub fn warning(self, topic: &str) -> String {
-        format!("{}. If the records of '{topic}' are lost or wrong, {}", self.purpose(), self.risk())
+        format!(
+            "{}. If the records of '{topic}' are lost or wrong, {}",
+            self.purpose(),
+            self.risk()
+        )
     }
 
     /// Describes the consequence of losing or corrupting the topic's records.
@@ -176,7 +247,10 @@ mod tests {
             ("my_connect_configs", Some(ConnectConfigs)),
             ("mm2-configs.A.internal", Some(ConnectConfigs)),
             ("etl-configs etl-offsets etl-status", Some(ConnectConfigs)),
-            ("connect-statuses connect-config connect-offset", Some(ConnectStates)),
+            (
+                "connect-statuses connect-config connect-offset",
+                Some(ConnectStates),
+            ),
             ("mm2-offset-syncs.B.internal", Some(MirrorMaker)),
             ("A.checkpoints.internal", Some(MirrorMaker)),
             ("job-configs job-status", None),
@@ -184,7 +258,11 @@ mod tests {
             ("sensor-config sensor-offset sensor-status", None),
         ] {
             let names: Vec<&str> = topics.split(' ').collect();
-            assert_eq!(TopicOwner::from_name(names[0], &|name| names.contains(&name)), owner, "{topics}");
+            assert_eq!(
+                TopicOwner::from_name(names[0], &|name| names.contains(&name)),
+                owner,
+                "{topics}"
+            );
         }
     }
 }

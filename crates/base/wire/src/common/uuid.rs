@@ -69,8 +69,14 @@ impl FromStr for Uuid {
     type Err = ParseUuidError;
 
     fn from_str(text: &str) -> Result<Uuid, ParseUuidError> {
-        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|_| ParseUuidError(text.to_owned()))?;
-        Ok(Uuid(bytes.try_into().map_err(|_| ParseUuidError(text.to_owned()))?))
+        let bytes = URL_SAFE_NO_PAD
+            .decode(text.trim_end_matches('='))
+            .map_err(|_| ParseUuidError(text.to_owned()))?;
+        Ok(Uuid(
+            bytes
+                .try_into()
+                .map_err(|_| ParseUuidError(text.to_owned()))?,
+        ))
     }
 }
 

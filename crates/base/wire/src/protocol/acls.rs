@@ -114,9 +114,26 @@ impl ResourceType {
     pub fn operations(self) -> &'static [AclOperation] {
         use AclOperation::*;
         match self {
-            ResourceType::Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+            ResourceType::Topic => &[
+                Read,
+                Write,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
             ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-            ResourceType::Cluster => &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite],
+            ResourceType::Cluster => &[
+                Create,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+            ],
             ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
             ResourceType::DelegationToken => &[Describe],
             ResourceType::User => &[CreateTokens, DescribeTokens],
@@ -132,7 +149,11 @@ mod tests {
     #[test]
     fn names_are_read_in_any_case() {
         for text in ["DescribeConfigs", "DESCRIBE_CONFIGS", "describeconfigs"] {
-            assert_eq!(AclOperation::parse(text), Some(AclOperation::DescribeConfigs), "{text}");
+            assert_eq!(
+                AclOperation::parse(text),
+                Some(AclOperation::DescribeConfigs),
+                "{text}"
+            );
         }
         assert_eq!(AclOperation::parse("unknown"), None);
         assert_eq!(AclOperation::from_code(15), AclOperation::TwoPhaseCommit);

@@ -140,7 +140,11 @@ pub struct TaggedField {
 
 /// A structure's unknown tagged fields, sorted by tag. Boxed, because there are usually none.
 #[derive(Clone, Default, PartialEq, Eq)]
-#[allow(clippy::box_collection, reason = "every structure carries one of these, and a vector would treble what an empty one takes")]
+#[allow(
+    clippy::box_collection,
+    reason = "every structure carries one of these, and a vector would treble what an empty one \
+              takes"
+)]
 pub struct TaggedFields(Option<Box<Vec<TaggedField>>>);
 
 impl TaggedFields {
@@ -250,28 +254,38 @@ impl Reader {
         };
         match len {
             -1 => Ok(None),
-            len => usize::try_from(len).map(Some).map_err(|_| DecodeError::InvalidLength(len)),
+            len => usize::try_from(len)
+                .map(Some)
+                .map_err(|_| DecodeError::InvalidLength(len)),
         }
     }
 
     pub fn nullable_string(&mut self, flexible: bool) -> Result<Option<String>, DecodeError> {
-        let Some(len) = self.len(Length::I16, flexible)? else { return Ok(None) };
+        let Some(len) = self.len(Length::I16, flexible)? else {
+            return Ok(None);
+        };
         self.check(len)?;
-        let text = std::str::from_utf8(&self.bytes[..len]).map_err(|_| DecodeError::NotUtf8)?.to_owned();
+        let text = std::str::from_utf8(&self.bytes[..len])
+            .map_err(|_| DecodeError::NotUtf8)?
+            .to_owned();
         self.bytes.advance(len);
         Ok(Some(text))
     }
 
     pub fn string(&mut self, flexible: bool, field: &'static str) -> Result<String, DecodeError> {
-        self.nullable_string(flexible)?.ok_or(DecodeError::Null(field))
+        self.nullable_string(flexible)?
+            .ok_or(DecodeError::Null(field))
     }
 
     pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
-        self.len(Length::I32, flexible)?.map(|len| self.take(len)).transpose()
+        self.len(Length::I32, flexible)?
+            .map(|len| self.take(len))
+            .transpose()
     }
 
     pub fn bytes(&mut self, flexible: bool, field: &'static str) -> Result<Bytes, DecodeError> {
-        self.nullable_bytes(flexible)?.ok_or(DecodeError::Null(field))
+        self.nullable_bytes(flexible)?
+            .ok_or(DecodeError::Null(field))
     }
 
     pub fn nullable_records(&mut self, flexible: bool) -> Result<Option<Records>, DecodeError> {
@@ -287,10 +301,13 @@ impl Reader {
         flexible: bool,
         mut element: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        let Some(count) = self.len(Length::I32, flexible)? else { return Ok(None) };
+        let Some(count) = self.len(Length::I32, flexible)? else {
+            return Ok(None);
+        };
         // Each element takes at least one byte, so the count cannot exceed the remaining input.
         self.check(count)?;
-        let mut elements = Vec::with_capacity(count.min(self.remaining() / size_of::<T>().max(1) + 1));
+        let mut elements =
+            Vec::with_capacity(count.min(self.remaining() / size_of::<T>().max(1) + 1));
         for _ in 0..count {
             elements.push(element(self)?);
         }
@@ -303,7 +320,8 @@ impl Reader {
         field: &'static str,
         element: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
-        self.nullable_array(flexible, element)?.ok_or(DecodeError::Null(field))
+        self.nullable_array(flexible, element)?
+            .ok_or(DecodeError::Null(field))
     }
 
     /// Reads the tagged fields at the end of a flexible structure. `known` gets a reader over the
@@ -319,7 +337,10 @@ impl Reader {
 
     /// A non-generic [`Reader::tagged_fields`], shared by the many structures without known tags.
     #[inline]
-    pub(crate) fn unknown_tagged_fields(&mut self, unknown: &mut TaggedFields) -> Result<(), DecodeError> {
+    pub(crate) fn unknown_tagged_fields(
+        &mut self,
+        unknown: &mut TaggedFields,
+    ) -> Result<(), DecodeError> {
         match self.uvarint()? {
             0 => Ok(()),
             count => self.counted_unknown_fields(count, unknown),
@@ -327,7 +348,11 @@ impl Reader {
     }
 
     #[cold]
-    fn counted_unknown_fields(&mut self, count: u32, unknown: &mut TaggedFields) -> Result<(), DecodeError> {
+    fn counted_unknown_fields(
+        &mut self,
+        count: u32,
+        unknown: &mut TaggedFields,
+    ) -> Result<(), DecodeError> {
         self.counted_fields(count, unknown, |_, _| Ok(false))
     }
 
@@ -430,7 +455,10 @@ impl Writer {
     pub(super) fn for_frame() -> Writer {
         let mut copied = Vec::with_capacity(FRAME_CAPACITY);
         copied.resize(FRAME_LENGTH_BYTES, 0);
-        Writer { copied, ..Writer::default() }
+        Writer {
+            copied,
+            ..Writer::default()
+        }
     }
 
     /// Returns the number of bytes written so far, including those in files.
@@ -462,7 +490,9 @@ impl Writer {
     /// As [`Writer::finish`], for a writer from [`Writer::for_frame`].
     pub(super) fn finish_frame(mut self) -> Result<Vec<Chunk>, EncodeError> {
         let len = self.len() - FRAME_LENGTH_BYTES;
-        let prefix = i32::try_from(len).map_err(|_| EncodeError::TooLong(len))?.to_be_bytes();
+        let prefix = i32::try_from(len)
+            .map_err(|_| EncodeError::TooLong(len))?
+            .to_be_bytes();
         self.copied[..FRAME_LENGTH_BYTES].copy_from_slice(&prefix);
         Ok(self.finish())
     }
@@ -504,10 +534,17 @@ impl Writer {
         self.copied.push(value as u8);
     }
 
-    fn put_len(&mut self, len: Option<usize>, classic: Length, flexible: bool) -> Result<(), EncodeError> {
+    fn put_len(
+        &mut self,
+        len: Option<usize>,
+        classic: Length,
+        flexible: bool,
+    ) -> Result<(), EncodeError> {
         let too_long = || EncodeError::TooLong(len.unwrap_or(0));
         if flexible {
-            let len = len.map_or(Some(0), |len| len.checked_add(1)).ok_or_else(too_long)?;
+            let len = len
+                .map_or(Some(0), |len| len.checked_add(1))
+                .ok_or_else(too_long)?;
             self.uvarint(u32::try_from(len).map_err(|_| too_long())?);
             return Ok(());
         }
@@ -526,7 +563,11 @@ impl Writer {
         Ok(())
     }
 
-    pub fn nullable_string(&mut self, flexible: bool, value: Option<&str>) -> Result<(), EncodeError> {
+    pub fn nullable_string(
+        &mut self,
+        flexible: bool,
+        value: Option<&str>,
+    ) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.string(flexible, value),
             None => self.put_len(None, Length::I16, flexible),
@@ -543,7 +584,11 @@ impl Writer {
         Ok(())
     }
 
-    pub fn nullable_bytes(&mut self, flexible: bool, value: Option<&Bytes>) -> Result<(), EncodeError> {
+    pub fn nullable_bytes(
+        &mut self,
+        flexible: bool,
+        value: Option<&Bytes>,
+    ) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.bytes(flexible, value),
             None => self.put_len(None, Length::I32, flexible),
@@ -561,7 +606,11 @@ impl Writer {
         }
     }
 
-    pub fn nullable_records(&mut self, flexible: bool, value: Option<&Records>) -> Result<(), EncodeError> {
+    pub fn nullable_records(
+        &mut self,
+        flexible: bool,
+        value: Option<&Records>,
+    ) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.records(flexible, value),
             None => self.put_len(None, Length::I32, flexible),
@@ -609,10 +658,16 @@ impl Writer {
 }
 
 /// Encodes one tagged field, for the generated code.
-pub(crate) fn tagged(tag: u32, encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Result<TaggedField, EncodeError> {
+pub(crate) fn tagged(
+    tag: u32,
+    encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+) -> Result<TaggedField, EncodeError> {
     let mut writer = Writer::new();
     encode(&mut writer)?;
-    Ok(TaggedField { tag, data: writer.into_bytes() })
+    Ok(TaggedField {
+        tag,
+        data: writer.into_bytes(),
+    })
 }
 
 /// Formats values as Kafka's JSON converters do, for the generated code.

@@ -32,13 +32,19 @@ impl Value {
         };
         match config_type {
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => Ok(Value::Boolean(true)),
-            ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => Ok(Value::Boolean(false)),
+            ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => {
+                Ok(Value::Boolean(false))
+            }
             ConfigType::Boolean => Err("Expected value to be either true or false".to_owned()),
-            ConfigType::String | ConfigType::Password | ConfigType::Class => Ok(Value::Text(trimmed.to_owned())),
+            ConfigType::String | ConfigType::Password | ConfigType::Class => {
+                Ok(Value::Text(trimmed.to_owned()))
+            }
             ConfigType::Short => integer(i16::MIN.into(), i16::MAX.into()),
             ConfigType::Int => integer(i32::MIN.into(), i32::MAX.into()),
             ConfigType::Long => integer(i64::MIN, i64::MAX),
-            ConfigType::Double => parse_double(trimmed).map(Value::Real).ok_or_else(not_a_number),
+            ConfigType::Double => parse_double(trimmed)
+                .map(Value::Real)
+                .ok_or_else(not_a_number),
             ConfigType::List => Ok(Value::List(parse_list(trimmed))),
         }
     }
@@ -76,8 +82,16 @@ fn parse_list(trimmed: &str) -> Vec<String> {
     let last = trimmed.split(',').count() - 1;
     let blank = [' ', '\t', '\n', '\x0b', '\x0c', '\r'];
     let element = |(index, element): (usize, &str)| {
-        let element = if index > 0 { element.trim_start_matches(blank) } else { element };
-        let element = if index < last { element.trim_end_matches(blank) } else { element };
+        let element = if index > 0 {
+            element.trim_start_matches(blank)
+        } else {
+            element
+        };
+        let element = if index < last {
+            element.trim_end_matches(blank)
+        } else {
+            element
+        };
         element.to_owned()
     };
     trimmed.split(',').enumerate().map(element).collect()
@@ -122,8 +136,12 @@ impl Validator {
         let too_small = |min: &dyn Display| Err(format!("Value must be at least {min}"));
         let too_large = |max: &dyn Display| Err(format!("Value must be no more than {max}"));
         match (self, value) {
-            (AtLeast(_) | Between(..) | BetweenReal(..) | Ratio(..) | GzipLevel, Null) => Err("Value must be non-null".to_owned()),
-            (AtLeast(min) | Between(min, _), Number(number)) if number < min as f64 => too_small(&min),
+            (AtLeast(_) | Between(..) | BetweenReal(..) | Ratio(..) | GzipLevel, Null) => {
+                Err("Value must be non-null".to_owned())
+            }
+            (AtLeast(min) | Between(min, _), Number(number)) if number < min as f64 => {
+                too_small(&min)
+            }
             (Between(_, max), Number(number)) if number > max as f64 => too_large(&max),
             (BetweenReal(min, _), Number(number)) if number < min => too_small(&double(min)),
             (BetweenReal(_, max), Number(number)) if number > max => too_large(&double(max)),
@@ -133,11 +151,21 @@ impl Validator {
             (GzipLevel, _) => Err("Value must be between 1 and 9 or equal to -1".to_owned()),
             (OneOf(allowed), Text(text)) if allowed.contains(&text) => Ok(()),
             (OneOf(allowed), _) => Err(format!("String must be one of: {}", allowed.join(", "))),
-            (OneOfIgnoreCase(allowed), Text(text)) if allowed.contains(&text.to_uppercase().as_str()) => Ok(()),
-            (OneOfIgnoreCase(allowed), _) => Err(format!("String must be one of (case insensitive): {}", allowed.join(", "))),
+            (OneOfIgnoreCase(allowed), Text(text))
+                if allowed.contains(&text.to_uppercase().as_str()) =>
+            {
+                Ok(())
+            }
+            (OneOfIgnoreCase(allowed), _) => Err(format!(
+                "String must be one of (case insensitive): {}",
+                allowed.join(", ")
+            )),
             (NonEmpty, Text("")) => Err("String must be non-empty".to_owned()),
             (Custom(check), Text(text)) => check(text),
-            (Any | AtLeast(_) | Between(..) | BetweenReal(..) | Ratio(..) | NonEmpty | Custom(_), _) => Ok(()),
+            (
+                Any | AtLeast(_) | Between(..) | BetweenReal(..) | Ratio(..) | NonEmpty | Custom(_),
+                _,
+            ) => Ok(()),
         }
     }
 }
@@ -148,18 +176,43 @@ mod tests {
 
     #[test]
     fn an_integer_must_fit_its_type() {
-        assert_eq!(Value::parse(ConfigType::Short, "-32768"), Ok(Value::Integer(-32768)));
-        assert_eq!(Value::parse(ConfigType::Short, "32768"), Err("Not a number of type SHORT".to_owned()));
-        assert_eq!(Value::parse(ConfigType::Int, "+32768"), Ok(Value::Integer(32768)));
+        assert_eq!(
+            Value::parse(ConfigType::Short, "-32768"),
+            Ok(Value::Integer(-32768))
+        );
+        assert_eq!(
+            Value::parse(ConfigType::Short, "32768"),
+            Err("Not a number of type SHORT".to_owned())
+        );
+        assert_eq!(
+            Value::parse(ConfigType::Int, "+32768"),
+            Ok(Value::Integer(32768))
+        );
     }
 
     #[test]
     fn bounds_are_written_as_their_validator_says() {
-        let reason = |validator: Validator, value| validator.check(value).expect_err("out of bounds");
-        assert_eq!(reason(Validator::BetweenReal(0.5, 1.0), Scalar::Number(1.5)), "Value must be no more than 1.0");
-        assert_eq!(reason(Validator::Ratio(0.0, 1.0), Scalar::Number(1.5)), "Value must be no more than 1");
-        assert_eq!(reason(Validator::Between(1, 17), Scalar::Number(0.0)), "Value must be at least 1");
-        assert_eq!(reason(Validator::AtLeast(0), Scalar::Null), "Value must be non-null");
-        assert_eq!(Validator::Between(1, 17).check(Scalar::Number(17.0)), Ok(()));
+        let reason =
+            |validator: Validator, value| validator.check(value).expect_err("out of bounds");
+        assert_eq!(
+            reason(Validator::BetweenReal(0.5, 1.0), Scalar::Number(1.5)),
+            "Value must be no more than 1.0"
+        );
+        assert_eq!(
+            reason(Validator::Ratio(0.0, 1.0), Scalar::Number(1.5)),
+            "Value must be no more than 1"
+        );
+        assert_eq!(
+            reason(Validator::Between(1, 17), Scalar::Number(0.0)),
+            "Value must be at least 1"
+        );
+        assert_eq!(
+            reason(Validator::AtLeast(0), Scalar::Null),
+            "Value must be non-null"
+        );
+        assert_eq!(
+            Validator::Between(1, 17).check(Scalar::Number(17.0)),
+            Ok(())
+        );
     }
 }

@@ -78,7 +78,11 @@ impl ErrorCode {
 
     /// Returns the error for clients that do not know PRODUCER_FENCED.
     pub fn before_producer_fenced(self) -> ErrorCode {
-        if self == ErrorCode::ProducerFenced { ErrorCode::InvalidProducerEpoch } else { self }
+        if self == ErrorCode::ProducerFenced {
+            ErrorCode::InvalidProducerEpoch
+        } else {
+            self
+        }
     }
 
     /// Returns whether the same request may succeed later (`RetriableException`).
@@ -248,7 +252,8 @@ error_codes! {
 /// Each code has a line with its variant, number, name, Java exception and text.
 macro_rules! later_error_codes {
     ($($variant:ident $code:literal $name:literal $exception:literal $message:literal,)*) => {
-        /// An error code that is newer than Kafka 4.3. As an [`ErrorCode`] it is `UnknownServerError`.
+        /// An error code that is newer than Kafka 4.3. As an [`ErrorCode`] it is
+        /// `UnknownServerError`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(i16)]
         #[non_exhaustive]
@@ -311,8 +316,14 @@ mod tests {
             assert_eq!(ErrorCode::from_code(error.code()), error);
         }
         assert_eq!(ErrorCode::from_code(9999), ErrorCode::UnknownServerError);
-        assert_eq!(ErrorCode::from_code(3).to_string(), "UNKNOWN_TOPIC_OR_PARTITION");
-        assert!(ErrorCode::NotLeaderOrFollower.is_stale_metadata() && ErrorCode::NotEnoughReplicas.is_retriable());
+        assert_eq!(
+            ErrorCode::from_code(3).to_string(),
+            "UNKNOWN_TOPIC_OR_PARTITION"
+        );
+        assert!(
+            ErrorCode::NotLeaderOrFollower.is_stale_metadata()
+                && ErrorCode::NotEnoughReplicas.is_retriable()
+        );
         assert!(!ErrorCode::TopicAlreadyExists.is_retriable());
     }
 }

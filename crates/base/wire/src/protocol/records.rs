@@ -50,7 +50,10 @@ impl PartialEq for Records {
     fn eq(&self, other: &Records) -> bool {
         match (self, other) {
             (Records::Bytes(a), Records::Bytes(b)) => a == b,
-            (Records::File(a), Records::File(b)) => std::sync::Arc::ptr_eq(&a.file, &b.file) && (a.position, a.len) == (b.position, b.len),
+            (Records::File(a), Records::File(b)) => {
+                std::sync::Arc::ptr_eq(&a.file, &b.file)
+                    && (a.position, a.len) == (b.position, b.len)
+            }
             _ => false,
         }
     }

@@ -18,7 +18,11 @@ pub enum State {
     Restarting,
 }
 
-const STATES: [(State, &str); 3] = [(State::Running, "running"), (State::Silent, "silent"), (State::Restarting, "restarting")];
+const STATES: [(State, &str); 3] = [
+    (State::Running, "running"),
+    (State::Silent, "silent"),
+    (State::Restarting, "restarting"),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServiceReport {
@@ -33,7 +37,10 @@ pub struct ServiceReport {
 
 pub fn to_json(services: &[ServiceReport]) -> String {
     let entry = |it: &ServiceReport| {
-        let state = STATES.iter().find(|(state, _)| *state == it.state).map(|(_, name)| *name);
+        let state = STATES
+            .iter()
+            .find(|(state, _)| *state == it.state)
+            .map(|(_, name)| *name);
         let (ended_ms, cause) = it.last_end.clone().unzip();
         json!({ "name": it.name, "state": state, "ends": it.ends, "endedMs": ended_ms, "cause": cause })
     };
@@ -46,19 +53,34 @@ pub fn from_json(text: &[u8]) -> Option<Vec<ServiceReport>> {
             name: it["name"].as_str()?.to_owned(),
             state: STATES.iter().find(|(_, name)| it["state"] == *name)?.0,
             ends: it["ends"].as_u64()?,
-            last_end: it["endedMs"].as_i64().zip(it["cause"].as_str().map(str::to_owned)),
+            last_end: it["endedMs"]
+                .as_i64()
+                .zip(it["cause"].as_str().map(str::to_owned)),
         })
     };
-    serde_json::from_slice::<Value>(text).ok()?.as_array()?.iter().map(entry).collect()
+    serde_json::from_slice::<Value>(text)
+        .ok()?
+        .as_array()?
+        .iter()
+        .map(entry)
+        .collect()
 }
 
 /// Adds the service reports as a tagged field, unless there are none.
 pub fn add_to(fields: &mut TaggedFields, services: &[ServiceReport]) {
     if !services.is_empty() {
-        fields.push(TaggedField { tag: TAG, data: to_json(services).into() });
+        fields.push(TaggedField {
+            tag: TAG,
+            data: to_json(services).into(),
+        });
     }
 }
 
 pub fn from_fields(fields: &TaggedFields) -> Vec<ServiceReport> {
-    fields.as_slice().iter().find(|field| field.tag == TAG).and_then(|field| from_json(&field.data)).unwrap_or_default()
+    fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == TAG)
+        .and_then(|field| from_json(&field.data))
+        .unwrap_or_default()
 }

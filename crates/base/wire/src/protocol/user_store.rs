@@ -1,6 +1,7 @@
 //! How the single user store of `ottla serve --secure` appears in the protocol and the metadata.
 
-/// The tagged field of a DescribeUserScramCredentials response from a node with a single user store.
+/// The tagged field of a DescribeUserScramCredentials response from a node with a single user
+/// store.
 pub const TAG: u32 = 10_040;
 
 const MARKER_PREFIX: &str = "ottla-imported:";

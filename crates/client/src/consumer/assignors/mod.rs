@@ -57,7 +57,10 @@ pub type Assignment = BTreeMap<String, Vec<TopicPartition>>;
 impl Assignor {
     /// Returns the assignor with this protocol name or Java class name.
     pub fn parse(text: &str) -> Option<Assignor> {
-        match text.strip_prefix("org.apache.kafka.clients.consumer.").unwrap_or(text) {
+        match text
+            .strip_prefix("org.apache.kafka.clients.consumer.")
+            .unwrap_or(text)
+        {
             "range" | "RangeAssignor" => Some(Assignor::Range),
             "roundrobin" | "RoundRobinAssignor" => Some(Assignor::RoundRobin),
             "sticky" | "StickyAssignor" => Some(Assignor::Sticky),
@@ -84,8 +87,16 @@ impl Assignor {
     /// Divides the partitions of `topics` among `members`, which must be in the order of the
     /// coordinator's list. A subscribed topic that is not in `topics` does not exist yet.
     pub fn assign(self, topics: &TopicRacks, members: &[Member]) -> Assignment {
-        let wanted = |topic: &str| members.iter().any(|member| member.topics.iter().any(|it| it == topic));
-        let topics: TopicRacks = topics.iter().filter(|(topic, racks)| !racks.is_empty() && wanted(topic)).map(clone_entry).collect_map();
+        let wanted = |topic: &str| {
+            members
+                .iter()
+                .any(|member| member.topics.iter().any(|it| it == topic))
+        };
+        let topics: TopicRacks = topics
+            .iter()
+            .filter(|(topic, racks)| !racks.is_empty() && wanted(topic))
+            .map(clone_entry)
+            .collect_map();
         if members.is_empty() {
             return Assignment::new();
         }
@@ -96,7 +107,9 @@ impl Assignor {
             Assignor::Range => range::assign(&topics, &members),
             Assignor::RoundRobin => round_robin::assign(&topics, &members),
             Assignor::Sticky => sticky::assign(&topics, &members, sticky::Kind::Eager),
-            Assignor::CooperativeSticky => sticky::assign(&topics, &members, sticky::Kind::Cooperative),
+            Assignor::CooperativeSticky => {
+                sticky::assign(&topics, &members, sticky::Kind::Cooperative)
+            }
         }
     }
 
@@ -116,13 +129,23 @@ fn clone_entry<K: Clone, V: Clone>((key, value): (&K, &V)) -> (K, V) {
 }
 
 fn empty_assignment(members: &[Member]) -> Assignment {
-    members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
+    members
+        .iter()
+        .map(|member| (member.id.clone(), Vec::new()))
+        .collect()
 }
 
 /// Returns whether to use rack-aware assignment: members and replicas share a rack, and some
 /// partition is not replicated to every rack.
-fn is_rack_aware<'a>(member_racks: &BTreeSet<&str>, partition_racks: impl Iterator<Item = &'a BTreeSet<String>> + Clone) -> bool {
-    let all: BTreeSet<&str> = partition_racks.clone().flatten().map(String::as_str).collect_set();
+fn is_rack_aware<'a>(
+    member_racks: &BTreeSet<&str>,
+    partition_racks: impl Iterator<Item = &'a BTreeSet<String>> + Clone,
+) -> bool {
+    let all: BTreeSet<&str> = partition_racks
+        .clone()
+        .flatten()
+        .map(String::as_str)
+        .collect_set();
     if member_racks.is_disjoint(&all) {
         return false;
     }

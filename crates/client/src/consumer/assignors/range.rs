@@ -26,9 +26,15 @@ struct Topic<'a> {
 
 impl<'a> Topic<'a> {
     fn new(name: &'a str, racks: &'a [BTreeSet<String>], members: &'a [Member]) -> Topic<'a> {
-        let mut members: Vec<&Member> = members.iter().filter(|member| member.topics.iter().any(|topic| topic == name)).collect();
+        let mut members: Vec<&Member> = members
+            .iter()
+            .filter(|member| member.topics.iter().any(|topic| topic == name))
+            .collect();
         members.shared_sort_by_key(|member| member.order());
-        let member_racks: BTreeSet<&str> = members.iter().filter_map(|member| member.rack.as_deref()).collect_set();
+        let member_racks: BTreeSet<&str> = members
+            .iter()
+            .filter_map(|member| member.rack.as_deref())
+            .collect_set();
         Topic {
             name,
             racks,
@@ -43,8 +49,14 @@ impl<'a> Topic<'a> {
     }
 
     fn racks_match(&self, member: &Member, partition: usize) -> bool {
-        let Some(rack) = &member.rack else { return true };
-        self.has_racks && self.racks.get(partition).is_some_and(|racks| racks.contains(rack))
+        let Some(rack) = &member.rack else {
+            return true;
+        };
+        self.has_racks
+            && self
+                .racks
+                .get(partition)
+                .is_some_and(|racks| racks.contains(rack))
     }
 
     fn room(&self, member: &Member) -> usize {
@@ -68,7 +80,13 @@ impl<'a> Topic<'a> {
     fn take_ranges(&mut self, match_racks: bool, assignment: &mut Assignment) {
         for member in self.members.clone() {
             let fits = |partition: &usize| !match_racks || self.racks_match(member, *partition);
-            let run: Vec<usize> = self.unassigned.iter().copied().filter(fits).take(self.room(member)).collect();
+            let run: Vec<usize> = self
+                .unassigned
+                .iter()
+                .copied()
+                .filter(fits)
+                .take(self.room(member))
+                .collect();
             if !run.is_empty() {
                 self.take(member, &run, assignment);
             }
@@ -78,15 +96,26 @@ impl<'a> Topic<'a> {
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
     let mut assignment = empty_assignment(members);
-    let mut states: Vec<Topic<'_>> = topics.iter().map(|(name, racks)| Topic::new(name, racks, members)).collect();
+    let mut states: Vec<Topic<'_>> = topics
+        .iter()
+        .map(|(name, racks)| Topic::new(name, racks, members))
+        .collect();
     let rack_aware = states.iter().any(|topic| topic.is_rack_aware);
     if rack_aware {
         // Topics with the same members and the same number of partitions are assigned together, so
         // that partitions with the same number go to the same member.
         let mut together: BTreeMap<(Vec<&str>, usize), Vec<&mut Topic<'_>>> = BTreeMap::new();
         for topic in &mut states {
-            let ids = topic.members.iter().map(|member| member.id.as_str()).collect();
-            let count = if topic.has_racks { topic.racks.len() } else { 0 };
+            let ids = topic
+                .members
+                .iter()
+                .map(|member| member.id.as_str())
+                .collect();
+            let count = if topic.has_racks {
+                topic.racks.len()
+            } else {
+                0
+            };
             together.entry((ids, count)).or_default().push(topic);
         }
         for ((_, count), mut topics) in together {
@@ -110,11 +139,19 @@ fn assign_copartitioned(count: usize, topics: &mut [&mut Topic<'_>], assignment:
     let Some(first) = topics.first() else { return };
     let mut remaining: Vec<&Member> = first.members.clone();
     for partition in 0..count {
-        let fits = |member: &&Member| topics.iter().all(|topic| topic.racks_match(member, partition) && topic.room(member) > 0);
-        let Some(at) = remaining.iter().position(fits) else { continue };
+        let fits = |member: &&Member| {
+            topics
+                .iter()
+                .all(|topic| topic.racks_match(member, partition) && topic.room(member) > 0)
+        };
+        let Some(at) = remaining.iter().position(fits) else {
+            continue;
+        };
         let member = remaining[at];
         for topic in topics.iter_mut() {
-            let Some(own) = topic.members.iter().copied().find(|it| it.id == member.id) else { continue };
+            let Some(own) = topic.members.iter().copied().find(|it| it.id == member.id) else {
+                continue;
+            };
             topic.take(own, &[partition], assignment);
         }
         if topics.iter().all(|topic| topic.room(member) == 0) {

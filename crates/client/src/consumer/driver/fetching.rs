@@ -58,7 +58,9 @@ impl Driver {
                 tracing::debug!("the broker has evicted the fetch session");
                 return;
             }
-            ResponseKind::Mismatched => return self.fetch_failed(&asked, &ErrorCode::UnknownTopicId.into()),
+            ResponseKind::Mismatched => {
+                return self.fetch_failed(&asked, &ErrorCode::UnknownTopicId.into());
+            }
             ResponseKind::Refused(code) => {
                 // Any top-level error may be transient.
                 tracing::warn!(error = code.name(), "the broker rejected a fetch; retrying");
@@ -66,13 +68,23 @@ impl Driver {
             }
         }
         for node in response.node_endpoints {
-            self.shared.cluster.update_broker(Broker { id: node.node_id, host: node.host, port: node.port, rack: node.rack });
+            self.shared.cluster.update_broker(Broker {
+                id: node.node_id,
+                host: node.host,
+                port: node.port,
+                rack: node.rack,
+            });
         }
         let mut by_partition: BTreeMap<TopicPartition, PartitionData> = BTreeMap::new();
         for topic in response.responses {
-            let name = session.topic(topic.topic_id).map_or(topic.topic, str::to_owned);
+            let name = session
+                .topic(topic.topic_id)
+                .map_or(topic.topic, str::to_owned);
             for data in topic.partitions {
-                by_partition.insert(TopicPartition::new(name.clone(), data.partition_index), data);
+                by_partition.insert(
+                    TopicPartition::new(name.clone(), data.partition_index),
+                    data,
+                );
             }
         }
         let shared = Arc::clone(&self.shared);
@@ -83,7 +95,10 @@ impl Driver {
             // An incremental fetch response omits unchanged partitions.
             let data = by_partition.remove(&asked.partition);
             if let Some(assigned) = state.current(&asked.partition, asked.serial) {
-                assigned.answered_at = data.as_ref().is_none_or(|data| data.error_code == 0).then_some(now);
+                assigned.answered_at = data
+                    .as_ref()
+                    .is_none_or(|data| data.error_code == 0)
+                    .then_some(now);
             }
             if let Some(data) = data
                 && let Err(error) = handle_partition(&shared, &mut state, &asked, data)
@@ -119,9 +134,19 @@ impl Driver {
 }
 
 /// Handles one partition's part of a Fetch response.
-fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest, data: PartitionData) -> Result<(), ConsumerError> {
+fn handle_partition(
+    shared: &Shared,
+    state: &mut State,
+    asked: &PartitionRequest,
+    data: PartitionData,
+) -> Result<(), ConsumerError> {
     let settings = &shared.settings;
-    let Some(assigned) = state.current(&asked.partition, asked.serial).filter(|it| it.fetch_offset == asked.offset) else { return Ok(()) };
+    let Some(assigned) = state
+        .current(&asked.partition, asked.serial)
+        .filter(|it| it.fetch_offset == asked.offset)
+    else {
+        return Ok(());
+    };
     if asked.is_superseded(assigned) {
         return Ok(());
     }
@@ -136,7 +161,9 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
         ErrorCode::None => {
             observe(&data);
             assigned.succeeded();
-            assigned.checked_epoch = assigned.checked_epoch.or((asked.leader_epoch >= 0).then_some(asked.leader_epoch));
+            assigned.checked_epoch = assigned
+                .checked_epoch
+                .or((asked.leader_epoch >= 0).then_some(asked.leader_epoch));
             assigned.high_watermark = match settings.reading.isolation_level {
                 IsolationLevel::ReadCommitted => Some(data.last_stable_offset),
                 IsolationLevel::ReadUncommitted => Some(data.high_watermark),
@@ -144,17 +171,36 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
             assigned.log_start_offset = Some(data.log_start_offset);
             if data.preferred_read_replica >= 0 {
                 tracing::debug!(partition = %asked.partition, replica = data.preferred_read_replica, "reading from a closer replica");
-                assigned.read_from(data.preferred_read_replica, Instant::now() + settings.metadata_max_age);
+                assigned.read_from(
+                    data.preferred_read_replica,
+                    Instant::now() + settings.metadata_max_age,
+                );
             }
-            let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default();
+            let bytes = data
+                .records
+                .as_ref()
+                .and_then(|records| records.as_bytes())
+                .cloned()
+                .unwrap_or_default();
             let aborted = data.aborted_transactions.unwrap_or_default();
             let size = bytes.len();
-            let fetched = CompletedFetch::new(asked.partition.clone(), asked.serial, asked.offset, bytes, aborted, settings.reading);
+            let fetched = CompletedFetch::new(
+                asked.partition.clone(),
+                asked.serial,
+                asked.offset,
+                bytes,
+                aborted,
+                settings.reading,
+            );
             if size > 0 && fetched.end().is_none() {
                 // The first batch is incomplete or invalid; the reader reports the cause.
                 assigned.back_off(pause);
                 let error = fetched.first_error();
-                return Err(ConsumerError::Corrupt { partition: asked.partition.clone(), offset: asked.offset, error });
+                return Err(ConsumerError::Corrupt {
+                    partition: asked.partition.clone(),
+                    offset: asked.offset,
+                    error,
+                });
             }
             state.push(fetched);
             Ok(())
@@ -172,7 +218,10 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
             match settings.auto_offset_reset {
                 OffsetReset::None => {
                     assigned.back_off(pause.max(Duration::from_secs(1)));
-                    Err(ConsumerError::OffsetOutOfRange { partition: asked.partition.clone(), offset: asked.offset })
+                    Err(ConsumerError::OffsetOutOfRange {
+                        partition: asked.partition.clone(),
+                        offset: asked.offset,
+                    })
                 }
                 _ => {
                     tracing::info!(partition = %asked.partition, offset = asked.offset, "the fetch position is out of range");
@@ -188,9 +237,16 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
             assigned.back_off(pause);
             tracing::debug!(partition = %asked.partition, error = code.name(), "a fetch was refused");
             let leader = &data.current_leader;
-            let told = shared.cluster.apply_leader_hint(&asked.partition, asked.topic_id, leader.leader_id, leader.leader_epoch);
+            let told = shared.cluster.apply_leader_hint(
+                &asked.partition,
+                asked.topic_id,
+                leader.leader_id,
+                leader.leader_epoch,
+            );
             match recovery(code) {
-                Recovery::RefreshMetadata if !told => shared.cluster.expire_topic(&asked.partition.topic),
+                Recovery::RefreshMetadata if !told => {
+                    shared.cluster.expire_topic(&asked.partition.topic)
+                }
                 Recovery::RefreshMetadata => assigned.retry_at = None,
                 // A broker-side error that may be transient, so retry.
                 Recovery::Retry if code != ErrorCode::CorruptMessage => {}
@@ -223,7 +279,11 @@ pub(super) async fn fetch(
     });
     let wanted: BTreeMap<TopicPartition, FetchParams> = wanted.collect_map();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
-    let version = connection.version_up_to::<FetchRequest>(if by_name { MAX_TOPIC_NAME_VERSION } else { i16::MAX })?;
+    let version = connection.version_up_to::<FetchRequest>(if by_name {
+        MAX_TOPIC_NAME_VERSION
+    } else {
+        i16::MAX
+    })?;
     let mut request = FetchRequest {
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: shared.settings.fetch_min_bytes,
@@ -233,7 +293,10 @@ pub(super) async fn fetch(
         ..Default::default()
     };
     session.plan(wanted, version > MAX_TOPIC_NAME_VERSION, &mut request);
-    let limit = shared.cluster.request_timeout().max(wait + Duration::from_secs(5));
+    let limit = shared
+        .cluster
+        .request_timeout()
+        .max(wait + Duration::from_secs(5));
     let pending = connection.start_at(&request, version, limit, true)?;
     tokio::select! {
         biased;

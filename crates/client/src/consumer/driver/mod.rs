@@ -3,9 +3,9 @@
 //! On every state change the driver starts each partition's next step: a metadata refresh, a
 //! committed offset lookup, an offset reset, a validation, or a fetch batched by leader.
 //!
-//! Invariants: one fetch at a time per broker. While a partition has [`MAX_BUFFERED_FETCHES`] buffered
-//! responses, nothing is fetched from its leader, which could park a fetch for idle partitions. If
-//! the caller polls by partition, the others are still fetched, but with no wait.
+//! Invariants: one fetch at a time per broker. While a partition has [`MAX_BUFFERED_FETCHES`]
+//! buffered responses, nothing is fetched from its leader, which could park a fetch for idle
+//! partitions. If the caller polls by partition, the others are still fetched, but with no wait.
 //!
 //! Source: `Fetcher`, `OffsetsRequestManager`, `AbstractFetch`; KIP-227, KIP-320, KIP-516 (topic
 //! ids), KIP-951.
@@ -20,7 +20,9 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{FetchResponse, MetadataResponse, OffsetForLeaderEpochResponse};
+use ottla_wire::protocol::messages::{
+    FetchResponse, MetadataResponse, OffsetForLeaderEpochResponse,
+};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -51,15 +53,36 @@ struct PartitionRequest {
 }
 
 enum JobResult {
-    Metadata { names: Option<BTreeSet<String>>, result: Result<MetadataResponse, ClientError> },
-    Committed { asked: Vec<PartitionRequest>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> },
-    Reset { asked: Vec<PartitionRequest>, result: Result<seek_target::ResolvedOffsets, ClientError> },
-    Validated { asked: Vec<PartitionRequest>, result: Result<Option<OffsetForLeaderEpochResponse>, ClientError> },
-    Fetched { broker: i32, asked: Vec<PartitionRequest>, session: FetchSession, result: Option<Result<FetchResponse, ClientError>> },
+    Metadata {
+        names: Option<BTreeSet<String>>,
+        result: Result<MetadataResponse, ClientError>,
+    },
+    Committed {
+        asked: Vec<PartitionRequest>,
+        result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError>,
+    },
+    Reset {
+        asked: Vec<PartitionRequest>,
+        result: Result<seek_target::ResolvedOffsets, ClientError>,
+    },
+    Validated {
+        asked: Vec<PartitionRequest>,
+        result: Result<Option<OffsetForLeaderEpochResponse>, ClientError>,
+    },
+    Fetched {
+        broker: i32,
+        asked: Vec<PartitionRequest>,
+        session: FetchSession,
+        result: Option<Result<FetchResponse, ClientError>>,
+    },
 }
 
 impl PartitionRequest {
-    fn new(partition: &TopicPartition, assigned: &PartitionState, leader_epoch: i32) -> PartitionRequest {
+    fn new(
+        partition: &TopicPartition,
+        assigned: &PartitionState,
+        leader_epoch: i32,
+    ) -> PartitionRequest {
         PartitionRequest {
             partition: partition.clone(),
             serial: assigned.serial,
@@ -68,13 +91,18 @@ impl PartitionRequest {
             leader_epoch,
             topic_id: assigned.topic_id,
             is_for_follower: false,
-            end_offset: assigned.high_watermark.filter(|_| assigned.answered_at.is_some()),
+            end_offset: assigned
+                .high_watermark
+                .filter(|_| assigned.answered_at.is_some()),
         }
     }
 
     /// Returns whether the leader has changed or the topic was recreated since the request.
     fn is_superseded(&self, assigned: &PartitionState) -> bool {
-        let by_leader = self.leader_epoch >= 0 && assigned.leader.is_some_and(|(_, epoch)| epoch > self.leader_epoch);
+        let by_leader = self.leader_epoch >= 0
+            && assigned
+                .leader
+                .is_some_and(|(_, epoch)| epoch > self.leader_epoch);
         by_leader || (!self.topic_id.is_zero() && self.topic_id != assigned.topic_id)
     }
 }
@@ -167,7 +195,9 @@ impl Driver {
     async fn end_sessions(&mut self) {
         let mut farewells = JoinSet::new();
         for (broker, session) in self.sessions.drain() {
-            let Some(request) = session.final_request() else { continue };
+            let Some(request) = session.final_request() else {
+                continue;
+            };
             let shared = Arc::clone(&self.shared);
             farewells.spawn(async move {
                 if let Ok(connection) = shared.cluster.connection(broker, Use::Fetch).await {
@@ -191,7 +221,8 @@ impl Driver {
             let mut state = shared.state();
             let metadata = shared.cluster.metadata();
             for partition in state.recreated_partitions(&metadata) {
-                tracing::warn!(%partition, "the topic was deleted and created again: the position is reset as auto.offset.reset says");
+                tracing::warn!(%partition, "the topic was deleted and created again: the position \
+                                            is reset as auto.offset.reset says");
                 state.clear_position(&partition, FetchPrerequisite::Policy);
             }
             let mut plan = RequestPlan::default();
@@ -206,13 +237,21 @@ impl Driver {
         if !plan.without_offset.is_empty() {
             shared.fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
         }
-        let next = now + shared.settings.metadata_max_age.max(Duration::from_millis(100)).min(Duration::from_secs(60));
-        let mut next = next.min(plan.next.unwrap_or(next)).min(self.request_metadata(&subscription, plan.unknown, now));
+        let next = now
+            + shared
+                .settings
+                .metadata_max_age
+                .max(Duration::from_millis(100))
+                .min(Duration::from_secs(60));
+        let mut next = next
+            .min(plan.next.unwrap_or(next))
+            .min(self.request_metadata(&subscription, plan.unknown, now));
         if !plan.committed.is_empty() {
             let (shared, asked) = (Arc::clone(&shared), plan.committed);
             self.jobs.spawn(async move {
                 let group = shared.settings.group_id.clone().unwrap_or_default();
-                let partitions: Vec<_> = asked.iter().map(|asked| asked.partition.clone()).collect();
+                let partitions: Vec<_> =
+                    asked.iter().map(|asked| asked.partition.clone()).collect();
                 let result = offsets::try_fetch_committed(&shared, &group, &partitions).await;
                 JobResult::Committed { asked, result }
             });
@@ -227,7 +266,10 @@ impl Driver {
                 });
                 let sought: Vec<OffsetQuery> = sought.collect();
                 let result = seek_target::resolve_offsets(&shared, leader, &sought).await;
-                JobResult::Reset { asked: wanted.into_iter().map(|(asked, _)| asked).collect(), result }
+                JobResult::Reset {
+                    asked: wanted.into_iter().map(|(asked, _)| asked).collect(),
+                    result,
+                }
             });
         }
         for (leader, asked) in plan.validations {
@@ -239,17 +281,29 @@ impl Driver {
         }
         for (broker, asked) in plan.fetches {
             if let Some(flight) = self.fetching.get(&broker) {
-                if flight.serials.as_ref().is_some_and(|serials| asked.iter().any(|asked| !serials.contains(&asked.serial))) {
+                if flight.serials.as_ref().is_some_and(|serials| {
+                    asked.iter().any(|asked| !serials.contains(&asked.serial))
+                }) {
                     flight.interrupt.notify_one();
                 }
                 continue;
             }
-            let (by_partition, is_full) = (shared.settings.polls_by_partition, plan.full.contains(&broker));
+            let (by_partition, is_full) = (
+                shared.settings.polls_by_partition,
+                plan.full.contains(&broker),
+            );
             if is_full && !by_partition {
                 continue;
             }
-            if is_full && asked.iter().all(|asked| asked.end_offset.is_some_and(|end| end <= asked.offset)) {
-                let due = self.fetched_at.get(&broker).map_or(now, |at| *at + IDLE_FETCH_INTERVAL);
+            if is_full
+                && asked
+                    .iter()
+                    .all(|asked| asked.end_offset.is_some_and(|end| end <= asked.offset))
+            {
+                let due = self
+                    .fetched_at
+                    .get(&broker)
+                    .map_or(now, |at| *at + IDLE_FETCH_INTERVAL);
                 if due > now {
                     next = next.min(due);
                     continue;
@@ -257,10 +311,21 @@ impl Driver {
             }
             let lacks_lag = by_partition && asked.iter().any(|asked| asked.end_offset.is_none());
             let hurries = lacks_lag || is_full;
-            let wait = if hurries { Duration::ZERO } else { shared.settings.fetch_max_wait };
-            let serials = (by_partition && !hurries).then(|| asked.iter().map(|asked| asked.serial).collect());
+            let wait = if hurries {
+                Duration::ZERO
+            } else {
+                shared.settings.fetch_max_wait
+            };
+            let serials = (by_partition && !hurries)
+                .then(|| asked.iter().map(|asked| asked.serial).collect());
             let interrupt = Arc::new(Notify::new());
-            self.fetching.insert(broker, InFlightFetch { serials, interrupt: Arc::clone(&interrupt) });
+            self.fetching.insert(
+                broker,
+                InFlightFetch {
+                    serials,
+                    interrupt: Arc::clone(&interrupt),
+                },
+            );
             let shared = Arc::clone(&shared);
             let mut session = self.sessions.remove(&broker).unwrap_or_default();
             if lacks_lag {
@@ -268,15 +333,28 @@ impl Driver {
                 session.failed();
             }
             self.jobs.spawn(async move {
-                let result = fetching::fetch(&shared, broker, &asked, &mut session, wait, &interrupt).await.transpose();
-                JobResult::Fetched { broker, asked, session, result }
+                let result =
+                    fetching::fetch(&shared, broker, &asked, &mut session, wait, &interrupt)
+                        .await
+                        .transpose();
+                JobResult::Fetched {
+                    broker,
+                    asked,
+                    session,
+                    result,
+                }
             });
         }
         next
     }
 
     /// Requests metadata for subscribed topics, and for those that are leaderless or stale.
-    fn request_metadata(&mut self, subscription: &Subscription, mut wanted: BTreeSet<String>, now: Instant) -> Instant {
+    fn request_metadata(
+        &mut self,
+        subscription: &Subscription,
+        mut wanted: BTreeSet<String>,
+        now: Instant,
+    ) -> Instant {
         let max_age = self.shared.settings.metadata_max_age;
         let subscribed = match subscription {
             Subscription::Topics(topics) => Some(Some(topics.clone())),
@@ -286,14 +364,22 @@ impl Driver {
         };
         let mut all = false;
         if let Some(subscribed) = subscribed {
-            let old = self.subscribed_at.is_none_or(|at| now >= at + max_age) || self.subscribed != subscribed;
+            let old = self.subscribed_at.is_none_or(|at| now >= at + max_age)
+                || self.subscribed != subscribed;
             match subscribed {
                 Some(topics) if old => wanted.extend(topics),
-                Some(topics) => wanted.extend(topics.into_iter().filter(|topic| self.shared.cluster.metadata().topic(topic).is_none())),
+                Some(topics) => wanted.extend(
+                    topics
+                        .into_iter()
+                        .filter(|topic| self.shared.cluster.metadata().topic(topic).is_none()),
+                ),
                 None => all = old,
             }
         }
-        let later = self.subscribed_at.map_or(now + max_age, |at| at + max_age).max(now + Duration::from_millis(50));
+        let later = self
+            .subscribed_at
+            .map_or(now + max_age, |at| at + max_age)
+            .max(now + Duration::from_millis(50));
         if self.metadata_in_flight || (wanted.is_empty() && !all) {
             return later;
         }
@@ -306,10 +392,21 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         self.jobs.spawn(async move {
             let names: Vec<String> = wanted.iter().cloned().collect();
-            let topics = if all { Topics::All } else { Topics::Named(&names) };
-            let auto_create = if all { AutoCreate::Never } else { shared.auto_create() };
+            let topics = if all {
+                Topics::All
+            } else {
+                Topics::Named(&names)
+            };
+            let auto_create = if all {
+                AutoCreate::Never
+            } else {
+                shared.auto_create()
+            };
             let result = shared.cluster.refresh(topics, auto_create).await;
-            JobResult::Metadata { names: (!all).then_some(wanted), result }
+            JobResult::Metadata {
+                names: (!all).then_some(wanted),
+                result,
+            }
         });
         later
     }
@@ -320,7 +417,12 @@ impl Driver {
             JobResult::Committed { asked, result } => self.finish_committed(asked, result),
             JobResult::Reset { asked, result } => self.finish_reset(asked, result),
             JobResult::Validated { asked, result } => self.finish_validation(asked, result),
-            JobResult::Fetched { broker, asked, mut session, result } => {
+            JobResult::Fetched {
+                broker,
+                asked,
+                mut session,
+                result,
+            } => {
                 self.fetching.remove(&broker);
                 self.fetched_at.insert(broker, Instant::now());
                 match result {
@@ -332,7 +434,11 @@ impl Driver {
         }
     }
 
-    fn finish_metadata(&mut self, names: Option<BTreeSet<String>>, result: Result<MetadataResponse, ClientError>) {
+    fn finish_metadata(
+        &mut self,
+        names: Option<BTreeSet<String>>,
+        result: Result<MetadataResponse, ClientError>,
+    ) {
         self.metadata_in_flight = false;
         let mut failed = self.metadata_is_outdated;
         match result {
@@ -352,18 +458,29 @@ impl Driver {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
                         // Other errors may be transient, such as a policy that blocks
                         // auto-creation.
-                        let is_final = matches!(code, ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed);
+                        let is_final = matches!(
+                            code,
+                            ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed
+                        );
                         if is_final && names.is_some() {
                             self.shared.fail(ClientError::from(code).into());
                         }
                         failed = true;
-                    } else if topic.partitions.iter().any(|partition| partition.leader_id < 0) {
+                    } else if topic
+                        .partitions
+                        .iter()
+                        .any(|partition| partition.leader_id < 0)
+                    {
                         failed = true;
                     }
                 }
                 let subscription = self.shared.state().watched();
                 self.subscribed = match subscription {
-                    Subscription::Topics(topics) if names.as_ref().is_some_and(|names| names.is_superset(&topics)) => {
+                    Subscription::Topics(topics)
+                        if names
+                            .as_ref()
+                            .is_some_and(|names| names.is_superset(&topics)) =>
+                    {
                         self.subscribed_at = Some(Instant::now());
                         Some(topics)
                     }
@@ -377,7 +494,11 @@ impl Driver {
         }
         // Back off after a success too: an immediate retry would find the same topics missing.
         let pause = self.pause(if failed { self.metadata_failures } else { 0 });
-        self.metadata_failures = if failed { self.metadata_failures.saturating_add(1) } else { 0 };
+        self.metadata_failures = if failed {
+            self.metadata_failures.saturating_add(1)
+        } else {
+            0
+        };
         self.metadata_retry_at = Some(Instant::now() + pause);
         self.shared.group_wake.notify_one();
     }
@@ -413,26 +534,41 @@ impl RequestPlan {
     ) {
         let topic = metadata.topic(&partition.topic);
         // See `State::recreated_partitions`.
-        let is_another_topic = topic.is_some_and(|topic| !topic.id.is_zero() && topic.id != assigned.topic_id);
+        let is_another_topic =
+            topic.is_some_and(|topic| !topic.id.is_zero() && topic.id != assigned.topic_id);
         if !is_another_topic {
             assigned.leader = metadata.leader(partition);
         }
-        if assigned.leader.is_some_and(|(_, epoch)| epochs.is_outdated(partition, assigned.topic_id, epoch)) {
+        if assigned
+            .leader
+            .is_some_and(|(_, epoch)| epochs.is_outdated(partition, assigned.topic_id, epoch))
+        {
             assigned.leader = None;
             self.is_outdated = true;
         }
-        if topic.and_then(|topic| topic.partition(partition.partition)).is_some_and(|known| known.leader.is_none()) {
+        if topic
+            .and_then(|topic| topic.partition(partition.partition))
+            .is_some_and(|known| known.leader.is_none())
+        {
             assigned.retry_timer.set_leaderless(Some(&partition.topic));
         }
         self.is_outdated |= is_another_topic;
-        let is_old = topic.is_none_or(|topic| topic.fetched.elapsed() >= shared.settings.metadata_max_age);
+        let is_old =
+            topic.is_none_or(|topic| topic.fetched.elapsed() >= shared.settings.metadata_max_age);
         if is_old || is_another_topic || assigned.leader.is_none() {
             self.unknown.insert(partition.topic.clone());
         }
     }
 
     /// Adds a partition's next request to the plan, and marks it as in flight.
-    fn add(&mut self, shared: &Shared, metadata: &Metadata, partition: &TopicPartition, assigned: &mut PartitionState, now: Instant) {
+    fn add(
+        &mut self,
+        shared: &Shared,
+        metadata: &Metadata,
+        partition: &TopicPartition,
+        assigned: &mut PartitionState,
+        now: Instant,
+    ) {
         let settings = &shared.settings;
         if let Some(at) = assigned.retry_at.filter(|at| *at > now) {
             self.next = Some(self.next.map_or(at, |next| next.min(at)));
@@ -442,7 +578,8 @@ impl RequestPlan {
         }
         if assigned.need == FetchPrerequisite::Committed {
             if settings.group_id.is_some() {
-                self.committed.push(PartitionRequest::new(partition, assigned, -1));
+                self.committed
+                    .push(PartitionRequest::new(partition, assigned, -1));
                 assigned.asked = true;
                 return;
             }
@@ -457,17 +594,26 @@ impl RequestPlan {
             };
             assigned.need = FetchPrerequisite::Find(place);
         }
-        let Some((leader, epoch)) = assigned.leader else { return };
+        let Some((leader, epoch)) = assigned.leader else {
+            return;
+        };
         if let FetchPrerequisite::Find(place) = assigned.need {
-            self.places.entry(leader).or_default().push((PartitionRequest::new(partition, assigned, epoch), place));
+            self.places
+                .entry(leader)
+                .or_default()
+                .push((PartitionRequest::new(partition, assigned, epoch), place));
             assigned.asked = true;
             return;
         }
-        let unchecked = assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
+        let unchecked =
+            assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
         // Only delivered records can be validated by epoch, so drain the buffer first.
         if unchecked && assigned.waiting == 0 {
             assigned.need = FetchPrerequisite::Validation;
-            self.validations.entry(leader).or_default().push(PartitionRequest::new(partition, assigned, epoch));
+            self.validations
+                .entry(leader)
+                .or_default()
+                .push(PartitionRequest::new(partition, assigned, epoch));
             assigned.asked = true;
         } else if assigned.paused || unchecked || !assigned.is_readable() {
             // Wait until the partition is resumed, its buffer drains or the rebalance ends.
@@ -486,7 +632,10 @@ impl RequestPlan {
             if assigned.waiting + u32::from(settings.polls_by_partition) >= MAX_BUFFERED_FETCHES {
                 self.full.insert(broker);
             } else {
-                let asked = PartitionRequest { is_for_follower: broker != leader, ..PartitionRequest::new(partition, assigned, epoch) };
+                let asked = PartitionRequest {
+                    is_for_follower: broker != leader,
+                    ..PartitionRequest::new(partition, assigned, epoch)
+                };
                 self.fetches.entry(broker).or_default().push(asked);
             }
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::{Driver, PartitionRequest};
@@ -32,7 +34,9 @@ impl Driver {
         let mut failure = None;
         let mut state = shared.state();
         for asked in asked {
-            let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
+            let Some(assigned) = state.current(&asked.partition, asked.serial) else {
+                continue;
+            };
             assigned.asked = false;
             if asked.is_superseded(assigned) {
                 continue;
@@ -66,19 +70,29 @@ impl Driver {
         shared.ready.notify_waiters();
     }
 
-    pub(super) fn finish_reset(&mut self, asked: Vec<PartitionRequest>, result: Result<seek_target::ResolvedOffsets, ClientError>) {
+    pub(super) fn finish_reset(
+        &mut self,
+        asked: Vec<PartitionRequest>,
+        result: Result<seek_target::ResolvedOffsets, ClientError>,
+    ) {
         let shared = Arc::clone(&self.shared);
         let mut failure = None;
         let mut forget = BTreeSet::new();
         let mut state = shared.state();
         for asked in asked {
-            let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
+            let Some(assigned) = state.current(&asked.partition, asked.serial) else {
+                continue;
+            };
             assigned.asked = false;
             if asked.is_superseded(assigned) {
                 continue;
             }
             let found = match &result {
-                Ok(found) => found.get(&asked.partition).copied().unwrap_or(Err(ErrorCode::UnknownServerError)).map_err(ClientError::from),
+                Ok(found) => found
+                    .get(&asked.partition)
+                    .copied()
+                    .unwrap_or(Err(ErrorCode::UnknownServerError))
+                    .map_err(ClientError::from),
                 Err(error) => Err(error.clone()),
             };
             let error = match found {
@@ -99,7 +113,9 @@ impl Driver {
                 Recovery::RefreshMetadata => {
                     forget.insert(asked.partition.topic.clone());
                 }
-                Recovery::Fatal if !error.is(ErrorCode::UnknownServerError) => failure = Some(error),
+                Recovery::Fatal if !error.is(ErrorCode::UnknownServerError) => {
+                    failure = Some(error)
+                }
                 Recovery::Fatal | Recovery::Retry | Recovery::FindCoordinator => {}
             }
         }
@@ -138,7 +154,9 @@ impl Driver {
         let mut forget = BTreeSet::new();
         let mut state = shared.state();
         for asked in asked {
-            let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
+            let Some(assigned) = state.current(&asked.partition, asked.serial) else {
+                continue;
+            };
             assigned.asked = false;
             if asked.is_superseded(assigned) {
                 continue;
@@ -182,7 +200,11 @@ impl Driver {
             tracing::warn!(partition = %asked.partition, offset = asked.offset, end_offset = end.end_offset, "the log was truncated");
             let end_offset = (!undefined).then_some(end.end_offset);
             if shared.settings.auto_offset_reset == OffsetReset::None {
-                failure = Some(ConsumerError::LogTruncation { partition: asked.partition.clone(), offset: asked.offset, end_offset });
+                failure = Some(ConsumerError::LogTruncation {
+                    partition: asked.partition.clone(),
+                    offset: asked.offset,
+                    end_offset,
+                });
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
             } else if undefined {
                 state.clear_position(&asked.partition, FetchPrerequisite::Policy);
@@ -221,8 +243,17 @@ pub(super) async fn fetch_epoch_ends(
         };
         (&asked.partition.topic, partition)
     }));
-    let topics =
-        topics.into_iter().map(|(topic, partitions)| OffsetForLeaderTopic { topic: topic.clone(), partitions, ..Default::default() });
-    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
+    let topics = topics
+        .into_iter()
+        .map(|(topic, partitions)| OffsetForLeaderTopic {
+            topic: topic.clone(),
+            partitions,
+            ..Default::default()
+        });
+    let request = OffsetForLeaderEpochRequest {
+        replica_id: -1,
+        topics: topics.collect(),
+        ..Default::default()
+    };
     Ok(Some(connection.send_at(&request, version).await?))
 }

@@ -13,7 +13,9 @@ use std::time::Duration;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 
 use crate::error::{ApiError, ClientError};
 use crate::group::heartbeat::{HeartbeatOutcome, classify_heartbeat_error};
@@ -24,8 +26,9 @@ const LEAVE_EPOCH: i32 = -1;
 const LEAVE_STATIC_EPOCH: i32 = -2;
 
 /// Kafka's message, which tells users what to do.
-const NOT_SUPPORTED: &str = "The cluster does not support the new CONSUMER group protocol. Set group.protocol=classic on the consumer \
-                             configs to revert to the CLASSIC protocol until the cluster is upgraded.";
+const NOT_SUPPORTED: &str = "The cluster does not support the new CONSUMER group protocol. Set \
+                             group.protocol=classic on the consumer configs to revert to the \
+                             CLASSIC protocol until the cluster is upgraded.";
 
 pub(super) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
@@ -91,7 +94,15 @@ impl Member {
     /// Returns a member that has created its own id and is not in the group yet.
     pub(super) fn new(profile: MemberConfig, id: String) -> Member {
         let told = SentFields::default();
-        Member { profile, id, epoch: JOIN_EPOCH, state: MemberState::Joining, target: None, current: None, told }
+        Member {
+            profile,
+            id,
+            epoch: JOIN_EPOCH,
+            state: MemberState::Joining,
+            target: None,
+            current: None,
+            told,
+        }
     }
 
     pub(super) fn id(&self) -> &str {
@@ -117,7 +128,10 @@ impl Member {
 
     /// Returns whether a heartbeat should be sent immediately.
     pub(super) fn needs_heartbeat_now(&self) -> bool {
-        matches!(self.state, MemberState::Joining | MemberState::Acknowledging)
+        matches!(
+            self.state,
+            MemberState::Joining | MemberState::Acknowledging
+        )
     }
 
     pub(super) fn has_changes(&self, wanted: &SubscribedTopics) -> bool {
@@ -126,7 +140,9 @@ impl Member {
 
     /// Returns the assignment that has to be applied, if it differs from the current one.
     pub(super) fn pending_assignment(&self) -> Option<&Assignment> {
-        self.target.as_ref().filter(|_| self.state == MemberState::Reconciling)
+        self.target
+            .as_ref()
+            .filter(|_| self.state == MemberState::Reconciling)
     }
 
     pub(super) fn current(&self) -> Option<&Assignment> {
@@ -135,7 +151,10 @@ impl Member {
 
     /// Records the applied partitions of `target`: those whose topic names are resolved.
     pub(super) fn reconciled(&mut self, target: &Assignment, partitions: Partitions) {
-        self.current = Some(Assignment { number: target.number, partitions });
+        self.current = Some(Assignment {
+            number: target.number,
+            partitions,
+        });
         self.state = MemberState::Acknowledging;
     }
 
@@ -180,7 +199,11 @@ impl Member {
             request.rack_id = self.profile.rack_id.clone();
         }
         if self.state == MemberState::Acknowledging {
-            self.state = if self.current == self.target { MemberState::Stable } else { MemberState::Reconciling };
+            self.state = if self.current == self.target {
+                MemberState::Stable
+            } else {
+                MemberState::Reconciling
+            };
         }
         request
     }
@@ -189,7 +212,11 @@ impl Member {
         ConsumerGroupHeartbeatRequest {
             group_id: self.profile.group_id.clone(),
             member_id: self.id.clone(),
-            member_epoch: if self.is_static() { LEAVE_STATIC_EPOCH } else { LEAVE_EPOCH },
+            member_epoch: if self.is_static() {
+                LEAVE_STATIC_EPOCH
+            } else {
+                LEAVE_EPOCH
+            },
             instance_id: self.profile.instance_id.clone(),
             ..Default::default()
         }
@@ -200,7 +227,10 @@ impl Member {
         self.told = SentFields::default();
     }
 
-    pub(super) fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> HeartbeatOutcome {
+    pub(super) fn answered(
+        &mut self,
+        response: ConsumerGroupHeartbeatResponse,
+    ) -> HeartbeatOutcome {
         let code = ErrorCode::from_code(response.error_code);
         if code == ErrorCode::None {
             if response.member_epoch > JOIN_EPOCH {
@@ -208,21 +238,38 @@ impl Member {
             }
             if let Some(assignment) = response.assignment {
                 let topics = assignment.topic_partitions.into_iter();
-                self.assigned(topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect());
+                self.assigned(
+                    topics
+                        .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
+                        .collect(),
+                );
             }
-            return HeartbeatOutcome::Fine(Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0)));
+            return HeartbeatOutcome::Fine(Duration::from_millis(
+                u64::try_from(response.heartbeat_interval_ms).unwrap_or(0),
+            ));
         }
         self.told = SentFields::default();
         if code == ErrorCode::InvalidRegularExpression {
             let message = response.error_message.unwrap_or_default();
-            let message = format!("Invalid RE2J SubscriptionPattern provided in the call to subscribe. {message}");
+            let message = format!(
+                "Invalid RE2J SubscriptionPattern provided in the call to subscribe. {message}"
+            );
             return HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into());
         }
-        classify_heartbeat_error(code, response.error_message, &self.profile.group_id, NOT_SUPPORTED)
+        classify_heartbeat_error(
+            code,
+            response.error_message,
+            &self.profile.group_id,
+            NOT_SUPPORTED,
+        )
     }
 
     fn assigned(&mut self, partitions: Partitions) {
-        if self.target.as_ref().is_none_or(|target| target.partitions != partitions) {
+        if self
+            .target
+            .as_ref()
+            .is_none_or(|target| target.partitions != partitions)
+        {
             let number = self.target.as_ref().map_or(0, |target| target.number + 1);
             self.target = Some(Assignment { number, partitions });
         }
@@ -237,11 +284,15 @@ impl Member {
     pub(super) fn unsupported(&self, error: ClientError) -> ClientError {
         match error.is_unsupported_version() {
             true if self.told.regex.is_some() => {
-                let message =
-                    "The cluster does not support regular expressions resolution on the broker side. It must be upgraded to use it.";
+                let message = "The cluster does not support regular expressions resolution on the \
+                               broker side. It must be upgraded to use it.";
                 ApiError::new(ErrorCode::UnsupportedVersion, Some(message.to_owned())).into()
             }
-            true => ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into(),
+            true => ApiError::new(
+                ErrorCode::UnsupportedVersion,
+                Some(NOT_SUPPORTED.to_owned()),
+            )
+            .into(),
             false => error,
         }
     }
@@ -266,7 +317,10 @@ mod tests {
     }
 
     fn wanted(topics: &[&str]) -> SubscribedTopics {
-        SubscribedTopics { topics: topics.iter().map(|topic| (*topic).to_owned()).collect(), regex: None }
+        SubscribedTopics {
+            topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+            regex: None,
+        }
     }
 
     fn ok_response(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse {
@@ -275,15 +329,28 @@ mod tests {
             partitions: partitions.to_vec(),
             ..Default::default()
         };
-        let assignment = partitions.map(|partitions| consumer_group_heartbeat_response::Assignment {
-            topic_partitions: if partitions.is_empty() { Vec::new() } else { vec![topic(partitions)] },
+        let assignment =
+            partitions.map(|partitions| consumer_group_heartbeat_response::Assignment {
+                topic_partitions: if partitions.is_empty() {
+                    Vec::new()
+                } else {
+                    vec![topic(partitions)]
+                },
+                ..Default::default()
+            });
+        ConsumerGroupHeartbeatResponse {
+            member_epoch: epoch,
+            heartbeat_interval_ms: 5000,
+            assignment,
             ..Default::default()
-        });
-        ConsumerGroupHeartbeatResponse { member_epoch: epoch, heartbeat_interval_ms: 5000, assignment, ..Default::default() }
+        }
     }
 
     fn error_response(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
-        ConsumerGroupHeartbeatResponse { error_code: code.code(), ..Default::default() }
+        ConsumerGroupHeartbeatResponse {
+            error_code: code.code(),
+            ..Default::default()
+        }
     }
 
     fn partitions(partitions: &[i32]) -> Partitions {
@@ -291,7 +358,10 @@ mod tests {
     }
 
     fn take_over(member: &mut Member) {
-        let target = member.pending_assignment().expect("something to take over").clone();
+        let target = member
+            .pending_assignment()
+            .expect("something to take over")
+            .clone();
         member.reconciled(&target, target.partitions.clone());
     }
 
@@ -300,21 +370,52 @@ mod tests {
         let mut member = member();
         assert!(member.needs_heartbeat_now());
         let request = member.heartbeat(&wanted(&["t"]));
-        assert_eq!((request.member_epoch, request.rebalance_timeout_ms), (0, 300_000));
+        assert_eq!(
+            (request.member_epoch, request.rebalance_timeout_ms),
+            (0, 300_000)
+        );
         assert_eq!(request.subscribed_topic_names, Some(vec!["t".to_owned()]));
-        assert_eq!((request.topic_partitions, request.subscribed_topic_regex), (Some(Vec::new()), None));
-        assert_eq!((request.server_assignor.as_deref(), request.rack_id.as_deref()), (Some("uniform"), Some("r")));
-        assert_eq!(member.answered(ok_response(3, Some(&[0, 1]))), HeartbeatOutcome::Fine(Duration::from_secs(5)));
+        assert_eq!(
+            (request.topic_partitions, request.subscribed_topic_regex),
+            (Some(Vec::new()), None)
+        );
+        assert_eq!(
+            (
+                request.server_assignor.as_deref(),
+                request.rack_id.as_deref()
+            ),
+            (Some("uniform"), Some("r"))
+        );
+        assert_eq!(
+            member.answered(ok_response(3, Some(&[0, 1]))),
+            HeartbeatOutcome::Fine(Duration::from_secs(5))
+        );
         take_over(&mut member);
         assert!(member.needs_heartbeat_now(), "the coordinator waits for it");
         let request = member.heartbeat(&wanted(&["t"]));
-        assert_eq!((request.member_epoch, request.rebalance_timeout_ms), (3, -1));
-        assert_eq!(request.topic_partitions.expect("acknowledged")[0].partitions, [0, 1]);
-        assert_eq!((request.subscribed_topic_names, request.server_assignor, request.rack_id), (None, None, None));
+        assert_eq!(
+            (request.member_epoch, request.rebalance_timeout_ms),
+            (3, -1)
+        );
+        assert_eq!(
+            request.topic_partitions.expect("acknowledged")[0].partitions,
+            [0, 1]
+        );
+        assert_eq!(
+            (
+                request.subscribed_topic_names,
+                request.server_assignor,
+                request.rack_id
+            ),
+            (None, None, None)
+        );
         assert!(!member.needs_heartbeat_now());
         assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, None);
         assert!(member.has_changes(&wanted(&["u"])));
-        assert_eq!(member.heartbeat(&wanted(&["u"])).subscribed_topic_names, Some(vec!["u".to_owned()]));
+        assert_eq!(
+            member.heartbeat(&wanted(&["u"])).subscribed_topic_names,
+            Some(vec!["u".to_owned()])
+        );
     }
 
     #[test]
@@ -325,9 +426,20 @@ mod tests {
         take_over(&mut member);
         member.heartbeat(&wanted(&["t"]));
         member.answered(ok_response(2, Some(&[0])));
-        assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, None, "partition 1 is still being read");
+        assert_eq!(
+            member.heartbeat(&wanted(&["t"])).topic_partitions,
+            None,
+            "partition 1 is still being read"
+        );
         take_over(&mut member);
-        assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions.expect("acknowledged")[0].partitions, [0]);
+        assert_eq!(
+            member
+                .heartbeat(&wanted(&["t"]))
+                .topic_partitions
+                .expect("acknowledged")[0]
+                .partitions,
+            [0]
+        );
     }
 
     #[test]
@@ -339,7 +451,10 @@ mod tests {
         member.answered(ok_response(2, Some(&[1])));
         member.reconciled(&target, partitions(&[0]));
         member.heartbeat(&wanted(&["t"]));
-        assert_eq!(member.pending_assignment().map(|target| &target.partitions), Some(&partitions(&[1])));
+        assert_eq!(
+            member.pending_assignment().map(|target| &target.partitions),
+            Some(&partitions(&[1]))
+        );
     }
 
     #[test]
@@ -348,7 +463,10 @@ mod tests {
         member.heartbeat(&wanted(&["t"]));
         member.answered(ok_response(1, Some(&[])));
         take_over(&mut member);
-        assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, Some(Vec::new()));
+        assert_eq!(
+            member.heartbeat(&wanted(&["t"])).topic_partitions,
+            Some(Vec::new())
+        );
         member.answered(ok_response(2, Some(&[])));
         assert_eq!(member.pending_assignment(), None, "nothing changed");
     }
@@ -360,7 +478,10 @@ mod tests {
         member.answered(ok_response(1, Some(&[0])));
         take_over(&mut member);
         member.heartbeat(&wanted(&["t"]));
-        assert_eq!(member.answered(error_response(ErrorCode::CoordinatorLoadInProgress)), HeartbeatOutcome::Retry);
+        assert_eq!(
+            member.answered(error_response(ErrorCode::CoordinatorLoadInProgress)),
+            HeartbeatOutcome::Retry
+        );
         let request = member.heartbeat(&wanted(&["t"]));
         assert_eq!(request.subscribed_topic_names, Some(vec!["t".to_owned()]));
         assert_eq!(request.topic_partitions.expect("again")[0].partitions, [0]);
@@ -373,39 +494,79 @@ mod tests {
             let mut member = member();
             member.heartbeat(&wanted(&["t"]));
             member.answered(ok_response(4, Some(&[0])));
-            assert_eq!(member.answered(error_response(code)), HeartbeatOutcome::Fenced);
+            assert_eq!(
+                member.answered(error_response(code)),
+                HeartbeatOutcome::Fenced
+            );
             member.join();
             assert_eq!(member.epoch(), None);
             let request = member.heartbeat(&wanted(&["t"]));
-            assert_eq!((request.member_id.as_str(), request.member_epoch, request.topic_partitions), ("m", 0, Some(Vec::new())));
+            assert_eq!(
+                (
+                    request.member_id.as_str(),
+                    request.member_epoch,
+                    request.topic_partitions
+                ),
+                ("m", 0, Some(Vec::new()))
+            );
         }
     }
 
     #[test]
     fn regex_subscription_is_sent_and_cleared() {
         let mut member = member();
-        let regex = SubscribedTopics { topics: BTreeSet::new(), regex: Some("t.*".to_owned()) };
-        assert_eq!(member.heartbeat(&regex).subscribed_topic_regex.as_deref(), Some("t.*"));
+        let regex = SubscribedTopics {
+            topics: BTreeSet::new(),
+            regex: Some("t.*".to_owned()),
+        };
+        assert_eq!(
+            member.heartbeat(&regex).subscribed_topic_regex.as_deref(),
+            Some("t.*")
+        );
         member.answered(ok_response(1, Some(&[])));
         assert_eq!(member.heartbeat(&regex).subscribed_topic_regex, None);
-        assert_eq!(member.heartbeat(&wanted(&["t"])).subscribed_topic_regex.as_deref(), Some(""));
+        assert_eq!(
+            member
+                .heartbeat(&wanted(&["t"]))
+                .subscribed_topic_regex
+                .as_deref(),
+            Some("")
+        );
     }
 
     #[test]
     fn static_member_leaves_with_the_static_epoch() {
         assert_eq!(member().final_request().member_epoch, -1);
-        let profile = MemberConfig { instance_id: Some("i".to_owned()), ..MemberConfig::default() };
+        let profile = MemberConfig {
+            instance_id: Some("i".to_owned()),
+            ..MemberConfig::default()
+        };
         let final_request = Member::new(profile, "m".to_owned()).final_request();
-        assert_eq!((final_request.member_epoch, final_request.instance_id.as_deref()), (-2, Some("i")));
+        assert_eq!(
+            (
+                final_request.member_epoch,
+                final_request.instance_id.as_deref()
+            ),
+            (-2, Some("i"))
+        );
     }
 
     #[test]
     fn heartbeat_errors_are_classified() {
         let mut member = member();
-        for code in [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable] {
-            assert_eq!(member.answered(error_response(code)), HeartbeatOutcome::FindCoordinator);
+        for code in [
+            ErrorCode::NotCoordinator,
+            ErrorCode::CoordinatorNotAvailable,
+        ] {
+            assert_eq!(
+                member.answered(error_response(code)),
+                HeartbeatOutcome::FindCoordinator
+            );
         }
-        assert!(matches!(member.answered(error_response(ErrorCode::TopicAuthorizationFailed)), HeartbeatOutcome::Nonfatal(_)));
+        assert!(matches!(
+            member.answered(error_response(ErrorCode::TopicAuthorizationFailed)),
+            HeartbeatOutcome::Nonfatal(_)
+        ));
         for code in [
             ErrorCode::GroupAuthorizationFailed,
             ErrorCode::InvalidRequest,
@@ -418,7 +579,11 @@ mod tests {
             ErrorCode::GroupIdNotFound,
             ErrorCode::UnknownServerError,
         ] {
-            assert!(matches!(member.answered(error_response(code)), HeartbeatOutcome::Fatal(error) if error.is(code)), "{}", code.name());
+            assert!(
+                matches!(member.answered(error_response(code)), HeartbeatOutcome::Fatal(error) if error.is(code)),
+                "{}",
+                code.name()
+            );
         }
     }
 }

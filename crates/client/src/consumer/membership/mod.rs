@@ -19,7 +19,9 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
-use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -66,12 +68,16 @@ pub(super) async fn run(shared: Arc<Shared>) {
         group_id: settings.group_id.clone().unwrap_or_default(),
         instance_id: settings.group_instance_id.clone(),
         rack_id: Some(settings.client_rack.clone()).filter(|rack| !rack.is_empty()),
-        rebalance_timeout_ms: i32::try_from(settings.max_poll_interval.as_millis()).unwrap_or(i32::MAX),
+        rebalance_timeout_ms: i32::try_from(settings.max_poll_interval.as_millis())
+            .unwrap_or(i32::MAX),
         server_assignor: settings.group_remote_assignor.clone(),
     };
     let group_id = profile.group_id.clone();
     let membership = Membership {
-        member: Member::new(profile, Uuid::random(&mut Random::from_entropy()).to_string()),
+        member: Member::new(
+            profile,
+            Uuid::random(&mut Random::from_entropy()).to_string(),
+        ),
         commits: JoinSet::new(),
         lookups: JoinSet::new(),
         names: BTreeMap::new(),
@@ -106,18 +112,23 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn turn(&mut self) -> MemberAction<SubscribedTopics> {
-        let Some(wanted) = self.wanted() else { return MemberAction::Wait };
+        let Some(wanted) = self.wanted() else {
+            return MemberAction::Wait;
+        };
         if self.shared.is_idle() {
             tracing::warn!(
-                "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
-                 records: leaving the group until the next poll"
+                "the time between polls was longer than max.poll.interval.ms, which often means \
+                 that too much time is spent on the records: leaving the group until the next poll"
             );
             return MemberAction::Leave;
         }
         self.reconcile();
         // Differs: Kafka's consumer waits for the heartbeat interval to report a new subscription.
         let update = self.member.epoch().is_some() && self.member.has_changes(&wanted);
-        MemberAction::Stay { subscription: wanted, has_changes: self.member.needs_heartbeat_now() || update }
+        MemberAction::Stay {
+            subscription: wanted,
+            has_changes: self.member.needs_heartbeat_now() || update,
+        }
     }
 
     fn next_turn(&self, now: Instant) -> Option<Instant> {
@@ -190,7 +201,10 @@ impl HeartbeatProtocol for Membership {
 impl Membership {
     /// Copies the member's id and epoch to the shared state, for commits and callers.
     fn publish(&self) {
-        let member = state::Member { id: self.member.id().to_owned(), generation: self.member.epoch().unwrap_or(-1) };
+        let member = state::Member {
+            id: self.member.id().to_owned(),
+            generation: self.member.epoch().unwrap_or(-1),
+        };
         let mut state = self.shared.state();
         if member.generation >= 0 {
             state.last_member = member.clone();
@@ -202,10 +216,16 @@ impl Membership {
         {
             let state = self.shared.state();
             if let Subscription::ServerPattern(pattern) = &state.subscription {
-                return state.is_subscribed().then(|| SubscribedTopics { topics: BTreeSet::new(), regex: Some(pattern.clone()) });
+                return state.is_subscribed().then(|| SubscribedTopics {
+                    topics: BTreeSet::new(),
+                    regex: Some(pattern.clone()),
+                });
             }
         }
-        Some(SubscribedTopics { topics: self.shared.subscribed_topics()?, regex: None })
+        Some(SubscribedTopics {
+            topics: self.shared.subscribed_topics()?,
+            regex: None,
+        })
     }
 
     /// Resolves an assignment's topic ids to names. The flag is true if all were resolved.
@@ -218,7 +238,11 @@ impl Membership {
             }
             match self.names.get(id) {
                 Some(name) => {
-                    named.extend(partitions.iter().map(|partition| TopicPartition::new(name.clone(), *partition)));
+                    named.extend(
+                        partitions
+                            .iter()
+                            .map(|partition| TopicPartition::new(name.clone(), *partition)),
+                    );
                     resolved.insert(*id, partitions.clone());
                 }
                 None => complete = false,
@@ -228,8 +252,15 @@ impl Membership {
     }
 
     fn needs_lookup(&self) -> bool {
-        let unknown = |target: &Assignment| target.partitions.keys().any(|id| !self.names.contains_key(id));
-        self.reconciliation.is_none() && self.lookups.is_empty() && self.member.pending_assignment().is_some_and(unknown)
+        let unknown = |target: &Assignment| {
+            target
+                .partitions
+                .keys()
+                .any(|id| !self.names.contains_key(id))
+        };
+        self.reconciliation.is_none()
+            && self.lookups.is_empty()
+            && self.member.pending_assignment().is_some_and(unknown)
     }
 
     fn look_up(&mut self, target: &Assignment) {
@@ -238,7 +269,12 @@ impl Membership {
             return;
         }
         self.next_lookup = now + self.shared.cluster.backoff().pause(0);
-        let ids: Vec<Uuid> = target.partitions.keys().filter(|id| !self.names.contains_key(id)).copied().collect();
+        let ids: Vec<Uuid> = target
+            .partitions
+            .keys()
+            .filter(|id| !self.names.contains_key(id))
+            .copied()
+            .collect();
         let cluster = self.shared.cluster.clone();
         self.lookups.spawn(async move {
             if let Err(error) = cluster.refresh(Topics::Ids(&ids), AutoCreate::Never).await {
@@ -249,9 +285,14 @@ impl Membership {
 
     /// Takes the next step in applying the coordinator's assignment.
     fn reconcile(&mut self) {
-        let Some(target) = self.member.pending_assignment().cloned() else { return };
+        let Some(target) = self.member.pending_assignment().cloned() else {
+            return;
+        };
         // If the old assignment still waits for a poll, the newer one replaces it.
-        if self.reconciliation.as_ref().is_some_and(|it| it.stage == ReconciliationStage::Waiting && it.target != target)
+        if self
+            .reconciliation
+            .as_ref()
+            .is_some_and(|it| it.stage == ReconciliationStage::Waiting && it.target != target)
             && self.shared.state().cancel_rebalance()
         {
             self.shared.wake.notify_one();
@@ -267,22 +308,34 @@ impl Membership {
                     return;
                 }
             }
-            if let Some(current) = self.member.current().filter(|current| current.partitions == resolved) {
+            if let Some(current) = self
+                .member
+                .current()
+                .filter(|current| current.partitions == resolved)
+            {
                 // Apply a partial assignment only once; the other names may resolve slowly.
                 if !current.is_part_of(&target) {
                     self.member.reconciled(&target, resolved);
                 }
                 return;
             }
-            let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
-            let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
+            let owned: BTreeSet<TopicPartition> =
+                self.shared.state().assigned().keys().cloned().collect_set();
+            let taken: BTreeSet<TopicPartition> =
+                owned.difference(&assigned).cloned().collect_set();
             let stage = if taken.is_empty() && self.shared.settings.auto_commit_interval.is_none() {
                 ReconciliationStage::Done
             } else {
                 self.shared.request_permission(taken.clone());
                 ReconciliationStage::Waiting
             };
-            self.reconciliation = Some(Reconciliation { target, resolved, assigned, taken, stage });
+            self.reconciliation = Some(Reconciliation {
+                target,
+                resolved,
+                assigned,
+                taken,
+                stage,
+            });
         }
         let granted = {
             let mut state = self.shared.state();
@@ -294,15 +347,22 @@ impl Membership {
                 }
             }
         };
-        let Some(reconciliation) = &mut self.reconciliation else { return };
-        if let Some(positions) = granted.filter(|_| reconciliation.stage == ReconciliationStage::Waiting) {
+        let Some(reconciliation) = &mut self.reconciliation else {
+            return;
+        };
+        if let Some(positions) =
+            granted.filter(|_| reconciliation.stage == ReconciliationStage::Waiting)
+        {
             reconciliation.stage = ReconciliationStage::Done;
             if self.shared.settings.auto_commit_interval.is_some() && !positions.is_empty() {
                 reconciliation.stage = ReconciliationStage::Committing;
                 self.commit(positions);
             }
         }
-        if let Some(reconciliation) = self.reconciliation.take_if(|it| it.stage == ReconciliationStage::Done) {
+        if let Some(reconciliation) = self
+            .reconciliation
+            .take_if(|it| it.stage == ReconciliationStage::Done)
+        {
             self.take_over(reconciliation);
         }
     }
@@ -319,13 +379,23 @@ impl Membership {
     }
 
     fn take_over(&mut self, reconciliation: Reconciliation) {
-        let Reconciliation { target, resolved, assigned, taken, .. } = reconciliation;
+        let Reconciliation {
+            target,
+            resolved,
+            assigned,
+            taken,
+            ..
+        } = reconciliation;
         let added: Vec<TopicPartition> = {
             let mut state = self.shared.state();
             if !state.is_subscribed() {
                 return;
             }
-            let added = assigned.iter().filter(|partition| !state.assigned().contains_key(partition)).cloned().collect();
+            let added = assigned
+                .iter()
+                .filter(|partition| !state.assigned().contains_key(partition))
+                .cloned()
+                .collect();
             state.end_rebalance(assigned);
             state.next_auto_commit = None;
             added
@@ -334,7 +404,8 @@ impl Membership {
         self.member.reconciled(&target, resolved);
         self.shared.wake.notify_one();
         self.shared.ready.notify_waiters();
-        self.shared.tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
+        self.shared
+            .tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
         self.shared.tell(RebalanceEvent::Assigned(added));
     }
 }

@@ -17,7 +17,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla_wire::protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest};
+use ottla_wire::protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+};
 
 use super::connection;
 use crate::cluster::{Cluster, CoordinatorKind};
@@ -48,8 +50,19 @@ pub struct GroupSettings {
 
 impl GroupSettings {
     /// Returns the settings of a member that is not static.
-    pub fn new(group_id: String, heartbeat_interval: Duration, session_timeout: Duration, rebalance_timeout: Duration) -> GroupSettings {
-        GroupSettings { group_id, group_instance_id: None, heartbeat_interval, session_timeout, rebalance_timeout }
+    pub fn new(
+        group_id: String,
+        heartbeat_interval: Duration,
+        session_timeout: Duration,
+        rebalance_timeout: Duration,
+    ) -> GroupSettings {
+        GroupSettings {
+            group_id,
+            group_instance_id: None,
+            heartbeat_interval,
+            session_timeout,
+            rebalance_timeout,
+        }
     }
 }
 
@@ -131,7 +144,11 @@ impl Group {
 
     /// Awaits `work` while heartbeating. Cancels it and returns `Err` if the member is evicted.
     /// `work` must not use the [`Use::Coordinator`] connection.
-    pub async fn heartbeat_until<T>(&mut self, protocol: &mut dyn GroupProtocol, work: impl Future<Output = T>) -> Result<T, NextStep> {
+    pub async fn heartbeat_until<T>(
+        &mut self,
+        protocol: &mut dyn GroupProtocol,
+        work: impl Future<Output = T>,
+    ) -> Result<T, NextStep> {
         self.heartbeat_on(protocol, Use::Coordinator, work).await
     }
 
@@ -155,7 +172,10 @@ impl Group {
     }
 
     /// Waits for a wake-up, or sends the next heartbeat when due. Fails if the member is evicted.
-    pub(crate) async fn wait_or_heartbeat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<HeartbeatStatus, NextStep> {
+    pub(crate) async fn wait_or_heartbeat(
+        &mut self,
+        protocol: &mut dyn GroupProtocol,
+    ) -> Result<HeartbeatStatus, NextStep> {
         tokio::select! {
             () = protocol.wake().notified() => Ok(HeartbeatStatus::Fine),
             () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, Use::Coordinator).await,
@@ -167,8 +187,12 @@ impl Group {
     }
 
     fn recover(&self, error: &ClientError) {
-        if matches!(error.recovery(), Recovery::RefreshMetadata | Recovery::FindCoordinator) {
-            self.cluster.forget_coordinator(CoordinatorKind::Group, &self.settings.group_id);
+        if matches!(
+            error.recovery(),
+            Recovery::RefreshMetadata | Recovery::FindCoordinator
+        ) {
+            self.cluster
+                .forget_coordinator(CoordinatorKind::Group, &self.settings.group_id);
         }
     }
 
@@ -206,8 +230,15 @@ impl Group {
         protocol.on_join_complete(self, &name, assignment).await
     }
 
-    async fn send_join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<JoinGroupResponse, JoinInterruption> {
-        let supported = |(name, metadata)| JoinGroupRequestProtocol { name, metadata, ..Default::default() };
+    async fn send_join(
+        &mut self,
+        protocol: &mut dyn GroupProtocol,
+    ) -> Result<JoinGroupResponse, JoinInterruption> {
+        let supported = |(name, metadata)| JoinGroupRequestProtocol {
+            name,
+            metadata,
+            ..Default::default()
+        };
         let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
         let request = JoinGroupRequest {
             group_id: self.settings.group_id.clone(),
@@ -216,12 +247,22 @@ impl Group {
             member_id: self.member_id.clone(),
             group_instance_id: self.settings.group_instance_id.clone(),
             protocol_type: protocol.protocol_type().to_owned(),
-            protocols: protocol.metadata(self)?.into_iter().map(supported).collect(),
+            protocols: protocol
+                .metadata(self)?
+                .into_iter()
+                .map(supported)
+                .collect(),
             reason: Some(self.reason.to_owned()),
             ..Default::default()
         };
-        let limit = (self.settings.rebalance_timeout + JOIN_TIMEOUT_MARGIN).max(self.cluster.request_timeout());
-        let response = self.connection(Use::Coordinator).await?.send_within(&request, limit).await.map_err(ClientError::from)?;
+        let limit = (self.settings.rebalance_timeout + JOIN_TIMEOUT_MARGIN)
+            .max(self.cluster.request_timeout());
+        let response = self
+            .connection(Use::Coordinator)
+            .await?
+            .send_within(&request, limit)
+            .await
+            .map_err(ClientError::from)?;
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => Ok(response),
             ErrorCode::MemberIdRequired => {
@@ -244,7 +285,11 @@ impl Group {
         name: &str,
         assignments: Vec<(String, Bytes)>,
     ) -> Result<Bytes, JoinInterruption> {
-        let assigned = |(member_id, assignment)| SyncGroupRequestAssignment { member_id, assignment, ..Default::default() };
+        let assigned = |(member_id, assignment)| SyncGroupRequestAssignment {
+            member_id,
+            assignment,
+            ..Default::default()
+        };
         let request = SyncGroupRequest {
             group_id: self.settings.group_id.clone(),
             generation_id: self.generation,
@@ -255,8 +300,16 @@ impl Group {
             assignments: assignments.into_iter().map(assigned).collect(),
             ..Default::default()
         };
-        let answer = self.connection(Use::Coordinator).await?.start(&request).map_err(ClientError::from)?.answer();
-        let synced = self.heartbeat_on(protocol, Use::General, answer).await?.map_err(ClientError::from)?;
+        let answer = self
+            .connection(Use::Coordinator)
+            .await?
+            .start(&request)
+            .map_err(ClientError::from)?
+            .answer();
+        let synced = self
+            .heartbeat_on(protocol, Use::General, answer)
+            .await?
+            .map_err(ClientError::from)?;
         match ErrorCode::from_code(synced.error_code) {
             ErrorCode::None => Ok(synced.assignment),
             ErrorCode::RebalanceInProgress => Err(NextStep::Join.into()),
@@ -275,7 +328,12 @@ impl Group {
     }
 
     /// Backs off after `failures` earlier consecutive failures, unless the member must stop.
-    async fn join_failed(&mut self, protocol: &mut dyn GroupProtocol, error: ClientError, failures: u32) -> NextStep {
+    async fn join_failed(
+        &mut self,
+        protocol: &mut dyn GroupProtocol,
+        error: ClientError,
+        failures: u32,
+    ) -> NextStep {
         self.recover(&error);
         if error.is(ErrorCode::FencedInstanceId) {
             self.lose(protocol);
@@ -293,7 +351,11 @@ impl Group {
             self.join_timer.failed(&error);
         }
         sleep(self.cluster.backoff().pause(failures)).await;
-        if fatal { NextStep::Wait } else { NextStep::Join }
+        if fatal {
+            NextStep::Wait
+        } else {
+            NextStep::Join
+        }
     }
 
     /// Heartbeats until the member must rejoin or leave.
@@ -338,7 +400,11 @@ impl Group {
 
     /// Sends one heartbeat, leaving request failures to the next attempt. Returns `Err` if the
     /// member is evicted. Boxed, because generic code calls it.
-    fn beat<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol, use_: Use) -> BoxFuture<'a, Result<HeartbeatStatus, NextStep>> {
+    fn beat<'a>(
+        &'a mut self,
+        protocol: &'a mut dyn GroupProtocol,
+        use_: Use,
+    ) -> BoxFuture<'a, Result<HeartbeatStatus, NextStep>> {
         Box::pin(async move {
             self.last_beat = Instant::now();
             if self.generation < 0 {
@@ -373,7 +439,9 @@ impl Group {
             // Retry before the regular interval: a new coordinator times the session from the
             // member's first request.
             let pause = self.cluster.backoff().pause(0);
-            self.last_beat = (Instant::now() + pause).checked_sub(self.settings.heartbeat_interval).unwrap_or(self.last_beat);
+            self.last_beat = (Instant::now() + pause)
+                .checked_sub(self.settings.heartbeat_interval)
+                .unwrap_or(self.last_beat);
             Ok(HeartbeatStatus::Fine)
         })
     }
@@ -389,19 +457,31 @@ impl Group {
         // Give up on an unresponsive coordinator when the session expires. Its successor has
         // restarted the session timer, and the member must find it before that expires too.
         let session = self.settings.session_timeout;
-        let rest_of_session = session.saturating_sub(self.settings.heartbeat_interval).max(session / 2);
+        let rest_of_session = session
+            .saturating_sub(self.settings.heartbeat_interval)
+            .max(session / 2);
         let cluster = self.cluster.until(self.last_beat + rest_of_session);
-        let response = connection(&cluster, &self.settings.group_id, use_).await?.send(&request).await?;
+        let response = connection(&cluster, &self.settings.group_id, use_)
+            .await?
+            .send(&request)
+            .await?;
         Ok(ErrorCode::from_code(response.error_code))
     }
 
     async fn send_leave(&self, reason: &str) -> Result<(), ClientError> {
         let connection = self.connection(Use::General).await?;
         let version = connection.version_of::<LeaveGroupRequest>()?;
-        let mut request = LeaveGroupRequest { group_id: self.settings.group_id.clone(), ..Default::default() };
+        let mut request = LeaveGroupRequest {
+            group_id: self.settings.group_id.clone(),
+            ..Default::default()
+        };
         if version >= MIN_BATCHED_LEAVE_VERSION {
             let reason = Some(reason.to_owned());
-            request.members = vec![MemberIdentity { member_id: self.member_id.clone(), reason, ..Default::default() }];
+            request.members = vec![MemberIdentity {
+                member_id: self.member_id.clone(),
+                reason,
+                ..Default::default()
+            }];
         } else {
             request.member_id = self.member_id.clone();
         }

@@ -64,7 +64,10 @@ pub trait GroupProtocol: Send {
     }
 
     /// Revokes resources before a rebalance. Called before every JoinGroup, including retries.
-    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
+    fn on_join_prepare<'a>(
+        &'a mut self,
+        _group: &'a mut Group,
+    ) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async { Ok(()) })
     }
 

@@ -38,21 +38,38 @@ impl InFlightRequests {
         self.0.len()
     }
 
-    pub(super) fn push(&mut self, sent: SentBatches, response: impl Future<Output = Response> + Send + 'static) {
-        self.0.push_back(Request { sent, response: Box::pin(response) });
+    pub(super) fn push(
+        &mut self,
+        sent: SentBatches,
+        response: impl Future<Output = Response> + Send + 'static,
+    ) {
+        self.0.push_back(Request {
+            sent,
+            response: Box::pin(response),
+        });
     }
 
     /// Removes and returns the oldest request if it has completed.
-    pub(super) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Option<(SentBatches, Response)> {
-        let Poll::Ready(response) = self.0.front_mut()?.response.as_mut().poll(context) else { return None };
+    pub(super) fn poll_oldest(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Option<(SentBatches, Response)> {
+        let Poll::Ready(response) = self.0.front_mut()?.response.as_mut().poll(context) else {
+            return None;
+        };
         Some((self.0.pop_front()?.sent, response))
     }
 
     /// Moves the batches that `is_late` selects to `late`. Their responses will be ignored.
-    pub(super) fn take_expired(&mut self, mut is_late: impl FnMut(&Batch) -> bool, late: &mut Vec<Batch>) {
+    pub(super) fn take_expired(
+        &mut self,
+        mut is_late: impl FnMut(&Batch) -> bool,
+        late: &mut Vec<Batch>,
+    ) {
         for Request { sent, .. } in &mut self.0 {
             for mut batch in sent.batches.extract_if(.., |batch| is_late(batch)) {
-                sent.expired.push((batch.topic_partition.clone(), batch.memory.take()));
+                sent.expired
+                    .push((batch.topic_partition.clone(), batch.memory.take()));
                 late.push(batch);
             }
         }

@@ -55,9 +55,16 @@ pub(super) struct SenderConfig {
 
 /// The result of one of the sender's background tasks.
 enum Event {
-    Connected { broker: i32, outcome: Result<Connection, ClientError> },
+    Connected {
+        broker: i32,
+        outcome: Result<Connection, ClientError>,
+    },
     ProducerId(Result<ProducerIdAndEpoch, ClientError>),
-    Coordinated { job: Box<Job>, answer: JobResponse, raises_epochs: Option<bool> },
+    Coordinated {
+        job: Box<Job>,
+        answer: JobResponse,
+        raises_epochs: Option<bool>,
+    },
     Refreshed(Result<(), ClientError>),
 }
 
@@ -106,8 +113,21 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(shared: Arc<Shared>, cluster: Cluster, sending: SenderConfig, backoff: Backoff, wants_id: bool) -> Sender {
-        let identity = if wants_id { ProducerIdState::Wanted { after: None, failures: 0 } } else { ProducerIdState::NotWanted };
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        cluster: Cluster,
+        sending: SenderConfig,
+        backoff: Backoff,
+        wants_id: bool,
+    ) -> Sender {
+        let identity = if wants_id {
+            ProducerIdState::Wanted {
+                after: None,
+                failures: 0,
+            }
+        } else {
+            ProducerIdState::NotWanted
+        };
         Sender {
             shared,
             metadata: Arc::default(),
@@ -145,7 +165,8 @@ impl Sender {
                 let mut accumulator = self.shared.accumulator();
                 if accumulator.closed && accumulator.is_empty() {
                     match &mut accumulator.transactions {
-                        Some(transactions) if transactions.is_completing() || transactions.has_jobs() => {}
+                        Some(transactions)
+                            if transactions.is_completing() || transactions.has_jobs() => {}
                         Some(transactions) if transactions.is_ongoing() => {
                             if transactions.abort(None).is_err() {
                                 return;
@@ -201,7 +222,12 @@ impl Sender {
         for (broker, partitions) in &ready.brokers {
             progress |= self.serve(*broker, partitions, now, &mut next);
         }
-        self.leader_timer.set_leaderless(ready.unknown_leaders.first().filter(|_| self.refresh_failures == 0));
+        self.leader_timer.set_leaderless(
+            ready
+                .unknown_leaders
+                .first()
+                .filter(|_| self.refresh_failures == 0),
+        );
         if !ready.unknown_leaders.is_empty() {
             self.refresh_wanted = true;
         }
@@ -210,18 +236,32 @@ impl Sender {
     }
 
     /// Sends one request to a broker, if it is connected and may get another request.
-    fn serve(&mut self, broker: i32, partitions: &[TopicPartition], now: Instant, next: &mut Option<Instant>) -> bool {
+    fn serve(
+        &mut self,
+        broker: i32,
+        partitions: &[TopicPartition],
+        now: Instant,
+        next: &mut Option<Instant>,
+    ) -> bool {
         let state = self.brokers.entry(broker).or_default();
         if state.connection.as_ref().is_some_and(Connection::is_closed) {
             state.connection = None;
         }
-        let is_ready = state.connection.is_some() && state.in_flight.count() < self.sending.max_in_flight;
-        self.shared.accumulator().update_broker_readiness(broker, is_ready, now);
+        let is_ready =
+            state.connection.is_some() && state.in_flight.count() < self.sending.max_in_flight;
+        self.shared
+            .accumulator()
+            .update_broker_readiness(broker, is_ready, now);
         let Some(connection) = state.connection.clone() else {
             if !state.connecting {
                 state.connecting = true;
                 let cluster = self.cluster.clone();
-                self.tasks.spawn(async move { Event::Connected { broker, outcome: cluster.connection(broker, Use::General).await } });
+                self.tasks.spawn(async move {
+                    Event::Connected {
+                        broker,
+                        outcome: cluster.connection(broker, Use::General).await,
+                    }
+                });
             }
             return false;
         };
@@ -233,12 +273,23 @@ impl Sender {
             return false;
         }
         let producer = match &self.identity {
-            ProducerIdState::NotWanted => self.shared.accumulator().transactions.as_ref().and_then(|transactions| transactions.producer()),
+            ProducerIdState::NotWanted => self
+                .shared
+                .accumulator()
+                .transactions
+                .as_ref()
+                .and_then(|transactions| transactions.producer()),
             ProducerIdState::Known(producer) => Some(*producer),
             ProducerIdState::Wanted { .. } | ProducerIdState::Requested { .. } => return false,
         };
         let (metadata, max_size) = (&*self.metadata, self.sending.max_request_size);
-        let terms = DrainParams { metadata, max_size, now, producer, backoff: &self.backoff };
+        let terms = DrainParams {
+            metadata,
+            max_size,
+            now,
+            producer,
+            backoff: &self.backoff,
+        };
         let batches = self.shared.accumulator().drain(broker, partitions, &terms);
         if batches.is_empty() {
             return false;
@@ -258,12 +309,18 @@ impl Sender {
                 Ok(None) => sealed.push(batch),
                 Ok(Some((compressed, uncompressed))) => {
                     if compressed != uncompressed {
-                        self.shared.accumulator().update_compression_ratio(&batch.topic_partition.topic, compressed, uncompressed);
+                        self.shared.accumulator().update_compression_ratio(
+                            &batch.topic_partition.topic,
+                            compressed,
+                            uncompressed,
+                        );
                     }
                     sealed.push(batch);
                 }
                 Err(error) => {
-                    self.shared.accumulator().end_in_flight(&batch.topic_partition);
+                    self.shared
+                        .accumulator()
+                        .end_in_flight(&batch.topic_partition);
                     self.fail(batch, super::to_client_error(&error), Vec::new());
                 }
             }
@@ -283,10 +340,18 @@ impl Sender {
                 records: Some(Records::Bytes(batch.bytes())),
                 ..Default::default()
             };
-            topics.entry(&batch.topic_partition.topic).or_default().push(data);
+            topics
+                .entry(&batch.topic_partition.topic)
+                .or_default()
+                .push(data);
         }
         let known_by_id = topics.keys().all(|topic| !id(topic).is_zero());
-        let transactions = self.shared.accumulator().transactions.as_ref().map(|it| (it.id().to_string(), it.is_transaction_v2()));
+        let transactions = self
+            .shared
+            .accumulator()
+            .transactions
+            .as_ref()
+            .map(|it| (it.id().to_string(), it.is_transaction_v2()));
         let max = match transactions {
             // A later version would add the partitions to the transaction implicitly.
             Some((_, false)) => MAX_PRODUCE_VERSION_FOR_TXN_V1,
@@ -299,19 +364,40 @@ impl Sender {
             if !topic_id.is_zero() {
                 names.insert(topic_id, name.to_owned());
             }
-            TopicProduceData { name: name.to_owned(), topic_id, partition_data, ..Default::default() }
+            TopicProduceData {
+                name: name.to_owned(),
+                topic_id,
+                partition_data,
+                ..Default::default()
+            }
         });
         let request = ProduceRequest {
             transactional_id: transactions.map(|(id, _)| id),
             acks: self.sending.acks,
-            timeout_ms: i32::try_from(self.cluster.request_timeout().as_millis()).unwrap_or(i32::MAX),
+            timeout_ms: i32::try_from(self.cluster.request_timeout().as_millis())
+                .unwrap_or(i32::MAX),
             topic_data: topic_data.collect(),
             ..Default::default()
         };
         let has_answer = self.sending.acks != 0;
-        let pending = version.and_then(|version| connection.start_at(&request, version, self.cluster.request_timeout(), has_answer));
-        let sent = SentBatches { batches, expired: Vec::new(), names };
-        self.brokers.entry(broker).or_default().in_flight.push(sent, async move { pending?.answer().await });
+        let pending = version.and_then(|version| {
+            connection.start_at(
+                &request,
+                version,
+                self.cluster.request_timeout(),
+                has_answer,
+            )
+        });
+        let sent = SentBatches {
+            batches,
+            expired: Vec::new(),
+            names,
+        };
+        self.brokers
+            .entry(broker)
+            .or_default()
+            .in_flight
+            .push(sent, async move { pending?.answer().await });
     }
 
     fn handle(&mut self, event: Event) {
@@ -337,19 +423,32 @@ impl Sender {
                 self.producer_id_timer.reset();
             }
             Event::ProducerId(Err(error)) => {
-                let failures = if let ProducerIdState::Requested { failures } = self.identity { failures } else { 0 };
+                let failures = if let ProducerIdState::Requested { failures } = self.identity {
+                    failures
+                } else {
+                    0
+                };
                 if error.recovery().is_retriable() {
                     self.producer_id_timer.failed(&error);
                     self.shared.set_last_error(error);
                     let after = Instant::now() + self.backoff.pause(failures);
-                    self.identity = ProducerIdState::Wanted { after: Some(after), failures: failures + 1 };
+                    self.identity = ProducerIdState::Wanted {
+                        after: Some(after),
+                        failures: failures + 1,
+                    };
                 } else {
                     self.fail_all(&error);
-                    self.identity =
-                        ProducerIdState::Wanted { after: Some(Instant::now() + self.backoff.pause(failures)), failures: failures + 1 };
+                    self.identity = ProducerIdState::Wanted {
+                        after: Some(Instant::now() + self.backoff.pause(failures)),
+                        failures: failures + 1,
+                    };
                 }
             }
-            Event::Coordinated { job, answer, raises_epochs } => {
+            Event::Coordinated {
+                job,
+                answer,
+                raises_epochs,
+            } => {
                 if let JobResponse::NoCoordinator(error) | JobResponse::Failed(error) = &answer {
                     tracing::debug!(%error, "a transaction's request failed");
                     self.shared.set_last_error(error.clone());
@@ -357,7 +456,9 @@ impl Sender {
                 let (kind, key) = job.coordinator();
                 let key = key.to_owned();
                 let mut accumulator = self.shared.accumulator();
-                let Some(transactions) = &mut accumulator.transactions else { return };
+                let Some(transactions) = &mut accumulator.transactions else {
+                    return;
+                };
                 let follow_up = transactions.answered(*job, answer, raises_epochs, Instant::now());
                 if follow_up.reset_sequences {
                     accumulator.reset_sequences();
@@ -386,7 +487,9 @@ impl Sender {
 
     /// Keeps records queued while the cluster is unreachable, unless sending to it is forbidden.
     fn on_cluster_unreachable(&mut self, error: ClientError) {
-        if error.is(ErrorCode::InconsistentClusterId) || matches!(error, ClientError::Request(RequestError::Guarded { .. })) {
+        if error.is(ErrorCode::InconsistentClusterId)
+            || matches!(error, ClientError::Request(RequestError::Guarded { .. }))
+        {
             self.fail_all(&error);
         }
         self.shared.set_last_error(error);
@@ -399,28 +502,62 @@ impl Sender {
             return;
         }
         let unknown = !accumulator.resolve_sequences().is_empty();
-        let Some(transactions) = &mut accumulator.transactions else { return };
+        let Some(transactions) = &mut accumulator.transactions else {
+            return;
+        };
         if unknown {
             transactions.deliveries_unknown();
         }
         let mut lost = Vec::new();
-        if let Some(error) = transactions.fatal_error().cloned().or_else(|| transactions.leave_authorization_error()) {
-            lost.extend(accumulator.take_all().into_iter().map(|batch| (batch, error.clone())));
+        if let Some(error) = transactions
+            .fatal_error()
+            .cloned()
+            .or_else(|| transactions.leave_authorization_error())
+        {
+            lost.extend(
+                accumulator
+                    .take_all()
+                    .into_iter()
+                    .map(|batch| (batch, error.clone())),
+            );
         } else if let Some(error) = transactions.error_for_unsent() {
-            lost.extend(accumulator.take_unsent().into_iter().map(|batch| (batch, error.clone())));
+            lost.extend(
+                accumulator
+                    .take_unsent()
+                    .into_iter()
+                    .map(|batch| (batch, error.clone())),
+            );
         }
         for (batch, error) in lost {
-            accumulator.finish(batch, Outcome::Failed { error, record_errors: Vec::new() }, &mut self.due);
+            accumulator.finish(
+                batch,
+                Outcome::Failed {
+                    error,
+                    record_errors: Vec::new(),
+                },
+                &mut self.due,
+            );
         }
-        let under_way = !accumulator.is_empty() || self.brokers.values().any(|broker| broker.in_flight.count() > 0);
-        let job = accumulator.transactions.as_mut().and_then(|transactions| transactions.next_job(under_way, now, next));
+        let under_way = !accumulator.is_empty()
+            || self
+                .brokers
+                .values()
+                .any(|broker| broker.in_flight.count() > 0);
+        let job = accumulator
+            .transactions
+            .as_mut()
+            .and_then(|transactions| transactions.next_job(under_way, now, next));
         drop(accumulator);
         self.report();
         if let Some(job) = job {
             let cluster = self.cluster.clone();
             self.tasks.spawn(async move {
                 let (answer, raises_epochs) = coordination::send_job(&cluster, &job).await;
-                Event::Coordinated { job: Box::new(job), answer, raises_epochs }
+                Event::Coordinated {
+                    job: Box::new(job),
+                    answer,
+                    raises_epochs,
+                }
             });
         }
     }
@@ -432,9 +569,15 @@ impl Sender {
             self.rewrite.extend(unresolved);
             if !self.rewrite.is_empty() {
                 if producer.epoch == i16::MAX {
-                    self.identity = ProducerIdState::Wanted { after: None, failures: 0 };
+                    self.identity = ProducerIdState::Wanted {
+                        after: None,
+                        failures: 0,
+                    };
                 } else {
-                    let bumped = ProducerIdAndEpoch { id: producer.id, epoch: producer.epoch + 1 };
+                    let bumped = ProducerIdAndEpoch {
+                        id: producer.id,
+                        epoch: producer.epoch + 1,
+                    };
                     self.take_epoch(bumped);
                 }
             }
@@ -446,7 +589,8 @@ impl Sender {
             }
             self.identity = ProducerIdState::Requested { failures };
             let cluster = self.cluster.clone();
-            self.tasks.spawn(async move { Event::ProducerId(init_producer_id(&cluster).await) });
+            self.tasks
+                .spawn(async move { Event::ProducerId(init_producer_id(&cluster).await) });
         }
     }
 
@@ -465,12 +609,19 @@ impl Sender {
         if self.refreshing {
             return;
         }
-        let due = if self.refresh_wanted { self.refresh_after } else { self.refreshed + self.sending.metadata_max_age };
+        let due = if self.refresh_wanted {
+            self.refresh_after
+        } else {
+            self.refreshed + self.sending.metadata_max_age
+        };
         if due > now {
             *next = earliest_deadline(*next, Some(due));
             return;
         }
-        let (topics, idle) = self.shared.accumulator().topics_in_use(now, self.sending.metadata_max_idle);
+        let (topics, idle) = self
+            .shared
+            .accumulator()
+            .topics_in_use(now, self.sending.metadata_max_idle);
         for topic in idle {
             // Stop refreshing the idle topic until its next record, because a refresh could
             // auto-create it after a deletion.
@@ -483,7 +634,14 @@ impl Sender {
         }
         self.refreshing = true;
         let (cluster, auto_create) = (self.cluster.clone(), self.sending.auto_create);
-        self.tasks.spawn(async move { Event::Refreshed(cluster.refresh(Topics::Named(&topics), auto_create).await.map(drop)) });
+        self.tasks.spawn(async move {
+            Event::Refreshed(
+                cluster
+                    .refresh(Topics::Named(&topics), auto_create)
+                    .await
+                    .map(drop),
+            )
+        });
     }
 }
 
@@ -494,7 +652,11 @@ async fn next_responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBat
         for broker in brokers.values_mut() {
             ended.extend(std::iter::from_fn(|| broker.in_flight.poll_oldest(context)));
         }
-        if ended.is_empty() { Poll::Pending } else { Poll::Ready(ended) }
+        if ended.is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(ended)
+        }
     })
     .await
 }
@@ -516,5 +678,8 @@ async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdAndEpoch, Clien
     };
     let response = cluster.send_to_any(&request).await?;
     ApiError::check(response.error_code, None)?;
-    Ok(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch })
+    Ok(ProducerIdAndEpoch {
+        id: response.producer_id,
+        epoch: response.producer_epoch,
+    })
 }

@@ -76,7 +76,9 @@ impl TxnRequest {
     pub(super) fn priority(&self) -> u8 {
         match self {
             TxnRequest::InitProducerId { raise: false } => 1,
-            TxnRequest::AddPartitions(_) | TxnRequest::AddOffsets { .. } | TxnRequest::CommitOffsets { .. } => 2,
+            TxnRequest::AddPartitions(_)
+            | TxnRequest::AddOffsets { .. }
+            | TxnRequest::CommitOffsets { .. } => 2,
             TxnRequest::End { .. } => 3,
             TxnRequest::InitProducerId { raise: true } => 4,
         }

@@ -68,7 +68,10 @@ impl State {
     }
 
     fn can_transition_to(self, next: State) -> bool {
-        use State::{AbortableError, Aborting, Committing, FatalError, InTransaction, Initializing, Ready, Uninitialized};
+        use State::{
+            AbortableError, Aborting, Committing, FatalError, InTransaction, Initializing, Ready,
+            Uninitialized,
+        };
         match next {
             Uninitialized => matches!(self, Ready | AbortableError),
             Initializing => matches!(self, Uninitialized | Committing | Aborting),
@@ -76,7 +79,10 @@ impl State {
             InTransaction => matches!(self, Ready),
             Committing => matches!(self, InTransaction),
             Aborting => matches!(self, InTransaction | AbortableError),
-            AbortableError => matches!(self, InTransaction | Committing | AbortableError | Initializing),
+            AbortableError => matches!(
+                self,
+                InTransaction | Committing | AbortableError | Initializing
+            ),
             FatalError => true,
         }
     }
@@ -170,7 +176,10 @@ impl Transactions {
 
     /// Returns whether a transaction is open and has not failed fatally.
     pub(super) fn is_ongoing(&self) -> bool {
-        matches!(self.state, State::InTransaction | State::Committing | State::Aborting | State::AbortableError)
+        matches!(
+            self.state,
+            State::InTransaction | State::Committing | State::Aborting | State::AbortableError
+        )
     }
 
     pub(super) fn has_jobs(&self) -> bool {
@@ -178,15 +187,23 @@ impl Transactions {
     }
 
     pub(super) fn fatal_error(&self) -> Option<&ClientError> {
-        self.error.as_ref().filter(|_| self.state == State::FatalError)
+        self.error
+            .as_ref()
+            .filter(|_| self.state == State::FatalError)
     }
 
     fn move_to(&mut self, next: State) -> Result<(), ClientError> {
         if !self.state.can_transition_to(next) {
             let (id, from, to) = (&self.id, self.state.name(), next.name());
-            return Err(invalid_state_error(format!("TransactionalId {id}: Invalid transition attempted from state {from} to state {to}")));
+            return Err(invalid_state_error(format!(
+                "TransactionalId {id}: Invalid transition attempted from state {from} to state {to}"
+            )));
         }
-        tracing::debug!(from = self.state.name(), to = next.name(), "transaction state");
+        tracing::debug!(
+            from = self.state.name(),
+            to = next.name(),
+            "transaction state"
+        );
         self.state = next;
         self.error = None;
         Ok(())
@@ -206,8 +223,11 @@ impl Transactions {
                 self.transition = None;
                 Ok(())
             }
-            Some(Transition { operation: earlier, .. }) => Err(invalid_state_error(format!(
-                "Cannot attempt operation `{operation}` because the previous call to `{earlier}` timed out and must be retried"
+            Some(Transition {
+                operation: earlier, ..
+            }) => Err(invalid_state_error(format!(
+                "Cannot attempt operation `{operation}` because the previous call to `{earlier}` \
+                 timed out and must be retried"
             ))),
             None => Ok(()),
         }
@@ -227,7 +247,11 @@ impl Transactions {
         }
         self.check_transition(operation)?;
         let done = begin(self)?;
-        self.transition = Some(Transition { state, operation, done: Arc::clone(&done) });
+        self.transition = Some(Transition {
+            state,
+            operation,
+            done: Arc::clone(&done),
+        });
         Ok(done)
     }
 
@@ -251,7 +275,10 @@ impl Transactions {
             this.check_error()?;
             this.move_to(State::Initializing)?;
             let done = Arc::<Completion>::default();
-            this.enqueue(TxnRequest::InitProducerId { raise: false }, Arc::clone(&done));
+            this.enqueue(
+                TxnRequest::InitProducerId { raise: false },
+                Arc::clone(&done),
+            );
             Ok(done)
         })
     }
@@ -276,7 +303,10 @@ impl Transactions {
         self.move_to(State::InTransaction)
     }
 
-    pub(super) fn commit(&mut self, announced: Option<ClusterTxnVersion>) -> Result<Arc<Completion>, ClientError> {
+    pub(super) fn commit(
+        &mut self,
+        announced: Option<ClusterTxnVersion>,
+    ) -> Result<Arc<Completion>, ClientError> {
         self.in_transition(State::Committing, "commitTransaction", |this| {
             this.check_error()?;
             this.move_to(State::Committing)?;
@@ -284,7 +314,10 @@ impl Transactions {
         })
     }
 
-    pub(super) fn abort(&mut self, announced: Option<ClusterTxnVersion>) -> Result<Arc<Completion>, ClientError> {
+    pub(super) fn abort(
+        &mut self,
+        announced: Option<ClusterTxnVersion>,
+    ) -> Result<Arc<Completion>, ClientError> {
         self.in_transition(State::Aborting, "abortTransaction", |this| {
             if this.state != State::AbortableError {
                 this.check_error()?;
@@ -300,24 +333,39 @@ impl Transactions {
         self.add_new_partitions();
         let done = Arc::<Completion>::default();
         // Enqueue before the version can change: a transaction must end in its original protocol.
-        self.enqueue(TxnRequest::End { commit, version_2: self.version_2 }, Arc::clone(&done));
+        self.enqueue(
+            TxnRequest::End {
+                commit,
+                version_2: self.version_2,
+            },
+            Arc::clone(&done),
+        );
         if let Some(announced) = announced {
             self.update_txn_version(announced, false);
         }
         done
     }
 
-    pub(super) fn send_offsets(&mut self, offsets: Offsets, group: ConsumerGroupMetadata) -> Result<Arc<Completion>, ClientError> {
+    pub(super) fn send_offsets(
+        &mut self,
+        offsets: Offsets,
+        group: ConsumerGroupMetadata,
+    ) -> Result<Arc<Completion>, ClientError> {
         self.check_transition("sendOffsetsToTransaction")?;
         self.check_error()?;
         if self.state != State::InTransaction {
             let state = self.state.name();
-            return Err(invalid_state_error(format!("Cannot send offsets if a transaction is not in progress (currentState= {state})")));
+            return Err(invalid_state_error(format!(
+                "Cannot send offsets if a transaction is not in progress (currentState= {state})"
+            )));
         }
         let done = Arc::<Completion>::default();
         if self.version_2 {
             self.started = true;
-            self.enqueue(TxnRequest::CommitOffsets { group, offsets }, Arc::clone(&done));
+            self.enqueue(
+                TxnRequest::CommitOffsets { group, offsets },
+                Arc::clone(&done),
+            );
         } else {
             self.enqueue(TxnRequest::AddOffsets { group, offsets }, Arc::clone(&done));
         }
@@ -332,9 +380,15 @@ impl Transactions {
         self.check_error()?;
         self.check_transition("send")?;
         if self.producer.is_none() {
-            return Err(invalid_state_error("Cannot send to a transaction before completing a call to initTransactions".to_owned()));
+            return Err(invalid_state_error(
+                "Cannot send to a transaction before completing a call to initTransactions"
+                    .to_owned(),
+            ));
         }
-        Err(invalid_state_error(format!("Cannot send to a transaction while in state {}", self.state.name())))
+        Err(invalid_state_error(format!(
+            "Cannot send to a transaction while in state {}",
+            self.state.name()
+        )))
     }
 
     /// Notes that a record for the partition has been accepted.
@@ -358,7 +412,10 @@ impl Transactions {
     fn add_new_partitions(&mut self) {
         if !self.new_partitions.is_empty() {
             self.pending_partitions.append(&mut self.new_partitions);
-            self.enqueue(TxnRequest::AddPartitions(self.pending_partitions.clone()), Arc::default());
+            self.enqueue(
+                TxnRequest::AddPartitions(self.pending_partitions.clone()),
+                Arc::default(),
+            );
         }
     }
 
@@ -374,8 +431,17 @@ impl Transactions {
     /// Clears an authorization error so that initialization can be retried. Returns the error to
     /// fail batches with.
     pub(super) fn leave_authorization_error(&mut self) -> Option<ClientError> {
-        let error = self.error.clone().filter(|_| self.state == State::AbortableError)?;
-        if !matches!(error.code(), Some(ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)) {
+        let error = self
+            .error
+            .clone()
+            .filter(|_| self.state == State::AbortableError)?;
+        if !matches!(
+            error.code(),
+            Some(
+                ErrorCode::TransactionalIdAuthorizationFailed
+                    | ErrorCode::ClusterAuthorizationFailed
+            )
+        ) {
             return None;
         }
         for job in self.jobs.drain(..) {
@@ -390,13 +456,19 @@ impl Transactions {
     }
 
     /// Returns the next request if it is due. Otherwise sets `next` to its due time.
-    pub(super) fn next_job(&mut self, batches_under_way: bool, now: Instant, next: &mut Option<Instant>) -> Option<Job> {
+    pub(super) fn next_job(
+        &mut self,
+        batches_under_way: bool,
+        now: Instant,
+        next: &mut Option<Instant>,
+    ) -> Option<Job> {
         if self.in_flight {
             return None;
         }
         self.add_new_partitions();
         loop {
-            let at = (0..self.jobs.len()).min_by_key(|at| (self.jobs[*at].work.priority(), self.jobs[*at].order))?;
+            let at = (0..self.jobs.len())
+                .min_by_key(|at| (self.jobs[*at].work.priority(), self.jobs[*at].order))?;
             if let Err(error) = self.check_error() {
                 self.jobs.remove(at).done.complete(Err(error));
                 continue;
@@ -405,7 +477,10 @@ impl Transactions {
             if is_end && batches_under_way {
                 return None;
             }
-            if let Some(not_before) = self.jobs[at].not_before.filter(|not_before| *not_before > now) {
+            if let Some(not_before) = self.jobs[at]
+                .not_before
+                .filter(|not_before| *not_before > now)
+            {
                 *next = Some(next.map_or(not_before, |next| next.min(not_before)));
                 return None;
             }
@@ -429,7 +504,11 @@ impl Transactions {
     ///
     /// The epoch bump is decided here, because batches can fail until the transaction ends.
     fn reset(&mut self, done: &Arc<Completion>) -> bool {
-        let next = if self.bump_epoch { State::Initializing } else { State::Ready };
+        let next = if self.bump_epoch {
+            State::Initializing
+        } else {
+            State::Ready
+        };
         if self.move_to(next).is_err() {
             return true;
         }
@@ -509,7 +588,8 @@ impl Transactions {
         } else if code == Some(ErrorCode::ProducerFenced) {
             self.fatal(self.fenced());
         } else if !error.is_of_transaction() {
-            let exhausted = error.recovery().is_retriable() || code == Some(ErrorCode::InvalidTxnState);
+            let exhausted =
+                error.recovery().is_retriable() || code == Some(ErrorCode::InvalidTxnState);
             let error = match exhausted {
                 true => api_error(
                     ErrorCode::TransactionAbortable,
@@ -526,16 +606,27 @@ impl Transactions {
 
     /// Records that the outcome of some sends is permanently unknown.
     pub(super) fn deliveries_unknown(&mut self) {
-        let what = "The client hasn't received acknowledgment for some previously sent messages and can no longer retry them.";
+        let what = "The client hasn't received acknowledgment for some previously sent messages \
+                    and can no longer retry them.";
         if self.can_abort() {
             self.bump_epoch |= self.client_bumps_epochs();
-            self.abortable(api_error(ErrorCode::TransactionAbortable, format!("{what} It is safe to abort the transaction and continue.")));
+            self.abortable(api_error(
+                ErrorCode::TransactionAbortable,
+                format!("{what} It is safe to abort the transaction and continue."),
+            ));
         } else {
-            self.fatal(api_error(ErrorCode::UnknownServerError, format!("{what} It isn't safe to continue.")));
+            self.fatal(api_error(
+                ErrorCode::UnknownServerError,
+                format!("{what} It isn't safe to continue."),
+            ));
         }
     }
 
     fn fenced(&self) -> ClientError {
-        TransactionError::Fenced { transactional_id: self.id.to_string(), producer: self.producer.map(|it| (it.id, it.epoch)) }.into()
+        TransactionError::Fenced {
+            transactional_id: self.id.to_string(),
+            producer: self.producer.map(|it| (it.id, it.epoch)),
+        }
+        .into()
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
-    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse,
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse,
+    TxnOffsetCommitResponse,
 };
 use tokio::time::Instant;
 
@@ -35,19 +36,30 @@ pub(in crate::producer) enum JobResponse {
 
 impl JobResponse {
     fn retriable_error(&self) -> Option<ClientError> {
-        let retriable = |code| Some(ErrorCode::from_code(code)).filter(|code| code.is_retriable()).map(ClientError::from);
+        let retriable = |code| {
+            Some(ErrorCode::from_code(code))
+                .filter(|code| code.is_retriable())
+                .map(ClientError::from)
+        };
         match self {
-            JobResponse::NoCoordinator(error) | JobResponse::Failed(error) => error.recovery().is_retriable().then(|| error.clone()),
+            JobResponse::NoCoordinator(error) | JobResponse::Failed(error) => {
+                error.recovery().is_retriable().then(|| error.clone())
+            }
             JobResponse::InitProducerId(response) => retriable(response.error_code),
             JobResponse::AddOffsets(response) => retriable(response.error_code),
             JobResponse::End(response) => retriable(response.error_code),
             JobResponse::AddPartitions(response) => {
-                let mut partitions = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+                let mut partitions = response
+                    .results_by_topic_v3_and_below
+                    .iter()
+                    .flat_map(|topic| &topic.results_by_partition);
                 partitions.find_map(|partition| retriable(partition.partition_error_code))
             }
-            JobResponse::CommitOffsets(response) => {
-                response.topics.iter().flat_map(|topic| &topic.partitions).find_map(|partition| retriable(partition.error_code))
-            }
+            JobResponse::CommitOffsets(response) => response
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .find_map(|partition| retriable(partition.error_code)),
         }
     }
 }
@@ -87,7 +99,10 @@ impl Transactions {
         }
         let mut follow_up = FollowUp::default();
         if self.state == State::FatalError {
-            job.done.complete(Err(self.error.clone().unwrap_or(ClientError::Closed("producer"))));
+            job.done.complete(Err(self
+                .error
+                .clone()
+                .unwrap_or(ClientError::Closed("producer"))));
             return follow_up;
         }
         if let Some(error) = answer.retriable_error() {
@@ -95,12 +110,18 @@ impl Transactions {
         }
         let outcome = match answer {
             JobResponse::NoCoordinator(error) => Err(no_coordinator(error, &job)),
-            JobResponse::Failed(error) if error.recovery().is_retriable() => Err(ErrorAction::FindCoordinator),
+            JobResponse::Failed(error) if error.recovery().is_retriable() => {
+                Err(ErrorAction::FindCoordinator)
+            }
             JobResponse::Failed(error) => Err(ErrorAction::Fatal(error)),
-            JobResponse::InitProducerId(response) => self.initialized(&job, &response, &mut follow_up),
+            JobResponse::InitProducerId(response) => {
+                self.initialized(&job, &response, &mut follow_up)
+            }
             JobResponse::AddPartitions(response) => self.added(response),
             JobResponse::AddOffsets(response) => self.offsets_added(&job, &response),
-            JobResponse::CommitOffsets(response) => return self.offsets_committed(job, response, now),
+            JobResponse::CommitOffsets(response) => {
+                return self.offsets_committed(job, response, now);
+            }
             JobResponse::End(response) => self.ended(&job, &response, &mut follow_up),
         };
         match outcome {
@@ -112,11 +133,21 @@ impl Transactions {
         follow_up
     }
 
-    fn settle(&mut self, mut job: Job, outcome: ErrorAction, now: Instant, follow_up: &mut FollowUp) {
+    fn settle(
+        &mut self,
+        mut job: Job,
+        outcome: ErrorAction,
+        now: Instant,
+        follow_up: &mut FollowUp,
+    ) {
         let error = match outcome {
             ErrorAction::Retry(_) | ErrorAction::FindCoordinator => {
                 follow_up.find_coordinator = matches!(outcome, ErrorAction::FindCoordinator);
-                let pause = if let ErrorAction::Retry(Some(pause)) = outcome { pause.min(self.retry_pause) } else { self.retry_pause };
+                let pause = if let ErrorAction::Retry(Some(pause)) = outcome {
+                    pause.min(self.retry_pause)
+                } else {
+                    self.retry_pause
+                };
                 job.not_before = Some(now + pause);
                 self.jobs.push(job);
                 return;
@@ -133,23 +164,38 @@ impl Transactions {
         job.done.complete(Err(error));
     }
 
-    fn initialized(&mut self, job: &Job, response: &InitProducerIdResponse, follow_up: &mut FollowUp) -> Result<bool, ErrorAction> {
+    fn initialized(
+        &mut self,
+        job: &Job,
+        response: &InitProducerIdResponse,
+        follow_up: &mut FollowUp,
+    ) -> Result<bool, ErrorAction> {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
-                self.producer = Some(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch });
+                self.producer = Some(ProducerIdAndEpoch {
+                    id: response.producer_id,
+                    epoch: response.producer_epoch,
+                });
                 follow_up.reset_sequences = job.work == TxnRequest::InitProducerId { raise: true };
                 match self.move_to(State::Ready) {
                     Ok(()) => Ok(true),
                     Err(error) => Err(ErrorAction::Fatal(error)),
                 }
             }
-            code @ (ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed) => {
-                Err(ErrorAction::Abortable(code.into()))
-            }
-            code @ (ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId) => {
-                Err(ErrorAction::Fatal(api_error(code, format!("Unexpected error in InitProducerIdResponse; {}", code.message()))))
-            }
-            code => Err(classify(code, |text| format!("Unexpected error in InitProducerIdResponse; {text}"))),
+            code @ (ErrorCode::TransactionalIdAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed) => Err(ErrorAction::Abortable(code.into())),
+            code @ (ErrorCode::InvalidTxnState
+            | ErrorCode::InvalidProducerIdMapping
+            | ErrorCode::UnknownProducerId) => Err(ErrorAction::Fatal(api_error(
+                code,
+                format!(
+                    "Unexpected error in InitProducerIdResponse; {}",
+                    code.message()
+                ),
+            ))),
+            code => Err(classify(code, |text| {
+                format!("Unexpected error in InitProducerIdResponse; {text}")
+            })),
         }
     }
 
@@ -164,7 +210,9 @@ impl Transactions {
                     ErrorCode::None => {}
                     // The previous transaction is still completing, which is usually quick.
                     ErrorCode::ConcurrentTransactions => {
-                        return Err(ErrorAction::Retry(self.partitions.is_empty().then_some(ADD_PARTITIONS_BACKOFF)));
+                        return Err(ErrorAction::Retry(
+                            self.partitions.is_empty().then_some(ADD_PARTITIONS_BACKOFF),
+                        ));
                     }
                     ErrorCode::TopicAuthorizationFailed => {
                         unauthorized.insert(topic.name.clone());
@@ -176,54 +224,92 @@ impl Transactions {
             }
         }
         // The requests for these partitions are finished, whether they succeeded or not.
-        self.pending_partitions.retain(|partition| !partitions.contains(partition));
+        self.pending_partitions
+            .retain(|partition| !partitions.contains(partition));
         if !unauthorized.is_empty() {
             let topics: Vec<String> = unauthorized.into_iter().collect();
             let message = format!("Not authorized to access topics: [{}]", topics.join(", "));
-            return Err(ErrorAction::Abortable(api_error(ErrorCode::TopicAuthorizationFailed, message)));
+            return Err(ErrorAction::Abortable(api_error(
+                ErrorCode::TopicAuthorizationFailed,
+                message,
+            )));
         }
         if !errors.is_empty() {
-            let message = format!("Could not add partitions to transaction due to errors: {{{}}}", errors.join(", "));
-            return Err(ErrorAction::Abortable(api_error(ErrorCode::UnknownServerError, message)));
+            let message = format!(
+                "Could not add partitions to transaction due to errors: {{{}}}",
+                errors.join(", ")
+            );
+            return Err(ErrorAction::Abortable(api_error(
+                ErrorCode::UnknownServerError,
+                message,
+            )));
         }
         self.partitions.append(&mut partitions);
         self.started = true;
         Ok(true)
     }
 
-    fn offsets_added(&mut self, job: &Job, response: &AddOffsetsToTxnResponse) -> Result<bool, ErrorAction> {
+    fn offsets_added(
+        &mut self,
+        job: &Job,
+        response: &AddOffsetsToTxnResponse,
+    ) -> Result<bool, ErrorAction> {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 self.started = true;
                 if let TxnRequest::AddOffsets { group, offsets } = &job.work {
-                    self.enqueue(TxnRequest::CommitOffsets { group: group.clone(), offsets: offsets.clone() }, Arc::clone(&job.done));
+                    self.enqueue(
+                        TxnRequest::CommitOffsets {
+                            group: group.clone(),
+                            offsets: offsets.clone(),
+                        },
+                        Arc::clone(&job.done),
+                    );
                 }
                 Ok(false)
             }
             code @ ErrorCode::GroupAuthorizationFailed => Err(ErrorAction::Abortable(code.into())),
-            code => Err(classify(code, |text| format!("Unexpected error in AddOffsetsToTxnResponse: {text}"))),
+            code => Err(classify(code, |text| {
+                format!("Unexpected error in AddOffsetsToTxnResponse: {text}")
+            })),
         }
     }
 
-    fn offsets_committed(&mut self, mut job: Job, response: TxnOffsetCommitResponse, now: Instant) -> FollowUp {
+    fn offsets_committed(
+        &mut self,
+        mut job: Job,
+        response: TxnOffsetCommitResponse,
+        now: Instant,
+    ) -> FollowUp {
         let mut follow_up = FollowUp::default();
-        let TxnRequest::CommitOffsets { offsets, .. } = &mut job.work else { return follow_up };
+        let TxnRequest::CommitOffsets { offsets, .. } = &mut job.work else {
+            return follow_up;
+        };
         let mut final_outcome = None;
         for topic in response.topics {
             for it in topic.partitions {
                 let code = ErrorCode::from_code(it.error_code);
                 let what = match code {
                     ErrorCode::None => {
-                        offsets.remove(&TopicPartition::new(topic.name.clone(), it.partition_index));
+                        offsets
+                            .remove(&TopicPartition::new(topic.name.clone(), it.partition_index));
                         continue;
                     }
                     ErrorCode::RequestTimedOut => ErrorAction::FindCoordinator,
-                    ErrorCode::GroupAuthorizationFailed | ErrorCode::FencedInstanceId => ErrorAction::Abortable(code.into()),
-                    ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
-                        let what = "Transaction offset Commit failed due to consumer group metadata mismatch";
-                        ErrorAction::Abortable(api_error(code, format!("{what}: {}", code.message())))
+                    ErrorCode::GroupAuthorizationFailed | ErrorCode::FencedInstanceId => {
+                        ErrorAction::Abortable(code.into())
                     }
-                    code => classify(code, |text| format!("Unexpected error in TxnOffsetCommitResponse: {text}")),
+                    ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
+                        let what = "Transaction offset Commit failed due to consumer group \
+                                    metadata mismatch";
+                        ErrorAction::Abortable(api_error(
+                            code,
+                            format!("{what}: {}", code.message()),
+                        ))
+                    }
+                    code => classify(code, |text| {
+                        format!("Unexpected error in TxnOffsetCommitResponse: {text}")
+                    }),
                 };
                 match what {
                     ErrorAction::Retry(_) => {}
@@ -240,21 +326,33 @@ impl Transactions {
         follow_up
     }
 
-    fn ended(&mut self, job: &Job, response: &EndTxnResponse, follow_up: &mut FollowUp) -> Result<bool, ErrorAction> {
+    fn ended(
+        &mut self,
+        job: &Job,
+        response: &EndTxnResponse,
+        follow_up: &mut FollowUp,
+    ) -> Result<bool, ErrorAction> {
         let is_abort = matches!(job.work, TxnRequest::End { commit: false, .. });
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 // With `transaction.version` 2 EndTxn returns the epoch for the next transaction,
                 // or a new producer id if the epochs are exhausted.
                 if response.producer_id != -1 {
-                    self.producer = Some(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch });
+                    self.producer = Some(ProducerIdAndEpoch {
+                        id: response.producer_id,
+                        epoch: response.producer_epoch,
+                    });
                     follow_up.reset_sequences = true;
                 }
                 Ok(self.reset(&job.done))
             }
             // An abortable error during an abort is fatal, to avoid an endless abort loop.
-            code @ ErrorCode::TransactionAbortable if is_abort => Err(ErrorAction::Fatal(api_error(code, "Failed to abort transaction"))),
-            code => Err(classify(code, |text| format!("Unhandled error in EndTxnResponse: {text}"))),
+            code @ ErrorCode::TransactionAbortable if is_abort => Err(ErrorAction::Fatal(
+                api_error(code, "Failed to abort transaction"),
+            )),
+            code => Err(classify(code, |text| {
+                format!("Unhandled error in EndTxnResponse: {text}")
+            })),
         }
     }
 }
@@ -276,12 +374,14 @@ fn is_common_error(code: ErrorCode) -> bool {
 /// Returns the default action for a coordinator error code.
 fn classify(code: ErrorCode, unexpected: impl Fn(&str) -> String) -> ErrorAction {
     match code {
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => ErrorAction::FindCoordinator,
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
+            ErrorAction::FindCoordinator
+        }
         // Older coordinators signal fencing with INVALID_PRODUCER_EPOCH.
         ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => ErrorAction::Fenced,
-        ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping => {
-            ErrorAction::Fatal(code.into())
-        }
+        ErrorCode::TransactionalIdAuthorizationFailed
+        | ErrorCode::InvalidTxnState
+        | ErrorCode::InvalidProducerIdMapping => ErrorAction::Fatal(code.into()),
         ErrorCode::UnknownProducerId => ErrorAction::AbortableIfPossible(code.into()),
         ErrorCode::TransactionAbortable => ErrorAction::Abortable(code.into()),
         code if ClientError::from(code).recovery().is_retriable() => ErrorAction::Retry(None),
@@ -292,12 +392,21 @@ fn classify(code: ErrorCode, unexpected: impl Fn(&str) -> String) -> ErrorAction
 fn no_coordinator(error: ClientError, job: &Job) -> ErrorAction {
     match error.code() {
         _ if error.recovery().is_retriable() => ErrorAction::FindCoordinator,
-        Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TransactionAbortable) => ErrorAction::Abortable(error),
+        Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TransactionAbortable) => {
+            ErrorAction::Abortable(error)
+        }
         Some(ErrorCode::TransactionalIdAuthorizationFailed) | None => ErrorAction::Fatal(error),
         Some(code) => {
             let (kind, key) = job.coordinator();
-            let kind = if kind == CoordinatorKind::Group { "GROUP" } else { "TRANSACTION" };
-            let message = format!("Could not find a coordinator with type {kind} with key {key} due to unexpected error: {error}");
+            let kind = if kind == CoordinatorKind::Group {
+                "GROUP"
+            } else {
+                "TRANSACTION"
+            };
+            let message = format!(
+                "Could not find a coordinator with type {kind} with key {key} due to unexpected \
+                 error: {error}"
+            );
             ErrorAction::Fatal(api_error(code, message))
         }
     }

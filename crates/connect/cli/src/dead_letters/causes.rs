@@ -32,21 +32,41 @@ pub struct Cause {
 
 /// Returns a message without its numbers, which are mostly offsets, positions and values.
 fn without_numbers(message: &str) -> String {
-    excerpt(message.split(|letter: char| letter.is_ascii_digit()).collect::<String>())
+    excerpt(
+        message
+            .split(|letter: char| letter.is_ascii_digit())
+            .collect::<String>(),
+    )
 }
 
 fn error_message(record: &ConsumerRecord) -> String {
     // Java's own message often only says that a converter has failed.
-    let inner = header(record, "exception.stacktrace").filter(|trace| trace.contains("\nCaused by: ")).map(|trace| root_cause(&trace));
-    let own = || header(record, "exception.message").or_else(|| header(record, "exception.class.name")).map(|text| root_cause(&text));
+    let inner = header(record, "exception.stacktrace")
+        .filter(|trace| trace.contains("\nCaused by: "))
+        .map(|trace| root_cause(&trace));
+    let own = || {
+        header(record, "exception.message")
+            .or_else(|| header(record, "exception.class.name"))
+            .map(|text| root_cause(&text))
+    };
     let unknown = || match is_pointer_only(record) {
         true => "unknown, because the queue's max.message.bytes left no room for it".to_owned(),
         false => format!("unknown, because {HEADERS_KEY} was not true"),
     };
-    inner.or_else(own).unwrap_or_else(unknown).chars().take(1000).collect()
+    inner
+        .or_else(own)
+        .unwrap_or_else(unknown)
+        .chars()
+        .take(1000)
+        .collect()
 }
 
-pub(crate) async fn list(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
+pub(crate) async fn list(
+    session: &mut Session,
+    options: &Options,
+    client: &Client,
+    connector: &str,
+) -> anyhow::Result<Exit> {
     let mut queue = Queue::open(session, options, client, connector).await?;
     let causes = count_by_cause(&mut queue, !options.has("all")).await?;
     print(session, &queue, &causes)?;
@@ -59,16 +79,34 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
     let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
     while let Some(records) = queue.next().await? {
         for record in &records {
-            let (mut stage, mut message) =
-                (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), error_message(record));
+            let (mut stage, mut message) = (
+                header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)),
+                error_message(record),
+            );
             let mut key = (stage.clone(), without_numbers(&message));
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
-                (key, stage, message) = (Default::default(), MISSING.to_owned(), format!("other causes, such as: {message}"));
+                (key, stage, message) = (
+                    Default::default(),
+                    MISSING.to_owned(),
+                    format!("other causes, such as: {message}"),
+                );
             }
             let count = causes.get(&key).map_or(0, |cause| cause.count) + 1;
-            let (first, last) = causes.get(&key).map_or((i64::MAX, i64::MIN), |cause| cause.times);
+            let (first, last) = causes
+                .get(&key)
+                .map_or((i64::MAX, i64::MIN), |cause| cause.times);
             let times = (first.min(record.timestamp), last.max(record.timestamp));
-            causes.insert(key, Cause { count, stage, message, partition: record.partition, offset: record.offset, times });
+            causes.insert(
+                key,
+                Cause {
+                    count,
+                    stage,
+                    message,
+                    partition: record.partition,
+                    offset: record.offset,
+                    times,
+                },
+            );
         }
     }
     let mut causes: Vec<Cause> = causes.into_values().collect();
@@ -79,25 +117,48 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
 fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let row = |it: &Cause| {
-            let last = json!({"topic": queue.topic, "partition": it.partition, "offset": it.offset});
+            let last =
+                json!({"topic": queue.topic, "partition": it.partition, "offset": it.offset});
             json!({"count": it.count, "stage": Some(&it.stage).filter(|stage| *stage != MISSING), "cause": it.message, "last": last})
         };
         return print_json(session, &causes.iter().map(row).collect::<Value>());
     }
     let Some(first) = causes.first() else {
-        session.warn(format_args!("no pending dead letters for '{}' in {}", queue.connector, queue.topic));
+        session.warn(format_args!(
+            "no pending dead letters for '{}' in {}",
+            queue.connector, queue.topic
+        ));
         return Ok(());
     };
-    let mut table = DetailTable::new(session, &[output::number("COUNT"), output::text("STAGE"), output::text("LAST AT")], "CAUSE");
+    let mut table = DetailTable::new(
+        session,
+        &[
+            output::number("COUNT"),
+            output::text("STAGE"),
+            output::text("LAST AT"),
+        ],
+        "CAUSE",
+    );
     for it in causes {
         let place = format!("{}:{}", it.partition, it.offset);
-        table.row(vec![it.count.into(), it.stage.as_str().into(), place.into()], Some(it.message.clone()));
+        table.row(
+            vec![it.count.into(), it.stage.as_str().into(), place.into()],
+            Some(it.message.clone()),
+        );
     }
     table.print(session)?;
     if session.format() == Format::Table && !session.quiet() {
         std::io::Write::flush(&mut session.out)?;
-        let (topic, Cause { partition, offset, .. }) = (shell_word(&queue.topic), first);
-        session.warn(format_args!("to see one: ottla consume {topic} --partition {partition} --offset {offset} --max-messages 1"));
+        let (
+            topic,
+            Cause {
+                partition, offset, ..
+            },
+        ) = (shell_word(&queue.topic), first);
+        session.warn(format_args!(
+            "to see one: ottla consume {topic} --partition {partition} --offset {offset} \
+             --max-messages 1"
+        ));
     }
     Ok(())
 }

@@ -36,21 +36,31 @@ pub const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
 pub fn dead_letter_topic(info: &Value) -> Result<&str, Failure> {
     let topic = json_str(&info["config"][TOPIC_KEY]).trim();
     if topic.is_empty() {
-        let advice = format!("a sink gets one with errors.tolerance=all, {TOPIC_KEY}=TOPIC and {HEADERS_KEY}=true");
-        return Err(Failure::new(format!("the connector '{}' has no dead letter queue", json_str(&info["name"]))).advise(advice));
+        let advice = format!(
+            "a sink gets one with errors.tolerance=all, {TOPIC_KEY}=TOPIC and {HEADERS_KEY}=true"
+        );
+        return Err(Failure::new(format!(
+            "the connector '{}' has no dead letter queue",
+            json_str(&info["name"])
+        ))
+        .advise(advice));
     }
     Ok(topic)
 }
 
 /// Returns a header that the worker has added. A record that has failed twice may have two.
 pub(super) fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<Cow<'a, str>> {
-    let found = record.headers.iter().rfind(|header| header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(name.as_bytes()))?;
+    let found = record.headers.iter().rfind(|header| {
+        header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(name.as_bytes())
+    })?;
     found.value.as_deref().map(String::from_utf8_lossy)
 }
 
 /// Returns the original record's timestamp. An old record's dead letter is stamped when written.
 pub(super) fn record_time(letter: &ConsumerRecord) -> i64 {
-    header(letter, "timestamp").and_then(|time| time.parse().ok()).unwrap_or(letter.timestamp)
+    header(letter, "timestamp")
+        .and_then(|time| time.parse().ok())
+        .unwrap_or(letter.timestamp)
 }
 
 /// Returns whether a dead letter only points to its record, which was too large for the queue.
@@ -77,13 +87,21 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub(super) async fn open(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Queue> {
+    pub(super) async fn open(
+        session: &mut Session,
+        options: &Options,
+        client: &Client,
+        connector: &str,
+    ) -> anyhow::Result<Queue> {
         let info = client.connector(connector).await?;
         dead_letter_topic(&info)?;
         let config = admin_config(session, options, None)?;
         let admin: Admin = connect_with_retry(session, &config).await?;
-        client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
-        let mut config = client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        client
+            .check_cluster(admin.cluster().metadata().cluster_id.as_deref())
+            .await?;
+        let mut config =
+            client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
         for (key, value) in CONSUMER_PROPERTIES {
             config = config.flag(key, value);
         }
@@ -92,16 +110,24 @@ impl Queue {
     }
 
     /// `info` is the response to `GET /connectors/NAME`. The clients must use the worker's cluster.
-    pub async fn from_info(info: &Value, admin: Admin, consumer: Consumer) -> anyhow::Result<Queue> {
+    pub async fn from_info(
+        info: &Value,
+        admin: Admin,
+        consumer: Consumer,
+    ) -> anyhow::Result<Queue> {
         let (connector, topic) = (json_str(&info["name"]), dead_letter_topic(info)?.to_owned());
         let (topic_id, partitions) = match admin.cluster().topic(&topic, AutoCreate::Never).await {
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => (String::new(), Vec::new()),
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                (String::new(), Vec::new())
+            }
             found => (found?.id.to_string(), partitions_of(&admin, &topic).await?),
         };
         Ok(Queue {
             connector: connector.to_owned(),
             subscription: Subscription::from_info(info),
-            is_tolerant: json_str(&info["config"]["errors.tolerance"]).trim().eq_ignore_ascii_case("all"),
+            is_tolerant: json_str(&info["config"]["errors.tolerance"])
+                .trim()
+                .eq_ignore_ascii_case("all"),
             group: format!("ottla-dead-letters-{connector}"),
             ends: list_offsets(&admin, &partitions, OffsetSpec::Latest).await?,
             unread: Vec::new(),
@@ -119,9 +145,17 @@ impl Queue {
         self.consumer.assign(self.unread.clone());
         let mut starts = list_offsets(&self.admin, &self.unread, OffsetSpec::Earliest).await?;
         if skips_resent && !self.unread.is_empty() {
-            for (partition, committed) in self.admin.list_group_offsets(&self.group, Some(&self.unread), false).await? {
-                if let Some(committed) = committed?.filter(|committed| committed.metadata == self.topic_id) {
-                    starts.entry(partition).and_modify(|start| *start = committed.offset.max(*start));
+            for (partition, committed) in self
+                .admin
+                .list_group_offsets(&self.group, Some(&self.unread), false)
+                .await?
+            {
+                if let Some(committed) =
+                    committed?.filter(|committed| committed.metadata == self.topic_id)
+                {
+                    starts
+                        .entry(partition)
+                        .and_modify(|start| *start = committed.offset.max(*start));
                 }
             }
         }
@@ -146,21 +180,39 @@ impl Queue {
             }
             let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
             if !records.is_empty() {
-                records.retain(|record| self.ends.get(&partition_of(record)).is_some_and(|end| record.offset < *end));
-                records.retain(|record| header(record, "connector.name").is_none_or(|name| name == self.connector));
+                records.retain(|record| {
+                    self.ends
+                        .get(&partition_of(record))
+                        .is_some_and(|end| record.offset < *end)
+                });
+                records.retain(|record| {
+                    header(record, "connector.name").is_none_or(|name| name == self.connector)
+                });
                 return Ok(Some(records));
             }
             if began.elapsed() > limit {
-                return Err(Failure::new(format!("no records received from {} for {} ms", self.topic, limit.as_millis())).into());
+                return Err(Failure::new(format!(
+                    "no records received from {} for {} ms",
+                    self.topic,
+                    limit.as_millis()
+                ))
+                .into());
             }
         }
     }
 
     /// Returns the offsets to commit once these records are resent.
-    pub(super) fn after(&self, records: &[ConsumerRecord]) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+    pub(super) fn after(
+        &self,
+        records: &[ConsumerRecord],
+    ) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let mut offsets = BTreeMap::new();
         for record in records {
-            let offset = OffsetAndMetadata { offset: record.offset + 1, leader_epoch: None, metadata: self.topic_id.clone() };
+            let offset = OffsetAndMetadata {
+                offset: record.offset + 1,
+                leader_epoch: None,
+                metadata: self.topic_id.clone(),
+            };
             offsets.insert(partition_of(record), offset);
         }
         offsets

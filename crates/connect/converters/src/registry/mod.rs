@@ -11,14 +11,20 @@ use ottla_schema::SchemaType;
 
 pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::converter("io.confluent.connect.avro.AvroConverter", options::avro, |config, is_key| {
-            converter::new(SchemaType::Avro, config, is_key)
-        }),
-        Plugin::converter("io.confluent.connect.protobuf.ProtobufConverter", options::protobuf, |config, is_key| {
-            converter::new(SchemaType::Protobuf, config, is_key)
-        }),
-        Plugin::converter("io.confluent.connect.json.JsonSchemaConverter", options::json_schema, |config, is_key| {
-            converter::new(SchemaType::Json, config, is_key)
-        }),
+        Plugin::converter(
+            "io.confluent.connect.avro.AvroConverter",
+            options::avro,
+            |config, is_key| converter::new(SchemaType::Avro, config, is_key),
+        ),
+        Plugin::converter(
+            "io.confluent.connect.protobuf.ProtobufConverter",
+            options::protobuf,
+            |config, is_key| converter::new(SchemaType::Protobuf, config, is_key),
+        ),
+        Plugin::converter(
+            "io.confluent.connect.json.JsonSchemaConverter",
+            options::json_schema,
+            |config, is_key| converter::new(SchemaType::Json, config, is_key),
+        ),
     ]
 }

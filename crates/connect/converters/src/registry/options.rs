@@ -21,50 +21,108 @@ const fn number_key(name: &'static str, doc: &'static str) -> ConfigKey {
 }
 
 const fn subject_strategy_key(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, ConfigType::Class, "How the subject is named.").default("TopicNameStrategy").check(|class| {
-        strategy_of_class(class).map(drop).ok_or_else(|| "use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy".to_owned())
-    })
-}
-
-const fn id_serializer_key(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, ConfigType::Class, "Whether the schema is named in front of the data or in a header.")
-        .default("PrefixSchemaIdSerializer")
-        .check(|class| match class.trim_start_matches("io.confluent.kafka.serializers.schema.id.") {
-            "PrefixSchemaIdSerializer" | "HeaderSchemaIdSerializer" => Ok(()),
-            _ => Err("use PrefixSchemaIdSerializer or HeaderSchemaIdSerializer".to_owned()),
+    ConfigKey::new(name, ConfigType::Class, "How the subject is named.")
+        .default("TopicNameStrategy")
+        .check(|class| {
+            strategy_of_class(class).map(drop).ok_or_else(|| {
+                "use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy".to_owned()
+            })
         })
 }
 
-const SCRUB_NAMES_KEY: ConfigKey =
-    bool_key("scrub.invalid.names", "false", "Whether characters that the format forbids in a name are replaced.");
+const fn id_serializer_key(name: &'static str) -> ConfigKey {
+    ConfigKey::new(
+        name,
+        ConfigType::Class,
+        "Whether the schema is named in front of the data or in a header.",
+    )
+    .default("PrefixSchemaIdSerializer")
+    .check(|class| {
+        match class.trim_start_matches("io.confluent.kafka.serializers.schema.id.") {
+            "PrefixSchemaIdSerializer" | "HeaderSchemaIdSerializer" => Ok(()),
+            _ => Err("use PrefixSchemaIdSerializer or HeaderSchemaIdSerializer".to_owned()),
+        }
+    })
+}
+
+const SCRUB_NAMES_KEY: ConfigKey = bool_key(
+    "scrub.invalid.names",
+    "false",
+    "Whether characters that the format forbids in a name are replaced.",
+);
 
 fn common_config_def() -> ConfigDef {
     ConfigDef::new(&[
         string_key(URL, "The URLs of the registry.").required(),
         string_key("basic.auth.credentials.source", "USER_INFO or URL."),
-        ConfigKey::new(USER_INFO, ConfigType::Password, "USER:PASSWORD for the registry."),
-        ConfigKey::new("schema.registry.basic.auth.user.info", ConfigType::Password, "The older name of basic.auth.user.info."),
+        ConfigKey::new(
+            USER_INFO,
+            ConfigType::Password,
+            "USER:PASSWORD for the registry.",
+        ),
+        ConfigKey::new(
+            "schema.registry.basic.auth.user.info",
+            ConfigType::Password,
+            "The older name of basic.auth.user.info.",
+        ),
         string_key("bearer.auth.credentials.source", "STATIC_TOKEN."),
-        ConfigKey::new("bearer.auth.token", ConfigType::Password, "A token for the registry."),
-        string_key("bearer.auth.logical.cluster", "The registry's id in Confluent Cloud."),
-        string_key("bearer.auth.identity.pool.id", "The identity pool in Confluent Cloud."),
-        string_key("proxy.host", "The HTTP proxy through which the registry is reached."),
+        ConfigKey::new(
+            "bearer.auth.token",
+            ConfigType::Password,
+            "A token for the registry.",
+        ),
+        string_key(
+            "bearer.auth.logical.cluster",
+            "The registry's id in Confluent Cloud.",
+        ),
+        string_key(
+            "bearer.auth.identity.pool.id",
+            "The identity pool in Confluent Cloud.",
+        ),
+        string_key(
+            "proxy.host",
+            "The HTTP proxy through which the registry is reached.",
+        ),
         ConfigKey::new("proxy.port", ConfigType::Int, "The port of that proxy."),
         number_key("http.connect.timeout.ms", "How long connecting may take."),
         number_key("http.read.timeout.ms", "How long an answer may take."),
         number_key("max.retries", "How often a request is repeated."),
         number_key("retries.wait.ms", "The first pause between two attempts."),
-        number_key("retries.max.wait.ms", "The longest pause between two attempts."),
-        bool_key("auto.register.schemas", "true", "Whether a new schema is registered."),
+        number_key(
+            "retries.max.wait.ms",
+            "The longest pause between two attempts.",
+        ),
+        bool_key(
+            "auto.register.schemas",
+            "true",
+            "Whether a new schema is registered.",
+        ),
         bool_key(
             "use.latest.version",
             "false",
-            "Whether records are written with the latest version. It needs auto.register.schemas=false.",
+            "Whether records are written with the latest version. It needs \
+             auto.register.schemas=false.",
         ),
-        bool_key("latest.compatibility.strict", "true", "Either way, each record must fit the latest version."),
-        bool_key("normalize.schemas", "false", "Whether the registry normalizes a schema."),
-        bool_key(RULES_DISABLED, "false", "Whether records are written although their schema has rules, which are never run."),
-        bool_key("ignore.default.for.nullables", "false", "Whether a null stays null although its field has a default."),
+        bool_key(
+            "latest.compatibility.strict",
+            "true",
+            "Either way, each record must fit the latest version.",
+        ),
+        bool_key(
+            "normalize.schemas",
+            "false",
+            "Whether the registry normalizes a schema.",
+        ),
+        bool_key(
+            RULES_DISABLED,
+            "false",
+            "Whether records are written although their schema has rules, which are never run.",
+        ),
+        bool_key(
+            "ignore.default.for.nullables",
+            "false",
+            "Whether a null stays null although its field has a default.",
+        ),
         subject_strategy_key("key.subject.name.strategy"),
         subject_strategy_key("value.subject.name.strategy"),
         id_serializer_key("key.schema.id.serializer"),
@@ -76,8 +134,16 @@ fn common_config_def() -> ConfigDef {
 
 pub(super) fn avro() -> ConfigDef {
     common_config_def().with_keys(&[
-        bool_key("enhanced.avro.schema.support", "false", "Whether enums stay enums, and the members of a union keep their namespaces."),
-        bool_key("connect.meta.data", "true", "Whether the Avro schema keeps Connect's names, versions and parameters."),
+        bool_key(
+            "enhanced.avro.schema.support",
+            "false",
+            "Whether enums stay enums, and the members of a union keep their namespaces.",
+        ),
+        bool_key(
+            "connect.meta.data",
+            "true",
+            "Whether the Avro schema keeps Connect's names, versions and parameters.",
+        ),
         SCRUB_NAMES_KEY,
         default_only_key("allow.optional.map.keys", "false"),
         default_only_key("flatten.singleton.unions", "true"),
@@ -87,9 +153,21 @@ pub(super) fn avro() -> ConfigDef {
 
 pub(super) fn protobuf() -> ConfigDef {
     common_config_def().with_keys(&[
-        bool_key("enhanced.protobuf.schema.support", "false", "Whether Connect's schemas have the packages in their names."),
-        bool_key("optional.for.nullables", "false", "Whether an optional field gets the label optional, so that a null survives."),
-        bool_key("wrapper.for.nullables", "false", "Whether an optional field gets a wrapper type, so that a null survives."),
+        bool_key(
+            "enhanced.protobuf.schema.support",
+            "false",
+            "Whether Connect's schemas have the packages in their names.",
+        ),
+        bool_key(
+            "optional.for.nullables",
+            "false",
+            "Whether an optional field gets the label optional, so that a null survives.",
+        ),
+        bool_key(
+            "wrapper.for.nullables",
+            "false",
+            "Whether an optional field gets a wrapper type, so that a null survives.",
+        ),
         SCRUB_NAMES_KEY,
         default_only_key("optional.for.proto2", "true"),
         default_only_key("wrapper.for.raw.primitives", "true"),
@@ -102,10 +180,24 @@ pub(super) fn protobuf() -> ConfigDef {
 
 pub(super) fn json_schema() -> ConfigDef {
     common_config_def().with_keys(&[
-        bool_key("object.additional.properties", "true", "Whether the schema allows properties that it does not name."),
-        bool_key("use.optional.for.nonrequired", "false", "Whether a property that is not required becomes an optional field."),
-        bool_key("json.fail.invalid.schema", "false", "Whether each record is validated against its JSON Schema."),
-        string_key("decimal.format", "How decimals are written.").default("BASE64").one_of(&["BASE64", "NUMERIC"]),
+        bool_key(
+            "object.additional.properties",
+            "true",
+            "Whether the schema allows properties that it does not name.",
+        ),
+        bool_key(
+            "use.optional.for.nonrequired",
+            "false",
+            "Whether a property that is not required becomes an optional field.",
+        ),
+        bool_key(
+            "json.fail.invalid.schema",
+            "false",
+            "Whether each record is validated against its JSON Schema.",
+        ),
+        string_key("decimal.format", "How decimals are written.")
+            .default("BASE64")
+            .one_of(&["BASE64", "NUMERIC"]),
         default_only_key("flatten.singleton.unions", "true"),
         default_only_key("preserve.additional.properties", "false"),
     ])
@@ -113,11 +205,17 @@ pub(super) fn json_schema() -> ConfigDef {
 
 pub(super) fn read(config: &Config) -> Options {
     // Each converter defines only its own keys.
-    let is = |key: &str, word: &str| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
+    let is = |key: &str, word: &str| {
+        config
+            .originals()
+            .get(key)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
+    };
     Options {
         keeps_nulls: is("ignore.default.for.nullables", "true"),
         scrubs_names: is("scrub.invalid.names", "true"),
-        is_enhanced: is("enhanced.avro.schema.support", "true") || is("enhanced.protobuf.schema.support", "true"),
+        is_enhanced: is("enhanced.avro.schema.support", "true")
+            || is("enhanced.protobuf.schema.support", "true"),
         drops_meta_data: is("connect.meta.data", "false"),
         optional_for_nullables: is("optional.for.nullables", "true"),
         wrapper_for_nullables: is("wrapper.for.nullables", "true"),

@@ -1,5 +1,5 @@
-//! The properties of a connector's clients: our defaults, then the worker's `producer.`, `consumer.`
-//! or `admin.` keys, then the connector's overrides.
+//! The properties of a connector's clients: our defaults, then the worker's `producer.`,
+//! `consumer.` or `admin.` keys, then the connector's overrides.
 //!
 //! Source: `Worker.baseProducerConfigs` and its siblings, `ConnectorClientConfigOverridePolicy`.
 //!
@@ -12,7 +12,11 @@ use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
 use super::worker::{WorkerConfig, is_security_key};
 use crate::storage::LogClients;
 
-const KINDS: [ClientKind; 3] = [ClientKind::Producer, ClientKind::Consumer, ClientKind::Admin];
+const KINDS: [ClientKind; 3] = [
+    ClientKind::Producer,
+    ClientKind::Consumer,
+    ClientKind::Admin,
+];
 const FOREVER_MS: &str = "2147483647";
 
 pub fn client_config(kind: ClientKind, properties: &Properties) -> Result<ClientConfig> {
@@ -32,7 +36,10 @@ fn client_kind_name(kind: ClientKind) -> &'static str {
 }
 
 pub(super) fn is_override(key: &str) -> bool {
-    KINDS.iter().any(|kind| key.strip_prefix(client_kind_name(*kind)).is_some_and(|rest| rest.starts_with(".override.")))
+    KINDS.iter().any(|kind| {
+        key.strip_prefix(client_kind_name(*kind))
+            .is_some_and(|rest| rest.starts_with(".override."))
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -44,12 +51,29 @@ pub struct Clients<'a> {
 impl Clients<'_> {
     /// Checks the worker's own and prefixed client properties, and returns warnings about them.
     pub fn check_worker(worker: &WorkerConfig) -> Result<Vec<String>> {
-        let clients = Clients { worker, connector: &Properties::new() };
+        let clients = Clients {
+            worker,
+            connector: &Properties::new(),
+        };
         let mut warnings = Vec::new();
         for kind in KINDS {
-            let context = |error| ConnectError::config(format!("the properties of the {}: {error}", client_kind_name(kind)));
-            let config = build(kind, &clients.merge_properties(kind, "connector", Properties::new())).map_err(context)?;
-            warnings.extend(config.warnings().iter().map(|warning| format!("the {}: {warning}", client_kind_name(kind))));
+            let context = |error| {
+                ConnectError::config(format!(
+                    "the properties of the {}: {error}",
+                    client_kind_name(kind)
+                ))
+            };
+            let config = build(
+                kind,
+                &clients.merge_properties(kind, "connector", Properties::new()),
+            )
+            .map_err(context)?;
+            warnings.extend(
+                config
+                    .warnings()
+                    .iter()
+                    .map(|warning| format!("the {}: {warning}", client_kind_name(kind))),
+            );
         }
         Ok(warnings)
     }
@@ -57,7 +81,10 @@ impl Clients<'_> {
     /// Returns a client's properties. Fails if the connector has a forbidden override.
     pub fn properties(&self, kind: ClientKind, client_id: &str) -> Result<Properties> {
         let overrides = self.overrides(kind);
-        match overrides.iter().find_map(|(key, value)| self.override_denial_reason(key, value)) {
+        match overrides
+            .iter()
+            .find_map(|(key, value)| self.override_denial_reason(key, value))
+        {
             Some(reason) => Err(ConnectError::config(reason)),
             None => Ok(self.merge_properties(kind, client_id, overrides)),
         }
@@ -72,10 +99,16 @@ impl Clients<'_> {
         let mut config = client_config(kind, properties)?;
         if kind == ClientKind::Producer && !config.boolean("enable.idempotence") {
             // Otherwise a retry could change the order of records.
-            config = config.or_default("max.in.flight.requests.per.connection", "1").map_err(ConnectError::config)?;
+            config = config
+                .or_default("max.in.flight.requests.per.connection", "1")
+                .map_err(ConnectError::config)?;
         }
         // Kafka's tasks wait for unreachable brokers. By default ours fail visibly and restart.
-        Ok(if self.worker.like_kafka() { config.with_lazy_connect() } else { config })
+        Ok(if self.worker.like_kafka() {
+            config.with_lazy_connect()
+        } else {
+            config
+        })
     }
 
     /// Returns the clients for a source's own offsets topic, which is in the producer's cluster.
@@ -87,7 +120,9 @@ impl Clients<'_> {
             properties.remove("group.id");
             if properties.get("bootstrap.servers") != producer.get("bootstrap.servers") {
                 properties = producer.clone();
-                properties.retain(|key, _| key == "bootstrap.servers" || key == "client.id" || is_security_key(key));
+                properties.retain(|key, _| {
+                    key == "bootstrap.servers" || key == "client.id" || is_security_key(key)
+                });
             }
             Result::<_>::Ok(properties)
         };
@@ -99,15 +134,29 @@ impl Clients<'_> {
     }
 
     pub fn group(&self) -> String {
-        self.merge_properties(ClientKind::Consumer, "", self.overrides(ClientKind::Consumer)).remove("group.id").unwrap_or_default()
+        self.merge_properties(
+            ClientKind::Consumer,
+            "",
+            self.overrides(ClientKind::Consumer),
+        )
+        .remove("group.id")
+        .unwrap_or_default()
     }
 
     fn overrides(&self, kind: ClientKind) -> Properties {
         let prefix = format!("{}.override.", client_kind_name(kind));
-        self.connector.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))).collect()
+        self.connector
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone())))
+            .collect()
     }
 
-    fn merge_properties(&self, kind: ClientKind, client_id: &str, overrides: Properties) -> Properties {
+    fn merge_properties(
+        &self,
+        kind: ClientKind,
+        client_id: &str,
+        overrides: Properties,
+    ) -> Properties {
         let values = self.worker.values();
         let mut given = values.with_prefix(&format!("{}.", client_kind_name(kind)));
         // `admin.listeners` configures the REST server, not the admin client.
@@ -115,11 +164,19 @@ impl Clients<'_> {
         given.extend(overrides);
         let mut properties = self.worker.client_properties(kind);
         if kind != ClientKind::Admin {
-            let inherits = !self.worker.like_kafka() && !given.keys().any(|key| key == "bootstrap.servers" || is_security_key(key));
-            properties.retain(|key, _| key == "bootstrap.servers" || (inherits && is_security_key(key)));
+            let inherits = !self.worker.like_kafka()
+                && !given
+                    .keys()
+                    .any(|key| key == "bootstrap.servers" || is_security_key(key));
+            properties
+                .retain(|key, _| key == "bootstrap.servers" || (inherits && is_security_key(key)));
         }
         properties.insert("client.id".to_owned(), client_id.to_owned());
-        properties.extend(self.defaults(kind, &given).into_iter().map(|(key, value)| (key.to_owned(), value)));
+        properties.extend(
+            self.defaults(kind, &given)
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value)),
+        );
         properties.extend(given);
         properties
     }
@@ -136,19 +193,38 @@ impl Clients<'_> {
                 } else {
                     set("batch.size", "65536");
                 }
-                if given.get("max.in.flight.requests.per.connection").and_then(|count| count.trim().parse::<i32>().ok()) > Some(5) {
+                if given
+                    .get("max.in.flight.requests.per.connection")
+                    .and_then(|count| count.trim().parse::<i32>().ok())
+                    > Some(5)
+                {
                     set("enable.idempotence", "false");
                 }
             }
             ClientKind::Consumer => {
-                set("group.id", &format!("connect-{}", self.connector.get("name").map_or("", String::as_str)));
+                set(
+                    "group.id",
+                    &format!(
+                        "connect-{}",
+                        self.connector.get("name").map_or("", String::as_str)
+                    ),
+                );
                 set("enable.auto.commit", "false");
                 set("auto.offset.reset", "earliest");
                 // After a crash, the new task waits this long for the partitions of the old one.
-                if !like_kafka && !["group.protocol", "heartbeat.interval.ms"].iter().any(|key| given.contains_key(*key)) {
+                if !like_kafka
+                    && !["group.protocol", "heartbeat.interval.ms"]
+                        .iter()
+                        .any(|key| given.contains_key(*key))
+                {
                     set("session.timeout.ms", "10000");
                 }
-                if !like_kafka && self.connector.get("topics.regex").is_some_and(|regex| !regex.trim().is_empty()) {
+                if !like_kafka
+                    && self
+                        .connector
+                        .get("topics.regex")
+                        .is_some_and(|regex| !regex.trim().is_empty())
+                {
                     set("metadata.max.age.ms", "10000");
                 }
             }
@@ -160,20 +236,38 @@ impl Clients<'_> {
     fn override_denial_reason(&self, key: &str, value: &str) -> Option<String> {
         let values = self.worker.values();
         let policy = values.string("connector.client.config.override.policy");
-        let policy = policy.rsplit('.').next().unwrap_or(policy).trim_end_matches("ConnectorClientConfigOverridePolicy");
+        let policy = policy
+            .rsplit('.')
+            .next()
+            .unwrap_or(policy)
+            .trim_end_matches("ConnectorClientConfigOverridePolicy");
         let is_allowed = match policy {
             "All" => true,
-            "Principal" => ["sasl.jaas.config", "sasl.mechanism", "security.protocol"].contains(&key),
-            "Allowlist" => values.list("connector.client.config.override.allowlist").iter().any(|allowed| allowed == key),
+            "Principal" => {
+                ["sasl.jaas.config", "sasl.mechanism", "security.protocol"].contains(&key)
+            }
+            "Allowlist" => values
+                .list("connector.client.config.override.allowlist")
+                .iter()
+                .any(|allowed| allowed == key),
             _ => false,
         };
         let reason = match key {
             _ if !is_allowed => {
-                return Some(format!("The '{policy}' policy does not allow '{key}' to be overridden in the connector configuration."));
+                return Some(format!(
+                    "The '{policy}' policy does not allow '{key}' to be overridden in the \
+                     connector configuration."
+                ));
             }
-            _ if key.ends_with(".command") => "only the worker's properties may name a program to run",
-            _ if key.starts_with("config.providers") => "only the worker's properties may say where secrets come from",
-            "enable.auto.commit" if !value.trim().eq_ignore_ascii_case("false") => "a sink commits only what it has written",
+            _ if key.ends_with(".command") => {
+                "only the worker's properties may name a program to run"
+            }
+            _ if key.starts_with("config.providers") => {
+                "only the worker's properties may say where secrets come from"
+            }
+            "enable.auto.commit" if !value.trim().eq_ignore_ascii_case("false") => {
+                "a sink commits only what it has written"
+            }
             "transactional.id" => "each task has an id of its own",
             _ => return None,
         };
@@ -185,16 +279,36 @@ impl Clients<'_> {
         let mut problems = Vec::new();
         for kind in KINDS {
             let overrides = self.overrides(kind);
-            let Some(first) = overrides.keys().next() else { continue };
-            let problem = |key: &str, message: String| ConfigProblem::new(format!("{}.override.{key}", client_kind_name(kind)), message);
+            let Some(first) = overrides.keys().next() else {
+                continue;
+            };
+            let problem = |key: &str, message: String| {
+                ConfigProblem::new(
+                    format!("{}.override.{key}", client_kind_name(kind)),
+                    message,
+                )
+            };
             let before = problems.len();
             for (key, value) in &overrides {
-                problems.extend(self.override_denial_reason(key, value).map(|reason| problem(key, reason)));
+                problems.extend(
+                    self.override_denial_reason(key, value)
+                        .map(|reason| problem(key, reason)),
+                );
             }
             if problems.len() == before
-                && let Err(error) = build(kind, &self.merge_properties(kind, "connector", overrides.clone()))
+                && let Err(error) = build(
+                    kind,
+                    &self.merge_properties(kind, "connector", overrides.clone()),
+                )
             {
-                problems.push(problem(if overrides.contains_key(error.key()) { error.key() } else { first }, error.to_string()));
+                problems.push(problem(
+                    if overrides.contains_key(error.key()) {
+                        error.key()
+                    } else {
+                        first
+                    },
+                    error.to_string(),
+                ));
             }
         }
         problems
@@ -207,10 +321,16 @@ pub(super) fn is_only_for_workers(key: &str) -> bool {
 }
 
 pub(super) fn is_ignored_property(kind: ClientKind, key: &str, value: &str) -> bool {
-    if ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key) {
+    if ottla_client::internal::properties(kind)
+        .iter()
+        .any(|(name, _)| *name == key)
+    {
         return false;
     }
     // A dummy address, used only to validate the property.
-    let config = ClientConfig::builder(kind).flag("bootstrap.servers", "localhost:9092").property(key, value).build();
+    let config = ClientConfig::builder(kind)
+        .flag("bootstrap.servers", "localhost:9092")
+        .property(key, value)
+        .build();
     config.is_ok_and(|config| !config.warnings().is_empty())
 }

@@ -12,7 +12,12 @@ use crate::plugins::{PLUGIN_VERSION, PluginType};
 
 /// A key's UI layout: group, order in the group, width and display name.
 #[derive(Clone, Copy)]
-pub(super) struct UiLayout(pub(super) &'static str, pub(super) i32, pub(super) &'static str, pub(super) &'static str);
+pub(super) struct UiLayout(
+    pub(super) &'static str,
+    pub(super) i32,
+    pub(super) &'static str,
+    pub(super) &'static str,
+);
 
 /// Set to `java` to run a new connector in Java even if a native implementation exists.
 pub const RUNTIME_KEY: &str = "connector.runtime";
@@ -25,7 +30,9 @@ const fn key(name: &'static str, ty: ConfigType, doc: &'static str) -> ConfigKey
 }
 
 pub(super) const fn plugin_version_key(name: &'static str) -> ConfigKey {
-    key(name, Text, "The version of the plugin. There is only one.").default(PLUGIN_VERSION).check(check_version)
+    key(name, Text, "The version of the plugin. There is only one.")
+        .default(PLUGIN_VERSION)
+        .check(check_version)
 }
 
 #[rustfmt::skip]
@@ -56,10 +63,12 @@ const COMMON_KEYS: &[(ConfigKey, UiLayout)] = &[
         UiLayout("Transforms", 12, "LONG", "Transforms")),
     (key("predicates", List, "The aliases of the predicates that transforms use.").default("").importance(Low),
         UiLayout("Predicates", 13, "LONG", "Predicates")),
-    (key("config.action.reload", Text, "What happens when a secret expires. Those of the built-in providers never do.")
+    (key("config.action.reload", Text, "What happens when a secret expires. Those of the built-in \
+                                        providers never do.")
         .default("restart").one_of(&["none", "restart"]).importance(Low),
         UiLayout("Common", 14, "MEDIUM", "Reload Action")),
-    (key("errors.retry.timeout", Long, "How many milliseconds a task tries a converter or transform again. -1 is forever.").default("0"),
+    (key("errors.retry.timeout", Long, "How many milliseconds a task tries a converter or \
+                                        transform again. -1 is forever.").default("0"),
         UiLayout(ERROR_GROUP, 1, "MEDIUM", "Retry Timeout for Errors")),
     (key("errors.retry.delay.max.ms", Long, "The longest pause between two such calls.").default("60000").at_least(0),
         UiLayout(ERROR_GROUP, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),
@@ -69,7 +78,8 @@ const COMMON_KEYS: &[(ConfigKey, UiLayout)] = &[
         UiLayout(ERROR_GROUP, 4, "SHORT", "Log Errors")),
     (key("errors.log.include.messages", Boolean, "Whether that line has a source's record, or where a sink's record is.").default("false"),
         UiLayout(ERROR_GROUP, 5, "SHORT", "Log Error Details")),
-    (key("errors.restart.enable", Boolean, "Whether a failed connector or task restarts by itself. The default is the worker's."),
+    (key("errors.restart.enable", Boolean, "Whether a failed connector or task restarts by itself. \
+                                            The default is the worker's."),
         UiLayout(ERROR_GROUP, 9, "SHORT", "Restart After Failures")),
     (key("errors.restart.delay.max.ms", Long, "The longest pause before a restart. The default is the worker's."),
         UiLayout(ERROR_GROUP, 10, "MEDIUM", "Maximum Delay Before a Restart")),
@@ -94,10 +104,12 @@ const SINK_KEYS: &[(ConfigKey, UiLayout)] = &[
 const SOURCE_KEYS: &[(ConfigKey, UiLayout)] = &[
     (key("topic.creation.groups", List, "The aliases of the groups of settings for new topics.").default("").importance(Low),
         UiLayout("Topic Creation", 1, "LONG", "Topic Creation Groups")),
-    (key("exactly.once.support", Text, "Whether the config is refused unless each record is written exactly once (required).")
+    (key("exactly.once.support", Text, "Whether the config is refused unless each record is \
+                                        written exactly once (required).")
         .default("requested").one_of(&["requested", "required"]),
         UiLayout(EXACTLY_ONCE, 2, "SHORT", "Exactly once support")),
-    (key("transaction.boundary", Text, "When a transaction ends: after each poll, at an interval, or when the connector says.")
+    (key("transaction.boundary", Text, "When a transaction ends: after each poll, at an interval, \
+                                        or when the connector says.")
         .default("poll").one_of(&["poll", "interval", "connector"]),
         UiLayout(EXACTLY_ONCE, 3, "SHORT", "Transaction Boundary")),
     (key("transaction.boundary.interval.ms", Long, "That interval. The default is the worker's offset.flush.interval.ms.").importance(Low),
@@ -108,12 +120,25 @@ const SOURCE_KEYS: &[(ConfigKey, UiLayout)] = &[
 
 /// Config keys common to all transforms.
 pub(super) const TRANSFORM_KEYS: &[ConfigKey] = &[
-    key("predicate", Text, "The alias of the predicate that decides whether the transform applies."),
-    key("negate", Boolean, "Whether the transform applies where the predicate does not hold.").default("false"),
+    key(
+        "predicate",
+        Text,
+        "The alias of the predicate that decides whether the transform applies.",
+    ),
+    key(
+        "negate",
+        Boolean,
+        "Whether the transform applies where the predicate does not hold.",
+    )
+    .default("false"),
 ];
 
 pub(super) fn keys(ty: PluginType) -> impl Iterator<Item = &'static (ConfigKey, UiLayout)> {
-    COMMON_KEYS.iter().chain(if ty == PluginType::Sink { SINK_KEYS } else { SOURCE_KEYS })
+    COMMON_KEYS.iter().chain(if ty == PluginType::Sink {
+        SINK_KEYS
+    } else {
+        SOURCE_KEYS
+    })
 }
 
 pub(super) fn definition(ty: PluginType) -> ConfigDef {
@@ -122,14 +147,24 @@ pub(super) fn definition(ty: PluginType) -> ConfigDef {
 
 /// Returns whether the worker itself reads a key of a source's config.
 pub fn is_source_key(key: &str) -> bool {
-    let parts = ["transforms.", "predicates.", "topic.creation.", "key.converter.", "value.converter.", "header.converter."];
-    keys(PluginType::Source).any(|(known, _)| known.facts().name == key) || parts.iter().any(|part| key.starts_with(part))
+    let parts = [
+        "transforms.",
+        "predicates.",
+        "topic.creation.",
+        "key.converter.",
+        "value.converter.",
+        "header.converter.",
+    ];
+    keys(PluginType::Source).any(|(known, _)| known.facts().name == key)
+        || parts.iter().any(|part| key.starts_with(part))
 }
 
 fn check_name(name: &str) -> Result<(), String> {
     match name {
         "" => Err("String may not be empty".to_owned()),
-        _ if name.contains(char::is_control) => Err("String may not contain control sequences".to_owned()),
+        _ if name.contains(char::is_control) => {
+            Err("String may not contain control sequences".to_owned())
+        }
         _ => Ok(()),
     }
 }
@@ -137,14 +172,22 @@ fn check_name(name: &str) -> Result<(), String> {
 pub(super) fn check_version(version: &str) -> Result<(), String> {
     match version.trim_matches(['[', ']']) {
         "" | PLUGIN_VERSION => Ok(()),
-        _ => Err(format!("ottla has only the version {PLUGIN_VERSION} of each plugin. Remove the key")),
+        _ => Err(format!(
+            "ottla has only the version {PLUGIN_VERSION} of each plugin. Remove the key"
+        )),
     }
 }
 
 fn check_regex(regex: &str) -> Result<(), String> {
-    Pattern::whole(regex).map(drop).map_err(|error| format!("Invalid regex: {error}"))
+    Pattern::whole(regex)
+        .map(drop)
+        .map_err(|error| format!("Invalid regex: {error}"))
 }
 
 fn check_optional_topic(name: &str) -> Result<(), String> {
-    if name.is_empty() { Ok(()) } else { topic_name::validate(name) }
+    if name.is_empty() {
+        Ok(())
+    } else {
+        topic_name::validate(name)
+    }
 }

@@ -18,17 +18,32 @@ pub(super) struct Diagnostic {
 
 impl Diagnostic {
     pub(super) fn new(weight: Severity, key: &str, message: String) -> Diagnostic {
-        Diagnostic { weight, problem: ConfigProblem::new(key, message) }
+        Diagnostic {
+            weight,
+            problem: ConfigProblem::new(key, message),
+        }
     }
 
     /// Warns that a key has no effect. `reason` must show that removing it changes nothing.
     pub(super) fn no_effect(key: &str, reason: &str) -> Diagnostic {
-        Diagnostic::new(Severity::Warning, key, format!("{key} has no effect, because {reason}. Remove it."))
+        Diagnostic::new(
+            Severity::Warning,
+            key,
+            format!("{key} has no effect, because {reason}. Remove it."),
+        )
     }
 
     pub(super) fn misspelled_key(key: &str, meant: &str) -> Diagnostic {
         // Quotes make leading or trailing whitespace visible.
-        let shown = if key == key.trim() { key.to_owned() } else { format!("'{key}'") };
-        Diagnostic::new(Severity::RejectNew, key, format!("Unknown configuration {shown}. Did you mean {meant}?"))
+        let shown = if key == key.trim() {
+            key.to_owned()
+        } else {
+            format!("'{key}'")
+        };
+        Diagnostic::new(
+            Severity::RejectNew,
+            key,
+            format!("Unknown configuration {shown}. Did you mean {meant}?"),
+        )
     }
 }

@@ -29,17 +29,44 @@ pub(super) struct KeyInfo {
 
 impl KeyInfo {
     pub(super) fn from_spec(key: &KeySpec) -> KeyInfo {
-        let recommended = if let Validator::OneOf(words) = key.validator { words.to_vec() } else { Vec::new() };
-        let default = key.default.map(|text| if key.ty == ConfigType::Password { HIDDEN } else { text }.to_owned());
-        KeyInfo { key: Some(key.clone()), default, recommended, ..KeyInfo::default() }
+        let recommended = if let Validator::OneOf(words) = key.validator {
+            words.to_vec()
+        } else {
+            Vec::new()
+        };
+        let default = key.default.map(|text| {
+            if key.ty == ConfigType::Password {
+                HIDDEN
+            } else {
+                text
+            }
+            .to_owned()
+        });
+        KeyInfo {
+            key: Some(key.clone()),
+            default,
+            recommended,
+            ..KeyInfo::default()
+        }
     }
 
-    pub(super) fn placed(self, group: &str, order: i32, width: &'static str, label: &str) -> KeyInfo {
-        KeyInfo { place: Some((group.to_owned(), order, width, label.to_owned())), ..self }
+    pub(super) fn placed(
+        self,
+        group: &str,
+        order: i32,
+        width: &'static str,
+        label: &str,
+    ) -> KeyInfo {
+        KeyInfo {
+            place: Some((group.to_owned(), order, width, label.to_owned())),
+            ..self
+        }
     }
 
     fn definition(&self, name: &str) -> Value {
-        let Some(key) = &self.key else { return Value::Null };
+        let Some(key) = &self.key else {
+            return Value::Null;
+        };
         let importance = match key.importance {
             Importance::High => "HIGH",
             Importance::Medium => "MEDIUM",
@@ -74,19 +101,39 @@ impl ConfigInfos {
     pub(super) fn new(class: &str, plugin: &PluginSpec) -> ConfigInfos {
         let mut infos = IndexMap::new();
         let ty = PluginType::from_spec(plugin);
-        for (key, UiLayout(group, order, width, label)) in connector_keys::keys(ty).filter(|_| ty.is_connector()) {
-            let info = KeyInfo { recommended: Vec::new(), ..KeyInfo::from_spec(key.facts()) };
-            infos.insert(key.facts().name.to_owned(), info.placed(group, *order, width, label));
+        for (key, UiLayout(group, order, width, label)) in
+            connector_keys::keys(ty).filter(|_| ty.is_connector())
+        {
+            let info = KeyInfo {
+                recommended: Vec::new(),
+                ..KeyInfo::from_spec(key.facts())
+            };
+            infos.insert(
+                key.facts().name.to_owned(),
+                info.placed(group, *order, width, label),
+            );
         }
         for key in (plugin.config_def)().keys() {
-            infos.entry(key.facts().name.to_owned()).or_insert_with(|| KeyInfo::from_spec(key.facts()));
+            infos
+                .entry(key.facts().name.to_owned())
+                .or_insert_with(|| KeyInfo::from_spec(key.facts()));
         }
-        ConfigInfos { class: class.to_owned(), infos, old_names: BTreeMap::new() }
+        ConfigInfos {
+            class: class.to_owned(),
+            infos,
+            old_names: BTreeMap::new(),
+        }
     }
 
     pub(super) fn add(&mut self, mut problem: ConfigProblem) {
         if let Some(old) = self.old_names.get(&problem.key) {
-            problem = ConfigProblem::new(old, format!("{} (The config has {} as {old}.)", problem.message, problem.key));
+            problem = ConfigProblem::new(
+                old,
+                format!(
+                    "{} (The config has {} as {old}.)",
+                    problem.message, problem.key
+                ),
+            );
         }
         let errors = &mut self.infos.entry(problem.key).or_default().errors;
         if !errors.contains(&problem.message) {
@@ -95,48 +142,81 @@ impl ConfigInfos {
     }
 
     pub(super) fn warn(&mut self, problem: ConfigProblem) {
-        self.infos.entry(problem.key).or_default().warnings.push(problem.message);
+        self.infos
+            .entry(problem.key)
+            .or_default()
+            .warnings
+            .push(problem.message);
     }
 
     pub(super) fn has_error(&self, key: &str) -> bool {
-        self.infos.get(key).is_some_and(|info| !info.errors.is_empty())
+        self.infos
+            .get(key)
+            .is_some_and(|info| !info.errors.is_empty())
     }
 
     /// Adds the masked values, and redacts secrets in the errors.
     pub(super) fn finish(&mut self, shown: &Properties, redactor: &Redactor) {
         // Clients compare the list with Kafka's, so ottla-specific keys are listed only if set.
-        self.infos.retain(|name, info| !name.starts_with("errors.restart.") || shown.contains_key(name) || !info.errors.is_empty());
+        self.infos.retain(|name, info| {
+            !name.starts_with("errors.restart.")
+                || shown.contains_key(name)
+                || !info.errors.is_empty()
+        });
         for (name, info) in &mut self.infos {
             // The value of an unknown key may be a password whose key is misspelt.
-            let is_known = info.key.is_some() || (info.errors.is_empty() && info.warnings.is_empty());
-            info.value = shown.get(name).filter(|_| is_known).or(info.default.as_ref()).cloned();
-            info.errors.iter_mut().chain(&mut info.warnings).for_each(|message| *message = redactor.redact(message));
+            let is_known =
+                info.key.is_some() || (info.errors.is_empty() && info.warnings.is_empty());
+            info.value = shown
+                .get(name)
+                .filter(|_| is_known)
+                .or(info.default.as_ref())
+                .cloned();
+            info.errors
+                .iter_mut()
+                .chain(&mut info.warnings)
+                .for_each(|message| *message = redactor.redact(message));
         }
     }
 
     /// Returns each error message once.
     pub fn errors(&self) -> Vec<&str> {
-        self.infos.values().flat_map(|info| &info.errors).map(String::as_str).collect::<IndexSet<_>>().into_iter().collect()
+        self.infos
+            .values()
+            .flat_map(|info| &info.errors)
+            .map(String::as_str)
+            .collect::<IndexSet<_>>()
+            .into_iter()
+            .collect()
     }
 
     /// Returns the messages about keys that are old or have no effect.
     pub(crate) fn warnings(&self) -> Vec<&str> {
-        self.infos.values().flat_map(|info| &info.warnings).map(String::as_str).collect()
+        self.infos
+            .values()
+            .flat_map(|info| &info.warnings)
+            .map(String::as_str)
+            .collect()
     }
 
     /// Removes the warnings, which Java's response does not have.
     pub fn drop_warnings(&mut self) {
-        self.infos.values_mut().for_each(|info| info.warnings.clear());
+        self.infos
+            .values_mut()
+            .for_each(|info| info.warnings.clear());
     }
 
     /// Returns the body of the response to a validation.
     ///
     /// Differs: adds a `warnings` field, which is omitted when empty.
     pub fn to_json(&self) -> Value {
-        let groups: IndexSet<&str> = self.infos.values().filter_map(|info| Some(info.place.as_ref()?.0.as_str())).collect();
+        let groups: IndexSet<&str> = self
+            .infos
+            .values()
+            .filter_map(|info| Some(info.place.as_ref()?.0.as_str()))
+            .collect();
         let config = |(name, info): (&String, &KeyInfo)| {
-            let mut value =
-                json!({"name": name, "value": info.value, "recommended_values": info.recommended, "errors": info.errors, "visible": true});
+            let mut value = json!({"name": name, "value": info.value, "recommended_values": info.recommended, "errors": info.errors, "visible": true});
             if !info.warnings.is_empty() {
                 value["warnings"] = json!(info.warnings);
             }
@@ -152,5 +232,9 @@ impl ConfigInfos {
 }
 
 pub fn describe(plugin: &PluginSpec) -> Value {
-    ConfigInfos::new(plugin.class, plugin).infos.iter().map(|(name, info)| info.definition(name)).collect()
+    ConfigInfos::new(plugin.class, plugin)
+        .infos
+        .iter()
+        .map(|(name, info)| info.definition(name))
+        .collect()
 }

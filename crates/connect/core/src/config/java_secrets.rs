@@ -24,7 +24,10 @@ impl JavaSecrets<'_> {
     pub fn hide(&self, config: &Properties) -> Properties {
         let mut shown = hide_secrets(self.plugins, config);
         for (key, value) in &mut shown {
-            let is_password = self.passwords.as_ref().map_or_else(|| !is_non_secret_key(key), |passwords| passwords.contains(key));
+            let is_password = self.passwords.as_ref().map_or_else(
+                || !is_non_secret_key(key),
+                |passwords| passwords.contains(key),
+            );
             if is_password && !value.trim().is_empty() && !is_reference(value.trim()) {
                 HIDDEN.clone_into(value);
             }
@@ -41,11 +44,26 @@ impl JavaSecrets<'_> {
     pub async fn redactor(&self, worker: &WorkerConfig, config: &Properties) -> Result<Redactor> {
         let resolved = ResolvedConfig::new(worker, config).await?;
         let shown = self.hide(&resolved.properties);
-        let ResolvedConfig { properties, mut redactor, .. } = resolved.redact_masked_values(&shown);
+        let ResolvedConfig {
+            properties,
+            mut redactor,
+            ..
+        } = resolved.redact_masked_values(&shown);
         // Java's log is redacted line by line, so split multi-line secrets such as private keys.
-        let lines = properties.values().zip(shown.values()).filter(|(_, shown)| *shown == HIDDEN).flat_map(|(value, _)| value.lines());
-        let is_distinct = |line: &&str| line.len() >= MIN_SUBSTRING_MATCH_LEN && !shown.values().any(|value| value.contains(line));
-        lines.map(str::trim).filter(is_distinct).take(MAX_LINES).for_each(|line| redactor.add(line, HIDDEN));
+        let lines = properties
+            .values()
+            .zip(shown.values())
+            .filter(|(_, shown)| *shown == HIDDEN)
+            .flat_map(|(value, _)| value.lines());
+        let is_distinct = |line: &&str| {
+            line.len() >= MIN_SUBSTRING_MATCH_LEN
+                && !shown.values().any(|value| value.contains(line))
+        };
+        lines
+            .map(str::trim)
+            .filter(is_distinct)
+            .take(MAX_LINES)
+            .for_each(|line| redactor.add(line, HIDDEN));
         Ok(redactor)
     }
 }

@@ -30,7 +30,8 @@ pub use self::java_classes::drop_reporting_classes;
 pub use self::java_secrets::JavaSecrets;
 pub use self::originals::{renamed_keys, samples_of_original_keys};
 pub use self::placement::{
-    check_compatibility, lacks_other_class, missing_plugins, old_names, plugin_class_keys, providers_in, requests_java_runtime,
+    check_compatibility, lacks_other_class, missing_plugins, old_names, plugin_class_keys,
+    providers_in, requests_java_runtime,
 };
 pub use self::references::{Redactor, ResolvedConfig, fuzz};
 pub use self::secrets::{config_for_display, restore_secrets};

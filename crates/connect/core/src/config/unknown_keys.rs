@@ -13,11 +13,24 @@ use super::worker_keys::{COMMON, DISTRIBUTED, STANDALONE};
 use crate::plugins::{PluginType, Plugins};
 
 /// Prefixes of keys often pasted into any connector: bare converter settings, licenses, notes.
-const MISPLACED_KEY_PREFIXES: [&str; 6] = ["schemas.enable", "schema.registry.", "internal.", "confluent.", "plugin.path", "_"];
+const MISPLACED_KEY_PREFIXES: [&str; 6] = [
+    "schemas.enable",
+    "schema.registry.",
+    "internal.",
+    "confluent.",
+    "plugin.path",
+    "_",
+];
 /// Prefixes of keys used as comments, which JSON lacks.
 const COMMENT_KEY_PREFIXES: [&str; 5] = ["comment", "_comment", "__comment", "#", "//"];
 /// Settings often left over after switching to a converter that does not use them.
-const LEFTOVER_CONVERTER_KEYS: [&str; 5] = ["schemas.enable", "converter.type", "schema.registry.", "basic.auth.", "plugin.version"];
+const LEFTOVER_CONVERTER_KEYS: [&str; 5] = [
+    "schemas.enable",
+    "converter.type",
+    "schema.registry.",
+    "basic.auth.",
+    "plugin.version",
+];
 
 pub(super) struct KeyOwner<'a> {
     pub(super) config: &'a Properties,
@@ -34,17 +47,29 @@ impl KeyOwner<'_> {
         if let Some(meant) = self.intended_key(name) {
             return Diagnostic::misspelled_key(&key, &format!("{}{meant}", self.prefix));
         }
-        let (short_class, is_of_connector) = (self.class.rsplit('.').next().unwrap_or(self.class), self.prefix.is_empty());
-        let ending = [".list", ".ms"].into_iter().find(|ending| self.definition.has(&format!("{name}{ending}")));
-        match to_override_key(name).filter(|_| is_of_connector).or(ending.map(|ending| format!("{key}{ending}"))) {
-            Some(meant) => {
-                Diagnostic::new(Severity::Warning, &key, format!("{key} has no effect. Remove it, or make it count by the name {meant}."))
-            }
+        let (short_class, is_of_connector) = (
+            self.class.rsplit('.').next().unwrap_or(self.class),
+            self.prefix.is_empty(),
+        );
+        let ending = [".list", ".ms"]
+            .into_iter()
+            .find(|ending| self.definition.has(&format!("{name}{ending}")));
+        match to_override_key(name)
+            .filter(|_| is_of_connector)
+            .or(ending.map(|ending| format!("{key}{ending}")))
+        {
+            Some(meant) => Diagnostic::new(
+                Severity::Warning,
+                &key,
+                format!("{key} has no effect. Remove it, or make it count by the name {meant}."),
+            ),
             None if has_complete_rules(self.class) || is_misplaced_key(name) => {
                 Diagnostic::no_effect(&key, &format!("{short_class} does not read it"))
             }
             None => {
-                let message = format!("Unknown configuration {key}. Remove it if {short_class} may do without it.");
+                let message = format!(
+                    "Unknown configuration {key}. Remove it if {short_class} may do without it."
+                );
                 Diagnostic::new(Severity::RejectNew, &key, message)
             }
         }
@@ -53,14 +78,22 @@ impl KeyOwner<'_> {
     /// Returns the key that was probably intended, excluding keys that are already set.
     fn intended_key(&self, name: &str) -> Option<&'static str> {
         let by_old_name = || {
-            rule_keys_for_class(self.class, false).into_iter().find_map(|entry| match entry.policy {
-                KeyPolicy::Renamed(successor) if successor.values.is_empty() && !entry.is_prefix => {
-                    find_near_miss(name, [entry.name]).map(|_| successor.name)
-                }
-                _ => None,
-            })
+            rule_keys_for_class(self.class, false)
+                .into_iter()
+                .find_map(|entry| match entry.policy {
+                    KeyPolicy::Renamed(successor)
+                        if successor.values.is_empty() && !entry.is_prefix =>
+                    {
+                        find_near_miss(name, [entry.name]).map(|_| successor.name)
+                    }
+                    _ => None,
+                })
         };
-        let meant = find_near_miss(name, self.definition.keys().iter().map(|key| key.facts().name)).or_else(by_old_name)?;
+        let meant = find_near_miss(
+            name,
+            self.definition.keys().iter().map(|key| key.facts().name),
+        )
+        .or_else(by_old_name)?;
         Some(meant).filter(|meant| !self.config.contains_key(&format!("{}{meant}", self.prefix)))
     }
 }
@@ -74,27 +107,41 @@ fn to_override_key(name: &str) -> Option<String> {
         "admin" => ClientKind::Admin,
         _ => return None,
     };
-    properties(kind).iter().any(|(known, _)| *known == property).then(|| format!("{role}.override.{property}"))
+    properties(kind)
+        .iter()
+        .any(|(known, _)| *known == property)
+        .then(|| format!("{role}.override.{property}"))
 }
 
 pub(super) fn is_comment(key: &str) -> bool {
-    COMMENT_KEY_PREFIXES.iter().any(|beginning| key.starts_with(beginning))
+    COMMENT_KEY_PREFIXES
+        .iter()
+        .any(|beginning| key.starts_with(beginning))
 }
 
 /// Returns whether any converter defines this setting, as it may be left over from a class change.
 pub(super) fn is_converter_setting(plugins: &Plugins, setting: &str) -> bool {
-    let mut converters = plugins.iter().filter(|plugin| PluginType::from_spec(plugin) == PluginType::Converter);
-    LEFTOVER_CONVERTER_KEYS.iter().any(|leftover| setting.starts_with(leftover))
+    let mut converters = plugins
+        .iter()
+        .filter(|plugin| PluginType::from_spec(plugin) == PluginType::Converter);
+    LEFTOVER_CONVERTER_KEYS
+        .iter()
+        .any(|leftover| setting.starts_with(leftover))
         || converters.any(|plugin| (plugin.config_def)().has(setting))
 }
 
 /// Returns the diagnostic for `connector.runtime` in a config that will run natively.
 pub(super) fn diagnose_runtime(value: &str) -> Diagnostic {
     let message = match value.to_ascii_lowercase().as_str() {
-        "native" | "" => return Diagnostic::no_effect(RUNTIME_KEY, "a new connector runs natively wherever it can"),
+        "native" | "" => {
+            return Diagnostic::no_effect(
+                RUNTIME_KEY,
+                "a new connector runs natively wherever it can",
+            );
+        }
         "java" => format!(
-            "{RUNTIME_KEY}=java needs Java's worker. Set plugin.path and java.kafka.libs on this worker; a stored connector then needs \
-             `ottla connect move NAME --java`."
+            "{RUNTIME_KEY}=java needs Java's worker. Set plugin.path and java.kafka.libs on this \
+             worker; a stored connector then needs `ottla connect move NAME --java`."
         ),
         _ => format!("{RUNTIME_KEY} takes only the value java. Correct it, or remove it."),
     };
@@ -102,6 +149,13 @@ pub(super) fn diagnose_runtime(value: &str) -> Diagnostic {
 }
 
 fn is_misplaced_key(name: &str) -> bool {
-    let is_of_worker = [COMMON, STANDALONE, DISTRIBUTED].into_iter().flatten().any(|key| key.facts().name == name);
-    is_of_worker || is_security_key(name) || MISPLACED_KEY_PREFIXES.iter().any(|beginning| name.starts_with(beginning))
+    let is_of_worker = [COMMON, STANDALONE, DISTRIBUTED]
+        .into_iter()
+        .flatten()
+        .any(|key| key.facts().name == name);
+    is_of_worker
+        || is_security_key(name)
+        || MISPLACED_KEY_PREFIXES
+            .iter()
+            .any(|beginning| name.starts_with(beginning))
 }

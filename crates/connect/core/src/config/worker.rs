@@ -12,8 +12,15 @@ use super::worker_keys::{COMMON, DISTRIBUTED, IGNORED_KEYS, KAFKAS_DEFAULTS, STA
 use crate::storage::InternalTopic;
 
 const OFFSET_FILE: &str = "offset.storage.file.filename";
-const PREFIXES: [&str; 7] =
-    ["key.converter.", "value.converter.", "header.converter.", "producer.", "consumer.", "admin.", "config.providers."];
+const PREFIXES: [&str; 7] = [
+    "key.converter.",
+    "value.converter.",
+    "header.converter.",
+    "producer.",
+    "consumer.",
+    "admin.",
+    "config.providers.",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -32,8 +39,15 @@ pub struct WorkerConfig {
 impl WorkerConfig {
     /// Resolves references and checks the keys. `is_rest_key` identifies the REST server's keys.
     /// `like_kafka` is `KAFKA_CLI_COMPAT=4.3`.
-    pub fn new(mode: Mode, mut properties: Properties, is_rest_key: &dyn Fn(&str) -> bool, like_kafka: bool) -> Result<WorkerConfig> {
-        let mut definition = PREFIXES.into_iter().fold(ConfigDef::new(COMMON), ConfigDef::with_prefix);
+    pub fn new(
+        mode: Mode,
+        mut properties: Properties,
+        is_rest_key: &dyn Fn(&str) -> bool,
+        like_kafka: bool,
+    ) -> Result<WorkerConfig> {
+        let mut definition = PREFIXES
+            .into_iter()
+            .fold(ConfigDef::new(COMMON), ConfigDef::with_prefix);
         definition = match mode {
             Mode::Standalone => definition.with_keys(STANDALONE),
             Mode::Distributed => definition
@@ -42,23 +56,45 @@ impl WorkerConfig {
                 .with_prefix("offset.storage.")
                 .with_prefix("status.storage."),
         };
-        let mut warnings: Vec<String> = drop_reporting_classes(&mut properties).into_iter().map(|warning| warning.message).collect();
+        let mut warnings: Vec<String> = drop_reporting_classes(&mut properties)
+            .into_iter()
+            .map(|warning| warning.message)
+            .collect();
         let lacking_providers = adapt_providers(&mut properties);
         for name in &lacking_providers {
-            warnings.push(format!("the config provider {name} is a Java class, so a connector that refers to it will fail"));
+            warnings.push(format!(
+                "the config provider {name} is a Java class, so a connector that refers to it will \
+                 fail"
+            ));
         }
-        warnings.extend(properties.keys().filter(|key| !is_rest_key(key)).filter_map(|key| ignored_key_warning(&definition, key)));
+        warnings.extend(
+            properties
+                .keys()
+                .filter(|key| !is_rest_key(key))
+                .filter_map(|key| ignored_key_warning(&definition, key)),
+        );
         properties.retain(|key, _| is_rest_key(key) || ignored_key_reason(key).is_none());
         if mode == Mode::Distributed {
             // Otherwise this key would be treated as a topic config for the offsets topic.
             properties.remove(OFFSET_FILE);
         }
         // In commands and subject names, `${…}` is not a config provider reference.
-        resolve_strictly(&mut properties, |key| !key.ends_with(".command") && !key.contains(".subject.")).map_err(ConnectError::config)?;
+        resolve_strictly(&mut properties, |key| {
+            !key.ends_with(".command") && !key.contains(".subject.")
+        })
+        .map_err(ConnectError::config)?;
         for (key, default) in KAFKAS_DEFAULTS.into_iter().filter(|_| like_kafka) {
-            properties.entry(key.to_owned()).or_insert_with(|| default.to_owned());
+            properties
+                .entry(key.to_owned())
+                .or_insert_with(|| default.to_owned());
         }
-        let config = WorkerConfig { mode, like_kafka, values: definition.parse(&properties)?, warnings, lacking_providers };
+        let config = WorkerConfig {
+            mode,
+            like_kafka,
+            values: definition.parse(&properties)?,
+            warnings,
+            lacking_providers,
+        };
         if mode == Mode::Distributed {
             config.check_distributed()?;
         }
@@ -67,19 +103,40 @@ impl WorkerConfig {
 
     fn check_distributed(&self) -> Result<()> {
         let values = &self.values;
-        let [config, offset, status] = ["config", "offset", "status"].map(|store| values.string(&format!("{store}.storage.topic")));
+        let [config, offset, status] = ["config", "offset", "status"]
+            .map(|store| values.string(&format!("{store}.storage.topic")));
         let is_zero = |key: &&&str| values.integer(key) == 0;
-        let counts = ["config.storage.replication.factor", "offset.storage.replication.factor", "status.storage.replication.factor"];
-        let counts = [&counts[..], &["offset.storage.partitions", "status.storage.partitions"]].concat();
+        let counts = [
+            "config.storage.replication.factor",
+            "offset.storage.replication.factor",
+            "status.storage.replication.factor",
+        ];
+        let counts = [
+            &counts[..],
+            &["offset.storage.partitions", "status.storage.partitions"],
+        ]
+        .concat();
         let signature = values.string("inter.worker.signature.algorithm");
         let reason = if config == offset || config == status || offset == status {
-            "config.storage.topic, offset.storage.topic and status.storage.topic must name three different topics".to_owned()
+            "config.storage.topic, offset.storage.topic and status.storage.topic must name three \
+             different topics"
+                .to_owned()
         } else if let Some(key) = counts.iter().find(is_zero) {
-            format!("Invalid value 0 for configuration {key}: it must be positive, or -1 to use the broker's default")
+            format!(
+                "Invalid value 0 for configuration {key}: it must be positive, or -1 to use the \
+                 broker's default"
+            )
         } else if values.string("group.id").is_empty() {
             "group.id is empty; set it to the name of the worker group".to_owned()
-        } else if !values.list("inter.worker.verification.algorithms").iter().any(|it| it.eq_ignore_ascii_case(signature)) {
-            format!("inter.worker.verification.algorithms must contain {signature}, which is inter.worker.signature.algorithm")
+        } else if !values
+            .list("inter.worker.verification.algorithms")
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(signature))
+        {
+            format!(
+                "inter.worker.verification.algorithms must contain {signature}, which is \
+                 inter.worker.signature.algorithm"
+            )
         } else {
             return Ok(());
         };
@@ -93,10 +150,16 @@ impl WorkerConfig {
     /// Returns an id that survives restarts, and differs for a worker with other connectors.
     pub fn identity(&self) -> String {
         let place = match self.mode {
-            Mode::Standalone => std::path::absolute(self.values.string(OFFSET_FILE)).unwrap_or_default().display().to_string(),
+            Mode::Standalone => std::path::absolute(self.values.string(OFFSET_FILE))
+                .unwrap_or_default()
+                .display()
+                .to_string(),
             Mode::Distributed => self.values.string("group.id").to_owned(),
         };
-        format!("connect {} {place}", self.values.list("bootstrap.servers").join(","))
+        format!(
+            "connect {} {place}",
+            self.values.list("bootstrap.servers").join(",")
+        )
     }
 
     pub fn like_kafka(&self) -> bool {
@@ -114,7 +177,11 @@ impl WorkerConfig {
 
     /// Returns the names of all configured config providers, including unsupported ones.
     pub(super) fn provider_names(&self) -> Vec<String> {
-        [self.values.list("config.providers"), &self.lacking_providers].concat()
+        [
+            self.values.list("config.providers"),
+            &self.lacking_providers,
+        ]
+        .concat()
     }
 
     /// Returns the parsed settings for this mode. `originals` includes all resolved properties.
@@ -123,19 +190,25 @@ impl WorkerConfig {
     }
 
     pub fn exactly_once(&self) -> bool {
-        self.mode == Mode::Distributed && self.values.string("exactly.once.source.support") == "enabled"
+        self.mode == Mode::Distributed
+            && self.values.string("exactly.once.source.support") == "enabled"
     }
 
     pub fn transactional_leader(&self) -> bool {
-        self.mode == Mode::Distributed && self.values.string("exactly.once.source.support") != "disabled"
+        self.mode == Mode::Distributed
+            && self.values.string("exactly.once.source.support") != "disabled"
     }
 
     /// Returns the unprefixed client properties, used by the worker's own clients.
     pub fn client_properties(&self, kind: ClientKind) -> Properties {
         let known = ottla_client::internal::properties(kind);
-        let belongs = |key: &str| is_security_key(key) || known.iter().any(|(name, _)| *name == key);
+        let belongs =
+            |key: &str| is_security_key(key) || known.iter().any(|(name, _)| *name == key);
         let mut properties = self.values.originals().clone();
-        properties.retain(|key, _| belongs(key) && !["group.id", "transactional.id", "config.providers"].contains(&key.as_str()));
+        properties.retain(|key, _| {
+            belongs(key)
+                && !["group.id", "transactional.id", "config.providers"].contains(&key.as_str())
+        });
         properties
     }
 
@@ -150,10 +223,19 @@ impl WorkerConfig {
         InternalTopic {
             name: self.values.string(key).to_owned(),
             key,
-            partitions: if store == "config" { 1 } else { self.values.integer(&format!("{store}.storage.partitions")) as i32 },
-            replication_factor: self.values.is_set(&factor).then(|| self.values.integer(&factor) as i16),
+            partitions: if store == "config" {
+                1
+            } else {
+                self.values.integer(&format!("{store}.storage.partitions")) as i32
+            },
+            replication_factor: self
+                .values
+                .is_set(&factor)
+                .then(|| self.values.integer(&factor) as i16),
             configs: self.values.with_prefix(&format!("{store}.storage.")),
-            may_be_created: self.values.boolean("internal.topics.automatic.creation.enable"),
+            may_be_created: self
+                .values
+                .boolean("internal.topics.automatic.creation.enable"),
         }
     }
 }
@@ -168,15 +250,26 @@ pub fn is_security_key(key: &str) -> bool {
 }
 
 fn ignored_key_reason(key: &str) -> Option<&'static str> {
-    IGNORED_KEYS.iter().find(|(beginning, _)| key.starts_with(beginning)).map(|(_, reason)| *reason)
+    IGNORED_KEYS
+        .iter()
+        .find(|(beginning, _)| key.starts_with(beginning))
+        .map(|(_, reason)| *reason)
 }
 
 fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
     if let Some(reason) = ignored_key_reason(key) {
         return Some(format!("{key} has no effect: {reason}"));
     }
-    let is_of = |kind| ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key);
-    let is_defined = if key == OFFSET_FILE { definition.keys().iter().any(|it| it.facts().name == key) } else { definition.has(key) };
+    let is_of = |kind| {
+        ottla_client::internal::properties(kind)
+            .iter()
+            .any(|(name, _)| *name == key)
+    };
+    let is_defined = if key == OFFSET_FILE {
+        definition.keys().iter().any(|it| it.facts().name == key)
+    } else {
+        definition.has(key)
+    };
     if is_defined || is_security_key(key) || is_of(ClientKind::Admin) {
         return None;
     }
@@ -190,7 +283,12 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
         format!(" on connectors; did you mean consumer.{key}?")
     } else {
         let similar = closest(key, definition.keys().iter().map(|key| key.facts().name));
-        format!(", because a worker has no such key{}", similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default())
+        format!(
+            ", because a worker has no such key{}",
+            similar
+                .map(|name| format!("; did you mean {name}?"))
+                .unwrap_or_default()
+        )
     };
     Some(format!("{key} has no effect{advice}"))
 }

@@ -48,35 +48,77 @@ pub enum ConfigRecord {
     },
 }
 
-const TARGET_STATES: [(TargetState, &str); 3] =
-    [(TargetState::Started, "STARTED"), (TargetState::Paused, "PAUSED"), (TargetState::Stopped, "STOPPED")];
+const TARGET_STATES: [(TargetState, &str); 3] = [
+    (TargetState::Started, "STARTED"),
+    (TargetState::Paused, "PAUSED"),
+    (TargetState::Stopped, "STOPPED"),
+];
 
 impl ConfigRecord {
     pub(crate) fn encode(&self) -> KeyValue {
-        let state_name = |state: TargetState| TARGET_STATES.iter().find(|(it, _)| *it == state).map(|(_, name)| *name);
+        let state_name = |state: TargetState| {
+            TARGET_STATES
+                .iter()
+                .find(|(it, _)| *it == state)
+                .map(|(_, name)| *name)
+        };
         let (key, value) = match self {
-            ConfigRecord::Connector(name, config) => (format!("connector-{name}"), config.as_ref().map(|it| json!({"properties": it}))),
+            ConfigRecord::Connector(name, config) => (
+                format!("connector-{name}"),
+                config.as_ref().map(|it| json!({"properties": it})),
+            ),
             ConfigRecord::TargetState(name, state) => {
                 // Workers before Kafka 3.5 know only `state`, and cannot stop a connector.
-                let older = |state| if state == TargetState::Stopped { TargetState::Paused } else { state };
+                let older = |state| {
+                    if state == TargetState::Stopped {
+                        TargetState::Paused
+                    } else {
+                        state
+                    }
+                };
                 (
                     format!("target-state-{name}"),
                     state.map(|state| json!({"state": state_name(older(state)), "state.v2": state_name(state)})),
                 )
             }
-            ConfigRecord::Task(name, task, config) => (format!("task-{name}-{task}"), Some(json!({"properties": config}))),
-            ConfigRecord::Commit(name, tasks) => (format!("commit-{name}"), Some(json!({"tasks": tasks}))),
-            ConfigRecord::TaskCount(name, tasks) => (format!("tasks-fencing-{name}"), Some(json!({"task-count": tasks}))),
-            ConfigRecord::Restart(RestartRequest { connector, include_tasks, only_failed }) => {
-                (format!("restart-connector-{connector}"), Some(json!({"include-tasks": include_tasks, "only-failed": only_failed})))
-            }
-            ConfigRecord::SessionKey(SessionKey { bytes, algorithm, created }) => (
-                "session-key".to_owned(),
-                Some(json!({"key": STANDARD.encode(bytes), "algorithm": algorithm, "creation-timestamp": created})),
+            ConfigRecord::Task(name, task, config) => (
+                format!("task-{name}-{task}"),
+                Some(json!({"properties": config})),
             ),
-            ConfigRecord::LogLevel { logger, level } => (format!("logger-cluster-{logger}"), Some(json!({"level": level}))),
+            ConfigRecord::Commit(name, tasks) => {
+                (format!("commit-{name}"), Some(json!({"tasks": tasks})))
+            }
+            ConfigRecord::TaskCount(name, tasks) => (
+                format!("tasks-fencing-{name}"),
+                Some(json!({"task-count": tasks})),
+            ),
+            ConfigRecord::Restart(RestartRequest {
+                connector,
+                include_tasks,
+                only_failed,
+            }) => (
+                format!("restart-connector-{connector}"),
+                Some(json!({"include-tasks": include_tasks, "only-failed": only_failed})),
+            ),
+            ConfigRecord::SessionKey(SessionKey {
+                bytes,
+                algorithm,
+                created,
+            }) => (
+                "session-key".to_owned(),
+                Some(
+                    json!({"key": STANDARD.encode(bytes), "algorithm": algorithm, "creation-timestamp": created}),
+                ),
+            ),
+            ConfigRecord::LogLevel { logger, level } => (
+                format!("logger-cluster-{logger}"),
+                Some(json!({"level": level})),
+            ),
         };
-        (key.into_bytes(), value.map(|value| value.to_string().into_bytes()))
+        (
+            key.into_bytes(),
+            value.map(|value| value.to_string().into_bytes()),
+        )
     }
 
     /// Returns `None` for an unrecognized record. A tombstone's value is null.
@@ -85,10 +127,20 @@ impl ConfigRecord {
         let count = |field: &str| u32::try_from(value[field].as_u64()?).ok();
         let text = |field: &str| value[field].as_str().map(str::to_owned);
         Some(if let Some(name) = named("connector-") {
-            ConfigRecord::Connector(name, if value.is_null() { None } else { Some(properties(&value["properties"])?) })
+            ConfigRecord::Connector(
+                name,
+                if value.is_null() {
+                    None
+                } else {
+                    Some(properties(&value["properties"])?)
+                },
+            )
         } else if let Some(name) = named("target-state-") {
             let state = value["state.v2"].as_str().or(value["state"].as_str());
-            let state = TARGET_STATES.iter().find(|(_, name)| Some(*name) == state).map(|(state, _)| *state);
+            let state = TARGET_STATES
+                .iter()
+                .find(|(_, name)| Some(*name) == state)
+                .map(|(state, _)| *state);
             ConfigRecord::TargetState(name, if value.is_null() { None } else { Some(state?) })
         } else if let Some(task) = key.strip_prefix("task-") {
             let job = Job::parse_task(task)?;
@@ -105,17 +157,38 @@ impl ConfigRecord {
             })
         } else if key == "session-key" {
             let bytes = STANDARD.decode(text("key")?).ok()?;
-            ConfigRecord::SessionKey(SessionKey { bytes, algorithm: text("algorithm")?, created: value["creation-timestamp"].as_i64()? })
+            ConfigRecord::SessionKey(SessionKey {
+                bytes,
+                algorithm: text("algorithm")?,
+                created: value["creation-timestamp"].as_i64()?,
+            })
         } else {
-            ConfigRecord::LogLevel { logger: named("logger-cluster-")?, level: text("level")? }
+            ConfigRecord::LogLevel {
+                logger: named("logger-cluster-")?,
+                level: text("level")?,
+            }
         })
     }
 }
 
 /// Returns the properties in a JSON object. Java lets a value be null, which counts as absent.
 pub fn properties(object: &Value) -> Option<Properties> {
-    let given = object.as_object()?.iter().filter(|(_, value)| !value.is_null());
-    Some(given.map(|(key, value)| (key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))).collect_map())
+    let given = object
+        .as_object()?
+        .iter()
+        .filter(|(_, value)| !value.is_null());
+    Some(
+        given
+            .map(|(key, value)| {
+                (
+                    key.clone(),
+                    value
+                        .as_str()
+                        .map_or_else(|| value.to_string(), str::to_owned),
+                )
+            })
+            .collect_map(),
+    )
 }
 
 #[cfg(test)]
@@ -125,7 +198,10 @@ mod tests {
     use super::*;
 
     fn decode(key: &[u8], value: Option<&[u8]>) -> Option<ConfigRecord> {
-        ConfigRecord::decode(str::from_utf8(key).unwrap(), &value.map_or(Value::Null, |value| serde_json::from_slice(value).unwrap()))
+        ConfigRecord::decode(
+            str::from_utf8(key).unwrap(),
+            &value.map_or(Value::Null, |value| serde_json::from_slice(value).unwrap()),
+        )
     }
 
     #[test]
@@ -133,30 +209,65 @@ mod tests {
         for (key, value) in [
             ("connector-a-1", Some(r#"{"properties":{"name":"a-1"}}"#)),
             ("connector-a", None),
-            ("target-state-a", Some(r#"{"state":"PAUSED","state.v2":"STOPPED"}"#)),
+            (
+                "target-state-a",
+                Some(r#"{"state":"PAUSED","state.v2":"STOPPED"}"#),
+            ),
             ("target-state-a", None),
             ("task-a-1-0", Some(r#"{"properties":{"file":"ä\n"}}"#)),
             ("commit-a", Some(r#"{"tasks":2}"#)),
             ("tasks-fencing-a", Some(r#"{"task-count":2}"#)),
-            ("restart-connector-a", Some(r#"{"include-tasks":true,"only-failed":false}"#)),
-            ("session-key", Some(r#"{"key":"AQI=","algorithm":"HmacSHA256","creation-timestamp":1700000000000}"#)),
+            (
+                "restart-connector-a",
+                Some(r#"{"include-tasks":true,"only-failed":false}"#),
+            ),
+            (
+                "session-key",
+                Some(
+                    r#"{"key":"AQI=","algorithm":"HmacSHA256","creation-timestamp":1700000000000}"#,
+                ),
+            ),
             ("logger-cluster-root", Some(r#"{"level":"DEBUG"}"#)),
         ] {
-            let bytes = (key.as_bytes().to_vec(), value.map(|value| value.as_bytes().to_vec()));
-            assert_eq!(decode(&bytes.0, bytes.1.as_deref()).expect(key).encode(), bytes);
+            let bytes = (
+                key.as_bytes().to_vec(),
+                value.map(|value| value.as_bytes().to_vec()),
+            );
+            assert_eq!(
+                decode(&bytes.0, bytes.1.as_deref()).expect(key).encode(),
+                bytes
+            );
         }
     }
 
     #[test]
     fn older_and_damaged_records_are_read_as_java_reads_them() {
         let paused = decode(b"target-state-a", Some(br#"{"state":"PAUSED"}"#));
-        assert!(paused == Some(ConfigRecord::TargetState("a".to_owned(), Some(TargetState::Paused))));
+        assert!(
+            paused
+                == Some(ConfigRecord::TargetState(
+                    "a".to_owned(),
+                    Some(TargetState::Paused)
+                ))
+        );
         let with_null = decode(b"connector-a", Some(br#"{"properties":{"x":null}}"#));
-        assert!(with_null == Some(ConfigRecord::Connector("a".to_owned(), Some(Properties::new()))));
-        for (key, value) in
-            [("connector-a", "{}"), ("target-state-a", r#"{"state":"X"}"#), ("task-a", r#"{"properties":{}}"#), ("commit-a", "[]")]
-        {
-            assert!(decode(key.as_bytes(), Some(value.as_bytes())).is_none(), "{key}");
+        assert!(
+            with_null
+                == Some(ConfigRecord::Connector(
+                    "a".to_owned(),
+                    Some(Properties::new())
+                ))
+        );
+        for (key, value) in [
+            ("connector-a", "{}"),
+            ("target-state-a", r#"{"state":"X"}"#),
+            ("task-a", r#"{"properties":{}}"#),
+            ("commit-a", "[]"),
+        ] {
+            assert!(
+                decode(key.as_bytes(), Some(value.as_bytes())).is_none(),
+                "{key}"
+            );
         }
     }
 

@@ -40,8 +40,13 @@ impl StoredConnector {
     /// Returns whether the tasks were generated from an older connector config. If their commit
     /// arrived after the new config, only the class in the task configs reveals this.
     pub fn has_outdated_tasks(&self) -> bool {
-        let class = self.tasks.first().and_then(|task| task.get("connector.class"));
-        self.earlier_config.as_ref().is_some_and(|earlier| *earlier != self.config)
+        let class = self
+            .tasks
+            .first()
+            .and_then(|task| task.get("connector.class"));
+        self.earlier_config
+            .as_ref()
+            .is_some_and(|earlier| *earlier != self.config)
             || class.is_some_and(|class| Some(class) != self.config.get("connector.class"))
     }
 
@@ -90,11 +95,21 @@ impl ConfigState {
                     self.rebalance_revision = revision;
                 }
             }
-            ConfigRecord::TargetState(name, Some(state)) => drop(self.target_states.insert(name, state)),
+            ConfigRecord::TargetState(name, Some(state)) => {
+                drop(self.target_states.insert(name, state))
+            }
             ConfigRecord::TargetState(name, None) => drop(self.target_states.remove(&name)),
-            ConfigRecord::Task(name, task, config) => drop(self.uncommitted.entry(name).or_default().insert(task, config)),
+            ConfigRecord::Task(name, task, config) => drop(
+                self.uncommitted
+                    .entry(name)
+                    .or_default()
+                    .insert(task, config),
+            ),
             ConfigRecord::Commit(name, count) => self.commit(&name, count),
-            ConfigRecord::TaskCount(name, tasks) => drop(self.fenced.insert(name, TaskCountRecord { tasks, revision })),
+            ConfigRecord::TaskCount(name, tasks) => drop(
+                self.fenced
+                    .insert(name, TaskCountRecord { tasks, revision }),
+            ),
             ConfigRecord::SessionKey(key) => self.session_key = Some(key),
             ConfigRecord::Restart(_) | ConfigRecord::LogLevel { .. } => {}
         }
@@ -103,7 +118,9 @@ impl ConfigState {
     fn commit(&mut self, name: &str, count: u32) {
         // Compaction keeps stale task configs from an earlier commit that had more tasks.
         let mut written = self.uncommitted.remove(name).unwrap_or_default();
-        let Some(connector) = self.connectors.get_mut(name).map(Arc::make_mut) else { return };
+        let Some(connector) = self.connectors.get_mut(name).map(Arc::make_mut) else {
+            return;
+        };
         let tasks: Option<Vec<_>> = (0..count).map(|task| written.remove(&task)).collect();
         connector.is_incomplete = tasks.is_none();
         connector.tasks = tasks.unwrap_or_default();
@@ -113,7 +130,10 @@ impl ConfigState {
     }
 
     pub fn target_state(&self, connector: &str) -> TargetState {
-        self.target_states.get(connector).copied().unwrap_or(TargetState::Started)
+        self.target_states
+            .get(connector)
+            .copied()
+            .unwrap_or(TargetState::Started)
     }
 
     /// Returns whether a target state is stored for this name. A leader crash can leave an orphaned
@@ -132,7 +152,8 @@ impl ConfigState {
 
     pub fn jobs(&self) -> Jobs {
         let of_connectors = self.connectors.iter().map(|(name, connector)| {
-            std::iter::once(Job::connector(name)).chain((0..connector.task_count()).map(|task| Job::task(name, task)))
+            std::iter::once(Job::connector(name))
+                .chain((0..connector.task_count()).map(|task| Job::task(name, task)))
         });
         of_connectors.flatten().collect_set()
     }
@@ -141,8 +162,15 @@ impl ConfigState {
     /// ones are rewritten if compaction could hide the stored ones from a new worker, which happens
     /// when a connector record or an uncommitted task record follows them.
     pub fn needs_task_configs(&self, name: &str, configs: &[Properties]) -> bool {
-        let Some(connector) = self.connectors.get(name).filter(|_| self.target_state(name) == TargetState::Started) else { return false };
-        let is_at_risk = connector.tasks_revision < connector.revision || self.uncommitted.contains_key(name);
+        let Some(connector) = self
+            .connectors
+            .get(name)
+            .filter(|_| self.target_state(name) == TargetState::Started)
+        else {
+            return false;
+        };
+        let is_at_risk =
+            connector.tasks_revision < connector.revision || self.uncommitted.contains_key(name);
         connector.is_incomplete || connector.tasks != configs || is_at_risk
     }
 }
@@ -170,7 +198,10 @@ mod tests {
     #[test]
     fn a_commit_with_a_huge_task_count_is_cheap() {
         let mut log = TestLog::default();
-        log.append([ConfigRecord::Connector("a".into(), Some(config(0))), ConfigRecord::Commit("a".into(), u32::MAX)]);
+        log.append([
+            ConfigRecord::Connector("a".into(), Some(config(0))),
+            ConfigRecord::Commit("a".into(), u32::MAX),
+        ]);
         assert_eq!(log.read().jobs().len(), 1);
     }
 
@@ -179,7 +210,10 @@ mod tests {
         let mut log = TestLog::default();
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1)]));
-        log.append([ConfigRecord::Connector("a".into(), None), ConfigRecord::Connector("a".into(), Some(config(2)))]);
+        log.append([
+            ConfigRecord::Connector("a".into(), None),
+            ConfigRecord::Connector("a".into(), Some(config(2))),
+        ]);
         assert_eq!(log.read().jobs().len(), 1);
         log.compact();
         assert_eq!(log.read().jobs().len(), 1);

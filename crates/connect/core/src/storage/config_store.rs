@@ -21,7 +21,11 @@ use super::log::{KeyValue, LogClients, TopicLog, config_with, send_all, start_pr
 use super::topic::InternalTopic;
 
 /// A short timeout, because a killed leader's open transaction blocks workers reading to the end.
-const TXN_PRODUCER_CONFIG: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
+const TXN_PRODUCER_CONFIG: &[(&str, &str)] = &[
+    ("acks", "all"),
+    ("enable.idempotence", "true"),
+    ("transaction.timeout.ms", "10000"),
+];
 
 /// A one-time event for the worker. Records written before startup raise no events.
 pub enum ConfigEvent {
@@ -44,7 +48,9 @@ impl Reader {
     fn apply(&self, state: &mut ConfigState, revision: Revision, record: ConfigRecord) {
         match record.clone() {
             ConfigRecord::Restart(request) => self.notify(ConfigEvent::Restart(request)),
-            ConfigRecord::LogLevel { logger, level } => self.notify(ConfigEvent::LogLevel { logger, level }),
+            ConfigRecord::LogLevel { logger, level } => {
+                self.notify(ConfigEvent::LogLevel { logger, level })
+            }
             _ => {}
         }
         state.apply(revision, record);
@@ -61,14 +67,23 @@ impl Reader {
             return self.notify(ConfigEvent::LostRecords);
         }
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-        let value = record.value.as_deref().map_or(Ok(Value::Null), serde_json::from_slice);
+        let value = record
+            .value
+            .as_deref()
+            .map_or(Ok(Value::Null), serde_json::from_slice);
         // Like Java, advance the revision for every valid JSON record, so that all workers agree.
         if value.is_ok() {
             state.revision = record.offset + 1;
         }
-        match value.ok().and_then(|value| ConfigRecord::decode(&key, &value)) {
+        match value
+            .ok()
+            .and_then(|value| ConfigRecord::decode(&key, &value))
+        {
             Some(decoded) => self.apply(state, record.offset + 1, decoded),
-            None => warn!("skipping the record at offset {} of the topic {}, which is not one of Connect's", record.offset, record.topic),
+            None => warn!(
+                "skipping the record at offset {} of the topic {}, which is not one of Connect's",
+                record.offset, record.topic
+            ),
         }
     }
 }
@@ -91,8 +106,16 @@ pub struct ConfigStore {
 
 impl ConfigStore {
     pub fn in_memory(notices: mpsc::UnboundedSender<ConfigEvent>) -> ConfigStore {
-        let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(true) });
-        ConfigStore { reader, topic: None, claim: Arc::default() }
+        let reader = Arc::new(Reader {
+            state: watch::Sender::default(),
+            notices,
+            has_caught_up: AtomicBool::new(true),
+        });
+        ConfigStore {
+            reader,
+            topic: None,
+            claim: Arc::default(),
+        }
     }
 
     /// Creates or validates the topic, and reads to the end. With a transactional id, the leader
@@ -103,19 +126,35 @@ impl ConfigStore {
         transactional_id: Option<&str>,
         notices: mpsc::UnboundedSender<ConfigEvent>,
     ) -> Result<ConfigStore> {
-        let of_leader =
-            |(id, properties)| config_with(ClientKind::Producer, properties, &[TXN_PRODUCER_CONFIG, &[("transactional.id", id)]].concat());
-        let transactional = transactional_id.zip(clients.producer.as_ref()).map(of_leader).transpose()?;
-        let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(false) });
+        let of_leader = |(id, properties)| {
+            config_with(
+                ClientKind::Producer,
+                properties,
+                &[TXN_PRODUCER_CONFIG, &[("transactional.id", id)]].concat(),
+            )
+        };
+        let transactional = transactional_id
+            .zip(clients.producer.as_ref())
+            .map(of_leader)
+            .transpose()?;
+        let reader = Arc::new(Reader {
+            state: watch::Sender::default(),
+            notices,
+            has_caught_up: AtomicBool::new(false),
+        });
         let of_log = Arc::clone(&reader);
         let apply = move |records: &[ConsumerRecord]| {
-            of_log.state.send_modify(|state| records.iter().for_each(|record| of_log.read(Arc::make_mut(state), record)));
+            of_log.state.send_modify(|state| {
+                records
+                    .iter()
+                    .for_each(|record| of_log.read(Arc::make_mut(state), record))
+            });
         };
         let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         if log.partition_count() != 1 {
             return Err(ConnectError::config(format!(
-                "the topic {}, set by {}, has {} partitions, but a config topic must have exactly one; name another topic, or delete \
-                 this one if it is empty",
+                "the topic {}, set by {}, has {} partitions, but a config topic must have exactly \
+                 one; name another topic, or delete this one if it is empty",
                 topic.name,
                 topic.key,
                 log.partition_count()
@@ -123,7 +162,15 @@ impl ConfigStore {
         }
         log.read_to_end().await?;
         reader.has_caught_up.store(true, Ordering::Release);
-        Ok(ConfigStore { reader, topic: Some(Topic { name: topic.name.clone(), log, transactional }), claim: Arc::default() })
+        Ok(ConfigStore {
+            reader,
+            topic: Some(Topic {
+                name: topic.name.clone(),
+                log,
+                transactional,
+            }),
+            claim: Arc::default(),
+        })
     }
 
     pub fn snapshot(&self) -> Arc<ConfigState> {
@@ -148,14 +195,19 @@ impl ConfigStore {
             Some(topic) => topic.log.write(&encode(&records)).await?,
             None => self.reader.state.send_modify(|state| {
                 let state = Arc::make_mut(state);
-                records.into_iter().for_each(|record| self.reader.apply(state, state.revision + 1, record));
+                records
+                    .into_iter()
+                    .for_each(|record| self.reader.apply(state, state.revision + 1, record));
             }),
         }
         self.refresh().await.map(drop)
     }
 
     pub async fn writer(self: &Arc<ConfigStore>) -> Writer {
-        Writer { store: Arc::clone(self), claim: Arc::clone(&self.claim).lock_owned().await }
+        Writer {
+            store: Arc::clone(self),
+            claim: Arc::clone(&self.claim).lock_owned().await,
+        }
     }
 }
 
@@ -168,10 +220,22 @@ pub struct Writer {
 impl Writer {
     /// Fences the producers of earlier leaders, once in each term, and returns the latest state.
     pub async fn claim(&mut self, term: u64) -> Result<Arc<ConfigState>> {
-        if let Some(Topic { name, transactional: Some(config), .. }) = &self.store.topic
-            && self.claim.as_ref().is_none_or(|(claimed, _)| *claimed != term)
+        if let Some(Topic {
+            name,
+            transactional: Some(config),
+            ..
+        }) = &self.store.topic
+            && self
+                .claim
+                .as_ref()
+                .is_none_or(|(claimed, _)| *claimed != term)
         {
-            let failed = |error| client_failure(format_args!("failed to claim write access to the topic {name}"), &error);
+            let failed = |error| {
+                client_failure(
+                    format_args!("failed to claim write access to the topic {name}"),
+                    &error,
+                )
+            };
             *self.claim = None;
             let producer = start_producer(config).await.map_err(failed)?;
             producer.init_transactions().await.map_err(failed)?;
@@ -184,13 +248,25 @@ impl Writer {
     /// because an open transaction would block all workers' readers.
     pub async fn write(mut self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
         let writing = tokio::spawn(async move {
-            if let Some(Topic { name, transactional: Some(_), .. }) = &self.store.topic {
-                let (term, producer) = self.claim.take().ok_or_else(|| ConnectError::failed("this worker is not the leader"))?;
-                let written = write_in_transaction(&producer, name, &encode(&batches.concat())).await;
+            if let Some(Topic {
+                name,
+                transactional: Some(_),
+                ..
+            }) = &self.store.topic
+            {
+                let (term, producer) = self
+                    .claim
+                    .take()
+                    .ok_or_else(|| ConnectError::failed("this worker is not the leader"))?;
+                let written =
+                    write_in_transaction(&producer, name, &encode(&batches.concat())).await;
                 if let Err(error) = written {
                     // If the producer is fenced, the brokers have already aborted.
                     let _ = producer.abort_transaction().await;
-                    return Err(client_failure(format_args!("cannot write to the topic {name}"), &error));
+                    return Err(client_failure(
+                        format_args!("cannot write to the topic {name}"),
+                        &error,
+                    ));
                 }
                 *self.claim = Some((term, producer));
                 return self.store.refresh().await.map(drop);
@@ -208,7 +284,11 @@ fn encode(records: &[ConfigRecord]) -> Vec<KeyValue> {
     records.iter().map(ConfigRecord::encode).collect()
 }
 
-async fn write_in_transaction(producer: &Producer, topic: &str, records: &[KeyValue]) -> Result<(), ClientError> {
+async fn write_in_transaction(
+    producer: &Producer,
+    topic: &str,
+    records: &[KeyValue],
+) -> Result<(), ClientError> {
     producer.begin_transaction()?;
     send_all(producer, topic, 1, records).await?;
     producer.commit_transaction().await

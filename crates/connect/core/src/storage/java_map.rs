@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 pub type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The stream's magic, the class of the map, and its load factor.
-const MAP_HEADER: &[u8] = b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
+const MAP_HEADER: &[u8] =
+    b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
                      F\0\x0aloadFactorI\0\x09thresholdxp\x3f\x40\0\0";
 /// Precedes the map's 8 bytes of custom data: the bucket count and the entry count.
 const COUNTS_BLOCK_HEADER: &[u8] = b"\x77\x08";
@@ -21,9 +22,31 @@ const END: &[u8] = b"x";
 pub(super) fn encode(entries: &Entries) -> Vec<u8> {
     let number = |number: usize| (number as u32).to_be_bytes();
     let buckets = (entries.len() * 2).next_power_of_two().max(16);
-    let mut bytes = [MAP_HEADER, &number(buckets / 4 * 3), COUNTS_BLOCK_HEADER, &number(buckets), &number(entries.len())].concat();
-    for (index, array) in entries.iter().flat_map(|(key, value)| [key, value]).enumerate() {
-        bytes.extend([if index == 0 { FIRST_ARRAY_HEADER } else { NEXT_ARRAY_HEADER }, &number(array.len()), array].concat());
+    let mut bytes = [
+        MAP_HEADER,
+        &number(buckets / 4 * 3),
+        COUNTS_BLOCK_HEADER,
+        &number(buckets),
+        &number(entries.len()),
+    ]
+    .concat();
+    for (index, array) in entries
+        .iter()
+        .flat_map(|(key, value)| [key, value])
+        .enumerate()
+    {
+        bytes.extend(
+            [
+                if index == 0 {
+                    FIRST_ARRAY_HEADER
+                } else {
+                    NEXT_ARRAY_HEADER
+                },
+                &number(array.len()),
+                array,
+            ]
+            .concat(),
+        );
     }
     bytes.extend(END);
     bytes
@@ -31,11 +54,16 @@ pub(super) fn encode(entries: &Entries) -> Vec<u8> {
 
 /// Returns `None` for any other format, or truncated input.
 pub(super) fn decode(bytes: &[u8]) -> Option<Entries> {
-    let rest = bytes.strip_prefix(MAP_HEADER)?.get(4..)?.strip_prefix(COUNTS_BLOCK_HEADER)?.get(4..)?;
+    let rest = bytes
+        .strip_prefix(MAP_HEADER)?
+        .get(4..)?
+        .strip_prefix(COUNTS_BLOCK_HEADER)?
+        .get(4..)?;
     let (count, mut rest) = rest.split_first_chunk()?;
     let mut entries = Entries::new();
     for _ in 0..u32::from_be_bytes(*count) {
-        if let (Some(key), Some(value)) = (read_byte_array(&mut rest)?, read_byte_array(&mut rest)?) {
+        if let (Some(key), Some(value)) = (read_byte_array(&mut rest)?, read_byte_array(&mut rest)?)
+        {
             entries.insert(key.to_vec(), value.to_vec());
         }
     }
@@ -47,7 +75,10 @@ fn read_byte_array<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
         *rest = after;
         return Some(None);
     }
-    let (length, after) = rest.strip_prefix(NEXT_ARRAY_HEADER).or_else(|| rest.strip_prefix(FIRST_ARRAY_HEADER))?.split_first_chunk()?;
+    let (length, after) = rest
+        .strip_prefix(NEXT_ARRAY_HEADER)
+        .or_else(|| rest.strip_prefix(FIRST_ARRAY_HEADER))?
+        .split_first_chunk()?;
     let (array, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     *rest = after;
     Some(Some(array))

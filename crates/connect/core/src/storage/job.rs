@@ -15,11 +15,17 @@ pub type Jobs = BTreeSet<Job>;
 
 impl Job {
     pub fn connector(name: &str) -> Job {
-        Job { connector: name.to_owned(), task: None }
+        Job {
+            connector: name.to_owned(),
+            task: None,
+        }
     }
 
     pub fn task(connector: &str, task: u32) -> Job {
-        Job { connector: connector.to_owned(), task: Some(task) }
+        Job {
+            connector: connector.to_owned(),
+            task: Some(task),
+        }
     }
 
     /// Returns the key range that covers a connector and all its tasks.
@@ -30,7 +36,10 @@ impl Job {
     /// Parses a task id in the record key format `CONNECTOR-NUMBER`.
     pub(super) fn parse_task(text: &str) -> Option<Job> {
         let (connector, task) = text.rsplit_once('-')?;
-        Some(Job::task(connector, task.parse::<i32>().ok()?.unsigned_abs()))
+        Some(Job::task(
+            connector,
+            task.parse::<i32>().ok()?.unsigned_abs(),
+        ))
     }
 }
 

@@ -58,7 +58,12 @@ impl Entry {
     }
 
     pub(super) fn from_json(json: &Value) -> Option<Entry> {
-        let sighting = |it: &Value| Some(Occurrence { offset: text(&it["offset"]), timestamp: it["timestamp"].as_i64()? });
+        let sighting = |it: &Value| {
+            Some(Occurrence {
+                offset: text(&it["offset"]),
+                timestamp: it["timestamp"].as_i64()?,
+            })
+        };
         Some(Entry {
             problem: text(&json["problem"])?,
             suggested_fix: text(&json["cure"])?,
@@ -79,8 +84,13 @@ pub enum SnapshotState {
 }
 
 impl SnapshotState {
-    const ALL: [SnapshotState; 5] =
-        [SnapshotState::Waiting, SnapshotState::Running, SnapshotState::Done, SnapshotState::Failed, SnapshotState::Cancelled];
+    const ALL: [SnapshotState; 5] = [
+        SnapshotState::Waiting,
+        SnapshotState::Running,
+        SnapshotState::Done,
+        SnapshotState::Failed,
+        SnapshotState::Cancelled,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -93,7 +103,10 @@ impl SnapshotState {
     }
 
     pub fn has_ended(self) -> bool {
-        matches!(self, SnapshotState::Done | SnapshotState::Failed | SnapshotState::Cancelled)
+        matches!(
+            self,
+            SnapshotState::Done | SnapshotState::Failed | SnapshotState::Cancelled
+        )
     }
 }
 
@@ -111,14 +124,23 @@ pub struct Snapshot {
 
 impl Snapshot {
     pub fn to_json(&self) -> Value {
-        let Snapshot { table, state, rows, error, timestamp, is_signal } = self;
+        let Snapshot {
+            table,
+            state,
+            rows,
+            error,
+            timestamp,
+            is_signal,
+        } = self;
         json!({"table": table, "state": state.name(), "rows": rows, "error": error, "timestamp": timestamp, "signal": is_signal})
     }
 
     pub(super) fn from_json(json: &Value) -> Option<Snapshot> {
         Some(Snapshot {
             table: text(&json["table"])?,
-            state: SnapshotState::ALL.into_iter().find(|state| json["state"] == state.name())?,
+            state: SnapshotState::ALL
+                .into_iter()
+                .find(|state| json["state"] == state.name())?,
             rows: json["rows"].as_u64()?,
             error: text(&json["error"]),
             timestamp: json["timestamp"].as_i64()?,
@@ -136,22 +158,41 @@ mod tests {
     use super::*;
 
     fn entry(count: u64, timestamp: i64) -> Entry {
-        let sighting = Occurrence { offset: (count > 0).then(|| format!("t-0@{timestamp}")), timestamp };
-        Entry { problem: format!("seen at {timestamp}"), suggested_fix: String::new(), count, first: sighting.clone(), last: sighting }
+        let sighting = Occurrence {
+            offset: (count > 0).then(|| format!("t-0@{timestamp}")),
+            timestamp,
+        };
+        Entry {
+            problem: format!("seen at {timestamp}"),
+            suggested_fix: String::new(),
+            count,
+            first: sighting.clone(),
+            last: sighting,
+        }
     }
 
     #[test]
     fn merging_entries_is_commutative() {
         for (mut sum, other) in [(entry(2, 10), entry(3, 20)), (entry(3, 20), entry(2, 10))] {
             sum.add(other);
-            assert_eq!(sum, Entry { count: 5, first: entry(2, 10).first, ..entry(3, 20) });
+            assert_eq!(
+                sum,
+                Entry {
+                    count: 5,
+                    first: entry(2, 10).first,
+                    ..entry(3, 20)
+                }
+            );
         }
     }
 
     #[test]
     fn a_repeated_condition_keeps_its_first_timestamp() {
         let mut known = entry(0, 10);
-        known.add(Entry { problem: known.problem.clone(), ..entry(0, 20) });
+        known.add(Entry {
+            problem: known.problem.clone(),
+            ..entry(0, 20)
+        });
         assert_eq!(known, entry(0, 10));
     }
 }

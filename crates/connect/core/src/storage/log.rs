@@ -9,7 +9,9 @@ use futures_util::FutureExt;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::producer::partition_for_key;
-use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord};
+use ottla_client::{
+    Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord,
+};
 use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::clock::SystemClock;
@@ -40,8 +42,12 @@ const CONSUMER_CONFIG: &[(&str, &str)] = &[
     ("isolation.level", "read_committed"),
 ];
 /// One in-flight request keeps order without idempotence, which needs an ACL on old brokers.
-const PRODUCER_CONFIG: &[(&str, &str)] =
-    &[("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0"), ("max.in.flight.requests.per.connection", "1")];
+const PRODUCER_CONFIG: &[(&str, &str)] = &[
+    ("acks", "all"),
+    ("enable.idempotence", "false"),
+    ("linger.ms", "0"),
+    ("max.in.flight.requests.per.connection", "1"),
+];
 
 /// A key, and its value. `None` removes the key.
 pub(crate) type KeyValue = (Vec<u8>, Option<Vec<u8>>);
@@ -88,33 +94,79 @@ pub struct TopicLog {
 impl TopicLog {
     /// Creates or validates the topic, and starts passing committed records to `apply` in the
     /// background. Use [`TopicLog::read_to_end`] to wait for them.
-    pub async fn open(topic: &InternalTopic, clients: &LogClients, apply: RecordCallback) -> Result<TopicLog> {
+    pub async fn open(
+        topic: &InternalTopic,
+        clients: &LogClients,
+        apply: RecordCallback,
+    ) -> Result<TopicLog> {
         let name = topic.name.clone();
-        let failed = |error: ClientError| client_failure(format_args!("failed to open the topic {}", topic.name), &error);
+        let failed = |error: ClientError| {
+            client_failure(
+                format_args!("failed to open the topic {}", topic.name),
+                &error,
+            )
+        };
         let mut admin = clients.admin.clone();
-        admin.entry("request.timeout.ms".to_owned()).or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
-        let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?).await.map_err(failed)?;
+        admin
+            .entry("request.timeout.ms".to_owned())
+            .or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
+        let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?)
+            .await
+            .map_err(failed)?;
         topic.ensure(&admin).await?;
-        let (id, count) = id_and_partition_count(admin.cluster(), &name).await.map_err(failed)?;
-        let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
+        let (id, count) = id_and_partition_count(admin.cluster(), &name)
+            .await
+            .map_err(failed)?;
+        let partitions: Vec<_> = (0..)
+            .take(count)
+            .map(|partition| TopicPartition::new(name.as_str(), partition))
+            .collect();
         let producer = match &clients.producer {
-            Some(properties) => {
-                Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER_CONFIG)?).await.map_err(failed)?)
-            }
+            Some(properties) => Some(
+                start_producer(&config_with(
+                    ClientKind::Producer,
+                    properties,
+                    PRODUCER_CONFIG,
+                )?)
+                .await
+                .map_err(failed)?,
+            ),
             None => None,
         };
         let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER_CONFIG)?;
-        let consumer = Consumer::new(&consumer).await.map_err(|error| read_failure(&name, error))?;
+        let consumer = Consumer::new(&consumer)
+            .await
+            .map_err(|error| read_failure(&name, error))?;
         // Use the admin client, because the consumer would log an offset reset for each partition.
-        let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest).await.map_err(failed)?;
+        let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest)
+            .await
+            .map_err(failed)?;
         consumer.assign(partitions.iter().cloned());
         for (partition, position) in partitions.iter().zip(&positions) {
-            consumer.seek(partition, *position).map_err(|error| read_failure(&name, error))?;
+            consumer
+                .seek(partition, *position)
+                .map_err(|error| read_failure(&name, error))?;
         }
         let shared = Arc::new(Shared::default());
-        shared.progress.send_modify(|progress| progress.positions = positions);
-        let reader = tokio::spawn(run_consumer_loop(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
-        Ok(TopicLog { name, id, partitions, admin, producer, shared, reader })
+        shared
+            .progress
+            .send_modify(|progress| progress.positions = positions);
+        let reader = tokio::spawn(run_consumer_loop(
+            name.clone(),
+            consumer,
+            partitions.clone(),
+            Arc::clone(&shared),
+            apply,
+        ));
+        Ok(TopicLog {
+            name,
+            id,
+            partitions,
+            admin,
+            producer,
+            shared,
+            reader,
+        })
     }
 
     pub fn partition_count(&self) -> usize {
@@ -130,11 +182,25 @@ impl TopicLog {
     /// transactions, so the caller must apply a timeout.
     pub async fn read_to_end(&self) -> Result<()> {
         let ends = list_offsets(&self.admin, &self.partitions, OffsetSpec::Latest).await;
-        let ends = ends.map_err(|error| client_failure(format_args!("cannot find the end of the topic {}", self.name), &error))?;
-        let is_at_end = |progress: &Progress| progress.positions.iter().zip(&ends).all(|(position, end)| position >= end);
+        let ends = ends.map_err(|error| {
+            client_failure(
+                format_args!("cannot find the end of the topic {}", self.name),
+                &error,
+            )
+        })?;
+        let is_at_end = |progress: &Progress| {
+            progress
+                .positions
+                .iter()
+                .zip(&ends)
+                .all(|(position, end)| position >= end)
+        };
         let mut progress = self.shared.progress.subscribe();
         self.shared.watched.notify_one();
-        match progress.wait_for(|progress| progress.refusal.is_some() || is_at_end(progress)).await {
+        match progress
+            .wait_for(|progress| progress.refusal.is_some() || is_at_end(progress))
+            .await
+        {
             Ok(progress) => progress.refusal.clone().map_or(Ok(()), Err),
             Err(closed) => Err(ConnectError::failed(closed)),
         }
@@ -142,11 +208,17 @@ impl TopicLog {
 
     /// Writes the records in order, and waits until all are acknowledged.
     pub async fn write(&self, records: &[KeyValue]) -> Result<()> {
-        let producer =
-            self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} was opened read-only", self.name)))?;
+        let producer = self.producer.as_ref().ok_or_else(|| {
+            ConnectError::failed(format!("the topic {} was opened read-only", self.name))
+        })?;
         send_all(producer, &self.name, self.partitions.len(), records)
             .await
-            .map_err(|error| client_failure(format_args!("cannot write to the topic {}", self.name), &error))
+            .map_err(|error| {
+                client_failure(
+                    format_args!("cannot write to the topic {}", self.name),
+                    &error,
+                )
+            })
     }
 }
 
@@ -157,27 +229,59 @@ impl Drop for TopicLog {
 }
 
 /// Builds a client config in which `settings` override `properties`.
-pub(super) fn config_with(kind: ClientKind, properties: &Properties, settings: &[(&str, &str)]) -> Result<ClientConfig> {
+pub(super) fn config_with(
+    kind: ClientKind,
+    properties: &Properties,
+    settings: &[(&str, &str)],
+) -> Result<ClientConfig> {
     let builder = ClientConfig::builder(kind).file(properties.clone());
-    settings.iter().fold(builder, |builder, (key, value)| builder.flag(*key, *value)).build().map_err(ConnectError::config)
+    settings
+        .iter()
+        .fold(builder, |builder, (key, value)| builder.flag(*key, *value))
+        .build()
+        .map_err(ConnectError::config)
 }
 
 /// Disables auto-creation, so a deleted topic does not return with the default `cleanup.policy`.
 pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, ClientError> {
-    Producer::start(config, Cluster::connect(config, "connect").await?, AutoCreate::Never, SystemClock::shared())
+    Producer::start(
+        config,
+        Cluster::connect(config, "connect").await?,
+        AutoCreate::Never,
+        SystemClock::shared(),
+    )
 }
 
 /// Builds a record with an explicit partition. A user's `partitioner.*` could otherwise scatter the
 /// values of a key, and readers could not determine the latest.
-pub fn partitioned_record<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) -> ProducerRecord<'a> {
+pub fn partitioned_record<'a>(
+    topic: &'a str,
+    partitions: usize,
+    (key, value): &'a KeyValue,
+) -> ProducerRecord<'a> {
     let partition = Some(partition_for_key(key, partitions.max(1)));
-    ProducerRecord { topic, partition, key: Some(key), value: value.as_deref(), ..Default::default() }
+    ProducerRecord {
+        topic,
+        partition,
+        key: Some(key),
+        value: value.as_deref(),
+        ..Default::default()
+    }
 }
 
-pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize, records: &[KeyValue]) -> Result<(), ClientError> {
+pub(super) async fn send_all(
+    producer: &Producer,
+    topic: &str,
+    partitions: usize,
+    records: &[KeyValue],
+) -> Result<(), ClientError> {
     let mut deliveries = Vec::new();
     for record in records {
-        deliveries.push(producer.send(partitioned_record(topic, partitions, record)).await?);
+        deliveries.push(
+            producer
+                .send(partitioned_record(topic, partitions, record))
+                .await?,
+        );
     }
     for delivery in deliveries {
         delivery.wait().await?;
@@ -186,7 +290,10 @@ pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize
 }
 
 /// Retries, because a new topic's metadata takes a moment to reach the brokers.
-async fn id_and_partition_count(cluster: &Cluster, name: &str) -> Result<(Uuid, usize), ClientError> {
+async fn id_and_partition_count(
+    cluster: &Cluster,
+    name: &str,
+) -> Result<(Uuid, usize), ClientError> {
     let mut attempts = cluster.attempts("finding the topic");
     loop {
         match cluster.topic(name, AutoCreate::Never).await {
@@ -197,15 +304,34 @@ async fn id_and_partition_count(cluster: &Cluster, name: &str) -> Result<(Uuid, 
 }
 
 /// End offsets include open transactions, because committed records may follow them.
-async fn list_offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Vec<i64>, ClientError> {
-    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
-    let mut listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
-    partitions.iter().map(|partition| Ok(listed.remove(partition).ok_or(ErrorCode::UnknownTopicOrPartition)??.offset)).collect()
+async fn list_offsets(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> Result<Vec<i64>, ClientError> {
+    let wanted = partitions
+        .iter()
+        .map(|partition| (partition.clone(), spec))
+        .collect_map();
+    let mut listed = admin
+        .list_offsets(&wanted, IsolationLevel::ReadUncommitted)
+        .await;
+    partitions
+        .iter()
+        .map(|partition| {
+            Ok(listed
+                .remove(partition)
+                .ok_or(ErrorCode::UnknownTopicOrPartition)??
+                .offset)
+        })
+        .collect()
 }
 
 fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
     match error {
-        ConsumerError::Client(error) => client_failure(format_args!("cannot read the topic {topic}"), &error),
+        ConsumerError::Client(error) => {
+            client_failure(format_args!("cannot read the topic {topic}"), &error)
+        }
         error => ConnectError::failed(format!("cannot read the topic {topic}: {error}")),
     }
 }
@@ -240,9 +366,13 @@ async fn run_consumer_loop(
             }
             Err(error) => {
                 let error = read_failure(&topic, error);
-                if error.kind() != ErrorKind::Retriable && shared.progress.borrow().refusal.as_ref() != Some(&error) {
+                if error.kind() != ErrorKind::Retriable
+                    && shared.progress.borrow().refusal.as_ref() != Some(&error)
+                {
                     warn!("{error}");
-                    shared.progress.send_modify(|progress| progress.refusal = Some(error));
+                    shared
+                        .progress
+                        .send_modify(|progress| progress.refusal = Some(error));
                 }
                 sleep(ERROR_BACKOFF).await;
             }

@@ -24,19 +24,34 @@ pub struct MapFile {
 
 impl MapFile {
     pub fn offsets_file(path: &str) -> MapFile {
-        let if_damaged = "it is not a file of offsets, or is damaged; name another file, or remove it to let all sources start over";
-        MapFile::new(path.into(), "which offset.storage.file.filename names", if_damaged)
+        let if_damaged = "it is not a file of offsets, or is damaged; name another file, or remove \
+                          it to let all sources start over";
+        MapFile::new(
+            path.into(),
+            "which offset.storage.file.filename names",
+            if_damaged,
+        )
     }
 
     /// Ledgers get a separate file, so that Java's worker can still read the offsets file.
     pub fn ledgers_file(offsets: &str) -> MapFile {
         let if_damaged = "it is damaged; remove it to start with empty ledgers";
-        MapFile::new(MapFile::offsets_file(offsets).path.with_added_extension("ledger"), "which keeps the ledgers", if_damaged)
+        MapFile::new(
+            MapFile::offsets_file(offsets)
+                .path
+                .with_added_extension("ledger"),
+            "which keeps the ledgers",
+            if_damaged,
+        )
     }
 
     fn new(path: PathBuf, role: &'static str, if_damaged: &'static str) -> MapFile {
         // Resolve symlinks, because a rename would replace the link instead of its target.
-        MapFile { path: fs::canonicalize(&path).unwrap_or(path), role, if_damaged }
+        MapFile {
+            path: fs::canonicalize(&path).unwrap_or(path),
+            role,
+            if_damaged,
+        }
     }
 
     pub async fn read(&self) -> Result<Entries> {
@@ -44,15 +59,30 @@ impl MapFile {
     }
 
     pub async fn write(&self, changes: Vec<KeyValue>) -> Result<()> {
-        self.run_blocking("write", move |path| write(path, changes)).await
+        self.run_blocking("write", move |path| write(path, changes))
+            .await
     }
 
-    async fn run_blocking<T: Send + 'static>(&self, verb: &str, step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T> {
+    async fn run_blocking<T: Send + 'static>(
+        &self,
+        verb: &str,
+        step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
         let path = self.path.clone();
-        let result = tokio::task::spawn_blocking(move || step(&path)).await.map_err(ConnectError::failed)?;
+        let result = tokio::task::spawn_blocking(move || step(&path))
+            .await
+            .map_err(ConnectError::failed)?;
         result.map_err(|error| {
-            let cause = if error.kind() == io::ErrorKind::InvalidData { self.if_damaged.to_owned() } else { error.to_string() };
-            ConnectError::failed(format!("cannot {verb} {}, {}: {cause}", self.path.display(), self.role))
+            let cause = if error.kind() == io::ErrorKind::InvalidData {
+                self.if_damaged.to_owned()
+            } else {
+                error.to_string()
+            };
+            ConnectError::failed(format!(
+                "cannot {verb} {}, {}: {cause}",
+                self.path.display(),
+                self.role
+            ))
         })
     }
 }
@@ -63,14 +93,22 @@ fn read(path: &Path) -> io::Result<Entries> {
         Err(error) => Err(error),
         Ok(metadata) if !metadata.is_file() => Err(io::Error::other("it is not a regular file")),
         Ok(metadata) if metadata.len() == 0 => Ok(Entries::new()),
-        Ok(_) => java_map::decode(&fs::read(path)?).ok_or_else(|| io::ErrorKind::InvalidData.into()),
+        Ok(_) => {
+            java_map::decode(&fs::read(path)?).ok_or_else(|| io::ErrorKind::InvalidData.into())
+        }
     }
 }
 
 fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = path
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
-    let lock = File::options().create(true).append(true).open(path.with_added_extension("lock"))?;
+    let lock = File::options()
+        .create(true)
+        .append(true)
+        .open(path.with_added_extension("lock"))?;
     lock.lock()?;
     let mut entries = read(path)?;
     for (key, value) in changes {
@@ -102,7 +140,11 @@ mod tests {
         let path = &folder.path().join("new/offsets");
         std::thread::scope(|scope| {
             for writer in 0..4 {
-                scope.spawn(move || (0..5).for_each(|key| write(path, vec![(vec![writer, key], Some(vec![1]))]).expect("written")));
+                scope.spawn(move || {
+                    (0..5).for_each(|key| {
+                        write(path, vec![(vec![writer, key], Some(vec![1]))]).expect("written")
+                    })
+                });
             }
         });
         write(path, vec![(vec![0, 0], None)]).expect("written");
@@ -114,7 +156,10 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("notes");
         fs::write(&path, "my notes").expect("written");
-        assert_eq!(write(&path, Vec::new()).expect_err("refused").kind(), io::ErrorKind::InvalidData);
+        assert_eq!(
+            write(&path, Vec::new()).expect_err("refused").kind(),
+            io::ErrorKind::InvalidData
+        );
         assert_eq!(fs::read(&path).expect("read"), b"my notes");
     }
 }

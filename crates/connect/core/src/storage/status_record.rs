@@ -29,7 +29,14 @@ pub enum State {
 }
 
 impl State {
-    const ALL: [State; 6] = [State::Unassigned, State::Running, State::Paused, State::Failed, State::Restarting, State::Stopped];
+    const ALL: [State; 6] = [
+        State::Unassigned,
+        State::Running,
+        State::Paused,
+        State::Failed,
+        State::Restarting,
+        State::Stopped,
+    ];
 
     /// Returns the name used in the REST API and the status topic.
     pub fn name(self) -> &'static str {
@@ -66,7 +73,11 @@ pub struct TopicFirstUse {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatusRecord {
     Job(Job, Option<Status>),
-    Topic { connector: String, topic: String, discovery: Option<TopicFirstUse> },
+    Topic {
+        connector: String,
+        topic: String,
+        discovery: Option<TopicFirstUse>,
+    },
     Entry(String, EntryKey, Option<Entry>),
     Snapshot(String, String, Option<Snapshot>),
 }
@@ -74,21 +85,50 @@ pub enum StatusRecord {
 impl StatusRecord {
     pub fn encode(&self) -> KeyValue {
         let (key, value) = match self {
-            StatusRecord::Job(job, status) => {
-                (format!("status-{}-{job}", if job.task.is_some() { "task" } else { "connector" }), status.as_ref().map(to_json))
-            }
-            StatusRecord::Topic { connector, topic, discovery } => {
+            StatusRecord::Job(job, status) => (
+                format!(
+                    "status-{}-{job}",
+                    if job.task.is_some() {
+                        "task"
+                    } else {
+                        "connector"
+                    }
+                ),
+                status.as_ref().map(to_json),
+            ),
+            StatusRecord::Topic {
+                connector,
+                topic,
+                discovery,
+            } => {
                 let to_json = |TopicFirstUse { task, timestamp }| json!({"topic": {"name": topic, "connector": connector, "task": task, "discoverTimestamp": timestamp}});
-                (format!("status-topic-{topic}:connector-{connector}"), discovery.map(to_json))
+                (
+                    format!("status-topic-{topic}:connector-{connector}"),
+                    discovery.map(to_json),
+                )
             }
-            StatusRecord::Entry(connector, EntryKey { table, column, kind, task }, entry) => {
-                (format!("ledger-{}", json!([connector, table, column, kind, task])), entry.as_ref().map(Entry::to_json))
-            }
-            StatusRecord::Snapshot(connector, id, snapshot) => {
-                (format!("snapshot-{}", json!([connector, id])), snapshot.as_ref().map(Snapshot::to_json))
-            }
+            StatusRecord::Entry(
+                connector,
+                EntryKey {
+                    table,
+                    column,
+                    kind,
+                    task,
+                },
+                entry,
+            ) => (
+                format!("ledger-{}", json!([connector, table, column, kind, task])),
+                entry.as_ref().map(Entry::to_json),
+            ),
+            StatusRecord::Snapshot(connector, id, snapshot) => (
+                format!("snapshot-{}", json!([connector, id])),
+                snapshot.as_ref().map(Snapshot::to_json),
+            ),
         };
-        (key.into_bytes(), value.map(|value| value.to_string().into_bytes()))
+        (
+            key.into_bytes(),
+            value.map(|value| value.to_string().into_bytes()),
+        )
     }
 
     /// Returns `None` for an unrecognized record.
@@ -97,23 +137,45 @@ impl StatusRecord {
         let value: Option<Value> = value.map(serde_json::from_slice).transpose().ok()?;
         if let Some(names) = key.strip_prefix("ledger-") {
             let (connector, table, column, kind, task) = serde_json::from_str(names).ok()?;
-            let entry = if let Some(value) = &value { Some(Entry::from_json(value)?) } else { None };
-            return Some(StatusRecord::Entry(connector, EntryKey { table, column, kind, task }, entry));
+            let entry = if let Some(value) = &value {
+                Some(Entry::from_json(value)?)
+            } else {
+                None
+            };
+            return Some(StatusRecord::Entry(
+                connector,
+                EntryKey {
+                    table,
+                    column,
+                    kind,
+                    task,
+                },
+                entry,
+            ));
         }
         if let Some(names) = key.strip_prefix("snapshot-") {
             let (connector, id) = serde_json::from_str(names).ok()?;
-            let snapshot = if let Some(value) = &value { Some(Snapshot::from_json(value)?) } else { None };
+            let snapshot = if let Some(value) = &value {
+                Some(Snapshot::from_json(value)?)
+            } else {
+                None
+            };
             return Some(StatusRecord::Snapshot(connector, id, snapshot));
         }
         if let Some(names) = key.strip_prefix("status-topic-") {
             let (topic, connector) = names.split_once(":connector-")?;
             let discovery = match value.as_ref().map(|value| &value["topic"]) {
-                Some(it) => {
-                    Some(TopicFirstUse { task: it["task"].as_u64()?.try_into().ok()?, timestamp: it["discoverTimestamp"].as_i64()? })
-                }
+                Some(it) => Some(TopicFirstUse {
+                    task: it["task"].as_u64()?.try_into().ok()?,
+                    timestamp: it["discoverTimestamp"].as_i64()?,
+                }),
                 None => None,
             };
-            return Some(StatusRecord::Topic { connector: connector.to_owned(), topic: topic.to_owned(), discovery });
+            return Some(StatusRecord::Topic {
+                connector: connector.to_owned(),
+                topic: topic.to_owned(),
+                discovery,
+            });
         }
         let job = match key.strip_prefix("status-connector-") {
             Some(name) => Job::connector(name),
@@ -127,7 +189,14 @@ impl StatusRecord {
 }
 
 fn to_json(status: &Status) -> Value {
-    let Status { state, trace, worker_id, generation, version, last_error } = status;
+    let Status {
+        state,
+        trace,
+        worker_id,
+        generation,
+        version,
+        last_error,
+    } = status;
     let mut json = json!({"state": state.name(), "trace": trace, "worker_id": worker_id, "generation": generation, "version": version});
     if let Some(LastError { message, timestamp }) = last_error {
         json["last_error"] = json!({"message": message, "timestamp": timestamp});
@@ -137,9 +206,12 @@ fn to_json(status: &Status) -> Value {
 
 fn from_json(json: &Value) -> Option<Status> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
-    let last_error = text(&json["last_error"]["message"]).zip(json["last_error"]["timestamp"].as_i64());
+    let last_error =
+        text(&json["last_error"]["message"]).zip(json["last_error"]["timestamp"].as_i64());
     Some(Status {
-        state: State::ALL.into_iter().find(|state| json["state"] == state.name())?,
+        state: State::ALL
+            .into_iter()
+            .find(|state| json["state"] == state.name())?,
         trace: text(&json["trace"]),
         worker_id: text(&json["worker_id"])?,
         generation: json["generation"].as_i64()?.try_into().ok()?,
@@ -158,14 +230,37 @@ mod tests {
     #[test]
     fn records_have_the_bytes_that_java_writes() {
         for (key, value) in [
-            ("status-connector-a-1", Some(r#"{"state":"RUNNING","trace":null,"worker_id":"h:8083","generation":2,"version":"4.3.0"}"#)),
-            ("status-task-a-1-0", Some(r#"{"state":"FAILED","trace":"a\n\tb","worker_id":"h:8083","generation":2,"version":null}"#)),
+            (
+                "status-connector-a-1",
+                Some(
+                    r#"{"state":"RUNNING","trace":null,"worker_id":"h:8083","generation":2,"version":"4.3.0"}"#,
+                ),
+            ),
+            (
+                "status-task-a-1-0",
+                Some(
+                    r#"{"state":"FAILED","trace":"a\n\tb","worker_id":"h:8083","generation":2,"version":null}"#,
+                ),
+            ),
             ("status-task-a-0", None),
-            ("status-topic-t:connector-a", Some(r#"{"topic":{"name":"t","connector":"a","task":0,"discoverTimestamp":1700000000000}}"#)),
+            (
+                "status-topic-t:connector-a",
+                Some(
+                    r#"{"topic":{"name":"t","connector":"a","task":0,"discoverTimestamp":1700000000000}}"#,
+                ),
+            ),
             ("status-topic-t:connector-a", None),
         ] {
-            let bytes = (key.as_bytes().to_vec(), value.map(|value| value.as_bytes().to_vec()));
-            assert_eq!(StatusRecord::decode(&bytes.0, bytes.1.as_deref()).expect(key).encode(), bytes);
+            let bytes = (
+                key.as_bytes().to_vec(),
+                value.map(|value| value.as_bytes().to_vec()),
+            );
+            assert_eq!(
+                StatusRecord::decode(&bytes.0, bytes.1.as_deref())
+                    .expect(key)
+                    .encode(),
+                bytes
+            );
         }
     }
 

@@ -36,10 +36,20 @@ pub struct Statuses {
 }
 
 /// Sets or removes a per-connector value, and drops the connector's map once it is empty.
-fn set_or_remove<K: Ord, V>(all: &mut BTreeMap<String, BTreeMap<K, V>>, connector: String, key: K, value: Option<V>) {
+fn set_or_remove<K: Ord, V>(
+    all: &mut BTreeMap<String, BTreeMap<K, V>>,
+    connector: String,
+    key: K,
+    value: Option<V>,
+) {
     match value {
         Some(value) => drop(all.entry(connector).or_default().insert(key, value)),
-        None if all.get_mut(&connector).is_some_and(|own| own.remove(&key).is_some() && own.is_empty()) => drop(all.remove(&connector)),
+        None if all
+            .get_mut(&connector)
+            .is_some_and(|own| own.remove(&key).is_some() && own.is_empty()) =>
+        {
+            drop(all.remove(&connector))
+        }
         None => {}
     }
 }
@@ -49,24 +59,46 @@ impl Statuses {
         match record {
             StatusRecord::Job(job, Some(status)) => {
                 // A job's old worker may report it stopped after its new worker has started it.
-                let has_moved = |known: &Status| known.worker_id != status.worker_id && known.generation >= status.generation;
-                let known = self.jobs.get(&job).filter(|known| known.state == State::Running);
+                let has_moved = |known: &Status| {
+                    known.worker_id != status.worker_id && known.generation >= status.generation
+                };
+                let known = self
+                    .jobs
+                    .get(&job)
+                    .filter(|known| known.state == State::Running);
                 if !(status.state == State::Unassigned && known.is_some_and(has_moved)) {
                     self.jobs.insert(job, status);
                 }
             }
-            StatusRecord::Entry(connector, key, entry) => set_or_remove(&mut self.ledgers, connector, key, entry),
+            StatusRecord::Entry(connector, key, entry) => {
+                set_or_remove(&mut self.ledgers, connector, key, entry)
+            }
             StatusRecord::Snapshot(connector, id, mut snapshot) => {
                 // A task may report progress before it learns of the cancellation.
-                if let Some(snapshot) = snapshot.as_mut().filter(|_| self.is_cancelled(&connector, &id)) {
+                if let Some(snapshot) = snapshot
+                    .as_mut()
+                    .filter(|_| self.is_cancelled(&connector, &id))
+                {
                     (snapshot.state, snapshot.error) = (SnapshotState::Cancelled, None);
                 }
                 set_or_remove(&mut self.snapshots, connector, id, snapshot);
             }
             StatusRecord::Job(job, None) => drop(self.jobs.remove(&job)),
-            StatusRecord::Topic { connector, topic, discovery: Some(_) } => drop(self.topics.entry(connector).or_default().insert(topic)),
-            StatusRecord::Topic { connector, topic, discovery: None } => {
-                if self.topics.get_mut(&connector).is_some_and(|topics| topics.remove(&topic) && topics.is_empty()) {
+            StatusRecord::Topic {
+                connector,
+                topic,
+                discovery: Some(_),
+            } => drop(self.topics.entry(connector).or_default().insert(topic)),
+            StatusRecord::Topic {
+                connector,
+                topic,
+                discovery: None,
+            } => {
+                if self
+                    .topics
+                    .get_mut(&connector)
+                    .is_some_and(|topics| topics.remove(&topic) && topics.is_empty())
+                {
                     self.topics.remove(&connector);
                 }
             }
@@ -74,14 +106,22 @@ impl Statuses {
     }
 
     pub fn is_cancelled(&self, connector: &str, id: &str) -> bool {
-        self.snapshots.get(connector).and_then(|all| all.get(id)).is_some_and(|snapshot| snapshot.state == SnapshotState::Cancelled)
+        self.snapshots
+            .get(connector)
+            .and_then(|all| all.get(id))
+            .is_some_and(|snapshot| snapshot.state == SnapshotState::Cancelled)
     }
 
     /// Returns the ledger entries summed over a connector's tasks, newest first.
     pub fn ledger_of(&self, connector: &str) -> Vec<(EntryKey, Entry)> {
         let mut sums = BTreeMap::<EntryKey, Entry>::new();
         for (key, entry) in self.ledgers.get(connector).into_iter().flatten() {
-            sums.entry(EntryKey { task: None, ..key.clone() }).and_modify(|sum| sum.add(entry.clone())).or_insert_with(|| entry.clone());
+            sums.entry(EntryKey {
+                task: None,
+                ..key.clone()
+            })
+            .and_modify(|sum| sum.add(entry.clone()))
+            .or_insert_with(|| entry.clone());
         }
         let mut entries = Vec::from_iter(sums);
         entries.shared_sort_by_key(|(_, entry)| Reverse(entry.first.timestamp));
@@ -90,15 +130,27 @@ impl Statuses {
 
     /// Returns the records that remove the ledger and the snapshots of a connector.
     pub fn removals(&self, connector: &str) -> Vec<StatusRecord> {
-        let keys = self.ledgers.get(connector).into_iter().flat_map(BTreeMap::keys);
-        let ids = self.snapshots.get(connector).into_iter().flat_map(BTreeMap::keys);
+        let keys = self
+            .ledgers
+            .get(connector)
+            .into_iter()
+            .flat_map(BTreeMap::keys);
+        let ids = self
+            .snapshots
+            .get(connector)
+            .into_iter()
+            .flat_map(BTreeMap::keys);
         let entries = keys.map(|key| StatusRecord::Entry(connector.to_owned(), key.clone(), None));
-        entries.chain(ids.map(|id| StatusRecord::Snapshot(connector.to_owned(), id.clone(), None))).collect()
+        entries
+            .chain(ids.map(|id| StatusRecord::Snapshot(connector.to_owned(), id.clone(), None)))
+            .collect()
     }
 
     /// Returns whether another worker has reported on the job in a later generation.
     pub fn is_outdated(&self, job: &Job, status: &Status) -> bool {
-        self.jobs.get(job).is_some_and(|known| known.worker_id != status.worker_id && known.generation > status.generation)
+        self.jobs.get(job).is_some_and(|known| {
+            known.worker_id != status.worker_id && known.generation > status.generation
+        })
     }
 }
 
@@ -115,9 +167,18 @@ pub struct StatusStore {
 impl StatusStore {
     pub async fn standalone(file: MapFile) -> Result<StatusStore> {
         let mut statuses = Statuses::default();
-        let records = file.read().await?.into_iter().filter_map(|(key, value)| StatusRecord::decode(&key, Some(&value)));
+        let records = file
+            .read()
+            .await?
+            .into_iter()
+            .filter_map(|(key, value)| StatusRecord::decode(&key, Some(&value)));
         records.for_each(|record| statuses.apply(record));
-        Ok(StatusStore { statuses: watch::Sender::new(statuses), log: None, file: Some(file), unwritten: watch::Sender::default() })
+        Ok(StatusStore {
+            statuses: watch::Sender::new(statuses),
+            log: None,
+            file: Some(file),
+            unwritten: watch::Sender::default(),
+        })
     }
 
     /// Creates or checks the topic, and reads it to its end.
@@ -126,17 +187,34 @@ impl StatusStore {
         let of_log = statuses.clone();
         let apply = move |records: &[ConsumerRecord]| {
             of_log.send_modify(|statuses| {
-                for ConsumerRecord { topic, partition, offset, key, value, .. } in records {
-                    match StatusRecord::decode(key.as_deref().unwrap_or_default(), value.as_deref()) {
+                for ConsumerRecord {
+                    topic,
+                    partition,
+                    offset,
+                    key,
+                    value,
+                    ..
+                } in records
+                {
+                    match StatusRecord::decode(key.as_deref().unwrap_or_default(), value.as_deref())
+                    {
                         Some(record) => statuses.apply(record),
-                        None => warn!("skipping the record at offset {offset} of {topic}-{partition}, which is not a status"),
+                        None => warn!(
+                            "skipping the record at offset {offset} of {topic}-{partition}, which \
+                             is not a status"
+                        ),
                     }
                 }
             });
         };
         let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         log.read_to_end().await?;
-        Ok(StatusStore { statuses, log: Some(log), file: None, unwritten: watch::Sender::default() })
+        Ok(StatusStore {
+            statuses,
+            log: Some(log),
+            file: None,
+            unwritten: watch::Sender::default(),
+        })
     }
 
     /// Returns a read guard, which must be dropped before writing to the store.
@@ -153,7 +231,8 @@ impl StatusStore {
             return self.statuses.send_modify(|statuses| statuses.apply(record));
         }
         let (key, value) = record.encode();
-        self.unwritten.send_modify(|unwritten| drop(unwritten.insert(key, value)));
+        self.unwritten
+            .send_modify(|unwritten| drop(unwritten.insert(key, value)));
     }
 
     /// Durably stores ledger and snapshot records. Afterwards `read` includes them, and all earlier
@@ -164,26 +243,51 @@ impl StatusStore {
             log.write(&encoded).await?;
             return log.read_to_end().await;
         }
-        let Some(file) = self.file.as_ref().filter(|_| !records.is_empty()) else { return Ok(()) };
+        let Some(file) = self.file.as_ref().filter(|_| !records.is_empty()) else {
+            return Ok(());
+        };
         // Always update memory, so that the status is current even if the disk is full.
-        self.statuses.send_modify(|statuses| records.iter().for_each(|record| statuses.apply(record.clone())));
+        self.statuses.send_modify(|statuses| {
+            records
+                .iter()
+                .for_each(|record| statuses.apply(record.clone()))
+        });
         file.write(encoded).await
     }
 
     pub fn reset_topics(&self, connector: &str) {
-        let topics = self.read().topics.get(connector).cloned().unwrap_or_default();
-        topics.into_iter().for_each(|topic| self.put(StatusRecord::Topic { connector: connector.to_owned(), topic, discovery: None }));
+        let topics = self
+            .read()
+            .topics
+            .get(connector)
+            .cloned()
+            .unwrap_or_default();
+        topics.into_iter().for_each(|topic| {
+            self.put(StatusRecord::Topic {
+                connector: connector.to_owned(),
+                topic,
+                discovery: None,
+            })
+        });
     }
 
     /// Waits until the brokers acknowledge all pending writes. The caller must apply a timeout.
     pub async fn flush(&self) {
-        let _ = self.unwritten.subscribe().wait_for(PendingWrites::is_empty).await;
+        let _ = self
+            .unwritten
+            .subscribe()
+            .wait_for(PendingWrites::is_empty)
+            .await;
     }
 
     pub async fn run_write_loop(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
         let (mut unwritten, mut last_error) = (self.unwritten.subscribe(), None);
-        while unwritten.wait_for(|unwritten| !unwritten.is_empty()).await.is_ok() {
+        while unwritten
+            .wait_for(|unwritten| !unwritten.is_empty())
+            .await
+            .is_ok()
+        {
             let records: Vec<_> = unwritten.borrow().clone().into_iter().collect();
             let earlier = std::mem::replace(&mut last_error, log.write(&records).await.err());
             if let Some(error) = &last_error {
@@ -211,17 +315,33 @@ mod tests {
     use super::*;
 
     fn status(state: State, worker: &str, generation: i32) -> Status {
-        Status { state, trace: None, worker_id: worker.to_owned(), generation, version: None, last_error: None }
+        Status {
+            state,
+            trace: None,
+            worker_id: worker.to_owned(),
+            generation,
+            version: None,
+            last_error: None,
+        }
     }
 
     #[test]
     fn a_late_stop_does_not_hide_the_start_on_another_worker() {
         let (mut statuses, job) = (Statuses::default(), Job::task("a", 0));
-        statuses.apply(StatusRecord::Job(job.clone(), Some(status(State::Running, "new", 5))));
+        statuses.apply(StatusRecord::Job(
+            job.clone(),
+            Some(status(State::Running, "new", 5)),
+        ));
         assert!(statuses.is_outdated(&job, &status(State::Failed, "old", 4)));
-        statuses.apply(StatusRecord::Job(job.clone(), Some(status(State::Unassigned, "old", 5))));
+        statuses.apply(StatusRecord::Job(
+            job.clone(),
+            Some(status(State::Unassigned, "old", 5)),
+        ));
         assert_eq!(statuses.jobs[&job].state, State::Running);
-        statuses.apply(StatusRecord::Job(job.clone(), Some(status(State::Unassigned, "new", 5))));
+        statuses.apply(StatusRecord::Job(
+            job.clone(),
+            Some(status(State::Unassigned, "new", 5)),
+        ));
         assert_eq!(statuses.jobs[&job].state, State::Unassigned);
     }
 }

@@ -28,16 +28,24 @@ impl TestLog {
     pub fn compact(&mut self) {
         let mut seen = BTreeSet::new();
         self.records.reverse();
-        self.records.retain(|(_, (key, _))| seen.insert(key.clone()));
+        self.records
+            .retain(|(_, (key, _))| seen.insert(key.clone()));
         self.records.reverse();
     }
 
     /// Applies up to `count` unread records to `state`.
     pub fn feed(&self, state: &mut ConfigState, count: usize) {
-        let first = self.records.partition_point(|(revision, _)| *revision <= state.revision);
+        let first = self
+            .records
+            .partition_point(|(revision, _)| *revision <= state.revision);
         for (revision, (key, value)) in self.records[first..].iter().take(count) {
-            let value = value.as_ref().map_or(Value::Null, |value| serde_json::from_slice(value).unwrap());
-            state.apply(*revision, ConfigRecord::decode(str::from_utf8(key).unwrap(), &value).unwrap());
+            let value = value
+                .as_ref()
+                .map_or(Value::Null, |value| serde_json::from_slice(value).unwrap());
+            state.apply(
+                *revision,
+                ConfigRecord::decode(str::from_utf8(key).unwrap(), &value).unwrap(),
+            );
         }
     }
 
@@ -53,6 +61,13 @@ pub fn config(version: u64) -> Properties {
 }
 
 pub fn task_records(connector: &str, configs: &[Properties]) -> Vec<ConfigRecord> {
-    let tasks = (0..).zip(configs).map(|(task, config)| ConfigRecord::Task(connector.to_owned(), task, config.clone()));
-    tasks.chain([ConfigRecord::Commit(connector.to_owned(), configs.len() as u32)]).collect()
+    let tasks = (0..)
+        .zip(configs)
+        .map(|(task, config)| ConfigRecord::Task(connector.to_owned(), task, config.clone()));
+    tasks
+        .chain([ConfigRecord::Commit(
+            connector.to_owned(),
+            configs.len() as u32,
+        )])
+        .collect()
 }

@@ -35,7 +35,10 @@ impl InternalTopic {
         match admin.cluster().topic(&self.name, AutoCreate::Never).await {
             Ok(_) => self.check(admin).await.map(|()| false),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => self.create(admin).await,
-            Err(error) => Err(client_failure(format_args!("cannot look up the topic {}", self.name), &error)),
+            Err(error) => Err(client_failure(
+                format_args!("cannot look up the topic {}", self.name),
+                &error,
+            )),
         }
     }
 
@@ -43,24 +46,33 @@ impl InternalTopic {
         let name = &self.name;
         if !self.may_be_created {
             let command = match self.key {
-                "offsets.storage.topic" => format!("ottla topics create {} --config cleanup.policy=compact", shell_word(name)),
+                "offsets.storage.topic" => format!(
+                    "ottla topics create {} --config cleanup.policy=compact",
+                    shell_word(name)
+                ),
                 _ => "connect-internal-topics create --worker-config FILE".to_owned(),
             };
             return Err(ConnectError::config(format!(
-                "the topic {name}, which {} names, is missing, and internal.topics.automatic.creation.enable is false; \
-                 create it with: {command}",
+                "the topic {name}, which {} names, is missing, and \
+                 internal.topics.automatic.creation.enable is false; create it with: {command}",
                 self.key
             )));
         }
         let brokers = admin.cluster().metadata().brokers.len();
-        let replicas = self.replication_factor.unwrap_or(brokers.clamp(1, DEFAULT_REPLICAS) as i16);
+        let replicas = self
+            .replication_factor
+            .unwrap_or(brokers.clamp(1, DEFAULT_REPLICAS) as i16);
         let mut configs = self.configs.clone();
-        configs.retain(|key, _| !["partitions", "replication.factor", "topic"].contains(&key.as_str()));
+        configs.retain(|key, _| {
+            !["partitions", "replication.factor", "topic"].contains(&key.as_str())
+        });
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
         // With one replica, flush configs so that they survive power loss. Offsets are not flushed,
         // because they could then survive while their records are lost.
         if replicas == 1 && self.key == "config.storage.topic" {
-            configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
+            configs
+                .entry("flush.messages".to_owned())
+                .or_insert_with(|| "1".to_owned());
         }
         let topic = NewTopic {
             name: name.clone(),
@@ -70,18 +82,29 @@ impl InternalTopic {
             ..NewTopic::default()
         };
         match admin.create_topics(&[topic], false).await.remove(name) {
-            Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => self.check(admin).await.map(|()| false),
+            Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => {
+                self.check(admin).await.map(|()| false)
+            }
             Some(Err(error)) if error.is(ErrorCode::InvalidReplicationFactor) => {
                 let reason = error.to_string();
-                let key = self.key.replace("offsets.", "offset.").replace(".topic", ".replication.factor");
+                let key = self
+                    .key
+                    .replace("offsets.", "offset.")
+                    .replace(".topic", ".replication.factor");
                 Err(ConnectError::config(format!(
                     "cannot create the topic {name}: {}; lower or remove {key}",
                     reason.trim_end_matches('.')
                 )))
             }
-            Some(Err(error)) => Err(client_failure(format_args!("cannot create the topic {name}"), &error)),
+            Some(Err(error)) => Err(client_failure(
+                format_args!("cannot create the topic {name}"),
+                &error,
+            )),
             _ if self.replication_factor.is_none() && brokers < DEFAULT_REPLICAS => {
-                info!("created the topic {name} with the replication factor {replicas}, because the cluster has no more brokers");
+                info!(
+                    "created the topic {name} with the replication factor {replicas}, because the \
+                     cluster has no more brokers"
+                );
                 Ok(true)
             }
             _ => {
@@ -96,17 +119,27 @@ impl InternalTopic {
         match self.cleanup_policy(admin).await {
             Ok(policy) if policy.split(',').all(|policy| policy.trim() == "compact") => Ok(()),
             Ok(policy) => Err(ConnectError::config(format!(
-                "the topic {name}, which {} names, has cleanup.policy={policy}, so the brokers would delete what the workers keep there; \
-                 name another topic, or change it with: ottla configs --alter --topic {} --add-config cleanup.policy=compact",
+                "the topic {name}, which {} names, has cleanup.policy={policy}, so the brokers \
+                 would delete what the workers keep there; name another topic, or change it with: \
+                 ottla configs --alter --topic {} --add-config cleanup.policy=compact",
                 self.key,
                 shell_word(name)
             ))),
             // Java does not require this permission either.
-            Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::ClusterAuthorizationFailed) => {
-                warn!("cannot check that the topic {name} has cleanup.policy=compact, because this user lacks DescribeConfigs on it");
+            Err(error)
+                if error.is(ErrorCode::TopicAuthorizationFailed)
+                    || error.is(ErrorCode::ClusterAuthorizationFailed) =>
+            {
+                warn!(
+                    "cannot check that the topic {name} has cleanup.policy=compact, because this \
+                     user lacks DescribeConfigs on it"
+                );
                 Ok(())
             }
-            Err(error) => Err(client_failure(format_args!("cannot read the config of the topic {name}"), &error)),
+            Err(error) => Err(client_failure(
+                format_args!("cannot read the config of the topic {name}"),
+                &error,
+            )),
         }
     }
 
@@ -114,9 +147,18 @@ impl InternalTopic {
         let resources = [ConfigResource::topic(self.name.as_str())];
         let mut attempts = admin.cluster().attempts("describing the topic");
         loop {
-            match admin.describe_configs(&resources, None, false, false).await.remove(&resources[0]).unwrap_or(Ok(Vec::new())) {
+            match admin
+                .describe_configs(&resources, None, false, false)
+                .await
+                .remove(&resources[0])
+                .unwrap_or(Ok(Vec::new()))
+            {
                 Ok(entries) => {
-                    return Ok(entries.into_iter().find(|it| it.name == "cleanup.policy").and_then(|it| it.value).unwrap_or_default());
+                    return Ok(entries
+                        .into_iter()
+                        .find(|it| it.name == "cleanup.policy")
+                        .and_then(|it| it.value)
+                        .unwrap_or_default());
                 }
                 // Retry, because a new topic's metadata takes a moment to reach the brokers.
                 Err(error) => attempts.pause(error).await?,

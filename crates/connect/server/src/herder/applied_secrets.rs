@@ -24,8 +24,10 @@ pub(super) struct AppliedSecrets {
 impl AppliedSecrets {
     /// Drops the entries of deleted connectors and reconfigured tasks.
     pub(super) fn keep_current(&mut self, tasks_revision: impl Fn(&str) -> Option<Revision>) {
-        self.of_tasks.retain(|name, noted| tasks_revision(name) == Some(noted.tasks_revision));
-        self.of_connectors.retain(|name, _| tasks_revision(name).is_some());
+        self.of_tasks
+            .retain(|name, noted| tasks_revision(name) == Some(noted.tasks_revision));
+        self.of_connectors
+            .retain(|name, _| tasks_revision(name).is_some());
     }
 
     pub(super) fn has_fingerprint(&self, name: &str) -> bool {
@@ -34,23 +36,54 @@ impl AppliedSecrets {
 
     /// Records the tasks' secrets fingerprint. A change detected in the meantime is kept.
     pub(super) fn note(&mut self, name: &str, tasks_revision: Revision, fingerprint: Option<u64>) {
-        self.of_tasks.entry(name.to_owned()).or_insert(TaskSecrets { tasks_revision, fingerprint, have_changed: false });
+        self.of_tasks.entry(name.to_owned()).or_insert(TaskSecrets {
+            tasks_revision,
+            fingerprint,
+            have_changed: false,
+        });
     }
 
     /// Compares the secrets with which a connector starts to those of its tasks.
     ///
     /// The tasks' fingerprint is recorded shortly after they start, so it may be missing or already
     /// new. The connector's previous start predates the tasks, so it is compared too.
-    pub(super) fn compare(&mut self, name: &str, revision: Revision, tasks_revision: Revision, fingerprint: u64) {
-        let previous = self.of_connectors.insert(name.to_owned(), (revision, fingerprint)).filter(|(of, _)| *of == revision);
-        let noted = self.of_tasks.get(name).filter(|noted| noted.tasks_revision == tasks_revision).and_then(|noted| noted.fingerprint);
-        if previous.map(|(_, previous)| previous).into_iter().chain(noted).any(|older| older != fingerprint) {
-            self.of_tasks.insert(name.to_owned(), TaskSecrets { tasks_revision, fingerprint: noted, have_changed: true });
+    pub(super) fn compare(
+        &mut self,
+        name: &str,
+        revision: Revision,
+        tasks_revision: Revision,
+        fingerprint: u64,
+    ) {
+        let previous = self
+            .of_connectors
+            .insert(name.to_owned(), (revision, fingerprint))
+            .filter(|(of, _)| *of == revision);
+        let noted = self
+            .of_tasks
+            .get(name)
+            .filter(|noted| noted.tasks_revision == tasks_revision)
+            .and_then(|noted| noted.fingerprint);
+        if previous
+            .map(|(_, previous)| previous)
+            .into_iter()
+            .chain(noted)
+            .any(|older| older != fingerprint)
+        {
+            self.of_tasks.insert(
+                name.to_owned(),
+                TaskSecrets {
+                    tasks_revision,
+                    fingerprint: noted,
+                    have_changed: true,
+                },
+            );
         }
     }
 
     pub(super) fn have_changed(&self, name: &str, tasks_revision: Revision) -> bool {
-        self.of_tasks.get(name).is_some_and(|noted| noted.have_changed && noted.tasks_revision == tasks_revision)
+        self.of_tasks
+            .get(name)
+            .is_some_and(|noted| noted.have_changed && noted.tasks_revision == tasks_revision)
     }
 }
 

@@ -35,10 +35,15 @@ pub(super) struct Core {
 
 impl Core {
     pub(super) async fn latest_configs(&self, limit: Duration) -> Result<Arc<ConfigState>> {
-        Ok(timeout(limit, self.configs.refresh()).await.map_err(|_| timeout_error(limit))??)
+        Ok(timeout(limit, self.configs.refresh())
+            .await
+            .map_err(|_| timeout_error(limit))??)
     }
 }
 
 pub(super) fn timeout_error(limit: Duration) -> HerderError {
-    HerderError::Failed(format!("the config topic was not available within {} ms; check the brokers", limit.as_millis()))
+    HerderError::Failed(format!(
+        "the config topic was not available within {} ms; check the brokers",
+        limit.as_millis()
+    ))
 }

@@ -41,24 +41,42 @@ impl Core {
         let round = self.fencing_lock(name).await;
         let _round = round.lock().await;
         let configs = self.begin_change(NOT_LEADER_ERROR).await?.configs;
-        let connector = configs.connectors.get(name).ok_or_else(|| HerderError::connector_not_found(name))?;
+        let connector = configs
+            .connectors
+            .get(name)
+            .ok_or_else(|| HerderError::connector_not_found(name))?;
         if self.worker.plugins().connector_type(&connector.config) == Some(PluginType::Sink) {
-            return Err(HerderError::BadRequest(format!("Connector {name} is not a source connector")));
+            return Err(HerderError::BadRequest(format!(
+                "Connector {name} is not a source connector"
+            )));
         }
         if is_fenced(&configs, name, connector.tasks_revision) {
             return Ok(());
         }
-        let (before, now) = (configs.fenced.get(name).map_or(0, |fenced| fenced.tasks), connector.task_count());
+        let (before, now) = (
+            configs.fenced.get(name).map_or(0, |fenced| fenced.tasks),
+            connector.task_count(),
+        );
         if before > 0 && (before, now) != (1, 1) {
-            self.worker.fence_zombies(name, before, &connector.config).await?;
+            self.worker
+                .fence_zombies(name, before, &connector.config)
+                .await?;
         }
         let change = self.begin_change(NOT_LEADER_ERROR).await?;
-        if change.configs.connectors.get(name).is_none_or(|latest| latest.tasks_revision != connector.tasks_revision) {
+        if change
+            .configs
+            .connectors
+            .get(name)
+            .is_none_or(|latest| latest.tasks_revision != connector.tasks_revision)
+        {
             return Err(HerderError::RebalanceNeeded(
-                "Fencing failed because new task configurations were generated for the connector".to_owned(),
+                "Fencing failed because new task configurations were generated for the connector"
+                    .to_owned(),
             ));
         }
-        change.write(vec![vec![ConfigRecord::TaskCount(name.to_owned(), now)]]).await
+        change
+            .write(vec![vec![ConfigRecord::TaskCount(name.to_owned(), now)]])
+            .await
     }
 
     async fn fencing_lock(&self, name: &str) -> Arc<Mutex<()>> {
@@ -79,24 +97,43 @@ pub(super) struct FencingGate {
 
 impl FencingGate {
     pub(super) fn new(core: &Arc<Core>, job: Job, revision: Revision) -> FencingGate {
-        FencingGate { core: Arc::clone(core), job, revision }
+        FencingGate {
+            core: Arc::clone(core),
+            job,
+            revision,
+        }
     }
 
     /// Returns the latest configs, if the task may still run here.
     async fn check(&self) -> Result<Arc<ConfigState>, ConnectError> {
-        let configs = self.core.latest_configs(CONFIG_TIMEOUT).await.map_err(ConnectError::retriable)?;
+        let configs = self
+            .core
+            .latest_configs(CONFIG_TIMEOUT)
+            .await
+            .map_err(ConnectError::retriable)?;
         let cannot = format!("Cannot start source task {}", self.job);
         if configs.revision_of(&self.job) != Some(self.revision) {
-            return Err(ConnectError::config(format!("{cannot} as the connector has already generated a new set of task configs")));
+            return Err(ConnectError::config(format!(
+                "{cannot} as the connector has already generated a new set of task configs"
+            )));
         }
-        if !self.core.schedule.borrow().runs(&self.job, Some(self.revision)) {
-            return Err(ConnectError::config(format!("{cannot} as it has already been revoked from this worker")));
+        if !self
+            .core
+            .schedule
+            .borrow()
+            .runs(&self.job, Some(self.revision))
+        {
+            return Err(ConnectError::config(format!(
+                "{cannot} as it has already been revoked from this worker"
+            )));
         }
         let is_member = self.core.membership.borrow().is_member();
         if is_member {
             Ok(configs)
         } else {
-            Err(ConnectError::retriable(format!("{cannot} as this worker has lost contact with its group")))
+            Err(ConnectError::retriable(format!(
+                "{cannot} as this worker has lost contact with its group"
+            )))
         }
     }
 }
@@ -108,13 +145,21 @@ impl SourceGate for FencingGate {
         // The check also keeps a zombie from starting a producer, which would fence its successor.
         while !is_fenced(&*self.check().await?, name, self.revision) {
             let fenced = match self.core.fence_zombies(name).await {
-                Err(HerderError::Forward { url, .. }) => self.core.call_leader(&url, LeaderCall::Fence, name, Bytes::new()).await,
+                Err(HerderError::Forward { url, .. }) => {
+                    self.core
+                        .call_leader(&url, LeaderCall::Fence, name, Bytes::new())
+                        .await
+                }
                 fenced => fenced,
             };
             match (fenced, pauses.next()) {
                 (Ok(()), _) => return self.check().await.map(drop),
                 (Err(_), Some(pause)) => sleep(Duration::from_millis(pause)).await,
-                (Err(error), None) => return Err(ConnectError::failed(format!("cannot fence the earlier tasks of {name}: {error}"))),
+                (Err(error), None) => {
+                    return Err(ConnectError::failed(format!(
+                        "cannot fence the earlier tasks of {name}: {error}"
+                    )));
+                }
             }
         }
         Ok(())

@@ -26,20 +26,33 @@ pub(super) struct ConfigChange {
 impl ConfigChange {
     /// Writes each batch after the previous one is acknowledged, and reads them back.
     pub(super) async fn write(self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
-        Ok(timeout(CONFIG_TIMEOUT, self.writer.write(batches)).await.map_err(|_| timeout_error(CONFIG_TIMEOUT))??)
+        Ok(timeout(CONFIG_TIMEOUT, self.writer.write(batches))
+            .await
+            .map_err(|_| timeout_error(CONFIG_TIMEOUT))??)
     }
 }
 
 impl Core {
     /// Succeeds on the leader. A follower awaits any rebalance, then returns a forward error.
     pub(super) async fn require_leader(&self, reason: &'static str) -> Result<()> {
-        let is_known = |group: &Membership| group.term().is_some() || (group.is_member() && !group.is_rebalancing);
-        let _ = timeout(CONFIG_TIMEOUT, self.membership.subscribe().wait_for(is_known)).await;
+        let is_known = |group: &Membership| {
+            group.term().is_some() || (group.is_member() && !group.is_rebalancing)
+        };
+        let _ = timeout(
+            CONFIG_TIMEOUT,
+            self.membership.subscribe().wait_for(is_known),
+        )
+        .await;
         let group = self.membership.borrow();
         match &group.leader {
             Leader::This { .. } if is_known(&group) => Ok(()),
-            Leader::Other { url } if is_known(&group) => Err(HerderError::Forward { url: url.clone(), reason }),
-            Leader::Unknown(cause) => Err(HerderError::RebalanceNeeded(format!("Request cannot be completed because {cause}"))),
+            Leader::Other { url } if is_known(&group) => Err(HerderError::Forward {
+                url: url.clone(),
+                reason,
+            }),
+            Leader::Unknown(cause) => Err(HerderError::RebalanceNeeded(format!(
+                "Request cannot be completed because {cause}"
+            ))),
             _ => Err(rebalance_error()),
         }
     }
@@ -49,53 +62,121 @@ impl Core {
         self.require_leader(reason).await?;
         let claiming = async {
             let mut writer = self.configs.writer().await;
-            let term = self.membership.borrow().term().ok_or_else(rebalance_error)?;
+            let term = self
+                .membership
+                .borrow()
+                .term()
+                .ok_or_else(rebalance_error)?;
             let configs = writer.claim(term).await?;
             // Leadership may have been lost while claiming the writer.
             let still_leads = self.membership.borrow().term() == Some(term);
-            if still_leads { Ok(ConfigChange { writer, configs }) } else { Err(rebalance_error()) }
+            if still_leads {
+                Ok(ConfigChange { writer, configs })
+            } else {
+                Err(rebalance_error())
+            }
         };
-        timeout(CONFIG_TIMEOUT, claiming).await.map_err(|_| timeout_error(CONFIG_TIMEOUT))?
+        timeout(CONFIG_TIMEOUT, claiming)
+            .await
+            .map_err(|_| timeout_error(CONFIG_TIMEOUT))?
     }
 
-    pub(super) async fn write_task_configs(&self, name: &str, configs: &[Properties]) -> Result<()> {
-        let change = self.begin_change("Only the leader may write task configurations.").await?;
+    pub(super) async fn write_task_configs(
+        &self,
+        name: &str,
+        configs: &[Properties],
+    ) -> Result<()> {
+        let change = self
+            .begin_change("Only the leader may write task configurations.")
+            .await?;
         if !change.configs.connectors.contains_key(name) {
             return Err(HerderError::connector_not_found(name));
         }
         if !configs.is_empty() && change.configs.target_state(name) == TargetState::Stopped {
-            return Err(HerderError::BadRequest(format!("Cannot submit non-empty set of task configs for stopped connector {name}")));
+            return Err(HerderError::BadRequest(format!(
+                "Cannot submit non-empty set of task configs for stopped connector {name}"
+            )));
         }
-        let tasks: Vec<_> = (0..).zip(configs).map(|(task, config)| ConfigRecord::Task(name.to_owned(), task, config.clone())).collect();
-        let commit = ConfigRecord::Commit(name.to_owned(), u32::try_from(tasks.len()).unwrap_or(u32::MAX));
+        let tasks: Vec<_> = (0..)
+            .zip(configs)
+            .map(|(task, config)| ConfigRecord::Task(name.to_owned(), task, config.clone()))
+            .collect();
+        let commit = ConfigRecord::Commit(
+            name.to_owned(),
+            u32::try_from(tasks.len()).unwrap_or(u32::MAX),
+        );
         change.write(vec![tasks, vec![commit]]).await
     }
 
     /// Sends a request to the leader at `url`, then catches up with the config topic.
-    pub(super) async fn call_leader(&self, url: &str, call: LeaderCall, connector: &str, body: Bytes) -> Result<()> {
+    pub(super) async fn call_leader(
+        &self,
+        url: &str,
+        call: LeaderCall,
+        connector: &str,
+        body: Bytes,
+    ) -> Result<()> {
         let (Some(client), Some(cluster)) = (&self.context.leader_client, &self.cluster) else {
-            let text = "this worker has no way to reach the leader; give MirrorMaker dedicated.mode.enable.internal.rest=true";
+            let text = "this worker has no way to reach the leader; give MirrorMaker \
+                        dedicated.mode.enable.internal.rest=true";
             return Err(HerderError::Failed(text.to_owned()));
         };
         // The leader may just have written a new key.
-        let signature = self.latest_configs(CONFIG_TIMEOUT).await?.session_key.as_ref().map(|key| cluster.signing.sign(key, &body));
-        let sent = client.send(LeaderRequest { leader_url: url, call, connector, body, signature }).await;
+        let signature = self
+            .latest_configs(CONFIG_TIMEOUT)
+            .await?
+            .session_key
+            .as_ref()
+            .map(|key| cluster.signing.sign(key, &body));
+        let sent = client
+            .send(LeaderRequest {
+                leader_url: url,
+                call,
+                connector,
+                body,
+                signature,
+            })
+            .await;
         self.latest_configs(CONFIG_TIMEOUT).await?;
-        sent.map_err(|error| HerderError::Failed(format!("the request to the leader at {url} has failed: {error}")))
+        sent.map_err(|error| {
+            HerderError::Failed(format!(
+                "the request to the leader at {url} has failed: {error}"
+            ))
+        })
     }
 
     /// Fences earlier leaders, and rotates the session key if due. Returns its remaining lifetime.
     pub(super) async fn lead(&self) -> Result<Duration> {
-        let change = self.begin_change("Only the leader may write a session key.").await?;
-        let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.needs_signatures()) else { return Ok(Duration::MAX) };
+        let change = self
+            .begin_change("Only the leader may write a session key.")
+            .await?;
+        let Some(cluster) = self
+            .cluster
+            .as_ref()
+            .filter(|cluster| cluster.needs_signatures())
+        else {
+            return Ok(Duration::MAX);
+        };
         let now = SystemClock::new().now_ms();
-        if cluster.signing.time_left(change.configs.session_key.as_ref(), now).is_zero() {
-            change.write(vec![vec![ConfigRecord::SessionKey(cluster.signing.new_key(now)?)]]).await?;
+        if cluster
+            .signing
+            .time_left(change.configs.session_key.as_ref(), now)
+            .is_zero()
+        {
+            change
+                .write(vec![vec![ConfigRecord::SessionKey(
+                    cluster.signing.new_key(now)?,
+                )]])
+                .await?;
         }
-        Ok(cluster.signing.time_left(self.configs.snapshot().session_key.as_ref(), now))
+        Ok(cluster
+            .signing
+            .time_left(self.configs.snapshot().session_key.as_ref(), now))
     }
 }
 
 pub(super) fn rebalance_error() -> HerderError {
-    HerderError::RebalanceNeeded("Request cannot be completed because a rebalance is expected".to_owned())
+    HerderError::RebalanceNeeded(
+        "Request cannot be completed because a rebalance is expected".to_owned(),
+    )
 }

@@ -16,8 +16,14 @@ const MAX_TABLE_BYTES: usize = 1000;
 
 impl Core {
     async fn store(&self, records: &[StatusRecord]) -> Result<()> {
-        let away = |_| HerderError::Failed("timed out writing to the status topic; check the brokers".to_owned());
-        Ok(timeout(CONFIG_TIMEOUT, self.statuses.store(records)).await.map_err(away)??)
+        let away = |_| {
+            HerderError::Failed(
+                "timed out writing to the status topic; check the brokers".to_owned(),
+            )
+        };
+        Ok(timeout(CONFIG_TIMEOUT, self.statuses.store(records))
+            .await
+            .map_err(away)??)
     }
 
     pub(super) async fn forget_ledger(&self, name: &str) -> Result<()> {
@@ -35,42 +41,105 @@ impl Herder {
         let is_meant = |key: &&EntryKey| tables.is_empty() || tables.contains(&key.table.as_str());
         let (count, records) = {
             let stored = core.statuses.read();
-            let keys = stored.ledgers.get(name).into_iter().flat_map(BTreeMap::keys).filter(is_meant);
-            let records: Vec<_> = keys.map(|key| StatusRecord::Entry(name.to_owned(), key.clone(), None)).collect();
-            (stored.ledger_of(name).iter().map(|(key, _)| key).filter(is_meant).count(), records)
+            let keys = stored
+                .ledgers
+                .get(name)
+                .into_iter()
+                .flat_map(BTreeMap::keys)
+                .filter(is_meant);
+            let records: Vec<_> = keys
+                .map(|key| StatusRecord::Entry(name.to_owned(), key.clone(), None))
+                .collect();
+            (
+                stored
+                    .ledger_of(name)
+                    .iter()
+                    .map(|(key, _)| key)
+                    .filter(is_meant)
+                    .count(),
+                records,
+            )
         };
         core.store(&records).await.map(|()| count)
     }
 
     /// Requests table snapshots and returns them with their ids. Pending requests are reused.
-    pub(crate) async fn request_snapshots(&self, name: &str, tables: &[String]) -> Result<Vec<(String, Snapshot)>> {
+    pub(crate) async fn request_snapshots(
+        &self,
+        name: &str,
+        tables: &[String],
+    ) -> Result<Vec<(String, Snapshot)>> {
         let (info, core) = (self.connector_info(name).await?, self.core().await?);
         let refuse = |message: String| Err(HerderError::BadRequest(message));
         if self.config.like_kafka() {
-            return refuse("A worker with KAFKA_CLI_COMPAT takes no requests for snapshots; send the connector a signal".to_owned());
+            return refuse(
+                "A worker with KAFKA_CLI_COMPAT takes no requests for snapshots; send the \
+                 connector a signal"
+                    .to_owned(),
+            );
         }
-        if !core.worker.reads_tables_again(&info.config).await.map_err(HerderError::from_request_error)? {
-            return refuse(format!("Connector {name} cannot read a table again; only sources that follow a database's log can"));
+        if !core
+            .worker
+            .reads_tables_again(&info.config)
+            .await
+            .map_err(HerderError::from_request_error)?
+        {
+            return refuse(format!(
+                "Connector {name} cannot read a table again; only sources that follow a database's \
+                 log can"
+            ));
         }
-        if tables.iter().any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES) {
-            return refuse(format!("A table name must be 1 to {MAX_TABLE_BYTES} bytes long"));
+        if tables
+            .iter()
+            .any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES)
+        {
+            return refuse(format!(
+                "A table name must be 1 to {MAX_TABLE_BYTES} bytes long"
+            ));
         }
         // Catch up first, to see requests that other workers accepted or that just started.
         core.store(&[]).await?;
-        let mut open = core.statuses.read().snapshots.get(name).cloned().unwrap_or_default();
+        let mut open = core
+            .statuses
+            .read()
+            .snapshots
+            .get(name)
+            .cloned()
+            .unwrap_or_default();
         open.retain(|_, snapshot| !snapshot.state.has_ended() && !snapshot.is_signal);
         if open.len() + tables.len() > MAX_OPEN_SNAPSHOTS {
-            return refuse(format!("A connector may have at most {MAX_OPEN_SNAPSHOTS} pending snapshots; retry when some are done"));
+            return refuse(format!(
+                "A connector may have at most {MAX_OPEN_SNAPSHOTS} pending snapshots; retry when \
+                 some are done"
+            ));
         }
-        let (timestamp, unique) = (SystemClock::new().now_ms(), RandomState::new().hash_one(name));
+        let (timestamp, unique) = (
+            SystemClock::new().now_ms(),
+            RandomState::new().hash_one(name),
+        );
         let (mut requests, mut records) = (Vec::new(), Vec::new());
         for (place, table) in tables.iter().enumerate() {
-            let waiting = open.iter().find(|(_, snapshot)| snapshot.state == SnapshotState::Waiting && snapshot.table == *table);
-            let id = waiting.map_or_else(|| format!("{timestamp:013}-{place:03}-{unique:016x}"), |(id, _)| id.clone());
+            let waiting = open.iter().find(|(_, snapshot)| {
+                snapshot.state == SnapshotState::Waiting && snapshot.table == *table
+            });
+            let id = waiting.map_or_else(
+                || format!("{timestamp:013}-{place:03}-{unique:016x}"),
+                |(id, _)| id.clone(),
+            );
             let snapshot = open.entry(id.clone()).or_insert_with(|| {
-                let new =
-                    Snapshot { table: table.clone(), state: SnapshotState::Waiting, rows: 0, error: None, timestamp, is_signal: false };
-                records.push(StatusRecord::Snapshot(name.to_owned(), id.clone(), Some(new.clone())));
+                let new = Snapshot {
+                    table: table.clone(),
+                    state: SnapshotState::Waiting,
+                    rows: 0,
+                    error: None,
+                    timestamp,
+                    is_signal: false,
+                };
+                records.push(StatusRecord::Snapshot(
+                    name.to_owned(),
+                    id.clone(),
+                    Some(new.clone()),
+                ));
                 new
             });
             requests.push((id, snapshot.clone()));
@@ -80,22 +149,44 @@ impl Herder {
 
     /// Cancels the pending and running snapshots of `tables`, or all if it is empty, and returns
     /// them with their ids. The task notices when it next polls for requests.
-    pub(crate) async fn cancel_snapshots(&self, name: &str, tables: &[&str]) -> Result<Vec<(String, Snapshot)>> {
+    pub(crate) async fn cancel_snapshots(
+        &self,
+        name: &str,
+        tables: &[&str],
+    ) -> Result<Vec<(String, Snapshot)>> {
         self.connector_info(name).await?;
         let core = self.core().await?;
         core.store(&[]).await?;
-        let mut open = core.statuses.read().snapshots.get(name).cloned().unwrap_or_default();
+        let mut open = core
+            .statuses
+            .read()
+            .snapshots
+            .get(name)
+            .cloned()
+            .unwrap_or_default();
         open.retain(|_, snapshot| !snapshot.state.has_ended());
-        if let Some(table) = tables.iter().find(|table| open.values().all(|snapshot| snapshot.table != **table)) {
-            let message = format!("No snapshot of {table} is pending or running; use the table name shown in the status of {name}");
+        if let Some(table) = tables
+            .iter()
+            .find(|table| open.values().all(|snapshot| snapshot.table != **table))
+        {
+            let message = format!(
+                "No snapshot of {table} is pending or running; use the table name shown in the \
+                 status of {name}"
+            );
             return Err(HerderError::NotFound(message));
         }
         open.retain(|_, snapshot| tables.is_empty() || tables.contains(&snapshot.table.as_str()));
         let (timestamp, mut records) = (SystemClock::new().now_ms(), Vec::new());
         for (id, snapshot) in &mut open {
             (snapshot.state, snapshot.timestamp) = (SnapshotState::Cancelled, timestamp);
-            records.push(StatusRecord::Snapshot(name.to_owned(), id.clone(), Some(snapshot.clone())));
+            records.push(StatusRecord::Snapshot(
+                name.to_owned(),
+                id.clone(),
+                Some(snapshot.clone()),
+            ));
         }
-        core.store(&records).await.map(|()| open.into_iter().collect())
+        core.store(&records)
+            .await
+            .map(|()| open.into_iter().collect())
     }
 }

@@ -12,7 +12,9 @@ use ottla_client::retry::Backoff;
 use ottla_client::{ClientKind, Cluster};
 use ottla_connect_api::{ErrorKind, Properties, Result};
 use ottla_connect_core::config::client_config;
-use ottla_connect_core::storage::{ConfigEvent, ConfigStore, LogClients, MapFile, StatusStore, client_failure};
+use ottla_connect_core::storage::{
+    ConfigEvent, ConfigStore, LogClients, MapFile, StatusStore, client_failure,
+};
 use ottla_connect_worker::Worker;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -35,14 +37,19 @@ type ConfigEvents = mpsc::UnboundedReceiver<ConfigEvent>;
 impl Herder {
     /// Runs the worker until `stop` completes, then stops all jobs and leaves the group. Waits for
     /// unreachable brokers, but fails on misconfiguration such as a multi-partition config topic.
-    pub(crate) fn run<'a>(self: &'a Arc<Herder>, mut stop: BoxFuture<'a, ()>) -> BoxFuture<'a, anyhow::Result<()>> {
+    pub(crate) fn run<'a>(
+        self: &'a Arc<Herder>,
+        mut stop: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
             let started = tokio::select! {
                 started = self.start_with_retries() => started.map(Some),
                 () = &mut stop => Ok(None),
             };
             let result = match started {
-                Ok(Some((core, notices, cluster))) => self.work(&core, notices, cluster, stop).await,
+                Ok(Some((core, notices, cluster))) => {
+                    self.work(&core, notices, cluster, stop).await
+                }
                 other => other.map(drop).map_err(anyhow::Error::from),
             };
             self.phase.send_replace(Phase::Stopped);
@@ -51,12 +58,16 @@ impl Herder {
     }
 
     async fn start_with_retries(&self) -> Result<(Arc<Core>, ConfigEvents, Option<Cluster>)> {
-        let (backoff, mut failures) = (Backoff::new(Duration::from_millis(100), Duration::from_secs(2)), 0_u32);
+        let (backoff, mut failures) = (
+            Backoff::new(Duration::from_millis(100), Duration::from_secs(2)),
+            0_u32,
+        );
         loop {
             match self.start().await {
                 Err(error) if error.kind() == ErrorKind::Retriable => {
                     let reason = error.to_string();
-                    if !matches!(self.phase.send_replace(Phase::Starting(reason.clone())), Phase::Starting(last) if last == reason) {
+                    if !matches!(self.phase.send_replace(Phase::Starting(reason.clone())), Phase::Starting(last) if last == reason)
+                    {
                         warn!("{reason}; trying again");
                     }
                     sleep(backoff.pause(failures)).await;
@@ -71,23 +82,56 @@ impl Herder {
         let (sender, notices) = mpsc::unbounded_channel();
         let (cluster, (configs, statuses), mut schedule, leader) = match &self.cluster {
             None => {
-                let file = MapFile::ledgers_file(self.config.values().string("offset.storage.file.filename"));
-                let stores = (ConfigStore::in_memory(sender), StatusStore::standalone(file).await?);
-                (None, stores, Schedule::standalone(), Leader::This { term: 0 })
+                let file = MapFile::ledgers_file(
+                    self.config.values().string("offset.storage.file.filename"),
+                );
+                let stores = (
+                    ConfigStore::in_memory(sender),
+                    StatusStore::standalone(file).await?,
+                );
+                (
+                    None,
+                    stores,
+                    Schedule::standalone(),
+                    Leader::This { term: 0 },
+                )
             }
             Some(settings) => {
-                let leader = Leader::Unknown(format!("this worker is joining the group {}", settings.group.group_id));
-                (Some(self.connect().await?), self.open_stores(settings, sender).await?, Schedule::distributed(), leader)
+                let leader = Leader::Unknown(format!(
+                    "this worker is joining the group {}",
+                    settings.group.group_id
+                ));
+                (
+                    Some(self.connect().await?),
+                    self.open_stores(settings, sender).await?,
+                    Schedule::distributed(),
+                    leader,
+                )
             }
         };
         schedule.announce(self.context.announced.clone());
         let membership = watch::Sender::new(Membership::new(leader));
-        let (configs, statuses, worker_id) = (Arc::new(configs), Arc::new(statuses), self.context.worker_id.clone());
-        let reports = Arc::new(StatusReporter::new(worker_id, Arc::clone(&configs), Arc::clone(&statuses), membership.subscribe()));
+        let (configs, statuses, worker_id) = (
+            Arc::new(configs),
+            Arc::new(statuses),
+            self.context.worker_id.clone(),
+        );
+        let reports = Arc::new(StatusReporter::new(
+            worker_id,
+            Arc::clone(&configs),
+            Arc::clone(&statuses),
+            membership.subscribe(),
+        ));
         let core = Core {
             context: Arc::clone(&self.context),
             cluster: self.cluster.clone(),
-            worker: Worker::start(Arc::clone(&self.config), Arc::clone(&self.plugins), reports.clone(), Arc::clone(&statuses)).await?,
+            worker: Worker::start(
+                Arc::clone(&self.config),
+                Arc::clone(&self.plugins),
+                reports.clone(),
+                Arc::clone(&statuses),
+            )
+            .await?,
             configs,
             statuses,
             reports,
@@ -106,9 +150,18 @@ impl Herder {
 
     async fn connect(&self) -> Result<Cluster> {
         let own_id = format!("connect-{}", self.context.worker_id);
-        let id = self.config.values().optional("client.id").unwrap_or(&own_id);
-        let config = client_config(ClientKind::Admin, &self.client_properties(ClientKind::Admin, id))?;
-        Cluster::connect(&config, id).await.map_err(|error| client_failure("cannot reach the brokers", &error))
+        let id = self
+            .config
+            .values()
+            .optional("client.id")
+            .unwrap_or(&own_id);
+        let config = client_config(
+            ClientKind::Admin,
+            &self.client_properties(ClientKind::Admin, id),
+        )?;
+        Cluster::connect(&config, id)
+            .await
+            .map_err(|error| client_failure("cannot reach the brokers", &error))
     }
 
     async fn open_stores(
@@ -117,18 +170,43 @@ impl Herder {
         notices: mpsc::UnboundedSender<ConfigEvent>,
     ) -> Result<(ConfigStore, StatusStore)> {
         let group = &settings.group.group_id;
-        let base = self.config.values().optional("client.id").map_or_else(|| group.clone(), |id| format!("{group}-{id}"));
+        let base = self
+            .config
+            .values()
+            .optional("client.id")
+            .map_or_else(|| group.clone(), |id| format!("{group}-{id}"));
         let [of_configs, of_statuses] = ["configs", "statuses"].map(|store| {
             let of = |kind| self.client_properties(kind, &format!("{base}-{store}"));
-            LogClients { admin: of(ClientKind::Admin), consumer: of(ClientKind::Consumer), producer: Some(of(ClientKind::Producer)) }
+            LogClients {
+                admin: of(ClientKind::Admin),
+                consumer: of(ClientKind::Consumer),
+                producer: Some(of(ClientKind::Producer)),
+            }
         });
-        let transactional_id = self.config.transactional_leader().then(|| format!("connect-cluster-{group}"));
-        let (config_topic, status_topic) = (self.config.internal_topic("config"), self.config.internal_topic("status"));
-        let configs = ConfigStore::open(&config_topic, &of_configs, transactional_id.as_deref(), notices);
+        let transactional_id = self
+            .config
+            .transactional_leader()
+            .then(|| format!("connect-cluster-{group}"));
+        let (config_topic, status_topic) = (
+            self.config.internal_topic("config"),
+            self.config.internal_topic("status"),
+        );
+        let configs = ConfigStore::open(
+            &config_topic,
+            &of_configs,
+            transactional_id.as_deref(),
+            notices,
+        );
         tokio::try_join!(configs, StatusStore::open(&status_topic, &of_statuses))
     }
 
-    async fn work(&self, core: &Arc<Core>, notices: ConfigEvents, cluster: Option<Cluster>, stop: BoxFuture<'_, ()>) -> anyhow::Result<()> {
+    async fn work(
+        &self,
+        core: &Arc<Core>,
+        notices: ConfigEvents,
+        cluster: Option<Cluster>,
+        stop: BoxFuture<'_, ()>,
+    ) -> anyhow::Result<()> {
         let mut reconciler = JoinSet::new();
         reconciler.spawn(Arc::clone(core).publish_task_configs());
         reconciler.spawn(Arc::clone(core).track_task_secrets());
@@ -147,9 +225,13 @@ impl Herder {
         reconciler.spawn(Arc::clone(&core.statuses).run_write_loop());
         reconciler.spawn(Arc::clone(core).reconcile_statuses());
         reconciler.spawn(Arc::clone(core).run_leader_loop());
-        let (lease, mut group) = (Lease::new(core, cluster.clone(), &settings.group), Group::new(cluster, settings.group.clone()));
+        let (lease, mut group) = (
+            Lease::new(core, cluster.clone(), &settings.group),
+            Group::new(cluster, settings.group.clone()),
+        );
         let keeping = async {
-            let is_recognizable = self.config.values().optional("client.id").is_none() && self.context.leader_client.is_some();
+            let is_recognizable = self.config.values().optional("client.id").is_none()
+                && self.context.leader_client.is_some();
             let removing = async {
                 if is_recognizable {
                     lease.remove_predecessor().await;
@@ -178,10 +260,14 @@ impl Herder {
 
     /// The client retries joins silently, so the user would otherwise see no cause.
     async fn warn_unless_joined(&self, settings: &ClusterSettings) {
-        if timeout(2 * settings.group.session_timeout, self.ready()).await.is_err() {
+        if timeout(2 * settings.group.session_timeout, self.ready())
+            .await
+            .is_err()
+        {
             warn!(
-                "this worker is still joining the group {}; check that the topic __consumer_offsets is available, which needs as many \
-                 brokers as offsets.topic.replication.factor says",
+                "this worker is still joining the group {}; check that the topic \
+                 __consumer_offsets is available, which needs as many brokers as \
+                 offsets.topic.replication.factor says",
                 settings.group.group_id
             );
         }

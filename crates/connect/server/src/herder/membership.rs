@@ -35,12 +35,20 @@ pub(super) struct Membership {
 impl Membership {
     pub(super) fn new(leader: Leader) -> Membership {
         let (member, owners) = ((String::new(), -1), BTreeMap::new());
-        Membership { leader, is_rebalancing: false, member, generation: 0, lease: None, owners }
+        Membership {
+            leader,
+            is_rebalancing: false,
+            member,
+            generation: 0,
+            lease: None,
+            owners,
+        }
     }
 
     /// Checks the lease too, so a suspended process notices its eviction immediately.
     pub(super) fn is_member(&self) -> bool {
-        !matches!(self.leader, Leader::Unknown(_)) && self.lease.is_none_or(|lease| Instant::now() < lease)
+        !matches!(self.leader, Leader::Unknown(_))
+            && self.lease.is_none_or(|lease| Instant::now() < lease)
     }
 
     pub(super) fn term(&self) -> Option<u64> {

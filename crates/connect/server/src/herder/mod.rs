@@ -65,23 +65,50 @@ pub(crate) struct Herder {
 
 impl Herder {
     /// Creates a standalone herder. Call [`Herder::run`] to start it.
-    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext) -> Arc<Herder> {
+    pub(crate) fn standalone(
+        config: Arc<WorkerConfig>,
+        plugins: Arc<Plugins>,
+        context: HerderContext,
+    ) -> Arc<Herder> {
         Herder::new(config, plugins, context, None)
     }
 
     /// Creates a distributed herder. Fails if the worker config is inconsistent.
-    pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext) -> anyhow::Result<Arc<Herder>> {
+    pub(crate) fn distributed(
+        config: Arc<WorkerConfig>,
+        plugins: Arc<Plugins>,
+        context: HerderContext,
+    ) -> anyhow::Result<Arc<Herder>> {
         let cluster = Arc::new(ClusterSettings::new(&config)?);
         Ok(Herder::new(config, plugins, context, Some(cluster)))
     }
 
-    fn new(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext, cluster: Option<Arc<ClusterSettings>>) -> Arc<Herder> {
-        let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
-        Arc::new(Herder { config, plugins, context: Arc::new(context), cluster, phase })
+    fn new(
+        config: Arc<WorkerConfig>,
+        plugins: Arc<Plugins>,
+        context: HerderContext,
+        cluster: Option<Arc<ClusterSettings>>,
+    ) -> Arc<Herder> {
+        let phase = watch::Sender::new(Phase::Starting(
+            "this worker is reading its configs and offsets".to_owned(),
+        ));
+        Arc::new(Herder {
+            config,
+            plugins,
+            context: Arc::new(context),
+            cluster,
+            phase,
+        })
     }
 
     async fn core(&self) -> error::Result<Arc<Core>> {
-        match self.phase.subscribe().wait_for(|phase| !matches!(phase, Phase::Starting(_))).await.as_deref() {
+        match self
+            .phase
+            .subscribe()
+            .wait_for(|phase| !matches!(phase, Phase::Starting(_)))
+            .await
+            .as_deref()
+        {
             Ok(Phase::Running(core)) => Ok(Arc::clone(core)),
             _ => Err(HerderError::Failed("Worker is shutting down".to_owned())),
         }
@@ -89,13 +116,23 @@ impl Herder {
 
     /// Returns the core, or `None` if the herder has not started yet.
     fn started(&self) -> Option<Arc<Core>> {
-        if let Phase::Running(core) = &*self.phase.borrow() { Some(Arc::clone(core)) } else { None }
+        if let Phase::Running(core) = &*self.phase.borrow() {
+            Some(Arc::clone(core))
+        } else {
+            None
+        }
     }
 
     /// Waits until the herder has started and joined its group. Hangs if `run` exits first.
     pub(crate) async fn ready(&self) {
-        let Ok(core) = self.core().await else { return std::future::pending().await };
-        let _ = core.membership.subscribe().wait_for(|group| group.is_member()).await;
+        let Ok(core) = self.core().await else {
+            return std::future::pending().await;
+        };
+        let _ = core
+            .membership
+            .subscribe()
+            .wait_for(|group| group.is_member())
+            .await;
     }
 
     /// Releases tasks waiting for a startup file's config, which is now stored or never will be.
@@ -112,7 +149,9 @@ impl Herder {
             Phase::Running(core) => {
                 let group = core.membership.borrow();
                 match &group.leader {
-                    Leader::Unknown(reason) if group.generation == 0 => Health::Starting(reason.clone()),
+                    Leader::Unknown(reason) if group.generation == 0 => {
+                        Health::Starting(reason.clone())
+                    }
                     Leader::Unknown(reason) => Health::Unhealthy(reason.clone()),
                     _ => Health::Healthy,
                 }

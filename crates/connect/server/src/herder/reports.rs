@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use ottla_connect_api::Properties;
-use ottla_connect_core::storage::{ConfigStore, Job, LastError, State, Status, StatusRecord, StatusStore, TopicFirstUse};
+use ottla_connect_core::storage::{
+    ConfigStore, Job, LastError, State, Status, StatusRecord, StatusStore, TopicFirstUse,
+};
 use ottla_connect_worker::{Report, RunState, StatusListener, TaskId};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;
@@ -35,7 +37,15 @@ impl StatusReporter {
         membership: watch::Receiver<Membership>,
     ) -> StatusReporter {
         let (own, task_configs, applied_secrets) = Default::default();
-        StatusReporter { worker_id, configs, statuses, membership, own, task_configs, applied_secrets }
+        StatusReporter {
+            worker_id,
+            configs,
+            statuses,
+            membership,
+            own,
+            task_configs,
+            applied_secrets,
+        }
     }
 
     pub(super) fn applied_secrets(&self) -> MutexGuard<'_, AppliedSecrets> {
@@ -43,8 +53,18 @@ impl StatusReporter {
     }
 
     fn status(&self, state: State, trace: Option<String>, last_error: Option<LastError>) -> Status {
-        let (generation, version) = (self.membership.borrow().generation, Some(env!("CARGO_PKG_VERSION").to_owned()));
-        Status { state, trace, worker_id: self.worker_id.clone(), generation, version, last_error }
+        let (generation, version) = (
+            self.membership.borrow().generation,
+            Some(env!("CARGO_PKG_VERSION").to_owned()),
+        );
+        Status {
+            state,
+            trace,
+            worker_id: self.worker_id.clone(),
+            generation,
+            version,
+            last_error,
+        }
     }
 
     fn report(&self, job: Job, report: Report) {
@@ -55,7 +75,11 @@ impl StatusReporter {
             RunState::Stopped => State::Stopped,
             RunState::Failed => State::Failed,
         };
-        let (status, configs, mut own) = (self.status(state, report.trace, report.last_error), self.configs.snapshot(), self.own.lock());
+        let (status, configs, mut own) = (
+            self.status(state, report.trace, report.last_error),
+            self.configs.snapshot(),
+            self.own.lock(),
+        );
         match state {
             State::Unassigned => own.remove(&job),
             _ => own.insert(job.clone(), status.clone()),
@@ -74,23 +98,36 @@ impl StatusReporter {
     }
 
     pub(super) fn restarting(&self, job: &Job) {
-        self.statuses.put(StatusRecord::Job(job.clone(), Some(self.status(State::Restarting, None, None))));
+        self.statuses.put(StatusRecord::Job(
+            job.clone(),
+            Some(self.status(State::Restarting, None, None)),
+        ));
     }
 
     pub(super) fn set_last_error(&self, job: &Job, message: String) {
         if let Some(status) = self.own.lock().get_mut(job) {
-            status.last_error = Some(LastError { message, timestamp: SystemClock::new().now_ms() });
-            self.statuses.put(StatusRecord::Job(job.clone(), Some(status.clone())));
+            status.last_error = Some(LastError {
+                message,
+                timestamp: SystemClock::new().now_ms(),
+            });
+            self.statuses
+                .put(StatusRecord::Job(job.clone(), Some(status.clone())));
         }
     }
 
     /// Rewrites local job statuses that a stale write from another worker overwrote.
     pub(super) fn repair(&self) {
         let (configs, generation) = (self.configs.snapshot(), self.membership.borrow().generation);
-        for (job, status) in self.own.lock().iter_mut().filter(|(job, _)| configs.revision_of(job).is_some()) {
+        for (job, status) in self
+            .own
+            .lock()
+            .iter_mut()
+            .filter(|(job, _)| configs.revision_of(job).is_some())
+        {
             if self.statuses.read().jobs.get(job) != Some(status) {
                 status.generation = generation;
-                self.statuses.put(StatusRecord::Job(job.clone(), Some(status.clone())));
+                self.statuses
+                    .put(StatusRecord::Job(job.clone(), Some(status.clone())));
             }
         }
     }
@@ -98,8 +135,12 @@ impl StatusReporter {
 
 impl StatusListener for StatusReporter {
     fn on_connector(&self, connector: &str, report: Report) {
-        if matches!(report.state, RunState::Unassigned | RunState::Paused | RunState::Stopped) {
-            self.task_configs.send_if_modified(|configs| configs.remove(connector).is_some());
+        if matches!(
+            report.state,
+            RunState::Unassigned | RunState::Paused | RunState::Stopped
+        ) {
+            self.task_configs
+                .send_if_modified(|configs| configs.remove(connector).is_some());
         }
         self.report(Job::connector(connector), report);
     }
@@ -109,20 +150,39 @@ impl StatusListener for StatusReporter {
     }
 
     fn on_topic(&self, task: &TaskId, topic: &str) {
-        if !self.statuses.read().topics.get(&task.connector).is_some_and(|topics| topics.contains(topic)) {
-            let discovery = Some(TopicFirstUse { task: task.task, timestamp: SystemClock::new().now_ms() });
-            self.statuses.put(StatusRecord::Topic { connector: task.connector.clone(), topic: topic.to_owned(), discovery });
+        if !self
+            .statuses
+            .read()
+            .topics
+            .get(&task.connector)
+            .is_some_and(|topics| topics.contains(topic))
+        {
+            let discovery = Some(TopicFirstUse {
+                task: task.task,
+                timestamp: SystemClock::new().now_ms(),
+            });
+            self.statuses.put(StatusRecord::Topic {
+                connector: task.connector.clone(),
+                topic: topic.to_owned(),
+                discovery,
+            });
         }
     }
 
     fn on_secrets(&self, connector: &str, fingerprint: u64) {
         let mut applied = self.applied_secrets();
         if let Some(stored) = self.configs.snapshot().connectors.get(connector) {
-            applied.compare(connector, stored.revision, stored.tasks_revision, fingerprint);
+            applied.compare(
+                connector,
+                stored.revision,
+                stored.tasks_revision,
+                fingerprint,
+            );
         }
     }
 
     fn on_task_configs(&self, connector: &str, configs: Vec<Properties>) {
-        self.task_configs.send_modify(|all| drop(all.insert(connector.to_owned(), configs.into())));
+        self.task_configs
+            .send_modify(|all| drop(all.insert(connector.to_owned(), configs.into())));
     }
 }

@@ -22,8 +22,12 @@ impl Core {
     /// Returns the jobs to restart, across all workers.
     pub(super) fn restart_plan(&self, request: &RestartRequest) -> Vec<Job> {
         let statuses = self.statuses.read();
-        let jobs = statuses.jobs.range(Job::connector_range(&request.connector));
-        jobs.filter(|(job, status)| should_restart(request, job.task.is_some(), status.state)).map(|(job, _)| job.clone()).collect()
+        let jobs = statuses
+            .jobs
+            .range(Job::connector_range(&request.connector));
+        jobs.filter(|(job, status)| should_restart(request, job.task.is_some(), status.state))
+            .map(|(job, _)| job.clone())
+            .collect()
     }
 
     /// Restarts a local job. Only the leader knows the owner of a remote one.
@@ -42,8 +46,18 @@ impl Core {
             return Ok(());
         }
         self.require_leader(NOT_LEADER_ERROR).await?;
-        let url = self.membership.borrow().owners.get(&job).filter(|url| **url != self.context.url).cloned().ok_or_else(rebalance_error)?;
-        Err(HerderError::Forward { url, reason: "Cannot restart it since it is not assigned to this member" })
+        let url = self
+            .membership
+            .borrow()
+            .owners
+            .get(&job)
+            .filter(|url| **url != self.context.url)
+            .cloned()
+            .ok_or_else(rebalance_error)?;
+        Err(HerderError::Forward {
+            url,
+            reason: "Cannot restart it since it is not assigned to this member",
+        })
     }
 }
 
@@ -70,14 +84,27 @@ impl Herder {
             return Err(HerderError::unknown_connector(name));
         }
         let status = core.connector_status(&change.configs, name);
-        let mut info = status.ok_or_else(|| HerderError::NotFound(format!("Status for connector {name} not found")))?;
-        let request = RestartRequest { connector: name.to_owned(), include_tasks, only_failed };
-        for (is_task, status) in info.tasks.iter_mut().map(|(_, status)| (true, status)).chain([(false, &mut info.connector)]) {
+        let mut info = status.ok_or_else(|| {
+            HerderError::NotFound(format!("Status for connector {name} not found"))
+        })?;
+        let request = RestartRequest {
+            connector: name.to_owned(),
+            include_tasks,
+            only_failed,
+        };
+        for (is_task, status) in info
+            .tasks
+            .iter_mut()
+            .map(|(_, status)| (true, status))
+            .chain([(false, &mut info.connector)])
+        {
             if should_restart(&request, is_task, status.state) {
                 status.state = State::Restarting;
             }
         }
-        change.write(vec![vec![ConfigRecord::Restart(request)]]).await?;
+        change
+            .write(vec![vec![ConfigRecord::Restart(request)]])
+            .await?;
         Ok(info)
     }
 }

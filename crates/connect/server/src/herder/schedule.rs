@@ -44,11 +44,21 @@ pub(crate) type StartupConfigs = BTreeMap<String, Properties>;
 
 impl Schedule {
     pub(super) fn standalone() -> Schedule {
-        Schedule { held: None, assigned_at: Revision::MAX, slots: BTreeMap::new(), announced: StartupConfigs::new() }
+        Schedule {
+            held: None,
+            assigned_at: Revision::MAX,
+            slots: BTreeMap::new(),
+            announced: StartupConfigs::new(),
+        }
     }
 
     pub(super) fn distributed() -> Schedule {
-        Schedule { held: Some(Jobs::new()), assigned_at: 0, slots: BTreeMap::new(), announced: StartupConfigs::new() }
+        Schedule {
+            held: Some(Jobs::new()),
+            assigned_at: 0,
+            slots: BTreeMap::new(),
+            announced: StartupConfigs::new(),
+        }
     }
 
     pub(super) fn announce(&mut self, configs: StartupConfigs) {
@@ -60,7 +70,9 @@ impl Schedule {
     }
 
     pub(super) fn target_state(&self, job: &Job) -> TargetState {
-        self.slots.get(job).map_or(TargetState::Paused, |slot| slot.target_state)
+        self.slots
+            .get(job)
+            .map_or(TargetState::Paused, |slot| slot.target_state)
     }
 
     pub(super) fn held(&self) -> Jobs {
@@ -74,7 +86,9 @@ impl Schedule {
     }
 
     pub(super) fn revoke(&mut self, jobs: &Jobs) {
-        self.held.get_or_insert_default().retain(|job| !jobs.contains(job));
+        self.held
+            .get_or_insert_default()
+            .retain(|job| !jobs.contains(job));
     }
 
     pub(super) fn revoke_all(&mut self) {
@@ -87,7 +101,9 @@ impl Schedule {
 
     /// Returns whether the job is running locally at this config revision and is not stopping.
     pub(super) fn runs(&self, job: &Job, revision: Option<Revision>) -> bool {
-        self.slots.get(job).is_some_and(|slot| !slot.is_stopping && Some(slot.revision) == revision)
+        self.slots
+            .get(job)
+            .is_some_and(|slot| !slot.is_stopping && Some(slot.revision) == revision)
     }
 
     /// Requests a restart if the job has started. Returns whether this worker owns the job.
@@ -99,7 +115,10 @@ impl Schedule {
     }
 
     pub(super) fn stopping(&self) -> impl Iterator<Item = &Job> {
-        self.slots.iter().filter(|(_, slot)| slot.is_stopping).map(|(job, _)| job)
+        self.slots
+            .iter()
+            .filter(|(_, slot)| slot.is_stopping)
+            .map(|(job, _)| job)
     }
 
     /// Marks a job as stopped. Returns whether the stop was part of a user-requested restart.
@@ -109,13 +128,21 @@ impl Schedule {
 
     pub(super) fn plan(&mut self, configs: &ConfigState) -> Vec<JobAction> {
         let mut wanted = self.held.clone().unwrap_or_else(|| configs.jobs());
-        wanted.retain(|job| job.task.is_none() || configs.target_state(&job.connector) != TargetState::Stopped);
+        wanted.retain(|job| {
+            job.task.is_none() || configs.target_state(&job.connector) != TargetState::Stopped
+        });
         let mut steps = Vec::new();
         for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_stopping) {
             let is_working = slot.target_state == TargetState::Started;
-            let target_state =
-                if is_working { configs.target_state(&job.connector) } else { initial_target_state(job, configs, &self.announced) };
-            if slot.must_restart || !wanted.contains(job) || configs.revision_of(job) != Some(slot.revision) {
+            let target_state = if is_working {
+                configs.target_state(&job.connector)
+            } else {
+                initial_target_state(job, configs, &self.announced)
+            };
+            if slot.must_restart
+                || !wanted.contains(job)
+                || configs.revision_of(job) != Some(slot.revision)
+            {
                 slot.is_stopping = true;
                 steps.push(JobAction::Stop(job.clone()));
             } else if std::mem::replace(&mut slot.target_state, target_state) != target_state {
@@ -123,10 +150,23 @@ impl Schedule {
             }
         }
         for job in wanted {
-            let Some(revision) = configs.revision_of(&job).filter(|_| !self.slots.contains_key(&job)) else { continue };
+            let Some(revision) = configs
+                .revision_of(&job)
+                .filter(|_| !self.slots.contains_key(&job))
+            else {
+                continue;
+            };
             // All local tasks share one revision, because none starts while an outdated one runs.
-            let mut tasks = self.slots.range(Job::connector_range(&job.connector)).filter(|(job, _)| job.task.is_some());
-            if job.task.is_none() || (revision <= self.assigned_at && tasks.next().is_none_or(|(_, slot)| slot.revision == revision)) {
+            let mut tasks = self
+                .slots
+                .range(Job::connector_range(&job.connector))
+                .filter(|(job, _)| job.task.is_some());
+            if job.task.is_none()
+                || (revision <= self.assigned_at
+                    && tasks
+                        .next()
+                        .is_none_or(|(_, slot)| slot.revision == revision))
+            {
                 let slot = StartedJob {
                     revision,
                     target_state: initial_target_state(&job, configs, &self.announced),
@@ -141,12 +181,26 @@ impl Schedule {
     }
 }
 
-fn initial_target_state(job: &Job, configs: &ConfigState, announced: &StartupConfigs) -> TargetState {
-    let is_replaced =
-        configs.connectors.get(&job.connector).filter(|_| job.task.is_some()).is_some_and(|stored| {
-            stored.has_outdated_tasks() || announced.get(&job.connector).is_some_and(|config| *config != stored.config)
+fn initial_target_state(
+    job: &Job,
+    configs: &ConfigState,
+    announced: &StartupConfigs,
+) -> TargetState {
+    let is_replaced = configs
+        .connectors
+        .get(&job.connector)
+        .filter(|_| job.task.is_some())
+        .is_some_and(|stored| {
+            stored.has_outdated_tasks()
+                || announced
+                    .get(&job.connector)
+                    .is_some_and(|config| *config != stored.config)
         });
-    if is_replaced { TargetState::Paused } else { configs.target_state(&job.connector) }
+    if is_replaced {
+        TargetState::Paused
+    } else {
+        configs.target_state(&job.connector)
+    }
 }
 
 #[cfg(test)]
@@ -162,12 +216,24 @@ mod tests {
         log.append(task_records("a", &[config(1), config(1)]));
         assert_eq!(schedule.plan(&log.read()).len(), 3);
         log.append(task_records("a", &[config(2)]));
-        assert_eq!(schedule.plan(&log.read()), [JobAction::Stop(Job::task("a", 0)), JobAction::Stop(Job::task("a", 1))]);
+        assert_eq!(
+            schedule.plan(&log.read()),
+            [
+                JobAction::Stop(Job::task("a", 0)),
+                JobAction::Stop(Job::task("a", 1))
+            ]
+        );
         schedule.stopped(&Job::task("a", 0));
         log.append([ConfigRecord::Connector("b".into(), Some(config(0)))]);
-        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::connector("b"))]);
+        assert_eq!(
+            schedule.plan(&log.read()),
+            [JobAction::Start(Job::connector("b"))]
+        );
         schedule.stopped(&Job::task("a", 1));
-        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::task("a", 0))]);
+        assert_eq!(
+            schedule.plan(&log.read()),
+            [JobAction::Start(Job::task("a", 0))]
+        );
     }
 
     #[test]
@@ -176,18 +242,31 @@ mod tests {
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1)]));
         schedule.assign([Job::task("a", 0)].into(), log.end());
-        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::task("a", 0))]);
+        assert_eq!(
+            schedule.plan(&log.read()),
+            [JobAction::Start(Job::task("a", 0))]
+        );
         log.append(task_records("a", &[config(2)]));
-        assert_eq!(schedule.plan(&log.read()), [JobAction::Stop(Job::task("a", 0))]);
+        assert_eq!(
+            schedule.plan(&log.read()),
+            [JobAction::Stop(Job::task("a", 0))]
+        );
         schedule.stopped(&Job::task("a", 0));
         assert!(schedule.plan(&log.read()).is_empty() && schedule.needs_rebalance(&log.read()));
         schedule.assign(Jobs::new(), log.end());
-        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::task("a", 0))]);
+        assert_eq!(
+            schedule.plan(&log.read()),
+            [JobAction::Start(Job::task("a", 0))]
+        );
     }
 
     #[test]
     fn a_task_does_not_start_or_resume_with_a_stale_config() {
-        let (mut log, mut schedule, task) = (TestLog::default(), Schedule::standalone(), Job::task("a", 0));
+        let (mut log, mut schedule, task) = (
+            TestLog::default(),
+            Schedule::standalone(),
+            Job::task("a", 0),
+        );
         let mut state_after = |schedule: &mut Schedule, records: Vec<ConfigRecord>| {
             log.append(records);
             for step in schedule.plan(&log.read()) {
@@ -204,19 +283,43 @@ mod tests {
         let (paused, started) = (TargetState::Paused, TargetState::Started);
 
         schedule.announce([("a".to_owned(), config(9))].into());
-        assert_eq!(state_after(&mut schedule, [vec![connector(config(0))], tasks(config(0))].concat()), paused);
+        assert_eq!(
+            state_after(
+                &mut schedule,
+                [vec![connector(config(0))], tasks(config(0))].concat()
+            ),
+            paused
+        );
         schedule.withdraw("a");
         assert_eq!(state_after(&mut schedule, vec![]), started);
-        assert_eq!(state_after(&mut schedule, vec![connector(config(1))]), started, "a task that works goes on");
+        assert_eq!(
+            state_after(&mut schedule, vec![connector(config(1))]),
+            started,
+            "a task that works goes on"
+        );
         state_after(&mut schedule, target(paused));
         assert_eq!(state_after(&mut schedule, target(started)), paused);
-        assert_eq!(state_after(&mut schedule, vec![connector(config(0))]), started, "the user has gone back");
+        assert_eq!(
+            state_after(&mut schedule, vec![connector(config(0))]),
+            started,
+            "the user has gone back"
+        );
         schedule.restart(&task);
-        assert_eq!(state_after(&mut schedule, vec![connector(config(2))]), paused);
+        assert_eq!(
+            state_after(&mut schedule, vec![connector(config(2))]),
+            paused
+        );
         assert_eq!(state_after(&mut schedule, tasks(config(2))), started);
 
-        let of_class = |class: &str| Properties::from([("connector.class".to_owned(), class.to_owned())]);
-        assert_eq!(state_after(&mut schedule, [vec![connector(of_class("new"))], tasks(of_class("old"))].concat()), paused);
+        let of_class =
+            |class: &str| Properties::from([("connector.class".to_owned(), class.to_owned())]);
+        assert_eq!(
+            state_after(
+                &mut schedule,
+                [vec![connector(of_class("new"))], tasks(of_class("old"))].concat()
+            ),
+            paused
+        );
         assert_eq!(state_after(&mut schedule, tasks(of_class("new"))), started);
     }
 }

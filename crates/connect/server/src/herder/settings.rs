@@ -56,11 +56,28 @@ impl ClusterSettings {
 
     pub(super) fn new(config: &WorkerConfig) -> anyhow::Result<ClusterSettings> {
         let values = config.values();
-        let (heartbeat, session) = (values.millis("heartbeat.interval.ms"), values.millis("session.timeout.ms"));
-        ensure!(!heartbeat.is_zero() && heartbeat < session, "heartbeat.interval.ms must be above 0 and below session.timeout.ms");
-        let zero_unless_set = |key: &str| if values.is_set(key) || config.like_kafka() { values.millis(key) } else { Duration::ZERO };
+        let (heartbeat, session) = (
+            values.millis("heartbeat.interval.ms"),
+            values.millis("session.timeout.ms"),
+        );
+        ensure!(
+            !heartbeat.is_zero() && heartbeat < session,
+            "heartbeat.interval.ms must be above 0 and below session.timeout.ms"
+        );
+        let zero_unless_set = |key: &str| {
+            if values.is_set(key) || config.like_kafka() {
+                values.millis(key)
+            } else {
+                Duration::ZERO
+            }
+        };
         Ok(ClusterSettings {
-            group: GroupSettings::new(values.string("group.id").to_owned(), heartbeat, session, values.millis("rebalance.timeout.ms")),
+            group: GroupSettings::new(
+                values.string("group.id").to_owned(),
+                heartbeat,
+                session,
+                values.millis("rebalance.timeout.ms"),
+            ),
             protocol: Protocol::from_name(values.string("connect.protocol")),
             max_delay: zero_unless_set("scheduled.rebalance.max.delay.ms"),
             sync_timeout: values.millis("worker.sync.timeout.ms"),

@@ -35,7 +35,9 @@ impl Node {
         for step in self.schedule.plan(&self.configs) {
             if let JobAction::Start(job) = step {
                 let connector = &self.configs.connectors[&job.connector];
-                let config = job.task.map_or(&connector.config, |task| &connector.tasks[task as usize]);
+                let config = job
+                    .task
+                    .map_or(&connector.config, |task| &connector.tasks[task as usize]);
                 assert!(self.running.insert(job, config.clone()).is_none());
             }
         }
@@ -64,7 +66,9 @@ impl SimCluster {
         self.serial += 1;
         let name = format!("c{}", self.random.below(4));
         match self.random.below(8) {
-            0..=2 => self.log.append([ConfigRecord::Connector(name, Some(config(self.serial)))]),
+            0..=2 => self
+                .log
+                .append([ConfigRecord::Connector(name, Some(config(self.serial)))]),
             3 => self.log.append([ConfigRecord::Connector(name, None)]),
             4 => self.log.compact(),
             5 if self.nodes.len() > 1 => {
@@ -80,10 +84,21 @@ impl SimCluster {
     }
 
     fn add_node(&mut self) {
-        let (id, url) = (format!("m{}", self.serial), format!("u{}", self.random.below(4)));
+        let (id, url) = (
+            format!("m{}", self.serial),
+            format!("u{}", self.random.below(4)),
+        );
         if self.nodes.iter().all(|node| node.url != url) {
             let (configs, schedule) = (self.log.read(), Schedule::distributed());
-            self.nodes.push(Node { id, url, configs, schedule, running: BTreeMap::new(), joined: None, rejoin_at: None });
+            self.nodes.push(Node {
+                id,
+                url,
+                configs,
+                schedule,
+                running: BTreeMap::new(),
+                joined: None,
+                rejoin_at: None,
+            });
             self.is_rebalancing = true;
         }
     }
@@ -93,38 +108,59 @@ impl SimCluster {
         let chosen = self.random.below(self.nodes.len() as u64) as usize;
         let node = &mut self.nodes[chosen];
         match self.random.below(4) {
-            0 => self.log.feed(&mut node.configs, 1 + self.random.below(8) as usize),
+            0 => self
+                .log
+                .feed(&mut node.configs, 1 + self.random.below(8) as usize),
             1 => {
-                for job in node.schedule.stopping().cloned().collect::<Vec<_>>().into_iter().filter(|_| self.random.one_in(2)) {
+                for job in node
+                    .schedule
+                    .stopping()
+                    .cloned()
+                    .collect::<Vec<_>>()
+                    .into_iter()
+                    .filter(|_| self.random.one_in(2))
+                {
                     node.running.remove(&job).expect("it ran");
                     node.schedule.stopped(&job);
                 }
             }
             2 => {
-                let is_current = |job: &Job| job.task.is_none() && node.schedule.runs(job, node.configs.revision_of(job));
+                let is_current = |job: &Job| {
+                    job.task.is_none() && node.schedule.runs(job, node.configs.revision_of(job))
+                };
                 let mut wanted = node
                     .running
                     .iter()
                     .filter(|(job, _)| is_current(job))
                     .map(|(job, config)| (&job.connector, generate_task_configs(config)));
-                if let Some((name, tasks)) = wanted.find(|(name, tasks)| node.configs.needs_task_configs(name, tasks))
+                if let Some((name, tasks)) =
+                    wanted.find(|(name, tasks)| node.configs.needs_task_configs(name, tasks))
                     && self.log.read().connectors.contains_key(name)
                 {
-                    let arrived = if has_faults && self.random.one_in(4) { self.random.below(4) as usize } else { usize::MAX };
-                    self.log.append(task_records(name, &tasks).into_iter().take(arrived));
+                    let arrived = if has_faults && self.random.one_in(4) {
+                        self.random.below(4) as usize
+                    } else {
+                        usize::MAX
+                    };
+                    self.log
+                        .append(task_records(name, &tasks).into_iter().take(arrived));
                     self.log.feed(&mut node.configs, usize::MAX);
                 }
             }
             _ => {
-                self.is_rebalancing |= node.schedule.needs_rebalance(&node.configs) || node.rejoin_at.is_some_and(|due| due <= self.now);
+                self.is_rebalancing |= node.schedule.needs_rebalance(&node.configs)
+                    || node.rejoin_at.is_some_and(|due| due <= self.now);
                 if self.is_rebalancing && node.joined.is_none() {
                     if self.protocol == Protocol::Eager {
                         node.schedule.revoke_all();
                         node.reschedule();
                     }
                     if node.schedule.stopping().next().is_none() {
-                        node.joined =
-                            Some(WorkerState { url: node.url.clone(), revision: node.configs.revision, held: node.schedule.held() });
+                        node.joined = Some(WorkerState {
+                            url: node.url.clone(),
+                            revision: node.configs.revision,
+                            held: node.schedule.held(),
+                        });
                     }
                 }
             }
@@ -142,18 +178,38 @@ impl SimCluster {
     fn rebalance(&mut self, has_faults: bool) {
         let mut members = Members::new();
         for node in &mut self.nodes {
-            members.insert(node.id.clone(), WorkerState::decode(node.joined.take().unwrap().encode(self.protocol).unwrap()).unwrap());
+            members.insert(
+                node.id.clone(),
+                WorkerState::decode(node.joined.take().unwrap().encode(self.protocol).unwrap())
+                    .unwrap(),
+            );
         }
         let leader = &mut self.nodes[0];
-        if members.values().any(|state| state.revision > leader.configs.revision) {
+        if members
+            .values()
+            .any(|state| state.revision > leader.configs.revision)
+        {
             self.log.feed(&mut leader.configs, usize::MAX);
         }
         let revision = leader.configs.revision;
-        let mut assignments = self.assignor.assign(self.protocol, &leader.configs.jobs(), &members, self.now);
+        let mut assignments =
+            self.assignor
+                .assign(self.protocol, &leader.configs.jobs(), &members, self.now);
         self.is_rebalancing = false;
         for node in &mut self.nodes {
-            let sent = Assignment { revision, ..assignments.remove(&node.id).unwrap() }.encode(self.protocol).unwrap();
-            let Assignment { assigned, revoked, delay, revision, .. } = Assignment::decode(sent).unwrap();
+            let sent = Assignment {
+                revision,
+                ..assignments.remove(&node.id).unwrap()
+            }
+            .encode(self.protocol)
+            .unwrap();
+            let Assignment {
+                assigned,
+                revoked,
+                delay,
+                revision,
+                ..
+            } = Assignment::decode(sent).unwrap();
             if has_faults && self.random.one_in(8) {
                 self.is_rebalancing = true;
             } else {
@@ -174,11 +230,26 @@ impl SimCluster {
         let mut wanted = BTreeMap::new();
         for (name, connector) in &self.log.read().connectors {
             wanted.insert(Job::connector(name), connector.config.clone());
-            wanted.extend((0..).zip(generate_task_configs(&connector.config)).map(|(task, config)| (Job::task(name, task), config)));
+            wanted.extend(
+                (0..)
+                    .zip(generate_task_configs(&connector.config))
+                    .map(|(task, config)| (Job::task(name, task), config)),
+            );
         }
-        let counts = || self.nodes.iter().map(|node| node.running.keys().filter(|job| job.task.is_some()).count());
+        let counts = || {
+            self.nodes
+                .iter()
+                .map(|node| node.running.keys().filter(|job| job.task.is_some()).count())
+        };
         let is_balanced = counts().max() <= counts().min().map(|least| least + 1);
-        !self.is_rebalancing && is_balanced && wanted == self.nodes.iter().flat_map(|node| node.running.clone()).collect()
+        !self.is_rebalancing
+            && is_balanced
+            && wanted
+                == self
+                    .nodes
+                    .iter()
+                    .flat_map(|node| node.running.clone())
+                    .collect()
     }
 }
 
@@ -186,7 +257,11 @@ impl SimCluster {
 fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
     histories::play("herder::sim", 60, |seed| {
         let mut random = Random::new(seed);
-        let protocol = if random.one_in(4) { Protocol::Eager } else { Protocol::Sessioned };
+        let protocol = if random.one_in(4) {
+            Protocol::Eager
+        } else {
+            Protocol::Sessioned
+        };
         let max_delay = Duration::from_secs(5 * random.below(3));
         let (log, assignor) = (TestLog::default(), Assignor::new(max_delay));
         let mut world = SimCluster {

@@ -30,19 +30,40 @@ const VALIDITY_DAYS: u32 = 20 * 365;
 /// Returns a new keystore for Java, also used as its truststore, and matching client TLS.
 pub(super) fn new_key() -> anyhow::Result<(Vec<u8>, ClientTls)> {
     let authority = Authority::new("CN=ottla connect", Validity::days(VALIDITY_DAYS))?;
-    let issued = authority.issue("CN=localhost", &["localhost", HOST], Validity::days(VALIDITY_DAYS))?;
+    let issued = authority.issue(
+        "CN=localhost",
+        &["localhost", HOST],
+        Validity::days(VALIDITY_DAYS),
+    )?;
     let tls = ClientTls::new(&Settings::from_iter([
         ("ssl.truststore.certificates", authority.certificate()),
-        ("ssl.keystore.certificate.chain", issued.certificate.as_str()),
+        (
+            "ssl.keystore.certificate.chain",
+            issued.certificate.as_str(),
+        ),
         ("ssl.keystore.key", issued.key.expose()),
     ]))?;
-    Ok((encode_keystore(&pem_to_der(issued.key.expose())?, &pem_to_der(&issued.certificate)?, &pem_to_der(authority.certificate())?)?, tls))
+    Ok((
+        encode_keystore(
+            &pem_to_der(issued.key.expose())?,
+            &pem_to_der(&issued.certificate)?,
+            &pem_to_der(authority.certificate())?,
+        )?,
+        tls,
+    ))
 }
 
 /// Returns the content of the first block of a PEM text.
 fn pem_to_der(pem: &str) -> anyhow::Result<Vec<u8>> {
-    let base64: String = pem.trim_start().lines().skip(1).take_while(|line| !line.starts_with('-')).collect();
-    STANDARD.decode(base64).context("the generated key is not valid PEM")
+    let base64: String = pem
+        .trim_start()
+        .lines()
+        .skip(1)
+        .take_while(|line| !line.starts_with('-'))
+        .collect();
+    STANDARD
+        .decode(base64)
+        .context("the generated key is not valid PEM")
 }
 
 fn encode_keystore(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec<u8>> {
@@ -50,12 +71,26 @@ fn encode_keystore(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::
     let number = |number: u32| number.to_be_bytes().to_vec();
     let name = |name: &str| [&(name.len() as u16).to_be_bytes()[..], name.as_bytes()].concat();
     let sized = |bytes: &[u8]| [&number(bytes.len() as u32)[..], bytes].concat();
-    let head = |kind: u32, alias: &str| [number(kind), name(alias), 0_u64.to_be_bytes().to_vec()].concat();
+    let head =
+        |kind: u32, alias: &str| [number(kind), name(alias), 0_u64.to_be_bytes().to_vec()].concat();
     let x509 = |der: &[u8]| [name("X.509"), sized(der)].concat();
 
-    let of_key = [head(KEY_ENTRY, "worker"), sized(&encrypt_private_key(key, &password)?), number(1), x509(certificate)].concat();
+    let of_key = [
+        head(KEY_ENTRY, "worker"),
+        sized(&encrypt_private_key(key, &password)?),
+        number(1),
+        x509(certificate),
+    ]
+    .concat();
     let of_authority = [head(TRUSTED_ENTRY, "authority"), x509(authority)].concat();
-    let mut store = [number(MAGIC), number(VERSION), number(2), of_key, of_authority].concat();
+    let mut store = [
+        number(MAGIC),
+        number(VERSION),
+        number(2),
+        of_key,
+        of_authority,
+    ]
+    .concat();
     store.extend(sha1(&[&password, b"Mighty Aphrodite", &store]));
     Ok(store)
 }
@@ -70,7 +105,10 @@ fn encrypt_private_key(key: &[u8], password: &[u8]) -> anyhow::Result<Vec<u8>> {
         protected.extend(block.iter().zip(&pad).map(|(byte, mask)| byte ^ mask));
     }
     protected.extend(sha1(&[password, key]));
-    Ok(der_element(SEQUENCE, &[KEY_PROTECTOR, &der_element(OCTET_STRING, &protected)].concat()))
+    Ok(der_element(
+        SEQUENCE,
+        &[KEY_PROTECTOR, &der_element(OCTET_STRING, &protected)].concat(),
+    ))
 }
 
 fn der_element(tag: u8, content: &[u8]) -> Vec<u8> {
@@ -83,7 +121,9 @@ fn der_element(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 fn sha1(parts: &[&[u8]]) -> Vec<u8> {
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, &parts.concat()).as_ref().to_vec()
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &parts.concat())
+        .as_ref()
+        .to_vec()
 }
 
 #[cfg(test)]
@@ -95,7 +135,12 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, new_key().expect("a key").0).expect("it is written");
         let path = file.path().to_str().expect("a path");
-        let stores = ["keystore", "truststore"].map(|it| [(format!("ssl.{it}.location"), path), (format!("ssl.{it}.password"), PASSWORD)]);
+        let stores = ["keystore", "truststore"].map(|it| {
+            [
+                (format!("ssl.{it}.location"), path),
+                (format!("ssl.{it}.password"), PASSWORD),
+            ]
+        });
         ClientTls::new(&stores.into_iter().flatten().collect()).expect("the store is read");
     }
 }

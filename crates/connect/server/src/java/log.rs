@@ -64,7 +64,10 @@ impl LogSecrets {
 
     fn redact(&self, line: String) -> String {
         let all = self.0.lock();
-        all.recent.iter().chain(&all.stored).fold(line, |line, redactor| redactor.redact(&line))
+        all.recent
+            .iter()
+            .chain(&all.stored)
+            .fold(line, |line, redactor| redactor.redact(&line))
     }
 }
 
@@ -87,16 +90,34 @@ impl LogLineParser {
         };
         self.level = level;
         if level == Level::ERROR && !text.starts_with(char::is_whitespace) {
-            self.cause = Some(text.trim_start_matches("Caused by: ").chars().take(MAX_CAUSE_CHARS).collect());
+            self.cause = Some(
+                text.trim_start_matches("Caused by: ")
+                    .chars()
+                    .take(MAX_CAUSE_CHARS)
+                    .collect(),
+            );
         }
         text
     }
 }
 
 /// Logs a stream until EOF, and returns its last error line. `level` is the initial log level.
-pub(super) async fn forward_output(output: impl AsyncRead + Unpin, level: Level, secrets: Arc<LogSecrets>) -> Option<String> {
-    let (mut output, mut lines, mut bytes) = (BufReader::new(output), LogLineParser { level, cause: None }, Vec::new());
-    while (&mut output).take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes).await.is_ok_and(|count| count > 0) {
+pub(super) async fn forward_output(
+    output: impl AsyncRead + Unpin,
+    level: Level,
+    secrets: Arc<LogSecrets>,
+) -> Option<String> {
+    let (mut output, mut lines, mut bytes) = (
+        BufReader::new(output),
+        LogLineParser { level, cause: None },
+        Vec::new(),
+    );
+    while (&mut output)
+        .take(MAX_LINE_BYTES)
+        .read_until(b'\n', &mut bytes)
+        .await
+        .is_ok_and(|count| count > 0)
+    {
         let line = secrets.redact(String::from_utf8_lossy(&bytes).into_owned());
         bytes.clear();
         if line.trim().is_empty() {
@@ -124,25 +145,51 @@ mod tests {
     #[tokio::test]
     async fn secrets_are_redacted_in_log_lines() {
         let pairs = |text: &str| -> Properties {
-            text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+            text.split(' ')
+                .filter_map(|pair| pair.split_once('='))
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect()
         };
-        let own = pairs("bootstrap.servers=b:1 key.converter=Json value.converter=Json offset.storage.file.filename=f");
-        let (worker, plugins) = (WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker"), Plugins::new(Vec::new()));
-        let of_jar = JavaSecrets { plugins: &plugins, passwords: Some(["pin".to_owned()].into()) };
+        let own = pairs(
+            "bootstrap.servers=b:1 key.converter=Json value.converter=Json offset.storage.file.filename=f",
+        );
+        let (worker, plugins) = (
+            WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker"),
+            Plugins::new(Vec::new()),
+        );
+        let of_jar = JavaSecrets {
+            plugins: &plugins,
+            passwords: Some(["pin".to_owned()].into()),
+        };
         let config = pairs("pin=first-line\nsecond-line db.password=by-its-name table=customers");
         let secrets = Arc::new(LogSecrets::default());
         secrets.add(of_jar.redactor(&worker, &config).await.expect("a redactor"));
-        let cause = forward_output(&b"ERROR second-line by-its-name customers"[..], Level::INFO, secrets).await;
+        let cause = forward_output(
+            &b"ERROR second-line by-its-name customers"[..],
+            Level::INFO,
+            secrets,
+        )
+        .await;
         assert_eq!(cause.as_deref(), Some("[hidden] [hidden] customers"));
     }
 
     #[tokio::test]
     async fn exit_cause_is_the_innermost_exception_of_the_last_error() {
         let output = b"ERROR Stopping\na.Outer: x\n\tat a.B\nCaused by: a.Inner: full\n\t... 3 more\n\nINFO bye\n\xff more";
-        assert_eq!(forward_output(&output[..], Level::INFO, Arc::default()).await.as_deref(), Some("a.Inner: full"));
-        assert_eq!(forward_output(&b"WARN slow\nreally"[..], Level::ERROR, Arc::default()).await, None);
         assert_eq!(
-            forward_output(&vec![b'x'; 1 << 16][..], Level::ERROR, Arc::default()).await.map(|cause| cause.len()),
+            forward_output(&output[..], Level::INFO, Arc::default())
+                .await
+                .as_deref(),
+            Some("a.Inner: full")
+        );
+        assert_eq!(
+            forward_output(&b"WARN slow\nreally"[..], Level::ERROR, Arc::default()).await,
+            None
+        );
+        assert_eq!(
+            forward_output(&vec![b'x'; 1 << 16][..], Level::ERROR, Arc::default())
+                .await
+                .map(|cause| cause.len()),
             Some(MAX_CAUSE_CHARS)
         );
     }

@@ -18,7 +18,9 @@ mod workers;
 mod zombies;
 
 pub(crate) use self::port::{FORWARDED_HEADER, Unavailable, is_addressable};
-pub(crate) use self::settings::{JavaSettings, is_java_key, topics_of_child, without_keys_of_child};
+pub(crate) use self::settings::{
+    JavaSettings, is_java_key, topics_of_child, without_keys_of_child,
+};
 pub(crate) use self::supervisor::{supervise, warn_of_orphaned_connectors};
 pub(crate) use self::workers::{JavaConnector, JavaWorkers};
 pub(crate) use self::zombies::exclude_old_tasks;

@@ -36,12 +36,17 @@ impl Unavailable {
 /// Returns whether Java's REST API can address this connector name. Kafka 4 can create connectors
 /// that it then cannot address.
 pub(crate) fn is_addressable(name: &str) -> bool {
-    trim(name) == name && !["", ".", ".."].contains(&name) && !name.contains(|it: char| it.is_control() || r"/\%".contains(it))
+    trim(name) == name
+        && !["", ".", ".."].contains(&name)
+        && !name.contains(|it: char| it.is_control() || r"/\%".contains(it))
 }
 
 /// Kafka 4 answers some reads during a rebalance with 500, and all other requests with 409.
 fn is_rebalance(status: StatusCode, body: &Value) -> bool {
-    status == StatusCode::INTERNAL_SERVER_ERROR && body["message"].as_str().is_some_and(|text| text.ends_with("a rebalance is expected"))
+    status == StatusCode::INTERNAL_SERVER_ERROR
+        && body["message"]
+            .as_str()
+            .is_some_and(|text| text.ends_with("a rebalance is expected"))
 }
 
 fn to_conflict_body(mut body: Value) -> Value {
@@ -59,9 +64,22 @@ pub(crate) struct JavaClient {
 }
 
 impl JavaClient {
-    pub(super) fn new(urls: Vec<String>, tls: Option<ClientTls>, authorization: Option<String>) -> JavaClient {
-        let limits = Limits { connect_timeout: Duration::from_secs(5), response_timeout: RESPONSE_TIMEOUT, ..Limits::default() };
-        JavaClient { client: HttpClient::new(tls.map(Arc::new), limits), urls, first: AtomicUsize::new(0), authorization }
+    pub(super) fn new(
+        urls: Vec<String>,
+        tls: Option<ClientTls>,
+        authorization: Option<String>,
+    ) -> JavaClient {
+        let limits = Limits {
+            connect_timeout: Duration::from_secs(5),
+            response_timeout: RESPONSE_TIMEOUT,
+            ..Limits::default()
+        };
+        JavaClient {
+            client: HttpClient::new(tls.map(Arc::new), limits),
+            urls,
+            first: AtomicUsize::new(0),
+            authorization,
+        }
     }
 
     /// Rotates the URLs, so that a hung worker does not block the ones after it.
@@ -70,14 +88,23 @@ impl JavaClient {
     }
 
     /// Returns the status and body from the first worker that responds. An empty body is `Null`.
-    pub(super) async fn send(&self, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value), Unavailable> {
+    pub(super) async fn send(
+        &self,
+        method: &Method,
+        target: &str,
+        body: &Value,
+    ) -> Result<(StatusCode, Value), Unavailable> {
         let mut reasons = Vec::new();
-        let (later, sooner) = self.urls.split_at(self.first.load(Ordering::Relaxed) % self.urls.len());
+        let (later, sooner) = self
+            .urls
+            .split_at(self.first.load(Ordering::Relaxed) % self.urls.len());
         for url in sooner.iter().chain(later) {
             match self.send_to(url, method, target, body).await {
                 Ok(answer) => return Ok(answer),
                 Err((reason, true)) if !method.is_safe() => {
-                    return Err(Unavailable(format!("Java's worker at {url}: {reason}; the request may still take effect")));
+                    return Err(Unavailable(format!(
+                        "Java's worker at {url}: {reason}; the request may still take effect"
+                    )));
                 }
                 Err((reason, _)) => reasons.push(format!("Java's worker at {url}: {reason}")),
             }
@@ -86,32 +113,77 @@ impl JavaClient {
     }
 
     /// On failure, returns the reason and whether the request may have taken effect.
-    async fn send_to(&self, url: &str, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value), (String, bool)> {
-        let mut request = Request::builder().method(method).uri(format!("{url}{target}")).header(FORWARDED_HEADER, "true");
-        request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
+    async fn send_to(
+        &self,
+        url: &str,
+        method: &Method,
+        target: &str,
+        body: &Value,
+    ) -> Result<(StatusCode, Value), (String, bool)> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{url}{target}"))
+            .header(FORWARDED_HEADER, "true");
+        request = request
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, "application/json");
         if let Some(login) = &self.authorization {
             request = request.header(AUTHORIZATION, login);
         }
-        let request = request.body(if body.is_null() { Bytes::new() } else { body.to_string().into() });
-        let response = self.client.send(request.map_err(|error| (error.to_string(), false))?).await.map_err(|error| {
-            (error.to_string(), matches!(error.kind, HttpErrorKind::TimedOut | HttpErrorKind::Lost | HttpErrorKind::InvalidResponse))
-        })?;
-        let (status, json) = (response.status(), serde_json::from_slice::<Value>(response.body()).unwrap_or_default());
-        let is_connects = if status.is_success() { !json.is_null() || response.body().is_empty() } else { json["error_code"].is_number() };
+        let request = request.body(if body.is_null() {
+            Bytes::new()
+        } else {
+            body.to_string().into()
+        });
+        let response = self
+            .client
+            .send(request.map_err(|error| (error.to_string(), false))?)
+            .await
+            .map_err(|error| {
+                (
+                    error.to_string(),
+                    matches!(
+                        error.kind,
+                        HttpErrorKind::TimedOut
+                            | HttpErrorKind::Lost
+                            | HttpErrorKind::InvalidResponse
+                    ),
+                )
+            })?;
+        let (status, json) = (
+            response.status(),
+            serde_json::from_slice::<Value>(response.body()).unwrap_or_default(),
+        );
+        let is_connects = if status.is_success() {
+            !json.is_null() || response.body().is_empty()
+        } else {
+            json["error_code"].is_number()
+        };
         match status {
-            StatusCode::UNAUTHORIZED => Err(("it refuses the login; check java.user and java.password".to_owned(), false)),
-            StatusCode::LOOP_DETECTED => Err(("this is a forwarding ottla worker, not a Java worker; correct java.url".to_owned(), false)),
+            StatusCode::UNAUTHORIZED => Err((
+                "it refuses the login; check java.user and java.password".to_owned(),
+                false,
+            )),
+            StatusCode::LOOP_DETECTED => Err((
+                "this is a forwarding ottla worker, not a Java worker; correct java.url".to_owned(),
+                false,
+            )),
             _ if is_rebalance(status, &json) => Ok((StatusCode::CONFLICT, to_conflict_body(json))),
             _ if is_connects => Ok((status, json)),
             // A starting worker, or a proxy in front of one, responds like this.
-            _ => Err((format!("received HTTP {status}, which is not a Kafka Connect response"), status.is_server_error())),
+            _ => Err((
+                format!("received HTTP {status}, which is not a Kafka Connect response"),
+                status.is_server_error(),
+            )),
         }
     }
 
     pub(super) async fn get(&self, target: &str) -> Result<Value, Unavailable> {
         match self.send(&Method::GET, target, &Value::Null).await? {
             (StatusCode::OK, json) => Ok(json),
-            (status, _) => Err(Unavailable(format!("Java's worker answers GET {target} with HTTP {status}"))),
+            (status, _) => Err(Unavailable(format!(
+                "Java's worker answers GET {target} with HTTP {status}"
+            ))),
         }
     }
 
@@ -119,11 +191,22 @@ impl JavaClient {
     /// worker has read its configs. The caller must apply a timeout.
     pub(super) async fn info(&self, name: &str) -> Result<Option<Value>, Unavailable> {
         loop {
-            match self.send(&Method::GET, &format!("/connectors/{}", encode_segment(name)), &Value::Null).await? {
+            match self
+                .send(
+                    &Method::GET,
+                    &format!("/connectors/{}", encode_segment(name)),
+                    &Value::Null,
+                )
+                .await?
+            {
                 (StatusCode::OK, info) => return Ok(Some(info)),
                 (StatusCode::NOT_FOUND, _) => return Ok(None),
                 (StatusCode::CONFLICT, _) => sleep(REBALANCE_PAUSE).await,
-                (status, _) => return Err(Unavailable(format!("Java's worker returned HTTP {status} for connector {name}"))),
+                (status, _) => {
+                    return Err(Unavailable(format!(
+                        "Java's worker returned HTTP {status} for connector {name}"
+                    )));
+                }
             }
         }
     }

@@ -26,11 +26,15 @@ use super::settings::ChildSettings;
 const MAIN_CLASS: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
 /// Run by a shell that leads the child's process group. When this process closes the pipe or dies,
 /// the shell removes the child's directory and kills the group.
-const WATCHDOG_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$1"; kill -s KILL 0"#;
+const WATCHDOG_SCRIPT: &str =
+    r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$1"; kill -s KILL 0"#;
 /// The environment variables of Kafka's scripts, with their defaults.
 const ENV_DEFAULTS: [(&str, &str); 5] = [
     ("KAFKA_HEAP_OPTS", "-Xmx2G"),
-    ("KAFKA_JVM_PERFORMANCE_OPTS", "-XX:+ExitOnOutOfMemoryError -Djava.awt.headless=true"),
+    (
+        "KAFKA_JVM_PERFORMANCE_OPTS",
+        "-XX:+ExitOnOutOfMemoryError -Djava.awt.headless=true",
+    ),
     ("KAFKA_JMX_OPTS", ""),
     (LOG_VARIABLE, ""),
     ("KAFKA_OPTS", ""),
@@ -57,15 +61,22 @@ struct PrivateDir(PathBuf);
 
 impl PrivateDir {
     fn new() -> anyhow::Result<PrivateDir> {
-        let unique = getrandom::u64().map_err(|error| anyhow!("cannot get random bytes: {error}"))?;
-        let path = std::path::absolute(std::env::temp_dir().join(format!("ottla-connect-java-{unique:016x}")))?;
-        DirBuilder::new().mode(0o700).create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        let unique =
+            getrandom::u64().map_err(|error| anyhow!("cannot get random bytes: {error}"))?;
+        let path = std::path::absolute(
+            std::env::temp_dir().join(format!("ottla-connect-java-{unique:016x}")),
+        )?;
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&path)
+            .with_context(|| format!("cannot create {}", path.display()))?;
         Ok(PrivateDir(path))
     }
 
     fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<PathBuf> {
         let path = self.0.join(name);
-        std::fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
+        std::fs::write(&path, content)
+            .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(path)
     }
 }
@@ -77,7 +88,10 @@ impl Drop for PrivateDir {
 }
 
 impl Process {
-    pub(super) fn start(settings: &ChildSettings, secrets: &Arc<LogSecrets>) -> anyhow::Result<Process> {
+    pub(super) fn start(
+        settings: &ChildSettings,
+        secrets: &Arc<LogSecrets>,
+    ) -> anyhow::Result<Process> {
         let (folder, (store, tls)) = (PrivateDir::new()?, new_key()?);
         let mut guard = Command::new("/bin/sh");
         guard
@@ -86,24 +100,66 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        let mut guard = guard.process_group(0).spawn().context("cannot run /bin/sh")?;
-        let group = guard.id().and_then(|id| i32::try_from(id).ok()).context("/bin/sh exited immediately")?;
+        let mut guard = guard
+            .process_group(0)
+            .spawn()
+            .context("cannot run /bin/sh")?;
+        let group = guard
+            .id()
+            .and_then(|id| i32::try_from(id).ok())
+            .context("/bin/sh exited immediately")?;
 
         // A program that grabs the port meanwhile lacks the key, and the next run picks a new port.
-        let address = std::net::TcpListener::bind((HOST, 0)).and_then(|socket| socket.local_addr()).context("cannot find a free port")?;
+        let address = std::net::TcpListener::bind((HOST, 0))
+            .and_then(|socket| socket.local_addr())
+            .context("cannot find a free port")?;
         let url = format!("https://{address}");
-        let file = folder.write("worker.properties", worker_file(settings, &url, &folder.write("worker.jks", &store)?).as_bytes())?;
+        let file = folder.write(
+            "worker.properties",
+            worker_file(settings, &url, &folder.write("worker.jks", &store)?).as_bytes(),
+        )?;
 
         let mut command = Command::new(&settings.java);
-        command.args(jvm_options(&folder)?).arg("-cp").arg(&settings.class_path).arg(MAIN_CLASS).arg(file);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(group).kill_on_drop(true);
-        let mut java = command.spawn().with_context(|| format!("cannot run {}", settings.java.display()))?;
+        command
+            .args(jvm_options(&folder)?)
+            .arg("-cp")
+            .arg(&settings.class_path)
+            .arg(MAIN_CLASS)
+            .arg(file);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(group)
+            .kill_on_drop(true);
+        let mut java = command
+            .spawn()
+            .with_context(|| format!("cannot run {}", settings.java.display()))?;
         let mut copiers = Vec::new();
         // The JVM may print startup errors to either stdout or stderr.
-        copiers.extend(java.stdout.take().map(|output| tokio::spawn(log::forward_output(output, Level::ERROR, Arc::clone(secrets)))));
-        copiers.extend(java.stderr.take().map(|output| tokio::spawn(log::forward_output(output, Level::ERROR, Arc::clone(secrets)))));
+        copiers.extend(java.stdout.take().map(|output| {
+            tokio::spawn(log::forward_output(
+                output,
+                Level::ERROR,
+                Arc::clone(secrets),
+            ))
+        }));
+        copiers.extend(java.stderr.take().map(|output| {
+            tokio::spawn(log::forward_output(
+                output,
+                Level::ERROR,
+                Arc::clone(secrets),
+            ))
+        }));
         let port = Arc::new(JavaClient::new(vec![url], Some(tls), None));
-        Ok(Process { java, guard_input: guard.stdin.take(), guard, copiers, folder, port })
+        Ok(Process {
+            java,
+            guard_input: guard.stdin.take(),
+            guard,
+            copiers,
+            folder,
+            port,
+        })
     }
 
     pub(super) fn id(&self) -> u32 {
@@ -120,11 +176,18 @@ impl Process {
 
     /// Stops the child gracefully, so that its tasks commit their offsets.
     pub(super) async fn stop(mut self) {
-        if let Some(pid) = self.java.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
+        if let Some(pid) = self
+            .java
+            .id()
+            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
+        {
             let _ = kill_process(pid, Signal::TERM);
         }
         if timeout(STOP_TIMEOUT, self.java.wait()).await.is_err() {
-            warn!("Java's worker did not stop within {} seconds; killing it", STOP_TIMEOUT.as_secs());
+            warn!(
+                "Java's worker did not stop within {} seconds; killing it",
+                STOP_TIMEOUT.as_secs()
+            );
         }
         self.kill().await;
     }
@@ -137,7 +200,11 @@ impl Process {
         drop(self.folder);
         let mut cause = None;
         for copier in self.copiers {
-            cause = cause.or(timeout(OUTPUT_TIMEOUT, copier).await.ok().and_then(Result::ok).flatten());
+            cause = cause.or(timeout(OUTPUT_TIMEOUT, copier)
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .flatten());
         }
         cause
     }
@@ -146,7 +213,9 @@ impl Process {
 fn worker_file(settings: &ChildSettings, url: &str, store: &Path) -> String {
     let mut properties = settings.properties.clone();
     properties.insert("listeners".to_owned(), url.to_owned());
-    let mut set = |key: &str, value: &str| properties.insert(format!("listeners.https.ssl.{key}"), value.to_owned());
+    let mut set = |key: &str, value: &str| {
+        properties.insert(format!("listeners.https.ssl.{key}"), value.to_owned())
+    };
     set("client.auth", "required");
     for kind in ["keystore", "truststore"] {
         set(&format!("{kind}.type"), "JKS");
@@ -157,13 +226,29 @@ fn worker_file(settings: &ChildSettings, url: &str, store: &Path) -> String {
 }
 
 fn jvm_options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
+    let variable = |name: &str| {
+        std::env::var(name)
+            .ok()
+            .filter(|text| !text.trim().is_empty())
+    };
     let mut options = log::JVM_LOG_OPTIONS.map(str::to_owned).to_vec();
-    for (name, option, content) in log::LOG4J_CONFIGS.into_iter().filter(|_| variable(LOG_VARIABLE).is_none()) {
-        options.push(format!("{option}{}", folder.write(name, content.as_bytes())?.display()));
+    for (name, option, content) in log::LOG4J_CONFIGS
+        .into_iter()
+        .filter(|_| variable(LOG_VARIABLE).is_none())
+    {
+        options.push(format!(
+            "{option}{}",
+            folder.write(name, content.as_bytes())?.display()
+        ));
     }
     for (name, default) in ENV_DEFAULTS {
-        options.extend(variable(name).as_deref().unwrap_or(default).split_whitespace().map(str::to_owned));
+        options.extend(
+            variable(name)
+                .as_deref()
+                .unwrap_or(default)
+                .split_whitespace()
+                .map(str::to_owned),
+        );
     }
     Ok(options)
 }

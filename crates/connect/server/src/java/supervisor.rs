@@ -42,7 +42,13 @@ pub(crate) async fn supervise(
     herder: Arc<Herder>,
     stop: oneshot::Receiver<()>,
 ) {
-    let mut supervisor = Supervisor { java: &java, worker: &worker, plugins: &plugins, herder: &herder, process: None };
+    let mut supervisor = Supervisor {
+        java: &java,
+        worker: &worker,
+        plugins: &plugins,
+        herder: &herder,
+        process: None,
+    };
     let working = async {
         match &java.settings {
             JavaSettings::Child(settings) => supervisor.run(settings).await,
@@ -53,18 +59,29 @@ pub(crate) async fn supervise(
         never = working => match never {},
         _ = stop => {}
     }
-    supervisor.stop("Java's worker is shutting down with this worker").await;
+    supervisor
+        .stop("Java's worker is shutting down with this worker")
+        .await;
 }
 
 /// Warns if Java support is off but the group still has jar connectors, which it cannot list.
 pub(crate) async fn warn_of_orphaned_connectors(worker: &WorkerConfig) -> Option<()> {
     let topic = format!("{}-java", worker.internal_topic("config").name);
-    let admin = Admin::connect(&client_config(ClientKind::Admin, &worker.client_properties(ClientKind::Admin)).ok()?).await.ok()?;
+    let admin = Admin::connect(
+        &client_config(
+            ClientKind::Admin,
+            &worker.client_properties(ClientKind::Admin),
+        )
+        .ok()?,
+    )
+    .await
+    .ok()?;
     let topics = admin.list_topics().await;
     admin.cluster().close();
     if topics.ok()?.iter().any(|it| it.name == topic) {
         warn!(
-            "this worker neither runs nor lists the connectors from jars in the topic {topic}; set java.kafka.libs, or delete that topic"
+            "this worker neither runs nor lists the connectors from jars in the topic {topic}; set \
+             java.kafka.libs, or delete that topic"
         );
     }
     Some(())
@@ -105,14 +122,17 @@ impl Supervisor<'_> {
                 () = herder.wait_until_follower() => {}
                 never = self.keep_running(settings) => match never {},
             }
-            self.stop("Java's worker runs only on the leader, and this worker is a follower").await;
+            self.stop("Java's worker runs only on the leader, and this worker is a follower")
+                .await;
             herder.wait_until_leader().await;
-            self.java.set_link(LinkState::Starting(Unavailable::starting()));
+            self.java
+                .set_link(LinkState::Starting(Unavailable::starting()));
         }
     }
 
     async fn stop(&mut self, reason: &str) {
-        self.java.set_link(LinkState::Down(Unavailable(reason.to_owned())));
+        self.java
+            .set_link(LinkState::Down(Unavailable(reason.to_owned())));
         if let Some(process) = self.process.take() {
             info!("stopping Java's worker");
             process.stop().await;
@@ -139,13 +159,24 @@ impl Supervisor<'_> {
         loop {
             let began = Instant::now();
             let (what, had_started) = self.run_once(settings).await;
-            failures = if had_started && began.elapsed() >= BACKOFF_RESET_UPTIME { 0 } else { failures };
+            failures = if had_started && began.elapsed() >= BACKOFF_RESET_UPTIME {
+                0
+            } else {
+                failures
+            };
             let pause = Backoff::new(MIN_BACKOFF, MAX_BACKOFF).pause(failures);
             failures = failures.saturating_add(1);
-            error!("Java's worker {what}; starting it again in {} ms", pause.as_millis());
+            error!(
+                "Java's worker {what}; starting it again in {} ms",
+                pause.as_millis()
+            );
             let reason = Unavailable(format!("Java's worker {what}; it is being started again"));
             self.java.count_failure();
-            self.java.set_link(if had_started { LinkState::Starting(reason) } else { LinkState::Down(reason) });
+            self.java.set_link(if had_started {
+                LinkState::Starting(reason)
+            } else {
+                LinkState::Down(reason)
+            });
             sleep(pause).await;
         }
     }
@@ -153,7 +184,12 @@ impl Supervisor<'_> {
     /// Runs the child once. Returns how it exited, and whether it ever responded.
     async fn run_once(&mut self, settings: &ChildSettings) -> (String, bool) {
         let (java, worker, plugins) = (self.java, self.worker, self.plugins);
-        let note_secrets = || timeout(SECRETS_TIMEOUT, java.register_stored_secrets(worker, plugins, settings));
+        let note_secrets = || {
+            timeout(
+                SECRETS_TIMEOUT,
+                java.register_stored_secrets(worker, plugins, settings),
+            )
+        };
         let _ = note_secrets().await;
         let process = match Process::start(settings, &java.log_secrets) {
             Ok(process) => self.process.insert(process),
@@ -195,14 +231,33 @@ impl Supervisor<'_> {
 
 async fn is_responsive(java: &JavaWorkers, port: &JavaClient) -> bool {
     // `GET /` responds even while the worker waits for its brokers.
-    java.poll().await.is_ok() || timeout(POLL_INTERVAL, port.get("/")).await.is_ok_and(|root| root.is_ok())
+    java.poll().await.is_ok()
+        || timeout(POLL_INTERVAL, port.get("/"))
+            .await
+            .is_ok_and(|root| root.is_ok())
 }
 
 /// Also creates the Java group's status topic, with the same replication factor as ours.
 async fn open_configs(worker: &WorkerConfig, settings: &ChildSettings) -> Result<ConfigStore> {
-    let (admin, consumer) = (worker.client_properties(ClientKind::Admin), worker.client_properties(ClientKind::Consumer));
+    let (admin, consumer) = (
+        worker.client_properties(ClientKind::Admin),
+        worker.client_properties(ClientKind::Consumer),
+    );
     let connected = Admin::connect(&client_config(ClientKind::Admin, &admin)?).await;
-    settings.statuses.ensure(&connected.map_err(|error| client_failure("cannot reach the brokers", &error))?).await?;
+    settings
+        .statuses
+        .ensure(&connected.map_err(|error| client_failure("cannot reach the brokers", &error))?)
+        .await?;
     let (notices, _) = mpsc::unbounded_channel();
-    ConfigStore::open(&settings.configs, &LogClients { admin, consumer, producer: None }, None, notices).await
+    ConfigStore::open(
+        &settings.configs,
+        &LogClients {
+            admin,
+            consumer,
+            producer: None,
+        },
+        None,
+        notices,
+    )
+    .await
 }

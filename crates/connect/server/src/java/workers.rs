@@ -51,9 +51,19 @@ pub(crate) struct JavaConnector {
 
 impl JavaConnector {
     fn from_info(info: &Value) -> Option<JavaConnector> {
-        let task_count = info["tasks"].as_array().map_or(0, |tasks| u32::try_from(tasks.len()).unwrap_or(u32::MAX));
-        let kind = ["source", "sink"].into_iter().find(|kind| info["type"] == *kind).unwrap_or("unknown");
-        Some(JavaConnector { config: properties(&info["config"])?, task_count, kind, target_state: None })
+        let task_count = info["tasks"]
+            .as_array()
+            .map_or(0, |tasks| u32::try_from(tasks.len()).unwrap_or(u32::MAX));
+        let kind = ["source", "sink"]
+            .into_iter()
+            .find(|kind| info["type"] == *kind)
+            .unwrap_or("unknown");
+        Some(JavaConnector {
+            config: properties(&info["config"])?,
+            task_count,
+            kind,
+            target_state: None,
+        })
     }
 }
 
@@ -85,11 +95,22 @@ impl JavaWorkers {
             JavaSettings::Existing { port, .. } => LinkState::Up(Arc::clone(port)),
         };
         let (configs, memory, log_secrets, turns) = Default::default();
-        JavaWorkers { settings, link: watch::Sender::new(link), configs, memory, log_secrets, turns }
+        JavaWorkers {
+            settings,
+            link: watch::Sender::new(link),
+            configs,
+            memory,
+            log_secrets,
+            turns,
+        }
     }
 
     fn child(&self) -> Option<&ChildSettings> {
-        if let JavaSettings::Child(child) = &self.settings { Some(child) } else { None }
+        if let JavaSettings::Child(child) = &self.settings {
+            Some(child)
+        } else {
+            None
+        }
     }
 
     /// Returns whether the Java worker is a child process, which shares our offsets topic.
@@ -107,24 +128,51 @@ impl JavaWorkers {
     pub(crate) fn topics(&self) -> Vec<(String, String)> {
         self.child()
             .into_iter()
-            .flat_map(|child| [(&child.configs, "config.storage.topic"), (&child.statuses, "status.storage.topic")])
+            .flat_map(|child| {
+                [
+                    (&child.configs, "config.storage.topic"),
+                    (&child.statuses, "status.storage.topic"),
+                ]
+            })
             .map(|(topic, key)| (topic.name.clone(), key.to_owned()))
             .collect()
     }
 
     /// Returns the converter keys whose defaults may differ on the Java workers.
     pub(crate) fn uncertain_converters(&self) -> Vec<&'static str> {
-        let Some(child) = self.child() else { return vec!["key.converter", "value.converter"] };
-        let is_overridden = |converter: &&str| child.overridden.iter().any(|key| key.starts_with(converter));
-        ["key.converter", "value.converter", "header.converter"].into_iter().filter(is_overridden).collect()
+        let Some(child) = self.child() else {
+            return vec!["key.converter", "value.converter"];
+        };
+        let is_overridden = |converter: &&str| {
+            child
+                .overridden
+                .iter()
+                .any(|key| key.starts_with(converter))
+        };
+        ["key.converter", "value.converter", "header.converter"]
+            .into_iter()
+            .filter(is_overridden)
+            .collect()
     }
 
     pub(crate) fn providers(&self) -> impl Iterator<Item = &str> {
-        self.child().and_then(|child| child.properties.get("config.providers")).into_iter().flat_map(|all| all.split(',')).map(str::trim)
+        self.child()
+            .and_then(|child| child.properties.get("config.providers"))
+            .into_iter()
+            .flat_map(|all| all.split(','))
+            .map(str::trim)
     }
 
     pub(crate) fn child_id(&self) -> Option<String> {
-        Some(self.port().ok().filter(|_| self.is_child())?.urls.first()?.trim_start_matches("https://").to_owned())
+        Some(
+            self.port()
+                .ok()
+                .filter(|_| self.is_child())?
+                .urls
+                .first()?
+                .trim_start_matches("https://")
+                .to_owned(),
+        )
     }
 
     pub(super) fn set_link(&self, link: LinkState) {
@@ -168,19 +216,35 @@ impl JavaWorkers {
     }
 
     /// Sends a user's request, first waiting for a starting child.
-    pub(crate) async fn send(&self, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value)> {
-        let _ = timeout(CHANGE_TIMEOUT, self.link.subscribe().wait_for(|link| !matches!(link, LinkState::Starting(_)))).await;
+    pub(crate) async fn send(
+        &self,
+        method: &Method,
+        target: &str,
+        body: &Value,
+    ) -> Result<(StatusCode, Value)> {
+        let _ = timeout(
+            CHANGE_TIMEOUT,
+            self.link
+                .subscribe()
+                .wait_for(|link| !matches!(link, LinkState::Starting(_))),
+        )
+        .await;
         self.port()?.send(method, target, body).await
     }
 
     /// Sends a GET request with a short timeout.
     pub(crate) async fn read(&self, target: &str) -> Result<(StatusCode, Value)> {
-        self.with_read_timeout(self.port()?.send(&Method::GET, target, &Value::Null)).await
+        self.with_read_timeout(self.port()?.send(&Method::GET, target, &Value::Null))
+            .await
     }
 
     async fn with_read_timeout<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
         let is_silent = self.memory.lock().is_silent;
-        if is_silent { Err(timeout_error()) } else { self.run_with_timeout(reading).await }
+        if is_silent {
+            Err(timeout_error())
+        } else {
+            self.run_with_timeout(reading).await
+        }
     }
 
     async fn run_with_timeout<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
@@ -205,7 +269,12 @@ impl JavaWorkers {
         let port = self.port()?;
         let mut connectors = list_connectors(&port).await?;
         // A starting worker lists only the connectors that it has read so far.
-        let has_all = self.memory.lock().connectors.as_ref().is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
+        let has_all = self
+            .memory
+            .lock()
+            .connectors
+            .as_ref()
+            .is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
         if !has_all {
             port.has_started().await?;
             connectors = list_connectors(&port).await?;
@@ -229,26 +298,56 @@ impl JavaWorkers {
     }
 
     async fn store(&self) -> Result<Arc<ConfigStore>> {
-        let _ = timeout(CHANGE_TIMEOUT, self.configs.subscribe().wait_for(Option::is_some)).await;
-        self.configs.borrow().clone().unwrap_or_else(|| Err(config_topic_error()))
+        let _ = timeout(
+            CHANGE_TIMEOUT,
+            self.configs.subscribe().wait_for(Option::is_some),
+        )
+        .await;
+        self.configs
+            .borrow()
+            .clone()
+            .unwrap_or_else(|| Err(config_topic_error()))
     }
 
     fn stored_connector(&self, configs: &ConfigState, name: &str) -> Option<JavaConnector> {
-        let (stored, target_state) = (configs.connectors.get(name)?, Some(configs.target_state(name)));
-        let kind = self.memory.lock().connectors.as_ref().and_then(|known| known.get(name)).map_or("unknown", |known| known.kind);
-        Some(JavaConnector { config: stored.config.clone(), task_count: stored.task_count(), kind, target_state })
+        let (stored, target_state) = (
+            configs.connectors.get(name)?,
+            Some(configs.target_state(name)),
+        );
+        let kind = self
+            .memory
+            .lock()
+            .connectors
+            .as_ref()
+            .and_then(|known| known.get(name))
+            .map_or("unknown", |known| known.kind);
+        Some(JavaConnector {
+            config: stored.config.clone(),
+            task_count: stored.task_count(),
+            kind,
+            target_state,
+        })
     }
 
     /// Returns the connectors, falling back to the cached list.
     pub(crate) async fn connectors(&self) -> Result<Connectors> {
         if !self.is_child() {
             let asked = self.with_read_timeout(self.fetch_connectors()).await;
-            return self.memory.lock().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(timeout_error));
+            return self
+                .memory
+                .lock()
+                .connectors
+                .clone()
+                .ok_or_else(|| asked.err().unwrap_or_else(timeout_error));
         }
         let store = self.store().await?;
         let _ = timeout(CATCH_UP_TIMEOUT, store.refresh()).await;
         let configs = store.snapshot();
-        Ok(configs.connectors.keys().filter_map(|name| Some((name.clone(), self.stored_connector(&configs, name)?))).collect())
+        Ok(configs
+            .connectors
+            .keys()
+            .filter_map(|name| Some((name.clone(), self.stored_connector(&configs, name)?)))
+            .collect())
     }
 
     /// Returns a connector from the cache.
@@ -262,14 +361,19 @@ impl JavaWorkers {
 
     pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
         if self.is_child() {
-            let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh()).await.map_err(|_| config_topic_error())?;
-            refreshed.map_err(|cause| Unavailable(format!("Java's connectors are unknown: {cause}")))?;
+            let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh())
+                .await
+                .map_err(|_| config_topic_error())?;
+            refreshed
+                .map_err(|cause| Unavailable(format!("Java's connectors are unknown: {cause}")))?;
             return Ok(self.known(name));
         }
         if !is_addressable(name) {
             return self.poll().await.map(|()| self.cached_connector(name));
         }
-        let info = timeout(READ_TIMEOUT, self.port()?.info(name)).await.map_err(|_| timeout_error())??;
+        let info = timeout(READ_TIMEOUT, self.port()?.info(name))
+            .await
+            .map_err(|_| timeout_error())??;
         self.remember(name, info.as_ref());
         Ok(info.as_ref().and_then(JavaConnector::from_info))
     }
@@ -278,16 +382,26 @@ impl JavaWorkers {
     pub(crate) async fn plugins(&self) -> Result<Value> {
         const TARGET: &str = "/connector-plugins?connectorsOnly=false";
         let last = self.memory.lock().plugins.clone();
-        let answer = if last.is_some() { self.read(TARGET).await } else { self.send(&Method::GET, TARGET, &Value::Null).await };
+        let answer = if last.is_some() {
+            self.read(TARGET).await
+        } else {
+            self.send(&Method::GET, TARGET, &Value::Null).await
+        };
         match answer {
             Ok((StatusCode::OK, plugins)) => Ok(self.memory.lock().plugins.insert(plugins).clone()),
-            Ok((status, _)) => last.ok_or_else(|| Unavailable(format!("Java's worker answers with HTTP {status} when asked for plugins"))),
+            Ok((status, _)) => last.ok_or_else(|| {
+                Unavailable(format!(
+                    "Java's worker answers with HTTP {status} when asked for plugins"
+                ))
+            }),
             Err(reason) => last.ok_or(reason),
         }
     }
 
     pub(crate) async fn has_plugin(&self, class: &str) -> Result<bool> {
-        let (status, _) = self.send(&Method::GET, &path_of_plugin(class), &Value::Null).await?;
+        let (status, _) = self
+            .send(&Method::GET, &path_of_plugin(class), &Value::Null)
+            .await?;
         // A server error means that the plugin exists but failed to describe itself.
         Ok(!status.is_client_error())
     }
@@ -297,18 +411,32 @@ impl JavaWorkers {
         if let Some(known) = self.memory.lock().passwords.get(class) {
             return Some(known.clone());
         }
-        let (StatusCode::OK, Value::Array(keys)) = self.read(&path_of_plugin(class)).await.ok()? else { return None };
-        let passwords = keys.iter().filter(|key| key["type"] == "PASSWORD").filter_map(|key| key["name"].as_str());
+        let (StatusCode::OK, Value::Array(keys)) = self.read(&path_of_plugin(class)).await.ok()?
+        else {
+            return None;
+        };
+        let passwords = keys
+            .iter()
+            .filter(|key| key["type"] == "PASSWORD")
+            .filter_map(|key| key["name"].as_str());
         let passwords: BTreeSet<String> = passwords.map(str::to_owned).collect_set();
-        self.memory.lock().passwords.insert(class.to_owned(), passwords.clone());
+        self.memory
+            .lock()
+            .passwords
+            .insert(class.to_owned(), passwords.clone());
         Some(passwords)
     }
 }
 
 async fn list_connectors(port: &JavaClient) -> Result<Connectors> {
     let all = port.get("/connectors?expand=info").await?;
-    let all = all.as_object().ok_or_else(|| Unavailable("Java's worker returned no connector list; check java.url".to_owned()))?;
-    Ok(all.iter().filter_map(|(name, it)| Some((name.clone(), JavaConnector::from_info(&it["info"])?))).collect())
+    let all = all.as_object().ok_or_else(|| {
+        Unavailable("Java's worker returned no connector list; check java.url".to_owned())
+    })?;
+    Ok(all
+        .iter()
+        .filter_map(|(name, it)| Some((name.clone(), JavaConnector::from_info(&it["info"])?)))
+        .collect())
 }
 
 fn path_of_plugin(class: &str) -> String {
@@ -316,9 +444,16 @@ fn path_of_plugin(class: &str) -> String {
 }
 
 fn timeout_error() -> Unavailable {
-    Unavailable(format!("Java's worker has not answered within {} seconds", READ_TIMEOUT.as_secs()))
+    Unavailable(format!(
+        "Java's worker has not answered within {} seconds",
+        READ_TIMEOUT.as_secs()
+    ))
 }
 
 fn config_topic_error() -> Unavailable {
-    Unavailable("Java's connectors are unknown, because their config topic cannot be read; check the brokers".to_owned())
+    Unavailable(
+        "Java's connectors are unknown, because their config topic cannot be read; check the \
+         brokers"
+            .to_owned(),
+    )
 }

@@ -24,21 +24,37 @@ pub(crate) async fn exclude_old_tasks(
     group: &str,
     task_count: u32,
 ) -> Result<()> {
-    let (resolved, kind) = (ResolvedConfig::new(worker, config).await?.redact_passwords(plugins), plugins.connector_type(config));
-    let (name, clients) = (config.get("name").map_or("", String::as_str), resolved.clients(worker));
+    let (resolved, kind) = (
+        ResolvedConfig::new(worker, config)
+            .await?
+            .redact_passwords(plugins),
+        plugins.connector_type(config),
+    );
+    let (name, clients) = (
+        config.get("name").map_or("", String::as_str),
+        resolved.clients(worker),
+    );
     let excluding = async {
         if kind != Some(PluginType::Source) {
             wait_for_empty_group(clients, name).await?;
         }
         if kind != Some(PluginType::Sink) && worker.exactly_once() {
             // Also use `tasks.max`, because an already stopped connector reports no tasks.
-            let most = config.get("tasks.max").and_then(|count| count.trim().parse::<u32>().ok()).unwrap_or(1).min(MAX_TASKS);
-            let ids: Vec<String> = (0..task_count.max(most)).map(|task| format!("{group}-{name}-{task}")).collect();
+            let most = config
+                .get("tasks.max")
+                .and_then(|count| count.trim().parse::<u32>().ok())
+                .unwrap_or(1)
+                .min(MAX_TASKS);
+            let ids: Vec<String> = (0..task_count.max(most))
+                .map(|task| format!("{group}-{name}-{task}"))
+                .collect();
             fence(clients, name, &ids).await?;
         }
         Ok(())
     };
-    excluding.await.map_err(|error: ConnectError| resolved.redactor.redact_error(&error))
+    excluding
+        .await
+        .map_err(|error: ConnectError| resolved.redactor.redact_error(&error))
 }
 
 fn client_id(name: &str) -> String {
@@ -48,9 +64,15 @@ fn client_id(name: &str) -> String {
 async fn wait_for_empty_group(clients: Clients<'_>, name: &str) -> Result<()> {
     let group = clients.group();
     let failed = |error| client_failure(format_args!("cannot describe the group {group}"), &error);
-    let admin = Admin::connect(&clients.config(ClientKind::Admin, &client_id(name))?).await.map_err(failed)?;
+    let admin = Admin::connect(&clients.config(ClientKind::Admin, &client_id(name))?)
+        .await
+        .map_err(failed)?;
     loop {
-        match admin.describe_consumer_groups(std::slice::from_ref(&group)).await.remove(&group) {
+        match admin
+            .describe_consumer_groups(std::slice::from_ref(&group))
+            .await
+            .remove(&group)
+        {
             Some(Ok(described)) if !described.members.is_empty() => sleep(POLL_INTERVAL).await,
             Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
             _ => return Ok(()),
@@ -59,7 +81,22 @@ async fn wait_for_empty_group(clients: Clients<'_>, name: &str) -> Result<()> {
 }
 
 async fn fence(clients: Clients<'_>, name: &str, ids: &[String]) -> Result<()> {
-    let failed = |error| client_failure(format_args!("cannot fence the earlier tasks of {name}"), &error);
-    let admin = Admin::connect(&client_config(ClientKind::Admin, &clients.of_offsets(&client_id(name))?.admin)?).await.map_err(failed)?;
-    admin.fence_producers(ids).await.into_values().try_for_each(|result| result.map(drop)).map_err(failed)
+    let failed = |error| {
+        client_failure(
+            format_args!("cannot fence the earlier tasks of {name}"),
+            &error,
+        )
+    };
+    let admin = Admin::connect(&client_config(
+        ClientKind::Admin,
+        &clients.of_offsets(&client_id(name))?.admin,
+    )?)
+    .await
+    .map_err(failed)?;
+    admin
+        .fence_producers(ids)
+        .await
+        .into_values()
+        .try_for_each(|result| result.map(drop))
+        .map_err(failed)
 }

@@ -61,7 +61,9 @@ pub(super) struct Rest {
 impl Rest {
     fn backend(&self) -> Option<&Backend> {
         match &self.scope {
-            RouteScope::All(backend) | RouteScope::WithoutAdmin(backend) | RouteScope::Admin(backend) => Some(backend),
+            RouteScope::All(backend)
+            | RouteScope::WithoutAdmin(backend)
+            | RouteScope::Admin(backend) => Some(backend),
             RouteScope::Flows(_) => None,
         }
     }
@@ -69,30 +71,55 @@ impl Rest {
     fn healths(&self) -> Vec<Health> {
         match &self.scope {
             RouteScope::Flows(herders) => herders.values().map(|herder| herder.health()).collect(),
-            _ => self.backend().iter().map(|backend| backend.herder.health()).collect(),
+            _ => self
+                .backend()
+                .iter()
+                .map(|backend| backend.herder.health())
+                .collect(),
         }
     }
 
     async fn respond(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
         let call = Call::new(request)?;
         let late = |_| {
-            let state = self.unready().map(|state| format!(" {state}")).unwrap_or_default();
-            RestError::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("Request timed out.{state}"))
+            let state = self
+                .unready()
+                .map(|state| format!(" {state}"))
+                .unwrap_or_default();
+            RestError::Status(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("Request timed out.{state}"),
+            )
         };
-        let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call)).await.map_err(late)? {
+        let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call))
+            .await
+            .map_err(late)?
+        {
             Err(RestError::Forward(url)) => self.peers.forward(&url, &call).await?,
             response => response?,
         };
         // Rewrite `Location`, because the client may not be able to reach the responding worker.
-        let location = response.headers_mut().remove(LOCATION).and_then(|location| Uri::try_from(location.as_bytes()).ok());
-        let base = call.header("host").map(|host| format!("{}://{host}", self.scheme)).unwrap_or_default();
-        let location = location.and_then(|location| HeaderValue::try_from(base + location.path()).ok());
-        response.headers_mut().extend(location.map(|location| (LOCATION, location)));
+        let location = response
+            .headers_mut()
+            .remove(LOCATION)
+            .and_then(|location| Uri::try_from(location.as_bytes()).ok());
+        let base = call
+            .header("host")
+            .map(|host| format!("{}://{host}", self.scheme))
+            .unwrap_or_default();
+        let location =
+            location.and_then(|location| HeaderValue::try_from(base + location.path()).ok());
+        response
+            .headers_mut()
+            .extend(location.map(|location| (LOCATION, location)));
         Ok(response)
     }
 
     async fn route(&self, call: &Call<'_>) -> Result<Response<Bytes>> {
-        let (method, path) = (call.request.method(), call.path.iter().map(String::as_str).collect::<Vec<_>>());
+        let (method, path) = (
+            call.request.method(),
+            call.path.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
         let is_admin = path.first() == Some(&"admin");
         let backend = match (&self.scope, &path[..]) {
             (RouteScope::All(backend), _) => backend,
@@ -100,8 +127,14 @@ impl Rest {
             (RouteScope::Admin(backend), _) if is_admin => backend,
             (RouteScope::Flows(herders), [source, target, below @ ..]) => {
                 let herder = herders.get(&((*source).to_owned(), (*target).to_owned()));
-                let herder = herder.ok_or_else(|| RestError::not_found(format!("No replication flow exists for {source}->{target}")))?;
-                let Ok(Route::Internal(kind)) = routes::find(method, below).map(|route| route.handler) else {
+                let herder = herder.ok_or_else(|| {
+                    RestError::not_found(format!(
+                        "No replication flow exists for {source}->{target}"
+                    ))
+                })?;
+                let Ok(Route::Internal(kind)) =
+                    routes::find(method, below).map(|route| route.handler)
+                else {
                     return Err(RestError::from_status(StatusCode::NOT_FOUND));
                 };
                 return connectors::handle_internal_call(herder, call, kind, below[1]).await;
@@ -113,27 +146,52 @@ impl Rest {
             Err(NoRoute::Path) => return Err(RestError::from_status(StatusCode::NOT_FOUND)),
             Err(NoRoute::Method(methods)) => {
                 return Ok(list_methods(method, &methods, || {
-                    error_response(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")
+                    error_response(
+                        StatusCode::METHOD_NOT_ALLOWED,
+                        "HTTP 405 Method Not Allowed",
+                    )
                 }));
             }
         };
         let (herder, plugins) = (&*backend.herder, &*backend.plugins);
         if let Some(java) = &backend.java {
-            let (worker, worker_id, cluster_id) = (&*backend.config, &*backend.worker_id, backend.cluster_id.borrow().clone());
-            let both = HybridRequest { herder, java, worker, worker_id, cluster_id, plugins, peers: &self.peers, call };
+            let (worker, worker_id, cluster_id) = (
+                &*backend.config,
+                &*backend.worker_id,
+                backend.cluster_id.borrow().clone(),
+            );
+            let both = HybridRequest {
+                herder,
+                java,
+                worker,
+                worker_id,
+                cluster_id,
+                plugins,
+                peers: &self.peers,
+                call,
+            };
             if let Some(response) = Box::pin(both.answer(route.handler)).await? {
                 return Ok(response);
             }
         }
-        let connectors = Connectors { herder, worker: &backend.config, plugins, call };
+        let connectors = Connectors {
+            herder,
+            worker: &backend.config,
+            plugins,
+            call,
+        };
         match route.handler {
             Route::Root => Ok(root_response(backend).await),
             Route::Health => Ok(health(herder.health())),
-            Route::Progress => progress::cluster_progress(herder, &backend.worker_id, &self.peers, call).await,
+            Route::Progress => {
+                progress::cluster_progress(herder, &backend.worker_id, &self.peers, call).await
+            }
             Route::List => connectors.list().await,
             Route::Create => connectors.create().await,
             Route::Connector(route) => connectors.one(route).await,
-            Route::Internal(kind) => connectors::handle_internal_call(herder, call, kind, path[1]).await,
+            Route::Internal(kind) => {
+                connectors::handle_internal_call(herder, call, kind, path[1]).await
+            }
             Route::Plugins => plugins::list(plugins, call),
             Route::PluginConfig => plugins::describe(plugins, call),
             Route::Validate => plugins::validate(&backend.config, plugins, herder, call).await,
@@ -145,7 +203,13 @@ impl Rest {
 }
 
 async fn root_response(backend: &Backend) -> Response<Bytes> {
-    let cluster_id = backend.cluster_id.clone().wait_for(Option::is_some).await.ok().and_then(|id| id.clone());
+    let cluster_id = backend
+        .cluster_id
+        .clone()
+        .wait_for(Option::is_some)
+        .await
+        .ok()
+        .and_then(|id| id.clone());
     let commit = concat!("ottla-", env!("CARGO_PKG_VERSION"));
     ok(&json!({"version": backend.kafka_version, "commit": commit, "kafka_cluster_id": cluster_id}))
 }
@@ -156,7 +220,9 @@ fn health(health: Health) -> Response<Bytes> {
         Health::Starting(_) => (StatusCode::SERVICE_UNAVAILABLE, "starting"),
         Health::Unhealthy(_) => (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy"),
     };
-    let message = unhealthy_reason(health).unwrap_or_else(|| "Worker has completed startup and is ready to handle requests.".to_owned());
+    let message = unhealthy_reason(health).unwrap_or_else(|| {
+        "Worker has completed startup and is ready to handle requests.".to_owned()
+    });
     json_response(code, &json!({"status": status, "message": message}))
 }
 
@@ -164,9 +230,10 @@ fn unhealthy_reason(health: Health) -> Option<String> {
     match health {
         Health::Healthy => None,
         Health::Starting(detail) => Some(format!("Worker is still starting up: {detail}")),
-        Health::Unhealthy(detail) => {
-            Some(format!("Worker was unable to handle this request and may be unable to handle other requests: {detail}"))
-        }
+        Health::Unhealthy(detail) => Some(format!(
+            "Worker was unable to handle this request and may be unable to handle other requests: \
+             {detail}"
+        )),
     }
 }
 
@@ -176,11 +243,17 @@ impl Api for Rest {
             let response = match self.respond(&request).await {
                 Ok(response) => response,
                 Err(RestError::Status(status, message)) => error_response(status, &message),
-                Err(RestError::Forward(url)) => {
-                    error_response(StatusCode::CONFLICT, &format!("This request must be handled by the worker at {url}"))
-                }
+                Err(RestError::Forward(url)) => error_response(
+                    StatusCode::CONFLICT,
+                    &format!("This request must be handled by the worker at {url}"),
+                ),
             };
-            debug!("{} {}: {}", request.method(), request.uri(), response.status().as_u16());
+            debug!(
+                "{} {}: {}",
+                request.method(),
+                request.uri(),
+                response.status().as_u16()
+            );
             response
         })
     }
@@ -197,19 +270,30 @@ impl Api for Rest {
             return routes::find(method, &path).ok().map(|route| route.rules);
         }
         // MirrorMaker flows serve only inter-worker requests and health probes.
-        routes::find(method, path.get(2..)?).ok().filter(|route| matches!(route.handler, Route::Internal(_))).map(|route| route.rules)
+        routes::find(method, path.get(2..)?)
+            .ok()
+            .filter(|route| matches!(route.handler, Route::Internal(_)))
+            .map(|route| route.rules)
     }
 }
 
 impl MonitoredServer for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         if let RouteScope::Flows(herders) = &self.scope {
-            return Box::pin(std::future::ready(flow_metrics::render_metrics(herders, format)));
+            return Box::pin(std::future::ready(flow_metrics::render_metrics(
+                herders, format,
+            )));
         }
-        let text = self.backend().map(|backend| metrics::render_metrics(&backend.herder, &backend.worker_id, format));
+        let text = self
+            .backend()
+            .map(|backend| metrics::render_metrics(&backend.herder, &backend.worker_id, format));
         Box::pin(async move {
             match self.backend() {
-                Some(Backend { herder, java: Some(java), .. }) => java::metrics(herder, java, format).await + &text.unwrap_or_default(),
+                Some(Backend {
+                    herder,
+                    java: Some(java),
+                    ..
+                }) => java::metrics(herder, java, format).await + &text.unwrap_or_default(),
                 _ => text.unwrap_or_default(),
             }
         })
@@ -221,7 +305,10 @@ impl MonitoredServer for Rest {
     }
 
     fn not_serving(&self) -> Option<&'static str> {
-        self.healths().iter().any(|health| matches!(health, Health::Starting(_))).then_some("the worker is starting")
+        self.healths()
+            .iter()
+            .any(|health| matches!(health, Health::Starting(_)))
+            .then_some("the worker is starting")
     }
 
     fn unready(&self) -> Option<String> {
@@ -235,9 +322,15 @@ impl MonitoredServer for Rest {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => info!("TLS handshake with {address} failed: {error}"),
-            Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
-            Failure::TooLong(address) | Failure::Evicted(address) => debug!("closed the stalled connection from {address}"),
+            Failure::Handshake(address, error) => {
+                info!("TLS handshake with {address} failed: {error}")
+            }
+            Failure::Connection(address, error) => {
+                debug!("the connection from {address} has ended: {error}")
+            }
+            Failure::TooLong(address) | Failure::Evicted(address) => {
+                debug!("closed the stalled connection from {address}")
+            }
         }
     }
 }

@@ -11,7 +11,10 @@ use percent_encoding::percent_decode_str;
 use super::error::{RestError, Result};
 
 fn percent_decode(text: &str) -> Result<String> {
-    percent_decode_str(text).decode_utf8().map(Cow::into_owned).map_err(|_| RestError::bad_request("The URL is not UTF-8"))
+    percent_decode_str(text)
+        .decode_utf8()
+        .map(Cow::into_owned)
+        .map_err(|_| RestError::bad_request("The URL is not UTF-8"))
 }
 
 pub(super) fn decoded_segments(path: &str) -> Result<Vec<String>> {
@@ -31,15 +34,29 @@ impl<'a> Call<'a> {
             return Err(RestError::from_status(StatusCode::NOT_FOUND));
         }
         let mut query = Vec::new();
-        for pair in request.uri().query().unwrap_or_default().replace('+', " ").split_terminator('&') {
+        for pair in request
+            .uri()
+            .query()
+            .unwrap_or_default()
+            .replace('+', " ")
+            .split_terminator('&')
+        {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             query.push((percent_decode(name)?, percent_decode(value)?));
         }
-        Ok(Call { request, path, query })
+        Ok(Call {
+            request,
+            path,
+            query,
+        })
     }
 
     pub(super) fn parameters(&self, name: &str) -> Vec<&str> {
-        self.query.iter().filter(|(given, _)| given == name).map(|(_, value)| value.as_str()).collect()
+        self.query
+            .iter()
+            .filter(|(given, _)| given == name)
+            .map(|(_, value)| value.as_str())
+            .collect()
     }
 
     pub(super) fn parameter(&self, name: &str) -> Option<&str> {
@@ -47,13 +64,18 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn has_other_parameters(&self, known: &[&str]) -> bool {
-        self.query.iter().any(|(name, _)| !known.contains(&name.as_str()))
+        self.query
+            .iter()
+            .any(|(name, _)| !known.contains(&name.as_str()))
     }
 
     /// Differs: Java treats anything but `true` as false, so `onlyFailed=1` restarts healthy tasks.
     pub(super) fn flag(&self, name: &str) -> Result<Option<bool>> {
-        let invalid = |_| RestError::bad_request(format!("The parameter {name} takes true or false"));
-        self.parameter(name).map(|value| value.to_ascii_lowercase().parse().map_err(invalid)).transpose()
+        let invalid =
+            |_| RestError::bad_request(format!("The parameter {name} takes true or false"));
+        self.parameter(name)
+            .map(|value| value.to_ascii_lowercase().parse().map_err(invalid))
+            .transpose()
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&'a str> {
@@ -62,11 +84,21 @@ impl<'a> Call<'a> {
 
     /// Returns the body, whose content type must be JSON.
     pub(super) fn body(&self) -> Result<&'a [u8]> {
-        let is_json = |text: &str| text.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");
+        let is_json = |text: &str| {
+            text.split(';')
+                .next()
+                .unwrap_or_default()
+                .trim()
+                .eq_ignore_ascii_case("application/json")
+        };
         if self.header(CONTENT_TYPE.as_str()).is_some_and(is_json) {
             return Ok(self.request.body());
         }
-        let message = "HTTP 415 Unsupported Media Type: send the header Content-Type: application/json";
-        Err(RestError::Status(StatusCode::UNSUPPORTED_MEDIA_TYPE, message.to_owned()))
+        let message =
+            "HTTP 415 Unsupported Media Type: send the header Content-Type: application/json";
+        Err(RestError::Status(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            message.to_owned(),
+        ))
     }
 }

@@ -57,7 +57,9 @@ pub(super) fn empty(status: StatusCode) -> Response<Bytes> {
 pub(super) fn json_response(status: StatusCode, body: &Value) -> Response<Bytes> {
     let mut response = empty(status);
     *response.body_mut() = body.to_string().into();
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
@@ -66,11 +68,16 @@ pub(super) fn ok(body: &Value) -> Response<Bytes> {
 }
 
 pub(super) fn error_response(status: StatusCode, message: &str) -> Response<Bytes> {
-    json_response(status, &json!({"error_code": status.as_u16(), "message": message}))
+    json_response(
+        status,
+        &json!({"error_code": status.as_u16(), "message": message}),
+    )
 }
 
 /// Returns the error message in another worker's response, or else its status.
 pub(super) fn error_message(response: &Response<Bytes>) -> String {
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-    body["message"].as_str().map_or_else(|| format!("HTTP {}", response.status()), str::to_owned)
+    body["message"]
+        .as_str()
+        .map_or_else(|| format!("HTTP {}", response.status()), str::to_owned)
 }

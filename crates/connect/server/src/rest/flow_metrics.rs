@@ -28,28 +28,45 @@ fn unhealthy_reason(herder: &Herder) -> Option<String> {
         return Some(reason);
     }
     for info in herder.known_statuses() {
-        let tasks = info.tasks.iter().map(|(number, status)| (Job::task(&info.name, *number), status));
+        let tasks = info
+            .tasks
+            .iter()
+            .map(|(number, status)| (Job::task(&info.name, *number), status));
         let mut jobs = std::iter::once((Job::connector(&info.name), &info.connector)).chain(tasks);
-        if let Some((job, _)) = jobs.find(|(_, status)| status.state == State::Failed && status.worker_id == herder.worker_id()) {
+        if let Some((job, _)) = jobs.find(|(_, status)| {
+            status.state == State::Failed && status.worker_id == herder.worker_id()
+        }) {
             return Some(format!("{job} has failed; the log has the cause"));
         }
     }
-    herder.gauges().into_iter().find_map(|(connector, gauges)| Some(format!("{connector} has stalled: {}", gauges.stall()?)))
+    herder.gauges().into_iter().find_map(|(connector, gauges)| {
+        Some(format!("{connector} has stalled: {}", gauges.stall()?))
+    })
 }
 
 pub(super) fn not_ready_reason(herders: &Herders) -> Option<String> {
-    herders.iter().find_map(|((source, target), herder)| Some(format!("{source}->{target}: {}", unhealthy_reason(herder)?)))
+    herders.iter().find_map(|((source, target), herder)| {
+        Some(format!("{source}->{target}: {}", unhealthy_reason(herder)?))
+    })
 }
 
 pub(super) fn render_metrics(herders: &Herders, format: Format) -> String {
-    let (mut samples, mut states, mut out) = (Samples::default(), Vec::new(), Exposition::new(format));
+    let (mut samples, mut states, mut out) =
+        (Samples::default(), Vec::new(), Exposition::new(format));
     for ((source, target), herder) in herders {
         let flow = format!("{source}->{target}");
         samples.add(herder, herder.worker_id(), &[("flow", &flow)]);
-        states.push((Labels::one("flow", &flow), f64::from(unhealthy_reason(herder).is_none())));
+        states.push((
+            Labels::one("flow", &flow),
+            f64::from(unhealthy_reason(herder).is_none()),
+        ));
     }
     samples.write(&mut out);
-    out.gauge("kafka_connect_mirror_flow_healthy", "1 if nothing of the flow has failed or stalled in this process.", states);
+    out.gauge(
+        "kafka_connect_mirror_flow_healthy",
+        "1 if nothing of the flow has failed or stalled in this process.",
+        states,
+    );
     out.into_text()
 }
 
@@ -62,11 +79,16 @@ pub(crate) struct MetricsPort {
 impl MetricsPort {
     pub(crate) async fn bind(address: &str) -> anyhow::Result<MetricsPort> {
         let plain = address.trim().trim_start_matches("http://");
-        let parts = split_host_port(plain, BracketMode::Paired).filter(|(host, _)| !host.contains('/'));
-        let parts = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?)));
-        let (host, port) =
-            parts.with_context(|| format!("metrics.listener has {address:?}; expected HOST:PORT, such as localhost:9404"))?;
-        let socket = http_server::bind(&host, port, address).await.context("metrics.listener")?;
+        let parts =
+            split_host_port(plain, BracketMode::Paired).filter(|(host, _)| !host.contains('/'));
+        let parts =
+            parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?)));
+        let (host, port) = parts.with_context(|| {
+            format!("metrics.listener has {address:?}; expected HOST:PORT, such as localhost:9404")
+        })?;
+        let socket = http_server::bind(&host, port, address)
+            .await
+            .context("metrics.listener")?;
         info!("serving metrics at http://{}/metrics", socket.local_addr()?);
         Ok(MetricsPort { host, socket })
     }
@@ -75,7 +97,10 @@ impl MetricsPort {
     pub(crate) fn serve(self, herders: Arc<Herders>) -> Pending<'static, ()> {
         metrics_port::serve(
             Arc::new(FlowProbes(herders)),
-            MetricsSecurity { host: Some(self.host), ..MetricsSecurity::default() },
+            MetricsSecurity {
+                host: Some(self.host),
+                ..MetricsSecurity::default()
+            },
             vec![self.socket],
         )
     }
@@ -93,7 +118,10 @@ impl MonitoredServer for FlowProbes {
     }
 
     fn not_serving(&self) -> Option<&'static str> {
-        self.0.values().any(|herder| matches!(herder.health(), Health::Starting(_))).then_some("the worker is starting")
+        self.0
+            .values()
+            .any(|herder| matches!(herder.health(), Health::Starting(_)))
+            .then_some("the worker is starting")
     }
 
     fn unready(&self) -> Option<String> {

@@ -26,8 +26,13 @@ pub(crate) struct Peers {
 }
 
 fn request(method: &Method, url: &str, target: &str) -> Builder {
-    let builder = Request::builder().method(method).uri(format!("{}{target}", url.trim_end_matches('/')));
-    builder.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json").header(USER_AGENT, "kafka-connect")
+    let builder = Request::builder()
+        .method(method)
+        .uri(format!("{}{target}", url.trim_end_matches('/')));
+    builder
+        .header(ACCEPT, "application/json")
+        .header(CONTENT_TYPE, "application/json")
+        .header(USER_AGENT, "kafka-connect")
 }
 
 impl Peers {
@@ -36,24 +41,53 @@ impl Peers {
         let conflict = |message: String| RestError::Status(StatusCode::CONFLICT, message);
         let may_forward = call.flag("forward")?;
         if may_forward == Some(false) {
-            return Err(conflict("Cannot complete request because of a conflicting operation (e.g. worker rebalance)".to_owned()));
+            return Err(conflict(
+                "Cannot complete request because of a conflicting operation (e.g. worker rebalance)"
+                    .to_owned(),
+            ));
         }
         self.reject_own_url(url).map_err(conflict)?;
         let uri = call.request.uri();
-        let mut query: Vec<&str> = uri.query().unwrap_or_default().split_terminator('&').filter(|it| !it.starts_with("forward=")).collect();
-        query.insert(0, if may_forward.is_none() { "forward=true" } else { "forward=false" });
-        let mut builder = request(call.request.method(), url, &format!("/{}?{}", segments(uri.path()).join("/"), query.join("&")));
+        let mut query: Vec<&str> = uri
+            .query()
+            .unwrap_or_default()
+            .split_terminator('&')
+            .filter(|it| !it.starts_with("forward="))
+            .collect();
+        query.insert(
+            0,
+            if may_forward.is_none() {
+                "forward=true"
+            } else {
+                "forward=false"
+            },
+        );
+        let mut builder = request(
+            call.request.method(),
+            url,
+            &format!("/{}?{}", segments(uri.path()).join("/"), query.join("&")),
+        );
         for name in [AUTHORIZATION.as_str(), SIGNATURE, SIGNATURE_ALGORITHM] {
             if let Some(value) = call.request.headers().get(name) {
                 builder = builder.header(name, value);
             }
         }
-        let failed =
-            |cause| RestError::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("IO Error trying to forward REST request: {cause}"));
-        let (head, body) = self.exchange(url, builder, call.request.body().clone()).await.map_err(failed)?.into_parts();
+        let failed = |cause| {
+            RestError::Status(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("IO Error trying to forward REST request: {cause}"),
+            )
+        };
+        let (head, body) = self
+            .exchange(url, builder, call.request.body().clone())
+            .await
+            .map_err(failed)?
+            .into_parts();
         let mut response = empty(head.status).map(|_| body);
         for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {
-            response.headers_mut().extend(head.headers.get(&name).map(|value| (name, value.clone())));
+            response
+                .headers_mut()
+                .extend(head.headers.get(&name).map(|value| (name, value.clone())));
         }
         Ok(response)
     }
@@ -64,18 +98,33 @@ impl Peers {
             return Ok(());
         }
         Err(format!(
-            "The target worker advertises {url}, as this one does. Unless this worker just restarted, give each worker its own \
-             listeners or rest.advertised.host.name"
+            "The target worker advertises {url}, as this one does. Unless this worker just \
+             restarted, give each worker its own listeners or rest.advertised.host.name"
         ))
     }
 
-    async fn exchange(&self, url: &str, request: Builder, body: Bytes) -> std::result::Result<Response<Bytes>, String> {
-        let request = request.body(body).map_err(|_| format!("the other worker advertises {url}, which is not a URL"))?;
-        self.client.send(request).await.map_err(|error| match error.kind {
-            HttpErrorKind::Unreachable => format!("{url}: {error}; if that worker runs, check its listeners and rest.advertised.host.name"),
-            HttpErrorKind::TimedOut | HttpErrorKind::Lost => format!("{url}: {error}; the request may still take effect"),
-            _ => format!("{url}: {error}"),
-        })
+    async fn exchange(
+        &self,
+        url: &str,
+        request: Builder,
+        body: Bytes,
+    ) -> std::result::Result<Response<Bytes>, String> {
+        let request = request
+            .body(body)
+            .map_err(|_| format!("the other worker advertises {url}, which is not a URL"))?;
+        self.client
+            .send(request)
+            .await
+            .map_err(|error| match error.kind {
+                HttpErrorKind::Unreachable => format!(
+                    "{url}: {error}; if that worker runs, check its listeners and \
+                     rest.advertised.host.name"
+                ),
+                HttpErrorKind::TimedOut | HttpErrorKind::Lost => {
+                    format!("{url}: {error}; the request may still take effect")
+                }
+                _ => format!("{url}: {error}"),
+            })
     }
 }
 
@@ -87,12 +136,22 @@ impl LeaderClient for Peers {
             LeaderCall::Fence => (Method::PUT, "fence"),
         };
         self.reject_own_url(call.leader_url)?;
-        let target = format!("{}/connectors/{}/{resource}?forward=false", self.prefix, encode_segment(call.connector));
+        let target = format!(
+            "{}/connectors/{}/{resource}?forward=false",
+            self.prefix,
+            encode_segment(call.connector)
+        );
         let mut builder = request(&method, call.leader_url, &target);
         if let Some(signature) = &call.signature {
-            builder = builder.header(SIGNATURE, &signature.authorization).header(SIGNATURE_ALGORITHM, &signature.algorithm);
+            builder = builder
+                .header(SIGNATURE, &signature.authorization)
+                .header(SIGNATURE_ALGORITHM, &signature.algorithm);
         }
         let response = self.exchange(call.leader_url, builder, call.body).await?;
-        if response.status().is_success() { Ok(()) } else { Err(format!("{}: {}", call.leader_url, error_message(&response))) }
+        if response.status().is_success() {
+            Ok(())
+        } else {
+            Err(format!("{}: {}", call.leader_url, error_message(&response)))
+        }
     }
 }

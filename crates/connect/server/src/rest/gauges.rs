@@ -17,8 +17,15 @@ impl PluginGauges {
     pub(super) fn add(&mut self, herder: &Herder, common: &[(&str, &str)]) {
         for (connector, gauges) in herder.gauges() {
             gauges.read(&mut |gauge, own, value| {
-                let labels = common.iter().copied().chain([("connector", connector.as_str())]).chain(own.iter().copied());
-                let (_, samples) = self.0.entry(gauge.name.to_owned()).or_insert_with(|| (gauge.help, Vec::new()));
+                let labels = common
+                    .iter()
+                    .copied()
+                    .chain([("connector", connector.as_str())])
+                    .chain(own.iter().copied());
+                let (_, samples) = self
+                    .0
+                    .entry(gauge.name.to_owned())
+                    .or_insert_with(|| (gauge.help, Vec::new()));
                 samples.push((Labels::new(labels), value));
             });
         }

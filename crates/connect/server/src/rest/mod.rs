@@ -57,32 +57,77 @@ struct ListenerGroup {
 }
 
 impl ListenerGroup {
-    fn new(config: &RestConfig<'_>, endpoints: Vec<Endpoint>, users: Option<&Users>) -> anyhow::Result<ListenerGroup> {
+    fn new(
+        config: &RestConfig<'_>,
+        endpoints: Vec<Endpoint>,
+        users: Option<&Users>,
+    ) -> anyhow::Result<ListenerGroup> {
         const KEY: &str = "rest.advertised.host.name";
-        let own = endpoints.iter().map(|endpoint| endpoint.host.as_str()).chain(config.text(KEY)).map(str::to_owned).collect();
-        let (names, limits) = (AllowedHosts { own, key: KEY, ..AllowedHosts::default() }, Limits::with_fd_fraction(4));
+        let own = endpoints
+            .iter()
+            .map(|endpoint| endpoint.host.as_str())
+            .chain(config.text(KEY))
+            .map(str::to_owned)
+            .collect();
+        let (names, limits) = (
+            AllowedHosts {
+                own,
+                key: KEY,
+                ..AllowedHosts::default()
+            },
+            Limits::with_fd_fraction(4),
+        );
         Ok(ListenerGroup {
             endpoints,
-            options: Options { name: "connect", names, logins: config.logins(users)?, cors: config.cors()?, limits },
+            options: Options {
+                name: "connect",
+                names,
+                logins: config.logins(users)?,
+                cors: config.cors()?,
+                limits,
+            },
         })
     }
 }
 
 impl BoundListeners {
     /// `properties` must be resolved. `users` is the fallback if they define no users.
-    pub(crate) async fn bind(properties: &Properties, users: Option<&Users>) -> anyhow::Result<BoundListeners> {
+    pub(crate) async fn bind(
+        properties: &Properties,
+        users: Option<&Users>,
+    ) -> anyhow::Result<BoundListeners> {
         let config = RestConfig(properties);
         config.check()?;
         let usual = ListenerGroup::new(&config, config.listeners().await?, users)?;
-        let admin = config.admin_listeners().await?.map(|endpoints| ListenerGroup::new(&config, endpoints, users)).transpose()?;
-        let limits = http_client::Limits { response_timeout: REQUEST_TIMEOUT, ..Default::default() };
+        let admin = config
+            .admin_listeners()
+            .await?
+            .map(|endpoints| ListenerGroup::new(&config, endpoints, users))
+            .transpose()?;
+        let limits = http_client::Limits {
+            response_timeout: REQUEST_TIMEOUT,
+            ..Default::default()
+        };
         let client = HttpClient::new(config.client_tls(&usual.endpoints)?, limits);
-        let peers = Peers { client, own_url: config.advertised_url(&usual.endpoints)?, prefix: String::new() };
-        Ok(BoundListeners { usual, admin, peers })
+        let peers = Peers {
+            client,
+            own_url: config.advertised_url(&usual.endpoints)?,
+            prefix: String::new(),
+        };
+        Ok(BoundListeners {
+            usual,
+            admin,
+            peers,
+        })
     }
 
     pub(crate) fn urls(&self) -> String {
-        self.usual.endpoints.iter().map(Endpoint::url).collect::<Vec<_>>().join(",")
+        self.usual
+            .endpoints
+            .iter()
+            .map(Endpoint::url)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Returns the URL for other workers, such as `http://host:8083/`.
@@ -92,21 +137,57 @@ impl BoundListeners {
 
     /// Returns a client for leader requests. `namespace` is a flow's source and target, or empty.
     pub(crate) fn leader_client(&self, namespace: &[&str]) -> Arc<dyn LeaderClient> {
-        let prefix = namespace.iter().map(|name| format!("/{}", encode_segment(name))).collect();
-        Arc::new(Peers { prefix, ..self.peers.clone() })
+        let prefix = namespace
+            .iter()
+            .map(|name| format!("/{}", encode_segment(name)))
+            .collect();
+        Arc::new(Peers {
+            prefix,
+            ..self.peers.clone()
+        })
     }
 
     pub(crate) fn serve(self, scope: RouteScope) -> RestServer {
         let (stop, mut servers) = (watch::Sender::new(()), JoinSet::new());
         let mut serve = |ListenerGroup { endpoints, options }, scope| {
-            let scheme = if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_some()) { "https" } else { "http" };
-            let is_protected = options.logins.is_some() || matches!(scope, RouteScope::Flows(_) | RouteScope::Admin(_));
-            for open in endpoints.iter().filter(|it| !is_protected && it.needs_login()) {
-                warn!("{} has no login, so all who reach it can read and write files here; set authentication.password.file", open.url());
+            let scheme = if endpoints
+                .iter()
+                .all(|endpoint| endpoint.listener.tls.is_some())
+            {
+                "https"
+            } else {
+                "http"
+            };
+            let is_protected = options.logins.is_some()
+                || matches!(scope, RouteScope::Flows(_) | RouteScope::Admin(_));
+            for open in endpoints
+                .iter()
+                .filter(|it| !is_protected && it.needs_login())
+            {
+                warn!(
+                    "{} has no login, so all who reach it can read and write files here; set \
+                     authentication.password.file",
+                    open.url()
+                );
             }
-            let api = Arc::new(Rest { scope, peers: self.peers.clone(), scheme });
-            let (listeners, mut stopped) = (endpoints.into_iter().map(|endpoint| endpoint.listener).collect(), stop.subscribe());
-            servers.spawn(http_server::serve(api.clone(), options, listeners, Box::pin(async move { _ = stopped.changed().await })));
+            let api = Arc::new(Rest {
+                scope,
+                peers: self.peers.clone(),
+                scheme,
+            });
+            let (listeners, mut stopped) = (
+                endpoints
+                    .into_iter()
+                    .map(|endpoint| endpoint.listener)
+                    .collect(),
+                stop.subscribe(),
+            );
+            servers.spawn(http_server::serve(
+                api.clone(),
+                options,
+                listeners,
+                Box::pin(async move { _ = stopped.changed().await }),
+            ));
             api
         };
         let api = match (self.admin, scope) {
@@ -129,15 +210,33 @@ pub(crate) struct RestServer {
 
 impl RestServer {
     /// Creates a connector, or replaces its config, as a client would. A follower forwards this.
-    pub(crate) async fn store(&self, connector: &NewConnector, exists: bool) -> Result<(), (StatusCode, String)> {
+    pub(crate) async fn store(
+        &self,
+        connector: &NewConnector,
+        exists: bool,
+    ) -> Result<(), (StatusCode, String)> {
         let (method, path, body) = match exists {
-            true => (Method::PUT, format!("/connectors/{}/config", encode_segment(&connector.name)), serde_json::json!(connector.config)),
+            true => (
+                Method::PUT,
+                format!("/connectors/{}/config", encode_segment(&connector.name)),
+                serde_json::json!(connector.config),
+            ),
             false => (Method::POST, "/connectors".to_owned(), connector.to_json()),
         };
-        let request =
-            Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json").body(Bytes::from(body.to_string()));
-        let response = self.api.answer(request.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?).await;
-        if response.status().is_success() { Ok(()) } else { Err((response.status(), error::error_message(&response))) }
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(CONTENT_TYPE, "application/json")
+            .body(Bytes::from(body.to_string()));
+        let response = self
+            .api
+            .answer(request.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?)
+            .await;
+        if response.status().is_success() {
+            Ok(())
+        } else {
+            Err((response.status(), error::error_message(&response)))
+        }
     }
 
     /// Closes the listeners, and lets in-flight requests finish.

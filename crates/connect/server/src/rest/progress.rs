@@ -24,12 +24,29 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Progress counters by connector name and task number.
 type Tasks = BTreeMap<String, BTreeMap<String, Value>>;
 
-pub(super) async fn cluster_progress(herder: &Herder, worker_id: &str, peers: &Peers, call: &Call<'_>) -> Result<Response<Bytes>> {
+pub(super) async fn cluster_progress(
+    herder: &Herder,
+    worker_id: &str,
+    peers: &Peers,
+    call: &Call<'_>,
+) -> Result<Response<Bytes>> {
     let mut parts = Vec::new();
     if call.flag("forward")?.is_none() {
-        let tasks = herder.known_statuses().into_iter().flat_map(|info| info.tasks);
-        let workers: BTreeSet<String> = tasks.filter(|(_, it)| it.state != State::Unassigned).map(|(_, it)| it.worker_id).collect_set();
-        let answers = join_all(workers.iter().filter(|other| *other != worker_id).map(|other| peer_progress(peers, other, call))).await;
+        let tasks = herder
+            .known_statuses()
+            .into_iter()
+            .flat_map(|info| info.tasks);
+        let workers: BTreeSet<String> = tasks
+            .filter(|(_, it)| it.state != State::Unassigned)
+            .map(|(_, it)| it.worker_id)
+            .collect_set();
+        let answers = join_all(
+            workers
+                .iter()
+                .filter(|other| *other != worker_id)
+                .map(|other| peer_progress(peers, other, call)),
+        )
+        .await;
         parts.extend(answers.into_iter().flatten());
     }
     let mut all = Tasks::new();
@@ -41,8 +58,16 @@ pub(super) async fn cluster_progress(herder: &Herder, worker_id: &str, peers: &P
 
 async fn peer_progress(peers: &Peers, worker_id: &str, call: &Call<'_>) -> Option<Tasks> {
     let (scheme, _) = peers.own_url.split_once("://")?;
-    let response = timeout(PEER_TIMEOUT, peers.forward(&format!("{scheme}://{worker_id}/"), call)).await.ok()?.ok()?;
-    serde_json::from_slice(response.body()).ok().filter(|_| response.status().is_success())
+    let response = timeout(
+        PEER_TIMEOUT,
+        peers.forward(&format!("{scheme}://{worker_id}/"), call),
+    )
+    .await
+    .ok()?
+    .ok()?;
+    serde_json::from_slice(response.body())
+        .ok()
+        .filter(|_| response.status().is_success())
 }
 
 fn local_progress(herder: &Herder) -> Tasks {
@@ -54,7 +79,9 @@ fn local_progress(herder: &Herder) -> Tasks {
             "last_record_timestamp": standing.last_record_ms, "last_commit_timestamp": standing.last_commit_ms,
             "staleness_ms": counts.gauges.get().and_then(|gauges| gauges.staleness_ms()),
         });
-        all.entry(id.connector).or_default().insert(id.task.to_string(), numbers);
+        all.entry(id.connector)
+            .or_default()
+            .insert(id.task.to_string(), numbers);
     }
     all
 }

@@ -77,32 +77,90 @@ const ROUTES: &[routes::Route<Route>] = {
         route("PATCH", "connectors/*/config", ALTER_RULES, C(PatchConfig)),
         route("GET", "connectors/*/status", READ_STATUS, C(Status)),
         route("GET", "connectors/*/topics", READ_STATUS, C(Topics)),
-        route("PUT", "connectors/*/topics/reset", ALTER_RULES, C(ResetTopics)),
+        route(
+            "PUT",
+            "connectors/*/topics/reset",
+            ALTER_RULES,
+            C(ResetTopics),
+        ),
         route("POST", "connectors/*/restart", ALTER_RULES, C(Restart)),
         route("PUT", "connectors/*/stop", ALTER_RULES, C(Stop)),
         route("PUT", "connectors/*/pause", ALTER_RULES, C(Pause)),
         route("PUT", "connectors/*/resume", ALTER_RULES, C(Resume)),
         route("GET", "connectors/*/tasks", READ_CONFIG, C(Tasks)),
-        route("POST", "connectors/*/tasks", SIGNED, Route::Internal(LeaderCall::TaskConfigs)),
-        route("GET", "connectors/*/tasks/*/status", READ_STATUS, C(TaskStatus)),
-        route("POST", "connectors/*/tasks/*/restart", ALTER_RULES, C(RestartTask)),
+        route(
+            "POST",
+            "connectors/*/tasks",
+            SIGNED,
+            Route::Internal(LeaderCall::TaskConfigs),
+        ),
+        route(
+            "GET",
+            "connectors/*/tasks/*/status",
+            READ_STATUS,
+            C(TaskStatus),
+        ),
+        route(
+            "POST",
+            "connectors/*/tasks/*/restart",
+            ALTER_RULES,
+            C(RestartTask),
+        ),
         route("GET", "connectors/*/offsets", READ_CONFIG, C(Offsets)),
-        route("PATCH", "connectors/*/offsets", ALTER_RULES, C(AlterOffsets)),
-        route("DELETE", "connectors/*/offsets", ALTER_RULES, C(ResetOffsets)),
+        route(
+            "PATCH",
+            "connectors/*/offsets",
+            ALTER_RULES,
+            C(AlterOffsets),
+        ),
+        route(
+            "DELETE",
+            "connectors/*/offsets",
+            ALTER_RULES,
+            C(ResetOffsets),
+        ),
         route("DELETE", "connectors/*/ledger", ALTER_RULES, C(ClearLedger)),
-        route("POST", "connectors/*/snapshots", ALTER_RULES, C(RequestSnapshots)),
-        route("DELETE", "connectors/*/snapshots", ALTER_RULES, C(CancelSnapshots)),
+        route(
+            "POST",
+            "connectors/*/snapshots",
+            ALTER_RULES,
+            C(RequestSnapshots),
+        ),
+        route(
+            "DELETE",
+            "connectors/*/snapshots",
+            ALTER_RULES,
+            C(CancelSnapshots),
+        ),
         route("POST", "connectors/*/move", ALTER_RULES, C(Move)),
-        route("PUT", "connectors/*/fence", SIGNED, Route::Internal(LeaderCall::Fence)),
+        route(
+            "PUT",
+            "connectors/*/fence",
+            SIGNED,
+            Route::Internal(LeaderCall::Fence),
+        ),
         route("GET", "connector-plugins", READS, Route::Plugins),
-        route("GET", "connector-plugins/*/config", READS, Route::PluginConfig),
-        route("PUT", "connector-plugins/*/config/validate", VALIDATE_RULES, Route::Validate),
+        route(
+            "GET",
+            "connector-plugins/*/config",
+            READS,
+            Route::PluginConfig,
+        ),
+        route(
+            "PUT",
+            "connector-plugins/*/config/validate",
+            VALIDATE_RULES,
+            Route::Validate,
+        ),
         route("GET", "admin/loggers", READ_STATUS, Route::Loggers),
         route("GET", "admin/loggers/*", READ_STATUS, Route::Logger),
         route("PUT", "admin/loggers/*", ALTER_RULES, Route::SetLevel),
     ]
 };
 
-pub(super) fn find(method: &Method, path: &[&str]) -> Result<&'static routes::Route<Route>, NoRoute> {
+pub(super) fn find(
+    method: &Method,
+    path: &[&str],
+) -> Result<&'static routes::Route<Route>, NoRoute> {
     routes::find(ROUTES, method, path)
 }

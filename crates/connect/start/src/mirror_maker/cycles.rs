@@ -22,7 +22,10 @@ pub(super) fn reject_flow_cycles(edges: &[FlowEdge<'_>], file: &Properties) -> a
 /// Keeps only the flows that are part of a cycle or lead into one.
 fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e FlowEdge<'a>>) -> Vec<&'e FlowEdge<'a>> {
     loop {
-        let (sources, count) = (edges.iter().map(|edge| edge.source).collect_set(), edges.len());
+        let (sources, count) = (
+            edges.iter().map(|edge| edge.source).collect_set(),
+            edges.len(),
+        );
         edges.retain(|edge| sources.contains(edge.target));
         if edges.len() == count {
             return edges;
@@ -33,14 +36,23 @@ fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e FlowEdge<'a>>) -> Vec<&'e FlowEdge<'a
 /// An alias without a flow prefix renames the cluster in all flows, as in Java. The reverse flow
 /// then cannot recognize a remote topic's origin by its name.
 fn reject_shared_aliases(edges: &[FlowEdge<'_>], file: &Properties) -> anyhow::Result<()> {
-    for FlowEdge { source, target, .. } in cyclic_flows(edges.iter().collect()).into_iter().filter(|edge| !edge.flow.policy.is_identity) {
-        for (key, alias) in [("source.cluster.alias", source), ("target.cluster.alias", target)] {
+    for FlowEdge { source, target, .. } in cyclic_flows(edges.iter().collect())
+        .into_iter()
+        .filter(|edge| !edge.flow.policy.is_identity)
+    {
+        for (key, alias) in [
+            ("source.cluster.alias", source),
+            ("target.cluster.alias", target),
+        ] {
             let own_key = format!("{source}->{target}.{key}");
-            let Some(shared) = file.get(key).filter(|_| !file.contains_key(&own_key)) else { continue };
+            let Some(shared) = file.get(key).filter(|_| !file.contains_key(&own_key)) else {
+                continue;
+            };
             ensure!(
                 shared.trim() == *alias,
-                "{key} would also rename a cluster of {source}->{target}, so the flows could copy their copies in a circle; give the key \
-                 the prefix of the flow that it is meant for, and each cluster the same alias in all flows"
+                "{key} would also rename a cluster of {source}->{target}, so the flows could copy \
+                 their copies in a circle; give the key the prefix of the flow that it is meant \
+                 for, and each cluster the same alias in all flows"
             );
         }
     }
@@ -50,15 +62,23 @@ fn reject_shared_aliases(edges: &[FlowEdge<'_>], file: &Properties) -> anyhow::R
 /// Rejects a prefixing flow whose reverse flow keeps topic names. Such a name hides that the topic
 /// came from the target, so each round trip would add a topic to both clusters.
 fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
-    for FlowEdge { source, target, flow } in edges.iter().filter(|edge| !edge.flow.policy.is_identity) {
-        let back = edges.iter().find(|it| it.flow.policy.is_identity && it.source == *target && it.target == *source);
+    for FlowEdge {
+        source,
+        target,
+        flow,
+    } in edges.iter().filter(|edge| !edge.flow.policy.is_identity)
+    {
+        let back = edges
+            .iter()
+            .find(|it| it.flow.policy.is_identity && it.source == *target && it.target == *source);
         let Some(back) = back else { continue };
         for topic in flow.config.list("topics") {
             let copy = flow.remote_topic(topic);
             ensure!(
                 !(back.flow.copies(&copy) && flow.copies(&copy)),
-                "only {target}->{source} keeps the names of topics, so it would bring back the copies of {source}->{target} in a \
-                 circle without end; leave them out with {target}->{source}.topics.exclude, or use the default policy"
+                "only {target}->{source} keeps the names of topics, so it would bring back the \
+                 copies of {source}->{target} in a circle without end; leave them out with \
+                 {target}->{source}.topics.exclude, or use the default policy"
             );
         }
     }
@@ -67,15 +87,28 @@ fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
 
 fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     // Use each `topics` pattern as a sample topic name.
-    for topic in edges.iter().flat_map(|edge| edge.flow.config.list("topics")).collect_set() {
+    for topic in edges
+        .iter()
+        .flat_map(|edge| edge.flow.config.list("topics"))
+        .collect_set()
+    {
         let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
-        let carries = |flow: &Flow| flow.selects_topic(topic) || (has(flow, "topics") && !has(flow, "topics.exclude"));
-        let carrying = edges.iter().filter(|edge| edge.flow.hides_origin(topic) && carries(&edge.flow)).collect();
-        let names: Vec<_> = cyclic_flows(carrying).iter().map(|edge| format!("{}->{}", edge.source, edge.target)).collect();
+        let carries = |flow: &Flow| {
+            flow.selects_topic(topic) || (has(flow, "topics") && !has(flow, "topics.exclude"))
+        };
+        let carrying = edges
+            .iter()
+            .filter(|edge| edge.flow.hides_origin(topic) && carries(&edge.flow))
+            .collect();
+        let names: Vec<_> = cyclic_flows(carrying)
+            .iter()
+            .map(|edge| format!("{}->{}", edge.source, edge.target))
+            .collect();
         ensure!(
             names.is_empty(),
-            "the names of their copies do not tell where they come from, so the flows {} would copy the topics {topic} in a circle \
-             without end; give each flow other topics, or use the default policy with its aliases and separator",
+            "the names of their copies do not tell where they come from, so the flows {} would \
+             copy the topics {topic} in a circle without end; give each flow other topics, or use \
+             the default policy with its aliases and separator",
             names.join(", ")
         );
     }
@@ -85,18 +118,41 @@ fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
 /// Rejects bidirectional flows that do not recognize each other's topic prefix. Each round trip
 /// would create another topic in both clusters.
 fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
-    for FlowEdge { source, target, flow } in edges {
-        let Some(back) = edges.iter().find(|it| it.source == *target && it.target == *source) else { continue };
+    for FlowEdge {
+        source,
+        target,
+        flow,
+    } in edges
+    {
+        let Some(back) = edges
+            .iter()
+            .find(|it| it.source == *target && it.target == *source)
+        else {
+            continue;
+        };
         // The reverse flow writes heartbeats to this source, and both policies prefix them.
-        let heartbeats = back.flow.config.boolean("emit.heartbeats.enabled").then_some("heartbeats");
-        for topic in flow.config.list("topics").iter().map(String::as_str).chain(heartbeats) {
+        let heartbeats = back
+            .flow
+            .config
+            .boolean("emit.heartbeats.enabled")
+            .then_some("heartbeats");
+        for topic in flow
+            .config
+            .list("topics")
+            .iter()
+            .map(String::as_str)
+            .chain(heartbeats)
+        {
             // A topic that completes two round trips is assumed to cycle forever.
             let mut way = [&back.flow, flow, &back.flow, flow].into_iter();
-            let last = way.try_fold(flow.remote_topic(topic), |name, next| next.copies(&name).then(|| next.remote_topic(&name)));
+            let last = way.try_fold(flow.remote_topic(topic), |name, next| {
+                next.copies(&name).then(|| next.remote_topic(&name))
+            });
             ensure!(
                 last.is_none_or(|last| last == topic),
-                "{source}->{target} and {target}->{source} do not know each other's prefixes, so they would copy the topics {topic} in \
-                 a circle without end; give each cluster the same alias in both flows, and both flows one separator"
+                "{source}->{target} and {target}->{source} do not know each other's prefixes, so \
+                 they would copy the topics {topic} in a circle without end; give each cluster the \
+                 same alias in both flows, and both flows one separator"
             );
         }
     }

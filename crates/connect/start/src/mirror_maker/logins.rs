@@ -26,14 +26,33 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
     let (mut tries, mut count) = (JoinSet::new(), 0);
     for flow in flows {
-        let Some((_, config)) = flow.connectors.first().filter(|(_, config)| is_enabled(config)) else { continue };
+        let Some((_, config)) = flow
+            .connectors
+            .first()
+            .filter(|(_, config)| is_enabled(config))
+        else {
+            continue;
+        };
         count += 1;
-        let (Some(client), source) = (source_client(config, &flow.worker), flow.source.clone()) else { continue };
+        let (Some(client), source) = (source_client(config, &flow.worker), flow.source.clone())
+        else {
+            continue;
+        };
         tries.spawn(async move {
-            let error = timeout(TIMEOUT, Admin::connect(&client)).await.ok()?.err()?;
+            let error = timeout(TIMEOUT, Admin::connect(&client))
+                .await
+                .ok()?
+                .err()?;
             let cause = error.authentication()?.to_string();
-            let advice = format!("check {source}.security.protocol, {source}.sasl.* and {source}.ssl.*");
-            Some((source.clone(), format!("the login at the cluster {source} has failed: {}; {advice}", cause.trim_end_matches('.'))))
+            let advice =
+                format!("check {source}.security.protocol, {source}.sasl.* and {source}.ssl.*");
+            Some((
+                source.clone(),
+                format!(
+                    "the login at the cluster {source} has failed: {}; {advice}",
+                    cause.trim_end_matches('.')
+                ),
+            ))
         });
     }
     let refusals: Vec<(String, String)> = tries.join_all().await.into_iter().flatten().collect();
@@ -50,17 +69,28 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
 
 /// A flow that is not enabled only writes heartbeats.
 fn is_enabled(config: &Properties) -> bool {
-    config.get("enabled").is_none_or(|enabled| !enabled.trim().eq_ignore_ascii_case("false"))
+    config
+        .get("enabled")
+        .is_none_or(|enabled| !enabled.trim().eq_ignore_ascii_case("false"))
 }
 
 /// Returns `None` for an invalid config. Connector validation reports the error later.
 fn source_client(config: &Properties, worker: &Properties) -> Option<ClientConfig> {
     let mut config = config.clone();
     let is_of_providers = |key: &String| key.starts_with("config.providers");
-    config.extend(worker.clone().into_iter().filter(|(key, _)| is_of_providers(key)));
+    config.extend(
+        worker
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| is_of_providers(key)),
+    );
     resolve_strictly(&mut config, |_| false).ok()?;
     config.retain(|key, _| !is_of_providers(key));
     let flow = Flow::new(&definition().parse(&config).ok()?, &Properties::new()).ok()?;
-    let has_address = flow.properties(Side::Source, ClientKind::Admin).contains_key("bootstrap.servers");
-    flow.client(Side::Source, ClientKind::Admin, &[], &[]).ok().filter(|_| has_address)
+    let has_address = flow
+        .properties(Side::Source, ClientKind::Admin)
+        .contains_key("bootstrap.servers");
+    flow.client(Side::Source, ClientKind::Admin, &[], &[])
+        .ok()
+        .filter(|_| has_address)
 }

@@ -34,21 +34,34 @@ use self::plan::Plan;
 const LOGGER: &str = "ottla_connector_mirror::maker";
 
 pub fn command() -> Command {
-    let file = Arg::new("mirror-file").value_name("FILE").num_args(0..).value_hint(ValueHint::FilePath);
-    let command = args::command("mirror-maker", "Replicate topics and group offsets between clusters")
-        .override_usage("ottla mirror-maker FILE [--clusters ALIAS...]")
-        .arg(file.help("MirrorMaker 2 properties file"))
-        .args([
-            values("clusters", "ALIAS", "Replicate only to these clusters"),
-            value("override", "KEY=VALUE", "Override a property from the file. May be repeated"),
-            value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
-            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
-        ])
-        .after_help(
-            "Examples:\n  \
+    let file = Arg::new("mirror-file")
+        .value_name("FILE")
+        .num_args(0..)
+        .value_hint(ValueHint::FilePath);
+    let command = args::command(
+        "mirror-maker",
+        "Replicate topics and group offsets between clusters",
+    )
+    .override_usage("ottla mirror-maker FILE [--clusters ALIAS...]")
+    .arg(file.help("MirrorMaker 2 properties file"))
+    .args([
+        values("clusters", "ALIAS", "Replicate only to these clusters"),
+        value(
+            "override",
+            "KEY=VALUE",
+            "Override a property from the file. May be repeated",
+        ),
+        value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
+        flag(
+            "until-stdin-ends",
+            "Exit when standard input is closed. Use it to stop together with a parent process",
+        ),
+    ])
+    .after_help(
+        "Examples:\n  \
              ottla mirror-maker mm2.properties\n  \
              ottla mirror-maker mm2.properties --clusters B",
-        );
+    );
     args::with_general_args(command)
 }
 
@@ -70,20 +83,45 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
     if options.has("version") {
         return version(session);
     }
-    let [path] = options.stray() else { return Err(Usage::new("name one properties file, before --clusters").into()) };
+    let [path] = options.stray() else {
+        return Err(Usage::new("name one properties file, before --clusters").into());
+    };
     let mut properties = properties_file(session, path)?;
     for text in options.values("override") {
-        let (key, value) = text.split_once('=').ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
+        let (key, value) = text
+            .split_once('=')
+            .ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
         properties.insert(key.trim().to_owned(), value.to_owned());
     }
     let targets: Vec<&str> = options.values("clusters").into_iter().collect();
-    let Plan { flows, rest, metrics, warnings } = Plan::new(&properties, &targets, like_kafka).with_context(|| path.clone())?;
-    let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
+    let Plan {
+        flows,
+        rest,
+        metrics,
+        warnings,
+    } = Plan::new(&properties, &targets, like_kafka).with_context(|| path.clone())?;
+    let format = if options.last("log-format") == Some("json") {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
+    };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
-    warnings.iter().for_each(|warning| warn!(target: LOGGER, "{warning}"));
+    warnings
+        .iter()
+        .for_each(|warning| warn!(target: LOGGER, "{warning}"));
     open_files::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(flows, rest, metrics, plugins, like_kafka, options.has("until-stdin-ends")));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(
+        flows,
+        rest,
+        metrics,
+        plugins,
+        like_kafka,
+        options.has("until-stdin-ends"),
+    ));
     runtime.shutdown_background();
     result.map(|()| Exit::SUCCESS)
 }
@@ -105,7 +143,11 @@ async fn serve(
     let mut flows = Flows::start(settings, rest, metrics, plugins, like_kafka).await?;
     let work = async {
         flows.ready().await?;
-        let _ = writeln!(std::io::stdout(), "mirror-maker ready for {}", names.join(", "));
+        let _ = writeln!(
+            std::io::stdout(),
+            "mirror-maker ready for {}",
+            names.join(", ")
+        );
         // Startup and shutdown scripts wait for these Kafka log lines.
         info!(target: LOGGER, "Kafka MirrorMaker started");
         Err(flows.failed().await)

@@ -8,9 +8,18 @@ use ottla_connector_mirror::keys::SOURCE_CLASS;
 
 /// Removed keys, each with the reason why it has no effect.
 pub(super) const REMOVED: [(&str, &str); 3] = [
-    ("use.incremental.alter.configs", "configs are always altered incrementally, as since Kafka 4.0"),
-    ("add.source.alias.to.metrics", "the metrics always have the label source, as since Kafka 4.0"),
-    ("auto.include.jmx.reporter", "ottla has no JMX; metrics.listener=HOST:PORT serves metrics"),
+    (
+        "use.incremental.alter.configs",
+        "configs are always altered incrementally, as since Kafka 4.0",
+    ),
+    (
+        "add.source.alias.to.metrics",
+        "the metrics always have the label source, as since Kafka 4.0",
+    ),
+    (
+        "auto.include.jmx.reporter",
+        "ottla has no JMX; metrics.listener=HOST:PORT serves metrics",
+    ),
 ];
 
 /// Returns each old key with its new name. They are the same for all three connectors.
@@ -19,11 +28,17 @@ pub(super) fn renamed_key_pairs() -> Vec<(&'static str, &'static str)> {
 }
 
 pub(super) fn replacement_key(key: &str) -> Option<&'static str> {
-    renamed_key_pairs().into_iter().find(|(old, _)| *old == key).map(|(_, new)| new)
+    renamed_key_pairs()
+        .into_iter()
+        .find(|(old, _)| *old == key)
+        .map(|(_, new)| new)
 }
 
 pub(super) fn removal_reason(key: &str) -> Option<&'static str> {
-    REMOVED.into_iter().find(|(old, _)| *old == key).map(|(_, why)| why)
+    REMOVED
+        .into_iter()
+        .find(|(old, _)| *old == key)
+        .map(|(_, why)| why)
 }
 
 /// Renames deprecated keys. As in Kafka 3, a new key wins over its old one.

@@ -30,11 +30,18 @@ fn to_java_map_order(map: &JsonMap) -> Value {
     // Sort first, so that the order within a hash bucket does not depend on the order of `map`.
     fields.shared_sort_by_key(|(name, _)| *name);
     sort_as_map(&mut fields, |(name, _)| name.as_str());
-    Value::Object(fields.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect())
+    Value::Object(
+        fields
+            .into_iter()
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect(),
+    )
 }
 
 fn canonical_key(connector: &str, partition: &JsonMap) -> Vec<u8> {
-    json!([connector, to_java_map_order(partition)]).to_string().into_bytes()
+    json!([connector, to_java_map_order(partition)])
+        .to_string()
+        .into_bytes()
 }
 
 #[derive(Default)]
@@ -55,8 +62,13 @@ impl StoredOffsets {
     /// Adds a store's entries, overriding entries from stores added earlier.
     pub(super) fn add(&mut self, connector: &str, entries: Entries) {
         for (key, value) in entries {
-            let Some((_, partition)) = parse_key(&key).filter(|(name, _)| name == connector) else { continue };
-            let row = self.partitions.entry(canonical_key(connector, &partition)).or_default();
+            let Some((_, partition)) = parse_key(&key).filter(|(name, _)| name == connector) else {
+                continue;
+            };
+            let row = self
+                .partitions
+                .entry(canonical_key(connector, &partition))
+                .or_default();
             (row.partition, row.value) = (partition, value);
             if !row.keys.contains(&key) {
                 row.keys.push(key);
@@ -70,16 +82,27 @@ impl StoredOffsets {
 
     pub(super) fn offsets(&self) -> Result<Offsets> {
         let mut offsets = Offsets::default();
-        for Row { partition, value, .. } in self.partitions.values() {
+        for Row {
+            partition, value, ..
+        } in self.partitions.values()
+        {
             match serde_json::from_slice(value) {
                 Ok(Some(offset)) => offsets.insert(partition.clone(), offset),
                 Ok(None) => {}
                 Err(_) => {
                     // `ottla restore` replaces an offset with a message if resuming from it would
                     // skip records.
-                    let text = serde_json::from_slice::<String>(value).map(|text| format!(" but says '{text}'")).unwrap_or_default();
-                    let reason = format!("is not a JSON object{text}; stop the connector, and change or reset its offsets");
-                    return Err(ConnectError::failed(format!("the stored offset of {} {reason}", json!(partition))));
+                    let text = serde_json::from_slice::<String>(value)
+                        .map(|text| format!(" but says '{text}'"))
+                        .unwrap_or_default();
+                    let reason = format!(
+                        "is not a JSON object{text}; stop the connector, and change or reset its \
+                         offsets"
+                    );
+                    return Err(ConnectError::failed(format!(
+                        "the stored offset of {} {reason}",
+                        json!(partition)
+                    )));
                 }
             }
         }
@@ -87,8 +110,17 @@ impl StoredOffsets {
     }
 
     /// Appends the records that set or delete a partition's offset.
-    pub(super) fn change(&self, connector: &str, partition: &JsonMap, offset: Option<&JsonMap>, changes: &mut Vec<Change>) {
-        let (key, value) = (canonical_key(connector, partition), offset.map(|offset| to_java_map_order(offset).to_string().into_bytes()));
+    pub(super) fn change(
+        &self,
+        connector: &str,
+        partition: &JsonMap,
+        offset: Option<&JsonMap>,
+        changes: &mut Vec<Change>,
+    ) {
+        let (key, value) = (
+            canonical_key(connector, partition),
+            offset.map(|offset| to_java_map_order(offset).to_string().into_bytes()),
+        );
         match self.partitions.get(&key) {
             Some(row) => changes.extend(row.keys.iter().map(|key| (key.clone(), value.clone()))),
             None => changes.push((key, value)),
@@ -114,22 +146,52 @@ mod tests {
     fn keys(stored: &StoredOffsets, partition: &str) -> Vec<String> {
         let mut changes = Vec::new();
         stored.change("c", &map(partition), None, &mut changes);
-        changes.into_iter().map(|(key, _)| String::from_utf8(key).expect("text")).collect()
+        changes
+            .into_iter()
+            .map(|(key, _)| String::from_utf8(key).expect("text"))
+            .collect()
     }
 
     #[test]
     fn a_key_has_the_order_of_javas_hash_map() {
-        let written = keys(&StoredOffsets::default(), r#"{"topic":"t","partition":0,"cluster":"A"}"#);
-        assert_eq!(written, [r#"["c",{"cluster":"A","partition":0,"topic":"t"}]"#]);
-        assert_eq!(keys(&StoredOffsets::default(), r#"{"table":"t","protocol":"1"}"#), [r#"["c",{"protocol":"1","table":"t"}]"#]);
-        assert_eq!(keys(&StoredOffsets::default(), r#"{"a":1,"p":2}"#), [r#"["c",{"p":2,"a":1}]"#]);
+        let written = keys(
+            &StoredOffsets::default(),
+            r#"{"topic":"t","partition":0,"cluster":"A"}"#,
+        );
+        assert_eq!(
+            written,
+            [r#"["c",{"cluster":"A","partition":0,"topic":"t"}]"#]
+        );
+        assert_eq!(
+            keys(&StoredOffsets::default(), r#"{"table":"t","protocol":"1"}"#),
+            [r#"["c",{"protocol":"1","table":"t"}]"#]
+        );
+        assert_eq!(
+            keys(&StoredOffsets::default(), r#"{"a":1,"p":2}"#),
+            [r#"["c",{"p":2,"a":1}]"#]
+        );
     }
 
     #[test]
     fn a_stored_key_in_another_order_is_read_and_replaced() {
         let (mut stored, key) = (StoredOffsets::default(), r#"["c",{"a":1,"p":2}]"#);
-        stored.add("c", [(key.into(), r#"{"n":7}"#.into()), (r#"["d",{"a":1}]"#.into(), "x".into()), ("junk".into(), "x".into())].into());
-        assert_eq!(stored.offsets().expect("offsets").iter().collect::<Vec<_>>(), [(&map(r#"{"p":2,"a":1}"#), &map(r#"{"n":7}"#))]);
+        stored.add(
+            "c",
+            [
+                (key.into(), r#"{"n":7}"#.into()),
+                (r#"["d",{"a":1}]"#.into(), "x".into()),
+                ("junk".into(), "x".into()),
+            ]
+            .into(),
+        );
+        assert_eq!(
+            stored
+                .offsets()
+                .expect("offsets")
+                .iter()
+                .collect::<Vec<_>>(),
+            [(&map(r#"{"p":2,"a":1}"#), &map(r#"{"n":7}"#))]
+        );
         assert_eq!(keys(&stored, r#"{"p":2,"a":1}"#), [key]);
     }
 

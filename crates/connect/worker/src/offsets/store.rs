@@ -45,7 +45,11 @@ impl LatestRecords {
 
 enum OffsetBackend {
     File(MapFile),
-    Topic { name: String, log: Box<TopicLog>, table: EntriesByConnector },
+    Topic {
+        name: String,
+        log: Box<TopicLog>,
+        table: EntriesByConnector,
+    },
 }
 
 impl OffsetBackend {
@@ -55,7 +59,13 @@ impl OffsetBackend {
         let apply = move |records: &[ConsumerRecord]| {
             let mut table = shared.lock();
             for record in records {
-                let Some((key, (connector, _))) = record.key.as_deref().and_then(|key| Some((key, parse_key(key)?))) else { continue };
+                let Some((key, (connector, _))) = record
+                    .key
+                    .as_deref()
+                    .and_then(|key| Some((key, parse_key(key)?)))
+                else {
+                    continue;
+                };
                 if !places.is_newest(key, record.partition, record.timestamp) {
                     continue;
                 }
@@ -66,7 +76,11 @@ impl OffsetBackend {
                 };
             }
         };
-        Ok(OffsetBackend::Topic { name: topic.name.clone(), log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?), table })
+        Ok(OffsetBackend::Topic {
+            name: topic.name.clone(),
+            log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?),
+            table,
+        })
     }
 
     /// Returns this connector's entries, possibly along with other connectors' entries.
@@ -75,9 +89,9 @@ impl OffsetBackend {
             OffsetBackend::File(file) => file.read().await,
             OffsetBackend::Topic { name, log, table } => {
                 let reason = "the brokers are unreachable, or a transaction in it is still open";
-                timeout(TIMEOUT, log.read_to_end())
-                    .await
-                    .map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
+                timeout(TIMEOUT, log.read_to_end()).await.map_err(|_| {
+                    ConnectError::retriable(format!("cannot read {name}: {reason}"))
+                })??;
                 Ok(table.lock().get(connector).cloned().unwrap_or_default())
             }
         }
@@ -88,8 +102,15 @@ impl OffsetBackend {
             // No timeout: an abandoned write could still complete, and overwrite a later one.
             OffsetBackend::File(file) => file.write(changes).await,
             OffsetBackend::Topic { name, log, .. } => {
-                let late = || format!("the brokers have not acknowledged a write to {name} within {} ms", limit.as_millis());
-                timeout(limit, log.write(&changes)).await.map_err(|_| ConnectError::retriable(late()))?
+                let late = || {
+                    format!(
+                        "the brokers have not acknowledged a write to {name} within {} ms",
+                        limit.as_millis()
+                    )
+                };
+                timeout(limit, log.write(&changes))
+                    .await
+                    .map_err(|_| ConnectError::retriable(late()))?
             }
         }
     }
@@ -100,13 +121,17 @@ pub(crate) struct OffsetStore(OffsetBackend);
 impl OffsetStore {
     pub(crate) async fn open(config: &WorkerConfig) -> Result<OffsetStore> {
         if config.mode() == Mode::Standalone {
-            let file = MapFile::offsets_file(config.values().string("offset.storage.file.filename"));
+            let file =
+                MapFile::offsets_file(config.values().string("offset.storage.file.filename"));
             file.read().await?;
             return Ok(OffsetStore(OffsetBackend::File(file)));
         }
         let client = |kind| {
             let mut properties = config.client_properties(kind);
-            properties.insert("client.id".to_owned(), format!("{}-offsets", config.values().string("group.id")));
+            properties.insert(
+                "client.id".to_owned(),
+                format!("{}-offsets", config.values().string("group.id")),
+            );
             properties
         };
         let clients = LogClients {
@@ -114,7 +139,9 @@ impl OffsetStore {
             consumer: client(ClientKind::Consumer),
             producer: Some(client(ClientKind::Producer)),
         };
-        OffsetBackend::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
+        OffsetBackend::topic(&config.internal_topic("offset"), &clients)
+            .await
+            .map(OffsetStore)
     }
 
     /// Reads a connector's offsets from the global store only, which needs no config.
@@ -125,20 +152,43 @@ impl OffsetStore {
     }
 
     /// Opens a source's offset stores, creating its own offsets topic if configured.
-    pub(crate) async fn of(&self, config: &ConnectorConfig, client_id: &str) -> Result<ConnectorOffsets<'_>> {
+    pub(crate) async fn of(
+        &self,
+        config: &ConnectorConfig,
+        client_id: &str,
+    ) -> Result<ConnectorOffsets<'_>> {
         let mut own = None;
         if let OffsetBackend::Topic { name, .. } = &self.0 {
-            let (clients, named) = (config.clients().of_offsets(client_id)?, config.values.optional("offsets.storage.topic"));
-            let is_elsewhere = clients.admin.get("bootstrap.servers") != config.worker.values().originals().get("bootstrap.servers");
+            let (clients, named) = (
+                config.clients().of_offsets(client_id)?,
+                config.values.optional("offsets.storage.topic"),
+            );
+            let is_elsewhere = clients.admin.get("bootstrap.servers")
+                != config.worker.values().originals().get("bootstrap.servers");
             // A transaction cannot span two clusters, so the offsets go where the records go.
-            if named.is_some_and(|own| own != name) || (is_elsewhere && (named.is_some() || config.worker.exactly_once())) {
+            if named.is_some_and(|own| own != name)
+                || (is_elsewhere && (named.is_some() || config.worker.exactly_once()))
+            {
                 let name = named.unwrap_or(name).to_owned();
-                let topic = InternalTopic { name, key: "offsets.storage.topic", ..config.worker.internal_topic("offset") };
+                let topic = InternalTopic {
+                    name,
+                    key: "offsets.storage.topic",
+                    ..config.worker.internal_topic("offset")
+                };
                 own = Some(OffsetBackend::topic(&topic, &clients).await?);
             }
         }
-        let (connector, write_limit) = (config.values.string("name").to_owned(), config.worker.values().millis("offset.flush.timeout.ms"));
-        Ok(ConnectorOffsets { connector, of_worker: &self.0, own, stored: StoredOffsets::default(), write_limit })
+        let (connector, write_limit) = (
+            config.values.string("name").to_owned(),
+            config.worker.values().millis("offset.flush.timeout.ms"),
+        );
+        Ok(ConnectorOffsets {
+            connector,
+            of_worker: &self.0,
+            own,
+            stored: StoredOffsets::default(),
+            write_limit,
+        })
     }
 }
 
@@ -159,7 +209,11 @@ impl ConnectorOffsets<'_> {
 
     /// Returns the primary offsets topic and its partition count, or `None` for a file.
     pub(crate) fn topic(&self) -> Option<(&str, usize)> {
-        if let OffsetBackend::Topic { name, log, .. } = self.primary() { Some((name, log.partition_count())) } else { None }
+        if let OffsetBackend::Topic { name, log, .. } = self.primary() {
+            Some((name, log.partition_count()))
+        } else {
+            None
+        }
     }
 
     async fn load(&mut self) -> Result<()> {
@@ -179,17 +233,26 @@ impl ConnectorOffsets<'_> {
 
     /// Fails early if the offsets file is not writable, which would cause duplicates on restart.
     pub(crate) async fn check_writable(&self) -> Result<()> {
-        if let OffsetBackend::File(file) = self.primary() { file.write(Vec::new()).await } else { Ok(()) }
+        if let OffsetBackend::File(file) = self.primary() {
+            file.write(Vec::new()).await
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn records(&self, offsets: &Offsets) -> Vec<Change> {
         let mut changes = Vec::new();
-        offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, Some(offset), &mut changes));
+        offsets.iter().for_each(|(partition, offset)| {
+            self.stored
+                .change(&self.connector, partition, Some(offset), &mut changes)
+        });
         changes
     }
 
     pub(crate) async fn write(&self, offsets: &Offsets) -> Result<()> {
-        self.primary().write(self.records(offsets), self.write_limit).await
+        self.primary()
+            .write(self.records(offsets), self.write_limit)
+            .await
     }
 
     /// Mirrors offsets to the worker's topic, unless it is the connector's own under another
@@ -199,8 +262,12 @@ impl ConnectorOffsets<'_> {
     /// Differs: Java compares broker addresses, so it may mirror a topic into itself.
     pub(crate) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {
         match (&self.own, self.of_worker) {
-            (Some(OffsetBackend::Topic { log: own, .. }), OffsetBackend::Topic { log, .. }) if !own.is_same_topic(log) => {
-                self.of_worker.write(self.records(offsets), self.write_limit).await
+            (Some(OffsetBackend::Topic { log: own, .. }), OffsetBackend::Topic { log, .. })
+                if !own.is_same_topic(log) =>
+            {
+                self.of_worker
+                    .write(self.records(offsets), self.write_limit)
+                    .await
             }
             _ => Ok(()),
         }
@@ -209,16 +276,28 @@ impl ConnectorOffsets<'_> {
     /// Reads the stores, and returns `changes`, or deletions for all offsets if it is `None`.
     pub(crate) async fn plan(&mut self, changes: Option<OffsetChanges>) -> Result<OffsetChanges> {
         self.load().await?;
-        Ok(changes.unwrap_or_else(|| self.stored.partitions().map(|partition| (partition.clone(), None)).collect()))
+        Ok(changes.unwrap_or_else(|| {
+            self.stored
+                .partitions()
+                .map(|partition| (partition.clone(), None))
+                .collect()
+        }))
     }
 
     pub(crate) async fn modify(&self, offsets: &OffsetChanges) -> Result<()> {
         let mut changes = Vec::new();
-        offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, offset.as_ref(), &mut changes));
+        offsets.iter().for_each(|(partition, offset)| {
+            self.stored
+                .change(&self.connector, partition, offset.as_ref(), &mut changes)
+        });
         // Write the global store first. Otherwise a failure between the writes could resurrect an
         // offset that was deleted from the connector's topic.
         self.of_worker.write(changes.clone(), TIMEOUT).await?;
-        if let Some(own) = &self.own { own.write(changes, TIMEOUT).await } else { Ok(()) }
+        if let Some(own) = &self.own {
+            own.write(changes, TIMEOUT).await
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -229,7 +308,8 @@ mod tests {
     #[test]
     fn timestamps_order_the_records_of_a_key_only_across_partitions() {
         let mut places = LatestRecords::default();
-        let taken = [(3, 20), (0, 10), (3, 15), (0, 16)].map(|(partition, timestamp)| places.is_newest(b"k", partition, timestamp));
+        let taken = [(3, 20), (0, 10), (3, 15), (0, 16)]
+            .map(|(partition, timestamp)| places.is_newest(b"k", partition, timestamp));
         assert_eq!(taken, [true, false, true, true]);
     }
 }

@@ -21,13 +21,18 @@ pub(super) fn write_record(writer: &AvroWriter, value: &Value, out: &mut Vec<u8>
     let start = out.len() + 4;
     out.resize(start, 0);
     writer.write(value, out)?;
-    let length = u32::try_from(out.len() - start).map_err(|_| ConnectError::data("the record is larger than 4 GiB"))?;
+    let length = u32::try_from(out.len() - start)
+        .map_err(|_| ConnectError::data("the record is larger than 4 GiB"))?;
     out[start - 4..start].copy_from_slice(&length.to_le_bytes());
     Ok(())
 }
 
 /// Builds an Avro container file from buffered records. Also returns its header length.
-pub(super) fn build_container_file(writer: &AvroWriter, codec: &'static str, records: Content) -> (Content, usize) {
+pub(super) fn build_container_file(
+    writer: &AvroWriter,
+    codec: &'static str,
+    records: Content,
+) -> (Content, usize) {
     let mut header = b"Obj\x01".to_vec();
     write_long(&mut header, 2);
     for text in ["avro.schema", writer.text(), "avro.codec", codec] {
@@ -35,7 +40,12 @@ pub(super) fn build_container_file(writer: &AvroWriter, codec: &'static str, rec
     }
     write_long(&mut header, 0);
     let length = header.len() + MARKER_BYTES;
-    let blocks = Blocks { records: BufReader::new(records), codec, marker: None, ready: Cursor::default() };
+    let blocks = Blocks {
+        records: BufReader::new(records),
+        codec,
+        marker: None,
+        ready: Cursor::default(),
+    };
     (Box::new(Cursor::new(header).chain(blocks)), length)
 }
 
@@ -63,7 +73,9 @@ impl Blocks {
                 out.extend_from_slice(self.marker.insert(Md5::digest(&data).into()));
             }
         }
-        let Some(marker) = self.marker.filter(|_| count > 0) else { return Ok(out) };
+        let Some(marker) = self.marker.filter(|_| count > 0) else {
+            return Ok(out);
+        };
         let data = compress_block(self.codec, data)?;
         write_long(&mut out, count);
         write_bytes(&mut out, &data);

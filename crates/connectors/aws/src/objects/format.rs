@@ -32,9 +32,16 @@ struct Avro {
 
 impl Avro {
     fn writer(&mut self, schema: &Option<SchemaRef>) -> Result<&AvroWriter> {
-        let entry = match self.writers.iter().rposition(|(known, _)| is_same_schema(known, schema)) {
+        let entry = match self
+            .writers
+            .iter()
+            .rposition(|(known, _)| is_same_schema(known, schema))
+        {
             Some(place) => self.writers.remove(place),
-            None => (schema.clone(), AvroWriter::new(schema.as_deref(), self.is_enhanced, self.keeps_meta_data)?),
+            None => (
+                schema.clone(),
+                AvroWriter::new(schema.as_deref(), self.is_enhanced, self.keeps_meta_data)?,
+            ),
         };
         if self.writers.len() == MAX_AVRO_WRITERS {
             self.writers.remove(0);
@@ -57,30 +64,75 @@ pub(super) struct Format {
 
 impl Format {
     pub(super) fn new(config: &Config) -> ConfigResult<Format> {
-        let level = u32::try_from(config.integer("s3.compression.level")).map_or_else(|_| Compression::default(), Compression::new);
+        let level = u32::try_from(config.integer("s3.compression.level"))
+            .map_or_else(|_| Compression::default(), Compression::new);
         let gzip = (config.string("s3.compression.type") == "gzip").then_some(level);
         let (kind, extension) = match simple_name(config.string("format.class")) {
-            "JsonFormat" => (Kind::Json { has_numeric_decimals: config.string("json.decimal.format") == "NUMERIC" }, ".json"),
+            "JsonFormat" => (
+                Kind::Json {
+                    has_numeric_decimals: config.string("json.decimal.format") == "NUMERIC",
+                },
+                ".json",
+            ),
             "ByteArrayFormat" => {
                 // Read the raw value, because config parsing would trim a newline separator.
-                let given = config.originals().get("format.bytearray.separator").map_or("\n", String::as_str);
-                let separator = given.replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t");
-                (Kind::Bytes { separator }, config.string("format.bytearray.extension"))
+                let given = config
+                    .originals()
+                    .get("format.bytearray.separator")
+                    .map_or("\n", String::as_str);
+                let separator = given
+                    .replace("\\n", "\n")
+                    .replace("\\r", "\r")
+                    .replace("\\t", "\t");
+                (
+                    Kind::Bytes { separator },
+                    config.string("format.bytearray.extension"),
+                )
             }
-            "AvroFormat" if gzip.is_some() => return Err(problem("s3.compression.type", "AvroFormat is compressed with avro.codec")),
+            "AvroFormat" if gzip.is_some() => {
+                return Err(problem(
+                    "s3.compression.type",
+                    "AvroFormat is compressed with avro.codec",
+                ));
+            }
             "AvroFormat" => {
-                let codec = AVRO_CODECS.iter().find(|codec| **codec == config.string("avro.codec")).expect("one of the key's words");
-                let (is_enhanced, keeps_meta_data) = (config.boolean("enhanced.avro.schema.support"), config.boolean("connect.meta.data"));
-                (Kind::Avro(Avro { codec, is_enhanced, keeps_meta_data, writers: Vec::new() }), ".avro")
+                let codec = AVRO_CODECS
+                    .iter()
+                    .find(|codec| **codec == config.string("avro.codec"))
+                    .expect("one of the key's words");
+                let (is_enhanced, keeps_meta_data) = (
+                    config.boolean("enhanced.avro.schema.support"),
+                    config.boolean("connect.meta.data"),
+                );
+                (
+                    Kind::Avro(Avro {
+                        codec,
+                        is_enhanced,
+                        keeps_meta_data,
+                        writers: Vec::new(),
+                    }),
+                    ".avro",
+                )
             }
-            _ => return Err(problem("format.class", "only JsonFormat, ByteArrayFormat and AvroFormat are supported")),
+            _ => {
+                return Err(problem(
+                    "format.class",
+                    "only JsonFormat, ByteArrayFormat and AvroFormat are supported",
+                ));
+            }
         };
-        Ok(Format { kind, gzip, extension: format!("{extension}{}", if gzip.is_some() { ".gz" } else { "" }) })
+        Ok(Format {
+            kind,
+            gzip,
+            extension: format!("{extension}{}", if gzip.is_some() { ".gz" } else { "" }),
+        })
     }
 
     pub(super) fn write(&mut self, data: &Data, out: &mut Vec<u8>) -> Result<()> {
         match &mut self.kind {
-            Kind::Json { has_numeric_decimals } => json::write(data, *has_numeric_decimals, out).map(|()| out.push(b'\n')),
+            Kind::Json {
+                has_numeric_decimals,
+            } => json::write(data, *has_numeric_decimals, out).map(|()| out.push(b'\n')),
             Kind::Bytes { separator } => {
                 out.extend_from_slice(match &data.value {
                     Value::Bytes(bytes) => bytes,
@@ -90,15 +142,27 @@ impl Format {
                 out.extend_from_slice(separator.as_bytes());
                 Ok(())
             }
-            Kind::Avro(format) => avro::write_record(format.writer(&data.schema)?, &data.value, out),
+            Kind::Avro(format) => {
+                avro::write_record(format.writer(&data.schema)?, &data.value, out)
+            }
         }
     }
 
     /// Returns the uncompressed object, and the length of the prefix that any replay reproduces.
-    pub(super) fn finish(&mut self, schema: &Option<SchemaRef>, records: Content) -> Result<(Content, usize)> {
-        let Kind::Avro(format) = &mut self.kind else { return Ok((records, COMPARED_PREFIX_BYTES)) };
+    pub(super) fn finish(
+        &mut self,
+        schema: &Option<SchemaRef>,
+        records: Content,
+    ) -> Result<(Content, usize)> {
+        let Kind::Avro(format) = &mut self.kind else {
+            return Ok((records, COMPARED_PREFIX_BYTES));
+        };
         let codec = format.codec;
-        Ok(avro::build_container_file(format.writer(schema)?, codec, records))
+        Ok(avro::build_container_file(
+            format.writer(schema)?,
+            codec,
+            records,
+        ))
     }
 
     pub(super) fn compressed(&self, content: Content) -> Content {
@@ -109,6 +173,10 @@ impl Format {
     }
 
     pub(super) fn decompressed(&self, content: Content) -> Content {
-        if self.gzip.is_some() { Box::new(GzDecoder::new(content)) } else { content }
+        if self.gzip.is_some() {
+            Box::new(GzDecoder::new(content))
+        } else {
+            content
+        }
     }
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use super::store::Content;
 
-/// The most bytes in one buffer, unless a single record is larger. A buffer for a whole object would
-/// exceed the task's memory limit whenever it doubles, and the allocator could not reuse it.
+/// The most bytes in one buffer, unless a single record is larger. A buffer for a whole object
+/// would exceed the task's memory limit whenever it doubles, and the allocator could not reuse it.
 const CHUNK_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
@@ -48,8 +48,14 @@ impl Spool {
 
     /// Adds a record, and returns by how much that has increased [`Spool::memory_bytes`].
     pub(super) fn append(&mut self, folder: String, offset: i64, bytes: &[u8]) -> usize {
-        let object = self.objects.entry(folder).or_insert_with(|| Object { first_offset: offset, ..Object::default() });
-        let mut chunk = object.tail.pop_if(|chunk| chunk.len() + bytes.len() <= CHUNK_BYTES).unwrap_or_default();
+        let object = self.objects.entry(folder).or_insert_with(|| Object {
+            first_offset: offset,
+            ..Object::default()
+        });
+        let mut chunk = object
+            .tail
+            .pop_if(|chunk| chunk.len() + bytes.len() <= CHUNK_BYTES)
+            .unwrap_or_default();
         let before = chunk.capacity();
         chunk.extend_from_slice(bytes);
         let grown = chunk.capacity() - before;
@@ -64,9 +70,15 @@ impl Spool {
     pub(super) fn spill(&mut self, directory: &Path) -> io::Result<()> {
         let file = match &self.file {
             Some(file) => file,
-            None => self.file.insert(Arc::new(tempfile::tempfile_in(directory)?)),
+            None => self
+                .file
+                .insert(Arc::new(tempfile::tempfile_in(directory)?)),
         };
-        for object in self.objects.values_mut().filter(|object| !object.tail.is_empty()) {
+        for object in self
+            .objects
+            .values_mut()
+            .filter(|object| !object.tail.is_empty())
+        {
             let start = self.file_bytes;
             for chunk in std::mem::take(&mut object.tail) {
                 file.as_ref().write_all(&chunk)?;
@@ -81,13 +93,24 @@ impl Spool {
     /// Returns the folder, the first offset and the content of each object.
     pub(super) fn into_objects(self) -> Vec<(String, i64, Content)> {
         let content = |object: Object| -> Content {
-            let tail = ChunkReader { chunks: object.tail.into_iter().map(Cursor::new).collect() };
+            let tail = ChunkReader {
+                chunks: object.tail.into_iter().map(Cursor::new).collect(),
+            };
             match &self.file {
-                Some(file) => Box::new(SpillReader { file: Arc::clone(file), ranges: object.spilled }.chain(tail)),
+                Some(file) => Box::new(
+                    SpillReader {
+                        file: Arc::clone(file),
+                        ranges: object.spilled,
+                    }
+                    .chain(tail),
+                ),
                 None => Box::new(tail),
             }
         };
-        self.objects.into_iter().map(|(folder, object)| (folder, object.first_offset, content(object))).collect()
+        self.objects
+            .into_iter()
+            .map(|(folder, object)| (folder, object.first_offset, content(object)))
+            .collect()
     }
 }
 
@@ -98,7 +121,9 @@ struct ChunkReader {
 
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(chunk) = self.chunks.front_mut() else { return Ok(0) };
+        let Some(chunk) = self.chunks.front_mut() else {
+            return Ok(0);
+        };
         let length = chunk.read(buffer)?;
         if chunk.position() == chunk.get_ref().len() as u64 {
             self.chunks.pop_front();
@@ -114,9 +139,12 @@ struct SpillReader {
 
 impl Read for SpillReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(range) = self.ranges.front_mut() else { return Ok(0) };
+        let Some(range) = self.ranges.front_mut() else {
+            return Ok(0);
+        };
         let length = (range.end - range.start).min(buffer.len() as u64);
-        self.file.read_exact_at(&mut buffer[..length as usize], range.start)?;
+        self.file
+            .read_exact_at(&mut buffer[..length as usize], range.start)?;
         range.start += length;
         if range.is_empty() {
             self.ranges.pop_front();
@@ -134,10 +162,17 @@ mod tests {
     #[test]
     fn a_large_object_grows_in_small_steps_and_keeps_its_content() {
         let (mut spool, mut expected) = (Spool::default(), Vec::new());
-        for (offset, size) in (0..200_u8).zip([100, 0, 30_000, CHUNK_BYTES, 100_000, 0].into_iter().cycle()) {
+        for (offset, size) in (0..200_u8).zip(
+            [100, 0, 30_000, CHUNK_BYTES, 100_000, 0]
+                .into_iter()
+                .cycle(),
+        ) {
             let record = vec![offset; size];
             let grown = spool.append("a".to_owned(), offset.into(), &record);
-            assert!(grown <= size.max(CHUNK_BYTES), "a record of {size} bytes has allocated {grown}");
+            assert!(
+                grown <= size.max(CHUNK_BYTES),
+                "a record of {size} bytes has allocated {grown}"
+            );
             expected.extend(record);
             if offset == 100 {
                 spool.spill(&std::env::temp_dir()).unwrap();

@@ -30,6 +30,11 @@ pub(crate) trait Store: Send + Sync {
     async fn write(&mut self, name: &str, content: Content) -> Result<()>;
 }
 
-pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)?.map_err(ConnectError::failed)
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(ConnectError::failed)?
+        .map_err(ConnectError::failed)
 }

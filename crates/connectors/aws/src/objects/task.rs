@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use ottla_connect_api::{
-    Config, ConnectError, Context, Data, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask,
-    TopicPartition,
+    Config, ConnectError, Context, Data, ErrorKind, PutProgress, Rejection, Result, SchemaRef,
+    SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
 use ottla_connector_kit::bad_records::{OnBadRecord, null_value_error, record_skipped_tombstone};
 use ottla_connector_kit::time_slice;
@@ -67,15 +67,24 @@ pub(super) struct ObjectTask {
 }
 
 impl ObjectTask {
-    pub(super) fn new(config: &Config, store: Box<dyn Store>, format: Format, layout: Layout, context: Context) -> ObjectTask {
+    pub(super) fn new(
+        config: &Config,
+        store: Box<dyn Store>,
+        format: Format,
+        layout: Layout,
+        context: Context,
+    ) -> ObjectTask {
         let positive = |key| Some(config.integer(key)).filter(|number| *number > 0);
         let interval_ms = positive("rotate.interval.ms");
         ObjectTask {
             flush_size: config.count("flush.size"),
             interval_ms,
             schedule_ms: positive("rotate.schedule.interval.ms"),
-            rotates_per_period: interval_ms.is_some() && layout.is_time_based() && config.boolean("rotate.file.on.partition.change"),
-            max_objects: positive("partitioner.max.open.files").map_or(MAX_OPEN_OBJECTS, |number| number as usize),
+            rotates_per_period: interval_ms.is_some()
+                && layout.is_time_based()
+                && config.boolean("rotate.file.on.partition.change"),
+            max_objects: positive("partitioner.max.open.files")
+                .map_or(MAX_OPEN_OBJECTS, |number| number as usize),
             projects: config.string("schema.compatibility") != "NONE",
             skips_nulls: config.string("behavior.on.null.values") == "ignore",
             checks_existing: config.boolean("enable.conditional.writes"),
@@ -95,26 +104,42 @@ impl ObjectTask {
 
     /// Buffers a record. A `Data` error leaves the state unchanged. `bytes` is scratch space.
     async fn add(&mut self, given: &SinkRecord, now_ms: i64, bytes: &mut Vec<u8>) -> Result<()> {
-        let (data, partition, offset) = (&given.record.value, &*given.origin.partition, given.origin.offset);
+        let (data, partition, offset) = (
+            &given.record.value,
+            &*given.origin.partition,
+            given.origin.offset,
+        );
         if data.value.is_null() {
             return self
                 .skips_nulls
                 .then(|| record_skipped_tombstone(given, None, &self.context))
                 .ok_or_else(|| null_value_error("ignore"));
         }
-        let time_ms = if self.layout.is_time_based() || self.interval_ms.is_some() { self.layout.time_of(given, now_ms)? } else { now_ms };
+        let time_ms = if self.layout.is_time_based() || self.interval_ms.is_some() {
+            self.layout.time_of(given, now_ms)?
+        } else {
+            now_ms
+        };
         let folder = self.layout.folder(given, time_ms)?;
         let ends_before = |open: &OpenPartition| {
             let is_new_object = !open.spool.has(&folder);
             offset <= open.last_offset
-                || self.interval_ms.is_some_and(|interval_ms| time_ms.saturating_sub(open.first_time_ms) >= interval_ms)
-                || (is_new_object && (self.rotates_per_period || open.spool.object_count() >= self.max_objects))
+                || self.interval_ms.is_some_and(|interval_ms| {
+                    time_ms.saturating_sub(open.first_time_ms) >= interval_ms
+                })
+                || (is_new_object
+                    && (self.rotates_per_period || open.spool.object_count() >= self.max_objects))
         };
         let continued = self.open.get(partition).filter(|open| !ends_before(open));
-        let projected = continued.filter(|open| self.projects && !is_same_schema(&open.schema, &data.schema)).and_then(|open| {
-            let schema = open.schema.as_ref()?;
-            Some(Data::new(schema.clone(), project(&data.value, data.schema.as_ref()?, schema)?))
-        });
+        let projected = continued
+            .filter(|open| self.projects && !is_same_schema(&open.schema, &data.schema))
+            .and_then(|open| {
+                let schema = open.schema.as_ref()?;
+                Some(Data::new(
+                    schema.clone(),
+                    project(&data.value, data.schema.as_ref()?, schema)?,
+                ))
+            });
         let data = projected.as_ref().unwrap_or(data);
         bytes.clear();
         self.format.write(data, bytes)?;
@@ -122,9 +147,18 @@ impl ObjectTask {
             self.rotate(partition).await?;
         }
         if !self.open.contains_key(partition) {
-            let scheduled = self.schedule_ms.map(|interval_ms| self.layout.next_rotation_ms(now_ms, interval_ms));
-            let elapsed = self.interval_ms.filter(|_| self.layout.uses_wallclock()).map(|interval_ms| now_ms.saturating_add(interval_ms));
-            let due_ms = scheduled.into_iter().chain(elapsed).min().unwrap_or(i64::MAX);
+            let scheduled = self
+                .schedule_ms
+                .map(|interval_ms| self.layout.next_rotation_ms(now_ms, interval_ms));
+            let elapsed = self
+                .interval_ms
+                .filter(|_| self.layout.uses_wallclock())
+                .map(|interval_ms| now_ms.saturating_add(interval_ms));
+            let due_ms = scheduled
+                .into_iter()
+                .chain(elapsed)
+                .min()
+                .unwrap_or(i64::MAX);
             let (spool, schema) = (Spool::default(), data.schema.clone());
             let open = OpenPartition {
                 spool,
@@ -140,7 +174,8 @@ impl ObjectTask {
         }
         let open = self.open.get_mut(partition).expect("it was just added");
         self.memory_bytes += open.spool.append(folder, offset, bytes);
-        (open.last_offset, open.records, open.bytes) = (offset, open.records + 1, open.bytes + bytes.len() as u64);
+        (open.last_offset, open.records, open.bytes) =
+            (offset, open.records + 1, open.bytes + bytes.len() as u64);
         if open.records >= self.flush_size || open.bytes >= MAX_OPEN_BYTES {
             self.rotate(partition).await?;
         }
@@ -152,50 +187,93 @@ impl ObjectTask {
 
     /// Spills the partition that uses the most memory.
     async fn spill(&mut self) -> Result<()> {
-        let open = self.open.values_mut().max_by_key(|open| open.spool.memory_bytes()).expect("the memory is that of open partitions");
+        let open = self
+            .open
+            .values_mut()
+            .max_by_key(|open| open.spool.memory_bytes())
+            .expect("the memory is that of open partitions");
         let (mut spool, directory) = (std::mem::take(&mut open.spool), self.store.scratch());
         self.memory_bytes -= spool.memory_bytes();
-        let doing = format!("Cannot keep records in a temporary file in {}", directory.display());
-        open.spool = run_blocking(move || spool.spill(&directory).map(|()| spool)).await.map_err(|error| error.context(doing))?;
+        let doing = format!(
+            "Cannot keep records in a temporary file in {}",
+            directory.display()
+        );
+        open.spool = run_blocking(move || spool.spill(&directory).map(|()| spool))
+            .await
+            .map_err(|error| error.context(doing))?;
         Ok(())
     }
 
     /// Writes a partition's open objects. An error loses the buffered records, so the task must
     /// fail and re-read them after a restart.
     async fn rotate(&mut self, partition: &TopicPartition) -> Result<()> {
-        let Some(OpenPartition { spool, schema, first_offset, .. }) = self.open.remove(partition) else { return Ok(()) };
+        let Some(OpenPartition {
+            spool,
+            schema,
+            first_offset,
+            ..
+        }) = self.open.remove(partition)
+        else {
+            return Ok(());
+        };
         self.dropped = Some((partition.clone(), first_offset));
         self.memory_bytes -= spool.memory_bytes();
         self.rotations += 1;
         for (folder, first_offset, content) in spool.into_objects() {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
-            let fatal = |error: ConnectError| if error.is_permanent() { error } else { ConnectError::failed(error) };
-            written.map_err(|error| fatal(error).context(format!("Cannot write {}", self.store.describe(&name))))?;
+            let fatal = |error: ConnectError| {
+                if error.is_permanent() {
+                    error
+                } else {
+                    ConnectError::failed(error)
+                }
+            };
+            written.map_err(|error| {
+                fatal(error).context(format!("Cannot write {}", self.store.describe(&name)))
+            })?;
         }
         self.dropped = None;
         Ok(())
     }
 
-    async fn write(&mut self, name: &str, schema: &Option<SchemaRef>, records: Content) -> Result<()> {
+    async fn write(
+        &mut self,
+        name: &str,
+        schema: &Option<SchemaRef>,
+        records: Content,
+    ) -> Result<()> {
         let (mut content, compared) = self.format.finish(schema, records)?;
-        let stored = if self.checks_existing { self.store.beginning(name, 2 * compared).await? } else { Default::default() };
+        let stored = if self.checks_existing {
+            self.store.beginning(name, 2 * compared).await?
+        } else {
+            Default::default()
+        };
         if !stored.is_empty() {
             let existing = self.format.decompressed(Box::new(Cursor::new(stored)));
             let (mut old, mut new) = (Vec::new(), Vec::new());
             // Decompressing a truncated object fails, but only after yielding the available bytes.
             let _ = existing.take(compared as u64).read_to_end(&mut old);
-            (new, content) =
-                run_blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
+            (new, content) = run_blocking(move || {
+                content
+                    .by_ref()
+                    .take(compared as u64)
+                    .read_to_end(&mut new)
+                    .map(|_| (new, content))
+            })
+            .await?;
             if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
                 return Err(ConnectError::failed(
-                    "it exists, and holds other records. If the topic was made again or the config has changed, choose another topics.dir. \
-                     To replace such objects, set enable.conditional.writes=false",
+                    "it exists, and holds other records. If the topic was made again or the config \
+                     has changed, choose another topics.dir. To replace such objects, set \
+                     enable.conditional.writes=false",
                 ));
             }
             content = Box::new(Cursor::new(new).chain(content));
         }
-        self.store.write(name, self.format.compressed(content)).await
+        self.store
+            .write(name, self.format.compressed(content))
+            .await
     }
 }
 
@@ -205,8 +283,12 @@ impl SinkTask for ObjectTask {
         let now_ms = Timestamp::now().as_millisecond();
         let began = Instant::now();
         self.progress = PutProgress::default();
-        let mut due: Vec<_> =
-            self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, open)| (open.due_ms, key.clone())).collect();
+        let mut due: Vec<_> = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.due_ms <= now_ms)
+            .map(|(key, open)| (open.due_ms, key.clone()))
+            .collect();
         due.shared_sort();
         for (_, partition) in &due {
             self.rotate(partition).await?;
@@ -224,13 +306,21 @@ impl SinkTask for ObjectTask {
             }
             match self.add(record, now_ms, &mut bytes).await {
                 Err(error) if error.kind() == ErrorKind::Data => {
-                    self.progress.rejections.push(Rejection { index, error: error.permanent() })
+                    self.progress.rejections.push(Rejection {
+                        index,
+                        error: error.permanent(),
+                    })
                 }
                 added => added?,
             }
             self.progress.done.push(true);
             // The next task starts at a bad record, so nothing after it may be written.
-            if let Some(rejection) = self.progress.rejections.first().filter(|_| self.on_bad == OnBadRecord::Fail) {
+            if let Some(rejection) = self
+                .progress
+                .rejections
+                .first()
+                .filter(|_| self.on_bad == OnBadRecord::Fail)
+            {
                 return Err(ConnectError::failed(&rejection.error));
             }
         }
@@ -242,8 +332,15 @@ impl SinkTask for ObjectTask {
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
-        let open = self.open.iter().map(|(partition, open)| (partition, open.first_offset));
-        for (partition, first_offset) in open.chain(self.dropped.iter().map(|(partition, offset)| (partition, *offset))) {
+        let open = self
+            .open
+            .iter()
+            .map(|(partition, open)| (partition, open.first_offset));
+        for (partition, first_offset) in open.chain(
+            self.dropped
+                .iter()
+                .map(|(partition, offset)| (partition, *offset)),
+        ) {
             if let Some(offset) = current.get_mut(partition) {
                 *offset = first_offset.min(*offset);
             }
@@ -253,7 +350,10 @@ impl SinkTask for ObjectTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
-            self.memory_bytes -= self.open.remove(partition).map_or(0, |open| open.spool.memory_bytes());
+            self.memory_bytes -= self
+                .open
+                .remove(partition)
+                .map_or(0, |open| open.spool.memory_bytes());
         }
         Ok(())
     }

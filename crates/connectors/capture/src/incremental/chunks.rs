@@ -97,14 +97,19 @@ struct BackgroundQuery<T> {
 impl<T: Send + 'static> BackgroundQuery<T> {
     fn spawn(work: impl Future<Output = Result<T>> + Send + 'static) -> BackgroundQuery<T> {
         let (sender, result) = oneshot::channel();
-        BackgroundQuery { result, task: tokio::spawn(async move { drop(sender.send(work.await)) }).abort_handle() }
+        BackgroundQuery {
+            result,
+            task: tokio::spawn(async move { drop(sender.send(work.await)) }).abort_handle(),
+        }
     }
 
     fn take(&mut self) -> Option<Result<T>> {
         match self.result.try_recv() {
             Ok(result) => Some(result),
             Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Closed) => Some(Err(ConnectError::failed("the snapshot reader exited unexpectedly"))),
+            Err(TryRecvError::Closed) => Some(Err(ConnectError::failed(
+                "the snapshot reader exited unexpectedly",
+            ))),
         }
     }
 }
@@ -119,7 +124,17 @@ impl<R: Reader> Chunks<R> {
     pub fn new(snapshots: Snapshots) -> Chunks<R> {
         let (now, has_checked_signal_table) = (Instant::now(), snapshots.signal_table().is_none());
         let (reader, stage, active) = (None, Stage::Idle, None);
-        Chunks { snapshots, reader, stage, active, has_checked_signal_table, next_poll: now, since: now, failures: 0, not_before: now }
+        Chunks {
+            snapshots,
+            reader,
+            stage,
+            active,
+            has_checked_signal_table,
+            next_poll: now,
+            since: now,
+            failures: 0,
+            not_before: now,
+        }
     }
 
     /// Returns whether [`Chunks::step`] has work. Cheap enough to call per transaction.
@@ -137,13 +152,18 @@ impl<R: Reader> Chunks<R> {
     /// does not wake the stream, so it polls with a growing interval.
     pub fn longest_wait(&self, now: Instant) -> Option<Duration> {
         let wait = (now.saturating_duration_since(self.since) / 4).max(Duration::from_millis(1));
-        (matches!(self.stage, Stage::Listing(..) | Stage::Reading(_)) && wait < POLL_INTERVAL).then_some(wait)
+        (matches!(self.stage, Stage::Listing(..) | Stage::Reading(_)) && wait < POLL_INTERVAL)
+            .then_some(wait)
     }
 
     /// Appends the records of a chunk, if one is ready. They must be in the next batch.
     pub fn step(&mut self, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
         // Time in which the worker does not poll, as when paused, is not a snapshot stall.
-        if let Some(active) = self.active.as_mut().filter(|_| now > self.next_poll + STALL_TIMEOUT / 4) {
+        if let Some(active) = self
+            .active
+            .as_mut()
+            .filter(|_| now > self.next_poll + STALL_TIMEOUT / 4)
+        {
             active.last_progress = now;
         }
         self.next_poll = now + POLL_INTERVAL;
@@ -153,10 +173,17 @@ impl<R: Reader> Chunks<R> {
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Waiting(read) if log.has_passed(&read.mark) => self.finish(read, log, now, out),
             // A new command should not wait for a lagging stream, and this read is cheap to repeat.
-            Stage::Waiting(ChunkRead { found: ReadResult::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
+            Stage::Waiting(ChunkRead {
+                found: ReadResult::Definition(_),
+                ..
+            }) if !self.snapshots.orders().is_empty() => {}
             stage @ Stage::Waiting(_) => {
                 self.stage = stage;
-                self.report_stall(log, now, "waiting until the stream has caught up with the server");
+                self.report_stall(
+                    log,
+                    now,
+                    "waiting until the stream has caught up with the server",
+                );
             }
             stage => self.stage = stage,
         }
@@ -169,16 +196,29 @@ impl<R: Reader> Chunks<R> {
 
     /// Switches to the queue's current job, which a signal may have changed.
     fn select_job(&mut self, log: &mut impl Log<Reader = R>, now: Instant) {
-        let current = self.snapshots.current().and_then(|job| Some((job.table()?, job)));
+        let current = self
+            .snapshots
+            .current()
+            .and_then(|job| Some((job.table()?, job)));
         match (&mut self.active, current) {
-            (Some(active), Some((table, job))) if active.table == table && active.job.id == job.id => active.job = job,
+            (Some(active), Some((table, job)))
+                if active.table == table && active.job.id == job.id =>
+            {
+                active.job = job
+            }
             (None, None) => {}
             (_, current) => {
                 if !matches!(self.stage, Stage::Listing(..)) {
                     self.stage = Stage::Idle;
                 }
-                self.active =
-                    current.map(|(table, job)| ActiveTable { job, table, plan: None, room: usize::MAX, last_progress: now, unmatched: 0 });
+                self.active = current.map(|(table, job)| ActiveTable {
+                    job,
+                    table,
+                    plan: None,
+                    room: usize::MAX,
+                    last_progress: now,
+                    unmatched: 0,
+                });
                 if let Some(ActiveTable { table, job, .. }) = &self.active {
                     self.warn_of_query_override(table, job, log.events());
                 }
@@ -187,11 +227,21 @@ impl<R: Reader> Chunks<R> {
     }
 
     fn warn_of_query_override(&self, table: &TableId, job: &Job, events: &mut Events) {
-        let (name, listed) = (table.to_string(), self.snapshots.config().list("snapshot.select.statement.overrides"));
-        if job.condition.is_none() && listed.iter().any(|listed| crate::filter::strip_quotes(listed) == name) {
+        let (name, listed) = (
+            table.to_string(),
+            self.snapshots
+                .config()
+                .list("snapshot.select.statement.overrides"),
+        );
+        if job.condition.is_none()
+            && listed
+                .iter()
+                .any(|listed| crate::filter::strip_quotes(listed) == name)
+        {
             let suggested_fix = "a signal with additional-conditions limits them";
             events.warn_once(&format!(
-                "all rows of {name} are read, as only a full snapshot has snapshot.select.statement.overrides: {suggested_fix}"
+                "all rows of {name} are read, as only a full snapshot has \
+                 snapshot.select.statement.overrides: {suggested_fix}"
             ));
         }
     }
@@ -204,16 +254,36 @@ impl<R: Reader> Chunks<R> {
         self.since = now;
         if !orders.is_empty() || !self.has_checked_signal_table {
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
-            self.stage =
-                Stage::Listing(orders, BackgroundQuery::spawn(async move { reader.tables().await.map(|tables| (reader, tables)) }));
-        } else if let Some(ActiveTable { job, table, plan, room, .. }) = &self.active {
+            self.stage = Stage::Listing(
+                orders,
+                BackgroundQuery::spawn(async move {
+                    reader.tables().await.map(|tables| (reader, tables))
+                }),
+            );
+        } else if let Some(ActiveTable {
+            job,
+            table,
+            plan,
+            room,
+            ..
+        }) = &self.active
+        {
             if let Some(plan) = plan {
-                log.events().window.open(plan.table.clone(), plan.identity.clone());
+                log.events()
+                    .window
+                    .open(plan.table.clone(), plan.identity.clone());
             }
-            let (mut reader, floor) = (self.reader.take().unwrap_or_else(|| log.reader()), log.floor());
+            let (mut reader, floor) = (
+                self.reader.take().unwrap_or_else(|| log.reader()),
+                log.floor(),
+            );
             let limit = self.snapshots.config().count(CHUNK_SIZE).min(*room);
             let (job, table, plan) = (job.clone(), table.clone(), plan.clone());
-            let work = async move { read(&mut reader, floor, &table, &job, plan, limit).await.map(|read| (reader, read)) };
+            let work = async move {
+                read(&mut reader, floor, &table, &job, plan, limit)
+                    .await
+                    .map(|read| (reader, read))
+            };
             self.stage = Stage::Reading(BackgroundQuery::spawn(work));
         } else if let Some(reader) = self.reader.take() {
             tokio::spawn(reader.close());
@@ -239,7 +309,13 @@ impl<R: Reader> Chunks<R> {
                 }
             },
             Stage::Reading(work) => match work.take() {
-                None => return self.report_stall(log, now, "the server has not answered the chunk query yet"),
+                None => {
+                    return self.report_stall(
+                        log,
+                        now,
+                        "the server has not answered the chunk query yet",
+                    );
+                }
                 Some(Ok((reader, read))) => {
                     (self.reader, self.stage) = (Some(reader), Stage::Waiting(read));
                     return;
@@ -251,10 +327,15 @@ impl<R: Reader> Chunks<R> {
         self.stage = Stage::Idle;
         match &mut self.active {
             // A smaller chunk may avoid the lock or the timeout.
-            Some(active) => active.room = active.room.min(self.snapshots.config().count(CHUNK_SIZE)).div_ceil(2),
-            None if self.failures == MAX_READ_ATTEMPTS / 3 => {
-                self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}"))
+            Some(active) => {
+                active.room = active
+                    .room
+                    .min(self.snapshots.config().count(CHUNK_SIZE))
+                    .div_ceil(2)
             }
+            None if self.failures == MAX_READ_ATTEMPTS / 3 => self.snapshots.warn(&format!(
+                "cannot look up the tables for a snapshot yet: {error}"
+            )),
             None => {}
         }
         self.retry(log, now, &error.to_string());
@@ -262,16 +343,34 @@ impl<R: Reader> Chunks<R> {
 
     fn check_signal_table(&mut self, tables: &[CapturedTable]) {
         let is_checked = std::mem::replace(&mut self.has_checked_signal_table, true);
-        let Some(wanted) = self.snapshots.signal_table().filter(|_| !is_checked) else { return };
-        let problem = match tables.iter().find(|table| table.id.to_string().eq_ignore_ascii_case(&wanted.to_string())) {
+        let Some(wanted) = self.snapshots.signal_table().filter(|_| !is_checked) else {
+            return;
+        };
+        let problem = match tables.iter().find(|table| {
+            table
+                .id
+                .to_string()
+                .eq_ignore_ascii_case(&wanted.to_string())
+        }) {
             Some(table) if table.is_streamed => return,
             Some(_) => "the publication lacks it: add it with ALTER PUBLICATION",
-            None => "there is no such table that the user may see: create it, or correct signal.data.collection",
+            None => {
+                "there is no such table that the user may see: create it, or correct \
+                 signal.data.collection"
+            }
         };
-        self.snapshots.warn(&format!("no signal can come from {wanted}, because {problem}"));
+        self.snapshots.warn(&format!(
+            "no signal can come from {wanted}, because {problem}"
+        ));
     }
 
-    fn finish(&mut self, read: ChunkRead<R>, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
+    fn finish(
+        &mut self,
+        read: ChunkRead<R>,
+        log: &mut impl Log<Reader = R>,
+        now: Instant,
+        out: &mut Vec<Record>,
+    ) {
         let place = std::mem::replace(&mut log.events().place, ChangePosition::Snapshot);
         let result = match read.found {
             ReadResult::Definition(definition) => self.plan(definition, read.described, log),
@@ -281,10 +380,21 @@ impl<R: Reader> Chunks<R> {
         result.unwrap_or_else(|error| self.fail(&error));
     }
 
-    fn plan(&mut self, definition: Definition, described: R::Described, log: &mut impl Log<Reader = R>) -> Result<()> {
-        let Some(active) = &mut self.active else { return Ok(()) };
+    fn plan(
+        &mut self,
+        definition: Definition,
+        described: R::Described,
+        log: &mut impl Log<Reader = R>,
+    ) -> Result<()> {
+        let Some(active) = &mut self.active else {
+            return Ok(());
+        };
         let ConvertedRows { table, .. } = log.convert(&active.table, described, &[], Vec::new())?;
-        active.plan = Some(Arc::new(Plan::new(definition, table, active.job.surrogate_key.as_deref())?));
+        active.plan = Some(Arc::new(Plan::new(
+            definition,
+            table,
+            active.job.surrogate_key.as_deref(),
+        )?));
         Ok(())
     }
 
@@ -296,39 +406,64 @@ impl<R: Reader> Chunks<R> {
         now: Instant,
         out: &mut Vec<Record>,
     ) -> Result<()> {
-        let (Some(active), Some(window)) = (&mut self.active, log.events().window.close()) else { return Ok(()) };
-        let Some(plan) = active.plan.clone() else { return Ok(()) };
+        let (Some(active), Some(window)) = (&mut self.active, log.events().window.close()) else {
+            return Ok(());
+        };
+        let Some(plan) = active.plan.clone() else {
+            return Ok(());
+        };
         active.room = chunk.room;
         if let Some(spoiled) = window.spoiled {
             return self.read_again(spoiled, log, now);
         }
-        let ConvertedRows { table, rows, source } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
+        let ConvertedRows {
+            table,
+            rows,
+            source,
+        } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
         let rows = window.reconcile(rows);
-        if self.snapshots.advance(&active.job.id, rows.len(), chunk.cursor) {
+        if self
+            .snapshots
+            .advance(&active.job.id, rows.len(), chunk.cursor)
+        {
             // Reuse equal schemas, because converters cache by schema pointer.
-            let is_same = table.envelope == plan.table.envelope && table.key_schema == plan.table.key_schema;
+            let is_same =
+                table.envelope == plan.table.envelope && table.key_schema == plan.table.key_schema;
             let (table, events) = (if is_same { &*plan.table } else { &table }, log.events());
-            rows.into_iter().for_each(|row| events.change(table, Change::Read(row), source.clone(), out));
+            rows.into_iter()
+                .for_each(|row| events.change(table, Change::Read(row), source.clone(), out));
             (active.last_progress, active.unmatched, self.failures) = (now, 0, 0);
         }
         Ok(())
     }
 
-    fn read_again(&mut self, spoiled: RereadReason, log: &mut impl Log<Reader = R>, now: Instant) -> Result<()> {
-        let Some(active) = &mut self.active else { return Ok(()) };
+    fn read_again(
+        &mut self,
+        spoiled: RereadReason,
+        log: &mut impl Log<Reader = R>,
+        now: Instant,
+    ) -> Result<()> {
+        let Some(active) = &mut self.active else {
+            return Ok(());
+        };
         let reason = match spoiled {
             RereadReason::Replaced => "the table is truncated or altered during each query",
             RereadReason::TooManyChanges => "too many rows change during each query",
-            RereadReason::OtherColumns => "change events and the table have different columns: restart the task, and retry",
+            RereadReason::OtherColumns => {
+                "change events and the table have different columns: restart the task, and retry"
+            }
             RereadReason::Unidentified => {
-                "the table changes during each query, and its events do not identify the row: give it a primary key, or retry when it \
-                 is idle"
+                "the table changes during each query, and its events do not identify the row: give \
+                 it a primary key, or retry when it is idle"
             }
         };
         if spoiled != RereadReason::TooManyChanges {
             active.plan = None;
         }
-        active.unmatched += u32::from(matches!(spoiled, RereadReason::OtherColumns | RereadReason::Unidentified));
+        active.unmatched += u32::from(matches!(
+            spoiled,
+            RereadReason::OtherColumns | RereadReason::Unidentified
+        ));
         if active.unmatched >= MAX_READ_ATTEMPTS {
             return Err(ConnectError::failed(reason));
         }
@@ -338,14 +473,22 @@ impl<R: Reader> Chunks<R> {
 
     fn retry(&mut self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
         // Retry the first failure at once: usually the server has closed an idle session.
-        self.not_before = now + (Duration::from_millis(10) * ((1 << self.failures.min(10)) - 1)).min(MAX_BACKOFF);
+        self.not_before =
+            now + (Duration::from_millis(10) * ((1 << self.failures.min(10)) - 1)).min(MAX_BACKOFF);
         (self.next_poll, self.failures) = (self.next_poll.min(self.not_before), self.failures + 1);
         self.report_stall(log, now, reason);
     }
 
     fn report_stall(&self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
-        if let Some(active) = self.active.as_ref().filter(|active| now.saturating_duration_since(active.last_progress) >= STALL_TIMEOUT) {
-            log.events().warn_once(&format!("the snapshot of {} stands still: {reason}", active.table));
+        if let Some(active) = self
+            .active
+            .as_ref()
+            .filter(|active| now.saturating_duration_since(active.last_progress) >= STALL_TIMEOUT)
+        {
+            log.events().warn_once(&format!(
+                "the snapshot of {} stands still: {reason}",
+                active.table
+            ));
         }
     }
 

@@ -41,12 +41,23 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(definition: Definition, table: Table, surrogate_key: Option<&str>) -> Result<Plan> {
+    pub(super) fn new(
+        definition: Definition,
+        table: Table,
+        surrogate_key: Option<&str>,
+    ) -> Result<Plan> {
         let (mut order, mut is_unique) = (definition.key.clone(), !definition.key.is_empty());
         if let Some(name) = surrogate_key {
             let columns = || definition.columns.iter();
-            let place = columns().position(|it| it.name == name).or_else(|| columns().position(|it| it.name.eq_ignore_ascii_case(name)));
-            let place = place.ok_or_else(|| ConnectError::failed(format!("the surrogate-key {name} is not a column of {}", table.id)))?;
+            let place = columns()
+                .position(|it| it.name == name)
+                .or_else(|| columns().position(|it| it.name.eq_ignore_ascii_case(name)));
+            let place = place.ok_or_else(|| {
+                ConnectError::failed(format!(
+                    "the surrogate-key {name} is not a column of {}",
+                    table.id
+                ))
+            })?;
             // Break ties by key, or a chunk could end between two rows with the same value.
             order.retain(|&column| column != place && !definition.columns[place].is_unique);
             order.insert(0, place);
@@ -55,19 +66,43 @@ impl Plan {
             order = table.key_columns.clone();
         }
         // Prefer the table's own key, because `message.key.columns` need not be unique.
-        let checked = if definition.key.is_empty() { &order } else { &table.key_columns };
-        let is_in_events = |columns: &&Vec<usize>| !columns.is_empty() && columns.iter().all(|&column| table.needs(column));
-        let identity = [&definition.identity, &table.key_columns, checked].into_iter().find(is_in_events).cloned().unwrap_or_default();
-        let columns = (0..table.columns.len()).filter(|&column| table.needs(column)).collect();
-        Ok(Plan { definition, table: Arc::new(table), columns, order, is_unique, identity })
+        let checked = if definition.key.is_empty() {
+            &order
+        } else {
+            &table.key_columns
+        };
+        let is_in_events = |columns: &&Vec<usize>| {
+            !columns.is_empty() && columns.iter().all(|&column| table.needs(column))
+        };
+        let identity = [&definition.identity, &table.key_columns, checked]
+            .into_iter()
+            .find(is_in_events)
+            .cloned()
+            .unwrap_or_default();
+        let columns = (0..table.columns.len())
+            .filter(|&column| table.needs(column))
+            .collect();
+        Ok(Plan {
+            definition,
+            table: Arc::new(table),
+            columns,
+            order,
+            is_unique,
+            identity,
+        })
     }
 
     /// Describes the sort order, to detect when a stored cursor is no longer valid.
     pub(super) fn order_text(&self) -> String {
-        self.sort_columns().map(|column| format!("{} {}", column.name, column.sorting)).collect::<Vec<_>>().join(", ")
+        self.sort_columns()
+            .map(|column| format!("{} {}", column.name, column.sorting))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     pub(super) fn sort_columns(&self) -> impl Iterator<Item = &SortColumn> {
-        self.order.iter().map(|&column| &self.definition.columns[column])
+        self.order
+            .iter()
+            .map(|&column| &self.definition.columns[column])
     }
 }

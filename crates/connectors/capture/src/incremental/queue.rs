@@ -82,17 +82,25 @@ pub(super) struct Cursor {
 
 impl SnapshotCommand {
     pub(super) fn request(&self) -> SnapshotRequest {
-        SnapshotRequest { id: self.id.clone(), table: self.names.join(", ") }
+        SnapshotRequest {
+            id: self.id.clone(),
+            table: self.names.join(", "),
+        }
     }
 }
 
 impl Job {
     pub(super) fn request(&self) -> SnapshotRequest {
-        SnapshotRequest { id: self.id.clone(), table: self.name.clone() }
+        SnapshotRequest {
+            id: self.id.clone(),
+            table: self.name.clone(),
+        }
     }
 
     pub(super) fn table(&self) -> Option<TableId> {
-        self.parts.first().map(|(namespace, name)| TableId::new(namespace, name))
+        self.parts
+            .first()
+            .map(|(namespace, name)| TableId::new(namespace, name))
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -102,10 +110,19 @@ impl Job {
 
 impl Queue {
     pub(super) fn from_offset(offset: &JsonMap) -> Result<Queue> {
-        let unreadable = |key: &str| ConnectError::config(format!("{key} in the offset cannot be read: remove it to end those snapshots"));
+        let unreadable = |key: &str| {
+            ConnectError::config(format!(
+                "{key} in the offset cannot be read: remove it to end those snapshots"
+            ))
+        };
         match (offset.get(OFFSET_KEY), offset.get(DEBEZIUM_OFFSET_KEY)) {
-            (Some(own), _) => own.as_str().and_then(|text| serde_json::from_str(text).ok()).ok_or_else(|| unreadable(OFFSET_KEY)),
-            (None, Some(Json::String(text))) => Queue::from_debezium_offset(text).ok_or_else(|| unreadable(DEBEZIUM_OFFSET_KEY)),
+            (Some(own), _) => own
+                .as_str()
+                .and_then(|text| serde_json::from_str(text).ok())
+                .ok_or_else(|| unreadable(OFFSET_KEY)),
+            (None, Some(Json::String(text))) => {
+                Queue::from_debezium_offset(text).ok_or_else(|| unreadable(DEBEZIUM_OFFSET_KEY))
+            }
             _ => Ok(Queue::default()),
         }
     }
@@ -113,12 +130,21 @@ impl Queue {
     /// Debezium's cursor is a serialized Java object, so its current table starts over.
     fn from_debezium_offset(text: &str) -> Option<Queue> {
         let mut queue = Queue::default();
-        for (number, entry) in serde_json::from_str::<Vec<JsonMap>>(text).ok()?.iter().enumerate() {
+        for (number, entry) in serde_json::from_str::<Vec<JsonMap>>(text)
+            .ok()?
+            .iter()
+            .enumerate()
+        {
             let field = |name: &str| {
-                let text = entry.get(&format!("{DEBEZIUM_OFFSET_KEY}_{name}"))?.as_str();
+                let text = entry
+                    .get(&format!("{DEBEZIUM_OFFSET_KEY}_{name}"))?
+                    .as_str();
                 text.filter(|text| !text.is_empty()).map(str::to_owned)
             };
-            let conditions = field("additional_condition").map(|filter| Condition { tables: ".*".to_owned(), filter });
+            let conditions = field("additional_condition").map(|filter| Condition {
+                tables: ".*".to_owned(),
+                filter,
+            });
             queue.orders.push(SnapshotCommand {
                 id: format!("debezium-{number:04}"),
                 names: vec![field("id")?],
@@ -157,6 +183,9 @@ impl Queue {
     }
 
     pub(super) fn current(&mut self) -> Option<&mut Job> {
-        self.jobs.iter_mut().find(|job| !job.is_done()).filter(|_| !self.is_paused)
+        self.jobs
+            .iter_mut()
+            .find(|job| !job.is_done())
+            .filter(|_| !self.is_paused)
     }
 }

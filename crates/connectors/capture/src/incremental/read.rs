@@ -29,7 +29,11 @@ pub trait Reader: Send + 'static {
     async fn tables(&mut self) -> Result<Vec<CapturedTable>>;
 
     /// Waits until commits up to `floor` are visible, and locks the table against schema changes.
-    async fn open(&mut self, table: &TableId, floor: Self::Floor) -> Result<(Definition, Self::Described)>;
+    async fn open(
+        &mut self,
+        table: &TableId,
+        floor: Self::Floor,
+    ) -> Result<(Definition, Self::Described)>;
 
     /// Returns whether a row of the open table has null in one of these columns.
     async fn has_nulls(&mut self, columns: &[usize]) -> Result<bool>;
@@ -69,7 +73,12 @@ pub struct ChunkRows<Row> {
 
 impl<Row> Default for ChunkRows<Row> {
     fn default() -> ChunkRows<Row> {
-        ChunkRows { rows: Vec::new(), key: Key::new(), bytes: 0, is_cut: false }
+        ChunkRows {
+            rows: Vec::new(),
+            key: Key::new(),
+            bytes: 0,
+            is_cut: false,
+        }
     }
 }
 
@@ -121,48 +130,119 @@ pub(super) async fn read<R: Reader>(
     let (definition, described) = reader.open(table, floor).await?;
     let found = match plan.filter(|plan| plan.definition == definition) {
         None => ReadResult::Definition(definition),
-        Some(plan) if plan.order.is_empty() => ReadResult::Chunk(read_keyless_table(reader, job, &plan).await?),
+        Some(plan) if plan.order.is_empty() => {
+            ReadResult::Chunk(read_keyless_table(reader, job, &plan).await?)
+        }
         Some(plan) => ReadResult::Chunk(read_next_chunk(reader, job, &plan, limit).await?),
     };
-    Ok(ChunkRead { found, described, mark: reader.mark().await? })
+    Ok(ChunkRead {
+        found,
+        described,
+        mark: reader.mark().await?,
+    })
 }
 
-async fn read_keyless_table<R: Reader>(reader: &mut R, job: &Job, plan: &Plan) -> Result<Chunk<R::Row>> {
+async fn read_keyless_table<R: Reader>(
+    reader: &mut R,
+    job: &Job,
+    plan: &Plan,
+) -> Result<Chunk<R::Row>> {
     let condition = job.condition.as_deref();
-    let piece =
-        reader.scan(&Scan { columns: &plan.columns, order: &[], after: None, last: None, condition, limit: MAX_KEYLESS_ROWS + 1 }).await?;
+    let piece = reader
+        .scan(&Scan {
+            columns: &plan.columns,
+            order: &[],
+            after: None,
+            last: None,
+            condition,
+            limit: MAX_KEYLESS_ROWS + 1,
+        })
+        .await?;
     if piece.is_cut || piece.rows.len() > MAX_KEYLESS_ROWS {
-        let problem = format!("{} has no key, and more than {MAX_KEYLESS_ROWS} rows or {} MiB", plan.table.id, CHUNK_BYTES >> 20);
-        return Err(ConnectError::failed(format!("{problem}: give it a primary key, or name unique columns in message.key.columns")));
+        let problem = format!(
+            "{} has no key, and more than {MAX_KEYLESS_ROWS} rows or {} MiB",
+            plan.table.id,
+            CHUNK_BYTES >> 20
+        );
+        return Err(ConnectError::failed(format!(
+            "{problem}: give it a primary key, or name unique columns in message.key.columns"
+        )));
     }
-    Ok(Chunk { room: piece.room(), rows: piece.rows, cursor: None })
+    Ok(Chunk {
+        room: piece.room(),
+        rows: piece.rows,
+        cursor: None,
+    })
 }
 
-async fn read_next_chunk<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limit: usize) -> Result<Chunk<R::Row>> {
+async fn read_next_chunk<R: Reader>(
+    reader: &mut R,
+    job: &Job,
+    plan: &Plan,
+    limit: usize,
+) -> Result<Chunk<R::Row>> {
     let order = plan.order_text();
-    let is_usable = |cursor: &&Cursor| cursor.order == order && [&cursor.after, &cursor.last].iter().all(|it| it.len() == plan.order.len());
+    let is_usable = |cursor: &&Cursor| {
+        cursor.order == order
+            && [&cursor.after, &cursor.last]
+                .iter()
+                .all(|it| it.len() == plan.order.len())
+    };
     let (after, last) = match job.cursor.as_ref().filter(is_usable) {
         Some(cursor) => (Some(&cursor.after), cursor.last.clone()),
         None => {
             check_sort_key(reader, plan).await?;
-            let Some(last) = reader.last_key(&plan.order).await? else { return Ok(Chunk { rows: Vec::new(), cursor: None, room: limit }) };
+            let Some(last) = reader.last_key(&plan.order).await? else {
+                return Ok(Chunk {
+                    rows: Vec::new(),
+                    cursor: None,
+                    room: limit,
+                });
+            };
             (None, last)
         }
     };
     let condition = job.condition.as_deref();
-    let piece = reader.scan(&Scan { columns: &plan.columns, order: &plan.order, after, last: Some(&last), condition, limit }).await?;
-    let (has_more, room) = ((piece.is_cut || piece.rows.len() >= limit) && piece.key != last, piece.room());
+    let piece = reader
+        .scan(&Scan {
+            columns: &plan.columns,
+            order: &plan.order,
+            after,
+            last: Some(&last),
+            condition,
+            limit,
+        })
+        .await?;
+    let (has_more, room) = (
+        (piece.is_cut || piece.rows.len() >= limit) && piece.key != last,
+        piece.room(),
+    );
     if has_more && after == Some(&piece.key) {
         let problem = format!("the server's comparison and sort order disagree for {order}");
-        return Err(ConnectError::failed(format!("{problem}: send a signal with another column as its surrogate-key")));
+        return Err(ConnectError::failed(format!(
+            "{problem}: send a signal with another column as its surrogate-key"
+        )));
     }
-    Ok(Chunk { rows: piece.rows, cursor: has_more.then_some(Cursor { order, after: piece.key, last }), room })
+    Ok(Chunk {
+        rows: piece.rows,
+        cursor: has_more.then_some(Cursor {
+            order,
+            after: piece.key,
+            last,
+        }),
+        room,
+    })
 }
 
 /// Rejects a sort key with nulls or duplicates, because range queries could skip those rows. Rows
 /// that get such values later are covered by change events.
 async fn check_sort_key<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
-    let optional: Vec<usize> = plan.order.iter().copied().filter(|&column| !plan.definition.columns[column].is_required).collect();
+    let optional: Vec<usize> = plan
+        .order
+        .iter()
+        .copied()
+        .filter(|&column| !plan.definition.columns[column].is_required)
+        .collect();
     let flaw = if !optional.is_empty() && reader.has_nulls(&optional).await? {
         "has nulls"
     } else if !plan.is_unique && reader.has_duplicates(&plan.order).await? {
@@ -170,7 +250,15 @@ async fn check_sort_key<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     } else {
         return Ok(());
     };
-    let names = plan.sort_columns().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
-    let suggested_fix = "read it by a primary key, or by a surrogate-key that is unique and never null";
-    Err(ConnectError::failed(format!("{} would be read by ({names}), which {flaw}: {suggested_fix}", plan.table.id)))
+    let names = plan
+        .sort_columns()
+        .map(|column| column.name.as_str())
+        .collect::<Vec<_>>()
+        .join(", ");
+    let suggested_fix =
+        "read it by a primary key, or by a surrogate-key that is unique and never null";
+    Err(ConnectError::failed(format!(
+        "{} would be read by ({names}), which {flaw}: {suggested_fix}",
+        plan.table.id
+    )))
 }

@@ -8,7 +8,10 @@ use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest, Snapshots as Requests};
-use ottla_connect_api::{Config, ConnectError, Context, JsonMap, Offsets, Record, Result, Schema, SourceBatch, Type, Value, async_trait};
+use ottla_connect_api::{
+    Config, ConnectError, Context, JsonMap, Offsets, Record, Result, Schema, SourceBatch, Type,
+    Value, async_trait,
+};
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 
@@ -45,9 +48,14 @@ struct Database {
 
 impl Database {
     fn commit(&mut self, entry: Entry) {
-        let ((mut rows, mut migrations), version) = (self.states[self.log.len()].clone(), self.states.len() as i64);
+        let ((mut rows, mut migrations), version) = (
+            self.states[self.log.len()].clone(),
+            self.states.len() as i64,
+        );
         match entry {
-            Entry::Insert(id) | Entry::Update(id, true) => drop(rows.insert(id, (version, format!("t{version}")))),
+            Entry::Insert(id) | Entry::Update(id, true) => {
+                drop(rows.insert(id, (version, format!("t{version}"))))
+            }
             Entry::Update(id, false) => rows.get_mut(&id).unwrap().0 = version,
             Entry::Move(old, new) => drop(rows.remove(&old).map(|row| rows.insert(new, row))),
             Entry::Delete(id) => drop(rows.remove(&id)),
@@ -63,7 +71,8 @@ impl Database {
 
     fn write(&mut self) {
         let [id, other] = [(); 2].map(|()| self.random.below(KEY_COUNT) as i64);
-        let [has_row, has_other] = [id, other].map(|id| self.states[self.log.len()].0.contains_key(&id));
+        let [has_row, has_other] =
+            [id, other].map(|id| self.states[self.log.len()].0.contains_key(&id));
         let entry = match self.random.below(400) {
             0 => Entry::Truncate,
             _ if !has_row => Entry::Insert(id),
@@ -88,7 +97,11 @@ impl SharedDatabase {
         while !self.lock().random.one_in(2) {
             tokio::task::yield_now().await;
         }
-        if self.lock().random.one_in(40) { Err(ConnectError::retriable("the connection is lost")) } else { Ok(()) }
+        if self.lock().random.one_in(40) {
+            Err(ConnectError::retriable("the connection is lost"))
+        } else {
+            Ok(())
+        }
     }
 
     fn visible_rows(&self) -> Rows {
@@ -122,17 +135,35 @@ impl Reader for SharedDatabase {
     type Row = Vec<Value>;
 
     async fn tables(&mut self) -> Result<Vec<CapturedTable>> {
-        self.delay().await.map(|()| vec![CapturedTable { id: id(), parts: vec![id()], is_streamed: true }])
+        self.delay().await.map(|()| {
+            vec![CapturedTable {
+                id: id(),
+                parts: vec![id()],
+                is_streamed: true,
+            }]
+        })
     }
 
     async fn open(&mut self, _: &TableId, floor: usize) -> Result<(Definition, ())> {
         while self.lock().visible < floor {
             tokio::task::yield_now().await;
         }
-        let columns = ["id", "version", "text"].map(|name| SortColumn { name: name.into(), is_required: true, ..SortColumn::default() });
+        let columns = ["id", "version", "text"].map(|name| SortColumn {
+            name: name.into(),
+            is_required: true,
+            ..SortColumn::default()
+        });
         let database = self.lock();
         let stamp = database.states[database.visible].1.to_string();
-        Ok((Definition { columns: columns.into(), key: vec![0], identity: vec![0], stamp }, ()))
+        Ok((
+            Definition {
+                columns: columns.into(),
+                key: vec![0],
+                identity: vec![0],
+                stamp,
+            },
+            (),
+        ))
     }
 
     async fn has_nulls(&mut self, _: &[usize]) -> Result<bool> {
@@ -144,13 +175,24 @@ impl Reader for SharedDatabase {
     }
 
     async fn last_key(&mut self, _: &[usize]) -> Result<Option<Key>> {
-        Ok(self.visible_rows().last_key_value().map(|(id, _)| vec![id.to_string()]))
+        Ok(self
+            .visible_rows()
+            .last_key_value()
+            .map(|(id, _)| vec![id.to_string()]))
     }
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Value>>> {
         self.delay().await?;
-        let ([after, last], mut piece) = ([scan.after, scan.last].map(|key| key.map(|key| key[0].parse().unwrap())), ChunkRows::default());
-        for (id, row) in self.visible_rows().iter().filter(|(id, _)| Some(**id) > after && Some(**id) <= last).take(scan.limit) {
+        let ([after, last], mut piece) = (
+            [scan.after, scan.last].map(|key| key.map(|key| key[0].parse().unwrap())),
+            ChunkRows::default(),
+        );
+        for (id, row) in self
+            .visible_rows()
+            .iter()
+            .filter(|(id, _)| Some(**id) > after && Some(**id) <= last)
+            .take(scan.limit)
+        {
             // Every seventh row is large.
             if !piece.push(values(*id, row), 3, if id % 7 == 0 { 3 << 20 } else { 9 }) {
                 break;
@@ -188,13 +230,39 @@ fn partition() -> JsonMap {
 }
 
 impl Stream {
-    fn start(world: &SharedDatabase, config: &Config, stored: &Offsets, has_placeholders: bool) -> (Stream, Chunks<SharedDatabase>) {
+    fn start(
+        world: &SharedDatabase,
+        config: &Config,
+        stored: &Offsets,
+        has_placeholders: bool,
+    ) -> (Stream, Chunks<SharedDatabase>) {
         let context = Context::new("c", Some(0), |_| {}).with_snapshots(Arc::new(world.clone()));
-        let events =
-            Events::new(config, &context, DatabaseFlavor { connector: "x", source_fields: Vec::new(), placeholder: PLACEHOLDER.into() });
-        let (snapshots, position) = (Snapshots::open(config, &context, stored).unwrap(), stored.get(&partition()).unwrap()["pos"].as_u64());
-        let (world, events, position) = (world.clone(), events.unwrap(), position.unwrap() as usize);
-        (Stream { world, snapshots: snapshots.clone(), events, table: None, position, has_placeholders }, Chunks::new(snapshots))
+        let events = Events::new(
+            config,
+            &context,
+            DatabaseFlavor {
+                connector: "x",
+                source_fields: Vec::new(),
+                placeholder: PLACEHOLDER.into(),
+            },
+        );
+        let (snapshots, position) = (
+            Snapshots::open(config, &context, stored).unwrap(),
+            stored.get(&partition()).unwrap()["pos"].as_u64(),
+        );
+        let (world, events, position) =
+            (world.clone(), events.unwrap(), position.unwrap() as usize);
+        (
+            Stream {
+                world,
+                snapshots: snapshots.clone(),
+                events,
+                table: None,
+                position,
+                has_placeholders,
+            },
+            Chunks::new(snapshots),
+        )
     }
 
     fn table(&mut self) -> Table {
@@ -205,37 +273,74 @@ impl Stream {
             length: None,
             scale: None,
         };
-        self.events.table(id(), &[("id", Type::Int64), ("version", Type::Int64), ("text", Type::String)].map(column), &[0]).unwrap()
+        self.events
+            .table(
+                id(),
+                &[
+                    ("id", Type::Int64),
+                    ("version", Type::Int64),
+                    ("text", Type::String),
+                ]
+                .map(column),
+                &[0],
+            )
+            .unwrap()
     }
 
     fn source(&self) -> Value {
-        self.events.source(Source { micros: 0, snapshot: Snapshot::False, database: "d", sequence: None }, [])
+        self.events.source(
+            Source {
+                micros: 0,
+                snapshot: Snapshot::False,
+                database: "d",
+                sequence: None,
+            },
+            [],
+        )
     }
 
     fn follow(&mut self, out: &mut Vec<Record>) {
         let world = self.world.clone();
         let database = world.lock();
-        let Some(entry) = database.log.get(self.position) else { return };
+        let Some(entry) = database.log.get(self.position) else {
+            return;
+        };
         self.position += 1;
         let row = |id: i64, place: usize| values(id, &database.states[place].0[&id]);
         let change = match *entry {
             Entry::Insert(id) => Change::Create(row(id, self.position)),
-            Entry::Update(id, false) if self.has_placeholders => {
-                Change::Update(None, values(id, &(database.states[self.position].0[&id].0, PLACEHOLDER.to_owned())))
-            }
+            Entry::Update(id, false) if self.has_placeholders => Change::Update(
+                None,
+                values(
+                    id,
+                    &(
+                        database.states[self.position].0[&id].0,
+                        PLACEHOLDER.to_owned(),
+                    ),
+                ),
+            ),
             Entry::Update(id, _) => Change::Update(None, row(id, self.position)),
-            Entry::Move(old, new) => Change::Update(Some(row(old, self.position - 1)), row(new, self.position)),
+            Entry::Move(old, new) => {
+                Change::Update(Some(row(old, self.position - 1)), row(new, self.position))
+            }
             Entry::Delete(id) => Change::Delete(row(id, self.position - 1)),
             Entry::Truncate => Change::Truncate,
             Entry::Migration => return,
         };
-        let (table, source) = (self.table.take().unwrap_or_else(|| self.table().into()), self.source());
-        self.events.change(self.table.insert(table), change, source, out);
+        let (table, source) = (
+            self.table.take().unwrap_or_else(|| self.table().into()),
+            self.source(),
+        );
+        self.events
+            .change(self.table.insert(table), change, source, out);
     }
 
     fn offsets(&self) -> Offsets {
         let mut batch = SourceBatch::default();
-        batch.offsets.insert(partition(), JsonMap::from_iter([("pos".to_owned(), self.position.into())]));
+        batch.offsets.insert(
+            partition(),
+            JsonMap::from_iter([("pos".to_owned(), self.position.into())]),
+        );
         self.snapshots.attach(&mut batch);
         batch.offsets
     }
@@ -260,18 +365,39 @@ impl Log for Stream {
         &mut self.events
     }
 
-    fn convert(&mut self, _: &TableId, (): (), _: &[usize], rows: Vec<Vec<Value>>) -> Result<ConvertedRows> {
-        Ok(ConvertedRows { table: self.table(), rows, source: self.source() })
+    fn convert(
+        &mut self,
+        _: &TableId,
+        (): (),
+        _: &[usize],
+        rows: Vec<Vec<Value>>,
+    ) -> Result<ConvertedRows> {
+        Ok(ConvertedRows {
+            table: self.table(),
+            rows,
+            source: self.source(),
+        })
     }
 }
 
 fn op(record: &Record) -> &str {
-    record.value.value.get("op").and_then(Value::as_str).unwrap_or("")
+    record
+        .value
+        .value
+        .get("op")
+        .and_then(Value::as_str)
+        .unwrap_or("")
 }
 
 fn row_of(record: &Record) -> (i64, (i64, String)) {
     let field = |name| record.value.value.get("after").unwrap().get(name).unwrap();
-    (field("id").as_i64().unwrap(), (field("version").as_i64().unwrap(), field("text").to_string()))
+    (
+        field("id").as_i64().unwrap(),
+        (
+            field("version").as_i64().unwrap(),
+            field("text").to_string(),
+        ),
+    )
 }
 
 /// Replays the topic into a table, keeping the old value wherever an event has the placeholder.
@@ -284,7 +410,10 @@ fn replay_into_sink(topic: &[Record]) -> Rows {
             "" => {}
             _ => {
                 let (id, (version, text)) = row_of(record);
-                let kept = rows.get(&id).map(|(_, kept)| kept.clone()).filter(|_| text == PLACEHOLDER);
+                let kept = rows
+                    .get(&id)
+                    .map(|(_, kept)| kept.clone())
+                    .filter(|_| text == PLACEHOLDER);
                 rows.insert(id, (version, kept.unwrap_or(text)));
             }
         }
@@ -294,9 +423,21 @@ fn replay_into_sink(topic: &[Record]) -> Rows {
 
 /// Builds a table that is missing from the topic, with unread changes and a migration.
 fn world(seed: u64) -> SharedDatabase {
-    let rows = (0..KEY_COUNT as i64).map(|id| (id, (0, "old".to_owned()))).collect();
-    let request = Some(SnapshotRequest { id: "1".into(), table: "t".into() });
-    let mut database = Database { random: Random::new(seed), log: Vec::new(), states: vec![(rows, 0)], visible: 0, request, outcome: None };
+    let rows = (0..KEY_COUNT as i64)
+        .map(|id| (id, (0, "old".to_owned())))
+        .collect();
+    let request = Some(SnapshotRequest {
+        id: "1".into(),
+        table: "t".into(),
+    });
+    let mut database = Database {
+        random: Random::new(seed),
+        log: Vec::new(),
+        states: vec![(rows, 0)],
+        visible: 0,
+        request,
+        outcome: None,
+    };
     (0..seed % 5 * 20).for_each(|_| database.write());
     database.commit(Entry::Migration);
     database.visible = database.log.len();
@@ -305,17 +446,35 @@ fn world(seed: u64) -> SharedDatabase {
 
 async fn simulate(seed: u64) {
     let (world, mut random) = (world(seed), Random::new(!seed));
-    let (is_exactly_once, has_placeholders, skips_updates) = (random.one_in(2), random.one_in(3), random.one_in(5));
+    let (is_exactly_once, has_placeholders, skips_updates) =
+        (random.one_in(2), random.one_in(3), random.one_in(5));
     let size = (1 + random.below(12)).to_string();
-    let keys = [("topic.prefix", "p"), ("database.hostname", "h"), ("database.user", "u"), ("incremental.snapshot.chunk.size", &size)];
-    let keys = keys.into_iter().chain([("skipped.operations", if skips_updates { "u" } else { "none" })]);
-    let config = config_def().parse(&keys.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()).unwrap();
+    let keys = [
+        ("topic.prefix", "p"),
+        ("database.hostname", "h"),
+        ("database.user", "u"),
+        ("incremental.snapshot.chunk.size", &size),
+    ];
+    let keys = keys.into_iter().chain([(
+        "skipped.operations",
+        if skips_updates { "u" } else { "none" },
+    )]);
+    let config = config_def()
+        .parse(
+            &keys
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect(),
+        )
+        .unwrap();
 
     // A new task idles until its real start time. Running the simulated clock far ahead of that
     // keeps the test deterministic on slow machines.
     let mut now = Instant::now() + Duration::from_secs(86_400);
     let (mut stored, mut committed, mut topic) = (Offsets::default(), 0, Vec::new());
-    stored.insert(partition(), JsonMap::from_iter([("pos".to_owned(), 0.into())]));
+    stored.insert(
+        partition(),
+        JsonMap::from_iter([("pos".to_owned(), 0.into())]),
+    );
     let (mut stream, mut chunks) = Stream::start(&world, &config, &stored, has_placeholders);
     for round in 0.. {
         assert!(round < 100_000, "seed {seed}: the snapshot does not end");
@@ -323,7 +482,11 @@ async fn simulate(seed: u64) {
         let is_over = world.lock().outcome.is_some();
         match random.below(300) {
             0 => {
-                topic.truncate(if is_exactly_once { committed } else { topic.len() });
+                topic.truncate(if is_exactly_once {
+                    committed
+                } else {
+                    topic.len()
+                });
                 (stream, chunks) = Stream::start(&world, &config, &stored, has_placeholders);
             }
             1..20 => {
@@ -332,7 +495,10 @@ async fn simulate(seed: u64) {
                 if !random.one_in(10) {
                     stream.snapshots.stored(&stored);
                 }
-                if is_over && stored.get(&partition()).unwrap().len() == 1 && stream.position == world.lock().log.len() {
+                if is_over
+                    && stored.get(&partition()).unwrap().len() == 1
+                    && stream.position == world.lock().log.len()
+                {
                     break;
                 }
             }
@@ -358,20 +524,39 @@ async fn simulate(seed: u64) {
     }
 
     let database = world.lock();
-    let read: Vec<i64> = topic.iter().filter(|record| op(record) == "r").map(|record| row_of(record).0).collect();
-    let (table, copy) = (&database.states[database.log.len()].0, replay_into_sink(&topic));
+    let read: Vec<i64> = topic
+        .iter()
+        .filter(|record| op(record) == "r")
+        .map(|record| row_of(record).0)
+        .collect();
+    let (table, copy) = (
+        &database.states[database.log.len()].0,
+        replay_into_sink(&topic),
+    );
     match skips_updates {
         true => assert!(copy.keys().eq(table.keys()), "seed {seed}: {copy:?}"),
         false => assert_eq!(&copy, table, "seed {seed}"),
     }
     if is_exactly_once {
-        assert_eq!(read.iter().collect::<BTreeSet<_>>().len(), read.len(), "seed {seed}: duplicate row");
-        assert_eq!(database.outcome, Some(SnapshotProgress::Done(read.len() as u64)), "seed {seed}");
+        assert_eq!(
+            read.iter().collect::<BTreeSet<_>>().len(),
+            read.len(),
+            "seed {seed}: duplicate row"
+        );
+        assert_eq!(
+            database.outcome,
+            Some(SnapshotProgress::Done(read.len() as u64)),
+            "seed {seed}"
+        );
     }
 }
 
 #[test]
 fn histories_of_incremental_snapshots_end_with_a_copy_of_the_table() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    ottla_wire::common::histories::play("histories_of_incremental_snapshots", 50, |seed| runtime.block_on(simulate(seed)));
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    ottla_wire::common::histories::play("histories_of_incremental_snapshots", 50, |seed| {
+        runtime.block_on(simulate(seed))
+    });
 }

@@ -47,8 +47,13 @@ struct State {
 impl Snapshots {
     /// Resumes the snapshots in the stored offsets.
     pub fn open(config: &Config, context: &Context, offsets: &Offsets) -> Result<Snapshots> {
-        let partition = JsonMap::from_iter([("server".to_owned(), config.string("topic.prefix").into())]);
-        let mut queue = offsets.get(&partition).map(Queue::from_offset).transpose()?.unwrap_or_default();
+        let partition =
+            JsonMap::from_iter([("server".to_owned(), config.string("topic.prefix").into())]);
+        let mut queue = offsets
+            .get(&partition)
+            .map(Queue::from_offset)
+            .transpose()?
+            .unwrap_or_default();
         if !has_channel(config, "kafka") {
             queue.signals.clear();
         }
@@ -61,7 +66,11 @@ impl Snapshots {
             partition,
             signals_partition: signals_partition(config),
             signal_table: signal_table(config),
-            state: Mutex::new(State { entry: queue.to_entry(), queue, ..State::default() }),
+            state: Mutex::new(State {
+                entry: queue.to_entry(),
+                queue,
+                ..State::default()
+            }),
         }));
         snapshots.stored(offsets);
         snapshots.stop_cancelled_jobs();
@@ -80,7 +89,11 @@ impl Snapshots {
     /// drops never get here, so no signal is applied twice.
     pub fn attach(&self, batch: &mut SourceBatch) {
         if let Some(table) = &self.0.signal_table {
-            for signal in batch.records.iter().filter_map(|record| Signal::from_table_record(record, table)) {
+            for signal in batch
+                .records
+                .iter()
+                .filter_map(|record| Signal::from_table_record(record, table))
+            {
                 self.apply_signal(&mut self.lock(), signal);
             }
         }
@@ -88,14 +101,19 @@ impl Snapshots {
         if state.entry.is_none() && !state.is_dirty {
             return;
         }
-        let Some(mut offset) = batch.offsets.get(&self.0.partition).cloned() else { return };
+        let Some(mut offset) = batch.offsets.get(&self.0.partition).cloned() else {
+            return;
+        };
         if std::mem::take(&mut state.is_dirty) {
             state.entry = state.queue.to_entry();
         }
         offset.extend(state.entry.clone());
         batch.offsets.insert(self.0.partition.clone(), offset);
         if !state.signals_taken.is_empty() && state.signals_taken != state.signals_stored {
-            batch.offsets.insert(self.0.signals_partition.clone(), signals_offset(&state.signals_taken));
+            batch.offsets.insert(
+                self.0.signals_partition.clone(),
+                signals_offset(&state.signals_taken),
+            );
         }
     }
 
@@ -127,17 +145,28 @@ impl Snapshots {
     /// Called with the offsets that the worker has stored.
     pub(super) fn stored(&self, offsets: &Offsets) {
         let mut state = self.lock();
-        if let Some(queue) = offsets.get(&self.0.partition).and_then(|offset| Queue::from_offset(offset).ok()) {
+        if let Some(queue) = offsets
+            .get(&self.0.partition)
+            .and_then(|offset| Queue::from_offset(offset).ok())
+        {
             for job in queue.jobs.iter().filter(|job| job.is_done()) {
                 if state.queue.has(&job.id) && state.ended.insert(job.id.clone()) {
-                    self.0.context.report_snapshot(&job.request(), SnapshotProgress::Done(job.rows));
+                    self.0
+                        .context
+                        .report_snapshot(&job.request(), SnapshotProgress::Done(job.rows));
                 }
             }
-            if !queue.signals.is_empty() && queue.signals != state.signals_taken && !state.queue.signals.is_empty() {
+            if !queue.signals.is_empty()
+                && queue.signals != state.signals_taken
+                && !state.queue.signals.is_empty()
+            {
                 (state.signals_taken, state.is_dirty) = (queue.signals, true);
             }
         }
-        if let Some(positions) = offsets.get(&self.0.signals_partition).and_then(|offset| parse_signal_offsets(offset).ok()) {
+        if let Some(positions) = offsets
+            .get(&self.0.signals_partition)
+            .and_then(|offset| parse_signal_offsets(offset).ok())
+        {
             if state.queue.signals == positions {
                 (state.queue.signals, state.is_dirty) = (SignalOffsets::new(), true);
             }
@@ -147,8 +176,19 @@ impl Snapshots {
 
     fn stop_cancelled_jobs(&self) {
         let (mut state, cancelled) = (self.lock(), self.0.context.cancelled_snapshots());
-        let mut ended: Vec<_> = state.queue.jobs.extract_if(.., |job| cancelled.contains(&job.id)).map(|job| job.request()).collect();
-        ended.extend(state.queue.orders.extract_if(.., |order| cancelled.contains(&order.id)).map(|order| order.request()));
+        let mut ended: Vec<_> = state
+            .queue
+            .jobs
+            .extract_if(.., |job| cancelled.contains(&job.id))
+            .map(|job| job.request())
+            .collect();
+        ended.extend(
+            state
+                .queue
+                .orders
+                .extract_if(.., |order| cancelled.contains(&order.id))
+                .map(|order| order.request()),
+        );
         for request in &ended {
             self.report_failure(&mut state, request, "it was cancelled");
         }
@@ -158,10 +198,20 @@ impl Snapshots {
     pub(super) fn take_requests(&self) {
         self.stop_cancelled_jobs();
         let mut guard = self.lock();
-        let (State { queue, ended, is_dirty, .. }, requests) = (&mut *guard, self.0.context.snapshot_requests());
+        let (
+            State {
+                queue,
+                ended,
+                is_dirty,
+                ..
+            },
+            requests,
+        ) = (&mut *guard, self.0.context.snapshot_requests());
         let is_open = |id: &String| requests.iter().any(|request| request.id == *id);
         let before = (queue.jobs.len(), queue.orders.len());
-        queue.jobs.retain(|job| !ended.contains(&job.id) || is_open(&job.id));
+        queue
+            .jobs
+            .retain(|job| !ended.contains(&job.id) || is_open(&job.id));
         ended.retain(is_open);
         for request in &requests {
             if !ended.contains(&request.id) && !queue.has(&request.id) {
@@ -177,13 +227,23 @@ impl Snapshots {
 
     /// Returns the ids of the commands whose tables are not resolved yet.
     pub(super) fn orders(&self) -> Vec<String> {
-        self.lock().queue.orders.iter().map(|order| order.id.clone()).collect()
+        self.lock()
+            .queue
+            .orders
+            .iter()
+            .map(|order| order.id.clone())
+            .collect()
     }
 
     /// Turns these commands into jobs, or fails them if the table lookup failed.
     pub(super) fn resolve(&self, ids: &[String], captured: Result<&[CapturedTable], &str>) {
         let mut state = self.lock();
-        while let Some(place) = state.queue.orders.iter().position(|order| ids.contains(&order.id)) {
+        while let Some(place) = state
+            .queue
+            .orders
+            .iter()
+            .position(|order| ids.contains(&order.id))
+        {
             let order = state.queue.orders.remove(place);
             let resolved = match captured {
                 Ok(captured) => resolve(&order, captured),
@@ -199,7 +259,9 @@ impl Snapshots {
                 self.report_failure(&mut state, &order.request(), &reason);
             }
             for job in &state.queue.jobs[first..] {
-                self.0.context.report_snapshot(&job.request(), SnapshotProgress::Running(0));
+                self.0
+                    .context
+                    .report_snapshot(&job.request(), SnapshotProgress::Running(0));
             }
             for (request, reason) in resolved.failures {
                 self.report_failure(&mut state, &request, &reason);
@@ -215,12 +277,16 @@ impl Snapshots {
     /// Records an emitted chunk (the last has no cursor). False if a signal interrupted the job.
     pub(super) fn advance(&self, id: &str, rows: usize, cursor: Option<Cursor>) -> bool {
         let mut state = self.lock();
-        let Some(job) = state.queue.current().filter(|job| job.id == id) else { return false };
+        let Some(job) = state.queue.current().filter(|job| job.id == id) else {
+            return false;
+        };
         if cursor.is_none() {
             job.parts.remove(0);
         }
         (job.rows, job.cursor) = (job.rows + rows as u64, cursor);
-        self.0.context.report_snapshot(&job.request(), SnapshotProgress::Running(job.rows));
+        self.0
+            .context
+            .report_snapshot(&job.request(), SnapshotProgress::Running(job.rows));
         state.is_dirty = true;
         true
     }
@@ -234,7 +300,10 @@ impl Snapshots {
     }
 
     fn report_failure(&self, state: &mut State, request: &SnapshotRequest, reason: &str) {
-        self.0.context.report_snapshot(request, SnapshotProgress::Failed(escape::line(reason).into_owned()));
+        self.0.context.report_snapshot(
+            request,
+            SnapshotProgress::Failed(escape::line(reason).into_owned()),
+        );
         state.ended.insert(request.id.clone());
         state.queue.is_paused &= state.queue.has_work();
         state.is_dirty = true;
@@ -242,7 +311,11 @@ impl Snapshots {
 
     pub(super) fn signal_positions(&self) -> SignalOffsets {
         let state = self.lock();
-        if state.queue.signals.is_empty() { state.signals_stored.clone() } else { state.queue.signals.clone() }
+        if state.queue.signals.is_empty() {
+            state.signals_stored.clone()
+        } else {
+            state.queue.signals.clone()
+        }
     }
 
     /// Applies a signal from the topic, atomically with the positions after its record.
@@ -260,14 +333,28 @@ impl Snapshots {
         match action {
             Err(reason) => refuse(&reason),
             Ok(Action::Nothing) => {}
-            Ok(Action::Log(message)) => tracing::info!("signal {}", escape::line(&format!("{id}: {message}"))),
+            Ok(Action::Log(message)) => {
+                tracing::info!("signal {}", escape::line(&format!("{id}: {message}")))
+            }
             Ok(Action::Execute(order, unknown)) => {
                 if !unknown.is_empty() {
-                    self.warn(&format!("the signal {id} has unknown fields: {}", unknown.join(", ")));
+                    self.warn(&format!(
+                        "the signal {id} has unknown fields: {}",
+                        unknown.join(", ")
+                    ));
                 }
-                let mut order = SnapshotCommand { id: format!("{millis:013}-signal-{id}"), ..order };
+                let mut order = SnapshotCommand {
+                    id: format!("{millis:013}-signal-{id}"),
+                    ..order
+                };
                 // The ids of signals need not be unique.
-                while state.queue.has(&order.id) || state.queue.jobs.iter().any(|job| job.id.starts_with(&format!("{}-", order.id))) {
+                while state.queue.has(&order.id)
+                    || state
+                        .queue
+                        .jobs
+                        .iter()
+                        .any(|job| job.id.starts_with(&format!("{}-", order.id)))
+                {
                     order.id.push('+');
                 }
                 state.queue.orders.push(order);
@@ -290,28 +377,68 @@ impl Snapshots {
 
     /// Returns whether the signal stopped a snapshot, or may stop an unresolved one.
     fn stop(&self, state: &mut State, signal: &str, names: &[String]) -> bool {
-        let patterns: Vec<TableNamePattern> = names.iter().map(|name| TableNamePattern::new(name)).collect();
-        let is_named = |table: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(table));
-        let is_meant = |job: &mut Job| job.table().is_some_and(|part| is_named(&job.name) || is_named(&part.to_string()));
-        let mut stopped: Vec<SnapshotRequest> = state.queue.jobs.extract_if(.., is_meant).map(|job| job.request()).collect();
-        stopped.extend(state.queue.orders.extract_if(.., |_| names.is_empty()).map(|order| order.request()));
-        state.queue.orders.iter_mut().for_each(|order| order.stopped.extend_from_slice(names));
+        let patterns: Vec<TableNamePattern> = names
+            .iter()
+            .map(|name| TableNamePattern::new(name))
+            .collect();
+        let is_named = |table: &str| {
+            patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(table))
+        };
+        let is_meant = |job: &mut Job| {
+            job.table()
+                .is_some_and(|part| is_named(&job.name) || is_named(&part.to_string()))
+        };
+        let mut stopped: Vec<SnapshotRequest> = state
+            .queue
+            .jobs
+            .extract_if(.., is_meant)
+            .map(|job| job.request())
+            .collect();
+        stopped.extend(
+            state
+                .queue
+                .orders
+                .extract_if(.., |_| names.is_empty())
+                .map(|order| order.request()),
+        );
+        state
+            .queue
+            .orders
+            .iter_mut()
+            .for_each(|order| order.stopped.extend_from_slice(names));
         for request in &stopped {
-            self.report_failure(state, request, &format!("the signal {signal} has stopped it"));
+            self.report_failure(
+                state,
+                request,
+                &format!("the signal {signal} has stopped it"),
+            );
         }
         !stopped.is_empty() || !state.queue.orders.is_empty()
     }
 }
 
 fn signals_partition(config: &Config) -> JsonMap {
-    JsonMap::from_iter([("server".to_owned(), config.string("topic.prefix").into()), ("signals".to_owned(), signal_topic(config).into())])
+    JsonMap::from_iter([
+        ("server".to_owned(), config.string("topic.prefix").into()),
+        ("signals".to_owned(), signal_topic(config).into()),
+    ])
 }
 
 fn signals_offset(positions: &SignalOffsets) -> JsonMap {
-    positions.iter().map(|(partition, offset)| (partition.to_string(), (*offset).into())).collect()
+    positions
+        .iter()
+        .map(|(partition, offset)| (partition.to_string(), (*offset).into()))
+        .collect()
 }
 
 fn parse_signal_offsets(offset: &JsonMap) -> Result<SignalOffsets> {
-    let positions = offset.iter().map(|(partition, offset)| Some((partition.parse().ok()?, offset.as_i64().filter(|it| *it >= 0)?)));
-    positions.collect::<Option<_>>().ok_or_else(|| ConnectError::config(r#"an offset in the topic of signals has the form {"0": 42}"#))
+    let positions = offset.iter().map(|(partition, offset)| {
+        Some((
+            partition.parse().ok()?,
+            offset.as_i64().filter(|it| *it >= 0)?,
+        ))
+    });
+    positions.collect::<Option<_>>().ok_or_else(|| {
+        ConnectError::config(r#"an offset in the topic of signals has the form {"0": 42}"#)
+    })
 }

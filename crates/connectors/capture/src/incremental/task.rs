@@ -12,8 +12,14 @@ use super::topic;
 impl Snapshots {
     /// Wraps `task`, which must call [`attach`](Self::attach) on its batches.
     pub fn wrap_task(self, task: impl SourceTask + 'static) -> Box<dyn SourceTask> {
-        let listener = has_channel(self.config(), "kafka").then(|| tokio::spawn(topic::listen(self.clone())));
-        Box::new(SnapshotTask { task: Box::new(task), snapshots: self, listener, rest: VecDeque::new() })
+        let listener =
+            has_channel(self.config(), "kafka").then(|| tokio::spawn(topic::listen(self.clone())));
+        Box::new(SnapshotTask {
+            task: Box::new(task),
+            snapshots: self,
+            listener,
+            rest: VecDeque::new(),
+        })
     }
 }
 
@@ -34,11 +40,14 @@ impl SourceTask for SnapshotTask {
         let snapshots = &self.snapshots;
         if snapshots.config().string("snapshot.mode") == "initial_only" {
             snapshots.take_requests();
-            let reason =
-                "snapshot.mode=initial_only does not support incremental snapshots: reset the connector's offsets to read all again";
+            let reason = "snapshot.mode=initial_only does not support incremental snapshots: reset \
+                          the connector's offsets to read all again";
             snapshots.resolve(&snapshots.orders(), Err(reason));
         }
-        let (mut batch, most) = (self.task.poll().await?, snapshots.config().count("max.batch.size"));
+        let (mut batch, most) = (
+            self.task.poll().await?,
+            snapshots.config().count("max.batch.size"),
+        );
         // Keep a change's records (up to three) with their offset. Only chunks are split.
         while batch.records.len() > most + 2 {
             let mut part = SourceBatch::default();

@@ -19,7 +19,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Consumes signals until the task stops. Failures are only reported, as streaming can continue.
 pub(super) async fn listen(snapshots: Snapshots) {
-    let mut listener = Listener { topic: signal_topic(snapshots.config()), snapshots, has_seen_other_key: false };
+    let mut listener = Listener {
+        topic: signal_topic(snapshots.config()),
+        snapshots,
+        has_seen_other_key: false,
+    };
     let mut last = String::new();
     loop {
         let Err(error) = listener.follow().await;
@@ -53,25 +57,43 @@ impl Listener {
         ];
         properties.extend(defaults.map(|(key, value)| (key.to_owned(), value.to_owned())));
         properties.extend(config.with_prefix(CONSUMER_PREFIX));
-        ClientConfig::builder(ClientKind::Consumer).file(properties).build().map_err(ConnectError::config)
+        ClientConfig::builder(ClientKind::Consumer)
+            .file(properties)
+            .build()
+            .map_err(ConnectError::config)
     }
 
     async fn follow(&mut self) -> Result<std::convert::Infallible> {
-        let consumer = Consumer::new(&self.client_config()?).await.map_err(ConnectError::failed)?;
+        let consumer = Consumer::new(&self.client_config()?)
+            .await
+            .map_err(ConnectError::failed)?;
         let (mut positions, mut assigned) = (self.snapshots.signal_positions(), 0);
         loop {
-            let count = consumer.partitions_for(&self.topic).await.map_err(ConnectError::failed)?.partitions.len();
+            let count = consumer
+                .partitions_for(&self.topic)
+                .await
+                .map_err(ConnectError::failed)?
+                .partitions
+                .len();
             if std::mem::replace(&mut assigned, count) != count {
-                let partitions: Vec<_> = (0..count as i32).map(|number| TopicPartition::new(self.topic.clone(), number)).collect();
+                let partitions: Vec<_> = (0..count as i32)
+                    .map(|number| TopicPartition::new(self.topic.clone(), number))
+                    .collect();
                 consumer.assign(partitions.clone());
                 // Other partitions start at the group's offset, where Debezium stopped.
-                for (partition, offset) in
-                    positions.iter().filter_map(|(number, offset)| Some((partitions.get(*number as usize)?, *offset)))
-                {
-                    consumer.seek(partition, offset).map_err(ConnectError::failed)?;
+                for (partition, offset) in positions.iter().filter_map(|(number, offset)| {
+                    Some((partitions.get(*number as usize)?, *offset))
+                }) {
+                    consumer
+                        .seek(partition, offset)
+                        .map_err(ConnectError::failed)?;
                 }
             }
-            for record in consumer.poll(INTERVAL).await.map_err(ConnectError::failed)? {
+            for record in consumer
+                .poll(INTERVAL)
+                .await
+                .map_err(ConnectError::failed)?
+            {
                 positions.insert(record.partition, record.offset + 1);
                 let signal = self.signal(&record);
                 self.snapshots.apply_topic_signal(signal, &positions);
@@ -80,16 +102,26 @@ impl Listener {
     }
 
     fn signal(&mut self, record: &ConsumerRecord) -> Option<Signal> {
-        let (prefix, value) = (self.snapshots.config().string("topic.prefix"), record.value.as_deref()?);
+        let (prefix, value) = (
+            self.snapshots.config().string("topic.prefix"),
+            record.value.as_deref()?,
+        );
         let place = format!("{}-{}@{}", self.topic, record.partition, record.offset);
         let key = record.key.as_deref();
         if key == Some(prefix.as_bytes()) {
-            return Some(Signal::from_topic_message(value, place, record.timestamp.max(0)));
+            return Some(Signal::from_topic_message(
+                value,
+                place,
+                record.timestamp.max(0),
+            ));
         }
         // Connectors may share the topic, so warn only once about another connector's signals.
         let is_mistake = key.is_none_or(|key| key == self.snapshots.context().connector.as_bytes());
         if is_mistake || !std::mem::replace(&mut self.has_seen_other_key, true) {
-            self.snapshots.warn(&format!("the signal {place} has no effect here: this connector's signals have the key {prefix}"));
+            self.snapshots.warn(&format!(
+                "the signal {place} has no effect here: this connector's signals have the key \
+                 {prefix}"
+            ));
         }
         None
     }

@@ -28,8 +28,13 @@ struct AdditionalField {
 
 impl AdditionalField {
     fn parse(entry: &str) -> Result<AdditionalField> {
-        let invalid = || ConnectError::config(format!("{PLACEMENT} has {entry}: write COLUMN:header, envelope or partition[:ALIAS]"));
-        let (column, placement, alias) = match entry.split(':').map(str::trim).collect::<Vec<_>>()[..] {
+        let invalid = || {
+            ConnectError::config(format!(
+                "{PLACEMENT} has {entry}: write COLUMN:header, envelope or partition[:ALIAS]"
+            ))
+        };
+        let (column, placement, alias) = match entry.split(':').map(str::trim).collect::<Vec<_>>()[..]
+        {
             ["", ..] => return Err(invalid()),
             [column, placement] | [column, placement, ""] => (column, placement, column),
             [column, placement, alias] => (column, placement, alias),
@@ -41,7 +46,11 @@ impl AdditionalField {
             "partition" => Placement::Partition,
             _ => return Err(invalid()),
         };
-        Ok(AdditionalField { column: column.to_owned(), placement, alias: alias.to_owned() })
+        Ok(AdditionalField {
+            column: column.to_owned(),
+            placement,
+            alias: alias.to_owned(),
+        })
     }
 }
 
@@ -65,50 +74,92 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn new(config: &Config) -> Result<Columns> {
-        let entries = config.list(PLACEMENT).iter().filter(|entry| !entry.is_empty());
-        let additional = entries.map(|entry| AdditionalField::parse(entry)).collect::<Result<Vec<_>>>()?;
+        let entries = config
+            .list(PLACEMENT)
+            .iter()
+            .filter(|entry| !entry.is_empty());
+        let additional = entries
+            .map(|entry| AdditionalField::parse(entry))
+            .collect::<Result<Vec<_>>>()?;
         let mut names = vec!["payload"];
-        for AdditionalField { alias, .. } in additional.iter().filter(|it| it.placement == Placement::Envelope) {
+        for AdditionalField { alias, .. } in additional
+            .iter()
+            .filter(|it| it.placement == Placement::Envelope)
+        {
             if names.contains(&alias.as_str()) {
-                return Err(ConnectError::config(format!("{PLACEMENT} gives the envelope a second field {alias}: choose another alias")));
+                return Err(ConnectError::config(format!(
+                    "{PLACEMENT} gives the envelope a second field {alias}: choose another alias"
+                )));
             }
             names.push(alias);
         }
-        Ok(Columns { config: config.clone(), additional })
+        Ok(Columns {
+            config: config.clone(),
+            additional,
+        })
     }
 
     /// A missing column affects every row of the table, so it is not a data error.
     pub(super) fn layout(&self, row: &Schema, table: &str) -> Result<Layout> {
         let config = &self.config;
         let find = |column: &str, key: &str| {
-            let advice = "choose another column, or exclude the table from EventRouter with a predicate";
-            row.index_of(column).ok_or_else(|| ConnectError::config(format!("{table} has no column {column} for {key}: {advice}")))
+            let advice =
+                "choose another column, or exclude the table from EventRouter with a predicate";
+            row.index_of(column).ok_or_else(|| {
+                ConnectError::config(format!(
+                    "{table} has no column {column} for {key}: {advice}"
+                ))
+            })
         };
         let required = |key: &str| find(config.string(key), key);
-        let optional = |key: &str| config.optional(key).map(|column| find(column, key)).transpose();
-        let has_envelope = self.additional.iter().any(|it| it.placement == Placement::Envelope);
+        let optional = |key: &str| {
+            config
+                .optional(key)
+                .map(|column| find(column, key))
+                .transpose()
+        };
+        let has_envelope = self
+            .additional
+            .iter()
+            .any(|it| it.placement == Placement::Envelope);
         let mut layout = Layout {
             payload: required(PAYLOAD)?,
             id: required(ID)?,
             key: optional(KEY)?,
             route: required(ROUTE)?,
             timestamp: optional(TIMESTAMP)?,
-            version: if has_envelope { optional(VERSION)? } else { None },
+            version: if has_envelope {
+                optional(VERSION)?
+            } else {
+                None
+            },
             partition: None,
             headers: Vec::new(),
             envelope: has_envelope.then(Vec::new),
         };
-        let may_lack =
-            if config.is_set(ON_MISSING_KEY) { config.string(ON_MISSING_KEY) == "ignore" } else { !config.boolean(LEGACY_ON_MISSING_KEY) };
-        for AdditionalField { column, placement, alias } in
-            self.additional.iter().filter(|it| !may_lack || row.index_of(&it.column).is_some())
+        let may_lack = if config.is_set(ON_MISSING_KEY) {
+            config.string(ON_MISSING_KEY) == "ignore"
+        } else {
+            !config.boolean(LEGACY_ON_MISSING_KEY)
+        };
+        for AdditionalField {
+            column,
+            placement,
+            alias,
+        } in self
+            .additional
+            .iter()
+            .filter(|it| !may_lack || row.index_of(&it.column).is_some())
         {
             let place = find(column, PLACEMENT)?;
             match placement {
                 Placement::Header => layout.headers.push((place, alias.clone())),
                 Placement::Partition => layout.partition = Some(place),
                 Placement::Envelope => {
-                    layout.envelope.get_or_insert_default().push((place, Field::new(alias, row.fields()[place].schema.clone())));
+                    layout
+                        .envelope
+                        .get_or_insert_default()
+                        .push((place, Field::new(alias, row.fields()[place].schema.clone())));
                 }
             }
         }
@@ -118,21 +169,32 @@ impl Columns {
 
 impl Layout {
     fn check_types(&self, row: &Schema, table: &str) -> Result<()> {
-        let check = |place: Option<usize>, key: &str, wanted: &str, fits: fn(&Schema) -> bool| match place.map(|it| &row.fields()[it]) {
-            Some(field) if !fits(&field.schema) => {
-                Err(ConnectError::config(format!("{table}.{} is not {wanted}: name another column in {key}", field.name)))
-            }
-            _ => Ok(()),
-        };
-        check(Some(self.route), ROUTE, "text", |schema| schema.ty == Type::String)?;
-        check(self.timestamp, TIMESTAMP, "a timestamp", |schema| TimestampUnit::from_schema(schema).is_some())?;
+        let check =
+            |place: Option<usize>, key: &str, wanted: &str, fits: fn(&Schema) -> bool| match place
+                .map(|it| &row.fields()[it])
+            {
+                Some(field) if !fits(&field.schema) => Err(ConnectError::config(format!(
+                    "{table}.{} is not {wanted}: name another column in {key}",
+                    field.name
+                ))),
+                _ => Ok(()),
+            };
+        check(Some(self.route), ROUTE, "text", |schema| {
+            schema.ty == Type::String
+        })?;
+        check(self.timestamp, TIMESTAMP, "a timestamp", |schema| {
+            TimestampUnit::from_schema(schema).is_some()
+        })?;
         check(self.version, VERSION, "an integer", is_integer)?;
         check(self.partition, PLACEMENT, "an integer", is_integer)
     }
 }
 
 fn is_integer(schema: &Schema) -> bool {
-    matches!(schema.ty, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64) && schema.logical().is_none()
+    matches!(
+        schema.ty,
+        Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64
+    ) && schema.logical().is_none()
 }
 
 enum TimestampUnit {
@@ -143,10 +205,14 @@ enum TimestampUnit {
 impl TimestampUnit {
     fn from_schema(schema: &Schema) -> Option<TimestampUnit> {
         match schema.name.as_deref()? {
-            "io.debezium.time.Timestamp" | "org.apache.kafka.connect.data.Timestamp" => Some(TimestampUnit::PerMilli(1)),
+            "io.debezium.time.Timestamp" | "org.apache.kafka.connect.data.Timestamp" => {
+                Some(TimestampUnit::PerMilli(1))
+            }
             "io.debezium.time.MicroTimestamp" => Some(TimestampUnit::PerMilli(1_000)),
             "io.debezium.time.NanoTimestamp" => Some(TimestampUnit::PerMilli(1_000_000)),
-            "io.debezium.time.ZonedTimestamp" | "io.debezium.time.IsoTimestamp" => Some(TimestampUnit::Text),
+            "io.debezium.time.ZonedTimestamp" | "io.debezium.time.IsoTimestamp" => {
+                Some(TimestampUnit::Text)
+            }
             _ => None,
         }
     }
@@ -165,7 +231,10 @@ impl Row<'_> {
 
     /// For a null, drops the column's default, which a converter would otherwise write.
     pub(super) fn data(&self, place: usize) -> Data {
-        let (schema, value) = (&self.fields.schema().fields()[place].schema, self.fields.values()[place].clone());
+        let (schema, value) = (
+            &self.fields.schema().fields()[place].schema,
+            self.fields.values()[place].clone(),
+        );
         if value.is_null() && schema.default.is_some() {
             let mut schema = Schema::clone(schema);
             schema.default = None;
@@ -175,28 +244,47 @@ impl Row<'_> {
     }
 
     pub(super) fn route(&self, place: usize) -> Result<&str> {
-        self.fields.values()[place].as_str().ok_or_else(|| self.column_error(place, "is null, so the row has no topic"))
+        self.fields.values()[place]
+            .as_str()
+            .ok_or_else(|| self.column_error(place, "is null, so the row has no topic"))
     }
 
     /// Reads an integer column, such as the partition or the schema version.
     pub(super) fn number(&self, place: Option<usize>) -> Result<Option<i32>> {
-        let Some((place, number)) = place.and_then(|place| Some((place, self.fields.values()[place].as_i64()?))) else { return Ok(None) };
+        let Some((place, number)) =
+            place.and_then(|place| Some((place, self.fields.values()[place].as_i64()?)))
+        else {
+            return Ok(None);
+        };
         let number = i32::try_from(number).ok().filter(|number| *number >= 0);
-        number.map(Some).ok_or_else(|| self.column_error(place, "is not between 0 and 2147483647"))
+        number
+            .map(Some)
+            .ok_or_else(|| self.column_error(place, "is not between 0 and 2147483647"))
     }
 
     pub(super) fn millis(&self, place: Option<usize>) -> Result<Option<i64>> {
         let Some(place) = place else { return Ok(None) };
-        let millis = match (&self.fields.values()[place], TimestampUnit::from_schema(&self.fields.schema().fields()[place].schema)) {
+        let millis = match (
+            &self.fields.values()[place],
+            TimestampUnit::from_schema(&self.fields.schema().fields()[place].schema),
+        ) {
             (Value::Null, _) => return Ok(None),
-            (Value::Int64(count) | Value::Timestamp(count), Some(TimestampUnit::PerMilli(units))) => Some(count.div_euclid(units)),
-            (Value::String(text), Some(TimestampUnit::Text)) => text.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond),
+            (
+                Value::Int64(count) | Value::Timestamp(count),
+                Some(TimestampUnit::PerMilli(units)),
+            ) => Some(count.div_euclid(units)),
+            (Value::String(text), Some(TimestampUnit::Text)) => text
+                .parse::<jiff::Timestamp>()
+                .ok()
+                .map(jiff::Timestamp::as_millisecond),
             _ => None,
         };
         millis
             .filter(|millis| *millis >= 0)
             .map(Some)
-            .ok_or_else(|| self.column_error(place, "is not a valid record timestamp (1970 or later)"))
+            .ok_or_else(|| {
+                self.column_error(place, "is not a valid record timestamp (1970 or later)")
+            })
     }
 
     fn column_error(&self, place: usize, problem: &str) -> ConnectError {

@@ -19,7 +19,10 @@ pub(super) const NULL_BEHAVIOR_KEY: &str = "table.json.payload.null.behavior";
 pub(super) const EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
 
 /// Limits nesting to stay within the converters' depth limit, including the levels they add.
-const DIALECT: Dialect = Dialect { max_depth: 50, ..Dialect::STANDARD };
+const DIALECT: Dialect = Dialect {
+    max_depth: 50,
+    ..Dialect::STANDARD
+};
 
 /// Why a payload cannot be expanded. It completes a sentence that begins with "because".
 pub(super) type ExpandError = &'static str;
@@ -57,8 +60,14 @@ impl NumberWidth {
         if !is_integer(number) {
             return Ok(NumberWidth::Float64);
         }
-        let integer = number.parse::<i64>().map_err(|_| "it has an integer of more than 64 bits")?;
-        Ok(if i32::try_from(integer).is_ok() { NumberWidth::Int32 } else { NumberWidth::Int64 })
+        let integer = number
+            .parse::<i64>()
+            .map_err(|_| "it has an integer of more than 64 bits")?;
+        Ok(if i32::try_from(integer).is_ok() {
+            NumberWidth::Int32
+        } else {
+            NumberWidth::Int64
+        })
     }
 }
 
@@ -76,14 +85,19 @@ impl<'a> InferredType<'a> {
             };
         }
         match (self, json) {
-            (_, Json::Null) | (InferredType::Boolean, Json::Bool(_)) | (InferredType::String, Json::String(_)) => Ok(()),
+            (_, Json::Null)
+            | (InferredType::Boolean, Json::Bool(_))
+            | (InferredType::String, Json::String(_)) => Ok(()),
             (InferredType::Number(width), Json::Number(number)) => {
                 NumberWidth::from_literal(number).map(|needed| *width = needed.max(*width))
             }
-            (InferredType::Array(shape), Json::Array(items)) => items.iter().try_for_each(|item| shape.add(item)),
-            (InferredType::Object(fields), Json::Object(members)) => {
-                members.keys().zip(members.values()).try_for_each(|(name, value)| fields.entry(name).or_default().add(value))
+            (InferredType::Array(shape), Json::Array(items)) => {
+                items.iter().try_for_each(|item| shape.add(item))
             }
+            (InferredType::Object(fields), Json::Object(members)) => members
+                .keys()
+                .zip(members.values())
+                .try_for_each(|(name, value)| fields.entry(name).or_default().add(value)),
             _ => Err("it has an array whose items differ in type"),
         }
     }
@@ -108,20 +122,38 @@ impl Expander {
             keeps_empty_arrays: config.string(EMPTY_ARRAYS) != "ignore",
             names: NameAdjustment::from_mode(config.string("field.name.adjustment.mode")),
         };
-        Expander { rules, schemas: RecentSchemas::default() }
+        Expander {
+            rules,
+            schemas: RecentSchemas::default(),
+        }
     }
 
     /// `name` becomes the name of the outermost struct.
-    pub(super) fn expand(&mut self, name: &str, text: &str) -> Result<(Data, BTreeSet<ExpansionLoss>), ExpandError> {
-        let json =
-            json::read(text, DIALECT).map_err(|error| if error.is_too_deep { "it is nested too deeply" } else { "it is not JSON" })?;
+    pub(super) fn expand(
+        &mut self,
+        name: &str,
+        text: &str,
+    ) -> Result<(Data, BTreeSet<ExpansionLoss>), ExpandError> {
+        let json = json::read(text, DIALECT).map_err(|error| {
+            if error.is_too_deep {
+                "it is nested too deeply"
+            } else {
+                "it is not JSON"
+            }
+        })?;
         if !matches!(json, Json::Object(_) | Json::Array(_)) {
             return Err("it is neither an object nor an array");
         }
         let mut shape = InferredType::Unseen;
         shape.add(&json)?;
-        let mut expansion = Expansion { rules: self.rules, budget: 8 * text.len() + (64 << 10), losses: BTreeSet::new() };
-        let schema = self.schemas.share(expansion.schema(&mut shape, Some(name))?);
+        let mut expansion = Expansion {
+            rules: self.rules,
+            budget: 8 * text.len() + (64 << 10),
+            losses: BTreeSet::new(),
+        };
+        let schema = self
+            .schemas
+            .share(expansion.schema(&mut shape, Some(name))?);
         let value = expansion.value(&json, &shape, &schema)?;
         Ok((Data::new(schema, value), expansion.losses))
     }
@@ -137,12 +169,19 @@ struct Expansion {
 
 impl Expansion {
     fn charge_size_budget(&mut self, amount: usize) -> Result<(), ExpandError> {
-        self.budget = self.budget.checked_sub(amount).ok_or("its expanded form would be too large")?;
+        self.budget = self
+            .budget
+            .checked_sub(amount)
+            .ok_or("its expanded form would be too large")?;
         Ok(())
     }
 
     /// Builds the schema for an inferred type, and removes the omitted fields from `shape`.
-    fn schema(&mut self, shape: &mut InferredType<'_>, name: Option<&str>) -> Result<SchemaRef, ExpandError> {
+    fn schema(
+        &mut self,
+        shape: &mut InferredType<'_>,
+        name: Option<&str>,
+    ) -> Result<SchemaRef, ExpandError> {
         let ty = match shape {
             InferredType::Null => Type::Bytes,
             InferredType::Boolean => Type::Boolean,
@@ -163,11 +202,18 @@ impl Expansion {
         Ok(Schema::shared(ty, true))
     }
 
-    fn fields(&mut self, members: &mut IndexMap<&str, InferredType<'_>>, parent: Option<&str>) -> Result<Vec<Field>, ExpandError> {
+    fn fields(
+        &mut self,
+        members: &mut IndexMap<&str, InferredType<'_>>,
+        parent: Option<&str>,
+    ) -> Result<Vec<Field>, ExpandError> {
         members.retain(|_, shape| {
             let loss = match shape {
                 InferredType::Null if !self.rules.keeps_nulls => ExpansionLoss::Null,
-                InferredType::Array(items) if matches!(**items, InferredType::Unseen) && !self.rules.keeps_empty_arrays => {
+                InferredType::Array(items)
+                    if matches!(**items, InferredType::Unseen)
+                        && !self.rules.keeps_empty_arrays =>
+                {
                     ExpansionLoss::EmptyArray
                 }
                 _ => return true,
@@ -184,27 +230,39 @@ impl Expansion {
             fields.push(Field::new(name, self.schema(shape, path.as_deref())?));
         }
         let mut names = HashSet::new();
-        if self.rules.names != NameAdjustment::None && !fields.iter().all(|field| names.insert(field.name.clone())) {
+        if self.rules.names != NameAdjustment::None
+            && !fields.iter().all(|field| names.insert(field.name.clone()))
+        {
             return Err("field.name.adjustment.mode gives two of its fields one name");
         }
         Ok(fields)
     }
 
-    fn value(&mut self, json: &Json<'_>, shape: &InferredType<'_>, schema: &SchemaRef) -> Result<Value, ExpandError> {
+    fn value(
+        &mut self,
+        json: &Json<'_>,
+        shape: &InferredType<'_>,
+        schema: &SchemaRef,
+    ) -> Result<Value, ExpandError> {
         Ok(match (json, shape, &schema.ty) {
             (Json::Bool(value), ..) => Value::Boolean(*value),
             (Json::String(text), ..) => Value::from(&**text),
             (Json::Number(_), _, Type::Int32) => json.as_int().into(),
             (Json::Number(_), _, Type::Int64) => json.as_long().into(),
             (Json::Number(number), ..) => self.double(number)?.into(),
-            (Json::Array(items), InferredType::Array(shape), Type::Array(schema)) => {
-                Value::Array(items.iter().map(|item| self.value(item, shape, schema)).collect::<Result<_, _>>()?)
-            }
+            (Json::Array(items), InferredType::Array(shape), Type::Array(schema)) => Value::Array(
+                items
+                    .iter()
+                    .map(|item| self.value(item, shape, schema))
+                    .collect::<Result<_, _>>()?,
+            ),
             (Json::Object(members), InferredType::Object(shapes), Type::Struct(fields)) => {
                 self.charge_size_budget(fields.len())?;
                 let mut values = Vec::with_capacity(fields.len());
                 for ((name, shape), field) in shapes.iter().zip(fields) {
-                    values.push(members.get(name).map_or(Ok(Value::Null), |member| self.value(member, shape, &field.schema))?);
+                    values.push(members.get(name).map_or(Ok(Value::Null), |member| {
+                        self.value(member, shape, &field.schema)
+                    })?);
                 }
                 Struct::new(schema.clone(), values).into()
             }
@@ -214,8 +272,11 @@ impl Expansion {
 
     /// The conversion is lossless if the double's shortest representation has the same value.
     fn double(&mut self, number: &str) -> Result<f64, ExpandError> {
-        let double =
-            number.parse::<f64>().ok().filter(|double| double.is_finite()).ok_or("it has a number beyond the range of a double")?;
+        let double = number
+            .parse::<f64>()
+            .ok()
+            .filter(|double| double.is_finite())
+            .ok_or("it has a number beyond the range of a double")?;
         if decimal::parse(number) != decimal::parse(&format!("{double:e}")) {
             self.losses.insert(ExpansionLoss::Digits);
         }

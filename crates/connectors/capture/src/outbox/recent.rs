@@ -13,7 +13,12 @@ pub struct RecentSchemas(VecDeque<SchemaRef>);
 
 impl RecentSchemas {
     pub fn share(&mut self, schema: SchemaRef) -> SchemaRef {
-        let shared = match self.0.iter().position(|known| *known == schema).and_then(|place| self.0.remove(place)) {
+        let shared = match self
+            .0
+            .iter()
+            .position(|known| *known == schema)
+            .and_then(|place| self.0.remove(place))
+        {
             Some(known) => known,
             None if schema_size_bytes(&schema) > MAX_SCHEMA_BYTES => return schema,
             None => schema,
@@ -27,7 +32,11 @@ impl RecentSchemas {
 fn schema_size_bytes(schema: &Schema) -> usize {
     let inner = match &schema.ty {
         Type::Array(items) => schema_size_bytes(items),
-        _ => schema.fields().iter().map(|field| field.name.len() + schema_size_bytes(&field.schema)).sum(),
+        _ => schema
+            .fields()
+            .iter()
+            .map(|field| field.name.len() + schema_size_bytes(&field.schema))
+            .sum(),
     };
     size_of::<Schema>() + schema.name.as_ref().map_or(0, String::len) + inner
 }

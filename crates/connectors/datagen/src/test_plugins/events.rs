@@ -15,9 +15,16 @@ pub(super) async fn print(events: &[Json]) -> Result<()> {
     if events.is_empty() {
         return Ok(());
     }
-    let lines: String = events.iter().map(|event| event.to_string() + "\n").collect();
-    let written = tokio::task::spawn_blocking(move || std::io::stdout().write_all(lines.as_bytes())).await.map_err(ConnectError::failed)?;
-    written.map_err(|error| ConnectError::failed(format!("cannot write to standard output: {error}")))
+    let lines: String = events
+        .iter()
+        .map(|event| event.to_string() + "\n")
+        .collect();
+    let written =
+        tokio::task::spawn_blocking(move || std::io::stdout().write_all(lines.as_bytes()))
+            .await
+            .map_err(ConnectError::failed)?;
+    written
+        .map_err(|error| ConnectError::failed(format!("cannot write to standard output: {error}")))
 }
 
 /// Prints events a second time, with the present time and a stage such as `"flushed":true`.

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Offsets, Rejection, Result, SinkConnector, SinkRecord,
-    SinkTask, SourceBatch, SourceConnector, SourceTask, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Offsets, Rejection,
+    Result, SinkConnector, SinkRecord, SinkTask, SourceBatch, SourceConnector, SourceTask,
+    async_trait,
 };
 use tokio::time::{Instant, sleep};
 
@@ -18,18 +19,33 @@ const POLL: Duration = Duration::from_millis(250);
 
 pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
-        ConfigKey::new(MODE, ConfigType::String, "What fails. Without it, nothing does.").one_of(&[CONNECTOR_FAILURE, TASK_FAILURE]),
-        ConfigKey::new(DELAY, ConfigType::Long, "How long after its start it fails, in milliseconds.").default("15000"),
+        ConfigKey::new(
+            MODE,
+            ConfigType::String,
+            "What fails. Without it, nothing does.",
+        )
+        .one_of(&[CONNECTOR_FAILURE, TASK_FAILURE]),
+        ConfigKey::new(
+            DELAY,
+            ConfigType::Long,
+            "How long after its start it fails, in milliseconds.",
+        )
+        .default("15000"),
     ])
 }
 
 /// Returns the time until the failure, if the config asks for this mode.
 fn delay(config: &Config, mode: &str) -> Option<Duration> {
-    config.optional(MODE).is_some_and(|asked| asked.eq_ignore_ascii_case(mode)).then(|| config.millis(DELAY))
+    config
+        .optional(MODE)
+        .is_some_and(|asked| asked.eq_ignore_ascii_case(mode))
+        .then(|| config.millis(DELAY))
 }
 
 fn requested_error(mode: &str) -> ConnectError {
-    ConnectError::failed(format!("it has failed because its config has {MODE}={mode}"))
+    ConnectError::failed(format!(
+        "it has failed because its config has {MODE}={mode}"
+    ))
 }
 
 pub(super) struct Mock;
@@ -47,7 +63,12 @@ impl Connector for Mock {
 
 #[async_trait]
 impl SourceConnector for Mock {
-    async fn start_task(&self, config: &Config, _context: Context, _offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        _context: Context,
+        _offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         Ok(Box::new(Task::start(config)))
     }
 }
@@ -66,11 +87,21 @@ struct Task {
 
 impl Task {
     fn start(config: &Config) -> Task {
-        Task { started: Instant::now(), fails_after: delay(config, TASK_FAILURE) }
+        Task {
+            started: Instant::now(),
+            fails_after: delay(config, TASK_FAILURE),
+        }
     }
 
     fn maybe_fail(&self) -> Result<()> {
-        if self.fails_after.is_some_and(|delay| self.started.elapsed() >= delay) { Err(requested_error(TASK_FAILURE)) } else { Ok(()) }
+        if self
+            .fails_after
+            .is_some_and(|delay| self.started.elapsed() >= delay)
+        {
+            Err(requested_error(TASK_FAILURE))
+        } else {
+            Ok(())
+        }
     }
 }
 

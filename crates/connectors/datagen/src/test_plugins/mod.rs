@@ -18,9 +18,25 @@ pub(crate) fn plugins() -> Vec<Plugin> {
         return Vec::new();
     }
     vec![
-        Plugin::source("org.apache.kafka.connect.tools.VerifiableSourceConnector", source::config_def, || Box::new(source::Source)),
-        Plugin::sink("org.apache.kafka.connect.tools.VerifiableSinkConnector", || ConfigDef::new(&[]), || Box::new(sink::Sink)),
-        Plugin::source("org.apache.kafka.connect.tools.MockSourceConnector", mock::config_def, || Box::new(mock::Mock)),
-        Plugin::sink("org.apache.kafka.connect.tools.MockSinkConnector", mock::config_def, || Box::new(mock::Mock)),
+        Plugin::source(
+            "org.apache.kafka.connect.tools.VerifiableSourceConnector",
+            source::config_def,
+            || Box::new(source::Source),
+        ),
+        Plugin::sink(
+            "org.apache.kafka.connect.tools.VerifiableSinkConnector",
+            || ConfigDef::new(&[]),
+            || Box::new(sink::Sink),
+        ),
+        Plugin::source(
+            "org.apache.kafka.connect.tools.MockSourceConnector",
+            mock::config_def,
+            || Box::new(mock::Mock),
+        ),
+        Plugin::sink(
+            "org.apache.kafka.connect.tools.MockSinkConnector",
+            mock::config_def,
+            || Box::new(mock::Mock),
+        ),
     ]
 }

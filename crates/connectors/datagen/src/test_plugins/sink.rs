@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_connect_api::{
-    Config, ConnectError, Connector, Context, Data, Properties, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask,
-    TopicPartition, async_trait,
+    Config, ConnectError, Connector, Context, Data, Properties, Rejection, Result, SinkConnector,
+    SinkOffsets, SinkRecord, SinkTask, TopicPartition, async_trait,
 };
 use ottla_data::json::{Style, write_plain};
 use serde_json::{Value as Json, json};
@@ -18,7 +18,12 @@ pub(super) struct Sink;
 
 #[async_trait]
 impl Connector for Sink {
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
@@ -26,7 +31,10 @@ impl Connector for Sink {
 #[async_trait]
 impl SinkConnector for Sink {
     async fn start_task(&self, _config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        Ok(Box::new(Task { context, unflushed: BTreeMap::new() }))
+        Ok(Box::new(Task {
+            context,
+            unflushed: BTreeMap::new(),
+        }))
     }
 }
 
@@ -53,22 +61,33 @@ impl Task {
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let arrived = records.iter().map(|record| self.event(record)).collect::<Result<Vec<Json>>>()?;
+        let arrived = records
+            .iter()
+            .map(|record| self.event(record))
+            .collect::<Result<Vec<Json>>>()?;
         events::print(&arrived).await?;
         for (record, event) in records.iter().zip(arrived) {
-            self.unflushed.entry(Arc::clone(&record.origin.partition)).or_default().push(event);
+            self.unflushed
+                .entry(Arc::clone(&record.origin.partition))
+                .or_default()
+                .push(event);
         }
         Ok(Vec::new())
     }
 
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
-        let flushed = current.keys().filter_map(|partition| self.unflushed.remove(partition)).flatten().collect();
+        let flushed = current
+            .keys()
+            .filter_map(|partition| self.unflushed.remove(partition))
+            .flatten()
+            .collect();
         events::print_again(flushed, "flushed").await?;
         Ok(current)
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.unflushed.retain(|partition, _| !partitions.contains(partition));
+        self.unflushed
+            .retain(|partition, _| !partitions.contains(partition));
         Ok(())
     }
 }

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, Field, JsonMap, Offsets, Properties, Record, Result,
-    Schema, SchemaRef, SourceBatch, SourceConnector, SourceTask, Struct, Type, Written, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Data, Field,
+    JsonMap, Offsets, Properties, Record, Result, Schema, SchemaRef, SourceBatch, SourceConnector,
+    SourceTask, Struct, Type, Written, async_trait,
 };
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
@@ -28,10 +29,24 @@ const BATCH_RECORDS: i64 = 500;
 
 pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
-        ConfigKey::new(TOPIC, ConfigType::String, "The topic that gets the records.").required(),
-        ConfigKey::new(THROUGHPUT, ConfigType::Long, "The records of each task in a second. Below 0 there is no limit.").required(),
-        ConfigKey::new(COMPLETE_RECORD_KEY, ConfigType::Boolean, "Whether a value has all that is printed, or only the number.")
-            .default("false"),
+        ConfigKey::new(
+            TOPIC,
+            ConfigType::String,
+            "The topic that gets the records.",
+        )
+        .required(),
+        ConfigKey::new(
+            THROUGHPUT,
+            ConfigType::Long,
+            "The records of each task in a second. Below 0 there is no limit.",
+        )
+        .required(),
+        ConfigKey::new(
+            COMPLETE_RECORD_KEY,
+            ConfigType::Boolean,
+            "Whether a value has all that is printed, or only the number.",
+        )
+        .default("false"),
     ])
 }
 
@@ -39,14 +54,24 @@ pub(super) struct Source;
 
 #[async_trait]
 impl Connector for Source {
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
 
 #[async_trait]
 impl SourceConnector for Source {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let id = context.task.unwrap_or(0).cast_signed();
         let first = offsets.get(&partition(id)).map_or(Ok(0), next_seqno)?;
         Ok(Box::new(Task {
@@ -79,19 +104,33 @@ struct Task {
 impl Task {
     /// Returns how many records the next batch may have.
     fn due(&self) -> i64 {
-        let allowed = self.throughput.and_then(|rate| i64::try_from(rate * self.started.elapsed().as_millis() / 1000).ok());
-        allowed.map_or(BATCH_RECORDS, |allowed| (allowed - (self.next - self.first)).min(BATCH_RECORDS))
+        let allowed = self
+            .throughput
+            .and_then(|rate| i64::try_from(rate * self.started.elapsed().as_millis() / 1000).ok());
+        allowed.map_or(BATCH_RECORDS, |allowed| {
+            (allowed - (self.next - self.first)).min(BATCH_RECORDS)
+        })
     }
 
     fn record(&self, seqno: i64, time_ms: i64) -> Record {
         let value = match &self.complete_schema {
             Some(schema) => {
-                let values = vec![self.name.as_str().into(), self.id.into(), (&*self.topic).into(), time_ms.into(), seqno.into()];
+                let values = vec![
+                    self.name.as_str().into(),
+                    self.id.into(),
+                    (&*self.topic).into(),
+                    time_ms.into(),
+                    seqno.into(),
+                ];
                 Data::new(Arc::clone(schema), Struct::new(Arc::clone(schema), values))
             }
             None => Data::new(Schema::shared(Type::Int64, false), seqno),
         };
-        Record::new(Arc::clone(&self.topic), Data::new(Schema::shared(Type::Int32, false), self.id), value)
+        Record::new(
+            Arc::clone(&self.topic),
+            Data::new(Schema::shared(Type::Int32, false), self.id),
+            value,
+        )
     }
 }
 
@@ -108,7 +147,10 @@ impl SourceTask for Task {
             sent.push(json!({"name": self.name, "task": self.id, "topic": &*self.topic, "time_ms": time_ms, SEQNO: seqno}));
         }
         if end > self.next {
-            batch.offsets.insert(partition(self.id), JsonMap::from_iter([(SEQNO.to_owned(), (end - 1).into())]));
+            batch.offsets.insert(
+                partition(self.id),
+                JsonMap::from_iter([(SEQNO.to_owned(), (end - 1).into())]),
+            );
             self.next = end;
         }
         events::print(&sent).await?;
@@ -117,7 +159,10 @@ impl SourceTask for Task {
     }
 
     async fn written(&mut self, records: &[Option<Written>]) -> Result<()> {
-        let written = records.iter().filter_map(|_| self.in_flight.pop_front()).collect();
+        let written = records
+            .iter()
+            .filter_map(|_| self.in_flight.pop_front())
+            .collect();
         events::print_again(written, "committed").await
     }
 }
@@ -127,11 +172,24 @@ fn partition(id: i32) -> JsonMap {
 }
 
 fn next_seqno(offset: &JsonMap) -> Result<i64> {
-    let next = offset.get(SEQNO).and_then(|last| last.as_i64()?.checked_add(1));
+    let next = offset
+        .get(SEQNO)
+        .and_then(|last| last.as_i64()?.checked_add(1));
     next.ok_or_else(|| ConnectError::failed(format!("an offset needs the number {SEQNO}")))
 }
 
 fn complete_schema() -> SchemaRef {
-    let fields = [("name", Type::String), ("task", Type::Int32), ("topic", Type::String), ("time_ms", Type::Int64), (SEQNO, Type::Int64)];
-    Schema::structure(fields.map(|(name, ty)| Field::new(name, Schema::shared(ty, false))).into()).into()
+    let fields = [
+        ("name", Type::String),
+        ("task", Type::Int32),
+        ("topic", Type::String),
+        ("time_ms", Type::Int64),
+        (SEQNO, Type::Int64),
+    ];
+    Schema::structure(
+        fields
+            .map(|(name, ty)| Field::new(name, Schema::shared(ty, false)))
+            .into(),
+    )
+    .into()
 }

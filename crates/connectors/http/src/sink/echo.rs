@@ -17,17 +17,28 @@ const MIN_SEGMENT_BYTES: usize = 16;
 /// Returns a string as sent, URL-decoded, and JSON-escaped in the styles of PHP and Gson.
 fn encoded_variants(sent: &str) -> impl Iterator<Item = String> + use<> {
     let decoded = percent_decode_str(sent).decode_utf8_lossy().into_owned();
-    [sent.to_owned(), decoded].into_iter().flat_map(|text| [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text])
+    [sent.to_owned(), decoded]
+        .into_iter()
+        .flat_map(|text| [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text])
 }
 
 /// Redacts the request's path, query values and header values in a response body.
 pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> String {
-    let target = url.match_indices('/').nth(2).map_or("", |(at, _)| &url[at..]);
+    let target = url
+        .match_indices('/')
+        .nth(2)
+        .map_or("", |(at, _)| &url[at..]);
     let path = target.split('?').next().unwrap_or_default();
     let query = url.split_once('?').map_or("", |(_, query)| query);
-    let mut secrets: Vec<&str> = query.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value)).collect();
+    let mut secrets: Vec<&str> = query
+        .split('&')
+        .map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value))
+        .collect();
     secrets.push(path);
-    secrets.extend(path.split('/').filter(|segment| segment.len() >= MIN_SEGMENT_BYTES));
+    secrets.extend(
+        path.split('/')
+            .filter(|segment| segment.len() >= MIN_SEGMENT_BYTES),
+    );
     for (name, value) in headers {
         if *name != ACCEPT && *name != CONTENT_TYPE {
             // A server may echo a token without its scheme, such as `Bearer`.
@@ -38,7 +49,9 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
     let mut secrets: Vec<String> = secrets.into_iter().flat_map(encoded_variants).collect();
     secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
-    secrets.into_iter().fold(body, |body, secret| body.replace(&secret, "[hidden]"))
+    secrets
+        .into_iter()
+        .fold(body, |body, secret| body.replace(&secret, "[hidden]"))
 }
 
 #[cfg(test)]
@@ -54,25 +67,56 @@ mod tests {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         for (body, shown) in [
             ("authorization=Bearer abcdefgh", "authorization=[hidden]"),
-            ("the key abcdefgh is over its quota", "the key [hidden] is over its quota"),
-            (r#"{"status":500,"path":"/hooks/T0/s3cret"}"#, r#"{"status":500,"path":"[hidden]"}"#),
-            ("/hooks/T0/s3cret?v=1&sig=12345678", "[hidden]?v=1&sig=[hidden]"),
-            ("line 1 is not application/json", "line 1 is not application/json"),
+            (
+                "the key abcdefgh is over its quota",
+                "the key [hidden] is over its quota",
+            ),
+            (
+                r#"{"status":500,"path":"/hooks/T0/s3cret"}"#,
+                r#"{"status":500,"path":"[hidden]"}"#,
+            ),
+            (
+                "/hooks/T0/s3cret?v=1&sig=12345678",
+                "[hidden]?v=1&sig=[hidden]",
+            ),
+            (
+                "line 1 is not application/json",
+                "line 1 is not application/json",
+            ),
         ] {
-            assert_eq!(redact_request(body.to_owned(), "https://host/hooks/T0/s3cret?v=1&sig=12345678", &headers), shown);
+            assert_eq!(
+                redact_request(
+                    body.to_owned(),
+                    "https://host/hooks/T0/s3cret?v=1&sig=12345678",
+                    &headers
+                ),
+                shown
+            );
         }
     }
 
     #[test]
     fn a_secret_is_found_when_it_is_decoded_or_escaped_or_a_part_of_the_path() {
         let mut headers = HeaderMap::new();
-        headers.insert(AUTHORIZATION, HeaderValue::from_static("Basic dTpz/WNyZXQ="));
+        headers.insert(
+            AUTHORIZATION,
+            HeaderValue::from_static("Basic dTpz/WNyZXQ="),
+        );
         let url = "https://host/messages/0123456789abcdef?sig=abc%2Bdefg%3D";
         for (body, shown) in [
-            (r"Basic dTpz\/WNyZXQ= at \/messages\/0123456789abcdef", "[hidden] at [hidden]"),
+            (
+                r"Basic dTpz\/WNyZXQ= at \/messages\/0123456789abcdef",
+                "[hidden] at [hidden]",
+            ),
             (r"Basic dTpz/WNyZXQ\u003d", "[hidden]"),
-            ("the signature abc+defg= has expired", "the signature [hidden] has expired"),
-            ("too many messages for 0123456789abcdef", "too many messages for [hidden]"),
+            (
+                "the signature abc+defg= has expired",
+                "the signature [hidden] has expired",
+            ),
+            (
+                "too many messages for 0123456789abcdef",
+                "too many messages for [hidden]",
+            ),
         ] {
             assert_eq!(redact_request(body.to_owned(), url, &headers), shown);
         }

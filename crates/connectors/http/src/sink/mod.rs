@@ -9,10 +9,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
-use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, Plugin, Properties, Result, Value};
+use ottla_connect_api::{
+    Config, ConfigProblem, ConnectError, Connector, Context, Plugin, Properties, Result, Value,
+};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
-use ottla_connector_kit::bad_records::{describe_record, null_value_error, record_skipped_tombstone};
-use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError};
+use ottla_connector_kit::bad_records::{
+    describe_record, null_value_error, record_skipped_tombstone,
+};
+use ottla_connector_kit::batches::{
+    BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError,
+};
 use ottla_connector_kit::client::{Reply, is_transient};
 use ottla_connector_kit::keys::{ConfigResult, config_error};
 use ottla_data::java_text::exact_text;
@@ -24,10 +30,16 @@ const MAX_BATCH_BYTES: usize = 16 << 20;
 
 pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::sink("io.confluent.connect.http.HttpSinkConnector", settings::confluent_keys, || {
-            Box::new(HttpSink(Settings::from_confluent))
-        }),
-        Plugin::sink("io.aiven.kafka.connect.http.HttpSinkConnector", settings::aiven_keys, || Box::new(HttpSink(Settings::from_aiven))),
+        Plugin::sink(
+            "io.confluent.connect.http.HttpSinkConnector",
+            settings::confluent_keys,
+            || Box::new(HttpSink(Settings::from_confluent)),
+        ),
+        Plugin::sink(
+            "io.aiven.kafka.connect.http.HttpSinkConnector",
+            settings::aiven_keys,
+            || Box::new(HttpSink(Settings::from_aiven)),
+        ),
     ]
 }
 
@@ -36,10 +48,19 @@ struct HttpSink(fn(&Config) -> ConfigResult<Settings>);
 #[async_trait]
 impl Connector for HttpSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        Vec::from_iter(self.0(config).map_or_else(Some, |settings| settings.on_error.check_dlq_bypass(config, "behavior.on.error")))
+        Vec::from_iter(self.0(config).map_or_else(Some, |settings| {
+            settings
+                .on_error
+                .check_dlq_bypass(config, "behavior.on.error")
+        }))
     }
 
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
@@ -48,9 +69,28 @@ impl Connector for HttpSink {
 impl SinkConnector for HttpSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let settings = self.0(config).map_err(config_error)?;
-        let Settings { batch_size, retries, on_error, reports, .. } = settings;
-        let batches = BatchSettings { records: batch_size, bytes: MAX_BATCH_BYTES, retries, on_error, reports };
-        Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), batches, context)))
+        let Settings {
+            batch_size,
+            retries,
+            on_error,
+            reports,
+            ..
+        } = settings;
+        let batches = BatchSettings {
+            records: batch_size,
+            bytes: MAX_BATCH_BYTES,
+            retries,
+            on_error,
+            reports,
+        };
+        Ok(Box::new(BatchTask::new(
+            Box::new(Endpoint {
+                settings,
+                context: context.clone(),
+            }),
+            batches,
+            context,
+        )))
     }
 }
 
@@ -62,23 +102,44 @@ struct Endpoint {
 impl Endpoint {
     /// Sends a request. If the token is rejected, refreshes it once.
     async fn request(&mut self, url: &str, body: Option<&Bytes>) -> Result<Reply> {
-        let Settings { client, method, headers, oauth, .. } = &mut self.settings;
+        let Settings {
+            client,
+            method,
+            headers,
+            oauth,
+            ..
+        } = &mut self.settings;
         let mut may_renew = true;
         loop {
             let mut headers = headers.clone();
             if let Some(oauth) = oauth {
-                headers.insert(AUTHORIZATION, oauth.authorization(client).await.map_err(|error| error.context("Cannot get a token"))?);
+                headers.insert(
+                    AUTHORIZATION,
+                    oauth
+                        .authorization(client)
+                        .await
+                        .map_err(|error| error.context("Cannot get a token"))?,
+                );
             }
             if body.is_none() {
                 headers.remove(CONTENT_TYPE);
             }
             let method = body.map_or(Method::DELETE, |_| method.clone());
-            let mut reply = client.send(method, url, headers.clone(), body.cloned().unwrap_or_default()).await?;
+            let mut reply = client
+                .send(
+                    method,
+                    url,
+                    headers.clone(),
+                    body.cloned().unwrap_or_default(),
+                )
+                .await?;
             if !reply.status.is_success() {
                 reply.body = Bytes::from(echo::redact_request(reply.text(), url, &headers));
             }
             match oauth {
-                Some(oauth) if reply.status == StatusCode::UNAUTHORIZED && may_renew => oauth.forget(),
+                Some(oauth) if reply.status == StatusCode::UNAUTHORIZED && may_renew => {
+                    oauth.forget()
+                }
                 _ => return Ok(reply),
             }
             may_renew = false;
@@ -89,7 +150,9 @@ impl Endpoint {
         match reply.status.as_u16() {
             400 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())).permanent(),
             409 => ConnectError::data(reply.describe(&reply.text())),
-            404 | 410 | 414 if self.settings.url.depends_on_record() => ConnectError::data(reply.describe("")),
+            404 | 410 | 414 if self.settings.url.depends_on_record() => {
+                ConnectError::data(reply.describe(""))
+            }
             // Omit these bodies, which tend to echo the path or the credentials.
             403 => reply.error("", self.settings.login_keys).permanent(),
             300..=405 => reply.error("", self.settings.login_keys),
@@ -105,33 +168,59 @@ impl BatchDestination for Endpoint {
         let body = match (&record.value.value, settings.format) {
             (Value::Null, _) => match settings.on_null.as_str() {
                 "delete" => None,
-                "fail" if settings.format == Format::TextOrJson => return Err(ConnectError::data("the record's value is null")),
+                "fail" if settings.format == Format::TextOrJson => {
+                    return Err(ConnectError::data("the record's value is null"));
+                }
                 "fail" => return Err(null_value_error("ignore or delete")),
                 word => {
                     if word == "log" {
                         tracing::info!("Skipped {}, whose value is null", describe_record(given));
                     }
-                    record_skipped_tombstone(given, Some("set behavior.on.null.values=delete"), &self.context);
+                    record_skipped_tombstone(
+                        given,
+                        Some("set behavior.on.null.values=delete"),
+                        &self.context,
+                    );
                     return Ok(None);
                 }
             },
             (Value::Bytes(bytes), Format::Text | Format::TextOrJson) => Some(bytes.to_vec()),
-            (value @ Value::String(_), Format::TextOrJson) | (value, Format::Text) => Some(exact_text(value).into_bytes()),
+            (value @ Value::String(_), Format::TextOrJson) | (value, Format::Text) => {
+                Some(exact_text(value).into_bytes())
+            }
             _ => {
                 let mut json = Vec::new();
-                ottla_connector_kit::json::write(&record.value, settings.has_numeric_decimals, &mut json)?;
+                ottla_connector_kit::json::write(
+                    &record.value,
+                    settings.has_numeric_decimals,
+                    &mut json,
+                )?;
                 Some(json)
             }
         };
-        let group = settings.batch_key.as_ref().filter(|_| body.is_some()).map(|key| key.fill(record)).transpose()?;
-        let url = if body.is_some() { settings.url.fill_url(record) } else { settings.url.to_delete_template().fill_url(record) }?;
-        Ok(Some(BatchItem { url, group: group.unwrap_or_default(), body }))
+        let group = settings
+            .batch_key
+            .as_ref()
+            .filter(|_| body.is_some())
+            .map(|key| key.fill(record))
+            .transpose()?;
+        let url = if body.is_some() {
+            settings.url.fill_url(record)
+        } else {
+            settings.url.to_delete_template().fill_url(record)
+        }?;
+        Ok(Some(BatchItem {
+            url,
+            group: group.unwrap_or_default(),
+            body,
+        }))
     }
 
     async fn send(&mut self, items: &[BatchItem]) -> Result<Bytes, SendError> {
         let [prefix, separator, suffix] = self.settings.framing.each_ref().map(String::as_bytes);
         let bodies: Option<Vec<&[u8]>> = items.iter().map(|item| item.body.as_deref()).collect();
-        let body = bodies.map(|bodies| Bytes::from([prefix, &bodies.join(separator), suffix].concat()));
+        let body =
+            bodies.map(|bodies| Bytes::from([prefix, &bodies.join(separator), suffix].concat()));
         let reply = self.request(&items[0].url, body.as_ref()).await?;
         let status = reply.status.as_u16();
         // A retried DELETE finds the resource already gone.
@@ -139,8 +228,14 @@ impl BatchDestination for Endpoint {
             return Ok(reply.body);
         }
         let listed = self.settings.retried_statuses.as_ref();
-        let is_retried = listed.map_or(is_transient(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
-        let mut failure = SendError { is_retried, retry_after: reply.retry_after(), ..self.error(&reply).into() };
+        let is_retried = listed.map_or(is_transient(status), |ranges| {
+            ranges.iter().any(|range| range.contains(&status))
+        });
+        let mut failure = SendError {
+            is_retried,
+            retry_after: reply.retry_after(),
+            ..self.error(&reply).into()
+        };
         if failure.cause == Cause::Server && !matches!(status, 0..=401 | 407 | 408 | 429 | 503..) {
             failure.cause = Cause::Unknown;
         }

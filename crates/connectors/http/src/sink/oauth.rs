@@ -28,20 +28,41 @@ pub(super) struct Oauth {
 
 impl Oauth {
     pub(super) fn new(config: &Config, keys: &OauthKeys) -> ConfigResult<Oauth> {
-        let needed = |key| config.optional(key).ok_or_else(|| problem(key, "a login with OAuth 2 needs it"));
-        let (url, id, secret) = (needed(keys.url)?, needed("oauth2.client.id")?, needed("oauth2.client.secret")?);
+        let needed = |key| {
+            config
+                .optional(key)
+                .ok_or_else(|| problem(key, "a login with OAuth 2 needs it"))
+        };
+        let (url, id, secret) = (
+            needed(keys.url)?,
+            needed("oauth2.client.id")?,
+            needed("oauth2.client.secret")?,
+        );
         url::parse(url).map_err(|reason| problem(keys.url, reason))?;
         let mut headers = HeaderMap::new();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+        headers.insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/x-www-form-urlencoded"),
+        );
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         let mut fields = vec![("grant_type", "client_credentials")];
-        fields.extend(config.optional("oauth2.client.scope").map(|scope| ("scope", scope)));
+        fields.extend(
+            config
+                .optional("oauth2.client.scope")
+                .map(|scope| ("scope", scope)),
+        );
         if config.string(keys.mode) == "header" {
             headers.insert(AUTHORIZATION, basic_auth(id, secret));
         } else {
             fields.extend([("client_id", id), ("client_secret", secret)]);
         }
-        Ok(Oauth { url: url.to_owned(), headers, form: url::form(&fields), property: config.string(keys.property).to_owned(), held: None })
+        Ok(Oauth {
+            url: url.to_owned(),
+            headers,
+            form: url::form(&fields),
+            property: config.string(keys.property).to_owned(),
+            held: None,
+        })
     }
 
     pub(super) fn forget(&mut self) {
@@ -49,19 +70,44 @@ impl Oauth {
     }
 
     pub(super) async fn authorization(&mut self, client: &Client) -> Result<HeaderValue> {
-        if let Some((token, _)) = self.held.as_ref().filter(|(_, due)| due.is_none_or(|due| Instant::now() < due)) {
+        if let Some((token, _)) = self
+            .held
+            .as_ref()
+            .filter(|(_, due)| due.is_none_or(|due| Instant::now() < due))
+        {
             return Ok(token.clone());
         }
-        let reply = client.send(Method::POST, &self.url, self.headers.clone(), self.form.clone().into()).await?;
+        let reply = client
+            .send(
+                Method::POST,
+                &self.url,
+                self.headers.clone(),
+                self.form.clone().into(),
+            )
+            .await?;
         let json = reply.json();
         if !reply.status.is_success() {
             // Report only `error`, because the rest of the body may echo the client secret.
-            let error = reply.error(json["error"].as_str().unwrap_or_default(), "oauth2.client.id and oauth2.client.secret");
-            return Err(if matches!(reply.status.as_u16(), 400 | 403) { error.permanent() } else { error });
+            let error = reply.error(
+                json["error"].as_str().unwrap_or_default(),
+                "oauth2.client.id and oauth2.client.secret",
+            );
+            return Err(if matches!(reply.status.as_u16(), 400 | 403) {
+                error.permanent()
+            } else {
+                error
+            });
         }
-        let missing = || ConnectError::failed(format!("the response of {} has no string {}", reply.server, self.property));
+        let missing = || {
+            ConnectError::failed(format!(
+                "the response of {} has no string {}",
+                reply.server, self.property
+            ))
+        };
         let token = bearer(json[&self.property].as_str().ok_or_else(missing)?)?;
-        let due = json["expires_in"].as_u64().and_then(|seconds| Instant::now().checked_add(Duration::from_secs(seconds) / 5 * 4));
+        let due = json["expires_in"]
+            .as_u64()
+            .and_then(|seconds| Instant::now().checked_add(Duration::from_secs(seconds) / 5 * 4));
         self.held = Some((token.clone(), due));
         Ok(token)
     }

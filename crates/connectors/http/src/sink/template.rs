@@ -13,10 +13,16 @@ impl Template {
         let mut pieces = text.split("${");
         let mut parts = vec![pieces.next().unwrap_or_default().to_owned()];
         for piece in pieces {
-            let (name, after) = piece.split_once('}').filter(|(name, _)| !name.is_empty()).ok_or("expected a name and } after ${")?;
+            let (name, after) = piece
+                .split_once('}')
+                .filter(|(name, _)| !name.is_empty())
+                .ok_or("expected a name and } after ${")?;
             // An unresolved secret reference would otherwise be treated as a field name.
             if name.contains(':') {
-                return Err("a reference of the form ${PROVIDER:...} was not replaced: check the worker's config.providers");
+                return Err(
+                    "a reference of the form ${PROVIDER:...} was not replaced: check the worker's \
+                     config.providers",
+                );
             }
             parts.extend([name.to_owned(), after.to_owned()]);
         }
@@ -26,7 +32,11 @@ impl Template {
     /// Parses a URL template. Variables are allowed only in the path and the query.
     pub(super) fn parse_url(text: &str) -> Result<Template, &'static str> {
         let template = Template::parse(text)?;
-        if template.0.len() > 1 && !template.0[0].split_once("://").is_some_and(|(_, rest)| rest.contains(['/', '?'])) {
+        if template.0.len() > 1
+            && !template.0[0]
+                .split_once("://")
+                .is_some_and(|(_, rest)| rest.contains(['/', '?']))
+        {
             return Err("a variable may only stand in the path or in the query");
         }
         url::parse(&template.0.join(""))?;
@@ -43,9 +53,20 @@ impl Template {
     pub(super) fn to_delete_template(&self) -> Template {
         let mut parts = self.0.clone();
         if !self.depends_on_record() {
-            let place = parts.iter().position(|part| part.contains('?')).unwrap_or(parts.len() - 1);
-            let (path, query) = self.0[place].split_at(self.0[place].find('?').unwrap_or(self.0[place].len()));
-            parts.splice(place..=place, [format!("{}/", path.trim_end_matches('/')), "key".to_owned(), query.to_owned()]);
+            let place = parts
+                .iter()
+                .position(|part| part.contains('?'))
+                .unwrap_or(parts.len() - 1);
+            let (path, query) =
+                self.0[place].split_at(self.0[place].find('?').unwrap_or(self.0[place].len()));
+            parts.splice(
+                place..=place,
+                [
+                    format!("{}/", path.trim_end_matches('/')),
+                    "key".to_owned(),
+                    query.to_owned(),
+                ],
+            );
         }
         Template(parts)
     }
@@ -57,14 +78,20 @@ impl Template {
     pub(super) fn fill_url(&self, record: &Record) -> Result<String> {
         let url = self.fill_with(record, &|name, value| match value.as_str() {
             // These change the path even when escaped, so a DELETE could hit a whole collection.
-            "" | "." | ".." => Err(ConnectError::data(format!("${{{name}}} is {value:?}, which is not allowed in a URL"))),
+            "" | "." | ".." => Err(ConnectError::data(format!(
+                "${{{name}}} is {value:?}, which is not allowed in a URL"
+            ))),
             _ => Ok(url::escape(&value)),
         })?;
         url::parse(&url).map_err(|_| ConnectError::data("the record makes the URL too long"))?;
         Ok(url)
     }
 
-    fn fill_with(&self, record: &Record, escape: &dyn Fn(&str, String) -> Result<String>) -> Result<String> {
+    fn fill_with(
+        &self,
+        record: &Record,
+        escape: &dyn Fn(&str, String) -> Result<String>,
+    ) -> Result<String> {
         let mut text = self.0[0].clone();
         for pair in self.0[1..].chunks(2) {
             text += &escape(&pair[0], resolve_variable(&pair[0], record)?)?;
@@ -79,14 +106,23 @@ fn resolve_variable(name: &str, record: &Record) -> Result<String> {
     let (data, value) = match name {
         "topic" => return Ok(record.topic.to_string()),
         "key" => (&record.key, Some(&record.key.value)),
-        _ => (&record.value, whole.get(name).or_else(|| name.split('.').try_fold(whole, Value::get))),
+        _ => (
+            &record.value,
+            whole
+                .get(name)
+                .or_else(|| name.split('.').try_fold(whole, Value::get)),
+        ),
     };
     let absent = || format!("the record has no value for ${{{name}}}");
     match value {
         None => Err(missing_field(data, name, absent())),
         Some(Value::Null) => Err(ConnectError::data(absent())),
-        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(shape_error(data, format!("${{{name}}} is not a single value"))),
-        Some(Value::Bytes(bytes)) => String::from_utf8(bytes.to_vec()).map_err(|_| ConnectError::data(format!("${{{name}}} is not text"))),
+        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(shape_error(
+            data,
+            format!("${{{name}}} is not a single value"),
+        )),
+        Some(Value::Bytes(bytes)) => String::from_utf8(bytes.to_vec())
+            .map_err(|_| ConnectError::data(format!("${{{name}}} is not text"))),
         Some(value) => Ok(exact_text(value)),
     }
 }
@@ -101,30 +137,68 @@ mod tests {
     fn url_for(key: &str) -> Result<String> {
         let value = Value::Map(vec![("a".into(), Value::Map(vec![("b".into(), 7.into())]))]);
         let record = Record::new("t", Data::schemaless(key), Data::schemaless(value));
-        Template::parse_url("http://h/${topic}/${key}?n=${a.b}").unwrap().fill_url(&record)
+        Template::parse_url("http://h/${topic}/${key}?n=${a.b}")
+            .unwrap()
+            .fill_url(&record)
     }
 
     #[test]
     fn values_are_escaped_and_cannot_choose_the_server() {
-        assert_eq!(url_for("../a b?ü#").unwrap(), "http://h/t/..%2Fa%20b%3F%C3%BC%23?n=7");
-        assert!(url_for("..").is_err() && url_for("").is_err() && url_for(&"k".repeat(70_000)).is_err());
-        for wrong in ["http://${key}/a", "http://h${key}", "${key}", "http://h/${key", "http://h/${file:/a:b}"] {
+        assert_eq!(
+            url_for("../a b?ü#").unwrap(),
+            "http://h/t/..%2Fa%20b%3F%C3%BC%23?n=7"
+        );
+        assert!(
+            url_for("..").is_err() && url_for("").is_err() && url_for(&"k".repeat(70_000)).is_err()
+        );
+        for wrong in [
+            "http://${key}/a",
+            "http://h${key}",
+            "${key}",
+            "http://h/${key",
+            "http://h/${file:/a:b}",
+        ] {
             assert!(Template::parse_url(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn urls_keep_subsecond_precision() {
-        let url = |ms| Template::parse("${key}").unwrap().fill(&Record::new("t", Data::schemaless(Value::Timestamp(ms)), Data::default()));
-        assert_eq!([1000, 1007].map(|ms| url(ms).unwrap()), ["Thu Jan 01 00:00:01 UTC 1970", "Thu Jan 01 00:00:01.007 UTC 1970"]);
+        let url = |ms| {
+            Template::parse("${key}").unwrap().fill(&Record::new(
+                "t",
+                Data::schemaless(Value::Timestamp(ms)),
+                Data::default(),
+            ))
+        };
+        assert_eq!(
+            [1000, 1007].map(|ms| url(ms).unwrap()),
+            [
+                "Thu Jan 01 00:00:01 UTC 1970",
+                "Thu Jan 01 00:00:01.007 UTC 1970"
+            ]
+        );
     }
 
     #[test]
     fn a_delete_url_identifies_its_record() {
         let record = Record::new("t", Data::schemaless("k"), Data::default());
-        let deleted = |url| Template::parse_url(url).unwrap().to_delete_template().fill_url(&record).unwrap();
-        let urls = ["http://h", "http://h/${topic}/?in=${topic}", "http://h/a?id=${key}"];
-        assert_eq!(urls.map(deleted), ["http://h/k", "http://h/t/k?in=t", "http://h/a?id=k"]);
+        let deleted = |url| {
+            Template::parse_url(url)
+                .unwrap()
+                .to_delete_template()
+                .fill_url(&record)
+                .unwrap()
+        };
+        let urls = [
+            "http://h",
+            "http://h/${topic}/?in=${topic}",
+            "http://h/a?id=${key}",
+        ];
+        assert_eq!(
+            urls.map(deleted),
+            ["http://h/k", "http://h/t/k?in=t", "http://h/a?id=k"]
+        );
     }
 
     proptest! {
@@ -145,11 +219,24 @@ mod tests {
     #[test]
     fn a_variable_that_the_schema_cannot_fill_is_not_a_data_error() {
         use ottla_connect_api::{ErrorKind, Field, Schema, SchemaRef, Struct, Type};
-        let inner = Schema::structure(vec![Field::new("b", Schema::new(Type::Int32))]).with_optional(true);
+        let inner =
+            Schema::structure(vec![Field::new("b", Schema::new(Type::Int32))]).with_optional(true);
         let schema: SchemaRef = Schema::structure(vec![Field::new("a", inner)]).into();
         let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null]));
-        let kinds = ["key", "typo", "a.typo", "a", "a.b"]
-            .map(|name| resolve_variable(name, &Record::new("t", data.clone(), data.clone())).unwrap_err().kind());
-        assert_eq!(kinds, [ErrorKind::Failed, ErrorKind::Failed, ErrorKind::Failed, ErrorKind::Data, ErrorKind::Data]);
+        let kinds = ["key", "typo", "a.typo", "a", "a.b"].map(|name| {
+            resolve_variable(name, &Record::new("t", data.clone(), data.clone()))
+                .unwrap_err()
+                .kind()
+        });
+        assert_eq!(
+            kinds,
+            [
+                ErrorKind::Failed,
+                ErrorKind::Failed,
+                ErrorKind::Failed,
+                ErrorKind::Data,
+                ErrorKind::Data
+            ]
+        );
     }
 }

@@ -81,15 +81,24 @@ pub(super) struct FieldFilter {
 
 impl FieldFilter {
     fn from_debezium(config: &Config) -> Result<FieldFilter, ConfigProblem> {
-        let (included, excluded) = (config.list("field.include.list"), config.list("field.exclude.list"));
+        let (included, excluded) = (
+            config.list("field.include.list"),
+            config.list("field.exclude.list"),
+        );
         if !included.is_empty() && !excluded.is_empty() {
-            return Err(ConfigProblem::new("field.exclude.list", "set either it or field.include.list"));
+            return Err(ConfigProblem::new(
+                "field.exclude.list",
+                "set either it or field.include.list",
+            ));
         }
         let entry = |entry: &String| match entry.split_once(':') {
             Some((topic, field)) => (Some(topic.trim().to_owned()), field.trim().to_owned()),
             None => (None, entry.clone()),
         };
-        Ok(FieldFilter { listed: included.iter().chain(excluded).map(entry).collect(), are_excluded: !excluded.is_empty() })
+        Ok(FieldFilter {
+            listed: included.iter().chain(excluded).map(entry).collect(),
+            are_excluded: !excluded.is_empty(),
+        })
     }
 
     pub(super) fn includes(&self, topic: &str, field: &str) -> bool {
@@ -106,7 +115,9 @@ impl FieldFilter {
     }
 
     fn admits(&self, topic: &str, is_meant: impl Fn(&str) -> bool) -> bool {
-        let is_listed = self.listed.iter().any(|(only, name)| is_meant(name.as_str()) && only.as_ref().is_none_or(|only| only == topic));
+        let is_listed = self.listed.iter().any(|(only, name)| {
+            is_meant(name.as_str()) && only.as_ref().is_none_or(|only| only == topic)
+        });
         self.listed.is_empty() || is_listed != self.are_excluded
     }
 }
@@ -139,37 +150,66 @@ pub(super) struct Settings {
     pub(super) adjusts_values: bool,
 }
 
-pub(super) fn read(drivers: Drivers, config: &Config, original: Flavor) -> Result<(Database, Settings), ConfigProblem> {
+pub(super) fn read(
+    drivers: Drivers,
+    config: &Config,
+    original: Flavor,
+) -> Result<(Database, Settings), ConfigProblem> {
     if original == Flavor::Confluent {
         let database = Database::new(drivers, config, config.boolean("auto.create"))?;
         let settings = Settings::from_confluent(config, database.dialect())?;
         return Ok((database, settings));
     }
     let mut parameters = config.with_prefix("connection.");
-    parameters.retain(|name, _| IGNORED_TUNING_KEYS.iter().all(|key| key.facts().name.strip_prefix("connection.") != Some(name)));
+    parameters.retain(|name, _| {
+        IGNORED_TUNING_KEYS
+            .iter()
+            .all(|key| key.facts().name.strip_prefix("connection.") != Some(name))
+    });
     if let Some(user) = parameters.remove("username") {
         parameters.insert("user".to_owned(), user);
     }
     let zone_key = new_or_legacy_key(config, "use.time.zone", "database.time_zone");
-    let database = Database::with_parameters(drivers, config, config.string("schema.evolution") == "basic", zone_key, parameters)?;
+    let database = Database::with_parameters(
+        drivers,
+        config,
+        config.string("schema.evolution") == "basic",
+        zone_key,
+        parameters,
+    )?;
     let settings = Settings::from_debezium(config, database.dialect())?;
     Ok((database, settings))
 }
 
 /// Returns `old` if only the legacy key is set, otherwise `new`.
 fn new_or_legacy_key(config: &Config, new: &'static str, old: &'static str) -> &'static str {
-    if config.is_set(old) && !config.is_set(new) { old } else { new }
+    if config.is_set(old) && !config.is_set(new) {
+        old
+    } else {
+        new
+    }
 }
 
 impl Settings {
     fn from_confluent(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
         let pair = |entry: &String| match entry.split_once(':') {
             Some((topic, table)) => Ok((topic.trim().to_owned(), table.trim().to_owned())),
-            None => Err(ConfigProblem::new("topics.to.tables.mapping", format!("write {entry} as TOPIC:TABLE"))),
+            None => Err(ConfigProblem::new(
+                "topics.to.tables.mapping",
+                format!("write {entry} as TOPIC:TABLE"),
+            )),
         };
-        let tables = config.list("topics.to.tables.mapping").iter().map(pair).collect::<Result<_, _>>()?;
-        let rule = Rule::Confluent { normalizes: config.boolean("table.name.normalize"), tables };
-        let quotes = config.string("quote.sql.identifiers") == "always" && config.boolean("sql.quote.identifiers");
+        let tables = config
+            .list("topics.to.tables.mapping")
+            .iter()
+            .map(pair)
+            .collect::<Result<_, _>>()?;
+        let rule = Rule::Confluent {
+            normalizes: config.boolean("table.name.normalize"),
+            tables,
+        };
+        let quotes = config.string("quote.sql.identifiers") == "always"
+            && config.boolean("sql.quote.identifiers");
         let (operation, pk_mode, pk_fields) = write_mode(config, &CONFLUENT_NAMES)?;
         Ok(Settings {
             original: Flavor::Confluent,
@@ -182,7 +222,11 @@ impl Settings {
             truncates: false,
             kinds: table_kinds(config)?,
             fields: FieldFilter {
-                listed: config.list("fields.whitelist").iter().map(|name| (None, name.clone())).collect(),
+                listed: config
+                    .list("fields.whitelist")
+                    .iter()
+                    .map(|name| (None, name.clone()))
+                    .collect(),
                 are_excluded: false,
             },
             creates: config.boolean("auto.create"),
@@ -203,11 +247,25 @@ impl Settings {
     }
 
     fn from_debezium(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
-        let format = config.string(new_or_legacy_key(config, "collection.name.format", "table.name.format"));
-        let keeps_dots = config.string(new_or_legacy_key(config, "collection.naming.strategy", "table.naming.strategy")) == PASSTHROUGH;
+        let format = config.string(new_or_legacy_key(
+            config,
+            "collection.name.format",
+            "table.name.format",
+        ));
+        let keeps_dots = config.string(new_or_legacy_key(
+            config,
+            "collection.naming.strategy",
+            "table.naming.strategy",
+        )) == PASSTHROUGH;
         let (operation, pk_mode, pk_fields) = write_mode(config, &DEBEZIUM_NAMES)?;
-        if config.boolean("use.reduction.buffer") && operation == Operation::Insert && !matches!(pk_mode, PkMode::None | PkMode::Kafka) {
-            return Err(ConfigProblem::new("use.reduction.buffer", "the sink writes every change, so set insert.mode=upsert"));
+        if config.boolean("use.reduction.buffer")
+            && operation == Operation::Insert
+            && !matches!(pk_mode, PkMode::None | PkMode::Kafka)
+        {
+            return Err(ConfigProblem::new(
+                "use.reduction.buffer",
+                "the sink writes every change, so set insert.mode=upsert",
+            ));
         }
         let evolves = config.string("schema.evolution") == "basic";
         Ok(Settings {
@@ -228,7 +286,12 @@ impl Settings {
             batch_rows: config.count("batch.size").max(1),
             retries: config.count("flush.max.retries"),
             backoff: config.millis("flush.retry.delay.ms"),
-            naming: Naming::new(format, Rule::Debezium { keeps_dots }, dialect, config.boolean("quote.identifiers")),
+            naming: Naming::new(
+                format,
+                Rule::Debezium { keeps_dots },
+                dialect,
+                config.boolean("quote.identifiers"),
+            ),
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
             replica_mode: replica_mode(config),
@@ -248,11 +311,17 @@ fn replica_mode(config: &Config) -> ReplicaMode {
 }
 
 fn has_several_topics(config: &Config) -> bool {
-    config.originals().get("topics").is_none_or(|list| list.trim().is_empty() || list.contains(','))
+    config
+        .originals()
+        .get("topics")
+        .is_none_or(|list| list.trim().is_empty() || list.contains(','))
 }
 
 /// Returns how a row is written, where its key comes from, and the key's fields.
-fn write_mode(config: &Config, words: &KeyNames) -> Result<(Operation, PkMode, Vec<String>), ConfigProblem> {
+fn write_mode(
+    config: &Config,
+    words: &KeyNames,
+) -> Result<(Operation, PkMode, Vec<String>), ConfigProblem> {
     let operation = match config.string("insert.mode") {
         "upsert" => Operation::Upsert,
         "update" => Operation::Update,
@@ -266,17 +335,28 @@ fn write_mode(config: &Config, words: &KeyNames) -> Result<(Operation, PkMode, V
         _ => PkMode::None,
     };
     if pk_mode == PkMode::None && operation != Operation::Insert {
-        let message = format!("insert.mode={} needs a key; choose record_key, record_value or kafka", config.string("insert.mode"));
+        let message = format!(
+            "insert.mode={} needs a key; choose record_key, record_value or kafka",
+            config.string("insert.mode")
+        );
         return Err(ConfigProblem::new(words.pk_mode, message));
     }
     if config.boolean("delete.enabled") && pk_mode != PkMode::RecordKey {
-        return Err(ConfigProblem::new(words.pk_mode, "delete.enabled=true needs record_key, because a tombstone has only its key"));
+        return Err(ConfigProblem::new(
+            words.pk_mode,
+            "delete.enabled=true needs record_key, because a tombstone has only its key",
+        ));
     }
     let mut pk_fields = config.list(words.pk_fields).to_vec();
     if pk_mode == PkMode::Kafka && pk_fields.is_empty() {
-        pk_fields = ["__connect_topic", "__connect_partition", "__connect_offset"].map(str::to_owned).to_vec();
+        pk_fields = ["__connect_topic", "__connect_partition", "__connect_offset"]
+            .map(str::to_owned)
+            .to_vec();
     } else if pk_mode == PkMode::Kafka && pk_fields.len() != 3 {
-        let message = format!("{}=kafka needs three columns: for the topic, the partition and the offset", words.pk_mode);
+        let message = format!(
+            "{}=kafka needs three columns: for the topic, the partition and the offset",
+            words.pk_mode
+        );
         return Err(ConfigProblem::new(words.pk_fields, message));
     }
     Ok((operation, pk_mode, pk_fields))

@@ -10,7 +10,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_connect_api::{ConnectError, ErrorKind, Origin, Result, SinkOffsets, SinkRecord, TopicPartition, Value};
+use ottla_connect_api::{
+    ConnectError, ErrorKind, Origin, Result, SinkOffsets, SinkRecord, TopicPartition, Value,
+};
 use ottla_connector_datum::Placeholder;
 use ottla_data::java_text::exact_text;
 use tokio::time::Instant;
@@ -23,17 +25,32 @@ pub(super) const EQUAL_KEYS: &str = "the key's collation treats two different ke
 
 const MAX_ROWS: usize = 10_000;
 const MAX_BYTES: usize = 32 << 20;
-/// While records keep arriving, a replay may still be under way, so the timeout is this much longer.
+/// While records keep arriving, a replay may still be under way, so the timeout is this much
+/// longer.
 const BUSY_FACTOR: u32 = 10;
 
 pub(super) type RowKey = (TableId, Vec<String>);
 
 pub(super) fn row_key(id: &TableId, change: &Change) -> RowKey {
-    (id.clone(), change.entries[..change.key_count].iter().map(|entry| exact_text(&entry.value)).collect())
+    (
+        id.clone(),
+        change.entries[..change.key_count]
+            .iter()
+            .map(|entry| exact_text(&entry.value))
+            .collect(),
+    )
 }
 
 pub(super) fn is_conflict(error: &ConnectError) -> bool {
-    let signs = ["(SQLSTATE 23505)", "(SQLSTATE 23P01)", "(error 1062)", "(error 1586)", "UNIQUE constraint failed", OTHER_KEY, EQUAL_KEYS];
+    let signs = [
+        "(SQLSTATE 23505)",
+        "(SQLSTATE 23P01)",
+        "(error 1062)",
+        "(error 1586)",
+        "UNIQUE constraint failed",
+        OTHER_KEY,
+        EQUAL_KEYS,
+    ];
     let message = error.to_string();
     error.kind() == ErrorKind::Data && signs.iter().any(|sign| message.contains(sign))
 }
@@ -66,15 +83,27 @@ impl Conflicts {
     /// Returns false if the record has already timed out, or too many are waiting.
     pub(super) fn defer(&mut self, key: RowKey, record: &SinkRecord, change: &Change) -> bool {
         let origin = &record.origin;
-        let has_expired = self.expired.get(&key).is_some_and(|last| last.partition == origin.partition && last.offset >= origin.offset);
-        let is_full = self.rows.len() >= MAX_ROWS || self.rows.values().map(|row| row.size_bytes).sum::<usize>() >= MAX_BYTES;
+        let has_expired = self
+            .expired
+            .get(&key)
+            .is_some_and(|last| last.partition == origin.partition && last.offset >= origin.offset);
+        let is_full = self.rows.len() >= MAX_ROWS
+            || self.rows.values().map(|row| row.size_bytes).sum::<usize>() >= MAX_BYTES;
         if has_expired || is_full {
             return false;
         }
-        let earlier = self.rows.remove(&key).map(|row| row.first).filter(|(first, _)| first.partition == origin.partition);
+        let earlier = self
+            .rows
+            .remove(&key)
+            .map(|row| row.first)
+            .filter(|(first, _)| first.partition == origin.partition);
         let row = DeferredRow {
             record: record.clone(),
-            values: change.entries.iter().map(|entry| (entry.name.to_owned(), Value::clone(&entry.value))).collect(),
+            values: change
+                .entries
+                .iter()
+                .map(|entry| (entry.name.to_owned(), Value::clone(&entry.value)))
+                .collect(),
             size_bytes: exact_text(&record.record.value.value).len(),
             first: earlier.unwrap_or_else(|| (origin.clone(), Instant::now())),
         };
@@ -84,8 +113,14 @@ impl Conflicts {
 
     /// Fills a change's unavailable values from the deferred row that it supersedes.
     pub(super) fn complete(&self, key: &RowKey, change: &mut Change, placeholder: &Placeholder) {
-        let Some(row) = self.rows.get(key) else { return };
-        for entry in change.entries.iter_mut().filter(|entry| placeholder.matches(&entry.value)) {
+        let Some(row) = self.rows.get(key) else {
+            return;
+        };
+        for entry in change
+            .entries
+            .iter_mut()
+            .filter(|entry| placeholder.matches(&entry.value))
+        {
             if let Some((_, value)) = row.values.iter().find(|(name, _)| name == entry.name) {
                 entry.value = Cow::Owned(value.clone());
             }
@@ -104,18 +139,30 @@ impl Conflicts {
     pub(super) fn due(&self) -> Vec<Vec<SinkRecord>> {
         let mut tables: BTreeMap<&TableId, Vec<SinkRecord>> = BTreeMap::new();
         if self.next_retry.is_none_or(|next| next <= Instant::now()) {
-            self.rows.iter().for_each(|((table, _), row)| tables.entry(table).or_default().push(row.record.clone()));
+            self.rows.iter().for_each(|((table, _), row)| {
+                tables.entry(table).or_default().push(row.record.clone())
+            });
         }
         tables.into_values().collect()
     }
 
-    /// Schedules the next retries so that they take a fifth of the time at most, and applies the timeout.
+    /// Schedules the next retries so that they take a fifth of the time at most, and applies the
+    /// timeout.
     pub(super) fn finish_retries(&mut self, began: Instant, timeout: Duration, is_idle: bool) {
-        self.next_retry = Some(Instant::now() + (began.elapsed() * 4).max(Duration::from_millis(500)));
-        let limit = if is_idle { timeout } else { timeout * BUSY_FACTOR };
+        self.next_retry =
+            Some(Instant::now() + (began.elapsed() * 4).max(Duration::from_millis(500)));
+        let limit = if is_idle {
+            timeout
+        } else {
+            timeout * BUSY_FACTOR
+        };
         if self.rows.values().any(|row| row.first.1.elapsed() >= limit) {
-            let late = self.rows.iter().filter(|(_, row)| row.first.1.elapsed() >= timeout);
-            self.expired.extend(late.map(|(key, row)| (key.clone(), row.record.origin.clone())));
+            let late = self
+                .rows
+                .iter()
+                .filter(|(_, row)| row.first.1.elapsed() >= timeout);
+            self.expired
+                .extend(late.map(|(key, row)| (key.clone(), row.record.origin.clone())));
             self.needs_redelivery = true;
         }
     }
@@ -123,7 +170,9 @@ impl Conflicts {
     pub(super) fn safe_offsets(&mut self, mut offsets: SinkOffsets) -> Result<SinkOffsets> {
         if std::mem::take(&mut self.is_ready_to_redeliver) {
             self.needs_redelivery = false;
-            return Err(ConnectError::retriable("a row still violates a unique index after unique.conflict.timeout.ms"));
+            return Err(ConnectError::retriable(
+                "a row still violates a unique index after unique.conflict.timeout.ms",
+            ));
         }
         self.is_ready_to_redeliver = self.needs_redelivery;
         for (first, _) in self.rows.values().map(|row| &row.first) {
@@ -131,12 +180,17 @@ impl Conflicts {
                 *offset = first.offset.min(*offset);
             }
         }
-        self.expired.retain(|_, last| offsets.get(&*last.partition).is_none_or(|next| *next <= last.offset));
+        self.expired.retain(|_, last| {
+            offsets
+                .get(&*last.partition)
+                .is_none_or(|next| *next <= last.offset)
+        });
         Ok(offsets)
     }
 
     pub(super) fn forget(&mut self, partitions: &[TopicPartition]) {
-        self.rows.retain(|_, row| !partitions.contains(&row.record.origin.partition));
+        self.rows
+            .retain(|_, row| !partitions.contains(&row.record.origin.partition));
     }
 }
 
@@ -146,7 +200,13 @@ mod tests {
 
     #[test]
     fn one_commit_precedes_a_redelivery() {
-        let mut conflicts = Conflicts { needs_redelivery: true, ..Conflicts::default() };
-        assert_eq!([(); 4].map(|()| conflicts.safe_offsets(SinkOffsets::new()).is_ok()), [true, false, true, true]);
+        let mut conflicts = Conflicts {
+            needs_redelivery: true,
+            ..Conflicts::default()
+        };
+        assert_eq!(
+            [(); 4].map(|()| conflicts.safe_offsets(SinkOffsets::new()).is_ok()),
+            [true, false, true, true]
+        );
     }
 }

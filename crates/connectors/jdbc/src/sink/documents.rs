@@ -22,24 +22,45 @@ impl DocumentColumns {
         if self.0.len() >= MAX_TABLES && !self.0.contains_key(id) {
             self.0.clear();
         }
-        let columns = document.entries.iter().filter_map(|entry| find_column(&table.columns, entry.name));
-        self.0.entry(id.clone()).or_default().extend(columns.map(|column| column.name.clone()));
+        let columns = document
+            .entries
+            .iter()
+            .filter_map(|entry| find_column(&table.columns, entry.name));
+        self.0
+            .entry(id.clone())
+            .or_default()
+            .extend(columns.map(|column| column.name.clone()));
     }
 
     pub(super) fn has(&self, id: &TableId, column: &str) -> bool {
-        self.0.get(id).is_some_and(|columns| columns.contains(column))
+        self.0
+            .get(id)
+            .is_some_and(|columns| columns.contains(column))
     }
 }
 
 /// Detects data loss when a column's type was inferred from a different document.
 pub(super) fn detect_loss(value: &Value, ty: &SqlType, is_key: bool) -> Option<Loss> {
-    let is_number_column = matches!(ty, SqlType::Integer(_) | SqlType::Unsigned | SqlType::Float32 | SqlType::Float64 | SqlType::Boolean);
+    let is_number_column = matches!(
+        ty,
+        SqlType::Integer(_)
+            | SqlType::Unsigned
+            | SqlType::Float32
+            | SqlType::Float64
+            | SqlType::Boolean
+    );
     let has_other_type = match value {
         Value::String(_) => is_number_column,
-        Value::Int32(_) | Value::Int64(_) | Value::Float64(_) | Value::Boolean(_) => matches!(ty, SqlType::Text(_)),
+        Value::Int32(_) | Value::Int64(_) | Value::Float64(_) | Value::Boolean(_) => {
+            matches!(ty, SqlType::Text(_))
+        }
         _ => false,
     };
-    if is_key && has_other_type { Some(Loss::ConvertedKey) } else { would_be_reformatted(value, ty).then_some(Loss::RespelledText) }
+    if is_key && has_other_type {
+        Some(Loss::ConvertedKey)
+    } else {
+        would_be_reformatted(value, ty).then_some(Loss::RespelledText)
+    }
 }
 
 /// Returns whether the column would reformat a string, as an integer does with 01067.
@@ -47,8 +68,12 @@ fn would_be_reformatted(value: &Value, ty: &SqlType) -> bool {
     match (value, ty) {
         (Value::Array(items), _) => items.iter().any(|item| would_be_reformatted(item, ty)),
         (_, SqlType::Array(element)) => would_be_reformatted(value, element),
-        (Value::String(text), SqlType::Integer(_) | SqlType::Unsigned) => !text.parse::<i128>().is_ok_and(|it| it.to_string() == *text),
-        (Value::String(text), SqlType::Float32 | SqlType::Float64) => !text.parse::<f64>().is_ok_and(|it| it.to_string() == *text),
+        (Value::String(text), SqlType::Integer(_) | SqlType::Unsigned) => {
+            !text.parse::<i128>().is_ok_and(|it| it.to_string() == *text)
+        }
+        (Value::String(text), SqlType::Float32 | SqlType::Float64) => {
+            !text.parse::<f64>().is_ok_and(|it| it.to_string() == *text)
+        }
         (Value::String(text), SqlType::Boolean) => text != "true" && text != "false",
         _ => false,
     }
@@ -60,13 +85,22 @@ mod tests {
 
     #[test]
     fn a_value_that_does_not_round_trip_is_a_loss() {
-        let (int, respelled, converted) = (|| SqlType::Integer(32), Some(Loss::RespelledText), Some(Loss::ConvertedKey));
+        let (int, respelled, converted) = (
+            || SqlType::Integer(32),
+            Some(Loss::RespelledText),
+            Some(Loss::ConvertedKey),
+        );
         let cases: [(Value, SqlType, bool, Option<Loss>); 11] = [
             ("01067".into(), int(), false, respelled),
             ("12E4".into(), int(), false, respelled),
             ("1.10".into(), SqlType::Float64, false, respelled),
             ("yes".into(), SqlType::Boolean, false, respelled),
-            (Value::Array(vec!["1".into(), "02".into()]), SqlType::Array(Box::new(int())), false, respelled),
+            (
+                Value::Array(vec!["1".into(), "02".into()]),
+                SqlType::Array(Box::new(int())),
+                false,
+                respelled,
+            ),
             ("1067".into(), int(), false, None),
             ("1.10".into(), SqlType::Decimal(None), false, None),
             (1.into(), SqlType::Text(None), false, None),
@@ -75,7 +109,11 @@ mod tests {
             (1.into(), int(), true, None),
         ];
         for (value, ty, is_key, expected) in cases {
-            assert_eq!(detect_loss(&value, &ty, is_key), expected, "{value} in {ty:?}");
+            assert_eq!(
+                detect_loss(&value, &ty, is_key),
+                expected,
+                "{value} in {ty:?}"
+            );
         }
     }
 }

@@ -15,12 +15,14 @@ pub(super) enum Encoding {
 
 impl Encoding {
     pub(super) fn from_config(config: &Config) -> Option<Encoding> {
-        config.is_set("binary.handling.mode").then(|| match config.string("binary.handling.mode") {
-            "base64" => Encoding::Base64,
-            "base64-url-safe" => Encoding::Base64UrlSafe,
-            "hex" => Encoding::Hex,
-            _ => Encoding::Bytes,
-        })
+        config
+            .is_set("binary.handling.mode")
+            .then(|| match config.string("binary.handling.mode") {
+                "base64" => Encoding::Base64,
+                "base64-url-safe" => Encoding::Base64UrlSafe,
+                "hex" => Encoding::Hex,
+                _ => Encoding::Bytes,
+            })
     }
 
     pub(super) fn decode(self, text: &str) -> Option<Vec<u8>> {

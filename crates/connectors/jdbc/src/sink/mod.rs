@@ -28,8 +28,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Properties, Rejection, Result, SinkConnector, SinkOffsets,
-    SinkRecord, SinkTask, TopicPartition,
+    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Properties, Rejection,
+    Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
 use tokio::time::Instant;
 
@@ -56,10 +56,18 @@ pub(crate) struct JdbcSink {
 #[async_trait]
 impl Connector for JdbcSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        config::read(self.drivers, config, self.original).err().into_iter().collect()
+        config::read(self.drivers, config, self.original)
+            .err()
+            .into_iter()
+            .collect()
     }
 
-    async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        _config: &Config,
+        _context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new(); max_tasks])
     }
 }
@@ -67,12 +75,27 @@ impl Connector for JdbcSink {
 #[async_trait]
 impl SinkConnector for JdbcSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let (database, settings) = config::read(self.drivers, config, self.original).map_err(config_error)?;
+        let (database, settings) =
+            config::read(self.drivers, config, self.original).map_err(config_error)?;
         // Connect now, so that a wrong password fails at startup.
         let connection = Some(database.connect(&context).await?);
-        let tolerates_errors = config.originals().get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
-        let (truncates, (tables, conflicts, after_delete)) = (Truncates::new(config), Default::default());
-        Ok(Box::new(Task { database, settings, context, connection, truncates, tables, conflicts, tolerates_errors, after_delete }))
+        let tolerates_errors = config
+            .originals()
+            .get("errors.tolerance")
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+        let (truncates, (tables, conflicts, after_delete)) =
+            (Truncates::new(config), Default::default());
+        Ok(Box::new(Task {
+            database,
+            settings,
+            context,
+            connection,
+            truncates,
+            tables,
+            conflicts,
+            tolerates_errors,
+            after_delete,
+        }))
     }
 }
 
@@ -94,7 +117,8 @@ enum Attempt {
     First,
     /// Writes a deferred record.
     Retry,
-    /// Deletes the rows of deferred records first, because they may hold each other's unique values.
+    /// Deletes the rows of deferred records first, because they may hold each other's unique
+    /// values.
     Reinsert,
     /// Deletes the rows that hold the record's unique values.
     Evict,
@@ -104,7 +128,9 @@ enum Attempt {
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         self.retry_deferred(records.is_empty()).await?;
-        self.transact(records, Attempt::First).await.map(|()| Vec::new())
+        self.transact(records, Attempt::First)
+            .await
+            .map(|()| Vec::new())
     }
 
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
@@ -158,30 +184,55 @@ impl Task {
                 ErrorKind::Retriable => return Err(ConnectError::failed(error)),
                 ErrorKind::Data => {
                     // If the rollback fails, closing the connection has the same effect.
-                    self.connection = connection.command("ROLLBACK").await.is_ok().then_some(connection);
+                    self.connection = connection
+                        .command("ROLLBACK")
+                        .await
+                        .is_ok()
+                        .then_some(connection);
                     return Err(error);
                 }
                 _ => return Err(error),
             }
             drop(connection);
-            self.context.warn(&format!("{error} (retry {retries} of {})", self.settings.retries));
+            self.context.warn(&format!(
+                "{error} (retry {retries} of {})",
+                self.settings.retries
+            ));
             tokio::time::sleep(self.settings.backoff).await;
         }
         Ok(())
     }
 
-    async fn handle_conflict(&mut self, connection: &mut Connection, sunk: &SinkRecord, error: ConnectError) -> Result<()> {
+    async fn handle_conflict(
+        &mut self,
+        connection: &mut Connection,
+        sunk: &SinkRecord,
+        error: ConnectError,
+    ) -> Result<()> {
         connection.command("ROLLBACK").await?;
-        let (settings, event) = (&self.settings, Event::from_record(sunk, self.settings.original)?);
-        let (id, mut change) = (settings.naming.table_of(&sunk.record.topic, event.source)?, Change::from_record(sunk, &event, settings)?);
+        let (settings, event) = (
+            &self.settings,
+            Event::from_record(sunk, self.settings.original)?,
+        );
+        let (id, mut change) = (
+            settings.naming.table_of(&sunk.record.topic, event.source)?,
+            Change::from_record(sunk, &event, settings)?,
+        );
         let has_equal_keys = error.to_string().contains(EQUAL_KEYS);
         if has_equal_keys && !change.is_from_cdc {
             // An application may rely on this, as for email addresses.
-            self.context.record(&Loss::MergedKeys.discrepancy(&id, None, settings), &sunk.origin);
+            self.context.record(
+                &Loss::MergedKeys.discrepancy(&id, None, settings),
+                &sunk.origin,
+            );
             self.tables.merging_keys.insert(id);
-            return self.write(connection, std::slice::from_ref(sunk), Attempt::First).await;
+            return self
+                .write(connection, std::slice::from_ref(sunk), Attempt::First)
+                .await;
         }
-        let is_replica = settings.deletes && change.operation == Operation::Upsert && settings.replica_mode != ReplicaMode::Never;
+        let is_replica = settings.deletes
+            && change.operation == Operation::Upsert
+            && settings.replica_mode != ReplicaMode::Never;
         if is_replica
             && !has_equal_keys
             && settings.dialect == Dialect::Mysql
@@ -190,18 +241,31 @@ impl Task {
             // Another partition's row may be the newer one, and no record would restore it.
             && !has_several_partitions(&connect_admin(&self.context).await?, &sunk.origin.partition.topic).await?
         {
-            self.context.record(&Loss::EvictedRow.discrepancy(&id, None, settings), &sunk.origin);
-            return self.write(connection, std::slice::from_ref(sunk), Attempt::Evict).await;
+            self.context.record(
+                &Loss::EvictedRow.discrepancy(&id, None, settings),
+                &sunk.origin,
+            );
+            return self
+                .write(connection, std::slice::from_ref(sunk), Attempt::Evict)
+                .await;
         }
         let error = match has_equal_keys {
-            true => ConnectError::failed(format!("{error}; {}", collation_advice(connection, &id, &change, settings.dialect).await?)),
+            true => ConnectError::failed(format!(
+                "{error}; {}",
+                collation_advice(connection, &id, &change, settings.dialect).await?
+            )),
             false => error,
         };
         // Plain records may well be duplicates, and if those are tolerated, a replay passes anyway.
-        let may_wait = matches!(change.operation, Operation::Upsert | Operation::Update) && (change.is_from_cdc || !self.tolerates_errors);
+        let may_wait = matches!(change.operation, Operation::Upsert | Operation::Update)
+            && (change.is_from_cdc || !self.tolerates_errors);
         let key = row_key(&id, &change);
-        self.conflicts.complete(&key, &mut change, &settings.placeholder);
-        if !may_wait || settings.conflict_timeout.is_zero() || !self.conflicts.defer(key, sunk, &change) {
+        self.conflicts
+            .complete(&key, &mut change, &settings.placeholder);
+        if !may_wait
+            || settings.conflict_timeout.is_zero()
+            || !self.conflicts.defer(key, sunk, &change)
+        {
             return Err(error);
         } else if has_equal_keys {
             self.context.warn(&error.to_string());
@@ -214,41 +278,84 @@ impl Task {
         if tables.is_empty() {
             return Ok(());
         }
-        let ignore_rejection = |error: ConnectError| if error.kind() == ErrorKind::Data { Ok(()) } else { Err(error) };
+        let ignore_rejection = |error: ConnectError| {
+            if error.kind() == ErrorKind::Data {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        };
         for sunk in tables.into_iter().flatten().collect::<Vec<_>>() {
-            self.transact(&[sunk], Attempt::Retry).await.or_else(ignore_rejection)?;
+            self.transact(&[sunk], Attempt::Retry)
+                .await
+                .or_else(ignore_rejection)?;
         }
         for records in self.conflicts.due() {
-            if records.len() > 1 && self.settings.deletes && self.settings.operation == Operation::Upsert {
-                self.transact(&records, Attempt::Reinsert).await.or_else(ignore_rejection)?;
+            if records.len() > 1
+                && self.settings.deletes
+                && self.settings.operation == Operation::Upsert
+            {
+                self.transact(&records, Attempt::Reinsert)
+                    .await
+                    .or_else(ignore_rejection)?;
             }
         }
-        self.conflicts.finish_retries(began, self.settings.conflict_timeout, is_idle);
+        self.conflicts
+            .finish_retries(began, self.settings.conflict_timeout, is_idle);
         Ok(())
     }
 
     /// Runs DDL before the transaction begins, because DDL commits implicitly in MySQL.
-    async fn write(&mut self, connection: &mut Connection, records: &[SinkRecord], attempt: Attempt) -> Result<()> {
+    async fn write(
+        &mut self,
+        connection: &mut Connection,
+        records: &[SinkRecord],
+        attempt: Attempt,
+    ) -> Result<()> {
         self.tables.replica.decisions.clear();
-        let Task { database, settings, context, truncates, tables: history, conflicts, after_delete, .. } = self;
+        let Task {
+            database,
+            settings,
+            context,
+            truncates,
+            tables: history,
+            conflicts,
+            after_delete,
+            ..
+        } = self;
         let (settings, context) = (&*settings, &*context);
-        let fitter = &ValueConverter { dialect: settings.dialect, zone: &database.zone, encoding: settings.encoding };
+        let fitter = &ValueConverter {
+            dialect: settings.dialect,
+            zone: &database.zone,
+            encoding: settings.encoding,
+        };
         let mut plan = TransactionPlan::new(settings, context, fitter, history);
         let mut named: Option<(&str, TableId)> = None;
         let mut deleting = after_delete.clone();
         let (mut written_keys, mut replacements) = (BTreeSet::new(), Vec::new());
         for sunk in records {
-            let (topic, origin, event) = (&*sunk.record.topic, &sunk.origin, Event::from_record(sunk, settings.original)?);
+            let (topic, origin, event) = (
+                &*sunk.record.topic,
+                &sunk.origin,
+                Event::from_record(sunk, settings.original)?,
+            );
             if settings.naming.uses_source {
                 let follows_delete = deleting.remove(&origin.partition);
                 if event.kind == Kind::Delete {
                     deleting.insert(origin.partition.clone());
                 } else if event.kind == Kind::Tombstone && !follows_delete {
-                    plan.losses.add(Loss::TombstoneWithoutTable, &TableId::new(None, topic), None, origin);
+                    plan.losses.add(
+                        Loss::TombstoneWithoutTable,
+                        &TableId::new(None, topic),
+                        None,
+                        origin,
+                    );
                 }
             }
             // The preceding delete event has removed the row, and only it names the table.
-            if event.kind == Kind::Definition || event.kind == Kind::Tombstone && settings.naming.uses_source {
+            if event.kind == Kind::Definition
+                || event.kind == Kind::Tombstone && settings.naming.uses_source
+            {
                 continue;
             }
             named.take_if(|(last, _)| *last != topic || settings.naming.uses_source);
@@ -256,17 +363,34 @@ impl Task {
                 Some(known) => known,
                 none => none.insert((topic, settings.naming.table_of(topic, event.source)?)),
             };
-            if settings.truncates && event.kind != Kind::Tombstone && truncates.see(id, origin, event.source) {
-                context.record(&Loss::SharedTableEmptied.discrepancy(id, None, settings), origin);
+            if settings.truncates
+                && event.kind != Kind::Tombstone
+                && truncates.see(id, origin, event.source)
+            {
+                context.record(
+                    &Loss::SharedTableEmptied.discrepancy(id, None, settings),
+                    origin,
+                );
             }
             let skipped = match event.kind {
-                Kind::Delete | Kind::Tombstone if !settings.deletes && settings.original == Flavor::Debezium => Some(Loss::DeleteSkipped),
+                Kind::Delete | Kind::Tombstone
+                    if !settings.deletes && settings.original == Flavor::Debezium =>
+                {
+                    Some(Loss::DeleteSkipped)
+                }
                 Kind::Truncate if !settings.truncates => Some(Loss::TruncateSkipped),
                 Kind::Truncate => {
                     let cascades = plan.cascades(connection, id).await?;
                     let is_in_doubt = may_be_merged(connection, id, &sunk.record).await?;
                     truncates
-                        .skip_reason(id, &settings.naming, origin, event.source, is_in_doubt, context)
+                        .skip_reason(
+                            id,
+                            &settings.naming,
+                            origin,
+                            event.source,
+                            is_in_doubt,
+                            context,
+                        )
                         .await?
                         .or(cascades.then_some(Loss::TruncateWithCascade))
                 }
@@ -289,12 +413,27 @@ impl Task {
                 change.operation = Operation::Replace;
             } else if attempt == Attempt::Reinsert {
                 if plan.can_replace(connection, id, &change).await? {
-                    plan.add(connection, topic, id, &Change::from_record(sunk, &Event { kind: Kind::Delete, ..event }, settings)?).await?;
+                    plan.add(
+                        connection,
+                        topic,
+                        id,
+                        &Change::from_record(
+                            sunk,
+                            &Event {
+                                kind: Kind::Delete,
+                                ..event
+                            },
+                            settings,
+                        )?,
+                    )
+                    .await?;
                 }
                 replacements.push((topic, id.clone(), change));
                 continue;
             }
-            plan.add(connection, topic, id, &change).await.map_err(|error| add_table_context(id, error))?;
+            plan.add(connection, topic, id, &change)
+                .await
+                .map_err(|error| add_table_context(id, error))?;
         }
         for (topic, id, change) in &replacements {
             plan.add(connection, topic, id, change).await?;

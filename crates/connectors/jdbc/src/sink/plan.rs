@@ -39,53 +39,141 @@ pub(super) struct TransactionPlan<'a> {
 }
 
 impl<'a> TransactionPlan<'a> {
-    pub(super) fn new(settings: &'a Settings, context: &'a Context, fitter: &'a ValueConverter<'a>, history: &'a mut TableHistory) -> Self {
-        TransactionPlan { settings, context, fitter, history, tables: Tables::new(), runs: Vec::new(), losses: Losses::new(settings) }
+    pub(super) fn new(
+        settings: &'a Settings,
+        context: &'a Context,
+        fitter: &'a ValueConverter<'a>,
+        history: &'a mut TableHistory,
+    ) -> Self {
+        TransactionPlan {
+            settings,
+            context,
+            fitter,
+            history,
+            tables: Tables::new(),
+            runs: Vec::new(),
+            losses: Losses::new(settings),
+        }
     }
 
-    pub(super) async fn add(&mut self, connection: &mut Connection, topic: &str, id: &TableId, change: &Change<'a>) -> Result<()> {
-        let TransactionPlan { settings, context, fitter, .. } = *self;
+    pub(super) async fn add(
+        &mut self,
+        connection: &mut Connection,
+        topic: &str,
+        id: &TableId,
+        change: &Change<'a>,
+    ) -> Result<()> {
+        let TransactionPlan {
+            settings,
+            context,
+            fitter,
+            ..
+        } = *self;
         if let Some(run) = self.runs.last_mut().filter(|run| run.takes(id, change))
             && run.push(change, fitter, &mut self.losses).is_ok()
         {
             return Ok(());
         }
         let table = describe(&mut self.tables, connection, id).await?;
-        let prepared = SchemaEvolver { connection, id, settings, fitter }.prepare(table, change).await;
+        let prepared = SchemaEvolver {
+            connection,
+            id,
+            settings,
+            fitter,
+        }
+        .prepare(table, change)
+        .await;
         if let Err(error) = prepared {
-            let has_dots = table.is_none() && error.kind() == ErrorKind::Failed && topic.contains('.') && id.to_string().contains(topic);
-            return Err(if has_dots { ConnectError::failed(format!("{error}.{}", settings.naming.advice_for_dots())) } else { error });
+            let has_dots = table.is_none()
+                && error.kind() == ErrorKind::Failed
+                && topic.contains('.')
+                && id.to_string().contains(topic);
+            return Err(if has_dots {
+                ConnectError::failed(format!("{error}.{}", settings.naming.advice_for_dots()))
+            } else {
+                error
+            });
         }
         let Some(table) = table else { return Ok(()) };
-        let TableHistory { documents, replica, merging_keys } = &mut *self.history;
+        let TableHistory {
+            documents,
+            replica,
+            merging_keys,
+        } = &mut *self.history;
         if change.is_whole {
             documents.see(id, table, change);
         }
-        let foreign_keys = replica.decide(connection, (id, &*table), change.is_from_cdc, settings, context).await?;
-        let keeps_keys_apart = change.is_from_cdc || change.operation != Operation::Delete && !merging_keys.contains(id);
+        let foreign_keys = replica
+            .decide(
+                connection,
+                (id, &*table),
+                change.is_from_cdc,
+                settings,
+                context,
+            )
+            .await?;
+        let keeps_keys_apart = change.is_from_cdc
+            || change.operation != Operation::Delete && !merging_keys.contains(id);
         // This ends, because `widen` fails unless the column has changed.
         loop {
-            let mut run = ChangeRun::new(topic, id, table, change, documents, keeps_keys_apart, settings)?;
+            let mut run = ChangeRun::new(
+                topic,
+                id,
+                table,
+                change,
+                documents,
+                keeps_keys_apart,
+                settings,
+            )?;
             let Err((at, misfit)) = run.push(change, fitter, &mut self.losses) else {
                 run.foreign_keys = foreign_keys;
                 self.runs.push(run);
                 return Ok(());
             };
-            SchemaEvolver { connection, id, settings, fitter }.widen(table, change, at, misfit).await?;
+            SchemaEvolver {
+                connection,
+                id,
+                settings,
+                fitter,
+            }
+            .widen(table, change, at, misfit)
+            .await?;
         }
     }
 
     /// Returns whether deleting CDC rows from the table would change another table.
-    pub(super) async fn cascades(&mut self, connection: &mut Connection, id: &TableId) -> Result<bool> {
-        let Some(table) = describe(&mut self.tables, connection, id).await? else { return Ok(false) };
-        let decided = self.history.replica.decide(connection, (id, &*table), true, self.settings, self.context).await;
+    pub(super) async fn cascades(
+        &mut self,
+        connection: &mut Connection,
+        id: &TableId,
+    ) -> Result<bool> {
+        let Some(table) = describe(&mut self.tables, connection, id).await? else {
+            return Ok(false);
+        };
+        let decided = self
+            .history
+            .replica
+            .decide(connection, (id, &*table), true, self.settings, self.context)
+            .await;
         decided.map_err(|error| add_table_context(id, error))?;
-        Ok(table.may_have_rules && self.history.replica.cascades(connection, id, self.settings.dialect).await?)
+        Ok(table.may_have_rules
+            && self
+                .history
+                .replica
+                .cascades(connection, id, self.settings.dialect)
+                .await?)
     }
 
     /// Returns whether deleting the change's row and inserting it again loses nothing.
-    pub(super) async fn can_replace(&mut self, connection: &mut Connection, id: &TableId, change: &Change<'_>) -> Result<bool> {
-        let Some(table) = describe(&mut self.tables, connection, id).await? else { return Ok(false) };
+    pub(super) async fn can_replace(
+        &mut self,
+        connection: &mut Connection,
+        id: &TableId,
+        change: &Change<'_>,
+    ) -> Result<bool> {
+        let Some(table) = describe(&mut self.tables, connection, id).await? else {
+            return Ok(false);
+        };
         let is_complete = change.has_all_columns(table, self.settings);
         Ok(is_complete && !self.cascades(connection, id).await?)
     }
@@ -93,19 +181,34 @@ impl<'a> TransactionPlan<'a> {
     pub(super) async fn commit(mut self, connection: &mut Connection) -> Result<()> {
         let (dialect, mut is_off, mut written) = (self.settings.dialect, false, Ok(()));
         // SQLite waits for other writers only if the write lock is taken at `BEGIN`.
-        connection.command(if dialect == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" }).await?;
+        connection
+            .command(if dialect == Dialect::Sqlite {
+                "BEGIN IMMEDIATE"
+            } else {
+                "BEGIN"
+            })
+            .await?;
         for run in &mut self.runs {
             if is_off != (run.foreign_keys == ForeignKeys::TurnedOff) {
                 is_off = !is_off;
                 connection.command(switch_sql(dialect, is_off)).await?;
             }
-            written = run.write(connection, &mut self.losses).await.map_err(|error| add_table_context(run.table(), error));
+            written = run
+                .write(connection, &mut self.losses)
+                .await
+                .map_err(|error| add_table_context(run.table(), error));
             if written.is_err() {
                 break;
             }
         }
         // After any other error the caller drops the connection.
-        if is_off && dialect == Dialect::Mysql && written.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Data) {
+        if is_off
+            && dialect == Dialect::Mysql
+            && written
+                .as_ref()
+                .err()
+                .is_none_or(|error| error.kind() == ErrorKind::Data)
+        {
             connection.command(switch_sql(dialect, false)).await?;
         }
         written?;
@@ -115,7 +218,11 @@ impl<'a> TransactionPlan<'a> {
     }
 }
 
-async fn describe<'t>(tables: &'t mut Tables, connection: &mut Connection, id: &TableId) -> Result<&'t mut Option<Table>> {
+async fn describe<'t>(
+    tables: &'t mut Tables,
+    connection: &mut Connection,
+    id: &TableId,
+) -> Result<&'t mut Option<Table>> {
     Ok(match tables.entry(id.clone()) {
         Entry::Occupied(known) => known.into_mut(),
         Entry::Vacant(place) => place.insert(connection.describe(id).await?),

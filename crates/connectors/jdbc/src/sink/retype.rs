@@ -29,17 +29,28 @@ pub(super) fn wider_type(entry: &Entry, column: &Column, dialect: Dialect) -> Op
         (SqlType::Integer(_), Datum::Decimal(_)) => return decimal(20, 0),
         (SqlType::Decimal(Some((precision, scale))), _) => {
             // 65 digits stand for an unknown precision, and strict mode rejects an overflow.
-            let whole_digits = if *precision == 65 { 0 } else { i64::from(*precision) - i64::from(*scale) };
+            let whole_digits = if *precision == 65 {
+                0
+            } else {
+                i64::from(*precision) - i64::from(*scale)
+            };
             return decimal(whole_digits, *scale);
         }
         (SqlType::Text(Some(_)), Datum::Text(text)) if is_mysql => match text.chars().count() {
-            length @ ..=MAX_INDEXED_CHARS => return Some(format!("VARCHAR({})", length.next_power_of_two().min(MAX_INDEXED_CHARS))),
+            length @ ..=MAX_INDEXED_CHARS => {
+                return Some(format!(
+                    "VARCHAR({})",
+                    length.next_power_of_two().min(MAX_INDEXED_CHARS)
+                ));
+            }
             _ => "LONGTEXT",
         },
         (SqlType::Text(Some(_)), Datum::Text(_)) => "TEXT",
         (SqlType::Time(..6), _) => "TIME(6)",
         (SqlType::Timestamp(..6), _) if is_mysql => "DATETIME(6)",
-        (SqlType::Timestamp(..6) | SqlType::SessionTimestamp { digits: ..6, .. }, _) => "TIMESTAMP(6)",
+        (SqlType::Timestamp(..6) | SqlType::SessionTimestamp { digits: ..6, .. }, _) => {
+            "TIMESTAMP(6)"
+        }
         (SqlType::ZonedTimestamp(..6), _) => "TIMESTAMPTZ(6)",
         _ => return None,
     };
@@ -71,11 +82,28 @@ pub(super) async fn alter_sql(
         return Ok(format!("ALTER TABLE {table} ALTER {name} TYPE {ty}"));
     }
     // MODIFY drops every attribute that it does not repeat.
-    let created = connection.texts(&format!("SHOW CREATE TABLE {table}"), 1).await?.concat();
-    let starts = [format!("  {name} "), format!("  {} ", Dialect::Postgres.quote(column))];
-    let old = created.lines().find_map(|line| starts.iter().find_map(|start| line.strip_prefix(start.as_str())));
-    let old = old.ok_or_else(|| ConnectError::failed(format!("SHOW CREATE TABLE does not show the column {column}")))?;
-    Ok(format!("ALTER TABLE {table} MODIFY {name} {}", redefine(old.trim_end_matches(','), &how)))
+    let created = connection
+        .texts(&format!("SHOW CREATE TABLE {table}"), 1)
+        .await?
+        .concat();
+    let starts = [
+        format!("  {name} "),
+        format!("  {} ", Dialect::Postgres.quote(column)),
+    ];
+    let old = created.lines().find_map(|line| {
+        starts
+            .iter()
+            .find_map(|start| line.strip_prefix(start.as_str()))
+    });
+    let old = old.ok_or_else(|| {
+        ConnectError::failed(format!(
+            "SHOW CREATE TABLE does not show the column {column}"
+        ))
+    })?;
+    Ok(format!(
+        "ALTER TABLE {table} MODIFY {name} {}",
+        redefine(old.trim_end_matches(','), &how)
+    ))
 }
 
 /// Changes a column definition as `SHOW CREATE TABLE` prints it.
@@ -94,11 +122,20 @@ fn redefine(old: &str, how: &Alteration) -> String {
         match (word, how) {
             ("unsigned" | "zerofill", _) | ("AUTO_INCREMENT", Alteration::Convert(_)) => {}
             ("CHARACTER", Alteration::Convert(_) | Alteration::Collate(_)) => _ = words.nth(1),
-            ("COLLATE", Alteration::Convert(_) | Alteration::Collate(_)) | ("DEFAULT", Alteration::Convert(_)) => _ = words.next(),
-            _ if word.to_ascii_uppercase().starts_with("CURRENT_TIMESTAMP") => parts.push("CURRENT_TIMESTAMP(6)".to_owned()),
+            ("COLLATE", Alteration::Convert(_) | Alteration::Collate(_))
+            | ("DEFAULT", Alteration::Convert(_)) => _ = words.next(),
+            _ if word.to_ascii_uppercase().starts_with("CURRENT_TIMESTAMP") => {
+                parts.push("CURRENT_TIMESTAMP(6)".to_owned())
+            }
             // MySQL accepts the default of a TEXT only as an expression.
             ("DEFAULT", Alteration::Widen("LONGTEXT")) => {
-                parts.extend(words.next().map(|it| if it.starts_with('\'') { format!("DEFAULT ({it})") } else { format!("DEFAULT {it}") }));
+                parts.extend(words.next().map(|it| {
+                    if it.starts_with('\'') {
+                        format!("DEFAULT ({it})")
+                    } else {
+                        format!("DEFAULT {it}")
+                    }
+                }));
             }
             _ => parts.push(word.to_owned()),
         }

@@ -50,26 +50,61 @@ impl<'a> ChangeRun<'a> {
     ) -> Result<ChangeRun<'a>> {
         let target = |(at, entry): (usize, &Entry<'a>)| {
             let column = find_column(&table.columns, entry.name)?.clone();
-            Some(TargetColumn { field: entry.name, role: column_role(change, at, &column, settings), column })
+            Some(TargetColumn {
+                field: entry.name,
+                role: column_role(change, at, &column, settings),
+                column,
+            })
         };
-        let targets: Vec<TargetColumn> = change.entries.iter().enumerate().filter_map(target).collect();
+        let targets: Vec<TargetColumn> = change
+            .entries
+            .iter()
+            .enumerate()
+            .filter_map(target)
+            .collect();
         let has_schema = change.entries.iter().all(|entry| entry.schema.is_some());
         // Fields that differ only in case may map to one column, and SQLite would drop one value.
         let mut columns = HashSet::new();
-        if let Some(TargetColumn { column, .. }) = targets.iter().find(|it| !columns.insert(&it.column.name)) {
-            let message = format!("two fields map to the column {}; rename one with ReplaceField", column.name);
-            return Err(if has_schema { ConnectError::failed(message) } else { ConnectError::data(message) });
+        if let Some(TargetColumn { column, .. }) =
+            targets.iter().find(|it| !columns.insert(&it.column.name))
+        {
+            let message = format!(
+                "two fields map to the column {}; rename one with ReplaceField",
+                column.name
+            );
+            return Err(if has_schema {
+                ConnectError::failed(message)
+            } else {
+                ConnectError::data(message)
+            });
         }
-        let needs_value = |column: &&Column| has_schema && !column.nullable && !column.has_default && !column.auto_increment;
-        let unfilled = table.columns.iter().filter(needs_value).filter(|column| !columns.contains(&column.name));
+        let needs_value = |column: &&Column| {
+            has_schema && !column.nullable && !column.has_default && !column.auto_increment
+        };
+        let unfilled = table
+            .columns
+            .iter()
+            .filter(needs_value)
+            .filter(|column| !columns.contains(&column.name));
         // Never clear a column that the database fills or that the config excludes.
-        let is_filled = |column: &Column| column.has_default || column.auto_increment || column.is_computed || column.is_identity;
+        let is_filled = |column: &Column| {
+            column.has_default || column.auto_increment || column.is_computed || column.is_identity
+        };
         let is_left = |column: &&Column| {
             let is_absent = change.is_whole && !columns.contains(&column.name);
-            is_absent && column.nullable && !is_filled(column) && settings.fields.includes_column(topic, &column.name)
+            is_absent
+                && column.nullable
+                && !is_filled(column)
+                && settings.fields.includes_column(topic, &column.name)
         };
-        let left = table.columns.iter().filter(is_left).map(|column| column.name.clone());
-        let cleared = left.filter(|name| settings.fields.has_include_list() || known.has(id, name)).collect();
+        let left = table
+            .columns
+            .iter()
+            .filter(is_left)
+            .map(|column| column.name.clone());
+        let cleared = left
+            .filter(|name| settings.fields.has_include_list() || known.has(id, name))
+            .collect();
         Ok(ChangeRun {
             settings,
             operation: change.operation,
@@ -97,11 +132,20 @@ impl<'a> ChangeRun<'a> {
     }
 
     pub(super) fn takes(&self, table: &TableId, change: &Change) -> bool {
-        let StatementLayout { targets, key_count, .. } = &self.layout;
+        let StatementLayout {
+            targets, key_count, ..
+        } = &self.layout;
         let is_same = |(at, it): (usize, &TargetColumn)| {
-            it.field == change.entries[at].name && it.role == column_role(change, at, &it.column, self.settings)
+            it.field == change.entries[at].name
+                && it.role == column_role(change, at, &it.column, self.settings)
         };
-        (self.table(), self.operation, *key_count, targets.len()) == (table, change.operation, change.key_count, change.entries.len())
+        (self.table(), self.operation, *key_count, targets.len())
+            == (
+                table,
+                change.operation,
+                change.key_count,
+                change.entries.len(),
+            )
             && targets.iter().enumerate().all(is_same)
             && (self.is_whole, self.is_from_cdc) == (change.is_whole, change.is_from_cdc)
             && self.is_in_utc == has_instant(targets, change)
@@ -115,20 +159,28 @@ impl<'a> ChangeRun<'a> {
         losses: &mut Losses<'a>,
     ) -> Result<(), (usize, ConvertError)> {
         let mut row = Vec::with_capacity(self.layout.targets.len());
-        for (at, (TargetColumn { column, role, .. }, entry)) in self.layout.targets.iter().zip(&change.entries).enumerate() {
+        for (at, (TargetColumn { column, role, .. }, entry)) in
+            self.layout.targets.iter().zip(&change.entries).enumerate()
+        {
             // Adjusting a key could merge rows.
             let adjusts = self.settings.adjusts_values && at >= change.key_count;
             let fitted = match role {
                 ColumnRole::Unavailable => Ok((self.unavailable(entry, column, fitter), None)),
                 // The first enum label is a temporary value until the row is written.
                 ColumnRole::NoLabel => Ok((Cell::Integer(1), None)),
-                ColumnRole::Given if column.is_computed && at >= change.key_count => Ok((Cell::Null, None)),
-                ColumnRole::Given if adjusts => fitter.adjust(entry, column, change.is_captured, self.is_in_utc),
+                ColumnRole::Given if column.is_computed && at >= change.key_count => {
+                    Ok((Cell::Null, None))
+                }
+                ColumnRole::Given if adjusts => {
+                    fitter.adjust(entry, column, change.is_captured, self.is_in_utc)
+                }
                 ColumnRole::Given => fitter.fit(entry, column, change.is_captured, self.is_in_utc),
             };
             let (cell, mut loss) = fitted.map_err(|misfit| (at, misfit))?;
             if change.is_whole && *role == ColumnRole::Given {
-                loss = loss.or_else(|| documents::detect_loss(&entry.value, &column.ty, at < change.key_count));
+                loss = loss.or_else(|| {
+                    documents::detect_loss(&entry.value, &column.ty, at < change.key_count)
+                });
             } else if change.is_captured
                 && let Err(misfit) = check_numeric_text(&entry.value, &column.ty)
             {
@@ -151,52 +203,99 @@ impl<'a> ChangeRun<'a> {
     /// placeholder.
     fn unavailable(&self, entry: &Entry, column: &Column, fitter: &ValueConverter) -> Cell {
         // Check the schema too, because MariaDB's JSON type is text with a CHECK constraint.
-        let is_json = column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
+        let is_json =
+            column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
         let text = self.settings.placeholder.text();
         match &*entry.value {
             _ if column.nullable => Cell::Null,
-            value if is_json && value.as_str() == Some(text) => Cell::Text(serde_json::Value::from(text).to_string()),
-            value => fitter.cell(entry.schema, value, &column.ty).unwrap_or(Cell::Null),
+            value if is_json && value.as_str() == Some(text) => {
+                Cell::Text(serde_json::Value::from(text).to_string())
+            }
+            value => fitter
+                .cell(entry.schema, value, &column.ty)
+                .unwrap_or(Cell::Null),
         }
     }
 
     /// Writes the rows in their order, within the caller's transaction.
-    pub(super) async fn write(&mut self, connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
+    pub(super) async fn write(
+        &mut self,
+        connection: &mut Connection,
+        losses: &mut Losses<'a>,
+    ) -> Result<()> {
         if self.is_in_utc {
             connection.command("SET time_zone = '+00:00'").await?;
         }
         let rows = std::mem::take(&mut self.rows);
-        let written = self.write_rows(rows, connection, losses).await.map_err(|error| self.explain(error));
+        let written = self
+            .write_rows(rows, connection, losses)
+            .await
+            .map_err(|error| self.explain(error));
         // After any other error the caller drops the connection.
-        if self.is_in_utc && written.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Data) {
+        if self.is_in_utc
+            && written
+                .as_ref()
+                .err()
+                .is_none_or(|error| error.kind() == ErrorKind::Data)
+        {
             connection.command("SET time_zone = DEFAULT").await?;
         }
         written
     }
 
-    async fn write_rows(&self, mut rows: Vec<Row>, connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
+    async fn write_rows(
+        &self,
+        mut rows: Vec<Row>,
+        connection: &mut Connection,
+        losses: &mut Losses<'a>,
+    ) -> Result<()> {
         let layout = &self.layout;
         if self.operation == Operation::Truncate {
-            return execute(connection, vec![layout.truncate()]).await.map(drop).map_err(to_fatal_error);
+            return execute(connection, vec![layout.truncate()])
+                .await
+                .map(drop)
+                .map_err(to_fatal_error);
         }
         let with_role = |role| layout.targets.iter().filter(move |it| it.role == role);
-        let updates = |rows: &[Row], clears_labels| rows.iter().map(|row| layout.update(row, clears_labels)).collect::<Vec<_>>();
-        let clearing = if with_role(ColumnRole::NoLabel).next().is_some() { updates(&rows, true) } else { Vec::new() };
+        let updates = |rows: &[Row], clears_labels| {
+            rows.iter()
+                .map(|row| layout.update(row, clears_labels))
+                .collect::<Vec<_>>()
+        };
+        let clearing = if with_role(ColumnRole::NoLabel).next().is_some() {
+            updates(&rows, true)
+        } else {
+            Vec::new()
+        };
         let mut origins = self.origins.clone();
         // Avoid an upsert: it needs a value for each placeholder, which could violate constraints.
         let has_placeholder = with_role(ColumnRole::Unavailable).next().is_some();
-        if layout.can_update() && (self.operation == Operation::Update || self.operation == Operation::Upsert && has_placeholder) {
+        if layout.can_update()
+            && (self.operation == Operation::Update
+                || self.operation == Operation::Upsert && has_placeholder)
+        {
             let counts = execute(connection, updates(&rows, false)).await?;
-            (rows, origins) = rows.into_iter().zip(origins).zip(counts).filter(|(_, count)| *count == 0).map(|(pair, _)| pair).unzip();
+            (rows, origins) = rows
+                .into_iter()
+                .zip(origins)
+                .zip(counts)
+                .filter(|(_, count)| *count == 0)
+                .map(|(pair, _)| pair)
+                .unzip();
         }
         if self.operation == Operation::Update {
-            for origin in origins.into_iter().filter(|_| layout.can_update() && !self.is_view) {
+            for origin in origins
+                .into_iter()
+                .filter(|_| layout.can_update() && !self.is_view)
+            {
                 losses.add(Loss::UpdateWithoutRow, self.table(), None, origin);
             }
         } else {
             self.write_batches(rows, connection).await?;
             for TargetColumn { column, .. } in with_role(ColumnRole::Unavailable) {
-                origins.iter().for_each(|origin| losses.add(Loss::Unavailable, self.table(), Some(&column.name), origin));
+                origins.iter().for_each(|origin| {
+                    losses.add(Loss::Unavailable, self.table(), Some(&column.name), origin)
+                });
             }
         }
         execute(connection, clearing).await.map(drop)
@@ -204,14 +303,28 @@ impl<'a> ChangeRun<'a> {
 
     async fn write_batches(&self, rows: Vec<Row>, connection: &mut Connection) -> Result<()> {
         let expected = rows.len() as u64;
-        let written: u64 = execute(connection, self.layout.batches(self.operation, rows, self.settings.batch_rows)).await?.iter().sum();
-        let has_skipped = self.operation == Operation::Upsert && self.settings.dialect != Dialect::Mysql && written < expected;
+        let written: u64 = execute(
+            connection,
+            self.layout
+                .batches(self.operation, rows, self.settings.batch_rows),
+        )
+        .await?
+        .iter()
+        .sum();
+        let has_skipped = self.operation == Operation::Upsert
+            && self.settings.dialect != Dialect::Mysql
+            && written < expected;
         match self.layout.immutable_columns().next() {
             Some(column) if has_skipped && self.layout.can_update() => {
                 let name = &column.name;
-                Err(ConnectError::data(format!("the row has another value in the identity column {name}; make it GENERATED BY DEFAULT")))
+                Err(ConnectError::data(format!(
+                    "the row has another value in the identity column {name}; make it GENERATED BY \
+                     DEFAULT"
+                )))
             }
-            _ if has_skipped && self.layout.loose_keys().next().is_some() => Err(ConnectError::data(EQUAL_KEYS)),
+            _ if has_skipped && self.layout.loose_keys().next().is_some() => {
+                Err(ConnectError::data(EQUAL_KEYS))
+            }
             _ => Ok(()),
         }
     }
@@ -219,12 +332,22 @@ impl<'a> ChangeRun<'a> {
     /// Rewrites database errors that would be misleading.
     fn explain(&self, error: ConnectError) -> ConnectError {
         let message = error.to_string();
-        let is_named = |name: &&String| message.split(|it: char| "\"'.".contains(it)).any(|word| word.trim() == name.as_str());
+        let is_named = |name: &&String| {
+            message
+                .split(|it: char| "\"'.".contains(it))
+                .any(|word| word.trim() == name.as_str())
+        };
         if error.kind() != ErrorKind::Data {
             error
-        } else if self.operation == Operation::Upsert && message.contains('~') && message.ends_with("(error 1690)") {
+        } else if self.operation == Operation::Upsert
+            && message.contains('~')
+            && message.ends_with("(error 1690)")
+        {
             ConnectError::data(OTHER_KEY)
-        } else if self.operation == Operation::Upsert && message.contains("'exp(") && message.ends_with("(error 1690)") {
+        } else if self.operation == Operation::Upsert
+            && message.contains("'exp(")
+            && message.ends_with("(error 1690)")
+        {
             ConnectError::data(EQUAL_KEYS)
         } else if is_conflict(&error) {
             let advice = if self.operation == Operation::Insert {
@@ -236,15 +359,35 @@ impl<'a> ChangeRun<'a> {
         } else if let ForeignKeys::Enforced(advice) = &self.foreign_keys
             && (message.contains("(SQLSTATE 23503)") || message.contains("FOREIGN KEY"))
         {
-            ConnectError::failed(format!("{message}, as rows of different tables arrive out of order; {advice}"))
-        } else if message.contains("0x00 (SQLSTATE 22021)") || message.contains("escape sequence (SQLSTATE 22P05)") {
-            ConnectError::data(format!("{message}; to remove NUL characters outside the key, set inexact.value.handling.mode=adjust"))
+            ConnectError::failed(format!(
+                "{message}, as rows of different tables arrive out of order; {advice}"
+            ))
+        } else if message.contains("0x00 (SQLSTATE 22021)")
+            || message.contains("escape sequence (SQLSTATE 22P05)")
+        {
+            ConnectError::data(format!(
+                "{message}; to remove NUL characters outside the key, set \
+                 inexact.value.handling.mode=adjust"
+            ))
         } else if let Some(name) = self.unfilled.iter().find(is_named) {
-            ConnectError::failed(format!("the column {name} needs a value, and the records have no such field; give the column a default"))
-        } else if let Some(kept) = self.layout.targets.iter().find(|it| it.role == ColumnRole::Unavailable && !it.column.nullable) {
-            ConnectError::data(format!("{message}; the event lacks the value of {}, so let that column be null", kept.column.name))
+            ConnectError::failed(format!(
+                "the column {name} needs a value, and the records have no such field; give the \
+                 column a default"
+            ))
+        } else if let Some(kept) = self
+            .layout
+            .targets
+            .iter()
+            .find(|it| it.role == ColumnRole::Unavailable && !it.column.nullable)
+        {
+            ConnectError::data(format!(
+                "{message}; the event lacks the value of {}, so let that column be null",
+                kept.column.name
+            ))
         } else if self.is_from_cdc && !message.contains(';') {
-            ConnectError::data(format!("{message}; if the source's table was altered, alter this one in the same way"))
+            ConnectError::data(format!(
+                "{message}; if the source's table was altered, alter this one in the same way"
+            ))
         } else {
             error
         }
@@ -256,8 +399,15 @@ fn column_role(change: &Change, at: usize, column: &Column, settings: &Settings)
     match &column.ty {
         _ if at < change.key_count || column.is_computed => ColumnRole::Given,
         _ if settings.placeholder.matches(value) => ColumnRole::Unavailable,
-        SqlType::Labels { labels, is_set: false } if change.is_captured && change.key_count > 0 && value.as_str() == Some("") => {
-            if labels.iter().any(String::is_empty) { ColumnRole::Given } else { ColumnRole::NoLabel }
+        SqlType::Labels {
+            labels,
+            is_set: false,
+        } if change.is_captured && change.key_count > 0 && value.as_str() == Some("") => {
+            if labels.iter().any(String::is_empty) {
+                ColumnRole::Given
+            } else {
+                ColumnRole::NoLabel
+            }
         }
         _ => ColumnRole::Given,
     }
@@ -267,16 +417,30 @@ fn column_role(change: &Change, at: usize, column: &Column, settings: &Settings)
 fn has_instant(targets: &[TargetColumn], change: &Change) -> bool {
     let is_instant = |entry: &Entry| match entry.schema.and_then(debezium_name) {
         Some(name) => name == "time.ZonedTimestamp",
-        None => matches!(entry.value.as_str().and_then(|text| Moment::parse(text.trim())), Some(Moment::Instant(_))),
+        None => matches!(
+            entry
+                .value
+                .as_str()
+                .and_then(|text| Moment::parse(text.trim())),
+            Some(Moment::Instant(_))
+        ),
     };
-    let is_timestamp = |target: &TargetColumn| matches!(target.column.ty, SqlType::SessionTimestamp { .. });
-    targets.iter().zip(&change.entries).any(|(target, entry)| is_timestamp(target) && is_instant(entry))
+    let is_timestamp =
+        |target: &TargetColumn| matches!(target.column.ty, SqlType::SessionTimestamp { .. });
+    targets
+        .iter()
+        .zip(&change.entries)
+        .any(|(target, entry)| is_timestamp(target) && is_instant(entry))
 }
 
 async fn execute(connection: &mut Connection, statements: Vec<Statement>) -> Result<Vec<u64>> {
     let (mut counts, mut statements) = (Vec::new(), statements.into_iter().peekable());
     while statements.peek().is_some() {
-        counts.extend(connection.execute(statements.by_ref().take(MAX_PIPELINED_STATEMENTS).collect()).await?);
+        counts.extend(
+            connection
+                .execute(statements.by_ref().take(MAX_PIPELINED_STATEMENTS).collect())
+                .await?,
+        );
     }
     Ok(counts)
 }

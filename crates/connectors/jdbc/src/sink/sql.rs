@@ -30,7 +30,9 @@ pub(super) struct TargetColumn<'a> {
 
 impl TargetColumn<'_> {
     fn is_inserted(&self) -> bool {
-        let takes_default = self.role == ColumnRole::Unavailable && !self.column.nullable && self.column.has_default;
+        let takes_default = self.role == ColumnRole::Unavailable
+            && !self.column.nullable
+            && self.column.has_default;
         !self.column.is_computed && !takes_default
     }
 
@@ -66,31 +68,50 @@ impl StatementLayout<'_> {
     }
 
     fn clear_assignments(&self) -> Vec<String> {
-        self.cleared.iter().map(|name| format!("{}=NULL", self.dialect.quote(name))).collect()
+        self.cleared
+            .iter()
+            .map(|name| format!("{}=NULL", self.dialect.quote(name)))
+            .collect()
     }
 
     fn sql(&self, text: String) -> SqlBuilder {
-        SqlBuilder { dialect: self.dialect, text, parameters: 0 }
+        SqlBuilder {
+            dialect: self.dialect,
+            text,
+            parameters: 0,
+        }
     }
 
     /// Returns the immutable non-key columns. An update skips rows that differ in one.
     pub(super) fn immutable_columns(&self) -> impl Iterator<Item = &Column> {
-        self.non_key_columns().iter().map(|it| &it.column).filter(|column| column.is_identity)
+        self.non_key_columns()
+            .iter()
+            .map(|it| &it.column)
+            .filter(|column| column.is_identity)
     }
 
     pub(super) fn can_update(&self) -> bool {
-        !self.cleared.is_empty() || self.non_key_columns().iter().any(|it| it.is_assigned() || it.role == ColumnRole::Unavailable)
+        !self.cleared.is_empty()
+            || self
+                .non_key_columns()
+                .iter()
+                .any(|it| it.is_assigned() || it.role == ColumnRole::Unavailable)
     }
 
     /// Uses `DELETE`: `TRUNCATE` commits implicitly on MySQL, and fails on PostgreSQL foreign keys.
     pub(super) fn truncate(&self) -> Statement {
-        Statement { sql: format!("DELETE FROM {}", self.table.quoted(self.dialect)), parameters: Vec::new() }
+        Statement {
+            sql: format!("DELETE FROM {}", self.table.quoted(self.dialect)),
+            parameters: Vec::new(),
+        }
     }
 
     /// Returns the key columns that need an exact comparison besides their own, with their indexes.
     pub(super) fn loose_keys(&self) -> impl Iterator<Item = (usize, &Column)> {
         let columns = self.keys().iter().map(|it| &it.column).enumerate();
-        columns.filter(|(_, column)| self.keeps_keys_apart && column.has_loose_collation && !column.is_computed)
+        columns.filter(|(_, column)| {
+            self.keeps_keys_apart && column.has_loose_collation && !column.is_computed
+        })
     }
 
     /// Returns what goes before and after a string to compare it byte by byte.
@@ -103,17 +124,40 @@ impl StatementLayout<'_> {
     }
 
     /// Returns the statements that insert, upsert or delete rows in their order.
-    pub(super) fn batches(&self, operation: Operation, rows: Vec<Row>, batch_rows: usize) -> Vec<Statement> {
+    pub(super) fn batches(
+        &self,
+        operation: Operation,
+        rows: Vec<Row>,
+        batch_rows: usize,
+    ) -> Vec<Statement> {
         let is_delete = operation == Operation::Delete;
-        let most = (MAX_PARAMETERS / self.targets.len()).clamp(1, if is_delete { batch_rows.min(MAX_DELETES) } else { batch_rows });
-        let statement = |rows| if is_delete { self.delete(rows) } else { self.insert(rows, operation) };
+        let most = (MAX_PARAMETERS / self.targets.len()).clamp(
+            1,
+            if is_delete {
+                batch_rows.min(MAX_DELETES)
+            } else {
+                batch_rows
+            },
+        );
+        let statement = |rows| {
+            if is_delete {
+                self.delete(rows)
+            } else {
+                self.insert(rows, operation)
+            }
+        };
         // PostgreSQL rejects an upsert that contains the same key twice.
         let needs_distinct = self.dialect == Dialect::Postgres && operation == Operation::Upsert;
-        let (mut statements, mut batch, mut keys, mut size_bytes) = (Vec::new(), Vec::new(), HashSet::new(), 0);
+        let (mut statements, mut batch, mut keys, mut size_bytes) =
+            (Vec::new(), Vec::new(), HashSet::new(), 0);
         for row in rows {
             let key = needs_distinct.then(|| format!("{:?}", &row[..self.key_count]));
             let row_bytes: usize = row.iter().map(Cell::size_bytes).sum();
-            if !batch.is_empty() && (batch.len() >= most || size_bytes + row_bytes > MAX_BYTES || needs_distinct && keys.contains(&key)) {
+            if !batch.is_empty()
+                && (batch.len() >= most
+                    || size_bytes + row_bytes > MAX_BYTES
+                    || needs_distinct && keys.contains(&key))
+            {
                 statements.push(statement(std::mem::take(&mut batch)));
                 keys.clear();
                 size_bytes = 0;
@@ -129,10 +173,15 @@ impl StatementLayout<'_> {
     }
 
     fn delete(&self, mut rows: Vec<Row>) -> Statement {
-        let mut sql = self.sql(format!("DELETE FROM {} WHERE ", self.table.quoted(self.dialect)));
+        let mut sql = self.sql(format!(
+            "DELETE FROM {} WHERE ",
+            self.table.quoted(self.dialect)
+        ));
         if let ([key], None) = (&self.targets[..], self.loose_keys().next()) {
             sql.add(&format!("{} IN (", self.name(key)));
-            sql.each(0..rows.len(), ",", |sql, _| sql.push_comparison_param(&key.column));
+            sql.each(0..rows.len(), ",", |sql, _| {
+                sql.push_comparison_param(&key.column)
+            });
             sql.add(")");
         } else {
             sql.each(0..rows.len(), " OR ", |sql, _| {
@@ -140,7 +189,10 @@ impl StatementLayout<'_> {
                 for (_, key) in self.loose_keys() {
                     // A CHAR column does not keep trailing spaces.
                     let (open, close) = self.exactly();
-                    sql.add(&format!(" AND {open}RTRIM({}){close}={open}RTRIM(", self.dialect.quote(&key.name)));
+                    sql.add(&format!(
+                        " AND {open}RTRIM({}){close}={open}RTRIM(",
+                        self.dialect.quote(&key.name)
+                    ));
                     sql.parameter();
                     sql.add(&format!("){close}"));
                 }
@@ -149,36 +201,84 @@ impl StatementLayout<'_> {
                 rows.iter_mut().for_each(|row| row.push(row[at].clone()));
             }
         }
-        Statement { sql: sql.text, parameters: rows.into_iter().flatten().collect() }
+        Statement {
+            sql: sql.text,
+            parameters: rows.into_iter().flatten().collect(),
+        }
     }
 
     fn insert(&self, rows: Vec<Row>, operation: Operation) -> Statement {
-        let verb = if operation == Operation::Replace { "REPLACE" } else { "INSERT" };
-        let names: Vec<String> = self.targets.iter().filter(|it| it.is_inserted()).map(|it| self.name(it)).collect();
-        let overriding = if self.targets.iter().any(|it| it.column.is_identity) { " OVERRIDING SYSTEM VALUE" } else { "" };
-        let mut sql = self.sql(format!("{verb} INTO {} ({}){overriding} VALUES (", self.table.quoted(self.dialect), names.join(",")));
-        sql.each(0..rows.len(), "),(", |sql, _| sql.each(&names, ",", |sql, _| sql.parameter()));
+        let verb = if operation == Operation::Replace {
+            "REPLACE"
+        } else {
+            "INSERT"
+        };
+        let names: Vec<String> = self
+            .targets
+            .iter()
+            .filter(|it| it.is_inserted())
+            .map(|it| self.name(it))
+            .collect();
+        let overriding = if self.targets.iter().any(|it| it.column.is_identity) {
+            " OVERRIDING SYSTEM VALUE"
+        } else {
+            ""
+        };
+        let mut sql = self.sql(format!(
+            "{verb} INTO {} ({}){overriding} VALUES (",
+            self.table.quoted(self.dialect),
+            names.join(",")
+        ));
+        sql.each(0..rows.len(), "),(", |sql, _| {
+            sql.each(&names, ",", |sql, _| sql.parameter())
+        });
         sql.add(")");
         if operation == Operation::Upsert {
             sql.add(&self.on_conflict());
         }
-        let inserted = |row: Row| row.into_iter().zip(&self.targets).filter(|(_, it)| it.is_inserted()).map(|(cell, _)| cell);
-        Statement { sql: sql.text, parameters: rows.into_iter().flat_map(inserted).collect() }
+        let inserted = |row: Row| {
+            row.into_iter()
+                .zip(&self.targets)
+                .filter(|(_, it)| it.is_inserted())
+                .map(|(cell, _)| cell)
+        };
+        Statement {
+            sql: sql.text,
+            parameters: rows.into_iter().flat_map(inserted).collect(),
+        }
     }
 
     fn on_conflict(&self) -> String {
-        let ((open, close), loose_keys) = (self.exactly(), || self.loose_keys().map(|(_, key)| self.dialect.quote(&key.name)));
-        let changed = self.non_key_columns().iter().filter(|it| it.is_assigned()).map(|it| self.name(it));
+        let ((open, close), loose_keys) = (self.exactly(), || {
+            self.loose_keys()
+                .map(|(_, key)| self.dialect.quote(&key.name))
+        });
+        let changed = self
+            .non_key_columns()
+            .iter()
+            .filter(|it| it.is_assigned())
+            .map(|it| self.name(it));
         if self.dialect == Dialect::Mysql {
             // MySQL's upsert also overwrites a different row that collides on any unique index. No
             // SQL function raises an error, so force an integer overflow in that case.
-            let keys = self.keys().iter().filter(|it| !it.column.is_computed).map(|it| self.name(it));
-            let guards = keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
+            let keys = self
+                .keys()
+                .iter()
+                .filter(|it| !it.column.is_computed)
+                .map(|it| self.name(it));
+            let guards =
+                keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
             // A floating-point overflow marks keys that only the collation makes equal.
-            let exact = |key| format!("{key}=IF(EXP(1000*({open}{key}{close}<>{open}VALUES({key}){close})),{key},{key})");
+            let exact = |key| {
+                format!(
+                    "{key}=IF(EXP(1000*({open}{key}{close}<>{open}VALUES({key}){close})),{key},{key})"
+                )
+            };
             let guards = guards.chain(loose_keys().map(exact));
-            let assignments: Vec<String> =
-                guards.chain(changed.map(|name| format!("{name}=VALUES({name})"))).chain(self.clear_assignments()).collect();
+            let assignments: Vec<String> = guards
+                .chain(changed.map(|name| format!("{name}=VALUES({name})")))
+                .chain(self.clear_assignments())
+                .collect();
             return format!(" ON DUPLICATE KEY UPDATE {}", assignments.join(","));
         }
         let keys: Vec<String> = self.keys().iter().map(|it| self.name(it)).collect();
@@ -190,12 +290,23 @@ impl StatementLayout<'_> {
         if assignments.is_empty() {
             return format!(" ON CONFLICT ({}) DO NOTHING", keys.join(","));
         }
-        let mut text = format!(" ON CONFLICT ({}) DO UPDATE SET {}", keys.join(","), assignments.join(","));
+        let mut text = format!(
+            " ON CONFLICT ({}) DO UPDATE SET {}",
+            keys.join(","),
+            assignments.join(",")
+        );
         let table = self.dialect.quote(self.table.name());
-        let unchanged = self.immutable_columns().map(|column| format!("{table}.{0}=EXCLUDED.{0}", self.dialect.quote(&column.name)));
-        let exact = loose_keys().map(|key| format!("{open}{table}.{key}{close}={open}EXCLUDED.{key}{close}"));
+        let unchanged = self
+            .immutable_columns()
+            .map(|column| format!("{table}.{0}=EXCLUDED.{0}", self.dialect.quote(&column.name)));
+        let exact = loose_keys()
+            .map(|key| format!("{open}{table}.{key}{close}={open}EXCLUDED.{key}{close}"));
         for (at, condition) in unchanged.chain(exact).enumerate() {
-            let _ = write!(text, " {} {condition}", if at == 0 { "WHERE" } else { "AND" });
+            let _ = write!(
+                text,
+                " {} {condition}",
+                if at == 0 { "WHERE" } else { "AND" }
+            );
         }
         text
     }
@@ -204,9 +315,21 @@ impl StatementLayout<'_> {
     /// repeats a validated write, and also sets the empty `ENUM` values that strict mode rejects.
     pub(super) fn update(&self, row: &Row, clears_labels: bool) -> Statement {
         let cells = || self.targets.iter().zip(row).enumerate();
-        let assigned = || cells().filter(|(at, (it, _))| *at >= self.key_count && it.is_assigned()).map(|(_, pair)| pair);
-        let push_comparison_param = || cells().filter(|(at, (it, _))| *at < self.key_count || it.column.is_identity).map(|(_, pair)| pair);
-        let mut sql = self.sql(format!("UPDATE {}{} SET ", if clears_labels { "IGNORE " } else { "" }, self.table.quoted(self.dialect)));
+        let assigned = || {
+            cells()
+                .filter(|(at, (it, _))| *at >= self.key_count && it.is_assigned())
+                .map(|(_, pair)| pair)
+        };
+        let push_comparison_param = || {
+            cells()
+                .filter(|(at, (it, _))| *at < self.key_count || it.column.is_identity)
+                .map(|(_, pair)| pair)
+        };
+        let mut sql = self.sql(format!(
+            "UPDATE {}{} SET ",
+            if clears_labels { "IGNORE " } else { "" },
+            self.table.quoted(self.dialect)
+        ));
         sql.each(assigned(), ",", |sql, (it, _)| {
             sql.add(&format!("{}=", self.name(it)));
             sql.parameter();
@@ -218,15 +341,32 @@ impl StatementLayout<'_> {
             is_bare = false;
         }
         // A row with only a key and a placeholder must still be checked for existence.
-        if let Some(kept) = self.non_key_columns().iter().find(|it| it.role == ColumnRole::Unavailable).filter(|_| is_bare) {
+        if let Some(kept) = self
+            .non_key_columns()
+            .iter()
+            .find(|it| it.role == ColumnRole::Unavailable)
+            .filter(|_| is_bare)
+        {
             sql.add(&format!("{0}={0}", self.name(kept)));
         }
         sql.add(" WHERE ");
-        sql.each(push_comparison_param(), " AND ", |sql, (it, _)| sql.equals(&it.column));
+        sql.each(push_comparison_param(), " AND ", |sql, (it, _)| {
+            sql.equals(&it.column)
+        });
         let cell = |(it, cell): (&TargetColumn, &Cell)| {
-            if clears_labels && it.role == ColumnRole::NoLabel { Cell::Text(String::new()) } else { cell.clone() }
+            if clears_labels && it.role == ColumnRole::NoLabel {
+                Cell::Text(String::new())
+            } else {
+                cell.clone()
+            }
         };
-        Statement { sql: sql.text, parameters: assigned().chain(push_comparison_param()).map(cell).collect() }
+        Statement {
+            sql: sql.text,
+            parameters: assigned()
+                .chain(push_comparison_param())
+                .map(cell)
+                .collect(),
+        }
     }
 }
 
@@ -241,7 +381,12 @@ impl SqlBuilder {
         self.text.push_str(text);
     }
 
-    fn each<T>(&mut self, items: impl IntoIterator<Item = T>, separator: &str, write: impl Fn(&mut SqlBuilder, T)) {
+    fn each<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        separator: &str,
+        write: impl Fn(&mut SqlBuilder, T),
+    ) {
         for (at, item) in items.into_iter().enumerate() {
             self.add(if at == 0 { "" } else { separator });
             write(self, item);
@@ -259,7 +404,9 @@ impl SqlBuilder {
     /// MySQL would compare a decimal with a string as floats, and so match nearby keys.
     fn push_comparison_param(&mut self, column: &Column) {
         match (self.dialect, &column.ty) {
-            (Dialect::Mysql, SqlType::Decimal(Some((_, scale)))) => self.add(&format!("CAST(? AS DECIMAL(65,{scale}))")),
+            (Dialect::Mysql, SqlType::Decimal(Some((_, scale)))) => {
+                self.add(&format!("CAST(? AS DECIMAL(65,{scale}))"))
+            }
             _ => self.parameter(),
         }
     }
@@ -275,11 +422,19 @@ mod tests {
     use super::*;
 
     fn layout(dialect: Dialect, width: usize) -> StatementLayout<'static> {
-        let target = |field| TargetColumn { field, column: Column::new(field, SqlType::Integer(64)), role: ColumnRole::Given };
+        let target = |field| TargetColumn {
+            field,
+            column: Column::new(field, SqlType::Integer(64)),
+            role: ColumnRole::Given,
+        };
         StatementLayout {
             dialect,
             table: TableId::new(None, "t"),
-            targets: ["id", "a\"`", "b"].into_iter().take(width).map(target).collect(),
+            targets: ["id", "a\"`", "b"]
+                .into_iter()
+                .take(width)
+                .map(target)
+                .collect(),
             key_count: 1,
             cleared: Vec::new(),
             keeps_keys_apart: true,
@@ -287,41 +442,84 @@ mod tests {
     }
 
     fn statements(layout: &StatementLayout, operation: Operation, keys: &[i64]) -> Vec<String> {
-        let rows = keys.iter().map(|key| vec![Cell::Integer(*key); layout.targets.len()]).collect();
-        layout.batches(operation, rows, 3).into_iter().map(|statement| statement.sql).collect()
+        let rows = keys
+            .iter()
+            .map(|key| vec![Cell::Integer(*key); layout.targets.len()])
+            .collect();
+        layout
+            .batches(operation, rows, 3)
+            .into_iter()
+            .map(|statement| statement.sql)
+            .collect()
     }
 
     #[test]
     fn a_postgres_upsert_is_split_at_a_repeated_key() {
-        let sql =
-            |values| format!(r#"INSERT INTO "t" ("id","a""`") VALUES {values} ON CONFLICT ("id") DO UPDATE SET "a""`"=EXCLUDED."a""`""#);
-        assert_eq!(statements(&layout(Dialect::Postgres, 2), Operation::Upsert, &[1, 2, 1]), [sql("($1,$2),($3,$4)"), sql("($1,$2)")]);
+        let sql = |values| {
+            format!(
+                r#"INSERT INTO "t" ("id","a""`") VALUES {values} ON CONFLICT ("id") DO UPDATE SET "a""`"=EXCLUDED."a""`""#
+            )
+        };
+        assert_eq!(
+            statements(&layout(Dialect::Postgres, 2), Operation::Upsert, &[1, 2, 1]),
+            [sql("($1,$2),($3,$4)"), sql("($1,$2)")]
+        );
     }
 
     #[test]
     fn a_statement_has_at_most_a_batch_of_rows() {
-        let expected = ["DELETE FROM `t` WHERE `id` IN (?,?,?)", "DELETE FROM `t` WHERE `id` IN (?)"];
-        assert_eq!(statements(&layout(Dialect::Mysql, 1), Operation::Delete, &[1, 1, 2, 3]), expected);
-        assert_eq!(layout(Dialect::Sqlite, 2).update(&vec![Cell::Null; 2], false).sql, "UPDATE `t` SET `a\"```=? WHERE `id`=?");
+        let expected = [
+            "DELETE FROM `t` WHERE `id` IN (?,?,?)",
+            "DELETE FROM `t` WHERE `id` IN (?)",
+        ];
+        assert_eq!(
+            statements(&layout(Dialect::Mysql, 1), Operation::Delete, &[1, 1, 2, 3]),
+            expected
+        );
+        assert_eq!(
+            layout(Dialect::Sqlite, 2)
+                .update(&vec![Cell::Null; 2], false)
+                .sql,
+            "UPDATE `t` SET `a\"```=? WHERE `id`=?"
+        );
     }
 
     #[test]
     fn columns_missing_from_a_document_are_cleared() {
-        let clearing = |dialect, width| StatementLayout { cleared: vec!["x".to_owned(), "y".to_owned()], ..layout(dialect, width) };
+        let clearing = |dialect, width| StatementLayout {
+            cleared: vec!["x".to_owned(), "y".to_owned()],
+            ..layout(dialect, width)
+        };
         let upsert = |dialect| statements(&clearing(dialect, 1), Operation::Upsert, &[1]).remove(0);
         assert!(upsert(Dialect::Postgres).ends_with(r#"DO UPDATE SET "x"=NULL,"y"=NULL"#));
         assert!(upsert(Dialect::Mysql).ends_with("),`x`=NULL,`y`=NULL"));
-        let update = |width| clearing(Dialect::Postgres, width).update(&vec![Cell::Null; width], false).sql;
-        assert_eq!(update(1), r#"UPDATE "t" SET "x"=NULL,"y"=NULL WHERE "id"=$1"#);
-        assert_eq!(update(2), r#"UPDATE "t" SET "a""`"=$1,"x"=NULL,"y"=NULL WHERE "id"=$2"#);
+        let update = |width| {
+            clearing(Dialect::Postgres, width)
+                .update(&vec![Cell::Null; width], false)
+                .sql
+        };
+        assert_eq!(
+            update(1),
+            r#"UPDATE "t" SET "x"=NULL,"y"=NULL WHERE "id"=$1"#
+        );
+        assert_eq!(
+            update(2),
+            r#"UPDATE "t" SET "a""`"=$1,"x"=NULL,"y"=NULL WHERE "id"=$2"#
+        );
     }
 
     #[test]
     fn an_identity_is_inserted_and_never_updated() {
         let mut layout = layout(Dialect::Postgres, 3);
-        layout.targets[1].column = Column { is_identity: true, ..Column::new("n", SqlType::Integer(64)) };
+        layout.targets[1].column = Column {
+            is_identity: true,
+            ..Column::new("n", SqlType::Integer(64))
+        };
         let upsert = r#"INSERT INTO "t" ("id","n","b") OVERRIDING SYSTEM VALUE VALUES ($1,$2,$3) ON CONFLICT ("id") DO UPDATE SET "b"=EXCLUDED."b" WHERE "t"."n"=EXCLUDED."n""#;
         assert_eq!(statements(&layout, Operation::Upsert, &[1]), [upsert]);
-        assert_eq!(layout.update(&vec![Cell::Null; 3], false).sql, r#"UPDATE "t" SET "b"=$1 WHERE "id"=$2 AND "n"=$3"#);
+        assert_eq!(
+            layout.update(&vec![Cell::Null; 3], false).sql,
+            r#"UPDATE "t" SET "b"=$1 WHERE "id"=$2 AND "n"=$3"#
+        );
     }
 }

@@ -47,18 +47,40 @@ pub(super) struct Truncates {
 }
 
 fn event_source<'a>(origin: &'a Origin, source: Option<&'a Value>) -> EventSource<&'a str> {
-    let field = |name| source.and_then(|source| source.get(name)?.as_str()).unwrap_or_default();
-    [origin.partition.topic.as_ref(), field("name"), field("db"), field("schema"), field("table")]
+    let field = |name| {
+        source
+            .and_then(|source| source.get(name)?.as_str())
+            .unwrap_or_default()
+    };
+    [
+        origin.partition.topic.as_ref(),
+        field("name"),
+        field("db"),
+        field("schema"),
+        field("table"),
+    ]
 }
 
 impl Truncates {
     pub(super) fn new(config: &Config) -> Truncates {
-        let text = |key| config.originals().get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
+        let text = |key| {
+            config
+                .originals()
+                .get(key)
+                .map(|text| text.trim())
+                .filter(|text| !text.is_empty())
+        };
         Truncates {
-            topics: text("topics").into_iter().flat_map(|list| list.split(',')).map(|topic| topic.trim().to_owned()).collect(),
+            topics: text("topics")
+                .into_iter()
+                .flat_map(|list| list.split(','))
+                .map(|topic| topic.trim().to_owned())
+                .collect(),
             pattern: text("topics.regex").and_then(|regex| Pattern::whole(regex).ok()),
             has_transforms: text("transforms").is_some(),
-            single_source: text(SINGLE_SOURCE).and_then(|list| patterns(list).ok()).unwrap_or_default(),
+            single_source: text(SINGLE_SOURCE)
+                .and_then(|list| patterns(list).ok())
+                .unwrap_or_default(),
             seen: BTreeMap::new(),
         }
     }
@@ -69,7 +91,13 @@ impl Truncates {
         if let Some(seen) = self.seen.get_mut(table) {
             return seen.feed.take_if(|known| *known != feed).is_some() && seen.was_emptied;
         } else if self.seen.len() < MAX_TABLES {
-            self.seen.insert(table.clone(), TableHistory { feed: Some(feed.map(str::to_owned)), was_emptied: false });
+            self.seen.insert(
+                table.clone(),
+                TableHistory {
+                    feed: Some(feed.map(str::to_owned)),
+                    was_emptied: false,
+                },
+            );
         }
         false
     }
@@ -98,7 +126,11 @@ impl Truncates {
         let mut others = self.topics.clone();
         if let Some(pattern) = &self.pattern {
             let all = admin.list_topics().await.map_err(metadata_error)?;
-            others.extend(all.into_iter().map(|listed| listed.name).filter(|name| pattern.is_match(name).unwrap_or(true)));
+            others.extend(
+                all.into_iter()
+                    .map(|listed| listed.name)
+                    .filter(|name| pattern.is_match(name).unwrap_or(true)),
+            );
         }
         others.retain(|other| other != topic);
         Ok(self.other_sources(table, naming, feed, &others, may_be_merged))
@@ -117,27 +149,59 @@ impl Truncates {
         let [topic, connector, database, schema, source_table] = feed;
         // If this source does not route, the names of its other topics give their `source` fields.
         let source_of = |other: &str| {
-            let (namespace, table) = other.strip_prefix(connector)?.strip_prefix('.')?.split_once('.')?;
+            let (namespace, table) = other
+                .strip_prefix(connector)?
+                .strip_prefix('.')?
+                .split_once('.')?;
             let fields = [
                 ("name", connector),
-                ("db", if schema.is_empty() { namespace } else { database }),
+                (
+                    "db",
+                    if schema.is_empty() {
+                        namespace
+                    } else {
+                        database
+                    },
+                ),
                 ("schema", namespace),
                 ("table", table),
             ];
-            (!table.contains('.')).then(|| Value::Map(fields.into_iter().map(|(name, text)| (name.into(), text.into())).collect()))
+            (!table.contains('.')).then(|| {
+                Value::Map(
+                    fields
+                        .into_iter()
+                        .map(|(name, text)| (name.into(), text.into()))
+                        .collect(),
+                )
+            })
         };
         let table_of = |other: &String| naming.table_of(other, source_of(other).as_ref());
         // The topic with the source's own name has only schema changes.
-        let topics_name_tables =
-            !self.has_transforms && (!naming.uses_source || others.iter().all(|other| other == connector || table_of(other).is_ok()));
-        let leads_here = |other: &String| table_of(other).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name));
+        let topics_name_tables = !self.has_transforms
+            && (!naming.uses_source
+                || others
+                    .iter()
+                    .all(|other| other == connector || table_of(other).is_ok()));
+        let leads_here = |other: &String| {
+            table_of(other).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name))
+        };
         let has_several_feeds = self.seen.get(table).is_some_and(|seen| seen.feed.is_none());
         if has_several_feeds || (topics_name_tables && others.iter().any(leads_here)) {
             return Some(Loss::TruncateOfSharedTable);
-        } else if self.single_source.iter().any(|pattern| pattern.is_match(&name).unwrap_or(false)) {
+        } else if self
+            .single_source
+            .iter()
+            .any(|pattern| pattern.is_match(&name).unwrap_or(false))
+        {
             return None;
         }
-        let is_own_topic = topic == [connector, if schema.is_empty() { database } else { schema }, source_table].join(".");
+        let is_own_topic = topic
+            == [
+                connector,
+                if schema.is_empty() { database } else { schema },
+                source_table,
+            ]
+            .join(".");
         let is_alone = is_own_topic && !may_be_merged && (others.is_empty() || topics_name_tables);
         (!is_alone).then_some(Loss::TruncateOfUnknownSources)
     }
@@ -148,30 +212,59 @@ fn metadata_error(error: impl Display) -> ConnectError {
 }
 
 pub(super) async fn connect_admin(context: &Context) -> Result<Admin> {
-    let config = ClientConfig::builder(ClientKind::Admin).file(context.admin.clone()).build().map_err(metadata_error)?;
+    let config = ClientConfig::builder(ClientKind::Admin)
+        .file(context.admin.clone())
+        .build()
+        .map_err(metadata_error)?;
     Admin::connect(&config).await.map_err(metadata_error)
 }
 
 pub(super) async fn has_several_partitions(admin: &Admin, topic: &str) -> Result<bool> {
-    let described = admin.describe_topics(&[topic.to_owned()]).await.into_values().next();
-    Ok(described.transpose().map_err(metadata_error)?.is_some_and(|it| it.partitions.len() > 1))
+    let described = admin
+        .describe_topics(&[topic.to_owned()])
+        .await
+        .into_values()
+        .next();
+    Ok(described
+        .transpose()
+        .map_err(metadata_error)?
+        .is_some_and(|it| it.partitions.len() > 1))
 }
 
 /// Returns whether the source may route other tables to the truncate's topic. Java's Debezium sets
 /// no header for this, so its router is detected by the column that it adds.
-pub(super) async fn may_be_merged(connection: &mut Connection, table: &TableId, truncate: &Record) -> Result<bool> {
-    if truncate.headers.iter().any(|header| header.key == SHARED_TOPIC_HEADER) {
+pub(super) async fn may_be_merged(
+    connection: &mut Connection,
+    table: &TableId,
+    truncate: &Record,
+) -> Result<bool> {
+    if truncate
+        .headers
+        .iter()
+        .any(|header| header.key == SHARED_TOPIC_HEADER)
+    {
         return Ok(true);
     }
-    Ok(connection.describe(table).await?.is_some_and(|table| find_column(&table.columns, ROUTER_KEY_FIELD).is_some()))
+    Ok(connection
+        .describe(table)
+        .await?
+        .is_some_and(|table| find_column(&table.columns, ROUTER_KEY_FIELD).is_some()))
 }
 
 /// Returns whether deletes cascade to another table, which may already have newer rows.
-pub(super) async fn has_cascade(connection: &mut Connection, table: &TableId, dialect: Dialect) -> Result<bool> {
-    let (name, actions) = (dialect.string(table.name()), "('CASCADE', 'SET NULL', 'SET DEFAULT')");
+pub(super) async fn has_cascade(
+    connection: &mut Connection,
+    table: &TableId,
+    dialect: Dialect,
+) -> Result<bool> {
+    let (name, actions) = (
+        dialect.string(table.name()),
+        "('CASCADE', 'SET NULL', 'SET DEFAULT')",
+    );
     let query = match dialect {
         Dialect::Postgres => format!(
-            "SELECT 1 FROM pg_constraint WHERE confrelid = to_regclass({}) AND conrelid <> confrelid AND confdeltype IN ('c', 'n', 'd')",
+            "SELECT 1 FROM pg_constraint WHERE confrelid = to_regclass({}) AND conrelid <> \
+             confrelid AND confdeltype IN ('c', 'n', 'd')",
             dialect.string(&table.quoted(dialect))
         ),
         Dialect::Mysql => format!(
@@ -196,13 +289,25 @@ mod tests {
     use super::*;
 
     fn truncates(keys: &str) -> Truncates {
-        let (has_transforms, single_source) = (keys == "transforms", patterns(keys.strip_prefix("single=").unwrap_or("")).unwrap());
-        Truncates { topics: Vec::new(), pattern: None, has_transforms, single_source, seen: BTreeMap::new() }
+        let (has_transforms, single_source) = (
+            keys == "transforms",
+            patterns(keys.strip_prefix("single=").unwrap_or("")).unwrap(),
+        );
+        Truncates {
+            topics: Vec::new(),
+            pattern: None,
+            has_transforms,
+            single_source,
+            seen: BTreeMap::new(),
+        }
     }
 
     #[test]
     fn a_table_is_truncated_only_if_known_to_have_one_source() {
-        let (shared, unknown) = (Some(Loss::TruncateOfSharedTable), Some(Loss::TruncateOfUnknownSources));
+        let (shared, unknown) = (
+            Some(Loss::TruncateOfSharedTable),
+            Some(Loss::TruncateOfUnknownSources),
+        );
         let cases = [
             ("copy", "", "shop.a.orders", "", None),
             ("copy", "transforms", "shop.a.orders", "", None),
@@ -210,23 +315,84 @@ mod tests {
             ("${topic}", "", "shop.a.orders", "shop.b.orders", None),
             ("${topic}", "", "shop.a.orders", "shop.a_orders", shared),
             ("orders", "", "shop.a.orders", "shop.a.items", shared),
-            ("orders", "single=.*", "shop.a.orders", "shop.a.items", shared),
+            (
+                "orders",
+                "single=.*",
+                "shop.a.orders",
+                "shop.a.items",
+                shared,
+            ),
             ("${topic}", "", "orders", "", unknown),
             ("${topic}", "", "shop.a.orders_all", "", unknown),
-            ("${topic}", "transforms", "shop.a.orders", "shop.a.items", unknown),
-            ("${source.table}", "", "shop.a.orders", "shop,shop.a.items", None),
-            ("${source.table}", "", "shop.a.orders", "shop.b.orders", shared),
-            ("${source.table}", "", "shop.a.orders", "other.a.items", unknown),
-            ("${source.table}", "", "shop.a.orders", "old_orders", unknown),
-            ("${source.table}", "single=items", "shop.a.orders", "old_orders", unknown),
-            ("${source.table}", "single=items, ord.*", "orders", "old_orders", None),
+            (
+                "${topic}",
+                "transforms",
+                "shop.a.orders",
+                "shop.a.items",
+                unknown,
+            ),
+            (
+                "${source.table}",
+                "",
+                "shop.a.orders",
+                "shop,shop.a.items",
+                None,
+            ),
+            (
+                "${source.table}",
+                "",
+                "shop.a.orders",
+                "shop.b.orders",
+                shared,
+            ),
+            (
+                "${source.table}",
+                "",
+                "shop.a.orders",
+                "other.a.items",
+                unknown,
+            ),
+            (
+                "${source.table}",
+                "",
+                "shop.a.orders",
+                "old_orders",
+                unknown,
+            ),
+            (
+                "${source.table}",
+                "single=items",
+                "shop.a.orders",
+                "old_orders",
+                unknown,
+            ),
+            (
+                "${source.table}",
+                "single=items, ord.*",
+                "orders",
+                "old_orders",
+                None,
+            ),
         ];
         let source = Value::Map(vec![("table".into(), "orders".into())]);
         for (format, keys, topic, other, expected) in cases {
-            let naming = Naming::new(format, Rule::Debezium { keeps_dots: false }, Dialect::Postgres, true);
-            let (table, others) =
-                (naming.table_of(topic, Some(&source)).unwrap(), Vec::from_iter(other.split_terminator(',').map(str::to_owned)));
-            let found = truncates(keys).other_sources(&table, &naming, [topic, "shop", "db", "a", "orders"], &others, keys == "merged");
+            let naming = Naming::new(
+                format,
+                Rule::Debezium { keeps_dots: false },
+                Dialect::Postgres,
+                true,
+            );
+            let (table, others) = (
+                naming.table_of(topic, Some(&source)).unwrap(),
+                Vec::from_iter(other.split_terminator(',').map(str::to_owned)),
+            );
+            let found = truncates(keys).other_sources(
+                &table,
+                &naming,
+                [topic, "shop", "db", "a", "orders"],
+                &others,
+                keys == "merged",
+            );
             assert_eq!(found, expected, "{format} {keys} {topic} {other}");
         }
     }
@@ -237,8 +403,19 @@ mod tests {
         let origin = |topic: &str| Origin::new(TopicPartition::new(topic, 0), 0);
         assert!(!truncates.see(&table, &origin("a"), None));
         truncates.mark_truncated(&table);
-        assert_eq!(["a", "b", "b"].map(|topic| truncates.see(&table, &origin(topic), None)), [false, true, false]);
-        let naming = Naming::new("t", Rule::Debezium { keeps_dots: false }, Dialect::Postgres, true);
-        assert_eq!(truncates.other_sources(&table, &naming, ["a"; 5], &[], false), Some(Loss::TruncateOfSharedTable));
+        assert_eq!(
+            ["a", "b", "b"].map(|topic| truncates.see(&table, &origin(topic), None)),
+            [false, true, false]
+        );
+        let naming = Naming::new(
+            "t",
+            Rule::Debezium { keeps_dots: false },
+            Dialect::Postgres,
+            true,
+        );
+        assert_eq!(
+            truncates.other_sources(&table, &naming, ["a"; 5], &[], false),
+            Some(Loss::TruncateOfSharedTable)
+        );
     }
 }

@@ -22,21 +22,36 @@ pub(super) struct Batcher {
 
 impl Batcher {
     pub(super) fn new(max_rows: usize) -> Batcher {
-        Batcher { max_rows, records: Vec::new(), size_bytes: 0, last: None, finished: None }
+        Batcher {
+            max_rows,
+            records: Vec::new(),
+            size_bytes: 0,
+            last: None,
+            finished: None,
+        }
     }
 
     /// Adds a row, and returns a batch of earlier rows if they fill one.
-    pub(super) fn push(&mut self, record: Record, size_bytes: usize, position: Position) -> Option<RowBatch> {
+    pub(super) fn push(
+        &mut self,
+        record: Record,
+        size_bytes: usize,
+        position: Position,
+    ) -> Option<RowBatch> {
         if let Some(last) = self.last.replace(position).filter(|last| *last != position) {
             self.finished = Some((self.records.len(), self.size_bytes, last));
         }
-        let cut = (self.records.len() >= self.max_rows || self.size_bytes >= MAX_BYTES).then(|| {
-            let all = (self.records.len(), self.size_bytes, None);
-            let (count, size_bytes, position) = self.finished.take().map_or(all, |(count, size, position)| (count, size, Some(position)));
-            let rest = self.records.split_off(count);
-            self.size_bytes -= size_bytes;
-            (std::mem::replace(&mut self.records, rest), position)
-        });
+        let cut =
+            (self.records.len() >= self.max_rows || self.size_bytes >= MAX_BYTES).then(|| {
+                let all = (self.records.len(), self.size_bytes, None);
+                let (count, size_bytes, position) = self
+                    .finished
+                    .take()
+                    .map_or(all, |(count, size, position)| (count, size, Some(position)));
+                let rest = self.records.split_off(count);
+                self.size_bytes -= size_bytes;
+                (std::mem::replace(&mut self.records, rest), position)
+            });
         self.records.push(record);
         self.size_bytes += size_bytes;
         cut

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, JsonMap, Offsets, Properties, Result, SourceBatch, SourceConnector,
-    SourceTask,
+    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, JsonMap, Offsets,
+    Properties, Result, SourceBatch, SourceConnector, SourceTask,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -39,12 +39,18 @@ pub(crate) struct JdbcSource {
 
 impl JdbcSource {
     pub(crate) fn new(drivers: Drivers) -> JdbcSource {
-        JdbcSource { drivers, tables: None }
+        JdbcSource {
+            drivers,
+            tables: None,
+        }
     }
 
     fn read(&self, config: &Config) -> Result<(Database, Settings, TableFilter), ConfigProblem> {
         let database = Database::new(self.drivers, config, false)?;
-        let (settings, filter) = (Settings::new(config, &database)?, TableFilter::new(config, database.dialect())?);
+        let (settings, filter) = (
+            Settings::new(config, &database)?,
+            TableFilter::new(config, database.dialect())?,
+        );
         Ok((database, settings, filter))
     }
 }
@@ -55,7 +61,12 @@ impl Connector for JdbcSource {
         self.read(config).err().into_iter().collect()
     }
 
-    async fn task_configs(&mut self, config: &Config, context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        config: &Config,
+        context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         let (database, settings, filter) = self.read(config).map_err(config_error)?;
         if settings.query.is_some() {
             return Ok(vec![Properties::new()]);
@@ -64,9 +75,15 @@ impl Connector for JdbcSource {
             Ok(entries) => {
                 let (tables, missing) = filter.choose(entries)?;
                 if !missing.is_empty() {
-                    context.warn(&format!("no table {} was found; check table.whitelist and table.types", missing.join(" or ")));
+                    context.warn(&format!(
+                        "no table {} was found; check table.whitelist and table.types",
+                        missing.join(" or ")
+                    ));
                 } else if tables.is_empty() {
-                    context.warn("no table was found; check the lists and patterns of tables, and the user's rights");
+                    context.warn(
+                        "no table was found; check the lists and patterns of tables, and the \
+                         user's rights",
+                    );
                 }
                 self.tables = Some(tables);
             }
@@ -78,8 +95,16 @@ impl Connector for JdbcSource {
         let tables = self.tables.as_deref().unwrap_or_default();
         let count = tables.len().min(max_tasks);
         let share = |task: usize| {
-            let names: Vec<String> = tables.iter().skip(task).step_by(count).map(|id| id.quoted(Dialect::Postgres)).collect();
-            Properties::from([(TABLES.to_owned(), serde_json::Value::from(names).to_string())])
+            let names: Vec<String> = tables
+                .iter()
+                .skip(task)
+                .step_by(count)
+                .map(|id| id.quoted(Dialect::Postgres))
+                .collect();
+            Properties::from([(
+                TABLES.to_owned(),
+                serde_json::Value::from(names).to_string(),
+            )])
         };
         Ok((0..count).map(share).collect())
     }
@@ -91,18 +116,42 @@ impl Connector for JdbcSource {
 
 #[async_trait]
 impl SourceConnector for JdbcSource {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let (database, settings, _) = self.read(config).map_err(config_error)?;
         let tables = if settings.query.is_some() {
             vec![None]
         } else {
-            let names = config.originals().get(TABLES).and_then(|names| serde_json::from_str::<Vec<String>>(names).ok());
-            let names = names.ok_or_else(|| ConnectError::failed("the task has no list of tables; restart the connector"))?;
-            names.iter().map(|name| Some(TableId::parse(name))).collect()
+            let names = config
+                .originals()
+                .get(TABLES)
+                .and_then(|names| serde_json::from_str::<Vec<String>>(names).ok());
+            let names = names.ok_or_else(|| {
+                ConnectError::failed("the task has no list of tables; restart the connector")
+            })?;
+            names
+                .iter()
+                .map(|name| Some(TableId::parse(name)))
+                .collect()
         };
-        let inputs = tables.into_iter().map(|table| PollTarget::new(table, &settings, &offsets)).collect::<Result<_>>()?;
+        let inputs = tables
+            .into_iter()
+            .map(|table| PollTarget::new(table, &settings, &offsets))
+            .collect::<Result<_>>()?;
         let (sender, batches) = mpsc::channel(1);
-        let reader = tokio::spawn(Reader { database, settings, context, batches: sender }.run(inputs));
+        let reader = tokio::spawn(
+            Reader {
+                database,
+                settings,
+                context,
+                batches: sender,
+            }
+            .run(inputs),
+        );
         Ok(Box::new(Task { batches, reader }))
     }
 
@@ -110,11 +159,21 @@ impl SourceConnector for JdbcSource {
         config.string("mode") != "bulk"
     }
 
-    async fn alter_offsets(&self, _config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        _config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         for (partition, offset) in offsets {
             let Some(offset) = offset else { continue };
-            if !["table", "query"].iter().any(|key| partition.get(*key).is_some_and(serde_json::Value::is_string)) {
-                return Err(ConnectError::config(r#"a partition is {"protocol":"1","table":"SCHEMA.TABLE"} or {"query":"query"}"#));
+            if !["table", "query"].iter().any(|key| {
+                partition
+                    .get(*key)
+                    .is_some_and(serde_json::Value::is_string)
+            }) {
+                return Err(ConnectError::config(
+                    r#"a partition is {"protocol":"1","table":"SCHEMA.TABLE"} or {"query":"query"}"#,
+                ));
             }
             Position::from_offset(offset)?;
         }
@@ -131,7 +190,9 @@ struct Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match tokio::time::timeout(Duration::from_millis(250), self.batches.recv()).await {
-            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the table reader exited unexpectedly"))),
+            Ok(batch) => batch.unwrap_or_else(|| {
+                Err(ConnectError::failed("the table reader exited unexpectedly"))
+            }),
             Err(_) => Ok(SourceBatch::default()),
         }
     }

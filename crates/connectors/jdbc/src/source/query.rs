@@ -38,44 +38,105 @@ impl Query {
         settings: &Settings,
         connection: &mut Connection,
     ) -> Result<Query> {
-        let (dialect, query) = (settings.dialect, settings.query.as_deref().unwrap_or_default());
+        let (dialect, query) = (
+            settings.dialect,
+            settings.query.as_deref().unwrap_or_default(),
+        );
         // The newline terminates any trailing SQL comment in the query.
-        let from = table.map_or_else(|| format!("({query}\n) t"), |id| format!("{} t", id.quoted(dialect)));
+        let from = table.map_or_else(
+            || format!("({query}\n) t"),
+            |id| format!("{} t", id.quoted(dialect)),
+        );
         let declared = match table {
-            Some(id) => connection.describe(id).await?.ok_or_else(|| ConnectError::failed("the table does not exist"))?.columns,
+            Some(id) => {
+                connection
+                    .describe(id)
+                    .await?
+                    .ok_or_else(|| ConnectError::failed("the table does not exist"))?
+                    .columns
+            }
             None if settings.is_bulk() => Vec::new(),
             None => {
-                let columns = connection.query(&format!("SELECT * FROM {from} WHERE 1 = 0")).await?;
+                let columns = connection
+                    .query(&format!("SELECT * FROM {from} WHERE 1 = 0"))
+                    .await?;
                 while connection.next_row().await?.is_some() {}
                 columns
             }
         };
         if settings.is_bulk() {
-            let select = if table.is_some() { format!("SELECT * FROM {from}") } else { query.to_owned() };
-            return Ok(Query { sql: format!("{select}\n{}", settings.suffix), declared, has_timestamp: false, has_id: false, dialect });
+            let select = if table.is_some() {
+                format!("SELECT * FROM {from}")
+            } else {
+                query.to_owned()
+            };
+            return Ok(Query {
+                sql: format!("{select}\n{}", settings.suffix),
+                declared,
+                has_timestamp: false,
+                has_id: false,
+                dialect,
+            });
         }
         let name = table.map_or_else(|| "query".to_owned(), TableId::to_string);
         let refuses_nulls = settings.refuses_nulls && table.is_some();
-        let timestamp = (settings.timestamps.as_ref()).map(|choice| timestamp_sql(choice.of(&name)?, &declared, refuses_nulls, dialect));
-        let id = settings.incrementing.as_ref().map(|choice| id_sql(choice.of(&name)?.first(), &declared, refuses_nulls, dialect));
-        let (timestamp, id) = (timestamp.transpose().map_err(ConnectError::config)?, id.transpose().map_err(ConnectError::config)?);
-        let later_id = id.as_ref().map(|id| position.id.map_or_else(|| format!("{id} IS NOT NULL"), |last| format!("{id} > {last}")));
+        let timestamp = (settings.timestamps.as_ref())
+            .map(|choice| timestamp_sql(choice.of(&name)?, &declared, refuses_nulls, dialect));
+        let id = settings
+            .incrementing
+            .as_ref()
+            .map(|choice| id_sql(choice.of(&name)?.first(), &declared, refuses_nulls, dialect));
+        let (timestamp, id) = (
+            timestamp.transpose().map_err(ConnectError::config)?,
+            id.transpose().map_err(ConnectError::config)?,
+        );
+        let later_id = id.as_ref().map(|id| {
+            position.id.map_or_else(
+                || format!("{id} IS NOT NULL"),
+                |last| format!("{id} > {last}"),
+            )
+        });
         let condition = match &timestamp {
             None => later_id.unwrap_or_default(),
-            Some(TimestampSql { time, or_unreadable, has_date }) => {
+            Some(TimestampSql {
+                time,
+                or_unreadable,
+                has_date,
+            }) => {
                 let begin = literal(position.timestamp.unwrap_or(MIN_TIMESTAMP), settings)?;
                 let end = poll_upper_bound(connection, settings, *has_date).await?;
-                let before_end = format!("{time} < {}{}", literal(end, settings)?, unless_later_seconds(time, &from, end, settings));
+                let before_end = format!(
+                    "{time} < {}{}",
+                    literal(end, settings)?,
+                    unless_later_seconds(time, &from, end, settings)
+                );
                 match later_id {
-                    Some(later) => format!("{time} >= {begin} AND {before_end} AND ({time} > {begin} OR {later}){or_unreadable}"),
+                    Some(later) => format!(
+                        "{time} >= {begin} AND {before_end} AND ({time} > {begin} OR \
+                         {later}){or_unreadable}"
+                    ),
                     None => format!("{time} > {begin} AND {before_end}{or_unreadable}"),
                 }
             }
         };
         let (has_timestamp, has_id) = (timestamp.is_some(), id.is_some());
-        let order = timestamp.map(|it| it.time).into_iter().chain(id).collect::<Vec<_>>().join(", ");
-        let sql = format!("SELECT t.*, {order} FROM {from} WHERE {condition} ORDER BY {order} {}", settings.suffix);
-        Ok(Query { sql, declared, has_timestamp, has_id, dialect })
+        let order = timestamp
+            .map(|it| it.time)
+            .into_iter()
+            .chain(id)
+            .collect::<Vec<_>>()
+            .join(", ");
+        let sql = format!(
+            "SELECT t.*, {order} FROM {from} WHERE {condition} ORDER BY {order} {}",
+            settings.suffix
+        );
+        Ok(Query {
+            sql,
+            declared,
+            has_timestamp,
+            has_id,
+            dialect,
+        })
     }
 
     pub(super) fn added(&self) -> usize {
@@ -92,7 +153,11 @@ impl Query {
                 Some(Cell::Text(text)) if self.dialect != Dialect::Sqlite => text.parse().ok(),
                 _ => None,
             };
-            position.id = Some(id.ok_or_else(|| ConnectError::failed("a value of the incrementing column is not an integer of 64 bits"))?);
+            position.id = Some(id.ok_or_else(|| {
+                ConnectError::failed(
+                    "a value of the incrementing column is not an integer of 64 bits",
+                )
+            })?);
         }
         if self.has_timestamp {
             position.timestamp = Some(parse_timestamp(row.pop())?);
@@ -102,15 +167,34 @@ impl Query {
 }
 
 fn column<'a>(columns: &'a [Column], name: &str) -> Result<&'a Column, String> {
-    let known = || columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
-    find_column(columns, name).ok_or_else(|| format!("the column {name} does not exist; the columns are {}", known()))
+    let known = || {
+        columns
+            .iter()
+            .map(|column| column.name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    find_column(columns, name).ok_or_else(|| {
+        format!(
+            "the column {name} does not exist; the columns are {}",
+            known()
+        )
+    })
 }
 
 fn nullable_column_error(names: &str) -> String {
-    format!("{names} may be null, and a poll cannot find such rows; declare it NOT NULL, or set validate.non.null=false")
+    format!(
+        "{names} may be null, and a poll cannot find such rows; declare it NOT NULL, or set \
+         validate.non.null=false"
+    )
 }
 
-fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<String, String> {
+fn id_sql(
+    name: Option<&String>,
+    columns: &[Column],
+    refuses_nulls: bool,
+    dialect: Dialect,
+) -> Result<String, String> {
     let column = match name {
         Some(name) => column(columns, name)?,
         None => columns
@@ -119,8 +203,20 @@ fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialec
             .ok_or("the table has no auto-increment column; set incrementing.column.name")?,
     };
     use SqlType::{Any, Decimal, Integer, Numeric, ScaledFloat, Unsigned, Year};
-    if !matches!(column.ty, Integer(_) | Unsigned | Year | Decimal(None | Some((_, 0))) | ScaledFloat { scale: 0, .. } | Any | Numeric) {
-        Err(format!("the incrementing column {} does not hold integers", column.name))
+    if !matches!(
+        column.ty,
+        Integer(_)
+            | Unsigned
+            | Year
+            | Decimal(None | Some((_, 0)))
+            | ScaledFloat { scale: 0, .. }
+            | Any
+            | Numeric
+    ) {
+        Err(format!(
+            "the incrementing column {} does not hold integers",
+            column.name
+        ))
     } else if refuses_nulls && column.nullable {
         Err(nullable_column_error(&column.name))
     } else {
@@ -135,30 +231,69 @@ struct TimestampSql {
     has_date: bool,
 }
 
-fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<TimestampSql, String> {
-    let columns = names.iter().map(|name| column(columns, name)).collect::<Result<Vec<_>, _>>()?;
-    let is_temporal =
-        |ty: &SqlType| matches!(ty, SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) | SqlType::SessionTimestamp { .. } | SqlType::Date);
-    if let Some(column) = columns.iter().find(|column| dialect != Dialect::Sqlite && !is_temporal(&column.ty)) {
-        return Err(format!("the column {} does not hold timestamps", column.name));
+fn timestamp_sql(
+    names: &[String],
+    columns: &[Column],
+    refuses_nulls: bool,
+    dialect: Dialect,
+) -> Result<TimestampSql, String> {
+    let columns = names
+        .iter()
+        .map(|name| column(columns, name))
+        .collect::<Result<Vec<_>, _>>()?;
+    let is_temporal = |ty: &SqlType| {
+        matches!(
+            ty,
+            SqlType::Timestamp(_)
+                | SqlType::ZonedTimestamp(_)
+                | SqlType::SessionTimestamp { .. }
+                | SqlType::Date
+        )
+    };
+    if let Some(column) = columns
+        .iter()
+        .find(|column| dialect != Dialect::Sqlite && !is_temporal(&column.ty))
+    {
+        return Err(format!(
+            "the column {} does not hold timestamps",
+            column.name
+        ));
     } else if refuses_nulls && columns.iter().all(|column| column.nullable) {
         return Err(nullable_column_error(&names.join(" and ")));
     }
-    let quoted: Vec<String> = columns.iter().map(|column| format!("t.{}", dialect.quote(&column.name))).collect();
-    let first = if quoted.len() == 1 { quoted.concat() } else { format!("COALESCE({})", quoted.join(", ")) };
+    let quoted: Vec<String> = columns
+        .iter()
+        .map(|column| format!("t.{}", dialect.quote(&column.name)))
+        .collect();
+    let first = if quoted.len() == 1 {
+        quoted.concat()
+    } else {
+        format!("COALESCE({})", quoted.join(", "))
+    };
     let has_date = columns.iter().any(|column| column.ty == SqlType::Date);
     if dialect != Dialect::Sqlite {
-        return Ok(TimestampSql { time: first, or_unreadable: String::new(), has_date });
+        return Ok(TimestampSql {
+            time: first,
+            or_unreadable: String::new(),
+            has_date,
+        });
     }
     let time = sqlite_millis(&first);
     let or_unreadable = format!(" OR ({first} IS NOT NULL AND {time} IS NULL)");
-    Ok(TimestampSql { time, or_unreadable, has_date })
+    Ok(TimestampSql {
+        time,
+        or_unreadable,
+        has_date,
+    })
 }
 
 /// Normalizes SQLite's times (milliseconds or several text formats) so that they sort.
 fn sqlite_millis(time: &str) -> String {
     let integer = format!("CASE WHEN {time} < {YEAR_10000_MS} THEN {time} END");
-    format!("(CASE typeof({time}) WHEN 'integer' THEN {integer} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END)")
+    format!(
+        "(CASE typeof({time}) WHEN 'integer' THEN {integer} ELSE CAST(round(unixepoch({time}, \
+         'subsec') * 1000) AS INTEGER) END)"
+    )
 }
 
 fn parse_timestamp(cell: Option<Cell>) -> Result<Moment> {
@@ -167,12 +302,20 @@ fn parse_timestamp(cell: Option<Cell>) -> Result<Moment> {
         Some(Cell::Text(text)) => Moment::parse(&text),
         _ => None,
     };
-    moment.ok_or_else(|| ConnectError::failed("a value of the timestamp column is not a time; correct it, or convert it in a query"))
+    moment.ok_or_else(|| {
+        ConnectError::failed(
+            "a value of the timestamp column is not a time; correct it, or convert it in a query",
+        )
+    })
 }
 
 /// Returns the time on the database's clock.
 pub(super) async fn now(connection: &mut Connection, dialect: Dialect) -> Result<Moment> {
-    let time = if dialect == Dialect::Sqlite { sqlite_millis("'now'") } else { "CURRENT_TIMESTAMP".to_owned() };
+    let time = if dialect == Dialect::Sqlite {
+        sqlite_millis("'now'")
+    } else {
+        "CURRENT_TIMESTAMP".to_owned()
+    };
     connection.query(&format!("SELECT {time}")).await?;
     let mut last = None;
     while let Some(mut row) = connection.next_row().await? {
@@ -183,11 +326,22 @@ pub(super) async fn now(connection: &mut Connection, dialect: Dialect) -> Result
 
 /// Rounds down to a whole second, because a second-precision column may still get rows for the
 /// current second. Likewise rounds down to midnight for date columns.
-async fn poll_upper_bound(connection: &mut Connection, settings: &Settings, has_date: bool) -> Result<Moment> {
-    let now = now(connection, settings.dialect).await?.instant(&settings.zone);
+async fn poll_upper_bound(
+    connection: &mut Connection,
+    settings: &Settings,
+    has_date: bool,
+) -> Result<Moment> {
+    let now = now(connection, settings.dialect)
+        .await?
+        .instant(&settings.zone);
     let delay = SignedDuration::try_from(settings.delay).unwrap_or(SignedDuration::MAX);
-    let end = Moment::Instant(SignedDuration::from_secs(now.saturating_sub(delay).as_secs()));
-    Ok(end.local(&settings.zone).filter(|_| has_date).map_or(end, |local| Moment::Local(local.date().at(0, 0, 0, 0))))
+    let end = Moment::Instant(SignedDuration::from_secs(
+        now.saturating_sub(delay).as_secs(),
+    ));
+    Ok(end
+        .local(&settings.zone)
+        .filter(|_| has_date)
+        .map_or(end, |local| Moment::Local(local.date().at(0, 0, 0, 0))))
 }
 
 /// Returns a WHERE suffix for SQLite columns that hold epoch seconds, which would otherwise look
@@ -197,16 +351,27 @@ fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings
         return String::new();
     }
     let first = end.instant(&settings.zone).as_secs();
-    format!(" AND ({time} < {first} OR EXISTS (SELECT 1 FROM {from} WHERE {time} >= {YEAR_10000_SECONDS}))")
+    format!(
+        " AND ({time} < {first} OR EXISTS (SELECT 1 FROM {from} WHERE {time} >= \
+         {YEAR_10000_SECONDS}))"
+    )
 }
 
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
     let (zone, instant) = (&settings.zone, moment.instant(&settings.zone));
     let text = match settings.dialect {
         Dialect::Sqlite => to_units(instant, 1_000_000).map(|ms| ms.to_string()),
-        Dialect::Mysql => moment.local(zone).map(|local| format!("'{}'", sql_text(local))),
+        Dialect::Mysql => moment
+            .local(zone)
+            .map(|local| format!("'{}'", sql_text(local))),
         // PostgreSQL ignores the offset if the column has no zone.
-        Dialect::Postgres => moment.local(zone).map(|local| format!("'{}{}'", sql_text(local), offset_at(instant, zone))),
+        Dialect::Postgres => moment
+            .local(zone)
+            .map(|local| format!("'{}{}'", sql_text(local), offset_at(instant, zone))),
     };
-    text.ok_or_else(|| ConnectError::config("the offset, timestamp.initial or timestamp.delay.interval.ms is out of range"))
+    text.ok_or_else(|| {
+        ConnectError::config(
+            "the offset, timestamp.initial or timestamp.delay.interval.ms is out of range",
+        )
+    })
 }

@@ -8,7 +8,9 @@ use bigdecimal::{BigDecimal, ToPrimitive};
 use jiff::SignedDuration;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
-use ottla_connect_api::{ConnectError, Data, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    ConnectError, Data, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value,
+};
 use ottla_connector_datum::time::{INFINITY, MINUS_INFINITY, Moment, to_units};
 
 use super::config::Settings;
@@ -26,36 +28,65 @@ pub(super) struct RowReader<'a> {
 }
 
 impl<'a> RowReader<'a> {
-    pub(super) fn new(name: Option<&str>, columns: Vec<Column>, settings: &'a Settings) -> Result<RowReader<'a>> {
+    pub(super) fn new(
+        name: Option<&str>,
+        columns: Vec<Column>,
+        settings: &'a Settings,
+    ) -> Result<RowReader<'a>> {
         let mut fields: Vec<Field> = Vec::new();
         for column in &columns {
             if fields.iter().any(|field| field.name == column.name) {
-                return Err(ConnectError::config(format!("two columns have the name {}; rename one with AS", column.name)));
+                return Err(ConnectError::config(format!(
+                    "two columns have the name {}; rename one with AS",
+                    column.name
+                )));
             }
-            fields.push(Field::new(&column.name, field_schema(&column.ty, settings).with_optional(column.nullable)));
+            fields.push(Field::new(
+                &column.name,
+                field_schema(&column.ty, settings).with_optional(column.nullable),
+            ));
         }
         let mut schema = Schema::structure(fields);
         schema.name = name.map(str::to_owned);
-        Ok(RowReader { columns, schema: schema.into(), settings })
+        Ok(RowReader {
+            columns,
+            schema: schema.into(),
+            settings,
+        })
     }
 
     pub(super) fn read(&mut self, row: Row) -> Result<Data> {
         self.infer_untyped_columns(&row);
         let mut values = Vec::with_capacity(row.len());
-        for ((cell, column), field) in row.into_iter().zip(&self.columns).zip(self.schema.fields()) {
+        for ((cell, column), field) in row.into_iter().zip(&self.columns).zip(self.schema.fields())
+        {
             let unreadable = || {
-                let ty = field.schema.logical().map_or(field.schema.ty.name(), Logical::name);
-                ConnectError::failed(format!("a value of the column {} does not fit {ty}; correct it, or cast it in a query", column.name))
+                let ty = field
+                    .schema
+                    .logical()
+                    .map_or(field.schema.ty.name(), Logical::name);
+                ConnectError::failed(format!(
+                    "a value of the column {} does not fit {ty}; correct it, or cast it in a query",
+                    column.name
+                ))
             };
-            values.push(value(cell, &column.ty, &field.schema, self.settings).ok_or_else(unreadable)?);
+            values.push(
+                value(cell, &column.ty, &field.schema, self.settings).ok_or_else(unreadable)?,
+            );
         }
-        Ok(Data::new(self.schema.clone(), Struct::new(self.schema.clone(), values)))
+        Ok(Data::new(
+            self.schema.clone(),
+            Struct::new(self.schema.clone(), values),
+        ))
     }
 
     /// Infers the types of untyped SQLite columns from this row's values.
     fn infer_untyped_columns(&mut self, row: &Row) {
-        for (at, (cell, _)) in
-            row.iter().zip(&self.columns).enumerate().filter(|(_, (_, column))| matches!(column.ty, SqlType::Any | SqlType::Numeric))
+        for (at, (cell, _)) in row
+            .iter()
+            .zip(&self.columns)
+            .enumerate()
+            .filter(|(_, (_, column))| matches!(column.ty, SqlType::Any | SqlType::Numeric))
         {
             let ty = match cell {
                 Cell::Null => continue,
@@ -97,18 +128,27 @@ fn field_schema(ty: &SqlType, settings: &Settings) -> Schema {
 
 fn decimal_schema(limits: Option<(u32, i32)>, mapping: &str) -> Schema {
     let Some((precision, scale)) = limits else {
-        return if mapping == "best_fit_eager_double" { Schema::new(Type::Float64) } else { Schema::decimal(UNSPECIFIED_SCALE) };
+        return if mapping == "best_fit_eager_double" {
+            Schema::new(Type::Float64)
+        } else {
+            Schema::decimal(UNSPECIFIED_SCALE)
+        };
     };
     let digits = precision + scale.min(0).unsigned_abs();
     Schema::new(match (mapping, scale, digits) {
-        ("precision_only", 0, ..19) | ("best_fit" | "best_fit_eager_double", ..=0, ..19) => match digits {
-            ..3 => Type::Int8,
-            3..5 => Type::Int16,
-            5..10 => Type::Int32,
-            _ => Type::Int64,
-        },
+        ("precision_only", 0, ..19) | ("best_fit" | "best_fit_eager_double", ..=0, ..19) => {
+            match digits {
+                ..3 => Type::Int8,
+                3..5 => Type::Int16,
+                5..10 => Type::Int32,
+                _ => Type::Int64,
+            }
+        }
         ("best_fit", 1.., ..19) | ("best_fit_eager_double", 1.., _) => Type::Float64,
-        _ => return Schema::decimal(scale).with_parameter("connect.decimal.precision", precision.to_string()),
+        _ => {
+            return Schema::decimal(scale)
+                .with_parameter("connect.decimal.precision", precision.to_string());
+        }
     })
 }
 
@@ -121,14 +161,25 @@ fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Opti
             return match cell.as_text() {
                 Some("infinity") => Some(Value::Date(i32::MAX)),
                 Some("-infinity") => Some(Value::Date(i32::MIN)),
-                _ => to_units(moment(&cell)?.instant(&TimeZone::UTC), DAY_NS)?.try_into().ok().map(Value::Date),
+                _ => to_units(moment(&cell)?.instant(&TimeZone::UTC), DAY_NS)?
+                    .try_into()
+                    .ok()
+                    .map(Value::Date),
             };
         }
         SqlType::Time(_) => {
             return match cell {
                 Cell::Integer(ms) => ms.try_into().ok().map(Value::Time),
                 _ if cell.as_text()?.starts_with("24:00:00") => Some(Value::Time(86_400_000)),
-                _ => cell.as_text()?.parse::<Time>().ok()?.duration_since(Time::midnight()).as_millis().try_into().ok().map(Value::Time),
+                _ => cell
+                    .as_text()?
+                    .parse::<Time>()
+                    .ok()?
+                    .duration_since(Time::midnight())
+                    .as_millis()
+                    .try_into()
+                    .ok()
+                    .map(Value::Time),
             };
         }
         SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) => return timestamp(&cell, settings),
@@ -136,12 +187,17 @@ fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Opti
     }
     let integer = |cell: &Cell| match cell {
         Cell::Integer(number) => Some(*number),
-        _ => cell.as_text().and_then(|text| text.parse().ok()).or_else(|| decimal(cell).filter(BigDecimal::is_integer)?.to_i64()),
+        _ => cell
+            .as_text()
+            .and_then(|text| text.parse().ok())
+            .or_else(|| decimal(cell).filter(BigDecimal::is_integer)?.to_i64()),
     };
     Some(match (&schema.ty, cell) {
         (Type::Bytes, cell) if matches!(ty, SqlType::Decimal(_)) => {
             let number = decimal(&cell)?;
-            Some(number.with_scale(schema.scale()?.into())).filter(|scaled| *scaled == number)?.into()
+            Some(number.with_scale(schema.scale()?.into()))
+                .filter(|scaled| *scaled == number)?
+                .into()
         }
         (Type::Boolean, Cell::Text(text)) => match text.as_str() {
             "t" | "1" | "true" => true.into(),
@@ -175,7 +231,10 @@ fn text(cell: Cell) -> Option<String> {
 
 /// Rejects exponents: databases never emit them, and a large one would be slow to expand.
 fn decimal(cell: &Cell) -> Option<BigDecimal> {
-    text(cell.clone()).filter(|text| !text.contains(['e', 'E']))?.parse().ok()
+    text(cell.clone())
+        .filter(|text| !text.contains(['e', 'E']))?
+        .parse()
+        .ok()
 }
 
 fn moment(cell: &Cell) -> Option<Moment> {
@@ -201,7 +260,12 @@ fn timestamp(cell: &Cell, settings: &Settings) -> Option<Value> {
         "logical" => Value::Timestamp(counted()?),
         "long" => Value::Int64(counted()?),
         "string" => Value::String(counted()?.to_string()),
-        _ => Value::String(moment(cell)?.local(&settings.zone)?.strftime(pattern).to_string()),
+        _ => Value::String(
+            moment(cell)?
+                .local(&settings.zone)?
+                .strftime(pattern)
+                .to_string(),
+        ),
     })
 }
 
@@ -211,11 +275,26 @@ mod tests {
 
     #[test]
     fn numeric_mapping_chooses_the_type_of_a_decimal() {
-        let types =
-            |mapping| [(2, 0), (9, 0), (18, 0), (19, 0), (9, 2), (30, 2), (2, -3)].map(|it| decimal_schema(Some(it), mapping).ty.name());
+        let types = |mapping| {
+            [(2, 0), (9, 0), (18, 0), (19, 0), (9, 2), (30, 2), (2, -3)]
+                .map(|it| decimal_schema(Some(it), mapping).ty.name())
+        };
         assert_eq!(types("none"), ["BYTES"; 7]);
-        assert_eq!(types("precision_only"), ["INT8", "INT32", "INT64", "BYTES", "BYTES", "BYTES", "BYTES"]);
-        assert_eq!(types("best_fit"), ["INT8", "INT32", "INT64", "BYTES", "FLOAT64", "BYTES", "INT32"]);
-        assert_eq!(types("best_fit_eager_double"), ["INT8", "INT32", "INT64", "BYTES", "FLOAT64", "FLOAT64", "INT32"]);
+        assert_eq!(
+            types("precision_only"),
+            ["INT8", "INT32", "INT64", "BYTES", "BYTES", "BYTES", "BYTES"]
+        );
+        assert_eq!(
+            types("best_fit"),
+            [
+                "INT8", "INT32", "INT64", "BYTES", "FLOAT64", "BYTES", "INT32"
+            ]
+        );
+        assert_eq!(
+            types("best_fit_eager_double"),
+            [
+                "INT8", "INT32", "INT64", "BYTES", "FLOAT64", "FLOAT64", "INT32"
+            ]
+        );
     }
 }

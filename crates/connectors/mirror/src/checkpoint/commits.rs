@@ -10,9 +10,17 @@ use ottla_client::{Admin, ClientError, ErrorCode};
 use crate::formats::Checkpoint;
 
 /// Advances a group's offsets to its checkpoints, unless the group has active members.
-pub(super) async fn commit(target: &Admin, group: &str, checkpoints: &[Checkpoint]) -> Result<(), ClientError> {
+pub(super) async fn commit(
+    target: &Admin,
+    group: &str,
+    checkpoints: &[Checkpoint],
+) -> Result<(), ClientError> {
     // A member that leaves between the two requests below could have committed a later offset.
-    match target.describe_consumer_groups(&[group.to_owned()]).await.remove(group) {
+    match target
+        .describe_consumer_groups(&[group.to_owned()])
+        .await
+        .remove(group)
+    {
         Some(Ok(described)) if !described.members.is_empty() => return Ok(()),
         Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error),
         _ => {}
@@ -22,16 +30,39 @@ pub(super) async fn commit(target: &Admin, group: &str, checkpoints: &[Checkpoin
         result => result?,
     };
     let mut offsets = BTreeMap::new();
-    for Checkpoint { partition, offsets: pair, metadata, .. } in checkpoints {
-        if committed.remove(partition).transpose()?.flatten().is_none_or(|present| present.offset < pair.downstream) {
-            offsets
-                .insert(partition.clone(), OffsetAndMetadata { offset: pair.downstream, leader_epoch: None, metadata: metadata.clone() });
+    for Checkpoint {
+        partition,
+        offsets: pair,
+        metadata,
+        ..
+    } in checkpoints
+    {
+        if committed
+            .remove(partition)
+            .transpose()?
+            .flatten()
+            .is_none_or(|present| present.offset < pair.downstream)
+        {
+            offsets.insert(
+                partition.clone(),
+                OffsetAndMetadata {
+                    offset: pair.downstream,
+                    leader_epoch: None,
+                    metadata: metadata.clone(),
+                },
+            );
         }
     }
     if offsets.is_empty() {
         return Ok(());
     }
     // The coordinator rejects the commit if a member has joined meanwhile.
-    let mut errors = target.alter_group_offsets(group, &offsets).await.into_values().filter_map(Result::err);
-    errors.find(|error| !error.is(ErrorCode::UnknownMemberId)).map_or(Ok(()), Err)
+    let mut errors = target
+        .alter_group_offsets(group, &offsets)
+        .await
+        .into_values()
+        .filter_map(Result::err);
+    errors
+        .find(|error| !error.is(ErrorCode::UnknownMemberId))
+        .map_or(Ok(()), Err)
 }

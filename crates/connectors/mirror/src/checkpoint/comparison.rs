@@ -28,7 +28,12 @@ impl LogComparer {
         let source = Reader::connect(flow, Side::Source, &[SHORT_FETCH_WAIT]).await?;
         Ok(LogComparer {
             source,
-            target: Reader::connect(flow, Side::Target, &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")]).await?,
+            target: Reader::connect(
+                flow,
+                Side::Target,
+                &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")],
+            )
+            .await?,
         })
     }
 
@@ -43,10 +48,23 @@ impl LogComparer {
         let walk = async {
             self.source.seek(partitions[0], Some(pair.upstream))?;
             self.target.seek(partitions[1], Some(pair.downstream))?;
-            let (source_end, target_end) = (offset.min(self.source.last_stable_offset().await?), self.target.last_stable_offset().await?);
+            let (source_end, target_end) = (
+                offset.min(self.source.last_stable_offset().await?),
+                self.target.last_stable_offset().await?,
+            );
             while let Some(original) = self.source.next(source_end).await? {
-                let Some(copy) = self.target.next(target_end).await?.filter(|copy| is_copy(&original, copy)) else { break };
-                *pair = OffsetPair { upstream: original.offset + 1, downstream: copy.offset + 1 };
+                let Some(copy) = self
+                    .target
+                    .next(target_end)
+                    .await?
+                    .filter(|copy| is_copy(&original, copy))
+                else {
+                    break;
+                };
+                *pair = OffsetPair {
+                    upstream: original.offset + 1,
+                    downstream: copy.offset + 1,
+                };
             }
             Ok(())
         };
@@ -60,7 +78,9 @@ impl LogComparer {
 }
 
 fn is_copy(original: &ConsumerRecord, copy: &ConsumerRecord) -> bool {
-    let has_own_time = copy.timestamp_type == TimestampType::LogAppendTime || original.timestamp < 0;
+    let has_own_time =
+        copy.timestamp_type == TimestampType::LogAppendTime || original.timestamp < 0;
     (has_own_time || original.timestamp == copy.timestamp)
-        && (&original.key, &original.value, &original.headers) == (&copy.key, &copy.value, &copy.headers)
+        && (&original.key, &original.value, &original.headers)
+            == (&copy.key, &copy.value, &copy.headers)
 }

@@ -17,8 +17,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ottla_client::admin::{GroupListing, ListGroupsFilter};
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Properties, Result, SourceBatch, SourceConnector,
-    SourceTask, TopicPartition, Written,
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Properties, Result,
+    SourceBatch, SourceConnector, SourceTask, TopicPartition, Written,
 };
 use ottla_wire::internal::Collect;
 use tokio::sync::mpsc;
@@ -37,7 +37,9 @@ const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 pub(crate) struct MirrorCheckpoint;
 
 fn is_active(config: &Config) -> bool {
-    config.boolean("enabled") && config.boolean("emit.offset-syncs.enabled") && interval(config, "emit.checkpoints").is_some()
+    config.boolean("enabled")
+        && config.boolean("emit.offset-syncs.enabled")
+        && interval(config, "emit.checkpoints").is_some()
 }
 
 #[async_trait]
@@ -46,42 +48,86 @@ impl Connector for MirrorCheckpoint {
         let mut problems = Flow::problems(config, true);
         let key = "sync.group.offsets.enabled";
         if config.boolean("enabled") && config.boolean(key) && !is_active(config) {
-            problems.push(ConfigProblem::new(key, format!("{key} needs emit.checkpoints.enabled and emit.offset-syncs.enabled.")));
+            problems.push(ConfigProblem::new(
+                key,
+                format!("{key} needs emit.checkpoints.enabled and emit.offset-syncs.enabled."),
+            ));
         }
         problems
     }
 
-    async fn task_configs(&mut self, config: &Config, context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
+    async fn task_configs(
+        &mut self,
+        config: &Config,
+        context: &Context,
+        max_tasks: usize,
+    ) -> Result<Vec<Properties>> {
         if !is_active(config) {
             return Ok(Vec::new());
         }
         let flow = Flow::new(config, &context.admin)?;
-        let (source, target) = (flow.admin(Side::Source).await?, flow.admin(Side::Target).await?);
-        ensure_compacted(&flow, Side::Target, &target, &flow.checkpoints_topic(), "checkpoints.topic.replication.factor").await?;
+        let (source, target) = (
+            flow.admin(Side::Source).await?,
+            flow.admin(Side::Target).await?,
+        );
+        ensure_compacted(
+            &flow,
+            Side::Target,
+            &target,
+            &flow.checkpoints_topic(),
+            "checkpoints.topic.replication.factor",
+        )
+        .await?;
         ensure_offset_syncs(&flow, &source, &target).await?;
         let listed = source.list_groups(&ListGroupsFilter::default()).await;
-        let listed = listed.map_err(|error| flow.failure(Side::Source, "list the groups", &error))?;
+        let listed =
+            listed.map_err(|error| flow.failure(Side::Source, "list the groups", &error))?;
         for (broker, error) in &listed.errors {
-            context.warn(&flow.failure(Side::Source, &format!("list the groups of the broker {broker}"), error).to_string());
+            context.warn(
+                &flow
+                    .failure(
+                        Side::Source,
+                        &format!("list the groups of the broker {broker}"),
+                        error,
+                    )
+                    .to_string(),
+            );
         }
-        let is_chosen = |it: &GroupListing| ["", "consumer", "streams"].contains(&it.protocol.as_str()) && flow.selects_group(&it.group_id);
-        let names: BTreeSet<String> = listed.groups.into_iter().filter(is_chosen).map(|group| group.group_id).collect_set();
+        let is_chosen = |it: &GroupListing| {
+            ["", "consumer", "streams"].contains(&it.protocol.as_str())
+                && flow.selects_group(&it.group_id)
+        };
+        let names: BTreeSet<String> = listed
+            .groups
+            .into_iter()
+            .filter(is_chosen)
+            .map(|group| group.group_id)
+            .collect_set();
         let mut groups = Vec::new();
         for group in names {
             // Keep the group on error, so that its task reports the problem.
             let offsets = source.list_group_offsets(&group, None, false).await;
-            if offsets.is_ok_and(|offsets| !offsets.keys().any(|partition| flow.selects_topic(&partition.topic))) {
+            if offsets.is_ok_and(|offsets| {
+                !offsets
+                    .keys()
+                    .any(|partition| flow.selects_topic(&partition.topic))
+            }) {
                 continue;
             } else if group.contains(',') {
-                context
-                    .warn(&format!("the group {group} gets no checkpoints, because {ASSIGNED_GROUPS_KEY} cannot hold a name with a comma"));
+                context.warn(&format!(
+                    "the group {group} gets no checkpoints, because {ASSIGNED_GROUPS_KEY} cannot \
+                     hold a name with a comma"
+                ));
                 continue;
             }
             groups.push(group);
         }
         let shares = groups.chunks(groups.len().div_ceil(max_tasks).max(1));
         let task = |(index, share): (usize, &[String])| {
-            [(ASSIGNED_GROUPS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())]
+            [
+                (ASSIGNED_GROUPS_KEY.to_owned(), share.join(",")),
+                ("task.index".to_owned(), index.to_string()),
+            ]
         };
         Ok(shares.enumerate().map(task).map(Properties::from).collect())
     }
@@ -93,17 +139,42 @@ impl Connector for MirrorCheckpoint {
 
 #[async_trait]
 impl SourceConnector for MirrorCheckpoint {
-    async fn start_task(&self, config: &Config, context: Context, _offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        _offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let flow = Flow::new(config, &context.admin)?;
-        let groups: BTreeSet<String> =
-            config.originals().get(ASSIGNED_GROUPS_KEY).iter().flat_map(|all| all.split(',')).map(str::to_owned).collect_set();
-        let (topic, (sender, checkpoints), mut rounds) = (flow.checkpoints_topic(), mpsc::channel(1), JoinSet::new());
+        let groups: BTreeSet<String> = config
+            .originals()
+            .get(ASSIGNED_GROUPS_KEY)
+            .iter()
+            .flat_map(|all| all.split(','))
+            .map(str::to_owned)
+            .collect_set();
+        let (topic, (sender, checkpoints), mut rounds) =
+            (flow.checkpoints_topic(), mpsc::channel(1), JoinSet::new());
         let progress = Progress::register(&flow, &context, &groups);
-        rounds.spawn(CheckpointLoop::start(flow, groups, context).await?.run(sender, Arc::clone(&progress)));
-        Ok(Box::new(Task { topic, checkpoints, rounds, progress, in_flight: VecDeque::new() }))
+        rounds.spawn(
+            CheckpointLoop::start(flow, groups, context)
+                .await?
+                .run(sender, Arc::clone(&progress)),
+        );
+        Ok(Box::new(Task {
+            topic,
+            checkpoints,
+            rounds,
+            progress,
+            in_flight: VecDeque::new(),
+        }))
     }
 
-    async fn alter_offsets(&self, _config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        _config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         check_offsets(offsets, &["group", "topic", "partition"], false)
     }
 }
@@ -123,17 +194,42 @@ impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
         // Poll briefly while records are in flight, because acks are reported only between polls.
-        let longest = if self.in_flight.is_empty() { MAX_POLL_WAIT } else { MAX_POLL_WAIT / 10 };
-        let Ok(received) = timeout(longest, self.checkpoints.recv()).await else { return Ok(batch) };
-        let Some(checkpoints) = received else {
-            self.rounds.join_next().await.transpose().map_err(ConnectError::failed)?.transpose()?;
-            return Err(ConnectError::failed("the checkpoint loop has stopped; restart the connector"));
+        let longest = if self.in_flight.is_empty() {
+            MAX_POLL_WAIT
+        } else {
+            MAX_POLL_WAIT / 10
         };
-        self.in_flight.push_back((Instant::now(), checkpoints.iter().map(|it| (it.group.clone(), it.partition.clone())).collect()));
+        let Ok(received) = timeout(longest, self.checkpoints.recv()).await else {
+            return Ok(batch);
+        };
+        let Some(checkpoints) = received else {
+            self.rounds
+                .join_next()
+                .await
+                .transpose()
+                .map_err(ConnectError::failed)?
+                .transpose()?;
+            return Err(ConnectError::failed(
+                "the checkpoint loop has stopped; restart the connector",
+            ));
+        };
+        self.in_flight.push_back((
+            Instant::now(),
+            checkpoints
+                .iter()
+                .map(|it| (it.group.clone(), it.partition.clone()))
+                .collect(),
+        ));
         for checkpoint in checkpoints {
             batch.records.push(checkpoint.record(&self.topic));
-            let Checkpoint { group, partition, .. } = checkpoint;
-            let key = json_map(&[("partition", partition.partition.into()), ("topic", partition.topic.into()), ("group", group.into())]);
+            let Checkpoint {
+                group, partition, ..
+            } = checkpoint;
+            let key = json_map(&[
+                ("partition", partition.partition.into()),
+                ("topic", partition.topic.into()),
+                ("group", group.into()),
+            ]);
             batch.offsets.insert(key, json_map(&[("offset", 0.into())]));
         }
         Ok(batch)
@@ -141,7 +237,9 @@ impl SourceTask for Task {
 
     async fn written(&mut self, _records: &[Option<Written>]) -> Result<()> {
         if let Some((made_at, checkpoints)) = self.in_flight.pop_front() {
-            checkpoints.into_iter().for_each(|(group, partition)| self.progress.note_written(&group, partition, made_at));
+            checkpoints.into_iter().for_each(|(group, partition)| {
+                self.progress.note_written(&group, partition, made_at)
+            });
         }
         Ok(())
     }

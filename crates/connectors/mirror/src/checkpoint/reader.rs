@@ -21,22 +21,38 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) async fn connect(flow: &Flow, side: Side, fixed: &[(&str, &str)]) -> Result<Reader> {
         let consumer = flow.consumer(side, fixed).await?;
-        Ok(Reader { consumer, partition: TopicPartition::new("", 0), fetched: vec::IntoIter::default() })
+        Ok(Reader {
+            consumer,
+            partition: TopicPartition::new("", 0),
+            fetched: vec::IntoIter::default(),
+        })
     }
 
     /// `None` is the start of the log.
-    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: Option<i64>) -> Result<(), ConsumerError> {
+    pub(super) fn seek(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Option<i64>,
+    ) -> Result<(), ConsumerError> {
         (self.partition, self.fetched) = (partition.clone(), vec::IntoIter::default());
         self.consumer.assign([partition.clone()]);
         match offset {
             Some(offset) => self.consumer.seek(partition, offset),
-            None => self.consumer.seek_to_beginning(std::slice::from_ref(partition)),
+            None => self
+                .consumer
+                .seek_to_beginning(std::slice::from_ref(partition)),
         }
     }
 
     pub(super) async fn last_stable_offset(&self) -> Result<i64, ConsumerError> {
-        let (admin, latest) = (Admin::new(self.consumer.cluster().clone()), [(self.partition.clone(), OffsetSpec::Latest)].into());
-        let listed = admin.list_offsets(&latest, IsolationLevel::ReadCommitted).await.remove(&self.partition);
+        let (admin, latest) = (
+            Admin::new(self.consumer.cluster().clone()),
+            [(self.partition.clone(), OffsetSpec::Latest)].into(),
+        );
+        let listed = admin
+            .list_offsets(&latest, IsolationLevel::ReadCommitted)
+            .await
+            .remove(&self.partition);
         Ok(listed.transpose()?.map_or(0, |listed| listed.offset))
     }
 

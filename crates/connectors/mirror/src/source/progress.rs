@@ -30,19 +30,37 @@ const MAX_TRACKED_END_OFFSETS: usize = 64;
 
 macro_rules! gauge {
     ($name:literal, $help:literal) => {
-        Gauge { name: concat!("kafka_connect_mirror_mirrorsourceconnector_", $name), help: $help }
+        Gauge {
+            name: concat!("kafka_connect_mirror_mirrorsourceconnector_", $name),
+            help: $help,
+        }
     };
 }
 
 const RECORDS: Gauge<'_> = gauge!("record", "The records that were copied.");
 const BYTES: Gauge<'_> = gauge!("byte", "The bytes of the values that were copied.");
 const AGE: Gauge<'_> = gauge!("record_age_ms", "The age of records when they were read.");
-const LATENCY: Gauge<'_> = gauge!("replication_latency_ms", "The age of records when the target acknowledged them.");
+const LATENCY: Gauge<'_> = gauge!(
+    "replication_latency_ms",
+    "The age of records when the target acknowledged them."
+);
 const LAG: Gauge<'_> = gauge!("lag", "The offsets of the source that are not copied yet.");
-const STALENESS: Gauge<'_> = gauge!("staleness_ms", "How far the target is behind the source, in milliseconds.");
-const LOST_OFFSETS: Gauge<'_> = gauge!("lost_offsets", "The offsets that the source deleted before they were copied.");
-const LAST_COMMIT: Gauge<'_> = gauge!("last_commit_timestamp_seconds", "When the partition's position was last stored.");
-const UNMIRRORED_TOPICS: Gauge<'_> = gauge!("uncopied_topics", "The selected topics that are not fully mirrored.");
+const STALENESS: Gauge<'_> = gauge!(
+    "staleness_ms",
+    "How far the target is behind the source, in milliseconds."
+);
+const LOST_OFFSETS: Gauge<'_> = gauge!(
+    "lost_offsets",
+    "The offsets that the source deleted before they were copied."
+);
+const LAST_COMMIT: Gauge<'_> = gauge!(
+    "last_commit_timestamp_seconds",
+    "When the partition's position was last stored."
+);
+const UNMIRRORED_TOPICS: Gauge<'_> = gauge!(
+    "uncopied_topics",
+    "The selected topics that are not fully mirrored."
+);
 
 pub(super) struct PartitionMetrics {
     remote_topic: String,
@@ -91,7 +109,8 @@ impl PartitionMetrics {
     pub(super) fn note_read(&mut self, first: i64, ages: &Stats, now: Instant) {
         self.age.add(ages, now);
         self.copied.get_or_insert(first);
-        self.backlog_ms.get_or_insert(ages.max().unwrap_or(0.0).max(0.0));
+        self.backlog_ms
+            .get_or_insert(ages.max().unwrap_or(0.0).max(0.0));
     }
 
     /// Counts records that the target has acknowledged.
@@ -102,7 +121,11 @@ impl PartitionMetrics {
     }
 
     pub(super) fn advance(&mut self, copied: i64, now: Instant) {
-        if self.copied.replace(copied).is_some_and(|before| before < copied) {
+        if self
+            .copied
+            .replace(copied)
+            .is_some_and(|before| before < copied)
+        {
             self.moved_at = now;
         }
         self.drop_reached_end_offsets();
@@ -114,14 +137,19 @@ impl PartitionMetrics {
         self.unreached.retain(|(_, earlier)| *earlier < end);
         if self.unreached.len() >= MAX_TRACKED_END_OFFSETS {
             let mut index = 0..;
-            self.unreached.retain(|_| index.next().is_some_and(|index| index % 2 == 0));
+            self.unreached
+                .retain(|_| index.next().is_some_and(|index| index % 2 == 0));
         }
         self.unreached.push_back((seen_at, end));
         self.drop_reached_end_offsets();
     }
 
     fn drop_reached_end_offsets(&mut self) {
-        while let Some(&(seen_at, _)) = self.unreached.front().filter(|(_, end)| Some(*end) <= self.copied) {
+        while let Some(&(seen_at, _)) = self
+            .unreached
+            .front()
+            .filter(|(_, end)| Some(*end) <= self.copied)
+        {
             self.unreached.pop_front();
             (self.complete_at, self.backlog_ms) = (seen_at, Some(0.0));
             self.moved_at = self.moved_at.max(seen_at);
@@ -146,16 +174,28 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Returns the task's metrics, and polls source end offsets until the metrics are dropped.
-    pub(super) fn watch(flow: &Flow, context: &Context, partitions: &[TopicPartition]) -> Result<Arc<Progress>> {
-        let lane = |id: &TopicPartition| PartitionMetrics::new(flow.remote_topic(&id.topic), id.partition, Instant::now());
+    pub(super) fn watch(
+        flow: &Flow,
+        context: &Context,
+        partitions: &[TopicPartition],
+    ) -> Result<Arc<Progress>> {
+        let lane = |id: &TopicPartition| {
+            PartitionMetrics::new(flow.remote_topic(&id.topic), id.partition, Instant::now())
+        };
         let progress = context.gauges(|| Progress {
             aliases: flow.aliases(),
             lanes: Mutex::new(partitions.iter().map(lane).collect()),
             watcher: Mutex::default(),
         });
-        let client = flow.client(Side::Source, ClientKind::Admin, &[], &[])?.with_call_timeout(WATCH_TIMEOUT);
+        let client = flow
+            .client(Side::Source, ClientKind::Admin, &[], &[])?
+            .with_call_timeout(WATCH_TIMEOUT);
         let mut watcher = JoinSet::new();
-        watcher.spawn(poll_end_offsets(Arc::downgrade(&progress), client, partitions.to_vec()));
+        watcher.spawn(poll_end_offsets(
+            Arc::downgrade(&progress),
+            client,
+            partitions.to_vec(),
+        ));
         *progress.watcher.lock() = watcher;
         Ok(progress)
     }
@@ -166,19 +206,30 @@ impl Progress {
 }
 
 /// Errors are not reported here: the task hits them too, and staleness shows them.
-async fn poll_end_offsets(progress: Weak<Progress>, client: ClientConfig, partitions: Vec<TopicPartition>) {
+async fn poll_end_offsets(
+    progress: Weak<Progress>,
+    client: ClientConfig,
+    partitions: Vec<TopicPartition>,
+) {
     let source = loop {
         match Admin::connect(&client).await {
             Ok(source) => break source,
             Err(_) => sleep(WATCH_TIMEOUT).await,
         }
     };
-    let latest: BTreeMap<_, _> = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
+    let latest: BTreeMap<_, _> = partitions
+        .iter()
+        .map(|partition| (partition.clone(), OffsetSpec::Latest))
+        .collect_map();
     loop {
         let asked_at = Instant::now();
         // Use `read_uncommitted`, so that records blocked by an open transaction count as lag.
-        let ends = source.list_offsets(&latest, IsolationLevel::ReadUncommitted).await;
-        let Some(progress) = progress.upgrade() else { return };
+        let ends = source
+            .list_offsets(&latest, IsolationLevel::ReadUncommitted)
+            .await;
+        let Some(progress) = progress.upgrade() else {
+            return;
+        };
         for (lane, partition) in progress.lanes().iter_mut().zip(&partitions) {
             if let Some(Ok(end)) = ends.get(partition) {
                 lane.record_end_offset(end.offset, asked_at);
@@ -193,9 +244,14 @@ impl Gauges for Progress {
     fn read(&self, report: &mut SampleCallback<'_>) {
         let ([source, target], now) = (&self.aliases, Instant::now());
         for lane in self.lanes().iter() {
-            let labels: &[(&str, &str)] =
-                &[("source", source), ("target", target), ("topic", &lane.remote_topic), ("partition", &lane.partition)];
-            lane.records.report_count_and_rate(RECORDS, labels, now, report);
+            let labels: &[(&str, &str)] = &[
+                ("source", source),
+                ("target", target),
+                ("topic", &lane.remote_topic),
+                ("partition", &lane.partition),
+            ];
+            lane.records
+                .report_count_and_rate(RECORDS, labels, now, report);
             lane.bytes.report_count_and_rate(BYTES, labels, now, report);
             lane.age.report_values(AGE, labels, now, report);
             lane.latency.report_values(LATENCY, labels, now, report);
@@ -211,12 +267,21 @@ impl Gauges for Progress {
     }
 
     fn staleness_ms(&self) -> Option<i64> {
-        self.lanes().iter().map(|lane| lane.staleness_ms(Instant::now()) as i64).max()
+        self.lanes()
+            .iter()
+            .map(|lane| lane.staleness_ms(Instant::now()) as i64)
+            .max()
     }
 
     fn stall(&self) -> Option<&'static str> {
-        let has_stalled = self.lanes().iter().any(|lane| lane.moved_at.elapsed() >= STALL_THRESHOLD);
-        has_stalled.then_some("for two minutes a lagging partition has made no progress, or the source was unreachable")
+        let has_stalled = self
+            .lanes()
+            .iter()
+            .any(|lane| lane.moved_at.elapsed() >= STALL_THRESHOLD);
+        has_stalled.then_some(
+            "for two minutes a lagging partition has made no progress, or the source was \
+             unreachable",
+        )
     }
 }
 
@@ -229,13 +294,20 @@ pub(super) struct ConnectorMetrics {
 
 impl ConnectorMetrics {
     fn new(aliases: [String; 2]) -> ConnectorMetrics {
-        ConnectorMetrics { aliases, uncopied: AtomicUsize::new(0), stalls_at: Mutex::new(None) }
+        ConnectorMetrics {
+            aliases,
+            uncopied: AtomicUsize::new(0),
+            stalls_at: Mutex::new(None),
+        }
     }
 
     pub(super) fn set(flow: &Flow, context: &Context, uncopied: usize) {
         let coverage = context.gauges(|| ConnectorMetrics::new(flow.aliases()));
         coverage.uncopied.store(uncopied, Ordering::Relaxed);
-        coverage.expect_refresh(flow.interval(super::TOPICS).map(|pause| Instant::now() + pause));
+        coverage.expect_refresh(
+            flow.interval(super::TOPICS)
+                .map(|pause| Instant::now() + pause),
+        );
     }
 
     fn expect_refresh(&self, due: Option<Instant>) {
@@ -243,19 +315,26 @@ impl ConnectorMetrics {
     }
 
     fn has_stalled(&self, now: Instant) -> bool {
-        self.stalls_at.lock().is_some_and(|stalls_at| now >= stalls_at)
+        self.stalls_at
+            .lock()
+            .is_some_and(|stalls_at| now >= stalls_at)
     }
 }
 
 impl Gauges for ConnectorMetrics {
     fn read(&self, report: &mut SampleCallback<'_>) {
         let [source, target] = &self.aliases;
-        report(UNMIRRORED_TOPICS, &[("source", source), ("target", target)], self.uncopied.load(Ordering::Relaxed) as f64);
+        report(
+            UNMIRRORED_TOPICS,
+            &[("source", source), ("target", target)],
+            self.uncopied.load(Ordering::Relaxed) as f64,
+        );
     }
 
     /// Each refresh opens new connections, so it can fail while the tasks keep working.
     fn stall(&self) -> Option<&'static str> {
-        self.has_stalled(Instant::now()).then_some("topic refresh has been failing for two minutes; the log has the cause")
+        self.has_stalled(Instant::now())
+            .then_some("topic refresh has been failing for two minutes; the log has the cause")
     }
 }
 
@@ -267,7 +346,10 @@ mod tests {
     fn an_overdue_topic_refresh_is_a_stall() {
         let (coverage, due) = (ConnectorMetrics::new(Default::default()), Instant::now());
         coverage.expect_refresh(Some(due));
-        assert_eq!([due, due + STALL_THRESHOLD].map(|now| coverage.has_stalled(now)), [false, true]);
+        assert_eq!(
+            [due, due + STALL_THRESHOLD].map(|now| coverage.has_stalled(now)),
+            [false, true]
+        );
         coverage.expect_refresh(Some(due + STALL_THRESHOLD));
         assert!(!coverage.has_stalled(due + STALL_THRESHOLD));
         coverage.expect_refresh(None);
@@ -282,7 +364,10 @@ mod tests {
         lane.note_read(5, &Stats::from_value(600_000.0), now);
         lane.record_end_offset(10, now);
         lane.note_read(6, &Stats::from_value(900_000.0), now);
-        assert_eq!((lane.lag(), lane.staleness_ms(now + Duration::from_secs(1))), (Some(5), 601_000.0));
+        assert_eq!(
+            (lane.lag(), lane.staleness_ms(now + Duration::from_secs(1))),
+            (Some(5), 601_000.0)
+        );
         lane.advance(10, now);
         assert_eq!(lane.staleness_ms(now), 0.0);
     }
@@ -292,7 +377,13 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut lane = PartitionMetrics::new("A.t".to_owned(), 0, start);
-        let state = |lane: &PartitionMetrics| (lane.lag(), (lane.complete_at - start).as_secs(), (lane.moved_at - start).as_secs());
+        let state = |lane: &PartitionMetrics| {
+            (
+                lane.lag(),
+                (lane.complete_at - start).as_secs(),
+                (lane.moved_at - start).as_secs(),
+            )
+        };
         lane.record_end_offset(10, at(1));
         assert_eq!(state(&lane), (None, 0, 0));
         lane.advance(0, at(2));

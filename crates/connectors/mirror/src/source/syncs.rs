@@ -52,13 +52,34 @@ pub(super) struct OffsetSyncWriter {
 }
 
 impl OffsetSyncWriter {
-    pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<OffsetSyncWriter> {
+    pub(super) async fn connect(
+        flow: &Flow,
+        partitions: &[TopicPartition],
+        context: &Context,
+    ) -> Result<OffsetSyncWriter> {
         let (side, topic) = flow.offset_syncs();
         let target = target_header(cluster_id(&flow.admin(Side::Target).await?));
-        let start = start_header(fetch_end_offset(&flow.admin(side).await?, &topic).await, SystemClock::new().now_ms());
-        let config = flow.client(side, ClientKind::Producer, &[("max.block.ms", "2000"), ("linger.ms", "50")], &[])?;
-        let producer = Producer::connect(&config).await.map_err(|error| flow.failure(side, "connect", &error))?;
-        let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
+        let start = start_header(
+            fetch_end_offset(&flow.admin(side).await?, &topic).await,
+            SystemClock::new().now_ms(),
+        );
+        let config = flow.client(
+            side,
+            ClientKind::Producer,
+            &[("max.block.ms", "2000"), ("linger.ms", "50")],
+            &[],
+        )?;
+        let producer = Producer::connect(&config)
+            .await
+            .map_err(|error| flow.failure(side, "connect", &error))?;
+        let partitions = partitions
+            .iter()
+            .map(|it| Partition {
+                key: sync_key(it),
+                runs: Vec::new(),
+                unsynced: 0,
+            })
+            .collect();
         let (max_lag, now) = (flow.config.integer("offset.lag.max").max(1), Instant::now());
         let (failure, failures) = mpsc::channel(1);
         Ok(OffsetSyncWriter {
@@ -81,7 +102,11 @@ impl OffsetSyncWriter {
         let partition = &mut self.partitions[index];
         // Sync the first record at once: Java cannot translate offsets before the first sync.
         let is_first = partition.runs.is_empty();
-        if !partition.runs.last_mut().is_some_and(|last| last.from <= copy.from && last.extend(&copy)) {
+        if !partition
+            .runs
+            .last_mut()
+            .is_some_and(|last| last.from <= copy.from && last.extend(&copy))
+        {
             partition.runs.push(copy);
         }
         partition.unsynced += 1;
@@ -90,16 +115,30 @@ impl OffsetSyncWriter {
 
     pub(super) async fn send(&mut self, index: usize) {
         let partition = &mut self.partitions[index];
-        let Some((value, header)) = sync_value(&partition.runs) else { return };
+        let Some((value, header)) = sync_value(&partition.runs) else {
+            return;
+        };
         partition.runs.drain(..partition.runs.len() - 1);
         partition.unsynced = 0;
         if Instant::now() < self.resumes {
             return;
         }
-        let (key, headers) = (Some(&partition.key[..]), &[header, self.target.clone(), self.start.clone()]);
-        let record = ProducerRecord { topic: &self.topic, partition: Some(0), timestamp: None, key, value: Some(&value), headers };
+        let (key, headers) = (
+            Some(&partition.key[..]),
+            &[header, self.target.clone(), self.start.clone()],
+        );
+        let record = ProducerRecord {
+            topic: &self.topic,
+            partition: Some(0),
+            timestamp: None,
+            key,
+            value: Some(&value),
+            headers,
+        };
         let failure = self.failure.clone();
-        let keep = move |result: Result<_, ClientError>| drop(result.map_err(|error| failure.try_send(error)));
+        let keep = move |result: Result<_, ClientError>| {
+            drop(result.map_err(|error| failure.try_send(error)))
+        };
         if let Err(error) = self.producer.send_with(record, keep).await {
             self.resumes = Instant::now() + BACKOFF;
             let _ = self.failure.try_send(error);
@@ -108,7 +147,10 @@ impl OffsetSyncWriter {
 
     fn report(&mut self) {
         if let Ok(error) = self.failures.try_recv() {
-            self.context.warn(&format!("cannot write to {}, so translated offsets fall behind: {error}", self.topic));
+            self.context.warn(&format!(
+                "cannot write to {}, so translated offsets fall behind: {error}",
+                self.topic
+            ));
         }
     }
 
@@ -138,6 +180,11 @@ impl OffsetSyncWriter {
 async fn fetch_end_offset(admin: &Admin, topic: &str) -> Option<i64> {
     let partition = TopicPartition::new(topic, 0);
     let latest = [(partition.clone(), OffsetSpec::Latest)].into();
-    let mut ends = timeout(START_TIMEOUT, admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)).await.ok()?;
+    let mut ends = timeout(
+        START_TIMEOUT,
+        admin.list_offsets(&latest, IsolationLevel::ReadUncommitted),
+    )
+    .await
+    .ok()?;
     ends.remove(&partition)?.ok().map(|end| end.offset)
 }

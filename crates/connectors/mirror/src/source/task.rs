@@ -15,8 +15,8 @@ use async_trait::async_trait;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{
-    Bytes, ConnectError, Context, Data, Header, JsonMap, Offsets, Record, Result, Schema, SchemaRef, SourceBatch, SourceTask,
-    TopicPartition, Type, Value, Written,
+    Bytes, ConnectError, Context, Data, Header, JsonMap, Offsets, Record, Result, Schema,
+    SchemaRef, SourceBatch, SourceTask, TopicPartition, Type, Value, Written,
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::Collect;
@@ -84,23 +84,40 @@ pub(super) struct Task {
 
 impl Task {
     pub(super) async fn start(flow: Flow, context: Context, offsets: &Offsets) -> Result<Task> {
-        let assigned = flow.config.originals().get(ASSIGNED_PARTITIONS_KEY).map_or("", String::as_str);
-        let parse =
-            |text: &str| text.trim().rsplit_once('-').and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)));
+        let assigned = flow
+            .config
+            .originals()
+            .get(ASSIGNED_PARTITIONS_KEY)
+            .map_or("", String::as_str);
+        let parse = |text: &str| {
+            text.trim()
+                .rsplit_once('-')
+                .and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)))
+        };
         let ids: Option<Vec<_>> = assigned.split(',').map(parse).collect();
-        let ids = ids
-            .ok_or_else(|| ConnectError::config(format!("{ASSIGNED_PARTITIONS_KEY} is not a list of partitions; restart the connector")))?;
+        let ids = ids.ok_or_else(|| {
+            ConnectError::config(format!(
+                "{ASSIGNED_PARTITIONS_KEY} is not a list of partitions; restart the connector"
+            ))
+        })?;
         let progress = Progress::watch(&flow, &context, &ids)?;
         let consumer = flow.consumer(Side::Source, &[]).await?;
         let mut names: Vec<_> = ids.iter().map(|id| id.topic.clone()).collect();
         names.dedup();
         let topics = consumer.cluster().topics(&names, AutoCreate::Never).await;
-        let topics = topics.map_err(|error| flow.failure(Side::Source, "describe the topics", &error))?;
+        let topics =
+            topics.map_err(|error| flow.failure(Side::Source, "describe the topics", &error))?;
         let has_syncs = flow.config.boolean("emit.offset-syncs.enabled");
-        let syncs = if has_syncs { Some(OffsetSyncWriter::connect(&flow, &ids, &context).await?) } else { None };
+        let syncs = if has_syncs {
+            Some(OffsetSyncWriter::connect(&flow, &ids, &context).await?)
+        } else {
+            None
+        };
         let partition = |id: &TopicPartition| {
             let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
-            let topic_id = topic.filter(|topic| !topic.id.is_zero()).map(|topic| topic.id.to_string());
+            let topic_id = topic
+                .filter(|topic| !topic.id.is_zero())
+                .map(|topic| topic.id.to_string());
             Partition {
                 id: id.clone(),
                 remote_topic: flow.remote_topic(&id.topic).into(),
@@ -111,7 +128,10 @@ impl Task {
                 needs_start_offset: false,
             }
         };
-        let (partitions, indexes) = (ids.iter().map(partition).collect(), ids.iter().cloned().zip(0..).collect());
+        let (partitions, indexes) = (
+            ids.iter().map(partition).collect(),
+            ids.iter().cloned().zip(0..).collect(),
+        );
         consumer.assign(ids);
         let schema = Schema::shared(Type::Bytes, true);
         let (in_flight, positions_due) = (VecDeque::new(), Instant::now());
@@ -130,25 +150,39 @@ impl Task {
             positions_due,
         };
         let from_start = task.seek_to_stored(offsets).await;
-        let from_start = from_start.map_err(|error| task.flow.failure(Side::Source, "find the start offsets", &error))?;
+        let from_start = from_start.map_err(|error| {
+            task.flow
+                .failure(Side::Source, "find the start offsets", &error)
+        })?;
         if !from_start.is_empty() {
-            let _ = timeout(LOOKUP_TIMEOUT, warn_of_earlier_copies(&task.flow, &task.context, &from_start, offsets)).await;
+            let _ = timeout(
+                LOOKUP_TIMEOUT,
+                warn_of_earlier_copies(&task.flow, &task.context, &from_start, offsets),
+            )
+            .await;
         }
         Ok(task)
     }
 
     /// Seeks to the stored offsets. Returns the partitions that start from the beginning instead.
-    async fn seek_to_stored(&mut self, offsets: &Offsets) -> Result<Vec<TopicPartition>, ConsumerError> {
+    async fn seek_to_stored(
+        &mut self,
+        offsets: &Offsets,
+    ) -> Result<Vec<TopicPartition>, ConsumerError> {
         let mut new = Vec::new();
         for index in 0..self.partitions.len() {
             let stored = offsets.get(&self.source_partition(index));
             let is_start = stored.is_some_and(|stored| stored.contains_key(FROM_LATEST));
-            let last = stored.and_then(|stored| stored.get("offset")?.as_i64()).filter(|last| *last >= -i64::from(is_start));
+            let last = stored
+                .and_then(|stored| stored.get("offset")?.as_i64())
+                .filter(|last| *last >= -i64::from(is_start));
             let stored_id = stored.and_then(|stored| stored.get(TOPIC_ID)?.as_str());
             let partition = &mut self.partitions[index];
             match (last, stored_id.zip(partition.topic_id.as_deref())) {
                 (None, _) => new.push(partition.id.clone()),
-                (_, Some((stored, present))) if stored != present => self.restart_recreated_topic(index)?,
+                (_, Some((stored, present))) if stored != present => {
+                    self.restart_recreated_topic(index)?
+                }
                 (Some(last), _) => {
                     (partition.next, partition.skips_old) = (last.saturating_add(1), is_start);
                     self.consumer.seek(&partition.id, partition.next)?;
@@ -156,7 +190,10 @@ impl Task {
                 }
             }
         }
-        let reset = self.flow.properties(Side::Source, ClientKind::Consumer).remove("auto.offset.reset");
+        let reset = self
+            .flow
+            .properties(Side::Source, ClientKind::Consumer)
+            .remove("auto.offset.reset");
         match reset.as_deref().map(str::trim) {
             _ if new.is_empty() => Ok(new),
             Some("latest") => {
@@ -177,21 +214,36 @@ impl Task {
 
     fn source_partition(&self, index: usize) -> JsonMap {
         let (id, cluster) = (&self.partitions[index].id, self.flow.alias(Side::Source));
-        json_map(&[("cluster", cluster.into()), ("partition", id.partition.into()), ("topic", id.topic.as_str().into())])
+        json_map(&[
+            ("cluster", cluster.into()),
+            ("partition", id.partition.into()),
+            ("topic", id.topic.as_str().into()),
+        ])
     }
 
     /// Returns the offset to store, from which a task continues at `position`.
     fn source_offset(&self, index: usize, position: i64) -> JsonMap {
         let mut offset = json_map(&[("offset", (position - 1).into())]);
-        offset.extend(self.partitions[index].topic_id.as_deref().map(|id| (TOPIC_ID.to_owned(), id.into())));
+        offset.extend(
+            self.partitions[index]
+                .topic_id
+                .as_deref()
+                .map(|id| (TOPIC_ID.to_owned(), id.into())),
+        );
         offset
     }
 
     fn restart_recreated_topic(&mut self, index: usize) -> Result<(), ConsumerError> {
-        let Partition { id, remote_topic, next, skips_old, .. } = &mut self.partitions[index];
+        let Partition {
+            id,
+            remote_topic,
+            next,
+            skips_old,
+            ..
+        } = &mut self.partitions[index];
         self.context.warn(&format!(
-            "the topic {} was deleted and made again in the cluster {}; {id} is copied from its start, after the old records in \
-             {remote_topic}",
+            "the topic {} was deleted and made again in the cluster {}; {id} is copied from its \
+             start, after the old records in {remote_topic}",
             id.topic,
             self.flow.label(Side::Source)
         ));
@@ -200,29 +252,46 @@ impl Task {
     }
 
     /// Handles an out-of-range position: reports the cause, and resumes at an available offset.
-    async fn recover(&mut self, id: &TopicPartition, diverges_at: Option<i64>) -> Result<(), ConsumerError> {
-        let Some(&index) = self.indexes.get(id) else { return Ok(()) };
+    async fn recover(
+        &mut self,
+        id: &TopicPartition,
+        diverges_at: Option<i64>,
+    ) -> Result<(), ConsumerError> {
+        let Some(&index) = self.indexes.get(id) else {
+            return Ok(());
+        };
         self.consumer.cluster().expire_topic(&id.topic);
         let topic = self.consumer.partitions_for(&id.topic).await?;
         let partition = &mut self.partitions[index];
-        if !topic.id.is_zero() && partition.topic_id.replace(topic.id.to_string()).is_some_and(|old| old != topic.id.to_string()) {
+        if !topic.id.is_zero()
+            && partition
+                .topic_id
+                .replace(topic.id.to_string())
+                .is_some_and(|old| old != topic.id.to_string())
+        {
             return self.restart_recreated_topic(index);
         }
-        let start = self.consumer.beginning_offsets(std::slice::from_ref(id)).await.remove(id).transpose()?.map_or(0, |it| it.offset);
+        let start = self
+            .consumer
+            .beginning_offsets(std::slice::from_ref(id))
+            .await
+            .remove(id)
+            .transpose()?
+            .map_or(0, |it| it.offset);
         let (cluster, next) = (self.flow.label(Side::Source), partition.next);
         partition.next = diverges_at.unwrap_or(start).max(start);
         if next < start {
             self.progress.lanes()[index].lost += start - next;
             self.context.warn(&format!(
-                "the cluster {cluster} deleted the offsets {next} to {} of {id} before they were copied, so {} lacks their records; \
-                 raise the topic's retention",
+                "the cluster {cluster} deleted the offsets {next} to {} of {id} before they were \
+                 copied, so {} lacks their records; raise the topic's retention",
                 start - 1,
                 partition.remote_topic
             ));
         } else if next > partition.next {
             self.context.warn(&format!(
-                "{id} in the cluster {cluster} has lost records before the offset {next}, or its topic was made again; it is copied \
-                 again from the offset {}",
+                "{id} in the cluster {cluster} has lost records before the offset {next}, or its \
+                 topic was made again; it is copied again from the offset {}",
                 partition.next
             ));
         }
@@ -231,8 +300,14 @@ impl Task {
 
     async fn handle(&mut self, error: ConsumerError) -> Result<()> {
         let recovered = match &error {
-            ConsumerError::OffsetOutOfRange { partition, .. } => self.recover(partition, None).await,
-            ConsumerError::LogTruncation { partition, end_offset, .. } => self.recover(partition, *end_offset).await,
+            ConsumerError::OffsetOutOfRange { partition, .. } => {
+                self.recover(partition, None).await
+            }
+            ConsumerError::LogTruncation {
+                partition,
+                end_offset,
+                ..
+            } => self.recover(partition, *end_offset).await,
             ConsumerError::NoOffsetForPartition(partitions) => {
                 let mut result = Ok(());
                 for partition in partitions {
@@ -242,8 +317,11 @@ impl Task {
             }
             // An unauthorized topic must not block the other topics.
             ConsumerError::Client(cause) if cause.authentication().is_none() => {
-                if self.last_error.as_ref().is_none_or(|(last, said)| *last != error || said.elapsed() >= ERROR_LOG_INTERVAL) {
-                    self.context.warn(&self.flow.failure(Side::Source, "read", &error).to_string());
+                if self.last_error.as_ref().is_none_or(|(last, said)| {
+                    *last != error || said.elapsed() >= ERROR_LOG_INTERVAL
+                }) {
+                    self.context
+                        .warn(&self.flow.failure(Side::Source, "read", &error).to_string());
                     self.last_error = Some((error, Instant::now()));
                 }
                 sleep(Duration::from_millis(10)).await;
@@ -257,7 +335,10 @@ impl Task {
     fn convert(&mut self, records: Vec<ConsumerRecord>) -> SourceBatch {
         let (mut batch, mut spans) = (SourceBatch::default(), Vec::<InFlightRange>::new());
         batch.records.reserve(records.len());
-        let data = |bytes: Option<Bytes>| Data { schema: Some(self.schema.clone()), value: bytes.map_or(Value::Null, Value::Bytes) };
+        let data = |bytes: Option<Bytes>| Data {
+            schema: Some(self.schema.clone()),
+            value: bytes.map_or(Value::Null, Value::Bytes),
+        };
         let mut index = 0;
         for record in records {
             let last = &self.partitions[index].id;
@@ -266,7 +347,11 @@ impl Task {
             }
             let partition = &mut self.partitions[index];
             let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
-            let timestamps = if record.timestamp < 0 { Stats::default() } else { Stats::from_value(record.timestamp as f64) };
+            let timestamps = if record.timestamp < 0 {
+                Stats::default()
+            } else {
+                Stats::from_value(record.timestamp as f64)
+            };
             match spans.last_mut() {
                 Some(span) if span.index == index && partition.next == record.offset => {
                     span.count += 1;
@@ -275,19 +360,42 @@ impl Task {
                 }
                 _ => {
                     let from = partition.next.min(record.offset);
-                    spans.push(InFlightRange { index, from, upstream: record.offset, count: 1, value_bytes, timestamps });
+                    spans.push(InFlightRange {
+                        index,
+                        from,
+                        upstream: record.offset,
+                        count: 1,
+                        value_bytes,
+                        timestamps,
+                    });
                 }
             }
             (partition.next, partition.needs_start_offset) = (record.offset + 1, false);
-            let mut copy = Record::new(partition.remote_topic.clone(), data(record.key), data(record.value));
-            (copy.partition, copy.timestamp) = (Some(record.partition), Some(record.timestamp).filter(|timestamp| *timestamp >= 0));
+            let mut copy = Record::new(
+                partition.remote_topic.clone(),
+                data(record.key),
+                data(record.value),
+            );
+            (copy.partition, copy.timestamp) = (
+                Some(record.partition),
+                Some(record.timestamp).filter(|timestamp| *timestamp >= 0),
+            );
             for header in record.headers {
-                copy.headers.push(Header { key: String::from_utf8_lossy(&header.key).into_owned(), data: data(header.value) });
+                copy.headers.push(Header {
+                    key: String::from_utf8_lossy(&header.key).into_owned(),
+                    data: data(header.value),
+                });
             }
             batch.records.push(copy);
         }
-        for index in spans.chunk_by(|one, next| one.index == next.index).map(|spans| spans[0].index) {
-            batch.offsets.insert(self.source_partition(index), self.source_offset(index, self.partitions[index].next));
+        for index in spans
+            .chunk_by(|one, next| one.index == next.index)
+            .map(|spans| spans[0].index)
+        {
+            batch.offsets.insert(
+                self.source_partition(index),
+                self.source_offset(index, self.partitions[index].next),
+            );
         }
         if !spans.is_empty() {
             self.note_read(&spans);
@@ -297,19 +405,34 @@ impl Task {
     }
 
     fn note_read(&self, spans: &[InFlightRange]) {
-        let (mut lanes, now, now_ms) = (self.progress.lanes(), Instant::now(), SystemClock::new().now_ms());
+        let (mut lanes, now, now_ms) = (
+            self.progress.lanes(),
+            Instant::now(),
+            SystemClock::new().now_ms(),
+        );
         for span in spans {
             lanes[span.index].note_read(span.upstream, &span.timestamps.ages(now_ms), now);
         }
     }
 
     fn note_written(&self, spans: &[InFlightRange], mut records: &[Option<Written>]) {
-        let (mut lanes, now, now_ms) = (self.progress.lanes(), Instant::now(), SystemClock::new().now_ms());
+        let (mut lanes, now, now_ms) = (
+            self.progress.lanes(),
+            Instant::now(),
+            SystemClock::new().now_ms(),
+        );
         for span in spans {
             let own = records.split_off(..span.count).unwrap_or_default();
             // Filtered and skipped records do not count as mirrored.
-            let Some(last) = own.iter().rposition(Option::is_some) else { continue };
-            lanes[span.index].count(own.iter().flatten().count(), span.value_bytes, &span.timestamps.ages(now_ms), now);
+            let Some(last) = own.iter().rposition(Option::is_some) else {
+                continue;
+            };
+            lanes[span.index].count(
+                own.iter().flatten().count(),
+                span.value_bytes,
+                &span.timestamps.ages(now_ms),
+                now,
+            );
             lanes[span.index].advance(span.upstream + last as i64 + 1, now);
         }
     }
@@ -318,11 +441,17 @@ impl Task {
     /// skipped. They would otherwise count as lag, and as lost once retention deletes them.
     async fn advance_past_markers(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
         self.positions_due = Instant::now() + POSITIONS_INTERVAL;
-        let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
+        let busy: BTreeSet<usize> = self
+            .in_flight
+            .iter()
+            .flatten()
+            .map(|span| span.index)
+            .collect_set();
         for index in 0..self.partitions.len() {
             let partition = &mut self.partitions[index];
             if partition.needs_start_offset
-                && let Ok(Ok(start)) = timeout(Duration::ZERO, self.consumer.position(&partition.id)).await
+                && let Ok(Ok(start)) =
+                    timeout(Duration::ZERO, self.consumer.position(&partition.id)).await
             {
                 (partition.next, partition.needs_start_offset) = (start, false);
                 let mut offset = self.source_offset(index, start);
@@ -337,8 +466,14 @@ impl Task {
             {
                 let (position, partition) = (position?, &mut self.partitions[index]);
                 self.progress.lanes()[index].advance(position, Instant::now());
-                if 0 < partition.next && partition.next < position && std::mem::replace(&mut partition.passed, position) != position {
-                    offsets.insert(self.source_partition(index), self.source_offset(index, position));
+                if 0 < partition.next
+                    && partition.next < position
+                    && std::mem::replace(&mut partition.passed, position) != position
+                {
+                    offsets.insert(
+                        self.source_partition(index),
+                        self.source_offset(index, position),
+                    );
                 }
             }
         }
@@ -348,20 +483,50 @@ impl Task {
 
 /// Warns if remote topics already have records but this flow has no offsets for them. It is not an
 /// error, because a task killed before its first commit looks the same.
-async fn warn_of_earlier_copies(flow: &Flow, context: &Context, partitions: &[TopicPartition], offsets: &Offsets) {
-    let Ok(target) = flow.admin(Side::Target).await else { return };
-    let mut copies = fetch_offset_ranges(&target, partitions.iter().map(|id| flow.remote_partition(id)).collect()).await;
+async fn warn_of_earlier_copies(
+    flow: &Flow,
+    context: &Context,
+    partitions: &[TopicPartition],
+    offsets: &Offsets,
+) {
+    let Ok(target) = flow.admin(Side::Target).await else {
+        return;
+    };
+    let mut copies = fetch_offset_ranges(
+        &target,
+        partitions
+            .iter()
+            .map(|id| flow.remote_partition(id))
+            .collect(),
+    )
+    .await;
     let has_records = |id: &&TopicPartition| matches!(copies.remove(&flow.remote_partition(id)), Some(Ok(range)) if !range.is_empty());
     let filled: Vec<_> = partitions.iter().filter(has_records).collect();
     let Some(first) = filled.first() else { return };
-    let of_topic = offsets.iter().map(|(key, _)| key).filter(|key| key.get("topic").is_some_and(|topic| *topic == *first.topic));
-    let advice = match of_topic.filter_map(|key| key.get("cluster")?.as_str()).find(|alias| *alias != flow.alias(Side::Source)) {
-        Some(alias) => format!("offsets are stored for source.cluster.alias={alias}, so go back to that alias to continue from them"),
-        None => "to continue an earlier flow, keep its aliases, its connector's name and its offset.storage.topic".to_owned(),
+    let of_topic = offsets
+        .iter()
+        .map(|(key, _)| key)
+        .filter(|key| key.get("topic").is_some_and(|topic| *topic == *first.topic));
+    let advice = match of_topic
+        .filter_map(|key| key.get("cluster")?.as_str())
+        .find(|alias| *alias != flow.alias(Side::Source))
+    {
+        Some(alias) => format!(
+            "offsets are stored for source.cluster.alias={alias}, so go back to that alias to \
+             continue from them"
+        ),
+        None => "to continue an earlier flow, keep its aliases, its connector's name and its \
+                 offset.storage.topic"
+            .to_owned(),
     };
-    let others = if filled.len() > 1 { format!(" (one of {} such partitions)", filled.len()) } else { String::new() };
+    let others = if filled.len() > 1 {
+        format!(" (one of {} such partitions)", filled.len())
+    } else {
+        String::new()
+    };
     context.warn(&format!(
-        "{first} has no stored offset, but its copy {} has records{others}; it is copied from its start, which may repeat them; {advice}",
+        "{first} has no stored offset, but its copy {} has records{others}; it is copied from its \
+         start, which may repeat them; {advice}",
         flow.remote_partition(first)
     ));
 }
@@ -383,29 +548,63 @@ impl SourceTask for Task {
             return Ok(passed);
         }
         // Acknowledgements are reported only between polls, which must not delay the syncs.
-        let longest = if self.in_flight.is_empty() { MAX_POLL_WAIT } else { MAX_POLL_WAIT / 10 };
-        match self.consumer.poll(self.flow.config.millis("consumer.poll.timeout.ms").min(longest)).await {
+        let longest = if self.in_flight.is_empty() {
+            MAX_POLL_WAIT
+        } else {
+            MAX_POLL_WAIT / 10
+        };
+        match self
+            .consumer
+            .poll(
+                self.flow
+                    .config
+                    .millis("consumer.poll.timeout.ms")
+                    .min(longest),
+            )
+            .await
+        {
             Ok(records) => Ok(self.convert(records)),
             Err(error) => self.handle(error).await.map(|()| SourceBatch::default()),
         }
     }
 
     async fn written(&mut self, records: &[Option<Written>]) -> Result<()> {
-        let Some(spans) = self.in_flight.pop_front() else { return Ok(()) };
+        let Some(spans) = self.in_flight.pop_front() else {
+            return Ok(());
+        };
         self.note_written(&spans, records);
-        let Some(syncs) = &mut self.syncs else { return Ok(()) };
+        let Some(syncs) = &mut self.syncs else {
+            return Ok(());
+        };
         let mut records = records.iter();
-        for InFlightRange { index, mut from, upstream, count, .. } in spans {
+        for InFlightRange {
+            index,
+            mut from,
+            upstream,
+            count,
+            ..
+        } in spans
+        {
             for (upstream, written) in (upstream..).zip(records.by_ref().take(count)) {
                 // A transform may have dropped the record, or moved it to another partition.
-                let Some(written) = written.filter(|it| it.partition == self.partitions[index].id.partition && it.offset >= 0) else {
+                let Some(written) = written.filter(|it| {
+                    it.partition == self.partitions[index].id.partition && it.offset >= 0
+                }) else {
                     continue;
                 };
                 // An earlier flow may have copied the skipped records, which groups still need.
                 if std::mem::take(&mut self.partitions[index].skips_old) {
                     from = if written.offset > 0 { upstream } else { 0 };
                 }
-                if syncs.note(index, OffsetRun { from, upstream, downstream: written.offset, count: 1 }) {
+                if syncs.note(
+                    index,
+                    OffsetRun {
+                        from,
+                        upstream,
+                        downstream: written.offset,
+                        count: 1,
+                    },
+                ) {
                     syncs.send(index).await;
                 }
                 from = upstream + 1;
@@ -421,7 +620,12 @@ impl SourceTask for Task {
     async fn commit(&mut self, stored: &Offsets) -> Result<()> {
         let (mut lanes, now_ms) = (self.progress.lanes(), SystemClock::new().now_ms());
         for (key, _) in stored.iter() {
-            let id = || Some(TopicPartition::new(key.get("topic")?.as_str()?, key.get("partition")?.as_i64()?.try_into().ok()?));
+            let id = || {
+                Some(TopicPartition::new(
+                    key.get("topic")?.as_str()?,
+                    key.get("partition")?.as_i64()?.try_into().ok()?,
+                ))
+            };
             if let Some(index) = id().and_then(|id| self.indexes.get(&id)) {
                 lanes[*index].last_commit_ms = Some(now_ms);
             }

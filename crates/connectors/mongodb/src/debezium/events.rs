@@ -7,9 +7,14 @@ use std::sync::Arc;
 
 use mongodb::bson::{Bson, Document, doc};
 use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{Config, ConnectError, Context, Data, Field, JsonMap, Record, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    Config, ConnectError, Context, Data, Field, JsonMap, Record, Result, Schema, SchemaRef, Struct,
+    Type, Value,
+};
 use ottla_connector_capture::types::logical_schema;
-use ottla_connector_capture::{DatabaseFlavor, Events, NameAdjustment, Patterns, Snapshot, Source, legal_topic, now_nanos};
+use ottla_connector_capture::{
+    DatabaseFlavor, Events, NameAdjustment, Patterns, Snapshot, Source, legal_topic, now_nanos,
+};
 
 use super::config::{self, MODE, OVERSIZE};
 use super::fields::{self, EXCLUDES, FieldRules, RENAMES, Rule};
@@ -44,20 +49,35 @@ struct Schemas {
 
 impl Schemas {
     fn new(events: &Events, adjustment: NameAdjustment) -> Schemas {
-        let json: SchemaRef = logical_schema(Type::String, "io.debezium.data.Json").with_optional(true).into();
+        let json: SchemaRef = logical_schema(Type::String, "io.debezium.data.Json")
+            .with_optional(true)
+            .into();
         let named = |name, fields| {
-            Schema::structure(fields).with_name(format!("io.debezium.connector.mongodb.changestream.{name}")).with_version(1)
+            Schema::structure(fields)
+                .with_name(format!("io.debezium.connector.mongodb.changestream.{name}"))
+                .with_version(1)
         };
-        let truncation: SchemaRef =
-            named("truncatedarray", vec![field("field", Type::String, false), field("size", Type::Int32, false)]).into();
+        let truncation: SchemaRef = named(
+            "truncatedarray",
+            vec![
+                field("field", Type::String, false),
+                field("size", Type::Int32, false),
+            ],
+        )
+        .into();
         let parts = vec![
-            field("removedFields", Type::Array(Schema::shared(Type::String, false)), true),
+            field(
+                "removedFields",
+                Type::Array(Schema::shared(Type::String, false)),
+                true,
+            ),
             Field::new("updatedFields", json.clone()),
             field("truncatedArrays", Type::Array(truncation.clone()), true),
         ];
         let update: SchemaRef = named("updatedescription", parts).with_optional(true).into();
-        let source: SchemaRef =
-            Schema::clone(events.source_schema()).with_name(adjustment.schema("io.debezium.connector.mongo.Source")).into();
+        let source: SchemaRef = Schema::clone(events.source_schema())
+            .with_name(adjustment.schema("io.debezium.connector.mongo.Source"))
+            .into();
         let envelope = vec![
             Field::new("before", json.clone()),
             Field::new("after", json),
@@ -67,7 +87,12 @@ impl Schemas {
             field("ts_ms", Type::Int64, true),
             Field::new("transaction", events.transaction_schema().clone()),
         ];
-        Schemas { source, update, truncation, envelope }
+        Schemas {
+            source,
+            update,
+            truncation,
+            envelope,
+        }
     }
 }
 
@@ -105,16 +130,24 @@ pub(super) struct EnvelopeBuilder {
 
 impl EnvelopeBuilder {
     pub(super) fn new(config: &Config, context: &Context) -> Result<EnvelopeBuilder> {
-        let mut source_fields = vec![field("collection", Type::String, false), field("ord", Type::Int32, false)];
+        let mut source_fields = vec![
+            field("collection", Type::String, false),
+            field("ord", Type::Int32, false),
+        ];
         source_fields.extend([
             field("lsid", Type::String, true),
             field("txnNumber", Type::Int64, true),
             field("wallTime", Type::Int64, true),
         ]);
-        let flavor = DatabaseFlavor { connector: "mongodb", source_fields, placeholder: Vec::new() };
+        let flavor = DatabaseFlavor {
+            connector: "mongodb",
+            source_fields,
+            placeholder: Vec::new(),
+        };
         let events = Events::new(&config::with_relational_defaults(config)?, context, flavor)?;
         let adjustment = NameAdjustment::from_mode(config.string("schema.name.adjustment.mode"));
-        let rules = |key| fields::rules(config.string(key), key == RENAMES).map_err(ConnectError::config);
+        let rules =
+            |key| fields::rules(config.string(key), key == RENAMES).map_err(ConnectError::config);
         Ok(EnvelopeBuilder {
             config: config.clone(),
             schemas: Schemas::new(&events, adjustment),
@@ -138,17 +171,33 @@ impl EnvelopeBuilder {
             self.collections.clear();
             self.topics.clear();
         }
-        let collection = if self.filter.includes(namespace)? { Some(Arc::new(self.describe(namespace)?)) } else { None };
-        self.collections.insert(namespace.clone(), collection.clone());
+        let collection = if self.filter.includes(namespace)? {
+            Some(Arc::new(self.describe(namespace)?))
+        } else {
+            None
+        };
+        self.collections
+            .insert(namespace.clone(), collection.clone());
         Ok(collection)
     }
 
     fn describe(&mut self, namespace: &Namespace) -> Result<Collection> {
-        let parts = [self.config.string("topic.prefix"), &namespace.database, &namespace.collection];
-        let (name, topic): (_, Arc<str>) = (namespace.to_string(), legal_topic(&parts.join(self.config.string("topic.delimiter"))).into());
-        let first = self.topics.entry(topic.clone()).or_insert_with(|| name.clone());
+        let parts = [
+            self.config.string("topic.prefix"),
+            &namespace.database,
+            &namespace.collection,
+        ];
+        let (name, topic): (_, Arc<str>) = (
+            namespace.to_string(),
+            legal_topic(&parts.join(self.config.string("topic.delimiter"))).into(),
+        );
+        let first = self
+            .topics
+            .entry(topic.clone())
+            .or_insert_with(|| name.clone());
         if *first != name {
-            let problem = format!("it shares the topic {topic} with {first}, so their keys may collide");
+            let problem =
+                format!("it shares the topic {topic} with {first}, so their keys may collide");
             self.events.note(&Discrepancy::new(
                 "shared-topic",
                 &name,
@@ -156,82 +205,170 @@ impl EnvelopeBuilder {
                 "capture one of them with another connector and topic.prefix",
             ));
         }
-        let schema = |suffix, fields| Schema::structure(fields).with_name(self.adjustment.schema(&format!("{topic}.{suffix}"))).into();
-        let (key, envelope) = (schema("Key", vec![field("id", Type::String, false)]), schema("Envelope", self.schemas.envelope.clone()));
-        Ok(Collection { name, topic, key, envelope, fields: FieldRules::from_rules(&self.rules, namespace)? })
+        let schema = |suffix, fields| {
+            Schema::structure(fields)
+                .with_name(self.adjustment.schema(&format!("{topic}.{suffix}")))
+                .into()
+        };
+        let (key, envelope) = (
+            schema("Key", vec![field("id", Type::String, false)]),
+            schema("Envelope", self.schemas.envelope.clone()),
+        );
+        Ok(Collection {
+            name,
+            topic,
+            key,
+            envelope,
+            fields: FieldRules::from_rules(&self.rules, namespace)?,
+        })
     }
 
     /// Returns an event's `source`. Snapshot documents get the current time.
     fn source(&self, namespace: &Namespace, event: &Document, snapshot: Snapshot) -> Value {
         let time = event.get_timestamp("clusterTime").ok();
-        let wall_time = event.get_datetime("wallTime").ok().map(|moment| moment.timestamp_millis());
-        let millis = wall_time.or(time.map(|time| i64::from(time.time) * 1000)).unwrap_or_else(|| now_nanos() / 1_000_000);
-        let (session, number) = event.get_document("lsid").ok().zip(event.get_i64("txnNumber").ok()).unzip();
+        let wall_time = event
+            .get_datetime("wallTime")
+            .ok()
+            .map(|moment| moment.timestamp_millis());
+        let millis = wall_time
+            .or(time.map(|time| i64::from(time.time) * 1000))
+            .unwrap_or_else(|| now_nanos() / 1_000_000);
+        let (session, number) = event
+            .get_document("lsid")
+            .ok()
+            .zip(event.get_i64("txnNumber").ok())
+            .unzip();
         let own: [Value; 5] = [
             namespace.collection.as_str().into(),
             time.map_or(-1, |time| time.increment.cast_signed()).into(),
-            session.map(|session| Formatter::DEBEZIUM.text(session)).into(),
+            session
+                .map(|session| Formatter::DEBEZIUM.text(session))
+                .into(),
             number.into(),
             wall_time.into(),
         ];
-        let shared = Source { micros: millis.saturating_mul(1000), snapshot, database: &namespace.database, sequence: None };
+        let shared = Source {
+            micros: millis.saturating_mul(1000),
+            snapshot,
+            database: &namespace.database,
+            sequence: None,
+        };
         match self.events.source(shared, own) {
             Value::Struct(source) => structure(&self.schemas.source, source.into_values()),
             other => other,
         }
     }
 
-    fn json(&self, formatter: Formatter, document: &Document, collection: &Collection, event: &Document) -> Value {
+    fn json(
+        &self,
+        formatter: Formatter,
+        document: &Document,
+        collection: &Collection,
+        event: &Document,
+    ) -> Value {
         let written = formatter.write(document);
         if written.is_ambiguous {
-            self.losses.ambiguous(&collection.name, Some(event), "MongoSourceConnector with output.format.value=bson keeps them apart");
+            self.losses.ambiguous(
+                &collection.name,
+                Some(event),
+                "MongoSourceConnector with output.format.value=bson keeps them apart",
+            );
         }
         written.text.into()
     }
 
     /// Extracts the pre- or post-image `name` from a change event.
     fn image(&self, event: &mut Document, name: &str, collection: &Collection) -> Result<Value> {
-        let Some(Bson::Document(document)) = event.get_mut(name).map(std::mem::take) else { return Ok(Value::Null) };
-        Ok(self.json(Formatter::DEBEZIUM, &collection.fields.document(document)?, collection, event))
+        let Some(Bson::Document(document)) = event.get_mut(name).map(std::mem::take) else {
+            return Ok(Value::Null);
+        };
+        Ok(self.json(
+            Formatter::DEBEZIUM,
+            &collection.fields.document(document)?,
+            collection,
+            event,
+        ))
     }
 
     fn update(&self, event: &mut Document, collection: &Collection) -> Result<Value> {
-        let Some(Bson::Document(mut description)) = event.remove("updateDescription") else { return Ok(Value::Null) };
+        let Some(Bson::Document(mut description)) = event.remove("updateDescription") else {
+            return Ok(Value::Null);
+        };
         let updated = match description.remove("updatedFields") {
-            Some(Bson::Document(updated)) => self.json(Formatter::DEBEZIUM_UPDATE, &collection.fields.update(updated)?, collection, event),
+            Some(Bson::Document(updated)) => self.json(
+                Formatter::DEBEZIUM_UPDATE,
+                &collection.fields.update(updated)?,
+                collection,
+                event,
+            ),
             _ => Value::Null,
         };
         let removal = |path: &Bson| collection.fields.path(path.as_str()?).map(Value::from);
         let truncation = |entry: &Bson| {
             let entry = entry.as_document()?;
-            let (path, size) = (collection.fields.path(entry.get_str("field").ok()?)?, entry.get_i32("newSize").ok()?);
-            Some(structure(&self.schemas.truncation, vec![path.into(), size.into()]))
+            let (path, size) = (
+                collection.fields.path(entry.get_str("field").ok()?)?,
+                entry.get_i32("newSize").ok()?,
+            );
+            Some(structure(
+                &self.schemas.truncation,
+                vec![path.into(), size.into()],
+            ))
         };
         let list = |name: &str, convert: &dyn Fn(&Bson) -> Option<Value>| {
-            let items: Vec<Value> = description.get_array(name).into_iter().flatten().filter_map(convert).collect();
-            if items.is_empty() { Value::Null } else { Value::Array(items) }
+            let items: Vec<Value> = description
+                .get_array(name)
+                .into_iter()
+                .flatten()
+                .filter_map(convert)
+                .collect();
+            if items.is_empty() {
+                Value::Null
+            } else {
+                Value::Array(items)
+            }
         };
-        Ok(structure(&self.schemas.update, vec![list("removedFields", &removal), updated, list("truncatedArrays", &truncation)]))
+        Ok(structure(
+            &self.schemas.update,
+            vec![
+                list("removedFields", &removal),
+                updated,
+                list("truncatedArrays", &truncation),
+            ],
+        ))
     }
 
     /// Records in the ledger the missing pre- and post-images that `capture.mode` requires.
     fn check_images(&self, op: &str, change: &Change, collection: &Collection, event: &Document) {
         let missing = |kind, side, suggested_fix: String| {
-            let problem = format!("MongoDB has kept no image of a document, so an event's {side} is null");
-            self.losses.record(&Discrepancy::new(kind, &collection.name, problem, suggested_fix), Some(event));
+            let problem =
+                format!("MongoDB has kept no image of a document, so an event's {side} is null");
+            self.losses.record(
+                &Discrepancy::new(kind, &collection.name, problem, suggested_fix),
+                Some(event),
+            );
         };
         if op != "c" && change.before.is_null() && config::has_pre_images(&self.config) {
             missing("missing-pre-image", "before", ENABLE_IMAGES.to_owned());
         }
-        if op != "u" || !change.after.is_null() || !self.config.string(MODE).contains("update_full") {
+        if op != "u" || !change.after.is_null() || !self.config.string(MODE).contains("update_full")
+        {
             return;
         }
         if config::has_post_images(&self.config) {
-            let suggested_fix = Namespace::parse(&collection.name).map(|namespace| self.losses.read_again(&namespace)).unwrap_or_default();
-            missing("missing-post-image", "after", format!("{ENABLE_IMAGES}, and {suggested_fix}"));
+            let suggested_fix = Namespace::parse(&collection.name)
+                .map(|namespace| self.losses.read_again(&namespace))
+                .unwrap_or_default();
+            missing(
+                "missing-post-image",
+                "after",
+                format!("{ENABLE_IMAGES}, and {suggested_fix}"),
+            );
         } else {
-            let suggested_fix = format!("{ENABLE_IMAGES}, and set capture.mode.full.update.type=post_image");
-            self.losses.record_failed_lookup(&collection.name, event, &suggested_fix);
+            let suggested_fix =
+                format!("{ENABLE_IMAGES}, and set capture.mode.full.update.type=post_image");
+            self.losses
+                .record_failed_lookup(&collection.name, event, &suggested_fix);
         }
     }
 
@@ -240,11 +377,34 @@ impl EnvelopeBuilder {
         config::has_pipeline(&self.config) && !self.overrides.contains_key(namespace)
     }
 
-    fn emit(&self, collection: &Collection, id: String, op: &str, change: Change, source: Value, out: &mut Vec<Record>) {
-        let key = Data::new(collection.key.clone(), structure(&collection.key, vec![id.into()]));
-        let values = vec![change.before, change.after, change.update, source, op.into(), (now_nanos() / 1_000_000).into(), Value::Null];
-        let value = Data::new(collection.envelope.clone(), structure(&collection.envelope, values));
-        let tombstone = (op == "d" && self.config.boolean("tombstones.on.delete")).then(|| (key.clone(), Data::default()));
+    fn emit(
+        &self,
+        collection: &Collection,
+        id: String,
+        op: &str,
+        change: Change,
+        source: Value,
+        out: &mut Vec<Record>,
+    ) {
+        let key = Data::new(
+            collection.key.clone(),
+            structure(&collection.key, vec![id.into()]),
+        );
+        let values = vec![
+            change.before,
+            change.after,
+            change.update,
+            source,
+            op.into(),
+            (now_nanos() / 1_000_000).into(),
+            Value::Null,
+        ];
+        let value = Data::new(
+            collection.envelope.clone(),
+            structure(&collection.envelope, values),
+        );
+        let tombstone = (op == "d" && self.config.boolean("tombstones.on.delete"))
+            .then(|| (key.clone(), Data::default()));
         for (key, value) in [(key, value)].into_iter().chain(tombstone) {
             let mut record = Record::new(collection.topic.clone(), key, value);
             record.headers = self.events.headers().to_vec();
@@ -255,7 +415,11 @@ impl EnvelopeBuilder {
 
 fn document_id(document: Option<&Document>) -> Result<String> {
     let id = document.and_then(|document| document.get("_id"));
-    let id = id.ok_or_else(|| ConnectError::config("an event has no document key; let cursor.pipeline keep the field documentKey"))?;
+    let id = id.ok_or_else(|| {
+        ConnectError::config(
+            "an event has no document key; let cursor.pipeline keep the field documentKey",
+        )
+    })?;
     Ok(Formatter::DEBEZIUM_KEY.value_text(id))
 }
 
@@ -282,23 +446,44 @@ impl Format for EnvelopeBuilder {
 
     fn check_names(&mut self, collections: &[Namespace], views: &[Namespace]) -> Result<()> {
         let misses = UnmatchedEntries::find(&self.config, collections, views)?;
-        misses.found.iter().for_each(|found| self.events.note(found));
-        misses.warnings.iter().for_each(|warning| self.events.warn_once(warning));
+        misses
+            .found
+            .iter()
+            .for_each(|found| self.events.note(found));
+        misses
+            .warnings
+            .iter()
+            .for_each(|warning| self.events.warn_once(warning));
         Ok(())
     }
 
     fn check_reread(&self, namespace: &Namespace) -> Result<()> {
         if self.bypasses_pipeline(namespace) {
-            return Err(ConnectError::config(config::pipeline_advice(&namespace.to_string())));
+            return Err(ConnectError::config(config::pipeline_advice(
+                &namespace.to_string(),
+            )));
         }
         Ok(())
     }
 
     fn warn_of_copy(&mut self, namespaces: &[Namespace]) {
-        let unfiltered = Vec::from_iter(namespaces.iter().filter(|namespace| self.bypasses_pipeline(namespace)));
-        let Some((first, others)) = unfiltered.split_first() else { return };
-        let more = if others.is_empty() { String::new() } else { format!(". Other collections without a filter: {}", others.len()) };
-        self.events.warn_once(&format!("{}{more}", config::pipeline_advice(&first.to_string())));
+        let unfiltered = Vec::from_iter(
+            namespaces
+                .iter()
+                .filter(|namespace| self.bypasses_pipeline(namespace)),
+        );
+        let Some((first, others)) = unfiltered.split_first() else {
+            return;
+        };
+        let more = if others.is_empty() {
+            String::new()
+        } else {
+            format!(". Other collections without a filter: {}", others.len())
+        };
+        self.events.warn_once(&format!(
+            "{}{more}",
+            config::pipeline_advice(&first.to_string())
+        ));
     }
 
     fn publishes_drops(&self) -> bool {
@@ -311,45 +496,104 @@ impl Format for EnvelopeBuilder {
         }
         // Include lists ignore case, so a filter whose name differs in case would be silently
         // skipped.
-        match self.overrides.keys().find(|listed| listed.to_string().eq_ignore_ascii_case(&namespace.to_string())) {
-            Some(listed) => Err(ConnectError::config(format!("{} has {listed}: write the name as {namespace}", config::OVERRIDES))),
+        match self.overrides.keys().find(|listed| {
+            listed
+                .to_string()
+                .eq_ignore_ascii_case(&namespace.to_string())
+        }) {
+            Some(listed) => Err(ConnectError::config(format!(
+                "{} has {listed}: write the name as {namespace}",
+                config::OVERRIDES
+            ))),
             None => Ok(Vec::new()),
         }
     }
 
-    fn copied(&mut self, SnapshotDocument { namespace, read, is_last }: SnapshotDocument, out: &mut Vec<Record>) -> Result<()> {
-        let Some(collection) = self.collection(&namespace)? else { return Ok(()) };
+    fn copied(
+        &mut self,
+        SnapshotDocument {
+            namespace,
+            read,
+            is_last,
+        }: SnapshotDocument,
+        out: &mut Vec<Record>,
+    ) -> Result<()> {
+        let Some(collection) = self.collection(&namespace)? else {
+            return Ok(());
+        };
         let (id, no_event) = (document_id(Some(&read.document))?, Document::new());
-        let document = collection.fields.document(read.document).map_err(|error| error.context(&namespace))?;
-        let change = Change { after: self.json(Formatter::DEBEZIUM, &document, &collection, &no_event), ..Change::default() };
-        let source = self.source(&namespace, &no_event, if is_last { Snapshot::Last } else { Snapshot::True });
+        let document = collection
+            .fields
+            .document(read.document)
+            .map_err(|error| error.context(&namespace))?;
+        let change = Change {
+            after: self.json(Formatter::DEBEZIUM, &document, &collection, &no_event),
+            ..Change::default()
+        };
+        let source = self.source(
+            &namespace,
+            &no_event,
+            if is_last {
+                Snapshot::Last
+            } else {
+                Snapshot::True
+            },
+        );
         self.emit(&collection, id, "r", change, source, out);
         Ok(())
     }
 
     fn changed(&mut self, mut event: Document, out: &mut Vec<Record>) -> Result<()> {
-        let lacks = |field| ConnectError::config(format!("an event has no {field}; let cursor.pipeline keep that field"));
-        let kind = event.get_str("operationType").map_err(|_| lacks("operationType"))?;
+        let lacks = |field| {
+            ConnectError::config(format!(
+                "an event has no {field}; let cursor.pipeline keep that field"
+            ))
+        };
+        let kind = event
+            .get_str("operationType")
+            .map_err(|_| lacks("operationType"))?;
         let op = self.filter.operation(kind);
         if op.is_none() && kind != OVERSIZED {
             return Ok(());
         }
         let namespace = Namespace::from_event(&event, "ns").ok_or_else(|| lacks("ns"))?;
-        let Some(collection) = self.collection(&namespace)? else { return Ok(()) };
+        let Some(collection) = self.collection(&namespace)? else {
+            return Ok(());
+        };
         let Some(op) = op else {
-            let problem = "a change of a document above cursor.oversize.skip.threshold was left out";
-            let suggested_fix = format!("set {OVERSIZE}=split, and {}", self.losses.read_again(&namespace));
-            self.losses.record(&Discrepancy::new("skipped-large-event", &namespace, problem, suggested_fix), Some(&event));
+            let problem =
+                "a change of a document above cursor.oversize.skip.threshold was left out";
+            let suggested_fix = format!(
+                "set {OVERSIZE}=split, and {}",
+                self.losses.read_again(&namespace)
+            );
+            self.losses.record(
+                &Discrepancy::new("skipped-large-event", &namespace, problem, suggested_fix),
+                Some(&event),
+            );
             return Ok(());
         };
         let id = document_id(event.get_document("documentKey").ok())?;
         let change = Change {
-            before: self.image(&mut event, "fullDocumentBeforeChange", &collection).map_err(|error| error.context(&namespace))?,
-            after: self.image(&mut event, "fullDocument", &collection).map_err(|error| error.context(&namespace))?,
-            update: self.update(&mut event, &collection).map_err(|error| error.context(&namespace))?,
+            before: self
+                .image(&mut event, "fullDocumentBeforeChange", &collection)
+                .map_err(|error| error.context(&namespace))?,
+            after: self
+                .image(&mut event, "fullDocument", &collection)
+                .map_err(|error| error.context(&namespace))?,
+            update: self
+                .update(&mut event, &collection)
+                .map_err(|error| error.context(&namespace))?,
         };
         self.check_images(op, &change, &collection, &event);
-        self.emit(&collection, id, op, change, self.source(&namespace, &event, Snapshot::False), out);
+        self.emit(
+            &collection,
+            id,
+            op,
+            change,
+            self.source(&namespace, &event, Snapshot::False),
+            out,
+        );
         Ok(())
     }
 

@@ -31,37 +31,77 @@ pub(super) struct Rule {
 
 pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
     let rules_of = |entry: &str| -> Result<Vec<Rule>, String> {
-        let invalid = || format!("write {entry} as DATABASE.COLLECTION.FIELD{}", if renames { ":NAME" } else { "" });
+        let invalid = || {
+            format!(
+                "write {entry} as DATABASE.COLLECTION.FIELD{}",
+                if renames { ":NAME" } else { "" }
+            )
+        };
         let (name, new_name) = match entry.split_once(':') {
-            Some((name, new)) if renames && !new.is_empty() && !new.contains(['.', ':']) => (name, Some(new.to_owned())),
+            Some((name, new)) if renames && !new.is_empty() && !new.contains(['.', ':']) => {
+                (name, Some(new.to_owned()))
+            }
             None if !renames => (entry, None),
             _ => return Err(invalid()),
         };
         if name.contains(REGEX_METACHARS) {
-            return Err(format!("{entry} is not read as a regular expression: give each field an entry, with * as the only wildcard"));
+            return Err(format!(
+                "{entry} is not read as a regular expression: give each field an entry, with * as \
+                 the only wildcard"
+            ));
         }
         let parts: Vec<&str> = name.split('.').collect();
         if parts.len() < 3 || parts.contains(&"") {
             return Err(invalid());
         }
         if parts[2..].iter().any(|part| part.contains('*')) {
-            return Err(format!("{entry}: * stands only for a database or a collection"));
+            return Err(format!(
+                "{entry}: * stands only for a database or a collection"
+            ));
         }
         let rule = |field_start: usize, lacks_database: bool| -> Result<Rule, String> {
-            let namespaces = parts[..field_start].join(".").split('*').map(regex::escape).collect::<Vec<_>>().join(".*");
+            let namespaces = parts[..field_start]
+                .join(".")
+                .split('*')
+                .map(regex::escape)
+                .collect::<Vec<_>>()
+                .join(".*");
             let database = if lacks_database { r"[^.]+\." } else { "" };
-            let namespaces = Pattern::whole(&format!("(?i){database}{namespaces}")).map_err(|error| error.to_string())?;
-            let path = parts[field_start..].iter().map(|part| (*part).to_owned()).collect();
-            Ok(Rule { namespaces, path, new_name: new_name.clone(), entry: entry.to_owned(), lacks_database })
+            let namespaces = Pattern::whole(&format!("(?i){database}{namespaces}"))
+                .map_err(|error| error.to_string())?;
+            let path = parts[field_start..]
+                .iter()
+                .map(|part| (*part).to_owned())
+                .collect();
+            Ok(Rule {
+                namespaces,
+                path,
+                new_name: new_name.clone(),
+                entry: entry.to_owned(),
+                lacks_database,
+            })
         };
         // Collection names such as `fs.files` contain dots, so the field may start at any later
         // segment.
-        let last_start = if renames || parts[1].contains('*') { 2 } else { parts.len() - 1 };
-        let misread = (1..parts.len()).filter(|_| !name.contains('*')).map(|start| rule(start, true));
-        (2..=last_start).map(|start| rule(start, false)).chain(misread).collect()
+        let last_start = if renames || parts[1].contains('*') {
+            2
+        } else {
+            parts.len() - 1
+        };
+        let misread = (1..parts.len())
+            .filter(|_| !name.contains('*'))
+            .map(|start| rule(start, true));
+        (2..=last_start)
+            .map(|start| rule(start, false))
+            .chain(misread)
+            .collect()
     };
     let mut all = Vec::new();
-    for entry in list.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+    for entry in list
+        .split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
+    {
         all.extend(rules_of(entry)?);
     }
     Ok(all)
@@ -82,8 +122,17 @@ impl Rule {
         if !self.lacks_database {
             return Ok(());
         }
-        let (key, entry) = (if self.new_name.is_some() { RENAMES } else { EXCLUDES }, &self.entry);
-        Err(ConnectError::config(format!("{key} has {entry}, which lacks the database's name: write it as DATABASE.{entry}")))
+        let (key, entry) = (
+            if self.new_name.is_some() {
+                RENAMES
+            } else {
+                EXCLUDES
+            },
+            &self.entry,
+        );
+        Err(ConnectError::config(format!(
+            "{key} has {entry}, which lacks the database's name: write it as DATABASE.{entry}"
+        )))
     }
 
     fn match_path(&self, dotted: &str) -> PathMatch<'_> {
@@ -91,7 +140,9 @@ impl Rule {
         for (place, node) in dotted.split('.').enumerate() {
             match rest {
                 [last] if last == node => {
-                    let Some(name) = &self.new_name else { return PathMatch::Changed(None) };
+                    let Some(name) = &self.new_name else {
+                        return PathMatch::Changed(None);
+                    };
                     nodes[place] = name;
                     return PathMatch::Changed(Some(nodes.join(".")));
                 }
@@ -111,14 +162,18 @@ impl Rule {
                 (Some(value), Some(new_name)) => insert_renamed(document, new_name, value),
                 _ => Ok(()),
             },
-            [name, deeper @ ..] => document.get_mut(name).map_or(Ok(()), |value| self.apply_to_nested(value, deeper)),
+            [name, deeper @ ..] => document
+                .get_mut(name)
+                .map_or(Ok(()), |value| self.apply_to_nested(value, deeper)),
         }
     }
 
     fn apply_to_nested(&self, value: &mut Bson, path: &[String]) -> Result<()> {
         match value {
             Bson::Document(document) => self.apply_to_document(document, path),
-            Bson::Array(items) => items.iter_mut().try_for_each(|item| self.apply_to_nested(item, path)),
+            Bson::Array(items) => items
+                .iter_mut()
+                .try_for_each(|item| self.apply_to_nested(item, path)),
             _ => Ok(()),
         }
     }
@@ -137,7 +192,9 @@ impl Rule {
             }
             kept.insert(dotted, value);
         }
-        renamed.into_iter().try_for_each(|(name, value)| insert_renamed(&mut kept, &name, value))?;
+        renamed
+            .into_iter()
+            .try_for_each(|(name, value)| insert_renamed(&mut kept, &name, value))?;
         Ok(kept)
     }
 }
@@ -145,7 +202,9 @@ impl Rule {
 fn insert_renamed(document: &mut Document, name: &str, value: Bson) -> Result<()> {
     match document.insert(name, value) {
         None => Ok(()),
-        Some(_) => Err(ConnectError::config(format!("a document has a field {name} already; choose another name in {RENAMES}"))),
+        Some(_) => Err(ConnectError::config(format!(
+            "a document has a field {name} already; choose another name in {RENAMES}"
+        ))),
     }
 }
 
@@ -155,31 +214,44 @@ impl FieldRules {
     pub(super) fn from_rules(rules: &[Rule], namespace: &Namespace) -> Result<FieldRules> {
         let (name, mut own) = (namespace.to_string(), Vec::<Rule>::new());
         for rule in rules {
-            own.extend(rule.namespaces.is_match(&name).map_err(ConnectError::config)?.then(|| rule.clone()));
+            own.extend(
+                rule.namespaces
+                    .is_match(&name)
+                    .map_err(ConnectError::config)?
+                    .then(|| rule.clone()),
+            );
         }
         // An entry that matches the collection as written does include the database name.
-        let (mut own, mut misread): (Vec<Rule>, Vec<Rule>) = own.into_iter().partition(|rule| !rule.lacks_database);
+        let (mut own, mut misread): (Vec<Rule>, Vec<Rule>) =
+            own.into_iter().partition(|rule| !rule.lacks_database);
         misread.retain(|rule| own.iter().all(|fitting| fitting.entry != rule.entry));
         own.extend(misread);
         Ok(FieldRules(own))
     }
 
     pub(super) fn document(&self, mut document: Document) -> Result<Document> {
-        self.0.iter().try_for_each(|rule| rule.apply_to_document(&mut document, &rule.path))?;
+        self.0
+            .iter()
+            .try_for_each(|rule| rule.apply_to_document(&mut document, &rule.path))?;
         Ok(document)
     }
 
     /// Applies the rules to `updatedFields`, whose names are paths.
     pub(super) fn update(&self, updated: Document) -> Result<Document> {
-        self.0.iter().try_fold(updated, |updated, rule| rule.apply_to_update(updated))
+        self.0
+            .iter()
+            .try_fold(updated, |updated, rule| rule.apply_to_update(updated))
     }
 
     /// Applies the rules to the path of a removed field or truncated array. `None` if excluded.
     pub(super) fn path(&self, dotted: &str) -> Option<String> {
-        self.0.iter().filter(|rule| !rule.lacks_database).try_fold(dotted.to_owned(), |dotted, rule| match rule.match_path(&dotted) {
-            PathMatch::Changed(name) => name,
-            _ => Some(dotted),
-        })
+        self.0.iter().filter(|rule| !rule.lacks_database).try_fold(
+            dotted.to_owned(),
+            |dotted, rule| match rule.match_path(&dotted) {
+                PathMatch::Changed(name) => name,
+                _ => Some(dotted),
+            },
+        )
     }
 }
 
@@ -190,7 +262,11 @@ mod tests {
     use super::*;
 
     fn fields() -> FieldRules {
-        let all = [rules("*.Users.cards.pin, other.users.name", false).unwrap(), rules("shop.u*.name:title", true).unwrap()].concat();
+        let all = [
+            rules("*.Users.cards.pin, other.users.name", false).unwrap(),
+            rules("shop.u*.name:title", true).unwrap(),
+        ]
+        .concat();
         FieldRules::from_rules(&all, &Namespace::new("shop", "users")).unwrap()
     }
 
@@ -201,34 +277,78 @@ mod tests {
         let expected = r#"{ "cards": [{ "n": 2 }, [{ "n": 2 }]], "pin": 3, "title": "a" }"#;
         assert_eq!(fields().document(document).unwrap().to_string(), expected);
         let updated = doc! {"cards.0": card(), "cards.1": card(), "cards.2.pin": 1, "cards.3.0.pin.x": 1, "name.first": "a"};
-        assert_eq!(fields().update(updated), Ok(doc! {"cards.0": {"n": 2}, "cards.1": {"n": 2}, "title.first": "a"}));
+        assert_eq!(
+            fields().update(updated),
+            Ok(doc! {"cards.0": {"n": 2}, "cards.1": {"n": 2}, "title.first": "a"})
+        );
         let paths = ["cards", "cards.0.pin", "name.x"].map(|dotted| fields().path(dotted));
-        assert_eq!(paths, [Some("cards".to_owned()), None, Some("title.x".to_owned())]);
+        assert_eq!(
+            paths,
+            [Some("cards".to_owned()), None, Some("title.x".to_owned())]
+        );
     }
 
     #[test]
     fn a_field_is_excluded_from_a_collection_with_a_dot() {
         let all = rules("shop.fs.files.owner, shop.*.files.size", false).unwrap();
         let fields = FieldRules::from_rules(&all, &Namespace::new("shop", "fs.files")).unwrap();
-        assert_eq!(fields.document(doc! {"owner": 1, "size": 2}), Ok(doc! {"size": 2}));
+        assert_eq!(
+            fields.document(doc! {"owner": 1, "size": 2}),
+            Ok(doc! {"size": 2})
+        );
     }
 
     #[test]
     fn an_exclude_without_a_database_name_never_leaks_the_field() {
-        let fields = |list, database| FieldRules::from_rules(&rules(list, false).unwrap(), &Namespace::new(database, "users")).unwrap();
+        let fields = |list, database| {
+            FieldRules::from_rules(
+                &rules(list, false).unwrap(),
+                &Namespace::new(database, "users"),
+            )
+            .unwrap()
+        };
         let lacking = fields("users.cards.pin", "shop");
-        assert!(lacking.document(doc! {"cards": [{"pin": 1}]}).unwrap_err().to_string().contains("DATABASE.users.cards.pin"));
-        assert!(lacking.update(doc! {"cards.0.pin": 1}).is_err() && lacking.update(doc! {"cards": {"pin": 1}}).is_err());
-        assert_eq!(lacking.document(doc! {"cards": {"n": 1}}), Ok(doc! {"cards": {"n": 1}}));
+        assert!(
+            lacking
+                .document(doc! {"cards": [{"pin": 1}]})
+                .unwrap_err()
+                .to_string()
+                .contains("DATABASE.users.cards.pin")
+        );
+        assert!(
+            lacking.update(doc! {"cards.0.pin": 1}).is_err()
+                && lacking.update(doc! {"cards": {"pin": 1}}).is_err()
+        );
+        assert_eq!(
+            lacking.document(doc! {"cards": {"n": 1}}),
+            Ok(doc! {"cards": {"n": 1}})
+        );
         let both = fields("users.cards.pin, shop.users.cards.pin", "shop");
-        assert_eq!(both.document(doc! {"cards": {"pin": 1}}), Ok(doc! {"cards": {}}));
+        assert_eq!(
+            both.document(doc! {"cards": {"pin": 1}}),
+            Ok(doc! {"cards": {}})
+        );
         let twice = fields("users.users.pin", "users");
-        assert_eq!(twice.document(doc! {"pin": 1, "users": {"pin": 2}}), Ok(doc! {"users": {"pin": 2}}));
+        assert_eq!(
+            twice.document(doc! {"pin": 1, "users": {"pin": 2}}),
+            Ok(doc! {"users": {"pin": 2}})
+        );
     }
 
     #[test]
     fn a_rule_that_would_lose_or_miss_a_value_is_refused() {
         assert!(fields().document(doc! {"name": 1, "title": 2}).is_err());
-        assert!(["users.pin", "a.b.*", "a..c", "a.b.c:d", "a.b|c.d", r"a\.b\.c"].iter().all(|entry| rules(entry, false).is_err()));
+        assert!(
+            [
+                "users.pin",
+                "a.b.*",
+                "a..c",
+                "a.b.c:d",
+                "a.b|c.d",
+                r"a\.b\.c"
+            ]
+            .iter()
+            .all(|entry| rules(entry, false).is_err())
+        );
     }
 }

@@ -19,7 +19,12 @@ pub(super) const SNAPSHOT_LIST: &str = "snapshot.include.collection.list";
 const COLLECTION_LISTS: [&str; 3] = [INCLUDES, "collection.exclude.list", SNAPSHOT_LIST];
 
 /// The types of the events that become records, with Debezium's codes for them.
-const OPERATIONS: [(&str, &str); 4] = [("insert", "c"), ("update", "u"), ("replace", "u"), ("delete", "d")];
+const OPERATIONS: [(&str, &str); 4] = [
+    ("insert", "c"),
+    ("update", "u"),
+    ("replace", "u"),
+    ("delete", "d"),
+];
 
 struct NamePattern {
     written: String,
@@ -33,7 +38,11 @@ impl NamePattern {
         self.pattern.is_match(name).map_err(ConnectError::config)
     }
 
-    fn first_match<'a>(&self, namespaces: &'a [Namespace], name: fn(&Namespace) -> String) -> Result<Option<&'a Namespace>> {
+    fn first_match<'a>(
+        &self,
+        namespaces: &'a [Namespace],
+        name: fn(&Namespace) -> String,
+    ) -> Result<Option<&'a Namespace>> {
         for namespace in namespaces {
             if self.matches(&name(namespace))? {
                 return Ok(Some(namespace));
@@ -51,25 +60,45 @@ impl NamePatterns {
         let compile = |entry: String| {
             // The separating dot may be written as an escape or a character class.
             if COLLECTION_LISTS.contains(&key) && !entry.contains(['.', '\\', '[']) {
-                return Err(ConnectError::config(format!("{key} has {entry}, which matches nothing: write it as DATABASE.{entry}")));
+                return Err(ConnectError::config(format!(
+                    "{key} has {entry}, which matches nothing: write it as DATABASE.{entry}"
+                )));
             }
-            let body = if is_literal { regex::escape(&entry) } else { entry.clone() };
+            let body = if is_literal {
+                regex::escape(&entry)
+            } else {
+                entry.clone()
+            };
             // Debezium matches literal includes case-sensitively, but ignores case for excludes.
-            let expression = if is_literal && key.ends_with("include.list") { body } else { format!("(?i){body}") };
-            let pattern = Pattern::whole(&expression).map_err(|error| ConnectError::config(format!("{key} has {entry}: {error}")))?;
-            Ok(NamePattern { written: entry, expression, pattern })
+            let expression = if is_literal && key.ends_with("include.list") {
+                body
+            } else {
+                format!("(?i){body}")
+            };
+            let pattern = Pattern::whole(&expression)
+                .map_err(|error| ConnectError::config(format!("{key} has {entry}: {error}")))?;
+            Ok(NamePattern {
+                written: entry,
+                expression,
+                pattern,
+            })
         };
-        Patterns::expressions(config.string(key)).into_iter().map(compile).collect::<Result<_>>().map(NamePatterns)
+        Patterns::expressions(config.string(key))
+            .into_iter()
+            .map(compile)
+            .collect::<Result<_>>()
+            .map(NamePatterns)
     }
 
     fn matches(&self, name: &str) -> Result<bool> {
-        self.0.iter().try_fold(false, |is_found, own| Ok(is_found || own.matches(name)?))
+        self.0
+            .iter()
+            .try_fold(false, |is_found, own| Ok(is_found || own.matches(name)?))
     }
 
     /// Returns the server-side expression that matches `name` against the list.
     fn test(&self, name: &Bson) -> Document {
-        let one =
-            |NamePattern { expression, .. }: &NamePattern| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
+        let one = |NamePattern { expression, .. }: &NamePattern| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
         doc! {"$or": self.0.iter().map(one).collect::<Vec<_>>()}
     }
 }
@@ -82,11 +111,15 @@ struct Selection {
 impl Selection {
     fn from_config(config: &Config, what: &str) -> Result<Selection> {
         let list = |kind| NamePatterns::from_config(config, &format!("{what}.{kind}.list"));
-        Ok(Selection { include: list("include")?, exclude: list("exclude")? })
+        Ok(Selection {
+            include: list("include")?,
+            exclude: list("exclude")?,
+        })
     }
 
     fn includes(&self, name: &str) -> Result<bool> {
-        Ok((self.include.0.is_empty() || self.include.matches(name)?) && !self.exclude.matches(name)?)
+        Ok((self.include.0.is_empty() || self.include.matches(name)?)
+            && !self.exclude.matches(name)?)
     }
 
     fn test(&self, name: Bson) -> Document {
@@ -100,8 +133,13 @@ impl Selection {
 
 /// Detects MongoDB's temporary collections, which are later renamed and would bypass filters.
 fn is_temporary(collection: &str) -> bool {
-    let purpose = collection.strip_prefix("tmp").and_then(|rest| rest.get(5..)).unwrap_or_default();
-    collection.starts_with("tmp.agg_out.") || purpose == ".renameCollection" || purpose.starts_with(".convertToCapped.")
+    let purpose = collection
+        .strip_prefix("tmp")
+        .and_then(|rest| rest.get(5..))
+        .unwrap_or_default();
+    collection.starts_with("tmp.agg_out.")
+        || purpose == ".renameCollection"
+        || purpose.starts_with(".convertToCapped.")
 }
 
 /// The list entries that probably do not match what the user intended.
@@ -113,23 +151,46 @@ pub(super) struct UnmatchedEntries {
 }
 
 impl UnmatchedEntries {
-    pub(super) fn find(config: &Config, collections: &[Namespace], views: &[Namespace]) -> Result<UnmatchedEntries> {
+    pub(super) fn find(
+        config: &Config,
+        collections: &[Namespace],
+        views: &[Namespace],
+    ) -> Result<UnmatchedEntries> {
         let mut misses = UnmatchedEntries::default();
         for key in COLLECTION_LISTS {
             for name in NamePatterns::from_config(config, key)?.0 {
                 let has_view = key == INCLUDES && misses.add_views(&name, views)?;
-                if has_view || name.first_match(collections, Namespace::to_string)?.is_some() {
+                if has_view
+                    || name
+                        .first_match(collections, Namespace::to_string)?
+                        .is_some()
+                {
                     continue;
                 }
                 let written = &name.written;
                 if let Some(meant) = name.first_match(collections, |it| it.collection.clone())? {
-                    let problem = format!("{key} has {written}, which lacks the database's name and so matches no collection");
-                    let repair =
-                        if key.contains("exclude") { "delete what its topic has got" } else { "run ottla connect snapshot for it" };
-                    let suggested_fix = format!("write it as {}.{written}, and {repair}", meant.database);
-                    misses.found.push(Discrepancy::new("unmatched-name", meant, problem, suggested_fix));
+                    let problem = format!(
+                        "{key} has {written}, which lacks the database's name and so matches no \
+                         collection"
+                    );
+                    let repair = if key.contains("exclude") {
+                        "delete what its topic has got"
+                    } else {
+                        "run ottla connect snapshot for it"
+                    };
+                    let suggested_fix =
+                        format!("write it as {}.{written}, and {repair}", meant.database);
+                    misses.found.push(Discrepancy::new(
+                        "unmatched-name",
+                        meant,
+                        problem,
+                        suggested_fix,
+                    ));
                 } else if key == INCLUDES {
-                    misses.warnings.push(format!("{key} has {written}, which matches no collection of the captured databases yet"));
+                    misses.warnings.push(format!(
+                        "{key} has {written}, which matches no collection of the captured \
+                         databases yet"
+                    ));
                 }
             }
         }
@@ -141,10 +202,14 @@ impl UnmatchedEntries {
         let start = self.found.len();
         for view in views {
             if name.matches(&view.to_string())? && !name.matches(&format!("{view}x"))? {
-                let problem = "it is a view, which has no change events, so none of its documents arrive";
-                let suggested_fix =
-                    format!("name the collection on which it rests in {INCLUDES} instead, and run ottla connect snapshot for that");
-                self.found.push(Discrepancy::new("view", view, problem, suggested_fix));
+                let problem =
+                    "it is a view, which has no change events, so none of its documents arrive";
+                let suggested_fix = format!(
+                    "name the collection on which it rests in {INCLUDES} instead, and run ottla \
+                     connect snapshot for that"
+                );
+                self.found
+                    .push(Discrepancy::new("view", view, problem, suggested_fix));
             }
         }
         Ok(self.found.len() > start)
@@ -159,7 +224,12 @@ pub(super) struct Filter {
 
 impl Filter {
     pub(super) fn new(config: &Config) -> Result<Filter> {
-        let is_wanted = |(_, code): &(&str, &str)| config.list("skipped.operations").iter().all(|skipped| skipped != code);
+        let is_wanted = |(_, code): &(&str, &str)| {
+            config
+                .list("skipped.operations")
+                .iter()
+                .all(|skipped| skipped != code)
+        };
         let operations = OPERATIONS.into_iter().filter(is_wanted).collect();
         Ok(Filter {
             databases: Selection::from_config(config, "database")?,
@@ -172,7 +242,8 @@ impl Filter {
         if is_temporary(&namespace.collection) {
             return Ok(false);
         }
-        Ok(self.includes_database(&namespace.database)? && self.collections.includes(&namespace.to_string())?)
+        Ok(self.includes_database(&namespace.database)?
+            && self.collections.includes(&namespace.to_string())?)
     }
 
     pub(super) fn includes_database(&self, name: &str) -> Result<bool> {
@@ -181,7 +252,10 @@ impl Filter {
 
     /// Returns Debezium's `op` code for an event type, or `None` if it produces no record.
     pub(super) fn operation(&self, kind: &str) -> Option<&'static str> {
-        self.operations.iter().find(|(own, _)| *own == kind).map(|(_, code)| *code)
+        self.operations
+            .iter()
+            .find(|(own, _)| *own == kind)
+            .map(|(_, code)| *code)
     }
 
     /// Returns the pipeline stage that applies this filter on the server.
@@ -204,8 +278,13 @@ mod tests {
     #[test]
     fn an_expression_ignores_case_and_a_literal_is_exact() {
         let found = |mode| {
-            let filter = Filter::new(&config(&[("filters.match.mode", mode), ("collection.include.list", "shop.a, shop.b+")])).unwrap();
-            ["shop.a", "shop.A", "shop.ab", "shop.bb", "shop.b+"].map(|name| filter.includes(&Namespace::parse(name).unwrap()).unwrap())
+            let filter = Filter::new(&config(&[
+                ("filters.match.mode", mode),
+                ("collection.include.list", "shop.a, shop.b+"),
+            ]))
+            .unwrap();
+            ["shop.a", "shop.A", "shop.ab", "shop.bb", "shop.b+"]
+                .map(|name| filter.includes(&Namespace::parse(name).unwrap()).unwrap())
         };
         assert_eq!(found("regex"), [true, true, false, true, false]);
         assert_eq!(found("literal"), [true, false, false, false, true]);
@@ -214,26 +293,64 @@ mod tests {
     #[test]
     fn an_entry_that_matches_nothing_is_rejected_or_reported() {
         for key in COLLECTION_LISTS {
-            assert!(NamePatterns::from_config(&config(&[(key, "shop.a, (users|orders)")]), key).is_err(), "{key}");
+            assert!(
+                NamePatterns::from_config(&config(&[(key, "shop.a, (users|orders)")]), key)
+                    .is_err(),
+                "{key}"
+            );
         }
         let misses = |key, list| {
-            let (collections, views) =
-                ([Namespace::new("shop", "users"), Namespace::new("shop", "fs.files")], [Namespace::new("shop", "open")]);
-            let UnmatchedEntries { found, warnings } = UnmatchedEntries::find(&config(&[(key, list)]), &collections, &views).unwrap();
-            (found.iter().map(|it| format!("{} {}", it.table, it.kind)).collect::<Vec<_>>().join(", "), warnings.len())
+            let (collections, views) = (
+                [
+                    Namespace::new("shop", "users"),
+                    Namespace::new("shop", "fs.files"),
+                ],
+                [Namespace::new("shop", "open")],
+            );
+            let UnmatchedEntries { found, warnings } =
+                UnmatchedEntries::find(&config(&[(key, list)]), &collections, &views).unwrap();
+            (
+                found
+                    .iter()
+                    .map(|it| format!("{} {}", it.table, it.kind))
+                    .collect::<Vec<_>>()
+                    .join(", "),
+                warnings.len(),
+            )
         };
-        assert_eq!(misses(INCLUDES, r"shop\..*, shop.users"), (String::new(), 0));
-        assert_eq!(misses(INCLUDES, "shop.(users|open), shop.later"), ("shop.open view".to_owned(), 1));
+        assert_eq!(
+            misses(INCLUDES, r"shop\..*, shop.users"),
+            (String::new(), 0)
+        );
+        assert_eq!(
+            misses(INCLUDES, "shop.(users|open), shop.later"),
+            ("shop.open view".to_owned(), 1)
+        );
         for key in COLLECTION_LISTS {
-            assert_eq!(misses(key, "fs.files, user.*"), ("shop.fs.files unmatched-name, shop.users unmatched-name".to_owned(), 0));
+            assert_eq!(
+                misses(key, "fs.files, user.*"),
+                (
+                    "shop.fs.files unmatched-name, shop.users unmatched-name".to_owned(),
+                    0
+                )
+            );
         }
     }
 
     #[test]
     fn an_excluded_collection_is_not_captured_under_another_name() {
-        let filter = Filter::new(&config(&[("filters.match.mode", "literal"), ("collection.exclude.list", "shop.keys")])).unwrap();
+        let filter = Filter::new(&config(&[
+            ("filters.match.mode", "literal"),
+            ("collection.exclude.list", "shop.keys"),
+        ]))
+        .unwrap();
         let includes = |name: &str| filter.includes(&Namespace::new("shop", name)).unwrap();
-        for name in ["Keys", "tmp.agg_out.d579fb9a", "tmpA1b2C.renameCollection", "tmpA1b2C.convertToCapped.keys"] {
+        for name in [
+            "Keys",
+            "tmp.agg_out.d579fb9a",
+            "tmpA1b2C.renameCollection",
+            "tmpA1b2C.convertToCapped.keys",
+        ] {
             assert!(!includes(name), "{name}");
         }
         assert!(includes("tmp") && includes("tmp.orders"));

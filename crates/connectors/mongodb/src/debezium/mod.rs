@@ -1,6 +1,7 @@
 //! The MongoDB source that is compatible with Debezium's config, records and offsets.
 //!
-//! Source: `MongoDbConnector`, `MongoDbConnectorTask`, `ChangeStreamPipelineFactory` of Debezium 3.6.1.
+//! Source: `MongoDbConnector`, `MongoDbConnectorTask`, `ChangeStreamPipelineFactory` of Debezium
+//! 3.6.1.
 
 mod config;
 mod events;
@@ -12,7 +13,8 @@ use mongodb::bson::{Document, Timestamp, doc};
 use mongodb::options::{ChangeStreamOptions, FullDocumentBeforeChangeType, FullDocumentType};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Result, SourceConnector, SourceTask, async_trait,
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Result,
+    SourceConnector, SourceTask, async_trait,
 };
 
 pub(crate) use self::config::config_def;
@@ -37,20 +39,36 @@ impl Connector for MongoDbConnector {
         if !problems.is_empty() {
             return problems;
         }
-        Vec::from_iter(config::connect(config).await.err().map(|error| ConfigProblem::new(URI, error.to_string())))
+        Vec::from_iter(
+            config::connect(config)
+                .await
+                .err()
+                .map(|error| ConfigProblem::new(URI, error.to_string())),
+        )
     }
 }
 
 #[async_trait]
 impl SourceConnector for MongoDbConnector {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let stored = offset::stored_position(config.string("topic.prefix"), &offsets)?;
         let plan = plan(config, stored.as_ref())?;
         let mut request = change_stream_request(config)?;
-        let Position { token, time, has_incremental_snapshot, .. } = stored.unwrap_or_default();
+        let Position {
+            token,
+            time,
+            has_incremental_snapshot,
+            ..
+        } = stored.unwrap_or_default();
         request.options.start_at_operation_time = time.or_else(|| start_time(config));
         if has_incremental_snapshot {
-            let problem = "Debezium had not finished an incremental snapshot, which does not continue here";
+            let problem =
+                "Debezium had not finished an incremental snapshot, which does not continue here";
             context.note(&Discrepancy::new(
                 "unfinished-snapshot",
                 &request.scope,
@@ -59,7 +77,13 @@ impl SourceConnector for MongoDbConnector {
             ));
         }
         let stream = Stream::new(config::connect(config).await?, request, token);
-        Task::start(EnvelopeBuilder::new(config, &context)?, plan, stream, context).await
+        Task::start(
+            EnvelopeBuilder::new(config, &context)?,
+            plan,
+            stream,
+            context,
+        )
+        .await
     }
 
     fn supports_exactly_once(&self, config: &Config) -> bool {
@@ -70,11 +94,21 @@ impl SourceConnector for MongoDbConnector {
         true
     }
 
-    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         let own = offset::partition(config.string("topic.prefix"));
-        for (partition, offset) in offsets.iter().filter_map(|(partition, offset)| Some((partition, offset.as_ref()?))) {
+        for (partition, offset) in offsets
+            .iter()
+            .filter_map(|(partition, offset)| Some((partition, offset.as_ref()?)))
+        {
             if *partition != own {
-                return Err(ConnectError::failed(format!("the partition must be {}", serde_json::Value::from(own))));
+                return Err(ConnectError::failed(format!(
+                    "the partition must be {}",
+                    serde_json::Value::from(own)
+                )));
             }
             Position::from_offset(offset)?;
         }
@@ -88,31 +122,47 @@ fn takes_snapshots(config: &Config) -> bool {
 
 /// Parses `capture.start.op.time`, a BSON timestamp packed into one 64-bit number.
 fn start_time(config: &Config) -> Option<Timestamp> {
-    u64::try_from(config.integer(START_TIME)).ok().map(|both| Timestamp { time: (both >> 32) as u32, increment: both as u32 })
+    u64::try_from(config.integer(START_TIME))
+        .ok()
+        .map(|both| Timestamp {
+            time: (both >> 32) as u32,
+            increment: both as u32,
+        })
 }
 
 fn plan(config: &Config, stored: Option<&Position>) -> Result<Plan> {
     let mode = config.string(SNAPSHOT);
     if !takes_snapshots(config) && stored.is_some_and(|position| position.is_copying) {
-        return Err(ConnectError::config(format!("the last snapshot was interrupted; set {SNAPSHOT}=initial, or reset the offsets")));
+        return Err(ConnectError::config(format!(
+            "the last snapshot was interrupted; set {SNAPSHOT}=initial, or reset the offsets"
+        )));
     }
     Ok(Plan {
-        copies_first: mode == "always" || (takes_snapshots(config) && stored.is_none_or(|position| position.is_copying)),
+        copies_first: mode == "always"
+            || (takes_snapshots(config) && stored.is_none_or(|position| position.is_copying)),
         follows: mode != "initial_only",
         recovers: matches!(mode, "always" | "when_needed" | "initial_only"),
         checks_collections: true,
         max_records: config.count("max.batch.size"),
-        copy_batch_size: config.count("snapshot.fetch.size").try_into().ok().filter(|size| *size > 0),
+        copy_batch_size: config
+            .count("snapshot.fetch.size")
+            .try_into()
+            .ok()
+            .filter(|size| *size > 0),
     })
 }
 
 fn change_stream_request(config: &Config) -> Result<Request> {
     let mut options = ChangeStreamOptions::default();
     if config.string(MODE).contains("update_full") {
-        options.full_document =
-            Some(if config::has_post_images(config) { FullDocumentType::WhenAvailable } else { FullDocumentType::UpdateLookup });
+        options.full_document = Some(if config::has_post_images(config) {
+            FullDocumentType::WhenAvailable
+        } else {
+            FullDocumentType::UpdateLookup
+        });
     }
-    options.full_document_before_change = config::has_pre_images(config).then_some(FullDocumentBeforeChangeType::WhenAvailable);
+    options.full_document_before_change =
+        config::has_pre_images(config).then_some(FullDocumentBeforeChangeType::WhenAvailable);
     options.max_await_time = Some(
         Some(config.millis("cursor.max.await.time.ms"))
             .filter(|wait| !wait.is_zero())
@@ -129,7 +179,10 @@ fn change_stream_request(config: &Config) -> Result<Request> {
 }
 
 fn pipeline(config: &Config) -> Result<Vec<Document>> {
-    let (internal, own) = (vec![Filter::new(config)?.stage()], parse_pipeline(config.string(PIPELINE))?);
+    let (internal, own) = (
+        vec![Filter::new(config)?.stage()],
+        parse_pipeline(config.string(PIPELINE))?,
+    );
     let mut pipeline = match config.string("cursor.pipeline.order") {
         "user_first" => [own, internal].concat(),
         "user_only" => own,

@@ -22,15 +22,32 @@ pub(super) struct Position {
 
 impl Position {
     pub(super) fn from_offset(offset: &JsonMap) -> Result<Position> {
-        let number = |key| offset.get(key).and_then(Json::as_u64).and_then(|number| u32::try_from(number).ok());
+        let number = |key| {
+            offset
+                .get(key)
+                .and_then(Json::as_u64)
+                .and_then(|number| u32::try_from(number).ok())
+        };
         let position = Position {
-            token: offset.get("resume_token").filter(|token| !token.is_null()).map(parse_resume_token).transpose()?,
-            time: number("sec").filter(|time| *time > 0).map(|time| Timestamp { time, increment: number("ord").unwrap_or(0) }),
+            token: offset
+                .get("resume_token")
+                .filter(|token| !token.is_null())
+                .map(parse_resume_token)
+                .transpose()?,
+            time: number("sec")
+                .filter(|time| *time > 0)
+                .map(|time| Timestamp {
+                    time,
+                    increment: number("ord").unwrap_or(0),
+                }),
             is_copying: offset.get("initsync").is_some_and(|flag| *flag == true),
             has_incremental_snapshot: offset.contains_key("incremental_snapshot_collections"),
         };
         if position.token.is_none() && position.time.is_none() && !position.is_copying {
-            return Err(ConnectError::config("the offset has neither resume_token nor sec; stop the connector, and reset its offsets"));
+            return Err(ConnectError::config(
+                "the offset has neither resume_token nor sec; stop the connector, and reset its \
+                 offsets",
+            ));
         }
         Ok(position)
     }
@@ -42,8 +59,16 @@ fn parse_resume_token(json: &Json) -> Result<Document> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(doc! {"_data": text});
     }
-    let token = STANDARD.decode(text).ok().and_then(|bytes| documents::parse_bson(&bytes).ok()).filter(|token| token.contains_key("_data"));
-    token.ok_or_else(|| ConnectError::config("the offset's resume_token is not a token of MongoDB, in Base64 or as its _data"))
+    let token = STANDARD
+        .decode(text)
+        .ok()
+        .and_then(|bytes| documents::parse_bson(&bytes).ok())
+        .filter(|token| token.contains_key("_data"));
+    token.ok_or_else(|| {
+        ConnectError::config(
+            "the offset's resume_token is not a token of MongoDB, in Base64 or as its _data",
+        )
+    })
 }
 
 pub(super) fn partition(prefix: &str) -> JsonMap {
@@ -51,10 +76,20 @@ pub(super) fn partition(prefix: &str) -> JsonMap {
 }
 
 pub(super) fn offset(token: &Document, is_copying: bool) -> Result<JsonMap> {
-    let (seconds, order) = token_timestamp(token).map_or((-1, -1), |time| (i64::from(time.time), i64::from(time.increment)));
-    let mut offset = JsonMap::from_iter([("sec".to_owned(), seconds.into()), ("ord".to_owned(), order.into())]);
+    let (seconds, order) = token_timestamp(token).map_or((-1, -1), |time| {
+        (i64::from(time.time), i64::from(time.increment))
+    });
+    let mut offset = JsonMap::from_iter([
+        ("sec".to_owned(), seconds.into()),
+        ("ord".to_owned(), order.into()),
+    ]);
     offset.extend(is_copying.then(|| ("initsync".to_owned(), true.into())));
-    offset.insert("resume_token".to_owned(), STANDARD.encode(token.to_vec().map_err(ConnectError::failed)?).into());
+    offset.insert(
+        "resume_token".to_owned(),
+        STANDARD
+            .encode(token.to_vec().map_err(ConnectError::failed)?)
+            .into(),
+    );
     Ok(offset)
 }
 
@@ -63,11 +98,17 @@ pub(super) fn stored_position(prefix: &str, offsets: &Offsets) -> Result<Option<
     if let Some(offset) = offsets.get(&partition(prefix)) {
         return Position::from_offset(offset).map(Some);
     }
-    let older: Vec<_> = offsets.iter().filter(|(partition, _)| partition.get("server_id").is_some_and(|id| *id == prefix)).collect();
+    let older: Vec<_> = offsets
+        .iter()
+        .filter(|(partition, _)| partition.get("server_id").is_some_and(|id| *id == prefix))
+        .collect();
     match older[..] {
         [] => Ok(None),
         [(_, offset)] => Position::from_offset(offset).map(Some),
-        _ => Err(ConnectError::config("the stored offsets are per shard, which is unsupported; stop the connector, and reset its offsets")),
+        _ => Err(ConnectError::config(
+            "the stored offsets are per shard, which is unsupported; stop the connector, and reset \
+             its offsets",
+        )),
     }
 }
 
@@ -83,15 +124,32 @@ mod tests {
         let own = offset(&token, false).unwrap();
         assert_eq!((&own["sec"], &own["ord"]), (&json!(0x65A1_B2C3), &json!(7)));
         let map = |json: Json| json.as_object().unwrap().clone();
-        let older = map(json!({"sec": -1, "ord": -1, "resume_token": "8265A1B2C3000000072B0429296E1404"}));
-        for (partition, offset) in [(partition("p"), own), (map(json!({"server_id": "p", "rs": "rs0"})), older)] {
+        let older =
+            map(json!({"sec": -1, "ord": -1, "resume_token": "8265A1B2C3000000072B0429296E1404"}));
+        for (partition, offset) in [
+            (partition("p"), own),
+            (map(json!({"server_id": "p", "rs": "rs0"})), older),
+        ] {
             let mut offsets = Offsets::default();
             offsets.insert(partition, offset);
-            assert_eq!(stored_position("p", &offsets).unwrap().unwrap().token.as_ref(), Some(&token));
+            assert_eq!(
+                stored_position("p", &offsets)
+                    .unwrap()
+                    .unwrap()
+                    .token
+                    .as_ref(),
+                Some(&token)
+            );
             assert_eq!(stored_position("other", &offsets), Ok(None));
         }
-        assert!(Position::from_offset(&map(json!({"sec": -1, "ord": -1, "initsync": true}))).unwrap().is_copying);
+        assert!(
+            Position::from_offset(&map(json!({"sec": -1, "ord": -1, "initsync": true})))
+                .unwrap()
+                .is_copying
+        );
         assert!(Position::from_offset(&map(json!({"sec": -1, "ord": -1}))).is_err());
-        assert!(Position::from_offset(&map(json!({"sec": 5, "resume_token": "no token"}))).is_err());
+        assert!(
+            Position::from_offset(&map(json!({"sec": 5, "resume_token": "no token"}))).is_err()
+        );
     }
 }

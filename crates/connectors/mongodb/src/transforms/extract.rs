@@ -9,9 +9,13 @@ use std::collections::HashMap;
 use mongodb::bson::{Bson, Document, doc};
 use ottla_connect_api::ConfigType::{Boolean, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope};
-use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Header, Origin, Properties, Record, Result};
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, ConnectError, Data, Header, Origin, Properties, Record, Result,
+};
 use ottla_connect_api::{Schema, Struct, Transformation, Type, Value};
-use ottla_connector_capture::{DeleteMode, EXTRACT_KEYS, FieldReference, NameAdjustment, RecentSchemas};
+use ottla_connector_capture::{
+    DeleteMode, EXTRACT_KEYS, FieldReference, NameAdjustment, RecentSchemas,
+};
 use ottla_connector_datum::WHOLE_DOCUMENT;
 
 use super::structs::StructConverter;
@@ -23,14 +27,35 @@ const DELIMITER: &str = "flatten.struct.delimiter";
 const NAME_ADJUSTMENT_KEY: &str = "field.name.adjustment.mode";
 
 const KEYS: &[ConfigKey] = &[
-    ConfigKey::new("array.encoding", Text, "Whether an array stays one, or becomes a struct that can mix types.")
-        .default("array")
-        .one_of(&["array", "document"]),
-    ConfigKey::new("flatten.struct", Boolean, "Moves the fields of subdocuments to the top.").default("false"),
+    ConfigKey::new(
+        "array.encoding",
+        Text,
+        "Whether an array stays one, or becomes a struct that can mix types.",
+    )
+    .default("array")
+    .one_of(&["array", "document"]),
+    ConfigKey::new(
+        "flatten.struct",
+        Boolean,
+        "Moves the fields of subdocuments to the top.",
+    )
+    .default("false"),
     ConfigKey::new(DELIMITER, Text, "Stands between the parts of their names.").default("_"),
-    ConfigKey::new(REWRITE_WITH_ID_KEY, Boolean, "Whether a rewritten delete gets the key's _id.").default("false"),
-    ConfigKey::new(NAME_ADJUSTMENT_KEY, Text, "Makes the names of fields fit Avro.").default("none").one_of(NameAdjustment::NAMES),
-    ConfigKey::new("route.by.field", Text, "Has no effect in Debezium.").fixed("only ExtractNewRecordState routes by a field"),
+    ConfigKey::new(
+        REWRITE_WITH_ID_KEY,
+        Boolean,
+        "Whether a rewritten delete gets the key's _id.",
+    )
+    .default("false"),
+    ConfigKey::new(
+        NAME_ADJUSTMENT_KEY,
+        Text,
+        "Makes the names of fields fit Avro.",
+    )
+    .default("none")
+    .one_of(NameAdjustment::NAMES),
+    ConfigKey::new("route.by.field", Text, "Has no effect in Debezium.")
+        .fixed("only ExtractNewRecordState routes by a field"),
 ];
 
 pub(super) fn config_def() -> ConfigDef {
@@ -57,7 +82,13 @@ impl ExtractNewDocumentState {
         let (deletes, keeps_tombstones) = DeleteMode::from_config(config);
         let delimiter = config.string(DELIMITER).to_owned();
         let properties = Properties::from([("delimiter".to_owned(), delimiter.clone())]);
-        let flatten = || delegate(&ottla_connect_transforms::plugins(), "org.apache.kafka.connect.transforms.Flatten$Value", &properties);
+        let flatten = || {
+            delegate(
+                &ottla_connect_transforms::plugins(),
+                "org.apache.kafka.connect.transforms.Flatten$Value",
+                &properties,
+            )
+        };
         Ok(ExtractNewDocumentState {
             deletes,
             keeps_tombstones,
@@ -68,7 +99,11 @@ impl ExtractNewDocumentState {
             },
             fields: FieldReference::parse_list(config, "add.fields"),
             headers: FieldReference::parse_list(config, "add.headers"),
-            flatten: if config.boolean("flatten.struct") { Some((flatten()?, delimiter)) } else { None },
+            flatten: if config.boolean("flatten.struct") {
+                Some((flatten()?, delimiter))
+            } else {
+                None
+            },
             schemas: RecentSchemas::default(),
             has_object_ids: HashMap::new(),
             discrepancies: Vec::new(),
@@ -76,7 +111,13 @@ impl ExtractNewDocumentState {
     }
 
     /// Returns the document for the output record, or `None` for a null value.
-    fn state(&mut self, event: &Value, is_delete: bool, id: &Bson, table: &str) -> Result<Option<Document>> {
+    fn state(
+        &mut self,
+        event: &Value,
+        is_delete: bool,
+        id: &Bson,
+        table: &str,
+    ) -> Result<Option<Document>> {
         let mut state = match document(event.get(if is_delete { "before" } else { "after" }))? {
             _ if is_delete && self.deletes != DeleteMode::Rewrite => return Ok(None),
             Some(whole) => whole,
@@ -94,13 +135,28 @@ impl ExtractNewDocumentState {
 
     /// Returns the fields that an update has set, for an event that lacks the whole document.
     fn partial(&mut self, event: &Value, id: &Bson, table: &str) -> Result<Document> {
-        let problem = "an update's event lacks the document, so ExtractNewDocumentState has passed on only the fields that it sets";
-        let suggested_fix = "set capture.mode=change_streams_update_full, and see the source's ledger for documents that were missing";
-        self.discrepancies.push(Discrepancy::new("partial-document", table, problem, suggested_fix));
-        let mut updated = document(event.get("updateDescription").and_then(|it| it.get("updatedFields")))?.unwrap_or_default();
+        let problem = "an update's event lacks the document, so ExtractNewDocumentState has passed \
+                       on only the fields that it sets";
+        let suggested_fix = "set capture.mode=change_streams_update_full, and see the source's \
+                             ledger for documents that were missing";
+        self.discrepancies.push(Discrepancy::new(
+            "partial-document",
+            table,
+            problem,
+            suggested_fix,
+        ));
+        let mut updated = document(
+            event
+                .get("updateDescription")
+                .and_then(|it| it.get("updatedFields")),
+        )?
+        .unwrap_or_default();
         updated.entry("_id").or_insert_with(|| id.clone());
         Ok(match &self.flatten {
-            Some((_, delimiter)) => updated.into_iter().map(|(path, value)| (path.replace('.', delimiter), value)).collect(),
+            Some((_, delimiter)) => updated
+                .into_iter()
+                .map(|(path, value)| (path.replace('.', delimiter), value))
+                .collect(),
             None => updated,
         })
     }
@@ -109,16 +165,30 @@ impl ExtractNewDocumentState {
     fn check_id(&mut self, id: &Bson, table: &str) {
         let is_object_id = match id {
             Bson::ObjectId(_) => true,
-            Bson::String(text) if text.len() == 24 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) => false,
+            Bson::String(text)
+                if text.len() == 24
+                    && text
+                        .bytes()
+                        .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) =>
+            {
+                false
+            }
             _ => return,
         };
         match self.has_object_ids.get(table) {
             None => drop(self.has_object_ids.insert(table.to_owned(), is_object_id)),
             Some(first) if *first == is_object_id => {}
             Some(_) => {
-                let problem = "some ids are ObjectIds and others are strings of the same form, so two documents may share a key and a row";
-                let suggested_fix = "give all ids one type, or read the events without the transform";
-                self.discrepancies.push(Discrepancy::new("ambiguous-id", table, problem, suggested_fix));
+                let problem = "some ids are ObjectIds and others are strings of the same form, so \
+                               two documents may share a key and a row";
+                let suggested_fix =
+                    "give all ids one type, or read the events without the transform";
+                self.discrepancies.push(Discrepancy::new(
+                    "ambiguous-id",
+                    table,
+                    problem,
+                    suggested_fix,
+                ));
             }
         }
     }
@@ -126,15 +196,32 @@ impl ExtractNewDocumentState {
     fn key(&mut self, id: Bson, table: &str) -> Result<Data> {
         self.check_id(&id, table);
         // Debezium's key schema is unnamed, so Java prefixes nested struct names with "null".
-        let (fields, values) = self.structs.convert(doc! {"id": id}, "null", table, &mut self.discrepancies)?;
+        let (fields, values) =
+            self.structs
+                .convert(doc! {"id": id}, "null", table, &mut self.discrepancies)?;
         Ok(self.data(Schema::structure(fields), values))
     }
 
     fn value(&mut self, state: Document, event: &Struct, table: &str) -> Result<Data> {
-        let name = event.schema().name.as_deref().and_then(|name| name.strip_suffix(".Envelope")).unwrap_or_default();
-        let name = name.split('.').map(|part| self.structs.adjustment.schema(part)).collect::<Vec<_>>().join(".");
-        let (mut fields, mut values) = self.structs.convert(state, &name, table, &mut self.discrepancies)?;
-        for found in self.fields.iter().filter_map(|reference| reference.find(event.schema())) {
+        let name = event
+            .schema()
+            .name
+            .as_deref()
+            .and_then(|name| name.strip_suffix(".Envelope"))
+            .unwrap_or_default();
+        let name = name
+            .split('.')
+            .map(|part| self.structs.adjustment.schema(part))
+            .collect::<Vec<_>>()
+            .join(".");
+        let (mut fields, mut values) =
+            self.structs
+                .convert(state, &name, table, &mut self.discrepancies)?;
+        for found in self
+            .fields
+            .iter()
+            .filter_map(|reference| reference.find(event.schema()))
+        {
             if fields.iter().any(|field| field.name == found.field.name) {
                 return Err(ConnectError::data(format!(
                     "a document of {table} has a field {} already: rename it in add.fields",
@@ -161,19 +248,33 @@ fn id_text(key: &Value) -> Option<&str> {
 impl Transformation for ExtractNewDocumentState {
     fn apply(&mut self, mut record: Record, origin: Option<&Origin>) -> Result<Option<Record>> {
         let event = match (&record.value.value, id_text(&record.key.value)) {
-            (Value::Struct(event), Some(_)) if is_envelope(event.schema()) => std::mem::take(&mut record.value).value,
+            (Value::Struct(event), Some(_)) if is_envelope(event.schema()) => {
+                std::mem::take(&mut record.value).value
+            }
             (Value::Struct(event), None) if is_envelope(event.schema()) => {
                 return Err(ConnectError::config(
-                    "ExtractNewDocumentState needs the key of MongoDB's event with its schema; check key.converter",
+                    "ExtractNewDocumentState needs the key of MongoDB's event with its schema; \
+                     check key.converter",
                 ));
             }
             (Value::Null, Some(_)) => Value::Null,
             _ => return Ok(Some(record)),
         };
-        let (id, table) = (parse(id_text(&record.key.value).unwrap_or_default())?, collection_of(&event, &record.topic));
+        let (id, table) = (
+            parse(id_text(&record.key.value).unwrap_or_default())?,
+            collection_of(&event, &record.topic),
+        );
         let Value::Struct(envelope) = &event else {
-            let delete = |it: &FieldReference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
-            record.headers.extend(self.headers.iter().filter(|it| it.field == "op").map(delete));
+            let delete = |it: &FieldReference| Header {
+                key: it.name.clone(),
+                data: Data::new(Schema::shared(Type::String, false), "d"),
+            };
+            record.headers.extend(
+                self.headers
+                    .iter()
+                    .filter(|it| it.field == "op")
+                    .map(delete),
+            );
             (record.key, record.value) = (self.key(id, &table)?, Data::default());
             return Ok(self.keeps_tombstones.then_some(record));
         };
@@ -181,13 +282,21 @@ impl Transformation for ExtractNewDocumentState {
         if is_delete && self.deletes == DeleteMode::Drop {
             return Ok(None);
         }
-        for found in self.headers.iter().filter_map(|reference| reference.find(envelope.schema())) {
-            record
-                .headers
-                .push(Header { data: Data::new(found.field.schema.clone(), found.value(envelope.values())), key: found.field.name });
+        for found in self
+            .headers
+            .iter()
+            .filter_map(|reference| reference.find(envelope.schema()))
+        {
+            record.headers.push(Header {
+                data: Data::new(found.field.schema.clone(), found.value(envelope.values())),
+                key: found.field.name,
+            });
         }
         if event.get("after").is_some_and(|after| !after.is_null()) {
-            record.headers.push(Header { key: WHOLE_DOCUMENT.to_owned(), data: Data::new(Schema::shared(Type::Boolean, false), true) });
+            record.headers.push(Header {
+                key: WHOLE_DOCUMENT.to_owned(),
+                data: Data::new(Schema::shared(Type::Boolean, false), true),
+            });
         }
         if let Some(state) = self.state(&event, is_delete, &id, &table)? {
             record.value = self.value(state, envelope, &table)?;

@@ -8,7 +8,9 @@
 use indexmap::IndexMap;
 use mongodb::bson::{Bson, DateTime, Document, doc};
 use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connect_api::{
+    Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value,
+};
 use ottla_connector_capture::NameAdjustment;
 
 /// The size limit for a document's schema names and struct values. They can grow quadratically,
@@ -32,25 +34,42 @@ impl StructConverter {
         table: &str,
         losses: &mut Vec<Discrepancy>,
     ) -> Result<(Vec<Field>, Vec<Value>)> {
-        let (mut fields, mut values, mut budget) = (IndexMap::<_, _, std::hash::RandomState>::default(), Vec::new(), SizeBudget(MAX_BYTES));
+        let (mut fields, mut values, mut budget) = (
+            IndexMap::<_, _, std::hash::RandomState>::default(),
+            Vec::new(),
+            SizeBudget(MAX_BYTES),
+        );
         for (own, value) in document {
-            let in_field = |error: ConnectError| error.context(format!("the field {own} of {table}"));
+            let in_field =
+                |error: ConnectError| error.context(format!("the field {own} of {table}"));
             let mut lose = |kind: &'static str, problem: &str| {
-                let loss = Discrepancy::new(kind, table, problem, KEEP_JSON_HINT).in_column(own.as_str());
+                let loss =
+                    Discrepancy::new(kind, table, problem, KEEP_JSON_HINT).in_column(own.as_str());
                 if losses.last() != Some(&loss) {
                     losses.push(loss);
                 }
             };
-            let (adjusted, value, mut shape) =
-                (self.adjustment.field(&own), self.plain(value, &mut lose).map_err(in_field)?, InferredType::Null);
+            let (adjusted, value, mut shape) = (
+                self.adjustment.field(&own),
+                self.plain(value, &mut lose).map_err(in_field)?,
+                InferredType::Null,
+            );
             shape.widen(&value).map_err(in_field)?;
-            let schema = shape.schema(&format!("{name}.{adjusted}"), &mut budget).map_err(in_field)?;
+            let schema = shape
+                .schema(&format!("{name}.{adjusted}"), &mut budget)
+                .map_err(in_field)?;
             values.push(convert(value, &schema, &mut budget).map_err(in_field)?);
             if fields.insert(adjusted, schema).is_some() {
                 return Err(in_field(name_collision_error()));
             }
         }
-        Ok((fields.into_iter().map(|(name, schema)| Field::new(name, schema)).collect(), values))
+        Ok((
+            fields
+                .into_iter()
+                .map(|(name, schema)| Field::new(name, schema))
+                .collect(),
+            values,
+        ))
     }
 
     /// Converts a value to the types that [`InferredType`] supports, and adjusts field names.
@@ -59,26 +78,46 @@ impl StructConverter {
             Bson::ObjectId(id) => id.to_hex().into(),
             Bson::Decimal128(number) => number.to_string().into(),
             Bson::JavaScriptCode(text) | Bson::Symbol(text) => text.into(),
-            Bson::JavaScriptCodeWithScope(code) => self.plain(doc! {"code": code.code, "scope": code.scope}.into(), lose)?,
+            Bson::JavaScriptCodeWithScope(code) => {
+                self.plain(doc! {"code": code.code, "scope": code.scope}.into(), lose)?
+            }
             Bson::Timestamp(time) => {
                 if time.increment != 0 {
-                    lose("dropped-increment", "a timestamp of BSON has become a time in seconds, without its increment");
+                    lose(
+                        "dropped-increment",
+                        "a timestamp of BSON has become a time in seconds, without its increment",
+                    );
                 }
                 DateTime::from_millis(i64::from(time.time) * 1000).into()
             }
             Bson::MinKey | Bson::MaxKey | Bson::Undefined | Bson::DbPointer(_) => {
-                lose("unconvertible-value", "a struct cannot hold MinKey, MaxKey, undefined or a DBPointer, so it has null in its place");
+                lose(
+                    "unconvertible-value",
+                    "a struct cannot hold MinKey, MaxKey, undefined or a DBPointer, so it has null \
+                     in its place",
+                );
                 Bson::Null
             }
             Bson::Array(items) if self.numbers_items => {
-                let numbered = items.into_iter().enumerate().map(|(index, item)| Ok((format!("_{index}"), self.plain(item, lose)?)));
+                let numbered = items
+                    .into_iter()
+                    .enumerate()
+                    .map(|(index, item)| Ok((format!("_{index}"), self.plain(item, lose)?)));
                 Bson::Document(numbered.collect::<Result<_>>()?)
             }
-            Bson::Array(items) => Bson::Array(items.into_iter().map(|item| self.plain(item, lose)).collect::<Result<_>>()?),
+            Bson::Array(items) => Bson::Array(
+                items
+                    .into_iter()
+                    .map(|item| self.plain(item, lose))
+                    .collect::<Result<_>>()?,
+            ),
             Bson::Document(document) => {
                 let mut plain = Document::new();
                 for (name, value) in document {
-                    if plain.insert(self.adjustment.field(&name), self.plain(value, lose)?).is_some() {
+                    if plain
+                        .insert(self.adjustment.field(&name), self.plain(value, lose)?)
+                        .is_some()
+                    {
                         return Err(name_collision_error());
                     }
                 }
@@ -97,7 +136,12 @@ struct SizeBudget(usize);
 
 impl SizeBudget {
     fn spend(&mut self, bytes: usize) -> Result<()> {
-        let too_large = || ConnectError::data(format!("its struct would take more than {} MB; {KEEP_JSON_HINT}", MAX_BYTES >> 20));
+        let too_large = || {
+            ConnectError::data(format!(
+                "its struct would take more than {} MB; {KEEP_JSON_HINT}",
+                MAX_BYTES >> 20
+            ))
+        };
         self.0 = self.0.checked_sub(bytes).ok_or_else(too_large)?;
         Ok(())
     }
@@ -132,18 +176,34 @@ impl InferredType {
     }
 
     fn widen(&mut self, value: &Bson) -> Result<()> {
-        if matches!((&*self, value), (InferredType::Null, _) | (InferredType::Scalar(Type::Int32), Bson::Int64(_) | Bson::Double(_))) {
+        if matches!(
+            (&*self, value),
+            (InferredType::Null, _)
+                | (
+                    InferredType::Scalar(Type::Int32),
+                    Bson::Int64(_) | Bson::Double(_)
+                )
+        ) {
             *self = InferredType::from_bson(value);
         }
         match (self, value) {
-            (_, Bson::Null) | (InferredType::Scalar(Type::Int64 | Type::Float64), Bson::Int32(_)) => Ok(()),
-            (InferredType::Array(shape), Bson::Array(items)) => items.iter().try_for_each(|item| shape.widen(item)),
+            (_, Bson::Null)
+            | (InferredType::Scalar(Type::Int64 | Type::Float64), Bson::Int32(_)) => Ok(()),
+            (InferredType::Array(shape), Bson::Array(items)) => {
+                items.iter().try_for_each(|item| shape.widen(item))
+            }
             (InferredType::Struct(fields), Bson::Document(document)) => {
-                document.iter().try_for_each(|(name, value)| fields.entry(name.clone()).or_insert(InferredType::Null).widen(value))
+                document.iter().try_for_each(|(name, value)| {
+                    fields
+                        .entry(name.clone())
+                        .or_insert(InferredType::Null)
+                        .widen(value)
+                })
             }
             (shape, _) if *shape == InferredType::from_bson(value) => Ok(()),
             _ => Err(ConnectError::data(
-                "an array has values of different types; ExtractNewDocumentState takes it with array.encoding=document",
+                "an array has values of different types; ExtractNewDocumentState takes it with \
+                 array.encoding=document",
             )),
         }
     }
@@ -155,14 +215,22 @@ impl InferredType {
             InferredType::Null => return Ok(text()),
             InferredType::Scalar(ty) => return Ok(Schema::shared(ty, true)),
             InferredType::Time => Schema::timestamp(),
-            InferredType::Regex => {
-                Schema::structure(vec![Field::new("regex", text()), Field::new("options", text())]).with_name("io.debezium.mongodb.regex")
-            }
+            InferredType::Regex => Schema::structure(vec![
+                Field::new("regex", text()),
+                Field::new("options", text()),
+            ])
+            .with_name("io.debezium.mongodb.regex"),
             InferredType::Array(items) => Schema::new(Type::Array(items.schema(name, budget)?)),
             InferredType::Struct(fields) if fields.is_empty() => Schema::structure(Vec::new()),
             InferredType::Struct(fields) => {
-                let field = |(own, shape): (String, InferredType)| Ok(Field::new(&own, shape.schema(&format!("{name}.{own}"), budget)?));
-                Schema::structure(fields.into_iter().map(field).collect::<Result<_>>()?).with_name(name)
+                let field = |(own, shape): (String, InferredType)| {
+                    Ok(Field::new(
+                        &own,
+                        shape.schema(&format!("{name}.{own}"), budget)?,
+                    ))
+                };
+                Schema::structure(fields.into_iter().map(field).collect::<Result<_>>()?)
+                    .with_name(name)
             }
         };
         Ok(schema.with_optional(true).into())
@@ -180,17 +248,39 @@ fn convert(value: Bson, schema: &SchemaRef, budget: &mut SizeBudget) -> Result<V
         (Bson::String(text), _) => text.into(),
         (Bson::Binary(binary), _) => Bytes::from(binary.bytes).into(),
         (Bson::DateTime(moment), _) => Value::Timestamp(moment.timestamp_millis()),
-        (Bson::RegularExpression(regex), _) => {
-            Struct::new(schema.clone(), vec![regex.pattern.as_str().into(), regex.options.as_str().into()]).into()
-        }
-        (Bson::Array(items), Type::Array(inner)) => {
-            Value::Array(items.into_iter().map(|item| convert(item, inner, budget)).collect::<Result<_>>()?)
-        }
+        (Bson::RegularExpression(regex), _) => Struct::new(
+            schema.clone(),
+            vec![regex.pattern.as_str().into(), regex.options.as_str().into()],
+        )
+        .into(),
+        (Bson::Array(items), Type::Array(inner)) => Value::Array(
+            items
+                .into_iter()
+                .map(|item| convert(item, inner, budget))
+                .collect::<Result<_>>()?,
+        ),
         (Bson::Document(mut document), Type::Struct(fields)) => {
-            budget.spend(fields.iter().map(|field| size_of::<Value>() + field.name.len()).sum())?;
-            let mut value =
-                |field: &Field| convert(document.get_mut(&field.name).map(std::mem::take).unwrap_or_default(), &field.schema, budget);
-            Struct::new(schema.clone(), fields.iter().map(&mut value).collect::<Result<_>>()?).into()
+            budget.spend(
+                fields
+                    .iter()
+                    .map(|field| size_of::<Value>() + field.name.len())
+                    .sum(),
+            )?;
+            let mut value = |field: &Field| {
+                convert(
+                    document
+                        .get_mut(&field.name)
+                        .map(std::mem::take)
+                        .unwrap_or_default(),
+                    &field.schema,
+                    budget,
+                )
+            };
+            Struct::new(
+                schema.clone(),
+                fields.iter().map(&mut value).collect::<Result<_>>()?,
+            )
+            .into()
         }
         _ => Value::Null,
     })

@@ -57,10 +57,18 @@ impl Charset {
         const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
         match self {
             Charset::Ascii => (self.decode(bytes), bytes.is_ascii()),
-            Charset::Utf8 => str::from_utf8(bytes).map_or_else(|_| (self.decode(bytes), false), |text| (text.to_owned(), true)),
-            Charset::Utf32 => {
-                (self.decode(bytes), bytes.as_chunks().0.iter().all(|unit| char::from_u32(u32::from_be_bytes(*unit)).is_some()))
-            }
+            Charset::Utf8 => str::from_utf8(bytes).map_or_else(
+                |_| (self.decode(bytes), false),
+                |text| (text.to_owned(), true),
+            ),
+            Charset::Utf32 => (
+                self.decode(bytes),
+                bytes
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .all(|unit| char::from_u32(u32::from_be_bytes(*unit)).is_some()),
+            ),
             Charset::Other(encoding) => {
                 let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
                 (text.into_owned(), !has_errors)
@@ -76,16 +84,22 @@ impl Charset {
     /// Invalid byte sequences become U+FFFD.
     pub(super) fn decode(self, bytes: &[u8]) -> String {
         match self {
-            Charset::Ascii | Charset::Utf8 => {
-                str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned)
-            }
+            Charset::Ascii | Charset::Utf8 => str::from_utf8(bytes).map_or_else(
+                |_| String::from_utf8_lossy(bytes).into_owned(),
+                str::to_owned,
+            ),
             Charset::Utf32 => {
-                let character = |unit: &[u8; 4]| char::from_u32(u32::from_be_bytes(*unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
+                let character = |unit: &[u8; 4]| {
+                    char::from_u32(u32::from_be_bytes(*unit)).unwrap_or(char::REPLACEMENT_CHARACTER)
+                };
                 bytes.as_chunks().0.iter().map(character).collect()
             }
             Charset::Iso(encoding) => {
                 let text = encoding.decode_without_bom_handling(bytes).0;
-                text.chars().zip(bytes).map(|(character, &byte)| if byte < 0xa0 { byte.into() } else { character }).collect()
+                text.chars()
+                    .zip(bytes)
+                    .map(|(character, &byte)| if byte < 0xa0 { byte.into() } else { character })
+                    .collect()
             }
             Charset::Except(encoding, runs) => decode_with_overrides(encoding, runs, bytes),
             Charset::Other(encoding) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
@@ -102,7 +116,10 @@ fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes:
             0x81.. if !encoding.is_single_byte() => 2,
             _ => 1,
         };
-        let code = bytes[at..].iter().take(width).fold(0, |code, byte| code << 8 | u32::from(*byte));
+        let code = bytes[at..]
+            .iter()
+            .take(width)
+            .fold(0, |code, byte| code << 8 | u32::from(*byte));
         if let Some(character) = find_override(encoding, runs, code) {
             text.push_str(&encoding.decode_without_bom_handling(&bytes[done..at]).0);
             text.push(character);
@@ -115,11 +132,19 @@ fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes:
 
 fn find_override(encoding: &'static Encoding, runs: &[CodeRange], code: u32) -> Option<char> {
     // The last ten rows of each EUC-JP plane are user-defined characters.
-    if let (true, [_, plane, row @ 0xf5..=0xfe, cell @ 0xa1..=0xfe]) = (encoding == encoding_rs::EUC_JP, code.to_be_bytes()) {
-        return char::from_u32(0xe000 + (u32::from(row - 0xf5) + if plane == 0 { 0 } else { 10 }) * 94 + u32::from(cell - 0xa1));
+    if let (true, [_, plane, row @ 0xf5..=0xfe, cell @ 0xa1..=0xfe]) =
+        (encoding == encoding_rs::EUC_JP, code.to_be_bytes())
+    {
+        return char::from_u32(
+            0xe000
+                + (u32::from(row - 0xf5) + if plane == 0 { 0 } else { 10 }) * 94
+                + u32::from(cell - 0xa1),
+        );
     }
     let (first, character, count) = runs[..runs.partition_point(|run| run.0 <= code)].last()?;
-    char::from_u32(u32::from(*character) + Some(code - first).filter(|step| *step < u32::from(*count))?)
+    char::from_u32(
+        u32::from(*character) + Some(code - first).filter(|step| *step < u32::from(*count))?,
+    )
 }
 
 #[cfg(test)]
@@ -130,9 +155,15 @@ mod tests {
     fn decoding_matches_the_server() {
         let decoded = |name, bytes: &[u8]| Charset::from_name(name).unwrap().decode(bytes);
         // The last byte of the second character equals the first byte of the wave dash.
-        assert_eq!(decoded("sjis", b"\xb1\x82\x81\x60\x81\x60a"), "ｱａ`\u{301c}a");
+        assert_eq!(
+            decoded("sjis", b"\xb1\x82\x81\x60\x81\x60a"),
+            "ｱａ`\u{301c}a"
+        );
         assert_eq!(decoded("cp932", b"\x81\x60"), "\u{ff5e}");
-        assert_eq!(decoded("ujis", b"\xf5\xa1\x8f\xfe\xfe\x8f"), "\u{e000}\u{e757}\u{fffd}");
+        assert_eq!(
+            decoded("ujis", b"\xf5\xa1\x8f\xfe\xfe\x8f"),
+            "\u{e000}\u{e757}\u{fffd}"
+        );
         assert_eq!(decoded("big5", b"\xc6\xa6"), "あ");
     }
 }

@@ -17,15 +17,30 @@ const SYSTEM_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "info
 /// The maximum value of the server's timeouts.
 const YEAR_SECONDS: i64 = 31_536_000;
 
-const SNAPSHOT_MODES: &[&str] =
-    &["initial", "initial_only", "when_needed", "always", "no_data", "recovery", "schema_only", "schema_only_recovery"];
+const SNAPSHOT_MODES: &[&str] = &[
+    "initial",
+    "initial_only",
+    "when_needed",
+    "always",
+    "no_data",
+    "recovery",
+    "schema_only",
+    "schema_only_recovery",
+];
 const LOCKING_MODES: &[&str] = &["minimal", "extended", "none"];
-const TIME_MODES: &[&str] = &["adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
+const TIME_MODES: &[&str] = &[
+    "adaptive_time_microseconds",
+    "connect",
+    "isostring",
+    "microseconds",
+    "nanoseconds",
+];
 const FAILURE_MODES: &[&str] = &["fail", "warn", "skip", "ignore"];
 const NO_GTID_FILTER_REASON: &str = "the transactions of all servers are captured";
 const ONLY_PEM: &str = "the store must be a PEM file without a password";
 const TIME_ZONE_DOC: &str = "Any zone is right: the connector reads a TIMESTAMP in UTC.";
-const HISTORY_RECOVERY_DOC: &str = "A limit that is never reached: the history is read to its end without pauses.";
+const HISTORY_RECOVERY_DOC: &str =
+    "A limit that is never reached: the history is read to its end without pauses.";
 
 macro_rules! client_secrets {
     ($($client:literal),*) => {&[$(
@@ -44,71 +59,272 @@ const fn client_secret(name: &'static str) -> ConfigKey {
 const CLIENT_SECRETS: &[ConfigKey] = client_secrets!("producer", "consumer");
 
 const KEYS: &[ConfigKey] = &[
-    ConfigKey::new("database.port", Int, "The server's port.").default("3306").between(1, 65_535),
-    ConfigKey::new("database.server.id", Long, "An id that no server or replica has. The default is random.").between(1, u32::MAX as i64),
-    ConfigKey::new("database.dbname", Text, "The database in which the connector's own queries look for tables."),
-    ConfigKey::new("database.include.list", Text, "Regular expressions for the databases to capture.").check(Patterns::check),
-    ConfigKey::new("database.exclude.list", Text, "Regular expressions for the databases to leave out.").check(Patterns::check),
-    ConfigKey::new("database.initial.statements", Text, "Statements that each connection runs. ; parts them, and ;; is a semicolon."),
-    ConfigKey::new("database.ssl.mode", Text, "Whether TLS is used, and what it checks.").default("preferred").check(|word| {
-        TlsMode::parse(word).map(drop).ok_or_else(|| "use disabled, preferred, required, verify_ca or verify_identity".to_owned())
+    ConfigKey::new("database.port", Int, "The server's port.")
+        .default("3306")
+        .between(1, 65_535),
+    ConfigKey::new(
+        "database.server.id",
+        Long,
+        "An id that no server or replica has. The default is random.",
+    )
+    .between(1, u32::MAX as i64),
+    ConfigKey::new(
+        "database.dbname",
+        Text,
+        "The database in which the connector's own queries look for tables.",
+    ),
+    ConfigKey::new(
+        "database.include.list",
+        Text,
+        "Regular expressions for the databases to capture.",
+    )
+    .check(Patterns::check),
+    ConfigKey::new(
+        "database.exclude.list",
+        Text,
+        "Regular expressions for the databases to leave out.",
+    )
+    .check(Patterns::check),
+    ConfigKey::new(
+        "database.initial.statements",
+        Text,
+        "Statements that each connection runs. ; parts them, and ;; is a semicolon.",
+    ),
+    ConfigKey::new(
+        "database.ssl.mode",
+        Text,
+        "Whether TLS is used, and what it checks.",
+    )
+    .default("preferred")
+    .check(|word| {
+        TlsMode::parse(word).map(drop).ok_or_else(|| {
+            "use disabled, preferred, required, verify_ca or verify_identity".to_owned()
+        })
     }),
-    ConfigKey::new("database.ssl.truststore", Text, "A PEM file with the authorities to trust."),
-    ConfigKey::new("database.ssl.keystore", Text, "A PEM file with the client's key and certificate."),
-    ConfigKey::new("database.ssl.truststore.password", Password, "The password of a Java store.").fixed(ONLY_PEM),
-    ConfigKey::new("database.ssl.keystore.password", Password, "The password of a Java store.").fixed(ONLY_PEM),
-    ConfigKey::new("database.allowPublicKeyRetrieval", Boolean, "Lets a login without TLS ask for the server's key.")
-        .default("true")
-        .fixed("set database.ssl.mode=verify_identity to check the server"),
+    ConfigKey::new(
+        "database.ssl.truststore",
+        Text,
+        "A PEM file with the authorities to trust.",
+    ),
+    ConfigKey::new(
+        "database.ssl.keystore",
+        Text,
+        "A PEM file with the client's key and certificate.",
+    ),
+    ConfigKey::new(
+        "database.ssl.truststore.password",
+        Password,
+        "The password of a Java store.",
+    )
+    .fixed(ONLY_PEM),
+    ConfigKey::new(
+        "database.ssl.keystore.password",
+        Password,
+        "The password of a Java store.",
+    )
+    .fixed(ONLY_PEM),
+    ConfigKey::new(
+        "database.allowPublicKeyRetrieval",
+        Boolean,
+        "Lets a login without TLS ask for the server's key.",
+    )
+    .default("true")
+    .fixed("set database.ssl.mode=verify_identity to check the server"),
     ConfigKey::new("database.connectionTimeZone", Text, TIME_ZONE_DOC),
     ConfigKey::new("database.serverTimezone", Text, TIME_ZONE_DOC),
-    ConfigKey::new("connect.timeout.ms", Int, "The limit for connecting and logging in.").default("30000").at_least(1),
-    ConfigKey::new("connect.keep.alive", Boolean, "Connects again at once after a connection is lost.").default("true"),
-    ConfigKey::new("connect.keep.alive.interval.ms", Long, "How long the binlog may stay silent.").default("60000").at_least(1000),
-    ConfigKey::new("binlog.net.write.timeout", Long, "The seconds that the server waits for a paused task. 0 is a year.")
-        .default("0")
-        .between(0, YEAR_SECONDS),
-    ConfigKey::new("binlog.buffer.size", Int, "Any size is right: rows that may be rolled back are always held.").default("0").at_least(0),
-    ConfigKey::new("snapshot.mode", Text, "When the tables are read.").default("initial").one_of(SNAPSHOT_MODES),
-    ConfigKey::new("snapshot.locking.mode", Text, "How long a snapshot stops writers.").default("minimal").one_of(LOCKING_MODES),
-    ConfigKey::new("snapshot.lock.timeout.ms", Long, "How long a snapshot waits for a lock.").default("10000").at_least(0),
-    ConfigKey::new("min.row.count.to.stream.results", Int, "Any count is right: all rows are streamed.").default("1000").at_least(0),
-    ConfigKey::new("time.precision.mode", Text, "The form of dates and times.").default(TIME_MODES[0]).one_of(TIME_MODES),
-    ConfigKey::new("bigint.unsigned.handling.mode", Text, "The form of BIGINT UNSIGNED.").default("long").one_of(&["long", "precise"]),
-    ConfigKey::new("enable.time.adjuster", Boolean, "Moves the years 0 to 99 to 1970 to 2069.").default("true"),
-    ConfigKey::new("include.query", Boolean, "Puts each change's statement into its source. Only for MySQL.").default("false"),
-    ConfigKey::new("include.schema.changes", Boolean, "Writes changes of tables to the topic that topic.prefix names.").default("true"),
-    ConfigKey::new("event.deserialization.failure.handling.mode", Text, "What changes do that the binlog does not fully have.")
-        .default("fail")
-        .one_of(FAILURE_MODES),
-    ConfigKey::new("inconsistent.schema.handling.mode", Text, "What rows do whose columns are unknown.")
-        .default("fail")
-        .one_of(FAILURE_MODES),
-    ConfigKey::new("gtid.source.includes", Text, "The servers whose transactions count.").fixed(NO_GTID_FILTER_REASON),
-    ConfigKey::new("gtid.source.excludes", Text, "The servers whose transactions do not count.").fixed(NO_GTID_FILTER_REASON),
-    ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
-        .default("io.debezium.schema.DefaultTopicNamingStrategy")
-        .fixed("rename topics with a transform, such as RegexRouter"),
-    ConfigKey::new("schema.history.internal", Text, "Where the history of the tables is kept.")
-        .default(KAFKA_HISTORY)
-        .one_of(&[KAFKA_HISTORY, FILE_HISTORY]),
-    ConfigKey::new("schema.history.internal.file.filename", Text, "The file of a FileSchemaHistory."),
-    ConfigKey::new("schema.history.internal.kafka.topic", Text, "The history's topic. The default is schema-history.PREFIX."),
-    ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, "The history's cluster. The default is the worker's."),
-    ConfigKey::new("schema.history.internal.kafka.recovery.poll.interval.ms", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
-    ConfigKey::new("schema.history.internal.kafka.recovery.attempts", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
-    ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The limit for a request to that cluster.").at_least(1),
-    ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The limit for creating the topic.").at_least(1),
-    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Follows only the captured tables.").default("false"),
-    ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Follows only the captured databases.")
-        .default("false"),
-    ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Goes on after a statement that names no table readably.")
-        .default("false"),
+    ConfigKey::new(
+        "connect.timeout.ms",
+        Int,
+        "The limit for connecting and logging in.",
+    )
+    .default("30000")
+    .at_least(1),
+    ConfigKey::new(
+        "connect.keep.alive",
+        Boolean,
+        "Connects again at once after a connection is lost.",
+    )
+    .default("true"),
+    ConfigKey::new(
+        "connect.keep.alive.interval.ms",
+        Long,
+        "How long the binlog may stay silent.",
+    )
+    .default("60000")
+    .at_least(1000),
+    ConfigKey::new(
+        "binlog.net.write.timeout",
+        Long,
+        "The seconds that the server waits for a paused task. 0 is a year.",
+    )
+    .default("0")
+    .between(0, YEAR_SECONDS),
+    ConfigKey::new(
+        "binlog.buffer.size",
+        Int,
+        "Any size is right: rows that may be rolled back are always held.",
+    )
+    .default("0")
+    .at_least(0),
+    ConfigKey::new("snapshot.mode", Text, "When the tables are read.")
+        .default("initial")
+        .one_of(SNAPSHOT_MODES),
+    ConfigKey::new(
+        "snapshot.locking.mode",
+        Text,
+        "How long a snapshot stops writers.",
+    )
+    .default("minimal")
+    .one_of(LOCKING_MODES),
+    ConfigKey::new(
+        "snapshot.lock.timeout.ms",
+        Long,
+        "How long a snapshot waits for a lock.",
+    )
+    .default("10000")
+    .at_least(0),
+    ConfigKey::new(
+        "min.row.count.to.stream.results",
+        Int,
+        "Any count is right: all rows are streamed.",
+    )
+    .default("1000")
+    .at_least(0),
+    ConfigKey::new("time.precision.mode", Text, "The form of dates and times.")
+        .default(TIME_MODES[0])
+        .one_of(TIME_MODES),
+    ConfigKey::new(
+        "bigint.unsigned.handling.mode",
+        Text,
+        "The form of BIGINT UNSIGNED.",
+    )
+    .default("long")
+    .one_of(&["long", "precise"]),
+    ConfigKey::new(
+        "enable.time.adjuster",
+        Boolean,
+        "Moves the years 0 to 99 to 1970 to 2069.",
+    )
+    .default("true"),
+    ConfigKey::new(
+        "include.query",
+        Boolean,
+        "Puts each change's statement into its source. Only for MySQL.",
+    )
+    .default("false"),
+    ConfigKey::new(
+        "include.schema.changes",
+        Boolean,
+        "Writes changes of tables to the topic that topic.prefix names.",
+    )
+    .default("true"),
+    ConfigKey::new(
+        "event.deserialization.failure.handling.mode",
+        Text,
+        "What changes do that the binlog does not fully have.",
+    )
+    .default("fail")
+    .one_of(FAILURE_MODES),
+    ConfigKey::new(
+        "inconsistent.schema.handling.mode",
+        Text,
+        "What rows do whose columns are unknown.",
+    )
+    .default("fail")
+    .one_of(FAILURE_MODES),
+    ConfigKey::new(
+        "gtid.source.includes",
+        Text,
+        "The servers whose transactions count.",
+    )
+    .fixed(NO_GTID_FILTER_REASON),
+    ConfigKey::new(
+        "gtid.source.excludes",
+        Text,
+        "The servers whose transactions do not count.",
+    )
+    .fixed(NO_GTID_FILTER_REASON),
+    ConfigKey::new(
+        "topic.naming.strategy",
+        Class,
+        "The class that names topics.",
+    )
+    .default("io.debezium.schema.DefaultTopicNamingStrategy")
+    .fixed("rename topics with a transform, such as RegexRouter"),
+    ConfigKey::new(
+        "schema.history.internal",
+        Text,
+        "Where the history of the tables is kept.",
+    )
+    .default(KAFKA_HISTORY)
+    .one_of(&[KAFKA_HISTORY, FILE_HISTORY]),
+    ConfigKey::new(
+        "schema.history.internal.file.filename",
+        Text,
+        "The file of a FileSchemaHistory.",
+    ),
+    ConfigKey::new(
+        "schema.history.internal.kafka.topic",
+        Text,
+        "The history's topic. The default is schema-history.PREFIX.",
+    ),
+    ConfigKey::new(
+        "schema.history.internal.kafka.bootstrap.servers",
+        Text,
+        "The history's cluster. The default is the worker's.",
+    ),
+    ConfigKey::new(
+        "schema.history.internal.kafka.recovery.poll.interval.ms",
+        Int,
+        HISTORY_RECOVERY_DOC,
+    )
+    .default("100")
+    .at_least(0),
+    ConfigKey::new(
+        "schema.history.internal.kafka.recovery.attempts",
+        Int,
+        HISTORY_RECOVERY_DOC,
+    )
+    .default("100")
+    .at_least(0),
+    ConfigKey::new(
+        "schema.history.internal.kafka.query.timeout.ms",
+        Int,
+        "The limit for a request to that cluster.",
+    )
+    .at_least(1),
+    ConfigKey::new(
+        "schema.history.internal.kafka.create.timeout.ms",
+        Int,
+        "The limit for creating the topic.",
+    )
+    .at_least(1),
+    ConfigKey::new(
+        "schema.history.internal.store.only.captured.tables.ddl",
+        Boolean,
+        "Follows only the captured tables.",
+    )
+    .default("false"),
+    ConfigKey::new(
+        "schema.history.internal.store.only.captured.databases.ddl",
+        Boolean,
+        "Follows only the captured databases.",
+    )
+    .default("false"),
+    ConfigKey::new(
+        "schema.history.internal.skip.unparseable.ddl",
+        Boolean,
+        "Goes on after a statement that names no table readably.",
+    )
+    .default("false"),
 ];
 
 pub(super) fn config_def() -> ConfigDef {
-    let keys = ottla_connector_capture::config_def().with_keys(KEYS).with_keys(CLIENT_SECRETS);
-    keys.with_prefix("schema.history.internal.producer.").with_prefix("schema.history.internal.consumer.")
+    let keys = ottla_connector_capture::config_def()
+        .with_keys(KEYS)
+        .with_keys(CLIENT_SECRETS);
+    keys.with_prefix("schema.history.internal.producer.")
+        .with_prefix("schema.history.internal.consumer.")
 }
 
 pub(super) struct Settings {
@@ -123,28 +339,55 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(config: &Config, context: Context, connector: &'static str) -> Result<Settings> {
-        let (host, port) = (config.string("database.hostname"), config.integer("database.port") as u16);
-        let mut options = Options::new(host, port, config.string("database.user"), config.string("database.password"));
+    pub(super) fn new(
+        config: &Config,
+        context: Context,
+        connector: &'static str,
+    ) -> Result<Settings> {
+        let (host, port) = (
+            config.string("database.hostname"),
+            config.integer("database.port") as u16,
+        );
+        let mut options = Options::new(
+            host,
+            port,
+            config.string("database.user"),
+            config.string("database.password"),
+        );
         options.database = config.optional("database.dbname").map(str::to_owned);
         options.tls = TlsMode::parse(config.string("database.ssl.mode")).unwrap_or_default();
-        options.truststore = config.optional("database.ssl.truststore").map(PathBuf::from);
+        options.truststore = config
+            .optional("database.ssl.truststore")
+            .map(PathBuf::from);
         options.keystore = config.optional("database.ssl.keystore").map(PathBuf::from);
         options.connect_timeout = config.millis("connect.timeout.ms");
         options.max_packet = Some(MAX_PACKET_BYTES);
-        let statements = config.string("database.initial.statements").replace(";;", "\0");
-        options.init = statements.split(';').filter(|it| !it.trim().is_empty()).map(|it| it.replace('\0', ";")).collect();
+        let statements = config
+            .string("database.initial.statements")
+            .replace(";;", "\0");
+        options.init = statements
+            .split(';')
+            .filter(|it| !it.trim().is_empty())
+            .map(|it| it.replace('\0', ";"))
+            .collect();
         // Fetch text unconverted, as in the binlog. The timeout must cover a paused task.
-        let write_timeout = Some(config.integer("binlog.net.write.timeout")).filter(|seconds| *seconds > 0).unwrap_or(YEAR_SECONDS);
+        let write_timeout = Some(config.integer("binlog.net.write.timeout"))
+            .filter(|seconds| *seconds > 0)
+            .unwrap_or(YEAR_SECONDS);
         options.init.push(format!(
-            "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', sql_mode = '', sql_quote_show_create = 1, \
-             autocommit = 1, sql_select_limit = {}, net_write_timeout = {write_timeout}, wait_timeout = {YEAR_SECONDS}",
+            "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', sql_mode = '', \
+             sql_quote_show_create = 1, autocommit = 1, sql_select_limit = {}, net_write_timeout = \
+             {write_timeout}, wait_timeout = {YEAR_SECONDS}",
             u64::MAX
         ));
         Ok(Settings {
             filter: Filter::new(config, "database")?,
-            replica_id: config.optional_integer("database.server.id").unwrap_or(now_nanos() % (1 << 30) + (1 << 30)) as u32,
-            query_timeout: Some(config.millis("database.query.timeout.ms")).filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX),
+            replica_id: config
+                .optional_integer("database.server.id")
+                .unwrap_or(now_nanos() % (1 << 30) + (1 << 30)) as u32,
+            query_timeout: Some(config.millis("database.query.timeout.ms"))
+                .filter(|limit| !limit.is_zero())
+                .unwrap_or(Duration::MAX),
             config: config.clone(),
             context,
             connector,
@@ -157,21 +400,30 @@ impl Settings {
     }
 
     pub(super) fn tracks_database(&self, name: &str) -> Result<bool> {
-        Ok(!is_system_database(name) && (self.tracks_all_tables() || self.filter.includes_namespace(name)?))
+        Ok(!is_system_database(name)
+            && (self.tracks_all_tables() || self.filter.includes_namespace(name)?))
     }
 
     /// Whether the history tracks a table. An uncaptured table may be renamed to a captured one.
     pub(super) fn follows(&self, table: &TableId) -> Result<bool> {
-        if self.tracks_only_captured() { self.captures(table) } else { self.tracks_database(&table.namespace) }
+        if self.tracks_only_captured() {
+            self.captures(table)
+        } else {
+            self.tracks_database(&table.namespace)
+        }
     }
 
     /// Returns whether the schema history covers every table visible to the user.
     pub(super) fn tracks_all_tables(&self) -> bool {
-        !self.tracks_only_captured() && !self.config.boolean("schema.history.internal.store.only.captured.databases.ddl")
+        !self.tracks_only_captured()
+            && !self
+                .config
+                .boolean("schema.history.internal.store.only.captured.databases.ddl")
     }
 
     fn tracks_only_captured(&self) -> bool {
-        self.config.boolean("schema.history.internal.store.only.captured.tables.ddl")
+        self.config
+            .boolean("schema.history.internal.store.only.captured.tables.ddl")
     }
 
     /// Returns `snapshot.mode`, with deprecated names normalized.
@@ -185,13 +437,27 @@ impl Settings {
 }
 
 pub(super) fn is_system_database(database: &str) -> bool {
-    SYSTEM_DATABASES.iter().any(|name| name.eq_ignore_ascii_case(database))
+    SYSTEM_DATABASES
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(database))
 }
 
 /// Builds settings from the required keys plus `keys`.
 #[cfg(test)]
 pub(super) fn test_settings(keys: &[(&str, &str)]) -> Settings {
-    let required = [("topic.prefix", "p"), ("database.hostname", "h"), ("database.user", "u")];
-    let keys = required.iter().chain(keys).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-    Settings::new(&config_def().parse(&keys.collect()).unwrap(), Context::new("c", None, |_| {}), "mariadb").unwrap()
+    let required = [
+        ("topic.prefix", "p"),
+        ("database.hostname", "h"),
+        ("database.user", "u"),
+    ];
+    let keys = required
+        .iter()
+        .chain(keys)
+        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    Settings::new(
+        &config_def().parse(&keys.collect()).unwrap(),
+        Context::new("c", None, |_| {}),
+        "mariadb",
+    )
+    .unwrap()
 }

@@ -44,7 +44,10 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) fn has_charset(self) -> bool {
-        matches!(self, Kind::Char | Kind::VarChar | Kind::Text | Kind::Enum | Kind::Set)
+        matches!(
+            self,
+            Kind::Char | Kind::VarChar | Kind::Text | Kind::Enum | Kind::Set
+        )
     }
 
     pub(super) fn integer_bits(self) -> Option<u32> {
@@ -122,17 +125,26 @@ impl ColumnDefinition {
 
     /// The server shows definitions in utf8mb3, with `?` for any four-byte character.
     pub(super) fn may_have_lost_labels(&self) -> bool {
-        !self.has_exact_labels && self.has_full_unicode() && self.labels.iter().any(|label| label.contains('?'))
+        !self.has_exact_labels
+            && self.has_full_unicode()
+            && self.labels.iter().any(|label| label.contains('?'))
     }
 
     pub(super) fn has_full_unicode(&self) -> bool {
-        matches!(self.charset.as_deref(), Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030"))
+        matches!(
+            self.charset.as_deref(),
+            Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030")
+        )
     }
 
     /// As on the server, the `binary` charset turns a text type into a binary type.
     pub(super) fn set_charset(&mut self, charset: &str) {
         for (place, bytes) in self.undecoded_labels.drain(..) {
-            self.labels[place] = Charset::from_name(charset).unwrap_or(Charset::Utf8).decode(&bytes).trim_end_matches(' ').to_owned();
+            self.labels[place] = Charset::from_name(charset)
+                .unwrap_or(Charset::Utf8)
+                .decode(&bytes)
+                .trim_end_matches(' ')
+                .to_owned();
         }
         (self.kind, self.charset) = match (self.kind, charset) {
             (Kind::Char, "binary") => (Kind::Binary, None),
@@ -194,16 +206,27 @@ pub(super) struct TableDefinition {
 
 impl TableDefinition {
     pub(super) fn column_index(&self, column: &str) -> Option<usize> {
-        self.columns.iter().position(|it| same_name(&it.name, column))
+        self.columns
+            .iter()
+            .position(|it| same_name(&it.name, column))
     }
 
     /// Returns the column indexes of the primary key, or else of the first unique NOT NULL index.
     pub(super) fn key(&self) -> Vec<usize> {
         let places = |index: &Index| {
-            let is_required = |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
-            index.columns.iter().map(|column| self.column_index(column).filter(is_required)).collect()
+            let is_required =
+                |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
+            index
+                .columns
+                .iter()
+                .map(|column| self.column_index(column).filter(is_required))
+                .collect()
         };
-        self.indexes.iter().filter(|index| index.is_unique).find_map(places).unwrap_or_default()
+        self.indexes
+            .iter()
+            .filter(|index| index.is_unique)
+            .find_map(places)
+            .unwrap_or_default()
     }
 }
 

@@ -56,34 +56,74 @@ pub(super) struct Dump {
 }
 
 impl Dump {
-    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, start: &StartPosition, purpose: ReadMode) -> Result<Dump> {
-        let (mut server, limit) = (Server::connect(settings).await?, settings.config.millis("connect.keep.alive.interval.ms"));
+    pub(super) async fn open(
+        settings: &Arc<Settings>,
+        facts: &Arc<ServerInfo>,
+        start: &StartPosition,
+        purpose: ReadMode,
+    ) -> Result<Dump> {
+        let (mut server, limit) = (
+            Server::connect(settings).await?,
+            settings.config.millis("connect.keep.alive.interval.ms"),
+        );
         server.timeout = limit;
-        let gtids = start.offset.gtids.as_ref().filter(|_| start.by_gtids).map(ToString::to_string);
-        let (nanos, state) = ((limit / 4).as_nanos(), gtids.as_ref().filter(|_| facts.is_mariadb));
-        let state = state.map_or(String::new(), |gtids| format!(", @slave_connect_state = '{gtids}'"));
-        let heartbeats = format!("@master_heartbeat_period = {nanos}, @source_heartbeat_period = {nanos}");
-        server.query(&format!("SET {heartbeats}, @mariadb_slave_capability = 4{state}")).await?;
+        let gtids = start
+            .offset
+            .gtids
+            .as_ref()
+            .filter(|_| start.by_gtids)
+            .map(ToString::to_string);
+        let (nanos, state) = (
+            (limit / 4).as_nanos(),
+            gtids.as_ref().filter(|_| facts.is_mariadb),
+        );
+        let state = state.map_or(String::new(), |gtids| {
+            format!(", @slave_connect_state = '{gtids}'")
+        });
+        let heartbeats =
+            format!("@master_heartbeat_period = {nanos}, @source_heartbeat_period = {nanos}");
+        server
+            .query(&format!(
+                "SET {heartbeats}, @mariadb_slave_capability = 4{state}"
+            ))
+            .await?;
         // The server disconnects a replica when another connects with the same nonzero id.
         let request = match purpose {
             ReadMode::Follow => BinlogStreamRequest::new(settings.replica_id),
             _ => BinlogStreamRequest::new(0).with_non_blocking(),
         };
         let request = match &gtids {
-            None => request.with_filename(start.offset.file.as_bytes()).with_pos(start.offset.pos),
+            None => request
+                .with_filename(start.offset.file.as_bytes())
+                .with_pos(start.offset.pos),
             Some(_) if facts.is_mariadb => request.with_pos(FIRST_POSITION),
             Some(gtids) => {
-                let sources = gtids.split(',').filter(|source| !source.is_empty()).map(str::parse::<Sid>);
-                request
-                    .with_gtid()
-                    .with_pos(FIRST_POSITION)
-                    .with_gtid_set(sources.collect::<Result<Vec<_>, _>>().map_err(ConnectError::config)?)
+                let sources = gtids
+                    .split(',')
+                    .filter(|source| !source.is_empty())
+                    .map(str::parse::<Sid>);
+                request.with_gtid().with_pos(FIRST_POSITION).with_gtid_set(
+                    sources
+                        .collect::<Result<Vec<_>, _>>()
+                        .map_err(ConnectError::config)?,
+                )
             }
         };
         let stream = with_timeout(limit, server.into_connection().get_binlog_stream(request)).await;
-        let stream = stream.map_err(|error| error.context("cannot read the binlog, which needs the privilege REPLICATION SLAVE"))?;
-        let transactions = Transactions::new(settings.clone(), facts.clone(), purpose != ReadMode::ScanStatements);
-        Ok(Dump { stream, transactions, silence: Duration::ZERO, limit })
+        let stream = stream.map_err(|error| {
+            error.context("cannot read the binlog, which needs the privilege REPLICATION SLAVE")
+        })?;
+        let transactions = Transactions::new(
+            settings.clone(),
+            facts.clone(),
+            purpose != ReadMode::ScanStatements,
+        );
+        Ok(Dump {
+            stream,
+            transactions,
+            silence: Duration::ZERO,
+            limit,
+        })
     }
 
     pub(super) fn watch(&mut self, cascades: Arc<Cascades>) {
@@ -118,9 +158,13 @@ impl Dump {
                 None => return Ok(NextEvent::End),
                 Some(Ok(event)) => self.transactions.push(&event)?,
                 Some(Err(error))
-                    if code(&error) == Some(DUPLICATE_SERVER_ID) || error.to_string().contains("same server_uuid/server_id") =>
+                    if code(&error) == Some(DUPLICATE_SERVER_ID)
+                        || error.to_string().contains("same server_uuid/server_id") =>
                 {
-                    return Err(ConnectError::config("another replica has connected with this database.server.id: give each its own"));
+                    return Err(ConnectError::config(
+                        "another replica has connected with this database.server.id: give each its \
+                         own",
+                    ));
                 }
                 Some(Err(error)) if code(&error) == Some(CANNOT_SEND_BINLOG) => {
                     return Ok(NextEvent::Refused(classify(&error).to_string()));
@@ -132,14 +176,27 @@ impl Dump {
 
     /// Returns the (file number, position) read so far, or `None` inside a transaction.
     pub(super) fn place(&self) -> Option<(u64, u64)> {
-        self.transactions.place().map(|(file, pos)| (file_number(file), pos))
+        self.transactions
+            .place()
+            .map(|(file, pos)| (file_number(file), pos))
     }
 
     /// Adopts the results of [`find_prepared_xa`], and emits the rows of `xid` if they are known.
-    pub(super) fn commit_prepared(&mut self, mut found: HashMap<String, Vec<Step>>, xid: &str) -> bool {
+    pub(super) fn commit_prepared(
+        &mut self,
+        mut found: HashMap<String, Vec<Step>>,
+        xid: &str,
+    ) -> bool {
         let steps = found.remove(xid);
         self.transactions.prepared.extend(found);
-        steps.map(|steps| steps.into_iter().rev().for_each(|step| self.transactions.steps.push_front(step))).is_some()
+        steps
+            .map(|steps| {
+                steps
+                    .into_iter()
+                    .rev()
+                    .for_each(|step| self.transactions.steps.push_front(step))
+            })
+            .is_some()
     }
 
     /// Returns the next step of a scan, or nothing at the end of the binlog.
@@ -149,20 +206,36 @@ impl Dump {
                 NextEvent::Step(step) => return Ok(Some(step)),
                 NextEvent::Idle => {}
                 NextEvent::End => return Ok(None),
-                NextEvent::Refused(reason) => return Err(ConnectError::failed(format!("the server cannot send its binlog: {reason}"))),
+                NextEvent::Refused(reason) => {
+                    return Err(ConnectError::failed(format!(
+                        "the server cannot send its binlog: {reason}"
+                    )));
+                }
             }
         }
     }
 }
 
 /// Returns the creation time of the starting binlog file, or the server's rejection message.
-pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, start: &StartPosition) -> Result<Result<u64, String>> {
+pub(super) async fn probe(
+    settings: &Arc<Settings>,
+    facts: &Arc<ServerInfo>,
+    start: &StartPosition,
+) -> Result<Result<u64, String>> {
     let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
     loop {
         match dump.next(true).await? {
-            NextEvent::Step(Step { action: Action::File(_), seconds, .. }) => return Ok(Ok(seconds.into())),
+            NextEvent::Step(Step {
+                action: Action::File(_),
+                seconds,
+                ..
+            }) => return Ok(Ok(seconds.into())),
             NextEvent::Refused(reason) => return Ok(Err(reason)),
-            NextEvent::End => return Err(ConnectError::retriable("the server closed the binlog stream")),
+            NextEvent::End => {
+                return Err(ConnectError::retriable(
+                    "the server closed the binlog stream",
+                ));
+            }
             _ => {}
         }
     }
@@ -180,7 +253,9 @@ pub(super) struct DdlChanges {
 
 impl DdlChanges {
     pub(super) fn has(&self, table: &TableId) -> bool {
-        self.has_unknown || self.tables.contains(table) || self.dropped_databases.contains(&table.namespace)
+        self.has_unknown
+            || self.tables.contains(table)
+            || self.dropped_databases.contains(&table.namespace)
     }
 
     pub(super) fn has_any(&self, matters: impl Fn(&TableId) -> bool) -> bool {
@@ -195,11 +270,14 @@ impl DdlChanges {
         server: &mut Server,
         start: &StartPosition,
     ) -> Result<DdlChanges> {
-        let (end, mut file, mut changed) = (server.end(facts).await?.place(), 0, DdlChanges::default());
+        let (end, mut file, mut changed) =
+            (server.end(facts).await?.place(), 0, DdlChanges::default());
         let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
         loop {
             // A server shutdown also ends the scan, so check that the server is still up.
-            let Some(step) = dump.scan().await? else { return server.query("SELECT 1").await.map(|_| changed) };
+            let Some(step) = dump.scan().await? else {
+                return server.query("SELECT 1").await.map(|_| changed);
+            };
             match step.action {
                 Action::File(name) => file = file_number(&name),
                 Action::Close if (file, step.pos) >= end => return Ok(changed),
@@ -208,9 +286,19 @@ impl DdlChanges {
                     // earlier rows.
                     Ok(statement) if statement.may_be_noop() => {}
                     Ok(statement) => {
-                        changed.tables.extend(statement.tables().into_iter().cloned());
-                        changed.databases.extend(statement.database().map(str::to_owned));
-                        if let Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } = statement {
+                        changed
+                            .tables
+                            .extend(statement.tables().into_iter().cloned());
+                        changed
+                            .databases
+                            .extend(statement.database().map(str::to_owned));
+                        if let Statement::DropDatabase(name)
+                        | Statement::CreateDatabase {
+                            name,
+                            replaces: true,
+                            ..
+                        } = statement
+                        {
                             changed.dropped_databases.insert(name.clone());
                         }
                     }
@@ -234,15 +322,41 @@ pub(super) async fn find_prepared_xa(
     let files = server.files().await?;
     server.close().await;
     let mut found = HashMap::new();
-    for (file, _) in files.into_iter().rev().filter(|(file, _)| file_number(file) <= place.place().0) {
-        let end = if file == place.file { place.pos } else { u64::MAX };
-        let start = StartPosition { offset: Offset { file, pos: FIRST_POSITION, ..Offset::default() }, by_gtids: false };
+    for (file, _) in files
+        .into_iter()
+        .rev()
+        .filter(|(file, _)| file_number(file) <= place.place().0)
+    {
+        let end = if file == place.file {
+            place.pos
+        } else {
+            u64::MAX
+        };
+        let start = StartPosition {
+            offset: Offset {
+                file,
+                pos: FIRST_POSITION,
+                ..Offset::default()
+            },
+            by_gtids: false,
+        };
         let mut dump = Dump::open(settings, facts, &start, ReadMode::ScanRows).await?;
         dump.watch(cascades.clone());
         loop {
-            match dump.scan().await?.ok_or_else(|| ConnectError::retriable("the server closed the binlog stream"))? {
-                Step { action: Action::File(next), .. } if next != start.offset.file => break,
-                Step { action: Action::Open(_), pos, .. } if pos >= end => break,
+            match dump
+                .scan()
+                .await?
+                .ok_or_else(|| ConnectError::retriable("the server closed the binlog stream"))?
+            {
+                Step {
+                    action: Action::File(next),
+                    ..
+                } if next != start.offset.file => break,
+                Step {
+                    action: Action::Open(_),
+                    pos,
+                    ..
+                } if pos >= end => break,
                 _ => {}
             }
         }

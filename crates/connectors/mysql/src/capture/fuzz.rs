@@ -14,7 +14,9 @@ pub fn fuzz(bytes: &[u8]) {
         }
     }
     let _ = Entry::parse(bytes, "p");
-    let Some(([event_type, map_length], rest)) = bytes.split_first_chunk() else { return };
+    let Some(([event_type, map_length], rest)) = bytes.split_first_chunk() else {
+        return;
+    };
     let (map, rows) = rest.split_at(rest.len().min((*map_length).into()));
     if let Ok(map) = TableMap::parse(map, event_type & 1 == 0) {
         let mut images = Images::new(*event_type, rows, &map);

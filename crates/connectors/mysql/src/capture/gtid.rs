@@ -6,10 +6,7 @@ use std::fmt::{self, Display};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Gtid {
     /// The source is a server's UUID, perhaps with a colon and a tag.
-    MySql {
-        source: String,
-        number: u64,
-    },
+    MySql { source: String, number: u64 },
     MariaDb {
         domain: u32,
         server: u32,
@@ -21,7 +18,11 @@ impl Display for Gtid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Gtid::MySql { source, number } => write!(f, "{source}:{number}"),
-            Gtid::MariaDb { domain, server, sequence } => write!(f, "{domain}-{server}-{sequence}"),
+            Gtid::MariaDb {
+                domain,
+                server,
+                sequence,
+            } => write!(f, "{domain}-{server}-{sequence}"),
         }
     }
 }
@@ -38,10 +39,19 @@ pub(super) struct GtidSet {
 impl GtidSet {
     pub(super) fn parse(text: &str) -> Option<GtidSet> {
         let mut set = GtidSet::default();
-        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+        for item in text
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+        {
             let Some((uuid, parts)) = item.split_once(':') else {
-                let [domain, server, sequence] = item.split('-').collect::<Vec<_>>()[..] else { return None };
-                let (last, new) = (set.domains.entry(domain.parse().ok()?).or_default(), (server.parse().ok()?, sequence.parse().ok()?));
+                let [domain, server, sequence] = item.split('-').collect::<Vec<_>>()[..] else {
+                    return None;
+                };
+                let (last, new) = (
+                    set.domains.entry(domain.parse().ok()?).or_default(),
+                    (server.parse().ok()?, sequence.parse().ok()?),
+                );
                 // Debezium lists the last transaction of each server.
                 *last = if new.1 >= last.1 { new } else { *last };
                 continue;
@@ -50,7 +60,8 @@ impl GtidSet {
             for part in parts.split(':') {
                 if part.starts_with(|it: char| it.is_ascii_digit()) {
                     let (first, last) = part.split_once('-').unwrap_or((part, part));
-                    let range: (i64, i64) = Some((first.parse().ok()?, last.parse().ok()?)).filter(|(first, last)| first <= last)?;
+                    let range: (i64, i64) = Some((first.parse().ok()?, last.parse().ok()?))
+                        .filter(|(first, last)| first <= last)?;
                     set.add_range(&source, (range.0 as u64, range.1 as u64));
                 } else {
                     source = format!("{uuid}:{part}").to_ascii_lowercase();
@@ -67,19 +78,29 @@ impl GtidSet {
         };
         let from = ranges.partition_point(|range| range.1.saturating_add(1) < first);
         let to = ranges.partition_point(|range| range.0 <= last.saturating_add(1));
-        let joined = ranges[from..to].iter().fold((first, last), |all, range| (all.0.min(range.0), all.1.max(range.1)));
+        let joined = ranges[from..to].iter().fold((first, last), |all, range| {
+            (all.0.min(range.0), all.1.max(range.1))
+        });
         ranges.splice(from..to, [joined]);
     }
 
     pub(super) fn add(&mut self, gtid: &Gtid) {
         match gtid {
             Gtid::MySql { source, number } => self.add_range(source, (*number, *number)),
-            Gtid::MariaDb { domain, server, sequence } => _ = self.domains.insert(*domain, (*server, *sequence)),
+            Gtid::MariaDb {
+                domain,
+                server,
+                sequence,
+            } => _ = self.domains.insert(*domain, (*server, *sequence)),
         }
     }
 
     fn has_range(&self, source: &str, (first, last): (u64, u64)) -> bool {
-        self.ranges.get(source).is_some_and(|ranges| ranges.iter().any(|range| range.0 <= first && last <= range.1))
+        self.ranges.get(source).is_some_and(|ranges| {
+            ranges
+                .iter()
+                .any(|range| range.0 <= first && last <= range.1)
+        })
     }
 
     /// Always false for MariaDB, whose sequence numbers need not ascend.
@@ -92,18 +113,38 @@ impl GtidSet {
     }
 
     pub(super) fn is_within(&self, other: &GtidSet) -> bool {
-        self.ranges.iter().all(|(source, ranges)| ranges.iter().all(|range| other.has_range(source, *range)))
-            && self.domains.iter().all(|(domain, own)| other.domains.get(domain).is_some_and(|last| own.1 < last.1 || own == last))
+        self.ranges
+            .iter()
+            .all(|(source, ranges)| ranges.iter().all(|range| other.has_range(source, *range)))
+            && self.domains.iter().all(|(domain, own)| {
+                other
+                    .domains
+                    .get(domain)
+                    .is_some_and(|last| own.1 < last.1 || own == last)
+            })
     }
 }
 
 impl Display for GtidSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let of_source = |(source, ranges): (&String, &Vec<(u64, u64)>)| {
-            ranges.iter().fold(source.clone(), |text, (first, last)| format!("{text}:{first}-{last}"))
+            ranges.iter().fold(source.clone(), |text, (first, last)| {
+                format!("{text}:{first}-{last}")
+            })
         };
-        let domains = self.domains.iter().map(|(domain, (server, sequence))| format!("{domain}-{server}-{sequence}"));
-        f.write_str(&self.ranges.iter().map(of_source).chain(domains).collect::<Vec<_>>().join(","))
+        let domains = self
+            .domains
+            .iter()
+            .map(|(domain, (server, sequence))| format!("{domain}-{server}-{sequence}"));
+        f.write_str(
+            &self
+                .ranges
+                .iter()
+                .map(of_source)
+                .chain(domains)
+                .collect::<Vec<_>>()
+                .join(","),
+        )
     }
 }
 
@@ -117,9 +158,18 @@ mod tests {
 
     #[test]
     fn parses_mysql_and_mariadb_gtid_sets() {
-        assert_eq!(GtidSet::parse("A:1-3:4:7:tag:2,\nb:5").unwrap().to_string(), "a:1-4:7-7,a:tag:2-2,b:5-5");
-        assert_eq!(GtidSet::parse("0-2-9,0-1-4,1-1-1").unwrap().to_string(), "0-2-9,1-1-1");
-        assert_eq!(["a:3-1", "0-1", "x"].map(GtidSet::parse), [None, None, None]);
+        assert_eq!(
+            GtidSet::parse("A:1-3:4:7:tag:2,\nb:5").unwrap().to_string(),
+            "a:1-4:7-7,a:tag:2-2,b:5-5"
+        );
+        assert_eq!(
+            GtidSet::parse("0-2-9,0-1-4,1-1-1").unwrap().to_string(),
+            "0-2-9,1-1-1"
+        );
+        assert_eq!(
+            ["a:3-1", "0-1", "x"].map(GtidSet::parse),
+            [None, None, None]
+        );
     }
 
     proptest! {

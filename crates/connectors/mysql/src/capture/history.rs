@@ -26,7 +26,17 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(place: &Offset, is_in_snapshot: bool, sql: Sql) -> Entry {
-        Entry { place: Offset { event: 0, row: 0, is_in_snapshot, ..place.clone() }, sql, is_debeziums: false, lists: None }
+        Entry {
+            place: Offset {
+                event: 0,
+                row: 0,
+                is_in_snapshot,
+                ..place.clone()
+            },
+            sql,
+            is_debeziums: false,
+            lists: None,
+        }
     }
 
     pub(super) fn to_json(&self, server: &str) -> String {
@@ -49,32 +59,61 @@ impl Entry {
     }
 
     pub(super) fn from_table_lists(place: &Offset, lists: TableLists) -> Entry {
-        Entry { lists: Some(lists), ..Entry::new(place, true, Sql::default()) }
+        Entry {
+            lists: Some(lists),
+            ..Entry::new(place, true, Sql::default())
+        }
     }
 
     /// Returns `None` for an entry with a different `topic.prefix`.
     pub(super) fn parse(bytes: &[u8], server: &str) -> Result<Option<Entry>, String> {
         let entry: Value = serde_json::from_slice(bytes).map_err(|_| "it is not JSON")?;
-        if entry["source"]["server"].as_str().ok_or("it has no source")? != server {
+        if entry["source"]["server"]
+            .as_str()
+            .ok_or("it has no source")?
+            != server
+        {
             return Ok(None);
         }
-        let (position, session) = (entry["position"].as_object().ok_or("it has no position")?, &entry["session"]);
-        let mut sql = Sql::new(entry["databaseName"].as_str().unwrap_or_default(), entry["ddl"].as_str().unwrap_or_default());
-        (sql.sql_mode, sql.charset) =
-            (session["sql_mode"].as_u64().unwrap_or(0), session["character_set_server"].as_str().map(str::to_owned));
+        let (position, session) = (
+            entry["position"].as_object().ok_or("it has no position")?,
+            &entry["session"],
+        );
+        let mut sql = Sql::new(
+            entry["databaseName"].as_str().unwrap_or_default(),
+            entry["ddl"].as_str().unwrap_or_default(),
+        );
+        (sql.sql_mode, sql.charset) = (
+            session["sql_mode"].as_u64().unwrap_or(0),
+            session["character_set_server"].as_str().map(str::to_owned),
+        );
         sql.may_copy_temporary = entry["may_copy_temporary"] == true;
         sql.time_zone = session["time_zone"].as_str().map(str::to_owned);
         sql.outcome = entry["is_certain"]
             .as_bool()
-            .map_or(CreateOutcome::Untold, |it| if it { CreateOutcome::Made } else { CreateOutcome::Uncertain });
+            .map_or(CreateOutcome::Untold, |it| {
+                if it {
+                    CreateOutcome::Made
+                } else {
+                    CreateOutcome::Uncertain
+                }
+            });
         let place = Offset::parse(position)?;
         sql.is_shown = place.is_in_snapshot;
-        Ok(Some(Entry { place, sql, is_debeziums: session.is_null(), lists: TableLists::parse(&entry["lists"]) }))
+        Ok(Some(Entry {
+            place,
+            sql,
+            is_debeziums: session.is_null(),
+            lists: TableLists::parse(&entry["lists"]),
+        }))
     }
 
     fn is_reached(&self, offset: &Offset) -> bool {
         let is_by_position = self.place.gtids.is_none() || offset.gtids.is_none();
-        self.place.is_before(offset, self.place.is_in_snapshot || self.is_debeziums && is_by_position)
+        self.place.is_before(
+            offset,
+            self.place.is_in_snapshot || self.is_debeziums && is_by_position,
+        )
     }
 }
 
@@ -96,20 +135,39 @@ pub(super) enum ReplayAction {
 
 impl Replay<'_> {
     pub(super) fn new(offset: &Offset) -> Replay<'_> {
-        Replay { offset, last: None, seen: HashSet::new() }
+        Replay {
+            offset,
+            last: None,
+            seen: HashSet::new(),
+        }
     }
 
     /// Skips duplicates, which a task writes when it restarts from an older offset.
     pub(super) fn classify(&mut self, entry: &Entry) -> ReplayAction {
-        let restarts = entry.place.is_in_snapshot && entry.sql.text.starts_with("SET character_set_server");
-        if !entry.is_reached(self.offset) || !restarts && self.last.as_ref().is_some_and(|last| entry.place.is_before(last, false)) {
+        let restarts =
+            entry.place.is_in_snapshot && entry.sql.text.starts_with("SET character_set_server");
+        if !entry.is_reached(self.offset)
+            || !restarts
+                && self
+                    .last
+                    .as_ref()
+                    .is_some_and(|last| entry.place.is_before(last, false))
+        {
             return ReplayAction::Skip;
         }
-        if restarts || self.last.as_ref().is_some_and(|last| !entry.place.is_before(last, true)) {
+        if restarts
+            || self
+                .last
+                .as_ref()
+                .is_some_and(|last| !entry.place.is_before(last, true))
+        {
             self.seen.clear();
         }
         self.last = Some(entry.place.clone());
-        match (restarts, entry.place.is_in_snapshot || self.seen.insert(entry.sql.text.clone())) {
+        match (
+            restarts,
+            entry.place.is_in_snapshot || self.seen.insert(entry.sql.text.clone()),
+        ) {
             (true, _) => ReplayAction::Restart,
             (_, true) => ReplayAction::Apply,
             _ => ReplayAction::Skip,
@@ -123,23 +181,42 @@ mod tests {
     use super::*;
 
     fn binlog_offset(origin: &str, pos: u64) -> Offset {
-        Offset { file: "b.000001".to_owned(), pos, origin: Some(origin.to_owned()), ..Offset::default() }
+        Offset {
+            file: "b.000001".to_owned(),
+            pos,
+            origin: Some(origin.to_owned()),
+            ..Offset::default()
+        }
     }
 
-    fn replay_actions<const N: usize>(offset: &Offset, entries: [(Offset, &str); N]) -> [ReplayAction; N] {
+    fn replay_actions<const N: usize>(
+        offset: &Offset,
+        entries: [(Offset, &str); N],
+    ) -> [ReplayAction; N] {
         let mut replay = Replay::new(offset);
         entries.map(|(place, text)| {
-            let stored = Entry::new(&place, text.starts_with("SET"), Sql::new("d", text)).to_json("p");
+            let stored =
+                Entry::new(&place, text.starts_with("SET"), Sql::new("d", text)).to_json("p");
             replay.classify(&Entry::parse(stored.as_bytes(), "p").unwrap().unwrap())
         })
     }
 
     #[test]
     fn a_statement_that_was_stored_twice_counts_once() {
-        let entries =
-            [(10, "SET character_set_server=x"), (10, "swap"), (20, "swap"), (10, "swap"), (20, "swap"), (30, "swap"), (40, "next")];
+        let entries = [
+            (10, "SET character_set_server=x"),
+            (10, "swap"),
+            (20, "swap"),
+            (10, "swap"),
+            (20, "swap"),
+            (30, "swap"),
+            (40, "next"),
+        ];
         assert_eq!(
-            replay_actions(&binlog_offset("a", 40), entries.map(|(pos, text)| (binlog_offset("a", pos), text))),
+            replay_actions(
+                &binlog_offset("a", 40),
+                entries.map(|(pos, text)| (binlog_offset("a", pos), text))
+            ),
             [Restart, Apply, Apply, Skip, Skip, Apply, Skip]
         );
     }
@@ -151,6 +228,9 @@ mod tests {
             (binlog_offset("a", 20), "one"),
             (binlog_offset("b", 15), "SET character_set_server=x"),
         ];
-        assert_eq!(replay_actions(&binlog_offset("b", 40), entries), [Skip, Skip, Restart]);
+        assert_eq!(
+            replay_actions(&binlog_offset("b", 40), entries),
+            [Skip, Skip, Restart]
+        );
     }
 }

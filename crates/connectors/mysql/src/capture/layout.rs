@@ -19,13 +19,22 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn new(id: &TableId, definition: &TableDefinition, forms: ValueModes, events: &mut Events) -> Result<Layout> {
+    pub(super) fn new(
+        id: &TableId,
+        definition: &TableDefinition,
+        forms: ValueModes,
+        events: &mut Events,
+    ) -> Result<Layout> {
         if definition.is_versioned {
             return Err(ConnectError::config(format!(
                 "{id} has system versioning, which is not supported: put it into table.exclude.list"
             )));
         }
-        let converters: Vec<_> = definition.columns.iter().map(|column| Converter::new(column.clone(), forms)).collect();
+        let converters: Vec<_> = definition
+            .columns
+            .iter()
+            .map(|column| Converter::new(column.clone(), forms))
+            .collect();
         let column = |Converter { column, schema, .. }: &Converter| Column {
             name: column.name.clone(),
             schema: Some(schema.clone()),
@@ -33,10 +42,19 @@ impl Layout {
             length: column.length.map(i64::from),
             scale: column.scale.map(|scale| scale as i32),
         };
-        let table = events.table(id.clone(), &converters.iter().map(column).collect::<Vec<_>>(), &definition.key())?;
-        match converters.iter().enumerate().find(|(place, converter)| converter.charset.is_none() && table.needs(*place)) {
+        let table = events.table(
+            id.clone(),
+            &converters.iter().map(column).collect::<Vec<_>>(),
+            &definition.key(),
+        )?;
+        match converters
+            .iter()
+            .enumerate()
+            .find(|(place, converter)| converter.charset.is_none() && table.needs(*place))
+        {
             Some((_, Converter { column, .. })) => Err(ConnectError::config(format!(
-                "{id}.{} has the character set {}, which is not supported: put it into column.exclude.list",
+                "{id}.{} has the character set {}, which is not supported: put it into \
+                 column.exclude.list",
                 column.name,
                 column.charset.as_deref().unwrap_or_default()
             ))),
@@ -49,41 +67,80 @@ impl Layout {
         let mut row = Vec::with_capacity(self.converters.len());
         for (place, (cell, converter)) in cells.into_iter().zip(&self.converters).enumerate() {
             let mut loss = None;
-            let value = if self.table.needs(place) { converter.value(cell, &mut loss) } else { Ok(Value::Null) };
+            let value = if self.table.needs(place) {
+                converter.value(cell, &mut loss)
+            } else {
+                Ok(Value::Null)
+            };
             if let (Some(loss), Ok(_)) = (loss, &value) {
                 events.record(&loss.discrepancy(&self.table.id, &converter.column, events));
             }
-            row.push(value.or_else(|reason| events.handle_unconvertible(&self.table, place, reason))?);
+            row.push(
+                value.or_else(|reason| events.handle_unconvertible(&self.table, place, reason))?,
+            );
         }
         Ok(row)
     }
 }
 
 /// Checks the history's definition against a table map without column names.
-pub(super) fn check_against_table_map(known: &TableDefinition, map: &TableMap, facts: &ServerInfo) -> Parsed<TableDefinition> {
+pub(super) fn check_against_table_map(
+    known: &TableDefinition,
+    map: &TableMap,
+    facts: &ServerInfo,
+) -> Parsed<TableDefinition> {
     // MariaDB adds a hidden hash column for each unique index too long for a B-tree.
     let is_text = |name: &String| {
         known.column_index(name).is_some_and(|place| {
-            matches!(known.columns[place].kind, Kind::Text | Kind::Blob | Kind::VarChar | Kind::VarBinary | Kind::Json)
+            matches!(
+                known.columns[place].kind,
+                Kind::Text | Kind::Blob | Kind::VarChar | Kind::VarBinary | Kind::Json
+            )
         })
     };
     let hashes = known
         .indexes
         .iter()
-        .filter(|index| facts.is_mariadb && index.is_unique && index.name != PRIMARY && index.columns.iter().any(is_text))
+        .filter(|index| {
+            facts.is_mariadb
+                && index.is_unique
+                && index.name != PRIMARY
+                && index.columns.iter().any(is_text)
+        })
         .count();
-    let may_be_hashes = |extra: &[MapColumn]| extra.len() <= hashes && extra.iter().all(|column| column.stored == StorageType::Integer(8));
-    if !known.is_versioned && !map.columns.get(known.columns.len()..).is_some_and(may_be_hashes) {
-        return Err(format!("its rows have {} columns, and the schema history has {}", map.columns.len(), known.columns.len()));
+    let may_be_hashes = |extra: &[MapColumn]| {
+        extra.len() <= hashes
+            && extra
+                .iter()
+                .all(|column| column.stored == StorageType::Integer(8))
+    };
+    if !known.is_versioned
+        && !map
+            .columns
+            .get(known.columns.len()..)
+            .is_some_and(may_be_hashes)
+    {
+        return Err(format!(
+            "its rows have {} columns, and the schema history has {}",
+            map.columns.len(),
+            known.columns.len()
+        ));
     }
     let mut table = known.clone();
     for (column, mapped) in table.columns.iter_mut().zip(&map.columns) {
         if !matches_storage_type(column, mapped.stored) {
-            return Err(format!("its column {} is not the {} that the schema history has", column.name, column.type_name));
+            return Err(format!(
+                "its column {} is not the {} that the schema history has",
+                column.name, column.type_name
+            ));
         }
         column.is_optional |= mapped.is_optional;
         // MySQL's table maps always have the charset, unlike its DDL for a temporary table's copy.
-        if let Some(charset) = mapped.collation.and_then(|number| facts.charsets.get(&number)).filter(|_| column.kind.has_charset()) {
+        if let Some(charset) = mapped
+            .collation
+            .and_then(|number| facts.charsets.get(&number))
+            .filter(|_| column.kind.has_charset())
+        {
             column.set_charset(charset);
         }
     }
@@ -92,11 +149,22 @@ pub(super) fn check_against_table_map(known: &TableDefinition, map: &TableMap, f
 
 /// Builds a definition from a table map with column names. Matching columns get missing details,
 /// such as defaults, from the schema history.
-pub(super) fn definition_from_table_map(known: Option<&TableDefinition>, map: &TableMap, facts: &ServerInfo) -> TableDefinition {
-    let is_hash =
-        |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == StorageType::Integer(8);
-    let visible = &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
-    let mut table = TableDefinition { is_versioned: known.is_some_and(|known| known.is_versioned), ..TableDefinition::default() };
+pub(super) fn definition_from_table_map(
+    known: Option<&TableDefinition>,
+    map: &TableMap,
+    facts: &ServerInfo,
+) -> TableDefinition {
+    let is_hash = |column: &&MapColumn| {
+        facts.is_mariadb
+            && column.name.starts_with("DB_ROW_HASH_")
+            && column.stored == StorageType::Integer(8)
+    };
+    let visible =
+        &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
+    let mut table = TableDefinition {
+        is_versioned: known.is_some_and(|known| known.is_versioned),
+        ..TableDefinition::default()
+    };
     for mapped in visible {
         let plain = column(mapped, facts);
         let same = known
@@ -104,32 +172,59 @@ pub(super) fn definition_from_table_map(known: Option<&TableDefinition>, map: &T
             .filter(|it| matches_storage_type(it, mapped.stored));
         let agrees = |it: &&ColumnDefinition| match it.kind {
             Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
-            kind => it.is_unsigned == plain.is_unsigned && kind.has_charset() == plain.kind.has_charset(),
+            kind => {
+                it.is_unsigned == plain.is_unsigned
+                    && kind.has_charset() == plain.kind.has_charset()
+            }
         };
         table.columns.push(match same.filter(agrees) {
             Some(same) => ColumnDefinition {
                 is_optional: same.is_optional || plain.is_optional,
-                charset: plain.charset.filter(|name| same.kind.has_charset() || same.kind == Kind::Json && !name.starts_with("utf8")),
+                charset: plain.charset.filter(|name| {
+                    same.kind.has_charset() || same.kind == Kind::Json && !name.starts_with("utf8")
+                }),
                 name: plain.name,
                 labels: plain.labels,
                 has_exact_labels: true,
                 ..same.clone()
             },
-            None => ColumnDefinition { has_exact_labels: true, ..plain },
+            None => ColumnDefinition {
+                has_exact_labels: true,
+                ..plain
+            },
         });
     }
     // The server may also report a unique index on NOT NULL columns as the primary key.
-    let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
-    table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key, is_unique: true }));
+    let key = map
+        .primary_key
+        .iter()
+        .map(|place| map.columns[*place].name.clone())
+        .collect::<Vec<_>>();
+    table.indexes.extend((!key.is_empty()).then(|| Index {
+        name: PRIMARY.to_owned(),
+        columns: key,
+        is_unique: true,
+    }));
     // Prefix and hash indexes are not reported as primary, but snapshots use them as the key.
     if let Some(known) = known {
-        table.indexes.extend(known.indexes.iter().filter(|index| index.is_unique && index.name != PRIMARY).cloned());
+        table.indexes.extend(
+            known
+                .indexes
+                .iter()
+                .filter(|index| index.is_unique && index.name != PRIMARY)
+                .cloned(),
+        );
     }
     table
 }
 
 fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
-    let charset = mapped.collation.map(|number| facts.charsets.get(&number).map_or("unknown", String::as_str));
+    let charset = mapped.collation.map(|number| {
+        facts
+            .charsets
+            .get(&number)
+            .map_or("unknown", String::as_str)
+    });
     let is_binary = charset == Some("binary");
     let (kind, type_name, length) = match mapped.stored {
         StorageType::Integer(1) => (Kind::TinyInt, "TINYINT", None),
@@ -148,7 +243,11 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
         StorageType::Timestamp(digits) => (Kind::Timestamp, "TIMESTAMP", digits.map(u32::from)),
         StorageType::Char(bytes) if is_binary => (Kind::Binary, "BINARY", Some(bytes.into())),
         StorageType::Char(_) => (Kind::Char, "CHAR", None),
-        StorageType::VarChar(_) => (Kind::VarChar, if is_binary { "VARBINARY" } else { "VARCHAR" }, None),
+        StorageType::VarChar(_) => (
+            Kind::VarChar,
+            if is_binary { "VARBINARY" } else { "VARCHAR" },
+            None,
+        ),
         StorageType::Blob(_) => (Kind::Text, if is_binary { "BLOB" } else { "TEXT" }, None),
         StorageType::Enum(_) => (Kind::Enum, "ENUM", None),
         StorageType::Set(_) => (Kind::Set, "SET", None),
@@ -158,14 +257,28 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
         StorageType::Vector(_) => (Kind::Vector, "VECTOR", None),
     };
     let mut column = ColumnDefinition::new(mapped.name.clone(), kind, type_name);
-    (column.length, column.is_optional, column.is_unsigned) = (length, mapped.is_optional, mapped.is_unsigned && kind != Kind::Year);
-    column.type_name.push_str(if column.is_unsigned { " UNSIGNED" } else { "" });
+    (column.length, column.is_optional, column.is_unsigned) = (
+        length,
+        mapped.is_optional,
+        mapped.is_unsigned && kind != Kind::Year,
+    );
+    column
+        .type_name
+        .push_str(if column.is_unsigned { " UNSIGNED" } else { "" });
     if let StorageType::Decimal(_, scale) = mapped.stored {
         column.scale = Some(scale.into());
     }
     if let Some(charset) = charset.filter(|_| kind.has_charset()) {
         column.set_charset(charset);
-        column.labels = mapped.labels.iter().map(|label| Charset::from_name(charset).unwrap_or(Charset::Utf8).decode(label)).collect();
+        column.labels = mapped
+            .labels
+            .iter()
+            .map(|label| {
+                Charset::from_name(charset)
+                    .unwrap_or(Charset::Utf8)
+                    .decode(label)
+            })
+            .collect();
     }
     column
 }
@@ -173,11 +286,15 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
 fn matches_storage_type(column: &ColumnDefinition, stored: StorageType) -> bool {
     let length = column.length.unwrap_or(0);
     match (column.kind, stored) {
-        (Kind::Decimal, StorageType::Decimal(precision, scale)) => (length, column.scale) == (precision.into(), Some(scale.into())),
+        (Kind::Decimal, StorageType::Decimal(precision, scale)) => {
+            (length, column.scale) == (precision.into(), Some(scale.into()))
+        }
         (Kind::Bit, StorageType::Bit(bits)) => length == u32::from(bits),
         (Kind::Time, StorageType::Time(digits))
         | (Kind::DateTime, StorageType::DateTime(digits))
-        | (Kind::Timestamp, StorageType::Timestamp(digits)) => length == u32::from(digits.unwrap_or(0)),
+        | (Kind::Timestamp, StorageType::Timestamp(digits)) => {
+            length == u32::from(digits.unwrap_or(0))
+        }
         (Kind::TinyInt | Kind::Boolean, StorageType::Integer(1))
         | (Kind::SmallInt, StorageType::Integer(2))
         | (Kind::MediumInt, StorageType::Integer(3))
@@ -187,7 +304,10 @@ fn matches_storage_type(column: &ColumnDefinition, stored: StorageType) -> bool 
         | (Kind::Double | Kind::Real, StorageType::Double)
         | (Kind::Year, StorageType::Year)
         | (Kind::Date, StorageType::Date)
-        | (Kind::Char | Kind::Binary | Kind::Uuid | Kind::Inet4 | Kind::Inet6, StorageType::Char(_))
+        | (
+            Kind::Char | Kind::Binary | Kind::Uuid | Kind::Inet4 | Kind::Inet6,
+            StorageType::Char(_),
+        )
         | (Kind::VarChar | Kind::VarBinary | Kind::Vector, StorageType::VarChar(_))
         | (Kind::Text | Kind::Blob | Kind::Json, StorageType::Blob(_))
         | (Kind::Enum, StorageType::Enum(_))

@@ -6,7 +6,12 @@ use ottla_connect_api::{Config, ConnectError, Result};
 use ottla_connector_capture::{Patterns, TableId};
 use serde_json::Value;
 
-const KEYS: [&str; 4] = ["database.include.list", "database.exclude.list", "table.include.list", "table.exclude.list"];
+const KEYS: [&str; 4] = [
+    "database.include.list",
+    "database.exclude.list",
+    "table.include.list",
+    "table.exclude.list",
+];
 
 /// The values of [`KEYS`].
 #[derive(Clone, Debug, PartialEq)]
@@ -18,7 +23,8 @@ impl TableLists {
     }
 
     pub(super) fn parse(json: &Value) -> Option<TableLists> {
-        json.is_object().then(|| TableLists(KEYS.map(|key| json[key].as_str().unwrap_or_default().to_owned())))
+        json.is_object()
+            .then(|| TableLists(KEYS.map(|key| json[key].as_str().unwrap_or_default().to_owned())))
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -26,11 +32,18 @@ impl TableLists {
     }
 
     pub(super) fn excluded_tables(&self, tables: Vec<TableId>) -> Result<Vec<TableId>> {
-        let lists = self.0.iter().map(|list| Patterns::parse(list).map_err(ConnectError::config)).collect::<Result<Vec<_>>>()?;
-        let admits = |pair: &[Patterns], name: &str| Result::Ok((pair[0].is_empty() || pair[0].matches(name)?) && !pair[1].matches(name)?);
+        let lists = self
+            .0
+            .iter()
+            .map(|list| Patterns::parse(list).map_err(ConnectError::config))
+            .collect::<Result<Vec<_>>>()?;
+        let admits = |pair: &[Patterns], name: &str| {
+            Result::Ok((pair[0].is_empty() || pair[0].matches(name)?) && !pair[1].matches(name)?)
+        };
         let mut excluded_tables = Vec::new();
         for table in tables {
-            if !admits(&lists[..2], &table.namespace)? || !admits(&lists[2..], &table.to_string())? {
+            if !admits(&lists[..2], &table.namespace)? || !admits(&lists[2..], &table.to_string())?
+            {
                 excluded_tables.push(table);
             }
         }

@@ -41,7 +41,8 @@ mod values;
 mod watch;
 
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result, SourceConnector, SourceTask, async_trait,
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result,
+    SourceConnector, SourceTask, async_trait,
 };
 use ottla_connector_capture::incremental::Snapshots;
 
@@ -54,8 +55,16 @@ use self::task::Task;
 
 pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::source("io.debezium.connector.mysql.MySqlConnector", config_def, || Box::new(CdcConnector("mysql"))),
-        Plugin::source("io.debezium.connector.mariadb.MariaDbConnector", config_def, || Box::new(CdcConnector("mariadb"))),
+        Plugin::source(
+            "io.debezium.connector.mysql.MySqlConnector",
+            config_def,
+            || Box::new(CdcConnector("mysql")),
+        ),
+        Plugin::source(
+            "io.debezium.connector.mariadb.MariaDbConnector",
+            config_def,
+            || Box::new(CdcConnector("mariadb")),
+        ),
     ]
 }
 
@@ -82,8 +91,13 @@ impl Connector for CdcConnector {
         let mut problems = ottla_connector_capture::problems(config);
         problems.extend(store::client_problems(config));
         problems.extend(ottla_connector_capture::Reselectors::problems_without_lookups(config));
-        if (config.string("schema.history.internal") == FILE_HISTORY) != config.optional(FILE).is_some() {
-            problems.push(ConfigProblem::new(FILE, format!("Set both {FILE} and schema.history.internal={FILE_HISTORY}, or neither.")));
+        if (config.string("schema.history.internal") == FILE_HISTORY)
+            != config.optional(FILE).is_some()
+        {
+            problems.push(ConfigProblem::new(
+                FILE,
+                format!("Set both {FILE} and schema.history.internal={FILE_HISTORY}, or neither."),
+            ));
         }
         problems
     }
@@ -91,7 +105,12 @@ impl Connector for CdcConnector {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
         let mut problems = self.problems(config);
         if problems.is_empty() {
-            problems.extend(self.check_server(config).await.err().map(|error| ConfigProblem::new("database.hostname", error.to_string())));
+            problems.extend(
+                self.check_server(config)
+                    .await
+                    .err()
+                    .map(|error| ConfigProblem::new("database.hostname", error.to_string())),
+            );
         }
         problems
     }
@@ -99,10 +118,22 @@ impl Connector for CdcConnector {
 
 #[async_trait]
 impl SourceConnector for CdcConnector {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let offset = offsets.get(&partition(config.string("topic.prefix"))).map(parse_offset).transpose()?;
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
+        let offset = offsets
+            .get(&partition(config.string("topic.prefix")))
+            .map(parse_offset)
+            .transpose()?;
         let snapshots = Snapshots::open(config, &context, &offsets)?;
-        let task = Task::start(Settings::new(config, context, self.0)?, offset, snapshots.clone())?;
+        let task = Task::start(
+            Settings::new(config, context, self.0)?,
+            offset,
+            snapshots.clone(),
+        )?;
         Ok(snapshots.wrap_task(task))
     }
 
@@ -113,18 +144,28 @@ impl SourceConnector for CdcConnector {
     /// False for lock-free MySQL snapshots (possible duplicates) and `always` (repeats every row).
     fn supports_exactly_once(&self, config: &Config) -> bool {
         let has_no_rows = matches!(config.string("snapshot.mode"), "no_data" | "schema_only");
-        let is_exact = self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none";
+        let is_exact =
+            self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none";
         is_exact && config.string("snapshot.mode") != "always"
     }
 
-    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         let own = partition(config.string("topic.prefix"));
         for (given, offset) in offsets {
-            if offset.as_ref().map_or(Ok(false), |offset| Snapshots::check_offset(config, given, offset))? {
+            if offset.as_ref().map_or(Ok(false), |offset| {
+                Snapshots::check_offset(config, given, offset)
+            })? {
                 continue;
             }
             if offset.as_ref().map(parse_offset).transpose()?.is_some() && *given != own {
-                return Err(ConnectError::config(format!("the connector's partition is {}", serde_json::Value::Object(own))));
+                return Err(ConnectError::config(format!(
+                    "the connector's partition is {}",
+                    serde_json::Value::Object(own)
+                )));
             }
         }
         Ok(true)
@@ -132,5 +173,7 @@ impl SourceConnector for CdcConnector {
 }
 
 fn parse_offset(map: &JsonMap) -> Result<Offset> {
-    Offset::parse(map).map_err(|reason| ConnectError::config(format!("the offset is not a binlog position: {reason}")))
+    Offset::parse(map).map_err(|reason| {
+        ConnectError::config(format!("the offset is not a binlog position: {reason}"))
+    })
 }

@@ -38,7 +38,10 @@ pub(super) struct Offset {
 }
 
 pub(super) fn file_number(file: &str) -> u64 {
-    file.rsplit('.').next().and_then(|number| number.parse().ok()).unwrap_or(0)
+    file.rsplit('.')
+        .next()
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(0)
 }
 
 impl Offset {
@@ -46,19 +49,34 @@ impl Offset {
         let text = |key| map.get(key).and_then(Value::as_str);
         let number = |key: &str| match map.get(key) {
             None | Some(Value::Null) => Ok(None),
-            Some(value) => value.as_u64().or_else(|| value.as_str()?.parse().ok()).map(Some).ok_or(format!("its {key} is not a number")),
+            Some(value) => value
+                .as_u64()
+                .or_else(|| value.as_str()?.parse().ok())
+                .map(Some)
+                .ok_or(format!("its {key} is not a number")),
         };
-        let is_set = |key| map.get(key).is_some_and(|value| !matches!(value, Value::Null | Value::Bool(false)) && value != "false");
+        let is_set = |key| {
+            map.get(key).is_some_and(|value| {
+                !matches!(value, Value::Null | Value::Bool(false)) && value != "false"
+            })
+        };
         Ok(Offset {
-            file: text("file").filter(|file| !file.is_empty()).ok_or("the field file is missing")?.to_owned(),
+            file: text("file")
+                .filter(|file| !file.is_empty())
+                .ok_or("the field file is missing")?
+                .to_owned(),
             pos: number("pos")?
                 .filter(|pos| *pos <= u32::MAX.into())
                 .ok_or("the field pos is missing or not below 4 GiB")?
                 .max(FIRST_POSITION),
             event: number("event")?.unwrap_or(0),
             row: number("row")?.unwrap_or(0),
-            gtids: text("gtids").map(|text| GtidSet::parse(text).ok_or("its gtids are not a set of GTIDs")).transpose()?,
-            is_in_snapshot: is_set("snapshot") && !is_set("snapshot_completed") && text("snapshot") != Some("INCREMENTAL"),
+            gtids: text("gtids")
+                .map(|text| GtidSet::parse(text).ok_or("its gtids are not a set of GTIDs"))
+                .transpose()?,
+            is_in_snapshot: is_set("snapshot")
+                && !is_set("snapshot_completed")
+                && text("snapshot") != Some("INCREMENTAL"),
             origin: text("origin").map(str::to_owned),
             file_created: number("file_created")?,
             ts_sec: number("ts_sec")?.unwrap_or(0),
@@ -72,7 +90,10 @@ impl Offset {
             ("ts_sec", counted(self.ts_sec)),
             ("file", Some(self.file.as_str().into())),
             ("pos", Some(self.pos.into())),
-            ("gtids", self.gtids.as_ref().map(|gtids| gtids.to_string().into())),
+            (
+                "gtids",
+                self.gtids.as_ref().map(|gtids| gtids.to_string().into()),
+            ),
             ("row", counted(self.row)),
             ("server_id", counted(self.server_id)),
             ("event", counted(self.event)),
@@ -80,7 +101,10 @@ impl Offset {
             ("origin", self.origin.as_deref().map(Value::from)),
             ("file_created", self.file_created.map(Value::from)),
         ];
-        entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+        entries
+            .into_iter()
+            .filter_map(|(key, value)| Some((key.to_owned(), value?)))
+            .collect()
     }
 
     /// Returns (file number, position), which orders the offsets of one server.
@@ -93,14 +117,21 @@ impl Offset {
     pub(super) fn is_before(&self, other: &Offset, or_equal: bool) -> bool {
         // Prefer file order, because MariaDB's GTIDs need not ascend. Compare creation times too,
         // because file numbers restart after a binlog reset.
-        let times = self.file_created.zip(other.file_created).filter(|_| self.origin == other.origin);
-        let is_same_binlog = times.is_some_and(|(own, others)| match file_number(&self.file).cmp(&file_number(&other.file)) {
-            Ordering::Less => own <= others,
-            Ordering::Equal => own == others && self.file == other.file,
-            Ordering::Greater => own >= others,
+        let times = self
+            .file_created
+            .zip(other.file_created)
+            .filter(|_| self.origin == other.origin);
+        let is_same_binlog = times.is_some_and(|(own, others)| {
+            match file_number(&self.file).cmp(&file_number(&other.file)) {
+                Ordering::Less => own <= others,
+                Ordering::Equal => own == others && self.file == other.file,
+                Ordering::Greater => own >= others,
+            }
         });
         match (&self.gtids, &other.gtids, &self.origin, &other.origin) {
-            (Some(own), Some(others), ..) if !is_same_binlog => own.is_within(others) && (or_equal || own != others),
+            (Some(own), Some(others), ..) if !is_same_binlog => {
+                own.is_within(others) && (or_equal || own != others)
+            }
             (.., Some(own), Some(others)) if own != others => false,
             _ => self.place() < other.place() || or_equal && self.place() == other.place(),
         }
@@ -139,11 +170,31 @@ mod tests {
     #[test]
     fn an_offset_of_debezium_is_read() {
         let offset = parse(r#"{"ts_sec":1,"file":"b.000002","pos":90,"gtids":"0-1-5","row":2,"server_id":1,"event":3}"#).unwrap();
-        assert_eq!((offset.place(), offset.event, offset.row, offset.is_in_snapshot), ((2, 90), 3, 2, false));
+        assert_eq!(
+            (
+                offset.place(),
+                offset.event,
+                offset.row,
+                offset.is_in_snapshot
+            ),
+            ((2, 90), 3, 2, false)
+        );
         assert_eq!(Offset::parse(&offset.to_map()), Ok(offset));
-        assert!(parse(r#"{"file":"b.1","pos":4,"snapshot":"INITIAL","snapshot_completed":false}"#).unwrap().is_in_snapshot);
-        assert!(!parse(r#"{"file":"b.1","pos":4,"snapshot":"INITIAL","snapshot_completed":true}"#).unwrap().is_in_snapshot);
-        assert!(!parse(r#"{"file":"b.1","pos":4,"snapshot":"INCREMENTAL"}"#).unwrap().is_in_snapshot);
+        assert!(
+            parse(r#"{"file":"b.1","pos":4,"snapshot":"INITIAL","snapshot_completed":false}"#)
+                .unwrap()
+                .is_in_snapshot
+        );
+        assert!(
+            !parse(r#"{"file":"b.1","pos":4,"snapshot":"INITIAL","snapshot_completed":true}"#)
+                .unwrap()
+                .is_in_snapshot
+        );
+        assert!(
+            !parse(r#"{"file":"b.1","pos":4,"snapshot":"INCREMENTAL"}"#)
+                .unwrap()
+                .is_in_snapshot
+        );
         assert!(parse(r#"{"file":"b.1","pos":-4}"#).is_err() && parse(r#"{"pos":4}"#).is_err());
     }
 }

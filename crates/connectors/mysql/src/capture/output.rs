@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::{ConnectError, Field, JsonMap, Record, Result, Schema, SourceBatch, Type, Value};
+use ottla_connect_api::{
+    ConnectError, Field, JsonMap, Record, Result, Schema, SourceBatch, Type, Value,
+};
 use ottla_connector_capture::incremental::Snapshots;
 use ottla_connector_capture::{DatabaseFlavor, Events, Snapshot, Source};
 use tokio::sync::mpsc::Sender;
@@ -64,11 +66,17 @@ pub(super) fn events(settings: &Settings) -> Result<Events> {
         ("thread", Type::Int64, true),
         ("query", Type::String, true),
     ];
-    let source_fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional))).into();
+    let source_fields = fields
+        .map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional)))
+        .into();
     Events::new(
         &settings.config,
         &settings.context,
-        DatabaseFlavor { connector: settings.connector, source_fields, placeholder: Vec::new() },
+        DatabaseFlavor {
+            connector: settings.connector,
+            source_fields,
+            placeholder: Vec::new(),
+        },
     )
 }
 
@@ -80,11 +88,19 @@ impl Output {
         sender: Sender<Result<SourceBatch>>,
     ) -> Result<Output> {
         let (config, connector, events) = (&settings.config, settings.connector, events(settings)?);
-        let schema_changes = || SchemaChanges::new(config.string("topic.prefix"), connector, events.source_schema());
+        let schema_changes = || {
+            SchemaChanges::new(
+                config.string("topic.prefix"),
+                connector,
+                events.source_schema(),
+            )
+        };
         Ok(Output {
             settings: settings.clone(),
             forms: ValueModes::new(config),
-            schema_changes: config.boolean("include.schema.changes").then(schema_changes),
+            schema_changes: config
+                .boolean("include.schema.changes")
+                .then(schema_changes),
             events,
             records: Vec::new(),
             bytes: 0,
@@ -107,24 +123,64 @@ impl Output {
             at.thread.map(i64::from).into(),
             at.query.into(),
         ];
-        self.events.source(Source { micros: at.micros, snapshot: at.snapshot, database, sequence: None }, own)
+        self.events.source(
+            Source {
+                micros: at.micros,
+                snapshot: at.snapshot,
+                database,
+                sequence: None,
+            },
+            own,
+        )
     }
 
     /// Emits schema change events for a statement that `catalog` has already applied.
-    pub(super) fn schema_change(&mut self, sql: &Sql, statement: &Statement, catalog: &Catalog, at: Provenance<'_>) -> Result<()> {
-        let Some(schema_changes) = &self.schema_changes else { return Ok(()) };
-        let (changes, database) = (table_changes(statement), statement.database().unwrap_or(&sql.database));
+    pub(super) fn schema_change(
+        &mut self,
+        sql: &Sql,
+        statement: &Statement,
+        catalog: &Catalog,
+        at: Provenance<'_>,
+    ) -> Result<()> {
+        let Some(schema_changes) = &self.schema_changes else {
+            return Ok(());
+        };
+        let (changes, database) = (
+            table_changes(statement),
+            statement.database().unwrap_or(&sql.database),
+        );
         let first = self.records.len();
         if changes.is_empty() && (database.is_empty() || self.settings.tracks_database(database)?) {
-            self.records.push(schema_changes.record(database, &sql.text, None, catalog, self.source(database, None, at)));
+            self.records.push(schema_changes.record(
+                database,
+                &sql.text,
+                None,
+                catalog,
+                self.source(database, None, at),
+            ));
         }
         for change in &changes {
-            if self.settings.follows(change.table)? || change.old_name.map_or(Ok(false), |old| self.settings.follows(old))? {
-                let (database, source) = (&change.table.namespace, self.source(&change.table.namespace, Some(&change.table.name), at));
-                self.records.push(schema_changes.record(database, &sql.text, Some(change), catalog, source));
+            if self.settings.follows(change.table)?
+                || change
+                    .old_name
+                    .map_or(Ok(false), |old| self.settings.follows(old))?
+            {
+                let (database, source) = (
+                    &change.table.namespace,
+                    self.source(&change.table.namespace, Some(&change.table.name), at),
+                );
+                self.records.push(schema_changes.record(
+                    database,
+                    &sql.text,
+                    Some(change),
+                    catalog,
+                    source,
+                ));
             }
         }
-        self.records[first..].iter_mut().for_each(|record| record.headers = self.events.headers().to_vec());
+        self.records[first..]
+            .iter_mut()
+            .for_each(|record| record.headers = self.events.headers().to_vec());
         self.bytes += sql.text.len() * changes.len();
         Ok(())
     }
@@ -135,7 +191,11 @@ impl Output {
 
     /// Sends the buffered records. If there are none, periodically sends just the new offset.
     pub(super) async fn flush(&mut self, offset: Option<&Offset>) -> Result<()> {
-        if self.records.is_empty() && (offset.is_none() || self.sent_at.elapsed() < OFFSET_INTERVAL || offset == self.offset.as_ref()) {
+        if self.records.is_empty()
+            && (offset.is_none()
+                || self.sent_at.elapsed() < OFFSET_INTERVAL
+                || offset == self.offset.as_ref())
+        {
             self.bytes = 0;
             return Ok(());
         }
@@ -146,10 +206,16 @@ impl Output {
         let mut batch = SourceBatch::default();
         (batch.records, self.bytes) = (std::mem::take(&mut self.records), 0);
         if let Some(offset) = offset {
-            batch.offsets.insert(partition(self.settings.config.string("topic.prefix")), offset.to_map());
+            batch.offsets.insert(
+                partition(self.settings.config.string("topic.prefix")),
+                offset.to_map(),
+            );
             (self.offset, self.sent_at) = (Some(offset.clone()), Instant::now());
         }
         self.snapshots.attach(&mut batch);
-        self.sender.send(Ok(batch)).await.map_err(|_| ConnectError::failed("the task has stopped"))
+        self.sender
+            .send(Ok(batch))
+            .await
+            .map_err(|_| ConnectError::failed("the task has stopped"))
     }
 }

@@ -37,7 +37,11 @@ pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &ServerInfo) {
     }
 }
 
-pub(super) fn parse_show_create(table: &TableId, sql: &Sql, facts: &ServerInfo) -> super::catalog::MaybeDefinition {
+pub(super) fn parse_show_create(
+    table: &TableId,
+    sql: &Sql,
+    facts: &ServerInfo,
+) -> super::catalog::MaybeDefinition {
     let mut catalog = Catalog::default();
     replay(&mut catalog, sql, facts);
     catalog.table(table)
@@ -45,13 +49,27 @@ pub(super) fn parse_show_create(table: &TableId, sql: &Sql, facts: &ServerInfo) 
 
 impl Schemas {
     /// Loads the table definitions as of `offset`, or none without an offset.
-    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, offset: Option<&Offset>) -> Result<Schemas> {
+    pub(super) async fn open(
+        settings: &Arc<Settings>,
+        facts: &Arc<ServerInfo>,
+        offset: Option<&Offset>,
+    ) -> Result<Schemas> {
         let (store, mut catalog) = (Store::open(settings).await?, Catalog::default());
         let (mut choice, mut problem) = (offset.map(Replay::new), None);
         let (mut has_snapshot, mut lists) = (false, None);
-        let mut take = |bytes: &[u8]| match (Entry::parse(bytes, settings.config.string("topic.prefix")), &mut choice) {
+        let mut take = |bytes: &[u8]| match (
+            Entry::parse(bytes, settings.config.string("topic.prefix")),
+            &mut choice,
+        ) {
             // New table filters count only once a later offset, and so the ledger, is stored.
-            (Ok(Some(Entry { lists: Some(stored), place, .. })), _) => {
+            (
+                Ok(Some(Entry {
+                    lists: Some(stored),
+                    place,
+                    ..
+                })),
+                _,
+            ) => {
                 if offset.is_some_and(|offset| place.is_before(offset, lists.is_none())) {
                     lists = Some(stored);
                 }
@@ -69,39 +87,72 @@ impl Schemas {
         };
         store.read(&mut take).await?;
         if let Some(reason) = problem {
-            return Err(ConnectError::config(format!("{store} has an entry that is not of a schema history, as {reason}: choose another")));
+            return Err(ConnectError::config(format!(
+                "{store} has an entry that is not of a schema history, as {reason}: choose another"
+            )));
         }
-        Ok(Schemas { settings: settings.clone(), facts: facts.clone(), store, catalog, has_snapshot, lists, lookups: LookupState::new() })
+        Ok(Schemas {
+            settings: settings.clone(),
+            facts: facts.clone(),
+            store,
+            catalog,
+            has_snapshot,
+            lists,
+            lookups: LookupState::new(),
+        })
     }
 
     async fn store(&self, entries: impl Iterator<Item = Entry> + Send) -> Result<()> {
-        let entries = entries.map(|entry| entry.to_json(self.settings.config.string("topic.prefix"))).collect();
+        let entries = entries
+            .map(|entry| entry.to_json(self.settings.config.string("topic.prefix")))
+            .collect();
         self.store.append(entries).await
     }
 
     /// Stores and applies table definitions that are valid at `place`.
     pub(super) async fn define(&mut self, place: &Offset, statements: &[Sql]) -> Result<()> {
-        self.store(statements.iter().map(|sql| Entry::new(place, true, sql.clone()))).await?;
-        statements.iter().for_each(|sql| replay(&mut self.catalog, sql, &self.facts));
+        self.store(
+            statements
+                .iter()
+                .map(|sql| Entry::new(place, true, sql.clone())),
+        )
+        .await?;
+        statements
+            .iter()
+            .for_each(|sql| replay(&mut self.catalog, sql, &self.facts));
         Ok(())
     }
 
     /// Stores the configured table filters, which apply from `place` onwards.
     pub(super) async fn store_table_lists(&mut self, place: &Offset) -> Result<()> {
         let lists = TableLists::from_config(&self.settings.config);
-        self.store([Entry::from_table_lists(place, lists.clone())].into_iter()).await?;
+        self.store([Entry::from_table_lists(place, lists.clone())].into_iter())
+            .await?;
         self.lists = Some(lists);
         Ok(())
     }
 
     /// Reports the tables added to the lists since `place`, which no snapshot has read.
-    pub(super) async fn report_added_tables(&mut self, server: &mut Server, place: &Offset, events: &Events) -> Result<()> {
+    pub(super) async fn report_added_tables(
+        &mut self,
+        server: &mut Server,
+        place: &Offset,
+        events: &Events,
+    ) -> Result<()> {
         match &self.lists {
             Some(old) if *old == TableLists::from_config(&self.settings.config) => return Ok(()),
             Some(old) if self.settings.snapshot_mode() != "no_data" && !place.is_in_snapshot => {
-                for table in old.excluded_tables(server.captured_tables(&self.settings, &self.facts).await?)? {
-                    let problem = "the table was added to the lists, and its older rows have no events";
-                    events.note(&Discrepancy::new("unread-table", &table, problem, events.read_again(&table)));
+                for table in
+                    old.excluded_tables(server.captured_tables(&self.settings, &self.facts).await?)?
+                {
+                    let problem =
+                        "the table was added to the lists, and its older rows have no events";
+                    events.note(&Discrepancy::new(
+                        "unread-table",
+                        &table,
+                        problem,
+                        events.read_again(&table),
+                    ));
                 }
             }
             _ => {}
@@ -110,19 +161,31 @@ impl Schemas {
     }
 
     /// Stores and applies a binlog statement, unless it affects nothing that is tracked.
-    pub(super) async fn change(&mut self, place: &Offset, sql: &Sql, statement: &Statement) -> Result<()> {
+    pub(super) async fn change(
+        &mut self,
+        place: &Offset,
+        sql: &Sql,
+        statement: &Statement,
+    ) -> Result<()> {
         let mut tables = statement.tables();
-        if let Statement::CreateTable { body: CreateTableBody::Like(original), .. } = statement {
+        if let Statement::CreateTable {
+            body: CreateTableBody::Like(original),
+            ..
+        } = statement
+        {
             tables.push(original);
         }
-        let mut matters = statement.database().map_or(Ok(false), |name| self.settings.tracks_database(name))?;
+        let mut matters = statement
+            .database()
+            .map_or(Ok(false), |name| self.settings.tracks_database(name))?;
         for table in tables {
             self.lookups.forget(table);
             matters |= self.catalog.has_table(table) || self.settings.follows(table)?;
         }
         // Dropping a database also drops tracked tables that were moved into it.
         if matters || matches!(statement, Statement::DropDatabase(_)) {
-            self.store([Entry::new(place, false, sql.clone())].into_iter()).await?;
+            self.store([Entry::new(place, false, sql.clone())].into_iter())
+                .await?;
             self.catalog.apply(statement, sql.charset.as_deref());
         }
         Ok(())

@@ -55,42 +55,74 @@ struct PendingRow {
 }
 
 impl Snapshot {
-    pub(super) async fn begin(settings: &Arc<Settings>, facts: &Arc<ServerInfo>) -> Result<Snapshot> {
+    pub(super) async fn begin(
+        settings: &Arc<Settings>,
+        facts: &Arc<ServerInfo>,
+    ) -> Result<Snapshot> {
         for _ in 0..MAX_ATTEMPTS {
             if let Some(snapshot) = Snapshot::try_begin(settings, facts).await? {
                 return Ok(snapshot);
             }
         }
-        Err(ConnectError::retriable(format!("tables have changed at each of {MAX_ATTEMPTS} attempts to begin a snapshot")))
+        Err(ConnectError::retriable(format!(
+            "tables have changed at each of {MAX_ATTEMPTS} attempts to begin a snapshot"
+        )))
     }
 
-    async fn try_begin(settings: &Arc<Settings>, facts: &Arc<ServerInfo>) -> Result<Option<Snapshot>> {
+    async fn try_begin(
+        settings: &Arc<Settings>,
+        facts: &Arc<ServerInfo>,
+    ) -> Result<Option<Snapshot>> {
         let mut server = Server::connect(settings).await?;
-        let no_limit = if facts.is_mariadb { "max_statement_time" } else { "max_execution_time" };
-        server.query(&format!("SET {no_limit} = 0, lock_wait_timeout = {}", lock_seconds(settings))).await?;
-        server.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
+        let no_limit = if facts.is_mariadb {
+            "max_statement_time"
+        } else {
+            "max_execution_time"
+        };
+        server
+            .query(&format!(
+                "SET {no_limit} = 0, lock_wait_timeout = {}",
+                lock_seconds(settings)
+            ))
+            .await?;
+        server
+            .query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            .await?;
         let (mut lock, is_global) = lock(settings, facts, &mut server).await?;
         let mut offset = server.end(facts).await?;
         if lock.is_none() && !facts.has_gtids && settings.snapshot_mode() != "no_data" {
             tokio::time::sleep(COMMIT_DELAY).await;
         }
-        server.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY").await?;
+        server
+            .query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+            .await?;
         if facts.is_mariadb {
             offset = mariadb_position(&mut server).await?;
         }
-        if let Some(session) = lock.take_if(|_| settings.config.string("snapshot.locking.mode") != "extended") {
+        if let Some(session) =
+            lock.take_if(|_| settings.config.string("snapshot.locking.mode") != "extended")
+        {
             session.close().await;
         }
         // Under concurrent commits, MySQL's position can be ahead of the data, unlike GTIDs.
         let by_gtids = !facts.is_mariadb && !is_global && offset.gtids.is_some();
         let mut start = StartPosition { offset, by_gtids };
 
-        let (charset, collation) = (facts.variable("character_set_server"), facts.variable("collation_server"));
-        let mut statements = vec![Sql::new("", format!("SET character_set_server={charset}, collation_server={collation}"))];
+        let (charset, collation) = (
+            facts.variable("character_set_server"),
+            facts.variable("collation_server"),
+        );
+        let mut statements = vec![Sql::new(
+            "",
+            format!("SET character_set_server={charset}, collation_server={collation}"),
+        )];
         let (mut tables, mut captured) = (Vec::new(), Vec::<(TableId, Sql)>::new());
         for table in server.tables(facts).await? {
             if settings.follows(&table)? {
-                statements.push(Sql::new(&table.namespace, format!("DROP TABLE IF EXISTS {}", quoted(&table))));
+                statements.push(Sql::new(
+                    &table.namespace,
+                    format!("DROP TABLE IF EXISTS {}", quoted(&table)),
+                ));
                 tables.push(table);
             }
         }
@@ -99,12 +131,19 @@ impl Snapshot {
                 continue;
             }
             let statement = |verb: &str| Sql::new(&name, format!("{verb} {}", quote(&name)));
-            statements.extend([statement("DROP DATABASE IF EXISTS"), create, statement("USE")]);
+            statements.extend([
+                statement("DROP DATABASE IF EXISTS"),
+                create,
+                statement("USE"),
+            ]);
             for table in tables.iter().filter(|table| table.namespace == name) {
                 let definition = server.definition(table).await?;
                 if settings.captures(table)? {
-                    let gone =
-                        || ConnectError::retriable(escape::line(&format!("{table} is gone, or the user lacks the privilege SELECT on it")));
+                    let gone = || {
+                        ConnectError::retriable(escape::line(&format!(
+                            "{table} is gone, or the user lacks the privilege SELECT on it"
+                        )))
+                    };
                     captured.push((table.clone(), definition.clone().ok_or_else(gone)?));
                 }
                 statements.extend(definition);
@@ -112,42 +151,80 @@ impl Snapshot {
         }
 
         if settings.snapshot_mode() != "no_data" {
-            settings.filter.check_queries(&captured.iter().map(|(table, _)| table).collect::<Vec<_>>(), |it| settings.context.warn(it))?;
+            settings.filter.check_queries(
+                &captured.iter().map(|(table, _)| table).collect::<Vec<_>>(),
+                |it| settings.context.warn(it),
+            )?;
         }
         if settings.snapshot_mode() != "initial_only" {
             let changed = DdlChanges::since(settings, facts, &mut server, &start).await?;
-            if changed.has_any(|table| settings.captures(table).unwrap_or(true)) || captured.iter().any(|(table, _)| changed.has(table)) {
+            if changed.has_any(|table| settings.captures(table).unwrap_or(true))
+                || captured.iter().any(|(table, _)| changed.has(table))
+            {
                 return Ok(None);
             }
             // Other tables that changed in the meantime remain unknown.
             let is_stale = |it: Statement| {
                 it.tables().into_iter().any(|table| changed.has(table))
-                    || it.database().is_some_and(|name| changed.databases.contains(name))
+                    || it
+                        .database()
+                        .is_some_and(|name| changed.databases.contains(name))
             };
             statements.retain(|sql| !parse(sql, facts.folds, facts.is_mariadb).is_ok_and(is_stale));
             if !by_gtids {
-                let created = probe(settings, facts, &start).await?.map_err(ConnectError::retriable)?;
-                (start.offset.origin, start.offset.file_created) = (Some(facts.origin.clone()), Some(created));
+                let created = probe(settings, facts, &start)
+                    .await?
+                    .map_err(ConnectError::retriable)?;
+                (start.offset.origin, start.offset.file_created) =
+                    (Some(facts.origin.clone()), Some(created));
             }
         }
         captured.shared_sort_by_cached_key(|(table, _)| settings.filter.rank(table).unwrap_or(0));
         if captured.is_empty() {
-            settings.context.warn("no table is captured: check the lists of databases and tables, and the user's privileges");
+            settings.context.warn(
+                "no table is captured: check the lists of databases and tables, and the user's \
+                 privileges",
+            );
         }
-        Ok(Some(Snapshot { settings: settings.clone(), facts: facts.clone(), server, lock, start, statements, captured }))
+        Ok(Some(Snapshot {
+            settings: settings.clone(),
+            facts: facts.clone(),
+            server,
+            lock,
+            start,
+            statements,
+            captured,
+        }))
     }
 
     fn provenance(start: &StartPosition, snapshot: Mark) -> Provenance<'_> {
         let (file, pos) = (&start.offset.file, start.offset.pos);
-        Provenance { micros: now_nanos() / 1000, snapshot, server_id: 0, gtid: None, file, pos, row: 0, thread: None, query: None }
+        Provenance {
+            micros: now_nanos() / 1000,
+            snapshot,
+            server_id: 0,
+            gtid: None,
+            file,
+            pos,
+            row: 0,
+            thread: None,
+            query: None,
+        }
     }
 
     pub(super) async fn describe(&self, output: &mut Output) -> Result<()> {
         let mut catalog = Catalog::default();
         for sql in &self.statements {
-            let Ok(statement) = parse(sql, self.facts.folds, self.facts.is_mariadb) else { continue };
+            let Ok(statement) = parse(sql, self.facts.folds, self.facts.is_mariadb) else {
+                continue;
+            };
             catalog.apply(&statement, None);
-            output.schema_change(sql, &statement, &catalog, Snapshot::provenance(&self.start, Mark::True))?;
+            output.schema_change(
+                sql,
+                &statement,
+                &catalog,
+                Snapshot::provenance(&self.start, Mark::True),
+            )?;
             if output.is_full() {
                 output.flush(None).await?;
             }
@@ -161,28 +238,67 @@ impl Snapshot {
         output.events.place = ChangePosition::Snapshot;
         self.server.query("SAVEPOINT tables_closed").await?;
         for (table, sql) in std::mem::take(&mut self.captured) {
-            let in_table = |error: ConnectError| error.context(escape::line(&format!("the snapshot of {table}")));
-            let definition = parse_show_create(&table, &sql, &self.facts).map_err(|reason| in_table(ConnectError::failed(reason)))?;
+            let in_table = |error: ConnectError| {
+                error.context(escape::line(&format!("the snapshot of {table}")))
+            };
+            let definition = parse_show_create(&table, &sql, &self.facts)
+                .map_err(|reason| in_table(ConnectError::failed(reason)))?;
             if definition.is_sequence || !has_rows || !self.settings.filter.snapshots(&table)? {
                 continue;
             }
-            let layout = Arc::new(Layout::new(&table, &definition, output.forms, &mut output.events)?);
+            let layout = Arc::new(Layout::new(
+                &table,
+                &definition,
+                output.forms,
+                &mut output.events,
+            )?);
             // Take the metadata lock, which blocks DDL on the table until the rollback.
-            let is_there = self.server.try_query(&format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)), &[1146, 1412]).await?.is_some();
-            let present = self.server.definition(&table).await?.and_then(|sql| parse_show_create(&table, &sql, &self.facts).ok());
+            let is_there = self
+                .server
+                .try_query(
+                    &format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)),
+                    &[1146, 1412],
+                )
+                .await?
+                .is_some();
+            let present = self
+                .server
+                .definition(&table)
+                .await?
+                .and_then(|sql| parse_show_create(&table, &sql, &self.facts).ok());
             if !is_there || present.is_none_or(|present| present.columns != definition.columns) {
-                return Err(in_table(ConnectError::retriable("the table has changed since the snapshot began; restarting the snapshot")));
+                return Err(in_table(ConnectError::retriable(
+                    "the table has changed since the snapshot began; restarting the snapshot",
+                )));
             }
             if !sql.text.contains(" ENGINE=InnoDB") && self.lock.is_none() {
-                let problem = "the table is not in InnoDB, so its changes during the snapshot may come twice";
-                let suggested_fix = "a copy with a key ends up right, and snapshot.locking.mode=extended prevents it";
-                output.events.note(&Discrepancy::new("repeated-changes", &table, problem, suggested_fix));
+                let problem =
+                    "the table is not in InnoDB, so its changes during the snapshot may come twice";
+                let suggested_fix = "a copy with a key ends up right, and \
+                                     snapshot.locking.mode=extended prevents it";
+                output.events.note(&Discrepancy::new(
+                    "repeated-changes",
+                    &table,
+                    problem,
+                    suggested_fix,
+                ));
             }
-            self.read_table(&layout, &mut waiting, output, offset).await.map_err(in_table)?;
-            self.server.query("ROLLBACK TO SAVEPOINT tables_closed").await?;
+            self.read_table(&layout, &mut waiting, output, offset)
+                .await
+                .map_err(in_table)?;
+            self.server
+                .query("ROLLBACK TO SAVEPOINT tables_closed")
+                .await?;
         }
         if let Some(last) = waiting {
-            emit(&self.start, PendingRow { mark: Mark::Last, ..last }, output);
+            emit(
+                &self.start,
+                PendingRow {
+                    mark: Mark::Last,
+                    ..last
+                },
+                output,
+            );
         }
         for session in self.lock.into_iter().chain([self.server]) {
             session.close().await;
@@ -198,26 +314,69 @@ impl Snapshot {
         offset: Option<&Offset>,
     ) -> Result<()> {
         let (table, limit) = (&layout.table, self.server.timeout);
-        let needed = table.columns.iter().enumerate().filter(|(place, _)| table.needs(*place)).map(|(_, column)| quote(&column.name));
-        let columns = Some(needed.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty()).unwrap_or_else(|| "1".to_owned());
+        let needed = table
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| table.needs(*place))
+            .map(|(_, column)| quote(&column.name));
+        let columns = Some(needed.collect::<Vec<_>>().join(", "))
+            .filter(|list| !list.is_empty())
+            .unwrap_or_else(|| "1".to_owned());
         let own = self.settings.filter.query_override(&table.id);
-        let sql = own.map(str::to_owned).unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
+        let sql = own
+            .map(str::to_owned)
+            .unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         let mut result = with_timeout(limit, self.server.connection().exec_iter(sql, ())).await?;
-        let place = |name: &str| result.columns_ref().iter().position(|column| same_name(&column.name_str(), name));
-        let places: Vec<_> = table.columns.iter().map(|column| place(&column.name)).collect();
-        let mut mark = if waiting.is_none() { Mark::First } else { Mark::FirstInTable };
+        let place = |name: &str| {
+            result
+                .columns_ref()
+                .iter()
+                .position(|column| same_name(&column.name_str(), name))
+        };
+        let places: Vec<_> = table
+            .columns
+            .iter()
+            .map(|column| place(&column.name))
+            .collect();
+        let mut mark = if waiting.is_none() {
+            Mark::First
+        } else {
+            Mark::FirstInTable
+        };
         while let Some(row) = with_timeout(limit, result.next()).await? {
             let mut raw = Row::unwrap(row);
-            output.bytes += raw.iter().map(|value| if let Raw::Bytes(bytes) = value { bytes.len() } else { 8 }).sum::<usize>();
-            let mut take = |place: &Option<usize>| place.map_or(Raw::NULL, |place| std::mem::replace(&mut raw[place], Raw::NULL));
+            output.bytes += raw
+                .iter()
+                .map(|value| {
+                    if let Raw::Bytes(bytes) = value {
+                        bytes.len()
+                    } else {
+                        8
+                    }
+                })
+                .sum::<usize>();
+            let mut take = |place: &Option<usize>| {
+                place.map_or(Raw::NULL, |place| {
+                    std::mem::replace(&mut raw[place], Raw::NULL)
+                })
+            };
             let mut cells = Vec::with_capacity(places.len());
             for (column, (place, converter)) in places.iter().zip(&layout.converters).enumerate() {
                 let (value, kind) = (take(place), converter.column.kind);
-                cells.push(if table.key_columns.contains(&column) { to_binlog_cell(value, kind) } else { cell(value, kind) });
+                cells.push(if table.key_columns.contains(&column) {
+                    to_binlog_cell(value, kind)
+                } else {
+                    cell(value, kind)
+                });
             }
             let row = layout.row(cells, &mut output.events)?;
-            if let Some(mut before) = waiting.replace(PendingRow { layout: layout.clone(), row, mark }) {
+            if let Some(mut before) = waiting.replace(PendingRow {
+                layout: layout.clone(),
+                row,
+                mark,
+            }) {
                 if mark == Mark::FirstInTable && before.mark != Mark::First {
                     before.mark = Mark::LastInTable;
                 }
@@ -233,26 +392,48 @@ impl Snapshot {
 }
 
 fn emit(start: &StartPosition, PendingRow { layout, row, mark }: PendingRow, output: &mut Output) {
-    let source = output.source(&layout.table.id.namespace, Some(&layout.table.id.name), Snapshot::provenance(start, mark));
-    output.events.change(&layout.table, Change::Read(row), source, &mut output.records);
+    let source = output.source(
+        &layout.table.id.namespace,
+        Some(&layout.table.id.name),
+        Snapshot::provenance(start, mark),
+    );
+    output.events.change(
+        &layout.table,
+        Change::Read(row),
+        source,
+        &mut output.records,
+    );
 }
 
 fn cell(value: Raw, kind: Kind) -> Cell<'static> {
-    let time = |hours: i64, minutes: u8, seconds: u8, fraction: u32| micros(hours, minutes.into(), seconds.into(), fraction.into());
+    let time = |hours: i64, minutes: u8, seconds: u8, fraction: u32| {
+        micros(hours, minutes.into(), seconds.into(), fraction.into())
+    };
     match value {
         Raw::NULL => Cell::Null,
         Raw::Int(number) => Cell::Integer(number),
         Raw::UInt(number) => Cell::Integer(number as i64),
         Raw::Float(number) => Cell::Float(number),
         Raw::Double(number) => Cell::Double(number),
-        Raw::Date(year, month, day, hours, minutes, seconds, fraction) => {
-            Cell::Moment(Moment { year, month, day, micros: time(hours.into(), minutes, seconds, fraction) })
-        }
-        Raw::Time(is_negative, days, hours, minutes, seconds, fraction) => {
-            Cell::Micros(time(i64::from(days) * 24 + i64::from(hours), minutes, seconds, fraction) * if is_negative { -1 } else { 1 })
-        }
+        Raw::Date(year, month, day, hours, minutes, seconds, fraction) => Cell::Moment(Moment {
+            year,
+            month,
+            day,
+            micros: time(hours.into(), minutes, seconds, fraction),
+        }),
+        Raw::Time(is_negative, days, hours, minutes, seconds, fraction) => Cell::Micros(
+            time(
+                i64::from(days) * 24 + i64::from(hours),
+                minutes,
+                seconds,
+                fraction,
+            ) * if is_negative { -1 } else { 1 },
+        ),
         Raw::Bytes(bytes) if kind == Kind::Decimal => {
-            let zerofill = bytes.windows(2).take_while(|pair| pair[0] == b'0' && pair[1] != b'.').count();
+            let zerofill = bytes
+                .windows(2)
+                .take_while(|pair| pair[0] == b'0' && pair[1] != b'.')
+                .count();
             Cell::Text(String::from_utf8_lossy(&bytes[zerofill..]).into_owned())
         }
         Raw::Bytes(bytes) if matches!(kind, Kind::Uuid | Kind::Inet4 | Kind::Inet6) => {
@@ -267,34 +448,64 @@ fn cell(value: Raw, kind: Kind) -> Cell<'static> {
 pub(super) fn to_binlog_cell(value: Raw, kind: Kind) -> Cell<'static> {
     match cell(value, kind) {
         Cell::Moment(moment) if kind == Kind::Timestamp && moment.month == 0 => Cell::Micros(0),
-        Cell::Moment(moment) if kind == Kind::Timestamp => {
-            Cell::Micros(epoch_days(moment.year.into(), moment.month, moment.day) * DAY_MICROS + moment.micros)
-        }
+        Cell::Moment(moment) if kind == Kind::Timestamp => Cell::Micros(
+            epoch_days(moment.year.into(), moment.month, moment.day) * DAY_MICROS + moment.micros,
+        ),
         other => other,
     }
 }
 
 fn lock_seconds(settings: &Settings) -> u64 {
-    settings.config.millis("snapshot.lock.timeout.ms").as_secs().max(1)
+    settings
+        .config
+        .millis("snapshot.lock.timeout.ms")
+        .as_secs()
+        .max(1)
 }
 
 /// Blocks writes to captured tables. Returns the locking session, and whether the lock is global.
-async fn lock(settings: &Settings, facts: &ServerInfo, server: &mut Server) -> Result<(Option<Server>, bool)> {
+async fn lock(
+    settings: &Settings,
+    facts: &ServerInfo,
+    server: &mut Server,
+) -> Result<(Option<Server>, bool)> {
     let mode = settings.config.string("snapshot.locking.mode");
     // MariaDB reports each snapshot transaction's binlog position, so no lock is needed.
     if mode == "none" || facts.is_mariadb && mode != "extended" {
         return Ok((None, false));
     }
     let mut session = Server::connect(settings).await?;
-    session.query(&format!("SET lock_wait_timeout = {}", lock_seconds(settings))).await?;
-    if session.try_query("FLUSH TABLES WITH READ LOCK", ACCESS_DENIED_CODES).await?.is_some() {
+    session
+        .query(&format!(
+            "SET lock_wait_timeout = {}",
+            lock_seconds(settings)
+        ))
+        .await?;
+    if session
+        .try_query("FLUSH TABLES WITH READ LOCK", ACCESS_DENIED_CODES)
+        .await?
+        .is_some()
+    {
         return Ok((Some(session), true));
     }
-    let tables: Vec<_> = server.captured_tables(settings, facts).await?.iter().map(|table| format!("{} READ", quoted(table))).collect();
+    let tables: Vec<_> = server
+        .captured_tables(settings, facts)
+        .await?
+        .iter()
+        .map(|table| format!("{} READ", quoted(table)))
+        .collect();
     let statement = format!("LOCK TABLES {}", tables.join(", "));
-    if !tables.is_empty() && session.try_query(&statement, ACCESS_DENIED_CODES).await?.is_none() {
-        let suggested_fix = "grant the user RELOAD or LOCK TABLES, or set snapshot.locking.mode=none";
-        return Err(ConnectError::config(format!("the snapshot cannot lock the tables: {suggested_fix}")));
+    if !tables.is_empty()
+        && session
+            .try_query(&statement, ACCESS_DENIED_CODES)
+            .await?
+            .is_none()
+    {
+        let suggested_fix =
+            "grant the user RELOAD or LOCK TABLES, or set snapshot.locking.mode=none";
+        return Err(ConnectError::config(format!(
+            "the snapshot cannot lock the tables: {suggested_fix}"
+        )));
     }
     Ok((Some(session), false))
 }
@@ -305,11 +516,22 @@ async fn mariadb_position(server: &mut Server) -> Result<Offset> {
         if name.ends_with("file") {
             offset.file = value;
         } else {
-            offset.pos = value.parse().map_err(|_| ConnectError::failed("the server has no position for the snapshot"))?;
+            offset.pos = value
+                .parse()
+                .map_err(|_| ConnectError::failed("the server has no position for the snapshot"))?;
         }
     }
-    let file: String = offset.file.bytes().map(|byte| format!("{byte:02x}")).collect();
-    let gtids = server.query(&format!("SELECT COALESCE(BINLOG_GTID_POS(x'{file}', {}), 'none')", offset.pos)).await?;
+    let file: String = offset
+        .file
+        .bytes()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    let gtids = server
+        .query(&format!(
+            "SELECT COALESCE(BINLOG_GTID_POS(x'{file}', {}), 'none')",
+            offset.pos
+        ))
+        .await?;
     offset.gtids = gtids.concat().pop().and_then(|text| GtidSet::parse(&text));
     Ok(offset)
 }

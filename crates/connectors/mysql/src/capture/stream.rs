@@ -75,7 +75,11 @@ impl Stream<'_> {
         output: &mut Output,
     ) -> Result<()> {
         let mut dump = Dump::open(settings, facts, &start, ReadMode::Follow).await?;
-        tracing::info!("reading the binlog of {} from {}", settings.options, start.offset);
+        tracing::info!(
+            "reading the binlog of {} from {}",
+            settings.options,
+            start.offset
+        );
         let mut stream = Stream {
             settings: settings.clone(),
             facts: facts.clone(),
@@ -86,7 +90,10 @@ impl Stream<'_> {
             file: Default::default(),
             transaction: Transaction::default(),
             layouts: HashMap::new(),
-            unseen: UnloggedChanges::new(settings, facts.variable("explicit_defaults_for_timestamp") == "OFF"),
+            unseen: UnloggedChanges::new(
+                settings,
+                facts.variable("explicit_defaults_for_timestamp") == "OFF",
+            ),
             cascades: Arc::default(),
             has_stale_cascades: true,
             action: None,
@@ -103,19 +110,33 @@ impl Stream<'_> {
         let mut flushed = Instant::now();
         let mut incremental = Incremental::new(&self.settings, &self.facts, self.output);
         loop {
-            let progress = StreamPosition { offset: &self.offset, place: dump.place(), is_seeking: self.is_seeking };
-            incremental.step(progress, &self.schemas.catalog, self.output).await?;
+            let progress = StreamPosition {
+                offset: &self.offset,
+                place: dump.place(),
+                is_seeking: self.is_seeking,
+            };
+            incremental
+                .step(progress, &self.schemas.catalog, self.output)
+                .await?;
             let may_flush = match incremental.next(dump, self.output).await? {
                 NextEvent::Step(step) => {
                     let is_close = matches!(step.action, Action::Close);
                     self.step(step, dump).await?;
                     // An offset cannot point between a standalone statement and its end marker.
-                    (is_close || self.transaction.is_begun) && (self.output.is_full() || flushed.elapsed() > LINGER)
+                    (is_close || self.transaction.is_begun)
+                        && (self.output.is_full() || flushed.elapsed() > LINGER)
                 }
                 NextEvent::Idle => true,
-                NextEvent::End => return Err(ConnectError::retriable("the server closed the binlog connection")),
+                NextEvent::End => {
+                    return Err(ConnectError::retriable(
+                        "the server closed the binlog connection",
+                    ));
+                }
                 NextEvent::Refused(reason) => {
-                    return Err(ConnectError::failed(format!("the server cannot send its binlog after {}: {reason}", self.offset)));
+                    return Err(ConnectError::failed(format!(
+                        "the server cannot send its binlog after {}: {reason}",
+                        self.offset
+                    )));
                 }
             };
             if may_flush {
@@ -128,7 +149,12 @@ impl Stream<'_> {
     }
 
     async fn recheck_suspect_tables(&mut self) -> Result<()> {
-        if Box::pin(self.schemas.recheck_suspect_tables(&self.offset, &self.output.events)).await? {
+        if Box::pin(
+            self.schemas
+                .recheck_suspect_tables(&self.offset, &self.output.events),
+        )
+        .await?
+        {
             self.layouts.clear();
         }
         Ok(())
@@ -137,35 +163,64 @@ impl Stream<'_> {
     /// Runs before a transaction's first table, not per statement, as it scans all tables.
     async fn watch_cascades(&mut self, dump: &mut Dump) -> Result<()> {
         if std::mem::take(&mut self.has_stale_cascades) {
-            self.cascades = Arc::new(Box::pin(self.schemas.cascades(&self.offset, &self.output.events)).await?);
+            self.cascades =
+                Arc::new(Box::pin(self.schemas.cascades(&self.offset, &self.output.events)).await?);
             dump.watch(self.cascades.clone());
         }
         Ok(())
     }
 
     async fn heartbeat(&mut self) -> Result<()> {
-        let Some(record) = self.output.events.heartbeat() else { return Ok(()) };
+        let Some(record) = self.output.events.heartbeat() else {
+            return Ok(());
+        };
         self.output.records.push(record);
         if let Some(query) = self.settings.config.optional("heartbeat.action.query") {
             let session = match self.action.take() {
                 Some(session) => session,
                 None => Server::connect(&self.settings).await?,
             };
-            self.action.insert(session).query(query).await.map_err(|error| error.context("heartbeat.action.query"))?;
+            self.action
+                .insert(session)
+                .query(query)
+                .await
+                .map_err(|error| error.context("heartbeat.action.query"))?;
         }
         Ok(())
     }
 
     fn micros(&self, step: &Step) -> i64 {
-        self.transaction.micros.unwrap_or(i64::from(step.seconds) * 1_000_000)
+        self.transaction
+            .micros
+            .unwrap_or(i64::from(step.seconds) * 1_000_000)
     }
 
     fn provenance<'a>(&'a self, step: &Step, row: u64, query: Option<&'a str>) -> Provenance<'a> {
-        let (gtid, thread) = (self.transaction.gtid.as_ref().map(|(_, text)| text.as_str()), self.transaction.thread);
+        let (gtid, thread) = (
+            self.transaction
+                .gtid
+                .as_ref()
+                .map(|(_, text)| text.as_str()),
+            self.transaction.thread,
+        );
         let (micros, server_id, pos) = (self.micros(step), step.server_id, step.pos);
         // Debezium's statement timestamps have only millisecond precision.
-        let micros = if matches!(step.action, Action::Rows(_)) { micros } else { micros / 1000 * 1000 };
-        Provenance { micros, snapshot: Snapshot::False, server_id, gtid, file: &self.file.0, pos, row, thread, query }
+        let micros = if matches!(step.action, Action::Rows(_)) {
+            micros
+        } else {
+            micros / 1000 * 1000
+        };
+        Provenance {
+            micros,
+            snapshot: Snapshot::False,
+            server_id,
+            gtid,
+            file: &self.file.0,
+            pos,
+            row,
+            thread,
+            query,
+        }
     }
 
     /// Returns false if a previous task already emitted this step's records.
@@ -181,8 +236,15 @@ impl Stream<'_> {
 
     fn enter_file(&mut self) {
         let (name, created) = self.file.clone();
-        (self.offset.file, self.offset.file_created, self.offset.origin) =
-            (name.to_string(), Some(created), Some(self.facts.origin.clone()));
+        (
+            self.offset.file,
+            self.offset.file_created,
+            self.offset.origin,
+        ) = (
+            name.to_string(),
+            Some(created),
+            Some(self.facts.origin.clone()),
+        );
     }
 
     async fn step(&mut self, step: Step, dump: &mut Dump) -> Result<()> {
@@ -198,8 +260,14 @@ impl Stream<'_> {
                 }
                 if *name != self.offset.file {
                     (self.offset.pos, self.offset.event, self.offset.row) = (step.pos, 0, 0);
-                } else if self.offset.file_created.is_some_and(|created| created != self.file.1) {
-                    return Err(ConnectError::retriable("the second connection reached a different server"));
+                } else if self
+                    .offset
+                    .file_created
+                    .is_some_and(|created| created != self.file.1)
+                {
+                    return Err(ConnectError::retriable(
+                        "the second connection reached a different server",
+                    ));
                 }
                 self.enter_file();
             }
@@ -214,27 +282,57 @@ impl Stream<'_> {
             Action::Begin(thread) => {
                 self.watch_cascades(dump).await?;
                 (self.transaction.is_begun, self.transaction.thread) = (true, *thread);
-                let (micros, is_new, mut repeated) = (self.micros(&step), self.is_new(&step), Vec::new());
+                let (micros, is_new, mut repeated) =
+                    (self.micros(&step), self.is_new(&step), Vec::new());
                 if self.output.events.has_transactions() {
-                    let id =
-                        self.transaction.gtid.as_ref().map_or_else(|| format!("file={},pos={}", self.file.0, step.pos), |it| it.1.clone());
-                    self.output.events.begin(id, micros, if is_new { &mut self.output.records } else { &mut repeated });
+                    let id = self.transaction.gtid.as_ref().map_or_else(
+                        || format!("file={},pos={}", self.file.0, step.pos),
+                        |it| it.1.clone(),
+                    );
+                    self.output.events.begin(
+                        id,
+                        micros,
+                        if is_new {
+                            &mut self.output.records
+                        } else {
+                            &mut repeated
+                        },
+                    );
                 }
                 self.finish(&step);
             }
             Action::Rows(rows) => self.rows(rows, &step).await?,
             Action::Cascade(cascade) if self.is_new(&step) => {
                 let events = &self.output.events;
-                let found = self.cascades.discrepancies(cascade, |table| self.unseen.may_have_rows(table), events)?;
-                found.iter().for_each(|discrepancy| events.record(discrepancy));
+                let found = self.cascades.discrepancies(
+                    cascade,
+                    |table| self.unseen.may_have_rows(table),
+                    events,
+                )?;
+                found
+                    .iter()
+                    .for_each(|discrepancy| events.record(discrepancy));
             }
             Action::Cascade(_) => {}
-            Action::Statement(statement) => Box::pin(self.statement(&statement.0, &statement.1, &step)).await?,
+            Action::Statement(statement) => {
+                Box::pin(self.statement(&statement.0, &statement.1, &step)).await?
+            }
             Action::CommitXa(xid) => {
                 self.watch_cascades(dump).await?;
-                let found = Box::pin(find_prepared_xa(&self.settings, &self.facts, &self.offset, xid, &self.cascades)).await?;
+                let found = Box::pin(find_prepared_xa(
+                    &self.settings,
+                    &self.facts,
+                    &self.offset,
+                    xid,
+                    &self.cascades,
+                ))
+                .await?;
                 if !dump.commit_prepared(found, xid) {
-                    self.handle_missed_event(&step, None, "commits an XA transaction whose rows have been purged")?;
+                    self.handle_missed_event(
+                        &step,
+                        None,
+                        "commits an XA transaction whose rows have been purged",
+                    )?;
                 }
             }
             Action::Gap(reason) => self.handle_missed_event(&step, None, reason)?,
@@ -243,12 +341,22 @@ impl Stream<'_> {
     }
 
     fn open(&mut self, opening: &GroupStart, step: &Step) {
-        let is_known = self.offset.gtids.as_ref().zip(opening.gtid.as_ref()).is_some_and(|(gtids, gtid)| gtids.definitely_contains(gtid));
+        let is_known = self
+            .offset
+            .gtids
+            .as_ref()
+            .zip(opening.gtid.as_ref())
+            .is_some_and(|(gtids, gtid)| gtids.definitely_contains(gtid));
         let gtid = opening.gtid.clone().map(|gtid| {
             let text = gtid.to_string();
             (gtid, text)
         });
-        self.transaction = Transaction { gtid, micros: opening.micros, is_known, ..Transaction::default() };
+        self.transaction = Transaction {
+            gtid,
+            micros: opening.micros,
+            is_known,
+            ..Transaction::default()
+        };
         if is_known {
             return;
         }
@@ -278,56 +386,102 @@ impl Stream<'_> {
     /// Fails unless the failure handling mode in `key` allows continuing.
     fn fail_unless_tolerated(&self, key: &str, problem: &str, suggested_fix: &str) -> Result<()> {
         if self.settings.config.string(key) == "fail" {
-            return Err(ConnectError::failed(escape::line(&format!("{problem}. {suggested_fix}, or set {key}=warn to skip it"))));
+            return Err(ConnectError::failed(escape::line(&format!(
+                "{problem}. {suggested_fix}, or set {key}=warn to skip it"
+            ))));
         }
         Ok(())
     }
 
     /// Records missed changes in the ledger, under `topic.prefix` if the table is unknown.
-    fn record_missed_changes(&mut self, kind: &'static str, table: Option<&TableId>, problem: String) {
+    fn record_missed_changes(
+        &mut self,
+        kind: &'static str,
+        table: Option<&TableId>,
+        problem: String,
+    ) {
         self.unseen.forget_empty_tables();
         let events = &self.output.events;
         events.record(&match table {
             Some(table) => Discrepancy::new(kind, table, problem, events.refill_advice(table)),
             None => {
-                let suggested_fix = "empty the copy of each table that it may concern, and read that again with ottla connect snapshot";
-                Discrepancy::new(kind, self.settings.config.string("topic.prefix"), problem, suggested_fix)
+                let suggested_fix = "empty the copy of each table that it may concern, and read \
+                                     that again with ottla connect snapshot";
+                Discrepancy::new(
+                    kind,
+                    self.settings.config.string("topic.prefix"),
+                    problem,
+                    suggested_fix,
+                )
             }
         });
     }
 
-    fn handle_missed_event(&mut self, step: &Step, table: Option<&TableId>, reason: &str) -> Result<()> {
+    fn handle_missed_event(
+        &mut self,
+        step: &Step,
+        table: Option<&TableId>,
+        reason: &str,
+    ) -> Result<()> {
         if !self.is_new(step) {
             self.unseen.forget_empty_tables();
             return Ok(());
         }
         let of_table = table.map_or(String::new(), |table| format!(" of {table}"));
-        let problem = format!("the event at {}:{}{of_table} {reason}", self.file.0, step.pos);
-        self.fail_unless_tolerated(INCOMPLETE_MODE_KEY, &problem, "Remove the connector's offset to take a new snapshot")?;
-        self.record_missed_changes("skipped-change", table, format!("an event was skipped that {reason}"));
+        let problem = format!(
+            "the event at {}:{}{of_table} {reason}",
+            self.file.0, step.pos
+        );
+        self.fail_unless_tolerated(
+            INCOMPLETE_MODE_KEY,
+            &problem,
+            "Remove the connector's offset to take a new snapshot",
+        )?;
+        self.record_missed_changes(
+            "skipped-change",
+            table,
+            format!("an event was skipped that {reason}"),
+        );
         Ok(())
     }
 
-    async fn statement(&mut self, sql: &Sql, statement: &Parsed<Statement>, step: &Step) -> Result<()> {
+    async fn statement(
+        &mut self,
+        sql: &Sql,
+        statement: &Parsed<Statement>,
+        step: &Step,
+    ) -> Result<()> {
         const SKIP_DDL_KEY: &str = "schema.history.internal.skip.unparseable.ddl";
         match statement {
             Err(_) if self.settings.config.boolean(SKIP_DDL_KEY) => {
                 self.schemas.skipped_statement();
-                self.record_missed_changes("skipped-statement", None, "a statement was skipped that may have changed a table".to_owned());
+                self.record_missed_changes(
+                    "skipped-statement",
+                    None,
+                    "a statement was skipped that may have changed a table".to_owned(),
+                );
             }
             Err(reason) => {
                 let place = format!("{}:{}", self.file.0, step.pos);
                 return Err(ConnectError::failed(format!(
-                    "the statement at {place} cannot be read, as {reason}: set {SKIP_DDL_KEY}=true to skip it"
+                    "the statement at {place} cannot be read, as {reason}: set {SKIP_DDL_KEY}=true \
+                     to skip it"
                 )));
             }
             Ok(Statement::Write(tables)) => self.write(tables, step)?,
-            Ok(Statement::Truncate(id)) if self.settings.captures(id)? && self.is_new(step) => self.truncate(id, step).await?,
+            Ok(Statement::Truncate(id)) if self.settings.captures(id)? && self.is_new(step) => {
+                self.truncate(id, step).await?
+            }
             Ok(Statement::Truncate(_)) => {}
             Ok(statement) if statement.may_be_noop() => {
-                match self.schemas.settle(&self.offset, sql, statement, &self.output.events).await? {
+                match self
+                    .schemas
+                    .settle(&self.offset, sql, statement, &self.output.events)
+                    .await?
+                {
                     Some(sql) => {
-                        let certain = parse(&sql, self.facts.folds, self.facts.is_mariadb).map_err(ConnectError::failed)?;
+                        let certain = parse(&sql, self.facts.folds, self.facts.is_mariadb)
+                            .map_err(ConnectError::failed)?;
                         self.define(&sql, &certain, step).await?;
                     }
                     None => self.define(sql, statement, step).await?,
@@ -343,55 +497,112 @@ impl Stream<'_> {
     fn write(&mut self, tables: &[TableId], step: &Step) -> Result<()> {
         for table in tables {
             if self.schemas.catalog.has_table(table) && self.settings.captures(table)? {
-                self.handle_missed_event(step, Some(table), "has no rows, because its session did not have binlog_format=ROW")?;
+                self.handle_missed_event(
+                    step,
+                    Some(table),
+                    "has no rows, because its session did not have binlog_format=ROW",
+                )?;
             }
         }
-        if !tables.iter().any(|table| is_system_database(&table.namespace)) {
-            let problem = "a session did not have binlog_format=ROW, so what its triggers, views and functions changed has no events";
+        if !tables
+            .iter()
+            .any(|table| is_system_database(&table.namespace))
+        {
+            let problem = "a session did not have binlog_format=ROW, so what its triggers, views \
+                           and functions changed has no events";
             self.record_missed_changes("logged-as-statement", None, problem.to_owned());
         }
         Ok(())
     }
 
     async fn truncate(&mut self, id: &TableId, step: &Step) -> Result<()> {
-        let is_skipped = self.settings.config.list("skipped.operations").iter().any(|operation| operation == "t");
+        let is_skipped = self
+            .settings
+            .config
+            .list("skipped.operations")
+            .iter()
+            .any(|operation| operation == "t");
         if is_skipped && !self.unseen.may_have_rows(id) {
             return Ok(());
         }
         if self.schemas.catalog.table(id).is_err() {
-            self.schemas.ask(vec![id.clone()], &self.offset, &self.output.events).await?;
+            self.schemas
+                .ask(vec![id.clone()], &self.offset, &self.output.events)
+                .await?;
         }
         let Ok(definition) = self.schemas.catalog.table(id) else {
-            self.record_missed_changes("skipped-truncate", Some(id), "the table was truncated while its columns were unknown".to_owned());
+            self.record_missed_changes(
+                "skipped-truncate",
+                Some(id),
+                "the table was truncated while its columns were unknown".to_owned(),
+            );
             return Ok(());
         };
         let layout = Layout::new(id, &definition, self.output.forms, &mut self.output.events)?;
-        let source = self.output.source(&id.namespace, Some(&id.name), self.provenance(step, 0, None));
-        self.output.events.change(&layout.table, Change::Truncate, source, &mut self.output.records);
+        let source = self.output.source(
+            &id.namespace,
+            Some(&id.name),
+            self.provenance(step, 0, None),
+        );
+        self.output.events.change(
+            &layout.table,
+            Change::Truncate,
+            source,
+            &mut self.output.records,
+        );
         Ok(())
     }
 
     /// Applies and reports a statement that may change definitions.
     async fn define(&mut self, sql: &Sql, statement: &Statement, step: &Step) -> Result<()> {
-        let unseen = self.unseen.statement(statement, &self.schemas.catalog, &self.output.events)?;
+        let unseen =
+            self.unseen
+                .statement(statement, &self.schemas.catalog, &self.output.events)?;
         self.schemas.change(&self.offset, sql, statement).await?;
         self.layouts.clear();
         self.has_stale_cascades = true;
         if !self.is_new(step) {
             return Ok(());
         }
-        unseen.iter().for_each(|discrepancy| self.output.events.record(discrepancy));
-        let (file, gtid) = (self.file.0.clone(), self.transaction.gtid.as_ref().map(|(_, text)| text.clone()));
-        let Provenance { micros, snapshot, server_id, pos, thread, .. } = self.provenance(step, 0, None);
-        let at = Provenance { micros, snapshot, server_id, gtid: gtid.as_deref(), file: &file, pos, row: 0, thread, query: None };
-        self.output.schema_change(sql, statement, &self.schemas.catalog, at)
+        unseen
+            .iter()
+            .for_each(|discrepancy| self.output.events.record(discrepancy));
+        let (file, gtid) = (
+            self.file.0.clone(),
+            self.transaction.gtid.as_ref().map(|(_, text)| text.clone()),
+        );
+        let Provenance {
+            micros,
+            snapshot,
+            server_id,
+            pos,
+            thread,
+            ..
+        } = self.provenance(step, 0, None);
+        let at = Provenance {
+            micros,
+            snapshot,
+            server_id,
+            gtid: gtid.as_deref(),
+            file: &file,
+            pos,
+            row: 0,
+            thread,
+            query: None,
+        };
+        self.output
+            .schema_change(sql, statement, &self.schemas.catalog, at)
     }
 
     async fn layout(&mut self, table: &MappedTable, step: &Step) -> Result<Option<Arc<Layout>>> {
-        let MappedTable { id, map, number, .. } = table;
+        let MappedTable {
+            id, map, number, ..
+        } = table;
         self.unseen.mark_has_rows(id);
         if self.schemas.catalog.table(id).is_err() {
-            self.schemas.ask(vec![id.clone()], &self.offset, &self.output.events).await?;
+            self.schemas
+                .ask(vec![id.clone()], &self.offset, &self.output.events)
+                .await?;
             self.has_stale_cascades = true;
         } else if !map.has_text_fields {
             self.schemas.record_table_id(id, *number);
@@ -400,17 +611,32 @@ impl Stream<'_> {
         let known = self.schemas.catalog.table(id);
         let suggested_fix = match known {
             Ok(_) => "If it was changed without the binlog, start once with snapshot.mode=recovery",
-            Err(_) => "The server cannot tell either, so remove the connector's offset to take a new snapshot",
+            Err(_) => {
+                "The server cannot tell either, so remove the connector's offset to take a new \
+                 snapshot"
+            }
         };
         let definition = match known {
             Ok(known) if known.is_sequence => return Ok(None),
-            known if map.has_text_fields => Ok(definition_from_table_map(known.as_deref().ok(), map, &self.facts)),
+            known if map.has_text_fields => Ok(definition_from_table_map(
+                known.as_deref().ok(),
+                map,
+                &self.facts,
+            )),
             known => known.and_then(|known| check_against_table_map(&known, map, &self.facts)),
         };
         match definition {
-            Ok(definition) => Ok(Some(Arc::new(Layout::new(id, &definition, self.output.forms, &mut self.output.events)?))),
+            Ok(definition) => Ok(Some(Arc::new(Layout::new(
+                id,
+                &definition,
+                self.output.forms,
+                &mut self.output.events,
+            )?))),
             Err(reason) => {
-                let problem = format!("the columns of {id} at {}:{} are unknown: {reason}", self.file.0, step.pos);
+                let problem = format!(
+                    "the columns of {id} at {}:{} are unknown: {reason}",
+                    self.file.0, step.pos
+                );
                 self.fail_unless_tolerated(UNKNOWN_TABLE, &problem, suggested_fix)?;
                 self.record_missed_changes(
                     "skipped-change",
@@ -432,7 +658,8 @@ impl Stream<'_> {
             Some((table, layout)) if Arc::ptr_eq(table, &rows.table) => layout.clone(),
             _ => {
                 let layout = Box::pin(self.layout(&rows.table, step)).await?;
-                self.layouts.insert(rows.table.id.clone(), (rows.table.clone(), layout.clone()));
+                self.layouts
+                    .insert(rows.table.id.clone(), (rows.table.clone(), layout.clone()));
                 layout
             }
         };
@@ -451,24 +678,42 @@ impl Stream<'_> {
             Ok(bytes) => bytes,
             Err(reason) => return Ok(Err(reason)),
         };
-        let query = rows.query.as_deref().filter(|_| self.settings.config.boolean("include.query"));
+        let query = rows
+            .query
+            .as_deref()
+            .filter(|_| self.settings.config.boolean("include.query"));
         let (mut images, mut row) = (Images::new(rows.event_type, &bytes, map), 0);
         self.output.bytes += bytes.len();
         while !images.is_at_end() {
-            let (first, second) = match (images.read(), (operation == Some(Operation::Update)).then(|| images.read()).transpose()) {
+            let (first, second) = match (
+                images.read(),
+                (operation == Some(Operation::Update))
+                    .then(|| images.read())
+                    .transpose(),
+            ) {
                 (Ok(first), Ok(second)) => (layout.row(first, &mut self.output.events)?, second),
                 (Err(reason), _) | (_, Err(reason)) => return Ok(Err(reason)),
             };
             let change = match second {
-                Some(second) => Change::Update(Some(first), layout.row(second, &mut self.output.events)?),
+                Some(second) => {
+                    Change::Update(Some(first), layout.row(second, &mut self.output.events)?)
+                }
                 None if operation == Some(Operation::Insert) => Change::Create(first),
                 None => Change::Delete(first),
             };
-            let source = self.output.source(&id.namespace, Some(&id.name), self.provenance(step, row, query));
+            let source = self.output.source(
+                &id.namespace,
+                Some(&id.name),
+                self.provenance(step, row, query),
+            );
             if (step.index, row) < (self.offset.event, self.offset.row) {
-                self.output.events.change(&layout.table, change, source, &mut Vec::new());
+                self.output
+                    .events
+                    .change(&layout.table, change, source, &mut Vec::new());
             } else {
-                self.output.events.change(&layout.table, change, source, &mut self.output.records);
+                self.output
+                    .events
+                    .change(&layout.table, change, source, &mut self.output.records);
                 self.output.bytes += query.map_or(0, str::len);
                 (self.offset.event, self.offset.row) = (step.index, row + 1);
                 if self.output.is_full() {

@@ -32,12 +32,24 @@ pub(super) struct Task {
 }
 
 impl Task {
-    pub(super) fn start(settings: Settings, offset: Option<Offset>, snapshots: Snapshots) -> Result<Task> {
+    pub(super) fn start(
+        settings: Settings,
+        offset: Option<Offset>,
+        snapshots: Snapshots,
+    ) -> Result<Task> {
         let (settings, (sender, batches)) = (Arc::new(settings), channel(1));
         let output = Output::new(&settings, offset, snapshots, sender.clone())?;
-        let reader =
-            Reader { wants_snapshot: settings.snapshot_mode() == "always", is_in_snapshot: false, is_streaming: false, settings, output };
-        Ok(Task { batches, reader: tokio::spawn(reader.run(sender)) })
+        let reader = Reader {
+            wants_snapshot: settings.snapshot_mode() == "always",
+            is_in_snapshot: false,
+            is_streaming: false,
+            settings,
+            output,
+        };
+        Ok(Task {
+            batches,
+            reader: tokio::spawn(reader.run(sender)),
+        })
     }
 }
 
@@ -45,7 +57,11 @@ impl Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match tokio::time::timeout(POLL_WAIT, self.batches.recv()).await {
-            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the binlog reader exited unexpectedly"))),
+            Ok(batch) => batch.unwrap_or_else(|| {
+                Err(ConnectError::failed(
+                    "the binlog reader exited unexpectedly",
+                ))
+            }),
             Err(_) => Ok(SourceBatch::default()),
         }
     }
@@ -74,7 +90,9 @@ impl Reader {
     async fn run(mut self, sender: Sender<Result<SourceBatch>>) {
         loop {
             let (began, before) = (Instant::now(), self.output.offset.clone());
-            let Err(error) = self.attempt().await else { return sender.closed().await };
+            let Err(error) = self.attempt().await else {
+                return sender.closed().await;
+            };
             self.output.records.clear();
             // An unfinished snapshot needs a task restart, which aborts its open transaction and
             // backs off longer before emitting duplicates.
@@ -84,9 +102,15 @@ impl Reader {
                 ErrorKind::Config => return drop(sender.send(Err(error)).await),
                 _ => return drop(sender.send(Err(ConnectError::failed(error))).await),
             };
-            let has_worked = self.output.offset != before || self.is_streaming && began.elapsed() > STABLE_AFTER;
-            if has_worked && !self.is_in_snapshot && self.settings.config.boolean("connect.keep.alive") {
-                self.settings.context.warn(&format!("{error}; connecting again"));
+            let has_worked =
+                self.output.offset != before || self.is_streaming && began.elapsed() > STABLE_AFTER;
+            if has_worked
+                && !self.is_in_snapshot
+                && self.settings.config.boolean("connect.keep.alive")
+            {
+                self.settings
+                    .context
+                    .warn(&format!("{error}; connecting again"));
             } else if sender.send(Err(error)).await.is_err() || sender.reserve().await.is_err() {
                 return;
             }
@@ -95,14 +119,20 @@ impl Reader {
 
     /// Runs one connection attempt. Returns `Ok` only if the task has finished its work.
     async fn attempt(&mut self) -> Result<()> {
-        let (settings, stored) = (self.settings.clone(), self.output.offset.clone().filter(|_| !self.wants_snapshot));
+        let (settings, stored) = (
+            self.settings.clone(),
+            self.output.offset.clone().filter(|_| !self.wants_snapshot),
+        );
         let mode = settings.snapshot_mode();
         self.is_streaming = false;
         if mode == "initial_only" && stored.as_ref().is_some_and(|offset| !offset.is_in_snapshot) {
             return Ok(());
         }
         if mode == "recovery" && stored.is_none() {
-            return Err(ConnectError::config("snapshot.mode=recovery needs an offset, and the connector has none: use initial or no_data"));
+            return Err(ConnectError::config(
+                "snapshot.mode=recovery needs an offset, and the connector has none: use initial \
+                 or no_data",
+            ));
         }
         let mut server = Server::connect(&settings).await?;
         let facts = server.facts().await?;
@@ -115,17 +145,27 @@ impl Reader {
             match locate(&settings, &facts, &mut server, offset).await? {
                 Ok(start) => {
                     let mut schemas = Schemas::open(&settings, &facts, Some(&start.offset)).await?;
-                    schemas.complete(&mut server, &start, &self.output.events).await?;
-                    schemas.report_added_tables(&mut server, &start.offset, &self.output.events).await?;
+                    schemas
+                        .complete(&mut server, &start, &self.output.events)
+                        .await?;
+                    schemas
+                        .report_added_tables(&mut server, &start.offset, &self.output.events)
+                        .await?;
                     resumed = Some((schemas, start));
                 }
                 Err(reason) => {
-                    let problem = format!("the server {} cannot continue at {offset}: {reason}", settings.options);
+                    let problem = format!(
+                        "the server {} cannot continue at {offset}: {reason}",
+                        settings.options
+                    );
                     if mode != "when_needed" && !offset.is_in_snapshot {
-                        let suggested_fix = "Set snapshot.mode=when_needed, or remove the connector's offset, to take a new snapshot";
+                        let suggested_fix = "Set snapshot.mode=when_needed, or remove the \
+                                             connector's offset, to take a new snapshot";
                         return Err(ConnectError::failed(format!("{problem}. {suggested_fix}")));
                     }
-                    settings.context.warn(&format!("{problem}. A new snapshot follows"));
+                    settings
+                        .context
+                        .warn(&format!("{problem}. A new snapshot follows"));
                 }
             }
         }
@@ -141,15 +181,28 @@ impl Reader {
             return Ok(());
         }
         self.is_streaming = true;
-        Box::pin(Stream::run(&settings, &facts, schemas, start, &mut self.output)).await
+        Box::pin(Stream::run(
+            &settings,
+            &facts,
+            schemas,
+            start,
+            &mut self.output,
+        ))
+        .await
     }
 
     /// Records in the ledger that a new snapshot replaces the binlog after the stored offset.
     async fn note_skipped_binlog(&self, facts: &ServerInfo, server: &mut Server) -> Result<()> {
         let tables = server.captured_tables(&self.settings, facts).await?;
-        let problem = "a new snapshot has replaced a part of the binlog, so rows that were deleted meanwhile have no events";
+        let problem = "a new snapshot has replaced a part of the binlog, so rows that were deleted \
+                       meanwhile have no events";
         for table in &tables {
-            self.output.events.note(&Discrepancy::new("missed-deletes", table, problem, self.output.events.refill_advice(table)));
+            self.output.events.note(&Discrepancy::new(
+                "missed-deletes",
+                table,
+                problem,
+                self.output.events.refill_advice(table),
+            ));
         }
         Ok(())
     }
@@ -166,12 +219,18 @@ impl Reader {
             None => (Schemas::open(&self.settings, facts, None).await?, None),
         };
         let snapshot = Snapshot::begin(&self.settings, facts).await?;
-        tracing::info!("taking a snapshot of {} at {}", self.settings.options, snapshot.start.offset);
+        tracing::info!(
+            "taking a snapshot of {} at {}",
+            self.settings.options,
+            snapshot.start.offset
+        );
         self.is_in_snapshot = true;
         let mut start = match start {
             Some(start) => start,
             None => {
-                schemas.define(&snapshot.start.offset, &snapshot.statements).await?;
+                schemas
+                    .define(&snapshot.start.offset, &snapshot.statements)
+                    .await?;
                 schemas.store_table_lists(&snapshot.start.offset).await?;
                 snapshot.describe(&mut self.output).await?;
                 snapshot.start.clone()
@@ -179,7 +238,10 @@ impl Reader {
         };
         // Without offsets the snapshot is a single transaction, so a crash leaves no partial
         // snapshot.
-        let unfinished = (!self.settings.context.exactly_once).then(|| Offset { is_in_snapshot: true, ..start.offset.clone() });
+        let unfinished = (!self.settings.context.exactly_once).then(|| Offset {
+            is_in_snapshot: true,
+            ..start.offset.clone()
+        });
         if unfinished.is_some() {
             // The worker stores an initial offset immediately only if it comes without records.
             self.output.flush(None).await?;

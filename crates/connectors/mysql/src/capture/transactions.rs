@@ -15,7 +15,9 @@ use mysql_async::binlog::events::Event;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::TableId;
 
-use super::binlog::{Content, Decoded, GroupStart, Query, TableMap, content, table_name, table_number};
+use super::binlog::{
+    Content, Decoded, GroupStart, Query, TableMap, content, table_name, table_number,
+};
 use super::cascades::{Cascade, Cascades};
 use super::charset::Charset;
 use super::config::Settings;
@@ -123,7 +125,11 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    pub(super) fn new(settings: Arc<Settings>, facts: Arc<ServerInfo>, wants_rows: bool) -> Transactions {
+    pub(super) fn new(
+        settings: Arc<Settings>,
+        facts: Arc<ServerInfo>,
+        wants_rows: bool,
+    ) -> Transactions {
         let (maps, prepared, steps) = Default::default();
         Transactions {
             settings,
@@ -153,8 +159,15 @@ impl Transactions {
         if is_in_file {
             self.range = (end.saturating_sub(header.event_size().into()), end);
         }
-        let is_intact = |checksum| u32::from_le_bytes(checksum) == event.calc_checksum(BinlogChecksumAlg::BINLOG_CHECKSUM_ALG_CRC32);
-        let read = if is_in_file && !event.checksum().is_none_or(is_intact) { Err("has a wrong checksum") } else { content(event) };
+        let is_intact = |checksum| {
+            u32::from_le_bytes(checksum)
+                == event.calc_checksum(BinlogChecksumAlg::BINLOG_CHECKSUM_ALG_CRC32)
+        };
+        let read = if is_in_file && !event.checksum().is_none_or(is_intact) {
+            Err("has a wrong checksum")
+        } else {
+            content(event)
+        };
         if matches!(read, Ok(Content::Uncounted)) {
             return Ok(());
         }
@@ -174,17 +187,27 @@ impl Transactions {
             }
             Ok(Content::Opening(opening)) => self.open(opening),
             Ok(Content::Query(query)) => self.query(query),
-            Ok(Content::RowsQuery(text)) => self.open.iter_mut().for_each(|open| open.query = Some(text.as_str().into())),
-            Ok(Content::TableMap) if self.wants_rows => self.table_map(event.data())?.unwrap_or_else(|reason| self.gap(reason)),
+            Ok(Content::RowsQuery(text)) => self
+                .open
+                .iter_mut()
+                .for_each(|open| open.query = Some(text.as_str().into())),
+            Ok(Content::TableMap) if self.wants_rows => self
+                .table_map(event.data())?
+                .unwrap_or_else(|reason| self.gap(reason)),
             Ok(Content::Rows) if self.wants_rows => self.rows(event)?,
             Ok(Content::Commit | Content::XaPrepare(true)) => self.close(),
             Ok(Content::XaPrepare(false)) => {
                 if let Some(open) = &mut self.open {
-                    self.prepared.insert(open.xid.take().unwrap_or_default(), std::mem::take(&mut open.held));
+                    self.prepared.insert(
+                        open.xid.take().unwrap_or_default(),
+                        std::mem::take(&mut open.held),
+                    );
                 }
                 self.close();
             }
-            Ok(Content::Incident) => self.gap("is an incident, by which the server says that its binlog lacks changes"),
+            Ok(Content::Incident) => {
+                self.gap("is an incident, by which the server says that its binlog lacks changes")
+            }
             Ok(_) => {}
             Err(reason) => self.gap(reason),
         }
@@ -197,8 +220,18 @@ impl Transactions {
     }
 
     fn step(&self, action: Action) -> Step {
-        let pos = if matches!(action, Action::Close) { self.range.1 } else { self.range.0 };
-        Step { index: self.index, pos, seconds: self.stamp.0, server_id: self.stamp.1, action }
+        let pos = if matches!(action, Action::Close) {
+            self.range.1
+        } else {
+            self.range.0
+        };
+        Step {
+            index: self.index,
+            pos,
+            seconds: self.stamp.0,
+            server_id: self.stamp.1,
+            action,
+        }
     }
 
     /// Emits a step, or buffers it if it may still be rolled back.
@@ -230,7 +263,10 @@ impl Transactions {
         let (begins, is_xa, is_void) = (opening.begins, opening.is_xa, opening.is_void);
         self.index = 0;
         self.emit_or_buffer(Action::Open(opening));
-        self.open = Some(OpenTransaction { is_void, ..OpenTransaction::default() });
+        self.open = Some(OpenTransaction {
+            is_void,
+            ..OpenTransaction::default()
+        });
         if begins {
             self.begin(None, is_xa);
         }
@@ -254,16 +290,22 @@ impl Transactions {
     fn abandon(&mut self) {
         if self.open.take().is_some() {
             self.emit_or_buffer(Action::Gap("follows a transaction that has no end"));
-            self.steps.push_back(Step { pos: self.range.0, ..self.step(Action::Close) });
+            self.steps.push_back(Step {
+                pos: self.range.0,
+                ..self.step(Action::Close)
+            });
         }
     }
 
     fn roll_back_to(&mut self, index: u64) {
         let Some(open) = &mut self.open else { return };
         // Keep statements: some survive a rollback, like the DROP in a failed CREATE OR REPLACE.
-        open.held.retain(|step| step.index <= index || !matches!(step.action, Action::Rows(_)));
+        open.held
+            .retain(|step| step.index <= index || !matches!(step.action, Action::Rows(_)));
         if open.last_released.is_some_and(|released| released > index) {
-            self.emit_or_buffer(Action::Gap("rolls back rows that have been passed on already"));
+            self.emit_or_buffer(Action::Gap(
+                "rolls back rows that have been passed on already",
+            ));
         }
     }
 
@@ -273,15 +315,25 @@ impl Transactions {
         if self.open.is_none() {
             self.open(GroupStart::default());
         }
-        let charset = |place: usize| query.collations.and_then(|numbers| self.facts.charsets.get(&numbers[place]));
-        let text = charset(0).and_then(|name| Charset::from_name(name)).unwrap_or(Charset::Utf8).decode(&query.text);
+        let charset = |place: usize| {
+            query
+                .collations
+                .and_then(|numbers| self.facts.charsets.get(&numbers[place]))
+        };
+        let text = charset(0)
+            .and_then(|name| Charset::from_name(name))
+            .unwrap_or(Charset::Utf8)
+            .decode(&query.text);
         // CREATE TABLE … SELECT is logged as a full definition inside a transaction.
         let is_alone = self.open.as_ref().is_some_and(|open| !open.is_begun);
         // The flag is also set in procedures that used a temporary table. A server-generated copy
         // statement is recognized by its SHOW CREATE TABLE formatting.
         let is_generated = text.contains(" (\n  ") && text.contains("\n)");
-        let may_copy_temporary = self.facts.is_mariadb && query.is_thread_specific && is_alone && is_generated;
-        let is_utc = |zone: &str| zone == "UTC" || zone == "SYSTEM" && self.facts.variable("system_time_zone") == "UTC";
+        let may_copy_temporary =
+            self.facts.is_mariadb && query.is_thread_specific && is_alone && is_generated;
+        let is_utc = |zone: &str| {
+            zone == "UTC" || zone == "SYSTEM" && self.facts.variable("system_time_zone") == "UTC"
+        };
         // A no-op CREATE has no XID and is not inside a transaction.
         let is_certain = query.has_xid || !is_alone;
         let mut sql = Sql {
@@ -291,7 +343,11 @@ impl Transactions {
             charset: charset(1).cloned(),
             may_copy_temporary,
             time_zone: query.time_zone.filter(|zone| !is_utc(zone)),
-            outcome: if is_certain { CreateOutcome::Made } else { CreateOutcome::Uncertain },
+            outcome: if is_certain {
+                CreateOutcome::Made
+            } else {
+                CreateOutcome::Uncertain
+            },
             is_shown: false,
         };
         let xid = |verb: &str| sql.text.strip_prefix(verb).map(str::to_owned);
@@ -318,7 +374,14 @@ impl Transactions {
             let is_begun = open.is_begun;
             let mut statement = parse(&sql, self.facts.folds, self.facts.is_mariadb);
             // MariaDB does not log a CREATE TABLE for a table that already exists.
-            if let (true, Ok(Statement::CreateTable { condition: Some(outcome), .. })) = (self.facts.is_mariadb, &mut statement) {
+            if let (
+                true,
+                Ok(Statement::CreateTable {
+                    condition: Some(outcome),
+                    ..
+                }),
+            ) = (self.facts.is_mariadb, &mut statement)
+            {
                 (*outcome, sql.outcome) = (CreateOutcome::Made, CreateOutcome::Made);
             }
             match statement {
@@ -328,7 +391,9 @@ impl Transactions {
                     let index = open.savepoints.get(&name).copied();
                     // The server also treats savepoint names that differ only in accents as equal.
                     if index.is_none() && open.is_undecided && open.held_bytes > 0 {
-                        self.emit_or_buffer(Action::Gap("rolls back to a savepoint that has not been read"));
+                        self.emit_or_buffer(Action::Gap(
+                            "rolls back to a savepoint that has not been read",
+                        ));
                     } else {
                         self.roll_back_to(index.unwrap_or(0));
                     }
@@ -343,8 +408,14 @@ impl Transactions {
     }
 
     fn table_map(&mut self, event: &[u8]) -> Result<Decoded<()>> {
-        let (Ok(number), Ok([database, table])) = (table_number(event), table_name(event)) else { return Ok(Err("is damaged")) };
-        if self.maps.get(&number).is_some_and(|(known, _)| known == event) {
+        let (Ok(number), Ok([database, table])) = (table_number(event), table_name(event)) else {
+            return Ok(Err("is damaged"));
+        };
+        if self
+            .maps
+            .get(&number)
+            .is_some_and(|(known, _)| known == event)
+        {
             return Ok(Ok(()));
         }
         let id = self.facts.id(&database, &table);
@@ -353,38 +424,69 @@ impl Transactions {
         let map = match is_captured {
             true => TableMap::parse(event, self.facts.is_mariadb).map(Some),
             // If the columns are unknown, every parent change is treated as a key change.
-            false => Ok(self.cascades.has_parent(&id).then(|| TableMap::parse(event, self.facts.is_mariadb).unwrap_or_default())),
+            false => Ok(self
+                .cascades
+                .has_parent(&id)
+                .then(|| TableMap::parse(event, self.facts.is_mariadb).unwrap_or_default())),
         };
-        let table = |map| Arc::new(MappedTable { id, map, number, is_captured });
+        let table = |map| {
+            Arc::new(MappedTable {
+                id,
+                map,
+                number,
+                is_captured,
+            })
+        };
         Ok(map.map(|map| _ = self.maps.insert(number, (event.to_vec(), map.map(table)))))
     }
 
     fn rows(&mut self, event: &Event) -> Result<()> {
-        let known = table_number(event.data()).ok().and_then(|number| self.maps.get(&number));
+        let known = table_number(event.data())
+            .ok()
+            .and_then(|number| self.maps.get(&number));
         let (Some((_, table)), Some(open)) = (known, &mut self.open) else {
             self.gap("has rows whose transaction or table has not been read");
             return Ok(());
         };
-        let Some(table) = table.clone() else { return Ok(()) };
-        let mut cascades = self.cascades.triggered_by(&table.id, &table.map, event.header().event_type_raw(), event.data());
+        let Some(table) = table.clone() else {
+            return Ok(());
+        };
+        let mut cascades = self.cascades.triggered_by(
+            &table.id,
+            &table.map,
+            event.header().event_type_raw(),
+            event.data(),
+        );
         cascades.retain(|cascade| !open.cascades.contains(cascade));
         open.cascades.extend(cascades.iter().cloned());
-        cascades.into_iter().for_each(|cascade| self.emit_or_buffer(Action::Cascade(cascade)));
-        let Some(open) = self.open.as_mut().filter(|_| table.is_captured) else { return Ok(()) };
-        let rows = Rows { table, event_type: event.header().event_type_raw(), event: event.data().to_vec(), query: open.query.clone() };
+        cascades
+            .into_iter()
+            .for_each(|cascade| self.emit_or_buffer(Action::Cascade(cascade)));
+        let Some(open) = self.open.as_mut().filter(|_| table.is_captured) else {
+            return Ok(());
+        };
+        let rows = Rows {
+            table,
+            event_type: event.header().event_type_raw(),
+            event: event.data().to_vec(),
+            query: open.query.clone(),
+        };
         if open.buffer_limit().is_some() {
             open.held_bytes += rows.event.len() + size_of::<Step>();
         }
         if open.held_bytes > MAX_BUFFERED_BYTES && open.xid.is_some() {
             let (file, pos, limit) = (&self.file, self.range.0, MAX_BUFFERED_BYTES >> 20);
             return Err(ConnectError::failed(format!(
-                "the XA transaction at {file}:{pos} has more than {limit} MiB of rows: remove the connector's offset to take a new snapshot"
+                "the XA transaction at {file}:{pos} has more than {limit} MiB of rows: remove the \
+                 connector's offset to take a new snapshot"
             )));
         }
         self.emit_or_buffer(Action::Rows(rows));
         // Logged rollbacks are rare, so release these rows. A later rollback is reported as a gap.
-        if let Some(open) = self.open.as_mut().filter(|open| open.buffer_limit().is_some_and(|buffer_limit| open.held_bytes > buffer_limit))
-        {
+        if let Some(open) = self.open.as_mut().filter(|open| {
+            open.buffer_limit()
+                .is_some_and(|buffer_limit| open.held_bytes > buffer_limit)
+        }) {
             (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);
             self.steps.extend(open.held.drain(..));
         }

@@ -37,7 +37,12 @@ struct DiscrepancyCollector<'a> {
 
 impl UnloggedChanges {
     pub(super) fn new(settings: &Arc<Settings>, has_implicit_defaults: bool) -> UnloggedChanges {
-        UnloggedChanges { settings: settings.clone(), has_implicit_defaults, empty: HashSet::new(), announced: HashSet::new() }
+        UnloggedChanges {
+            settings: settings.clone(),
+            has_implicit_defaults,
+            empty: HashSet::new(),
+            announced: HashSet::new(),
+        }
     }
 
     pub(super) fn may_have_rows(&self, table: &TableId) -> bool {
@@ -54,8 +59,18 @@ impl UnloggedChanges {
     }
 
     /// Returns a statement's unlogged row changes. `catalog` is the state before it.
-    pub(super) fn statement(&mut self, statement: &Statement, catalog: &Catalog, events: &Events) -> Result<Vec<Discrepancy>> {
-        let mut findings = DiscrepancyCollector { unseen: self, catalog, events, found: Vec::new() };
+    pub(super) fn statement(
+        &mut self,
+        statement: &Statement,
+        catalog: &Catalog,
+        events: &Events,
+    ) -> Result<Vec<Discrepancy>> {
+        let mut findings = DiscrepancyCollector {
+            unseen: self,
+            catalog,
+            events,
+            found: Vec::new(),
+        };
         findings.statement(statement)?;
         let found = findings.found;
         self.follow(statement, catalog)?;
@@ -65,13 +80,24 @@ impl UnloggedChanges {
     fn follow(&mut self, statement: &Statement, catalog: &Catalog) -> Result<()> {
         match statement {
             Statement::CreateTable { .. } if statement.may_be_noop() => {}
-            Statement::CreateTable { table, body: CreateTableBody::Changes(_) | CreateTableBody::Like(_), .. }
-                if self.settings.captures(table)? =>
-            {
+            Statement::CreateTable {
+                table,
+                body: CreateTableBody::Changes(_) | CreateTableBody::Like(_),
+                ..
+            } if self.settings.captures(table)? => {
                 self.empty.insert(table.clone());
             }
-            Statement::AlterTable { table, changes: Ok(changes), new_name, .. } if changes.moves_rows.is_none() => {
-                let is_added = |name: &str| catalog.table(table).is_ok_and(|old| old.column_index(name).is_none());
+            Statement::AlterTable {
+                table,
+                changes: Ok(changes),
+                new_name,
+                ..
+            } if changes.moves_rows.is_none() => {
+                let is_added = |name: &str| {
+                    catalog
+                        .table(table)
+                        .is_ok_and(|old| old.column_index(name).is_none())
+                };
                 if changes.columns.iter().any(|new| is_added(&new.column.name)) {
                     self.announced.remove(table);
                 }
@@ -79,8 +105,15 @@ impl UnloggedChanges {
                     self.rename(table, new_name)?;
                 }
             }
-            Statement::RenameTables(pairs) => pairs.iter().try_for_each(|(old, new)| self.rename(old, new))?,
-            Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => {
+            Statement::RenameTables(pairs) => pairs
+                .iter()
+                .try_for_each(|(old, new)| self.rename(old, new))?,
+            Statement::DropDatabase(name)
+            | Statement::CreateDatabase {
+                name,
+                replaces: true,
+                ..
+            } => {
                 self.empty.retain(|table| table.namespace != *name);
             }
             _ => {
@@ -106,7 +139,11 @@ impl UnloggedChanges {
 
 impl DiscrepancyCollector<'_> {
     fn captures(&self, table: &TableId) -> Result<bool> {
-        Ok(self.unseen.settings.captures(table)? && !self.catalog.table(table).is_ok_and(|known| known.is_sequence))
+        Ok(self.unseen.settings.captures(table)?
+            && !self
+                .catalog
+                .table(table)
+                .is_ok_and(|known| known.is_sequence))
     }
 
     fn had_rows(&self, table: &TableId) -> bool {
@@ -116,17 +153,47 @@ impl DiscrepancyCollector<'_> {
     fn statement(&mut self, statement: &Statement) -> Result<()> {
         match statement {
             Statement::CreateTable { .. } if statement.may_be_noop() => Ok(()),
-            Statement::CreateTable { table, body, condition } => {
-                self.replaced(table, condition.is_none() && self.had_rows(table), matches!(body, CreateTableBody::Query))
-            }
-            Statement::DropTables(tables) => tables.iter().try_for_each(|table| self.replaced(table, self.had_rows(table), false)),
-            Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => {
-                let mut tables = self.catalog.tables().map(|(table, _)| table).filter(|table| table.namespace == *name);
+            Statement::CreateTable {
+                table,
+                body,
+                condition,
+            } => self.replaced(
+                table,
+                condition.is_none() && self.had_rows(table),
+                matches!(body, CreateTableBody::Query),
+            ),
+            Statement::DropTables(tables) => tables
+                .iter()
+                .try_for_each(|table| self.replaced(table, self.had_rows(table), false)),
+            Statement::DropDatabase(name)
+            | Statement::CreateDatabase {
+                name,
+                replaces: true,
+                ..
+            } => {
+                let mut tables = self
+                    .catalog
+                    .tables()
+                    .map(|(table, _)| table)
+                    .filter(|table| table.namespace == *name);
                 tables.try_for_each(|table| self.replaced(table, self.had_rows(table), false))
             }
-            Statement::RenameTables(pairs) => self.renamed(pairs.iter().map(|(old, new)| (old, new))),
-            Statement::AlterTable { table, is_conditional: true, new_name: None, .. } if !self.catalog.has_table(table) => Ok(()),
-            Statement::AlterTable { table, changes, new_name, partner, .. } => {
+            Statement::RenameTables(pairs) => {
+                self.renamed(pairs.iter().map(|(old, new)| (old, new)))
+            }
+            Statement::AlterTable {
+                table,
+                is_conditional: true,
+                new_name: None,
+                ..
+            } if !self.catalog.has_table(table) => Ok(()),
+            Statement::AlterTable {
+                table,
+                changes,
+                new_name,
+                partner,
+                ..
+            } => {
                 if let Some((trade, partner)) = partner {
                     self.replaced(
                         partner,
@@ -135,7 +202,9 @@ impl DiscrepancyCollector<'_> {
                     )?;
                 }
                 match new_name {
-                    Some(new_name) if new_name != table => self.renamed([(table, new_name)].into_iter()),
+                    Some(new_name) if new_name != table => {
+                        self.renamed([(table, new_name)].into_iter())
+                    }
                     _ if self.captures(table)? => self.check_alter(table, changes),
                     _ => Ok(()),
                 }
@@ -150,28 +219,53 @@ impl DiscrepancyCollector<'_> {
             _ if !self.captures(table)? => return Ok(()),
             (false, false) => return Ok(()),
             (true, false) => {
-                let suggested_fix = format!("drop the copy, or if the table is back, {}", self.events.refill_advice(table));
-                ("dropped-table", "the table was dropped or renamed, and no event deletes its rows", suggested_fix)
+                let suggested_fix = format!(
+                    "drop the copy, or if the table is back, {}",
+                    self.events.refill_advice(table)
+                );
+                (
+                    "dropped-table",
+                    "the table was dropped or renamed, and no event deletes its rows",
+                    suggested_fix,
+                )
             }
-            (false, true) => ("unread-table", "the table came with rows that have no events", self.events.read_again(table)),
-            (true, true) => {
-                ("replaced-table", "another table's rows took the place of its own without events", self.events.refill_advice(table))
-            }
+            (false, true) => (
+                "unread-table",
+                "the table came with rows that have no events",
+                self.events.read_again(table),
+            ),
+            (true, true) => (
+                "replaced-table",
+                "another table's rows took the place of its own without events",
+                self.events.refill_advice(table),
+            ),
         };
-        self.found.push(Discrepancy::new(kind, table, problem, suggested_fix));
+        self.found
+            .push(Discrepancy::new(kind, table, problem, suggested_fix));
         Ok(())
     }
 
     /// Considers only the net effect of the renames, because some names may be temporary.
-    fn renamed<'t>(&mut self, pairs: impl Iterator<Item = (&'t TableId, &'t TableId)>) -> Result<()> {
+    fn renamed<'t>(
+        &mut self,
+        pairs: impl Iterator<Item = (&'t TableId, &'t TableId)>,
+    ) -> Result<()> {
         let mut origins = BTreeMap::new();
         for (old, new) in pairs {
             let origin = origins.insert(old, None).unwrap_or(Some(old));
             origins.insert(new, origin);
         }
-        for (table, origin) in origins.into_iter().filter(|(table, origin)| *origin != Some(*table)) {
-            let is_sequence = |origin| self.catalog.table(origin).is_ok_and(|known| known.is_sequence);
-            let gains_rows = origin.is_some_and(|origin| self.unseen.may_have_rows(origin) && !is_sequence(origin));
+        for (table, origin) in origins
+            .into_iter()
+            .filter(|(table, origin)| *origin != Some(*table))
+        {
+            let is_sequence = |origin| {
+                self.catalog
+                    .table(origin)
+                    .is_ok_and(|known| known.is_sequence)
+            };
+            let gains_rows = origin
+                .is_some_and(|origin| self.unseen.may_have_rows(origin) && !is_sequence(origin));
             self.replaced(table, self.had_rows(table), gains_rows)?;
         }
         Ok(())
@@ -180,18 +274,37 @@ impl DiscrepancyCollector<'_> {
     fn check_alter(&mut self, table: &TableId, changes: &Parsed<Box<Changes>>) -> Result<()> {
         if let Some(clause) = changes.as_ref().ok().and_then(|changes| changes.moves_rows) {
             let problem = format!("{clause} may have removed or added rows without events");
-            self.found.push(Discrepancy::new("moved-rows", table, problem, self.events.refill_advice(table)));
+            self.found.push(Discrepancy::new(
+                "moved-rows",
+                table,
+                problem,
+                self.events.refill_advice(table),
+            ));
         }
         if !self.unseen.may_have_rows(table) {
             return Ok(());
         }
-        let result = self.catalog.table(table).and_then(|old| Ok((self.catalog.changed(table, &old, changes)?, old)));
+        let result = self
+            .catalog
+            .table(table)
+            .and_then(|old| Ok((self.catalog.changed(table, &old, changes)?, old)));
         match (result, changes) {
-            (Ok(((new, new_names), old)), Ok(changes)) => self.columns(table, &old, &new, &new_names, changes)?,
-            (_, Ok(changes)) if changes.columns.is_empty() && changes.renamed.is_empty() && changes.converted.is_none() => {}
+            (Ok(((new, new_names), old)), Ok(changes)) => {
+                self.columns(table, &old, &new, &new_names, changes)?
+            }
+            (_, Ok(changes))
+                if changes.columns.is_empty()
+                    && changes.renamed.is_empty()
+                    && changes.converted.is_none() => {}
             _ => {
-                let problem = "an ALTER TABLE whose result is unknown may have changed rows without events";
-                self.found.push(Discrepancy::new("unknown-alteration", table, problem, self.events.refill_advice(table)));
+                let problem =
+                    "an ALTER TABLE whose result is unknown may have changed rows without events";
+                self.found.push(Discrepancy::new(
+                    "unknown-alteration",
+                    table,
+                    problem,
+                    self.events.refill_advice(table),
+                ));
             }
         }
         Ok(())
@@ -205,12 +318,22 @@ impl DiscrepancyCollector<'_> {
         new_names: &[Option<String>],
         changes: &Changes,
     ) -> Result<()> {
-        let key = |table: &TableDefinition| table.key().into_iter().map(|place| table.columns[place].name.clone()).collect::<Vec<_>>();
+        let key = |table: &TableDefinition| {
+            table
+                .key()
+                .into_iter()
+                .map(|place| table.columns[place].name.clone())
+                .collect::<Vec<_>>()
+        };
         let (new_key, mut problems) = (key(new), Vec::new());
         for column in &new.columns {
-            let origin = new_names.iter().position(|name| name.as_ref() == Some(&column.name));
+            let origin = new_names
+                .iter()
+                .position(|name| name.as_ref() == Some(&column.name));
             let problem = match origin {
-                Some(place) => self.changed_column(table, old, &old.columns[place], column, changes),
+                Some(place) => {
+                    self.changed_column(table, old, &old.columns[place], column, changes)
+                }
                 None => self.added_column(old, column),
             };
             problems.push(problem);
@@ -219,16 +342,32 @@ impl DiscrepancyCollector<'_> {
         let is_rewritten = problems.contains(&Some(COLUMN_REWRITTEN));
         let mut changes_keys = key(old) != new_key;
         for (column, problem) in new.columns.iter().zip(problems) {
-            let Some((kind, problem)) = problem.or((is_rewritten && column.is_generated).then_some(COLUMN_REWRITTEN)) else { continue };
+            let Some((kind, problem)) =
+                problem.or((is_rewritten && column.is_generated).then_some(COLUMN_REWRITTEN))
+            else {
+                continue;
+            };
             changes_keys |= new_key.contains(&column.name);
             if self.events.includes_column(table, &column.name)? {
-                self.found.push(Discrepancy::new(kind, table, problem, self.events.read_again(table)).in_column(&column.name));
+                self.found.push(
+                    Discrepancy::new(kind, table, problem, self.events.read_again(table))
+                        .in_column(&column.name),
+                );
             }
         }
         if changes_keys {
-            let problem = "its key has changed, so later events may not find the rows that came under the old one";
-            let suggested_fix = format!("give the copy the same key, {}", self.events.refill_advice(table));
-            self.found.push(Discrepancy::new("changed-key", table, problem, suggested_fix));
+            let problem = "its key has changed, so later events may not find the rows that came \
+                           under the old one";
+            let suggested_fix = format!(
+                "give the copy the same key, {}",
+                self.events.refill_advice(table)
+            );
+            self.found.push(Discrepancy::new(
+                "changed-key",
+                table,
+                problem,
+                suggested_fix,
+            ));
         }
         Ok(())
     }
@@ -241,13 +380,22 @@ impl DiscrepancyCollector<'_> {
         new: &ColumnDefinition,
         changes: &Changes,
     ) -> Option<Problem> {
-        let is_redefined = || changes.columns.iter().any(|it| it.old.is_some() && same_name(&it.column.name, &new.name));
+        let is_redefined = || {
+            changes
+                .columns
+                .iter()
+                .any(|it| it.old.is_some() && same_name(&it.column.name, &new.name))
+        };
         // A sink backfills its rows with the default in the first event that has the column.
-        let is_unannounced = has_name(&definition.added_columns, &old.name) && !self.unseen.announced.contains(table);
-        let may_lose_nulls = old.is_optional && new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults;
+        let is_unannounced = has_name(&definition.added_columns, &old.name)
+            && !self.unseen.announced.contains(table);
+        let may_lose_nulls =
+            old.is_optional && new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults;
         if old.name != new.name {
             Some(COLUMN_RENAMED)
-        } else if (new.is_generated || may_lose_nulls) && is_redefined() || !keeps_values(old, new, changes) {
+        } else if (new.is_generated || may_lose_nulls) && is_redefined()
+            || !keeps_values(old, new, changes)
+        {
             Some(COLUMN_REWRITTEN)
         } else {
             (is_unannounced && old.default != new.default).then_some(COLUMN_BACKFILLED)
@@ -260,8 +408,12 @@ impl DiscrepancyCollector<'_> {
         }
         let is_told = match new.default {
             _ if new.is_generated || new.is_auto_increment => false,
-            None => new.is_optional && !(new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults),
-            Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config)).has_usable_default(),
+            None => {
+                new.is_optional
+                    && !(new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults)
+            }
+            Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config))
+                .has_usable_default(),
         };
         (!is_told).then_some(COLUMN_BACKFILLED)
     }
@@ -270,12 +422,22 @@ impl DiscrepancyCollector<'_> {
 /// The kind of a column's discrepancy, and its text.
 type Problem = (&'static str, &'static str);
 
-const COLUMN_BACKFILLED: Problem = ("added-column", "the column was added, and no event has the values that the older rows got");
-const COLUMN_NAME_REUSED: Problem =
-    ("added-column", "the column was added under the name of an earlier one, whose values the copy still has");
-const COLUMN_RENAMED: Problem =
-    ("renamed-column", "the column was renamed, and the events of the older rows have its values under the old name");
-const COLUMN_REWRITTEN: Problem = ("rewritten-column", "ALTER TABLE may have changed its values without events");
+const COLUMN_BACKFILLED: Problem = (
+    "added-column",
+    "the column was added, and no event has the values that the older rows got",
+);
+const COLUMN_NAME_REUSED: Problem = (
+    "added-column",
+    "the column was added under the name of an earlier one, whose values the copy still has",
+);
+const COLUMN_RENAMED: Problem = (
+    "renamed-column",
+    "the column was renamed, and the events of the older rows have its values under the old name",
+);
+const COLUMN_REWRITTEN: Problem = (
+    "rewritten-column",
+    "ALTER TABLE may have changed its values without events",
+);
 
 #[cfg(test)]
 mod tests;

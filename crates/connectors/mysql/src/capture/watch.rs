@@ -14,7 +14,11 @@ use super::server::{Server, ServerInfo};
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Repeats the checks forever. The reader itself notices a server that does not answer.
-pub(super) async fn watch(settings: &Settings, facts: &ServerInfo, mut events: Events) -> Infallible {
+pub(super) async fn watch(
+    settings: &Settings,
+    facts: &ServerInfo,
+    mut events: Events,
+) -> Infallible {
     loop {
         tokio::time::sleep(INTERVAL).await;
         if let Err(error) = check(settings, facts, &mut events).await {
@@ -37,24 +41,55 @@ async fn check(settings: &Settings, facts: &ServerInfo, events: &mut Events) -> 
 }
 
 /// Reports the tables that can be snapshotted but whose changes are not in the binlog.
-pub(super) async fn report_unlogged_tables(settings: &Settings, facts: &ServerInfo, server: &mut Server, events: &Events) -> Result<()> {
-    let logs_updates = ["log_slave_updates", "log_replica_updates"].iter().all(|name| facts.variable(name) != "OFF");
+pub(super) async fn report_unlogged_tables(
+    settings: &Settings,
+    facts: &ServerInfo,
+    server: &mut Server,
+    events: &Events,
+) -> Result<()> {
+    let logs_updates = ["log_slave_updates", "log_replica_updates"]
+        .iter()
+        .all(|name| facts.variable(name) != "OFF");
     let lacks_updates = !logs_updates && is_replica(facts, server).await?;
     let row = server.status(facts).await?.pop().unwrap_or_default();
-    let (only, ignored) = (row.get(2).map_or("", String::as_str), row.get(3).map_or("", String::as_str));
+    let (only, ignored) = (
+        row.get(2).map_or("", String::as_str),
+        row.get(3).map_or("", String::as_str),
+    );
     if !lacks_updates && only.is_empty() && ignored.is_empty() {
         return Ok(());
     }
     for table in server.captured_tables(settings, facts).await? {
-        let is_in = |list: &str| list.split(',').any(|name| fold_case(name, facts.folds) == table.namespace);
-        let is_logged = if only.is_empty() { !is_in(ignored) } else { is_in(only) };
+        let is_in = |list: &str| {
+            list.split(',')
+                .any(|name| fold_case(name, facts.folds) == table.namespace)
+        };
+        let is_logged = if only.is_empty() {
+            !is_in(ignored)
+        } else {
+            is_in(only)
+        };
         let (problem, option) = match (is_logged, lacks_updates) {
-            (false, _) => ("binlog_do_db or binlog_ignore_db keeps its changes out of the binlog", "without that option"),
-            (true, true) => ("the binlog lacks the changes that the server gets as a replica", "with --log-slave-updates"),
+            (false, _) => (
+                "binlog_do_db or binlog_ignore_db keeps its changes out of the binlog",
+                "without that option",
+            ),
+            (true, true) => (
+                "the binlog lacks the changes that the server gets as a replica",
+                "with --log-slave-updates",
+            ),
             (true, false) => continue,
         };
-        let suggested_fix = format!("restart the server {option}, {}", events.refill_advice(&table));
-        events.note(&Discrepancy::new("unlogged-table", &table, problem, suggested_fix));
+        let suggested_fix = format!(
+            "restart the server {option}, {}",
+            events.refill_advice(&table)
+        );
+        events.note(&Discrepancy::new(
+            "unlogged-table",
+            &table,
+            problem,
+            suggested_fix,
+        ));
     }
     Ok(())
 }
@@ -66,7 +101,14 @@ async fn is_replica(facts: &ServerInfo, server: &mut Server) -> Result<bool> {
         return Ok(true);
     }
     if facts.is_mariadb {
-        return Ok(server.pairs("SHOW GLOBAL STATUS LIKE 'Slaves_running'").await?.iter().any(|(_, count)| count != "0"));
+        return Ok(server
+            .pairs("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+            .await?
+            .iter()
+            .any(|(_, count)| count != "0"));
     }
-    Ok(server.try_query("SHOW REPLICA STATUS", UNKNOWN_OR_DENIED).await?.is_some_and(|rows| !rows.is_empty()))
+    Ok(server
+        .try_query("SHOW REPLICA STATUS", UNKNOWN_OR_DENIED)
+        .await?
+        .is_some_and(|rows| !rows.is_empty()))
 }

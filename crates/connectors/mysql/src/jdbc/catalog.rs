@@ -18,18 +18,33 @@ fn field(row: &TextRow, at: usize) -> &str {
 }
 
 fn kind(words: &str) -> TableKind {
-    if words == "VIEW" { TableKind::View } else { TableKind::Table }
+    if words == "VIEW" {
+        TableKind::View
+    } else {
+        TableKind::Table
+    }
 }
 
 pub(super) fn entry(row: &TextRow) -> TableEntry {
     let id = TableId::new(Some(field(row, 0)), field(row, 1));
-    TableEntry { id, kind: kind(field(row, 2)), catalog: field(row, 0).to_owned(), is_elsewhere: field(row, 3) == "1" }
+    TableEntry {
+        id,
+        kind: kind(field(row, 2)),
+        catalog: field(row, 0).to_owned(),
+        is_elsewhere: field(row, 3) == "1",
+    }
 }
 
 /// Returns the queries whose rows [`table`] reads.
 pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
-    let database = id.qualifier().map_or_else(|| "DATABASE()".to_owned(), |name| Dialect::Mysql.string(name));
-    let condition = format!("table_schema = {database} AND table_name = {}", Dialect::Mysql.string(id.name()));
+    let database = id.qualifier().map_or_else(
+        || "DATABASE()".to_owned(),
+        |name| Dialect::Mysql.string(name),
+    );
+    let condition = format!(
+        "table_schema = {database} AND table_name = {}",
+        Dialect::Mysql.string(id.name())
+    );
     [
         format!(
             "SELECT table_type, (SELECT transactions FROM information_schema.engines e WHERE e.engine = t.engine)
@@ -43,7 +58,8 @@ pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
              FROM information_schema.columns WHERE {condition} ORDER BY ordinal_position"
         ),
         format!(
-            "SELECT index_name, column_name FROM information_schema.statistics WHERE {condition} AND non_unique = 0 ORDER BY index_name"
+            "SELECT index_name, column_name FROM information_schema.statistics WHERE {condition} \
+             AND non_unique = 0 ORDER BY index_name"
         ),
     ]
 }
@@ -52,7 +68,9 @@ pub(super) fn table([tables, columns, indexes]: [Vec<TextRow>; 3]) -> Option<Tab
     let table = tables.first()?;
     let kind = kind(field(table, 0));
     let keys = indexes.chunk_by(|one, next| field(one, 0) == field(next, 0));
-    let unique_keys = keys.map(|rows| rows.iter().map(|row| field(row, 1).to_owned()).collect()).collect();
+    let unique_keys = keys
+        .map(|rows| rows.iter().map(|row| field(row, 1).to_owned()).collect())
+        .collect();
     Some(Table {
         kind,
         columns: columns.iter().map(column).collect(),
@@ -71,31 +89,58 @@ fn column(row: &TextRow) -> Column {
         "bit" => SqlType::Bits { is_varying: false },
         "year" => SqlType::Year,
         "decimal" => SqlType::Decimal(limits),
-        name @ ("float" | "double") if limits.is_some() => {
-            SqlType::ScaledFloat { is_single: name == "float", scale: field(row, 4).parse().unwrap_or(0) }
-        }
+        name @ ("float" | "double") if limits.is_some() => SqlType::ScaledFloat {
+            is_single: name == "float",
+            scale: field(row, 4).parse().unwrap_or(0),
+        },
         "float" => SqlType::Float32,
         "double" => SqlType::Float64,
         "json" => SqlType::Json,
         "date" => SqlType::Date,
         "time" => SqlType::Time(digits),
         "datetime" => SqlType::Timestamp(digits),
-        "timestamp" => SqlType::SessionTimestamp { digits, offset_seconds: field(row, 10).parse().unwrap_or(0) },
-        name @ ("enum" | "set") => SqlType::Labels { labels: labels(field(row, 9)), is_set: name == "set" },
+        "timestamp" => SqlType::SessionTimestamp {
+            digits,
+            offset_seconds: field(row, 10).parse().unwrap_or(0),
+        },
+        name @ ("enum" | "set") => SqlType::Labels {
+            labels: labels(field(row, 9)),
+            is_set: name == "set",
+        },
         "binary" => SqlType::PaddedBytes(field(row, 2).parse().unwrap_or(0)),
         "vector" => SqlType::Vector,
-        name if ["geometry", "point", "linestring", "polygon", "collection"].iter().any(|end| name.ends_with(end)) => SqlType::Geometry,
-        name if name.ends_with("char") || name.ends_with("text") => SqlType::Text(field(row, 2).parse().ok()),
+        name if ["geometry", "point", "linestring", "polygon", "collection"]
+            .iter()
+            .any(|end| name.ends_with(end)) =>
+        {
+            SqlType::Geometry
+        }
+        name if name.ends_with("char") || name.ends_with("text") => {
+            SqlType::Text(field(row, 2).parse().ok())
+        }
         name if name.ends_with("binary") || name.ends_with("blob") => SqlType::Bytes,
         _ => SqlType::Other,
     };
     let extra = field(row, 8);
-    let bits = [("tinyint", 8), ("smallint", 16), ("mediumint", 24), ("int", 32)].into_iter().find(|(name, _)| *name == field(row, 1));
-    let range = bits
-        .map(|(_, bits)| 1_i64 << bits)
-        .map(|count| if field(row, 9).contains("unsigned") { (0, count - 1) } else { (-count / 2, count / 2 - 1) });
-    let has_loose_collation =
-        matches!(ty, SqlType::Text(_)) && !["_nopad_bin", "_0900_bin"].iter().any(|end| field(row, 11).ends_with(end));
+    let bits = [
+        ("tinyint", 8),
+        ("smallint", 16),
+        ("mediumint", 24),
+        ("int", 32),
+    ]
+    .into_iter()
+    .find(|(name, _)| *name == field(row, 1));
+    let range = bits.map(|(_, bits)| 1_i64 << bits).map(|count| {
+        if field(row, 9).contains("unsigned") {
+            (0, count - 1)
+        } else {
+            (-count / 2, count / 2 - 1)
+        }
+    });
+    let has_loose_collation = matches!(ty, SqlType::Text(_))
+        && !["_nopad_bin", "_0900_bin"]
+            .iter()
+            .any(|end| field(row, 11).ends_with(end));
     Column {
         name: field(row, 0).to_owned(),
         ty,
@@ -140,9 +185,12 @@ pub(super) fn result_type(column: &mysql_async::Column) -> SqlType {
         MYSQL_TYPE_FLOAT => SqlType::Float32,
         MYSQL_TYPE_DOUBLE => SqlType::Float64,
         // The length also counts the point and the sign.
-        MYSQL_TYPE_DECIMAL | MYSQL_TYPE_NEWDECIMAL => {
-            SqlType::Decimal(Some((column.column_length().saturating_sub(u32::from(scale > 0) + u32::from(!is_unsigned)), scale.into())))
-        }
+        MYSQL_TYPE_DECIMAL | MYSQL_TYPE_NEWDECIMAL => SqlType::Decimal(Some((
+            column
+                .column_length()
+                .saturating_sub(u32::from(scale > 0) + u32::from(!is_unsigned)),
+            scale.into(),
+        ))),
         MYSQL_TYPE_DATE | MYSQL_TYPE_NEWDATE => SqlType::Date,
         MYSQL_TYPE_TIME => SqlType::Time(scale),
         MYSQL_TYPE_DATETIME | MYSQL_TYPE_TIMESTAMP => SqlType::Timestamp(scale),
@@ -156,6 +204,9 @@ pub(super) fn result_type(column: &mysql_async::Column) -> SqlType {
 mod tests {
     #[test]
     fn a_label_may_be_empty_or_have_a_quote() {
-        assert_eq!(super::labels("enum('','it''s',',','7')"), ["", "it's", ",", "7"]);
+        assert_eq!(
+            super::labels("enum('','it''s',',','7')"),
+            ["", "it's", ",", "7"]
+        );
     }
 }

@@ -8,7 +8,10 @@ use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
 use mysql_async::{BinaryProtocol, Conn, Error, Params, QueryResult, Value};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{
+    Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, SqlType, Statement, Table,
+    TableEntry, TableId,
+};
 
 use self::catalog::TextRow;
 use crate::connection::{classify, code};
@@ -32,12 +35,20 @@ impl Driver for MysqlDriver {
     }
 
     async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
-        let (mut options, nulls_zero_dates) = url::options(&login.url).map_err(ConnectError::config)?;
+        let (mut options, nulls_zero_dates) =
+            url::options(&login.url).map_err(ConnectError::config)?;
         // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let seconds = (login.limit.as_secs() * 9 / 10).max(1);
-        let limits = format!("SET autocommit = 1, lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}");
+        let limits = format!(
+            "SET autocommit = 1, lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = \
+             {seconds}"
+        );
         options.init.extend([SQL_MODE.to_owned(), limits]);
-        Ok(Box::new(MysqlSession { connection: options.connect().await?, nulls_zero_dates, columns: Vec::new() }))
+        Ok(Box::new(MysqlSession {
+            connection: options.connect().await?,
+            nulls_zero_dates,
+            columns: Vec::new(),
+        }))
     }
 }
 
@@ -50,32 +61,59 @@ struct MysqlSession {
 
 impl MysqlSession {
     async fn query_text_rows(&mut self, sql: &str) -> Result<Vec<TextRow>> {
-        let rows: Vec<mysql_async::Row> = self.connection.query(sql).await.map_err(to_connect_error)?;
-        let text = |value| if let Value::Bytes(bytes) = value { String::from_utf8_lossy(&bytes).into_owned() } else { String::new() };
-        Ok(rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect())
+        let rows: Vec<mysql_async::Row> =
+            self.connection.query(sql).await.map_err(to_connect_error)?;
+        let text = |value| {
+            if let Value::Bytes(bytes) = value {
+                String::from_utf8_lossy(&bytes).into_owned()
+            } else {
+                String::new()
+            }
+        };
+        Ok(rows
+            .into_iter()
+            .map(|row| row.unwrap().into_iter().map(text).collect())
+            .collect())
     }
 
     fn cell(&self, value: Value, (ty, is_bits): &(SqlType, bool)) -> Cell {
         let bytes = match value {
             Value::NULL => return Cell::Null,
             Value::Int(number) => return Cell::Integer(number),
-            Value::UInt(number) => return number.try_into().map_or_else(|_| Cell::Text(number.to_string()), Cell::Integer),
+            Value::UInt(number) => {
+                return number
+                    .try_into()
+                    .map_or_else(|_| Cell::Text(number.to_string()), Cell::Integer);
+            }
             Value::Float(number) => return Cell::Text(number.to_string()),
             Value::Double(number) => return Cell::Float(number),
-            Value::Date(year, month, day, hours, minutes, seconds, micros) => {
-                format!("{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02}.{micros:06}").into_bytes()
-            }
+            Value::Date(year, month, day, hours, minutes, seconds, micros) => format!(
+                "{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02}.{micros:06}"
+            )
+            .into_bytes(),
             Value::Time(is_negative, days, hours, minutes, seconds, micros) => {
-                let (sign, hours) = (if is_negative { "-" } else { "" }, u64::from(days) * 24 + u64::from(hours));
+                let (sign, hours) = (
+                    if is_negative { "-" } else { "" },
+                    u64::from(days) * 24 + u64::from(hours),
+                );
                 format!("{sign}{hours:02}:{minutes:02}:{seconds:02}.{micros:06}").into_bytes()
             }
             Value::Bytes(bytes) => bytes,
         };
         match ty {
-            _ if *is_bits => Cell::Integer(bytes.iter().fold(0, |all, byte| all << 8 | i64::from(*byte))),
+            _ if *is_bits => Cell::Integer(
+                bytes
+                    .iter()
+                    .fold(0, |all, byte| all << 8 | i64::from(*byte)),
+            ),
             SqlType::Bytes => Cell::Bytes(bytes),
-            SqlType::Date | SqlType::Timestamp(_) if self.nulls_zero_dates && bytes.starts_with(b"0000-00-00") => Cell::Null,
-            _ => String::from_utf8(bytes).map_or_else(|error| Cell::Bytes(error.into_bytes()), Cell::Text),
+            SqlType::Date | SqlType::Timestamp(_)
+                if self.nulls_zero_dates && bytes.starts_with(b"0000-00-00") =>
+            {
+                Cell::Null
+            }
+            _ => String::from_utf8(bytes)
+                .map_or_else(|error| Cell::Bytes(error.into_bytes()), Cell::Text),
         }
     }
 }
@@ -83,14 +121,20 @@ impl MysqlSession {
 #[async_trait]
 impl Session for MysqlSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
-        self.connection.query_drop(sql).await.map_err(to_connect_error)
+        self.connection
+            .query_drop(sql)
+            .await
+            .map_err(to_connect_error)
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
         let mut counts = Vec::with_capacity(statements.len());
         for Statement { sql, parameters } in statements {
             let parameters = Params::from(parameters.into_iter().map(value).collect::<Vec<_>>());
-            self.connection.exec_drop(sql, parameters).await.map_err(to_connect_error)?;
+            self.connection
+                .exec_drop(sql, parameters)
+                .await
+                .map_err(to_connect_error)?;
             counts.push(self.connection.affected_rows());
         }
         Ok(counts)
@@ -99,23 +143,54 @@ impl Session for MysqlSession {
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         // The rows stay with the connection when the result is dropped.
-        let result = self.connection.exec_iter(sql, ()).await.map_err(to_connect_error)?;
+        let result = self
+            .connection
+            .exec_iter(sql, ())
+            .await
+            .map_err(to_connect_error)?;
         let columns = result.columns_ref();
-        self.columns = columns.iter().map(|it| (catalog::result_type(it), it.column_type() == ColumnType::MYSQL_TYPE_BIT)).collect();
-        Ok(columns.iter().zip(&self.columns).map(|(column, (ty, _))| Column::new(column.name_str(), ty.clone())).collect())
+        self.columns = columns
+            .iter()
+            .map(|it| {
+                (
+                    catalog::result_type(it),
+                    it.column_type() == ColumnType::MYSQL_TYPE_BIT,
+                )
+            })
+            .collect();
+        Ok(columns
+            .iter()
+            .zip(&self.columns)
+            .map(|(column, (ty, _))| Column::new(column.name_str(), ty.clone()))
+            .collect())
     }
 
     async fn next_row(&mut self) -> Result<Option<Row>> {
-        let row = QueryResult::<BinaryProtocol>::new(&mut self.connection).next().await.map_err(to_connect_error)?;
-        Ok(row.map(|row| row.unwrap().into_iter().zip(&self.columns).map(|(value, column)| self.cell(value, column)).collect()))
+        let row = QueryResult::<BinaryProtocol>::new(&mut self.connection)
+            .next()
+            .await
+            .map_err(to_connect_error)?;
+        Ok(row.map(|row| {
+            row.unwrap()
+                .into_iter()
+                .zip(&self.columns)
+                .map(|(value, column)| self.cell(value, column))
+                .collect()
+        }))
     }
 
     async fn set_isolation(&mut self, level: &str) -> Result<()> {
-        self.command(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}")).await
+        self.command(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"))
+            .await
     }
 
     async fn tables(&mut self) -> Result<Vec<TableEntry>> {
-        Ok(self.query_text_rows(catalog::TABLES).await?.iter().map(catalog::entry).collect())
+        Ok(self
+            .query_text_rows(catalog::TABLES)
+            .await?
+            .iter()
+            .map(catalog::entry)
+            .collect())
     }
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {

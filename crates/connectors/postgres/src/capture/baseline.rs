@@ -16,7 +16,12 @@ use super::coverage::PublicationView;
 use super::session::Session;
 
 const MAX_FORMER_COLUMN_NAMES: usize = 64;
-const TABLE_LIST_KEYS: [&str; 4] = ["schema.include.list", "schema.exclude.list", "table.include.list", "table.exclude.list"];
+const TABLE_LIST_KEYS: [&str; 4] = [
+    "schema.include.list",
+    "schema.exclude.list",
+    "table.include.list",
+    "table.exclude.list",
+];
 const COLUMN_LISTS: [&str; 2] = ["column.include.list", "column.exclude.list"];
 
 pub(super) fn partition(prefix: &str) -> JsonMap {
@@ -96,58 +101,116 @@ impl Baseline {
         coverage: &PublicationView,
         before: Option<&Baseline>,
     ) -> Result<(Baseline, HashMap<i64, TableDetails>)> {
-        let lists = TABLE_LIST_KEYS.map(|key| settings.config.string(key)).join("\n");
-        let mut now = Baseline { lists: digest(&lists), publication: coverage.publication.version, ..Baseline::default() };
-        now.tables = coverage.leaves().filter_map(|leaf| Some((leaf.oid, TableState::new(coverage, leaf)?))).collect();
+        let lists = TABLE_LIST_KEYS
+            .map(|key| settings.config.string(key))
+            .join("\n");
+        let mut now = Baseline {
+            lists: digest(&lists),
+            publication: coverage.publication.version,
+            ..Baseline::default()
+        };
+        now.tables = coverage
+            .leaves()
+            .filter_map(|leaf| Some((leaf.oid, TableState::new(coverage, leaf)?)))
+            .collect();
         let digests = format!(
             "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t AND {KEY_INDEX_SQL}),
                (SELECT sum(hashtext(concat(attnum, ' ', xmin))) FROM pg_attribute WHERE attrelid = t AND attnum > 0)
              FROM unnest(ARRAY{:?}::oid[]) t",
             now.tables.keys().collect::<Vec<_>>()
         );
-        let column_lists = digest(&COLUMN_LISTS.map(|key| settings.config.string(key)).join("\n"));
+        let column_lists = digest(
+            &COLUMN_LISTS
+                .map(|key| settings.config.string(key))
+                .join("\n"),
+        );
         let mut changed = Vec::new();
         for row in session.query(&digests).await? {
-            let Some(known) = now.tables.get_mut(&row.number(0)) else { continue };
+            let Some(known) = now.tables.get_mut(&row.number(0)) else {
+                continue;
+            };
             (known.key, known.shape) = (row.number(1), row.number(2) + i64::from(column_lists));
             let old = before.and_then(|before| before.tables.get(&row.number(0)));
-            match old.filter(|old| old.shape == known.shape && old.columns.iter().all(|column| !column.is_unsent)) {
-                Some(old) => (known.columns, known.former) = (old.columns.clone(), old.former.clone()),
+            match old.filter(|old| {
+                old.shape == known.shape && old.columns.iter().all(|column| !column.is_unsent)
+            }) {
+                Some(old) => {
+                    (known.columns, known.former) = (old.columns.clone(), old.former.clone())
+                }
                 None => changed.push(row.number(0)),
             }
         }
-        let details = if changed.is_empty() { HashMap::new() } else { fetch_table_details(session, &changed).await? };
+        let details = if changed.is_empty() {
+            HashMap::new()
+        } else {
+            fetch_table_details(session, &changed).await?
+        };
         let selection = IncludeExcludeList::from_config(&settings.config, "column")?;
         for (oid, details) in &details {
             if let Some(known) = now.tables.get_mut(oid) {
                 known.set_columns(details, before.and_then(|before| before.tables.get(oid)));
                 for (column, detail) in known.columns.iter_mut().zip(&details.columns) {
-                    column.is_left_out = !selection.includes(&format!("{}.{}", known.name, detail.name))?;
+                    column.is_left_out =
+                        !selection.includes(&format!("{}.{}", known.name, detail.name))?;
                 }
             }
         }
-        for row in session.query("SELECT enumtypid, hashtext(concat(oid, ' ', enumlabel)) FROM pg_enum ORDER BY oid").await? {
-            now.enums.entry(row.number(0)).or_default().push(row.number(1));
+        for row in session
+            .query(
+                "SELECT enumtypid, hashtext(concat(oid, ' ', enumlabel)) FROM pg_enum ORDER BY oid",
+            )
+            .await?
+        {
+            now.enums
+                .entry(row.number(0))
+                .or_default()
+                .push(row.number(1));
         }
         Ok((now, details))
     }
 
     /// Offsets must be flat, so each value is a JSON array serialized as a string.
     pub(super) fn to_offset(&self) -> JsonMap {
-        let own = ("publication".to_owned(), json!([self.lists, self.publication]));
-        let enums = self.enums.iter().map(|(oid, labels)| (format!("enum {oid}"), json!(labels)));
-        let tables = self.tables.iter().map(|(oid, known)| (format!("table {oid}"), known.to_json()));
-        [own].into_iter().chain(enums).chain(tables).map(|(key, value)| (key, value.to_string().into())).collect()
+        let own = (
+            "publication".to_owned(),
+            json!([self.lists, self.publication]),
+        );
+        let enums = self
+            .enums
+            .iter()
+            .map(|(oid, labels)| (format!("enum {oid}"), json!(labels)));
+        let tables = self
+            .tables
+            .iter()
+            .map(|(oid, known)| (format!("table {oid}"), known.to_json()));
+        [own]
+            .into_iter()
+            .chain(enums)
+            .chain(tables)
+            .map(|(key, value)| (key, value.to_string().into()))
+            .collect()
     }
 
     /// Returns `None` for an offset in another format.
     pub(super) fn from_offset(offset: &JsonMap) -> Option<Baseline> {
-        let (lists, publication) = serde_json::from_str(offset.get("publication")?.as_str()?).ok()?;
-        let mut baseline = Baseline { lists, publication, ..Baseline::default() };
+        let (lists, publication) =
+            serde_json::from_str(offset.get("publication")?.as_str()?).ok()?;
+        let mut baseline = Baseline {
+            lists,
+            publication,
+            ..Baseline::default()
+        };
         for (key, value) in offset {
             match key.split_once(' ') {
-                Some(("enum", oid)) => drop(baseline.enums.insert(oid.parse().ok()?, serde_json::from_str(value.as_str()?).ok()?)),
-                Some(("table", oid)) => drop(baseline.tables.insert(oid.parse().ok()?, TableState::from_json(value.as_str()?)?)),
+                Some(("enum", oid)) => drop(baseline.enums.insert(
+                    oid.parse().ok()?,
+                    serde_json::from_str(value.as_str()?).ok()?,
+                )),
+                Some(("table", oid)) => drop(
+                    baseline
+                        .tables
+                        .insert(oid.parse().ok()?, TableState::from_json(value.as_str()?)?),
+                ),
                 _ => {}
             }
         }
@@ -155,7 +218,10 @@ impl Baseline {
     }
 }
 
-async fn fetch_table_details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, TableDetails>> {
+async fn fetch_table_details(
+    session: &mut Session,
+    tables: &[i64],
+) -> Result<HashMap<i64, TableDetails>> {
     // The catalog row of system column -1 never changes, so it identifies the creating transaction.
     let query = format!(
         "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, '')
@@ -170,7 +236,13 @@ async fn fetch_table_details(session: &mut Session, tables: &[i64]) -> Result<Ha
             continue;
         }
         let missing = row.flag(6).then(|| row.text(7).to_owned());
-        details.columns.push(ColumnDetail { name: row.text(2).to_owned(), is_dropped: row.flag(4), is_key: row.flag(5), xid, missing });
+        details.columns.push(ColumnDetail {
+            name: row.text(2).to_owned(),
+            is_dropped: row.flag(4),
+            is_key: row.flag(5),
+            xid,
+            missing,
+        });
     }
     Ok(all)
 }
@@ -178,19 +250,49 @@ async fn fetch_table_details(session: &mut Session, tables: &[i64]) -> Result<Ha
 impl TableState {
     fn new(coverage: &PublicationView, leaf: &PgTable) -> Option<TableState> {
         let carrier = coverage.carrier(leaf)?;
-        let membership = coverage.receiver(leaf).and(coverage.memberships(leaf).next()).unwrap_or(0);
+        let membership = coverage
+            .receiver(leaf)
+            .and(coverage.memberships(leaf).next())
+            .unwrap_or(0);
         let (name, columns, former) = (carrier.id.clone(), Vec::new(), Vec::new());
-        Some(TableState { carrier: carrier.oid, name, membership, link: leaf.link, file: leaf.file, key: 0, shape: 0, columns, former })
+        Some(TableState {
+            carrier: carrier.oid,
+            name,
+            membership,
+            link: leaf.link,
+            file: leaf.file,
+            key: 0,
+            shape: 0,
+            columns,
+            former,
+        })
     }
 
     fn set_columns(&mut self, details: &TableDetails, old: Option<&TableState>) {
-        let name = |detail: &ColumnDetail| if detail.is_dropped { 0 } else { digest(&detail.name) };
-        let column = |it: &ColumnDetail| ColumnState { name: name(it), version: it.xid as u16, is_unsent: false, is_left_out: false };
+        let name = |detail: &ColumnDetail| {
+            if detail.is_dropped {
+                0
+            } else {
+                digest(&detail.name)
+            }
+        };
+        let column = |it: &ColumnDetail| ColumnState {
+            name: name(it),
+            version: it.xid as u16,
+            is_unsent: false,
+            is_left_out: false,
+        };
         self.columns = details.columns.iter().map(column).collect();
         let Some(old) = old else { return };
-        let retired = old.columns.iter().zip(&self.columns).filter(|(old, new)| old.name != new.name).map(|(old, _)| old.name);
+        let retired = old
+            .columns
+            .iter()
+            .zip(&self.columns)
+            .filter(|(old, new)| old.name != new.name)
+            .map(|(old, _)| old.name);
         self.former = old.former.iter().copied().chain(retired).collect();
-        self.former.drain(..self.former.len().saturating_sub(MAX_FORMER_COLUMN_NAMES));
+        self.former
+            .drain(..self.former.len().saturating_sub(MAX_FORMER_COLUMN_NAMES));
     }
 
     pub(super) fn has_or_had_column(&self, name: u16) -> bool {
@@ -199,19 +301,50 @@ impl TableState {
 
     fn to_json(&self) -> Json {
         let flags = |it: &ColumnState| u8::from(it.is_unsent) | (u8::from(it.is_left_out) << 1);
-        let columns: Vec<_> = self.columns.iter().map(|it| (it.name, it.version, flags(it))).collect();
-        let numbers = [self.carrier, self.membership, self.link, self.file, self.key, self.shape];
-        json!([self.name.namespace, self.name.name, numbers, columns, self.former])
+        let columns: Vec<_> = self
+            .columns
+            .iter()
+            .map(|it| (it.name, it.version, flags(it)))
+            .collect();
+        let numbers = [
+            self.carrier,
+            self.membership,
+            self.link,
+            self.file,
+            self.key,
+            self.shape,
+        ];
+        json!([
+            self.name.namespace,
+            self.name.name,
+            numbers,
+            columns,
+            self.former
+        ])
     }
 
     fn from_json(text: &str) -> Option<TableState> {
         type SerializedState = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
         let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): SerializedState =
             serde_json::from_str(text).ok()?;
-        let column =
-            |(name, version, flags): (u16, u16, u8)| ColumnState { name, version, is_unsent: flags & 1 != 0, is_left_out: flags & 2 != 0 };
+        let column = |(name, version, flags): (u16, u16, u8)| ColumnState {
+            name,
+            version,
+            is_unsent: flags & 1 != 0,
+            is_left_out: flags & 2 != 0,
+        };
         let columns = columns.into_iter().map(column).collect();
-        Some(TableState { carrier, name: TableId::new(namespace, name), membership, link, file, key, shape, columns, former })
+        Some(TableState {
+            carrier,
+            name: TableId::new(namespace, name),
+            membership,
+            link,
+            file,
+            key,
+            shape,
+            columns,
+            former,
+        })
     }
 }
 
@@ -221,13 +354,42 @@ mod tests {
 
     #[test]
     fn a_baseline_round_trips_and_other_offsets_are_ignored() {
-        let column = |is_unsent: bool| ColumnState { name: 1, version: u16::MAX, is_unsent, is_left_out: !is_unsent };
-        let (name, columns) = (TableId::new("a.\"b", "ü c"), vec![column(true), column(false)]);
-        let known = TableState { carrier: 2, name, membership: 3, link: 4, file: 5, key: -6, shape: -7, columns, former: vec![8] };
-        let baseline = Baseline { lists: 9, publication: (10, -11), tables: [(12, known)].into(), enums: [(13, vec![-14])].into() };
+        let column = |is_unsent: bool| ColumnState {
+            name: 1,
+            version: u16::MAX,
+            is_unsent,
+            is_left_out: !is_unsent,
+        };
+        let (name, columns) = (
+            TableId::new("a.\"b", "ü c"),
+            vec![column(true), column(false)],
+        );
+        let known = TableState {
+            carrier: 2,
+            name,
+            membership: 3,
+            link: 4,
+            file: 5,
+            key: -6,
+            shape: -7,
+            columns,
+            former: vec![8],
+        };
+        let baseline = Baseline {
+            lists: 9,
+            publication: (10, -11),
+            tables: [(12, known)].into(),
+            enums: [(13, vec![-14])].into(),
+        };
         let mut offset = baseline.to_offset();
         assert_eq!(Baseline::from_offset(&offset), Some(baseline));
         offset.insert("table 1".to_owned(), "[]".into());
-        assert_eq!([Baseline::from_offset(&offset), Baseline::from_offset(&JsonMap::new())], [None, None]);
+        assert_eq!(
+            [
+                Baseline::from_offset(&offset),
+                Baseline::from_offset(&JsonMap::new())
+            ],
+            [None, None]
+        );
     }
 }

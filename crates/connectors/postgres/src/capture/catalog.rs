@@ -61,14 +61,23 @@ impl PgTable {
 
 /// Returns the server's version, as in 150004.
 pub(super) async fn version(session: &mut Session) -> Result<i64> {
-    Ok(session.query_one("SHOW server_version_num").await?.number(0))
+    Ok(session
+        .query_one("SHOW server_version_num")
+        .await?
+        .number(0))
 }
 
 /// SQL for an LSN that follows every commit visible to queries.
-pub(super) const WAL_END_SQL: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
+pub(super) const WAL_END_SQL: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
+                                      ELSE pg_current_wal_insert_lsn() END";
 
 pub(super) async fn log_end(session: &mut Session) -> Result<Lsn> {
-    Lsn::parse(session.query_one(&format!("SELECT {WAL_END_SQL}")).await?.text(0))
+    Lsn::parse(
+        session
+            .query_one(&format!("SELECT {WAL_END_SQL}"))
+            .await?
+            .text(0),
+    )
 }
 
 pub(super) fn sql_name(id: &TableId) -> String {
@@ -139,18 +148,24 @@ pub(super) struct Attribute {
 }
 
 /// The SQL suffix that selects from `pg_index` the index used as the record key.
-pub(super) const KEY_INDEX_SQL: &str = "indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
+pub(super) const KEY_INDEX_SQL: &str =
+    "indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
     ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::name LIMIT 1";
 
 /// Returns the columns of the table that currently has this name, if any.
-pub(super) async fn attributes_by_name(session: &mut Session, id: &TableId) -> Result<Vec<Attribute>> {
+pub(super) async fn attributes_by_name(
+    session: &mut Session,
+    id: &TableId,
+) -> Result<Vec<Attribute>> {
     let query = format!(
         "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
          WHERE relkind IN ('r', 'p') AND nspname = {} AND relname = {}",
         literal(&id.namespace),
         literal(&id.name)
     );
-    let Some(row) = session.query(&query).await?.pop() else { return Ok(Vec::new()) };
+    let Some(row) = session.query(&query).await?.pop() else {
+        return Ok(Vec::new());
+    };
     attributes(session, row.number(0)).await
 }
 
@@ -206,7 +221,10 @@ pub(super) struct Types {
 }
 
 pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Result<Types> {
-    let oids: Vec<String> = attributes.iter().map(|attribute| attribute.type_oid.to_string()).collect();
+    let oids: Vec<String> = attributes
+        .iter()
+        .map(|attribute| attribute.type_oid.to_string())
+        .collect();
     let query = format!(
         "WITH RECURSIVE used(id) AS (SELECT unnest('{{{}}}'::oid[])
            UNION SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END FROM used, pg_type t WHERE t.oid = id)
@@ -221,11 +239,20 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
         let shape = match row.text(2) {
             "b" => TypeKind::Base,
             "d" => TypeKind::Domain(row.number(3) as u32, row.number(4) as i32),
-            "a" => TypeKind::Array(row.number(5) as u32, row.text(6).chars().next().unwrap_or(',')),
+            "a" => TypeKind::Array(
+                row.number(5) as u32,
+                row.text(6).chars().next().unwrap_or(','),
+            ),
             "e" => TypeKind::Enum(row.text(7).to_owned()),
             _ => TypeKind::Other,
         };
-        types.by_oid.insert(row.number(0) as u32, PgType { name: row.text(1).to_owned(), shape });
+        types.by_oid.insert(
+            row.number(0) as u32,
+            PgType {
+                name: row.text(1).to_owned(),
+                shape,
+            },
+        );
         types.money_scale = row.number(8);
     }
     Ok(types)

@@ -11,7 +11,12 @@ use super::config::Settings;
 use super::session::{Session, literal};
 
 /// The codes of `skipped.operations` with PostgreSQL's operation names.
-pub(super) const OPERATIONS: [(&str, &str); 4] = [("c", "insert"), ("u", "update"), ("d", "delete"), ("t", "truncate")];
+pub(super) const OPERATIONS: [(&str, &str); 4] = [
+    ("c", "insert"),
+    ("u", "update"),
+    ("d", "delete"),
+    ("t", "truncate"),
+];
 
 #[derive(Default)]
 pub(super) struct Publication {
@@ -27,7 +32,10 @@ pub(super) struct Publication {
 }
 
 impl Publication {
-    pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Result<Option<Publication>> {
+    pub(super) async fn look_up(
+        session: &mut Session,
+        settings: &Settings,
+    ) -> Result<Option<Publication>> {
         // Older servers lack some of the columns.
         let query = format!(
             "SELECT pubinsert, pubupdate, pubdelete, pubtruncate, puballtables, oid, j->>'pubviaroot' = 'true', j->>'pubgencols' = 's',
@@ -82,29 +90,65 @@ pub(super) struct PublicationView {
 
 impl PublicationView {
     pub(super) fn new(publication: Publication, tables: Vec<PgTable>) -> PublicationView {
-        let places = tables.iter().enumerate().map(|(place, table)| (table.oid, place)).collect();
-        PublicationView { publication, tables, places, members: HashMap::new(), schemas: HashMap::new(), inheritors: Vec::new() }
+        let places = tables
+            .iter()
+            .enumerate()
+            .map(|(place, table)| (table.oid, place))
+            .collect();
+        PublicationView {
+            publication,
+            tables,
+            places,
+            members: HashMap::new(),
+            schemas: HashMap::new(),
+            inheritors: Vec::new(),
+        }
     }
 
     /// Returns `None` if the publication does not exist. Takes no table locks.
-    pub(super) async fn read(session: &mut Session, settings: &Settings) -> Result<Option<PublicationView>> {
-        let Some(publication) = Publication::look_up(session, settings).await? else { return Ok(None) };
+    pub(super) async fn read(
+        session: &mut Session,
+        settings: &Settings,
+    ) -> Result<Option<PublicationView>> {
+        let Some(publication) = Publication::look_up(session, settings).await? else {
+            return Ok(None);
+        };
         let oid = publication.oid;
-        let mut coverage = PublicationView::new(publication, catalog::tables(session, settings).await?);
+        let mut coverage =
+            PublicationView::new(publication, catalog::tables(session, settings).await?);
         let members = format!(
             "SELECT prrelid, oid, coalesce(j->>'prqual', j->>'prattrs') IS NOT NULL FROM pg_publication_rel r, to_jsonb(r) j
              WHERE prpubid = {oid}"
         );
         for row in session.query(&members).await? {
-            coverage.members.insert(row.number(0), PublishedTable { oid: row.number(1), is_narrowed: row.flag(2) });
+            coverage.members.insert(
+                row.number(0),
+                PublishedTable {
+                    oid: row.number(1),
+                    is_narrowed: row.flag(2),
+                },
+            );
         }
         if catalog::version(session).await? >= 150_000 {
-            let rows = session.query(&format!("SELECT pnnspid, oid FROM pg_publication_namespace WHERE pnpubid = {oid}")).await?;
-            coverage.schemas = rows.iter().map(|row| (row.number(0), row.number(1))).collect();
+            let rows = session
+                .query(&format!(
+                    "SELECT pnnspid, oid FROM pg_publication_namespace WHERE pnpubid = {oid}"
+                ))
+                .await?;
+            coverage.schemas = rows
+                .iter()
+                .map(|row| (row.number(0), row.number(1)))
+                .collect();
         }
-        const CHILD_TABLES_SQL: &str = "SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
+        const CHILD_TABLES_SQL: &str =
+            "SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
             WHERE relkind = 'f' OR relkind = 'r' AND NOT relispartition AND relpersistence <> 't'";
-        coverage.inheritors = session.query(CHILD_TABLES_SQL).await?.iter().map(|row| (row.number(0), row.number(1))).collect();
+        coverage.inheritors = session
+            .query(CHILD_TABLES_SQL)
+            .await?
+            .iter()
+            .map(|row| (row.number(0), row.number(1)))
+            .collect();
         Ok(Some(coverage))
     }
 
@@ -118,25 +162,44 @@ impl PublicationView {
     }
 
     /// Returns a table and its partition ancestors, nearest first.
-    pub(super) fn self_and_ancestors<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = &'a PgTable> {
+    pub(super) fn self_and_ancestors<'a>(
+        &'a self,
+        table: &'a PgTable,
+    ) -> impl Iterator<Item = &'a PgTable> {
         std::iter::successors(Some(table), |table| self.table(table.parent))
     }
 
     /// Returns the OIDs of the catalog rows that publish the table directly.
     pub(super) fn own_memberships(&self, table: &PgTable) -> impl Iterator<Item = i64> + use<> {
         let for_all = self.publication.is_for_all.then_some(self.publication.oid);
-        [for_all, self.members.get(&table.oid).map(|member| member.oid), self.schemas.get(&table.namespace).copied()].into_iter().flatten()
+        [
+            for_all,
+            self.members.get(&table.oid).map(|member| member.oid),
+            self.schemas.get(&table.namespace).copied(),
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// Like `own_memberships`, including those of the table's partition ancestors.
     pub(super) fn memberships<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = i64> {
-        self.self_and_ancestors(table).flat_map(|table| self.own_memberships(table))
+        self.self_and_ancestors(table)
+            .flat_map(|table| self.own_memberships(table))
     }
 
     /// Returns the table under whose name a leaf's changes are published, if they are.
     pub(super) fn sender<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
-        let topmost = self.self_and_ancestors(leaf).filter(|table| self.own_memberships(table).next().is_some()).last();
-        topmost.filter(|_| leaf.is_logged).map(|topmost| if self.publication.is_via_root { topmost } else { leaf })
+        let topmost = self
+            .self_and_ancestors(leaf)
+            .filter(|table| self.own_memberships(table).next().is_some())
+            .last();
+        topmost.filter(|_| leaf.is_logged).map(|topmost| {
+            if self.publication.is_via_root {
+                topmost
+            } else {
+                leaf
+            }
+        })
     }
 
     /// Returns the captured table whose topic gets the changes of a leaf.
@@ -146,7 +209,10 @@ impl PublicationView {
 
     /// Returns the captured table whose topic gets, or should get, a leaf's changes.
     pub(super) fn carrier<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
-        self.receiver(leaf).or_else(|| self.self_and_ancestors(leaf).find(|table| table.is_captured))
+        self.receiver(leaf).or_else(|| {
+            self.self_and_ancestors(leaf)
+                .find(|table| table.is_captured)
+        })
     }
 
     /// Maps captured tables published entirely via a captured root or partitions to those tables.
@@ -154,15 +220,21 @@ impl PublicationView {
         let (mut receivers, mut needed) = (HashMap::<i64, Vec<&PgTable>>::new(), Vec::new());
         for leaf in self.leaves() {
             let receiver = self.receiver(leaf);
-            for table in self.self_and_ancestors(leaf).filter(|table| table.is_captured) {
+            for table in self
+                .self_and_ancestors(leaf)
+                .filter(|table| table.is_captured)
+            {
                 match receiver.filter(|receiver| receiver.oid != table.oid) {
                     Some(receiver) => receivers.entry(table.oid).or_default().push(receiver),
                     None => needed.push(table.oid),
                 }
             }
         }
-        let with_heirs =
-            self.inheritors.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.self_and_ancestors(parent));
+        let with_heirs = self
+            .inheritors
+            .iter()
+            .filter_map(|(_, parent)| self.table(*parent))
+            .flat_map(|parent| self.self_and_ancestors(parent));
         for oid in needed.into_iter().chain(with_heirs.map(|table| table.oid)) {
             receivers.remove(&oid);
         }
@@ -176,11 +248,33 @@ mod tests {
 
     /// Table 1 has partitions 2 and 3, and table 3 has partition 4.
     fn partition_tree(captured: &[i64], published: &[i64], is_via_root: bool) -> PublicationView {
-        let table =
-            |(oid, parent, holds_rows)| PgTable { oid, parent, holds_rows, is_captured: captured.contains(&oid), ..PgTable::example() };
+        let table = |(oid, parent, holds_rows)| PgTable {
+            oid,
+            parent,
+            holds_rows,
+            is_captured: captured.contains(&oid),
+            ..PgTable::example()
+        };
         let tables = [(1, 0, false), (2, 1, true), (3, 1, false), (4, 3, true)].map(table);
-        let mut coverage = PublicationView::new(Publication { is_via_root, ..Publication::default() }, tables.into());
-        coverage.members = published.iter().map(|&oid| (oid, PublishedTable { oid, is_narrowed: false })).collect();
+        let mut coverage = PublicationView::new(
+            Publication {
+                is_via_root,
+                ..Publication::default()
+            },
+            tables.into(),
+        );
+        coverage.members = published
+            .iter()
+            .map(|&oid| {
+                (
+                    oid,
+                    PublishedTable {
+                        oid,
+                        is_narrowed: false,
+                    },
+                )
+            })
+            .collect();
         coverage
     }
 
@@ -196,7 +290,10 @@ mod tests {
         ];
         for (captured, published, is_via_root, wanted) in cases {
             let coverage = partition_tree(captured, published, is_via_root);
-            let receivers: Vec<_> = coverage.leaves().map(|leaf| coverage.receiver(leaf).map(|table| table.oid)).collect();
+            let receivers: Vec<_> = coverage
+                .leaves()
+                .map(|leaf| coverage.receiver(leaf).map(|table| table.oid))
+                .collect();
             let mut routed_elsewhere: Vec<i64> = coverage.routed_elsewhere().into_keys().collect();
             routed_elsewhere.sort_unstable();
             assert_eq!(format!("{receivers:?} {routed_elsewhere:?}"), wanted);

@@ -31,10 +31,16 @@ pub(super) fn default_of(
     expression: &str,
     is_key: bool,
 ) -> Option<Value> {
-    let is_known_to_debezium = !expression.starts_with('(') && (zero_literal(type_name).is_some() || matches!(kind, Kind::Enum(_)));
+    let is_known_to_debezium = !expression.starts_with('(')
+        && (zero_literal(type_name).is_some() || matches!(kind, Kind::Enum(_)));
     // A key's bytes depend on its schema, and determine partitioning and compaction.
-    let given = evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
-    let text = given.or_else(|| zero_literal(type_name).filter(|_| !schema.optional && is_call(expression)).map(str::to_owned))?;
+    let given =
+        evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
+    let text = given.or_else(|| {
+        zero_literal(type_name)
+            .filter(|_| !schema.optional && is_call(expression))
+            .map(str::to_owned)
+    })?;
     convert_literal(kind, schema, forms, &text).filter(is_valid_schema_default)
 }
 
@@ -65,13 +71,17 @@ fn zero_literal(type_name: &str) -> Option<&'static str> {
 /// Returns whether an expression begins with a function, or with a word such as `CURRENT_USER`.
 fn is_call(expression: &str) -> bool {
     let inside = expression.trim_start_matches('(');
-    inside.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_') && !inside.starts_with("NULL")
+    inside.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_')
+        && !inside.starts_with("NULL")
 }
 
 /// Evaluates a literal, or a sum, product or concatenation of literals, to its text form.
 pub(super) fn evaluate(expression: &str) -> Option<String> {
     let mut parser = Parser { rest: expression };
-    parser.term(0).filter(|_| parser.rest.is_empty()).map(|term| term.text)
+    parser
+        .term(0)
+        .filter(|_| parser.rest.is_empty())
+        .map(|term| term.text)
 }
 
 struct Term<'a> {
@@ -81,13 +91,20 @@ struct Term<'a> {
 
 impl Term<'_> {
     fn number(&self) -> Option<BigDecimal> {
-        decimal(&self.text).ok().filter(|_| INTEGER_TYPES.contains(&self.type_name) || self.type_name.starts_with("numeric"))
+        decimal(&self.text).ok().filter(|_| {
+            INTEGER_TYPES.contains(&self.type_name) || self.type_name.starts_with("numeric")
+        })
     }
 
     /// A cast that may round, truncate or run a function makes the value unknown.
     fn survives_cast(&self, target: &str) -> bool {
         match self.number() {
-            Some(_) if !self.text.contains('.') && (INTEGER_TYPES.contains(&target) || target.starts_with("numeric(")) => true,
+            Some(_)
+                if !self.text.contains('.')
+                    && (INTEGER_TYPES.contains(&target) || target.starts_with("numeric(")) =>
+            {
+                true
+            }
             Some(_) => FRACTIONAL_TYPES.contains(&target) || TEXT_TYPES.contains(&target),
             None => TEXT_TYPES.contains(&self.type_name) && TEXT_TYPES.contains(&target),
         }
@@ -100,7 +117,10 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn eat(&mut self, word: &str) -> bool {
-        self.rest.strip_prefix(word).map(|rest| self.rest = rest).is_some()
+        self.rest
+            .strip_prefix(word)
+            .map(|rest| self.rest = rest)
+            .is_some()
     }
 
     fn take(&mut self, length: usize) -> &'a str {
@@ -112,9 +132,19 @@ impl<'a> Parser<'a> {
     fn term(&mut self, depth: usize) -> Option<Term<'a>> {
         let mut term = if self.eat("'") {
             let text = self.quoted()?;
-            Term { text, type_name: if self.eat("::") { self.type_name() } else { "text" } }
+            Term {
+                text,
+                type_name: if self.eat("::") {
+                    self.type_name()
+                } else {
+                    "text"
+                },
+            }
         } else if self.eat("ARRAY[]::") {
-            Term { text: "{}".to_owned(), type_name: self.type_name() }
+            Term {
+                text: "{}".to_owned(),
+                type_name: self.type_name(),
+            }
         } else if depth < MAX_DEPTH && self.eat("(") {
             self.operation(depth + 1).filter(|_| self.eat(")"))?
         } else {
@@ -122,26 +152,39 @@ impl<'a> Parser<'a> {
         };
         while self.eat("::") {
             let type_name = self.type_name();
-            term = term.survives_cast(type_name).then_some(Term { type_name, ..term })?;
+            term = term
+                .survives_cast(type_name)
+                .then_some(Term { type_name, ..term })?;
         }
         Some(term)
     }
 
     /// Parses a parenthesized expression. The server parenthesizes every operation.
     fn operation(&mut self, depth: usize) -> Option<Term<'a>> {
-        let numeric = |number: BigDecimal| Term { text: number.to_plain_string(), type_name: "numeric" };
+        let numeric = |number: BigDecimal| Term {
+            text: number.to_plain_string(),
+            type_name: "numeric",
+        };
         if self.eat("- ") {
             return Some(numeric(-self.term(depth)?.number()?));
         }
         let left = self.term(depth)?;
-        let Some(operator) = [" + ", " - ", " * ", " || "].into_iter().find(|operator| self.eat(operator)) else { return Some(left) };
+        let Some(operator) = [" + ", " - ", " * ", " || "]
+            .into_iter()
+            .find(|operator| self.eat(operator))
+        else {
+            return Some(left);
+        };
         let right = self.term(depth)?;
         Some(match operator {
             " + " => numeric(left.number()? + right.number()?),
             " - " => numeric(left.number()? - right.number()?),
             " * " => numeric(left.number()? * right.number()?),
             _ if TEXT_TYPES.contains(&left.type_name) && TEXT_TYPES.contains(&right.type_name) => {
-                Term { text: left.text + &right.text, ..right }
+                Term {
+                    text: left.text + &right.text,
+                    ..right
+                }
             }
             _ => return None,
         })
@@ -160,12 +203,19 @@ impl<'a> Parser<'a> {
     }
 
     fn parse_unquoted(&mut self) -> Option<Term<'a>> {
-        let word = self.take(self.rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '.').unwrap_or(self.rest.len()));
+        let word = self.take(
+            self.rest
+                .find(|it: char| !it.is_ascii_alphanumeric() && it != '.')
+                .unwrap_or(self.rest.len()),
+        );
         let type_name = match word {
             "true" | "false" => "boolean",
             _ => decimal(word).ok().map(|_| "numeric")?,
         };
-        Some(Term { text: word.to_owned(), type_name })
+        Some(Term {
+            text: word.to_owned(),
+            type_name,
+        })
     }
 
     /// Reads a name such as `timestamp(3) without time zone` or `shop."Mood"[]`.
@@ -205,34 +255,70 @@ mod tests {
             ("((60 * 60) - 1.5)", "3598.5"),
             ("('a'::text || ('b'::character varying)::text)", "ab"),
             ("ARRAY[]::character varying(3)[]", "{}"),
-            ("'2020-01-01 00:00:00'::timestamp(3) without time zone", "2020-01-01 00:00:00"),
+            (
+                "'2020-01-01 00:00:00'::timestamp(3) without time zone",
+                "2020-01-01 00:00:00",
+            ),
             ("'ok'::shop.\"A (mood\"", "ok"),
         ];
         for (expression, wanted) in cases {
-            assert_eq!(evaluate(expression).as_deref(), Some(wanted), "{expression}");
+            assert_eq!(
+                evaluate(expression).as_deref(),
+                Some(wanted),
+                "{expression}"
+            );
         }
     }
 
     #[test]
     fn non_constant_defaults_are_not_evaluated() {
-        let calls = ["now()", "(now() + '1 day'::interval)", "CURRENT_USER", "CURRENT_TIMESTAMP(3)", "nextval('s'::regclass)"];
-        let others =
-            ["", "NULL::text", "(1.5)::integer", "(7 / 2)", "('now'::text)::date", "('1'::jsonb || '2'::jsonb)", "('a'::text || now())"];
+        let calls = [
+            "now()",
+            "(now() + '1 day'::interval)",
+            "CURRENT_USER",
+            "CURRENT_TIMESTAMP(3)",
+            "nextval('s'::regclass)",
+        ];
+        let others = [
+            "",
+            "NULL::text",
+            "(1.5)::integer",
+            "(7 / 2)",
+            "('now'::text)::date",
+            "('1'::jsonb || '2'::jsonb)",
+            "('a'::text || now())",
+        ];
         for expression in calls.into_iter().chain(others) {
-            assert_eq!((evaluate(expression), is_call(expression)), (None, calls.contains(&expression)), "{expression}");
+            assert_eq!(
+                (evaluate(expression), is_call(expression)),
+                (None, calls.contains(&expression)),
+                "{expression}"
+            );
         }
     }
 
     #[test]
     fn a_key_or_an_optional_field_has_only_the_defaults_that_debezium_knows() {
         let forms = ValueModes::new(&super::super::config::test_settings("").config).unwrap();
-        for (type_name, expression, is_literal) in [("int4", "5", true), ("int4", "(60 * 60)", false), ("a_domain", "5", false)] {
+        for (type_name, expression, is_literal) in [
+            ("int4", "5", true),
+            ("int4", "(60 * 60)", false),
+            ("a_domain", "5", false),
+        ] {
             let has_default = |(is_optional, is_key): (bool, bool)| {
-                let schema: SchemaRef = Kind::Int32.schema(&forms).unwrap().with_optional(is_optional).into();
+                let schema: SchemaRef = Kind::Int32
+                    .schema(&forms)
+                    .unwrap()
+                    .with_optional(is_optional)
+                    .into();
                 default_of(type_name, &Kind::Int32, &schema, &forms, expression, is_key).is_some()
             };
             let found = [(false, false), (true, false), (false, true)].map(has_default);
-            assert_eq!(found, [true, is_literal, is_literal], "{type_name} {expression}");
+            assert_eq!(
+                found,
+                [true, is_literal, is_literal],
+                "{type_name} {expression}"
+            );
         }
     }
 

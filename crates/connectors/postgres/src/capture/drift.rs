@@ -53,18 +53,39 @@ pub(super) struct Drift {
 }
 
 pub(super) fn dropped_table_entry(name: &TableId, events: &Events) -> Discrepancy {
-    let suggested_fix = format!("empty its copy; if another table has its name, also {}", events.read_again(name));
-    Discrepancy::new("dropped-table", name, "it was dropped, and no event removes its rows", suggested_fix)
+    let suggested_fix = format!(
+        "empty its copy; if another table has its name, also {}",
+        events.read_again(name)
+    );
+    Discrepancy::new(
+        "dropped-table",
+        name,
+        "it was dropped, and no event removes its rows",
+        suggested_fix,
+    )
 }
 
 fn renamed_table_entry(name: &TableId, events: &Events) -> Discrepancy {
-    let suggested_fix = format!("empty its copy; if a table has its name, also {}", events.read_again(name));
-    Discrepancy::new("renamed-table", name, "it was renamed, and changes under another name do not reach its topic", suggested_fix)
+    let suggested_fix = format!(
+        "empty its copy; if a table has its name, also {}",
+        events.read_again(name)
+    );
+    Discrepancy::new(
+        "renamed-table",
+        name,
+        "it was renamed, and changes under another name do not reach its topic",
+        suggested_fix,
+    )
 }
 
 impl Comparison<'_> {
     /// Runs the comparison, and updates `now` with the state that the next one needs.
-    pub(super) async fn run(mut self, before: &Baseline, now: &mut Baseline, details: &HashMap<i64, TableDetails>) -> Result<Drift> {
+    pub(super) async fn run(
+        mut self,
+        before: &Baseline,
+        now: &mut Baseline,
+        details: &HashMap<i64, TableDetails>,
+    ) -> Result<Drift> {
         let coverage = self.coverage;
         for (oid, old) in &before.tables {
             self.table_removed(*oid, old);
@@ -72,18 +93,27 @@ impl Comparison<'_> {
         let (version, old_version) = (now.publication, before.publication);
         let is_altered_in_vain = version.0 != old_version.0 && version.1 == old_version.1;
         for (oid, known) in now.tables.iter_mut() {
-            let Some(leaf) = coverage.table(*oid) else { continue };
+            let Some(leaf) = coverage.table(*oid) else {
+                continue;
+            };
             let details = details.get(oid);
             match before.tables.get(oid) {
                 Some(old) => {
                     self.route(leaf, old, known, is_altered_in_vain).await?;
                     self.contents(leaf, old, known, details).await?;
                 }
-                None => self.check_new_table(leaf, known, details, before.lists != now.lists).await?,
+                None => {
+                    self.check_new_table(leaf, known, details, before.lists != now.lists)
+                        .await?
+                }
             }
         }
         for (oid, labels) in &now.enums {
-            if before.enums.get(oid).is_some_and(|old| old.iter().any(|label| !labels.contains(label))) {
+            if before
+                .enums
+                .get(oid)
+                .is_some_and(|old| old.iter().any(|label| !labels.contains(label)))
+            {
                 self.report_enum_rename(*oid, now).await?;
             }
         }
@@ -91,18 +121,41 @@ impl Comparison<'_> {
     }
 
     fn report_stale_rows(&mut self, kind: &'static str, name: &TableId, problem: &str) {
-        self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.read_again(name)));
+        self.drift.found.push(Discrepancy::new(
+            kind,
+            name,
+            problem,
+            self.events.read_again(name),
+        ));
     }
 
     /// Reports rows that may also have been deleted without an event.
     fn report_missed_deletes(&mut self, kind: &'static str, name: &TableId, problem: &str) {
-        self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.refill_advice(name)));
+        self.drift.found.push(Discrepancy::new(
+            kind,
+            name,
+            problem,
+            self.events.refill_advice(name),
+        ));
     }
 
-    fn report_stale_column(&mut self, kind: &'static str, name: &TableId, column: &str, is_key: bool, problem: &str) -> Result<()> {
+    fn report_stale_column(
+        &mut self,
+        kind: &'static str,
+        name: &TableId,
+        column: &str,
+        is_key: bool,
+        problem: &str,
+    ) -> Result<()> {
         if is_key || self.events.includes_column(name, column)? {
-            let suggested_fix = if is_key { self.events.refill_advice(name) } else { self.events.read_again(name) };
-            self.drift.found.push(Discrepancy::new(kind, name, problem, suggested_fix).in_column(column));
+            let suggested_fix = if is_key {
+                self.events.refill_advice(name)
+            } else {
+                self.events.read_again(name)
+            };
+            self.drift
+                .found
+                .push(Discrepancy::new(kind, name, problem, suggested_fix).in_column(column));
         }
         Ok(())
     }
@@ -110,11 +163,20 @@ impl Comparison<'_> {
     /// Reports a leaf table that was dropped or detached from its captured table.
     fn table_removed(&mut self, oid: i64, old: &TableState) {
         let coverage = self.coverage;
-        let is_partition = |leaf| coverage.self_and_ancestors(leaf).any(|table| table.oid == old.carrier);
+        let is_partition = |leaf| {
+            coverage
+                .self_and_ancestors(leaf)
+                .any(|table| table.oid == old.carrier)
+        };
         match coverage.table(old.carrier) {
-            None => self.drift.found.push(dropped_table_entry(&old.name, self.events)),
+            None => self
+                .drift
+                .found
+                .push(dropped_table_entry(&old.name, self.events)),
             Some(carrier) if carrier.id != old.name || self.evidence.other_names.contains(&oid) => {
-                self.drift.found.push(renamed_table_entry(&old.name, self.events))
+                self.drift
+                    .found
+                    .push(renamed_table_entry(&old.name, self.events))
             }
             Some(_) if coverage.table(oid).is_some_and(is_partition) => {}
             Some(_) => self.report_missed_deletes(
@@ -141,7 +203,13 @@ impl Comparison<'_> {
     }
 
     /// Reports a leaf's changes that were not published under its current name.
-    async fn route(&mut self, leaf: &PgTable, old: &TableState, known: &TableState, is_altered_in_vain: bool) -> Result<()> {
+    async fn route(
+        &mut self,
+        leaf: &PgTable,
+        old: &TableState,
+        known: &TableState,
+        is_altered_in_vain: bool,
+    ) -> Result<()> {
         if known.membership == 0 {
             return Ok(());
         }
@@ -149,14 +217,20 @@ impl Comparison<'_> {
             if probes::has_rows(self.session, leaf).await? {
                 self.table_added(leaf, known);
             }
-        } else if is_altered_in_vain || self.coverage.memberships(leaf).all(|membership| membership != old.membership) {
+        } else if is_altered_in_vain
+            || self
+                .coverage
+                .memberships(leaf)
+                .all(|membership| membership != old.membership)
+        {
             self.report_missed_deletes(
                 "altered-publication",
                 &known.name,
                 "the publication was altered, and may have left out its changes for a time",
             );
         } else if old.link != known.link && old.link != 0 && known.link != 0 {
-            let is_sent_alone = known.carrier == leaf.oid && self.coverage.own_memberships(leaf).next().is_some();
+            let is_sent_alone =
+                known.carrier == leaf.oid && self.coverage.own_memberships(leaf).next().is_some();
             if !is_sent_alone {
                 self.report_missed_deletes(
                     "removed-partition",
@@ -168,9 +242,19 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    async fn contents(&mut self, leaf: &PgTable, old: &TableState, known: &mut TableState, details: Option<&TableDetails>) -> Result<()> {
+    async fn contents(
+        &mut self,
+        leaf: &PgTable,
+        old: &TableState,
+        known: &mut TableState,
+        details: Option<&TableDetails>,
+    ) -> Result<()> {
         let is_rewritten = old.file != known.file;
-        let vacuum = if is_rewritten { self.harmless_rewrite(leaf, known).await? } else { None };
+        let vacuum = if is_rewritten {
+            self.harmless_rewrite(leaf, known).await?
+        } else {
+            None
+        };
         let start = self.drift.found.len();
         if old.key != known.key {
             self.report_missed_deletes(
@@ -203,14 +287,22 @@ impl Comparison<'_> {
     /// transaction leaves no trace in the columns.
     fn is_protected(&self, leaf: &PgTable, known: &TableState) -> bool {
         let is_named = self.coverage.members.contains_key(&leaf.oid);
-        is_named && self.sends_truncates(leaf, known) && !self.evidence.suspects.contains_key(&leaf.oid)
+        is_named
+            && self.sends_truncates(leaf, known)
+            && !self.evidence.suspects.contains_key(&leaf.oid)
     }
 
     /// Returns the last rewrite's transaction id, if it changed no rows without events. This is
     /// detectable only until all rows have been updated.
-    async fn harmless_rewrite(&mut self, leaf: &PgTable, known: &TableState) -> Result<Option<i64>> {
+    async fn harmless_rewrite(
+        &mut self,
+        leaf: &PgTable,
+        known: &TableState,
+    ) -> Result<Option<i64>> {
         match probes::last_vacuum_full_xid(self.session, leaf).await? {
-            None if self.sends_truncates(leaf, known) => probes::vacuum_or_truncate_xid(self.session, leaf).await,
+            None if self.sends_truncates(leaf, known) => {
+                probes::vacuum_or_truncate_xid(self.session, leaf).await
+            }
             vacuum => Ok(vacuum),
         }
     }
@@ -221,41 +313,78 @@ impl Comparison<'_> {
         if self.evidence.suspects.contains_key(&leaf.oid) {
             return Ok(true);
         }
-        if self.sends_truncates(leaf, known) && probes::has_old_toast(self.session, leaf, self.horizon).await? {
+        if self.sends_truncates(leaf, known)
+            && probes::has_old_toast(self.session, leaf, self.horizon).await?
+        {
             return Ok(false);
         }
         Ok(!probes::has_old_row(self.session, leaf, self.horizon).await?)
     }
 
     /// Compares a table's columns. Returns whether a column change explains any rewrite.
-    async fn columns(&mut self, old: &TableState, known: &mut TableState, details: &TableDetails, vacuum: Option<i64>) -> Result<bool> {
+    async fn columns(
+        &mut self,
+        old: &TableState,
+        known: &mut TableState,
+        details: &TableDetails,
+        vacuum: Option<i64>,
+    ) -> Result<bool> {
         let (is_rewritten, mut is_explained) = (old.file != known.file, false);
         let sent = self.evidence.columns.get(&known.carrier);
         // A column may have been added and dropped, or renamed, between two comparisons.
-        let has_unseen_past = details.columns.iter().skip(old.columns.len()).any(|detail| detail.is_dropped)
-            || sent.is_some_and(|sent| sent.iter().any(|name| !old.has_or_had_column(*name) && !known.has_or_had_column(*name)));
-        for (index, detail) in details.columns.iter().enumerate().filter(|(_, detail)| !detail.is_dropped) {
+        let has_unseen_past = details
+            .columns
+            .iter()
+            .skip(old.columns.len())
+            .any(|detail| detail.is_dropped)
+            || sent.is_some_and(|sent| {
+                sent.iter()
+                    .any(|name| !old.has_or_had_column(*name) && !known.has_or_had_column(*name))
+            });
+        for (index, detail) in details
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(_, detail)| !detail.is_dropped)
+        {
             let (before, column) = (old.columns.get(index), known.columns[index]);
-            let is_altered = before.is_none_or(|before| before.version != column.version && vacuum != Some(detail.xid));
+            let is_altered = before.is_none_or(|before| {
+                before.version != column.version && vacuum != Some(detail.xid)
+            });
             let is_added = before.is_none_or(|before| before.is_unsent);
             is_explained |= is_altered;
             let (kind, problem) = if before.is_some_and(|before| before.name != column.name) {
-                ("renamed-column", "it was renamed, so the earlier records have its values under another name")
+                (
+                    "renamed-column",
+                    "it was renamed, so the earlier records have its values under another name",
+                )
             } else if is_altered && is_rewritten && before.is_some() {
-                ("rewritten-column", "a migration has rewritten its values without events")
+                (
+                    "rewritten-column",
+                    "a migration has rewritten its values without events",
+                )
             } else if before.is_some_and(|before| before.is_left_out) && !column.is_left_out {
-                ("added-column", "the config has left it out until now, so the earlier records lack its values")
+                (
+                    "added-column",
+                    "the config has left it out until now, so the earlier records lack its values",
+                )
             } else if !is_added {
                 continue;
             } else if has_unseen_past || (before.is_none() && old.has_or_had_column(column.name)) {
-                ("added-column", "it may have taken the name or the place of another column, whose values a copy still has")
+                (
+                    "added-column",
+                    "it may have taken the name or the place of another column, whose values a \
+                     copy still has",
+                )
             } else if is_altered && (is_rewritten || !self.is_default(known, detail).await?) {
                 (
                     "added-column",
-                    "it was added with values for the existing rows that no event has, and that its schema's default does not give",
+                    "it was added with values for the existing rows that no event has, and that \
+                     its schema's default does not give",
                 )
             } else {
-                known.columns[index].is_unsent = !sent.is_some_and(|sent| sent.contains(&column.name));
+                known.columns[index].is_unsent =
+                    !sent.is_some_and(|sent| sent.contains(&column.name));
                 continue;
             };
             self.report_stale_column(kind, &known.name, &detail.name, detail.is_key, problem)?;
@@ -268,13 +397,23 @@ impl Comparison<'_> {
         let mut attributes = catalog::attributes(self.session, known.carrier).await?;
         attributes.retain(|attribute| attribute.name == detail.name);
         let types = catalog::types(self.session, &attributes).await?;
-        Ok(attributes.first().is_some_and(|attribute| has_default(attribute, &types, self.forms, detail.missing.as_deref())))
+        Ok(attributes.first().is_some_and(|attribute| {
+            has_default(attribute, &types, self.forms, detail.missing.as_deref())
+        }))
     }
 
     /// Classifies a rewrite that no column change explains. `file` is the previous file node.
     async fn rewrite(&mut self, leaf: &PgTable, file: i64, known: &mut TableState) -> Result<()> {
-        let StreamObservations { truncated, truncated_earlier, suspects, .. } = self.evidence;
-        if known.membership == 0 || truncated.contains(&known.carrier) || truncated_earlier.contains(&known.carrier) {
+        let StreamObservations {
+            truncated,
+            truncated_earlier,
+            suspects,
+            ..
+        } = self.evidence;
+        if known.membership == 0
+            || truncated.contains(&known.carrier)
+            || truncated_earlier.contains(&known.carrier)
+        {
             return Ok(());
         }
         if self.sends_truncates(leaf, known) && !probes::has_rows(self.session, leaf).await? {
@@ -288,7 +427,8 @@ impl Comparison<'_> {
             self.drift.suspects.insert(leaf.oid, end);
             known.file = file;
         } else {
-            let problem = "it or a partition was rewritten, which changes rows without events if it was by TRUNCATE or around SET UNLOGGED";
+            let problem = "it or a partition was rewritten, which changes rows without events if \
+                           it was by TRUNCATE or around SET UNLOGGED";
             self.report_missed_deletes("rewritten-table", &known.name, problem);
         }
         Ok(())
@@ -303,11 +443,21 @@ impl Comparison<'_> {
         has_other_lists: bool,
     ) -> Result<()> {
         let coverage = self.coverage;
-        let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else { return Ok(()) };
+        let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else {
+            return Ok(());
+        };
         let self_and_ancestors: Vec<&PgTable> = coverage.self_and_ancestors(leaf).collect();
         let has_joined = match has_other_lists {
             true => probes::has_rows(self.session, leaf).await?,
-            false => probes::had_rows_before_capture(self.session, &self_and_ancestors, carrier, known.membership).await?,
+            false => {
+                probes::had_rows_before_capture(
+                    self.session,
+                    &self_and_ancestors,
+                    carrier,
+                    known.membership,
+                )
+                .await?
+            }
         };
         if has_joined {
             self.table_added(leaf, known);
@@ -316,18 +466,30 @@ impl Comparison<'_> {
         // A table's first file node equals its OID.
         let (is_rewritten, mut is_explained) = (leaf.file != leaf.oid, false);
         for (index, detail) in details.columns.iter().enumerate() {
-            if detail.is_dropped || (detail.xid == details.created_xid && detail.missing.is_none()) {
+            if detail.is_dropped || (detail.xid == details.created_xid && detail.missing.is_none())
+            {
                 continue;
             }
             is_explained = true;
-            let mark = format!("SELECT xmin, cmin FROM pg_attribute WHERE attrelid = {} AND attnum = {}", leaf.oid, index + 1);
+            let mark = format!(
+                "SELECT xmin, cmin FROM pg_attribute WHERE attrelid = {} AND attnum = {}",
+                leaf.oid,
+                index + 1
+            );
             if detail.missing.is_some() && self.is_default(known, detail).await? {
                 known.columns[index].is_unsent = true;
             } else if (is_rewritten && probes::has_rows(self.session, leaf).await?)
                 || probes::has_rows_before(self.session, leaf, &mark).await?
             {
-                let problem = "it was added or altered after rows were written, which may have changed them without events";
-                self.report_stale_column("altered-column", &known.name, &detail.name, detail.is_key, problem)?;
+                let problem = "it was added or altered after rows were written, which may have \
+                               changed them without events";
+                self.report_stale_column(
+                    "altered-column",
+                    &known.name,
+                    &detail.name,
+                    detail.is_key,
+                    problem,
+                )?;
             }
         }
         // A new table has no old rows that could prove its rewrites harmless.
@@ -346,8 +508,15 @@ impl Comparison<'_> {
         );
         for row in self.session.query(&query).await? {
             if let Some(known) = now.tables.get(&row.number(0)) {
-                let problem = "a label of its enum was renamed, which changes values without events";
-                self.report_stale_column("renamed-label", &known.name, row.text(1), row.flag(2), problem)?;
+                let problem =
+                    "a label of its enum was renamed, which changes values without events";
+                self.report_stale_column(
+                    "renamed-label",
+                    &known.name,
+                    row.text(1),
+                    row.flag(2),
+                    problem,
+                )?;
             }
         }
         Ok(())

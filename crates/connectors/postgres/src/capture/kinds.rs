@@ -38,14 +38,18 @@ impl ValueModes {
             includes_unknown: config.boolean("include.unknown.datatypes"),
             placeholder: Placeholder::new(config),
             wants_placeholder: config.is_set("unavailable.value.placeholder"),
-            reselectors: Reselectors::from_config(config).map_err(|problem| ConnectError::config(problem.message))?,
+            reselectors: Reselectors::from_config(config)
+                .map_err(|problem| ConnectError::config(problem.message))?,
         })
     }
 
     /// Returns the conditions under which a column's value is re-read from the table.
     pub(super) fn reselect(&self, table: &TableId, column: &str) -> Result<Reselect> {
         if self.reselectors.is_empty() {
-            return Ok(Reselect { if_unavailable: !self.wants_placeholder, ..Reselect::default() });
+            return Ok(Reselect {
+                if_unavailable: !self.wants_placeholder,
+                ..Reselect::default()
+            });
         }
         self.reselectors.column(table, column)
     }
@@ -101,28 +105,62 @@ pub(super) fn resolve(types: &Types, oid: u32, modifier: i32) -> ResolvedType {
 }
 
 fn resolve_at_depth(types: &Types, oid: u32, modifier: i32, depth: usize) -> ResolvedType {
-    let plain = |kind| ResolvedType { kind, size: (UNLIMITED, 0) };
+    let plain = |kind| ResolvedType {
+        kind,
+        size: (UNLIMITED, 0),
+    };
     // If the type has been dropped since the change, fall back to its text value.
-    let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else { return plain(Text(None)) };
+    let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else {
+        return plain(Text(None));
+    };
     match &found.shape {
         TypeKind::Base => resolve_base_type(&found.name, modifier, types.money_scale),
         TypeKind::Domain(below, modifier) => resolve_at_depth(types, *below, *modifier, depth + 1),
         TypeKind::Enum(labels) => plain(Enum(labels.clone())),
         TypeKind::Other => plain(Unknown),
-        TypeKind::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => {
+        TypeKind::Array(..)
+            if [
+                "_money",
+                "_name",
+                "_interval",
+                "_bit",
+                "_varbit",
+                "_xml",
+                "_point",
+            ]
+            .contains(&&*found.name) =>
+        {
             plain(Omitted)
         }
         TypeKind::Array(element, delimiter) => {
             let element = resolve_at_depth(types, *element, modifier, depth + 1);
-            ResolvedType { kind: Array(element.kind.into(), *delimiter), size: element.size }
+            ResolvedType {
+                kind: Array(element.kind.into(), *delimiter),
+                size: element.size,
+            }
         }
     }
 }
 
 fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedType {
-    let precision = if modifier & 0xffff <= 6 { modifier as u8 } else { 6 };
-    let timed = |width: i64| (width + [0, 3, 3, 4, 5, 6, 7][usize::from(precision)], precision.into());
-    let length = |overhead: i32| if modifier < overhead { UNLIMITED } else { (modifier - overhead).into() };
+    let precision = if modifier & 0xffff <= 6 {
+        modifier as u8
+    } else {
+        6
+    };
+    let timed = |width: i64| {
+        (
+            width + [0, 3, 3, 4, 5, 6, 7][usize::from(precision)],
+            precision.into(),
+        )
+    };
+    let length = |overhead: i32| {
+        if modifier < overhead {
+            UNLIMITED
+        } else {
+            (modifier - overhead).into()
+        }
+    };
     let (kind, size) = match name {
         "bool" => (Boolean, (1, 0)),
         "int2" => (Int16, (5, 0)),
@@ -153,8 +191,12 @@ fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedTyp
 
 fn unsized_kind(name: &str, money_scale: i64) -> Kind {
     match name {
-        "text" | "name" | "citext" | "isbn" | "inet" | "cidr" | "macaddr" | "macaddr8" => Text(None),
-        "int4range" | "int8range" | "numrange" | "daterange" | "tsrange" | "tstzrange" => Text(None),
+        "text" | "name" | "citext" | "isbn" | "inet" | "cidr" | "macaddr" | "macaddr8" => {
+            Text(None)
+        }
+        "int4range" | "int8range" | "numrange" | "daterange" | "tsrange" | "tstzrange" => {
+            Text(None)
+        }
         "json" | "jsonb" => Text(Some("data.Json")),
         "xml" => Text(Some("data.Xml")),
         "uuid" => Text(Some("data.Uuid")),
@@ -176,7 +218,11 @@ fn unsized_kind(name: &str, money_scale: i64) -> Kind {
 impl Kind {
     /// Returns a required schema without a default, or `None` if this type is omitted from events.
     pub(super) fn schema(&self, forms: &ValueModes) -> Option<Schema> {
-        let Modes { decimal, time, binary } = forms.modes;
+        let Modes {
+            decimal,
+            time,
+            binary,
+        } = forms.modes;
         Some(match self {
             Boolean | Bits(1) => Schema::new(Type::Boolean),
             Int16 => Schema::new(Type::Int16),
@@ -185,7 +231,10 @@ impl Kind {
             Float32 => Schema::new(Type::Float32),
             Float64 => Schema::new(Type::Float64),
             Numeric(None) if decimal == DecimalMode::Precise => types::variable_decimal(),
-            Numeric(size) => size.map_or_else(|| decimal.schema(0, 0), |(precision, scale)| decimal.schema(precision, scale)),
+            Numeric(size) => size.map_or_else(
+                || decimal.schema(0, 0),
+                |(precision, scale)| decimal.schema(precision, scale),
+            ),
             Money(_) if decimal == DecimalMode::Precise => Schema::decimal(forms.money_scale),
             Money(_) => decimal.schema(0, 0),
             Text(None) => Schema::new(Type::String),
@@ -200,19 +249,26 @@ impl Kind {
             ZonedTimestamp(_) => logical_schema(Type::String, "time.ZonedTimestamp"),
             Interval if forms.interval_as_text => logical_schema(Type::String, "time.Interval"),
             Interval => logical_schema(Type::Int64, "time.MicroDuration"),
-            Hstore if forms.hstore_as_map => {
-                Schema::new(Type::Map(Schema::shared(Type::String, false), Schema::shared(Type::String, true)))
-            }
+            Hstore if forms.hstore_as_map => Schema::new(Type::Map(
+                Schema::shared(Type::String, false),
+                Schema::shared(Type::String, true),
+            )),
             Hstore => logical_schema(Type::String, "data.Json"),
             Point => types::point(),
             Spatial(name) => types::geometry(name),
             Vector(element) => {
-                let name = if **element == Float64 { "data.DoubleVector" } else { "data.FloatVector" };
+                let name = if **element == Float64 {
+                    "data.DoubleVector"
+                } else {
+                    "data.FloatVector"
+                };
                 logical_schema(Type::Array(element.schema(forms)?.into()), name)
             }
             Array(element, _) => {
                 let is_optional = !matches!(**element, Enum(_));
-                Schema::new(Type::Array(SchemaRef::new(element.schema(forms)?.with_optional(is_optional))))
+                Schema::new(Type::Array(SchemaRef::new(
+                    element.schema(forms)?.with_optional(is_optional),
+                )))
             }
             Omitted => return None,
             Figure | Unknown => forms.includes_unknown.then(|| binary.schema())?,

@@ -36,26 +36,52 @@ pub(super) struct ReplicationLink {
 
 impl ReplicationLink {
     /// Starts streaming commits at `from` (0 for the slot's start). `catalog` is a regular session.
-    pub(super) async fn open(settings: &Settings, catalog: &mut Session, from: Lsn) -> Result<ReplicationLink> {
+    pub(super) async fn open(
+        settings: &Settings,
+        catalog: &mut Session,
+        from: Lsn,
+    ) -> Result<ReplicationLink> {
         slot::wait_until_inactive(catalog, settings).await?;
         let mut session = settings.connect_to_replicate().await?;
-        let query =
-            "SELECT setting, current_setting('server_version_num'), pg_backend_pid() FROM pg_settings WHERE name = 'wal_sender_timeout'";
+        let query = "SELECT setting, current_setting('server_version_num'), pg_backend_pid() FROM \
+                     pg_settings WHERE name = 'wal_sender_timeout'";
         let facts = session.query_one(query).await?;
-        let messages = if facts.number(1) >= 140_000 { ", messages 'true'" } else { "" };
-        let options = format!("proto_version '1', publication_names {}{messages}", literal(&quoted(settings.publication())));
-        session.begin(&format!("START_REPLICATION SLOT {} LOGICAL {from} ({options})", quoted(settings.slot()))).await?;
+        let messages = if facts.number(1) >= 140_000 {
+            ", messages 'true'"
+        } else {
+            ""
+        };
+        let options = format!(
+            "proto_version '1', publication_names {}{messages}",
+            literal(&quoted(settings.publication()))
+        );
+        session
+            .begin(&format!(
+                "START_REPLICATION SLOT {} LOGICAL {from} ({options})",
+                quoted(settings.slot())
+            ))
+            .await?;
         while session.next().await?.tag != b'W' {}
 
         // The server would silently start at a later LSN. The slot cannot move while we hold it.
         let found = slot::look_up(catalog, settings).await?;
-        if let Some(gap) = slot::find_wal_gap(found.as_ref(), settings, from).filter(|_| from != Lsn(0)) {
+        if let Some(gap) =
+            slot::find_wal_gap(found.as_ref(), settings, from).filter(|_| from != Lsn(0))
+        {
             return Err(slot::lost_changes_error(&gap, from));
         }
         // A responsive server replies within half of its `wal_sender_timeout`.
-        let servers_limit = Duration::from_millis(u64::try_from(facts.number(0)).ok().filter(|ms| *ms > 0).unwrap_or(60_000));
+        let servers_limit = Duration::from_millis(
+            u64::try_from(facts.number(0))
+                .ok()
+                .filter(|ms| *ms > 0)
+                .unwrap_or(60_000),
+        );
         let limit = servers_limit.min(settings.limit);
-        let interval = settings.config.millis("status.update.interval.ms").min(limit / 3);
+        let interval = settings
+            .config
+            .millis("status.update.interval.ms")
+            .min(limit / 3);
         let (confirmed, now) = (found.map_or(Lsn(0), |slot| slot.confirmed), Instant::now());
         Ok(ReplicationLink {
             session,
@@ -84,7 +110,12 @@ impl ReplicationLink {
     }
 
     async fn send_status(&mut self, flushed: Lsn, wants_reply: bool) -> Result<()> {
-        let numbers = [self.received.max(flushed).0, flushed.0, flushed.0, (now_nanos() / 1000 - EPOCH_MICROS) as u64];
+        let numbers = [
+            self.received.max(flushed).0,
+            flushed.0,
+            flushed.0,
+            (now_nanos() / 1000 - EPOCH_MICROS) as u64,
+        ];
         let write = |out: &mut bytes::BytesMut| {
             out.put_slice(b"d\0\0\0\x26r");
             numbers.into_iter().for_each(|number| out.put_u64(number));
@@ -95,7 +126,12 @@ impl ReplicationLink {
     }
 
     /// Waits for more bytes, but not beyond `deadline`.
-    pub(super) async fn wait(&mut self, outlet: &mut BatchSender, settings: &Settings, deadline: Instant) -> Result<()> {
+    pub(super) async fn wait(
+        &mut self,
+        outlet: &mut BatchSender,
+        settings: &Settings,
+        deadline: Instant,
+    ) -> Result<()> {
         if std::mem::take(&mut self.is_drained) {
             self.session.pause(READ_LINGER).await?;
         }
@@ -117,22 +153,35 @@ impl ReplicationLink {
 
     /// The server is silent while it decodes a large transaction with no published changes.
     /// Reconnecting would restart that work, so this fails only if the WAL sender is not busy.
-    async fn check_liveness(&mut self, outlet: &mut BatchSender, settings: &Settings) -> Result<()> {
+    async fn check_liveness(
+        &mut self,
+        outlet: &mut BatchSender,
+        settings: &Settings,
+    ) -> Result<()> {
         let question = timeout(MIN_QUERY_TIMEOUT, is_sender_busy(settings, self.pid));
         match self.run_with_keepalive(outlet, question).await? {
-            Ok(Ok(true)) => tracing::info!("the server is decoding a large transaction, and has sent nothing for {:?}", self.limit),
+            Ok(Ok(true)) => tracing::info!(
+                "the server is decoding a large transaction, and has sent nothing for {:?}",
+                self.limit
+            ),
             // "Too many connections" proves that the server is alive, and reconnecting would fail.
             Ok(Err(error)) if has_code(&error, "53300") => {}
             // The WAL sender may have just finished decoding.
             _ => {
-                timeout(self.limit / 3, self.session.fill()).await.map_err(|_| self.session.timeout_error(self.limit))??;
+                timeout(self.limit / 3, self.session.fill())
+                    .await
+                    .map_err(|_| self.session.timeout_error(self.limit))??;
             }
         }
         self.last_heard = Instant::now();
         Ok(())
     }
 
-    pub(super) async fn run_with_keepalive<T>(&mut self, outlet: &mut BatchSender, work: impl Future<Output = T>) -> Result<T> {
+    pub(super) async fn run_with_keepalive<T>(
+        &mut self,
+        outlet: &mut BatchSender,
+        work: impl Future<Output = T>,
+    ) -> Result<T> {
         let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
@@ -144,7 +193,12 @@ impl ReplicationLink {
     }
 
     /// Hands a batch to the worker, and keeps sending status updates meanwhile.
-    pub(super) async fn deliver(&mut self, batch: SourceBatch, outlet: &mut BatchSender, settings: &Settings) -> Result<()> {
+    pub(super) async fn deliver(
+        &mut self,
+        batch: SourceBatch,
+        outlet: &mut BatchSender,
+        settings: &Settings,
+    ) -> Result<()> {
         let (batches, start) = (outlet.batches.clone(), Instant::now());
         let mut next_probe = start + Duration::from_secs(5);
         loop {
@@ -170,7 +224,11 @@ impl ReplicationLink {
 
     async fn on_stored(&mut self, is_running: bool, outlet: &mut BatchSender) -> Result<()> {
         self.report(outlet).await?;
-        if is_running { Ok(()) } else { Err(task_stopped_error()) }
+        if is_running {
+            Ok(())
+        } else {
+            Err(task_stopped_error())
+        }
     }
 }
 

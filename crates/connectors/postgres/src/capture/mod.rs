@@ -43,7 +43,8 @@ mod unverified;
 mod values;
 
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result, SourceConnector, SourceTask, async_trait,
+    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result,
+    SourceConnector, SourceTask, async_trait,
 };
 use ottla_connector_capture::incremental::Snapshots;
 
@@ -53,15 +54,33 @@ use self::task::CaptureTask;
 use crate::connection::has_code;
 
 pub(crate) fn plugin() -> Plugin {
-    Plugin::source("io.debezium.connector.postgresql.PostgresConnector", config::config_def, || Box::new(PostgresConnector))
+    Plugin::source(
+        "io.debezium.connector.postgresql.PostgresConnector",
+        config::config_def,
+        || Box::new(PostgresConnector),
+    )
 }
 
 /// The fuzz target for the PostgreSQL parsers.
 pub fn fuzz(bytes: &[u8]) {
-    let _ = (pgoutput::parse(bytes), reader::Reader::new(bytes).data_row(), reader::Reader::new(bytes).row_description());
+    let _ = (
+        pgoutput::parse(bytes),
+        reader::Reader::new(bytes).data_row(),
+        reader::Reader::new(bytes).row_description(),
+    );
     let text = String::from_utf8_lossy(bytes);
-    let _ = (text::date(&text), text::time(&text), text::timestamp(&text), text::interval(&text));
-    let _ = (text::bits(&text), text::array(&text, ','), text::hstore(&text), defaults::evaluate(&text));
+    let _ = (
+        text::date(&text),
+        text::time(&text),
+        text::timestamp(&text),
+        text::interval(&text),
+    );
+    let _ = (
+        text::bits(&text),
+        text::array(&text, ','),
+        text::hstore(&text),
+        defaults::evaluate(&text),
+    );
 }
 
 struct PostgresConnector;
@@ -78,7 +97,11 @@ impl Connector for PostgresConnector {
             match async { plan::connect(&Settings::new(config)?).await }.await {
                 Ok(session) => session.close().await,
                 Err(error) => {
-                    let key = if has_code(&error, "28P01") { "database.password" } else { "database.hostname" };
+                    let key = if has_code(&error, "28P01") {
+                        "database.password"
+                    } else {
+                        "database.hostname"
+                    };
                     problems.push(ConfigProblem::new(key, error.to_string()));
                 }
             }
@@ -89,9 +112,15 @@ impl Connector for PostgresConnector {
 
 #[async_trait]
 impl SourceConnector for PostgresConnector {
-    async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
+    async fn start_task(
+        &self,
+        config: &Config,
+        context: Context,
+        offsets: Offsets,
+    ) -> Result<Box<dyn SourceTask>> {
         let snapshots = Snapshots::open(config, &context, &offsets)?;
-        let task = CaptureTask::start(Settings::new(config)?, context, &offsets, snapshots.clone()).await?;
+        let task = CaptureTask::start(Settings::new(config)?, context, &offsets, snapshots.clone())
+            .await?;
         Ok(snapshots.wrap_task(task))
     }
 
@@ -104,10 +133,19 @@ impl SourceConnector for PostgresConnector {
         config.string("snapshot.mode") != "always"
     }
 
-    async fn alter_offsets(&self, config: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        offsets: &[(JsonMap, Option<JsonMap>)],
+    ) -> Result<bool> {
         let own = position::partition(config.string("topic.prefix"));
-        for (partition, offset) in offsets.iter().filter_map(|(partition, offset)| Some((partition, offset.as_ref()?))) {
-            if *partition == baseline::partition(config.string("topic.prefix")) || Snapshots::check_offset(config, partition, offset)? {
+        for (partition, offset) in offsets
+            .iter()
+            .filter_map(|(partition, offset)| Some((partition, offset.as_ref()?)))
+        {
+            if *partition == baseline::partition(config.string("topic.prefix"))
+                || Snapshots::check_offset(config, partition, offset)?
+            {
                 continue;
             }
             if *partition != own {

@@ -20,8 +20,14 @@ pub(super) struct PublicationFilter {
 impl PublicationFilter {
     /// `oid` is the table that changes are published under. The server ignores filters on its
     /// partitions and parents, and on tables whose whole schema is published.
-    pub(super) async fn read(session: &mut Session, settings: &Settings, oid: i64) -> Result<PublicationFilter> {
-        if settings.config.string("snapshot.mode") == "initial_only" || catalog::version(session).await? < 150_000 {
+    pub(super) async fn read(
+        session: &mut Session,
+        settings: &Settings,
+        oid: i64,
+    ) -> Result<PublicationFilter> {
+        if settings.config.string("snapshot.mode") == "initial_only"
+            || catalog::version(session).await? < 150_000
+        {
             return Ok(PublicationFilter::default());
         }
         let query = format!(
@@ -34,15 +40,28 @@ impl PublicationFilter {
             literal(settings.publication())
         );
         let rows = session.query(&query).await?;
-        let texts = |column| rows.iter().map(move |row| row.text(column).to_owned()).filter(|text| !text.is_empty());
-        Ok(PublicationFilter { filter: texts(0).next(), columns: texts(1).collect(), identity: texts(2).collect() })
+        let texts = |column| {
+            rows.iter()
+                .map(move |row| row.text(column).to_owned())
+                .filter(|text| !text.is_empty())
+        };
+        Ok(PublicationFilter {
+            filter: texts(0).next(),
+            columns: texts(1).collect(),
+            identity: texts(2).collect(),
+        })
     }
 
     /// Uses the replica identity as the key if the column list includes it but not the table's key.
     /// Streamed changes use that key, and would otherwise never match the snapshot's rows.
     pub(super) fn choose_key(&self, attributes: &mut [Attribute]) {
-        let lacks_key = attributes.iter().any(|it| it.key_position.is_some() && !self.columns.contains(&it.name));
-        if lacks_key && !self.identity.is_empty() && self.identity.iter().all(|name| self.columns.contains(name)) {
+        let lacks_key = attributes
+            .iter()
+            .any(|it| it.key_position.is_some() && !self.columns.contains(&it.name));
+        if lacks_key
+            && !self.identity.is_empty()
+            && self.identity.iter().all(|name| self.columns.contains(name))
+        {
             for attribute in attributes {
                 attribute.key_position = self.identity.contains(&attribute.name).then_some(1);
             }
@@ -51,6 +70,8 @@ impl PublicationFilter {
 
     /// Key columns are always kept, because nothing else identifies the rows.
     pub(super) fn keeps(&self, attribute: &Attribute) -> bool {
-        self.columns.is_empty() || attribute.key_position.is_some() || self.columns.contains(&attribute.name)
+        self.columns.is_empty()
+            || attribute.key_position.is_some()
+            || self.columns.contains(&attribute.name)
     }
 }

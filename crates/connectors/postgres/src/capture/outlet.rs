@@ -40,9 +40,15 @@ impl BatchSender {
         batch.records = records;
         if let Some(position) = position {
             let mut offset = position.to_offset();
-            offset.extend(self.doubts.clone().map(|text| (unverified::OFFSET_KEY.to_owned(), text.into())));
+            offset.extend(
+                self.doubts
+                    .clone()
+                    .map(|text| (unverified::OFFSET_KEY.to_owned(), text.into())),
+            );
             batch.offsets.insert(self.partition.clone(), offset);
-            batch.offsets.extend(std::mem::take(&mut self.waiting.lock()));
+            batch
+                .offsets
+                .extend(std::mem::take(&mut self.waiting.lock()));
         }
         self.snapshots.attach(&mut batch);
         batch
@@ -58,10 +64,20 @@ impl BatchSender {
         offset.insert(LOSS_REASON_KEY.to_owned(), reason.into());
         batch.offsets.insert(self.partition.clone(), offset);
         self.snapshots.attach(&mut batch);
-        self.batches.send(Ok(batch)).await.map_err(|_| task_stopped_error())
+        self.batches
+            .send(Ok(batch))
+            .await
+            .map_err(|_| task_stopped_error())
     }
 
-    pub(super) async fn send(&self, records: Vec<Record>, position: Option<Position>) -> Result<()> {
-        self.batches.send(Ok(self.batch(records, position))).await.map_err(|_| task_stopped_error())
+    pub(super) async fn send(
+        &self,
+        records: Vec<Record>,
+        position: Option<Position>,
+    ) -> Result<()> {
+        self.batches
+            .send(Ok(self.batch(records, position)))
+            .await
+            .map_err(|_| task_stopped_error())
     }
 }

@@ -103,28 +103,55 @@ pub(super) fn parse(body: &[u8]) -> Result<ReplicationMessage<'_>> {
     let mut reader = Reader::new(body);
     let (kind, lsn) = (reader.u8()?, Lsn(reader.u64()?));
     match kind {
-        b'k' => Ok(ReplicationMessage::Keepalive { end: lsn, wants_reply: reader.bytes(9)?[8] != 0 }),
-        b'w' => reader.bytes(16).and_then(|_| message(reader)).map(|message| ReplicationMessage::Message(lsn, message)),
+        b'k' => Ok(ReplicationMessage::Keepalive {
+            end: lsn,
+            wants_reply: reader.bytes(9)?[8] != 0,
+        }),
+        b'w' => reader
+            .bytes(16)
+            .and_then(|_| message(reader))
+            .map(|message| ReplicationMessage::Message(lsn, message)),
         _ => Err(malformed()),
     }
 }
 
 fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
     Ok(match reader.u8()? {
-        b'B' => {
-            Message::Begin { commit: Lsn(reader.u64()?), micros: (reader.u64()? as i64).saturating_add(EPOCH_MICROS), xid: reader.u32()? }
-        }
-        b'C' => Message::Commit { end: Lsn(reader.bytes(9).and_then(|_| reader.u64())?) },
-        b'O' => Message::Origin { lsn: Lsn(reader.u64()?), name: reader.text()? },
+        b'B' => Message::Begin {
+            commit: Lsn(reader.u64()?),
+            micros: (reader.u64()? as i64).saturating_add(EPOCH_MICROS),
+            xid: reader.u32()?,
+        },
+        b'C' => Message::Commit {
+            end: Lsn(reader.bytes(9).and_then(|_| reader.u64())?),
+        },
+        b'O' => Message::Origin {
+            lsn: Lsn(reader.u64()?),
+            name: reader.text()?,
+        },
         b'Y' => Message::Type,
         b'R' => {
-            let (oid, id, identity) = (reader.u32()?, TableId::new(reader.text()?, reader.text()?), reader.u8()?);
+            let (oid, id, identity) = (
+                reader.u32()?,
+                TableId::new(reader.text()?, reader.text()?),
+                reader.u8()?,
+            );
             let mut columns = Vec::new();
             for _ in 0..reader.u16()? {
                 let (in_identity, name) = (reader.u8()? & 1 == 1, reader.text()?.into_owned());
-                columns.push(RelationColumn { in_identity, name, type_oid: reader.u32()?, modifier: reader.u32()? as i32 });
+                columns.push(RelationColumn {
+                    in_identity,
+                    name,
+                    type_oid: reader.u32()?,
+                    modifier: reader.u32()? as i32,
+                });
             }
-            Message::Relation(Relation { oid, id, identity, columns })
+            Message::Relation(Relation {
+                oid,
+                id,
+                identity,
+                columns,
+            })
         }
         kind @ (b'I' | b'U' | b'D') => {
             let (relation, (first, tuple)) = (reader.u32()?, tuple(&mut reader)?);
@@ -141,9 +168,11 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             let (count, _options) = (reader.u32()?, reader.u8()?);
             Message::Truncate((0..count).map(|_| reader.u32()).collect::<Result<_>>()?)
         }
-        b'M' => {
-            Message::Logical { is_transactional: reader.bytes(9)?[0] & 1 == 1, prefix: reader.text()?, content: reader.length_prefixed()? }
-        }
+        b'M' => Message::Logical {
+            is_transactional: reader.bytes(9)?[0] & 1 == 1,
+            prefix: reader.text()?,
+            content: reader.length_prefixed()?,
+        },
         _ => return Err(malformed()),
     })
 }
@@ -159,7 +188,13 @@ fn tuple<'a>(reader: &mut Reader<'a>) -> Result<(u8, Tuple<'a>)> {
             _ => return Err(malformed()),
         });
     }
-    Ok((kind, Tuple { cells, is_partial: kind == b'K' }))
+    Ok((
+        kind,
+        Tuple {
+            cells,
+            is_partial: kind == b'K',
+        },
+    ))
 }
 
 #[cfg(test)]
@@ -175,11 +210,23 @@ mod tests {
     #[test]
     fn a_key_update_has_both_rows_and_fails_if_truncated() {
         let bytes = wrap_in_xlog_data(b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u");
-        let old = Some(Tuple { cells: vec![Cell::Text(b"1"), Cell::Null], is_partial: true });
-        let new = Tuple { cells: vec![Cell::Text(b"2"), Cell::Unchanged], is_partial: false };
+        let old = Some(Tuple {
+            cells: vec![Cell::Text(b"1"), Cell::Null],
+            is_partial: true,
+        });
+        let new = Tuple {
+            cells: vec![Cell::Text(b"2"), Cell::Unchanged],
+            is_partial: false,
+        };
         assert_eq!(
             parse(&bytes),
-            Ok(ReplicationMessage::Message(Lsn(7), Message::Row { relation: 9, change: RowChange::Update(old, new) }))
+            Ok(ReplicationMessage::Message(
+                Lsn(7),
+                Message::Row {
+                    relation: 9,
+                    change: RowChange::Update(old, new)
+                }
+            ))
         );
         assert!((0..bytes.len()).all(|length| parse(&bytes[..length]).is_err()));
     }

@@ -14,17 +14,31 @@ const SAMPLE_ROWS: usize = 10_000;
 /// Returns the first column of a query's last row, or `None` if the server rejects the query.
 async fn probe(session: &mut Session, query: &str) -> Result<Option<String>> {
     let mut answer = None;
-    let take = |cells: &[Option<&[u8]>]| answer = cells.first().copied().flatten().map(|text| String::from_utf8_lossy(text).into_owned());
-    let refusal = session.attempt(&format!("SET LOCAL lock_timeout = 100; {query}"), take).await?;
+    let take = |cells: &[Option<&[u8]>]| {
+        answer = cells
+            .first()
+            .copied()
+            .flatten()
+            .map(|text| String::from_utf8_lossy(text).into_owned())
+    };
+    let refusal = session
+        .attempt(&format!("SET LOCAL lock_timeout = 100; {query}"), take)
+        .await?;
     Ok(answer.filter(|_| refusal.is_none()))
 }
 
 async fn may_be_true(session: &mut Session, condition: &str) -> Result<bool> {
-    Ok(probe(session, &format!("SELECT {condition}")).await?.as_deref() != Some("f"))
+    Ok(probe(session, &format!("SELECT {condition}"))
+        .await?
+        .as_deref()
+        != Some("f"))
 }
 
 fn sample_query(table: &PgTable) -> String {
-    format!("(SELECT xmin, cmin FROM ONLY {} LIMIT {SAMPLE_ROWS}) sampled", sql_name(&table.id))
+    format!(
+        "(SELECT xmin, cmin FROM ONLY {} LIMIT {SAMPLE_ROWS}) sampled",
+        sql_name(&table.id)
+    )
 }
 
 /// Uses the table's size, which includes uncommitted rows and needs no table privilege.
@@ -34,7 +48,11 @@ pub(super) async fn has_rows(session: &mut Session, table: &PgTable) -> Result<b
 
 /// Returns whether any table row predates a catalog row selected by `marks`. Note that `age()`
 /// turns negative after two billion transactions.
-pub(super) async fn has_rows_before(session: &mut Session, table: &PgTable, marks: &str) -> Result<bool> {
+pub(super) async fn has_rows_before(
+    session: &mut Session,
+    table: &PgTable,
+    marks: &str,
+) -> Result<bool> {
     let condition = format!(
         "EXISTS (SELECT FROM {}, ({marks}) mark WHERE age(mark.xmin) >= 0 AND (age(sampled.xmin) NOT BETWEEN 0 AND age(mark.xmin)
            OR sampled.xmin = mark.xmin AND sampled.cmin::text::bigint < mark.cmin::text::bigint))",
@@ -51,7 +69,11 @@ pub(super) async fn had_rows_before_capture(
     membership: i64,
 ) -> Result<bool> {
     let leaf = lineage[0];
-    let partitions: Vec<i64> = lineage.iter().filter(|table| table.parent != 0).map(|table| table.oid).collect();
+    let partitions: Vec<i64> = lineage
+        .iter()
+        .filter(|table| table.parent != 0)
+        .map(|table| table.oid)
+        .collect();
     // Publishing does not block writers, so a row's age proves nothing here.
     let is_published_later = format!(
         "EXISTS (SELECT FROM pg_publication_rel r, pg_attribute birth
@@ -73,19 +95,27 @@ pub(super) async fn had_rows_before_capture(
 /// Returns the last rewrite's transaction id if it kept the TOAST table. `VACUUM FULL`, `CLUSTER`
 /// and `TRUNCATE` give that table a new file, while `ALTER TABLE` replaces it. One transaction may
 /// do both, so the TOAST table must also have been created by a different transaction.
-pub(super) async fn vacuum_or_truncate_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
+pub(super) async fn vacuum_or_truncate_xid(
+    session: &mut Session,
+    table: &PgTable,
+) -> Result<Option<i64>> {
     let query = format!(
         "SELECT c.xmin FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid
            JOIN pg_attribute birth ON attrelid = toast.oid AND attnum = -1
          WHERE c.oid = {} AND toast.relfilenode <> toast.oid AND NOT birth.xmin = c.xmin",
         table.oid
     );
-    Ok(probe(session, &query).await?.and_then(|xid| xid.parse().ok()))
+    Ok(probe(session, &query)
+        .await?
+        .and_then(|xid| xid.parse().ok()))
 }
 
 /// Returns the last rewrite's transaction id if it was `VACUUM FULL` or `CLUSTER`. Only those
 /// rewrites preserve the rows' `xmin`.
-pub(super) async fn last_vacuum_full_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
+pub(super) async fn last_vacuum_full_xid(
+    session: &mut Session,
+    table: &PgTable,
+) -> Result<Option<i64>> {
     // Check the indexes: a rewrite rebuilds them, while a later GRANT does not touch them.
     let query = format!(
         "SELECT xmin FROM pg_class WHERE oid = {oid} AND (
@@ -94,18 +124,31 @@ pub(super) async fn last_vacuum_full_xid(session: &mut Session, table: &PgTable)
         sample_query(table),
         oid = table.oid
     );
-    Ok(probe(session, &query).await?.and_then(|xid| xid.parse().ok()))
+    Ok(probe(session, &query)
+        .await?
+        .and_then(|xid| xid.parse().ok()))
 }
 
 /// Returns whether a table has a row that is older than the transaction `horizon`. `ALTER TABLE`
 /// rewrites all rows, and a later `VACUUM FULL` keeps that age.
-pub(super) async fn has_old_row(session: &mut Session, table: &PgTable, horizon: &str) -> Result<bool> {
-    let query = format!("SELECT EXISTS (SELECT FROM {} WHERE age(xmin) NOT BETWEEN 0 AND age({horizon}))", sample_query(table));
+pub(super) async fn has_old_row(
+    session: &mut Session,
+    table: &PgTable,
+    horizon: &str,
+) -> Result<bool> {
+    let query = format!(
+        "SELECT EXISTS (SELECT FROM {} WHERE age(xmin) NOT BETWEEN 0 AND age({horizon}))",
+        sample_query(table)
+    );
     Ok(probe(session, &query).await?.as_deref() == Some("t"))
 }
 
 /// Like `has_old_row`, for the TOAST table, which `ALTER TABLE` replaces and `TRUNCATE` keeps.
-pub(super) async fn has_old_toast(session: &mut Session, table: &PgTable, horizon: &str) -> Result<bool> {
+pub(super) async fn has_old_toast(
+    session: &mut Session,
+    table: &PgTable,
+    horizon: &str,
+) -> Result<bool> {
     let query = format!(
         "SELECT age(birth.xmin) NOT BETWEEN 0 AND age({horizon})
          FROM pg_class c JOIN pg_attribute birth ON attrelid = reltoastrelid AND attnum = -1 WHERE c.oid = {}",

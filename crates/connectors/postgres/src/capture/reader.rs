@@ -41,7 +41,11 @@ impl<'a> Reader<'a> {
 
     /// Reads a NUL-terminated string.
     pub(super) fn text(&mut self) -> Result<Cow<'a, str>> {
-        let length = self.0.iter().position(|byte| *byte == 0).ok_or_else(malformed)?;
+        let length = self
+            .0
+            .iter()
+            .position(|byte| *byte == 0)
+            .ok_or_else(malformed)?;
         Ok(String::from_utf8_lossy(&self.bytes(length + 1)?[..length]))
     }
 
@@ -59,12 +63,18 @@ impl<'a> Reader<'a> {
         let mut cells = Vec::with_capacity(count.into());
         for _ in 0..count {
             let length = self.u32()?;
-            cells.push(if length == u32::MAX { None } else { Some(self.bytes(length as usize)?) });
+            cells.push(if length == u32::MAX {
+                None
+            } else {
+                Some(self.bytes(length as usize)?)
+            });
         }
         Ok(cells)
     }
 
     pub(super) fn row_description(mut self) -> Result<Vec<Cow<'a, str>>> {
-        (0..self.u16()?).map(|_| self.text().and_then(|name| self.bytes(18).map(|_| name))).collect()
+        (0..self.u16()?)
+            .map(|_| self.text().and_then(|name| self.bytes(18).map(|_| name)))
+            .collect()
     }
 }

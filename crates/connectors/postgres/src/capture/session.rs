@@ -46,7 +46,11 @@ pub(super) struct Frame {
 
 impl Frame {
     fn checked(self) -> Result<Frame> {
-        if self.tag == b'E' { Err(parse_error_response(&self.body)?) } else { Ok(self) }
+        if self.tag == b'E' {
+            Err(parse_error_response(&self.body)?)
+        } else {
+            Ok(self)
+        }
     }
 }
 
@@ -79,30 +83,62 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) async fn open(options: &Options, replicates: bool, limit: Duration) -> Result<Session> {
+    pub(super) async fn open(
+        options: &Options,
+        replicates: bool,
+        limit: Duration,
+    ) -> Result<Session> {
         let login = async {
             let socket = Socket::new(options.dial().await?);
             let stream = options.secure(socket.clone()).await?;
-            let mut session = Session { stream, socket, input: BytesMut::new(), server: "the server".to_owned(), limit };
+            let mut session = Session {
+                stream,
+                socket,
+                input: BytesMut::new(),
+                server: "the server".to_owned(),
+                limit,
+            };
             session.log_in(options, replicates).await?;
-            Ok(Session { server: options.server(), ..session })
+            Ok(Session {
+                server: options.server(),
+                ..session
+            })
         };
         options.with_login_timeout(login).await
     }
 
     async fn log_in(&mut self, options: &Options, replicates: bool) -> Result<()> {
-        let names = [("user", &*options.user), ("database", &*options.database), ("application_name", &*options.application_name)];
-        let parameters = names.into_iter().chain(SETTINGS).chain(replicates.then_some(("replication", "database")));
-        self.send(|out| frontend::startup_message(parameters, out)).await?;
-        let missing = || ConnectError::config("the server asks for a password: set database.password");
-        let password = || options.password.as_ref().map(|secret| secret.expose().as_bytes()).ok_or_else(missing);
+        let names = [
+            ("user", &*options.user),
+            ("database", &*options.database),
+            ("application_name", &*options.application_name),
+        ];
+        let parameters = names
+            .into_iter()
+            .chain(SETTINGS)
+            .chain(replicates.then_some(("replication", "database")));
+        self.send(|out| frontend::startup_message(parameters, out))
+            .await?;
+        let missing =
+            || ConnectError::config("the server asks for a password: set database.password");
+        let password = || {
+            options
+                .password
+                .as_ref()
+                .map(|secret| secret.expose().as_bytes())
+                .ok_or_else(missing)
+        };
         let mut scram: Option<ScramSha256> = None;
         loop {
             let frame = self.next().await?;
             match frame.tag {
                 b'R' => {}
                 b'Z' if scram.is_none() => return Ok(()),
-                b'Z' => return Err(ConnectError::failed("the server has not proved that it knows the password")),
+                b'Z' => {
+                    return Err(ConnectError::failed(
+                        "the server has not proved that it knows the password",
+                    ));
+                }
                 _ => continue,
             }
             let mut reader = Reader::new(&frame.body);
@@ -110,30 +146,51 @@ impl Session {
                 (0, _) => {}
                 (3, _) => {
                     let password = password()?;
-                    self.send(|out| frontend::password_message(password, out)).await?;
+                    self.send(|out| frontend::password_message(password, out))
+                        .await?;
                 }
                 (5, _) => {
-                    let hash = md5_hash(options.user.as_bytes(), password()?, reader.u32()?.to_be_bytes());
-                    self.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
+                    let hash = md5_hash(
+                        options.user.as_bytes(),
+                        password()?,
+                        reader.u32()?.to_be_bytes(),
+                    );
+                    self.send(|out| frontend::password_message(hash.as_bytes(), out))
+                        .await?;
                 }
                 (10, scram) => {
-                    let scram = scram.insert(ScramSha256::new(password()?, ChannelBinding::unsupported()));
-                    self.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)).await?;
+                    let scram =
+                        scram.insert(ScramSha256::new(password()?, ChannelBinding::unsupported()));
+                    self.send(|out| {
+                        frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)
+                    })
+                    .await?;
                 }
                 (11, Some(scram)) => {
                     scram.update(reader.rest()).map_err(ConnectError::failed)?;
-                    self.send(|out| frontend::sasl_response(scram.message(), out)).await?;
+                    self.send(|out| frontend::sasl_response(scram.message(), out))
+                        .await?;
                 }
                 (12, Some(exchange)) => {
-                    exchange.finish(reader.rest()).map_err(ConnectError::failed)?;
+                    exchange
+                        .finish(reader.rest())
+                        .map_err(ConnectError::failed)?;
                     scram = None;
                 }
-                _ => return Err(ConnectError::config("pg_hba.conf asks for a method other than scram-sha-256, md5, password or cert")),
+                _ => {
+                    return Err(ConnectError::config(
+                        "pg_hba.conf asks for a method other than scram-sha-256, md5, password or \
+                         cert",
+                    ));
+                }
             }
         }
     }
 
-    pub(super) async fn send(&mut self, write: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<()> {
+    pub(super) async fn send(
+        &mut self,
+        write: impl FnOnce(&mut BytesMut) -> io::Result<()>,
+    ) -> Result<()> {
         let mut out = BytesMut::new();
         write(&mut out).map_err(ConnectError::config)?;
         let sent = async {
@@ -161,10 +218,15 @@ impl Session {
     }
 
     fn split_frame(&mut self) -> Result<Option<Frame>> {
-        let Some(&[tag, a, b, c, d]) = self.input.first_chunk() else { return Ok(None) };
+        let Some(&[tag, a, b, c, d]) = self.input.first_chunk() else {
+            return Ok(None);
+        };
         let length = i32::from_be_bytes([a, b, c, d]);
         if length < 4 || !tag.is_ascii_alphanumeric() {
-            return Err(ConnectError::failed(format!("{} does not speak PostgreSQL's protocol", self.server)));
+            return Err(ConnectError::failed(format!(
+                "{} does not speak PostgreSQL's protocol",
+                self.server
+            )));
         }
         let length = length as usize - 4;
         if self.input.len() < 5 + length {
@@ -191,7 +253,9 @@ impl Session {
 
     /// Sleeps without being woken by incoming data.
     pub(super) async fn pause(&mut self, time: Duration) -> Result<()> {
-        self.socket.deregister().map_err(|error| self.lost(&error))?;
+        self.socket
+            .deregister()
+            .map_err(|error| self.lost(&error))?;
         tokio::time::sleep(time).await;
         Ok(())
     }
@@ -206,7 +270,10 @@ impl Session {
                 return Ok(frame);
             }
             let filled = tokio::time::timeout(self.limit, self.fill()).await;
-            filled.map_err(|_| self.timeout_error(self.limit).context("database.query.timeout.ms has passed"))??;
+            filled.map_err(|_| {
+                self.timeout_error(self.limit)
+                    .context("database.query.timeout.ms has passed")
+            })??;
         }
     }
 
@@ -224,7 +291,10 @@ impl Session {
             match frame.tag {
                 b'D' => {
                     let cells = Reader::new(&frame.body).data_row()?;
-                    rows.push(Row(cells.iter().map(|cell| String::from_utf8_lossy(cell.unwrap_or_default()).into_owned()).collect()));
+                    rows.push(Row(cells
+                        .iter()
+                        .map(|cell| String::from_utf8_lossy(cell.unwrap_or_default()).into_owned())
+                        .collect()));
                 }
                 b'Z' => return Ok(rows),
                 _ => {}
@@ -234,11 +304,18 @@ impl Session {
 
     /// Runs statements outside a transaction block, and passes their rows to `take`. A server error
     /// is returned as `Some`, and leaves the session usable.
-    pub(super) async fn attempt(&mut self, sql: &str, mut take: impl FnMut(&[Option<&[u8]>])) -> Result<Option<ConnectError>> {
+    pub(super) async fn attempt(
+        &mut self,
+        sql: &str,
+        mut take: impl FnMut(&[Option<&[u8]>]),
+    ) -> Result<Option<ConnectError>> {
         self.begin(sql).await?;
         let mut refusal = None;
         loop {
-            let frame = self.next_frame().await.map_err(|lost| refusal.take().unwrap_or(lost))?;
+            let frame = self
+                .next_frame()
+                .await
+                .map_err(|lost| refusal.take().unwrap_or(lost))?;
             match frame.tag {
                 b'D' => take(&Reader::new(&frame.body).data_row()?),
                 b'E' => refusal = Some(parse_error_response(&frame.body)?),
@@ -249,7 +326,9 @@ impl Session {
     }
 
     pub(super) async fn query_one(&mut self, sql: &str) -> Result<Row> {
-        self.query(sql).await?.pop().ok_or_else(|| ConnectError::failed(format!("{} has returned no row for {sql}", self.server)))
+        self.query(sql).await?.pop().ok_or_else(|| {
+            ConnectError::failed(format!("{} has returned no row for {sql}", self.server))
+        })
     }
 
     /// Disconnects cleanly, so that the server logs no error.
@@ -262,7 +341,10 @@ impl Session {
     }
 
     fn lost(&self, cause: &dyn std::fmt::Display) -> ConnectError {
-        ConnectError::retriable(format!("the connection to {} is lost: {cause}", self.server))
+        ConnectError::retriable(format!(
+            "the connection to {} is lost: {cause}",
+            self.server
+        ))
     }
 
     pub(super) fn timeout_error(&self, limit: Duration) -> ConnectError {
@@ -276,8 +358,18 @@ pub(super) fn parse_error_response(body: &[u8]) -> Result<ConnectError> {
     while let kind @ 1.. = reader.u8()? {
         fields.push((kind, reader.text()?));
     }
-    let field = |wanted: u8| fields.iter().find(|(kind, _)| *kind == wanted).map(|(_, text)| &**text);
-    Ok(server_error(field(b'C').unwrap_or_default(), field(b'M').unwrap_or_default(), field(b'D'), field(b'H')))
+    let field = |wanted: u8| {
+        fields
+            .iter()
+            .find(|(kind, _)| *kind == wanted)
+            .map(|(_, text)| &**text)
+    };
+    Ok(server_error(
+        field(b'C').unwrap_or_default(),
+        field(b'M').unwrap_or_default(),
+        field(b'D'),
+        field(b'H'),
+    ))
 }
 
 /// Quotes a SQL string literal, assuming `standard_conforming_strings`. Unlike the library's

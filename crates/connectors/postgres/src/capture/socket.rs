@@ -41,9 +41,16 @@ impl Socket {
         self.0.lock()
     }
 
-    fn poll_registered<T>(&self, poll: impl FnOnce(Pin<&mut TcpStream>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn poll_registered<T>(
+        &self,
+        poll: impl FnOnce(Pin<&mut TcpStream>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         let mut state = self.state();
-        let mut stream = match state.take().ok_or(io::ErrorKind::NotConnected).map_err(io::Error::from)? {
+        let mut stream = match state
+            .take()
+            .ok_or(io::ErrorKind::NotConnected)
+            .map_err(io::Error::from)?
+        {
             State::Watched(stream) => stream,
             State::Unwatched(stream) => TcpStream::from_std(stream)?,
         };
@@ -54,13 +61,21 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         self.poll_registered(|stream| stream.poll_read(context, buffer))
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_registered(|stream| stream.poll_write(context, bytes))
     }
 

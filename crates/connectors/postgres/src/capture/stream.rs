@@ -48,7 +48,12 @@ pub(super) async fn follow(
 ) -> Result<()> {
     let mut catalog = settings.connect().await?;
     let link = ReplicationLink::open(settings, &mut catalog, changes.position.commit).await?;
-    let mut incremental = Incremental::new((part == StreamRange::All).then(|| outlet.snapshots.clone()), settings, &mut catalog).await?;
+    let mut incremental = Incremental::new(
+        (part == StreamRange::All).then(|| outlet.snapshots.clone()),
+        settings,
+        &mut catalog,
+    )
+    .await?;
     let mut stream = Stream {
         part,
         settings,
@@ -62,7 +67,12 @@ pub(super) async fn follow(
         records: Vec::new(),
     };
     let result = stream.run(&mut incremental).await;
-    let Stream { link, catalog, mut records, .. } = stream;
+    let Stream {
+        link,
+        catalog,
+        mut records,
+        ..
+    } = stream;
     link.session.close().await;
     if let Some(catalog) = catalog {
         catalog.close().await;
@@ -77,7 +87,10 @@ pub(super) async fn follow(
         // Retrying cannot help: the server fails or skips at this LSN even if the publication
         // exists now.
         Err(error) if position.is_some() && lacks_publication(&error, settings) => {
-            let gap = format!("the publication {} does not exist, or did not at the time of a change", settings.publication());
+            let gap = format!(
+                "the publication {} does not exist, or did not at the time of a change",
+                settings.publication()
+            );
             outlet.send_loss(changes.position, gap.clone()).await?;
             Err(slot::lost_changes_error(&gap, changes.position.commit))
         }
@@ -87,7 +100,10 @@ pub(super) async fn follow(
 
 /// Matches the error code before PostgreSQL 18, and the warning code since.
 fn lacks_publication(report: &ConnectError, settings: &Settings) -> bool {
-    (has_code(report, "42704") || has_code(report, "55000")) && report.to_string().contains(&*escape::line(settings.publication()))
+    (has_code(report, "42704") || has_code(report, "55000"))
+        && report
+            .to_string()
+            .contains(&*escape::line(settings.publication()))
 }
 
 fn is_locked(error: &ConnectError) -> bool {
@@ -96,7 +112,9 @@ fn is_locked(error: &ConnectError) -> bool {
 
 /// Drops records outside the range, and returns whether the batch should carry an offset.
 fn filter_records(part: StreamRange, settings: &Settings, records: &mut Vec<Record>) -> bool {
-    let StreamRange::RemovalsBefore(_) = part else { return true };
+    let StreamRange::RemovalsBefore(_) = part else {
+        return true;
+    };
     records.retain(|record| {
         let event = &record.value.value;
         match event.get("op").and_then(Value::as_str) {
@@ -109,13 +127,27 @@ fn filter_records(part: StreamRange, settings: &Settings, records: &mut Vec<Reco
 }
 
 fn is_fully_snapshotted(event: &Value, settings: &Settings) -> bool {
-    let name = |field: &str| event.get("source").and_then(|source| source.get(field)).and_then(Value::as_str).unwrap_or("").to_owned();
+    let name = |field: &str| {
+        event
+            .get("source")
+            .and_then(|source| source.get(field))
+            .and_then(Value::as_str)
+            .unwrap_or("")
+            .to_owned()
+    };
     let table = TableId::new(name("schema"), name("table"));
-    settings.filter.query_override(&table).is_none() && settings.filter.snapshots(&table).unwrap_or(false)
+    settings.filter.query_override(&table).is_none()
+        && settings.filter.snapshots(&table).unwrap_or(false)
 }
 
-fn table_by_oid(tables: &HashMap<u32, Option<TableVersion>>, relation: u32) -> Result<&TableVersion> {
-    tables.get(&relation).and_then(Option::as_ref).ok_or_else(malformed)
+fn table_by_oid(
+    tables: &HashMap<u32, Option<TableVersion>>,
+    relation: u32,
+) -> Result<&TableVersion> {
+    tables
+        .get(&relation)
+        .and_then(Option::as_ref)
+        .ok_or_else(malformed)
 }
 
 struct Stream<'a> {
@@ -141,7 +173,8 @@ impl Stream<'_> {
             StreamRange::Before(end) | StreamRange::RemovalsBefore(end) => end,
         };
         let (mut sent, mut sent_at) = (self.changes.position, Instant::now());
-        let beat = Some(self.settings.config.millis("heartbeat.interval.ms")).filter(|beat| !beat.is_zero());
+        let beat = Some(self.settings.config.millis("heartbeat.interval.ms"))
+            .filter(|beat| !beat.is_zero());
         loop {
             let (mut bytes, mut is_exhausted) = (0, false);
             while !self.outlet.is_full(&self.records, bytes) {
@@ -153,7 +186,9 @@ impl Stream<'_> {
                 match frame.tag {
                     b'd' => {}
                     b'c' | b'C' | b'Z' => {
-                        return Err(ConnectError::retriable("PostgreSQL has ended the stream, as it does when it shuts down"));
+                        return Err(ConnectError::retriable(
+                            "PostgreSQL has ended the stream, as it does when it shuts down",
+                        ));
                     }
                     b'N' => {
                         self.notice(parse_error_response(&frame.body)?)?;
@@ -162,22 +197,42 @@ impl Stream<'_> {
                     _ => continue,
                 }
                 match pgoutput::parse(&frame.body)? {
-                    ReplicationMessage::Keepalive { end: lsn, wants_reply } => {
+                    ReplicationMessage::Keepalive {
+                        end: lsn,
+                        wants_reply,
+                    } => {
                         self.link.received = self.link.received.max(lsn);
                         self.changes.keepalive(lsn.min(end));
                         if wants_reply {
                             self.link.answer().await?;
                         }
                     }
-                    ReplicationMessage::Message(_, Message::Begin { commit, .. }) if commit >= end => return Ok(()),
-                    ReplicationMessage::Message(lsn, Message::Logical { is_transactional: false, .. }) if lsn > end => return Ok(()),
-                    ReplicationMessage::Message(_, Message::Relation(relation)) => self.describe(relation).await?,
-                    ReplicationMessage::Message(lsn, Message::Row { relation, change }) => bytes += self.row(lsn, relation, change).await?,
+                    ReplicationMessage::Message(_, Message::Begin { commit, .. })
+                        if commit >= end =>
+                    {
+                        return Ok(());
+                    }
+                    ReplicationMessage::Message(
+                        lsn,
+                        Message::Logical {
+                            is_transactional: false,
+                            ..
+                        },
+                    ) if lsn > end => return Ok(()),
+                    ReplicationMessage::Message(_, Message::Relation(relation)) => {
+                        self.describe(relation).await?
+                    }
+                    ReplicationMessage::Message(lsn, Message::Row { relation, change }) => {
+                        bytes += self.row(lsn, relation, change).await?
+                    }
                     ReplicationMessage::Message(lsn, Message::Truncate(relations)) => {
                         self.survey.truncated(&relations);
-                        self.changes.apply(lsn, Message::Truncate(relations), &mut self.records)?;
+                        self.changes
+                            .apply(lsn, Message::Truncate(relations), &mut self.records)?;
                     }
-                    ReplicationMessage::Message(lsn, message) => self.changes.apply(lsn, message, &mut self.records)?,
+                    ReplicationMessage::Message(lsn, message) => {
+                        self.changes.apply(lsn, message, &mut self.records)?
+                    }
                 }
                 if self.changes.position.commit >= end {
                     return Ok(());
@@ -191,24 +246,36 @@ impl Stream<'_> {
                 self.records.push(heartbeat);
                 // Streaming does not depend on the heartbeat query, so a failure is only reported.
                 if let Err(error) = self.run_heartbeat_query().await {
-                    self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
+                    self.changes
+                        .events
+                        .warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
             }
             if self.part == StreamRange::All && self.survey.is_due() {
                 self.check_catalog().await?;
             }
-            let position = filter_records(self.part, self.settings, &mut self.records).then_some(self.changes.position);
-            let is_dirty = position.is_some_and(|position| position != sent || !self.outlet.waiting().is_empty());
+            let position = filter_records(self.part, self.settings, &mut self.records)
+                .then_some(self.changes.position);
+            let is_dirty = position
+                .is_some_and(|position| position != sent || !self.outlet.waiting().is_empty());
             let has_chunk_updates = position.is_some() && self.outlet.snapshots.is_dirty();
-            if !self.records.is_empty() || has_chunk_updates || (is_dirty && sent_at.elapsed() >= IDLE_INTERVAL) {
+            if !self.records.is_empty()
+                || has_chunk_updates
+                || (is_dirty && sent_at.elapsed() >= IDLE_INTERVAL)
+            {
                 self.outlet.doubts = self.changes.doubts.settle(self.changes.position.commit);
                 let room = Vec::with_capacity(self.records.len());
-                let batch = self.outlet.batch(std::mem::replace(&mut self.records, room), position);
+                let batch = self
+                    .outlet
+                    .batch(std::mem::replace(&mut self.records, room), position);
                 self.link.deliver(batch, self.outlet, self.settings).await?;
                 (sent, sent_at) = (self.changes.position, Instant::now());
             }
             if is_exhausted {
-                let deadline = Instant::now() + beat.unwrap_or(IDLE_INTERVAL).min(incremental.longest_wait());
+                let deadline = Instant::now()
+                    + beat
+                        .unwrap_or(IDLE_INTERVAL)
+                        .min(incremental.longest_wait());
                 self.link.wait(self.outlet, self.settings, deadline).await?;
             }
         }
@@ -219,7 +286,10 @@ impl Stream<'_> {
             // The upcoming snapshot covers the changes that the server skips.
             (true, StreamRange::RemovalsBefore(_)) => {}
             (true, _) => return Err(notice),
-            (false, _) => self.changes.events.warn_once(&format!("the server warns: {notice}")),
+            (false, _) => self
+                .changes
+                .events
+                .warn_once(&format!("the server warns: {notice}")),
         }
         Ok(())
     }
@@ -229,17 +299,35 @@ impl Stream<'_> {
         self.changes.events.place = ChangePosition::Lsn(lsn.0);
         let captured = self.changes.tables.get(&relation).and_then(Option::as_ref);
         if let Some(captured) = captured {
-            self.changes.doubts.see(relation, captured, &change, &self.changes.events);
+            self.changes
+                .doubts
+                .see(relation, captured, &change, &self.changes.events);
         }
-        let Some(lookup) = captured.zip(self.changes.xid()).and_then(|(captured, xid)| Lookup::new(captured, xid, &change)) else {
-            return self.changes.apply(lsn, Message::Row { relation, change }, &mut self.records).map(|()| 0);
+        let Some(lookup) = captured
+            .zip(self.changes.xid())
+            .and_then(|(captured, xid)| Lookup::new(captured, xid, &change))
+        else {
+            return self
+                .changes
+                .apply(lsn, Message::Row { relation, change }, &mut self.records)
+                .map(|()| 0);
         };
         let answer = self.answer(relation, &lookup).await?;
-        let (mut change, Changes { tables, events, doubts, .. }) = (change, &mut *self.changes);
+        let (
+            mut change,
+            Changes {
+                tables,
+                events,
+                doubts,
+                ..
+            },
+        ) = (change, &mut *self.changes);
         let captured = table_by_oid(tables, relation)?;
         lookup.track_unverified(&answer, relation, captured, doubts, events);
         let bytes = lookup.fill(&answer, &mut change, captured, events)?;
-        self.changes.apply(lsn, Message::Row { relation, change }, &mut self.records).map(|()| bytes)
+        self.changes
+            .apply(lsn, Message::Row { relation, change }, &mut self.records)
+            .map(|()| bytes)
     }
 
     async fn describe(&mut self, relation: Relation) -> Result<()> {
@@ -253,18 +341,33 @@ impl Stream<'_> {
                 // The server or a firewall may have ended the session while it was idle.
                 Err(_) => self.look_up(&relation).await?,
             };
-            let table = TableVersion::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
+            let table = TableVersion::new(
+                relation.id,
+                attributes,
+                types,
+                &self.changes.forms,
+                &mut self.changes.events,
+            )?;
             table.check_generated(&now, &mut self.changes.events)?;
             let is_key_unknown = now.is_empty() && relation.identity == b'f';
-            if table.table.key_columns.is_empty() && (is_key_unknown || now.iter().any(|it| it.key_position.is_some())) {
+            if table.table.key_columns.is_empty()
+                && (is_key_unknown || now.iter().any(|it| it.key_position.is_some()))
+            {
                 let (id, events) = (&table.table.id, &self.changes.events);
                 let cause = if is_key_unknown {
                     "it has been dropped, so its key is unknown"
                 } else {
                     "it has got a key that its older changes lack"
                 };
-                let problem = format!("{cause}; those changes have none, and their deletes remove no row from a sink");
-                events.note(&Discrepancy::new("changes-without-key", id, problem, events.refill_advice(id)));
+                let problem = format!(
+                    "{cause}; those changes have none, and their deletes remove no row from a sink"
+                );
+                events.note(&Discrepancy::new(
+                    "changes-without-key",
+                    id,
+                    problem,
+                    events.refill_advice(id),
+                ));
             }
             captured = Some(table);
         }
@@ -273,19 +376,28 @@ impl Stream<'_> {
     }
 
     /// Returns the current columns, the columns at the time of the change, and their types.
-    async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
+    async fn look_up(
+        &mut self,
+        relation: &Relation,
+    ) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
         let mut now = catalog::attributes(&mut session, relation.oid.into()).await?;
         // The change's transaction may not be visible in the catalog yet, such as one that creates
         // and fills a table. Its key and types would then be missing until the task restarts.
-        let differs = relation.columns.iter().any(|sent| !now.iter().any(|it| it.name == sent.name && it.type_oid == sent.type_oid));
+        let differs = relation.columns.iter().any(|sent| {
+            !now.iter()
+                .any(|it| it.name == sent.name && it.type_oid == sent.type_oid)
+        });
         if let Some(xid) = self.changes.xid().filter(|_| differs) {
             wait_until_visible(&mut session, xid).await?;
             now = catalog::attributes(&mut session, relation.oid.into()).await?;
         }
         // A migration may have replaced the table, and the topic then uses the new one's key.
         if now.is_empty() {
-            self.changes.events.note(&drift::dropped_table_entry(&relation.id, &self.changes.events));
+            self.changes.events.note(&drift::dropped_table_entry(
+                &relation.id,
+                &self.changes.events,
+            ));
             now = catalog::attributes_by_name(&mut session, &relation.id).await?;
         }
         let attributes = attributes_at_change(relation, &now);
@@ -300,30 +412,50 @@ impl Stream<'_> {
             return Ok(answer);
         }
         let captured = table_by_oid(&self.changes.tables, relation)?;
-        let lookups = answers.plan(lookup, relation, captured, self.link.session.peek_copy_data());
+        let lookups = answers.plan(
+            lookup,
+            relation,
+            captured,
+            self.link.session.peek_copy_data(),
+        );
         let (settings, idle) = (self.settings, self.catalog.take());
         let lock_ms = settings.config.integer("snapshot.lock.timeout.ms");
         let fetch = async {
             if let Some(mut session) = idle {
-                match answers.fetch(&mut session, relation, &lookups, lock_ms).await {
+                match answers
+                    .fetch(&mut session, relation, &lookups, lock_ms)
+                    .await
+                {
                     // The server or a firewall may have ended the session while it was idle.
                     Err(error) if !is_locked(&error) => {}
                     fetched => return fetched.map(|answer| (answer, session)),
                 }
             }
             let mut session = settings.connect().await?;
-            answers.fetch(&mut session, relation, &lookups, lock_ms).await.map(|answer| (answer, session))
+            answers
+                .fetch(&mut session, relation, &lookups, lock_ms)
+                .await
+                .map(|answer| (answer, session))
         };
         // Send keepalives, because a migration's lock may outlast the server's timeout.
-        let fetched = match self.link.run_with_keepalive(self.outlet, Box::pin(fetch)).await? {
+        let fetched = match self
+            .link
+            .run_with_keepalive(self.outlet, Box::pin(fetch))
+            .await?
+        {
             // This lock blocks all later changes, so fail instead of appearing to be running.
             Err(error) if is_locked(&error) => Err(ConnectError::retriable(
-                "the table has been locked for snapshot.lock.timeout.ms: end the transaction that pg_locks shows, or wait for it",
+                "the table has been locked for snapshot.lock.timeout.ms: end the transaction that \
+                 pg_locks shows, or wait for it",
             )),
             fetched => fetched,
         };
-        let doing =
-            |error: ConnectError| error.context(escape::line(&format!("cannot read an unchanged large value from {}", captured.table.id)));
+        let doing = |error: ConnectError| {
+            error.context(escape::line(&format!(
+                "cannot read an unchanged large value from {}",
+                captured.table.id
+            )))
+        };
         let (answer, session) = fetched.map_err(doing)?;
         self.catalog = Some(session);
         Ok(answer)
@@ -338,28 +470,46 @@ impl Stream<'_> {
 
     /// Checks the catalog. A failure is only reported, and each retry gets a longer timeout.
     async fn check_catalog(&mut self) -> Result<()> {
-        let (began, limit) = (Instant::now(), MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6)));
+        let (began, limit) = (
+            Instant::now(),
+            MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6)),
+        );
         let (settings, idle) = (self.settings, self.catalog.take());
         let check_catalog = async {
             let mut session = match idle {
                 Some(session) => session,
                 None => settings.connect().await?,
             };
-            self.survey.check_catalog(&mut session, settings, self.changes, false).await.map(|()| session)
+            self.survey
+                .check_catalog(&mut session, settings, self.changes, false)
+                .await
+                .map(|()| session)
         };
-        let looked = self.link.run_with_keepalive(self.outlet, timeout(limit, check_catalog)).await?;
+        let looked = self
+            .link
+            .run_with_keepalive(self.outlet, timeout(limit, check_catalog))
+            .await?;
         let mut interval = settings.config.millis("status.update.interval.ms");
-        match looked.unwrap_or_else(|_| Err(ConnectError::retriable("the server has not answered the catalog query in time"))) {
+        match looked.unwrap_or_else(|_| {
+            Err(ConnectError::retriable(
+                "the server has not answered the catalog query in time",
+            ))
+        }) {
             Ok(session) => (self.catalog, self.failed_checks) = (Some(session), 0),
             // The server or a firewall may have ended the session while it was idle.
-            Err(_) if self.failed_checks == 0 => (interval, self.failed_checks) = (Duration::ZERO, 1),
+            Err(_) if self.failed_checks == 0 => {
+                (interval, self.failed_checks) = (Duration::ZERO, 1)
+            }
             Err(error) => {
                 self.failed_checks = self.failed_checks.saturating_add(1);
-                self.changes.events.warn_once(&format!("cannot check the tables for changes that have no events: {error}"));
+                self.changes.events.warn_once(&format!(
+                    "cannot check the tables for changes that have no events: {error}"
+                ));
             }
         }
         self.survey.rest(began, interval);
-        self.survey.store(settings, &mut self.changes.events, self.outlet);
+        self.survey
+            .store(settings, &mut self.changes.events, self.outlet);
         Ok(())
     }
 

@@ -57,26 +57,40 @@ impl CatalogMonitor {
     /// Schedules the next check, after one that started at `began`.
     pub(super) fn rest(&mut self, began: Instant, interval: Duration) {
         self.earliest = Instant::now() + began.elapsed() * IDLE_FACTOR;
-        let interval = if self.evidence.suspects.is_empty() { interval } else { interval.min(Duration::from_secs(1)) };
+        let interval = if self.evidence.suspects.is_empty() {
+            interval
+        } else {
+            interval.min(Duration::from_secs(1))
+        };
         self.due = self.earliest.max(began + interval);
     }
 
     /// Records a Relation message. One follows each migration, so it triggers a check.
     pub(super) fn described(&mut self, relation: &Relation) {
         let oid = i64::from(relation.oid);
-        let known = self.baseline.as_ref().and_then(|baseline| baseline.tables.get(&oid)).filter(|known| known.carrier == oid);
+        let known = self
+            .baseline
+            .as_ref()
+            .and_then(|baseline| baseline.tables.get(&oid))
+            .filter(|known| known.carrier == oid);
         if known.is_some_and(|known| known.name == relation.id) {
             self.ahead.remove(&oid);
         } else if known.is_some() && !self.ahead.contains(&oid) {
             // Record this now, because the table may be renamed back before the next check.
             self.evidence.other_names.insert(oid);
         }
-        self.evidence.columns.entry(oid).or_default().extend(relation.columns.iter().map(|column| digest(&column.name)));
+        self.evidence
+            .columns
+            .entry(oid)
+            .or_default()
+            .extend(relation.columns.iter().map(|column| digest(&column.name)));
         self.due = self.earliest;
     }
 
     pub(super) fn truncated(&mut self, relations: &[u32]) {
-        self.evidence.truncated.extend(relations.iter().map(|&oid| i64::from(oid)));
+        self.evidence
+            .truncated
+            .extend(relations.iter().map(|&oid| i64::from(oid)));
     }
 
     /// Uses the current state as the baseline, if there is none.
@@ -98,10 +112,19 @@ impl CatalogMonitor {
         is_read_next: bool,
     ) -> Result<()> {
         const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
-        let Changes { events, forms, position, .. } = changes;
+        let Changes {
+            events,
+            forms,
+            position,
+            ..
+        } = changes;
         session.query(BEGIN).await?;
         let mut coverage = PublicationView::read(session, settings).await?;
-        let new_tables = coverage.as_ref().filter(|_| settings.is_filtered()).map(publication::new_tables).unwrap_or_default();
+        let new_tables = coverage
+            .as_ref()
+            .filter(|_| settings.is_filtered())
+            .map(publication::new_tables)
+            .unwrap_or_default();
         if !new_tables.is_empty() {
             session.query("COMMIT").await?;
             publication::add(session, settings, &new_tables, events).await?;
@@ -109,11 +132,18 @@ impl CatalogMonitor {
             coverage = PublicationView::read(session, settings).await?;
         }
         let Some(coverage) = coverage else {
-            events.warn_once(&format!("the publication {} has been dropped, so the next change fails the task", settings.publication()));
+            events.warn_once(&format!(
+                "the publication {} has been dropped, so the next change fails the task",
+                settings.publication()
+            ));
             return session.query("COMMIT").await.map(drop);
         };
-        let (mut now, details) = Baseline::read(session, settings, &coverage, self.baseline.as_ref()).await?;
-        let next_horizon = session.query_one("SELECT txid_snapshot_xmin(txid_current_snapshot()) % 4294967296").await?.number(0);
+        let (mut now, details) =
+            Baseline::read(session, settings, &coverage, self.baseline.as_ref()).await?;
+        let next_horizon = session
+            .query_one("SELECT txid_snapshot_xmin(txid_current_snapshot()) % 4294967296")
+            .await?
+            .number(0);
         session.query("COMMIT").await?;
 
         conditions::check(&coverage, settings, events);
@@ -122,27 +152,58 @@ impl CatalogMonitor {
             // A new task uses the slot's horizon. Storing ours would churn the offset.
             let horizon = &match self.horizon {
                 Some(xid) => format!("'{xid}'::xid"),
-                None => format!("(SELECT catalog_xmin FROM pg_replication_slots WHERE slot_name = {})", literal(settings.slot())),
+                None => format!(
+                    "(SELECT catalog_xmin FROM pg_replication_slots WHERE slot_name = {})",
+                    literal(settings.slot())
+                ),
             };
-            let comparison = Comparison { session, coverage: &coverage, events, forms, evidence, reached, horizon, drift };
+            let comparison = Comparison {
+                session,
+                coverage: &coverage,
+                events,
+                forms,
+                evidence,
+                reached,
+                horizon,
+                drift,
+            };
             drift = comparison.run(before, &mut now, &details).await?;
-            let renamed = now.tables.iter().filter(|(oid, known)| before.tables.get(oid).is_none_or(|old| old.name != known.name));
+            let renamed = now.tables.iter().filter(|(oid, known)| {
+                before
+                    .tables
+                    .get(oid)
+                    .is_none_or(|old| old.name != known.name)
+            });
             self.ahead.extend(renamed.map(|(oid, _)| *oid));
         }
         if is_read_next {
             let mut read = HashSet::new();
-            for known in now.tables.values().filter(|known| settings.filter.snapshots(&known.name).unwrap_or(false)) {
+            for known in now
+                .tables
+                .values()
+                .filter(|known| settings.filter.snapshots(&known.name).unwrap_or(false))
+            {
                 read.insert(events.read_again(&known.name));
             }
-            drift.found.retain(|found| !read.contains(&found.suggested_fix));
+            drift
+                .found
+                .retain(|found| !read.contains(&found.suggested_fix));
         }
         // Deduplicate, because all partitions of a table report the same discrepancy.
         let mut entered = HashSet::new();
         events.place = ChangePosition::Lsn(reached.0);
-        drift.found.iter().filter(|it| entered.insert((it.kind, &it.table, &it.column))).for_each(|found| events.record(found));
+        drift
+            .found
+            .iter()
+            .filter(|it| entered.insert((it.kind, &it.table, &it.column)))
+            .for_each(|found| events.record(found));
 
         let truncated_earlier = std::mem::take(&mut self.evidence.truncated);
-        self.evidence = StreamObservations { truncated_earlier, suspects: drift.suspects, ..StreamObservations::default() };
+        self.evidence = StreamObservations {
+            truncated_earlier,
+            suspects: drift.suspects,
+            ..StreamObservations::default()
+        };
         self.ahead.retain(|oid| now.tables.contains_key(oid));
         self.is_stored &= self.baseline.as_ref() == Some(&now);
         self.baseline = Some(now);
@@ -152,19 +213,40 @@ impl CatalogMonitor {
 
     /// Returns the names under which rows are captured.
     pub(super) fn names(&self) -> HashSet<&TableId> {
-        self.baseline.iter().flat_map(|baseline| baseline.tables.values()).map(|known| &known.name).collect()
+        self.baseline
+            .iter()
+            .flat_map(|baseline| baseline.tables.values())
+            .map(|known| &known.name)
+            .collect()
     }
 
     /// Stores the baseline with the next position, if it has changed since the last call.
-    pub(super) fn store(&mut self, settings: &Settings, events: &mut Events, outlet: &mut BatchSender) {
-        let Some(baseline) = self.baseline.as_ref().filter(|_| !self.is_stored) else { return };
+    pub(super) fn store(
+        &mut self,
+        settings: &Settings,
+        events: &mut Events,
+        outlet: &mut BatchSender,
+    ) {
+        let Some(baseline) = self.baseline.as_ref().filter(|_| !self.is_stored) else {
+            return;
+        };
         let mut offset = baseline.to_offset();
-        if offset.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum::<usize>() > MAX_OFFSET_BYTES {
-            events
-                .warn_once("too many tables are captured to notice their migrations while the task is down: divide them among connectors");
+        if offset
+            .iter()
+            .map(|(key, value)| key.len() + value.as_str().map_or(0, str::len))
+            .sum::<usize>()
+            > MAX_OFFSET_BYTES
+        {
+            events.warn_once(
+                "too many tables are captured to notice their migrations while the task is down: \
+                 divide them among connectors",
+            );
             offset = JsonMap::from_iter([("omitted".to_owned(), true.into())]);
         }
-        outlet.waiting().insert(baseline::partition(settings.config.string("topic.prefix")), offset);
+        outlet.waiting().insert(
+            baseline::partition(settings.config.string("topic.prefix")),
+            offset,
+        );
         self.is_stored = true;
     }
 }

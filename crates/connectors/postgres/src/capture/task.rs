@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::{ConnectError, Context, ErrorKind, JsonMap, Offsets, Result, SourceBatch, SourceTask, async_trait};
+use ottla_connect_api::{
+    ConnectError, Context, ErrorKind, JsonMap, Offsets, Result, SourceBatch, SourceTask,
+    async_trait,
+};
 use ottla_connector_capture::incremental::Snapshots;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -33,18 +36,43 @@ pub(super) struct CaptureTask {
 
 impl CaptureTask {
     /// Returns once the slot exists, so every change after a task is running will be captured.
-    pub(super) async fn start(settings: Settings, context: Context, offsets: &Offsets, snapshots: Snapshots) -> Result<CaptureTask> {
+    pub(super) async fn start(
+        settings: Settings,
+        context: Context,
+        offsets: &Offsets,
+        snapshots: Snapshots,
+    ) -> Result<CaptureTask> {
         let partition = position::partition(settings.config.string("topic.prefix"));
-        let stored = offsets.get(&partition).map(Position::from_offset).transpose()?.flatten();
+        let stored = offsets
+            .get(&partition)
+            .map(Position::from_offset)
+            .transpose()?
+            .flatten();
         let mut changes = Changes::new(&settings, &context)?;
         let tables = baseline::partition(settings.config.string("topic.prefix"));
         let mut survey = CatalogMonitor::new(offsets.get(&tables).and_then(Baseline::from_offset));
-        let known_gap = offsets.get(&partition).and_then(|offset| offset.get(LOSS_REASON_KEY)).and_then(|reason| reason.as_str());
-        let plan = plan::plan_startup(&settings, &context, stored, known_gap, &mut changes, &mut survey).await?;
-        changes.doubts = plan.resume.and(offsets.get(&partition)).map(UnverifiedValues::from_offset).unwrap_or_default();
+        let known_gap = offsets
+            .get(&partition)
+            .and_then(|offset| offset.get(LOSS_REASON_KEY))
+            .and_then(|reason| reason.as_str());
+        let plan = plan::plan_startup(
+            &settings,
+            &context,
+            stored,
+            known_gap,
+            &mut changes,
+            &mut survey,
+        )
+        .await?;
+        changes.doubts = plan
+            .resume
+            .and(offsets.get(&partition))
+            .map(UnverifiedValues::from_offset)
+            .unwrap_or_default();
 
         let (sender, batches) = mpsc::channel(1);
-        let (stored, receiver) = watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
+        let (stored, receiver) =
+            watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
         let max_records = settings.config.count("max.batch.size");
         let mut outlet = BatchSender {
             batches: sender,
@@ -62,7 +90,12 @@ impl CaptureTask {
                 Err(error) => drop(outlet.batches.send(Err(error)).await),
             }
         });
-        Ok(CaptureTask { batches, stored: Some(stored), partition, capture })
+        Ok(CaptureTask {
+            batches,
+            stored: Some(stored),
+            partition,
+            capture,
+        })
     }
 }
 
@@ -85,10 +118,20 @@ async fn run(
         outlet.send(Vec::new(), plan.first).await?;
     }
     if let Some(part) = plan.catch_up {
-        match Box::pin(stream::follow(part, settings, &mut changes, &mut survey, outlet)).await {
+        match Box::pin(stream::follow(
+            part,
+            settings,
+            &mut changes,
+            &mut survey,
+            outlet,
+        ))
+        .await
+        {
             // The server cannot decode changes older than the publication. Ignore that error, or a
             // slot created in advance by an administrator would block the snapshot forever.
-            Err(error) if matches!(part, StreamRange::RemovalsBefore(_)) && has_code(&error, "42704") => {
+            Err(error)
+                if matches!(part, StreamRange::RemovalsBefore(_)) && has_code(&error, "42704") =>
+            {
                 changes = Changes::new(settings, context)?
             }
             result => result?,
@@ -97,7 +140,18 @@ async fn run(
     if let Some((session, lsn)) = plan.snapshot {
         snapshot::take(session, lsn, settings, &mut changes, outlet).await?;
     }
-    if plan.streams { Box::pin(stream::follow(StreamRange::All, settings, &mut changes, &mut survey, outlet)).await } else { Ok(()) }
+    if plan.streams {
+        Box::pin(stream::follow(
+            StreamRange::All,
+            settings,
+            &mut changes,
+            &mut survey,
+            outlet,
+        ))
+        .await
+    } else {
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -105,7 +159,9 @@ impl SourceTask for CaptureTask {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match timeout(POLL_WAIT, self.batches.recv()).await {
             // Polling again cannot help. A new task reconnects and resumes at the offset.
-            Ok(Some(Err(error))) if error.kind() == ErrorKind::Retriable => Err(ConnectError::failed(error)),
+            Ok(Some(Err(error))) if error.kind() == ErrorKind::Retriable => {
+                Err(ConnectError::failed(error))
+            }
             Ok(Some(result)) => result,
             Ok(None) => Err(ConnectError::failed("the capture has ended unexpectedly")),
             Err(_) => Ok(SourceBatch::default()),
@@ -114,10 +170,14 @@ impl SourceTask for CaptureTask {
 
     async fn commit(&mut self, stored: &Offsets) -> Result<()> {
         // An offset before a gap may lie beyond the server's WAL, so it is never confirmed.
-        let offset = stored.get(&self.partition).filter(|offset| !offset.contains_key(LOSS_REASON_KEY));
+        let offset = stored
+            .get(&self.partition)
+            .filter(|offset| !offset.contains_key(LOSS_REASON_KEY));
         let position = offset.map(Position::from_offset).transpose()?.flatten();
         if let (Some(position), Some(sender)) = (position, &self.stored) {
-            sender.send_if_modified(|commit| std::mem::replace(commit, position.commit) != position.commit);
+            sender.send_if_modified(|commit| {
+                std::mem::replace(commit, position.commit) != position.commit
+            });
         }
         Ok(())
     }

@@ -80,7 +80,9 @@ impl Lookup {
             RowChange::Delete(_) => return None,
         };
         let attributes = &captured.attributes;
-        if new.cells.len() != attributes.len() || !(captured.reselects_nulls || new.cells.contains(&Cell::Unchanged)) {
+        if new.cells.len() != attributes.len()
+            || !(captured.reselects_nulls || new.cells.contains(&Cell::Unchanged))
+        {
             return None;
         }
         let cell = |index: usize| unverified::logged_cell(old, new, index);
@@ -100,28 +102,65 @@ impl Lookup {
             _ => None,
         };
         let key_of = |is_part: &dyn Fn(usize) -> bool| {
-            let key: Vec<usize> = (0..attributes.len()).filter(|&index| is_part(index)).collect();
-            let texts: Vec<(String, String)> = key.iter().map(|&index| text(index)).collect::<Option<_>>()?;
+            let key: Vec<usize> = (0..attributes.len())
+                .filter(|&index| is_part(index))
+                .collect();
+            let texts: Vec<(String, String)> = key
+                .iter()
+                .map(|&index| text(index))
+                .collect::<Option<_>>()?;
             (!key.is_empty()).then_some((key, texts))
         };
-        let uses_event_key = columns.iter().any(|&index| captured.reselects[index].uses_event_key);
+        let uses_event_key = columns
+            .iter()
+            .any(|&index| captured.reselects[index].uses_event_key);
         // A partitioned table may claim a full identity that its partition does not have.
-        let (key, texts) = key_of(&|index| uses_event_key && captured.table.key_columns.contains(&index))
-            .or_else(|| key_of(&|index| attributes[index].in_identity))
-            .or_else(|| key_of(&|index| attributes[index].key_position.is_some()))?;
+        let (key, texts) =
+            key_of(&|index| uses_event_key && captured.table.key_columns.contains(&index))
+                .or_else(|| key_of(&|index| attributes[index].in_identity))
+                .or_else(|| key_of(&|index| attributes[index].key_position.is_some()))?;
 
-        let typed = columns.iter().filter(|&&index| !captured.takes_any_text(index));
-        let same_types: String =
-            typed.map(|&index| format!(" AND pg_typeof({})::oid = {}", name(index), attributes[index].type_oid)).collect();
+        let typed = columns
+            .iter()
+            .filter(|&&index| !captured.takes_any_text(index));
+        let same_types: String = typed
+            .map(|&index| {
+                format!(
+                    " AND pg_typeof({})::oid = {}",
+                    name(index),
+                    attributes[index].type_oid
+                )
+            })
+            .collect();
         let list: Vec<String> = columns.iter().map(|&index| name(index)).collect();
         let values = format!("true{same_types}, {}", list.join(", "));
-        let nulls = columns.iter().copied().filter(|&index| cell(index) == Cell::Null).collect();
+        let nulls = columns
+            .iter()
+            .copied()
+            .filter(|&index| cell(index) == Cell::Null)
+            .collect();
         let digest = unverified::digest(key.iter().map(|&index| cell(index)))?;
-        let condition = texts.iter().map(|(name, text)| format!("{name} = {text}")).collect::<Vec<_>>().join(" AND ");
+        let condition = texts
+            .iter()
+            .map(|(name, text)| format!("{name} = {text}"))
+            .collect::<Vec<_>>()
+            .join(" AND ");
         // A cast to text would not print every type as the stream does.
-        let same_texts: Vec<String> = texts.iter().map(|(name, text)| format!(r#"format('%s', {name}) COLLATE "C" = {text}"#)).collect();
+        let same_texts: Vec<String> = texts
+            .iter()
+            .map(|(name, text)| format!(r#"format('%s', {name}) COLLATE "C" = {text}"#))
+            .collect();
         let (table, has_same_text) = (sql_name(&captured.table.id), same_texts.join(" AND "));
-        Some(Lookup { xid, columns, nulls, key: (key, digest), table, values, condition, has_same_text })
+        Some(Lookup {
+            xid,
+            columns,
+            nulls,
+            key: (key, digest),
+            table,
+            values,
+            condition,
+            has_same_text,
+        })
     }
 
     /// Reports looked-up values known to come from another change, and tracks uncertain ones.
@@ -133,7 +172,9 @@ impl Lookup {
         doubts: &mut UnverifiedValues,
         events: &Events,
     ) {
-        let LookupResult::Row(values, writer) = answer else { return };
+        let LookupResult::Row(values, writer) = answer else {
+            return;
+        };
         let name = |&index: &usize| captured.attributes[index].name.clone();
         for (index, value) in self.columns.iter().zip(values) {
             let end = match (self.nulls.contains(index), value, writer) {
@@ -146,7 +187,11 @@ impl Lookup {
                     continue;
                 }
             };
-            doubts.add((oid, name(index), self.key.0.iter().map(name).collect()), self.key.1, end);
+            doubts.add(
+                (oid, name(index), self.key.0.iter().map(name).collect()),
+                self.key.1,
+                end,
+            );
         }
     }
 
@@ -169,8 +214,15 @@ impl Lookup {
             LookupResult::Gone => "the row is gone",
             LookupResult::Unreadable(reason) => reason,
         };
-        let problem = format!("cannot read a value that the log lacks from {}: {reason}", captured.table.id);
-        if self.columns.iter().any(|&index| captured.reselects[index].is_strict) {
+        let problem = format!(
+            "cannot read a value that the log lacks from {}: {reason}",
+            captured.table.id
+        );
+        if self
+            .columns
+            .iter()
+            .any(|&index| captured.reselects[index].is_strict)
+        {
             return Err(ConnectError::failed(escape::line(&format!(
                 "{problem}; set reselect.error.handling.mode=warn to continue without it"
             ))));
@@ -207,19 +259,33 @@ struct TableAccess {
 
 impl TableAccess {
     async fn query(session: &mut Session, oid: u32) -> Result<TableAccess> {
-        let query = format!("SELECT relkind = 'p', has_table_privilege(oid, 'SELECT') FROM pg_class WHERE oid = {oid}");
+        let query = format!(
+            "SELECT relkind = 'p', has_table_privilege(oid, 'SELECT') FROM pg_class WHERE oid = \
+             {oid}"
+        );
         let row = session.query(&query).await?.pop();
         let flag = |column| row.as_ref().is_some_and(|row| row.flag(column));
-        Ok(TableAccess { is_partitioned: flag(0), sees_versions: flag(1) })
+        Ok(TableAccess {
+            is_partitioned: flag(0),
+            sees_versions: flag(1),
+        })
     }
 }
 
 impl LookupCache {
     pub(super) fn take(&mut self, lookup: &Lookup) -> Option<LookupResult> {
-        if let Some((_, answer)) = self.denied.as_ref().filter(|(since, _)| since.elapsed() < DENIED_BACKOFF) {
+        if let Some((_, answer)) = self
+            .denied
+            .as_ref()
+            .filter(|(since, _)| since.elapsed() < DENIED_BACKOFF)
+        {
             return Some(answer.clone());
         }
-        let answer = self.ready.pop_front().filter(|(served, _)| served == lookup).map(|(_, answer)| answer);
+        let answer = self
+            .ready
+            .pop_front()
+            .filter(|(served, _)| served == lookup)
+            .map(|(_, answer)| answer);
         if answer.is_none() {
             self.ready.clear();
         }
@@ -227,14 +293,26 @@ impl LookupCache {
     }
 
     /// Returns `first`, and the lookups of the same table in the messages that follow it.
-    pub(super) fn plan<'a>(&self, first: &Lookup, oid: u32, captured: &TableVersion, later: impl Iterator<Item = &'a [u8]>) -> Vec<Lookup> {
+    pub(super) fn plan<'a>(
+        &self,
+        first: &Lookup,
+        oid: u32,
+        captured: &TableVersion,
+        later: impl Iterator<Item = &'a [u8]>,
+    ) -> Vec<Lookup> {
         let (mut lookups, mut xid) = (vec![first.clone()], first.xid);
         for body in later {
             match pgoutput::parse(body) {
                 _ if lookups.len() > self.reach => break,
                 Ok(ReplicationMessage::Message(_, Message::Begin { xid: next, .. })) => xid = next,
-                Ok(ReplicationMessage::Message(_, Message::Relation(relation))) if relation.oid == oid => break,
-                Ok(ReplicationMessage::Message(_, Message::Row { relation, change })) if relation == oid => {
+                Ok(ReplicationMessage::Message(_, Message::Relation(relation)))
+                    if relation.oid == oid =>
+                {
+                    break;
+                }
+                Ok(ReplicationMessage::Message(_, Message::Row { relation, change }))
+                    if relation == oid =>
+                {
                     lookups.extend(Lookup::new(captured, xid, &change));
                 }
                 _ => {}
@@ -244,14 +322,27 @@ impl LookupCache {
     }
 
     /// Returns the first lookup's result, and caches the others'. `lock_ms` is the lock timeout.
-    pub(super) async fn fetch(&mut self, session: &mut Session, oid: u32, mut lookups: &[Lookup], lock_ms: i64) -> Result<LookupResult> {
+    pub(super) async fn fetch(
+        &mut self,
+        session: &mut Session,
+        oid: u32,
+        mut lookups: &[Lookup],
+        lock_ms: i64,
+    ) -> Result<LookupResult> {
         loop {
             let access = match self.access {
                 Some(access) => access,
                 None => *self.access.insert(TableAccess::query(session, oid).await?),
             };
-            let mut round = LookupBatch { answers: vec![LookupResult::Gone; lookups.len()], unseen: Vec::new(), bytes: 0 };
-            let sql = format!("SET LOCAL lock_timeout = {lock_ms}; {}", statements(lookups, oid, access));
+            let mut round = LookupBatch {
+                answers: vec![LookupResult::Gone; lookups.len()],
+                unseen: Vec::new(),
+                bytes: 0,
+            };
+            let sql = format!(
+                "SET LOCAL lock_timeout = {lock_ms}; {}",
+                statements(lookups, oid, access)
+            );
             match session.attempt(&sql, |cells| round.add(cells)).await? {
                 None => {}
                 Some(error) if error.kind() == ErrorKind::Retriable => return Err(error),
@@ -263,13 +354,21 @@ impl LookupCache {
                 Some(error) => {
                     let answer = LookupResult::Unreadable(error.to_string());
                     self.access = None;
-                    (self.reach, self.denied) = (0, has_code(&error, "42501").then(|| (Instant::now(), answer.clone())));
+                    (self.reach, self.denied) = (
+                        0,
+                        has_code(&error, "42501").then(|| (Instant::now(), answer.clone())),
+                    );
                     return Ok(answer);
                 }
             }
             let fitting = MAX_BYTES * round.answers.len() / round.bytes.max(1);
-            self.reach = fitting.min(4 * self.reach + 4).min(MAX_LOOKUPS).saturating_sub(1);
-            let seen = lookups.iter().take_while(|lookup| !round.unseen.contains(&lookup.xid));
+            self.reach = fitting
+                .min(4 * self.reach + 4)
+                .min(MAX_LOOKUPS)
+                .saturating_sub(1);
+            let seen = lookups
+                .iter()
+                .take_while(|lookup| !round.unseen.contains(&lookup.xid));
             self.ready = seen.cloned().zip(round.answers).collect();
             match self.ready.pop_front() {
                 Some((_, answer)) => return Ok(answer),
@@ -286,8 +385,23 @@ fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
     xids.dedup();
     let mut sql = invisible_xids_sql(&xids);
     // Exclude inheriting tables, which may have a row with the same key.
-    let from = if access.is_partitioned { "FROM" } else { "FROM ONLY" };
-    for (number, Lookup { xid, table, values, condition, has_same_text, .. }) in lookups.iter().enumerate() {
+    let from = if access.is_partitioned {
+        "FROM"
+    } else {
+        "FROM ONLY"
+    };
+    for (
+        number,
+        Lookup {
+            xid,
+            table,
+            values,
+            condition,
+            has_same_text,
+            ..
+        },
+    ) in lookups.iter().enumerate()
+    {
         // A row written by a transaction's first statement cannot have been changed earlier in it.
         // `cmin` holds the statement number only until another statement tries to change the row.
         let own = match access.sees_versions {
@@ -295,9 +409,16 @@ fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
             false => String::new(),
         };
         let writer = format!("CASE WHEN NOT ({has_same_text}) THEN 'other' {own} END");
-        let _ = write!(sql, "; SELECT {number}, {writer}, {values} {from} {table} WHERE {condition} LIMIT 2");
+        let _ = write!(
+            sql,
+            "; SELECT {number}, {writer}, {values} {from} {table} WHERE {condition} LIMIT 2"
+        );
     }
-    let _ = write!(sql, "; SELECT 'end', {WAL_END_SQL}, {}::regclass::oid = {oid}", literal(&lookups[0].table));
+    let _ = write!(
+        sql,
+        "; SELECT 'end', {WAL_END_SQL}, {}::regclass::oid = {oid}",
+        literal(&lookups[0].table)
+    );
     sql
 }
 
@@ -325,21 +446,46 @@ impl LookupBatch {
                     None => WrittenBy::Before(Lsn(u64::MAX)),
                 };
                 if let Some(index) = number(index) {
-                    self.add_row(index as usize, writer, *has_same_types == Some(b"t"), values);
+                    self.add_row(
+                        index as usize,
+                        writer,
+                        *has_same_types == Some(b"t"),
+                        values,
+                    );
                 }
             }
             _ => {}
         }
     }
 
-    fn add_row(&mut self, index: usize, writer: WrittenBy, has_same_types: bool, values: &[Option<&[u8]>]) {
-        let Some(answer) = self.answers.get_mut(index) else { return };
+    fn add_row(
+        &mut self,
+        index: usize,
+        writer: WrittenBy,
+        has_same_types: bool,
+        values: &[Option<&[u8]>],
+    ) {
+        let Some(answer) = self.answers.get_mut(index) else {
+            return;
+        };
         *answer = match answer {
             LookupResult::Gone if self.bytes > MAX_BYTES => return self.answers.truncate(index),
-            LookupResult::Gone if !has_same_types => LookupResult::Unreadable("the column's type has changed".to_owned()),
+            LookupResult::Gone if !has_same_types => {
+                LookupResult::Unreadable("the column's type has changed".to_owned())
+            }
             LookupResult::Gone => {
-                self.bytes += values.iter().flatten().map(|value| value.len()).sum::<usize>();
-                LookupResult::Row(values.iter().map(|value| value.map(<[u8]>::to_vec)).collect(), writer)
+                self.bytes += values
+                    .iter()
+                    .flatten()
+                    .map(|value| value.len())
+                    .sum::<usize>();
+                LookupResult::Row(
+                    values
+                        .iter()
+                        .map(|value| value.map(<[u8]>::to_vec))
+                        .collect(),
+                    writer,
+                )
             }
             _ => LookupResult::Unreadable("several rows have its key".to_owned()),
         };
@@ -372,7 +518,8 @@ pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Resul
     while !session.query(&query).await?.is_empty() {
         if began.elapsed() >= VISIBILITY_TIMEOUT {
             return Err(ConnectError::retriable(format!(
-                "queries do not see the transaction {xid} yet: check that the standbys of synchronous_standby_names are connected"
+                "queries do not see the transaction {xid} yet: check that the standbys of \
+                 synchronous_standby_names are connected"
             )));
         }
         sleep(began.elapsed().min(Duration::from_millis(100))).await;

@@ -65,11 +65,22 @@ impl UnverifiedValues {
     /// Returns an empty set for an offset in another format.
     pub(super) fn from_offset(offset: &JsonMap) -> UnverifiedValues {
         let text = offset.get(OFFSET_KEY).and_then(|text| text.as_str());
-        let stored: Vec<StoredEntry> = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let stored: Vec<StoredEntry> = text
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
         let restored = |(subject, any_key, keys): StoredEntry| {
-            (subject, UnverifiedRows { keys: keys.into_iter().map(|(key, end)| (key, Lsn(end))).collect(), any_key: Lsn(any_key) })
+            (
+                subject,
+                UnverifiedRows {
+                    keys: keys.into_iter().map(|(key, end)| (key, Lsn(end))).collect(),
+                    any_key: Lsn(any_key),
+                },
+            )
         };
-        UnverifiedValues { subjects: stored.into_iter().map(restored).collect(), commit: Lsn(0) }
+        UnverifiedValues {
+            subjects: stored.into_iter().map(restored).collect(),
+            commit: Lsn(0),
+        }
     }
 
     /// Returns the LSN just after the start of the open transaction's commit record.
@@ -78,30 +89,62 @@ impl UnverifiedValues {
     }
 
     pub(super) fn add(&mut self, subject: TrackedColumn, key: u64, end: Lsn) {
-        let is_full = self.subjects.values().map(|rows| rows.keys.len()).sum::<usize>() >= MAX_KEYS;
+        let is_full = self
+            .subjects
+            .values()
+            .map(|rows| rows.keys.len())
+            .sum::<usize>()
+            >= MAX_KEYS;
         let rows = self.subjects.entry(subject).or_default();
-        let known = if is_full && !rows.keys.contains_key(&key) { &mut rows.any_key } else { rows.keys.entry(key).or_default() };
+        let known = if is_full && !rows.keys.contains_key(&key) {
+            &mut rows.any_key
+        } else {
+            rows.keys.entry(key).or_default()
+        };
         *known = end.max(*known);
     }
 
     /// Records in the ledger the unverified values that this change has written.
-    pub(super) fn see(&mut self, relation: u32, captured: &TableVersion, change: &RowChange<'_>, events: &Events) {
+    pub(super) fn see(
+        &mut self,
+        relation: u32,
+        captured: &TableVersion,
+        change: &RowChange<'_>,
+        events: &Events,
+    ) {
         let (old, new) = match change {
             RowChange::Insert(new) => (None, new),
             RowChange::Update(old, new) => (old.as_ref(), new),
             // If a lookup found the row despite this delete, a later insert wrote it.
             RowChange::Delete(_) => return,
         };
-        let place = |name: &String| captured.attributes.iter().take(new.cells.len()).position(|it| it.name == *name);
-        let of_table = self.subjects.range_mut((relation, String::new(), Vec::new())..).take_while(|(subject, _)| subject.0 == relation);
+        let place = |name: &String| {
+            captured
+                .attributes
+                .iter()
+                .take(new.cells.len())
+                .position(|it| it.name == *name)
+        };
+        let of_table = self
+            .subjects
+            .range_mut((relation, String::new(), Vec::new())..)
+            .take_while(|(subject, _)| subject.0 == relation);
         for ((_, column, key), rows) in of_table {
-            let (Some(column), Some(key)) = (place(column), key.iter().map(place).collect::<Option<Vec<_>>>()) else { continue };
-            let has_moved =
-                old.is_some_and(|old| key.iter().any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index))));
+            let (Some(column), Some(key)) = (
+                place(column),
+                key.iter().map(place).collect::<Option<Vec<_>>>(),
+            ) else {
+                continue;
+            };
+            let has_moved = old.is_some_and(|old| {
+                key.iter()
+                    .any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index)))
+            });
             if new.cells[column] == Cell::Unchanged && !has_moved {
                 continue;
             }
-            let end = digest(key.iter().map(|&index| logged_cell(old, new, index))).and_then(|key| rows.keys.remove(&key));
+            let end = digest(key.iter().map(|&index| logged_cell(old, new, index)))
+                .and_then(|key| rows.keys.remove(&key));
             if self.commit < end.unwrap_or_default().max(rows.any_key) {
                 captured.record_later_value(column, events);
             }
@@ -115,9 +158,17 @@ impl UnverifiedValues {
             rows.keys.retain(|_, end| *end > reached);
             !rows.keys.is_empty() || rows.any_key > reached
         });
-        let (horizon, mut room, mut stored) = (self.after_commit_lsn().max(reached), MAX_STORED_KEYS, Vec::<StoredEntry>::new());
+        let (horizon, mut room, mut stored) = (
+            self.after_commit_lsn().max(reached),
+            MAX_STORED_KEYS,
+            Vec::<StoredEntry>::new(),
+        );
         for (subject, rows) in &self.subjects {
-            let mut open = rows.keys.iter().filter(|(_, end)| **end > horizon).map(|(key, end)| (*key, end.0));
+            let mut open = rows
+                .keys
+                .iter()
+                .filter(|(_, end)| **end > horizon)
+                .map(|(key, end)| (*key, end.0));
             let keys: Vec<_> = open.by_ref().take(room).collect();
             let any_key = open.map(|(_, end)| end).fold(rows.any_key.0, u64::max);
             room -= keys.len();
@@ -143,31 +194,60 @@ mod tests {
     use super::*;
 
     fn row<'a>(id: &'a str, body: Cell<'a>) -> Tuple<'a> {
-        Tuple { cells: vec![Cell::Text(id.as_bytes()), body], is_partial: false }
+        Tuple {
+            cells: vec![Cell::Text(id.as_bytes()), body],
+            is_partial: false,
+        }
     }
 
     /// Marks the bodies of the first `count` rows as unverified up to LSN 20.
     fn with_unverified_rows(count: usize) -> UnverifiedValues {
         let mut doubts = UnverifiedValues::default();
         for id in (0..count).map(|id| id.to_string()) {
-            doubts.add((1, "body".into(), vec!["id".into()]), digest([Cell::Text(id.as_bytes())].into_iter()).unwrap(), Lsn(20));
+            doubts.add(
+                (1, "body".into(), vec!["id".into()]),
+                digest([Cell::Text(id.as_bytes())].into_iter()).unwrap(),
+                Lsn(20),
+            );
         }
         doubts
     }
 
     fn simulate_restart(mut doubts: UnverifiedValues) -> UnverifiedValues {
-        UnverifiedValues::from_offset(&doubts.settle(Lsn(5)).map(|text| (OFFSET_KEY.to_owned(), text.into())).into_iter().collect())
+        UnverifiedValues::from_offset(
+            &doubts
+                .settle(Lsn(5))
+                .map(|text| (OFFSET_KEY.to_owned(), text.into()))
+                .into_iter()
+                .collect(),
+        )
     }
 
-    fn adds_ledger_entry(mut doubts: UnverifiedValues, commit: u64, change: &RowChange<'_>) -> bool {
+    fn adds_ledger_entry(
+        mut doubts: UnverifiedValues,
+        commit: u64,
+        change: &RowChange<'_>,
+    ) -> bool {
         let entries = Arc::new(AtomicUsize::new(0));
         let counted = entries.clone();
         let count = move |text: &str| {
             counted.fetch_add(text.matches("later change").count(), Ordering::Relaxed);
         };
-        let Changes { mut events, forms, .. } = Changes::new(&test_settings(""), &Context::new("x", Some(0), count)).unwrap();
-        let attributes = ["id", "body"].map(|name| Attribute { name: name.into(), ..Attribute::default() });
-        let captured = TableVersion::new(TableId::new("s", "t"), attributes.into(), Types::default(), &forms, &mut events).unwrap();
+        let Changes {
+            mut events, forms, ..
+        } = Changes::new(&test_settings(""), &Context::new("x", Some(0), count)).unwrap();
+        let attributes = ["id", "body"].map(|name| Attribute {
+            name: name.into(),
+            ..Attribute::default()
+        });
+        let captured = TableVersion::new(
+            TableId::new("s", "t"),
+            attributes.into(),
+            Types::default(),
+            &forms,
+            &mut events,
+        )
+        .unwrap();
         doubts.commit = Lsn(commit);
         doubts.see(1, &captured, change, &events);
         entries.load(Ordering::Relaxed) > 0
@@ -180,8 +260,16 @@ mod tests {
             (19, RowChange::Update(None, row("0", text)), true),
             (19, RowChange::Update(None, row("0", Cell::Null)), true),
             (19, RowChange::Insert(row("0", text)), true),
-            (19, RowChange::Update(Some(row("7", Cell::Null)), row("0", kept)), true),
-            (19, RowChange::Update(Some(row("0", text)), row("0", kept)), false),
+            (
+                19,
+                RowChange::Update(Some(row("7", Cell::Null)), row("0", kept)),
+                true,
+            ),
+            (
+                19,
+                RowChange::Update(Some(row("0", text)), row("0", kept)),
+                false,
+            ),
             (19, RowChange::Update(None, row("0", kept)), false),
             (19, RowChange::Update(None, row("7", text)), false),
             (19, RowChange::Delete(row("0", Cell::Null)), false),
@@ -189,7 +277,11 @@ mod tests {
         ];
         for (commit, change, wanted) in cases {
             assert_eq!(
-                [with_unverified_rows(1), simulate_restart(with_unverified_rows(1))].map(|it| adds_ledger_entry(it, commit, &change)),
+                [
+                    with_unverified_rows(1),
+                    simulate_restart(with_unverified_rows(1))
+                ]
+                .map(|it| adds_ledger_entry(it, commit, &change)),
                 [wanted; 2],
                 "{commit} {change:?}"
             );
@@ -201,6 +293,13 @@ mod tests {
     fn beyond_the_key_limit_every_row_counts() {
         let other = RowChange::Insert(row("other", Cell::Null));
         let counts = [MAX_STORED_KEYS, MAX_STORED_KEYS + 1];
-        assert_eq!(counts.map(|count| adds_ledger_entry(simulate_restart(with_unverified_rows(count)), 19, &other)), [false, true]);
+        assert_eq!(
+            counts.map(|count| adds_ledger_entry(
+                simulate_restart(with_unverified_rows(count)),
+                19,
+                &other
+            )),
+            [false, true]
+        );
     }
 }

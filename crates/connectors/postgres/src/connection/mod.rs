@@ -16,7 +16,9 @@ pub(crate) use self::errors::{from_driver_error, has_code, server_error};
 pub(crate) use self::tls::{SslMode, TlsOptions};
 
 /// Detects a dead peer after about a minute.
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(30))
+    .with_interval(Duration::from_secs(5));
 
 #[derive(Clone)]
 pub(crate) struct Options {
@@ -51,14 +53,21 @@ impl Options {
     }
 
     pub(crate) fn server(&self) -> String {
-        let (open, close) = if self.host.contains(':') { ("[", "]") } else { ("", "") };
+        let (open, close) = if self.host.contains(':') {
+            ("[", "]")
+        } else {
+            ("", "")
+        };
         format!("PostgreSQL at {open}{}{close}:{}", self.host, self.port)
     }
 
     /// Connects. Dropping the client closes the connection even mid-query, which enables timeouts.
     pub(crate) async fn connect(&self) -> Result<Connection> {
         let mut config = tokio_postgres::Config::new();
-        config.user(&self.user).dbname(&self.database).application_name(&self.application_name);
+        config
+            .user(&self.user)
+            .dbname(&self.database)
+            .application_name(&self.application_name);
         config.ssl_mode(tokio_postgres::config::SslMode::Disable);
         if let Some(password) = &self.password {
             config.password(password.expose());
@@ -66,22 +75,33 @@ impl Options {
         if let Some(options) = &self.server_options {
             config.options(options);
         }
-        let login =
-            async { config.connect_raw(self.secure(self.dial().await?).await?, NoTls).await.map_err(|error| from_driver_error(&error)) };
+        let login = async {
+            config
+                .connect_raw(self.secure(self.dial().await?).await?, NoTls)
+                .await
+                .map_err(|error| from_driver_error(&error))
+        };
         let (client, connection) = self.with_login_timeout(login).await?;
         let driver = tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!("a connection to PostgreSQL has ended: {}", from_driver_error(&error));
+                tracing::debug!(
+                    "a connection to PostgreSQL has ended: {}",
+                    from_driver_error(&error)
+                );
             }
         });
         Ok(Connection { client, driver })
     }
 
     pub(crate) async fn dial(&self) -> Result<TcpStream> {
-        let socket = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(ConnectError::retriable)?;
+        let socket = TcpStream::connect((self.host.as_str(), self.port))
+            .await
+            .map_err(ConnectError::retriable)?;
         socket.set_nodelay(true).map_err(ConnectError::retriable)?;
         if self.tcp_keepalive {
-            SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE).map_err(ConnectError::retriable)?;
+            SockRef::from(&socket)
+                .set_tcp_keepalive(&KEEPALIVE)
+                .map_err(ConnectError::retriable)?;
         }
         Ok(socket)
     }
@@ -92,9 +112,19 @@ impl Options {
     }
 
     /// Runs a login within the timeout, and names the server in its errors.
-    pub(crate) async fn with_login_timeout<T>(&self, login: impl Future<Output = Result<T>>) -> Result<T> {
-        let late = |_| Err(ConnectError::retriable(format!("it has not answered within {:?}", self.connect_timeout)));
-        let result = tokio::time::timeout(self.connect_timeout, login).await.unwrap_or_else(late);
+    pub(crate) async fn with_login_timeout<T>(
+        &self,
+        login: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let late = |_| {
+            Err(ConnectError::retriable(format!(
+                "it has not answered within {:?}",
+                self.connect_timeout
+            )))
+        };
+        let result = tokio::time::timeout(self.connect_timeout, login)
+            .await
+            .unwrap_or_else(late);
         result.map_err(|error| error.context(format_args!("cannot connect to {}", self.server())))
     }
 }

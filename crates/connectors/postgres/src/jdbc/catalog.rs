@@ -25,7 +25,12 @@ fn kind(letter: &str) -> TableKind {
 
 pub(super) fn entry(row: &SimpleQueryRow) -> TableEntry {
     let id = TableId::new(Some(field(row, 0)), field(row, 1));
-    TableEntry { id, kind: kind(field(row, 2)), catalog: field(row, 3).to_owned(), is_elsewhere: false }
+    TableEntry {
+        id,
+        kind: kind(field(row, 2)),
+        catalog: field(row, 3).to_owned(),
+        is_elsewhere: false,
+    }
 }
 
 /// Returns the query for [`table`]. Domains resolve to base types, arrays to element types.
@@ -55,12 +60,36 @@ pub(super) fn columns_sql(id: &TableId) -> String {
 
 pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
     let column = |row: &SimpleQueryRow| {
-        let [is_array, is_required, has_default, auto_increment, is_computed, is_identity] =
-            [5, 6, 7, 8, 9, 10].map(|at| field(row, at) == "t");
-        let ty = if is_array { SqlType::Array(Box::new(declared_type(row))) } else { declared_type(row) };
-        let range = if let SqlType::Integer(bits @ ..64) = ty { Some((i64::MIN >> (64 - bits), i64::MAX >> (64 - bits))) } else { None };
+        let [
+            is_array,
+            is_required,
+            has_default,
+            auto_increment,
+            is_computed,
+            is_identity,
+        ] = [5, 6, 7, 8, 9, 10].map(|at| field(row, at) == "t");
+        let ty = if is_array {
+            SqlType::Array(Box::new(declared_type(row)))
+        } else {
+            declared_type(row)
+        };
+        let range = if let SqlType::Integer(bits @ ..64) = ty {
+            Some((i64::MIN >> (64 - bits), i64::MAX >> (64 - bits)))
+        } else {
+            None
+        };
         let (name, has_loose_collation) = (field(row, 1).to_owned(), field(row, 14) == "t");
-        Column { name, ty, nullable: !is_required, has_default, auto_increment, is_computed, is_identity, has_loose_collation, range }
+        Column {
+            name,
+            ty,
+            nullable: !is_required,
+            has_default,
+            auto_increment,
+            is_computed,
+            is_identity,
+            has_loose_collation,
+            range,
+        }
     };
     Some(Table {
         kind: kind(field(rows.first()?, 0)),
@@ -88,7 +117,10 @@ fn declared_type(row: &SimpleQueryRow) -> SqlType {
         Type::NAME => SqlType::Text(Some(63)),
         Type::BIT if modifier != 1 => SqlType::Bits { is_varying: false },
         Type::VARBIT => SqlType::Bits { is_varying: true },
-        Type::MONEY => SqlType::Money { scale: field(row, 11).parse().unwrap_or(2), point: field(row, 12).to_owned() },
+        Type::MONEY => SqlType::Money {
+            scale: field(row, 11).parse().unwrap_or(2),
+            point: field(row, 12).to_owned(),
+        },
         Type::TIMETZ => SqlType::ZonedTime(u8::try_from(modifier).unwrap_or(6)),
         Type::INTERVAL => SqlType::Interval(smallest_unit(modifier)),
         Type::POINT => SqlType::Point,
@@ -101,8 +133,17 @@ fn declared_type(row: &SimpleQueryRow) -> SqlType {
 /// An interval's modifier has a field mask in the upper half, and the precision in the lower.
 fn smallest_unit(modifier: i32) -> Unit {
     let second = Unit::Second(u8::try_from(modifier & 0xffff).unwrap_or(6));
-    let units = [(12, second), (11, Unit::Minute), (10, Unit::Hour), (3, Unit::Day), (1, Unit::Month)];
-    units.into_iter().find(|(bit, _)| modifier >> 16 >> bit & 1 == 1).map_or(Unit::Year, |(_, unit)| unit)
+    let units = [
+        (12, second),
+        (11, Unit::Minute),
+        (10, Unit::Hour),
+        (3, Unit::Day),
+        (1, Unit::Month),
+    ];
+    units
+        .into_iter()
+        .find(|(bit, _)| modifier >> 16 >> bit & 1 == 1)
+        .map_or(Unit::Year, |(_, unit)| unit)
 }
 
 /// `modifier` is the type modifier (`atttypmod`), or -1 for none.
@@ -119,7 +160,9 @@ pub(super) fn sql_type(ty: &Type, modifier: i32) -> SqlType {
         Type::FLOAT4 => SqlType::Float32,
         Type::FLOAT8 => SqlType::Float64,
         // The scale is a signed number of eleven bits.
-        Type::NUMERIC => SqlType::Decimal(size.map(|size| (size >> 16, ((size & 0x7ff) ^ 1024).cast_signed() - 1024))),
+        Type::NUMERIC => SqlType::Decimal(
+            size.map(|size| (size >> 16, ((size & 0x7ff) ^ 1024).cast_signed() - 1024)),
+        ),
         Type::TEXT | Type::VARCHAR | Type::BPCHAR => SqlType::Text(size.map(|size| size as usize)),
         Type::JSON | Type::JSONB => SqlType::Json,
         Type::BYTEA => SqlType::Bytes,

@@ -13,7 +13,10 @@ use async_trait::async_trait;
 use bytes::BytesMut;
 use futures_util::{FutureExt, StreamExt};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{
+    Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, SqlType, Statement, Table,
+    TableEntry, TableId,
+};
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream};
 
@@ -36,15 +39,29 @@ impl Driver for PostgresDriver {
         // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let lock_ms = (login.limit.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
         let mut settings = format!(
-            "SET LOCAL DateStyle = ISO; SET LOCAL bytea_output = hex; SET LOCAL extra_float_digits = 3; SET LOCAL lock_timeout = {lock_ms}"
+            "SET LOCAL DateStyle = ISO; SET LOCAL bytea_output = hex; SET LOCAL extra_float_digits \
+             = 3; SET LOCAL lock_timeout = {lock_ms}"
         );
         if let Some(schemas) = schemas {
-            settings += &format!("; SELECT set_config('search_path', {}, true)", Dialect::Postgres.string(&schemas));
+            settings += &format!(
+                "; SELECT set_config('search_path', {}, true)",
+                Dialect::Postgres.string(&schemas)
+            );
         }
         let connection = options.connect().await?;
         // A pooler may not contact the server until the first statement.
-        connection.client.batch_execute(&settings).await.map_err(to_connect_error)?;
-        let session = PostgresSession { connection, settings, type_lookups: String::new(), rows: None, is_binary: Vec::new() };
+        connection
+            .client
+            .batch_execute(&settings)
+            .await
+            .map_err(to_connect_error)?;
+        let session = PostgresSession {
+            connection,
+            settings,
+            type_lookups: String::new(),
+            rows: None,
+            is_binary: Vec::new(),
+        };
         Ok(Box::new(session))
     }
 }
@@ -63,7 +80,13 @@ struct PostgresSession {
 impl PostgresSession {
     async fn all_rows(&mut self, sql: &str) -> Result<Vec<SimpleQueryRow>> {
         let mut rows = Vec::new();
-        for message in self.connection.client.simple_query(&format!("{}; {sql}", self.settings)).await.map_err(to_connect_error)? {
+        for message in self
+            .connection
+            .client
+            .simple_query(&format!("{}; {sql}", self.settings))
+            .await
+            .map_err(to_connect_error)?
+        {
             match message {
                 SimpleQueryMessage::RowDescription(_) => rows.clear(),
                 SimpleQueryMessage::Row(row) => rows.push(row),
@@ -76,23 +99,31 @@ impl PostgresSession {
     /// Deallocates the statements that tokio-postgres prepares to look up user-defined types. It
     /// expects them to last as long as the connection.
     async fn release_type_lookups(&mut self) -> Result<()> {
-        let query = "SELECT name, statement, from_sql FROM pg_prepared_statements WHERE prepare_time >= now() AND name ~ '^s[0-9]+$'";
+        let query = "SELECT name, statement, from_sql FROM pg_prepared_statements WHERE \
+                     prepare_time >= now() AND name ~ '^s[0-9]+$'";
         for row in self.all_rows(query).await? {
             let [name, statement, is_restored] = [0, 1, 2].map(|at| catalog::field(&row, at));
             if is_restored != "t" {
                 self.type_lookups += &format!("PREPARE {name} AS {statement};");
             }
-            self.connection.client.batch_execute(&format!("DEALLOCATE {name}")).await.map_err(to_connect_error)?;
+            self.connection
+                .client
+                .batch_execute(&format!("DEALLOCATE {name}"))
+                .await
+                .map_err(to_connect_error)?;
         }
         Ok(())
     }
 
     fn row(&self, row: &SimpleQueryRow) -> Result<Row> {
-        let cell = |(at, is_binary): (usize, &bool)| match row.try_get(at).map_err(to_connect_error)? {
-            None => Ok(Cell::Null),
-            Some(text) if *is_binary => unhex(text).map(Cell::Bytes).ok_or_else(|| ConnectError::failed("a bytea is not hexadecimal")),
-            Some(text) => Ok(Cell::Text(text.to_owned())),
-        };
+        let cell =
+            |(at, is_binary): (usize, &bool)| match row.try_get(at).map_err(to_connect_error)? {
+                None => Ok(Cell::Null),
+                Some(text) if *is_binary => unhex(text)
+                    .map(Cell::Bytes)
+                    .ok_or_else(|| ConnectError::failed("a bytea is not hexadecimal")),
+                Some(text) => Ok(Cell::Text(text.to_owned())),
+            };
         self.is_binary.iter().enumerate().map(cell).collect()
     }
 }
@@ -100,8 +131,16 @@ impl PostgresSession {
 #[async_trait]
 impl Session for PostgresSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
-        let sql = if matches!(sql, "COMMIT" | "ROLLBACK") { sql.to_owned() } else { format!("{}; {sql}", self.settings) };
-        self.connection.client.batch_execute(&sql).await.map_err(to_connect_error)
+        let sql = if matches!(sql, "COMMIT" | "ROLLBACK") {
+            sql.to_owned()
+        } else {
+            format!("{}; {sql}", self.settings)
+        };
+        self.connection
+            .client
+            .batch_execute(&sql)
+            .await
+            .map_err(to_connect_error)
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
@@ -126,18 +165,35 @@ impl Session for PostgresSession {
         let client = &self.connection.client;
         // Prepare the statement to get column types, then run a simple query to get text values.
         // The transaction's lock prevents DDL between the two.
-        client.batch_execute(&format!("BEGIN; {}; {}", self.settings, self.type_lookups)).await.map_err(to_connect_error)?;
+        client
+            .batch_execute(&format!("BEGIN; {}; {}", self.settings, self.type_lookups))
+            .await
+            .map_err(to_connect_error)?;
         let statement = client.prepare(sql).await.map_err(to_connect_error)?;
-        let columns = statement.columns().iter().map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
+        let columns = statement
+            .columns()
+            .iter()
+            .map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
         let columns: Vec<Column> = columns.collect();
-        self.is_binary = columns.iter().map(|column| column.ty == SqlType::Bytes).collect();
-        let has_custom_type = statement.columns().iter().any(|column| Type::from_oid(column.type_().oid()).is_none());
+        self.is_binary = columns
+            .iter()
+            .map(|column| column.ty == SqlType::Bytes)
+            .collect();
+        let has_custom_type = statement
+            .columns()
+            .iter()
+            .any(|column| Type::from_oid(column.type_().oid()).is_none());
         drop(statement);
         if has_custom_type || !self.type_lookups.is_empty() {
             self.release_type_lookups().await?;
         }
         let client = &self.connection.client;
-        self.rows = Some(Box::pin(client.simple_query_raw(&format!("{sql}\n; COMMIT")).await.map_err(to_connect_error)?));
+        self.rows = Some(Box::pin(
+            client
+                .simple_query_raw(&format!("{sql}\n; COMMIT"))
+                .await
+                .map_err(to_connect_error)?,
+        ));
         Ok(columns)
     }
 
@@ -153,23 +209,37 @@ impl Session for PostgresSession {
     }
 
     async fn set_isolation(&mut self, level: &str) -> Result<()> {
-        self.settings.insert_str(0, &format!("SET TRANSACTION ISOLATION LEVEL {level}; "));
+        self.settings
+            .insert_str(0, &format!("SET TRANSACTION ISOLATION LEVEL {level}; "));
         Ok(())
     }
 
     async fn tables(&mut self) -> Result<Vec<TableEntry>> {
-        Ok(self.all_rows(catalog::TABLES).await?.iter().map(catalog::entry).collect())
+        Ok(self
+            .all_rows(catalog::TABLES)
+            .await?
+            .iter()
+            .map(catalog::entry)
+            .collect())
     }
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
-        Ok(catalog::table(&self.all_rows(&catalog::columns_sql(id)).await?))
+        Ok(catalog::table(
+            &self.all_rows(&catalog::columns_sql(id)).await?,
+        ))
     }
 }
 
 async fn run(client: &Client, statement: Statement) -> Result<u64> {
     let values: Vec<Parameter> = statement.parameters.into_iter().map(Parameter).collect();
-    let parameters: Vec<(&(dyn ToSql + Sync), Type)> = values.iter().map(|value| (value as _, Type::UNKNOWN)).collect();
-    client.execute_typed(&statement.sql, &parameters).await.map_err(to_connect_error)
+    let parameters: Vec<(&(dyn ToSql + Sync), Type)> = values
+        .iter()
+        .map(|value| (value as _, Type::UNKNOWN))
+        .collect();
+    client
+        .execute_typed(&statement.sql, &parameters)
+        .await
+        .map_err(to_connect_error)
 }
 
 #[derive(Debug)]
@@ -194,7 +264,11 @@ impl ToSql for Parameter {
     }
 
     fn encode_format(&self, _: &Type) -> Format {
-        if matches!(self.0, Cell::Bytes(_)) { Format::Binary } else { Format::Text }
+        if matches!(self.0, Cell::Bytes(_)) {
+            Format::Binary
+        } else {
+            Format::Text
+        }
     }
 
     to_sql_checked!();
@@ -202,12 +276,18 @@ impl ToSql for Parameter {
 
 fn unhex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
-    text.strip_prefix("\\x")?.as_bytes().chunks_exact(2).map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok()).collect()
+    text.strip_prefix("\\x")?
+        .as_bytes()
+        .chunks_exact(2)
+        .map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok())
+        .collect()
 }
 
 /// Classifies errors caused by row values as `Data`, and omits the row from the message.
 fn to_connect_error(error: tokio_postgres::Error) -> ConnectError {
-    let Some(refusal) = error.as_db_error() else { return from_driver_error(&error) };
+    let Some(refusal) = error.as_db_error() else {
+        return from_driver_error(&error);
+    };
     let is_data = match refusal.code().code() {
         // An unnamed check violation means a missing table partition, which affects later rows too.
         "23514" => refusal.constraint().is_some(),
@@ -216,5 +296,14 @@ fn to_connect_error(error: tokio_postgres::Error) -> ConnectError {
         "54000" => refusal.message().contains("index row"),
         code => code.starts_with("22") || code.starts_with("23"),
     };
-    if is_data { ConnectError::data(server_error(refusal.code().code(), refusal.message(), None, None)) } else { from_driver_error(&error) }
+    if is_data {
+        ConnectError::data(server_error(
+            refusal.code().code(),
+            refusal.message(),
+            None,
+            None,
+        ))
+    } else {
+        from_driver_error(&error)
+    }
 }

@@ -25,21 +25,42 @@ const IGNORED_PARAMETERS: &[&str] = &[
 pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
     let (server, mut parameters) = (url.server()?, url.parameters.clone());
     let user = parameters.take("user").ok_or("set connection.user")?;
-    let mut options = Options::new(&server.host, server.port.unwrap_or(5432), server.database.as_ref().unwrap_or(&user), &user);
+    let mut options = Options::new(
+        &server.host,
+        server.port.unwrap_or(5432),
+        server.database.as_ref().unwrap_or(&user),
+        &user,
+    );
     options.password = parameters.take("password").map(Secret::new);
     options.server_options = parameters.take("options");
-    options.application_name = parameters.take("ApplicationName").unwrap_or(options.application_name);
-    options.tcp_keepalive = parameters.boolean("tcpKeepAlive")?.unwrap_or(options.tcp_keepalive);
+    options.application_name = parameters
+        .take("ApplicationName")
+        .unwrap_or(options.application_name);
+    options.tcp_keepalive = parameters
+        .boolean("tcpKeepAlive")?
+        .unwrap_or(options.tcp_keepalive);
     for name in ["connectTimeout", "loginTimeout"] {
-        options.connect_timeout = parameters.limit(name, Duration::from_secs(1))?.unwrap_or(options.connect_timeout);
+        options.connect_timeout = parameters
+            .limit(name, Duration::from_secs(1))?
+            .unwrap_or(options.connect_timeout);
     }
-    let checks_nothing = parameters.choice("sslfactory", &[("org.postgresql.ssl.NonValidatingFactory", ())])?.is_some();
+    let checks_nothing = parameters
+        .choice(
+            "sslfactory",
+            &[("org.postgresql.ssl.NonValidatingFactory", ())],
+        )?
+        .is_some();
     let mode = match (parameters.take("sslmode"), parameters.boolean("ssl")?) {
-        (Some(name), _) => SslMode::parse(&name).ok_or_else(|| format!("sslmode must be one of {}", SslMode::NAMES.join(", ")))?,
+        (Some(name), _) => SslMode::parse(&name)
+            .ok_or_else(|| format!("sslmode must be one of {}", SslMode::NAMES.join(", ")))?,
         (None, Some(true)) => SslMode::VerifyFull,
         (None, _) => SslMode::Prefer,
     };
-    options.tls.mode = if checks_nothing { mode.min(SslMode::Require) } else { mode };
+    options.tls.mode = if checks_nothing {
+        mode.min(SslMode::Require)
+    } else {
+        mode
+    };
     options.tls.root_certificate = parameters.take("sslrootcert");
     options.tls.certificate = parameters.take("sslcert");
     options.tls.key = parameters.take("sslkey");
@@ -55,7 +76,10 @@ mod tests {
 
     #[test]
     fn ssl_without_sslmode_verifies_the_server() {
-        let mode = |more: &str| options(&Url::parse(&format!("jdbc:postgresql://db/?user=app{more}")).unwrap()).map(|(it, _)| it.tls.mode);
+        let mode = |more: &str| {
+            options(&Url::parse(&format!("jdbc:postgresql://db/?user=app{more}")).unwrap())
+                .map(|(it, _)| it.tls.mode)
+        };
         assert_eq!(mode("&stringtype=unspecified"), Ok(SslMode::Prefer));
         assert_eq!(mode("&ssl=true"), Ok(SslMode::VerifyFull));
         assert_eq!(mode("&ssl=true&sslmode=require"), Ok(SslMode::Require));

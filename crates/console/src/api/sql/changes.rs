@@ -19,15 +19,31 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (statements, properties) = (split_script(call.text("sql")?)?, properties(call)?);
     let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
     let (mut kept, mut written) = (Vec::new(), Vec::new());
-    let needs_catalog = statements.iter().any(|step| matches!(step.does, Effect::DropWithTopic(_) | Effect::Insert(_)));
-    if statements.iter().any(|step| matches!(step.does, Effect::Connector(_))) {
+    let needs_catalog = statements
+        .iter()
+        .any(|step| matches!(step.does, Effect::DropWithTopic(_) | Effect::Insert(_)));
+    if statements
+        .iter()
+        .any(|step| matches!(step.does, Effect::Connector(_)))
+    {
         call.clients().require_connectors_allowed()?;
     }
-    let known = if needs_catalog { catalog(call).await? } else { Value::Null };
-    let topic_of = |name: &str| array_or_empty(&known["sources"]).iter().find(|source| source["name"] == name)?["topic"].as_str();
+    let known = if needs_catalog {
+        catalog(call).await?
+    } else {
+        Value::Null
+    };
+    let topic_of = |name: &str| {
+        array_or_empty(&known["sources"])
+            .iter()
+            .find(|source| source["name"] == name)?["topic"]
+            .as_str()
+    };
     for (at, ScriptStatement { does, .. }) in statements.iter().enumerate() {
         match does {
-            Effect::Select | Effect::Describe => return Err(Cause::Invalid.because("a statement that returns rows must run alone")),
+            Effect::Select | Effect::Describe => {
+                return Err(Cause::Invalid.because("a statement that returns rows must run alone"));
+            }
             Effect::Drop(name) | Effect::Connector(Some(name)) => dropped.push(name.clone()),
             Effect::DropWithTopic(name) => {
                 // A source declared earlier in this script is missing or outdated in the server's
@@ -39,56 +55,113 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 }
                 let topic = topic_of(name);
                 dropped.push(topic.unwrap_or(name).to_owned());
-                let named = topic.map(|topic| format!(", which is '{topic}'")).unwrap_or_default();
-                warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}, and any schemas of that topic"));
+                let named = topic
+                    .map(|topic| format!(", which is '{topic}'"))
+                    .unwrap_or_default();
+                warnings.push(format!(
+                    "DELETE TOPIC deletes all records of the topic of {name}{named}, and any \
+                     schemas of that topic"
+                ));
                 if let Some(topic) = topic {
-                    kept.push((topic.to_owned(), internal_topics::check_action(call, topic, TopicAction::Alter).await?));
+                    kept.push((
+                        topic.to_owned(),
+                        internal_topics::check_action(call, topic, TopicAction::Alter).await?,
+                    ));
                     warnings.extend(dependents::collect_warnings(call, topic).await?);
                 }
             }
-            Effect::Declare { topic, .. } => {
-                kept.push((topic.clone(), internal_topics::check_action(call, topic, TopicAction::Declare).await?))
-            }
+            Effect::Declare { topic, .. } => kept.push((
+                topic.clone(),
+                internal_topics::check_action(call, topic, TopicAction::Declare).await?,
+            )),
             Effect::Insert(name) => written.extend(topic_of(name)),
             Effect::Change | Effect::Connector(None) => {}
         }
     }
-    let rest = call.clients().sql().await.map_err(|problem| match problem.cause {
-        Cause::Absent if statements.iter().all(|step| step.is_declaration()) => {
-            problem.advise("put a SELECT after the declarations, which then apply to it, or run 'ottla serve --with all'")
-        }
-        _ => problem,
-    })?;
+    let rest = call
+        .clients()
+        .sql()
+        .await
+        .map_err(|problem| match problem.cause {
+            Cause::Absent if statements.iter().all(|step| step.is_declaration()) => problem.advise(
+                "put a SELECT after the declarations, which then apply to it, or run 'ottla serve \
+                 --with all'",
+            ),
+            _ => problem,
+        })?;
     let write_access = call.clients().write_access(rest).await?;
-    let shown: Vec<String> = statements.iter().map(|step| mask_url_passwords(&mask_secrets(&step.text))).collect();
-    let setting = if call.flag("fromStart")? { "SET 'auto.offset.reset'='earliest'; " } else { "" };
+    let shown: Vec<String> = statements
+        .iter()
+        .map(|step| mask_url_passwords(&mask_secrets(&step.text)))
+        .collect();
+    let setting = if call.flag("fromStart")? {
+        "SET 'auto.offset.reset'='earliest'; "
+    } else {
+        ""
+    };
     let connection = call.clients().service_flags("url", rest.url());
-    let command = format!("ottla sql{connection} --execute {}", shell_word(&format!("{setting}{}", shown.join(" "))));
+    let command = format!(
+        "ottla sql{connection} --execute {}",
+        shell_word(&format!("{setting}{}", shown.join(" ")))
+    );
     // Log only the first words of each statement, because the rest may contain record data.
     let beginning = |text: &String| {
-        let words = text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace();
-        let is_told = |word: &&str| !["OR", "REPLACE", "IF", "NOT", "EXISTS"].iter().any(|filler| word.eq_ignore_ascii_case(filler));
+        let words = text
+            .split(['(', '\'', ';'])
+            .next()
+            .unwrap_or_default()
+            .split_whitespace();
+        let is_told = |word: &&str| {
+            !["OR", "REPLACE", "IF", "NOT", "EXISTS"]
+                .iter()
+                .any(|filler| word.eq_ignore_ascii_case(filler))
+        };
         words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
     };
-    let effect =
-        format!("{} will run: {}.", pluralize(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
+    let effect = format!(
+        "{} will run: {}.",
+        pluralize(shown.len(), "statement"),
+        shown.iter().map(beginning).collect::<Vec<_>>().join(", ")
+    );
     let names = (!dropped.is_empty()).then(|| dropped.join(", "));
     let apply = async move {
         let mut messages = Vec::new();
         for (done, ScriptStatement { text, .. }) in statements.iter().enumerate() {
-            let answer = write_access.send(Method::POST, "/ksql", Some(&json!({"ksql": text, "streamsProperties": properties}))).await;
-            let answer = answer
-                .and_then(|answer| answer[0]["errorMessage"].as_str().map_or(Ok(answer.clone()), |text| Err(Cause::Failed.because(text))));
-            let answer = answer
-                .map_err(shorten_error)
-                .map_err(|problem| if done == 0 { problem } else { problem.of(&format!("only {} ran", pluralize(done, "statement"))) })?;
-            messages.push(crate::problem::to_sentence(answer[0]["commandStatus"]["message"].as_str().unwrap_or("done")));
+            let answer = write_access
+                .send(
+                    Method::POST,
+                    "/ksql",
+                    Some(&json!({"ksql": text, "streamsProperties": properties})),
+                )
+                .await;
+            let answer = answer.and_then(|answer| {
+                answer[0]["errorMessage"]
+                    .as_str()
+                    .map_or(Ok(answer.clone()), |text| Err(Cause::Failed.because(text)))
+            });
+            let answer = answer.map_err(shorten_error).map_err(|problem| {
+                if done == 0 {
+                    problem
+                } else {
+                    problem.of(&format!("only {} ran", pluralize(done, "statement")))
+                }
+            })?;
+            messages.push(crate::problem::to_sentence(
+                answer[0]["commandStatus"]["message"]
+                    .as_str()
+                    .unwrap_or("done"),
+            ));
         }
         Ok(messages.join(" "))
     };
-    let plan =
-        ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
-    Ok(kept.iter().fold(plan.warn(warnings).about(written).require_confirmation(names.as_deref()), |plan, (topic, keeper)| {
-        plan.pin_topic(topic, *keeper)
-    }))
+    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(
+        &["Statement"],
+        shown.into_iter().map(|text| vec![text]).collect(),
+    );
+    Ok(kept.iter().fold(
+        plan.warn(warnings)
+            .about(written)
+            .require_confirmation(names.as_deref()),
+        |plan, (topic, keeper)| plan.pin_topic(topic, *keeper),
+    ))
 }

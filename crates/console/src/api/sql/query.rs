@@ -15,29 +15,51 @@ use crate::problem::Result;
 
 /// Splits a read-only script into its query and the preceding declarations. Returns `None` if it
 /// makes changes. Without a SQL server, declarations apply only to this query.
-fn as_query<'a>(call: &ApiCall, steps: &'a [ScriptStatement]) -> Option<(&'a ScriptStatement, &'a [ScriptStatement])> {
+fn as_query<'a>(
+    call: &ApiCall,
+    steps: &'a [ScriptStatement],
+) -> Option<(&'a ScriptStatement, &'a [ScriptStatement])> {
     let (last, before) = steps.split_last()?;
-    let only_declares = || call.clients().settings.sql.is_none() && before.iter().all(ScriptStatement::is_declaration);
-    (matches!(last.does, Effect::Select | Effect::Describe) && (before.is_empty() || only_declares())).then_some((last, before))
+    let only_declares = || {
+        call.clients().settings.sql.is_none() && before.iter().all(ScriptStatement::is_declaration)
+    };
+    (matches!(last.does, Effect::Select | Effect::Describe)
+        && (before.is_empty() || only_declares()))
+    .then_some((last, before))
 }
 
 pub(crate) async fn script_kind(call: &ApiCall) -> Result<Value> {
     let steps = split_script(call.text("sql")?)?;
     let query = as_query(call, &steps).map(|(query, _)| query);
     let can_export = query.is_some_and(|query| is_ad_hoc(&query.text));
-    Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(ScriptStatement::is_endless), "canExport": can_export}))
+    Ok(
+        json!({"isChange": query.is_none(), "isEndless": query.is_some_and(ScriptStatement::is_endless), "canExport": can_export}),
+    )
 }
 
 pub(crate) async fn query(call: &ApiCall, events: &EventStream) -> Result<()> {
     let steps = split_script(call.text("sql")?)?;
-    let (query, declarations) = as_query(call, &steps).ok_or_else(|| invalid_field("sql", "one statement that only reads"))?;
-    route_query(call, query, declarations, events).await.map_err(shorten_error)
+    let (query, declarations) = as_query(call, &steps)
+        .ok_or_else(|| invalid_field("sql", "one statement that only reads"))?;
+    route_query(call, query, declarations, events)
+        .await
+        .map_err(shorten_error)
 }
 
-async fn route_query(call: &ApiCall, query: &ScriptStatement, declarations: &[ScriptStatement], events: &EventStream) -> Result<()> {
+async fn route_query(
+    call: &ApiCall,
+    query: &ScriptStatement,
+    declarations: &[ScriptStatement],
+    events: &EventStream,
+) -> Result<()> {
     let (text, has_server) = (&query.text, call.clients().settings.sql.is_some());
-    if !has_server && let Ok(Statement::List(Listing::Topics { all, .. })) = parse_statement(text, &AnyType) {
-        return Reader::connect(call, false).await?.send_topic_list(all, events).await;
+    if !has_server
+        && let Ok(Statement::List(Listing::Topics { all, .. })) = parse_statement(text, &AnyType)
+    {
+        return Reader::connect(call, false)
+            .await?
+            .send_topic_list(all, events)
+            .await;
     }
     let mut answer = ResultBuffer::new(QueryBackend::Server);
     if call.flag("asCsv")? {
@@ -52,15 +74,24 @@ async fn route_query(call: &ApiCall, query: &ScriptStatement, declarations: &[Sc
     let mut reader = Reader::connect(call, query.is_endless()).await;
     let route = match server::fetch_catalog(call).await {
         Ok(catalog) => {
-            let route = catalog.route(reader.as_mut().ok().map(Reader::topics_mut), text).await;
+            let route = catalog
+                .route(reader.as_mut().ok().map(Reader::topics_mut), text)
+                .await;
             if let (Route::DeclaredTopics, Ok(reader)) = (&route, &mut reader) {
-                catalog.retention_warnings(reader.topics_mut(), text).await.iter().for_each(|warning| answer.warn(warning));
+                catalog
+                    .retention_warnings(reader.topics_mut(), text)
+                    .await
+                    .iter()
+                    .for_each(|warning| answer.warn(warning));
             }
             route
         }
         Err(problem) => {
             if has_server {
-                answer.warn(&format!("{} Names therefore refer to topics, not to that server's streams or tables.", problem.message));
+                answer.warn(&format!(
+                    "{} Names therefore refer to topics, not to that server's streams or tables.",
+                    problem.message
+                ));
             }
             Route::Topics
         }
@@ -79,10 +110,23 @@ async fn route_query(call: &ApiCall, query: &ScriptStatement, declarations: &[Sc
     reader.send(query, answer, events).await
 }
 
-async fn run_on_server(call: &ApiCall, query: &ScriptStatement, answer: ResultBuffer, events: &EventStream) -> Result<()> {
+async fn run_on_server(
+    call: &ApiCall,
+    query: &ScriptStatement,
+    answer: ResultBuffer,
+    events: &EventStream,
+) -> Result<()> {
     let rest = call.clients().sql().await?;
     match query.does {
         Effect::Describe => server::send_description(rest, &query.text, answer, events).await,
-        _ => server::send_rows(server::start_query(call, rest, &query.text).await?, &query.text, answer, events).await,
+        _ => {
+            server::send_rows(
+                server::start_query(call, rest, &query.text).await?,
+                &query.text,
+                answer,
+                events,
+            )
+            .await
+        }
     }
 }

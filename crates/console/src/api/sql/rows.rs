@@ -72,20 +72,37 @@ impl ResultBuffer {
     /// Sets the name and type of each column.
     pub(super) fn set_columns(&mut self, columns: Vec<(&str, &str)>) {
         if let Some(csv) = &mut self.csv {
-            let names = Vec::from_iter(columns.iter().map(|(name, _)| Cell::String((*name).to_owned().into())));
+            let names = Vec::from_iter(
+                columns
+                    .iter()
+                    .map(|(name, _)| Cell::String((*name).to_owned().into())),
+            );
             // The byte order mark makes Excel read the file as UTF-8.
             *csv = format!("\u{feff}{}\r\n", csv_line(&names));
         }
-        self.columns = columns.into_iter().map(|(name, kind)| json!({"name": cell(name), "type": kind})).collect();
+        self.columns = columns
+            .into_iter()
+            .map(|(name, kind)| json!({"name": cell(name), "type": kind}))
+            .collect();
     }
 
     pub(super) fn max_rows(&self) -> usize {
-        if self.csv.is_some() { MAX_EXPORTED_ROWS } else { MAX_ROWS }
+        if self.csv.is_some() {
+            MAX_EXPORTED_ROWS
+        } else {
+            MAX_ROWS
+        }
     }
 
     /// Adds a row of a bounded result. `cells` is called only below the size limits.
     pub(super) fn add(&mut self, cells: impl FnOnce() -> Vec<Cell>) {
-        self.is_cut |= self.row_count == self.max_rows() || self.bytes >= if self.csv.is_some() { MAX_EXPORTED_BYTES } else { MAX_BYTES };
+        self.is_cut |= self.row_count == self.max_rows()
+            || self.bytes
+                >= if self.csv.is_some() {
+                    MAX_EXPORTED_BYTES
+                } else {
+                    MAX_BYTES
+                };
         if self.is_cut {
             return;
         }
@@ -96,7 +113,10 @@ impl ResultBuffer {
             csv.extend([line.as_str(), "\r\n"]);
         } else {
             let cells: Vec<Value> = cells().iter().map(displayed).collect();
-            self.bytes += cells.iter().map(|cell| str_or_empty(cell).len() + CELL_OVERHEAD).sum::<usize>();
+            self.bytes += cells
+                .iter()
+                .map(|cell| str_or_empty(cell).len() + CELL_OVERHEAD)
+                .sum::<usize>();
             self.rows.push(cells.into());
         }
     }
@@ -114,13 +134,20 @@ impl ResultBuffer {
 
     /// Returns how many push query rows fit in the next event.
     pub(super) fn push_capacity(&self) -> usize {
-        MAX_ROWS.saturating_sub(self.row_count - self.rows.len()).max(MAX_ROWS_PER_EVENT)
+        MAX_ROWS
+            .saturating_sub(self.row_count - self.rows.len())
+            .max(MAX_ROWS_PER_EVENT)
     }
 
     /// Adds the result of a SHOW, DESCRIBE or EXPLAIN statement.
     pub(super) fn add_entity(&mut self, entity: &Value) {
         let (columns, rows) = tabulate(entity);
-        self.set_columns(columns.iter().map(|name| (name.as_str(), "STRING")).collect());
+        self.set_columns(
+            columns
+                .iter()
+                .map(|name| (name.as_str(), "STRING"))
+                .collect(),
+        );
         rows.into_iter().for_each(|row| self.add(|| row));
     }
 
@@ -151,8 +178,15 @@ impl ResultBuffer {
             QueryBackend::DeclaredTopics => "standIn",
         };
         let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
-        (event["columns"], event["progress"]) = (self.columns.take(), self.progress.clone().filter(|_| !is_last).into());
-        for (name, items) in [("rows", &mut self.rows), ("warnings", &mut self.warnings), ("notices", &mut self.notices)] {
+        (event["columns"], event["progress"]) = (
+            self.columns.take(),
+            self.progress.clone().filter(|_| !is_last).into(),
+        );
+        for (name, items) in [
+            ("rows", &mut self.rows),
+            ("warnings", &mut self.warnings),
+            ("notices", &mut self.notices),
+        ] {
             event[name] = std::mem::take(items).into();
         }
         if let Some(csv) = &mut self.csv {
@@ -176,34 +210,85 @@ fn displayed(value: &Cell) -> Value {
 
 fn cell(text: &str) -> Value {
     let kept = &text[..text.floor_char_boundary(MAX_CELL_BYTES)];
-    format!("{}{}", escape::escaped(kept, &['\n']), if kept.len() < text.len() { "…" } else { "" }).into()
+    format!(
+        "{}{}",
+        escape::escaped(kept, &['\n']),
+        if kept.len() < text.len() { "…" } else { "" }
+    )
+    .into()
 }
 
 /// Converts a SHOW, DESCRIBE or EXPLAIN result into columns and rows.
 fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
     let cell = |text: &str| Cell::String(text.to_owned().into());
-    let is_told = |(name, _): &(&String, &Value)| !["@type", "statementText", "warnings"].contains(&name.as_str());
-    let members: Vec<(&String, &Value)> = entity.as_object().into_iter().flatten().filter(is_told).collect();
+    let is_told = |(name, _): &(&String, &Value)| {
+        !["@type", "statementText", "warnings"].contains(&name.as_str())
+    };
+    let members: Vec<(&String, &Value)> = entity
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(is_told)
+        .collect();
     let text = |value: &Value| match value {
         Value::Null => Cell::Null,
         Value::String(text) => cell(&mask_url_passwords(text)),
         other => cell(&mask_url_passwords(&other.to_string())),
     };
-    let Some((name, first)) = members.first() else { return (Vec::new(), Vec::new()) };
-    if let Some(fields) = first["fields"].as_array().filter(|_| *name == "sourceDescription") {
-        let row = |it: &Value| vec![text(&it["name"]), text(&it["schema"]["type"]), text(&it["type"])];
-        return (["Column", "Type", "Role"].map(str::to_owned).into(), fields.iter().map(row).collect());
+    let Some((name, first)) = members.first() else {
+        return (Vec::new(), Vec::new());
+    };
+    if let Some(fields) = first["fields"]
+        .as_array()
+        .filter(|_| *name == "sourceDescription")
+    {
+        let row = |it: &Value| {
+            vec![
+                text(&it["name"]),
+                text(&it["schema"]["type"]),
+                text(&it["type"]),
+            ]
+        };
+        return (
+            ["Column", "Type", "Role"].map(str::to_owned).into(),
+            fields.iter().map(row).collect(),
+        );
     }
-    if let Some(items) = first.as_array().filter(|items| items.iter().all(Value::is_object)) {
-        let columns: Vec<String> =
-            items.first().and_then(Value::as_object).map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
-        let is_secret = |item: &Value, column: &str| column == "value" && is_secret_name(str_or_empty(&item["name"]));
+    if let Some(items) = first
+        .as_array()
+        .filter(|items| items.iter().all(Value::is_object))
+    {
+        let columns: Vec<String> = items
+            .first()
+            .and_then(Value::as_object)
+            .map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
+        let is_secret = |item: &Value, column: &str| {
+            column == "value" && is_secret_name(str_or_empty(&item["name"]))
+        };
         let row = |item: &Value| {
-            columns.iter().map(|column| if is_secret(item, column) { cell("[hidden]") } else { text(&item[column]) }).collect()
+            columns
+                .iter()
+                .map(|column| {
+                    if is_secret(item, column) {
+                        cell("[hidden]")
+                    } else {
+                        text(&item[column])
+                    }
+                })
+                .collect()
         };
         let rows = items.iter().map(row).collect();
         return (columns, rows);
     }
-    let pairs = first.as_object().filter(|_| members.len() == 1).map_or_else(|| members.clone(), |inner| inner.iter().collect());
-    (["Name", "Value"].map(str::to_owned).into(), pairs.into_iter().map(|(name, value)| vec![cell(name), text(value)]).collect())
+    let pairs = first
+        .as_object()
+        .filter(|_| members.len() == 1)
+        .map_or_else(|| members.clone(), |inner| inner.iter().collect());
+    (
+        ["Name", "Value"].map(str::to_owned).into(),
+        pairs
+            .into_iter()
+            .map(|(name, value)| vec![cell(name), text(value)])
+            .collect(),
+    )
 }

@@ -17,34 +17,57 @@ use crate::records::secrets::redact;
 use crate::rest::{LineStream, RestClient};
 
 pub(super) fn properties(call: &ApiCall) -> Result<Value> {
-    Ok(if call.flag("fromStart")? { json!({"auto.offset.reset": "earliest"}) } else { json!({}) })
+    Ok(if call.flag("fromStart")? {
+        json!({"auto.offset.reset": "earliest"})
+    } else {
+        json!({})
+    })
 }
 
 async fn describe(rest: &RestClient, text: &str) -> Result<Value> {
-    let answer = rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await?;
+    let answer = rest
+        .ask(Method::POST, "/ksql", &json!({"ksql": text}))
+        .await?;
     Ok(array_or_empty(&answer).first().cloned().unwrap_or_default())
 }
 
 pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().sql().await?;
-    let (streams, tables, queries) =
-        tokio::try_join!(describe(rest, "SHOW STREAMS;"), describe(rest, "SHOW TABLES;"), describe(rest, "SHOW QUERIES;"))?;
+    let (streams, tables, queries) = tokio::try_join!(
+        describe(rest, "SHOW STREAMS;"),
+        describe(rest, "SHOW TABLES;"),
+        describe(rest, "SHOW QUERIES;")
+    )?;
     let source = |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": str_or_empty(&it["valueFormat"])});
-    let (streams, tables) = (array_or_empty(&streams["streams"]).iter(), array_or_empty(&tables["tables"]).iter());
-    let sources: Value = streams.map(|it| source(it, "STREAM")).chain(tables.map(|it| source(it, "TABLE"))).collect();
+    let (streams, tables) = (
+        array_or_empty(&streams["streams"]).iter(),
+        array_or_empty(&tables["tables"]).iter(),
+    );
+    let sources: Value = streams
+        .map(|it| source(it, "STREAM"))
+        .chain(tables.map(|it| source(it, "TABLE")))
+        .collect();
     let query = |it: &Value| json!({"id": it["id"], "state": str_or_empty(&it["state"]), "text": mask_url_passwords(str_or_empty(&it["queryString"])), "sinks": array_or_empty(&it["sinks"])});
-    Ok(json!({"sources": sources, "queries": array_or_empty(&queries["queries"]).iter().map(query).collect::<Value>()}))
+    Ok(
+        json!({"sources": sources, "queries": array_or_empty(&queries["queries"]).iter().map(query).collect::<Value>()}),
+    )
 }
 
 /// Fetches the server's catalog, which determines where a query runs.
 pub(super) async fn fetch_catalog(call: &ApiCall) -> Result<ServerCatalog> {
     let rest = call.clients().sql().await?;
     let request = json!({"ksql": ServerCatalog::STATEMENTS});
-    let (info, described) = tokio::try_join!(rest.get("/info"), rest.ask(Method::POST, "/ksql", &request))?;
+    let (info, described) =
+        tokio::try_join!(rest.get("/info"), rest.ask(Method::POST, "/ksql", &request))?;
     Ok(ServerCatalog::new(&info, &described))
 }
 
-pub(super) async fn send_description(rest: &RestClient, text: &str, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
+pub(super) async fn send_description(
+    rest: &RestClient,
+    text: &str,
+    mut answer: ResultBuffer,
+    events: &EventStream,
+) -> Result<()> {
     let mut entity = describe(rest, text).await?;
     // Redact, because ksqlDB's query descriptions include the session's settings.
     redact(&mut entity, "");
@@ -52,24 +75,49 @@ pub(super) async fn send_description(rest: &RestClient, text: &str, mut answer: 
     answer.send(events, true).await
 }
 
-pub(super) async fn start_query(call: &ApiCall, rest: &RestClient, text: &str) -> Result<LineStream> {
+pub(super) async fn start_query(
+    call: &ApiCall,
+    rest: &RestClient,
+    text: &str,
+) -> Result<LineStream> {
     let request = json!({"sql": text, "properties": properties(call)?});
-    rest.stream("/query-stream", "application/vnd.ksqlapi.delimited.v1", &request).await
+    rest.stream(
+        "/query-stream",
+        "application/vnd.ksqlapi.delimited.v1",
+        &request,
+    )
+    .await
 }
 
 /// Parses a result row, preserving the exact digits of numbers.
 fn parse_row(line: &[u8]) -> Vec<Cell> {
     let text = |raw: &RawValue| match raw.get() {
         "null" => Cell::Null,
-        json if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) => Cell::Number(json.to_owned().into()),
-        json => Cell::String(serde_json::from_str::<String>(json).unwrap_or_else(|_| json.to_owned()).into()),
+        json if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) => {
+            Cell::Number(json.to_owned().into())
+        }
+        json => Cell::String(
+            serde_json::from_str::<String>(json)
+                .unwrap_or_else(|_| json.to_owned())
+                .into(),
+        ),
     };
-    serde_json::from_slice::<Vec<&RawValue>>(line).unwrap_or_default().into_iter().map(text).collect()
+    serde_json::from_slice::<Vec<&RawValue>>(line)
+        .unwrap_or_default()
+        .into_iter()
+        .map(text)
+        .collect()
 }
 
-pub(super) async fn send_rows(mut lines: LineStream, text: &str, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
+pub(super) async fn send_rows(
+    mut lines: LineStream,
+    text: &str,
+    mut answer: ResultBuffer,
+    events: &EventStream,
+) -> Result<()> {
     let has_end = is_ad_hoc(text);
-    let (mut newest, mut has_changes, mut ticks) = (VecDeque::new(), false, interval(EVENT_INTERVAL));
+    let (mut newest, mut has_changes, mut ticks) =
+        (VecDeque::new(), false, interval(EVENT_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let arrived = tokio::select! {
@@ -78,7 +126,11 @@ pub(super) async fn send_rows(mut lines: LineStream, text: &str, mut answer: Res
             arrived = lines.next() => Some(arrived?),
         };
         let mut failure = None;
-        for line in arrived.iter().flatten().flat_map(|text| text.split(|byte| *byte == b'\n')) {
+        for line in arrived
+            .iter()
+            .flatten()
+            .flat_map(|text| text.split(|byte| *byte == b'\n'))
+        {
             has_changes |= !line.is_empty();
             if line.starts_with(b"[") && has_end {
                 answer.add(|| parse_row(line));
@@ -89,16 +141,27 @@ pub(super) async fn send_rows(mut lines: LineStream, text: &str, mut answer: Res
                     answer.skipped += 1;
                 }
             } else if let Ok(object) = serde_json::from_slice::<Value>(line) {
-                failure = failure.or(object["message"].as_str().map(|message| Cause::Failed.because(message)));
+                failure = failure.or(object["message"]
+                    .as_str()
+                    .map(|message| Cause::Failed.because(message)));
                 if let Some(names) = object["columnNames"].as_array() {
                     let types = array_or_empty(&object["columnTypes"]);
-                    answer.set_columns(names.iter().map(str_or_empty).zip(types.iter().map(str_or_empty)).collect());
+                    answer.set_columns(
+                        names
+                            .iter()
+                            .map(str_or_empty)
+                            .zip(types.iter().map(str_or_empty))
+                            .collect(),
+                    );
                 }
             }
         }
         let is_last = (arrived == Some(None) || answer.is_cut) && failure.is_none();
-        if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes)) {
-            newest.drain(..).for_each(|line| answer.add_push_row(&parse_row(&line)));
+        if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes))
+        {
+            newest
+                .drain(..)
+                .for_each(|line| answer.add_push_row(&parse_row(&line)));
             answer.send(events, is_last).await?;
         }
         if is_last || failure.is_some() {

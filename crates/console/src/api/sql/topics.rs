@@ -12,7 +12,10 @@ use std::time::Duration;
 use ottla_client::Admin;
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, SqlError, SqlType};
-use ottla_sql_topics::{Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of, standard_function_help};
+use ottla_sql_topics::{
+    Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of,
+    standard_function_help,
+};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
@@ -47,12 +50,34 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) async fn connect(call: &'a ApiCall, is_endless: bool) -> Result<Reader<'a>> {
         let consumer = call.clients().consumer().await?;
-        let registry = call.clients().registry().ok().map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
+        let registry = call
+            .clients()
+            .registry()
+            .ok()
+            .map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
         let registry = registry.map(|it| Arc::new(it) as Arc<dyn SchemaRegistry>);
-        let confinement = Confinement { protects_secrets: true, max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: !is_endless };
-        let max_bytes = if is_endless { MAX_PUSH_MEMORY_BYTES } else { MAX_MEMORY_BYTES };
-        let topics = Topics::with_confinement(Admin::new(consumer.cluster().clone()), consumer, registry, max_bytes, confinement);
-        Ok(Reader { call, topics: Some(topics.map_err(|error| to_problem(&error, ""))?), turn: None })
+        let confinement = Confinement {
+            protects_secrets: true,
+            max_written_bytes: Some(MAX_WRITTEN_BYTES),
+            holds_rows: !is_endless,
+        };
+        let max_bytes = if is_endless {
+            MAX_PUSH_MEMORY_BYTES
+        } else {
+            MAX_MEMORY_BYTES
+        };
+        let topics = Topics::with_confinement(
+            Admin::new(consumer.cluster().clone()),
+            consumer,
+            registry,
+            max_bytes,
+            confinement,
+        );
+        Ok(Reader {
+            call,
+            topics: Some(topics.map_err(|error| to_problem(&error, ""))?),
+            turn: None,
+        })
     }
 
     pub(super) fn topics(&self) -> &Topics {
@@ -66,29 +91,51 @@ impl<'a> Reader<'a> {
     pub(super) async fn declare(&mut self, declarations: &[ScriptStatement]) -> Result<()> {
         let script = self.call.text("sql")?;
         for text in declarations.iter().map(|step| step.in_place(script)) {
-            let statement = self.topics().engine().parse(&text).map_err(|error| to_problem(&error, script))?;
-            self.topics_mut().declare(&statement, &text, &BTreeMap::new()).await.map_err(|error| query_problem(error, script))?;
+            let statement = self
+                .topics()
+                .engine()
+                .parse(&text)
+                .map_err(|error| to_problem(&error, script))?;
+            self.topics_mut()
+                .declare(&statement, &text, &BTreeMap::new())
+                .await
+                .map_err(|error| query_problem(error, script))?;
         }
         Ok(())
     }
 
     pub(super) async fn send_topic_list(self, shows_all: bool, events: &EventStream) -> Result<()> {
-        let (names, mut answer) = (self.topics().names().await?, ResultBuffer::new(QueryBackend::Topics));
-        let listed: Value = names.iter().filter(|name| shows_all || !name.starts_with('_')).map(|name| json!({"name": name})).collect();
+        let (names, mut answer) = (
+            self.topics().names().await?,
+            ResultBuffer::new(QueryBackend::Topics),
+        );
+        let listed: Value = names
+            .iter()
+            .filter(|name| shows_all || !name.starts_with('_'))
+            .map(|name| json!({"name": name}))
+            .collect();
         answer.add_entity(&json!({"topics": listed}));
         answer.send(events, true).await
     }
 
     /// Runs a query or DESCRIBE and streams the result. Dropping the future cancels it.
-    pub(super) async fn send(mut self, query: &ScriptStatement, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
+    pub(super) async fn send(
+        mut self,
+        query: &ScriptStatement,
+        mut answer: ResultBuffer,
+        events: &EventStream,
+    ) -> Result<()> {
         let has_end = !query.is_endless();
         if has_end {
             self.turn = Some(self.acquire_permit(&mut answer, events).await?);
         }
         let answer = RefCell::new(answer);
         let outcome = {
-            let (mut work, mut deadline, mut ticks) =
-                (pin!(self.run(query, &answer)), pin!(sleep(QUERY_TIMEOUT)), interval(EVENT_INTERVAL));
+            let (mut work, mut deadline, mut ticks) = (
+                pin!(self.run(query, &answer)),
+                pin!(sleep(QUERY_TIMEOUT)),
+                interval(EVENT_INTERVAL),
+            );
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
@@ -111,9 +158,18 @@ impl<'a> Reader<'a> {
     }
 
     /// Waits for a query slot in FIFO order. The wait is short, because queries have a time limit.
-    async fn acquire_permit(&self, answer: &mut ResultBuffer, events: &EventStream) -> Result<QueryPermit> {
+    async fn acquire_permit(
+        &self,
+        answer: &mut ResultBuffer,
+        events: &EventStream,
+    ) -> Result<QueryPermit> {
         let own = Arc::clone(&self.call.clients().queries);
-        let mut turn = pin!(async { Ok::<QueryPermit, AcquireError>((own.acquire_owned().await?, QUERY_SLOTS.acquire().await?)) });
+        let mut turn = pin!(async {
+            Ok::<QueryPermit, AcquireError>((
+                own.acquire_owned().await?,
+                QUERY_SLOTS.acquire().await?,
+            ))
+        });
         // Progress events also act as keep-alives for proxies.
         let mut ticks = interval(25 * EVENT_INTERVAL);
         loop {
@@ -134,24 +190,37 @@ impl<'a> Reader<'a> {
     async fn run(&self, query: &ScriptStatement, answer: &RefCell<ResultBuffer>) -> Result<()> {
         let script = self.call.text("sql")?;
         if let Some((name, text)) = described_topic(&query.text) {
-            let described = self.topics().describe(&name, &text).await.map_err(|error| {
-                // The error's position refers to a differently quoted text.
-                let mut problem = query_problem(error, script);
-                problem.place = None;
-                problem
-            })?;
+            let described = self
+                .topics()
+                .describe(&name, &text)
+                .await
+                .map_err(|error| {
+                    // The error's position refers to a differently quoted text.
+                    let mut problem = query_problem(error, script);
+                    problem.place = None;
+                    problem
+                })?;
             let mut answer = answer.borrow_mut();
-            let fields: Value = described.source.schema.columns.iter().map(column_json).collect();
+            let fields: Value = described
+                .source
+                .schema
+                .columns
+                .iter()
+                .map(column_json)
+                .collect();
             answer.add_entity(&json!({"sourceDescription": {"fields": fields}}));
             described.hint.iter().for_each(|hint| answer.notice(hint));
             return Ok(());
         }
         if let Some((name, description)) = standard_function_help(&query.text) {
-            answer.borrow_mut().add_entity(&json!({"name": &*name, "description": description}));
+            answer
+                .borrow_mut()
+                .add_entity(&json!({"name": &*name, "description": description}));
             return Ok(());
         }
         // By default a topic is read from its beginning, and a server's stream from its end.
-        let is_default_start = self.call.value("fromStart").is_null() && answer.borrow().origin == QueryBackend::Topics;
+        let is_default_start = self.call.value("fromStart").is_null()
+            && answer.borrow().origin == QueryBackend::Topics;
         let request = Request {
             text: query.in_place(script),
             // One extra row detects truncation.
@@ -159,8 +228,16 @@ impl<'a> Reader<'a> {
             starts_at_end: !self.call.flag("fromStart")? && !is_default_start,
             ..Request::default()
         };
-        let mut sink = BrowserSink { answer, types: Vec::new(), is_endless: query.is_endless() };
-        self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| query_problem(error, script))
+        let mut sink = BrowserSink {
+            answer,
+            types: Vec::new(),
+            is_endless: query.is_endless(),
+        };
+        self.topics()
+            .answer(request, &mut sink)
+            .await
+            .map(drop)
+            .map_err(|error| query_problem(error, script))
     }
 }
 
@@ -190,9 +267,14 @@ fn column_json(column: &Column) -> Value {
 fn query_problem(error: anyhow::Error, script: &str) -> Problem {
     let message = error.to_string();
     // Strip the hint about `--max-memory`, because the console has no such flag.
-    let needs_memory =
-        message.split_once(" Raise --max-memory").or_else(|| message.split_once("; narrow it with WHERE")).map(|(cause, _)| cause);
-    match (needs_memory.or(error.is::<DiskLimitExceeded>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
+    let needs_memory = message
+        .split_once(" Raise --max-memory")
+        .or_else(|| message.split_once("; narrow it with WHERE"))
+        .map(|(cause, _)| cause);
+    match (
+        needs_memory.or(error.is::<DiskLimitExceeded>().then_some(message.as_str())),
+        error.downcast_ref::<SqlError>(),
+    ) {
         (Some(cause), _) => Cause::Limit.because(cause).advise(LIMIT_HINT),
         (None, Some(refusal)) => to_problem(refusal, script),
         (None, None) => error.into(),
@@ -207,13 +289,29 @@ struct BrowserSink<'a> {
 
 impl Sink for BrowserSink<'_> {
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()> {
-        self.types = schema.columns.iter().map(|column| column.sql_type.clone()).collect();
-        self.answer.borrow_mut().set_columns(schema.columns.iter().map(|column| (&*column.name, column.sql_type.base_name())).collect());
+        self.types = schema
+            .columns
+            .iter()
+            .map(|column| column.sql_type.clone())
+            .collect();
+        self.answer.borrow_mut().set_columns(
+            schema
+                .columns
+                .iter()
+                .map(|column| (&*column.name, column.sql_type.base_name()))
+                .collect(),
+        );
         Ok(())
     }
 
     fn row(&mut self, values: &[ottla_sql_language::Value], _: bool) -> anyhow::Result<()> {
-        let cells = || values.iter().zip(&self.types).map(|(value, sql_type)| cell_of(value, sql_type)).collect::<Vec<_>>();
+        let cells = || {
+            values
+                .iter()
+                .zip(&self.types)
+                .map(|(value, sql_type)| cell_of(value, sql_type))
+                .collect::<Vec<_>>()
+        };
         match self.is_endless {
             true => self.answer.borrow_mut().add_push_row(&cells()),
             false => self.answer.borrow_mut().add(cells),
@@ -233,7 +331,10 @@ impl Sink for BrowserSink<'_> {
 
     fn progress(&mut self, progress: Option<&Progress>) {
         let told = |Progress { topic, read, total }: &Progress| {
-            format!("reading {topic}: {} %", u128::from(*read) * 100 / u128::from(*total).max(1))
+            format!(
+                "reading {topic}: {} %",
+                u128::from(*read) * 100 / u128::from(*total).max(1)
+            )
         };
         self.answer.borrow_mut().progress = progress.map(told);
     }

@@ -12,7 +12,9 @@ use ottla_java::time::calendar::DAY_MS;
 
 use super::write::add_field_context;
 use crate::validation::validate_value;
-use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value, decimal, maps};
+use crate::{
+    BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value, decimal, maps,
+};
 
 /// The maximum memory for filling one record's missing fields with nulls and defaults. An array of
 /// empty objects could otherwise expand hugely if the schema has many fields.
@@ -35,7 +37,8 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0, 0, ..] => {
             return Err(ConnectError::data(
-                "the data starts with zero bytes, like the Schema Registry wire format. Use a Schema Registry converter",
+                "the data starts with zero bytes, like the Schema Registry wire format. Use a \
+                 Schema Registry converter",
             ));
         }
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
@@ -43,22 +46,33 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
         [0, _, ..] => (bytes, u16::from_be_bytes),
         [_, 0, ..] => (bytes, u16::from_le_bytes),
         _ => {
-            let text = str::from_utf8(bytes).map_err(|error| ConnectError::data(format!("byte {} is not UTF-8", error.valid_up_to())))?;
+            let text = str::from_utf8(bytes).map_err(|error| {
+                ConnectError::data(format!("byte {} is not UTF-8", error.valid_up_to()))
+            })?;
             return Ok(text.strip_prefix('\u{feff}').unwrap_or(text).into());
         }
     };
     let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-    String::from_utf16(&units).map(Cow::Owned).map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
+    String::from_utf16(&units)
+        .map(Cow::Owned)
+        .map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
 }
 
-/// Like [`decode_text`], but allows non-UTF-8 bytes after the first value, such as the window suffix of
-/// a key. `is_document` returns whether the caller can parse a string.
-pub fn decode_leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool) -> Result<Cow<'_, str>> {
+/// Like [`decode_text`], but allows non-UTF-8 bytes after the first value, such as the window
+/// suffix of a key. `is_document` returns whether the caller can parse a string.
+pub fn decode_leading_text(
+    bytes: &[u8],
+    is_document: impl FnOnce(&str) -> bool,
+) -> Result<Cow<'_, str>> {
     decode_text(bytes).or_else(|error| {
         let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         // The appended U+FFFD makes parsing fail unless the value ends before the invalid bytes.
         let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
-        if is_document(&text) { Ok(text.into()) } else { Err(error) }
+        if is_document(&text) {
+            Ok(text.into())
+        } else {
+            Err(error)
+        }
     })
 }
 
@@ -66,7 +80,10 @@ pub fn decode_leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool)
 /// members keep their order, a number that neither `Int64` nor `Float64` can hold is a `Decimal`,
 /// and text after the document is an error.
 pub fn read_plain(bytes: &[u8]) -> Result<Value> {
-    to_schemaless_value(&json::read(&decode_text(bytes)?, DIALECT).map_err(ConnectError::data)?, true)
+    to_schemaless_value(
+        &json::read(&decode_text(bytes)?, DIALECT).map_err(ConnectError::data)?,
+        true,
+    )
 }
 
 fn to_schemaless_value(node: &Json<'_>, is_exact: bool) -> Result<Value> {
@@ -93,7 +110,11 @@ fn to_schemaless_value(node: &Json<'_>, is_exact: bool) -> Result<Value> {
             for (name, member) in members {
                 entries.push((name.as_ref().into(), to_schemaless_value(member, is_exact)?));
             }
-            if is_exact { Value::Map(maps::dedup_keys(entries)) } else { to_hash_ordered_map(entries) }
+            if is_exact {
+                Value::Map(maps::dedup_keys(entries))
+            } else {
+                to_hash_ordered_map(entries)
+            }
         }
     })
 }
@@ -117,13 +138,16 @@ fn to_hash_ordered_map(entries: maps::Entries) -> Value {
 }
 
 fn parse_decimal(text: &str) -> Result<BigDecimal> {
-    ottla_java::decimal::parse(text).ok_or_else(|| ConnectError::data("A number's exponent is beyond the limit of 16383."))
+    ottla_java::decimal::parse(text)
+        .ok_or_else(|| ConnectError::data("A number's exponent is beyond the limit of 16383."))
 }
 
 /// Converts a node to a long like Jackson: overflow wraps around, and non-numbers become zero.
 pub(super) fn long_value(node: &Json<'_>) -> Result<i64> {
     match node {
-        Json::Number(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&parse_decimal(text)?))),
+        Json::Number(text) => text
+            .parse()
+            .or_else(|_| Ok(ottla_java::decimal::long_value(&parse_decimal(text)?))),
         _ => Ok(0),
     }
 }
@@ -138,7 +162,10 @@ fn float_text<'a>(node: &'a Json<'_>) -> &'a str {
 
 fn decode_base64(text: &str) -> Result<Vec<u8>> {
     let without_space = || text.bytes().filter(|byte| *byte > b' ').collect::<Vec<_>>();
-    STANDARD.decode(text).or_else(|_| STANDARD.decode(without_space())).map_err(|_| ConnectError::data("the value is not Base64"))
+    STANDARD
+        .decode(text)
+        .or_else(|_| STANDARD.decode(without_space()))
+        .map_err(|_| ConnectError::data("the value is not Base64"))
 }
 
 pub(crate) fn size_of_value(value: &Value) -> usize {
@@ -147,7 +174,10 @@ pub(crate) fn size_of_value(value: &Value) -> usize {
             Value::String(text) => text.len(),
             Value::Decimal(number) => number.as_bigint_and_scale().0.bits() as usize / 8,
             Value::Array(items) => items.iter().map(size_of_value).sum(),
-            Value::Map(entries) => entries.iter().map(|(key, value)| size_of_value(key) + size_of_value(value)).sum(),
+            Value::Map(entries) => entries
+                .iter()
+                .map(|(key, value)| size_of_value(key) + size_of_value(value))
+                .sum(),
             Value::Struct(fields) => fields.values().iter().map(size_of_value).sum(),
             _ => 0,
         }
@@ -162,11 +192,17 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(replace_null_with_default: bool) -> Reader {
-        Reader { replace_null_with_default, filled_bytes: 0, has_made_null: false }
+        Reader {
+            replace_null_with_default,
+            filled_bytes: 0,
+            has_made_null: false,
+        }
     }
 
     pub fn read(&mut self, schema: Option<&SchemaRef>, node: &Json<'_>) -> Result<Value> {
-        let Some(schema) = schema else { return to_schemaless_value(node, false) };
+        let Some(schema) = schema else {
+            return to_schemaless_value(node, false);
+        };
         let value = self.typed(schema, node)?;
         if std::mem::take(&mut self.has_made_null) && !value.is_null() {
             validate_value(schema, &value, None)?;
@@ -189,11 +225,18 @@ impl Reader {
         let value = match &schema.default {
             Some(default) if self.replace_null_with_default => default,
             _ if schema.optional => &Value::Null,
-            _ => return Err(ConnectError::data(format!("Invalid null value for required {} field", schema.ty.name()))),
+            _ => {
+                return Err(ConnectError::data(format!(
+                    "Invalid null value for required {} field",
+                    schema.ty.name()
+                )));
+            }
         };
         self.filled_bytes += size_of_value(value);
         if self.filled_bytes > MAX_DEFAULT_FILL_BYTES {
-            return Err(ConnectError::data("The record's nulls and defaults exceed the limit of 256 MiB."));
+            return Err(ConnectError::data(
+                "The record's nulls and defaults exceed the limit of 256 MiB.",
+            ));
         }
         Ok(value.clone())
     }
@@ -209,18 +252,31 @@ impl Reader {
             (Type::Int32, _) => Value::Int32(long_value(node)? as i32),
             (Type::Int64, _) => Value::Int64(long_value(node)?),
             // JSON has no NaN or infinity, so they are written as strings. Java reads them as 0.
-            (Type::Float32 | Type::Float64, Json::String(text)) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
+            (Type::Float32 | Type::Float64, Json::String(text))
+                if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) =>
+            {
                 let number: f64 = text.parse().unwrap_or_default();
-                if schema.ty == Type::Float32 { Value::Float32(number as f32) } else { Value::Float64(number) }
+                if schema.ty == Type::Float32 {
+                    Value::Float32(number as f32)
+                } else {
+                    Value::Float64(number)
+                }
             }
             (Type::Float32, _) => Value::Float32(float_text(node).parse().unwrap_or_default()),
             (Type::Float64, _) => Value::Float64(float_text(node).parse().unwrap_or_default()),
             (Type::String, Json::String(text)) => text.as_ref().into(),
-            (Type::Bytes, Json::String(text)) => {
-                Value::Bytes(decode_base64(text).map_err(|error| error.context("Invalid bytes field"))?.into())
-            }
+            (Type::Bytes, Json::String(text)) => Value::Bytes(
+                decode_base64(text)
+                    .map_err(|error| error.context("Invalid bytes field"))?
+                    .into(),
+            ),
             (Type::Array(_), _) => Value::Array(Vec::new()),
-            (Type::Struct(_), _) => return Err(structure_error("Structs should be encoded as JSON objects, but found", node)),
+            (Type::Struct(_), _) => {
+                return Err(structure_error(
+                    "Structs should be encoded as JSON objects, but found",
+                    node,
+                ));
+            }
             _ => {
                 self.has_made_null = true;
                 Value::Null
@@ -228,7 +284,11 @@ impl Reader {
         })
     }
 
-    fn array(&mut self, of: &SchemaRef, items: &mut dyn ExactSizeIterator<Item = &Json<'_>>) -> Result<Value> {
+    fn array(
+        &mut self,
+        of: &SchemaRef,
+        items: &mut dyn ExactSizeIterator<Item = &Json<'_>>,
+    ) -> Result<Value> {
         let mut values = Vec::with_capacity(items.len());
         for item in items {
             values.push(self.typed(of, item)?);
@@ -244,56 +304,101 @@ impl Reader {
                     entries.push((name.as_ref().into(), self.typed(values, member)?));
                 }
             }
-            (Type::String, _) => return Err(structure_error("Maps with string fields should be encoded as JSON objects, but found", node)),
+            (Type::String, _) => {
+                return Err(structure_error(
+                    "Maps with string fields should be encoded as JSON objects, but found",
+                    node,
+                ));
+            }
             (_, Json::Array(pairs)) => {
                 for pair in pairs {
                     let Json::Array(pair) = pair else {
-                        return Err(structure_error("Found invalid map entry instead of array tuple:", pair));
+                        return Err(structure_error(
+                            "Found invalid map entry instead of array tuple:",
+                            pair,
+                        ));
                     };
                     let [key, value] = &pair[..] else {
-                        return Err(ConnectError::data(format!("Found invalid map entry, expected length 2 but found :{}", pair.len())));
+                        return Err(ConnectError::data(format!(
+                            "Found invalid map entry, expected length 2 but found :{}",
+                            pair.len()
+                        )));
                     };
                     entries.push((self.typed(keys, key)?, self.typed(values, value)?));
                 }
             }
-            _ => return Err(structure_error("Maps with non-string fields should be encoded as JSON array of tuples, but found", node)),
+            _ => {
+                return Err(structure_error(
+                    "Maps with non-string fields should be encoded as JSON array of tuples, but \
+                     found",
+                    node,
+                ));
+            }
         }
         Ok(to_hash_ordered_map(entries))
     }
 
     fn read_struct(&mut self, schema: &SchemaRef, members: &Members<'_>) -> Result<Value> {
         let fields = schema.fields();
-        let is_in_order = fields.len() == members.len() && fields.iter().zip(members.iter()).all(|(field, (name, _))| field.name == *name);
-        let by_name: Option<HashMap<&str, &Json<'_>>> =
-            (!is_in_order).then(|| members.iter().map(|(name, member)| (name.as_ref(), member)).collect());
+        let is_in_order = fields.len() == members.len()
+            && fields
+                .iter()
+                .zip(members.iter())
+                .all(|(field, (name, _))| field.name == *name);
+        let by_name: Option<HashMap<&str, &Json<'_>>> = (!is_in_order).then(|| {
+            members
+                .iter()
+                .map(|(name, member)| (name.as_ref(), member))
+                .collect()
+        });
         let mut values = Vec::with_capacity(fields.len());
         for (index, field) in fields.iter().enumerate() {
             let node = match &by_name {
-                Some(by_name) => by_name.get(field.name.as_str()).copied().unwrap_or(&Json::Null),
+                Some(by_name) => by_name
+                    .get(field.name.as_str())
+                    .copied()
+                    .unwrap_or(&Json::Null),
                 None => &members[index].1,
             };
-            values.push(self.typed(&field.schema, node).map_err(|error| add_field_context(&error, &field.name))?);
+            values.push(
+                self.typed(&field.schema, node)
+                    .map_err(|error| add_field_context(&error, &field.name))?,
+            );
         }
         Ok(Struct::new(schema.clone(), values).into())
     }
 }
 
 fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
-    let wrong =
-        |wanted| structure_error(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
+    let wrong = |wanted| {
+        structure_error(
+            &format!(
+                "Invalid type for {logical:?}, underlying representation should be {wanted} but was"
+            ),
+            node,
+        )
+    };
     match (logical, node) {
         (Logical::Decimal, Json::Number(text)) => parse_decimal(text).map(Value::from),
         (Logical::Decimal, Json::String(text)) => {
             let number = decode_base64(text).and_then(|bytes| decimal::from_bytes(schema, &bytes));
-            number.map(Value::from).map_err(|error| error.context("Invalid bytes for Decimal field"))
+            number
+                .map(Value::from)
+                .map_err(|error| error.context("Invalid bytes for Decimal field"))
         }
         (Logical::Decimal, _) => Err(wrong("numeric or bytes")),
-        (Logical::Timestamp, Json::Number(text)) if is_integer(text) => long_value(node).map(Value::Timestamp),
+        (Logical::Timestamp, Json::Number(text)) if is_integer(text) => {
+            long_value(node).map(Value::Timestamp)
+        }
         (Logical::Timestamp, _) => Err(wrong("integral")),
-        (Logical::Date, Json::Number(text)) => text.parse().map(Value::Date).map_err(|_| wrong("integer")),
+        (Logical::Date, Json::Number(text)) => {
+            text.parse().map(Value::Date).map_err(|_| wrong("integer"))
+        }
         (Logical::Time, Json::Number(text)) => match text.parse::<i32>() {
             Ok(ms) if (0..=DAY_MS).contains(&ms.into()) => Ok(Value::Time(ms)),
-            Ok(_) => Err(ConnectError::data("Time values must use number of milliseconds greater than 0 and less than 86400000")),
+            Ok(_) => Err(ConnectError::data(
+                "Time values must use number of milliseconds greater than 0 and less than 86400000",
+            )),
             Err(_) => Err(wrong("integer")),
         },
         _ => Err(wrong("integer")),

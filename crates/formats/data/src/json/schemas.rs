@@ -40,9 +40,17 @@ pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Sty
         }
         Type::Struct(fields) => {
             out.extend_from_slice(b"\"struct\",\"fields\":");
-            list(out, b"[]", fields, |out, field| write(out, &field.schema, Some(&field.name), style))?;
+            list(out, b"[]", fields, |out, field| {
+                write(out, &field.schema, Some(&field.name), style)
+            })?;
         }
-        simple => string(out, PRIMITIVE_TYPES.iter().find(|(_, ty)| ty == simple).map_or("", |(name, _)| name)),
+        simple => string(
+            out,
+            PRIMITIVE_TYPES
+                .iter()
+                .find(|(_, ty)| ty == simple)
+                .map_or("", |(name, _)| name),
+        ),
     }
     write_key(out, "optional");
     out.extend_from_slice(if schema.optional { b"true" } else { b"false" });
@@ -91,24 +99,37 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
         None | Some(Json::Null) => Err(ConnectError::data(missing)),
         Some(inner) => read(inner, reader),
     };
-    let ty = match text("type").ok_or_else(|| ConnectError::data("Schema must contain 'type' field"))? {
-        "array" => Type::Array(inner("items", "Array schema did not specify the element type")?),
-        "map" => {
-            let keys = inner("keys", "Map schema did not specify the key type")?;
-            Type::Map(keys, inner("values", "Map schema did not specify the value type")?)
-        }
-        "struct" => Type::Struct(read_fields(node, reader)?),
-        other => match PRIMITIVE_TYPES.iter().find(|(name, _)| *name == other) {
-            Some((_, ty)) => ty.clone(),
-            None => return Err(ConnectError::data(format!("Unknown schema type: {}", other.escape_debug()))),
-        },
-    };
+    let ty =
+        match text("type").ok_or_else(|| ConnectError::data("Schema must contain 'type' field"))? {
+            "array" => Type::Array(inner(
+                "items",
+                "Array schema did not specify the element type",
+            )?),
+            "map" => {
+                let keys = inner("keys", "Map schema did not specify the key type")?;
+                Type::Map(
+                    keys,
+                    inner("values", "Map schema did not specify the value type")?,
+                )
+            }
+            "struct" => Type::Struct(read_fields(node, reader)?),
+            other => match PRIMITIVE_TYPES.iter().find(|(name, _)| *name == other) {
+                Some((_, ty)) => ty.clone(),
+                None => {
+                    return Err(ConnectError::data(format!(
+                        "Unknown schema type: {}",
+                        other.escape_debug()
+                    )));
+                }
+            },
+        };
     build_schema(ty, node, reader)
 }
 
 fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
-    let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
+    let mut schema =
+        Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
     (schema.name, schema.doc) = (text("name"), text("doc"));
     if let Some(version @ Json::Number(text)) = node.get("version")
         && is_integer(text)
@@ -117,8 +138,12 @@ fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Schema
     }
     if let Some(Json::Object(parameters)) = node.get("parameters") {
         for (key, value) in parameters {
-            let value = value.as_str().ok_or_else(|| ConnectError::data("Schema parameters must have string values."))?;
-            schema.parameters.insert(key.as_ref().to_owned(), value.to_owned());
+            let value = value
+                .as_str()
+                .ok_or_else(|| ConnectError::data("Schema parameters must have string values."))?;
+            schema
+                .parameters
+                .insert(key.as_ref().to_owned(), value.to_owned());
         }
     }
     if let Some(default) = node.get("default") {
@@ -133,14 +158,24 @@ fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Schema
 
 fn read_fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
     let Some(Json::Array(nodes)) = node.get("fields") else {
-        return Err(ConnectError::data("Struct schema's \"fields\" argument is not an array."));
+        return Err(ConnectError::data(
+            "Struct schema's \"fields\" argument is not an array.",
+        ));
     };
     let (mut fields, mut names) = (Vec::with_capacity(nodes.len()), HashSet::new());
     for node in nodes {
-        let name = node.get("field").and_then(Json::as_str).filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| ConnectError::data("Struct schema's field name not specified properly"))?;
+        let name = node
+            .get("field")
+            .and_then(Json::as_str)
+            .filter(|name| !name.is_empty());
+        let name = name.ok_or_else(|| {
+            ConnectError::data("Struct schema's field name not specified properly")
+        })?;
         if !names.insert(name) {
-            return Err(ConnectError::data(format!("Cannot create field because of field name duplication {}", name.escape_debug())));
+            return Err(ConnectError::data(format!(
+                "Cannot create field because of field name duplication {}",
+                name.escape_debug()
+            )));
         }
         fields.push(Field::new(name, read(node, reader)?));
     }

@@ -42,14 +42,20 @@ pub struct Style {
 
 impl Default for Style {
     fn default() -> Style {
-        Style { decimals: Decimals::Base64, times: Times::Numeric, replace_null_with_default: true }
+        Style {
+            decimals: Decimals::Base64,
+            times: Times::Numeric,
+            replace_null_with_default: true,
+        }
     }
 }
 
 /// Appends data as one line of JSON without a schema envelope. On error, `out` is left unchanged.
 pub fn write_plain(out: &mut Vec<u8>, data: &Data, style: Style) -> Result<()> {
     let start = out.len();
-    style.write(out, data.schema.as_deref(), &data.value).inspect_err(|_| out.truncate(start))
+    style
+        .write(out, data.schema.as_deref(), &data.value)
+        .inspect_err(|_| out.truncate(start))
 }
 
 impl Style {
@@ -61,7 +67,11 @@ impl Style {
         }
         match value {
             Value::Array(items) => {
-                let of = if let Some(Type::Array(of)) = schema.map(|schema| &schema.ty) { Some(&**of) } else { None };
+                let of = if let Some(Type::Array(of)) = schema.map(|schema| &schema.ty) {
+                    Some(&**of)
+                } else {
+                    None
+                };
                 list(out, b"[]", items, |out, item| self.write(out, of, item))
             }
             Value::Map(entries) => self.write_map(out, schema, entries),
@@ -75,16 +85,28 @@ impl Style {
         if !value.is_null() {
             let (ty, class) = (schema.ty.name(), java_class(value));
             return Err(ConnectError::data(match schema.logical() {
-                Some(Logical::Decimal) => format!("Invalid type for Decimal, expected BigDecimal but was class {class}"),
-                Some(logical) => format!("Invalid type for {logical:?}, expected Date but was class {class}"),
+                Some(Logical::Decimal) => {
+                    format!("Invalid type for Decimal, expected BigDecimal but was class {class}")
+                }
+                Some(logical) => {
+                    format!("Invalid type for {logical:?}, expected Date but was class {class}")
+                }
                 None => format!("Invalid type for {ty}: class {class}"),
             }));
         }
-        match schema.default.as_ref().filter(|default| self.replace_null_with_default && !default.is_null()) {
-            Some(_) if out.len() > MAX_BYTES_WITH_DEFAULTS => Err(ConnectError::data("The record's defaults make its JSON exceed 1 GiB.")),
+        match schema
+            .default
+            .as_ref()
+            .filter(|default| self.replace_null_with_default && !default.is_null())
+        {
+            Some(_) if out.len() > MAX_BYTES_WITH_DEFAULTS => Err(ConnectError::data(
+                "The record's defaults make its JSON exceed 1 GiB.",
+            )),
             Some(default) => self.write(out, Some(schema), default),
             None if schema.optional => self.write_simple(out, None, value),
-            None => Err(ConnectError::data("Conversion error: null value for field that is required and has no default value")),
+            None => Err(ConnectError::data(
+                "Conversion error: null value for field that is required and has no default value",
+            )),
         }
     }
 
@@ -101,17 +123,26 @@ impl Style {
             Value::Float32(number) if !number.is_finite() => string(out, &value.to_string()),
             Value::Float64(number) if !number.is_finite() => string(out, &value.to_string()),
             Value::Decimal(ref number) => match (self.decimals, schema) {
-                (Decimals::Base64, Some(schema)) => base64(out, &decimal::to_bytes(schema, number)?),
+                (Decimals::Base64, Some(schema)) => {
+                    base64(out, &decimal::to_bytes(schema, number)?)
+                }
                 (Decimals::Text, _) => string(out, &value.to_string()),
                 _ => out.extend_from_slice(value.to_string().as_bytes()),
             },
             Value::Time(ms) if !(0..=DAY_MS).contains(&ms.into()) => {
-                return Err(ConnectError::data("Kafka Connect Time type should not have any date fields set to non-zero values."));
+                return Err(ConnectError::data(
+                    "Kafka Connect Time type should not have any date fields set to non-zero \
+                     values.",
+                ));
             }
             Value::Date(days) if self.times == Times::Iso => string(out, &format_date(days.into())),
-            Value::Time(ms) if self.times == Times::Iso && i64::from(ms) == DAY_MS => string(out, "24:00:00.000"),
+            Value::Time(ms) if self.times == Times::Iso && i64::from(ms) == DAY_MS => {
+                string(out, "24:00:00.000")
+            }
             Value::Time(ms) if self.times == Times::Iso => string(out, &format_time(ms.into())),
-            Value::Timestamp(ms) if self.times == Times::Iso => string(out, &(format_timestamp(ms) + "Z")),
+            Value::Timestamp(ms) if self.times == Times::Iso => {
+                string(out, &(format_timestamp(ms) + "Z"))
+            }
             Value::Date(number) | Value::Time(number) => integer(out, number.into()),
             Value::Timestamp(ms) => integer(out, ms),
             _ => out.extend_from_slice(value.to_string().as_bytes()),
@@ -120,14 +151,32 @@ impl Style {
     }
 
     /// A map is an object if its keys are strings, and otherwise an array of pairs.
-    fn write_map(self, out: &mut Vec<u8>, schema: Option<&Schema>, entries: &[(Value, Value)]) -> Result<()> {
+    fn write_map(
+        self,
+        out: &mut Vec<u8>,
+        schema: Option<&Schema>,
+        entries: &[(Value, Value)],
+    ) -> Result<()> {
         let (keys, values, is_object) = match schema.map(|schema| &schema.ty) {
-            Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values), matches!(keys.ty, Type::String)),
-            _ => (None, None, entries.iter().all(|(key, _)| key.as_str().is_some())),
+            Some(Type::Map(keys, values)) => (
+                Some(&**keys),
+                Some(&**values),
+                matches!(keys.ty, Type::String),
+            ),
+            _ => (
+                None,
+                None,
+                entries.iter().all(|(key, _)| key.as_str().is_some()),
+            ),
         };
         if !is_object {
             return list(out, b"[]", entries, |out, (key, value)| {
-                list(out, b"[]", [(keys, key), (values, value)], |out, (of, part)| self.write(out, of, part))
+                list(
+                    out,
+                    b"[]",
+                    [(keys, key), (values, value)],
+                    |out, (of, part)| self.write(out, of, part),
+                )
             });
         }
         list(out, b"{}", entries, |out, (key, value)| {
@@ -142,16 +191,29 @@ impl Style {
         })
     }
 
-    fn write_struct(self, out: &mut Vec<u8>, schema: Option<&Schema>, fields: &Struct) -> Result<()> {
+    fn write_struct(
+        self,
+        out: &mut Vec<u8>,
+        schema: Option<&Schema>,
+        fields: &Struct,
+    ) -> Result<()> {
         let own = fields.schema();
-        if schema.is_some_and(|schema| !std::ptr::eq(schema, Arc::as_ptr(own)) && schema.ty != own.ty) {
+        if schema
+            .is_some_and(|schema| !std::ptr::eq(schema, Arc::as_ptr(own)) && schema.ty != own.ty)
+        {
             return Err(ConnectError::data("Mismatching schema."));
         }
-        list(out, b"{}", own.fields().iter().zip(fields.values()), |out, (field, value)| {
-            string(out, &field.name);
-            out.push(b':');
-            self.write(out, Some(&field.schema), value).map_err(|error| add_field_context(&error, &field.name))
-        })
+        list(
+            out,
+            b"{}",
+            own.fields().iter().zip(fields.values()),
+            |out, (field, value)| {
+                string(out, &field.name);
+                out.push(b':');
+                self.write(out, Some(&field.schema), value)
+                    .map_err(|error| add_field_context(&error, &field.name))
+            },
+        )
     }
 }
 

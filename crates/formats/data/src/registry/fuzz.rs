@@ -8,9 +8,17 @@ use crate::{Bytes, ErrorKind};
 /// The input is an options byte, a schema line and a record. Each format that accepts the schema
 /// reads the record, and all formats write the result. Returns the number of successful reads.
 pub fn fuzz_registry(bytes: &[u8]) -> usize {
-    let Some((flags, rest)) = bytes.split_first() else { return 0 };
-    let end = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
-    let (text, record) = (String::from_utf8_lossy(&rest[..end]), rest.get(end + 1..).unwrap_or_default());
+    let Some((flags, rest)) = bytes.split_first() else {
+        return 0;
+    };
+    let end = rest
+        .iter()
+        .position(|byte| *byte == b'\n')
+        .unwrap_or(rest.len());
+    let (text, record) = (
+        String::from_utf8_lossy(&rest[..end]),
+        rest.get(end + 1..).unwrap_or_default(),
+    );
     let flag = |bit: u8| (flags >> bit) & 1 == 1;
     let options = Options {
         is_enhanced: flag(0),
@@ -25,18 +33,29 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     };
     let formats = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
     let mut readers = 0;
-    for own in formats.into_iter().filter_map(|format| try_build_codec(format, &text, options)) {
+    for own in formats
+        .into_iter()
+        .filter_map(|format| try_build_codec(format, &text, options))
+    {
         let data = match own.read(Bytes::copy_from_slice(record), &|_| ()) {
             Ok(data) => data,
             Err(error) => {
-                assert_eq!(error.kind(), ErrorKind::Data, "an invalid record must cause a skippable error: {error}");
+                assert_eq!(
+                    error.kind(),
+                    ErrorKind::Data,
+                    "an invalid record must cause a skippable error: {error}"
+                );
                 continue;
             }
         };
         readers += 1;
-        let others = formats
-            .into_iter()
-            .filter_map(|format| try_build_codec(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
+        let others = formats.into_iter().filter_map(|format| {
+            try_build_codec(
+                format,
+                &super::text(format, data.schema.as_deref(), options).ok()?,
+                options,
+            )
+        });
         for writer in others.chain([own]) {
             let _ = writer.write(&data.value, &mut Vec::new(), &|_| ());
         }
@@ -44,7 +63,11 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     readers
 }
 
-fn try_build_codec(format: SchemaType, text: &str, options: Options) -> Option<Box<dyn ValueCodec>> {
+fn try_build_codec(
+    format: SchemaType,
+    text: &str,
+    options: Options,
+) -> Option<Box<dyn ValueCodec>> {
     let parsed = ottla_schema::parse(format, text, &[], Strictness::New).ok()?;
     super::build_codec(&*parsed, &[], &[0], options).ok()
 }

@@ -8,7 +8,9 @@ use indexmap::IndexMap;
 
 use super::options::Options;
 use crate::json::size_of_value;
-use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value, decimal};
+use crate::{
+    Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value, decimal,
+};
 
 pub(super) const MAX_DEPTH: usize = 64;
 /// The maximum number of types in a schema. A named type counts once per use.
@@ -55,17 +57,25 @@ impl ExpansionBudget {
     pub(super) fn spend(&mut self, count: usize) -> Result<()> {
         let rest = self.0.checked_sub(count);
         self.0 = rest.unwrap_or(0);
-        rest.map(drop).ok_or_else(|| ConnectError::data("the input expands to too many types or values"))
+        rest.map(drop)
+            .ok_or_else(|| ConnectError::data("the input expands to too many types or values"))
     }
 
     /// Clones a default and charges it to the budget, because one record may need many copies.
     pub(super) fn copy(&mut self, default: &Value) -> Result<Value> {
-        self.spend((size_of_value(default) - size_of::<Value>()) / 64).map(|()| default.clone())
+        self.spend((size_of_value(default) - size_of::<Value>()) / 64)
+            .map(|()| default.clone())
     }
 }
 
 pub(super) fn increment_depth(depth: usize) -> Result<usize> {
-    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("the input nests deeper than {MAX_DEPTH} levels"))) }
+    if depth < MAX_DEPTH {
+        Ok(depth + 1)
+    } else {
+        Err(ConnectError::data(format!(
+            "the input nests deeper than {MAX_DEPTH} levels"
+        )))
+    }
 }
 
 pub(super) fn type_mismatch(value: &Value, schema: &Schema) -> ConnectError {
@@ -82,7 +92,10 @@ pub(super) fn type_mismatch(value: &Value, schema: &Schema) -> ConnectError {
         Value::Decimal(_) => "this decimal",
         Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => "this time",
     };
-    ConnectError::data(format!("the type {} cannot hold {found}", schema.name.as_deref().unwrap_or(schema.ty.name())))
+    ConnectError::data(format!(
+        "the type {} cannot hold {found}",
+        schema.name.as_deref().unwrap_or(schema.ty.name())
+    ))
 }
 
 pub(super) fn from_integer(number: i64, schema: &Schema) -> Result<Value> {
@@ -101,7 +114,8 @@ pub(super) fn from_integer(number: i64, schema: &Schema) -> Result<Value> {
 /// Converts a value to an integer, if it fits the schema's range and logical type.
 pub(super) fn to_integer(value: &Value, schema: &Schema) -> Result<i64> {
     let number = match (value, schema.logical()) {
-        (Value::Date(number), None | Some(Logical::Date)) | (Value::Time(number), None | Some(Logical::Time)) => Some(i64::from(*number)),
+        (Value::Date(number), None | Some(Logical::Date))
+        | (Value::Time(number), None | Some(Logical::Time)) => Some(i64::from(*number)),
         (Value::Timestamp(number), None | Some(Logical::Timestamp)) => Some(*number),
         _ => value.as_i64(),
     };
@@ -114,10 +128,17 @@ pub(super) fn to_double(value: &Value, schema: &Schema) -> Result<f64> {
     let number = match *value {
         Value::Float32(number) => Some(number.into()),
         Value::Float64(number) => Some(number),
-        _ => value.as_i64().filter(|number| number.unsigned_abs() <= 1 << 53).map(|number| number as f64),
+        _ => value
+            .as_i64()
+            .filter(|number| number.unsigned_abs() <= 1 << 53)
+            .map(|number| number as f64),
     };
-    let fits = |number: &f64| schema.ty != Type::Float32 || number.is_nan() || f64::from(*number as f32) == *number;
-    number.filter(fits).ok_or_else(|| type_mismatch(value, schema))
+    let fits = |number: &f64| {
+        schema.ty != Type::Float32 || number.is_nan() || f64::from(*number as f32) == *number
+    };
+    number
+        .filter(fits)
+        .ok_or_else(|| type_mismatch(value, schema))
 }
 
 pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
@@ -131,33 +152,66 @@ pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
 pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, [u8]>> {
     match (value, schema.logical()) {
         (Value::Bytes(bytes), None) => Ok(Cow::Borrowed(bytes)),
-        (Value::Decimal(number), Some(Logical::Decimal)) => decimal::to_bytes(schema, number).map(Cow::Owned),
+        (Value::Decimal(number), Some(Logical::Decimal)) => {
+            decimal::to_bytes(schema, number).map(Cow::Owned)
+        }
         _ => Err(type_mismatch(value, schema)),
     }
 }
 
 /// Returns a struct's field names and values, replacing nulls with defaults.
-pub(super) fn field_values(fields: &Struct, options: Options) -> impl Iterator<Item = (&str, &Value)> {
-    fields.schema().fields().iter().zip(fields.values()).map(move |(field, value)| {
-        let default = field.schema.default.as_ref().filter(|_| value.is_null() && !(options.keeps_nulls && field.schema.optional));
-        (field.name.as_str(), default.unwrap_or(value))
-    })
+pub(super) fn field_values(
+    fields: &Struct,
+    options: Options,
+) -> impl Iterator<Item = (&str, &Value)> {
+    fields
+        .schema()
+        .fields()
+        .iter()
+        .zip(fields.values())
+        .map(move |(field, value)| {
+            let default = field
+                .schema
+                .default
+                .as_ref()
+                .filter(|_| value.is_null() && !(options.keeps_nulls && field.schema.optional));
+            (field.name.as_str(), default.unwrap_or(value))
+        })
 }
 
 /// If the value is a struct that represents a union, returns its non-null member.
 pub(super) fn union_member(value: &Value) -> Option<(&str, &Value)> {
-    let Value::Struct(fields) = value else { return None };
-    let set = fields.schema().fields().iter().zip(fields.values()).find(|(_, value)| !value.is_null());
-    is_union(fields.schema()).then(|| set.map_or(("", &Value::Null), |(field, value)| (field.name.as_str(), value)))
+    let Value::Struct(fields) = value else {
+        return None;
+    };
+    let set = fields
+        .schema()
+        .fields()
+        .iter()
+        .zip(fields.values())
+        .find(|(_, value)| !value.is_null());
+    is_union(fields.schema()).then(|| {
+        set.map_or(("", &Value::Null), |(field, value)| {
+            (field.name.as_str(), value)
+        })
+    })
 }
 
 pub(super) fn is_union(schema: &Schema) -> bool {
-    let format = schema.name.as_deref().and_then(|name| name.strip_prefix("io.confluent.connect."));
-    format.is_some_and(|name| name == "avro.Union" || name == "json.OneOf" || name.starts_with("protobuf.Union"))
+    let format = schema
+        .name
+        .as_deref()
+        .and_then(|name| name.strip_prefix("io.confluent.connect."));
+    format.is_some_and(|name| {
+        name == "avro.Union" || name == "json.OneOf" || name.starts_with("protobuf.Union")
+    })
 }
 
 pub(super) fn is_oneof(schema: &Schema) -> bool {
-    schema.name.as_deref().is_some_and(|name| name.starts_with("io.confluent.connect.protobuf.Union."))
+    schema
+        .name
+        .as_deref()
+        .is_some_and(|name| name.starts_with("io.confluent.connect.protobuf.Union."))
 }
 
 /// Returns the members of a struct or map in the registered schema's field order. A member with no
@@ -169,24 +223,37 @@ pub(super) fn align_fields<'a, T>(
     options: Options,
 ) -> Result<Vec<Option<&'a Value>>> {
     let mut slots = vec![None; fields.len()];
-    let scrubs_names = options.scrubs_names || matches!(value, Value::Struct(own) if is_union(own.schema()));
+    let scrubs_names =
+        options.scrubs_names || matches!(value, Value::Struct(own) if is_union(own.schema()));
     let mut place = |index: usize, name: &str, member: &'a Value| {
         let slot = match fields.get_index(index) {
             Some((known, _)) if known == name => Some(index),
-            _ => fields.get_index_of(name).or_else(|| scrubs_names.then(|| find_scrubbed(fields, name))?),
+            _ => fields
+                .get_index_of(name)
+                .or_else(|| scrubs_names.then(|| find_scrubbed(fields, name))?),
         };
         match slot {
             Some(slot) => slots[slot] = Some(member),
             None if member.is_null() => {}
-            None => return Err(ConnectError::data(format!("the registered schema has no field {name}"))),
+            None => {
+                return Err(ConnectError::data(format!(
+                    "the registered schema has no field {name}"
+                )));
+            }
         }
         Ok(())
     };
     match value {
-        Value::Struct(own) => field_values(own, options).enumerate().try_for_each(|(index, (name, member))| place(index, name, member))?,
+        Value::Struct(own) => field_values(own, options)
+            .enumerate()
+            .try_for_each(|(index, (name, member))| place(index, name, member))?,
         Value::Map(entries) => {
             for (index, (key, member)) in entries.iter().enumerate() {
-                place(index, key.as_str().ok_or_else(|| type_mismatch(value, schema))?, member)?;
+                place(
+                    index,
+                    key.as_str().ok_or_else(|| type_mismatch(value, schema))?,
+                    member,
+                )?;
             }
         }
         _ => return Err(type_mismatch(value, schema)),
@@ -197,12 +264,18 @@ pub(super) fn align_fields<'a, T>(
 /// Finds a field by its scrubbed name. Only Protobuf puts a letter before a leading underscore.
 pub(super) fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
     let scrubbed = scrub_name(name);
-    fields.get_index_of(&scrubbed).or_else(|| fields.get_index_of(&format!("x{scrubbed}")))
+    fields
+        .get_index_of(&scrubbed)
+        .or_else(|| fields.get_index_of(&format!("x{scrubbed}")))
 }
 
 /// Replaces each invalid byte in a name with `_` and its code, as Confluent does.
 pub(super) fn scrub_name(name: &str) -> String {
-    let mut valid = String::from(if name.starts_with(|first: char| first.is_ascii_digit()) { "x" } else { "" });
+    let mut valid = String::from(if name.starts_with(|first: char| first.is_ascii_digit()) {
+        "x"
+    } else {
+        ""
+    });
     for byte in name.bytes() {
         match byte {
             b' ' | b'.' | b'-' | b'*' | b'_' => valid.push('_'),
@@ -219,12 +292,23 @@ pub(super) fn to_identifier(name: &str, options: Options) -> Result<String> {
     if !name.is_empty() && (options.scrubs_names || valid == name) {
         return Ok(valid);
     }
-    Err(ConnectError::failed(format!("{name:?} is not a valid name in this format; rename it, or set the converter's scrub.invalid.names")))
+    Err(ConnectError::failed(format!(
+        "{name:?} is not a valid name in this format; rename it, or set the converter's \
+         scrub.invalid.names"
+    )))
 }
 
 /// Returns the symbols and their mapped values, for a string schema that represents an enum.
-pub(super) fn enum_symbols<'a>(schema: &'a Schema, parameter: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-    schema.parameters.iter().filter_map(move |(key, value)| Some((key.strip_prefix(parameter)?.strip_prefix('.')?, value.as_str())))
+pub(super) fn enum_symbols<'a>(
+    schema: &'a Schema,
+    parameter: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    schema.parameters.iter().filter_map(move |(key, value)| {
+        Some((
+            key.strip_prefix(parameter)?.strip_prefix('.')?,
+            value.as_str(),
+        ))
+    })
 }
 
 /// Returns whether this key schema is valid for a JSON object or an Avro map.
@@ -237,6 +321,16 @@ pub(super) fn map_from_entries(entries: Vec<(Value, Value)>) -> Value {
     if entries.len() < 2 {
         return Value::Map(entries);
     }
-    let text = |key: &Value| key.as_str().map_or_else(|| format!("\0{key:?}"), str::to_owned);
-    Value::Map(entries.into_iter().map(|entry| (text(&entry.0), entry)).collect::<IndexMap<_, _>>().into_values().collect())
+    let text = |key: &Value| {
+        key.as_str()
+            .map_or_else(|| format!("\0{key:?}"), str::to_owned)
+    };
+    Value::Map(
+        entries
+            .into_iter()
+            .map(|entry| (text(&entry.0), entry))
+            .collect::<IndexMap<_, _>>()
+            .into_values()
+            .collect(),
+    )
 }

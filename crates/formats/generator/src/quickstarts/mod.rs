@@ -64,10 +64,12 @@ quickstarts! {
 /// Finds a quickstart by name, ignoring case. The error suggests alternatives.
 pub fn find(name: &str) -> Result<&'static Quickstart, String> {
     let name = name.to_ascii_lowercase();
-    ALL.iter().find(|quickstart| quickstart.name == name).ok_or_else(|| match closest(&name, NAMES.iter().copied()) {
-        Some(similar) => format!("did you mean {similar}?"),
-        None => format!("the quickstarts are {}", NAMES.join(", ")),
-    })
+    ALL.iter()
+        .find(|quickstart| quickstart.name == name)
+        .ok_or_else(|| match closest(&name, NAMES.iter().copied()) {
+            Some(similar) => format!("did you mean {similar}?"),
+            None => format!("the quickstarts are {}", NAMES.join(", ")),
+        })
 }
 
 /// Finds a quickstart by its resource name in Confluent's jar, such as `users_schema.avro`.

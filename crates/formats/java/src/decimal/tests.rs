@@ -25,14 +25,24 @@ fn decimals_match_java() {
                 "exact": set_scale(&number, 2).as_ref().map(to_java_string),
             })
         };
-        assert_eq!(parse(input).map_or(json!({"input": input, "text": null}), describe), java);
+        assert_eq!(
+            parse(input).map_or(json!({"input": input, "text": null}), describe),
+            java
+        );
     }
 }
 
 #[test]
 fn digits_and_exponents_have_limits() {
-    assert!(parse(&"9".repeat(MAX_NUMBER_CHARS)).is_some() && parse("1e16383").is_some() && parse("1e-16383").is_some());
-    assert_eq!([&"9".repeat(MAX_NUMBER_CHARS + 1), "1e16384", "0.1e-16383"].map(parse), [None, None, None]);
+    assert!(
+        parse(&"9".repeat(MAX_NUMBER_CHARS)).is_some()
+            && parse("1e16383").is_some()
+            && parse("1e-16383").is_some()
+    );
+    assert_eq!(
+        [&"9".repeat(MAX_NUMBER_CHARS + 1), "1e16384", "0.1e-16383"].map(parse),
+        [None, None, None]
+    );
     // These cases would hang if the implementation computed the huge power of ten.
     let tiny = from_bytes(&[1], i64::MAX);
     assert_eq!((set_scale(&tiny, 2), long_value(&tiny)), (None, 0));

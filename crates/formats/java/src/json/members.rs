@@ -18,7 +18,10 @@ type Member<'a> = (Cow<'a, str>, Json<'a>);
 pub struct Members<'a> {
     list: Vec<Member<'a>>,
     /// An index from name to position, built only for large objects.
-    #[expect(clippy::box_collection, reason = "without the box, every value would be more than twice as large")]
+    #[expect(
+        clippy::box_collection,
+        reason = "without the box, every value would be more than twice as large"
+    )]
     places: Option<Box<HashMap<Cow<'a, str>, usize>>>,
 }
 
@@ -39,7 +42,8 @@ impl<'a> Members<'a> {
     /// Returns the index, name and value of a member.
     #[inline]
     pub fn get_full(&self, name: &str) -> Option<(usize, &str, &Json<'a>)> {
-        self.place(name).map(|place| (place, &*self.list[place].0, &self.list[place].1))
+        self.place(name)
+            .map(|place| (place, &*self.list[place].0, &self.list[place].1))
     }
 
     #[inline]
@@ -79,19 +83,25 @@ impl<'a> Members<'a> {
 
     /// Sorts by name as Java does, which compares UTF-16 units.
     pub fn sort(&mut self) {
-        self.edit(|list| list.shared_sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other)));
+        self.edit(|list| {
+            list.shared_sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other))
+        });
     }
 }
 
 impl<'a> From<Vec<Member<'a>>> for Members<'a> {
     fn from(mut list: Vec<Member<'a>>) -> Members<'a> {
-        let mut places = (list.len() > MAX_LINEAR_SEARCH_LEN).then(|| Box::new(HashMap::with_capacity(list.len())));
+        let mut places = (list.len() > MAX_LINEAR_SEARCH_LEN)
+            .then(|| Box::new(HashMap::with_capacity(list.len())));
         let mut distinct = 0;
         for index in 0..list.len() {
             let name = &list[index].0;
             let place = match &mut places {
                 Some(places) => *places.entry(name.clone()).or_insert(distinct),
-                None => list[..distinct].iter().position(|(own, _)| own == name).unwrap_or(distinct),
+                None => list[..distinct]
+                    .iter()
+                    .position(|(own, _)| own == name)
+                    .unwrap_or(distinct),
             };
             if place != index {
                 list.swap(place, index);

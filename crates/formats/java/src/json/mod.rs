@@ -18,5 +18,6 @@ pub use self::members::Members;
 pub use self::parser::{Dialect, Parser, SyntaxError, read};
 pub use self::tree::{Json, is_integer};
 pub use self::write::{
-    base64, close, escape, integer, is_plain_ascii, latin1, list, pretty_print, real, stream_string, string, value, write_formatted,
+    base64, close, escape, integer, is_plain_ascii, latin1, list, pretty_print, real,
+    stream_string, string, value, write_formatted,
 };

@@ -50,7 +50,16 @@ pub struct SyntaxError {
 
 impl Display for SyntaxError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", if self.is_too_deep { "" } else { "invalid JSON: " }, self.reason)
+        write!(
+            f,
+            "{}{}",
+            if self.is_too_deep {
+                ""
+            } else {
+                "invalid JSON: "
+            },
+            self.reason
+        )
     }
 }
 
@@ -72,7 +81,12 @@ pub struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     pub fn new(text: &'a str, dialect: Dialect) -> Parser<'a> {
-        Parser { text, at: 0, dialect, values: 0 }
+        Parser {
+            text,
+            at: 0,
+            dialect,
+            values: 0,
+        }
     }
 
     /// Parses the first value and ignores trailing input, like Jackson's `readTree`.
@@ -82,7 +96,11 @@ impl<'a> Parser<'a> {
         let json = self.value()?;
         let is_word = matches!(json, Json::Number(_) | Json::Null | Json::Bool(_));
         let is_cut = is_word && !matches!(self.byte(), None | Some(b' ' | b'\t' | b'\n' | b'\r'));
-        if is_cut { Err(self.expected("the end of the value")) } else { Ok(json) }
+        if is_cut {
+            Err(self.expected("the end of the value"))
+        } else {
+            Ok(json)
+        }
     }
 
     pub fn value(&mut self) -> Result<Json<'a>> {
@@ -91,7 +109,11 @@ impl<'a> Parser<'a> {
 
     /// Fails if anything but white space remains.
     pub fn end(&mut self) -> Result<()> {
-        if self.peek().is_some() { Err(self.expected("the end of the text")) } else { Ok(()) }
+        if self.peek().is_some() {
+            Err(self.expected("the end of the text"))
+        } else {
+            Ok(())
+        }
     }
 
     pub fn rest(&self) -> &'a str {
@@ -111,14 +133,29 @@ impl<'a> Parser<'a> {
     fn error(&self, what: &str) -> SyntaxError {
         let before = &self.text[..self.at];
         let line = before.matches('\n').count() + 1;
-        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        SyntaxError { reason: format!("{what} at line {line}, column {column}").into(), is_too_deep: false }
+        let column = before
+            .rsplit('\n')
+            .next()
+            .unwrap_or_default()
+            .chars()
+            .count()
+            + 1;
+        SyntaxError {
+            reason: format!("{what} at line {line}, column {column}").into(),
+            is_too_deep: false,
+        }
     }
 
     #[cold]
     fn depth_limit_error(&self) -> SyntaxError {
-        let what = format!("arrays and objects nest deeper than the limit of {} levels", self.dialect.max_depth);
-        SyntaxError { is_too_deep: true, ..self.error(&what) }
+        let what = format!(
+            "arrays and objects nest deeper than the limit of {} levels",
+            self.dialect.max_depth
+        );
+        SyntaxError {
+            is_too_deep: true,
+            ..self.error(&what)
+        }
     }
 
     #[cold]
@@ -174,7 +211,8 @@ impl<'a> Parser<'a> {
     /// Consumes this string, if it comes next.
     #[inline]
     pub fn eat_text(&mut self, text: &str) -> bool {
-        let found = self.peek().is_some() && self.text.as_bytes()[self.at..].starts_with(text.as_bytes());
+        let found =
+            self.peek().is_some() && self.text.as_bytes()[self.at..].starts_with(text.as_bytes());
         self.at += if found { text.len() } else { 0 };
         found
     }
@@ -186,7 +224,11 @@ impl<'a> Parser<'a> {
             return Err(self.expected("a name in double quotes"));
         }
         let name = self.string()?;
-        if self.eat(b':') { Ok(name) } else { Err(self.expected("':'")) }
+        if self.eat(b':') {
+            Ok(name)
+        } else {
+            Err(self.expected("':'"))
+        }
     }
 
     /// Consumes the comma or closing bracket after an item. Returns `true` for the bracket.
@@ -197,7 +239,11 @@ impl<'a> Parser<'a> {
         } else if self.eat(bracket) {
             Ok(true)
         } else {
-            Err(self.expected(if bracket == b']' { "',' or ']'" } else { "',' or '}'" }))
+            Err(self.expected(if bracket == b']' {
+                "',' or ']'"
+            } else {
+                "',' or '}'"
+            }))
         }
     }
 
@@ -228,7 +274,9 @@ impl<'a> Parser<'a> {
     fn parse_nested(&mut self, depth: usize) -> Result<Json<'a>> {
         self.values += 1;
         match self.peek() {
-            _ if self.values > self.dialect.max_values => Err(self.count_limit_error(self.dialect.max_values, "values")),
+            _ if self.values > self.dialect.max_values => {
+                Err(self.count_limit_error(self.dialect.max_values, "values"))
+            }
             Some(b'[' | b'{') if depth >= self.dialect.max_depth => Err(self.depth_limit_error()),
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),
@@ -258,7 +306,11 @@ impl<'a> Parser<'a> {
             members.push((self.name()?, self.parse_nested(depth)?));
             is_closed = self.closes(b'}')?;
         }
-        Ok(Json::Object(if self.dialect.keeps_repeated_names { Members::with_duplicates(members) } else { members.into() }))
+        Ok(Json::Object(if self.dialect.keeps_repeated_names {
+            Members::with_duplicates(members)
+        } else {
+            members.into()
+        }))
     }
 
     fn word(&mut self) -> Result<Json<'a>> {
@@ -276,7 +328,10 @@ impl<'a> Parser<'a> {
     #[cold]
     fn parse_non_finite(&mut self) -> Result<Json<'a>> {
         let rest = self.rest();
-        let word = &rest[..rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-_".contains(byte)).count()];
+        let word = &rest[..rest
+            .bytes()
+            .take_while(|byte| byte.is_ascii_alphanumeric() || b"+-_".contains(byte))
+            .count()];
         let name = match word {
             "NaN" if self.dialect.has_nan => "NaN",
             "Infinity" | "+Infinity" | "+INF" if self.dialect.has_nan => "Infinity",
@@ -290,9 +345,16 @@ impl<'a> Parser<'a> {
     /// Consumes one or more digits, and returns their count.
     #[inline]
     fn digits(&mut self) -> Result<usize> {
-        let count = self.text.as_bytes()[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let count = self.text.as_bytes()[self.at..]
+            .iter()
+            .take_while(|byte| byte.is_ascii_digit())
+            .count();
         self.at += count;
-        if count == 0 { Err(self.expected("a digit")) } else { Ok(count) }
+        if count == 0 {
+            Err(self.expected("a digit"))
+        } else {
+            Ok(count)
+        }
     }
 
     fn number(&mut self) -> Result<Json<'a>> {
@@ -352,7 +414,11 @@ impl<'a> Parser<'a> {
         }
         match self.byte() {
             Some(b'"') => self.at += 1,
-            Some(_) => return Err(self.error("a line break or another control character in a string needs an escape")),
+            Some(_) => {
+                return Err(self.error(
+                    "a line break or another control character in a string needs an escape",
+                ));
+            }
             None => return Err(self.expected("a closing quote")),
         }
         Ok(text)
@@ -364,7 +430,9 @@ impl<'a> Parser<'a> {
             return char::from_u32(unit.into()).map_or_else(|| self.pair(unit), Ok);
         }
         self.at += 1;
-        let index = b"\"\\/bfnrt".iter().position(|letter| Some(*letter) == self.byte());
+        let index = b"\"\\/bfnrt"
+            .iter()
+            .position(|letter| Some(*letter) == self.byte());
         let index = index.ok_or_else(|| self.expected("an escape such as \\n, \\\\ or \\u00e9"))?;
         self.at += 1;
         Ok(b"\"\\/\x08\x0c\n\r\t"[index].into())
@@ -372,16 +440,23 @@ impl<'a> Parser<'a> {
 
     /// Reads the second half of a surrogate pair.
     fn pair(&mut self, first: u16) -> Result<char> {
-        if let Some(Ok(character)) = self.unit().and_then(|second| char::decode_utf16([first, second]).next()) {
+        if let Some(Ok(character)) = self
+            .unit()
+            .and_then(|second| char::decode_utf16([first, second]).next())
+        {
             self.at += 6;
             return Ok(character);
         }
-        self.dialect.lone_surrogate.ok_or_else(|| self.error("unpaired UTF-16 surrogate"))
+        self.dialect
+            .lone_surrogate
+            .ok_or_else(|| self.error("unpaired UTF-16 surrogate"))
     }
 
     /// Returns the UTF-16 unit of the escape `\uXXXX`, if one comes next.
     fn unit(&self) -> Option<u16> {
         let digits = self.rest().get(..6)?.strip_prefix("\\u")?;
-        digits.chars().try_fold(0, |unit, digit| Some(unit * 16 + digit.to_digit(16)? as u16))
+        digits.chars().try_fold(0, |unit, digit| {
+            Some(unit * 16 + digit.to_digit(16)? as u16)
+        })
     }
 }

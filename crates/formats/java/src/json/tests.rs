@@ -20,18 +20,50 @@ fn exact_text(mut json: Json<'_>) -> String {
 fn each_dialect_option_matches_jackson() {
     let dialects = [
         ("", Dialect::STANDARD),
-        ("comments", Dialect { has_comments: true, ..Dialect::STANDARD }),
-        ("nan", Dialect { has_nan: true, ..Dialect::STANDARD }),
-        ("zeros", Dialect { has_leading_zeros: true, ..Dialect::STANDARD }),
-        ("surrogate", Dialect { lone_surrogate: Some(char::REPLACEMENT_CHARACTER), ..Dialect::STANDARD }),
+        (
+            "comments",
+            Dialect {
+                has_comments: true,
+                ..Dialect::STANDARD
+            },
+        ),
+        (
+            "nan",
+            Dialect {
+                has_nan: true,
+                ..Dialect::STANDARD
+            },
+        ),
+        (
+            "zeros",
+            Dialect {
+                has_leading_zeros: true,
+                ..Dialect::STANDARD
+            },
+        ),
+        (
+            "surrogate",
+            Dialect {
+                lone_surrogate: Some(char::REPLACEMENT_CHARACTER),
+                ..Dialect::STANDARD
+            },
+        ),
     ];
     for line in include_str!("../../../../../tests/golden/json/cases.jsonl").lines() {
         let [text, needs, exact, _, streamed]: [String; 5] = serde_json::from_str(line).unwrap();
         for (option, dialect) in dialects {
-            assert_eq!(read(&text, dialect).map(exact_text).ok(), ["", option].contains(&&*needs).then(|| exact.clone()), "{line}");
+            assert_eq!(
+                read(&text, dialect).map(exact_text).ok(),
+                ["", option].contains(&&*needs).then(|| exact.clone()),
+                "{line}"
+            );
         }
         let first = Parser::new(&text, Dialect::STANDARD).first();
-        assert_eq!(first.map(exact_text).ok(), ["", "rest"].contains(&&*needs).then_some(exact), "{line}");
+        assert_eq!(
+            first.map(exact_text).ok(),
+            ["", "rest"].contains(&&*needs).then_some(exact),
+            "{line}"
+        );
         if let Ok(Json::String(content)) = read(&text, Dialect::STANDARD) {
             let mut out = Vec::new();
             stream_string(&mut out, &content);
@@ -43,21 +75,51 @@ fn each_dialect_option_matches_jackson() {
 #[test]
 fn a_csv_line_is_not_parsed_as_its_first_value() {
     for text in ["true,false", "null,1", "1,2"] {
-        assert!(Parser::new(text, Dialect::STANDARD).first().is_err(), "{text}");
+        assert!(
+            Parser::new(text, Dialect::STANDARD).first().is_err(),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn a_syntax_error_reports_cause_and_position() {
-    let dialect = Dialect { has_comments: true, max_depth: 2, max_digits: 3, max_values: 4, ..Dialect::STANDARD };
+    let dialect = Dialect {
+        has_comments: true,
+        max_depth: 2,
+        max_digits: 3,
+        max_values: 4,
+        ..Dialect::STANDARD
+    };
     for (text, reason) in [
-        ("{\n\"é\":1,}", "expected a name in double quotes but found '}' at line 2, column 7"),
-        ("/*\n*/[1 /* open", "expected ',' or ']' but found '/' at line 2, column 6"),
-        ("\u{feff}1", "expected a value but found a byte order mark at line 1, column 1"),
-        ("\"\\", "expected an escape such as \\n, \\\\ or \\u00e9 but the text ends at line 1, column 3"),
-        ("[[[]]]", "arrays and objects nest deeper than the limit of 2 levels at line 1, column 3"),
-        ("[-1.2e3, 1.2e34]", "there are more than 3 digits in the number at line 1, column 10"),
-        ("[1, [2], 3]", "there are more than 4 values at line 1, column 10"),
+        (
+            "{\n\"é\":1,}",
+            "expected a name in double quotes but found '}' at line 2, column 7",
+        ),
+        (
+            "/*\n*/[1 /* open",
+            "expected ',' or ']' but found '/' at line 2, column 6",
+        ),
+        (
+            "\u{feff}1",
+            "expected a value but found a byte order mark at line 1, column 1",
+        ),
+        (
+            "\"\\",
+            "expected an escape such as \\n, \\\\ or \\u00e9 but the text ends at line 1, column 3",
+        ),
+        (
+            "[[[]]]",
+            "arrays and objects nest deeper than the limit of 2 levels at line 1, column 3",
+        ),
+        (
+            "[-1.2e3, 1.2e34]",
+            "there are more than 3 digits in the number at line 1, column 10",
+        ),
+        (
+            "[1, [2], 3]",
+            "there are more than 4 values at line 1, column 10",
+        ),
     ] {
         assert_eq!(&*read(text, dialect).unwrap_err().reason, reason);
     }
@@ -67,10 +129,22 @@ fn a_syntax_error_reports_cause_and_position() {
 fn the_deepest_value_needs_only_half_of_a_threads_stack() {
     let test = || {
         let deepest = ["{\"a\":".repeat(1_000), "1".to_owned(), "}".repeat(1_000)].concat();
-        assert_eq!(read(&deepest, Dialect::STANDARD).unwrap().to_string(), deepest);
-        assert!(read(&format!("[{deepest}]"), Dialect::STANDARD).unwrap_err().is_too_deep);
+        assert_eq!(
+            read(&deepest, Dialect::STANDARD).unwrap().to_string(),
+            deepest
+        );
+        assert!(
+            read(&format!("[{deepest}]"), Dialect::STANDARD)
+                .unwrap_err()
+                .is_too_deep
+        );
     };
-    std::thread::Builder::new().stack_size(1 << 20).spawn(test).unwrap().join().unwrap();
+    std::thread::Builder::new()
+        .stack_size(1 << 20)
+        .spawn(test)
+        .unwrap()
+        .join()
+        .unwrap();
 }
 
 #[test]
@@ -81,7 +155,10 @@ fn float_formatting_rounds_ties_to_even() {
     real(&mut out, 2_097_152.0_f32 + 0.25);
     out.push(b' ');
     real(&mut out, 1.0_f64 / 3.0);
-    assert_eq!(String::from_utf8_lossy(&out), "9.830549926757812E10 2097152.2 0.3333333333333333");
+    assert_eq!(
+        String::from_utf8_lossy(&out),
+        "9.830549926757812E10 2097152.2 0.3333333333333333"
+    );
 }
 
 proptest! {

@@ -27,7 +27,9 @@ pub enum Json<'a> {
 /// Returns whether the text of a number has neither a fraction nor an exponent.
 #[inline]
 pub fn is_integer(number: &str) -> bool {
-    !number.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
+    !number
+        .bytes()
+        .any(|byte| matches!(byte, b'.' | b'e' | b'E'))
 }
 
 impl<'a> Json<'a> {
@@ -36,7 +38,11 @@ impl<'a> Json<'a> {
     }
 
     pub fn members(&self) -> Option<&Members<'a>> {
-        if let Json::Object(members) = self { Some(members) } else { None }
+        if let Json::Object(members) = self {
+            Some(members)
+        } else {
+            None
+        }
     }
 
     /// Looks up an object member. An explicit null is returned as `Some`.
@@ -45,13 +51,21 @@ impl<'a> Json<'a> {
     }
 
     pub fn as_str(&self) -> Option<&str> {
-        if let Json::String(text) = self { Some(text) } else { None }
+        if let Json::String(text) = self {
+            Some(text)
+        } else {
+            None
+        }
     }
 
     /// Returns the value if it is an integer literal that fits in an `i64`.
     #[inline]
     pub fn as_long(&self) -> Option<i64> {
-        if let Json::Number(text) = self { text.parse().ok() } else { None }
+        if let Json::Number(text) = self {
+            text.parse().ok()
+        } else {
+            None
+        }
     }
 
     pub fn as_int(&self) -> Option<i32> {
@@ -70,9 +84,14 @@ impl<'a> Json<'a> {
         }
         let mut hasher = DefaultHasher::new();
         match self {
-            Json::Array(items) => items.iter().for_each(|item| item.fingerprint(known).hash(&mut hasher)),
+            Json::Array(items) => items
+                .iter()
+                .for_each(|item| item.fingerprint(known).hash(&mut hasher)),
             Json::Object(members) => {
-                let mut entries: Vec<_> = members.iter().map(|(name, value)| (name, value.fingerprint(known))).collect();
+                let mut entries: Vec<_> = members
+                    .iter()
+                    .map(|(name, value)| (name, value.fingerprint(known)))
+                    .collect();
                 entries.sort_unstable();
                 entries.hash(&mut hasher);
             }
@@ -104,7 +123,12 @@ impl<'a> Json<'a> {
             Json::Double(number) => Json::Double(number),
             Json::String(text) => Json::String(owned(text)),
             Json::Array(items) => Json::Array(items.into_iter().map(Json::into_owned).collect()),
-            Json::Object(members) => Json::Object(members.into_iter().map(|(name, value)| (owned(name), value.into_owned())).collect()),
+            Json::Object(members) => Json::Object(
+                members
+                    .into_iter()
+                    .map(|(name, value)| (owned(name), value.into_owned()))
+                    .collect(),
+            ),
         }
     }
 
@@ -116,12 +140,19 @@ impl<'a> Json<'a> {
             Json::Number(text) => match (text.parse::<i64>(), text.parse::<u64>()) {
                 (Ok(number), _) => number.into(),
                 (_, Ok(number)) => number.into(),
-                _ => text.parse::<f64>().unwrap_or_default().clamp(f64::MIN, f64::MAX).into(),
+                _ => text
+                    .parse::<f64>()
+                    .unwrap_or_default()
+                    .clamp(f64::MIN, f64::MAX)
+                    .into(),
             },
             Json::Double(number) => (*number).into(),
             Json::String(text) => (**text).into(),
             Json::Array(items) => items.iter().map(Json::to_value).collect(),
-            Json::Object(members) => members.iter().map(|(name, value)| (&**name, value.to_value())).collect(),
+            Json::Object(members) => members
+                .iter()
+                .map(|(name, value)| (&**name, value.to_value()))
+                .collect(),
         }
     }
 }
@@ -137,9 +168,12 @@ impl<'a> From<&'a Value> for Json<'a> {
             }
             Value::String(text) => Json::String(text.into()),
             Value::Array(items) => Json::Array(items.iter().map(Json::from).collect()),
-            Value::Object(members) => {
-                Json::Object(Members::with_duplicates(members.iter().map(|(name, value)| (name.into(), value.into())).collect()))
-            }
+            Value::Object(members) => Json::Object(Members::with_duplicates(
+                members
+                    .iter()
+                    .map(|(name, value)| (name.into(), value.into()))
+                    .collect(),
+            )),
         }
     }
 }

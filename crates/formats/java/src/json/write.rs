@@ -20,11 +20,16 @@ pub(super) fn needs_escape(byte: u8) -> bool {
 
 /// Writes the shortest escape of a UTF-16 unit.
 pub fn escape(out: &mut Vec<u8>, unit: u16) {
-    match b"\"\\\x08\x0c\n\r\t".iter().position(|&byte| u16::from(byte) == unit) {
+    match b"\"\\\x08\x0c\n\r\t"
+        .iter()
+        .position(|&byte| u16::from(byte) == unit)
+    {
         Some(position) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[position]]),
         None => {
             out.extend_from_slice(b"\\u");
-            out.extend([12, 8, 4, 0].map(|shift| b"0123456789ABCDEF"[usize::from((unit >> shift) & 15)]));
+            out.extend(
+                [12, 8, 4, 0].map(|shift| b"0123456789ABCDEF"[usize::from((unit >> shift) & 15)]),
+            );
         }
     }
 }
@@ -32,7 +37,9 @@ pub fn escape(out: &mut Vec<u8>, unit: u16) {
 /// Returns whether the bytes are ASCII and need no escaping. Avoids early exit so it vectorizes.
 #[inline]
 pub fn is_plain_ascii(bytes: &[u8]) -> bool {
-    !bytes.iter().fold(false, |found, &byte| found | needs_escape(byte) | (byte >= 0x80))
+    !bytes.iter().fold(false, |found, &byte| {
+        found | needs_escape(byte) | (byte >= 0x80)
+    })
 }
 
 /// Writes a JSON string like Jackson's character-based generator, which is used for schema text.
@@ -51,16 +58,23 @@ pub fn stream_string(out: &mut Vec<u8>, text: &str) {
 fn write_string(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
     // In UTF-8, characters above U+FFFF start with a byte >= 0xf0, and 0xff never occurs.
     let first_escaped = if escapes_surrogates { 0xf0 } else { 0xff };
-    let is_escaped = |byte: u8| !(b' '..first_escaped).contains(&byte) | (byte == b'"') | (byte == b'\\');
+    let is_escaped =
+        |byte: u8| !(b' '..first_escaped).contains(&byte) | (byte == b'"') | (byte == b'\\');
     out.reserve(text.len() + 2);
     out.push(b'"');
     let mut rest = text;
     // Most strings need no escaping. Check with `fold`, which vectorizes, unlike `any`.
-    if text.bytes().fold(false, |found, byte| found | is_escaped(byte)) {
+    if text
+        .bytes()
+        .fold(false, |found, byte| found | is_escaped(byte))
+    {
         while let Some(at) = rest.bytes().position(is_escaped) {
             out.extend_from_slice(&rest.as_bytes()[..at]);
             let character = rest[at..].chars().next().unwrap_or_default();
-            character.encode_utf16(&mut [0; 2]).iter().for_each(|&unit| escape(out, unit));
+            character
+                .encode_utf16(&mut [0; 2])
+                .iter()
+                .for_each(|&unit| escape(out, unit));
             rest = &rest[at + character.len_utf8()..];
         }
     }
@@ -71,7 +85,9 @@ fn write_string(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
 pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     let start = out.len() + 1;
     out.resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
-    STANDARD.encode_slice(bytes, &mut out[start..]).expect("there is room");
+    STANDARD
+        .encode_slice(bytes, &mut out[start..])
+        .expect("there is room");
 }
 
 /// Writes bytes as a JSON string with one Latin-1 character per byte.
@@ -94,7 +110,10 @@ pub fn integer(out: &mut Vec<u8>, value: i64) {
 
 /// Writes an `f32` or an `f64` as Java does from version 19 on, without allocating. Older
 /// versions print more digits than needed for some large numbers.
-pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &mut Vec<u8>, value: T) {
+pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(
+    out: &mut Vec<u8>,
+    value: T,
+) {
     let wide: f64 = value.into();
     if wide.is_nan() {
         return out.extend_from_slice(b"\"NaN\"");
@@ -108,7 +127,10 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &
         write_formatted(out, format_args!("{value:E}"));
     }
     let end = out.len();
-    let digits = out[start..].split(|&byte| byte == b'E').next().unwrap_or_default();
+    let digits = out[start..]
+        .split(|&byte| byte == b'E')
+        .next()
+        .unwrap_or_default();
     let Some(point) = digits.iter().position(|&byte| byte == b'.') else {
         out.truncate(start);
         return write_formatted(out, format_args!("{value:.1E}"));
@@ -124,7 +146,8 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &
     } else {
         write_formatted(out, format_args!("{value:.places$E}"));
     }
-    let is_same = str::from_utf8(&out[end..]).is_ok_and(|text| text.parse::<T>().is_ok_and(|parsed| parsed == value));
+    let is_same = str::from_utf8(&out[end..])
+        .is_ok_and(|text| text.parse::<T>().is_ok_and(|parsed| parsed == value));
     let unwanted = if is_same { start..end } else { end..out.len() };
     out.drain(unwanted);
 }
@@ -203,7 +226,10 @@ pub fn pretty_print(json: &str) -> String {
             in_string = escaped || character != '"';
             escaped = !escaped && character == '\\';
         } else {
-            let (opened, closes) = (matches!(previous, '[' | '{'), matches!(character, ']' | '}'));
+            let (opened, closes) = (
+                matches!(previous, '[' | '{'),
+                matches!(character, ']' | '}'),
+            );
             depth = depth + usize::from(opened) - usize::from(closes);
             if opened != closes || previous == ',' {
                 out.push('\n');

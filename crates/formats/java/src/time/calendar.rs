@@ -21,21 +21,38 @@ impl Calendar {
     pub(super) fn civil(self, days: i64) -> (i64, i64, i64) {
         let (centuries, days) = if self.is_gregorian(days) {
             let quarters = 4 * (days + 719_468) + 3;
-            (quarters.div_euclid(146_097), quarters.rem_euclid(146_097) / 4)
+            (
+                quarters.div_euclid(146_097),
+                quarters.rem_euclid(146_097) / 4,
+            )
         } else {
             (0, days + 719_470)
         };
-        let (year, day) = (centuries * 100 + (4 * days + 3).div_euclid(1461), (4 * days + 3).rem_euclid(1461) / 4);
+        let (year, day) = (
+            centuries * 100 + (4 * days + 3).div_euclid(1461),
+            (4 * days + 3).rem_euclid(1461) / 4,
+        );
         let month = (5 * day + 2) / 153;
-        (year + i64::from(month >= 10), (month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1)
+        (
+            year + i64::from(month >= 10),
+            (month + 2) % 12 + 1,
+            day - (153 * month + 2) / 5 + 1,
+        )
     }
 
     /// Returns days since 1970. Years are counted from March, so that the leap day comes last.
     pub(super) fn epoch_day(self, year: i64, month: i64, day: i64) -> i64 {
-        let (year, month) = (year + (month - 3).div_euclid(12), (month - 3).rem_euclid(12));
+        let (year, month) = (
+            year + (month - 3).div_euclid(12),
+            (month - 3).rem_euclid(12),
+        );
         let common = year * 365 + year.div_euclid(4) + (153 * month + 2) / 5 + day - 1;
         let gregorian = common - year.div_euclid(100) + year.div_euclid(400) - 719_468;
-        if self.is_gregorian(gregorian) { gregorian } else { common - 719_470 }
+        if self.is_gregorian(gregorian) {
+            gregorian
+        } else {
+            common - 719_470
+        }
     }
 
     /// Returns the first day of week 1 under US rules: the Sunday on or before 1 January.
@@ -86,7 +103,13 @@ pub fn format_date(days: i64) -> String {
 /// Prints the time of day as `14:30:00.000`.
 pub fn format_time(ms: i64) -> String {
     let ms = ms.rem_euclid(DAY_MS);
-    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
+    format!(
+        "{:02}:{:02}:{:02}.{:03}",
+        ms / 3_600_000,
+        ms / 60_000 % 60,
+        ms / 1000 % 60,
+        ms % 1000
+    )
 }
 
 /// Prints milliseconds since 1970 as `2026-03-07T14:30:00.000`.

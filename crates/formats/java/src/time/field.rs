@@ -111,10 +111,29 @@ impl Field {
             (Field::Era, _) => &["Before Christ", "Anno Domini"],
             (Field::Quarter, NameStyle::Short) => &["Q1", "Q2", "Q3", "Q4"],
             (Field::Quarter, _) => &["1st quarter", "2nd quarter", "3rd quarter", "4th quarter"],
-            (Field::Month, _) => {
-                &["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"]
-            }
-            (Field::Weekday, _) => &["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"],
+            (Field::Month, _) => &[
+                "January",
+                "February",
+                "March",
+                "April",
+                "May",
+                "June",
+                "July",
+                "August",
+                "September",
+                "October",
+                "November",
+                "December",
+            ],
+            (Field::Weekday, _) => &[
+                "Sunday",
+                "Monday",
+                "Tuesday",
+                "Wednesday",
+                "Thursday",
+                "Friday",
+                "Saturday",
+            ],
             _ => &["AM", "PM"],
         };
         let name = names.get(usize::try_from(value - self.range().start()).ok()?)?;
@@ -127,8 +146,20 @@ impl Field {
 
     /// Parses a name to its value, ignoring case. A short name is accepted for a long one.
     pub(super) fn read_name(self, rest: &mut &str, style: NameStyle) -> Option<i64> {
-        let mut named = |style| self.range().find(|value| self.name(*value, style).and_then(|name| eat_ignore_case(rest, name)).is_some());
-        named(style).or_else(|| if style == NameStyle::Long { named(NameStyle::Short) } else { None })
+        let mut named = |style| {
+            self.range().find(|value| {
+                self.name(*value, style)
+                    .and_then(|name| eat_ignore_case(rest, name))
+                    .is_some()
+            })
+        };
+        named(style).or_else(|| {
+            if style == NameStyle::Long {
+                named(NameStyle::Short)
+            } else {
+                None
+            }
+        })
     }
 
     /// Returns the value of this time field at `nanos` after midnight.
@@ -161,11 +192,19 @@ pub(super) struct Date {
 
 impl Date {
     pub(super) fn new(calendar: Calendar, days: i64) -> Date {
-        Date { calendar, days, civil: calendar.civil(days) }
+        Date {
+            calendar,
+            days,
+            civil: calendar.civil(days),
+        }
     }
 
     pub(super) fn get(&self, field: Field) -> i64 {
-        let Date { calendar, days, civil: (year, month, day) } = *self;
+        let Date {
+            calendar,
+            days,
+            civil: (year, month, day),
+        } = *self;
         let week_year = || calendar.civil(week_start(days) + 6).0;
         // October 1582 lacks ten days, so this cannot be derived from the day of the month.
         let first_of_month = || calendar.epoch_day(year, month, 1);

@@ -50,14 +50,24 @@ impl Part {
     pub(super) fn from_field(field: Field, count: usize, form: NumberStyle) -> Part {
         match (field, count) {
             (Field::Month | Field::Weekday, 4..) => Part::Name(field, NameStyle::Long),
-            (Field::Month, 3) | (Field::Era | Field::Weekday | Field::HalfDay, _) => Part::Name(field, NameStyle::Short),
-            _ => Part::Number(NumberField { field, least: count, most: count, form }),
+            (Field::Month, 3) | (Field::Era | Field::Weekday | Field::HalfDay, _) => {
+                Part::Name(field, NameStyle::Short)
+            }
+            _ => Part::Number(NumberField {
+                field,
+                least: count,
+                most: count,
+                form,
+            }),
         }
     }
 }
 
 /// Compiles a `SimpleDateFormat` or Joda-Time pattern. Neither has optional sections.
-pub(super) fn compile_flat(pattern: &str, part: fn(char, usize) -> Result<Part, String>) -> Result<Vec<Part>, String> {
+pub(super) fn compile_flat(
+    pattern: &str,
+    part: fn(char, usize) -> Result<Part, String>,
+) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     for token in tokenize(pattern) {
         match token {

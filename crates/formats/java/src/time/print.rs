@@ -19,37 +19,57 @@ pub struct Temporal<'a> {
 
 impl<'a> Temporal<'a> {
     pub fn date(days: i64) -> Temporal<'a> {
-        Temporal { date: Some(Date::new(Calendar::Iso, days)), ..Temporal::default() }
+        Temporal {
+            date: Some(Date::new(Calendar::Iso, days)),
+            ..Temporal::default()
+        }
     }
 
     pub fn time(ms: i64) -> Temporal<'a> {
-        Temporal { nanos: Some(ms.rem_euclid(DAY_MS) * 1_000_000), ..Temporal::default() }
+        Temporal {
+            nanos: Some(ms.rem_euclid(DAY_MS) * 1_000_000),
+            ..Temporal::default()
+        }
     }
 
     pub fn instant(ms: i64, zone: &'a ZoneId) -> Temporal<'a> {
         Temporal::from_calendar_instant(Calendar::Iso, ms, zone)
     }
 
-    pub(super) fn from_calendar_instant(calendar: Calendar, ms: i64, zone: &'a ZoneId) -> Temporal<'a> {
+    pub(super) fn from_calendar_instant(
+        calendar: Calendar,
+        ms: i64,
+        zone: &'a ZoneId,
+    ) -> Temporal<'a> {
         let time = ms.rem_euclid(DAY_MS) + zone.offset_at(ms) * 1000;
         let date = Date::new(calendar, ms.div_euclid(DAY_MS) + time.div_euclid(DAY_MS));
-        Temporal { date: Some(date), zone: Some((zone, ms)), ..Temporal::time(time) }
+        Temporal {
+            date: Some(date),
+            zone: Some((zone, ms)),
+            ..Temporal::time(time)
+        }
     }
 
     pub(super) fn print(&self, parts: &[Part]) -> Result<String, String> {
         let mut out = String::new();
-        parts.iter().try_for_each(|part| print(part, self, &mut out))?;
+        parts
+            .iter()
+            .try_for_each(|part| print(part, self, &mut out))?;
         Ok(out)
     }
 
     fn get(&self, field: Field) -> Result<i64, String> {
-        let value =
-            if field.is_date_field() { self.date.map(|date| date.get(field)) } else { self.nanos.map(|nanos| field.value_at_nanos(nanos)) };
+        let value = if field.is_date_field() {
+            self.date.map(|date| date.get(field))
+        } else {
+            self.nanos.map(|nanos| field.value_at_nanos(nanos))
+        };
         value.ok_or_else(|| format!("{UNSUPPORTED}: {field:?}"))
     }
 
     fn zone(&self) -> Result<(&'a ZoneId, i64), String> {
-        self.zone.ok_or_else(|| format!("{UNSUPPORTED}: the value has no time zone"))
+        self.zone
+            .ok_or_else(|| format!("{UNSUPPORTED}: the value has no time zone"))
     }
 
     fn offset(&self) -> Result<i64, String> {
@@ -75,7 +95,9 @@ fn print(part: &Part, temporal: &Temporal, out: &mut String) -> Result<(), Strin
             }
         }
         Part::ZoneId => out.push_str(&temporal.zone()?.0.id),
-        Part::ZoneName { is_long } => temporal.zone().map(|(zone, ms)| zone.push_name(ms, *is_long, out))?,
+        Part::ZoneName { is_long } => temporal
+            .zone()
+            .map(|(zone, ms)| zone.push_name(ms, *is_long, out))?,
         Part::Padded(width, inner) => {
             print(inner, temporal, out)?;
             let Some(missing) = width.checked_sub(out.len() - start) else {
@@ -83,7 +105,8 @@ fn print(part: &Part, temporal: &Temporal, out: &mut String) -> Result<(), Strin
             };
             out.insert_str(start, &" ".repeat(missing));
         }
-        Part::Optional(parts) => match parts.iter().try_for_each(|part| print(part, temporal, out)) {
+        Part::Optional(parts) => match parts.iter().try_for_each(|part| print(part, temporal, out))
+        {
             Err(cause) if cause.starts_with(UNSUPPORTED) => out.truncate(start),
             printed => printed?,
         },
@@ -94,7 +117,13 @@ fn print(part: &Part, temporal: &Temporal, out: &mut String) -> Result<(), Strin
 fn print_number(number: &NumberField, value: i64, out: &mut String) {
     let width = number.least;
     match number.form {
-        NumberStyle::Year if value.checked_ilog10().is_some_and(|log| log as usize >= width) => out.push('+'),
+        NumberStyle::Year
+            if value
+                .checked_ilog10()
+                .is_some_and(|log| log as usize >= width) =>
+        {
+            out.push('+')
+        }
         NumberStyle::SignedShortYear if value < 0 => out.push('-'),
         _ => {}
     }

@@ -6,7 +6,11 @@ use super::{DateTimeFormatter, SimpleDateFormat, Temporal, ZoneId};
 
 /// Checks the last two columns of a table that tests/golden/dates/Cases.java generates.
 fn check_golden_table(table: &str, ours: impl Fn(&str, &[Value]) -> [Value; 2]) {
-    let table = std::fs::read_to_string(format!("{}/../../../tests/golden/dates/{table}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let table = std::fs::read_to_string(format!(
+        "{}/../../../tests/golden/dates/{table}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap();
     let wrong = |line: &str| {
         let row: Vec<Value> = serde_json::from_str(line).unwrap();
         let ours = ours(row[0].as_str().unwrap(), &row);
@@ -21,15 +25,21 @@ fn simple_parse(pattern: &str, text: &str) -> Option<i64> {
 }
 
 fn parse(pattern: &str, text: &str) -> Result<i64, String> {
-    DateTimeFormatter::from_pattern(pattern)?.parse(text)?.instant(&ZoneId::UTC)
+    DateTimeFormatter::from_pattern(pattern)?
+        .parse(text)?
+        .instant(&ZoneId::UTC)
 }
 
 #[test]
 fn times_are_printed_as_by_java() {
     check_golden_table("format.jsonl", |pattern, row| {
-        let (zone, ms) = (ZoneId::parse(row[1].as_str().unwrap()).unwrap(), row[2].as_i64().unwrap());
+        let (zone, ms) = (
+            ZoneId::parse(row[1].as_str().unwrap()).unwrap(),
+            row[2].as_i64().unwrap(),
+        );
         let simple = SimpleDateFormat::new(pattern).map(|format| format.format_in_zone(ms, &zone));
-        let formatted = DateTimeFormatter::from_pattern(pattern).and_then(|format| format.format(Temporal::instant(ms, &zone)));
+        let formatted = DateTimeFormatter::from_pattern(pattern)
+            .and_then(|format| format.format(Temporal::instant(ms, &zone)));
         [json!(simple.ok()), json!(formatted.ok())]
     });
 }
@@ -38,25 +48,51 @@ fn times_are_printed_as_by_java() {
 fn times_are_read_as_by_java() {
     check_golden_table("parse.jsonl", |pattern, row| {
         let text = row[1].as_str().unwrap();
-        [json!(simple_parse(pattern, text)), json!(parse(pattern, text).ok())]
+        [
+            json!(simple_parse(pattern, text)),
+            json!(parse(pattern, text).ok()),
+        ]
     });
 }
 
 /// Java accepts all of these inputs.
 #[test]
 fn unsupported_java_behavior_is_rejected() {
-    for (pattern, text) in [("d", "1E1"), ("YYYY u", "2024 8"), ("G YYYY", "BC 0044"), ("z", "IST")] {
+    for (pattern, text) in [
+        ("d", "1E1"),
+        ("YYYY u", "2024 8"),
+        ("G YYYY", "BC 0044"),
+        ("z", "IST"),
+    ] {
         assert_eq!(simple_parse(pattern, text), None, "{pattern}");
     }
-    assert!(parse("YYYY-ww-E", "2024-53-Sun").unwrap_err().starts_with("Conflict found: WeekOfYear 53"));
-    assert!(parse("yyyy-MM E", "2024-02 Sun").unwrap_err().starts_with("The pattern has a weekday"));
-    assert_eq!(parse("B", "at night"), Err("Unknown pattern letter: B".to_owned()));
-    assert_eq!(parse("v", "PT"), Err("Unknown pattern letter: v".to_owned()));
+    assert!(
+        parse("YYYY-ww-E", "2024-53-Sun")
+            .unwrap_err()
+            .starts_with("Conflict found: WeekOfYear 53")
+    );
+    assert!(
+        parse("yyyy-MM E", "2024-02 Sun")
+            .unwrap_err()
+            .starts_with("The pattern has a weekday")
+    );
+    assert_eq!(
+        parse("B", "at night"),
+        Err("Unknown pattern letter: B".to_owned())
+    );
+    assert_eq!(
+        parse("v", "PT"),
+        Err("Unknown pattern letter: v".to_owned())
+    );
 }
 
 #[test]
 fn a_simple_format_reads_gmt_after_a_blank_and_by_its_long_name() {
-    for (text, hour) in [("05 GMT", 5), ("05 GMT+02:00", 3), ("05 Greenwich Mean Time", 5)] {
+    for (text, hour) in [
+        ("05 GMT", 5),
+        ("05 GMT+02:00", 3),
+        ("05 Greenwich Mean Time", 5),
+    ] {
         assert_eq!(simple_parse("HHz", text), Some(hour * 3_600_000), "{text}");
     }
 }
@@ -70,8 +106,16 @@ fn the_formatter_accepts_more_input_than_java() {
 
 #[test]
 fn a_wrong_pattern_has_the_message_of_java() {
-    let refusals = ["yyyy b", "'open", "XXXX"].map(|pattern| SimpleDateFormat::new(pattern).unwrap_err());
-    assert_eq!(refusals, ["Illegal pattern character 'b'", "Unterminated quote", "invalid ISO 8601 format: length=4"]);
+    let refusals =
+        ["yyyy b", "'open", "XXXX"].map(|pattern| SimpleDateFormat::new(pattern).unwrap_err());
+    assert_eq!(
+        refusals,
+        [
+            "Illegal pattern character 'b'",
+            "Unterminated quote",
+            "invalid ISO 8601 format: length=4"
+        ]
+    );
 }
 
 proptest! {

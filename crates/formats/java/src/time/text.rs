@@ -14,7 +14,10 @@ pub(super) fn tokenize(pattern: &str) -> impl Iterator<Item = Token> {
     std::iter::from_fn(move || {
         let first = rest.next()?;
         if first.is_ascii_alphabetic() {
-            return Some(Token::Letter(first, 1 + std::iter::from_fn(|| rest.next_if_eq(&first)).count()));
+            return Some(Token::Letter(
+                first,
+                1 + std::iter::from_fn(|| rest.next_if_eq(&first)).count(),
+            ));
         }
         if first != '\'' {
             return Some(Token::Other(first));
@@ -47,7 +50,10 @@ pub(super) fn push_number(out: &mut String, number: i64, width: usize) {
 }
 
 pub(super) fn eat_ignore_case(rest: &mut &str, word: &str) -> Option<()> {
-    *rest = rest.split_at_checked(word.len()).filter(|(front, _)| front.eq_ignore_ascii_case(word))?.1;
+    *rest = rest
+        .split_at_checked(word.len())
+        .filter(|(front, _)| front.eq_ignore_ascii_case(word))?
+        .1;
     Some(())
 }
 
@@ -69,12 +75,20 @@ impl OffsetFormat {
     pub(super) const ID: OffsetFormat = OffsetFormat::new(":", 2, 3);
 
     pub(super) const fn new(separator: &'static str, least: usize, most: usize) -> OffsetFormat {
-        OffsetFormat { separator, least, most, hour_digits: 2 }
+        OffsetFormat {
+            separator,
+            least,
+            most,
+            hour_digits: 2,
+        }
     }
 
     /// Returns this format without zero-padding for the hours.
     pub(super) const fn unpadded(self) -> OffsetFormat {
-        OffsetFormat { hour_digits: 1, ..self }
+        OffsetFormat {
+            hour_digits: 1,
+            ..self
+        }
     }
 
     /// Returns whether the offset prints as zero. Seconds count only if this format shows them.
@@ -83,8 +97,16 @@ impl OffsetFormat {
     }
 
     pub(super) fn print(self, seconds: i64, out: &mut String) {
-        let parts = [seconds.abs() / 3600, seconds.abs() / 60 % 60, seconds.abs() % 60];
-        let count = parts[..self.most].iter().rposition(|part| *part != 0).map_or(0, |last| last + 1).max(self.least);
+        let parts = [
+            seconds.abs() / 3600,
+            seconds.abs() / 60 % 60,
+            seconds.abs() % 60,
+        ];
+        let count = parts[..self.most]
+            .iter()
+            .rposition(|part| *part != 0)
+            .map_or(0, |last| last + 1)
+            .max(self.least);
         out.push(if seconds < 0 { '-' } else { '+' });
         push_number(out, parts[0], self.hour_digits);
         for part in &parts[1..count] {
@@ -97,17 +119,33 @@ impl OffsetFormat {
     pub(super) fn read(self, text: &mut &str) -> Option<i64> {
         let mut rest = text.strip_prefix(['+', '-'])?;
         let mut seconds = 0;
-        for (index, (unit, limit)) in [(3600, 24), (60, 60), (1, 60)].into_iter().enumerate().take(self.most) {
-            let digits = if index == 0 { rest } else { rest.strip_prefix(self.separator).unwrap_or("") };
+        for (index, (unit, limit)) in [(3600, 24), (60, 60), (1, 60)]
+            .into_iter()
+            .enumerate()
+            .take(self.most)
+        {
+            let digits = if index == 0 {
+                rest
+            } else {
+                rest.strip_prefix(self.separator).unwrap_or("")
+            };
             let width = leading_digits(digits).min(2);
             match digits[..width].parse::<i64>() {
-                Ok(number) if number < limit && width >= if index == 0 { self.hour_digits } else { 2 } => seconds += number * unit,
+                Ok(number)
+                    if number < limit && width >= if index == 0 { self.hour_digits } else { 2 } =>
+                {
+                    seconds += number * unit
+                }
                 _ if index < self.least => return None,
                 _ => break,
             }
             rest = &digits[width..];
         }
-        let seconds = if text.starts_with('-') { -seconds } else { seconds };
+        let seconds = if text.starts_with('-') {
+            -seconds
+        } else {
+            seconds
+        };
         *text = rest;
         Some(seconds)
     }

@@ -19,7 +19,11 @@ impl<'a> Input<'a> {
     /// charges.
     #[inline]
     pub fn new(bytes: &'a [u8], max_values: usize) -> Input<'a> {
-        Input { rest: bytes, size: bytes.len(), values_left: max_values }
+        Input {
+            rest: bytes,
+            size: bytes.len(),
+            values_left: max_values,
+        }
     }
 
     #[inline]
@@ -34,13 +38,16 @@ impl<'a> Input<'a> {
             return Ok(());
         }
         let (size, end) = (self.size, self.size - self.rest.len());
-        Err(Fault::new(format!("the value ends after {end} of {size} bytes; another schema may have written it")))
+        Err(Fault::new(format!(
+            "the value ends after {end} of {size} bytes; another schema may have written it"
+        )))
     }
 
     #[inline]
     pub fn spend(&mut self, values: usize) -> Result<(), Fault> {
         let left = self.values_left.checked_sub(values);
-        self.values_left = left.ok_or_else(|| Fault::new("there are too many values for a record of this size"))?;
+        self.values_left =
+            left.ok_or_else(|| Fault::new("there are too many values for a record of this size"))?;
         Ok(())
     }
 
@@ -93,7 +100,12 @@ impl<'a> Input<'a> {
 
     #[inline]
     pub fn fixed(&mut self, size: usize) -> Result<&'a [u8], Fault> {
-        let ended = || Fault::new(format!("the record ends too early: it has {} of the value's {size} bytes", self.rest.len()));
+        let ended = || {
+            Fault::new(format!(
+                "the record ends too early: it has {} of the value's {size} bytes",
+                self.rest.len()
+            ))
+        };
         let (taken, rest) = self.rest.split_at_checked(size).ok_or_else(ended)?;
         self.rest = rest;
         Ok(taken)
@@ -101,13 +113,19 @@ impl<'a> Input<'a> {
 
     #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
-        Ok(self.fixed(N)?.try_into().expect("`fixed` returns as many bytes as it is asked for"))
+        Ok(self
+            .fixed(N)?
+            .try_into()
+            .expect("`fixed` returns as many bytes as it is asked for"))
     }
 
     #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], Fault> {
         let length = self.long()?;
-        self.fixed(usize::try_from(length).map_err(|_| Fault::new(format!("the length {length} is negative")))?)
+        self.fixed(
+            usize::try_from(length)
+                .map_err(|_| Fault::new(format!("the length {length} is negative")))?,
+        )
     }
 
     #[inline]
@@ -119,7 +137,11 @@ impl<'a> Input<'a> {
     #[inline]
     pub(super) fn string_bytes(&mut self) -> Result<&'a [u8], Fault> {
         let bytes = self.bytes()?;
-        if bytes.is_ascii() { Ok(bytes) } else { decode_utf8(bytes).map(str::as_bytes) }
+        if bytes.is_ascii() {
+            Ok(bytes)
+        } else {
+            decode_utf8(bytes).map(str::as_bytes)
+        }
     }
 
     /// Reads a union branch index, which must be less than `count`.
@@ -137,8 +159,14 @@ impl<'a> Input<'a> {
     #[inline]
     fn index(&mut self, count: usize, what: &str) -> Result<usize, Fault> {
         let index = self.long()?;
-        let position = usize::try_from(index).ok().filter(|&position| position < count);
-        position.ok_or_else(|| Fault::new(format!("there is no {what} with the index {index}; the type has {count}")))
+        let position = usize::try_from(index)
+            .ok()
+            .filter(|&position| position < count);
+        position.ok_or_else(|| {
+            Fault::new(format!(
+                "there is no {what} with the index {index}; the type has {count}"
+            ))
+        })
     }
 
     /// Reads the item count of the next array or map block. Returns 0 after the last block.
@@ -150,14 +178,23 @@ impl<'a> Input<'a> {
             self.long()?;
         }
         let count = usize::try_from(signed.unsigned_abs()).unwrap_or(usize::MAX);
-        self.spend(count).map_err(|_| Fault::new(format!("{count} items are too many for a record of this size")))?;
+        self.spend(count).map_err(|_| {
+            Fault::new(format!(
+                "{count} items are too many for a record of this size"
+            ))
+        })?;
         Ok(count)
     }
 }
 
 #[inline]
 pub(super) fn decode_utf8(bytes: &[u8]) -> Result<&str, Fault> {
-    str::from_utf8(bytes).map_err(|error| Fault::new(format!("the string is not UTF-8 at its byte {}", error.valid_up_to())))
+    str::from_utf8(bytes).map_err(|error| {
+        Fault::new(format!(
+            "the string is not UTF-8 at its byte {}",
+            error.valid_up_to()
+        ))
+    })
 }
 
 /// Writes a zigzag varint, as used for ints, longs, lengths, block counts and indexes.

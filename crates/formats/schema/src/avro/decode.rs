@@ -1,7 +1,7 @@
 //! Decodes a binary Avro record to JSON text in one pass, without building a tree.
 //!
-//! Differs from `kafka-avro-console-consumer`: bytes after the value and strings that are not UTF-8 are
-//! errors, and a record without fields is `{}`, where Java prints nothing.
+//! Differs from `kafka-avro-console-consumer`: bytes after the value and strings that are not UTF-8
+//! are errors, and a record without fields is `{}`, where Java prints nothing.
 
 use super::binary::{Input, decode_utf8};
 use super::map_order::MapOrder;
@@ -13,14 +13,30 @@ use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 
 /// Decodes a value of the type `id`.
-pub(super) fn decode(plan: &CodecPlan, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
+pub(super) fn decode(
+    plan: &CodecPlan,
+    id: Id,
+    bytes: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), Fault> {
     let (start, limit) = (out.len(), limits::avro_converted_bytes(bytes.len()));
     // Each item prints at least two bytes, so at most `limit / 2` items can fit.
     let input = Input::new(bytes, limit / 2);
-    let mut decoder = Decoder { plan, input, out, start, limit, depth: 0, map_order: MapOrder::default() };
+    let mut decoder = Decoder {
+        plan,
+        input,
+        out,
+        start,
+        limit,
+        depth: 0,
+        map_order: MapOrder::default(),
+    };
     let root = &plan.types[id];
     match &root.kind {
-        _ if plan.types.is_bare() => decoder.input.fixed(bytes.len()).map(|bytes| decoder.bytes(root, bytes))?,
+        _ if plan.types.is_bare() => decoder
+            .input
+            .fixed(bytes.len())
+            .map(|bytes| decoder.bytes(root, bytes))?,
         // Confluent's consumer prints a top-level union without its branch name.
         Kind::Union(branches) if !plan.is_plain => {
             let position = decoder.input.branch(branches.len())?;
@@ -70,22 +86,37 @@ impl<'a> Decoder<'a> {
                 true => self.out.extend_from_slice(b"true"),
             },
             Kind::Int | Kind::Long => {
-                let value = if matches!(node.kind, Kind::Int) { self.input.int()?.into() } else { self.input.long()? };
-                if !(self.plan.is_plain && node.logical.is_some_and(|logical| logical.write_number(value, self.out))) {
+                let value = if matches!(node.kind, Kind::Int) {
+                    self.input.int()?.into()
+                } else {
+                    self.input.long()?
+                };
+                if !(self.plan.is_plain
+                    && node
+                        .logical
+                        .is_some_and(|logical| logical.write_number(value, self.out)))
+                {
                     text::integer(self.out, value);
                 }
             }
             Kind::Float => {
                 let value = self.input.float()?;
                 // Java adds `0.0` as a double, which prints more digits and turns -0 into 0.
-                if self.plan.is_plain { text::real(self.out, value) } else { text::real(self.out, f64::from(value) + 0.0) }
+                if self.plan.is_plain {
+                    text::real(self.out, value)
+                } else {
+                    text::real(self.out, f64::from(value) + 0.0)
+                }
             }
             Kind::Double => text::real(self.out, self.input.double()?),
             Kind::String => {
                 self.string()?;
             }
             Kind::Bytes => self.input.bytes().map(|bytes| self.bytes(node, bytes))?,
-            Kind::Fixed(size) => self.input.fixed(*size).map(|bytes| self.bytes(node, bytes))?,
+            Kind::Fixed(size) => self
+                .input
+                .fixed(*size)
+                .map(|bytes| self.bytes(node, bytes))?,
             Kind::Enum(_) => {
                 let symbols = &self.plan.prepared[id].texts;
                 let position = self.input.symbol(symbols.len())?;
@@ -120,7 +151,9 @@ impl<'a> Decoder<'a> {
         self.value(branch)?;
         if self.plan.is_plain {
             let is_tagged = match self.plan.is_for_sql {
-                true => branches.iter().any(|&other| other != branch && !matches!(self.plan.types[other].kind, Kind::Null)),
+                true => branches.iter().any(|&other| {
+                    other != branch && !matches!(self.plan.types[other].kind, Kind::Null)
+                }),
                 false => !self.plan.is_bare && self.needs_name(id, branches, position, start),
             };
             if !is_tagged {
@@ -135,21 +168,34 @@ impl<'a> Decoder<'a> {
 
     /// Returns whether the union value written at `start` is ambiguous without its branch name.
     fn needs_name(&self, id: Id, branches: &[Id], position: usize, start: usize) -> bool {
-        let (types, prepared, printed) = (&self.plan.types, self.plan.union(id), &self.out[start..]);
+        let (types, prepared, printed) =
+            (&self.plan.types, self.plan.union(id), &self.out[start..]);
         match &types[branches[position]].kind {
             Kind::Boolean | Kind::Array(_) => false,
             Kind::Record(record) => *prepared.needs_name[position].get_or_init(|| {
                 let fields = &record.fields;
-                (fields.len() == 1 && fields.keys().any(|name| prepared.positions.contains_key(name)))
-                    || union::choose_for_object(types, branches, fields.len(), &|key| fields.contains_key(key)) != Some(position)
+                (fields.len() == 1
+                    && fields
+                        .keys()
+                        .any(|name| prepared.positions.contains_key(name)))
+                    || union::choose_for_object(types, branches, fields.len(), &|key| {
+                        fields.contains_key(key)
+                    }) != Some(position)
             }),
             Kind::Map(_) => {
-                let first_key = printed.split(|&byte| byte == b'"').nth(1).and_then(|key| str::from_utf8(key).ok());
-                prepared.has_record || first_key.is_some_and(|key| prepared.positions.contains_key(key))
+                let first_key = printed
+                    .split(|&byte| byte == b'"')
+                    .nth(1)
+                    .and_then(|key| str::from_utf8(key).ok());
+                prepared.has_record
+                    || first_key.is_some_and(|key| prepared.positions.contains_key(key))
             }
             _ if prepared.has_ambiguous_scalars => {
-                let json = str::from_utf8(printed).ok().and_then(|printed| syntax::read(printed, syntax::RECORD_DIALECT).ok());
-                json.and_then(|json| union::choose_branch(types, branches, &json, Notation::Plain)) != Some(position)
+                let json = str::from_utf8(printed)
+                    .ok()
+                    .and_then(|printed| syntax::read(printed, syntax::RECORD_DIALECT).ok());
+                json.and_then(|json| union::choose_branch(types, branches, &json, Notation::Plain))
+                    != Some(position)
             }
             _ => false,
         }
@@ -180,7 +226,11 @@ impl<'a> Decoder<'a> {
                 self.value(values).map_err(|fault| fault.in_entry(key))?;
                 self.out.push(b',');
                 if !self.plan.is_plain {
-                    self.map_order.add(key, self.plan.prepared[id].has_java_keys, start..self.out.len());
+                    self.map_order.add(
+                        key,
+                        self.plan.prepared[id].has_java_keys,
+                        start..self.out.len(),
+                    );
                 }
             }
         }
@@ -197,16 +247,26 @@ impl<'a> Decoder<'a> {
             self.out.extend_from_slice(bytes);
             self.out.push(b'"');
         } else {
-            let write = if self.plan.is_plain { text::string } else { text::stream_string };
+            let write = if self.plan.is_plain {
+                text::string
+            } else {
+                text::stream_string
+            };
             write(self.out, decode_utf8(bytes)?);
         }
         Ok(bytes)
     }
 
     fn bytes(&mut self, node: &Node, bytes: &[u8]) {
-        match self.plan.is_plain && node.logical.is_some_and(|logical| logical.write_bytes(bytes, self.out)) {
+        match self.plan.is_plain
+            && node
+                .logical
+                .is_some_and(|logical| logical.write_bytes(bytes, self.out))
+        {
             true => {}
-            false if self.plan.marks_bytes => text::string(self.out, &crate::model::to_marked_string(bytes)),
+            false if self.plan.marks_bytes => {
+                text::string(self.out, &crate::model::to_marked_string(bytes))
+            }
             false if self.plan.is_for_sql => ottla_java::json::base64(self.out, bytes),
             false => text::latin1(self.out, bytes),
         }

@@ -9,17 +9,24 @@ use crate::model::CodecError;
 impl Fault {
     #[cold]
     pub(super) fn too_deep() -> Fault {
-        Fault::new(format!("the values nest deeper than the limit of {AVRO_DEPTH} levels"))
+        Fault::new(format!(
+            "the values nest deeper than the limit of {AVRO_DEPTH} levels"
+        ))
     }
 
     #[cold]
     pub(super) fn too_large(limit: usize) -> Fault {
-        Fault::new(format!("the record would grow beyond {limit} bytes, the limit for one of its size"))
+        Fault::new(format!(
+            "the record would grow beyond {limit} bytes, the limit for one of its size"
+        ))
     }
 
     #[cold]
     pub(super) fn in_entry(mut self, key: &[u8]) -> Fault {
-        self.0.steps.push(format!("[{}]", text::quote_excerpt(&String::from_utf8_lossy(key))));
+        self.0.steps.push(format!(
+            "[{}]",
+            text::quote_excerpt(&String::from_utf8_lossy(key))
+        ));
         self
     }
 
@@ -36,6 +43,10 @@ impl Fault {
         let root = &types[types.root];
         steps.extend(root.named.as_ref().map(|_| root.simple_name().to_owned()));
         let place: String = steps.into_iter().rev().collect();
-        CodecError(if place.is_empty() { reason } else { format!("{}: {reason}", place.trim_start_matches('.')) })
+        CodecError(if place.is_empty() {
+            reason
+        } else {
+            format!("{}: {reason}", place.trim_start_matches('.'))
+        })
     }
 }

@@ -73,13 +73,26 @@ impl<'a> Findings<'a> {
         PathId(Some(self.steps.len() - 1))
     }
 
-    pub(super) fn add(&mut self, mismatch: Mismatch<'a>, reader: Id, writer: Id, place: PathId) -> FindingsRef {
-        self.entries.push(Entry::One(Finding { mismatch, reader, writer, place }));
+    pub(super) fn add(
+        &mut self,
+        mismatch: Mismatch<'a>,
+        reader: Id,
+        writer: Id,
+        place: PathId,
+    ) -> FindingsRef {
+        self.entries.push(Entry::One(Finding {
+            mismatch,
+            reader,
+            writer,
+            place,
+        }));
         Some(self.entries.len() - 1)
     }
 
     pub(super) fn join(&mut self, first: FindingsRef, second: FindingsRef) -> FindingsRef {
-        let (Some(one), Some(other)) = (first, second) else { return first.or(second) };
+        let (Some(one), Some(other)) = (first, second) else {
+            return first.or(second);
+        };
         self.entries.push(Entry::Both(one, other));
         Some(self.entries.len() - 1)
     }
@@ -97,10 +110,16 @@ impl<'a> Findings<'a> {
         })
     }
 
-    pub(super) fn report(&self, outcome: FindingsRef, reader: &Types, writer: &Types) -> Vec<Incompatibility> {
+    pub(super) fn report(
+        &self,
+        outcome: FindingsRef,
+        reader: &Types,
+        writer: &Types,
+    ) -> Vec<Incompatibility> {
         let (mut report, mut bytes) = (Vec::new(), 0);
         for finding in self.list(outcome).take(AVRO_INCOMPATIBILITIES) {
-            let (kind, message) = self.message(finding, &reader[finding.reader], &writer[finding.writer]);
+            let (kind, message) =
+                self.message(finding, &reader[finding.reader], &writer[finding.writer]);
             // Report the cause inside an optional record instead of a missing union branch.
             let mut cause = finding;
             while let Mismatch::Branch(inner) = cause.mismatch
@@ -108,13 +127,21 @@ impl<'a> Findings<'a> {
             {
                 cause = inner;
             }
-            let (field, reason) = (self.field(cause.place, reader), explain_finding(cause, reader, writer));
+            let (field, reason) = (
+                self.field(cause.place, reader),
+                explain_finding(cause, reader, writer),
+            );
             bytes += message.len() + field.len() + reason.len();
             // Finding a missing symbol scans all symbols, so count that work.
             if let Mismatch::Symbols(_, theirs) = cause.mismatch {
                 bytes += theirs.symbols.len();
             }
-            report.push(Incompatibility { kind, field, reason, message });
+            report.push(Incompatibility {
+                kind,
+                field,
+                reason,
+                message,
+            });
             if bytes > TEXT_BYTES {
                 break;
             }
@@ -157,24 +184,41 @@ impl<'a> Findings<'a> {
         format!("/{}", parts.join("/"))
     }
 
-    fn message(&self, finding: &Finding<'_>, reader: &Node, writer: &Node) -> (&'static str, String) {
+    fn message(
+        &self,
+        finding: &Finding<'_>,
+        reader: &Node,
+        writer: &Node,
+    ) -> (&'static str, String) {
         let (new, old) = (Incompatibility::READER, Incompatibility::WRITER);
         let path = |last| self.path(finding.place, last);
         let (kind, description, detail) = match finding.mismatch {
             Mismatch::Type | Mismatch::EnumField => (
                 "TYPE_MISMATCH",
-                format!("The type (path '{}') of a field in the {new} schema does not match with the {old} schema", path(None)),
-                format!("reader type: {} not compatible with writer type: {}", uppercase_type_name(reader), uppercase_type_name(writer)),
+                format!(
+                    "The type (path '{}') of a field in the {new} schema does not match with the \
+                     {old} schema",
+                    path(None)
+                ),
+                format!(
+                    "reader type: {} not compatible with writer type: {}",
+                    uppercase_type_name(reader),
+                    uppercase_type_name(writer)
+                ),
             ),
             Mismatch::Name => (
                 "NAME_MISMATCH",
-                format!("The name of the schema has changed (path '{}')", path(Some("name"))),
+                format!(
+                    "The name of the schema has changed (path '{}')",
+                    path(Some("name"))
+                ),
                 format!("expected: {}", writer.full_name()),
             ),
             Mismatch::Size(ours, theirs) => (
                 "FIXED_SIZE_MISMATCH",
                 format!(
-                    "The size of FIXED type field at path '{}' in the {new} schema does not match with the {old} schema",
+                    "The size of FIXED type field at path '{}' in the {new} schema does not match \
+                     with the {old} schema",
                     path(Some("size"))
                 ),
                 format!("expected: {theirs}, found: {ours}"),
@@ -182,24 +226,40 @@ impl<'a> Findings<'a> {
             Mismatch::Symbols(ours, theirs) => {
                 let symbols = format!("[{}]", missing_symbols(ours, theirs).join(", "));
                 let path = path(Some("symbols"));
-                let description = format!("The {new} schema is missing enum symbols '{symbols}' at path '{path}' in the {old} schema");
+                let description = format!(
+                    "The {new} schema is missing enum symbols '{symbols}' at path '{path}' in the \
+                     {old} schema"
+                );
                 ("MISSING_ENUM_SYMBOLS", description, symbols)
             }
             Mismatch::Default(name) => (
                 "READER_FIELD_MISSING_DEFAULT_VALUE",
                 format!(
-                    "The field '{name}' at path '{}' in the {new} schema has no default value and is missing in the {old} schema",
+                    "The field '{name}' at path '{}' in the {new} schema has no default value and \
+                     is missing in the {old} schema",
                     path(None)
                 ),
                 name.to_owned(),
             ),
             Mismatch::Branch(_) => (
                 "MISSING_UNION_BRANCH",
-                format!("The {new} schema is missing a type inside a union field at path '{}' in the {old} schema", path(None)),
-                format!("reader union lacking writer type: {}", uppercase_type_name(writer)),
+                format!(
+                    "The {new} schema is missing a type inside a union field at path '{}' in the \
+                     {old} schema",
+                    path(None)
+                ),
+                format!(
+                    "reader union lacking writer type: {}",
+                    uppercase_type_name(writer)
+                ),
             ),
         };
-        (kind, format!("{{errorType:'{kind}', description:'{description}', additionalInfo:'{detail}'}}"))
+        (
+            kind,
+            format!(
+                "{{errorType:'{kind}', description:'{description}', additionalInfo:'{detail}'}}"
+            ),
+        )
     }
 }
 
@@ -208,29 +268,48 @@ fn uppercase_type_name(node: &Node) -> String {
 }
 
 fn missing_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> Vec<&'a str> {
-    let mut symbols: Vec<&str> = writer.symbols.difference(&reader.symbols).map(String::as_str).collect();
+    let mut symbols: Vec<&str> = writer
+        .symbols
+        .difference(&reader.symbols)
+        .map(String::as_str)
+        .collect();
     symbols.shared_sort_by(|one, other| ottla_java::string::compare_text(one, other));
     symbols
 }
 
 fn explain_finding(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
     let name = |types: &Types, id: Id| match &types[id].kind {
-        Kind::Union(branches) => format!("[{}]", join_first_names(branches.iter().map(|&branch| types[branch].simple_name()))),
-        kind if types[id].named.is_some() => format!("the {} {}", kind.name(), types[id].full_name().escape_debug()),
+        Kind::Union(branches) => format!(
+            "[{}]",
+            join_first_names(branches.iter().map(|&branch| types[branch].simple_name()))
+        ),
+        kind if types[id].named.is_some() => format!(
+            "the {} {}",
+            kind.name(),
+            types[id].full_name().escape_debug()
+        ),
         kind => kind.name().to_owned(),
     };
     let (ours, theirs) = (name(reader, finding.reader), name(writer, finding.writer));
     match finding.mismatch {
-        Mismatch::Type | Mismatch::Branch(_) => format!("the writer can write {theirs}, and the reader takes only {ours}"),
-        Mismatch::Name => format!("the writer has {theirs}, and the reader has {ours} without an alias for it"),
-        Mismatch::Size(ours, theirs) => format!("the writer writes {theirs} bytes, and the reader takes {ours}"),
+        Mismatch::Type | Mismatch::Branch(_) => {
+            format!("the writer can write {theirs}, and the reader takes only {ours}")
+        }
+        Mismatch::Name => {
+            format!("the writer has {theirs}, and the reader has {ours} without an alias for it")
+        }
+        Mismatch::Size(ours, theirs) => {
+            format!("the writer writes {theirs} bytes, and the reader takes {ours}")
+        }
         Mismatch::Symbols(ours, theirs) => {
             format!(
                 "the writer can write {}, which the reader's enum lacks, and that has no default",
                 join_first_names(missing_symbols(ours, theirs).into_iter())
             )
         }
-        Mismatch::Default(_) | Mismatch::EnumField => "the writer lacks this field, and the reader has no default for it".to_owned(),
+        Mismatch::Default(_) | Mismatch::EnumField => {
+            "the writer lacks this field, and the reader has no default for it".to_owned()
+        }
     }
 }
 
@@ -244,15 +323,21 @@ pub(super) fn ambiguous_field_error(
     writer: &Types,
 ) -> Result<Incompatibility, SchemaError> {
     let field = match findings.path_steps(place).last() {
-        Some(&PathStep::Field(position, name, id)) => format!("{name} type:{} pos:{position}", uppercase_type_name(&reader[id])),
+        Some(&PathStep::Field(position, name, id)) => format!(
+            "{name} type:{} pos:{position}",
+            uppercase_type_name(&reader[id])
+        ),
         _ => String::new(),
     };
     Ok(Incompatibility {
         kind: "AMBIGUOUS_FIELD_ALIAS",
         field: findings.field(place, reader),
-        reason: "the name and the aliases of the reader's field match more than one field of the writer".to_owned(),
+        reason:
+            "the name and the aliases of the reader's field match more than one field of the writer"
+                .to_owned(),
         message: format!(
-            "Unexpected exception during compatibility check: Reader record field {field} matches multiple fields in writer record schema {}",
+            "Unexpected exception during compatibility check: Reader record field {field} matches \
+             multiple fields in writer record schema {}",
             printer::print(writer, record, PrintStyle::Resolved)?
         ),
     })

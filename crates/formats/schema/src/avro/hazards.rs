@@ -17,8 +17,17 @@ pub(crate) fn find_hazards(
     direction: Direction,
     report: &mut HazardReport,
 ) -> Result<(), SchemaError> {
-    let (Some(reader), Some(writer)) = (types_of(reader), types_of(writer)) else { return Ok(()) };
-    let mut search = HazardSearch { reader, writer, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
+    let (Some(reader), Some(writer)) = (types_of(reader), types_of(writer)) else {
+        return Ok(());
+    };
+    let mut search = HazardSearch {
+        reader,
+        writer,
+        direction,
+        report,
+        seen: HashSet::new(),
+        waiting: VecDeque::new(),
+    };
     search.visit(reader.root, writer.root, "")?;
     while let Some((ours, theirs, field)) = search.waiting.pop_front() {
         search.pair(ours, theirs, &field)?;
@@ -26,9 +35,14 @@ pub(crate) fn find_hazards(
     Ok(())
 }
 
-pub(crate) fn collect_tags(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
+pub(crate) fn collect_tags(
+    schema: &dyn Schema,
+    report: &mut HazardReport,
+) -> Result<(), SchemaError> {
     for node in types_of(schema).iter().flat_map(|types| &types.nodes) {
-        let Kind::Record(record) = &node.kind else { continue };
+        let Kind::Record(record) = &node.kind else {
+            continue;
+        };
         for (name, field) in &record.fields {
             let name = report.name(node.full_name(), name)?;
             report.tag(&name, super::tags::read_tags(&field.properties));
@@ -65,12 +79,16 @@ impl HazardSearch<'_> {
             (Kind::Array(read), Kind::Array(written)) | (Kind::Map(read), Kind::Map(written)) => {
                 self.visit(*read, *written, &format!("{field}[]"))
             }
-            (Kind::Record(read), Kind::Record(written)) => self.records(reader[ours].simple_name(), read, written),
+            (Kind::Record(read), Kind::Record(written)) => {
+                self.records(reader[ours].simple_name(), read, written)
+            }
             (Kind::Enum(read), Kind::Enum(written)) => self.enums(read, written, field),
             _ => {
                 if let Some((kind, reason)) = find_semantic_change(&reader[ours], &writer[theirs]) {
                     self.report.add(kind, field, reason);
-                } else if let Some(reason) = lossy_promotion(&reader[ours].kind, &writer[theirs].kind) {
+                } else if let Some(reason) =
+                    lossy_promotion(&reader[ours].kind, &writer[theirs].kind)
+                {
                     self.report.add("LOSSY_PROMOTION", field, reason);
                 }
                 Ok(())
@@ -81,12 +99,26 @@ impl HazardSearch<'_> {
     /// Pairs each writer union branch with the reader branch that it resolves to.
     fn branches(&mut self, read: &[Id], written: &[Id], field: &str) -> Result<(), SchemaError> {
         let (reader, writer) = (self.reader, self.writer);
-        self.report.spend(read.iter().map(|&id| 1 + reader[id].named.as_ref().map_or(0, |named| named.aliases.len())).sum())?;
+        self.report.spend(
+            read.iter()
+                .map(|&id| {
+                    1 + reader[id]
+                        .named
+                        .as_ref()
+                        .map_or(0, |named| named.aliases.len())
+                })
+                .sum(),
+        )?;
         let index = BranchIndex::new(reader, read);
         for &theirs in written {
             let candidates = index.candidates(&writer[theirs]);
             self.report.spend(candidates.len())?;
-            if let Some(position) = matching::best_reader_branch(reader, read, candidates.iter().copied(), &writer[theirs]) {
+            if let Some(position) = matching::best_reader_branch(
+                reader,
+                read,
+                candidates.iter().copied(),
+                &writer[theirs],
+            ) {
                 self.visit(read[position], theirs, field)?;
             }
         }
@@ -111,19 +143,45 @@ impl HazardSearch<'_> {
         // same position. At another position, the type's details must match too.
         for may_have_moved in [false, true] {
             let mut lost: HashMap<_, BTreeMap<_, _>> = HashMap::new();
-            for (position, (name, field)) in theirs.fields.iter().enumerate().filter(|(position, _)| !read.contains(position)) {
-                lost.entry(type_names(self.writer, field.id, may_have_moved, self.report)?).or_default().insert(position, name);
+            for (position, (name, field)) in theirs
+                .fields
+                .iter()
+                .enumerate()
+                .filter(|(position, _)| !read.contains(position))
+            {
+                lost.entry(type_names(
+                    self.writer,
+                    field.id,
+                    may_have_moved,
+                    self.report,
+                )?)
+                .or_default()
+                .insert(position, name);
             }
             for (position, id, place) in std::mem::take(&mut unwritten) {
-                let alike = lost.get_mut(&type_names(self.reader, id, may_have_moved, self.report)?);
-                let found = alike.and_then(|alike| if may_have_moved { alike.pop_first() } else { alike.remove_entry(&position) });
+                let alike =
+                    lost.get_mut(&type_names(self.reader, id, may_have_moved, self.report)?);
+                let found = alike.and_then(|alike| {
+                    if may_have_moved {
+                        alike.pop_first()
+                    } else {
+                        alike.remove_entry(&position)
+                    }
+                });
                 let Some((source, name)) = found else {
                     unwritten.push((position, id, place));
                     continue;
                 };
                 read.insert(source);
-                let how = if may_have_moved { "of the same type" } else { "in its place" };
-                let reason = format!("the writer has {name} {how}, and the reader has no alias for that, so it takes the default");
+                let how = if may_have_moved {
+                    "of the same type"
+                } else {
+                    "in its place"
+                };
+                let reason = format!(
+                    "the writer has {name} {how}, and the reader has no alias for that, so it \
+                     takes the default"
+                );
                 self.report.add("FIELD_RENAMED", &place, reason);
             }
         }
@@ -136,15 +194,25 @@ impl HazardSearch<'_> {
         if let (Direction::Backward, Some(default)) = (self.direction, &ours.default)
             && !theirs.symbols.is_subset(&ours.symbols)
         {
-            let lost = join_first_names(theirs.symbols.difference(&ours.symbols).map(String::as_str));
-            self.report.add("ENUM_SYMBOL_REMOVED", field, format!("the writer can write {lost}, which the reader reads as {default}"));
+            let lost =
+                join_first_names(theirs.symbols.difference(&ours.symbols).map(String::as_str));
+            self.report.add(
+                "ENUM_SYMBOL_REMOVED",
+                field,
+                format!("the writer can write {lost}, which the reader reads as {default}"),
+            );
         }
         Ok(())
     }
 }
 
 /// Returns a field's non-null type names. `with_details` adds logical, item and map value types.
-fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut HazardReport) -> Result<Vec<&'a str>, SchemaError> {
+fn type_names<'a>(
+    types: &'a Types,
+    id: Id,
+    with_details: bool,
+    report: &mut HazardReport,
+) -> Result<Vec<&'a str>, SchemaError> {
     let (mut names, mut left) = (Vec::new(), vec![id]);
     while let Some(id) = left.pop() {
         report.spend(1)?;
@@ -156,7 +224,11 @@ fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut Haz
                 names.push(node.simple_name());
                 left.push(*inner);
             }
-            _ => names.push(semantic_type(node).filter(|_| with_details).unwrap_or(node.simple_name())),
+            _ => names.push(
+                semantic_type(node)
+                    .filter(|_| with_details)
+                    .unwrap_or(node.simple_name()),
+            ),
         }
     }
     Ok(names)
@@ -169,7 +241,11 @@ fn lossy_promotion(read: &Kind, written: &Kind) -> Option<String> {
         (Kind::Bytes, Kind::String) => "cannot hold bytes that are not UTF-8",
         _ => return None,
     };
-    Some(format!("the writer writes {}, and the reader takes {}, which {loss}", written.name(), read.name()))
+    Some(format!(
+        "the writer writes {}, and the reader takes {}, which {loss}",
+        written.name(),
+        read.name()
+    ))
 }
 
 /// Returns the logical type, or else the Kafka Connect or Debezium name that implies a unit.
@@ -183,23 +259,48 @@ fn semantic_type(node: &Node) -> Option<&str> {
 }
 
 fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, String)> {
-    if let (Some(Logical::Decimal { precision, scale }), Some(Logical::Decimal { precision: digits, scale: written })) =
-        (ours.logical, theirs.logical)
+    if let (
+        Some(Logical::Decimal { precision, scale }),
+        Some(Logical::Decimal {
+            precision: digits,
+            scale: written,
+        }),
+    ) = (ours.logical, theirs.logical)
     {
         return if scale != written {
-            let reason = format!("the writer has the scale {written} and the reader {scale}, which moves the point of every amount");
+            let reason = format!(
+                "the writer has the scale {written} and the reader {scale}, which moves the point \
+                 of every amount"
+            );
             Some(("DECIMAL_SCALE_CHANGED", reason))
         } else {
-            let reason = format!("the writer can write {digits} digits, and the reader takes only {precision}");
+            let reason = format!(
+                "the writer can write {digits} digits, and the reader takes only {precision}"
+            );
             (precision < digits).then_some(("DECIMAL_PRECISION_NARROWED", reason))
         };
     }
     let (read, written) = (semantic_type(ours), semantic_type(theirs));
     // Dropping the `uuid` logical type from a string does not change its value.
-    if read == written || (read.is_none() && matches!((theirs.logical, &theirs.kind), (Some(Logical::Uuid), Kind::String))) {
+    if read == written
+        || (read.is_none()
+            && matches!(
+                (theirs.logical, &theirs.kind),
+                (Some(Logical::Uuid), Kind::String)
+            ))
+    {
         return None;
     }
-    let [read, written] = [(read, ours), (written, theirs)]
-        .map(|(meaning, node)| meaning.map_or_else(|| format!("plain {}", node.kind.name()), |name| join_first_names([name].into_iter())));
-    Some(("LOGICAL_TYPE_CHANGED", format!("the writer writes {written}, which the reader takes for {read} without converting it")))
+    let [read, written] = [(read, ours), (written, theirs)].map(|(meaning, node)| {
+        meaning.map_or_else(
+            || format!("plain {}", node.kind.name()),
+            |name| join_first_names([name].into_iter()),
+        )
+    });
+    Some((
+        "LOGICAL_TYPE_CHANGED",
+        format!(
+            "the writer writes {written}, which the reader takes for {read} without converting it"
+        ),
+    ))
 }

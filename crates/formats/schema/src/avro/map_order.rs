@@ -29,7 +29,10 @@ impl MapOrder {
     pub(super) fn add(&mut self, key: &[u8], is_java_string: bool, text: Range<usize>) {
         let next = |hash: u32, unit: u32| hash.wrapping_mul(31).wrapping_add(unit);
         let hash = if is_java_string {
-            String::from_utf8_lossy(key).encode_utf16().map(u32::from).fold(0, next)
+            String::from_utf8_lossy(key)
+                .encode_utf16()
+                .map(u32::from)
+                .fold(0, next)
         } else {
             key.iter().map(|&byte| byte as i8 as u32).fold(1, next)
         };
@@ -42,8 +45,11 @@ impl MapOrder {
         if entries.len() > 1 {
             let (start, end) = (entries[0].1.start, out.len());
             let buckets = (entries.len() * 4).div_ceil(3).next_power_of_two();
-            entries.sort_unstable_by_key(|(hash, text)| (*hash as usize & (buckets - 1), text.start));
-            entries.iter().for_each(|(_, text)| out.extend_from_within(text.clone()));
+            entries
+                .sort_unstable_by_key(|(hash, text)| (*hash as usize & (buckets - 1), text.start));
+            entries
+                .iter()
+                .for_each(|(_, text)| out.extend_from_within(text.clone()));
             out.drain(start..end);
         }
         self.0.truncate(mark);

@@ -20,12 +20,18 @@ pub(super) fn match_quality(read: &Node, written: &Node) -> Option<MatchQuality>
     if discriminant(&read.kind) != discriminant(&written.kind) {
         return is_promotion(&read.kind, &written.kind).then_some(MatchQuality::Promotion);
     }
-    match (&read.kind, &written.kind, read.named.as_ref().zip(written.named.as_ref())) {
+    match (
+        &read.kind,
+        &written.kind,
+        read.named.as_ref().zip(written.named.as_ref()),
+    ) {
         (Kind::Fixed(ours), Kind::Fixed(theirs), _) if ours != theirs => None,
-        (_, _, Some((ours, theirs))) if ours.name != theirs.name => match ours.aliases.contains(&theirs.name) {
-            true => Some(MatchQuality::Alias),
-            false => names_match(read, written).then_some(MatchQuality::SimpleName),
-        },
+        (_, _, Some((ours, theirs))) if ours.name != theirs.name => {
+            match ours.aliases.contains(&theirs.name) {
+                true => Some(MatchQuality::Alias),
+                false => names_match(read, written).then_some(MatchQuality::SimpleName),
+            }
+        }
         _ => Some(MatchQuality::Same),
     }
 }
@@ -34,7 +40,11 @@ pub(super) fn match_quality(read: &Node, written: &Node) -> Option<MatchQuality>
 /// Java's check, but unlike [`match_quality`], ignores a namespaced type's null-namespace aliases.
 pub(super) fn names_match(read: &Node, written: &Node) -> bool {
     read.simple_name() == written.simple_name()
-        || read.named.as_ref().zip(written.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
+        || read
+            .named
+            .as_ref()
+            .zip(written.named.as_ref())
+            .is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
 }
 
 pub(super) fn is_promotion(read: &Kind, written: &Kind) -> bool {
@@ -55,19 +65,39 @@ pub(super) fn best_reader_branch(
     candidates: impl Iterator<Item = usize> + Clone,
     written: &Node,
 ) -> Option<usize> {
-    let mut ranked = candidates.filter_map(|position| Some((match_quality(&reader[branches[position]], written)?, position)));
+    let mut ranked = candidates.filter_map(|position| {
+        Some((
+            match_quality(&reader[branches[position]], written)?,
+            position,
+        ))
+    });
     let (best, first) = ranked.clone().min()?;
-    let (MatchQuality::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else { return Some(first) };
+    let (MatchQuality::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else {
+        return Some(first);
+    };
     // Records in different namespaces can share a name. The registry needs only one to match.
-    let is_given =
-        |(name, field): (&String, &Field)| field.default.is_some() || matching_writer_fields(name, field, theirs).next().is_some();
-    let fits = |id: Id| matches!(&reader[id].kind, Kind::Record(ours) if ours.fields.iter().all(is_given));
-    Some(ranked.find(|&(rank, position)| rank == best && fits(branches[position])).map_or(first, |(_, position)| position))
+    let is_given = |(name, field): (&String, &Field)| {
+        field.default.is_some() || matching_writer_fields(name, field, theirs).next().is_some()
+    };
+    let fits =
+        |id: Id| matches!(&reader[id].kind, Kind::Record(ours) if ours.fields.iter().all(is_given));
+    Some(
+        ranked
+            .find(|&(rank, position)| rank == best && fits(branches[position]))
+            .map_or(first, |(_, position)| position),
+    )
 }
 
 /// Returns the indexes of the writer's fields that match a reader's field by name, then by alias.
-pub(super) fn matching_writer_fields<'a>(name: &'a str, field: &'a Field, theirs: &'a Record) -> impl Iterator<Item = usize> {
-    [name].into_iter().chain(field.aliases.iter().map(String::as_str)).filter_map(|name| theirs.fields.get_index_of(name))
+pub(super) fn matching_writer_fields<'a>(
+    name: &'a str,
+    field: &'a Field,
+    theirs: &'a Record,
+) -> impl Iterator<Item = usize> {
+    [name]
+        .into_iter()
+        .chain(field.aliases.iter().map(String::as_str))
+        .filter_map(|name| theirs.fields.get_index_of(name))
 }
 
 /// Indexes union branches by simple name and alias ("" if unnamed), to avoid quadratic matching.
@@ -78,7 +108,10 @@ impl<'a> BranchIndex<'a> {
         let mut index: HashMap<_, Vec<_>> = HashMap::new();
         for (position, &branch) in branches.iter().enumerate() {
             let named = reader[branch].named.as_deref();
-            let aliases = named.into_iter().flat_map(|named| &named.aliases).map(|alias| alias.0.as_str());
+            let aliases = named
+                .into_iter()
+                .flat_map(|named| &named.aliases)
+                .map(|alias| alias.0.as_str());
             for key in aliases.chain([named.map_or("", |named| named.name.simple())]) {
                 index.entry(key).or_default().push(position);
             }
@@ -88,8 +121,16 @@ impl<'a> BranchIndex<'a> {
 
     /// Returns the indexes of the branches that may match a writer's type, in ascending order.
     pub(super) fn candidates(&self, written: &Node) -> Vec<usize> {
-        let keys = written.named.as_ref().map_or(["", ""], |named| [named.name.simple(), &named.name.0]);
-        let mut positions: Vec<usize> = keys.iter().filter_map(|key| self.0.get(*key)).flatten().copied().collect();
+        let keys = written
+            .named
+            .as_ref()
+            .map_or(["", ""], |named| [named.name.simple(), &named.name.0]);
+        let mut positions: Vec<usize> = keys
+            .iter()
+            .filter_map(|key| self.0.get(*key))
+            .flatten()
+            .copied()
+            .collect();
         positions.sort_unstable();
         positions.dedup();
         positions

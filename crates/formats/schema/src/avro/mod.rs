@@ -55,12 +55,24 @@ pub use self::syntax::Json;
 use self::types::{Field, Kind, Types};
 use crate::compatibility::Policy;
 pub use crate::fault::Fault;
-use crate::model::{Codec, CodecError, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
+use crate::model::{
+    Codec, CodecError, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType,
+    Strictness,
+};
 
-pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+pub(crate) fn parse(
+    text: &str,
+    dependencies: &[Dependency],
+    strictness: Strictness,
+) -> Result<Arc<dyn Schema>, SchemaError> {
     let types = parser::parse(text, dependencies, strictness)?;
     let canonical = printer::print(&types, types.root, PrintStyle::Canonical)?;
-    Ok(Arc::new(AvroSchema { types: Arc::new(types), canonical, dependencies: dependencies.to_vec(), strictness }))
+    Ok(Arc::new(AvroSchema {
+        types: Arc::new(types),
+        canonical,
+        dependencies: dependencies.to_vec(),
+        strictness,
+    }))
 }
 
 /// Returns the types of an Avro schema and its dependencies, or `None` for other formats.
@@ -69,11 +81,22 @@ pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
 }
 
 /// Returns a function that prints a field's default as a codec with these options prints its value.
-pub fn default_printer(types: &Arc<Types>, options: &CodecOptions) -> impl Fn(&Field) -> Option<String> + use<> {
+pub fn default_printer(
+    types: &Arc<Types>,
+    options: &CodecOptions,
+) -> impl Fn(&Field) -> Option<String> + use<> {
     let plan = CodecPlan::new(Arc::clone(types), options);
     move |field| {
         let (mut bytes, mut json) = (Vec::new(), Vec::new());
-        write_default(&plan.types, field.id, field.default.as_ref()?, 0, &mut bytes).0.ok()?;
+        write_default(
+            &plan.types,
+            field.id,
+            field.default.as_ref()?,
+            0,
+            &mut bytes,
+        )
+        .0
+        .ok()?;
         decode::decode(&plan, field.id, &bytes, &mut json).ok()?;
         String::from_utf8(json).ok()
     }
@@ -81,7 +104,11 @@ pub fn default_printer(types: &Arc<Types>, options: &CodecOptions) -> impl Fn(&F
 
 /// Strips comments from schema text. Returns `None` if the rest is not valid JSON.
 pub fn strip_comments(schema: &str) -> Option<String> {
-    syntax::to_stored(&syntax::read(schema, syntax::SCHEMA_DIALECT).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
+    syntax::to_stored(
+        &syntax::read(schema, syntax::SCHEMA_DIALECT).ok()?,
+        2 * crate::limits::DEPTH,
+    )
+    .map(|json| json.to_string())
 }
 
 #[derive(Debug)]
@@ -125,10 +152,17 @@ impl Schema for AvroSchema {
         matches!(&self.types[self.types.root].kind, Kind::Record(record) if record.fields.contains_key(name))
     }
 
-    fn incompatibilities(&self, writer: &dyn Schema, _policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
+    fn incompatibilities(
+        &self,
+        writer: &dyn Schema,
+        _policy: Policy,
+    ) -> Result<Vec<Incompatibility>, SchemaError> {
         match types_of(writer) {
             Some(writer) => resolution::find_incompatibilities(&self.types, writer),
-            None => Err(SchemaError::Invalid(format!("an AVRO schema cannot be compared with a {} schema", writer.schema_type()))),
+            None => Err(SchemaError::Invalid(format!(
+                "an AVRO schema cannot be compared with a {} schema",
+                writer.schema_type()
+            ))),
         }
     }
 
@@ -138,11 +172,22 @@ impl Schema for AvroSchema {
 }
 
 impl Codec for CodecPlan {
-    fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        decode::decode(self, self.types.root, bytes, out).map_err(|fault| fault.with_path(&self.types))
+    fn decode(
+        &self,
+        _message_path: &[i32],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
+        decode::decode(self, self.types.root, bytes, out)
+            .map_err(|fault| fault.with_path(&self.types))
     }
 
-    fn validate(&self, _message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
+    fn validate(
+        &self,
+        _message_path: &[i32],
+        bytes: &[u8],
+        _scratch: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
         validate::validate(&self.types, bytes).map_err(|fault| fault.with_path(&self.types))
     }
 

@@ -36,9 +36,15 @@ pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
         match &types[id].kind {
             Kind::Array(inner) | Kind::Map(inner) => waiting.push(*inner),
             Kind::Union(branches) => waiting.extend(branches),
-            Kind::Enum(enumeration) => enumeration.symbols.iter().try_for_each(|symbol| check("symbol", symbol))?,
+            Kind::Enum(enumeration) => enumeration
+                .symbols
+                .iter()
+                .try_for_each(|symbol| check("symbol", symbol))?,
             Kind::Record(record) => {
-                record.fields.keys().try_for_each(|name| check("field name", name))?;
+                record
+                    .fields
+                    .keys()
+                    .try_for_each(|name| check("field name", name))?;
                 waiting.extend(record.fields.values().map(|field| field.id));
             }
             _ => {}
@@ -48,12 +54,20 @@ pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
 }
 
 fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
-    let wrong = name.char_indices().find(|&(at, c)| c > last || !(c == '_' || c.is_alphabetic() || (at > 0 && c.is_numeric())));
+    let wrong = name.char_indices().find(|&(at, c)| {
+        c > last || !(c == '_' || c.is_alphabetic() || (at > 0 && c.is_numeric()))
+    });
     Err(SchemaError::Invalid(match wrong {
         None if name.is_empty() => format!("the {what} is empty"),
         None => return Ok(()),
-        Some((0, c)) => format!("the {what} {} starts with {c:?}; use a letter from A to Z or '_'", quote_excerpt(name)),
-        Some((_, c)) => format!("the {what} {} contains {c:?}; use letters from A to Z, digits and '_'", quote_excerpt(name)),
+        Some((0, c)) => format!(
+            "the {what} {} starts with {c:?}; use a letter from A to Z or '_'",
+            quote_excerpt(name)
+        ),
+        Some((_, c)) => format!(
+            "the {what} {} contains {c:?}; use letters from A to Z, digits and '_'",
+            quote_excerpt(name)
+        ),
     }))
 }
 
@@ -62,7 +76,9 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
     let (one, other) = (&types[first], &types[second]);
     if first == second {
         return true;
-    } else if one.full_name() != other.full_name() || !have_same_members(&one.properties, &other.properties) {
+    } else if one.full_name() != other.full_name()
+        || !have_same_members(&one.properties, &other.properties)
+    {
         return false;
     }
     // Nested named types were already checked against their first definition, so compare names.
@@ -73,7 +89,9 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
     match (&one.kind, &other.kind) {
         (Kind::Pending(_), _) | (_, Kind::Pending(_)) => false,
         (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) => same(*a, *b),
-        (Kind::Union(a), Kind::Union(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(*a, *b)),
+        (Kind::Union(a), Kind::Union(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(*a, *b))
+        }
         (Kind::Enum(a), Kind::Enum(b)) => a.symbols.iter().eq(&b.symbols),
         (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
         (Kind::Record(a), Kind::Record(b)) => {
@@ -81,7 +99,10 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
             a.fields.keys().eq(b.fields.keys())
                 && a.fields.values().zip(b.fields.values()).all(|(a, b)| {
                     let same_default = a.default == b.default || (is_nan(a) && is_nan(b));
-                    same_default && a.order == b.order && have_same_members(&a.properties, &b.properties) && same(a.id, b.id)
+                    same_default
+                        && a.order == b.order
+                        && have_same_members(&a.properties, &b.properties)
+                        && same(a.id, b.id)
                 })
         }
         (a, b) => a.name() == b.name(),
@@ -91,6 +112,7 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
 fn have_same_members(one: &Properties, other: &Properties) -> bool {
     one.len() == other.len() && {
         let other: HashMap<_, _> = other.iter().map(|(key, value)| (key, value)).collect();
-        one.iter().all(|(key, value)| other.get(key) == Some(&value))
+        one.iter()
+            .all(|(key, value)| other.get(key) == Some(&value))
     }
 }

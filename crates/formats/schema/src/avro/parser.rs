@@ -17,15 +17,36 @@ use super::types::{Enum, Field, FullName, Id, Kind, NamedType, Node, Properties,
 use crate::limits::{DEPTH, TOTAL_BYTES};
 use crate::model::{Dependency, SchemaError, Strictness};
 
-const TYPE_KEYS: [&str; 10] = ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "items", "values", "size"];
+const TYPE_KEYS: [&str; 10] = [
+    "type",
+    "name",
+    "namespace",
+    "doc",
+    "aliases",
+    "fields",
+    "symbols",
+    "items",
+    "values",
+    "size",
+];
 const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
-pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Types, SchemaError> {
-    let mut parser = Parser { is_new: strictness == Strictness::New, ..Parser::default() };
+pub(super) fn parse(
+    text: &str,
+    dependencies: &[Dependency],
+    strictness: Strictness,
+) -> Result<Types, SchemaError> {
+    let mut parser = Parser {
+        is_new: strictness == Strictness::New,
+        ..Parser::default()
+    };
     for dependency in dependencies {
-        let id = parser
-            .document(&dependency.text)
-            .map_err(|error| error.within(&format!("the reference {}", quote_excerpt(&dependency.name))))?;
+        let id = parser.document(&dependency.text).map_err(|error| {
+            error.within(&format!(
+                "the reference {}",
+                quote_excerpt(&dependency.name)
+            ))
+        })?;
         parser.types.referenced.push(id);
     }
     parser.types.root = parser.document(text)?;
@@ -44,12 +65,24 @@ pub struct SchemaNames {
 /// Scans a schema for the names that are needed to find its dependencies. Stops silently at the
 /// first error, which a full parse reports.
 pub fn scan_names(text: &str) -> SchemaNames {
-    let mut parser = Parser { outlined: Some(Vec::new()), ..Parser::default() };
+    let mut parser = Parser {
+        outlined: Some(Vec::new()),
+        ..Parser::default()
+    };
     _ = parser.document(text);
     let defined = parser.outlined.unwrap_or_default();
     let mut seen: HashSet<String> = defined.iter().cloned().collect();
-    let pending = parser.types.nodes.into_iter().filter_map(|node| if let Kind::Pending(name) = node.kind { Some(name) } else { None });
-    SchemaNames { defined, foreign: pending.filter(|name| seen.insert(name.clone())).collect() }
+    let pending = parser.types.nodes.into_iter().filter_map(|node| {
+        if let Kind::Pending(name) = node.kind {
+            Some(name)
+        } else {
+            None
+        }
+    });
+    SchemaNames {
+        defined,
+        foreign: pending.filter(|name| seen.insert(name.clone())).collect(),
+    }
 }
 
 fn invalid<T>(reason: String) -> Result<T, SchemaError> {
@@ -78,13 +111,20 @@ impl Parser {
     fn document(&mut self, text: &str) -> Result<Id, SchemaError> {
         let json = syntax::read(text, syntax::SCHEMA_DIALECT)?;
         let first = self.types.nodes.len();
-        let root = self
-            .parse_type(&json, None, 0)
-            .map_err(|error| if self.place.is_empty() { error } else { error.within(&quote_excerpt(&self.place.join("."))) })?;
+        let root = self.parse_type(&json, None, 0).map_err(|error| {
+            if self.place.is_empty() {
+                error
+            } else {
+                error.within(&quote_excerpt(&self.place.join(".")))
+            }
+        })?;
         self.link(first)?;
         let root = self.target(root)?;
         // If a name is defined twice, the first definition wins.
-        Ok(self.types[root].named.as_ref().map_or(root, |named| self.by_name[&named.name.0]))
+        Ok(self.types[root]
+            .named
+            .as_ref()
+            .map_or(root, |named| self.by_name[&named.name.0]))
     }
 
     fn add(&mut self, node: Node) -> Id {
@@ -92,7 +132,12 @@ impl Parser {
         self.types.nodes.len() - 1
     }
 
-    fn parse_type(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<Id, SchemaError> {
+    fn parse_type(
+        &mut self,
+        json: &Json<'_>,
+        namespace: Option<&str>,
+        depth: usize,
+    ) -> Result<Id, SchemaError> {
         match json {
             Json::String(name) => self.parse_reference(name, namespace),
             Json::Object(_) => self.definition(json, namespace, depth),
@@ -106,7 +151,10 @@ impl Parser {
                 }
                 Ok(self.add(Node::from_kind(Kind::Union(ids))))
             }
-            _ => invalid(format!("a type must be a name, an object or an array, not {}", describe_json(json))),
+            _ => invalid(format!(
+                "a type must be a name, an object or an array, not {}",
+                describe_json(json)
+            )),
         }
     }
 
@@ -121,22 +169,49 @@ impl Parser {
         }
     }
 
-    fn definition(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<Id, SchemaError> {
+    fn definition(
+        &mut self,
+        json: &Json<'_>,
+        namespace: Option<&str>,
+        depth: usize,
+    ) -> Result<Id, SchemaError> {
         let keyword = required_text(json, "type")?;
         let is_named = matches!(keyword, "record" | "error" | "enum" | "fixed");
-        let named = if is_named { Some(Box::new(self.named(json, namespace)?)) } else { None };
+        let named = if is_named {
+            Some(Box::new(self.named(json, namespace)?))
+        } else {
+            None
+        };
         let is_outermost = is_named && self.place.is_empty();
         if is_outermost {
-            self.place.extend(named.as_ref().map(|named| named.name.simple().to_owned()));
+            self.place
+                .extend(named.as_ref().map(|named| named.name.simple().to_owned()));
         }
         let kind = match keyword {
-            "record" | "error" | "array" | "map" if depth >= DEPTH => return Err(depth_limit_error("the types nest")),
-            "record" | "error" => {
-                let fields = self.fields(json, named.as_ref().and_then(|named| named.name.namespace()), depth + 1)?;
-                Kind::Record(Box::new(Record { fields, is_error: keyword == "error" }))
+            "record" | "error" | "array" | "map" if depth >= DEPTH => {
+                return Err(depth_limit_error("the types nest"));
             }
-            "array" => Kind::Array(self.parse_type(required_member(json, "items")?, namespace, depth + 1)?),
-            "map" => Kind::Map(self.parse_type(required_member(json, "values")?, namespace, depth + 1)?),
+            "record" | "error" => {
+                let fields = self.fields(
+                    json,
+                    named.as_ref().and_then(|named| named.name.namespace()),
+                    depth + 1,
+                )?;
+                Kind::Record(Box::new(Record {
+                    fields,
+                    is_error: keyword == "error",
+                }))
+            }
+            "array" => Kind::Array(self.parse_type(
+                required_member(json, "items")?,
+                namespace,
+                depth + 1,
+            )?),
+            "map" => Kind::Map(self.parse_type(
+                required_member(json, "values")?,
+                namespace,
+                depth + 1,
+            )?),
             "enum" => self.parse_enum(json)?,
             "fixed" => parse_fixed(json)?,
             _ => match Kind::primitive(keyword) {
@@ -152,18 +227,38 @@ impl Parser {
     }
 
     /// Adds a type with its properties, and defines its name.
-    fn finish(&mut self, json: &Json<'_>, kind: Kind, named: Option<Box<NamedType>>) -> Result<Id, SchemaError> {
+    fn finish(
+        &mut self,
+        json: &Json<'_>,
+        kind: Kind,
+        named: Option<Box<NamedType>>,
+    ) -> Result<Id, SchemaError> {
         let is_enum = matches!(kind, Kind::Enum(_));
-        let properties = parse_properties(json, &|key| TYPE_KEYS.contains(&key) || (is_enum && key == "default"))?;
-        let mut node = Node { kind, named, properties, logical: None };
+        let properties = parse_properties(json, &|key| {
+            TYPE_KEYS.contains(&key) || (is_enum && key == "default")
+        })?;
+        let mut node = Node {
+            kind,
+            named,
+            properties,
+            logical: None,
+        };
         node.logical = Logical::from_json(json, self.underlying(&node.kind));
         // Java copies these three kinds when it links names, which affects the canonical text.
         if matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_)) {
-            if let Some((key, _)) = node.properties.iter().find(|(_, value)| has_big_integer(value)) {
-                return invalid(format!("the property {} has an integer of more than 64 bits", quote_excerpt(key)));
+            if let Some((key, _)) = node
+                .properties
+                .iter()
+                .find(|(_, value)| has_big_integer(value))
+            {
+                return invalid(format!(
+                    "the property {} has an integer of more than 64 bits",
+                    quote_excerpt(key)
+                ));
             }
             if node.logical.is_some() {
-                node.properties.shared_sort_by_key(|(key, _)| key != "logicalType");
+                node.properties
+                    .shared_sort_by_key(|(key, _)| key != "logicalType");
             }
         }
         let id = self.add(node);
@@ -185,46 +280,91 @@ impl Parser {
             Kind::String => BaseType::String,
             Kind::Fixed(size) => BaseType::Fixed(*size),
             Kind::Array(items) => match &self.types[*items].kind {
-                Kind::Record(record) if record.fields.keys().eq(["key", "value"]) => BaseType::Entries,
+                Kind::Record(record) if record.fields.keys().eq(["key", "value"]) => {
+                    BaseType::Entries
+                }
                 _ => BaseType::Other,
             },
             Kind::Record(record) => {
-                let is_bytes = |name| record.fields.get(name).is_some_and(|field| matches!(self.types[field.id].kind, Kind::Bytes));
-                if record.fields.len() == 2 && is_bytes("metadata") && is_bytes("value") { BaseType::Variant } else { BaseType::Other }
+                let is_bytes = |name| {
+                    record
+                        .fields
+                        .get(name)
+                        .is_some_and(|field| matches!(self.types[field.id].kind, Kind::Bytes))
+                };
+                if record.fields.len() == 2 && is_bytes("metadata") && is_bytes("value") {
+                    BaseType::Variant
+                } else {
+                    BaseType::Other
+                }
             }
             _ => BaseType::Other,
         }
     }
 
-    fn named(&mut self, json: &Json<'_>, namespace: Option<&str>) -> Result<NamedType, SchemaError> {
-        let name = self.name(required_text(json, "name")?, json.get("namespace").and_then(Json::as_str).or(namespace))?;
-        self.outlined.iter_mut().for_each(|defined| defined.push(name.0.clone()));
+    fn named(
+        &mut self,
+        json: &Json<'_>,
+        namespace: Option<&str>,
+    ) -> Result<NamedType, SchemaError> {
+        let name = self.name(
+            required_text(json, "name")?,
+            json.get("namespace").and_then(Json::as_str).or(namespace),
+        )?;
+        self.outlined
+            .iter_mut()
+            .for_each(|defined| defined.push(name.0.clone()));
         self.check_name("name", name.simple())?;
         if Kind::primitive(&name.0).is_some() {
-            return invalid(format!("a type cannot be named {}: the name is reserved for a primitive type", quote_excerpt(&name.0)));
+            return invalid(format!(
+                "a type cannot be named {}: the name is reserved for a primitive type",
+                quote_excerpt(&name.0)
+            ));
         }
         let mut full_aliases = IndexSet::new();
         for alias in parse_aliases(json)? {
             full_aliases.insert(self.name(&alias, name.namespace())?);
         }
-        for part in name.namespace().into_iter().flat_map(|namespace| namespace.split('.')) {
+        for part in name
+            .namespace()
+            .into_iter()
+            .flat_map(|namespace| namespace.split('.'))
+        {
             self.check_name("namespace part", part)?;
         }
-        full_aliases.iter().try_for_each(|alias| self.check_name("alias", alias.simple()))?;
-        Ok(NamedType { name, doc: optional_text(json, "doc"), aliases: full_aliases })
+        full_aliases
+            .iter()
+            .try_for_each(|alias| self.check_name("alias", alias.simple()))?;
+        Ok(NamedType {
+            name,
+            doc: optional_text(json, "doc"),
+            aliases: full_aliases,
+        })
     }
 
     fn name(&mut self, written: &str, namespace: Option<&str>) -> Result<FullName, SchemaError> {
-        let (namespace, simple) = written.rsplit_once('.').map_or((namespace, written), |(own, simple)| (Some(own), simple));
-        self.qualify_name(namespace.filter(|namespace| !namespace.is_empty()), simple).map(FullName)
+        let (namespace, simple) = written
+            .rsplit_once('.')
+            .map_or((namespace, written), |(own, simple)| (Some(own), simple));
+        self.qualify_name(namespace.filter(|namespace| !namespace.is_empty()), simple)
+            .map(FullName)
     }
 
-    fn qualify_name(&mut self, namespace: Option<&str>, simple: &str) -> Result<String, SchemaError> {
+    fn qualify_name(
+        &mut self,
+        namespace: Option<&str>,
+        simple: &str,
+    ) -> Result<String, SchemaError> {
         self.name_bytes += namespace.map_or(0, str::len) + simple.len();
         if self.name_bytes > TOTAL_BYTES {
-            return Err(SchemaError::TooLarge(format!("the full names together exceed the limit of {TOTAL_BYTES} bytes")));
+            return Err(SchemaError::TooLarge(format!(
+                "the full names together exceed the limit of {TOTAL_BYTES} bytes"
+            )));
         }
-        let full = namespace.map_or_else(|| simple.to_owned(), |namespace| format!("{namespace}.{simple}"));
+        let full = namespace.map_or_else(
+            || simple.to_owned(),
+            |namespace| format!("{namespace}.{simple}"),
+        );
         names::check_length(&full).map(|()| full)
     }
 
@@ -232,10 +372,19 @@ impl Parser {
     /// end.
     fn check_name(&self, what: &str, name: &str) -> Result<(), SchemaError> {
         names::check_length(name)?;
-        if self.is_new { names::check_new_name(what, name) } else { Ok(()) }
+        if self.is_new {
+            names::check_new_name(what, name)
+        } else {
+            Ok(())
+        }
     }
 
-    fn fields(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<IndexMap<String, Field>, SchemaError> {
+    fn fields(
+        &mut self,
+        json: &Json<'_>,
+        namespace: Option<&str>,
+        depth: usize,
+    ) -> Result<IndexMap<String, Field>, SchemaError> {
         let entries = required_array(json, "fields")?;
         let mut fields = IndexMap::with_capacity(entries.len());
         for entry in entries {
@@ -243,7 +392,10 @@ impl Parser {
             self.check_name("field name", name)?;
             self.place.push(name.to_owned());
             let id = self.parse_type(required_member(entry, "type")?, namespace, depth)?;
-            if fields.insert(name.to_owned(), self.field(entry, id)?).is_some() {
+            if fields
+                .insert(name.to_owned(), self.field(entry, id)?)
+                .is_some()
+            {
                 return invalid("the record has two fields of this name".to_owned());
             }
             self.place.pop();
@@ -252,25 +404,47 @@ impl Parser {
     }
 
     fn field(&mut self, json: &Json<'_>, id: Id) -> Result<Field, SchemaError> {
-        let order = match json.get("order").map(|order| (order, order.as_str().map(str::to_uppercase))) {
+        let order = match json
+            .get("order")
+            .map(|order| (order, order.as_str().map(str::to_uppercase)))
+        {
             None => None,
             Some((order, upper)) => match upper.as_deref() {
                 Some("ASCENDING") => None,
                 Some("DESCENDING") => Some("descending"),
                 Some("IGNORE") => Some("ignore"),
-                _ => return invalid(format!("the order must be ascending, descending or ignore, not {}", describe_json(order))),
+                _ => {
+                    return invalid(format!(
+                        "the order must be ascending, descending or ignore, not {}",
+                        describe_json(order)
+                    ));
+                }
             },
         };
         let default = match (json.get("default"), &self.types[id].kind) {
             (None, _) => None,
             (Some(Json::String(text)), Kind::Float | Kind::Double) => match parse_double(text) {
                 Some(number) => Some(Json::Double(number)),
-                None => return invalid(format!("the default {} is not a number", quote_excerpt(text))),
+                None => {
+                    return invalid(format!(
+                        "the default {} is not a number",
+                        quote_excerpt(text)
+                    ));
+                }
             },
-            (Some(default), _) => Some(to_stored(default, DEPTH).ok_or_else(|| depth_limit_error("the default nests"))?),
+            (Some(default), _) => Some(
+                to_stored(default, DEPTH).ok_or_else(|| depth_limit_error("the default nests"))?,
+            ),
         };
         let properties = parse_properties(json, &|key| FIELD_KEYS.contains(&key))?;
-        let field = Field { id, doc: optional_text(json, "doc"), default, order, aliases: parse_aliases(json)?, properties };
+        let field = Field {
+            id,
+            doc: optional_text(json, "doc"),
+            default,
+            order,
+            aliases: parse_aliases(json)?,
+            properties,
+        };
         if self.is_new {
             self.defaults.check(&self.types, &field, None)?;
         }
@@ -281,25 +455,39 @@ impl Parser {
         let mut symbols = IndexSet::new();
         for entry in required_array(json, "symbols")? {
             let Some(symbol) = entry.as_str() else {
-                return invalid(format!("an enum symbol must be a string, not {}", describe_json(entry)));
+                return invalid(format!(
+                    "an enum symbol must be a string, not {}",
+                    describe_json(entry)
+                ));
             };
             self.check_name("symbol", symbol)?;
             if !symbols.insert(symbol.to_owned()) {
-                return invalid(format!("the enum has the symbol {} twice", quote_excerpt(symbol)));
+                return invalid(format!(
+                    "the enum has the symbol {} twice",
+                    quote_excerpt(symbol)
+                ));
             }
         }
         match optional_text(json, "default") {
-            Some(default) if !symbols.contains(&default) => {
-                invalid(format!("the enum's default {} is not a symbol", quote_excerpt(&default)))
-            }
+            Some(default) if !symbols.contains(&default) => invalid(format!(
+                "the enum's default {} is not a symbol",
+                quote_excerpt(&default)
+            )),
             default => Ok(Kind::Enum(Box::new(Enum { symbols, default }))),
         }
     }
 
     fn target(&self, id: Id) -> Result<Id, SchemaError> {
-        let Kind::Pending(name) = &self.types[id].kind else { return Ok(id) };
+        let Kind::Pending(name) = &self.types[id].kind else {
+            return Ok(id);
+        };
         // Keep Java's wording, because clients match on this message.
-        let undefined = || SchemaError::Invalid(format!("Undefined schema: {} (define it, or add a reference to it)", name.escape_debug()));
+        let undefined = || {
+            SchemaError::Invalid(format!(
+                "Undefined schema: {} (define it, or add a reference to it)",
+                name.escape_debug()
+            ))
+        };
         self.by_name.get(name).copied().ok_or_else(undefined)
     }
 
@@ -308,14 +496,20 @@ impl Parser {
         let ids = first..self.types.nodes.len();
         let mut targets = Vec::with_capacity(ids.len());
         for id in ids.clone() {
-            targets.push(self.target(id).map_err(|error| self.add_field_context(id, error))?);
+            targets.push(
+                self.target(id)
+                    .map_err(|error| self.add_field_context(id, error))?,
+            );
         }
         let link = |id: &mut Id| *id = id.checked_sub(first).map_or(*id, |offset| targets[offset]);
         for node in &mut self.types.nodes[first..] {
             match &mut node.kind {
                 Kind::Array(inner) | Kind::Map(inner) => link(inner),
                 Kind::Union(branches) => branches.iter_mut().for_each(link),
-                Kind::Record(record) => record.fields.values_mut().for_each(|field| link(&mut field.id)),
+                Kind::Record(record) => record
+                    .fields
+                    .values_mut()
+                    .for_each(|field| link(&mut field.id)),
                 _ => {}
             }
         }
@@ -323,15 +517,29 @@ impl Parser {
             match &self.types[id].kind {
                 Kind::Union(branches) => {
                     let mut seen = HashSet::new();
-                    if let Some(name) = branches.iter().map(|&branch| self.types[branch].full_name()).find(|name| !seen.insert(*name)) {
-                        return Err(self
-                            .add_field_context(id, SchemaError::Invalid(format!("the union has the type {} twice", quote_excerpt(name)))));
+                    if let Some(name) = branches
+                        .iter()
+                        .map(|&branch| self.types[branch].full_name())
+                        .find(|name| !seen.insert(*name))
+                    {
+                        return Err(self.add_field_context(
+                            id,
+                            SchemaError::Invalid(format!(
+                                "the union has the type {} twice",
+                                quote_excerpt(name)
+                            )),
+                        ));
                     }
                 }
                 Kind::Record(record) if self.is_new => {
                     for (name, field) in &record.fields {
                         let checked = self.defaults.check(&self.types, field, Some(id));
-                        checked.map_err(|error| error.within(&quote_excerpt(&format!("{}.{name}", self.types[id].simple_name()))))?;
+                        checked.map_err(|error| {
+                            error.within(&quote_excerpt(&format!(
+                                "{}.{name}",
+                                self.types[id].simple_name()
+                            )))
+                        })?;
                     }
                 }
                 _ => {}
@@ -348,8 +556,10 @@ impl Parser {
                 Kind::Array(inner) | Kind::Map(inner) if *inner == id => id = position,
                 Kind::Union(branches) if branches.contains(&id) => id = position,
                 Kind::Record(record) => {
-                    if let Some((name, _)) = record.fields.iter().find(|(_, field)| field.id == id) {
-                        return error.within(&quote_excerpt(&format!("{}.{name}", node.simple_name())));
+                    if let Some((name, _)) = record.fields.iter().find(|(_, field)| field.id == id)
+                    {
+                        return error
+                            .within(&quote_excerpt(&format!("{}.{name}", node.simple_name())));
                     }
                 }
                 _ => {}
@@ -362,19 +572,33 @@ impl Parser {
 fn parse_fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
     let size = required_member(json, "size")?;
     // Java's maximum array length is `i32::MAX - 8`.
-    match size.as_int().filter(|&size| size <= i32::MAX - 8).map(usize::try_from) {
+    match size
+        .as_int()
+        .filter(|&size| size <= i32::MAX - 8)
+        .map(usize::try_from)
+    {
         Some(Ok(size)) => Ok(Kind::Fixed(size)),
-        _ => invalid(format!("the size must be a number of bytes, not {}", describe_json(size))),
+        _ => invalid(format!(
+            "the size must be a number of bytes, not {}",
+            describe_json(size)
+        )),
     }
 }
 
-fn parse_properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Properties, SchemaError> {
-    let Json::Object(members) = json else { return Ok(Vec::new()) };
+fn parse_properties(
+    json: &Json<'_>,
+    is_reserved: &dyn Fn(&str) -> bool,
+) -> Result<Properties, SchemaError> {
+    let Json::Object(members) = json else {
+        return Ok(Vec::new());
+    };
     let mut properties = Vec::new();
     for (key, value) in members.iter().filter(|(key, _)| !is_reserved(key)) {
         properties.push((
             key.to_string(),
-            to_stored(value, DEPTH).ok_or_else(|| depth_limit_error(&format!("the property {} nests", quote_excerpt(key))))?,
+            to_stored(value, DEPTH).ok_or_else(|| {
+                depth_limit_error(&format!("the property {} nests", quote_excerpt(key)))
+            })?,
         ));
     }
     Ok(properties)
@@ -386,25 +610,39 @@ fn parse_aliases(json: &Json<'_>) -> Result<Vec<String>, SchemaError> {
     }
     let mut aliases = IndexSet::new();
     for entry in required_array(json, "aliases")? {
-        let Some(alias) = entry.as_str() else { return invalid(format!("an alias must be a string, not {}", describe_json(entry))) };
+        let Some(alias) = entry.as_str() else {
+            return invalid(format!(
+                "an alias must be a string, not {}",
+                describe_json(entry)
+            ));
+        };
         aliases.insert(alias.to_owned());
     }
     Ok(aliases.into_iter().collect())
 }
 
 fn required_member<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j Json<'a>, SchemaError> {
-    json.get(key).ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" is missing")))
+    json.get(key)
+        .ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" is missing")))
 }
 
 fn required_text<'j>(json: &'j Json<'_>, key: &str) -> Result<&'j str, SchemaError> {
     let value = required_member(json, key)?;
-    value.as_str().ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" must be a string here, not {}", describe_json(value))))
+    value.as_str().ok_or_else(|| {
+        SchemaError::Invalid(format!(
+            "\"{key}\" must be a string here, not {}",
+            describe_json(value)
+        ))
+    })
 }
 
 fn required_array<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j [Json<'a>], SchemaError> {
     match required_member(json, key)? {
         Json::Array(items) => Ok(items),
-        other => invalid(format!("\"{key}\" must be an array, not {}", describe_json(other))),
+        other => invalid(format!(
+            "\"{key}\" must be an array, not {}",
+            describe_json(other)
+        )),
     }
 }
 

@@ -39,7 +39,11 @@ pub(super) struct UnionPlan {
 
 impl CodecPlan {
     pub(super) fn new(types: Arc<Types>, options: &CodecOptions) -> CodecPlan {
-        let prepared = types.nodes.iter().map(|node| plan_type(&types, node)).collect();
+        let prepared = types
+            .nodes
+            .iter()
+            .map(|node| plan_type(&types, node))
+            .collect();
         CodecPlan {
             types,
             is_plain: options.plain_json || options.bare_values,
@@ -51,7 +55,10 @@ impl CodecPlan {
     }
 
     pub(super) fn union(&self, id: Id) -> &UnionPlan {
-        self.prepared[id].union.as_deref().expect("every union is prepared")
+        self.prepared[id]
+            .union
+            .as_deref()
+            .expect("every union is prepared")
     }
 }
 
@@ -64,16 +71,40 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
     };
     let mut prepared = TypePlan::default();
     match &node.kind {
-        Kind::Record(record) => prepared.texts = record.fields.keys().map(|name| ready("", name, ":")).collect(),
-        Kind::Enum(enumeration) => prepared.texts = enumeration.symbols.iter().map(|symbol| ready("", symbol, "")).collect(),
-        Kind::Map(_) => prepared.has_java_keys = node.property("avro.java.string").and_then(Json::as_str) == Some("String"),
+        Kind::Record(record) => {
+            prepared.texts = record
+                .fields
+                .keys()
+                .map(|name| ready("", name, ":"))
+                .collect()
+        }
+        Kind::Enum(enumeration) => {
+            prepared.texts = enumeration
+                .symbols
+                .iter()
+                .map(|symbol| ready("", symbol, ""))
+                .collect()
+        }
+        Kind::Map(_) => {
+            prepared.has_java_keys =
+                node.property("avro.java.string").and_then(Json::as_str) == Some("String")
+        }
         Kind::Union(branches) => {
             let nodes = || branches.iter().map(|&branch| &types[branch]);
-            let is_rival =
-                |node: &&Node| !matches!(node.kind, Kind::Null | Kind::Boolean | Kind::Array(_) | Kind::Map(_) | Kind::Record(_));
-            prepared.texts = nodes().map(|node| ready("{", node.full_name(), ":")).collect();
+            let is_rival = |node: &&Node| {
+                !matches!(
+                    node.kind,
+                    Kind::Null | Kind::Boolean | Kind::Array(_) | Kind::Map(_) | Kind::Record(_)
+                )
+            };
+            prepared.texts = nodes()
+                .map(|node| ready("{", node.full_name(), ":"))
+                .collect();
             prepared.union = Some(Box::new(UnionPlan {
-                positions: nodes().map(|node| node.full_name().to_owned()).zip(0..).collect(),
+                positions: nodes()
+                    .map(|node| node.full_name().to_owned())
+                    .zip(0..)
+                    .collect(),
                 has_ambiguous_scalars: nodes().filter(is_rival).count() > 1,
                 has_record: nodes().any(|node| matches!(node.kind, Kind::Record(_))),
                 needs_name: nodes().map(|_| OnceLock::new()).collect(),

@@ -22,8 +22,16 @@ pub(super) enum PrintStyle {
 }
 
 pub(super) fn print(types: &Types, id: Id, style: PrintStyle) -> Result<String, SchemaError> {
-    let referenced = types.referenced.iter().filter(|_| style != PrintStyle::Resolved);
-    let mut printer = Printer { types, style, defined: referenced.map(|&id| types[id].full_name()).collect(), out: Vec::new() };
+    let referenced = types
+        .referenced
+        .iter()
+        .filter(|_| style != PrintStyle::Resolved);
+    let mut printer = Printer {
+        types,
+        style,
+        defined: referenced.map(|&id| types[id].full_name()).collect(),
+        out: Vec::new(),
+    };
     printer.print_type(id, None, 0)?;
     Ok(String::from_utf8(printer.out).expect("the printer writes only text"))
 }
@@ -36,11 +44,21 @@ struct Printer<'a> {
 }
 
 impl<'a> Printer<'a> {
-    fn print_type(&mut self, id: Id, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
+    fn print_type(
+        &mut self,
+        id: Id,
+        namespace: Option<&str>,
+        depth: usize,
+    ) -> Result<(), SchemaError> {
         let node = &self.types[id];
         match (&node.kind, &node.named) {
             (_, Some(named)) if !self.defined.insert(&named.name.0) => {
-                text::string(&mut self.out, named.name.within(namespace.filter(|_| self.style != PrintStyle::Sorted)));
+                text::string(
+                    &mut self.out,
+                    named
+                        .name
+                        .within(namespace.filter(|_| self.style != PrintStyle::Sorted)),
+                );
             }
             (Kind::Union(branches), _) => {
                 self.out.push(b'[');
@@ -53,25 +71,41 @@ impl<'a> Printer<'a> {
             // Definitions are inlined at first use, so the output can nest deeper than the input.
             (Kind::Record(_) | Kind::Array(_) | Kind::Map(_), _) if depth >= DEPTH => {
                 let name = quote_excerpt(node.full_name());
-                return Err(SchemaError::TooLarge(format!("{name}: the types nest deeper than the limit of {DEPTH} levels")));
+                return Err(SchemaError::TooLarge(format!(
+                    "{name}: the types nest deeper than the limit of {DEPTH} levels"
+                )));
             }
-            (Kind::Array(_) | Kind::Map(_), _) | (_, Some(_)) => self.definition(node, namespace, depth + 1)?,
+            (Kind::Array(_) | Kind::Map(_), _) | (_, Some(_)) => {
+                self.definition(node, namespace, depth + 1)?
+            }
             (kind, None) if node.properties.is_empty() => text::string(&mut self.out, kind.name()),
             (_, None) => self.definition(node, namespace, depth)?,
         }
         Ok(())
     }
 
-    fn definition(&mut self, node: &'a Node, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
+    fn definition(
+        &mut self,
+        node: &'a Node,
+        namespace: Option<&str>,
+        depth: usize,
+    ) -> Result<(), SchemaError> {
         let is_error = matches!(&node.kind, Kind::Record(record) if record.is_error && self.style != PrintStyle::Sorted);
         self.out.extend_from_slice(b"{\"type\":");
-        text::string(&mut self.out, if is_error { "error" } else { node.kind.name() });
+        text::string(
+            &mut self.out,
+            if is_error { "error" } else { node.kind.name() },
+        );
         if let Some(named) = &node.named {
             self.print_name_and_doc(named, namespace);
         }
         match &node.kind {
             Kind::Array(inner) | Kind::Map(inner) => {
-                self.key(if matches!(node.kind, Kind::Array(_)) { "items" } else { "values" });
+                self.key(if matches!(node.kind, Kind::Array(_)) {
+                    "items"
+                } else {
+                    "values"
+                });
                 self.print_type(*inner, namespace, depth)?;
             }
             Kind::Record(record) => {
@@ -81,9 +115,14 @@ impl<'a> Printer<'a> {
                     self.out.extend_from_slice(b"{\"name\":");
                     text::string(&mut self.out, name);
                     self.key("type");
-                    self.print_type(field.id, node.named.as_ref().and_then(|named| named.name.namespace()), depth)?;
-                    self.print_field_attributes(field)
-                        .map_err(|reason| normalize_error(&format!("{}.{name}", node.simple_name()), reason))?;
+                    self.print_type(
+                        field.id,
+                        node.named.as_ref().and_then(|named| named.name.namespace()),
+                        depth,
+                    )?;
+                    self.print_field_attributes(field).map_err(|reason| {
+                        normalize_error(&format!("{}.{name}", node.simple_name()), reason)
+                    })?;
                     self.out.extend_from_slice(b"},");
                 }
                 text::close(&mut self.out, b']');
@@ -92,13 +131,24 @@ impl<'a> Printer<'a> {
                 self.strings("symbols", enumeration.symbols.iter().map(String::as_str));
                 self.optional("default", enumeration.default.as_deref());
             }
-            Kind::Fixed(size) => text::write_formatted(&mut self.out, format_args!(",\"size\":{size}")),
+            Kind::Fixed(size) => {
+                text::write_formatted(&mut self.out, format_args!(",\"size\":{size}"))
+            }
             _ => {}
         }
-        self.properties(&node.properties, normalize::leading_keys(node)).map_err(|reason| normalize_error(node.simple_name(), reason))?;
+        self.properties(&node.properties, normalize::leading_keys(node))
+            .map_err(|reason| normalize_error(node.simple_name(), reason))?;
         match &node.named {
-            Some(named) if self.style == PrintStyle::Sorted => self.aliases(named.listed_aliases().collect()),
-            Some(named) => self.aliases(named.aliases.iter().map(|alias| alias.within(named.name.namespace()).to_owned()).collect()),
+            Some(named) if self.style == PrintStyle::Sorted => {
+                self.aliases(named.listed_aliases().collect())
+            }
+            Some(named) => self.aliases(
+                named
+                    .aliases
+                    .iter()
+                    .map(|alias| alias.within(named.name.namespace()).to_owned())
+                    .collect(),
+            ),
             None => {}
         }
         self.out.push(b'}');
@@ -112,7 +162,10 @@ impl<'a> Printer<'a> {
         } else {
             let own = named.name.namespace();
             self.optional("name", Some(named.name.simple()));
-            self.optional("namespace", (own != namespace).then(|| own.unwrap_or_default()));
+            self.optional(
+                "namespace",
+                (own != namespace).then(|| own.unwrap_or_default()),
+            );
             self.optional("doc", named.doc.as_deref());
         }
     }
@@ -121,7 +174,8 @@ impl<'a> Printer<'a> {
         self.optional("doc", field.doc.as_deref());
         match &field.default {
             Some(default) if self.style == PrintStyle::Sorted => {
-                if let Some(default) = normalize::normalize_default(self.types, field.id, default)? {
+                if let Some(default) = normalize::normalize_default(self.types, field.id, default)?
+                {
                     self.member("default", &default);
                 }
             }
@@ -133,11 +187,19 @@ impl<'a> Printer<'a> {
         self.properties(&field.properties, &[])
     }
 
-    fn properties(&mut self, properties: &Properties, leading: &[&str]) -> Result<(), &'static str> {
+    fn properties(
+        &mut self,
+        properties: &Properties,
+        leading: &[&str],
+    ) -> Result<(), &'static str> {
         if self.style == PrintStyle::Sorted {
-            normalize::sort_properties(properties, leading)?.iter().for_each(|(key, value)| self.member(key, value));
+            normalize::sort_properties(properties, leading)?
+                .iter()
+                .for_each(|(key, value)| self.member(key, value));
         } else {
-            properties.iter().for_each(|(key, value)| self.member(key, value));
+            properties
+                .iter()
+                .for_each(|(key, value)| self.member(key, value));
         }
         Ok(())
     }
@@ -169,10 +231,16 @@ impl<'a> Printer<'a> {
     }
 
     fn strings<'s>(&mut self, key: &str, items: impl Iterator<Item = &'s str>) {
-        self.member(key, &Json::Array(items.map(|item| Json::String(item.into())).collect()));
+        self.member(
+            key,
+            &Json::Array(items.map(|item| Json::String(item.into())).collect()),
+        );
     }
 }
 
 fn normalize_error(place: &str, reason: &str) -> SchemaError {
-    SchemaError::Invalid(format!("{}: the schema cannot be normalized, because {reason}", quote_excerpt(place)))
+    SchemaError::Invalid(format!(
+        "{}: the schema cannot be normalized, because {reason}",
+        quote_excerpt(place)
+    ))
 }

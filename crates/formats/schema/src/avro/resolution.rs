@@ -14,21 +14,41 @@ use crate::model::{Incompatibility, SchemaError};
 /// The step limit for the exhaustive comparison, which follows Java's order.
 const MAX_EXHAUSTIVE_STEPS: usize = 100_000;
 
-pub(super) fn find_incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, SchemaError> {
+pub(super) fn find_incompatibilities(
+    reader: &Types,
+    writer: &Types,
+) -> Result<Vec<Incompatibility>, SchemaError> {
     // First try Java's all-pairs comparison of union branches, which determines the reported paths.
     // It is quadratic, so fall back to pairing branches by name for large schemas.
     for (is_exhaustive, steps_left) in [(true, MAX_EXHAUSTIVE_STEPS), (false, AVRO_STEPS)] {
         let (outcomes, branch_indexes, findings) = Default::default();
-        let mut comparison = Comparison { reader, writer, is_exhaustive, steps_left, depth: 0, outcomes, branch_indexes, findings };
+        let mut comparison = Comparison {
+            reader,
+            writer,
+            is_exhaustive,
+            steps_left,
+            depth: 0,
+            outcomes,
+            branch_indexes,
+            findings,
+        };
         match comparison.pair(reader.root, writer.root, PathId::ROOT) {
             Ok(outcome) => return Ok(comparison.findings.report(outcome, reader, writer)),
             Err(AbortReason::Ambiguous(place, record)) => {
-                return Ok(vec![findings::ambiguous_field_error(&comparison.findings, place, record, reader, writer)?]);
+                return Ok(vec![findings::ambiguous_field_error(
+                    &comparison.findings,
+                    place,
+                    record,
+                    reader,
+                    writer,
+                )?]);
             }
             Err(AbortReason::TooLarge) => {}
         }
     }
-    Err(SchemaError::TooLarge(format!("comparing the schemas exceeds the limit of {AVRO_STEPS} steps or {AVRO_DEPTH} levels")))
+    Err(SchemaError::TooLarge(format!(
+        "comparing the schemas exceeds the limit of {AVRO_STEPS} steps or {AVRO_DEPTH} levels"
+    )))
 }
 
 enum AbortReason {
@@ -50,7 +70,10 @@ struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     fn spend(&mut self, steps: usize) -> Result<(), AbortReason> {
-        self.steps_left = self.steps_left.checked_sub(steps).ok_or(AbortReason::TooLarge)?;
+        self.steps_left = self
+            .steps_left
+            .checked_sub(steps)
+            .ok_or(AbortReason::TooLarge)?;
         Ok(())
     }
 
@@ -66,10 +89,18 @@ impl<'a> Comparison<'a> {
         self.depth += 1;
         let outcome = match (&self.reader[reader].kind, &self.writer[writer].kind) {
             (_, Kind::Union(branches)) => self.compare_writer_union(reader, branches, place),
-            (Kind::Union(branches), _) => self.compare_reader_union(reader, branches, writer, place),
-            (Kind::Record(ours), Kind::Record(theirs)) => self.records((reader, ours), (writer, theirs), place),
-            (Kind::Array(ours), Kind::Array(theirs)) => self.compare_child(*ours, *theirs, place, PathStep::Items),
-            (Kind::Map(ours), Kind::Map(theirs)) => self.compare_child(*ours, *theirs, place, PathStep::Values),
+            (Kind::Union(branches), _) => {
+                self.compare_reader_union(reader, branches, writer, place)
+            }
+            (Kind::Record(ours), Kind::Record(theirs)) => {
+                self.records((reader, ours), (writer, theirs), place)
+            }
+            (Kind::Array(ours), Kind::Array(theirs)) => {
+                self.compare_child(*ours, *theirs, place, PathStep::Items)
+            }
+            (Kind::Map(ours), Kind::Map(theirs)) => {
+                self.compare_child(*ours, *theirs, place, PathStep::Values)
+            }
             _ => self.compare_leaf_types(reader, writer, place),
         }?;
         self.depth -= 1;
@@ -77,19 +108,33 @@ impl<'a> Comparison<'a> {
         Ok(outcome)
     }
 
-    fn compare_child(&mut self, reader: Id, writer: Id, place: PathId, step: PathStep<'a>) -> Result<FindingsRef, AbortReason> {
+    fn compare_child(
+        &mut self,
+        reader: Id,
+        writer: Id,
+        place: PathId,
+        step: PathStep<'a>,
+    ) -> Result<FindingsRef, AbortReason> {
         let place = self.findings.step(place, step);
         self.pair(reader, writer, place)
     }
 
     /// Checks that the reader's type can read every branch of the writer's union.
-    fn compare_writer_union(&mut self, reader: Id, branches: &[Id], place: PathId) -> Result<FindingsRef, AbortReason> {
+    fn compare_writer_union(
+        &mut self,
+        reader: Id,
+        branches: &[Id],
+        place: PathId,
+    ) -> Result<FindingsRef, AbortReason> {
         let mut outcome = None;
         for (position, &branch) in branches.iter().enumerate() {
             let place = self.findings.step(place, PathStep::Branch(position));
             let found = if matches!(self.reader[reader].kind, Kind::Union(_)) {
                 let cause = self.compare_child(reader, branch, place, PathStep::Restart)?;
-                cause.and_then(|_| self.findings.add(Mismatch::Branch(cause), reader, branch, place))
+                cause.and_then(|_| {
+                    self.findings
+                        .add(Mismatch::Branch(cause), reader, branch, place)
+                })
             } else {
                 self.pair(reader, branch, place)?
             };
@@ -99,7 +144,13 @@ impl<'a> Comparison<'a> {
     }
 
     /// Checks that at least one branch of the reader's union can read the writer's type.
-    fn compare_reader_union(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
+    fn compare_reader_union(
+        &mut self,
+        reader: Id,
+        branches: &'a [Id],
+        writer: Id,
+        place: PathId,
+    ) -> Result<FindingsRef, AbortReason> {
         let mut cause = None;
         for position in self.candidates(reader, branches, writer) {
             let branch = branches[position];
@@ -112,14 +163,19 @@ impl<'a> Comparison<'a> {
                 cause = cause.or(outcome);
             }
         }
-        Ok(self.findings.add(Mismatch::Branch(cause), reader, writer, place))
+        Ok(self
+            .findings
+            .add(Mismatch::Branch(cause), reader, writer, place))
     }
 
     fn candidates(&mut self, union: Id, branches: &'a [Id], writer: Id) -> Vec<usize> {
         if self.is_exhaustive {
             return (0..branches.len()).collect();
         }
-        let index = self.branch_indexes.entry(union).or_insert_with(|| BranchIndex::new(self.reader, branches));
+        let index = self
+            .branch_indexes
+            .entry(union)
+            .or_insert_with(|| BranchIndex::new(self.reader, branches));
         let positions = index.candidates(&self.writer[writer]);
         self.steps_left = self.steps_left.saturating_sub(positions.len());
         positions
@@ -141,7 +197,9 @@ impl<'a> Comparison<'a> {
     ) -> Result<FindingsRef, AbortReason> {
         let mut outcome = self.names(reader, writer, place);
         for (position, (name, field)) in ours.fields.iter().enumerate() {
-            let place = self.findings.step(place, PathStep::Field(position, name, field.id));
+            let place = self
+                .findings
+                .step(place, PathStep::Field(position, name, field.id));
             let found = match self.source(name, field, (writer, theirs), place)? {
                 Some(source) => self.compare_child(field.id, source, place, PathStep::Type)?,
                 None if field.default.is_some() => None,
@@ -153,34 +211,68 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the type of the writer field that matches a reader field's name or alias.
-    fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: PathId) -> Result<Option<Id>, AbortReason> {
+    fn source(
+        &mut self,
+        name: &str,
+        field: &Field,
+        (writer, theirs): (Id, &Record),
+        place: PathId,
+    ) -> Result<Option<Id>, AbortReason> {
         self.spend(1 + field.aliases.len())?;
         let mut sources = matching::matching_writer_fields(name, field, theirs);
         let first = sources.next().map(|position| theirs.fields[position].id);
-        if sources.next().is_some() { Err(AbortReason::Ambiguous(place, writer)) } else { Ok(first) }
+        if sources.next().is_some() {
+            Err(AbortReason::Ambiguous(place, writer))
+        } else {
+            Ok(first)
+        }
     }
 
-    fn missing(&mut self, reader: Id, name: &'a str, field: &Field, writer: Id, place: PathId) -> FindingsRef {
-        if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some()) {
-            return self.findings.add(Mismatch::Default(name), reader, writer, place);
+    fn missing(
+        &mut self,
+        reader: Id,
+        name: &'a str,
+        field: &Field,
+        writer: Id,
+        place: PathId,
+    ) -> FindingsRef {
+        if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some())
+        {
+            return self
+                .findings
+                .add(Mismatch::Default(name), reader, writer, place);
         }
         // Java compares the enum with the writer's whole record here, and reports a type mismatch.
         let place = self.findings.step(place, PathStep::Type);
-        *self.outcomes.entry((field.id, writer)).or_insert_with(|| self.findings.add(Mismatch::EnumField, field.id, writer, place))
+        *self.outcomes.entry((field.id, writer)).or_insert_with(|| {
+            self.findings
+                .add(Mismatch::EnumField, field.id, writer, place)
+        })
     }
 
-    fn compare_leaf_types(&mut self, reader: Id, writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
+    fn compare_leaf_types(
+        &mut self,
+        reader: Id,
+        writer: Id,
+        place: PathId,
+    ) -> Result<FindingsRef, AbortReason> {
         let mismatch = match (&self.reader[reader].kind, &self.writer[writer].kind) {
-            (Kind::Fixed(ours), Kind::Fixed(theirs)) => (ours != theirs).then_some(Mismatch::Size(*ours, *theirs)),
+            (Kind::Fixed(ours), Kind::Fixed(theirs)) => {
+                (ours != theirs).then_some(Mismatch::Size(*ours, *theirs))
+            }
             (Kind::Enum(ours), Kind::Enum(theirs)) => {
                 self.spend(theirs.symbols.len())?;
-                (ours.default.is_none() && !theirs.symbols.is_subset(&ours.symbols)).then_some(Mismatch::Symbols(ours, theirs))
+                (ours.default.is_none() && !theirs.symbols.is_subset(&ours.symbols))
+                    .then_some(Mismatch::Symbols(ours, theirs))
             }
-            (ours, theirs) if ours.name() == theirs.name() || is_promotion(ours, theirs) => return Ok(None),
+            (ours, theirs) if ours.name() == theirs.name() || is_promotion(ours, theirs) => {
+                return Ok(None);
+            }
             _ => return Ok(self.findings.add(Mismatch::Type, reader, writer, place)),
         };
         let names = self.names(reader, writer, place);
-        let content = mismatch.and_then(|mismatch| self.findings.add(mismatch, reader, writer, place));
+        let content =
+            mismatch.and_then(|mismatch| self.findings.add(mismatch, reader, writer, place));
         Ok(self.findings.join(names, content))
     }
 }

@@ -35,9 +35,25 @@ pub struct Resolver {
 }
 
 impl Resolver {
-    pub fn new(writer: &Arc<Types>, reader: &Arc<Types>, handle_extra_field: ExtraFields) -> Resolver {
-        let [written_units, read_units] = [writer, reader].map(|types| types.nodes.iter().map(LogicalUnit::from_node).collect::<Vec<_>>());
-        Resolver { writer: Arc::clone(writer), reader: Arc::clone(reader), handle_extra_field, written_units, read_units }
+    pub fn new(
+        writer: &Arc<Types>,
+        reader: &Arc<Types>,
+        handle_extra_field: ExtraFields,
+    ) -> Resolver {
+        let [written_units, read_units] = [writer, reader].map(|types| {
+            types
+                .nodes
+                .iter()
+                .map(LogicalUnit::from_node)
+                .collect::<Vec<_>>()
+        });
+        Resolver {
+            writer: Arc::clone(writer),
+            reader: Arc::clone(reader),
+            handle_extra_field,
+            written_units,
+            read_units,
+        }
     }
 
     pub fn reader(&self) -> &Types {
@@ -46,9 +62,21 @@ impl Resolver {
 
     /// Appends the resolved value to `out`. Top-level `bytes` are length-prefixed on both sides.
     pub fn resolve(&self, value: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        let mut pass = RecordRewriter { resolver: self, input: Input::new(value, max_avro_values(value.len())), out };
-        let result = pass.value(self.writer.root, self.reader.root, 0).and_then(|()| pass.input.finish());
-        result.map_err(|fault| if fault.has_path() { fault.with_path(&self.writer) } else { CodecError(fault.to_string()) })
+        let mut pass = RecordRewriter {
+            resolver: self,
+            input: Input::new(value, max_avro_values(value.len())),
+            out,
+        };
+        let result = pass
+            .value(self.writer.root, self.reader.root, 0)
+            .and_then(|()| pass.input.finish());
+        result.map_err(|fault| {
+            if fault.has_path() {
+                fault.with_path(&self.writer)
+            } else {
+                CodecError(fault.to_string())
+            }
+        })
     }
 
     /// Like [`resolve`](Self::resolve), but for a whole record, which may be
@@ -64,7 +92,10 @@ impl Resolver {
 
     pub fn matches_writer_schema(&self, data: &[u8]) -> bool {
         let mut input = Input::new(data, max_avro_values(data.len()));
-        self.writer.is_bare() || skip(&self.writer, self.writer.root, 0, &mut input).and_then(|()| input.finish()).is_ok()
+        self.writer.is_bare()
+            || skip(&self.writer, self.writer.root, 0, &mut input)
+                .and_then(|()| input.finish())
+                .is_ok()
     }
 
     /// Returns whether both schemas have the same binary encoding, so that no conversion is needed.
@@ -72,30 +103,46 @@ impl Resolver {
         let is_alike = |(ours, theirs): (&Node, &Node)| match (&ours.kind, &theirs.kind) {
             _ if ours.full_name() != theirs.full_name() => false,
             (Kind::Record(a), Kind::Record(b)) => {
-                a.fields.keys().eq(b.fields.keys()) && a.fields.values().zip(b.fields.values()).all(|(a, b)| a.id == b.id)
+                a.fields.keys().eq(b.fields.keys())
+                    && a.fields
+                        .values()
+                        .zip(b.fields.values())
+                        .all(|(a, b)| a.id == b.id)
             }
             (Kind::Enum(a), Kind::Enum(b)) => a.symbols.iter().eq(&b.symbols),
             (Kind::Union(a), Kind::Union(b)) => a == b,
-            (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) | (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
+            (Kind::Array(a), Kind::Array(b))
+            | (Kind::Map(a), Kind::Map(b))
+            | (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
             (a, b) => discriminant(a) == discriminant(b),
         };
         let (reader, writer) = (&self.reader, &self.writer);
-        reader.root == writer.root && self.read_units == self.written_units && reader.nodes.iter().zip(&writer.nodes).all(is_alike)
+        reader.root == writer.root
+            && self.read_units == self.written_units
+            && reader.nodes.iter().zip(&writer.nodes).all(is_alike)
     }
 
     /// Checks that a non-union reader type can read the writer's type with the same unit.
     fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
         let (theirs, ours) = (&self.writer[written], &self.reader[read]);
-        Err(Fault::new(match (self.written_units[written], self.read_units[read]) {
-            _ if matching::match_quality(ours, theirs).is_none() => {
-                format!("{} cannot be read as {}", theirs.full_name(), ours.full_name())
-            }
-            (Some(LogicalUnit::Scale(a)), Some(LogicalUnit::Scale(b))) if a != b => {
-                format!("a decimal with the scale {a} cannot be read with the scale {b}")
-            }
-            (Some(LogicalUnit::Time(a)), Some(LogicalUnit::Time(b))) if a != b => format!("a time in {a} cannot be read in {b}"),
-            _ => return Ok(()),
-        }))
+        Err(Fault::new(
+            match (self.written_units[written], self.read_units[read]) {
+                _ if matching::match_quality(ours, theirs).is_none() => {
+                    format!(
+                        "{} cannot be read as {}",
+                        theirs.full_name(),
+                        ours.full_name()
+                    )
+                }
+                (Some(LogicalUnit::Scale(a)), Some(LogicalUnit::Scale(b))) if a != b => {
+                    format!("a decimal with the scale {a} cannot be read with the scale {b}")
+                }
+                (Some(LogicalUnit::Time(a)), Some(LogicalUnit::Time(b))) if a != b => {
+                    format!("a time in {a} cannot be read in {b}")
+                }
+                _ => return Ok(()),
+            },
+        ))
     }
 }
 
@@ -109,15 +156,22 @@ enum LogicalUnit {
 impl LogicalUnit {
     /// Returns a type's unit, even if its logical type is invalid (a decimal without precision).
     fn from_node(node: &Node) -> Option<LogicalUnit> {
-        Some(match node.text_property("logicalType")?.trim_start_matches("local-") {
-            "decimal" if matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) => LogicalUnit::Scale(node.long_property("scale").unwrap_or(0)),
-            _ if !matches!(node.kind, Kind::Int | Kind::Long) => return None,
-            "date" => LogicalUnit::Time("days"),
-            "time-millis" | "timestamp-millis" => LogicalUnit::Time("milliseconds"),
-            "time-micros" | "timestamp-micros" => LogicalUnit::Time("microseconds"),
-            "timestamp-nanos" => LogicalUnit::Time("nanoseconds"),
-            _ => return None,
-        })
+        Some(
+            match node
+                .text_property("logicalType")?
+                .trim_start_matches("local-")
+            {
+                "decimal" if matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) => {
+                    LogicalUnit::Scale(node.long_property("scale").unwrap_or(0))
+                }
+                _ if !matches!(node.kind, Kind::Int | Kind::Long) => return None,
+                "date" => LogicalUnit::Time("days"),
+                "time-millis" | "timestamp-millis" => LogicalUnit::Time("milliseconds"),
+                "time-micros" | "timestamp-micros" => LogicalUnit::Time("microseconds"),
+                "timestamp-nanos" => LogicalUnit::Time("nanoseconds"),
+                _ => return None,
+            },
+        )
     }
 }
 
@@ -151,7 +205,9 @@ impl RecordRewriter<'_> {
         let ours = &resolver.reader[self.target(written, read)?];
         match (&theirs.kind, &ours.kind) {
             (Kind::Record(theirs), Kind::Record(ours)) => self.record(theirs, ours, depth + 1),
-            (Kind::Array(written), Kind::Array(read)) => self.blocks(false, *written, *read, depth + 1),
+            (Kind::Array(written), Kind::Array(read)) => {
+                self.blocks(false, *written, *read, depth + 1)
+            }
             (Kind::Map(written), Kind::Map(read)) => self.blocks(true, *written, *read, depth + 1),
             (Kind::Enum(written), Kind::Enum(read)) => self.symbol(written, read, ours.full_name()),
             (written, read) => self.scalar(written, read),
@@ -162,10 +218,21 @@ impl RecordRewriter<'_> {
     fn target(&mut self, written: Id, mut read: Id) -> Result<Id, Fault> {
         let (reader, theirs) = (&*self.resolver.reader, &self.resolver.writer[written]);
         // Untrusted names can be long and are compared for every value, so charge for their length.
-        self.input.spend(theirs.named.as_ref().map_or(0, |named| named.name.0.len() / 256))?;
+        self.input.spend(
+            theirs
+                .named
+                .as_ref()
+                .map_or(0, |named| named.name.0.len() / 256),
+        )?;
         if let Kind::Union(branches) = &reader[read].kind {
-            let position = matching::best_reader_branch(reader, branches, 0..branches.len(), theirs);
-            let position = position.ok_or_else(|| Fault::new(format!("the reader's union has no branch for {}", theirs.full_name())))?;
+            let position =
+                matching::best_reader_branch(reader, branches, 0..branches.len(), theirs);
+            let position = position.ok_or_else(|| {
+                Fault::new(format!(
+                    "the reader's union has no branch for {}",
+                    theirs.full_name()
+                ))
+            })?;
             write_long(self.out, position as i64);
             read = branches[position];
         }
@@ -176,14 +243,20 @@ impl RecordRewriter<'_> {
         match (written, read) {
             (Kind::Boolean, _) => self.out.push(self.input.boolean()?.into()),
             (Kind::Int | Kind::Long, _) => {
-                let number = if matches!(written, Kind::Int) { self.input.int()?.into() } else { self.input.long()? };
+                let number = if matches!(written, Kind::Int) {
+                    self.input.int()?.into()
+                } else {
+                    self.input.long()?
+                };
                 match read {
                     Kind::Float => self.out.extend((number as f32).to_le_bytes()),
                     Kind::Double => self.out.extend((number as f64).to_le_bytes()),
                     _ => write_long(self.out, number),
                 }
             }
-            (Kind::Float, Kind::Double) => self.out.extend(f64::from(self.input.float()?).to_le_bytes()),
+            (Kind::Float, Kind::Double) => self
+                .out
+                .extend(f64::from(self.input.float()?).to_le_bytes()),
             (Kind::Float, _) => self.out.extend(self.input.float()?.to_le_bytes()),
             (Kind::Double, _) => self.out.extend(self.input.double()?.to_le_bytes()),
             (Kind::Fixed(size), _) => self.out.extend_from_slice(self.input.fixed(*size)?),
@@ -197,8 +270,12 @@ impl RecordRewriter<'_> {
     fn symbol(&mut self, written: &Enum, read: &Enum, name: &str) -> Result<(), Fault> {
         let symbol = &written.symbols[self.input.symbol(written.symbols.len())?];
         self.input.spend(symbol.len() / 256)?;
-        let position = read.symbols.get_index_of(symbol).or_else(|| read.symbols.get_index_of(read.default.as_ref()?));
-        let position = position.ok_or_else(|| Fault::new(format!("{name} has no symbol {symbol}, and no default")))?;
+        let position = read
+            .symbols
+            .get_index_of(symbol)
+            .or_else(|| read.symbols.get_index_of(read.default.as_ref()?));
+        let position = position
+            .ok_or_else(|| Fault::new(format!("{name} has no symbol {symbol}, and no default")))?;
         write_long(self.out, position as i64);
         Ok(())
     }
@@ -220,12 +297,14 @@ impl RecordRewriter<'_> {
 
     /// Writes the fields in the writer's order and then the defaults, and reorders them at the end.
     fn record(&mut self, theirs: &Record, ours: &Record, depth: usize) -> Result<(), Fault> {
-        self.input.spend(theirs.fields.len().max(ours.fields.len()))?;
+        self.input
+            .spend(theirs.fields.len().max(ours.fields.len()))?;
         let (start, mut parts) = (self.out.len(), match_reader_fields(theirs, ours)?);
         let mut waiting = parts.iter_mut().peekable();
         for (source, (name, field)) in theirs.fields.iter().enumerate() {
             if waiting.peek().is_none_or(|part| part.source != source) {
-                self.handle_extra_field(field.id, depth).map_err(|fault| fault.in_field(name))?;
+                self.handle_extra_field(field.id, depth)
+                    .map_err(|fault| fault.in_field(name))?;
             }
             // Save the position: with aliases, several reader fields can read the same writer
             // field.
@@ -233,13 +312,19 @@ impl RecordRewriter<'_> {
             while let Some(part) = waiting.next_if(|part| part.source == source) {
                 self.input.rewind(before)?;
                 part.span.start = self.out.len();
-                self.value(field.id, ours.fields[part.position].id, depth).map_err(|fault| fault.in_field(name))?;
+                self.value(field.id, ours.fields[part.position].id, depth)
+                    .map_err(|fault| fault.in_field(name))?;
                 part.span.end = self.out.len();
             }
         }
         for part in waiting {
-            let (name, field) = ours.fields.get_index(part.position).expect("each part is a field");
-            part.span = self.default(field, depth).map_err(|fault| fault.in_field(name))?;
+            let (name, field) = ours
+                .fields
+                .get_index(part.position)
+                .expect("each part is a field");
+            part.span = self
+                .default(field, depth)
+                .map_err(|fault| fault.in_field(name))?;
         }
         self.reorder(start, parts);
         Ok(())
@@ -248,16 +333,24 @@ impl RecordRewriter<'_> {
     fn handle_extra_field(&mut self, written: Id, depth: usize) -> Result<(), Fault> {
         match self.resolver.handle_extra_field {
             ExtraFields::Drop => skip(&self.resolver.writer, written, depth, &mut self.input),
-            ExtraFields::Refuse => Err(Fault::new("the schema has no such field, so its value would be lost")),
+            ExtraFields::Refuse => Err(Fault::new(
+                "the schema has no such field, so its value would be lost",
+            )),
         }
     }
 
     /// Writes the default of a reader's field, and returns its range in the output.
     fn default(&mut self, field: &Field, depth: usize) -> Result<Range<usize>, Fault> {
-        let default = field.default.as_ref().ok_or_else(|| Fault::new("the field is missing from the record and has no default"))?;
+        let default = field
+            .default
+            .as_ref()
+            .ok_or_else(|| Fault::new("the field is missing from the record and has no default"))?;
         let start = self.out.len();
-        let (result, cost) = write_default(&self.resolver.reader, field.id, default, depth, self.out);
-        result.and_then(|()| self.input.spend(cost)).map(|()| start..self.out.len())
+        let (result, cost) =
+            write_default(&self.resolver.reader, field.id, default, depth, self.out);
+        result
+            .and_then(|()| self.input.spend(cost))
+            .map(|()| start..self.out.len())
     }
 
     /// Reorders the fields written since offset `start` to match the reader's schema.
@@ -265,7 +358,9 @@ impl RecordRewriter<'_> {
         if !parts.is_sorted_by_key(|part| part.position) {
             let end = self.out.len();
             parts.sort_unstable_by_key(|part| part.position);
-            parts.into_iter().for_each(|part| self.out.extend_from_within(part.span));
+            parts
+                .into_iter()
+                .for_each(|part| self.out.extend_from_within(part.span));
             self.out.drain(start..end);
         }
     }
@@ -277,16 +372,31 @@ fn match_reader_fields(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField
     // Fields are usually in the same order, so try the next index before searching.
     let mut next = 0;
     for (position, (name, field)) in ours.fields.iter().enumerate() {
-        let has_name = |source: usize| theirs.fields.get_index(source).is_some_and(|(written, _)| written == name);
+        let has_name = |source: usize| {
+            theirs
+                .fields
+                .get_index(source)
+                .is_some_and(|(written, _)| written == name)
+        };
         let mut sources = matching::matching_writer_fields(name, field, theirs);
-        let source = if has_name(next) { next } else { sources.next().unwrap_or(NO_WRITER_FIELD) };
+        let source = if has_name(next) {
+            next
+        } else {
+            sources.next().unwrap_or(NO_WRITER_FIELD)
+        };
         if !has_name(source) && sources.next().is_some() {
-            return Err(Fault::new("the field's aliases match several writer fields").in_field(name));
+            return Err(
+                Fault::new("the field's aliases match several writer fields").in_field(name),
+            );
         }
         if source != NO_WRITER_FIELD {
             next = source + 1;
         }
-        parts.push(ReaderField { source, position, span: 0..0 });
+        parts.push(ReaderField {
+            source,
+            position,
+            span: 0..0,
+        });
     }
     parts.sort_unstable_by_key(|part| (part.source, part.position));
     Ok(parts)

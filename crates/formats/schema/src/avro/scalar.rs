@@ -43,27 +43,49 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         (Kind::Boolean, Json::Bool(value)) => Some(Scalar::Boolean(*value)),
         (Kind::Int | Kind::Long, _) => {
             let value = match json {
-                Json::Number(text) => json.as_long().or_else(|| logical::parse_unscaled(text, 19, 0)?.try_into().ok()),
+                Json::Number(text) => json
+                    .as_long()
+                    .or_else(|| logical::parse_unscaled(text, 19, 0)?.try_into().ok()),
                 Json::String(text) => logical?.read_number(text),
                 _ => None,
             }?;
-            (matches!(node.kind, Kind::Long) || i32::try_from(value).is_ok()).then_some(Scalar::Long(value))
+            (matches!(node.kind, Kind::Long) || i32::try_from(value).is_ok())
+                .then_some(Scalar::Long(value))
         }
-        (Kind::Float, Json::Number(text)) => text.parse().ok().filter(|value: &f32| value.is_finite()).map(Scalar::Float),
-        (Kind::Double, Json::Number(text)) => text.parse().ok().filter(|value: &f64| value.is_finite()).map(Scalar::Double),
+        (Kind::Float, Json::Number(text)) => text
+            .parse()
+            .ok()
+            .filter(|value: &f32| value.is_finite())
+            .map(Scalar::Float),
+        (Kind::Double, Json::Number(text)) => text
+            .parse()
+            .ok()
+            .filter(|value: &f64| value.is_finite())
+            .map(Scalar::Double),
         (Kind::Float | Kind::Double, _) => {
             let value = match json {
                 Json::Double(value) => *value,
-                Json::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => text.parse().ok()?,
+                Json::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => {
+                    text.parse().ok()?
+                }
                 _ => return None,
             };
-            Some(if matches!(node.kind, Kind::Float) { Scalar::Float(value as f32) } else { Scalar::Double(value) })
+            Some(if matches!(node.kind, Kind::Float) {
+                Scalar::Float(value as f32)
+            } else {
+                Scalar::Double(value)
+            })
         }
         (Kind::String, Json::String(text)) => Some(Scalar::String(text)),
-        (Kind::Enum(enumeration), Json::String(text)) => enumeration.symbols.get_index_of(&**text).map(|index| Scalar::Long(index as i64)),
+        (Kind::Enum(enumeration), Json::String(text)) => enumeration
+            .symbols
+            .get_index_of(&**text)
+            .map(|index| Scalar::Long(index as i64)),
         // Fixed decimals often have the too-short default "\u0000". Accept it only for zero, where
         // Java's reader (which pads it) and Confluent's converter (which does not) agree.
-        (Kind::Fixed(size), Json::String(text)) if notation == Notation::Default && is_short_zero(text, *size) => {
+        (Kind::Fixed(size), Json::String(text))
+            if notation == Notation::Default && is_short_zero(text, *size) =>
+        {
             Some(Scalar::Decimal(BigInt::ZERO))
         }
         (Kind::Bytes | Kind::Fixed(_), _) => match logical {
@@ -72,10 +94,14 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
             }
             Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
             // These decimals are shown as bytes, so a quoted number would be misread.
-            Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number_text(json).is_some() => None,
-            Some(Logical::Other) if matches!(node.kind, Kind::Bytes) => {
-                as_latin1(node, json).filter(|text| is_big_decimal(text)).map(Scalar::Latin1)
+            Some(Logical::Decimal { .. } | Logical::Other)
+                if matches!(node.kind, Kind::Bytes) && number_text(json).is_some() =>
+            {
+                None
             }
+            Some(Logical::Other) if matches!(node.kind, Kind::Bytes) => as_latin1(node, json)
+                .filter(|text| is_big_decimal(text))
+                .map(Scalar::Latin1),
             _ => as_latin1(node, json).map(Scalar::Latin1),
         },
         _ => None,
@@ -87,7 +113,9 @@ fn is_short_zero(text: &str, size: usize) -> bool {
 }
 
 fn as_latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
-    let text = json.as_str().filter(|text| text.chars().all(|c| c <= '\u{ff}'))?;
+    let text = json
+        .as_str()
+        .filter(|text| text.chars().all(|c| c <= '\u{ff}'))?;
     (!matches!(node.kind, Kind::Fixed(size) if size != text.chars().count())).then_some(text)
 }
 
@@ -95,7 +123,9 @@ fn as_latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
 fn is_big_decimal(text: &str) -> bool {
     let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
     let mut input = Input::new(&bytes, 0);
-    input.bytes().is_ok_and(|digits| !digits.is_empty()) && input.long().is_ok() && input.finish().is_ok()
+    input.bytes().is_ok_and(|digits| !digits.is_empty())
+        && input.long().is_ok()
+        && input.finish().is_ok()
 }
 
 /// Returns the text of a JSON number, which may be quoted.
@@ -117,7 +147,11 @@ fn parse_decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigI
 
 /// Describes the expected input, for error messages.
 pub(super) fn expectation(node: &Node, notation: Notation) -> String {
-    if let Some(describe_expected) = node.logical.filter(|_| notation == Notation::Plain).and_then(Logical::describe_expected) {
+    if let Some(describe_expected) = node
+        .logical
+        .filter(|_| notation == Notation::Plain)
+        .and_then(Logical::describe_expected)
+    {
         return describe_expected;
     }
     match &node.kind {
@@ -125,12 +159,18 @@ pub(super) fn expectation(node: &Node, notation: Notation) -> String {
         Kind::Boolean => "true or false".to_owned(),
         Kind::Int => "an int (a whole number of 32 bits)".to_owned(),
         Kind::Long => "a long (a whole number of 64 bits)".to_owned(),
-        Kind::Bytes if notation == Notation::Plain && matches!(node.logical, Some(Logical::Other)) => {
-            r#"the encoded bytes of a big-decimal, such as "\u0002\u007d\u0002" for 12.5"#.to_owned()
+        Kind::Bytes
+            if notation == Notation::Plain && matches!(node.logical, Some(Logical::Other)) =>
+        {
+            r#"the encoded bytes of a big-decimal, such as "\u0002\u007d\u0002" for 12.5"#
+                .to_owned()
         }
         Kind::Bytes => "bytes (a string of characters up to \\u00FF)".to_owned(),
         Kind::Fixed(size) => format!("{size} bytes (a string of characters up to \\u00FF)"),
-        Kind::Enum(enumeration) => format!("one of the symbols {}", join_first_names(enumeration.symbols.iter().map(String::as_str))),
+        Kind::Enum(enumeration) => format!(
+            "one of the symbols {}",
+            join_first_names(enumeration.symbols.iter().map(String::as_str))
+        ),
         Kind::Array(_) => "an array".to_owned(),
         Kind::Map(_) | Kind::Record(_) => "an object".to_owned(),
         kind => format!("a {}", kind.name()),

@@ -8,12 +8,18 @@ use super::AvroSchema;
 use super::syntax::{self, Json};
 use super::types::{Field, Id, Kind, Properties};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TAGS_PROPERTY, TagCollector, downcast_schema, parse_tag_list, replace};
+use crate::tags::{
+    Edit, Entity, TAGS_PROPERTY, TagCollector, downcast_schema, parse_tag_list, replace,
+};
 
 /// A work list item. The search is iterative, because references can nest types very deeply.
 enum WorkItem<'a> {
     Type(Id),
-    Field { record: &'a str, name: &'a str, field: &'a Field },
+    Field {
+        record: &'a str,
+        name: &'a str,
+        field: &'a Field,
+    },
 }
 
 /// Finds the schema's tags, including those of referenced records.
@@ -22,17 +28,37 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), 
     let (mut pending, mut visited) = (vec![WorkItem::Type(types.root)], HashSet::new());
     while let Some(next) = pending.pop() {
         match next {
-            WorkItem::Field { record, name, field } => {
-                found.add(Entity::Field, || format!("{record}.{name}"), read_tags(&field.properties))?;
+            WorkItem::Field {
+                record,
+                name,
+                field,
+            } => {
+                found.add(
+                    Entity::Field,
+                    || format!("{record}.{name}"),
+                    read_tags(&field.properties),
+                )?;
                 pending.push(WorkItem::Type(field.id));
             }
             WorkItem::Type(id) => match &types[id].kind {
                 Kind::Array(inner) | Kind::Map(inner) => pending.push(WorkItem::Type(*inner)),
-                Kind::Union(branches) => pending.extend(branches.iter().rev().copied().map(WorkItem::Type)),
+                Kind::Union(branches) => {
+                    pending.extend(branches.iter().rev().copied().map(WorkItem::Type))
+                }
                 Kind::Record(definition) if visited.insert(id) => {
                     let record = types[id].full_name();
-                    found.add(Entity::Record, || record.to_owned(), read_tags(&types[id].properties))?;
-                    pending.extend(definition.fields.iter().rev().map(|(name, field)| WorkItem::Field { record, name, field }));
+                    found.add(
+                        Entity::Record,
+                        || record.to_owned(),
+                        read_tags(&types[id].properties),
+                    )?;
+                    pending.extend(definition.fields.iter().rev().map(|(name, field)| {
+                        WorkItem::Field {
+                            record,
+                            name,
+                            field,
+                        }
+                    }));
                 }
                 _ => {}
             },
@@ -42,7 +68,13 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), 
 }
 
 pub(super) fn read_tags(properties: &Properties) -> IndexSet<String> {
-    parse_tag_list(properties.iter().find(|(name, _)| name == TAGS_PROPERTY).map(|(_, value)| value)).unwrap_or_default()
+    parse_tag_list(
+        properties
+            .iter()
+            .find(|(name, _)| name == TAGS_PROPERTY)
+            .map(|(_, value)| value),
+    )
+    .unwrap_or_default()
 }
 
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
@@ -50,9 +82,12 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
     let index = RecordIndex::from_json(&root);
     let mut changed: HashMap<usize, IndexSet<String>> = HashMap::new();
     for edit in edits {
-        let target =
-            index.find(edit).ok_or_else(|| edit.unmatched_path_error("'com.example.Order.id', in a record that this text defines"))?;
-        let tags = changed.remove(&target.address()).or_else(|| parse_tag_list(target.get(TAGS_PROPERTY)));
+        let target = index.find(edit).ok_or_else(|| {
+            edit.unmatched_path_error("'com.example.Order.id', in a record that this text defines")
+        })?;
+        let tags = changed
+            .remove(&target.address())
+            .or_else(|| parse_tag_list(target.get(TAGS_PROPERTY)));
         let mut tags = tags.ok_or_else(|| edit.not_a_list_error())?;
         edit.apply(&mut tags);
         changed.insert(target.address(), tags);
@@ -78,16 +113,28 @@ impl<'a> RecordIndex<'a> {
         let (mut index, mut pending) = (RecordIndex::default(), VecDeque::from([(root, "")]));
         while let Some((json, outer)) = pending.pop_front() {
             match (json, text(json, "type")) {
-                (Json::Array(branches), _) => pending.extend(branches.iter().map(|branch| (branch, outer))),
+                (Json::Array(branches), _) => {
+                    pending.extend(branches.iter().map(|branch| (branch, outer)))
+                }
                 (_, Some("array")) => pending.extend(json.get("items").map(|items| (items, outer))),
-                (_, Some("map")) => pending.extend(json.get("values").map(|values| (values, outer))),
+                (_, Some("map")) => {
+                    pending.extend(json.get("values").map(|values| (values, outer)))
+                }
                 (_, Some("record" | "error")) => {
-                    let (namespace, name) = (text(json, "namespace").unwrap_or(outer), text(json, "name").unwrap_or_default());
+                    let (namespace, name) = (
+                        text(json, "namespace").unwrap_or(outer),
+                        text(json, "name").unwrap_or_default(),
+                    );
                     index.records.insert((namespace, name), json);
                     index.outermost.entry(name).or_insert(json);
-                    let Some(Json::Array(fields)) = json.get("fields") else { continue };
+                    let Some(Json::Array(fields)) = json.get("fields") else {
+                        continue;
+                    };
                     for field in fields {
-                        index.fields.insert((json.address(), text(field, "name").unwrap_or_default()), field);
+                        index.fields.insert(
+                            (json.address(), text(field, "name").unwrap_or_default()),
+                            field,
+                        );
                         pending.extend(field.get("type").map(|inner| (inner, namespace)));
                     }
                 }
@@ -102,12 +149,17 @@ impl<'a> RecordIndex<'a> {
             Entity::Record => self.record(edit.path),
             Entity::Field => {
                 let (record, name) = edit.path.rsplit_once('.')?;
-                self.fields.get(&(self.record(record)?.address(), name)).copied()
+                self.fields
+                    .get(&(self.record(record)?.address(), name))
+                    .copied()
             }
         }
     }
 
     fn record(&self, path: &'a str) -> Option<&'a Json<'a>> {
-        self.records.get(&path.rsplit_once('.').unwrap_or(("", path))).or_else(|| self.outermost.get(path)).copied()
+        self.records
+            .get(&path.rsplit_once('.').unwrap_or(("", path)))
+            .or_else(|| self.outermost.get(path))
+            .copied()
     }
 }

@@ -1,6 +1,8 @@
 //! Formats user input for error messages.
 
-pub(super) use ottla_java::json::{close, integer, is_plain_ascii, latin1, real, stream_string, string, value, write_formatted};
+pub(super) use ottla_java::json::{
+    close, integer, is_plain_ascii, latin1, real, stream_string, string, value, write_formatted,
+};
 
 use super::syntax::Json;
 
@@ -26,7 +28,11 @@ pub(super) fn describe_json(json: &Json<'_>) -> String {
 }
 
 pub(super) fn join_first_names<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
-    let mut shown: Vec<String> = names.by_ref().take(12).map(|name| name.escape_debug().take(200).collect()).collect();
+    let mut shown: Vec<String> = names
+        .by_ref()
+        .take(12)
+        .map(|name| name.escape_debug().take(200).collect())
+        .collect();
     shown.extend(names.next().map(|_| "...".to_owned()));
     shown.join(", ")
 }

@@ -48,20 +48,32 @@ pub struct Node {
 
 impl Node {
     pub(super) fn from_kind(kind: Kind) -> Node {
-        Node { kind, named: None, properties: Vec::new(), logical: None }
+        Node {
+            kind,
+            named: None,
+            properties: Vec::new(),
+            logical: None,
+        }
     }
 
     /// Returns the name that identifies this type within a union.
     pub fn full_name(&self) -> &str {
-        self.named.as_ref().map_or(self.kind.name(), |named| &named.name.0)
+        self.named
+            .as_ref()
+            .map_or(self.kind.name(), |named| &named.name.0)
     }
 
     pub(super) fn simple_name(&self) -> &str {
-        self.named.as_ref().map_or(self.kind.name(), |named| named.name.simple())
+        self.named
+            .as_ref()
+            .map_or(self.kind.name(), |named| named.name.simple())
     }
 
     pub fn property(&self, key: &str) -> Option<&Json<'static>> {
-        self.properties.iter().find(|(name, _)| name == key).map(|(_, value)| value)
+        self.properties
+            .iter()
+            .find(|(name, _)| name == key)
+            .map(|(_, value)| value)
     }
 
     pub fn text_property(&self, key: &str) -> Option<&str> {
@@ -139,12 +151,23 @@ impl NamedType {
     /// Returns the aliases in Java's format. If the type has a namespace, null-namespace aliases
     /// get a leading dot, so they never match a writer's name.
     pub fn listed_aliases(&self) -> impl Iterator<Item = String> {
-        let dot = if self.name.namespace().is_some() { "." } else { "" };
-        self.aliases.iter().map(move |alias| if alias.namespace().is_some() { alias.0.clone() } else { format!("{dot}{}", alias.0) })
+        let dot = if self.name.namespace().is_some() {
+            "."
+        } else {
+            ""
+        };
+        self.aliases.iter().map(move |alias| {
+            if alias.namespace().is_some() {
+                alias.0.clone()
+            } else {
+                format!("{dot}{}", alias.0)
+            }
+        })
     }
 
     pub(super) fn has_alias(&self, name: &FullName) -> bool {
-        self.aliases.contains(name) && (name.namespace().is_some() || self.name.namespace().is_none())
+        self.aliases.contains(name)
+            && (name.namespace().is_some() || self.name.namespace().is_none())
     }
 }
 
@@ -167,8 +190,13 @@ impl FullName {
     /// Returns the shortest way to write the name inside `namespace`.
     pub(super) fn within(&self, namespace: Option<&str>) -> &str {
         let simple = self.simple();
-        let is_keyword = Kind::primitive(simple).is_some() || ["record", "enum", "array", "map", "union", "fixed"].contains(&simple);
-        if self.namespace() == namespace && !is_keyword { simple } else { &self.0 }
+        let is_keyword = Kind::primitive(simple).is_some()
+            || ["record", "enum", "array", "map", "union", "fixed"].contains(&simple);
+        if self.namespace() == namespace && !is_keyword {
+            simple
+        } else {
+            &self.0
+        }
     }
 }
 

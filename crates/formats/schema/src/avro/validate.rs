@@ -15,15 +15,34 @@ pub(super) fn validate(types: &Types, bytes: &[u8]) -> Result<(), Fault> {
     if types.is_bare() {
         return Ok(());
     }
-    let input = Input::new(bytes, bytes.len().saturating_mul(VALUES_PER_BYTE).saturating_add(BASE_VALUE_BUDGET));
-    let mut walk = RecordValidator { types, input, checks_strings: true };
+    let input = Input::new(
+        bytes,
+        bytes
+            .len()
+            .saturating_mul(VALUES_PER_BYTE)
+            .saturating_add(BASE_VALUE_BUDGET),
+    );
+    let mut walk = RecordValidator {
+        types,
+        input,
+        checks_strings: true,
+    };
     walk.value(types.root, 0)?;
     walk.input.finish()
 }
 
 /// Skips a value. As in Java, its strings need not be UTF-8.
-pub(super) fn skip(types: &Types, id: Id, depth: usize, input: &mut Input<'_>) -> Result<(), Fault> {
-    let mut walk = RecordValidator { types, input: *input, checks_strings: false };
+pub(super) fn skip(
+    types: &Types,
+    id: Id,
+    depth: usize,
+    input: &mut Input<'_>,
+) -> Result<(), Fault> {
+    let mut walk = RecordValidator {
+        types,
+        input: *input,
+        checks_strings: false,
+    };
     walk.value(id, depth).map(|()| *input = walk.input)
 }
 
@@ -69,7 +88,8 @@ impl<'a> RecordValidator<'_, 'a> {
     fn record(&mut self, record: &Record, depth: usize) -> Result<(), Fault> {
         self.input.spend(record.fields.len())?;
         for (name, field) in &record.fields {
-            self.value(field.id, depth).map_err(|fault| fault.in_field(name))?;
+            self.value(field.id, depth)
+                .map_err(|fault| fault.in_field(name))?;
         }
         Ok(())
     }
@@ -78,7 +98,8 @@ impl<'a> RecordValidator<'_, 'a> {
         let mut first = 0;
         while let count @ 1.. = self.input.block()? {
             for index in first..first + count {
-                self.value(items, depth).map_err(|fault| fault.in_item(index))?;
+                self.value(items, depth)
+                    .map_err(|fault| fault.in_item(index))?;
             }
             first += count;
         }
@@ -89,14 +110,19 @@ impl<'a> RecordValidator<'_, 'a> {
         while let count @ 1.. = self.input.block()? {
             for _ in 0..count {
                 let key = self.string()?;
-                self.value(values, depth).map_err(|fault| fault.in_entry(key))?;
+                self.value(values, depth)
+                    .map_err(|fault| fault.in_entry(key))?;
             }
         }
         Ok(())
     }
 
     fn string(&mut self) -> Result<&'a [u8], Fault> {
-        if self.checks_strings { self.input.string_bytes() } else { self.input.bytes() }
+        if self.checks_strings {
+            self.input.string_bytes()
+        } else {
+            self.input.bytes()
+        }
     }
 }
 
@@ -107,30 +133,53 @@ mod tests {
     use crate::{Codec, CodecOptions, SchemaType, Strictness};
 
     fn codec(field_type: &str) -> Box<dyn Codec> {
-        let text = format!("{{'type':'record','name':'R','fields':[{{'name':'v','type':{field_type}}}]}}").replace('\'', "\"");
-        crate::parse(SchemaType::Avro, &text, &[], Strictness::New).unwrap().codec(&CodecOptions::default()).unwrap()
+        let text =
+            format!("{{'type':'record','name':'R','fields':[{{'name':'v','type':{field_type}}}]}}")
+                .replace('\'', "\"");
+        crate::parse(SchemaType::Avro, &text, &[], Strictness::New)
+            .unwrap()
+            .codec(&CodecOptions::default())
+            .unwrap()
     }
 
     fn validate(codec: &dyn Codec, bytes: &[u8]) -> Result<(), String> {
-        codec.validate(&[], bytes, &mut Vec::new()).map_err(|error| error.0)
+        codec
+            .validate(&[], bytes, &mut Vec::new())
+            .map_err(|error| error.0)
     }
 
     #[test]
     fn an_error_reports_its_field_path() {
         let strings = codec("{'type':'array','items':'string'}");
         assert_eq!(validate(&*strings, b"\x04\x02a\x04\xc3\xa9\0"), Ok(()));
-        assert_eq!(validate(&*strings, b"\x04\x02a\x02\xff\0").unwrap_err(), "R.v[1]: the string is not UTF-8 at its byte 0");
-        assert_eq!(validate(&*codec("'int'"), b"\x80\x80\x80\x80\x10").unwrap_err(), "R.v: 2147483648 is too large for an int");
+        assert_eq!(
+            validate(&*strings, b"\x04\x02a\x02\xff\0").unwrap_err(),
+            "R.v[1]: the string is not UTF-8 at its byte 0"
+        );
+        assert_eq!(
+            validate(&*codec("'int'"), b"\x80\x80\x80\x80\x10").unwrap_err(),
+            "R.v: 2147483648 is too large for an int"
+        );
     }
 
     #[test]
     fn nesting_and_zero_byte_values_are_limited() {
-        let (list, nodes) = (codec("['null','R']"), |count: usize| [vec![2; count - 1], vec![0]].concat());
+        let (list, nodes) = (codec("['null','R']"), |count: usize| {
+            [vec![2; count - 1], vec![0]].concat()
+        });
         assert_eq!(validate(&*list, &nodes(499)), Ok(()));
-        assert!(validate(&*list, &nodes(500)).unwrap_err().contains("nest deeper"));
+        assert!(
+            validate(&*list, &nodes(500))
+                .unwrap_err()
+                .contains("nest deeper")
+        );
         let nulls = codec("{'type':'array','items':'null'}");
         assert_eq!(validate(&*nulls, b"\xfe\x7f\0"), Ok(()));
-        assert!(validate(&*nulls, &b"\xfe\x7f".repeat(1_000)).unwrap_err().contains("items are too many"));
+        assert!(
+            validate(&*nulls, &b"\xfe\x7f".repeat(1_000))
+                .unwrap_err()
+                .contains("items are too many")
+        );
     }
 
     proptest! {

@@ -37,7 +37,12 @@ pub enum Direction {
 pub type Tags = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the hazards of reading `writer`'s records with the compatible schema `reader`.
-pub fn find_in_change(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, policy: Policy) -> Result<Vec<Hazard>, SchemaError> {
+pub fn find_in_change(
+    reader: &dyn Schema,
+    writer: &dyn Schema,
+    direction: Direction,
+    policy: Policy,
+) -> Result<Vec<Hazard>, SchemaError> {
     let mut report = HazardReport::default();
     match reader.schema_type() {
         SchemaType::Avro => avro::hazards::find_hazards(reader, writer, direction, &mut report),
@@ -77,21 +82,31 @@ impl HazardReport {
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
         self.steps = self.steps.saturating_add(steps);
         if self.steps > MAX_STEPS {
-            return Err(SchemaError::TooLarge(format!("the search takes more than the limit of {MAX_STEPS} steps")));
+            return Err(SchemaError::TooLarge(format!(
+                "the search takes more than the limit of {MAX_STEPS} steps"
+            )));
         }
         Ok(())
     }
 
     pub(crate) fn add(&mut self, kind: &'static str, field: &str, reason: String) {
         if self.found.len() < MAX_HAZARDS {
-            self.found.push(Hazard { kind, field: field.to_owned(), reason });
+            self.found.push(Hazard {
+                kind,
+                field: field.to_owned(),
+                reason,
+            });
         }
     }
 
     /// Builds `owner.member` and charges its length to the step budget.
     pub(crate) fn name(&mut self, owner: &str, member: &str) -> Result<String, SchemaError> {
         self.spend(1 + (owner.len() + member.len()) / 32)?;
-        Ok(if owner.is_empty() { member.to_owned() } else { format!("{owner}.{member}") })
+        Ok(if owner.is_empty() {
+            member.to_owned()
+        } else {
+            format!("{owner}.{member}")
+        })
     }
 
     pub(crate) fn tag(&mut self, field: &str, tags: impl IntoIterator<Item = String>) {

@@ -35,11 +35,16 @@ const BOUNDS: [Bound; 10] = [
     bound!("maxItems", "MAX_ITEMS", None, Lowered),
     bound!("minItems", "MIN_ITEMS", Raised, None),
 ];
-const CONTAINS_BOUNDS: [Bound; 2] =
-    [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
+const CONTAINS_BOUNDS: [Bound; 2] = [
+    bound!("maxContains", "MAX_CONTAINS", None, Lowered),
+    bound!("minContains", "MIN_CONTAINS", Raised, None),
+];
 
 /// Returns the differences between the old and new constraints, in the registry's order.
-pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(PathStep<'static>, Change)> {
+pub(super) fn diff_assertions(
+    old: &Constraints,
+    new: &Constraints,
+) -> Vec<(PathStep<'static>, Change)> {
     let bound = |(keyword, [added, removed, increased, decreased]): &Bound| {
         let change = match (old.bound(keyword), new.bound(keyword)) {
             (None, Some(_)) => added,
@@ -60,22 +65,48 @@ pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(Path
         (None, Some(_)) => Some(Change("MULTIPLE_OF_ADDED", Breakage::KeywordAdded)),
         (Some(_), None) => Some(Change("MULTIPLE_OF_REMOVED", Breakage::None)),
         (Some(old), Some(new)) if old.equals_numerically(new) => None,
-        (Some(old), Some(new)) if new.is_multiple_of(old) => Some(Change("MULTIPLE_OF_EXPANDED", Breakage::Raised)),
-        (Some(old), Some(new)) if old.is_multiple_of(new) => Some(Change("MULTIPLE_OF_REDUCED", Breakage::None)),
+        (Some(old), Some(new)) if new.is_multiple_of(old) => {
+            Some(Change("MULTIPLE_OF_EXPANDED", Breakage::Raised))
+        }
+        (Some(old), Some(new)) if old.is_multiple_of(new) => {
+            Some(Change("MULTIPLE_OF_REDUCED", Breakage::None))
+        }
         _ => Some(Change("MULTIPLE_OF_CHANGED", Breakage::ValueChanged)),
     };
-    let flag = |old: bool, new: bool, set, cleared| (old != new).then_some(if new { set } else { Change(cleared, Breakage::None) });
-    let integer = flag(old.is_integer, new.is_integer, Change("TYPE_NARROWED", Breakage::TypeChanged), "TYPE_EXTENDED");
-    let unique =
-        flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Breakage::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
+    let flag = |old: bool, new: bool, set, cleared| {
+        (old != new).then_some(if new {
+            set
+        } else {
+            Change(cleared, Breakage::None)
+        })
+    };
+    let integer = flag(
+        old.is_integer,
+        new.is_integer,
+        Change("TYPE_NARROWED", Breakage::TypeChanged),
+        "TYPE_EXTENDED",
+    );
+    let unique = flag(
+        old.has_unique_items,
+        new.has_unique_items,
+        Change("UNIQUE_ITEMS_ADDED", Breakage::KeywordAdded),
+        "UNIQUE_ITEMS_REMOVED",
+    );
     let others = [
         (PathStep::Keyword("pattern"), pattern),
         (PathStep::Keyword("multipleOf"), multiple_of),
         (PathStep::Here, integer),
         (PathStep::Keyword("uniqueItems"), unique),
     ];
-    let others = others.into_iter().filter_map(|(step, change)| Some((step, change?)));
-    BOUNDS.iter().filter_map(bound).chain(others).chain(CONTAINS_BOUNDS.iter().filter_map(bound)).collect()
+    let others = others
+        .into_iter()
+        .filter_map(|(step, change)| Some((step, change?)));
+    BOUNDS
+        .iter()
+        .filter_map(bound)
+        .chain(others)
+        .chain(CONTAINS_BOUNDS.iter().filter_map(bound))
+        .collect()
 }
 
 /// Returns whether `new` is a subset of, equal to or a superset of `old`, or else `None`.
@@ -93,9 +124,16 @@ pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ch
 }
 
 /// Compares the old and new sets of properties required by a property dependency.
-pub(super) fn dependency_change(old: Option<&BTreeSet<u64>>, new: Option<&BTreeSet<u64>>) -> Option<Change> {
-    let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Breakage::KeywordAdded)) };
-    let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Breakage::None)) };
+pub(super) fn dependency_change(
+    old: Option<&BTreeSet<u64>>,
+    new: Option<&BTreeSet<u64>>,
+) -> Option<Change> {
+    let Some(old) = old else {
+        return Some(Change("DEPENDENCY_ARRAY_ADDED", Breakage::KeywordAdded));
+    };
+    let Some(new) = new else {
+        return Some(Change("DEPENDENCY_ARRAY_REMOVED", Breakage::None));
+    };
     match compare_sets(old, new) {
         Some(Ordering::Equal) => None,
         Some(Ordering::Greater) => Some(Change("DEPENDENCY_ARRAY_EXTENDED", Breakage::More)),

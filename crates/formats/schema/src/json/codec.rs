@@ -29,17 +29,30 @@ pub(super) struct JsonCodec {
 
 impl JsonCodec {
     pub(super) fn unchecked() -> JsonCodec {
-        JsonCodec { validator: None, max_depth: limits::DEPTH, visits: Vec::new(), quoted_bytes: 0 }
+        JsonCodec {
+            validator: None,
+            max_depth: limits::DEPTH,
+            visits: Vec::new(),
+            quoted_bytes: 0,
+        }
     }
 
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
         let is_modern = documents.draft(documents.root) == Draft::Modern;
         let copy = bundle(documents, PatternSyntax::Ecma262)?;
         // Fall back to Java's regex syntax, for features that ECMA 262 lacks, such as `(?i)`.
-        let validator = match (!copy.is_for_java).then(|| compile(&copy, is_modern, PatternSyntax::Ecma262)) {
+        let validator = match (!copy.is_for_java)
+            .then(|| compile(&copy, is_modern, PatternSyntax::Ecma262))
+        {
             Some(Ok(validator)) => validator,
-            _ => compile(&bundle(documents, PatternSyntax::Engine)?, is_modern, PatternSyntax::Engine)
-                .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?,
+            _ => compile(
+                &bundle(documents, PatternSyntax::Engine)?,
+                is_modern,
+                PatternSyntax::Engine,
+            )
+            .map_err(|error| {
+                SchemaError::Invalid(format!("cannot validate records with this schema: {error}"))
+            })?,
         };
         let mut quoted_bytes = 0;
         estimate_size(&copy.schema, &mut quoted_bytes);
@@ -52,42 +65,74 @@ impl JsonCodec {
     }
 
     /// Validates a record that was parsed from `text`.
-    fn validate(&self, validator: &Validator<MeteredJson>, record: &Value, text: &str) -> Result<(), String> {
+    fn validate(
+        &self,
+        validator: &Validator<MeteredJson>,
+        record: &Value,
+        text: &str,
+    ) -> Result<(), String> {
         let steps = limits::json_validation_steps(text.len());
         let is_valid = meter::with_budget(steps, || validator.is_valid(MeteredValue(record))).ok_or_else(|| {
             format!(
-                "validating the record takes more than the limit of {steps} steps; simplify the schema's alternatives, patterns \
-                 and unevaluated keywords, or turn validation off"
+                "validating the record takes more than the limit of {steps} steps; simplify the \
+                 schema's alternatives, patterns and unevaluated keywords, or turn validation off"
             )
         })?;
         if is_valid {
             return Ok(());
         }
-        match self.can_locate_error(text).then(|| meter::with_budget(steps, || validator.validate(MeteredValue(record)))).flatten() {
+        match self
+            .can_locate_error(text)
+            .then(|| meter::with_budget(steps, || validator.validate(MeteredValue(record))))
+            .flatten()
+        {
             Some(verdict) => verdict.map_err(|error| describe_error(&error)),
-            None => Err("the record does not fit the schema, and is too large or nests too deep to search for the place".to_owned()),
+            None => Err(
+                "the record does not fit the schema, and is too large or nests too deep to search \
+                 for the place"
+                    .to_owned(),
+            ),
         }
     }
 
     /// Returns whether locating the record's validation error is cheap enough.
     fn can_locate_error(&self, text: &str) -> bool {
         let bytes = text.len() + self.quoted_bytes + ERROR_COST_BYTES;
-        let levels = self.visits.partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
-        self.visits.is_empty() || levels.checked_sub(1).is_some_and(|depth| json::read(text, dialect(depth)).is_ok())
+        let levels = self
+            .visits
+            .partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
+        self.visits.is_empty()
+            || levels
+                .checked_sub(1)
+                .is_some_and(|depth| json::read(text, dialect(depth)).is_ok())
     }
 }
 
-fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Validator<MeteredJson>, String> {
+fn compile(
+    bundle: &Bundle,
+    is_modern: bool,
+    syntax: PatternSyntax,
+) -> Result<Validator<MeteredJson>, String> {
     let tolls = bundle.tolls.clone();
     jsonschema::options_for::<MeteredJson>()
         .offline()
-        .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
-        .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
+        .with_draft(if is_modern {
+            jsonschema::Draft::Draft202012
+        } else {
+            jsonschema::Draft::Draft7
+        })
+        .with_pattern_options(
+            PatternOptions::fancy_regex()
+                .syntax(syntax)
+                .backtrack_limit(limits::JSON_BACKTRACKS),
+        )
         .with_keyword(COST_KEYWORD, move |_, index, _| {
             let toll = index.as_u64().and_then(|index| tolls.get(index as usize));
             Ok(Box::new(toll.cloned().unwrap_or_default()))
         })
-        .with_keyword(ENUM_SET_KEYWORD, |_, values, _| Ok(Box::new(EnumSet::new(values))))
+        .with_keyword(ENUM_SET_KEYWORD, |_, values, _| {
+            Ok(Box::new(EnumSet::new(values)))
+        })
         .build(&bundle.schema)
         .map_err(|error| excerpt(&error.to_string()))
 }
@@ -95,10 +140,17 @@ fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Va
 /// Formats a validation error. Omits the invalid value, which may be long or sensitive.
 fn describe_error(error: &ValidationError<'_>) -> String {
     let reason = match error.kind() {
-        ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", strip_cost_keywords(schema)),
+        ValidationErrorKind::Not { schema } => format!(
+            "{} is not allowed for the value",
+            strip_cost_keywords(schema)
+        ),
         _ => error.masked_with("the value").to_string(),
     };
-    format!("#{}: {}", excerpt(&error.instance_path().to_string()), excerpt(&reason))
+    format!(
+        "#{}: {}",
+        excerpt(&error.instance_path().to_string()),
+        excerpt(&reason)
+    )
 }
 
 /// Estimates a schema's size, and raises `quoted` to the largest part that an error can copy.
@@ -109,7 +161,10 @@ fn estimate_size(schema: &Value, quoted: &mut usize) -> usize {
         Value::Object(members) => {
             let member = |(name, value): (&String, &Value)| {
                 let bytes = estimate_size(value, quoted);
-                if matches!(name.as_str(), "enum" | "const" | "not" | "pattern" | "required") {
+                if matches!(
+                    name.as_str(),
+                    "enum" | "const" | "not" | "pattern" | "required"
+                ) {
                     *quoted = bytes.max(*quoted);
                 }
                 name.len() + bytes
@@ -121,8 +176,15 @@ fn estimate_size(schema: &Value, quoted: &mut usize) -> usize {
 }
 
 impl Codec for JsonCodec {
-    fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        let text = str::from_utf8(bytes).map_err(|error| CodecError(format!("invalid UTF-8 at byte {}", error.valid_up_to())))?;
+    fn decode(
+        &self,
+        _message_path: &[i32],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
+        let text = str::from_utf8(bytes).map_err(|error| {
+            CodecError(format!("invalid UTF-8 at byte {}", error.valid_up_to()))
+        })?;
         self.encode(text, out)
     }
 
@@ -132,7 +194,8 @@ impl Codec for JsonCodec {
             .and_then(|record| normalize_numbers(record, true))
             .map_err(|error| CodecError(error.to_string()))?;
         if let Some(validator) = &self.validator {
-            self.validate(validator, &record.to_value(), text).map_err(CodecError)?;
+            self.validate(validator, &record.to_value(), text)
+                .map_err(CodecError)?;
         }
         json::value(out, &record);
         Ok(())

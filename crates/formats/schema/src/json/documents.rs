@@ -11,8 +11,14 @@ use crate::limits;
 use crate::model::{Dependency, SchemaError};
 
 /// The keywords whose values map names to subschemas.
-pub(super) const SCHEMA_MAP_KEYWORDS: [&str; 6] =
-    ["properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"];
+pub(super) const SCHEMA_MAP_KEYWORDS: [&str; 6] = [
+    "properties",
+    "patternProperties",
+    "dependencies",
+    "dependentSchemas",
+    "definitions",
+    "$defs",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Draft {
@@ -44,14 +50,26 @@ impl Draft {
 }
 
 fn specification_path(url: &str) -> Option<&str> {
-    url.strip_prefix("http://json-schema.org/").or_else(|| url.strip_prefix("https://json-schema.org/"))
+    url.strip_prefix("http://json-schema.org/")
+        .or_else(|| url.strip_prefix("https://json-schema.org/"))
 }
 
 /// Returns the canonical form of a meta-schema URL. Such a `$ref` needs no dependency.
 fn meta_schema_url(url: &str) -> Option<String> {
     let path = specification_path(url)?;
-    let is_known = Draft::from_url(url).is_some() || path.starts_with("draft/2019-09/meta/") || path.starts_with("draft/2020-12/meta/");
-    is_known.then(|| format!("{}://json-schema.org/{path}", if path.starts_with("draft/") { "https" } else { "http" }))
+    let is_known = Draft::from_url(url).is_some()
+        || path.starts_with("draft/2019-09/meta/")
+        || path.starts_with("draft/2020-12/meta/");
+    is_known.then(|| {
+        format!(
+            "{}://json-schema.org/{path}",
+            if path.starts_with("draft/") {
+                "https"
+            } else {
+                "http"
+            }
+        )
+    })
 }
 
 /// Parses a document. Like Confluent's registry, ignores text after the first value.
@@ -64,7 +82,9 @@ pub(super) fn read(text: &str) -> Result<Json, SchemaError> {
 pub(super) fn read_all(dependencies: &[Dependency]) -> Result<Vec<(&str, Json)>, SchemaError> {
     let mut documents = Vec::new();
     for Dependency { name, text } in dependencies {
-        let document = read(text).map_err(|error| SchemaError::Invalid(format!("the reference '{}': {error}", excerpt(name))))?;
+        let document = read(text).map_err(|error| {
+            SchemaError::Invalid(format!("the reference '{}': {error}", excerpt(name)))
+        })?;
         documents.push((name.as_str(), document));
     }
     Ok(documents)
@@ -98,9 +118,16 @@ pub(super) struct Documents<'a> {
 }
 
 impl<'a> Documents<'a> {
-    pub(super) fn new(root: &'a Json, dependencies: &'a [(&'a str, Json)]) -> Result<Documents<'a>, SchemaError> {
+    pub(super) fn new(
+        root: &'a Json,
+        dependencies: &'a [(&'a str, Json)],
+    ) -> Result<Documents<'a>, SchemaError> {
         let draft = Draft::from_document(root).unwrap_or(Draft::Seven);
-        let root_scope = Scope { base: "".into(), draft, is_dependency: false };
+        let root_scope = Scope {
+            base: "".into(),
+            draft,
+            is_dependency: false,
+        };
         let mut documents = Documents {
             root,
             root_scope: root_scope.clone(),
@@ -118,8 +145,16 @@ impl<'a> Documents<'a> {
             let base = resolve_uri(&root_base, without_fragment(name))?;
             documents.named.insert(without_fragment(name), document);
             documents.resources.entry(base.clone()).or_insert(document);
-            let own = Draft::from_document(document).filter(|own| *own != Draft::Modern && draft != Draft::Modern);
-            scopes.push((document, Scope { base: base.into(), draft: own.unwrap_or(draft), is_dependency: true }));
+            let own = Draft::from_document(document)
+                .filter(|own| *own != Draft::Modern && draft != Draft::Modern);
+            scopes.push((
+                document,
+                Scope {
+                    base: base.into(),
+                    draft: own.unwrap_or(draft),
+                    is_dependency: true,
+                },
+            ));
         }
         for (document, scope) in scopes {
             documents.index(document, &scope)?;
@@ -128,7 +163,9 @@ impl<'a> Documents<'a> {
     }
 
     fn scope(&self, schema: &Json) -> &Scope {
-        self.scopes.get(&schema.address()).unwrap_or(&self.root_scope)
+        self.scopes
+            .get(&schema.address())
+            .unwrap_or(&self.root_scope)
     }
 
     pub(super) fn draft(&self, schema: &Json) -> Draft {
@@ -142,7 +179,10 @@ impl<'a> Documents<'a> {
     fn register(&mut self, uri: String, schema: &'a Json) -> Result<(), SchemaError> {
         self.uri_bytes += uri.len();
         if self.uri_bytes > limits::TOTAL_BYTES {
-            return Err(SchemaError::TooLarge(format!("the ids and anchors exceed the limit of {} bytes", limits::TOTAL_BYTES)));
+            return Err(SchemaError::TooLarge(format!(
+                "the ids and anchors exceed the limit of {} bytes",
+                limits::TOTAL_BYTES
+            )));
         }
         self.resources.entry(uri).or_insert(schema);
         Ok(())
@@ -152,12 +192,16 @@ impl<'a> Documents<'a> {
         if let Json::Array(items) = value {
             return items.iter().try_for_each(|item| self.index(item, outer));
         }
-        let Some(members) = value.members() else { return Ok(()) };
+        let Some(members) = value.members() else {
+            return Ok(());
+        };
         let scope = self.enter(value, outer)?;
         for (keyword, child) in members {
             match child.members() {
                 _ if matches!(&**keyword, "enum" | "const" | "default" | "examples") => {}
-                Some(map) if SCHEMA_MAP_KEYWORDS.contains(&&**keyword) => map.values().try_for_each(|child| self.index(child, &scope))?,
+                Some(map) if SCHEMA_MAP_KEYWORDS.contains(&&**keyword) => map
+                    .values()
+                    .try_for_each(|child| self.index(child, &scope))?,
                 _ => self.index(child, &scope)?,
             }
         }
@@ -180,7 +224,8 @@ impl<'a> Documents<'a> {
         for anchor in anchors.into_iter().flatten() {
             self.register(format!("{}#{anchor}", scope.base), schema)?;
         }
-        self.references.extend(text("$ref").map(|reference| (schema, reference)));
+        self.references
+            .extend(text("$ref").map(|reference| (schema, reference)));
         self.scopes.insert(schema.address(), scope.clone());
         Ok(scope)
     }
@@ -188,22 +233,39 @@ impl<'a> Documents<'a> {
     /// Resolves the `$ref` of the subschema `from`.
     pub(super) fn resolve(&self, from: &Json, reference: &str) -> Result<RefTarget<'a>, String> {
         let (address, fragment) = reference.split_once('#').unwrap_or((reference, ""));
-        let uri = resolve_uri(&self.scope(from).base, address).map_err(|error| error.to_string())?;
-        let named = || self.named.get(address).or_else(|| self.named.get(address.strip_prefix("./")?));
+        let uri =
+            resolve_uri(&self.scope(from).base, address).map_err(|error| error.to_string())?;
+        let named = || {
+            self.named
+                .get(address)
+                .or_else(|| self.named.get(address.strip_prefix("./")?))
+        };
         let Some(&resource) = self.resources.get(&uri).or_else(named) else {
-            return meta_schema_url(&uri).map(|url| RefTarget::Meta(format!("{url}#{fragment}"))).ok_or_else(|| {
-                format!("no reference of the schema is named '{}', and a $ref never opens a file or a URL", excerpt(address))
-            });
+            return meta_schema_url(&uri)
+                .map(|url| RefTarget::Meta(format!("{url}#{fragment}")))
+                .ok_or_else(|| {
+                    format!(
+                        "no reference of the schema is named '{}', and a $ref never opens a file \
+                         or a URL",
+                        excerpt(address)
+                    )
+                });
         };
         let found = match fragment {
             "" => Some(resource),
             _ => resolve_pointer(resource, fragment)
-                .or_else(|| self.resources.get(&format!("{}#{fragment}", self.scope(resource).base)).copied())
+                .or_else(|| {
+                    self.resources
+                        .get(&format!("{}#{fragment}", self.scope(resource).base))
+                        .copied()
+                })
                 // Some generators give subschemas ids such as "item", but use root-relative
                 // pointers.
                 .or_else(|| resolve_pointer(self.root, fragment).filter(|_| address.is_empty())),
         };
-        found.map(RefTarget::Schema).ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
+        found
+            .map(RefTarget::Schema)
+            .ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
     }
 
     /// Returns the URI against which the `$ref` of a subschema is resolved.
@@ -213,11 +275,16 @@ impl<'a> Documents<'a> {
 
     /// Returns the URIs of the documents and of the subschemas with an `$id`.
     pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
-        self.resources.keys().map(String::as_str).filter(|uri| !uri.is_empty() && !uri.contains('#'))
+        self.resources
+            .keys()
+            .map(String::as_str)
+            .filter(|uri| !uri.is_empty() && !uri.contains('#'))
     }
 
     /// Returns the subschemas that reference a missing document, with the raw and resolved URI.
-    pub(super) fn missing(&self) -> impl Iterator<Item = Result<(&'a Json, &'a str, String), SchemaError>> {
+    pub(super) fn missing(
+        &self,
+    ) -> impl Iterator<Item = Result<(&'a Json, &'a str, String), SchemaError>> {
         let resolved = self.references.iter().map(|&(schema, reference)| {
             let address = without_fragment(reference);
             resolve_uri(self.base(schema), address).map(|uri| (schema, address, uri))
@@ -235,17 +302,28 @@ fn resolve_pointer<'a>(document: &'a Json, fragment: &str) -> Option<&'a Json> {
     let walk = |start: &'a Json, pointer: &str| {
         pointer.split('/').try_fold(start, |value, token| {
             let token = percent_decode(token).replace("~1", "/").replace("~0", "~");
-            if let Json::Array(items) = value { items.get(token.parse::<usize>().ok()?) } else { value.get(&token) }
+            if let Json::Array(items) = value {
+                items.get(token.parse::<usize>().ok()?)
+            } else {
+                value.get(&token)
+            }
         })
     };
-    walk(document, fragment.strip_prefix('/')?).or_else(|| walk(document.get("definitions")?, fragment.strip_prefix("/$defs/")?))
+    walk(document, fragment.strip_prefix('/')?).or_else(|| {
+        walk(
+            document.get("definitions")?,
+            fragment.strip_prefix("/$defs/")?,
+        )
+    })
 }
 
 fn percent_decode(text: &str) -> String {
     let mut pieces = text.split('%');
     let mut bytes = Vec::from(pieces.next().unwrap_or_default());
     for piece in pieces {
-        let decoded = piece.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok());
+        let decoded = piece
+            .get(..2)
+            .and_then(|hex| u8::from_str_radix(hex, 16).ok());
         bytes.push(decoded.unwrap_or(b'%'));
         bytes.extend(piece.bytes().skip(if decoded.is_some() { 2 } else { 0 }));
     }
@@ -254,15 +332,24 @@ fn percent_decode(text: &str) -> String {
 
 /// Splits a URI into its origin (scheme and authority) and its path.
 pub(super) fn split_origin(uri: &str) -> (&str, &str) {
-    let scheme = uri.find([':', '/']).filter(|at| uri[*at..].starts_with(':')).map_or(0, |at| at + 1);
-    let authority = uri[scheme..].strip_prefix("//").map_or(0, |rest| 2 + rest.find('/').unwrap_or(rest.len()));
+    let scheme = uri
+        .find([':', '/'])
+        .filter(|at| uri[*at..].starts_with(':'))
+        .map_or(0, |at| at + 1);
+    let authority = uri[scheme..]
+        .strip_prefix("//")
+        .map_or(0, |rest| 2 + rest.find('/').unwrap_or(rest.len()));
     uri.split_at(scheme + authority)
 }
 
 /// Resolves `address`. Unlike in RFC 3986, `base` may be relative: reference names are arbitrary.
 pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaError> {
     if base.len() + address.len() > limits::JSON_URI_BYTES {
-        return Err(SchemaError::TooLarge(format!("the URI '{}' exceeds {} bytes", excerpt(address), limits::JSON_URI_BYTES)));
+        return Err(SchemaError::TooLarge(format!(
+            "the URI '{}' exceeds {} bytes",
+            excerpt(address),
+            limits::JSON_URI_BYTES
+        )));
     }
     let ((base_origin, base_path), (origin, path)) = (split_origin(base), split_origin(address));
     let (origin, directory) = match base_path.rfind('/') {

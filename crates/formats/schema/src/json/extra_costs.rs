@@ -42,13 +42,24 @@ pub(super) struct ExtraCost {
 
 impl ExtraCost {
     /// Adds the cost keyword to a subschema and registers it, unless the cost is negligible.
-    pub(super) fn attach(self, mut schema: Map<String, Value>, tolls: &mut Vec<ExtraCost>) -> Value {
+    pub(super) fn attach(
+        self,
+        mut schema: Map<String, Value>,
+        tolls: &mut Vec<ExtraCost>,
+    ) -> Value {
         let toll = json!({ COST_KEYWORD: tolls.len() });
-        let is_costly =
-            self.names.len() > MAX_LINEAR_SEARCH_LEN || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
+        let is_costly = self.names.len() > MAX_LINEAR_SEARCH_LEN
+            || self
+                .pattern
+                .iter()
+                .chain(&self.names)
+                .any(|pattern| !pattern.is_cheap());
         // Charge the cost early through `allOf`, because the validator runs custom keywords last.
         if is_costly || self.divisor.is_some() || self.compiles {
-            schema = Map::from_iter([("allOf".to_owned(), Value::Array(vec![toll, Value::Object(schema)]))]);
+            schema = Map::from_iter([(
+                "allOf".to_owned(),
+                Value::Array(vec![toll, Value::Object(schema)]),
+            )]);
         } else if self.subschemas > 0
             && !is_only_reference(&schema)
             && let Value::Array(members) = schema.entry("allOf").or_insert_with(|| json!([]))
@@ -65,13 +76,18 @@ impl ExtraCost {
         charge_steps(self.subschemas)
             && match value {
                 Value::String(text) => {
-                    self.pattern.as_ref().is_none_or(|pattern| pattern.pay(text))
+                    self.pattern
+                        .as_ref()
+                        .is_none_or(|pattern| pattern.pay(text))
                         && (!self.compiles || charge_steps(regex_compile_cost(text)))
                 }
-                Value::Object(members) => self.names.iter().all(|pattern| members.keys().all(|name| pattern.pay(name))),
-                Value::Number(number) => {
-                    self.divisor.is_none_or(|divisor| charge_steps(division_cost(number.as_f64().unwrap_or(1.0), divisor)))
-                }
+                Value::Object(members) => self
+                    .names
+                    .iter()
+                    .all(|pattern| members.keys().all(|name| pattern.pay(name))),
+                Value::Number(number) => self.divisor.is_none_or(|divisor| {
+                    charge_steps(division_cost(number.as_f64().unwrap_or(1.0), divisor))
+                }),
                 _ => true,
             }
     }
@@ -83,21 +99,35 @@ pub(super) fn is_only_reference(schema: &Map<String, Value>) -> bool {
 
 /// Estimates the cost of an exact division, which grows with the operands' exponents.
 fn division_cost(number: f64, divisor: f64) -> usize {
-    let bits = |number: f64| if number == 0.0 { 0 } else { number.abs().log2().abs() as usize };
+    let bits = |number: f64| {
+        if number == 0.0 {
+            0
+        } else {
+            number.abs().log2().abs() as usize
+        }
+    };
     DIVISION_STEPS + 4 * (bits(number) + bits(divisor))
 }
 
 fn regex_compile_cost(pattern: &str) -> usize {
     match Expr::parse_tree(pattern) {
         Ok(tree) if has_subroutine_call(&tree.expr) => usize::MAX,
-        Ok(tree) => estimate_states(&tree.expr).saturating_add(pattern.len()).saturating_mul(STATE_STEPS),
+        Ok(tree) => estimate_states(&tree.expr)
+            .saturating_add(pattern.len())
+            .saturating_mul(STATE_STEPS),
         Err(_) => pattern.len(),
     }
 }
 
 impl<'i> Keyword<'i, MeteredJson> for ExtraCost {
     fn validate(&self, value: MeteredValue<&'i Value>) -> Result<(), ValidationError<'i>> {
-        if self.pay(value.0) { Ok(()) } else { Err(ValidationError::custom("the validation step limit is exceeded")) }
+        if self.pay(value.0) {
+            Ok(())
+        } else {
+            Err(ValidationError::custom(
+                "the validation step limit is exceeded",
+            ))
+        }
     }
 
     fn is_valid(&self, value: MeteredValue<&'i Value>) -> bool {
@@ -107,12 +137,18 @@ impl<'i> Keyword<'i, MeteredJson> for ExtraCost {
 
 pub(super) fn strip_cost_keywords(schema: &Value) -> Value {
     match schema {
-        Value::Array(items) => {
-            items.iter().filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64)).map(strip_cost_keywords).collect()
-        }
+        Value::Array(items) => items
+            .iter()
+            .filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64))
+            .map(strip_cost_keywords)
+            .collect(),
         Value::Object(members) => {
-            let members = members.iter().map(|(name, member)| (name.clone(), strip_cost_keywords(member)));
-            members.filter(|(name, member)| name != "allOf" || *member != json!([])).collect()
+            let members = members
+                .iter()
+                .map(|(name, member)| (name.clone(), strip_cost_keywords(member)));
+            members
+                .filter(|(name, member)| name != "allOf" || *member != json!([]))
+                .collect()
         }
         other => other.clone(),
     }
@@ -124,13 +160,28 @@ pub(super) struct EnumSet(HashSet<Vec<u8>>);
 impl EnumSet {
     /// Returns whether the validator would do a linear search through many values.
     pub(super) fn is_worth_hashing(values: &Value) -> bool {
-        let Value::Array(values) = values else { return false };
-        let all_are = |is_of_type: fn(&Value) -> bool| values.iter().all(|value| value.is_null() || is_of_type(value));
-        values.len() > MAX_LINEAR_SEARCH_LEN && !all_are(Value::is_string) && !all_are(Value::is_i64)
+        let Value::Array(values) = values else {
+            return false;
+        };
+        let all_are = |is_of_type: fn(&Value) -> bool| {
+            values
+                .iter()
+                .all(|value| value.is_null() || is_of_type(value))
+        };
+        values.len() > MAX_LINEAR_SEARCH_LEN
+            && !all_are(Value::is_string)
+            && !all_are(Value::is_i64)
     }
 
     pub(super) fn new(values: &Value) -> EnumSet {
-        EnumSet(values.as_array().into_iter().flatten().map(equality_key).collect())
+        EnumSet(
+            values
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(equality_key)
+                .collect(),
+        )
     }
 }
 
@@ -139,7 +190,10 @@ impl<'i> Keyword<'i, MeteredJson> for EnumSet {
         if self.is_valid(value) {
             return Ok(());
         }
-        Err(ValidationError::custom(format!("the value is not one of the {} enum values", self.0.len())))
+        Err(ValidationError::custom(format!(
+            "the value is not one of the {} enum values",
+            self.0.len()
+        )))
     }
 
     fn is_valid(&self, value: MeteredValue<&'i Value>) -> bool {

@@ -115,6 +115,9 @@ pub(super) struct Constraints {
 
 impl Constraints {
     pub(super) fn bound(&self, keyword: &str) -> Option<f64> {
-        self.bounds.iter().find(|bound| bound.0 == keyword).map(|bound| bound.1)
+        self.bounds
+            .iter()
+            .find(|bound| bound.0 == keyword)
+            .map(|bound| bound.1)
     }
 }

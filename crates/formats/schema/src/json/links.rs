@@ -38,13 +38,26 @@ impl Links {
         let mut references = IndexSet::new();
         for missing in documents.missing() {
             let (_, written, uri) = missing?;
-            references.insert(ExternalRef { written: written.to_owned(), uri });
+            references.insert(ExternalRef {
+                written: written.to_owned(),
+                uri,
+            });
             if references.len() > limits::DEPENDENCIES {
-                return Err(SchemaError::TooLarge(format!("the schema refers to more than {} other schemas", limits::DEPENDENCIES)));
+                return Err(SchemaError::TooLarge(format!(
+                    "the schema refers to more than {} other schemas",
+                    limits::DEPENDENCIES
+                )));
             }
         }
-        let (id, ids) = (documents.base(&root).to_owned(), documents.ids().map(str::to_owned).collect());
-        Ok(Links { id, ids, references: references.into_iter().collect() })
+        let (id, ids) = (
+            documents.base(&root).to_owned(),
+            documents.ids().map(str::to_owned).collect(),
+        );
+        Ok(Links {
+            id,
+            ids,
+            references: references.into_iter().collect(),
+        })
     }
 }
 
@@ -69,7 +82,13 @@ pub fn localize_self_refs(text: &str, own: &[ExternalRef]) -> Result<String, Sch
             && let Json::Object(members) = value
             && let Some(Json::String(reference)) = members.get_mut("$ref")
         {
-            *reference = format!("#{}", reference.split_once('#').map_or("", |(_, fragment)| fragment)).into();
+            *reference = format!(
+                "#{}",
+                reference
+                    .split_once('#')
+                    .map_or("", |(_, fragment)| fragment)
+            )
+            .into();
         }
     });
     Ok(root.to_string())
@@ -87,7 +106,10 @@ fn find_self_refs(root: &Json, own: &[ExternalRef]) -> Result<HashSet<usize>, Sc
         }
         // Inside a subschema with its own `$id`, a bare fragment would resolve relative to that.
         if documents.base(schema) != documents.base(root) {
-            return Err(SchemaError::Invalid("a subschema with an $id refers to the file by its name; use the file's $id".to_owned()));
+            return Err(SchemaError::Invalid(
+                "a subschema with an $id refers to the file by its name; use the file's $id"
+                    .to_owned(),
+            ));
         }
         referrers.insert(schema.address());
     }

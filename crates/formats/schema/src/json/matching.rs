@@ -29,10 +29,15 @@ pub(super) struct MatchCost {
 
 impl MatchCost {
     pub(super) fn new(pattern: &str, mut tree: Expr) -> MatchCost {
-        let backtracking = needs_backtracking(&tree).then(|| (pattern.to_owned(), Default::default()));
+        let backtracking =
+            needs_backtracking(&tree).then(|| (pattern.to_owned(), Default::default()));
         drop_optional_end(&mut tree);
         let extent = estimate_cost(&tree, if is_anchored(&tree) { 1 } else { usize::MAX });
-        MatchCost { places: extent.places, rescans: extent.rescans, backtracking }
+        MatchCost {
+            places: extent.places,
+            rescans: extent.rescans,
+            backtracking,
+        }
     }
 
     /// Returns whether a match costs about as much as reading the string.
@@ -43,18 +48,34 @@ impl MatchCost {
     /// Charges the cost of a match, and returns whether any budget is left.
     pub(super) fn pay(&self, text: &str) -> bool {
         let scan = 1 + text.len() / SCAN_BYTES_PER_STEP;
-        let rescans = if self.rescans { scan.saturating_mul(text.len()) } else { 0 };
-        if !charge_steps(1 + self.places.saturating_mul(text.len()) / POSITIONS_PER_STEP) || !charge_steps(rescans) {
+        let rescans = if self.rescans {
+            scan.saturating_mul(text.len())
+        } else {
+            0
+        };
+        if !charge_steps(1 + self.places.saturating_mul(text.len()) / POSITIONS_PER_STEP)
+            || !charge_steps(rescans)
+        {
             return false;
         }
-        let Some((pattern, compiled)) = &self.backtracking else { return true };
+        let Some((pattern, compiled)) = &self.backtracking else {
+            return true;
+        };
         // The engine does not report its backtrack count, so try increasing limits to estimate it.
         for (limit, regex) in BACKTRACK_LIMITS.into_iter().zip(compiled) {
             if !charge_steps(limit.saturating_mul(scan)) {
                 return false;
             }
-            let regex = regex.get_or_init(|| RegexBuilder::new(pattern).backtrack_limit(limit).build().ok());
-            if regex.as_ref().is_some_and(|regex| regex.is_match(text).is_ok()) {
+            let regex = regex.get_or_init(|| {
+                RegexBuilder::new(pattern)
+                    .backtrack_limit(limit)
+                    .build()
+                    .ok()
+            });
+            if regex
+                .as_ref()
+                .is_some_and(|regex| regex.is_match(text).is_ok())
+            {
                 return true;
             }
         }
@@ -65,8 +86,15 @@ impl MatchCost {
 fn needs_backtracking(expr: &Expr) -> bool {
     match expr {
         Expr::Empty | Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => false,
-        Expr::Assertion(Assertion::StartText | Assertion::EndText | Assertion::StartLine { .. } | Assertion::EndLine { .. }) => false,
-        Expr::Concat(_) | Expr::Alt(_) | Expr::Group(_) | Expr::Repeat { .. } => expr.children_iter().any(needs_backtracking),
+        Expr::Assertion(
+            Assertion::StartText
+            | Assertion::EndText
+            | Assertion::StartLine { .. }
+            | Assertion::EndLine { .. },
+        ) => false,
+        Expr::Concat(_) | Expr::Alt(_) | Expr::Group(_) | Expr::Repeat { .. } => {
+            expr.children_iter().any(needs_backtracking)
+        }
         _ => true,
     }
 }
@@ -109,17 +137,27 @@ impl SubexprCost {
 /// the 5,000 positions of `.{5000}` is active at a time.
 fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
     match expr {
-        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => {
-            SubexprCost { shortest: 1, longest: 1, places: 1, rescans: false }
-        }
-        Expr::Backref { .. } => SubexprCost { shortest: 0, longest: usize::MAX, places: 1, rescans: starts > 1 },
+        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => SubexprCost {
+            shortest: 1,
+            longest: 1,
+            places: 1,
+            rescans: false,
+        },
+        Expr::Backref { .. } => SubexprCost {
+            shortest: 0,
+            longest: usize::MAX,
+            places: 1,
+            rescans: starts > 1,
+        },
         Expr::LookAround(inner, _) => {
             let inner = estimate_cost(inner, 1);
             let rescans = inner.rescans || starts > 1 && inner.longest > SCAN_BYTES_PER_STEP;
             SubexprCost {
                 shortest: 0,
                 longest: 0,
-                places: inner.places.saturating_mul(starts.min(inner.longest).min(SCAN_BYTES_PER_STEP)),
+                places: inner
+                    .places
+                    .saturating_mul(starts.min(inner.longest).min(SCAN_BYTES_PER_STEP)),
                 rescans,
             }
         }
@@ -130,14 +168,30 @@ fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
                 places: one.places.saturating_add(other.places),
                 rescans: one.rescans || other.rescans,
             };
-            branches.iter().map(|branch| estimate_cost(branch, starts)).reduce(either).unwrap_or_default()
+            branches
+                .iter()
+                .map(|branch| estimate_cost(branch, starts))
+                .reduce(either)
+                .unwrap_or_default()
         }
         Expr::Repeat { child, lo, hi, .. } => {
             let once = estimate_cost(child, if *hi > 1 { usize::MAX } else { starts });
             let copies = if *hi == usize::MAX { *lo } else { *hi }.max(1);
-            let candidates = if once.shortest == once.longest { copies.min(starts) } else { copies };
-            let (shortest, longest) = (once.shortest.saturating_mul(*lo), once.longest.saturating_mul(*hi));
-            SubexprCost { shortest, longest, places: once.places.saturating_mul(candidates), rescans: once.rescans }
+            let candidates = if once.shortest == once.longest {
+                copies.min(starts)
+            } else {
+                copies
+            };
+            let (shortest, longest) = (
+                once.shortest.saturating_mul(*lo),
+                once.longest.saturating_mul(*hi),
+            );
+            SubexprCost {
+                shortest,
+                longest,
+                places: once.places.saturating_mul(candidates),
+                rescans: once.rescans,
+            }
         }
         _ => {
             let (mut whole, mut widest) = (SubexprCost::default(), 0);
@@ -151,7 +205,10 @@ fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
                     rescans: whole.rescans || part.rescans,
                 };
             }
-            SubexprCost { places: whole.places.min(widest.saturating_mul(whole.ends(starts))), ..whole }
+            SubexprCost {
+                places: whole.places.min(widest.saturating_mul(whole.ends(starts))),
+                ..whole
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Enforces a step budget on JSON Schema validation.
 //!
 //! The validator has no limit, but reads records only through the traits here, which charge each
-//! access. Once the budget is spent, all values appear empty and [`with_budget`] discards the result.
+//! access. Once the budget is spent, all values appear empty and [`with_budget`] discards the
+//! result.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -56,7 +57,11 @@ impl Json for MeteredJson {
         key.to_owned()
     }
 
-    fn with_string_node<T>(buffer: &mut (), string: &str, visit: impl FnOnce(MeteredValue<&Value>) -> T) -> T {
+    fn with_string_node<T>(
+        buffer: &mut (),
+        string: &str,
+        visit: impl FnOnce(MeteredValue<&Value>) -> T,
+    ) -> T {
         SerdeJson::with_string_node(buffer, string, |value| visit(MeteredValue(value)))
     }
 }
@@ -71,16 +76,26 @@ impl<'a> Node<'a, MeteredJson> for MeteredValue<&'a Value> {
     type Number = &'a Number;
 
     fn as_object(&self) -> Option<Self::Object> {
-        charge_steps(1).then_some(self.0).and_then(Value::as_object).map(MeteredValue)
+        charge_steps(1)
+            .then_some(self.0)
+            .and_then(Value::as_object)
+            .map(MeteredValue)
     }
 
     fn as_array(&self) -> Option<Self::Array> {
-        charge_steps(1).then_some(self.0).and_then(Value::as_array).map(|items| MeteredValue(items.as_slice()))
+        charge_steps(1)
+            .then_some(self.0)
+            .and_then(Value::as_array)
+            .map(|items| MeteredValue(items.as_slice()))
     }
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let text = self.0.as_str();
-        if charge_for_string(text.unwrap_or_default()) { text.map(Cow::Borrowed) } else { None }
+        if charge_for_string(text.unwrap_or_default()) {
+            text.map(Cow::Borrowed)
+        } else {
+            None
+        }
     }
 
     fn as_number(&self) -> Option<&'a Number> {
@@ -122,7 +137,11 @@ impl<'a> Object<'a, MeteredJson> for MeteredValue<&'a Map<String, Value>> {
     }
 
     fn get(&self, key: &String) -> Option<Self::Node> {
-        if charge_for_string(key) { <&Map<String, Value> as Object<'a, SerdeJson>>::get(&self.0, key).map(MeteredValue) } else { None }
+        if charge_for_string(key) {
+            <&Map<String, Value> as Object<'a, SerdeJson>>::get(&self.0, key).map(MeteredValue)
+        } else {
+            None
+        }
     }
 
     fn members(&self) -> Self::MembersIter {
@@ -134,7 +153,10 @@ impl<'a> Iterator for MeteredValue<serde_json::map::Iter<'a>> {
     type Item = (&'a str, MeteredValue<&'a Value>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().filter(|(name, _)| charge_for_string(name)).map(|(name, value)| (name.as_str(), MeteredValue(value)))
+        self.0
+            .next()
+            .filter(|(name, _)| charge_for_string(name))
+            .map(|(name, value)| (name.as_str(), MeteredValue(value)))
     }
 }
 
@@ -154,10 +176,16 @@ impl<'a> Array<'a, MeteredJson> for MeteredValue<&'a [Value]> {
     fn is_unique(&self) -> bool {
         let items = self.0;
         if items.len() <= MAX_PAIRWISE_ITEMS {
-            return items.iter().enumerate().all(|(index, item)| !items[..index].iter().any(|earlier| are_equal(item, earlier)));
+            return items.iter().enumerate().all(|(index, item)| {
+                !items[..index]
+                    .iter()
+                    .any(|earlier| are_equal(item, earlier))
+            });
         }
         let mut seen = HashSet::new();
-        items.iter().all(|item| metered_key(item).is_some_and(|key| seen.insert(key)))
+        items
+            .iter()
+            .all(|item| metered_key(item).is_some_and(|key| seen.insert(key)))
     }
 }
 
@@ -173,11 +201,17 @@ impl<'a> Iterator for MeteredValue<std::slice::Iter<'a, Value>> {
 fn are_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
         _ if !charge_steps(1) => false,
-        (Value::String(one), Value::String(other)) => one.len() == other.len() && charge_steps(one.len() / BYTES_PER_STEP) && one == other,
-        (Value::Array(one), Value::Array(other)) => one.len() == other.len() && one.iter().zip(other).all(|(a, b)| are_equal(a, b)),
+        (Value::String(one), Value::String(other)) => {
+            one.len() == other.len() && charge_steps(one.len() / BYTES_PER_STEP) && one == other
+        }
+        (Value::Array(one), Value::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(a, b)| are_equal(a, b))
+        }
         (Value::Object(one), Value::Object(other)) => {
             one.len() == other.len()
-                && one.iter().all(|(name, a)| charge_for_string(name) && other.get(name).is_some_and(|b| are_equal(a, b)))
+                && one.iter().all(|(name, a)| {
+                    charge_for_string(name) && other.get(name).is_some_and(|b| are_equal(a, b))
+                })
         }
         _ => cmp::equal(one, other),
     }
@@ -192,7 +226,9 @@ pub(super) fn equality_key(value: &Value) -> Vec<u8> {
 
 /// Returns a value's [`equality_key`], or `None` if the step budget runs out.
 pub(super) fn metered_key(value: &Value) -> Option<Vec<u8>> {
-    charge_steps(4).then(|| equality_key(value)).filter(|key| charge_steps(key.len() / 4))
+    charge_steps(4)
+        .then(|| equality_key(value))
+        .filter(|key| charge_steps(key.len() / 4))
 }
 
 fn write_key(value: &Value, key: &mut Vec<u8>) {
@@ -207,7 +243,10 @@ fn write_key(value: &Value, key: &mut Vec<u8>) {
             let real = number.as_f64().unwrap_or_default();
             let is_whole = real.fract() == 0.0 && real.abs() < 2f64.powi(64);
             match number.as_i128().or(is_whole.then_some(real as i128)) {
-                Some(whole) => start(if whole < 0 { b'-' } else { b'+' }, whole.unsigned_abs() as u64),
+                Some(whole) => start(
+                    if whole < 0 { b'-' } else { b'+' },
+                    whole.unsigned_abs() as u64,
+                ),
                 None => start(b'.', real.to_bits()),
             }
         }
@@ -243,11 +282,30 @@ mod tests {
     use super::*;
 
     fn values() -> impl Strategy<Value = Value> {
-        let leaves =
-            json!([null, false, 0, -0.0, 1, 1.0, -1, 1.5, u64::MAX, u64::MAX - 1, 2f64.powi(64), i64::MIN, i64::MIN as f64, "", "1"]);
+        let leaves = json!([
+            null,
+            false,
+            0,
+            -0.0,
+            1,
+            1.0,
+            -1,
+            1.5,
+            u64::MAX,
+            u64::MAX - 1,
+            2f64.powi(64),
+            i64::MIN,
+            i64::MIN as f64,
+            "",
+            "1"
+        ]);
         prop::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(2, 4, 2, |inner| {
-            let objects = prop::collection::vec(("[ab]", inner.clone()), 0..3).prop_map(Value::from_iter);
-            prop_oneof![prop::collection::vec(inner, 0..3).prop_map(Value::from), objects]
+            let objects =
+                prop::collection::vec(("[ab]", inner.clone()), 0..3).prop_map(Value::from_iter);
+            prop_oneof![
+                prop::collection::vec(inner, 0..3).prop_map(Value::from),
+                objects
+            ]
         })
     }
 

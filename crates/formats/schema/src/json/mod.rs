@@ -34,7 +34,9 @@ use self::documents::Documents;
 use self::graph::Graph;
 use self::text::Json;
 use crate::compatibility::Policy;
-use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
+use crate::model::{
+    Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness,
+};
 
 /// A JSON Schema. Only its text is kept, because a registry stores many and compares few.
 #[derive(Debug)]
@@ -46,21 +48,37 @@ struct JsonSchema {
     fields: Vec<String>,
 }
 
-pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+pub(crate) fn parse(
+    text: &str,
+    dependencies: &[Dependency],
+    strictness: Strictness,
+) -> Result<Arc<dyn Schema>, SchemaError> {
     let root = documents::read(text)?;
     if strictness == Strictness::New {
         load::load(&Documents::new(&root, &documents::read_all(dependencies)?)?)?;
     }
-    let mut fields: Vec<String> =
-        root.get("properties").and_then(Json::members).into_iter().flat_map(|map| map.keys().map(str::to_owned)).collect();
+    let mut fields: Vec<String> = root
+        .get("properties")
+        .and_then(Json::members)
+        .into_iter()
+        .flat_map(|map| map.keys().map(str::to_owned))
+        .collect();
     fields.sort_unstable();
     let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
-    Ok(Arc::new(JsonSchema { canonical: root.to_string(), dependencies: dependencies.to_vec(), title, fields }))
+    Ok(Arc::new(JsonSchema {
+        canonical: root.to_string(),
+        dependencies: dependencies.to_vec(),
+        title,
+        fields,
+    }))
 }
 
 impl JsonSchema {
     fn graph(&self) -> Result<Graph, SchemaError> {
-        load::load(&Documents::new(&documents::read(&self.canonical)?, &documents::read_all(&self.dependencies)?)?)
+        load::load(&Documents::new(
+            &documents::read(&self.canonical)?,
+            &documents::read_all(&self.dependencies)?,
+        )?)
     }
 }
 
@@ -92,22 +110,35 @@ impl Schema for JsonSchema {
     }
 
     fn has_top_level_field(&self, name: &str) -> bool {
-        self.fields.binary_search_by(|field| field.as_str().cmp(name)).is_ok()
+        self.fields
+            .binary_search_by(|field| field.as_str().cmp(name))
+            .is_ok()
     }
 
-    fn incompatibilities(&self, writer: &dyn Schema, policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
+    fn incompatibilities(
+        &self,
+        writer: &dyn Schema,
+        policy: Policy,
+    ) -> Result<Vec<Incompatibility>, SchemaError> {
         let Some(writer) = writer.downcast::<JsonSchema>() else {
-            return Err(SchemaError::Invalid(format!("cannot compare a JSON schema with one of type {}", writer.schema_type())));
+            return Err(SchemaError::Invalid(format!(
+                "cannot compare a JSON schema with one of type {}",
+                writer.schema_type()
+            )));
         };
         let (old, new) = (writer.graph()?, self.graph()?);
-        Ok(compare::compare(&old, &new, policy)?.incompatibilities(policy, self.title.as_deref().unwrap_or_default()))
+        Ok(compare::compare(&old, &new, policy)?
+            .incompatibilities(policy, self.title.as_deref().unwrap_or_default()))
     }
 
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
         if !options.validate {
             return Ok(Box::new(JsonCodec::unchecked()));
         }
-        let (root, dependencies) = (documents::read(&self.canonical)?, documents::read_all(&self.dependencies)?);
+        let (root, dependencies) = (
+            documents::read(&self.canonical)?,
+            documents::read_all(&self.dependencies)?,
+        );
         let documents = Documents::new(&root, &dependencies)?;
         // Validate now, because stored schemas are not validated when parsed.
         load::load(&documents)?;

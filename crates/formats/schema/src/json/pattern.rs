@@ -10,7 +10,8 @@ use fancy_regex::Expr;
 const MAX_CLASS_STATES: usize = 200_000;
 
 /// The characters matched by Java's `\h`.
-const HORIZONTAL_SPACE: &str = r"\t\x20\xA0\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
+const HORIZONTAL_SPACE: &str =
+    r"\t\x20\xA0\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
 
 /// Java's ASCII-only POSIX classes, each with its ranges as (first, last) character pairs.
 const POSIX_CLASSES: [(&str, &[u8]); 12] = [
@@ -32,15 +33,25 @@ const POSIX_CLASSES: [(&str, &[u8]); 12] = [
 /// boundaries in our engine), to keep their Java meaning. The result means the same in ECMA 262.
 pub(super) fn expand_posix_classes(pattern: &str) -> String {
     // With the `U` flag, Java's POSIX classes cover Unicode too, so leave them unchanged.
-    let classes = if pattern.contains("(?U") { &[][..] } else { &POSIX_CLASSES };
+    let classes = if pattern.contains("(?U") {
+        &[][..]
+    } else {
+        &POSIX_CLASSES
+    };
     let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
     while let Some(c) = chars.next() {
         let escaped = if c == '\\' { chars.next() } else { None };
-        let class = classes.iter().find_map(|(name, bounds)| Some((*bounds, chars.as_str().strip_prefix(name)?)));
+        let class = classes
+            .iter()
+            .find_map(|(name, bounds)| Some((*bounds, chars.as_str().strip_prefix(name)?)));
         match (escaped, class) {
             (Some(letter @ ('p' | 'P')), Some((bounds, rest))) => {
                 let members = format_class_ranges(bounds, letter == 'P');
-                out.push_str(&if is_in_class { members } else { format!("[{members}]") });
+                out.push_str(&if is_in_class {
+                    members
+                } else {
+                    format!("[{members}]")
+                });
                 chars = rest.chars();
             }
             (Some(sign @ ('<' | '>')), _) => out.push(sign),
@@ -56,10 +67,19 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
 
 /// Formats a class's ranges. ECMA 262 has no nested classes, so negation lists the complement.
 fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
-    let spelled = |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!(r"\x{byte:02x}") };
+    let spelled = |byte: u8| {
+        if byte.is_ascii_alphanumeric() {
+            char::from(byte).to_string()
+        } else {
+            format!(r"\x{byte:02x}")
+        }
+    };
     let range = |first: u8, last: u8| format!("{}-{}", spelled(first), spelled(last));
     if !is_negated {
-        return bounds.chunks(2).map(|pair| range(pair[0], pair[1])).collect();
+        return bounds
+            .chunks(2)
+            .map(|pair| range(pair[0], pair[1]))
+            .collect();
     }
     let (mut gaps, mut next) = (String::new(), 0);
     for pair in bounds.chunks(2) {
@@ -86,8 +106,16 @@ pub(super) fn make_classes_ascii(pattern: &str) -> String {
             Some('S') => out.push_str(r"[^\t-\r ]"),
             Some('h') => out.extend(["[", HORIZONTAL_SPACE, "]"]),
             Some('H') => out.extend(["[^", HORIZONTAL_SPACE, "]"]),
-            Some('c') if chars.as_str().starts_with(|letter: char| letter.is_ascii_alphabetic()) => {
-                out.extend(chars.next().map(|letter| format!(r"\x{:02x}", letter as u8 % 32)));
+            Some('c')
+                if chars
+                    .as_str()
+                    .starts_with(|letter: char| letter.is_ascii_alphabetic()) =>
+            {
+                out.extend(
+                    chars
+                        .next()
+                        .map(|letter| format!(r"\x{:02x}", letter as u8 % 32)),
+                );
             }
             Some(other) => out.extend([c, other]),
         }
@@ -98,7 +126,9 @@ pub(super) fn make_classes_ascii(pattern: &str) -> String {
 /// Returns whether a pattern contains `\h` or `\H`. In patterns with a lookaround, the validator's
 /// ECMA 262 translation would pass these through instead of rejecting them.
 pub(super) fn has_horizontal_space(pattern: &str) -> bool {
-    pattern.split(r"\\").any(|piece| piece.contains(r"\h") || piece.contains(r"\H"))
+    pattern
+        .split(r"\\")
+        .any(|piece| piece.contains(r"\h") || piece.contains(r"\H"))
 }
 
 /// Detects calls like `\g<1>`. Java lacks them, and our engine can exhaust memory inlining them.
@@ -110,12 +140,22 @@ pub(super) fn has_subroutine_call(expr: &Expr) -> bool {
 pub(super) fn estimate_states(expr: &Expr) -> usize {
     match expr {
         Expr::Repeat { child, lo, hi, .. } => {
-            let all = estimate_states(child).saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1));
-            if matches!(**child, Expr::Delegate { .. } | Expr::Any { .. }) { all.min(MAX_CLASS_STATES) } else { all }
+            let all = estimate_states(child)
+                .saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1));
+            if matches!(**child, Expr::Delegate { .. } | Expr::Any { .. }) {
+                all.min(MAX_CLASS_STATES)
+            } else {
+                all
+            }
         }
-        Expr::Delegate { inner, .. } if inner.contains(r"\p") || inner.contains(r"\P") => 1_000 + inner.len(),
+        Expr::Delegate { inner, .. } if inner.contains(r"\p") || inner.contains(r"\P") => {
+            1_000 + inner.len()
+        }
         Expr::Delegate { inner, .. } => 10 + inner.len(),
         Expr::Any { .. } => 10,
-        _ => expr.children_iter().map(estimate_states).fold(1, usize::saturating_add),
+        _ => expr
+            .children_iter()
+            .map(estimate_states)
+            .fold(1, usize::saturating_add),
     }
 }

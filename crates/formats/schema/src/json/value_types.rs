@@ -15,7 +15,15 @@ const MAX_DEPTH: usize = 32;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct TypeSet(u8);
 
-const NAMES: [(&str, u8); 7] = [("null", 1), ("boolean", 2), ("number", 12), ("integer", 4), ("string", 16), ("array", 32), ("object", 64)];
+const NAMES: [(&str, u8); 7] = [
+    ("null", 1),
+    ("boolean", 2),
+    ("number", 12),
+    ("integer", 4),
+    ("string", 16),
+    ("array", 32),
+    ("object", 64),
+];
 
 impl TypeSet {
     pub(super) const NONE: TypeSet = TypeSet(0);
@@ -30,7 +38,11 @@ impl TypeSet {
     }
 
     fn from_names<'a>(names: impl Iterator<Item = &'a str>) -> TypeSet {
-        TypeSet(names.filter_map(|name| NAMES.iter().find(|known| known.0 == name)).fold(0, |all, (_, bits)| all | bits))
+        TypeSet(
+            names
+                .filter_map(|name| NAMES.iter().find(|known| known.0 == name))
+                .fold(0, |all, (_, bits)| all | bits),
+        )
     }
 }
 
@@ -61,20 +73,36 @@ pub(super) struct SchemaSide<'a> {
 
 impl<'a> SchemaSide<'a> {
     pub(super) fn reader(documents: &'a Documents<'a>) -> SchemaSide<'a> {
-        SchemaSide { documents, is_writer: false, known: HashMap::new() }
+        SchemaSide {
+            documents,
+            is_writer: false,
+            known: HashMap::new(),
+        }
     }
 
     pub(super) fn writer(documents: &'a Documents<'a>) -> SchemaSide<'a> {
-        SchemaSide { is_writer: true, ..SchemaSide::reader(documents) }
+        SchemaSide {
+            is_writer: true,
+            ..SchemaSide::reader(documents)
+        }
     }
 
     /// Returns the types allowed by all of `schemas`, which must come from
     /// [`expand_refs_and_all_of`].
-    pub(super) fn types(&mut self, schemas: &[&'a Json], report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
+    pub(super) fn types(
+        &mut self,
+        schemas: &[&'a Json],
+        report: &mut HazardReport,
+    ) -> Result<TypeSet, SchemaError> {
         self.common(schemas, 0, report)
     }
 
-    fn common(&mut self, schemas: &[&'a Json], depth: usize, report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
+    fn common(
+        &mut self,
+        schemas: &[&'a Json],
+        depth: usize,
+        report: &mut HazardReport,
+    ) -> Result<TypeSet, SchemaError> {
         let mut common = TypeSet::ALL;
         for &schema in schemas {
             if matches!(schema, Json::Bool(false)) {
@@ -84,12 +112,17 @@ impl<'a> SchemaSide<'a> {
                 common.0 &= TypeSet::from_names(string_or_strings(Some(names))).0;
             }
             // The reader's `const` and `enum` values are checked by a separate warning.
-            let constants = schema.get("const").map_or_else(|| array_items(schema.get("enum")), std::slice::from_ref);
+            let constants = schema
+                .get("const")
+                .map_or_else(|| array_items(schema.get("enum")), std::slice::from_ref);
             if self.is_writer && !constants.is_empty() {
                 report.spend(constants.len() / 16)?;
                 common.0 &= TypeSet::from_names(constants.iter().map(type_name)).0;
             }
-            for list in ["anyOf", "oneOf"].into_iter().filter_map(|keyword| schema.get(keyword)) {
+            for list in ["anyOf", "oneOf"]
+                .into_iter()
+                .filter_map(|keyword| schema.get(keyword))
+            {
                 let mut any = TypeSet::NONE;
                 for alternative in array_items(Some(list)) {
                     any.0 |= self.alternative(alternative, depth + 1, report)?.0;
@@ -100,15 +133,33 @@ impl<'a> SchemaSide<'a> {
         Ok(common)
     }
 
-    fn alternative(&mut self, schema: &'a Json, depth: usize, report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
+    fn alternative(
+        &mut self,
+        schema: &'a Json,
+        depth: usize,
+        report: &mut HazardReport,
+    ) -> Result<TypeSet, SchemaError> {
         report.spend(1)?;
-        let in_doubt = if self.is_writer { TypeSet::NONE } else { TypeSet::ALL };
-        if let Some(types) = self.known.get(&schema.address()).copied().or((depth > MAX_DEPTH).then_some(in_doubt)) {
+        let in_doubt = if self.is_writer {
+            TypeSet::NONE
+        } else {
+            TypeSet::ALL
+        };
+        if let Some(types) = self
+            .known
+            .get(&schema.address())
+            .copied()
+            .or((depth > MAX_DEPTH).then_some(in_doubt))
+        {
             return Ok(types);
         }
         // Insert a placeholder first, in case the alternative is recursive.
         self.known.insert(schema.address(), in_doubt);
-        let types = self.common(&expand_refs_and_all_of(self.documents, &[schema], report)?, depth, report)?;
+        let types = self.common(
+            &expand_refs_and_all_of(self.documents, &[schema], report)?,
+            depth,
+            report,
+        )?;
         self.known.insert(schema.address(), types);
         Ok(types)
     }
@@ -118,7 +169,13 @@ fn type_name(value: &Json) -> &'static str {
     match value {
         Json::Null => "null",
         Json::Bool(_) => "boolean",
-        Json::Number(number) if number.parse().is_ok_and(|number: f64| number.fract() == 0.0) => "integer",
+        Json::Number(number)
+            if number
+                .parse()
+                .is_ok_and(|number: f64| number.fract() == 0.0) =>
+        {
+            "integer"
+        }
         Json::Number(_) | Json::Double(_) => "number",
         Json::String(_) => "string",
         Json::Array(_) => "array",
@@ -138,7 +195,9 @@ pub(super) fn expand_refs_and_all_of<'a>(
             continue;
         }
         let reference = schema.get("$ref").and_then(Json::as_str);
-        if let Some(Ok(RefTarget::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
+        if let Some(Ok(RefTarget::Schema(target))) =
+            reference.map(|reference| documents.resolve(schema, reference))
+        {
             left.push(target);
         }
         // Up to draft 7, a `$ref` overrides its sibling keywords.
@@ -151,9 +210,16 @@ pub(super) fn expand_refs_and_all_of<'a>(
 }
 
 pub(super) fn array_items(list: Option<&Json>) -> &[Json] {
-    if let Some(Json::Array(items)) = list { items } else { &[] }
+    if let Some(Json::Array(items)) = list {
+        items
+    } else {
+        &[]
+    }
 }
 
 pub(super) fn string_or_strings(value: Option<&Json>) -> impl Iterator<Item = &str> {
-    value.into_iter().chain(array_items(value)).filter_map(Json::as_str)
+    value
+        .into_iter()
+        .chain(array_items(value))
+        .filter_map(Json::as_str)
 }

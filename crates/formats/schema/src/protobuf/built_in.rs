@@ -8,7 +8,16 @@ use super::tree::{ElementBudget, File};
 use super::{descriptor, parser};
 
 /// The `google/protobuf` files that are up to date in `prost-reflect`.
-const WELL_KNOWN: [&str; 8] = ["any", "duration", "empty", "field_mask", "source_context", "struct", "timestamp", "wrappers"];
+const WELL_KNOWN: [&str; 8] = [
+    "any",
+    "duration",
+    "empty",
+    "field_mask",
+    "source_context",
+    "struct",
+    "timestamp",
+    "wrappers",
+];
 
 /// Copies of the files that are outdated in `prost-reflect`. Each states its origin.
 const VENDORED_FILES: [(&str, &str); 3] = [
@@ -32,14 +41,16 @@ const INLINE_FILES: [(&str, &str); 19] = [
          extend google.protobuf.EnumOptions { .confluent.Meta enum_meta = 1088; }
          extend google.protobuf.EnumValueOptions { .confluent.Meta enum_value_meta = 1088; }",
     ),
-    ("confluent/type/decimal", "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"),
+    ("confluent/type/decimal", "message Decimal { bytes value = 1; uint32 precision = 2; int32 \
+                                scale = 3; }"),
     ("confluent/type/variant", "message Variant { bytes metadata = 1; bytes value = 2; }"),
     (
         "google/type/calendar_period",
         "enum CalendarPeriod {
            CALENDAR_PERIOD_UNSPECIFIED = 0; DAY = 1; WEEK = 2; FORTNIGHT = 3; MONTH = 4; QUARTER = 5; HALF = 6; YEAR = 7; }",
     ),
-    ("google/type/color", "message Color { float red = 1; float green = 2; float blue = 3; google.protobuf.FloatValue alpha = 4; }"),
+    ("google/type/color", "message Color { float red = 1; float green = 2; float blue = 3; \
+                           google.protobuf.FloatValue alpha = 4; }"),
     ("google/type/date", "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
     (
         "google/type/datetime",
@@ -54,11 +65,14 @@ const INLINE_FILES: [(&str, &str); 19] = [
            DAY_OF_WEEK_UNSPECIFIED = 0; MONDAY = 1; TUESDAY = 2; WEDNESDAY = 3; THURSDAY = 4; FRIDAY = 5; SATURDAY = 6; SUNDAY = 7; }",
     ),
     ("google/type/decimal", "message Decimal { string value = 1; }"),
-    ("google/type/expr", "message Expr { string expression = 1; string title = 2; string description = 3; string location = 4; }"),
+    ("google/type/expr", "message Expr { string expression = 1; string title = 2; string \
+                          description = 3; string location = 4; }"),
     ("google/type/fraction", "message Fraction { int64 numerator = 1; int64 denominator = 2; }"),
-    ("google/type/interval", "message Interval { google.protobuf.Timestamp start_time = 1; google.protobuf.Timestamp end_time = 2; }"),
+    ("google/type/interval", "message Interval { google.protobuf.Timestamp start_time = 1; \
+                              google.protobuf.Timestamp end_time = 2; }"),
     ("google/type/latlng", "message LatLng { double latitude = 1; double longitude = 2; }"),
-    ("google/type/money", "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"),
+    ("google/type/money", "message Money { string currency_code = 1; int64 units = 2; int32 nanos \
+                           = 3; }"),
     (
         "google/type/month",
         "enum Month {
@@ -78,17 +92,23 @@ const INLINE_FILES: [(&str, &str); 19] = [
            string administrative_area = 6; string locality = 7; string sublocality = 8; repeated string address_lines = 9;
            repeated string recipients = 10; string organization = 11; }",
     ),
-    ("google/type/quaternion", "message Quaternion { double x = 1; double y = 2; double z = 3; double w = 4; }"),
-    ("google/type/timeofday", "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
+    ("google/type/quaternion", "message Quaternion { double x = 1; double y = 2; double z = 3; \
+                                double w = 4; }"),
+    ("google/type/timeofday", "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 \
+                               seconds = 3; int32 nanos = 4; }"),
 ];
 
 pub fn is_built_in(import: &str) -> bool {
-    import.strip_suffix(".proto").is_some_and(|stem| match stem.strip_prefix("google/protobuf/") {
-        Some(name) => {
-            WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || VENDORED_FILES.iter().any(|copied| copied.0 == name)
-        }
-        None => INLINE_FILES.iter().any(|declared| declared.0 == stem),
-    })
+    import
+        .strip_suffix(".proto")
+        .is_some_and(|stem| match stem.strip_prefix("google/protobuf/") {
+            Some(name) => {
+                WELL_KNOWN.contains(&name)
+                    || LANGUAGE_FEATURES.contains(&name)
+                    || VENDORED_FILES.iter().any(|copied| copied.0 == name)
+            }
+            None => INLINE_FILES.iter().any(|declared| declared.0 == stem),
+        })
 }
 
 pub(super) fn files() -> &'static [(String, File)] {
@@ -96,18 +116,37 @@ pub(super) fn files() -> &'static [(String, File)] {
         let pool = DescriptorPool::global();
         let well_known = WELL_KNOWN.iter().map(|name| {
             let path = format!("google/protobuf/{name}.proto");
-            let bytes = pool.get_file_by_name(&path).expect("the global pool has the well-known types").encode_to_vec();
-            (path, descriptor::read(&bytes, &mut ElementBudget::default()))
+            let bytes = pool
+                .get_file_by_name(&path)
+                .expect("the global pool has the well-known types")
+                .encode_to_vec();
+            (
+                path,
+                descriptor::read(&bytes, &mut ElementBudget::default()),
+            )
         });
-        let copied = VENDORED_FILES
-            .iter()
-            .map(|(name, text)| (format!("google/protobuf/{name}.proto"), parser::parse(text, &mut ElementBudget::default())));
+        let copied = VENDORED_FILES.iter().map(|(name, text)| {
+            (
+                format!("google/protobuf/{name}.proto"),
+                parser::parse(text, &mut ElementBudget::default()),
+            )
+        });
         let declared = INLINE_FILES.iter().map(|(stem, declarations)| {
-            let package = stem.rsplit_once('/').map_or("", |parts| parts.0).replace('/', ".");
+            let package = stem
+                .rsplit_once('/')
+                .map_or("", |parts| parts.0)
+                .replace('/', ".");
             let text = format!("syntax = \"proto3\"; package {package}; {declarations}");
-            (format!("{stem}.proto"), parser::parse(&text, &mut ElementBudget::default()))
+            (
+                format!("{stem}.proto"),
+                parser::parse(&text, &mut ElementBudget::default()),
+            )
         });
-        well_known.chain(copied).chain(declared).map(|(path, file)| (path, file.expect("a built-in file is valid"))).collect()
+        well_known
+            .chain(copied)
+            .chain(declared)
+            .map(|(path, file)| (path, file.expect("a built-in file is valid")))
+            .collect()
     });
     &FILES
 }

@@ -28,12 +28,29 @@ pub(super) struct SchemaSide<'a> {
 
 pub(super) fn compare<'a>(reader: SchemaSide<'a>, writer: SchemaSide<'a>) -> Vec<Incompatibility> {
     let (new, old) = (reader.file, writer.file);
-    let root = Cursor { reader: reader.names.package(new), writer: writer.names.package(old), path: Vec::new(), depth: 0 };
-    let mut comparison =
-        Comparison { reader, writer, found: Vec::new(), steps: 0, open: Vec::new(), seen: HashSet::new(), postponed: Vec::new() };
+    let root = Cursor {
+        reader: reader.names.package(new),
+        writer: writer.names.package(old),
+        path: Vec::new(),
+        depth: 0,
+    };
+    let mut comparison = Comparison {
+        reader,
+        writer,
+        found: Vec::new(),
+        steps: 0,
+        open: Vec::new(),
+        seen: HashSet::new(),
+        postponed: Vec::new(),
+    };
     if new.package != old.package {
         let [new, old] = [new, old].map(|file| file.package.as_deref().unwrap_or("none"));
-        comparison.report(Change::Package, &root, "package", format!("the package is {new} for the reader and {old} for the writer"));
+        comparison.report(
+            Change::Package,
+            &root,
+            "package",
+            format!("the package is {new} for the reader and {old} for the writer"),
+        );
     }
     comparison.messages(&root, &new.messages, &old.messages);
     while let Some((place, new, old)) = comparison.postponed.pop() {
@@ -60,36 +77,72 @@ enum Change {
 impl Change {
     /// Returns the registry's `errorType` and description.
     fn texts(self, path: &str) -> (&'static str, String) {
-        let [reader, writer] = [Incompatibility::READER, Incompatibility::WRITER].map(|which| format!("{which} schema"));
+        let [reader, writer] = [Incompatibility::READER, Incompatibility::WRITER]
+            .map(|which| format!("{which} schema"));
         let at = format!("at path '{path}' in the");
         match self {
-            Change::Package => {
-                ("PACKAGE_CHANGED", format!("The package at '{path}' in the {reader} does not match the package in the {writer}"))
-            }
-            Change::MessageRemoved => ("MESSAGE_REMOVED", format!("The {reader} is missing a MESSAGE type {at} {writer}")),
-            Change::Kind => ("FIELD_KIND_CHANGED", format!("The type of a field {at} {reader} does not match the {writer}")),
-            Change::ScalarKind => {
-                ("FIELD_SCALAR_KIND_CHANGED", format!("The kind of a SCALAR field {at} {reader} does not match its kind in the {writer}"))
-            }
-            Change::NamedType => {
-                ("FIELD_NAMED_TYPE_CHANGED", format!("The type of a MESSAGE field {at} {reader} does not match its type in the {writer}"))
-            }
+            Change::Package => (
+                "PACKAGE_CHANGED",
+                format!(
+                    "The package at '{path}' in the {reader} does not match the package in the \
+                     {writer}"
+                ),
+            ),
+            Change::MessageRemoved => (
+                "MESSAGE_REMOVED",
+                format!("The {reader} is missing a MESSAGE type {at} {writer}"),
+            ),
+            Change::Kind => (
+                "FIELD_KIND_CHANGED",
+                format!("The type of a field {at} {reader} does not match the {writer}"),
+            ),
+            Change::ScalarKind => (
+                "FIELD_SCALAR_KIND_CHANGED",
+                format!(
+                    "The kind of a SCALAR field {at} {reader} does not match its kind in the \
+                     {writer}"
+                ),
+            ),
+            Change::NamedType => (
+                "FIELD_NAMED_TYPE_CHANGED",
+                format!(
+                    "The type of a MESSAGE field {at} {reader} does not match its type in the \
+                     {writer}"
+                ),
+            ),
             Change::NumericLabel => (
                 "FIELD_NUMERIC_LABEL_CHANGED",
-                format!("The label for a NUMERIC field {at} {reader} does not match its label in the {writer}"),
+                format!(
+                    "The label for a NUMERIC field {at} {reader} does not match its label in the \
+                     {writer}"
+                ),
             ),
-            Change::RequiredAdded => ("REQUIRED_FIELD_ADDED", format!("A required field  {at} {reader} is missing in the {writer}")),
-            Change::RequiredRemoved => {
-                ("REQUIRED_FIELD_REMOVED", format!("The {reader} is missing a required field at path: '{path}' in the {writer}"))
-            }
-            Change::OneofFieldRemoved => ("ONEOF_FIELD_REMOVED", format!("The {reader} is missing a oneof field {at} {writer}")),
+            Change::RequiredAdded => (
+                "REQUIRED_FIELD_ADDED",
+                format!("A required field  {at} {reader} is missing in the {writer}"),
+            ),
+            Change::RequiredRemoved => (
+                "REQUIRED_FIELD_REMOVED",
+                format!(
+                    "The {reader} is missing a required field at path: '{path}' in the {writer}"
+                ),
+            ),
+            Change::OneofFieldRemoved => (
+                "ONEOF_FIELD_REMOVED",
+                format!("The {reader} is missing a oneof field {at} {writer}"),
+            ),
             Change::SeveralMovedToOneof => (
                 "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
-                format!("Multiple fields in the oneof {at} {reader} are outside a oneof in the {writer}"),
+                format!(
+                    "Multiple fields in the oneof {at} {reader} are outside a oneof in the {writer}"
+                ),
             ),
             Change::MovedToOneof => (
                 "FIELD_MOVED_TO_EXISTING_ONEOF",
-                format!("A field in the oneof {at} {reader} is outside an existing oneof in the {writer}"),
+                format!(
+                    "A field in the oneof {at} {reader} is outside an existing oneof in the \
+                     {writer}"
+                ),
             ),
         }
     }
@@ -121,7 +174,12 @@ impl<'a> Cursor<'a> {
 
     fn at_field(&self, (field, oneof): Member<'a>) -> Cursor<'a> {
         let mut place = self.clone();
-        place.path.extend(oneof.map(|oneof| PathStep::Oneof(&oneof.name)).into_iter().chain([PathStep::Number(field.number)]));
+        place.path.extend(
+            oneof
+                .map(|oneof| PathStep::Oneof(&oneof.name))
+                .into_iter()
+                .chain([PathStep::Number(field.number)]),
+        );
         place
     }
 }
@@ -152,7 +210,10 @@ impl<'a> SchemaSide<'a> {
             _ => match self.names.find_type(scope, name) {
                 Some(found) if self.names.message(found).is_none() => WireKind::Scalar("int64"),
                 // Treat a nested map entry as a message, to avoid infinite recursion.
-                found => match found.and_then(|found| self.names.node(found).map_entry).filter(|_| !in_map) {
+                found => match found
+                    .and_then(|found| self.names.node(found).map_entry)
+                    .filter(|_| !in_map)
+                {
                     Some((key, value)) => WireKind::Map(key, value),
                     None => WireKind::Message(name, found),
                 },
@@ -166,8 +227,14 @@ impl<'a> SchemaSide<'a> {
 
     /// Returns a message, its name within its package, and whether it comes from an import.
     fn definition(&self, scope: Option<Scope>) -> Option<(&'a Message, Vec<&'a str>, bool)> {
-        let Some((Definition::Message(message), file)) = self.names.node(scope?).definition else { return None };
-        Some((message, self.names.path(self.names.package(file), scope?), !std::ptr::eq(file, self.file)))
+        let Some((Definition::Message(message), file)) = self.names.node(scope?).definition else {
+            return None;
+        };
+        Some((
+            message,
+            self.names.path(self.names.package(file), scope?),
+            !std::ptr::eq(file, self.file),
+        ))
     }
 }
 
@@ -204,24 +271,44 @@ impl<'a> Comparison<'a> {
         field.extend(Some(name).filter(|name| !name.is_empty()));
         let (kind, description) = change.texts(&format!("#/{}", path.join("/")));
         let message = format!("{{errorType:\"{kind}\", description:\"{description}\"}}");
-        self.found.push(Incompatibility { kind, field: field.join("."), reason, message });
+        self.found.push(Incompatibility {
+            kind,
+            field: field.join("."),
+            reason,
+            message,
+        });
     }
 
     fn messages(&mut self, outer: &Cursor<'a>, new: &'a [Message], old: &'a [Message]) {
         let mut pairs: IndexMap<&str, [Option<&Message>; 2]> = IndexMap::new();
-        old.iter().for_each(|message| pairs.entry(&message.name).or_default()[1] = Some(message));
-        new.iter().for_each(|message| pairs.entry(&message.name).or_default()[0] = Some(message));
+        old.iter()
+            .for_each(|message| pairs.entry(&message.name).or_default()[1] = Some(message));
+        new.iter()
+            .for_each(|message| pairs.entry(&message.name).or_default()[0] = Some(message));
         let mut pairs: Vec<_> = pairs.into_iter().collect();
         // The registry lists its findings in this order.
         sort_as_map(&mut pairs, |pair| pair.0);
         self.steps += pairs.len();
         for (name, pair) in pairs {
-            let (reader, writer) = (self.reader.names.enter(outer.reader, name), self.writer.names.enter(outer.writer, name));
-            let place = Cursor { reader, writer, depth: outer.depth + 1, ..outer.then(PathStep::Message(name)) };
+            let (reader, writer) = (
+                self.reader.names.enter(outer.reader, name),
+                self.writer.names.enter(outer.writer, name),
+            );
+            let place = Cursor {
+                reader,
+                writer,
+                depth: outer.depth + 1,
+                ..outer.then(PathStep::Message(name))
+            };
             match pair {
                 [Some(new), Some(old)] => self.message(&place, new, old),
                 [None, Some(old)] if old.map_entry().is_none() => {
-                    self.report(Change::MessageRemoved, &place, "", "the writer has this message, and the reader does not".to_owned());
+                    self.report(
+                        Change::MessageRemoved,
+                        &place,
+                        "",
+                        "the writer has this message, and the reader does not".to_owned(),
+                    );
                 }
                 _ => {}
             }
@@ -233,13 +320,25 @@ impl<'a> Comparison<'a> {
             return self.messages(place, &new.messages, &old.messages);
         }
         self.open.push(place.writer);
-        let [new_fields, old_fields] = [new, old].map(|message| message.all_fields().map(|member| (member.0.number, member)).collect_map());
+        let [new_fields, old_fields] = [new, old].map(|message| {
+            message
+                .all_fields()
+                .map(|member| (member.0.number, member))
+                .collect_map()
+        });
         self.steps += new_fields.len() + old_fields.len();
-        new.oneofs.iter().for_each(|oneof| self.oneof(place, oneof, &old_fields));
+        new.oneofs
+            .iter()
+            .for_each(|oneof| self.oneof(place, oneof, &old_fields));
         let kept = kept_oneofs(new, &new_fields, &old_fields);
         for number in new_fields.keys().chain(old_fields.keys()).collect_set() {
             match (new_fields.get(number), old_fields.get(number)) {
-                (Some(&new), Some(&(old, _))) => self.types(&place.at_field(new), [new.0, old], [&new.0.kind, &old.kind], false),
+                (Some(&new), Some(&(old, _))) => self.types(
+                    &place.at_field(new),
+                    [new.0, old],
+                    [&new.0.kind, &old.kind],
+                    false,
+                ),
                 (Some(&new), None) => self.check_added_field(place, new),
                 (None, Some(&old)) => self.check_removed_field(place, old, &kept),
                 (None, None) => {}
@@ -254,38 +353,61 @@ impl<'a> Comparison<'a> {
     }
 
     fn is_required(&self, side: &SchemaSide<'a>, scope: Scope, field: &Field) -> bool {
-        field.label == Some(Label::Required) || self.applies_features() && side.features(scope, field).presence == Presence::Required
+        field.label == Some(Label::Required)
+            || self.applies_features() && side.features(scope, field).presence == Presence::Required
     }
 
     /// Returns whether a message field is group-encoded in one schema but not in the other.
     fn differ_in_encoding(&self, place: &Cursor<'a>, [new, old]: [&Field; 2]) -> bool {
         self.applies_features()
-            && self.reader.features(place.reader, new).is_delimited != self.writer.features(place.writer, old).is_delimited
+            && self.reader.features(place.reader, new).is_delimited
+                != self.writer.features(place.writer, old).is_delimited
     }
 
     fn check_added_field(&mut self, place: &Cursor<'a>, member: Member<'a>) {
         if self.is_required(&self.reader, place.reader, member.0) {
-            let reason = "the reader requires this field, and the writer does not have it".to_owned();
-            self.report(Change::RequiredAdded, &place.at_field(member), &member.0.name, reason);
+            let reason =
+                "the reader requires this field, and the writer does not have it".to_owned();
+            self.report(
+                Change::RequiredAdded,
+                &place.at_field(member),
+                &member.0.name,
+                reason,
+            );
         }
     }
 
-    fn check_removed_field(&mut self, place: &Cursor<'a>, member: Member<'a>, kept_oneofs: &HashSet<&str>) {
+    fn check_removed_field(
+        &mut self,
+        place: &Cursor<'a>,
+        member: Member<'a>,
+        kept_oneofs: &HashSet<&str>,
+    ) {
         let (change, reason) = match member {
             (_, Some(oneof)) if kept_oneofs.contains(oneof.name.as_str()) => (
                 Change::OneofFieldRemoved,
-                format!("the writer can set this field of the oneof {}, and the reader does not have it", oneof.name),
+                format!(
+                    "the writer can set this field of the oneof {}, and the reader does not have \
+                     it",
+                    oneof.name
+                ),
             ),
-            (field, None) if self.is_required(&self.writer, place.writer, field) => {
-                (Change::RequiredRemoved, "the writer has this field as required, and the reader does not have it".to_owned())
-            }
+            (field, None) if self.is_required(&self.writer, place.writer, field) => (
+                Change::RequiredRemoved,
+                "the writer has this field as required, and the reader does not have it".to_owned(),
+            ),
             _ => return,
         };
         self.report(change, &place.at_field(member), &member.0.name, reason);
     }
 
     /// Reports a reader oneof if the writer can set several of its fields at once.
-    fn oneof(&mut self, place: &Cursor<'a>, oneof: &'a Oneof, old_fields: &BTreeMap<i32, Member<'a>>) {
+    fn oneof(
+        &mut self,
+        place: &Cursor<'a>,
+        oneof: &'a Oneof,
+        old_fields: &BTreeMap<i32, Member<'a>>,
+    ) {
         let mut free = BTreeMap::new();
         let mut exclusive = HashMap::new();
         for field in &oneof.fields {
@@ -295,24 +417,50 @@ impl<'a> Comparison<'a> {
                 None => {}
             }
         }
-        let mut independent: Vec<&Field> = free.values().chain(exclusive.values()).copied().collect();
+        let mut independent: Vec<&Field> =
+            free.values().chain(exclusive.values()).copied().collect();
         independent.shared_sort_by_key(|field| field.number);
         if let [first, second, ..] = independent[..] {
-            let change = if free.len() > 1 { Change::SeveralMovedToOneof } else { Change::MovedToOneof };
-            let reason = format!("the writer can set both {} and {}, and the reader keeps only one of them", first.name, second.name);
-            self.report(change, &place.then(PathStep::Oneof(&oneof.name)), &oneof.name, reason);
+            let change = if free.len() > 1 {
+                Change::SeveralMovedToOneof
+            } else {
+                Change::MovedToOneof
+            };
+            let reason = format!(
+                "the writer can set both {} and {}, and the reader keeps only one of them",
+                first.name, second.name
+            );
+            self.report(
+                change,
+                &place.then(PathStep::Oneof(&oneof.name)),
+                &oneof.name,
+                reason,
+            );
         }
     }
 
     /// Compares the types of two fields, or their key or value types if `in_map`.
-    fn types(&mut self, place: &Cursor<'a>, fields: [&'a Field; 2], [new, old]: [&'a Type; 2], in_map: bool) {
-        let change = match (self.reader.shape(place.reader, new, in_map), self.writer.shape(place.writer, old, in_map)) {
+    fn types(
+        &mut self,
+        place: &Cursor<'a>,
+        fields: [&'a Field; 2],
+        [new, old]: [&'a Type; 2],
+        in_map: bool,
+    ) {
+        let change = match (
+            self.reader.shape(place.reader, new, in_map),
+            self.writer.shape(place.writer, old, in_map),
+        ) {
             (WireKind::Scalar(new), WireKind::Scalar(old)) if new != old => Change::ScalarKind,
             (WireKind::Scalar(family), WireKind::Scalar(_)) => {
                 if let [Some(new), Some(old)] = fields.map(|field| field.label)
                     && (new != old && family != "bytes" && !in_map)
                 {
-                    let reason = format!("the field is {} for the reader and {} for the writer", new.name(), old.name());
+                    let reason = format!(
+                        "the field is {} for the reader and {} for the writer",
+                        new.name(),
+                        old.name()
+                    );
                     self.report(Change::NumericLabel, place, &fields[0].name, reason);
                 }
                 return;
@@ -321,19 +469,33 @@ impl<'a> Comparison<'a> {
                 self.types(place, fields, [new_key, old_key], true);
                 return self.types(place, fields, [new_value, old_value], true);
             }
-            (WireKind::Message(..), WireKind::Message(..)) if !in_map && self.differ_in_encoding(place, fields) => {
-                let reason = "the message has a length on one side, and is DELIMITED on the other".to_owned();
+            (WireKind::Message(..), WireKind::Message(..))
+                if !in_map && self.differ_in_encoding(place, fields) =>
+            {
+                let reason = "the message has a length on one side, and is DELIMITED on the other"
+                    .to_owned();
                 return self.report(Change::Kind, place, &fields[0].name, reason);
             }
             (WireKind::Message(new_name, reader), WireKind::Message(old_name, writer)) => {
-                match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {
+                match (
+                    self.reader.definition(reader),
+                    self.writer.definition(writer),
+                    reader.zip(writer),
+                ) {
                     (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
-                        let inner =
-                            Cursor { reader, writer, path: new.1.into_iter().map(PathStep::Message).collect(), depth: place.depth + 1 };
+                        let inner = Cursor {
+                            reader,
+                            writer,
+                            path: new.1.into_iter().map(PathStep::Message).collect(),
+                            depth: place.depth + 1,
+                        };
                         // Only recurse into imported messages. Local messages are compared at their
                         // declaration.
                         if (new.2 || old.2) && !self.compare_imported(inner, new.0, old.0) {
-                            let reason = format!("the reader's {} cannot read the writer's", new_name.trim_start_matches('.'));
+                            let reason = format!(
+                                "the reader's {} cannot read the writer's",
+                                new_name.trim_start_matches('.')
+                            );
                             self.report(Change::NamedType, place, &fields[0].name, reason);
                         }
                         return;
@@ -349,18 +511,26 @@ impl<'a> Comparison<'a> {
 
     fn report_types(&mut self, change: Change, place: &Cursor<'_>, name: &str, types: [&Type; 2]) {
         let [new, old] = types.map(|kind| kind.to_string().trim_start_matches('.').to_owned());
-        self.report(change, place, name, format!("the reader expects {new}, and the writer writes {old}"));
+        self.report(
+            change,
+            place,
+            name,
+            format!("the reader expects {new}, and the writer writes {old}"),
+        );
     }
 
     /// Compares two messages, at least one of them imported. Returns whether they are compatible.
     fn compare_imported(&mut self, place: Cursor<'a>, new: &'a Message, old: &'a Message) -> bool {
         let before = self.found.len();
         let too_deep = place.depth > DEPTH;
-        if (too_deep || self.steps > MAX_EXHAUSTIVE_STEPS) && !self.seen.insert((place.reader, place.writer)) {
+        if (too_deep || self.steps > MAX_EXHAUSTIVE_STEPS)
+            && !self.seen.insert((place.reader, place.writer))
+        {
             return true;
         }
         if too_deep {
-            self.postponed.push((Cursor { depth: 0, ..place }, new, old));
+            self.postponed
+                .push((Cursor { depth: 0, ..place }, new, old));
         } else {
             self.message(&place, new, old);
         }
@@ -369,7 +539,18 @@ impl<'a> Comparison<'a> {
 }
 
 /// Returns the writer oneofs that the reader keeps by name or by field. Others may be removed.
-fn kept_oneofs<'a>(new: &'a Message, new_fields: &BTreeMap<i32, Member<'a>>, old_fields: &BTreeMap<i32, Member<'a>>) -> HashSet<&'a str> {
-    let by_field = old_fields.iter().filter(|(number, _)| new_fields.contains_key(number)).filter_map(|(_, member)| member.1);
-    new.oneofs.iter().chain(by_field).map(|oneof| oneof.name.as_str()).collect()
+fn kept_oneofs<'a>(
+    new: &'a Message,
+    new_fields: &BTreeMap<i32, Member<'a>>,
+    old_fields: &BTreeMap<i32, Member<'a>>,
+) -> HashSet<&'a str> {
+    let by_field = old_fields
+        .iter()
+        .filter(|(number, _)| new_fields.contains_key(number))
+        .filter_map(|(_, member)| member.1);
+    new.oneofs
+        .iter()
+        .chain(by_field)
+        .map(|oneof| oneof.name.as_str())
+        .collect()
 }

@@ -17,15 +17,38 @@ pub(crate) fn between(
     direction: Direction,
     report: &mut HazardReport,
 ) -> Result<(), SchemaError> {
-    let (Some(reader), Some(writer)) = (reader.downcast::<ProtobufSchema>(), writer.downcast::<ProtobufSchema>()) else { return Ok(()) };
+    let (Some(reader), Some(writer)) = (
+        reader.downcast::<ProtobufSchema>(),
+        writer.downcast::<ProtobufSchema>(),
+    ) else {
+        return Ok(());
+    };
     let (ours, theirs) = (reader.names(), writer.names());
-    let mut search = HazardSearch { reader: &ours, writer: &theirs, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
+    let mut search = HazardSearch {
+        reader: &ours,
+        writer: &theirs,
+        direction,
+        report,
+        seen: HashSet::new(),
+        waiting: VecDeque::new(),
+    };
     let file = reader.record_file();
-    search.declared([ours.package(file), theirs.package(writer.record_file())], &file.messages, &file.enums)?;
+    search.declared(
+        [ours.package(file), theirs.package(writer.record_file())],
+        &file.messages,
+        &file.enums,
+    )?;
     while let Some(scopes) = search.waiting.pop_front() {
-        match (ours.node(scopes[0]).definition, theirs.node(scopes[1]).definition) {
-            (Some((Definition::Message(read), _)), Some((Definition::Message(written), _))) => search.messages(scopes, read, written)?,
-            (Some((Definition::Enum(read), _)), Some((Definition::Enum(written), _))) => search.enums(read, written)?,
+        match (
+            ours.node(scopes[0]).definition,
+            theirs.node(scopes[1]).definition,
+        ) {
+            (Some((Definition::Message(read), _)), Some((Definition::Message(written), _))) => {
+                search.messages(scopes, read, written)?
+            }
+            (Some((Definition::Enum(read), _)), Some((Definition::Enum(written), _))) => {
+                search.enums(read, written)?
+            }
             _ => {}
         }
     }
@@ -35,16 +58,25 @@ pub(crate) fn between(
 /// Reports field and enum numbers that `protoc` would reject.
 pub(crate) fn within(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
     for file in files(schema) {
-        file.enums.iter().try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
+        file.enums
+            .iter()
+            .try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
         for message in all_messages(file) {
-            message.enums.iter().try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
+            message
+                .enums
+                .iter()
+                .try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
             let mut names = HashMap::new();
             for (Field { name, number, .. }, _) in message.all_fields() {
                 let place = report.name(&message.name, name)?;
                 if let Some(other) = names.insert(number, name) {
                     report_duplicate_number(&place, other, *number, report);
                 } else if is_reserved(message, *number, report)? {
-                    report.add("RESERVED_NUMBER_USED", &place, format!("its message reserves the number {number}"));
+                    report.add(
+                        "RESERVED_NUMBER_USED",
+                        &place,
+                        format!("its message reserves the number {number}"),
+                    );
                 }
             }
         }
@@ -53,11 +85,21 @@ pub(crate) fn within(schema: &dyn Schema, report: &mut HazardReport) -> Result<(
 }
 
 pub(crate) fn find_tags(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
-    files(schema).try_for_each(|file| collect_tags(&file.messages, file.package.as_deref().unwrap_or_default(), report))
+    files(schema).try_for_each(|file| {
+        collect_tags(
+            &file.messages,
+            file.package.as_deref().unwrap_or_default(),
+            report,
+        )
+    })
 }
 
 /// Collects tags by full field name, so that same-named fields cannot mask a tag's removal.
-fn collect_tags(messages: &[Message], outer: &str, report: &mut HazardReport) -> Result<(), SchemaError> {
+fn collect_tags(
+    messages: &[Message],
+    outer: &str,
+    report: &mut HazardReport,
+) -> Result<(), SchemaError> {
     for message in messages {
         let owner = report.name(outer, &message.name)?;
         for (field, _) in message.all_fields() {
@@ -71,34 +113,65 @@ fn collect_tags(messages: &[Message], outer: &str, report: &mut HazardReport) ->
 
 fn files(schema: &dyn Schema) -> impl Iterator<Item = &File> {
     let own = schema.downcast::<ProtobufSchema>();
-    own.into_iter().flat_map(|own| [&own.file].into_iter().chain(own.dependencies.iter().map(|(_, file)| file)))
+    own.into_iter().flat_map(|own| {
+        [&own.file]
+            .into_iter()
+            .chain(own.dependencies.iter().map(|(_, file)| file))
+    })
 }
 
 fn all_messages(file: &File) -> impl Iterator<Item = &Message> {
     let mut waiting: VecDeque<&Message> = file.messages.iter().collect();
-    std::iter::from_fn(move || waiting.pop_front().inspect(|&message| waiting.extend(&message.messages)))
+    std::iter::from_fn(move || {
+        waiting
+            .pop_front()
+            .inspect(|&message| waiting.extend(&message.messages))
+    })
 }
 
-fn report_duplicate_constants(enumeration: &Enum, report: &mut HazardReport) -> Result<(), SchemaError> {
+fn report_duplicate_constants(
+    enumeration: &Enum,
+    report: &mut HazardReport,
+) -> Result<(), SchemaError> {
     if bool_option(&enumeration.options, "allow_alias") == Some(true) {
         return Ok(());
     }
     let mut names = HashMap::new();
     for constant in &enumeration.constants {
         if let Some(other) = names.insert(constant.number, &constant.name) {
-            report_duplicate_number(&report.name(&enumeration.name, &constant.name)?, other, constant.number, report);
+            report_duplicate_number(
+                &report.name(&enumeration.name, &constant.name)?,
+                other,
+                constant.number,
+                report,
+            );
         }
     }
     Ok(())
 }
 
 fn report_duplicate_number(place: &str, other: &str, number: i32, report: &mut HazardReport) {
-    report.add("NUMBER_USED_TWICE", place, format!("{other} has the number {number} too, so no record can tell them apart"));
+    report.add(
+        "NUMBER_USED_TWICE",
+        place,
+        format!("{other} has the number {number} too, so no record can tell them apart"),
+    );
 }
 
-fn is_reserved(message: &Message, number: i32, report: &mut HazardReport) -> Result<bool, SchemaError> {
-    report.spend(message.reserved.len() + message.reserved.iter().map(Vec::len).sum::<usize>() / 16)?;
-    Ok(message.reserved.iter().flatten().filter_map(Span::bounds).any(|(first, last)| (first..=last).contains(&number)))
+fn is_reserved(
+    message: &Message,
+    number: i32,
+    report: &mut HazardReport,
+) -> Result<bool, SchemaError> {
+    report.spend(
+        message.reserved.len() + message.reserved.iter().map(Vec::len).sum::<usize>() / 16,
+    )?;
+    Ok(message
+        .reserved
+        .iter()
+        .flatten()
+        .filter_map(Span::bounds)
+        .any(|(first, last)| (first..=last).contains(&number)))
 }
 
 /// A reader scope and the corresponding writer scope.
@@ -124,35 +197,83 @@ impl HazardSearch<'_> {
     }
 
     /// Pairs the reader's types in a scope with the writer's types of the same name.
-    fn declared(&mut self, [ours, theirs]: ScopePair, messages: &[Message], enums: &[Enum]) -> Result<(), SchemaError> {
-        let mut names = messages.iter().map(|message| &message.name).chain(enums.iter().map(|enumeration| &enumeration.name));
-        names.try_for_each(|name| self.visit(self.reader.below(ours, name), self.writer.below(theirs, name)))
+    fn declared(
+        &mut self,
+        [ours, theirs]: ScopePair,
+        messages: &[Message],
+        enums: &[Enum],
+    ) -> Result<(), SchemaError> {
+        let mut names = messages
+            .iter()
+            .map(|message| &message.name)
+            .chain(enums.iter().map(|enumeration| &enumeration.name));
+        names.try_for_each(|name| {
+            self.visit(
+                self.reader.below(ours, name),
+                self.writer.below(theirs, name),
+            )
+        })
     }
 
-    fn messages(&mut self, scopes: ScopePair, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
-        let by_name: HashMap<&str, &Field> = theirs.all_fields().map(|(field, _)| (field.name.as_str(), field)).collect();
-        let by_number: HashMap<i32, &Field> = theirs.all_fields().map(|(field, _)| (field.number, field)).collect();
-        let own_names: HashSet<&str> = ours.all_fields().map(|(field, _)| field.name.as_str()).collect();
+    fn messages(
+        &mut self,
+        scopes: ScopePair,
+        ours: &Message,
+        theirs: &Message,
+    ) -> Result<(), SchemaError> {
+        let by_name: HashMap<&str, &Field> = theirs
+            .all_fields()
+            .map(|(field, _)| (field.name.as_str(), field))
+            .collect();
+        let by_number: HashMap<i32, &Field> = theirs
+            .all_fields()
+            .map(|(field, _)| (field.number, field))
+            .collect();
+        let own_names: HashSet<&str> = ours
+            .all_fields()
+            .map(|(field, _)| field.name.as_str())
+            .collect();
         self.report.spend(by_name.len())?;
         for (field, _) in ours.all_fields() {
             let (place, number) = (self.report.name(&ours.name, &field.name)?, field.number);
             match (by_name.get(field.name.as_str()), by_number.get(&number)) {
-                (Some(namesake), _) if namesake.number == number => self.fields(scopes, &place, field, namesake)?,
+                (Some(namesake), _) if namesake.number == number => {
+                    self.fields(scopes, &place, field, namesake)?
+                }
                 (Some(namesake), source) => {
-                    let gets = source.map_or_else(|| "no value".to_owned(), |source| format!("the value of {}", source.name));
-                    let reason = format!("its number is {} for the writer and {number} for the reader, which gets {gets}", namesake.number);
+                    let gets = source.map_or_else(
+                        || "no value".to_owned(),
+                        |source| format!("the value of {}", source.name),
+                    );
+                    let reason = format!(
+                        "its number is {} for the writer and {number} for the reader, which gets \
+                         {gets}",
+                        namesake.number
+                    );
                     self.report.add("FIELD_NUMBER_CHANGED", &place, reason);
                 }
                 // A field that was only renamed keeps its values.
-                (None, Some(source)) if !own_names.contains(source.name.as_str()) && is_renamed(field, source) => {
+                (None, Some(source))
+                    if !own_names.contains(source.name.as_str()) && is_renamed(field, source) =>
+                {
                     self.fields(scopes, &place, field, source)?;
                 }
                 (None, Some(source)) => {
-                    let reason = format!("the writer uses the number {number} for {}, whose values the reader gets here", source.name);
+                    let reason = format!(
+                        "the writer uses the number {number} for {}, whose values the reader gets \
+                         here",
+                        source.name
+                    );
                     self.report.add("FIELD_NUMBER_REUSED", &place, reason);
                 }
-                (None, None) if self.direction == Direction::Backward && is_reserved(theirs, number, self.report)? => {
-                    let reason = format!("the writer reserves the number {number}, so older records may have another field under it");
+                (None, None)
+                    if self.direction == Direction::Backward
+                        && is_reserved(theirs, number, self.report)? =>
+                {
+                    let reason = format!(
+                        "the writer reserves the number {number}, so older records may have \
+                         another field under it"
+                    );
                     self.report.add("RESERVED_NUMBER_USED", &place, reason);
                 }
                 (None, None) => {}
@@ -163,21 +284,41 @@ impl HazardSearch<'_> {
     }
 
     /// Reports fields that are a group on only one side. Generated code treats them as unknown.
-    fn encodings(&mut self, scopes: ScopePair, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
+    fn encodings(
+        &mut self,
+        scopes: ScopePair,
+        ours: &Message,
+        theirs: &Message,
+    ) -> Result<(), SchemaError> {
         let written = encodings(self.writer, scopes[1], theirs);
         self.report.spend(written.len())?;
         for (number, (name, reads_group)) in encodings(self.reader, scopes[0], ours) {
             let place = self.report.name(&ours.name, &name)?;
-            if written.get(&number).is_some_and(|&(_, writes_group)| writes_group != reads_group) {
+            if written
+                .get(&number)
+                .is_some_and(|&(_, writes_group)| writes_group != reads_group)
+            {
                 let side = if reads_group { "reader" } else { "writer" };
-                self.report.add("ENCODING_CHANGED", &place, format!("only the {side} has it as a group, so the reader gets no value"));
+                self.report.add(
+                    "ENCODING_CHANGED",
+                    &place,
+                    format!("only the {side} has it as a group, so the reader gets no value"),
+                );
             }
         }
         Ok(())
     }
 
-    fn fields(&mut self, scopes: ScopePair, place: &str, ours: &Field, theirs: &Field) -> Result<(), SchemaError> {
-        let is_repeated = |field: &Field| field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
+    fn fields(
+        &mut self,
+        scopes: ScopePair,
+        place: &str,
+        ours: &Field,
+        theirs: &Field,
+    ) -> Result<(), SchemaError> {
+        let is_repeated = |field: &Field| {
+            field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..))
+        };
         if is_repeated(theirs) && !is_repeated(ours) {
             self.report.add(
                 "REPEATED_TO_SINGLE",
@@ -185,37 +326,61 @@ impl HazardSearch<'_> {
                 "the writer can write several values, and the reader keeps at most one".to_owned(),
             );
         }
-        let is_required = |names: &SymbolTable<'_>, scope, field| names.node(scope).features.of_field(field).presence == Presence::Required;
+        let is_required = |names: &SymbolTable<'_>, scope, field| {
+            names.node(scope).features.of_field(field).presence == Presence::Required
+        };
         let is_always_written = is_required(self.writer, scopes[1], theirs);
         if is_required(self.reader, scopes[0], ours) && !is_always_written {
-            self.report.add("REQUIRED_ADDED", place, "the reader requires it, and the writer may leave it out".to_owned());
+            self.report.add(
+                "REQUIRED_ADDED",
+                place,
+                "the reader requires it, and the writer may leave it out".to_owned(),
+            );
         }
         if !(is_always_written || is_repeated(ours) || is_repeated(theirs)) {
             let (read, read_number) = field_default(self.reader, scopes[0], ours, self.report)?;
-            let (written, written_number) = field_default(self.writer, scopes[1], theirs, self.report)?;
+            let (written, written_number) =
+                field_default(self.writer, scopes[1], theirs, self.report)?;
             if read != written && (read_number.is_none() || read_number != written_number) {
-                let reason =
-                    format!("the default is {written:.100} for the writer and {read:.100} for the reader, and records do not hold it");
+                let reason = format!(
+                    "the default is {written:.100} for the writer and {read:.100} for the reader, \
+                     and records do not hold it"
+                );
                 self.report.add("DEFAULT_CHANGED", place, reason);
             }
         }
         self.types(scopes, place, &ours.kind, &theirs.kind)
     }
 
-    fn types(&mut self, scopes: ScopePair, place: &str, ours: &Type, theirs: &Type) -> Result<(), SchemaError> {
+    fn types(
+        &mut self,
+        scopes: ScopePair,
+        place: &str,
+        ours: &Type,
+        theirs: &Type,
+    ) -> Result<(), SchemaError> {
         match (ours, theirs) {
             (Type::Map(our_key, our_value), Type::Map(their_key, their_value)) => {
                 self.types(scopes, place, our_key, their_key)?;
                 self.types(scopes, place, our_value, their_value)
             }
             (Type::Named(read), Type::Named(written)) => {
-                let (ours, theirs) = (self.reader.find_type(scopes[0], read), self.writer.find_type(scopes[1], written));
-                let is_narrower = match (integer_value_range(self.reader, ours, read), integer_value_range(self.writer, theirs, written)) {
+                let (ours, theirs) = (
+                    self.reader.find_type(scopes[0], read),
+                    self.writer.find_type(scopes[1], written),
+                );
+                let is_narrower = match (
+                    integer_value_range(self.reader, ours, read),
+                    integer_value_range(self.writer, theirs, written),
+                ) {
                     (Some(read), Some(written)) => written.0 < read.0 || written.1 > read.1,
                     _ => read == "string" && written == "bytes",
                 };
                 if is_narrower {
-                    let reason = format!("the writer writes {written}, and the reader takes {read}, which cannot hold all its values");
+                    let reason = format!(
+                        "the writer writes {written}, and the reader takes {read}, which cannot \
+                         hold all its values"
+                    );
                     self.report.add("TYPE_NARROWED", place, reason);
                 }
                 self.visit(ours, theirs)
@@ -225,11 +390,18 @@ impl HazardSearch<'_> {
     }
 
     fn enums(&mut self, ours: &Enum, theirs: &Enum) -> Result<(), SchemaError> {
-        let numbers: HashMap<&str, i32> = ours.constants.iter().map(|constant| (constant.name.as_str(), constant.number)).collect();
+        let numbers: HashMap<&str, i32> = ours
+            .constants
+            .iter()
+            .map(|constant| (constant.name.as_str(), constant.number))
+            .collect();
         let used: HashSet<i32> = numbers.values().copied().collect();
         self.report.spend(numbers.len())?;
         for constant in &theirs.constants {
-            let (place, written) = (self.report.name(&ours.name, &constant.name)?, constant.number);
+            let (place, written) = (
+                self.report.name(&ours.name, &constant.name)?,
+                constant.number,
+            );
             match numbers.get(constant.name.as_str()) {
                 Some(&read) if read != written => {
                     self.report.add(
@@ -243,7 +415,9 @@ impl HazardSearch<'_> {
                     self.report.add(
                         "ENUM_SYMBOL_REMOVED",
                         &place,
-                        format!("the writer can write it, and the reader has no name for {written}"),
+                        format!(
+                            "the writer can write it, and the reader has no name for {written}"
+                        ),
                     );
                 }
                 _ => {}
@@ -254,16 +428,45 @@ impl HazardSearch<'_> {
 }
 
 /// Maps each field number to the field's name and whether it is encoded as a group.
-fn encodings(names: &SymbolTable<'_>, scope: Scope, message: &Message) -> BTreeMap<i32, (String, bool)> {
+fn encodings(
+    names: &SymbolTable<'_>,
+    scope: Scope,
+    message: &Message,
+) -> BTreeMap<i32, (String, bool)> {
     let node = names.node(scope);
-    let is_plain_message = |found: Scope| names.message(found).is_some() && names.node(found).map_entry.is_none();
-    let may_be_group = |field: &Field| field.kind.name().and_then(|name| names.find_type(scope, name)).is_some_and(is_plain_message);
-    let oneofs = message.oneofs.iter().map(|oneof| (node.features.resolve_for_oneof(oneof), &oneof.fields, &oneof.groups));
+    let is_plain_message =
+        |found: Scope| names.message(found).is_some() && names.node(found).map_entry.is_none();
+    let may_be_group = |field: &Field| {
+        field
+            .kind
+            .name()
+            .and_then(|name| names.find_type(scope, name))
+            .is_some_and(is_plain_message)
+    };
+    let oneofs = message.oneofs.iter().map(|oneof| {
+        (
+            node.features.resolve_for_oneof(oneof),
+            &oneof.fields,
+            &oneof.groups,
+        )
+    });
     let mut found = BTreeMap::new();
-    for (features, fields, groups) in oneofs.chain([(node.features, &message.fields, &message.groups)]) {
-        let is_group = |field: &Field| features.of_field(field).is_delimited && node.map_entry.is_none() && may_be_group(field);
-        found.extend(fields.iter().map(|field| (field.number, (field.name.clone(), is_group(field)))));
-        found.extend(groups.iter().map(|group| (group.number, (group.as_field().name, true))));
+    for (features, fields, groups) in
+        oneofs.chain([(node.features, &message.fields, &message.groups)])
+    {
+        let is_group = |field: &Field| {
+            features.of_field(field).is_delimited && node.map_entry.is_none() && may_be_group(field)
+        };
+        found.extend(
+            fields
+                .iter()
+                .map(|field| (field.number, (field.name.clone(), is_group(field)))),
+        );
+        found.extend(
+            groups
+                .iter()
+                .map(|group| (group.number, (group.as_field().name, true))),
+        );
     }
     found
 }
@@ -276,10 +479,20 @@ fn field_default<'a>(
     field: &'a Field,
     report: &mut HazardReport,
 ) -> Result<(&'a str, Option<f64>), SchemaError> {
-    let (type_name, stated) = (field.kind.name().unwrap_or_default(), field.default.as_deref());
-    if let Some((Definition::Enum(enumeration), _)) = names.find_type(scope, type_name).and_then(|found| names.node(found).definition) {
+    let (type_name, stated) = (
+        field.kind.name().unwrap_or_default(),
+        field.default.as_deref(),
+    );
+    if let Some((Definition::Enum(enumeration), _)) = names
+        .find_type(scope, type_name)
+        .and_then(|found| names.node(found).definition)
+    {
         report.spend(stated.map_or(0, |_| enumeration.constants.len() / 16))?;
-        if let Some(constant) = enumeration.constants.iter().find(|constant| stated.is_none_or(|name| name == constant.name)) {
+        if let Some(constant) = enumeration
+            .constants
+            .iter()
+            .find(|constant| stated.is_none_or(|name| name == constant.name))
+        {
             return Ok((&constant.name, Some(constant.number.into())));
         }
     }
@@ -298,7 +511,11 @@ fn is_renamed(ours: &Field, theirs: &Field) -> bool {
     ours.rsplit('.').next() == theirs.rsplit('.').next()
 }
 
-fn integer_value_range(names: &SymbolTable<'_>, definition: Option<Scope>, name: &str) -> Option<(i128, i128)> {
+fn integer_value_range(
+    names: &SymbolTable<'_>,
+    definition: Option<Scope>,
+    name: &str,
+) -> Option<(i128, i128)> {
     let is_enum = definition.is_some_and(|scope| names.message(scope).is_none());
     Some(match if is_enum { "int32" } else { name } {
         "bool" => (0, 1),

@@ -37,20 +37,35 @@ use self::names::SymbolTable;
 use self::printer::PrintMode;
 use self::tree::{ElementBudget, File};
 use crate::compatibility::Policy;
-use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
+use crate::model::{
+    Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness,
+};
 
-pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
+pub(crate) fn parse(
+    text: &str,
+    dependencies: &[Dependency],
+    strictness: Strictness,
+) -> Result<Arc<dyn Schema>, SchemaError> {
     let mut budget = ElementBudget::default();
     let file = parse_file(text, &mut budget)?;
     let mut imported = Vec::new();
     for Dependency { name, text } in dependencies {
-        imported.push((name.clone(), parse_file(text, &mut budget).map_err(|error| error.within(&format!("in the reference {name:?}")))?));
+        imported.push((
+            name.clone(),
+            parse_file(text, &mut budget)
+                .map_err(|error| error.within(&format!("in the reference {name:?}")))?,
+        ));
     }
-    let schema = ProtobufSchema { canonical: printer::print(&file, PrintMode::Everything)?, file, dependencies: imported };
+    let schema = ProtobufSchema {
+        canonical: printer::print(&file, PrintMode::Everything)?,
+        file,
+        dependencies: imported,
+    };
     if strictness == Strictness::New {
         schema.normalized()?;
         // Check that the canonical text parses, because the registry stores and reloads it.
-        parser::parse(&schema.canonical, &mut ElementBudget::default()).map_err(|error| error.within("in the canonical text"))?;
+        parser::parse(&schema.canonical, &mut ElementBudget::default())
+            .map_err(|error| error.within("in the canonical text"))?;
     }
     Ok(Arc::new(schema))
 }
@@ -67,8 +82,17 @@ pub fn descriptor_text(file: &FileDescriptor) -> Result<String, SchemaError> {
 pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
     let file = parse_file(text, &mut ElementBudget::default())?;
     let mut seen = HashSet::new();
-    let all = [file.imports, file.public_imports, file.weak_imports, file.option_imports];
-    Ok(all.into_iter().flatten().filter(|path| seen.insert(path.clone())).collect())
+    let all = [
+        file.imports,
+        file.public_imports,
+        file.weak_imports,
+        file.option_imports,
+    ];
+    Ok(all
+        .into_iter()
+        .flatten()
+        .filter(|path| seen.insert(path.clone()))
+        .collect())
 }
 
 fn parse_file(text: &str, budget: &mut ElementBudget) -> Result<File, SchemaError> {
@@ -92,22 +116,52 @@ struct ProtobufSchema {
 impl ProtobufSchema {
     /// Returns all importable files. A dependency overrides a built-in file with the same path.
     fn importable_files(&self) -> Vec<(&str, &File)> {
-        let replaced = |path: &String| self.dependencies.iter().any(|dependency| dependency.0 == *path);
+        let replaced = |path: &String| {
+            self.dependencies
+                .iter()
+                .any(|dependency| dependency.0 == *path)
+        };
         let built_in = built_in::files().iter().filter(|(path, _)| !replaced(path));
-        built_in.chain(&self.dependencies).map(|(path, file)| (path.as_str(), file)).collect()
+        built_in
+            .chain(&self.dependencies)
+            .map(|(path, file)| (path.as_str(), file))
+            .collect()
     }
 
     fn names(&self) -> SymbolTable<'_> {
-        SymbolTable::new(&self.importable_files().into_iter().map(|(_, file)| file).chain([&self.file]).collect::<Vec<_>>())
+        SymbolTable::new(
+            &self
+                .importable_files()
+                .into_iter()
+                .map(|(_, file)| file)
+                .chain([&self.file])
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Returns the file that defines the record types, following a schema that is just a public
     /// import.
     fn record_file(&self) -> &File {
-        let File { messages, enums, imports, services, extends, public_imports, .. } = &self.file;
-        let is_empty = messages.is_empty() && enums.is_empty() && imports.is_empty() && services.is_empty() && extends.is_empty();
+        let File {
+            messages,
+            enums,
+            imports,
+            services,
+            extends,
+            public_imports,
+            ..
+        } = &self.file;
+        let is_empty = messages.is_empty()
+            && enums.is_empty()
+            && imports.is_empty()
+            && services.is_empty()
+            && extends.is_empty();
         match &public_imports[..] {
-            [only] if is_empty => self.importable_files().into_iter().find(|(path, _)| path == only).map_or(&self.file, |(_, file)| file),
+            [only] if is_empty => self
+                .importable_files()
+                .into_iter()
+                .find(|(path, _)| path == only)
+                .map_or(&self.file, |(_, file)| file),
             _ => &self.file,
         }
     }
@@ -115,7 +169,9 @@ impl ProtobufSchema {
 
 impl fmt::Debug for ProtobufSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ProtobufSchema").field(&self.canonical).finish()
+        f.debug_tuple("ProtobufSchema")
+            .field(&self.canonical)
+            .finish()
     }
 }
 
@@ -129,8 +185,12 @@ impl Schema for ProtobufSchema {
     }
 
     fn normalized(&self) -> Result<String, SchemaError> {
-        let text = printer::print(&normalize::normalize(&self.file, &self.names())?, PrintMode::Everything)?;
-        parser::parse(&text, &mut ElementBudget::default()).map_err(|error| error.within("in the normalized text"))?;
+        let text = printer::print(
+            &normalize::normalize(&self.file, &self.names())?,
+            PrintMode::Everything,
+        )?;
+        parser::parse(&text, &mut ElementBudget::default())
+            .map_err(|error| error.within("in the normalized text"))?;
         Ok(text)
     }
 
@@ -138,7 +198,11 @@ impl Schema for ProtobufSchema {
         match format.to_ascii_lowercase().as_str() {
             "ignore_extensions" => printer::print(&self.file, PrintMode::NoExtensions),
             "serialized" => {
-                let known = self.importable_files().into_iter().map(|(path, _)| path).collect();
+                let known = self
+                    .importable_files()
+                    .into_iter()
+                    .map(|(path, _)| path)
+                    .collect();
                 Ok(STANDARD.encode(descriptor::write(&self.file, &self.names(), &known)))
             }
             _ => Ok(self.canonical.clone()),
@@ -146,30 +210,61 @@ impl Schema for ProtobufSchema {
     }
 
     fn pretty(&self) -> String {
-        self.canonical.trim().lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+        self.canonical
+            .trim()
+            .lines()
+            .map(str::trim_end)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     fn name(&self) -> Option<String> {
         let file = self.record_file();
-        let first = file.messages.first().map(|message| &message.name).or(file.enums.first().map(|enumeration| &enumeration.name));
+        let first = file
+            .messages
+            .first()
+            .map(|message| &message.name)
+            .or(file.enums.first().map(|enumeration| &enumeration.name));
         first.map(|name| file.qualify(name))
     }
 
     fn has_top_level_field(&self, name: &str) -> bool {
-        self.record_file().messages.iter().flat_map(|message| &message.fields).any(|field| field.name == name)
+        self.record_file()
+            .messages
+            .iter()
+            .flat_map(|message| &message.fields)
+            .any(|field| field.name == name)
     }
 
-    fn incompatibilities(&self, writer: &dyn Schema, _: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
-        let other_format =
-            || SchemaError::Invalid(format!("a Protobuf schema cannot be compared with one of type {}", writer.schema_type()));
+    fn incompatibilities(
+        &self,
+        writer: &dyn Schema,
+        _: Policy,
+    ) -> Result<Vec<Incompatibility>, SchemaError> {
+        let other_format = || {
+            SchemaError::Invalid(format!(
+                "a Protobuf schema cannot be compared with one of type {}",
+                writer.schema_type()
+            ))
+        };
         let writer: &ProtobufSchema = writer.downcast().ok_or_else(other_format)?;
         Ok(compare::compare(
-            SchemaSide { file: &self.file, names: &self.names() },
-            SchemaSide { file: &writer.file, names: &writer.names() },
+            SchemaSide {
+                file: &self.file,
+                names: &self.names(),
+            },
+            SchemaSide {
+                file: &writer.file,
+                names: &writer.names(),
+            },
         ))
     }
 
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
-        Ok(Box::new(codec::ProtobufCodec::new(self.record_file(), &self.names(), options)?))
+        Ok(Box::new(codec::ProtobufCodec::new(
+            self.record_file(),
+            &self.names(),
+            options,
+        )?))
     }
 }

@@ -17,8 +17,14 @@ const BYTES_OF_DECLARATION: usize = 64;
 
 /// Rejects a file whose names are too expensive to process. Each name segment adds a scope to every
 /// lookup, and a descriptor repeats an extended message's name for each extension field.
-pub(super) fn check_name_limits(file: &File, budget: &mut ElementBudget) -> Result<(), SchemaError> {
-    let parts = file.package.as_ref().map_or(Ok(0), |package| check_name(package, 0, budget))?;
+pub(super) fn check_name_limits(
+    file: &File,
+    budget: &mut ElementBudget,
+) -> Result<(), SchemaError> {
+    let parts = file
+        .package
+        .as_ref()
+        .map_or(Ok(0), |package| check_name(package, 0, budget))?;
     check_scope(parts, &file.messages, &file.enums, &file.extends, budget)
 }
 
@@ -32,20 +38,38 @@ fn check_scope(
     for extend in extends {
         budget.spend(extend.name.len() / BYTES_OF_DECLARATION * extend.fields.len())?;
     }
-    for name in extends.iter().flat_map(|extend| &extend.fields).map(|field| &field.name).chain(enums.iter().map(|item| &item.name)) {
+    for name in extends
+        .iter()
+        .flat_map(|extend| &extend.fields)
+        .map(|field| &field.name)
+        .chain(enums.iter().map(|item| &item.name))
+    {
         check_name(name, parts, budget)?;
     }
     for message in messages {
-        check_scope(check_name(&message.name, parts, budget)?, &message.messages, &message.enums, &message.extends, budget)?;
+        check_scope(
+            check_name(&message.name, parts, budget)?,
+            &message.messages,
+            &message.enums,
+            &message.extends,
+            budget,
+        )?;
     }
     Ok(())
 }
 
 /// Checks a name, and returns the number of segments in its full name.
-fn check_name(name: &str, outer_parts: usize, budget: &mut ElementBudget) -> Result<usize, SchemaError> {
+fn check_name(
+    name: &str,
+    outer_parts: usize,
+    budget: &mut ElementBudget,
+) -> Result<usize, SchemaError> {
     let dots = name.matches('.').count();
     if outer_parts + dots >= MAX_SEGMENTS {
-        return Err(SchemaError::TooLarge(format!("the full name of {:?} has more than {MAX_SEGMENTS} parts", format!("{name:.40}"))));
+        return Err(SchemaError::TooLarge(format!(
+            "the full name of {:?} has more than {MAX_SEGMENTS} parts",
+            format!("{name:.40}")
+        )));
     }
     budget.spend(dots).map(|()| outer_parts + dots + 1)
 }
@@ -87,21 +111,41 @@ pub(super) struct SymbolTable<'a> {
 impl<'a> SymbolTable<'a> {
     /// Collects the names in the files. For duplicates, the last definition wins.
     pub(super) fn new(files: &[&'a File]) -> SymbolTable<'a> {
-        let mut names = SymbolTable { nodes: vec![Node::default()], children: HashMap::new() };
+        let mut names = SymbolTable {
+            nodes: vec![Node::default()],
+            children: HashMap::new(),
+        };
         for file in files {
-            let package = file.package.as_ref().map_or(Scope::ROOT, |package| names.declare(Scope::ROOT, package));
-            names.collect(file, (package, Features::from_file(file)), &file.messages, &file.enums, &file.extends);
+            let package = file
+                .package
+                .as_ref()
+                .map_or(Scope::ROOT, |package| names.declare(Scope::ROOT, package));
+            names.collect(
+                file,
+                (package, Features::from_file(file)),
+                &file.messages,
+                &file.enums,
+                &file.extends,
+            );
         }
         names
     }
 
-    fn collect(&mut self, file: &'a File, outer: (Scope, Features), messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend]) {
+    fn collect(
+        &mut self,
+        file: &'a File,
+        outer: (Scope, Features),
+        messages: &'a [Message],
+        enums: &'a [Enum],
+        extends: &'a [Extend],
+    ) {
         let (scope, features) = outer;
         for extend in extends {
             for field in &extend.fields {
                 let own = self.declare(scope, &field.name);
                 let node = &mut self.nodes[own.0];
-                (node.extension, node.extendee, node.features) = (Some(field), extend.name.as_str(), features);
+                (node.extension, node.extendee, node.features) =
+                    (Some(field), extend.name.as_str(), features);
             }
         }
         for message in messages {
@@ -109,7 +153,13 @@ impl<'a> SymbolTable<'a> {
             self.nodes[own.0].definition = Some((Definition::Message(message), file));
             self.nodes[own.0].map_entry = message.map_entry();
             self.nodes[own.0].features = features.with(&message.options);
-            self.collect(file, (own, self.nodes[own.0].features), &message.messages, &message.enums, &message.extends);
+            self.collect(
+                file,
+                (own, self.nodes[own.0].features),
+                &message.messages,
+                &message.enums,
+                &message.extends,
+            );
         }
         for enumeration in enums {
             let own = self.declare(scope, &enumeration.name);
@@ -121,7 +171,11 @@ impl<'a> SymbolTable<'a> {
     fn declare(&mut self, scope: Scope, path: &'a str) -> Scope {
         path.split('.').fold(scope, |parent, name| {
             *self.children.entry((parent, name)).or_insert_with(|| {
-                self.nodes.push(Node { name, parent: Some(parent), ..Node::default() });
+                self.nodes.push(Node {
+                    name,
+                    parent: Some(parent),
+                    ..Node::default()
+                });
                 Scope(self.nodes.len() - 1)
             })
         })
@@ -142,7 +196,9 @@ impl<'a> SymbolTable<'a> {
 
     /// Looks up a dotted path relative to `scope`.
     pub(super) fn below(&self, scope: Scope, path: &str) -> Option<Scope> {
-        path.split('.').try_fold(scope, |parent, name| self.children.get(&(parent, name)).copied())
+        path.split('.').try_fold(scope, |parent, name| {
+            self.children.get(&(parent, name)).copied()
+        })
     }
 
     /// Returns the child scope `name`, which must have been declared in `scope`.
@@ -151,7 +207,9 @@ impl<'a> SymbolTable<'a> {
     }
 
     pub(super) fn package(&self, file: &File) -> Scope {
-        file.package.as_ref().map_or(Scope::ROOT, |package| self.enter(Scope::ROOT, package))
+        file.package
+            .as_ref()
+            .map_or(Scope::ROOT, |package| self.enter(Scope::ROOT, package))
     }
 
     pub(super) fn find_type(&self, scope: Scope, name: &str) -> Option<Scope> {
@@ -163,8 +221,12 @@ impl<'a> SymbolTable<'a> {
     }
 
     fn find(&self, scope: Scope, name: &str, fits: fn(&Node<'_>) -> bool) -> Option<Scope> {
-        let (scope, name) = name.strip_prefix('.').map_or((scope, name), |absolute| (Scope::ROOT, absolute));
-        self.enclosing_scopes(scope).filter_map(|outer| self.below(outer, name)).find(|&found| fits(self.node(found)))
+        let (scope, name) = name
+            .strip_prefix('.')
+            .map_or((scope, name), |absolute| (Scope::ROOT, absolute));
+        self.enclosing_scopes(scope)
+            .filter_map(|outer| self.below(outer, name))
+            .find(|&found| fits(self.node(found)))
     }
 
     fn enclosing_scopes(&self, scope: Scope) -> impl Iterator<Item = Scope> {
@@ -180,8 +242,11 @@ impl<'a> SymbolTable<'a> {
 
     /// Returns the name segments of `scope` relative to its ancestor `outer`.
     pub(super) fn path(&self, outer: Scope, scope: Scope) -> Vec<&'a str> {
-        let mut path: Vec<&str> =
-            self.enclosing_scopes(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
+        let mut path: Vec<&str> = self
+            .enclosing_scopes(scope)
+            .take_while(|&inner| inner != outer)
+            .map(|inner| self.node(inner).name)
+            .collect();
         path.reverse();
         path
     }

@@ -2,7 +2,9 @@
 
 /// Parses a decimal, hexadecimal or octal integer.
 pub(super) fn parse_integer(text: &str) -> Option<i128> {
-    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    let (sign, digits) = text
+        .strip_prefix('-')
+        .map_or((1, text), |digits| (-1, digits));
     let (radix, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
         [b'0', _, ..] => (8, &digits[1..]),
@@ -20,15 +22,27 @@ pub(super) fn normal(text: &str) -> Option<String> {
         return None;
     }
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
-    let double = digits.parse::<f64>().ok().filter(|double| double.is_finite())?;
+    let double = digits
+        .parse::<f64>()
+        .ok()
+        .filter(|double| double.is_finite())?;
     let single = digits.parse::<f32>().ok()?;
     // Java parses a number as a float if that prints the same, which exposes its rounding error.
-    let is_single =
-        single.is_finite() && (text.ends_with(['f', 'F']) || !text.ends_with(['d', 'D']) && single.to_string() == double.to_string());
+    let is_single = single.is_finite()
+        && (text.ends_with(['f', 'F'])
+            || !text.ends_with(['d', 'D']) && single.to_string() == double.to_string());
     let value = if is_single { f64::from(single) } else { double };
     let shortest = value.to_string();
-    if shortest.split_once('.').is_none_or(|parts| parts.1.len() <= 3) {
+    if shortest
+        .split_once('.')
+        .is_none_or(|parts| parts.1.len() <= 3)
+    {
         return Some(shortest);
     }
-    Some(format!("{value:.3}").trim_end_matches('0').trim_end_matches('.').to_owned())
+    Some(
+        format!("{value:.3}")
+            .trim_end_matches('0')
+            .trim_end_matches('.')
+            .to_owned(),
+    )
 }

@@ -17,7 +17,9 @@ fn message_name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
 }
 
 pub fn message_name(schema: &dyn Schema, path: &[i32]) -> Option<String> {
-    schema.downcast().and_then(|schema| message_name_at(schema, path))
+    schema
+        .downcast()
+        .and_then(|schema| message_name_at(schema, path))
 }
 
 pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
@@ -29,7 +31,9 @@ pub fn all_messages(schema: &dyn Schema) -> Vec<(Vec<i32>, String)> {
     let (mut names, mut parents) = (Vec::new(), vec![Vec::new()]);
     while let Some(parent) = parents.pop() {
         for path in (0..).map(|index| [&parent[..], &[index]].concat()) {
-            let Some(name) = message_name(schema, &path) else { break };
+            let Some(name) = message_name(schema, &path) else {
+                break;
+            };
             names.push((path.clone(), name));
             parents.push(path);
         }
@@ -39,16 +43,29 @@ pub fn all_messages(schema: &dyn Schema) -> Vec<(Vec<i32>, String)> {
 
 /// Returns the full names of the top-level messages and enums.
 pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
-    let Some(file) = schema.downcast().map(ProtobufSchema::record_file) else { return Vec::new() };
-    let names = file.messages.iter().map(|message| &message.name).chain(file.enums.iter().map(|enumeration| &enumeration.name));
+    let Some(file) = schema.downcast().map(ProtobufSchema::record_file) else {
+        return Vec::new();
+    };
+    let names = file
+        .messages
+        .iter()
+        .map(|message| &message.name)
+        .chain(file.enums.iter().map(|enumeration| &enumeration.name));
     names.map(|name| file.qualify(name)).collect()
 }
 
 /// Resolves the message at `path` (returned at index 0) and the types it uses, minus extensions.
 pub fn resolve_message_types(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
     let invalid = |reason: &str| SchemaError::Invalid(reason.to_owned());
-    let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("the schema is not a Protobuf schema"))?;
+    let schema: &ProtobufSchema = schema
+        .downcast()
+        .ok_or_else(|| invalid("the schema is not a Protobuf schema"))?;
     let names = schema.names();
-    let root = message_name_at(schema, path).and_then(|name| names.below(Scope::ROOT, &name)).filter(|root| names.message(*root).is_some());
-    reachable_types(&names, root.ok_or_else(|| invalid("the schema has no such message"))?)
+    let root = message_name_at(schema, path)
+        .and_then(|name| names.below(Scope::ROOT, &name))
+        .filter(|root| names.message(*root).is_some());
+    reachable_types(
+        &names,
+        root.ok_or_else(|| invalid("the schema has no such message"))?,
+    )
 }

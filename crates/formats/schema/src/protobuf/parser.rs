@@ -10,8 +10,9 @@ use indexmap::map::Entry;
 
 use super::scanner::Scanner;
 use super::tree::{
-    Constant, ElementBudget, Enum, Extend, Extensions, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Method, Oneof, ProtoOption,
-    RpcMessageType, Service, Span, Syntax, Type, Value, Visibility,
+    Constant, ElementBudget, Enum, Extend, Extensions, Field, File, Group, Label, MAX_FIELD_NUMBER,
+    Message, Method, Oneof, ProtoOption, RpcMessageType, Service, Span, Syntax, Type, Value,
+    Visibility,
 };
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
@@ -19,7 +20,12 @@ use crate::model::SchemaError;
 type ParseResult<T> = Result<T, SchemaError>;
 
 pub(super) fn parse(text: &str, budget: &mut ElementBudget) -> ParseResult<File> {
-    Parser { input: Scanner::new(text), budget, syntax: Syntax::Proto2 }.file()
+    Parser {
+        input: Scanner::new(text),
+        budget,
+        syntax: Syntax::Proto2,
+    }
+    .file()
 }
 
 struct Parser<'a> {
@@ -47,7 +53,11 @@ impl<'a> Parser<'a> {
                     self.syntax = self.syntax_statement(word)?;
                     file.syntax = Some(self.syntax);
                 }
-                "syntax" | "edition" => return Err(self.input.error(&format!("'{word}' must be the first declaration"))),
+                "syntax" | "edition" => {
+                    return Err(self
+                        .input
+                        .error(&format!("'{word}' must be the first declaration")));
+                }
                 "package" => {
                     file.package = Some(self.input.word()?.to_owned());
                     self.input.expect(';')?;
@@ -66,18 +76,30 @@ impl<'a> Parser<'a> {
                         _ => file.services.push(self.service(name)?),
                     }
                 }
-                other => return Err(self.input.error(&format!("expected a declaration such as 'message' but found {other}"))),
+                other => {
+                    return Err(self.input.error(&format!(
+                        "expected a declaration such as 'message' but found {other}"
+                    )));
+                }
             }
         }
         Ok(file)
     }
 
     fn syntax_statement(&mut self, keyword: &str) -> ParseResult<Syntax> {
-        let known = if keyword == "edition" { Syntax::EDITIONS } else { [Syntax::Proto2, Syntax::Proto3] };
+        let known = if keyword == "edition" {
+            Syntax::EDITIONS
+        } else {
+            [Syntax::Proto2, Syntax::Proto3]
+        };
         self.input.expect('=')?;
         let name = self.input.string()?;
         let Some(syntax) = known.into_iter().find(|syntax| syntax.name() == name) else {
-            return Err(self.input.error(&format!("the {keyword} must be {:?} or {:?}", known[0].name(), known[1].name())));
+            return Err(self.input.error(&format!(
+                "the {keyword} must be {:?} or {:?}",
+                known[0].name(),
+                known[1].name()
+            )));
         };
         self.input.expect(';').map(|()| syntax)
     }
@@ -88,7 +110,9 @@ impl<'a> Parser<'a> {
 
     /// Parses an optional visibility modifier in `word`. Also returns the declaration's next word.
     fn visibility(&mut self, word: &'a str) -> ParseResult<(Option<Visibility>, &'a str)> {
-        let visibility = Visibility::ALL.into_iter().find(|visibility| self.syntax == Syntax::Edition2024 && visibility.name() == word);
+        let visibility = Visibility::ALL
+            .into_iter()
+            .find(|visibility| self.syntax == Syntax::Edition2024 && visibility.name() == word);
         // Unless `message` or `enum` follows, the word is a field's type name.
         if visibility.is_some() && matches!(self.input.clone().word(), Ok("message" | "enum")) {
             return Ok((visibility, self.input.word()?));
@@ -97,13 +121,21 @@ impl<'a> Parser<'a> {
     }
 
     fn import(&mut self, file: &mut File) -> ParseResult<()> {
-        let modifier = if self.input.at_string()? { "" } else { self.input.word()? };
+        let modifier = if self.input.at_string()? {
+            ""
+        } else {
+            self.input.word()?
+        };
         let imports = match modifier {
             "" => &mut file.imports,
             "public" => &mut file.public_imports,
             "weak" => &mut file.weak_imports,
             "option" if self.syntax == Syntax::Edition2024 => &mut file.option_imports,
-            other => return Err(self.input.error(&format!("expected a path in quotes but found {other}"))),
+            other => {
+                return Err(self
+                    .input
+                    .error(&format!("expected a path in quotes but found {other}")));
+            }
         };
         imports.push(clean_path(&self.input.string()?));
         self.input.expect(';')
@@ -124,20 +156,34 @@ impl<'a> Parser<'a> {
 
     fn check_depth(&self, depth: usize) -> ParseResult<()> {
         if depth > DEPTH {
-            return Err(SchemaError::TooLarge(format!("the schema nests more than {DEPTH} levels deep at {}", self.input.place())));
+            return Err(SchemaError::TooLarge(format!(
+                "the schema nests more than {DEPTH} levels deep at {}",
+                self.input.place()
+            )));
         }
         Ok(())
     }
 
-    fn message(&mut self, name: &str, visibility: Option<Visibility>, depth: usize) -> ParseResult<Message> {
+    fn message(
+        &mut self,
+        name: &str,
+        visibility: Option<Visibility>,
+        depth: usize,
+    ) -> ParseResult<Message> {
         self.check_depth(depth)?;
-        let mut message = Message { name: name.to_owned(), visibility, ..Message::default() };
+        let mut message = Message {
+            name: name.to_owned(),
+            visibility,
+            ..Message::default()
+        };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             let (visibility, word) = self.visibility(word)?;
             if word == "message" {
                 let name = self.input.word()?;
-                message.messages.push(self.message(name, visibility, depth + 1)?);
+                message
+                    .messages
+                    .push(self.message(name, visibility, depth + 1)?);
             } else {
                 self.member(word, visibility, &mut message)?;
             }
@@ -145,7 +191,12 @@ impl<'a> Parser<'a> {
         Ok(message)
     }
 
-    fn member(&mut self, word: &'a str, visibility: Option<Visibility>, message: &mut Message) -> ParseResult<()> {
+    fn member(
+        &mut self,
+        word: &'a str,
+        visibility: Option<Visibility>,
+        message: &mut Message,
+    ) -> ParseResult<()> {
         match word {
             "enum" => {
                 let name = self.input.word()?;
@@ -167,14 +218,17 @@ impl<'a> Parser<'a> {
     /// Parses an optional field label in `word`. Also returns the first word of the field's type.
     fn label(&mut self, word: &'a str) -> ParseResult<(Option<Label>, &'a str)> {
         match Label::ALL.into_iter().find(|label| label.name() == word) {
-            Some(Label::Optional | Label::Required) if self.has_edition() => {
-                Err(self.input.error(&format!("editions have no label '{word}'; use features.field_presence")))
+            Some(Label::Optional | Label::Required) if self.has_edition() => Err(self.input.error(
+                &format!("editions have no label '{word}'; use features.field_presence"),
+            )),
+            Some(Label::Required) if self.syntax == Syntax::Proto3 => {
+                Err(self.input.error("proto3 has no required fields"))
             }
-            Some(Label::Required) if self.syntax == Syntax::Proto3 => Err(self.input.error("proto3 has no required fields")),
             Some(label) => Ok((Some(label), self.input.word()?)),
             None if self.syntax != Syntax::Proto2 || word == "map" => Ok((None, word)),
             None => Err(self.input.error(&format!(
-                "expected 'optional', 'required' or 'repeated' but found {word}; a proto3 file starts with syntax = \"proto3\";"
+                "expected 'optional', 'required' or 'repeated' but found {word}; a proto3 file \
+                 starts with syntax = \"proto3\";"
             ))),
         }
     }
@@ -195,7 +249,10 @@ impl<'a> Parser<'a> {
                     continue;
                 }
             };
-            let literal = option.value.literal().ok_or_else(|| self.input.error(&format!("{} takes a single value", option.name)))?;
+            let literal = option.value.literal().ok_or_else(|| {
+                self.input
+                    .error(&format!("{} takes a single value", option.name))
+            })?;
             *slot = Some(literal.to_owned());
         }
         self.input.expect(';')?;
@@ -204,7 +261,9 @@ impl<'a> Parser<'a> {
 
     fn parse_field_number(&mut self, name: &str) -> ParseResult<i32> {
         if name.starts_with(|first: char| first.is_ascii_digit()) {
-            return Err(self.input.error(&format!("the name {name} starts with a digit")));
+            return Err(self
+                .input
+                .error(&format!("the name {name} starts with a digit")));
         }
         self.input.expect('=')?;
         self.input.integer()
@@ -218,7 +277,9 @@ impl<'a> Parser<'a> {
         self.input.expect('<')?;
         let key = Type::Named(self.input.word()?.to_owned());
         if !key.is_map_key() {
-            return Err(self.input.error(&format!("the key of a map is an integer, a bool or a string, and not {key}")));
+            return Err(self.input.error(&format!(
+                "the key of a map is an integer, a bool or a string, and not {key}"
+            )));
         }
         self.input.expect(',')?;
         let word = self.input.word()?;
@@ -229,10 +290,17 @@ impl<'a> Parser<'a> {
 
     fn group(&mut self, label: Option<Label>) -> ParseResult<Group> {
         if self.has_edition() {
-            return Err(self.input.error("editions have no groups; use a message with features.message_encoding = DELIMITED"));
+            return Err(self.input.error(
+                "editions have no groups; use a message with features.message_encoding = DELIMITED",
+            ));
         }
         let name = self.input.word()?;
-        let mut group = Group { label, name: name.to_owned(), number: self.parse_field_number(name)?, fields: Vec::new() };
+        let mut group = Group {
+            label,
+            name: name.to_owned(),
+            number: self.parse_field_number(name)?,
+            fields: Vec::new(),
+        };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match self.label(word)? {
@@ -244,7 +312,10 @@ impl<'a> Parser<'a> {
     }
 
     fn oneof(&mut self) -> ParseResult<Oneof> {
-        let mut oneof = Oneof { name: self.input.word()?.to_owned(), ..Oneof::default() };
+        let mut oneof = Oneof {
+            name: self.input.word()?.to_owned(),
+            ..Oneof::default()
+        };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match word {
@@ -257,7 +328,10 @@ impl<'a> Parser<'a> {
     }
 
     fn extend(&mut self) -> ParseResult<Extend> {
-        let mut extend = Extend { name: self.input.word()?.to_owned(), fields: Vec::new() };
+        let mut extend = Extend {
+            name: self.input.word()?.to_owned(),
+            fields: Vec::new(),
+        };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match self.label(word)? {
@@ -280,7 +354,8 @@ impl<'a> Parser<'a> {
         let start = self.input.offset();
         let options = self.bracketed_options()?;
         // Charge per range, because normalization and descriptors copy the options to each range.
-        self.budget.spend((spans.len() - 1).saturating_mul(self.input.offset() - start))?;
+        self.budget
+            .spend((spans.len() - 1).saturating_mul(self.input.offset() - start))?;
         self.input.expect(';')?;
         Ok(Extensions { spans, options })
     }
@@ -290,11 +365,17 @@ impl<'a> Parser<'a> {
         while spans.is_empty() || self.input.take(',')? {
             self.budget.spend(1)?;
             spans.push(match self.input.peek()? {
-                Some('"' | '\'') if takes_names && !self.has_edition() => Span::Name(self.input.string()?),
-                Some('"' | '\'') if takes_names => {
-                    return Err(self.input.error("in editions, reserved names must be written without quotes"));
+                Some('"' | '\'') if takes_names && !self.has_edition() => {
+                    Span::Name(self.input.string()?)
                 }
-                Some('a'..='z' | 'A'..='Z' | '_') if takes_names && self.has_edition() => Span::Name(self.input.word()?.to_owned()),
+                Some('"' | '\'') if takes_names => {
+                    return Err(self
+                        .input
+                        .error("in editions, reserved names must be written without quotes"));
+                }
+                Some('a'..='z' | 'A'..='Z' | '_') if takes_names && self.has_edition() => {
+                    Span::Name(self.input.word()?.to_owned())
+                }
                 _ => self.range()?,
             });
         }
@@ -311,12 +392,19 @@ impl<'a> Parser<'a> {
         }
         match self.input.word()? {
             "max" => Ok(Span::Range(first, MAX_FIELD_NUMBER)),
-            last => last.parse().map(|last| Span::Range(first, last)).map_err(|_| self.input.error("expected a decimal number or 'max'")),
+            last => last
+                .parse()
+                .map(|last| Span::Range(first, last))
+                .map_err(|_| self.input.error("expected a decimal number or 'max'")),
         }
     }
 
     fn enumeration(&mut self, name: &str, visibility: Option<Visibility>) -> ParseResult<Enum> {
-        let mut enumeration = Enum { name: name.to_owned(), visibility, ..Enum::default() };
+        let mut enumeration = Enum {
+            name: name.to_owned(),
+            visibility,
+            ..Enum::default()
+        };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match word {
@@ -324,7 +412,11 @@ impl<'a> Parser<'a> {
                 "reserved" => enumeration.reserved.push(self.reserved()?),
                 name => {
                     let number = self.parse_field_number(name)?;
-                    enumeration.constants.push(Constant { name: name.to_owned(), number, options: self.bracketed_options()? });
+                    enumeration.constants.push(Constant {
+                        name: name.to_owned(),
+                        number,
+                        options: self.bracketed_options()?,
+                    });
                     self.input.expect(';')?;
                 }
             }
@@ -333,13 +425,20 @@ impl<'a> Parser<'a> {
     }
 
     fn service(&mut self, name: &str) -> ParseResult<Service> {
-        let mut service = Service { name: name.to_owned(), ..Service::default() };
+        let mut service = Service {
+            name: name.to_owned(),
+            ..Service::default()
+        };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match word {
                 "option" => service.options.push(self.option_statement()?),
                 "rpc" => service.methods.push(self.method()?),
-                other => return Err(self.input.error(&format!("expected 'rpc' or 'option' but found {other}"))),
+                other => {
+                    return Err(self
+                        .input
+                        .error(&format!("expected 'rpc' or 'option' but found {other}")));
+                }
             }
         }
         Ok(service)
@@ -351,14 +450,21 @@ impl<'a> Parser<'a> {
         if self.input.word()? != "returns" {
             return Err(self.input.error("expected 'returns'"));
         }
-        let mut method = Method { name, request, response: self.payload()?, options: Vec::new() };
+        let mut method = Method {
+            name,
+            request,
+            response: self.payload()?,
+            options: Vec::new(),
+        };
         if !self.input.take('{')? {
             self.input.expect(';')?;
             return Ok(method);
         }
         while let Some(word) = self.statement()? {
             if word != "option" {
-                return Err(self.input.error(&format!("expected 'option' but found {word}")));
+                return Err(self
+                    .input
+                    .error(&format!("expected 'option' but found {word}")));
             }
             method.options.push(self.option_statement()?);
         }
@@ -397,7 +503,9 @@ impl<'a> Parser<'a> {
         while self.input.take('.')? {
             match self.option_name()? {
                 (name, true) => members.push((name, true)),
-                (path, false) => members.extend(path.split('.').map(|name| (name.to_owned(), false))),
+                (path, false) => {
+                    members.extend(path.split('.').map(|name| (name.to_owned(), false)))
+                }
             }
             self.check_depth(depth + members.len())?;
         }
@@ -408,9 +516,17 @@ impl<'a> Parser<'a> {
         }
         let mut value = self.value(depth + members.len())?;
         for (name, custom) in members.into_iter().rev() {
-            value = Value::Member(Box::new(ProtoOption { name, custom, value }));
+            value = Value::Member(Box::new(ProtoOption {
+                name,
+                custom,
+                value,
+            }));
         }
-        Ok(ProtoOption { name, custom, value })
+        Ok(ProtoOption {
+            name,
+            custom,
+            value,
+        })
     }
 
     /// Reads an option name, and returns whether it is in parentheses (a custom option).
@@ -437,7 +553,13 @@ impl<'a> Parser<'a> {
             self.input.string().map(Value::Text)
         } else {
             let word = self.input.word()?.to_owned();
-            Ok(if word.starts_with(|first: char| first == '-' || first.is_ascii_digit()) { Value::Number(word) } else { Value::Word(word) })
+            Ok(
+                if word.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+                    Value::Number(word)
+                } else {
+                    Value::Word(word)
+                },
+            )
         }
     }
 
@@ -479,7 +601,10 @@ fn add_entry(map: &mut IndexMap<String, Value>, entry: ProtoOption) {
 
 /// Normalizes an import path to single forward slashes and removes `.` segments.
 fn clean_path(path: &str) -> String {
-    let segments: Vec<&str> = path.split(['/', '\\']).filter(|segment| !matches!(*segment, "" | ".")).collect();
+    let segments: Vec<&str> = path
+        .split(['/', '\\'])
+        .filter(|segment| !matches!(*segment, "" | "."))
+        .collect();
     match (path.starts_with(['/', '\\']), segments.join("/")) {
         (true, path) => format!("/{path}"),
         (false, path) if path.is_empty() => ".".to_owned(),

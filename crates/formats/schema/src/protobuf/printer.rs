@@ -3,8 +3,8 @@
 
 use super::scanner::ESCAPES;
 use super::tree::{
-    Enum, Extend, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Oneof, ProtoOption, RpcMessageType, Service, Span, Value,
-    Visibility,
+    Enum, Extend, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Oneof, ProtoOption,
+    RpcMessageType, Service, Span, Value, Visibility,
 };
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
@@ -17,10 +17,17 @@ pub(super) enum PrintMode {
 }
 
 pub(super) fn print(file: &File, show: PrintMode) -> Result<String, SchemaError> {
-    let mut printer = Printer { text: String::new(), indent: 0, show, has_edition: file.has_edition() };
+    let mut printer = Printer {
+        text: String::new(),
+        indent: 0,
+        show,
+        has_edition: file.has_edition(),
+    };
     printer.file(file);
     if printer.is_full() {
-        return Err(SchemaError::TooLarge(format!("the canonical text has more than {TEXT_BYTES} bytes")));
+        return Err(SchemaError::TooLarge(format!(
+            "the canonical text has more than {TEXT_BYTES} bytes"
+        )));
     }
     Ok(printer.text)
 }
@@ -64,24 +71,49 @@ impl Printer {
     fn shown<'a>(&self, options: &'a [ProtoOption]) -> Vec<&'a ProtoOption> {
         options
             .iter()
-            .filter(|option| self.show == PrintMode::Everything || !option.custom || option.name.starts_with("confluent."))
+            .filter(|option| {
+                self.show == PrintMode::Everything
+                    || !option.custom
+                    || option.name.starts_with("confluent.")
+            })
             .collect()
     }
 
     fn file(&mut self, file: &File) {
         if let Some(syntax) = file.syntax {
-            self.put(&[if self.has_edition { "edition" } else { "syntax" }, " = \"", syntax.name(), "\";\n"]);
+            self.put(&[
+                if self.has_edition {
+                    "edition"
+                } else {
+                    "syntax"
+                },
+                " = \"",
+                syntax.name(),
+                "\";\n",
+            ]);
         }
         if let Some(package) = &file.package {
             self.put(&["package ", package, ";\n"]);
         }
-        self.section(!file.imports.is_empty() || !file.public_imports.is_empty() || !file.option_imports.is_empty());
-        file.imports.iter().for_each(|path| self.put(&["import \"", path, "\";\n"]));
-        file.public_imports.iter().for_each(|path| self.put(&["import public \"", path, "\";\n"]));
-        file.option_imports.iter().for_each(|path| self.put(&["import option \"", path, "\";\n"]));
+        self.section(
+            !file.imports.is_empty()
+                || !file.public_imports.is_empty()
+                || !file.option_imports.is_empty(),
+        );
+        file.imports
+            .iter()
+            .for_each(|path| self.put(&["import \"", path, "\";\n"]));
+        file.public_imports
+            .iter()
+            .for_each(|path| self.put(&["import public \"", path, "\";\n"]));
+        file.option_imports
+            .iter()
+            .for_each(|path| self.put(&["import option \"", path, "\";\n"]));
         let options = self.shown(&file.options);
         self.section(!options.is_empty());
-        options.iter().for_each(|option| self.option_statement(option));
+        options
+            .iter()
+            .for_each(|option| self.option_statement(option));
         self.section(!file.messages.is_empty() || !file.enums.is_empty());
         self.types(&file.messages, &file.enums);
         if self.show == PrintMode::Everything {
@@ -89,12 +121,16 @@ impl Printer {
             file.extends.iter().for_each(|extend| self.extend(extend));
         }
         self.section(!file.services.is_empty());
-        file.services.iter().for_each(|service| self.service(service));
+        file.services
+            .iter()
+            .for_each(|service| self.service(service));
     }
 
     fn types(&mut self, messages: &[Message], enums: &[Enum]) {
         messages.iter().for_each(|message| self.message(message));
-        enums.iter().for_each(|enumeration| self.enumeration(enumeration));
+        enums
+            .iter()
+            .for_each(|enumeration| self.enumeration(enumeration));
     }
 
     fn visibility(&mut self, visibility: Option<Visibility>) {
@@ -150,7 +186,13 @@ impl Printer {
 
     fn group(&mut self, group: &Group) {
         self.label(group.label);
-        self.put(&["group ", &group.name, " = ", &group.number.to_string(), " {"]);
+        self.put(&[
+            "group ",
+            &group.name,
+            " = ",
+            &group.number.to_string(),
+            " {",
+        ]);
         self.print_indented(&group.fields, Printer::field);
         self.put(&["}\n"]);
     }
@@ -183,10 +225,19 @@ impl Printer {
     fn enumeration(&mut self, enumeration: &Enum) {
         self.visibility(enumeration.visibility);
         self.put(&["enum ", &enumeration.name, " {"]);
-        self.section(!enumeration.reserved.is_empty() || !enumeration.options.is_empty() || !enumeration.constants.is_empty());
+        self.section(
+            !enumeration.reserved.is_empty()
+                || !enumeration.options.is_empty()
+                || !enumeration.constants.is_empty(),
+        );
         self.indent += 1;
-        enumeration.reserved.iter().for_each(|spans| self.reserved(spans));
-        self.shown(&enumeration.options).iter().for_each(|option| self.option_statement(option));
+        enumeration
+            .reserved
+            .iter()
+            .for_each(|spans| self.reserved(spans));
+        self.shown(&enumeration.options)
+            .iter()
+            .for_each(|option| self.option_statement(option));
         for constant in &enumeration.constants {
             self.put(&[&constant.name, " = ", &constant.number.to_string()]);
             self.end_with_options(self.shown(&constant.options));
@@ -199,8 +250,21 @@ impl Printer {
         self.put(&["service ", &service.name, " {"]);
         self.option_statements(&service.options);
         self.print_indented(&service.methods, |printer, method| {
-            let payload = |payload: &RpcMessageType| format!("({}{})", if payload.stream { "stream " } else { "" }, payload.name);
-            printer.put(&["rpc ", &method.name, " ", &payload(&method.request), " returns ", &payload(&method.response)]);
+            let payload = |payload: &RpcMessageType| {
+                format!(
+                    "({}{})",
+                    if payload.stream { "stream " } else { "" },
+                    payload.name
+                )
+            };
+            printer.put(&[
+                "rpc ",
+                &method.name,
+                " ",
+                &payload(&method.request),
+                " returns ",
+                &payload(&method.response),
+            ]);
             if !printer.shown(&method.options).is_empty() {
                 printer.put(&[" {"]);
                 printer.option_statements(&method.options);
@@ -212,7 +276,9 @@ impl Printer {
     }
 
     fn option_statements(&mut self, options: &[ProtoOption]) {
-        self.print_indented(&self.shown(options), |printer, option| printer.option_statement(option));
+        self.print_indented(&self.shown(options), |printer, option| {
+            printer.option_statement(option)
+        });
     }
 
     fn option_statement(&mut self, option: &ProtoOption) {
@@ -254,7 +320,16 @@ impl Printer {
 
     fn option(&mut self, option: &ProtoOption) {
         let (open, close) = if option.custom { ("(", ")") } else { ("", "") };
-        self.put(&[open, &option.name, close, if matches!(option.value, Value::Member(_)) { "." } else { " = " }]);
+        self.put(&[
+            open,
+            &option.name,
+            close,
+            if matches!(option.value, Value::Member(_)) {
+                "."
+            } else {
+                " = "
+            },
+        ]);
         match &option.value {
             Value::List(items) => self.print_bracketed(items, Printer::value),
             value => self.value(value),
@@ -267,10 +342,14 @@ impl Printer {
             Value::Number(text) | Value::Word(text) => self.put(&[text]),
             Value::Member(member) => self.option(member),
             Value::List(items) => self.lines(["[\n", "]"], items, Printer::value),
-            Value::Map(map) => self.lines(["{\n", "}"], &map.iter().collect::<Vec<_>>(), |printer, (key, value)| {
-                printer.put(&[key, ": "]);
-                printer.value(value);
-            }),
+            Value::Map(map) => self.lines(
+                ["{\n", "}"],
+                &map.iter().collect::<Vec<_>>(),
+                |printer, (key, value)| {
+                    printer.put(&[key, ": "]);
+                    printer.value(value);
+                },
+            ),
         }
     }
 }

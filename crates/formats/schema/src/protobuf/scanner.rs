@@ -26,7 +26,11 @@ impl<'a> Scanner<'a> {
     pub(super) fn place(&self) -> String {
         let before = &self.text[..self.offset()];
         let line = before.rsplit('\n').next().unwrap_or_default();
-        format!("line {}, column {}", before.matches('\n').count() + 1, line.chars().count() + 1)
+        format!(
+            "line {}, column {}",
+            before.matches('\n').count() + 1,
+            line.chars().count() + 1
+        )
     }
 
     pub(super) fn error(&self, reason: &str) -> SchemaError {
@@ -47,7 +51,10 @@ impl<'a> Scanner<'a> {
             if let Some(comment) = self.rest.strip_prefix("//") {
                 self.rest = comment.split_once('\n').map_or("", |parts| parts.1);
             } else if let Some(comment) = self.rest.strip_prefix("/*") {
-                self.rest = comment.split_once("*/").ok_or_else(|| self.error("the comment is not terminated"))?.1;
+                self.rest = comment
+                    .split_once("*/")
+                    .ok_or_else(|| self.error("the comment is not terminated"))?
+                    .1;
             } else {
                 return Ok(self.rest.chars().next());
             }
@@ -64,17 +71,28 @@ impl<'a> Scanner<'a> {
     }
 
     pub(super) fn expect(&mut self, symbol: char) -> Result<(), SchemaError> {
-        if self.take(symbol)? { Ok(()) } else { Err(self.expected(&format!("'{symbol}'"))) }
+        if self.take(symbol)? {
+            Ok(())
+        } else {
+            Err(self.expected(&format!("'{symbol}'")))
+        }
     }
 
     pub(super) fn word(&mut self) -> Result<&'a str, SchemaError> {
         self.peek()?;
-        let len = self.rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(byte)).count();
+        let len = self
+            .rest
+            .bytes()
+            .take_while(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(byte))
+            .count();
         if len == 0 {
             return Err(self.expected("a word"));
         }
         if len > MAX_NAME_BYTES {
-            return Err(SchemaError::TooLarge(format!("the word at {} has {len} bytes, and the limit is {MAX_NAME_BYTES}", self.place())));
+            return Err(SchemaError::TooLarge(format!(
+                "the word at {} has {len} bytes, and the limit is {MAX_NAME_BYTES}",
+                self.place()
+            )));
         }
         let (word, rest) = self.rest.split_at(len);
         self.rest = rest;
@@ -126,7 +144,11 @@ impl<'a> Scanner<'a> {
     }
 
     fn next_string_char(&mut self) -> Result<char, SchemaError> {
-        let next = self.rest.chars().next().ok_or_else(|| self.error("the string is not terminated"))?;
+        let next = self
+            .rest
+            .chars()
+            .next()
+            .ok_or_else(|| self.error("the string is not terminated"))?;
         self.rest = &self.rest[next.len_utf8()..];
         Ok(next)
     }
@@ -137,14 +159,26 @@ impl<'a> Scanner<'a> {
         }
         Ok(match self.next_string_char()? {
             'x' | 'X' => return self.code(16, 2),
-            letter => ESCAPES.iter().find(|escape| escape.0 == letter).map_or(letter, |escape| escape.1),
+            letter => ESCAPES
+                .iter()
+                .find(|escape| escape.0 == letter)
+                .map_or(letter, |escape| escape.1),
         })
     }
 
     fn code(&mut self, radix: u32, most: usize) -> Result<char, SchemaError> {
-        let (digits, rest) = self.rest.split_at(self.rest.chars().take(most).take_while(|digit| digit.is_digit(radix)).count());
+        let (digits, rest) = self.rest.split_at(
+            self.rest
+                .chars()
+                .take(most)
+                .take_while(|digit| digit.is_digit(radix))
+                .count(),
+        );
         self.rest = rest;
-        u32::from_str_radix(digits, radix).ok().and_then(char::from_u32).ok_or_else(|| self.expected("a digit"))
+        u32::from_str_radix(digits, radix)
+            .ok()
+            .and_then(char::from_u32)
+            .ok_or_else(|| self.expected("a digit"))
     }
 }
 

@@ -30,16 +30,37 @@ fn plain_name(option: &ProtoOption) -> &str {
 }
 
 pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), SchemaError> {
-    find_in_messages(&downcast_schema::<ProtobufSchema>(schema)?.file.messages, &mut Vec::new(), found)
+    find_in_messages(
+        &downcast_schema::<ProtobufSchema>(schema)?.file.messages,
+        &mut Vec::new(),
+        found,
+    )
 }
 
 /// `outer` holds the names of the enclosing messages.
-fn find_in_messages<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut TagCollector) -> Result<(), SchemaError> {
+fn find_in_messages<'a>(
+    messages: &'a [Message],
+    outer: &mut Vec<&'a str>,
+    found: &mut TagCollector,
+) -> Result<(), SchemaError> {
     for message in messages {
         outer.push(&message.name);
-        found.add(Entity::Record, || outer.join("."), read_tags(&message.options, Entity::Record))?;
-        for field in message.oneofs.iter().flat_map(|oneof| &oneof.fields).chain(&message.fields) {
-            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), read_tags(&field.options, Entity::Field))?;
+        found.add(
+            Entity::Record,
+            || outer.join("."),
+            read_tags(&message.options, Entity::Record),
+        )?;
+        for field in message
+            .oneofs
+            .iter()
+            .flat_map(|oneof| &oneof.fields)
+            .chain(&message.fields)
+        {
+            found.add(
+                Entity::Field,
+                || format!("{}.{}", outer.join("."), field.name),
+                read_tags(&field.options, Entity::Field),
+            )?;
         }
         find_in_messages(&message.messages, outer, found)?;
         outer.pop();
@@ -48,9 +69,21 @@ fn find_in_messages<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found
 }
 
 pub(super) fn read_tags(options: &[ProtoOption], entity: Entity) -> IndexSet<String> {
-    let metas = options.iter().filter(|option| plain_name(option) == meta_option(entity));
-    let lists = group_by_key(metas.map(|option| option.value.clone().into_aggregate()).collect()).swap_remove(TAGS).unwrap_or_default();
-    lists.into_iter().flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)).collect()
+    let metas = options
+        .iter()
+        .filter(|option| plain_name(option) == meta_option(entity));
+    let lists = group_by_key(
+        metas
+            .map(|option| option.value.clone().into_aggregate())
+            .collect(),
+    )
+    .swap_remove(TAGS)
+    .unwrap_or_default();
+    lists
+        .into_iter()
+        .flat_map(Value::into_items)
+        .filter_map(|tag| tag.literal().map(str::to_owned))
+        .collect()
 }
 
 /// An edit, and what remains of its path.
@@ -74,7 +107,11 @@ struct PendingEdits<'a> {
 
 impl<'a> PendingEdits<'a> {
     fn from_edits(edits: impl IntoIterator<Item = PendingEdit<'a>>) -> PendingEdits<'a> {
-        let mut pending = PendingEdits { records: IndexMap::new(), fields: IndexMap::new(), below: IndexMap::new() };
+        let mut pending = PendingEdits {
+            records: IndexMap::new(),
+            fields: IndexMap::new(),
+            below: IndexMap::new(),
+        };
         for (edit, path) in edits {
             match path.split_once('.') {
                 Some((name, rest)) => pending.below.entry(name).or_default().push((edit, rest)),
@@ -114,8 +151,15 @@ impl<'a> PendingEdits<'a> {
     /// Fails if any edit's path matched nothing.
     fn finish(self) -> Result<(), SchemaError> {
         let below = self.below.into_values().flatten().map(|(edit, _)| edit);
-        let left = self.records.into_values().chain(self.fields.into_values()).chain(below).next();
-        left.map_or(Ok(()), |edit| Err(edit.unmatched_path_error("'Order.Item.id', without the package")))
+        let left = self
+            .records
+            .into_values()
+            .chain(self.fields.into_values())
+            .chain(below)
+            .next();
+        left.map_or(Ok(()), |edit| {
+            Err(edit.unmatched_path_error("'Order.Item.id', without the package"))
+        })
     }
 }
 
@@ -123,7 +167,10 @@ impl<'a> PendingEdits<'a> {
 fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut PendingEdits<'_>; N]) {
     let mut edits = scopes.map(|scope| scope.fields.swap_remove(field.name.as_str()));
     edits.shared_sort_by_key(|edit| edit.map(std::ptr::from_ref));
-    edits.into_iter().flatten().for_each(|edit| edit_options(&mut field.options, edit));
+    edits
+        .into_iter()
+        .flatten()
+        .for_each(|edit| edit_options(&mut field.options, edit));
 }
 
 /// Applies a tag edit to an entity's options. To get the same GUID as Confluent, all options are
@@ -131,12 +178,24 @@ fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut PendingEdits<'_>;
 fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
     let meta = meta_option(edit.entity);
     if !edit.added.is_empty() {
-        let tags = Value::List(edit.added.iter().map(|tag| Value::Text((*tag).to_owned())).collect());
-        options.push(ProtoOption { name: meta.to_owned(), custom: true, value: Value::Map(IndexMap::from([(TAGS.to_owned(), tags)])) });
+        let tags = Value::List(
+            edit.added
+                .iter()
+                .map(|tag| Value::Text((*tag).to_owned()))
+                .collect(),
+        );
+        options.push(ProtoOption {
+            name: meta.to_owned(),
+            custom: true,
+            value: Value::Map(IndexMap::from([(TAGS.to_owned(), tags)])),
+        });
     }
     let mut by_name: IndexMap<String, Vec<ProtoOption>> = IndexMap::new();
     for option in take(options) {
-        by_name.entry(plain_name(&option).to_owned()).or_default().push(option);
+        by_name
+            .entry(plain_name(&option).to_owned())
+            .or_default()
+            .push(option);
     }
     // `HashMap.merge` puts a new key before the others in its bucket.
     let mut groups: Vec<_> = by_name.into_iter().rev().collect();
@@ -153,19 +212,42 @@ fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
 /// Merges options of the same name into one aggregate. If a member repeats, merging would need its
 /// type, so the options are left unchanged unless `repeats_are_lists`.
 fn merge_options(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<ProtoOption> {
-    let values: Vec<Value> = same.iter().map(|option| option.value.clone().into_aggregate()).collect();
+    let values: Vec<Value> = same
+        .iter()
+        .map(|option| option.value.clone().into_aggregate())
+        .collect();
     let mut seen = HashSet::new();
     let can_join =
         values.iter().all(|value| matches!(value, Value::Map(map) if repeats_are_lists || map.keys().all(|key| seen.insert(key))));
-    let Some(last) = same.pop_if(|last| last.custom && can_join) else { return same };
-    let member = |mut values: Vec<Value>| if values.len() == 1 { values.remove(0) } else { Value::List(distinct_items(values)) };
-    vec![ProtoOption { value: Value::Map(group_by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
+    let Some(last) = same.pop_if(|last| last.custom && can_join) else {
+        return same;
+    };
+    let member = |mut values: Vec<Value>| {
+        if values.len() == 1 {
+            values.remove(0)
+        } else {
+            Value::List(distinct_items(values))
+        }
+    };
+    vec![ProtoOption {
+        value: Value::Map(
+            group_by_key(values)
+                .into_iter()
+                .map(|(key, values)| (key, member(values)))
+                .collect(),
+        ),
+        ..last
+    }]
 }
 
 /// Removes the edit's tags from an option. Returns whether the option is still non-empty.
 fn remove_tags(meta: &mut Value, edit: &Edit<'_>) -> bool {
-    let Value::Map(members) = meta else { return true };
-    let Some(tags) = members.get_mut(TAGS) else { return true };
+    let Value::Map(members) = meta else {
+        return true;
+    };
+    let Some(tags) = members.get_mut(TAGS) else {
+        return true;
+    };
     let mut kept = tags.clone().into_items();
     kept.retain(|tag| !tag.literal().is_some_and(|tag| edit.removed.contains(tag)));
     if kept.is_empty() {

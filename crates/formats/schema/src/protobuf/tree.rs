@@ -22,7 +22,8 @@ impl ElementBudget {
         self.0 = self.0.saturating_add(elements);
         if self.0 > MAX_ELEMENTS {
             return Err(SchemaError::TooLarge(format!(
-                "the schema and its references have more than {MAX_ELEMENTS} declarations and values"
+                "the schema and its references have more than {MAX_ELEMENTS} declarations and \
+                 values"
             )));
         }
         Ok(())
@@ -52,11 +53,14 @@ impl File {
     }
 
     pub(super) fn has_edition(&self) -> bool {
-        self.syntax.is_some_and(|syntax| Syntax::EDITIONS.contains(&syntax))
+        self.syntax
+            .is_some_and(|syntax| Syntax::EDITIONS.contains(&syntax))
     }
 
     pub(super) fn qualify(&self, name: &str) -> String {
-        self.package.as_ref().map_or_else(|| name.to_owned(), |package| format!("{package}.{name}"))
+        self.package
+            .as_ref()
+            .map_or_else(|| name.to_owned(), |package| format!("{package}.{name}"))
     }
 }
 
@@ -82,7 +86,9 @@ impl Syntax {
 
     /// Parses the value of a `syntax` statement. Never returns an edition.
     pub(super) fn from_name(name: &str) -> Option<Syntax> {
-        [Syntax::Proto2, Syntax::Proto3].into_iter().find(|syntax| syntax.name() == name)
+        [Syntax::Proto2, Syntax::Proto3]
+            .into_iter()
+            .find(|syntax| syntax.name() == name)
     }
 }
 
@@ -122,7 +128,10 @@ pub(super) struct Message {
 
 impl Message {
     pub(super) fn all_fields(&self) -> impl Iterator<Item = (&Field, Option<&Oneof>)> {
-        let members = self.oneofs.iter().flat_map(|oneof| oneof.fields.iter().map(move |field| (field, Some(oneof))));
+        let members = self
+            .oneofs
+            .iter()
+            .flat_map(|oneof| oneof.fields.iter().map(move |field| (field, Some(oneof))));
         self.fields.iter().map(|field| (field, None)).chain(members)
     }
 
@@ -131,7 +140,12 @@ impl Message {
         if bool_option(&self.options, "map_entry") != Some(true) {
             return None;
         }
-        let type_of = |name| self.fields.iter().find(|field| field.name == name).map(|field| &field.kind);
+        let type_of = |name| {
+            self.fields
+                .iter()
+                .find(|field| field.name == name)
+                .map(|field| &field.kind)
+        };
         type_of("key").zip(type_of("value"))
     }
 }
@@ -151,11 +165,23 @@ pub(super) struct Field {
 
 impl Field {
     pub(super) fn new(label: Option<Label>, kind: Type, name: String, number: i32) -> Field {
-        Field { label, kind, name, number, default: None, json_name: None, options: Vec::new(), is_group: false }
+        Field {
+            label,
+            kind,
+            name,
+            number,
+            default: None,
+            json_name: None,
+            options: Vec::new(),
+            is_group: false,
+        }
     }
 
     pub(super) fn map_entry_fields(key: &Type, value: &Type) -> [Field; 2] {
-        [Field::new(None, key.clone(), "key".to_owned(), 1), Field::new(None, value.clone(), "value".to_owned(), 2)]
+        [
+            Field::new(None, key.clone(), "key".to_owned(), 1),
+            Field::new(None, value.clone(), "value".to_owned(), 2),
+        ]
     }
 
     /// Returns `default` and `json_name`, which use option syntax but are not real options.
@@ -163,12 +189,21 @@ impl Field {
         let default = self.default.clone().map(|text| {
             let value = match self.kind.name().and_then(|name| name.rsplit('.').next()) {
                 Some("string") => Value::Text(text),
-                Some(name) if name != "bool" && scalar_number(name).is_some() => Value::Number(text),
+                Some(name) if name != "bool" && scalar_number(name).is_some() => {
+                    Value::Number(text)
+                }
                 _ => Value::Word(text),
             };
             ProtoOption::standard("default", value)
         });
-        default.into_iter().chain(self.json_name.clone().map(|name| ProtoOption::standard("json_name", Value::Text(name)))).collect()
+        default
+            .into_iter()
+            .chain(
+                self.json_name
+                    .clone()
+                    .map(|name| ProtoOption::standard("json_name", Value::Text(name))),
+            )
+            .collect()
     }
 }
 
@@ -208,7 +243,9 @@ impl Type {
     }
 
     pub(super) fn is_map_key(&self) -> bool {
-        self.name().is_some_and(|name| scalar_number(name).is_some() && !matches!(name, "bytes" | "float" | "double"))
+        self.name().is_some_and(|name| {
+            scalar_number(name).is_some() && !matches!(name, "bytes" | "float" | "double")
+        })
     }
 }
 
@@ -241,7 +278,10 @@ pub(super) const SCALARS: [(&str, i32); 15] = [
 ];
 
 pub(super) fn scalar_number(name: &str) -> Option<i32> {
-    SCALARS.iter().find(|scalar| scalar.0 == name).map(|scalar| scalar.1)
+    SCALARS
+        .iter()
+        .find(|scalar| scalar.0 == name)
+        .map(|scalar| scalar.1)
 }
 
 #[derive(Clone, Default)]
@@ -263,7 +303,15 @@ pub(super) struct Group {
 impl Group {
     /// Returns the group's implicit field. Its type name is not in the symbol table.
     pub(super) fn as_field(&self) -> Field {
-        Field { is_group: true, ..Field::new(self.label, Type::Named(self.name.clone()), self.name.to_ascii_lowercase(), self.number) }
+        Field {
+            is_group: true,
+            ..Field::new(
+                self.label,
+                Type::Named(self.name.clone()),
+                self.name.to_ascii_lowercase(),
+                self.number,
+            )
+        }
     }
 }
 
@@ -279,7 +327,11 @@ pub(super) enum Span {
 impl Span {
     /// Creates a span from an inclusive range, using its shortest form.
     pub(super) fn from_range(first: i32, last: i32) -> Span {
-        if first == last { Span::Number(first) } else { Span::Range(first, last) }
+        if first == last {
+            Span::Number(first)
+        } else {
+            Span::Range(first, last)
+        }
     }
 
     pub(super) fn bounds(&self) -> Option<(i32, i32)> {
@@ -350,13 +402,20 @@ pub(super) struct ProtoOption {
 
 impl ProtoOption {
     pub(super) fn standard(name: &str, value: Value) -> ProtoOption {
-        ProtoOption { name: name.to_owned(), custom: false, value }
+        ProtoOption {
+            name: name.to_owned(),
+            custom: false,
+            value,
+        }
     }
 }
 
 /// Returns the last value of a boolean option.
 pub(super) fn bool_option(options: &[ProtoOption], name: &str) -> Option<bool> {
-    options.iter().rfind(|option| option.name == name).map(|option| option.value.is_true())
+    options
+        .iter()
+        .rfind(|option| option.name == name)
+        .map(|option| option.value.is_true())
 }
 
 #[derive(Clone, Debug)]
@@ -380,14 +439,19 @@ impl Value {
     }
 
     pub(super) fn is_true(&self) -> bool {
-        self.literal().is_some_and(|text| text.eq_ignore_ascii_case("true"))
+        self.literal()
+            .is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     /// Turns `(a).b = 1` into `(a) = { b: 1 }`, and `(a).(b) = 1` into `(a) = { [b]: 1 }`.
     pub(super) fn into_aggregate(self) -> Value {
         match self {
             Value::Member(member) => {
-                let key = if member.custom { format!("[{}]", member.name.trim_start_matches('.')) } else { member.name };
+                let key = if member.custom {
+                    format!("[{}]", member.name.trim_start_matches('.'))
+                } else {
+                    member.name
+                };
                 Value::Map(IndexMap::from([(key, member.value.into_aggregate())]))
             }
             other => other,
@@ -407,7 +471,13 @@ pub(super) fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();
     for mut letters in words.map(str::chars) {
-        camel.extend(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters));
+        camel.extend(
+            letters
+                .next()
+                .map(|first| first.to_ascii_uppercase())
+                .into_iter()
+                .chain(letters),
+        );
     }
     camel
 }

@@ -38,21 +38,38 @@ impl<'a> WireValue<'a> {
     #[inline]
     pub fn read_field(bytes: &mut &'a [u8]) -> Result<(u32, WireValue<'a>), Malformed> {
         match decode_key(bytes).map_err(|_| Malformed::Key)? {
-            (number, WireType::StartGroup) => Ok((number, WireValue::Group(read_group(number, bytes)?))),
+            (number, WireType::StartGroup) => {
+                Ok((number, WireValue::Group(read_group(number, bytes)?)))
+            }
             (number, wire_type) => Ok((number, WireValue::read(wire_type, bytes)?)),
         }
     }
 
     /// Reads a value without a field tag, as in a packed field.
     #[inline]
-    pub(super) fn read(wire_type: WireType, bytes: &mut &'a [u8]) -> Result<WireValue<'a>, Malformed> {
+    pub(super) fn read(
+        wire_type: WireType,
+        bytes: &mut &'a [u8],
+    ) -> Result<WireValue<'a>, Malformed> {
         match wire_type {
-            WireType::Varint => decode_varint(bytes).map(WireValue::Varint).map_err(|_| Malformed::Varint),
-            WireType::ThirtyTwoBit => bytes.try_get_u32_le().map(WireValue::Four).map_err(|_| Malformed::Truncated),
-            WireType::SixtyFourBit => bytes.try_get_u64_le().map(WireValue::Eight).map_err(|_| Malformed::Truncated),
+            WireType::Varint => decode_varint(bytes)
+                .map(WireValue::Varint)
+                .map_err(|_| Malformed::Varint),
+            WireType::ThirtyTwoBit => bytes
+                .try_get_u32_le()
+                .map(WireValue::Four)
+                .map_err(|_| Malformed::Truncated),
+            WireType::SixtyFourBit => bytes
+                .try_get_u64_le()
+                .map(WireValue::Eight)
+                .map_err(|_| Malformed::Truncated),
             WireType::LengthDelimited => {
                 let len = decode_varint(bytes).map_err(|_| Malformed::Varint)?;
-                usize::try_from(len).ok().and_then(|len| bytes.split_off(..len)).map(WireValue::Sized).ok_or(Malformed::Truncated)
+                usize::try_from(len)
+                    .ok()
+                    .and_then(|len| bytes.split_off(..len))
+                    .map(WireValue::Sized)
+                    .ok_or(Malformed::Truncated)
             }
             WireType::StartGroup | WireType::EndGroup => Err(Malformed::Group),
         }
@@ -80,7 +97,10 @@ impl<'a> WireValue<'a> {
 
     #[inline]
     pub fn is_zero(&self) -> bool {
-        matches!(self, WireValue::Varint(0) | WireValue::Four(0) | WireValue::Eight(0) | WireValue::Sized([]))
+        matches!(
+            self,
+            WireValue::Varint(0) | WireValue::Four(0) | WireValue::Eight(0) | WireValue::Sized([])
+        )
     }
 
     /// Writes the value without a field tag, as in a packed field.
@@ -130,7 +150,10 @@ mod tests {
     #[test]
     fn a_group_ends_at_its_matching_end_tag() {
         let mut bytes = &[0x13, 0x13, 0x0a, 1, 0x14, 0x14, 0x14, 8, 1][..];
-        assert_eq!(WireValue::read_field(&mut bytes), Ok((2, WireValue::Group(&[0x13, 0x0a, 1, 0x14, 0x14][..]))));
+        assert_eq!(
+            WireValue::read_field(&mut bytes),
+            Ok((2, WireValue::Group(&[0x13, 0x0a, 1, 0x14, 0x14][..])))
+        );
         assert_eq!(bytes, [8, 1]);
     }
 

@@ -44,10 +44,19 @@ pub struct EntityTags {
 impl EntityTags {
     pub fn from_json(value: &Value) -> Result<EntityTags, String> {
         let fields = Fields::from_value(value, "an entry of a list of tags")?;
-        let place = Fields::from_value(fields.get("schemaEntity").unwrap_or(&Value::Null), "'schemaEntity'")?;
-        let name = place.choice("entityType", &[Entity::Record.name(), Entity::Field.name()])?.ok_or("'entityType' is missing")?;
+        let place = Fields::from_value(
+            fields.get("schemaEntity").unwrap_or(&Value::Null),
+            "'schemaEntity'",
+        )?;
+        let name = place
+            .choice("entityType", &[Entity::Record.name(), Entity::Field.name()])?
+            .ok_or("'entityType' is missing")?;
         Ok(EntityTags {
-            entity: if name == Entity::Record.name() { Entity::Record } else { Entity::Field },
+            entity: if name == Entity::Record.name() {
+                Entity::Record
+            } else {
+                Entity::Field
+            },
             path: place.text("entityPath")?.ok_or("'entityPath' is missing")?,
             tags: fields.text_list("tags")?,
         })
@@ -55,7 +64,10 @@ impl EntityTags {
 
     pub fn to_json(&self) -> Value {
         object_without_empty(vec![
-            ("schemaEntity", json!({"entityPath": self.path, "entityType": self.entity.name()})),
+            (
+                "schemaEntity",
+                json!({"entityPath": self.path, "entityType": self.entity.name()}),
+            ),
             ("tags", json!(self.tags)),
         ])
     }
@@ -70,16 +82,27 @@ pub(crate) struct TagCollector {
 
 impl TagCollector {
     /// Records an entity, unless it has no tags.
-    pub(crate) fn add(&mut self, entity: Entity, path: impl FnOnce() -> String, tags: IndexSet<String>) -> Result<(), SchemaError> {
+    pub(crate) fn add(
+        &mut self,
+        entity: Entity,
+        path: impl FnOnce() -> String,
+        tags: IndexSet<String>,
+    ) -> Result<(), SchemaError> {
         if tags.is_empty() {
             return Ok(());
         }
         let path = path();
         self.path_bytes += path.len();
         if self.path_bytes > TEXT_BYTES {
-            return Err(SchemaError::TooLarge(format!("the paths of the schema's tags have more than the limit of {TEXT_BYTES} bytes")));
+            return Err(SchemaError::TooLarge(format!(
+                "the paths of the schema's tags have more than the limit of {TEXT_BYTES} bytes"
+            )));
         }
-        self.list.push(EntityTags { entity, path, tags: tags.into_iter().collect() });
+        self.list.push(EntityTags {
+            entity,
+            path,
+            tags: tags.into_iter().collect(),
+        });
         Ok(())
     }
 
@@ -107,7 +130,8 @@ impl Edit<'_> {
     pub(crate) fn unmatched_path_error(&self, example: &str) -> SchemaError {
         let (path, entity) = (self.quoted_path(), self.entity.name());
         SchemaError::Invalid(format!(
-            "No matching path '{path}' found in the schema for an {entity}; the path of a field is like {example}"
+            "No matching path '{path}' found in the schema for an {entity}; the path of a field is \
+             like {example}"
         ))
     }
 
@@ -120,18 +144,33 @@ impl Edit<'_> {
     }
 
     fn quoted_path(&self) -> String {
-        self.path.chars().take(MAX_QUOTED_CHARS).flat_map(char::escape_debug).collect()
+        self.path
+            .chars()
+            .take(MAX_QUOTED_CHARS)
+            .flat_map(char::escape_debug)
+            .collect()
     }
 }
 
-pub(crate) fn group_edits_by_path<'a>(added: &'a [EntityTags], removed: &'a [EntityTags]) -> Vec<Edit<'a>> {
+pub(crate) fn group_edits_by_path<'a>(
+    added: &'a [EntityTags],
+    removed: &'a [EntityTags],
+) -> Vec<Edit<'a>> {
     let mut edits = IndexMap::new();
     for (entries, adds) in [(added, true), (removed, false)] {
         for EntityTags { entity, path, tags } in entries {
             let (entity, path) = (*entity, path.strip_prefix('.').unwrap_or(path));
-            let edit =
-                edits.entry((entity, path)).or_insert_with(|| Edit { entity, path, added: IndexSet::new(), removed: IndexSet::new() });
-            let changed = if adds { &mut edit.added } else { &mut edit.removed };
+            let edit = edits.entry((entity, path)).or_insert_with(|| Edit {
+                entity,
+                path,
+                added: IndexSet::new(),
+                removed: IndexSet::new(),
+            });
+            let changed = if adds {
+                &mut edit.added
+            } else {
+                &mut edit.removed
+            };
             changed.extend(tags.iter().map(String::as_str));
         }
     }
@@ -142,7 +181,11 @@ pub(crate) fn group_edits_by_path<'a>(added: &'a [EntityTags], removed: &'a [Ent
 pub(crate) fn parse_tag_list(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
     match property {
         None => Some(IndexSet::new()),
-        Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned)).collect()),
+        Some(Json::Array(tags)) => Some(
+            tags.iter()
+                .map(|tag| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned))
+                .collect(),
+        ),
         Some(_) => None,
     }
 }
@@ -150,14 +193,25 @@ pub(crate) fn parse_tag_list(property: Option<&Json<'_>>) -> Option<IndexSet<Str
 /// Replaces the tags of the JSON objects in `changed`, which is keyed by object address.
 pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<String>>) {
     root.edit(&mut |json| {
-        let (Some(tags), Json::Object(members)) = (changed.remove(&json.address()), json) else { return };
+        let (Some(tags), Json::Object(members)) = (changed.remove(&json.address()), json) else {
+            return;
+        };
         members.edit(|list| match tags.is_empty() {
             true => list.retain(|(name, _)| name != TAGS_PROPERTY),
-            false => list.push((TAGS_PROPERTY.into(), Json::Array(tags.into_iter().map(|tag| Json::String(tag.into())).collect()))),
+            false => list.push((
+                TAGS_PROPERTY.into(),
+                Json::Array(
+                    tags.into_iter()
+                        .map(|tag| Json::String(tag.into()))
+                        .collect(),
+                ),
+            )),
         });
     });
 }
 
 pub(crate) fn downcast_schema<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
-    schema.downcast().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
+    schema.downcast().ok_or_else(|| {
+        SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type()))
+    })
 }

@@ -64,14 +64,23 @@ impl FileReader {
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
         let bare = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
-        let Some(framed) = framed else { return bare(out) };
+        let Some(framed) = framed else {
+            return bare(out);
+        };
         // An unframed Avro record can also start with 0 or 1, so both readings may be valid.
         if !framed.has_plausible_id() {
-            return bare(out).or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
+            return bare(out)
+                .or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
         }
-        self.framed(topic, &framed, notices, out).or_else(|error| match self.writers.get(topic, framed.id) {
-            Some(Ok(WriterSchema::Avro(resolver))) if resolver.matches_writer_schema(framed.data()) => Err(error),
-            _ => bare(out).map_err(|_| error),
+        self.framed(topic, &framed, notices, out).or_else(|error| {
+            match self.writers.get(topic, framed.id) {
+                Some(Ok(WriterSchema::Avro(resolver)))
+                    if resolver.matches_writer_schema(framed.data()) =>
+                {
+                    Err(error)
+                }
+                _ => bare(out).map_err(|_| error),
+            }
         })
     }
 
@@ -80,17 +89,30 @@ impl FileReader {
     }
 
     /// Caches the result of fetching a schema id: the schema and its size.
-    pub(super) fn cache_fetch_result(&mut self, topic: &str, id: SchemaId, fetched: Result<(Arc<dyn Schema>, usize)>, notices: &Notices) {
+    pub(super) fn cache_fetch_result(
+        &mut self,
+        topic: &str,
+        id: SchemaId,
+        fetched: Result<(Arc<dyn Schema>, usize)>,
+        notices: &Notices,
+    ) {
         match fetched {
             // Retrying would stall a reader that can work without the registry.
             Err(error) if !error.is_not_found() && !matches!(error, SerdesError::Schema(_)) => {
-                notices.warn(&format!("using the schema file as the writer schema: {error}"));
+                notices.warn(&format!(
+                    "using the schema file as the writer schema: {error}"
+                ));
                 self.registry = None;
                 self.unchecked_notice.call_once(|| {});
             }
             fetched => {
-                let writer =
-                    fetched.map(|(schema, size)| (self.writer(id, &*schema, notices).unwrap_or_else(WriterSchema::Unusable), size));
+                let writer = fetched.map(|(schema, size)| {
+                    (
+                        self.writer(id, &*schema, notices)
+                            .unwrap_or_else(WriterSchema::Unusable),
+                        size,
+                    )
+                });
                 self.writers.put(topic, id, writer);
             }
         }
@@ -101,11 +123,18 @@ impl FileReader {
         Ok(match (schema.schema_type(), &self.avro) {
             (SchemaType::Avro, Some(own)) => {
                 let resolver = Resolver::new(&avro::types(schema)?, own, ExtraFields::Drop);
-                if resolver.is_identity() { WriterSchema::Alike } else { WriterSchema::Avro(resolver) }
+                if resolver.is_identity() {
+                    WriterSchema::Alike
+                } else {
+                    WriterSchema::Avro(resolver)
+                }
             }
             (SchemaType::Protobuf, _) => {
                 if schema.normalized().ok() != self.normalized {
-                    notices.warn(&format!("schema {id} differs from the schema file, whose fields are matched with it by their numbers"));
+                    notices.warn(&format!(
+                        "schema {id} differs from the schema file, whose fields are matched with \
+                         it by their numbers"
+                    ));
                 }
                 let written = ProtobufMessages::from_schema(schema);
                 let places = map_messages(&written, &self.reader.messages);
@@ -115,19 +144,30 @@ impl FileReader {
         })
     }
 
-    fn framed(&self, topic: &str, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    fn framed(
+        &self,
+        topic: &str,
+        framed: &Framed<'_>,
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
         let id = framed.id;
         match self.writers.get(topic, id) {
-            Some(Ok(writer)) => {
-                self.decode_with_writer(writer, framed, notices, out).map_err(|error| error.about(format_args!("schema {id}")))
-            }
+            Some(Ok(writer)) => self
+                .decode_with_writer(writer, framed, notices, out)
+                .map_err(|error| error.about(format_args!("schema {id}"))),
             None if self.registry.is_some() => Ok(Decoded::Miss),
             unknown => {
                 let decoded = self.decode_with_file_schema(framed, notices, out)?;
                 if self.reader.schema_type != SchemaType::Json {
                     self.unchecked_notice.call_once(|| match unknown {
-                        Some(Err(error)) => notices.warn(&format!("using the schema file as the writer schema: {error}")),
-                        _ => notices.hint(&format!("records name schema {id}, which only a registry could compare with the schema file")),
+                        Some(Err(error)) => notices.warn(&format!(
+                            "using the schema file as the writer schema: {error}"
+                        )),
+                        _ => notices.hint(&format!(
+                            "records name schema {id}, which only a registry could compare with \
+                             the schema file"
+                        )),
                     });
                 }
                 Ok(decoded)
@@ -136,14 +176,27 @@ impl FileReader {
     }
 
     /// Reads a record with the file as its writer schema.
-    fn decode_with_file_schema(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    fn decode_with_file_schema(
+        &self,
+        framed: &Framed<'_>,
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
         if self.has_chosen_message {
-            return self.reader.messages.read(framed, notices, |_, data| self.reader.read(Some(framed.id), &[], data, out));
+            return self.reader.messages.read(framed, notices, |_, data| {
+                self.reader.read(Some(framed.id), &[], data, out)
+            });
         }
         self.reader.framed(framed, notices, out)
     }
 
-    fn decode_with_writer(&self, writer: &WriterSchema, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    fn decode_with_writer(
+        &self,
+        writer: &WriterSchema,
+        framed: &Framed<'_>,
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
         let id = Some(framed.id);
         match writer {
             WriterSchema::Unusable(error) => Err(error.clone()),
@@ -161,7 +214,9 @@ impl FileReader {
 
 fn resolve_to_vec(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(data.len());
-    resolver.resolve_record(data, &mut out).map_err(invalid_record)?;
+    resolver
+        .resolve_record(data, &mut out)
+        .map_err(invalid_record)?;
     if resolver.reader().is_bare() {
         strip_length_prefix(&mut out, 0);
     }
@@ -173,8 +228,20 @@ fn map_messages(written: &ProtobufMessages, own: &ProtobufMessages) -> HashMap<V
     let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
     for (path, name) in &own.names {
         by_full_name.insert(name.as_str(), path);
-        by_simple_name.entry(strip_namespace(name)).and_modify(|only| *only = None).or_insert(Some(path));
+        by_simple_name
+            .entry(strip_namespace(name))
+            .and_modify(|only| *only = None)
+            .or_insert(Some(path));
     }
-    let place = |name: &str| by_full_name.get(name).copied().or_else(|| *by_simple_name.get(strip_namespace(name))?);
-    written.names.iter().filter_map(|(path, name)| Some((path.clone(), place(name)?.clone()))).collect()
+    let place = |name: &str| {
+        by_full_name
+            .get(name)
+            .copied()
+            .or_else(|| *by_simple_name.get(strip_namespace(name))?)
+    };
+    written
+        .names
+        .iter()
+        .filter_map(|(path, name)| Some((path.clone(), place(name)?.clone())))
+        .collect()
 }

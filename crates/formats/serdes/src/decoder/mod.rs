@@ -23,7 +23,10 @@ use crate::writers::{self, WriterSchemaCache};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// `id` is `None` for an unframed record. `unknown_fields` counts the skipped fields.
-    Json { id: Option<SchemaId>, unknown_fields: usize },
+    Json {
+        id: Option<SchemaId>,
+        unknown_fields: usize,
+    },
     /// The record has no schema id.
     NoSchema,
     /// The schema is not cached. Call [`Decoder::fetch`] with the [`Decoder::missing`] id, then
@@ -33,7 +36,11 @@ pub enum Decoded {
 
 /// Returns the warning about unknown fields, for viewers that cannot print a final count.
 pub fn unknown_fields_notice(part: Part) -> String {
-    format!("a {} has fields that its schema lacks; such fields are not shown, so check that it is the writer's schema", part.name())
+    format!(
+        "a {} has fields that its schema lacks; such fields are not shown, so check that it is the \
+         writer's schema",
+        part.name()
+    )
 }
 
 /// Decodes either record keys or record values to JSON, for any number of topics.
@@ -52,7 +59,12 @@ enum SchemaSource {
 impl Decoder {
     /// Creates a decoder that looks up each record's schema id in the registry.
     pub fn new(registry: Registry, part: Part, options: CodecOptions) -> Decoder {
-        Decoder { part, options, notices: Notices::default(), source: SchemaSource::Registry(registry, Box::default()) }
+        Decoder {
+            part,
+            options,
+            notices: Notices::default(),
+            source: SchemaSource::Registry(registry, Box::default()),
+        }
     }
 
     /// Decodes all records with one local schema, whether or not they have a schema id.
@@ -82,39 +94,68 @@ impl Decoder {
     }
 
     /// Appends a key or value to `out` as JSON. On error, `out` is left unchanged.
-    pub fn decode(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
+    pub fn decode(
+        &self,
+        topic: &str,
+        headers: &[RecordHeader],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
         match (&self.source, self.framed(headers, bytes)) {
             (SchemaSource::Registry(..), None) => Ok(Decoded::NoSchema),
-            (SchemaSource::Registry(_, writers), Some(framed)) => match writers.get(topic, framed.id) {
-                Some(reader) => reader?.framed(&framed, &self.notices, out).map_err(|it| it.about(format_args!("schema {}", framed.id))),
-                None => Ok(Decoded::Miss),
-            },
-            (SchemaSource::Local(file), framed) => file.decode(topic, framed, bytes, &self.notices, out),
+            (SchemaSource::Registry(_, writers), Some(framed)) => {
+                match writers.get(topic, framed.id) {
+                    Some(reader) => reader?
+                        .framed(&framed, &self.notices, out)
+                        .map_err(|it| it.about(format_args!("schema {}", framed.id))),
+                    None => Ok(Decoded::Miss),
+                }
+            }
+            (SchemaSource::Local(file), framed) => {
+                file.decode(topic, framed, bytes, &self.notices, out)
+            }
         }
     }
 
     fn framed<'a>(&self, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
-        let is_in_header = || headers.iter().any(|header| header.key == self.part.header().as_bytes());
-        if self.treats_as_long(bytes) && !is_in_header() { None } else { Framed::read(self.part, headers, bytes) }
+        let is_in_header = || {
+            headers
+                .iter()
+                .any(|header| header.key == self.part.header().as_bytes())
+        };
+        if self.treats_as_long(bytes) && !is_in_header() {
+            None
+        } else {
+            Framed::read(self.part, headers, bytes)
+        }
     }
 
     /// Returns whether bytes that look framed are treated as a long instead. Every long from 2^24
     /// to 2^56 looks framed, so only an explicitly configured registry is consulted for them.
     pub fn treats_as_long(&self, bytes: &[u8]) -> bool {
-        bytes.len() == size_of::<i64>() && self.required_registry().is_some_and(Registry::is_discovered)
+        bytes.len() == size_of::<i64>()
+            && self
+                .required_registry()
+                .is_some_and(Registry::is_discovered)
     }
 
     /// Returns the registry, if this decoder cannot work without one.
     pub fn required_registry(&self) -> Option<&Registry> {
-        if let SchemaSource::Registry(registry, _) = &self.source { Some(registry) } else { None }
+        if let SchemaSource::Registry(registry, _) = &self.source {
+            Some(registry)
+        } else {
+            None
+        }
     }
 
     /// Returns the id to fetch if [`Decoder::decode`] returns a miss.
     pub fn missing(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Option<SchemaId> {
-        self.framed(headers, bytes).map(|framed| framed.id).filter(|id| match &self.source {
-            SchemaSource::Registry(_, writers) => writers.get(topic, *id).is_none(),
-            SchemaSource::Local(file) => file.is_cache_miss(topic, *id),
-        })
+        self.framed(headers, bytes)
+            .map(|framed| framed.id)
+            .filter(|id| match &self.source {
+                SchemaSource::Registry(_, writers) => writers.get(topic, *id).is_none(),
+                SchemaSource::Local(file) => file.is_cache_miss(topic, *id),
+            })
     }
 
     /// Fetches a schema from the registry. On failure, [`Decoder::decode`] returns the error, or
@@ -128,13 +169,18 @@ impl Decoder {
             let Some(registry) = registry else { return };
             let about = |error: SerdesError| error.about(format_args!("schema {id}"));
             let fetched = writers::fetch(registry, topic, self.part, id, &self.notices).await;
-            let fetched = fetched.and_then(|schema| Ok((schema.parse().map_err(about)?, schema.size())));
+            let fetched =
+                fetched.and_then(|schema| Ok((schema.parse().map_err(about)?, schema.size())));
             match &mut self.source {
                 SchemaSource::Registry(_, writers) => {
-                    let reader = fetched.and_then(|(schema, size)| Ok((Reader::new(&*schema, &self.options).map_err(about)?, size)));
+                    let reader = fetched.and_then(|(schema, size)| {
+                        Ok((Reader::new(&*schema, &self.options).map_err(about)?, size))
+                    });
                     writers.put(topic, id, reader);
                 }
-                SchemaSource::Local(file) => file.cache_fetch_result(topic, id, fetched, &self.notices),
+                SchemaSource::Local(file) => {
+                    file.cache_fetch_result(topic, id, fetched, &self.notices)
+                }
             }
         })
     }

@@ -20,13 +20,24 @@ pub struct Reader {
 impl Reader {
     pub fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
         let codec = schema.codec(options).map_err(invalid_schema)?;
-        Ok(Reader { schema_type: schema.schema_type(), codec, messages: ProtobufMessages::from_schema(schema) })
+        Ok(Reader {
+            schema_type: schema.schema_type(),
+            codec,
+            messages: ProtobufMessages::from_schema(schema),
+        })
     }
 
     /// Decodes a record that was written with this schema.
-    pub fn framed(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    pub fn framed(
+        &self,
+        framed: &Framed<'_>,
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
         match self.schema_type {
-            SchemaType::Protobuf => self.messages.read(framed, notices, |path, data| self.read(Some(framed.id), path, data, out)),
+            SchemaType::Protobuf => self.messages.read(framed, notices, |path, data| {
+                self.read(Some(framed.id), path, data, out)
+            }),
             _ => self.read(Some(framed.id), &[], framed.data(), out),
         }
     }
@@ -34,18 +45,37 @@ impl Reader {
     /// Returns the full name of a record's Protobuf message, or `None` for other formats.
     pub fn message_name(&self, framed: &Framed<'_>) -> Option<&str> {
         let (first, mut buffer) = (self.messages.names.get(FIRST_MESSAGE)?, [0; limits::DEPTH]);
-        let stated = framed.message(&mut buffer).ok().and_then(|(path, _)| self.messages.names.get(path));
+        let stated = framed
+            .message(&mut buffer)
+            .ok()
+            .and_then(|(path, _)| self.messages.names.get(path));
         Some(stated.unwrap_or(first))
     }
 
     pub fn message_indexes(&self, name: &str) -> Option<&[i32]> {
-        self.messages.names.iter().find(|(_, own)| *own == name).map(|(path, _)| &path[..])
+        self.messages
+            .names
+            .iter()
+            .find(|(_, own)| *own == name)
+            .map(|(path, _)| &path[..])
     }
 
-    pub(super) fn read(&self, id: Option<SchemaId>, path: &[i32], data: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
+    pub(super) fn read(
+        &self,
+        id: Option<SchemaId>,
+        path: &[i32],
+        data: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<Decoded> {
         let before = out.len();
-        let decoded = self.codec.decode_counting(path, data, out).inspect_err(|_| out.truncate(before));
-        Ok(Decoded::Json { id, unknown_fields: decoded.map_err(invalid_record)? })
+        let decoded = self
+            .codec
+            .decode_counting(path, data, out)
+            .inspect_err(|_| out.truncate(before));
+        Ok(Decoded::Json {
+            id,
+            unknown_fields: decoded.map_err(invalid_record)?,
+        })
     }
 }
 
@@ -58,7 +88,10 @@ pub(super) struct ProtobufMessages {
 
 impl ProtobufMessages {
     pub(super) fn from_schema(schema: &dyn Schema) -> ProtobufMessages {
-        ProtobufMessages { names: all_messages(schema).into_iter().collect(), pathless_notice: Once::new() }
+        ProtobufMessages {
+            names: all_messages(schema).into_iter().collect(),
+            pathless_notice: Once::new(),
+        }
     }
 
     /// Calls `read` with a record's message indexes and data. If it is unclear whether the record
@@ -71,18 +104,28 @@ impl ProtobufMessages {
     ) -> Result<Decoded> {
         let mut buffer = [0; limits::DEPTH];
         let stated = framed.message(&mut buffer);
-        let Some(whole) = framed.payload_without_indexes() else { return stated.and_then(|(path, data)| read(path, data)) };
-        let has_known_path = stated.as_ref().is_ok_and(|(path, _)| self.names.contains_key(*path));
+        let Some(whole) = framed.payload_without_indexes() else {
+            return stated.and_then(|(path, data)| read(path, data));
+        };
+        let has_known_path = stated
+            .as_ref()
+            .is_ok_and(|(path, _)| self.names.contains_key(*path));
         let mut attempt = |follows_path: bool| {
             if follows_path {
                 return stated.clone().and_then(|(path, data)| read(path, data));
             }
-            read(FIRST_MESSAGE, whole).inspect(|_| self.pathless_notice.call_once(|| notices.warn(&missing_indexes_notice(framed.id))))
+            read(FIRST_MESSAGE, whole).inspect(|_| {
+                self.pathless_notice
+                    .call_once(|| notices.warn(&missing_indexes_notice(framed.id)))
+            })
         };
         attempt(has_known_path).or_else(|error| attempt(!has_known_path).map_err(|_| error))
     }
 }
 
 fn missing_indexes_notice(id: SchemaId) -> String {
-    format!("records of schema {id} do not say which Protobuf message they are, so they are read as the first, unless a flag names another")
+    format!(
+        "records of schema {id} do not say which Protobuf message they are, so they are read as \
+         the first, unless a flag names another"
+    )
 }

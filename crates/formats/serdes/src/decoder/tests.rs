@@ -12,19 +12,38 @@ const ID: &[u8] = b"\0\0\0\0\x07";
 
 fn schema(text: &str) -> Arc<dyn Schema> {
     match text.strip_prefix("proto ") {
-        Some(text) => ottla_schema::parse(SchemaType::Protobuf, &format!("syntax = \"proto3\"; {text}"), &[], Strictness::Stored),
+        Some(text) => ottla_schema::parse(
+            SchemaType::Protobuf,
+            &format!("syntax = \"proto3\"; {text}"),
+            &[],
+            Strictness::Stored,
+        ),
         None => ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored),
     }
     .unwrap()
 }
 
 fn record(fields: &[&str]) -> String {
-    let fields: Vec<String> = fields.iter().map(|name| format!(r#"{{"name": "{name}", "type": "int", "default": 9}}"#)).collect();
-    format!(r#"{{"type": "record", "name": "R", "fields": [{}]}}"#, fields.join(","))
+    let fields: Vec<String> = fields
+        .iter()
+        .map(|name| format!(r#"{{"name": "{name}", "type": "int", "default": 9}}"#))
+        .collect();
+    format!(
+        r#"{{"type": "record", "name": "R", "fields": [{}]}}"#,
+        fields.join(",")
+    )
 }
 
 fn local_decoder(file: &str) -> Decoder {
-    Decoder::local(&*schema(file), Part::Value, CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
+    Decoder::local(
+        &*schema(file),
+        Part::Value,
+        CodecOptions {
+            plain_json: true,
+            ..CodecOptions::default()
+        },
+    )
+    .unwrap()
 }
 
 /// Returns a decoder that has cached this response for schema id 7.
@@ -32,85 +51,177 @@ fn decoder_with_cached_id(file: &str, answer: Result<&str>) -> Decoder {
     let mut decoder = local_decoder(file);
     decoder.enable_id_lookup(&RegistryClient::new("http://registry.invalid").unwrap().0);
     assert_eq!(decoder.missing("t", &[], ID), Some(SchemaId::Id(7)));
-    let SchemaSource::Local(reader) = &mut decoder.source else { unreachable!() };
-    reader.cache_fetch_result("t", SchemaId::Id(7), answer.map(|text| (schema(text), 1)), &decoder.notices);
+    let SchemaSource::Local(reader) = &mut decoder.source else {
+        unreachable!()
+    };
+    reader.cache_fetch_result(
+        "t",
+        SchemaId::Id(7),
+        answer.map(|text| (schema(text), 1)),
+        &decoder.notices,
+    );
     decoder
 }
 
 fn decode_to_string(decoder: &Decoder, after_id: &[u8]) -> String {
     let mut out = Vec::new();
     let decoded = decoder.decode("t", &[], &[ID, after_id].concat(), &mut out);
-    decoded.map_or_else(|error| error.to_string(), |_| String::from_utf8(out).unwrap())
+    decoded.map_or_else(
+        |error| error.to_string(),
+        |_| String::from_utf8(out).unwrap(),
+    )
 }
 
 fn warnings(decoder: &Decoder) -> Vec<String> {
-    decoder.notices().take().into_iter().map(|notice| notice.text).collect()
+    decoder
+        .notices()
+        .take()
+        .into_iter()
+        .map(|notice| notice.text)
+        .collect()
 }
 
 #[test]
 fn an_unframed_record_that_looks_framed_is_read_whole() {
-    let decoder = local_decoder(r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#);
+    let decoder = local_decoder(
+        r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#,
+    );
     // The letter d also encodes the length 50, and 50 letters follow it.
     let note = format!("the d{}", "x".repeat(50));
     for prefix in [&b""[..], ID] {
         let mut out = Vec::new();
-        decoder.decode("t", &[], &[prefix, &[0, 110][..], note.as_bytes()].concat(), &mut out).unwrap();
-        assert_eq!(String::from_utf8(out).unwrap(), format!(r#"{{"a":0,"s":"{note}"}}"#));
+        decoder
+            .decode(
+                "t",
+                &[],
+                &[prefix, &[0, 110][..], note.as_bytes()].concat(),
+                &mut out,
+            )
+            .unwrap();
+        assert_eq!(
+            String::from_utf8(out).unwrap(),
+            format!(r#"{{"a":0,"s":"{note}"}}"#)
+        );
     }
 }
 
 #[test]
 fn avro_fields_are_matched_with_the_writers_by_name() {
-    let decoder = decoder_with_cached_id(&record(&["credit", "new", "debit"]), Ok(&record(&["debit", "gone", "credit"])));
-    assert_eq!(decode_to_string(&decoder, &[2, 10, 4]), r#"{"credit":2,"new":9,"debit":1}"#);
+    let decoder = decoder_with_cached_id(
+        &record(&["credit", "new", "debit"]),
+        Ok(&record(&["debit", "gone", "credit"])),
+    );
+    assert_eq!(
+        decode_to_string(&decoder, &[2, 10, 4]),
+        r#"{"credit":2,"new":9,"debit":1}"#
+    );
     assert_eq!(warnings(&decoder), [""; 0]);
-    assert_eq!(decode_to_string(&decoder_with_cached_id(r#""bytes""#, Ok(r#""string""#)), b"\x04hi"), r#""hi""#);
-    assert_eq!(decode_to_string(&decoder_with_cached_id(r#""string""#, Ok(r#""bytes""#)), b"hi"), r#""hi""#);
+    assert_eq!(
+        decode_to_string(
+            &decoder_with_cached_id(r#""bytes""#, Ok(r#""string""#)),
+            b"\x04hi"
+        ),
+        r#""hi""#
+    );
+    assert_eq!(
+        decode_to_string(
+            &decoder_with_cached_id(r#""string""#, Ok(r#""bytes""#)),
+            b"hi"
+        ),
+        r#""hi""#
+    );
 }
 
 #[test]
 fn an_incompatible_record_is_not_retried_as_unframed() {
     // The framed record would also be a valid unframed record of the file's schema.
     let six = record(&["a", "b", "c", "d", "e", "f"]);
-    assert_eq!(decode_to_string(&decoder_with_cached_id(&six, Ok(r#""int""#)), &[2]), "schema 7: int cannot be read as R");
     assert_eq!(
-        decode_to_string(&decoder_with_cached_id(r#""int""#, Ok("proto message M {}")), &[0]),
+        decode_to_string(&decoder_with_cached_id(&six, Ok(r#""int""#)), &[2]),
+        "schema 7: int cannot be read as R"
+    );
+    assert_eq!(
+        decode_to_string(
+            &decoder_with_cached_id(r#""int""#, Ok("proto message M {}")),
+            &[0]
+        ),
         "schema 7: the schema is of type PROTOBUF, and not AVRO"
     );
 }
 
 #[test]
 fn an_id_that_cannot_be_checked_is_mentioned_once() {
-    let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: "no schema 7".to_owned() };
+    let unknown = SerdesError::Registry {
+        status: 404,
+        error_code: 40403,
+        message: "no schema 7".to_owned(),
+    };
     for (decoder, expected) in [
         (local_decoder(r#""int""#), "only a registry could compare"),
-        (decoder_with_cached_id(r#""int""#, Err(unknown)), "as the writer schema: no schema 7"),
-        (decoder_with_cached_id(r#""int""#, Err(SerdesError::Unavailable("down".to_owned()))), "as the writer schema: down"),
+        (
+            decoder_with_cached_id(r#""int""#, Err(unknown)),
+            "as the writer schema: no schema 7",
+        ),
+        (
+            decoder_with_cached_id(r#""int""#, Err(SerdesError::Unavailable("down".to_owned()))),
+            "as the writer schema: down",
+        ),
     ] {
-        assert_eq!([decode_to_string(&decoder, &[2]), decode_to_string(&decoder, &[4])], ["1", "2"]);
-        assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains(expected)), "{expected}");
+        assert_eq!(
+            [
+                decode_to_string(&decoder, &[2]),
+                decode_to_string(&decoder, &[4])
+            ],
+            ["1", "2"]
+        );
+        assert!(
+            matches!(&warnings(&decoder)[..], [notice] if notice.contains(expected)),
+            "{expected}"
+        );
     }
 }
 
 #[test]
 fn a_protobuf_message_is_found_in_the_file_by_its_name() {
-    let [paid, refunded] = ["message Paid { int32 paid = 1; }", "message Refunded { int32 refunded = 1; }"];
-    let decoder =
-        decoder_with_cached_id(&format!("proto {refunded} {paid}"), Ok(&format!("proto package p; {paid} {refunded} message Lost {{}}")));
-    assert_eq!([decode_to_string(&decoder, &[0, 8, 1]), decode_to_string(&decoder, &[2, 2, 8, 1])], [r#"{"paid":1}"#, r#"{"refunded":1}"#]);
+    let [paid, refunded] = [
+        "message Paid { int32 paid = 1; }",
+        "message Refunded { int32 refunded = 1; }",
+    ];
+    let decoder = decoder_with_cached_id(
+        &format!("proto {refunded} {paid}"),
+        Ok(&format!(
+            "proto package p; {paid} {refunded} message Lost {{}}"
+        )),
+    );
+    assert_eq!(
+        [
+            decode_to_string(&decoder, &[0, 8, 1]),
+            decode_to_string(&decoder, &[2, 2, 8, 1])
+        ],
+        [r#"{"paid":1}"#, r#"{"refunded":1}"#]
+    );
     assert!(decode_to_string(&decoder, &[2, 4]).contains("the schema file has no message p.Lost"));
-    assert!(matches!(&warnings(&decoder)[..], [notice] if notice.starts_with("schema 7 differs from the schema file")));
+    assert!(
+        matches!(&warnings(&decoder)[..], [notice] if notice.starts_with("schema 7 differs from the schema file"))
+    );
 }
 
-const NESTED: &str = "proto message A { int32 a = 1; string s = 2; message B { message C { message D { int32 d = 1; } } } }";
+const NESTED: &str = "proto message A { int32 a = 1; string s = 2; message B { message C { message \
+                      D { int32 d = 1; } } } }";
 
 #[test]
 fn valid_message_indexes_win_and_missing_ones_mean_the_first_message() {
     let decoder = decoder_with_cached_id(NESTED, Ok(NESTED));
-    assert_eq!(decode_to_string(&decoder, &[8, 0, 0, 0, 0, 8, 5]), r#"{"d":5}"#);
+    assert_eq!(
+        decode_to_string(&decoder, &[8, 0, 0, 0, 0, 8, 5]),
+        r#"{"d":5}"#
+    );
     assert_eq!(warnings(&decoder), [""; 0]);
     // These bytes also parse as four message indexes, which match no message in the schema.
-    assert_eq!(decode_to_string(&decoder, b"\x08\x02\x12\x02hj"), r#"{"a":2,"s":"hj"}"#);
+    assert_eq!(
+        decode_to_string(&decoder, b"\x08\x02\x12\x02hj"),
+        r#"{"a":2,"s":"hj"}"#
+    );
     assert_eq!(decode_to_string(&decoder, b""), r#"{"a":0,"s":""}"#);
     assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains("read as the first")));
     assert!(decode_to_string(&decoder, &[2, 2, 8, 5]).contains("no message at"));
@@ -118,7 +229,10 @@ fn valid_message_indexes_win_and_missing_ones_mean_the_first_message() {
 
 #[test]
 fn a_first_message_reads_the_same_with_and_without_its_path() {
-    let (decoder, codec) = (local_decoder(NESTED), schema(NESTED).codec(&CodecOptions::default()).unwrap());
+    let (decoder, codec) = (
+        local_decoder(NESTED),
+        schema(NESTED).codec(&CodecOptions::default()).unwrap(),
+    );
     proptest!(|(a in any::<i32>(), s in "[a-z\0\u{2}]{0,12}")| {
         let mut data = Vec::new();
         codec.encode(&serde_json::json!({"a": a, "s": s}).to_string(), &mut data).unwrap();

@@ -35,18 +35,36 @@ impl AvroFiles {
     ) -> Result<Option<(String, PathBuf)>, String> {
         if self.searched.is_none() {
             self.search(folders, SearchDepth::Folders)
-                .map_err(|limit| format!("but {limit}; correct the name, or move the schemas to a smaller folder"))?;
+                .map_err(|limit| {
+                    format!(
+                        "but {limit}; correct the name, or move the schemas to a smaller folder"
+                    )
+                })?;
         }
         if self.searched == Some(SearchDepth::Folders) && !self.definers.contains_key(wanted) {
             let advice = "correct the name, or name its folder as an include folder";
             self.search(folders, SearchDepth::Subfolders)
-                .map_err(|limit| format!("which no file at the top of a folder defines, and {limit}; {advice}"))?;
+                .map_err(|limit| {
+                    format!("which no file at the top of a folder defines, and {limit}; {advice}")
+                })?;
         }
-        let mut files: Vec<&AvroFile> = self.definers.get(wanted).into_iter().flatten().map(|index| &self.files[*index]).collect();
+        let mut files: Vec<&AvroFile> = self
+            .definers
+            .get(wanted)
+            .into_iter()
+            .flatten()
+            .map(|index| &self.files[*index])
+            .collect();
         let rank = |file: &AvroFile| {
             let stem = file.path.file_stem().unwrap_or_default();
-            let is_named_so = stem.eq_ignore_ascii_case(wanted) || stem.eq_ignore_ascii_case(strip_namespace(wanted));
-            (opened.get(&file.name) == Some(&file.path), !file.is_in_subfolder, file.name == wanted, is_named_so)
+            let is_named_so = stem.eq_ignore_ascii_case(wanted)
+                || stem.eq_ignore_ascii_case(strip_namespace(wanted));
+            (
+                opened.get(&file.name) == Some(&file.path),
+                !file.is_in_subfolder,
+                file.name == wanted,
+                is_named_so,
+            )
         };
         let best = files.iter().map(|file| rank(file)).max();
         files.retain(|file| Some(rank(file)) == best);
@@ -60,18 +78,32 @@ impl AvroFiles {
                 } else {
                     format!("call only the right file {}.avsc", strip_namespace(wanted))
                 };
-                Err(format!("which both {} and {} define; {advice}", first.path.display(), second.path.display()))
+                Err(format!(
+                    "which both {} and {} define; {advice}",
+                    first.path.display(),
+                    second.path.display()
+                ))
             }
         }
     }
 
     fn search(&mut self, folders: &ImportFolders, reach: SearchDepth) -> Result<(), String> {
-        *self = AvroFiles { searched: Some(reach), ..AvroFiles::default() };
+        *self = AvroFiles {
+            searched: Some(reach),
+            ..AvroFiles::default()
+        };
         folders.search("avsc", reach, |path, text, found_in, text_hash| {
             let defined = scan_names(text).defined;
-            let Some(name) = defined.first().cloned() else { return };
+            let Some(name) = defined.first().cloned() else {
+                return;
+            };
             let index = self.files.len();
-            self.files.push(AvroFile { path, name, is_in_subfolder: found_in == SearchDepth::Subfolders, text_hash });
+            self.files.push(AvroFile {
+                path,
+                name,
+                is_in_subfolder: found_in == SearchDepth::Subfolders,
+                text_hash,
+            });
             for name in defined {
                 let definers = self.definers.entry(name).or_default();
                 if definers.last() != Some(&index) {

@@ -19,26 +19,44 @@ const MAX_SEARCH_BYTES: u64 = 256 << 20;
 /// Reads a text file, detecting its encoding.
 pub(super) fn read_text(path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(limits::TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)) {
-        Ok(length) if length > limits::TEXT_BYTES => {
-            Err(SerdesError::Schema(format!("{} is larger than {} bytes", path.display(), limits::TEXT_BYTES)))
-        }
+    match File::open(path).and_then(|file| {
+        file.take(limits::TEXT_BYTES as u64 + 1)
+            .read_to_end(&mut bytes)
+    }) {
+        Ok(length) if length > limits::TEXT_BYTES => Err(SerdesError::Schema(format!(
+            "{} is larger than {} bytes",
+            path.display(),
+            limits::TEXT_BYTES
+        ))),
         // Normalize line endings, or CRLF in a comment would change the schema id.
-        Ok(_) => Ok(text::lines(&text::decode(&bytes)).collect::<Vec<_>>().join("\n")),
-        Err(error) => Err(SerdesError::Config(format!("cannot read {}: {error}", path.display()))),
+        Ok(_) => Ok(text::lines(&text::decode(&bytes))
+            .collect::<Vec<_>>()
+            .join("\n")),
+        Err(error) => Err(SerdesError::Config(format!(
+            "cannot read {}: {error}",
+            path.display()
+        ))),
     }
 }
 
 pub(super) fn extension(path: &Path) -> String {
-    path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
+    path.extension()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_ascii_lowercase()
 }
 
 pub(super) fn canonicalize_folder(folder: &Path) -> Result<PathBuf> {
-    fs::canonicalize(folder).map_err(|error| SerdesError::Config(format!("cannot read {}: {error}", folder.display())))
+    fs::canonicalize(folder)
+        .map_err(|error| SerdesError::Config(format!("cannot read {}: {error}", folder.display())))
 }
 
 pub(super) fn parent_folder(path: &Path) -> Result<PathBuf> {
-    canonicalize_folder(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+    canonicalize_folder(
+        path.parent()
+            .filter(|folder| !folder.as_os_str().is_empty())
+            .unwrap_or(Path::new(".")),
+    )
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,7 +78,9 @@ pub(super) struct ImportFolders {
 impl ImportFolders {
     /// Returns the canonical path, if it is a regular file inside an import directory.
     pub(super) fn resolve_inside(&self, path: &Path) -> Option<PathBuf> {
-        fs::canonicalize(path).ok().filter(|path| self.roots.iter().any(|folder| path.starts_with(folder)) && path.is_file())
+        fs::canonicalize(path).ok().filter(|path| {
+            self.roots.iter().any(|folder| path.starts_with(folder)) && path.is_file()
+        })
     }
 
     /// Calls `visit` with the path, text and search depth of each file with the `wanted` extension.
@@ -74,12 +94,18 @@ impl ImportFolders {
         let (hasher, mut bytes) = (RandomState::new(), 0);
         for (path, found_in) in self.list(wanted, reach)? {
             // Skip unreadable or oversized files, since the schema may not need them.
-            let Some(size) = fs::metadata(&path).ok().map(|file| file.len()).filter(|size| *size <= limits::TEXT_BYTES as u64) else {
+            let Some(size) = fs::metadata(&path)
+                .ok()
+                .map(|file| file.len())
+                .filter(|size| *size <= limits::TEXT_BYTES as u64)
+            else {
                 continue;
             };
             bytes += size;
             if bytes > MAX_SEARCH_BYTES {
-                return Err(format!("the .{wanted} files to search have more than {MAX_SEARCH_BYTES} bytes"));
+                return Err(format!(
+                    "the .{wanted} files to search have more than {MAX_SEARCH_BYTES} bytes"
+                ));
             }
             if let Ok(text) = read_text(&path) {
                 visit(path, &text, found_in, hasher.hash_one(&text));
@@ -89,8 +115,16 @@ impl ImportFolders {
     }
 
     /// Lists files, nearest first. Skips linked folders, hidden folders and `node_modules`.
-    fn list(&self, wanted: &str, reach: SearchDepth) -> Result<Vec<(PathBuf, SearchDepth)>, String> {
-        let mut waiting: VecDeque<(PathBuf, SearchDepth)> = self.roots.iter().map(|root| (root.clone(), SearchDepth::Folders)).collect();
+    fn list(
+        &self,
+        wanted: &str,
+        reach: SearchDepth,
+    ) -> Result<Vec<(PathBuf, SearchDepth)>, String> {
+        let mut waiting: VecDeque<(PathBuf, SearchDepth)> = self
+            .roots
+            .iter()
+            .map(|root| (root.clone(), SearchDepth::Folders))
+            .collect();
         let (mut files, mut entered, mut listed) = (Vec::new(), HashSet::new(), 0);
         while let Some((folder, found_in)) = waiting.pop_front() {
             if !entered.insert(folder.clone()) {
@@ -101,19 +135,32 @@ impl ImportFolders {
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 listed += 1;
                 if reach == SearchDepth::Subfolders && listed > MAX_SEARCH_ENTRIES {
-                    return Err(format!("the folders to search have more than {MAX_SEARCH_ENTRIES} entries"));
+                    return Err(format!(
+                        "the folders to search have more than {MAX_SEARCH_ENTRIES} entries"
+                    ));
                 }
                 let (path, name) = (entry.path(), entry.file_name());
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    here.extend(Some(path).filter(|path| extension(path) == wanted).and_then(|path| self.resolve_inside(&path)));
-                } else if descends && !name.as_encoded_bytes().starts_with(b".") && name != "node_modules" {
+                    here.extend(
+                        Some(path)
+                            .filter(|path| extension(path) == wanted)
+                            .and_then(|path| self.resolve_inside(&path)),
+                    );
+                } else if descends
+                    && !name.as_encoded_bytes().starts_with(b".")
+                    && name != "node_modules"
+                {
                     below.extend(Some(path).filter(|path| !self.skipped.contains(path)));
                 }
             }
             here.shared_sort();
             below.shared_sort();
             files.extend(here.into_iter().map(|path| (path, found_in)));
-            waiting.extend(below.into_iter().map(|path| (path, SearchDepth::Subfolders)));
+            waiting.extend(
+                below
+                    .into_iter()
+                    .map(|path| (path, SearchDepth::Subfolders)),
+            );
         }
         Ok(files)
     }

@@ -7,15 +7,34 @@ use serde_json::{Value, json};
 
 use super::folders::extension;
 
-const JSON_TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
+const JSON_TYPES: [&str; 7] = [
+    "null", "boolean", "integer", "number", "string", "array", "object",
+];
 /// The types that Avro has and JSON Schema lacks.
-const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
+const AVRO_TYPES: [&str; 10] = [
+    "record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes",
+];
 /// JSON Schema keywords that are also common field names in data.
-const AMBIGUOUS_KEYWORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
-const ANNOTATIONS: [&str; 9] =
-    ["$comment", "$schema", "default", "deprecated", "description", "examples", "readOnly", "title", "writeOnly"];
+const AMBIGUOUS_KEYWORDS: [&str; 8] = [
+    "const", "contains", "enum", "format", "items", "not", "pattern", "required",
+];
+const ANNOTATIONS: [&str; 9] = [
+    "$comment",
+    "$schema",
+    "default",
+    "deprecated",
+    "description",
+    "examples",
+    "readOnly",
+    "title",
+    "writeOnly",
+];
 /// The version property that identifies each API description format.
-const API_FORMATS: [(&str, &str); 3] = [("swagger", "Swagger"), ("openapi", "OpenAPI"), ("asyncapi", "AsyncAPI")];
+const API_FORMATS: [(&str, &str); 3] = [
+    ("swagger", "Swagger"),
+    ("openapi", "OpenAPI"),
+    ("asyncapi", "AsyncAPI"),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
@@ -30,7 +49,12 @@ pub(super) enum Format {
 
 /// Parses the first JSON value in `text`, allowing comments as Avro does.
 pub(super) fn first_value(text: &str) -> Option<Value> {
-    let read = |text: &str| serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok();
+    let read = |text: &str| {
+        serde_json::Deserializer::from_str(text)
+            .into_iter::<Value>()
+            .next()?
+            .ok()
+    };
     read(text).or_else(|| read(&avro::strip_comments(text)?))
 }
 
@@ -53,7 +77,11 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
         return Format::Evident(schema_type);
     }
     let is_named_json = extension(path) == "json";
-    let as_json = if is_named_json { Format::Evident(SchemaType::Json) } else { Format::Guessed(SchemaType::Json) };
+    let as_json = if is_named_json {
+        Format::Evident(SchemaType::Json)
+    } else {
+        Format::Guessed(SchemaType::Json)
+    };
     let Some(json) = json else {
         // Let the parser report the syntax error.
         return if is_named_json || text.trim_start().starts_with(['{', '[', '"']) {
@@ -62,19 +90,27 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
             Format::Guessed(SchemaType::Protobuf)
         };
     };
-    let api = API_FORMATS.iter().find(|(member, _)| json[*member].is_string() || json[*member].is_number());
+    let api = API_FORMATS
+        .iter()
+        .find(|(member, _)| json[*member].is_string() || json[*member].is_number());
     if let Some((_, name)) = api.filter(|_| !has_constraints(json) && !is_avro(json)) {
         Format::Api(name)
     } else if declares_json_draft(json) {
         Format::Evident(SchemaType::Json)
     } else if is_avro(json) || json.is_array() || json.is_string() {
         Format::Guessed(SchemaType::Avro)
-    } else if json.is_boolean() || matches!(json["type"].as_str(), Some("null" | "boolean" | "string")) {
+    } else if json.is_boolean()
+        || matches!(json["type"].as_str(), Some("null" | "boolean" | "string"))
+    {
         // Both formats have these types, with different encodings, so this is a guess.
         Format::Guessed(SchemaType::Json)
     } else if has_constraints(json) {
         as_json
-    } else if json.as_object().is_some_and(|members| members.iter().all(|member| is_annotation(member.0) || is_keyword(member))) {
+    } else if json.as_object().is_some_and(|members| {
+        members
+            .iter()
+            .all(|member| is_annotation(member.0) || is_keyword(member))
+    }) {
         // This schema accepts every record.
         Format::Guessed(SchemaType::Json)
     } else {
@@ -84,12 +120,18 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
 
 /// Returns whether `$schema` names a JSON Schema draft. Data files can have `$schema` too.
 fn declares_json_draft(json: &Value) -> bool {
-    json["$schema"].as_str().is_some_and(|url| url.contains("json-schema.org/"))
+    json["$schema"]
+        .as_str()
+        .is_some_and(|url| url.contains("json-schema.org/"))
 }
 
 fn is_avro(json: &Value) -> bool {
     fn is_avro_item(item: &Value) -> bool {
-        item.is_string() || is_avro(item) || item.as_array().is_some_and(|branches| branches.iter().any(is_avro_item))
+        item.is_string()
+            || is_avro(item)
+            || item
+                .as_array()
+                .is_some_and(|branches| branches.iter().any(is_avro_item))
     }
     match json["type"].as_str() {
         Some("array") => is_avro_item(&json["items"]),
@@ -105,13 +147,22 @@ fn is_json_schema(json: &Value) -> bool {
 /// Returns whether an object has validation keywords. `definitions`, `$id` and empty `properties`
 /// do not count: they occur in non-schema documents, and would accept every record.
 fn has_constraints(json: &Value) -> bool {
-    let Some(members) = json.as_object() else { return false };
+    let Some(members) = json.as_object() else {
+        return false;
+    };
     let is_idle = |(name, value): (&String, &Value)| {
-        matches!(name.as_str(), "$id" | "$defs" | "definitions") || *value == json!({}) || *value == json!([])
+        matches!(name.as_str(), "$id" | "$defs" | "definitions")
+            || *value == json!({})
+            || *value == json!([])
     };
     let is_common = |name: &String| AMBIGUOUS_KEYWORDS.contains(&name.as_str()) || is_bound(name);
-    let has_only_keywords = members.iter().all(|member| is_common(member.0) || is_annotation(member.0) || is_keyword(member));
-    members.iter().any(|member| is_keyword(member) && !is_idle(member)) || (has_only_keywords && members.keys().any(is_common))
+    let has_only_keywords = members
+        .iter()
+        .all(|member| is_common(member.0) || is_annotation(member.0) || is_keyword(member));
+    members
+        .iter()
+        .any(|member| is_keyword(member) && !is_idle(member))
+        || (has_only_keywords && members.keys().any(is_common))
 }
 
 fn is_annotation(name: &str) -> bool {
@@ -126,12 +177,25 @@ fn is_keyword((name, value): (&String, &Value)) -> bool {
         ("$id" | "$ref" | "$dynamicRef", _) => value.is_string(),
         ("type", Value::Array(names)) => !names.is_empty() && names.iter().all(is_type),
         ("type", _) => is_type(value),
-        ("properties" | "patternProperties" | "definitions" | "$defs" | "dependentSchemas", Value::Object(named)) => {
-            named.values().all(is_subschema)
+        (
+            "properties" | "patternProperties" | "definitions" | "$defs" | "dependentSchemas",
+            Value::Object(named),
+        ) => named.values().all(is_subschema),
+        ("allOf" | "anyOf" | "oneOf" | "prefixItems", Value::Array(list)) => {
+            list.iter().all(is_subschema)
         }
-        ("allOf" | "anyOf" | "oneOf" | "prefixItems", Value::Array(list)) => list.iter().all(is_subschema),
-        ("additionalProperties" | "unevaluatedProperties" | "propertyNames" | "dependentRequired" | "if", _) => is_subschema(value),
-        ("enum", Value::Array(_)) | ("const", _) | ("pattern", Value::String(_)) | ("uniqueItems", Value::Bool(_)) => true,
+        (
+            "additionalProperties"
+            | "unevaluatedProperties"
+            | "propertyNames"
+            | "dependentRequired"
+            | "if",
+            _,
+        ) => is_subschema(value),
+        ("enum", Value::Array(_))
+        | ("const", _)
+        | ("pattern", Value::String(_))
+        | ("uniqueItems", Value::Bool(_)) => true,
         ("required", Value::Array(names)) => names.iter().all(Value::is_string),
         // Data often has an `items` array too, so require an element that looks like a schema.
         ("items", Value::Array(tuple)) => tuple.iter().any(is_json_schema),
@@ -142,7 +206,12 @@ fn is_keyword((name, value): (&String, &Value)) -> bool {
 }
 
 fn is_bound(name: &str) -> bool {
-    let measure = name.strip_prefix("min").or_else(|| name.strip_prefix("max"));
+    let measure = name
+        .strip_prefix("min")
+        .or_else(|| name.strip_prefix("max"));
     matches!(measure, Some("imum" | "Length" | "Items" | "Properties"))
-        || matches!(name, "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" | "uniqueItems")
+        || matches!(
+            name,
+            "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" | "uniqueItems"
+        )
 }

@@ -34,10 +34,19 @@ impl JsonFiles {
         referrer: &Path,
     ) -> Result<Option<PathBuf>, String> {
         // Treat `file://a.json` as relative to the referring file, as authors usually intend.
-        let relative = link.written.strip_prefix("file://").or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
-        let spelled = relative.and_then(|relative| find_by_relative_path(folders, referrer, relative).into_iter().next());
+        let relative = link
+            .written
+            .strip_prefix("file://")
+            .or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
+        let spelled = relative.and_then(|relative| {
+            find_by_relative_path(folders, referrer, relative)
+                .into_iter()
+                .next()
+        });
         if let Some(path) = &spelled
-            && (!is_absolute(uri) || !is_absolute(self.id(path)) || matches_name(self.id(path), uri))
+            && (!is_absolute(uri)
+                || !is_absolute(self.id(path))
+                || matches_name(self.id(path), uri))
         {
             return Ok(spelled);
         }
@@ -46,55 +55,115 @@ impl JsonFiles {
             return Ok(Some(path.clone()));
         }
         // A URL that merely ends in the referrer's file name is not a self-reference.
-        let unnamed = similar.iter().find(|path| path.as_path() != referrer && !is_absolute(self.id(path))).cloned();
+        let unnamed = similar
+            .iter()
+            .find(|path| path.as_path() != referrer && !is_absolute(self.id(path)))
+            .cloned();
         match self.by_id.get_or_insert_with(|| index_by_id(folders)) {
-            Ok(by_id) => match by_id.get(uri).or_else(|| by_id.get(&format!("{uri}.json"))).map_or(&[][..], Vec::as_slice) {
+            Ok(by_id) => match by_id
+                .get(uri)
+                .or_else(|| by_id.get(&format!("{uri}.json")))
+                .map_or(&[][..], Vec::as_slice)
+            {
                 [] => {}
                 [path] => return Ok(Some(path.clone())),
                 [first, second, ..] => {
-                    return Err(format!("but both {} and {} have that $id; change one", first.display(), second.display()));
+                    return Err(format!(
+                        "but both {} and {} have that $id; change one",
+                        first.display(),
+                        second.display()
+                    ));
                 }
             },
             Err(limit) if spelled.is_none() && unnamed.is_none() => {
-                return Err(format!("but {limit}; correct the $ref, or move the schemas to a smaller folder"));
+                return Err(format!(
+                    "but {limit}; correct the $ref, or move the schemas to a smaller folder"
+                ));
             }
             Err(_) => {}
         }
-        let alike = similar.iter().find(|path| path.as_path() != referrer && is_equivalent_url(self.id(path), uri)).cloned();
+        let alike = similar
+            .iter()
+            .find(|path| path.as_path() != referrer && is_equivalent_url(self.id(path), uri))
+            .cloned();
         match (spelled, unnamed) {
             (Some(path), _) => Ok(Some(path)),
             (None, Some(path)) => self.assign_url(path, uri).map(Some),
             (None, None) if alike.is_some() => Ok(alike),
             (None, None) => match similar.iter().find(|path| is_absolute(self.id(path))) {
-                Some(path) => Err(format!("but {} has the $id {}; correct the $id or the $ref", path.display(), self.id(path))),
+                Some(path) => Err(format!(
+                    "but {} has the $id {}; correct the $id or the $ref",
+                    path.display(),
+                    self.id(path)
+                )),
                 None => Ok(None),
             },
         }
     }
 
     /// Returns candidate subject names for a file, best first.
-    pub(super) fn subjects(&mut self, folders: &ImportFolders, path: &Path, uri: &str) -> Vec<String> {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    pub(super) fn subjects(
+        &mut self,
+        folders: &ImportFolders,
+        path: &Path,
+        uri: &str,
+    ) -> Vec<String> {
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .to_lowercase();
         let id = self.id(path);
         // Use the `$id` only if it contains the file name. Some generators reuse one for all files.
-        let is_own_id = is_absolute(id) && !is_absolute(uri) && id.to_lowercase().contains(name.split('.').next().unwrap_or_default());
-        let absolute = Some(if is_own_id || matches_name(id, uri) { id } else { uri }).filter(|name| is_absolute(name)).map(str::to_owned);
+        let is_own_id = is_absolute(id)
+            && !is_absolute(uri)
+            && id
+                .to_lowercase()
+                .contains(name.split('.').next().unwrap_or_default());
+        let absolute = Some(if is_own_id || matches_name(id, uri) {
+            id
+        } else {
+            uri
+        })
+        .filter(|name| is_absolute(name))
+        .map(str::to_owned);
         let root = folders.roots.iter().find(|root| path.starts_with(root));
-        let relative = root.into_iter().flat_map(|root| root.ancestors()).filter_map(|folder| path.strip_prefix(folder).ok());
-        let with_slashes = |path: &Path| path.iter().map(|part| part.to_string_lossy()).collect::<Vec<_>>().join("/");
-        absolute.into_iter().chain(relative.map(with_slashes)).collect()
+        let relative = root
+            .into_iter()
+            .flat_map(|root| root.ancestors())
+            .filter_map(|folder| path.strip_prefix(folder).ok());
+        let with_slashes = |path: &Path| {
+            path.iter()
+                .map(|part| part.to_string_lossy())
+                .collect::<Vec<_>>()
+                .join("/")
+        };
+        absolute
+            .into_iter()
+            .chain(relative.map(with_slashes))
+            .collect()
     }
 
     fn id(&mut self, path: &Path) -> &str {
-        self.ids.entry(path.to_owned()).or_insert_with(|| read_text(path).map(|text| read_schema_id(&text)).unwrap_or_default())
+        self.ids.entry(path.to_owned()).or_insert_with(|| {
+            read_text(path)
+                .map(|text| read_schema_id(&text))
+                .unwrap_or_default()
+        })
     }
 
     fn assign_url(&mut self, path: PathBuf, uri: &str) -> Result<PathBuf, String> {
-        let earlier = self.assigned_urls.entry(path.clone()).or_insert_with(|| uri.to_owned());
+        let earlier = self
+            .assigned_urls
+            .entry(path.clone())
+            .or_insert_with(|| uri.to_owned());
         if is_equivalent_url(earlier, uri) {
             return Ok(path);
         }
-        Err(format!("but {} stands for {earlier} already; give each file its URL as $id", path.display()))
+        Err(format!(
+            "but {} stands for {earlier} already; give each file its URL as $id",
+            path.display()
+        ))
     }
 }
 
@@ -109,39 +178,76 @@ fn matches_name(id: &str, uri: &str) -> bool {
 
 /// Compares two URLs, ignoring `http` versus `https` and a trailing `.json`.
 fn is_equivalent_url(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|url| url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url));
+    let [one, other] = [one, other].map(|url| {
+        url.strip_prefix("https://")
+            .or_else(|| url.strip_prefix("http://"))
+            .unwrap_or(url)
+    });
     matches_name(one, other) || matches_name(other, one)
 }
 
 fn read_schema_id(text: &str) -> String {
     // Draft 4 uses `id`, which is also a common field name.
-    let may_have_id = text.contains("\"$id\"") || (text.contains("\"id\"") && text.contains("json-schema.org/"));
-    may_have_id.then(|| Links::parse(text).ok()).flatten().map(|links| links.id).unwrap_or_default()
+    let may_have_id =
+        text.contains("\"$id\"") || (text.contains("\"id\"") && text.contains("json-schema.org/"));
+    may_have_id
+        .then(|| Links::parse(text).ok())
+        .flatten()
+        .map(|links| links.id)
+        .unwrap_or_default()
 }
 
 fn index_by_id(folders: &ImportFolders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
     let mut by_id: HashMap<String, Vec<PathBuf>> = HashMap::new();
     let mut texts = HashSet::new();
-    folders.search("json", SearchDepth::Subfolders, |path, text, _, text_hash| {
-        if let Some(id) = texts.insert(text_hash).then(|| read_schema_id(text)).filter(|id| !id.is_empty()) {
-            by_id.entry(id).or_default().push(path);
-        }
-    })?;
+    folders.search(
+        "json",
+        SearchDepth::Subfolders,
+        |path, text, _, text_hash| {
+            if let Some(id) = texts
+                .insert(text_hash)
+                .then(|| read_schema_id(text))
+                .filter(|id| !id.is_empty())
+            {
+                by_id.entry(id).or_default().push(path);
+            }
+        },
+    )?;
     Ok(by_id)
 }
 
 /// Returns the candidate files for a relative path, starting in the referring file's directory.
 fn find_by_relative_path(folders: &ImportFolders, referrer: &Path, relative: &str) -> Vec<PathBuf> {
     let decoded = percent_decode_str(relative).decode_utf8_lossy();
-    let mut spellings = vec![relative.to_owned(), decoded.to_string(), format!("{decoded}.json")];
+    let mut spellings = vec![
+        relative.to_owned(),
+        decoded.to_string(),
+        format!("{decoded}.json"),
+    ];
     spellings.dedup();
-    let places = || referrer.parent().into_iter().chain(folders.roots.iter().map(PathBuf::as_path));
-    spellings.iter().flat_map(|spelling| places().filter_map(move |folder| folders.resolve_inside(&folder.join(spelling)))).collect()
+    let places = || {
+        referrer
+            .parent()
+            .into_iter()
+            .chain(folders.roots.iter().map(PathBuf::as_path))
+    };
+    spellings
+        .iter()
+        .flat_map(|spelling| {
+            places().filter_map(move |folder| folders.resolve_inside(&folder.join(spelling)))
+        })
+        .collect()
 }
 
 /// Returns the files whose path matches a suffix of `uri`, longest match first.
 fn find_by_url_suffix(folders: &ImportFolders, referrer: &Path, uri: &str) -> Vec<PathBuf> {
-    let segments: Vec<&str> = absolute_path(uri).unwrap_or_default().split('/').filter(|segment| !segment.is_empty()).collect();
+    let segments: Vec<&str> = absolute_path(uri)
+        .unwrap_or_default()
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .collect();
     let starts = segments.len().saturating_sub(MAX_URL_SEGMENTS)..segments.len();
-    starts.flat_map(|start| find_by_relative_path(folders, referrer, &segments[start..].join("/"))).collect()
+    starts
+        .flat_map(|start| find_by_relative_path(folders, referrer, &segments[start..].join("/")))
+        .collect()
 }

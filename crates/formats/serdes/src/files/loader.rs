@@ -63,12 +63,26 @@ impl OpenFile {
 }
 
 impl Loader {
-    pub(super) fn new(schema_type: SchemaType, folders: ImportFolders, registered: &References) -> Loader {
-        let mut provided: HashSet<String> = registered.dependencies.iter().map(|dependency| dependency.name.clone()).collect();
+    pub(super) fn new(
+        schema_type: SchemaType,
+        folders: ImportFolders,
+        registered: &References,
+    ) -> Loader {
+        let mut provided: HashSet<String> = registered
+            .dependencies
+            .iter()
+            .map(|dependency| dependency.name.clone())
+            .collect();
         if schema_type == SchemaType::Avro {
-            provided.extend(registered.dependencies.iter().flat_map(|dependency| scan_names(&dependency.text).defined));
+            provided.extend(
+                registered
+                    .dependencies
+                    .iter()
+                    .flat_map(|dependency| scan_names(&dependency.text).defined),
+            );
         }
-        let (imports, documents, positions, files, subjects, avro_files, json_files) = Default::default();
+        let (imports, documents, positions, files, subjects, avro_files, json_files) =
+            Default::default();
         Loader {
             schema_type,
             folders,
@@ -97,10 +111,20 @@ impl Loader {
                 continue;
             }
             self.close(&mut current)?;
-            let Some(parent) = above.pop() else { return Ok(current.import) };
-            let OpenFile { import, document, reached_by, .. } = std::mem::replace(&mut current, parent);
+            let Some(parent) = above.pop() else {
+                return Ok(current.import);
+            };
+            let OpenFile {
+                import,
+                document,
+                reached_by,
+                ..
+            } = std::mem::replace(&mut current, parent);
             current.link(reached_by, import.name.clone(), self.imports.len());
-            self.positions.insert((import.name.clone(), document.path.clone()), self.imports.len());
+            self.positions.insert(
+                (import.name.clone(), document.path.clone()),
+                self.imports.len(),
+            );
             self.imports.push(import);
             self.documents.push(document);
         }
@@ -109,7 +133,13 @@ impl Loader {
     fn open(&mut self, path: PathBuf, import: Import) -> Result<OpenFile> {
         self.bytes += import.text.len();
         let of_names = |names: Vec<String>| Links {
-            references: names.into_iter().map(|written| ExternalRef { written, uri: String::new() }).collect(),
+            references: names
+                .into_iter()
+                .map(|written| ExternalRef {
+                    written,
+                    uri: String::new(),
+                })
+                .collect(),
             ..Links::default()
         };
         let links = match self.schema_type {
@@ -117,8 +147,17 @@ impl Loader {
             SchemaType::Json => Links::parse(&import.text),
             SchemaType::Protobuf => protobuf::imports(&import.text).map(of_names),
         };
-        let Links { id, ids, references } = links.map_err(|error| invalid_schema(error).about(path.display()))?;
-        let document = Document { path, id, ids, targets: Vec::new() };
+        let Links {
+            id,
+            ids,
+            references,
+        } = links.map_err(|error| invalid_schema(error).about(path.display()))?;
+        let document = Document {
+            path,
+            id,
+            ids,
+            targets: Vec::new(),
+        };
         Ok(OpenFile {
             import,
             document,
@@ -130,11 +169,26 @@ impl Loader {
     }
 
     /// Resolves a reference and returns the file to load, or `None` if nothing needs loading.
-    fn follow(&mut self, link: ExternalRef, current: &mut OpenFile, above: &[OpenFile]) -> Result<Option<OpenFile>> {
+    fn follow(
+        &mut self,
+        link: ExternalRef,
+        current: &mut OpenFile,
+        above: &[OpenFile],
+    ) -> Result<Option<OpenFile>> {
         let referrer = current.document.path.clone();
-        let refusal = |problem: String| SerdesError::Schema(excerpt(&format!("{} needs {}, {problem}", referrer.display(), link.written)));
-        let uri = links::resolve(&current.uri, &link.uri).map_err(|error| refusal(format!("but {error}")))?;
-        if let Some(name) = [&link.written, &uri].into_iter().find(|name| self.provided.contains(*name)) {
+        let refusal = |problem: String| {
+            SerdesError::Schema(excerpt(&format!(
+                "{} needs {}, {problem}",
+                referrer.display(),
+                link.written
+            )))
+        };
+        let uri = links::resolve(&current.uri, &link.uri)
+            .map_err(|error| refusal(format!("but {error}")))?;
+        if let Some(name) = [&link.written, &uri]
+            .into_iter()
+            .find(|name| self.provided.contains(*name))
+        {
             current.add(name.clone(), None);
             return Ok(None);
         }
@@ -148,7 +202,9 @@ impl Loader {
         }
         if path == referrer || above.iter().any(|open| open.document.path == path) {
             return Err(refusal(
-                "which needs it in turn (a circular import); a registry cannot hold schemas that refer to each other".to_owned(),
+                "which needs it in turn (a circular import); a registry cannot hold schemas that \
+                 refer to each other"
+                    .to_owned(),
             ));
         }
         if let Some(&position) = self.positions.get(&(name.clone(), path.clone())) {
@@ -157,24 +213,65 @@ impl Loader {
         }
         let subject = self.subject(&name, &path, &uri).map_err(refusal)?;
         let text = read_import(&path)?;
-        if self.imports.len() + above.len() >= limits::DEPENDENCIES || self.bytes + text.len() > limits::TOTAL_BYTES {
-            return Err(refusal(format!("which exceeds {} files or {} bytes", limits::DEPENDENCIES, limits::TOTAL_BYTES)));
+        if self.imports.len() + above.len() >= limits::DEPENDENCIES
+            || self.bytes + text.len() > limits::TOTAL_BYTES
+        {
+            return Err(refusal(format!(
+                "which exceeds {} files or {} bytes",
+                limits::DEPENDENCIES,
+                limits::TOTAL_BYTES
+            )));
         }
-        let open = self.open(path, Import { name, subject, text, needs: Vec::new() })?;
-        Ok(Some(OpenFile { reached_by: link, uri: if is_absolute(&uri) { uri } else { String::new() }, ..open }))
+        let open = self.open(
+            path,
+            Import {
+                name,
+                subject,
+                text,
+                needs: Vec::new(),
+            },
+        )?;
+        Ok(Some(OpenFile {
+            reached_by: link,
+            uri: if is_absolute(&uri) {
+                uri
+            } else {
+                String::new()
+            },
+            ..open
+        }))
     }
 
     /// Resolves a reference to its import name and file.
-    fn find(&mut self, link: &ExternalRef, uri: &str, referrer: &Path) -> Result<(String, PathBuf), String> {
+    fn find(
+        &mut self,
+        link: &ExternalRef,
+        uri: &str,
+        referrer: &Path,
+    ) -> Result<(String, PathBuf), String> {
         let (folders, as_written) = (&self.folders, |path: PathBuf| (link.written.clone(), path));
         let found = match self.schema_type {
             SchemaType::Avro => self.avro_files.find(folders, &link.written, &self.files)?,
-            SchemaType::Json => self.json_files.find(folders, link, uri, referrer)?.map(as_written),
-            SchemaType::Protobuf => folders.roots.iter().find_map(|root| folders.resolve_inside(&root.join(&link.written))).map(as_written),
+            SchemaType::Json => self
+                .json_files
+                .find(folders, link, uri, referrer)?
+                .map(as_written),
+            SchemaType::Protobuf => folders
+                .roots
+                .iter()
+                .find_map(|root| folders.resolve_inside(&root.join(&link.written)))
+                .map(as_written),
         };
         found.ok_or_else(|| {
-            let roots: Vec<String> = folders.roots.iter().map(|root| root.display().to_string()).collect();
-            format!("which is not in {}; name its folder as an include folder", roots.join(" or "))
+            let roots: Vec<String> = folders
+                .roots
+                .iter()
+                .map(|root| root.display().to_string())
+                .collect();
+            format!(
+                "which is not in {}; name its folder as an include folder",
+                roots.join(" or ")
+            )
         })
     }
 
@@ -185,9 +282,19 @@ impl Loader {
             (SchemaType::Json, None) => self.json_files.subjects(&self.folders, path, uri),
             _ => vec![name.to_owned()],
         };
-        let Some(subject) = choices.into_iter().find(|subject| self.files.get(subject).is_none_or(|other| other == path)) else {
-            let other = self.files.get(name).map_or(Path::new("another file"), PathBuf::as_path);
-            return Err(format!("but that name stands for both {} and {}", other.display(), path.display()));
+        let Some(subject) = choices
+            .into_iter()
+            .find(|subject| self.files.get(subject).is_none_or(|other| other == path))
+        else {
+            let other = self
+                .files
+                .get(name)
+                .map_or(Path::new("another file"), PathBuf::as_path);
+            return Err(format!(
+                "but that name stands for both {} and {}",
+                other.display(),
+                path.display()
+            ));
         };
         self.files.insert(subject.clone(), path.to_owned());
         self.subjects.insert(path.to_owned(), subject.clone());
@@ -199,13 +306,27 @@ impl Loader {
         if self.schema_type != SchemaType::Json {
             return Ok(());
         }
-        let OpenFile { import, document, own, .. } = open;
+        let OpenFile {
+            import,
+            document,
+            own,
+            ..
+        } = open;
         let refusal = |problem: String| invalid_schema(problem).about(document.path.display());
         if !own.is_empty() {
-            import.text = links::localize_self_refs(&import.text, own).map_err(|error| refusal(error.to_string()))?.into();
+            import.text = links::localize_self_refs(&import.text, own)
+                .map_err(|error| refusal(error.to_string()))?
+                .into();
         }
-        let mut check = ShadowingCheck { top: document, imports: &self.imports, documents: &self.documents, steps: &mut self.steps };
-        import.needs = check.references(std::mem::take(&mut import.needs)).map_err(refusal)?;
+        let mut check = ShadowingCheck {
+            top: document,
+            imports: &self.imports,
+            documents: &self.documents,
+            steps: &mut self.steps,
+        };
+        import.needs = check
+            .references(std::mem::take(&mut import.needs))
+            .map_err(refusal)?;
         Ok(())
     }
 }

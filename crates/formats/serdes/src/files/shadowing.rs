@@ -38,7 +38,10 @@ pub(super) struct ShadowingCheck<'a> {
 
 impl<'a> ShadowingCheck<'a> {
     /// Returns references that make every `$ref` resolve correctly, keeping `needs` if possible.
-    pub(super) fn references(&mut self, needs: Vec<UnversionedRef>) -> Result<Vec<UnversionedRef>, String> {
+    pub(super) fn references(
+        &mut self,
+        needs: Vec<UnversionedRef>,
+    ) -> Result<Vec<UnversionedRef>, String> {
         if self.shadowed_file(&needs)?.is_none() {
             return Ok(needs);
         }
@@ -49,14 +52,19 @@ impl<'a> ShadowingCheck<'a> {
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
         match self.shadowed_file(&all)? {
             None => Ok(all),
-            Some(path) => Err(format!("a registry would resolve the wrong file for {}; give that file a unique name", path.display())),
+            Some(path) => Err(format!(
+                "a registry would resolve the wrong file for {}; give that file a unique name",
+                path.display()
+            )),
         }
     }
 
     fn resolve(&mut self, base: &str, address: &str) -> Result<String, String> {
         *self.steps += 1;
         if *self.steps > MAX_STEPS {
-            return Err(format!("the schema files have more than {MAX_STEPS} links to follow"));
+            return Err(format!(
+                "the schema files have more than {MAX_STEPS} links to follow"
+            ));
         }
         links::resolve(base, address).map_err(|error| error.to_string())
     }
@@ -83,9 +91,15 @@ impl<'a> ShadowingCheck<'a> {
         while let Some(entry) = waiting.pop() {
             let (base, document) = &entries[entry];
             for (link, import) in &document.targets {
-                let named = || by_name.get(link.written.as_str()).or_else(|| by_name.get(link.written.strip_prefix("./")?));
+                let named = || {
+                    by_name
+                        .get(link.written.as_str())
+                        .or_else(|| by_name.get(link.written.strip_prefix("./")?))
+                };
                 match by_uri.get(&self.resolve(base, &link.uri)?).or_else(named) {
-                    Some(&found) if entries[found].1.path == documents[*import].path => waiting.extend(seen.insert(found).then_some(found)),
+                    Some(&found) if entries[found].1.path == documents[*import].path => {
+                        waiting.extend(seen.insert(found).then_some(found))
+                    }
                     _ => return Ok(Some(&documents[*import].path)),
                 }
             }
@@ -98,7 +112,11 @@ impl<'a> ShadowingCheck<'a> {
         let (top, documents) = (self.top, self.documents);
         let mut waiting = Vec::new();
         for (link, import) in &top.targets {
-            let name = if self.resolve(&top.id, &link.written)? == link.uri { &link.written } else { &link.uri };
+            let name = if self.resolve(&top.id, &link.written)? == link.uri {
+                &link.written
+            } else {
+                &link.uri
+            };
             waiting.push((name.clone(), *import));
         }
         let (mut all, mut seen) = (Vec::new(), HashSet::new());
@@ -107,12 +125,18 @@ impl<'a> ShadowingCheck<'a> {
                 continue;
             }
             if seen.len() > limits::DEPENDENCIES {
-                return Err(format!("the schema files have more than {} reference names", limits::DEPENDENCIES));
+                return Err(format!(
+                    "the schema files have more than {} reference names",
+                    limits::DEPENDENCIES
+                ));
             }
             for (link, target) in &documents[import].targets {
                 waiting.push((self.resolve(&name, &link.uri)?, *target));
             }
-            all.push(UnversionedRef { name, import: Some(import) });
+            all.push(UnversionedRef {
+                name,
+                import: Some(import),
+            });
         }
         Ok(all)
     }
@@ -121,7 +145,11 @@ impl<'a> ShadowingCheck<'a> {
     fn shadowed_names(&mut self, needs: &[UnversionedRef]) -> Result<HashSet<String>, String> {
         let (top, imports, documents) = (self.top, self.imports, self.documents);
         let mut meanings: HashMap<String, HashSet<&Path>> = HashMap::new();
-        for inner in needs.iter().filter_map(|need| need.import).flat_map(|import| &imports[import].needs) {
+        for inner in needs
+            .iter()
+            .filter_map(|need| need.import)
+            .flat_map(|import| &imports[import].needs)
+        {
             meanings
                 .entry(self.resolve(&top.id, &inner.name)?)
                 .or_default()
@@ -130,7 +158,10 @@ impl<'a> ShadowingCheck<'a> {
         let mut hidden = HashSet::new();
         for UnversionedRef { name, import } in needs {
             let own = import.map(|import| documents[import].path.as_path());
-            if meanings.get(&self.resolve(&top.id, name)?).is_some_and(|paths| paths.iter().any(|path| Some(*path) != own)) {
+            if meanings
+                .get(&self.resolve(&top.id, name)?)
+                .is_some_and(|paths| paths.iter().any(|path| Some(*path) != own))
+            {
                 hidden.insert(name.clone());
             }
         }

@@ -10,14 +10,23 @@ type Prefix = [u8; 5];
 
 /// Returns the schema id shared by all keys and the id shared by all values in uncompressed
 /// `records`. An id is `None` if that part is unchecked or always null.
-pub(super) fn common_ids(mut records: &[u8], checks_keys: bool, checks_values: bool) -> Option<[Option<SchemaId>; 2]> {
+pub(super) fn common_ids(
+    mut records: &[u8],
+    checks_keys: bool,
+    checks_values: bool,
+) -> Option<[Option<SchemaId>; 2]> {
     let (mut of_keys, mut of_values) = (None, None);
     while !records.is_empty() {
         let (_attributes, mut record) = read_nullable_bytes(&mut records)??.split_first()?;
         let _timestamp_delta = read_zigzag_varint(&mut record)?;
         let _offset_delta = read_zigzag_varint(&mut record)?;
-        let (key, value) = (read_nullable_bytes(&mut record)?, read_nullable_bytes(&mut record)?);
-        if (checks_keys && !has_same_prefix(key, &mut of_keys)) || (checks_values && !has_same_prefix(value, &mut of_values)) {
+        let (key, value) = (
+            read_nullable_bytes(&mut record)?,
+            read_nullable_bytes(&mut record)?,
+        );
+        if (checks_keys && !has_same_prefix(key, &mut of_keys))
+            || (checks_values && !has_same_prefix(value, &mut of_values))
+        {
             return None;
         }
         for _ in 0..read_zigzag_varint(&mut record)? >> 1 {
@@ -64,10 +73,13 @@ fn read_nullable_bytes<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 fn read_zigzag_varint(bytes: &mut &[u8]) -> Option<usize> {
     let (number, rest) = match *bytes {
         [low @ ..0x80, rest @ ..] => (usize::from(*low), rest),
-        [low, high @ ..0x80, rest @ ..] => (usize::from(low & 0x7f) | usize::from(*high) << 7, rest),
-        [low, middle, high @ ..0x80, rest @ ..] => {
-            (usize::from(low & 0x7f) | usize::from(middle & 0x7f) << 7 | usize::from(*high) << 14, rest)
+        [low, high @ ..0x80, rest @ ..] => {
+            (usize::from(low & 0x7f) | usize::from(*high) << 7, rest)
         }
+        [low, middle, high @ ..0x80, rest @ ..] => (
+            usize::from(low & 0x7f) | usize::from(middle & 0x7f) << 7 | usize::from(*high) << 14,
+            rest,
+        ),
         _ => return None,
     };
     *bytes = rest;
@@ -84,7 +96,8 @@ mod tests {
     use crate::wire::Part;
 
     fn bytes() -> impl Strategy<Value = Option<Vec<u8>>> {
-        let usual = prop_oneof![0..200_usize, Just(20_000)].prop_map(|size| Some([&[0, 0, 0, 0, 7][..], &vec![1; size]].concat()));
+        let usual = prop_oneof![0..200_usize, Just(20_000)]
+            .prop_map(|size| Some([&[0, 0, 0, 0, 7][..], &vec![1; size]].concat()));
         prop_oneof![12 => usual, 2 => Just(None), 1 => prop::collection::vec(0..2_u8, 0..7).prop_map(Some)]
     }
 

@@ -43,14 +43,17 @@ impl IdQuery<'_> {
         let id = self.id;
         match self.decide().await {
             Err(error) if self.is_unknown_schema_error(&error) => Ok(self.unknown()),
-            Err(SerdesError::Schema(cause)) => Ok(QueryResult::No(format!("schema {id} cannot be used: {cause}"))),
+            Err(SerdesError::Schema(cause)) => Ok(QueryResult::No(format!(
+                "schema {id} cannot be used: {cause}"
+            ))),
             outcome => outcome,
         }
     }
 
     /// A 404 without a registry error code means a wrong URL, or a registry without GUID support.
     fn is_unknown_schema_error(&self, error: &SerdesError) -> bool {
-        error.is_not_found() && (error.error_code() != Some(404) || matches!(self.id, SchemaId::Guid(_)))
+        error.is_not_found()
+            && (error.error_code() != Some(404) || matches!(self.id, SchemaId::Guid(_)))
     }
 
     fn unknown(&self) -> QueryResult {
@@ -59,27 +62,57 @@ impl IdQuery<'_> {
 
     async fn decide(&self) -> Result<QueryResult> {
         let Rule { strategy, is_full } = self.rule;
-        let context = self.registry.url().context().unwrap_or_else(|| names::DEFAULT_CONTEXT.to_owned());
-        let Some(number) = self.id_in_context(&context).await? else { return Ok(self.unknown()) };
+        let context = self
+            .registry
+            .url()
+            .context()
+            .unwrap_or_else(|| names::DEFAULT_CONTEXT.to_owned());
+        let Some(number) = self.id_in_context(&context).await? else {
+            return Ok(self.unknown());
+        };
         let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
-        let usages = self.registry.usages(number, fixed_subject.as_deref(), false).await?;
-        let subjects: HashSet<String> =
-            usages.iter().filter_map(|(subject, _)| strip_context(&context, subject)).map(str::to_owned).collect();
+        let usages = self
+            .registry
+            .usages(number, fixed_subject.as_deref(), false)
+            .await?;
+        let subjects: HashSet<String> = usages
+            .iter()
+            .filter_map(|(subject, _)| strip_context(&context, subject))
+            .map(str::to_owned)
+            .collect();
 
         if let Some(subject) = &fixed_subject {
-            if !self.matches_any_subject(subject, &subjects, &context).await? {
+            if !self
+                .matches_any_subject(subject, &subjects, &context)
+                .await?
+            {
                 return Ok(QueryResult::No(not_registered_message(self.id, subject)));
             }
-            return Ok(QueryResult::Yes(if is_full { self.load(number, Some(subject)).await?.1 } else { RecordChecks::default() }));
+            return Ok(QueryResult::Yes(if is_full {
+                self.load(number, Some(subject)).await?.1
+            } else {
+                RecordChecks::default()
+            }));
         }
         let (name, permit) = self.load(number, None).await?;
         if matches!(permit.codec, Some((SchemaType::Protobuf, _))) {
             let size = permit.size + subjects.iter().map(String::len).sum::<usize>();
-            return Ok(QueryResult::Yes(RecordChecks { subjects: Some(subjects), size, ..permit }));
+            return Ok(QueryResult::Yes(RecordChecks {
+                subjects: Some(subjects),
+                size,
+                ..permit
+            }));
         }
-        let subject = subject_name(strategy, self.topic, self.part, name.as_deref()).map_err(invalid_schema)?;
-        let is_registered = self.matches_any_subject(&subject, &subjects, &context).await?;
-        Ok(if is_registered { QueryResult::Yes(permit) } else { QueryResult::No(not_registered_message(self.id, &subject)) })
+        let subject = subject_name(strategy, self.topic, self.part, name.as_deref())
+            .map_err(invalid_schema)?;
+        let is_registered = self
+            .matches_any_subject(&subject, &subjects, &context)
+            .await?;
+        Ok(if is_registered {
+            QueryResult::Yes(permit)
+        } else {
+            QueryResult::No(not_registered_message(self.id, &subject))
+        })
     }
 
     async fn id_in_context(&self, context: &str) -> Result<Option<i32>> {
@@ -87,45 +120,82 @@ impl IdQuery<'_> {
             SchemaId::Id(number) => Ok(Some(number)),
             SchemaId::Guid(guid) => {
                 let ids = self.registry.ids_of_guid(guid).await?;
-                Ok(ids.into_iter().find(|(other, _)| other == context).map(|(_, number)| number))
+                Ok(ids
+                    .into_iter()
+                    .find(|(other, _)| other == context)
+                    .map(|(_, number)| number))
             }
         }
     }
 
     /// Returns whether a subject is one of `subjects`, or an alias of one.
-    async fn matches_any_subject(&self, subject: &str, subjects: &HashSet<String>, context: &str) -> Result<bool> {
+    async fn matches_any_subject(
+        &self,
+        subject: &str,
+        subjects: &HashSet<String>,
+        context: &str,
+    ) -> Result<bool> {
         if subjects.contains(subject) {
             return Ok(true);
         }
         let target = self.registry.alias(subject).await?;
-        Ok(target.is_some_and(|target| strip_context(context, &target).is_some_and(|name| subjects.contains(name))))
+        Ok(target.is_some_and(|target| {
+            strip_context(context, &target).is_some_and(|name| subjects.contains(name))
+        }))
     }
 
     /// Fetches a schema. Returns its name and the per-record checks, including a codec if needed.
-    async fn load(&self, number: i32, subject: Option<&str>) -> Result<(Option<String>, RecordChecks)> {
+    async fn load(
+        &self,
+        number: i32,
+        subject: Option<&str>,
+    ) -> Result<(Option<String>, RecordChecks)> {
         let registered = self.registry.schema(SchemaId::Id(number), subject).await?;
         let resolved = self.registry.resolve(registered).await;
-        let resolved = resolved.map_err(|error| if self.is_unknown_schema_error(&error) { invalid_schema(error) } else { error })?;
+        let resolved = resolved.map_err(|error| {
+            if self.is_unknown_schema_error(&error) {
+                invalid_schema(error)
+            } else {
+                error
+            }
+        })?;
         let Rule { strategy, is_full } = self.rule;
         let prepare = move || {
             let schema = resolved.parse()?;
-            let names_message = schema.schema_type() == SchemaType::Protobuf && strategy != SubjectNameStrategy::TopicName;
+            let names_message = schema.schema_type() == SchemaType::Protobuf
+                && strategy != SubjectNameStrategy::TopicName;
             if !(is_full || names_message) {
                 return Ok((schema.name(), RecordChecks::default()));
             }
             // Use plain JSON for Protobuf, because Confluent's format omits groups and extensions.
             let plain_json = schema.schema_type() == SchemaType::Protobuf;
-            let codec = schema.codec(&CodecOptions { validate: true, plain_json, ..CodecOptions::default() }).map_err(invalid_schema)?;
-            Ok((schema.name(), RecordChecks { codec: Some((schema.schema_type(), codec)), subjects: None, size: resolved.size() }))
+            let codec = schema
+                .codec(&CodecOptions {
+                    validate: true,
+                    plain_json,
+                    ..CodecOptions::default()
+                })
+                .map_err(invalid_schema)?;
+            Ok((
+                schema.name(),
+                RecordChecks {
+                    codec: Some((schema.schema_type(), codec)),
+                    subjects: None,
+                    size: resolved.size(),
+                },
+            ))
         };
         // Parse on a blocking thread, because large schemas are slow to parse.
-        tokio::task::spawn_blocking(prepare).await.map_err(|failure| SerdesError::Unavailable(failure.to_string()))?
+        tokio::task::spawn_blocking(prepare)
+            .await
+            .map_err(|failure| SerdesError::Unavailable(failure.to_string()))?
     }
 }
 
 /// Strips `context` from a subject. Returns `None` if the subject is in a different context.
 fn strip_context<'a>(context: &str, subject: &'a str) -> Option<&'a str> {
-    (!names::has_context(subject) || names::context_of(subject) == context).then(|| names::without_context(subject))
+    (!names::has_context(subject) || names::context_of(subject) == context)
+        .then(|| names::without_context(subject))
 }
 
 pub(super) fn not_registered_message(id: SchemaId, subject: &str) -> String {

@@ -89,7 +89,10 @@ impl Lookups {
 
     /// Returns the total number of lookups and the number of failed lookups.
     pub(super) fn counts(&self) -> (u64, u64) {
-        (self.begun.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed))
+        (
+            self.begun.load(Ordering::Relaxed),
+            self.failed.load(Ordering::Relaxed),
+        )
     }
 
     /// Queries the registry and tracks outages. Returns `None` if the query fails.
@@ -99,11 +102,18 @@ impl Lookups {
         let outcome = loop {
             match timeout(OUTAGE_THRESHOLD, &mut asking).await {
                 Ok(outcome) => break outcome,
-                Err(_) => self.record_outage(format!("the schema registry at {} does not answer in time", self.registry.url())),
+                Err(_) => self.record_outage(format!(
+                    "the schema registry at {} does not answer in time",
+                    self.registry.url()
+                )),
             }
         };
         match &outcome {
-            Ok(_) if self.outage.send_if_modified(|outage| outage.take().is_some()) => {
+            Ok(_)
+                if self
+                    .outage
+                    .send_if_modified(|outage| outage.take().is_some()) =>
+            {
                 (self.warn)("the schema registry is available again")
             }
             Ok(_) => {}
@@ -116,8 +126,17 @@ impl Lookups {
     }
 
     fn record_outage(&self, cause: String) {
-        let line = format!("only records with known schema ids pass, and producers must retry the others: {cause}");
-        if self.outage.send_replace(Some(Outage { seen: Instant::now(), cause })).is_none() {
+        let line = format!(
+            "only records with known schema ids pass, and producers must retry the others: {cause}"
+        );
+        if self
+            .outage
+            .send_replace(Some(Outage {
+                seen: Instant::now(),
+                cause,
+            }))
+            .is_none()
+        {
             (self.warn)(&line);
         }
     }
@@ -135,7 +154,11 @@ pub(super) struct TopicLookups {
 }
 
 impl TopicLookups {
-    pub(super) fn new(lookups: Arc<Lookups>, name: &str, rules: [Option<Rule>; 2]) -> Arc<TopicLookups> {
+    pub(super) fn new(
+        lookups: Arc<Lookups>,
+        name: &str,
+        rules: [Option<Rule>; 2],
+    ) -> Arc<TopicLookups> {
         Arc::new(TopicLookups {
             number: lookups.topics.fetch_add(1, Ordering::Relaxed),
             lookups,
@@ -148,13 +171,20 @@ impl TopicLookups {
 
     /// Returns the cause of the current registry outage, if any.
     pub(super) fn outage(&self) -> Option<String> {
-        self.lookups.outage.borrow().as_ref().filter(|outage| outage.seen.elapsed() < OUTAGE_TTL).map(|outage| outage.cause.clone())
+        self.lookups
+            .outage
+            .borrow()
+            .as_ref()
+            .filter(|outage| outage.seen.elapsed() < OUTAGE_TTL)
+            .map(|outage| outage.cause.clone())
     }
 
     /// Returns an id's status. Entries refresh at half their TTL, so busy producers never wait.
     pub(super) fn id_status(self: &Arc<Self>, wanted: PartSchemaId, arrived: Instant) -> IdStatus {
         let Some(accepted) = self.accepted(wanted) else {
-            return self.refusal_since(wanted, arrived).map_or(IdStatus::Unknown, IdStatus::Refused);
+            return self
+                .refusal_since(wanted, arrived)
+                .map_or(IdStatus::Unknown, IdStatus::Refused);
         };
         let age = arrived.saturating_duration_since(accepted.asked);
         if age > self.lookups.cache_ttl && self.outage().is_none() {
@@ -167,12 +197,19 @@ impl TopicLookups {
     }
 
     fn accepted(&self, wanted: PartSchemaId) -> Option<Arc<AcceptedId>> {
-        self.lookups.accepted.lock().get(&(self.number, wanted)).cloned()
+        self.lookups
+            .accepted
+            .lock()
+            .get(&(self.number, wanted))
+            .cloned()
     }
 
     fn refusal_since(&self, wanted: PartSchemaId, arrived: Instant) -> Option<Arc<str>> {
         let refused = self.lookups.refused.lock();
-        refused.get(&(self.number, wanted)).filter(|(asked, _)| *asked >= arrived).map(|(_, reason)| Arc::clone(reason))
+        refused
+            .get(&(self.number, wanted))
+            .filter(|(asked, _)| *asked >= arrived)
+            .map(|(_, reason)| Arc::clone(reason))
     }
 
     /// Starts background lookups, unless one is already running.
@@ -184,9 +221,17 @@ impl TopicLookups {
 
     /// Starts lookups, unless the queue is full. The future completes when they finish or an outage
     /// is reported. Dropping it does not cancel them.
-    pub(super) fn look_up(self: &Arc<Self>, ids: Vec<PartSchemaId>, arrived: Instant) -> Option<BoxedFuture<'static, ()>> {
+    pub(super) fn look_up(
+        self: &Arc<Self>,
+        ids: Vec<PartSchemaId>,
+        arrived: Instant,
+    ) -> Option<BoxedFuture<'static, ()>> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
-        let (topic, mut outage, (done, ended)) = (Arc::clone(self), self.lookups.outage.subscribe(), oneshot::channel());
+        let (topic, mut outage, (done, ended)) = (
+            Arc::clone(self),
+            self.lookups.outage.subscribe(),
+            oneshot::channel(),
+        );
         tokio::spawn(async move {
             if let Ok(_turn) = timeout(QUEUE_TIMEOUT, topic.turn.lock()).await {
                 topic.look_up_serially(&ids, arrived, done).await;
@@ -202,12 +247,21 @@ impl TopicLookups {
     }
 
     /// Looks up the ids one at a time. Drops `done` before the final rate-limiting pause.
-    async fn look_up_serially(&self, ids: &[PartSchemaId], arrived: Instant, done: oneshot::Sender<()>) {
+    async fn look_up_serially(
+        &self,
+        ids: &[PartSchemaId],
+        arrived: Instant,
+        done: oneshot::Sender<()>,
+    ) {
         let (mut done, mut refusals) = (Some(done), 0);
         for (position, &wanted) in ids.iter().enumerate() {
             let is_refused = || self.refusal_since(wanted, arrived).is_some();
             // Skip the id if a lookup for another batch resolved it in the meantime.
-            if is_refused() || self.accepted(wanted).is_some_and(|accepted| accepted.asked >= arrived) {
+            if is_refused()
+                || self
+                    .accepted(wanted)
+                    .is_some_and(|accepted| accepted.asked >= arrived)
+            {
                 continue;
             }
             let _slot = self.lookups.slots.acquire().await;
@@ -217,7 +271,15 @@ impl TopicLookups {
             if !is_answered || refusals == MAX_REFUSED_IDS || position + 1 == ids.len() {
                 done = None;
             }
-            sleep_until(asked + if is_answered { MIN_LOOKUP_TIME } else { FAILURE_BACKOFF }).await;
+            sleep_until(
+                asked
+                    + if is_answered {
+                        MIN_LOOKUP_TIME
+                    } else {
+                        FAILURE_BACKOFF
+                    },
+            )
+            .await;
             if done.is_none() {
                 return;
             }
@@ -227,15 +289,34 @@ impl TopicLookups {
     /// Queries the registry and caches the result. Returns `false` if the query failed.
     async fn answer(&self, (part, id): PartSchemaId, asked: Instant) -> bool {
         let (lookups, key) = (&self.lookups, (self.number, (part, id)));
-        let Some(rule) = self.rules[part as usize] else { return true };
-        match lookups.ask(IdQuery { registry: &lookups.registry, topic: &self.name, part, rule, id }).await {
+        let Some(rule) = self.rules[part as usize] else {
+            return true;
+        };
+        match lookups
+            .ask(IdQuery {
+                registry: &lookups.registry,
+                topic: &self.name,
+                part,
+                rule,
+                id,
+            })
+            .await
+        {
             Some(QueryResult::Yes(permit)) => {
                 let size = permit.size;
-                lookups.accepted.lock().insert(key, Arc::new(AcceptedId { asked, permit }), size, None);
+                lookups.accepted.lock().insert(
+                    key,
+                    Arc::new(AcceptedId { asked, permit }),
+                    size,
+                    None,
+                );
             }
             Some(QueryResult::No(reason)) => {
                 let size = reason.len();
-                lookups.refused.lock().insert(key, (asked, reason.into()), size, None);
+                lookups
+                    .refused
+                    .lock()
+                    .insert(key, (asked, reason.into()), size, None);
                 lookups.accepted.lock().remove(&key);
             }
             None => return false,

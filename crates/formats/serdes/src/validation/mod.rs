@@ -57,7 +57,11 @@ pub struct TopicValidator(Arc<TopicLookups>);
 impl TopicValidator {
     /// Validates a batch. Must be called on a Tokio runtime. A malformed batch may pass, so the
     /// caller must check its structure separately.
-    pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
+    pub fn check(
+        &self,
+        batch: &BatchView<'_>,
+        attempt: &Attempt,
+    ) -> Result<BatchValidity, BatchError> {
         scan::check(&self.0, batch, attempt)
     }
 }

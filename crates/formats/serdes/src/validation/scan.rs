@@ -34,7 +34,8 @@ const MAX_REASON_CHARS: usize = 300;
 
 /// The error prefixes for keys and values. Producers identify validation errors only by these.
 const ERROR_PREFIXES: [&str; 2] = ["Invalid key: ", "Invalid value: "];
-const NO_ID_ERROR: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
+const NO_ID_ERROR: &str = "no schema id is in front of the data or in a header; write it with a \
+                           serializer of the Schema Registry";
 
 pub struct Attempt {
     /// When the batch arrived. Unchanged across attempts.
@@ -64,10 +65,16 @@ pub enum BatchValidity {
 
 /// Returns whether an INVALID_RECORD message comes from [`BatchValidity::Invalid`].
 pub fn is_validation_error(reason: &str) -> bool {
-    ERROR_PREFIXES.iter().any(|opening| reason.starts_with(opening))
+    ERROR_PREFIXES
+        .iter()
+        .any(|opening| reason.starts_with(opening))
 }
 
-pub(super) fn check(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
+pub(super) fn check(
+    topic: &Arc<TopicLookups>,
+    batch: &BatchView<'_>,
+    attempt: &Attempt,
+) -> Result<BatchValidity, BatchError> {
     if topic.rules.iter().flatten().any(|rule| rule.is_full) {
         if attempt.is_brief && batch.payload().len() > MAX_INLINE_BYTES {
             return Ok(BatchValidity::TooLong);
@@ -84,11 +91,21 @@ pub(super) fn check(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, attempt: &
 }
 
 /// The fast path: returns `true` if all ids are known to be valid, and `false` if unsure.
-fn has_only_accepted_ids(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, arrived: Instant) -> bool {
+fn has_only_accepted_ids(
+    topic: &Arc<TopicLookups>,
+    batch: &BatchView<'_>,
+    arrived: Instant,
+) -> bool {
     if batch.header().compression() != Ok(Compression::None) {
         return false;
     }
-    let Some([key, value]) = common_ids(batch.payload(), topic.rules[0].is_some(), topic.rules[1].is_some()) else { return false };
+    let Some([key, value]) = common_ids(
+        batch.payload(),
+        topic.rules[0].is_some(),
+        topic.rules[1].is_some(),
+    ) else {
+        return false;
+    };
     let passes = |part, id| matches!(topic.id_status((part, id), arrived), IdStatus::Accepted(accepted) if accepted.permit.codec.is_none());
     key.is_none_or(|id| passes(Part::Key, id)) && value.is_none_or(|id| passes(Part::Value, id))
 }
@@ -117,7 +134,13 @@ struct IdStatuses {
 impl IdStatuses {
     /// Returns an id's status, or `None` if it is new and the unknown id limit is hit
     /// (`has_enough`).
-    fn id_status(&mut self, topic: &Arc<TopicLookups>, (part, id): PartSchemaId, arrived: Instant, has_enough: bool) -> Option<&IdStatus> {
+    fn id_status(
+        &mut self,
+        topic: &Arc<TopicLookups>,
+        (part, id): PartSchemaId,
+        arrived: Instant,
+        has_enough: bool,
+    ) -> Option<&IdStatus> {
         if let Some((_, position)) = self.last[part as usize].filter(|(last, _)| *last == id) {
             return self.statuses.get(position);
         }
@@ -159,8 +182,12 @@ impl Findings<'_> {
         }
         self.count += 1;
         if self.errors.len() < self.attempt.max_errors {
-            let message: String = format!("{}{reason}", ERROR_PREFIXES[part as usize]).chars().take(MAX_REASON_CHARS).collect();
-            self.errors.push((self.index, escape::line(&message).into_owned()));
+            let message: String = format!("{}{reason}", ERROR_PREFIXES[part as usize])
+                .chars()
+                .take(MAX_REASON_CHARS)
+                .collect();
+            self.errors
+                .push((self.index, escape::line(&message).into_owned()));
         }
     }
 
@@ -171,8 +198,16 @@ impl Findings<'_> {
     }
 
     /// Validates the payload, and the subject if it depends on the Protobuf message.
-    fn content(&mut self, part: Part, rule: Rule, framed: &Framed<'_>, accepted: &AcceptedId) -> Result<(), StopReason> {
-        let Some((schema_type, codec)) = &accepted.permit.codec else { return Ok(()) };
+    fn content(
+        &mut self,
+        part: Part,
+        rule: Rule,
+        framed: &Framed<'_>,
+        accepted: &AcceptedId,
+    ) -> Result<(), StopReason> {
+        let Some((schema_type, codec)) = &accepted.permit.codec else {
+            return Ok(());
+        };
         let (id, mut path, mut data) = (framed.id, &[][..], framed.data());
         if *schema_type == SchemaType::Protobuf {
             match framed.message(&mut self.path) {
@@ -184,7 +219,12 @@ impl Findings<'_> {
             }
         }
         if let Some(subjects) = &accepted.permit.subjects {
-            match subject_name(rule.strategy, &self.topic.name, part, codec.message_name(path)) {
+            match subject_name(
+                rule.strategy,
+                &self.topic.name,
+                part,
+                codec.message_name(path),
+            ) {
                 Ok(subject) if subjects.contains(&subject) => {}
                 Ok(_) if accepted.asked < self.attempt.arrived => {
                     self.queue_lookup((part, id));
@@ -195,7 +235,10 @@ impl Findings<'_> {
                     return Ok(());
                 }
                 Err(_) => {
-                    self.refuse(part, &format_args!("schema {id} has no message at these indexes"));
+                    self.refuse(
+                        part,
+                        &format_args!("schema {id} has no message at these indexes"),
+                    );
                     return Ok(());
                 }
             }
@@ -239,7 +282,12 @@ impl<'a> BatchScan<'a> {
         BatchScan {
             ids: IdStatuses::default(),
             findings,
-            deadline: Instant::now() + if attempt.is_brief { INLINE_TIME_LIMIT } else { FULL_TIME_LIMIT },
+            deadline: Instant::now()
+                + if attempt.is_brief {
+                    INLINE_TIME_LIMIT
+                } else {
+                    FULL_TIME_LIMIT
+                },
         }
     }
 
@@ -257,17 +305,35 @@ impl<'a> BatchScan<'a> {
         Ok(())
     }
 
-    fn part(&mut self, part: Part, bytes: Option<&[u8]>, record: &RecordRef<'_>) -> Result<(), StopReason> {
+    fn part(
+        &mut self,
+        part: Part,
+        bytes: Option<&[u8]>,
+        record: &RecordRef<'_>,
+    ) -> Result<(), StopReason> {
         let findings = &mut self.findings;
-        let (Some(rule), Some(bytes)) = (findings.topic.rules[part as usize], bytes) else { return Ok(()) };
-        let header = record.headers().filter(|(name, _)| *name == part.header().as_bytes()).last().and_then(|(_, value)| value);
+        let (Some(rule), Some(bytes)) = (findings.topic.rules[part as usize], bytes) else {
+            return Ok(());
+        };
+        let header = record
+            .headers()
+            .filter(|(name, _)| *name == part.header().as_bytes())
+            .last()
+            .and_then(|(_, value)| value);
         let Some(framed) = Framed::with_header(header, bytes) else {
             findings.refuse(part, &NO_ID_ERROR);
             return Ok(());
         };
         let has_enough = findings.unknown.len() == MAX_UNKNOWN_IDS;
-        match self.ids.id_status(findings.topic, (part, framed.id), findings.attempt.arrived, has_enough) {
-            Some(IdStatus::Accepted(accepted)) => findings.content(part, rule, &framed, accepted)?,
+        match self.ids.id_status(
+            findings.topic,
+            (part, framed.id),
+            findings.attempt.arrived,
+            has_enough,
+        ) {
+            Some(IdStatus::Accepted(accepted)) => {
+                findings.content(part, rule, &framed, accepted)?
+            }
             Some(IdStatus::Refused(reason)) => findings.refuse(part, reason),
             Some(IdStatus::Unknown) | None => findings.queue_lookup((part, framed.id)),
         }
@@ -275,9 +341,23 @@ impl<'a> BatchScan<'a> {
     }
 
     fn verdict(self) -> BatchValidity {
-        let Findings { topic, attempt, count, errors, unknown, .. } = self.findings;
-        let Some(&(_, first_unknown)) = unknown.first().filter(|_| self.ids.refused < MAX_REFUSED_IDS) else {
-            return if count == 0 { BatchValidity::Valid } else { BatchValidity::Invalid { count, errors } };
+        let Findings {
+            topic,
+            attempt,
+            count,
+            errors,
+            unknown,
+            ..
+        } = self.findings;
+        let Some(&(_, first_unknown)) = unknown
+            .first()
+            .filter(|_| self.ids.refused < MAX_REFUSED_IDS)
+        else {
+            return if count == 0 {
+                BatchValidity::Valid
+            } else {
+                BatchValidity::Invalid { count, errors }
+            };
         };
         let outage = topic.outage();
         if outage.is_some() || !attempt.may_wait {
@@ -289,6 +369,8 @@ impl<'a> BatchScan<'a> {
             return BatchValidity::Invalid { count, errors };
         }
         let cause = outage.unwrap_or_else(|| "too many schema id lookups are pending".to_owned());
-        BatchValidity::Unavailable(format!("schema {first_unknown} cannot be looked up now: {cause}"))
+        BatchValidity::Unavailable(format!(
+            "schema {first_unknown} cannot be looked up now: {cause}"
+        ))
     }
 }

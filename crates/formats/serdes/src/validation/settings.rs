@@ -12,8 +12,12 @@ const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
 const NEGATIVE_CACHE_PREFIX: &str = "confluent.missing.";
 
 /// The default timeouts. They are shorter than a client's, because producers wait for lookups.
-const DEFAULTS: [(&str, &str); 4] =
-    [("http.connect.timeout.ms", "2000"), ("http.read.timeout.ms", "5000"), ("max.retries", "1"), ("retries.wait.ms", "50")];
+const DEFAULTS: [(&str, &str); 4] = [
+    ("http.connect.timeout.ms", "2000"),
+    ("http.read.timeout.ms", "5000"),
+    ("max.retries", "1"),
+    ("retries.wait.ms", "50"),
+];
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Settings {
@@ -26,18 +30,41 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn read(properties: &BTreeMap<String, String>) -> Result<Settings, String> {
-        let mut client = BTreeMap::from(DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        client.extend(properties.iter().filter_map(|(name, value)| Some((to_client_property(name)?, value.clone()))));
-        let mut registry = RegistryConfig::new(&client).map_err(|error| use_broker_property_names(&error.to_string()))?;
+        let mut client =
+            BTreeMap::from(DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        client.extend(
+            properties
+                .iter()
+                .filter_map(|(name, value)| Some((to_client_property(name)?, value.clone()))),
+        );
+        let mut registry = RegistryConfig::new(&client)
+            .map_err(|error| use_broker_property_names(&error.to_string()))?;
         registry.call_limit = Some(CALL_TIMEOUT);
 
-        let mut warnings: Vec<String> = registry.warnings.iter().map(|warning| use_broker_property_names(warning)).collect();
-        let idle = properties.keys().filter(|name| name.starts_with(NEGATIVE_CACHE_PREFIX));
-        warnings.extend(idle.map(|name| format!("{name} has no effect: the registry is queried before each rejection, at a limited rate")));
+        let mut warnings: Vec<String> = registry
+            .warnings
+            .iter()
+            .map(|warning| use_broker_property_names(warning))
+            .collect();
+        let idle = properties
+            .keys()
+            .filter(|name| name.starts_with(NEGATIVE_CACHE_PREFIX));
+        warnings.extend(idle.map(|name| {
+            format!(
+                "{name} has no effect: the registry is queried before each rejection, at a limited \
+                 rate"
+            )
+        }));
 
         let positive = |name: &str, default: u32| {
-            let Some(text) = properties.get(name) else { return Ok(default) };
-            text.trim().parse().ok().filter(|&number| number > 0).ok_or_else(|| format!("{name}={text}: expected a whole number above 0"))
+            let Some(text) = properties.get(name) else {
+                return Ok(default);
+            };
+            text.trim()
+                .parse()
+                .ok()
+                .filter(|&number| number > 0)
+                .ok_or_else(|| format!("{name}={text}: expected a whole number above 0"))
         };
         Ok(Settings {
             registry,
@@ -49,8 +76,14 @@ impl Settings {
 }
 
 fn to_client_property(name: &str) -> Option<String> {
-    let bare = name.strip_prefix("confluent.").filter(|_| name != MAX_CACHE_SIZE && !name.starts_with(NEGATIVE_CACHE_PREFIX))?;
-    Some(if bare.starts_with("ssl.") { format!("schema.registry.{bare}") } else { bare.to_owned() })
+    let bare = name
+        .strip_prefix("confluent.")
+        .filter(|_| name != MAX_CACHE_SIZE && !name.starts_with(NEGATIVE_CACHE_PREFIX))?;
+    Some(if bare.starts_with("ssl.") {
+        format!("schema.registry.{bare}")
+    } else {
+        bare.to_owned()
+    })
 }
 
 pub(super) fn use_broker_property_names(message: &str) -> String {
@@ -59,13 +92,20 @@ pub(super) fn use_broker_property_names(message: &str) -> String {
         let before = &word[..word.len() - name.len()];
         if let Some(rest) = name.strip_prefix("schema.registry.ssl.") {
             format!("{before}confluent.ssl.{rest}")
-        } else if ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|group| name.starts_with(group)) {
+        } else if ["schema.registry.", "basic.auth.", "bearer.auth."]
+            .iter()
+            .any(|group| name.starts_with(group))
+        {
             format!("{before}confluent.{name}")
         } else {
             word.to_owned()
         }
     };
-    message.split(' ').map(renamed).collect::<Vec<_>>().join(" ")
+    message
+        .split(' ')
+        .map(renamed)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[cfg(test)]
@@ -73,23 +113,46 @@ mod tests {
     use super::*;
 
     fn read(lines: &str) -> Result<Settings, String> {
-        Settings::read(&ottla_wire::common::properties::parse(&format!("confluent.schema.registry.url=http://a\n{lines}")).unwrap())
+        Settings::read(
+            &ottla_wire::common::properties::parse(&format!(
+                "confluent.schema.registry.url=http://a\n{lines}"
+            ))
+            .unwrap(),
+        )
     }
 
     #[test]
     fn confluent_properties_are_passed_to_the_client() {
         let lines = "confluent.basic.auth.user.info=a:b\nconfluent.schema.registry.max.retries=7\nconfluent.missing.id.query.range=1";
         let settings = read(&format!("{lines}\n{MAX_CACHE_SIZE}=3")).unwrap();
-        assert_eq!((settings.registry.instances[0].1.len(), settings.registry.max_retries, settings.max_cache_size), (1, 7, 3));
-        assert!(matches!(&settings.warnings[..], [only] if only.starts_with("confluent.missing.id.query.range has no effect")));
+        assert_eq!(
+            (
+                settings.registry.instances[0].1.len(),
+                settings.registry.max_retries,
+                settings.max_cache_size
+            ),
+            (1, 7, 3)
+        );
+        assert!(
+            matches!(&settings.warnings[..], [only] if only.starts_with("confluent.missing.id.query.range has no effect"))
+        );
     }
 
     #[test]
     fn an_error_has_the_brokers_name_of_the_property() {
         for (lines, name) in [
-            ("confluent.schema.registry.url=a", "confluent.schema.registry.url"),
-            ("confluent.basic.auth.user.info=a", "confluent.basic.auth.user.info"),
-            ("confluent.schema.registry.url=https://a\nconfluent.ssl.truststore.location=/none", "confluent.ssl.truststore.location"),
+            (
+                "confluent.schema.registry.url=a",
+                "confluent.schema.registry.url",
+            ),
+            (
+                "confluent.basic.auth.user.info=a",
+                "confluent.basic.auth.user.info",
+            ),
+            (
+                "confluent.schema.registry.url=https://a\nconfluent.ssl.truststore.location=/none",
+                "confluent.ssl.truststore.location",
+            ),
             ("schema.validation.cache.ttl.ms=0", CACHE_TTL),
         ] {
             let message = read(lines).err().unwrap();

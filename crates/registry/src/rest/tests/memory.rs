@@ -24,21 +24,46 @@ pub(super) struct Topic {
 
 impl Topic {
     pub(super) fn from_records(records: &[(&str, Option<&str>)]) -> Arc<Topic> {
-        let records = records.iter().map(|(key, value)| Record { key: (*key).into(), value: value.map(Into::into) }).collect();
-        Arc::new(Topic { records: Mutex::new(records), ..Topic::default() })
+        let records = records
+            .iter()
+            .map(|(key, value)| Record {
+                key: (*key).into(),
+                value: value.map(Into::into),
+            })
+            .collect();
+        Arc::new(Topic {
+            records: Mutex::new(records),
+            ..Topic::default()
+        })
     }
 
     /// Returns a copy of the topic after compaction and tombstone expiry.
     pub(super) fn compacted(&self) -> Arc<Topic> {
         let records = self.records.lock();
-        let last: HashMap<_, _> = records.iter().enumerate().map(|(offset, record)| (&record.key, offset)).collect();
-        let kept = records.iter().enumerate().filter(|(offset, record)| last[&record.key] == *offset && record.value.is_some());
-        Arc::new(Topic { records: Mutex::new(kept.map(|(_, record)| record.clone()).collect()), ..Topic::default() })
+        let last: HashMap<_, _> = records
+            .iter()
+            .enumerate()
+            .map(|(offset, record)| (&record.key, offset))
+            .collect();
+        let kept = records
+            .iter()
+            .enumerate()
+            .filter(|(offset, record)| last[&record.key] == *offset && record.value.is_some());
+        Arc::new(Topic {
+            records: Mutex::new(kept.map(|(_, record)| record.clone()).collect()),
+            ..Topic::default()
+        })
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
-        let line =
-            |record: &Record| [record.key.as_slice(), record.value.as_deref().unwrap_or(b"null")].map(String::from_utf8_lossy).join(" ");
+        let line = |record: &Record| {
+            [
+                record.key.as_slice(),
+                record.value.as_deref().unwrap_or(b"null"),
+            ]
+            .map(String::from_utf8_lossy)
+            .join(" ")
+        };
         self.records.lock().iter().map(line).collect()
     }
 }
@@ -57,7 +82,10 @@ impl Instance {
     fn read_topic(&self) {
         let mut next = self.next_offset.lock();
         for record in &self.topic.records.lock()[*next..] {
-            let result = self.store.write().apply(&record.key, record.value.as_deref(), *next as i64, 1000);
+            let result =
+                self.store
+                    .write()
+                    .apply(&record.key, record.value.as_deref(), *next as i64, 1000);
             self.skipped.lock().extend(result.err());
             *next += 1;
         }
@@ -75,7 +103,11 @@ impl WriteLock for Writer<'_> {
         records.truncate(cut_after.unwrap_or(usize::MAX));
         self.instance.topic.records.lock().extend(records);
         self.instance.read_topic();
-        Box::pin(std::future::ready(if cut_after.is_some() { Err(WriteError::Timeout) } else { Ok(()) }))
+        Box::pin(std::future::ready(if cut_after.is_some() {
+            Err(WriteError::Timeout)
+        } else {
+            Ok(())
+        }))
     }
 }
 
@@ -89,7 +121,10 @@ impl Backend<Store> for Instance {
             if self.leader.is_some() {
                 return Err(WriteError::NotLeader("http://leader".to_owned()));
             }
-            Ok(Box::new(Writer { instance: self, _alone: self.topic.writer.lock().await }) as Box<dyn WriteLock + '_>)
+            Ok(Box::new(Writer {
+                instance: self,
+                _alone: self.topic.writer.lock().await,
+            }) as Box<dyn WriteLock + '_>)
         })
     }
 
@@ -99,7 +134,11 @@ impl Backend<Store> for Instance {
         Box::pin(std::future::ready(()))
     }
 
-    fn forward<'a>(&'a self, _: &'a str, request: Request<Bytes>) -> Pending<'a, Result<hyper::Response<Bytes>, String>> {
+    fn forward<'a>(
+        &'a self,
+        _: &'a str,
+        request: Request<Bytes>,
+    ) -> Pending<'a, Result<hyper::Response<Bytes>, String>> {
         Box::pin(async move { Ok(send(self.leader.as_ref().unwrap(), request).await) })
     }
 
@@ -125,10 +164,18 @@ impl Registry {
     }
 
     pub(super) fn follower(&self) -> Registry {
-        Registry::start_with(self.topic.clone(), Settings::default(), Some(self.router.clone()))
+        Registry::start_with(
+            self.topic.clone(),
+            Settings::default(),
+            Some(self.router.clone()),
+        )
     }
 
-    pub(super) fn start_with(topic: Arc<Topic>, settings: Settings, leader: Option<Router>) -> Registry {
+    pub(super) fn start_with(
+        topic: Arc<Topic>,
+        settings: Settings,
+        leader: Option<Router>,
+    ) -> Registry {
         let instance = Arc::new(Instance {
             topic: topic.clone(),
             store: RwLock::new(Store::new(settings)),
@@ -138,16 +185,32 @@ impl Registry {
             catch_ups: AtomicUsize::new(0),
         });
         instance.read_topic();
-        Registry { topic, router: Router::new(instance.clone()), instance }
+        Registry {
+            topic,
+            router: Router::new(instance.clone()),
+            instance,
+        }
     }
 
     /// Sends `METHOD PATH [BODY]`, and returns the body of the response.
     pub(super) async fn text(&self, request: &str) -> String {
         let mut parts = request.splitn(3, ' ');
-        let request = Request::builder().method(parts.next().unwrap()).uri(parts.next().unwrap());
-        let response = send(&self.router, request.body(parts.next().unwrap_or_default().to_owned().into()).unwrap()).await;
+        let request = Request::builder()
+            .method(parts.next().unwrap())
+            .uri(parts.next().unwrap());
+        let response = send(
+            &self.router,
+            request
+                .body(parts.next().unwrap_or_default().to_owned().into())
+                .unwrap(),
+        )
+        .await;
         let text = String::from_utf8(response.body().to_vec()).unwrap();
-        assert_eq!(response.status().is_success(), !text.starts_with(r#"{"error_code":"#), "{text}");
+        assert_eq!(
+            response.status().is_success(),
+            !text.starts_with(r#"{"error_code":"#),
+            "{text}"
+        );
         text
     }
 
@@ -159,7 +222,11 @@ impl Registry {
 
     /// Registers a distinct schema for each `number`. All of them are mutually compatible.
     pub(super) async fn register(&self, subject: &str, number: u64) -> Value {
-        self.ask(&format!("POST /subjects/{subject}/versions {{\"schema\":{}}}", numbered_schema(number))).await
+        self.ask(&format!(
+            "POST /subjects/{subject}/versions {{\"schema\":{}}}",
+            numbered_schema(number)
+        ))
+        .await
     }
 }
 

@@ -14,16 +14,30 @@ const LIST_ALL_REQUEST: &str = "GET /schemas?subjectPrefix=:*:&deleted=true";
 fn schemas_by_id(versions: &Value) -> BTreeMap<(bool, i64), Value> {
     let mut ids = BTreeMap::new();
     for version in versions.as_array().unwrap() {
-        let id = (version["subject"].as_str().unwrap().starts_with(':'), version["id"].as_i64().unwrap());
-        assert_eq!(*ids.entry(id).or_insert_with(|| version["schema"].clone()), version["schema"], "two schemas have {id:?}");
+        let id = (
+            version["subject"].as_str().unwrap().starts_with(':'),
+            version["id"].as_i64().unwrap(),
+        );
+        assert_eq!(
+            *ids.entry(id).or_insert_with(|| version["schema"].clone()),
+            version["schema"],
+            "two schemas have {id:?}"
+        );
     }
     ids
 }
 
 #[test]
 fn no_id_is_given_twice_or_lost_in_random_histories() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    histories::play("no_id_is_given_twice_or_lost_in_random_histories", 3, |seed| runtime.block_on(run_random_history(seed)));
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime");
+    histories::play(
+        "no_id_is_given_twice_or_lost_in_random_histories",
+        3,
+        |seed| runtime.block_on(run_random_history(seed)),
+    );
 }
 
 async fn run_random_history(seed: u64) {
@@ -37,11 +51,17 @@ async fn run_random_history(seed: u64) {
             0..4 => format!("POST /subjects/{subject}/versions {{\"schema\":{schema}}}"),
             4 | 5 => format!("DELETE /subjects/{subject}"),
             6 | 7 => format!("DELETE /subjects/{subject}?permanent=true"),
-            8 => format!("DELETE /subjects/{subject}/versions/{version}?permanent={}", random.one_in(2)),
+            8 => format!(
+                "DELETE /subjects/{subject}/versions/{version}?permanent={}",
+                random.one_in(2)
+            ),
             9 => format!("PUT /mode/{subject} {{\"mode\":\"IMPORT\"}}"),
             10 => format!("DELETE /mode/{subject}"),
             _ => {
-                format!("POST /subjects/{subject}/versions {{\"schema\":{schema},\"id\":{},\"version\":{version}}}", 1000 * (step + 1))
+                format!(
+                    "POST /subjects/{subject}/versions {{\"schema\":{schema},\"id\":{},\"version\":{version}}}",
+                    1000 * (step + 1)
+                )
             }
         };
         *registry.topic.cut_after.lock() = random.one_in(4).then(|| random.below(3) as usize);
@@ -52,18 +72,34 @@ async fn run_random_history(seed: u64) {
         let everything = registry.ask(LIST_ALL_REQUEST).await;
         let now = schemas_by_id(&everything);
         for (id, text) in &now {
-            assert!(before.contains_key(id) || !ever.contains_key(id), "{id:?} came back; {place}");
-            assert_eq!(ever.entry(*id).or_insert_with(|| text.clone()), text, "{place}");
+            assert!(
+                before.contains_key(id) || !ever.contains_key(id),
+                "{id:?} came back; {place}"
+            );
+            assert_eq!(
+                ever.entry(*id).or_insert_with(|| text.clone()),
+                text,
+                "{place}"
+            );
         }
         if let Some(id) = answer["id"].as_i64() {
             assert_eq!(now[&(subject.starts_with(':'), id)], schema, "{place}");
         }
-        let may_remove = ["permanent=true", "IMPORT", "\"id\""].iter().any(|word| request.contains(word));
-        assert!(may_remove || before.keys().all(|id| now.contains_key(id)), "an id is lost; {place}");
+        let may_remove = ["permanent=true", "IMPORT", "\"id\""]
+            .iter()
+            .any(|word| request.contains(word));
+        assert!(
+            may_remove || before.keys().all(|id| now.contains_key(id)),
+            "an id is lost; {place}"
+        );
         before = now;
 
         if random.one_in(4) {
-            registry = Registry::start(if random.one_in(4) { registry.topic } else { registry.topic.compacted() });
+            registry = Registry::start(if random.one_in(4) {
+                registry.topic
+            } else {
+                registry.topic.compacted()
+            });
             assert_eq!(registry.ask(LIST_ALL_REQUEST).await, everything, "{place}");
             assert_eq!(*registry.instance.skipped.lock(), [""; 0], "{place}");
         }

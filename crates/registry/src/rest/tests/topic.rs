@@ -35,8 +35,16 @@ async fn records_have_confluents_bytes() {
 
 #[tokio::test]
 async fn the_marker_of_a_restore_applies_to_every_context() {
-    let registry = Registry::start(Topic::from_records(&[(r#"{"keytype":"NOOP","magic":0,"highestIdOf":"*"}"#, Some(r#"{"id":70}"#))]));
-    assert_eq!(registry.ask(r#"POST /subjects/:.c:s/versions {"schema":"\"int\""}"#).await["id"], 71);
+    let registry = Registry::start(Topic::from_records(&[(
+        r#"{"keytype":"NOOP","magic":0,"highestIdOf":"*"}"#,
+        Some(r#"{"id":70}"#),
+    )]));
+    assert_eq!(
+        registry
+            .ask(r#"POST /subjects/:.c:s/versions {"schema":"\"int\""}"#)
+            .await["id"],
+        71
+    );
     assert_eq!(registry.ask("GET /contexts").await, json!([".", ".c"]));
 }
 
@@ -46,12 +54,26 @@ const VALUE: &str = r#"{"subject":"s","version":1,"id":21,"schema":"\"int\""}"#;
 #[tokio::test]
 async fn a_version_of_an_old_release_stays_deleted() {
     let registry = Registry::start(Topic::from_records(&[
-        (r#"{"subject":"s","version":1,"magic":0,"keytype":"SCHEMA"}"#, Some(VALUE)),
-        (r#"{"subject":null,"magic":0,"keytype":"CONFIG"}"#, Some(r#"{"compatibilityLevel":"NONE"}"#)),
+        (
+            r#"{"subject":"s","version":1,"magic":0,"keytype":"SCHEMA"}"#,
+            Some(VALUE),
+        ),
+        (
+            r#"{"subject":null,"magic":0,"keytype":"CONFIG"}"#,
+            Some(r#"{"compatibilityLevel":"NONE"}"#),
+        ),
     ]));
-    assert_eq!(registry.ask("GET /config").await, json!({"compatibilityLevel": "NONE"}));
+    assert_eq!(
+        registry.ask("GET /config").await,
+        json!({"compatibilityLevel": "NONE"})
+    );
     assert_eq!(registry.ask("DELETE /subjects/s/versions/1").await, 1);
-    assert_eq!(registry.ask("DELETE /subjects/s/versions/1?permanent=true").await, 1);
+    assert_eq!(
+        registry
+            .ask("DELETE /subjects/s/versions/1?permanent=true")
+            .await,
+        1
+    );
     let registry = Registry::start(registry.topic.compacted());
     assert_eq!(registry.ask("GET /subjects?deleted=true").await, json!([]));
     assert_eq!(registry.register("s", 0).await["id"], 22);
@@ -61,13 +83,29 @@ async fn a_version_of_an_old_release_stays_deleted() {
 async fn a_skipped_record_still_reserves_its_id_and_version() {
     let registry = Registry::start(Topic::from_records(&[
         (KEY, Some(VALUE)),
-        (r#"{"keytype":"SCHEMA","subject":"t","version":1,"magic":1}"#, Some(r#"{"id":21,"schema":"\"long\""}"#)),
-        (r#"{"keytype":"SCHEMA","subject":"u","version":4,"magic":1}"#, Some(r#"{"subject":"u","id":30,"schema":"{\"id\":99"#)),
-        (r#"{"keytype":"FUTURE","subject":":.c:v"}"#, Some(r#"{"id":7}"#)),
+        (
+            r#"{"keytype":"SCHEMA","subject":"t","version":1,"magic":1}"#,
+            Some(r#"{"id":21,"schema":"\"long\""}"#),
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":"u","version":4,"magic":1}"#,
+            Some(r#"{"subject":"u","id":30,"schema":"{\"id\":99"#),
+        ),
+        (
+            r#"{"keytype":"FUTURE","subject":":.c:v"}"#,
+            Some(r#"{"id":7}"#),
+        ),
         ("\u{0}", None),
     ]));
     assert_eq!(registry.instance.skipped.lock().len(), 4);
-    assert_eq!(registry.instance.store.read().counts(), Counts { subjects: 1, versions: 1, schemas: 1 });
+    assert_eq!(
+        registry.instance.store.read().counts(),
+        Counts {
+            subjects: 1,
+            versions: 1,
+            schemas: 1
+        }
+    );
     assert_eq!(registry.text("GET /schemas/ids/21/schema").await, "\"int\"");
     let answer = registry.register("u", 0).await;
     assert_eq!((&answer["id"], &answer["version"]), (&json!(31), &json!(5)));
@@ -78,18 +116,35 @@ async fn a_skipped_record_still_reserves_its_id_and_version() {
 async fn the_next_write_reserves_an_id_deleted_by_another_registry() {
     let registry = Registry::start(Topic::from_records(&[
         (KEY, Some(VALUE)),
-        (r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#, Some(r#"{"subject":"s","version":1}"#)),
-        (r#"{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}"#, Some("{}")),
+        (
+            r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#,
+            Some(r#"{"subject":"s","version":1}"#),
+        ),
+        (
+            r#"{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}"#,
+            Some("{}"),
+        ),
         (KEY, None),
     ]));
     registry.ask("PUT /config {}").await;
-    assert_eq!(Registry::start(registry.topic.compacted()).register("s", 0).await["id"], 22);
+    assert_eq!(
+        Registry::start(registry.topic.compacted())
+            .register("s", 0)
+            .await["id"],
+        22
+    );
 }
 
 #[tokio::test]
 async fn stored_associations_are_not_reported_as_absent() {
-    let registry = Registry::start(Topic::from_records(&[(r#"{"keytype":"ASSOC","subject":"s","magic":0}"#, Some("{}"))]));
-    assert_eq!(registry.ask("GET /associations/resources/-/orders").await, 42205);
+    let registry = Registry::start(Topic::from_records(&[(
+        r#"{"keytype":"ASSOC","subject":"s","magic":0}"#,
+        Some("{}"),
+    )]));
+    assert_eq!(
+        registry.ask("GET /associations/resources/-/orders").await,
+        42205
+    );
 }
 
 proptest! {

@@ -28,15 +28,26 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Authentication {
     /// Periodically reloads changed keys and certificates, until the future is dropped.
-    pub async fn run_reload_loop(self: Arc<Self>, configs: Arc<DynamicConfig>, clock: Arc<dyn Clock>) {
+    pub async fn run_reload_loop(
+        self: Arc<Self>,
+        configs: Arc<DynamicConfig>,
+        clock: Arc<dyn Clock>,
+    ) {
         let (mut logged, mut config) = (BTreeSet::new(), configs.current());
         loop {
             let earlier = std::mem::replace(&mut config, configs.current());
-            advice::restart_warnings(&earlier, &config).iter().for_each(|warning| warn!("{warning}"));
+            advice::restart_warnings(&earlier, &config)
+                .iter()
+                .for_each(|warning| warn!("{warning}"));
             if !self.gates().is_empty() || !self.outgoing.with_tls().is_empty() {
-                let (this, config, now_ms) = (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
-                let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms)).await.unwrap_or_default();
-                warnings.difference(&logged).for_each(|warning| warn!("{warning}"));
+                let (this, config, now_ms) =
+                    (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
+                let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms))
+                    .await
+                    .unwrap_or_default();
+                warnings
+                    .difference(&logged)
+                    .for_each(|warning| warn!("{warning}"));
                 logged = warnings;
             }
             tokio::select! {
@@ -56,10 +67,18 @@ impl Authentication {
             if renewal.has_changed {
                 info!("listener {listener} uses its new certificates");
             }
-            warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: {error}")));
+            warnings.extend(
+                renewal
+                    .refusal
+                    .map(|error| format!("listener {listener} keeps its certificates: {error}")),
+            );
         });
         warnings.extend(self.save_crl_issuers(config).err().map(|error| error.0));
-        warnings.extend(self.gates().iter().flat_map(|gate| advice::expiring_certificates(gate, now_ms)));
+        warnings.extend(
+            self.gates()
+                .iter()
+                .flat_map(|gate| advice::expiring_certificates(gate, now_ms)),
+        );
         warnings
     }
 
@@ -67,26 +86,43 @@ impl Authentication {
     pub(super) fn check_certificates(&self, config: &BrokerConfig) -> Result<(), SettingError> {
         let mut errors = Vec::new();
         let is_voter = config.quorum_voters().any(|(id, _)| id == config.node_id);
-        let other_voters = config.quorum_voters().filter(|(id, _)| is_voter && *id != config.node_id).count();
-        self.for_each_tls_listener(config, |listener, link| match link.check_start(other_voters) {
-            Ok(Some(warning)) if config.roles_are_given() => warn!("listener {listener}: {warning}"),
-            Ok(_) => {}
-            Err(error) => errors.push(SettingError(format!("listener {listener}: {error}"))),
+        let other_voters = config
+            .quorum_voters()
+            .filter(|(id, _)| is_voter && *id != config.node_id)
+            .count();
+        self.for_each_tls_listener(config, |listener, link| {
+            match link.check_start(other_voters) {
+                Ok(Some(warning)) if config.roles_are_given() => {
+                    warn!("listener {listener}: {warning}")
+                }
+                Ok(_) => {}
+                Err(error) => errors.push(SettingError(format!("listener {listener}: {error}"))),
+            }
         });
         errors.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// Visits every listener that this node uses with TLS, as a server or as a client.
     fn for_each_tls_listener(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
-        let (gates, outgoing, settings) = (self.gates(), self.outgoing.with_tls(), config.settings());
-        let open = gates.iter().filter(|gate| gate.tls.is_some()).map(|gate| &gate.listener);
+        let (gates, outgoing, settings) =
+            (self.gates(), self.outgoing.with_tls(), config.settings());
+        let open = gates
+            .iter()
+            .filter(|gate| gate.tls.is_some())
+            .map(|gate| &gate.listener);
         for listener in open.chain(outgoing.keys()).collect_set() {
             let link = Link {
                 settings: settings.of_listener(listener),
                 protocol: config.security_protocol(listener),
-                incoming: gates.iter().find(|gate| gate.listener == *listener).and_then(|gate| gate.tls.as_ref()),
-                outgoing: outgoing.get(listener).and_then(|credentials| credentials.tls()),
-                is_between_nodes: (config.is_broker() && *listener == config.inter_broker_listener_name)
+                incoming: gates
+                    .iter()
+                    .find(|gate| gate.listener == *listener)
+                    .and_then(|gate| gate.tls.as_ref()),
+                outgoing: outgoing
+                    .get(listener)
+                    .and_then(|credentials| credentials.tls()),
+                is_between_nodes: (config.is_broker()
+                    && *listener == config.inter_broker_listener_name)
                     || config.controller_listener_names.first() == Some(listener),
                 hosts: advertised_hosts(config, listener),
             };
@@ -95,23 +131,34 @@ impl Authentication {
     }
 
     fn open_listener_security(&self, listener: &str) -> Option<Arc<ListenerSecurity>> {
-        self.gates().into_iter().find(|gate| gate.listener == listener)
+        self.gates()
+            .into_iter()
+            .find(|gate| gate.listener == listener)
     }
 
     /// Rejects changes to an open listener's protocol, and to a secured listener's settings other
     /// than keys and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
-    fn validate_fixed_settings(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+    fn validate_fixed_settings(
+        &self,
+        old: &BrokerConfig,
+        new: &BrokerConfig,
+    ) -> Result<(), String> {
         let stays = |old: &&Endpoint| new.listeners.iter().any(|new| new.listener == old.listener);
         for Endpoint { listener, .. } in old.listeners.iter().filter(stays) {
             if new.security_protocol(listener) != old.security_protocol(listener) {
-                return Err(format!("Security protocol cannot be updated for existing listener ListenerName({listener})"));
+                return Err(format!(
+                    "Security protocol cannot be updated for existing listener \
+                     ListenerName({listener})"
+                ));
             }
             let prefix = format!("listener.name.{}.", listener.to_lowercase());
-            let mut changed = new.differences(old).filter_map(|name| name.strip_prefix(&prefix));
+            let mut changed = new
+                .differences(old)
+                .filter_map(|name| name.strip_prefix(&prefix));
             if self.open_listener_security(listener).is_some() && !changed.all(is_reconfigurable) {
                 return Err(format!(
-                    "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker or create a new \
-                     listener for update"
+                    "Configs cannot be updated dynamically for existing listener \
+                     ListenerName({listener}), restart broker or create a new listener for update"
                 ));
             }
         }
@@ -139,17 +186,37 @@ impl Authentication {
         for gate in self.gates() {
             check(&gate).map_err(|error| format!("listener {}: {error}", gate.listener))?;
         }
-        if is_changed("sasl.") { self.outgoing.validate(new).map_err(|error| error.0) } else { Ok(()) }
+        if is_changed("sasl.") {
+            self.outgoing.validate(new).map_err(|error| error.0)
+        } else {
+            Ok(())
+        }
     }
 }
 
 fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
-    let advertised = config.advertised_listeners.iter().chain(&config.advertised_controller_listeners);
-    let advertised = advertised.filter(|endpoint| endpoint.listener == listener).filter_map(|endpoint| endpoint.host.as_deref());
-    let is_of_quorum = config.controller_listener_names.first().is_some_and(|first| first == listener);
-    let as_voter = config.quorum_voters().filter(|(id, _)| is_of_quorum && *id == config.node_id);
-    let as_voter = as_voter.filter_map(|(_, address)| split_host_port(address, BracketMode::Any)).map(|(host, _)| host);
-    advertised.chain(as_voter).filter(|host| !host.is_empty() && !is_wildcard(host)).map(str::to_owned).collect()
+    let advertised = config
+        .advertised_listeners
+        .iter()
+        .chain(&config.advertised_controller_listeners);
+    let advertised = advertised
+        .filter(|endpoint| endpoint.listener == listener)
+        .filter_map(|endpoint| endpoint.host.as_deref());
+    let is_of_quorum = config
+        .controller_listener_names
+        .first()
+        .is_some_and(|first| first == listener);
+    let as_voter = config
+        .quorum_voters()
+        .filter(|(id, _)| is_of_quorum && *id == config.node_id);
+    let as_voter = as_voter
+        .filter_map(|(_, address)| split_host_port(address, BracketMode::Any))
+        .map(|(host, _)| host);
+    advertised
+        .chain(as_voter)
+        .filter(|host| !host.is_empty() && !is_wildcard(host))
+        .map(str::to_owned)
+        .collect()
 }
 
 impl Reconfigurable for Authentication {
@@ -160,11 +227,20 @@ impl Reconfigurable for Authentication {
         let refuse = |listener: &str, error: SettingError| format!("listener {listener}: {error}");
         let is_changed = |listener: &str| {
             let prefix = format!("listener.name.{}.ssl.", listener.to_lowercase());
-            new.differences(old).any(|name| name.starts_with("ssl.") || name.starts_with(&prefix))
+            new.differences(old)
+                .any(|name| name.starts_with("ssl.") || name.starts_with(&prefix))
         };
-        for endpoint @ Endpoint { listener, security_protocol, .. } in &new.listeners {
-            if security_protocol.uses_tls() && (is_changed(listener) || !old.listeners.contains(endpoint)) {
-                ServerTls::new(&new.settings().of_listener(listener), *security_protocol).map_err(|error| refuse(listener, error))?;
+        for endpoint @ Endpoint {
+            listener,
+            security_protocol,
+            ..
+        } in &new.listeners
+        {
+            if security_protocol.uses_tls()
+                && (is_changed(listener) || !old.listeners.contains(endpoint))
+            {
+                ServerTls::new(&new.settings().of_listener(listener), *security_protocol)
+                    .map_err(|error| refuse(listener, error))?;
             }
         }
         self.validate_for_restart(old, new)?;

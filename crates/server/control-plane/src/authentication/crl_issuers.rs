@@ -24,27 +24,46 @@ fn path(config: &BrokerConfig) -> PathBuf {
 
 fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingError> {
     let path = path(config);
-    let bytes = fs::read_if_exists(&path).map_err(|error| SettingError(error.to_string()))?.unwrap_or_default();
+    let bytes = fs::read_if_exists(&path)
+        .map_err(|error| SettingError(error.to_string()))?
+        .unwrap_or_default();
     let mut noted: BTreeMap<String, CrlIssuers> = BTreeMap::new();
-    for line in String::from_utf8_lossy(&bytes).lines().filter(|line| !line.is_empty()) {
-        let [listener, kind @ ("trusted" | "other"), name] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+    for line in String::from_utf8_lossy(&bytes)
+        .lines()
+        .filter(|line| !line.is_empty())
+    {
+        let [listener, kind @ ("trusted" | "other"), name] =
+            line.splitn(3, ' ').collect::<Vec<_>>()[..]
+        else {
             return Err(SettingError(format!(
-                "{} is damaged; check that ssl.crl.location has all revocation lists, then delete the damaged file",
+                "{} is damaged; check that ssl.crl.location has all revocation lists, then delete \
+                 the damaged file",
                 path.display()
             )));
         };
-        noted.entry(listener.to_owned()).or_default().insert(name.to_owned(), kind == "trusted");
+        noted
+            .entry(listener.to_owned())
+            .or_default()
+            .insert(name.to_owned(), kind == "trusted");
     }
     Ok(noted)
 }
 
 /// Fails if a listener would open without a CRL that it had before.
-pub(super) fn check_no_crl_removed(gate: &ListenerSecurity, config: &BrokerConfig) -> Result<(), SettingError> {
-    let Some(tls) = gate.tls.as_ref().filter(|tls| crl_issuers(tls).is_some()) else { return Ok(()) };
-    match read(config)?.get(&gate.listener).and_then(|before| find_removed_crl(tls, before)) {
+pub(super) fn check_no_crl_removed(
+    gate: &ListenerSecurity,
+    config: &BrokerConfig,
+) -> Result<(), SettingError> {
+    let Some(tls) = gate.tls.as_ref().filter(|tls| crl_issuers(tls).is_some()) else {
+        return Ok(());
+    };
+    match read(config)?
+        .get(&gate.listener)
+        .and_then(|before| find_removed_crl(tls, before))
+    {
         Some(name) => Err(SettingError(format!(
-            "ssl.crl.location no longer has the list of {name}, so revoked certificates would be accepted; add the CRL, or delete the \
-             issuer's lines from {}",
+            "ssl.crl.location no longer has the list of {name}, so revoked certificates would be \
+             accepted; add the CRL, or delete the issuer's lines from {}",
             path(config).display()
         ))),
         None => Ok(()),
@@ -54,23 +73,39 @@ pub(super) fn check_no_crl_removed(gate: &ListenerSecurity, config: &BrokerConfi
 impl Authentication {
     /// Persists which CRLs the open listeners have.
     pub fn save_crl_issuers(&self, config: &BrokerConfig) -> Result<(), SettingError> {
-        let of_gate = |gate: &ListenerSecurity| Some((gate.listener.clone(), crl_issuers(gate.tls.as_ref()?)?));
-        let current: Vec<_> = self.gates().iter().filter_map(|gate| of_gate(gate)).collect();
+        let of_gate = |gate: &ListenerSecurity| {
+            Some((gate.listener.clone(), crl_issuers(gate.tls.as_ref()?)?))
+        };
+        let current: Vec<_> = self
+            .gates()
+            .iter()
+            .filter_map(|gate| of_gate(gate))
+            .collect();
         if current.is_empty() {
             return Ok(());
         }
         let mut noted = read(config)?;
-        if current.iter().all(|(listener, listed)| noted.get(listener).map_or(listed.is_empty(), |before| before == listed)) {
+        if current.iter().all(|(listener, listed)| {
+            noted
+                .get(listener)
+                .map_or(listed.is_empty(), |before| before == listed)
+        }) {
             return Ok(());
         }
         noted.extend(current);
         let mut lines = Vec::new();
         for (listener, listed) in &noted {
-            lines.extend(
-                listed.iter().map(|(name, &is_trusted)| format!("{listener} {} {name}\n", if is_trusted { "trusted" } else { "other" })),
-            );
+            lines.extend(listed.iter().map(|(name, &is_trusted)| {
+                format!(
+                    "{listener} {} {name}\n",
+                    if is_trusted { "trusted" } else { "other" }
+                )
+            }));
         }
-        fs::write_atomically(&path(config), lines.concat().as_bytes())
-            .map_err(|error| SettingError(format!("cannot record which authorities have a revocation list: {error}")))
+        fs::write_atomically(&path(config), lines.concat().as_bytes()).map_err(|error| {
+            SettingError(format!(
+                "cannot record which authorities have a revocation list: {error}"
+            ))
+        })
     }
 }

@@ -10,11 +10,14 @@ use ottla_security::tls::ServerTls;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::config::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle};
+use crate::config::{
+    BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle,
+};
 
 const DEFAULT_FIRST_MESSAGE_TIMEOUT_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
 
-const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+const DEFAULT_PRINCIPAL_BUILDER: &str =
+    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
 /// The outcome of an authentication attempt, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,21 +54,47 @@ pub struct ListenerSecurity {
 
 impl ListenerSecurity {
     /// Reads the listener's keys, users and key sets.
-    pub(super) async fn new(endpoint: &Endpoint, config: &BrokerConfig) -> Result<ListenerSecurity, SettingError> {
+    pub(super) async fn new(
+        endpoint: &Endpoint,
+        config: &BrokerConfig,
+    ) -> Result<ListenerSecurity, SettingError> {
         let (listener, protocol) = (endpoint.listener.clone(), endpoint.security_protocol);
         let settings = config.settings().of_listener(&listener);
         check_principal_builder(&settings)?;
-        let tls = protocol.uses_tls().then(|| ServerTls::new(&settings, protocol)).transpose()?;
-        let sasl = if protocol.uses_sasl() { Some(SaslServer::new(&settings, &listener).await?) } else { None };
-        let max_session_ms = |mechanism| Ok((mechanism, settings.of_mechanism(mechanism).number("connections.max.reauth.ms", 0)?));
+        let tls = protocol
+            .uses_tls()
+            .then(|| ServerTls::new(&settings, protocol))
+            .transpose()?;
+        let sasl = if protocol.uses_sasl() {
+            Some(SaslServer::new(&settings, &listener).await?)
+        } else {
+            None
+        };
+        let max_session_ms = |mechanism| {
+            Ok((
+                mechanism,
+                settings
+                    .of_mechanism(mechanism)
+                    .number("connections.max.reauth.ms", 0)?,
+            ))
+        };
         let number = |key: &str| settings.number(key, config.long(key));
-        let first_message_ms = settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_TIMEOUT_MS)?;
+        let first_message_ms =
+            settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_TIMEOUT_MS)?;
         Ok(ListenerSecurity {
-            time_limit: Duration::from_millis(first_message_ms.get().into()).min(connections_max_idle(config)),
+            time_limit: Duration::from_millis(first_message_ms.get().into())
+                .min(connections_max_idle(config)),
             step_limit: connections_max_idle(config),
-            failure_delay: Duration::from_millis(u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0)),
-            max_login_bytes: i32::try_from(number("sasl.server.max.receive.size")?).unwrap_or(i32::MAX),
-            max_session_ms: sasl.iter().flat_map(SaslServer::mechanisms).map(max_session_ms).collect::<Result<_, SettingError>>()?,
+            failure_delay: Duration::from_millis(
+                u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0),
+            ),
+            max_login_bytes: i32::try_from(number("sasl.server.max.receive.size")?)
+                .unwrap_or(i32::MAX),
+            max_session_ms: sasl
+                .iter()
+                .flat_map(SaslServer::mechanisms)
+                .map(max_session_ms)
+                .collect::<Result<_, SettingError>>()?,
             turns: Semaphore::new(std::thread::available_parallelism().map_or(1, NonZero::get)),
             outcomes: Mutex::default(),
             listener,
@@ -85,23 +114,45 @@ impl ListenerSecurity {
     /// Returns the session lifetime for a token that is valid for `token_ms`, or `None` if
     /// unlimited. Never returns 0, which clients treat as unlimited.
     pub fn session_lifetime_ms(&self, mechanism: &str, token_ms: Option<i64>) -> Option<i64> {
-        let configured = self.max_session_ms.get(mechanism).copied().filter(|ms| *ms > 0);
-        configured.into_iter().chain(token_ms).min().map(|ms| ms.max(1))
+        let configured = self
+            .max_session_ms
+            .get(mechanism)
+            .copied()
+            .filter(|ms| *ms > 0);
+        configured
+            .into_iter()
+            .chain(token_ms)
+            .min()
+            .map(|ms| ms.max(1))
     }
 
     pub fn count(&self, outcome: AuthOutcome, mechanism: &'static str) {
-        *self.outcomes.lock().entry((outcome, mechanism)).or_default() += 1;
+        *self
+            .outcomes
+            .lock()
+            .entry((outcome, mechanism))
+            .or_default() += 1;
     }
 
     /// Returns the count of `outcome` per SASL mechanism ("" for none).
     pub fn counted(&self, outcome: AuthOutcome) -> Vec<(&'static str, u64)> {
         let outcomes = self.outcomes.lock();
         let mechanisms = std::iter::once("").chain(self.mechanisms());
-        mechanisms.map(|mechanism| (mechanism, outcomes.get(&(outcome, mechanism)).copied().unwrap_or(0))).collect()
+        mechanisms
+            .map(|mechanism| {
+                (
+                    mechanism,
+                    outcomes.get(&(outcome, mechanism)).copied().unwrap_or(0),
+                )
+            })
+            .collect()
     }
 
     pub fn mechanisms(&self) -> Vec<&'static str> {
-        self.sasl.as_ref().map(SaslServer::mechanisms).unwrap_or_default()
+        self.sasl
+            .as_ref()
+            .map(SaslServer::mechanisms)
+            .unwrap_or_default()
     }
 }
 
@@ -110,6 +161,9 @@ pub(super) fn check_principal_builder(settings: &Settings) -> Result<(), Setting
     const KEY: &str = "principal.builder.class";
     match settings.text(KEY) {
         None | Some(DEFAULT_PRINCIPAL_BUILDER) => Ok(()),
-        Some(class) => Err(settings.error(KEY, format!("ottla cannot load the Java class {class}; use ssl.principal.mapping.rules"))),
+        Some(class) => Err(settings.error(
+            KEY,
+            format!("ottla cannot load the Java class {class}; use ssl.principal.mapping.rules"),
+        )),
     }
 }

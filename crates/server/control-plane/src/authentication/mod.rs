@@ -1,7 +1,7 @@
 //! Authenticates a node's clients, and the node itself to other nodes.
 //!
-//! Each secured listener has a [`ListenerSecurity`], which holds the state for TLS handshakes and SASL
-//! authentication. A PLAINTEXT listener has none, and no overhead.
+//! Each secured listener has a [`ListenerSecurity`], which holds the state for TLS handshakes and
+//! SASL authentication. A PLAINTEXT listener has none, and no overhead.
 //!
 //! Invariant: a secured listener never opens without its `ListenerSecurity`.
 //!
@@ -44,7 +44,12 @@ pub struct Authentication {
 impl Authentication {
     pub fn new(config: &Arc<BrokerConfig>) -> Arc<Authentication> {
         let outgoing = InterNodeCredentials::new(config);
-        Arc::new(Authentication { outgoing, gates: Mutex::default(), stored_users: OnceLock::new(), reload_wanted: Notify::new() })
+        Arc::new(Authentication {
+            outgoing,
+            gates: Mutex::default(),
+            stored_users: OnceLock::new(),
+            reload_wanted: Notify::new(),
+        })
     }
 
     /// Loads the stored configs and users. Fails if the inter-node credentials are unusable.
@@ -56,13 +61,22 @@ impl Authentication {
     }
 
     /// Creates the security state for a listener, or returns `None` for PLAINTEXT.
-    pub async fn gate(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Arc<ListenerSecurity>>, SettingError> {
+    pub async fn gate(
+        &self,
+        endpoint: &Endpoint,
+        config: &BrokerConfig,
+    ) -> Result<Option<Arc<ListenerSecurity>>, SettingError> {
         if endpoint.security_protocol == SecurityProtocol::Plaintext {
             return Ok(None);
         }
         let gate = Arc::new(ListenerSecurity::new(endpoint, config).await?);
         crl_issuers::check_no_crl_removed(&gate, config)?;
-        for warning in gate.tls.iter().flat_map(ServerTls::warnings).chain(gate.sasl.iter().flat_map(SaslServer::warnings)) {
+        for warning in gate
+            .tls
+            .iter()
+            .flat_map(ServerTls::warnings)
+            .chain(gate.sasl.iter().flat_map(SaslServer::warnings))
+        {
             warn!("listener {}: {warning}", gate.listener);
         }
         let mut gates = self.gates.lock();
@@ -77,21 +91,37 @@ impl Authentication {
     }
 
     pub fn users(&self, image: Arc<MetadataImage>) -> impl Users {
-        MetadataUsers { image, stored: self.stored_users.get() }
+        MetadataUsers {
+            image,
+            stored: self.stored_users.get(),
+        }
     }
 
     /// Logs which generated passwords differ from those in the user store. Returns the users whose
     /// generated password no longer works.
-    pub fn report_generated_passwords(&self, store: &UserStore, image: Arc<MetadataImage>) -> Vec<String> {
+    pub fn report_generated_passwords(
+        &self,
+        store: &UserStore,
+        image: Arc<MetadataImage>,
+    ) -> Vec<String> {
         let (users, mut outdated) = (self.users(image), Vec::new());
         for (user, password) in &store.passwords {
-            match (store.is_imported(&users, user, password.expose()), store.verify(&users, user, password.expose())) {
+            match (
+                store.is_imported(&users, user, password.expose()),
+                store.verify(&users, user, password.expose()),
+            ) {
                 (true, Some(false) | None) => {
-                    info!("the password of {user} was changed or removed, so its generated client.properties no longer works");
+                    info!(
+                        "the password of {user} was changed or removed, so its generated \
+                         client.properties no longer works"
+                    );
                     outdated.push(user.clone());
                 }
                 (false, Some(false)) if !store.revocations.contains_key(user) => {
-                    warn!("{user} has both a generated and a SCRAM password; replace them with: ottla users password {user}");
+                    warn!(
+                        "{user} has both a generated and a SCRAM password; replace them with: \
+                         ottla users password {user}"
+                    );
                 }
                 _ => {}
             }
@@ -101,8 +131,16 @@ impl Authentication {
 
     /// Logs warnings about likely security misconfigurations after startup.
     pub fn advise(&self, config: &BrokerConfig, image: &MetadataImage) {
-        let gates = if image.features.metadata_version.is_some() { self.gates() } else { Vec::new() };
-        let without_users = gates.iter().filter_map(|gate| advice::no_scram_users_warning(gate, &image.scram));
-        without_users.chain(advice::unencrypted_listeners(config)).for_each(|warning| warn!("{warning}"));
+        let gates = if image.features.metadata_version.is_some() {
+            self.gates()
+        } else {
+            Vec::new()
+        };
+        let without_users = gates
+            .iter()
+            .filter_map(|gate| advice::no_scram_users_warning(gate, &image.scram));
+        without_users
+            .chain(advice::unencrypted_listeners(config))
+            .for_each(|warning| warn!("{warning}"));
     }
 }

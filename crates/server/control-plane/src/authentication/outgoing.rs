@@ -28,8 +28,13 @@ pub struct InterNodeCredentials {
 
 impl InterNodeCredentials {
     pub(super) fn new(config: &Arc<BrokerConfig>) -> InterNodeCredentials {
-        let [brokers, controllers] = target_listeners(config).map(|target| watch::Sender::new(load_credentials(config, target, None)));
-        InterNodeCredentials { brokers, controllers, config: Mutex::new(Arc::clone(config)) }
+        let [brokers, controllers] = target_listeners(config)
+            .map(|target| watch::Sender::new(load_credentials(config, target, None)));
+        InterNodeCredentials {
+            brokers,
+            controllers,
+            config: Mutex::new(Arc::clone(config)),
+        }
     }
 
     pub fn broker_credentials(&self) -> NodeCredentials {
@@ -42,21 +47,32 @@ impl InterNodeCredentials {
 
     /// Fails if the inter-node credentials are unusable.
     pub(super) fn check(&self) -> Result<(), SettingError> {
-        [&self.brokers, &self.controllers].into_iter().try_for_each(|loaded| loaded.borrow().clone().map(drop))
+        [&self.brokers, &self.controllers]
+            .into_iter()
+            .try_for_each(|loaded| loaded.borrow().clone().map(drop))
     }
 
     /// Fails if `config` would break credentials that currently work.
     pub(super) fn validate(&self, config: &BrokerConfig) -> Result<(), SettingError> {
-        let all = [&self.brokers, &self.controllers].into_iter().zip(target_listeners(config));
-        all.filter(|(current, _)| current.borrow().is_ok()).try_for_each(|(_, target)| load_credentials(config, target, None).map(drop))
+        let all = [&self.brokers, &self.controllers]
+            .into_iter()
+            .zip(target_listeners(config));
+        all.filter(|(current, _)| current.borrow().is_ok())
+            .try_for_each(|(_, target)| load_credentials(config, target, None).map(drop))
     }
 
     /// Returns the credentials that use TLS, by listener name.
     pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
         let config = Arc::clone(&self.config.lock());
-        let all = target_listeners(&config).into_iter().zip([&self.brokers, &self.controllers]);
-        let loaded = all.filter_map(|((listener, _), loaded)| Some((listener?.clone(), loaded.borrow().clone().ok()?)));
-        loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect_map()
+        let all = target_listeners(&config)
+            .into_iter()
+            .zip([&self.brokers, &self.controllers]);
+        let loaded = all.filter_map(|((listener, _), loaded)| {
+            Some((listener?.clone(), loaded.borrow().clone().ok()?))
+        });
+        loaded
+            .filter(|(_, credentials)| credentials.tls().is_some())
+            .collect_map()
     }
 
     /// Loads the credentials and certificates from the startup config.
@@ -72,12 +88,22 @@ impl InterNodeCredentials {
     /// Reloads the credentials, and keeps the old ones on an error.
     fn replace(&self, config: &Arc<BrokerConfig>, keeps_certificates: bool) {
         let old = std::mem::replace(&mut *self.config.lock(), Arc::clone(config));
-        if !config.differences(&old).any(|name| name.contains("ssl.") || name.contains("sasl.")) {
+        if !config
+            .differences(&old)
+            .any(|name| name.contains("ssl.") || name.contains("sasl."))
+        {
             return;
         }
-        for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(target_listeners(config)) {
+        for (current, target) in [&self.brokers, &self.controllers]
+            .into_iter()
+            .zip(target_listeners(config))
+        {
             let predecessor = current.borrow().clone().ok();
-            match load_credentials(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
+            match load_credentials(
+                config,
+                target,
+                predecessor.as_ref().filter(|_| keeps_certificates),
+            ) {
                 Err(error) if predecessor.is_some() => {
                     tracing::warn!("this node keeps its credentials for other nodes: {error}")
                 }
@@ -93,8 +119,16 @@ type TargetListener<'a> = (Option<&'a String>, &'static str);
 /// Returns the inter-broker listener and the controller listener.
 fn target_listeners(config: &BrokerConfig) -> [TargetListener<'_>; 2] {
     [
-        (config.is_broker().then_some(&config.inter_broker_listener_name), "sasl.mechanism.inter.broker.protocol"),
-        (config.controller_listener_names.first(), "sasl.mechanism.controller.protocol"),
+        (
+            config
+                .is_broker()
+                .then_some(&config.inter_broker_listener_name),
+            "sasl.mechanism.inter.broker.protocol",
+        ),
+        (
+            config.controller_listener_names.first(),
+            "sasl.mechanism.controller.protocol",
+        ),
     ]
 }
 
@@ -103,8 +137,15 @@ fn load_credentials(
     (listener, mechanism_key): TargetListener<'_>,
     predecessor: Option<&Credentials>,
 ) -> LoadedCredentials {
-    let Some(listener) = listener else { return Ok(Credentials::default()) };
-    let credentials = Credentials::of_node(config.security_protocol(listener), &config.settings(), listener, mechanism_key)?;
+    let Some(listener) = listener else {
+        return Ok(Credentials::default());
+    };
+    let credentials = Credentials::of_node(
+        config.security_protocol(listener),
+        &config.settings(),
+        listener,
+        mechanism_key,
+    )?;
     if let Some(tls) = credentials.tls() {
         tls.delegate_reload_to_node(predecessor.and_then(Credentials::tls))?;
     }

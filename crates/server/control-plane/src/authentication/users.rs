@@ -15,17 +15,27 @@ pub(super) struct MetadataUsers<'a> {
 
 impl Users for MetadataUsers<'_> {
     fn scram(&self, mechanism: Mechanism, user: &str) -> Option<ScramUser> {
-        let users = if self.image.features.metadata_version.is_some() { &self.image.scram } else { self.stored? };
-        users.credentials.get(&(mechanism.code(), user.to_owned())).map(|credential| ScramUser {
-            salt: credential.salt.clone(),
-            stored_key: credential.stored_key.clone(),
-            server_key: credential.server_key.clone(),
-            iterations: credential.iterations,
-        })
+        let users = if self.image.features.metadata_version.is_some() {
+            &self.image.scram
+        } else {
+            self.stored?
+        };
+        users
+            .credentials
+            .get(&(mechanism.code(), user.to_owned()))
+            .map(|credential| ScramUser {
+                salt: credential.salt.clone(),
+                stored_key: credential.stored_key.clone(),
+                server_key: credential.server_key.clone(),
+                iterations: credential.iterations,
+            })
     }
 
     fn token(&self, token_id: &str) -> Option<TokenUser> {
         let token = self.image.delegation_tokens.tokens.get(token_id)?;
-        Some(TokenUser { owner: Principal::parse(&token.owner)?, expires_at_ms: token.expiration_timestamp_ms })
+        Some(TokenUser {
+            owner: Principal::parse(&token.owner)?,
+            expires_at_ms: token.expiration_timestamp_ms,
+        })
     }
 }

@@ -8,7 +8,9 @@
 
 use bytes::Bytes;
 use ottla_balance::PartitionName;
-use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
+use ottla_wire::protocol::codec::{
+    DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer,
+};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
@@ -72,16 +74,33 @@ pub struct ReplicaReport {
 }
 
 /// Encodes an optional value. On error it is omitted, as if the broker had not reported.
-fn encode_tagged_field<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeError>) -> TaggedFields {
+fn encode_tagged_field<T>(
+    value: Option<&T>,
+    write: fn(&T, &mut Writer) -> Result<(), EncodeError>,
+) -> TaggedFields {
     let (mut writer, mut fields) = (Writer::new(), TaggedFields::default());
     let is_written = value.is_some_and(|value| write(value, &mut writer).is_ok());
-    fields.push(TaggedField { tag: POLL_TAG, data: if is_written { writer.into_bytes() } else { Bytes::new() } });
+    fields.push(TaggedField {
+        tag: POLL_TAG,
+        data: if is_written {
+            writer.into_bytes()
+        } else {
+            Bytes::new()
+        },
+    });
     fields
 }
 
 /// Returns `None` if the tag is absent, and `Some(None)` if it has no readable value.
-fn decode_tagged_field<T>(fields: &TaggedFields, read: fn(&mut Reader) -> Result<T, DecodeError>) -> Option<Option<T>> {
-    fields.as_slice().iter().find(|field| field.tag == POLL_TAG).map(|field| read(&mut Reader::new(field.data.clone())).ok())
+fn decode_tagged_field<T>(
+    fields: &TaggedFields,
+    read: fn(&mut Reader) -> Result<T, DecodeError>,
+) -> Option<Option<T>> {
+    fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == POLL_TAG)
+        .map(|field| read(&mut Reader::new(field.data.clone())).ok())
 }
 
 impl Poll {
@@ -96,14 +115,22 @@ impl Poll {
     }
 
     pub fn from_request(request: &AssignReplicasToDirsRequest) -> Option<Poll> {
-        let report = decode_tagged_field(&request.unknown_tagged_fields, BrokerReport::read).filter(|_| request.directories.is_empty())?;
-        Some(Poll { broker_id: request.broker_id, broker_epoch: request.broker_epoch, report })
+        let report = decode_tagged_field(&request.unknown_tagged_fields, BrokerReport::read)
+            .filter(|_| request.directories.is_empty())?;
+        Some(Poll {
+            broker_id: request.broker_id,
+            broker_epoch: request.broker_epoch,
+            report,
+        })
     }
 }
 
 impl PollResponse {
     pub fn into_response(self) -> AssignReplicasToDirsResponse {
-        let unknown_tagged_fields = encode_tagged_field(self.0.as_ref().ok().and_then(Option::as_ref), BrokerCommand::write);
+        let unknown_tagged_fields = encode_tagged_field(
+            self.0.as_ref().ok().and_then(Option::as_ref),
+            BrokerCommand::write,
+        );
         AssignReplicasToDirsResponse {
             error_code: self.0.err().unwrap_or(ErrorCode::None).code(),
             unknown_tagged_fields,
@@ -113,8 +140,13 @@ impl PollResponse {
 
     /// The error is UNSUPPORTED_VERSION if the controller has no balancer.
     pub fn from_response(response: &AssignReplicasToDirsResponse) -> PollResponse {
-        let order = decode_tagged_field(&response.unknown_tagged_fields, BrokerCommand::read).ok_or(ErrorCode::UnsupportedVersion);
-        PollResponse(ErrorCode::from_code(response.error_code).into_result().and(order))
+        let order = decode_tagged_field(&response.unknown_tagged_fields, BrokerCommand::read)
+            .ok_or(ErrorCode::UnsupportedVersion);
+        PollResponse(
+            ErrorCode::from_code(response.error_code)
+                .into_result()
+                .and(order),
+        )
     }
 }
 
@@ -134,12 +166,27 @@ impl BrokerCommand {
 
     fn read(from: &mut Reader) -> Result<BrokerCommand, DecodeError> {
         let directory = |from: &mut Reader| {
-            Ok((PartitionName { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
+            Ok((
+                PartitionName {
+                    topic: from.string(true, "topic")?.into(),
+                    partition: from.i32()?,
+                },
+                from.string(true, "path")?,
+            ))
         };
-        let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
+        let (number, deletes_strays, directories) = (
+            from.i64()?,
+            from.bool()?,
+            from.array(true, "directories", directory)?,
+        );
         // Older controllers omit both fields, and allow deletion without `balancer.delete.strays`.
         let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
-        Ok(BrokerCommand { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
+        Ok(BrokerCommand {
+            number,
+            deletes_strays: stored.filter(|_| deletes_strays),
+            directories,
+            metadata_offset,
+        })
     }
 }
 
@@ -179,7 +226,9 @@ impl DirectoryReport {
             out.array(true, replicas, |out, it| {
                 out.i32(it.partition);
                 out.bool(it.is_future);
-                [it.size.cast_signed(), it.start, it.end].into_iter().for_each(|number| out.i64(number));
+                [it.size.cast_signed(), it.start, it.end]
+                    .into_iter()
+                    .for_each(|number| out.i64(number));
                 Ok(())
             })
         })
@@ -202,7 +251,12 @@ impl DirectoryReport {
             stray_bytes: from.i64()?.cast_unsigned(),
             is_offline: from.bool()?,
             is_cordoned: from.bool()?,
-            topics: from.array(true, "topics", |from| Ok((from.string(true, "topic")?, from.array(true, "replicas", replica)?)))?,
+            topics: from.array(true, "topics", |from| {
+                Ok((
+                    from.string(true, "topic")?,
+                    from.array(true, "replicas", replica)?,
+                ))
+            })?,
         })
     }
 }
@@ -214,7 +268,13 @@ mod tests {
 
     #[test]
     fn a_report_round_trips_and_a_corrupt_one_never_panics() {
-        let replica = ReplicaReport { partition: 7, is_future: true, size: u64::MAX, start: -1, end: 9 };
+        let replica = ReplicaReport {
+            partition: 7,
+            is_future: true,
+            size: u64::MAX,
+            start: -1,
+            end: 9,
+        };
         let topics = vec![("é".to_owned(), vec![replica; 3])];
         let directory = DirectoryReport {
             path: "/a".to_owned(),
@@ -225,16 +285,38 @@ mod tests {
             is_cordoned: true,
             topics,
         };
-        let report =
-            BrokerReport { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
-        let request = Poll { broker_id: 1, broker_epoch: 2, report: Some(report.clone()) }.to_request();
-        assert_eq!(Poll::from_request(&request).and_then(|poll| poll.report), Some(report));
-        let (bytes, mut random) = (&request.unknown_tagged_fields.as_slice()[0].data, Random::new(1));
+        let report = BrokerReport {
+            number: 5,
+            error_codes: vec![0, 9],
+            min_isr: 2,
+            has_directory_rate: true,
+            directories: vec![directory; 2],
+        };
+        let request = Poll {
+            broker_id: 1,
+            broker_epoch: 2,
+            report: Some(report.clone()),
+        }
+        .to_request();
+        assert_eq!(
+            Poll::from_request(&request).and_then(|poll| poll.report),
+            Some(report)
+        );
+        let (bytes, mut random) = (
+            &request.unknown_tagged_fields.as_slice()[0].data,
+            Random::new(1),
+        );
         for end in 0..bytes.len() {
-            assert!(BrokerReport::read(&mut Reader::new(bytes.slice(..end))).is_err(), "{end} bytes");
+            assert!(
+                BrokerReport::read(&mut Reader::new(bytes.slice(..end))).is_err(),
+                "{end} bytes"
+            );
             let mut damaged = bytes.to_vec();
             damaged[end] = random.next_u64() as u8;
-            let _ = (BrokerReport::read(&mut Reader::new(damaged.clone().into())), BrokerCommand::read(&mut Reader::new(damaged.into())));
+            let _ = (
+                BrokerReport::read(&mut Reader::new(damaged.clone().into())),
+                BrokerCommand::read(&mut Reader::new(damaged.into())),
+            );
         }
     }
 
@@ -244,11 +326,23 @@ mod tests {
             number: 3,
             deletes_strays: Some(5),
             metadata_offset: 8,
-            directories: vec![(PartitionName { topic: "t".into(), partition: 1 }, "/b".to_owned())],
+            directories: vec![(
+                PartitionName {
+                    topic: "t".into(),
+                    partition: 1,
+                },
+                "/b".to_owned(),
+            )],
         };
         for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
-            assert_eq!(PollResponse::from_response(&PollResponse(answer.clone()).into_response()).0, answer);
+            assert_eq!(
+                PollResponse::from_response(&PollResponse(answer.clone()).into_response()).0,
+                answer
+            );
         }
-        assert_eq!(PollResponse::from_response(&AssignReplicasToDirsResponse::default()).0, Err(ErrorCode::UnsupportedVersion));
+        assert_eq!(
+            PollResponse::from_response(&AssignReplicasToDirsResponse::default()).0,
+            Err(ErrorCode::UnsupportedVersion)
+        );
     }
 }

@@ -34,24 +34,41 @@ impl PollRegistry {
     /// Stores a broker's report, and waits for its next command.
     pub async fn answer(&self, poll: Poll, image: &MetadataImage) -> PollResponse {
         let id = poll.broker_id;
-        if image.cluster.broker(id).is_none_or(|broker| broker.epoch != poll.broker_epoch) {
+        if image
+            .cluster
+            .broker(id)
+            .is_none_or(|broker| broker.epoch != poll.broker_epoch)
+        {
             return PollResponse(Err(ErrorCode::StaleBrokerEpoch));
         }
         self.0.send_if_modified(|state| {
             state.silent.remove(&id);
-            let Some(report) = poll.report.filter(|report| report.number == state.number) else { return false };
+            let Some(report) = poll.report.filter(|report| report.number == state.number) else {
+                return false;
+            };
             state.orders.remove(&id);
             state.reports.insert(id, report);
             state.orders.keys().all(|id| state.silent.contains(id))
         });
         let mut state = self.0.subscribe();
-        let order = async { state.wait_for(|state| state.orders.contains_key(&id)).await.ok()?.orders.get(&id).cloned() };
+        let order = async {
+            state
+                .wait_for(|state| state.orders.contains_key(&id))
+                .await
+                .ok()?
+                .orders
+                .get(&id)
+                .cloned()
+        };
         PollResponse(Ok(timeout(MAX_POLL_WAIT, order).await.ok().flatten()))
     }
 
     /// Starts a new quorum epoch, which invalidates earlier reports.
     pub fn open(&self, epoch: i32) {
-        self.0.send_replace(RegistryState { number: i64::from(epoch) << 32, ..RegistryState::default() });
+        self.0.send_replace(RegistryState {
+            number: i64::from(epoch) << 32,
+            ..RegistryState::default()
+        });
     }
 
     /// Sends directory moves to brokers, and returns the reports that arrive in time.
@@ -65,12 +82,28 @@ impl PollRegistry {
             state.number += 1;
             state.orders = orders
                 .into_iter()
-                .map(|(id, directories)| (id, BrokerCommand { number: state.number, directories, deletes_strays, metadata_offset }))
+                .map(|(id, directories)| {
+                    (
+                        id,
+                        BrokerCommand {
+                            number: state.number,
+                            directories,
+                            deletes_strays,
+                            metadata_offset,
+                        },
+                    )
+                })
                 .collect();
             state.reports.clear();
         });
         let mut state = self.0.subscribe();
-        let reported = async { drop(state.wait_for(|state| state.orders.keys().all(|id| state.silent.contains(id))).await) };
+        let reported = async {
+            drop(
+                state
+                    .wait_for(|state| state.orders.keys().all(|id| state.silent.contains(id)))
+                    .await,
+            )
+        };
         let _ = timeout(REPORT_TIMEOUT, reported).await;
         let mut reports = BTreeMap::new();
         self.0.send_if_modified(|state| {

@@ -1,5 +1,5 @@
-//! Shows what the balancer does: as JSON for `ottla cluster balancer status`, `ottla health` and the
-//! console, and as metrics.
+//! Shows what the balancer does: as JSON for `ottla cluster balancer status`, `ottla health` and
+//! the console, and as metrics.
 //!
 //! Invariant: a balancer with an overdue round is always reported as stalled.
 
@@ -23,11 +23,21 @@ use crate::config::balancer::{BalancerConfig, misspelling_warnings};
 /// The maximum length of the lists of planned and finished moves.
 pub const MAX_LISTED_MOVES: usize = 100;
 
-pub const ENABLE_HINT: &str =
-    "to let it act, run 'kafka-configs --alter --entity-type brokers --entity-default --add-config balancer.mode=balance', or heal";
+pub const ENABLE_HINT: &str = "to let it act, run 'kafka-configs --alter --entity-type brokers \
+                               --entity-default --add-config balancer.mode=balance', or heal";
 
-const STATE_NAMES: [&str; 10] =
-    ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
+const STATE_NAMES: [&str; 10] = [
+    "starting",
+    "idle",
+    "waiting",
+    "advising",
+    "moving",
+    "blocked",
+    "stalled",
+    "paused",
+    "off",
+    "misconfigured",
+];
 
 pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -87,76 +97,179 @@ pub fn format_move_count(moves: usize) -> String {
 
 /// Returns whether a problem needs an operator, rather than being transient or just an imbalance.
 pub fn needs_operator(it: &PlanProblem) -> bool {
-    it.trouble.is_serious() && it.trouble != ProblemKind::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
+    it.trouble.is_serious()
+        && it.trouble != ProblemKind::Paused
+        && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
 }
 
 fn final_move_state(begun: &StartedMove) -> &'static str {
-    if begun.problem.is_some() { "abandoned" } else { "done" }
+    if begun.problem.is_some() {
+        "abandoned"
+    } else {
+        "done"
+    }
 }
 
 impl BalancerStatus {
-    pub fn record_finished_move(&mut self, begun: StartedMove, monotonic_ms: u64, timestamp_ms: i64) {
-        *self.totals.entry((begun.one.reason.kind(), final_move_state(&begun))).or_default() += 1;
+    pub fn record_finished_move(
+        &mut self,
+        begun: StartedMove,
+        monotonic_ms: u64,
+        timestamp_ms: i64,
+    ) {
+        *self
+            .totals
+            .entry((begun.one.reason.kind(), final_move_state(&begun)))
+            .or_default() += 1;
         self.copied_bytes = self.copied_bytes.saturating_add(begun.copied);
-        self.ended.drain(..(self.ended.len() + 1).saturating_sub(MAX_LISTED_MOVES));
-        self.ended.push_back(FinishedMove { elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms), begun, timestamp_ms });
+        self.ended
+            .drain(..(self.ended.len() + 1).saturating_sub(MAX_LISTED_MOVES));
+        self.ended.push_back(FinishedMove {
+            elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms),
+            begun,
+            timestamp_ms,
+        });
     }
 
     /// Returns one of [`STATE_NAMES`], a phrase that completes "The balancer", and advice.
-    fn state(&self, config: &Result<BalancerConfig, ConfigError>, now_ms: u64) -> (&'static str, String, Option<String>) {
+    fn state(
+        &self,
+        config: &Result<BalancerConfig, ConfigError>,
+        now_ms: u64,
+    ) -> (&'static str, String, Option<String>) {
         let advice = |text: &str| Some(text.to_owned());
         let rules = match config {
             Ok(config) => config.rules,
             Err(error) => {
-                return ("misconfigured", format!("begins no move, because of {error}"), advice("set it again with kafka-configs"));
+                return (
+                    "misconfigured",
+                    format!("begins no move, because of {error}"),
+                    advice("set it again with kafka-configs"),
+                );
             }
         };
         if let Some(failure) = &self.failure {
-            return ("stalled", format!("cannot act, because {failure}"), advice("see 'ottla health'"));
+            return (
+                "stalled",
+                format!("cannot act, because {failure}"),
+                advice("see 'ottla health'"),
+            );
         } else if self.overdue_at_ms.is_some_and(|at_ms| now_ms > at_ms) {
-            return ("stalled", "is overdue with its round".to_owned(), advice("see 'ottla health' and the controller's log"));
+            return (
+                "stalled",
+                "is overdue with its round".to_owned(),
+                advice("see 'ottla health' and the controller's log"),
+            );
         }
         let none = RoundSummary::default();
         let sight = self.sight.as_ref().unwrap_or(&none);
-        let planned = format!("{} with {} to copy", format_move_count(sight.planned_moves), HumanBytes(sight.planned_bytes));
-        let under_way =
-            if sight.moving.is_empty() { String::new() } else { format!(", and has {} under way", format_move_count(sight.moving.len())) };
-        let next_timer = sight.timers.iter().filter(|(_, at_ms)| *at_ms > now_ms).min_by_key(|(_, at_ms)| *at_ms);
-        if let Some((it, problem)) = sight.moving.iter().find_map(|it| Some((it, it.problem.as_ref()?))) {
-            ("stalled", format!("cannot finish the move of {}: {problem}", it.one.name), None)
+        let planned = format!(
+            "{} with {} to copy",
+            format_move_count(sight.planned_moves),
+            HumanBytes(sight.planned_bytes)
+        );
+        let under_way = if sight.moving.is_empty() {
+            String::new()
+        } else {
+            format!(
+                ", and has {} under way",
+                format_move_count(sight.moving.len())
+            )
+        };
+        let next_timer = sight
+            .timers
+            .iter()
+            .filter(|(_, at_ms)| *at_ms > now_ms)
+            .min_by_key(|(_, at_ms)| *at_ms);
+        if let Some((it, problem)) = sight
+            .moving
+            .iter()
+            .find_map(|it| Some((it, it.problem.as_ref()?)))
+        {
+            (
+                "stalled",
+                format!("cannot finish the move of {}: {problem}", it.one.name),
+                None,
+            )
         } else if rules.mode == Mode::Off {
             ("off", format!("is off{under_way}"), None)
         } else if rules.is_paused {
-            ("paused", format!("is paused{under_way}"), advice("'ottla cluster balancer resume' lets it go on"))
+            (
+                "paused",
+                format!("is paused{under_way}"),
+                advice("'ottla cluster balancer resume' lets it go on"),
+            )
         } else if self.sight.is_none() {
             ("starting", "has not seen the cluster yet".to_owned(), None)
         } else if rules.mode == Mode::Advise && sight.planned_moves > 0 {
-            ("advising", format!("advises {planned}{under_way}"), advice(ENABLE_HINT))
+            (
+                "advising",
+                format!("advises {planned}{under_way}"),
+                advice(ENABLE_HINT),
+            )
         } else if !sight.moving.is_empty() {
-            ("moving", format!("has {} under way, and has planned {planned}", format_move_count(sight.moving.len())), None)
-        } else if let Some(it) = sight.unresolved.iter().find(|it| needs_operator(it) && rules.allows_moves()) {
-            ("blocked", format!("cannot mend all: {it}"), it.cause.controller_advice())
+            (
+                "moving",
+                format!(
+                    "has {} under way, and has planned {planned}",
+                    format_move_count(sight.moving.len())
+                ),
+                None,
+            )
+        } else if let Some(it) = sight
+            .unresolved
+            .iter()
+            .find(|it| needs_operator(it) && rules.allows_moves())
+        {
+            (
+                "blocked",
+                format!("cannot mend all: {it}"),
+                it.cause.controller_advice(),
+            )
         } else if let Some((loss, at_ms)) = next_timer {
-            let (verb, left) =
-                (if rules.allows_moves() { "replaces" } else { "only advises, and plans for" }, Duration::from_millis(at_ms - now_ms));
+            let (verb, left) = (
+                if rules.allows_moves() {
+                    "replaces"
+                } else {
+                    "only advises, and plans for"
+                },
+                Duration::from_millis(at_ms - now_ms),
+            );
             (
                 "waiting",
                 format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)),
                 advice(ENABLE_HINT).filter(|_| !rules.allows_moves()),
             )
         } else if sight.planned_moves > 0 {
-            ("waiting", format!("waits for room or for replicas to catch up, and has planned {planned}"), None)
-        } else if sight.unresolved.iter().any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting) {
-            ("waiting", format!("moves nothing for now, in the mode {}", rules.mode.name()), None)
+            (
+                "waiting",
+                format!("waits for room or for replicas to catch up, and has planned {planned}"),
+                None,
+            )
+        } else if sight
+            .unresolved
+            .iter()
+            .any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting)
+        {
+            (
+                "waiting",
+                format!("moves nothing for now, in the mode {}", rules.mode.name()),
+                None,
+            )
         } else {
-            ("idle", format!("has nothing to move, in the mode {}", rules.mode.name()), None)
+            (
+                "idle",
+                format!("has nothing to move, in the mode {}", rules.mode.name()),
+                None,
+            )
         }
     }
 }
 
 fn started_move_json(it: &StartedMove, state: &str, elapsed_ms: u64) -> Value {
     let mut fields = move_to_json(&it.one);
-    (fields["state"], fields["copiedBytes"], fields["elapsedMs"]) = (state.into(), it.copied.into(), elapsed_ms.into());
+    (fields["state"], fields["copiedBytes"], fields["elapsedMs"]) =
+        (state.into(), it.copied.into(), elapsed_ms.into());
     fields["problem"] = it.problem.clone().into();
     fields
 }
@@ -168,11 +281,25 @@ impl SharedBalancerStatus {
 
     /// Returns the status as JSON. Settings are read from `image`, so changes show immediately.
     pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
-        let (config, shown, none) =
-            (BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
-        let ((state, message, advice), sight) = (shown.state(&config, now_ms), shown.sight.as_ref().unwrap_or(&none));
+        let (config, shown, none) = (
+            BalancerConfig::with_overrides(node.originals(), &stored_settings(image)),
+            self.shown(),
+            RoundSummary::default(),
+        );
+        let ((state, message, advice), sight) = (
+            shown.state(&config, now_ms),
+            shown.sight.as_ref().unwrap_or(&none),
+        );
         let moving = |it: &StartedMove| {
-            started_move_json(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms))
+            started_move_json(
+                it,
+                if it.problem.is_some() {
+                    "stalled"
+                } else {
+                    "moving"
+                },
+                now_ms.saturating_sub(it.since_ms),
+            )
         };
         let planned = |one: &Move| {
             let mut fields = move_to_json(one);
@@ -180,7 +307,8 @@ impl SharedBalancerStatus {
             fields
         };
         let ended = |it: &FinishedMove| {
-            let mut fields = started_move_json(&it.begun, final_move_state(&it.begun), it.elapsed_ms);
+            let mut fields =
+                started_move_json(&it.begun, final_move_state(&it.begun), it.elapsed_ms);
             fields["timestamp"] = it.timestamp_ms.into();
             fields
         };
@@ -202,37 +330,96 @@ impl SharedBalancerStatus {
     }
 
     /// Exports the balancer's metrics if this node is the active controller.
-    pub fn metrics(&self, out: &mut Exposition, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) {
+    pub fn metrics(
+        &self,
+        out: &mut Exposition,
+        node: &BrokerConfig,
+        image: &MetadataImage,
+        now_ms: u64,
+    ) {
         let (shown, none) = (self.shown(), RoundSummary::default());
         if shown.overdue_at_ms.is_none() {
             return;
         }
-        let (state, ..) = shown.state(&BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), now_ms);
+        let (state, ..) = shown.state(
+            &BalancerConfig::with_overrides(node.originals(), &stored_settings(image)),
+            now_ms,
+        );
         let sight = shown.sight.as_ref().unwrap_or(&none);
         out.gauge(
             "ottla_balancer_state",
             "1 for the balancer's state.",
             STATE_NAMES.map(|it| (Labels::one("state", it), f64::from(it == state))),
         );
-        out.value("ottla_balancer_planned_moves", "Moves that are planned or advised, and have not begun.", sight.planned_moves as f64);
-        out.value("ottla_balancer_planned_bytes", "Bytes that the planned moves would copy.", sight.planned_bytes as f64);
+        out.value(
+            "ottla_balancer_planned_moves",
+            "Moves that are planned or advised, and have not begun.",
+            sight.planned_moves as f64,
+        );
+        out.value(
+            "ottla_balancer_planned_bytes",
+            "Bytes that the planned moves would copy.",
+            sight.planned_bytes as f64,
+        );
         let mut unresolved: BTreeMap<(&str, &str), f64> = BTreeMap::new();
-        sight.unresolved.iter().for_each(|it| *unresolved.entry((it.trouble.kind(), it.cause.kind())).or_default() += 1.0);
-        let unresolved = unresolved.into_iter().map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
-        out.gauge("ottla_balancer_unmended", "Problems that the balancer does not resolve.", unresolved);
+        sight.unresolved.iter().for_each(|it| {
+            *unresolved
+                .entry((it.trouble.kind(), it.cause.kind()))
+                .or_default() += 1.0
+        });
+        let unresolved = unresolved
+            .into_iter()
+            .map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
+        out.gauge(
+            "ottla_balancer_unmended",
+            "Problems that the balancer does not resolve.",
+            unresolved,
+        );
         let each = |value: &dyn Fn(&StartedMove) -> f64| -> Vec<(Labels, f64)> {
             let labels = |Move { name, reason, .. }: &Move| {
-                Labels::new([("topic", &*name.topic), ("partition", name.partition.to_string().as_str()), ("reason", reason.kind())])
+                Labels::new([
+                    ("topic", &*name.topic),
+                    ("partition", name.partition.to_string().as_str()),
+                    ("reason", reason.kind()),
+                ])
             };
-            sight.moving.iter().map(|it| (labels(&it.one), value(it))).collect()
+            sight
+                .moving
+                .iter()
+                .map(|it| (labels(&it.one), value(it)))
+                .collect()
         };
-        out.gauge("ottla_balancer_move_bytes", "Total bytes that a running replica move must copy.", each(&|it| it.one.bytes() as f64));
-        out.gauge("ottla_balancer_move_copied_bytes", "Bytes that a running replica move has copied.", each(&|it| it.copied as f64));
+        out.gauge(
+            "ottla_balancer_move_bytes",
+            "Total bytes that a running replica move must copy.",
+            each(&|it| it.one.bytes() as f64),
+        );
+        out.gauge(
+            "ottla_balancer_move_copied_bytes",
+            "Bytes that a running replica move has copied.",
+            each(&|it| it.copied as f64),
+        );
         let seconds = each(&|it| now_ms.saturating_sub(it.since_ms) as f64 / 1000.0);
-        out.gauge("ottla_balancer_move_seconds", "The elapsed time of a running replica move.", seconds);
-        let totals =
-            shown.totals.iter().map(|((reason, state), count)| (Labels::new([("reason", *reason), ("state", *state)]), *count as f64));
-        out.counter("ottla_balancer_moves", "Moves that are done or were abandoned.", totals);
-        out.count("ottla_balancer_copied_bytes", "Bytes copied by completed or abandoned replica moves.", shown.copied_bytes as f64);
+        out.gauge(
+            "ottla_balancer_move_seconds",
+            "The elapsed time of a running replica move.",
+            seconds,
+        );
+        let totals = shown.totals.iter().map(|((reason, state), count)| {
+            (
+                Labels::new([("reason", *reason), ("state", *state)]),
+                *count as f64,
+            )
+        });
+        out.counter(
+            "ottla_balancer_moves",
+            "Moves that are done or were abandoned.",
+            totals,
+        );
+        out.count(
+            "ottla_balancer_copied_bytes",
+            "Bytes copied by completed or abandoned replica moves.",
+            shown.copied_bytes as f64,
+        );
     }
 }

@@ -12,20 +12,28 @@ use ottla_security::settings::{SettingError, Settings};
 
 const CLASS_NAME: &str = "authorizer.class.name";
 const STANDARD_AUTHORIZER_CLASS: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const LEGACY_CLASSES: [&str; 2] = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+const LEGACY_CLASSES: [&str; 2] = [
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
 
 /// The authorizer's own properties, which Kafka does not list among a broker's configs.
 pub(crate) const AUTHORIZER_CONFIGS: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND];
 
 /// Builds the configured authorizer, if any, with no ACLs loaded.
-pub(crate) fn build_authorizer(properties: &BTreeMap<String, String>) -> Result<Option<Authorizer>, SettingError> {
+pub(crate) fn build_authorizer(
+    properties: &BTreeMap<String, String>,
+) -> Result<Option<Authorizer>, SettingError> {
     let settings = Settings::from_iter(properties);
     match settings.text(CLASS_NAME) {
         None => Ok(None),
-        Some(class) if class == STANDARD_AUTHORIZER_CLASS || LEGACY_CLASSES.contains(&class) => Authorizer::new(&settings).map(Some),
-        Some(class) => {
-            Err(SettingError(format!("{CLASS_NAME}={class}: ottla loads no Java classes; {STANDARD_AUTHORIZER_CLASS} is built in")))
+        Some(class) if class == STANDARD_AUTHORIZER_CLASS || LEGACY_CLASSES.contains(&class) => {
+            Authorizer::new(&settings).map(Some)
         }
+        Some(class) => Err(SettingError(format!(
+            "{CLASS_NAME}={class}: ottla loads no Java classes; {STANDARD_AUTHORIZER_CLASS} is \
+             built in"
+        ))),
     }
 }
 
@@ -33,20 +41,43 @@ pub(crate) fn build_authorizer(properties: &BTreeMap<String, String>) -> Result<
 pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
     let settings = Settings::from_iter(properties);
     let Ok(Some(authorizer)) = build_authorizer(properties) else {
-        let set = AUTHORIZER_CONFIGS.into_iter().filter(|name| settings.text(name).is_some());
+        let set = AUTHORIZER_CONFIGS
+            .into_iter()
+            .filter(|name| settings.text(name).is_some());
         return set
-            .map(|name| format!("{name} has no effect, and every client may do everything: set {CLASS_NAME}={STANDARD_AUTHORIZER_CLASS}"))
+            .map(|name| {
+                format!(
+                    "{name} has no effect, and every client may do everything: set \
+                     {CLASS_NAME}={STANDARD_AUTHORIZER_CLASS}"
+                )
+            })
             .collect();
     };
     let mut warnings = Vec::new();
-    if let Some(class) = settings.text(CLASS_NAME).filter(|class| *class != STANDARD_AUTHORIZER_CLASS) {
-        warnings.push(format!("{CLASS_NAME}={class} kept its ACLs in ZooKeeper; {STANDARD_AUTHORIZER_CLASS} is used instead"));
+    if let Some(class) = settings
+        .text(CLASS_NAME)
+        .filter(|class| *class != STANDARD_AUTHORIZER_CLASS)
+    {
+        warnings.push(format!(
+            "{CLASS_NAME}={class} kept its ACLs in ZooKeeper; {STANDARD_AUTHORIZER_CLASS} is used \
+             instead"
+        ));
     }
     if authorizer.is_super_user(&Principal::anonymous()) {
-        warnings.push(format!("{SUPER_USERS} has User:ANONYMOUS, so every client without a login or a certificate may do everything"));
+        warnings.push(format!(
+            "{SUPER_USERS} has User:ANONYMOUS, so every client without a login or a certificate \
+             may do everything"
+        ));
     }
-    if settings.text(SUPER_USERS).is_some_and(|users| users.split(',').skip(1).any(|rest| rest.trim_start().starts_with("User:"))) {
-        warnings.push(format!("{SUPER_USERS}: a comma is part of a name; separate users with semicolons"));
+    if settings.text(SUPER_USERS).is_some_and(|users| {
+        users
+            .split(',')
+            .skip(1)
+            .any(|rest| rest.trim_start().starts_with("User:"))
+    }) {
+        warnings.push(format!(
+            "{SUPER_USERS}: a comma is part of a name; separate users with semicolons"
+        ));
     }
     warnings
 }
@@ -61,14 +92,35 @@ mod tests {
             (STANDARD_AUTHORIZER_CLASS, "User:CN=a,O=b;User:c", None),
             ("", "", None),
             ("", "User:a", Some("super.users has no effect")),
-            (LEGACY_CLASSES[0], "User:a", Some("StandardAuthorizer is used instead")),
-            (STANDARD_AUTHORIZER_CLASS, "User:a; User:ANONYMOUS", Some("without a login")),
-            (STANDARD_AUTHORIZER_CLASS, "User:a, User:b", Some("semicolons")),
+            (
+                LEGACY_CLASSES[0],
+                "User:a",
+                Some("StandardAuthorizer is used instead"),
+            ),
+            (
+                STANDARD_AUTHORIZER_CLASS,
+                "User:a; User:ANONYMOUS",
+                Some("without a login"),
+            ),
+            (
+                STANDARD_AUTHORIZER_CLASS,
+                "User:a, User:b",
+                Some("semicolons"),
+            ),
         ] {
-            let properties = [(CLASS_NAME, class), (SUPER_USERS, users)].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-            assert_eq!(build_authorizer(&properties).expect("valid").is_none(), class.is_empty());
+            let properties = [(CLASS_NAME, class), (SUPER_USERS, users)]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into();
+            assert_eq!(
+                build_authorizer(&properties).expect("valid").is_none(),
+                class.is_empty()
+            );
             let warnings = warnings(&properties);
-            assert!(said.map_or(warnings.is_empty(), |said| warnings.len() == 1 && warnings[0].contains(said)), "{warnings:?}");
+            assert!(
+                said.map_or(warnings.is_empty(), |said| warnings.len() == 1
+                    && warnings[0].contains(said)),
+                "{warnings:?}"
+            );
         }
     }
 }

@@ -5,10 +5,13 @@
 use std::collections::BTreeMap;
 
 use ottla_controller::config_source::{
-    CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
+    CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER,
+    DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
 };
 use ottla_controller::validation_backup;
-use ottla_log::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
+use ottla_log::metadata::config::{
+    self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms,
+};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -44,11 +47,16 @@ pub fn describe(
         Ok(configs) => (ErrorCode::None.code(), Some(String::new()), configs),
         Err((code, message)) => (code.code(), message, Vec::new()),
     };
-    if let Some(wanted) = resource.configuration_keys.as_deref().filter(|wanted| !wanted.is_empty()) {
+    if let Some(wanted) = resource
+        .configuration_keys
+        .as_deref()
+        .filter(|wanted| !wanted.is_empty())
+    {
         configs.retain(|entry| wanted.contains(&entry.name));
     }
     for entry in &mut configs {
-        let documentation = config::documentation::of(&entry.name).filter(|_| include_documentation);
+        let documentation =
+            config::documentation::of(&entry.name).filter(|_| include_documentation);
         entry.documentation = documentation.map(str::to_owned);
     }
     if !include_synonyms {
@@ -82,10 +90,17 @@ impl Describer<'_> {
             return invalid_request(ErrorCode::InvalidRequest.message().to_owned());
         };
         let none = Properties::new();
-        let set = image.configs.resource(&ConfigResource { type_, name: name.to_owned() }).map_or(&none, |set| set);
+        let set = image
+            .configs
+            .resource(&ConfigResource {
+                type_,
+                name: name.to_owned(),
+            })
+            .map_or(&none, |set| set);
         match type_ {
             ConfigResourceType::Topic => {
-                topic_name::validate(name).map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
+                topic_name::validate(name)
+                    .map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
                 if image.topics.topic(name).is_none() {
                     return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
                 }
@@ -96,7 +111,9 @@ impl Describer<'_> {
                 self.require_own_id(name, " or empty string,")?;
                 Ok(self.broker())
             }
-            ConfigResourceType::BrokerLogger if name.is_empty() => invalid_request("Broker id must not be empty".to_owned()),
+            ConfigResourceType::BrokerLogger if name.is_empty() => {
+                invalid_request("Broker id must not be empty".to_owned())
+            }
             ConfigResourceType::BrokerLogger => {
                 self.require_own_id(name, "")?;
                 let entry = |(name, level): (String, String)| DescribeConfigsResourceResult {
@@ -110,10 +127,16 @@ impl Describer<'_> {
             ConfigResourceType::ClientMetrics if name.is_empty() => {
                 invalid_request("Client metrics subscription name must not be empty".to_owned())
             }
-            ConfigResourceType::ClientMetrics => {
-                Ok(self.describe_with_overrides(config::client_metrics(), set, CLIENT_METRICS, |_| None, |_| Vec::new()))
+            ConfigResourceType::ClientMetrics => Ok(self.describe_with_overrides(
+                config::client_metrics(),
+                set,
+                CLIENT_METRICS,
+                |_| None,
+                |_| Vec::new(),
+            )),
+            ConfigResourceType::Group if name.is_empty() => {
+                invalid_request("Group name must not be empty".to_owned())
             }
-            ConfigResourceType::Group if name.is_empty() => invalid_request("Group name must not be empty".to_owned()),
             ConfigResourceType::Group => Ok(self.group(set)),
         }
     }
@@ -122,7 +145,9 @@ impl Describer<'_> {
         let id = self.node_id;
         let message = match name.parse::<i32>() {
             Ok(given) if given == id => return Ok(()),
-            Ok(_) => format!("Unexpected broker id, expected {id}{alternative} but received {name}"),
+            Ok(_) => {
+                format!("Unexpected broker id, expected {id}{alternative} but received {name}")
+            }
             Err(_) => format!("Broker id must be an integer, but it is: {name}"),
         };
         Err((ErrorCode::InvalidRequest, Some(message)))
@@ -132,7 +157,10 @@ impl Describer<'_> {
         let defaults = self.snapshot.current.topic_defaults();
         let inherited = |definition: &Definition| defaults.get(definition.name).cloned();
         let synonyms = |definition: &Definition| {
-            definition.synonym.map(|synonym| self.broker_synonyms(synonym, definition.is_sensitive())).unwrap_or_default()
+            definition
+                .synonym
+                .map(|synonym| self.broker_synonyms(synonym, definition.is_sensitive()))
+                .unwrap_or_default()
         };
         self.describe_with_overrides(config::topic(), set, DYNAMIC_TOPIC, inherited, synonyms)
     }
@@ -145,7 +173,9 @@ impl Describer<'_> {
         };
         let synonyms = |definition: &Definition| match (definition.synonym, definition.default) {
             (Some(synonym), _) => self.broker_synonyms(synonym, definition.is_sensitive()),
-            (None, DefaultValue::Text(text)) => vec![synonym(definition.name, Some(text.to_owned()), DEFAULT)],
+            (None, DefaultValue::Text(text)) => {
+                vec![synonym(definition.name, Some(text.to_owned()), DEFAULT)]
+            }
             (None, _) => Vec::new(),
         };
         self.describe_with_overrides(config::group(), set, GROUP, inherited, synonyms)
@@ -161,11 +191,18 @@ impl Describer<'_> {
         below: impl Fn(&Definition) -> Vec<DescribeConfigsSynonym>,
     ) -> Vec<DescribeConfigsResourceResult> {
         let entry = |definition: &'static Definition| {
-            let own = set.get(definition.name).map(|text| normalize_value(definition, text));
+            let own = set
+                .get(definition.name)
+                .map(|text| normalize_value(definition, text));
             let value = own
                 .clone()
                 .or_else(|| inherited(definition))
-                .or_else(|| definition.default_value().ok().and_then(|value| value.to_text()))
+                .or_else(|| {
+                    definition
+                        .default_value()
+                        .ok()
+                        .and_then(|value| value.to_text())
+                })
                 .filter(|_| !definition.is_sensitive());
             let mut synonyms = below(definition);
             if own.is_some() {
@@ -181,15 +218,24 @@ impl Describer<'_> {
                 ..Default::default()
             }
         };
-        let hidden = definitions.iter().filter(|definition| definition.internal && set.contains_key(definition.name));
+        let hidden = definitions
+            .iter()
+            .filter(|definition| definition.internal && set.contains_key(definition.name));
         hidden.chain(definitions.described()).map(entry).collect()
     }
 
     /// Returns the cluster-wide default broker configs.
     fn broker_defaults(&self) -> Vec<DescribeConfigsResourceResult> {
-        let mut entries: Vec<_> = self.snapshot.defaults.iter().map(|(name, text)| self.broker_entry(name, Some(text.clone()))).collect();
+        let mut entries: Vec<_> = self
+            .snapshot
+            .defaults
+            .iter()
+            .map(|(name, text)| self.broker_entry(name, Some(text.clone())))
+            .collect();
         for entry in &mut entries {
-            entry.synonyms.retain(|synonym| synonym.source == DYNAMIC_DEFAULT_BROKER);
+            entry
+                .synonyms
+                .retain(|synonym| synonym.source == DYNAMIC_DEFAULT_BROKER);
             entry.config_source = source_of(&entry.synonyms);
         }
         entries
@@ -197,23 +243,39 @@ impl Describer<'_> {
 
     fn broker(&self) -> Vec<DescribeConfigsResourceResult> {
         let current = &self.snapshot.current;
-        let is_described = |name: &str| config::broker().get(name).is_some_and(|definition| !definition.internal);
-        let set =
-            current.originals().iter().filter(|(name, _)| !is_described(name)).map(|(name, text)| (name.as_str(), Some(text.clone())));
-        let described = config::broker().described().map(|definition| (definition.name, current.value(definition.name).to_text()));
-        set.chain(described).map(|(name, value)| self.broker_entry(name, value)).collect()
+        let is_described = |name: &str| {
+            config::broker()
+                .get(name)
+                .is_some_and(|definition| !definition.internal)
+        };
+        let set = current
+            .originals()
+            .iter()
+            .filter(|(name, _)| !is_described(name))
+            .map(|(name, text)| (name.as_str(), Some(text.clone())));
+        let described = config::broker()
+            .described()
+            .map(|definition| (definition.name, current.value(definition.name).to_text()));
+        set.chain(described)
+            .map(|(name, value)| self.broker_entry(name, value))
+            .collect()
     }
 
     fn broker_entry(&self, name: &str, value: Option<String>) -> DescribeConfigsResourceResult {
         let definition = broker_definition(name);
         // The value of an unknown config may be a secret.
-        let is_sensitive = definition.is_none_or(Definition::is_sensitive) && !super::is_non_secret_extension(name);
+        let is_sensitive = definition.is_none_or(Definition::is_sensitive)
+            && !super::is_non_secret_extension(name);
         let synonyms = self.broker_synonyms(name, is_sensitive);
-        let exact = config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
+        let exact = config::broker()
+            .get(name)
+            .or_else(|| config::dynamic_broker().get(name));
         DescribeConfigsResourceResult {
             name: name.to_owned(),
             value: value.filter(|_| !is_sensitive),
-            read_only: exact.map_or(!super::balancer::NAMES.contains(&name), |definition| definition.update_mode == UpdateMode::ReadOnly),
+            read_only: exact.map_or(!super::balancer::NAMES.contains(&name), |definition| {
+                definition.update_mode == UpdateMode::ReadOnly
+            }),
             config_source: source_of(&synonyms),
             is_sensitive,
             config_type: definition.map_or(0, |definition| definition.config_type.code()),
@@ -225,27 +287,45 @@ impl Describer<'_> {
     /// Returns all sources and synonyms that set a broker config, highest priority first.
     fn broker_synonyms(&self, name: &str, is_sensitive: bool) -> Vec<DescribeConfigsSynonym> {
         let names = synonyms::of_broker_config(name);
-        let layers =
-            [(&self.snapshot.broker, DYNAMIC_BROKER), (&self.snapshot.defaults, DYNAMIC_DEFAULT_BROKER), (self.statics, STATIC_BROKER)];
+        let layers = [
+            (&self.snapshot.broker, DYNAMIC_BROKER),
+            (&self.snapshot.defaults, DYNAMIC_DEFAULT_BROKER),
+            (self.statics, STATIC_BROKER),
+        ];
         let shown = |text: String| Some(text).filter(|_| !is_sensitive);
         let mut found = Vec::new();
         for (layer, source) in layers {
-            found.extend(names.iter().filter_map(|name| Some(synonym(name, shown(layer.get(*name)?.clone()), source))));
+            found.extend(
+                names.iter().filter_map(|name| {
+                    Some(synonym(name, shown(layer.get(*name)?.clone()), source))
+                }),
+            );
         }
         let default = |name: &str| match config::broker().get(name)?.default {
             DefaultValue::Text(text) => Some(text.to_owned()),
             DefaultValue::Required | DefaultValue::Null => None,
         };
-        found.extend(names.iter().filter_map(|name| Some(synonym(name, shown(default(name)?), DEFAULT))));
+        found.extend(
+            names
+                .iter()
+                .filter_map(|name| Some(synonym(name, shown(default(name)?), DEFAULT))),
+        );
         // Kafka's list begins with the config's own name, even if a synonym has a higher priority.
-        let first = found.iter().position(|synonym| synonym.name == name).unwrap_or(found.len());
+        let first = found
+            .iter()
+            .position(|synonym| synonym.name == name)
+            .unwrap_or(found.len());
         found.split_off(first)
     }
 }
 
 /// Returns a broker config's definition, ignoring any listener prefix.
 fn broker_definition(name: &str) -> Option<&'static Definition> {
-    let exact = |name: &str| config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
+    let exact = |name: &str| {
+        config::broker()
+            .get(name)
+            .or_else(|| config::dynamic_broker().get(name))
+    };
     exact(name).or_else(|| synonyms::of_broker_config(name).into_iter().find_map(exact))
 }
 
@@ -254,12 +334,19 @@ fn source_of(synonyms: &[DescribeConfigsSynonym]) -> i8 {
 }
 
 fn synonym(name: &str, value: Option<String>, source: i8) -> DescribeConfigsSynonym {
-    DescribeConfigsSynonym { name: name.to_owned(), value, source, ..Default::default() }
+    DescribeConfigsSynonym {
+        name: name.to_owned(),
+        value,
+        source,
+        ..Default::default()
+    }
 }
 
 /// Returns a value without blanks and duplicates, or unchanged if it cannot be parsed.
 fn normalize_value(definition: &Definition, text: &str) -> String {
-    let value = definition.parse(text).or_else(|_| ConfigValue::parse(definition.name, definition.config_type, text));
+    let value = definition
+        .parse(text)
+        .or_else(|_| ConfigValue::parse(definition.name, definition.config_type, text));
     match (definition.config_type, value) {
         (ConfigType::Password, _) | (_, Err(_)) => text.to_owned(),
         (_, Ok(value)) => value.to_text().unwrap_or_default(),
@@ -292,7 +379,10 @@ mod tests {
             ("process.roles", "broker,controller"),
             ("node.id", "1"),
             ("controller.quorum.bootstrap.servers", "localhost:9093"),
-            ("listeners", "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093"),
+            (
+                "listeners",
+                "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+            ),
             ("advertised.listeners", "PLAINTEXT://localhost:9092"),
             ("controller.listener.names", "CONTROLLER"),
             ("inter.broker.listener.name", "PLAINTEXT"),
@@ -304,26 +394,45 @@ mod tests {
             ("share.coordinator.state.topic.min.isr", "1"),
             ("group.initial.rebalance.delay.ms", "0"),
         ];
-        let properties = properties.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&properties).expect("valid")));
-        let topic = |name: &str, id| TopicRecord { name: name.to_owned(), topic_id: Uuid::from_u128(id), ..Default::default() };
-        let set = |type_: ConfigResourceType, resource: &str, name: &str, value: &str| ConfigRecord {
-            resource_type: type_.code(),
-            resource_name: resource.to_owned(),
+        let properties = properties
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+        let config = DynamicConfig::new(Arc::new(
+            BrokerConfig::from_properties(&properties).expect("valid"),
+        ));
+        let topic = |name: &str, id| TopicRecord {
             name: name.to_owned(),
-            value: Some(value.to_owned()),
+            topic_id: Uuid::from_u128(id),
             ..Default::default()
         };
+        let set =
+            |type_: ConfigResourceType, resource: &str, name: &str, value: &str| ConfigRecord {
+                resource_type: type_.code(),
+                resource_name: resource.to_owned(),
+                name: name.to_owned(),
+                value: Some(value.to_owned()),
+                ..Default::default()
+            };
         let mut delta = MetadataDelta::new(Arc::default());
         for record in [topic("plain", 1000), topic("tuned", 1001)] {
-            delta.replay(&MetadataRecord::from(record)).expect("replayed");
+            delta
+                .replay(&MetadataRecord::from(record))
+                .expect("replayed");
         }
         for record in [
             set(ConfigResourceType::Broker, "", "min.insync.replicas", "1"),
             set(ConfigResourceType::Topic, "tuned", "retention.ms", "1000"),
-            set(ConfigResourceType::Topic, "tuned", "cleanup.policy", "compact,delete"),
+            set(
+                ConfigResourceType::Topic,
+                "tuned",
+                "cleanup.policy",
+                "compact,delete",
+            ),
         ] {
-            delta.replay(&MetadataRecord::from(record)).expect("replayed");
+            delta
+                .replay(&MetadataRecord::from(record))
+                .expect("replayed");
         }
         let image = Arc::new(delta.apply(Provenance::default()));
         assert!(config.update(&image));
@@ -333,7 +442,11 @@ mod tests {
     /// Formats a resource's configs as `kafka-configs` prints them.
     fn format_description(type_: ConfigResourceType, name: &str) -> String {
         let (config, image) = node();
-        let resource = DescribeConfigsResource { resource_type: type_.code(), resource_name: name.to_owned(), ..Default::default() };
+        let resource = DescribeConfigsResource {
+            resource_type: type_.code(),
+            resource_name: name.to_owned(),
+            ..Default::default()
+        };
         let mut result = describe(&config, &image, &resource, true, false);
         assert_eq!(result.error_code, 0, "{:?}", result.error_message);
         result.configs.shared_sort_by(|a, b| a.name.cmp(&b.name));
@@ -346,12 +459,27 @@ mod tests {
             "DEFAULT_CONFIG",
         ];
         let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "null".to_owned());
-        let synonym =
-            |synonym: &DescribeConfigsSynonym| format!("{}:{}={}", sources[synonym.source as usize], synonym.name, text(&synonym.value));
-        let mut lines = vec![format!("All configs for {} {name} are:", type_.name().to_lowercase())];
+        let synonym = |synonym: &DescribeConfigsSynonym| {
+            format!(
+                "{}:{}={}",
+                sources[synonym.source as usize],
+                synonym.name,
+                text(&synonym.value)
+            )
+        };
+        let mut lines = vec![format!(
+            "All configs for {} {name} are:",
+            type_.name().to_lowercase()
+        )];
         lines.extend(result.configs.iter().map(|entry| {
             let synonyms: Vec<_> = entry.synonyms.iter().map(synonym).collect();
-            format!("  {}={} sensitive={} synonyms={{{}}}", entry.name, text(&entry.value), entry.is_sensitive, synonyms.join(", "))
+            format!(
+                "  {}={} sensitive={} synonyms={{{}}}",
+                entry.name,
+                text(&entry.value),
+                entry.is_sensitive,
+                synonyms.join(", ")
+            )
         }));
         lines.join("\n") + "\n"
     }
@@ -366,23 +494,39 @@ mod tests {
 
     #[test]
     fn a_broker_is_described_as_kafka_describes_it() {
-        assert_same(&format_description(ConfigResourceType::Broker, "1"), GOLDEN_BROKER);
+        assert_same(
+            &format_description(ConfigResourceType::Broker, "1"),
+            GOLDEN_BROKER,
+        );
     }
 
     #[test]
     fn topics_are_described_as_kafka_describes_them() {
-        assert_same(&format_description(ConfigResourceType::Topic, "plain"), GOLDEN_TOPIC);
-        assert_same(&format_description(ConfigResourceType::Topic, "tuned"), GOLDEN_TUNED_TOPIC);
+        assert_same(
+            &format_description(ConfigResourceType::Topic, "plain"),
+            GOLDEN_TOPIC,
+        );
+        assert_same(
+            &format_description(ConfigResourceType::Topic, "tuned"),
+            GOLDEN_TUNED_TOPIC,
+        );
     }
 
     #[test]
     fn groups_are_described_as_kafka_describes_them() {
-        assert_same(&format_description(ConfigResourceType::Group, "g"), GOLDEN_GROUP);
+        assert_same(
+            &format_description(ConfigResourceType::Group, "g"),
+            GOLDEN_GROUP,
+        );
     }
 
     fn describe_error(type_: i8, name: &str) -> (i16, Option<String>) {
         let (config, image) = node();
-        let resource = DescribeConfigsResource { resource_type: type_, resource_name: name.to_owned(), ..Default::default() };
+        let resource = DescribeConfigsResource {
+            resource_type: type_,
+            resource_name: name.to_owned(),
+            ..Default::default()
+        };
         let result = describe(&config, &image, &resource, false, true);
         assert!(result.configs.is_empty());
         (result.error_code, result.error_message)
@@ -392,11 +536,35 @@ mod tests {
     fn invalid_resources_get_an_error_message() {
         assert_eq!(describe_error(2, "absent"), (3, Some(String::new())));
         assert_eq!(describe_error(2, "a b").0, 17);
-        assert_eq!(describe_error(4, "2"), (42, Some("Unexpected broker id, expected 1 or empty string, but received 2".to_owned())));
-        assert_eq!(describe_error(4, "x"), (42, Some("Broker id must be an integer, but it is: x".to_owned())));
-        assert_eq!(describe_error(8, ""), (42, Some("Broker id must not be empty".to_owned())));
-        assert_eq!(describe_error(16, ""), (42, Some("Client metrics subscription name must not be empty".to_owned())));
-        assert_eq!(describe_error(32, ""), (42, Some("Group name must not be empty".to_owned())));
+        assert_eq!(
+            describe_error(4, "2"),
+            (
+                42,
+                Some("Unexpected broker id, expected 1 or empty string, but received 2".to_owned())
+            )
+        );
+        assert_eq!(
+            describe_error(4, "x"),
+            (
+                42,
+                Some("Broker id must be an integer, but it is: x".to_owned())
+            )
+        );
+        assert_eq!(
+            describe_error(8, ""),
+            (42, Some("Broker id must not be empty".to_owned()))
+        );
+        assert_eq!(
+            describe_error(16, ""),
+            (
+                42,
+                Some("Client metrics subscription name must not be empty".to_owned())
+            )
+        );
+        assert_eq!(
+            describe_error(32, ""),
+            (42, Some("Group name must not be empty".to_owned()))
+        );
     }
 
     #[test]
@@ -409,7 +577,17 @@ mod tests {
             ..Default::default()
         };
         let result = describe(&config, &image, &resource, false, true);
-        let entries: Vec<_> = result.configs.iter().map(|entry| (entry.name.as_str(), entry.config_source, entry.synonyms.len())).collect();
+        let entries: Vec<_> = result
+            .configs
+            .iter()
+            .map(|entry| {
+                (
+                    entry.name.as_str(),
+                    entry.config_source,
+                    entry.synonyms.len(),
+                )
+            })
+            .collect();
         assert_eq!(entries, [("retention.ms", DYNAMIC_TOPIC, 0)]);
         assert!(result.configs[0].documentation.is_some());
     }
@@ -417,9 +595,21 @@ mod tests {
     #[test]
     fn cluster_defaults_list_only_explicitly_set_configs() {
         let (config, image) = node();
-        let resource = DescribeConfigsResource { resource_type: 4, ..Default::default() };
+        let resource = DescribeConfigsResource {
+            resource_type: 4,
+            ..Default::default()
+        };
         let result = describe(&config, &image, &resource, true, false);
-        let [entry] = &result.configs[..] else { panic!("{:?}", result.configs) };
-        assert_eq!((entry.name.as_str(), entry.config_source, entry.synonyms.len()), ("min.insync.replicas", DYNAMIC_DEFAULT_BROKER, 1));
+        let [entry] = &result.configs[..] else {
+            panic!("{:?}", result.configs)
+        };
+        assert_eq!(
+            (
+                entry.name.as_str(),
+                entry.config_source,
+                entry.synonyms.len()
+            ),
+            ("min.insync.replicas", DYNAMIC_DEFAULT_BROKER, 1)
+        );
     }
 }

@@ -33,21 +33,43 @@ use crate::config::authorizer::AUTHORIZER_CONFIGS;
 type Properties = BTreeMap<String, String>;
 
 /// The listener configs that may be set cluster-wide. All others are per-broker.
-const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
+const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = [
+    "max.connections",
+    "max.connection.creation.rate",
+    "num.network.threads",
+];
 
 /// Configs with these prefixes change atomically, so that no listener is half secured.
-const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
+const LISTENER_PREFIXES: [&str; 5] = [
+    "listener",
+    "advertised.listeners",
+    "ssl.",
+    "sasl.",
+    "principal.",
+];
 
 const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
-const TIMESTAMP_TYPE_WARNING: &str = "; topics without a message.timestamp.type of their own refuse records until it is set again";
+const TIMESTAMP_TYPE_WARNING: &str =
+    "; topics without a message.timestamp.type of their own refuse records until it is set again";
 
 /// Thread counts that one change may at most double or halve.
-const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
+const THREAD_COUNTS: [&str; 4] = [
+    "num.io.threads",
+    "num.replica.fetchers",
+    "num.recovery.threads.per.data.dir",
+    "background.threads",
+];
 
 /// Dynamic configs (other than listeners') that need a restart, with their warnings.
 const RESTART_REQUIRED_CONFIGS: [(&str, &str); 2] = [
-    ("num.replica.fetchers", "counts only after a restart of this broker"),
-    ("num.recovery.threads.per.data.dir", "counts only after a restart of this broker, and only in its properties file"),
+    (
+        "num.replica.fetchers",
+        "counts only after a restart of this broker",
+    ),
+    (
+        "num.recovery.threads.per.data.dir",
+        "counts only after a restart of this broker, and only in its properties file",
+    ),
 ];
 
 /// A component that can reject a config change.
@@ -64,7 +86,10 @@ struct ConfigEntry {
 
 impl ConfigEntry {
     fn literal(text: &str) -> ConfigEntry {
-        ConfigEntry { text: text.to_owned(), value: text.to_owned() }
+        ConfigEntry {
+            text: text.to_owned(),
+            value: text.to_owned(),
+        }
     }
 }
 
@@ -114,7 +139,11 @@ impl DynamicConfig {
     /// Creates the initial config from the static properties alone.
     pub fn new(static_config: Arc<BrokerConfig>) -> DynamicConfig {
         let current = Arc::clone(&static_config);
-        let snapshot = Snapshot { defaults: Properties::new(), broker: Properties::new(), current };
+        let snapshot = Snapshot {
+            defaults: Properties::new(),
+            broker: Properties::new(),
+            current,
+        };
         DynamicConfig {
             static_config,
             snapshot: watch::Sender::new(Arc::new(snapshot)),
@@ -146,7 +175,9 @@ impl DynamicConfig {
     pub async fn changed(&self, known: &Arc<BrokerConfig>) -> Arc<BrokerConfig> {
         let mut changes = self.snapshot.subscribe();
         // The wait cannot fail, because `self` owns the sender.
-        let _ = changes.wait_for(|snapshot| !Arc::ptr_eq(&snapshot.current, known)).await;
+        let _ = changes
+            .wait_for(|snapshot| !Arc::ptr_eq(&snapshot.current, known))
+            .await;
         self.current()
     }
 
@@ -164,8 +195,16 @@ impl DynamicConfig {
     /// Returns whether `of_log` has the timestamp type configured for `topic`. There is no safe
     /// fallback: `CreateTime` can expire records early, and `LogAppendTime` overwrites timestamps.
     #[doc(hidden)]
-    pub fn has_correct_timestamp_type(&self, image: &MetadataImage, topic: &str, of_log: &LogConfig) -> bool {
-        let is_own = image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_some();
+    pub fn has_correct_timestamp_type(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+        of_log: &LogConfig,
+    ) -> bool {
+        let is_own = image
+            .configs
+            .value(&ConfigResource::topic(topic), "message.timestamp.type")
+            .is_some();
         // Log configs are updated slightly later than the node's config.
         (is_own || !self.lacks_timestamp_type.load(Ordering::Acquire))
             && of_log.message_timestamp_type == self.log_config(image, topic).message_timestamp_type
@@ -173,20 +212,38 @@ impl DynamicConfig {
 
     /// Returns a topic's log config: its overrides in `image` on top of this node's defaults.
     pub fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
-        let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
+        let resource = ConfigResource {
+            type_: ConfigResourceType::Topic,
+            name: topic.to_owned(),
+        };
         let none = Properties::new();
-        self.current().log_config(image.configs.resource(&resource).map_or(&none, |set| set))
+        self.current()
+            .log_config(image.configs.resource(&resource).map_or(&none, |set| set))
     }
 
     /// Returns the topic's `max.decompressed.message.bytes`, or `None` if unlimited (the default).
     /// Adding it to [`LogConfig`] would break the public API.
     #[doc(hidden)]
-    pub fn max_decompressed_message_bytes(&self, image: &MetadataImage, topic: &str) -> Option<NonZeroU32> {
+    pub fn max_decompressed_message_bytes(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+    ) -> Option<NonZeroU32> {
         let definition = config::topic().get("max.decompressed.message.bytes")?;
-        let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
-        let own = image.configs.value(&resource, definition.name).and_then(|text| definition.parse(text).ok());
+        let resource = ConfigResource {
+            type_: ConfigResourceType::Topic,
+            name: topic.to_owned(),
+        };
+        let own = image
+            .configs
+            .value(&resource, definition.name)
+            .and_then(|text| definition.parse(text).ok());
         let value = own.or_else(|| self.current().topic_values.get(definition.name).cloned())?;
-        let limit = value.as_i32().filter(|_| definition.default_value().is_ok_and(|default| default != value))?;
+        let limit = value.as_i32().filter(|_| {
+            definition
+                .default_value()
+                .is_ok_and(|default| default != value)
+        })?;
         NonZeroU32::new(limit.unsigned_abs())
     }
 
@@ -198,7 +255,11 @@ impl DynamicConfig {
             return false;
         }
         last.seen = seen;
-        let ParsedLayers { layers: wanted, mut errors, lacks_timestamp_type } = self.read(image, &last.applied, true);
+        let ParsedLayers {
+            layers: wanted,
+            mut errors,
+            lacks_timestamp_type,
+        } = self.read(image, &last.applied, true);
         let (layers, current) = match self.build_config(&wanted) {
             Ok(current) => (wanted, Arc::new(current)),
             Err(_) => self.apply_valid_changes(&last.applied, &wanted, &mut errors),
@@ -207,14 +268,21 @@ impl DynamicConfig {
             tracing::error!("{error}");
         }
         last.logged = errors;
-        self.has_lacked_timestamp_type.fetch_or(lacks_timestamp_type, Ordering::Relaxed);
+        self.has_lacked_timestamp_type
+            .fetch_or(lacks_timestamp_type, Ordering::Relaxed);
         if layers == last.applied {
-            self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
+            self.lacks_timestamp_type
+                .store(lacks_timestamp_type, Ordering::Release);
             return false;
         }
         let [defaults, broker] = to_properties(&layers);
-        self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current }));
-        self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
+        self.snapshot.send_replace(Arc::new(Snapshot {
+            defaults,
+            broker,
+            current,
+        }));
+        self.lacks_timestamp_type
+            .store(lacks_timestamp_type, Ordering::Release);
         last.applied = layers;
         true
     }
@@ -222,10 +290,18 @@ impl DynamicConfig {
     /// Parses this node's dynamic configs from `image`. Entries in `applied` are re-resolved only
     /// if `refresh` is set, and keep their old value if a referenced file is missing.
     fn read(&self, image: &MetadataImage, applied: &ConfigLayers, refresh: bool) -> ParsedLayers {
-        let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
+        let own = ConfigResource {
+            type_: ConfigResourceType::Broker,
+            name: self.static_config.node_id.to_string(),
+        };
         let mut reading = ParsedLayers::default();
-        for (resource, per_broker, scope) in [(ConfigResource::broker_default(), false, "all brokers"), (own, true, "this broker")] {
-            let Some(set) = image.configs.resource(&resource) else { continue };
+        for (resource, per_broker, scope) in [
+            (ConfigResource::broker_default(), false, "all brokers"),
+            (own, true, "this broker"),
+        ] {
+            let Some(set) = image.configs.resource(&resource) else {
+                continue;
+            };
             let at = usize::from(per_broker);
             for (name, text) in set.iter() {
                 let known = applied[at].get(name).filter(|entry| entry.text == *text);
@@ -233,24 +309,37 @@ impl DynamicConfig {
                     Some(entry) if !refresh => Ok(entry.value.clone()),
                     _ => resolve_dynamic_value(name, text, set, per_broker, &self.static_config),
                 };
-                let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_provider_reference(text));
+                let decides_timestamps =
+                    name == TIMESTAMP_TYPE && (value.is_ok() || is_provider_reference(text));
                 if value.is_err() && is_provider_reference(text) && self.static_config.is_broker() {
                     let advice = "mend or delete it before one of them runs";
-                    reading
-                        .errors
-                        .insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {DROPPED_CONFIGS_WARNING}; {advice}"));
+                    reading.errors.insert(format!(
+                        "Apache Kafka's brokers may fail on {name} of {scope} too, \
+                         {DROPPED_CONFIGS_WARNING}; {advice}"
+                    ));
                 }
                 let entry = match value {
-                    Ok(value) => Some(ConfigEntry { text: text.clone(), value }),
+                    Ok(value) => Some(ConfigEntry {
+                        text: text.clone(),
+                        value,
+                    }),
                     Err(error) if known.is_some() => {
-                        reading.errors.insert(format!("a dynamic broker config keeps its last value: {name} of {scope}: {error}"));
+                        reading.errors.insert(format!(
+                            "a dynamic broker config keeps its last value: {name} of {scope}: \
+                             {error}"
+                        ));
                         known.cloned()
                     }
                     Err(error) => {
                         let stand_in = fallbacks::broker_config_fallback(name);
-                        let remark =
-                            if decides_timestamps { TIMESTAMP_TYPE_WARNING.to_owned() } else { fallbacks::warning_suffix(stand_in) };
-                        reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
+                        let remark = if decides_timestamps {
+                            TIMESTAMP_TYPE_WARNING.to_owned()
+                        } else {
+                            fallbacks::warning_suffix(stand_in)
+                        };
+                        reading.errors.insert(format!(
+                            "a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"
+                        ));
                         stand_in.map(ConfigEntry::literal)
                     }
                 };
@@ -271,18 +360,40 @@ impl DynamicConfig {
         wanted: &ConfigLayers,
         errors: &mut BTreeSet<String>,
     ) -> (ConfigLayers, Arc<BrokerConfig>) {
-        let names = applied.iter().chain(wanted).flat_map(BTreeMap::keys).map(String::as_str);
-        let changed = names.filter(|name| applied.iter().zip(wanted).any(|(old, new)| old.get(*name) != new.get(*name))).collect_set();
+        let names = applied
+            .iter()
+            .chain(wanted)
+            .flat_map(BTreeMap::keys)
+            .map(String::as_str);
+        let changed = names
+            .filter(|name| {
+                applied
+                    .iter()
+                    .zip(wanted)
+                    .any(|(old, new)| old.get(*name) != new.get(*name))
+            })
+            .collect_set();
         let (of_listeners, others): (Vec<&str>, Vec<&str>) =
-            changed.into_iter().partition(|name| LISTENER_PREFIXES.iter().any(|prefix| name.starts_with(*prefix)));
-        let mut steps: Vec<Vec<&str>> = others.into_iter().map(|name| vec![name]).chain([of_listeners]).collect();
+            changed.into_iter().partition(|name| {
+                LISTENER_PREFIXES
+                    .iter()
+                    .any(|prefix| name.starts_with(*prefix))
+            });
+        let mut steps: Vec<Vec<&str>> = others
+            .into_iter()
+            .map(|name| vec![name])
+            .chain([of_listeners])
+            .collect();
         let mut reached = (applied.clone(), self.current());
         let mut take = |names: &[&str], stand_in: Option<&str>| -> Result<(), ConfigError> {
             let mut layers = reached.0.clone();
             for (layer, wanted) in layers.iter_mut().zip(wanted) {
                 for &name in names {
                     match wanted.get(name) {
-                        Some(entry) => layer.insert(name.to_owned(), stand_in.map_or_else(|| entry.clone(), ConfigEntry::literal)),
+                        Some(entry) => layer.insert(
+                            name.to_owned(),
+                            stand_in.map_or_else(|| entry.clone(), ConfigEntry::literal),
+                        ),
                         None => layer.remove(name),
                     };
                 }
@@ -300,17 +411,34 @@ impl DynamicConfig {
             }
         }
         for names in &steps {
-            let Err(error) = take(names, None) else { continue };
-            let stand_in = names.first().copied().and_then(fallbacks::broker_config_fallback);
-            let remark = fallbacks::warning_suffix(stand_in.filter(|_| take(names, stand_in).is_ok()));
-            errors.insert(format!("a dynamic broker config could not be applied: {}: {error}{remark}", names.join(", ")));
+            let Err(error) = take(names, None) else {
+                continue;
+            };
+            let stand_in = names
+                .first()
+                .copied()
+                .and_then(fallbacks::broker_config_fallback);
+            let remark =
+                fallbacks::warning_suffix(stand_in.filter(|_| take(names, stand_in).is_ok()));
+            errors.insert(format!(
+                "a dynamic broker config could not be applied: {}: {error}{remark}",
+                names.join(", ")
+            ));
         }
         reached
     }
 
     fn build_config(&self, layers: &ConfigLayers) -> Result<BrokerConfig, ConfigError> {
-        let entries = layers.iter().flatten().filter(|(name, _)| !name.starts_with(PROVIDERS));
-        self.apply_overrides(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &to_properties(layers).each_ref())
+        let entries = layers
+            .iter()
+            .flatten()
+            .filter(|(name, _)| !name.starts_with(PROVIDERS));
+        self.apply_overrides(
+            entries
+                .map(|(name, entry)| (name.clone(), entry.value.clone()))
+                .collect(),
+            &to_properties(layers).each_ref(),
+        )
     }
 
     /// Validates the full set of dynamic configs for this broker (`per_broker`) or the cluster.
@@ -320,21 +448,51 @@ impl DynamicConfig {
                 return Ok(());
             }
             let names: Vec<_> = names.into_iter().collect();
-            Err(ConfigError::Config(format!("{text}: [{}]", names.join(", "))))
+            Err(ConfigError::Config(format!(
+                "{text}: [{}]",
+                names.join(", ")
+            )))
         };
-        let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect_set();
+        let named = |wanted: fn(&str) -> bool| {
+            configs
+                .keys()
+                .map(String::as_str)
+                .filter(|name| wanted(name))
+                .collect_set()
+        };
         none(named(is_static), "Cannot update these configs dynamically")?;
-        none(named(is_ssl_config), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
+        none(
+            named(is_ssl_config),
+            "These security configs can be dynamically updated only per-listener using the \
+             listener prefix",
+        )?;
         super::balancer::check_dynamic_configs(configs, per_broker)?;
         let snapshot = self.snapshot();
-        references::check_request(configs, if per_broker { &snapshot.broker } else { &snapshot.defaults }, &self.static_config)?;
+        references::check_request(
+            configs,
+            if per_broker {
+                &snapshot.broker
+            } else {
+                &snapshot.defaults
+            },
+            &self.static_config,
+        )?;
         validate_values(&resolve_all(configs, &self.static_config)?)?;
         if !per_broker {
-            none(named(is_per_broker), "Cannot update these configs at default cluster level, broker id must be specified")?;
+            none(
+                named(is_per_broker),
+                "Cannot update these configs at default cluster level, broker id must be specified",
+            )?;
         }
-        let merged = if per_broker { self.merged(&[&snapshot.defaults, configs]) } else { self.merged(&[configs, &snapshot.broker]) };
+        let merged = if per_broker {
+            self.merged(&[&snapshot.defaults, configs])
+        } else {
+            self.merged(&[configs, &snapshot.broker])
+        };
         let merged = merged.map_err(|error| match error {
-            ConfigError::Requirement(text) => ConfigError::Requirement(format!("requirement failed: {text}")),
+            ConfigError::Requirement(text) => {
+                ConfigError::Requirement(format!("requirement failed: {text}"))
+            }
             error => error,
         })?;
         self.validate_change(&merged)
@@ -349,9 +507,13 @@ impl DynamicConfig {
         self.apply_overrides(values, layers)
     }
 
-    /// Returns the node's properties, overridden by the resolved `values` of `layers`. A config also
-    /// replaces its earlier synonyms.
-    fn apply_overrides(&self, values: Vec<(String, String)>, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
+    /// Returns the node's properties, overridden by the resolved `values` of `layers`. A config
+    /// also replaces its earlier synonyms.
+    fn apply_overrides(
+        &self,
+        values: Vec<(String, String)>,
+        layers: &[&Properties],
+    ) -> Result<BrokerConfig, ConfigError> {
         let mut merged = self.static_config.originals().clone();
         for (name, value) in values {
             if synonyms::without_listener_prefix(&name).is_none() {
@@ -373,68 +535,125 @@ impl DynamicConfig {
             let (old, new) = (current.long(name), new.long(name));
             let count = format!("Dynamic thread count update validation failed for {name}={new}");
             if new < old / 2 {
-                return Err(reconfiguration_error(&format!("{count}, value should be at least half the current value {old}")));
+                return Err(reconfiguration_error(&format!(
+                    "{count}, value should be at least half the current value {old}"
+                )));
             }
             if new > old * 2 {
-                return Err(reconfiguration_error(&format!("{count}, value should not be greater than double the current value {old}")));
+                return Err(reconfiguration_error(&format!(
+                    "{count}, value should not be greater than double the current value {old}"
+                )));
             }
         }
         let (old, new_threads) = (current.log_cleaner_threads, new.log_cleaner_threads);
         if new_threads < 1 {
-            return Err(reconfiguration_error("Log cleaner threads should be at least 1"));
+            return Err(reconfiguration_error(
+                "Log cleaner threads should be at least 1",
+            ));
         } else if new_threads < old / 2 {
-            return Err(reconfiguration_error(&format!("Log cleaner threads cannot be reduced to less than half the current value {old}")));
+            return Err(reconfiguration_error(&format!(
+                "Log cleaner threads cannot be reduced to less than half the current value {old}"
+            )));
         } else if new_threads > old * 2 {
             return Err(reconfiguration_error(&format!(
-                "Log cleaner threads cannot be increased to more than double the current value {old}"
+                "Log cleaner threads cannot be increased to more than double the current value \
+                 {old}"
             )));
         }
         for (name, whole, local) in [
-            ("retention.ms", new.log_retention_ms(), new.long("log.local.retention.ms")),
-            ("retention.bytes", new.long("log.retention.bytes"), new.long("log.local.retention.bytes")),
+            (
+                "retention.ms",
+                new.log_retention_ms(),
+                new.long("log.local.retention.ms"),
+            ),
+            (
+                "retention.bytes",
+                new.long("log.retention.bytes"),
+                new.long("log.local.retention.bytes"),
+            ),
         ] {
             let reason = match local {
                 -2 => continue,
-                -1 if whole > -1 => format!("Value must not be -1 as log.{name} value is set as {whole}."),
-                _ if whole > -1 && local > whole => format!("Value must not be more than log.{name} property value: {whole}"),
+                -1 if whole > -1 => {
+                    format!("Value must not be -1 as log.{name} value is set as {whole}.")
+                }
+                _ if whole > -1 && local > whole => {
+                    format!("Value must not be more than log.{name} property value: {whole}")
+                }
                 _ => continue,
             };
-            return Err(reconfiguration_error(&ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason).to_string()));
+            return Err(reconfiguration_error(
+                &ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason)
+                    .to_string(),
+            ));
         }
-        for (unit, retention) in [("ms", new.log_retention_ms()), ("bytes", new.long("log.retention.bytes"))] {
-            let checked = ottla_log::internal::check_remote_copy_lag(unit, retention, &|name| new.long(name));
+        for (unit, retention) in [
+            ("ms", new.log_retention_ms()),
+            ("bytes", new.long("log.retention.bytes")),
+        ] {
+            let checked =
+                ottla_log::internal::check_remote_copy_lag(unit, retention, &|name| new.long(name));
             checked.map_err(|error| reconfiguration_error(&error.to_string()))?;
         }
-        let moved = |new: &&Endpoint| self.static_config.listeners.iter().any(|old| old.listener == new.listener && old != *new);
+        let moved = |new: &&Endpoint| {
+            self.static_config
+                .listeners
+                .iter()
+                .any(|old| old.listener == new.listener && old != *new)
+        };
         if let Some(Endpoint { listener, .. }) = new.listeners.iter().find(moved) {
-            let text = format!("listener {listener} has its address in the node's properties, and only a restart changes it");
+            let text = format!(
+                "listener {listener} has its address in the node's properties, and only a restart \
+                 changes it"
+            );
             return Err(reconfiguration_error(&text));
         }
-        let names = |endpoints: &[Endpoint]| endpoints.iter().map(|endpoint| endpoint.listener.clone()).collect::<Vec<_>>();
+        let names = |endpoints: &[Endpoint]| {
+            endpoints
+                .iter()
+                .map(|endpoint| endpoint.listener.clone())
+                .collect::<Vec<_>>()
+        };
         // Differs: if `advertised.listeners` is not set, it has the value of `listeners`, and Kafka
         // then refuses to remove any listener. This broker allows it.
-        let advertised = if current.originals().contains_key("advertised.listeners") { &*current.advertised_listeners } else { &[] };
+        let advertised = if current.originals().contains_key("advertised.listeners") {
+            &*current.advertised_listeners
+        } else {
+            &[]
+        };
         let (advertised, listeners) = (names(advertised), names(&new.listeners));
-        if !advertised.iter().all(|listener| listeners.contains(listener)) {
+        if !advertised
+            .iter()
+            .all(|listener| listeners.contains(listener))
+        {
             let sets = (advertised.join(", "), listeners.join(", "));
             return Err(reconfiguration_error(&format!(
                 "Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'",
                 sets.0, sets.1
             )));
         }
-        self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| reconfiguration_error(&reason)))
+        self.reconfigurable.get().map_or(Ok(()), |part| {
+            part.validate(&current, new)
+                .map_err(|reason| reconfiguration_error(&reason))
+        })
     }
 }
 
 fn to_properties(layers: &ConfigLayers) -> [Properties; 2] {
-    layers.each_ref().map(|layer| layer.iter().map(|(name, entry)| (name.clone(), entry.text.clone())).collect_map())
+    layers.each_ref().map(|layer| {
+        layer
+            .iter()
+            .map(|(name, entry)| (name.clone(), entry.text.clone()))
+            .collect_map()
+    })
 }
 
 /// Returns Kafka's error for a rejected reconfiguration. The message is odd because Kafka mixes up
 /// the cause and the message of its exception.
 fn reconfiguration_error(reason: &str) -> ConfigError {
     ConfigError::Config(format!(
-        "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic configuration"
+        "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration \
+         Invalid dynamic configuration"
     ))
 }
 
@@ -442,7 +661,11 @@ impl DynamicConfig {
     /// Logs the config warnings that publishing `image` for the first time would log.
     #[doc(hidden)]
     pub fn log_config_warnings(&self, image: &MetadataImage) {
-        self.mentions.log_warnings(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
+        self.mentions.log_warnings(
+            image,
+            &self.static_config,
+            image.configs.iter().map(|(resource, _)| resource),
+        );
     }
 }
 
@@ -455,11 +678,15 @@ impl Publisher for DynamicConfig {
         let old = self.current();
         if self.update(image) && old.is_broker() {
             let new = self.current();
-            for (name, advice) in RESTART_REQUIRED_CONFIGS.into_iter().filter(|(name, _)| old.long(name) != new.long(name)) {
+            for (name, advice) in RESTART_REQUIRED_CONFIGS
+                .into_iter()
+                .filter(|(name, _)| old.long(name) != new.long(name))
+            {
                 tracing::warn!("{name}={} {advice}", new.long(name));
             }
         }
-        self.mentions.log_warnings(image, &self.static_config, delta.changed_configs());
+        self.mentions
+            .log_warnings(image, &self.static_config, delta.changed_configs());
     }
 }
 
@@ -474,7 +701,9 @@ pub(super) fn is_static(name: &str) -> bool {
         || name == super::HANG_TIMEOUT
         || name == super::BOOTSTRAP_TIMEOUT
         || name == ottla_security::internal::INITIAL_USERS_FILE
-        || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
+        || config::broker()
+            .get(name)
+            .is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }
 
 /// Returns whether this is a key or certificate config without a listener prefix.
@@ -491,7 +720,11 @@ fn is_ssl_config(name: &str) -> bool {
         "ssl.truststore.password",
         "ssl.truststore.certificates",
     ];
-    CONFIGS.contains(&name) || (name.starts_with("ssl.") && EXTRA_SECURITY_PROPERTIES.iter().any(|(known, _)| *known == name))
+    CONFIGS.contains(&name)
+        || (name.starts_with("ssl.")
+            && EXTRA_SECURITY_PROPERTIES
+                .iter()
+                .any(|(known, _)| *known == name))
 }
 
 /// Returns whether an open listener can apply a change to this (unprefixed) config.
@@ -503,7 +736,9 @@ pub(crate) fn is_reconfigurable(name: &str) -> bool {
 fn is_per_broker(name: &str) -> bool {
     match synonyms::without_listener_prefix(name) {
         Some(base) => !CLUSTER_WIDE_LISTENER_CONFIGS.contains(&base),
-        None => config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::PerBroker),
+        None => config::broker()
+            .get(name)
+            .is_some_and(|definition| definition.update_mode == UpdateMode::PerBroker),
     }
 }
 
@@ -511,14 +746,21 @@ fn is_per_broker(name: &str) -> bool {
 fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
     super::structured::check(configs)?;
     let text_of = |name: &str| {
-        configs
-            .get(name)
-            .or_else(|| configs.iter().find(|(set, _)| synonyms::without_listener_prefix(set) == Some(name)).map(|(_, text)| text))
+        configs.get(name).or_else(|| {
+            configs
+                .iter()
+                .find(|(set, _)| synonyms::without_listener_prefix(set) == Some(name))
+                .map(|(_, text)| text)
+        })
     };
     config::dynamic_broker()
         .iter()
         .filter_map(|definition| Some((definition, text_of(definition.name)?)))
-        .try_for_each(|(definition, text)| definition.parse(text).and_then(|_| definition.check_effect(text)))
+        .try_for_each(|(definition, text)| {
+            definition
+                .parse(text)
+                .and_then(|_| definition.check_effect(text))
+        })
 }
 
 /// Resolves and validates a dynamic config. Rejects static configs, invalid values, and per-broker
@@ -532,9 +774,15 @@ fn resolve_dynamic_value(
 ) -> Result<String, ConfigError> {
     let value = references::resolve(name, text, configs, node)?;
     validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;
-    let is_misplaced = if per_broker { super::balancer::NAMES.contains(&name) } else { is_per_broker(name) };
+    let is_misplaced = if per_broker {
+        super::balancer::NAMES.contains(&name)
+    } else {
+        is_per_broker(name)
+    };
     if is_static(name) || is_ssl_config(name) || is_misplaced {
-        return Err(ConfigError::Config("the config cannot be set dynamically at this level".to_owned()));
+        return Err(ConfigError::Config(
+            "the config cannot be set dynamically at this level".to_owned(),
+        ));
     }
     Ok(value)
 }
@@ -547,8 +795,13 @@ mod tests {
     use ottla_wire::protocol::messages::ConfigRecord;
 
     fn node(pairs: &[(&str, &str)]) -> DynamicConfig {
-        let properties = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&properties).expect("valid")))
+        let properties = pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        DynamicConfig::new(Arc::new(
+            BrokerConfig::from_properties(&properties).expect("valid"),
+        ))
     }
 
     /// Returns an image with these configs, given as (broker id or "", name, value).
@@ -562,7 +815,9 @@ mod tests {
                 value: Some((*value).to_owned()),
                 ..Default::default()
             };
-            delta.replay(&MetadataRecord::from(record)).expect("replayed");
+            delta
+                .replay(&MetadataRecord::from(record))
+                .expect("replayed");
         }
         delta.apply(Provenance::default())
     }
@@ -573,7 +828,11 @@ mod tests {
         assert_eq!(node.current().message_max_bytes, 100);
         assert!(node.update(&image(&[("", "message.max.bytes", "200")])));
         assert_eq!(node.current().message_max_bytes, 200);
-        let both = image(&[("", "message.max.bytes", "200"), ("1", "message.max.bytes", "300"), ("2", "message.max.bytes", "400")]);
+        let both = image(&[
+            ("", "message.max.bytes", "200"),
+            ("1", "message.max.bytes", "300"),
+            ("2", "message.max.bytes", "400"),
+        ]);
         assert!(node.update(&both));
         assert_eq!(node.current().message_max_bytes, 300);
         assert!(!node.update(&both), "nothing new");
@@ -598,7 +857,14 @@ mod tests {
             ("", "log.retention.bytes", "9"),
         ]));
         let current = node.current();
-        assert_eq!((current.num_partitions, current.message_max_bytes, current.long("log.retention.bytes")), (1, 1_048_588, 9));
+        assert_eq!(
+            (
+                current.num_partitions,
+                current.message_max_bytes,
+                current.long("log.retention.bytes")
+            ),
+            (1, 1_048_588, 9)
+        );
         assert_eq!(current.listeners[0].port, 9092);
     }
 
@@ -606,7 +872,10 @@ mod tests {
     fn an_invalid_change_does_not_block_others() {
         let node = node(&[]);
         node.update(&image(&[("", "message.max.bytes", "200")]));
-        assert!(node.update(&image(&[("", "message.max.bytes", "300"), ("", "log.roll.ms", "0")])));
+        assert!(node.update(&image(&[
+            ("", "message.max.bytes", "300"),
+            ("", "log.roll.ms", "0")
+        ])));
         assert_eq!(node.current().message_max_bytes, 300);
     }
 }

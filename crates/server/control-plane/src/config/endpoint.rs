@@ -37,7 +37,10 @@ mod tests {
 
     #[test]
     fn listeners_split_into_name_host_and_port() {
-        assert_eq!(split("PLAINTEXT://localhost:9092"), Some(("PLAINTEXT", "localhost", "9092")));
+        assert_eq!(
+            split("PLAINTEXT://localhost:9092"),
+            Some(("PLAINTEXT", "localhost", "9092"))
+        );
         assert_eq!(split("EXT://[::1]:9092"), Some(("EXT", "::1", "9092")));
         assert_eq!(split("PLAINTEXT://:9092"), Some(("PLAINTEXT", "", "9092")));
         assert_eq!(split("localhost:9092"), None);

@@ -21,17 +21,30 @@ pub(super) fn topic_config_fallback(name: &str) -> Option<&'static str> {
 pub(super) fn broker_config_fallback(name: &str) -> Option<&'static str> {
     match name {
         // A year.
-        "remote.log.deleted.topic.retention.ms" | "remote.log.delete.delay.ms" => Some("31536000000"),
-        _ => topic_config_fallback(config::topic().iter().find(|definition| definition.synonym == Some(name))?.name),
+        "remote.log.deleted.topic.retention.ms" | "remote.log.delete.delay.ms" => {
+            Some("31536000000")
+        }
+        _ => topic_config_fallback(
+            config::topic()
+                .iter()
+                .find(|definition| definition.synonym == Some(name))?
+                .name,
+        ),
     }
 }
 
 /// Parses a topic's config value, or returns its fallback if `text` is invalid.
 pub(super) fn parse_or_fallback(definition: &Definition, text: &str) -> Option<ConfigValue> {
-    definition.parse(text).ok().or_else(|| definition.parse(topic_config_fallback(definition.name)?).ok())
+    definition.parse(text).ok().or_else(|| {
+        definition
+            .parse(topic_config_fallback(definition.name)?)
+            .ok()
+    })
 }
 
 /// Returns the suffix of the warning about an ignored config.
 pub(super) fn warning_suffix(stand_in: Option<&str>) -> String {
-    stand_in.map(|value| format!("; to protect records, '{value}' applies until it is corrected")).unwrap_or_default()
+    stand_in
+        .map(|value| format!("; to protect records, '{value}' applies until it is corrected"))
+        .unwrap_or_default()
 }

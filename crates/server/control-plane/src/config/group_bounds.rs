@@ -7,34 +7,81 @@ use ottla_log::metadata::config::{ConfigError, ConfigValue, ConfigValues};
 /// Rejects a default that is below its minimum or above its maximum.
 pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
     for kind in ["consumer", "share", "streams"] {
-        for setting in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
+        for setting in [
+            "heartbeat.interval.ms",
+            "session.timeout.ms",
+            "assignment.interval.ms",
+        ] {
             check_within_bounds(values, kind, setting)?;
         }
-        let (heartbeat, session) = (format!("group.{kind}.heartbeat.interval.ms"), format!("group.{kind}.session.timeout.ms"));
+        let (heartbeat, session) = (
+            format!("group.{kind}.heartbeat.interval.ms"),
+            format!("group.{kind}.session.timeout.ms"),
+        );
         if get_long(values, &heartbeat) >= get_long(values, &session) {
-            return Err(ConfigError::Config(format!("{heartbeat} must be less than {session}")));
+            return Err(ConfigError::Config(format!(
+                "{heartbeat} must be less than {session}"
+            )));
         }
     }
-    for setting in ["delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"] {
+    for setting in [
+        "delivery.count.limit",
+        "partition.max.record.locks",
+        "record.lock.duration.ms",
+    ] {
         check_within_bounds(values, "share", setting)?;
     }
-    let assignors = values.get("group.share.assignors").and_then(ConfigValue::as_list).unwrap_or_default().len();
+    let assignors = values
+        .get("group.share.assignors")
+        .and_then(ConfigValue::as_list)
+        .unwrap_or_default()
+        .len();
     if assignors != 1 {
-        return Err(ConfigError::Config(format!("group.share.assignors must contain exactly one assignor, but found {assignors}")));
+        return Err(ConfigError::Config(format!(
+            "group.share.assignors must contain exactly one assignor, but found {assignors}"
+        )));
     }
-    check_not_above(values, "group.streams.num.standby.replicas", "group.streams.max.standby.replicas")?;
-    check_not_below(values, "group.streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms")?;
-    check_not_above(values, "group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas")?;
-    check_not_below(values, "group.share.max.share.sessions", "group.share.max.size")?;
-    let protocols = values.get("group.coordinator.rebalance.protocols").and_then(ConfigValue::as_list).unwrap_or_default();
+    check_not_above(
+        values,
+        "group.streams.num.standby.replicas",
+        "group.streams.max.standby.replicas",
+    )?;
+    check_not_below(
+        values,
+        "group.streams.task.offset.interval.ms",
+        "group.streams.min.task.offset.interval.ms",
+    )?;
+    check_not_above(
+        values,
+        "group.streams.num.warmup.replicas",
+        "group.streams.max.warmup.replicas",
+    )?;
+    check_not_below(
+        values,
+        "group.share.max.share.sessions",
+        "group.share.max.size",
+    )?;
+    let protocols = values
+        .get("group.coordinator.rebalance.protocols")
+        .and_then(ConfigValue::as_list)
+        .unwrap_or_default();
     if !protocols.iter().any(|protocol| protocol == "classic") {
-        return Err(ConfigError::Config("Disabling the 'classic' protocol is not supported.".to_owned()));
+        return Err(ConfigError::Config(
+            "Disabling the 'classic' protocol is not supported.".to_owned(),
+        ));
     }
     Ok(())
 }
 
-fn check_within_bounds(values: &ConfigValues, kind: &str, setting: &str) -> Result<(), ConfigError> {
-    let (min, max) = (format!("group.{kind}.min.{setting}"), format!("group.{kind}.max.{setting}"));
+fn check_within_bounds(
+    values: &ConfigValues,
+    kind: &str,
+    setting: &str,
+) -> Result<(), ConfigError> {
+    let (min, max) = (
+        format!("group.{kind}.min.{setting}"),
+        format!("group.{kind}.max.{setting}"),
+    );
     let own = format!("group.{kind}.{setting}");
     check_not_below(values, &max, &min)?;
     check_not_below(values, &own, &min)?;
@@ -45,16 +92,23 @@ fn check_not_below(values: &ConfigValues, name: &str, min: &str) -> Result<(), C
     if get_long(values, name) >= get_long(values, min) {
         return Ok(());
     }
-    Err(ConfigError::Config(format!("{name} must be greater than or equal to {min}")))
+    Err(ConfigError::Config(format!(
+        "{name} must be greater than or equal to {min}"
+    )))
 }
 
 fn check_not_above(values: &ConfigValues, name: &str, max: &str) -> Result<(), ConfigError> {
     if get_long(values, name) <= get_long(values, max) {
         return Ok(());
     }
-    Err(ConfigError::Config(format!("{name} must be less than or equal to {max}")))
+    Err(ConfigError::Config(format!(
+        "{name} must be less than or equal to {max}"
+    )))
 }
 
 fn get_long(values: &ConfigValues, name: &str) -> i64 {
-    values.get(name).and_then(ConfigValue::as_i64).unwrap_or_default()
+    values
+        .get(name)
+        .and_then(ConfigValue::as_i64)
+        .unwrap_or_default()
 }

@@ -17,13 +17,16 @@ impl BrokerConfig {
     ///
     /// The controller checks configs before it writes them to records. An override may still be
     /// invalid here, because another release wrote it or because only its own broker accepts it. It
-    /// is then ignored or replaced by a value that keeps records, because the log must open in any case.
-    /// Topics without overrides share one value, because a node may have hundreds of thousands of
-    /// partitions.
+    /// is then ignored or replaced by a value that keeps records, because the log must open in any
+    /// case. Topics without overrides share one value, because a node may have hundreds of
+    /// thousands of partitions.
     pub fn log_config(&self, overrides: &BTreeMap<String, String>) -> Arc<LogConfig> {
         let parsed = overrides.iter().filter_map(|(name, text)| {
             let definition = config::topic().get(name)?;
-            Some((definition.name, fallbacks::parse_or_fallback(definition, text)?))
+            Some((
+                definition.name,
+                fallbacks::parse_or_fallback(definition, text)?,
+            ))
         });
         let parsed: Vec<_> = parsed.collect();
         if parsed.is_empty() {
@@ -38,10 +41,25 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);
-        let own = |name: &str| fallbacks::parse_or_fallback(config::topic().get(name)?, image.configs.value(&resource, name)?);
-        let value = |name: &str| own(name).or_else(|| self.topic_values.get(name).cloned()).unwrap_or(ConfigValue::Null);
+        let own = |name: &str| {
+            fallbacks::parse_or_fallback(
+                config::topic().get(name)?,
+                image.configs.value(&resource, name)?,
+            )
+        };
+        let value = |name: &str| {
+            own(name)
+                .or_else(|| self.topic_values.get(name).cloned())
+                .unwrap_or(ConfigValue::Null)
+        };
         let long = |name: &str| value(name).as_i64().unwrap_or(-1);
-        let local = |name: &str, whole: &str| if long(name) == -2 { long(whole) } else { long(name) };
+        let local = |name: &str, whole: &str| {
+            if long(name) == -2 {
+                long(whole)
+            } else {
+                long(name)
+            }
+        };
         TierConfig {
             local_retention_ms: local("local.retention.ms", "retention.ms"),
             local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
@@ -63,7 +81,9 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
     let has_policy = |policy: &str| policies.iter().any(|set| set == policy);
     LogConfig {
         // Kafka's tests use the internal config to go below the minimum of `segment.bytes`.
-        segment_bytes: value("internal.segment.bytes").as_i32().unwrap_or_else(|| int("segment.bytes")),
+        segment_bytes: value("internal.segment.bytes")
+            .as_i32()
+            .unwrap_or_else(|| int("segment.bytes")),
         segment_ms: long("segment.ms"),
         segment_jitter_ms: long("segment.jitter.ms"),
         segment_index_bytes: int("segment.index.bytes"),
@@ -77,16 +97,27 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
         delete_retention_ms: long("delete.retention.ms"),
         min_compaction_lag_ms: long("min.compaction.lag.ms"),
         max_compaction_lag_ms: long("max.compaction.lag.ms"),
-        min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio").as_f64().unwrap_or_default(),
-        cleanup_policy: CleanupPolicy { compact: has_policy("compact"), delete: has_policy("delete") },
+        min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio")
+            .as_f64()
+            .unwrap_or_default(),
+        cleanup_policy: CleanupPolicy {
+            compact: has_policy("compact"),
+            delete: has_policy("delete"),
+        },
         unclean_leader_election_enable: boolean("unclean.leader.election.enable"),
         min_insync_replicas: int("min.insync.replicas"),
         compression_type: match value("compression.type").as_str() {
             Some("uncompressed") => CompressionType::Uncompressed,
-            Some("gzip") => CompressionType::Gzip { level: int("compression.gzip.level") },
+            Some("gzip") => CompressionType::Gzip {
+                level: int("compression.gzip.level"),
+            },
             Some("snappy") => CompressionType::Snappy,
-            Some("lz4") => CompressionType::Lz4 { level: int("compression.lz4.level") },
-            Some("zstd") => CompressionType::Zstd { level: int("compression.zstd.level") },
+            Some("lz4") => CompressionType::Lz4 {
+                level: int("compression.lz4.level"),
+            },
+            Some("zstd") => CompressionType::Zstd {
+                level: int("compression.zstd.level"),
+            },
             _ => CompressionType::Producer,
         },
         preallocate: boolean("preallocate"),
@@ -104,7 +135,10 @@ mod tests {
     use super::*;
 
     fn properties(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     #[test]
@@ -115,19 +149,43 @@ mod tests {
 
     #[test]
     fn topic_configs_override_broker_configs() {
-        let node = properties(&[("log.retention.hours", "2"), ("log.segment.bytes", "2000000"), ("compression.type", "zstd")]);
+        let node = properties(&[
+            ("log.retention.hours", "2"),
+            ("log.segment.bytes", "2000000"),
+            ("compression.type", "zstd"),
+        ]);
         let config = BrokerConfig::from_properties(&node).expect("valid");
-        let log = config.log_config(&properties(&[("segment.bytes", "3000000"), ("cleanup.policy", "compact")]));
-        assert_eq!((log.retention_ms, log.segment_bytes), (7_200_000, 3_000_000));
+        let log = config.log_config(&properties(&[
+            ("segment.bytes", "3000000"),
+            ("cleanup.policy", "compact"),
+        ]));
+        assert_eq!(
+            (log.retention_ms, log.segment_bytes),
+            (7_200_000, 3_000_000)
+        );
         assert_eq!(log.compression_type, CompressionType::Zstd { level: 3 });
-        assert_eq!(log.cleanup_policy, CleanupPolicy { compact: true, delete: false });
+        assert_eq!(
+            log.cleanup_policy,
+            CleanupPolicy {
+                compact: true,
+                delete: false
+            }
+        );
     }
 
     #[test]
     fn an_invalid_override_is_ignored() {
         let config = BrokerConfig::from_properties(&BTreeMap::new()).expect("defaults are valid");
-        let log = config.log_config(&properties(&[("segment.bytes", "1"), ("retention.ms", "5")]));
+        let log = config.log_config(&properties(&[
+            ("segment.bytes", "1"),
+            ("retention.ms", "5"),
+        ]));
         assert_eq!((log.segment_bytes, log.retention_ms), (1 << 30, 5));
-        assert_eq!(config.log_config(&properties(&[("retention.ms", "-2")])).retention_ms, -1);
+        assert_eq!(
+            config
+                .log_config(&properties(&[("retention.ms", "-2")]))
+                .retention_ms,
+            -1
+        );
     }
 }

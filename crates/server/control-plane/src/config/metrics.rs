@@ -26,28 +26,47 @@ pub struct MetricsConfig {
 impl MetricsConfig {
     pub fn of(config: &BrokerConfig) -> Result<MetricsConfig, String> {
         let settings = config.settings();
-        let scheme = settings.text(METRICS_LISTENER).map(|address| split_scheme(address).0);
-        for name in config.originals().keys().filter(|name| name.starts_with("metrics.ssl.")) {
+        let scheme = settings
+            .text(METRICS_LISTENER)
+            .map(|address| split_scheme(address).0);
+        for name in config
+            .originals()
+            .keys()
+            .filter(|name| name.starts_with("metrics.ssl."))
+        {
             if !is_known(name) {
-                return Err(format!("{name} is not a setting of TLS; correct the name, or remove it"));
+                return Err(format!(
+                    "{name} is not a setting of TLS; correct the name, or remove it"
+                ));
             }
             if scheme == Some("http") {
-                return Err(format!("{name} has no effect without TLS; set {METRICS_LISTENER}=https://HOST:PORT, or remove it"));
+                return Err(format!(
+                    "{name} has no effect without TLS; set {METRICS_LISTENER}=https://HOST:PORT, \
+                     or remove it"
+                ));
             }
         }
         let login = match (settings.raw(USERNAME), settings.raw(PASSWORD)) {
             (None, None) => None,
-            (Some(username), _) if username.contains(':') => return Err(format!("{USERNAME} cannot contain a colon")),
+            (Some(username), _) if username.contains(':') => {
+                return Err(format!("{USERNAME} cannot contain a colon"));
+            }
             (Some(username), Some(password)) if !username.is_empty() && !password.is_empty() => {
                 Some(Secret::new(format!("{username}:{password}")))
             }
-            _ => return Err(format!("{USERNAME} and {PASSWORD} must both have a value; set both, or remove both")),
+            _ => {
+                return Err(format!(
+                    "{USERNAME} and {PASSWORD} must both have a value; set both, or remove both"
+                ));
+            }
         };
         Ok(MetricsConfig {
             // Reuse the SASL mechanism prefix lookup for the `metrics.` prefix.
             tls: (scheme == Some("https")).then(|| settings.of_mechanism("metrics")),
             login,
-            per_partition: settings.boolean(PER_PARTITION_ENABLE, true).map_err(|error| error.to_string())?,
+            per_partition: settings
+                .boolean(PER_PARTITION_ENABLE, true)
+                .map_err(|error| error.to_string())?,
         })
     }
 }
@@ -64,9 +83,11 @@ pub fn split_scheme(address: &str) -> (&'static str, &str) {
 
 /// Returns `ssl.key.password` for `metrics.ssl.key.password`.
 pub(super) fn tls_setting(name: &str) -> Option<&str> {
-    name.strip_prefix("metrics.").filter(|rest| rest.starts_with("ssl."))
+    name.strip_prefix("metrics.")
+        .filter(|rest| rest.starts_with("ssl."))
 }
 
 pub(super) fn is_known(name: &str) -> bool {
-    [USERNAME, PASSWORD, PER_PARTITION_ENABLE].contains(&name) || tls_setting(name).is_some_and(variables::is_known)
+    [USERNAME, PASSWORD, PER_PARTITION_ENABLE].contains(&name)
+        || tls_setting(name).is_some_and(variables::is_known)
 }

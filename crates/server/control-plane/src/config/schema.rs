@@ -5,8 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_controller::config_source::{DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER};
-use ottla_log::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
+use ottla_controller::config_source::{
+    DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER,
+};
+use ottla_log::metadata::config::{
+    self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms,
+};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
 use ottla_wire::common::topic_name;
@@ -43,13 +47,20 @@ impl NodeConfigSchema {
             return (Some(value.clone()), DYNAMIC_TOPIC);
         }
         let synonyms = synonyms::of_topic_config(definition.name);
-        let layers =
-            [(broker, DYNAMIC_BROKER), (cluster, DYNAMIC_DEFAULT_BROKER), (self.config.static_config().originals(), STATIC_BROKER)];
+        let layers = [
+            (broker, DYNAMIC_BROKER),
+            (cluster, DYNAMIC_DEFAULT_BROKER),
+            (self.config.static_config().originals(), STATIC_BROKER),
+        ];
         for (layer, source) in layers {
-            // Differs: Kafka's controller also counts a stored `log.retention.hours`, which brokers ignore.
-            let mut applied =
-                synonyms.iter().filter(|(name, _)| layer.contains_key(*name) && (source == STATIC_BROKER || !is_static(name)));
-            if let Some((value, unit_ms)) = applied.find_map(|(name, unit_ms)| Some((layer.get(*name)?, *unit_ms))) {
+            // Differs: Kafka's controller also counts a stored `log.retention.hours`, which brokers
+            // ignore.
+            let mut applied = synonyms.iter().filter(|(name, _)| {
+                layer.contains_key(*name) && (source == STATIC_BROKER || !is_static(name))
+            });
+            if let Some((value, unit_ms)) =
+                applied.find_map(|(name, unit_ms)| Some((layer.get(*name)?, *unit_ms)))
+            {
                 return (Some(to_millis_string(value, unit_ms)), source);
             }
         }
@@ -101,34 +112,66 @@ impl ConfigSchema for NodeConfigSchema {
     ) -> Result<(), InvalidConfig> {
         validate_name(resource)?;
         let set = || {
-            let nulls: Vec<&str> = configs.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str()).collect();
+            let nulls: Vec<&str> = configs
+                .iter()
+                .filter(|(_, value)| value.is_none())
+                .map(|(name, _)| name.as_str())
+                .collect();
             if nulls.is_empty() {
-                return Ok(configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect_map());
+                return Ok(configs
+                    .iter()
+                    .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
+                    .collect_map());
             }
             let kind = match resource.type_ {
                 ConfigResourceType::Topic => "topic",
                 ConfigResourceType::ClientMetrics => "client metrics",
                 _ => "group",
             };
-            Err(ConfigError::InvalidConfiguration(format!("Null value not supported for {kind} configs: {}", nulls.join(","))))
+            Err(ConfigError::InvalidConfiguration(format!(
+                "Null value not supported for {kind} configs: {}",
+                nulls.join(",")
+            )))
         };
         let checked = match resource.type_ {
             ConfigResourceType::Topic => set().and_then(|configs| {
                 let current = self.config.current();
-                rules::validate_topic(existing, &configs, &current.topic_defaults(), current.is_remote_storage_enabled()).map(drop)
+                rules::validate_topic(
+                    existing,
+                    &configs,
+                    &current.topic_defaults(),
+                    current.is_remote_storage_enabled(),
+                )
+                .map(drop)
             }),
-            ConfigResourceType::ClientMetrics => set().and_then(|configs| rules::validate_client_metrics(&resource.name, &configs)),
-            ConfigResourceType::Group => set().and_then(|configs| rules::validate_group(&configs, self.config.current().values())),
+            ConfigResourceType::ClientMetrics => {
+                set().and_then(|configs| rules::validate_client_metrics(&resource.name, &configs))
+            }
+            ConfigResourceType::Group => set().and_then(|configs| {
+                rules::validate_group(&configs, self.config.current().values())
+            }),
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => Ok(()),
         };
         checked.map_err(InvalidConfig::from)
     }
 
-    fn effective_topic_value(&self, name: &str, topic: &Properties, broker: &Properties, cluster: &Properties) -> Option<String> {
-        self.resolve(config::topic().get(name)?, topic, broker, cluster).0
+    fn effective_topic_value(
+        &self,
+        name: &str,
+        topic: &Properties,
+        broker: &Properties,
+        cluster: &Properties,
+    ) -> Option<String> {
+        self.resolve(config::topic().get(name)?, topic, broker, cluster)
+            .0
     }
 
-    fn effective_topic_configs(&self, topic: &Properties, broker: &Properties, cluster: &Properties) -> Vec<EffectiveConfig> {
+    fn effective_topic_configs(
+        &self,
+        topic: &Properties,
+        broker: &Properties,
+        cluster: &Properties,
+    ) -> Vec<EffectiveConfig> {
         let mut configs: Vec<EffectiveConfig> = config::topic()
             .iter()
             .filter(|definition| !definition.internal || topic.contains_key(definition.name))
@@ -161,11 +204,21 @@ impl ConfigSchema for NodeConfigSchema {
 }
 
 fn validate_name(resource: &ConfigResource) -> Result<(), InvalidConfig> {
-    let invalid_request = |message: &str| Err(InvalidConfig { code: ErrorCode::InvalidRequest, message: message.to_owned() });
+    let invalid_request = |message: &str| {
+        Err(InvalidConfig {
+            code: ErrorCode::InvalidRequest,
+            message: message.to_owned(),
+        })
+    };
     match resource.type_ {
-        ConfigResourceType::Topic if resource.name.is_empty() => invalid_request("Default topic resources are not allowed."),
+        ConfigResourceType::Topic if resource.name.is_empty() => {
+            invalid_request("Default topic resources are not allowed.")
+        }
         ConfigResourceType::Topic => {
-            topic_name::validate(&resource.name).map_err(|message| InvalidConfig { code: ErrorCode::InvalidTopicException, message })
+            topic_name::validate(&resource.name).map_err(|message| InvalidConfig {
+                code: ErrorCode::InvalidTopicException,
+                message,
+            })
         }
         ConfigResourceType::Broker if resource.name.is_empty() => Ok(()),
         ConfigResourceType::Broker => match resource.name.parse::<i32>() {
@@ -173,7 +226,9 @@ fn validate_name(resource: &ConfigResource) -> Result<(), InvalidConfig> {
             Ok(id) if id < 0 => invalid_request("Invalid negative broker ID."),
             Ok(_) => Ok(()),
         },
-        ConfigResourceType::Group if resource.name.is_empty() => invalid_request("Default group resources are not allowed."),
+        ConfigResourceType::Group if resource.name.is_empty() => {
+            invalid_request("Default group resources are not allowed.")
+        }
         ConfigResourceType::Group | ConfigResourceType::ClientMetrics => Ok(()),
         ConfigResourceType::BrokerLogger => invalid_request("Unknown resource type BROKER_LOGGER"),
     }
@@ -185,7 +240,10 @@ mod tests {
     use super::*;
 
     fn properties(pairs: &[(&str, &str)]) -> Properties {
-        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     fn schema(pairs: &[(&str, &str)]) -> NodeConfigSchema {
@@ -193,10 +251,21 @@ mod tests {
         NodeConfigSchema::new(Arc::new(DynamicConfig::new(Arc::new(config))))
     }
 
-    fn validation_error(resource: (ConfigResourceType, &str), configs: &[(&str, Option<&str>)]) -> (ErrorCode, String) {
-        let resource = ConfigResource { type_: resource.0, name: resource.1.to_owned() };
-        let configs = configs.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned))).collect();
-        let refused = schema(&[]).validate(&resource, &configs, &Properties::new()).expect_err("refused");
+    fn validation_error(
+        resource: (ConfigResourceType, &str),
+        configs: &[(&str, Option<&str>)],
+    ) -> (ErrorCode, String) {
+        let resource = ConfigResource {
+            type_: resource.0,
+            name: resource.1.to_owned(),
+        };
+        let configs = configs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned)))
+            .collect();
+        let refused = schema(&[])
+            .validate(&resource, &configs, &Properties::new())
+            .expect_err("refused");
         (refused.code, refused.message)
     }
 
@@ -205,18 +274,44 @@ mod tests {
         let schema = schema(&[("log.retention.hours", "2"), ("log.retention.minutes", "5")]);
         let none = Properties::new();
         let value = |topic: &Properties, broker: &Properties, cluster: &Properties| {
-            schema.resolve(config::topic().get("retention.ms").expect("defined"), topic, broker, cluster)
+            schema.resolve(
+                config::topic().get("retention.ms").expect("defined"),
+                topic,
+                broker,
+                cluster,
+            )
         };
-        assert_eq!(value(&none, &none, &none), (Some("300000".to_owned()), STATIC_BROKER));
+        assert_eq!(
+            value(&none, &none, &none),
+            (Some("300000".to_owned()), STATIC_BROKER)
+        );
         let cluster = properties(&[("log.retention.ms", "3")]);
-        assert_eq!(value(&none, &none, &cluster), (Some("3".to_owned()), DYNAMIC_DEFAULT_BROKER));
-        let ignored = properties(&[("log.retention.hours", "-1"), ("log.retention.minutes", "-1")]);
-        assert_eq!(value(&none, &ignored, &ignored), (Some("300000".to_owned()), STATIC_BROKER));
+        assert_eq!(
+            value(&none, &none, &cluster),
+            (Some("3".to_owned()), DYNAMIC_DEFAULT_BROKER)
+        );
+        let ignored = properties(&[
+            ("log.retention.hours", "-1"),
+            ("log.retention.minutes", "-1"),
+        ]);
+        assert_eq!(
+            value(&none, &ignored, &ignored),
+            (Some("300000".to_owned()), STATIC_BROKER)
+        );
         let broker = properties(&[("log.retention.ms", "3600000")]);
-        assert_eq!(value(&none, &broker, &cluster), (Some("3600000".to_owned()), DYNAMIC_BROKER));
+        assert_eq!(
+            value(&none, &broker, &cluster),
+            (Some("3600000".to_owned()), DYNAMIC_BROKER)
+        );
         let topic = properties(&[("retention.ms", "1")]);
-        assert_eq!(value(&topic, &broker, &cluster), (Some("1".to_owned()), DYNAMIC_TOPIC));
-        assert_eq!(schema.effective_topic_value("segment.ms", &none, &none, &none), Some("604800000".to_owned()));
+        assert_eq!(
+            value(&topic, &broker, &cluster),
+            (Some("1".to_owned()), DYNAMIC_TOPIC)
+        );
+        assert_eq!(
+            schema.effective_topic_value("segment.ms", &none, &none, &none),
+            Some("604800000".to_owned())
+        );
     }
 
     #[test]
@@ -224,19 +319,41 @@ mod tests {
         use ConfigResourceType::{Broker, Group, Topic};
         assert_eq!(
             validation_error((Topic, "t"), &[("nope", Some("1"))]),
-            (ErrorCode::InvalidConfig, "Unknown topic config name: nope".to_owned())
+            (
+                ErrorCode::InvalidConfig,
+                "Unknown topic config name: nope".to_owned()
+            )
         );
         assert_eq!(
             validation_error((Topic, "t"), &[("retention.ms", Some("x"))]),
-            (ErrorCode::InvalidConfig, "Invalid value x for configuration retention.ms: Not a number of type LONG".to_owned())
+            (
+                ErrorCode::InvalidConfig,
+                "Invalid value x for configuration retention.ms: Not a number of type LONG"
+                    .to_owned()
+            )
         );
         assert_eq!(
             validation_error((Topic, "t"), &[("retention.ms", None)]),
-            (ErrorCode::InvalidConfig, "Null value not supported for topic configs: retention.ms".to_owned())
+            (
+                ErrorCode::InvalidConfig,
+                "Null value not supported for topic configs: retention.ms".to_owned()
+            )
         );
-        assert_eq!(validation_error((Topic, ""), &[]), (ErrorCode::InvalidRequest, "Default topic resources are not allowed.".to_owned()));
-        assert_eq!(validation_error((Broker, "x"), &[]).0, ErrorCode::InvalidRequest);
-        assert_eq!(validation_error((Group, ""), &[]).1, "Default group resources are not allowed.");
+        assert_eq!(
+            validation_error((Topic, ""), &[]),
+            (
+                ErrorCode::InvalidRequest,
+                "Default topic resources are not allowed.".to_owned()
+            )
+        );
+        assert_eq!(
+            validation_error((Broker, "x"), &[]).0,
+            ErrorCode::InvalidRequest
+        );
+        assert_eq!(
+            validation_error((Group, ""), &[]).1,
+            "Default group resources are not allowed."
+        );
     }
 
     #[test]
@@ -244,6 +361,11 @@ mod tests {
         let schema = schema(&[]);
         assert!(schema.is_list(ConfigResourceType::Topic, "cleanup.policy"));
         assert!(!schema.is_list(ConfigResourceType::Topic, "retention.ms"));
-        assert_eq!(schema.default_value(ConfigResourceType::Topic, "cleanup.policy").as_deref(), Some("delete"));
+        assert_eq!(
+            schema
+                .default_value(ConfigResourceType::Topic, "cleanup.policy")
+                .as_deref(),
+            Some("delete")
+        );
     }
 }

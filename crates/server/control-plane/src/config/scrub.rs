@@ -20,7 +20,10 @@ pub struct ScrubConfig {
 impl Default for ScrubConfig {
     /// The default rate scrubs 20 TB in two weeks.
     fn default() -> ScrubConfig {
-        ScrubConfig { interval_ms: Some(14 * 24 * 3_600_000), bytes_per_second: 16 << 20 }
+        ScrubConfig {
+            interval_ms: Some(14 * 24 * 3_600_000),
+            bytes_per_second: 16 << 20,
+        }
     }
 }
 
@@ -28,11 +31,17 @@ impl ScrubConfig {
     pub fn of(properties: &BTreeMap<String, String>) -> Result<ScrubConfig, ConfigError> {
         let positive = |name: &str, text: &str, or: &str| {
             let number = text.trim().parse().ok().filter(|&number: &u64| number > 0);
-            number.ok_or_else(|| ConfigError::Config(format!("{name}={text}: expected a whole number above 0{or}")))
+            number.ok_or_else(|| {
+                ConfigError::Config(format!(
+                    "{name}={text}: expected a whole number above 0{or}"
+                ))
+            })
         };
         let mut config = ScrubConfig::default();
         if let Some(text) = properties.get(INTERVAL_MS) {
-            config.interval_ms = (text.trim() != "-1").then(|| positive(INTERVAL_MS, text, ", or -1 for never")).transpose()?;
+            config.interval_ms = (text.trim() != "-1")
+                .then(|| positive(INTERVAL_MS, text, ", or -1 for never"))
+                .transpose()?;
         }
         if let Some(text) = properties.get(BYTES_PER_SECOND) {
             config.bytes_per_second = positive(BYTES_PER_SECOND, text, "")?;

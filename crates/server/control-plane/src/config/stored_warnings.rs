@@ -28,11 +28,22 @@ impl LoggedWarnings {
         changed: impl IntoIterator<Item = &'a ConfigResource>,
     ) {
         for resource in changed {
-            let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
+            let configs = || {
+                image
+                    .configs
+                    .resource(resource)
+                    .into_iter()
+                    .flat_map(|set| set.iter())
+            };
             configs().for_each(|(name, text)| self.warn_if_ignored(resource, name, text));
-            if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
-                let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
-                let of_secrets = configs().filter_map(|(name, text)| unapplied::secret_reference_warning(name, text, node.originals()));
+            if resource.type_ == ConfigResourceType::Broker
+                && !validation_backup::is_backup(resource)
+            {
+                let warnings = configs()
+                    .flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
+                let of_secrets = configs().filter_map(|(name, text)| {
+                    unapplied::secret_reference_warning(name, text, node.originals())
+                });
                 self.warn_new(&resource.name, warnings.chain(of_secrets).collect_set());
             }
         }
@@ -42,7 +53,11 @@ impl LoggedWarnings {
         let mut all = self.unapplied.lock();
         let told = all.entry(resource.to_owned()).or_default();
         for warning in warnings.difference(told) {
-            tracing::warn!(kind = ConfigResourceType::Broker.name(), resource, "{warning}");
+            tracing::warn!(
+                kind = ConfigResourceType::Broker.name(),
+                resource,
+                "{warning}"
+            );
         }
         *told = warnings;
     }
@@ -58,11 +73,18 @@ impl LoggedWarnings {
         };
         // The warning does not contain the value of an unknown config, which may be a secret.
         let said = match definition {
-            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => Some(format!(
-                "{name}={text} is invalid and is ignored{}",
-                fallbacks::warning_suffix(fallbacks::topic_config_fallback(name))
-            )),
-            Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
+            Some(definition)
+                if resource.type_ == ConfigResourceType::Topic
+                    && definition.parse(text).is_err() =>
+            {
+                Some(format!(
+                    "{name}={text} is invalid and is ignored{}",
+                    fallbacks::warning_suffix(fallbacks::topic_config_fallback(name))
+                ))
+            }
+            Some(definition) => definition
+                .no_effect(text)
+                .map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,
             None => Some(super::unknown_config_warning(name)),
         };

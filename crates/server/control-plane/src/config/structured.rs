@@ -11,39 +11,71 @@ use super::{BrokerConfig, definition};
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// The map-valued configs, each with its key-value separator.
-const MAP_VALUED_CONFIGS: [(&str, char); 3] =
-    [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (PER_IP_OVERRIDES, ':')];
+const MAP_VALUED_CONFIGS: [(&str, char); 3] = [
+    ("controller.quorum.voters", '@'),
+    ("listener.security.protocol.map", ':'),
+    (PER_IP_OVERRIDES, ':'),
+];
 
 /// Validates static or dynamic configs, without DNS lookups.
 pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    for (name, text) in configs.iter().filter(|(name, text)| config::broker().get(name).is_none() && !text.trim().is_empty()) {
-        let Some(definition) = definition(name) else { continue };
+    for (name, text) in configs
+        .iter()
+        .filter(|(name, text)| config::broker().get(name).is_none() && !text.trim().is_empty())
+    {
+        let Some(definition) = definition(name) else {
+            continue;
+        };
         if matches!(
             definition.config_type,
-            ConfigType::Boolean | ConfigType::Short | ConfigType::Int | ConfigType::Long | ConfigType::Double
+            ConfigType::Boolean
+                | ConfigType::Short
+                | ConfigType::Int
+                | ConfigType::Long
+                | ConfigType::Double
         ) {
-            definition.parse(text).map_err(|error| match definition.name == name {
-                true => error,
-                false => ConfigError::Config(error.to_string().replacen(definition.name, name, 1)),
-            })?;
+            definition
+                .parse(text)
+                .map_err(|error| match definition.name == name {
+                    true => error,
+                    false => {
+                        ConfigError::Config(error.to_string().replacen(definition.name, name, 1))
+                    }
+                })?;
         }
     }
-    configs.get(PER_IP_OVERRIDES).map_or(Ok(()), |text| split_pairs(text).try_for_each(|pair| parse_host_and_limit(pair).map(drop)))
+    configs.get(PER_IP_OVERRIDES).map_or(Ok(()), |text| {
+        split_pairs(text).try_for_each(|pair| parse_host_and_limit(pair).map(drop))
+    })
 }
 
 pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError> {
     check(config.originals())?;
     for (name, separator) in MAP_VALUED_CONFIGS {
         let mut seen = BTreeMap::new();
-        for pair in config.originals().get(name).into_iter().flat_map(|text| split_pairs(text)) {
-            let Some((key, value)) = pair.rsplit_once(separator) else { continue };
+        for pair in config
+            .originals()
+            .get(name)
+            .into_iter()
+            .flat_map(|text| split_pairs(text))
+        {
+            let Some((key, value)) = pair.rsplit_once(separator) else {
+                continue;
+            };
             let [key, value] = [key, value].map(|text| text.trim().to_uppercase());
-            if seen.insert(key.clone(), value.clone()).is_some_and(|earlier| earlier != value) {
-                return Err(ConfigError::Config(format!("{name} has two different entries for {key}; keep one")));
+            if seen
+                .insert(key.clone(), value.clone())
+                .is_some_and(|earlier| earlier != value)
+            {
+                return Err(ConfigError::Config(format!(
+                    "{name} has two different entries for {key}; keep one"
+                )));
             }
         }
     }
-    connection_overrides(config).into_iter().try_for_each(|limit| limit.map(drop))
+    connection_overrides(config)
+        .into_iter()
+        .try_for_each(|limit| limit.map(drop))
 }
 
 /// Parses `max.connections.per.ip.overrides` into (address, limit) pairs, resolving host names.
@@ -51,29 +83,44 @@ pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError>
 pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize), ConfigError>> {
     let entry = |pair: &str| {
         let (host, limit) = parse_host_and_limit(pair)?;
-        let address: Option<IpAddr> = host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip()));
-        let unknown = || ConfigError::Config(format!("{PER_IP_OVERRIDES}: the host {host} cannot be resolved; write its address"));
+        let address: Option<IpAddr> = host
+            .parse()
+            .ok()
+            .or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip()));
+        let unknown = || {
+            ConfigError::Config(format!(
+                "{PER_IP_OVERRIDES}: the host {host} cannot be resolved; write its address"
+            ))
+        };
         Ok((address.ok_or_else(unknown)?.to_canonical(), limit))
     };
-    split_pairs(config.value(PER_IP_OVERRIDES).as_str().unwrap_or_default()).map(entry).collect()
+    split_pairs(config.value(PER_IP_OVERRIDES).as_str().unwrap_or_default())
+        .map(entry)
+        .collect()
 }
 
 fn split_pairs(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|pair| !pair.is_empty())
+    text.split(',')
+        .map(str::trim)
+        .filter(|pair| !pair.is_empty())
 }
 
 /// Parses `host:count`. The host may be an IPv6 address, which itself contains colons.
 fn parse_host_and_limit(pair: &str) -> Result<(&str, usize), ConfigError> {
     let is_name = |host: &str| {
-        host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+        host.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
             && host.bytes().any(|byte| byte.is_ascii_alphabetic())
     };
     let parsed = pair.rsplit_once(':').and_then(|(host, limit)| {
         let host = host.trim().trim_start_matches('[').trim_end_matches(']');
         let without_zone = host.split('%').next().unwrap_or(host);
-        (without_zone.parse::<IpAddr>().is_ok() || is_name(host)).then_some((host, limit.trim().parse().ok()?))
+        (without_zone.parse::<IpAddr>().is_ok() || is_name(host))
+            .then_some((host, limit.trim().parse().ok()?))
     });
     parsed.ok_or_else(|| {
-        ConfigError::Config(format!("{PER_IP_OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20"))
+        ConfigError::Config(format!(
+            "{PER_IP_OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20"
+        ))
     })
 }

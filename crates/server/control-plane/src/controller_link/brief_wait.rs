@@ -57,13 +57,18 @@ mod tests {
     use super::*;
 
     fn does_wait(max_wait: &WaitCircuitBreaker, is_away: bool) -> bool {
-        std::pin::pin!(max_wait.wait(|| is_away, pending())).poll(&mut Context::from_waker(Waker::noop())).is_pending()
+        std::pin::pin!(max_wait.wait(|| is_away, pending()))
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_pending()
     }
 
     #[tokio::test]
     async fn a_controller_that_is_away_or_was_too_slow_is_not_waited_for() {
         let max_wait = WaitCircuitBreaker::default();
-        assert_eq!((does_wait(&max_wait, false), does_wait(&max_wait, true)), (true, false));
+        assert_eq!(
+            (does_wait(&max_wait, false), does_wait(&max_wait, true)),
+            (true, false)
+        );
         max_wait.wait(|| false, pending()).await;
         assert!(!does_wait(&max_wait, false));
     }

@@ -46,8 +46,20 @@ pub fn is_forwardable(key: Api) -> bool {
     FORWARDABLE.contains(&key)
 }
 
-pub(crate) fn wrap_request<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
-    wrap_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
+pub(crate) fn wrap_request<Q: Request>(
+    ctx: &RequestContext,
+    request: &Q,
+    version: i16,
+) -> Result<EnvelopeRequest, EncodeError> {
+    wrap_frame(
+        ctx,
+        encode_request(
+            ctx.correlation_id,
+            ctx.client_id.as_deref(),
+            request,
+            version,
+        )?,
+    )
 }
 
 fn wrap_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, EncodeError> {
@@ -65,12 +77,19 @@ fn wrap_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, Enc
 }
 
 /// Decodes the controller's response to a request forwarded at `version`.
-pub(crate) fn decode_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
+pub(crate) fn decode_response<Q: Request>(
+    response: EnvelopeResponse,
+    version: i16,
+) -> Result<Q::Response, ErrorCode> {
     let mut reader = response_body_reader(response, Q::API, version)?;
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
 }
 
-fn response_body_reader(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reader, ErrorCode> {
+fn response_body_reader(
+    response: EnvelopeResponse,
+    api: Api,
+    version: i16,
+) -> Result<Reader, ErrorCode> {
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {}
         code @ (ErrorCode::NotController | ErrorCode::UnsupportedVersion) => return Err(code),
@@ -78,18 +97,29 @@ fn response_body_reader(response: EnvelopeResponse, api: Api, version: i16) -> R
         _ => return Err(ErrorCode::UnknownServerError),
     }
     let mut reader = Reader::new(response.response_data.unwrap_or_default());
-    decode_response_header(&mut reader, api.key(), version).map_err(|_| ErrorCode::UnknownServerError)?;
+    decode_response_header(&mut reader, api.key(), version)
+        .map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(reader)
 }
 
 /// Returns the principal and address of the client whose request the Envelope forwards.
 pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<Peer, ErrorCode> {
-    let principal = request.request_principal.clone().and_then(deserialize).ok_or(ErrorCode::PrincipalDeserializationFailure)?;
+    let principal = request
+        .request_principal
+        .clone()
+        .and_then(deserialize)
+        .ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let address = request.client_host_address.as_ref();
-    let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+    let ip = <[u8; 4]>::try_from(address)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
     let ip = ip.map_err(|_| ErrorCode::InvalidRequest)?;
     // An unknown API key and a non-forwardable one get different errors.
-    let key = request.request_data.first_chunk::<2>().map(|key| i16::from_be_bytes(*key)).and_then(Api::from_code);
+    let key = request
+        .request_data
+        .first_chunk::<2>()
+        .map(|key| i16::from_be_bytes(*key))
+        .and_then(Api::from_code);
     if !is_forwardable(key.ok_or(ErrorCode::UnsupportedVersion)?) {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -98,7 +128,10 @@ pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Resul
         listener_name: Arc::clone(&ctx.listener_name),
         listener_kind: ctx.listener_kind,
         served_apis: ctx.served_apis,
-        principal: Arc::new(Principal { principal_type: principal.type_, name: principal.name }),
+        principal: Arc::new(Principal {
+            principal_type: principal.type_,
+            name: principal.name,
+        }),
         security_protocol: ctx.security_protocol,
         token_authenticated: principal.token_authenticated,
         connection: Arc::default(),

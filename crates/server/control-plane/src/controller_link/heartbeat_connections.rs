@@ -22,7 +22,9 @@ pub struct HeartbeatConnections {
 impl HeartbeatConnections {
     /// Records that the broker sent a heartbeat on `connection`.
     pub fn record_heartbeat(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
-        self.known.lock().insert(broker_id, Some(Arc::downgrade(connection)));
+        self.known
+            .lock()
+            .insert(broker_id, Some(Arc::downgrade(connection)));
         self.claimed.lock().remove(&broker_id);
     }
 
@@ -40,7 +42,10 @@ impl HeartbeatConnections {
     /// Records that a connection closed. It need not be a heartbeat connection.
     pub fn closed(&self, connection: &Arc<ConnectionFacts>) {
         for known in self.known.lock().values_mut() {
-            if known.take_if(|known| known.as_ptr() == Arc::as_ptr(connection)).is_some() {
+            if known
+                .take_if(|known| known.as_ptr() == Arc::as_ptr(connection))
+                .is_some()
+            {
                 self.ended.notify_one();
             }
         }
@@ -89,8 +94,14 @@ mod tests {
     #[test]
     fn a_heartbeat_or_new_epoch_resets_the_duplicate_id_timer() {
         let connections = HeartbeatConnections::default();
-        assert_eq!([100, 400].map(|now_ms| connections.track_duplicate_id_ms(1, 5, now_ms)), [0, 300]);
-        assert_eq!([500, 600].map(|now_ms| connections.track_duplicate_id_ms(1, 6, now_ms)), [0, 100]);
+        assert_eq!(
+            [100, 400].map(|now_ms| connections.track_duplicate_id_ms(1, 5, now_ms)),
+            [0, 300]
+        );
+        assert_eq!(
+            [500, 600].map(|now_ms| connections.track_duplicate_id_ms(1, 6, now_ms)),
+            [0, 100]
+        );
         connections.record_heartbeat(1, &Arc::default());
         assert_eq!(connections.track_duplicate_id_ms(1, 6, 700), 0);
     }

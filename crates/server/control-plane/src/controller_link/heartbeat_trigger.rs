@@ -7,7 +7,9 @@ use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::AssignReplicasToDirsRequest;
-use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 
 use crate::controller_link::link::QuorumLeader;
 
@@ -17,8 +19,8 @@ pub(crate) struct HeartbeatTrigger {
     pub(crate) leader: QuorumLeader,
     pub(crate) is_registered: bool,
     pub(crate) is_fenced: bool,
-    /// Whether metadata.version has begun to support log directories since the broker registered. It
-    /// must then register them. Source: `BrokerRegistrationTracker`.
+    /// Whether metadata.version has begun to support log directories since the broker registered.
+    /// It must then register them. Source: `BrokerRegistrationTracker`.
     pub(crate) lacks_directories: bool,
     /// Whether a delayed registration from this broker's previous process has replaced the current
     /// one (same endpoints and directories, no session). Heartbeats then fail until the broker
@@ -45,25 +47,53 @@ impl HeartbeatTrigger {
         leader: &QuorumLeader,
         cordoned: impl FnOnce() -> Vec<Uuid>,
     ) -> HeartbeatTrigger {
-        let own = image.cluster.broker(id).filter(|broker| broker.epoch == epoch);
-        let stopping = image.cluster.brokers.values().filter(|broker| broker.in_controlled_shutdown && !broker.fenced && broker.id != id);
-        let stopping = stopping
-            .filter(|broker| !image.topics.iter().any(|topic| topic.partitions.values().any(|partition| serves(partition, broker.id))));
-        let supports =
-            |feature: fn(MetadataVersion) -> bool| image.features.metadata_version.is_some_and(|level| feature(MetadataVersion(level)));
+        let own = image
+            .cluster
+            .broker(id)
+            .filter(|broker| broker.epoch == epoch);
+        let stopping =
+            image.cluster.brokers.values().filter(|broker| {
+                broker.in_controlled_shutdown && !broker.fenced && broker.id != id
+            });
+        let stopping = stopping.filter(|broker| {
+            !image.topics.iter().any(|topic| {
+                topic
+                    .partitions
+                    .values()
+                    .any(|partition| serves(partition, broker.id))
+            })
+        });
+        let supports = |feature: fn(MetadataVersion) -> bool| {
+            image
+                .features
+                .metadata_version
+                .is_some_and(|level| feature(MetadataVersion(level)))
+        };
         let is_predecessor = |broker: &BrokerRegistration| {
-            let has_listeners = broker.listeners.iter().all(|listener| place.listeners.contains(listener));
-            has_listeners && (broker.directories.is_empty() || broker.directories.iter().any(|id| place.directories.contains(id)))
+            let has_listeners = broker
+                .listeners
+                .iter()
+                .all(|listener| place.listeners.contains(listener));
+            has_listeners
+                && (broker.directories.is_empty()
+                    || broker
+                        .directories
+                        .iter()
+                        .any(|id| place.directories.contains(id)))
         };
         HeartbeatTrigger {
             leader: leader.clone(),
             is_registered: own.is_some(),
             is_fenced: own.is_none_or(|broker| broker.fenced),
-            lacks_directories: own.is_some_and(|broker| broker.directories.is_empty()) && supports(MetadataVersion::has_directories),
-            is_replaced: image.cluster.broker(id).is_some_and(|broker| broker.epoch > epoch && broker.fenced && is_predecessor(broker)),
+            lacks_directories: own.is_some_and(|broker| broker.directories.is_empty())
+                && supports(MetadataVersion::has_directories),
+            is_replaced: image.cluster.broker(id).is_some_and(|broker| {
+                broker.epoch > epoch && broker.fenced && is_predecessor(broker)
+            }),
             stopping: stopping.map(|broker| (broker.id, broker.epoch)).collect(),
             // The cordoned directories are unknown until the broker has loaded its dynamic configs.
-            cordoned: (own.is_some() && supports(MetadataVersion::has_cordoned_directories)).then(cordoned),
+            cordoned: (own.is_some() && supports(MetadataVersion::has_cordoned_directories))
+                .then(cordoned),
         }
     }
 
@@ -83,25 +113,50 @@ pub fn unreported_directories(
     replicas: impl Iterator<Item = ReplicaDirectory>,
 ) -> Vec<ReplicaDirectory> {
     let is_untold = |&(topic, index, directory): &ReplicaDirectory| {
-        let registration = image.topics.topic_by_id(topic).and_then(|topic| topic.partition(index));
+        let registration = image
+            .topics
+            .topic_by_id(topic)
+            .and_then(|topic| topic.partition(index));
         let told = registration.and_then(|registration| registration.directory(broker_id));
         !directory.is_zero() && told.is_some_and(|told| told != directory)
     };
     replicas.filter(is_untold).collect()
 }
 
-pub fn directories_request((broker_id, broker_epoch): (i32, i64), replicas: &[ReplicaDirectory]) -> AssignReplicasToDirsRequest {
+pub fn directories_request(
+    (broker_id, broker_epoch): (i32, i64),
+    replicas: &[ReplicaDirectory],
+) -> AssignReplicasToDirsRequest {
     let mut by_directory: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for &(topic, partition_index, directory) in replicas {
-        let partitions = by_directory.entry(directory).or_default().entry(topic).or_default();
-        partitions.push(PartitionData { partition_index, ..Default::default() });
+        let partitions = by_directory
+            .entry(directory)
+            .or_default()
+            .entry(topic)
+            .or_default();
+        partitions.push(PartitionData {
+            partition_index,
+            ..Default::default()
+        });
     }
     let directories = by_directory.into_iter().map(|(id, topics)| DirectoryData {
         id,
-        topics: topics.into_iter().map(|(topic_id, partitions)| TopicData { topic_id, partitions, ..Default::default() }).collect(),
+        topics: topics
+            .into_iter()
+            .map(|(topic_id, partitions)| TopicData {
+                topic_id,
+                partitions,
+                ..Default::default()
+            })
+            .collect(),
         ..Default::default()
     });
-    AssignReplicasToDirsRequest { broker_id, broker_epoch, directories: directories.collect(), ..Default::default() }
+    AssignReplicasToDirsRequest {
+        broker_id,
+        broker_epoch,
+        directories: directories.collect(),
+        ..Default::default()
+    }
 }
 
 #[cfg(test)]
@@ -117,10 +172,27 @@ mod tests {
     fn a_replica_on_another_disk_is_reported() {
         let [topic_id, old_disk, new_disk] = [7, 1_000, 2_000].map(Uuid::from_u128);
         let mut delta = MetadataDelta::new(Default::default());
-        delta.replay(&TopicRecord { name: "a".to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
-        let partition = PartitionRecord { topic_id, partition_id: 0, replicas: vec![1], directories: vec![old_disk], ..Default::default() };
+        delta
+            .replay(
+                &TopicRecord {
+                    name: "a".to_owned(),
+                    topic_id,
+                    ..Default::default()
+                }
+                .into(),
+            )
+            .expect("a topic");
+        let partition = PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            replicas: vec![1],
+            directories: vec![old_disk],
+            ..Default::default()
+        };
         delta.replay(&partition.into()).expect("a partition");
-        let untold = |directory| unreported_directories(1, delta.next(), [(topic_id, 0, directory)].into_iter());
+        let untold = |directory| {
+            unreported_directories(1, delta.next(), [(topic_id, 0, directory)].into_iter())
+        };
         assert_eq!(untold(old_disk), []);
         // A broker whose only disk was replaced must report the new directory too.
         assert_eq!(untold(new_disk), [(topic_id, 0, new_disk)]);
@@ -129,12 +201,30 @@ mod tests {
 
     #[test]
     fn a_broker_registers_again_after_a_late_registration_of_its_last_process() {
-        let leader = QuorumLeader { id: 2, epoch: 1, address: None };
+        let leader = QuorumLeader {
+            id: 2,
+            epoch: 1,
+            address: None,
+        };
         let mut image = MetadataImage::default();
         let mut update = |registered: i64, fenced| {
-            let broker = BrokerRegistration { id: 1, epoch: registered, fenced, ..Default::default() };
+            let broker = BrokerRegistration {
+                id: 1,
+                epoch: registered,
+                fenced,
+                ..Default::default()
+            };
             image.cluster.brokers.insert(1, Arc::new(broker));
-            HeartbeatTrigger::new((1, 20), BrokerLocation { listeners: &[], directories: &[] }, &image, &leader, Vec::new)
+            HeartbeatTrigger::new(
+                (1, 20),
+                BrokerLocation {
+                    listeners: &[],
+                    directories: &[],
+                },
+                &image,
+                &leader,
+                Vec::new,
+            )
         };
         assert!(update(21, true).wants_registration());
         // The metadata does not show this process yet.
@@ -146,11 +236,25 @@ mod tests {
 
     #[test]
     fn a_replaced_broker_leaves_the_id_to_its_fenced_successor() {
-        let leader = QuorumLeader { id: 2, epoch: 1, address: None };
-        let listeners =
-            |host: &str| vec![Endpoint { name: "PLAINTEXT".to_owned(), host: host.to_owned(), port: 9092, security_protocol: 0 }];
+        let leader = QuorumLeader {
+            id: 2,
+            epoch: 1,
+            address: None,
+        };
+        let listeners = |host: &str| {
+            vec![Endpoint {
+                name: "PLAINTEXT".to_owned(),
+                host: host.to_owned(),
+                port: 9092,
+                security_protocol: 0,
+            }]
+        };
         let (own, other) = (Uuid::from_u128(1_000), Uuid::from_u128(2_000));
-        for (host, directory, registers) in [("old", own, true), ("new", own, false), ("old", other, false)] {
+        for (host, directory, registers) in [
+            ("old", own, true),
+            ("new", own, false),
+            ("old", other, false),
+        ] {
             let mut image = MetadataImage::default();
             let broker = BrokerRegistration {
                 id: 1,
@@ -163,7 +267,10 @@ mod tests {
             image.cluster.brokers.insert(1, Arc::new(broker));
             let update = HeartbeatTrigger::new(
                 (1, 20),
-                BrokerLocation { listeners: &listeners("old"), directories: &[own] },
+                BrokerLocation {
+                    listeners: &listeners("old"),
+                    directories: &[own],
+                },
                 &image,
                 &leader,
                 Vec::new,

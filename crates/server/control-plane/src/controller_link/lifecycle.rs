@@ -4,8 +4,8 @@
 //! In a single-node cluster, the quorum registers the broker at startup to save a commit. The
 //! lifecycle then starts with the heartbeats.
 //!
-//! Differs: Kafka sends a heartbeat every `broker.heartbeat.interval.ms`. This broker also sends one
-//! as soon as it has read something that the controller waits for: its own registration, or the
+//! Differs: Kafka sends a heartbeat every `broker.heartbeat.interval.ms`. This broker also sends
+//! one as soon as it has read something that the controller waits for: its own registration, or the
 //! shutdown of another broker, which may stop once all others know the new leaders.
 
 use std::sync::Arc;
@@ -35,8 +35,10 @@ const FENCED_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The explanation for a BROKER_ID_NOT_REGISTERED registration error.
-pub const NOT_RESTORED_MESSAGE: &str = "the cluster was restored from a backup but this broker was not, so it joins only when restored brokers lead all its partitions; \
- start those brokers, or empty its directories and run 'ottla restore' with the cluster's id";
+pub const NOT_RESTORED_MESSAGE: &str = "the cluster was restored from a backup but this broker was \
+                                        not, so it joins only when restored brokers lead all its \
+                                        partitions; start those brokers, or empty its directories \
+                                        and run 'ottla restore' with the cluster's id";
 
 /// Returns the log directories that take no new replicas (`cordoned.log.dirs`).
 pub type CordonedDirectories = Box<dyn Fn() -> Vec<Uuid> + Send + Sync>;
@@ -54,8 +56,13 @@ pub struct LifecycleOptions {
 }
 
 impl LifecycleOptions {
-    pub fn new(config: &BrokerConfig, registration: BrokerOptions, cordoned: CordonedDirectories) -> LifecycleOptions {
-        let millis = |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
+    pub fn new(
+        config: &BrokerConfig,
+        registration: BrokerOptions,
+        cordoned: CordonedDirectories,
+    ) -> LifecycleOptions {
+        let millis =
+            |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
         LifecycleOptions {
             registration,
             heartbeat_interval: millis("broker.heartbeat.interval.ms"),
@@ -89,14 +96,36 @@ impl Drop for Lifecycle {
 }
 
 impl Lifecycle {
-    pub fn start(controller: &ControllerHandle, metadata: Arc<MetadataCache>, options: LifecycleOptions) -> Lifecycle {
-        let response_limit = options.heartbeat_interval.max(MIN_RESPONSE_TIMEOUT).min(options.heartbeat_timeout);
+    pub fn start(
+        controller: &ControllerHandle,
+        metadata: Arc<MetadataCache>,
+        options: LifecycleOptions,
+    ) -> Lifecycle {
+        let response_limit = options
+            .heartbeat_interval
+            .max(MIN_RESPONSE_TIMEOUT)
+            .min(options.heartbeat_timeout);
         let controller = controller.with_timeouts(options.heartbeat_timeout, response_limit);
-        let is_unfenced = metadata.image().cluster.is_active(controller.node_id()) && controller.broker_epoch() >= 0;
-        let (sender, state) = watch::channel(if is_unfenced { State::Running } else { State::Starting });
-        let task =
-            LifecycleTask { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
-        Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(boxed(task.run())) }
+        let is_unfenced = metadata.image().cluster.is_active(controller.node_id())
+            && controller.broker_epoch() >= 0;
+        let (sender, state) = watch::channel(if is_unfenced {
+            State::Running
+        } else {
+            State::Starting
+        });
+        let task = LifecycleTask {
+            controller: controller.clone(),
+            metadata: Arc::clone(&metadata),
+            options,
+            state: sender,
+            is_unanswered: false,
+        };
+        Lifecycle {
+            controller,
+            metadata,
+            state,
+            heartbeats: tokio::spawn(boxed(task.run())),
+        }
     }
 
     /// Waits until the controller has unfenced the broker and this node knows it. From then on the
@@ -104,11 +133,16 @@ impl Lifecycle {
     pub async fn wait_until_unfenced(&self) -> Result<(), ErrorCode> {
         let mut state = self.state.clone();
         // The task only ends after it has left the `Starting` state.
-        let reached = state.wait_for(|state| *state != State::Starting).await.map_or(State::Starting, |state| *state);
+        let reached = state
+            .wait_for(|state| *state != State::Starting)
+            .await
+            .map_or(State::Starting, |state| *state);
         match reached {
             State::Running => {
                 let id = self.controller.node_id();
-                self.metadata.wait_for(|image| image.cluster.is_active(id)).await;
+                self.metadata
+                    .wait_for(|image| image.cluster.is_active(id))
+                    .await;
                 Ok(())
             }
             State::NotRegistered(code) => Err(code),
@@ -131,9 +165,14 @@ impl Lifecycle {
                 () = self.controller.wait_for_majority_loss() => Err(ErrorCode::BrokerNotAvailable),
             }
         };
-        let granted = timeout(limit, granted).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
+        let granted = timeout(limit, granted)
+            .await
+            .unwrap_or(Err(ErrorCode::RequestTimedOut));
         if let Err(code) = granted {
-            info!("stopping without the controller's approval of the controlled shutdown: {}", code.name());
+            info!(
+                "stopping without the controller's approval of the controlled shutdown: {}",
+                code.name()
+            );
         }
     }
 }
@@ -170,7 +209,10 @@ impl LifecycleTask {
                     }
                     // Only the initial registration times out. Re-registration retries
                     // indefinitely.
-                    Err(code) if self.controller.broker_epoch() < 0 && started.elapsed() >= self.options.registration_timeout => {
+                    Err(code)
+                        if self.controller.broker_epoch() < 0
+                            && started.elapsed() >= self.options.registration_timeout =>
+                    {
                         self.state.send_replace(State::NotRegistered(code));
                         return;
                     }
@@ -183,7 +225,9 @@ impl LifecycleTask {
                 }
             };
             let changed = async {
-                while self.trigger(&images.borrow_and_update(), &leader.borrow_and_update()) == trigger {
+                while self.trigger(&images.borrow_and_update(), &leader.borrow_and_update())
+                    == trigger
+                {
                     tokio::select! {
                         Ok(()) = images.changed() => {}
                         Ok(()) = leader.changed() => {}
@@ -196,19 +240,36 @@ impl LifecycleTask {
     }
 
     fn trigger(&self, image: &MetadataImage, leader: &QuorumLeader) -> HeartbeatTrigger {
-        let place = BrokerLocation { listeners: &self.options.registration.listeners, directories: &self.options.registration.directories };
-        HeartbeatTrigger::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || {
-            (self.options.cordoned)()
-        })
+        let place = BrokerLocation {
+            listeners: &self.options.registration.listeners,
+            directories: &self.options.registration.directories,
+        };
+        HeartbeatTrigger::new(
+            (self.controller.node_id(), self.controller.broker_epoch()),
+            place,
+            image,
+            leader,
+            || (self.options.cordoned)(),
+        )
     }
 
     async fn register(&self) -> Result<(), ErrorCode> {
         let id = self.controller.node_id();
-        let response = self.controller.register_broker(self.options.registration.registration_request(id)).await;
+        let response = self
+            .controller
+            .register_broker(self.options.registration.registration_request(id))
+            .await;
         let code = match ErrorCode::from_code(response.error_code) {
             // The controller runs in this process, so the old session's process must be dead.
             ErrorCode::DuplicateBrokerRegistration
-                if self.controller.end_session(EndedBroker { broker_id: id, broker_epoch: None }).await == ErrorCode::None =>
+                if self
+                    .controller
+                    .end_session(EndedBroker {
+                        broker_id: id,
+                        broker_epoch: None,
+                    })
+                    .await
+                    == ErrorCode::None =>
             {
                 return Ok(());
             }
@@ -227,44 +288,74 @@ impl LifecycleTask {
     /// Returns whether another process has since registered with this broker id.
     fn is_replaced(&self) -> bool {
         let image = self.metadata.image();
-        image.cluster.broker(self.controller.node_id()).is_some_and(|registered| registered.epoch > self.controller.broker_epoch())
+        image
+            .cluster
+            .broker(self.controller.node_id())
+            .is_some_and(|registered| registered.epoch > self.controller.broker_epoch())
     }
 
     fn log_registration_failure(&self, code: ErrorCode) {
         let id = self.controller.node_id();
         match code {
             ErrorCode::DuplicateBrokerRegistration => {
-                info!("waiting for the previous session of broker {id} to expire, unless another broker has this id");
+                info!(
+                    "waiting for the previous session of broker {id} to expire, unless another \
+                     broker has this id"
+                );
             }
-            ErrorCode::RequestTimedOut => warn!("broker {id} is not registered yet, because no active controller can be reached"),
+            ErrorCode::RequestTimedOut => warn!(
+                "broker {id} is not registered yet, because no active controller can be reached"
+            ),
             ErrorCode::BrokerIdNotRegistered => warn!("broker {id} waits: {NOT_RESTORED_MESSAGE}"),
-            _ => warn!("the controller refuses to register broker {id}: {}", code.name()),
+            _ => warn!(
+                "the controller refuses to register broker {id}: {}",
+                code.name()
+            ),
         }
     }
 
     /// Sends a heartbeat, and returns how long to wait before the next one.
-    async fn send_heartbeat(&mut self, trigger: &HeartbeatTrigger, current_metadata_offset: i64) -> Duration {
+    async fn send_heartbeat(
+        &mut self,
+        trigger: &HeartbeatTrigger,
+        current_metadata_offset: i64,
+    ) -> Duration {
         let cordoned_log_dirs = trigger.cordoned.clone();
-        let request = BrokerHeartbeatRequest { current_metadata_offset, cordoned_log_dirs, ..self.controller.heartbeat_request() };
+        let request = BrokerHeartbeatRequest {
+            current_metadata_offset,
+            cordoned_log_dirs,
+            ..self.controller.heartbeat_request()
+        };
         let response = self.controller.heartbeat(request).await;
         let code = ErrorCode::from_code(response.error_code);
         let is_unanswered = code == ErrorCode::RequestTimedOut;
-        match (std::mem::replace(&mut self.is_unanswered, is_unanswered), is_unanswered) {
-            (false, true) => warn!("no controller answers the heartbeats of this broker, which may be fenced; check the controllers"),
+        match (
+            std::mem::replace(&mut self.is_unanswered, is_unanswered),
+            is_unanswered,
+        ) {
+            (false, true) => warn!(
+                "no controller answers the heartbeats of this broker, which may be fenced; check \
+                 the controllers"
+            ),
             (true, false) => info!("the controller answers the heartbeats of this broker again"),
             _ => {}
         }
         match code {
             ErrorCode::None if response.is_fenced => FENCED_HEARTBEAT_INTERVAL,
             ErrorCode::None => {
-                self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running);
+                self.state.send_if_modified(|state| {
+                    std::mem::replace(state, State::Running) != State::Running
+                });
                 self.options.heartbeat_interval
             }
             // No controller was reachable. Retry quickly, before the session expires.
             ErrorCode::RequestTimedOut => FENCED_HEARTBEAT_INTERVAL,
             // Another process can take the id before the first heartbeat starts a session.
-            ErrorCode::StaleBrokerEpoch if *self.state.borrow() == State::Starting && self.is_replaced() => {
-                self.state.send_replace(State::NotRegistered(ErrorCode::DuplicateBrokerRegistration));
+            ErrorCode::StaleBrokerEpoch
+                if *self.state.borrow() == State::Starting && self.is_replaced() =>
+            {
+                self.state
+                    .send_replace(State::NotRegistered(ErrorCode::DuplicateBrokerRegistration));
                 self.options.heartbeat_interval
             }
             code => {

@@ -65,9 +65,9 @@ enum SendError {
 impl From<NodeError> for SendError {
     fn from(error: NodeError) -> SendError {
         match error {
-            NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => {
-                SendError::Refused(ErrorCode::UnsupportedVersion)
-            }
+            NodeError::Request(
+                RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. },
+            ) => SendError::Refused(ErrorCode::UnsupportedVersion),
             NodeError::Request(RequestError::Decode { .. } | RequestError::Guarded { .. }) => {
                 SendError::Refused(ErrorCode::UnknownServerError)
             }
@@ -77,7 +77,12 @@ impl From<NodeError> for SendError {
 }
 
 fn log_lost_request(api: Api, leader: i32, reason: &str) {
-    tracing::debug!(api = api.name(), leader, reason, "the controller did not answer, trying again");
+    tracing::debug!(
+        api = api.name(),
+        leader,
+        reason,
+        "the controller did not answer, trying again"
+    );
 }
 
 /// Returns the settings of this node's connections to controllers.
@@ -123,7 +128,11 @@ impl LeaderSearch {
     /// Waits briefly for a leader change. Returns false on timeout or if the quorum has stopped.
     pub(crate) async fn wait(&mut self) -> bool {
         let left = self.deadline.saturating_duration_since(Instant::now());
-        !left.is_zero() && !matches!(timeout(RETRY_BACKOFF.min(left), self.leader.changed()).await, Ok(Err(_)))
+        !left.is_zero()
+            && !matches!(
+                timeout(RETRY_BACKOFF.min(left), self.leader.changed()).await,
+                Ok(Err(_))
+            )
     }
 }
 
@@ -151,11 +160,16 @@ impl ControllerLink {
     /// Returns whether the request may be forwarded. Requests received on a controller listener are
     /// not, because their senders discover the active controller themselves.
     pub(crate) fn may_forward(&self) -> bool {
-        self.client.as_ref().is_none_or(|client| client.listener_kind == ListenerKind::Broker)
+        self.client
+            .as_ref()
+            .is_none_or(|client| client.listener_kind == ListenerKind::Broker)
     }
 
     pub(crate) fn search(&self, time_limit: Option<Duration>) -> LeaderSearch {
-        LeaderSearch { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
+        LeaderSearch {
+            leader: self.leader.clone(),
+            deadline: Instant::now() + time_limit.unwrap_or(self.time_limit),
+        }
     }
 
     /// Waits a limited time for background work of the controller; see [`WaitCircuitBreaker`].
@@ -168,7 +182,11 @@ impl ControllerLink {
     }
 
     /// Returns the active controller's response, or `None` if this node is the active controller.
-    pub(crate) async fn forward<Q: Refuse>(&self, request: &Q, search: &mut LeaderSearch) -> Option<Q::Response> {
+    pub(crate) async fn forward<Q: Refuse>(
+        &self,
+        request: &Q,
+        search: &mut LeaderSearch,
+    ) -> Option<Q::Response> {
         loop {
             let leader = search.leader.borrow_and_update().clone();
             if leader.id == self.node_id {
@@ -178,9 +196,12 @@ impl ControllerLink {
                 return Some(request.refuse(ErrorCode::NotController));
             }
             if let Some((host, port)) = &leader.address {
-                let answered = self.send_to_leader((host, *port), request, &leader, search.deadline).await;
+                let answered = self
+                    .send_to_leader((host, *port), request, &leader, search.deadline)
+                    .await;
                 self.log_send_result(&leader, (host, *port), answered.as_ref().err());
-                self.wait_breaker.set_unreachable(matches!(answered, Err(SendError::Lost(_))));
+                self.wait_breaker
+                    .set_unreachable(matches!(answered, Err(SendError::Lost(_))));
                 match answered {
                     Ok(response) => return Some(response),
                     Err(SendError::Refused(code)) => return Some(request.refuse(code)),
@@ -194,7 +215,12 @@ impl ControllerLink {
     }
 
     /// Logs persistent failures to use the active controller, and the recovery.
-    fn log_send_result(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&SendError>) {
+    fn log_send_result(
+        &self,
+        asked: &QuorumLeader,
+        address: (&str, u16),
+        failure: Option<&SendError>,
+    ) {
         // Do not log failures that a client sees itself, or those of a replaced controller.
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
@@ -208,7 +234,13 @@ impl ControllerLink {
             Some(SendError::Lost(reason)) => reason.as_str(),
             Some(SendError::Refused(code)) => code.name(),
         };
-        known.1.failed(address, format!("this node cannot work with the active controller, node {}: {cause}", asked.id));
+        known.1.failed(
+            address,
+            format!(
+                "this node cannot work with the active controller, node {}: {cause}",
+                asked.id
+            ),
+        );
     }
 
     async fn send_to_leader<Q: Request>(
@@ -226,7 +258,13 @@ impl ControllerLink {
         };
         let mut is_active = true;
         response.each_error_code(&mut |code| is_active &= code != ErrorCode::NotController.code());
-        if is_active { Ok(response) } else { Err(SendError::Lost("it is not the active controller".to_owned())) }
+        if is_active {
+            Ok(response)
+        } else {
+            Err(SendError::Lost(
+                "it is not the active controller".to_owned(),
+            ))
+        }
     }
 
     /// Waits for the deadline or a leader change, and returns it as an error.
@@ -255,25 +293,42 @@ impl ControllerLink {
     }
 
     async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, SendError> {
-        let connection = self.connections.connection(self.connection_purpose(api), host, port).await.map_err(NodeError::from)?;
+        let connection = self
+            .connections
+            .connection(self.connection_purpose(api), host, port)
+            .await
+            .map_err(NodeError::from)?;
         *self.last_connection.lock() = Some(connection.clone());
         Ok(connection)
     }
 
-    async fn exchange<Q: Request>(&self, address: (&str, u16), request: &Q) -> Result<Q::Response, SendError> {
+    async fn exchange<Q: Request>(
+        &self,
+        address: (&str, u16),
+        request: &Q,
+    ) -> Result<Q::Response, SendError> {
         let connection = self.connect(Q::API, address).await?;
         let Some(client) = &self.client else {
-            return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
+            return Ok(connection
+                .send_within(request, self.response_limit)
+                .await
+                .map_err(NodeError::from)?);
         };
         // Forward at the client's version. Derived requests use the highest common version.
         let version = match client.api == Q::API {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
-        let sealed = envelope::wrap_request(client, request, version).map_err(|_| SendError::Refused(ErrorCode::UnknownServerError))?;
-        let response = connection.send_within(&sealed, self.response_limit).await.map_err(NodeError::from)?;
+        let sealed = envelope::wrap_request(client, request, version)
+            .map_err(|_| SendError::Refused(ErrorCode::UnknownServerError))?;
+        let response = connection
+            .send_within(&sealed, self.response_limit)
+            .await
+            .map_err(NodeError::from)?;
         envelope::decode_response::<Q>(response, version).map_err(|code| match code {
-            ErrorCode::NotController => SendError::Lost("it is not the active controller".to_owned()),
+            ErrorCode::NotController => {
+                SendError::Lost("it is not the active controller".to_owned())
+            }
             code => SendError::Refused(code),
         })
     }
@@ -281,37 +336,79 @@ impl ControllerLink {
     /// Returns the remote controller's supported versions of an API, if known.
     pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
         let connection = self.last_connection.lock();
-        let connection = connection.as_ref().filter(|_| self.leader.borrow().id != self.node_id)?;
-        Some(connection.served().range_of(key).unwrap_or(VersionRange::new(0, -1)))
+        let connection = connection
+            .as_ref()
+            .filter(|_| self.leader.borrow().id != self.node_id)?;
+        Some(
+            connection
+                .served()
+                .range_of(key)
+                .unwrap_or(VersionRange::new(0, -1)),
+        )
     }
 
     /// Waits until this node has published all committed metadata, for read-your-writes
     /// consistency.
     pub(crate) async fn catch_up(&self) {
-        if timeout(METADATA_CATCH_UP_TIMEOUT, self.read_committed()).await.is_err() {
-            tracing::warn!("this node lags behind the active controller; a client may not see its own change yet");
+        if timeout(METADATA_CATCH_UP_TIMEOUT, self.read_committed())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "this node lags behind the active controller; a client may not see its own change \
+                 yet"
+            );
         }
     }
 
     /// Fetches the controller's committed offset, and waits until it is published locally.
     pub(crate) async fn read_committed(&self) -> ErrorCode {
         let leader = self.leader.borrow().clone();
-        let Some((host, port)) = &leader.address else { return ErrorCode::NotController };
-        let partition = describe_quorum_request::PartitionData { partition_index: 0, ..Default::default() };
+        let Some((host, port)) = &leader.address else {
+            return ErrorCode::NotController;
+        };
+        let partition = describe_quorum_request::PartitionData {
+            partition_index: 0,
+            ..Default::default()
+        };
         let topic = describe_quorum_request::TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),
             partitions: vec![partition],
             ..Default::default()
         };
-        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        let Ok(response) = self.connections.call(Purpose::Changes, (host, *port), &request, self.response_limit).await else {
+        let request = DescribeQuorumRequest {
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let Ok(response) = self
+            .connections
+            .call(
+                Purpose::Changes,
+                (host, *port),
+                &request,
+                self.response_limit,
+            )
+            .await
+        else {
             return ErrorCode::NetworkException;
         };
-        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-        let Some(partition) = partition else { return ErrorCode::from_code(response.error_code) };
+        let partition = response
+            .topics
+            .first()
+            .and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition else {
+            return ErrorCode::from_code(response.error_code);
+        };
         let mut published = self.published_offset.clone();
-        let is_published =
-            partition.high_watermark >= 0 && published.wait_for(|&offset| offset + 1 >= partition.high_watermark).await.is_ok();
-        if is_published { ErrorCode::from_code(partition.error_code) } else { ErrorCode::NotController }
+        let is_published = partition.high_watermark >= 0
+            && published
+                .wait_for(|&offset| offset + 1 >= partition.high_watermark)
+                .await
+                .is_ok();
+        if is_published {
+            ErrorCode::from_code(partition.error_code)
+        } else {
+            ErrorCode::NotController
+        }
     }
 }

@@ -24,10 +24,16 @@ pub(crate) struct MockRequest {
 impl MockRequest {
     /// Responds to the request if it has type `Q`.
     pub(crate) fn on<Q: Request>(&mut self, answer: impl FnOnce(Q) -> Q::Response) {
-        let RequestHeader { request_api_key, request_api_version: version, correlation_id, .. } = self.header;
+        let RequestHeader {
+            request_api_key,
+            request_api_version: version,
+            correlation_id,
+            ..
+        } = self.header;
         if request_api_key == Q::API.code() {
             let request = Q::decode(&mut self.body.clone(), version).expect("a request");
-            let frame = encode_response(correlation_id, Q::KEY, &answer(request), version).expect("encodes");
+            let frame = encode_response(correlation_id, Q::KEY, &answer(request), version)
+                .expect("encodes");
             self.response = Some(frame.to_bytes());
         }
     }
@@ -40,8 +46,13 @@ pub(crate) struct Mock {
 }
 
 impl Mock {
-    pub(crate) async fn start(id: i32, answer: impl Fn(&mut MockRequest) + Clone + Send + Sync + 'static) -> Mock {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+    pub(crate) async fn start(
+        id: i32,
+        answer: impl Fn(&mut MockRequest) + Clone + Send + Sync + 'static,
+    ) -> Mock {
+        let listener = TcpListener::bind(("127.0.0.1", 0))
+            .await
+            .expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let mut accepting = JoinSet::new();
         accepting.spawn(async move {
@@ -51,7 +62,14 @@ impl Mock {
                 connections.spawn(async move { drop(serve(stream, answer).await) });
             }
         });
-        Mock { leader: QuorumLeader { id, epoch: id, address: Some(("127.0.0.1".to_owned(), port)) }, _accepting: accepting }
+        Mock {
+            leader: QuorumLeader {
+                id,
+                epoch: id,
+                address: Some(("127.0.0.1".to_owned(), port)),
+            },
+            _accepting: accepting,
+        }
     }
 }
 
@@ -62,13 +80,25 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut MockRequest)) -> std:
         stream.read_exact(&mut frame).await?;
         let mut body = Reader::new(Bytes::from(frame));
         let header = decode_request_header(&mut body).expect("a header");
-        let mut asked = MockRequest { header, body, response: None, stalls: false };
-        asked.on(|_: ApiVersionsRequest| ApiVersionsResponse { api_keys: supported_api_versions(), ..Default::default() });
+        let mut asked = MockRequest {
+            header,
+            body,
+            response: None,
+            stalls: false,
+        };
+        asked.on(|_: ApiVersionsRequest| ApiVersionsResponse {
+            api_keys: supported_api_versions(),
+            ..Default::default()
+        });
         answer(&mut asked);
         if asked.stalls {
-            return tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop);
+            return tokio::io::copy(&mut stream, &mut tokio::io::sink())
+                .await
+                .map(drop);
         }
-        let Some(response) = asked.response else { return Ok(()) };
+        let Some(response) = asked.response else {
+            return Ok(());
+        };
         stream.write_all(&response).await?;
     }
 }
@@ -77,7 +107,12 @@ fn supported_api_versions() -> Vec<ApiVersion> {
     let controllers = Api::all().filter(|key| key.on_controller_listener());
     let version = |key: Api| {
         let versions = key.versions();
-        ApiVersion { api_key: key.code(), min_version: versions.min, max_version: versions.max, ..Default::default() }
+        ApiVersion {
+            api_key: key.code(),
+            min_version: versions.min,
+            max_version: versions.max,
+            ..Default::default()
+        }
     };
     controllers.map(version).collect()
 }

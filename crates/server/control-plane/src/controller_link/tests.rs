@@ -34,7 +34,15 @@ struct Node {
 
 fn node(leader: &QuorumLeader) -> Node {
     let (leader, published) = (watch::Sender::new(leader.clone()), watch::Sender::new(0));
-    Node { controller: ControllerHandle::with_remote_controller(1, leader.subscribe(), published.subscribe()), leader, published }
+    Node {
+        controller: ControllerHandle::with_remote_controller(
+            1,
+            leader.subscribe(),
+            published.subscribe(),
+        ),
+        leader,
+        published,
+    }
 }
 
 fn context(listener_kind: ListenerKind) -> RequestContext {
@@ -48,7 +56,10 @@ fn context(listener_kind: ListenerKind) -> RequestContext {
         listener_name: "PLAINTEXT".into(),
         listener_kind,
         served_apis: &[],
-        principal: Arc::new(Principal { principal_type: "User".to_owned(), name: "alice".to_owned() }),
+        principal: Arc::new(Principal {
+            principal_type: "User".to_owned(),
+            name: "alice".to_owned(),
+        }),
         security_protocol: crate::config::SecurityProtocol::Plaintext,
         token_authenticated: false,
         connection: Arc::default(),
@@ -60,17 +71,33 @@ fn context(listener_kind: ListenerKind) -> RequestContext {
 }
 
 fn create_topics_request(name: &str) -> CreateTopicsRequest {
-    CreateTopicsRequest { topics: vec![CreatableTopic { name: name.to_owned(), ..Default::default() }], ..Default::default() }
+    CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: name.to_owned(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
 }
 
 fn create_topics_response(request: &CreateTopicsRequest, code: ErrorCode) -> CreateTopicsResponse {
-    let topics =
-        request.topics.iter().map(|it| CreatableTopicResult { name: it.name.clone(), error_code: code.code(), ..Default::default() });
-    CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
+    let topics = request.topics.iter().map(|it| CreatableTopicResult {
+        name: it.name.clone(),
+        error_code: code.code(),
+        ..Default::default()
+    });
+    CreateTopicsResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    }
 }
 
 fn error_codes(response: &CreateTopicsResponse) -> Vec<ErrorCode> {
-    response.topics.iter().map(|topic| ErrorCode::from_code(topic.error_code)).collect()
+    response
+        .topics
+        .iter()
+        .map(|topic| ErrorCode::from_code(topic.error_code))
+        .collect()
 }
 
 #[tokio::test]
@@ -80,21 +107,49 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
         let committed = Arc::clone(&committed);
         Mock::start(2, move |asked: &mut MockRequest| {
             asked.on(|request: EnvelopeRequest| {
-                let client = envelope::original_client(&context(ListenerKind::Controller), &request).expect("a client");
-                assert_eq!((client.principal.to_string().as_str(), client.address.ip().to_string().as_str()), ("User:alice", "10.1.2.3"));
+                let client =
+                    envelope::original_client(&context(ListenerKind::Controller), &request)
+                        .expect("a client");
+                assert_eq!(
+                    (
+                        client.principal.to_string().as_str(),
+                        client.address.ip().to_string().as_str()
+                    ),
+                    ("User:alice", "10.1.2.3")
+                );
                 let mut reader = Reader::new(request.request_data);
                 let header = decode_request_header(&mut reader).expect("a header");
-                assert_eq!((header.request_api_version, header.client_id.as_deref()), (5, Some("me")), "as the client has sent it");
+                assert_eq!(
+                    (header.request_api_version, header.client_id.as_deref()),
+                    (5, Some("me")),
+                    "as the client has sent it"
+                );
                 let request = CreateTopicsRequest::decode(&mut reader, 5).expect("a request");
-                let frame =
-                    encode_response(header.correlation_id, ApiKey::CreateTopics, &create_topics_response(&request, ErrorCode::None), 5);
-                EnvelopeResponse { response_data: Some(frame.expect("encodes").to_bytes().slice(4..)), ..Default::default() }
+                let frame = encode_response(
+                    header.correlation_id,
+                    ApiKey::CreateTopics,
+                    &create_topics_response(&request, ErrorCode::None),
+                    5,
+                );
+                EnvelopeResponse {
+                    response_data: Some(frame.expect("encodes").to_bytes().slice(4..)),
+                    ..Default::default()
+                }
             });
             asked.on(|_: DescribeQuorumRequest| {
                 committed.notify_one();
-                let partition = describe_quorum_response::PartitionData { high_watermark: 8, ..Default::default() };
-                let topic = describe_quorum_response::TopicData { partitions: vec![partition], ..Default::default() };
-                DescribeQuorumResponse { topics: vec![topic], ..Default::default() }
+                let partition = describe_quorum_response::PartitionData {
+                    high_watermark: 8,
+                    ..Default::default()
+                };
+                let topic = describe_quorum_response::TopicData {
+                    partitions: vec![partition],
+                    ..Default::default()
+                };
+                DescribeQuorumResponse {
+                    topics: vec![topic],
+                    ..Default::default()
+                }
             });
         })
     };
@@ -109,9 +164,16 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
         node.published.send_replace(7);
     };
     let create = async {
-        let response = node.controller.on_behalf_of(&context(ListenerKind::Broker)).create_topics(create_topics_request("a"), None).await;
+        let response = node
+            .controller
+            .on_behalf_of(&context(ListenerKind::Broker))
+            .create_topics(create_topics_request("a"), None)
+            .await;
         assert_eq!(error_codes(&response), [ErrorCode::None]);
-        assert!(is_published.load(Ordering::SeqCst), "the answer came too early");
+        assert!(
+            is_published.load(Ordering::SeqCst),
+            "the answer came too early"
+        );
     };
     tokio::join!(create, publish);
 }
@@ -119,20 +181,32 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
 #[tokio::test]
 async fn a_request_finds_the_next_leader() {
     let old = Mock::start(2, |asked: &mut MockRequest| {
-        asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::NotController))
+        asked.on(|request: CreateTopicsRequest| {
+            create_topics_response(&request, ErrorCode::NotController)
+        })
     })
     .await;
     let new = Mock::start(3, |asked: &mut MockRequest| {
-        asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::TopicAlreadyExists));
+        asked.on(|request: CreateTopicsRequest| {
+            create_topics_response(&request, ErrorCode::TopicAlreadyExists)
+        });
     });
     let new = new.await;
     let node = node(&old.leader);
     let elected = async {
-        node.leader.send_replace(QuorumLeader { id: -1, epoch: 3, address: None });
+        node.leader.send_replace(QuorumLeader {
+            id: -1,
+            epoch: 3,
+            address: None,
+        });
         tokio::task::yield_now().await;
         node.leader.send_replace(new.leader.clone());
     };
-    let (response, ()) = tokio::join!(node.controller.create_topics(create_topics_request("a"), None), elected);
+    let (response, ()) = tokio::join!(
+        node.controller
+            .create_topics(create_topics_request("a"), None),
+        elected
+    );
     assert_eq!(error_codes(&response), [ErrorCode::TopicAlreadyExists]);
 }
 
@@ -141,18 +215,36 @@ async fn the_link_reconnects_after_a_disconnect() {
     let count = Arc::new(AtomicUsize::new(0));
     let mock = Mock::start(2, move |asked: &mut MockRequest| {
         if count.fetch_add(1, Ordering::SeqCst) > 3 {
-            asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::TopicAlreadyExists));
+            asked.on(|request: CreateTopicsRequest| {
+                create_topics_response(&request, ErrorCode::TopicAlreadyExists)
+            });
         }
     });
     let mock = mock.await;
-    let response = node(&mock.leader).controller.create_topics(create_topics_request("a"), None).await;
+    let response = node(&mock.leader)
+        .controller
+        .create_topics(create_topics_request("a"), None)
+        .await;
     assert_eq!(error_codes(&response), [ErrorCode::TopicAlreadyExists]);
 }
 
 #[tokio::test]
 async fn a_request_times_out_without_a_leader() {
-    let node = node(&QuorumLeader { id: -1, epoch: 1, address: None });
-    let response = node.controller.create_topics(CreateTopicsRequest { timeout_ms: 30, ..create_topics_request("a") }, None).await;
+    let node = node(&QuorumLeader {
+        id: -1,
+        epoch: 1,
+        address: None,
+    });
+    let response = node
+        .controller
+        .create_topics(
+            CreateTopicsRequest {
+                timeout_ms: 30,
+                ..create_topics_request("a")
+            },
+            None,
+        )
+        .await;
     assert_eq!(error_codes(&response), [ErrorCode::RequestTimedOut]);
 }
 
@@ -162,8 +254,17 @@ async fn a_controller_does_not_forward_what_its_own_listener_gets() {
         asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::None))
     })
     .await;
-    let controller = node(&mock.leader).controller.on_behalf_of(&context(ListenerKind::Controller));
-    assert_eq!(error_codes(&controller.create_topics(create_topics_request("a"), None).await), [ErrorCode::NotController]);
+    let controller = node(&mock.leader)
+        .controller
+        .on_behalf_of(&context(ListenerKind::Controller));
+    assert_eq!(
+        error_codes(
+            &controller
+                .create_topics(create_topics_request("a"), None)
+                .await
+        ),
+        [ErrorCode::NotController]
+    );
 }
 
 #[test]
@@ -172,12 +273,33 @@ fn an_envelope_carries_only_what_brokers_forward() {
     let error = |request: EnvelopeRequest| envelope::original_client(&ctx, &request).err();
     let sealed = envelope::wrap_request(&ctx, &create_topics_request("a"), 5).expect("encodes");
     assert_eq!(error(sealed.clone()), None);
-    assert_eq!(error(envelope::wrap_request(&ctx, &MetadataRequest::default(), 9).expect("encodes")), Some(ErrorCode::InvalidRequest));
-    assert_eq!(error(EnvelopeRequest { request_data: Default::default(), ..sealed.clone() }), Some(ErrorCode::UnsupportedVersion));
-    assert_eq!(error(EnvelopeRequest { client_host_address: vec![1, 2, 3].into(), ..sealed.clone() }), Some(ErrorCode::InvalidRequest));
+    assert_eq!(
+        error(envelope::wrap_request(&ctx, &MetadataRequest::default(), 9).expect("encodes")),
+        Some(ErrorCode::InvalidRequest)
+    );
+    assert_eq!(
+        error(EnvelopeRequest {
+            request_data: Default::default(),
+            ..sealed.clone()
+        }),
+        Some(ErrorCode::UnsupportedVersion)
+    );
+    assert_eq!(
+        error(EnvelopeRequest {
+            client_host_address: vec![1, 2, 3].into(),
+            ..sealed.clone()
+        }),
+        Some(ErrorCode::InvalidRequest)
+    );
     for principal in [None, Some(vec![0].into()), Some(vec![0, 9, 1].into())] {
-        let request = EnvelopeRequest { request_principal: principal, ..sealed.clone() };
-        assert_eq!(error(request), Some(ErrorCode::PrincipalDeserializationFailure));
+        let request = EnvelopeRequest {
+            request_principal: principal,
+            ..sealed.clone()
+        };
+        assert_eq!(
+            error(request),
+            Some(ErrorCode::PrincipalDeserializationFailure)
+        );
     }
 }
 
@@ -193,7 +315,14 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
             *offset += 1;
             let mut delta = MetadataDelta::new(metadata.image());
             delta.replay(&record).expect("a valid record");
-            metadata.publish(&delta, &Arc::new(delta.apply(Provenance { offset: *offset, epoch: 1, timestamp_ms: 0 })));
+            metadata.publish(
+                &delta,
+                &Arc::new(delta.apply(Provenance {
+                    offset: *offset,
+                    epoch: 1,
+                    timestamp_ms: 0,
+                })),
+            );
         }
     };
     let mock = {
@@ -201,19 +330,38 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
         Mock::start(2, move |asked: &mut MockRequest| {
             asked.on(|request: BrokerRegistrationRequest| {
                 if registrations.fetch_add(1, Ordering::SeqCst) == 0 {
-                    return BrokerRegistrationResponse { error_code: ErrorCode::DuplicateBrokerRegistration.code(), ..Default::default() };
+                    return BrokerRegistrationResponse {
+                        error_code: ErrorCode::DuplicateBrokerRegistration.code(),
+                        ..Default::default()
+                    };
                 }
-                let record = RegisterBrokerRecord { broker_id: request.broker_id, broker_epoch: 40, fenced: true, ..Default::default() };
+                let record = RegisterBrokerRecord {
+                    broker_id: request.broker_id,
+                    broker_epoch: 40,
+                    fenced: true,
+                    ..Default::default()
+                };
                 write(record.into());
-                BrokerRegistrationResponse { broker_epoch: 40, ..Default::default() }
+                BrokerRegistrationResponse {
+                    broker_epoch: 40,
+                    ..Default::default()
+                }
             });
             asked.on(|request: BrokerHeartbeatRequest| {
                 assert_eq!((request.broker_id, request.broker_epoch), (1, 40));
                 log.lock().push(request.want_shut_down);
-                let wait_until_unfenced =
-                    BrokerRegistrationChangeRecord { broker_id: 1, broker_epoch: 40, fenced: -1, ..Default::default() };
+                let wait_until_unfenced = BrokerRegistrationChangeRecord {
+                    broker_id: 1,
+                    broker_epoch: 40,
+                    fenced: -1,
+                    ..Default::default()
+                };
                 write(wait_until_unfenced.into());
-                BrokerHeartbeatResponse { is_fenced: false, should_shut_down: request.want_shut_down, ..Default::default() }
+                BrokerHeartbeatResponse {
+                    is_fenced: false,
+                    should_shut_down: request.want_shut_down,
+                    ..Default::default()
+                }
             });
         })
     };
@@ -241,7 +389,14 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
 
     let heartbeats = || log.lock().len();
     let before = heartbeats();
-    write(RegisterBrokerRecord { broker_id: 3, in_controlled_shutdown: true, ..Default::default() }.into());
+    write(
+        RegisterBrokerRecord {
+            broker_id: 3,
+            in_controlled_shutdown: true,
+            ..Default::default()
+        }
+        .into(),
+    );
     while heartbeats() == before {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -262,7 +417,18 @@ async fn a_silent_connection_is_closed_even_after_its_caller_gave_up() {
     });
     let mock = mock.await;
     // The request timeout is much shorter than the connection's response timeout.
-    let controller = node(&mock.leader).controller.with_timeouts(Duration::from_millis(100), Duration::from_millis(500));
-    let answered = async { while controller.heartbeat(controller.heartbeat_request()).await.error_code != ErrorCode::None.code() {} };
-    tokio::time::timeout(Duration::from_secs(20), answered).await.expect("a heartbeat goes over a new connection");
+    let controller = node(&mock.leader)
+        .controller
+        .with_timeouts(Duration::from_millis(100), Duration::from_millis(500));
+    let answered = async {
+        while controller
+            .heartbeat(controller.heartbeat_request())
+            .await
+            .error_code
+            != ErrorCode::None.code()
+        {}
+    };
+    tokio::time::timeout(Duration::from_secs(20), answered)
+        .await
+        .expect("a heartbeat goes over a new connection");
 }

@@ -102,19 +102,30 @@ impl ControllerParameters {
         let activation = controller.activation_records(&self.bootstrap);
         let decision = Decision::from_activation(&controller, &activation);
         let mut active = ActiveController::new(controller, clock, leadership.epoch, self.intervals);
-        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active
+            .decisions
+            .extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append(activation, usize::MAX, log)?;
         let reconciled = active.controller.reconcile_backups();
         let decision = Decision::from_restored_configs(&active.controller, &reconciled);
-        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active
+            .decisions
+            .extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append_in_batches(reconciled, MAX_CONFIGS_PER_SPLIT_BATCH, usize::MAX, log)?;
         active.append(active.controller.user_revocation_records(), usize::MAX, log)?;
         active.append(active.controller.user_import_records(), usize::MAX, log)?;
         // An old metadata.version rejects controller registrations, which is harmless.
-        active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;
+        active.execute(
+            &self.registration.clone().into(),
+            &mut unlimited,
+            usize::MAX,
+            log,
+        )?;
         let elections = active.controller.missed_election_records();
         let decision = Decision::from_missed_elections(&active.controller, &elections);
-        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active
+            .decisions
+            .extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append_in_batches(elections, MAX_RECORDS_PER_SPLIT_BATCH, usize::MAX, log)?;
         Ok(active)
     }
@@ -146,11 +157,16 @@ impl ControllerState {
     pub(super) fn take_committed(&mut self, high_watermark: i64) -> CommittedWork {
         match self {
             ControllerState::Active(active) => active.take_committed(high_watermark),
-            ControllerState::Elected { epoch, epoch_start_offset, is_image_awaited }
-                if !*is_image_awaited && high_watermark > *epoch_start_offset =>
-            {
+            ControllerState::Elected {
+                epoch,
+                epoch_start_offset,
+                is_image_awaited,
+            } if !*is_image_awaited && high_watermark > *epoch_start_offset => {
                 *is_image_awaited = true;
-                CommittedWork { awaited_in: Some(*epoch), ..CommittedWork::default() }
+                CommittedWork {
+                    awaited_in: Some(*epoch),
+                    ..CommittedWork::default()
+                }
             }
             _ => CommittedWork::default(),
         }
@@ -176,7 +192,12 @@ pub(super) struct ActiveController {
 }
 
 impl ActiveController {
-    fn new(controller: Controller, clock: Arc<dyn Clock>, epoch: i32, intervals: PeriodicTaskIntervals) -> ActiveController {
+    fn new(
+        controller: Controller,
+        clock: Arc<dyn Clock>,
+        epoch: i32,
+        intervals: PeriodicTaskIntervals,
+    ) -> ActiveController {
         let now = clock.monotonic_ms();
         ActiveController {
             controller,
@@ -194,9 +215,21 @@ impl ActiveController {
     }
 
     /// Executes an operation. A rejection is sent at once, a response after the commit.
-    pub(super) fn serve(&mut self, submitted: SubmittedOperation, log: &mut MetadataLog) -> Result<(), QuorumError> {
-        let SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply } = submitted;
-        let refusal = if deadline_ms.is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms) {
+    pub(super) fn serve(
+        &mut self,
+        submitted: SubmittedOperation,
+        log: &mut MetadataLog,
+    ) -> Result<(), QuorumError> {
+        let SubmittedOperation {
+            operation,
+            quota,
+            deadline_ms,
+            awaits_publication,
+            reply,
+        } = submitted;
+        let refusal = if deadline_ms
+            .is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms)
+        {
             ErrorCode::RequestTimedOut
         } else {
             let executed = match quota {
@@ -206,7 +239,14 @@ impl ActiveController {
             match executed {
                 // Even a read-only response must wait, because it may reflect uncommitted records.
                 Ok(response) => {
-                    self.responses.push_back((log.end_offset(), WaitingResponse { response, awaits_publication, reply }));
+                    self.responses.push_back((
+                        log.end_offset(),
+                        WaitingResponse {
+                            response,
+                            awaits_publication,
+                            reply,
+                        },
+                    ));
                     return Ok(());
                 }
                 Err(QuorumError::Log(RaftLogError::Full(_))) => ErrorCode::KafkaStorageError,
@@ -218,7 +258,11 @@ impl ActiveController {
                 Err(error) => return Err(error),
             }
         };
-        tracing::debug!(operation = operation.name(), error = refusal.name(), "refused");
+        tracing::debug!(
+            operation = operation.name(),
+            error = refusal.name(),
+            "refused"
+        );
         // The send fails harmlessly if the client has disconnected.
         let _ = reply.send(Err(refusal));
         Ok(())
@@ -238,10 +282,20 @@ impl ActiveController {
         self.controller.set_time(self.clock.monotonic_ms());
         let ControllerResult { records, response } = self.controller.execute(operation, quota);
         if !records.is_empty() {
-            tracing::debug!(operation = operation.name(), records = records.len(), offset = log.end_offset(), "appending");
+            tracing::debug!(
+                operation = operation.name(),
+                records = records.len(),
+                offset = log.end_offset(),
+                "appending"
+            );
         }
-        let decision = Decision::of(&self.controller, operation, &records).map(|decision| (log.end_offset(), decision));
-        let together = if may_span_batches(operation) { MAX_RECORDS_PER_SPLIT_BATCH } else { usize::MAX };
+        let decision = Decision::of(&self.controller, operation, &records)
+            .map(|decision| (log.end_offset(), decision));
+        let together = if may_span_batches(operation) {
+            MAX_RECORDS_PER_SPLIT_BATCH
+        } else {
+            usize::MAX
+        };
         self.append_in_batches(records, together, max_batch_bytes, log)?;
         self.decisions.extend(decision);
         Ok(response)
@@ -257,7 +311,11 @@ impl ActiveController {
     ) -> Result<(), QuorumError> {
         let mut records = records.into_iter();
         while !records.as_slice().is_empty() {
-            self.append(records.by_ref().take(together).collect(), max_batch_bytes, log)?;
+            self.append(
+                records.by_ref().take(together).collect(),
+                max_batch_bytes,
+                log,
+            )?;
         }
         Ok(())
     }
@@ -272,26 +330,50 @@ impl ActiveController {
         if records.is_empty() {
             return Ok(());
         }
-        let (base_offset, epoch, timestamp_ms) = (log.end_offset(), self.epoch, self.clock.now_ms());
+        let (base_offset, epoch, timestamp_ms) =
+            (log.end_offset(), self.epoch, self.clock.now_ms());
         let values: Result<Vec<_>, _> = records.iter().map(VersionedRecord::to_value).collect();
-        let batch = data_batch(base_offset, epoch, timestamp_ms, values.map_err(QuorumError::Unwritable)?)?;
+        let batch = data_batch(
+            base_offset,
+            epoch,
+            timestamp_ms,
+            values.map_err(QuorumError::Unwritable)?,
+        )?;
         if batch.len() > max_batch_bytes {
-            return Err(QuorumError::BatchTooLarge { size_bytes: batch.len() });
+            return Err(QuorumError::BatchTooLarge {
+                size_bytes: batch.len(),
+            });
         }
         log.append_as_leader(&batch, epoch)?;
-        let records: Vec<MetadataRecord> = records.into_iter().map(|record| record.record).collect();
+        let records: Vec<MetadataRecord> =
+            records.into_iter().map(|record| record.record).collect();
         let replayed = self.controller.replay(base_offset, &records);
-        replayed.map_err(|source| QuorumError::Replay { offset: base_offset, source })?;
+        replayed.map_err(|source| QuorumError::Replay {
+            offset: base_offset,
+            source,
+        })?;
         self.last_append_ms = self.clock.monotonic_ms();
-        self.uncommitted.push_back(ReplayedBatch { base_offset, epoch, timestamp_ms, size_bytes: batch.len() as u64, records });
+        self.uncommitted.push_back(ReplayedBatch {
+            base_offset,
+            epoch,
+            timestamp_ms,
+            size_bytes: batch.len() as u64,
+            records,
+        });
         Ok(())
     }
 
     /// Returns when [`ActiveController::tick`] is due, in monotonic milliseconds. `has_followers`
     /// is true if other nodes replicate the log.
     pub(super) fn next_deadline_ms(&self, has_followers: bool) -> u64 {
-        let fencing = self.controller.next_session_expiry_ms().map_or(u64::MAX, |expiry_ms| expiry_ms.max(self.next_fencing_ms));
-        fencing.min(self.next_balance_ms).min(self.next_unclean_election_ms).min(self.next_no_op_ms(has_followers))
+        let fencing = self
+            .controller
+            .next_session_expiry_ms()
+            .map_or(u64::MAX, |expiry_ms| expiry_ms.max(self.next_fencing_ms));
+        fencing
+            .min(self.next_balance_ms)
+            .min(self.next_unclean_election_ms)
+            .min(self.next_no_op_ms(has_followers))
     }
 
     fn next_no_op_ms(&self, has_followers: bool) -> u64 {
@@ -302,10 +384,19 @@ impl ActiveController {
     }
 
     /// Runs the periodic tasks that are due.
-    pub(super) fn tick(&mut self, has_followers: bool, log: &mut MetadataLog) -> Result<(), QuorumError> {
+    pub(super) fn tick(
+        &mut self,
+        has_followers: bool,
+        log: &mut MetadataLog,
+    ) -> Result<(), QuorumError> {
         let now = self.clock.monotonic_ms();
         self.controller.set_time(now);
-        if now >= self.next_fencing_ms && self.controller.next_session_expiry_ms().is_some_and(|expiry_ms| now >= expiry_ms) {
+        if now >= self.next_fencing_ms
+            && self
+                .controller
+                .next_session_expiry_ms()
+                .is_some_and(|expiry_ms| now >= expiry_ms)
+        {
             let has_more = self.run_periodic(PeriodicTask::FenceStaleBroker, log)?;
             self.next_fencing_ms = now + if has_more { 0 } else { DISK_FULL_RETRY_MS };
         }
@@ -317,18 +408,30 @@ impl ActiveController {
         }
         if now >= self.next_unclean_election_ms {
             let has_more = self.run_periodic(PeriodicTask::ElectUncleanLeaders, log)?;
-            self.next_unclean_election_ms = now.saturating_add(if has_more { 0 } else { self.intervals.unclean_election_ms });
+            self.next_unclean_election_ms = now.saturating_add(if has_more {
+                0
+            } else {
+                self.intervals.unclean_election_ms
+            });
         }
         if now >= self.next_no_op_ms(has_followers) {
             // The NoOpRecord lets followers verify that they are still replicating (KIP-835).
             self.last_append_ms = now;
-            ignore_disk_full(self.append(vec![VersionedRecord::new(NoOpRecord::default(), 0)], usize::MAX, log))?;
+            ignore_disk_full(self.append(
+                vec![VersionedRecord::new(NoOpRecord::default(), 0)],
+                usize::MAX,
+                log,
+            ))?;
         }
         Ok(())
     }
 
     /// Runs one pass of a periodic task. Returns whether the next pass should follow at once.
-    fn run_periodic(&mut self, task: PeriodicTask, log: &mut MetadataLog) -> Result<bool, QuorumError> {
+    fn run_periodic(
+        &mut self,
+        task: PeriodicTask,
+        log: &mut MetadataLog,
+    ) -> Result<bool, QuorumError> {
         match self.execute(&Operation::Periodic(task), &mut unlimited, usize::MAX, log) {
             Ok(response) => Ok(response == OperationResponse::Periodic(true)),
             // The disk is full, so retry at the task's next interval.
@@ -339,13 +442,35 @@ impl ActiveController {
 
     /// Takes the committed batches and their responses, and logs their decisions.
     fn take_committed(&mut self, high_watermark: i64) -> CommittedWork {
-        let decisions = self.decisions.iter().take_while(|(offset, _)| *offset < high_watermark).count();
-        self.decisions.drain(..decisions).for_each(|(offset, decision)| decision.log(offset));
-        let batches = self.uncommitted.iter().take_while(|batch| batch.base_offset < high_watermark).count();
-        let responses = self.responses.iter().take_while(|(end_offset, _)| *end_offset <= high_watermark).count();
+        let decisions = self
+            .decisions
+            .iter()
+            .take_while(|(offset, _)| *offset < high_watermark)
+            .count();
+        self.decisions
+            .drain(..decisions)
+            .for_each(|(offset, decision)| decision.log(offset));
+        let batches = self
+            .uncommitted
+            .iter()
+            .take_while(|batch| batch.base_offset < high_watermark)
+            .count();
+        let responses = self
+            .responses
+            .iter()
+            .take_while(|(end_offset, _)| *end_offset <= high_watermark)
+            .count();
         let batches = self.uncommitted.drain(..batches).collect();
-        let responses = self.responses.drain(..responses).map(|(_, response)| response).collect();
-        CommittedWork { batches, responses, awaited_in: None }
+        let responses = self
+            .responses
+            .drain(..responses)
+            .map(|(_, response)| response)
+            .collect();
+        CommittedWork {
+            batches,
+            responses,
+            awaited_in: None,
+        }
     }
 
     /// Stops the controller, and fails all pending operations with `error`.
@@ -355,7 +480,8 @@ impl ActiveController {
             tracing::info!(
                 decisions,
                 offset,
-                "the controller is resigning with uncommitted records; the next controller may still commit them"
+                "the controller is resigning with uncommitted records; the next controller may \
+                 still commit them"
             );
         }
         for (_, WaitingResponse { reply, .. }) in self.responses {

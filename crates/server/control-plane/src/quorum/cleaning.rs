@@ -19,7 +19,11 @@ pub(super) fn delete_old_snapshots(
 ) -> Result<(), QuorumError> {
     let mut stored = Vec::new();
     for (id, size_bytes) in snapshots.list()? {
-        stored.push(StoredSnapshot { id, size_bytes, last_timestamp_ms: 0 });
+        stored.push(StoredSnapshot {
+            id,
+            size_bytes,
+            last_timestamp_ms: 0,
+        });
     }
     while let [oldest, next, ..] = &mut stored[..] {
         oldest.last_timestamp_ms = match snapshots.last_contained_log_timestamp_ms(oldest.id) {
@@ -62,25 +66,42 @@ mod tests {
     }
 
     fn log_with_clock(dir: &Path, clock: Arc<dyn Clock>) -> (MetadataLog, SnapshotFiles) {
-        let config = MetadataLogConfig { segment_bytes: 4600, ..MetadataLogConfig::default() };
+        let config = MetadataLogConfig {
+            segment_bytes: 4600,
+            ..MetadataLogConfig::default()
+        };
         let mut log = MetadataLog::open(dir, 0, &config, clock).expect("opened");
         for offset in 0..40 {
-            let batch = data_batch(offset, 1, offset * 1000, [Bytes::from(vec![0; 1000])]).expect("a batch");
+            let batch = data_batch(offset, 1, offset * 1000, [Bytes::from(vec![0; 1000])])
+                .expect("a batch");
             log.append_as_follower(&batch).expect("appended");
         }
         log.flush().expect("flushed");
         log.note_high_watermark(40);
         let snapshots = SnapshotFiles::new(dir.join(METADATA_DIR));
         for end_offset in [10, 20, 30, 40] {
-            let snapshot = Snapshot { last_contained_log_timestamp_ms: (end_offset - 1) * 1000, ..Snapshot::default() };
-            let id = SnapshotId { end_offset, epoch: 1 };
-            snapshots.write(id, &snapshot.to_bytes(1, 0).expect("bytes")).expect("written");
+            let snapshot = Snapshot {
+                last_contained_log_timestamp_ms: (end_offset - 1) * 1000,
+                ..Snapshot::default()
+            };
+            let id = SnapshotId {
+                end_offset,
+                epoch: 1,
+            };
+            snapshots
+                .write(id, &snapshot.to_bytes(1, 0).expect("bytes"))
+                .expect("written");
         }
         (log, snapshots)
     }
 
     fn snapshot_end_offsets(snapshots: &SnapshotFiles) -> Vec<i64> {
-        snapshots.list().expect("listed").iter().map(|(id, _)| id.end_offset).collect()
+        snapshots
+            .list()
+            .expect("listed")
+            .iter()
+            .map(|(id, _)| id.end_offset)
+            .collect()
     }
 
     #[test]
@@ -88,26 +109,54 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
         let whole = log.size_bytes();
-        let policy = |retention_bytes| SnapshotPolicy { retention_bytes, retention_ms: -1, ..SnapshotPolicy::default() };
+        let policy = |retention_bytes| SnapshotPolicy {
+            retention_bytes,
+            retention_ms: -1,
+            ..SnapshotPolicy::default()
+        };
         delete_old_snapshots(&policy(whole as i64 * 2), &snapshots, &mut log, 0).expect("cleaned");
-        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![10, 20, 30, 40], 0));
+        assert_eq!(
+            (snapshot_end_offsets(&snapshots), log.start_offset()),
+            (vec![10, 20, 30, 40], 0)
+        );
         // Deleting one snapshot and its segments is enough to meet the size limit.
-        delete_old_snapshots(&policy(whole as i64 - 5000), &snapshots, &mut log, 0).expect("cleaned");
-        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![20, 30, 40], 20));
-        assert!(log.size_bytes() < whole - 5000, "{} of {whole}", log.size_bytes());
+        delete_old_snapshots(&policy(whole as i64 - 5000), &snapshots, &mut log, 0)
+            .expect("cleaned");
+        assert_eq!(
+            (snapshot_end_offsets(&snapshots), log.start_offset()),
+            (vec![20, 30, 40], 20)
+        );
+        assert!(
+            log.size_bytes() < whole - 5000,
+            "{} of {whole}",
+            log.size_bytes()
+        );
         delete_old_snapshots(&policy(0), &snapshots, &mut log, 0).expect("cleaned");
-        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![40], 40));
+        assert_eq!(
+            (snapshot_end_offsets(&snapshots), log.start_offset()),
+            (vec![40], 40)
+        );
     }
 
     #[test]
     fn time_retention_keeps_the_newest_snapshot() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
-        let policy = SnapshotPolicy { retention_bytes: -1, retention_ms: 5000, ..SnapshotPolicy::default() };
+        let policy = SnapshotPolicy {
+            retention_bytes: -1,
+            retention_ms: 5000,
+            ..SnapshotPolicy::default()
+        };
         delete_old_snapshots(&policy, &snapshots, &mut log, 25_000).expect("cleaned");
-        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![30, 40], 30));
+        assert_eq!(
+            (snapshot_end_offsets(&snapshots), log.start_offset()),
+            (vec![30, 40], 30)
+        );
         delete_old_snapshots(&policy, &snapshots, &mut log, 1_000_000).expect("cleaned");
-        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![40], 40));
+        assert_eq!(
+            (snapshot_end_offsets(&snapshots), log.start_offset()),
+            (vec![40], 40)
+        );
     }
 
     #[test]
@@ -115,11 +164,22 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let clock = Arc::new(ManualClock::new(1_700_000_000_000));
         let (mut log, snapshots) = log_with_clock(dir.path(), clock.clone());
-        let policy = SnapshotPolicy { retention_bytes: 0, ..SnapshotPolicy::default() };
+        let policy = SnapshotPolicy {
+            retention_bytes: 0,
+            ..SnapshotPolicy::default()
+        };
         delete_old_snapshots(&policy, &snapshots, &mut log, 0).expect("cleaned");
         let left = || {
             let files = std::fs::read_dir(dir.path().join(METADATA_DIR)).expect("listed");
-            files.filter(|file| file.as_ref().expect("a file").path().to_string_lossy().ends_with(".log.deleted")).count()
+            files
+                .filter(|file| {
+                    file.as_ref()
+                        .expect("a file")
+                        .path()
+                        .to_string_lossy()
+                        .ends_with(".log.deleted")
+                })
+                .count()
         };
         log.remove_deleted_files().expect("removed");
         assert!(left() > 0, "reads may be under way");
@@ -132,10 +192,20 @@ mod tests {
     fn an_unreadable_old_snapshot_is_not_fatal() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
-        let path = dir.path().join(METADATA_DIR).join(SnapshotId { end_offset: 10, epoch: 1 }.file_name());
+        let path = dir.path().join(METADATA_DIR).join(
+            SnapshotId {
+                end_offset: 10,
+                epoch: 1,
+            }
+            .file_name(),
+        );
         std::fs::remove_file(&path).expect("removed");
         std::fs::write(&path, b"damaged").expect("written");
-        let policy = SnapshotPolicy { retention_bytes: -1, retention_ms: 0, ..SnapshotPolicy::default() };
+        let policy = SnapshotPolicy {
+            retention_bytes: -1,
+            retention_ms: 0,
+            ..SnapshotPolicy::default()
+        };
         delete_old_snapshots(&policy, &snapshots, &mut log, 1_000_000).expect("cleaned");
         assert_eq!(snapshot_end_offsets(&snapshots), [10, 20, 30, 40]);
     }

@@ -29,9 +29,17 @@ impl CommittedOffset {
         let path = dir.join(COMMITTED_OFFSET);
         let content = fs::read_if_exists(&path)?.unwrap_or_default();
         let text = String::from_utf8_lossy(&content);
-        let copies = text.split_once('\n').and_then(|(line, _)| line.split_once(' '));
-        let offset = copies.filter(|(first, second)| first == second).and_then(|(first, _)| first.parse().ok());
-        Ok(CommittedOffset { path, file: None, offset: offset.unwrap_or(0) })
+        let copies = text
+            .split_once('\n')
+            .and_then(|(line, _)| line.split_once(' '));
+        let offset = copies
+            .filter(|(first, second)| first == second)
+            .and_then(|(first, _)| first.parse().ok());
+        Ok(CommittedOffset {
+            path,
+            file: None,
+            offset: offset.unwrap_or(0),
+        })
     }
 
     pub(super) fn get(&self) -> i64 {
@@ -56,7 +64,12 @@ impl CommittedOffset {
             Some(file) => file,
             unopened => unopened.insert(fs::open_or_create(&self.path)?),
         };
-        fs::write_at(file, &self.path, format!("{offset:020} {offset:020}\n").as_bytes(), 0)
+        fs::write_at(
+            file,
+            &self.path,
+            format!("{offset:020} {offset:020}\n").as_bytes(),
+            0,
+        )
     }
 
     /// Makes the file's content durable. The caller syncs the directory.
@@ -72,16 +85,26 @@ mod tests {
     #[test]
     fn a_torn_write_never_reads_as_a_higher_offset() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let (path, read) = (dir.path().join(COMMITTED_OFFSET), || CommittedOffset::read(dir.path()).expect("read"));
+        let (path, read) = (dir.path().join(COMMITTED_OFFSET), || {
+            CommittedOffset::read(dir.path()).expect("read")
+        });
         let [old, new] = [999, 1000].map(|offset| {
             read().raise(offset).expect("written");
             assert_eq!(read().get(), offset);
             std::fs::read(&path).expect("read")
         });
         for at in 0..new.len() {
-            for torn in [[&new[..at], &old[at..]].concat(), [&old[..at], &new[at..]].concat(), new[..at].to_vec()] {
+            for torn in [
+                [&new[..at], &old[at..]].concat(),
+                [&old[..at], &new[at..]].concat(),
+                new[..at].to_vec(),
+            ] {
                 std::fs::write(&path, &torn).expect("written");
-                assert!([0, 999, 1000].contains(&read().get()), "{}", String::from_utf8_lossy(&torn));
+                assert!(
+                    [0, 999, 1000].contains(&read().get()),
+                    "{}",
+                    String::from_utf8_lossy(&torn)
+                );
             }
         }
     }

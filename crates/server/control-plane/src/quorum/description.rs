@@ -42,15 +42,26 @@ pub struct ReplicaDescription {
 }
 
 impl QuorumDescription {
-    pub(super) fn new(engine: &Engine, clock: &dyn Clock, commit_times: Observations) -> QuorumDescription {
+    pub(super) fn new(
+        engine: &Engine,
+        clock: &dyn Clock,
+        commit_times: Observations,
+    ) -> QuorumDescription {
         let (now_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
         let log_end_offset = engine.log_end().end_offset;
         let describe = |key: ReplicaKey, progress: Progress| {
             // The leader never lags behind itself.
             if engine.is_leader() && key.matches(engine.local()) {
-                return ReplicaDescription { key, log_end_offset, last_fetch_ms: now_ms, last_caught_up_ms: now_ms };
+                return ReplicaDescription {
+                    key,
+                    log_end_offset,
+                    last_fetch_ms: now_ms,
+                    last_caught_up_ms: now_ms,
+                };
             }
-            let time = |at: Option<u64>| at.map_or(-1, |at| now_ms - monotonic_ms.saturating_sub(at) as i64);
+            let time = |at: Option<u64>| {
+                at.map_or(-1, |at| now_ms - monotonic_ms.saturating_sub(at) as i64)
+            };
             ReplicaDescription {
                 key,
                 log_end_offset: progress.end_offset.unwrap_or(-1),
@@ -59,9 +70,19 @@ impl QuorumDescription {
             }
         };
         let voters = engine.voters().latest().cloned().unwrap_or_default();
-        let leadership = if let EpochState::Leader(leadership) = engine.state() { Some(leadership) } else { None };
-        let voter_progress = |key: ReplicaKey| leadership.map(|leadership| leadership.progress(key)).unwrap_or_default();
-        let observers = leadership.into_iter().flat_map(|leadership| leadership.observers(&voters, monotonic_ms));
+        let leadership = if let EpochState::Leader(leadership) = engine.state() {
+            Some(leadership)
+        } else {
+            None
+        };
+        let voter_progress = |key: ReplicaKey| {
+            leadership
+                .map(|leadership| leadership.progress(key))
+                .unwrap_or_default()
+        };
+        let observers = leadership
+            .into_iter()
+            .flat_map(|leadership| leadership.observers(&voters, monotonic_ms));
         QuorumDescription {
             leader_id: engine.leader_id().unwrap_or(-1),
             leader_epoch: engine.epoch(),
@@ -77,8 +98,13 @@ impl QuorumDescription {
             high_watermark: engine.high_watermark().unwrap_or(-1),
             log_end_offset,
             kraft_version: engine.voters().kraft_version(),
-            voter_states: voters.iter().map(|voter| describe(voter.key, voter_progress(voter.key))).collect(),
-            observer_states: observers.map(|(key, progress)| describe(key, progress)).collect(),
+            voter_states: voters
+                .iter()
+                .map(|voter| describe(voter.key, voter_progress(voter.key)))
+                .collect(),
+            observer_states: observers
+                .map(|(key, progress)| describe(key, progress))
+                .collect(),
             now_ms,
             commit_times,
             voters,

@@ -18,7 +18,9 @@ impl QuorumEventLog {
     /// Records why the leader was lost, if the event says so.
     pub(super) fn record_leader_loss(&mut self, event: &Event) {
         let (leader, ending) = match *event {
-            Event::LeaderResigned { leader_id, epoch, .. } => ((leader_id, epoch), "resigned"),
+            Event::LeaderResigned {
+                leader_id, epoch, ..
+            } => ((leader_id, epoch), "resigned"),
             Event::LeaderEnded { leader_id, epoch } => ((leader_id, epoch), "stopped or resigned"),
             _ => return,
         };
@@ -31,8 +33,13 @@ impl QuorumEventLog {
     pub(super) fn cause_of_election(&self, local_id: i32) -> String {
         match self.leader {
             None => "this node has found no leader since its start".to_owned(),
-            Some((id, _)) if id == local_id => "this node resigned as leader and has found no other leader".to_owned(),
-            Some((id, _)) => format!("node {id} {}", self.ending.unwrap_or("did not answer in time")),
+            Some((id, _)) if id == local_id => {
+                "this node resigned as leader and has found no other leader".to_owned()
+            }
+            Some((id, _)) => format!(
+                "node {id} {}",
+                self.ending.unwrap_or("did not answer in time")
+            ),
         }
     }
 
@@ -40,7 +47,11 @@ impl QuorumEventLog {
     pub(super) fn tell(&mut self, engine: &Engine) {
         let epoch = engine.epoch();
         let leader_id = match *engine.state() {
-            EpochState::Follower { leader_id, has_fetched: true, .. } => Some(leader_id),
+            EpochState::Follower {
+                leader_id,
+                has_fetched: true,
+                ..
+            } => Some(leader_id),
             _ => engine.is_leader().then(|| engine.local().id),
         };
         if let Some(id) = leader_id
@@ -48,17 +59,26 @@ impl QuorumEventLog {
         {
             (self.leader, self.ending) = (Some((id, epoch)), None);
             if !engine.is_leader() {
-                tracing::info!(epoch, "following node {id}, which leads the metadata quorum");
+                tracing::info!(
+                    epoch,
+                    "following node {id}, which leads the metadata quorum"
+                );
             }
         }
-        let Some(end) = engine.high_watermark() else { return };
+        let Some(end) = engine.high_watermark() else {
+            return;
+        };
         let start = self.high_watermark.replace(end).unwrap_or(end);
         if start < end
             && self.leader == Some((engine.local().id, epoch))
-            && let ((old_version, Some(old)), (version, Some(new))) = (engine.voters().at(start - 1), engine.voters().at(end - 1))
+            && let ((old_version, Some(old)), (version, Some(new))) =
+                (engine.voters().at(start - 1), engine.voters().at(end - 1))
         {
             if old_version != version {
-                tracing::info!(cause = "the request UpdateFeatures", "changed the feature kraft.version from {old_version} to {version}");
+                tracing::info!(
+                    cause = "the request UpdateFeatures",
+                    "changed the feature kraft.version from {old_version} to {version}"
+                );
             }
             for (change, cause) in describe_voter_changes(old, new) {
                 let ids: Vec<i32> = new.iter().map(|voter| voter.key.id).collect();
@@ -72,17 +92,35 @@ impl QuorumEventLog {
 fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'static str)> {
     // Static voters gain directory ids on the upgrade to a dynamic quorum, which is not a change.
     let is_same = |old: &Voter, new: &Voter| old.key.directory_id.is_zero() || old.key == new.key;
-    let address = |voter: &Voter| voter.endpoints.first().map(|it| format!("{}:{}", it.host, it.port)).unwrap_or_default();
+    let address = |voter: &Voter| {
+        voter
+            .endpoints
+            .first()
+            .map(|it| format!("{}:{}", it.host, it.port))
+            .unwrap_or_default()
+    };
     let mut changes = Vec::new();
-    for voter in old.iter().filter(|voter| !new.get(voter.key.id).is_some_and(|now| is_same(voter, now))) {
-        changes.push((format!("removed voter {}", voter.key.id), "the request RemoveRaftVoter"));
+    for voter in old
+        .iter()
+        .filter(|voter| !new.get(voter.key.id).is_some_and(|now| is_same(voter, now)))
+    {
+        changes.push((
+            format!("removed voter {}", voter.key.id),
+            "the request RemoveRaftVoter",
+        ));
     }
     for voter in new.iter() {
         let id = voter.key.id;
         match old.get(id).filter(|before| is_same(before, voter)) {
-            None => changes.push((format!("added voter {id} at {}", address(voter)), "the request AddRaftVoter")),
+            None => changes.push((
+                format!("added voter {id} at {}", address(voter)),
+                "the request AddRaftVoter",
+            )),
             Some(before) if address(before) != address(voter) => {
-                changes.push((format!("moved voter {id} to {}", address(voter)), "the voter reported another address"));
+                changes.push((
+                    format!("moved voter {id} to {}", address(voter)),
+                    "the voter reported another address",
+                ));
             }
             Some(_) => {}
         }
@@ -99,8 +137,15 @@ mod tests {
     /// Builds a voter set from (node id, directory id, port) tuples.
     fn voters(voters: &[(i32, u128, u16)]) -> VoterSet {
         VoterSet::new(voters.iter().map(|&(id, directory, port)| Voter {
-            key: ReplicaKey { id, directory_id: Uuid::from_u128(directory) },
-            endpoints: vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "h".to_owned(), port }],
+            key: ReplicaKey {
+                id,
+                directory_id: Uuid::from_u128(directory),
+            },
+            endpoints: vec![VoterEndpoint {
+                name: "CONTROLLER".to_owned(),
+                host: "h".to_owned(),
+                port,
+            }],
             kraft_versions: (0, 1),
         }))
     }
@@ -108,22 +153,56 @@ mod tests {
     #[test]
     fn each_change_of_the_voters_is_named() {
         let told = |old: &[(i32, u128, u16)], new: &[(i32, u128, u16)]| {
-            describe_voter_changes(&voters(old), &voters(new)).into_iter().map(|(change, _)| change).collect::<Vec<_>>().join("; ")
+            describe_voter_changes(&voters(old), &voters(new))
+                .into_iter()
+                .map(|(change, _)| change)
+                .collect::<Vec<_>>()
+                .join("; ")
         };
-        assert_eq!(told(&[(1, 7, 1)], &[(1, 7, 1), (2, 8, 2)]), "added voter 2 at h:2");
-        assert_eq!(told(&[(1, 7, 1), (2, 8, 2)], &[(2, 8, 2)]), "removed voter 1");
+        assert_eq!(
+            told(&[(1, 7, 1)], &[(1, 7, 1), (2, 8, 2)]),
+            "added voter 2 at h:2"
+        );
+        assert_eq!(
+            told(&[(1, 7, 1), (2, 8, 2)], &[(2, 8, 2)]),
+            "removed voter 1"
+        );
         assert_eq!(told(&[(1, 7, 1)], &[(1, 7, 5)]), "moved voter 1 to h:5");
-        assert_eq!(told(&[(1, 7, 1)], &[(1, 9, 1)]), "removed voter 1; added voter 1 at h:1", "another disk");
-        assert_eq!(told(&[(1, 0, 1)], &[(1, 7, 1)]), "", "a static quorum becomes dynamic");
+        assert_eq!(
+            told(&[(1, 7, 1)], &[(1, 9, 1)]),
+            "removed voter 1; added voter 1 at h:1",
+            "another disk"
+        );
+        assert_eq!(
+            told(&[(1, 0, 1)], &[(1, 7, 1)]),
+            "",
+            "a static quorum becomes dynamic"
+        );
     }
 
     #[test]
     fn an_election_is_attributed_to_the_loss_of_the_last_leader() {
-        let mut event_log = QuorumEventLog { leader: Some((2, 5)), ..QuorumEventLog::default() };
-        event_log.record_leader_loss(&Event::LeaderEnded { leader_id: 3, epoch: 5 });
-        assert_eq!(event_log.cause_of_election(1), "node 2 did not answer in time");
-        event_log.record_leader_loss(&Event::LeaderResigned { leader_id: 2, epoch: 5, successors: Vec::new() });
-        event_log.record_leader_loss(&Event::LeaderEnded { leader_id: 2, epoch: 5 });
+        let mut event_log = QuorumEventLog {
+            leader: Some((2, 5)),
+            ..QuorumEventLog::default()
+        };
+        event_log.record_leader_loss(&Event::LeaderEnded {
+            leader_id: 3,
+            epoch: 5,
+        });
+        assert_eq!(
+            event_log.cause_of_election(1),
+            "node 2 did not answer in time"
+        );
+        event_log.record_leader_loss(&Event::LeaderResigned {
+            leader_id: 2,
+            epoch: 5,
+            successors: Vec::new(),
+        });
+        event_log.record_leader_loss(&Event::LeaderEnded {
+            leader_id: 2,
+            epoch: 5,
+        });
         assert_eq!(event_log.cause_of_election(1), "node 2 resigned");
     }
 }

@@ -86,7 +86,10 @@ pub(super) struct MetadataFeed {
 
 impl MetadataFeed {
     /// Publishes committed records until the channel closes.
-    pub(super) fn run(&mut self, committed: &Receiver<CommitNotification>) -> Result<(), QuorumError> {
+    pub(super) fn run(
+        &mut self,
+        committed: &Receiver<CommitNotification>,
+    ) -> Result<(), QuorumError> {
         loop {
             self.take_snapshot_if_due()?;
             match committed.recv_timeout(SNAPSHOT_CHECK_INTERVAL) {
@@ -99,14 +102,32 @@ impl MetadataFeed {
 
     /// Passes committed records to the publishers, and then sends the responses.
     pub(super) fn publish(&mut self, committed: CommitNotification) -> Result<(), QuorumError> {
-        for ReplayedBatch { base_offset, epoch, timestamp_ms, size_bytes, records } in committed.batches {
+        for ReplayedBatch {
+            base_offset,
+            epoch,
+            timestamp_ms,
+            size_bytes,
+            records,
+        } in committed.batches
+        {
             self.read_log(base_offset)?;
             if base_offset < self.metadata.next_offset() {
                 // A snapshot that covers this batch was loaded while it was queued.
                 continue;
             }
-            let batch = CommittedBatch { base_offset, epoch, timestamp_ms, records: &records };
-            self.metadata.loader.load(&batch).map_err(|source| QuorumError::Replay { offset: base_offset, source })?;
+            let batch = CommittedBatch {
+                base_offset,
+                epoch,
+                timestamp_ms,
+                records: &records,
+            };
+            self.metadata
+                .loader
+                .load(&batch)
+                .map_err(|source| QuorumError::Replay {
+                    offset: base_offset,
+                    source,
+                })?;
             self.bytes_since_snapshot += size_bytes;
         }
         self.read_log(committed.high_watermark)?;
@@ -116,10 +137,20 @@ impl MetadataFeed {
             }
             self.published_offset.send_replace(image.provenance.offset);
         }
-        committed.responses.into_iter().for_each(WaitingResponse::send);
+        committed
+            .responses
+            .into_iter()
+            .for_each(WaitingResponse::send);
         if let Some(epoch) = committed.awaited_in {
-            let (image, in_transaction) = (Arc::clone(self.metadata.loader.image()), self.metadata.loader.in_transaction());
-            self.send_to_quorum(RaftMessage::ImagePublished { epoch, image, in_transaction });
+            let (image, in_transaction) = (
+                Arc::clone(self.metadata.loader.image()),
+                self.metadata.loader.in_transaction(),
+            );
+            self.send_to_quorum(RaftMessage::ImagePublished {
+                epoch,
+                image,
+                in_transaction,
+            });
         }
         Ok(())
     }
@@ -131,7 +162,11 @@ impl MetadataFeed {
             let offset = self.metadata.next_offset();
             let start_offset = self.log.start_offset();
             if offset < start_offset {
-                let newest = self.snapshots.range()?.latest.filter(|id| id.end_offset >= start_offset);
+                let newest = self
+                    .snapshots
+                    .range()?
+                    .latest
+                    .filter(|id| id.end_offset >= start_offset);
                 let newest = newest.ok_or(QuorumError::NoSnapshot { start_offset })?;
                 match self.metadata.load_snapshot(&self.snapshots, newest) {
                     // A newer snapshot has replaced this one meanwhile.
@@ -155,7 +190,10 @@ impl MetadataFeed {
                 self.metadata.load_batch(batch)?;
             }
             if self.metadata.next_offset() == offset {
-                return Err(RaftLogError::Failed(format!("metadata log: no record at offset {offset}")).into());
+                return Err(RaftLogError::Failed(format!(
+                    "metadata log: no record at offset {offset}"
+                ))
+                .into());
             }
         }
         Ok(())
@@ -169,14 +207,24 @@ impl MetadataFeed {
 
     fn take_snapshot_if_due(&mut self) -> Result<(), QuorumError> {
         let now_ms = self.clock.monotonic_ms();
-        let is_due = self.policy.is_due(self.bytes_since_snapshot, now_ms.saturating_sub(self.last_snapshot_ms))
-            || self.snapshots.awaits_replacement(self.metadata.next_offset());
-        if now_ms >= self.next_snapshot_ms && is_due { self.take_snapshot() } else { Ok(()) }
+        let is_due = self.policy.is_due(
+            self.bytes_since_snapshot,
+            now_ms.saturating_sub(self.last_snapshot_ms),
+        ) || self
+            .snapshots
+            .awaits_replacement(self.metadata.next_offset());
+        if now_ms >= self.next_snapshot_ms && is_due {
+            self.take_snapshot()
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes a snapshot of the last published image.
     fn take_snapshot(&mut self) -> Result<(), QuorumError> {
-        let Some((id, snapshot)) = self.metadata.snapshot()? else { return Ok(()) };
+        let Some((id, snapshot)) = self.metadata.snapshot()? else {
+            return Ok(());
+        };
         let content = snapshot.to_bytes(id.epoch, self.clock.now_ms())?;
         match self.snapshots.write(id, &content) {
             Err(error) if error.is_full() => {
@@ -186,7 +234,12 @@ impl MetadataFeed {
             }
             written => written?,
         }
-        tracing::info!(end_offset = id.end_offset, epoch = id.epoch, bytes = content.len(), "wrote a metadata snapshot");
+        tracing::info!(
+            end_offset = id.end_offset,
+            epoch = id.epoch,
+            bytes = content.len(),
+            "wrote a metadata snapshot"
+        );
         self.bytes_since_snapshot = 0;
         self.last_snapshot_ms = self.clock.monotonic_ms();
         self.send_to_quorum(RaftMessage::SnapshotWritten);

@@ -25,7 +25,9 @@ use ottla_client::nodes::NodeConnections;
 use ottla_client::nodes::Purpose;
 use ottla_controller::PartitionChangeQuota;
 use ottla_controller::balancer::{BalancerOutcome, BalancerStep};
-use ottla_controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse};
+use ottla_controller::operation::{
+    AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse,
+};
 use ottla_controller::refusal::Refuse;
 use ottla_controller::tokens::TokenSweep;
 use ottla_wire::common::clock::Clock;
@@ -63,11 +65,11 @@ pub(super) enum Message {
 }
 
 /// Sends requests to the active controller, in this process or in another. A handle is cheap to
-/// clone. Every method returns when its changes have been committed, which means synced to the disks
-/// of a majority of the voters. Changes that clients ask for are then also published on this node,
-/// so that the next request sees them. If the controller refuses a request, because the node stops
-/// or the request has waited for too long, the method returns an ordinary response with an error
-/// code.
+/// clone. Every method returns when its changes have been committed, which means synced to the
+/// disks of a majority of the voters. Changes that clients ask for are then also published on this
+/// node, so that the next request sees them. If the controller refuses a request, because the node
+/// stops or the request has waited for too long, the method returns an ordinary response with an
+/// error code.
 #[derive(Clone)]
 pub struct ControllerHandle {
     /// The quorum thread exits when the last handle is dropped, so its own tasks must not own one.
@@ -108,22 +110,45 @@ impl ControllerHandle {
     }
 
     /// Returns a handle that fails after `time_limit` and reconnects after `response_limit`.
-    pub(crate) fn with_timeouts(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
+    pub(crate) fn with_timeouts(
+        &self,
+        time_limit: Duration,
+        response_limit: Duration,
+    ) -> ControllerHandle {
         let mut handle = self.clone();
         (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);
         handle
     }
 
     /// Executes `operation` on the local controller. Fails with NOT_CONTROLLER if it is inactive.
-    async fn submit(&self, operation: Operation, quota: Option<PartitionChangeQuota>) -> Result<OperationResponse, ErrorCode> {
+    async fn submit(
+        &self,
+        operation: Operation,
+        quota: Option<PartitionChangeQuota>,
+    ) -> Result<OperationResponse, ErrorCode> {
         let (reply, response) = oneshot::channel();
-        let deadline_ms = operation.timeout_ms().map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
+        let deadline_ms = operation
+            .timeout_ms()
+            .map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
         // Publishers can block on the local broker's disks. Skip that wait for other nodes, and for
         // the changes that route around a hung broker.
-        let is_urgent = matches!(operation, Operation::AlterPartition(_) | Operation::AllocateProducerIds(_) | Operation::EndSession(_));
+        let is_urgent = matches!(
+            operation,
+            Operation::AlterPartition(_)
+                | Operation::AllocateProducerIds(_)
+                | Operation::EndSession(_)
+        );
         let awaits_publication = self.link.may_forward() && !is_urgent;
-        let submitted = SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply };
-        self.sender.send(Message::Operation(submitted)).map_err(|_| ErrorCode::BrokerNotAvailable)?;
+        let submitted = SubmittedOperation {
+            operation,
+            quota,
+            deadline_ms,
+            awaits_publication,
+            reply,
+        };
+        self.sender
+            .send(Message::Operation(submitted))
+            .map_err(|_| ErrorCode::BrokerNotAvailable)?;
         response.await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
     }
 
@@ -141,18 +166,28 @@ impl ControllerHandle {
     {
         let quota = quota.map(|quota| Arc::new(Mutex::new(quota)));
         let first = operation(request.clone());
-        let mut search = self.link.search(first.timeout_ms().map(Duration::from_millis));
+        let mut search = self
+            .link
+            .search(first.timeout_ms().map(Duration::from_millis));
         let mut next = Some(first);
         loop {
             if let Some(response) = self.link.forward(&request, &mut search).await {
-                return RoutedResponse { response, is_remote: true };
+                return RoutedResponse {
+                    response,
+                    is_remote: true,
+                };
             }
             let operation = next.take().unwrap_or_else(|| operation(request.clone()));
-            let response = self.submit(operation, quota.as_ref().map(share_quota)).await;
+            let response = self
+                .submit(operation, quota.as_ref().map(share_quota))
+                .await;
             // This node has become the leader but is not active yet, or it has lost the leadership.
             let is_inactive = response == Err(ErrorCode::NotController);
             if !is_inactive || !self.link.may_forward() || !search.wait().await {
-                return RoutedResponse { response: response_or_refusal(response, &request), is_remote: false };
+                return RoutedResponse {
+                    response: response_or_refusal(response, &request),
+                    is_remote: false,
+                };
             }
         }
     }
@@ -163,23 +198,35 @@ impl ControllerHandle {
         Q: Refuse + Into<Operation>,
         Q::Response: TryFrom<OperationResponse>,
     {
-        self.send_to_controller(request, None, Into::into).await.response
+        self.send_to_controller(request, None, Into::into)
+            .await
+            .response
     }
 
-    /// Sends a request that changes the metadata for a client. When the function returns, the change
-    /// is published on this node, so that the client's next request sees it.
+    /// Sends a request that changes the metadata for a client. When the function returns, the
+    /// change is published on this node, so that the client's next request sees it.
     #[doc(hidden)]
-    pub async fn change<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> Q::Response
+    pub async fn change<Q>(
+        &self,
+        request: Q,
+        quota: Option<PartitionChangeQuota>,
+        operation: impl Fn(Q) -> Operation,
+    ) -> Q::Response
     where
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,
     {
-        let RoutedResponse { response, is_remote } = self.send_to_controller(request, quota, operation).await;
+        let RoutedResponse {
+            response,
+            is_remote,
+        } = self.send_to_controller(request, quota, operation).await;
         let mut has_succeeded = false;
         response.each_error_code(&mut |code| has_succeeded |= code == ErrorCode::None.code());
         match (has_succeeded, is_remote, self.link.may_forward()) {
             (true, true, true) => self.link.catch_up().await,
-            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_TIMEOUT, self.wait_until_published()).await),
+            (true, false, false) => {
+                drop(tokio::time::timeout(PUBLICATION_TIMEOUT, self.wait_until_published()).await)
+            }
             _ => {}
         }
         response
@@ -191,7 +238,11 @@ impl ControllerHandle {
     pub async fn wait_until_caught_up(&self) -> bool {
         let confirmed = async {
             let leads = self.leader().borrow().id == self.node_id();
-            let answer = if leads { None } else { Some(self.link.read_committed().await) };
+            let answer = if leads {
+                None
+            } else {
+                Some(self.link.read_committed().await)
+            };
             // Without Describe permission on the cluster, fall back to the last fetched high
             // watermark.
             if matches!(answer, None | Some(ErrorCode::ClusterAuthorizationFailed)) {
@@ -200,19 +251,30 @@ impl ControllerHandle {
             }
             answer == Some(ErrorCode::None)
         };
-        tokio::time::timeout(Duration::from_secs(10), confirmed).await.unwrap_or(false)
+        tokio::time::timeout(Duration::from_secs(10), confirmed)
+            .await
+            .unwrap_or(false)
     }
 
     /// Waits until this node has published up to its local high watermark.
     async fn wait_until_published(&self) {
-        let Some(quorum) = self.describe_quorum().await else { return };
-        let _ = self.link.published_offset.clone().wait_for(|&offset| offset + 1 >= quorum.high_watermark).await;
+        let Some(quorum) = self.describe_quorum().await else {
+            return;
+        };
+        let _ = self
+            .link
+            .published_offset
+            .clone()
+            .wait_for(|&offset| offset + 1 >= quorum.high_watermark)
+            .await;
     }
 
     /// Forwards `request` to the active controller. Returns `None` if that is this node.
     #[doc(hidden)]
     pub async fn forward<Q: Refuse>(&self, request: &Q) -> Option<Q::Response> {
-        self.link.forward(request, &mut self.link.search(None)).await
+        self.link
+            .forward(request, &mut self.link.search(None))
+            .await
     }
 
     /// Waits briefly for background controller work; see [`ControllerLink::wait_briefly`].
@@ -230,12 +292,20 @@ impl ControllerHandle {
     /// Creates topics. The controller refuses duplicate names and the metadata topic; the caller
     /// has checked that the client may create the topics. As in Kafka, the response lists
     /// duplicates and refused topics after the others.
-    pub async fn create_topics(&self, request: CreateTopicsRequest, quota: Option<PartitionChangeQuota>) -> CreateTopicsResponse {
+    pub async fn create_topics(
+        &self,
+        request: CreateTopicsRequest,
+        quota: Option<PartitionChangeQuota>,
+    ) -> CreateTopicsResponse {
         self.change(request, quota, Into::into).await
     }
 
     /// Deletes topics by name, by ID or by both. The caller has checked `delete.topic.enable`.
-    pub async fn delete_topics(&self, request: DeleteTopicsRequest, quota: Option<PartitionChangeQuota>) -> DeleteTopicsResponse {
+    pub async fn delete_topics(
+        &self,
+        request: DeleteTopicsRequest,
+        quota: Option<PartitionChangeQuota>,
+    ) -> DeleteTopicsResponse {
         self.change(request, quota, Into::into).await
     }
 
@@ -253,7 +323,10 @@ impl ControllerHandle {
     }
 
     /// Incrementally alters configs. The caller handles broker loggers.
-    pub async fn incremental_alter_configs(&self, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
+    pub async fn incremental_alter_configs(
+        &self,
+        request: IncrementalAlterConfigsRequest,
+    ) -> IncrementalAlterConfigsResponse {
         self.change(request, None, Into::into).await
     }
 
@@ -275,15 +348,27 @@ impl ControllerHandle {
         request: AlterClientQuotasRequest,
         unresolvable: BTreeSet<String>,
     ) -> AlterClientQuotasResponse {
-        let operation = |request| AlterClientQuotasOperation { request, unresolvable: unresolvable.clone() }.into();
+        let operation = |request| {
+            AlterClientQuotasOperation {
+                request,
+                unresolvable: unresolvable.clone(),
+            }
+            .into()
+        };
         self.change(request, None, operation).await
     }
 
-    pub async fn alter_user_scram_credentials(&self, request: AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse {
+    pub async fn alter_user_scram_credentials(
+        &self,
+        request: AlterUserScramCredentialsRequest,
+    ) -> AlterUserScramCredentialsResponse {
         self.change(request, None, Into::into).await
     }
 
-    pub async fn alter_partition_reassignments(&self, request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
+    pub async fn alter_partition_reassignments(
+        &self,
+        request: AlterPartitionReassignmentsRequest,
+    ) -> AlterPartitionReassignmentsResponse {
         self.change(request, None, Into::into).await
     }
 
@@ -291,12 +376,18 @@ impl ControllerHandle {
         self.change(request, None, Into::into).await
     }
 
-    pub async fn unregister_broker(&self, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+    pub async fn unregister_broker(
+        &self,
+        request: UnregisterBrokerRequest,
+    ) -> UnregisterBrokerResponse {
         self.change(request, None, Into::into).await
     }
 
     /// Returns the next block of producer IDs for the broker that the request names.
-    pub async fn allocate_producer_ids(&self, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
+    pub async fn allocate_producer_ids(
+        &self,
+        request: AllocateProducerIdsRequest,
+    ) -> AllocateProducerIdsResponse {
         self.request(request).await
     }
 
@@ -305,21 +396,36 @@ impl ControllerHandle {
         self.request(request).await
     }
 
-    pub async fn assign_replicas_to_directories(&self, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
+    pub async fn assign_replicas_to_directories(
+        &self,
+        request: AssignReplicasToDirsRequest,
+    ) -> AssignReplicasToDirsResponse {
         self.request(request).await
     }
 
     /// Reports the directories of this broker's replicas, as `(topic, partition, directory)`.
-    pub async fn assign_directories(&self, replicas: &[(Uuid, i32, Uuid)]) -> AssignReplicasToDirsResponse {
-        let request = heartbeat_trigger::directories_request((self.link.node_id, self.broker_epoch()), replicas);
+    pub async fn assign_directories(
+        &self,
+        replicas: &[(Uuid, i32, Uuid)],
+    ) -> AssignReplicasToDirsResponse {
+        let request = heartbeat_trigger::directories_request(
+            (self.link.node_id, self.broker_epoch()),
+            replicas,
+        );
         self.assign_replicas_to_directories(request).await
     }
 
-    pub async fn register_controller(&self, request: ControllerRegistrationRequest) -> ControllerRegistrationResponse {
+    pub async fn register_controller(
+        &self,
+        request: ControllerRegistrationRequest,
+    ) -> ControllerRegistrationResponse {
         self.request(request).await
     }
 
-    pub async fn register_broker(&self, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+    pub async fn register_broker(
+        &self,
+        request: BrokerRegistrationRequest,
+    ) -> BrokerRegistrationResponse {
         self.request(request).await
     }
 
@@ -331,26 +437,51 @@ impl ControllerHandle {
     #[doc(hidden)]
     pub async fn end_session(&self, ended: EndedBroker) -> ErrorCode {
         let response = self.submit(ended.into(), None).await;
-        response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError)).unwrap_or_else(|code| code)
+        response
+            .and_then(|response| {
+                response
+                    .try_into()
+                    .map_err(|_| ErrorCode::UnknownServerError)
+            })
+            .unwrap_or_else(|code| code)
     }
 
     /// Applies a balancer step locally. Never forwarded: each controller has its own balancer.
     #[doc(hidden)]
     pub async fn balance(&self, step: BalancerStep) -> Result<BalancerOutcome, ErrorCode> {
-        self.submit(step.into(), None).await?.try_into().map_err(|_| ErrorCode::UnknownServerError)
+        self.submit(step.into(), None)
+            .await?
+            .try_into()
+            .map_err(|_| ErrorCode::UnknownServerError)
     }
 
     /// Sends a long-poll request to a controller over a dedicated connection.
     #[doc(hidden)]
-    pub async fn poll<Q: Request>(&self, (host, port): &(String, u16), request: &Q) -> Option<Q::Response> {
+    pub async fn poll<Q: Request>(
+        &self,
+        (host, port): &(String, u16),
+        request: &Q,
+    ) -> Option<Q::Response> {
         let purpose = Purpose::Coordination(ApiKey::DescribeLogDirs);
-        self.link.connections.call(purpose, (host, *port), request, self.link.response_limit).await.ok()
+        self.link
+            .connections
+            .call(purpose, (host, *port), request, self.link.response_limit)
+            .await
+            .ok()
     }
 
     /// Removes a batch of expired tokens if the local controller is active. Returns the count.
     #[doc(hidden)]
     pub async fn sweep_tokens(&self) -> usize {
-        let response = self.submit(TokenSweep { now_ms: self.clock.now_ms() }.into(), None).await;
+        let response = self
+            .submit(
+                TokenSweep {
+                    now_ms: self.clock.now_ms(),
+                }
+                .into(),
+                None,
+            )
+            .await;
         response.map_or(0, |response| response.try_into().unwrap_or(0))
     }
 
@@ -378,8 +509,15 @@ impl ControllerHandle {
     }
 
     /// Reports log directories that can no longer be used. Their replicas stop leading partitions.
-    pub async fn report_offline_directories(&self, directories: Vec<Uuid>) -> BrokerHeartbeatResponse {
-        self.heartbeat(BrokerHeartbeatRequest { offline_log_dirs: directories, ..self.heartbeat_request() }).await
+    pub async fn report_offline_directories(
+        &self,
+        directories: Vec<Uuid>,
+    ) -> BrokerHeartbeatResponse {
+        self.heartbeat(BrokerHeartbeatRequest {
+            offline_log_dirs: directories,
+            ..self.heartbeat_request()
+        })
+        .await
     }
 
     /// Moves leadership away from this broker and fences it. On return, all active brokers have
@@ -387,7 +525,10 @@ impl ControllerHandle {
     pub async fn controlled_shutdown(&self) -> Result<(), ErrorCode> {
         let mut pause = Duration::ZERO;
         loop {
-            let request = BrokerHeartbeatRequest { want_shut_down: true, ..self.heartbeat_request() };
+            let request = BrokerHeartbeatRequest {
+                want_shut_down: true,
+                ..self.heartbeat_request()
+            };
             let response = self.heartbeat(request).await;
             ErrorCode::from_code(response.error_code).into_result()?;
             if response.should_shut_down {
@@ -435,7 +576,11 @@ impl ControllerHandle {
     /// its message. The node must then stop. Never returns after a normal close.
     pub async fn failed(&self) -> String {
         let mut failure = self.failure.clone();
-        let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        let reason = failure
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|reason| reason.clone());
         match reason {
             Some(reason) => reason,
             None => std::future::pending().await,
@@ -492,11 +637,18 @@ fn share_quota(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota
 }
 
 /// Converts an operation's result into a response to `request`, or an error response.
-fn response_or_refusal<Q: Refuse>(response: Result<OperationResponse, ErrorCode>, request: &Q) -> Q::Response
+fn response_or_refusal<Q: Refuse>(
+    response: Result<OperationResponse, ErrorCode>,
+    request: &Q,
+) -> Q::Response
 where
     Q::Response: TryFrom<OperationResponse>,
 {
     // The conversion cannot fail, because each operation has a matching response type.
-    let response = response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError));
+    let response = response.and_then(|response| {
+        response
+            .try_into()
+            .map_err(|_| ErrorCode::UnknownServerError)
+    });
     response.unwrap_or_else(|code| request.refuse(code))
 }

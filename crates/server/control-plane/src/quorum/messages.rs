@@ -113,9 +113,7 @@ pub(super) enum ResponseBody {
     /// The response to EndQuorumEpoch, or `None` if the node was unreachable.
     Resignation(Option<LeaderResponse>),
     /// This epoch's leader accepted UpdateRaftVoter, or does not support it.
-    VoterUpdate {
-        epoch: i32,
-    },
+    VoterUpdate { epoch: i32 },
     /// A Fetch response, tagged with the request's sequence number.
     Fetch {
         number: u64,

@@ -35,8 +35,15 @@ pub struct MetadataLogConfig {
 
 impl Default for MetadataLogConfig {
     fn default() -> MetadataLogConfig {
-        let LogConfig { segment_bytes, segment_ms, .. } = LogConfig::default();
-        MetadataLogConfig { segment_bytes, segment_ms }
+        let LogConfig {
+            segment_bytes,
+            segment_ms,
+            ..
+        } = LogConfig::default();
+        MetadataLogConfig {
+            segment_bytes,
+            segment_ms,
+        }
     }
 }
 
@@ -60,7 +67,9 @@ impl MetadataLogReader {
     /// Reads about `max_bytes` of whole batches from `offset`: at least one, except at the end.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
         let _unreplaced = self.replacement.read();
-        self.log.read_verified(offset, max_bytes).map_err(to_raft_log_error)
+        self.log
+            .read_verified(offset, max_bytes)
+            .map_err(to_raft_log_error)
     }
 
     pub(super) fn start_offset(&self) -> i64 {
@@ -88,12 +97,20 @@ impl MetadataLog {
             message_timestamp_after_max_ms: i64::MAX,
             ..LogConfig::default()
         };
-        let topic_partition = TopicPartition { topic: ottla_wire::common::topic_name::CLUSTER_METADATA.to_owned(), partition: 0 };
+        let topic_partition = TopicPartition {
+            topic: ottla_wire::common::topic_name::CLUSTER_METADATA.to_owned(),
+            partition: 0,
+        };
         let options = LogOptions {
             topic_id: Some(METADATA_TOPIC_ID),
             records_count_when_flushed: true,
             log_start_offset: start_offset,
-            ..LogOptions::new(metadata_log_dir.join(METADATA_DIR), topic_partition, Arc::new(config), clock)
+            ..LogOptions::new(
+                metadata_log_dir.join(METADATA_DIR),
+                topic_partition,
+                Arc::new(config),
+                clock,
+            )
         };
         Ok(MetadataLog {
             log: Arc::new(Log::open(options).map_err(to_raft_log_error)?),
@@ -103,7 +120,10 @@ impl MetadataLog {
     }
 
     pub(super) fn reader(&self) -> MetadataLogReader {
-        MetadataLogReader { log: Arc::clone(&self.log), replacement: Arc::clone(&self.replacement) }
+        MetadataLogReader {
+            log: Arc::clone(&self.log),
+            replacement: Arc::clone(&self.replacement),
+        }
     }
 
     /// Updates the high watermark, above which segments are never deleted.
@@ -138,12 +158,19 @@ impl MetadataLog {
 
 impl RaftLog for MetadataLog {
     fn append_as_leader(&mut self, batch: &[u8], epoch: i32) -> Result<(), RaftLogError> {
-        let appended = self.log.append_as_leader(batch, epoch, AppendOrigin::RaftLeader);
-        appended.map(drop).map_err(|error| self.map_append_error(error))
+        let appended = self
+            .log
+            .append_as_leader(batch, epoch, AppendOrigin::RaftLeader);
+        appended
+            .map(drop)
+            .map_err(|error| self.map_append_error(error))
     }
 
     fn append_as_follower(&mut self, batches: &[u8]) -> Result<(), RaftLogError> {
-        self.log.append_as_follower(batches).map(drop).map_err(|error| self.map_append_error(error))
+        self.log
+            .append_as_follower(batches)
+            .map(drop)
+            .map_err(|error| self.map_append_error(error))
     }
 
     fn flush(&mut self) -> Result<(), RaftLogError> {
@@ -171,17 +198,27 @@ impl RaftLog for MetadataLog {
     }
 
     fn truncate_to(&mut self, offset: i64) -> Result<(), RaftLogError> {
-        self.log.truncate_to(offset).map(drop).map_err(to_raft_log_error)
+        self.log
+            .truncate_to(offset)
+            .map(drop)
+            .map_err(to_raft_log_error)
     }
 
     fn truncate_fully_and_start_at(&mut self, offset: i64) -> Result<(), RaftLogError> {
         let _replacing = self.replacement.write();
-        self.log.truncate_fully_and_start_at(offset).map_err(to_raft_log_error)
+        self.log
+            .truncate_fully_and_start_at(offset)
+            .map_err(to_raft_log_error)
     }
 
     fn delete_before(&mut self, offset: i64) -> Result<(), RaftLogError> {
-        self.log.maybe_increment_log_start_offset(offset).map_err(to_raft_log_error)?;
-        self.log.delete_old_segments().map(drop).map_err(to_raft_log_error)
+        self.log
+            .maybe_increment_log_start_offset(offset)
+            .map_err(to_raft_log_error)?;
+        self.log
+            .delete_old_segments()
+            .map(drop)
+            .map_err(to_raft_log_error)
     }
 
     fn size_bytes(&self) -> u64 {

@@ -62,13 +62,20 @@ impl MetricsRecorder {
     pub(super) fn sample_engine(&self, engine: &Engine) {
         let mut state = self.state();
         let (end_offset, high_watermark) = (engine.log_end().end_offset, engine.high_watermark());
-        let grown = state.end_offset.replace(end_offset).map_or(0, |before| (end_offset - before).max(0));
+        let grown = state
+            .end_offset
+            .replace(end_offset)
+            .map_or(0, |before| (end_offset - before).max(0));
         if engine.is_leader() {
             state.appended += grown;
             if grown > 0 {
                 state.uncommitted.push_back((end_offset, Instant::now()));
             }
-            while let Some(&(_, at)) = state.uncommitted.front().filter(|&&(end, _)| Some(end) <= high_watermark) {
+            while let Some(&(_, at)) = state
+                .uncommitted
+                .front()
+                .filter(|&&(end, _)| Some(end) <= high_watermark)
+            {
                 state.commits.observe(at.elapsed());
                 state.uncommitted.pop_front();
             }
@@ -77,16 +84,21 @@ impl MetricsRecorder {
             state.uncommitted.clear();
         }
         state.vote = match engine.state() {
-            EpochState::Unattached { voted, .. } | EpochState::Follower { voted, .. } | EpochState::Prospective { voted, .. } => {
-                voted.map(|key| key.id)
+            EpochState::Unattached { voted, .. }
+            | EpochState::Follower { voted, .. }
+            | EpochState::Prospective { voted, .. } => voted.map(|key| key.id),
+            EpochState::Candidate { .. } | EpochState::Leader(_) | EpochState::Resigned { .. } => {
+                Some(engine.local().id)
             }
-            EpochState::Candidate { .. } | EpochState::Leader(_) | EpochState::Resigned { .. } => Some(engine.local().id),
         };
         match engine.state() {
             EpochState::Prospective { .. } | EpochState::Candidate { .. } => {
                 state.election_began.get_or_insert_with(Instant::now);
             }
-            EpochState::Leader(_) | EpochState::Follower { has_fetched: true, .. } => {
+            EpochState::Leader(_)
+            | EpochState::Follower {
+                has_fetched: true, ..
+            } => {
                 if let Some(began) = state.election_began.take() {
                     state.elections.observe(began.elapsed());
                 }
@@ -96,9 +108,11 @@ impl MetricsRecorder {
         state.caught_up_until_ms = match engine.state() {
             // A leader always counts as caught up, because it resigns if it loses its majority.
             EpochState::Leader(_) if high_watermark.is_some() => u64::MAX,
-            EpochState::Follower { has_fetched: true, fetch_deadline_ms, .. } if end_offset >= state.leader_high_watermark => {
-                *fetch_deadline_ms
-            }
+            EpochState::Follower {
+                has_fetched: true,
+                fetch_deadline_ms,
+                ..
+            } if end_offset >= state.leader_high_watermark => *fetch_deadline_ms,
             _ => 0,
         };
     }
@@ -110,7 +124,18 @@ impl MetricsRecorder {
 
     pub(super) fn read(&self) -> QuorumMetrics {
         let state = self.state();
-        let State { vote, appended, fetched, .. } = *state;
-        QuorumMetrics { vote, appended, fetched, commits: state.commits.read(), elections: state.elections.read() }
+        let State {
+            vote,
+            appended,
+            fetched,
+            ..
+        } = *state;
+        QuorumMetrics {
+            vote,
+            appended,
+            fetched,
+            commits: state.commits.read(),
+            elections: state.elections.read(),
+        }
     }
 }

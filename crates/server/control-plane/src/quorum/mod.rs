@@ -99,7 +99,8 @@ use ottla_security::security_protocol::SecurityProtocol;
 use ottla_wire::protocol::codec::{EncodeError, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
-    BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request, controller_registration_request,
+    BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request,
+    controller_registration_request,
 };
 
 /// The configuration of this node's quorum replica.
@@ -182,19 +183,23 @@ pub struct BrokerOptions {
 impl BrokerOptions {
     #[doc(hidden)]
     pub fn registration_request(&self, node_id: i32) -> BrokerRegistrationRequest {
-        let listeners = self.listeners.iter().map(|endpoint| broker_registration_request::Listener {
-            name: endpoint.name.clone(),
-            host: endpoint.host.clone(),
-            port: endpoint.port,
-            security_protocol: endpoint.security_protocol,
-            ..Default::default()
-        });
-        let features = supported_features().map(|(name, range)| broker_registration_request::Feature {
-            name: name.to_owned(),
-            min_supported_version: range.min,
-            max_supported_version: range.max,
-            ..Default::default()
-        });
+        let listeners =
+            self.listeners
+                .iter()
+                .map(|endpoint| broker_registration_request::Listener {
+                    name: endpoint.name.clone(),
+                    host: endpoint.host.clone(),
+                    port: endpoint.port,
+                    security_protocol: endpoint.security_protocol,
+                    ..Default::default()
+                });
+        let features =
+            supported_features().map(|(name, range)| broker_registration_request::Feature {
+                name: name.to_owned(),
+                min_supported_version: range.min,
+                max_supported_version: range.max,
+                ..Default::default()
+            });
         BrokerRegistrationRequest {
             broker_id: node_id,
             cluster_id: self.cluster_id.clone(),
@@ -221,7 +226,10 @@ pub enum QuorumError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotFileError),
     #[error("{path}: {source}", path = path.display())]
-    QuorumState { path: PathBuf, source: QuorumStateError },
+    QuorumState {
+        path: PathBuf,
+        source: QuorumStateError,
+    },
     #[error("{0} is not formatted")]
     NotFormatted(PathBuf),
     #[error("metadata log: {0}")]
@@ -244,11 +252,17 @@ pub enum QuorumError {
     NotOnlyVoter { node_id: i32 },
     #[error(transparent)]
     OtherNodes(#[from] sole_node::OtherNodes),
-    #[error("directory id {directory_id} is not that of the voter: node {node_id} votes with another metadata log directory")]
+    #[error(
+        "directory id {directory_id} is not that of the voter: node {node_id} votes with another \
+         metadata log directory"
+    )]
     OtherDirectory { node_id: i32, directory_id: Uuid },
     #[error(transparent)]
     Refused(#[from] refusal::Refusal),
-    #[error("the metadata log begins at offset {start_offset}, but no snapshot covers the earlier records")]
+    #[error(
+        "the metadata log begins at offset {start_offset}, but no snapshot covers the earlier \
+         records"
+    )]
     NoSnapshot { start_offset: i64 },
     #[error("the broker's registration was refused: {code}")]
     RegistrationRefused { code: ErrorCode },
@@ -266,7 +280,9 @@ pub struct Quorum {
 
 impl std::fmt::Debug for Quorum {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Quorum").field("cluster_id", &self.cluster_id).finish_non_exhaustive()
+        f.debug_struct("Quorum")
+            .field("cluster_id", &self.cluster_id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -278,17 +294,35 @@ impl Quorum {
 
     /// As [`Quorum::check`], for a node that keeps its partitions in `log_dirs`.
     #[doc(hidden)]
-    pub fn check_with_log_dirs(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<(), QuorumError> {
+    pub fn check_with_log_dirs(
+        options: &QuorumOptions,
+        log_dirs: &[PathBuf],
+    ) -> Result<(), QuorumError> {
         StoredQuorum::read(options, log_dirs).map(drop)
     }
 
     /// Like [`Quorum::check_with_log_dirs`], and returns the metadata that startup would load.
     #[doc(hidden)]
-    pub fn read_with_log_dirs(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredMetadata, QuorumError> {
-        let StoredQuorum { local, whole, bootstrap, .. } = StoredQuorum::read(options, log_dirs)?;
+    pub fn read_with_log_dirs(
+        options: &QuorumOptions,
+        log_dirs: &[PathBuf],
+    ) -> Result<StoredMetadata, QuorumError> {
+        let StoredQuorum {
+            local,
+            whole,
+            bootstrap,
+            ..
+        } = StoredQuorum::read(options, log_dirs)?;
         let image = whole.loader.next().clone();
-        let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
-        Ok(StoredMetadata { users: stored_state::scram_users(&image, &bootstrap), image, is_alone })
+        let is_alone = whole
+            .voters
+            .latest()
+            .is_some_and(|voters| voters.is_only(local));
+        Ok(StoredMetadata {
+            users: stored_state::scram_users(&image, &bootstrap),
+            image,
+            is_alone,
+        })
     }
 
     /// Sets the rules that this node enforces while it is the active controller.
@@ -317,7 +351,10 @@ impl Quorum {
 
     /// As [`Quorum::open`], for a node that keeps its partitions in `log_dirs`.
     #[doc(hidden)]
-    pub fn open_with_log_dirs(options: QuorumOptions, log_dirs: &[PathBuf]) -> Result<Quorum, QuorumError> {
+    pub fn open_with_log_dirs(
+        options: QuorumOptions,
+        log_dirs: &[PathBuf],
+    ) -> Result<Quorum, QuorumError> {
         let StoredQuorum {
             meta,
             metadata_dir,
@@ -340,9 +377,16 @@ impl Quorum {
         snapshots.remove_unfinished()?;
         read.remove_leftovers(&metadata_dir)?;
         snapshots.delete_before(read.start_offset)?;
-        let oldest = snapshot_ids.iter().map(|id| id.end_offset).find(|&offset| offset >= read.start_offset).unwrap_or(0);
-        let mut log = MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
-        if log.end_offset() == start_offset && ![0, newest.map_or(0, |id| id.epoch)].contains(&log.last_epoch()) {
+        let oldest = snapshot_ids
+            .iter()
+            .map(|id| id.end_offset)
+            .find(|&offset| offset >= read.start_offset)
+            .unwrap_or(0);
+        let mut log =
+            MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
+        if log.end_offset() == start_offset
+            && ![0, newest.map_or(0, |id| id.epoch)].contains(&log.last_epoch())
+        {
             // Reset the log, whose leader epochs predate the installed snapshot.
             log.truncate_fully_and_start_at(start_offset)?;
         }
@@ -359,7 +403,10 @@ impl Quorum {
 
         // After a kill, records and the vote may be unsynced, yet peers will treat them as durable,
         // so sync now. A single voter can wait for its first commit.
-        let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
+        let is_alone = whole
+            .voters
+            .latest()
+            .is_some_and(|voters| voters.is_only(local));
         if !is_alone {
             log.flush()?;
             fs::sync_dir(&metadata_dir)?;
@@ -371,23 +418,40 @@ impl Quorum {
 
         let mut random = options.random;
         let last_epoch = log.last_epoch().max(newest.map_or(0, |id| id.epoch));
-        let log_end = LogEnd { last_epoch, end_offset: log.end_offset() };
+        let log_end = LogEnd {
+            last_epoch,
+            end_offset: log.end_offset(),
+        };
         let raft = RaftOptions {
             local,
             election_timeout_ms: options.timeouts.election_timeout_ms,
             fetch_timeout_ms: options.timeouts.fetch_timeout_ms,
             election_backoff_max_ms: options.timeouts.election_backoff_max_ms,
         };
-        let (now_ms, engine_random) = (options.clock.monotonic_ms(), Random::new(random.next_u64()));
-        let mut engine = Engine::new(raft, quorum_state, log_end, whole.voters, engine_random, now_ms);
+        let (now_ms, engine_random) =
+            (options.clock.monotonic_ms(), Random::new(random.next_u64()));
+        let mut engine = Engine::new(
+            raft,
+            quorum_state,
+            log_end,
+            whole.voters,
+            engine_random,
+            now_ms,
+        );
         engine.set_local_endpoints(vec![options.controller_endpoint.clone()]);
         engine.set_snapshots(snapshots.range()?);
         engine.set_committed_offset(committed_offset.get());
-        let registration = controller_registration(options.node_id, &options.controller_endpoint, &mut random);
+        let registration =
+            controller_registration(options.node_id, &options.controller_endpoint, &mut random);
 
         // A controller writes its first record only after the log's first batch is committed.
-        let history = Arc::new(History::open(&metadata_dir, log.reader(), log_end.end_offset == 0)?);
-        if engine.committed_offset() > 0 || whole.loader.next().features.metadata_version.is_some() {
+        let history = Arc::new(History::open(
+            &metadata_dir,
+            log.reader(),
+            log_end.end_offset == 0,
+        )?);
+        if engine.committed_offset() > 0 || whole.loader.next().features.metadata_version.is_some()
+        {
             history.identify(&snapshots);
         }
 
@@ -406,7 +470,11 @@ impl Quorum {
                 committed_offset,
                 history,
                 // Avoid double counting the records that the publisher thread will read again.
-                bytes_since_snapshot: if committed.next_offset() < read.end_offset { 0 } else { read.size_bytes },
+                bytes_since_snapshot: if committed.next_offset() < read.end_offset {
+                    0
+                } else {
+                    read.size_bytes
+                },
                 metadata: committed,
                 snapshots,
                 policy: options.snapshot_policy,
@@ -446,8 +514,8 @@ impl Quorum {
         self.parts.engine.local().directory_id
     }
 
-    /// Returns whether this node is the only voter. Only then does [`Quorum::start`] return with the
-    /// broker registered and the first image published.
+    /// Returns whether this node is the only voter. Only then does [`Quorum::start`] return with
+    /// the broker registered and the first image published.
     pub fn is_alone(&self) -> bool {
         self.parts.engine.is_only_voter()
     }
@@ -461,14 +529,21 @@ impl Quorum {
     /// Sets the advertised controller endpoint, overriding the endpoint from format time.
     pub fn advertise_controller(&mut self, endpoint: VoterEndpoint) {
         self.parts.controller.registration.listeners = vec![controller_listener(&endpoint)];
-        self.parts.engine.set_local_endpoints(vec![endpoint.clone()]);
+        self.parts
+            .engine
+            .set_local_endpoints(vec![endpoint.clone()]);
         self.parts.endpoint = endpoint;
     }
 
     /// Sets the security protocol in the controller's registration.
     #[doc(hidden)]
     pub fn advertise_security_protocol(&mut self, protocol: SecurityProtocol) {
-        self.parts.controller.registration.listeners.iter_mut().for_each(|listener| listener.security_protocol = protocol.code());
+        self.parts
+            .controller
+            .registration
+            .listeners
+            .iter_mut()
+            .for_each(|listener| listener.security_protocol = protocol.code());
     }
 
     #[doc(hidden)]
@@ -494,7 +569,11 @@ impl Quorum {
     ///
     /// If called within a tokio runtime, the publishers also run in that runtime's context,
     /// including later on their own thread. Communication with other nodes requires a runtime.
-    pub fn start(self, broker: Option<BrokerOptions>, publishers: Vec<Arc<dyn Publisher>>) -> Result<ControllerHandle, QuorumError> {
+    pub fn start(
+        self,
+        broker: Option<BrokerOptions>,
+        publishers: Vec<Arc<dyn Publisher>>,
+    ) -> Result<ControllerHandle, QuorumError> {
         let is_alone = self.is_alone();
         let runtime = tokio::runtime::Handle::try_current().ok();
         let (sender, receiver) = mpsc::channel();
@@ -509,7 +588,14 @@ impl Quorum {
             fetch_max_bytes: self.timeouts.fetch_max_bytes,
             fetch_snapshot_max_bytes: self.timeouts.fetch_snapshot_max_bytes,
         };
-        let peers = runtime.clone().map(|runtime| Peers::new(runtime, options, Arc::clone(&self.connections), Arc::downgrade(&sender)));
+        let peers = runtime.clone().map(|runtime| {
+            Peers::new(
+                runtime,
+                options,
+                Arc::clone(&self.connections),
+                Arc::downgrade(&sender),
+            )
+        });
         let snapshots = self.parts.snapshots.clone();
         let mut thread = QuorumThread::new(self.parts, publishers, peers, Arc::downgrade(&sender));
         thread.begin_bootstrap_wait(self.bootstrap_timeout_ms);
@@ -522,7 +608,12 @@ impl Quorum {
             kraft_version: Arc::clone(&thread.kraft_version),
             clock: Arc::clone(&thread.clock),
             broker_epoch: Arc::clone(&thread.broker_epoch),
-            link: ControllerLink::new(thread.node_id, thread.leader.subscribe(), self.connections, thread.published_offset.clone()),
+            link: ControllerLink::new(
+                thread.node_id,
+                thread.leader.subscribe(),
+                self.connections,
+                thread.published_offset.clone(),
+            ),
             failure: thread.failure.subscribe(),
             refused_leaders: Arc::clone(&thread.refused_leaders),
             awaits_voters: Arc::clone(&thread.awaits_voters),
@@ -533,24 +624,35 @@ impl Quorum {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());
             thread.run(receiver);
         };
-        let spawned = std::thread::Builder::new().name("controller".to_owned()).spawn(run);
-        spawned.map_err(|error| RaftLogError::Failed(format!("cannot start the controller's thread: {error}")))?;
+        let spawned = std::thread::Builder::new()
+            .name("controller".to_owned())
+            .spawn(run);
+        spawned.map_err(|error| {
+            RaftLogError::Failed(format!("cannot start the controller's thread: {error}"))
+        })?;
         Ok(handle)
     }
 }
 
 /// Returns the supported features that this node advertises when it registers.
 fn supported_features() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    features::SUPPORTED.into_iter().chain(registry::supported_feature())
+    features::SUPPORTED
+        .into_iter()
+        .chain(registry::supported_feature())
 }
 
-fn controller_registration(node_id: i32, endpoint: &VoterEndpoint, random: &mut Random) -> ControllerRegistrationRequest {
-    let features = supported_features().map(|(name, range)| controller_registration_request::Feature {
-        name: name.to_owned(),
-        min_supported_version: range.min,
-        max_supported_version: range.max,
-        ..Default::default()
-    });
+fn controller_registration(
+    node_id: i32,
+    endpoint: &VoterEndpoint,
+    random: &mut Random,
+) -> ControllerRegistrationRequest {
+    let features =
+        supported_features().map(|(name, range)| controller_registration_request::Feature {
+            name: name.to_owned(),
+            min_supported_version: range.min,
+            max_supported_version: range.max,
+            ..Default::default()
+        });
     ControllerRegistrationRequest {
         controller_id: node_id,
         incarnation_id: Uuid::random(random),

@@ -88,46 +88,103 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub(super) fn new(runtime: Handle, options: PeerOptions, connections: Arc<NodeConnections>, thread: Weak<Sender<Message>>) -> Peers {
+    pub(super) fn new(
+        runtime: Handle,
+        options: PeerOptions,
+        connections: Arc<NodeConnections>,
+        thread: Weak<Sender<Message>>,
+    ) -> Peers {
         Peers {
             runtime,
-            line: Arc::new(PeerChannel { options, connections, failing_peers: OutageLog::default(), thread }),
+            line: Arc::new(PeerChannel {
+                options,
+                connections,
+                failing_peers: OutageLog::default(),
+                thread,
+            }),
             deliveries: BTreeMap::new(),
         }
     }
 
     /// Sends a request to a voter, and retries for `retry_timeout` while it is unreachable.
-    pub(super) fn notify(&mut self, to: ReplicaKey, address: Address, notice: ElectionRequest, retry_timeout: Duration) {
-        let is_known = self.deliveries.get(&to.id).is_some_and(|(known, _)| *known == address);
+    pub(super) fn notify(
+        &mut self,
+        to: ReplicaKey,
+        address: Address,
+        notice: ElectionRequest,
+        retry_timeout: Duration,
+    ) {
+        let is_known = self
+            .deliveries
+            .get(&to.id)
+            .is_some_and(|(known, _)| *known == address);
         if !is_known {
             let (sender, receiver) = watch::channel(None);
-            self.runtime.spawn(boxed(run_delivery_loop(Arc::clone(&self.line), address.clone(), receiver)));
+            self.runtime.spawn(boxed(run_delivery_loop(
+                Arc::clone(&self.line),
+                address.clone(),
+                receiver,
+            )));
             self.deliveries.insert(to.id, (address, sender));
         }
         if let Some((_, deliveries)) = self.deliveries.get(&to.id) {
-            deliveries.send_replace(Some(PendingRequest { to, notice, until: Instant::now() + retry_timeout }));
+            deliveries.send_replace(Some(PendingRequest {
+                to,
+                notice,
+                until: Instant::now() + retry_timeout,
+            }));
         }
     }
 
     /// Sends a Fetch request. Its response is tagged with `number`.
-    pub(super) fn fetch(&self, (host, port): Address, number: u64, asked: FetchAsked, high_watermark: Option<i64>) {
+    pub(super) fn fetch(
+        &self,
+        (host, port): Address,
+        number: u64,
+        asked: FetchAsked,
+        high_watermark: Option<i64>,
+    ) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
             let request = raft_rpc::fetch_request(&line.options, &asked, high_watermark);
-            let response = line.exchange(Purpose::Metadata, (&host, port), &request, |response| &response.unknown_tagged_fields).await;
-            let history_id = response.as_ref().ok().and_then(|response| history::id_in(&response.unknown_tagged_fields));
+            let response = line
+                .exchange(Purpose::Metadata, (&host, port), &request, |response| {
+                    &response.unknown_tagged_fields
+                })
+                .await;
+            let history_id = response
+                .as_ref()
+                .ok()
+                .and_then(|response| history::id_in(&response.unknown_tagged_fields));
             let (leader, answer) = match response {
                 Ok(response) => raft_rpc::parse_fetch_response(response)
-                    .map_or((None, Err(NoResponseReason::Lost)), |(leader, answer)| (leader, Ok(answer))),
+                    .map_or((None, Err(NoResponseReason::Lost)), |(leader, answer)| {
+                        (leader, Ok(answer))
+                    }),
                 Err(reason) => (None, Err(reason)),
             };
-            line.tell(leader, ResponseBody::Fetch { number, asked, answer, history_id });
+            line.tell(
+                leader,
+                ResponseBody::Fetch {
+                    number,
+                    asked,
+                    answer,
+                    history_id,
+                },
+            );
         }));
     }
 
     /// Sends a FetchSnapshot request for the chunk at `position`. Its response is tagged with
     /// `number`.
-    pub(super) fn fetch_snapshot(&self, (host, port): Address, number: u64, epoch: i32, id: SnapshotId, position: u64) {
+    pub(super) fn fetch_snapshot(
+        &self,
+        (host, port): Address,
+        number: u64,
+        epoch: i32,
+        id: SnapshotId,
+        position: u64,
+    ) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
             let request = raft_rpc::fetch_snapshot_request(&line.options, epoch, id, position);
@@ -142,17 +199,31 @@ impl Peers {
     pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
-            let Ok(connection) = line.connections.connection(Purpose::Votes, &host, port).await else { return };
+            let Ok(connection) = line
+                .connections
+                .connection(Purpose::Votes, &host, port)
+                .await
+            else {
+                return;
+            };
             let mut error = ErrorCode::UnsupportedVersion;
             if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
                 let request = raft_rpc::update_voter_request(&line.options, epoch);
-                let Some(response) = line.call(Purpose::Votes, (&host, port), &request).await else { return };
+                let Some(response) = line.call(Purpose::Votes, (&host, port), &request).await
+                else {
+                    return;
+                };
                 error = ErrorCode::from_code(response.error_code);
             }
             match error {
                 // A leader of an older release cannot upgrade kraft.version, and needs no report.
-                ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, ResponseBody::VoterUpdate { epoch }),
-                _ => tracing::info!(error = error.name(), "the leader has not accepted this voter's address and directory yet"),
+                ErrorCode::None | ErrorCode::UnsupportedVersion => {
+                    line.tell(None, ResponseBody::VoterUpdate { epoch })
+                }
+                _ => tracing::info!(
+                    error = error.name(),
+                    "the leader has not accepted this voter's address and directory yet"
+                ),
             }
         }));
     }
@@ -163,7 +234,10 @@ impl Peers {
     }
 
     pub(super) fn remove_voter(&self, leader: Address, voter: ReplicaKey) {
-        self.send(leader, raft_rpc::remove_voter_request(&self.line.options, voter));
+        self.send(
+            leader,
+            raft_rpc::remove_voter_request(&self.line.options, voter),
+        );
     }
 
     /// Sends a fire-and-forget request, and logs any error.
@@ -176,18 +250,28 @@ impl Peers {
                 response.each_error_code(&mut |code| error = ErrorCode::from_code(code));
             }
             if error.is_error() {
-                tracing::info!(error = error.name(), api = R::KEY.name(), "the leader has not accepted the voter change yet");
+                tracing::info!(
+                    error = error.name(),
+                    api = R::KEY.name(),
+                    "the leader has not accepted the voter change yet"
+                );
             }
         }));
     }
 }
 
 /// Sends one voter's election requests sequentially.
-async fn run_delivery_loop(line: Arc<PeerChannel>, address: Address, mut deliveries: watch::Receiver<Option<PendingRequest>>) {
+async fn run_delivery_loop(
+    line: Arc<PeerChannel>,
+    address: Address,
+    mut deliveries: watch::Receiver<Option<PendingRequest>>,
+) {
     while deliveries.changed().await.is_ok() {
         loop {
             let newest = deliveries.borrow_and_update().clone();
-            let Some(PendingRequest { to, notice, until }) = newest else { break };
+            let Some(PendingRequest { to, notice, until }) = newest else {
+                break;
+            };
             let is_answered = line.notify(to, &address, &notice).await;
             if is_answered {
                 break;
@@ -211,13 +295,21 @@ impl PeerChannel {
             ElectionRequest::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
             ElectionRequest::Leading { epoch } => {
                 let request = raft_rpc::begin_quorum_epoch_request(&self.options, to, *epoch);
-                let response = self.exchange(Purpose::Votes, (host, port), &request, |response| &response.unknown_tagged_fields).await;
+                let response = self
+                    .exchange(Purpose::Votes, (host, port), &request, |response| {
+                        &response.unknown_tagged_fields
+                    })
+                    .await;
                 let answer = response.ok().and_then(raft_rpc::parse_begin_epoch_response);
                 answer.map(|(leader, answer)| (leader, ResponseBody::Announcement(answer)))
             }
             ElectionRequest::Resigned { epoch, successors } => {
                 let request = raft_rpc::end_quorum_epoch_request(&self.options, *epoch, successors);
-                let response = self.exchange(Purpose::Votes, (host, port), &request, |response| &response.unknown_tagged_fields).await;
+                let response = self
+                    .exchange(Purpose::Votes, (host, port), &request, |response| {
+                        &response.unknown_tagged_fields
+                    })
+                    .await;
                 let answer = response.ok().and_then(raft_rpc::parse_end_epoch_response);
                 answer.map(|(leader, answer)| (leader, ResponseBody::Resignation(Some(answer))))
             }
@@ -235,26 +327,62 @@ impl PeerChannel {
         (host, port): (&str, u16),
         asked: &VoteAsked,
     ) -> Option<(Option<(i32, Address)>, ResponseBody)> {
-        let connection = self.connections.connection(Purpose::Votes, host, port).await.ok()?;
+        let connection = self
+            .connections
+            .connection(Purpose::Votes, host, port)
+            .await
+            .ok()?;
         let answer = |(leader, answer)| {
-            let VoteAsked { epoch, pre_vote, .. } = *asked;
-            (leader, ResponseBody::Vote { from: to.id, epoch, pre_vote, answer })
+            let VoteAsked {
+                epoch, pre_vote, ..
+            } = *asked;
+            (
+                leader,
+                ResponseBody::Vote {
+                    from: to.id,
+                    epoch,
+                    pre_vote,
+                    answer,
+                },
+            )
         };
-        if asked.pre_vote && connection.version_of::<VoteRequest>().is_ok_and(|version| version < PRE_VOTE_VERSION) {
-            let unsupported = VoteAnswer { error: ErrorCode::UnsupportedVersion, epoch: -1, leader_id: None, granted: false };
+        if asked.pre_vote
+            && connection
+                .version_of::<VoteRequest>()
+                .is_ok_and(|version| version < PRE_VOTE_VERSION)
+        {
+            let unsupported = VoteAnswer {
+                error: ErrorCode::UnsupportedVersion,
+                epoch: -1,
+                leader_id: None,
+                granted: false,
+            };
             return Some(answer((None, unsupported)));
         }
         let request = raft_rpc::vote_request(&self.options, to, asked);
-        let answered = connection.send_within(&request, self.options.request_timeout).await.map_err(NodeError::from);
-        if answered.as_ref().is_ok_and(|response| self.report_other_history((host, port), &response.unknown_tagged_fields)) {
+        let answered = connection
+            .send_within(&request, self.options.request_timeout)
+            .await
+            .map_err(NodeError::from);
+        if answered.as_ref().is_ok_and(|response| {
+            self.report_other_history((host, port), &response.unknown_tagged_fields)
+        }) {
             return None;
         }
         self.log_peer_failure::<VoteRequest>((host, port), &answered);
         raft_rpc::parse_vote_response(answered.ok()?).map(answer)
     }
 
-    async fn call<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Option<R::Response> {
-        let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
+    async fn call<R: Request>(
+        &self,
+        purpose: Purpose,
+        address: (&str, u16),
+        request: &R,
+    ) -> Option<R::Response> {
+        let answered = self
+            .connections
+            .call(purpose, address, request, self.options.request_timeout)
+            .await;
         self.log_peer_failure::<R>(address, &answered);
         answered.ok()
     }
@@ -267,8 +395,14 @@ impl PeerChannel {
         request: &R,
         tagged_fields: fn(&R::Response) -> &TaggedFields,
     ) -> Result<R::Response, NoResponseReason> {
-        let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
-        if answered.as_ref().is_ok_and(|response| self.report_other_history(address, tagged_fields(response))) {
+        let answered = self
+            .connections
+            .call(purpose, address, request, self.options.request_timeout)
+            .await;
+        if answered
+            .as_ref()
+            .is_ok_and(|response| self.report_other_history(address, tagged_fields(response)))
+        {
             return Err(NoResponseReason::Lost);
         }
 
@@ -283,7 +417,10 @@ impl PeerChannel {
     fn report_other_history(&self, (host, port): (&str, u16), response: &TaggedFields) -> bool {
         let differs = self.options.history.differs_from(response);
         if differs {
-            let warning = format!("this node cannot work with the controller at {host}:{port}: it has another metadata history");
+            let warning = format!(
+                "this node cannot work with the controller at {host}:{port}: it has another \
+                 metadata history"
+            );
             self.failing_peers.failed((host, port), warning);
             self.tell(None, ResponseBody::OtherHistory((host.to_owned(), port)));
         }
@@ -291,22 +428,38 @@ impl PeerChannel {
     }
 
     /// Logs why requests to a reachable peer fail. Connection failures are logged elsewhere.
-    fn log_peer_failure<R: Request>(&self, (host, port): (&str, u16), answered: &Result<R::Response, NodeError>) {
+    fn log_peer_failure<R: Request>(
+        &self,
+        (host, port): (&str, u16),
+        answered: &Result<R::Response, NodeError>,
+    ) {
         let mut cause = None;
         match answered {
             Err(NodeError::Unreachable(_)) => return,
             Err(NodeError::Request(error)) => cause = Some(error.to_string()),
-            Ok(response) => response.each_error_code(&mut |code| match ErrorCode::from_code(code) {
-                ErrorCode::InconsistentClusterId => cause = Some("it has another cluster.id".to_owned()),
-                ErrorCode::ClusterAuthorizationFailed => cause = Some("the peer denies this node CLUSTER_ACTION".to_owned()),
-                ErrorCode::InvalidVoterKey => cause = Some("it has another node.id or directory than the voter at that address".to_owned()),
-                _ => {}
-            }),
+            Ok(response) => {
+                response.each_error_code(&mut |code| match ErrorCode::from_code(code) {
+                    ErrorCode::InconsistentClusterId => {
+                        cause = Some("it has another cluster.id".to_owned())
+                    }
+                    ErrorCode::ClusterAuthorizationFailed => {
+                        cause = Some("the peer denies this node CLUSTER_ACTION".to_owned())
+                    }
+                    ErrorCode::InvalidVoterKey => {
+                        cause = Some(
+                            "it has another node.id or directory than the voter at that address"
+                                .to_owned(),
+                        )
+                    }
+                    _ => {}
+                })
+            }
         }
         match cause {
-            Some(cause) => {
-                self.failing_peers.failed((host, port), format!("this node cannot work with the controller at {host}:{port}: {cause}"))
-            }
+            Some(cause) => self.failing_peers.failed(
+                (host, port),
+                format!("this node cannot work with the controller at {host}:{port}: {cause}"),
+            ),
             None => self.failing_peers.succeeded((host, port)),
         }
     }
@@ -314,7 +467,10 @@ impl PeerChannel {
     fn tell(&self, leader: Option<(i32, Address)>, content: ResponseBody) {
         // Drop the response if the quorum thread has already exited.
         if let Some(thread) = self.thread.upgrade() {
-            let _ = thread.send(Message::Raft(RaftMessage::Answer(PeerResponse { leader, content })));
+            let _ = thread.send(Message::Raft(RaftMessage::Answer(PeerResponse {
+                leader,
+                content,
+            })));
         }
     }
 }

@@ -31,7 +31,11 @@ pub(super) struct RecoveredMetadata {
 
 impl RecoveredMetadata {
     pub(super) fn new() -> RecoveredMetadata {
-        RecoveredMetadata { voters: VoterHistory::default(), last_election: None, loader: MetadataLoader::new(Arc::default()) }
+        RecoveredMetadata {
+            voters: VoterHistory::default(),
+            last_election: None,
+            loader: MetadataLoader::new(Arc::default()),
+        }
     }
 
     /// Returns the offset after the last record that was loaded.
@@ -39,31 +43,56 @@ impl RecoveredMetadata {
         self.loader.last_offset() + 1
     }
 
-    pub(super) fn load_snapshot(&mut self, snapshots: &SnapshotFiles, id: SnapshotId) -> Result<(), QuorumError> {
+    pub(super) fn load_snapshot(
+        &mut self,
+        snapshots: &SnapshotFiles,
+        id: SnapshotId,
+    ) -> Result<(), QuorumError> {
         let snapshot = snapshots.read(id)?;
         let mut records = Vec::with_capacity(snapshot.values.len());
         for value in snapshot.values {
             let record = MetadataRecord::from_value(value);
-            records.push(record.map_err(|source| QuorumError::SnapshotRecord { file: id.file_name(), source })?.0);
+            records.push(
+                record
+                    .map_err(|source| QuorumError::SnapshotRecord {
+                        file: id.file_name(),
+                        source,
+                    })?
+                    .0,
+            );
         }
-        let provenance = Provenance { offset: id.end_offset - 1, epoch: id.epoch, timestamp_ms: snapshot.last_contained_log_timestamp_ms };
+        let provenance = Provenance {
+            offset: id.end_offset - 1,
+            epoch: id.epoch,
+            timestamp_ms: snapshot.last_contained_log_timestamp_ms,
+        };
         if id.end_offset > 0 {
             let loaded = self.loader.load_snapshot(&records, provenance);
-            loaded.map_err(|source| QuorumError::ReplaySnapshot { file: id.file_name(), source })?;
+            loaded.map_err(|source| QuorumError::ReplaySnapshot {
+                file: id.file_name(),
+                source,
+            })?;
         }
-        self.voters.load_snapshot(id.end_offset, snapshot.kraft_version, snapshot.voters);
+        self.voters
+            .load_snapshot(id.end_offset, snapshot.kraft_version, snapshot.voters);
         Ok(())
     }
 
-    /// Returns a snapshot of everything that is published, or `None` while a metadata transaction is
-    /// open and before the first record.
+    /// Returns a snapshot of everything that is published, or `None` while a metadata transaction
+    /// is open and before the first record.
     pub(super) fn snapshot(&self) -> Result<Option<(SnapshotId, Snapshot)>, QuorumError> {
         let image = self.loader.image();
         if self.loader.in_transaction() || image.provenance.offset < 0 {
             return Ok(None);
         }
-        let id = SnapshotId { end_offset: image.provenance.offset + 1, epoch: image.provenance.epoch };
-        let values: Result<Vec<_>, _> = snapshot::records(image).iter().map(VersionedRecord::to_value).collect();
+        let id = SnapshotId {
+            end_offset: image.provenance.offset + 1,
+            epoch: image.provenance.epoch,
+        };
+        let values: Result<Vec<_>, _> = snapshot::records(image)
+            .iter()
+            .map(VersionedRecord::to_value)
+            .collect();
         let (kraft_version, voters) = self.voters.at(image.provenance.offset);
         let snapshot = Snapshot {
             last_contained_log_timestamp_ms: image.provenance.timestamp_ms,
@@ -75,8 +104,19 @@ impl RecoveredMetadata {
     }
 
     /// Replays the log in `dir` on top of `snapshot`, if any, which must already be loaded.
-    pub(super) fn load_log(&mut self, dir: &Path, snapshot: Option<SnapshotId>) -> Result<LogAfterSnapshot, QuorumError> {
-        segments::read(dir, snapshot.unwrap_or(SnapshotId { end_offset: 0, epoch: 0 }), |batch| self.load_batch(batch))
+    pub(super) fn load_log(
+        &mut self,
+        dir: &Path,
+        snapshot: Option<SnapshotId>,
+    ) -> Result<LogAfterSnapshot, QuorumError> {
+        segments::read(
+            dir,
+            snapshot.unwrap_or(SnapshotId {
+                end_offset: 0,
+                epoch: 0,
+            }),
+            |batch| self.load_batch(batch),
+        )
     }
 
     pub(super) fn load_batch(&mut self, batch: LogBatch) -> Result<(), QuorumError> {
@@ -88,18 +128,36 @@ impl RecoveredMetadata {
                         self.last_election = Some(election);
                     }
                 }
-                self.loader.passed(batch.last_offset, batch.epoch, batch.timestamp_ms);
+                self.loader
+                    .passed(batch.last_offset, batch.epoch, batch.timestamp_ms);
             }
             BatchContent::Data(values) => {
                 let mut records = Vec::with_capacity(values.len());
                 for (value, offset) in values.into_iter().zip(batch.base_offset..) {
                     let record = MetadataRecord::from_value(value);
-                    records.push(record.map_err(|source| QuorumError::Record { offset, source })?.0);
+                    records.push(
+                        record
+                            .map_err(|source| QuorumError::Record { offset, source })?
+                            .0,
+                    );
                 }
-                let LogBatch { base_offset, epoch, timestamp_ms, .. } = batch;
-                let committed = CommittedBatch { base_offset, epoch, timestamp_ms, records: &records };
+                let LogBatch {
+                    base_offset,
+                    epoch,
+                    timestamp_ms,
+                    ..
+                } = batch;
+                let committed = CommittedBatch {
+                    base_offset,
+                    epoch,
+                    timestamp_ms,
+                    records: &records,
+                };
                 let loaded = self.loader.load(&committed);
-                loaded.map_err(|source| QuorumError::Replay { offset: base_offset, source })?;
+                loaded.map_err(|source| QuorumError::Replay {
+                    offset: base_offset,
+                    source,
+                })?;
             }
         }
         Ok(())

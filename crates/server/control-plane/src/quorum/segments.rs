@@ -83,7 +83,13 @@ pub(super) fn read(
     mut load: impl FnMut(LogBatch) -> Result<(), QuorumError>,
 ) -> Result<LogAfterSnapshot, QuorumError> {
     let mut segments = list(dir)?;
-    let mut run = ContiguousSegments::new(0, segments.first().map_or(snapshot.end_offset, |(base_offset, _)| *base_offset), snapshot);
+    let mut run = ContiguousSegments::new(
+        0,
+        segments
+            .first()
+            .map_or(snapshot.end_offset, |(base_offset, _)| *base_offset),
+        snapshot,
+    );
     let (mut size_bytes, mut is_stale) = (0, false);
     for (index, (base_offset, path)) in segments.iter().enumerate() {
         if *base_offset != run.end_offset {
@@ -91,18 +97,29 @@ pub(super) fn read(
                 break;
             }
             // The gap is harmless, because the snapshot covers everything before this segment.
-            (run, is_stale) = (ContiguousSegments::new(index, *base_offset, snapshot), false);
+            (run, is_stale) = (
+                ContiguousSegments::new(index, *base_offset, snapshot),
+                false,
+            );
         }
         let file = LogFile::open(path)?;
         let (mut batches, mut length) = (file.batches(0, file.size_bytes()), 0);
         loop {
             let found = match batches.next_batch() {
-                Ok(Some(found)) if found.header.base_offset == run.end_offset && batches.is_valid(&found)? => found,
+                Ok(Some(found))
+                    if found.header.base_offset == run.end_offset
+                        && batches.is_valid(&found)? =>
+                {
+                    found
+                }
                 Err(InspectError::Storage(error)) => return Err(error.into()),
                 // Recovery truncates the segment here.
                 _ => break,
             };
-            let (epoch, end_offset) = (found.header.partition_leader_epoch, found.header.last_offset() + 1);
+            let (epoch, end_offset) = (
+                found.header.partition_leader_epoch,
+                found.header.last_offset() + 1,
+            );
             if end_offset == snapshot.end_offset {
                 run.continues = epoch == snapshot.epoch;
             } else if end_offset > snapshot.end_offset {
@@ -120,20 +137,35 @@ pub(super) fn read(
             }
             (run.end_offset, length) = (end_offset, batches.position());
         }
-        run.lengths.push((length < file.size_bytes()).then_some(length));
+        run.lengths
+            .push((length < file.size_bytes()).then_some(length));
     }
     if run.start_offset > snapshot.end_offset && !is_stale {
-        return Err(QuorumError::NoSnapshot { start_offset: run.start_offset });
+        return Err(QuorumError::NoSnapshot {
+            start_offset: run.start_offset,
+        });
     }
     if !run.continues {
         run = ContiguousSegments::new(0, snapshot.end_offset, snapshot);
     }
-    let kept: Vec<_> = segments.drain(run.first..run.first + run.lengths.len()).collect();
+    let kept: Vec<_> = segments
+        .drain(run.first..run.first + run.lengths.len())
+        .collect();
     // Recovery truncates the last segment itself.
     run.lengths.pop();
-    let overlong = kept.into_iter().zip(run.lengths).filter_map(|((_, path), length)| Some((path, length?))).collect();
+    let overlong = kept
+        .into_iter()
+        .zip(run.lengths)
+        .filter_map(|((_, path), length)| Some((path, length?)))
+        .collect();
     let surplus = segments.into_iter().map(|(_, path)| path).collect();
-    Ok(LogAfterSnapshot { start_offset: run.start_offset, end_offset: run.end_offset, size_bytes, surplus, overlong })
+    Ok(LogAfterSnapshot {
+        start_offset: run.start_offset,
+        end_offset: run.end_offset,
+        size_bytes,
+        surplus,
+        overlong,
+    })
 }
 
 /// Returns the log's segments with their base offsets, oldest first.
@@ -141,8 +173,17 @@ fn list(dir: &Path) -> Result<Vec<(i64, PathBuf)>, StorageError> {
     if !fs::is_dir(dir) {
         return Ok(Vec::new());
     }
-    let base_offset = |path: &PathBuf| path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok();
-    let mut segments: Vec<_> = fs::list(dir)?.into_iter().filter_map(|path| Some((base_offset(&path)?, path))).collect();
+    let base_offset = |path: &PathBuf| {
+        path.file_name()?
+            .to_str()?
+            .strip_suffix(".log")?
+            .parse()
+            .ok()
+    };
+    let mut segments: Vec<_> = fs::list(dir)?
+        .into_iter()
+        .filter_map(|path| Some((base_offset(&path)?, path)))
+        .collect();
     segments.sort_unstable();
     Ok(segments)
 }

@@ -33,19 +33,28 @@ pub enum SnapshotFileError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error("{path}: {source}", path = path.display())]
-    Malformed { path: PathBuf, source: SnapshotError },
+    Malformed {
+        path: PathBuf,
+        source: SnapshotError,
+    },
 }
 
 impl SnapshotFiles {
     /// Creates a handle for the snapshots in `dir`, which need not exist yet.
     pub(super) fn new(dir: PathBuf) -> SnapshotFiles {
-        SnapshotFiles { dir, damaged: Arc::default() }
+        SnapshotFiles {
+            dir,
+            damaged: Arc::default(),
+        }
     }
 
     /// Removes incomplete files that a crash left.
     pub(super) fn remove_unfinished(&self) -> Result<(), StorageError> {
         for path in fs::list(&self.dir)? {
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let name = path
+                .file_name()
+                .and_then(|name| name.to_str())
+                .unwrap_or_default();
             if name.ends_with(".checkpoint.part") || name.ends_with(".checkpoint.deleted") {
                 fs::remove_file(&path)?;
             }
@@ -60,7 +69,10 @@ impl SnapshotFiles {
             return Ok(snapshots);
         }
         for path in fs::list(&self.dir)? {
-            let id = path.file_name().and_then(|name| name.to_str()).and_then(SnapshotId::from_file_name);
+            let id = path
+                .file_name()
+                .and_then(|name| name.to_str())
+                .and_then(SnapshotId::from_file_name);
             if let (Some(id), Some(size)) = (id, fs::size(&path)?) {
                 snapshots.push((id, size));
             }
@@ -73,8 +85,13 @@ impl SnapshotFiles {
         let read = read_snapshot(&self.dir.join(id.file_name()));
         if let Err(SnapshotFileError::Malformed { path, source }) = &read {
             let bytes = fs::read(path)?;
-            let sound = Batches::new(&bytes).map_while(|batch| batch.ok().filter(|batch| batch.verify_crc().is_ok()));
-            damage::report_damage(path, sound.map(|batch| batch.bytes().len() as u64).sum(), format_args!("({source})"));
+            let sound = Batches::new(&bytes)
+                .map_while(|batch| batch.ok().filter(|batch| batch.verify_crc().is_ok()));
+            damage::report_damage(
+                path,
+                sound.map(|batch| batch.bytes().len() as u64).sum(),
+                format_args!("({source})"),
+            );
         }
         read
     }
@@ -100,34 +117,52 @@ impl SnapshotFiles {
 
     /// Returns whether a new snapshot at `end_offset` would replace a corrupt snapshot.
     pub(super) fn awaits_replacement(&self, end_offset: i64) -> bool {
-        self.damaged.lock().is_some_and(|id| id.end_offset <= end_offset)
+        self.damaged
+            .lock()
+            .is_some_and(|id| id.end_offset <= end_offset)
     }
 
     /// Returns the time of the last record that a snapshot covers, in milliseconds. Only the header
     /// is read, because the quorum's thread must not wait for a large file.
-    pub(super) fn last_contained_log_timestamp_ms(&self, id: SnapshotId) -> Result<i64, SnapshotFileError> {
+    pub(super) fn last_contained_log_timestamp_ms(
+        &self,
+        id: SnapshotId,
+    ) -> Result<i64, SnapshotFileError> {
         let path = self.dir.join(id.file_name());
         let mut bytes = vec![0; MAX_HEADER_BYTES];
         let size_bytes = fs::read_at(&fs::open(&path)?, &path, &mut bytes, 0)?;
         bytes.truncate(size_bytes);
-        if let Some(Ok(LogBatch { content: BatchContent::Control(records), .. })) = read_batches(&bytes.into()).next()
-            && let Some(&RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms }) = records.first()
+        if let Some(Ok(LogBatch {
+            content: BatchContent::Control(records),
+            ..
+        })) = read_batches(&bytes.into()).next()
+            && let Some(&RaftRecord::SnapshotHeader {
+                last_contained_log_timestamp_ms,
+            }) = records.first()
         {
             return Ok(last_contained_log_timestamp_ms);
         }
-        Err(SnapshotFileError::Malformed { path, source: SnapshotError::NoHeader })
+        Err(SnapshotFileError::Malformed {
+            path,
+            source: SnapshotError::NoHeader,
+        })
     }
 
     /// Returns the oldest and the newest snapshot.
     pub(super) fn range(&self) -> Result<SnapshotRange, StorageError> {
         let snapshots = self.list()?;
-        Ok(SnapshotRange { earliest: snapshots.first().map(|&(id, _)| id), latest: snapshots.last().map(|&(id, _)| id) })
+        Ok(SnapshotRange {
+            earliest: snapshots.first().map(|&(id, _)| id),
+            latest: snapshots.last().map(|&(id, _)| id),
+        })
     }
 
     /// Opens a snapshot's file, and returns it with its size; `None` if there is none.
     pub(super) fn open(&self, id: SnapshotId) -> Result<Option<(File, u64)>, StorageError> {
         let path = self.dir.join(id.file_name());
-        let Some(size_bytes) = fs::size(&path)? else { return Ok(None) };
+        let Some(size_bytes) = fs::size(&path)? else {
+            return Ok(None);
+        };
         Ok(Some((fs::open(&path)?, size_bytes)))
     }
 
@@ -136,7 +171,9 @@ impl SnapshotFiles {
         let mut part = self.begin(id)?;
         part.append(content)?;
         part.finish()?;
-        self.damaged.lock().take_if(|damaged| damaged.end_offset <= id.end_offset);
+        self.damaged
+            .lock()
+            .take_if(|damaged| damaged.end_offset <= id.end_offset);
         Ok(())
     }
 
@@ -145,18 +182,31 @@ impl SnapshotFiles {
         let path = self.dir.join(id.file_name());
         let part = fs::with_suffix(&path, ".part");
         fs::remove_file(&part)?;
-        Ok(PartialSnapshot { id, file: fs::open_or_create(&part)?, path, part, size_bytes: 0, is_finished: false })
+        Ok(PartialSnapshot {
+            id,
+            file: fs::open_or_create(&part)?,
+            path,
+            part,
+            size_bytes: 0,
+            is_finished: false,
+        })
     }
 
     /// Deletes the snapshots that end before `offset`. A leader assumes that its oldest snapshot is
     /// contiguous with the log, so older snapshots must not remain.
     pub(super) fn delete_before(&self, offset: i64) -> Result<(), StorageError> {
-        let older: Vec<_> = self.list()?.into_iter().filter(|(id, _)| id.end_offset < offset).collect();
+        let older: Vec<_> = self
+            .list()?
+            .into_iter()
+            .filter(|(id, _)| id.end_offset < offset)
+            .collect();
         if !older.is_empty() {
             // The rename of the newer snapshot may not be durable yet.
             fs::sync_dir(&self.dir)?;
         }
-        older.into_iter().try_for_each(|(id, _)| fs::remove_file(&self.dir.join(id.file_name())))
+        older
+            .into_iter()
+            .try_for_each(|(id, _)| fs::remove_file(&self.dir.join(id.file_name())))
     }
 }
 
@@ -202,5 +252,8 @@ impl Drop for PartialSnapshot {
 
 pub(super) fn read_snapshot(path: &Path) -> Result<Snapshot, SnapshotFileError> {
     let bytes = Bytes::from(fs::read(path)?);
-    Snapshot::parse(&bytes).map_err(|source| SnapshotFileError::Malformed { path: path.to_owned(), source })
+    Snapshot::parse(&bytes).map_err(|source| SnapshotFileError::Malformed {
+        path: path.to_owned(),
+        source,
+    })
 }

@@ -30,9 +30,12 @@ pub struct OtherNodes {
 
 impl OtherNodes {
     fn with_default_advice(found: String) -> OtherNodes {
-        let advice = "start this node with the properties file that it has in its cluster (--config FILE), or a new cluster in an empty \
-                      directory (--data DIR)";
-        OtherNodes { found, advice: advice.to_owned() }
+        let advice = "start this node with the properties file that it has in its cluster \
+                      (--config FILE), or a new cluster in an empty directory (--data DIR)";
+        OtherNodes {
+            found,
+            advice: advice.to_owned(),
+        }
     }
 }
 
@@ -40,9 +43,10 @@ impl OtherNodes {
 /// single voter. Without the marker, each restart would briefly serve an empty cluster and bump
 /// this node's epoch towards the real quorum's epoch.
 pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNodes {
-    if let Err(error) =
-        fs::write_atomically(&dir.join(OTHER_QUORUM_MARKER_FILE), format!("Node {leader_id} leads another quorum.\n").as_bytes())
-    {
+    if let Err(error) = fs::write_atomically(
+        &dir.join(OTHER_QUORUM_MARKER_FILE),
+        format!("Node {leader_id} leads another quorum.\n").as_bytes(),
+    ) {
         tracing::error!(%error, "failed to write the marker file for a conflicting quorum");
     }
     other_quorum_error(dir)
@@ -50,16 +54,22 @@ pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNode
 
 /// Fails if `dir` has the marker left by contact with another quorum's leader.
 pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
-    if fs::exists(&dir.join(OTHER_QUORUM_MARKER_FILE)) { Err(other_quorum_error(dir)) } else { Ok(()) }
+    if fs::exists(&dir.join(OTHER_QUORUM_MARKER_FILE)) {
+        Err(other_quorum_error(dir))
+    } else {
+        Ok(())
+    }
 }
 
 fn other_quorum_error(dir: &Path) -> OtherNodes {
     OtherNodes {
-        found: "this node is the only controller of its quorum, but another quorum with its cluster ID counts it among its voters"
+        found: "this node is the only controller of its quorum, but another quorum with its \
+                cluster ID counts it among its voters"
             .to_owned(),
         advice: format!(
-            "if this node has the cluster's topics, stop the other controllers and delete {}; if they have them, move this node's \
-             directories away and run kafka-storage format without --standalone (with --no-initial-controllers, or with all voters in \
+            "if this node has the cluster's topics, stop the other controllers and delete {}; if \
+             they have them, move this node's directories away and run kafka-storage format \
+             without --standalone (with --no-initial-controllers, or with all voters in \
              controller.quorum.voters)",
             dir.join(OTHER_QUORUM_MARKER_FILE).display()
         ),
@@ -74,38 +84,70 @@ pub(super) fn other_history_error(voters: &BTreeSet<i32>, is_voter: bool) -> Oth
         false => "and start a controller that still has the earlier metadata",
     };
     OtherNodes {
-        found: format!("found another metadata history on {nodes}: the cluster was started twice from empty directories under one ID"),
+        found: format!(
+            "found another metadata history on {nodes}: the cluster was started twice from empty \
+             directories under one ID"
+        ),
         advice: format!(
-            "to keep this node's topics, stop all nodes of the other history, {repair}; to keep theirs, move this node's log directories away"
+            "to keep this node's topics, stop all nodes of the other history, {repair}; to keep \
+             theirs, move this node's log directories away"
         ),
     }
 }
 
 /// Checks that the `quorum-state` file mentions no other node.
-pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32], node_id: i32) -> Result<(), OtherNodes> {
+pub(super) fn check_quorum_state(
+    path: &Path,
+    state: &QuorumState,
+    voters: &[i32],
+    node_id: i32,
+) -> Result<(), OtherNodes> {
     let others = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
     let found = match (state.leader_id, state.voted) {
-        _ if others(voters) => format!("names {} as voters", format_nodes(&voters.iter().copied().collect())),
+        _ if others(voters) => format!(
+            "names {} as voters",
+            format_nodes(&voters.iter().copied().collect())
+        ),
         (Some(leader), _) if leader != node_id => format!("names node {leader} as the leader"),
         (_, Some(voted)) if voted.id != node_id => format!("has a vote for node {}", voted.id),
         _ => return Ok(()),
     };
-    Err(OtherNodes::with_default_advice(format!("{} {found}, and this is node {node_id}", path.display())))
+    Err(OtherNodes::with_default_advice(format!(
+        "{} {found}, and this is node {node_id}",
+        path.display()
+    )))
 }
 
 /// Checks that this node was the only voter in the last election. Under kraft.version 0, the
 /// LeaderChange record is the log's only list of voters.
-pub(super) fn check_last_election(dir: &Path, election: &LeaderChangeMessage, node_id: i32) -> Result<(), OtherNodes> {
-    let voters: BTreeSet<i32> = election.voters.iter().map(|voter| voter.voter_id).chain([election.leader_id]).collect_set();
+pub(super) fn check_last_election(
+    dir: &Path,
+    election: &LeaderChangeMessage,
+    node_id: i32,
+) -> Result<(), OtherNodes> {
+    let voters: BTreeSet<i32> = election
+        .voters
+        .iter()
+        .map(|voter| voter.voter_id)
+        .chain([election.leader_id])
+        .collect_set();
     check_voters(dir, &voters, node_id)
 }
 
 /// Checks that this node is the only voter that the metadata log in `dir` names.
-pub(super) fn check_voters(dir: &Path, voters: &BTreeSet<i32>, node_id: i32) -> Result<(), OtherNodes> {
+pub(super) fn check_voters(
+    dir: &Path,
+    voters: &BTreeSet<i32>,
+    node_id: i32,
+) -> Result<(), OtherNodes> {
     if voters.iter().all(|&id| id == node_id) {
         return Ok(());
     }
-    let found = format!("the metadata log in {} names {} as voters, and this is node {node_id}", dir.display(), format_nodes(voters));
+    let found = format!(
+        "the metadata log in {} names {} as voters, and this is node {node_id}",
+        dir.display(),
+        format_nodes(voters)
+    );
     Err(OtherNodes::with_default_advice(found))
 }
 
@@ -113,10 +155,13 @@ pub(super) fn check_voters(dir: &Path, voters: &BTreeSet<i32>, node_id: i32) -> 
 /// voters or an existing quorum to join.
 pub(super) fn no_voters_error(dir: &Path, node_id: i32) -> OtherNodes {
     OtherNodes {
-        found: format!("{} was formatted without controllers, to join those of a cluster", dir.display()),
+        found: format!(
+            "{} was formatted without controllers, to join those of a cluster",
+            dir.display()
+        ),
         advice: format!(
-            "name them in controller.quorum.bootstrap.servers, or say that this node is the only one with --override \
-             controller.quorum.voters={node_id}@localhost:9093"
+            "name them in controller.quorum.bootstrap.servers, or say that this node is the only \
+             one with --override controller.quorum.voters={node_id}@localhost:9093"
         ),
     }
 }
@@ -125,38 +170,82 @@ pub(super) fn no_voters_error(dir: &Path, node_id: i32) -> OtherNodes {
 /// would bootstrap a new cluster, which would mark them all as stray.
 pub(super) fn check_no_partitions(dir: &Path, log_dirs: &[PathBuf]) -> Result<(), OtherNodes> {
     // A directory that cannot be listed goes offline later.
-    let mut paths = log_dirs.iter().flat_map(|log_dir| fs::list_dirs(log_dir).unwrap_or_default());
-    let Some(partition) = paths.find(|path| !path.ends_with(METADATA_DIR) && parse_topic_partition_name(path).is_some()) else {
+    let mut paths = log_dirs
+        .iter()
+        .flat_map(|log_dir| fs::list_dirs(log_dir).unwrap_or_default());
+    let Some(partition) = paths
+        .find(|path| !path.ends_with(METADATA_DIR) && parse_topic_partition_name(path).is_some())
+    else {
         return Ok(());
     };
     Err(OtherNodes {
-        found: format!("the metadata log {} is missing or empty, but there are partitions such as {}", dir.display(), partition.display()),
-        advice: "put the metadata log back (is a disk not mounted?), or move the partitions away to start an empty cluster".to_owned(),
+        found: format!(
+            "the metadata log {} is missing or empty, but there are partitions such as {}",
+            dir.display(),
+            partition.display()
+        ),
+        advice: "put the metadata log back (is a disk not mounted?), or move the partitions away \
+                 to start an empty cluster"
+            .to_owned(),
     })
 }
 
 /// Checks that the cluster has no other brokers. Fenced brokers without replicas are ignored,
 /// because they were most likely decommissioned.
-pub(super) fn check_brokers(dir: &Path, image: &MetadataImage, node_id: i32) -> Result<(), OtherNodes> {
-    let registered: BTreeSet<i32> = image.cluster.brokers.keys().copied().filter(|&id| id != node_id).collect_set();
+pub(super) fn check_brokers(
+    dir: &Path,
+    image: &MetadataImage,
+    node_id: i32,
+) -> Result<(), OtherNodes> {
+    let registered: BTreeSet<i32> = image
+        .cluster
+        .brokers
+        .keys()
+        .copied()
+        .filter(|&id| id != node_id)
+        .collect_set();
     if registered.is_empty() {
         return Ok(());
     }
-    let has_replicas =
-        |id: i32| image.topics.iter().any(|topic| topic.partitions.values().any(|partition| partition.replicas.contains(&id)));
-    let is_there = |&id: &i32| image.cluster.broker(id).is_some_and(|broker| !broker.fenced) || has_replicas(id);
+    let has_replicas = |id: i32| {
+        image.topics.iter().any(|topic| {
+            topic
+                .partitions
+                .values()
+                .any(|partition| partition.replicas.contains(&id))
+        })
+    };
+    let is_there = |&id: &i32| {
+        image
+            .cluster
+            .broker(id)
+            .is_some_and(|broker| !broker.fenced)
+            || has_replicas(id)
+    };
     let others: BTreeSet<i32> = registered.into_iter().filter(is_there).collect_set();
     if others.is_empty() {
         return Ok(());
     }
-    let found = format!("the metadata log in {} also registers {}", dir.display(), format_nodes(&others));
+    let found = format!(
+        "the metadata log in {} also registers {}",
+        dir.display(),
+        format_nodes(&others)
+    );
     Err(OtherNodes::with_default_advice(found))
 }
 
 /// Returns, for example, "node 1" or "nodes 1, 2, 3".
 pub(super) fn format_nodes(ids: &BTreeSet<i32>) -> String {
-    let list = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
-    if ids.len() == 1 { format!("node {list}") } else { format!("nodes {list}") }
+    let list = ids
+        .iter()
+        .map(i32::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
+    if ids.len() == 1 {
+        format!("node {list}")
+    } else {
+        format!("nodes {list}")
+    }
 }
 
 #[cfg(test)]
@@ -168,18 +257,51 @@ mod tests {
     #[test]
     fn a_quorum_state_that_names_other_nodes_is_rejected() {
         let check = |leader_id: Option<i32>, voted: Option<i32>, voters: &[i32]| {
-            let voted = voted.map(|id| ReplicaKey { id, directory_id: Uuid::ZERO });
-            check_quorum_state(Path::new("D/quorum-state"), &QuorumState { epoch: 7, leader_id, voted }, voters, 1)
+            let voted = voted.map(|id| ReplicaKey {
+                id,
+                directory_id: Uuid::ZERO,
+            });
+            check_quorum_state(
+                Path::new("D/quorum-state"),
+                &QuorumState {
+                    epoch: 7,
+                    leader_id,
+                    voted,
+                },
+                voters,
+                1,
+            )
         };
-        for (leader, voted, voters) in [(None, None, &[][..]), (Some(1), None, &[1]), (None, Some(1), &[1])] {
+        for (leader, voted, voters) in [
+            (None, None, &[][..]),
+            (Some(1), None, &[1]),
+            (None, Some(1), &[1]),
+        ] {
             assert_eq!(check(leader, voted, voters), Ok(()));
         }
         for (leader, voted, voters, found) in [
-            (Some(1), None, &[1, 2, 3][..], "D/quorum-state names nodes 1, 2, 3 as voters, and this is node 1"),
-            (Some(3), None, &[], "D/quorum-state names node 3 as the leader, and this is node 1"),
-            (None, Some(2), &[1], "D/quorum-state has a vote for node 2, and this is node 1"),
+            (
+                Some(1),
+                None,
+                &[1, 2, 3][..],
+                "D/quorum-state names nodes 1, 2, 3 as voters, and this is node 1",
+            ),
+            (
+                Some(3),
+                None,
+                &[],
+                "D/quorum-state names node 3 as the leader, and this is node 1",
+            ),
+            (
+                None,
+                Some(2),
+                &[1],
+                "D/quorum-state has a vote for node 2, and this is node 1",
+            ),
         ] {
-            let said = check(leader, voted, voters).expect_err("refused").to_string();
+            let said = check(leader, voted, voters)
+                .expect_err("refused")
+                .to_string();
             assert!(said.starts_with(found), "{said}");
             assert!(said.ends_with("(--data DIR)"), "{said}");
         }

@@ -70,12 +70,19 @@ pub(super) fn scram_users(image: &MetadataImage, bootstrap: &[VersionedRecord]) 
 
 impl StoredQuorum {
     /// Reads and validates the metadata directory. `log_dirs` are the data directories.
-    pub(super) fn read(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredQuorum, QuorumError> {
+    pub(super) fn read(
+        options: &QuorumOptions,
+        log_dirs: &[PathBuf],
+    ) -> Result<StoredQuorum, QuorumError> {
         let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
-        let meta = MetaProperties::read(dir)?.ok_or_else(|| QuorumError::NotFormatted(dir.clone()))?;
+        let meta =
+            MetaProperties::read(dir)?.ok_or_else(|| QuorumError::NotFormatted(dir.clone()))?;
         let directory_id = meta.directory_id.unwrap_or(Uuid::ZERO);
         let metadata_dir = dir.join(METADATA_DIR);
-        let local = ReplicaKey { id: node_id, directory_id };
+        let local = ReplicaKey {
+            id: node_id,
+            directory_id,
+        };
 
         sole_node::check_no_other_quorum(&metadata_dir)?;
         let quorum_state_path = metadata_dir.join(QUORUM_STATE);
@@ -86,12 +93,16 @@ impl StoredQuorum {
             Some(content) => {
                 let text = String::from_utf8_lossy(&content);
                 let state = QuorumState::parse(&text);
-                let state = state.map_err(|source| QuorumError::QuorumState { path: quorum_state_path.clone(), source })?;
+                let state = state.map_err(|source| QuorumError::QuorumState {
+                    path: quorum_state_path.clone(),
+                    source,
+                })?;
                 let voters = QuorumState::voters(&text);
                 if !options.joins_others {
                     sole_node::check_quorum_state(&quorum_state_path, &state, &voters, node_id)?;
                 }
-                was_voter = state.leader_id.is_some() || state.voted.is_some() || !voters.is_empty();
+                was_voter =
+                    state.leader_id.is_some() || state.voted.is_some() || !voters.is_empty();
                 Some(state)
             }
             None => None,
@@ -101,7 +112,8 @@ impl StoredQuorum {
         let committed_offset = CommittedOffset::read(&metadata_dir)?;
         let mut whole = RecoveredMetadata::new();
         let snapshots = SnapshotFiles::new(metadata_dir.clone());
-        let snapshot_ids: Vec<SnapshotId> = snapshots.list()?.into_iter().map(|(id, _)| id).collect();
+        let snapshot_ids: Vec<SnapshotId> =
+            snapshots.list()?.into_iter().map(|(id, _)| id).collect();
         let newest = snapshot_ids.last().copied();
         let start_offset = newest.map_or(0, |id| id.end_offset);
         if let Some(id) = newest {
@@ -110,7 +122,11 @@ impl StoredQuorum {
         let mut committed = whole.clone();
         let read = whole.load_log(&metadata_dir, newest)?;
         if read.end_offset < committed_offset.get() {
-            return Err(missing_committed_error(&metadata_dir, read.end_offset, committed_offset.get()));
+            return Err(missing_committed_error(
+                &metadata_dir,
+                read.end_offset,
+                committed_offset.get(),
+            ));
         }
         if read.end_offset == 0 && !has_other_controllers(options, local, &whole) {
             sole_node::check_no_partitions(&metadata_dir, log_dirs)?;
@@ -118,12 +134,19 @@ impl StoredQuorum {
         if whole.voters.latest().is_none() {
             let voters = configured_voters(options, &whole, was_voter)?;
             whole.voters.load_snapshot(start_offset, 0, voters);
-        } else if whole.voters.at(start_offset - 1).1.is_none() && !options.static_voters.is_empty() {
+        } else if whole.voters.at(start_offset - 1).1.is_none() && !options.static_voters.is_empty()
+        {
             // If the log's kraft.version upgrade is truncated, the static voters apply again.
-            whole.voters.add_voters(start_offset - 1, options.static_voters.clone());
+            whole
+                .voters
+                .add_voters(start_offset - 1, options.static_voters.clone());
         }
         check_voters(options, local, &whole)?;
-        if whole.voters.latest().is_some_and(|voters| voters.is_only(local)) {
+        if whole
+            .voters
+            .latest()
+            .is_some_and(|voters| voters.is_only(local))
+        {
             committed = whole.clone();
         }
         refusal::check(whole.loader.next())?;
@@ -155,27 +178,42 @@ impl StoredQuorum {
 /// is corrupt, and recovery would truncate everything after the corruption.
 fn missing_committed_error(dir: &Path, end_offset: i64, committed_offset: i64) -> QuorumError {
     QuorumError::Log(RaftLogError::Failed(format!(
-        "the metadata log in {} is damaged or incomplete at offset {end_offset}, but was committed up to {committed_offset}; restore the \
-         directory, or delete its file {COMMITTED_OFFSET} to cut the log there (a node of a cluster then fetches the rest again, a single \
-         node loses it)",
+        "the metadata log in {} is damaged or incomplete at offset {end_offset}, but was committed \
+         up to {committed_offset}; restore the directory, or delete its file {COMMITTED_OFFSET} to \
+         cut the log there (a node of a cluster then fetches the rest again, a single node loses \
+         it)",
         dir.display()
     )))
 }
 
 /// Returns whether a node with an empty log can get the metadata from others.
-fn has_other_controllers(options: &QuorumOptions, local: ReplicaKey, metadata: &RecoveredMetadata) -> bool {
-    match metadata.voters.latest().or(Some(&options.static_voters).filter(|voters| !voters.is_empty())) {
+fn has_other_controllers(
+    options: &QuorumOptions,
+    local: ReplicaKey,
+    metadata: &RecoveredMetadata,
+) -> bool {
+    match metadata
+        .voters
+        .latest()
+        .or(Some(&options.static_voters).filter(|voters| !voters.is_empty()))
+    {
         Some(voters) => !voters.is_only(local),
         None => options.joins_others && !options.bootstrap_servers.is_empty(),
     }
 }
 
 /// Returns the static voters (kraft.version 0), or `None` to use the bootstrap servers.
-fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_voter: bool) -> Result<Option<VoterSet>, QuorumError> {
+fn configured_voters(
+    options: &QuorumOptions,
+    metadata: &RecoveredMetadata,
+    was_voter: bool,
+) -> Result<Option<VoterSet>, QuorumError> {
     let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
     if options.joins_others && !options.static_voters.is_empty() {
-        if options.static_voters.is_only(ReplicaKey { id: node_id, directory_id: Uuid::ZERO })
-            && let Some(election) = &metadata.last_election
+        if options.static_voters.is_only(ReplicaKey {
+            id: node_id,
+            directory_id: Uuid::ZERO,
+        }) && let Some(election) = &metadata.last_election
         {
             sole_node::check_last_election(dir, election, node_id)?;
         }
@@ -188,8 +226,15 @@ fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_
     };
     match was_alone {
         Ok(()) if options.is_controller => {
-            let key = ReplicaKey { id: node_id, directory_id: Uuid::ZERO };
-            Ok(Some(VoterSet::new([Voter { key, endpoints: vec![options.controller_endpoint.clone()], kraft_versions: KRAFT_VERSIONS }])))
+            let key = ReplicaKey {
+                id: node_id,
+                directory_id: Uuid::ZERO,
+            };
+            Ok(Some(VoterSet::new([Voter {
+                key,
+                endpoints: vec![options.controller_endpoint.clone()],
+                kraft_versions: KRAFT_VERSIONS,
+            }])))
         }
         _ if options.joins_others && !options.bootstrap_servers.is_empty() => Ok(None),
         Ok(()) => Err(sole_node::no_voters_error(dir, node_id).into()),
@@ -198,14 +243,30 @@ fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_
 }
 
 /// Checks that this node can be a part of the quorum that the log describes.
-fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &RecoveredMetadata) -> Result<(), QuorumError> {
-    let ids: BTreeSet<i32> = metadata.voters.latest().into_iter().flat_map(VoterSet::iter).map(|voter| voter.key.id).collect_set();
+fn check_voters(
+    options: &QuorumOptions,
+    local: ReplicaKey,
+    metadata: &RecoveredMetadata,
+) -> Result<(), QuorumError> {
+    let ids: BTreeSet<i32> = metadata
+        .voters
+        .latest()
+        .into_iter()
+        .flat_map(VoterSet::iter)
+        .map(|voter| voter.key.id)
+        .collect_set();
     if !options.joins_others {
         sole_node::check_voters(&options.metadata_log_dir, &ids, local.id)?;
     }
-    let is_voter = metadata.voters.latest().is_some_and(|voters| voters.contains(local));
+    let is_voter = metadata
+        .voters
+        .latest()
+        .is_some_and(|voters| voters.contains(local));
     match ids.len() == 1 && ids.contains(&local.id) && !is_voter {
-        true => Err(QuorumError::OtherDirectory { node_id: local.id, directory_id: local.directory_id }),
+        true => Err(QuorumError::OtherDirectory {
+            node_id: local.id,
+            directory_id: local.directory_id,
+        }),
         false => Ok(()),
     }
 }
@@ -213,21 +274,43 @@ fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &Recovered
 /// Reads a new cluster's bootstrap records. Kafka 4.4 stores them in the snapshot at offset 0
 /// (KIP-1170). Earlier releases and ottla use a separate file, which every release reads.
 fn bootstrap_records(dir: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
-    let first_snapshot = dir.join(METADATA_DIR).join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
-    let records = if fs::exists(&first_snapshot) { read_records(&first_snapshot)? } else { Vec::new() };
+    let first_snapshot = dir.join(METADATA_DIR).join(
+        SnapshotId {
+            end_offset: 0,
+            epoch: 0,
+        }
+        .file_name(),
+    );
+    let records = if fs::exists(&first_snapshot) {
+        read_records(&first_snapshot)?
+    } else {
+        Vec::new()
+    };
     if !records.is_empty() {
         return Ok(records);
     }
     let own_file = dir.join(format::BOOTSTRAP);
-    if fs::exists(&own_file) { read_records(&own_file) } else { Ok(format::bootstrap_records()) }
+    if fs::exists(&own_file) {
+        read_records(&own_file)
+    } else {
+        Ok(format::bootstrap_records())
+    }
 }
 
 fn read_records(path: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
-    let file = || path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let file = || {
+        path.file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned()
+    };
     let values = read_snapshot(path)?.values.into_iter();
     let records = values.map(|value| match MetadataRecord::from_value(value) {
         Ok((record, version)) => Ok(VersionedRecord { record, version }),
-        Err(source) => Err(QuorumError::SnapshotRecord { file: file(), source }),
+        Err(source) => Err(QuorumError::SnapshotRecord {
+            file: file(),
+            source,
+        }),
     });
     records.collect()
 }

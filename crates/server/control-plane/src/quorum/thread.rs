@@ -76,7 +76,10 @@ const RESIGNATION_TIMEOUT_MS: u64 = 1000;
 /// node waits for them. Afterwards they are sent to the publisher thread.
 enum FeedHandle {
     Starting(Box<MetadataFeed>),
-    Running { sender: Sender<CommitNotification>, thread: JoinHandle<()> },
+    Running {
+        sender: Sender<CommitNotification>,
+        thread: JoinHandle<()>,
+    },
     Closed,
 }
 
@@ -198,8 +201,12 @@ impl QuorumThread {
         peers: Option<Peers>,
         thread: Weak<Sender<Message>>,
     ) -> QuorumThread {
-        let (now, kraft_version) = (parts.clock.monotonic_ms(), parts.engine.voters().kraft_version());
-        let (publishing, published_offset) = watch::channel(parts.metadata.loader.image().provenance.offset);
+        let (now, kraft_version) = (
+            parts.clock.monotonic_ms(),
+            parts.engine.voters().kraft_version(),
+        );
+        let (publishing, published_offset) =
+            watch::channel(parts.metadata.loader.image().provenance.offset);
         let feed = MetadataFeed {
             metadata: parts.metadata,
             log: parts.log.reader(),
@@ -225,7 +232,11 @@ impl QuorumThread {
             snapshots: parts.snapshots,
             policy: parts.policy,
             dir: parts.dir,
-            leader: watch::Sender::new(QuorumLeader { id: -1, epoch: -1, address: None }),
+            leader: watch::Sender::new(QuorumLeader {
+                id: -1,
+                epoch: -1,
+                address: None,
+            }),
             kraft_version: Arc::new(AtomicI16::new(kraft_version)),
             failure: watch::Sender::new(None),
             refused_leaders: Arc::default(),
@@ -268,13 +279,23 @@ impl QuorumThread {
     /// Makes the only voter the leader, completes the log, registers the broker and unfences it.
     /// All of this is one commit, and the publishers get one image. No client sees the broker too
     /// early, because the node accepts connections only after all publishers have returned.
-    pub(super) fn start_as_sole_voter(&mut self, broker: Option<BrokerOptions>) -> Result<(), QuorumError> {
+    pub(super) fn start_as_sole_voter(
+        &mut self,
+        broker: Option<BrokerOptions>,
+    ) -> Result<(), QuorumError> {
         self.handle(Event::Tick)?;
-        let (FeedHandle::Starting(feed), &ControllerState::Elected { epoch, .. }) = (&self.feed, &self.controlling) else {
-            return Err(QuorumError::NotOnlyVoter { node_id: self.node_id });
+        let (FeedHandle::Starting(feed), &ControllerState::Elected { epoch, .. }) =
+            (&self.feed, &self.controlling)
+        else {
+            return Err(QuorumError::NotOnlyVoter {
+                node_id: self.node_id,
+            });
         };
         // With a single voter, the entire log is committed.
-        let (image, in_transaction) = (Arc::new(feed.metadata.loader.next().clone()), feed.metadata.loader.in_transaction());
+        let (image, in_transaction) = (
+            Arc::new(feed.metadata.loader.next().clone()),
+            feed.metadata.loader.in_transaction(),
+        );
         self.activate(epoch, image, in_transaction)?;
         if let Some(broker) = broker {
             self.register_broker(&broker)?;
@@ -285,18 +306,28 @@ impl QuorumThread {
     }
 
     fn register_broker(&mut self, broker: &BrokerOptions) -> Result<(), QuorumError> {
-        let ControllerState::Active(active) = &mut self.controlling else { return Ok(()) };
+        let ControllerState::Active(active) = &mut self.controlling else {
+            return Ok(());
+        };
         // The broker's previous process is dead, so expire its session now.
         // Differs: a killed Kafka combined node waits for the session timeout.
         active.controller.expire_session(self.node_id);
         let registration = broker.registration_request(self.node_id);
-        let response = active.execute(&registration.into(), &mut unlimited, usize::MAX, &mut self.log)?;
-        let OperationResponse::BrokerRegistration(response) = response else { unreachable!("the response type matches the operation") };
+        let response = active.execute(
+            &registration.into(),
+            &mut unlimited,
+            usize::MAX,
+            &mut self.log,
+        )?;
+        let OperationResponse::BrokerRegistration(response) = response else {
+            unreachable!("the response type matches the operation")
+        };
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
             return Err(QuorumError::RegistrationRefused { code });
         }
-        self.broker_epoch.store(response.broker_epoch, Ordering::SeqCst);
+        self.broker_epoch
+            .store(response.broker_epoch, Ordering::SeqCst);
         // Report the broker as caught up, which becomes true when the next commit publishes.
         let heartbeat = BrokerHeartbeatRequest {
             broker_id: self.node_id,
@@ -305,7 +336,9 @@ impl QuorumThread {
             cordoned_log_dirs: Some(Vec::new()),
             ..Default::default()
         };
-        active.execute(&heartbeat.into(), &mut unlimited, usize::MAX, &mut self.log).map(drop)
+        active
+            .execute(&heartbeat.into(), &mut unlimited, usize::MAX, &mut self.log)
+            .map(drop)
     }
 
     /// Serves operations until [`Message::Close`] arrives or no handle is left. If the caller is
@@ -341,9 +374,15 @@ impl QuorumThread {
 
     /// Moves metadata publishing to its own thread.
     fn start_feed(&mut self) -> Result<(), QuorumError> {
-        let FeedHandle::Starting(mut feed) = std::mem::replace(&mut self.feed, FeedHandle::Closed) else { return Ok(()) };
+        let FeedHandle::Starting(mut feed) = std::mem::replace(&mut self.feed, FeedHandle::Closed)
+        else {
+            return Ok(());
+        };
         let (sender, committed) = mpsc::channel();
-        let (failure, runtime) = (self.failure.clone(), tokio::runtime::Handle::try_current().ok());
+        let (failure, runtime) = (
+            self.failure.clone(),
+            tokio::runtime::Handle::try_current().ok(),
+        );
         let run = move || {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());
             if let Err(error) = feed.run(&committed) {
@@ -351,24 +390,39 @@ impl QuorumThread {
                 report_fatal_error(&failure, &error);
             }
         };
-        let thread = std::thread::Builder::new().name("metadata-feed".to_owned()).spawn(run);
-        let thread = thread.map_err(|error| RaftLogError::Failed(format!("cannot start the thread that publishes metadata: {error}")))?;
+        let thread = std::thread::Builder::new()
+            .name("metadata-feed".to_owned())
+            .spawn(run);
+        let thread = thread.map_err(|error| {
+            RaftLogError::Failed(format!(
+                "cannot start the thread that publishes metadata: {error}"
+            ))
+        })?;
         self.feed = FeedHandle::Running { sender, thread };
         Ok(())
     }
 
     /// Waits until all committed records are published. Fails if the publisher thread panicked.
     fn close_feed(&mut self) -> Result<(), QuorumError> {
-        let FeedHandle::Running { sender, thread } = std::mem::replace(&mut self.feed, FeedHandle::Closed) else { return Ok(()) };
+        let FeedHandle::Running { sender, thread } =
+            std::mem::replace(&mut self.feed, FeedHandle::Closed)
+        else {
+            return Ok(());
+        };
         drop(sender);
         thread.join().map_err(|_| QuorumError::FeedEnded)
     }
 
-    fn serve(&mut self, messages: &Receiver<Message>) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
+    fn serve(
+        &mut self,
+        messages: &Receiver<Message>,
+    ) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
         loop {
             self.fetch_if_due();
             self.publish_leader();
-            let wait = self.next_deadline_ms().saturating_sub(self.clock.monotonic_ms());
+            let wait = self
+                .next_deadline_ms()
+                .saturating_sub(self.clock.monotonic_ms());
             let mut message = match messages.recv_timeout(Duration::from_millis(wait)) {
                 Ok(message) => Some(message),
                 Err(RecvTimeoutError::Timeout) => None,
@@ -394,10 +448,19 @@ impl QuorumThread {
     fn maybe_update_voters(&mut self, operation: &Operation) {
         let needs_voters = matches!(
             operation,
-            Operation::CreateTopics(_) | Operation::AlterConfigs(_) | Operation::IncrementalAlterConfigs(_) | Operation::UpdateFeatures(_)
+            Operation::CreateTopics(_)
+                | Operation::AlterConfigs(_)
+                | Operation::IncrementalAlterConfigs(_)
+                | Operation::UpdateFeatures(_)
         );
         if needs_voters && let ControllerState::Active(active) = &mut self.controlling {
-            active.controller.set_other_voters(self.engine.other_voters().iter().map(|voter| voter.id).collect());
+            active.controller.set_other_voters(
+                self.engine
+                    .other_voters()
+                    .iter()
+                    .map(|voter| voter.id)
+                    .collect(),
+            );
         }
     }
 
@@ -418,13 +481,23 @@ impl QuorumThread {
                 }
             },
             Message::Describe(reply) => {
-                let _ = reply.send(QuorumDescription::new(&self.engine, &*self.clock, self.commit_times.read()));
+                let _ = reply.send(QuorumDescription::new(
+                    &self.engine,
+                    &*self.clock,
+                    self.commit_times.read(),
+                ));
                 Ok(())
             }
             Message::Raft(RaftMessage::Request(request)) => self.answer(request),
             Message::Raft(RaftMessage::Answer(answer)) => self.handle_peer_response(answer),
-            Message::Raft(RaftMessage::ImagePublished { epoch, image, in_transaction }) => match self.controlling {
-                ControllerState::Elected { epoch: current, .. } if current == epoch => self.activate(epoch, image, in_transaction),
+            Message::Raft(RaftMessage::ImagePublished {
+                epoch,
+                image,
+                in_transaction,
+            }) => match self.controlling {
+                ControllerState::Elected { epoch: current, .. } if current == epoch => {
+                    self.activate(epoch, image, in_transaction)
+                }
                 _ => Ok(()),
             },
             Message::Raft(RaftMessage::SnapshotWritten) => {
@@ -434,7 +507,11 @@ impl QuorumThread {
             }
             Message::Close(reply) => {
                 let deadline_ms = self.clock.monotonic_ms() + RESIGNATION_TIMEOUT_MS;
-                self.closing = Some(ShutdownState { reply, unanswered: None, deadline_ms });
+                self.closing = Some(ShutdownState {
+                    reply,
+                    unanswered: None,
+                    deadline_ms,
+                });
                 Ok(())
             }
         }
@@ -444,28 +521,41 @@ impl QuorumThread {
     /// successor would otherwise truncate, and then resigns. Returns the reply channel when done.
     fn advance_shutdown(&mut self) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
         let now = self.clock.monotonic_ms();
-        let Some(closing) = &self.closing else { return Ok(None) };
+        let Some(closing) = &self.closing else {
+            return Ok(None);
+        };
         let is_late = now >= closing.deadline_ms;
         if closing.unanswered.is_none() {
             let is_leader = self.engine.is_leader();
-            if is_leader && !is_late && self.engine.high_watermark() != Some(self.log.end_offset()) {
+            if is_leader && !is_late && self.engine.high_watermark() != Some(self.log.end_offset())
+            {
                 return Ok(None);
             }
-            let others = self.engine.voters().latest().map_or(0, |voters| voters.len().saturating_sub(1));
+            let others = self
+                .engine
+                .voters()
+                .latest()
+                .map_or(0, |voters| voters.len().saturating_sub(1));
             let unanswered = if is_leader { others } else { 0 };
             if unanswered > 0 {
                 self.handle(Event::Resign)?;
             }
             if let Some(closing) = &mut self.closing {
-                (closing.unanswered, closing.deadline_ms) = (Some(unanswered), now + RESIGNATION_TIMEOUT_MS);
+                (closing.unanswered, closing.deadline_ms) =
+                    (Some(unanswered), now + RESIGNATION_TIMEOUT_MS);
             }
         }
-        let is_over = |closing: &mut ShutdownState| closing.unanswered == Some(0) || now >= closing.deadline_ms;
+        let is_over = |closing: &mut ShutdownState| {
+            closing.unanswered == Some(0) || now >= closing.deadline_ms
+        };
         Ok(self.closing.take_if(is_over).map(|closing| closing.reply))
     }
 
     fn next_deadline_ms(&self) -> u64 {
-        let mut deadline = self.next_cleaning_ms.min(self.next_election_deadline_ms()).min(self.next_fetch_deadline_ms());
+        let mut deadline = self
+            .next_cleaning_ms
+            .min(self.next_election_deadline_ms())
+            .min(self.next_fetch_deadline_ms());
         if let ControllerState::Active(active) = &self.controlling
             && self.closing.is_none()
         {
@@ -475,13 +565,24 @@ impl QuorumThread {
         if let Some(closing) = &self.closing {
             deadline = deadline.min(closing.deadline_ms);
         }
-        self.waiting_fetches.iter().map(|waiting| waiting.deadline_ms).fold(deadline, u64::min)
+        self.waiting_fetches
+            .iter()
+            .map(|waiting| waiting.deadline_ms)
+            .fold(deadline, u64::min)
     }
 
     /// Returns whether any other node replicates this leader's log.
     fn has_followers(&self) -> bool {
-        let (EpochState::Leader(leadership), Some(voters)) = (self.engine.state(), self.engine.voters().latest()) else { return false };
-        voters.len() > 1 || leadership.observers(voters, self.clock.monotonic_ms()).next().is_some()
+        let (EpochState::Leader(leadership), Some(voters)) =
+            (self.engine.state(), self.engine.voters().latest())
+        else {
+            return false;
+        };
+        voters.len() > 1
+            || leadership
+                .observers(voters, self.clock.monotonic_ms())
+                .next()
+                .is_some()
     }
 
     fn tick(&mut self) -> Result<(), QuorumError> {
@@ -500,7 +601,12 @@ impl QuorumThread {
         if now >= self.next_cleaning_ms {
             self.next_cleaning_ms = now + CLEANING_INTERVAL_MS;
             self.history.store()?;
-            cleaning::delete_old_snapshots(&self.policy, &self.snapshots, &mut self.log, self.clock.now_ms())?;
+            cleaning::delete_old_snapshots(
+                &self.policy,
+                &self.snapshots,
+                &mut self.log,
+                self.clock.now_ms(),
+            )?;
             self.log.remove_deleted_files()?;
             self.refresh_snapshot_range()?;
         }
@@ -509,8 +615,15 @@ impl QuorumThread {
 
     /// Notifies the Raft engine of the leader's new log end offset.
     fn appended(&mut self) -> Result<(), QuorumError> {
-        let log_end = LogEnd { last_epoch: self.engine.epoch(), end_offset: self.log.end_offset() };
-        if self.engine.is_leader() && self.engine.log_end() != log_end { self.handle(Event::Appended(log_end)) } else { Ok(()) }
+        let log_end = LogEnd {
+            last_epoch: self.engine.epoch(),
+            end_offset: self.log.end_offset(),
+        };
+        if self.engine.is_leader() && self.engine.log_end() != log_end {
+            self.handle(Event::Appended(log_end))
+        } else {
+            Ok(())
+        }
     }
 
     /// Syncs the log, then publishes the committed records and sends their responses.
@@ -524,9 +637,15 @@ impl QuorumThread {
             let (log, path) = (&mut self.log, &self.dir.join(QUORUM_STATE));
             let persist = || {
                 std::thread::scope(|scope| {
-                    let persisted = state.map(|text| scope.spawn(move || fs::write_atomically(path, text.as_bytes())));
+                    let persisted = state.map(|text| {
+                        scope.spawn(move || fs::write_atomically(path, text.as_bytes()))
+                    });
                     log.flush().map_err(QuorumError::from)?;
-                    let persisted = persisted.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+                    let persisted = persisted.map(|thread| {
+                        thread
+                            .join()
+                            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                    });
                     persisted.transpose().map_err(QuorumError::from)
                 })
             };
@@ -535,7 +654,8 @@ impl QuorumThread {
             self.handle(Event::Flushed { end_offset })?;
             self.answer_waiting_fetches()?;
         }
-        self.committed_offset.raise(self.engine.committed_offset())?;
+        self.committed_offset
+            .raise(self.engine.committed_offset())?;
         self.publish()
     }
 
@@ -555,22 +675,39 @@ impl QuorumThread {
                 // Differs: Kafka persists the state before the log. A single voter writes both
                 // together, because it responds only when both are durable and can recover its
                 // epoch from the log.
-                Command::Persist(state) if self.engine.is_only_voter() => self.unwritten_state = Some(state),
+                Command::Persist(state) if self.engine.is_only_voter() => {
+                    self.unwritten_state = Some(state)
+                }
                 Command::Persist(state) => self.persist(state)?,
                 Command::AppendControl { epoch, records } => {
-                    let batch = control_batch(self.log.end_offset(), epoch, self.clock.now_ms(), &records)?;
+                    let batch =
+                        control_batch(self.log.end_offset(), epoch, self.clock.now_ms(), &records)?;
                     self.log.append_as_leader(&batch, epoch)?;
                     if let ControllerState::Active(active) = &mut self.controlling {
                         active.controller.set_next_offset(self.log.end_offset());
-                        active.controller.set_kraft_version(self.engine.voters().kraft_version());
+                        active
+                            .controller
+                            .set_kraft_version(self.engine.voters().kraft_version());
                     }
                     self.appended()?;
                 }
-                Command::BecameLeader { epoch, epoch_start_offset } => {
+                Command::BecameLeader {
+                    epoch,
+                    epoch_start_offset,
+                } => {
                     let cause = self.event_log.cause_of_election(self.node_id);
-                    tracing::info!(cause = cause.as_str(), epoch, epoch_start_offset, "leading the metadata quorum");
+                    tracing::info!(
+                        cause = cause.as_str(),
+                        epoch,
+                        epoch_start_offset,
+                        "leading the metadata quorum"
+                    );
                     self.note_working_leader();
-                    self.controlling = ControllerState::Elected { epoch, epoch_start_offset, is_image_awaited: false };
+                    self.controlling = ControllerState::Elected {
+                        epoch,
+                        epoch_start_offset,
+                        is_image_awaited: false,
+                    };
                 }
                 Command::LostLeadership { epoch } => {
                     tracing::info!(epoch, "no longer leading the metadata quorum");
@@ -583,20 +720,37 @@ impl QuorumThread {
                     }
                 }
                 Command::FetchSnapshot(id) => self.begin_snapshot(id)?,
-                Command::RequestVotes { epoch, pre_vote, log_end } => {
+                Command::RequestVotes {
+                    epoch,
+                    pre_vote,
+                    log_end,
+                } => {
                     self.rounds_without_leader += u64::from(pre_vote);
                     let candidate = self.engine.local();
                     for voter in self.engine.other_voters() {
-                        let asked = VoteAsked { epoch, candidate, voter: Some(voter), log_end, pre_vote };
+                        let asked = VoteAsked {
+                            epoch,
+                            candidate,
+                            voter: Some(voter),
+                            log_end,
+                            pre_vote,
+                        };
                         self.notify(voter, ElectionRequest::Vote(asked));
                     }
                 }
                 Command::AnnounceLeader { epoch, to } => {
-                    to.into_iter().for_each(|voter| self.notify(voter, ElectionRequest::Leading { epoch }));
+                    to.into_iter()
+                        .for_each(|voter| self.notify(voter, ElectionRequest::Leading { epoch }));
                 }
                 Command::AnnounceResignation { epoch, successors } => {
                     for voter in self.engine.other_voters() {
-                        self.notify(voter, ElectionRequest::Resigned { epoch, successors: successors.clone() });
+                        self.notify(
+                            voter,
+                            ElectionRequest::Resigned {
+                                epoch,
+                                successors: successors.clone(),
+                            },
+                        );
                     }
                 }
             }
@@ -613,7 +767,11 @@ impl QuorumThread {
 
     /// Returns the address of a voter, or of the leader that a peer reported.
     fn address_of(&self, id: i32) -> Option<Address> {
-        let named = self.named_leader.as_ref().filter(|(leader, _)| *leader == id).map(|(_, address)| address.clone());
+        let named = self
+            .named_leader
+            .as_ref()
+            .filter(|(leader, _)| *leader == id)
+            .map(|(_, address)| address.clone());
         named.or_else(|| {
             let endpoint = self.engine.voters().latest()?.get(id)?.endpoints.first()?;
             Some((endpoint.host.clone(), endpoint.port))
@@ -624,12 +782,22 @@ impl QuorumThread {
         // Differs: Kafka ignores controller.quorum.voters once the voters are in the log. But only
         // a leader can fix a stale address there, so every second election tries the configured
         // address. This is safe, because a node with a different directory id rejects the request.
-        let is_turn_of_config = self.rounds_without_leader > 0 && self.rounds_without_leader.is_multiple_of(2);
-        let configured =
-            self.static_voters.as_ref().filter(|_| is_turn_of_config).and_then(|voters| voters.get(voter.id)?.endpoints.first());
-        let address = configured.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| self.address_of(voter.id));
+        let is_turn_of_config =
+            self.rounds_without_leader > 0 && self.rounds_without_leader.is_multiple_of(2);
+        let configured = self
+            .static_voters
+            .as_ref()
+            .filter(|_| is_turn_of_config)
+            .and_then(|voters| voters.get(voter.id)?.endpoints.first());
+        let address = configured
+            .map(|endpoint| (endpoint.host.clone(), endpoint.port))
+            .or_else(|| self.address_of(voter.id));
         if let (Some(peers), Some(address)) = (&mut self.peers, address) {
-            let max_wait = if matches!(notice, ElectionRequest::Resigned { .. }) { Duration::ZERO } else { self.election_timeout };
+            let max_wait = if matches!(notice, ElectionRequest::Resigned { .. }) {
+                Duration::ZERO
+            } else {
+                self.election_timeout
+            };
             peers.notify(voter, address, notice, max_wait);
         }
     }
@@ -638,15 +806,20 @@ impl QuorumThread {
     fn persist(&mut self, state: QuorumState) -> Result<(), QuorumError> {
         self.unwritten_state = None;
         // Sync the committed offset now, because a new leader may request a truncation.
-        self.committed_offset.raise(self.engine.committed_offset())?;
+        self.committed_offset
+            .raise(self.engine.committed_offset())?;
         if state.leader_id.is_some() {
             self.committed_offset.sync()?;
         }
-        match fs::write_atomically(&self.dir.join(QUORUM_STATE), self.format_quorum_state(&state).as_bytes()) {
+        match fs::write_atomically(
+            &self.dir.join(QUORUM_STATE),
+            self.format_quorum_state(&state).as_bytes(),
+        ) {
             // A node without the controller role never votes. If it restarts with an outdated
             // file, it learns the epoch from its log and from the controllers.
             Err(error) if error.is_full() && !self.is_controller => {
-                tracing::warn!(%error, "no space to store the new controller epoch, continuing without it");
+                tracing::warn!(%error, "no space to store the new controller epoch, continuing \
+                                        without it");
                 Ok(())
             }
             written => Ok(written?),
@@ -655,7 +828,10 @@ impl QuorumThread {
 
     fn format_quorum_state(&self, state: &QuorumState) -> String {
         let voters = self.engine.voters();
-        let ids: Vec<i32> = voters.latest().map(|voters| voters.iter().map(|voter| voter.key.id).collect()).unwrap_or_default();
+        let ids: Vec<i32> = voters
+            .latest()
+            .map(|voters| voters.iter().map(|voter| voter.key.id).collect())
+            .unwrap_or_default();
         state.to_text(voters.kraft_version(), ids.into_iter())
     }
 
@@ -670,36 +846,69 @@ impl QuorumThread {
     fn publish(&mut self) -> Result<(), QuorumError> {
         self.event_log.tell(&self.engine);
         self.answer_voter_change();
-        let Some(high_watermark) = self.engine.high_watermark() else { return Ok(()) };
-        if !self.engine.is_leader() && self.first_image_offset.is_none_or(|offset| high_watermark < offset) {
+        let Some(high_watermark) = self.engine.high_watermark() else {
+            return Ok(());
+        };
+        if !self.engine.is_leader()
+            && self
+                .first_image_offset
+                .is_none_or(|offset| high_watermark < offset)
+        {
             return Ok(());
         }
-        let CommittedWork { batches, mut responses, awaited_in } = self.controlling.take_committed(high_watermark);
-        responses.extract_if(.., |response| !response.awaits_publication).for_each(WaitingResponse::send);
+        let CommittedWork {
+            batches,
+            mut responses,
+            awaited_in,
+        } = self.controlling.take_committed(high_watermark);
+        responses
+            .extract_if(.., |response| !response.awaits_publication)
+            .for_each(WaitingResponse::send);
         if awaited_in.is_some() {
             self.await_image();
         }
-        if high_watermark <= self.published_high_watermark && responses.is_empty() && awaited_in.is_none() {
+        if high_watermark <= self.published_high_watermark
+            && responses.is_empty()
+            && awaited_in.is_none()
+        {
             return Ok(());
         }
         self.published_high_watermark = high_watermark;
-        let committed = CommitNotification { high_watermark, batches, responses, awaited_in };
+        let committed = CommitNotification {
+            high_watermark,
+            batches,
+            responses,
+            awaited_in,
+        };
         match &mut self.feed {
             FeedHandle::Starting(feed) => feed.publish(committed),
-            FeedHandle::Running { sender, .. } => sender.send(committed).map_err(|_| QuorumError::FeedEnded),
+            FeedHandle::Running { sender, .. } => {
+                sender.send(committed).map_err(|_| QuorumError::FeedEnded)
+            }
             FeedHandle::Closed => Err(QuorumError::FeedEnded),
         }
     }
 
     /// Publishes changes of the leader and the kraft.version to the rest of the node.
     fn publish_leader(&self) {
-        self.kraft_version.store(self.engine.voters().kraft_version(), Ordering::Relaxed);
+        self.kraft_version
+            .store(self.engine.voters().kraft_version(), Ordering::Relaxed);
         // Report no leader after resigning, although the epoch's leader id is unchanged.
-        let id = self.engine.leader_id().filter(|_| !matches!(self.engine.state(), EpochState::Resigned { .. }));
+        let id = self
+            .engine
+            .leader_id()
+            .filter(|_| !matches!(self.engine.state(), EpochState::Resigned { .. }));
         // The stored leader may now be of another history, where the broker must not register.
-        let address = id.filter(|&id| id != self.node_id && self.has_reached_leader).and_then(|id| self.address_of(id));
-        let leader = QuorumLeader { id: id.unwrap_or(-1), epoch: self.engine.epoch(), address };
-        self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
+        let address = id
+            .filter(|&id| id != self.node_id && self.has_reached_leader)
+            .and_then(|id| self.address_of(id));
+        let leader = QuorumLeader {
+            id: id.unwrap_or(-1),
+            epoch: self.engine.epoch(),
+            address,
+        };
+        self.leader
+            .send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
     }
 }
 

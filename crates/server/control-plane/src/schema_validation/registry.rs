@@ -35,9 +35,14 @@ pub fn log_config_warnings(open: ValidatorFactory, properties: &Properties) {
 
 /// Uses the co-located registry, once it has started.
 pub fn use_colocated_registry(own: &Properties) {
-    let Some((open, given)) = COLOCATED_SETUP.get().filter(|_| VALIDATOR.get().is_none()) else { return };
+    let Some((open, given)) = COLOCATED_SETUP.get().filter(|_| VALIDATOR.get().is_none()) else {
+        return;
+    };
     let mut all = own.clone();
-    for group in [&[".basic.auth.", ".bearer.auth."][..], &[".ssl.truststore."]] {
+    for group in [
+        &[".basic.auth.", ".bearer.auth."][..],
+        &[".ssl.truststore."],
+    ] {
         let is_of_group = |name: &String| group.iter().any(|part| name.contains(part));
         if given.keys().any(is_of_group) {
             all.retain(|name, _| !is_of_group(name));
@@ -55,27 +60,36 @@ fn try_open(open: ValidatorFactory, settings: &Properties) -> Option<Box<dyn Val
     if !settings.contains_key(REGISTRY_URL) {
         if !settings.is_empty() {
             let names: Vec<&str> = settings.keys().map(String::as_str).collect();
-            warn!("these settings have no effect without {REGISTRY_URL}: {}", names.join(", "));
+            warn!(
+                "these settings have no effect without {REGISTRY_URL}: {}",
+                names.join(", ")
+            );
         }
         return None;
     }
-    open(settings, warn_rate_limited).map_err(|problem| warn!("this node cannot validate schemas: {problem}")).ok()
+    open(settings, warn_rate_limited)
+        .map_err(|problem| warn!("this node cannot validate schemas: {problem}"))
+        .ok()
 }
 
 /// Logs a rate-limited warning, because producers can trigger it at will.
 pub fn warn_rate_limited(line: &str) {
-    static WARNING_LIMITER: LazyLock<(WarningLimiter, SystemClock)> = LazyLock::new(Default::default);
+    static WARNING_LIMITER: LazyLock<(WarningLimiter, SystemClock)> =
+        LazyLock::new(Default::default);
     let (limiter, clock) = &*WARNING_LIMITER;
     match limiter.admit(clock.monotonic_ms()) {
         Some(0) => warn!("{line}"),
-        Some(silenced) => warn!("{line} ({silenced} earlier schema validation warnings were suppressed)"),
+        Some(silenced) => {
+            warn!("{line} ({silenced} earlier schema validation warnings were suppressed)")
+        }
         None => {}
     }
 }
 
 /// Returns the feature to advertise if a schema registry is configured or starting.
 pub(crate) fn supported_feature() -> Option<(&'static str, VersionRange)> {
-    (VALIDATOR.get().is_some() || COLOCATED_SETUP.get().is_some()).then_some((VALIDATION_FEATURE, VersionRange::new(0, 1)))
+    (VALIDATOR.get().is_some() || COLOCATED_SETUP.get().is_some())
+        .then_some((VALIDATION_FEATURE, VersionRange::new(0, 1)))
 }
 
 /// Returns the validator, or the reason that it is unavailable.
@@ -83,6 +97,9 @@ pub fn validator() -> Result<&'static dyn Validator, &'static str> {
     match (VALIDATOR.get(), COLOCATED_SETUP.get()) {
         (Some(validator), _) => Ok(&**validator),
         (None, Some(_)) => Err("this broker's schema registry is not ready; see the broker's log"),
-        (None, None) => Err("this broker has no schema registry; restart it with a valid confluent.schema.registry.url"),
+        (None, None) => Err(
+            "this broker has no schema registry; restart it with a valid \
+             confluent.schema.registry.url",
+        ),
     }
 }

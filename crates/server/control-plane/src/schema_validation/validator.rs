@@ -8,7 +8,8 @@ use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 use tokio::time::Instant;
 
 /// Creates a validator from a node's settings, without connecting. `warn` receives log messages.
-pub type ValidatorFactory = fn(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String>;
+pub type ValidatorFactory =
+    fn(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String>;
 
 /// Validates records against a Schema Registry.
 pub trait Validator: Send + Sync {
@@ -20,7 +21,11 @@ pub trait Validator: Send + Sync {
 
 pub trait TopicValidator: Send + Sync {
     /// Validates a batch without blocking. It need not detect a malformed batch.
-    fn check(&self, batch: &BatchView<'_>, attempt: &ValidationAttempt) -> Result<SchemaCheck, BatchError>;
+    fn check(
+        &self,
+        batch: &BatchView<'_>,
+        attempt: &ValidationAttempt,
+    ) -> Result<SchemaCheck, BatchError>;
 }
 
 /// The parameters of one validation attempt.

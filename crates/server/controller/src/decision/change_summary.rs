@@ -6,12 +6,16 @@ use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
 use ottla_log::metadata::config;
-use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
+use ottla_log::metadata::image::{
+    ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration,
+};
 use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use ottla_wire::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord};
+use ottla_wire::protocol::messages::{
+    BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord,
+};
 
 use crate::config_names::BALANCER_CONFIGS;
 use crate::validation_backup;
@@ -89,14 +93,25 @@ pub(super) struct ChangeSummary {
 impl ChangeSummary {
     /// Summarizes `records`, or returns `None` if there is nothing to log. `is_from_leader` means
     /// that partition leaders requested the ISRs, so new members are known to be caught up.
-    pub(super) fn from_records(image: &MetadataImage, records: &[VersionedRecord], is_from_leader: bool) -> Option<ChangeSummary> {
+    pub(super) fn from_records(
+        image: &MetadataImage,
+        records: &[VersionedRecord],
+        is_from_leader: bool,
+    ) -> Option<ChangeSummary> {
         let mut change_kinds = ChangeSummary::default();
         // The number of new partitions of each topic, and their replication factor.
         let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
         for record in records {
             match &record.record {
-                MetadataRecord::Partition(partition) => added.entry(partition.topic_id).or_insert((0, partition.replicas.len())).0 += 1,
-                MetadataRecord::PartitionChange(change) => change_kinds.change_partition(image, change, is_from_leader),
+                MetadataRecord::Partition(partition) => {
+                    added
+                        .entry(partition.topic_id)
+                        .or_insert((0, partition.replicas.len()))
+                        .0 += 1
+                }
+                MetadataRecord::PartitionChange(change) => {
+                    change_kinds.change_partition(image, change, is_from_leader)
+                }
                 other => change_kinds.take(image, other),
             }
         }
@@ -104,14 +119,24 @@ impl ChangeSummary {
             if let MetadataRecord::Topic(topic) = &record.record {
                 let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
                 let (name, count) = (&topic.name, format_partition_count(count));
-                change_kinds.add(ChangeKind::CreatedTopic, format_args!("{name} with {count} and replication factor {replicas}"));
+                change_kinds.add(
+                    ChangeKind::CreatedTopic,
+                    format_args!("{name} with {count} and replication factor {replicas}"),
+                );
             }
         }
         for (&id, &(count, _)) in &added {
             change_kinds.partitions += count;
             if let Some(topic) = image.topics.topic_by_id(id) {
                 let before = topic.partition_count();
-                change_kinds.add(ChangeKind::GrewTopic, format_args!("{} from {before} to {} partitions", topic.name, before + count));
+                change_kinds.add(
+                    ChangeKind::GrewTopic,
+                    format_args!(
+                        "{} from {before} to {} partitions",
+                        topic.name,
+                        before + count
+                    ),
+                );
             }
         }
         (!change_kinds.tallies.is_empty()).then_some(change_kinds)
@@ -141,7 +166,11 @@ impl ChangeSummary {
     fn add(&mut self, change_kind: ChangeKind, example: Arguments<'_>) {
         let tally = self.tallies.entry(change_kind).or_default();
         tally.count += 1;
-        let limit = if change_kind >= ChangeKind::BeganMove { MAX_LISTED_PARTITIONS } else { MAX_LISTED_ITEMS };
+        let limit = if change_kind >= ChangeKind::BeganMove {
+            MAX_LISTED_PARTITIONS
+        } else {
+            MAX_LISTED_ITEMS
+        };
         if tally.count <= limit {
             let mut example = example.to_string();
             if example.len() > MAX_EXAMPLE_BYTES {
@@ -154,27 +183,56 @@ impl ChangeSummary {
 
     fn take(&mut self, image: &MetadataImage, record: &MetadataRecord) {
         match record {
-            MetadataRecord::RegisterController(controller) => {
-                self.add(ChangeKind::RegisteredController, format_args!("{}", controller.controller_id))
-            }
+            MetadataRecord::RegisterController(controller) => self.add(
+                ChangeKind::RegisteredController,
+                format_args!("{}", controller.controller_id),
+            ),
             MetadataRecord::RegisterBroker(broker) => {
-                let addresses: Vec<String> = broker.end_points.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();
+                let addresses: Vec<String> = broker
+                    .end_points
+                    .iter()
+                    .map(|it| format!("{}://{}:{}", it.name, it.host, it.port))
+                    .collect();
                 self.add(
                     ChangeKind::Registered,
-                    format_args!("{} with epoch {} at [{}]", broker.broker_id, broker.broker_epoch, addresses.join(", ")),
+                    format_args!(
+                        "{} with epoch {} at [{}]",
+                        broker.broker_id,
+                        broker.broker_epoch,
+                        addresses.join(", ")
+                    ),
                 );
             }
             MetadataRecord::BrokerRegistrationChange(change) => self.change_broker(image, change),
-            MetadataRecord::UnregisterBroker(broker) => self.add(ChangeKind::Unregistered, format_args!("{}", broker.broker_id)),
+            MetadataRecord::UnregisterBroker(broker) => self.add(
+                ChangeKind::Unregistered,
+                format_args!("{}", broker.broker_id),
+            ),
             MetadataRecord::RemoveTopic(removed) => {
-                let Some(topic) = image.topics.topic_by_id(removed.topic_id) else { return };
+                let Some(topic) = image.topics.topic_by_id(removed.topic_id) else {
+                    return;
+                };
                 self.partitions += topic.partition_count();
-                self.add(ChangeKind::DeletedTopic, format_args!("{} with {}", topic.name, format_partition_count(topic.partition_count())));
+                self.add(
+                    ChangeKind::DeletedTopic,
+                    format_args!(
+                        "{} with {}",
+                        topic.name,
+                        format_partition_count(topic.partition_count())
+                    ),
+                );
             }
             MetadataRecord::FeatureLevel(feature) => {
-                let (name, before, after) = (&feature.name, image.features.level(&feature.name), feature.feature_level);
+                let (name, before, after) = (
+                    &feature.name,
+                    image.features.level(&feature.name),
+                    feature.feature_level,
+                );
                 if before != after {
-                    self.add(ChangeKind::ChangedFeature, format_args!("{name} from {before} to {after}"));
+                    self.add(
+                        ChangeKind::ChangedFeature,
+                        format_args!("{name} from {before} to {after}"),
+                    );
                 }
             }
             MetadataRecord::Config(change) if validation_backup::is_backup_record(change) => {}
@@ -182,34 +240,73 @@ impl ChangeSummary {
             MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => {
                 self.add(ChangeKind::ClearedElr, format_args!("all topics"))
             }
-            MetadataRecord::ClearElr(cleared) => self.add(ChangeKind::ClearedElr, format_args!("topic {}", cleared.topic_name)),
+            MetadataRecord::ClearElr(cleared) => self.add(
+                ChangeKind::ClearedElr,
+                format_args!("topic {}", cleared.topic_name),
+            ),
             MetadataRecord::ClientQuota(change) => self.change_quota(change),
             MetadataRecord::AccessControlEntry(acl) => {
-                let codes = [acl.permission_type, acl.operation, acl.resource_type, acl.pattern_type];
-                self.change_acl(ChangeKind::CreatedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
+                let codes = [
+                    acl.permission_type,
+                    acl.operation,
+                    acl.resource_type,
+                    acl.pattern_type,
+                ];
+                self.change_acl(
+                    ChangeKind::CreatedAcl,
+                    codes,
+                    [&acl.principal, &acl.host, &acl.resource_name],
+                );
             }
             MetadataRecord::RemoveAccessControlEntry(removed) => {
-                let Some(acl) = image.acls.entries.get(&removed.id) else { return };
-                let codes = [acl.permission_type, acl.operation, acl.resource_type, acl.pattern_type];
-                self.change_acl(ChangeKind::DeletedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
+                let Some(acl) = image.acls.entries.get(&removed.id) else {
+                    return;
+                };
+                let codes = [
+                    acl.permission_type,
+                    acl.operation,
+                    acl.resource_type,
+                    acl.pattern_type,
+                ];
+                self.change_acl(
+                    ChangeKind::DeletedAcl,
+                    codes,
+                    [&acl.principal, &acl.host, &acl.resource_name],
+                );
             }
-            MetadataRecord::UserScramCredential(user) => self.change_password(ChangeKind::SetPassword, &user.name, user.mechanism),
+            MetadataRecord::UserScramCredential(user) => {
+                self.change_password(ChangeKind::SetPassword, &user.name, user.mechanism)
+            }
             MetadataRecord::RemoveUserScramCredential(user) => {
                 self.change_password(ChangeKind::RemovedPassword, &user.name, user.mechanism)
             }
             MetadataRecord::DelegationToken(token) => {
                 let is_known = image.delegation_tokens.tokens.contains_key(&token.token_id);
-                let change_kind = if is_known { ChangeKind::ChangedToken } else { ChangeKind::IssuedToken };
-                self.add(change_kind, format_args!("{} of {}", token.token_id, token.owner));
+                let change_kind = if is_known {
+                    ChangeKind::ChangedToken
+                } else {
+                    ChangeKind::IssuedToken
+                };
+                self.add(
+                    change_kind,
+                    format_args!("{} of {}", token.token_id, token.owner),
+                );
             }
-            MetadataRecord::RemoveDelegationToken(token) => self.add(ChangeKind::RemovedToken, format_args!("{}", token.token_id)),
+            MetadataRecord::RemoveDelegationToken(token) => {
+                self.add(ChangeKind::RemovedToken, format_args!("{}", token.token_id))
+            }
             MetadataRecord::NoOp(_) => {
                 if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
-                    self.add(ChangeKind::UnregisteredController, format_args!("{}", controller.controller_id));
+                    self.add(
+                        ChangeKind::UnregisteredController,
+                        format_args!("{}", controller.controller_id),
+                    );
                 }
             }
             // The caller aggregates topic and partition records.
-            MetadataRecord::Topic(_) | MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {}
+            MetadataRecord::Topic(_)
+            | MetadataRecord::Partition(_)
+            | MetadataRecord::PartitionChange(_) => {}
             // Bookkeeping and legacy records are not logged.
             MetadataRecord::ProducerIds(_)
             | MetadataRecord::BeginTransaction(_)
@@ -223,7 +320,9 @@ impl ChangeSummary {
 
     fn change_broker(&mut self, image: &MetadataImage, change: &BrokerRegistrationChangeRecord) {
         let id = change.broker_id;
-        let Some(broker) = image.cluster.broker(id) else { return };
+        let Some(broker) = image.cluster.broker(id) else {
+            return;
+        };
         match (change.fenced, broker.fenced) {
             (1, false) => self.add(ChangeKind::Fenced, format_args!("{id}")),
             (-1, true) => self.add(ChangeKind::Unfenced, format_args!("{id}")),
@@ -234,7 +333,12 @@ impl ChangeSummary {
         }
         // An empty list means that the directories are unchanged.
         if !change.log_dirs.is_empty() {
-            self.add_directories(ChangeKind::FailedDirectory, id, &broker.directories, &change.log_dirs);
+            self.add_directories(
+                ChangeKind::FailedDirectory,
+                id,
+                &broker.directories,
+                &change.log_dirs,
+            );
         }
         if let Some(after) = &change.cordoned_log_dirs {
             let before = broker.cordoned_directories.as_deref().unwrap_or_default();
@@ -243,9 +347,21 @@ impl ChangeSummary {
         }
     }
 
-    fn add_directories(&mut self, change_kind: ChangeKind, broker_id: i32, directories: &[Uuid], except: &[Uuid]) {
-        for directory in directories.iter().filter(|directory| !except.contains(directory)) {
-            self.add(change_kind, format_args!("{directory} of broker {broker_id}"));
+    fn add_directories(
+        &mut self,
+        change_kind: ChangeKind,
+        broker_id: i32,
+        directories: &[Uuid],
+        except: &[Uuid],
+    ) {
+        for directory in directories
+            .iter()
+            .filter(|directory| !except.contains(directory))
+        {
+            self.add(
+                change_kind,
+                format_args!("{directory} of broker {broker_id}"),
+            );
         }
     }
 
@@ -254,26 +370,52 @@ impl ChangeSummary {
         let (kind, definition) = match ConfigResourceType::from_code(change.resource_type) {
             Some(ConfigResourceType::Topic) => ("topic ", config::topic().get(name)),
             Some(ConfigResourceType::Group) => ("group ", config::group().get(name)),
-            Some(ConfigResourceType::ClientMetrics) => ("client metrics ", config::client_metrics().get(name)),
+            Some(ConfigResourceType::ClientMetrics) => {
+                ("client metrics ", config::client_metrics().get(name))
+            }
             _ => (
-                if resource.is_empty() { "all brokers" } else { "broker " },
-                config::broker().get(name).or_else(|| config::dynamic_broker().get(name)),
+                if resource.is_empty() {
+                    "all brokers"
+                } else {
+                    "broker "
+                },
+                config::broker()
+                    .get(name)
+                    .or_else(|| config::dynamic_broker().get(name)),
             ),
         };
-        let Some(value) = &change.value else { return self.add(ChangeKind::RemovedConfig, format_args!("{name} of {kind}{resource}")) };
-        let is_open = definition.is_some_and(|definition| !definition.is_sensitive()) || BALANCER_CONFIGS.contains(&name);
+        let Some(value) = &change.value else {
+            return self.add(
+                ChangeKind::RemovedConfig,
+                format_args!("{name} of {kind}{resource}"),
+            );
+        };
+        let is_open = definition.is_some_and(|definition| !definition.is_sensitive())
+            || BALANCER_CONFIGS.contains(&name);
         let value = if is_open { value.as_str() } else { "[hidden]" };
         // The value comes last, because a long one is truncated.
-        self.add(ChangeKind::SetConfig, format_args!("{name} of {kind}{resource} to {value}"));
+        self.add(
+            ChangeKind::SetConfig,
+            format_args!("{name} of {kind}{resource} to {value}"),
+        );
     }
 
     fn change_quota(&mut self, change: &ClientQuotaRecord) {
-        let parts = change.entity.iter().map(|part| format!("{}={}", part.entity_type, part.entity_name.as_deref().unwrap_or("<default>")));
+        let parts = change.entity.iter().map(|part| {
+            format!(
+                "{}={}",
+                part.entity_type,
+                part.entity_name.as_deref().unwrap_or("<default>")
+            )
+        });
         let (key, entity) = (&change.key, parts.collect::<Vec<_>>().join(" "));
         if change.remove {
             self.add(ChangeKind::RemovedQuota, format_args!("{key} of {entity}"));
         } else {
-            self.add(ChangeKind::SetQuota, format_args!("{key} of {entity} to {}", change.value));
+            self.add(
+                ChangeKind::SetQuota,
+                format_args!("{key} of {entity} to {}", change.value),
+            );
         }
     }
 
@@ -283,19 +425,45 @@ impl ChangeSummary {
         [permission, operation, type_, pattern]: [i8; 4],
         [principal, host, name]: [&String; 3],
     ) {
-        let (permission, operation) = (AclPermissionType::from_code(permission), AclOperation::from_code(operation));
-        let (type_, pattern) = (ResourceType::from_code(type_), PatternType::from_code(pattern));
-        self.add(change_kind, format_args!("{permission} {principal} from {host} to {operation} {type_}:{pattern}:{name}"));
+        let (permission, operation) = (
+            AclPermissionType::from_code(permission),
+            AclOperation::from_code(operation),
+        );
+        let (type_, pattern) = (
+            ResourceType::from_code(type_),
+            PatternType::from_code(pattern),
+        );
+        self.add(
+            change_kind,
+            format_args!(
+                "{permission} {principal} from {host} to {operation} {type_}:{pattern}:{name}"
+            ),
+        );
     }
 
     fn change_password(&mut self, change_kind: ChangeKind, user: &str, mechanism: i8) {
-        self.add(change_kind, format_args!("{user} for {}", Mechanism::from_code(mechanism).map_or("SCRAM", Mechanism::name)));
+        self.add(
+            change_kind,
+            format_args!(
+                "{user} for {}",
+                Mechanism::from_code(mechanism).map_or("SCRAM", Mechanism::name)
+            ),
+        );
     }
 
-    fn change_partition(&mut self, image: &MetadataImage, change: &PartitionChangeRecord, is_from_leader: bool) {
-        let Some(topic) = image.topics.topic_by_id(change.topic_id) else { return };
+    fn change_partition(
+        &mut self,
+        image: &MetadataImage,
+        change: &PartitionChangeRecord,
+        is_from_leader: bool,
+    ) {
+        let Some(topic) = image.topics.topic_by_id(change.topic_id) else {
+            return;
+        };
         let (name, index, leader) = (&topic.name, change.partition_id, change.leader);
-        let Some(before) = topic.partition(index) else { return };
+        let Some(before) = topic.partition(index) else {
+            return;
+        };
         self.partitions += 1;
         let moved = classify_reassignment(before, change);
         if let Some((change_kind, target)) = &moved {
@@ -304,32 +472,60 @@ impl ChangeSummary {
         if leader == NO_LEADER && before.has_leader() {
             self.add(ChangeKind::Offline, format_args!("{name}-{index}"));
         } else if leader >= 0 && leader != before.leader {
-            let is_clean = is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
+            let is_clean =
+                is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
             self.add(
-                if is_clean { ChangeKind::Elected } else { ChangeKind::ElectedUnclean },
+                if is_clean {
+                    ChangeKind::Elected
+                } else {
+                    ChangeKind::ElectedUnclean
+                },
                 format_args!("{name}-{index} on broker {leader}"),
             );
         }
         // Do not report the ISR change that normally accompanies a completed reassignment.
-        let (Some(isr), None) = (&change.isr, &moved) else { return };
+        let (Some(isr), None) = (&change.isr, &moved) else {
+            return;
+        };
         if before.isr.iter().any(|id| !isr.contains(id)) {
-            self.add(ChangeKind::ShrankIsr, format_args!("{name}-{index} to {isr:?}"));
+            self.add(
+                ChangeKind::ShrankIsr,
+                format_args!("{name}-{index} to {isr:?}"),
+            );
         } else if isr.len() > before.isr.len() {
-            self.add(ChangeKind::ExpandedIsr, format_args!("{name}-{index} to {isr:?}"));
+            self.add(
+                ChangeKind::ExpandedIsr,
+                format_args!("{name}-{index} to {isr:?}"),
+            );
         }
     }
 }
 
 /// Returns how a change affects a reassignment, and the target replicas.
-fn classify_reassignment(before: &PartitionRegistration, change: &PartitionChangeRecord) -> Option<(ChangeKind, Vec<i32>)> {
-    if change.replicas.is_none() && change.adding_replicas.is_none() && change.removing_replicas.is_none() {
+fn classify_reassignment(
+    before: &PartitionRegistration,
+    change: &PartitionChangeRecord,
+) -> Option<(ChangeKind, Vec<i32>)> {
+    if change.replicas.is_none()
+        && change.adding_replicas.is_none()
+        && change.removing_replicas.is_none()
+    {
         return None;
     }
-    let adding = change.adding_replicas.as_ref().unwrap_or(&before.adding_replicas);
-    let removing = change.removing_replicas.as_ref().unwrap_or(&before.removing_replicas);
+    let adding = change
+        .adding_replicas
+        .as_ref()
+        .unwrap_or(&before.adding_replicas);
+    let removing = change
+        .removing_replicas
+        .as_ref()
+        .unwrap_or(&before.removing_replicas);
     let mut target = change.replicas.as_ref().unwrap_or(&before.replicas).clone();
     target.retain(|id| !removing.contains(id));
-    let is_as_at_first = before.replicas.iter().all(|id| target.contains(id) != before.adding_replicas.contains(id));
+    let is_as_at_first = before
+        .replicas
+        .iter()
+        .all(|id| target.contains(id) != before.adding_replicas.contains(id));
     let change_kind = if !adding.is_empty() || !removing.is_empty() {
         ChangeKind::BeganMove
     } else if before.is_reassigning() && is_as_at_first {

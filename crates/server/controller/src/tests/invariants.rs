@@ -38,7 +38,9 @@ impl ExecutedOperation {
             Operation::AllocateProducerIds(_) => false,
             // These operations advance one step at a time. For example, a reassignment that elects
             // a leader is completed only by the next change.
-            Operation::AlterPartitionReassignments(_) | Operation::BrokerHeartbeat(_) | Operation::Periodic(_) => false,
+            Operation::AlterPartitionReassignments(_)
+            | Operation::BrokerHeartbeat(_)
+            | Operation::Periodic(_) => false,
             _ => true,
         }
     }
@@ -49,37 +51,80 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
     use OperationResponse as Response;
     match response {
         Response::AllocateProducerIds(response) => vec![response.error_code],
-        Response::AlterClientQuotas(response) => response.entries.iter().map(|it| it.error_code).collect(),
-        Response::AlterConfigs(response) => response.responses.iter().map(|it| it.error_code).collect(),
+        Response::AlterClientQuotas(response) => {
+            response.entries.iter().map(|it| it.error_code).collect()
+        }
+        Response::AlterConfigs(response) => {
+            response.responses.iter().map(|it| it.error_code).collect()
+        }
         Response::AlterPartition(response) if response.error_code != 0 => vec![response.error_code],
         Response::AlterPartition(response) => {
             // NEW_LEADER_ELECTED counts as success, because the change was applied.
-            let code = |code: i16| if code == ErrorCode::NewLeaderElected.code() { 0 } else { code };
-            response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| code(it.error_code)).collect()
+            let code = |code: i16| {
+                if code == ErrorCode::NewLeaderElected.code() {
+                    0
+                } else {
+                    code
+                }
+            };
+            response
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .map(|it| code(it.error_code))
+                .collect()
         }
-        Response::AlterPartitionReassignments(response) => {
-            response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
+        Response::AlterPartitionReassignments(response) => response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|it| it.error_code)
+            .collect(),
+        Response::AlterUserScramCredentials(response) => {
+            response.results.iter().map(|it| it.error_code).collect()
         }
-        Response::AlterUserScramCredentials(response) => response.results.iter().map(|it| it.error_code).collect(),
-        Response::AssignReplicasToDirs(response) if response.error_code != 0 => vec![response.error_code],
+        Response::AssignReplicasToDirs(response) if response.error_code != 0 => {
+            vec![response.error_code]
+        }
         Response::AssignReplicasToDirs(response) => {
-            let topics = response.directories.iter().flat_map(|directory| &directory.topics);
-            topics.flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
+            let topics = response
+                .directories
+                .iter()
+                .flat_map(|directory| &directory.topics);
+            topics
+                .flat_map(|topic| &topic.partitions)
+                .map(|it| it.error_code)
+                .collect()
         }
         Response::BrokerHeartbeat(response) => vec![response.error_code],
         Response::BrokerRegistration(response) => vec![response.error_code],
         Response::ControllerRegistration(response) => vec![response.error_code],
         Response::CreateAcls(response) => response.results.iter().map(|it| it.error_code).collect(),
-        Response::CreatePartitions(response) => response.results.iter().map(|it| it.error_code).collect(),
-        Response::CreateTopics(response) => response.topics.iter().map(|it| it.error_code).collect(),
-        Response::DeleteAcls(response) => response.filter_results.iter().map(|it| it.error_code).collect(),
-        Response::DeleteTopics(response) => response.responses.iter().map(|it| it.error_code).collect(),
-        Response::ElectLeaders(response) if response.error_code != 0 => vec![response.error_code],
-        Response::ElectLeaders(response) => {
-            response.replica_election_results.iter().flat_map(|topic| &topic.partition_result).map(|it| it.error_code).collect()
+        Response::CreatePartitions(response) => {
+            response.results.iter().map(|it| it.error_code).collect()
         }
+        Response::CreateTopics(response) => {
+            response.topics.iter().map(|it| it.error_code).collect()
+        }
+        Response::DeleteAcls(response) => response
+            .filter_results
+            .iter()
+            .map(|it| it.error_code)
+            .collect(),
+        Response::DeleteTopics(response) => {
+            response.responses.iter().map(|it| it.error_code).collect()
+        }
+        Response::ElectLeaders(response) if response.error_code != 0 => vec![response.error_code],
+        Response::ElectLeaders(response) => response
+            .replica_election_results
+            .iter()
+            .flat_map(|topic| &topic.partition_result)
+            .map(|it| it.error_code)
+            .collect(),
         Response::EndSession(code) => vec![code.code()],
-        Response::IncrementalAlterConfigs(response) => response.responses.iter().map(|it| it.error_code).collect(),
+        Response::IncrementalAlterConfigs(response) => {
+            response.responses.iter().map(|it| it.error_code).collect()
+        }
         Response::Balance(_) | Response::Periodic(_) | Response::SweepTokens(_) => vec![0],
         Response::UnregisterBroker(response) => vec![response.error_code],
         Response::UnregisterController(response) => vec![response.error_code],
@@ -92,7 +137,13 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
 
 fn refused_operations_write_nothing(step: &ExecutedOperation) {
     if error_codes(&step.response).iter().all(|&code| code != 0) {
-        assert_eq!(step.records, [], "{:?} was refused: {:?}", step.operation, step.response);
+        assert_eq!(
+            step.records,
+            [],
+            "{:?} was refused: {:?}",
+            step.operation,
+            step.response
+        );
     }
 }
 
@@ -106,49 +157,120 @@ fn validate_only_writes_nothing(step: &ExecutedOperation) {
         Operation::UpdateFeatures(request) => request.validate_only,
         _ => false,
     };
-    assert!(!validate_only || step.records.is_empty(), "{:?} was only to be validated", step.operation);
+    assert!(
+        !validate_only || step.records.is_empty(),
+        "{:?} was only to be validated",
+        step.operation
+    );
 }
 
 fn partitions(image: &MetadataImage) -> BTreeSet<(Uuid, i32)> {
-    image.topics.iter().flat_map(|topic| topic.partitions.keys().map(|&index| (topic.id, index))).collect()
+    image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.keys().map(|&index| (topic.id, index)))
+        .collect()
 }
 
 fn every_partition_is_charged_to_the_quota(step: &ExecutedOperation) {
     if !step.records.is_empty() {
-        let changed = partitions(&step.before).symmetric_difference(&partitions(&step.after)).count();
-        assert_eq!(changed, step.charged, "partitions that {:?} created or deleted", step.operation);
+        let changed = partitions(&step.before)
+            .symmetric_difference(&partitions(&step.after))
+            .count();
+        assert_eq!(
+            changed, step.charged,
+            "partitions that {:?} created or deleted",
+            step.operation
+        );
     }
 }
 
 fn epochs_rise_with_every_change(step: &ExecutedOperation) {
     for topic in step.after.topics.iter() {
-        let Some(old) = step.before.topics.topic_by_id(topic.id) else { continue };
+        let Some(old) = step.before.topics.topic_by_id(topic.id) else {
+            continue;
+        };
         for (index, new) in &topic.partitions {
-            let Some(old) = old.partitions.get(index) else { continue };
+            let Some(old) = old.partitions.get(index) else {
+                continue;
+            };
             let name = format!("{}-{index}: {old:?} became {new:?}", topic.name);
-            assert!(new.leader_epoch >= old.leader_epoch && new.partition_epoch >= old.partition_epoch, "{name}");
-            assert!(new == old || new.partition_epoch > old.partition_epoch, "{name}");
-            assert!(new.leader == old.leader || new.leader_epoch > old.leader_epoch, "{name}");
+            assert!(
+                new.leader_epoch >= old.leader_epoch && new.partition_epoch >= old.partition_epoch,
+                "{name}"
+            );
+            assert!(
+                new == old || new.partition_epoch > old.partition_epoch,
+                "{name}"
+            );
+            assert!(
+                new.leader == old.leader || new.leader_epoch > old.leader_epoch,
+                "{name}"
+            );
         }
     }
     for (id, new) in &step.after.cluster.brokers {
-        assert!(step.before.cluster.broker(*id).is_none_or(|old| new.epoch >= old.epoch), "the epoch of broker {id} fell");
+        assert!(
+            step.before
+                .cluster
+                .broker(*id)
+                .is_none_or(|old| new.epoch >= old.epoch),
+            "the epoch of broker {id} fell"
+        );
     }
 }
 
 fn partitions_are_consistent(image: &MetadataImage) {
     for topic in image.topics.iter() {
-        assert_eq!(image.topics.topic_by_id(topic.id).map(|topic| &topic.name), Some(&topic.name));
-        assert!(topic.partitions.keys().copied().eq(0..topic.partition_count() as i32), "{} has gaps", topic.name);
+        assert_eq!(
+            image.topics.topic_by_id(topic.id).map(|topic| &topic.name),
+            Some(&topic.name)
+        );
+        assert!(
+            topic
+                .partitions
+                .keys()
+                .copied()
+                .eq(0..topic.partition_count() as i32),
+            "{} has gaps",
+            topic.name
+        );
         for (index, partition) in &topic.partitions {
             let name = format!("{}-{index}: {partition:?}", topic.name);
             let replicas: BTreeSet<i32> = partition.replicas.iter().copied().collect();
-            assert!(!replicas.is_empty() && replicas.len() == partition.replicas.len(), "{name}");
-            assert_eq!(partition.directories.len(), partition.replicas.len(), "{name}");
-            assert!(partition.isr.iter().chain(&partition.elr).all(|id| replicas.contains(id)), "{name}");
-            assert!(!partition.isr.iter().any(|id| partition.elr.contains(id)), "{name}");
-            assert!(!partition.has_leader() || partition.isr.contains(&partition.leader), "{name}");
-            assert!(partition.adding_replicas.iter().chain(&partition.removing_replicas).all(|id| replicas.contains(id)), "{name}");
+            assert!(
+                !replicas.is_empty() && replicas.len() == partition.replicas.len(),
+                "{name}"
+            );
+            assert_eq!(
+                partition.directories.len(),
+                partition.replicas.len(),
+                "{name}"
+            );
+            assert!(
+                partition
+                    .isr
+                    .iter()
+                    .chain(&partition.elr)
+                    .all(|id| replicas.contains(id)),
+                "{name}"
+            );
+            assert!(
+                !partition.isr.iter().any(|id| partition.elr.contains(id)),
+                "{name}"
+            );
+            assert!(
+                !partition.has_leader() || partition.isr.contains(&partition.leader),
+                "{name}"
+            );
+            assert!(
+                partition
+                    .adding_replicas
+                    .iter()
+                    .chain(&partition.removing_replicas)
+                    .all(|id| replicas.contains(id)),
+                "{name}"
+            );
         }
     }
 }
@@ -157,30 +279,62 @@ fn only_active_brokers_lead(image: &MetadataImage) {
     for topic in image.topics.iter() {
         for (index, partition) in &topic.partitions {
             let led_by = partition.leader;
-            assert!(!partition.has_leader() || image.cluster.is_active(led_by), "{}-{index} is led by {led_by}", topic.name);
+            assert!(
+                !partition.has_leader() || image.cluster.is_active(led_by),
+                "{}-{index} is led by {led_by}",
+                topic.name
+            );
         }
     }
 }
 
 fn names_do_not_collide(image: &MetadataImage) {
-    let names: BTreeSet<String> = image.topics.iter().map(|topic| topic_name::without_dots(&topic.name)).collect();
+    let names: BTreeSet<String> = image
+        .topics
+        .iter()
+        .map(|topic| topic_name::without_dots(&topic.name))
+        .collect();
     assert_eq!(names.len(), image.topics.len());
 }
 
 /// Checks that replaying `log` (batches with base offsets) yields `image`.
-pub(super) fn the_image_is_replay_of_the_log(log: &[(i64, Vec<MetadataRecord>)], image: &MetadataImage) {
+pub(super) fn the_image_is_replay_of_the_log(
+    log: &[(i64, Vec<MetadataRecord>)],
+    image: &MetadataImage,
+) {
     let mut delta = MetadataDelta::new(Arc::default());
     for record in log.iter().flat_map(|(_, records)| records) {
-        if !matches!(record, MetadataRecord::BeginTransaction(_) | MetadataRecord::EndTransaction(_)) {
+        if !matches!(
+            record,
+            MetadataRecord::BeginTransaction(_) | MetadataRecord::EndTransaction(_)
+        ) {
             delta.replay(record).expect("replayed");
         }
     }
-    assert!(delta.apply(image.provenance).same_state(image), "the log says something else than the image");
+    assert!(
+        delta.apply(image.provenance).same_state(image),
+        "the log says something else than the image"
+    );
 }
 
 pub(super) fn a_snapshot_holds_the_whole_image(image: &MetadataImage) {
-    let records: Vec<MetadataRecord> = snapshot::records(image).into_iter().map(|record| record.record).collect();
+    let records: Vec<MetadataRecord> = snapshot::records(image)
+        .into_iter()
+        .map(|record| record.record)
+        .collect();
     let mut loader = MetadataLoader::new(Arc::default());
-    loader.load_snapshot(&records, Provenance { offset: 0, epoch: 0, timestamp_ms: 0 }).expect("loaded");
-    assert!(loader.next().same_state(image), "the snapshot says something else than the image");
+    loader
+        .load_snapshot(
+            &records,
+            Provenance {
+                offset: 0,
+                epoch: 0,
+                timestamp_ms: 0,
+            },
+        )
+        .expect("loaded");
+    assert!(
+        loader.next().same_state(image),
+        "the snapshot says something else than the image"
+    );
 }

@@ -11,7 +11,14 @@ use crate::replica_reports::LogEnd;
 type End = Option<(i32, i64)>;
 
 const EMPTY: End = Some((-1, 0));
-const ORDERS: [[i32; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
+const ORDERS: [[i32; 3]; 6] = [
+    [1, 2, 3],
+    [1, 3, 2],
+    [2, 1, 3],
+    [2, 3, 1],
+    [3, 1, 2],
+    [3, 2, 1],
+];
 
 fn new_disk(id: i32) -> Uuid {
     directory(id + 100)
@@ -33,20 +40,41 @@ impl Cluster {
     }
 
     fn configure(&mut self, name: &str, value: &str) {
-        self.run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[(name, 0, Some(value))])));
+        self.run(|controller| {
+            controller.incremental_alter_configs(&alter_configs_request(
+                2,
+                "a",
+                &[(name, 0, Some(value))],
+            ))
+        });
     }
 
     fn fence(&mut self, broker_id: i32) {
-        self.run(|controller| controller.end_session(EndedBroker { broker_id, broker_epoch: None }));
+        self.run(|controller| {
+            controller.end_session(EndedBroker {
+                broker_id,
+                broker_epoch: None,
+            })
+        });
     }
 
     /// Restarts a broker with `disk`, and a second directory that is never replaced.
     fn restart_on(&mut self, id: i32, disk: Uuid, is_clean: bool) {
-        let (incarnation, previous_epoch) = (self.controller.next_offset() as u64, if is_clean { self.epoch(id) } else { -1 });
+        let (incarnation, previous_epoch) = (
+            self.controller.next_offset() as u64,
+            if is_clean { self.epoch(id) } else { -1 },
+        );
         let log_dirs = vec![disk, directory(id + 200)];
-        let request = BrokerRegistrationRequest { log_dirs, ..registration(id, incarnation, previous_epoch) };
+        let request = BrokerRegistrationRequest {
+            log_dirs,
+            ..registration(id, incarnation, previous_epoch)
+        };
         self.controller.expire_session(id);
-        assert_eq!(self.run(|controller| controller.register_broker(&request)).error_code, 0);
+        assert_eq!(
+            self.run(|controller| controller.register_broker(&request))
+                .error_code,
+            0
+        );
         self.heartbeat(id, false);
     }
 
@@ -54,12 +82,36 @@ impl Cluster {
         let mut partition = PartitionData::default();
         if let Some((last_epoch, offset)) = end {
             let current_leader_epoch = self.partition("a", 0).leader_epoch;
-            LogEnd { current_leader_epoch, last_epoch, offset }.add_to(&mut partition.unknown_tagged_fields);
+            LogEnd {
+                current_leader_epoch,
+                last_epoch,
+                offset,
+            }
+            .add_to(&mut partition.unknown_tagged_fields);
         }
-        let topic_id = self.controller.image().topics.topic("a").expect("a topic").id;
-        let topics = vec![TopicData { topic_id, partitions: vec![partition], ..Default::default() }];
-        let directories = vec![DirectoryData { id: disk, topics, ..Default::default() }];
-        AssignReplicasToDirsRequest { broker_id, broker_epoch: self.epoch(broker_id), directories, ..Default::default() }
+        let topic_id = self
+            .controller
+            .image()
+            .topics
+            .topic("a")
+            .expect("a topic")
+            .id;
+        let topics = vec![TopicData {
+            topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        }];
+        let directories = vec![DirectoryData {
+            id: disk,
+            topics,
+            ..Default::default()
+        }];
+        AssignReplicasToDirsRequest {
+            broker_id,
+            broker_epoch: self.epoch(broker_id),
+            directories,
+            ..Default::default()
+        }
     }
 
     /// Reports a replica, and returns the partition's leader.
@@ -68,7 +120,11 @@ impl Cluster {
         let response = self.run(|controller| controller.assign_replicas_to_directories(&request));
         let partition = self.partition("a", 0);
         let is_accepted = response.directories[0].topics[0].partitions[0].error_code == 0;
-        assert_eq!(is_accepted, partition.directory(id) == Some(disk), "Apache Kafka retries only after an error");
+        assert_eq!(
+            is_accepted,
+            partition.directory(id) == Some(disk),
+            "Apache Kafka retries only after an error"
+        );
         partition.leader
     }
 
@@ -79,12 +135,17 @@ impl Cluster {
 
     fn replace_controller(&mut self) {
         let old = std::mem::replace(&mut self.controller, controller(8));
-        self.controller.load_snapshot(Arc::clone(old.image()), old.next_offset());
+        self.controller
+            .load_snapshot(Arc::clone(old.image()), old.next_offset());
         self.apply(&self.controller.missed_election_records());
     }
 
     fn elect_uncleanly(&mut self) -> i32 {
-        let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
+        let request = ElectLeadersRequest {
+            election_type: 1,
+            topic_partitions: None,
+            ..Default::default()
+        };
         self.run(|controller| controller.elect_leaders(&request));
         self.partition("a", 0).leader
     }
@@ -96,12 +157,23 @@ fn a_survivor_leads_in_every_order_of_stops_and_returns() {
     let end = |id| if id == 1 { EMPTY } else { Some((0, 10)) };
     // If all nodes crash together, no broker is fenced.
     for stops in ORDERS.iter().map(|order| &order[..]).chain([&[][..]]) {
-        for (returns, options) in ORDERS.iter().flat_map(|order| (0..32).map(move |options| (order, options))) {
-            let [has_elr, needs_two, is_clean, fails_over, restarts_again] = [1, 2, 4, 8, 16].map(|bit| options & bit != 0);
+        for (returns, options) in ORDERS
+            .iter()
+            .flat_map(|order| (0..32).map(move |options| (order, options)))
+        {
+            let [has_elr, needs_two, is_clean, fails_over, restarts_again] =
+                [1, 2, 4, 8, 16].map(|bit| options & bit != 0);
             let case = format!("stops {stops:?}, returns {returns:?}, options {options:05b}");
             let mut cluster = Cluster::with_replicas(&[1, 2, 3]);
             let name = "eligible.leader.replicas.version".to_owned();
-            cluster.apply(&[VersionedRecord::new(FeatureLevelRecord { name, feature_level: has_elr.into(), ..Default::default() }, 0)]);
+            cluster.apply(&[VersionedRecord::new(
+                FeatureLevelRecord {
+                    name,
+                    feature_level: has_elr.into(),
+                    ..Default::default()
+                },
+                0,
+            )]);
             cluster.configure("min.insync.replicas", if needs_two { "2" } else { "1" });
             stops.iter().for_each(|&id| cluster.fence(id));
 
@@ -120,7 +192,12 @@ fn a_survivor_leads_in_every_order_of_stops_and_returns() {
             }
 
             let partition = cluster.partition("a", 0);
-            assert!(partition.has_leader() && !partition.isr.contains(&1) && !partition.elr.contains(&1), "{case}: {partition:?}");
+            assert!(
+                partition.has_leader()
+                    && !partition.isr.contains(&1)
+                    && !partition.elr.contains(&1),
+                "{case}: {partition:?}"
+            );
             assert_eq!(partition.directory(1), Some(new_disk(1)), "{case}");
         }
     }
@@ -139,7 +216,10 @@ fn the_most_complete_log_leads_once_all_are_known() {
     ] {
         let mut cluster = Cluster::with_empty_last_leader(&[1, 2, 3]);
         assert_eq!(cluster.report(1, new_disk(1), ends[0]), NO_LEADER);
-        assert_eq!(cluster.restart_and_report(2, directory(2), ends[1]), NO_LEADER);
+        assert_eq!(
+            cluster.restart_and_report(2, directory(2), ends[1]),
+            NO_LEADER
+        );
         cluster.restart_and_report(3, directory(3), ends[2]);
         assert_eq!(cluster.report(1, new_disk(1), ends[0]), leader, "{ends:?}");
     }
@@ -156,7 +236,10 @@ fn the_only_survivor_leads_without_a_report() {
 #[test]
 fn a_partition_without_survivors_comes_back_empty() {
     for end in [EMPTY, None] {
-        assert_eq!(Cluster::with_empty_last_leader(&[1]).report(1, new_disk(1), end), 1);
+        assert_eq!(
+            Cluster::with_empty_last_leader(&[1]).report(1, new_disk(1), end),
+            1
+        );
 
         let mut cluster = Cluster::with_empty_last_leader(&[1, 2]);
         cluster.restart_and_report(2, new_disk(2), end);
@@ -167,8 +250,14 @@ fn a_partition_without_survivors_comes_back_empty() {
 #[test]
 fn a_failed_disk_is_awaited_because_it_may_come_back() {
     let mut cluster = Cluster::with_empty_last_leader(&[1, 2]);
-    assert_eq!(cluster.restart_and_report(2, directory(2), Some((0, 9))), NO_LEADER);
-    assert_eq!(cluster.restart_and_report(1, directory(1), Some((0, 10))), 1);
+    assert_eq!(
+        cluster.restart_and_report(2, directory(2), Some((0, 9))),
+        NO_LEADER
+    );
+    assert_eq!(
+        cluster.restart_and_report(1, directory(1), Some((0, 10))),
+        1
+    );
 }
 
 #[test]
@@ -212,10 +301,17 @@ fn an_unclean_election_takes_the_most_complete_running_replica() {
         let mut cluster = Cluster::with_empty_last_leader(&[1, 2, 3, 4]);
         cluster.report(1, new_disk(1), EMPTY);
         for &id in running {
-            assert_eq!(cluster.restart_and_report(id, directory(id), Some((0, id.into()))), NO_LEADER);
+            assert_eq!(
+                cluster.restart_and_report(id, directory(id), Some((0, id.into()))),
+                NO_LEADER
+            );
         }
         assert_eq!(cluster.elect_uncleanly(), leader);
-        assert!(cluster.controller.has_online_replica(&cluster.partition("a", 0), leader));
+        assert!(
+            cluster
+                .controller
+                .has_online_replica(&cluster.partition("a", 0), leader)
+        );
     }
 }
 
@@ -224,7 +320,10 @@ fn other_unclean_elections_take_the_first_replica_that_is_not_empty() {
     let mut cluster = Cluster::with_replicas(&[1, 2, 3, 4]);
     (1..=4).for_each(|id| cluster.fence(id));
     for (id, end) in [(1, EMPTY), (2, Some((0, 9))), (3, Some((0, 10)))] {
-        assert_eq!(cluster.restart_and_report(id, directory(id), end), NO_LEADER);
+        assert_eq!(
+            cluster.restart_and_report(id, directory(id), end),
+            NO_LEADER
+        );
     }
     assert_eq!(cluster.elect_uncleanly(), 2);
 }

@@ -3,7 +3,9 @@
 
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
-use ottla_wire::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use ottla_wire::protocol::messages::describe_groups_response::{
+    DescribedGroup, DescribedGroupMember,
+};
 use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
 
 use super::records::group_tombstones;
@@ -28,35 +30,55 @@ impl GroupShard {
             }
             return described;
         };
-        let protocol = group.protocol_name().filter(|_| group.is_in(ClassicGroupState::Stable));
+        let protocol = group
+            .protocol_name()
+            .filter(|_| group.is_in(ClassicGroupState::Stable));
         DescribedGroup {
             group_id: group_id.to_owned(),
             group_state: group.state().name().to_owned(),
             protocol_type: group.protocol_type().unwrap_or("").to_owned(),
             protocol_data: protocol.unwrap_or("").to_owned(),
-            members: group.members().map(|member| describe_member(member, protocol)).collect(),
+            members: group
+                .members()
+                .map(|member| describe_member(member, protocol))
+                .collect(),
             ..DescribedGroup::default()
         }
     }
 
     /// Lists the groups that match both filters, ignoring case. An empty filter matches all.
-    pub fn list_groups(&self, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
+    pub fn list_groups(
+        &self,
+        states_filter: &[String],
+        types_filter: &[String],
+    ) -> Vec<ListedGroup> {
         list_matching_groups(self.groups(), states_filter, types_filter)
     }
 
     /// Deletes the groups that exist and have no members, together with their offsets.
     pub fn delete_groups(&mut self, group_ids: &[String]) -> (Vec<DeletableGroupResult>, Effects) {
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         let mut results = Vec::with_capacity(group_ids.len());
         for group_id in group_ids {
-            let deleted = self.groups.get(group_id).ok_or(ErrorCode::GroupIdNotFound).and_then(|group| {
-                group.validate_delete()?;
-                self.delete_all_offsets(group_id, &mut effects.records);
-                group_tombstones(group, &mut effects.records);
-                Ok(())
-            });
+            let deleted = self
+                .groups
+                .get(group_id)
+                .ok_or(ErrorCode::GroupIdNotFound)
+                .and_then(|group| {
+                    group.validate_delete()?;
+                    self.delete_all_offsets(group_id, &mut effects.records);
+                    group_tombstones(group, &mut effects.records);
+                    Ok(())
+                });
             let error_code = deleted.err().unwrap_or(ErrorCode::None).code();
-            results.push(DeletableGroupResult { group_id: group_id.clone(), error_code, ..DeletableGroupResult::default() });
+            results.push(DeletableGroupResult {
+                group_id: group_id.clone(),
+                error_code,
+                ..DeletableGroupResult::default()
+            });
         }
         (results, effects)
     }
@@ -67,9 +89,17 @@ pub(super) fn list_matching_groups<'a>(
     states_filter: &[String],
     types_filter: &[String],
 ) -> Vec<ListedGroup> {
-    let is_in = |filter: &[String], name: &str| filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name));
+    let is_in = |filter: &[String], name: &str| {
+        filter.is_empty()
+            || filter
+                .iter()
+                .any(|wanted| wanted.trim().eq_ignore_ascii_case(name))
+    };
     groups
-        .filter(|group| is_in(states_filter, group.state_name()) && is_in(types_filter, group.group_type().name()))
+        .filter(|group| {
+            is_in(states_filter, group.state_name())
+                && is_in(types_filter, group.group_type().name())
+        })
         .map(|group| ListedGroup {
             group_id: group.group_id().to_owned(),
             protocol_type: group.protocol_type().to_owned(),
@@ -86,7 +116,10 @@ fn describe_member(member: &ClassicGroupMember, protocol: Option<&str>) -> Descr
         group_instance_id: member.group_instance_id.clone(),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        member_metadata: protocol.and_then(|protocol| member.metadata(protocol)).cloned().unwrap_or_default(),
+        member_metadata: protocol
+            .and_then(|protocol| member.metadata(protocol))
+            .cloned()
+            .unwrap_or_default(),
         member_assignment: member.assignment.clone(),
         ..DescribedGroupMember::default()
     }

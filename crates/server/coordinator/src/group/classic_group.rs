@@ -111,7 +111,10 @@ impl ClassicGroupMember {
 
     /// Returns the member's metadata for a protocol, or `None` if the member does not support it.
     pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
-        self.protocols.iter().find(|p| p.name == protocol).map(|p| &p.metadata)
+        self.protocols
+            .iter()
+            .find(|p| p.name == protocol)
+            .map(|p| &p.metadata)
     }
 
     /// Returns whether the member is exempt from heartbeats because it is waiting for a coordinator
@@ -222,7 +225,9 @@ impl ClassicGroup {
 
     /// Returns whether the group only holds offsets that were committed without membership.
     pub fn is_simple(&self) -> bool {
-        self.is_in(ClassicGroupState::Empty) && self.protocol_type.is_none() && self.pending_join_members.is_empty()
+        self.is_in(ClassicGroupState::Empty)
+            && self.protocol_type.is_none()
+            && self.pending_join_members.is_empty()
     }
 
     pub fn uses_consumer_group_protocol(&self) -> bool {
@@ -230,16 +235,32 @@ impl ClassicGroup {
     }
 
     /// Returns a new member id: the client id (or instance id) and a random UUID in Java's format.
-    pub(super) fn generate_member_id(random: &mut Random, client_id: &str, group_instance_id: Option<&str>) -> String {
+    pub(super) fn generate_member_id(
+        random: &mut Random,
+        client_id: &str,
+        group_instance_id: Option<&str>,
+    ) -> String {
         let uuid = Uuid::random(random).0;
         let hex: String = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
         let prefix = group_instance_id.unwrap_or(client_id);
-        format!("{prefix}-{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+        format!(
+            "{prefix}-{}-{}-{}-{}-{}",
+            &hex[..8],
+            &hex[8..12],
+            &hex[12..16],
+            &hex[16..20],
+            &hex[20..]
+        )
     }
 
     /// Changes the state. An invalid transition is a coordinator bug; no request can cause one.
     pub(super) fn transition_to(&mut self, now: Now, state: ClassicGroupState) {
-        debug_assert!(state.may_follow(self.state), "invalid group state transition to {} from {}", state, self.state);
+        debug_assert!(
+            state.may_follow(self.state),
+            "invalid group state transition to {} from {}",
+            state,
+            self.state
+        );
         self.previous_state = self.state;
         self.state = state;
         self.current_state_timestamp = Some(now.wall_ms);
@@ -252,7 +273,8 @@ impl ClassicGroup {
     /// Adds a member whose protocols were validated. It becomes the leader if there is none.
     pub(super) fn add(&mut self, member: ClassicGroupMember) {
         if let Some(instance) = &member.group_instance_id {
-            self.static_members.insert(instance.clone(), member.member_id.clone());
+            self.static_members
+                .insert(instance.clone(), member.member_id.clone());
         }
         if self.members.is_empty() {
             self.protocol_type = Some(member.protocol_type.clone());
@@ -286,7 +308,10 @@ impl ClassicGroup {
     fn count_protocols(&mut self, member: &ClassicGroupMember, add: bool) {
         for protocol in &member.protocols {
             if add {
-                *self.supported_protocols.entry(protocol.name.clone()).or_default() += 1;
+                *self
+                    .supported_protocols
+                    .entry(protocol.name.clone())
+                    .or_default() += 1;
             } else if let Some(count) = self.supported_protocols.get_mut(&protocol.name) {
                 *count -= 1;
                 if *count == 0 {
@@ -320,7 +345,13 @@ impl ClassicGroup {
 
     /// Gives a static member a new member id, keeping its assignment, and fences requests parked
     /// under the old id. Returns `None` if the old member is unknown.
-    pub(super) fn replace_static_member(&mut self, instance: &str, old_id: &str, new_id: &str, effects: &mut Effects) -> Option<()> {
+    pub(super) fn replace_static_member(
+        &mut self,
+        instance: &str,
+        old_id: &str,
+        new_id: &str,
+        effects: &mut Effects,
+    ) -> Option<()> {
         let mut member = self.members.remove(old_id)?;
         if let Some(waiter) = member.awaiting_join.take() {
             self.awaiting_join -= 1;
@@ -335,7 +366,10 @@ impl ClassicGroup {
             });
         }
         if let Some(waiter) = member.awaiting_sync.take() {
-            effects.completed.push(Completed { waiter, response: sync_error(ErrorCode::FencedInstanceId) });
+            effects.completed.push(Completed {
+                waiter,
+                response: sync_error(ErrorCode::FencedInstanceId),
+            });
         }
         // Drop the old id's pending SyncGroup, or the sync timeout would evict it.
         if self.pending_sync_members.remove(old_id) {
@@ -347,22 +381,47 @@ impl ClassicGroup {
         if self.is_leader(old_id) {
             self.leader_id = Some(new_id.to_owned());
         }
-        self.static_members.insert(instance.to_owned(), new_id.to_owned());
+        self.static_members
+            .insert(instance.to_owned(), new_id.to_owned());
         Some(())
     }
 
-    pub(super) fn complete_join(&mut self, member_id: &str, response: JoinGroupResponse, effects: &mut Effects) {
-        if let Some(waiter) = self.members.get_mut(member_id).and_then(|member| member.awaiting_join.take()) {
+    pub(super) fn complete_join(
+        &mut self,
+        member_id: &str,
+        response: JoinGroupResponse,
+        effects: &mut Effects,
+    ) {
+        if let Some(waiter) = self
+            .members
+            .get_mut(member_id)
+            .and_then(|member| member.awaiting_join.take())
+        {
             self.awaiting_join -= 1;
-            effects.completed.push(Completed { waiter, response: ParkedResponse::Join(response) });
+            effects.completed.push(Completed {
+                waiter,
+                response: ParkedResponse::Join(response),
+            });
         }
     }
 
     /// Responds to the member's parked SyncGroup. Returns whether there was one.
-    pub(super) fn complete_sync(&mut self, member_id: &str, response: SyncGroupResponse, effects: &mut Effects) -> bool {
-        match self.members.get_mut(member_id).and_then(|member| member.awaiting_sync.take()) {
+    pub(super) fn complete_sync(
+        &mut self,
+        member_id: &str,
+        response: SyncGroupResponse,
+        effects: &mut Effects,
+    ) -> bool {
+        match self
+            .members
+            .get_mut(member_id)
+            .and_then(|member| member.awaiting_sync.take())
+        {
             Some(waiter) => {
-                effects.completed.push(Completed { waiter, response: ParkedResponse::Sync(response) });
+                effects.completed.push(Completed {
+                    waiter,
+                    response: ParkedResponse::Sync(response),
+                });
                 true
             }
             None => false,
@@ -372,13 +431,28 @@ impl ClassicGroup {
     /// Keeps the leader if it has joined the next generation, and otherwise elects a member that
     /// has. Returns false if no member has joined.
     pub(super) fn maybe_elect_new_joined_leader(&mut self) -> bool {
-        let Some(leader) = self.leader_id.as_deref().and_then(|id| self.members.get(id)) else { return false };
+        let Some(leader) = self
+            .leader_id
+            .as_deref()
+            .and_then(|id| self.members.get(id))
+        else {
+            return false;
+        };
         if leader.is_awaiting_join() {
             return true;
         }
-        match self.members.values().find(|member| member.is_awaiting_join()) {
+        match self
+            .members
+            .values()
+            .find(|member| member.is_awaiting_join())
+        {
             Some(joined) => {
-                tracing::info!(group = self.group_id, old = leader.member_id, new = joined.member_id, "leader did not rejoin in time");
+                tracing::info!(
+                    group = self.group_id,
+                    old = leader.member_id,
+                    new = joined.member_id,
+                    "leader did not rejoin in time"
+                );
                 self.leader_id = Some(joined.member_id.clone());
                 true
             }
@@ -391,11 +465,20 @@ impl ClassicGroup {
     }
 
     pub(super) fn rebalance_timeout_ms(&self) -> i32 {
-        self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
+        self.members
+            .values()
+            .map(|member| member.rebalance_timeout_ms)
+            .max()
+            .unwrap_or(0)
+            .max(0)
     }
 
     /// Validates the member id and instance id, in the same order as Kafka.
-    pub(super) fn validate_member(&self, member_id: &str, group_instance_id: Option<&str>) -> Result<(), ErrorCode> {
+    pub(super) fn validate_member(
+        &self,
+        member_id: &str,
+        group_instance_id: Option<&str>,
+    ) -> Result<(), ErrorCode> {
         if let Some(instance) = group_instance_id {
             match self.static_members.get(instance) {
                 None => return Err(ErrorCode::UnknownMemberId),
@@ -403,16 +486,26 @@ impl ClassicGroup {
                 Some(_) => {}
             }
         }
-        if self.has_member(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
+        if self.has_member(member_id) {
+            Ok(())
+        } else {
+            Err(ErrorCode::UnknownMemberId)
+        }
     }
 
     /// Returns whether a member with these protocols is compatible with the group.
-    pub(super) fn supports_protocols(&self, protocol_type: &str, protocols: &[MemberProtocol]) -> bool {
+    pub(super) fn supports_protocols(
+        &self,
+        protocol_type: &str,
+        protocols: &[MemberProtocol],
+    ) -> bool {
         if self.is_in(ClassicGroupState::Empty) {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|p| self.supported_protocols.get(&p.name).copied().unwrap_or(0) == self.members.len())
+            && protocols.iter().any(|p| {
+                self.supported_protocols.get(&p.name).copied().unwrap_or(0) == self.members.len()
+            })
     }
 
     /// Returns the protocol that most members prefer among those that all support, or `None` if
@@ -421,7 +514,10 @@ impl ClassicGroup {
         let everyone = self.members.len();
         let mut votes: HashMap<&str, usize> = HashMap::new();
         for member in self.members.values() {
-            let vote = member.protocols.iter().find(|p| self.supported_protocols.get(&p.name) == Some(&everyone))?;
+            let vote = member
+                .protocols
+                .iter()
+                .find(|p| self.supported_protocols.get(&p.name) == Some(&everyone))?;
             *votes.entry(&vote.name).or_default() += 1;
         }
         // Break ties by Java's `HashMap` order, to make the same choice as Kafka.
@@ -460,7 +556,11 @@ impl ClassicGroup {
                     match super::subscription::decode_topics(member.metadata(protocol)?) {
                         Some(topics) => all.extend(topics),
                         None => {
-                            tracing::warn!(group = self.group_id, member = member.member_id, "cannot read the member's subscription");
+                            tracing::warn!(
+                                group = self.group_id,
+                                member = member.member_id,
+                                "cannot read the member's subscription"
+                            );
                             return None;
                         }
                     }
@@ -492,7 +592,11 @@ impl ClassicGroup {
             .collect()
     }
 
-    pub(super) fn join_response(&self, member_id: &str, members: Vec<JoinGroupResponseMember>) -> JoinGroupResponse {
+    pub(super) fn join_response(
+        &self,
+        member_id: &str,
+        members: Vec<JoinGroupResponseMember>,
+    ) -> JoinGroupResponse {
         JoinGroupResponse {
             member_id: member_id.to_owned(),
             generation_id: self.generation_id,
@@ -506,9 +610,16 @@ impl ClassicGroup {
 }
 
 pub(super) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
-    JoinGroupResponse { member_id: member_id.to_owned(), error_code: error.code(), ..JoinGroupResponse::default() }
+    JoinGroupResponse {
+        member_id: member_id.to_owned(),
+        error_code: error.code(),
+        ..JoinGroupResponse::default()
+    }
 }
 
 pub(super) fn sync_error(error: ErrorCode) -> ParkedResponse {
-    ParkedResponse::Sync(SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() })
+    ParkedResponse::Sync(SyncGroupResponse {
+        error_code: error.code(),
+        ..SyncGroupResponse::default()
+    })
 }

@@ -108,11 +108,17 @@ impl MigrationPolicy {
     }
 
     pub fn allows_upgrade(self) -> bool {
-        matches!(self, MigrationPolicy::Upgrade | MigrationPolicy::Bidirectional)
+        matches!(
+            self,
+            MigrationPolicy::Upgrade | MigrationPolicy::Bidirectional
+        )
     }
 
     pub fn allows_downgrade(self) -> bool {
-        matches!(self, MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional)
+        matches!(
+            self,
+            MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional
+        )
     }
 }
 
@@ -131,22 +137,66 @@ impl Default for GroupCoordinatorConfig {
             offsets_topic_replication_factor: 3,
             offsets_topic_segment_bytes: 100 * 1024 * 1024,
             offsets_commit_timeout_ms: 5_000,
-            consumer_session_timeout_ms: Bounded { default: 45_000, min: 45_000, max: 60_000 },
-            consumer_heartbeat_interval_ms: Bounded { default: 5_000, min: 5_000, max: 15_000 },
-            consumer_assignment_interval_ms: Bounded { default: 1_000, min: 0, max: 15_000 },
-            streams_session_timeout_ms: Bounded { default: 45_000, min: 45_000, max: 60_000 },
-            streams_heartbeat_interval_ms: Bounded { default: 5_000, min: 5_000, max: 15_000 },
-            streams_assignment_interval_ms: Bounded { default: 1_000, min: 0, max: 15_000 },
-            streams_initial_rebalance_delay_ms: Bounded { default: 3_000, min: 0, max: i32::MAX },
-            streams_num_standby_replicas: Bounded { default: 0, min: 0, max: 2 },
+            consumer_session_timeout_ms: Bounded {
+                default: 45_000,
+                min: 45_000,
+                max: 60_000,
+            },
+            consumer_heartbeat_interval_ms: Bounded {
+                default: 5_000,
+                min: 5_000,
+                max: 15_000,
+            },
+            consumer_assignment_interval_ms: Bounded {
+                default: 1_000,
+                min: 0,
+                max: 15_000,
+            },
+            streams_session_timeout_ms: Bounded {
+                default: 45_000,
+                min: 45_000,
+                max: 60_000,
+            },
+            streams_heartbeat_interval_ms: Bounded {
+                default: 5_000,
+                min: 5_000,
+                max: 15_000,
+            },
+            streams_assignment_interval_ms: Bounded {
+                default: 1_000,
+                min: 0,
+                max: 15_000,
+            },
+            streams_initial_rebalance_delay_ms: Bounded {
+                default: 3_000,
+                min: 0,
+                max: i32::MAX,
+            },
+            streams_num_standby_replicas: Bounded {
+                default: 0,
+                min: 0,
+                max: 2,
+            },
             streams_max_size: i32::MAX as usize,
             consumer_max_size: i32::MAX as usize,
             consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
             consumer_migration_policy: MigrationPolicy::Bidirectional,
             consumer_regex_refresh_interval_ms: 600_000,
-            share_session_timeout_ms: Bounded { default: 45_000, min: 45_000, max: 60_000 },
-            share_heartbeat_interval_ms: Bounded { default: 5_000, min: 5_000, max: 15_000 },
-            share_assignment_interval_ms: Bounded { default: 1_000, min: 0, max: 15_000 },
+            share_session_timeout_ms: Bounded {
+                default: 45_000,
+                min: 45_000,
+                max: 60_000,
+            },
+            share_heartbeat_interval_ms: Bounded {
+                default: 5_000,
+                min: 5_000,
+                max: 15_000,
+            },
+            share_assignment_interval_ms: Bounded {
+                default: 1_000,
+                min: 0,
+                max: 15_000,
+            },
             share_max_size: 200,
             share_initialize_retry_interval_ms: 30_000,
         }

@@ -10,19 +10,35 @@ use crate::timers::Now;
 impl GroupShard {
     pub(super) fn schedule_expiration(&mut self, now: Now) {
         let interval_ms = self.config.offsets_retention_check_interval_ms;
-        self.timers.schedule(now, TimerKey::Expiration, interval_ms, TimerAction::ExpireOffsets);
+        self.timers.schedule(
+            now,
+            TimerKey::Expiration,
+            interval_ms,
+            TimerAction::ExpireOffsets,
+        );
     }
 
     /// Returns tombstones for everything that has expired, and schedules the next check.
     pub fn expire_offsets(&mut self, now: Now) -> Effects {
-        let mut effects = Effects { replay: true, divisible: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            divisible: true,
+            ..Effects::default()
+        };
         for group in self.groups.values() {
             let group_id = group.group_id();
             let mut all_expired = !self.offsets.has_pending(group_id);
             for (topic, partition, offset) in self.offsets.of_group(group_id) {
-                let expired = group.is_offset_expired(topic, offset, now.wall_ms, self.config.offsets_retention_ms);
+                let expired = group.is_offset_expired(
+                    topic,
+                    offset,
+                    now.wall_ms,
+                    self.config.offsets_retention_ms,
+                );
                 if expired && !self.offsets.is_pending(group_id, topic, partition) {
-                    effects.records.push(offset_commit_tombstone(group_id, topic, partition));
+                    effects
+                        .records
+                        .push(offset_commit_tombstone(group_id, topic, partition));
                 } else {
                     all_expired = false;
                 }
@@ -37,14 +53,24 @@ impl GroupShard {
 }
 
 impl ClassicGroup {
-    pub(super) fn is_offset_expired(&self, topic: &str, offset: &OffsetAndMetadata, now_ms: i64, retention_ms: i64) -> bool {
+    pub(super) fn is_offset_expired(
+        &self,
+        topic: &str,
+        offset: &OffsetAndMetadata,
+        now_ms: i64,
+        retention_ms: i64,
+    ) -> bool {
         let since = match (&self.protocol_type, self.state) {
             // For a simple consumer, retention counts from its last commit.
             (None, _) => offset.commit_timestamp_ms,
             // Retention counts from when the last member left.
-            (Some(_), ClassicGroupState::Empty) => self.current_state_timestamp.unwrap_or(offset.commit_timestamp_ms),
+            (Some(_), ClassicGroupState::Empty) => self
+                .current_state_timestamp
+                .unwrap_or(offset.commit_timestamp_ms),
             // In a stable group, only offsets of topics known to be unsubscribed can expire.
-            (Some(_), ClassicGroupState::Stable) if self.uses_consumer_group_protocol() && self.subscribed_topics.is_some() => {
+            (Some(_), ClassicGroupState::Stable)
+                if self.uses_consumer_group_protocol() && self.subscribed_topics.is_some() =>
+            {
                 offset.commit_timestamp_ms
             }
             _ => return false,

@@ -6,7 +6,9 @@ use super::consumer::CommitPermission;
 use super::offsets::OffsetAndMetadata;
 use super::share::SHARE_PROTOCOL_TYPE;
 use super::streams::{self, StreamsGroup};
-use super::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupState, ConsumerGroup, GroupShard, ShareGroup};
+use super::{
+    CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupState, ConsumerGroup, GroupShard, ShareGroup,
+};
 
 /// The group type, as reported by ListGroups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -29,7 +31,10 @@ impl GroupType {
 
     /// Returns whether an empty group of this type may be replaced by a classic one.
     pub(super) fn may_become_classic(self) -> bool {
-        matches!(self, GroupType::Classic | GroupType::Consumer | GroupType::Streams)
+        matches!(
+            self,
+            GroupType::Classic | GroupType::Consumer | GroupType::Streams
+        )
     }
 }
 
@@ -43,7 +48,10 @@ pub struct GroupError {
 
 impl GroupError {
     pub fn new(error: ErrorCode, message: impl Into<String>) -> GroupError {
-        GroupError { error, message: message.into() }
+        GroupError {
+            error,
+            message: message.into(),
+        }
     }
 
     /// Returns a GROUP_ID_NOT_FOUND error.
@@ -149,18 +157,39 @@ impl Group {
     ) -> Result<CommitPermission, ErrorCode> {
         match self {
             Group::Classic(group) => {
-                group.validate_offset_commit(member_id, group_instance_id, epoch, is_transactional)?;
+                group.validate_offset_commit(
+                    member_id,
+                    group_instance_id,
+                    epoch,
+                    is_transactional,
+                )?;
                 Ok(CommitPermission::Everything)
             }
-            Group::Consumer(group) => group.validate_offset_commit(member_id, group_instance_id, epoch, is_transactional, api_version),
+            Group::Consumer(group) => group.validate_offset_commit(
+                member_id,
+                group_instance_id,
+                epoch,
+                is_transactional,
+                api_version,
+            ),
             // The share coordinator stores the offsets of share groups.
             Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
-            Group::Streams(group) => group.validate_offset_commit(member_id, group_instance_id, epoch, is_transactional, api_version),
+            Group::Streams(group) => group.validate_offset_commit(
+                member_id,
+                group_instance_id,
+                epoch,
+                is_transactional,
+                api_version,
+            ),
         }
     }
 
     /// Validates the member epoch of an OffsetFetch. Requests without a member id always pass.
-    pub(super) fn validate_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
+    pub(super) fn validate_offset_fetch(
+        &self,
+        member_id: Option<&str>,
+        member_epoch: i32,
+    ) -> Result<(), ErrorCode> {
         match self {
             // Classic OffsetFetch names no member, and a dead group has no offsets.
             Group::Classic(_) => Ok(()),
@@ -181,18 +210,27 @@ impl Group {
 
     pub(super) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self {
-            Group::Classic(group) if group.is_in(ClassicGroupState::Dead) => Err(ErrorCode::GroupIdNotFound),
+            Group::Classic(group) if group.is_in(ClassicGroupState::Dead) => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
             group if group.is_empty() => Ok(()),
             _ => Err(ErrorCode::NonEmptyGroup),
         }
     }
 
     /// Returns whether the offset is past its retention. Subscribed topics never expire.
-    pub(super) fn is_offset_expired(&self, topic: &str, offset: &OffsetAndMetadata, now_ms: i64, retention_ms: i64) -> bool {
+    pub(super) fn is_offset_expired(
+        &self,
+        topic: &str,
+        offset: &OffsetAndMetadata,
+        now_ms: i64,
+        retention_ms: i64,
+    ) -> bool {
         match self {
             Group::Classic(group) => group.is_offset_expired(topic, offset, now_ms, retention_ms),
             Group::Consumer(_) | Group::Streams(_) => {
-                !self.is_subscribed_to_topic(topic) && offset.has_expired(offset.commit_timestamp_ms, now_ms, retention_ms)
+                !self.is_subscribed_to_topic(topic)
+                    && offset.has_expired(offset.commit_timestamp_ms, now_ms, retention_ms)
             }
             Group::Share(_) => false,
         }
@@ -229,7 +267,11 @@ impl GroupShard {
             return Some(group);
         }
         if create {
-            tracing::error!(group = group_id, "skipping a {} group's record for a group of another type", group_type.name());
+            tracing::error!(
+                group = group_id,
+                "skipping a {} group's record for a group of another type",
+                group_type.name()
+            );
         }
         None
     }

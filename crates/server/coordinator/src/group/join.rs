@@ -9,8 +9,9 @@ use ottla_wire::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use super::classic_group::{MemberProtocol, join_error};
 use super::records::{group_metadata_record, group_tombstones};
 use super::{
-    AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed, Effects, Group, GroupCoordinatorConfig,
-    GroupShard, OpContext, ParkedResponse, StaticMemberReplaced, TimerAction, TimerKey, WaiterId,
+    AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed,
+    Effects, Group, GroupCoordinatorConfig, GroupShard, OpContext, ParkedResponse,
+    StaticMemberReplaced, TimerAction, TimerKey, WaiterId,
 };
 use crate::timers::Now;
 
@@ -18,11 +19,16 @@ use crate::timers::Now;
 const UNKNOWN_MEMBER_ID: &str = "";
 
 /// Performs the request validation that does not depend on group state.
-pub fn validate_join_group(config: &GroupCoordinatorConfig, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+pub fn validate_join_group(
+    config: &GroupCoordinatorConfig,
+    request: &JoinGroupRequest,
+) -> Result<(), ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    if !(config.min_session_timeout_ms..=config.max_session_timeout_ms).contains(&request.session_timeout_ms) {
+    if !(config.min_session_timeout_ms..=config.max_session_timeout_ms)
+        .contains(&request.session_timeout_ms)
+    {
         return Err(ErrorCode::InvalidSessionTimeout);
     }
     Ok(())
@@ -32,38 +38,76 @@ impl GroupShard {
     /// Handles a JoinGroup that has passed [`validate_join_group`]. The response is sent to
     /// `waiter`, now or later. For a consumer group this may request a resolution of regular
     /// expressions ([`GroupShard::take_regex_resolution`]).
-    pub fn join_group(&mut self, now: Now, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId) -> Effects {
+    pub fn join_group(
+        &mut self,
+        now: Now,
+        client: &ClientContext,
+        request: JoinGroupRequest,
+        waiter: WaiterId,
+    ) -> Effects {
         let group_id = request.group_id.clone();
         let is_unknown_member = request.member_id == UNKNOWN_MEMBER_ID;
         let mut tombstones = Vec::new();
         match self.groups.get(&group_id) {
             None | Some(Group::Classic(_)) => {}
-            Some(Group::Consumer(group)) if !group.is_empty() => return self.join_consumer_group(now, client, request, waiter),
+            Some(Group::Consumer(group)) if !group.is_empty() => {
+                return self.join_consumer_group(now, client, request, waiter);
+            }
             // The existing group is empty, so a new classic group replaces it.
-            Some(group) if group.group_type().may_become_classic() && group.is_empty() && is_unknown_member => {
+            Some(group)
+                if group.group_type().may_become_classic()
+                    && group.is_empty()
+                    && is_unknown_member =>
+            {
                 group_tombstones(group, &mut tombstones);
                 self.groups.remove(&group_id);
             }
             Some(group) => {
                 let of_type = group.group_type().may_become_classic() && group.is_empty();
-                let error = if of_type { ErrorCode::UnknownMemberId } else { ErrorCode::InconsistentGroupProtocol };
-                let member_id = if of_type { request.member_id.as_str() } else { UNKNOWN_MEMBER_ID };
+                let error = if of_type {
+                    ErrorCode::UnknownMemberId
+                } else {
+                    ErrorCode::InconsistentGroupProtocol
+                };
+                let member_id = if of_type {
+                    request.member_id.as_str()
+                } else {
+                    UNKNOWN_MEMBER_ID
+                };
                 let response = join_error(member_id, error);
-                return Effects { completed: vec![Completed { waiter, response: ParkedResponse::Join(response) }], ..Effects::default() };
+                return Effects {
+                    completed: vec![Completed {
+                        waiter,
+                        response: ParkedResponse::Join(response),
+                    }],
+                    ..Effects::default()
+                };
             }
         }
         let is_new_group = !self.groups.contains_key(&group_id);
         if is_new_group {
             if !is_unknown_member {
                 let response = join_error(&request.member_id, ErrorCode::UnknownMemberId);
-                return Effects { completed: vec![Completed { waiter, response: ParkedResponse::Join(response) }], ..Effects::default() };
+                return Effects {
+                    completed: vec![Completed {
+                        waiter,
+                        response: ParkedResponse::Join(response),
+                    }],
+                    ..Effects::default()
+                };
             }
-            self.groups.insert(group_id.clone(), Group::Classic(Box::new(ClassicGroup::empty(&group_id, Some(now.wall_ms)))));
+            self.groups.insert(
+                group_id.clone(),
+                Group::Classic(Box::new(ClassicGroup::empty(&group_id, Some(now.wall_ms)))),
+            );
         }
         let mut effects = self.with_group(now, &group_id, |group, step| {
             if !group.accepts_joining_member(&request.member_id, step.config) {
                 group.remove(&request.member_id);
-                step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::GroupMaxSizeReached));
+                step.answer_join(
+                    waiter,
+                    join_error(UNKNOWN_MEMBER_ID, ErrorCode::GroupMaxSizeReached),
+                );
             } else if is_unknown_member {
                 group.join_new_member(client, request, waiter, step);
             } else {
@@ -72,7 +116,12 @@ impl GroupShard {
         });
         if is_new_group && effects.records.is_empty() {
             // The group must be in the log before anything can refer to it.
-            effects.records.push(super::records::empty_group_metadata_record(&group_id, Some(now.wall_ms)));
+            effects
+                .records
+                .push(super::records::empty_group_metadata_record(
+                    &group_id,
+                    Some(now.wall_ms),
+                ));
             effects.after_commit = Some(AfterCommit::GroupCreated { group_id });
         }
         effects.records.splice(0..0, tombstones);
@@ -88,7 +137,10 @@ impl GroupShard {
             for member_id in group.member_ids() {
                 group.complete_join(
                     &member_id,
-                    JoinGroupResponse { error_code: error.code(), ..JoinGroupResponse::default() },
+                    JoinGroupResponse {
+                        error_code: error.code(),
+                        ..JoinGroupResponse::default()
+                    },
                     &mut effects,
                 );
                 group.complete_sync(&member_id, super::sync::sync_response(error), &mut effects);
@@ -100,17 +152,27 @@ impl GroupShard {
 
     pub(super) fn cancel_timers(&mut self, group: &ClassicGroup) {
         let group_id = group.group_id.clone();
-        self.timers.cancel(&TimerKey::Join { group_id: group_id.clone() });
-        self.timers.cancel(&TimerKey::Sync { group_id: group_id.clone() });
+        self.timers.cancel(&TimerKey::Join {
+            group_id: group_id.clone(),
+        });
+        self.timers.cancel(&TimerKey::Sync {
+            group_id: group_id.clone(),
+        });
         for member_id in group.members.keys().chain(&group.pending_join_members) {
-            self.timers.cancel(&TimerKey::Heartbeat { group_id: group_id.clone(), member_id: member_id.clone() });
+            self.timers.cancel(&TimerKey::Heartbeat {
+                group_id: group_id.clone(),
+                member_id: member_id.clone(),
+            });
         }
     }
 }
 
 impl OpContext<'_> {
     pub(super) fn answer_join(&mut self, waiter: WaiterId, response: JoinGroupResponse) {
-        self.effects.completed.push(Completed { waiter, response: ParkedResponse::Join(response) });
+        self.effects.completed.push(Completed {
+            waiter,
+            response: ParkedResponse::Join(response),
+        });
     }
 }
 
@@ -121,7 +183,9 @@ impl ClassicGroup {
         match self.state {
             ClassicGroupState::Empty | ClassicGroupState::Dead => true,
             ClassicGroupState::PreparingRebalance => {
-                self.member(member_id).is_some_and(ClassicGroupMember::is_awaiting_join) || self.awaiting_join < config.max_size
+                self.member(member_id)
+                    .is_some_and(ClassicGroupMember::is_awaiting_join)
+                    || self.awaiting_join < config.max_size
             }
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
                 self.has_member(member_id) || self.members.len() < config.max_size
@@ -129,67 +193,131 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
+    fn join_new_member(
+        &mut self,
+        client: &ClientContext,
+        request: JoinGroupRequest,
+        waiter: WaiterId,
+        step: &mut OpContext<'_>,
+    ) {
         if self.is_in(ClassicGroupState::Dead) {
-            return step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::CoordinatorNotAvailable));
+            return step.answer_join(
+                waiter,
+                join_error(UNKNOWN_MEMBER_ID, ErrorCode::CoordinatorNotAvailable),
+            );
         }
         if !self.supports_protocols(&request.protocol_type, &protocols(&request)) {
-            return step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::InconsistentGroupProtocol));
+            return step.answer_join(
+                waiter,
+                join_error(UNKNOWN_MEMBER_ID, ErrorCode::InconsistentGroupProtocol),
+            );
         }
         let instance = request.group_instance_id.as_deref();
-        let new_member_id = ClassicGroup::generate_member_id(step.random, &client.client_id, instance);
+        let new_member_id =
+            ClassicGroup::generate_member_id(step.random, &client.client_id, instance);
         match instance.map(|instance| self.static_members.get(instance).cloned()) {
             Some(Some(existing)) => {
-                tracing::info!(group = self.group_id, instance, old = existing, new = new_member_id, "replacing static member");
-                self.replace_static_member_and_rejoin(client, request, &existing, new_member_id, waiter, step);
+                tracing::info!(
+                    group = self.group_id,
+                    instance,
+                    old = existing,
+                    new = new_member_id,
+                    "replacing static member"
+                );
+                self.replace_static_member_and_rejoin(
+                    client,
+                    request,
+                    &existing,
+                    new_member_id,
+                    waiter,
+                    step,
+                );
             }
             Some(None) => self.add_member(client, request, new_member_id, waiter, step),
             // KIP-394: require a rejoin with an assigned member id, so that client retries do not
             // each leave an orphaned member.
             None if client.api_version >= 4 => {
-                tracing::debug!(group = self.group_id, member = new_member_id, "assigned a member id");
+                tracing::debug!(
+                    group = self.group_id,
+                    member = new_member_id,
+                    "assigned a member id"
+                );
                 self.pending_join_members.insert(new_member_id.clone());
                 step.schedule_heartbeat(&self.group_id, &new_member_id, request.session_timeout_ms);
-                step.answer_join(waiter, join_error(&new_member_id, ErrorCode::MemberIdRequired));
+                step.answer_join(
+                    waiter,
+                    join_error(&new_member_id, ErrorCode::MemberIdRequired),
+                );
             }
             None => self.add_member(client, request, new_member_id, waiter, step),
         }
     }
 
-    fn join_existing_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
+    fn join_existing_member(
+        &mut self,
+        client: &ClientContext,
+        request: JoinGroupRequest,
+        waiter: WaiterId,
+        step: &mut OpContext<'_>,
+    ) {
         let member_id = request.member_id.clone();
         if self.is_in(ClassicGroupState::Dead) {
-            return step.answer_join(waiter, join_error(&member_id, ErrorCode::CoordinatorNotAvailable));
+            return step.answer_join(
+                waiter,
+                join_error(&member_id, ErrorCode::CoordinatorNotAvailable),
+            );
         }
         let protocols = protocols(&request);
         if !self.supports_protocols(&request.protocol_type, &protocols) {
-            return step.answer_join(waiter, join_error(&member_id, ErrorCode::InconsistentGroupProtocol));
+            return step.answer_join(
+                waiter,
+                join_error(&member_id, ErrorCode::InconsistentGroupProtocol),
+            );
         }
         if self.pending_join_members.contains(&member_id) {
             if request.group_instance_id.is_some() {
                 // Unexpected: a static member is never a pending member.
-                return step.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownServerError));
+                return step.answer_join(
+                    waiter,
+                    join_error(&member_id, ErrorCode::UnknownServerError),
+                );
             }
             return self.add_member(client, request, member_id, waiter, step);
         }
         if let Err(error) = self.validate_member(&member_id, request.group_instance_id.as_deref()) {
-            let response = JoinGroupResponse { protocol_type: None, protocol_name: None, ..join_error(&member_id, error) };
+            let response = JoinGroupResponse {
+                protocol_type: None,
+                protocol_name: None,
+                ..join_error(&member_id, error)
+            };
             return step.answer_join(waiter, response);
         }
-        let unchanged = self.member(&member_id).is_some_and(|member| member.protocols == protocols);
+        let unchanged = self
+            .member(&member_id)
+            .is_some_and(|member| member.protocols == protocols);
         let is_leader = self.is_leader(&member_id);
         match self.state {
             ClassicGroupState::PreparingRebalance => self.rejoin(&request, protocols, waiter, step),
             // The member probably missed the JoinGroup response, so resend the current generation.
             ClassicGroupState::CompletingRebalance if unchanged => {
-                let members = if is_leader { self.members_for_leader() } else { Vec::new() };
+                let members = if is_leader {
+                    self.members_for_leader()
+                } else {
+                    Vec::new()
+                };
                 step.answer_join(waiter, self.join_response(&member_id, members));
             }
-            ClassicGroupState::CompletingRebalance => self.rejoin(&request, protocols, waiter, step),
+            ClassicGroupState::CompletingRebalance => {
+                self.rejoin(&request, protocols, waiter, step)
+            }
             // A leader may request a rebalance because the topics that it assigns have changed,
             // even if no subscription has.
-            ClassicGroupState::Stable if is_leader || !unchanged => self.rejoin(&request, protocols, waiter, step),
-            ClassicGroupState::Stable => step.answer_join(waiter, self.join_response(&member_id, Vec::new())),
+            ClassicGroupState::Stable if is_leader || !unchanged => {
+                self.rejoin(&request, protocols, waiter, step)
+            }
+            ClassicGroupState::Stable => {
+                step.answer_join(waiter, self.join_response(&member_id, Vec::new()))
+            }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
                 step.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownMemberId));
             }
@@ -197,15 +325,34 @@ impl ClassicGroup {
     }
 
     /// Handles a JoinGroup from an existing member for the next generation.
-    fn rejoin(&mut self, request: &JoinGroupRequest, protocols: Vec<MemberProtocol>, waiter: WaiterId, step: &mut OpContext<'_>) {
+    fn rejoin(
+        &mut self,
+        request: &JoinGroupRequest,
+        protocols: Vec<MemberProtocol>,
+        waiter: WaiterId,
+        step: &mut OpContext<'_>,
+    ) {
         self.fence_earlier_join(&request.member_id, step);
-        self.update_member(&request.member_id, protocols, request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
-        self.maybe_prepare_rebalance_or_complete_join(&format_join_reason("member rejoins", request), step);
+        self.update_member(
+            &request.member_id,
+            protocols,
+            request.rebalance_timeout_ms,
+            request.session_timeout_ms,
+            Some(waiter),
+        );
+        self.maybe_prepare_rebalance_or_complete_join(
+            &format_join_reason("member rejoins", request),
+            step,
+        );
     }
 
     /// Fails the member's parked JoinGroup, which a newer JoinGroup has superseded.
     fn fence_earlier_join(&mut self, member_id: &str, step: &mut OpContext<'_>) {
-        self.complete_join(member_id, join_error(member_id, ErrorCode::RebalanceInProgress), &mut step.effects);
+        self.complete_join(
+            member_id,
+            join_error(member_id, ErrorCode::RebalanceInProgress),
+            &mut step.effects,
+        );
     }
 
     fn add_member(
@@ -231,14 +378,20 @@ impl ClassicGroup {
             awaiting_join: Some(waiter),
             awaiting_sync: None,
         };
-        if self.is_in(ClassicGroupState::PreparingRebalance) && self.previous_state == ClassicGroupState::Empty {
+        if self.is_in(ClassicGroupState::PreparingRebalance)
+            && self.previous_state == ClassicGroupState::Empty
+        {
             self.new_member_added = true;
         }
         self.add(member);
         // A new member has no id for heartbeats yet, and a lost connection is not noticed while its
         // request is parked. Without a time limit, every retry of a slow client would leave an
         // abandoned member.
-        step.schedule_heartbeat(&self.group_id, &member_id, step.config.new_member_join_timeout_ms);
+        step.schedule_heartbeat(
+            &self.group_id,
+            &member_id,
+            step.config.new_member_join_timeout_ms,
+        );
         self.maybe_prepare_rebalance_or_complete_join(&why, step);
     }
 
@@ -252,37 +405,62 @@ impl ClassicGroup {
         waiter: WaiterId,
         step: &mut OpContext<'_>,
     ) {
-        let Some(instance) = request.group_instance_id.clone() else { return };
-        let Some(old) = self.members.get(old_member_id).cloned() else { return };
+        let Some(instance) = request.group_instance_id.clone() else {
+            return;
+        };
+        let Some(old) = self.members.get(old_member_id).cloned() else {
+            return;
+        };
         let old_leader = self.leader_id.clone();
-        if self.replace_static_member(&instance, old_member_id, &new_member_id, &mut step.effects).is_none() {
+        if self
+            .replace_static_member(&instance, old_member_id, &new_member_id, &mut step.effects)
+            .is_none()
+        {
             return;
         }
         // The old id's timer is a no-op when it fires.
         step.schedule_heartbeat(&self.group_id, &new_member_id, old.session_timeout_ms);
-        self.update_member(&new_member_id, protocols(&request), request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
+        self.update_member(
+            &new_member_id,
+            protocols(&request),
+            request.rebalance_timeout_ms,
+            request.session_timeout_ms,
+            Some(waiter),
+        );
         match self.state {
             ClassicGroupState::Stable if self.select_protocol() == self.protocol_name => {
-                step.effects.records.push(group_metadata_record(self, |member| member.assignment.clone()));
-                step.effects.after_commit = Some(AfterCommit::StaticMemberReplaced(Box::new(StaticMemberReplaced {
-                    group_id: self.group_id.clone(),
-                    group_instance_id: instance,
-                    old_member_id: old_member_id.to_owned(),
-                    new_member_id,
-                    old_leader,
-                    old_protocols: old.protocols,
-                    old_rebalance_timeout_ms: old.rebalance_timeout_ms,
-                    old_session_timeout_ms: old.session_timeout_ms,
-                    waiter,
-                    supports_skipping_assignment: client.api_version >= 9,
-                })));
+                step.effects
+                    .records
+                    .push(group_metadata_record(self, |member| {
+                        member.assignment.clone()
+                    }));
+                step.effects.after_commit = Some(AfterCommit::StaticMemberReplaced(Box::new(
+                    StaticMemberReplaced {
+                        group_id: self.group_id.clone(),
+                        group_instance_id: instance,
+                        old_member_id: old_member_id.to_owned(),
+                        new_member_id,
+                        old_leader,
+                        old_protocols: old.protocols,
+                        old_rebalance_timeout_ms: old.rebalance_timeout_ms,
+                        old_session_timeout_ms: old.session_timeout_ms,
+                        waiter,
+                        supports_skipping_assignment: client.api_version >= 9,
+                    },
+                )));
             }
             ClassicGroupState::Stable => {
-                self.maybe_prepare_rebalance_or_complete_join(&format_join_reason("static member changes the protocol", &request), step);
+                self.maybe_prepare_rebalance_or_complete_join(
+                    &format_join_reason("static member changes the protocol", &request),
+                    step,
+                );
             }
             // The leader may assign to the old member id, so it needs a new member list.
             ClassicGroupState::CompletingRebalance => {
-                self.prepare_rebalance(&format_join_reason("static member rejoins", &request), step);
+                self.prepare_rebalance(
+                    &format_join_reason("static member rejoins", &request),
+                    step,
+                );
             }
             _ => self.maybe_complete_join_phase(step),
         }
@@ -299,17 +477,40 @@ impl ClassicGroup {
         step: &mut OpContext<'_>,
     ) {
         let new_id = replaced.new_member_id.as_str();
-        if self.member(new_id).is_none_or(|member| member.awaiting_join != Some(replaced.waiter)) {
+        if self
+            .member(new_id)
+            .is_none_or(|member| member.awaiting_join != Some(replaced.waiter))
+        {
             return;
         }
         match result {
             Err(error) => {
                 tracing::warn!(group = self.group_id, %error, member = new_id, "could not store the static member's new id");
-                let StaticMemberReplaced { old_protocols, old_rebalance_timeout_ms, old_session_timeout_ms, .. } = replaced;
-                let updated = self.update_member(new_id, old_protocols, old_rebalance_timeout_ms, old_session_timeout_ms, None);
+                let StaticMemberReplaced {
+                    old_protocols,
+                    old_rebalance_timeout_ms,
+                    old_session_timeout_ms,
+                    ..
+                } = replaced;
+                let updated = self.update_member(
+                    new_id,
+                    old_protocols,
+                    old_rebalance_timeout_ms,
+                    old_session_timeout_ms,
+                    None,
+                );
                 if updated.is_some() {
-                    self.replace_static_member(&replaced.group_instance_id, new_id, &replaced.old_member_id, &mut step.effects);
-                    step.schedule_heartbeat(&self.group_id, &replaced.old_member_id, old_session_timeout_ms);
+                    self.replace_static_member(
+                        &replaced.group_instance_id,
+                        new_id,
+                        &replaced.old_member_id,
+                        &mut step.effects,
+                    );
+                    step.schedule_heartbeat(
+                        &self.group_id,
+                        &replaced.old_member_id,
+                        old_session_timeout_ms,
+                    );
                 }
                 let mut response = self.join_response(UNKNOWN_MEMBER_ID, Vec::new());
                 response.leader = replaced.old_leader.unwrap_or_default();
@@ -319,7 +520,11 @@ impl ClassicGroup {
             // KIP-814: a returning leader gets the list of members but need not assign again.
             Ok(()) if replaced.supports_skipping_assignment => {
                 let is_leader = self.is_leader(new_id);
-                let members = if is_leader { self.members_for_leader() } else { Vec::new() };
+                let members = if is_leader {
+                    self.members_for_leader()
+                } else {
+                    Vec::new()
+                };
                 let mut response = self.join_response(new_id, members);
                 response.skip_assignment = is_leader;
                 self.complete_join(new_id, response, &mut step.effects);
@@ -337,22 +542,40 @@ impl ClassicGroup {
 impl OpContext<'_> {
     /// Schedules or resets the member's session timeout.
     pub(super) fn schedule_heartbeat(&mut self, group_id: &str, member_id: &str, timeout_ms: i32) {
-        let key = TimerKey::Heartbeat { group_id: group_id.to_owned(), member_id: member_id.to_owned() };
-        self.timers.schedule(self.now, key, i64::from(timeout_ms), TimerAction::ExpireMember);
+        let key = TimerKey::Heartbeat {
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
+        };
+        self.timers.schedule(
+            self.now,
+            key,
+            i64::from(timeout_ms),
+            TimerAction::ExpireMember,
+        );
     }
 
     pub(super) fn cancel_heartbeat(&mut self, group_id: &str, member_id: &str) {
-        self.timers.cancel(&TimerKey::Heartbeat { group_id: group_id.to_owned(), member_id: member_id.to_owned() });
+        self.timers.cancel(&TimerKey::Heartbeat {
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
+        });
     }
 }
 
 fn protocols(request: &JoinGroupRequest) -> Vec<MemberProtocol> {
-    let copy = |p: &JoinGroupRequestProtocol| MemberProtocol { name: p.name.clone(), metadata: p.metadata.clone() };
+    let copy = |p: &JoinGroupRequestProtocol| MemberProtocol {
+        name: p.name.clone(),
+        metadata: p.metadata.clone(),
+    };
     request.protocols.iter().map(copy).collect()
 }
 
 /// Formats the rebalance reason for logging, including the client-supplied reason.
 fn format_join_reason(what: &str, request: &JoinGroupRequest) -> String {
-    let client_reason = request.reason.as_deref().filter(|reason| !reason.is_empty()).unwrap_or("not provided");
+    let client_reason = request
+        .reason
+        .as_deref()
+        .filter(|reason| !reason.is_empty())
+        .unwrap_or("not provided");
     format!("{what}; client reason: {client_reason}")
 }

@@ -51,7 +51,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use classic_group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupMember, ClassicGroupState, MemberProtocol};
+pub use classic_group::{
+    CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupMember, ClassicGroupState, MemberProtocol,
+};
 use config::{Bounded, GroupCoordinatorConfig};
 pub use consumer::validate_consumer_group_heartbeat;
 use consumer::{ConsumerGroup, RegexResolution};
@@ -104,7 +106,11 @@ pub enum AfterCommit {
     /// The group became empty. A failed write is harmless: the log keeps the previous generation.
     GroupEmptied { group_id: String },
     /// Sends the leader's assignment to the members once it is stored.
-    AssignmentStored { group_id: String, generation_id: i32, assignment: HashMap<String, Bytes> },
+    AssignmentStored {
+        group_id: String,
+        generation_id: i32,
+        assignment: HashMap<String, Bytes>,
+    },
     /// Completes the JoinGroup of a static member that got a new id in a stable group.
     StaticMemberReplaced(Box<StaticMemberReplaced>),
     /// Completes the JoinGroup of a classic member of a consumer group.
@@ -228,7 +234,11 @@ pub struct GroupShard {
 
 impl GroupShard {
     /// Returns an empty shard with this metadata. `random` is only used for member ids.
-    pub fn new(config: GroupCoordinatorConfig, image: Arc<MetadataImage>, random: Random) -> GroupShard {
+    pub fn new(
+        config: GroupCoordinatorConfig,
+        image: Arc<MetadataImage>,
+        random: Random,
+    ) -> GroupShard {
         GroupShard {
             config,
             streams_settings: StreamsSettings::default(),
@@ -267,8 +277,12 @@ impl GroupShard {
     pub fn consumer_group(&self, group_id: &str) -> Result<&ConsumerGroup, GroupError> {
         match self.groups.get(group_id) {
             Some(Group::Consumer(group)) => Ok(group),
-            Some(_) => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
-            None => Err(GroupError::not_found(format!("Group {group_id} not found."))),
+            Some(_) => Err(GroupError::not_found(format!(
+                "Group {group_id} is not a consumer group."
+            ))),
+            None => Err(GroupError::not_found(format!(
+                "Group {group_id} not found."
+            ))),
         }
     }
 
@@ -297,46 +311,95 @@ impl GroupShard {
 
     /// Returns the group's override of `config`, clamped to the bounds, or the broker default.
     fn group_setting(&self, group_id: &str, config: &str, setting: Bounded) -> i32 {
-        setting.for_group(self.topics.image().configs.value(&ConfigResource::group(group_id), config))
+        setting.for_group(
+            self.topics
+                .image()
+                .configs
+                .value(&ConfigResource::group(group_id), config),
+        )
     }
 
     fn consumer_session_timeout_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "consumer.session.timeout.ms", self.config.consumer_session_timeout_ms)
+        self.group_setting(
+            group_id,
+            "consumer.session.timeout.ms",
+            self.config.consumer_session_timeout_ms,
+        )
     }
 
     fn consumer_heartbeat_interval_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "consumer.heartbeat.interval.ms", self.config.consumer_heartbeat_interval_ms)
+        self.group_setting(
+            group_id,
+            "consumer.heartbeat.interval.ms",
+            self.config.consumer_heartbeat_interval_ms,
+        )
     }
 
     fn consumer_assignment_interval_ms(&self, group_id: &str) -> i64 {
-        i64::from(self.group_setting(group_id, "consumer.assignment.interval.ms", self.config.consumer_assignment_interval_ms))
+        i64::from(self.group_setting(
+            group_id,
+            "consumer.assignment.interval.ms",
+            self.config.consumer_assignment_interval_ms,
+        ))
     }
 
     fn streams_session_timeout_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "streams.session.timeout.ms", self.config.streams_session_timeout_ms)
+        self.group_setting(
+            group_id,
+            "streams.session.timeout.ms",
+            self.config.streams_session_timeout_ms,
+        )
     }
 
     pub fn streams_heartbeat_interval_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "streams.heartbeat.interval.ms", self.config.streams_heartbeat_interval_ms)
+        self.group_setting(
+            group_id,
+            "streams.heartbeat.interval.ms",
+            self.config.streams_heartbeat_interval_ms,
+        )
     }
 
     fn streams_assignment_interval_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "streams.assignment.interval.ms", self.config.streams_assignment_interval_ms)
+        self.group_setting(
+            group_id,
+            "streams.assignment.interval.ms",
+            self.config.streams_assignment_interval_ms,
+        )
     }
 
     fn streams_initial_rebalance_delay_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "streams.initial.rebalance.delay.ms", self.config.streams_initial_rebalance_delay_ms)
+        self.group_setting(
+            group_id,
+            "streams.initial.rebalance.delay.ms",
+            self.config.streams_initial_rebalance_delay_ms,
+        )
     }
 
     fn streams_num_standby_replicas(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "streams.num.standby.replicas", self.config.streams_num_standby_replicas)
+        self.group_setting(
+            group_id,
+            "streams.num.standby.replicas",
+            self.config.streams_num_standby_replicas,
+        )
     }
 
     /// Runs `act` on a classic group, if it still exists.
-    fn with_group(&mut self, now: Now, group_id: &str, act: impl FnOnce(&mut ClassicGroup, &mut OpContext<'_>)) -> Effects {
-        let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return Effects::default() };
-        let mut step =
-            OpContext { now, config: &self.config, timers: &mut self.timers, random: &mut self.random, effects: Effects::default() };
+    fn with_group(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        act: impl FnOnce(&mut ClassicGroup, &mut OpContext<'_>),
+    ) -> Effects {
+        let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else {
+            return Effects::default();
+        };
+        let mut step = OpContext {
+            now,
+            config: &self.config,
+            timers: &mut self.timers,
+            random: &mut self.random,
+            effects: Effects::default(),
+        };
         act(group, &mut step);
         step.effects
     }
@@ -348,28 +411,68 @@ impl GroupShard {
     fn cancel_member_timers(&mut self, group_id: &str, member_id: &str) {
         let ids = || (group_id.to_owned(), member_id.to_owned());
         let (group_id, member_id) = ids();
-        self.timers.cancel(&TimerKey::Session { group_id, member_id });
+        self.timers.cancel(&TimerKey::Session {
+            group_id,
+            member_id,
+        });
         let (group_id, member_id) = ids();
-        self.timers.cancel(&TimerKey::Rebalance { group_id, member_id });
+        self.timers.cancel(&TimerKey::Rebalance {
+            group_id,
+            member_id,
+        });
         let (group_id, member_id) = ids();
-        self.timers.cancel(&TimerKey::ClassicJoin { group_id, member_id });
+        self.timers.cancel(&TimerKey::ClassicJoin {
+            group_id,
+            member_id,
+        });
         let (group_id, member_id) = ids();
-        self.timers.cancel(&TimerKey::ClassicSync { group_id, member_id });
+        self.timers.cancel(&TimerKey::ClassicSync {
+            group_id,
+            member_id,
+        });
     }
 
     /// Handles an expired timer of a consumer, share or streams group member.
     fn on_member_timer(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
         let effects = match (&key, &action) {
-            (TimerKey::Session { group_id, member_id }, _) => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
-            (TimerKey::Rebalance { group_id, member_id }, &TimerAction::FenceIfInEpoch { member_epoch }) => {
-                self.on_rebalance_timeout(now, group_id, member_id, member_epoch)
-            }
-            (TimerKey::ClassicJoin { group_id, member_id }, _) => {
-                self.fence_on_timeout(now, group_id, member_id, "the classic member failed to join within the rebalance timeout")
-            }
-            (TimerKey::ClassicSync { group_id, member_id }, _) => {
-                self.fence_on_timeout(now, group_id, member_id, "the member failed to sync within timeout")
-            }
+            (
+                TimerKey::Session {
+                    group_id,
+                    member_id,
+                },
+                _,
+            ) => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
+            (
+                TimerKey::Rebalance {
+                    group_id,
+                    member_id,
+                },
+                &TimerAction::FenceIfInEpoch { member_epoch },
+            ) => self.on_rebalance_timeout(now, group_id, member_id, member_epoch),
+            (
+                TimerKey::ClassicJoin {
+                    group_id,
+                    member_id,
+                },
+                _,
+            ) => self.fence_on_timeout(
+                now,
+                group_id,
+                member_id,
+                "the classic member failed to join within the rebalance timeout",
+            ),
+            (
+                TimerKey::ClassicSync {
+                    group_id,
+                    member_id,
+                },
+                _,
+            ) => self.fence_on_timeout(
+                now,
+                group_id,
+                member_id,
+                "the member failed to sync within timeout",
+            ),
             _ => Effects::default(),
         };
         if !effects.records.is_empty() {
@@ -379,9 +482,17 @@ impl GroupShard {
         effects
     }
 
-    fn fence_on_timeout(&mut self, now: Now, group_id: &str, member_id: &str, reason: &str) -> Effects {
+    fn fence_on_timeout(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_id: &str,
+        reason: &str,
+    ) -> Effects {
         match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => self.fence_consumer_member(now, group_id, member_id, reason),
+            Some(Group::Consumer(_)) => {
+                self.fence_consumer_member(now, group_id, member_id, reason)
+            }
             Some(Group::Share(_)) => self.fence_share_member(group_id, member_id, reason),
             Some(Group::Streams(_)) => self.fence_streams_member(group_id, member_id, reason),
             Some(Group::Classic(_)) | None => Effects::default(),
@@ -389,17 +500,32 @@ impl GroupShard {
     }
 
     /// Fences a member that is still in this epoch when its rebalance timeout expires.
-    fn on_rebalance_timeout(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
+    fn on_rebalance_timeout(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_id: &str,
+        member_epoch: i32,
+    ) -> Effects {
         match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => self.end_consumer_rebalance(now, group_id, member_id, member_epoch),
+            Some(Group::Consumer(_)) => {
+                self.end_consumer_rebalance(now, group_id, member_id, member_epoch)
+            }
             // Share group members never have to revoke partitions.
             Some(Group::Classic(_) | Group::Share(_)) | None => Effects::default(),
-            Some(Group::Streams(_)) => self.end_streams_rebalance(group_id, member_id, member_epoch),
+            Some(Group::Streams(_)) => {
+                self.end_streams_rebalance(group_id, member_id, member_epoch)
+            }
         }
     }
 
     /// Updates the index of subscribed topics after a group's subscriptions have changed.
-    fn subscriptions_changed(&mut self, group_id: &str, old: &BTreeSet<String>, new: &BTreeSet<String>) {
+    fn subscriptions_changed(
+        &mut self,
+        group_id: &str,
+        old: &BTreeSet<String>,
+        new: &BTreeSet<String>,
+    ) {
         self.topics.subscriptions_changed(group_id, old, new);
     }
 }
@@ -427,12 +553,22 @@ impl Shard for GroupShard {
 
     fn load(&mut self, entry: LogEntry) {
         match entry {
-            LogEntry::Record { offset, producer_id, key, value } => match GroupRecord::decode(key, value) {
+            LogEntry::Record {
+                offset,
+                producer_id,
+                key,
+                value,
+            } => match GroupRecord::decode(key, value) {
                 Ok(Some(record)) => self.replay_record(offset, producer_id, record),
                 Ok(None) => tracing::debug!(offset, "skipping a record of an unknown type"),
-                Err(error) => tracing::warn!(offset, %error, "skipping a record that cannot be read"),
+                Err(error) => {
+                    tracing::warn!(offset, %error, "skipping a record that cannot be read")
+                }
             },
-            LogEntry::EndTransaction { producer_id, commit } => self.replay_end_transaction(producer_id, commit),
+            LogEntry::EndTransaction {
+                producer_id,
+                commit,
+            } => self.replay_end_transaction(producer_id, commit),
         }
     }
 
@@ -448,24 +584,46 @@ impl Shard for GroupShard {
     fn poll(&mut self, now: Now) -> Option<Effects> {
         let (key, action) = self.timers.pop_due(now)?;
         Some(match (key, action) {
-            (TimerKey::Heartbeat { group_id, member_id }, _) => {
-                self.with_group(now, &group_id, |group, step| group.expire_member(&member_id, step))
+            (
+                TimerKey::Heartbeat {
+                    group_id,
+                    member_id,
+                },
+                _,
+            ) => self.with_group(now, &group_id, |group, step| {
+                group.expire_member(&member_id, step)
+            }),
+            (
+                TimerKey::Join { group_id },
+                TimerAction::InitialJoin {
+                    delay_ms,
+                    remaining_ms,
+                },
+            ) => self.with_group(now, &group_id, |group, step| {
+                group.try_complete_initial_join(delay_ms, remaining_ms, step)
+            }),
+            (TimerKey::Join { group_id }, _) => {
+                self.with_group(now, &group_id, ClassicGroup::complete_join_phase)
             }
-            (TimerKey::Join { group_id }, TimerAction::InitialJoin { delay_ms, remaining_ms }) => {
-                self.with_group(now, &group_id, |group, step| group.try_complete_initial_join(delay_ms, remaining_ms, step))
-            }
-            (TimerKey::Join { group_id }, _) => self.with_group(now, &group_id, ClassicGroup::complete_join_phase),
-            (TimerKey::Sync { group_id }, TimerAction::ExpireSync { generation_id }) => {
-                self.with_group(now, &group_id, |group, step| group.expire_pending_sync(generation_id, step))
-            }
+            (TimerKey::Sync { group_id }, TimerAction::ExpireSync { generation_id }) => self
+                .with_group(now, &group_id, |group, step| {
+                    group.expire_pending_sync(generation_id, step)
+                }),
             (TimerKey::Sync { .. }, _) => Effects::default(),
             (TimerKey::Expiration, _) => self.expire_offsets(now),
-            (TimerKey::InitialRebalance { group_id }, _) => self.initial_streams_rebalance(now, &group_id),
+            (TimerKey::InitialRebalance { group_id }, _) => {
+                self.initial_streams_rebalance(now, &group_id)
+            }
             (key, action) => self.on_member_timer(now, key, action),
         })
     }
 
-    fn committed(&mut self, after: AfterCommit, result: Result<(), ErrorCode>, now: Now) -> Effects {
+    fn committed(
+        &mut self,
+        after: AfterCommit,
+        result: Result<(), ErrorCode>,
+        now: Now,
+    ) -> Effects {
         match after {
             AfterCommit::GroupCreated { group_id } => match result {
                 Ok(()) => Effects::default(),
@@ -477,8 +635,17 @@ impl Shard for GroupShard {
                 }
                 Effects::default()
             }
-            AfterCommit::AssignmentStored { group_id, generation_id, assignment } => self.with_group(now, &group_id, |group, step| {
-                group.assignment_stored(generation_id, assignment, result.map_err(operation_error), step)
+            AfterCommit::AssignmentStored {
+                group_id,
+                generation_id,
+                assignment,
+            } => self.with_group(now, &group_id, |group, step| {
+                group.assignment_stored(
+                    generation_id,
+                    assignment,
+                    result.map_err(operation_error),
+                    step,
+                )
             }),
             AfterCommit::StaticMemberReplaced(replaced) => {
                 let group_id = replaced.group_id.clone();
@@ -486,15 +653,23 @@ impl Shard for GroupShard {
                     group.static_member_replaced(*replaced, result.map_err(operation_error), step)
                 })
             }
-            AfterCommit::ClassicMemberJoined(joined) => self.classic_member_joined(now, *joined, result.map_err(operation_error)),
-            AfterCommit::ConvertedToClassic(conversion) => self.converted_to_classic(now, *conversion),
+            AfterCommit::ClassicMemberJoined(joined) => {
+                self.classic_member_joined(now, *joined, result.map_err(operation_error))
+            }
+            AfterCommit::ConvertedToClassic(conversion) => {
+                self.converted_to_classic(now, *conversion)
+            }
         }
     }
 
     /// Starts the sessions of the members that were loaded from the log.
     fn on_loaded(&mut self, now: Now) -> Effects {
         let mut all = Effects::default();
-        let ids: Vec<(String, GroupType)> = self.groups.iter().map(|(id, group)| (id.clone(), group.group_type())).collect();
+        let ids: Vec<(String, GroupType)> = self
+            .groups
+            .iter()
+            .map(|(id, group)| (id.clone(), group.group_type()))
+            .collect();
         for (group_id, group_type) in ids {
             match group_type {
                 GroupType::Classic => {
@@ -513,11 +688,20 @@ impl Shard for GroupShard {
     fn on_unloaded(&mut self, now: Now) -> Effects {
         let mut all = Effects::default();
         for group in self.groups.values_mut() {
-            let Group::Classic(group) = group else { continue };
+            let Group::Classic(group) = group else {
+                continue;
+            };
             group.transition_to(now, ClassicGroupState::Dead);
             for member_id in group.member_ids() {
-                group.complete_join(&member_id, classic_group::join_error(&member_id, ErrorCode::NotCoordinator), &mut all);
-                let response = SyncGroupResponse { error_code: ErrorCode::NotCoordinator.code(), ..SyncGroupResponse::default() };
+                group.complete_join(
+                    &member_id,
+                    classic_group::join_error(&member_id, ErrorCode::NotCoordinator),
+                    &mut all,
+                );
+                let response = SyncGroupResponse {
+                    error_code: ErrorCode::NotCoordinator.code(),
+                    ..SyncGroupResponse::default()
+                };
                 group.complete_sync(&member_id, response, &mut all);
             }
         }

@@ -9,18 +9,26 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-use ottla_wire::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use ottla_wire::protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use ottla_wire::protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
 use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_wire::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla_wire::protocol::messages::{GroupMetadataValue, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue};
+use ottla_wire::protocol::messages::{
+    GroupMetadataValue, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue,
+};
 use ottla_wire::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::consumer::CommitPermission;
 use super::records::{GroupRecord, offset_commit_record, offset_commit_tombstone};
-use super::{ClassicGroup, ClassicGroupState, ClientContext, Effects, Group, GroupShard, MemberProtocol};
+use super::{
+    ClassicGroup, ClassicGroupState, ClientContext, Effects, Group, GroupShard, MemberProtocol,
+};
 use crate::timers::Now;
 
 /// A committed offset with its metadata.
@@ -66,11 +74,18 @@ impl OffsetMap {
     }
 
     fn put(&mut self, group: &str, topic: &str, partition: i32, offset: OffsetAndMetadata) {
-        self.0.entry(group.to_owned()).or_default().entry(topic.to_owned()).or_default().insert(partition, offset);
+        self.0
+            .entry(group.to_owned())
+            .or_default()
+            .entry(topic.to_owned())
+            .or_default()
+            .insert(partition, offset);
     }
 
     fn remove(&mut self, group: &str, topic: &str, partition: i32) {
-        let Some(topics) = self.0.get_mut(group) else { return };
+        let Some(topics) = self.0.get_mut(group) else {
+            return;
+        };
         if let Some(partitions) = topics.get_mut(topic) {
             partitions.remove(&partition);
             if partitions.is_empty() {
@@ -101,15 +116,19 @@ impl Offsets {
     /// Returns a group's committed offsets, with their topics and partitions.
     pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&str, i32, &OffsetAndMetadata)> {
         let topics = self.committed.0.get(group).into_iter().flatten();
-        topics.flat_map(|(topic, partitions)| partitions.iter().map(|(&partition, offset)| (topic.as_str(), partition, offset)))
+        topics.flat_map(|(topic, partitions)| {
+            partitions
+                .iter()
+                .map(|(&partition, offset)| (topic.as_str(), partition, offset))
+        })
     }
 
     /// Returns all committed offsets, with their groups, topics and partitions.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str, i32, &OffsetAndMetadata)> {
-        self.committed
-            .0
-            .keys()
-            .flat_map(|group| self.of_group(group).map(move |(topic, partition, offset)| (group.as_str(), topic, partition, offset)))
+        self.committed.0.keys().flat_map(|group| {
+            self.of_group(group)
+                .map(move |(topic, partition, offset)| (group.as_str(), topic, partition, offset))
+        })
     }
 
     pub fn has_any(&self, group: &str) -> bool {
@@ -117,7 +136,9 @@ impl Offsets {
     }
 
     pub(super) fn is_pending(&self, group: &str, topic: &str, partition: i32) -> bool {
-        self.open.get(group).is_some_and(|open| open.contains_key(&(topic.to_owned(), partition)))
+        self.open
+            .get(group)
+            .is_some_and(|open| open.contains_key(&(topic.to_owned(), partition)))
     }
 
     pub(super) fn has_pending(&self, group: &str) -> bool {
@@ -125,11 +146,17 @@ impl Offsets {
     }
 
     fn pending_of_group(&self, group: &str) -> impl Iterator<Item = (&str, i32)> {
-        self.open.get(group).into_iter().flatten().map(|((topic, partition), _)| (topic.as_str(), *partition))
+        self.open
+            .get(group)
+            .into_iter()
+            .flatten()
+            .map(|((topic, partition), _)| (topic.as_str(), *partition))
     }
 
     fn close(&mut self, group: &str, topic: &str, partition: i32, producer_id: Option<i64>) {
-        let Some(open) = self.open.get_mut(group) else { return };
+        let Some(open) = self.open.get_mut(group) else {
+            return;
+        };
         let key = (topic.to_owned(), partition);
         match producer_id {
             Some(producer_id) => {
@@ -163,12 +190,20 @@ impl Offsets {
         partition: i32,
         value: Option<OffsetCommitValue>,
     ) {
-        match (value.map(|value| OffsetAndMetadata::from_record(record_offset, value)), producer_id) {
+        match (
+            value.map(|value| OffsetAndMetadata::from_record(record_offset, value)),
+            producer_id,
+        ) {
             (Some(offset), None) => self.committed.put(group, topic, partition, offset),
             (Some(offset), Some(producer_id)) => {
-                self.pending.entry(producer_id).or_default().put(group, topic, partition, offset);
+                self.pending
+                    .entry(producer_id)
+                    .or_default()
+                    .put(group, topic, partition, offset);
                 let open = self.open.entry(group.to_owned()).or_default();
-                open.entry((topic.to_owned(), partition)).or_default().insert(producer_id);
+                open.entry((topic.to_owned(), partition))
+                    .or_default()
+                    .insert(producer_id);
             }
             (None, _) => {
                 self.committed.remove(group, topic, partition);
@@ -178,12 +213,16 @@ impl Offsets {
     }
 
     pub(super) fn end_transaction(&mut self, producer_id: i64, commit: bool) {
-        let Some(pending) = self.pending.remove(&producer_id) else { return };
+        let Some(pending) = self.pending.remove(&producer_id) else {
+            return;
+        };
         for (group, topics) in pending.0 {
             for (topic, partitions) in topics {
                 for (partition, offset) in partitions {
                     self.close(&group, &topic, partition, Some(producer_id));
-                    let is_latest = self.get(&group, &topic, partition).is_none_or(|old| offset.record_offset > old.record_offset);
+                    let is_latest = self
+                        .get(&group, &topic, partition)
+                        .is_none_or(|old| offset.record_offset > old.record_offset);
                     if commit && is_latest {
                         self.committed.put(&group, &topic, partition, offset);
                     }
@@ -196,14 +235,29 @@ impl Offsets {
 impl GroupShard {
     /// Replays a log record. Only this function creates and removes offsets and groups.
     /// `producer_id` is set if the record is transactional.
-    pub fn replay_record(&mut self, record_offset: i64, producer_id: Option<i64>, record: GroupRecord) {
+    pub fn replay_record(
+        &mut self,
+        record_offset: i64,
+        producer_id: Option<i64>,
+        record: GroupRecord,
+    ) {
         match record {
             GroupRecord::OffsetCommit(key, value) => {
                 if value.is_some() && !self.groups.contains_key(&key.group) {
                     // A consumer that only commits has a "simple" group: no members or protocol.
-                    self.groups.insert(key.group.clone(), Group::Classic(Box::new(ClassicGroup::empty(&key.group, None))));
+                    self.groups.insert(
+                        key.group.clone(),
+                        Group::Classic(Box::new(ClassicGroup::empty(&key.group, None))),
+                    );
                 }
-                self.offsets.replay(record_offset, producer_id, &key.group, &key.topic, key.partition, value);
+                self.offsets.replay(
+                    record_offset,
+                    producer_id,
+                    &key.group,
+                    &key.topic,
+                    key.partition,
+                    value,
+                );
             }
             GroupRecord::GroupMetadata(key, None) => {
                 if self.classic_group(&key.group).is_some()
@@ -247,9 +301,13 @@ impl GroupShard {
     ) -> Result<(OffsetCommitResponse, Effects), ErrorCode> {
         let permission = self.validate_offset_commit(now, client, request)?;
         // With -1 the broker's retention applies.
-        let expire_timestamp_ms = (request.retention_time_ms != -1).then(|| now.wall_ms.saturating_add(request.retention_time_ms));
+        let expire_timestamp_ms = (request.retention_time_ms != -1)
+            .then(|| now.wall_ms.saturating_add(request.retention_time_ms));
         let mut response = OffsetCommitResponse::default();
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -262,8 +320,18 @@ impl GroupShard {
                     expire_timestamp_ms,
                     topic_id: topic.topic_id,
                 };
-                let commit = (topic.name.as_str(), topic.topic_id, partition.partition_index);
-                let error = self.commit_offset(&permission, &request.group_id, commit, &offset, &mut effects.records)?;
+                let commit = (
+                    topic.name.as_str(),
+                    topic.topic_id,
+                    partition.partition_index,
+                );
+                let error = self.commit_offset(
+                    &permission,
+                    &request.group_id,
+                    commit,
+                    &offset,
+                    &mut effects.records,
+                )?;
                 partitions.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: error.code(),
@@ -305,7 +373,10 @@ impl GroupShard {
         client: &ClientContext,
         request: &OffsetCommitRequest,
     ) -> Result<CommitPermission, ErrorCode> {
-        let (member_id, instance) = (request.member_id.as_str(), request.group_instance_id.as_deref());
+        let (member_id, instance) = (
+            request.member_id.as_str(),
+            request.group_instance_id.as_deref(),
+        );
         let epoch = request.generation_id_or_member_epoch;
         match self.groups.get(&request.group_id) {
             // Admin clients and standalone consumers send a negative generation. Their commit
@@ -316,10 +387,19 @@ impl GroupShard {
                 _ => Err(ErrorCode::IllegalGeneration),
             },
             Some(group) => {
-                let permission = group.validate_offset_commit(member_id, instance, epoch, false, client.api_version)?;
+                let permission = group.validate_offset_commit(
+                    member_id,
+                    instance,
+                    epoch,
+                    false,
+                    client.api_version,
+                )?;
                 // In the classic protocol a commit also counts as a heartbeat.
                 self.with_group(now, &request.group_id, |group, step| {
-                    if matches!(group.state, ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance) {
+                    if matches!(
+                        group.state,
+                        ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance
+                    ) {
                         group.renew_session(member_id, step);
                     }
                 });
@@ -331,20 +411,32 @@ impl GroupShard {
     /// Returns the offsets of a group. With `require_stable`, partitions with a commit in an open
     /// transaction return UNSTABLE_OFFSET_COMMIT. `topics: None` means all topics. A request that
     /// names a member must match that member and its epoch.
-    pub fn fetch_offsets(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
+    pub fn fetch_offsets(
+        &self,
+        request: &OffsetFetchRequestGroup,
+        require_stable: bool,
+    ) -> OffsetFetchResponseGroup {
         let group_id = &request.group_id;
         let group = self.groups.get(group_id);
-        if let Some(Err(error)) = group.map(|group| group.validate_offset_fetch(request.member_id.as_deref(), request.member_epoch)) {
+        if let Some(Err(error)) = group.map(|group| {
+            group.validate_offset_fetch(request.member_id.as_deref(), request.member_epoch)
+        }) {
             return OffsetFetchResponseGroup {
                 group_id: group_id.clone(),
                 error_code: error.code(),
                 ..OffsetFetchResponseGroup::default()
             };
         }
-        let exists = group.is_some_and(|group| !matches!(group, Group::Classic(group) if group.is_in(ClassicGroupState::Dead)));
+        let exists = group.is_some_and(
+            |group| !matches!(group, Group::Classic(group) if group.is_in(ClassicGroupState::Dead)),
+        );
         let response = |partition: i32, topic: &str, offset: Option<&OffsetAndMetadata>| {
             let unstable = require_stable && self.offsets.is_pending(group_id, topic, partition);
-            let error = if unstable { ErrorCode::UnstableOffsetCommit } else { ErrorCode::None };
+            let error = if unstable {
+                ErrorCode::UnstableOffsetCommit
+            } else {
+                ErrorCode::None
+            };
             let offset = offset.filter(|_| !unstable);
             OffsetFetchResponsePartitions {
                 partition_index: partition,
@@ -365,10 +457,17 @@ impl GroupShard {
                         .partition_indexes
                         .iter()
                         .map(|&partition| {
-                            let offset = if exists { self.offsets.get(group_id, &topic.name, partition) } else { None };
+                            let offset = if exists {
+                                self.offsets.get(group_id, &topic.name, partition)
+                            } else {
+                                None
+                            };
                             // A deleted and recreated topic has no offsets yet.
-                            let offset =
-                                offset.filter(|o| o.topic_id.is_zero() || topic.topic_id.is_zero() || o.topic_id == topic.topic_id);
+                            let offset = offset.filter(|o| {
+                                o.topic_id.is_zero()
+                                    || topic.topic_id.is_zero()
+                                    || o.topic_id == topic.topic_id
+                            });
                             response(partition, &topic.name, offset)
                         })
                         .collect(),
@@ -380,33 +479,62 @@ impl GroupShard {
                 topics
                     .map(|(name, partitions)| OffsetFetchResponseTopics {
                         name: name.clone(),
-                        partitions: partitions.iter().map(|(&partition, offset)| response(partition, name, Some(offset))).collect(),
+                        partitions: partitions
+                            .iter()
+                            .map(|(&partition, offset)| response(partition, name, Some(offset)))
+                            .collect(),
                         ..OffsetFetchResponseTopics::default()
                     })
                     .collect()
             }
             None => Vec::new(),
         };
-        OffsetFetchResponseGroup { group_id: group_id.clone(), topics, ..OffsetFetchResponseGroup::default() }
+        OffsetFetchResponseGroup {
+            group_id: group_id.clone(),
+            topics,
+            ..OffsetFetchResponseGroup::default()
+        }
     }
 
     /// Handles an OffsetDelete whose topics and partitions exist.
-    pub fn delete_offsets(&mut self, request: &OffsetDeleteRequest) -> Result<(OffsetDeleteResponse, Effects), ErrorCode> {
-        let group = self.groups.get(&request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
+    pub fn delete_offsets(
+        &mut self,
+        request: &OffsetDeleteRequest,
+    ) -> Result<(OffsetDeleteResponse, Effects), ErrorCode> {
+        let group = self
+            .groups
+            .get(&request.group_id)
+            .ok_or(ErrorCode::GroupIdNotFound)?;
         group.validate_offset_delete()?;
         let mut response = OffsetDeleteResponse::default();
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         for topic in &request.topics {
             let subscribed = group.is_subscribed_to_topic(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let index = partition.partition_index;
-                let exists = self.offsets.get(&request.group_id, &topic.name, index).is_some()
-                    || self.offsets.is_pending(&request.group_id, &topic.name, index);
+                let exists = self
+                    .offsets
+                    .get(&request.group_id, &topic.name, index)
+                    .is_some()
+                    || self
+                        .offsets
+                        .is_pending(&request.group_id, &topic.name, index);
                 if !subscribed && exists {
-                    effects.records.push(offset_commit_tombstone(&request.group_id, &topic.name, index));
+                    effects.records.push(offset_commit_tombstone(
+                        &request.group_id,
+                        &topic.name,
+                        index,
+                    ));
                 }
-                let error = if subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
+                let error = if subscribed {
+                    ErrorCode::GroupSubscribedToTopic
+                } else {
+                    ErrorCode::None
+                };
                 partitions.push(OffsetDeleteResponsePartition {
                     partition_index: index,
                     error_code: error.code(),
@@ -424,10 +552,19 @@ impl GroupShard {
 
     /// Adds tombstones for all offsets of a group, including those in transactions.
     pub(super) fn delete_all_offsets(&self, group_id: &str, records: &mut Vec<GroupRecord>) {
-        let committed = self.offsets.of_group(group_id).map(|(topic, partition, _)| (topic, partition));
-        let pending =
-            self.offsets.pending_of_group(group_id).filter(|&(topic, partition)| self.offsets.get(group_id, topic, partition).is_none());
-        records.extend(committed.chain(pending).map(|(topic, partition)| offset_commit_tombstone(group_id, topic, partition)));
+        let committed = self
+            .offsets
+            .of_group(group_id)
+            .map(|(topic, partition, _)| (topic, partition));
+        let pending = self
+            .offsets
+            .pending_of_group(group_id)
+            .filter(|&(topic, partition)| self.offsets.get(group_id, topic, partition).is_none());
+        records.extend(
+            committed
+                .chain(pending)
+                .map(|(topic, partition)| offset_commit_tombstone(group_id, topic, partition)),
+        );
     }
 
     /// Removes the offsets and share partitions of deleted topics, given by name and id.
@@ -445,10 +582,17 @@ impl GroupShard {
                 }
             }
         }
-        let mut records: Vec<GroupRecord> =
-            gone.into_iter().map(|(group, topic, partition)| offset_commit_tombstone(group, topic, partition)).collect();
+        let mut records: Vec<GroupRecord> = gone
+            .into_iter()
+            .map(|(group, topic, partition)| offset_commit_tombstone(group, topic, partition))
+            .collect();
         records.extend(self.forget_share_partitions(&deleted.iter().map(|(_, id)| *id).collect()));
-        Effects { records, replay: true, divisible: true, ..Effects::default() }
+        Effects {
+            records,
+            replay: true,
+            divisible: true,
+            ..Effects::default()
+        }
     }
 }
 
@@ -498,8 +642,15 @@ fn utf16_len_exceeds(text: &str, limit: usize) -> bool {
 }
 
 fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup {
-    let mut group = ClassicGroup::empty(group_id, (value.current_state_timestamp != -1).then_some(value.current_state_timestamp));
-    group.state = if value.members.is_empty() { ClassicGroupState::Empty } else { ClassicGroupState::Stable };
+    let mut group = ClassicGroup::empty(
+        group_id,
+        (value.current_state_timestamp != -1).then_some(value.current_state_timestamp),
+    );
+    group.state = if value.members.is_empty() {
+        ClassicGroupState::Empty
+    } else {
+        ClassicGroupState::Stable
+    };
     group.generation_id = value.generation;
     group.protocol_type = Some(value.protocol_type).filter(|t| !t.is_empty());
     group.leader_id = value.leader;
@@ -513,10 +664,17 @@ fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup 
             client_id: member.client_id,
             client_host: member.client_host,
             // Records of version 0 have no rebalance timeout.
-            rebalance_timeout_ms: if member.rebalance_timeout == -1 { member.session_timeout } else { member.rebalance_timeout },
+            rebalance_timeout_ms: if member.rebalance_timeout == -1 {
+                member.session_timeout
+            } else {
+                member.rebalance_timeout
+            },
             session_timeout_ms: member.session_timeout,
             protocol_type: protocol_type.clone(),
-            protocols: vec![MemberProtocol { name: protocol.clone(), metadata: member.subscription }],
+            protocols: vec![MemberProtocol {
+                name: protocol.clone(),
+                metadata: member.subscription,
+            }],
             assignment: member.assignment,
             is_new: false,
             awaiting_join: None,

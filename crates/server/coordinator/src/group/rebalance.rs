@@ -13,7 +13,11 @@ use super::records::group_metadata_record;
 use super::{AfterCommit, ClassicGroup, ClassicGroupState, OpContext, TimerAction, TimerKey};
 
 impl ClassicGroup {
-    pub(super) fn maybe_prepare_rebalance_or_complete_join(&mut self, reason: &str, step: &mut OpContext<'_>) {
+    pub(super) fn maybe_prepare_rebalance_or_complete_join(
+        &mut self,
+        reason: &str,
+        step: &mut OpContext<'_>,
+    ) {
         if self.can_rebalance() {
             self.prepare_rebalance(reason, step);
         } else {
@@ -27,16 +31,30 @@ impl ClassicGroup {
             self.reset_assignment_with_error(ErrorCode::RebalanceInProgress, step);
         }
         self.pending_sync_members.clear();
-        step.timers.cancel(&TimerKey::Sync { group_id: self.group_id.clone() });
+        step.timers.cancel(&TimerKey::Sync {
+            group_id: self.group_id.clone(),
+        });
 
         let is_initial = self.is_in(ClassicGroupState::Empty);
         self.transition_to(step.now, ClassicGroupState::PreparingRebalance);
-        tracing::info!(group = self.group_id, generation = self.generation_id, reason, "preparing to rebalance");
+        tracing::info!(
+            group = self.group_id,
+            generation = self.generation_id,
+            reason,
+            "preparing to rebalance"
+        );
         if is_initial {
             // A new group's members arrive one by one. A short delay avoids a rebalance for each.
             let delay_ms = step.config.initial_rebalance_delay_ms;
             let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
-            self.schedule_join(delay_ms, TimerAction::InitialJoin { delay_ms, remaining_ms }, step);
+            self.schedule_join(
+                delay_ms,
+                TimerAction::InitialJoin {
+                    delay_ms,
+                    remaining_ms,
+                },
+                step,
+            );
         } else if self.has_all_members_joined() {
             self.complete_join_phase(step);
         } else {
@@ -45,16 +63,31 @@ impl ClassicGroup {
     }
 
     fn schedule_join(&self, delay_ms: i32, action: TimerAction, step: &mut OpContext<'_>) {
-        step.timers.schedule(step.now, TimerKey::Join { group_id: self.group_id.clone() }, i64::from(delay_ms), action);
+        step.timers.schedule(
+            step.now,
+            TimerKey::Join {
+                group_id: self.group_id.clone(),
+            },
+            i64::from(delay_ms),
+            action,
+        );
     }
 
     /// Extends the initial wait while new members keep arriving, within the rebalance timeout.
-    pub(super) fn try_complete_initial_join(&mut self, delay_ms: i32, remaining_ms: i32, step: &mut OpContext<'_>) {
+    pub(super) fn try_complete_initial_join(
+        &mut self,
+        delay_ms: i32,
+        remaining_ms: i32,
+        step: &mut OpContext<'_>,
+    ) {
         if self.new_member_added && remaining_ms != 0 {
             self.new_member_added = false;
             let next_delay_ms = step.config.initial_rebalance_delay_ms.min(remaining_ms);
             let next_remaining_ms = remaining_ms.saturating_sub(delay_ms).max(0);
-            let action = TimerAction::InitialJoin { delay_ms: next_delay_ms, remaining_ms: next_remaining_ms };
+            let action = TimerAction::InitialJoin {
+                delay_ms: next_delay_ms,
+                remaining_ms: next_remaining_ms,
+            };
             self.schedule_join(next_delay_ms, action, step);
         } else {
             self.complete_join_phase(step);
@@ -73,9 +106,15 @@ impl ClassicGroup {
 
     /// Ends the join phase, removing the dynamic members that have not rejoined.
     pub(super) fn complete_join_phase(&mut self, step: &mut OpContext<'_>) {
-        step.timers.cancel(&TimerKey::Join { group_id: self.group_id.clone() });
-        let absent: Vec<String> =
-            self.members.values().filter(|m| !m.is_awaiting_join() && !m.is_static()).map(|m| m.member_id.clone()).collect();
+        step.timers.cancel(&TimerKey::Join {
+            group_id: self.group_id.clone(),
+        });
+        let absent: Vec<String> = self
+            .members
+            .values()
+            .filter(|m| !m.is_awaiting_join() && !m.is_static())
+            .map(|m| m.member_id.clone())
+            .collect();
         for member_id in &absent {
             self.drop_parked_sync(member_id, step);
             self.remove(member_id);
@@ -89,20 +128,40 @@ impl ClassicGroup {
         }
         if !self.members.is_empty() && !self.maybe_elect_new_joined_leader() {
             // Only static members remain. They may rejoin until their sessions expire.
-            tracing::warn!(group = self.group_id, "no member has rejoined, still waiting");
+            tracing::warn!(
+                group = self.group_id,
+                "no member has rejoined, still waiting"
+            );
             self.schedule_join(self.rebalance_timeout_ms(), TimerAction::CompleteJoin, step);
             return;
         }
         self.init_next_generation(step.now);
         if self.is_in(ClassicGroupState::Empty) {
-            tracing::info!(group = self.group_id, generation = self.generation_id, "group is now empty");
-            step.effects.records.push(group_metadata_record(self, |_| bytes::Bytes::new()));
-            step.effects.after_commit = Some(AfterCommit::GroupEmptied { group_id: self.group_id.clone() });
+            tracing::info!(
+                group = self.group_id,
+                generation = self.generation_id,
+                "group is now empty"
+            );
+            step.effects
+                .records
+                .push(group_metadata_record(self, |_| bytes::Bytes::new()));
+            step.effects.after_commit = Some(AfterCommit::GroupEmptied {
+                group_id: self.group_id.clone(),
+            });
             return;
         }
-        tracing::info!(group = self.group_id, generation = self.generation_id, members = self.members.len(), "stabilized");
+        tracing::info!(
+            group = self.group_id,
+            generation = self.generation_id,
+            members = self.members.len(),
+            "stabilized"
+        );
         for member_id in self.member_ids() {
-            let members = if self.is_leader(&member_id) { self.members_for_leader() } else { Vec::new() };
+            let members = if self.is_leader(&member_id) {
+                self.members_for_leader()
+            } else {
+                Vec::new()
+            };
             let response = self.join_response(&member_id, members);
             self.complete_join(&member_id, response, &mut step.effects);
             if let Some(member) = self.members.get_mut(&member_id) {
@@ -111,9 +170,18 @@ impl ClassicGroup {
             }
             self.pending_sync_members.insert(member_id);
         }
-        let action = TimerAction::ExpireSync { generation_id: self.generation_id };
-        let key = TimerKey::Sync { group_id: self.group_id.clone() };
-        step.timers.schedule(step.now, key, i64::from(self.rebalance_timeout_ms()), action);
+        let action = TimerAction::ExpireSync {
+            generation_id: self.generation_id,
+        };
+        let key = TimerKey::Sync {
+            group_id: self.group_id.clone(),
+        };
+        step.timers.schedule(
+            step.now,
+            key,
+            i64::from(self.rebalance_timeout_ms()),
+            action,
+        );
     }
 
     /// Removes a member whose session has timed out.
@@ -122,23 +190,36 @@ impl ClassicGroup {
             return;
         }
         if self.pending_join_members.contains(member_id) {
-            tracing::info!(group = self.group_id, member = member_id, "the pending member did not join in time");
+            tracing::info!(
+                group = self.group_id,
+                member = member_id,
+                "the pending member did not join in time"
+            );
             self.remove(member_id);
             if self.is_in(ClassicGroupState::PreparingRebalance) && self.has_all_members_joined() {
                 self.complete_join_phase(step);
             }
             return;
         }
-        if self.member(member_id).is_none_or(super::ClassicGroupMember::has_satisfied_heartbeat) {
+        if self
+            .member(member_id)
+            .is_none_or(super::ClassicGroupMember::has_satisfied_heartbeat)
+        {
             return;
         }
-        tracing::info!(group = self.group_id, member = member_id, "member has failed");
+        tracing::info!(
+            group = self.group_id,
+            member = member_id,
+            "member has failed"
+        );
         self.respond_and_remove_member(member_id, step);
         match self.state {
             ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => {
                 self.maybe_prepare_rebalance_or_complete_join("a member's heartbeat expired", step);
             }
-            ClassicGroupState::PreparingRebalance if self.has_all_members_joined() => self.complete_join_phase(step),
+            ClassicGroupState::PreparingRebalance if self.has_all_members_joined() => {
+                self.complete_join_phase(step)
+            }
             _ => {}
         }
     }
@@ -146,20 +227,32 @@ impl ClassicGroup {
     /// Removes a member whose JoinGroup may be parked. If the client is alive after all,
     /// UNKNOWN_MEMBER_ID makes it start again.
     pub(super) fn respond_and_remove_member(&mut self, member_id: &str, step: &mut OpContext<'_>) {
-        self.complete_join(member_id, join_error("", ErrorCode::UnknownMemberId), &mut step.effects);
+        self.complete_join(
+            member_id,
+            join_error("", ErrorCode::UnknownMemberId),
+            &mut step.effects,
+        );
         self.drop_parked_sync(member_id, step);
         self.remove(member_id);
     }
 
     /// Differs: Kafka lets the parked SyncGroup of a removed member time out.
     fn drop_parked_sync(&mut self, member_id: &str, step: &mut OpContext<'_>) {
-        self.complete_sync(member_id, super::sync::sync_response(ErrorCode::UnknownMemberId), &mut step.effects);
+        self.complete_sync(
+            member_id,
+            super::sync::sync_response(ErrorCode::UnknownMemberId),
+            &mut step.effects,
+        );
     }
 
     /// Removes this generation's members that never sent SyncGroup, and starts a rebalance.
     pub(super) fn expire_pending_sync(&mut self, generation_id: i32, step: &mut OpContext<'_>) {
-        let expected = matches!(self.state, ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable);
-        if generation_id != self.generation_id || !expected || self.pending_sync_members.is_empty() {
+        let expected = matches!(
+            self.state,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable
+        );
+        if generation_id != self.generation_id || !expected || self.pending_sync_members.is_empty()
+        {
             return;
         }
         let pending = std::mem::take(&mut self.pending_sync_members);

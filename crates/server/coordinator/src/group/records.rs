@@ -6,18 +6,24 @@ use bytes::Bytes;
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 use ottla_wire::protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_wire::protocol::messages::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey,
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
-    ConsumerGroupPartitionMetadataValue, ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
-    ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey,
-    ConsumerGroupTargetAssignmentMetadataValue, GroupMetadataKey, GroupMetadataValue, LegacyOffsetCommitKey, LegacyOffsetCommitValue,
-    OffsetCommitKey, OffsetCommitValue, ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue,
-    ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey, ShareGroupMetadataValue,
-    ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue, ShareGroupTargetAssignmentMemberKey,
-    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue,
-    StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataKey,
-    StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberKey,
-    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue,
+    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue,
+    ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey,
+    ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
+    ConsumerGroupPartitionMetadataValue, ConsumerGroupRegularExpressionKey,
+    ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
+    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey,
+    ConsumerGroupTargetAssignmentMetadataValue, GroupMetadataKey, GroupMetadataValue,
+    LegacyOffsetCommitKey, LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue,
+    ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue,
+    ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey,
+    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey,
+    ShareGroupStatePartitionMetadataValue, ShareGroupTargetAssignmentMemberKey,
+    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey,
+    ShareGroupTargetAssignmentMetadataValue, StreamsGroupCurrentMemberAssignmentKey,
+    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataKey,
+    StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey, StreamsGroupMetadataValue,
+    StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue,
+    StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue,
     StreamsGroupTopologyKey, StreamsGroupTopologyValue,
 };
 
@@ -101,9 +107,19 @@ group_records! {
     StreamsGroupTopology(StreamsGroupTopologyKey, StreamsGroupTopologyValue) = 23, 0;
 }
 
-fn legacy_offset_commit(key: LegacyOffsetCommitKey, value: Option<Bytes>) -> Result<GroupRecord, DecodeError> {
-    let value = value.map(decode_versioned::<LegacyOffsetCommitValue>).transpose()?;
-    let key = OffsetCommitKey { group: key.group, topic: key.topic, partition: key.partition, ..OffsetCommitKey::default() };
+fn legacy_offset_commit(
+    key: LegacyOffsetCommitKey,
+    value: Option<Bytes>,
+) -> Result<GroupRecord, DecodeError> {
+    let value = value
+        .map(decode_versioned::<LegacyOffsetCommitValue>)
+        .transpose()?;
+    let key = OffsetCommitKey {
+        group: key.group,
+        topic: key.topic,
+        partition: key.partition,
+        ..OffsetCommitKey::default()
+    };
     let value = value.map(|value| OffsetCommitValue {
         offset: value.offset,
         metadata: value.metadata,
@@ -113,7 +129,11 @@ fn legacy_offset_commit(key: LegacyOffsetCommitKey, value: Option<Bytes>) -> Res
     Ok(GroupRecord::OffsetCommit(key, value))
 }
 
-fn encode_with_prefix<M: Message>(prefix: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
+fn encode_with_prefix<M: Message>(
+    prefix: i16,
+    message: &M,
+    version: i16,
+) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);
     message.encode(&mut writer, version)?;
@@ -126,7 +146,10 @@ fn decode_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version)
 }
 
-pub(super) fn group_metadata_record(group: &ClassicGroup, assignment: impl Fn(&ClassicGroupMember) -> Bytes) -> GroupRecord {
+pub(super) fn group_metadata_record(
+    group: &ClassicGroup,
+    assignment: impl Fn(&ClassicGroupMember) -> Bytes,
+) -> GroupRecord {
     let protocol = group.protocol_name.as_deref().unwrap_or("");
     let members = group
         .members
@@ -155,7 +178,10 @@ pub(super) fn group_metadata_record(group: &ClassicGroup, assignment: impl Fn(&C
     GroupRecord::GroupMetadata(group_key(&group.group_id), Some(value))
 }
 
-pub(super) fn empty_group_metadata_record(group_id: &str, current_state_timestamp: Option<i64>) -> GroupRecord {
+pub(super) fn empty_group_metadata_record(
+    group_id: &str,
+    current_state_timestamp: Option<i64>,
+) -> GroupRecord {
     let value = GroupMetadataValue {
         protocol_type: String::new(),
         generation: 0,
@@ -181,7 +207,12 @@ pub(super) fn group_metadata_tombstone(group_id: &str) -> GroupRecord {
     GroupRecord::GroupMetadata(group_key(group_id), None)
 }
 
-pub(super) fn offset_commit_record(group_id: &str, topic: &str, partition: i32, offset: &OffsetAndMetadata) -> GroupRecord {
+pub(super) fn offset_commit_record(
+    group_id: &str,
+    topic: &str,
+    partition: i32,
+    offset: &OffsetAndMetadata,
+) -> GroupRecord {
     let value = OffsetCommitValue {
         offset: offset.committed_offset,
         leader_epoch: offset.leader_epoch,
@@ -199,9 +230,17 @@ pub(super) fn offset_commit_tombstone(group_id: &str, topic: &str, partition: i3
 }
 
 fn group_key(group_id: &str) -> GroupMetadataKey {
-    GroupMetadataKey { group: group_id.to_owned(), ..GroupMetadataKey::default() }
+    GroupMetadataKey {
+        group: group_id.to_owned(),
+        ..GroupMetadataKey::default()
+    }
 }
 
 fn offset_key(group_id: &str, topic: &str, partition: i32) -> OffsetCommitKey {
-    OffsetCommitKey { group: group_id.to_owned(), topic: topic.to_owned(), partition, ..OffsetCommitKey::default() }
+    OffsetCommitKey {
+        group: group_id.to_owned(),
+        topic: topic.to_owned(),
+        partition,
+        ..OffsetCommitKey::default()
+    }
 }

@@ -73,7 +73,17 @@ impl Sim {
             .collect();
         let h = Harness::with_config(config);
         let (acknowledged, sent) = (Acknowledged::default(), BTreeSet::new());
-        Sim { seed, random, h, clients, generation: 0, acknowledged, committed: 0, next_offset: 0, sent }
+        Sim {
+            seed,
+            random,
+            h,
+            clients,
+            generation: 0,
+            acknowledged,
+            committed: 0,
+            next_offset: 0,
+            sent,
+        }
     }
 
     fn step(&mut self) {
@@ -143,7 +153,10 @@ impl Sim {
         request.group_instance_id.clone_from(&client.instance);
         request.rebalance_timeout_ms = 20_000;
         let range = request.protocols[0].clone();
-        for name in ["sticky", "cooperative-sticky"].iter().take(client.protocols - 1) {
+        for name in ["sticky", "cooperative-sticky"]
+            .iter()
+            .take(client.protocols - 1)
+        {
             let mut protocol = range.clone();
             protocol.name = (*name).to_owned();
             request.protocols.push(protocol);
@@ -159,19 +172,31 @@ impl Sim {
         let client = self.clients[at].clone();
         let text = |id: &str| format!("{} of {id}", client.generation);
         let assignments: Vec<(String, String)> = match client.is_leader {
-            true => client.members.iter().map(|id| (id.clone(), text(id))).collect(),
+            true => client
+                .members
+                .iter()
+                .map(|id| (id.clone(), text(id)))
+                .collect(),
             false => Vec::new(),
         };
         if client.is_leader {
             self.sent.extend(assignments.iter().map(|(_, a)| a.clone()));
         }
-        let borrowed: Vec<(&str, &str)> = assignments.iter().map(|(id, a)| (id.as_str(), a.as_str())).collect();
-        self.clients[at].doing = ClientState::Syncing(self.h.send_sync(&client.member_id, client.generation, &borrowed));
+        let borrowed: Vec<(&str, &str)> = assignments
+            .iter()
+            .map(|(id, a)| (id.as_str(), a.as_str()))
+            .collect();
+        self.clients[at].doing = ClientState::Syncing(self.h.send_sync(
+            &client.member_id,
+            client.generation,
+            &borrowed,
+        ));
     }
 
     fn leave(&mut self, at: usize) {
         let client = self.clients[at].clone();
-        self.h.leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
+        self.h
+            .leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
         self.forget(at);
     }
 
@@ -179,9 +204,17 @@ impl Sim {
         let client = self.clients[at].clone();
         self.next_offset += 1;
         let partition = self.random.below(3) as i32;
-        let request = self.h.commit_request(&client.member_id, client.generation, "t", partition, self.next_offset);
+        let request = self.h.commit_request(
+            &client.member_id,
+            client.generation,
+            "t",
+            partition,
+            self.next_offset,
+        );
         match self.h.commit(&request) {
-            Ok(_) if self.h.held.is_some() => self.acknowledged.unheard("t", partition, self.next_offset),
+            Ok(_) if self.h.held.is_some() => {
+                self.acknowledged.unheard("t", partition, self.next_offset)
+            }
             Ok(_) => self.acknowledged.heard("t", partition, self.next_offset),
             Err(ErrorCode::RebalanceInProgress) => self.join(at),
             Err(_) => self.forget(at),
@@ -190,7 +223,11 @@ impl Sim {
 
     /// Commits or fails the pending writes.
     fn release(&mut self) {
-        let result = if self.random.one_in(5) { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) };
+        let result = if self.random.one_in(5) {
+            Err(ErrorCode::NotEnoughReplicas)
+        } else {
+            Ok(())
+        };
         for after in self.h.held.take().unwrap_or_default() {
             // The record stays in the log even if its commit fails, as can happen in a real log.
             let effects = self.h.shard.committed(after, result, self.h.now);
@@ -203,16 +240,30 @@ impl Sim {
     /// connections break.
     fn restart(&mut self) {
         if self.h.held.is_some() {
-            let ends: Vec<usize> = self.h.batch_ends.iter().copied().filter(|end| *end > self.committed).collect();
+            let ends: Vec<usize> = self
+                .h
+                .batch_ends
+                .iter()
+                .copied()
+                .filter(|end| *end > self.committed)
+                .collect();
             let kept = self.random.below(ends.len() as u64 + 1) as usize;
-            self.h.truncate_log(if kept == 0 { self.committed } else { ends[kept - 1] });
+            self.h.truncate_log(if kept == 0 {
+                self.committed
+            } else {
+                ends[kept - 1]
+            });
         }
         let waiters = self.h.waiters;
         self.h = self.h.restarted();
         self.h.waiters = waiters;
         self.h.shard.random = Random::new(self.random.next_u64());
         self.acknowledged.settle(&self.h.shard);
-        self.generation = self.h.shard.classic_group("g").map_or(0, ClassicGroup::generation_id);
+        self.generation = self
+            .h
+            .shard
+            .classic_group("g")
+            .map_or(0, ClassicGroup::generation_id);
         for client in &mut self.clients {
             match client.doing {
                 ClientState::Joining(_) => client.doing = ClientState::Nothing,
@@ -226,11 +277,17 @@ impl Sim {
         for at in 0..self.clients.len() {
             match self.clients[at].doing {
                 ClientState::Joining(waiter) => {
-                    let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else { continue };
+                    let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter)
+                    else {
+                        continue;
+                    };
                     self.on_join_response(at, response);
                 }
                 ClientState::Syncing(waiter) => {
-                    let Some(ParkedResponse::Sync(response)) = self.h.answers.remove(&waiter) else { continue };
+                    let Some(ParkedResponse::Sync(response)) = self.h.answers.remove(&waiter)
+                    else {
+                        continue;
+                    };
                     self.on_sync_response(at, &response);
                 }
                 _ => {}
@@ -243,13 +300,22 @@ impl Sim {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 assert!(!response.member_id.is_empty(), "seed {}", self.seed);
-                client.is_leader = response.leader == response.member_id && !response.skip_assignment;
+                client.is_leader =
+                    response.leader == response.member_id && !response.skip_assignment;
                 client.member_id = response.member_id;
                 client.generation = response.generation_id;
-                client.members = response.members.iter().map(|m| m.member_id.clone()).collect();
+                client.members = response
+                    .members
+                    .iter()
+                    .map(|m| m.member_id.clone())
+                    .collect();
                 client.doing = ClientState::Joined;
                 if client.is_leader {
-                    assert!(client.members.contains(&client.member_id), "seed {}: the leader must be a member", self.seed);
+                    assert!(
+                        client.members.contains(&client.member_id),
+                        "seed {}: the leader must be a member",
+                        self.seed
+                    );
                 }
             }
             ErrorCode::MemberIdRequired => {
@@ -275,7 +341,10 @@ impl Sim {
     fn check(&mut self) {
         if let Some(group) = self.h.shard.classic_group("g") {
             let seed = self.seed;
-            assert!(group.generation_id() >= self.generation, "seed {seed}: the generation decreased");
+            assert!(
+                group.generation_id() >= self.generation,
+                "seed {seed}: the generation decreased"
+            );
             self.generation = group.generation_id();
             the_leader_is_a_member(group, seed);
             counts_agree_with_members(group, seed);
@@ -285,33 +354,58 @@ impl Sim {
         } else {
             self.generation = 0;
         }
-        self.acknowledged.committed_offsets_never_go_back(&self.h.shard, self.seed);
+        self.acknowledged
+            .committed_offsets_never_go_back(&self.h.shard, self.seed);
     }
 
-    fn assignments_are_given_only_to_members_of_their_generation(&self, at: usize, response: &SyncGroupResponse) {
+    fn assignments_are_given_only_to_members_of_their_generation(
+        &self,
+        at: usize,
+        response: &SyncGroupResponse,
+    ) {
         let client = &self.clients[at];
         if response.assignment.is_empty() {
             return;
         }
         let assignment = String::from_utf8_lossy(&response.assignment).into_owned();
-        assert!(self.sent.contains(&assignment), "seed {}: {assignment} was never sent by a leader", self.seed);
+        assert!(
+            self.sent.contains(&assignment),
+            "seed {}: {assignment} was never sent by a leader",
+            self.seed
+        );
         // Skip static members, whose assignment may refer to a previous member id.
         if client.instance.is_none() {
             let expected = format!("{} of {}", client.generation, client.member_id);
-            assert_eq!(assignment, expected, "seed {}: someone else's assignment", self.seed);
+            assert_eq!(
+                assignment, expected,
+                "seed {}: someone else's assignment",
+                self.seed
+            );
         }
     }
 
     fn replay_gives_the_live_offsets(&self) {
-        assert_eq!(self.h.restarted().shard.offsets(), self.h.shard.offsets(), "seed {}", self.seed);
+        assert_eq!(
+            self.h.restarted().shard.offsets(),
+            self.h.shard.offsets(),
+            "seed {}",
+            self.seed
+        );
     }
 }
 
 fn the_leader_is_a_member(group: &ClassicGroup, seed: u64) {
     if let Some(leader) = group.leader_id() {
-        assert!(group.has_member(leader), "seed {seed}: the leader {leader} is not a member");
+        assert!(
+            group.has_member(leader),
+            "seed {seed}: the leader {leader} is not a member"
+        );
     } else {
-        assert_eq!(group.members().count(), 0, "seed {seed}: the group has members but no leader");
+        assert_eq!(
+            group.members().count(),
+            0,
+            "seed {seed}: the group has members but no leader"
+        );
     }
 }
 
@@ -323,43 +417,74 @@ fn counts_agree_with_members(group: &ClassicGroup, seed: u64) {
         *supported.entry(protocol.name.clone()).or_default() += 1;
     }
     assert_eq!(group.supported_protocols, supported, "seed {seed}");
-    let instances: HashMap<String, String> =
-        group.members().filter_map(|m| Some((m.group_instance_id.clone()?, m.member_id.clone()))).collect();
+    let instances: HashMap<String, String> = group
+        .members()
+        .filter_map(|m| Some((m.group_instance_id.clone()?, m.member_id.clone())))
+        .collect();
     assert_eq!(group.static_members, instances, "seed {seed}");
     for pending in &group.pending_join_members {
-        assert!(!group.has_member(pending), "seed {seed}: {pending} is pending and a member");
+        assert!(
+            !group.has_member(pending),
+            "seed {seed}: {pending} is pending and a member"
+        );
     }
     for pending in &group.pending_sync_members {
-        assert!(group.has_member(pending), "seed {seed}: SyncGroup is pending for non-member {pending}");
+        assert!(
+            group.has_member(pending),
+            "seed {seed}: SyncGroup is pending for non-member {pending}"
+        );
     }
 }
 
 fn parked_requests_match_group_state(group: &ClassicGroup, seed: u64) {
     match group.state() {
         ClassicGroupState::Stable => {
-            assert!(group.members().all(|m| !m.is_awaiting_sync()), "seed {seed}: a parked SyncGroup in a stable group");
+            assert!(
+                group.members().all(|m| !m.is_awaiting_sync()),
+                "seed {seed}: a parked SyncGroup in a stable group"
+            );
         }
         ClassicGroupState::CompletingRebalance => {
-            assert!(group.members().all(|m| !m.is_awaiting_join()), "seed {seed}: a parked JoinGroup in a complete generation");
+            assert!(
+                group.members().all(|m| !m.is_awaiting_join()),
+                "seed {seed}: a parked JoinGroup in a complete generation"
+            );
         }
         ClassicGroupState::PreparingRebalance => {
-            assert!(group.members().all(|m| !m.is_awaiting_sync()), "seed {seed}: a parked SyncGroup in a rebalance");
+            assert!(
+                group.members().all(|m| !m.is_awaiting_sync()),
+                "seed {seed}: a parked SyncGroup in a rebalance"
+            );
         }
-        ClassicGroupState::Empty | ClassicGroupState::Dead => assert_eq!(group.members().count(), 0, "seed {seed}"),
+        ClassicGroupState::Empty | ClassicGroupState::Dead => {
+            assert_eq!(group.members().count(), 0, "seed {seed}")
+        }
     }
 }
 
 fn a_rebalance_has_a_deadline(shard: &GroupShard, group: &ClassicGroup, seed: u64) {
     if group.is_in(ClassicGroupState::PreparingRebalance) {
-        assert!(shard.timers.is_set(&TimerKey::Join { group_id: "g".to_owned() }), "seed {seed}: the rebalance has no timeout");
+        assert!(
+            shard.timers.is_set(&TimerKey::Join {
+                group_id: "g".to_owned()
+            }),
+            "seed {seed}: the rebalance has no timeout"
+        );
     }
 }
 
 fn every_member_has_a_deadline_or_waits(shard: &GroupShard, group: &ClassicGroup, seed: u64) {
     for member in group.members() {
-        let key = TimerKey::Heartbeat { group_id: "g".to_owned(), member_id: member.member_id.clone() };
+        let key = TimerKey::Heartbeat {
+            group_id: "g".to_owned(),
+            member_id: member.member_id.clone(),
+        };
         let waits = member.is_awaiting_join() || member.is_awaiting_sync();
-        assert!(waits || shard.timers.is_set(&key), "seed {seed}: member {} has no session timeout", member.member_id);
+        assert!(
+            waits || shard.timers.is_set(&key),
+            "seed {seed}: member {} has no session timeout",
+            member.member_id
+        );
     }
 }
 
@@ -371,12 +496,20 @@ fn histories_of_classic_groups_keep_every_invariant() {
         let mut sim = Sim::new(seed);
         for _ in 0..STEPS_PER_RUN[usize::from(seed.is_multiple_of(LONG_RUN_INTERVAL))] {
             sim.step();
-            stable += usize::from(sim.h.shard.classic_group("g").is_some_and(|g| g.is_in(ClassicGroupState::Stable)));
+            stable += usize::from(
+                sim.h
+                    .shard
+                    .classic_group("g")
+                    .is_some_and(|g| g.is_in(ClassicGroupState::Stable)),
+            );
         }
         sim.replay_gives_the_live_offsets();
     });
     // The simulation is only meaningful if groups become stable in it.
-    assert!(!is_usual || stable > 2_500, "only {stable} steps in a stable group");
+    assert!(
+        !is_usual || stable > 2_500,
+        "only {stable} steps in a stable group"
+    );
 }
 
 #[test]
@@ -391,8 +524,15 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn sync_from_unknown_member_gets_a_response() {
-    let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), Random::new(1));
-    let now = Now { wall_ms: 0, monotonic_ms: 0 };
+    let mut shard = GroupShard::new(
+        GroupCoordinatorConfig::default(),
+        Arc::default(),
+        Random::new(1),
+    );
+    let now = Now {
+        wall_ms: 0,
+        monotonic_ms: 0,
+    };
     let effects = shard.sync_group(now, SyncGroupRequest::default(), WaiterId(1));
     assert_eq!(effects.completed.len(), 1);
 }

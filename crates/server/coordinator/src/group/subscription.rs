@@ -10,7 +10,10 @@ use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtoco
 
 /// Returns the version prefix of a subscription or assignment, or `None` if it is invalid.
 pub(super) fn version(metadata: &Bytes) -> Option<i16> {
-    Reader::new(metadata.clone()).i16().ok().filter(|&version| version >= 0)
+    Reader::new(metadata.clone())
+        .i16()
+        .ok()
+        .filter(|&version| version >= 0)
 }
 
 /// Decodes a whole subscription. An unknown version is read as the newest known one.
@@ -54,7 +57,11 @@ pub(super) fn decode_topics(metadata: &Bytes) -> Option<Vec<String>> {
     if version < 0 {
         return None;
     }
-    Some(ConsumerProtocolSubscription::decode(&mut reader, 0).ok()?.topics)
+    Some(
+        ConsumerProtocolSubscription::decode(&mut reader, 0)
+            .ok()?
+            .topics,
+    )
 }
 
 #[cfg(test)]
@@ -69,21 +76,32 @@ mod tests {
             topics: topics.iter().map(|&t| t.to_owned()).collect(),
             ..ConsumerProtocolSubscription::default()
         };
-        message.encode(&mut writer, version.min(3)).expect("a well-formed subscription");
+        message
+            .encode(&mut writer, version.min(3))
+            .expect("a well-formed subscription");
         writer.into_bytes()
     }
 
     #[test]
     fn topics_of_every_version_are_read() {
         for version in 0..=3 {
-            assert_eq!(decode_topics(&subscription(version, &["a", "b"])), Some(vec!["a".to_owned(), "b".to_owned()]));
+            assert_eq!(
+                decode_topics(&subscription(version, &["a", "b"])),
+                Some(vec!["a".to_owned(), "b".to_owned()])
+            );
         }
     }
 
     #[test]
     fn malformed_subscription_is_rejected() {
         assert_eq!(decode_topics(&Bytes::new()), None);
-        assert_eq!(decode_topics(&Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0])), None);
-        assert_eq!(decode_topics(&Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff])), None);
+        assert_eq!(
+            decode_topics(&Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0])),
+            None
+        );
+        assert_eq!(
+            decode_topics(&Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff])),
+            None
+        );
     }
 }

@@ -9,7 +9,8 @@ use ottla_wire::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGro
 
 use super::records::group_metadata_record;
 use super::{
-    AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, OpContext, ParkedResponse, TimerKey, WaiterId,
+    AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, OpContext,
+    ParkedResponse, TimerKey, WaiterId,
 };
 use crate::timers::Now;
 
@@ -19,13 +20,24 @@ impl GroupShard {
         match self.groups.get(&request.group_id) {
             Some(Group::Consumer(group)) if !group.is_empty() => {
                 let response = self.sync_consumer_group(now, &request);
-                Effects { completed: vec![completed_sync(waiter, response)], ..Effects::default() }
+                Effects {
+                    completed: vec![completed_sync(waiter, response)],
+                    ..Effects::default()
+                }
             }
             Some(Group::Classic(group)) if !group.is_in(ClassicGroupState::Empty) => {
                 let group_id = request.group_id.clone();
-                self.with_group(now, &group_id, |group, step| group.sync(request, waiter, step))
+                self.with_group(now, &group_id, |group, step| {
+                    group.sync(request, waiter, step)
+                })
             }
-            _ => Effects { completed: vec![completed_sync(waiter, sync_response(ErrorCode::UnknownMemberId))], ..Effects::default() },
+            _ => Effects {
+                completed: vec![completed_sync(
+                    waiter,
+                    sync_response(ErrorCode::UnknownMemberId),
+                )],
+                ..Effects::default()
+            },
         }
     }
 
@@ -35,7 +47,9 @@ impl GroupShard {
             return self.heartbeat_consumer_group(now, request);
         }
         let mut result = Err(ErrorCode::UnknownMemberId);
-        self.with_group(now, &request.group_id, |group, step| result = group.heartbeat(request, step));
+        self.with_group(now, &request.group_id, |group, step| {
+            result = group.heartbeat(request, step)
+        });
         result
     }
 }
@@ -43,15 +57,25 @@ impl GroupShard {
 impl ClassicGroup {
     fn sync(&mut self, request: SyncGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
         if let Err(error) = self.validate_sync(&request) {
-            return step.effects.completed.push(completed_sync(waiter, sync_response(error)));
+            return step
+                .effects
+                .completed
+                .push(completed_sync(waiter, sync_response(error)));
         }
         match self.state {
             ClassicGroupState::PreparingRebalance => {
-                step.effects.completed.push(completed_sync(waiter, sync_response(ErrorCode::RebalanceInProgress)));
+                step.effects.completed.push(completed_sync(
+                    waiter,
+                    sync_response(ErrorCode::RebalanceInProgress),
+                ));
             }
             ClassicGroupState::CompletingRebalance => {
                 // A second SyncGroup replaces the first one, which its sender has abandoned.
-                self.complete_sync(&request.member_id, sync_response(ErrorCode::RebalanceInProgress), &mut step.effects);
+                self.complete_sync(
+                    &request.member_id,
+                    sync_response(ErrorCode::RebalanceInProgress),
+                    &mut step.effects,
+                );
                 if let Some(member) = self.members.get_mut(&request.member_id) {
                     member.awaiting_sync = Some(waiter);
                 }
@@ -62,17 +86,25 @@ impl ClassicGroup {
             }
             ClassicGroupState::Stable => {
                 self.remove_pending_sync(&request.member_id, step);
-                let assignment = self.member(&request.member_id).map(|m| m.assignment.clone()).unwrap_or_default();
+                let assignment = self
+                    .member(&request.member_id)
+                    .map(|m| m.assignment.clone())
+                    .unwrap_or_default();
                 let response = SyncGroupResponse {
                     protocol_type: self.protocol_type.clone(),
                     protocol_name: self.protocol_name.clone(),
                     assignment,
                     ..SyncGroupResponse::default()
                 };
-                step.effects.completed.push(completed_sync(waiter, response));
+                step.effects
+                    .completed
+                    .push(completed_sync(waiter, response));
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                step.effects.completed.push(completed_sync(waiter, sync_response(ErrorCode::UnknownMemberId)));
+                step.effects.completed.push(completed_sync(
+                    waiter,
+                    sync_response(ErrorCode::UnknownMemberId),
+                ));
             }
         }
     }
@@ -85,8 +117,12 @@ impl ClassicGroup {
         if request.generation_id != self.generation_id {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differs = |sent: &Option<String>, own: &Option<String>| sent.is_some() && own.is_some() && sent != own;
-        if differs(&request.protocol_type, &self.protocol_type) || differs(&request.protocol_name, &self.protocol_name) {
+        let differs = |sent: &Option<String>, own: &Option<String>| {
+            sent.is_some() && own.is_some() && sent != own
+        };
+        if differs(&request.protocol_type, &self.protocol_type)
+            || differs(&request.protocol_name, &self.protocol_name)
+        {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         Ok(())
@@ -95,18 +131,34 @@ impl ClassicGroup {
     fn remove_pending_sync(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.pending_sync_members.remove(member_id);
         if self.pending_sync_members.is_empty() {
-            step.timers.cancel(&TimerKey::Sync { group_id: self.group_id.clone() });
+            step.timers.cancel(&TimerKey::Sync {
+                group_id: self.group_id.clone(),
+            });
         }
     }
 
     /// Stores the leader's assignment, which takes effect when it is committed. Members that it
     /// does not contain get an empty assignment.
     fn store_assignment(&mut self, request: SyncGroupRequest, step: &mut OpContext<'_>) {
-        let assignment: HashMap<String, Bytes> = request.assignments.into_iter().map(|a| (a.member_id, a.assignment)).collect();
-        tracing::info!(group = self.group_id, generation = self.generation_id, members = self.members.len(), "assignment received");
-        step.effects.records.push(group_metadata_record(self, |m| assignment.get(&m.member_id).cloned().unwrap_or_default()));
-        step.effects.after_commit =
-            Some(AfterCommit::AssignmentStored { group_id: self.group_id.clone(), generation_id: self.generation_id, assignment });
+        let assignment: HashMap<String, Bytes> = request
+            .assignments
+            .into_iter()
+            .map(|a| (a.member_id, a.assignment))
+            .collect();
+        tracing::info!(
+            group = self.group_id,
+            generation = self.generation_id,
+            members = self.members.len(),
+            "assignment received"
+        );
+        step.effects.records.push(group_metadata_record(self, |m| {
+            assignment.get(&m.member_id).cloned().unwrap_or_default()
+        }));
+        step.effects.after_commit = Some(AfterCommit::AssignmentStored {
+            group_id: self.group_id.clone(),
+            generation_id: self.generation_id,
+            assignment,
+        });
     }
 
     /// Handles the result of writing an assignment. Ignored if another rebalance has started.
@@ -117,7 +169,9 @@ impl ClassicGroup {
         result: Result<(), ErrorCode>,
         step: &mut OpContext<'_>,
     ) {
-        if !self.is_in(ClassicGroupState::CompletingRebalance) || generation_id != self.generation_id {
+        if !self.is_in(ClassicGroupState::CompletingRebalance)
+            || generation_id != self.generation_id
+        {
             return;
         }
         match result {
@@ -130,13 +184,20 @@ impl ClassicGroup {
             }
             Err(error) => {
                 self.reset_assignment_with_error(error, step);
-                self.maybe_prepare_rebalance_or_complete_join("the assignment could not be stored", step);
+                self.maybe_prepare_rebalance_or_complete_join(
+                    "the assignment could not be stored",
+                    step,
+                );
             }
         }
     }
 
     /// Fails all parked SyncGroup requests with `error`.
-    pub(super) fn reset_assignment_with_error(&mut self, error: ErrorCode, step: &mut OpContext<'_>) {
+    pub(super) fn reset_assignment_with_error(
+        &mut self,
+        error: ErrorCode,
+        step: &mut OpContext<'_>,
+    ) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
@@ -149,7 +210,9 @@ impl ClassicGroup {
             _ => (None, None),
         };
         for member_id in self.member_ids() {
-            let Some(member) = self.members.get(&member_id) else { continue };
+            let Some(member) = self.members.get(&member_id) else {
+                continue;
+            };
             let session_timeout_ms = member.session_timeout_ms;
             let response = SyncGroupResponse {
                 protocol_type: protocol_type.clone(),
@@ -166,7 +229,11 @@ impl ClassicGroup {
         }
     }
 
-    fn heartbeat(&mut self, request: &HeartbeatRequest, step: &mut OpContext<'_>) -> Result<(), ErrorCode> {
+    fn heartbeat(
+        &mut self,
+        request: &HeartbeatRequest,
+        step: &mut OpContext<'_>,
+    ) -> Result<(), ErrorCode> {
         if self.is_in(ClassicGroupState::Dead) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
@@ -195,9 +262,15 @@ impl ClassicGroup {
 }
 
 fn completed_sync(waiter: WaiterId, response: SyncGroupResponse) -> Completed {
-    Completed { waiter, response: ParkedResponse::Sync(response) }
+    Completed {
+        waiter,
+        response: ParkedResponse::Sync(response),
+    }
 }
 
 pub(super) fn sync_response(error: ErrorCode) -> SyncGroupResponse {
-    SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() }
+    SyncGroupResponse {
+        error_code: error.code(),
+        ..SyncGroupResponse::default()
+    }
 }

@@ -6,7 +6,9 @@
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
 use ottla_wire::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::consumer::CommitPermission;
@@ -27,10 +29,16 @@ impl GroupShard {
     ) -> Result<(TxnOffsetCommitResponse, Effects), ErrorCode> {
         let permission = self.validate_transactional_offset_commit(api_version, request)?;
         let mut response = TxnOffsetCommitResponse::default();
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         for topic in &request.topics {
             let topic_id = match topic.topic_id.is_zero() {
-                true => self.topics.topic(&topic.name).map_or(Uuid::ZERO, |topic| topic.id),
+                true => self
+                    .topics
+                    .topic(&topic.name)
+                    .map_or(Uuid::ZERO, |topic| topic.id),
                 false => topic.topic_id,
             };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -45,7 +53,13 @@ impl GroupShard {
                     topic_id: topic.topic_id,
                 };
                 let commit = (topic.name.as_str(), topic_id, partition.partition_index);
-                let committed = self.commit_offset(&permission, &request.group_id, commit, &offset, &mut effects.records);
+                let committed = self.commit_offset(
+                    &permission,
+                    &request.group_id,
+                    commit,
+                    &offset,
+                    &mut effects.records,
+                );
                 let error = committed.map_err(|error| error_for_version(api_version, error))?;
                 partitions.push(TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
@@ -68,14 +82,23 @@ impl GroupShard {
         api_version: i16,
         request: &TxnOffsetCommitRequest,
     ) -> Result<CommitPermission, ErrorCode> {
-        let (member_id, instance) = (request.member_id.as_str(), request.group_instance_id.as_deref());
+        let (member_id, instance) = (
+            request.member_id.as_str(),
+            request.group_instance_id.as_deref(),
+        );
         match self.groups.get(&request.group_id) {
             // The producer is not a member of the group, and its commit creates the group.
             None if request.generation_id < 0 => Ok(CommitPermission::Everything),
             None if api_version >= PRECISE_ERRORS_VERSION => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
             Some(group) => group
-                .validate_offset_commit(member_id, instance, request.generation_id, true, api_version)
+                .validate_offset_commit(
+                    member_id,
+                    instance,
+                    request.generation_id,
+                    true,
+                    api_version,
+                )
                 .map_err(|error| error_for_version(api_version, error)),
         }
     }
@@ -83,5 +106,9 @@ impl GroupShard {
 
 /// Maps an error code to an equivalent that `api_version` supports.
 fn error_for_version(api_version: i16, error: ErrorCode) -> ErrorCode {
-    if error == ErrorCode::StaleMemberEpoch && api_version < PRECISE_ERRORS_VERSION { ErrorCode::IllegalGeneration } else { error }
+    if error == ErrorCode::StaleMemberEpoch && api_version < PRECISE_ERRORS_VERSION {
+        ErrorCode::IllegalGeneration
+    } else {
+        error
+    }
 }

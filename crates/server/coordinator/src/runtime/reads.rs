@@ -45,7 +45,11 @@ impl<S> View<'_, S> {
 
     /// Reads the committed state. Returns `None` if the result could miss an acknowledged write.
     pub fn acknowledged<T: PartialEq>(&self, read: impl Fn(&S) -> T) -> Option<T> {
-        if self.may_lack_acknowledged { self.stable(read) } else { Some(read(self.committed)) }
+        if self.may_lack_acknowledged {
+            self.stable(read)
+        } else {
+            Some(read(self.committed))
+        }
     }
 }
 
@@ -65,13 +69,19 @@ pub(super) struct ReadOperation<F, T> {
 
 impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for ReadOperation<F, T> {
     fn look(&mut self, view: &View<'_, S>) -> bool {
-        let Some(answer) = (self.operation)(view) else { return false };
+        let Some(answer) = (self.operation)(view) else {
+            return false;
+        };
         self.answer = Some(answer);
         true
     }
 
     fn finish(self: Box<Self>, result: Result<(), ErrorCode>) {
-        let _ = self.sender.send(result.map_err(operation_error).and(self.answer.ok_or(ErrorCode::UnknownServerError)));
+        let _ = self.sender.send(
+            result
+                .map_err(operation_error)
+                .and(self.answer.ok_or(ErrorCode::UnknownServerError)),
+        );
     }
 }
 
@@ -112,7 +122,11 @@ pub(super) struct PendingReads<S> {
 }
 
 impl<S: Shard> PendingReads<S> {
-    pub(super) fn new(partition: i32, new_shard: ShardFactory<S>, loads: Arc<Semaphore>) -> PendingReads<S> {
+    pub(super) fn new(
+        partition: i32,
+        new_shard: ShardFactory<S>,
+        loads: Arc<Semaphore>,
+    ) -> PendingReads<S> {
         PendingReads {
             partition,
             new_shard,
@@ -129,12 +143,26 @@ impl<S: Shard> PendingReads<S> {
 
     /// Completes or queues a read. If `latest` has uncommitted records, `wait` holds their end
     /// offset and the read's deadline.
-    pub(super) fn begin(&mut self, mut read: Box<dyn Read<S>>, latest: &S, wait: Option<(i64, u64)>) {
-        read.look(&View { committed: latest, latest, may_lack_acknowledged: false });
+    pub(super) fn begin(
+        &mut self,
+        mut read: Box<dyn Read<S>>,
+        latest: &S,
+        wait: Option<(i64, u64)>,
+    ) {
+        read.look(&View {
+            committed: latest,
+            latest,
+            may_lack_acknowledged: false,
+        });
         match wait {
             None => read.finish(Ok(())),
             Some((end_offset, deadline_ms)) => {
-                self.waiting.push(WaitingRead { read, end_offset, min_offset: Some(self.committed_offset), deadline_ms });
+                self.waiting.push(WaitingRead {
+                    read,
+                    end_offset,
+                    min_offset: Some(self.committed_offset),
+                    deadline_ms,
+                });
             }
         }
     }
@@ -143,7 +171,9 @@ impl<S: Shard> PendingReads<S> {
     pub(super) fn committed(&mut self, offset: i64) {
         self.committed_offset = offset;
         if !self.waiting.is_empty() {
-            self.waiting.extract_if(.., |it| it.end_offset <= offset).for_each(|it| it.read.finish(Ok(())));
+            self.waiting
+                .extract_if(.., |it| it.end_offset <= offset)
+                .for_each(|it| it.read.finish(Ok(())));
         }
     }
 
@@ -155,30 +185,67 @@ impl<S: Shard> PendingReads<S> {
     /// Completes reads that are ready or timed out, and loads, refreshes or drops the committed
     /// copy. `since_ms` is the append time of the oldest uncommitted batch. Returns the next poll
     /// time. All times are monotonic.
-    pub(super) fn poll(&mut self, log: &Arc<impl PartitionLoader>, latest: &S, since_ms: Option<u64>, now_ms: u64) -> Option<u64> {
-        let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(COMMIT_STALL_MS));
+    pub(super) fn poll(
+        &mut self,
+        log: &Arc<impl PartitionLoader>,
+        latest: &S,
+        since_ms: Option<u64>,
+        now_ms: u64,
+    ) -> Option<u64> {
+        let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| {
+            since_ms.saturating_add(COMMIT_STALL_MS)
+        });
         if !self.waiting.is_empty() && overdue_ms <= now_ms {
             self.needed_ms = now_ms;
         }
-        self.copy.take_if(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS) <= now_ms);
+        self.copy
+            .take_if(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS) <= now_ms);
         self.serve_from_committed_copy(latest);
-        self.waiting.extract_if(.., |it| it.deadline_ms <= now_ms).for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
-        let wants_load = self.loading.is_none() && self.waiting.iter().any(|it| it.min_offset.is_some());
-        let mut load_ms = wants_load.then(|| if self.copy.is_some() { now_ms } else { overdue_ms.max(self.retry_ms) });
+        self.waiting
+            .extract_if(.., |it| it.deadline_ms <= now_ms)
+            .for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
+        let wants_load =
+            self.loading.is_none() && self.waiting.iter().any(|it| it.min_offset.is_some());
+        let mut load_ms = wants_load.then(|| {
+            if self.copy.is_some() {
+                now_ms
+            } else {
+                overdue_ms.max(self.retry_ms)
+            }
+        });
         if load_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
             self.begin_load(Arc::clone(log));
         }
-        let drop_ms = self.copy.as_ref().map(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS));
-        load_ms.into_iter().chain(drop_ms).chain(self.waiting.first().map(|it| it.deadline_ms)).min()
+        let drop_ms = self
+            .copy
+            .as_ref()
+            .map(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS));
+        load_ms
+            .into_iter()
+            .chain(drop_ms)
+            .chain(self.waiting.first().map(|it| it.deadline_ms))
+            .min()
     }
 
     fn serve_from_committed_copy(&mut self, latest: &S) {
-        let Some(copy) = self.copy.as_mut().filter(|_| !self.waiting.is_empty()) else { return };
+        let Some(copy) = self.copy.as_mut().filter(|_| !self.waiting.is_empty()) else {
+            return;
+        };
         copy.shard.copy_context(latest);
-        let view = View { committed: &copy.shard, latest, may_lack_acknowledged: copy.end_offset < self.loaded_offset };
-        let is_answered =
-            |it: &mut WaitingRead<S>| it.min_offset.take_if(|least| *least <= copy.end_offset).is_some() && it.read.look(&view);
-        self.waiting.extract_if(.., is_answered).for_each(|it| it.read.finish(Ok(())));
+        let view = View {
+            committed: &copy.shard,
+            latest,
+            may_lack_acknowledged: copy.end_offset < self.loaded_offset,
+        };
+        let is_answered = |it: &mut WaitingRead<S>| {
+            it.min_offset
+                .take_if(|least| *least <= copy.end_offset)
+                .is_some()
+                && it.read.look(&view)
+        };
+        self.waiting
+            .extract_if(.., is_answered)
+            .for_each(|it| it.read.finish(Ok(())));
     }
 
     pub(super) fn new_shard(&self) -> S {
@@ -186,16 +253,29 @@ impl<S: Shard> PendingReads<S> {
     }
 
     fn begin_load(&mut self, log: Arc<impl PartitionLoader>) {
-        let (partition, loads, min_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
-        let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: self.new_shard(), end_offset: 0 });
+        let (partition, loads, min_offset) = (
+            self.partition,
+            Arc::clone(&self.loads),
+            self.committed_offset,
+        );
+        let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy {
+            shard: self.new_shard(),
+            end_offset: 0,
+        });
         self.loading = Some(tokio::spawn(Task::new(async move {
             // Loads stuck on a hung disk may hold all semaphore permits.
             let permit = run_unless_stalled(is_any_stalled, loads.acquire_owned()).await;
             let loaded = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| copy.shard.load(entry))?;
+                copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| {
+                    copy.shard.load(entry)
+                })?;
                 // The high watermark only decreases on truncation, which implies another leader.
-                if copy.end_offset < min_offset { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(copy) }
+                if copy.end_offset < min_offset {
+                    Err(ErrorCode::NotLeaderOrFollower)
+                } else {
+                    Ok(copy)
+                }
             });
             loaded.await.unwrap_or(Err(ErrorCode::UnknownServerError))
         })));
@@ -203,13 +283,19 @@ impl<S: Shard> PendingReads<S> {
 
     /// Waits for the committed copy to load. Never resolves if no load is running. Cancel safe.
     pub(super) async fn wait_for_load(&mut self) -> Result<CommittedCopy<S>, ErrorCode> {
-        let Some(loading) = &mut self.loading else { return std::future::pending().await };
+        let Some(loading) = &mut self.loading else {
+            return std::future::pending().await;
+        };
         let loaded = loading.await.unwrap_or(Err(ErrorCode::UnknownServerError));
         self.loading = None;
         loaded
     }
 
-    pub(super) fn on_copy_loaded(&mut self, loaded: Result<CommittedCopy<S>, ErrorCode>, now_ms: u64) {
+    pub(super) fn on_copy_loaded(
+        &mut self,
+        loaded: Result<CommittedCopy<S>, ErrorCode>,
+        now_ms: u64,
+    ) {
         match loaded {
             Ok(copy) => self.copy = Some(copy),
             Err(error) => {
@@ -223,6 +309,8 @@ impl<S: Shard> PendingReads<S> {
 
     /// Fails all pending reads after this broker loses leadership.
     pub(super) fn close(self) {
-        self.waiting.into_iter().for_each(|it| it.read.finish(Err(ErrorCode::NotCoordinator)));
+        self.waiting
+            .into_iter()
+            .for_each(|it| it.read.finish(Err(ErrorCode::NotCoordinator)));
     }
 }

@@ -16,8 +16,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reads::PendingReads;
 use super::{
-    ACTIVE, Completed, EffectsOf, FAILED, PartitionLoader, PartitionWriter, Reply, Shard, ShardJob, TransactionMarker,
-    TransactionalProducer, WaiterId,
+    ACTIVE, Completed, EffectsOf, FAILED, PartitionLoader, PartitionWriter, Reply, Shard, ShardJob,
+    TransactionMarker, TransactionalProducer, WaiterId,
 };
 use crate::timers::Now;
 
@@ -53,7 +53,13 @@ impl<S: Shard> Batch<S> {
 
 impl<S: Shard> Default for Batch<S> {
     fn default() -> Batch<S> {
-        Batch { records: Vec::new(), size_bytes: 0, replay: Vec::new(), pending: Vec::new(), producer: None }
+        Batch {
+            records: Vec::new(),
+            size_bytes: 0,
+            replay: Vec::new(),
+            pending: Vec::new(),
+            producer: None,
+        }
     }
 }
 
@@ -113,7 +119,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
-    pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<ShardJob<S>>) {
+    pub(super) async fn load_and_run(
+        mut self,
+        loads: Arc<Semaphore>,
+        state: Arc<AtomicU8>,
+        jobs: mpsc::UnboundedReceiver<ShardJob<S>>,
+    ) {
         let partition = self.partition;
         let loaded = loop {
             // Poll: no metadata signals that a log was repaired, or created after a full disk.
@@ -124,7 +135,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 tokio::time::sleep(LOG_POLL_INTERVAL).await;
             }
             // Loads stuck on a hung disk may hold all semaphore permits.
-            let permit = run_unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
+            let permit =
+                run_unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
             let log = Arc::clone(&self.log);
             let loading = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
@@ -143,7 +155,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         };
         match loaded {
             Ok((mut task, Ok(end_offset))) => {
-                tracing::debug!(partition, epoch = task.since_epoch, "coordinator shard loaded");
+                tracing::debug!(
+                    partition,
+                    epoch = task.since_epoch,
+                    "coordinator shard loaded"
+                );
                 // The log's tail may be uncommitted, so hide it from clients until it commits.
                 task.add_uncommitted(end_offset, Vec::new());
                 task.reads.loaded_offset = end_offset;
@@ -158,16 +174,26 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             // re-registers. The next election reloads the shard.
             // Differs: Kafka logs this as an error.
             Ok((_, Err(ErrorCode::NotLeaderOrFollower))) => {
-                tracing::info!(partition, "not loading the coordinator's partition, because this process does not lead it");
+                tracing::info!(
+                    partition,
+                    "not loading the coordinator's partition, because this process does not lead it"
+                );
             }
-            Ok((_, Err(error))) => tracing::error!(partition, %error, "could not load the coordinator's partition"),
-            Err(panicked) => tracing::error!(partition, error = %panicked, "could not load the coordinator's partition"),
+            Ok((_, Err(error))) => {
+                tracing::error!(partition, %error, "could not load the coordinator's partition")
+            }
+            Err(panicked) => {
+                tracing::error!(partition, error = %panicked, "could not load the coordinator's partition")
+            }
         }
         state.store(FAILED, Ordering::Release);
     }
 
     fn now(&self) -> Now {
-        Now { wall_ms: self.clock.now_ms(), monotonic_ms: self.clock.monotonic_ms() }
+        Now {
+            wall_ms: self.clock.now_ms(),
+            monotonic_ms: self.clock.monotonic_ms(),
+        }
     }
 
     async fn serve(mut self, mut jobs: mpsc::UnboundedReceiver<ShardJob<S>>) {
@@ -184,8 +210,15 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             if commit_wait.is_none() {
                 commit_wait = self.commit_wait();
             }
-            let deadline = self.shard.next_deadline().into_iter().chain(self.next_expiry()).chain(self.poll_reads()).min();
-            let until_deadline = deadline.map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
+            let deadline = self
+                .shard
+                .next_deadline()
+                .into_iter()
+                .chain(self.next_expiry())
+                .chain(self.poll_reads())
+                .min();
+            let until_deadline = deadline
+                .map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
             tokio::select! {
                 biased;
                 result = wait_for_commit(&mut commit_wait), if commit_wait.is_some() => {
@@ -209,14 +242,24 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
     fn add_uncommitted(&mut self, end_offset: i64, pending: Vec<CommitWaiter<S>>) {
         let since_ms = self.clock.monotonic_ms();
-        self.uncommitted.push_back(UncommittedBatch { end_offset, since_ms, pending, deadline_ms: self.commit_deadline(since_ms) });
+        self.uncommitted.push_back(UncommittedBatch {
+            end_offset,
+            since_ms,
+            pending,
+            deadline_ms: self.commit_deadline(since_ms),
+        });
     }
 
     fn poll_reads(&mut self) -> Option<u64> {
         if self.reads.is_idle() {
             return None;
         }
-        self.reads.poll(&self.log, &self.shard, self.uncommitted.front().map(|it| it.since_ms), self.clock.monotonic_ms())
+        self.reads.poll(
+            &self.log,
+            &self.shard,
+            self.uncommitted.front().map(|it| it.since_ms),
+            self.clock.monotonic_ms(),
+        )
     }
 
     fn commit_deadline(&self, now_ms: u64) -> u64 {
@@ -228,7 +271,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     fn commit_wait(&self) -> Option<CommitWait> {
         let end_offset = self.uncommitted.front()?.end_offset;
         let (log, partition, epoch) = (Arc::clone(&self.log), self.partition, self.since_epoch);
-        Some(Box::pin(async move { log.wait_until_committed(partition, epoch, end_offset).await }))
+        Some(Box::pin(async move {
+            log.wait_until_committed(partition, epoch, end_offset).await
+        }))
     }
 
     async fn on_oldest_batch_committed(&mut self) {
@@ -241,48 +286,82 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
     /// Returns the earliest commit deadline. The queue is ordered by deadline.
     fn next_expiry(&self) -> Option<u64> {
-        self.uncommitted.iter().find(|it| !it.pending.is_empty()).map(|it| it.deadline_ms)
+        self.uncommitted
+            .iter()
+            .find(|it| !it.pending.is_empty())
+            .map(|it| it.deadline_ms)
     }
 
     fn expire_waits(&mut self) {
         let now_ms = self.clock.monotonic_ms();
-        while self.next_expiry().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
-            let Some(expired) = self.uncommitted.iter_mut().find(|it| !it.pending.is_empty()) else { return };
+        while self
+            .next_expiry()
+            .is_some_and(|deadline_ms| deadline_ms <= now_ms)
+        {
+            let Some(expired) = self
+                .uncommitted
+                .iter_mut()
+                .find(|it| !it.pending.is_empty())
+            else {
+                return;
+            };
             let pending = std::mem::take(&mut expired.pending);
             self.complete_waiters(pending, Err(ErrorCode::RequestTimedOut));
         }
     }
 
     /// Runs a job and all jobs queued after it. Returns false if the task must end.
-    async fn run_queued(&mut self, first: Option<ShardJob<S>>, jobs: &mut mpsc::UnboundedReceiver<ShardJob<S>>) -> bool {
+    async fn run_queued(
+        &mut self,
+        first: Option<ShardJob<S>>,
+        jobs: &mut mpsc::UnboundedReceiver<ShardJob<S>>,
+    ) -> bool {
         let mut next = first;
         loop {
             match next {
                 None | Some(ShardJob::Unload) => return false,
-                Some(ShardJob::ContinueInEpoch(leader_epoch)) => self.shard.continue_in_epoch(leader_epoch),
-                Some(ShardJob::Run { operation, batchable }) => {
+                Some(ShardJob::ContinueInEpoch(leader_epoch)) => {
+                    self.shard.continue_in_epoch(leader_epoch)
+                }
+                Some(ShardJob::Run {
+                    operation,
+                    batchable,
+                }) => {
                     if !batchable {
                         self.flush().await;
                     }
                     let now = self.now();
                     let (effects, reply) = operation(&mut self.shard, now);
                     self.take(effects, Some(reply));
-                    if !batchable || self.batches.len() > 1 || self.last_batch().size_bytes >= MAX_BATCH_BYTES {
+                    if !batchable
+                        || self.batches.len() > 1
+                        || self.last_batch().size_bytes >= MAX_BATCH_BYTES
+                    {
                         self.flush().await;
                     }
                 }
-                Some(ShardJob::RunInTransaction { operation, producer }) => {
+                Some(ShardJob::RunInTransaction {
+                    operation,
+                    producer,
+                }) => {
                     // Flush first, because a transaction's records need a batch of their own.
                     self.flush().await;
                     let now = self.now();
                     let (effects, reply) = operation(&mut self.shard, now);
                     self.take(effects, Some(reply));
-                    self.batches.iter_mut().for_each(|batch| batch.producer = Some(producer));
+                    self.batches
+                        .iter_mut()
+                        .for_each(|batch| batch.producer = Some(producer));
                     self.flush().await;
                 }
                 Some(ShardJob::Read(read)) => {
                     self.flush().await;
-                    let wait = self.uncommitted.back().map(|last| (last.end_offset, self.commit_deadline(self.clock.monotonic_ms())));
+                    let wait = self.uncommitted.back().map(|last| {
+                        (
+                            last.end_offset,
+                            self.commit_deadline(self.clock.monotonic_ms()),
+                        )
+                    });
                     self.reads.begin(read, &self.shard, wait);
                 }
                 Some(ShardJob::EndTransaction { marker, reply }) => {
@@ -319,12 +398,19 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 Ok(bytes) => encoded.push(bytes),
                 Err(error) => {
                     tracing::error!(partition = self.partition, %error, "failed to encode a coordinator record");
-                    let pending = effects.after_commit.map(CommitWaiter::After).into_iter().chain(reply.map(CommitWaiter::Reply)).collect();
+                    let pending = effects
+                        .after_commit
+                        .map(CommitWaiter::After)
+                        .into_iter()
+                        .chain(reply.map(CommitWaiter::Reply))
+                        .collect();
                     return self.complete_waiters(pending, Err(ErrorCode::UnknownServerError));
                 }
             }
         }
-        let sizes = encoded.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
+        let sizes = encoded
+            .iter()
+            .map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
         let sizes: Vec<usize> = sizes.collect();
         if !effects.divisible {
             self.roll_batch_if_full(sizes.iter().sum());
@@ -341,7 +427,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
             batch.records.push(encoded);
         }
-        let pending = effects.after_commit.map(CommitWaiter::After).into_iter().chain(reply.map(CommitWaiter::Reply));
+        let pending = effects
+            .after_commit
+            .map(CommitWaiter::After)
+            .into_iter()
+            .chain(reply.map(CommitWaiter::Reply));
         self.last_batch().pending.extend(pending);
     }
 
@@ -382,8 +472,21 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
             let count = batch.records.len() as i64;
             let appended = match batch.producer {
-                None => self.log.append(self.partition, self.since_epoch, batch.records).await,
-                Some(producer) => self.log.append_in_transaction(self.partition, self.since_epoch, producer, batch.records).await,
+                None => {
+                    self.log
+                        .append(self.partition, self.since_epoch, batch.records)
+                        .await
+                }
+                Some(producer) => {
+                    self.log
+                        .append_in_transaction(
+                            self.partition,
+                            self.since_epoch,
+                            producer,
+                            batch.records,
+                        )
+                        .await
+                }
             };
             match appended {
                 Ok(base_offset) => {
@@ -391,7 +494,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                         let offset = base_offset + at as i64;
                         match batch.producer {
                             None => self.shard.replay(offset, record),
-                            Some(producer) => self.shard.replay_transactional(offset, producer.producer_id, record),
+                            Some(producer) => self.shard.replay_transactional(
+                                offset,
+                                producer.producer_id,
+                                record,
+                            ),
                         }
                     }
                     self.add_uncommitted(base_offset + count, batch.pending);
@@ -405,9 +512,14 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 
     async fn end_transaction(&mut self, marker: TransactionMarker, reply: Reply) {
-        match self.log.append_marker(self.partition, self.since_epoch, marker).await {
+        match self
+            .log
+            .append_marker(self.partition, self.since_epoch, marker)
+            .await
+        {
             Ok(offset) => {
-                self.shard.replay_end_transaction(marker.producer_id, marker.commit);
+                self.shard
+                    .replay_end_transaction(marker.producer_id, marker.commit);
                 self.add_uncommitted(offset + 1, vec![CommitWaiter::Reply(reply)]);
             }
             Err(error) => reply(Err(error)),
@@ -443,7 +555,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.answer_parked(effects.completed);
         self.reads.close();
         let of_batches = self.batches.into_iter().flat_map(|batch| batch.pending);
-        for pending in self.uncommitted.into_iter().flat_map(|u| u.pending).chain(of_batches) {
+        for pending in self
+            .uncommitted
+            .into_iter()
+            .flat_map(|u| u.pending)
+            .chain(of_batches)
+        {
             if let CommitWaiter::Reply(reply) = pending {
                 reply(Err(ErrorCode::NotCoordinator));
             }

@@ -6,7 +6,9 @@ use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_wire::protocol::messages::{JoinGroupRequest, OffsetCommitRequest};
 use tokio::sync::watch;
 
@@ -45,14 +47,26 @@ impl MemoryLog {
 }
 
 impl PartitionWriter for MemoryLog {
-    async fn append(&self, _partition: i32, since_epoch: i32, records: Vec<(Bytes, Option<Bytes>)>) -> Result<i64, ErrorCode> {
+    async fn append(
+        &self,
+        _partition: i32,
+        since_epoch: i32,
+        records: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<i64, ErrorCode> {
         assert_eq!(since_epoch, 5);
         let mut open = self.appends_open.subscribe();
-        open.wait_for(|open| *open).await.expect("the log outlives its writers");
+        open.wait_for(|open| *open)
+            .await
+            .expect("the log outlives its writers");
         if let Some(error) = *self.refuse.lock() {
             return Err(error);
         }
-        if records.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>() > MAX_MESSAGE_BYTES {
+        if records
+            .iter()
+            .map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len))
+            .sum::<usize>()
+            > MAX_MESSAGE_BYTES
+        {
             return Err(ErrorCode::MessageTooLarge);
         }
         let mut batches = self.batches.lock();
@@ -61,7 +75,12 @@ impl PartitionWriter for MemoryLog {
         Ok(base_offset)
     }
 
-    async fn wait_until_committed(&self, _partition: i32, _since_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
+    async fn wait_until_committed(
+        &self,
+        _partition: i32,
+        _since_epoch: i32,
+        offset: i64,
+    ) -> Result<(), ErrorCode> {
         let (mut committed, mut deposed) = (self.committed.subscribe(), self.deposed.subscribe());
         tokio::select! {
             biased;
@@ -83,23 +102,45 @@ impl PartitionLoader for MemoryLog {
         let _ = self.load_open.lock().recv();
         let mut end_offset = 0;
         for (key, value) in self.batches().into_iter().flatten() {
-            visit(LogEntry::Record { offset: end_offset, producer_id: None, key, value });
+            visit(LogEntry::Record {
+                offset: end_offset,
+                producer_id: None,
+                key,
+                value,
+            });
             end_offset += 1;
         }
         Ok(end_offset)
     }
 
-    fn load_committed(&self, _partition: i32, from: i64, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+    fn load_committed(
+        &self,
+        _partition: i32,
+        from: i64,
+        visit: &mut dyn FnMut(LogEntry),
+    ) -> Result<i64, ErrorCode> {
         let (committed, mut end_offset) = (*self.committed.borrow(), from);
-        for (offset, (key, value)) in (0..committed).zip(self.batches().into_iter().flatten()).filter(|(offset, _)| *offset >= from) {
-            visit(LogEntry::Record { offset, producer_id: None, key, value });
+        for (offset, (key, value)) in (0..committed)
+            .zip(self.batches().into_iter().flatten())
+            .filter(|(offset, _)| *offset >= from)
+        {
+            visit(LogEntry::Record {
+                offset,
+                producer_id: None,
+                key,
+                value,
+            });
             end_offset = offset + 1;
         }
         Ok(end_offset)
     }
 
     fn lacks_log(&self, _partition: i32) -> bool {
-        self.missing_for.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |times| times.checked_sub(1)).is_ok()
+        self.missing_for
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |times| {
+                times.checked_sub(1)
+            })
+            .is_ok()
     }
 }
 
@@ -125,9 +166,17 @@ impl Fixture {
             load_open: Mutex::new(load_open),
             missing_for: AtomicU8::new(0),
         });
-        let config = GroupCoordinatorConfig { initial_rebalance_delay_ms: 0, ..GroupCoordinatorConfig::default() };
+        let config = GroupCoordinatorConfig {
+            initial_rebalance_delay_ms: 0,
+            ..GroupCoordinatorConfig::default()
+        };
         let new_shard = move |_| GroupShard::new(config.clone(), Arc::default(), Random::new(1));
-        let runtime = Arc::new(Runtime::new(Arc::clone(&log), SystemClock::shared(), commit_timeout_ms, new_shard));
+        let runtime = Arc::new(Runtime::new(
+            Arc::clone(&log),
+            SystemClock::shared(),
+            commit_timeout_ms,
+            new_shard,
+        ));
         Fixture { log, runtime, load }
     }
 
@@ -148,7 +197,9 @@ impl Fixture {
     fn commit(&self, offset: i64) -> tokio::task::JoinHandle<Result<(), ErrorCode>> {
         let runtime = Arc::clone(&self.runtime);
         tokio::spawn(async move {
-            let committed = runtime.submit_batchable(0, move |shard, now| shard.commit_offsets(now, &client(), &commit_request(offset)));
+            let committed = runtime.submit_batchable(0, move |shard, now| {
+                shard.commit_offsets(now, &client(), &commit_request(offset))
+            });
             committed.await.map(drop)
         })
     }
@@ -163,18 +214,37 @@ impl Fixture {
     }
 
     async fn offset(&self) -> Result<Option<i64>, ErrorCode> {
-        self.runtime.read(0, |shard| shard.offsets().get("g", "t", 0).map(|o| o.committed_offset)).await
+        self.runtime
+            .read(0, |shard| {
+                shard.offsets().get("g", "t", 0).map(|o| o.committed_offset)
+            })
+            .await
     }
 }
 
 fn client() -> ClientContext {
-    ClientContext { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: 3 }
+    ClientContext {
+        client_id: "c".to_owned(),
+        client_host: "/127.0.0.1".to_owned(),
+        api_version: 3,
+    }
 }
 
 fn commit_request(offset: i64) -> OffsetCommitRequest {
-    let partition = OffsetCommitRequestPartition { committed_offset: offset, ..OffsetCommitRequestPartition::default() };
-    let topic = OffsetCommitRequestTopic { name: "t".to_owned(), partitions: vec![partition], ..OffsetCommitRequestTopic::default() };
-    OffsetCommitRequest { group_id: "g".to_owned(), topics: vec![topic], ..OffsetCommitRequest::default() }
+    let partition = OffsetCommitRequestPartition {
+        committed_offset: offset,
+        ..OffsetCommitRequestPartition::default()
+    };
+    let topic = OffsetCommitRequestTopic {
+        name: "t".to_owned(),
+        partitions: vec![partition],
+        ..OffsetCommitRequestTopic::default()
+    };
+    OffsetCommitRequest {
+        group_id: "g".to_owned(),
+        topics: vec![topic],
+        ..OffsetCommitRequest::default()
+    }
 }
 
 fn join_request() -> JoinGroupRequest {
@@ -183,7 +253,10 @@ fn join_request() -> JoinGroupRequest {
         session_timeout_ms: 10_000,
         rebalance_timeout_ms: 10_000,
         protocol_type: "consumer".to_owned(),
-        protocols: vec![JoinGroupRequestProtocol { name: "range".to_owned(), ..JoinGroupRequestProtocol::default() }],
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "range".to_owned(),
+            ..JoinGroupRequestProtocol::default()
+        }],
         ..JoinGroupRequest::default()
     }
 }
@@ -198,7 +271,10 @@ async fn unloaded_partition_returns_not_coordinator() {
 async fn loading_partition_returns_load_in_progress() {
     let fixture = Fixture::new();
     fixture.runtime.load(0, 5);
-    assert_eq!(fixture.offset().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    assert_eq!(
+        fixture.offset().await,
+        Err(ErrorCode::CoordinatorLoadInProgress)
+    );
     fixture.finish_load().await;
     assert_eq!(fixture.offset().await, Ok(None));
 }
@@ -233,7 +309,10 @@ async fn a_reader_sees_only_what_is_committed() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
-    assert!(!read.is_finished(), "it has looked at an offset that may yet be lost");
+    assert!(
+        !read.is_finished(),
+        "it has looked at an offset that may yet be lost"
+    );
     fixture.log.commit_everything();
     assert_eq!(read.await.expect("no panic"), Ok(true));
     assert_eq!(commit.await.expect("no panic"), Ok(()));
@@ -243,7 +322,13 @@ async fn a_reader_sees_only_what_is_committed() {
 async fn run_now_does_not_wait_for_a_commit() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
-    assert_eq!(fixture.runtime.run_now(0, |shard, _| shard.offsets().has_any("g")).await, Ok(true));
+    assert_eq!(
+        fixture
+            .runtime
+            .run_now(0, |shard, _| shard.offsets().has_any("g"))
+            .await,
+        Ok(true)
+    );
     assert!(!commit.is_finished());
 }
 
@@ -270,7 +355,10 @@ async fn failed_append_leaves_state_unchanged() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     *fixture.log.refuse.lock() = Some(ErrorCode::NotEnoughReplicas);
-    assert_eq!(fixture.commit(7).await.expect("no panic"), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(
+        fixture.commit(7).await.expect("no panic"),
+        Err(ErrorCode::CoordinatorNotAvailable)
+    );
     *fixture.log.refuse.lock() = None;
     assert_eq!(fixture.offset().await, Ok(None));
     assert_eq!(fixture.commit(8).await.expect("no panic"), Ok(()));
@@ -281,9 +369,16 @@ async fn failed_append_leaves_state_unchanged() {
 async fn a_parked_request_is_answered_by_a_deadline() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
-    let joined = fixture.runtime.park(0, |shard, now, waiter| shard.join_group(now, &client(), join_request(), waiter)).await;
+    let joined = fixture
+        .runtime
+        .park(0, |shard, now, waiter| {
+            shard.join_group(now, &client(), join_request(), waiter)
+        })
+        .await;
     match joined {
-        Ok(ParkedResponse::Join(response)) => assert_eq!((response.error_code, response.generation_id), (0, 1)),
+        Ok(ParkedResponse::Join(response)) => {
+            assert_eq!((response.error_code, response.generation_id), (0, 1))
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -293,7 +388,10 @@ async fn pending_requests_fail_when_the_partition_moves() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
     fixture.runtime.unload(0);
-    assert_eq!(commit.await.expect("no panic"), Err(ErrorCode::NotCoordinator));
+    assert_eq!(
+        commit.await.expect("no panic"),
+        Err(ErrorCode::NotCoordinator)
+    );
     assert_eq!(fixture.offset().await, Err(ErrorCode::NotCoordinator));
 }
 
@@ -335,14 +433,20 @@ async fn after_a_load_readers_see_only_what_is_committed() {
     fixture.load.send(()).expect("somebody loads");
     let read = loop {
         let runtime = Arc::clone(&fixture.runtime);
-        let read = tokio::spawn(async move { runtime.read(0, |shard| shard.offsets().has_any("g")).await });
+        let read =
+            tokio::spawn(
+                async move { runtime.read(0, |shard| shard.offsets().has_any("g")).await },
+            );
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
         if !read.is_finished() {
             break read;
         }
-        assert_eq!(read.await.expect("no panic"), Err(ErrorCode::CoordinatorLoadInProgress));
+        assert_eq!(
+            read.await.expect("no panic"),
+            Err(ErrorCode::CoordinatorLoadInProgress)
+        );
     };
     fixture.log.commit_everything();
     assert_eq!(read.await.expect("no panic"), Ok(true));
@@ -353,8 +457,14 @@ async fn timed_out_writes_are_invisible_to_reads() {
     let fixture = Fixture::with_commit_timeout(5);
     fixture.runtime.load(0, 5);
     fixture.finish_load().await;
-    assert_eq!(fixture.commit(7).await.expect("no panic"), Err(ErrorCode::CoordinatorNotAvailable));
-    assert_eq!(fixture.offset().await, Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(
+        fixture.commit(7).await.expect("no panic"),
+        Err(ErrorCode::CoordinatorNotAvailable)
+    );
+    assert_eq!(
+        fixture.offset().await,
+        Err(ErrorCode::CoordinatorNotAvailable)
+    );
     fixture.log.commit_everything();
     assert_eq!(fixture.offset().await, Ok(Some(7)));
 }
@@ -366,7 +476,10 @@ async fn shard_stops_after_another_broker_led_its_partition() {
     // The log regains its old length, but with records from another leader.
     fixture.log.deposed.send_replace(true);
     fixture.log.commit_everything();
-    assert_eq!(commit.await.expect("no panic"), Err(ErrorCode::NotCoordinator));
+    assert_eq!(
+        commit.await.expect("no panic"),
+        Err(ErrorCode::NotCoordinator)
+    );
     assert_eq!(fixture.offset().await, Err(ErrorCode::NotCoordinator));
     fixture.log.deposed.send_replace(false);
     fixture.runtime.load(0, 7);
@@ -397,7 +510,12 @@ async fn an_operation_does_not_fail_because_it_shares_a_batch() {
         let runtime = Arc::clone(&fixture.runtime);
         let request = large_request("g", partitions);
         tokio::spawn(async move {
-            runtime.submit_batchable(0, move |shard, now| shard.commit_offsets(now, &client(), &request)).await.map(drop)
+            runtime
+                .submit_batchable(0, move |shard, now| {
+                    shard.commit_offsets(now, &client(), &request)
+                })
+                .await
+                .map(drop)
         })
     });
     // All requests have reached the shard by now.
@@ -414,17 +532,36 @@ async fn divisible_records_are_split_across_batches() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     let write = |divisible: bool| {
-        fixture.runtime.write(0, move |shard: &mut GroupShard, now| {
-            let (_, effects) = shard.commit_offsets(now, &client(), &large_request("g", 300))?;
-            Ok(((), Effects { divisible, ..effects }))
-        })
+        fixture
+            .runtime
+            .write(0, move |shard: &mut GroupShard, now| {
+                let (_, effects) =
+                    shard.commit_offsets(now, &client(), &large_request("g", 300))?;
+                Ok((
+                    (),
+                    Effects {
+                        divisible,
+                        ..effects
+                    },
+                ))
+            })
     };
     assert_eq!(write(false).await, Err(ErrorCode::UnknownServerError));
     assert!(fixture.log.batches().is_empty());
     assert_eq!(write(true).await, Ok(()));
     let batches = fixture.log.batches();
-    assert_eq!((batches.len(), batches.iter().map(Vec::len).sum::<usize>()), (3, 300));
-    let known = fixture.runtime.read(0, |shard| (0..300).filter(|&it| shard.offsets().get("g", "t", it).is_some()).count()).await;
+    assert_eq!(
+        (batches.len(), batches.iter().map(Vec::len).sum::<usize>()),
+        (3, 300)
+    );
+    let known = fixture
+        .runtime
+        .read(0, |shard| {
+            (0..300)
+                .filter(|&it| shard.offsets().get("g", "t", it).is_some())
+                .count()
+        })
+        .await;
     assert_eq!(known, Ok(300));
 }
 
@@ -443,6 +580,9 @@ async fn a_blocked_shard_returns_not_coordinator_after_a_hand_over() {
             fixture.log.deposed.send_replace(true);
         }
         assert_eq!(fixture.offset().await, Err(ErrorCode::NotCoordinator));
-        assert_eq!(commit.await.expect("no panic"), Err(ErrorCode::NotCoordinator));
+        assert_eq!(
+            commit.await.expect("no panic"),
+            Err(ErrorCode::NotCoordinator)
+        );
     }
 }

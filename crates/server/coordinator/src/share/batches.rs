@@ -9,7 +9,8 @@ use std::collections::BinaryHeap;
 
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::{
-    read_share_group_state_response, share_snapshot_value, share_update_value, write_share_group_state_request,
+    read_share_group_state_response, share_snapshot_value, share_update_value,
+    write_share_group_state_request,
 };
 
 /// The protocol's codes for [`StateBatch::delivery_state`]. An acquired record is never persisted,
@@ -63,7 +64,12 @@ macro_rules! state_batch_of {
     )*};
 }
 
-state_batch_of!(share_snapshot_value, share_update_value, read_share_group_state_response, write_share_group_state_request);
+state_batch_of!(
+    share_snapshot_value,
+    share_update_value,
+    read_share_group_state_response,
+    write_share_group_state_request
+);
 
 /// A batch that covers the current offset in [`combine`]. The highest-ranked one wins.
 struct ActiveBatch(StateBatch);
@@ -91,7 +97,12 @@ impl Eq for ActiveBatch {}
 /// Merges `new` into `old` and drops offsets below `start_offset` (-1 keeps everything). Ignores
 /// batches with an inverted offset range.
 pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
-    let mut batches: Vec<StateBatch> = old.iter().chain(new).copied().filter(|it| it.first_offset <= it.last_offset).collect();
+    let mut batches: Vec<StateBatch> = old
+        .iter()
+        .chain(new)
+        .copied()
+        .filter(|it| it.first_offset <= it.last_offset)
+        .collect();
     if start_offset != -1 {
         batches.retain(|batch| batch.last_offset >= start_offset);
         for batch in &mut batches {
@@ -121,11 +132,21 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
         while open.peek().is_some_and(|top| top.0.last_offset < at) {
             open.pop();
         }
-        let Some(ActiveBatch(top)) = open.peek() else { continue };
-        let end = batches.get(next).map_or(top.last_offset, |batch| top.last_offset.min(batch.first_offset - 1));
+        let Some(ActiveBatch(top)) = open.peek() else {
+            continue;
+        };
+        let end = batches.get(next).map_or(top.last_offset, |batch| {
+            top.last_offset.min(batch.first_offset - 1)
+        });
         match combined.last_mut() {
-            Some(last) if last.last_offset + 1 == at && last.rank() == top.rank() => last.last_offset = end,
-            _ => combined.push(StateBatch { first_offset: at, last_offset: end, ..*top }),
+            Some(last) if last.last_offset + 1 == at && last.rank() == top.rank() => {
+                last.last_offset = end
+            }
+            _ => combined.push(StateBatch {
+                first_offset: at,
+                last_offset: end,
+                ..*top
+            }),
         }
         match end.checked_add(1) {
             Some(after) => at = after,
@@ -139,31 +160,68 @@ mod tests {
     use super::*;
     use ottla_wire::common::random::Random;
 
-    fn batch(first_offset: i64, last_offset: i64, delivery_state: i8, delivery_count: i16) -> StateBatch {
-        StateBatch { first_offset, last_offset, delivery_state, delivery_count }
+    fn batch(
+        first_offset: i64,
+        last_offset: i64,
+        delivery_state: i8,
+        delivery_count: i16,
+    ) -> StateBatch {
+        StateBatch {
+            first_offset,
+            last_offset,
+            delivery_state,
+            delivery_count,
+        }
     }
 
     #[test]
     fn adjacent_batches_with_equal_state_are_merged() {
-        assert_eq!(combine(&[batch(0, 4, 0, 1)], &[batch(5, 9, 0, 1)], -1), [batch(0, 9, 0, 1)]);
-        assert_eq!(combine(&[batch(0, 4, 0, 1)], &[batch(6, 9, 0, 1)], -1), [batch(0, 4, 0, 1), batch(6, 9, 0, 1)]);
-        assert_eq!(combine(&[batch(0, 4, 0, 1)], &[batch(5, 9, 2, 1)], -1), [batch(0, 4, 0, 1), batch(5, 9, 2, 1)]);
+        assert_eq!(
+            combine(&[batch(0, 4, 0, 1)], &[batch(5, 9, 0, 1)], -1),
+            [batch(0, 9, 0, 1)]
+        );
+        assert_eq!(
+            combine(&[batch(0, 4, 0, 1)], &[batch(6, 9, 0, 1)], -1),
+            [batch(0, 4, 0, 1), batch(6, 9, 0, 1)]
+        );
+        assert_eq!(
+            combine(&[batch(0, 4, 0, 1)], &[batch(5, 9, 2, 1)], -1),
+            [batch(0, 4, 0, 1), batch(5, 9, 2, 1)]
+        );
     }
 
     #[test]
     fn higher_delivery_count_wins() {
-        assert_eq!(combine(&[batch(0, 9, 0, 1)], &[batch(3, 5, 2, 2)], -1), [batch(0, 2, 0, 1), batch(3, 5, 2, 2), batch(6, 9, 0, 1)]);
-        assert_eq!(combine(&[batch(0, 9, 0, 2)], &[batch(3, 5, 2, 1)], -1), [batch(0, 9, 0, 2)]);
-        assert_eq!(combine(&[batch(0, 9, 0, 1)], &[batch(0, 9, 2, 1)], -1), [batch(0, 9, 2, 1)]);
-        assert_eq!(combine(&[batch(0, 3, 0, 3)], &[batch(0, 9, 2, 1)], -1), [batch(0, 3, 0, 3), batch(4, 9, 2, 1)]);
+        assert_eq!(
+            combine(&[batch(0, 9, 0, 1)], &[batch(3, 5, 2, 2)], -1),
+            [batch(0, 2, 0, 1), batch(3, 5, 2, 2), batch(6, 9, 0, 1)]
+        );
+        assert_eq!(
+            combine(&[batch(0, 9, 0, 2)], &[batch(3, 5, 2, 1)], -1),
+            [batch(0, 9, 0, 2)]
+        );
+        assert_eq!(
+            combine(&[batch(0, 9, 0, 1)], &[batch(0, 9, 2, 1)], -1),
+            [batch(0, 9, 2, 1)]
+        );
+        assert_eq!(
+            combine(&[batch(0, 3, 0, 3)], &[batch(0, 9, 2, 1)], -1),
+            [batch(0, 3, 0, 3), batch(4, 9, 2, 1)]
+        );
     }
 
     #[test]
     fn offsets_before_the_start_offset_are_dropped() {
-        assert_eq!(combine(&[batch(0, 4, 2, 1), batch(5, 9, 0, 1)], &[], 7), [batch(7, 9, 0, 1)]);
+        assert_eq!(
+            combine(&[batch(0, 4, 2, 1), batch(5, 9, 0, 1)], &[], 7),
+            [batch(7, 9, 0, 1)]
+        );
         assert_eq!(combine(&[batch(0, 4, 2, 1)], &[], 5), []);
         assert_eq!(combine(&[batch(4, 3, 2, 1)], &[], -1), []);
-        assert_eq!(combine(&[batch(0, i64::MAX, 2, 1)], &[batch(5, i64::MAX, 2, 1)], 1), [batch(1, i64::MAX, 2, 1)]);
+        assert_eq!(
+            combine(&[batch(0, i64::MAX, 2, 1)], &[batch(5, i64::MAX, 2, 1)], 1),
+            [batch(1, i64::MAX, 2, 1)]
+        );
     }
 
     #[test]
@@ -175,20 +233,46 @@ mod tests {
                     .map(|_| {
                         let first = random.below(40) as i64;
                         let state = [0, 2, 4][random.below(3) as usize];
-                        batch(first, first + random.below(12) as i64, state, random.below(4) as i16)
+                        batch(
+                            first,
+                            first + random.below(12) as i64,
+                            state,
+                            random.below(4) as i16,
+                        )
                     })
                     .collect()
             };
             let (old, new) = (some(8), some(8));
-            let start_offset = if seed % 3 == 0 { -1 } else { random.below(20) as i64 };
+            let start_offset = if seed % 3 == 0 {
+                -1
+            } else {
+                random.below(20) as i64
+            };
             let combined = combine(&old, &new, start_offset);
-            assert!(combined.windows(2).all(|pair| pair[0].last_offset < pair[1].first_offset), "seed {seed}");
+            assert!(
+                combined
+                    .windows(2)
+                    .all(|pair| pair[0].last_offset < pair[1].first_offset),
+                "seed {seed}"
+            );
             for offset in 0..60 {
                 let covering = |batches: &[StateBatch]| -> Vec<(i16, i8)> {
-                    batches.iter().filter(|it| (it.first_offset..=it.last_offset).contains(&offset)).map(StateBatch::rank).collect()
+                    batches
+                        .iter()
+                        .filter(|it| (it.first_offset..=it.last_offset).contains(&offset))
+                        .map(StateBatch::rank)
+                        .collect()
                 };
-                let expected = covering(&old).into_iter().chain(covering(&new)).max().filter(|_| offset >= start_offset);
-                assert_eq!(covering(&combined).into_iter().next(), expected, "seed {seed}, offset {offset}");
+                let expected = covering(&old)
+                    .into_iter()
+                    .chain(covering(&new))
+                    .max()
+                    .filter(|_| offset >= start_offset);
+                assert_eq!(
+                    covering(&combined).into_iter().next(),
+                    expected,
+                    "seed {seed}, offset {offset}"
+                );
             }
         }
     }

@@ -138,7 +138,10 @@ pub struct ShareStateError {
 
 impl ShareStateError {
     fn new(code: ErrorCode, message: &str) -> ShareStateError {
-        ShareStateError { code, message: message.to_owned() }
+        ShareStateError {
+            code,
+            message: message.to_owned(),
+        }
     }
 }
 
@@ -166,7 +169,12 @@ fn record_effects(record: ShareRecord) -> Effects {
 }
 
 fn records(records: Vec<ShareRecord>) -> Effects {
-    Effects { records, replay: true, divisible: true, ..Effects::default() }
+    Effects {
+        records,
+        replay: true,
+        divisible: true,
+        ..Effects::default()
+    }
 }
 
 struct State {
@@ -198,7 +206,12 @@ pub struct ShareShard {
 
 impl ShareShard {
     pub fn new(config: ShareCoordinatorConfig) -> ShareShard {
-        ShareShard { config, states: BTreeMap::new(), offsets: SnapshotOffsets::default(), timers: Timers::default() }
+        ShareShard {
+            config,
+            states: BTreeMap::new(),
+            offsets: SnapshotOffsets::default(),
+            timers: Timers::default(),
+        }
     }
 
     /// Returns the state of a share partition, if it was initialized.
@@ -230,11 +243,16 @@ impl ShareShard {
         check_exists(topic_exists)?;
         let uninitialized = start_offset == UNINITIALIZED_START_OFFSET;
         let state = ShareGroupOffset {
-            snapshot_epoch: current.map_or(0, |current| current.offset.snapshot_epoch.wrapping_add(1)),
+            snapshot_epoch: current
+                .map_or(0, |current| current.offset.snapshot_epoch.wrapping_add(1)),
             state_epoch,
             leader_epoch: 0,
             start_offset,
-            delivery_complete_count: if uninitialized { UNINITIALIZED_DELIVERY_COMPLETE_COUNT } else { 0 },
+            delivery_complete_count: if uninitialized {
+                UNINITIALIZED_DELIVERY_COMPLETE_COUNT
+            } else {
+                0
+            },
             state_batches: Vec::new(),
             create_timestamp: now.wall_ms,
             write_timestamp: now.wall_ms,
@@ -253,9 +271,15 @@ impl ShareShard {
         start_offset: i64,
         topic_exists: bool,
     ) -> Result<Effects, ShareStateError> {
-        let needs_read = self.states.get(&key).is_none_or(|current| current.is_unread() || current.state_epoch >= state_epoch);
-        let mut effects = self.initialize_state(now, key, state_epoch, start_offset, topic_exists)?;
-        if needs_read && let [ShareRecord::Snapshot(_, Some(state))] = effects.records.as_mut_slice() {
+        let needs_read = self
+            .states
+            .get(&key)
+            .is_none_or(|current| current.is_unread() || current.state_epoch >= state_epoch);
+        let mut effects =
+            self.initialize_state(now, key, state_epoch, start_offset, topic_exists)?;
+        if needs_read
+            && let [ShareRecord::Snapshot(_, Some(state))] = effects.records.as_mut_slice()
+        {
             state.leader_epoch = UNREAD_LEADER_EPOCH;
         }
         Ok(effects)
@@ -277,18 +301,25 @@ impl ShareShard {
         if write.leader_epoch != -1 && current.leader_epoch > write.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
-        if write.state_epoch != -1 && (current.state_epoch > write.state_epoch || current.is_unread()) {
+        if write.state_epoch != -1
+            && (current.state_epoch > write.state_epoch || current.is_unread())
+        {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         check_exists(topic_exists)?;
         // Kafka's leaders send writes concurrently, so an older one may arrive late.
         let stored = &current.offset;
         if write.start_offset == stored.start_offset {
-            write.delivery_complete_count = write.delivery_complete_count.max(stored.delivery_complete_count);
+            write.delivery_complete_count = write
+                .delivery_complete_count
+                .max(stored.delivery_complete_count);
         } else if (0..stored.start_offset).contains(&write.start_offset) {
-            (write.start_offset, write.delivery_complete_count) = (stored.start_offset, stored.delivery_complete_count);
+            (write.start_offset, write.delivery_complete_count) =
+                (stored.start_offset, stored.delivery_complete_count);
         }
-        Ok(record_effects(self.state_record(now, key, current, write, false)))
+        Ok(record_effects(
+            self.state_record(now, key, current, write, false),
+        ))
     }
 
     /// Reads the state, and fences leaders with an older epoch. Non-leaders pass -1.
@@ -309,8 +340,11 @@ impl ShareShard {
         }
         check_exists(topic_exists)?;
         let offset = &current.offset;
-        let read =
-            ReadState { state_epoch: offset.state_epoch, start_offset: offset.start_offset, state_batches: offset.state_batches.clone() };
+        let read = ReadState {
+            state_epoch: offset.state_epoch,
+            start_offset: offset.start_offset,
+            state_batches: offset.state_batches.clone(),
+        };
         if leader_epoch == -1 || (current.leader_epoch == leader_epoch && !current.is_unread()) {
             return Ok((read, Effects::default()));
         }
@@ -321,11 +355,18 @@ impl ShareShard {
             delivery_complete_count: offset.delivery_complete_count,
             state_batches: Vec::new(),
         };
-        Ok((read, record_effects(self.state_record(now, key, current, write, true))))
+        Ok((
+            read,
+            record_effects(self.state_record(now, key, current, write, true)),
+        ))
     }
 
     /// Returns the epochs and offsets, or the uninitialized defaults for an unknown state.
-    pub fn read_state_summary(&self, key: &SharePartitionKey, topic_exists: bool) -> Result<StateSummary, ShareStateError> {
+    pub fn read_state_summary(
+        &self,
+        key: &SharePartitionKey,
+        topic_exists: bool,
+    ) -> Result<StateSummary, ShareStateError> {
         check_partition(key)?;
         check_exists(topic_exists)?;
         Ok(match self.state(key) {
@@ -345,7 +386,11 @@ impl ShareShard {
     }
 
     /// Deletes a share partition's state, if it exists.
-    pub fn delete_state(&self, key: SharePartitionKey, topic_exists: bool) -> Result<Effects, ShareStateError> {
+    pub fn delete_state(
+        &self,
+        key: SharePartitionKey,
+        topic_exists: bool,
+    ) -> Result<Effects, ShareStateError> {
         check_partition(&key)?;
         check_exists(topic_exists)?;
         if !self.states.contains_key(&key) {
@@ -356,15 +401,36 @@ impl ShareShard {
 
     /// Deletes the states of deleted topics.
     pub fn on_topics_deleted(&self, topic_ids: &[Uuid]) -> Effects {
-        let gone = self.states.keys().filter(|key| topic_ids.contains(&key.topic_id));
-        records(gone.map(|key| ShareRecord::Snapshot(key.clone(), None)).collect())
+        let gone = self
+            .states
+            .keys()
+            .filter(|key| topic_ids.contains(&key.topic_id));
+        records(
+            gone.map(|key| ShareRecord::Snapshot(key.clone(), None))
+                .collect(),
+        )
     }
 
-    fn state_record(&self, now: Now, key: SharePartitionKey, current: &State, write: WriteState, update_leader_epoch: bool) -> ShareRecord {
+    fn state_record(
+        &self,
+        now: Now,
+        key: SharePartitionKey,
+        current: &State,
+        write: WriteState,
+        update_leader_epoch: bool,
+    ) -> ShareRecord {
         let offset = &current.offset;
-        let leader_epoch = if update_leader_epoch && write.leader_epoch != -1 { write.leader_epoch } else { offset.leader_epoch };
+        let leader_epoch = if update_leader_epoch && write.leader_epoch != -1 {
+            write.leader_epoch
+        } else {
+            offset.leader_epoch
+        };
         if current.updates >= self.config.update_records_per_snapshot {
-            let start_offset = if write.start_offset == -1 { offset.start_offset } else { write.start_offset };
+            let start_offset = if write.start_offset == -1 {
+                offset.start_offset
+            } else {
+                write.start_offset
+            };
             return ShareRecord::Snapshot(
                 key,
                 Some(ShareGroupOffset {
@@ -373,7 +439,11 @@ impl ShareShard {
                     leader_epoch,
                     start_offset,
                     delivery_complete_count: write.delivery_complete_count,
-                    state_batches: combine(&offset.state_batches, &write.state_batches, start_offset),
+                    state_batches: combine(
+                        &offset.state_batches,
+                        &write.state_batches,
+                        start_offset,
+                    ),
                     create_timestamp: now.wall_ms,
                     write_timestamp: now.wall_ms,
                 }),
@@ -397,23 +467,35 @@ impl ShareShard {
     /// Snapshots idle share partitions again, so that the log before them can be deleted.
     fn snapshot_cold_partitions(&mut self, now: Now) -> Effects {
         let interval_ms = self.config.cold_partition_snapshot_interval_ms;
-        self.timers.schedule(now, ColdSnapshotTimer, interval_ms, ());
+        self.timers
+            .schedule(now, ColdSnapshotTimer, interval_ms, ());
         let is_cold = |state: &ShareGroupOffset| state.create_timestamp != state.write_timestamp;
         if self.states.values().all(|state| is_cold(&state.offset)) {
             return Effects::default();
         }
-        let old = self.states.iter().filter(|(_, state)| now.wall_ms.saturating_sub(state.offset.write_timestamp) >= interval_ms);
+        let old = self.states.iter().filter(|(_, state)| {
+            now.wall_ms.saturating_sub(state.offset.write_timestamp) >= interval_ms
+        });
         records(
             old.map(|(key, state)| {
                 let snapshot_epoch = state.offset.snapshot_epoch.wrapping_add(1);
-                let again = ShareGroupOffset { snapshot_epoch, write_timestamp: now.wall_ms, ..state.offset.clone() };
+                let again = ShareGroupOffset {
+                    snapshot_epoch,
+                    write_timestamp: now.wall_ms,
+                    ..state.offset.clone()
+                };
                 ShareRecord::Snapshot(key.clone(), Some(again))
             })
             .collect(),
         )
     }
 
-    fn replay_snapshot(&mut self, offset: i64, key: SharePartitionKey, value: Option<ShareGroupOffset>) {
+    fn replay_snapshot(
+        &mut self,
+        offset: i64,
+        key: SharePartitionKey,
+        value: Option<ShareGroupOffset>,
+    ) {
         self.offsets.update(&key, offset, value.is_none());
         let Some(value) = value else {
             self.states.remove(&key);
@@ -430,7 +512,15 @@ impl ShareShard {
             }
             None => {
                 let (leader_epoch, state_epoch) = (value.leader_epoch.max(0), value.state_epoch);
-                self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 0 });
+                self.states.insert(
+                    key,
+                    State {
+                        offset: value,
+                        leader_epoch,
+                        state_epoch,
+                        updates: 0,
+                    },
+                );
             }
         }
     }
@@ -438,7 +528,15 @@ impl ShareShard {
     fn replay_update(&mut self, key: SharePartitionKey, value: ShareGroupOffset) {
         let Some(state) = self.states.get_mut(&key) else {
             let (leader_epoch, state_epoch) = (value.leader_epoch, value.state_epoch);
-            self.states.insert(key, State { offset: value, leader_epoch, state_epoch, updates: 1 });
+            self.states.insert(
+                key,
+                State {
+                    offset: value,
+                    leader_epoch,
+                    state_epoch,
+                    updates: 1,
+                },
+            );
             return;
         };
         state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
@@ -451,19 +549,30 @@ impl ShareShard {
             offset.leader_epoch = value.leader_epoch;
         }
         offset.delivery_complete_count = value.delivery_complete_count;
-        offset.state_batches = combine(&offset.state_batches, &value.state_batches, offset.start_offset);
+        offset.state_batches = combine(
+            &offset.state_batches,
+            &value.state_batches,
+            offset.start_offset,
+        );
     }
 }
 
 fn check_partition(key: &SharePartitionKey) -> Result<(), ShareStateError> {
     if key.partition < 0 {
-        return Err(ShareStateError::new(ErrorCode::InvalidRequest, "The partition id cannot be a negative number."));
+        return Err(ShareStateError::new(
+            ErrorCode::InvalidRequest,
+            "The partition id cannot be a negative number.",
+        ));
     }
     Ok(())
 }
 
 fn check_exists(topic_exists: bool) -> Result<(), ShareStateError> {
-    if topic_exists { Ok(()) } else { Err(ErrorCode::UnknownTopicOrPartition.into()) }
+    if topic_exists {
+        Ok(())
+    } else {
+        Err(ErrorCode::UnknownTopicOrPartition.into())
+    }
 }
 
 impl Shard for ShareShard {
@@ -483,7 +592,12 @@ impl Shard for ShareShard {
     }
 
     fn load(&mut self, entry: LogEntry) {
-        let LogEntry::Record { offset, key, value, .. } = entry else { return };
+        let LogEntry::Record {
+            offset, key, value, ..
+        } = entry
+        else {
+            return;
+        };
         match ShareRecord::decode(key, value) {
             Ok(Some(record)) => self.replay(offset, record),
             Ok(None) => tracing::debug!(offset, "skipping a record of an unknown type"),
@@ -492,7 +606,12 @@ impl Shard for ShareShard {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects {
-        self.timers.schedule(now, ColdSnapshotTimer, self.config.cold_partition_snapshot_interval_ms, ());
+        self.timers.schedule(
+            now,
+            ColdSnapshotTimer,
+            self.config.cold_partition_snapshot_interval_ms,
+            (),
+        );
         Effects::default()
     }
 

@@ -41,7 +41,11 @@ mod tests {
     use ottla_wire::common::uuid::Uuid;
 
     fn key(partition: i32) -> SharePartitionKey {
-        SharePartitionKey { group_id: "g".to_owned(), topic_id: Uuid::from_u128(1), partition }
+        SharePartitionKey {
+            group_id: "g".to_owned(),
+            topic_id: Uuid::from_u128(1),
+            partition,
+        }
     }
 
     #[test]

@@ -4,7 +4,9 @@
 
 use bytes::Bytes;
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
-use ottla_wire::protocol::messages::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue};
+use ottla_wire::protocol::messages::{
+    ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
+};
 
 use super::{ShareGroupOffset, SharePartitionKey};
 
@@ -26,13 +28,43 @@ impl ShareRecord {
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             ShareRecord::Snapshot(key, state) => {
-                let value = state.as_ref().map(|state| encode_with_prefix(0, &snapshot_value(state))).transpose()?;
-                let SharePartitionKey { group_id, topic_id, partition } = key.clone();
-                Ok((encode_with_prefix(SHARE_SNAPSHOT, &ShareSnapshotKey { group_id, topic_id, partition, ..Default::default() })?, value))
+                let value = state
+                    .as_ref()
+                    .map(|state| encode_with_prefix(0, &snapshot_value(state)))
+                    .transpose()?;
+                let SharePartitionKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                } = key.clone();
+                Ok((
+                    encode_with_prefix(
+                        SHARE_SNAPSHOT,
+                        &ShareSnapshotKey {
+                            group_id,
+                            topic_id,
+                            partition,
+                            ..Default::default()
+                        },
+                    )?,
+                    value,
+                ))
             }
             ShareRecord::Update(key, state) => {
-                let SharePartitionKey { group_id, topic_id, partition } = key.clone();
-                let key = encode_with_prefix(SHARE_UPDATE, &ShareUpdateKey { group_id, topic_id, partition, ..Default::default() })?;
+                let SharePartitionKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                } = key.clone();
+                let key = encode_with_prefix(
+                    SHARE_UPDATE,
+                    &ShareUpdateKey {
+                        group_id,
+                        topic_id,
+                        partition,
+                        ..Default::default()
+                    },
+                )?;
                 Ok((key, Some(encode_with_prefix(0, &update_value(state))?)))
             }
         }
@@ -43,15 +75,47 @@ impl ShareRecord {
         let mut key = Reader::new(key);
         Ok(match key.i16()? {
             SHARE_SNAPSHOT => {
-                let ShareSnapshotKey { group_id, topic_id, partition, .. } = ShareSnapshotKey::decode(&mut key, 0)?;
-                let value = value.map(decode_versioned::<ShareSnapshotValue>).transpose()?.map(from_snapshot);
-                Some(ShareRecord::Snapshot(SharePartitionKey { group_id, topic_id, partition }, value))
+                let ShareSnapshotKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                    ..
+                } = ShareSnapshotKey::decode(&mut key, 0)?;
+                let value = value
+                    .map(decode_versioned::<ShareSnapshotValue>)
+                    .transpose()?
+                    .map(from_snapshot);
+                Some(ShareRecord::Snapshot(
+                    SharePartitionKey {
+                        group_id,
+                        topic_id,
+                        partition,
+                    },
+                    value,
+                ))
             }
             SHARE_UPDATE => {
-                let ShareUpdateKey { group_id, topic_id, partition, .. } = ShareUpdateKey::decode(&mut key, 0)?;
+                let ShareUpdateKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                    ..
+                } = ShareUpdateKey::decode(&mut key, 0)?;
                 // Only snapshot records can be tombstones, so ignore an update without a value.
-                let Some(value) = value.map(decode_versioned::<ShareUpdateValue>).transpose()? else { return Ok(None) };
-                Some(ShareRecord::Update(SharePartitionKey { group_id, topic_id, partition }, from_update(value)))
+                let Some(value) = value
+                    .map(decode_versioned::<ShareUpdateValue>)
+                    .transpose()?
+                else {
+                    return Ok(None);
+                };
+                Some(ShareRecord::Update(
+                    SharePartitionKey {
+                        group_id,
+                        topic_id,
+                        partition,
+                    },
+                    from_update(value),
+                ))
             }
             _ => None,
         })
@@ -134,37 +198,67 @@ mod tests {
 
     #[test]
     fn encoding_matches_kafka_and_round_trips() {
-        let key = SharePartitionKey { group_id: "g".to_owned(), topic_id: Uuid::from_u128(1), partition: 2 };
+        let key = SharePartitionKey {
+            group_id: "g".to_owned(),
+            topic_id: Uuid::from_u128(1),
+            partition: 2,
+        };
         let state = ShareGroupOffset {
             snapshot_epoch: 1,
             state_epoch: 2,
             leader_epoch: 3,
             start_offset: 4,
             delivery_complete_count: 5,
-            state_batches: vec![StateBatch { first_offset: 6, last_offset: 7, delivery_state: 2, delivery_count: 8 }],
+            state_batches: vec![StateBatch {
+                first_offset: 6,
+                last_offset: 7,
+                delivery_state: 2,
+                delivery_count: 8,
+            }],
             create_timestamp: 9,
             write_timestamp: 10,
         };
         let snapshot = ShareRecord::Snapshot(key.clone(), Some(state.clone()));
         let (key_bytes, value) = snapshot.encode().expect("encoded");
-        assert_eq!(hex(&key_bytes), "0000000167000000000000000000000000000000010000 0002".replace(' ', ""));
-        let value_hex = "0000000000010000000200000003000000000000000400000000000000090000 00000000000a02\
+        assert_eq!(
+            hex(&key_bytes),
+            "0000000167000000000000000000000000000000010000 0002".replace(' ', "")
+        );
+        let value_hex =
+            "0000000000010000000200000003000000000000000400000000000000090000 00000000000a02\
                          000000000000000600000000000000070200080001000400000005"
-            .replace(' ', "");
+                .replace(' ', "");
         assert_eq!(hex(value.as_ref().expect("a value")), value_hex);
-        assert_eq!(ShareRecord::decode(key_bytes.clone(), value).expect("decoded"), Some(snapshot));
+        assert_eq!(
+            ShareRecord::decode(key_bytes.clone(), value).expect("decoded"),
+            Some(snapshot)
+        );
         let tombstone = ShareRecord::Snapshot(key.clone(), None);
-        assert_eq!(ShareRecord::decode(key_bytes, None).expect("decoded"), Some(tombstone));
+        assert_eq!(
+            ShareRecord::decode(key_bytes, None).expect("decoded"),
+            Some(tombstone)
+        );
 
-        let state = ShareGroupOffset { state_epoch: 0, create_timestamp: 0, write_timestamp: 0, ..state };
+        let state = ShareGroupOffset {
+            state_epoch: 0,
+            create_timestamp: 0,
+            write_timestamp: 0,
+            ..state
+        };
         let update = ShareRecord::Update(key, state);
         let (key_bytes, value) = update.encode().expect("encoded");
-        assert_eq!(ShareRecord::decode(key_bytes, value).expect("decoded"), Some(update));
+        assert_eq!(
+            ShareRecord::decode(key_bytes, value).expect("decoded"),
+            Some(update)
+        );
     }
 
     #[test]
     fn unknown_types_and_damaged_records_do_no_harm() {
-        assert_eq!(ShareRecord::decode(Bytes::from_static(&[0, 9, 1]), None).expect("skipped"), None);
+        assert_eq!(
+            ShareRecord::decode(Bytes::from_static(&[0, 9, 1]), None).expect("skipped"),
+            None
+        );
         assert!(ShareRecord::decode(Bytes::from_static(&[0]), None).is_err());
         assert!(ShareRecord::decode(Bytes::from_static(&[0, 0, 0, 5]), None).is_err());
     }

@@ -29,10 +29,17 @@ impl TransactionShard {
             return Err(ErrorCode::ConcurrentTransactions);
         }
         check_producer(metadata, producer)?;
-        if metadata.state == TransactionState::Ongoing && partitions.is_subset(&metadata.partitions) {
+        if metadata.state == TransactionState::Ongoing && partitions.is_subset(&metadata.partitions)
+        {
             return Ok(((), Effects::default()));
         }
-        Ok(((), self.step(transactional_id, metadata.with_partitions(partitions, client_version, now.wall_ms))))
+        Ok((
+            (),
+            self.step(
+                transactional_id,
+                metadata.with_partitions(partitions, client_version, now.wall_ms),
+            ),
+        ))
     }
 
     /// Checks that the partitions are in the producer's transaction. Returns per-partition errors.
@@ -42,7 +49,12 @@ impl TransactionShard {
         producer: ProducerIdAndEpoch,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Vec<(TopicPartition, ErrorCode)> {
-        let all = |error: ErrorCode| partitions.iter().map(|partition| (partition.clone(), error)).collect();
+        let all = |error: ErrorCode| {
+            partitions
+                .iter()
+                .map(|partition| (partition.clone(), error))
+                .collect()
+        };
         let metadata = match self.find(transactional_id) {
             Ok(metadata) => metadata,
             Err(error) => return all(error),
@@ -53,12 +65,24 @@ impl TransactionShard {
         if metadata.state.is_prepared() {
             return all(ErrorCode::ConcurrentTransactions);
         }
-        let error = |partition| if metadata.partitions.contains(partition) { ErrorCode::None } else { ErrorCode::TransactionAbortable };
-        partitions.iter().map(|partition| (partition.clone(), error(partition))).collect()
+        let error = |partition| {
+            if metadata.partitions.contains(partition) {
+                ErrorCode::None
+            } else {
+                ErrorCode::TransactionAbortable
+            }
+        };
+        partitions
+            .iter()
+            .map(|partition| (partition.clone(), error(partition)))
+            .collect()
     }
 }
 
-fn check_producer(metadata: &TransactionMetadata, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
+fn check_producer(
+    metadata: &TransactionMetadata,
+    producer: ProducerIdAndEpoch,
+) -> Result<(), ErrorCode> {
     if metadata.producer_id != producer.producer_id {
         Err(ErrorCode::InvalidProducerIdMapping)
     } else if metadata.producer_epoch != producer.producer_epoch {

@@ -42,27 +42,45 @@ enum MarkerOutcome {
 fn marker_outcome(error: ErrorCode) -> MarkerOutcome {
     match error {
         // A log whose format does not support transactions needs no marker.
-        ErrorCode::None | ErrorCode::UnsupportedForMessageFormat | ErrorCode::UnsupportedVersion => MarkerOutcome::Done,
-        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => MarkerOutcome::Abandon,
+        ErrorCode::None
+        | ErrorCode::UnsupportedForMessageFormat
+        | ErrorCode::UnsupportedVersion => MarkerOutcome::Done,
+        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
+            MarkerOutcome::Abandon
+        }
         _ => MarkerOutcome::Retry,
     }
 }
 
 impl TransactionShard {
     /// Sends a prepared transaction's markers. Returns its Complete record if none are needed.
-    pub(super) fn send_markers(&mut self, now: Now, transactional_id: &str) -> Option<TransactionRecord> {
-        let metadata = self.transactions.get(transactional_id).filter(|metadata| metadata.state.is_prepared())?;
+    pub(super) fn send_markers(
+        &mut self,
+        now: Now,
+        transactional_id: &str,
+    ) -> Option<TransactionRecord> {
+        let metadata = self
+            .transactions
+            .get(transactional_id)
+            .filter(|metadata| metadata.state.is_prepared())?;
         if metadata.partitions.is_empty() {
-            self.awaiting_markers.insert(transactional_id.to_owned(), BTreeSet::new());
+            self.awaiting_markers
+                .insert(transactional_id.to_owned(), BTreeSet::new());
             return Some(self.record(transactional_id, Some(metadata.completed(now.wall_ms))));
         }
         let markers = self.markers(transactional_id, metadata, metadata.partitions.clone());
-        self.awaiting_markers.insert(transactional_id.to_owned(), markers.partitions.clone());
+        self.awaiting_markers
+            .insert(transactional_id.to_owned(), markers.partitions.clone());
         self.environment.write_markers(markers);
         None
     }
 
-    fn markers(&self, transactional_id: &str, metadata: &TransactionMetadata, partitions: BTreeSet<TopicPartition>) -> TransactionMarkers {
+    fn markers(
+        &self,
+        transactional_id: &str,
+        metadata: &TransactionMetadata,
+        partitions: BTreeSet<TopicPartition>,
+    ) -> TransactionMarkers {
         TransactionMarkers {
             transactional_id: transactional_id.to_owned(),
             marker: TransactionMarker {
@@ -84,7 +102,8 @@ impl TransactionShard {
                 continue;
             }
             if let Some(metadata) = self.transactions.get(id) {
-                self.environment.write_markers(self.markers(id, metadata, waiting.clone()));
+                self.environment
+                    .write_markers(self.markers(id, metadata, waiting.clone()));
             }
         }
     }
@@ -92,12 +111,21 @@ impl TransactionShard {
     /// Handles the results of writing transaction markers.
     pub fn markers_written(&mut self, now: Now, report: &MarkersWritten) -> Effects {
         let id = &report.transactional_id;
-        let Some(metadata) = self.transactions.get(id) else { return Effects::default() };
+        let Some(metadata) = self.transactions.get(id) else {
+            return Effects::default();
+        };
         let marker = &report.marker;
-        let producer = ProducerIdAndEpoch { producer_id: marker.producer_id, producer_epoch: marker.producer_epoch };
+        let producer = ProducerIdAndEpoch {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+        };
         // Ignore stale results from an earlier transaction or coordinator epoch.
-        let is_current = metadata.state.is_prepared() && metadata.producer() == producer && marker.coordinator_epoch == self.leader_epoch;
-        let Some(waiting) = self.awaiting_markers.get_mut(id).filter(|_| is_current) else { return Effects::default() };
+        let is_current = metadata.state.is_prepared()
+            && metadata.producer() == producer
+            && marker.coordinator_epoch == self.leader_epoch;
+        let Some(waiting) = self.awaiting_markers.get_mut(id).filter(|_| is_current) else {
+            return Effects::default();
+        };
         for (partition, error) in &report.results {
             match marker_outcome(*error) {
                 MarkerOutcome::Done => {
@@ -121,18 +149,32 @@ impl TransactionShard {
     }
 
     fn complete(&self, now: Now, transactional_id: &str) -> Effects {
-        let Some(metadata) = self.transactions.get(transactional_id) else { return Effects::default() };
+        let Some(metadata) = self.transactions.get(transactional_id) else {
+            return Effects::default();
+        };
         let effects = self.step(transactional_id, metadata.completed(now.wall_ms));
-        Effects { after_commit: Some(AfterCommit::Complete(transactional_id.to_owned())), ..effects }
+        Effects {
+            after_commit: Some(AfterCommit::Complete(transactional_id.to_owned())),
+            ..effects
+        }
     }
 
     pub(super) fn resume_later(&mut self, now: Now, transactional_id: String) {
-        self.timers.schedule(now, TimerKey::Resume(transactional_id), RESUME_BACKOFF_MS, ());
+        self.timers.schedule(
+            now,
+            TimerKey::Resume(transactional_id),
+            RESUME_BACKOFF_MS,
+            (),
+        );
     }
 
     /// Retries the completion of a prepared transaction.
     pub(super) fn resume(&mut self, now: Now, transactional_id: &str) -> Effects {
-        let Some(metadata) = self.transactions.get(transactional_id).filter(|metadata| metadata.state.is_prepared()) else {
+        let Some(metadata) = self
+            .transactions
+            .get(transactional_id)
+            .filter(|metadata| metadata.state.is_prepared())
+        else {
             return Effects::default();
         };
         match self.awaiting_markers.get(transactional_id) {
@@ -140,7 +182,11 @@ impl TransactionShard {
             None => self.step(transactional_id, metadata.clone()),
             Some(waiting) if waiting.is_empty() => self.complete(now, transactional_id),
             Some(waiting) => {
-                self.environment.write_markers(self.markers(transactional_id, metadata, waiting.clone()));
+                self.environment.write_markers(self.markers(
+                    transactional_id,
+                    metadata,
+                    waiting.clone(),
+                ));
                 Effects::default()
             }
         }

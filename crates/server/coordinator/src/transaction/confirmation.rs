@@ -36,5 +36,12 @@ pub fn confirm_leadership_on_error<T>(
         return Err(error);
     }
     let records = vec![shard.record(transactional_id, Some(metadata.clone()))];
-    Ok((Err(error), Effects { records, replay: true, ..Effects::default() }))
+    Ok((
+        Err(error),
+        Effects {
+            records,
+            replay: true,
+            ..Effects::default()
+        },
+    ))
 }

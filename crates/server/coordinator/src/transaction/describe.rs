@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::describe_transactions_response::{TopicData, TransactionState as DescribedTransaction};
+use ottla_wire::protocol::messages::describe_transactions_response::{
+    TopicData, TransactionState as DescribedTransaction,
+};
 use ottla_wire::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
 use regex::Regex;
 
@@ -26,17 +28,36 @@ pub struct TransactionFilter {
 }
 
 impl TransactionFilter {
-    fn includes(&self, transactional_id: &str, metadata: &TransactionMetadata, now_ms: i64) -> bool {
+    fn includes(
+        &self,
+        transactional_id: &str,
+        metadata: &TransactionMetadata,
+        now_ms: i64,
+    ) -> bool {
         (self.producer_ids.is_empty() || self.producer_ids.contains(&metadata.producer_id))
-            && self.states.as_ref().is_none_or(|states| states.contains(&metadata.state))
-            && (self.duration_ms < 0 || now_ms.saturating_sub(metadata.start_timestamp_ms) > self.duration_ms)
-            && self.transactional_id_pattern.as_ref().is_none_or(|pattern| pattern.is_match(transactional_id))
+            && self
+                .states
+                .as_ref()
+                .is_none_or(|states| states.contains(&metadata.state))
+            && (self.duration_ms < 0
+                || now_ms.saturating_sub(metadata.start_timestamp_ms) > self.duration_ms)
+            && self
+                .transactional_id_pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.is_match(transactional_id))
     }
 }
 
 impl TransactionShard {
-    pub fn list_transactions(&self, filter: &TransactionFilter, now_ms: i64) -> Vec<ListedTransaction> {
-        let listed = self.transactions.iter().filter(|(id, metadata)| filter.includes(id, metadata, now_ms));
+    pub fn list_transactions(
+        &self,
+        filter: &TransactionFilter,
+        now_ms: i64,
+    ) -> Vec<ListedTransaction> {
+        let listed = self
+            .transactions
+            .iter()
+            .filter(|(id, metadata)| filter.includes(id, metadata, now_ms));
         listed
             .map(|(id, metadata)| ListedTransaction {
                 transactional_id: id.clone(),
@@ -51,12 +72,23 @@ impl TransactionShard {
         let id = transactional_id.to_owned();
         let Some(metadata) = self.transactions.get(transactional_id) else {
             let error_code = ErrorCode::TransactionalIdNotFound.code();
-            return DescribedTransaction { transactional_id: id, error_code, ..DescribedTransaction::default() };
+            return DescribedTransaction {
+                transactional_id: id,
+                error_code,
+                ..DescribedTransaction::default()
+            };
         };
         // Omit partitions whose marker has already been written.
-        let partitions = self.awaiting_markers.get(transactional_id).unwrap_or(&metadata.partitions);
+        let partitions = self
+            .awaiting_markers
+            .get(transactional_id)
+            .unwrap_or(&metadata.partitions);
         let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
-        let topics = topics.map(|(topic, partitions)| TopicData { topic: topic.clone(), partitions, ..TopicData::default() });
+        let topics = topics.map(|(topic, partitions)| TopicData {
+            topic: topic.clone(),
+            partitions,
+            ..TopicData::default()
+        });
         DescribedTransaction {
             transactional_id: id,
             transaction_state: metadata.state.name().to_owned(),

@@ -17,7 +17,9 @@
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::metadata::{EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionMetadata, TransactionState};
+use super::metadata::{
+    EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionMetadata, TransactionState,
+};
 use super::{AfterCommit, Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
 use crate::timers::Now;
 
@@ -34,13 +36,19 @@ pub struct EndTransaction {
 impl TransactionShard {
     /// Commits or aborts a transaction. With transaction.version 2, returns the producer id and
     /// epoch for the next one.
-    pub fn end_transaction(&mut self, now: Now, request: &EndTransaction) -> Result<(ProducerIdAndEpoch, Effects), ErrorCode> {
+    pub fn end_transaction(
+        &mut self,
+        now: Now,
+        request: &EndTransaction,
+    ) -> Result<(ProducerIdAndEpoch, Effects), ErrorCode> {
         let metadata = self.find(&request.transactional_id)?;
         let (answer, next) = match request.client_version {
             EPOCH_BUMP_VERSION.. => self.end_with_epoch_bump(metadata, now, request)?,
             _ => end_with_same_epoch(metadata, now, request)?,
         };
-        let effects = next.map_or_else(Effects::default, |next| self.step(&request.transactional_id, next));
+        let effects = next.map_or_else(Effects::default, |next| {
+            self.step(&request.transactional_id, next)
+        });
         Ok((answer, effects))
     }
 
@@ -50,21 +58,28 @@ impl TransactionShard {
         now: Now,
         request: &EndTransaction,
     ) -> Result<(ProducerIdAndEpoch, Option<TransactionMetadata>), ErrorCode> {
-        let ProducerIdAndEpoch { producer_id, producer_epoch } = request.producer;
+        let ProducerIdAndEpoch {
+            producer_id,
+            producer_epoch,
+        } = request.producer;
         if metadata.state.is_prepared() {
             // Check the state before the producer id, which a completing transaction may be
             // rotating.
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        let asks_after_rotation =
-            metadata.previous_producer_id == producer_id && producer_epoch == i16::MAX - 1 && metadata.producer_epoch == 0;
+        let asks_after_rotation = metadata.previous_producer_id == producer_id
+            && producer_epoch == i16::MAX - 1
+            && metadata.producer_epoch == 0;
         let asks_after_bump = i32::from(metadata.producer_epoch) == i32::from(producer_epoch) + 1
             && metadata.client_transaction_version >= EPOCH_BUMP_VERSION;
         let is_retry = asks_after_rotation || asks_after_bump;
         if metadata.producer_id != producer_id && !asks_after_rotation {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
-        let is_complete = matches!(metadata.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort);
+        let is_complete = matches!(
+            metadata.state,
+            TransactionState::CompleteCommit | TransactionState::CompleteAbort
+        );
         if producer_epoch != metadata.producer_epoch && !(is_complete && is_retry) {
             return Err(ErrorCode::ProducerFenced);
         }
@@ -75,41 +90,75 @@ impl TransactionShard {
         };
         let begins_now = match metadata.state {
             TransactionState::Ongoing => false,
-            _ if is_complete && is_retry && was_decided_so => return Ok((metadata.producer(), None)),
+            _ if is_complete && is_retry && was_decided_so => {
+                return Ok((metadata.producer(), None));
+            }
             // An empty transaction cannot be committed, but a client that is unsure may abort it.
             _ if request.commit || is_retry => return Err(invalid_state_error(metadata, request)),
             _ => true,
         };
         let next_producer_id = self.producer_id_after(metadata)?;
-        let next = metadata.prepared(request.commit, request.client_version, next_producer_id, begins_now, now.wall_ms);
+        let next = metadata.prepared(
+            request.commit,
+            request.client_version,
+            next_producer_id,
+            begins_now,
+            now.wall_ms,
+        );
         Ok((next.completed(now.wall_ms).producer(), Some(next)))
     }
 
     /// Allocates a new producer id if the epoch bump would exhaust the current id's epochs.
     fn producer_id_after(&self, metadata: &TransactionMetadata) -> Result<i64, ErrorCode> {
-        if metadata.is_epoch_exhausted() { self.environment.next_producer_id() } else { Ok(NO_PRODUCER_ID) }
+        if metadata.is_epoch_exhausted() {
+            self.environment.next_producer_id()
+        } else {
+            Ok(NO_PRODUCER_ID)
+        }
     }
 
     /// Returns the metadata for a coordinator-initiated abort, which fences the producer.
-    pub(super) fn fenced(&self, metadata: &TransactionMetadata, now: Now) -> Result<TransactionMetadata, ErrorCode> {
+    pub(super) fn fenced(
+        &self,
+        metadata: &TransactionMetadata,
+        now: Now,
+    ) -> Result<TransactionMetadata, ErrorCode> {
         let version = self.environment.transaction_version();
         if version < EPOCH_BUMP_VERSION {
             return Ok(metadata.fenced_and_prepared(now.wall_ms));
         }
-        Ok(metadata.prepared(false, version, self.producer_id_after(metadata)?, false, now.wall_ms))
+        Ok(metadata.prepared(
+            false,
+            version,
+            self.producer_id_after(metadata)?,
+            false,
+            now.wall_ms,
+        ))
     }
 
     /// Records when each open transaction began on the monotonic clock. The wall clock may jump, so
     /// a record's start time is read once and its age capped at the time since the last check.
     pub(super) fn track_open_transactions(&mut self, now: Now) {
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
-        let most_ms = self.last_check_ms.map_or(i64::MAX, |last_ms| now_ms - last_ms);
-        let open = self.transactions.iter().filter(|(_, metadata)| metadata.state == TransactionState::Ongoing);
+        let most_ms = self
+            .last_check_ms
+            .map_or(i64::MAX, |last_ms| now_ms - last_ms);
+        let open = self
+            .transactions
+            .iter()
+            .filter(|(_, metadata)| metadata.state == TransactionState::Ongoing);
         let open = open.map(|(id, metadata)| {
             let start_ms = metadata.start_timestamp_ms;
             let age_ms = now.wall_ms.saturating_sub(start_ms).clamp(0, most_ms);
-            let known = self.open.get(id).filter(|(known_ms, _)| *known_ms == start_ms).copied();
-            (id.clone(), known.unwrap_or((start_ms, now_ms.saturating_sub(age_ms))))
+            let known = self
+                .open
+                .get(id)
+                .filter(|(known_ms, _)| *known_ms == start_ms)
+                .copied();
+            (
+                id.clone(),
+                known.unwrap_or((start_ms, now_ms.saturating_sub(age_ms))),
+            )
         });
         self.open = open.collect_map();
         self.last_check_ms = Some(now_ms);
@@ -124,22 +173,44 @@ impl TransactionShard {
         let timed_out = |id: &str, metadata: &TransactionMetadata| {
             metadata.state == TransactionState::Ongoing
                 && !metadata.is_two_phase_commit()
-                && self.open.get(id).is_some_and(|(_, since_ms)| since_ms.saturating_add(i64::from(metadata.timeout_ms)) < now_ms)
+                && self.open.get(id).is_some_and(|(_, since_ms)| {
+                    since_ms.saturating_add(i64::from(metadata.timeout_ms)) < now_ms
+                })
         };
-        let mut effects = Effects { replay: true, divisible: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            divisible: true,
+            ..Effects::default()
+        };
         let mut aborted = Vec::new();
-        for (id, metadata) in self.transactions.iter().filter(|(id, metadata)| timed_out(id, metadata)).take(IDS_PER_SWEEP) {
+        for (id, metadata) in self
+            .transactions
+            .iter()
+            .filter(|(id, metadata)| timed_out(id, metadata))
+            .take(IDS_PER_SWEEP)
+        {
             match self.fenced(metadata, now) {
                 Ok(next) => {
-                    tracing::info!(transactional_id = id, timeout_ms = metadata.timeout_ms, "a transaction timed out and is aborted");
+                    tracing::info!(
+                        transactional_id = id,
+                        timeout_ms = metadata.timeout_ms,
+                        "a transaction timed out and is aborted"
+                    );
                     effects.records.push(self.record(id, Some(next)));
                     aborted.push(id.clone());
                 }
-                Err(error) => tracing::warn!(transactional_id = id, %error, "a transaction that timed out cannot be aborted yet"),
+                Err(error) => {
+                    tracing::warn!(transactional_id = id, %error, "a transaction that timed out cannot be aborted yet")
+                }
             }
         }
-        let again_ms = if aborted.len() == IDS_PER_SWEEP { 0 } else { self.config.abort_timed_out_interval_ms };
-        self.timers.schedule(now, TimerKey::AbortTimedOut, again_ms, ());
+        let again_ms = if aborted.len() == IDS_PER_SWEEP {
+            0
+        } else {
+            self.config.abort_timed_out_interval_ms
+        };
+        self.timers
+            .schedule(now, TimerKey::AbortTimedOut, again_ms, ());
         effects.after_commit = (!aborted.is_empty()).then_some(AfterCommit::SendMarkers(aborted));
         effects
     }
@@ -159,18 +230,28 @@ fn end_with_same_epoch(
     }
     let none = ProducerIdAndEpoch::NONE;
     match metadata.state {
-        TransactionState::PrepareCommit | TransactionState::PrepareAbort => Err(ErrorCode::ConcurrentTransactions),
-        TransactionState::Ongoing => Ok((none, Some(metadata.prepared(request.commit, 0, NO_PRODUCER_ID, false, now.wall_ms)))),
+        TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+            Err(ErrorCode::ConcurrentTransactions)
+        }
+        TransactionState::Ongoing => Ok((
+            none,
+            Some(metadata.prepared(request.commit, 0, NO_PRODUCER_ID, false, now.wall_ms)),
+        )),
         TransactionState::CompleteCommit if request.commit => Ok((none, None)),
         TransactionState::CompleteAbort if !request.commit => Ok((none, None)),
-        TransactionState::CompleteCommit | TransactionState::CompleteAbort | TransactionState::Empty => {
-            Err(invalid_state_error(metadata, request))
-        }
+        TransactionState::CompleteCommit
+        | TransactionState::CompleteAbort
+        | TransactionState::Empty => Err(invalid_state_error(metadata, request)),
     }
 }
 
 fn invalid_state_error(metadata: &TransactionMetadata, request: &EndTransaction) -> ErrorCode {
     let (transactional_id, state) = (&request.transactional_id, metadata.state.name());
-    tracing::warn!(transactional_id, state, commit = request.commit, "EndTxn is invalid in the transaction's current state");
+    tracing::warn!(
+        transactional_id,
+        state,
+        commit = request.commit,
+        "EndTxn is invalid in the transaction's current state"
+    );
     ErrorCode::InvalidTxnState
 }

@@ -4,7 +4,10 @@
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::config::TransactionCoordinatorConfig;
-use super::metadata::{NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionMetadata, TransactionState, is_epoch_exhausted};
+use super::metadata::{
+    NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionMetadata, TransactionState,
+    is_epoch_exhausted,
+};
 use super::{Effects, TransactionShard};
 use crate::timers::Now;
 
@@ -21,7 +24,10 @@ pub struct InitProducerId {
 }
 
 /// Performs the request validation that does not depend on transaction state.
-pub fn validate_init_producer_id(config: &TransactionCoordinatorConfig, request: &InitProducerId) -> Result<(), ErrorCode> {
+pub fn validate_init_producer_id(
+    config: &TransactionCoordinatorConfig,
+    request: &InitProducerId,
+) -> Result<(), ErrorCode> {
     if request.transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -31,7 +37,9 @@ pub fn validate_init_producer_id(config: &TransactionCoordinatorConfig, request:
     if request.keep_prepared_transaction {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    if !request.enable_two_phase_commit && !(1..=config.max_timeout_ms).contains(&request.timeout_ms) {
+    if !request.enable_two_phase_commit
+        && !(1..=config.max_timeout_ms).contains(&request.timeout_ms)
+    {
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
     Ok(())
@@ -46,35 +54,58 @@ impl TransactionShard {
         request: &InitProducerId,
     ) -> Result<(Result<ProducerIdAndEpoch, ErrorCode>, Effects), ErrorCode> {
         let id = request.transactional_id.as_str();
-        let timeout_ms = if request.enable_two_phase_commit { i32::MAX } else { request.timeout_ms };
+        let timeout_ms = if request.enable_two_phase_commit {
+            i32::MAX
+        } else {
+            request.timeout_ms
+        };
         let created;
         let metadata = match self.transactions.get(id) {
             Some(metadata) => metadata,
             None => {
-                created = TransactionMetadata::new(self.environment.next_producer_id()?, timeout_ms, now.wall_ms);
+                created = TransactionMetadata::new(
+                    self.environment.next_producer_id()?,
+                    timeout_ms,
+                    now.wall_ms,
+                );
                 &created
             }
         };
         if metadata.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        if !request.expected.is_none_or(|expected| is_valid_producer_id(metadata, expected)) {
+        if !request
+            .expected
+            .is_none_or(|expected| is_valid_producer_id(metadata, expected))
+        {
             return Err(ErrorCode::ProducerFenced);
         }
         if metadata.state == TransactionState::Ongoing {
             let aborted = self.fenced(metadata, now)?;
-            return Ok((Err(ErrorCode::ConcurrentTransactions), self.step(id, aborted)));
+            return Ok((
+                Err(ErrorCode::ConcurrentTransactions),
+                self.step(id, aborted),
+            ));
         }
         let expected_epoch = request.expected.map(|expected| expected.producer_epoch);
-        let next = if metadata.is_epoch_exhausted() && expected_epoch.is_none_or(|epoch| epoch == metadata.producer_epoch) {
+        let next = if metadata.is_epoch_exhausted()
+            && expected_epoch.is_none_or(|epoch| epoch == metadata.producer_epoch)
+        {
             let producer_id = self.environment.next_producer_id()?;
-            metadata.with_new_producer_id(producer_id, timeout_ms, expected_epoch.is_some(), now.wall_ms)
+            metadata.with_new_producer_id(
+                producer_id,
+                timeout_ms,
+                expected_epoch.is_some(),
+                now.wall_ms,
+            )
         } else if metadata.is_epoch_exhausted() {
             // As in Kafka, fail if the epochs are exhausted and the producer's epoch is not the
             // latest.
             return Err(ErrorCode::UnknownServerError);
         } else {
-            metadata.with_next_epoch(timeout_ms, expected_epoch, now.wall_ms).ok_or(ErrorCode::ProducerFenced)?
+            metadata
+                .with_next_epoch(timeout_ms, expected_epoch, now.wall_ms)
+                .ok_or(ErrorCode::ProducerFenced)?
         };
         Ok((Ok(next.producer()), self.step(id, next)))
     }

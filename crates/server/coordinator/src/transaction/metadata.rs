@@ -58,7 +58,9 @@ impl TransactionState {
     }
 
     pub fn from_id(id: i8) -> Option<TransactionState> {
-        TransactionState::ALL.into_iter().find(|state| state.id() == id)
+        TransactionState::ALL
+            .into_iter()
+            .find(|state| state.id() == id)
     }
 
     /// Returns the state's name, as used in DescribeTransactions and ListTransactions.
@@ -74,12 +76,17 @@ impl TransactionState {
     }
 
     pub fn from_name(name: &str) -> Option<TransactionState> {
-        TransactionState::ALL.into_iter().find(|state| state.name() == name)
+        TransactionState::ALL
+            .into_iter()
+            .find(|state| state.name() == name)
     }
 
     /// Returns whether the state is PrepareCommit or PrepareAbort, which block other operations.
     pub fn is_prepared(self) -> bool {
-        matches!(self, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
+        matches!(
+            self,
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort
+        )
     }
 
     /// Returns whether the transactional id may expire in this state.
@@ -96,7 +103,10 @@ pub struct ProducerIdAndEpoch {
 }
 
 impl ProducerIdAndEpoch {
-    pub const NONE: ProducerIdAndEpoch = ProducerIdAndEpoch { producer_id: NO_PRODUCER_ID, producer_epoch: NO_PRODUCER_EPOCH };
+    pub const NONE: ProducerIdAndEpoch = ProducerIdAndEpoch {
+        producer_id: NO_PRODUCER_ID,
+        producer_epoch: NO_PRODUCER_EPOCH,
+    };
 }
 
 /// The coordinator's state for one transactional id.
@@ -146,7 +156,10 @@ impl TransactionMetadata {
     }
 
     pub fn producer(&self) -> ProducerIdAndEpoch {
-        ProducerIdAndEpoch { producer_id: self.producer_id, producer_epoch: self.producer_epoch }
+        ProducerIdAndEpoch {
+            producer_id: self.producer_id,
+            producer_epoch: self.producer_epoch,
+        }
     }
 
     pub fn is_epoch_exhausted(&self) -> bool {
@@ -158,18 +171,33 @@ impl TransactionMetadata {
     }
 
     fn step_to(&self, state: TransactionState) -> TransactionMetadata {
-        TransactionMetadata { state, previous_producer_id: self.producer_id, ..self.clone() }
+        TransactionMetadata {
+            state,
+            previous_producer_id: self.producer_id,
+            ..self.clone()
+        }
     }
 
     /// Bumps the epoch for InitProducerId. Returns `None` if the producer is fenced, that is, if
     /// `expected_epoch` is neither the current nor the previous epoch.
-    pub fn with_next_epoch(&self, timeout_ms: i32, expected_epoch: Option<i16>, now_ms: i64) -> Option<TransactionMetadata> {
+    pub fn with_next_epoch(
+        &self,
+        timeout_ms: i32,
+        expected_epoch: Option<i16>,
+        now_ms: i64,
+    ) -> Option<TransactionMetadata> {
         let bumped = self.producer_epoch.saturating_add(1);
         let (producer_epoch, last_producer_epoch) = match expected_epoch {
             None => (bumped, NO_PRODUCER_EPOCH),
-            Some(expected) if self.producer_epoch == NO_PRODUCER_EPOCH || expected == self.producer_epoch => (bumped, self.producer_epoch),
+            Some(expected)
+                if self.producer_epoch == NO_PRODUCER_EPOCH || expected == self.producer_epoch =>
+            {
+                (bumped, self.producer_epoch)
+            }
             // A retry: another producer's InitProducerId would have cleared the last epoch.
-            Some(expected) if expected == self.last_producer_epoch => (self.producer_epoch, self.last_producer_epoch),
+            Some(expected) if expected == self.last_producer_epoch => {
+                (self.producer_epoch, self.last_producer_epoch)
+            }
             Some(_) => return None,
         };
         Some(TransactionMetadata {
@@ -184,11 +212,21 @@ impl TransactionMetadata {
     }
 
     /// Rotates to a new producer id with epoch 0, because the epochs are exhausted.
-    pub fn with_new_producer_id(&self, producer_id: i64, timeout_ms: i32, keep_last_epoch: bool, now_ms: i64) -> TransactionMetadata {
+    pub fn with_new_producer_id(
+        &self,
+        producer_id: i64,
+        timeout_ms: i32,
+        keep_last_epoch: bool,
+        now_ms: i64,
+    ) -> TransactionMetadata {
         TransactionMetadata {
             producer_id,
             producer_epoch: 0,
-            last_producer_epoch: if keep_last_epoch { self.producer_epoch } else { NO_PRODUCER_EPOCH },
+            last_producer_epoch: if keep_last_epoch {
+                self.producer_epoch
+            } else {
+                NO_PRODUCER_EPOCH
+            },
             timeout_ms,
             partitions: BTreeSet::new(),
             start_timestamp_ms: -1,
@@ -198,11 +236,20 @@ impl TransactionMetadata {
     }
 
     /// Adds partitions to the transaction, starting it if necessary.
-    pub fn with_partitions(&self, added: &BTreeSet<TopicPartition>, client_version: i16, now_ms: i64) -> TransactionMetadata {
+    pub fn with_partitions(
+        &self,
+        added: &BTreeSet<TopicPartition>,
+        client_version: i16,
+        now_ms: i64,
+    ) -> TransactionMetadata {
         let begins = self.state != TransactionState::Ongoing;
         TransactionMetadata {
             partitions: self.partitions.union(added).cloned().collect(),
-            start_timestamp_ms: if begins { now_ms } else { self.start_timestamp_ms },
+            start_timestamp_ms: if begins {
+                now_ms
+            } else {
+                self.start_timestamp_ms
+            },
             last_update_timestamp_ms: now_ms,
             client_transaction_version: client_version,
             ..self.step_to(TransactionState::Ongoing)
@@ -212,8 +259,19 @@ impl TransactionMetadata {
     /// Transitions to PrepareCommit or PrepareAbort. `next_producer_id` takes over if the epochs
     /// are exhausted. With transaction.version 2, a producer may also end a transaction that has
     /// not begun (`begins_now`), which bumps its epoch.
-    pub fn prepared(&self, commit: bool, client_version: i16, next_producer_id: i64, begins_now: bool, now_ms: i64) -> TransactionMetadata {
-        let state = if commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
+    pub fn prepared(
+        &self,
+        commit: bool,
+        client_version: i16,
+        next_producer_id: i64,
+        begins_now: bool,
+        now_ms: i64,
+    ) -> TransactionMetadata {
+        let state = if commit {
+            TransactionState::PrepareCommit
+        } else {
+            TransactionState::PrepareAbort
+        };
         let (producer_epoch, last_producer_epoch) = match client_version {
             // The epoch can only be i16::MAX here because of an earlier bug. The abort is allowed,
             // so that the id recovers.
@@ -224,7 +282,11 @@ impl TransactionMetadata {
             producer_epoch,
             last_producer_epoch,
             next_producer_id,
-            start_timestamp_ms: if begins_now { now_ms } else { self.start_timestamp_ms },
+            start_timestamp_ms: if begins_now {
+                now_ms
+            } else {
+                self.start_timestamp_ms
+            },
             last_update_timestamp_ms: now_ms,
             client_transaction_version: client_version,
             ..self.step_to(state)
@@ -247,8 +309,13 @@ impl TransactionMetadata {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
             _ => TransactionState::CompleteAbort,
         };
-        let rotates = self.client_transaction_version >= EPOCH_BUMP_VERSION && self.next_producer_id != NO_PRODUCER_ID;
-        let (producer_id, producer_epoch) = if rotates { (self.next_producer_id, 0) } else { (self.producer_id, self.producer_epoch) };
+        let rotates = self.client_transaction_version >= EPOCH_BUMP_VERSION
+            && self.next_producer_id != NO_PRODUCER_ID;
+        let (producer_id, producer_epoch) = if rotates {
+            (self.next_producer_id, 0)
+        } else {
+            (self.producer_id, self.producer_epoch)
+        };
         TransactionMetadata {
             producer_id,
             producer_epoch,
@@ -277,13 +344,40 @@ mod tests {
 
     #[test]
     fn a_completed_transaction_moves_to_the_next_producer_id_only_with_epoch_bumps() {
-        let ongoing = TransactionMetadata { producer_epoch: i16::MAX - 1, ..TransactionMetadata::new(7, 1000, 0) };
+        let ongoing = TransactionMetadata {
+            producer_epoch: i16::MAX - 1,
+            ..TransactionMetadata::new(7, 1000, 0)
+        };
         let prepared = ongoing.prepared(true, 2, 9, false, 5);
-        assert_eq!((prepared.producer_epoch, prepared.last_producer_epoch, prepared.next_producer_id), (i16::MAX, i16::MAX - 1, 9));
+        assert_eq!(
+            (
+                prepared.producer_epoch,
+                prepared.last_producer_epoch,
+                prepared.next_producer_id
+            ),
+            (i16::MAX, i16::MAX - 1, 9)
+        );
         let completed = prepared.completed(6);
-        assert_eq!((completed.producer_id, completed.producer_epoch, completed.previous_producer_id), (9, 0, 7));
-        assert_eq!((completed.next_producer_id, completed.last_producer_epoch), (NO_PRODUCER_ID, i16::MAX - 1));
-        let completed = TransactionMetadata { client_transaction_version: 0, ..prepared }.completed(6);
-        assert_eq!((completed.producer_id, completed.producer_epoch), (7, i16::MAX));
+        assert_eq!(
+            (
+                completed.producer_id,
+                completed.producer_epoch,
+                completed.previous_producer_id
+            ),
+            (9, 0, 7)
+        );
+        assert_eq!(
+            (completed.next_producer_id, completed.last_producer_epoch),
+            (NO_PRODUCER_ID, i16::MAX - 1)
+        );
+        let completed = TransactionMetadata {
+            client_transaction_version: 0,
+            ..prepared
+        }
+        .completed(6);
+        assert_eq!(
+            (completed.producer_id, completed.producer_epoch),
+            (7, i16::MAX)
+        );
     }
 }

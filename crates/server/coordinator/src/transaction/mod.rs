@@ -115,7 +115,10 @@ pub struct TransactionShard {
 
 impl TransactionShard {
     /// Returns an empty shard.
-    pub fn new(config: TransactionCoordinatorConfig, environment: Arc<dyn Environment>) -> TransactionShard {
+    pub fn new(
+        config: TransactionCoordinatorConfig,
+        environment: Arc<dyn Environment>,
+    ) -> TransactionShard {
         TransactionShard {
             config,
             environment,
@@ -133,7 +136,9 @@ impl TransactionShard {
     }
 
     pub fn transactions(&self) -> impl Iterator<Item = (&str, &TransactionMetadata)> {
-        self.transactions.iter().map(|(id, metadata)| (id.as_str(), metadata))
+        self.transactions
+            .iter()
+            .map(|(id, metadata)| (id.as_str(), metadata))
     }
 
     /// Returns the effects that write a transactional id's new state.
@@ -142,19 +147,34 @@ impl TransactionShard {
             true => Some(AfterCommit::SendMarkers(vec![transactional_id.to_owned()])),
             false => None,
         };
-        Effects { records: vec![self.record(transactional_id, Some(metadata))], replay: true, after_commit, ..Effects::default() }
+        Effects {
+            records: vec![self.record(transactional_id, Some(metadata))],
+            replay: true,
+            after_commit,
+            ..Effects::default()
+        }
     }
 
-    fn record(&self, transactional_id: &str, metadata: Option<TransactionMetadata>) -> TransactionRecord {
+    fn record(
+        &self,
+        transactional_id: &str,
+        metadata: Option<TransactionMetadata>,
+    ) -> TransactionRecord {
         let value_version = i16::from(self.environment.transaction_version() >= 1);
-        TransactionRecord { transactional_id: transactional_id.to_owned(), metadata, value_version }
+        TransactionRecord {
+            transactional_id: transactional_id.to_owned(),
+            metadata,
+            value_version,
+        }
     }
 
     fn find(&self, transactional_id: &str) -> Result<&TransactionMetadata, ErrorCode> {
         if transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        self.transactions.get(transactional_id).ok_or(ErrorCode::InvalidProducerIdMapping)
+        self.transactions
+            .get(transactional_id)
+            .ok_or(ErrorCode::InvalidProducerIdMapping)
     }
 }
 
@@ -177,7 +197,11 @@ impl Shard for TransactionShard {
     }
 
     fn replay(&mut self, _offset: i64, record: TransactionRecord) {
-        if !record.metadata.as_ref().is_some_and(|metadata| metadata.state.is_prepared()) {
+        if !record
+            .metadata
+            .as_ref()
+            .is_some_and(|metadata| metadata.state.is_prepared())
+        {
             self.awaiting_markers.remove(&record.transactional_id);
         }
         match record.metadata {
@@ -187,22 +211,48 @@ impl Shard for TransactionShard {
     }
 
     fn load(&mut self, entry: LogEntry) {
-        let LogEntry::Record { offset, key, value, .. } = entry else { return };
+        let LogEntry::Record {
+            offset, key, value, ..
+        } = entry
+        else {
+            return;
+        };
         match TransactionRecord::decode(key, value) {
             Ok(Some(record)) => self.replay(offset, record),
-            Ok(None) => tracing::warn!(offset, "skipping a transaction log record of an unknown type or version"),
-            Err(error) => tracing::warn!(offset, %error, "skipping a transaction log record that cannot be read"),
+            Ok(None) => tracing::warn!(
+                offset,
+                "skipping a transaction log record of an unknown type or version"
+            ),
+            Err(error) => {
+                tracing::warn!(offset, %error, "skipping a transaction log record that cannot be read")
+            }
         }
     }
 
     /// Resumes the completion of prepared transactions.
     fn on_loaded(&mut self, now: Now) -> Effects {
         self.track_open_transactions(now);
-        self.timers.schedule(now, TimerKey::AbortTimedOut, self.config.abort_timed_out_interval_ms, ());
-        self.timers.schedule(now, TimerKey::RemoveExpired, self.config.remove_expired_interval_ms, ());
-        let decided = self.transactions.iter().filter(|(_, metadata)| metadata.state.is_prepared());
+        self.timers.schedule(
+            now,
+            TimerKey::AbortTimedOut,
+            self.config.abort_timed_out_interval_ms,
+            (),
+        );
+        self.timers.schedule(
+            now,
+            TimerKey::RemoveExpired,
+            self.config.remove_expired_interval_ms,
+            (),
+        );
+        let decided = self
+            .transactions
+            .iter()
+            .filter(|(_, metadata)| metadata.state.is_prepared());
         let decided: Vec<String> = decided.map(|(id, _)| id.clone()).collect();
-        Effects { after_commit: (!decided.is_empty()).then_some(AfterCommit::SendMarkers(decided)), ..Effects::default() }
+        Effects {
+            after_commit: (!decided.is_empty()).then_some(AfterCommit::SendMarkers(decided)),
+            ..Effects::default()
+        }
     }
 
     fn on_unloaded(&mut self, _now: Now) -> Effects {
@@ -224,7 +274,12 @@ impl Shard for TransactionShard {
         })
     }
 
-    fn committed(&mut self, after: AfterCommit, result: Result<(), ErrorCode>, now: Now) -> Effects {
+    fn committed(
+        &mut self,
+        after: AfterCommit,
+        result: Result<(), ErrorCode>,
+        now: Now,
+    ) -> Effects {
         match (after, result) {
             (AfterCommit::SendMarkers(ids), Ok(())) => {
                 let mut effects = Effects::default();
@@ -239,7 +294,10 @@ impl Shard for TransactionShard {
                     [record] => Some(AfterCommit::Complete(record.transactional_id.clone())),
                     // Each transaction is checked again later, in case this append fails.
                     records => {
-                        let ids: Vec<String> = records.iter().map(|record| record.transactional_id.clone()).collect();
+                        let ids: Vec<String> = records
+                            .iter()
+                            .map(|record| record.transactional_id.clone())
+                            .collect();
                         ids.into_iter().for_each(|id| self.resume_later(now, id));
                         None
                     }
@@ -247,7 +305,8 @@ impl Shard for TransactionShard {
                 effects
             }
             (AfterCommit::SendMarkers(ids), Err(error)) => {
-                tracing::warn!(%error, "failed to confirm that the outcome of {} transactions was persisted", ids.len());
+                tracing::warn!(%error, "failed to confirm that the outcome of {} transactions was \
+                                        persisted", ids.len());
                 ids.into_iter().for_each(|id| self.resume_later(now, id));
                 Effects::default()
             }

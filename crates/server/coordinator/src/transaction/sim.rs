@@ -39,7 +39,11 @@ struct KnownProducer {
 
 impl Default for KnownProducer {
     fn default() -> KnownProducer {
-        KnownProducer { epoch: -1, coordinator_epoch: -1, open_since: None }
+        KnownProducer {
+            epoch: -1,
+            coordinator_epoch: -1,
+            open_since: None,
+        }
     }
 }
 
@@ -71,31 +75,55 @@ struct PartitionLog {
 impl PartitionLog {
     fn check_epoch(&self, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         let known = self.producers.get(&producer.producer_id);
-        if known.is_some_and(|it| producer.producer_epoch < it.epoch) { Err(ErrorCode::InvalidProducerEpoch) } else { Ok(()) }
+        if known.is_some_and(|it| producer.producer_epoch < it.epoch) {
+            Err(ErrorCode::InvalidProducerEpoch)
+        } else {
+            Ok(())
+        }
     }
 
     fn is_open(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.producers.get(&producer.producer_id).is_some_and(|it| it.open_since.is_some() && it.epoch == producer.producer_epoch)
+        self.producers
+            .get(&producer.producer_id)
+            .is_some_and(|it| it.open_since.is_some() && it.epoch == producer.producer_epoch)
     }
 
-    fn begin_verification(&mut self, producer: ProducerIdAndEpoch, bumps_epoch: bool) -> Result<Option<u64>, ErrorCode> {
+    fn begin_verification(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        bumps_epoch: bool,
+    ) -> Result<Option<u64>, ErrorCode> {
         self.check_epoch(producer)?;
         if self.is_open(producer) {
             return Ok(None);
         }
-        if let Some(guard) = self.guards.get(&producer.producer_id).filter(|it| producer.producer_epoch <= it.epoch) {
+        if let Some(guard) = self
+            .guards
+            .get(&producer.producer_id)
+            .filter(|it| producer.producer_epoch <= it.epoch)
+        {
             return Ok(Some(guard.number));
         }
         self.guards_given += 1;
-        let guard = VerificationGuard { number: self.guards_given, bumps_epoch, epoch: producer.producer_epoch };
+        let guard = VerificationGuard {
+            number: self.guards_given,
+            bumps_epoch,
+            epoch: producer.producer_epoch,
+        };
         self.guards.insert(producer.producer_id, guard);
         Ok(Some(guard.number))
     }
 
-    fn append(&mut self, producer: ProducerIdAndEpoch, guard: Option<u64>, transaction: u64) -> Result<(), ErrorCode> {
+    fn append(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        guard: Option<u64>,
+        transaction: u64,
+    ) -> Result<(), ErrorCode> {
         self.check_epoch(producer)?;
         let producer_id = producer.producer_id;
-        let is_verified = guard.is_some() && self.guards.get(&producer_id).map(|it| it.number) == guard;
+        let is_verified =
+            guard.is_some() && self.guards.get(&producer_id).map(|it| it.number) == guard;
         if !self.is_open(producer) && !is_verified {
             return Err(ErrorCode::InvalidTxnState);
         }
@@ -103,14 +131,19 @@ impl PartitionLog {
         known.epoch = producer.producer_epoch;
         known.open_since.get_or_insert(self.entries.len());
         self.guards.remove(&producer_id);
-        self.entries.push(Entry::Data { producer_id, transaction });
+        self.entries.push(Entry::Data {
+            producer_id,
+            transaction,
+        });
         Ok(())
     }
 
     fn write_marker(&mut self, marker: &TransactionMarker) -> Result<(), ErrorCode> {
         let producer_id = marker.producer_id;
         let known = self.producers.entry(producer_id).or_default();
-        let is_late = marker.transaction_version >= 2 && marker.producer_epoch == known.epoch && known.open_since.is_some();
+        let is_late = marker.transaction_version >= 2
+            && marker.producer_epoch == known.epoch
+            && known.open_since.is_some();
         if marker.producer_epoch < known.epoch || (is_late && known.epoch != i16::MAX) {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
@@ -118,18 +151,37 @@ impl PartitionLog {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
         if let Some(first_offset) = known.open_since.filter(|_| !marker.commit) {
-            self.aborted.push(AbortedTransaction { producer_id, first_offset, marker_offset: self.entries.len() });
+            self.aborted.push(AbortedTransaction {
+                producer_id,
+                first_offset,
+                marker_offset: self.entries.len(),
+            });
         }
-        *known = KnownProducer { epoch: marker.producer_epoch, coordinator_epoch: marker.coordinator_epoch, open_since: None };
-        if self.guards.get(&producer_id).is_some_and(|it| !it.bumps_epoch || it.epoch != marker.producer_epoch) {
+        *known = KnownProducer {
+            epoch: marker.producer_epoch,
+            coordinator_epoch: marker.coordinator_epoch,
+            open_since: None,
+        };
+        if self
+            .guards
+            .get(&producer_id)
+            .is_some_and(|it| !it.bumps_epoch || it.epoch != marker.producer_epoch)
+        {
             self.guards.remove(&producer_id);
         }
-        self.entries.push(Entry::Marker { producer_id, commit: marker.commit });
+        self.entries.push(Entry::Marker {
+            producer_id,
+            commit: marker.commit,
+        });
         Ok(())
     }
 
     fn last_stable_offset(&self) -> usize {
-        self.producers.values().filter_map(|it| it.open_since).min().unwrap_or(self.entries.len())
+        self.producers
+            .values()
+            .filter_map(|it| it.open_since)
+            .min()
+            .unwrap_or(self.entries.len())
     }
 
     /// Returns whether each transaction with data here committed; `None` without a marker.
@@ -137,14 +189,25 @@ impl PartitionLog {
         let mut outcomes: Vec<(i64, u64, Option<bool>)> = Vec::new();
         for entry in &self.entries {
             match *entry {
-                Entry::Data { producer_id, transaction } => outcomes.push((producer_id, transaction, None)),
-                Entry::Marker { producer_id, commit } => {
-                    let open = outcomes.iter_mut().filter(|(id, _, outcome)| *id == producer_id && outcome.is_none());
+                Entry::Data {
+                    producer_id,
+                    transaction,
+                } => outcomes.push((producer_id, transaction, None)),
+                Entry::Marker {
+                    producer_id,
+                    commit,
+                } => {
+                    let open = outcomes
+                        .iter_mut()
+                        .filter(|(id, _, outcome)| *id == producer_id && outcome.is_none());
                     open.for_each(|(_, _, outcome)| *outcome = Some(commit));
                 }
             }
         }
-        outcomes.into_iter().map(|(_, transaction, outcome)| (transaction, outcome)).collect()
+        outcomes
+            .into_iter()
+            .map(|(_, transaction, outcome)| (transaction, outcome))
+            .collect()
     }
 }
 
@@ -159,7 +222,11 @@ struct Reader {
 impl Reader {
     fn fetch(&mut self, log: &PartitionLog, max: usize) {
         let end = log.last_stable_offset().min(self.position + max);
-        let mut aborted: Vec<_> = log.aborted.iter().filter(|it| it.marker_offset >= self.position && it.first_offset < end).collect();
+        let mut aborted: Vec<_> = log
+            .aborted
+            .iter()
+            .filter(|it| it.marker_offset >= self.position && it.first_offset < end)
+            .collect();
         aborted.shared_sort_by_key(|it| std::cmp::Reverse(it.first_offset));
         let mut aborting = BTreeSet::new();
         for offset in self.position..end {
@@ -167,8 +234,14 @@ impl Reader {
                 aborting.insert(begun.producer_id);
             }
             match log.entries[offset] {
-                Entry::Data { producer_id, transaction } if !aborting.contains(&producer_id) => self.read.push(transaction),
-                Entry::Marker { producer_id, commit: false } => drop(aborting.remove(&producer_id)),
+                Entry::Data {
+                    producer_id,
+                    transaction,
+                } if !aborting.contains(&producer_id) => self.read.push(transaction),
+                Entry::Marker {
+                    producer_id,
+                    commit: false,
+                } => drop(aborting.remove(&producer_id)),
                 _ => {}
             }
         }
@@ -180,8 +253,15 @@ impl Reader {
 enum ProducerState {
     Initializing,
     Idle,
-    Writing { transaction: u64, added: BTreeSet<TopicPartition>, has_failed: bool },
-    Ending { transaction: u64, commit: bool },
+    Writing {
+        transaction: u64,
+        added: BTreeSet<TopicPartition>,
+        has_failed: bool,
+    },
+    Ending {
+        transaction: u64,
+        commit: bool,
+    },
 }
 
 /// The coordinator's response to a producer.
@@ -262,14 +342,26 @@ impl Sim {
                     producer_epoch: i16::MAX - 1 - random.below(6) as i16,
                     ..TransactionMetadata::new(50 + n, 60_000, h.now.wall_ms)
                 };
-                let record = TransactionRecord { transactional_id: format!("id{n}"), metadata: Some(metadata), value_version: 1 };
-                h.apply(Effects { records: vec![record], replay: true, ..Effects::default() });
+                let record = TransactionRecord {
+                    transactional_id: format!("id{n}"),
+                    metadata: Some(metadata),
+                    value_version: 1,
+                };
+                h.apply(Effects {
+                    records: vec![record],
+                    replay: true,
+                    ..Effects::default()
+                });
             }
         }
         let producers = (0..PRODUCERS).map(|n| Producer {
             // Each id has two producers, which fence each other.
             transactional_id: format!("id{}", n / 2),
-            version: if level == 2 && !random.one_in(4) { 2 } else { 0 },
+            version: if level == 2 && !random.one_in(4) {
+                2
+            } else {
+                0
+            },
             incarnation: n as u64,
             identity: None,
             doing: ProducerState::Initializing,
@@ -281,8 +373,12 @@ impl Sim {
             random,
             h,
             level,
-            logs: (0..PARTITIONS).map(|n| (partition(n), PartitionLog::default())).collect(),
-            readers: (0..PARTITIONS).map(|n| (partition(n), Reader::default())).collect(),
+            logs: (0..PARTITIONS)
+                .map(|n| (partition(n), PartitionLog::default()))
+                .collect(),
+            readers: (0..PARTITIONS)
+                .map(|n| (partition(n), Reader::default()))
+                .collect(),
             writes: Vec::new(),
             held: Vec::new(),
             markers: Vec::new(),
@@ -304,16 +400,28 @@ impl Sim {
         match self.random.below(66) {
             0 => self.crash_coordinator(),
             60.. => {
-                let (at, max) = (partition(self.random.below(PARTITIONS)), 1 + self.random.below(6) as usize);
+                let (at, max) = (
+                    partition(self.random.below(PARTITIONS)),
+                    1 + self.random.below(6) as usize,
+                );
                 self.fetch(&at, max);
             }
             1 => self.h.held = Some(self.h.held.take().unwrap_or_default()),
             2..=4 => self.release(),
-            5 => self.h.refuse = if self.h.refuse.is_some() { None } else { Some(ErrorCode::NotEnoughReplicas) },
+            5 => {
+                self.h.refuse = if self.h.refuse.is_some() {
+                    None
+                } else {
+                    Some(ErrorCode::NotEnoughReplicas)
+                }
+            }
             6 => self.h.refuse = None,
             7 => {
                 let is_out = self.random.one_in(4);
-                self.h.environment.is_out_of_ids.store(is_out, Ordering::Relaxed);
+                self.h
+                    .environment
+                    .is_out_of_ids
+                    .store(is_out, Ordering::Relaxed);
             }
             8 if self.random.one_in(3) => {
                 let at = self.random.below(PRODUCERS as u64) as usize;
@@ -345,7 +453,10 @@ impl Sim {
     }
 
     fn fetch(&mut self, partition: &TopicPartition, max: usize) {
-        let (Some(reader), Some(log)) = (self.readers.get_mut(partition), self.logs.get(partition)) else { return };
+        let (Some(reader), Some(log)) = (self.readers.get_mut(partition), self.logs.get(partition))
+        else {
+            return;
+        };
         reader.fetch(log, max);
     }
 
@@ -353,16 +464,30 @@ impl Sim {
     fn take_decided_markers(&self) -> Vec<TransactionMarkers> {
         let taken = self.h.take_markers();
         for markers in &taken {
-            let decided = self.h.log[..self.h.committed].iter().rev().any(|(key, value)| {
-                let record = TransactionRecord::decode(key.clone(), value.clone()).expect("readable").expect("of a known type");
-                let state = if markers.marker.commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
-                record.transactional_id == markers.transactional_id
-                    && record.metadata.is_some_and(|it| {
-                        it.state == state
-                            && (it.producer_id, it.producer_epoch) == (markers.marker.producer_id, markers.marker.producer_epoch)
-                    })
-            });
-            assert!(decided, "seed {}: {markers:?} without a committed decision", self.seed);
+            let decided = self.h.log[..self.h.committed]
+                .iter()
+                .rev()
+                .any(|(key, value)| {
+                    let record = TransactionRecord::decode(key.clone(), value.clone())
+                        .expect("readable")
+                        .expect("of a known type");
+                    let state = if markers.marker.commit {
+                        TransactionState::PrepareCommit
+                    } else {
+                        TransactionState::PrepareAbort
+                    };
+                    record.transactional_id == markers.transactional_id
+                        && record.metadata.is_some_and(|it| {
+                            it.state == state
+                                && (it.producer_id, it.producer_epoch)
+                                    == (markers.marker.producer_id, markers.marker.producer_epoch)
+                        })
+                });
+            assert!(
+                decided,
+                "seed {}: {markers:?} without a committed decision",
+                self.seed
+            );
         }
         taken
     }
@@ -370,7 +495,9 @@ impl Sim {
     fn crash_coordinator(&mut self) {
         self.check();
         // Uncommitted records may be lost in the crash.
-        let lost = self.random.below((self.h.log.len() - self.h.committed) as u64 + 1) as usize;
+        let lost = self
+            .random
+            .below((self.h.log.len() - self.h.committed) as u64 + 1) as usize;
         self.h.log.truncate(self.h.log.len() - lost);
         for (at, incarnation, _) in std::mem::take(&mut self.held) {
             if self.producers[at].incarnation == incarnation {
@@ -381,10 +508,18 @@ impl Sim {
     }
 
     fn release(&mut self) {
-        let result = if self.random.one_in(5) { Err(ErrorCode::RequestTimedOut) } else { Ok(()) };
+        let result = if self.random.one_in(5) {
+            Err(ErrorCode::RequestTimedOut)
+        } else {
+            Ok(())
+        };
         self.h.release(result);
         for (at, incarnation, answer) in std::mem::take(&mut self.held) {
-            let answer = if result.is_ok() { answer } else { Response::Again };
+            let answer = if result.is_ok() {
+                answer
+            } else {
+                Response::Again
+            };
             self.answer(at, incarnation, answer);
         }
     }
@@ -411,31 +546,57 @@ impl Sim {
                     expected,
                 };
                 match self.h.shard.init_producer_id(self.h.now, &request) {
-                    Ok((Ok(identity), effects)) => self.reply(at, Response::Identity(identity), effects),
+                    Ok((Ok(identity), effects)) => {
+                        self.reply(at, Response::Identity(identity), effects)
+                    }
                     Ok((Err(_), effects)) => self.reply(at, Response::Again, effects),
                     Err(error) => self.reply_error(at, error),
                 }
             }
             (ProducerState::Idle, Some(_)) => {
                 let transaction = self.number();
-                self.producers[at].doing = ProducerState::Writing { transaction, added: BTreeSet::new(), has_failed: false };
+                self.producers[at].doing = ProducerState::Writing {
+                    transaction,
+                    added: BTreeSet::new(),
+                    has_failed: false,
+                };
             }
-            (ProducerState::Writing { transaction, added, has_failed }, Some(identity)) => {
+            (
+                ProducerState::Writing {
+                    transaction,
+                    added,
+                    has_failed,
+                },
+                Some(identity),
+            ) => {
                 let target = partition(self.random.below(PARTITIONS));
                 let wrote = self.written.contains_key(&transaction);
-                let is_pending = self.writes.iter().any(|write| write.transaction == transaction);
+                let is_pending = self
+                    .writes
+                    .iter()
+                    .any(|write| write.transaction == transaction);
                 // Rarely write while a batch is in flight, or transactions would never get to
                 // commit.
                 let writes_more = !is_pending || self.random.one_in(6);
                 match self.random.below(9) {
                     0 | 1 if producer.version == 0 && !added.contains(&target) => {
                         let wanted: BTreeSet<_> = [target].into();
-                        match self.h.shard.add_partitions(self.h.now, &producer.transactional_id, identity, &wanted, 0) {
+                        match self.h.shard.add_partitions(
+                            self.h.now,
+                            &producer.transactional_id,
+                            identity,
+                            &wanted,
+                            0,
+                        ) {
                             Ok(((), effects)) => self.reply(at, Response::Added(wanted), effects),
                             Err(error) => self.reply_error(at, error),
                         }
                     }
-                    0..=3 if !has_failed && writes_more && (producer.version == 2 || added.contains(&target)) => {
+                    0..=3
+                        if !has_failed
+                            && writes_more
+                            && (producer.version == 2 || added.contains(&target)) =>
+                    {
                         self.writes.push(InFlightWrite {
                             at,
                             incarnation: producer.incarnation,
@@ -445,12 +606,25 @@ impl Sim {
                             stage: WriteStage::New,
                         })
                     }
-                    4..=7 if !has_failed && !is_pending && wrote && (producer.version == 2 || !added.is_empty()) => {
-                        self.producers[at].doing = ProducerState::Ending { transaction, commit: true };
+                    4..=7
+                        if !has_failed
+                            && !is_pending
+                            && wrote
+                            && (producer.version == 2 || !added.is_empty()) =>
+                    {
+                        self.producers[at].doing = ProducerState::Ending {
+                            transaction,
+                            commit: true,
+                        };
                     }
                     // An abort does not wait for in-flight batches.
-                    8 if (wrote || self.random.one_in(4)) && (producer.version == 2 || !added.is_empty()) => {
-                        self.producers[at].doing = ProducerState::Ending { transaction, commit: false };
+                    8 if (wrote || self.random.one_in(4))
+                        && (producer.version == 2 || !added.is_empty()) =>
+                    {
+                        self.producers[at].doing = ProducerState::Ending {
+                            transaction,
+                            commit: false,
+                        };
                     }
                     _ => {}
                 }
@@ -484,8 +658,15 @@ impl Sim {
     }
 
     fn reply_error(&mut self, at: usize, error: ErrorCode) {
-        let may_ask_again = matches!(error, ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress);
-        let answer = if may_ask_again { Response::Again } else { Response::Failed };
+        let may_ask_again = matches!(
+            error,
+            ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress
+        );
+        let answer = if may_ask_again {
+            Response::Again
+        } else {
+            Response::Failed
+        };
         self.answer(at, self.producers[at].incarnation, answer);
     }
 
@@ -494,9 +675,14 @@ impl Sim {
         let producer = &mut self.producers[at];
         if let Response::Identity(identity) = answer {
             // This incarnation now owns the transactional id, even if the response is lost.
-            self.owners.insert(producer.transactional_id.clone(), incarnation);
+            self.owners
+                .insert(producer.transactional_id.clone(), incarnation);
             let before = self.given.insert(identity, incarnation);
-            assert!(before.is_none_or(|it| it == incarnation), "seed {}: {identity:?} was allocated twice", self.seed);
+            assert!(
+                before.is_none_or(|it| it == incarnation),
+                "seed {}: {identity:?} was allocated twice",
+                self.seed
+            );
         }
         if producer.incarnation != incarnation {
             return;
@@ -510,8 +696,16 @@ impl Sim {
                 producer.identity = Some(identity);
                 producer.doing = ProducerState::Idle;
             }
-            (Response::Added(partitions), ProducerState::Writing { added, .. }) => added.extend(partitions),
-            (Response::Ended(next), ProducerState::Ending { transaction, commit }) => {
+            (Response::Added(partitions), ProducerState::Writing { added, .. }) => {
+                added.extend(partitions)
+            }
+            (
+                Response::Ended(next),
+                ProducerState::Ending {
+                    transaction,
+                    commit,
+                },
+            ) => {
                 self.told.insert(*transaction, *commit);
                 if producer.version == 2 {
                     producer.identity = Some(next);
@@ -539,7 +733,10 @@ impl Sim {
         let mut write = self.writes.swap_remove(n);
         let producer = &self.producers[write.at];
         let (version, transactional_id) = (producer.version, producer.transactional_id.clone());
-        let log = self.logs.get_mut(&write.partition).expect("every partition has a log");
+        let log = self
+            .logs
+            .get_mut(&write.partition)
+            .expect("every partition has a log");
         match write.stage {
             WriteStage::New => match log.begin_verification(write.identity, version == 2) {
                 Ok(None) => write.stage = WriteStage::Verified(None),
@@ -549,14 +746,24 @@ impl Sim {
             WriteStage::Verifying(guard) => {
                 let wanted: BTreeSet<_> = [write.partition.clone()].into();
                 let is_verified = if version == 2 {
-                    match self.h.shard.add_partitions(self.h.now, &transactional_id, write.identity, &wanted, 2) {
+                    match self.h.shard.add_partitions(
+                        self.h.now,
+                        &transactional_id,
+                        write.identity,
+                        &wanted,
+                        2,
+                    ) {
                         // While commits are delayed, the broker's request would time out.
                         Ok(((), effects)) => self.h.apply(effects) == AppendResult::Committed,
                         Err(_) => false,
                     }
                 } else {
-                    let verified = self.h.shard.verify_partitions(&transactional_id, write.identity, &wanted);
-                    self.h.held.is_none() && verified.iter().all(|(_, error)| *error == ErrorCode::None)
+                    let verified =
+                        self.h
+                            .shard
+                            .verify_partitions(&transactional_id, write.identity, &wanted);
+                    self.h.held.is_none()
+                        && verified.iter().all(|(_, error)| *error == ErrorCode::None)
                 };
                 if !is_verified {
                     return self.write_failed(&write);
@@ -564,17 +771,28 @@ impl Sim {
                 write.stage = WriteStage::Verified(guard);
             }
             WriteStage::Verified(guard) => {
-                if log.append(write.identity, guard, write.transaction).is_err() {
+                if log
+                    .append(write.identity, guard, write.transaction)
+                    .is_err()
+                {
                     return self.write_failed(&write);
                 }
                 // Fencing invariant: no producer writes after its successor is initialized.
                 let owner = self.owners.get(&transactional_id);
-                assert_eq!(owner, Some(&write.incarnation), "seed {}: a zombie has written {write:?}", self.seed);
+                assert_eq!(
+                    owner,
+                    Some(&write.incarnation),
+                    "seed {}: a zombie has written {write:?}",
+                    self.seed
+                );
                 if self.random.one_in(30) {
                     // The response gets lost.
                     return self.write_failed(&write);
                 }
-                self.written.entry(write.transaction).or_default().insert(write.partition);
+                self.written
+                    .entry(write.transaction)
+                    .or_default()
+                    .insert(write.partition);
                 return;
             }
         }
@@ -583,7 +801,11 @@ impl Sim {
 
     fn write_failed(&mut self, write: &InFlightWrite) {
         let producer = &mut self.producers[write.at];
-        if let ProducerState::Writing { transaction, has_failed, .. } = &mut producer.doing
+        if let ProducerState::Writing {
+            transaction,
+            has_failed,
+            ..
+        } = &mut producer.doing
             && *transaction == write.transaction
         {
             *has_failed = true;
@@ -596,10 +818,17 @@ impl Sim {
             return;
         }
         let n = self.random.below(self.markers.len() as u64) as usize;
-        let TransactionMarkers { transactional_id, marker, partitions } = self.markers.swap_remove(n);
+        let TransactionMarkers {
+            transactional_id,
+            marker,
+            partitions,
+        } = self.markers.swap_remove(n);
         let mut results = Vec::new();
         for partition in partitions {
-            let log = self.logs.get_mut(&partition).expect("every partition has a log");
+            let log = self
+                .logs
+                .get_mut(&partition)
+                .expect("every partition has a log");
             let error = match self.random.below(12) {
                 0 => ErrorCode::NotLeaderOrFollower,
                 1 => {
@@ -610,7 +839,14 @@ impl Sim {
             };
             results.push((partition, error));
         }
-        let effects = self.h.shard.markers_written(self.h.now, &MarkersWritten { transactional_id, marker, results });
+        let effects = self.h.shard.markers_written(
+            self.h.now,
+            &MarkersWritten {
+                transactional_id,
+                marker,
+                results,
+            },
+        );
         self.h.apply(effects);
     }
 
@@ -628,7 +864,11 @@ impl Sim {
             for (transaction, outcome) in log.outcomes() {
                 let Some(outcome) = outcome else { continue };
                 let known = *outcomes.entry(transaction).or_insert(outcome);
-                assert_eq!(known, outcome, "seed {}: transaction {transaction} has another outcome in {partition}", self.seed);
+                assert_eq!(
+                    known, outcome,
+                    "seed {}: transaction {transaction} has another outcome in {partition}",
+                    self.seed
+                );
             }
         }
         outcomes
@@ -637,14 +877,25 @@ impl Sim {
     fn acknowledged_outcomes_match_markers(&self, outcomes: &BTreeMap<u64, bool>) {
         for (transaction, told) in &self.told {
             let outcome = outcomes.get(transaction).unwrap_or(told);
-            assert_eq!(told, outcome, "seed {}: transaction {transaction} did not end as acknowledged", self.seed);
+            assert_eq!(
+                told, outcome,
+                "seed {}: transaction {transaction} did not end as acknowledged",
+                self.seed
+            );
         }
     }
 
     fn readers_get_only_what_is_committed(&self, outcomes: &BTreeMap<u64, bool>) {
         for (partition, reader) in &self.readers {
-            let wrong = reader.read.iter().find(|transaction| outcomes.get(transaction) != Some(&true));
-            assert_eq!(wrong, None, "seed {}: a consumer of {partition} read uncommitted records", self.seed);
+            let wrong = reader
+                .read
+                .iter()
+                .find(|transaction| outcomes.get(transaction) != Some(&true));
+            assert_eq!(
+                wrong, None,
+                "seed {}: a consumer of {partition} read uncommitted records",
+                self.seed
+            );
         }
     }
 
@@ -654,14 +905,25 @@ impl Sim {
             self.fetch(&partition(n), usize::MAX / 2);
         }
         for (partition, reader) in &self.readers {
-            let committed = self.logs[partition].outcomes().into_iter().filter(|(_, outcome)| *outcome == Some(true));
+            let committed = self.logs[partition]
+                .outcomes()
+                .into_iter()
+                .filter(|(_, outcome)| *outcome == Some(true));
             let committed: Vec<u64> = committed.map(|(transaction, _)| transaction).collect();
-            assert_eq!(reader.read, committed, "seed {}: the consumer of {partition} read the wrong records", self.seed);
+            assert_eq!(
+                reader.read, committed,
+                "seed {}: the consumer of {partition} read the wrong records",
+                self.seed
+            );
         }
         for (transaction, _) in self.told.iter().filter(|(_, commit)| **commit) {
             for partition in self.written.get(transaction).into_iter().flatten() {
                 let is_read = self.readers[partition].read.contains(transaction);
-                assert!(is_read, "seed {}: transaction {transaction} is missing from {partition}", self.seed);
+                assert!(
+                    is_read,
+                    "seed {}: transaction {transaction} is missing from {partition}",
+                    self.seed
+                );
             }
         }
     }
@@ -669,45 +931,97 @@ impl Sim {
     /// Invariant: replaying the log reproduces the live state, except for `last_producer_epoch`.
     fn replay_equals_live(&self) {
         let forget = |shard: &TransactionShard| -> Vec<(String, TransactionMetadata)> {
-            let transactions =
-                shard.transactions().map(|(id, it)| (id.to_owned(), TransactionMetadata { last_producer_epoch: -1, ..it.clone() }));
+            let transactions = shard.transactions().map(|(id, it)| {
+                (
+                    id.to_owned(),
+                    TransactionMetadata {
+                        last_producer_epoch: -1,
+                        ..it.clone()
+                    },
+                )
+            });
             transactions
                 .map(|(id, it)| match self.level {
                     // Version 0 records do not store these fields.
-                    0 => (id, TransactionMetadata { previous_producer_id: -1, next_producer_id: -1, client_transaction_version: 0, ..it }),
+                    0 => (
+                        id,
+                        TransactionMetadata {
+                            previous_producer_id: -1,
+                            next_producer_id: -1,
+                            client_transaction_version: 0,
+                            ..it
+                        },
+                    ),
                     _ => (id, it),
                 })
                 .collect()
         };
-        assert_eq!(forget(&self.h.shard), forget(&self.h.loaded()), "seed {}", self.seed);
+        assert_eq!(
+            forget(&self.h.shard),
+            forget(&self.h.loaded()),
+            "seed {}",
+            self.seed
+        );
     }
 
     /// Without further failures and new transactions, every open transaction ends.
     fn every_transaction_ends(&mut self) {
         self.writes.clear();
         self.h.refuse = None;
-        self.h.environment.is_out_of_ids.store(false, Ordering::Relaxed);
+        self.h
+            .environment
+            .is_out_of_ids
+            .store(false, Ordering::Relaxed);
         self.h.release(Ok(()));
         for _ in 0..200 {
             self.h.advance(1_000);
             self.markers.extend(self.take_decided_markers());
-            for TransactionMarkers { transactional_id, marker, partitions } in std::mem::take(&mut self.markers) {
+            for TransactionMarkers {
+                transactional_id,
+                marker,
+                partitions,
+            } in std::mem::take(&mut self.markers)
+            {
                 let mut results = Vec::new();
                 for partition in partitions {
-                    let log = self.logs.get_mut(&partition).expect("every partition has a log");
-                    results.push((partition, log.write_marker(&marker).err().unwrap_or(ErrorCode::None)));
+                    let log = self
+                        .logs
+                        .get_mut(&partition)
+                        .expect("every partition has a log");
+                    results.push((
+                        partition,
+                        log.write_marker(&marker).err().unwrap_or(ErrorCode::None),
+                    ));
                 }
-                let effects = self.h.shard.markers_written(self.h.now, &MarkersWritten { transactional_id, marker, results });
+                let effects = self.h.shard.markers_written(
+                    self.h.now,
+                    &MarkersWritten {
+                        transactional_id,
+                        marker,
+                        results,
+                    },
+                );
                 self.h.apply(effects);
             }
         }
         self.check();
         for (id, metadata) in self.h.shard.transactions() {
-            assert!(metadata.state.is_expiration_allowed(), "seed {}: transaction {id} never completed: {metadata:?}", self.seed);
+            assert!(
+                metadata.state.is_expiration_allowed(),
+                "seed {}: transaction {id} never completed: {metadata:?}",
+                self.seed
+            );
         }
         for (partition, log) in &self.logs {
-            let open = log.outcomes().into_iter().find(|(_, outcome)| outcome.is_none());
-            assert_eq!(open, None, "seed {}: {partition} has a hanging transaction", self.seed);
+            let open = log
+                .outcomes()
+                .into_iter()
+                .find(|(_, outcome)| outcome.is_none());
+            assert_eq!(
+                open, None,
+                "seed {}: {partition} has a hanging transaction",
+                self.seed
+            );
         }
         self.every_reader_gets_all_of_a_transaction_or_nothing();
     }
@@ -722,12 +1036,19 @@ fn random_histories_hold_every_invariant() {
         for _ in 0..STEPS {
             sim.step();
         }
-        read += sim.readers.values().map(|reader| reader.read.len()).sum::<usize>();
+        read += sim
+            .readers
+            .values()
+            .map(|reader| reader.read.len())
+            .sum::<usize>();
         sim.every_transaction_ends();
         committed += sim.told.values().filter(|commit| **commit).count();
         aborted += sim.told.values().filter(|commit| !**commit).count();
     });
     // Check that the random runs covered enough commits, aborts and reads.
     let least = committed.min(aborted).min(read);
-    assert!(!is_usual || least > 100, "{committed} committed, {aborted} aborted, {read} read in between");
+    assert!(
+        !is_usual || least > 100,
+        "{committed} committed, {aborted} aborted, {read} read in between"
+    );
 }

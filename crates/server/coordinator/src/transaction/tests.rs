@@ -72,7 +72,10 @@ impl Harness {
             shard: TransactionShard::new(config.clone(), Arc::clone(&environment) as _),
             config,
             environment,
-            now: Now { wall_ms: 1_000_000, monotonic_ms: 0 },
+            now: Now {
+                wall_ms: 1_000_000,
+                monotonic_ms: 0,
+            },
             leader_epoch: 0,
             log: Vec::new(),
             committed: 0,
@@ -101,10 +104,16 @@ impl Harness {
     }
 
     pub(super) fn loaded(&self) -> TransactionShard {
-        let mut shard = TransactionShard::new(self.config.clone(), Arc::clone(&self.environment) as _);
+        let mut shard =
+            TransactionShard::new(self.config.clone(), Arc::clone(&self.environment) as _);
         shard.begin_epoch(self.leader_epoch);
         for (offset, (key, value)) in self.log.iter().cloned().enumerate() {
-            shard.load(LogEntry::Record { offset: offset as i64, producer_id: None, key, value });
+            shard.load(LogEntry::Record {
+                offset: offset as i64,
+                producer_id: None,
+                key,
+                value,
+            });
         }
         shard
     }
@@ -121,7 +130,8 @@ impl Harness {
             assert!(effects.replay, "every record of a transaction is state");
         }
         for record in effects.records {
-            self.log.push(record.encode().expect("a record that can be written"));
+            self.log
+                .push(record.encode().expect("a record that can be written"));
             self.shard.replay(self.log.len() as i64 - 1, record);
         }
         match (&mut self.held, effects.after_commit) {
@@ -154,7 +164,11 @@ impl Harness {
 
     pub(super) fn advance(&mut self, ms: u64) {
         let end = self.now.monotonic_ms + ms;
-        while let Some(deadline) = self.shard.next_deadline().filter(|deadline| *deadline <= end) {
+        while let Some(deadline) = self
+            .shard
+            .next_deadline()
+            .filter(|deadline| *deadline <= end)
+        {
             self.pass(deadline.saturating_sub(self.now.monotonic_ms));
             if let Some(effects) = self.shard.poll(self.now) {
                 self.apply(effects);
@@ -164,7 +178,10 @@ impl Harness {
     }
 
     fn pass(&mut self, ms: u64) {
-        self.now = Now { wall_ms: self.now.wall_ms + ms as i64, monotonic_ms: self.now.monotonic_ms + ms };
+        self.now = Now {
+            wall_ms: self.now.wall_ms + ms as i64,
+            monotonic_ms: self.now.monotonic_ms + ms,
+        };
     }
 
     pub(super) fn take_markers(&self) -> Vec<TransactionMarkers> {
@@ -173,8 +190,16 @@ impl Harness {
 
     /// Reports the same result for every partition of these markers.
     pub(super) fn report(&mut self, markers: &TransactionMarkers, error: ErrorCode) {
-        let results = markers.partitions.iter().map(|partition| (partition.clone(), error)).collect();
-        let report = MarkersWritten { transactional_id: markers.transactional_id.clone(), marker: markers.marker, results };
+        let results = markers
+            .partitions
+            .iter()
+            .map(|partition| (partition.clone(), error))
+            .collect();
+        let report = MarkersWritten {
+            transactional_id: markers.transactional_id.clone(),
+            marker: markers.marker,
+            results,
+        };
         let effects = self.shard.markers_written(self.now, &report);
         self.apply(effects);
     }
@@ -185,7 +210,10 @@ impl Harness {
         }
     }
 
-    fn init(&mut self, expected: Option<ProducerIdAndEpoch>) -> Result<ProducerIdAndEpoch, ErrorCode> {
+    fn init(
+        &mut self,
+        expected: Option<ProducerIdAndEpoch>,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let request = InitProducerId {
             transactional_id: "id".to_owned(),
             timeout_ms: 60_000,
@@ -198,14 +226,31 @@ impl Harness {
         answer
     }
 
-    fn add(&mut self, producer: ProducerIdAndEpoch, names: &[&str], version: i16) -> Result<(), ErrorCode> {
-        let ((), effects) = self.shard.add_partitions(self.now, "id", producer, &partitions(names), version)?;
+    fn add(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        names: &[&str],
+        version: i16,
+    ) -> Result<(), ErrorCode> {
+        let ((), effects) =
+            self.shard
+                .add_partitions(self.now, "id", producer, &partitions(names), version)?;
         self.apply(effects);
         Ok(())
     }
 
-    fn end(&mut self, producer: ProducerIdAndEpoch, commit: bool, version: i16) -> Result<ProducerIdAndEpoch, ErrorCode> {
-        let request = EndTransaction { transactional_id: "id".to_owned(), producer, commit, client_version: version };
+    fn end(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        commit: bool,
+        version: i16,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        let request = EndTransaction {
+            transactional_id: "id".to_owned(),
+            producer,
+            commit,
+            client_version: version,
+        };
         let (answer, effects) = self.shard.end_transaction(self.now, &request)?;
         self.apply(effects);
         Ok(answer)
@@ -223,17 +268,31 @@ impl Harness {
     fn set(&mut self, change: impl FnOnce(&mut TransactionMetadata)) {
         let mut metadata = self.metadata().clone();
         change(&mut metadata);
-        let record = TransactionRecord { transactional_id: "id".to_owned(), metadata: Some(metadata), value_version: 1 };
-        self.apply(Effects { records: vec![record], replay: true, ..Effects::default() });
+        let record = TransactionRecord {
+            transactional_id: "id".to_owned(),
+            metadata: Some(metadata),
+            value_version: 1,
+        };
+        self.apply(Effects {
+            records: vec![record],
+            replay: true,
+            ..Effects::default()
+        });
     }
 }
 
 fn partitions(names: &[&str]) -> BTreeSet<TopicPartition> {
-    names.iter().map(|name| TopicPartition::new(*name, 0)).collect()
+    names
+        .iter()
+        .map(|name| TopicPartition::new(*name, 0))
+        .collect()
 }
 
 fn identity(producer_id: i64, producer_epoch: i16) -> ProducerIdAndEpoch {
-    ProducerIdAndEpoch { producer_id, producer_epoch }
+    ProducerIdAndEpoch {
+        producer_id,
+        producer_epoch,
+    }
 }
 
 #[test]
@@ -249,10 +308,21 @@ fn transaction_goes_from_empty_to_complete() {
     assert_eq!(markers.len(), 1);
     assert_eq!(markers[0].partitions, partitions(&["a", "b"]));
     let marker = markers[0].marker;
-    assert!(marker.commit && (marker.producer_id, marker.producer_epoch, marker.coordinator_epoch) == (100, 0, 1));
+    assert!(
+        marker.commit
+            && (
+                marker.producer_id,
+                marker.producer_epoch,
+                marker.coordinator_epoch
+            ) == (100, 0, 1)
+    );
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.state(), TransactionState::CompleteCommit);
-    assert_eq!(h.end(producer, true, 0), Ok(ProducerIdAndEpoch::NONE), "asked again");
+    assert_eq!(
+        h.end(producer, true, 0),
+        Ok(ProducerIdAndEpoch::NONE),
+        "asked again"
+    );
     assert_eq!(h.end(producer, false, 0), Err(ErrorCode::InvalidTxnState));
     h.add(producer, &["c"], 0).expect("the next transaction");
     assert_eq!(h.metadata().partitions, partitions(&["c"]));
@@ -265,9 +335,19 @@ fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
     h.add(producer, &["a"], 2).expect("added");
     let next = h.end(producer, true, 2).expect("decided");
     assert_eq!(next, identity(100, 1));
-    assert_eq!(h.end(producer, true, 2), Err(ErrorCode::ConcurrentTransactions), "asked again too early");
+    assert_eq!(
+        h.end(producer, true, 2),
+        Err(ErrorCode::ConcurrentTransactions),
+        "asked again too early"
+    );
     let markers = h.take_markers();
-    assert_eq!((markers[0].marker.producer_epoch, markers[0].marker.transaction_version), (1, 2));
+    assert_eq!(
+        (
+            markers[0].marker.producer_epoch,
+            markers[0].marker.transaction_version
+        ),
+        (1, 2)
+    );
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.end(producer, true, 2), Ok(next), "asked again");
     assert_eq!(h.end(producer, false, 2), Err(ErrorCode::InvalidTxnState));
@@ -286,7 +366,9 @@ fn end_txn_without_open_transaction_matches_kafka() {
             return h.init(None).expect("another epoch");
         }
         h.add(producer, &["a"], 2).expect("added");
-        let next = h.end(producer, state == "CompleteCommit", 2).expect("decided");
+        let next = h
+            .end(producer, state == "CompleteCommit", 2)
+            .expect("decided");
         h.finish_markers();
         next
     };
@@ -301,13 +383,25 @@ fn end_txn_without_open_transaction_matches_kafka() {
         let mut h = Harness::new(2);
         let now = after(&mut h, state);
         let before = identity(now.producer_id, now.producer_epoch - 1);
-        assert_eq!(h.end(before, commit, 2), again.map(|_: i32| now), "{state}, commit {commit}, asked again");
+        assert_eq!(
+            h.end(before, commit, 2),
+            again.map(|_: i32| now),
+            "{state}, commit {commit}, asked again"
+        );
         let answer = h.end(now, commit, 2);
         match current {
             Some(expected) => assert_eq!(answer, expected.map(|_| now), "{state}, commit {commit}"),
             None => {
-                assert_eq!(answer, Ok(identity(now.producer_id, now.producer_epoch + 1)), "{state}, commit {commit}");
-                assert_eq!(h.state(), TransactionState::CompleteAbort, "without partitions it is complete at once");
+                assert_eq!(
+                    answer,
+                    Ok(identity(now.producer_id, now.producer_epoch + 1)),
+                    "{state}, commit {commit}"
+                );
+                assert_eq!(
+                    h.state(),
+                    TransactionState::CompleteAbort,
+                    "without partitions it is complete at once"
+                );
             }
         }
     }
@@ -321,14 +415,27 @@ fn a_new_producer_aborts_the_open_transaction_and_fences_the_one_before() {
         h.add(producer, &["a"], version).expect("added");
         assert_eq!(h.init(None), Err(ErrorCode::ConcurrentTransactions));
         assert_eq!(h.state(), TransactionState::PrepareAbort);
-        assert_eq!(h.init(None), Err(ErrorCode::ConcurrentTransactions), "until the markers are written");
+        assert_eq!(
+            h.init(None),
+            Err(ErrorCode::ConcurrentTransactions),
+            "until the markers are written"
+        );
         let markers = h.take_markers();
         assert!(!markers[0].marker.commit);
-        assert_eq!(markers[0].marker.producer_epoch, 1, "above that of the data");
+        assert_eq!(
+            markers[0].marker.producer_epoch, 1,
+            "above that of the data"
+        );
         h.report(&markers[0], ErrorCode::None);
         assert_eq!(h.init(None), Ok(identity(100, 2)));
-        assert_eq!(h.add(producer, &["a"], version), Err(ErrorCode::ProducerFenced));
-        assert_eq!(h.end(producer, true, version), Err(ErrorCode::ProducerFenced));
+        assert_eq!(
+            h.add(producer, &["a"], version),
+            Err(ErrorCode::ProducerFenced)
+        );
+        assert_eq!(
+            h.end(producer, true, version),
+            Err(ErrorCode::ProducerFenced)
+        );
     }
 }
 
@@ -341,10 +448,17 @@ fn init_with_current_id_and_epoch_bumps_the_epoch() {
     assert_eq!(h.init(Some(first)), Ok(second), "asked again");
     let other = h.init(None).expect("another producer");
     assert_eq!(h.init(Some(second)), Err(ErrorCode::ProducerFenced));
-    assert_eq!(h.init(Some(identity(99, 0))), Err(ErrorCode::ProducerFenced));
+    assert_eq!(
+        h.init(Some(identity(99, 0))),
+        Err(ErrorCode::ProducerFenced)
+    );
     assert_eq!(h.init(Some(other)), Ok(identity(100, 3)));
     let mut h = Harness::new(2);
-    assert_eq!(h.init(Some(identity(7, 5))), Ok(identity(100, 0)), "its id was forgotten");
+    assert_eq!(
+        h.init(Some(identity(7, 5))),
+        Ok(identity(100, 0)),
+        "its id was forgotten"
+    );
 }
 
 #[test]
@@ -363,14 +477,23 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
     let next = h.end(last, true, 2).expect("decided");
     assert_eq!(next, identity(102, 0));
     let markers = h.take_markers();
-    assert_eq!((markers[0].marker.producer_id, markers[0].marker.producer_epoch), (101, i16::MAX));
+    assert_eq!(
+        (
+            markers[0].marker.producer_id,
+            markers[0].marker.producer_epoch
+        ),
+        (101, i16::MAX)
+    );
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.end(last, true, 2), Ok(next), "asked again");
     h.add(next, &["a"], 2).expect("added");
     // If no new producer id is available, the state is unchanged.
     h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     h.environment.is_out_of_ids.store(true, Ordering::Relaxed);
-    assert_eq!(h.end(identity(102, i16::MAX - 1), true, 2), Err(ErrorCode::CoordinatorLoadInProgress));
+    assert_eq!(
+        h.end(identity(102, i16::MAX - 1), true, 2),
+        Err(ErrorCode::CoordinatorLoadInProgress)
+    );
     assert_eq!(h.state(), TransactionState::Ongoing);
 }
 
@@ -378,11 +501,24 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
 fn only_the_current_producer_adds_partitions() {
     let mut h = Harness::new(1);
     let producer = h.init(None).expect("an identity");
-    assert_eq!(h.add(identity(5, 0), &["a"], 0), Err(ErrorCode::InvalidProducerIdMapping));
-    assert_eq!(h.add(identity(100, 1), &["a"], 0), Err(ErrorCode::ProducerFenced));
-    let unknown = h.shard.add_partitions(h.now, "other", producer, &partitions(&["a"]), 0);
+    assert_eq!(
+        h.add(identity(5, 0), &["a"], 0),
+        Err(ErrorCode::InvalidProducerIdMapping)
+    );
+    assert_eq!(
+        h.add(identity(100, 1), &["a"], 0),
+        Err(ErrorCode::ProducerFenced)
+    );
+    let unknown = h
+        .shard
+        .add_partitions(h.now, "other", producer, &partitions(&["a"]), 0);
     assert_eq!(unknown.err(), Some(ErrorCode::InvalidProducerIdMapping));
-    assert_eq!(h.shard.add_partitions(h.now, "", producer, &partitions(&["a"]), 0).err(), Some(ErrorCode::InvalidRequest));
+    assert_eq!(
+        h.shard
+            .add_partitions(h.now, "", producer, &partitions(&["a"]), 0)
+            .err(),
+        Some(ErrorCode::InvalidRequest)
+    );
     h.add(producer, &["a"], 0).expect("added");
     let records = h.log.len();
     h.add(producer, &["a"], 0).expect("there already");
@@ -394,7 +530,12 @@ fn a_partitions_leader_is_told_whether_it_is_in_the_transaction() {
     let mut h = Harness::new(1);
     let producer = h.init(None).expect("an identity");
     h.add(producer, &["a"], 0).expect("added");
-    let errors = |h: &Harness, producer| h.shard.verify_partitions("id", producer, &partitions(&["a", "b"])).into_iter().map(|(_, e)| e);
+    let errors = |h: &Harness, producer| {
+        h.shard
+            .verify_partitions("id", producer, &partitions(&["a", "b"]))
+            .into_iter()
+            .map(|(_, e)| e)
+    };
     assert!(errors(&h, producer).eq([ErrorCode::None, ErrorCode::TransactionAbortable]));
     assert!(errors(&h, identity(100, 1)).eq([ErrorCode::ProducerFenced; 2]));
     assert!(errors(&h, identity(1, 0)).eq([ErrorCode::InvalidProducerIdMapping; 2]));
@@ -414,7 +555,11 @@ fn a_transaction_that_is_open_too_long_is_aborted() {
         assert_eq!(h.state(), TransactionState::PrepareAbort);
         h.finish_markers();
         assert_eq!(h.state(), TransactionState::CompleteAbort);
-        let expected = if version == 2 { Err(ErrorCode::InvalidTxnState) } else { Err(ErrorCode::ProducerFenced) };
+        let expected = if version == 2 {
+            Err(ErrorCode::InvalidTxnState)
+        } else {
+            Err(ErrorCode::ProducerFenced)
+        };
         assert_eq!(h.end(producer, true, version), expected);
     }
 }
@@ -430,15 +575,29 @@ fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
         h.now.wall_ms += jump_ms;
         // If the clock jumps before the first check, only the time since then counts.
         h.advance(49_000 - before_ms);
-        assert_eq!(h.state(), TransactionState::Ongoing, "{jump_ms} after {before_ms}");
+        assert_eq!(
+            h.state(),
+            TransactionState::Ongoing,
+            "{jump_ms} after {before_ms}"
+        );
         h.advance(32_000);
-        assert_ne!(h.state(), TransactionState::Ongoing, "{jump_ms} after {before_ms}");
+        assert_ne!(
+            h.state(),
+            TransactionState::Ongoing,
+            "{jump_ms} after {before_ms}"
+        );
     }
 }
 
 #[test]
 fn a_two_phase_commit_does_not_time_out() {
-    let mut h = Harness::with_config(TransactionCoordinatorConfig { two_phase_commit_enable: true, ..Default::default() }, 2);
+    let mut h = Harness::with_config(
+        TransactionCoordinatorConfig {
+            two_phase_commit_enable: true,
+            ..Default::default()
+        },
+        2,
+    );
     let mut request = InitProducerId {
         transactional_id: "id".to_owned(),
         timeout_ms: 0,
@@ -449,17 +608,30 @@ fn a_two_phase_commit_does_not_time_out() {
     assert_eq!(validate_init_producer_id(&h.config, &request), Ok(()));
     let (answer, effects) = h.shard.init_producer_id(h.now, &request).expect("no error");
     h.apply(effects);
-    h.add(answer.expect("an identity"), &["a"], 2).expect("added");
+    h.add(answer.expect("an identity"), &["a"], 2)
+        .expect("added");
     h.advance(i32::MAX as u64 + 20_000);
     assert_eq!(h.state(), TransactionState::Ongoing);
     let default = TransactionCoordinatorConfig::default();
-    assert_eq!(validate_init_producer_id(&default, &request), Err(ErrorCode::TransactionalIdAuthorizationFailed));
+    assert_eq!(
+        validate_init_producer_id(&default, &request),
+        Err(ErrorCode::TransactionalIdAuthorizationFailed)
+    );
     request.enable_two_phase_commit = false;
-    assert_eq!(validate_init_producer_id(&default, &request), Err(ErrorCode::InvalidTransactionTimeout));
+    assert_eq!(
+        validate_init_producer_id(&default, &request),
+        Err(ErrorCode::InvalidTransactionTimeout)
+    );
     request.timeout_ms = default.max_timeout_ms + 1;
-    assert_eq!(validate_init_producer_id(&default, &request), Err(ErrorCode::InvalidTransactionTimeout));
+    assert_eq!(
+        validate_init_producer_id(&default, &request),
+        Err(ErrorCode::InvalidTransactionTimeout)
+    );
     request.keep_prepared_transaction = true;
-    assert_eq!(validate_init_producer_id(&default, &request), Err(ErrorCode::UnsupportedVersion));
+    assert_eq!(
+        validate_init_producer_id(&default, &request),
+        Err(ErrorCode::UnsupportedVersion)
+    );
 }
 
 #[test]
@@ -474,7 +646,11 @@ fn new_coordinator_completes_prepared_transactions() {
     assert_eq!(markers[0].partitions, partitions(&["a", "b"]));
     assert_eq!(markers[0].marker.coordinator_epoch, 2);
     h.report(&late[0], ErrorCode::None);
-    assert_eq!(h.state(), TransactionState::PrepareCommit, "what the one before hears is not for this one");
+    assert_eq!(
+        h.state(),
+        TransactionState::PrepareCommit,
+        "what the one before hears is not for this one"
+    );
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.state(), TransactionState::CompleteCommit);
 }
@@ -488,12 +664,26 @@ fn markers_are_resent_in_a_new_coordinator_epoch() {
     let before = h.take_markers();
     h.continue_in_next_epoch();
     let after = h.take_markers();
-    assert_eq!(after[0].marker, TransactionMarker { coordinator_epoch: h.leader_epoch, ..before[0].marker });
+    assert_eq!(
+        after[0].marker,
+        TransactionMarker {
+            coordinator_epoch: h.leader_epoch,
+            ..before[0].marker
+        }
+    );
     h.report(&before[0], ErrorCode::None);
-    assert_eq!(h.state(), TransactionState::PrepareCommit, "the report is of another epoch");
+    assert_eq!(
+        h.state(),
+        TransactionState::PrepareCommit,
+        "the report is of another epoch"
+    );
     h.report(&after[0], ErrorCode::NotLeaderOrFollower);
     h.continue_in_next_epoch();
-    assert_eq!(h.take_markers(), [], "they are requested when their timer expires");
+    assert_eq!(
+        h.take_markers(),
+        [],
+        "they are requested when their timer expires"
+    );
     h.advance(1_000);
     h.finish_markers();
     assert_eq!(h.state(), TransactionState::CompleteCommit);
@@ -523,19 +713,42 @@ fn markers_are_retried_only_for_failed_partitions() {
     h.add(producer, &["a", "b", "c"], 0).expect("added");
     h.end(producer, false, 0).expect("decided");
     let markers = h.take_markers().remove(0);
-    let results = ["a", "b", "c"].map(|name| TopicPartition::new(name, 0)).into_iter();
-    let results = results.zip([ErrorCode::None, ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicOrPartition]).collect();
-    let report = MarkersWritten { transactional_id: "id".to_owned(), marker: markers.marker, results };
+    let results = ["a", "b", "c"]
+        .map(|name| TopicPartition::new(name, 0))
+        .into_iter();
+    let results = results
+        .zip([
+            ErrorCode::None,
+            ErrorCode::NotLeaderOrFollower,
+            ErrorCode::UnknownTopicOrPartition,
+        ])
+        .collect();
+    let report = MarkersWritten {
+        transactional_id: "id".to_owned(),
+        marker: markers.marker,
+        results,
+    };
     let effects = h.shard.markers_written(h.now, &report);
     h.apply(effects);
     let described = h.shard.describe_transaction("id");
-    assert_eq!(described.topics.iter().map(|topic| topic.topic.as_str()).collect::<Vec<_>>(), ["b", "c"]);
+    assert_eq!(
+        described
+            .topics
+            .iter()
+            .map(|topic| topic.topic.as_str())
+            .collect::<Vec<_>>(),
+        ["b", "c"]
+    );
     h.advance(RESUME_BACKOFF_MS as u64);
     let again = h.take_markers().remove(0);
     assert_eq!(again.partitions, partitions(&["b", "c"]));
     h.refuse = Some(ErrorCode::NotEnoughReplicas);
     h.report(&again, ErrorCode::None);
-    assert_eq!(h.state(), TransactionState::PrepareAbort, "its completion could not be written");
+    assert_eq!(
+        h.state(),
+        TransactionState::PrepareAbort,
+        "its completion could not be written"
+    );
     h.refuse = None;
     h.advance(RESUME_BACKOFF_MS as u64);
     assert_eq!(h.state(), TransactionState::CompleteAbort);
@@ -550,7 +763,10 @@ fn a_coordinator_that_is_fenced_sends_no_more_markers() {
     let markers = h.take_markers().remove(0);
     h.report(&markers, ErrorCode::TransactionCoordinatorFenced);
     h.advance(10_000);
-    assert_eq!((h.take_markers(), h.state()), (vec![], TransactionState::PrepareCommit));
+    assert_eq!(
+        (h.take_markers(), h.state()),
+        (vec![], TransactionState::PrepareCommit)
+    );
 }
 
 #[test]
@@ -561,15 +777,25 @@ fn transactional_ids_that_nobody_uses_are_forgotten() {
     h.add(producer, &["a"], 2).expect("added");
     h.set(|metadata| metadata.timeout_ms = i32::MAX);
     h.advance(week_ms + 3_600_000);
-    assert_eq!(h.state(), TransactionState::Ongoing, "an open transaction is in use");
+    assert_eq!(
+        h.state(),
+        TransactionState::Ongoing,
+        "an open transaction is in use"
+    );
     h.end(producer, true, 2).expect("decided");
     h.finish_markers();
     h.advance(week_ms - 3_600_000);
     assert!(h.shard.transaction("id").is_some());
     h.advance(2 * 3_600_000);
     assert!(h.shard.transaction("id").is_none());
-    assert!(h.loaded().transaction("id").is_none(), "a tombstone says so");
-    assert_eq!(h.end(producer, true, 2), Err(ErrorCode::InvalidProducerIdMapping));
+    assert!(
+        h.loaded().transaction("id").is_none(),
+        "a tombstone says so"
+    );
+    assert_eq!(
+        h.end(producer, true, 2),
+        Err(ErrorCode::InvalidProducerIdMapping)
+    );
 }
 
 #[test]
@@ -578,19 +804,59 @@ fn list_transactions_applies_filters() {
     let producer = h.init(None).expect("an identity");
     h.add(producer, &["b", "a"], 2).expect("added");
     h.advance(5_000);
-    let listed = |filter: TransactionFilter| h.shard.list_transactions(&filter, h.now.wall_ms).len();
-    let all = || TransactionFilter { duration_ms: -1, ..TransactionFilter::default() };
+    let listed =
+        |filter: TransactionFilter| h.shard.list_transactions(&filter, h.now.wall_ms).len();
+    let all = || TransactionFilter {
+        duration_ms: -1,
+        ..TransactionFilter::default()
+    };
     assert_eq!(listed(all()), 1);
-    assert_eq!(listed(TransactionFilter { producer_ids: [1].into(), ..all() }), 0);
-    assert_eq!(listed(TransactionFilter { states: Some([TransactionState::Ongoing].into()), ..all() }), 1);
-    assert_eq!(listed(TransactionFilter { states: Some([TransactionState::Empty].into()), ..all() }), 0);
-    assert_eq!(listed(TransactionFilter { duration_ms: 4_999, ..all() }), 1);
-    assert_eq!(listed(TransactionFilter { duration_ms: 5_000, ..all() }), 0);
+    assert_eq!(
+        listed(TransactionFilter {
+            producer_ids: [1].into(),
+            ..all()
+        }),
+        0
+    );
+    assert_eq!(
+        listed(TransactionFilter {
+            states: Some([TransactionState::Ongoing].into()),
+            ..all()
+        }),
+        1
+    );
+    assert_eq!(
+        listed(TransactionFilter {
+            states: Some([TransactionState::Empty].into()),
+            ..all()
+        }),
+        0
+    );
+    assert_eq!(
+        listed(TransactionFilter {
+            duration_ms: 4_999,
+            ..all()
+        }),
+        1
+    );
+    assert_eq!(
+        listed(TransactionFilter {
+            duration_ms: 5_000,
+            ..all()
+        }),
+        0
+    );
     let described = h.shard.describe_transaction("id");
-    assert_eq!((described.transaction_state.as_str(), described.producer_id), ("Ongoing", 100));
+    assert_eq!(
+        (described.transaction_state.as_str(), described.producer_id),
+        ("Ongoing", 100)
+    );
     assert_eq!(described.topics.len(), 2);
     let unknown = h.shard.describe_transaction("other");
-    assert_eq!(unknown.error_code, ErrorCode::TransactionalIdNotFound.code());
+    assert_eq!(
+        unknown.error_code,
+        ErrorCode::TransactionalIdNotFound.code()
+    );
     assert_eq!((unknown.producer_id, unknown.producer_epoch), (0, 0));
     assert_eq!((NO_PRODUCER_ID, NO_PRODUCER_EPOCH), (-1, -1));
 }

@@ -30,18 +30,42 @@ pub(super) fn should_log_allowed() -> bool {
     tracing::enabled!(target: AUTHORIZER, Level::DEBUG)
 }
 
-pub(super) fn log_decision(ctx: &RequestContext, host: &str, action: &Action<'_>, decision: Decision<'_>) {
+pub(super) fn log_decision(
+    ctx: &RequestContext,
+    host: &str,
+    action: &Action<'_>,
+    decision: Decision<'_>,
+) {
     let message = || {
-        let Action { operation, resource: Resource { resource_type, name }, references, .. } = action;
-        let (principal, api, result) = (&ctx.principal, ctx.api.name(), if decision.is_allowed() { "Allowed" } else { "Denied" });
+        let Action {
+            operation,
+            resource: Resource {
+                resource_type,
+                name,
+            },
+            references,
+            ..
+        } = action;
+        let (principal, api, result) = (
+            &ctx.principal,
+            ctx.api.name(),
+            if decision.is_allowed() {
+                "Allowed"
+            } else {
+                "Denied"
+            },
+        );
         format!(
-            "Principal = {principal} is {result} operation = {operation} from host = {host} on resource = \
-             {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount = {references} based on rule {decision}"
+            "Principal = {principal} is {result} operation = {operation} from host = {host} on \
+             resource = {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount \
+             = {references} based on rule {decision}"
         )
     };
     match (decision.is_allowed(), action.logged) {
         (false, AuditPolicy::Always) => info!(target: AUTHORIZER, "{}", message()),
-        (true, AuditPolicy::Always | AuditPolicy::IfAllowed) => debug!(target: AUTHORIZER, "{}", message()),
+        (true, AuditPolicy::Always | AuditPolicy::IfAllowed) => {
+            debug!(target: AUTHORIZER, "{}", message())
+        }
         _ => trace!(target: AUTHORIZER, "{}", message()),
     }
 }

@@ -68,17 +68,32 @@ impl AccessControl {
         Arc::clone(&self.authorizer.read())
     }
 
-    pub(super) fn authorize(&self, ctx: &RequestContext, action: &Action<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn authorize(
+        &self,
+        ctx: &RequestContext,
+        action: &Action<'_>,
+    ) -> Result<(), ErrorCode> {
         // Read the version first, so that a stale decision is never cached under a newer version.
         let version = self.version.load(Ordering::Acquire);
         let decide = || self.decide(ctx, action, version > 0);
         match audit::should_log_allowed() {
             true => decide(),
-            false => ctx.connection.rights.check(version, &ctx.principal, action.operation, action.resource, decide),
+            false => ctx.connection.rights.check(
+                version,
+                &ctx.principal,
+                action.operation,
+                action.resource,
+                decide,
+            ),
         }
     }
 
-    fn decide(&self, ctx: &RequestContext, action: &Action<'_>, is_loaded: bool) -> Result<(), ErrorCode> {
+    fn decide(
+        &self,
+        ctx: &RequestContext,
+        action: &Action<'_>,
+        is_loaded: bool,
+    ) -> Result<(), ErrorCode> {
         let authorizer = self.authorizer();
         if !is_loaded && !authorizer.is_super_user(&ctx.principal) {
             return Err(self.reject_not_ready(ctx));
@@ -95,17 +110,33 @@ impl AccessControl {
         Err(denial_error_code(action.resource.resource_type))
     }
 
-    pub(super) fn allows_any(&self, ctx: &RequestContext, operation: AclOperation, resource_type: ResourceType) -> bool {
-        self.is_loaded() && self.authorizer().allows_any(&ctx.principal, &host_text(ctx.client_address.ip()), operation, resource_type)
+    pub(super) fn allows_any(
+        &self,
+        ctx: &RequestContext,
+        operation: AclOperation,
+        resource_type: ResourceType,
+    ) -> bool {
+        self.is_loaded()
+            && self.authorizer().allows_any(
+                &ctx.principal,
+                &host_text(ctx.client_address.ip()),
+                operation,
+                resource_type,
+            )
     }
 
     /// Returns the code that Kafka sends for its `AuthorizerNotReadyException`.
     fn reject_not_ready(&self, ctx: &RequestContext) -> ErrorCode {
-        if self.early_requests.admit(self.clock.monotonic_ms()).is_some() {
+        if self
+            .early_requests
+            .admit(self.clock.monotonic_ms())
+            .is_some()
+        {
             let (api, principal, address) = (ctx.api.name(), &ctx.principal, ctx.client_address);
             tracing::warn!(
-                "refused {api} of {principal} from {address}, because only super users are served until the ACLs are loaded; if that \
-                 is a node of this cluster, add it to super.users"
+                "refused {api} of {principal} from {address}, because only super users are served \
+                 until the ACLs are loaded; if that is a node of this cluster, add it to \
+                 super.users"
             );
         }
         ErrorCode::UnknownServerError
@@ -115,7 +146,13 @@ impl AccessControl {
         let name = principal.to_string();
         let mut denials = self.denials.lock();
         let has_place = denials.len() < MAX_COUNTED_PRINCIPALS || denials.contains_key(&name);
-        *denials.entry(if has_place { name } else { OTHER_PRINCIPALS.to_owned() }).or_default() += 1;
+        *denials
+            .entry(if has_place {
+                name
+            } else {
+                OTHER_PRINCIPALS.to_owned()
+            })
+            .or_default() += 1;
     }
 }
 
@@ -124,20 +161,32 @@ fn denial_error_code(resource_type: ResourceType) -> ErrorCode {
         ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
         ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
         ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
-        ResourceType::DelegationToken | ResourceType::User => ErrorCode::DelegationTokenAuthorizationFailed,
-        ResourceType::Cluster | ResourceType::Any | ResourceType::Unknown => ErrorCode::ClusterAuthorizationFailed,
+        ResourceType::DelegationToken | ResourceType::User => {
+            ErrorCode::DelegationTokenAuthorizationFailed
+        }
+        ResourceType::Cluster | ResourceType::Any | ResourceType::Unknown => {
+            ErrorCode::ClusterAuthorizationFailed
+        }
     }
 }
 
 fn supports_cidr_hosts(image: &MetadataImage) -> bool {
-    image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_cidr_acls())
+    image
+        .features
+        .metadata_version
+        .is_some_and(|level| MetadataVersion(level).has_cidr_acls())
 }
 
 /// Logs one warning for the selected ACLs whose host is a network that can match no client.
-pub fn warn_of_unmatchable_hosts(image: &MetadataImage, is_selected: impl Fn(&AccessControlEntry) -> bool) {
+pub fn warn_of_unmatchable_hosts(
+    image: &MetadataImage,
+    is_selected: impl Fn(&AccessControlEntry) -> bool,
+) {
     let entries = image.acls.entries.values();
-    let mut reasons =
-        entries.filter_map(|entry| why_cidr_never_matches(&entry.host, supports_cidr_hosts(image)).filter(|_| is_selected(entry)));
+    let mut reasons = entries.filter_map(|entry| {
+        why_cidr_never_matches(&entry.host, supports_cidr_hosts(image))
+            .filter(|_| is_selected(entry))
+    });
     if let Some(reason) = reasons.next() {
         match reasons.count() {
             0 => tracing::warn!("an ACL has no effect: {reason}"),
@@ -163,7 +212,10 @@ impl Publisher for AccessControl {
         for id in before.keys().filter(|id| !after.contains_key(*id)) {
             authorizer.remove(*id);
         }
-        for entry in after.values().filter(|entry| before.get(&entry.id) != Some(entry)) {
+        for entry in after
+            .values()
+            .filter(|entry| before.get(&entry.id) != Some(entry))
+        {
             authorizer.insert(entry.id, to_acl(entry));
         }
         *self.authorizer.write() = Arc::new(authorizer);
@@ -179,8 +231,13 @@ mod tests {
     #[test]
     fn denials_of_too_many_principals_are_counted_together() {
         let control = AccessControl::new(Authorizer::default(), SystemClock::shared());
-        (0..MAX_COUNTED_PRINCIPALS + 5).chain([0]).for_each(|user| control.count_denial(&Principal::user(user.to_string())));
+        (0..MAX_COUNTED_PRINCIPALS + 5)
+            .chain([0])
+            .for_each(|user| control.count_denial(&Principal::user(user.to_string())));
         let denials = control.denials();
-        assert_eq!((denials.len(), denials["User:0"], denials[OTHER_PRINCIPALS]), (MAX_COUNTED_PRINCIPALS + 1, 2, 5));
+        assert_eq!(
+            (denials.len(), denials["User:0"], denials[OTHER_PRINCIPALS]),
+            (MAX_COUNTED_PRINCIPALS + 1, 2, 5)
+        );
     }
 }

@@ -39,28 +39,50 @@ pub struct Access<'a> {
 }
 
 impl<'a> Access<'a> {
-    pub(crate) fn new(control: Option<&'a Arc<AccessControl>>, ctx: &'a RequestContext) -> Access<'a> {
-        Access { control, ctx, logged: AuditPolicy::Always, references: 1 }
+    pub(crate) fn new(
+        control: Option<&'a Arc<AccessControl>>,
+        ctx: &'a RequestContext,
+    ) -> Access<'a> {
+        Access {
+            control,
+            ctx,
+            logged: AuditPolicy::Always,
+            references: 1,
+        }
     }
 
     /// Logs denials only at TRACE. For checks that filter a list or have a fallback permission.
     pub fn without_denial_log(self) -> Access<'a> {
-        Access { logged: AuditPolicy::IfAllowed, ..self }
+        Access {
+            logged: AuditPolicy::IfAllowed,
+            ..self
+        }
     }
 
     /// Logs all results only at TRACE. For permission queries that do not access the resource.
     pub fn without_audit_log(self) -> Access<'a> {
-        Access { logged: AuditPolicy::Never, ..self }
+        Access {
+            logged: AuditPolicy::Never,
+            ..self
+        }
     }
 
     /// Sets the number of partitions that the audit log reports for a check.
     pub(crate) fn for_partitions(self, count: usize) -> Access<'a> {
-        Access { references: count, ..self }
+        Access {
+            references: count,
+            ..self
+        }
     }
 
     /// Skips all further checks if the client is authorized for `operation` on the cluster.
     pub fn with_cluster_override(self, operation: AclOperation) -> Access<'a> {
-        Access { control: self.control.filter(|_| !self.without_denial_log().may(operation, Resource::CLUSTER)), ..self }
+        Access {
+            control: self
+                .control
+                .filter(|_| !self.without_denial_log().may(operation, Resource::CLUSTER)),
+            ..self
+        }
     }
 
     /// Returns whether any operation can be denied.
@@ -71,7 +93,8 @@ impl<'a> Access<'a> {
     /// Returns the inputs of authorization besides the principal: the ACL version and the client's
     /// host. Returns `None` if everything is allowed.
     pub(crate) fn basis(self) -> Option<(u64, IpAddr)> {
-        self.control.map(|control| (control.version(), self.ctx.client_address.ip()))
+        self.control
+            .map(|control| (control.version(), self.ctx.client_address.ip()))
     }
 
     /// Returns an authorization error unless the client may perform `operation` on `resource`.
@@ -79,7 +102,15 @@ impl<'a> Access<'a> {
     pub fn check(self, operation: AclOperation, resource: Resource<'_>) -> Result<(), ErrorCode> {
         match self.control {
             None => Ok(()),
-            Some(control) => control.authorize(self.ctx, &Action { operation, resource, references: self.references, logged: self.logged }),
+            Some(control) => control.authorize(
+                self.ctx,
+                &Action {
+                    operation,
+                    resource,
+                    references: self.references,
+                    logged: self.logged,
+                },
+            ),
         }
     }
 
@@ -89,26 +120,42 @@ impl<'a> Access<'a> {
     }
 
     /// Returns a check for one resource type that logs each denied name only once.
-    fn memoized_checker(self, operation: AclOperation) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
+    fn memoized_checker(
+        self,
+        operation: AclOperation,
+    ) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
         let mut denied = BTreeMap::new();
         move |resource| match denied.get(resource.name) {
             Some(error) => Err(*error),
-            None => self.check(operation, resource).map_err(|error| *denied.entry(resource.name.to_owned()).or_insert(error)),
+            None => self
+                .check(operation, resource)
+                .map_err(|error| *denied.entry(resource.name.to_owned()).or_insert(error)),
         }
     }
 
     /// Checks every topic, so that the audit log names all that are denied.
-    pub fn check_topics(self, operation: AclOperation, names: impl IntoIterator<Item: AsRef<str>>) -> Result<(), ErrorCode> {
+    pub fn check_topics(
+        self,
+        operation: AclOperation,
+        names: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Result<(), ErrorCode> {
         let mut result = Ok(());
         if self.is_restricted() {
             let mut check = self.memoized_checker(operation);
-            names.into_iter().for_each(|name| result = result.and(check(Resource::topic(name.as_ref()))));
+            names
+                .into_iter()
+                .for_each(|name| result = result.and(check(Resource::topic(name.as_ref()))));
         }
         result
     }
 
     /// Authorizes an operation on a resource's configs. The caller rejects unknown resource types.
-    pub fn check_configs(self, operation: AclOperation, resource_type: i8, name: &str) -> Result<(), ErrorCode> {
+    pub fn check_configs(
+        self,
+        operation: AclOperation,
+        resource_type: i8,
+        name: &str,
+    ) -> Result<(), ErrorCode> {
         use ConfigResourceType::*;
         match ConfigResourceType::from_code(resource_type) {
             Some(Topic) => self.check(operation, Resource::topic(name)),
@@ -119,9 +166,20 @@ impl<'a> Access<'a> {
     }
 
     /// Removes and returns the items for which the client is denied `operation`.
-    pub fn take_denied<T>(self, operation: AclOperation, items: &mut Vec<T>, resource: impl Fn(&T) -> Resource<'_>) -> Vec<T> {
+    pub fn take_denied<T>(
+        self,
+        operation: AclOperation,
+        items: &mut Vec<T>,
+        resource: impl Fn(&T) -> Resource<'_>,
+    ) -> Vec<T> {
         let mut check = self.memoized_checker(operation);
-        if self.is_restricted() { items.extract_if(.., |item| check(resource(item)).is_err()).collect() } else { Vec::new() }
+        if self.is_restricted() {
+            items
+                .extract_if(.., |item| check(resource(item)).is_err())
+                .collect()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Removes the items that the client may not describe.
@@ -131,25 +189,36 @@ impl<'a> Access<'a> {
 
     /// Returns whether the client may do `operation` on at least one resource of this type.
     pub fn is_allowed_on_any(self, operation: AclOperation, resource_type: ResourceType) -> bool {
-        self.control.is_none_or(|control| control.allows_any(self.ctx, operation, resource_type))
+        self.control
+            .is_none_or(|control| control.allows_any(self.ctx, operation, resource_type))
     }
 
     /// Returns a bit for each operation that the client may do on a resource (KIP-430).
     pub fn operations(self, resource: Resource<'_>) -> i32 {
-        let allowed = resource.resource_type.operations().iter().filter(|&&operation| self.without_audit_log().may(operation, resource));
+        let allowed = resource
+            .resource_type
+            .operations()
+            .iter()
+            .filter(|&&operation| self.without_audit_log().may(operation, resource));
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
     /// Returns the authorized operations on the cluster, or none if the client lacks DESCRIBE.
     pub fn cluster_operations(self) -> i32 {
-        if self.may(AclOperation::Describe, Resource::CLUSTER) { self.operations(Resource::CLUSTER) } else { 0 }
+        if self.may(AclOperation::Describe, Resource::CLUSTER) {
+            self.operations(Resource::CLUSTER)
+        } else {
+            0
+        }
     }
 
     /// Returns a filter for work that outlives the request, or `None` if no topic is hidden.
     pub fn visible_topics(self) -> Option<TopicFilter> {
         let (control, ctx) = (Arc::clone(self.control?), self.ctx.clone());
         Some(Arc::new(move |name| {
-            Access::new(Some(&control), &ctx).without_denial_log().may(AclOperation::Describe, Resource::topic(name))
+            Access::new(Some(&control), &ctx)
+                .without_denial_log()
+                .may(AclOperation::Describe, Resource::topic(name))
         }))
     }
 }

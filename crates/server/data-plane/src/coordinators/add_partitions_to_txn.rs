@@ -9,7 +9,9 @@ use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use ottla_wire::protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use ottla_wire::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::transaction::TransactionCoordinator;
@@ -36,30 +38,59 @@ pub struct AddPartitionsToTxn {
 }
 
 impl AddPartitionsToTxn {
-    pub fn new(coordinator: Arc<TransactionCoordinator>, brokers: Arc<InterBrokerClient>) -> AddPartitionsToTxn {
-        AddPartitionsToTxn { coordinator, others: CallBatcher::new(Arc::clone(&brokers)), brokers }
+    pub fn new(
+        coordinator: Arc<TransactionCoordinator>,
+        brokers: Arc<InterBrokerClient>,
+    ) -> AddPartitionsToTxn {
+        AddPartitionsToTxn {
+            coordinator,
+            others: CallBatcher::new(Arc::clone(&brokers)),
+            brokers,
+        }
     }
 
     /// Sends the call to the coordinator, without retries.
     pub(crate) async fn ask(&self, call: AddPartitions) -> PartitionResults {
         let coordinator = self.coordinator.partition_for(&call.transactional_id);
-        match self.brokers.leader(topic_name::TRANSACTION_STATE, coordinator) {
+        match self
+            .brokers
+            .leader(topic_name::TRANSACTION_STATE, coordinator)
+        {
             Some(LeaderLocation::ThisBroker) => self.call_local(call).await,
             Some(LeaderLocation::Other(broker)) => {
                 let partitions = call.partitions.clone();
                 // The result channel closes if the request failed with an internal error.
-                self.others.submit(broker, call).await.unwrap_or_else(|_| with_each(partitions, |_| ErrorCode::NetworkException))
+                self.others
+                    .submit(broker, call)
+                    .await
+                    .unwrap_or_else(|_| with_each(partitions, |_| ErrorCode::NetworkException))
             }
             None => call.all(ErrorCode::CoordinatorNotAvailable),
         }
     }
 
     async fn call_local(&self, call: AddPartitions) -> PartitionResults {
-        let AddPartitions { transactional_id, producer, partitions, verify_only } = call;
+        let AddPartitions {
+            transactional_id,
+            producer,
+            partitions,
+            verify_only,
+        } = call;
         if verify_only {
-            return self.coordinator.verify_partitions(transactional_id, producer, partitions).await;
+            return self
+                .coordinator
+                .verify_partitions(transactional_id, producer, partitions)
+                .await;
         }
-        let added = self.coordinator.add_partitions(transactional_id, producer, partitions.clone(), EPOCH_BUMP_VERSION).await;
+        let added = self
+            .coordinator
+            .add_partitions(
+                transactional_id,
+                producer,
+                partitions.clone(),
+                EPOCH_BUMP_VERSION,
+            )
+            .await;
         with_each(partitions, |_| added.err().unwrap_or(ErrorCode::None))
     }
 }
@@ -80,8 +111,16 @@ impl BatchedCall for AddPartitions {
 
     fn request(calls: &[AddPartitions]) -> AddPartitionsToTxnRequest {
         let transaction = |call: &AddPartitions| {
-            let topics = by_topic(call.partitions.iter().map(|it| (it.topic.clone(), it.partition)));
-            let topic = |(name, partitions)| AddPartitionsToTxnTopic { name, partitions, ..Default::default() };
+            let topics = by_topic(
+                call.partitions
+                    .iter()
+                    .map(|it| (it.topic.clone(), it.partition)),
+            );
+            let topic = |(name, partitions)| AddPartitionsToTxnTopic {
+                name,
+                partitions,
+                ..Default::default()
+            };
             AddPartitionsToTxnTransaction {
                 transactional_id: call.transactional_id.clone(),
                 producer_id: call.producer.producer_id,
@@ -91,7 +130,10 @@ impl BatchedCall for AddPartitions {
                 ..Default::default()
             }
         };
-        AddPartitionsToTxnRequest { transactions: calls.iter().map(transaction).collect(), ..Default::default() }
+        AddPartitionsToTxnRequest {
+            transactions: calls.iter().map(transaction).collect(),
+            ..Default::default()
+        }
     }
 
     fn answer(self, response: Result<&AddPartitionsToTxnResponse, ErrorCode>) -> PartitionResults {
@@ -108,15 +150,27 @@ impl BatchedCall for AddPartitions {
             error => return self.all(error),
         }
         let mut errors: BTreeMap<(&str, i32), ErrorCode> = BTreeMap::new();
-        for transaction in response.results_by_transaction.iter().filter(|it| it.transactional_id == self.transactional_id) {
+        for transaction in response
+            .results_by_transaction
+            .iter()
+            .filter(|it| it.transactional_id == self.transactional_id)
+        {
             for topic in &transaction.topic_results {
                 let partitions = topic.results_by_partition.iter();
-                errors.extend(
-                    partitions.map(|it| ((topic.name.as_str(), it.partition_index), ErrorCode::from_code(it.partition_error_code))),
-                );
+                errors.extend(partitions.map(|it| {
+                    (
+                        (topic.name.as_str(), it.partition_index),
+                        ErrorCode::from_code(it.partition_error_code),
+                    )
+                }));
             }
         }
-        let error = |it: &TopicPartition| errors.get(&(it.topic.as_str(), it.partition)).copied().unwrap_or(ErrorCode::NetworkException);
+        let error = |it: &TopicPartition| {
+            errors
+                .get(&(it.topic.as_str(), it.partition))
+                .copied()
+                .unwrap_or(ErrorCode::NetworkException)
+        };
         with_each(self.partitions, error)
     }
 }
@@ -131,40 +185,79 @@ mod tests {
     fn call(transactional_id: &str) -> AddPartitions {
         AddPartitions {
             transactional_id: transactional_id.to_owned(),
-            producer: ProducerIdAndEpoch { producer_id: 7, producer_epoch: 1 },
+            producer: ProducerIdAndEpoch {
+                producer_id: 7,
+                producer_epoch: 1,
+            },
             partitions: [TopicPartition::new("t", 0), TopicPartition::new("t", 1)].into(),
             verify_only: true,
         }
     }
 
-    fn answer(call: AddPartitions, response: Result<&AddPartitionsToTxnResponse, ErrorCode>) -> Vec<ErrorCode> {
-        call.answer(response).into_iter().map(|(_, error)| error).collect()
+    fn answer(
+        call: AddPartitions,
+        response: Result<&AddPartitionsToTxnResponse, ErrorCode>,
+    ) -> Vec<ErrorCode> {
+        call.answer(response)
+            .into_iter()
+            .map(|(_, error)| error)
+            .collect()
     }
 
     #[test]
     fn each_transaction_gets_its_own_results() {
         let result = |id: &str, errors: [ErrorCode; 2]| {
-            let partition = |(index, error): (usize, ErrorCode)| AddPartitionsToTxnPartitionResult {
-                partition_index: index as i32,
-                partition_error_code: error.code(),
+            let partition =
+                |(index, error): (usize, ErrorCode)| AddPartitionsToTxnPartitionResult {
+                    partition_index: index as i32,
+                    partition_error_code: error.code(),
+                    ..Default::default()
+                };
+            let results_by_partition = errors.into_iter().enumerate().map(partition).collect();
+            let topic = AddPartitionsToTxnTopicResult {
+                name: "t".to_owned(),
+                results_by_partition,
                 ..Default::default()
             };
-            let results_by_partition = errors.into_iter().enumerate().map(partition).collect();
-            let topic = AddPartitionsToTxnTopicResult { name: "t".to_owned(), results_by_partition, ..Default::default() };
-            AddPartitionsToTxnResult { transactional_id: id.to_owned(), topic_results: vec![topic], ..Default::default() }
+            AddPartitionsToTxnResult {
+                transactional_id: id.to_owned(),
+                topic_results: vec![topic],
+                ..Default::default()
+            }
         };
-        let (a, b) = ([ErrorCode::None, ErrorCode::TransactionAbortable], [ErrorCode::ProducerFenced, ErrorCode::None]);
-        let response = AddPartitionsToTxnResponse { results_by_transaction: vec![result("a", a), result("b", b)], ..Default::default() };
+        let (a, b) = (
+            [ErrorCode::None, ErrorCode::TransactionAbortable],
+            [ErrorCode::ProducerFenced, ErrorCode::None],
+        );
+        let response = AddPartitionsToTxnResponse {
+            results_by_transaction: vec![result("a", a), result("b", b)],
+            ..Default::default()
+        };
         assert_eq!(answer(call("a"), Ok(&response)), a);
         assert_eq!(answer(call("b"), Ok(&response)), b);
-        assert_eq!(answer(call("missing"), Ok(&response)), [ErrorCode::NetworkException; 2]);
+        assert_eq!(
+            answer(call("missing"), Ok(&response)),
+            [ErrorCode::NetworkException; 2]
+        );
     }
 
     #[test]
     fn a_request_level_error_applies_to_every_partition() {
-        assert_eq!(answer(call("a"), Err(ErrorCode::NetworkException)), [ErrorCode::NetworkException; 2]);
-        assert_eq!(answer(call("a"), Err(ErrorCode::UnsupportedVersion)), [ErrorCode::None; 2]);
-        let refused = AddPartitionsToTxnResponse { error_code: ErrorCode::ClusterAuthorizationFailed.code(), ..Default::default() };
-        assert_eq!(answer(call("a"), Ok(&refused)), [ErrorCode::InvalidTxnState; 2]);
+        assert_eq!(
+            answer(call("a"), Err(ErrorCode::NetworkException)),
+            [ErrorCode::NetworkException; 2]
+        );
+        assert_eq!(
+            answer(call("a"), Err(ErrorCode::UnsupportedVersion)),
+            [ErrorCode::None; 2]
+        );
+        let refused = AddPartitionsToTxnResponse {
+            error_code: ErrorCode::ClusterAuthorizationFailed.code(),
+            ..Default::default()
+        };
+        assert_eq!(
+            answer(call("a"), Ok(&refused)),
+            [ErrorCode::InvalidTxnState; 2]
+        );
     }
 }

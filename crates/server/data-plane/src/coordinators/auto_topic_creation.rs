@@ -29,7 +29,11 @@ const USE_DEFAULT: i16 = -1;
 /// briefly for them to appear in the metadata. Returns the error for each rejected topic.
 ///
 /// The ACLs and quota of `client` apply. It is `None` for the coordinators' internal topics.
-pub async fn create_topics(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
+pub async fn create_topics(
+    broker: &Arc<Broker>,
+    client: Option<&RequestContext>,
+    names: &[&str],
+) -> Vec<(String, ErrorCode)> {
     create_with_configs(broker, client, names, &[]).await
 }
 
@@ -44,7 +48,9 @@ pub(crate) async fn create_with_configs(
     let (mut creatable, mut refused) = (Vec::new(), Vec::new());
     for &name in names {
         let allowed = access.map_or(Ok(()), |access| access.check(Create, Resource::topic(name)));
-        match allowed.and_then(|()| topic_name::validate(name).map_err(|_| ErrorCode::InvalidTopicException)) {
+        match allowed
+            .and_then(|()| topic_name::validate(name).map_err(|_| ErrorCode::InvalidTopicException))
+        {
             Ok(()) => creatable.push(name),
             Err(error) => refused.push((name.to_owned(), error)),
         }
@@ -54,16 +60,29 @@ pub(crate) async fn create_with_configs(
     if !creatable.is_empty() {
         let config = broker.config();
         let mut request = CreateTopicsRequest {
-            topics: creatable.iter().map(|name| creatable_topic(&config, name)).collect(),
+            topics: creatable
+                .iter()
+                .map(|name| creatable_topic(&config, name))
+                .collect(),
             timeout_ms: config.request_timeout_ms,
             ..Default::default()
         };
         for topic in &mut request.topics {
-            topic.configs.extend(configs.iter().map(|&(name, value)| topic_config(name, value.to_owned())));
+            topic.configs.extend(
+                configs
+                    .iter()
+                    .map(|&(name, value)| topic_config(name, value.to_owned())),
+            );
         }
-        let controller = client.map_or_else(|| broker.controller.clone(), |ctx| broker.controller.on_behalf_of(ctx));
+        let controller = client.map_or_else(
+            || broker.controller.clone(),
+            |ctx| broker.controller.on_behalf_of(ctx),
+        );
         let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
-        let (in_creation, mut shutdown) = (Arc::clone(&broker.topics_in_creation), broker.shutdown_signal());
+        let (in_creation, mut shutdown) = (
+            Arc::clone(&broker.topics_in_creation),
+            broker.shutdown_signal(),
+        );
         let names: Vec<String> = creatable.into_iter().map(str::to_owned).collect();
         tokio::spawn(boxed(async move {
             tokio::select! {
@@ -94,7 +113,11 @@ fn log_results(response: CreateTopicsResponse) {
             ErrorCode::TopicAlreadyExists => {}
             code => {
                 let text = result.error_message.as_deref().unwrap_or(code.message());
-                warn!("topic {} could not be created: {} ({text})", result.name, code.name());
+                warn!(
+                    "topic {} could not be created: {} ({text})",
+                    result.name,
+                    code.name()
+                );
             }
         }
     }
@@ -109,7 +132,10 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
             vec![
                 ("cleanup.policy", "compact".to_owned()),
                 ("compression.type", "producer".to_owned()),
-                ("segment.bytes", config.offsets_topic_segment_bytes.to_string()),
+                (
+                    "segment.bytes",
+                    config.offsets_topic_segment_bytes.to_string(),
+                ),
             ],
         ),
         topic_name::TRANSACTION_STATE => (
@@ -118,13 +144,20 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
             vec![
                 ("cleanup.policy", "compact".to_owned()),
                 ("compression.type", "uncompressed".to_owned()),
-                ("min.insync.replicas", config.transaction_state_log_min_isr.to_string()),
-                ("segment.bytes", config.transaction_state_log_segment_bytes.to_string()),
+                (
+                    "min.insync.replicas",
+                    config.transaction_state_log_min_isr.to_string(),
+                ),
+                (
+                    "segment.bytes",
+                    config.transaction_state_log_segment_bytes.to_string(),
+                ),
                 ("unclean.leader.election.enable", "false".to_owned()),
             ],
         ),
         topic_name::SHARE_GROUP_STATE => {
-            let setting = |name: &str| config.long(&format!("share.coordinator.state.topic.{name}"));
+            let setting =
+                |name: &str| config.long(&format!("share.coordinator.state.topic.{name}"));
             (
                 i32::try_from(setting("num.partitions")).unwrap_or(i32::MAX),
                 i16::try_from(setting("replication.factor")).unwrap_or(i16::MAX),
@@ -140,17 +173,42 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
         // The broker's settings override the controller's defaults only if set explicitly.
         _ => {
             let is_set = |name: &str| config.originals().contains_key(name);
-            let partitions = if is_set("num.partitions") { config.num_partitions } else { i32::from(USE_DEFAULT) };
-            let replicas = if is_set("default.replication.factor") { config.default_replication_factor } else { i32::from(USE_DEFAULT) };
-            (partitions, i16::try_from(replicas).unwrap_or(i16::MAX), Vec::new())
+            let partitions = if is_set("num.partitions") {
+                config.num_partitions
+            } else {
+                i32::from(USE_DEFAULT)
+            };
+            let replicas = if is_set("default.replication.factor") {
+                config.default_replication_factor
+            } else {
+                i32::from(USE_DEFAULT)
+            };
+            (
+                partitions,
+                i16::try_from(replicas).unwrap_or(i16::MAX),
+                Vec::new(),
+            )
         }
     };
-    let configs = configs.into_iter().map(|(name, value)| topic_config(name, value)).collect();
-    CreatableTopic { name: name.to_owned(), num_partitions, replication_factor, configs, ..Default::default() }
+    let configs = configs
+        .into_iter()
+        .map(|(name, value)| topic_config(name, value))
+        .collect();
+    CreatableTopic {
+        name: name.to_owned(),
+        num_partitions,
+        replication_factor,
+        configs,
+        ..Default::default()
+    }
 }
 
 fn topic_config(name: &str, value: String) -> CreatableTopicConfig {
-    CreatableTopicConfig { name: name.to_owned(), value: Some(value), ..Default::default() }
+    CreatableTopicConfig {
+        name: name.to_owned(),
+        value: Some(value),
+        ..Default::default()
+    }
 }
 
 #[cfg(test)]
@@ -160,23 +218,50 @@ mod tests {
     use super::*;
 
     fn config(pairs: &[(&str, &str)]) -> BrokerConfig {
-        let properties = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect::<BTreeMap<_, _>>();
+        let properties = pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect::<BTreeMap<_, _>>();
         BrokerConfig::from_properties(&properties).expect("valid")
     }
 
     #[test]
     fn user_topics_use_controller_defaults_unless_the_broker_overrides_them() {
         let topic = creatable_topic(&config(&[]), "t");
-        assert_eq!((topic.num_partitions, topic.replication_factor, topic.configs.len()), (-1, -1, 0));
-        let topic = creatable_topic(&config(&[("num.partitions", "4"), ("default.replication.factor", "2")]), "t");
+        assert_eq!(
+            (
+                topic.num_partitions,
+                topic.replication_factor,
+                topic.configs.len()
+            ),
+            (-1, -1, 0)
+        );
+        let topic = creatable_topic(
+            &config(&[("num.partitions", "4"), ("default.replication.factor", "2")]),
+            "t",
+        );
         assert_eq!((topic.num_partitions, topic.replication_factor), (4, 2));
     }
 
     #[test]
     fn internal_topics_use_their_coordinator_configs() {
-        let topic = creatable_topic(&config(&[("offsets.topic.num.partitions", "5")]), "__consumer_offsets");
+        let topic = creatable_topic(
+            &config(&[("offsets.topic.num.partitions", "5")]),
+            "__consumer_offsets",
+        );
         assert_eq!((topic.num_partitions, topic.replication_factor), (5, 1));
-        let configs: Vec<_> = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref().unwrap_or(""))).collect();
-        assert_eq!(configs, [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", "104857600")]);
+        let configs: Vec<_> = topic
+            .configs
+            .iter()
+            .map(|config| (config.name.as_str(), config.value.as_deref().unwrap_or("")))
+            .collect();
+        assert_eq!(
+            configs,
+            [
+                ("cleanup.policy", "compact"),
+                ("compression.type", "producer"),
+                ("segment.bytes", "104857600")
+            ]
+        );
     }
 }

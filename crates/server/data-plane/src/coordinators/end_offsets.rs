@@ -10,7 +10,9 @@ use ottla_server_common::tasks::boxed;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::task::JoinSet;
 
@@ -19,13 +21,19 @@ use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 /// The high watermark of each partition, or the error from looking it up.
 pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
-pub async fn end_offsets(brokers: &Arc<InterBrokerClient>, replicas: &Replicas, partitions: BTreeSet<TopicPartition>) -> EndOffsets {
+pub async fn end_offsets(
+    brokers: &Arc<InterBrokerClient>,
+    replicas: &Replicas,
+    partitions: BTreeSet<TopicPartition>,
+) -> EndOffsets {
     let mut ends = EndOffsets::new();
     let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for it in partitions {
         match brokers.leader(&it.topic, it.partition) {
             Some(LeaderLocation::ThisBroker) => {
-                let log = replicas.partition(&it.topic, it.partition).and_then(|partition| partition.leader_log(-1));
+                let log = replicas
+                    .partition(&it.topic, it.partition)
+                    .and_then(|partition| partition.leader_log(-1));
                 ends.insert(it, log.map(|log| log.high_watermark()));
             }
             Some(LeaderLocation::Other(broker)) => elsewhere.entry(broker).or_default().push(it),
@@ -54,21 +62,42 @@ fn build_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
         };
         (it.topic.clone(), wanted)
     };
-    let topic = |(name, partitions)| ListOffsetsTopic { name, partitions, ..Default::default() };
+    let topic = |(name, partitions)| ListOffsetsTopic {
+        name,
+        partitions,
+        ..Default::default()
+    };
     ListOffsetsRequest {
         replica_id: -1,
-        topics: by_topic(partitions.iter().map(partition)).into_iter().map(topic).collect(),
+        topics: by_topic(partitions.iter().map(partition))
+            .into_iter()
+            .map(topic)
+            .collect(),
         ..Default::default()
     }
 }
 
-fn extract_end_offsets(partitions: Vec<TopicPartition>, response: Result<ListOffsetsResponse, ErrorCode>) -> EndOffsets {
-    let missing = response.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicOrPartition);
-    let mut ends: EndOffsets = partitions.into_iter().map(|it| (it, Err(missing))).collect_map();
+fn extract_end_offsets(
+    partitions: Vec<TopicPartition>,
+    response: Result<ListOffsetsResponse, ErrorCode>,
+) -> EndOffsets {
+    let missing = response
+        .as_ref()
+        .err()
+        .copied()
+        .unwrap_or(ErrorCode::UnknownTopicOrPartition);
+    let mut ends: EndOffsets = partitions
+        .into_iter()
+        .map(|it| (it, Err(missing)))
+        .collect_map();
     for topic in response.into_iter().flat_map(|response| response.topics) {
         for it in topic.partitions {
-            if let Some(end) = ends.get_mut(&TopicPartition::new(topic.name.clone(), it.partition_index)) {
-                *end = ErrorCode::from_code(it.error_code).into_result().map(|()| it.offset);
+            if let Some(end) =
+                ends.get_mut(&TopicPartition::new(topic.name.clone(), it.partition_index))
+            {
+                *end = ErrorCode::from_code(it.error_code)
+                    .into_result()
+                    .map(|()| it.offset);
             }
         }
     }
@@ -78,23 +107,46 @@ fn extract_end_offsets(partitions: Vec<TopicPartition>, response: Result<ListOff
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_wire::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+    use ottla_wire::protocol::messages::list_offsets_response::{
+        ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+    };
 
     #[test]
     fn partitions_without_an_answer_have_an_error() {
-        let partitions: Vec<TopicPartition> = (0..3).map(|it| TopicPartition::new("t", it)).collect();
+        let partitions: Vec<TopicPartition> =
+            (0..3).map(|it| TopicPartition::new("t", it)).collect();
         let partition = |partition_index, error: ErrorCode| ListOffsetsPartitionResponse {
             partition_index,
             error_code: error.code(),
             offset: 7,
             ..Default::default()
         };
-        let answered = vec![partition(0, ErrorCode::None), partition(1, ErrorCode::NotLeaderOrFollower)];
-        let topics = vec![ListOffsetsTopicResponse { name: "t".to_owned(), partitions: answered, ..Default::default() }];
-        let ends = extract_end_offsets(partitions.clone(), Ok(ListOffsetsResponse { topics, ..Default::default() }));
-        let expected = [Ok(7), Err(ErrorCode::NotLeaderOrFollower), Err(ErrorCode::UnknownTopicOrPartition)];
+        let answered = vec![
+            partition(0, ErrorCode::None),
+            partition(1, ErrorCode::NotLeaderOrFollower),
+        ];
+        let topics = vec![ListOffsetsTopicResponse {
+            name: "t".to_owned(),
+            partitions: answered,
+            ..Default::default()
+        }];
+        let ends = extract_end_offsets(
+            partitions.clone(),
+            Ok(ListOffsetsResponse {
+                topics,
+                ..Default::default()
+            }),
+        );
+        let expected = [
+            Ok(7),
+            Err(ErrorCode::NotLeaderOrFollower),
+            Err(ErrorCode::UnknownTopicOrPartition),
+        ];
         assert_eq!(ends.into_values().collect::<Vec<_>>(), expected);
         let ends = extract_end_offsets(partitions, Err(ErrorCode::NetworkException));
-        assert_eq!(ends.into_values().collect::<Vec<_>>(), [Err(ErrorCode::NetworkException); 3]);
+        assert_eq!(
+            ends.into_values().collect::<Vec<_>>(),
+            [Err(ErrorCode::NetworkException); 3]
+        );
     }
 }

@@ -14,11 +14,17 @@ use ottla_coordinator::group::config::{Bounded, GroupCoordinatorConfig, Migratio
 use ottla_coordinator::group::consumer::{RegexResolution, resolve_regexes};
 use ottla_coordinator::group::modern::assignor;
 use ottla_coordinator::group::modern::topics::TopicsDelta;
-use ottla_coordinator::group::streams::{StreamsError, StreamsHeartbeatAnswer, validate_streams_group_heartbeat};
-use ottla_coordinator::group::{
-    ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat, validate_join_group,
+use ottla_coordinator::group::streams::{
+    StreamsError, StreamsHeartbeatAnswer, validate_streams_group_heartbeat,
 };
-use ottla_coordinator::internal::{StreamsSettings, describe_group, describe_streams_group, list_groups, update_topology_description};
+use ottla_coordinator::group::{
+    ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat,
+    validate_join_group,
+};
+use ottla_coordinator::internal::{
+    StreamsSettings, describe_group, describe_streams_group, list_groups,
+    update_topology_description,
+};
 use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::{Effects, Runtime, TransactionMarker, TransactionalProducer};
 use ottla_log::metadata::delta::MetadataDelta;
@@ -44,10 +50,11 @@ use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGrou
 use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_wire::protocol::messages::streams_group_describe_response::DescribedGroup as StreamsDescribedGroup;
 use ottla_wire::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest, SyncGroupResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest,
+    SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
 use super::log::CoordinatorLog;
@@ -99,7 +106,11 @@ pub struct GroupSize {
 
 impl GroupCoordinator {
     /// Creates a coordinator; the first metadata update adds its shards. Requires a tokio runtime.
-    pub fn new(dynamic_config: Arc<DynamicConfig>, clock: Arc<dyn Clock>, replicas: Arc<Replicas>) -> GroupCoordinator {
+    pub fn new(
+        dynamic_config: Arc<DynamicConfig>,
+        clock: Arc<dyn Clock>,
+        replicas: Arc<Replicas>,
+    ) -> GroupCoordinator {
         let config = dynamic_config.static_config();
         let group_config = group_config(config);
         let log = Arc::new(CoordinatorLog {
@@ -110,16 +121,25 @@ impl GroupCoordinator {
                 .ok()
                 .and_then(Compression::from_id)
                 .unwrap_or(Compression::None),
-            load_buffer_bytes: usize::try_from(config.offsets_load_buffer_size).unwrap_or(1).max(1),
+            load_buffer_bytes: usize::try_from(config.offsets_load_buffer_size)
+                .unwrap_or(1)
+                .max(1),
         });
         let commit_timeout_ms = group_config.offsets_commit_timeout_ms;
-        let newest = Arc::new(Mutex::new(ShardInputs { image: Arc::default(), config: group_config.clone() }));
+        let newest = Arc::new(Mutex::new(ShardInputs {
+            image: Arc::default(),
+            config: group_config.clone(),
+        }));
         let of_new_shards = Arc::clone(&newest);
         let streams = streams_settings(config);
         let keeps_topology_descriptions = streams.keeps_descriptions;
         let new_shard = move |_| {
             let newest = of_new_shards.lock();
-            let mut shard = GroupShard::new(newest.config.clone(), Arc::clone(&newest.image), Random::from_entropy());
+            let mut shard = GroupShard::new(
+                newest.config.clone(),
+                Arc::clone(&newest.image),
+                Random::from_entropy(),
+            );
             streams.apply_to(&mut shard);
             shard
         };
@@ -140,25 +160,47 @@ impl GroupCoordinator {
     /// the topic exists.
     pub(crate) fn partition_for(&self, group_id: &str) -> i32 {
         let image = self.replicas.image();
-        let count = image.topics.topic(topic_name::CONSUMER_OFFSETS).map(|topic| topic.partition_count());
-        let count = count.and_then(|count| i32::try_from(count).ok()).unwrap_or(self.config.offsets_topic_num_partitions);
+        let count = image
+            .topics
+            .topic(topic_name::CONSUMER_OFFSETS)
+            .map(|topic| topic.partition_count());
+        let count = count
+            .and_then(|count| i32::try_from(count).ok())
+            .unwrap_or(self.config.offsets_topic_num_partitions);
         java_hash::partition_for(group_id, count)
     }
 
     /// Returns a function that resolves a shard's pending regex subscriptions in the background,
     /// matching only the topics `visible` to the member that triggered it.
-    fn regex_resolver(&self, partition: i32, visible: Option<TopicFilter>) -> impl FnOnce(&mut GroupShard) + Send + 'static {
+    fn regex_resolver(
+        &self,
+        partition: i32,
+        visible: Option<TopicFilter>,
+    ) -> impl FnOnce(&mut GroupShard) + Send + 'static {
         let (runtime, tasks) = (Arc::clone(&self.runtime), self.tasks.clone());
         move |shard| {
             while let Some(resolution) = shard.take_regex_resolution() {
-                tasks.spawn(boxed(resolve(Arc::clone(&runtime), partition, resolution, visible.clone())));
+                tasks.spawn(boxed(resolve(
+                    Arc::clone(&runtime),
+                    partition,
+                    resolution,
+                    visible.clone(),
+                )));
             }
         }
     }
 
-    pub async fn join_group(&self, ctx: &RequestContext, request: JoinGroupRequest, visible: Option<TopicFilter>) -> JoinGroupResponse {
-        let failed =
-            |member_id: String, error: ErrorCode| JoinGroupResponse { member_id, error_code: error.code(), ..JoinGroupResponse::default() };
+    pub async fn join_group(
+        &self,
+        ctx: &RequestContext,
+        request: JoinGroupRequest,
+        visible: Option<TopicFilter>,
+    ) -> JoinGroupResponse {
+        let failed = |member_id: String, error: ErrorCode| JoinGroupResponse {
+            member_id,
+            error_code: error.code(),
+            ..JoinGroupResponse::default()
+        };
         if let Err(error) = validate_join_group(&self.config, &request) {
             return failed(request.member_id, error);
         }
@@ -178,12 +220,21 @@ impl GroupCoordinator {
     }
 
     pub async fn sync_group(&self, request: SyncGroupRequest) -> SyncGroupResponse {
-        let failed = |error: ErrorCode| SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
+        let failed = |error: ErrorCode| SyncGroupResponse {
+            error_code: error.code(),
+            ..SyncGroupResponse::default()
+        };
         if request.group_id.is_empty() {
             return failed(ErrorCode::InvalidGroupId);
         }
         let partition = self.partition_for(&request.group_id);
-        match self.runtime.park(partition, move |shard, now, waiter| shard.sync_group(now, request, waiter)).await {
+        match self
+            .runtime
+            .park(partition, move |shard, now, waiter| {
+                shard.sync_group(now, request, waiter)
+            })
+            .await
+        {
             Ok(ParkedResponse::Sync(response)) => response,
             Ok(ParkedResponse::Join(_)) => failed(ErrorCode::UnknownServerError),
             Err(error) => failed(error),
@@ -196,7 +247,11 @@ impl GroupCoordinator {
         }
         let partition = self.partition_for(&request.group_id);
         // Skips the wait for replication, so that a slow replica cannot expire a member.
-        match self.runtime.run_now(partition, move |shard, now| shard.heartbeat(now, &request)).await {
+        match self
+            .runtime
+            .run_now(partition, move |shard, now| shard.heartbeat(now, &request))
+            .await
+        {
             Ok(answer) => answer,
             // Accept the heartbeat: a loading shard cannot check the member, but it most likely
             // exists.
@@ -207,7 +262,13 @@ impl GroupCoordinator {
 
     /// Returns whether configs and cluster features enable the consumer protocol (KIP-848).
     pub fn is_consumer_protocol_enabled(&self) -> bool {
-        self.consumer_protocol_enabled && self.replicas.image().features.level(features::GROUP_VERSION) >= 1
+        self.consumer_protocol_enabled
+            && self
+                .replicas
+                .image()
+                .features
+                .level(features::GROUP_VERSION)
+                >= 1
     }
 
     pub(crate) async fn consumer_group_heartbeat(
@@ -216,25 +277,31 @@ impl GroupCoordinator {
         request: ConsumerGroupHeartbeatRequest,
         visible: Option<TopicFilter>,
     ) -> ConsumerGroupHeartbeatResponse {
-        let failed = |error: ErrorCode, error_message: Option<String>| ConsumerGroupHeartbeatResponse {
-            error_code: error.code(),
-            error_message,
-            ..ConsumerGroupHeartbeatResponse::default()
-        };
-        if let Err(error) = validate_consumer_group_heartbeat(&self.config, &request, ctx.api_version) {
+        let failed =
+            |error: ErrorCode, error_message: Option<String>| ConsumerGroupHeartbeatResponse {
+                error_code: error.code(),
+                error_message,
+                ..ConsumerGroupHeartbeatResponse::default()
+            };
+        if let Err(error) =
+            validate_consumer_group_heartbeat(&self.config, &request, ctx.api_version)
+        {
             return failed(error.error, Some(error.message));
         }
         let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let resolve_regexes = self.regex_resolver(partition, visible);
-        let changes_subscription =
-            request.member_epoch > 0 && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some());
+        let changes_subscription = request.member_epoch > 0
+            && (request.subscribed_topic_names.is_some()
+                || request.subscribed_topic_regex.is_some());
         let beat = self.runtime.write(partition, move |shard, now| {
             let answer = shard.consumer_group_heartbeat(now, &client, request);
             resolve_regexes(shard);
             Ok(answer)
         });
-        let response = beat.await.unwrap_or_else(|error| failed(error, Some(error.message().to_owned())));
+        let response = beat
+            .await
+            .unwrap_or_else(|error| failed(error, Some(error.message().to_owned())));
         if changes_subscription && response.assignment.is_some() {
             tokio::time::sleep(RESUBSCRIPTION_LINGER).await;
             ctx.waited.add(RESUBSCRIPTION_LINGER);
@@ -242,7 +309,10 @@ impl GroupCoordinator {
         response
     }
 
-    pub async fn describe_consumer_groups(&self, group_ids: Vec<String>) -> Vec<ConsumerDescribedGroup> {
+    pub async fn describe_consumer_groups(
+        &self,
+        group_ids: Vec<String>,
+    ) -> Vec<ConsumerDescribedGroup> {
         let described = run_concurrently(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| ConsumerDescribedGroup {
                 group_id,
@@ -254,7 +324,12 @@ impl GroupCoordinator {
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_consumer_group(&id))).await;
+            let group = self
+                .runtime
+                .read_committed(partition, move |view| {
+                    Some(view.committed.describe_consumer_group(&id))
+                })
+                .await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
         described.await
@@ -262,29 +337,55 @@ impl GroupCoordinator {
 
     /// Returns whether configs and cluster features enable the streams protocol (KIP-1071).
     pub fn is_streams_protocol_enabled(&self) -> bool {
-        self.streams_protocol_enabled && self.replicas.image().features.level(features::STREAMS_VERSION) >= 1
+        self.streams_protocol_enabled
+            && self
+                .replicas
+                .image()
+                .features
+                .level(features::STREAMS_VERSION)
+                >= 1
     }
 
-    pub async fn streams_group_heartbeat(&self, ctx: &RequestContext, request: StreamsGroupHeartbeatRequest) -> StreamsHeartbeatAnswer {
+    pub async fn streams_group_heartbeat(
+        &self,
+        ctx: &RequestContext,
+        request: StreamsGroupHeartbeatRequest,
+    ) -> StreamsHeartbeatAnswer {
         if let Err(error) = validate_streams_group_heartbeat(&request) {
             return error.into();
         }
         let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
-        let beat = self.runtime.write(partition, move |shard, now| Ok(shard.streams_group_heartbeat(now, &client, request)));
+        let beat = self.runtime.write(partition, move |shard, now| {
+            Ok(shard.streams_group_heartbeat(now, &client, request))
+        });
         beat.await.unwrap_or_else(StreamsHeartbeatAnswer::from)
     }
 
     pub fn streams_heartbeat_interval_ms(&self, group_id: &str) -> i32 {
         let image = self.replicas.image();
-        let own = image.configs.value(&ConfigResource::group(group_id), "streams.heartbeat.interval.ms");
+        let own = image.configs.value(
+            &ConfigResource::group(group_id),
+            "streams.heartbeat.interval.ms",
+        );
         self.config.streams_heartbeat_interval_ms.for_group(own)
     }
 
-    pub async fn update_topology_description(&self, request: StreamsGroupTopologyDescriptionUpdateRequest) -> Result<(), StreamsError> {
-        let refuse = |code, message: &str| Err(StreamsError { code, message: Some(message.to_owned()) });
+    pub async fn update_topology_description(
+        &self,
+        request: StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> Result<(), StreamsError> {
+        let refuse = |code, message: &str| {
+            Err(StreamsError {
+                code,
+                message: Some(message.to_owned()),
+            })
+        };
         if !self.keeps_topology_descriptions {
-            return refuse(ErrorCode::UnsupportedVersion, "The broker has no streams group topology description plugin configured.");
+            return refuse(
+                ErrorCode::UnsupportedVersion,
+                "The broker has no streams group topology description plugin configured.",
+            );
         }
         if request.member_id.trim().is_empty() {
             return refuse(ErrorCode::InvalidRequest, "MemberId can't be empty.");
@@ -293,11 +394,20 @@ impl GroupCoordinator {
             return refuse(ErrorCode::InvalidRequest, "GroupId can't be empty.");
         }
         let partition = self.partition_for(&request.group_id);
-        let stored = self.runtime.run_now(partition, move |shard, _| update_topology_description(shard, request));
-        stored.await.map_err(|code| StreamsError { code, message: None })?
+        let stored = self.runtime.run_now(partition, move |shard, _| {
+            update_topology_description(shard, request)
+        });
+        stored.await.map_err(|code| StreamsError {
+            code,
+            message: None,
+        })?
     }
 
-    pub async fn describe_streams_groups(&self, group_ids: Vec<String>, with_description: bool) -> Vec<StreamsDescribedGroup> {
+    pub async fn describe_streams_groups(
+        &self,
+        group_ids: Vec<String>,
+        with_description: bool,
+    ) -> Vec<StreamsDescribedGroup> {
         let described = run_concurrently(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| StreamsDescribedGroup {
                 group_id,
@@ -309,7 +419,12 @@ impl GroupCoordinator {
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read_committed(partition, move |view| Some(describe_streams_group(view, &id, with_description))).await;
+            let group = self
+                .runtime
+                .read_committed(partition, move |view| {
+                    Some(describe_streams_group(view, &id, with_description))
+                })
+                .await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
         described.await
@@ -317,12 +432,21 @@ impl GroupCoordinator {
 
     /// Removes members from their group. `request` has the form of version 3 and later.
     pub async fn leave_group(&self, request: LeaveGroupRequest) -> LeaveGroupResponse {
-        let failed = |error: ErrorCode| LeaveGroupResponse { error_code: error.code(), ..LeaveGroupResponse::default() };
+        let failed = |error: ErrorCode| LeaveGroupResponse {
+            error_code: error.code(),
+            ..LeaveGroupResponse::default()
+        };
         if request.group_id.is_empty() {
             return failed(ErrorCode::InvalidGroupId);
         }
         let partition = self.partition_for(&request.group_id);
-        match self.runtime.write(partition, move |shard, now| Ok(shard.leave_group(now, &request))).await {
+        match self
+            .runtime
+            .write(partition, move |shard, now| {
+                Ok(shard.leave_group(now, &request))
+            })
+            .await
+        {
             Ok(response) => response,
             Err(error) => failed(error),
         }
@@ -336,7 +460,11 @@ impl GroupCoordinator {
     ) -> Result<OffsetCommitResponse, ErrorCode> {
         let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
-        self.runtime.submit_batchable(partition, move |shard, now| shard.commit_offsets(now, &client, &request)).await
+        self.runtime
+            .submit_batchable(partition, move |shard, now| {
+                shard.commit_offsets(now, &client, &request)
+            })
+            .await
     }
 
     /// Stores a group's offsets within the producer's transaction. The topics must exist.
@@ -347,20 +475,28 @@ impl GroupCoordinator {
         request: TxnOffsetCommitRequest,
     ) -> Result<TxnOffsetCommitResponse, ErrorCode> {
         let (partition, api_version) = (self.partition_for(&request.group_id), ctx.api_version);
-        let commit = move |shard: &mut GroupShard, now| shard.commit_transactional_offsets(now, api_version, &request);
-        self.runtime.write_in_transaction(partition, producer, commit).await
+        let commit = move |shard: &mut GroupShard, now| {
+            shard.commit_transactional_offsets(now, api_version, &request)
+        };
+        self.runtime
+            .write_in_transaction(partition, producer, commit)
+            .await
     }
 
     /// Writes a transaction marker to a `__consumer_offsets` partition. The write starts
     /// immediately, and the future resolves when the marker is committed.
-    pub(crate) fn end_transaction(&self, partition: i32, marker: TransactionMarker) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
+    pub(crate) fn end_transaction(
+        &self,
+        partition: i32,
+        marker: TransactionMarker,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
         let ended = self.runtime.end_transaction(partition, marker);
         async move {
             ended.await.map_err(|error| match error {
                 // The marker's sender expects partition errors, not coordinator errors.
-                ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
-                    ErrorCode::NotLeaderOrFollower
-                }
+                ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
                 error => error,
             })
         }
@@ -376,40 +512,76 @@ impl GroupCoordinator {
         let partition = self.partition_for(&request.group_id);
         let fetched = self.runtime.read_committed(partition, move |view| {
             let fetch = |shard: &GroupShard| shard.fetch_offsets(&request, require_stable);
-            if require_stable { view.stable(fetch) } else { view.acknowledged(fetch) }
+            if require_stable {
+                view.stable(fetch)
+            } else {
+                view.acknowledged(fetch)
+            }
         });
         // Consumers before 3.9 retry NOT_COORDINATOR here, but not COORDINATOR_NOT_AVAILABLE.
-        fetched.await.map_err(|error| if error == ErrorCode::CoordinatorNotAvailable { ErrorCode::NotCoordinator } else { error })
+        fetched.await.map_err(|error| {
+            if error == ErrorCode::CoordinatorNotAvailable {
+                ErrorCode::NotCoordinator
+            } else {
+                error
+            }
+        })
     }
 
     /// Deletes a group's offsets of topics. The topics in `request` must exist.
     pub async fn delete_offsets(&self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
-        let failed = |error: ErrorCode| OffsetDeleteResponse { error_code: error.code(), ..OffsetDeleteResponse::default() };
+        let failed = |error: ErrorCode| OffsetDeleteResponse {
+            error_code: error.code(),
+            ..OffsetDeleteResponse::default()
+        };
         if request.group_id.is_empty() {
             return failed(ErrorCode::InvalidGroupId);
         }
         let partition = self.partition_for(&request.group_id);
-        match self.runtime.write(partition, move |shard, _| shard.delete_offsets(&request)).await {
+        match self
+            .runtime
+            .write(partition, move |shard, _| shard.delete_offsets(&request))
+            .await
+        {
             Ok(response) => response,
             Err(error) => failed(error),
         }
     }
 
-    pub async fn describe_groups(&self, group_ids: Vec<String>, api_version: i16) -> Vec<DescribedGroup> {
+    pub async fn describe_groups(
+        &self,
+        group_ids: Vec<String>,
+        api_version: i16,
+    ) -> Vec<DescribedGroup> {
         let described = run_concurrently(group_ids, |group_id| async move {
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read_committed(partition, move |view| Some(describe_group(view, &id, api_version))).await;
-            group.unwrap_or_else(|error| DescribedGroup { group_id, error_code: error.code(), ..DescribedGroup::default() })
+            let group = self
+                .runtime
+                .read_committed(partition, move |view| {
+                    Some(describe_group(view, &id, api_version))
+                })
+                .await;
+            group.unwrap_or_else(|error| DescribedGroup {
+                group_id,
+                error_code: error.code(),
+                ..DescribedGroup::default()
+            })
         });
         described.await
     }
 
-    pub async fn list_groups(&self, states_filter: Vec<String>, types_filter: Vec<String>) -> Result<Vec<ListedGroup>, ErrorCode> {
+    pub async fn list_groups(
+        &self,
+        states_filter: Vec<String>,
+        types_filter: Vec<String>,
+    ) -> Result<Vec<ListedGroup>, ErrorCode> {
         let (states, types) = (Arc::new(states_filter), Arc::new(types_filter));
         let of_partitions = run_concurrently(self.runtime.partitions(), |partition| {
             let (states, types) = (Arc::clone(&states), Arc::clone(&types));
-            self.runtime.read_committed(partition, move |view| Some(list_groups(view, &states, &types)))
+            self.runtime.read_committed(partition, move |view| {
+                Some(list_groups(view, &states, &types))
+            })
         });
         let mut groups = Vec::new();
         for listed in of_partitions.await {
@@ -446,12 +618,18 @@ impl GroupCoordinator {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
             let read = self.runtime.run_now(partition, |shard, _| {
-                let committed = shard.offsets().iter().map(|(group, topic, partition, committed)| CommittedGroupOffset {
-                    group_id: group.to_owned(),
-                    topic: topic.to_owned(),
-                    partition,
-                    offset: committed.committed_offset,
-                });
+                let committed =
+                    shard
+                        .offsets()
+                        .iter()
+                        .map(
+                            |(group, topic, partition, committed)| CommittedGroupOffset {
+                                group_id: group.to_owned(),
+                                topic: topic.to_owned(),
+                                partition,
+                                offset: committed.committed_offset,
+                            },
+                        );
                 committed.collect::<Vec<_>>()
             });
             all.extend(self.read_unless_stalled(partition, read).await);
@@ -460,13 +638,26 @@ impl GroupCoordinator {
     }
 
     /// Returns the result of `read`, or an empty list if it fails or the shard's disk has stalled.
-    async fn read_unless_stalled<T>(&self, partition: i32, read: impl Future<Output = Result<Vec<T>, ErrorCode>>) -> Vec<T> {
-        let hosted = self.replicas.partition(topic_name::CONSUMER_OFFSETS, partition);
-        let is_stalled = || hosted.as_ref().is_ok_and(|it| it.is_stalled() || it.disk().is_none());
+    async fn read_unless_stalled<T>(
+        &self,
+        partition: i32,
+        read: impl Future<Output = Result<Vec<T>, ErrorCode>>,
+    ) -> Vec<T> {
+        let hosted = self
+            .replicas
+            .partition(topic_name::CONSUMER_OFFSETS, partition);
+        let is_stalled = || {
+            hosted
+                .as_ref()
+                .is_ok_and(|it| it.is_stalled() || it.disk().is_none())
+        };
         if is_stalled() {
             Vec::new()
         } else {
-            ottla_log::internal::run_unless_stalled(is_stalled, read).await.and_then(Result::ok).unwrap_or_default()
+            ottla_log::internal::run_unless_stalled(is_stalled, read)
+                .await
+                .and_then(Result::ok)
+                .unwrap_or_default()
         }
     }
 
@@ -474,8 +665,17 @@ impl GroupCoordinator {
         let results = run_concurrently(group_ids, |group_id| async move {
             let partition = self.partition_for(&group_id);
             let ids = vec![group_id.clone()];
-            let deleted = self.runtime.write(partition, move |shard, _| Ok(shard.delete_groups(&ids))).await;
-            deleted.unwrap_or_else(|error| vec![DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }])
+            let deleted = self
+                .runtime
+                .write(partition, move |shard, _| Ok(shard.delete_groups(&ids)))
+                .await;
+            deleted.unwrap_or_else(|error| {
+                vec![DeletableGroupResult {
+                    group_id,
+                    error_code: error.code(),
+                    ..Default::default()
+                }]
+            })
         });
         results.await.into_iter().flatten().collect()
     }
@@ -503,7 +703,11 @@ impl Publisher for GroupCoordinator {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         // Set before any shard is loaded, so that new shards start with the latest image.
         self.newest.lock().image = Arc::clone(image);
-        if delta.changed_configs().iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {
+        if delta
+            .changed_configs()
+            .iter()
+            .any(|resource| resource.type_ == ConfigResourceType::Broker)
+        {
             let config = group_config(&self.dynamic_config.current());
             self.newest.lock().config = config.clone();
             self.runtime.tell_all(move |shard, _| {
@@ -514,12 +718,18 @@ impl Publisher for GroupCoordinator {
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics() {
             if topic.name == topic_name::CONSUMER_OFFSETS {
-                topic.partitions.keys().for_each(|&partition| self.runtime.unload(partition));
+                topic
+                    .partitions
+                    .keys()
+                    .for_each(|&partition| self.runtime.unload(partition));
             } else {
                 deleted.push((topic.name.clone(), topic.id));
             }
         }
-        for (topic, changes) in delta.changed_topics().filter(|(topic, _)| topic.name == topic_name::CONSUMER_OFFSETS) {
+        for (topic, changes) in delta
+            .changed_topics()
+            .filter(|(topic, _)| topic.name == topic_name::CONSUMER_OFFSETS)
+        {
             for &partition in &changes.partitions {
                 match topic.partition(partition) {
                     Some(registration) if registration.leader == self.replicas.broker_id() => {
@@ -534,7 +744,9 @@ impl Publisher for GroupCoordinator {
             topics.created |= changes.created;
             topics.changed.insert(topic.name.clone());
         }
-        topics.changed.extend(delta.deleted_topics().map(|topic| topic.name.clone()));
+        topics
+            .changed
+            .extend(delta.deleted_topics().map(|topic| topic.name.clone()));
         let image = Arc::clone(image);
         self.runtime.tell_all(move |shard, _| {
             shard.on_new_metadata_image(Arc::clone(&image), &topics);
@@ -557,19 +769,29 @@ async fn resolve(
     let resolving = tokio::task::spawn_blocking(move || {
         let mut resolved = resolve_regexes(&resolution);
         if let Some(is_visible) = visible {
-            resolved.values_mut().for_each(|regex| regex.topics.retain(|topic| is_visible(topic)));
+            resolved
+                .values_mut()
+                .for_each(|regex| regex.topics.retain(|topic| is_visible(topic)));
         }
         resolved
     });
     let resolved = resolving.await.ok();
-    let stored = runtime.write(partition, move |shard, now| Ok(((), shard.regexes_resolved(now, &group_id, resolved)))).await;
+    let stored = runtime
+        .write(partition, move |shard, now| {
+            Ok(((), shard.regexes_resolved(now, &group_id, resolved)))
+        })
+        .await;
     if let Err(error) = stored {
         tracing::debug!(partition, %error, "resolved regular expressions could not be stored");
     }
 }
 
 pub(crate) fn client_context(ctx: &RequestContext) -> ClientContext {
-    ClientContext { client_id: ctx.client_id.clone().unwrap_or_default(), client_host: ctx.client_host(), api_version: ctx.api_version }
+    ClientContext {
+        client_id: ctx.client_id.clone().unwrap_or_default(),
+        client_host: ctx.client_host(),
+        api_version: ctx.api_version,
+    }
 }
 
 /// Returns the config `group.KIND.SETTING` with its limits `group.KIND.min.SETTING` and
@@ -587,24 +809,35 @@ fn int_config(config: &BrokerConfig, name: &str) -> i32 {
 }
 
 fn is_protocol_enabled(config: &BrokerConfig, protocol: &str) -> bool {
-    config.value("group.coordinator.rebalance.protocols").as_list().is_some_and(|names| names.iter().any(|name| name == protocol))
+    config
+        .value("group.coordinator.rebalance.protocols")
+        .as_list()
+        .is_some_and(|names| names.iter().any(|name| name == protocol))
 }
 
 /// Returns the names of the configured assignors, which may be given as Java classes.
 fn consumer_assignors(config: &BrokerConfig) -> Vec<String> {
-    let named = config.value("group.consumer.assignors").as_list().unwrap_or_default();
+    let named = config
+        .value("group.consumer.assignors")
+        .as_list()
+        .unwrap_or_default();
     let mut names = Vec::with_capacity(named.len());
     for name in named {
         match assignor::consumer_assignor(name) {
             Some(assignor) => names.push(assignor.name().to_owned()),
-            None => tracing::error!(assignor = name, "group.consumer.assignors names an assignor that is not built in"),
+            None => tracing::error!(
+                assignor = name,
+                "group.consumer.assignors names an assignor that is not built in"
+            ),
         }
     }
     names
 }
 
 fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
-    let plugin = config.value("group.streams.topology.description.plugin.class").to_text();
+    let plugin = config
+        .value("group.streams.topology.description.plugin.class")
+        .to_text();
     StreamsSettings {
         task_offset_interval_ms: Bounded {
             default: int_config(config, "group.streams.task.offset.interval.ms"),
@@ -612,7 +845,11 @@ fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
             max: i32::MAX,
         },
         acceptable_recovery_lag: config.long("group.streams.acceptable.recovery.lag"),
-        rack_tags: config.value("group.streams.rack.aware.assignment.tags").as_list().unwrap_or_default().to_vec(),
+        rack_tags: config
+            .value("group.streams.rack.aware.assignment.tags")
+            .as_list()
+            .unwrap_or_default()
+            .to_vec(),
         // Startup rejects every plugin class except the built-in one.
         keeps_descriptions: plugin.is_some_and(|class| !class.is_empty()),
     }
@@ -624,7 +861,8 @@ fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {
         max_session_timeout_ms: config.group_max_session_timeout_ms,
         initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms,
         max_size: usize::try_from(config.group_max_size).unwrap_or(0),
-        offset_metadata_max_size: usize::try_from(config.long("offset.metadata.max.bytes")).unwrap_or(0),
+        offset_metadata_max_size: usize::try_from(config.long("offset.metadata.max.bytes"))
+            .unwrap_or(0),
         offsets_retention_ms: i64::from(config.offsets_retention_minutes) * 60_000,
         offsets_retention_check_interval_ms: config.offsets_retention_check_interval_ms,
         offsets_topic_num_partitions: config.offsets_topic_num_partitions,
@@ -633,7 +871,11 @@ fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {
         offsets_commit_timeout_ms: u64::try_from(config.offsets_commit_timeout_ms).unwrap_or(0),
         consumer_session_timeout_ms: bounded_config(config, "consumer", "session.timeout.ms"),
         consumer_heartbeat_interval_ms: bounded_config(config, "consumer", "heartbeat.interval.ms"),
-        consumer_assignment_interval_ms: bounded_config(config, "consumer", "assignment.interval.ms"),
+        consumer_assignment_interval_ms: bounded_config(
+            config,
+            "consumer",
+            "assignment.interval.ms",
+        ),
         streams_session_timeout_ms: bounded_config(config, "streams", "session.timeout.ms"),
         streams_heartbeat_interval_ms: bounded_config(config, "streams", "heartbeat.interval.ms"),
         streams_assignment_interval_ms: bounded_config(config, "streams", "assignment.interval.ms"),
@@ -650,7 +892,12 @@ fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {
         streams_max_size: usize::try_from(config.long("group.streams.max.size")).unwrap_or(0),
         consumer_max_size: usize::try_from(config.long("group.consumer.max.size")).unwrap_or(0),
         consumer_assignors: consumer_assignors(config),
-        consumer_migration_policy: MigrationPolicy::parse(config.value("group.consumer.migration.policy").as_str().unwrap_or_default()),
+        consumer_migration_policy: MigrationPolicy::parse(
+            config
+                .value("group.consumer.migration.policy")
+                .as_str()
+                .unwrap_or_default(),
+        ),
         consumer_regex_refresh_interval_ms: config.long("group.consumer.regex.refresh.interval.ms"),
         share_session_timeout_ms: bounded_config(config, "share", "session.timeout.ms"),
         share_heartbeat_interval_ms: bounded_config(config, "share", "heartbeat.interval.ms"),

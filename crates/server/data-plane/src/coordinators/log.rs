@@ -6,8 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_coordinator::runtime::{LogEntry, PartitionLoader, PartitionWriter, TransactionMarker, TransactionalProducer};
-use ottla_log::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, VerificationGuard};
+use ottla_coordinator::runtime::{
+    LogEntry, PartitionLoader, PartitionWriter, TransactionMarker, TransactionalProducer,
+};
+use ottla_log::storage::log::{
+    AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, VerificationGuard,
+};
 use ottla_replication::partition::Partition;
 use ottla_replication::replicas::Replicas;
 use ottla_wire::common::clock::Clock;
@@ -31,10 +35,16 @@ impl CoordinatorLog {
         self.replicas.partition(self.topic, partition)
     }
 
-    fn filled(&self, mut builder: BatchBuilder, records: &[(Bytes, Option<Bytes>)]) -> Result<BatchBuilder, ErrorCode> {
+    fn filled(
+        &self,
+        mut builder: BatchBuilder,
+        records: &[(Bytes, Option<Bytes>)],
+    ) -> Result<BatchBuilder, ErrorCode> {
         let now_ms = self.clock.now_ms();
         for (key, value) in records {
-            builder.append(now_ms, Some(key), value.as_deref(), &[]).map_err(|error| error.error_code())?;
+            builder
+                .append(now_ms, Some(key), value.as_deref(), &[])
+                .map_err(|error| error.error_code())?;
         }
         Ok(builder)
     }
@@ -49,7 +59,10 @@ impl CoordinatorLog {
         let partition = self.partition(partition)?;
         let batch = builder.finish().map_err(|error| error.error_code())?;
         partition.await_disk().await?;
-        let append = LeaderAppend { origin: AppendOrigin::Coordinator, transaction };
+        let append = LeaderAppend {
+            origin: AppendOrigin::Coordinator,
+            transaction,
+        };
         let appended = partition.append_as_coordinator(&batch, append, since_epoch).map_err(|error| {
             tracing::debug!(topic = self.topic, %error, "failed to append to the coordinator's log");
             error.error_code()
@@ -58,18 +71,36 @@ impl CoordinatorLog {
     }
 }
 
-pub(crate) fn marker_batch(marker: &TransactionMarker, now_ms: i64) -> Result<BatchBuilder, ErrorCode> {
-    let mut builder =
-        BatchBuilder::new(Compression::None).producer(marker.producer_id, marker.producer_epoch, -1).transactional(true).control(true);
+pub(crate) fn marker_batch(
+    marker: &TransactionMarker,
+    now_ms: i64,
+) -> Result<BatchBuilder, ErrorCode> {
+    let mut builder = BatchBuilder::new(Compression::None)
+        .producer(marker.producer_id, marker.producer_epoch, -1)
+        .transactional(true)
+        .control(true);
     let record = ControlRecord::end_transaction(marker.commit, marker.coordinator_epoch);
-    builder.append_control(now_ms, &record).map_err(|error| error.error_code())?;
+    builder
+        .append_control(now_ms, &record)
+        .map_err(|error| error.error_code())?;
     Ok(builder)
 }
 
 impl PartitionWriter for CoordinatorLog {
-    async fn append(&self, partition: i32, since_epoch: i32, records: Vec<(Bytes, Option<Bytes>)>) -> Result<i64, ErrorCode> {
+    async fn append(
+        &self,
+        partition: i32,
+        since_epoch: i32,
+        records: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<i64, ErrorCode> {
         let builder = self.filled(BatchBuilder::new(self.compression), &records)?;
-        self.append_batch(partition, since_epoch, builder, AppendTransaction::default()).await
+        self.append_batch(
+            partition,
+            since_epoch,
+            builder,
+            AppendTransaction::default(),
+        )
+        .await
     }
 
     async fn append_in_transaction(
@@ -79,37 +110,82 @@ impl PartitionWriter for CoordinatorLog {
         producer: TransactionalProducer,
         records: Vec<(Bytes, Option<Bytes>)>,
     ) -> Result<i64, ErrorCode> {
-        let TransactionalProducer { producer_id, producer_epoch, verify, guard } = producer;
+        let TransactionalProducer {
+            producer_id,
+            producer_epoch,
+            verify,
+            guard,
+        } = producer;
         // Sequence 0, as in Kafka: the log does not check coordinators' sequence numbers.
-        let builder = BatchBuilder::new(self.compression).producer(producer_id, producer_epoch, 0).transactional(true);
+        let builder = BatchBuilder::new(self.compression)
+            .producer(producer_id, producer_epoch, 0)
+            .transactional(true);
         let builder = self.filled(builder, &records)?;
-        let transaction = AppendTransaction { verify, guard: guard.map(VerificationGuard), ..AppendTransaction::default() };
-        self.append_batch(partition, since_epoch, builder, transaction).await
+        let transaction = AppendTransaction {
+            verify,
+            guard: guard.map(VerificationGuard),
+            ..AppendTransaction::default()
+        };
+        self.append_batch(partition, since_epoch, builder, transaction)
+            .await
     }
 
-    async fn append_marker(&self, partition: i32, since_epoch: i32, marker: TransactionMarker) -> Result<i64, ErrorCode> {
+    async fn append_marker(
+        &self,
+        partition: i32,
+        since_epoch: i32,
+        marker: TransactionMarker,
+    ) -> Result<i64, ErrorCode> {
         let builder = marker_batch(&marker, self.clock.now_ms())?;
-        let transaction = AppendTransaction { version: marker.transaction_version, ..AppendTransaction::default() };
-        self.append_batch(partition, since_epoch, builder, transaction).await
+        let transaction = AppendTransaction {
+            version: marker.transaction_version,
+            ..AppendTransaction::default()
+        };
+        self.append_batch(partition, since_epoch, builder, transaction)
+            .await
     }
 
-    async fn wait_until_committed(&self, partition: i32, since_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
-        self.partition(partition)?.committed(offset, since_epoch).await
+    async fn wait_until_committed(
+        &self,
+        partition: i32,
+        since_epoch: i32,
+        offset: i64,
+    ) -> Result<(), ErrorCode> {
+        self.partition(partition)?
+            .committed(offset, since_epoch)
+            .await
     }
 
     fn is_deposed(&self, partition: i32) -> bool {
-        self.partition(partition).is_ok_and(|partition| partition.check_not_deposed().is_err())
+        self.partition(partition)
+            .is_ok_and(|partition| partition.check_not_deposed().is_err())
     }
 }
 
 impl CoordinatorLog {
     /// Visits entries from `from` to the log end or high watermark. Returns the offset reached.
-    fn visit_log(&self, partition: i32, from: i64, up_to: FetchIsolation, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+    fn visit_log(
+        &self,
+        partition: i32,
+        from: i64,
+        up_to: FetchIsolation,
+        visit: &mut dyn FnMut(LogEntry),
+    ) -> Result<i64, ErrorCode> {
         let log = self.partition(partition)?.leader_log(-1)?;
         // Re-read the limit each time, because the high watermark can advance during the scan.
-        let limit = || if up_to == FetchIsolation::LogEnd { log.log_end_offset() } else { log.high_watermark() };
+        let limit = || {
+            if up_to == FetchIsolation::LogEnd {
+                log.log_end_offset()
+            } else {
+                log.high_watermark()
+            }
+        };
         let end_offset = limit();
-        let mut offset = if from == 0 { log.log_start_offset() } else { from };
+        let mut offset = if from == 0 {
+            log.log_start_offset()
+        } else {
+            from
+        };
         if offset < log.log_start_offset() {
             // Fail rather than skip ahead, because the deleted log prefix may have held tombstones.
             return Err(ErrorCode::OffsetOutOfRange);
@@ -137,14 +213,23 @@ impl PartitionLoader for CoordinatorLog {
         self.visit_log(partition, 0, FetchIsolation::LogEnd, visit)
     }
 
-    fn load_committed(&self, partition: i32, offset: i64, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+    fn load_committed(
+        &self,
+        partition: i32,
+        offset: i64,
+        visit: &mut dyn FnMut(LogEntry),
+    ) -> Result<i64, ErrorCode> {
         self.visit_log(partition, offset, FetchIsolation::HighWatermark, visit)
     }
 
     fn lacks_log(&self, partition: i32) -> bool {
-        let awaits_repair = |log: Arc<Log>| log.damage().iter().any(|damage| !damage.offsets.is_empty());
-        self.replicas.is_behind(&TopicPartition::new(self.topic, partition))
-            || self.partition(partition).is_ok_and(|partition| partition.is_stalled() || partition.log().ok().is_none_or(awaits_repair))
+        let awaits_repair =
+            |log: Arc<Log>| log.damage().iter().any(|damage| !damage.offsets.is_empty());
+        self.replicas
+            .is_behind(&TopicPartition::new(self.topic, partition))
+            || self.partition(partition).is_ok_and(|partition| {
+                partition.is_stalled() || partition.log().ok().is_none_or(awaits_repair)
+            })
     }
 }
 
@@ -153,7 +238,11 @@ impl PartitionLoader for CoordinatorLog {
 ///
 /// Differs: Kafka accepts every batch that it can parse. Here a corrupt batch fails the load, so
 /// that no client gets an offset that was never committed.
-fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
+fn visit_batches(
+    bytes: &[u8],
+    range: Range<i64>,
+    visit: &mut dyn FnMut(LogEntry),
+) -> Result<i64, ErrorCode> {
     let from = range.start;
     let mut next = from;
     for batch in Batches::new(bytes) {
@@ -161,7 +250,11 @@ fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry
         let Ok(batch) = batch else { break };
         let header = batch.header();
         let is_first = next == from;
-        let is_in_place = if is_first { header.last_offset() >= from } else { header.base_offset >= next };
+        let is_in_place = if is_first {
+            header.last_offset() >= from
+        } else {
+            header.base_offset >= next
+        };
         if !is_in_place || header.last_offset() >= range.end || batch.verify_crc().is_err() {
             return Err(ErrorCode::CorruptMessage);
         }
@@ -171,7 +264,10 @@ fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry
                 let kind = record.key.as_deref().and_then(ControlRecordType::parse);
                 if let Some(kind @ (ControlRecordType::Commit | ControlRecordType::Abort)) = kind {
                     let commit = kind == ControlRecordType::Commit;
-                    visit(LogEntry::EndTransaction { producer_id: header.producer_id, commit });
+                    visit(LogEntry::EndTransaction {
+                        producer_id: header.producer_id,
+                        commit,
+                    });
                 }
             }
         } else {
@@ -182,13 +278,22 @@ fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry
                 if record.offset >= from
                     && let Some(key) = record.key
                 {
-                    visit(LogEntry::Record { offset: record.offset, producer_id, key, value: record.value });
+                    visit(LogEntry::Record {
+                        offset: record.offset,
+                        producer_id,
+                        key,
+                        value: record.value,
+                    });
                 }
             }
         }
         next = header.next_offset();
     }
-    if next > from { Ok(next) } else { Err(ErrorCode::CorruptMessage) }
+    if next > from {
+        Ok(next)
+    } else {
+        Err(ErrorCode::CorruptMessage)
+    }
 }
 
 #[cfg(test)]
@@ -204,10 +309,15 @@ mod tests {
         let (mut found, mut offset) = (Vec::new(), 0);
         while offset < END {
             let next = visit_batches(bytes, offset..END, &mut |entry| {
-                let LogEntry::Record { offset, value, .. } = entry else { panic!("no marker was written") };
+                let LogEntry::Record { offset, value, .. } = entry else {
+                    panic!("no marker was written")
+                };
                 found.push((offset, value));
             })?;
-            let read: usize = Batches::new(bytes).map_while(Result::ok).map(|batch| batch.header().size_bytes()).sum();
+            let read: usize = Batches::new(bytes)
+                .map_while(Result::ok)
+                .map(|batch| batch.header().size_bytes())
+                .sum();
             (bytes, offset) = (&bytes[read..], next);
         }
         Ok(found)
@@ -220,7 +330,9 @@ mod tests {
             let mut builder = BatchBuilder::new(Compression::None);
             for n in 0..3 {
                 let value = (base_offset + n).to_string();
-                builder.append(1_700_000_000_000, Some(b"key"), Some(value.as_bytes()), &[]).expect("small");
+                builder
+                    .append(1_700_000_000_000, Some(b"key"), Some(value.as_bytes()), &[])
+                    .expect("small");
             }
             let mut batch = builder.finish_vec().expect("a batch");
             batch[..8].copy_from_slice(&base_offset.to_be_bytes());

@@ -18,7 +18,9 @@ use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use ottla_wire::protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use ottla_wire::protocol::messages::write_txn_markers_response::WritableTxnMarkerPartitionResult;
 use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
@@ -46,26 +48,50 @@ impl MarkerWriter {
         timeout: Duration,
         brokers: Arc<InterBrokerClient>,
     ) -> MarkerWriter {
-        MarkerWriter { replicas, groups, clock, timeout, others: CallBatcher::new(brokers) }
+        MarkerWriter {
+            replicas,
+            groups,
+            clock,
+            timeout,
+            others: CallBatcher::new(brokers),
+        }
     }
 
     /// Writes a marker to partitions with local or remote leaders. Skips deleted partitions.
-    pub(super) async fn write(&self, marker: TransactionMarker, partitions: BTreeSet<TopicPartition>) -> MarkerResults {
+    pub(super) async fn write(
+        &self,
+        marker: TransactionMarker,
+        partitions: BTreeSet<TopicPartition>,
+    ) -> MarkerResults {
         let image = self.replicas.image();
         let (mut results, mut here) = (Vec::new(), Vec::new());
         let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         for it in partitions {
-            match image.topics.partition(&it.topic, it.partition).map(|partition| partition.leader) {
+            match image
+                .topics
+                .partition(&it.topic, it.partition)
+                .map(|partition| partition.leader)
+            {
                 None => results.push((it, ErrorCode::None)),
                 Some(leader) if leader == self.replicas.broker_id() => here.push(it),
                 Some(leader) if leader < 0 => results.push((it, ErrorCode::LeaderNotAvailable)),
                 Some(leader) => elsewhere.entry(leader).or_default().push(it),
             }
         }
-        let sent: Vec<_> =
-            elsewhere.into_iter().map(|(leader, partitions)| self.others.submit(leader, SentMarker { marker, partitions })).collect();
+        let sent: Vec<_> = elsewhere
+            .into_iter()
+            .map(|(leader, partitions)| {
+                self.others
+                    .submit(leader, SentMarker { marker, partitions })
+            })
+            .collect();
         if !here.is_empty() {
-            results.extend(self.write_local(vec![(marker, here)]).await.into_iter().flatten());
+            results.extend(
+                self.write_local(vec![(marker, here)])
+                    .await
+                    .into_iter()
+                    .flatten(),
+            );
         }
         for answer in sent {
             // The coordinator retries the marker for partitions without a result.
@@ -76,7 +102,10 @@ impl MarkerWriter {
 
     /// Writes markers to partitions that this broker leads. Returns the results of each marker. All
     /// markers are appended before this waits for their replication.
-    pub(crate) async fn write_local(&self, markers: Vec<(TransactionMarker, Vec<TopicPartition>)>) -> Vec<MarkerResults> {
+    pub(crate) async fn write_local(
+        &self,
+        markers: Vec<(TransactionMarker, Vec<TopicPartition>)>,
+    ) -> Vec<MarkerResults> {
         let mut results = vec![Vec::new(); markers.len()];
         let (mut appended, mut of_groups) = (Vec::new(), Vec::new());
         for (at, (marker, partitions)) in markers.into_iter().enumerate() {
@@ -98,22 +127,38 @@ impl MarkerWriter {
         let deadline = tokio::time::Instant::now() + self.timeout;
         for (at, it, partition, info) in appended {
             let committed = partition.committed(info.last_offset + 1, info.last_leader_epoch);
-            let outcome = tokio::time::timeout_at(deadline, committed).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
+            let outcome = tokio::time::timeout_at(deadline, committed)
+                .await
+                .unwrap_or(Err(ErrorCode::RequestTimedOut));
             results[at].push((it, outcome.err().unwrap_or(ErrorCode::None)));
         }
         results
     }
 
-    fn append(&self, marker: &TransactionMarker, it: &TopicPartition) -> Result<(Arc<Partition>, AppendInfo), ErrorCode> {
+    fn append(
+        &self,
+        marker: &TransactionMarker,
+        it: &TopicPartition,
+    ) -> Result<(Arc<Partition>, AppendInfo), ErrorCode> {
         let partition = self.replicas.partition(&it.topic, it.partition)?;
         partition.check_disk()?;
-        let batch = marker_batch(marker, self.clock.now_ms())?.finish().map_err(|error| error.error_code())?;
-        let transaction = AppendTransaction { version: marker.transaction_version, ..AppendTransaction::default() };
-        let append = LeaderAppend { origin: AppendOrigin::Coordinator, transaction };
-        let appended = partition.append_as_leader(&batch, append, -1).map_err(|error| {
-            tracing::info!(partition = %it, %error, "a transaction marker was refused");
-            error.error_code()
-        })?;
+        let batch = marker_batch(marker, self.clock.now_ms())?
+            .finish()
+            .map_err(|error| error.error_code())?;
+        let transaction = AppendTransaction {
+            version: marker.transaction_version,
+            ..AppendTransaction::default()
+        };
+        let append = LeaderAppend {
+            origin: AppendOrigin::Coordinator,
+            transaction,
+        };
+        let appended = partition
+            .append_as_leader(&batch, append, -1)
+            .map_err(|error| {
+                tracing::info!(partition = %it, %error, "a transaction marker was refused");
+                error.error_code()
+            })?;
         Ok((partition, appended))
     }
 }
@@ -142,7 +187,11 @@ impl BatchedCall for SentMarker {
     fn request(calls: &[SentMarker]) -> WriteTxnMarkersRequest {
         let marker = |SentMarker { marker, partitions }: &SentMarker| {
             let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
-            let topic = |(name, partition_indexes)| WritableTxnMarkerTopic { name, partition_indexes, ..Default::default() };
+            let topic = |(name, partition_indexes)| WritableTxnMarkerTopic {
+                name,
+                partition_indexes,
+                ..Default::default()
+            };
             WritableTxnMarker {
                 producer_id: marker.producer_id,
                 producer_epoch: marker.producer_epoch,
@@ -153,15 +202,24 @@ impl BatchedCall for SentMarker {
                 ..Default::default()
             }
         };
-        WriteTxnMarkersRequest { markers: calls.iter().map(marker).collect(), ..Default::default() }
+        WriteTxnMarkersRequest {
+            markers: calls.iter().map(marker).collect(),
+            ..Default::default()
+        }
     }
 
     fn answer(self, response: Result<&WriteTxnMarkersResponse, ErrorCode>) -> MarkerResults {
         let of_producer = |response: &WriteTxnMarkersResponse| {
-            let results = response.markers.iter().filter(|it| it.producer_id == self.marker.producer_id);
+            let results = response
+                .markers
+                .iter()
+                .filter(|it| it.producer_id == self.marker.producer_id);
             let partitions = results.flat_map(|it| &it.topics).flat_map(|topic| {
                 let result = |it: &WritableTxnMarkerPartitionResult| {
-                    (TopicPartition::new(topic.name.clone(), it.partition_index), ErrorCode::from_code(it.error_code))
+                    (
+                        TopicPartition::new(topic.name.clone(), it.partition_index),
+                        ErrorCode::from_code(it.error_code),
+                    )
                 };
                 topic.partitions.iter().map(result).collect::<Vec<_>>()
             });
@@ -169,7 +227,12 @@ impl BatchedCall for SentMarker {
         };
         match response.map(of_producer) {
             Ok(errors) => {
-                let error = |it: &TopicPartition| errors.get(it).copied().unwrap_or(ErrorCode::NetworkException);
+                let error = |it: &TopicPartition| {
+                    errors
+                        .get(it)
+                        .copied()
+                        .unwrap_or(ErrorCode::NetworkException)
+                };
                 with_each(self.partitions, error)
             }
             // Map to a retriable error: per partition, UNSUPPORTED_VERSION means that no marker is
@@ -184,34 +247,91 @@ impl BatchedCall for SentMarker {
 mod tests {
     use super::*;
     use crate::inter_broker::mock::{MockBroker, PEER_BROKER_ID};
-    use ottla_wire::protocol::messages::write_txn_markers_response::{WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
+    use ottla_wire::protocol::messages::write_txn_markers_response::{
+        WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+    };
 
     #[tokio::test]
     async fn a_marker_reaches_another_broker() {
         let mock = MockBroker::start(|request: WriteTxnMarkersRequest| async move {
-            let [marker] = request.markers.as_slice() else { panic!("one marker was sent") };
-            assert_eq!((marker.producer_id, marker.producer_epoch, marker.coordinator_epoch, marker.transaction_version), (7, 1, 3, 2));
+            let [marker] = request.markers.as_slice() else {
+                panic!("one marker was sent")
+            };
+            assert_eq!(
+                (
+                    marker.producer_id,
+                    marker.producer_epoch,
+                    marker.coordinator_epoch,
+                    marker.transaction_version
+                ),
+                (7, 1, 3, 2)
+            );
             assert!(marker.transaction_result);
             let partition = |partition_index| {
-                let error = if partition_index == 1 { ErrorCode::NotLeaderOrFollower } else { ErrorCode::None };
-                WritableTxnMarkerPartitionResult { partition_index, error_code: error.code(), ..Default::default() }
+                let error = if partition_index == 1 {
+                    ErrorCode::NotLeaderOrFollower
+                } else {
+                    ErrorCode::None
+                };
+                WritableTxnMarkerPartitionResult {
+                    partition_index,
+                    error_code: error.code(),
+                    ..Default::default()
+                }
             };
             let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
                 name: topic.name.clone(),
                 // The response omits the last partition.
-                partitions: topic.partition_indexes.iter().copied().filter(|it| *it < 2).map(partition).collect(),
+                partitions: topic
+                    .partition_indexes
+                    .iter()
+                    .copied()
+                    .filter(|it| *it < 2)
+                    .map(partition)
+                    .collect(),
                 ..Default::default()
             };
             let topics = marker.topics.iter().map(topic).collect();
-            let result = WritableTxnMarkerResult { producer_id: marker.producer_id, topics, ..Default::default() };
-            WriteTxnMarkersResponse { markers: vec![result], ..Default::default() }
+            let result = WritableTxnMarkerResult {
+                producer_id: marker.producer_id,
+                topics,
+                ..Default::default()
+            };
+            WriteTxnMarkersResponse {
+                markers: vec![result],
+                ..Default::default()
+            }
         })
         .await;
-        let marker = TransactionMarker { producer_id: 7, producer_epoch: 1, coordinator_epoch: 3, commit: true, transaction_version: 2 };
-        let partitions: Vec<TopicPartition> = (0..3).map(|partition| TopicPartition::new("t", partition)).collect();
+        let marker = TransactionMarker {
+            producer_id: 7,
+            producer_epoch: 1,
+            coordinator_epoch: 3,
+            commit: true,
+            transaction_version: 2,
+        };
+        let partitions: Vec<TopicPartition> = (0..3)
+            .map(|partition| TopicPartition::new("t", partition))
+            .collect();
         let batches = CallBatcher::new(Arc::clone(&mock.brokers));
-        let results = batches.submit(PEER_BROKER_ID, SentMarker { marker, partitions: partitions.clone() }).await.expect("results");
-        let errors = [ErrorCode::None, ErrorCode::NotLeaderOrFollower, ErrorCode::NetworkException];
-        assert_eq!(results, partitions.into_iter().zip(errors).collect::<Vec<_>>());
+        let results = batches
+            .submit(
+                PEER_BROKER_ID,
+                SentMarker {
+                    marker,
+                    partitions: partitions.clone(),
+                },
+            )
+            .await
+            .expect("results");
+        let errors = [
+            ErrorCode::None,
+            ErrorCode::NotLeaderOrFollower,
+            ErrorCode::NetworkException,
+        ];
+        assert_eq!(
+            results,
+            partitions.into_iter().zip(errors).collect::<Vec<_>>()
+        );
     }
 }

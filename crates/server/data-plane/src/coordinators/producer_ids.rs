@@ -35,7 +35,11 @@ impl IdBlocks {
     }
 
     fn add(&mut self, block: Range<i64>) {
-        if self.current.is_empty() { self.current = block } else { self.next = block }
+        if self.current.is_empty() {
+            self.current = block
+        } else {
+            self.next = block
+        }
     }
 
     fn is_low(&self) -> bool {
@@ -55,14 +59,20 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     pub fn new(broker_id: i32) -> ProducerIds {
-        ProducerIds { broker_id, blocks: Mutex::default(), wanted: Notify::new(), attempted: Notify::new() }
+        ProducerIds {
+            broker_id,
+            blocks: Mutex::default(),
+            wanted: Notify::new(),
+            attempted: Notify::new(),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
         self.blocks.lock().current.is_empty()
     }
 
-    /// Returns a new id without waiting, or COORDINATOR_LOAD_IN_PROGRESS, after which clients retry.
+    /// Returns a new id without waiting, or COORDINATOR_LOAD_IN_PROGRESS, after which clients
+    /// retry.
     pub fn take(&self) -> Result<i64, ErrorCode> {
         let mut blocks = self.blocks.lock();
         let id = blocks.take();
@@ -83,12 +93,23 @@ impl ProducerIds {
 
     async fn fetch(&self, controller: &ControllerHandle) {
         let (broker_id, broker_epoch) = (self.broker_id, controller.broker_epoch());
-        let response = controller.allocate_producer_ids(AllocateProducerIdsRequest { broker_id, broker_epoch, ..Default::default() }).await;
+        let response = controller
+            .allocate_producer_ids(AllocateProducerIdsRequest {
+                broker_id,
+                broker_epoch,
+                ..Default::default()
+            })
+            .await;
         if response.error_code != ErrorCode::None.code() || response.producer_id_len <= 0 {
-            return tracing::warn!("the controller returned no producer ids: {}", ErrorCode::from_code(response.error_code).name());
+            return tracing::warn!(
+                "the controller returned no producer ids: {}",
+                ErrorCode::from_code(response.error_code).name()
+            );
         }
         let start = response.producer_id_start;
-        self.blocks.lock().add(start..start.saturating_add(i64::from(response.producer_id_len)));
+        self.blocks
+            .lock()
+            .add(start..start.saturating_add(i64::from(response.producer_id_len)));
     }
 
     /// Fetches a block of producer ids whenever one is needed. Never returns.
@@ -117,6 +138,9 @@ mod tests {
         assert_eq!((blocks.take(), blocks.is_low()), (Some(0), true));
         blocks.add(5000..5001);
         assert!(!blocks.is_low());
-        assert_eq!(Vec::from_iter(std::iter::from_fn(|| blocks.take())), Vec::from_iter((1..PREFETCH_THRESHOLD).chain([5000])));
+        assert_eq!(
+            Vec::from_iter(std::iter::from_fn(|| blocks.take())),
+            Vec::from_iter((1..PREFETCH_THRESHOLD).chain([5000]))
+        );
     }
 }

@@ -15,7 +15,8 @@ use std::time::Duration;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_coordinator::runtime::{Effects, Runtime};
 use ottla_coordinator::share::{
-    ReadState, ShareCoordinatorConfig, SharePartitionKey, ShareShard, ShareStateError, StateSummary, WriteState,
+    ReadState, ShareCoordinatorConfig, SharePartitionKey, ShareShard, ShareStateError,
+    StateSummary, WriteState,
 };
 use ottla_coordinator::timers::Now;
 use ottla_log::metadata::delta::MetadataDelta;
@@ -46,50 +47,85 @@ pub struct ShareCoordinator {
 
 impl ShareCoordinator {
     /// Creates a coordinator; the first metadata update adds its shards. Requires a tokio runtime.
-    pub fn new(config: &BrokerConfig, clock: Arc<dyn Clock>, replicas: Arc<Replicas>) -> Arc<ShareCoordinator> {
+    pub fn new(
+        config: &BrokerConfig,
+        clock: Arc<dyn Clock>,
+        replicas: Arc<Replicas>,
+    ) -> Arc<ShareCoordinator> {
         let log = Arc::new(CoordinatorLog {
             topic: topic_name::SHARE_GROUP_STATE,
             replicas: Arc::clone(&replicas),
             clock: Arc::clone(&clock),
-            compression: u8::try_from(config.long("share.coordinator.state.topic.compression.codec"))
-                .ok()
-                .and_then(Compression::from_id)
-                .unwrap_or(Compression::None),
-            load_buffer_bytes: usize::try_from(config.long("share.coordinator.load.buffer.size")).unwrap_or(1).max(1),
+            compression: u8::try_from(
+                config.long("share.coordinator.state.topic.compression.codec"),
+            )
+            .ok()
+            .and_then(Compression::from_id)
+            .unwrap_or(Compression::None),
+            load_buffer_bytes: usize::try_from(config.long("share.coordinator.load.buffer.size"))
+                .unwrap_or(1)
+                .max(1),
         });
         let shard_config = ShareCoordinatorConfig {
-            update_records_per_snapshot: i32::try_from(config.long("share.coordinator.snapshot.update.records.per.snapshot"))
-                .unwrap_or(i32::MAX),
-            cold_partition_snapshot_interval_ms: config.long("share.coordinator.cold.partition.snapshot.interval.ms"),
+            update_records_per_snapshot: i32::try_from(
+                config.long("share.coordinator.snapshot.update.records.per.snapshot"),
+            )
+            .unwrap_or(i32::MAX),
+            cold_partition_snapshot_interval_ms: config
+                .long("share.coordinator.cold.partition.snapshot.interval.ms"),
         };
-        let write_timeout_ms = u64::try_from(config.long("share.coordinator.write.timeout.ms")).unwrap_or(0);
+        let write_timeout_ms =
+            u64::try_from(config.long("share.coordinator.write.timeout.ms")).unwrap_or(0);
         let new_shard = move |_| ShareShard::new(shard_config.clone());
         let coordinator = Arc::new(ShareCoordinator {
             runtime: Arc::new(Runtime::new(log, clock, write_timeout_ms, new_shard)),
             replicas,
-            num_partitions: i32::try_from(config.long("share.coordinator.state.topic.num.partitions")).unwrap_or(i32::MAX),
+            num_partitions: i32::try_from(
+                config.long("share.coordinator.state.topic.num.partitions"),
+            )
+            .unwrap_or(i32::MAX),
             writes: AtomicU64::new(0),
             pruned: Mutex::default(),
             tasks: tokio::runtime::Handle::current(),
         });
-        let interval_ms = u64::try_from(config.long("share.coordinator.state.topic.prune.interval.ms")).unwrap_or(u64::MAX);
-        coordinator.tasks.spawn(boxed(prune_regularly(Arc::downgrade(&coordinator), Duration::from_millis(interval_ms))));
+        let interval_ms =
+            u64::try_from(config.long("share.coordinator.state.topic.prune.interval.ms"))
+                .unwrap_or(u64::MAX);
+        coordinator.tasks.spawn(boxed(prune_regularly(
+            Arc::downgrade(&coordinator),
+            Duration::from_millis(interval_ms),
+        )));
         coordinator
     }
 
     pub fn topic_exists(&self) -> bool {
-        self.replicas.image().topics.topic(topic_name::SHARE_GROUP_STATE).is_some()
+        self.replicas
+            .image()
+            .topics
+            .topic(topic_name::SHARE_GROUP_STATE)
+            .is_some()
     }
 
     /// Returns the partition of `__share_group_state` that keeps the state of a share partition.
     pub(super) fn partition_for(&self, key: &SharePartitionKey) -> i32 {
         let image = self.replicas.image();
-        let count = image.topics.topic(topic_name::SHARE_GROUP_STATE).map(|topic| topic.partition_count());
-        key.coordinator_partition(count.and_then(|count| i32::try_from(count).ok()).unwrap_or(self.num_partitions))
+        let count = image
+            .topics
+            .topic(topic_name::SHARE_GROUP_STATE)
+            .map(|topic| topic.partition_count());
+        key.coordinator_partition(
+            count
+                .and_then(|count| i32::try_from(count).ok())
+                .unwrap_or(self.num_partitions),
+        )
     }
 
     pub(super) fn has_topic_partition(&self, key: &SharePartitionKey) -> bool {
-        self.replicas.image().topics.topic_by_id(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
+        self.replicas
+            .image()
+            .topics
+            .topic_by_id(key.topic_id)
+            .is_some_and(|topic| topic.partition(key.partition).is_some())
     }
 
     /// Runs a write operation on a shard. `what` names it in error messages.
@@ -97,49 +133,85 @@ impl ShareCoordinator {
         &self,
         key: SharePartitionKey,
         what: &str,
-        operation: impl FnOnce(&mut ShareShard, Now, SharePartitionKey, bool) -> ShareStateResult<T> + Send + 'static,
+        operation: impl FnOnce(&mut ShareShard, Now, SharePartitionKey, bool) -> ShareStateResult<T>
+        + Send
+        + 'static,
     ) -> Result<T, ShareStateError> {
         let partition = self.partition_for(&key);
         let topic_exists = self.has_topic_partition(&key);
-        let answer = self.runtime.write(partition, move |shard, now| match operation(shard, now, key, topic_exists) {
-            Ok((answer, effects)) => Ok((Ok(answer), effects)),
-            Err(refused) => Ok((Err(refused), Effects::default())),
+        let answer = self.runtime.write(partition, move |shard, now| {
+            match operation(shard, now, key, topic_exists) {
+                Ok((answer, effects)) => Ok((Ok(answer), effects)),
+                Err(refused) => Ok((Err(refused), Effects::default())),
+            }
         });
-        answer.await.unwrap_or_else(|code| Err(operation_error(what, code)))
+        answer
+            .await
+            .unwrap_or_else(|code| Err(operation_error(what, code)))
     }
 
     /// See [`ShareShard::initialize_state`].
-    pub async fn initialize(&self, key: SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+    pub async fn initialize(
+        &self,
+        key: SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), ShareStateError> {
         let operation = move |shard: &mut ShareShard, now, key, exists| {
-            shard.initialize_and_fence(now, key, state_epoch, start_offset, exists).map(|effects| ((), effects))
+            shard
+                .initialize_and_fence(now, key, state_epoch, start_offset, exists)
+                .map(|effects| ((), effects))
         };
         self.write(key, "initialize", operation).await
     }
 
     /// See [`ShareShard::read_state`].
-    pub async fn read(&self, key: SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
-        self.write(key, "read", move |shard, now, key, exists| shard.read_state(now, key, leader_epoch, exists)).await
+    pub async fn read(
+        &self,
+        key: SharePartitionKey,
+        leader_epoch: i32,
+    ) -> Result<ReadState, ShareStateError> {
+        self.write(key, "read", move |shard, now, key, exists| {
+            shard.read_state(now, key, leader_epoch, exists)
+        })
+        .await
     }
 
     /// See [`ShareShard::write_state`].
-    pub async fn write_state(&self, key: SharePartitionKey, write: WriteState) -> Result<(), ShareStateError> {
+    pub async fn write_state(
+        &self,
+        key: SharePartitionKey,
+        write: WriteState,
+    ) -> Result<(), ShareStateError> {
         self.writes.fetch_add(1, Ordering::Relaxed);
-        let operation =
-            move |shard: &mut ShareShard, now, key, exists| shard.write_state(now, key, write, exists).map(|effects| ((), effects));
+        let operation = move |shard: &mut ShareShard, now, key, exists| {
+            shard
+                .write_state(now, key, write, exists)
+                .map(|effects| ((), effects))
+        };
         self.write(key, "write", operation).await
     }
 
     /// See [`ShareShard::delete_state`].
     pub async fn delete(&self, key: SharePartitionKey) -> Result<(), ShareStateError> {
-        let operation = move |shard: &mut ShareShard, _, key, exists| shard.delete_state(key, exists).map(|effects| ((), effects));
+        let operation = move |shard: &mut ShareShard, _, key, exists| {
+            shard.delete_state(key, exists).map(|effects| ((), effects))
+        };
         self.write(key, "delete", operation).await
     }
 
     /// See [`ShareShard::read_state_summary`].
-    pub async fn read_summary(&self, key: SharePartitionKey) -> Result<StateSummary, ShareStateError> {
+    pub async fn read_summary(
+        &self,
+        key: SharePartitionKey,
+    ) -> Result<StateSummary, ShareStateError> {
         let (partition, topic_exists) = (self.partition_for(&key), self.has_topic_partition(&key));
-        let summary = self.runtime.read_committed(partition, move |view| Some(view.committed.read_state_summary(&key, topic_exists)));
-        summary.await.unwrap_or_else(|code| Err(operation_error("read", code)))
+        let summary = self.runtime.read_committed(partition, move |view| {
+            Some(view.committed.read_state_summary(&key, topic_exists))
+        });
+        summary
+            .await
+            .unwrap_or_else(|code| Err(operation_error("read", code)))
     }
 
     /// Removes the states of deleted topics, in the background.
@@ -170,29 +242,44 @@ impl ShareCoordinator {
     async fn prune(&self) {
         let pruned = self.pruned();
         for partition in self.runtime.partitions() {
-            let Ok(Some(offset)) = self.runtime.read(partition, ShareShard::last_redundant_offset).await else { continue };
+            let Ok(Some(offset)) = self
+                .runtime
+                .read(partition, ShareShard::last_redundant_offset)
+                .await
+            else {
+                continue;
+            };
             if pruned.get(&partition) == Some(&offset) {
                 continue;
             }
-            let log = self.replicas.partition(topic_name::SHARE_GROUP_STATE, partition);
+            let log = self
+                .replicas
+                .partition(topic_name::SHARE_GROUP_STATE, partition);
             match log.and_then(|log| log.delete_records(offset)) {
                 Ok(_) => {
                     self.pruned.lock().insert(partition, offset);
                 }
-                Err(error) => tracing::warn!(partition, offset, %error, "the share group state could not be pruned"),
+                Err(error) => {
+                    tracing::warn!(partition, offset, %error, "the share group state could not be pruned")
+                }
             }
         }
     }
 }
 
 fn operation_error(what: &str, code: ErrorCode) -> ShareStateError {
-    ShareStateError { code, message: format!("Unable to {what} share group state: {}", code.message()) }
+    ShareStateError {
+        code,
+        message: format!("Unable to {what} share group state: {}", code.message()),
+    }
 }
 
 async fn prune_regularly(coordinator: Weak<ShareCoordinator>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
-        let Some(coordinator) = coordinator.upgrade() else { return };
+        let Some(coordinator) = coordinator.upgrade() else {
+            return;
+        };
         coordinator.prune().await;
     }
 }
@@ -206,12 +293,18 @@ impl Publisher for ShareCoordinator {
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics() {
             if topic.name == topic_name::SHARE_GROUP_STATE {
-                topic.partitions.keys().for_each(|&partition| self.runtime.unload(partition));
+                topic
+                    .partitions
+                    .keys()
+                    .for_each(|&partition| self.runtime.unload(partition));
             } else {
                 deleted.push(topic.id);
             }
         }
-        for (topic, changes) in delta.changed_topics().filter(|(topic, _)| topic.name == topic_name::SHARE_GROUP_STATE) {
+        for (topic, changes) in delta
+            .changed_topics()
+            .filter(|(topic, _)| topic.name == topic_name::SHARE_GROUP_STATE)
+        {
             for &partition in &changes.partitions {
                 match topic.partition(partition) {
                     Some(registration) if registration.leader == self.replicas.broker_id() => {

@@ -6,15 +6,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_coordinator::share::{ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState};
+use ottla_coordinator::share::{
+    ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState,
+};
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
-    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
-    WriteShareGroupStateRequest, delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
-    read_share_group_state_request as read, read_share_group_state_summary_request as summary, write_share_group_state_request as write,
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
+    read_share_group_state_request as read, read_share_group_state_summary_request as summary,
+    write_share_group_state_request as write,
 };
 
 use super::share::ShareCoordinator;
@@ -32,43 +36,100 @@ pub struct SharePersister {
 /// Extracts the result from a single-partition response.
 macro_rules! result_of {
     ($response:expr) => {
-        $response.results.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ShareStateError::from(ErrorCode::UnknownServerError))
+        $response
+            .results
+            .into_iter()
+            .flat_map(|topic| topic.partitions)
+            .next()
+            .ok_or(ShareStateError::from(ErrorCode::UnknownServerError))
     };
 }
 
 impl SharePersister {
-    pub fn new(coordinator: Arc<ShareCoordinator>, brokers: Arc<InterBrokerClient>) -> Arc<SharePersister> {
-        Arc::new(SharePersister { coordinator, brokers })
+    pub fn new(
+        coordinator: Arc<ShareCoordinator>,
+        brokers: Arc<InterBrokerClient>,
+    ) -> Arc<SharePersister> {
+        Arc::new(SharePersister {
+            coordinator,
+            brokers,
+        })
     }
 
     /// Creates a share partition's state, or resets it with a higher state epoch.
-    pub(crate) async fn initialize(&self, key: &SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+    pub(crate) async fn initialize(
+        &self,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), ShareStateError> {
         with_retries(|| self.try_initialize(key, state_epoch, start_offset)).await
     }
 
-    async fn try_initialize(&self, key: &SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+    async fn try_initialize(
+        &self,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), ShareStateError> {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
-            return self.coordinator.initialize(key.clone(), state_epoch, start_offset).await;
+            return self
+                .coordinator
+                .initialize(key.clone(), state_epoch, start_offset)
+                .await;
         };
-        let partition = initialize::PartitionData { partition: key.partition, state_epoch, start_offset, ..Default::default() };
-        let topic = initialize::InitializeStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
-        let request = InitializeShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let partition = initialize::PartitionData {
+            partition: key.partition,
+            state_epoch,
+            start_offset,
+            ..Default::default()
+        };
+        let topic = initialize::InitializeStateData {
+            topic_id: key.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = InitializeShareGroupStateRequest {
+            group_id: key.group_id.clone(),
+            topics: vec![topic],
+            ..Default::default()
+        };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)
     }
 
     /// Reads a share partition's state, and fences leaders with an epoch below `leader_epoch`.
-    pub(crate) async fn read(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
+    pub(crate) async fn read(
+        &self,
+        key: &SharePartitionKey,
+        leader_epoch: i32,
+    ) -> Result<ReadState, ShareStateError> {
         with_retries(|| self.try_read(key, leader_epoch)).await
     }
 
-    async fn try_read(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
+    async fn try_read(
+        &self,
+        key: &SharePartitionKey,
+        leader_epoch: i32,
+    ) -> Result<ReadState, ShareStateError> {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read(key.clone(), leader_epoch).await;
         };
-        let partition = read::PartitionData { partition: key.partition, leader_epoch, ..Default::default() };
-        let topic = read::ReadStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
-        let request = ReadShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let partition = read::PartitionData {
+            partition: key.partition,
+            leader_epoch,
+            ..Default::default()
+        };
+        let topic = read::ReadStateData {
+            topic_id: key.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = ReadShareGroupStateRequest {
+            group_id: key.group_id.clone(),
+            topics: vec![topic],
+            ..Default::default()
+        };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)?;
         Ok(ReadState {
@@ -78,13 +139,24 @@ impl SharePersister {
         })
     }
 
-    pub(crate) async fn write(&self, key: &SharePartitionKey, state: &WriteState) -> Result<(), ShareStateError> {
+    pub(crate) async fn write(
+        &self,
+        key: &SharePartitionKey,
+        state: &WriteState,
+    ) -> Result<(), ShareStateError> {
         with_retries(|| self.try_write(key, state)).await
     }
 
-    async fn try_write(&self, key: &SharePartitionKey, state: &WriteState) -> Result<(), ShareStateError> {
+    async fn try_write(
+        &self,
+        key: &SharePartitionKey,
+        state: &WriteState,
+    ) -> Result<(), ShareStateError> {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
-            return self.coordinator.write_state(key.clone(), state.clone()).await;
+            return self
+                .coordinator
+                .write_state(key.clone(), state.clone())
+                .await;
         };
         let partition = write::PartitionData {
             partition: key.partition,
@@ -95,8 +167,16 @@ impl SharePersister {
             state_batches: state.state_batches.iter().map(Into::into).collect(),
             ..Default::default()
         };
-        let topic = write::WriteStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
-        let request = WriteShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let topic = write::WriteStateData {
+            topic_id: key.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = WriteShareGroupStateRequest {
+            group_id: key.group_id.clone(),
+            topics: vec![topic],
+            ..Default::default()
+        };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)
     }
@@ -110,25 +190,54 @@ impl SharePersister {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.delete(key.clone()).await;
         };
-        let partition = delete::PartitionData { partition: key.partition, ..Default::default() };
-        let topic = delete::DeleteStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
-        let request = DeleteShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let partition = delete::PartitionData {
+            partition: key.partition,
+            ..Default::default()
+        };
+        let topic = delete::DeleteStateData {
+            topic_id: key.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = DeleteShareGroupStateRequest {
+            group_id: key.group_id.clone(),
+            topics: vec![topic],
+            ..Default::default()
+        };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)
     }
 
     /// Reads the summary of a group's progress in a share partition.
-    pub async fn read_summary(&self, key: &SharePartitionKey) -> Result<StateSummary, ShareStateError> {
+    pub async fn read_summary(
+        &self,
+        key: &SharePartitionKey,
+    ) -> Result<StateSummary, ShareStateError> {
         with_retries(|| self.try_read_summary(key)).await
     }
 
-    async fn try_read_summary(&self, key: &SharePartitionKey) -> Result<StateSummary, ShareStateError> {
+    async fn try_read_summary(
+        &self,
+        key: &SharePartitionKey,
+    ) -> Result<StateSummary, ShareStateError> {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read_summary(key.clone()).await;
         };
-        let partition = summary::PartitionData { partition: key.partition, leader_epoch: -1, ..Default::default() };
-        let topic = summary::ReadStateSummaryData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
-        let request = ReadShareGroupStateSummaryRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let partition = summary::PartitionData {
+            partition: key.partition,
+            leader_epoch: -1,
+            ..Default::default()
+        };
+        let topic = summary::ReadStateSummaryData {
+            topic_id: key.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = ReadShareGroupStateSummaryRequest {
+            group_id: key.group_id.clone(),
+            topics: vec![topic],
+            ..Default::default()
+        };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)?;
         Ok(StateSummary {
@@ -140,35 +249,66 @@ impl SharePersister {
     }
 
     fn coordinator_of(&self, key: &SharePartitionKey) -> Result<LeaderLocation, ShareStateError> {
-        let leader = self.brokers.leader(topic_name::SHARE_GROUP_STATE, self.coordinator.partition_for(key));
+        let leader = self.brokers.leader(
+            topic_name::SHARE_GROUP_STATE,
+            self.coordinator.partition_for(key),
+        );
         leader.ok_or_else(|| ErrorCode::CoordinatorNotAvailable.into())
     }
 
-    async fn call<R: Request>(&self, broker: i32, request: &R) -> Result<R::Response, ShareStateError> {
-        self.brokers.call(broker, request).await.map_err(ShareStateError::from)
+    async fn call<R: Request>(
+        &self,
+        broker: i32,
+        request: &R,
+    ) -> Result<R::Response, ShareStateError> {
+        self.brokers
+            .call(broker, request)
+            .await
+            .map_err(ShareStateError::from)
     }
 
     /// Converts a remote coordinator's error code into a result.
-    fn check(&self, key: &SharePartitionKey, error_code: i16, message: Option<String>) -> Result<(), ShareStateError> {
+    fn check(
+        &self,
+        key: &SharePartitionKey,
+        error_code: i16,
+        message: Option<String>,
+    ) -> Result<(), ShareStateError> {
         let code = match ErrorCode::from_code(error_code) {
             ErrorCode::None => return Ok(()),
             // The partition exists, so the coordinator's metadata is stale. Retry.
-            ErrorCode::UnknownTopicOrPartition if self.coordinator.has_topic_partition(key) => ErrorCode::CoordinatorNotAvailable,
+            ErrorCode::UnknownTopicOrPartition if self.coordinator.has_topic_partition(key) => {
+                ErrorCode::CoordinatorNotAvailable
+            }
             code => code,
         };
-        Err(ShareStateError { code, message: message.filter(|it| !it.is_empty()).unwrap_or_else(|| code.message().to_owned()) })
+        Err(ShareStateError {
+            code,
+            message: message
+                .filter(|it| !it.is_empty())
+                .unwrap_or_else(|| code.message().to_owned()),
+        })
     }
 }
 
 /// Retries a request while the coordinator is unavailable.
-async fn with_retries<T, F: Future<Output = Result<T, ShareStateError>>>(mut request: impl FnMut() -> F) -> Result<T, ShareStateError> {
+async fn with_retries<T, F: Future<Output = Result<T, ShareStateError>>>(
+    mut request: impl FnMut() -> F,
+) -> Result<T, ShareStateError> {
     let is_retriable = |code| {
-        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator};
-        matches!(code, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator | NetworkException)
+        use ErrorCode::{
+            CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator,
+        };
+        matches!(
+            code,
+            CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator | NetworkException
+        )
     };
     for failures in 0..MAX_ATTEMPTS - 1 {
         match request().await {
-            Err(error) if is_retriable(error.code) => tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await,
+            Err(error) if is_retriable(error.code) => {
+                tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await
+            }
             other => return other,
         }
     }

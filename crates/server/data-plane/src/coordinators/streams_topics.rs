@@ -43,7 +43,11 @@ struct TopicError {
 
 impl StreamsTopics {
     pub fn new(controller: ControllerHandle, clock: Arc<dyn Clock>) -> StreamsTopics {
-        StreamsTopics { controller, clock, state: Mutex::default() }
+        StreamsTopics {
+            controller,
+            clock,
+            state: Mutex::default(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, CreationState> {
@@ -57,56 +61,109 @@ impl StreamsTopics {
 
     /// Creates the topics in the background, on behalf of the requesting client and subject to its
     /// `quota`. Errors are cached for `keep_ms`.
-    pub fn create(self: &Arc<Self>, ctx: &RequestContext, quota: Option<PartitionChangeQuota>, request: CreateTopicsRequest, keep_ms: u64) {
-        let topics = self.state().begin(request.topics, self.clock.monotonic_ms());
+    pub fn create(
+        self: &Arc<Self>,
+        ctx: &RequestContext,
+        quota: Option<PartitionChangeQuota>,
+        request: CreateTopicsRequest,
+        keep_ms: u64,
+    ) {
+        let topics = self
+            .state()
+            .begin(request.topics, self.clock.monotonic_ms());
         if topics.is_empty() {
             return;
         }
-        let (this, controller, principal) = (Arc::clone(self), self.controller.on_behalf_of(ctx), Arc::clone(&ctx.principal));
+        let (this, controller, principal) = (
+            Arc::clone(self),
+            self.controller.on_behalf_of(ctx),
+            Arc::clone(&ctx.principal),
+        );
         tokio::spawn(boxed(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");
-            let response = controller.create_topics(CreateTopicsRequest { topics, ..request }, quota).await;
+            let response = controller
+                .create_topics(CreateTopicsRequest { topics, ..request }, quota)
+                .await;
             let mut errors = Vec::new();
             for result in response.topics {
                 let code = ErrorCode::from_code(result.error_code);
                 if code != ErrorCode::None {
-                    let text = result.error_message.filter(|text| !text.is_empty()).unwrap_or_else(|| code.message().to_owned());
-                    tracing::warn!("internal topic {} could not be created: {} ({text})", result.name, code.name());
+                    let text = result
+                        .error_message
+                        .filter(|text| !text.is_empty())
+                        .unwrap_or_else(|| code.message().to_owned());
+                    tracing::warn!(
+                        "internal topic {} could not be created: {} ({text})",
+                        result.name,
+                        code.name()
+                    );
                     errors.push((result.name, text));
                 }
             }
-            this.state().finish_creation(&names, errors, this.clock.monotonic_ms(), keep_ms);
+            this.state()
+                .finish_creation(&names, errors, this.clock.monotonic_ms(), keep_ms);
         }));
     }
 }
 
 impl CreationState {
     fn errors(&self, topics: &[String], now_ms: u64) -> Vec<(String, String)> {
-        let error = |name: &String| self.errors.get(name).filter(|error| error.expires_ms > now_ms).map(|error| error.text.clone());
-        topics.iter().filter_map(|name| Some((name.clone(), error(name)?))).collect()
+        let error = |name: &String| {
+            self.errors
+                .get(name)
+                .filter(|error| error.expires_ms > now_ms)
+                .map(|error| error.text.clone())
+        };
+        topics
+            .iter()
+            .filter_map(|name| Some((name.clone(), error(name)?)))
+            .collect()
     }
 
     /// Returns the topics to create now. Report the result to [`CreationState::finish_creation`].
     fn begin(&mut self, topics: Vec<CreatableTopic>, now_ms: u64) -> Vec<CreatableTopic> {
         let CreationState { in_flight, errors } = self;
-        let has_failed = |name: &str| errors.get(name).is_some_and(|error| error.expires_ms > now_ms);
-        topics.into_iter().filter(|topic| !has_failed(&topic.name) && in_flight.insert(topic.name.clone())).collect()
+        let has_failed = |name: &str| {
+            errors
+                .get(name)
+                .is_some_and(|error| error.expires_ms > now_ms)
+        };
+        topics
+            .into_iter()
+            .filter(|topic| !has_failed(&topic.name) && in_flight.insert(topic.name.clone()))
+            .collect()
     }
 
     /// Records the end of the create request for these topics, and caches its errors.
-    fn finish_creation(&mut self, asked: &[String], errors: Vec<(String, String)>, now_ms: u64, keep_ms: u64) {
+    fn finish_creation(
+        &mut self,
+        asked: &[String],
+        errors: Vec<(String, String)>,
+        now_ms: u64,
+        keep_ms: u64,
+    ) {
         for name in asked {
             self.in_flight.remove(name);
         }
         self.errors.retain(|_, error| error.expires_ms > now_ms);
         for (name, text) in errors {
             if self.errors.len() >= MAX_CACHED_ERRORS
-                && let Some(first) = self.errors.iter().min_by_key(|(_, error)| error.expires_ms).map(|(name, _)| name.clone())
+                && let Some(first) = self
+                    .errors
+                    .iter()
+                    .min_by_key(|(_, error)| error.expires_ms)
+                    .map(|(name, _)| name.clone())
             {
                 self.errors.remove(&first);
             }
-            self.errors.insert(name, TopicError { expires_ms: now_ms.saturating_add(keep_ms), text });
+            self.errors.insert(
+                name,
+                TopicError {
+                    expires_ms: now_ms.saturating_add(keep_ms),
+                    text,
+                },
+            );
         }
     }
 }
@@ -116,7 +173,13 @@ mod tests {
     use super::*;
 
     fn topics(names: &[&str]) -> Vec<CreatableTopic> {
-        names.iter().map(|name| CreatableTopic { name: (*name).to_owned(), ..Default::default() }).collect()
+        names
+            .iter()
+            .map(|name| CreatableTopic {
+                name: (*name).to_owned(),
+                ..Default::default()
+            })
+            .collect()
     }
 
     fn names(topics: &[CreatableTopic]) -> Vec<String> {
@@ -149,7 +212,12 @@ mod tests {
     fn the_error_cache_is_bounded() {
         let mut state = CreationState::default();
         for number in 0..2 * MAX_CACHED_ERRORS {
-            state.finish_creation(&[], vec![(number.to_string(), String::new())], number as u64, 1_000_000);
+            state.finish_creation(
+                &[],
+                vec![(number.to_string(), String::new())],
+                number as u64,
+                1_000_000,
+            );
         }
         assert_eq!(state.errors.len(), MAX_CACHED_ERRORS);
         assert!(state.errors(&["0".to_owned()], 0).is_empty());

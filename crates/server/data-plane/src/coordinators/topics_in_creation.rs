@@ -39,7 +39,10 @@ mod tests {
     fn only_one_create_request_per_topic_is_in_flight() {
         let topics = TopicsInCreation::default();
         let to_ask_for = |mut names: Vec<&'static str>| {
-            assert_eq!(names.len(), topics.begin(&mut names, &watch::channel(()).1).len());
+            assert_eq!(
+                names.len(),
+                topics.begin(&mut names, &watch::channel(()).1).len()
+            );
             names
         };
         assert_eq!(to_ask_for(vec!["a"]), ["a"]);

@@ -16,8 +16,8 @@ use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::Runtime;
 use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
 use ottla_coordinator::transaction::{
-    EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch, TransactionFilter, TransactionMarkers,
-    TransactionShard, validate_init_producer_id,
+    EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch,
+    TransactionFilter, TransactionMarkers, TransactionShard, validate_init_producer_id,
 };
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::TRANSACTION_VERSION;
@@ -71,39 +71,83 @@ impl TransactionCoordinator {
             replicas: Arc::clone(&replicas),
             clock: Arc::clone(&clock),
             compression: Compression::None,
-            load_buffer_bytes: usize::try_from(config.long("transaction.state.log.load.buffer.size")).unwrap_or(1).max(1),
+            load_buffer_bytes: usize::try_from(
+                config.long("transaction.state.log.load.buffer.size"),
+            )
+            .unwrap_or(1)
+            .max(1),
         });
         let append_timeout = Duration::from_millis(transaction_config.append_timeout_ms);
-        let markers = Arc::new(MarkerWriter::new(Arc::clone(&replicas), groups, Arc::clone(&clock), append_timeout, brokers));
+        let markers = Arc::new(MarkerWriter::new(
+            Arc::clone(&replicas),
+            groups,
+            Arc::clone(&clock),
+            append_timeout,
+            brokers,
+        ));
         let (outbox, requested) = mpsc::unbounded_channel();
-        let environment: Arc<dyn Environment> =
-            Arc::new(BrokerEnvironment { producer_ids, replicas: Arc::clone(&replicas), markers: outbox });
+        let environment: Arc<dyn Environment> = Arc::new(BrokerEnvironment {
+            producer_ids,
+            replicas: Arc::clone(&replicas),
+            markers: outbox,
+        });
         let shard_config = transaction_config.clone();
-        let new_shard = move |_| TransactionShard::new(shard_config.clone(), Arc::clone(&environment));
-        let runtime = Arc::new(Runtime::new(log, clock, transaction_config.append_timeout_ms, new_shard));
+        let new_shard =
+            move |_| TransactionShard::new(shard_config.clone(), Arc::clone(&environment));
+        let runtime = Arc::new(Runtime::new(
+            log,
+            clock,
+            transaction_config.append_timeout_ms,
+            new_shard,
+        ));
         let completed = Arc::new(Notify::new());
         let num_partitions = transaction_config.state_log_num_partitions;
         let partition_for = {
             let replicas = Arc::clone(&replicas);
-            move |transactional_id: &str| partition_for(&replicas.image(), num_partitions, transactional_id)
+            move |transactional_id: &str| {
+                partition_for(&replicas.image(), num_partitions, transactional_id)
+            }
         };
         let (writer, reported_to) = (Arc::clone(&markers), Arc::downgrade(&runtime));
-        tokio::spawn(boxed(write_requested_markers(requested, writer, reported_to, Arc::clone(&completed), partition_for)));
-        TransactionCoordinator { runtime, config: transaction_config, replicas, markers, completed }
+        tokio::spawn(boxed(write_requested_markers(
+            requested,
+            writer,
+            reported_to,
+            Arc::clone(&completed),
+            partition_for,
+        )));
+        TransactionCoordinator {
+            runtime,
+            config: transaction_config,
+            replicas,
+            markers,
+            completed,
+        }
     }
 
     /// Returns a transactional id's `__transaction_state` partition. Uses the configured partition
     /// count until the topic exists.
     pub(crate) fn partition_for(&self, transactional_id: &str) -> i32 {
-        partition_for(&self.replicas.image(), self.config.state_log_num_partitions, transactional_id)
+        partition_for(
+            &self.replicas.image(),
+            self.config.state_log_num_partitions,
+            transactional_id,
+        )
     }
 
     /// Handles InitProducerId with a transactional id. The error is COORDINATOR_LOAD_IN_PROGRESS if
     /// it needs a producer id and none is left, because a shard cannot wait for one.
-    pub async fn init_producer_id(&self, request: InitProducerId) -> Result<ProducerIdAndEpoch, ErrorCode> {
+    pub async fn init_producer_id(
+        &self,
+        request: InitProducerId,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         validate_init_producer_id(&self.config, &request)?;
         let partition = self.partition_for(&request.transactional_id);
-        self.runtime.write(partition, move |shard, now| shard.init_producer_id(now, &request)).await?
+        self.runtime
+            .write(partition, move |shard, now| {
+                shard.init_producer_id(now, &request)
+            })
+            .await?
     }
 
     /// Adds partitions to a transaction. `client_version` is the client's transaction.version.
@@ -119,7 +163,13 @@ impl TransactionCoordinator {
         }
         let partition = self.partition_for(&transactional_id);
         let add = move |shard: &mut TransactionShard, now| {
-            let outcome = shard.add_partitions(now, &transactional_id, producer, &partitions, client_version);
+            let outcome = shard.add_partitions(
+                now,
+                &transactional_id,
+                producer,
+                &partitions,
+                client_version,
+            );
             confirm_leadership_on_error(shard, &transactional_id, producer, outcome)
         };
         self.runtime.write(partition, add).await?
@@ -139,12 +189,19 @@ impl TransactionCoordinator {
             // ending.
             view.stable(|shard| shard.verify_partitions(&transactional_id, producer, &partitions))
         });
-        verified.await.unwrap_or_else(|error| all.into_iter().map(|partition| (partition, error)).collect())
+        verified.await.unwrap_or_else(|error| {
+            all.into_iter()
+                .map(|partition| (partition, error))
+                .collect()
+        })
     }
 
     /// Commits or aborts a transaction. Returns the producer id and epoch for the next transaction
     /// only with transaction.version 2.
-    pub(crate) async fn end_transaction(&self, request: EndTransaction) -> Result<ProducerIdAndEpoch, ErrorCode> {
+    pub(crate) async fn end_transaction(
+        &self,
+        request: EndTransaction,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         if request.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -156,11 +213,17 @@ impl TransactionCoordinator {
         self.runtime.write(partition, end).await?
     }
 
-    pub async fn list_transactions(&self, filter: TransactionFilter, now_ms: i64) -> Result<Vec<ListedTransaction>, ErrorCode> {
+    pub async fn list_transactions(
+        &self,
+        filter: TransactionFilter,
+        now_ms: i64,
+    ) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let filter = Arc::new(filter);
         let of_partitions = run_concurrently(self.runtime.partitions(), |partition| {
             let filter = Arc::clone(&filter);
-            self.runtime.read_committed(partition, move |view| Some(view.committed.list_transactions(&filter, now_ms)))
+            self.runtime.read_committed(partition, move |view| {
+                Some(view.committed.list_transactions(&filter, now_ms))
+            })
         });
         let mut listed = Vec::new();
         for of_partition in of_partitions.await {
@@ -185,7 +248,12 @@ impl TransactionCoordinator {
         }
         let partition = self.partition_for(&transactional_id);
         let id = transactional_id.clone();
-        let described = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_transaction(&id))).await;
+        let described = self
+            .runtime
+            .read_committed(partition, move |view| {
+                Some(view.committed.describe_transaction(&id))
+            })
+            .await;
         described.unwrap_or_else(|error| failed(transactional_id, error))
     }
 
@@ -205,10 +273,19 @@ impl Publisher for TransactionCoordinator {
     }
 
     fn publish(&self, delta: &MetadataDelta, _image: &Arc<MetadataImage>) {
-        for topic in delta.deleted_topics().filter(|topic| topic.name == topic_name::TRANSACTION_STATE) {
-            topic.partitions.keys().for_each(|&partition| self.runtime.unload(partition));
+        for topic in delta
+            .deleted_topics()
+            .filter(|topic| topic.name == topic_name::TRANSACTION_STATE)
+        {
+            topic
+                .partitions
+                .keys()
+                .for_each(|&partition| self.runtime.unload(partition));
         }
-        for (topic, changes) in delta.changed_topics().filter(|(topic, _)| topic.name == topic_name::TRANSACTION_STATE) {
+        for (topic, changes) in delta
+            .changed_topics()
+            .filter(|(topic, _)| topic.name == topic_name::TRANSACTION_STATE)
+        {
             for &partition in &changes.partitions {
                 match topic.partition(partition) {
                     Some(registration) if registration.leader == self.replicas.broker_id() => {
@@ -221,9 +298,18 @@ impl Publisher for TransactionCoordinator {
     }
 }
 
-fn partition_for(image: &MetadataImage, state_log_num_partitions: i32, transactional_id: &str) -> i32 {
-    let count = image.topics.topic(topic_name::TRANSACTION_STATE).map(|topic| topic.partition_count());
-    let count = count.and_then(|count| i32::try_from(count).ok()).unwrap_or(state_log_num_partitions);
+fn partition_for(
+    image: &MetadataImage,
+    state_log_num_partitions: i32,
+    transactional_id: &str,
+) -> i32 {
+    let count = image
+        .topics
+        .topic(topic_name::TRANSACTION_STATE)
+        .map(|topic| topic.partition_count());
+    let count = count
+        .and_then(|count| i32::try_from(count).ok())
+        .unwrap_or(state_log_num_partitions);
     java_hash::partition_for(transactional_id, count)
 }
 
@@ -231,9 +317,14 @@ fn transaction_config(config: &BrokerConfig) -> TransactionCoordinatorConfig {
     TransactionCoordinatorConfig {
         max_timeout_ms: config.transaction_max_timeout_ms,
         transactional_id_expiration_ms: i64::from(config.transactional_id_expiration_ms),
-        abort_timed_out_interval_ms: config.long("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
-        remove_expired_interval_ms: config.long("transaction.remove.expired.transaction.cleanup.interval.ms"),
-        two_phase_commit_enable: config.value("transaction.two.phase.commit.enable").as_bool().unwrap_or(false),
+        abort_timed_out_interval_ms: config
+            .long("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+        remove_expired_interval_ms: config
+            .long("transaction.remove.expired.transaction.cleanup.interval.ms"),
+        two_phase_commit_enable: config
+            .value("transaction.two.phase.commit.enable")
+            .as_bool()
+            .unwrap_or(false),
         state_log_num_partitions: config.transaction_state_log_num_partitions,
         append_timeout_ms: u64::try_from(config.request_timeout_ms).unwrap_or(0),
     }
@@ -269,23 +360,51 @@ async fn write_requested_markers(
     completed: Arc<Notify>,
     partition_for: impl Fn(&str) -> i32,
 ) {
-    while let Some(TransactionMarkers { transactional_id, marker, partitions }) = requested.recv().await {
-        let (writer, runtime, completed) = (Arc::clone(&writer), Weak::clone(&runtime), Arc::clone(&completed));
+    while let Some(TransactionMarkers {
+        transactional_id,
+        marker,
+        partitions,
+    }) = requested.recv().await
+    {
+        let (writer, runtime, completed) = (
+            Arc::clone(&writer),
+            Weak::clone(&runtime),
+            Arc::clone(&completed),
+        );
         let partition = partition_for(&transactional_id);
         tokio::spawn(boxed(async move {
             let results = writer.write(marker, partitions).await;
-            report_marker_results(&runtime, partition, MarkersWritten { transactional_id, marker, results }).await;
+            report_marker_results(
+                &runtime,
+                partition,
+                MarkersWritten {
+                    transactional_id,
+                    marker,
+                    results,
+                },
+            )
+            .await;
             completed.notify_waiters();
         }));
     }
 }
 
-async fn report_marker_results(runtime: &Weak<TransactionRuntime>, partition: i32, report: MarkersWritten) {
+async fn report_marker_results(
+    runtime: &Weak<TransactionRuntime>,
+    partition: i32,
+    report: MarkersWritten,
+) {
     let report = Arc::new(report);
     loop {
-        let Some(runtime) = runtime.upgrade() else { return };
+        let Some(runtime) = runtime.upgrade() else {
+            return;
+        };
         let told = Arc::clone(&report);
-        let answer = runtime.write(partition, move |shard, now| Ok(((), shard.markers_written(now, &told)))).await;
+        let answer = runtime
+            .write(partition, move |shard, now| {
+                Ok(((), shard.markers_written(now, &told)))
+            })
+            .await;
         drop(runtime);
         match answer {
             // The shard requested the markers during its load, which has not finished.

@@ -61,7 +61,11 @@ pub(crate) type VerificationResult = Result<Option<VerificationGuard>, ErrorCode
 
 /// Returns the value of `transaction.partition.verification.enable`.
 pub(crate) fn is_required(broker: &Broker) -> bool {
-    broker.config().value("transaction.partition.verification.enable").as_bool().unwrap_or(true)
+    broker
+        .config()
+        .value("transaction.partition.verification.enable")
+        .as_bool()
+        .unwrap_or(true)
 }
 
 /// Checks that the partitions belong to the producer's transaction, or adds them. Each partition
@@ -79,14 +83,17 @@ pub(crate) async fn verify(
     let config = broker.config();
     let millis = |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
     let backoff = millis("add.partitions.to.txn.retry.backoff.ms");
-    let max_wait = millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
+    let max_wait =
+        millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
     let deadline = tokio::time::Instant::now() + max_wait;
     loop {
         // Registered before the coordinator is called, so that no completion is missed.
         let mut completed = std::pin::pin!(broker.transactions.completions().notified());
         completed.as_mut().enable();
         let verified = verify_once(broker, transactional_id, producer, partitions, support).await;
-        let is_concurrent = verified.values().any(|outcome| *outcome == Err(ErrorCode::ConcurrentTransactions));
+        let is_concurrent = verified
+            .values()
+            .any(|outcome| *outcome == Err(ErrorCode::ConcurrentTransactions));
         if !is_concurrent || !support.adds_partitions() || tokio::time::Instant::now() >= deadline {
             return verified;
         }
@@ -101,16 +108,27 @@ async fn verify_once(
     partitions: &[(TopicPartition, i32)],
     support: TransactionSupport,
 ) -> HashMap<TopicPartition, VerificationResult> {
-    let mut verified: HashMap<TopicPartition, VerificationResult> = HashMap::with_capacity(partitions.len());
+    let mut verified: HashMap<TopicPartition, VerificationResult> =
+        HashMap::with_capacity(partitions.len());
     let mut unverified = BTreeSet::new();
     let disk_wait = DiskWait::default();
     for (it, sequence) in partitions {
         disk_wait.before(broker, &it.topic, it.partition).await;
-        let ProducerIdAndEpoch { producer_id, producer_epoch } = producer;
+        let ProducerIdAndEpoch {
+            producer_id,
+            producer_epoch,
+        } = producer;
         let begun = broker
             .replicas
             .partition(&it.topic, it.partition)
-            .and_then(|partition| partition.maybe_begin_verification(producer_id, producer_epoch, *sequence, support.adds_partitions()));
+            .and_then(|partition| {
+                partition.maybe_begin_verification(
+                    producer_id,
+                    producer_epoch,
+                    *sequence,
+                    support.adds_partitions(),
+                )
+            });
         if matches!(begun, Ok(Some(_))) {
             unverified.insert(it.clone());
         }
@@ -131,7 +149,9 @@ async fn verify_once(
             ErrorCode::None => continue,
             // Producers expect this error here.
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-            ErrorCode::TransactionAbortable if support == TransactionSupport::DefaultError => ErrorCode::InvalidTxnState,
+            ErrorCode::TransactionAbortable if support == TransactionSupport::DefaultError => {
+                ErrorCode::InvalidTxnState
+            }
             error => error,
         };
         verified.insert(partition, Err(error));
@@ -146,11 +166,20 @@ mod tests {
     #[test]
     fn request_versions_map_to_transaction_support_as_in_kafka() {
         use TransactionSupport::{AbortableError, AddPartition, DefaultError};
-        for (version, support) in [(3, DefaultError), (10, DefaultError), (11, AbortableError), (12, AddPartition), (13, AddPartition)] {
+        for (version, support) in [
+            (3, DefaultError),
+            (10, DefaultError),
+            (11, AbortableError),
+            (12, AddPartition),
+            (13, AddPartition),
+        ] {
             assert_eq!(TransactionSupport::from_produce_version(version), support);
         }
         for (version, support) in [(3, DefaultError), (4, AbortableError), (5, AddPartition)] {
-            assert_eq!(TransactionSupport::from_offset_commit_version(version), support);
+            assert_eq!(
+                TransactionSupport::from_offset_commit_version(version),
+                support
+            );
         }
     }
 }

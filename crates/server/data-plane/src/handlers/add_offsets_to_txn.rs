@@ -19,17 +19,40 @@ use ottla_wire::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResp
 use crate::access::Resource;
 use crate::context::Broker;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: AddOffsetsToTxnRequest,
+) -> AddOffsetsToTxnResponse {
     let access = broker.access(ctx);
     let allowed = access.check(Write, Resource::transactional_id(&request.transactional_id));
     let allowed = allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id)));
     if let Err(error) = allowed {
-        return AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() };
+        return AddOffsetsToTxnResponse {
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
-    let partition = TopicPartition::new(topic_name::CONSUMER_OFFSETS, broker.groups.partition_for(&request.group_id));
-    let producer = ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
-    let added = broker.transactions.add_partitions(request.transactional_id, producer, [partition].into(), 0).await;
+    let partition = TopicPartition::new(
+        topic_name::CONSUMER_OFFSETS,
+        broker.groups.partition_for(&request.group_id),
+    );
+    let producer = ProducerIdAndEpoch {
+        producer_id: request.producer_id,
+        producer_epoch: request.producer_epoch,
+    };
+    let added = broker
+        .transactions
+        .add_partitions(request.transactional_id, producer, [partition].into(), 0)
+        .await;
     let error = added.err().unwrap_or(ErrorCode::None);
-    let error = if ctx.api_version < 2 { error.before_producer_fenced() } else { error };
-    AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() }
+    let error = if ctx.api_version < 2 {
+        error.before_producer_fenced()
+    } else {
+        error
+    };
+    AddOffsetsToTxnResponse {
+        error_code: error.code(),
+        ..Default::default()
+    }
 }

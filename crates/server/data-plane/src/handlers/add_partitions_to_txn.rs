@@ -28,7 +28,11 @@ use ottla_wire::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToT
 use crate::access::Resource;
 use crate::context::Broker;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: AddPartitionsToTxnRequest,
+) -> AddPartitionsToTxnResponse {
     if ctx.api_version < 4 {
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: request.v3_and_below_transactional_id,
@@ -38,14 +42,23 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             ..Default::default()
         };
         let results_by_topic_v3_and_below = add_for_producer(broker, ctx, transaction).await;
-        return AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() };
+        return AddPartitionsToTxnResponse {
+            results_by_topic_v3_and_below,
+            ..Default::default()
+        };
     }
     if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
-        return AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() };
+        return AddPartitionsToTxnResponse {
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
     ctx.exempt_from_quotas();
     let add = |transaction| add_partitions(broker, ctx.api_version, transaction, BTreeSet::new());
-    AddPartitionsToTxnResponse { results_by_transaction: run_concurrently(request.transactions, add).await, ..Default::default() }
+    AddPartitionsToTxnResponse {
+        results_by_transaction: run_concurrently(request.transactions, add).await,
+        ..Default::default()
+    }
 }
 
 async fn add_for_producer(
@@ -54,18 +67,37 @@ async fn add_for_producer(
     transaction: AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let access = broker.access(ctx);
-    if let Err(error) = access.check(Write, Resource::transactional_id(&transaction.transactional_id)) {
+    if let Err(error) = access.check(
+        Write,
+        Resource::transactional_id(&transaction.transactional_id),
+    ) {
         return error_results(&transaction, |_, _| error);
     }
     // Only coordinators write to internal topics, so a client's transaction cannot include them.
-    let is_denied = |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
-    let denied = transaction.topics.iter().map(|topic| &topic.name).filter(is_denied).cloned().collect();
-    add_partitions(broker, ctx.api_version, transaction, denied).await.topic_results
+    let is_denied =
+        |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
+    let denied = transaction
+        .topics
+        .iter()
+        .map(|topic| &topic.name)
+        .filter(is_denied)
+        .cloned()
+        .collect();
+    add_partitions(broker, ctx.api_version, transaction, denied)
+        .await
+        .topic_results
 }
 
 fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicPartition> {
     let topics = transaction.topics.iter();
-    topics.flat_map(|topic| topic.partitions.iter().map(|&partition| TopicPartition::new(topic.name.clone(), partition))).collect()
+    topics
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|&partition| TopicPartition::new(topic.name.clone(), partition))
+        })
+        .collect()
 }
 
 async fn add_partitions(
@@ -78,25 +110,60 @@ async fn add_partitions(
     let id = transaction.transactional_id.clone();
     let problem = |topic: &str, partition| match denied_topics.contains(topic) {
         true => Some(ErrorCode::TopicAuthorizationFailed),
-        false => image.topics.partition(topic, partition).is_none().then_some(ErrorCode::UnknownTopicOrPartition),
+        false => image
+            .topics
+            .partition(topic, partition)
+            .is_none()
+            .then_some(ErrorCode::UnknownTopicOrPartition),
     };
-    if transaction.topics.iter().any(|topic| topic.partitions.iter().any(|&partition| problem(&topic.name, partition).is_some())) {
-        let topic_results =
-            error_results(&transaction, |topic, partition| problem(topic, partition).unwrap_or(ErrorCode::OperationNotAttempted));
-        return AddPartitionsToTxnResult { transactional_id: id, topic_results, ..Default::default() };
+    if transaction.topics.iter().any(|topic| {
+        topic
+            .partitions
+            .iter()
+            .any(|&partition| problem(&topic.name, partition).is_some())
+    }) {
+        let topic_results = error_results(&transaction, |topic, partition| {
+            problem(topic, partition).unwrap_or(ErrorCode::OperationNotAttempted)
+        });
+        return AddPartitionsToTxnResult {
+            transactional_id: id,
+            topic_results,
+            ..Default::default()
+        };
     }
     let partitions = partitions_of(&transaction);
-    let producer = ProducerIdAndEpoch { producer_id: transaction.producer_id, producer_epoch: transaction.producer_epoch };
+    let producer = ProducerIdAndEpoch {
+        producer_id: transaction.producer_id,
+        producer_epoch: transaction.producer_epoch,
+    };
     let errors = if transaction.verify_only {
-        broker.transactions.verify_partitions(id, producer, partitions).await
+        broker
+            .transactions
+            .verify_partitions(id, producer, partitions)
+            .await
     } else {
-        let client_version = if api_version > 3 { EPOCH_BUMP_VERSION } else { 0 };
-        let added = broker.transactions.add_partitions(id, producer, partitions.clone(), client_version).await;
+        let client_version = if api_version > 3 {
+            EPOCH_BUMP_VERSION
+        } else {
+            0
+        };
+        let added = broker
+            .transactions
+            .add_partitions(id, producer, partitions.clone(), client_version)
+            .await;
         let error = added.err().unwrap_or(ErrorCode::None);
-        let error = if api_version < 2 { error.before_producer_fenced() } else { error };
+        let error = if api_version < 2 {
+            error.before_producer_fenced()
+        } else {
+            error
+        };
         with_each(partitions, |_| error)
     };
-    AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results: topic_results(errors), ..Default::default() }
+    AddPartitionsToTxnResult {
+        transactional_id: transaction.transactional_id,
+        topic_results: topic_results(errors),
+        ..Default::default()
+    }
 }
 
 /// Builds an error result per partition. Each topic name is copied only once, as it may be huge.
@@ -105,25 +172,54 @@ fn error_results(
     error: impl Fn(&str, i32) -> ErrorCode,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
-    for topic in transaction.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        topics.entry(&topic.name).or_default().extend(&topic.partitions);
+    for topic in transaction
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+    {
+        topics
+            .entry(&topic.name)
+            .or_default()
+            .extend(&topic.partitions);
     }
     topics
         .into_iter()
-        .map(|(name, partitions)| topic_result(name.to_owned(), partitions.into_iter().map(|it| (it, error(name, it)))))
+        .map(|(name, partitions)| {
+            topic_result(
+                name.to_owned(),
+                partitions.into_iter().map(|it| (it, error(name, it))),
+            )
+        })
         .collect()
 }
 
 fn topic_results(errors: Vec<(TopicPartition, ErrorCode)>) -> Vec<AddPartitionsToTxnTopicResult> {
-    let topics = by_topic(errors.into_iter().map(|(TopicPartition { topic, partition }, error)| (topic, (partition, error))));
-    topics.into_iter().map(|(name, errors)| topic_result(name, errors)).collect()
+    let topics = by_topic(
+        errors
+            .into_iter()
+            .map(|(TopicPartition { topic, partition }, error)| (topic, (partition, error))),
+    );
+    topics
+        .into_iter()
+        .map(|(name, errors)| topic_result(name, errors))
+        .collect()
 }
 
-fn topic_result(name: String, errors: impl IntoIterator<Item = (i32, ErrorCode)>) -> AddPartitionsToTxnTopicResult {
-    let results = errors.into_iter().map(|(partition_index, error)| AddPartitionsToTxnPartitionResult {
-        partition_index,
-        partition_error_code: error.code(),
+fn topic_result(
+    name: String,
+    errors: impl IntoIterator<Item = (i32, ErrorCode)>,
+) -> AddPartitionsToTxnTopicResult {
+    let results =
+        errors.into_iter().map(
+            |(partition_index, error)| AddPartitionsToTxnPartitionResult {
+                partition_index,
+                partition_error_code: error.code(),
+                ..Default::default()
+            },
+        );
+    AddPartitionsToTxnTopicResult {
+        name,
+        results_by_partition: results.collect(),
         ..Default::default()
-    });
-    AddPartitionsToTxnTopicResult { name, results_by_partition: results.collect(), ..Default::default() }
+    }
 }

@@ -23,37 +23,77 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_wire::protocol::api_key::Api;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use ottla_wire::protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
 use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use crate::context::Node;
 
-pub async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let named = |name: &str| ctx.api_version < 3 || is_software_name(name);
     let has_one_id = request.cluster_id.is_none() != (request.node_id == -1);
-    if has_one_id || !named(&request.client_software_name) || !named(&request.client_software_version) {
-        return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
+    if has_one_id
+        || !named(&request.client_software_name)
+        || !named(&request.client_software_version)
+    {
+        return ApiVersionsResponse {
+            error_code: ErrorCode::InvalidRequest.code(),
+            ..Default::default()
+        };
     }
-    let is_misrouted = request.cluster_id.as_ref().is_some_and(|id| *id != node.cluster_id || request.node_id != node.node_id());
+    let is_misrouted = request
+        .cluster_id
+        .as_ref()
+        .is_some_and(|id| *id != node.cluster_id || request.node_id != node.node_id());
     if is_misrouted && ctx.listener_kind == ListenerKind::Broker {
-        return ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
+        return ApiVersionsResponse {
+            error_code: ErrorCode::RebootstrapRequired.code(),
+            ..Default::default()
+        };
     }
     if ctx.api_version >= 3 {
-        ctx.connection.set_software(&request.client_software_name, &request.client_software_version);
+        ctx.connection.set_software(
+            &request.client_software_name,
+            &request.client_software_version,
+        );
     }
     let image = node.image();
-    let mut finalized: Vec<(&str, i16)> = image.features.finalized.iter().map(|(name, &level)| (name.as_str(), level)).collect();
-    finalized.extend(image.features.metadata_version.map(|level| (features::METADATA_VERSION, level)));
+    let mut finalized: Vec<(&str, i16)> = image
+        .features
+        .finalized
+        .iter()
+        .map(|(name, &level)| (name.as_str(), level))
+        .collect();
+    finalized.extend(
+        image
+            .features
+            .metadata_version
+            .map(|level| (features::METADATA_VERSION, level)),
+    );
     let kraft_version = node.controller.kraft_version();
     if kraft_version > 0 {
         finalized.push((features::KRAFT_VERSION, kraft_version));
     }
     let mut apis = advertised_apis(ctx.served_apis);
     if !node.has_telemetry_subscriptions.load(Ordering::Relaxed) {
-        apis.retain(|api| ![Api::GetTelemetrySubscriptions.code(), Api::PushTelemetry.code()].contains(&api.api_key));
+        apis.retain(|api| {
+            ![
+                Api::GetTelemetrySubscriptions.code(),
+                Api::PushTelemetry.code(),
+            ]
+            .contains(&api.api_key)
+        });
     }
     ApiVersionsResponse {
-        api_keys: apis.into_iter().filter_map(|api| limit_to_controller_versions(node, ctx, api)).collect(),
+        api_keys: apis
+            .into_iter()
+            .filter_map(|api| limit_to_controller_versions(node, ctx, api))
+            .collect(),
         supported_features: supported(&image, node.node_id(), ctx.api_version),
         finalized_features_epoch: image.provenance.offset,
         finalized_features: finalized
@@ -71,13 +111,23 @@ pub async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsReque
 
 /// Returns the UNSUPPORTED_VERSION response, sent as version 0 so that every client can read it.
 pub(crate) fn unsupported_version(ctx: &RequestContext) -> ApiVersionsResponse {
-    let api_keys = advertised_apis(ctx.served_apis).into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect();
-    ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), api_keys, ..Default::default() }
+    let api_keys = advertised_apis(ctx.served_apis)
+        .into_iter()
+        .filter(|api| api.api_key == Api::ApiVersions.code())
+        .collect();
+    ApiVersionsResponse {
+        error_code: ErrorCode::UnsupportedVersion.code(),
+        api_keys,
+        ..Default::default()
+    }
 }
 
 fn advertised_apis(served: &[ApiVersion]) -> Vec<ApiVersion> {
     let mut announced = served.to_vec();
-    if let Some(produce) = announced.iter_mut().find(|api| api.api_key == Api::Produce.code()) {
+    if let Some(produce) = announced
+        .iter_mut()
+        .find(|api| api.api_key == Api::Produce.code())
+    {
         produce.min_version = 0;
     }
     announced
@@ -85,22 +135,41 @@ fn advertised_apis(served: &[ApiVersion]) -> Vec<ApiVersion> {
 
 /// Limits an API to the versions that the active controller serves, if this broker forwards the
 /// requests to another node. Source: `ApiVersionsResponse.intersectForwardableApis`.
-fn limit_to_controller_versions(node: &Node, ctx: &RequestContext, api: ApiVersion) -> Option<ApiVersion> {
-    let key = Api::from_code(api.api_key).filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
-    let Some(there) = key.and_then(|key| node.controller.versions_at_controller(key)) else { return Some(api) };
-    let common = ApiVersion { min_version: api.min_version.max(there.min), max_version: api.max_version.min(there.max), ..api };
+fn limit_to_controller_versions(
+    node: &Node,
+    ctx: &RequestContext,
+    api: ApiVersion,
+) -> Option<ApiVersion> {
+    let key = Api::from_code(api.api_key)
+        .filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
+    let Some(there) = key.and_then(|key| node.controller.versions_at_controller(key)) else {
+        return Some(api);
+    };
+    let common = ApiVersion {
+        min_version: api.min_version.max(there.min),
+        max_version: api.max_version.min(there.max),
+        ..api
+    };
     (common.min_version <= common.max_version).then_some(common)
 }
 
 /// Returns the features with which this node registered, as a broker or else as a controller.
 fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<SupportedFeatureKey> {
-    let of_broker = image.cluster.broker(node_id).map(|broker| &broker.supported_features);
-    let features = of_broker.or_else(|| image.cluster.controllers.get(&node_id).map(|controller| &controller.supported_features));
+    let of_broker = image
+        .cluster
+        .broker(node_id)
+        .map(|broker| &broker.supported_features);
+    let features = of_broker.or_else(|| {
+        image
+            .cluster
+            .controllers
+            .get(&node_id)
+            .map(|controller| &controller.supported_features)
+    });
     // Hide the internal feature, which admin tools would otherwise offer to upgrade.
-    let shown = features
-        .into_iter()
-        .flatten()
-        .filter(|&(name, &(min, _))| name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0));
+    let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| {
+        name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0)
+    });
     shown
         .map(|(name, &(min_version, max_version))| SupportedFeatureKey {
             name: name.clone(),
@@ -114,7 +183,10 @@ fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<Supported
 /// Returns whether `name` has only letters and digits, with `-` and `.` allowed between them.
 fn is_software_name(name: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    name.chars().all(inner) && !name.is_empty() && !name.starts_with(['-', '.']) && !name.ends_with(['-', '.'])
+    name.chars().all(inner)
+        && !name.is_empty()
+        && !name.starts_with(['-', '.'])
+        && !name.ends_with(['-', '.'])
 }
 
 #[cfg(test)]
@@ -123,14 +195,33 @@ mod tests {
 
     #[test]
     fn client_software_names_are_validated() {
-        assert!(["a", "apache-kafka-java", "4.3.0", "sarama"].into_iter().all(is_software_name));
-        assert!(!["", "-a", "a-", "a b", "ä", "a_b"].into_iter().any(is_software_name));
+        assert!(
+            ["a", "apache-kafka-java", "4.3.0", "sarama"]
+                .into_iter()
+                .all(is_software_name)
+        );
+        assert!(
+            !["", "-a", "a-", "a b", "ä", "a_b"]
+                .into_iter()
+                .any(is_software_name)
+        );
     }
 
     #[test]
     fn produce_is_announced_from_version_0() {
-        let api = |key: Api| ApiVersion { api_key: key.code(), min_version: 3, max_version: 13, ..Default::default() };
+        let api = |key: Api| ApiVersion {
+            api_key: key.code(),
+            min_version: 3,
+            max_version: 13,
+            ..Default::default()
+        };
         let announced = advertised_apis(&[api(Api::Produce), api(Api::Fetch)]);
-        assert_eq!(announced.iter().map(|api| (api.min_version, api.max_version)).collect::<Vec<_>>(), [(0, 13), (3, 13)]);
+        assert_eq!(
+            announced
+                .iter()
+                .map(|api| (api.min_version, api.max_version))
+                .collect::<Vec<_>>(),
+            [(0, 13), (3, 13)]
+        );
     }
 }

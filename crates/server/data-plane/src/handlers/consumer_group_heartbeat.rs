@@ -8,7 +8,9 @@ use std::sync::Arc;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::{Describe, Read};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 
 use crate::access::Resource;
 use crate::context::Broker;
@@ -21,12 +23,24 @@ pub(crate) async fn handle(
     if !broker.groups.is_consumer_protocol_enabled() {
         let error = ErrorCode::UnsupportedVersion;
         let error_message = Some(error.message().to_owned());
-        return ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() };
+        return ConsumerGroupHeartbeatResponse {
+            error_code: error.code(),
+            error_message,
+            ..Default::default()
+        };
     }
     let access = broker.access(ctx);
     let allowed = access.check(Read, Resource::group(&request.group_id));
-    if let Err(error) = allowed.and_then(|()| access.check_topics(Describe, request.subscribed_topic_names.iter().flatten())) {
-        return ConsumerGroupHeartbeatResponse { error_code: error.code(), ..Default::default() };
+    if let Err(error) = allowed.and_then(|()| {
+        access.check_topics(Describe, request.subscribed_topic_names.iter().flatten())
+    }) {
+        return ConsumerGroupHeartbeatResponse {
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
-    broker.groups.consumer_group_heartbeat(ctx, request, access.visible_topics()).await
+    broker
+        .groups
+        .consumer_group_heartbeat(ctx, request, access.visible_topics())
+        .await
 }

@@ -19,21 +19,54 @@ use ottla_wire::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use crate::access::Resource;
 use crate::context::Broker;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
-    if let Err(error) = broker.access(ctx).check(Write, Resource::transactional_id(&request.transactional_id)) {
-        return EndTxnResponse { error_code: error.code(), ..Default::default() };
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: EndTxnRequest,
+) -> EndTxnResponse {
+    if let Err(error) = broker
+        .access(ctx)
+        .check(Write, Resource::transactional_id(&request.transactional_id))
+    {
+        return EndTxnResponse {
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
     let end = EndTransaction {
         transactional_id: request.transactional_id,
-        producer: ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch },
+        producer: ProducerIdAndEpoch {
+            producer_id: request.producer_id,
+            producer_epoch: request.producer_epoch,
+        },
         commit: request.committed,
-        client_version: if ctx.api_version > 4 { EPOCH_BUMP_VERSION } else { 0 },
+        client_version: if ctx.api_version > 4 {
+            EPOCH_BUMP_VERSION
+        } else {
+            0
+        },
     };
     match broker.transactions.end_transaction(end).await {
-        Ok(ProducerIdAndEpoch { producer_id, producer_epoch }) => EndTxnResponse { producer_id, producer_epoch, ..Default::default() },
+        Ok(ProducerIdAndEpoch {
+            producer_id,
+            producer_epoch,
+        }) => EndTxnResponse {
+            producer_id,
+            producer_epoch,
+            ..Default::default()
+        },
         Err(error) => {
-            let error = if ctx.api_version < 2 { error.before_producer_fenced() } else { error };
-            EndTxnResponse { error_code: error.code(), producer_id: -1, producer_epoch: -1, ..Default::default() }
+            let error = if ctx.api_version < 2 {
+                error.before_producer_fenced()
+            } else {
+                error
+            };
+            EndTxnResponse {
+                error_code: error.code(),
+                producer_id: -1,
+                producer_epoch: -1,
+                ..Default::default()
+            }
         }
     }
 }

@@ -13,7 +13,8 @@
 //! - A follower reads up to the log end offset and is exempt from client quotas. The first read of
 //!   each request records its fetch offset.
 //! - A consumer waits for records that are not in the page cache, even beyond `max_wait_ms`. A
-//!   follower gets them with a later response, so that catching up does not delay `acks=all` writes.
+//!   follower gets them with a later response, so that catching up does not delay `acks=all`
+//!   writes.
 //! - Offsets that exist only in remote storage are handled by [`remote`].
 //! - In a session, a partition where the reader has caught up is skipped until it changes.
 //!   Partitions with errors or unsent records are read every time.
@@ -38,7 +39,8 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Read};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
 };
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use ottla_wire::protocol::records::Records;
@@ -46,7 +48,9 @@ use ottla_wire::protocol::records::Records;
 use crate::access::{Access, Resource};
 use crate::cold_reads::{ColdReads, MAX_DISK_WAITS};
 use crate::context::Broker;
-use crate::fetch_session::{FetchContext, PartitionFetch, ReaderProperties, SessionParams, TopicKey};
+use crate::fetch_session::{
+    FetchContext, PartitionFetch, ReaderProperties, SessionParams, TopicKey,
+};
 use crate::leader_endpoints;
 
 /// The only `replica.selector.class` that does not always choose the leader.
@@ -101,25 +105,51 @@ pub struct FetchLimits {
 }
 
 /// Not an `async fn`, whose future would hold the whole request: thousands may wait at once.
-pub fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchRequest) -> impl Future<Output = FetchResponse> + Send {
+pub fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: FetchRequest,
+) -> impl Future<Output = FetchResponse> + Send {
     let opened = open_fetch_context(broker, ctx, &request);
     async move {
         match opened {
             Ok((mut context, limits)) => serve_fetch(broker, ctx, &mut context, &limits).await,
-            Err(error) => FetchResponse { error_code: error.code(), ..Default::default() },
+            Err(error) => FetchResponse {
+                error_code: error.code(),
+                ..Default::default()
+            },
         }
     }
 }
 
 /// Returns the partitions to read: those in the request, and the session's awake partitions.
-pub fn open_fetch_context(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, FetchLimits), ErrorCode> {
+pub fn open_fetch_context(
+    broker: &Broker,
+    ctx: &RequestContext,
+    request: &FetchRequest,
+) -> Result<(FetchContext, FetchLimits), ErrorCode> {
     let by_id = ctx.api_version >= 13;
-    let key = |name: &str, id| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
+    let key = |name: &str, id| {
+        if by_id {
+            TopicKey::Id(id)
+        } else {
+            TopicKey::Name(name.into())
+        }
+    };
     let mut forgotten = Vec::new();
     for topic in &request.forgotten_topics_data {
-        forgotten.extend(std::iter::repeat(key(&topic.topic, topic.topic_id)).zip(topic.partitions.iter().copied()));
+        forgotten.extend(
+            std::iter::repeat(key(&topic.topic, topic.topic_id))
+                .zip(topic.partitions.iter().copied()),
+        );
     }
-    let mut requested = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+    let mut requested = Vec::with_capacity(
+        request
+            .topics
+            .iter()
+            .map(|topic| topic.partitions.len())
+            .sum(),
+    );
     for topic in &request.topics {
         let topic_key = key(&topic.topic, topic.topic_id);
         requested.extend(topic.partitions.iter().map(|partition| PartitionFetch {
@@ -139,21 +169,28 @@ pub fn open_fetch_context(broker: &Broker, ctx: &RequestContext, request: &Fetch
     };
     let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
     ctx.connection.set_fetches_as_follower(follower.is_some());
-    let is_privileged = follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
-    let is_peer = replica_id == DEBUGGING_REPLICA && broker_epoch >= 0 && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let is_privileged =
+        follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let is_peer = replica_id == DEBUGGING_REPLICA
+        && broker_epoch >= 0
+        && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
     let is_client = follower.is_none() && !is_peer;
     if is_privileged || is_peer {
         ctx.exempt_from_quotas();
     }
-    let owner = broker.access(ctx).is_restricted().then(|| Arc::clone(&ctx.principal));
+    let owner = broker
+        .access(ctx)
+        .is_restricted()
+        .then(|| Arc::clone(&ctx.principal));
     let isolation = match (replica_id, request.isolation_level) {
         (0.., _) => FetchIsolation::LogEnd,
         (_, 1) => FetchIsolation::TransactionCommitted,
         _ => FetchIsolation::HighWatermark,
     };
     let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_REPLICA;
-    let place = (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
-        .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
+    let place =
+        (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
+            .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
     let viewpoint = ReaderProperties {
         isolation,
         follower,
@@ -162,14 +199,33 @@ pub fn open_fetch_context(broker: &Broker, ctx: &RequestContext, request: &Fetch
         place: place.clone(),
         rights: broker.access(ctx).basis(),
     };
-    let terms = SessionParams { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
-    let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
-    let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
-    let burst = if is_client { broker.quotas.max_fetch_burst_bytes(ctx) } else { None };
+    let terms = SessionParams {
+        uses_topic_ids: by_id,
+        is_privileged,
+        owner,
+        viewpoint,
+    };
+    let context = broker.fetch_sessions.open(
+        request.session_id,
+        request.session_epoch,
+        terms,
+        requested,
+        &forgotten,
+        now_ms,
+    )?;
+    let max_bytes =
+        usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
+    let burst = if is_client {
+        broker.quotas.max_fetch_burst_bytes(ctx)
+    } else {
+        None
+    };
     let max_bytes = max_bytes.min(burst.unwrap_or(usize::MAX));
     let limits = FetchLimits {
         max_bytes,
-        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
+        min_bytes: usize::try_from(request.min_bytes)
+            .unwrap_or(0)
+            .min(max_bytes),
         max_wait_ms: u32::try_from(request.max_wait_ms).unwrap_or(0),
         isolation,
         follower,
@@ -184,28 +240,53 @@ pub fn open_fetch_context(broker: &Broker, ctx: &RequestContext, request: &Fetch
 
 pub fn registered_epoch(broker: &Broker, broker_id: i32) -> Option<i64> {
     let image = broker.replicas.host().image();
-    image.cluster.broker(broker_id).filter(|registered| !registered.fenced).map(|registered| registered.epoch)
+    image
+        .cluster
+        .broker(broker_id)
+        .filter(|registered| !registered.fenced)
+        .map(|registered| registered.epoch)
 }
 
 pub fn has_rack_aware_selector(broker: &Broker) -> bool {
     broker.config().value("replica.selector.class").as_str() == Some(RACK_AWARE_SELECTOR)
 }
 
-pub async fn serve_fetch(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &FetchLimits) -> FetchResponse {
+pub async fn serve_fetch(
+    broker: &Broker,
+    ctx: &RequestContext,
+    context: &mut FetchContext,
+    limits: &FetchLimits,
+) -> FetchResponse {
     let (mut pass, mut partitions) = read_or_wait(broker, ctx, context, limits).await;
     if pass.urgent && remote::needs_remote_read(&pass) {
         // Boxed, so that the remote path does not enlarge the future of every fetch.
-        Box::pin(remote::complete_fetch(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
+        Box::pin(remote::complete_fetch(
+            broker,
+            ctx,
+            context,
+            limits,
+            &mut pass,
+            &mut partitions,
+        ))
+        .await;
     }
-    let ReadPass { results, exhausted, .. } = pass;
+    let ReadPass {
+        results, exhausted, ..
+    } = pass;
     if ctx.account.is_some() && limits.is_client {
         let throttle_ms = broker.quotas.charge_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
             // The session is unchanged, so the client fetches the same records again.
-            return FetchResponse { session_id: context.session_id(), ..Default::default() };
+            return FetchResponse {
+                session_id: context.session_id(),
+                ..Default::default()
+            };
         }
     }
-    let (session_id, results) = broker.fetch_sessions.close(context, results, broker.clock.monotonic_ms());
+    let (session_id, results) =
+        broker
+            .fetch_sessions
+            .close(context, results, broker.clock.monotonic_ms());
     for (at, wake_ups) in exhausted {
         if let Ok(partition) = &partitions[at] {
             mark_idle(context, &context.wanted[at], partition, limits, wake_ups);
@@ -220,16 +301,28 @@ pub async fn serve_fetch(broker: &Broker, ctx: &RequestContext, context: &mut Fe
 }
 
 /// Marks a partition idle in the session until its wake-up count exceeds `count_wake_ups`.
-pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Partition, limits: &FetchLimits, wake_ups: u64) {
+pub fn mark_idle(
+    context: &FetchContext,
+    wanted: &PartitionFetch,
+    partition: &Partition,
+    limits: &FetchLimits,
+    wake_ups: u64,
+) {
     let watch = match limits.follower {
         None => context.rest(wanted),
         Some((replica_id, broker_epoch)) => {
-            let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
+            let follower = FollowerFetch {
+                replica_id,
+                broker_epoch,
+                log_start_offset: wanted.log_start_offset,
+            };
             partition.mark_follower_idle(&follower, wanted.fetch_offset, || context.rest(wanted))
         }
     };
     if let Some(watch) = watch {
-        partition.waiters(limits.follower.is_some()).watch(watch, wake_ups);
+        partition
+            .waiters(limits.follower.is_some())
+            .watch(watch, wake_ups);
     }
 }
 
@@ -243,7 +336,8 @@ pub async fn read_or_wait(
 ) -> (ReadPass, Vec<PartitionLookup>) {
     let mut partitions = look_up_partitions(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
-    let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
+    let mut is_over =
+        limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
     let mut waiting = None;
     // The number of partitions with which the waiter is already registered.
     let mut registered = 0;
@@ -254,21 +348,36 @@ pub async fn read_or_wait(
         let seen = count_wake_ups(&partitions[registered..], is_follower);
         let mut pass = read_partitions(broker, context, &partitions, limits, is_first);
         if !pass.cold.is_empty() && (!is_follower || (limits.max_wait_ms == 0 && pass.bytes == 0)) {
-            pass = Box::pin(wait_for_disk(ctx, limits, pass, || read_partitions(broker, context, &partitions, limits, false))).await;
+            pass = Box::pin(wait_for_disk(ctx, limits, pass, || {
+                read_partitions(broker, context, &partitions, limits, false)
+            }))
+            .await;
             is_over |= !pass.cold.is_empty();
         }
-        if is_over || pass.urgent || pass.available_bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
+        if is_over
+            || pass.urgent
+            || pass.available_bytes >= limits.min_bytes
+            || (is_hurried && !pass.is_early)
+        {
             return (pass, partitions);
         }
         is_first = pass.is_early;
-        let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(LEADER_EPOCH_WAIT_MS) } else { limits.max_wait_ms };
+        let max_wait_ms = if pass.is_early {
+            limits.max_wait_ms.min(LEADER_EPOCH_WAIT_MS)
+        } else {
+            limits.max_wait_ms
+        };
         let cold = std::mem::take(&mut pass.cold);
         // Free the results before waiting, because thousands of requests may wait at once.
         drop(pass);
         let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
             let waiter = Waiter::new();
             context.wake_on_change(&waiter);
-            (waiter, tokio::time::Instant::now(), Vec::with_capacity(partitions.len()))
+            (
+                waiter,
+                tokio::time::Instant::now(),
+                Vec::with_capacity(partitions.len()),
+            )
         });
         for partition in partitions[registered..].iter().flatten() {
             registrations.push(partition.waiters(is_follower).register(waiter));
@@ -284,19 +393,32 @@ pub async fn read_or_wait(
                     () = cold.first_finished() => {}
                 }
             };
-            is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), woken).await.is_err();
+            is_over =
+                tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), woken)
+                    .await
+                    .is_err();
             ctx.waited.add(asleep.elapsed());
         }
         registered = partitions.len();
         is_hurried |= context.take_changed();
         if context.wanted.len() > registered {
-            partitions.extend(look_up_partitions(broker, broker.access(ctx), &context.wanted[registered..], limits));
+            partitions.extend(look_up_partitions(
+                broker,
+                broker.access(ctx),
+                &context.wanted[registered..],
+                limits,
+            ));
         }
     }
 }
 
 /// Waits for the loads that `pass` has started, and reads again.
-async fn wait_for_disk(ctx: &RequestContext, limits: &FetchLimits, mut pass: ReadPass, read: impl Fn() -> ReadPass) -> ReadPass {
+async fn wait_for_disk(
+    ctx: &RequestContext,
+    limits: &FetchLimits,
+    mut pass: ReadPass,
+    read: impl Fn() -> ReadPass,
+) -> ReadPass {
     let mut awaited = Vec::new();
     // A peer would conclude from an empty response that this replica lacks the records.
     while !pass.cold.is_empty() && (awaited.len() < MAX_DISK_WAITS || limits.is_peer) {
@@ -313,24 +435,44 @@ async fn wait_for_disk(ctx: &RequestContext, limits: &FetchLimits, mut pass: Rea
 }
 
 pub fn count_wake_ups(partitions: &[PartitionLookup], is_follower: bool) -> u64 {
-    partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum()
+    partitions
+        .iter()
+        .flatten()
+        .map(|partition| partition.waiters(is_follower).wake_ups())
+        .sum()
 }
 
 /// Returns the partitions of a request in its order, with an error for each that cannot be read.
-pub fn look_up_partitions(broker: &Broker, access: Access<'_>, wanted: &[PartitionFetch], limits: &FetchLimits) -> Vec<PartitionLookup> {
+pub fn look_up_partitions(
+    broker: &Broker,
+    access: Access<'_>,
+    wanted: &[PartitionFetch],
+    limits: &FetchLimits,
+) -> Vec<PartitionLookup> {
     if limits.follower.is_some() && !limits.is_privileged {
         return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
     }
     // The replica manager's image has a new topic slightly before the published image.
-    let image = if limits.follower.is_some() { broker.replicas.image() } else { broker.image() };
+    let image = if limits.follower.is_some() {
+        broker.replicas.image()
+    } else {
+        broker.image()
+    };
     let mut partitions: Vec<_> = wanted
         .iter()
         .map(|wanted| match &wanted.topic {
             TopicKey::Name(name) => broker.replicas.partition(name, wanted.partition),
             TopicKey::Id(id) => {
-                let topic = image.topics.topic_by_id(*id).ok_or(ErrorCode::UnknownTopicId)?;
+                let topic = image
+                    .topics
+                    .topic_by_id(*id)
+                    .ok_or(ErrorCode::UnknownTopicId)?;
                 let partition = broker.replicas.partition(&topic.name, wanted.partition)?;
-                if partition.topic_id() == *id { Ok(partition) } else { Err(ErrorCode::InconsistentTopicId) }
+                if partition.topic_id() == *id {
+                    Ok(partition)
+                } else {
+                    Err(ErrorCode::InconsistentTopicId)
+                }
             }
         })
         .collect();
@@ -342,14 +484,27 @@ pub fn look_up_partitions(broker: &Broker, access: Access<'_>, wanted: &[Partiti
 
 /// Sets an authorization error on the partitions that the client may not read. This includes cached
 /// session partitions, so a revoked permission takes effect with the next request.
-pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[PartitionFetch], partitions: &mut [PartitionLookup]) {
+pub fn deny_unreadable(
+    access: Access<'_>,
+    image: &MetadataImage,
+    wanted: &[PartitionFetch],
+    partitions: &mut [PartitionLookup],
+) {
     let mut start = 0;
     for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
         let name = match &of_topic[0].topic {
             TopicKey::Name(name) => Ok(&**name),
-            TopicKey::Id(id) => image.topics.topic_by_id(*id).map(|topic| topic.name.as_str()).ok_or(ErrorCode::UnknownTopicId),
+            TopicKey::Id(id) => image
+                .topics
+                .topic_by_id(*id)
+                .map(|topic| topic.name.as_str())
+                .ok_or(ErrorCode::UnknownTopicId),
         };
-        if let Err(error) = name.and_then(|name| access.for_partitions(of_topic.len()).check(Read, Resource::topic(name))) {
+        if let Err(error) = name.and_then(|name| {
+            access
+                .for_partitions(of_topic.len())
+                .check(Read, Resource::topic(name))
+        }) {
             partitions[start..][..of_topic.len()].fill(Err(error));
         }
         start += of_topic.len();
@@ -376,7 +531,11 @@ pub fn read_partitions(
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
         let wake_ups = count_wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
-            && let Some(replica) = partition.preferred_replica(&Reader { rack, listener, fetch_offset: wanted.fetch_offset })
+            && let Some(replica) = partition.preferred_replica(&Reader {
+                rack,
+                listener,
+                fetch_offset: wanted.fetch_offset,
+            })
             && let Ok(log) = partition.log()
         {
             pass.urgent = true;
@@ -392,51 +551,88 @@ pub fn read_partitions(
             pass.results.push((wanted.topic.clone(), data));
             continue;
         }
-        let outcome = partition.as_ref().map_err(|error| *error).and_then(|partition| {
-            // Loads for other partitions must not leave an in-sync follower without room.
-            let is_in_sync =
-                || limits.follower.is_some_and(|(replica_id, _)| partition.check_disk().is_ok() && partition.waits_for(replica_id));
-            let reserved_bytes = if pass.cold.is_empty() || is_in_sync() { 0 } else { pass.cold.reserved_bytes };
-            let params = fetch_params(wanted, limits, pass.bytes + reserved_bytes);
-            pass.cold.read(partition, params.max_bytes, || match limits.follower {
-                None if partition.is_stalled() && limits.is_client => partition.fetch_while_stalled(),
-                // A repair would take a storage error for damage on this replica.
-                None if partition.is_stalled() => Err(ErrorCode::ReplicaNotAvailable),
-                None if partition.check_not_deposed().is_err() && limits.is_client => Err(ErrorCode::NotLeaderOrFollower),
-                None if limits.is_client => partition.fetch_as_consumer(&params, limits.reads_followers),
-                None => partition.fetch_from_replica(&params),
-                Some((replica_id, broker_epoch)) => {
-                    let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
-                    partition
-                        .fetch_as_follower(&params, &follower, is_first)
-                        .map(|outcome| apply_replication_quota(broker, partition, replica_id, outcome))
-                }
-            })
-        });
+        let outcome = partition
+            .as_ref()
+            .map_err(|error| *error)
+            .and_then(|partition| {
+                // Loads for other partitions must not leave an in-sync follower without room.
+                let is_in_sync = || {
+                    limits.follower.is_some_and(|(replica_id, _)| {
+                        partition.check_disk().is_ok() && partition.waits_for(replica_id)
+                    })
+                };
+                let reserved_bytes = if pass.cold.is_empty() || is_in_sync() {
+                    0
+                } else {
+                    pass.cold.reserved_bytes
+                };
+                let params = fetch_params(wanted, limits, pass.bytes + reserved_bytes);
+                pass.cold
+                    .read(partition, params.max_bytes, || match limits.follower {
+                        None if partition.is_stalled() && limits.is_client => {
+                            partition.fetch_while_stalled()
+                        }
+                        // A repair would take a storage error for damage on this replica.
+                        None if partition.is_stalled() => Err(ErrorCode::ReplicaNotAvailable),
+                        None if partition.check_not_deposed().is_err() && limits.is_client => {
+                            Err(ErrorCode::NotLeaderOrFollower)
+                        }
+                        None if limits.is_client => {
+                            partition.fetch_as_consumer(&params, limits.reads_followers)
+                        }
+                        None => partition.fetch_from_replica(&params),
+                        Some((replica_id, broker_epoch)) => {
+                            let follower = FollowerFetch {
+                                replica_id,
+                                broker_epoch,
+                                log_start_offset: wanted.log_start_offset,
+                            };
+                            partition
+                                .fetch_as_follower(&params, &follower, is_first)
+                                .map(|outcome| {
+                                    apply_replication_quota(broker, partition, replica_id, outcome)
+                                })
+                        }
+                    })
+            });
         let data = match outcome {
             Ok(FetchOutcome::Data(info)) => {
-                if context.is_incremental() && is_caught_up(&info, wanted.fetch_offset, limits.isolation) {
+                if context.is_incremental()
+                    && is_caught_up(&info, wanted.fetch_offset, limits.isolation)
+                {
                     pass.exhausted.push((pass.results.len(), wake_ups));
                 }
-                // A cold partition keeps its share of the limit, so there may be nothing to send yet.
+                // A cold partition keeps its share of the limit, so there may be nothing to send
+                // yet.
                 if pass.bytes > 0 || !info.first_entry_incomplete {
                     pass.available_bytes += info.records.len();
                     if pass.available_bytes < limits.min_bytes
                         && let Ok(partition) = partition
                     {
-                        pass.urgent |= partition.has_backlog(&info, wanted.fetch_offset, limits.isolation);
+                        pass.urgent |=
+                            partition.has_backlog(&info, wanted.fetch_offset, limits.isolation);
                     }
                 }
                 to_partition_data(wanted.partition, info, &mut pass.bytes)
             }
-            Ok(FetchOutcome::Diverging { epoch, end_offset, high_watermark, log_start_offset, last_stable_offset }) => {
+            Ok(FetchOutcome::Diverging {
+                epoch,
+                end_offset,
+                high_watermark,
+                log_start_offset,
+                last_stable_offset,
+            }) => {
                 pass.urgent = true;
                 PartitionData {
                     partition_index: wanted.partition,
                     high_watermark,
                     last_stable_offset,
                     log_start_offset,
-                    diverging_epoch: EpochEndOffset { epoch, end_offset, ..Default::default() },
+                    diverging_epoch: EpochEndOffset {
+                        epoch,
+                        end_offset,
+                        ..Default::default()
+                    },
                     aborted_transactions: None,
                     records: Some(Records::default()),
                     ..Default::default()
@@ -469,7 +665,9 @@ pub fn fetch_params(wanted: &PartitionFetch, limits: &FetchLimits, bytes: usize)
         fetch_offset: wanted.fetch_offset,
         current_leader_epoch: wanted.current_leader_epoch,
         last_fetched_epoch: wanted.last_fetched_epoch,
-        max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0).min(limits.max_bytes.saturating_sub(bytes)),
+        max_bytes: usize::try_from(wanted.max_bytes)
+            .unwrap_or(0)
+            .min(limits.max_bytes.saturating_sub(bytes)),
         min_one_message: bytes == 0,
         isolation: limits.isolation,
     }
@@ -479,7 +677,11 @@ pub fn fetch_params(wanted: &PartitionFetch, limits: &FetchLimits, bytes: usize)
 #[inline(always)]
 pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> PartitionData {
     // A partial batch is useless to the reader, so return no records (KIP-74).
-    let records = if info.first_entry_incomplete { Records::default() } else { info.records };
+    let records = if info.first_entry_incomplete {
+        Records::default()
+    } else {
+        info.records
+    };
     *bytes += records.len();
     PartitionData {
         partition_index,
@@ -489,7 +691,11 @@ pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize
         aborted_transactions: info.aborted_transactions.map(|aborted| {
             aborted
                 .into_iter()
-                .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset, ..Default::default() })
+                .map(|it| AbortedTransaction {
+                    producer_id: it.producer_id,
+                    first_offset: it.first_offset,
+                    ..Default::default()
+                })
                 .collect()
         }),
         records: Some(records),
@@ -502,7 +708,9 @@ pub fn is_caught_up(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolatio
     match isolation {
         // High watermark changes do not wake followers, so the high watermark must be at the log
         // end too.
-        FetchIsolation::LogEnd => fetch_offset == info.log_end_offset && fetch_offset == info.high_watermark,
+        FetchIsolation::LogEnd => {
+            fetch_offset == info.log_end_offset && fetch_offset == info.high_watermark
+        }
         FetchIsolation::HighWatermark => fetch_offset >= info.high_watermark,
         FetchIsolation::TransactionCommitted => fetch_offset >= info.last_stable_offset,
     }
@@ -511,17 +719,29 @@ pub fn is_caught_up(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolatio
 /// Withholds the records if the follower is not in sync and the replication quota is exceeded
 /// (KIP-73).
 /// Source: `ReplicaManager.shouldLeaderThrottle`.
-pub fn apply_replication_quota(broker: &Broker, partition: &Partition, replica_id: i32, outcome: FetchOutcome) -> FetchOutcome {
+pub fn apply_replication_quota(
+    broker: &Broker,
+    partition: &Partition,
+    replica_id: i32,
+    outcome: FetchOutcome,
+) -> FetchOutcome {
     let host = broker.replicas.host();
     match outcome {
         FetchOutcome::Data(info)
             if !info.records.is_empty()
-                && host.leader_throttle.applies_to(&host.image(), host.broker_id, partition.topic_partition())
+                && host.leader_throttle.applies_to(
+                    &host.image(),
+                    host.broker_id,
+                    partition.topic_partition(),
+                )
                 && !partition.waits_for(replica_id) =>
         {
             let now_ms = broker.clock.monotonic_ms();
             if host.leader_throttle.is_exceeded(now_ms) {
-                return FetchOutcome::Data(ReadInfo { records: Records::default(), ..info });
+                return FetchOutcome::Data(ReadInfo {
+                    records: Records::default(),
+                    ..info
+                });
             }
             host.leader_throttle.record(info.records.len(), now_ms);
             FetchOutcome::Data(info)
@@ -533,7 +753,10 @@ pub fn apply_replication_quota(broker: &Broker, partition: &Partition, replica_i
 pub fn response_bytes(results: &[(TopicKey, PartitionData)]) -> usize {
     /// The approximate size of a partition's fields without its records.
     const PARTITION_BYTES: usize = 50;
-    results.iter().map(|(_, data)| PARTITION_BYTES + data.records.as_ref().map_or(0, Records::len)).sum()
+    results
+        .iter()
+        .map(|(_, data)| PARTITION_BYTES + data.records.as_ref().map_or(0, Records::len))
+        .sum()
 }
 
 pub fn find_topic<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Arc<TopicImage>> {
@@ -543,9 +766,15 @@ pub fn find_topic<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a 
     }
 }
 
-pub fn record_fetch_metrics(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, PartitionData)]) {
+pub fn record_fetch_metrics(
+    broker: &Broker,
+    image: &MetadataImage,
+    results: &[(TopicKey, PartitionData)],
+) {
     for of_topic in results.chunk_by(|a, b| a.0 == b.0) {
-        let Some(topic) = find_topic(image, &of_topic[0].0) else { continue };
+        let Some(topic) = find_topic(image, &of_topic[0].0) else {
+            continue;
+        };
         let counters = broker.metrics.topics.of(&topic.name);
         for (_, data) in of_topic {
             let bytes = data.records.as_ref().map_or(0, Records::len);
@@ -554,15 +783,23 @@ pub fn record_fetch_metrics(broker: &Broker, image: &MetadataImage, results: &[(
     }
 }
 
-pub fn record_replicated_bytes(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
+pub fn record_replicated_bytes(
+    broker: &Broker,
+    follower: i32,
+    results: &[(TopicKey, PartitionData)],
+) {
     for (topic, data) in results {
         let bytes = data.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {
             // Use the replica host's image: a new replica can fetch before `broker.image()`
             // includes it.
             let image = broker.replicas.host().image();
-            let registration = find_topic(&image, topic).and_then(|topic| topic.partition(data.partition_index));
-            broker.replicas.host().counters.outgoing.add(bytes, registration.is_some_and(|it| it.adding_replicas.contains(&follower)));
+            let registration =
+                find_topic(&image, topic).and_then(|topic| topic.partition(data.partition_index));
+            broker.replicas.host().counters.outgoing.add(
+                bytes,
+                registration.is_some_and(|it| it.adding_replicas.contains(&follower)),
+            );
         }
     }
 }
@@ -574,18 +811,30 @@ pub fn build_response(
     session_id: i32,
     results: Vec<(TopicKey, PartitionData)>,
 ) -> FetchResponse {
-    let mut response = FetchResponse { session_id, ..Default::default() };
+    let mut response = FetchResponse {
+        session_id,
+        ..Default::default()
+    };
     let mut leaders = Vec::new();
     let mut current: Option<TopicKey> = None;
     for (topic, mut data) in results {
-        let stale = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&data.error_code);
+        let stale = [
+            ErrorCode::NotLeaderOrFollower.code(),
+            ErrorCode::FencedLeaderEpoch.code(),
+        ]
+        .contains(&data.error_code);
         if ctx.api_version >= 16 && stale {
-            let leader =
-                find_topic(image, &topic).and_then(|topic| leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index));
+            let leader = find_topic(image, &topic).and_then(|topic| {
+                leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index)
+            });
             // Differs: Kafka also sends the epoch of a leaderless partition. If another partition
             // has a leader, librdkafka then reads uninitialized memory and may crash.
             if let Some((leader_id @ 0.., leader_epoch)) = leader {
-                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                    ..Default::default()
+                };
                 leaders.push(leader_id);
             }
         }
@@ -594,7 +843,11 @@ pub fn build_response(
                 TopicKey::Name(name) => (name.to_string(), ottla_wire::common::uuid::Uuid::ZERO),
                 TopicKey::Id(id) => (String::new(), *id),
             };
-            response.responses.push(FetchableTopicResponse { topic: name, topic_id, ..Default::default() });
+            response.responses.push(FetchableTopicResponse {
+                topic: name,
+                topic_id,
+                ..Default::default()
+            });
             current = Some(topic);
         }
         if let Some(last) = response.responses.last_mut() {
@@ -602,9 +855,18 @@ pub fn build_response(
         }
     }
     if ctx.api_version >= 16 {
-        response.node_endpoints = leader_endpoints::resolve_endpoints(image, &ctx.listener_name, leaders, |node_id, host, port, rack| {
-            NodeEndpoint { node_id, host, port, rack, ..Default::default() }
-        });
+        response.node_endpoints = leader_endpoints::resolve_endpoints(
+            image,
+            &ctx.listener_name,
+            leaders,
+            |node_id, host, port, rack| NodeEndpoint {
+                node_id,
+                host,
+                port,
+                rack,
+                ..Default::default()
+            },
+        );
     }
     response
 }

@@ -11,10 +11,28 @@ use ottla_wire::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use crate::access::Resource;
 use crate::context::Broker;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
-    if let Err(error) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {
-        return HeartbeatResponse { error_code: error.code(), ..Default::default() };
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
+    if let Err(error) = broker
+        .access(ctx)
+        .check(Read, Resource::group(&request.group_id))
+    {
+        return HeartbeatResponse {
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
-    let error = broker.groups.heartbeat(request).await.err().unwrap_or(ErrorCode::None);
-    HeartbeatResponse { error_code: error.code(), ..Default::default() }
+    let error = broker
+        .groups
+        .heartbeat(request)
+        .await
+        .err()
+        .unwrap_or(ErrorCode::None);
+    HeartbeatResponse {
+        error_code: error.code(),
+        ..Default::default()
+    }
 }

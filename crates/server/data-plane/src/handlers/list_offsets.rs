@@ -20,8 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_log::storage::log::{
-    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, Log,
-    MAX_TIMESTAMP, TimestampAndOffset,
+    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP,
+    LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, Log, MAX_TIMESTAMP, TimestampAndOffset,
 };
 use ottla_replication::leader_session::DEBUGGING_REPLICA;
 use ottla_replication::partition::Partition;
@@ -29,8 +29,12 @@ use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_wire::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
 use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::access::Resource;
@@ -66,18 +70,31 @@ impl OffsetSearch {
     }
 }
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    mut request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
+    let denied = broker
+        .access(ctx)
+        .take_denied(Describe, &mut request.topics, |topic| {
+            Resource::topic(&topic.name)
+        });
     let disk_wait = DiskWait::new(request.timeout_ms);
     let duplicates = duplicate_partitions(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut searches = Vec::new();
     for topic in &request.topics {
-        let mut response = ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() };
+        let mut response = ListOffsetsTopicResponse {
+            name: topic.name.clone(),
+            ..Default::default()
+        };
         let mut told = HashSet::new();
         for partition in &topic.partitions {
             if request.replica_id == CONSUMER_REPLICA_ID {
-                disk_wait.before(broker, &topic.name, partition.partition_index).await;
+                disk_wait
+                    .before(broker, &topic.name, partition.partition_index)
+                    .await;
             }
             let duplicate = duplicates.contains(&(topic.name.as_str(), partition.partition_index));
             if duplicate && !told.insert(partition.partition_index) {
@@ -88,7 +105,14 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             } else if !is_supported(partition.timestamp, ctx.api_version) {
                 Err(ErrorCode::UnsupportedVersion)
             } else {
-                look_up_offset(broker, &topic.name, partition, request.replica_id, request.isolation_level).map(|listed| match listed {
+                look_up_offset(
+                    broker,
+                    &topic.name,
+                    partition,
+                    request.replica_id,
+                    request.isolation_level,
+                )
+                .map(|listed| match listed {
                     OffsetLookup::Now(found) => found,
                     OffsetLookup::Later(search) => {
                         searches.push((topics.len(), response.partitions.len(), search));
@@ -96,17 +120,31 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
                     }
                 })
             };
-            response.partitions.push(to_partition_response(partition.partition_index, found, ctx.api_version));
+            response.partitions.push(to_partition_response(
+                partition.partition_index,
+                found,
+                ctx.api_version,
+            ));
         }
         if !response.partitions.is_empty() {
             topics.push(response);
         }
     }
     if !searches.is_empty() {
-        Box::pin(run_searches(broker, ctx, searches, request.timeout_ms, &mut topics)).await;
+        Box::pin(run_searches(
+            broker,
+            ctx,
+            searches,
+            request.timeout_ms,
+            &mut topics,
+        ))
+        .await;
     }
     topics.extend(denied.into_iter().map(denied_topic));
-    ListOffsetsResponse { topics, ..Default::default() }
+    ListOffsetsResponse {
+        topics,
+        ..Default::default()
+    }
 }
 
 /// Runs the offset searches. Each has the topic and partition index of its result in `topics`.
@@ -121,11 +159,25 @@ async fn run_searches(
     let begun = tokio::time::Instant::now();
     let run = |(topic_at, at, search): (usize, usize, OffsetSearch)| async move {
         let (partition, timestamp) = (&search.partition, search.timestamp);
-        let found = match broker.remote_reads.as_ref().filter(|_| search.log.is_tiered()) {
-            Some(reads) => reads.offset_for_timestamp(partition, timestamp, begun + limit.unwrap_or_else(|| reads.search_timeout())).await,
-            None => {
-                search.log.look_up(move |log| log.offset_for_timestamp(timestamp)).await.map_err(|error| partition.read_error_code(&error))
+        let found = match broker
+            .remote_reads
+            .as_ref()
+            .filter(|_| search.log.is_tiered())
+        {
+            Some(reads) => {
+                reads
+                    .offset_for_timestamp(
+                        partition,
+                        timestamp,
+                        begun + limit.unwrap_or_else(|| reads.search_timeout()),
+                    )
+                    .await
             }
+            None => search
+                .log
+                .look_up(move |log| log.offset_for_timestamp(timestamp))
+                .await
+                .map_err(|error| partition.read_error_code(&error)),
         };
         (topic_at, at, found.and_then(|found| search.visible(found)))
     };
@@ -136,15 +188,24 @@ async fn run_searches(
     ctx.waited.add(begun.elapsed());
 }
 
-fn to_partition_response(partition_index: i32, found: OffsetResult, version: i16) -> ListOffsetsPartitionResponse {
-    let mut result = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
+fn to_partition_response(
+    partition_index: i32,
+    found: OffsetResult,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
+    let mut result = ListOffsetsPartitionResponse {
+        partition_index,
+        ..Default::default()
+    };
     match found {
         Ok(Some(found)) => {
             (result.timestamp, result.offset) = (found.timestamp, found.offset);
             result.leader_epoch = if version >= 4 { found.leader_epoch } else { -1 };
         }
         Ok(None) => {}
-        Err(ErrorCode::OffsetNotAvailable) if version < 5 => result.error_code = ErrorCode::LeaderNotAvailable.code(),
+        Err(ErrorCode::OffsetNotAvailable) if version < 5 => {
+            result.error_code = ErrorCode::LeaderNotAvailable.code()
+        }
         Err(error) => result.error_code = error.code(),
     }
     result
@@ -152,9 +213,21 @@ fn to_partition_response(partition_index: i32, found: OffsetResult, version: i16
 
 fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     let error_code = ErrorCode::TopicAuthorizationFailed.code();
-    let denied = |partition_index| ListOffsetsPartitionResponse { partition_index, error_code, ..Default::default() };
-    let partitions = topic.partitions.iter().map(|it| denied(it.partition_index)).collect();
-    ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
+    let denied = |partition_index| ListOffsetsPartitionResponse {
+        partition_index,
+        error_code,
+        ..Default::default()
+    };
+    let partitions = topic
+        .partitions
+        .iter()
+        .map(|it| denied(it.partition_index))
+        .collect();
+    ListOffsetsTopicResponse {
+        name: topic.name,
+        partitions,
+        ..Default::default()
+    }
 }
 
 fn look_up_offset(
@@ -176,14 +249,25 @@ fn look_up_offset(
         _ => log.log_end_offset(),
     };
     let is_behind = replica_id == CONSUMER_REPLICA_ID && !partition.knows_committed_offsets();
-    let search = OffsetSearch { partition, log, timestamp: wanted.timestamp, last_fetchable, is_behind };
+    let search = OffsetSearch {
+        partition,
+        log,
+        timestamp: wanted.timestamp,
+        last_fetchable,
+        is_behind,
+    };
     Ok(OffsetLookup::Now(match wanted.timestamp {
         LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
-        LATEST_TIMESTAMP => {
-            Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: search.partition.leader_epoch() })
-        }
+        LATEST_TIMESTAMP => Some(TimestampAndOffset {
+            timestamp: -1,
+            offset: last_fetchable,
+            leader_epoch: search.partition.leader_epoch(),
+        }),
         0.. | MAX_TIMESTAMP => return Ok(OffsetLookup::Later(search)),
-        special => search.log.offset_for_timestamp(special).map_err(|error| search.partition.read_error_code(&error))?,
+        special => search
+            .log
+            .offset_for_timestamp(special)
+            .map_err(|error| search.partition.read_error_code(&error))?,
     }))
 }
 
@@ -200,8 +284,15 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
 
 fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     let mut seen = HashSet::new();
-    let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index)));
-    all.filter(|&(topic, partition)| !seen.insert((topic, partition))).map(|(topic, partition)| (topic.as_str(), partition)).collect()
+    let all = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (&topic.name, partition.partition_index))
+    });
+    all.filter(|&(topic, partition)| !seen.insert((topic, partition)))
+        .map(|(topic, partition)| (topic.as_str(), partition))
+        .collect()
 }
 
 #[cfg(test)]
@@ -210,8 +301,20 @@ mod tests {
 
     #[test]
     fn special_timestamps_require_a_minimum_version() {
-        for (timestamp, first) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11), (0, 1)] {
-            assert!(is_supported(timestamp, first) && (first == 1 || !is_supported(timestamp, first - 1)), "{timestamp}");
+        for (timestamp, first) in [
+            (-1, 1),
+            (-2, 1),
+            (-3, 7),
+            (-4, 8),
+            (-5, 9),
+            (-6, 11),
+            (0, 1),
+        ] {
+            assert!(
+                is_supported(timestamp, first)
+                    && (first == 1 || !is_supported(timestamp, first - 1)),
+                "{timestamp}"
+            );
         }
         assert!(!is_supported(-7, 11));
     }

@@ -21,7 +21,9 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
+use ottla_wire::protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use ottla_wire::protocol::messages::{MetadataRequest, MetadataResponse};
 
 use crate::access::Resource;
@@ -30,9 +32,15 @@ use crate::coordinators::auto_topic_creation;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: MetadataRequest,
+) -> MetadataResponse {
     let version = ctx.api_version;
-    let requested = request.topics.filter(|topics| !(version == 0 && topics.is_empty()));
+    let requested = request
+        .topics
+        .filter(|topics| !(version == 0 && topics.is_empty()));
     let mut image = broker.image();
     let access = broker.access(ctx);
     let mut topics = Vec::new();
@@ -40,10 +48,19 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         None => {
             let all = image.topics.iter();
             topics.reserve(all.size_hint().0);
-            let visible = all.filter(|topic| access.without_denial_log().may(Describe, Resource::topic(&topic.name)));
+            let visible = all.filter(|topic| {
+                access
+                    .without_denial_log()
+                    .may(Describe, Resource::topic(&topic.name))
+            });
             topics.extend(visible.map(|topic| describe_topic(&image, topic, ctx)));
         }
-        Some(requested) if version < 12 && requested.iter().any(|topic| topic.name.is_none() || !topic.topic_id.is_zero()) => {
+        Some(requested)
+            if version < 12
+                && requested
+                    .iter()
+                    .any(|topic| topic.name.is_none() || !topic.topic_id.is_zero()) =>
+        {
             let error_code = ErrorCode::InvalidRequest.code();
             let refused = requested.iter().map(|topic| MetadataResponseTopic {
                 error_code,
@@ -51,37 +68,74 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
                 topic_id: topic.topic_id,
                 ..Default::default()
             });
-            return MetadataResponse { error_code, topics: refused.collect(), ..Default::default() };
+            return MetadataResponse {
+                error_code,
+                topics: refused.collect(),
+                ..Default::default()
+            };
         }
         Some(requested) if requested.iter().any(|topic| !topic.topic_id.is_zero()) => {
-            let ids: BTreeSet<Uuid> = requested.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect_set();
-            topics.extend(ids.into_iter().map(|id| match image.topics.topic_by_id(id) {
-                Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => topic_error(DENIED, None, id),
-                Some(topic) => describe_topic(&image, topic, ctx),
-                None => topic_error(ErrorCode::UnknownTopicId, None, id),
-            }));
+            let ids: BTreeSet<Uuid> = requested
+                .iter()
+                .map(|topic| topic.topic_id)
+                .filter(|id| !id.is_zero())
+                .collect_set();
+            topics.extend(
+                ids.into_iter()
+                    .map(|id| match image.topics.topic_by_id(id) {
+                        Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => {
+                            topic_error(DENIED, None, id)
+                        }
+                        Some(topic) => describe_topic(&image, topic, ctx),
+                        None => topic_error(ErrorCode::UnknownTopicId, None, id),
+                    }),
+            );
         }
         Some(requested) => {
-            let names: BTreeSet<&str> = requested.iter().filter_map(|topic| topic.name.as_deref()).collect_set();
+            let names: BTreeSet<&str> = requested
+                .iter()
+                .filter_map(|topic| topic.name.as_deref())
+                .collect_set();
             let mut names = Vec::from_iter(names);
             let hidden = access.take_denied(Describe, &mut names, |name| Resource::topic(name));
-            let missing: Vec<&str> = names.iter().copied().filter(|name| image.topics.topic(name).is_none()).collect();
+            let missing: Vec<&str> = names
+                .iter()
+                .copied()
+                .filter(|name| image.topics.topic(name).is_none())
+                .collect();
             let mut refusals = BTreeMap::new();
-            if !missing.is_empty() && request.allow_auto_topic_creation && broker.config().auto_create_topics_enable {
-                refusals.extend(auto_topic_creation::create_topics(broker, Some(ctx), &missing).await);
+            if !missing.is_empty()
+                && request.allow_auto_topic_creation
+                && broker.config().auto_create_topics_enable
+            {
+                refusals
+                    .extend(auto_topic_creation::create_topics(broker, Some(ctx), &missing).await);
                 image = broker.image();
             }
-            topics.extend(names.into_iter().map(|name| match image.topics.topic(name) {
-                Some(topic) => describe_topic(&image, topic, ctx),
-                None => topic_error(refusals.get(name).copied().unwrap_or_else(|| missing_topic_error(name)), Some(name), Uuid::ZERO),
+            topics.extend(names.into_iter().map(|name| {
+                match image.topics.topic(name) {
+                    Some(topic) => describe_topic(&image, topic, ctx),
+                    None => topic_error(
+                        refusals
+                            .get(name)
+                            .copied()
+                            .unwrap_or_else(|| missing_topic_error(name)),
+                        Some(name),
+                        Uuid::ZERO,
+                    ),
+                }
             }));
-            topics.extend(
-                hidden.into_iter().map(|name| MetadataResponseTopic { is_internal: false, ..topic_error(DENIED, Some(name), Uuid::ZERO) }),
-            );
+            topics.extend(hidden.into_iter().map(|name| MetadataResponseTopic {
+                is_internal: false,
+                ..topic_error(DENIED, Some(name), Uuid::ZERO)
+            }));
         }
     }
     if version >= 8 && request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.error_code != DENIED.code()) {
+        for topic in topics
+            .iter_mut()
+            .filter(|topic| topic.error_code != DENIED.code())
+        {
             if let Some(name) = &topic.name {
                 topic.topic_authorized_operations = access.operations(Resource::topic(name));
             }
@@ -90,7 +144,12 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let mut response = MetadataResponse {
         brokers: alive_brokers(&image, &ctx.listener_name),
         cluster_id: Some(broker.cluster_id.clone()),
-        controller_id: image.cluster.brokers.values().find(|it| it.is_active()).map_or(-1, |it| it.id),
+        controller_id: image
+            .cluster
+            .brokers
+            .values()
+            .find(|it| it.is_active())
+            .map_or(-1, |it| it.id),
         topics,
         ..Default::default()
     };
@@ -101,11 +160,19 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 }
 
 fn missing_topic_error(name: &str) -> ErrorCode {
-    if topic_name::validate(name).is_ok() { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException }
+    if topic_name::validate(name).is_ok() {
+        ErrorCode::UnknownTopicOrPartition
+    } else {
+        ErrorCode::InvalidTopicException
+    }
 }
 
 fn alive_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBroker> {
-    let alive = image.cluster.brokers.values().filter(|broker| !broker.fenced);
+    let alive = image
+        .cluster
+        .brokers
+        .values()
+        .filter(|broker| !broker.fenced);
     alive
         .filter_map(|broker| {
             let endpoint = broker.listener(listener_name)?;
@@ -120,10 +187,19 @@ fn alive_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResp
         .collect()
 }
 
-fn describe_topic(image: &MetadataImage, topic: &TopicImage, ctx: &RequestContext) -> MetadataResponseTopic {
+fn describe_topic(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    ctx: &RequestContext,
+) -> MetadataResponseTopic {
     // Exact capacity, because a growing vector allocates more slots than most topics need.
     let mut partitions = Vec::with_capacity(topic.partition_count());
-    partitions.extend(topic.partitions.iter().map(|(&index, partition)| describe_partition(image, index, partition, ctx)));
+    partitions.extend(
+        topic
+            .partitions
+            .iter()
+            .map(|(&index, partition)| describe_partition(image, index, partition, ctx)),
+    );
     MetadataResponseTopic {
         name: Some(topic.name.clone()),
         topic_id: topic.id,
@@ -139,7 +215,10 @@ fn describe_partition(
     partition: &PartitionRegistration,
     ctx: &RequestContext,
 ) -> MetadataResponsePartition {
-    let leader = image.cluster.broker(partition.leader).filter(|leader| !leader.fenced);
+    let leader = image
+        .cluster
+        .broker(partition.leader)
+        .filter(|leader| !leader.fenced);
     let error = match leader {
         None => ErrorCode::LeaderNotAvailable,
         Some(leader) if leader.listener(&ctx.listener_name).is_some() => ErrorCode::None,
@@ -149,16 +228,29 @@ fn describe_partition(
     let offline = partition.offline_replicas(&image.cluster, |broker| !broker.fenced);
     // Version 0 cannot list offline replicas, so it omits them and reports an error.
     let shown = |replicas: &[i32]| match ctx.api_version {
-        0 => replicas.iter().filter(|replica| !offline.contains(replica)).copied().collect(),
+        0 => replicas
+            .iter()
+            .filter(|replica| !offline.contains(replica))
+            .copied()
+            .collect(),
         _ => replicas.to_vec(),
     };
     let replica_nodes = shown(&partition.replicas);
     let isr_nodes = shown(&partition.isr);
-    let hidden = replica_nodes.len() < partition.replicas.len() || isr_nodes.len() < partition.isr.len();
+    let hidden =
+        replica_nodes.len() < partition.replicas.len() || isr_nodes.len() < partition.isr.len();
     MetadataResponsePartition {
-        error_code: if error == ErrorCode::None && hidden { ErrorCode::ReplicaNotAvailable.code() } else { error.code() },
+        error_code: if error == ErrorCode::None && hidden {
+            ErrorCode::ReplicaNotAvailable.code()
+        } else {
+            error.code()
+        },
         partition_index: index,
-        leader_id: if error == ErrorCode::None { partition.leader } else { -1 },
+        leader_id: if error == ErrorCode::None {
+            partition.leader
+        } else {
+            -1
+        },
         leader_epoch: partition.leader_epoch,
         replica_nodes,
         isr_nodes,

@@ -1,5 +1,5 @@
-//! The handlers of the requests that running producers and consumers send. All other handlers are in
-//! `ottla-node`, whose `handlers` module describes the conventions.
+//! The handlers of the requests that running producers and consumers send. All other handlers are
+//! in `ottla-node`, whose `handlers` module describes the conventions.
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;

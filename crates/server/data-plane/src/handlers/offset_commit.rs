@@ -16,8 +16,12 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Read;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla_wire::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_wire::protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
 use ottla_wire::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::access::{Access, Resource};
@@ -26,7 +30,11 @@ use crate::context::Broker;
 /// Partition results, keyed by topic name and id.
 type ResultsByTopic = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    mut request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
     let access = broker.access(ctx);
     if let Err(error) = access.check(Read, Resource::group(&request.group_id)) {
         return request.refuse(error);
@@ -35,17 +43,27 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     let image = broker.image();
     let mut results = ResultsByTopic::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = match find_readable_topic(access, &image, &topic.name, by_id.then_some(topic.topic_id)) {
-            Ok(found) => found,
-            Err(error) => {
-                reject_partitions(&mut results, &topic, &topic.partitions, error);
-                continue;
-            }
-        };
+        let found =
+            match find_readable_topic(access, &image, &topic.name, by_id.then_some(topic.topic_id))
+            {
+                Ok(found) => found,
+                Err(error) => {
+                    reject_partitions(&mut results, &topic, &topic.partitions, error);
+                    continue;
+                }
+            };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
-        let missing: Vec<_> = topic.partitions.extract_if(.., |p| found.partition(p.partition_index).is_none()).collect();
-        reject_partitions(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
+        let missing: Vec<_> = topic
+            .partitions
+            .extract_if(.., |p| found.partition(p.partition_index).is_none())
+            .collect();
+        reject_partitions(
+            &mut results,
+            &topic,
+            &missing,
+            ErrorCode::UnknownTopicOrPartition,
+        );
         if !topic.partitions.is_empty() {
             request.topics.push(topic);
         }
@@ -53,14 +71,27 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     if !request.topics.is_empty() {
         let asked = request.topics.clone();
         match broker.groups.commit_offsets(ctx, request).await {
-            Ok(committed) => {
-                committed.topics.into_iter().for_each(|it| results.entry((it.name, it.topic_id)).or_default().extend(it.partitions))
-            }
-            Err(error) => asked.iter().for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
+            Ok(committed) => committed.topics.into_iter().for_each(|it| {
+                results
+                    .entry((it.name, it.topic_id))
+                    .or_default()
+                    .extend(it.partitions)
+            }),
+            Err(error) => asked
+                .iter()
+                .for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
         }
     }
-    let topic = |((name, topic_id), partitions)| OffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() };
-    OffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
+    let topic = |((name, topic_id), partitions)| OffsetCommitResponseTopic {
+        name,
+        topic_id,
+        partitions,
+        ..Default::default()
+    };
+    OffsetCommitResponse {
+        topics: results.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
 }
 
 /// Returns the topic if it exists and is readable. `id` is `None` in versions without topic ids.
@@ -71,11 +102,19 @@ pub(super) fn find_readable_topic<'a>(
     id: Option<Uuid>,
 ) -> Result<&'a Arc<TopicImage>, ErrorCode> {
     if let Some(id) = id {
-        let found = image.topics.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
-        return access.check(Read, Resource::topic(&found.name)).map(|()| found);
+        let found = image
+            .topics
+            .topic_by_id(id)
+            .ok_or(ErrorCode::UnknownTopicId)?;
+        return access
+            .check(Read, Resource::topic(&found.name))
+            .map(|()| found);
     }
     access.check(Read, Resource::topic(name))?;
-    image.topics.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
+    image
+        .topics
+        .topic(name)
+        .ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn reject_partitions(
@@ -85,7 +124,14 @@ fn reject_partitions(
     error: ErrorCode,
 ) {
     if !partitions.is_empty() {
-        let refused = |partition_index| OffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
-        results.entry((topic.name.clone(), topic.topic_id)).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));
+        let refused = |partition_index| OffsetCommitResponsePartition {
+            partition_index,
+            error_code: error.code(),
+            ..Default::default()
+        };
+        results
+            .entry((topic.name.clone(), topic.topic_id))
+            .or_default()
+            .extend(partitions.iter().map(|it| refused(it.partition_index)));
     }
 }

@@ -38,7 +38,8 @@ use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_wire::protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
 };
 use ottla_wire::protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_wire::protocol::records::Records;
@@ -70,7 +71,14 @@ struct ProduceError {
 
 impl From<ErrorCode> for ProduceError {
     fn from(code: ErrorCode) -> ProduceError {
-        ProduceError { code, message: None, record_errors: Vec::new(), log_start_offset: -1, cause: None, is_silent: false }
+        ProduceError {
+            code,
+            message: None,
+            record_errors: Vec::new(),
+            log_start_offset: -1,
+            cause: None,
+            is_silent: false,
+        }
     }
 }
 
@@ -80,33 +88,73 @@ impl From<PartitionAppendError> for ProduceError {
         let cause = matches!(error, PartitionAppendError::Log(_)).then(|| error.to_string());
         match error {
             PartitionAppendError::Log(
-                AppendError::InvalidRecord { message, record_errors } | AppendError::InvalidTimestamp { message, record_errors },
+                AppendError::InvalidRecord {
+                    message,
+                    record_errors,
+                }
+                | AppendError::InvalidTimestamp {
+                    message,
+                    record_errors,
+                },
                 // Kafka sends the message only together with per-record errors.
-            ) => ProduceError { message: (!record_errors.is_empty()).then_some(message), record_errors, cause, ..code.into() },
-            _ => ProduceError { cause, ..code.into() },
+            ) => ProduceError {
+                message: (!record_errors.is_empty()).then_some(message),
+                record_errors,
+                cause,
+                ..code.into()
+            },
+            _ => ProduceError {
+                cause,
+                ..code.into()
+            },
         }
     }
 }
 
 impl ProduceError {
     fn from_append_error(partition: &Partition, error: PartitionAppendError) -> ProduceError {
-        let log_start_offset = if should_report_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
-        ProduceError { log_start_offset, ..error.into() }
+        let log_start_offset = if should_report_log_start(&error) {
+            partition.log().map_or(-1, |log| log.log_start_offset())
+        } else {
+            -1
+        };
+        ProduceError {
+            log_start_offset,
+            ..error.into()
+        }
     }
 
     fn from_schema_rejection(partition: &Partition, rejection: Rejection) -> ProduceError {
         match rejection {
-            Rejection::Records(error) => ProduceError::from_append_error(partition, PartitionAppendError::Log(error)),
+            Rejection::Records(error) => {
+                ProduceError::from_append_error(partition, PartitionAppendError::Log(error))
+            }
             // Schema validation already logs its retriable errors.
-            Rejection::Batch(code, message) => ProduceError { message, is_silent: code == RETRIABLE_ERROR, ..code.into() },
+            Rejection::Batch(code, message) => ProduceError {
+                message,
+                is_silent: code == RETRIABLE_ERROR,
+                ..code.into()
+            },
         }
     }
 
     fn log(&self, broker: &Broker, ctx: &RequestContext, topic: &str, partition: i32) {
         if !self.is_silent {
-            let of_record = self.record_errors.first().map(|error| error.message.as_str());
-            let reason = of_record.or(self.cause.as_deref()).or(self.message.as_deref()).unwrap_or(self.code.message());
-            broker.rejected_records.log(broker.clock.monotonic_ms(), ctx, (topic, partition), self.code, reason);
+            let of_record = self
+                .record_errors
+                .first()
+                .map(|error| error.message.as_str());
+            let reason = of_record
+                .or(self.cause.as_deref())
+                .or(self.message.as_deref())
+                .unwrap_or(self.code.message());
+            broker.rejected_records.log(
+                broker.clock.monotonic_ms(),
+                ctx,
+                (topic, partition),
+                self.code,
+                reason,
+            );
         }
     }
 }
@@ -120,15 +168,28 @@ struct PendingAck {
     leader_epoch: i32,
 }
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ProduceRequest) -> OptionalResponse<ProduceResponse> {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: ProduceRequest,
+) -> OptionalResponse<ProduceResponse> {
     if ctx.connection.has_skipped_append.load(Ordering::Relaxed) {
         // These records would overtake the ones that the client is about to send again.
-        return OptionalResponse::Close("an earlier produce request has timed out on an unresponsive disk".to_owned());
+        return OptionalResponse::Close(
+            "an earlier produce request has timed out on an unresponsive disk".to_owned(),
+        );
     }
-    if ctx.connection.full_disk.get().is_some_and(|disk| !disk.is_full()) {
+    if ctx
+        .connection
+        .full_disk
+        .get()
+        .is_some_and(|disk| !disk.is_full())
+    {
         // The client then sends all its batches again, in order. Closing while the disk is full
         // would keep interrupting its reads and its writes to other disks.
-        return OptionalResponse::Close("a disk that rejected an earlier produce request is no longer full".to_owned());
+        return OptionalResponse::Close(
+            "a disk that rejected an earlier produce request is no longer full".to_owned(),
+        );
     }
     let image = broker.image();
     let acks = request.acks;
@@ -136,7 +197,10 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         Ok(transaction) => transaction,
         Err(error) => {
             for topic in &request.topic_data {
-                let name = image.topics.topic_by_id(topic.topic_id).map_or(topic.name.as_str(), |found| found.name.as_str());
+                let name = image
+                    .topics
+                    .topic_by_id(topic.topic_id)
+                    .map_or(topic.name.as_str(), |found| found.name.as_str());
                 if let Some(data) = topic.partition_data.first() {
                     ProduceError::from(error).log(broker, ctx, name, data.index);
                 }
@@ -145,11 +209,26 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         }
     };
     // No client would retry with `acks=0`.
-    let disk_wait = DiskWait::new(if acks == 0 { i32::MAX } else { request.timeout_ms });
-    let shared = ProduceContext { broker, ctx, image: &image, acks, transaction, disk_wait };
+    let disk_wait = DiskWait::new(if acks == 0 {
+        i32::MAX
+    } else {
+        request.timeout_ms
+    });
+    let shared = ProduceContext {
+        broker,
+        ctx,
+        image: &image,
+        acks,
+        transaction,
+        disk_wait,
+    };
     let mut pending = Vec::new();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len());
-    for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
+    for topic in request
+        .topic_data
+        .into_iter()
+        .filter(|topic| !topic.partition_data.is_empty())
+    {
         let topic_at = responses.len();
         responses.push(append_topic(&shared, topic, topic_at, &mut pending).await);
     }
@@ -164,12 +243,21 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         ctx.waited.add(started.elapsed());
     }
     let node_endpoints = add_current_leaders(broker, ctx, &mut responses);
-    OptionalResponse::Response(ProduceResponse { responses, node_endpoints, ..Default::default() })
+    OptionalResponse::Response(ProduceResponse {
+        responses,
+        node_endpoints,
+        ..Default::default()
+    })
 }
 
 /// Returns the outcome for `acks=0`: no response, or closing the connection to signal an error.
 fn finish_acks_zero(responses: &[TopicProduceResponse]) -> OptionalResponse<ProduceResponse> {
-    let failed = responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
+    let failed = responses.iter().flat_map(|topic| {
+        topic
+            .partition_responses
+            .iter()
+            .map(move |partition| (topic, partition))
+    });
     let mut failed = failed.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
     match failed.next() {
         None => OptionalResponse::Nothing,
@@ -186,7 +274,11 @@ fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<Pro
     let topics = request.topic_data.into_iter();
     let responses: Vec<TopicProduceResponse> = topics
         .map(|topic| TopicProduceResponse {
-            partition_responses: topic.partition_data.iter().map(|it| error_response(it.index, error.into())).collect(),
+            partition_responses: topic
+                .partition_data
+                .iter()
+                .map(|it| error_response(it.index, error.into()))
+                .collect(),
             name: topic.name,
             topic_id: topic.topic_id,
             ..Default::default()
@@ -195,7 +287,10 @@ fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<Pro
     if request.acks == 0 {
         return finish_acks_zero(&responses);
     }
-    OptionalResponse::Response(ProduceResponse { responses, ..Default::default() })
+    OptionalResponse::Response(ProduceResponse {
+        responses,
+        ..Default::default()
+    })
 }
 
 /// The transaction state of a produce request. The default means non-transactional.
@@ -220,37 +315,62 @@ impl Transaction {
         let mut transactional_id = None;
         for topic in &request.topic_data {
             for data in &topic.partition_data {
-                let Some(Records::Bytes(records)) = &data.records else { continue };
-                let Some(header) = BatchHeader::parse(records).ok().filter(|it| it.is_transactional()) else { continue };
+                let Some(Records::Bytes(records)) = &data.records else {
+                    continue;
+                };
+                let Some(header) = BatchHeader::parse(records)
+                    .ok()
+                    .filter(|it| it.is_transactional())
+                else {
+                    continue;
+                };
                 if transactional_id.is_none() {
-                    transactional_id = Some(authorized_transactional_id(broker.access(ctx), request)?);
+                    transactional_id =
+                        Some(authorized_transactional_id(broker.access(ctx), request)?);
                 }
                 if !header.has_producer_id() {
                     continue;
                 }
-                let this = ProducerIdAndEpoch { producer_id: header.producer_id, producer_epoch: header.producer_epoch };
+                let this = ProducerIdAndEpoch {
+                    producer_id: header.producer_id,
+                    producer_epoch: header.producer_epoch,
+                };
                 if *producer.get_or_insert(this) != this {
                     return Err(ErrorCode::InvalidProducerIdMapping);
                 }
                 let name = match ctx.api_version {
-                    13.. => image.topics.topic_by_id(topic.topic_id).map(|topic| topic.name.as_str()),
+                    13.. => image
+                        .topics
+                        .topic_by_id(topic.topic_id)
+                        .map(|topic| topic.name.as_str()),
                     _ => Some(topic.name.as_str()),
                 };
                 // A batch that will be rejected must not add its partition to the transaction.
                 let may_join = |name: &&str| {
                     image.topics.partition(name, data.index).is_some()
                         && validate(ctx.api_version, records).is_ok()
-                        && broker.access(ctx).without_audit_log().may(Write, Resource::topic(name))
+                        && broker
+                            .access(ctx)
+                            .without_audit_log()
+                            .may(Write, Resource::topic(name))
                 };
                 if let Some(name) = name.filter(may_join) {
                     batches.push((TopicPartition::new(name, data.index), header.base_sequence));
                 }
             }
         }
-        let (Some(producer), Some(transactional_id)) = (producer, transactional_id) else { return Ok(Transaction::default()) };
+        let (Some(producer), Some(transactional_id)) = (producer, transactional_id) else {
+            return Ok(Transaction::default());
+        };
         let support = TransactionSupport::from_produce_version(ctx.api_version);
-        let verified = transaction_verification::verify(broker, transactional_id, producer, &batches, support).await;
-        Ok(Transaction { verify: transaction_verification::is_required(broker), verified, support: Some(support) })
+        let verified =
+            transaction_verification::verify(broker, transactional_id, producer, &batches, support)
+                .await;
+        Ok(Transaction {
+            verify: transaction_verification::is_required(broker),
+            verified,
+            support: Some(support),
+        })
     }
 
     /// Returns the transaction state for an append to a partition, or why the append is rejected.
@@ -258,17 +378,31 @@ impl Transaction {
         if self.support.is_none() {
             return Ok(AppendTransaction::default());
         }
-        let verified = self.verified.get(&TopicPartition::new(topic, partition)).copied().unwrap_or(Ok(None));
+        let verified = self
+            .verified
+            .get(&TopicPartition::new(topic, partition))
+            .copied()
+            .unwrap_or(Ok(None));
         let guard = verified.map_err(|error| {
             let unverified = |code: ErrorCode| {
-                let message =
-                    format!("Unable to verify the partition has been added to the transaction. Underlying error: {}", error.name());
-                ProduceError { message: Some(message), is_silent: true, ..code.into() }
+                let message = format!(
+                    "Unable to verify the partition has been added to the transaction. Underlying \
+                     error: {}",
+                    error.name()
+                );
+                ProduceError {
+                    message: Some(message),
+                    is_silent: true,
+                    ..code.into()
+                }
             };
             match error {
                 ErrorCode::InvalidTxnState => {
                     let message = Some("Partition was not added to the transaction".to_owned());
-                    ProduceError { message, ..error.into() }
+                    ProduceError {
+                        message,
+                        ..error.into()
+                    }
                 }
                 // Older clients do not retry these errors, so map them to NOT_ENOUGH_REPLICAS,
                 // which they retry without a metadata refresh.
@@ -276,20 +410,34 @@ impl Transaction {
                 | ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable
                 | ErrorCode::NotCoordinator => unverified(ErrorCode::NotEnoughReplicas),
-                ErrorCode::ConcurrentTransactions if self.support != Some(TransactionSupport::AddPartition) => {
+                ErrorCode::ConcurrentTransactions
+                    if self.support != Some(TransactionSupport::AddPartition) =>
+                {
                     unverified(ErrorCode::NotEnoughReplicas)
                 }
                 error => error.into(),
             }
         })?;
-        Ok(AppendTransaction { verify: self.verify, guard, ..AppendTransaction::default() })
+        Ok(AppendTransaction {
+            verify: self.verify,
+            guard,
+            ..AppendTransaction::default()
+        })
     }
 }
 
 /// Returns the transactional id of a request with transactional batches, if the client may use it.
-fn authorized_transactional_id<'a>(access: Access<'_>, request: &'a ProduceRequest) -> Result<&'a str, ErrorCode> {
-    let id = request.transactional_id.as_deref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
-    access.check(Write, Resource::transactional_id(id)).map(|()| id)
+fn authorized_transactional_id<'a>(
+    access: Access<'_>,
+    request: &'a ProduceRequest,
+) -> Result<&'a str, ErrorCode> {
+    let id = request
+        .transactional_id
+        .as_deref()
+        .ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    access
+        .check(Write, Resource::transactional_id(id))
+        .map(|()| id)
 }
 
 /// The request state shared by the appends to all its partitions.
@@ -305,7 +453,10 @@ struct ProduceContext<'a> {
 impl ProduceContext<'_> {
     async fn await_disk(&self, partition: &Partition) -> Result<(), ErrorCode> {
         let waited = self.disk_wait.wait(partition).await;
-        self.ctx.connection.has_skipped_append.fetch_or(waited == Err(ErrorCode::RequestTimedOut), Ordering::Relaxed);
+        self.ctx
+            .connection
+            .has_skipped_append
+            .fetch_or(waited == Err(ErrorCode::RequestTimedOut), Ordering::Relaxed);
         waited
     }
 
@@ -320,8 +471,15 @@ impl ProduceContext<'_> {
     /// Keeps a batch from overtaking one for which the disk had no space. Sequence numbers do not
     /// prevent this, because a log accepts any from a producer that it does not know yet.
     fn check_full_disk(&self, partition: &Partition) -> Result<(), ErrorCode> {
-        if self.ctx.connection.full_disk.get().is_some_and(|full| partition.disk().is_some_and(|disk| Arc::ptr_eq(&disk, full))) {
-            return partition.check_not_deposed().and(partition.leader_log(-1)).and(Err(ErrorCode::KafkaStorageError));
+        if self.ctx.connection.full_disk.get().is_some_and(|full| {
+            partition
+                .disk()
+                .is_some_and(|disk| Arc::ptr_eq(&disk, full))
+        }) {
+            return partition
+                .check_not_deposed()
+                .and(partition.leader_log(-1))
+                .and(Err(ErrorCode::KafkaStorageError));
         }
         Ok(())
     }
@@ -333,9 +491,15 @@ async fn append_topic(
     topic_at: usize,
     pending: &mut Vec<PendingAck>,
 ) -> TopicProduceResponse {
-    let &ProduceContext { broker, ctx, image, .. } = shared;
-    let mut response =
-        TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses: Vec::new(), ..Default::default() };
+    let &ProduceContext {
+        broker, ctx, image, ..
+    } = shared;
+    let mut response = TopicProduceResponse {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partition_responses: Vec::new(),
+        ..Default::default()
+    };
     let by_id = ctx.api_version >= 13;
     let mut refusal = None;
     if by_id {
@@ -345,13 +509,22 @@ async fn append_topic(
         }
     }
     if refusal.is_none() {
-        refusal = broker.access(ctx).for_partitions(topic.partition_data.len()).check(Write, Resource::topic(&response.name)).err();
+        refusal = broker
+            .access(ctx)
+            .for_partitions(topic.partition_data.len())
+            .check(Write, Resource::topic(&response.name))
+            .err();
     }
     let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
     // Differs: only brokers may write remote log metadata. In Kafka, mirroring all topics can copy
     // another cluster's segment deletions into it.
-    let is_of_broker = || ctx.client_id.as_deref().is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX));
-    if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_tiering_topic(&response.name) && !is_of_broker()))
+    let is_of_broker = || {
+        ctx.client_id
+            .as_deref()
+            .is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX))
+    };
+    if (topic_name::is_internal(&response.name)
+        || (broker.tiering.is_some() && is_tiering_topic(&response.name) && !is_of_broker()))
         && image.topics.topic(&response.name).is_some()
         && ctx.client_id.as_deref() != Some(ADMIN_CLIENT_ID)
     {
@@ -364,23 +537,40 @@ async fn append_topic(
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let appended = match refusal {
             Some(code) => Err(code.into()),
-            None => append_partition(shared, &response.name, by_id.then_some(response.topic_id), data).await,
+            None => {
+                append_partition(
+                    shared,
+                    &response.name,
+                    by_id.then_some(response.topic_id),
+                    data,
+                )
+                .await
+            }
         };
         if let Some(counters) = &counters {
-            counters.produced(bytes, appended.as_ref().ok().map(|appended| appended.records));
+            counters.produced(
+                bytes,
+                appended.as_ref().ok().map(|appended| appended.records),
+            );
         }
         if let Err(refusal) = &appended {
             refusal.log(broker, ctx, &response.name, index);
         }
         response.partition_responses.push(match appended {
-            Ok(AppendedBatch { response: appended, wait_for, .. }) => {
-                pending.extend(wait_for.map(|(partition, leader_epoch, last_offset)| PendingAck {
-                    partition,
-                    topic_at,
-                    partition_at,
-                    last_offset,
-                    leader_epoch,
-                }));
+            Ok(AppendedBatch {
+                response: appended,
+                wait_for,
+                ..
+            }) => {
+                pending.extend(
+                    wait_for.map(|(partition, leader_epoch, last_offset)| PendingAck {
+                        partition,
+                        topic_at,
+                        partition_at,
+                        last_offset,
+                        leader_epoch,
+                    }),
+                );
                 PartitionProduceResponse { index, ..appended }
             }
             Err(refusal) => error_response(index, refusal),
@@ -402,7 +592,9 @@ async fn append_partition(
     topic_id: Option<Uuid>,
     data: PartitionProduceData,
 ) -> Result<AppendedBatch, ProduceError> {
-    let &ProduceContext { broker, ctx, acks, .. } = shared;
+    let &ProduceContext {
+        broker, ctx, acks, ..
+    } = shared;
     let partition = broker.replicas.partition(topic, data.index)?;
     if topic_id.is_some_and(|id| id != partition.topic_id()) {
         return Err(ErrorCode::UnknownTopicId.into());
@@ -410,7 +602,9 @@ async fn append_partition(
     let configs = &broker.dynamic_config;
     if configs.has_lacked_timestamp_type()
         && !is_tiering_topic(topic)
-        && partition.log().is_ok_and(|log| !configs.has_correct_timestamp_type(shared.image, topic, &log.config()))
+        && partition.log().is_ok_and(|log| {
+            !configs.has_correct_timestamp_type(shared.image, topic, &log.config())
+        })
     {
         return Err(ErrorCode::KafkaStorageError.into());
     }
@@ -429,12 +623,29 @@ async fn append_partition(
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let mut known = None;
     if let Some(validated) = broker.schema_validation.of(topic) {
-        let (client, waited, leader_wait) = (&ctx.client_address, &ctx.waited, &ctx.connection.leader_wait_budget);
-        let produced = ProducedBatch { client, waited, leader_wait, queue: &broker.append_queue, partition: &partition, batch: &batch };
+        let (client, waited, leader_wait) = (
+            &ctx.client_address,
+            &ctx.waited,
+            &ctx.connection.leader_wait_budget,
+        );
+        let produced = ProducedBatch {
+            client,
+            waited,
+            leader_wait,
+            queue: &broker.append_queue,
+            partition: &partition,
+            batch: &batch,
+        };
         let checked = Box::pin(validated.check(produced)).await;
-        known = Some(checked.map_err(|rejection| ProduceError::from_schema_rejection(&partition, rejection))?);
+        known = Some(
+            checked
+                .map_err(|rejection| ProduceError::from_schema_rejection(&partition, rejection))?,
+        );
     }
-    let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
+    let append = LeaderAppend {
+        origin: AppendOrigin::Client,
+        transaction,
+    };
     let append = |content| {
         // The stall may have begun while the batch waited for its turn.
         partition.check_disk()?;
@@ -446,15 +657,32 @@ async fn append_partition(
         let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
         Ok::<_, ProduceError>((info, is_done))
     };
-    let mut appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
-    while appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::KafkaStorageError) && partition.is_stalled() {
-        Box::pin(shared.await_disk(&partition)).await?;
-        appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
-    }
-    if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
-        && partition.await_leadership(&ctx.connection.leader_wait_budget).await
+    let mut appended = broker
+        .append_queue
+        .run_inspected(&partition, &batch, known.as_ref(), &append)
+        .await;
+    while appended
+        .as_ref()
+        .is_err_and(|refusal| refusal.code == ErrorCode::KafkaStorageError)
+        && partition.is_stalled()
     {
-        appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
+        Box::pin(shared.await_disk(&partition)).await?;
+        appended = broker
+            .append_queue
+            .run_inspected(&partition, &batch, known.as_ref(), &append)
+            .await;
+    }
+    if appended
+        .as_ref()
+        .is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
+        && partition
+            .await_leadership(&ctx.connection.leader_wait_budget)
+            .await
+    {
+        appended = broker
+            .append_queue
+            .run_inspected(&partition, &batch, known.as_ref(), &append)
+            .await;
     }
     let (info, is_done) = appended?;
     let response = PartitionProduceResponse {
@@ -465,12 +693,25 @@ async fn append_partition(
     };
     let wait_for = (!is_done).then_some((partition, info.last_leader_epoch, info.last_offset));
     // Exclude duplicate batches from the metrics.
-    let records = if info.duplicate { 0 } else { usize::try_from(info.record_count).unwrap_or(0) };
-    Ok(AppendedBatch { response, records, wait_for })
+    let records = if info.duplicate {
+        0
+    } else {
+        usize::try_from(info.record_count).unwrap_or(0)
+    };
+    Ok(AppendedBatch {
+        response,
+        records,
+        wait_for,
+    })
 }
 
 /// Returns whether the records up to and including `last_offset` satisfy the `acks` setting.
-fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
+fn is_acknowledged(
+    partition: &Partition,
+    acks: i16,
+    last_offset: i64,
+    leader_epoch: i32,
+) -> Result<bool, ErrorCode> {
     match acks {
         -1 => partition.is_replicated(last_offset, leader_epoch),
         1 if partition.awaits_sync() => partition.is_settled(last_offset, leader_epoch),
@@ -484,30 +725,59 @@ fn should_report_log_start(error: &PartitionAppendError) -> bool {
     use AppendError::{CorruptMessage, MessageTooLarge, RecordListTooLarge, Storage};
     match error {
         PartitionAppendError::Refused(code) => *code == ErrorCode::NotEnoughReplicas,
-        PartitionAppendError::Log(error) => !matches!(error, Storage(_) | CorruptMessage(_) | MessageTooLarge(_) | RecordListTooLarge(_)),
+        PartitionAppendError::Log(error) => !matches!(
+            error,
+            Storage(_) | CorruptMessage(_) | MessageTooLarge(_) | RecordListTooLarge(_)
+        ),
     }
 }
 
 /// Checks that a partition's records are exactly one batch with magic 2, and returns that batch.
 fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError> {
-    let invalid = |cause: &str| Err(ProduceError { cause: Some(cause.to_owned()), ..ErrorCode::InvalidRecord.into() });
-    let corrupt = |message| Err(ProduceError { message: Some(message), ..ErrorCode::CorruptMessage.into() });
+    let invalid = |cause: &str| {
+        Err(ProduceError {
+            cause: Some(cause.to_owned()),
+            ..ErrorCode::InvalidRecord.into()
+        })
+    };
+    let corrupt = |message| {
+        Err(ProduceError {
+            message: Some(message),
+            ..ErrorCode::CorruptMessage.into()
+        })
+    };
     let mut batches = Batches::new(records);
     let batch = match batches.next() {
         // Like Kafka, this broker treats an incomplete batch as if it were absent.
-        None | Some(Err(BatchError::Truncated { .. })) => return invalid("The request has no complete record batch."),
-        Some(Err(BatchError::OldMagic { .. })) => return invalid("Message formats before version 2 are not supported."),
-        Some(Err(BatchError::InvalidMagic { magic, .. })) => return corrupt(format!("Invalid magic found in record: {magic}")),
+        None | Some(Err(BatchError::Truncated { .. })) => {
+            return invalid("The request has no complete record batch.");
+        }
+        Some(Err(BatchError::OldMagic { .. })) => {
+            return invalid("Message formats before version 2 are not supported.");
+        }
+        Some(Err(BatchError::InvalidMagic { magic, .. })) => {
+            return corrupt(format!("Invalid magic found in record: {magic}"));
+        }
         Some(Err(BatchError::InvalidLength { length, .. })) if length < 14 => {
-            return corrupt(format!("Record size {length} is less than the minimum record overhead (14)"));
+            return corrupt(format!(
+                "Record size {length} is less than the minimum record overhead (14)"
+            ));
         }
         Some(Err(_)) => return Err(ErrorCode::CorruptMessage.into()),
         Some(Ok(batch)) => batch,
     };
-    if version < 7 && batch.header().compression().is_ok_and(|compression| compression == Compression::Zstd) {
+    if version < 7
+        && batch
+            .header()
+            .compression()
+            .is_ok_and(|compression| compression == Compression::Zstd)
+    {
         return Err(ErrorCode::UnsupportedCompressionType.into());
     }
-    if batches.next().is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. }))) {
+    if batches
+        .next()
+        .is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. })))
+    {
         return invalid("The request has more than one record batch for the partition.");
     }
     Ok(batch)
@@ -534,15 +804,29 @@ fn error_response(index: i32, refusal: ProduceError) -> PartitionProduceResponse
 }
 
 /// Waits until every pending partition is acknowledged or fails, or the timeout expires.
-async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending: Vec<PendingAck>, acks: i16, timeout_ms: i32) {
+async fn wait_for_partitions(
+    responses: &mut [TopicProduceResponse],
+    mut pending: Vec<PendingAck>,
+    acks: i16,
+    timeout_ms: i32,
+) {
     let waiter = Waiter::new();
-    let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
+    let _registrations: Vec<_> = pending
+        .iter()
+        .map(|pending| pending.partition.register(&waiter))
+        .collect();
     // As in Kafka, the request timeout applies only to replication (`acks=all`).
     let timeout_ms = if acks == -1 { timeout_ms } else { i32::MAX };
-    let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let deadline =
+        tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     loop {
         pending.retain(|pending| {
-            let PendingAck { partition, last_offset, leader_epoch, .. } = pending;
+            let PendingAck {
+                partition,
+                last_offset,
+                leader_epoch,
+                ..
+            } = pending;
             let outcome = if let Err(code) = partition.check_not_deposed() {
                 Err(code)
             } else if acks == -1 {
@@ -551,16 +835,21 @@ async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending
                 partition.is_settled(*last_offset, *leader_epoch)
             };
             if let Err(code) = outcome {
-                responses[pending.topic_at].partition_responses[pending.partition_at].error_code = code.code();
+                responses[pending.topic_at].partition_responses[pending.partition_at].error_code =
+                    code.code();
             }
             outcome == Ok(false)
         });
         if pending.is_empty() {
             return;
         }
-        if tokio::time::timeout_at(deadline, waiter.woken()).await.is_err() {
+        if tokio::time::timeout_at(deadline, waiter.woken())
+            .await
+            .is_err()
+        {
             for pending in pending {
-                responses[pending.topic_at].partition_responses[pending.partition_at].error_code = ErrorCode::RequestTimedOut.code();
+                responses[pending.topic_at].partition_responses[pending.partition_at].error_code =
+                    ErrorCode::RequestTimedOut.code();
             }
             return;
         }
@@ -568,7 +857,11 @@ async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending
 }
 
 /// Adds the current leader to wrong-leader errors, and returns those leaders' endpoints.
-fn add_current_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
+fn add_current_leaders(
+    broker: &Broker,
+    ctx: &RequestContext,
+    responses: &mut [TopicProduceResponse],
+) -> Vec<NodeEndpoint> {
     if ctx.api_version < 10 {
         return Vec::new();
     }
@@ -578,20 +871,31 @@ fn add_current_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [T
             if partition.error_code != ErrorCode::NotLeaderOrFollower.code() {
                 continue;
             }
-            let Some((leader_id, leader_epoch)) = leader_endpoints::leader_of(broker, &image, &topic.name, partition.index) else {
+            let Some((leader_id, leader_epoch)) =
+                leader_endpoints::leader_of(broker, &image, &topic.name, partition.index)
+            else {
                 continue;
             };
-            partition.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            partition.current_leader = LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+                ..Default::default()
+            };
             leaders.push(leader_id);
         }
     }
-    leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
-        node_id,
-        host,
-        port,
-        rack,
-        ..Default::default()
-    })
+    leader_endpoints::resolve_endpoints(
+        &image,
+        &ctx.listener_name,
+        leaders,
+        |node_id, host, port, rack| NodeEndpoint {
+            node_id,
+            host,
+            port,
+            rack,
+            ..Default::default()
+        },
+    )
 }
 
 #[cfg(test)]
@@ -601,19 +905,26 @@ mod tests {
 
     fn batch(compression: Compression) -> Vec<u8> {
         let mut builder = BatchBuilder::new(compression);
-        builder.append(1, None, Some(b"value"), &[]).expect("a small record");
+        builder
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
         builder.finish_vec().expect("a batch")
     }
 
     fn validation_error(version: i16, records: &[u8]) -> ErrorCode {
-        validate(version, records).err().map_or(ErrorCode::None, |refusal| refusal.code)
+        validate(version, records)
+            .err()
+            .map_or(ErrorCode::None, |refusal| refusal.code)
     }
 
     #[test]
     fn a_partition_gets_exactly_one_batch() {
         let one = batch(Compression::None);
         assert_eq!(validation_error(3, &one), ErrorCode::None);
-        assert_eq!(validation_error(3, &[one.clone(), one.clone()].concat()), ErrorCode::InvalidRecord);
+        assert_eq!(
+            validation_error(3, &[one.clone(), one.clone()].concat()),
+            ErrorCode::InvalidRecord
+        );
         assert_eq!(validation_error(3, b""), ErrorCode::InvalidRecord);
         assert_eq!(validation_error(3, &one[..20]), ErrorCode::InvalidRecord);
     }
@@ -621,7 +932,10 @@ mod tests {
     #[test]
     fn zstd_needs_version_7() {
         let zstd = batch(Compression::Zstd);
-        assert_eq!(validation_error(6, &zstd), ErrorCode::UnsupportedCompressionType);
+        assert_eq!(
+            validation_error(6, &zstd),
+            ErrorCode::UnsupportedCompressionType
+        );
         assert_eq!(validation_error(7, &zstd), ErrorCode::None);
     }
 

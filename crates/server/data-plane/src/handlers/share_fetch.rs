@@ -27,34 +27,74 @@ use crate::context::Broker;
 use crate::leader_endpoints;
 use crate::share::acknowledgements::{self, AcknowledgementRules};
 use crate::share::{
-    AcknowledgementBatch, AcquireMode, FetchedPartition, SessionContext, SessionKey, ShareError, ShareFetch, TopicIdPartition,
-    acknowledge_type,
+    AcknowledgementBatch, AcquireMode, FetchedPartition, SessionContext, SessionKey, ShareError,
+    ShareFetch, TopicIdPartition, acknowledge_type,
 };
 
 fn error_response(error: ErrorCode) -> ShareFetchResponse {
-    ShareFetchResponse { error_code: error.code(), ..Default::default() }
+    ShareFetchResponse {
+        error_code: error.code(),
+        ..Default::default()
+    }
 }
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareFetchRequest) -> ShareFetchResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: ShareFetchRequest,
+) -> ShareFetchResponse {
     if !broker.share_groups_enabled() {
         return error_response(ErrorCode::UnsupportedVersion);
     }
-    let key = match acknowledgements::authorized_key(broker.access(ctx), request.group_id.clone(), request.member_id.clone()) {
+    let key = match acknowledgements::authorized_key(
+        broker.access(ctx),
+        request.group_id.clone(),
+        request.member_id.clone(),
+    ) {
         Ok(key) => key,
         Err(error) => return error_response(error),
     };
     let renews = ctx.api_version >= 2 && request.is_renew_ack;
-    if renews && (request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms) != (0, 0, 0, 0) {
+    if renews
+        && (
+            request.max_bytes,
+            request.min_bytes,
+            request.max_records,
+            request.max_wait_ms,
+        ) != (0, 0, 0, 0)
+    {
         return error_response(ErrorCode::InvalidRequest);
     }
-    let requested: Vec<TopicIdPartition> =
-        request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index))).collect();
-    let forgotten: Vec<TopicIdPartition> =
-        request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.iter().map(|&it| (topic.topic_id, it))).collect();
-    let has_acknowledgements = request.topics.iter().flat_map(|topic| &topic.partitions).any(|it| !it.acknowledgement_batches.is_empty());
+    let requested: Vec<TopicIdPartition> = request
+        .topics
+        .iter()
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|it| (topic.topic_id, it.partition_index))
+        })
+        .collect();
+    let forgotten: Vec<TopicIdPartition> = request
+        .forgotten_topics_data
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|&it| (topic.topic_id, it)))
+        .collect();
+    let has_acknowledgements = request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .any(|it| !it.acknowledgement_batches.is_empty());
     let shares = &broker.shares;
     let max_wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
-    let opened = shares.sessions.open(&key, request.share_session_epoch, ctx.client_address, &requested, &forgotten, has_acknowledgements);
+    let opened = shares.sessions.open(
+        &key,
+        request.share_session_epoch,
+        ctx.client_address,
+        &requested,
+        &forgotten,
+        has_acknowledgements,
+    );
     let context = match opened {
         Ok(context) => context,
         Err(ErrorCode::ShareSessionLimitReached) => {
@@ -68,16 +108,28 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let acknowledgements = if has_acknowledgements {
         let batches = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| {
-                let batches = it.acknowledgement_batches.iter().map(|batch| AcknowledgementBatch {
-                    first_offset: batch.first_offset,
-                    last_offset: batch.last_offset,
-                    acknowledge_types: batch.acknowledge_types.clone(),
-                });
+                let batches = it
+                    .acknowledgement_batches
+                    .iter()
+                    .map(|batch| AcknowledgementBatch {
+                        first_offset: batch.first_offset,
+                        last_offset: batch.last_offset,
+                        acknowledge_types: batch.acknowledge_types.clone(),
+                    });
                 ((topic.topic_id, it.partition_index), batches.collect())
             })
         });
-        let rules = AcknowledgementRules { supports_renew: ctx.api_version >= 2, is_renew: request.is_renew_ack };
-        Some(acknowledgements::apply_acknowledgements(broker, broker.access(ctx), &key, rules, batches.collect()))
+        let rules = AcknowledgementRules {
+            supports_renew: ctx.api_version >= 2,
+            is_renew: request.is_renew_ack,
+        };
+        Some(acknowledgements::apply_acknowledgements(
+            broker,
+            broker.access(ctx),
+            &key,
+            rules,
+            batches.collect(),
+        ))
     } else {
         None
     };
@@ -86,7 +138,11 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     {
         shares.drop_outdated(&key.group_id, added).await;
     }
-    let mut fetched = if renews { Vec::new() } else { fetch(broker, ctx, &request, &key, &context, max_wait_ms).await };
+    let mut fetched = if renews {
+        Vec::new()
+    } else {
+        fetch(broker, ctx, &request, &key, &context, max_wait_ms).await
+    };
     if ctx.account.is_some() {
         let bytes = fetched.iter().map(|it| it.records.len()).sum();
         if broker.quotas.charge_fetch(ctx, bytes) > 0 {
@@ -135,34 +191,65 @@ async fn fetch(
     max_wait_ms: u64,
 ) -> Vec<FetchedPartition> {
     let partitions = match context {
-        SessionContext::Initial(partitions) | SessionContext::Subsequent { partitions, .. } => partitions,
+        SessionContext::Initial(partitions) | SessionContext::Subsequent { partitions, .. } => {
+            partitions
+        }
         SessionContext::Final => return Vec::new(),
     };
     let image = broker.image();
     let (mut fetched, mut known) = (Vec::new(), Vec::new());
     for of_topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         let access = broker.access(ctx).for_partitions(of_topic.len());
-        let topic = image.topics.topic_by_id(of_topic[0].0).ok_or(ErrorCode::UnknownTopicId);
-        let topic = topic.and_then(|topic| access.check(Read, Resource::topic(&topic.name)).map(|()| topic));
+        let topic = image
+            .topics
+            .topic_by_id(of_topic[0].0)
+            .ok_or(ErrorCode::UnknownTopicId);
+        let topic = topic.and_then(|topic| {
+            access
+                .check(Read, Resource::topic(&topic.name))
+                .map(|()| topic)
+        });
         for &(topic_id, index) in of_topic {
-            match topic.and_then(|topic| topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)) {
+            match topic.and_then(|topic| {
+                topic
+                    .partition(index)
+                    .ok_or(ErrorCode::UnknownTopicOrPartition)
+            }) {
                 Ok(_) => known.push((topic_id, index)),
-                Err(code) => fetched.push(FetchedPartition::failed((topic_id, index), ShareError { code, message: None })),
+                Err(code) => fetched.push(FetchedPartition::failed(
+                    (topic_id, index),
+                    ShareError {
+                        code,
+                        message: None,
+                    },
+                )),
             }
         }
     }
     if known.is_empty() {
         return fetched;
     }
-    let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
-    let max_bytes = max_bytes.min(broker.quotas.max_fetch_burst_bytes(ctx).unwrap_or(usize::MAX));
+    let max_bytes =
+        usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
+    let max_bytes = max_bytes.min(
+        broker
+            .quotas
+            .max_fetch_burst_bytes(ctx)
+            .unwrap_or(usize::MAX),
+    );
     let fetch = ShareFetch {
         group_id: key.group_id.clone(),
         member_id: key.member_id.as_str().into(),
-        mode: if request.share_acquire_mode == 1 { AcquireMode::RecordLimit } else { AcquireMode::BatchOptimized },
+        mode: if request.share_acquire_mode == 1 {
+            AcquireMode::RecordLimit
+        } else {
+            AcquireMode::BatchOptimized
+        },
         batch_size: i64::from(request.batch_size),
         max_records: i64::from(request.max_records),
-        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
+        min_bytes: usize::try_from(request.min_bytes)
+            .unwrap_or(0)
+            .min(max_bytes),
         max_bytes,
         max_wait_ms,
     };
@@ -178,10 +265,20 @@ fn select_response_partitions(
     context: &SessionContext,
     fetched: Vec<FetchedPartition>,
 ) -> Result<Vec<FetchedPartition>, ErrorCode> {
-    let SessionContext::Subsequent { epoch, .. } = context else { return Ok(fetched) };
-    let answers: Vec<_> = fetched.iter().map(|it| (it.partition, !it.records.is_empty(), it.error.is_some())).collect();
+    let SessionContext::Subsequent { epoch, .. } = context else {
+        return Ok(fetched);
+    };
+    let answers: Vec<_> = fetched
+        .iter()
+        .map(|it| (it.partition, !it.records.is_empty(), it.error.is_some()))
+        .collect();
     let selected = broker.shares.sessions.select(key, *epoch, &answers)?;
-    Ok(fetched.into_iter().zip(selected).filter(|(_, selected)| *selected).map(|(it, _)| it).collect())
+    Ok(fetched
+        .into_iter()
+        .zip(selected)
+        .filter(|(_, selected)| *selected)
+        .map(|(it, _)| it)
+        .collect())
 }
 
 fn build_response(
@@ -203,7 +300,11 @@ fn build_response(
     for it in fetched {
         let (topic_id, partition_index) = it.partition;
         if let Some(topic) = image.topics.topic_by_id(topic_id) {
-            broker.metrics.topics.of(&topic.name).fetched(it.error.is_none().then_some(it.records.len()));
+            broker
+                .metrics
+                .topics
+                .of(&topic.name)
+                .fetched(it.error.is_none().then_some(it.records.len()));
         }
         let mut data = PartitionData {
             partition_index,
@@ -223,11 +324,19 @@ fn build_response(
         if let Some(error) = it.error {
             data.error_code = error.code.code();
             data.error_message = error.message;
-            if matches!(error.code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
-                && let Some(partition) = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(partition_index))
+            if matches!(
+                error.code,
+                ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
+            ) && let Some(partition) = image
+                .topics
+                .topic_by_id(topic_id)
+                .and_then(|topic| topic.partition(partition_index))
             {
-                data.current_leader =
-                    LeaderIdAndEpoch { leader_id: partition.leader, leader_epoch: partition.leader_epoch, ..Default::default() };
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id: partition.leader,
+                    leader_epoch: partition.leader_epoch,
+                    ..Default::default()
+                };
                 leaders.push(partition.leader);
             }
         }
@@ -237,7 +346,11 @@ fn build_response(
         topics.entry(topic_id).or_default().push(data);
     }
     for ((topic_id, partition_index), result) in acknowledged {
-        let mut data = PartitionData { partition_index, records: Some(Records::default()), ..Default::default() };
+        let mut data = PartitionData {
+            partition_index,
+            records: Some(Records::default()),
+            ..Default::default()
+        };
         acknowledge(&mut data, result);
         topics.entry(topic_id).or_default().push(data);
     }
@@ -245,11 +358,24 @@ fn build_response(
         acquisition_lock_timeout_ms: broker.shares.lock_duration_ms(group_id),
         responses: topics
             .into_iter()
-            .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions, ..Default::default() })
+            .map(|(topic_id, partitions)| ShareFetchableTopicResponse {
+                topic_id,
+                partitions,
+                ..Default::default()
+            })
             .collect(),
-        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| {
-            NodeEndpoint { node_id, host, port, rack, ..Default::default() }
-        }),
+        node_endpoints: leader_endpoints::resolve_endpoints(
+            &image,
+            &ctx.listener_name,
+            leaders,
+            |node_id, host, port, rack| NodeEndpoint {
+                node_id,
+                host,
+                port,
+                rack,
+                ..Default::default()
+            },
+        ),
         ..Default::default()
     }
 }

@@ -21,8 +21,12 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::{Read, Write};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ottla_wire::protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
 use ottla_wire::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::offset_commit::find_readable_topic;
@@ -36,16 +40,27 @@ const NO_SEQUENCE: i32 = -1;
 /// Partition results, keyed by topic name and id.
 type ResultsByTopic = IndexMap<(String, Uuid), Vec<TxnOffsetCommitResponsePartition>>;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    mut request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
     let access = broker.access(ctx);
     let allowed = access.check(Write, Resource::transactional_id(&request.transactional_id));
-    if let Err(error) = allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id))) {
+    if let Err(error) =
+        allowed.and_then(|()| access.check(Read, Resource::group(&request.group_id)))
+    {
         return request.refuse(error);
     }
     let image = broker.image();
     let mut results = ResultsByTopic::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = match find_readable_topic(access, &image, &topic.name, (ctx.api_version >= 6).then_some(topic.topic_id)) {
+        let found = match find_readable_topic(
+            access,
+            &image,
+            &topic.name,
+            (ctx.api_version >= 6).then_some(topic.topic_id),
+        ) {
             Ok(found) => found,
             Err(error) => {
                 reject_partitions(&mut results, &topic, &topic.partitions, error);
@@ -54,57 +69,104 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
-        let missing: Vec<_> = topic.partitions.extract_if(.., |it| found.partition(it.partition_index).is_none()).collect();
-        reject_partitions(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
+        let missing: Vec<_> = topic
+            .partitions
+            .extract_if(.., |it| found.partition(it.partition_index).is_none())
+            .collect();
+        reject_partitions(
+            &mut results,
+            &topic,
+            &missing,
+            ErrorCode::UnknownTopicOrPartition,
+        );
         if !topic.partitions.is_empty() {
             request.topics.push(topic);
         }
     }
     if !request.topics.is_empty() {
         let asked = request.topics.clone();
-        let committed = commit(broker, ctx, request).await.map_err(|error| match error {
-            ErrorCode::CoordinatorLoadInProgress if ctx.api_version < 2 => ErrorCode::CoordinatorNotAvailable,
-            error => error,
-        });
+        let committed = commit(broker, ctx, request)
+            .await
+            .map_err(|error| match error {
+                ErrorCode::CoordinatorLoadInProgress if ctx.api_version < 2 => {
+                    ErrorCode::CoordinatorNotAvailable
+                }
+                error => error,
+            });
         match committed {
-            Ok(committed) => {
-                committed.topics.into_iter().for_each(|it| results.entry((it.name, it.topic_id)).or_default().extend(it.partitions))
-            }
-            Err(error) => asked.iter().for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
+            Ok(committed) => committed.topics.into_iter().for_each(|it| {
+                results
+                    .entry((it.name, it.topic_id))
+                    .or_default()
+                    .extend(it.partitions)
+            }),
+            Err(error) => asked
+                .iter()
+                .for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
         }
     }
-    let topic = |((name, topic_id), partitions)| TxnOffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() };
-    TxnOffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
+    let topic = |((name, topic_id), partitions)| TxnOffsetCommitResponseTopic {
+        name,
+        topic_id,
+        partitions,
+        ..Default::default()
+    };
+    TxnOffsetCommitResponse {
+        topics: results.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
 }
 
-async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCommitRequest) -> Result<TxnOffsetCommitResponse, ErrorCode> {
+async fn commit(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: TxnOffsetCommitRequest,
+) -> Result<TxnOffsetCommitResponse, ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let partition = TopicPartition::new(topic_name::CONSUMER_OFFSETS, broker.groups.partition_for(&request.group_id));
-    let ProducerIdAndEpoch { producer_id, producer_epoch } =
-        ProducerIdAndEpoch { producer_id: request.producer_id, producer_epoch: request.producer_epoch };
+    let partition = TopicPartition::new(
+        topic_name::CONSUMER_OFFSETS,
+        broker.groups.partition_for(&request.group_id),
+    );
+    let ProducerIdAndEpoch {
+        producer_id,
+        producer_epoch,
+    } = ProducerIdAndEpoch {
+        producer_id: request.producer_id,
+        producer_epoch: request.producer_epoch,
+    };
     let verified = transaction_verification::verify(
         broker,
         &request.transactional_id,
-        ProducerIdAndEpoch { producer_id, producer_epoch },
+        ProducerIdAndEpoch {
+            producer_id,
+            producer_epoch,
+        },
         &[(partition.clone(), NO_SEQUENCE)],
         TransactionSupport::from_offset_commit_version(ctx.api_version),
     )
     .await;
-    let guard = verified.get(&partition).copied().unwrap_or(Ok(None)).map_err(|error| match error {
-        // Older clients do not expect NETWORK_EXCEPTION here. COORDINATOR_LOAD_IN_PROGRESS makes
-        // them retry without rediscovering the coordinator.
-        ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,
-        error => operation_error(error),
-    })?;
+    let guard = verified
+        .get(&partition)
+        .copied()
+        .unwrap_or(Ok(None))
+        .map_err(|error| match error {
+            // Older clients do not expect NETWORK_EXCEPTION here. COORDINATOR_LOAD_IN_PROGRESS
+            // makes them retry without rediscovering the coordinator.
+            ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,
+            error => operation_error(error),
+        })?;
     let producer = TransactionalProducer {
         producer_id,
         producer_epoch,
         verify: transaction_verification::is_required(broker),
         guard: guard.map(|guard| guard.0),
     };
-    broker.groups.commit_transactional_offsets(ctx, producer, request).await
+    broker
+        .groups
+        .commit_transactional_offsets(ctx, producer, request)
+        .await
 }
 
 fn reject_partitions(
@@ -114,8 +176,14 @@ fn reject_partitions(
     error: ErrorCode,
 ) {
     if !partitions.is_empty() {
-        let refused =
-            |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
-        results.entry((topic.name.clone(), topic.topic_id)).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));
+        let refused = |partition_index| TxnOffsetCommitResponsePartition {
+            partition_index,
+            error_code: error.code(),
+            ..Default::default()
+        };
+        results
+            .entry((topic.name.clone(), topic.topic_id))
+            .or_default()
+            .extend(partitions.iter().map(|it| refused(it.partition_index)));
     }
 }

@@ -23,20 +23,44 @@ use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResp
 use crate::access::Resource;
 use crate::context::Broker;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    if let Err(error) = broker.access(ctx).with_cluster_override(Alter).check(ClusterAction, Resource::CLUSTER) {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: WriteTxnMarkersRequest,
+) -> WriteTxnMarkersResponse {
+    if let Err(error) = broker
+        .access(ctx)
+        .with_cluster_override(Alter)
+        .check(ClusterAction, Resource::CLUSTER)
+    {
         return request.refuse(error);
     }
     ctx.exempt_from_quotas();
-    let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(parse_marker).collect();
-    let producer_ids: Vec<i64> = markers.iter().map(|(marker, _)| marker.producer_id).collect();
+    let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> =
+        request.markers.into_iter().map(parse_marker).collect();
+    let producer_ids: Vec<i64> = markers
+        .iter()
+        .map(|(marker, _)| marker.producer_id)
+        .collect();
     let mut response = WriteTxnMarkersResponse::default();
-    for (producer_id, results) in producer_ids.into_iter().zip(broker.transactions.markers().write_local(markers).await) {
-        let at = response.markers.iter().position(|known| known.producer_id == producer_id).unwrap_or_else(|| {
-            response.markers.push(WritableTxnMarkerResult { producer_id, ..Default::default() });
-            response.markers.len() - 1
+    for (producer_id, results) in producer_ids
+        .into_iter()
+        .zip(broker.transactions.markers().write_local(markers).await)
+    {
+        let at = response
+            .markers
+            .iter()
+            .position(|known| known.producer_id == producer_id)
+            .unwrap_or_else(|| {
+                response.markers.push(WritableTxnMarkerResult {
+                    producer_id,
+                    ..Default::default()
+                });
+                response.markers.len() - 1
+            });
+        results.into_iter().for_each(|(partition, error)| {
+            add_partition_result(&mut response.markers[at], partition, error)
         });
-        results.into_iter().for_each(|(partition, error)| add_partition_result(&mut response.markers[at], partition, error));
     }
     response
 }
@@ -50,19 +74,38 @@ fn parse_marker(it: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition
         transaction_version: i16::from(it.transaction_version),
     };
     let topics = it.topics.into_iter();
-    let partitions =
-        topics.flat_map(|topic| topic.partition_indexes.into_iter().map(move |it| TopicPartition::new(topic.name.clone(), it)));
+    let partitions = topics.flat_map(|topic| {
+        topic
+            .partition_indexes
+            .into_iter()
+            .map(move |it| TopicPartition::new(topic.name.clone(), it))
+    });
     (marker, partitions.collect())
 }
 
-fn add_partition_result(result: &mut WritableTxnMarkerResult, partition: TopicPartition, error: ErrorCode) {
-    let at = result.topics.iter().position(|topic| topic.name == partition.topic).unwrap_or_else(|| {
-        result.topics.push(WritableTxnMarkerTopicResult { name: partition.topic.clone(), ..Default::default() });
-        result.topics.len() - 1
-    });
+fn add_partition_result(
+    result: &mut WritableTxnMarkerResult,
+    partition: TopicPartition,
+    error: ErrorCode,
+) {
+    let at = result
+        .topics
+        .iter()
+        .position(|topic| topic.name == partition.topic)
+        .unwrap_or_else(|| {
+            result.topics.push(WritableTxnMarkerTopicResult {
+                name: partition.topic.clone(),
+                ..Default::default()
+            });
+            result.topics.len() - 1
+        });
     let partitions = &mut result.topics[at].partitions;
     // If a request has two markers for one partition, keep only the last result.
     partitions.retain(|known| known.partition_index != partition.partition);
     let partition_index = partition.partition;
-    partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code: error.code(), ..Default::default() });
+    partitions.push(WritableTxnMarkerPartitionResult {
+        partition_index,
+        error_code: error.code(),
+        ..Default::default()
+    });
 }

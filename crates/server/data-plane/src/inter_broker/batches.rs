@@ -25,7 +25,10 @@ pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
     fn request(calls: &[Self]) -> Self::Request;
 
     /// Extracts this call's result from the batch response.
-    fn answer(self, response: Result<&<Self::Request as Request>::Response, ErrorCode>) -> Self::Answer;
+    fn answer(
+        self,
+        response: Result<&<Self::Request as Request>::Response, ErrorCode>,
+    ) -> Self::Answer;
 }
 
 type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Answer>);
@@ -41,7 +44,10 @@ pub(crate) struct CallBatcher<C: BatchedCall> {
 
 impl<C: BatchedCall> CallBatcher<C> {
     pub(crate) fn new(brokers: Arc<InterBrokerClient>) -> Arc<CallBatcher<C>> {
-        Arc::new(CallBatcher { brokers, waiting: Mutex::default() })
+        Arc::new(CallBatcher {
+            brokers,
+            waiting: Mutex::default(),
+        })
     }
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<i32, Vec<QueuedCall<C>>>> {
@@ -81,7 +87,9 @@ impl<C: BatchedCall> CallBatcher<C> {
         }
         let (mut calls, mut senders, mut later) = (Vec::new(), Vec::new(), Vec::new());
         for (call, sender) in queue {
-            if calls.len() < MAX_CALLS_PER_BATCH && !calls.iter().any(|other| call.conflicts_with(other)) {
+            if calls.len() < MAX_CALLS_PER_BATCH
+                && !calls.iter().any(|other| call.conflicts_with(other))
+            {
                 calls.push(call);
                 senders.push(sender);
             } else {
@@ -113,11 +121,20 @@ mod tests {
         }
 
         fn request(calls: &[Describe]) -> DescribeGroupsRequest {
-            DescribeGroupsRequest { groups: calls.iter().map(|call| call.0.to_owned()).collect(), ..Default::default() }
+            DescribeGroupsRequest {
+                groups: calls.iter().map(|call| call.0.to_owned()).collect(),
+                ..Default::default()
+            }
         }
 
-        fn answer(self, response: Result<&DescribeGroupsResponse, ErrorCode>) -> Result<String, ErrorCode> {
-            let group = response?.groups.iter().find(|group| group.group_id == self.0);
+        fn answer(
+            self,
+            response: Result<&DescribeGroupsResponse, ErrorCode>,
+        ) -> Result<String, ErrorCode> {
+            let group = response?
+                .groups
+                .iter()
+                .find(|group| group.group_id == self.0);
             Ok(group.expect("all groups are described").group_state.clone())
         }
     }
@@ -132,15 +149,25 @@ mod tests {
             let gate = Arc::clone(&gate);
             async move {
                 gate.acquire().await.expect("open").forget();
-                let state = |group_id: String| DescribedGroup { group_state: format!("of {group_id}"), group_id, ..Default::default() };
-                DescribeGroupsResponse { groups: request.groups.into_iter().map(state).collect(), ..Default::default() }
+                let state = |group_id: String| DescribedGroup {
+                    group_state: format!("of {group_id}"),
+                    group_id,
+                    ..Default::default()
+                };
+                DescribeGroupsResponse {
+                    groups: request.groups.into_iter().map(state).collect(),
+                    ..Default::default()
+                }
             }
         })
         .await;
         let batches = CallBatcher::new(Arc::clone(&mock.brokers));
         let first = batches.submit(PEER_BROKER_ID, Describe("a"));
         assert_eq!(requests.recv().await, Some(vec!["a".to_owned()]));
-        let others: Vec<_> = ["b", "c", "b"].into_iter().map(|group| batches.submit(PEER_BROKER_ID, Describe(group))).collect();
+        let others: Vec<_> = ["b", "c", "b"]
+            .into_iter()
+            .map(|group| batches.submit(PEER_BROKER_ID, Describe(group)))
+            .collect();
         turns.add_permits(3);
         assert_eq!(first.await, Ok(Ok("of a".to_owned())));
         let mut answers = Vec::new();
@@ -148,10 +175,16 @@ mod tests {
             answers.push(answer.await.expect("an answer").expect("a response"));
         }
         assert_eq!(answers, ["of b", "of c", "of b"]);
-        assert_eq!(requests.recv().await, Some(vec!["b".to_owned(), "c".to_owned()]));
+        assert_eq!(
+            requests.recv().await,
+            Some(vec!["b".to_owned(), "c".to_owned()])
+        );
         assert_eq!(requests.recv().await, Some(vec!["b".to_owned()]));
 
         mock.register(true);
-        assert_eq!(batches.submit(PEER_BROKER_ID, Describe("a")).await, Ok(Err(ErrorCode::NetworkException)));
+        assert_eq!(
+            batches.submit(PEER_BROKER_ID, Describe("a")).await,
+            Ok(Err(ErrorCode::NetworkException))
+        );
     }
 }

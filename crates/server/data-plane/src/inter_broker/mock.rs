@@ -36,7 +36,9 @@ impl MockBroker {
         R: Request,
         F: Future<Output = R::Response> + Send + 'static,
     {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+        let listener = TcpListener::bind(("127.0.0.1", 0))
+            .await
+            .expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -46,20 +48,36 @@ impl MockBroker {
         let metadata = Arc::new(MetadataCache::new());
         let config = BrokerConfig::from_properties(&Default::default()).expect("valid");
         let (_, plaintext) = tokio::sync::watch::channel(Ok(Default::default()));
-        let mock = MockBroker { brokers: InterBrokerClient::new(&config, Arc::clone(&metadata), plaintext), metadata, port };
+        let mock = MockBroker {
+            brokers: InterBrokerClient::new(&config, Arc::clone(&metadata), plaintext),
+            metadata,
+            port,
+        };
         mock.register(false);
         mock
     }
 
     pub fn register(&self, fenced: bool) {
-        let endpoint = BrokerEndpoint { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port: self.port, ..Default::default() };
-        let record = RegisterBrokerRecord { broker_id: PEER_BROKER_ID, end_points: vec![endpoint], fenced, ..Default::default() };
+        let endpoint = BrokerEndpoint {
+            name: "PLAINTEXT".to_owned(),
+            host: "127.0.0.1".to_owned(),
+            port: self.port,
+            ..Default::default()
+        };
+        let record = RegisterBrokerRecord {
+            broker_id: PEER_BROKER_ID,
+            end_points: vec![endpoint],
+            fenced,
+            ..Default::default()
+        };
         self.publish(&[record.into()]);
     }
 
     pub fn publish(&self, records: &[MetadataRecord]) {
         let mut delta = MetadataDelta::new(self.metadata.image());
-        records.iter().for_each(|record| delta.replay(record).expect("a valid record"));
+        records
+            .iter()
+            .for_each(|record| delta.replay(record).expect("a valid record"));
         let image = Arc::new(delta.apply(Provenance::default()));
         self.metadata.publish(&delta, &image);
     }
@@ -82,9 +100,24 @@ where
             encode_response(id, R::KEY, &response, version)
         } else {
             let versions = R::KEY.versions();
-            let served = ApiVersion { api_key: R::KEY.code(), min_version: versions.min, max_version: versions.max, ..Default::default() };
-            encode_response(id, ApiKey::ApiVersions, &ApiVersionsResponse { api_keys: vec![served], ..Default::default() }, version)
+            let served = ApiVersion {
+                api_key: R::KEY.code(),
+                min_version: versions.min,
+                max_version: versions.max,
+                ..Default::default()
+            };
+            encode_response(
+                id,
+                ApiKey::ApiVersions,
+                &ApiVersionsResponse {
+                    api_keys: vec![served],
+                    ..Default::default()
+                },
+                version,
+            )
         };
-        stream.write_all(&frame.expect("encodes").to_bytes()).await?;
+        stream
+            .write_all(&frame.expect("encodes").to_bytes())
+            .await?;
     }
 }

@@ -23,12 +23,18 @@ pub struct ElectionCounters {
 
 impl ElectionCounters {
     pub fn new(node_id: i32) -> ElectionCounters {
-        ElectionCounters { node_id, ..ElectionCounters::default() }
+        ElectionCounters {
+            node_id,
+            ..ElectionCounters::default()
+        }
     }
 
     /// Returns the number of ISR shrinks and expansions, in replicas, for locally led partitions.
     pub fn isr_changes(&self) -> (u64, u64) {
-        (self.isr_shrinks.load(Ordering::Relaxed), self.isr_expands.load(Ordering::Relaxed))
+        (
+            self.isr_shrinks.load(Ordering::Relaxed),
+            self.isr_expands.load(Ordering::Relaxed),
+        )
     }
 
     /// Returns the number of elections in which the new leader was not in sync.
@@ -50,14 +56,26 @@ impl Publisher for ElectionCounters {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         for (topic, changes) in delta.changed_topics() {
             // The first leader of a new partition does not count as an election.
-            let Some(before) = delta.image().topics.topic_by_id(topic.id) else { continue };
+            let Some(before) = delta.image().topics.topic_by_id(topic.id) else {
+                continue;
+            };
             for &index in &changes.partitions {
                 let after = image.topics.partition(&topic.name, index);
-                let (Some(before), Some(after)) = (before.partition(index), after) else { continue };
+                let (Some(before), Some(after)) = (before.partition(index), after) else {
+                    continue;
+                };
                 if after.leader == self.node_id {
                     // A replica removed by a reassignment does not count as an ISR shrink.
-                    let left = before.isr.iter().filter(|&id| !after.isr.contains(id) && after.replicas.contains(id)).count();
-                    let joined = after.isr.iter().filter(|&id| !before.isr.contains(id)).count();
+                    let left = before
+                        .isr
+                        .iter()
+                        .filter(|&id| !after.isr.contains(id) && after.replicas.contains(id))
+                        .count();
+                    let joined = after
+                        .isr
+                        .iter()
+                        .filter(|&id| !before.isr.contains(id))
+                        .count();
                     self.isr_shrinks.fetch_add(left as u64, Ordering::Relaxed);
                     self.isr_expands.fetch_add(joined as u64, Ordering::Relaxed);
                 }
@@ -89,24 +107,51 @@ mod tests {
         let mut image = Arc::new(MetadataImage::default());
         let mut publish = |records: Vec<MetadataRecord>| {
             let mut delta = MetadataDelta::new(Arc::clone(&image));
-            records.iter().for_each(|record| delta.replay(record).expect("replayed"));
+            records
+                .iter()
+                .for_each(|record| delta.replay(record).expect("replayed"));
             image = Arc::new(delta.apply(Provenance::default()));
             elections.publish(&delta, &image);
             (elections.unclean(), elections.elr_elections())
         };
         let topic_id = Uuid::from_u128(1000);
-        let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };
-        let partition = PartitionRecord { topic_id, replicas: vec![1, 2], isr: vec![1, 2], leader: 1, ..Default::default() };
+        let topic = TopicRecord {
+            name: "t".to_owned(),
+            topic_id,
+            ..Default::default()
+        };
+        let partition = PartitionRecord {
+            topic_id,
+            replicas: vec![1, 2],
+            isr: vec![1, 2],
+            leader: 1,
+            ..Default::default()
+        };
         assert_eq!(publish(vec![topic.into(), partition.into()]), (0, 0));
 
-        let elect = |leader, isr: &[i32]| PartitionChangeRecord { topic_id, leader, isr: Some(isr.to_vec()), ..Default::default() };
+        let elect = |leader, isr: &[i32]| PartitionChangeRecord {
+            topic_id,
+            leader,
+            isr: Some(isr.to_vec()),
+            ..Default::default()
+        };
         assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 0));
         assert_eq!(elections.isr_changes(), (1, 0));
-        let eligible = PartitionChangeRecord { eligible_leader_replicas: Some(vec![2]), ..elect(-1, &[]) };
+        let eligible = PartitionChangeRecord {
+            eligible_leader_replicas: Some(vec![2]),
+            ..elect(-1, &[])
+        };
         assert_eq!(publish(vec![eligible.into()]), (0, 0));
         assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 1));
-        let unclean = PartitionChangeRecord { leader_recovery_state: 1, ..elect(1, &[1]) };
+        let unclean = PartitionChangeRecord {
+            leader_recovery_state: 1,
+            ..elect(1, &[1])
+        };
         assert_eq!(publish(vec![unclean.into()]), (1, 1));
-        assert_eq!(elections.isr_changes(), (1, 1), "the last change is of another leader");
+        assert_eq!(
+            elections.isr_changes(),
+            (1, 1),
+            "the last change is of another leader"
+        );
     }
 }

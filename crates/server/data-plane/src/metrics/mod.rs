@@ -89,7 +89,10 @@ impl Drop for OpenConnection {
 
 impl Metrics {
     pub fn new(elections: Arc<ElectionCounters>) -> Metrics {
-        Metrics { elections, ..Metrics::default() }
+        Metrics {
+            elections,
+            ..Metrics::default()
+        }
     }
 
     /// Returns the counters of a listener. The first call for a listener creates them.
@@ -101,7 +104,12 @@ impl Metrics {
     /// Returns (listener, open connections, connections created) for each listener.
     pub fn connections(&self) -> Vec<(Arc<str>, i64, u64)> {
         let connections = self.connections.lock();
-        let read = |metrics: &ListenerMetrics| (metrics.open.load(Ordering::Relaxed), metrics.created.load(Ordering::Relaxed));
+        let read = |metrics: &ListenerMetrics| {
+            (
+                metrics.open.load(Ordering::Relaxed),
+                metrics.created.load(Ordering::Relaxed),
+            )
+        };
         connections
             .iter()
             .map(|(name, metrics)| {

@@ -30,10 +30,21 @@ pub struct CounterSnapshot {
 
 impl CounterSnapshot {
     /// Returns the distribution of one latency stage of an API, since `earlier` and since startup.
-    pub fn durations(&self, earlier: &CounterSnapshot, api: &ApiSnapshot, of: fn(&ApiSnapshot) -> &Observations) -> Distribution {
-        let before = earlier.requests.iter().find(|before| before.name == api.name);
+    pub fn durations(
+        &self,
+        earlier: &CounterSnapshot,
+        api: &ApiSnapshot,
+        of: fn(&ApiSnapshot) -> &Observations,
+    ) -> Distribution {
+        let before = earlier
+            .requests
+            .iter()
+            .find(|before| before.name == api.name);
         let total = of(api).clone();
-        Distribution { recent: before.map_or_else(|| total.clone(), |before| total.since(of(before))), total }
+        Distribution {
+            recent: before.map_or_else(|| total.clone(), |before| total.since(of(before))),
+            total,
+        }
     }
 
     pub fn seconds_since(&self, earlier: &CounterSnapshot) -> f64 {
@@ -54,11 +65,19 @@ impl ScrapeHistory {
             self.earlier.push_back(Arc::default());
         }
         let is_older = |readings: &Arc<CounterSnapshot>, ms| readings.at_ms + ms <= now.at_ms;
-        while self.earlier.get(1).is_some_and(|next| is_older(next, WINDOW_MS)) {
+        while self
+            .earlier
+            .get(1)
+            .is_some_and(|next| is_older(next, WINDOW_MS))
+        {
             self.earlier.pop_front();
         }
         let earlier = Arc::clone(&self.earlier[0]);
-        if self.earlier.back().is_none_or(|last| is_older(last, INTERVAL_MS)) {
+        if self
+            .earlier
+            .back()
+            .is_none_or(|last| is_older(last, INTERVAL_MS))
+        {
             self.earlier.push_back(Arc::clone(now));
         }
         earlier
@@ -73,7 +92,10 @@ mod tests {
     fn scrapes_are_compared_with_what_was_five_minutes_ago() {
         let mut recent = ScrapeHistory::default();
         let mut scrape = |seconds: u64| {
-            let now = Arc::new(CounterSnapshot { at_ms: seconds * 1000, ..CounterSnapshot::default() });
+            let now = Arc::new(CounterSnapshot {
+                at_ms: seconds * 1000,
+                ..CounterSnapshot::default()
+            });
             recent.compare(&now).at_ms / 1000
         };
         assert_eq!(scrape(10), 0);

@@ -73,8 +73,16 @@ impl Drop for WaitGuard<'_> {
 
 impl Default for RequestMetrics {
     fn default() -> RequestMetrics {
-        let keys = Api::all().map(|key| usize::try_from(key.code()).unwrap_or(0) + 1).max().unwrap_or(0);
-        RequestMetrics { by_key: std::iter::repeat_with(ApiMetrics::default).take(keys).collect(), follower_fetches: ApiMetrics::default() }
+        let keys = Api::all()
+            .map(|key| usize::try_from(key.code()).unwrap_or(0) + 1)
+            .max()
+            .unwrap_or(0);
+        RequestMetrics {
+            by_key: std::iter::repeat_with(ApiMetrics::default)
+                .take(keys)
+                .collect(),
+            follower_fetches: ApiMetrics::default(),
+        }
     }
 }
 
@@ -84,13 +92,29 @@ impl RequestMetrics {
     }
 
     fn metrics_for_kind(&self, kind: RequestKind) -> Option<&ApiMetrics> {
-        if kind == (Api::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
+        if kind == (Api::Fetch, true) {
+            Some(&self.follower_fetches)
+        } else {
+            self.of(kind.0)
+        }
     }
 
     /// Records a request of `bytes` that took `elapsed`, of which `waited` was spent waiting.
-    pub(crate) fn handled(&self, kind: RequestKind, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
-        let Some(api) = self.metrics_for_kind(kind) else { return };
-        if let Some(count) = usize::try_from(version).ok().and_then(|version| api.requests.get(version)) {
+    pub(crate) fn handled(
+        &self,
+        kind: RequestKind,
+        version: i16,
+        bytes: usize,
+        elapsed: Duration,
+        waited: Duration,
+    ) {
+        let Some(api) = self.metrics_for_kind(kind) else {
+            return;
+        };
+        if let Some(count) = usize::try_from(version)
+            .ok()
+            .and_then(|version| api.requests.get(version))
+        {
             count.fetch_add(1, Ordering::Relaxed);
         }
         api.request_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -101,8 +125,16 @@ impl RequestMetrics {
     }
 
     /// Records a response's send time, total request time and throttle time.
-    pub(crate) fn sent(&self, kind: RequestKind, send: Duration, total: Duration, throttle: Duration) {
-        let Some(api) = self.metrics_for_kind(kind) else { return };
+    pub(crate) fn sent(
+        &self,
+        kind: RequestKind,
+        send: Duration,
+        total: Duration,
+        throttle: Duration,
+    ) {
+        let Some(api) = self.metrics_for_kind(kind) else {
+            return;
+        };
         api.send.observe(send);
         api.total.observe(total);
         if !throttle.is_zero() {
@@ -119,7 +151,8 @@ impl RequestMetrics {
 
     /// Returns the number of requests of an API that are waiting.
     pub fn waiting(&self, key: Api) -> i64 {
-        self.of(key).map_or(0, |api| api.waiting.load(Ordering::Relaxed))
+        self.of(key)
+            .map_or(0, |api| api.waiting.load(Ordering::Relaxed))
     }
 
     /// Counts the error codes that `each` visits. NONE, which may repeat often, is added in bulk.
@@ -143,10 +176,24 @@ impl RequestMetrics {
         for key in Api::all() {
             let Some(api) = self.of(key) else { continue };
             if key == Api::Fetch {
-                readings.push(ApiSnapshot { errors: api.errors(), ..sum(key.name(), &[api, &self.follower_fetches]) });
-                readings.extend([sum("FetchConsumer", &[api]), sum("FetchFollower", &[&self.follower_fetches])]);
-            } else if key == Api::Produce || api.requests.iter().any(|count| count.load(Ordering::Relaxed) > 0) {
-                readings.push(ApiSnapshot { errors: api.errors(), ..sum(key.name(), &[api]) });
+                readings.push(ApiSnapshot {
+                    errors: api.errors(),
+                    ..sum(key.name(), &[api, &self.follower_fetches])
+                });
+                readings.extend([
+                    sum("FetchConsumer", &[api]),
+                    sum("FetchFollower", &[&self.follower_fetches]),
+                ]);
+            } else if key == Api::Produce
+                || api
+                    .requests
+                    .iter()
+                    .any(|count| count.load(Ordering::Relaxed) > 0)
+            {
+                readings.push(ApiSnapshot {
+                    errors: api.errors(),
+                    ..sum(key.name(), &[api])
+                });
             }
         }
         readings
@@ -155,9 +202,15 @@ impl RequestMetrics {
 
 impl ApiMetrics {
     fn errors(&self) -> Vec<(&'static str, u64)> {
-        let mut errors = vec![(ErrorCode::None.name(), self.successes.load(Ordering::Relaxed))];
+        let mut errors = vec![(
+            ErrorCode::None.name(),
+            self.successes.load(Ordering::Relaxed),
+        )];
         let others = self.errors.lock();
-        let name = |code| LaterErrorCode::from_code(code).map_or(ErrorCode::from_code(code).name(), LaterErrorCode::name);
+        let name = |code| {
+            LaterErrorCode::from_code(code)
+                .map_or(ErrorCode::from_code(code).name(), LaterErrorCode::name)
+        };
         errors.extend(others.iter().map(|(&code, &count)| (name(code), count)));
         errors
     }
@@ -170,13 +223,27 @@ fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
         parts.iter().for_each(|part| all.add(&of(part).read()));
         all
     };
-    let of_version = |version: usize| (version, parts.iter().map(|part| part.requests[version].load(Ordering::Relaxed)).sum::<u64>());
+    let of_version = |version: usize| {
+        (
+            version,
+            parts
+                .iter()
+                .map(|part| part.requests[version].load(Ordering::Relaxed))
+                .sum::<u64>(),
+        )
+    };
     // Zero wait and throttle times, the usual case, are not recorded. They count as 0 here.
     let (local, send) = (durations(|api| &api.local), durations(|api| &api.send));
     ApiSnapshot {
         name,
-        requests: (0..VERSION_SLOTS).map(of_version).filter(|&(_, count)| count > 0).collect(),
-        request_bytes: parts.iter().map(|part| part.request_bytes.load(Ordering::Relaxed)).sum(),
+        requests: (0..VERSION_SLOTS)
+            .map(of_version)
+            .filter(|&(_, count)| count > 0)
+            .collect(),
+        request_bytes: parts
+            .iter()
+            .map(|part| part.request_bytes.load(Ordering::Relaxed))
+            .sum(),
         errors: Vec::new(),
         total: durations(|api| &api.total),
         remote: durations(|api| &api.remote).with_zeros(local.count()),
@@ -193,17 +260,50 @@ mod tests {
     #[test]
     fn unused_apis_are_omitted_except_produce_and_fetch() {
         let metrics = RequestMetrics::default();
-        metrics.handled((Api::Fetch, true), 18, 100, Duration::from_millis(510), Duration::from_millis(500));
-        metrics.answered(Api::Fetch, |visit| [ErrorCode::None, ErrorCode::OffsetOutOfRange].iter().for_each(|error| visit(error.code())));
-        metrics.sent((Api::Fetch, true), Duration::from_millis(1), Duration::from_millis(511), Duration::ZERO);
+        metrics.handled(
+            (Api::Fetch, true),
+            18,
+            100,
+            Duration::from_millis(510),
+            Duration::from_millis(500),
+        );
+        metrics.answered(Api::Fetch, |visit| {
+            [ErrorCode::None, ErrorCode::OffsetOutOfRange]
+                .iter()
+                .for_each(|error| visit(error.code()))
+        });
+        metrics.sent(
+            (Api::Fetch, true),
+            Duration::from_millis(1),
+            Duration::from_millis(511),
+            Duration::ZERO,
+        );
         let read = metrics.read();
-        let counts: Vec<(&str, u64)> = read.iter().map(|api| (api.name, api.total.count())).collect();
-        assert_eq!(counts, [("Produce", 0), ("Fetch", 1), ("FetchConsumer", 0), ("FetchFollower", 1)]);
+        let counts: Vec<(&str, u64)> = read
+            .iter()
+            .map(|api| (api.name, api.total.count()))
+            .collect();
+        assert_eq!(
+            counts,
+            [
+                ("Produce", 0),
+                ("Fetch", 1),
+                ("FetchConsumer", 0),
+                ("FetchFollower", 1)
+            ]
+        );
         assert!(read[0].requests.is_empty());
         let fetch = &read[1];
         assert_eq!(fetch.requests, [(18, 1)]);
         assert_eq!(fetch.errors, [("NONE", 1), ("OFFSET_OUT_OF_RANGE", 1)]);
-        assert_eq!((fetch.request_bytes, fetch.remote.count(), fetch.total.count()), (100, 1, 1));
+        assert_eq!(
+            (
+                fetch.request_bytes,
+                fetch.remote.count(),
+                fetch.total.count()
+            ),
+            (100, 1, 1)
+        );
         assert!((fetch.local.sum_ms() - 10.0).abs() < 1e-6);
     }
 
@@ -211,14 +311,22 @@ mod tests {
     fn a_request_counts_as_waiting_until_completed_or_dropped() {
         let metrics = RequestMetrics::default();
         let waiting = metrics.waits(Api::Fetch);
-        assert_eq!((metrics.waiting(Api::Fetch), metrics.waiting(Api::Produce)), (1, 0));
+        assert_eq!(
+            (metrics.waiting(Api::Fetch), metrics.waiting(Api::Produce)),
+            (1, 0)
+        );
         drop(waiting);
         assert_eq!(metrics.waiting(Api::Fetch), 0);
     }
 
     #[test]
     fn every_version_of_every_api_has_its_count() {
-        let highest = Api::all().map(|key| usize::try_from(key.all_versions().max).unwrap_or(0)).max();
-        assert!(highest.is_some_and(|version| version < VERSION_SLOTS), "{highest:?}");
+        let highest = Api::all()
+            .map(|key| usize::try_from(key.all_versions().max).unwrap_or(0))
+            .max();
+        assert!(
+            highest.is_some_and(|version| version < VERSION_SLOTS),
+            "{highest:?}"
+        );
     }
 }

@@ -26,7 +26,8 @@ use ottla_wire::internal::java::regex::Regex;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
-    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse,
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
+    PushTelemetryResponse,
 };
 use tracing::{debug, warn};
 
@@ -74,7 +75,11 @@ impl ClientAttributes {
             ("client_source_address", address.to_string()),
             ("client_source_port", ctx.client_address.port().to_string()),
         ]);
-        values.extend(ctx.client_id.clone().map(|client_id| ("client_id", client_id)));
+        values.extend(
+            ctx.client_id
+                .clone()
+                .map(|client_id| ("client_id", client_id)),
+        );
         ClientAttributes { values }
     }
 }
@@ -83,7 +88,11 @@ impl Subscription {
     fn parse(name: &str, configs: &BTreeMap<String, String>) -> Subscription {
         let list = |key: &str| {
             let text = configs.get(key).map_or("", String::as_str);
-            text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+            text.split(',')
+                .map(str::trim)
+                .filter(|item| !item.is_empty())
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
         };
         let patterns = list("match").into_iter().filter_map(|pair| {
             let (param, pattern) = pair.split_once('=')?;
@@ -96,14 +105,21 @@ impl Subscription {
         Subscription {
             patterns: patterns.collect(),
             metrics: list("metrics").into_iter().collect(),
-            interval_ms: configs.get("interval.ms").and_then(|text| text.trim().parse().ok()).unwrap_or(DEFAULT_INTERVAL_MS),
+            interval_ms: configs
+                .get("interval.ms")
+                .and_then(|text| text.trim().parse().ok())
+                .unwrap_or(DEFAULT_INTERVAL_MS),
         }
     }
 
     fn matches(&self, client: &ClientAttributes) -> bool {
         self.patterns.iter().all(|(param, pattern)| {
             let value = client.values.get(param.as_str());
-            value.is_some_and(|value| pattern.as_ref().is_some_and(|pattern| pattern.matches(value) == Ok(true)))
+            value.is_some_and(|value| {
+                pattern
+                    .as_ref()
+                    .is_some_and(|pattern| pattern.matches(value) == Ok(true))
+            })
         })
     }
 }
@@ -125,10 +141,18 @@ struct ClientInstance {
 }
 
 impl ClientInstance {
-    fn new(id: Uuid, facts: ClientAttributes, version: u64, subscriptions: &[Subscription]) -> ClientInstance {
+    fn new(
+        id: Uuid,
+        facts: ClientAttributes,
+        version: u64,
+        subscriptions: &[Subscription],
+    ) -> ClientInstance {
         let mut interval_ms = DEFAULT_INTERVAL_MS;
         let mut metrics = BTreeSet::new();
-        for subscription in subscriptions.iter().filter(|subscription| subscription.matches(&facts)) {
+        for subscription in subscriptions
+            .iter()
+            .filter(|subscription| subscription.matches(&facts))
+        {
             metrics.extend(subscription.metrics.iter().cloned());
             interval_ms = interval_ms.min(subscription.interval_ms);
         }
@@ -162,7 +186,9 @@ impl ClientInstance {
     /// Returns whether the client may push now. The first push after GetTelemetrySubscriptions is
     /// allowed at any time, because clients add jitter to it.
     fn may_push(&mut self, now_ms: i64) -> bool {
-        let since_last = self.last_push_ms.is_none_or(|last| now_ms - last >= i64::from(self.interval_ms));
+        let since_last = self
+            .last_push_ms
+            .is_none_or(|last| now_ms - last >= i64::from(self.interval_ms));
         let may = self.last_get_ms > self.last_push_ms || since_last;
         if may {
             self.last_push_ms = Some(now_ms);
@@ -199,7 +225,12 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    pub fn new(max_bytes: i64, clock: Arc<dyn Clock>, random: Random, has_subscriptions: Arc<AtomicBool>) -> Telemetry {
+    pub fn new(
+        max_bytes: i64,
+        clock: Arc<dyn Clock>,
+        random: Random,
+        has_subscriptions: Arc<AtomicBool>,
+    ) -> Telemetry {
         Telemetry {
             clock,
             max_bytes,
@@ -227,7 +258,11 @@ impl Telemetry {
         i64::try_from(self.clock.monotonic_ms()).unwrap_or(i64::MAX)
     }
 
-    pub fn subscriptions(&self, ctx: &RequestContext, request: &GetTelemetrySubscriptionsRequest) -> GetTelemetrySubscriptionsResponse {
+    pub fn subscriptions(
+        &self,
+        ctx: &RequestContext,
+        request: &GetTelemetrySubscriptionsRequest,
+    ) -> GetTelemetrySubscriptionsResponse {
         let now_ms = self.now_ms();
         let id = match request.client_instance_id {
             Uuid::ZERO => Uuid::random(&mut self.random.lock()),
@@ -235,11 +270,18 @@ impl Telemetry {
         };
         let mut state = self.state.lock();
         let instance = state.instance(id, ctx, now_ms);
-        let forgiven = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType].contains(&instance.last_error);
+        let forgiven = [
+            ErrorCode::UnknownSubscriptionId,
+            ErrorCode::UnsupportedCompressionType,
+        ]
+        .contains(&instance.last_error);
         if !instance.may_get_subscriptions(now_ms) && !forgiven {
             self.counters.throttled.fetch_add(1, Ordering::Relaxed);
             let error_code = ErrorCode::ThrottlingQuotaExceeded.code();
-            return GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
+            return GetTelemetrySubscriptionsResponse {
+                error_code,
+                ..Default::default()
+            };
         }
         instance.last_error = ErrorCode::None;
         GetTelemetrySubscriptionsResponse {
@@ -254,7 +296,11 @@ impl Telemetry {
         }
     }
 
-    pub fn push(&self, ctx: &RequestContext, request: &PushTelemetryRequest) -> PushTelemetryResponse {
+    pub fn push(
+        &self,
+        ctx: &RequestContext,
+        request: &PushTelemetryRequest,
+    ) -> PushTelemetryResponse {
         let code = match self.accept(ctx, request) {
             Ok(()) => ErrorCode::None,
             Err(code) => code,
@@ -271,10 +317,17 @@ impl Telemetry {
                 "a client pushed metrics"
             );
         }
-        PushTelemetryResponse { error_code: code.code(), ..Default::default() }
+        PushTelemetryResponse {
+            error_code: code.code(),
+            ..Default::default()
+        }
     }
 
-    fn accept(&self, ctx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), ErrorCode> {
+    fn accept(
+        &self,
+        ctx: &RequestContext,
+        request: &PushTelemetryRequest,
+    ) -> Result<(), ErrorCode> {
         let id = request.client_instance_id;
         if id == Uuid::ZERO || id == Uuid::from_u128(1) {
             return Err(ErrorCode::InvalidRequest);
@@ -288,9 +341,13 @@ impl Telemetry {
             self.counters.throttled.fetch_add(1, Ordering::Relaxed);
             Err(ErrorCode::ThrottlingQuotaExceeded)
         } else if request.subscription_id != instance.subscription_id {
-            self.counters.unknown_subscriptions.fetch_add(1, Ordering::Relaxed);
+            self.counters
+                .unknown_subscriptions
+                .fetch_add(1, Ordering::Relaxed);
             Err(ErrorCode::UnknownSubscriptionId)
-        } else if request.compression_type != 0 && !COMPRESSION_TYPES.contains(&request.compression_type) {
+        } else if request.compression_type != 0
+            && !COMPRESSION_TYPES.contains(&request.compression_type)
+        {
             Err(ErrorCode::UnsupportedCompressionType)
         } else if request.metrics.len() as i64 > self.max_bytes {
             Err(ErrorCode::TelemetryTooLarge)
@@ -307,7 +364,10 @@ impl TelemetryState {
     /// Returns a client's cached state, refreshed against the current subscriptions.
     fn instance(&mut self, id: Uuid, ctx: &RequestContext, now_ms: i64) -> &mut ClientInstance {
         ctx.connection.set_telemetry_instance(id);
-        let known = self.instances.get(&id).filter(|instance| instance.expires_ms > now_ms);
+        let known = self
+            .instances
+            .get(&id)
+            .filter(|instance| instance.expires_ms > now_ms);
         let facts = match known {
             Some(instance) if instance.version >= self.version => None,
             Some(instance) => Some(instance.facts.clone()),
@@ -317,20 +377,29 @@ impl TelemetryState {
             if self.instances.len() >= MAX_INSTANCES && !self.instances.contains_key(&id) {
                 self.evict_clients(now_ms);
             }
-            self.instances.insert(id, ClientInstance::new(id, facts, self.version, &self.subscriptions));
+            self.instances.insert(
+                id,
+                ClientInstance::new(id, facts, self.version, &self.subscriptions),
+            );
         }
         let version = self.version;
-        let instance =
-            self.instances.entry(id).or_insert_with(|| ClientInstance::new(id, ClientAttributes::from_request(id, ctx), version, &[]));
+        let instance = self.instances.entry(id).or_insert_with(|| {
+            ClientInstance::new(id, ClientAttributes::from_request(id, ctx), version, &[])
+        });
         instance.expires_ms = now_ms + MIN_EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
         instance
     }
 
     /// Evicts all expired clients or, if there are none, the client closest to expiry.
     fn evict_clients(&mut self, now_ms: i64) {
-        self.instances.retain(|_, instance| instance.expires_ms > now_ms);
+        self.instances
+            .retain(|_, instance| instance.expires_ms > now_ms);
         if self.instances.len() >= MAX_INSTANCES
-            && let Some(first) = self.instances.iter().min_by_key(|(_, instance)| instance.expires_ms).map(|(&id, _)| id)
+            && let Some(first) = self
+                .instances
+                .iter()
+                .min_by_key(|(_, instance)| instance.expires_ms)
+                .map(|(&id, _)| id)
         {
             self.instances.remove(&first);
         }
@@ -344,15 +413,25 @@ impl Publisher for Telemetry {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let is_subscription = |type_| type_ == ConfigResourceType::ClientMetrics;
-        if !delta.changed_configs().iter().any(|resource| is_subscription(resource.type_)) {
+        if !delta
+            .changed_configs()
+            .iter()
+            .any(|resource| is_subscription(resource.type_))
+        {
             return;
         }
-        let set = image.configs.iter().filter(|(resource, _)| is_subscription(resource.type_));
-        let subscriptions = set.map(|(resource, configs)| Subscription::parse(&resource.name, configs)).collect();
+        let set = image
+            .configs
+            .iter()
+            .filter(|(resource, _)| is_subscription(resource.type_));
+        let subscriptions = set
+            .map(|(resource, configs)| Subscription::parse(&resource.name, configs))
+            .collect();
         let mut state = self.state.lock();
         state.subscriptions = subscriptions;
         state.version += 1;
-        self.has_subscriptions.store(!state.subscriptions.is_empty(), Ordering::Relaxed);
+        self.has_subscriptions
+            .store(!state.subscriptions.is_empty(), Ordering::Relaxed);
     }
 }
 
@@ -401,8 +480,13 @@ mod tests {
     impl Node {
         fn new() -> Node {
             let clock = Arc::new(ManualClock::new(1000));
-            let telemetry = Telemetry::new(100, Arc::clone(&clock) as _, Random::new(7), Arc::default());
-            Node { clock, telemetry, image: Arc::default() }
+            let telemetry =
+                Telemetry::new(100, Arc::clone(&clock) as _, Random::new(7), Arc::default());
+            Node {
+                clock,
+                telemetry,
+                image: Arc::default(),
+            }
         }
 
         fn set(&mut self, subscription: &str, configs: &[(&str, &str)]) {
@@ -415,21 +499,42 @@ mod tests {
                     value: Some((*value).to_owned()),
                     ..Default::default()
                 };
-                delta.replay(&MetadataRecord::from(record)).expect("replayed");
+                delta
+                    .replay(&MetadataRecord::from(record))
+                    .expect("replayed");
             }
             self.image = Arc::new(delta.apply(Provenance::default()));
             self.telemetry.publish(&delta, &self.image);
         }
 
         fn get(&self, ctx: &RequestContext, id: Uuid) -> GetTelemetrySubscriptionsResponse {
-            let request = GetTelemetrySubscriptionsRequest { client_instance_id: id, ..Default::default() };
+            let request = GetTelemetrySubscriptionsRequest {
+                client_instance_id: id,
+                ..Default::default()
+            };
             self.telemetry.subscriptions(ctx, &request)
         }
 
-        fn push(&self, ctx: &RequestContext, id: Uuid, adjust: impl FnOnce(&mut PushTelemetryRequest)) -> ErrorCode {
-            let subscription_id = self.telemetry.state.lock().instances.get(&id).map_or(0, |instance| instance.subscription_id);
+        fn push(
+            &self,
+            ctx: &RequestContext,
+            id: Uuid,
+            adjust: impl FnOnce(&mut PushTelemetryRequest),
+        ) -> ErrorCode {
+            let subscription_id = self
+                .telemetry
+                .state
+                .lock()
+                .instances
+                .get(&id)
+                .map_or(0, |instance| instance.subscription_id);
             let metrics = Bytes::from_static(b"metrics");
-            let mut request = PushTelemetryRequest { client_instance_id: id, subscription_id, metrics, ..Default::default() };
+            let mut request = PushTelemetryRequest {
+                client_instance_id: id,
+                subscription_id,
+                metrics,
+                ..Default::default()
+            };
             adjust(&mut request);
             ErrorCode::from_code(self.telemetry.push(ctx, &request).error_code)
         }
@@ -438,19 +543,47 @@ mod tests {
     #[test]
     fn a_client_gets_the_metrics_of_all_matching_subscriptions() {
         let mut node = Node::new();
-        node.set("java", &[("metrics", "org.apache.kafka.producer., org.apache.kafka.consumer."), ("interval.ms", "5000")]);
-        node.set("java", &[("match", "client_software_name=apache-kafka-.*,client_id=app-[0-9]+")]);
+        node.set(
+            "java",
+            &[
+                (
+                    "metrics",
+                    "org.apache.kafka.producer., org.apache.kafka.consumer.",
+                ),
+                ("interval.ms", "5000"),
+            ],
+        );
+        node.set(
+            "java",
+            &[(
+                "match",
+                "client_software_name=apache-kafka-.*,client_id=app-[0-9]+",
+            )],
+        );
         node.set("odd", &[("metrics", "x"), ("match", "client_id=(unclosed")]);
         let response = node.get(&context("app-1"), Uuid::ZERO);
         assert_eq!(response.error_code, 0);
-        assert_eq!(response.requested_metrics, ["org.apache.kafka.consumer.", "org.apache.kafka.producer."]);
-        assert_eq!((response.push_interval_ms, response.telemetry_max_bytes), (5000, 100));
+        assert_eq!(
+            response.requested_metrics,
+            ["org.apache.kafka.consumer.", "org.apache.kafka.producer."]
+        );
+        assert_eq!(
+            (response.push_interval_ms, response.telemetry_max_bytes),
+            (5000, 100)
+        );
         assert_eq!(response.accepted_compression_types, [4, 3, 1, 2]);
         let other = node.get(&context("my-app-1"), Uuid::ZERO);
-        assert_eq!((other.requested_metrics.len(), other.push_interval_ms), (0, DEFAULT_INTERVAL_MS));
+        assert_eq!(
+            (other.requested_metrics.len(), other.push_interval_ms),
+            (0, DEFAULT_INTERVAL_MS)
+        );
         assert_ne!(other.client_instance_id, response.client_instance_id);
         node.set("all", &[("metrics", "*")]);
-        assert_eq!(node.get(&context("app-1"), response.client_instance_id).requested_metrics, ["*"]);
+        assert_eq!(
+            node.get(&context("app-1"), response.client_instance_id)
+                .requested_metrics,
+            ["*"]
+        );
     }
 
     #[test]
@@ -460,20 +593,53 @@ mod tests {
         let ctx = context("c");
         let id = node.get(&ctx, Uuid::ZERO).client_instance_id;
         assert_eq!(node.push(&ctx, id, |_| ()), ErrorCode::None);
-        assert_eq!(node.push(&ctx, id, |_| ()), ErrorCode::ThrottlingQuotaExceeded);
-        assert_eq!(ErrorCode::from_code(node.get(&ctx, id).error_code), ErrorCode::ThrottlingQuotaExceeded);
+        assert_eq!(
+            node.push(&ctx, id, |_| ()),
+            ErrorCode::ThrottlingQuotaExceeded
+        );
+        assert_eq!(
+            ErrorCode::from_code(node.get(&ctx, id).error_code),
+            ErrorCode::ThrottlingQuotaExceeded
+        );
         node.clock.advance(1000);
-        assert_eq!(node.push(&ctx, id, |request| request.subscription_id += 1), ErrorCode::UnknownSubscriptionId);
-        assert_eq!(node.get(&ctx, id).error_code, 0, "who had the wrong one may ask at once");
-        assert_eq!(node.push(&ctx, id, |request| request.compression_type = 9), ErrorCode::ThrottlingQuotaExceeded);
+        assert_eq!(
+            node.push(&ctx, id, |request| request.subscription_id += 1),
+            ErrorCode::UnknownSubscriptionId
+        );
+        assert_eq!(
+            node.get(&ctx, id).error_code,
+            0,
+            "who had the wrong one may ask at once"
+        );
+        assert_eq!(
+            node.push(&ctx, id, |request| request.compression_type = 9),
+            ErrorCode::ThrottlingQuotaExceeded
+        );
         node.clock.advance(1000);
-        assert_eq!(node.push(&ctx, id, |request| request.compression_type = 9), ErrorCode::UnsupportedCompressionType);
+        assert_eq!(
+            node.push(&ctx, id, |request| request.compression_type = 9),
+            ErrorCode::UnsupportedCompressionType
+        );
         node.clock.advance(1000);
-        assert_eq!(node.push(&ctx, id, |request| request.metrics = Bytes::from(vec![0; 101])), ErrorCode::TelemetryTooLarge);
-        assert_eq!(node.push(&ctx, id, |request| request.terminating = true), ErrorCode::None);
+        assert_eq!(
+            node.push(&ctx, id, |request| request.metrics =
+                Bytes::from(vec![0; 101])),
+            ErrorCode::TelemetryTooLarge
+        );
+        assert_eq!(
+            node.push(&ctx, id, |request| request.terminating = true),
+            ErrorCode::None
+        );
         node.clock.advance(1000);
-        assert_eq!(node.push(&ctx, id, |_| ()), ErrorCode::InvalidRequest, "after the last push there is none");
-        assert_eq!(node.push(&ctx, Uuid::ZERO, |_| ()), ErrorCode::InvalidRequest);
+        assert_eq!(
+            node.push(&ctx, id, |_| ()),
+            ErrorCode::InvalidRequest,
+            "after the last push there is none"
+        );
+        assert_eq!(
+            node.push(&ctx, Uuid::ZERO, |_| ()),
+            ErrorCode::InvalidRequest
+        );
         assert_eq!(node.telemetry.counters().pushes.load(Ordering::Relaxed), 2);
         node.telemetry.forget(id);
         assert_eq!(node.telemetry.instance_count(), 0);

@@ -88,7 +88,10 @@ impl TopicMetrics {
     }
 
     /// Returns the broker-wide totals (including deleted topics) and the counts per existing topic.
-    pub fn read(&self, exists: impl Fn(&str) -> bool) -> ([u64; METRICS.len()], Vec<(String, [u64; METRICS.len()])>) {
+    pub fn read(
+        &self,
+        exists: impl Fn(&str) -> bool,
+    ) -> ([u64; METRICS.len()], Vec<(String, [u64; METRICS.len()])>) {
         let mut by_topic = self.by_topic.write();
         by_topic.retain(|topic, counters| {
             let exists = exists(topic);
@@ -97,11 +100,16 @@ impl TopicMetrics {
             }
             exists
         });
-        let mut topics: Vec<_> = by_topic.iter().map(|(topic, counters)| (topic.clone(), counters.read())).collect();
+        let mut topics: Vec<_> = by_topic
+            .iter()
+            .map(|(topic, counters)| (topic.clone(), counters.read()))
+            .collect();
         topics.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let mut sum = self.deleted.read();
         for (_, counts) in &topics {
-            sum.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+            sum.iter_mut()
+                .zip(counts)
+                .for_each(|(sum, count)| *sum += count);
         }
         (sum, topics)
     }
@@ -119,7 +127,13 @@ mod tests {
         for _ in 0..2 {
             let (sum, topics) = metrics.read(|topic| topic == "kept");
             assert_eq!(sum[0], 7);
-            assert_eq!(topics.iter().map(|(topic, counts)| (topic.as_str(), counts[0])).collect::<Vec<_>>(), [("kept", 3)]);
+            assert_eq!(
+                topics
+                    .iter()
+                    .map(|(topic, counts)| (topic.as_str(), counts[0]))
+                    .collect::<Vec<_>>(),
+                [("kept", 3)]
+            );
         }
         assert_eq!(metrics.of("gone").read()[0], 0);
     }

@@ -53,7 +53,12 @@ impl Drop for CleanupGuard {
 /// Serves `stream` until the client or the node ends the connection, and then drops `held`.
 ///
 /// Not an `async fn`, whose future would store the arguments twice for each connection.
-pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'static) -> impl Future<Output = ()> + Send {
+pub fn serve(
+    role: Role,
+    stream: TcpStream,
+    peer: Peer,
+    held: impl Send + 'static,
+) -> impl Future<Output = ()> + Send {
     let mut socket = Socket::new(Transport::Plain(stream), role.node());
     let mut shutdown = role.shutdown_signal();
     let ended = CleanupGuard { role, peer };
@@ -69,19 +74,36 @@ pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'stati
 }
 
 /// Runs the listener's TLS handshake and SASL authentication, then serves the connection.
-pub(crate) async fn serve_secured(role: Role, gate: Arc<ListenerSecurity>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
+pub(crate) async fn serve_secured(
+    role: Role,
+    gate: Arc<ListenerSecurity>,
+    stream: TcpStream,
+    mut peer: Peer,
+    held: impl Send + 'static,
+) {
     let mut shutdown = role.shutdown_signal();
     let serving = async move {
-        let may_be_follower =
-            |config: Arc<BrokerConfig>| config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name;
-        let handle = if may_be_follower(role.node().config()) { SocketHandle::duplicate_socket(&stream) } else { SocketHandle::None };
+        let may_be_follower = |config: Arc<BrokerConfig>| {
+            config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name
+        };
+        let handle = if may_be_follower(role.node().config()) {
+            SocketHandle::duplicate_socket(&stream)
+        } else {
+            SocketHandle::None
+        };
         // Boxed, so that the future's memory is freed after authentication.
         match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
             Ok((mut socket, mut session)) => {
                 debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
                 socket.handle = handle;
                 let ended = CleanupGuard { role, peer };
-                serve_requests(&ended.role, &mut socket, &ended.peer, session.as_deref_mut()).await;
+                serve_requests(
+                    &ended.role,
+                    &mut socket,
+                    &ended.peer,
+                    session.as_deref_mut(),
+                )
+                .await;
             }
             Err(failure) => reject_connection(role.node(), &peer, failure),
         }
@@ -94,14 +116,21 @@ pub(crate) async fn serve_secured(role: Role, gate: Arc<ListenerSecurity>, strea
     drop(held);
 }
 
-async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut session: Option<&mut Session>) {
+async fn serve_requests(
+    role: &Role,
+    socket: &mut Socket,
+    peer: &Peer,
+    mut session: Option<&mut Session>,
+) {
     let (node, address) = (role.node(), &peer.address);
     loop {
         let mut frame = match socket.read_frame().await {
             Ok(Some(frame)) => frame,
             Ok(None) => return,
             Err(ReadError::Idle(_)) => return debug!(%address, "closing an idle connection"),
-            Err(ReadError::Io(error)) => return debug!(%address, "reading a request failed: {error}"),
+            Err(ReadError::Io(error)) => {
+                return debug!(%address, "reading a request failed: {error}");
+            }
             Err(error) => return warn_invalid_data(node, address, &error),
         };
         if let Some(session) = &mut session {
@@ -115,9 +144,14 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
         if let (Some(Api::Metadata | Api::FindCoordinator), Role::Broker(broker)) = (api_key, role)
-            && broker.replicas.host().has_stale_metadata.load(Ordering::Relaxed)
+            && broker
+                .replicas
+                .host()
+                .has_stale_metadata
+                .load(Ordering::Relaxed)
         {
-            return debug!(%address, "closing a connection, so that the client asks a broker with current metadata");
+            return debug!(%address, "closing a connection, so that the client asks a broker with \
+                                     current metadata");
         }
         let (socket, session) = (&mut *socket, session.as_deref_mut());
         // Boxed, so that an idle connection does not hold this large future.
@@ -126,10 +160,21 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
             let outcome = pipeline::run_until_done_or_waiting(work.as_mut(), peer).await;
             match outcome {
                 Some(outcome) => respond(node, socket, peer, api_key, arrived, outcome).await,
-                None => Box::pin(pipeline::serve(role, socket, peer, session, (Box::pin(work), arrived))).await,
+                None => {
+                    Box::pin(pipeline::serve(
+                        role,
+                        socket,
+                        peer,
+                        session,
+                        (Box::pin(work), arrived),
+                    ))
+                    .await
+                }
             }
         });
-        let Some(throttle_ms) = answered.await else { return };
+        let Some(throttle_ms) = answered.await else {
+            return;
+        };
         if throttle_ms > 0 {
             debug!(%address, throttle_ms, "over a quota: not reading");
             tokio::time::sleep(Duration::from_millis(u64::from(throttle_ms))).await;
@@ -147,12 +192,18 @@ async fn respond(
     outcome: Result<ThrottledReply, DispatchError>,
 ) -> Option<u32> {
     let address = &peer.address;
-    let ThrottledReply { reply, throttle_ms } = outcome.map_err(|error| warn_invalid_data(node, address, &error)).ok()?;
+    let ThrottledReply { reply, throttle_ms } = outcome
+        .map_err(|error| warn_invalid_data(node, address, &error))
+        .ok()?;
     match reply {
         Reply::Frame(frame) => {
             socket.register_if_follower(node, peer.connection.fetches_as_follower(), api_key);
             let handled = Instant::now();
-            socket.write_frame(frame).await.map_err(|error| debug!(%address, "writing a response failed: {error}")).ok()?;
+            socket
+                .write_frame(frame)
+                .await
+                .map_err(|error| debug!(%address, "writing a response failed: {error}"))
+                .ok()?;
             if let Some(api_key) = api_key {
                 let throttle = Duration::from_millis(u64::from(throttle_ms));
                 node.metrics.requests.sent(
@@ -174,17 +225,24 @@ async fn respond(
 
 fn reject_connection(node: &Node, peer: &Peer, failure: AuthFailure) {
     match failure {
-        AuthFailure::Disconnected => debug!(address = %peer.address, "the client disconnected before authenticating"),
-        AuthFailure::Refused { reason, .. } => {
-            warn_invalid_data(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name))
+        AuthFailure::Disconnected => {
+            debug!(address = %peer.address, "the client disconnected before authenticating")
         }
+        AuthFailure::Refused { reason, .. } => warn_invalid_data(
+            node,
+            &peer.address,
+            &format_args!("listener {}: {reason}", peer.listener_name),
+        ),
     }
 }
 
 fn warn_invalid_data(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
     match node.warning_limiter.admit(node.clock.monotonic_ms()) {
         Some(0) => warn!("closing the connection from {address}: {error}"),
-        Some(silenced) => warn!("closing the connection from {address}: {error} ({silenced} more were closed since the last warnings)"),
+        Some(silenced) => warn!(
+            "closing the connection from {address}: {error} ({silenced} more were closed since the \
+             last warnings)"
+        ),
         None => debug!("closing the connection from {address}: {error}"),
     }
 }

@@ -27,17 +27,26 @@ pub(super) enum SocketHandle {
 
 impl SocketHandle {
     pub(super) fn duplicate_socket(socket: impl AsFd) -> SocketHandle {
-        socket.as_fd().try_clone_to_owned().ok().filter(|copy| !is_reserved(copy)).map_or(SocketHandle::None, SocketHandle::Spare)
+        socket
+            .as_fd()
+            .try_clone_to_owned()
+            .ok()
+            .filter(|copy| !is_reserved(copy))
+            .map_or(SocketHandle::None, SocketHandle::Spare)
     }
 }
 
 impl FollowerConnections {
     pub(super) fn list(&self, handle: SocketHandle) -> SocketHandle {
-        let SocketHandle::Spare(socket) = handle else { return SocketHandle::Listed { _socket: None } };
+        let SocketHandle::Spare(socket) = handle else {
+            return SocketHandle::Listed { _socket: None };
+        };
         let (socket, mut sockets) = (Arc::new(socket), self.0.lock());
         sockets.retain(|known| known.strong_count() > 0);
         sockets.push(Arc::downgrade(&socket));
-        SocketHandle::Listed { _socket: Some(socket) }
+        SocketHandle::Listed {
+            _socket: Some(socket),
+        }
     }
 
     pub fn close_all(&self) {

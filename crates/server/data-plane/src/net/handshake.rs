@@ -28,36 +28,66 @@ pub(super) async fn authenticate(
     peer: &mut Peer,
 ) -> Result<(Socket, Option<Box<Session>>), AuthFailure> {
     let deadline = Instant::now() + gate.time_limit;
-    let transport = accept_tls(gate, stream, peer, deadline).await.inspect_err(|failure| failure.count(gate, AuthOutcome::Refused, ""))?;
+    let transport = accept_tls(gate, stream, peer, deadline)
+        .await
+        .inspect_err(|failure| failure.count(gate, AuthOutcome::Refused, ""))?;
     let mut socket = Socket::new(transport, role.node());
     if gate.sasl.is_none() {
         gate.count(AuthOutcome::Authenticated, "");
         return Ok((socket, None));
     }
-    let (login, session) = Login::new(role, gate, &mut socket, peer).first(gate.tls.is_none().then_some(deadline)).await?;
-    (peer.principal, peer.token_authenticated) = (Arc::new(login.principal), login.token_authenticated);
+    let (login, session) = Login::new(role, gate, &mut socket, peer)
+        .first(gate.tls.is_none().then_some(deadline))
+        .await?;
+    (peer.principal, peer.token_authenticated) =
+        (Arc::new(login.principal), login.token_authenticated);
     Ok((socket, session.map(Box::new)))
 }
 
-async fn accept_tls(gate: &ListenerSecurity, stream: TcpStream, peer: &mut Peer, deadline: Instant) -> Result<Transport, AuthFailure> {
-    let Some(tls) = &gate.tls else { return Ok(Transport::Plain(stream)) };
+async fn accept_tls(
+    gate: &ListenerSecurity,
+    stream: TcpStream,
+    peer: &mut Peer,
+    deadline: Instant,
+) -> Result<Transport, AuthFailure> {
+    let Some(tls) = &gate.tls else {
+        return Ok(Transport::Plain(stream));
+    };
     let mut first = [0];
     // Health checks connect without sending data, so do not log a warning.
-    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(AuthFailure::Disconnected) };
+    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else {
+        return Err(AuthFailure::Disconnected);
+    };
     let time_left = deadline.saturating_duration_since(Instant::now());
     gate.yield_before_handshake().await;
-    let accepted = timeout(gate.step_limit, Box::pin(TlsStream::accept_within(stream, tls, time_left))).await;
-    let late = |limit| AuthFailure::refused(format!("the client has not finished its TLS handshake within {limit:?}"));
+    let accepted = timeout(
+        gate.step_limit,
+        Box::pin(TlsStream::accept_within(stream, tls, time_left)),
+    )
+    .await;
+    let late = |limit| {
+        AuthFailure::refused(format!(
+            "the client has not finished its TLS handshake within {limit:?}"
+        ))
+    };
     let stream = match accepted.map_err(|_| late(gate.step_limit))? {
         Ok(stream) => stream,
-        Err((error, _)) if error.kind() == ErrorKind::TimedOut => return Err(late(gate.time_limit)),
+        Err((error, _)) if error.kind() == ErrorKind::TimedOut => {
+            return Err(late(gate.time_limit));
+        }
         Err((error, _still_open)) => {
             let reason = match transport::tls_error(&error) {
                 _ if first != [TLS_HANDSHAKE_RECORD_TYPE] => {
-                    format!("this port speaks TLS, but the client does not (is security.protocol={} set in the client?)", gate.protocol)
+                    format!(
+                        "this port speaks TLS, but the client does not (is security.protocol={} \
+                         set in the client?)",
+                        gate.protocol
+                    )
                 }
                 Some(error) => format!("the TLS handshake failed: {}", tls.explain(error)),
-                None => "the client disconnected during the TLS handshake (does it trust the certificate?)".to_owned(),
+                None => "the client disconnected during the TLS handshake (does it trust the \
+                         certificate?)"
+                    .to_owned(),
             };
             sleep(gate.failure_delay).await;
             return Err(AuthFailure::refused(reason));

@@ -43,7 +43,13 @@ pub struct ConnectionLimiter {
 
 impl ConnectionLimiter {
     pub fn new(quotas: Arc<Quotas>, configs: Arc<DynamicConfig>) -> Arc<ConnectionLimiter> {
-        Arc::new(ConnectionLimiter { quotas, configs, known: Mutex::default(), left: Notify::new(), open: OpenConnections::default() })
+        Arc::new(ConnectionLimiter {
+            quotas,
+            configs,
+            known: Mutex::default(),
+            left: Notify::new(),
+            open: OpenConnections::default(),
+        })
     }
 
     fn connections(&self) -> MutexGuard<'_, Connections> {
@@ -72,10 +78,17 @@ impl ConnectionLimiter {
 /// Closes connections above `max.connections`, which may be lowered, until the node shuts down.
 pub async fn close_excess_connections(node: Arc<Node>, admissions: Arc<ConnectionLimiter>) {
     let mut shutdown = node.quorum_ended.subscribe();
-    while tokio::time::timeout(LIMIT_RECHECK_INTERVAL, wait_for_shutdown(&mut shutdown)).await.is_err() {
+    while tokio::time::timeout(LIMIT_RECHECK_INTERVAL, wait_for_shutdown(&mut shutdown))
+        .await
+        .is_err()
+    {
         let (excess, protected) = admissions.connections().excess();
         if excess > 0 {
-            admissions.open.close_least_recently_used(excess, |listener| protected.as_deref() != Some(listener));
+            admissions
+                .open
+                .close_least_recently_used(excess, |listener| {
+                    protected.as_deref() != Some(listener)
+                });
         }
     }
 }
@@ -122,7 +135,9 @@ async fn accept_loop(
         listener_kind: kind,
         served_apis: &(node.apis_on)(kind).versions,
         principal: Arc::clone(&principal),
-        security_protocol: gate.as_ref().map_or(SecurityProtocol::Plaintext, |gate| gate.protocol),
+        security_protocol: gate
+            .as_ref()
+            .map_or(SecurityProtocol::Plaintext, |gate| gate.protocol),
         token_authenticated: false,
         connection: Arc::default(),
     };
@@ -159,14 +174,16 @@ async fn accept_loop(
                         admissions.open.add(&name, &facts, task);
                     }
                     Err(Admission::Throttled { ms }) => {
-                        debug!("closing the connection from {address} in {ms} ms: per-IP connection rate exceeded");
+                        debug!("closing the connection from {address} in {ms} ms: per-IP \
+                                connection rate exceeded");
                         connections.spawn(async move {
                             let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), wait_for_shutdown(&mut stop)).await;
                             drop(stream);
                         });
                     }
                     Err(Admission::TooMany { limit }) => {
-                        info!("closing the connection from {address}: its address has {limit} connections already (max.connections.per.ip)");
+                        info!("closing the connection from {address}: its address has {limit} \
+                               connections already (max.connections.per.ip)");
                     }
                     Err(Admission::Admitted | Admission::Full) => {}
                 }
@@ -183,12 +200,19 @@ pub async fn wait_for_shutdown(shutdown: &mut watch::Receiver<bool>) {
 }
 
 /// Accepts the next connection once the limits allow it. On error, backs off and returns `None`.
-async fn accept_next(listener: &TcpListener, name: &str, admissions: &ConnectionLimiter) -> Option<(TcpStream, SocketAddr)> {
+async fn accept_next(
+    listener: &TcpListener,
+    name: &str,
+    admissions: &ConnectionLimiter,
+) -> Option<(TcpStream, SocketAddr)> {
     admissions.room(name).await;
     match listener.accept().await {
         Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
             // Reserve file descriptors for log segments: a failed open takes a directory offline.
-            warn!("closing the connection from {address}: the last file descriptors are kept for the logs; raise the limit (ulimit -n)");
+            warn!(
+                "closing the connection from {address}: the last file descriptors are kept for the \
+                 logs; raise the limit (ulimit -n)"
+            );
             if !ottla_log::storage::fs::close_idle_files() {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
@@ -208,15 +232,29 @@ async fn accept_next(listener: &TcpListener, name: &str, admissions: &Connection
 }
 
 /// Admits a new connection after any rate-limit delay, or returns why it is rejected.
-async fn admit(admissions: &Arc<ConnectionLimiter>, name: &Arc<str>, ip: IpAddr) -> Result<ConnectionSlot, Admission> {
-    let pause_ms = admissions.connections().arrived(name, admissions.quotas.now_ms());
+async fn admit(
+    admissions: &Arc<ConnectionLimiter>,
+    name: &Arc<str>,
+    ip: IpAddr,
+) -> Result<ConnectionSlot, Admission> {
+    let pause_ms = admissions
+        .connections()
+        .arrived(name, admissions.quotas.now_ms());
     if pause_ms > 0 {
         tokio::time::sleep(Duration::from_millis(u64::from(pause_ms))).await;
     }
     loop {
-        let admission = admissions.connections().admit(name, ip, admissions.quotas.now_ms());
+        let admission = admissions
+            .connections()
+            .admit(name, ip, admissions.quotas.now_ms());
         match admission {
-            Admission::Admitted => return Ok(ConnectionSlot { admissions: Arc::clone(admissions), listener: Arc::clone(name), ip }),
+            Admission::Admitted => {
+                return Ok(ConnectionSlot {
+                    admissions: Arc::clone(admissions),
+                    listener: Arc::clone(name),
+                    ip,
+                });
+            }
             // Another listener took the last connection slot.
             Admission::Full => admissions.room(name).await,
             refusal => return Err(refusal),

@@ -20,7 +20,8 @@ use ottla_wire::protocol::codec::{Chunk, Reader, Request};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::frame::{self, Frame};
 use ottla_wire::protocol::messages::{
-    RequestHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    RequestHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -48,10 +49,18 @@ pub(super) enum AuthFailure {
 
 impl AuthFailure {
     pub(super) fn refused(reason: impl Display) -> AuthFailure {
-        AuthFailure::Refused { reason: reason.to_string(), response: None }
+        AuthFailure::Refused {
+            reason: reason.to_string(),
+            response: None,
+        }
     }
 
-    pub(super) fn count(&self, gate: &ListenerSecurity, outcome: AuthOutcome, mechanism: &'static str) {
+    pub(super) fn count(
+        &self,
+        gate: &ListenerSecurity,
+        outcome: AuthOutcome,
+        mechanism: &'static str,
+    ) {
         if matches!(self, AuthFailure::Refused { .. }) {
             gate.count(outcome, mechanism);
         }
@@ -76,11 +85,19 @@ impl Session {
         peer: &Peer,
         request: Bytes,
     ) -> Result<Option<Bytes>, AuthFailure> {
-        let Some(ends_at) = self.ends_at else { return Ok(Some(request)) };
+        let Some(ends_at) = self.ends_at else {
+            return Ok(Some(request));
+        };
         let now = Instant::now();
-        if api_key(&request) == Some(Api::SaslHandshake) && self.renewed_at.is_none_or(|last| now - last >= RENEWAL_INTERVAL) {
+        if api_key(&request) == Some(Api::SaslHandshake)
+            && self
+                .renewed_at
+                .is_none_or(|last| now - last >= RENEWAL_INTERVAL)
+        {
             self.renewed_at = Some(now);
-            self.ends_at = Box::pin(Login::new(role, &self.gate, socket, peer).renew(self.mechanism, request)).await?;
+            self.ends_at =
+                Box::pin(Login::new(role, &self.gate, socket, peer).renew(self.mechanism, request))
+                    .await?;
             return Ok(None);
         }
         if now > ends_at {
@@ -110,16 +127,33 @@ pub(super) struct Login<'a> {
 type AuthenticatedLogin = (sasl::Login, Option<Instant>);
 
 impl<'a> Login<'a> {
-    pub(super) fn new(role: &'a Role, gate: &'a Arc<ListenerSecurity>, socket: &'a mut Socket, peer: &'a Peer) -> Login<'a> {
-        Login { role, gate, socket, peer, mechanism: "", renews: None }
+    pub(super) fn new(
+        role: &'a Role,
+        gate: &'a Arc<ListenerSecurity>,
+        socket: &'a mut Socket,
+        peer: &'a Peer,
+    ) -> Login<'a> {
+        Login {
+            role,
+            gate,
+            socket,
+            peer,
+            mechanism: "",
+            renews: None,
+        }
     }
 
     /// Runs a connection's initial authentication. `deadline` applies only to the first request.
     /// Later ones get `connections.max.idle.ms`, because a consumer may send only one per poll.
-    pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), AuthFailure> {
+    pub(super) async fn first(
+        mut self,
+        deadline: Option<Instant>,
+    ) -> Result<(sasl::Login, Option<Session>), AuthFailure> {
         let gate = self.gate;
         let request = match deadline {
-            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(AuthFailure::Disconnected)),
+            Some(deadline) => timeout_at(deadline, self.read())
+                .await
+                .unwrap_or(Err(AuthFailure::Disconnected)),
             None => self.read().await,
         };
         let login = async {
@@ -127,14 +161,35 @@ impl<'a> Login<'a> {
             self.run(handshake).await
         };
         let result = login.await;
-        let (login, ends_at) = self.record_outcome(result, AuthOutcome::Authenticated, AuthOutcome::Refused).await?;
-        Ok((login, ends_at.map(|_| Session { gate: Arc::clone(gate), mechanism: self.mechanism, ends_at, renewed_at: None })))
+        let (login, ends_at) = self
+            .record_outcome(result, AuthOutcome::Authenticated, AuthOutcome::Refused)
+            .await?;
+        Ok((
+            login,
+            ends_at.map(|_| Session {
+                gate: Arc::clone(gate),
+                mechanism: self.mechanism,
+                ends_at,
+                renewed_at: None,
+            }),
+        ))
     }
 
-    async fn renew(mut self, mechanism: &'static str, handshake: Bytes) -> Result<Option<Instant>, AuthFailure> {
+    async fn renew(
+        mut self,
+        mechanism: &'static str,
+        handshake: Bytes,
+    ) -> Result<Option<Instant>, AuthFailure> {
         self.renews = Some(mechanism);
         let result = self.run(handshake).await;
-        Ok(self.record_outcome(result, AuthOutcome::Reauthenticated, AuthOutcome::RefusedAgain).await?.1)
+        Ok(self
+            .record_outcome(
+                result,
+                AuthOutcome::Reauthenticated,
+                AuthOutcome::RefusedAgain,
+            )
+            .await?
+            .1)
     }
 
     /// Records the result in the metrics, and delays a failure to slow down password guessing.
@@ -164,7 +219,11 @@ impl<'a> Login<'a> {
             if api_key(&request) != Some(Api::ApiVersions) {
                 break;
             }
-            if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request).await.map_err(AuthFailure::refused)?.reply {
+            if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request)
+                .await
+                .map_err(AuthFailure::refused)?
+                .reply
+            {
                 self.write(response).await?;
             }
             request = self.read().await?;
@@ -178,10 +237,13 @@ impl<'a> Login<'a> {
         let is_bare = header.request_api_version == 0;
         let node = self.role.node();
         loop {
-            let (framing, message) = match (self.read_message(is_bare).await, exchange.pending_refusal()) {
-                (Err(_), Some(refusal)) => return Err(self.refuse(&SaslFraming::Bare, refusal.clone())),
-                (read, _) => read?,
-            };
+            let (framing, message) =
+                match (self.read_message(is_bare).await, exchange.pending_refusal()) {
+                    (Err(_), Some(refusal)) => {
+                        return Err(self.refuse(&SaslFraming::Bare, refusal.clone()));
+                    }
+                    (read, _) => read?,
+                };
             if self.mechanism == "PLAIN" {
                 // Checking a password against a SCRAM credential costs more than a TLS handshake.
                 self.gate.yield_before_handshake().await;
@@ -192,12 +254,17 @@ impl<'a> Login<'a> {
                 Step::Challenge(challenge) => self.write(framing.reply(challenge, 0)?).await?,
                 Step::Refused(refusal) => return Err(self.refuse(&framing, refusal)),
                 Step::Done { reply, login } => {
-                    let lifetime_ms =
-                        self.gate.session_lifetime_ms(self.mechanism, login.expires_at_ms.map(|at| at.saturating_sub(now_ms)));
-                    let ends_at = lifetime_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms.unsigned_abs())));
+                    let lifetime_ms = self.gate.session_lifetime_ms(
+                        self.mechanism,
+                        login.expires_at_ms.map(|at| at.saturating_sub(now_ms)),
+                    );
+                    let ends_at = lifetime_ms.and_then(|ms| {
+                        Instant::now().checked_add(Duration::from_millis(ms.unsigned_abs()))
+                    });
                     // The client sends the last GSSAPI token, and expects no reply.
                     if !(is_bare && self.mechanism == "GSSAPI") {
-                        self.write(framing.reply(reply, lifetime_ms.unwrap_or(0))?).await?;
+                        self.write(framing.reply(reply, lifetime_ms.unwrap_or(0))?)
+                            .await?;
                     }
                     return Ok((login, ends_at));
                 }
@@ -206,23 +273,44 @@ impl<'a> Login<'a> {
     }
 
     /// Handles SaslHandshake, and starts the exchange for the requested mechanism.
-    async fn choose_mechanism(&mut self, header: &RequestHeader, wanted: &str) -> Result<ServerExchange, AuthFailure> {
+    async fn choose_mechanism(
+        &mut self,
+        header: &RequestHeader,
+        wanted: &str,
+    ) -> Result<ServerExchange, AuthFailure> {
         let offered = self.gate.mechanisms();
         let response = |code: ErrorCode| {
             let mechanisms = offered.iter().map(ToString::to_string).collect();
-            encode::<SaslHandshakeRequest>(header, &SaslHandshakeResponse { error_code: code.code(), mechanisms, ..Default::default() })
+            encode::<SaslHandshakeRequest>(
+                header,
+                &SaslHandshakeResponse {
+                    error_code: code.code(),
+                    mechanisms,
+                    ..Default::default()
+                },
+            )
         };
-        let chosen = offered.iter().find(|name| **name == wanted).and_then(|name| Some((name, self.gate.sasl.as_ref()?.begin(name)?)));
+        let chosen = offered
+            .iter()
+            .find(|name| **name == wanted)
+            .and_then(|name| Some((name, self.gate.sasl.as_ref()?.begin(name)?)));
         let Some((mechanism, exchange)) = chosen else {
             let wanted: String = wanted.chars().take(MAX_MECHANISM_NAME_CHARS).collect();
-            let reason = format!("the client wants the mechanism {wanted:?}, but the listener offers {}", offered.join(", "));
-            return Err(AuthFailure::Refused { reason, response: response(ErrorCode::UnsupportedSaslMechanism).ok() });
+            let reason = format!(
+                "the client wants the mechanism {wanted:?}, but the listener offers {}",
+                offered.join(", ")
+            );
+            return Err(AuthFailure::Refused {
+                reason,
+                response: response(ErrorCode::UnsupportedSaslMechanism).ok(),
+            });
         };
         self.mechanism = mechanism;
         self.write(response(ErrorCode::None)?).await?;
         match self.renews {
             Some(old) if old != wanted => Err(AuthFailure::refused(format!(
-                "the client tried to change the SASL mechanism from {old} to {wanted} during re-authentication"
+                "the client tried to change the SASL mechanism from {old} to {wanted} during \
+                 re-authentication"
             ))),
             _ => Ok(exchange),
         }
@@ -231,15 +319,23 @@ impl<'a> Login<'a> {
     /// Rejects a re-authentication that changes the identity. A delegation token of the same user
     /// counts as a different identity, because it cannot create tokens.
     fn require_same_identity(&self, step: Step) -> Step {
-        let Step::Done { login, .. } = &step else { return step };
+        let Step::Done { login, .. } = &step else {
+            return step;
+        };
         let (old, new) = (&*self.peer.principal, &login.principal);
-        if self.renews.is_none() || (old, self.peer.token_authenticated) == (new, login.token_authenticated) {
+        if self.renews.is_none()
+            || (old, self.peer.token_authenticated) == (new, login.token_authenticated)
+        {
             return step;
         }
-        let [from, to] = [old, new].map(|principal| format!("{}.{}", principal.principal_type, principal.name));
+        let [from, to] =
+            [old, new].map(|principal| format!("{}.{}", principal.principal_type, principal.name));
         Step::Refused(Refusal {
             told: format!("Cannot change principals during re-authentication from {from}: {to}"),
-            reason: format!("{:?} tried to re-authenticate the session of {:?}", new.name, old.name),
+            reason: format!(
+                "{:?} tried to re-authenticate the session of {:?}",
+                new.name, old.name
+            ),
         })
     }
 
@@ -247,8 +343,15 @@ impl<'a> Login<'a> {
         if self.renews.is_some() {
             told = told.replace("during authentication", "during re-authentication");
         }
-        let response = if told.is_empty() { None } else { framing.refusal(told) };
-        AuthFailure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response }
+        let response = if told.is_empty() {
+            None
+        } else {
+            framing.refusal(told)
+        };
+        AuthFailure::Refused {
+            reason: format!("the login by {} failed: {reason}", self.mechanism),
+            response,
+        }
     }
 
     /// Reads the client's next SASL token.
@@ -265,10 +368,16 @@ impl<'a> Login<'a> {
     fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), AuthFailure> {
         let key = api_key(&frame);
         if key != Some(R::API) {
-            let (name, protocol) = (key.map_or("an unknown request", Api::name), self.gate.protocol);
-            return Err(AuthFailure::refused(format!("{name} came before the login (is security.protocol={protocol} set in the client?)")));
+            let (name, protocol) = (
+                key.map_or("an unknown request", Api::name),
+                self.gate.protocol,
+            );
+            return Err(AuthFailure::refused(format!(
+                "{name} came before the login (is security.protocol={protocol} set in the client?)"
+            )));
         }
-        let malformed = |error| AuthFailure::refused(format!("malformed {} request: {error}", R::API.name()));
+        let malformed =
+            |error| AuthFailure::refused(format!("malformed {} request: {error}", R::API.name()));
         let mut reader = Reader::new(frame);
         let header = frame::decode_request_header(&mut reader).map_err(malformed)?;
         let request = R::decode(&mut reader, header.request_api_version).map_err(malformed)?;
@@ -276,18 +385,25 @@ impl<'a> Login<'a> {
     }
 
     async fn read(&mut self) -> Result<Bytes, AuthFailure> {
-        match self.socket.read_login_frame(self.gate.max_login_bytes).await {
+        match self
+            .socket
+            .read_login_frame(self.gate.max_login_bytes)
+            .await
+        {
             Ok(Some(frame)) => Ok(frame),
             Ok(None) | Err(ReadError::Io(_) | ReadError::Idle(_)) => Err(AuthFailure::Disconnected),
-            Err(ReadError::TooLarge { size, limit }) => {
-                Err(AuthFailure::refused(format!("a request of {size} bytes is larger than sasl.server.max.receive.size={limit}")))
-            }
+            Err(ReadError::TooLarge { size, limit }) => Err(AuthFailure::refused(format!(
+                "a request of {size} bytes is larger than sasl.server.max.receive.size={limit}"
+            ))),
             Err(error) => Err(AuthFailure::refused(error)),
         }
     }
 
     async fn write(&mut self, response: Frame) -> Result<(), AuthFailure> {
-        self.socket.write_frame(response).await.map_err(|_| AuthFailure::Disconnected)
+        self.socket
+            .write_frame(response)
+            .await
+            .map_err(|_| AuthFailure::Disconnected)
     }
 }
 
@@ -304,10 +420,18 @@ impl SaslFraming {
         match self {
             SaslFraming::Bare => {
                 let length = i32::try_from(reply.len()).map_err(AuthFailure::refused)?;
-                Ok(Frame { chunks: vec![Chunk::Bytes([&length.to_be_bytes()[..], &reply].concat().into())] })
+                Ok(Frame {
+                    chunks: vec![Chunk::Bytes(
+                        [&length.to_be_bytes()[..], &reply].concat().into(),
+                    )],
+                })
             }
             SaslFraming::Request(header) => {
-                let response = SaslAuthenticateResponse { auth_bytes: reply.into(), session_lifetime_ms, ..Default::default() };
+                let response = SaslAuthenticateResponse {
+                    auth_bytes: reply.into(),
+                    session_lifetime_ms,
+                    ..Default::default()
+                };
                 encode::<SaslAuthenticateRequest>(header, &response)
             }
         }
@@ -315,13 +439,31 @@ impl SaslFraming {
 
     /// Returns the error response, or `None` for raw tokens, which cannot carry an error.
     fn refusal(&self, text: String) -> Option<Frame> {
-        let SaslFraming::Request(header) = self else { return None };
+        let SaslFraming::Request(header) = self else {
+            return None;
+        };
         let error_code = ErrorCode::SaslAuthenticationFailed.code();
-        encode::<SaslAuthenticateRequest>(header, &SaslAuthenticateResponse { error_code, error_message: Some(text), ..Default::default() })
-            .ok()
+        encode::<SaslAuthenticateRequest>(
+            header,
+            &SaslAuthenticateResponse {
+                error_code,
+                error_message: Some(text),
+                ..Default::default()
+            },
+        )
+        .ok()
     }
 }
 
-fn encode<R: Request>(header: &RequestHeader, response: &R::Response) -> Result<Frame, AuthFailure> {
-    frame::encode_response(header.correlation_id, R::KEY, response, header.request_api_version).map_err(AuthFailure::refused)
+fn encode<R: Request>(
+    header: &RequestHeader,
+    response: &R::Response,
+) -> Result<Frame, AuthFailure> {
+    frame::encode_response(
+        header.correlation_id,
+        R::KEY,
+        response,
+        header.request_api_version,
+    )
+    .map_err(AuthFailure::refused)
 }

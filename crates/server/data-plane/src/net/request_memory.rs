@@ -42,27 +42,41 @@ impl AsRef<[u8]> for ReservedFrame {
 impl RequestMemory {
     /// Returns `None` if the config sets no limit.
     pub fn from_config(config: &BrokerConfig) -> Option<RequestMemory> {
-        let limit = usize::try_from(config.long("queued.max.request.bytes")).ok().filter(|&bytes| bytes > 0)?;
+        let limit = usize::try_from(config.long("queued.max.request.bytes"))
+            .ok()
+            .filter(|&bytes| bytes > 0)?;
         Some(RequestMemory::new(limit))
     }
 
     fn new(limit_bytes: usize) -> RequestMemory {
         let pieces = u32::try_from(limit_bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX);
-        RequestMemory { free: Arc::new(Semaphore::new(pieces as usize)), pieces }
+        RequestMemory {
+            free: Arc::new(Semaphore::new(pieces as usize)),
+            pieces,
+        }
     }
 
     /// Waits to reserve `bytes`. A request above the limit reserves the whole pool.
     pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        let pieces = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).min(self.pieces);
+        let pieces = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
+            .unwrap_or(u32::MAX)
+            .min(self.pieces);
         // Acquiring cannot fail, because the semaphore is never closed.
-        Arc::clone(&self.free).acquire_many_owned(pieces).await.ok().map(|permit| Reservation { _permit: permit })
+        Arc::clone(&self.free)
+            .acquire_many_owned(pieces)
+            .await
+            .ok()
+            .map(|permit| Reservation { _permit: permit })
     }
 }
 
 impl Reservation {
     /// Attaches the reservation to `frame`, so that it is released when the last slice is dropped.
     pub(crate) fn with(self, frame: Bytes) -> Bytes {
-        Bytes::from_owner(ReservedFrame { frame, _reserved: self })
+        Bytes::from_owner(ReservedFrame {
+            frame,
+            _reserved: self,
+        })
     }
 }
 
@@ -77,7 +91,10 @@ mod tests {
     #[tokio::test]
     async fn memory_is_taken_until_the_last_part_of_a_request_is_dropped() {
         let memory = RequestMemory::new(10 * BYTES_PER_PERMIT);
-        let reserved = memory.reserve(3 * BYTES_PER_PERMIT + 1).await.expect("memory");
+        let reserved = memory
+            .reserve(3 * BYTES_PER_PERMIT + 1)
+            .await
+            .expect("memory");
         let frame = reserved.with(Bytes::from(vec![7; 3 * BYTES_PER_PERMIT + 1]));
         assert_eq!(free_bytes(&memory), 6 * BYTES_PER_PERMIT);
         let records = frame.slice(100..200);

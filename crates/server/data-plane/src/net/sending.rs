@@ -35,7 +35,11 @@ const MAX_IO_SLICES: usize = 64;
 const TLS_BUFFER_OFFSET_BYTES: usize = 128;
 
 /// Sends `frame` in full TLS records, however small its chunks are.
-pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: Duration) -> io::Result<()> {
+pub(super) async fn send_encrypted(
+    stream: &mut TlsStream,
+    frame: Frame,
+    idle: Duration,
+) -> io::Result<()> {
     let mut left = frame.len();
     let mut allocation = vec![0; TLS_BUFFER_OFFSET_BYTES + left.min(BULK_BYTES)];
     let buffer = &mut allocation[TLS_BUFFER_OFFSET_BYTES..];
@@ -47,7 +51,9 @@ pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: D
             let room = &mut buffer[filled..filled + len];
             match chunk {
                 Chunk::Bytes(bytes) => room.copy_from_slice(&bytes[copied..copied + len]),
-                Chunk::File(slice) => read_into(room, slice, slice.position + copied as u64).await?,
+                Chunk::File(slice) => {
+                    read_into(room, slice, slice.position + copied as u64).await?
+                }
             }
             (copied, filled, left) = (copied + len, filled + len, left - len);
             if filled == buffer.len() || left == 0 {
@@ -80,7 +86,10 @@ impl PlainSender<'_> {
         while at < chunks.len() {
             match &mut chunks[at] {
                 Chunk::Bytes(_) => {
-                    let end = chunks[at..].iter().position(|chunk| matches!(chunk, Chunk::File(_))).map_or(chunks.len(), |n| at + n);
+                    let end = chunks[at..]
+                        .iter()
+                        .position(|chunk| matches!(chunk, Chunk::File(_)))
+                        .map_or(chunks.len(), |n| at + n);
                     let more = end < chunks.len();
                     self.write_bytes(&mut chunks[at..end], more).await?;
                     at = end;
@@ -99,7 +108,9 @@ impl PlainSender<'_> {
     async fn write_bytes(&self, chunks: &mut [Chunk], more: bool) -> io::Result<()> {
         let mut first = 0;
         loop {
-            while first < chunks.len() && matches!(&chunks[first], Chunk::Bytes(bytes) if bytes.is_empty()) {
+            while first < chunks.len()
+                && matches!(&chunks[first], Chunk::Bytes(bytes) if bytes.is_empty())
+            {
                 first += 1;
             }
             if first == chunks.len() {
@@ -115,7 +126,11 @@ impl PlainSender<'_> {
                             Chunk::File(_) => None,
                         })
                         .collect();
-                    send(stream, &slices, more || chunks.len() - first > MAX_IO_SLICES)
+                    send(
+                        stream,
+                        &slices,
+                        more || chunks.len() - first > MAX_IO_SLICES,
+                    )
                 })
                 .await?;
             for chunk in &mut chunks[first..] {
@@ -139,17 +154,23 @@ impl PlainSender<'_> {
             let send = |stream: &TcpStream| {
                 let _call = Call::begin_read(&slice.file);
                 match reloaded_to.saturating_sub(position) {
-                    0 if read_cached(&slice.file, &mut [0], position) == Err(Errno::AGAIN) => Err(io::ErrorKind::ResourceBusy.into()),
+                    0 if read_cached(&slice.file, &mut [0], position) == Err(Errno::AGAIN) => {
+                        Err(io::ErrorKind::ResourceBusy.into())
+                    }
                     0 => send_file(stream, slice, position, left),
                     reloaded => send_file(stream, slice, position, reloaded as usize),
                 }
             };
             let written = match self.write_when_ready(send).await {
-                Err(error) if error.kind() == io::ErrorKind::ResourceBusy && position >= reloaded_to => {
+                Err(error)
+                    if error.kind() == io::ErrorKind::ResourceBusy && position >= reloaded_to =>
+                {
                     reloaded_to = Box::pin(reload(slice, position)).await;
                     continue;
                 }
-                Err(error) if error.kind() == io::ErrorKind::Unsupported => return self.copy_file(slice, position, left).await,
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                    return self.copy_file(slice, position, left).await;
+                }
                 result => result?,
             };
             if written == 0 {
@@ -162,19 +183,34 @@ impl PlainSender<'_> {
     }
 
     /// Copies a file region to the socket in chunks, on systems without `sendfile`.
-    async fn copy_file(&self, slice: &FileSlice, mut position: u64, mut left: usize) -> io::Result<()> {
+    async fn copy_file(
+        &self,
+        slice: &FileSlice,
+        mut position: u64,
+        mut left: usize,
+    ) -> io::Result<()> {
         while left > 0 {
             let piece = left.min(BULK_BYTES);
-            self.write_bytes(&mut [Chunk::Bytes(read_region(slice, position, piece).await?)], left > piece).await?;
+            self.write_bytes(
+                &mut [Chunk::Bytes(read_region(slice, position, piece).await?)],
+                left > piece,
+            )
+            .await?;
             position += piece as u64;
             left -= piece;
         }
         Ok(())
     }
 
-    async fn write_when_ready(&self, mut write: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
+    async fn write_when_ready(
+        &self,
+        mut write: impl FnMut(&TcpStream) -> io::Result<usize>,
+    ) -> io::Result<usize> {
         loop {
-            match self.stream.try_io(Interest::WRITABLE, || write(self.stream)) {
+            match self
+                .stream
+                .try_io(Interest::WRITABLE, || write(self.stream))
+            {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 result => return result,
@@ -208,10 +244,13 @@ async fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Re
         Err(_) => {}
     }
     let _call = Call::begin_read(&slice.file);
-    slice.file.read_exact_at(bytes, position).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => short_segment_error(),
-        _ => handle_read_error(error),
-    })
+    slice
+        .file
+        .read_exact_at(bytes, position)
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => short_segment_error(),
+            _ => handle_read_error(error),
+        })
 }
 
 /// Propagates a read error. An I/O error makes the next fetch verify its data, to find bad blocks.
@@ -226,14 +265,26 @@ fn handle_read_error(error: io::Error) -> io::Error {
 /// so the connection must be closed. The reader's next fetch is verified, which finds the damage.
 fn short_segment_error() -> io::Error {
     ottla_log::internal::damage::start_verifying_recent_writes();
-    io::Error::new(io::ErrorKind::UnexpectedEof, "log segment file ended before the region being sent")
+    io::Error::new(
+        io::ErrorKind::UnexpectedEof,
+        "log segment file ended before the region being sent",
+    )
 }
 
 #[cfg(target_os = "linux")]
 fn send(stream: &TcpStream, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
     use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-    let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
-    Ok(sendmsg(stream, slices, &mut SendAncillaryBuffer::default(), flags)?)
+    let flags = if more {
+        SendFlags::NOSIGNAL | SendFlags::MORE
+    } else {
+        SendFlags::NOSIGNAL
+    };
+    Ok(sendmsg(
+        stream,
+        slices,
+        &mut SendAncillaryBuffer::default(),
+        flags,
+    )?)
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -242,15 +293,27 @@ fn send(stream: &TcpStream, slices: &[IoSlice<'_>], _more: bool) -> io::Result<u
 }
 
 #[cfg(target_os = "linux")]
-fn send_file(stream: &TcpStream, slice: &FileSlice, mut position: u64, len: usize) -> io::Result<usize> {
+fn send_file(
+    stream: &TcpStream,
+    slice: &FileSlice,
+    mut position: u64,
+    len: usize,
+) -> io::Result<usize> {
     match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
+        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
+            Err(io::ErrorKind::Unsupported.into())
+        }
         result => result.map_err(|errno| handle_read_error(errno.into())),
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn send_file(_stream: &TcpStream, _slice: &FileSlice, _position: u64, _len: usize) -> io::Result<usize> {
+fn send_file(
+    _stream: &TcpStream,
+    _slice: &FileSlice,
+    _position: u64,
+    _len: usize,
+) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -265,7 +328,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_region_arrives_whole_without_sendfile() {
-        send_evicted_region(async |sender, slice| sender.copy_file(slice, slice.position, slice.len).await).await;
+        send_evicted_region(async |sender, slice| {
+            sender.copy_file(slice, slice.position, slice.len).await
+        })
+        .await;
     }
 
     #[tokio::test]
@@ -273,20 +339,40 @@ mod tests {
         send_evicted_region(async |sender, slice| sender.write_file(slice).await).await;
     }
 
-    async fn send_evicted_region(send: impl AsyncFn(&PlainSender<'_>, &FileSlice) -> io::Result<()>) {
-        let content: Vec<u8> = (0..3 * RELOAD_BYTES + 100).map(|at| (at % 251) as u8).collect();
+    async fn send_evicted_region(
+        send: impl AsyncFn(&PlainSender<'_>, &FileSlice) -> io::Result<()>,
+    ) {
+        let content: Vec<u8> = (0..3 * RELOAD_BYTES + 100)
+            .map(|at| (at % 251) as u8)
+            .collect();
         let mut file = tempfile::tempfile().expect("a file");
         file.write_all(&content).expect("written");
         file.sync_data().expect("synced");
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("evicted");
-        let slice = FileSlice { file: file.into(), position: 7, len: content.len() - 20 };
+        let slice = FileSlice {
+            file: file.into(),
+            position: 7,
+            len: content.len() - 20,
+        };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let mut client = TcpStream::connect(listener.local_addr().expect("its address")).await.expect("connected");
+        let mut client = TcpStream::connect(listener.local_addr().expect("its address"))
+            .await
+            .expect("connected");
         let (stream, _) = listener.accept().await.expect("accepted");
-        let (sender, mut received) = (PlainSender { stream: &stream, idle: Duration::from_secs(60) }, vec![0; slice.len]);
-        let both = async { tokio::try_join!(send(&sender, &slice), client.read_exact(&mut received)) };
-        timeout(sender.idle, both).await.expect("it ends").expect("sent");
+        let (sender, mut received) = (
+            PlainSender {
+                stream: &stream,
+                idle: Duration::from_secs(60),
+            },
+            vec![0; slice.len],
+        );
+        let both =
+            async { tokio::try_join!(send(&sender, &slice), client.read_exact(&mut received)) };
+        timeout(sender.idle, both)
+            .await
+            .expect("it ends")
+            .expect("sent");
         assert!(received == content[7..][..slice.len]);
     }
 }

@@ -69,8 +69,11 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) fn new(stream: Transport, node: &Node) -> Socket {
         let config = node.config();
-        let (max_request_bytes, idle, memory) =
-            (config.socket_request_max_bytes, connections_max_idle(&config), node.request_memory.clone());
+        let (max_request_bytes, idle, memory) = (
+            config.socket_request_max_bytes,
+            connections_max_idle(&config),
+            node.request_memory.clone(),
+        );
         Socket {
             stream,
             buffer: BytesMut::new(),
@@ -88,7 +91,10 @@ impl Socket {
     }
 
     /// Reads a frame from an unauthenticated client, without using the request memory pool.
-    pub(crate) fn read_login_frame(&mut self, limit: i32) -> impl Future<Output = Result<Option<Bytes>, ReadError>> {
+    pub(crate) fn read_login_frame(
+        &mut self,
+        limit: i32,
+    ) -> impl Future<Output = Result<Option<Bytes>, ReadError>> {
         self.read_up_to(limit, false)
     }
 
@@ -98,19 +104,35 @@ impl Socket {
         while self.buffer.len() < 6 {
             self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
         }
-        if self.buffer[4..6] == api_key.code().to_be_bytes() { self.read_frame().await.ok()? } else { None }
+        if self.buffer[4..6] == api_key.code().to_be_bytes() {
+            self.read_frame().await.ok()?
+        } else {
+            None
+        }
     }
 
-    async fn read_up_to(&mut self, limit: i32, reserves_memory: bool) -> Result<Option<Bytes>, ReadError> {
+    async fn read_up_to(
+        &mut self,
+        limit: i32,
+        reserves_memory: bool,
+    ) -> Result<Option<Bytes>, ReadError> {
         while self.buffer.len() < 4 {
             if self.read_first().await? == 0 {
                 return match self.buffer.len() {
                     0 => Ok(None),
-                    arrived => Err(ReadError::Torn { arrived, expected: 4 }),
+                    arrived => Err(ReadError::Torn {
+                        arrived,
+                        expected: 4,
+                    }),
                 };
             }
         }
-        let prefix = [self.buffer[0], self.buffer[1], self.buffer[2], self.buffer[3]];
+        let prefix = [
+            self.buffer[0],
+            self.buffer[1],
+            self.buffer[2],
+            self.buffer[3],
+        ];
         let size = i32::from_be_bytes(prefix);
         if size < 0 || size > limit {
             return Err(match detect_other_protocol(prefix) {
@@ -128,25 +150,45 @@ impl Socket {
             // Overallocating is cheap: memory that is never written is not resident.
             let ahead = self.buffer.len().max(READ_AHEAD_BYTES);
             if self.read_more(missing.min(ahead)).await? == 0 {
-                return Err(ReadError::Torn { arrived: self.buffer.len(), expected: end });
+                return Err(ReadError::Torn {
+                    arrived: self.buffer.len(),
+                    expected: end,
+                });
             }
         }
         // If nothing follows, take the whole buffer, so that an idle connection holds none.
-        let mut frame = if self.buffer.len() == end { std::mem::take(&mut self.buffer) } else { self.buffer.split_to(end) };
+        let mut frame = if self.buffer.len() == end {
+            std::mem::take(&mut self.buffer)
+        } else {
+            self.buffer.split_to(end)
+        };
         frame.advance(4);
         let frame = frame.freeze();
         Ok(Some(match reserved {
             // Produce records borrow from the frame, so it keeps the reservation. Other requests
             // are copied when decoded and release the reservation, as in Kafka.
-            Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => reserved.with(frame),
+            Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => {
+                reserved.with(frame)
+            }
             _ => frame,
         }))
     }
 
     /// Reads into the thread-local buffer, then copies the bytes to the connection's buffer.
     async fn read_first(&mut self) -> Result<usize, ReadError> {
-        let Socket { stream, buffer, idle, alarm, memory, .. } = self;
-        let room = if memory.is_some() { UNRESERVED_BYTES } else { FIRST_READ_BYTES };
+        let Socket {
+            stream,
+            buffer,
+            idle,
+            alarm,
+            memory,
+            ..
+        } = self;
+        let room = if memory.is_some() {
+            UNRESERVED_BYTES
+        } else {
+            FIRST_READ_BYTES
+        };
         let read = std::future::poll_fn(|context| {
             FIRST_READ.with_borrow_mut(|first| {
                 let mut first = ReadBuf::new(&mut first[..room]);
@@ -160,20 +202,37 @@ impl Socket {
 
     async fn read_more(&mut self, room: usize) -> Result<usize, ReadError> {
         self.buffer.reserve(room);
-        with_idle_timeout(&mut self.alarm, self.idle, self.stream.read_buf(&mut self.buffer)).await
+        with_idle_timeout(
+            &mut self.alarm,
+            self.idle,
+            self.stream.read_buf(&mut self.buffer),
+        )
+        .await
     }
 
     /// Writes all of `frame`. Fails if the client accepts no bytes within the idle timeout.
     pub(crate) async fn write_frame(&mut self, frame: Frame) -> io::Result<()> {
         match &mut self.stream {
-            Transport::Plain(stream) => PlainSender { stream, idle: self.idle }.send(frame).await,
+            Transport::Plain(stream) => {
+                PlainSender {
+                    stream,
+                    idle: self.idle,
+                }
+                .send(frame)
+                .await
+            }
             Transport::Tls(stream) => Box::pin(send_encrypted(stream, frame, self.idle)).await,
         }
     }
 
     /// Registers a follower's socket, to be closed if one of several disks stalls.
     #[inline]
-    pub(super) fn register_if_follower(&mut self, node: &Node, is_follower: bool, api_key: Option<Api>) {
+    pub(super) fn register_if_follower(
+        &mut self,
+        node: &Node,
+        is_follower: bool,
+        api_key: Option<Api>,
+    ) {
         match (&self.handle, is_follower) {
             (SocketHandle::Listed { .. }, _) | (SocketHandle::None, false) => {}
             (SocketHandle::Spare(_), false) if api_key == Some(Api::ApiVersions) => {}
@@ -184,7 +243,9 @@ impl Socket {
 
     fn register_follower(&mut self, node: &Node) {
         let handle = match &self.stream {
-            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => SocketHandle::duplicate_socket(stream),
+            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => {
+                SocketHandle::duplicate_socket(stream)
+            }
             _ => std::mem::take(&mut self.handle),
         };
         self.handle = node.follower_connections.list(handle);
@@ -221,9 +282,10 @@ fn detect_other_protocol(prefix: [u8; 4]) -> Option<&'static str> {
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"OPTI" | b"DELE" | b"PATC" | b"CONN" | b"PRI " => {
             Some("this is an HTTP request, but the listener speaks the Kafka protocol")
         }
-        [0x16, 0x03, 0..=4, _] => {
-            Some("this is a TLS handshake, but the listener has no TLS (is security.protocol=SSL or SASL_SSL set in the client?)")
-        }
+        [0x16, 0x03, 0..=4, _] => Some(
+            "this is a TLS handshake, but the listener has no TLS (is security.protocol=SSL or \
+             SASL_SSL set in the client?)",
+        ),
         b"SSH-" => Some("this is an SSH client, but the listener speaks the Kafka protocol"),
         _ => None,
     }

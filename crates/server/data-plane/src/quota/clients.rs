@@ -51,15 +51,27 @@ struct Usage {
 
 impl ClientQuotas {
     pub(super) fn new(windows: SampleWindows) -> ClientQuotas {
-        ClientQuotas { windows, limits: HashMap::new(), levels: 0, usage: HashMap::new(), sweep_at: CLIENTS_BEFORE_SWEEP }
+        ClientQuotas {
+            windows,
+            limits: HashMap::new(),
+            levels: 0,
+            usage: HashMap::new(),
+            sweep_at: CLIENTS_BEFORE_SWEEP,
+        }
     }
 
     /// Loads the quotas named `key`, keeping recorded usage. Returns whether any exist.
     pub(super) fn update(&mut self, image: &ClientQuotasImage, key: &str) -> bool {
         self.limits.clear();
         self.levels = 0;
-        for (entity, values) in image.entities.iter().filter(|(entity, _)| !entity.contains_key(IP)) {
-            let Some(&limit) = values.get(key) else { continue };
+        for (entity, values) in image
+            .entities
+            .iter()
+            .filter(|(entity, _)| !entity.contains_key(IP))
+        {
+            let Some(&limit) = values.get(key) else {
+                continue;
+            };
             let name = |entity_type: &str| match entity.get(entity_type) {
                 None => EntityName::Absent,
                 Some(None) => EntityName::Any,
@@ -87,13 +99,20 @@ impl ClientQuotas {
             BY_USER => by_user(),
             BY_USER_AND_CLIENT_ID => both(),
             _ => {
-                let (named_user, named_client) = (EntityName::Named(user.to_owned()), EntityName::Named(client_id.to_owned()));
-                let is_set = |user: &EntityName, client: &EntityName| self.limits.contains_key(&(user.clone(), client.clone()));
+                let (named_user, named_client) = (
+                    EntityName::Named(user.to_owned()),
+                    EntityName::Named(client_id.to_owned()),
+                );
+                let is_set = |user: &EntityName, client: &EntityName| {
+                    self.limits.contains_key(&(user.clone(), client.clone()))
+                };
                 if is_set(&named_user, &named_client) || is_set(&named_user, &EntityName::Any) {
                     both()
                 } else if is_set(&named_user, &EntityName::Absent) {
                     by_user()
-                } else if is_set(&EntityName::Any, &named_client) || is_set(&EntityName::Any, &EntityName::Any) {
+                } else if is_set(&EntityName::Any, &named_client)
+                    || is_set(&EntityName::Any, &EntityName::Any)
+                {
                     both()
                 } else if is_set(&EntityName::Any, &EntityName::Absent) {
                     by_user()
@@ -112,8 +131,10 @@ impl ClientQuotas {
                 .or_else(|| find(named(user), EntityName::Any))
                 .or_else(|| find(EntityName::Any, named(client_id)))
                 .or_else(|| find(EntityName::Any, EntityName::Any)),
-            (false, true) => find(named(user), EntityName::Absent).or_else(|| find(EntityName::Any, EntityName::Absent)),
-            (true, false) => find(EntityName::Absent, named(client_id)).or_else(|| find(EntityName::Absent, EntityName::Any)),
+            (false, true) => find(named(user), EntityName::Absent)
+                .or_else(|| find(EntityName::Any, EntityName::Absent)),
+            (true, false) => find(EntityName::Absent, named(client_id))
+                .or_else(|| find(EntityName::Absent, EntityName::Any)),
             (true, true) => None,
         }
     }
@@ -125,7 +146,8 @@ impl ClientQuotas {
         if self.usage.len() >= self.sweep_at && !self.usage.contains_key(&usage_key) {
             // A client that is idle for this long has no samples left, so its entry can be removed.
             let sample_retention_ms = self.windows.sample_retention_ms();
-            self.usage.retain(|_, usage| now_ms - usage.last_ms < sample_retention_ms);
+            self.usage
+                .retain(|_, usage| now_ms - usage.last_ms < sample_retention_ms);
             self.sweep_at = (self.usage.len() * 2).max(CLIENTS_BEFORE_SWEEP);
         }
         let usage = self.usage.entry(usage_key).or_default();
@@ -134,11 +156,25 @@ impl ClientQuotas {
     }
 
     /// Counts usage. Returns the resulting throttle time in milliseconds, at most `at_most_ms`.
-    pub(super) fn record(&mut self, user: &str, client_id: &str, amount: f64, at_most_ms: i64, now_ms: i64) -> u32 {
+    pub(super) fn record(
+        &mut self,
+        user: &str,
+        client_id: &str,
+        amount: f64,
+        at_most_ms: i64,
+        now_ms: i64,
+    ) -> u32 {
         let windows = self.windows;
-        let Some((limit, usage)) = self.usage(user, client_id, now_ms) else { return 0 };
+        let Some((limit, usage)) = self.usage(user, client_id, now_ms) else {
+            return 0;
+        };
         usage.rate.record(windows, amount, now_ms);
-        to_u32(usage.rate.throttle_ms(windows, limit, now_ms).min(at_most_ms))
+        to_u32(
+            usage
+                .rate
+                .throttle_ms(windows, limit, now_ms)
+                .min(at_most_ms),
+        )
     }
 
     /// Reverts usage that was recorded at `now_ms`.
@@ -157,9 +193,18 @@ impl ClientQuotas {
 
     /// Takes tokens from the client's token bucket, unless the quota is strict and already
     /// exceeded. Returns whether they were taken, and the throttle time in milliseconds.
-    pub(super) fn take(&mut self, user: &str, client_id: &str, amount: f64, strict: bool, now_ms: i64) -> (bool, u32) {
+    pub(super) fn take(
+        &mut self,
+        user: &str,
+        client_id: &str,
+        amount: f64,
+        strict: bool,
+        now_ms: i64,
+    ) -> (bool, u32) {
         let windows = self.windows;
-        let Some((limit, usage)) = self.usage(user, client_id, now_ms) else { return (true, 0) };
+        let Some((limit, usage)) = self.usage(user, client_id, now_ms) else {
+            return (true, 0);
+        };
         if strict {
             let throttle_ms = usage.tokens.throttle_ms(windows, limit, now_ms);
             if throttle_ms > 0 {
@@ -169,7 +214,10 @@ impl ClientQuotas {
             return (true, 0);
         }
         usage.tokens.take(windows, limit, amount, now_ms);
-        (true, to_u32(usage.tokens.throttle_ms(windows, limit, now_ms)))
+        (
+            true,
+            to_u32(usage.tokens.throttle_ms(windows, limit, now_ms)),
+        )
     }
 }
 
@@ -179,7 +227,10 @@ fn to_u32(ms: i64) -> u32 {
 }
 
 /// Returns the default and per-IP connection rate quotas, in connections per second.
-pub(super) fn connection_rates(image: &ClientQuotasImage, key: &str) -> (Option<f64>, BTreeMap<String, f64>) {
+pub(super) fn connection_rates(
+    image: &ClientQuotasImage,
+    key: &str,
+) -> (Option<f64>, BTreeMap<String, f64>) {
     let (mut default, mut named) = (None, BTreeMap::new());
     for (entity, values) in &image.entities {
         if let (Some(name), Some(&rate)) = (entity.get(IP), values.get(key)) {
@@ -198,7 +249,10 @@ mod tests {
 
     use super::*;
 
-    const WINDOWS: SampleWindows = SampleWindows { count: 11, size_ms: 1000 };
+    const WINDOWS: SampleWindows = SampleWindows {
+        count: 11,
+        size_ms: 1000,
+    };
     const KEY: &str = "producer_byte_rate";
 
     type EntityParts<'a> = &'a [(&'a str, Option<&'a str>)];
@@ -206,8 +260,13 @@ mod tests {
     fn quotas(entities: &[(EntityParts<'_>, f64)]) -> ClientQuotas {
         let mut image = ClientQuotasImage::default();
         for (entity, limit) in entities {
-            let entity = entity.iter().map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned))).collect();
-            image.entities.insert(entity, Arc::new(BTreeMap::from([(KEY.to_owned(), *limit)])));
+            let entity = entity
+                .iter()
+                .map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned)))
+                .collect();
+            image
+                .entities
+                .insert(entity, Arc::new(BTreeMap::from([(KEY.to_owned(), *limit)])));
         }
         let mut quotas = ClientQuotas::new(WINDOWS);
         quotas.update(&image, KEY);
@@ -233,16 +292,40 @@ mod tests {
             (&[(CLIENT_ID, Some("1"))], 7.0),
             (&[(CLIENT_ID, None)], 8.0),
         ]);
-        let expected = [("A", "1", 1.0), ("A", "2", 2.0), ("B", "1", 3.0), ("B", "9", 3.0), ("C", "1", 4.0), ("C", "2", 5.0)];
+        let expected = [
+            ("A", "1", 1.0),
+            ("A", "2", 2.0),
+            ("B", "1", 3.0),
+            ("B", "9", 3.0),
+            ("C", "1", 4.0),
+            ("C", "2", 5.0),
+        ];
         for (user, client_id, expected) in expected {
-            assert_eq!(limit(&all, user, client_id), Some(expected), "{user} {client_id}");
+            assert_eq!(
+                limit(&all, user, client_id),
+                Some(expected),
+                "{user} {client_id}"
+            );
         }
         let some = quotas(&[(&[(USER, None)], 6.0), (&[(CLIENT_ID, Some("1"))], 7.0)]);
-        assert_eq!(limit(&some, "C", "1"), Some(6.0), "a user's quota goes before a client id's");
-        let by_client = quotas(&[(&[(CLIENT_ID, Some("1"))], 7.0), (&[(CLIENT_ID, None)], 8.0)]);
-        assert_eq!((limit(&by_client, "C", "1"), limit(&by_client, "C", "2")), (Some(7.0), Some(8.0)));
+        assert_eq!(
+            limit(&some, "C", "1"),
+            Some(6.0),
+            "a user's quota goes before a client id's"
+        );
+        let by_client = quotas(&[
+            (&[(CLIENT_ID, Some("1"))], 7.0),
+            (&[(CLIENT_ID, None)], 8.0),
+        ]);
+        assert_eq!(
+            (limit(&by_client, "C", "1"), limit(&by_client, "C", "2")),
+            (Some(7.0), Some(8.0))
+        );
         let by_user = quotas(&[(&[(USER, Some("B"))], 3.0)]);
-        assert_eq!((limit(&by_user, "B", "x"), limit(&by_user, "C", "x")), (Some(3.0), None));
+        assert_eq!(
+            (limit(&by_user, "B", "x"), limit(&by_user, "C", "x")),
+            (Some(3.0), None)
+        );
     }
 
     #[test]
@@ -260,7 +343,9 @@ mod tests {
         assert_eq!(quotas.record("A", "1", 5000.0, i64::MAX, 0), 0);
         let mut image = ClientQuotasImage::default();
         let entity = BTreeMap::from([(CLIENT_ID.to_owned(), Some("1".to_owned()))]);
-        image.entities.insert(entity, Arc::new(BTreeMap::from([(KEY.to_owned(), 250.0)])));
+        image
+            .entities
+            .insert(entity, Arc::new(BTreeMap::from([(KEY.to_owned(), 250.0)])));
         assert!(quotas.update(&image, KEY));
         assert_eq!(quotas.record("A", "1", 0.0, i64::MAX, 0), 10_000);
         assert!(!quotas.update(&ClientQuotasImage::default(), KEY));

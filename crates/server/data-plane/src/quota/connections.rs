@@ -47,11 +47,23 @@ impl ConnectionLimits {
     pub(crate) fn from_config(config: &BrokerConfig) -> ConnectionLimits {
         let mut listeners: BTreeMap<String, ListenerLimits> = BTreeMap::new();
         for (name, value) in config.originals() {
-            let Some((listener, name)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else { continue };
-            let Ok(value) = value.trim().parse::<i64>() else { continue };
+            let Some((listener, name)) = name
+                .strip_prefix("listener.name.")
+                .and_then(|rest| rest.split_once('.'))
+            else {
+                continue;
+            };
+            let Ok(value) = value.trim().parse::<i64>() else {
+                continue;
+            };
             match name {
-                "max.connections" => listeners.entry(listener.to_owned()).or_default().total = Some(to_count_limit(value)),
-                "max.connection.creation.rate" => listeners.entry(listener.to_owned()).or_default().rate = to_rate_limit(value),
+                "max.connections" => {
+                    listeners.entry(listener.to_owned()).or_default().total =
+                        Some(to_count_limit(value))
+                }
+                "max.connection.creation.rate" => {
+                    listeners.entry(listener.to_owned()).or_default().rate = to_rate_limit(value)
+                }
                 _ => {}
             }
         }
@@ -67,7 +79,10 @@ impl ConnectionLimits {
     }
 
     fn listener(&self, name: &str) -> ListenerLimits {
-        self.listeners.get(&name.to_ascii_lowercase()).copied().unwrap_or_default()
+        self.listeners
+            .get(&name.to_ascii_lowercase())
+            .copied()
+            .unwrap_or_default()
     }
 
     fn is_protected(&self, listener: &str) -> bool {
@@ -75,20 +90,29 @@ impl ConnectionLimits {
     }
 
     fn per_ip(&self, ip: IpAddr) -> usize {
-        self.per_ip_overrides.get(&ip).copied().unwrap_or(self.per_ip)
+        self.per_ip_overrides
+            .get(&ip)
+            .copied()
+            .unwrap_or(self.per_ip)
     }
 }
 
 /// Returns the per-IP limit overrides. A host name in a dynamic config may fail to resolve.
 fn overrides(config: &BrokerConfig) -> HashMap<IpAddr, usize> {
-    connection_overrides(config).into_iter().filter_map(|limit| limit.inspect_err(|error| tracing::error!("{error}")).ok()).collect()
+    connection_overrides(config)
+        .into_iter()
+        .filter_map(|limit| limit.inspect_err(|error| tracing::error!("{error}")).ok())
+        .collect()
 }
 
 /// Resolves a host name or IP literal from a quota config.
 fn resolve(host: &str) -> Option<IpAddr> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     // Only host names need a DNS lookup, and only when the configs change.
-    host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip())).map(|ip: IpAddr| ip.to_canonical())
+    host.parse()
+        .ok()
+        .or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip()))
+        .map(|ip: IpAddr| ip.to_canonical())
 }
 
 /// The result of checking a new connection against the limits.
@@ -147,19 +171,29 @@ impl Connections {
     /// Sets the default and per-host connection rate quotas.
     pub(crate) fn update_ip_rates(&mut self, default: Option<f64>, named: BTreeMap<String, f64>) {
         self.default_ip_rate = default.filter(|&rate| rate < UNLIMITED as f64);
-        self.ip_rates = named.into_iter().filter_map(|(name, rate)| Some((resolve(&name)?, rate))).collect();
+        self.ip_rates = named
+            .into_iter()
+            .filter_map(|(name, rate)| Some((resolve(&name)?, rate)))
+            .collect();
     }
 
     /// Returns whether the listener is below its connection limits.
     pub(crate) fn has_room(&self, listener: &str) -> bool {
         let on_listener = self.per_listener.get(listener).copied().unwrap_or(0);
-        let room = self.limits.listener(listener).total.is_none_or(|limit| on_listener < limit);
+        let room = self
+            .limits
+            .listener(listener)
+            .total
+            .is_none_or(|limit| on_listener < limit);
         room && (self.limits.is_protected(listener) || self.total < self.limits.total)
     }
 
     /// Returns the number of connections above the broker-wide limit, and the exempt listener.
     pub(crate) fn excess(&self) -> (usize, Option<String>) {
-        (self.total.saturating_sub(self.limits.total), self.limits.protected.clone())
+        (
+            self.total.saturating_sub(self.limits.total),
+            self.limits.protected.clone(),
+        )
     }
 
     /// Records a new connection. Returns how long its listener must pause, in milliseconds.
@@ -174,7 +208,10 @@ impl Connections {
             pause_ms = throttle(&mut self.rate, self.limits.rate);
         }
         let limit = self.limits.listener(listener).rate;
-        pause_ms = pause_ms.max(throttle(self.listener_rates.entry(Arc::clone(listener)).or_default(), limit));
+        pause_ms = pause_ms.max(throttle(
+            self.listener_rates.entry(Arc::clone(listener)).or_default(),
+            limit,
+        ));
         cap_to_window(pause_ms, windows)
     }
 
@@ -197,8 +234,13 @@ impl Connections {
                 if !self.limits.is_protected(listener) {
                     self.rate.record(windows, -1.0, now_ms);
                 }
-                self.listener_rates.entry(Arc::clone(listener)).or_default().record(windows, -1.0, now_ms);
-                return Admission::Throttled { ms: cap_to_window(throttle_ms, windows) };
+                self.listener_rates
+                    .entry(Arc::clone(listener))
+                    .or_default()
+                    .record(windows, -1.0, now_ms);
+                return Admission::Throttled {
+                    ms: cap_to_window(throttle_ms, windows),
+                };
             }
         }
         let limit = self.limits.per_ip(ip);
@@ -231,7 +273,8 @@ impl Connections {
     fn sweep(&mut self, coming: IpAddr, now_ms: i64) {
         if self.ip_usage.len() >= self.sweep_at && !self.ip_usage.contains_key(&coming) {
             let sample_retention_ms = self.windows.sample_retention_ms();
-            self.ip_usage.retain(|_, (_, last_ms)| now_ms - *last_ms < sample_retention_ms);
+            self.ip_usage
+                .retain(|_, (_, last_ms)| now_ms - *last_ms < sample_retention_ms);
             self.sweep_at = (self.ip_usage.len() * 2).max(ADDRESSES_BEFORE_SWEEP);
         }
     }
@@ -245,14 +288,29 @@ fn cap_to_window(ms: i64, windows: SampleWindows) -> u32 {
 mod tests {
     use super::*;
 
-    const WINDOWS: SampleWindows = SampleWindows { count: 11, size_ms: 1000 };
+    const WINDOWS: SampleWindows = SampleWindows {
+        count: 11,
+        size_ms: 1000,
+    };
     const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 
     fn connections(pairs: &[(&str, &str)]) -> Connections {
-        let base = [("listeners", "PLAINTEXT://:0,CONTROLLER://:0"), ("advertised.listeners", "PLAINTEXT://a:1")];
-        let properties = base.iter().chain(pairs).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Connections::new(WINDOWS, ConnectionLimits::from_config(&BrokerConfig::from_properties(&properties).expect("valid")))
+        let base = [
+            ("listeners", "PLAINTEXT://:0,CONTROLLER://:0"),
+            ("advertised.listeners", "PLAINTEXT://a:1"),
+        ];
+        let properties = base
+            .iter()
+            .chain(pairs)
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        Connections::new(
+            WINDOWS,
+            ConnectionLimits::from_config(
+                &BrokerConfig::from_properties(&properties).expect("valid"),
+            ),
+        )
     }
 
     fn listener() -> Arc<str> {
@@ -261,16 +319,32 @@ mod tests {
 
     #[test]
     fn connections_per_ip_are_limited() {
-        let mut all = connections(&[("max.connections.per.ip", "1"), ("max.connections.per.ip.overrides", "10.0.0.2:2")]);
+        let mut all = connections(&[
+            ("max.connections.per.ip", "1"),
+            ("max.connections.per.ip.overrides", "10.0.0.2:2"),
+        ]);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
-        assert_eq!(all.admit(&listener(), IP, 0), Admission::TooMany { limit: 1 });
+        assert_eq!(
+            all.admit(&listener(), IP, 0),
+            Admission::TooMany { limit: 1 }
+        );
         assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Admitted);
         assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Admitted);
-        assert_eq!(all.admit(&listener(), OTHER, 0), Admission::TooMany { limit: 2 });
+        assert_eq!(
+            all.admit(&listener(), OTHER, 0),
+            Admission::TooMany { limit: 2 }
+        );
         all.left("PLAINTEXT", IP);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
         // An IPv4-mapped IPv6 address counts as the same address.
-        assert_eq!(all.admit(&listener(), "::ffff:10.0.0.1".parse().expect("an address"), 0), Admission::TooMany { limit: 1 });
+        assert_eq!(
+            all.admit(
+                &listener(),
+                "::ffff:10.0.0.1".parse().expect("an address"),
+                0
+            ),
+            Admission::TooMany { limit: 1 }
+        );
     }
 
     #[test]
@@ -302,11 +376,17 @@ mod tests {
         let mut all = connections(&[]);
         all.update_ip_rates(None, BTreeMap::from([("10.0.0.1".to_owned(), 1.0)]));
         assert!((0..10).all(|_| all.admit(&listener(), IP, 0) == Admission::Admitted));
-        assert_eq!(all.admit(&listener(), IP, 0), Admission::Throttled { ms: 1000 });
+        assert_eq!(
+            all.admit(&listener(), IP, 0),
+            Admission::Throttled { ms: 1000 }
+        );
         assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Admitted);
         assert_eq!(all.admit(&listener(), IP, 12_000), Admission::Admitted);
         all.update_ip_rates(Some(1.0), BTreeMap::new());
         assert!((0..10).all(|_| all.admit(&listener(), OTHER, 20_000) == Admission::Admitted));
-        assert_eq!(all.admit(&listener(), OTHER, 20_000), Admission::Throttled { ms: 1000 });
+        assert_eq!(
+            all.admit(&listener(), OTHER, 20_000),
+            Admission::Throttled { ms: 1000 }
+        );
     }
 }

@@ -47,7 +47,10 @@ const KINDS: [(QuotaKind, &str); 4] = [
     (QuotaKind::Produce, names::PRODUCER_BYTE_RATE),
     (QuotaKind::Fetch, names::CONSUMER_BYTE_RATE),
     (QuotaKind::Request, names::REQUEST_PERCENTAGE),
-    (QuotaKind::ControllerMutation, names::CONTROLLER_MUTATION_RATE),
+    (
+        QuotaKind::ControllerMutation,
+        names::CONTROLLER_MUTATION_RATE,
+    ),
 ];
 
 /// A node's quotas and their current usage.
@@ -65,17 +68,31 @@ pub struct Quotas {
 impl Quotas {
     pub fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> Quotas {
         let windows = |prefix: &str| SampleWindows {
-            count: usize::try_from(config.long(&format!("{prefix}quota.window.num"))).unwrap_or(1).max(1),
-            size_ms: config.long(&format!("{prefix}quota.window.size.seconds")).max(1).saturating_mul(1000),
+            count: usize::try_from(config.long(&format!("{prefix}quota.window.num")))
+                .unwrap_or(1)
+                .max(1),
+            size_ms: config
+                .long(&format!("{prefix}quota.window.size.seconds"))
+                .max(1)
+                .saturating_mul(1000),
         };
         let (requests, mutations) = (windows(""), windows("controller."));
-        let quotas = |kind| if kind == QuotaKind::ControllerMutation { mutations } else { requests };
+        let quotas = |kind| {
+            if kind == QuotaKind::ControllerMutation {
+                mutations
+            } else {
+                requests
+            }
+        };
         Quotas {
             clock,
             any: AtomicBool::new(false),
             set: Default::default(),
             clients: KINDS.map(|(kind, _)| Mutex::new(ClientQuotas::new(quotas(kind)))),
-            connections: Mutex::new(Connections::new(requests, ConnectionLimits::from_config(config))),
+            connections: Mutex::new(Connections::new(
+                requests,
+                ConnectionLimits::from_config(config),
+            )),
             window_ms: requests.size_ms,
         }
     }
@@ -86,7 +103,9 @@ impl Quotas {
 
     /// Returns a usage tracker for a request, or `None` if no client has a quota.
     pub(crate) fn account(&self) -> Option<Arc<QuotaUsage>> {
-        self.any.load(Ordering::Relaxed).then(|| Arc::new(QuotaUsage::new()))
+        self.any
+            .load(Ordering::Relaxed)
+            .then(|| Arc::new(QuotaUsage::new()))
     }
 
     fn is_set(&self, kind: QuotaKind) -> bool {
@@ -97,9 +116,22 @@ impl Quotas {
         self.clients[kind as usize].lock()
     }
 
-    fn record(&self, kind: QuotaKind, ctx: &RequestContext, amount: f64, at_most_ms: i64, now_ms: i64) -> u32 {
+    fn record(
+        &self,
+        kind: QuotaKind,
+        ctx: &RequestContext,
+        amount: f64,
+        at_most_ms: i64,
+        now_ms: i64,
+    ) -> u32 {
         match self.is_set(kind) {
-            true => self.clients(kind).record(&ctx.principal.name, client_id(ctx), amount, at_most_ms, now_ms),
+            true => self.clients(kind).record(
+                &ctx.principal.name,
+                client_id(ctx),
+                amount,
+                at_most_ms,
+                now_ms,
+            ),
             false => 0,
         }
     }
@@ -112,33 +144,58 @@ impl Quotas {
     /// Charges a handled request to the client's quotas, and returns the throttle time in
     /// milliseconds. Request time is not charged if there is no response (`acks=0`).
     pub(crate) fn settle(&self, ctx: &RequestContext, has_response: bool) -> u32 {
-        let Some(account) = &ctx.account else { return 0 };
+        let Some(account) = &ctx.account else {
+            return 0;
+        };
         if let Some(decided_ms) = account.decided() {
             return decided_ms;
         }
         let now_ms = self.now_ms();
         let bandwidth_ms = match ctx.api {
-            Api::Produce => self.record(QuotaKind::Produce, ctx, ctx.request_bytes as f64, i64::MAX, now_ms),
+            Api::Produce => self.record(
+                QuotaKind::Produce,
+                ctx,
+                ctx.request_bytes as f64,
+                i64::MAX,
+                now_ms,
+            ),
             _ => 0,
         };
-        let time_ms = if has_response { self.record_time(ctx, account, now_ms) } else { 0 };
-        let throttle_ms = bandwidth_ms.max(time_ms).max(account.mutation_ms.load(Ordering::Relaxed));
-        account.decided_ms.store(u64::from(throttle_ms), Ordering::Relaxed);
+        let time_ms = if has_response {
+            self.record_time(ctx, account, now_ms)
+        } else {
+            0
+        };
+        let throttle_ms = bandwidth_ms
+            .max(time_ms)
+            .max(account.mutation_ms.load(Ordering::Relaxed));
+        account
+            .decided_ms
+            .store(u64::from(throttle_ms), Ordering::Relaxed);
         throttle_ms
     }
 
     /// Charges a fetch response of `bytes`, and returns the throttle time. If throttled, the bytes
     /// are not charged and the caller must send no records.
     pub(crate) fn charge_fetch(&self, ctx: &RequestContext, bytes: usize) -> u32 {
-        let Some(account) = &ctx.account else { return 0 };
+        let Some(account) = &ctx.account else {
+            return 0;
+        };
         let now_ms = self.now_ms();
         let time_ms = self.record_time(ctx, account, now_ms);
         let bandwidth_ms = self.record(QuotaKind::Fetch, ctx, bytes as f64, i64::MAX, now_ms);
         let throttle_ms = bandwidth_ms.max(time_ms);
         if throttle_ms > 0 && self.is_set(QuotaKind::Fetch) {
-            self.clients(QuotaKind::Fetch).unrecord(&ctx.principal.name, client_id(ctx), bytes as f64, now_ms);
+            self.clients(QuotaKind::Fetch).unrecord(
+                &ctx.principal.name,
+                client_id(ctx),
+                bytes as f64,
+                now_ms,
+            );
         }
-        account.decided_ms.store(u64::from(throttle_ms), Ordering::Relaxed);
+        account
+            .decided_ms
+            .store(u64::from(throttle_ms), Ordering::Relaxed);
         throttle_ms
     }
 
@@ -148,18 +205,26 @@ impl Quotas {
         if ctx.account.is_none() || !self.is_set(QuotaKind::Fetch) {
             return None;
         }
-        let burst = self.clients(QuotaKind::Fetch).burst(&ctx.principal.name, client_id(ctx))?;
+        let burst = self
+            .clients(QuotaKind::Fetch)
+            .burst(&ctx.principal.name, client_id(ctx))?;
         Some(burst as usize)
     }
 
     /// Returns the client's partition mutation quota, if any. Since API version `strict_since`,
     /// mutations over the quota are rejected; older versions are only throttled.
-    pub fn partition_changes(self: &Arc<Self>, ctx: &RequestContext, strict_since: i16) -> Option<PartitionChangeQuota> {
+    pub fn partition_changes(
+        self: &Arc<Self>,
+        ctx: &RequestContext,
+        strict_since: i16,
+    ) -> Option<PartitionChangeQuota> {
         let account = Arc::clone(ctx.account.as_ref()?);
         let mut take = self.mutation_recorder(ctx, ctx.api_version >= strict_since)?;
         Some(Box::new(move |partitions| {
             let (allowed, throttle_ms) = take(partitions);
-            account.mutation_ms.fetch_max(throttle_ms, Ordering::Relaxed);
+            account
+                .mutation_ms
+                .fetch_max(throttle_ms, Ordering::Relaxed);
             allowed
         }))
     }
@@ -172,11 +237,19 @@ impl Quotas {
     }
 
     /// Returns a closure that charges partition mutations and returns (allowed, throttle time).
-    fn mutation_recorder(self: &Arc<Self>, ctx: &RequestContext, strict: bool) -> Option<impl FnMut(usize) -> (bool, u32) + Send + use<>> {
+    fn mutation_recorder(
+        self: &Arc<Self>,
+        ctx: &RequestContext,
+        strict: bool,
+    ) -> Option<impl FnMut(usize) -> (bool, u32) + Send + use<>> {
         if ctx.account.is_none() || !self.is_set(QuotaKind::ControllerMutation) {
             return None;
         }
-        let (quotas, user, client) = (Arc::clone(self), ctx.principal.name.clone(), client_id(ctx).to_owned());
+        let (quotas, user, client) = (
+            Arc::clone(self),
+            ctx.principal.name.clone(),
+            client_id(ctx).to_owned(),
+        );
         Some(move |partitions: usize| {
             let mut mutations = quotas.clients(QuotaKind::ControllerMutation);
             mutations.take(&user, &client, partitions as f64, strict, quotas.now_ms())
@@ -204,7 +277,8 @@ impl Publisher for Quotas {
             any |= is_set;
         }
         self.any.store(any, Ordering::Relaxed);
-        let (default, named) = connection_rates(&image.client_quotas, names::CONNECTION_CREATION_RATE);
+        let (default, named) =
+            connection_rates(&image.client_quotas, names::CONNECTION_CREATION_RATE);
         self.connections.lock().update_ip_rates(default, named);
     }
 }

@@ -110,7 +110,11 @@ fn duration_config(config: &BrokerConfig, name: &str) -> Duration {
 }
 
 impl RemoteReads {
-    pub fn new(tier: Arc<Tier>, config: Arc<DynamicConfig>, clock: Arc<dyn Clock>) -> Arc<RemoteReads> {
+    pub fn new(
+        tier: Arc<Tier>,
+        config: Arc<DynamicConfig>,
+        clock: Arc<dyn Clock>,
+    ) -> Arc<RemoteReads> {
         Arc::new(RemoteReads {
             tier,
             account: RemoteReadStats::new(config.static_config(), clock),
@@ -119,13 +123,21 @@ impl RemoteReads {
             memory: Arc::new(Semaphore::new(BUDGET_BYTES)),
             permits: Semaphore::new(0),
             permit_count: Mutex::new(0),
-            responses: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),
+            responses: Semaphore::new(
+                std::thread::available_parallelism()
+                    .map_or(1, usize::from)
+                    .div_ceil(2),
+            ),
         })
     }
 
     /// Returns the number of unfinished remote reads.
     pub fn pending(&self) -> usize {
-        self.jobs.lock().values().filter(|job| job.outcome.get().is_none()).count()
+        self.jobs
+            .lock()
+            .values()
+            .filter(|job| job.outcome.get().is_none())
+            .count()
     }
 
     pub fn used_bytes(&self) -> usize {
@@ -134,7 +146,10 @@ impl RemoteReads {
 
     /// Returns the timeout for an offset lookup whose request does not specify one.
     pub(crate) fn search_timeout(&self) -> Duration {
-        duration_config(&self.config.current(), "remote.list.offsets.request.timeout.ms")
+        duration_config(
+            &self.config.current(),
+            "remote.list.offsets.request.timeout.ms",
+        )
     }
 
     /// Looks up the offset for a timestamp or [`MAX_TIMESTAMP`] in both local and remote segments.
@@ -145,25 +160,54 @@ impl RemoteReads {
         deadline: Instant,
     ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
         let tiers = TieredLogReader::new(&self.tier, partition)?;
-        let search =
-            async { if timestamp == MAX_TIMESTAMP { tiers.latest_record().await } else { tiers.find_by_timestamp(timestamp).await } };
-        let found = timeout_at(deadline, search).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        let search = async {
+            if timestamp == MAX_TIMESTAMP {
+                tiers.latest_record().await
+            } else {
+                tiers.find_by_timestamp(timestamp).await
+            }
+        };
+        let found = timeout_at(deadline, search)
+            .await
+            .map_err(|_| ErrorCode::RequestTimedOut)?;
         found.map_err(|failure| self.account.failed(partition, None, failure))
     }
 
     /// Reads verified batches from remote storage, for an offset below the local log start offset.
-    pub(crate) async fn read_verified(&self, partition: &Partition, offset: i64, max_bytes: usize) -> Result<Bytes, ErrorCode> {
-        Ok(self.read(partition, offset, max_bytes, FetchIsolation::HighWatermark, false).await?.records)
+    pub(crate) async fn read_verified(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        max_bytes: usize,
+    ) -> Result<Bytes, ErrorCode> {
+        Ok(self
+            .read(
+                partition,
+                offset,
+                max_bytes,
+                FetchIsolation::HighWatermark,
+                false,
+            )
+            .await?
+            .records)
     }
 
     /// Returns the job for a key, and whether it is new. Starts one only if `max_bytes` is above 0
     /// and the limits allow it.
-    fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<(Arc<ReadJob>, bool)> {
+    fn job(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        place: ReadKey,
+        max_bytes: usize,
+    ) -> Option<(Arc<ReadJob>, bool)> {
         let mut jobs = self.jobs.lock();
         if let Some(job) = jobs.get(&place) {
             return Some((Arc::clone(job), false));
         }
-        if max_bytes == 0 || jobs.len() >= MAX_JOBS || self.account.is_over_quota(&self.config.current()) {
+        if max_bytes == 0
+            || jobs.len() >= MAX_JOBS
+            || self.account.is_over_quota(&self.config.current())
+        {
             return None;
         }
         let job = ReadJob {
@@ -177,13 +221,27 @@ impl RemoteReads {
         };
         let job = Arc::clone(jobs.entry(place).or_insert(Arc::new(job)));
         drop(jobs);
-        tokio::spawn(boxed(Arc::clone(self).run(Arc::clone(partition), Arc::clone(&job))));
+        tokio::spawn(boxed(
+            Arc::clone(self).run(Arc::clone(partition), Arc::clone(&job)),
+        ));
         Some((job, true))
     }
 
     async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<ReadJob>) {
-        let isolation = if job.place.is_committed { FetchIsolation::TransactionCommitted } else { FetchIsolation::HighWatermark };
-        let outcome = self.read(&partition, job.place.offset, job.max_bytes, isolation, job.place.skips_cache).await;
+        let isolation = if job.place.is_committed {
+            FetchIsolation::TransactionCommitted
+        } else {
+            FetchIsolation::HighWatermark
+        };
+        let outcome = self
+            .read(
+                &partition,
+                job.place.offset,
+                job.max_bytes,
+                isolation,
+                job.place.skips_cache,
+            )
+            .await;
         // A weak reference, so that uncollected records do not keep a stopped broker in memory.
         let reads = Arc::downgrade(&self);
         drop((self, partition));
@@ -195,8 +253,16 @@ impl RemoteReads {
         }
         // A retained result acts as a cache, so reads that bypass the cache do not keep theirs.
         let may_stay = outcome.is_ok() && !job.place.skips_cache;
-        let is_kept = || may_stay && ended.elapsed() < RESULT_TTL && reads.upgrade().is_some_and(|reads| reads.has_room());
-        while timeout(FAILURE_TTL, job.collected.notified()).await.is_err() && is_kept() {}
+        let is_kept = || {
+            may_stay
+                && ended.elapsed() < RESULT_TTL
+                && reads.upgrade().is_some_and(|reads| reads.has_room())
+        };
+        while timeout(FAILURE_TTL, job.collected.notified())
+            .await
+            .is_err()
+            && is_kept()
+        {}
         if let Some(reads) = reads.upgrade() {
             reads.jobs.lock().remove(&job.place);
         }
@@ -227,7 +293,9 @@ impl RemoteReads {
             let read = if skips_cache {
                 tiers.read(offset, max_bytes, isolation).await?
             } else {
-                tiers.read_for_consumer(offset, max_bytes, isolation).await?
+                tiers
+                    .read_for_consumer(offset, max_bytes, isolation)
+                    .await?
             };
             let enough = reserved.split(read.records.len());
             // Release the memory before reserving more, or two reads could deadlock.
@@ -237,14 +305,23 @@ impl RemoteReads {
                 None => self.reserve(read.records.len()).await,
             };
             Ok(ReadBatches {
-                records: Bytes::from_owner(BudgetedRecords { records: read.records, _memory: memory }),
+                records: Bytes::from_owner(BudgetedRecords {
+                    records: read.records,
+                    _memory: memory,
+                }),
                 aborted: read.aborted,
             })
         };
         let read = timeout(READ_TIMEOUT, reading).await;
-        match read.unwrap_or_else(|_| Err(ReadFailure::Store(format!("the read has waited {} s for {awaited}", READ_TIMEOUT.as_secs())))) {
+        match read.unwrap_or_else(|_| {
+            Err(ReadFailure::Store(format!(
+                "the read has waited {} s for {awaited}",
+                READ_TIMEOUT.as_secs()
+            )))
+        }) {
             Ok(read) => {
-                self.account.fetched(partition, offset, read.records.len(), begun.elapsed());
+                self.account
+                    .fetched(partition, offset, read.records.len(), begun.elapsed());
                 Ok(read)
             }
             // Retention deleted the offset meanwhile. The retry gets the real error from the log.
@@ -254,14 +331,21 @@ impl RemoteReads {
     }
 
     async fn reserve(&self, bytes: usize) -> OwnedSemaphorePermit {
-        Arc::clone(&self.memory).acquire_many_owned(bytes.min(BUDGET_BYTES) as u32).await.expect("the semaphore is never closed")
+        Arc::clone(&self.memory)
+            .acquire_many_owned(bytes.min(BUDGET_BYTES) as u32)
+            .await
+            .expect("the semaphore is never closed")
     }
 
     /// Resizes the permits to Kafka's reader threads plus queue size, as a read needs no thread.
     fn resize_read_permits(&self) {
         let config = self.config.current();
-        let wanted = config.long("remote.log.reader.threads") + config.long("remote.log.reader.max.pending.tasks");
-        let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, self.permit_count.lock());
+        let wanted = config.long("remote.log.reader.threads")
+            + config.long("remote.log.reader.max.pending.tasks");
+        let (wanted, mut count) = (
+            wanted.clamp(1, MAX_JOBS as i64) as usize,
+            self.permit_count.lock(),
+        );
         if wanted > *count {
             self.permits.add_permits(wanted - *count);
             *count = wanted;

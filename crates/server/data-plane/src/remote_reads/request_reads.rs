@@ -46,13 +46,19 @@ struct JoinedRead {
 
 impl RequestReads {
     /// `waiter` is woken whenever one of the reads ends. `max_bytes` is the limit of the response.
-    pub(crate) fn new(reads: &Arc<RemoteReads>, waiter: &Arc<Waiter>, max_bytes: usize) -> RequestReads {
+    pub(crate) fn new(
+        reads: &Arc<RemoteReads>,
+        waiter: &Arc<Waiter>,
+        max_bytes: usize,
+    ) -> RequestReads {
         RequestReads {
             reads: Arc::clone(reads),
             waiter: Arc::clone(waiter),
             max_wait: duration_config(&reads.config.current(), "remote.fetch.max.wait.ms"),
             skips_cache: false,
-            allowance: (reads.memory.available_permits() / FREE_MEMORY_DIVISOR).max(MIN_ALLOWANCE_BYTES).min(max_bytes.max(1)),
+            allowance: (reads.memory.available_permits() / FREE_MEMORY_DIVISOR)
+                .max(MIN_ALLOWANCE_BYTES)
+                .min(max_bytes.max(1)),
             joined: HashMap::new(),
             has_records: false,
         }
@@ -61,8 +67,16 @@ impl RequestReads {
     /// Serves a fetch from remote storage after the local read returned
     /// OFFSET_MOVED_TO_TIERED_STORAGE. Returns no records while the read is pending. `at` is the
     /// partition's index in the request.
-    pub(crate) fn fetch(&mut self, at: usize, partition: &Arc<Partition>, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
-        let (log, is_committed) = (partition.log()?, params.isolation == FetchIsolation::TransactionCommitted);
+    pub(crate) fn fetch(
+        &mut self,
+        at: usize,
+        partition: &Arc<Partition>,
+        params: &FetchParams,
+    ) -> Result<ReadInfo, ErrorCode> {
+        let (log, is_committed) = (
+            partition.log()?,
+            params.isolation == FetchIsolation::TransactionCommitted,
+        );
         let mut info = ReadInfo {
             records: Records::default(),
             first_entry_incomplete: false,
@@ -80,7 +94,14 @@ impl RequestReads {
             is_committed,
             skips_cache: self.skips_cache,
         };
-        let Some(job) = self.join(at, partition, place, params.max_bytes.max(params.min_one_message.into())) else { return Ok(info) };
+        let Some(job) = self.join(
+            at,
+            partition,
+            place,
+            params.max_bytes.max(params.min_one_message.into()),
+        ) else {
+            return Ok(info);
+        };
         match job.outcome.get() {
             None => {}
             Some(Err(error)) => {
@@ -88,11 +109,15 @@ impl RequestReads {
                 return Err(*error);
             }
             Some(Ok(read)) => {
-                let first_bytes = BatchView::parse(&read.records).map_or(read.records.len(), |batch| batch.bytes().len());
+                let first_bytes = BatchView::parse(&read.records)
+                    .map_or(read.records.len(), |batch| batch.bytes().len());
                 if first_bytes <= params.max_bytes || params.min_one_message {
                     job.collected.notify_one();
                     // As in a local read, the last batch may be truncated.
-                    info.records = Records::Bytes(read.records.slice(..params.max_bytes.clamp(first_bytes, read.records.len())));
+                    info.records = Records::Bytes(
+                        read.records
+                            .slice(..params.max_bytes.clamp(first_bytes, read.records.len())),
+                    );
                     info.aborted_transactions = is_committed.then(|| read.aborted.clone());
                 }
             }
@@ -111,35 +136,75 @@ impl RequestReads {
         }
     }
 
-    fn join(&mut self, at: usize, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<&ReadJob> {
-        if self.joined.get(&at).is_none_or(|joined| joined.job.place != place) {
+    fn join(
+        &mut self,
+        at: usize,
+        partition: &Arc<Partition>,
+        place: ReadKey,
+        max_bytes: usize,
+    ) -> Option<&ReadJob> {
+        if self
+            .joined
+            .get(&at)
+            .is_none_or(|joined| joined.job.place != place)
+        {
             self.allowance += self.joined.remove(&at).map_or(0, |left| left.bytes);
-            let (job, is_new) = self.reads.job(partition, place, max_bytes.min(self.allowance))?;
+            let (job, is_new) = self
+                .reads
+                .job(partition, place, max_bytes.min(self.allowance))?;
             // Joining an existing read uses no budget, so a hung or failed read cannot starve later
             // partitions.
-            let bytes = if is_new { self.expected_bytes(partition, &job) } else { 0 };
+            let bytes = if is_new {
+                self.expected_bytes(partition, &job)
+            } else {
+                0
+            };
             self.allowance -= bytes;
-            let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= MAX_RESPONSES_WITHOUT_WAIT;
-            self.joined.insert(at, JoinedRead { _registration: job.waiters.register(&self.waiter), job, bytes, is_overtaken });
+            let is_overtaken =
+                job.requests.fetch_add(1, Ordering::Relaxed) >= MAX_RESPONSES_WITHOUT_WAIT;
+            self.joined.insert(
+                at,
+                JoinedRead {
+                    _registration: job.waiters.register(&self.waiter),
+                    job,
+                    bytes,
+                    is_overtaken,
+                },
+            );
         }
         self.joined.get(&at).map(|joined| &*joined.job)
     }
 
     /// Estimates a read's size. Reads stop at the segment end, so small segments use less budget.
     fn expected_bytes(&self, partition: &Partition, job: &ReadJob) -> usize {
-        let span = self.reads.tier.span(partition, job.place.offset).ok().flatten();
-        span.and_then(|span| usize::try_from(span.segment.size_bytes).ok()).unwrap_or(usize::MAX).clamp(1, job.max_bytes)
+        let span = self
+            .reads
+            .tier
+            .span(partition, job.place.offset)
+            .ok()
+            .flatten();
+        span.and_then(|span| usize::try_from(span.segment.size_bytes).ok())
+            .unwrap_or(usize::MAX)
+            .clamp(1, job.max_bytes)
     }
 
     /// Returns the deadline for awaiting a read that earlier responses skipped. It counts from the
     /// start of the read, so a hung read delays the other partitions only once.
     pub(crate) fn wait_deadline(&self) -> Option<Instant> {
-        let awaited = self.joined.values().filter(|joined| joined.is_overtaken && joined.job.outcome.get().is_none());
-        awaited.map(|joined| joined.job.begun + self.max_wait).max().filter(|until| *until > Instant::now())
+        let awaited = self
+            .joined
+            .values()
+            .filter(|joined| joined.is_overtaken && joined.job.outcome.get().is_none());
+        awaited
+            .map(|joined| joined.job.begun + self.max_wait)
+            .max()
+            .filter(|until| *until > Instant::now())
     }
 
     /// Returns whether a read that this request has started is still under way.
     pub(crate) fn is_reading(&self) -> bool {
-        self.joined.values().any(|joined| joined.bytes > 0 && joined.job.outcome.get().is_none())
+        self.joined
+            .values()
+            .any(|joined| joined.bytes > 0 && joined.job.outcome.get().is_none())
     }
 }

@@ -56,8 +56,13 @@ pub struct RemoteReadStats {
 
 impl RemoteReadStats {
     pub(super) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> RemoteReadStats {
-        let count = config.long("remote.log.manager.fetch.quota.window.num").max(1) as usize;
-        let size_ms = config.long("remote.log.manager.fetch.quota.window.size.seconds").max(1) * 1000;
+        let count = config
+            .long("remote.log.manager.fetch.quota.window.num")
+            .max(1) as usize;
+        let size_ms = config
+            .long("remote.log.manager.fetch.quota.window.size.seconds")
+            .max(1)
+            * 1000;
         RemoteReadStats {
             clock,
             windows: SampleWindows { count, size_ms },
@@ -73,37 +78,63 @@ impl RemoteReadStats {
     /// Returns how long the remote fetch quota delays new reads.
     pub fn throttle_ms(&self, config: &BrokerConfig) -> i64 {
         let limit = config.long("remote.log.manager.fetch.max.bytes.per.second") as f64;
-        self.state.lock().rate.throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
+        self.state
+            .lock()
+            .rate
+            .throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
     }
 
     pub(super) fn fetched(&self, partition: &Partition, offset: i64, bytes: usize, time: Duration) {
         let (name, mut state) = (partition.topic_partition(), self.state.lock());
-        state.rate.record(self.windows, bytes as f64, self.clock.monotonic_ms() as i64);
+        state
+            .rate
+            .record(self.windows, bytes as f64, self.clock.monotonic_ms() as i64);
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
         fetches.bytes += bytes as u64;
         fetches.time += time;
-        if let Some(trouble) = state.troubles.get_mut(name).filter(|trouble| trouble.offset == Some(offset)) {
+        if let Some(trouble) = state
+            .troubles
+            .get_mut(name)
+            .filter(|trouble| trouble.offset == Some(offset))
+        {
             trouble.reason = None;
         }
     }
 
     /// Records a failure and returns its error code. `offset` is `None` for a timestamp search.
-    pub(super) fn failed(&self, partition: &Partition, offset: Option<i64>, failure: ReadFailure) -> ErrorCode {
+    pub(super) fn failed(
+        &self,
+        partition: &Partition,
+        offset: Option<i64>,
+        failure: ReadFailure,
+    ) -> ErrorCode {
         let reason = match (failure, offset) {
             (ReadFailure::Replica(code), _) => return code,
-            (ReadFailure::Store(cause), Some(offset)) => format!("offset {offset} cannot be read: {cause}"),
+            (ReadFailure::Store(cause), Some(offset)) => {
+                format!("offset {offset} cannot be read: {cause}")
+            }
             (ReadFailure::Store(cause), None) => format!("a search by time has failed: {cause}"),
         };
-        let (name, mut state, now_ms) = (partition.topic_partition(), self.state.lock(), self.clock.monotonic_ms());
+        let (name, mut state, now_ms) = (
+            partition.topic_partition(),
+            self.state.lock(),
+            self.clock.monotonic_ms(),
+        );
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
         fetches.errors += 1;
         let trouble = state.troubles.entry(name.clone()).or_default();
-        let is_told =
-            trouble.logged_ms.is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS) && self.warning_limiter.admit(now_ms).is_some();
-        *trouble =
-            LastFailure { offset, reason: Some(reason.clone()), at_ms: now_ms, logged_ms: is_told.then_some(now_ms).or(trouble.logged_ms) };
+        let is_told = trouble
+            .logged_ms
+            .is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS)
+            && self.warning_limiter.admit(now_ms).is_some();
+        *trouble = LastFailure {
+            offset,
+            reason: Some(reason.clone()),
+            at_ms: now_ms,
+            logged_ms: is_told.then_some(now_ms).or(trouble.logged_ms),
+        };
         drop(state);
         if is_told {
             tracing::error!("{name}: {reason}; its clients keep trying");
@@ -114,14 +145,23 @@ impl RemoteReadStats {
     /// Returns the remote read counters of each existing topic.
     pub fn topics(&self, image: &MetadataImage) -> BTreeMap<String, TopicFetchCounts> {
         let mut state = self.state.lock();
-        state.topics.retain(|name, _| image.topics.topic(name).is_some());
+        state
+            .topics
+            .retain(|name, _| image.topics.topic(name).is_some());
         state.topics.clone()
     }
 
     /// Returns why a recent read failed, unless its records have since been read or deleted.
     pub fn trouble(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
         let state = self.state.lock();
-        let trouble = state.troubles.get(name).filter(|trouble| self.clock.monotonic_ms() < trouble.at_ms + FAILURE_EXPIRY_MS)?;
-        trouble.reason.clone().filter(|_| trouble.offset.is_none_or(|offset| offset >= log_start_offset))
+        let trouble = state
+            .troubles
+            .get(name)
+            .filter(|trouble| self.clock.monotonic_ms() < trouble.at_ms + FAILURE_EXPIRY_MS)?;
+        trouble.reason.clone().filter(|_| {
+            trouble
+                .offset
+                .is_none_or(|offset| offset >= log_start_offset)
+        })
     }
 }

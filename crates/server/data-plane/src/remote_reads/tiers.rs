@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_log::internal::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use ottla_log::storage::errors::{ReadError, StorageError};
-use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
+use ottla_log::storage::log::{
+    AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset,
+};
 use ottla_replication::partition::Partition;
 use ottla_tiered_storage::list::SegmentSpan;
 use ottla_tiered_storage::{AbortedTxn, OpenTxn, RemoteError, RemoteStorage, is_abort_marker};
@@ -42,12 +44,19 @@ impl From<ErrorCode> for ReadFailure {
 
 /// Adds the segment's offset range to an error, so that an operator can delete those records.
 fn with_segment_context(span: &SegmentSpan) -> impl FnOnce(RemoteError) -> ReadFailure {
-    move |error| ReadFailure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
+    move |error| {
+        ReadFailure::Store(format!(
+            "{error} (the segment of the offsets {} to {})",
+            span.segment.start_offset, span.end_offset
+        ))
+    }
 }
 
 /// Adds an aborted transaction that ends after the read, replacing an entry that starts too late.
 fn add_overlapping_abort(found: &mut Vec<AbortedTransaction>, txn: AbortedTransaction) {
-    found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
+    found.retain(|other| {
+        other.producer_id != txn.producer_id || other.first_offset < txn.first_offset
+    });
     found.push(txn);
 }
 
@@ -61,8 +70,17 @@ pub(super) struct TieredLogReader<'a> {
 }
 
 impl<'a> TieredLogReader<'a> {
-    pub(super) fn new(tier: &'a Tier, partition: &'a Partition) -> Result<TieredLogReader<'a>, ErrorCode> {
-        Ok(TieredLogReader { tier, storage: tier.storage(), partition, log: partition.log()?, skips_cache: false })
+    pub(super) fn new(
+        tier: &'a Tier,
+        partition: &'a Partition,
+    ) -> Result<TieredLogReader<'a>, ErrorCode> {
+        Ok(TieredLogReader {
+            tier,
+            storage: tier.storage(),
+            partition,
+            log: partition.log()?,
+            skips_cache: false,
+        })
     }
 
     pub(super) fn is_deleted(&self, offset: i64) -> bool {
@@ -70,16 +88,38 @@ impl<'a> TieredLogReader<'a> {
     }
 
     /// Reads up to `max_bytes`, but at least one batch, from the batch that contains `offset`.
-    pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<ReadBatches, ReadFailure> {
+    pub(super) async fn read(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        isolation: FetchIsolation,
+    ) -> Result<ReadBatches, ReadFailure> {
         let (records, span) = self.batches(offset, max_bytes, isolation).await?;
-        let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
-        let is_committed = isolation == FetchIsolation::TransactionCommitted;
-        let Some(to) = is_committed.then(|| in_transaction().last().map(|batch| batch.header().next_offset())).flatten() else {
-            return Ok(ReadBatches { records, aborted: Vec::new() });
+        let in_transaction = || {
+            Batches::new(&records)
+                .map_while(Result::ok)
+                .filter(|batch| batch.header().is_transactional())
         };
-        let mut aborted = self.aborted(span.as_ref().map_or(offset, |span| span.start_offset), to).await?;
+        let is_committed = isolation == FetchIsolation::TransactionCommitted;
+        let Some(to) = is_committed
+            .then(|| {
+                in_transaction()
+                    .last()
+                    .map(|batch| batch.header().next_offset())
+            })
+            .flatten()
+        else {
+            return Ok(ReadBatches {
+                records,
+                aborted: Vec::new(),
+            });
+        };
+        let mut aborted = self
+            .aborted(span.as_ref().map_or(offset, |span| span.start_offset), to)
+            .await?;
         if let Some(span) = span {
-            self.add_unindexed_aborts(&span, &records, to, &mut aborted).await?;
+            self.add_unindexed_aborts(&span, &records, to, &mut aborted)
+                .await?;
         }
         Ok(ReadBatches { records, aborted })
     }
@@ -108,7 +148,11 @@ impl<'a> TieredLogReader<'a> {
     }
 
     fn readable_end(&self, isolation: FetchIsolation) -> i64 {
-        if isolation == FetchIsolation::TransactionCommitted { self.log.last_stable_offset() } else { self.log.high_watermark() }
+        if isolation == FetchIsolation::TransactionCommitted {
+            self.log.last_stable_offset()
+        } else {
+            self.log.high_watermark()
+        }
     }
 
     /// Reads batches at `offset`. Also returns their segment span, or `None` for a local read.
@@ -124,26 +168,34 @@ impl<'a> TieredLogReader<'a> {
                 return Ok((Bytes::new(), None));
             }
             if offset >= self.log.local_log_start_offset() {
-                let records = self.log.look_up(move |log| log.read_verified_up_to(offset, max_bytes, isolation)).await.map_err(
-                    |error| match error {
+                let records = self
+                    .log
+                    .look_up(move |log| log.read_verified_up_to(offset, max_bytes, isolation))
+                    .await
+                    .map_err(|error| match error {
                         ReadError::Storage(error) => self.disk_failed(&error),
                         ReadError::OffsetOutOfRange { .. } => ErrorCode::ReplicaNotAvailable.into(),
-                    },
-                )?;
+                    })?;
                 return Ok((records, None));
             }
             let span = self.span_at(offset)?;
             let next = span.end_offset + 1;
             let read = if self.skips_cache {
-                self.storage.read_uncached(&span.segment, offset, end.min(next), max_bytes).await
+                self.storage
+                    .read_uncached(&span.segment, offset, end.min(next), max_bytes)
+                    .await
             } else {
-                self.storage.read(&span.segment, offset, end.min(next), max_bytes, true).await
+                self.storage
+                    .read(&span.segment, offset, end.min(next), max_bytes, true)
+                    .await
             };
             match read.map_err(with_segment_context(&span))? {
                 Some(batches) if !batches.records.is_empty() => {
                     if batches.is_near_end {
                         let mut at = next;
-                        self.storage.prefetch(&mut std::iter::from_fn(|| Some(self.next_span(&mut at, |_, _| true).ok()??.segment)));
+                        self.storage.prefetch(&mut std::iter::from_fn(|| {
+                            Some(self.next_span(&mut at, |_, _| true).ok()??.segment)
+                        }));
                     }
                     return Ok((batches.records, Some(span)));
                 }
@@ -162,12 +214,23 @@ impl<'a> TieredLogReader<'a> {
         to: i64,
         found: &mut Vec<AbortedTransaction>,
     ) -> Result<(), ReadFailure> {
-        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(with_segment_context(span))? else {
+        let Some(listed) = self
+            .storage
+            .aborted_txns(&span.segment)
+            .await
+            .map_err(with_segment_context(span))?
+        else {
             return self.add_aborts_from_markers(span, records, found).await;
         };
         for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
-            let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
-            if txn.first_offset < to && !found.contains(&known) && self.is_aborted_locally(span, txn).await? {
+            let known = AbortedTransaction {
+                producer_id: txn.producer_id,
+                first_offset: txn.first_offset,
+            };
+            if txn.first_offset < to
+                && !found.contains(&known)
+                && self.is_aborted_locally(span, txn).await?
+            {
                 add_overlapping_abort(found, known);
             }
         }
@@ -182,12 +245,21 @@ impl<'a> TieredLogReader<'a> {
         records: &[u8],
         found: &mut Vec<AbortedTransaction>,
     ) -> Result<(), ReadFailure> {
-        let open = self.storage.open_txns_after(&span.segment).await.map_err(with_segment_context(span))?;
+        let open = self
+            .storage
+            .open_txns_after(&span.segment)
+            .await
+            .map_err(with_segment_context(span))?;
         for txn in &open {
-            let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
+            let known = AbortedTransaction {
+                producer_id: txn.producer_id,
+                first_offset: txn.first_offset,
+            };
             let is_read = Batches::new(records).map_while(Result::ok).any(|batch| {
                 let header = batch.header();
-                header.producer_id == txn.producer_id && header.base_offset >= txn.first_offset && header.record_count > 0
+                header.producer_id == txn.producer_id
+                    && header.base_offset >= txn.first_offset
+                    && header.record_count > 0
             });
             if is_read && !found.contains(&known) && self.ends_in_abort(span, &open, txn).await? {
                 add_overlapping_abort(found, known);
@@ -197,24 +269,41 @@ impl<'a> TieredLogReader<'a> {
     }
 
     /// Scans from `span` to the marker of `txn`, caching the outcomes of other `open` transactions.
-    async fn ends_in_abort(&self, span: &SegmentSpan, open: &[OpenTxn], txn: &OpenTxn) -> Result<bool, ReadFailure> {
-        let mut search = self.tier.marker_searches.resume(span.segment.id, &self.log, span.end_offset + 1);
+    async fn ends_in_abort(
+        &self,
+        span: &SegmentSpan,
+        open: &[OpenTxn],
+        txn: &OpenTxn,
+    ) -> Result<bool, ReadFailure> {
+        let mut search =
+            self.tier
+                .marker_searches
+                .resume(span.segment.id, &self.log, span.end_offset + 1);
         loop {
             if let Some(&aborts) = search.aborts.get(&txn.producer_id) {
                 return Ok(aborts);
             }
             let from = search.next_offset;
-            let (records, _) = self.batches(from, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark).await?;
+            let (records, _) = self
+                .batches(from, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark)
+                .await?;
             for batch in Batches::new(&records).map_while(Result::ok) {
                 let header = batch.header();
-                if header.is_control() && open.iter().any(|it| it.producer_id == header.producer_id) {
-                    search.aborts.entry(header.producer_id).or_insert_with(|| is_abort_marker(batch.bytes()));
+                if header.is_control() && open.iter().any(|it| it.producer_id == header.producer_id)
+                {
+                    search
+                        .aborts
+                        .entry(header.producer_id)
+                        .or_insert_with(|| is_abort_marker(batch.bytes()));
                 }
-                (search.next_offset, search.epoch) = (header.next_offset(), Some(header.partition_leader_epoch));
+                (search.next_offset, search.epoch) =
+                    (header.next_offset(), Some(header.partition_leader_epoch));
             }
             if search.next_offset == from {
                 let (id, offset) = (txn.producer_id, txn.first_offset);
-                return Err(ReadFailure::Store(format!("the transaction of producer {id} at offset {offset} has no marker yet")));
+                return Err(ReadFailure::Store(format!(
+                    "the transaction of producer {id} at offset {offset} has no marker yet"
+                )));
             }
             self.tier.marker_searches.keep(span.segment.id, &search);
             tokio::task::consume_budget().await;
@@ -223,20 +312,35 @@ impl<'a> TieredLogReader<'a> {
 
     /// Returns whether this replica's log also aborts a transaction that is open after `span`. It
     /// may diverge from the uploader's log at a new epoch; then the producer's next marker decides.
-    async fn is_aborted_locally(&self, span: &SegmentSpan, txn: &AbortedTxn) -> Result<bool, ReadFailure> {
-        let epoch_end = self.log.epoch_of(span.end_offset).and_then(|epoch| self.log.end_offset_for_epoch(epoch));
+    async fn is_aborted_locally(
+        &self,
+        span: &SegmentSpan,
+        txn: &AbortedTxn,
+    ) -> Result<bool, ReadFailure> {
+        let epoch_end = self
+            .log
+            .epoch_of(span.end_offset)
+            .and_then(|epoch| self.log.end_offset_for_epoch(epoch));
         let mut offset = epoch_end.map_or(span.end_offset + 1, |(_, end)| end.min(txn.last_offset));
         while offset <= txn.last_offset {
-            let (records, _) = self.batches(offset, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark).await?;
+            let (records, _) = self
+                .batches(offset, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark)
+                .await?;
             let batches = || Batches::new(&records).map_while(Result::ok);
-            if let Some(marker) = batches().find(|batch| batch.header().is_control() && batch.header().producer_id == txn.producer_id) {
+            if let Some(marker) = batches().find(|batch| {
+                batch.header().is_control() && batch.header().producer_id == txn.producer_id
+            }) {
                 return Ok(is_abort_marker(marker.bytes()));
             }
             let Some(last) = batches().last() else { break };
             offset = last.header().next_offset();
         }
         // Fail if this replica has not replicated the marker yet, as the records may be aborted.
-        if offset <= txn.last_offset { Err(ErrorCode::ReplicaNotAvailable.into()) } else { Ok(false) }
+        if offset <= txn.last_offset {
+            Err(ErrorCode::ReplicaNotAvailable.into())
+        } else {
+            Ok(false)
+        }
     }
 
     /// Returns the aborted transactions that overlap `from..to`. A manifest may list them too, but
@@ -245,18 +349,32 @@ impl<'a> TieredLogReader<'a> {
         let (mut found, mut at) = (Vec::new(), from);
         loop {
             while let Some(span) = self.next_span(&mut at, |_, txn_index_empty| !txn_index_empty)? {
-                let index = self.storage.txn_index(&span.segment).await.map_err(with_segment_context(&span))?;
+                let index = self
+                    .storage
+                    .txn_index(&span.segment)
+                    .await
+                    .map_err(with_segment_context(&span))?;
                 let first = index.partition_point(|txn| txn.last_offset < span.start_offset);
-                for txn in index[first..].iter().take_while(|txn| txn.last_offset <= span.end_offset) {
+                for txn in index[first..]
+                    .iter()
+                    .take_while(|txn| txn.last_offset <= span.end_offset)
+                {
                     if txn.first_offset < to {
-                        found.push(AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset });
+                        found.push(AbortedTransaction {
+                            producer_id: txn.producer_id,
+                            first_offset: txn.first_offset,
+                        });
                     }
                     if txn.last_stable_offset >= to {
                         return Ok(found);
                     }
                 }
             }
-            let local = self.log.look_up(move |log| log.aborted_transactions(at, to)).await.map_err(|error| self.disk_failed(&error))?;
+            let local = self
+                .log
+                .look_up(move |log| log.aborted_transactions(at, to))
+                .await
+                .map_err(|error| self.disk_failed(&error))?;
             if self.log.local_log_start_offset() <= at {
                 found.extend(local);
                 return Ok(found);
@@ -265,15 +383,24 @@ impl<'a> TieredLogReader<'a> {
     }
 
     /// Returns the first record whose timestamp is at least `timestamp`.
-    pub(super) async fn find_by_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadFailure> {
+    pub(super) async fn find_by_timestamp(
+        &self,
+        timestamp: i64,
+    ) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         let mut at = self.log.log_start_offset();
         loop {
-            while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= timestamp)? {
+            while let Some(span) =
+                self.next_span(&mut at, |max_timestamp, _| max_timestamp >= timestamp)?
+            {
                 if let Some(found) = self.find_timestamp_in_span(&span, timestamp).await? {
                     return Ok(Some(found));
                 }
             }
-            let local = self.log.look_up(move |log| log.offset_for_timestamp(timestamp)).await.map_err(|error| self.disk_failed(&error))?;
+            let local = self
+                .log
+                .look_up(move |log| log.offset_for_timestamp(timestamp))
+                .await
+                .map_err(|error| self.disk_failed(&error))?;
             if self.log.local_log_start_offset() <= at {
                 return Ok(local);
             }
@@ -283,10 +410,17 @@ impl<'a> TieredLogReader<'a> {
     /// Returns the first record with the largest timestamp. Differs: Kafka searches only locally.
     pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         // Search the disk first, so that a segment deleted locally meanwhile is not missed.
-        let mut best =
-            self.log.look_up(move |log| log.offset_for_timestamp(MAX_TIMESTAMP)).await.map_err(|error| self.disk_failed(&error))?;
+        let mut best = self
+            .log
+            .look_up(move |log| log.offset_for_timestamp(MAX_TIMESTAMP))
+            .await
+            .map_err(|error| self.disk_failed(&error))?;
         let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
-        let (least, mut at, mut candidates) = (best.map_or(0, |best| best.timestamp), self.log.log_start_offset(), Vec::new());
+        let (least, mut at, mut candidates) = (
+            best.map_or(0, |best| best.timestamp),
+            self.log.log_start_offset(),
+            Vec::new(),
+        );
         while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {
             candidates.push((span.segment.max_timestamp_ms, span.start_offset));
             tokio::task::consume_budget().await;
@@ -296,14 +430,20 @@ impl<'a> TieredLogReader<'a> {
             && best.is_none_or(|best| rank(timestamp, offset) > rank(best.timestamp, best.offset))
         {
             let found = self.latest_record_in_span(&self.span_at(offset)?).await?;
-            best = best.into_iter().chain(found).max_by_key(|it| rank(it.timestamp, it.offset));
+            best = best
+                .into_iter()
+                .chain(found)
+                .max_by_key(|it| rank(it.timestamp, it.offset));
         }
         Ok(best)
     }
 
     /// Returns the span's max-timestamp record. Uses binary search if the segment's maximum
     /// timestamp is outside the span.
-    async fn latest_record_in_span(&self, span: &SegmentSpan) -> Result<Option<TimestampAndOffset>, ReadFailure> {
+    async fn latest_record_in_span(
+        &self,
+        span: &SegmentSpan,
+    ) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
         let mut probe = high;
         while low <= high {
@@ -317,43 +457,73 @@ impl<'a> TieredLogReader<'a> {
         Ok(best)
     }
 
-    async fn find_timestamp_in_span(&self, span: &SegmentSpan, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadFailure> {
-        let found =
-            self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(with_segment_context(span))?;
+    async fn find_timestamp_in_span(
+        &self,
+        span: &SegmentSpan,
+        timestamp: i64,
+    ) -> Result<Option<TimestampAndOffset>, ReadFailure> {
+        let found = self
+            .storage
+            .find_by_timestamp(&span.segment, timestamp, span.start_offset)
+            .await
+            .map_err(with_segment_context(span))?;
         let found = found.filter(|found| found.offset <= span.end_offset);
-        Ok(found.map(|found| TimestampAndOffset { timestamp: found.timestamp_ms, offset: found.offset, leader_epoch: found.leader_epoch }))
+        Ok(found.map(|found| TimestampAndOffset {
+            timestamp: found.timestamp_ms,
+            offset: found.offset,
+            leader_epoch: found.leader_epoch,
+        }))
     }
 
     /// Returns the part of a segment that begins at `offset`.
     fn span_at(&self, offset: i64) -> Result<SegmentSpan, ReadFailure> {
         match self.tier.span(self.partition, offset)? {
-            Some(span) if span.start_offset <= offset => Ok(SegmentSpan { start_offset: offset, ..span }),
+            Some(span) if span.start_offset <= offset => Ok(SegmentSpan {
+                start_offset: offset,
+                ..span
+            }),
             _ if self.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable.into()),
             next => {
-                let last = next.map_or(self.log.local_log_start_offset(), |next| next.start_offset) - 1;
-                Err(ReadFailure::Store(format!("__remote_log_metadata lists no segment for the offsets {offset} to {last}")))
+                let last =
+                    next.map_or(self.log.local_log_start_offset(), |next| next.start_offset) - 1;
+                Err(ReadFailure::Store(format!(
+                    "__remote_log_metadata lists no segment for the offsets {offset} to {last}"
+                )))
             }
         }
     }
 
     /// Returns the next span from `at` that passes `wanted(max timestamp, has no txn index)`, and
     /// advances `at` past it. If there is none, advances `at` into the local log.
-    fn next_span(&self, at: &mut i64, mut wanted: impl FnMut(i64, bool) -> bool) -> Result<Option<SegmentSpan>, ReadFailure> {
+    fn next_span(
+        &self,
+        at: &mut i64,
+        mut wanted: impl FnMut(i64, bool) -> bool,
+    ) -> Result<Option<SegmentSpan>, ReadFailure> {
         let (from, local_start) = (*at, self.log.local_log_start_offset());
         if from >= local_start {
             return Ok(None);
         }
         let span = self.tier.find_span(self.partition, from, &mut wanted)?;
         // Looking up the gap yields an error with its end offset, unless it was filled meanwhile.
-        let span = span.map_err(|hole| self.span_at(hole).err().unwrap_or(ErrorCode::ReplicaNotAvailable.into()))?;
+        let span = span.map_err(|hole| {
+            self.span_at(hole)
+                .err()
+                .unwrap_or(ErrorCode::ReplicaNotAvailable.into())
+        })?;
         let span = span.filter(|span| span.start_offset < local_start);
         // Recheck retention: just-deleted segments are not listed, so the scan could miss their
         // markers.
         if self.is_deleted(from) {
             return Err(ErrorCode::ReplicaNotAvailable.into());
         }
-        *at = span.as_ref().map_or(local_start, |span| span.end_offset + 1);
-        Ok(span.map(|span| SegmentSpan { start_offset: span.start_offset.max(from), ..span }))
+        *at = span
+            .as_ref()
+            .map_or(local_start, |span| span.end_offset + 1);
+        Ok(span.map(|span| SegmentSpan {
+            start_offset: span.start_offset.max(from),
+            ..span
+        }))
     }
 
     fn disk_failed(&self, error: &StorageError) -> ReadFailure {

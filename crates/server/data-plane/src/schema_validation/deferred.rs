@@ -29,7 +29,8 @@ impl BatchPosition {
     fn comes_after(&self, other: &BatchPosition) -> bool {
         // Sequence numbers wrap around after `i32::MAX`.
         let distance = self.base_sequence.wrapping_sub(other.base_sequence) & i32::MAX;
-        (self.leader_epoch, self.producer_epoch) == (other.leader_epoch, other.producer_epoch) && (1..i32::MAX / 2).contains(&distance)
+        (self.leader_epoch, self.producer_epoch) == (other.leader_epoch, other.producer_epoch)
+            && (1..i32::MAX / 2).contains(&distance)
     }
 }
 
@@ -39,7 +40,10 @@ pub(super) struct DeferredBatches(Mutex<HashMap<(i32, i64), BatchPosition>>);
 
 impl DeferredBatches {
     pub(super) fn would_overtake_deferred(&self, place: &BatchPosition) -> bool {
-        self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
+        self.0
+            .lock()
+            .get(&place.producer())
+            .is_some_and(|deferred| place.comes_after(deferred))
     }
 
     /// Records whether an in-order batch was deferred.

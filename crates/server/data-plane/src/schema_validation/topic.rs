@@ -9,7 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_control_plane::schema_validation::registry::{self, warn_rate_limited};
-use ottla_control_plane::schema_validation::validator::{SchemaCheck, TopicValidator, ValidationAttempt};
+use ottla_control_plane::schema_validation::validator::{
+    SchemaCheck, TopicValidator, ValidationAttempt,
+};
 use ottla_controller::schema_validation::ValidationRules;
 use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use ottla_log::storage::errors::{AppendError, RecordError};
@@ -75,11 +77,16 @@ pub(crate) struct ValidatedTopic {
 }
 
 impl ValidatedTopic {
-    pub(super) fn new(rules: Result<ValidationRules, String>, previous: Option<&ValidatedTopic>) -> ValidatedTopic {
+    pub(super) fn new(
+        rules: Result<ValidationRules, String>,
+        previous: Option<&ValidatedTopic>,
+    ) -> ValidatedTopic {
         ValidatedTopic {
             rules,
             validator: OnceLock::new(),
-            deferred: previous.map(|previous| Arc::clone(&previous.deferred)).unwrap_or_default(),
+            deferred: previous
+                .map(|previous| Arc::clone(&previous.deferred))
+                .unwrap_or_default(),
             invalid_records: AtomicU64::new(0),
             deferred_batches: AtomicU64::new(0),
         }
@@ -91,12 +98,22 @@ impl ValidatedTopic {
 
     /// Returns whether no batch is deferred or being checked, under current or earlier rules.
     pub(super) fn is_idle(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) == 1 && Arc::strong_count(&self.deferred) == 1 && self.deferred.is_empty()
+        Arc::strong_count(self) == 1
+            && Arc::strong_count(&self.deferred) == 1
+            && self.deferred.is_empty()
     }
 
     /// Validates a batch against the topic's schemas. On success, returns its inspection result.
-    pub(crate) async fn check(&self, produced: ProducedBatch<'_>) -> Result<BatchInspection, Rejection> {
-        let ProducedBatch { leader_wait, partition, batch, .. } = produced;
+    pub(crate) async fn check(
+        &self,
+        produced: ProducedBatch<'_>,
+    ) -> Result<BatchInspection, Rejection> {
+        let ProducedBatch {
+            leader_wait,
+            partition,
+            batch,
+            ..
+        } = produced;
         if !partition.is_leader() {
             partition.await_leadership(leader_wait).await;
         }
@@ -114,13 +131,29 @@ impl ValidatedTopic {
         if place.is_some_and(|place| self.deferred.would_overtake_deferred(&place)) {
             // Defer instead of returning OUT_OF_ORDER_SEQUENCE_NUMBER, which fails a librdkafka
             // transaction.
-            return Err(self.defer(&produced, "an earlier batch of this producer waits for the schema registry"));
+            return Err(self.defer(
+                &produced,
+                "an earlier batch of this producer waits for the schema registry",
+            ));
         }
         let limits = decompression_limits(&config);
-        let attempt = ValidationAttempt { arrived: Instant::now(), limits, max_errors: MAX_RECORD_ERRORS, is_brief: true, may_wait: true };
-        let outcome = if self.is_off() { Ok(BatchInspection::Unknown) } else { self.validate_batch(&produced, attempt).await };
+        let attempt = ValidationAttempt {
+            arrived: Instant::now(),
+            limits,
+            max_errors: MAX_RECORD_ERRORS,
+            is_brief: true,
+            may_wait: true,
+        };
+        let outcome = if self.is_off() {
+            Ok(BatchInspection::Unknown)
+        } else {
+            self.validate_batch(&produced, attempt).await
+        };
         if let Some(place) = place {
-            self.deferred.note(place, matches!(outcome, Err(Rejection::Batch(RETRIABLE_ERROR, _))));
+            self.deferred.note(
+                place,
+                matches!(outcome, Err(Rejection::Batch(RETRIABLE_ERROR, _))),
+            );
         }
         if attempt.arrived.elapsed() >= YIELD_AFTER_DURATION {
             tokio::task::yield_now().await;
@@ -128,9 +161,21 @@ impl ValidatedTopic {
         outcome
     }
 
-    async fn validate_batch(&self, produced: &ProducedBatch<'_>, mut attempt: ValidationAttempt) -> Result<BatchInspection, Rejection> {
-        let &ProducedBatch { waited, queue, partition, batch, .. } = produced;
-        let validator = self.validator(&partition.topic_partition().topic).map_err(|reason| self.defer(produced, reason))?;
+    async fn validate_batch(
+        &self,
+        produced: &ProducedBatch<'_>,
+        mut attempt: ValidationAttempt,
+    ) -> Result<BatchInspection, Rejection> {
+        let &ProducedBatch {
+            waited,
+            queue,
+            partition,
+            batch,
+            ..
+        } = produced;
+        let validator = self
+            .validator(&partition.topic_partition().topic)
+            .map_err(|reason| self.defer(produced, reason))?;
         let mut content = BatchInspection::Unknown;
         loop {
             let verdict = if !attempt.is_brief {
@@ -139,7 +184,9 @@ impl ValidatedTopic {
                 validator.check(batch, &attempt)
             } else {
                 let mut verdict = Ok(SchemaCheck::TooLong);
-                content = queue.inflate(batch, &mut |inflated| verdict = validator.check(inflated, &attempt));
+                content = queue.inflate(batch, &mut |inflated| {
+                    verdict = validator.check(inflated, &attempt)
+                });
                 verdict
             };
             // Verify the CRC before rejecting, so corruption is not reported as a schema error.
@@ -149,16 +196,23 @@ impl ValidatedTopic {
             }
             match verdict? {
                 SchemaCheck::Valid => return Ok(content),
-                SchemaCheck::Invalid { count, errors } => return Err(self.refuse(produced, count, errors)),
+                SchemaCheck::Invalid { count, errors } => {
+                    return Err(self.refuse(produced, count, errors));
+                }
                 SchemaCheck::Unavailable(reason) => return Err(self.defer(produced, &reason)),
                 SchemaCheck::TooLong if attempt.is_brief => attempt.is_brief = false,
                 SchemaCheck::TooLong => {
-                    let advice = "Checking the batch against its schemas takes too long; send smaller batches";
-                    return Err(Rejection::Batch(ErrorCode::MessageTooLarge, Some(advice.to_owned())));
+                    let advice = "Checking the batch against its schemas takes too long; send \
+                                  smaller batches";
+                    return Err(Rejection::Batch(
+                        ErrorCode::MessageTooLarge,
+                        Some(advice.to_owned()),
+                    ));
                 }
                 SchemaCheck::Pending(lookups) => {
                     let began = Instant::now();
-                    let _ = timeout(REGISTRY_TIMEOUT.saturating_sub(waited.duration()), lookups).await;
+                    let _ =
+                        timeout(REGISTRY_TIMEOUT.saturating_sub(waited.duration()), lookups).await;
                     waited.add(began.elapsed());
                     attempt.may_wait = waited.duration() < REGISTRY_TIMEOUT;
                 }
@@ -167,25 +221,51 @@ impl ValidatedTopic {
     }
 
     fn validator(&self, topic: &str) -> Result<&dyn TopicValidator, &str> {
-        let (rules, registry) = (*self.rules.as_ref().map_err(String::as_str)?, registry::validator()?);
-        Ok(&**self.validator.get_or_init(|| registry.for_topic(topic, rules)))
+        let (rules, registry) = (
+            *self.rules.as_ref().map_err(String::as_str)?,
+            registry::validator()?,
+        );
+        Ok(&**self
+            .validator
+            .get_or_init(|| registry.for_topic(topic, rules)))
     }
 
     /// Rejects a batch and logs why, as producers with `acks=0` or old versions get no reason.
-    fn refuse(&self, produced: &ProducedBatch<'_>, count: usize, errors: Vec<(i32, String)>) -> Rejection {
-        self.invalid_records.fetch_add(count as u64, Ordering::Relaxed);
+    fn refuse(
+        &self,
+        produced: &ProducedBatch<'_>,
+        count: usize,
+        errors: Vec<(i32, String)>,
+    ) -> Rejection {
+        self.invalid_records
+            .fetch_add(count as u64, Ordering::Relaxed);
         let (client, partition) = (produced.client, produced.partition.topic_partition());
         if let Some((index, reason)) = errors.first() {
-            warn_rate_limited(&format!("refused a batch from {client} for {partition} because of its record {index}: {reason}"));
+            warn_rate_limited(&format!(
+                "refused a batch from {client} for {partition} because of its record {index}: \
+                 {reason}"
+            ));
         }
-        let errors = errors.into_iter().map(|(batch_index, message)| RecordError { batch_index, message });
+        let errors = errors
+            .into_iter()
+            .map(|(batch_index, message)| RecordError {
+                batch_index,
+                message,
+            });
         Rejection::Records(invalid_records(count, errors.collect()))
     }
 
     fn defer(&self, produced: &ProducedBatch<'_>, reason: &str) -> Rejection {
         self.deferred_batches.fetch_add(1, Ordering::Relaxed);
         let (client, partition) = (produced.client, produced.partition.topic_partition());
-        warn_rate_limited(&format!("{client} must retry its batch for {partition}: {reason}"));
-        Rejection::Batch(RETRIABLE_ERROR, Some(format!("Unable to validate the records against their schemas: {reason}")))
+        warn_rate_limited(&format!(
+            "{client} must retry its batch for {partition}: {reason}"
+        ));
+        Rejection::Batch(
+            RETRIABLE_ERROR,
+            Some(format!(
+                "Unable to validate the records against their schemas: {reason}"
+            )),
+        )
     }
 }

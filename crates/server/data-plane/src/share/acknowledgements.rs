@@ -11,21 +11,37 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::access::{Access, Resource};
 use crate::context::Broker;
-use crate::share::{AcknowledgementBatch, SessionKey, ShareError, TopicIdPartition, acknowledge_type};
+use crate::share::{
+    AcknowledgementBatch, SessionKey, ShareError, TopicIdPartition, acknowledge_type,
+};
 
 const MAX_MEMBER_ID_LENGTH: usize = 36;
 
 /// Validates the group and member ids, and checks READ permission on the group.
-pub(crate) fn authorized_key(access: Access<'_>, group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
-    group_id.iter().try_for_each(|id| access.check(Read, Resource::group(id)))?;
+pub(crate) fn authorized_key(
+    access: Access<'_>,
+    group_id: Option<String>,
+    member_id: Option<String>,
+) -> Result<SessionKey, ErrorCode> {
+    group_id
+        .iter()
+        .try_for_each(|id| access.check(Read, Resource::group(id)))?;
     session_key(group_id, member_id)
 }
 
 /// Validates a request's group id and member id.
-fn session_key(group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
+fn session_key(
+    group_id: Option<String>,
+    member_id: Option<String>,
+) -> Result<SessionKey, ErrorCode> {
     let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
-    let member_id = member_id.filter(|id| is_member_id_valid(id)).ok_or(ErrorCode::InvalidRequest)?;
-    Ok(SessionKey { group_id, member_id })
+    let member_id = member_id
+        .filter(|id| is_member_id_valid(id))
+        .ok_or(ErrorCode::InvalidRequest)?;
+    Ok(SessionKey {
+        group_id,
+        member_id,
+    })
 }
 
 pub fn is_member_id_valid(member_id: &str) -> bool {
@@ -69,19 +85,32 @@ pub(crate) fn apply_acknowledgements(
     partitions: Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)>,
 ) -> Acknowledgements {
     let image = broker.image();
-    let mut begun = Acknowledgements { results: HashMap::new(), pending: Vec::new() };
+    let mut begun = Acknowledgements {
+        results: HashMap::new(),
+        pending: Vec::new(),
+    };
     // If a partition appears twice in the request, the last entry wins.
     for ((topic_id, index), batches) in partitions.into_iter().collect::<HashMap<_, _>>() {
         let refused = match image.topics.topic_by_id(topic_id) {
             None => Some(ErrorCode::UnknownTopicId),
             Some(_) if !are_valid(&batches, rules) => Some(ErrorCode::InvalidRequest),
-            Some(topic) if !access.may(Read, Resource::topic(&topic.name)) => Some(ErrorCode::TopicAuthorizationFailed),
-            Some(topic) if topic.partition(index).is_none() => Some(ErrorCode::UnknownTopicOrPartition),
+            Some(topic) if !access.may(Read, Resource::topic(&topic.name)) => {
+                Some(ErrorCode::TopicAuthorizationFailed)
+            }
+            Some(topic) if topic.partition(index).is_none() => {
+                Some(ErrorCode::UnknownTopicOrPartition)
+            }
             Some(_) => None,
         };
         match refused {
             Some(code) => {
-                begun.results.insert((topic_id, index), Err(ShareError { code, message: None }));
+                begun.results.insert(
+                    (topic_id, index),
+                    Err(ShareError {
+                        code,
+                        message: None,
+                    }),
+                );
             }
             None if batches.is_empty() => {
                 begun.results.insert((topic_id, index), Ok(()));
@@ -96,7 +125,11 @@ pub(crate) fn apply_acknowledgements(
 }
 
 fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> bool {
-    let last_type = if rules.supports_renew { acknowledge_type::RENEW } else { acknowledge_type::REJECT };
+    let last_type = if rules.supports_renew {
+        acknowledge_type::RENEW
+    } else {
+        acknowledge_type::REJECT
+    };
     let mut last_offset = -1;
     batches.iter().all(|batch| {
         let types = &batch.acknowledge_types;
@@ -105,9 +138,14 @@ fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> b
         let fits = match types.len() {
             0 => false,
             1 => true,
-            count => batch.last_offset.checked_sub(batch.first_offset) == i64::try_from(count).ok().map(|count| count - 1),
+            count => {
+                batch.last_offset.checked_sub(batch.first_offset)
+                    == i64::try_from(count).ok().map(|count| count - 1)
+            }
         };
-        let known = types.iter().all(|kind| (acknowledge_type::GAP..=last_type).contains(kind));
+        let known = types
+            .iter()
+            .all(|kind| (acknowledge_type::GAP..=last_type).contains(kind));
         follows && fits && known && (rules.is_renew || !types.contains(&acknowledge_type::RENEW))
     })
 }
@@ -117,27 +155,55 @@ mod tests {
     use super::*;
 
     fn batch(first_offset: i64, last_offset: i64, types: &[i8]) -> AcknowledgementBatch {
-        AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec() }
+        AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: types.to_vec(),
+        }
     }
 
-    const RULES: AcknowledgementRules = AcknowledgementRules { supports_renew: true, is_renew: true };
+    const RULES: AcknowledgementRules = AcknowledgementRules {
+        supports_renew: true,
+        is_renew: true,
+    };
 
     #[test]
     fn a_batch_has_one_acknowledge_type_or_one_per_offset() {
         assert!(are_valid(&[batch(0, 9, &[1])], RULES));
         assert!(are_valid(&[batch(0, 1, &[1, 0]), batch(2, 2, &[3])], RULES));
-        for wrong in [batch(0, 9, &[]), batch(0, 9, &[1, 1]), batch(5, 4, &[1]), batch(0, 0, &[5]), batch(0, 0, &[-1])] {
+        for wrong in [
+            batch(0, 9, &[]),
+            batch(0, 9, &[1, 1]),
+            batch(5, 4, &[1]),
+            batch(0, 0, &[5]),
+            batch(0, 0, &[-1]),
+        ] {
             assert!(!are_valid(std::slice::from_ref(&wrong), RULES), "{wrong:?}");
         }
-        assert!(!are_valid(&[batch(5, 9, &[1]), batch(0, 4, &[1])], RULES), "out of order");
+        assert!(
+            !are_valid(&[batch(5, 9, &[1]), batch(0, 4, &[1])], RULES),
+            "out of order"
+        );
     }
 
     #[test]
     fn a_renew_acknowledgement_requires_the_renew_flag() {
         let renewal = [batch(0, 9, &[4])];
         assert!(are_valid(&renewal, RULES));
-        assert!(!are_valid(&renewal, AcknowledgementRules { is_renew: false, ..RULES }));
-        assert!(!are_valid(&renewal, AcknowledgementRules { supports_renew: false, ..RULES }));
+        assert!(!are_valid(
+            &renewal,
+            AcknowledgementRules {
+                is_renew: false,
+                ..RULES
+            }
+        ));
+        assert!(!are_valid(
+            &renewal,
+            AcknowledgementRules {
+                supports_renew: false,
+                ..RULES
+            }
+        ));
     }
 
     #[test]

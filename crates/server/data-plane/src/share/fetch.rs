@@ -51,11 +51,21 @@ pub(crate) struct FetchedPartition {
 
 impl FetchedPartition {
     pub(crate) fn failed(partition: TopicIdPartition, error: ShareError) -> FetchedPartition {
-        FetchedPartition { partition, error: Some(error), records: Records::default(), acquired: Vec::new() }
+        FetchedPartition {
+            partition,
+            error: Some(error),
+            records: Records::default(),
+            acquired: Vec::new(),
+        }
     }
 
     fn empty(partition: TopicIdPartition) -> FetchedPartition {
-        FetchedPartition { partition, error: None, records: Records::default(), acquired: Vec::new() }
+        FetchedPartition {
+            partition,
+            error: None,
+            records: Records::default(),
+            acquired: Vec::new(),
+        }
     }
 }
 
@@ -76,12 +86,23 @@ struct PendingFetch<'a> {
 
 impl SharePartitions {
     /// Acquires records for a member. Partitions with nothing to report are omitted.
-    pub(crate) async fn fetch(&self, fetch: &ShareFetch, partitions: Vec<TopicIdPartition>) -> Vec<FetchedPartition> {
+    pub(crate) async fn fetch(
+        &self,
+        fetch: &ShareFetch,
+        partitions: Vec<TopicIdPartition>,
+    ) -> Vec<FetchedPartition> {
         if partitions.is_empty() || fetch.max_records <= 0 || fetch.max_bytes == 0 {
             return Vec::new();
         }
-        let opened = partitions.into_iter().map(|it| (it, self.open(&fetch.group_id, it).map_err(ShareError::from)));
-        let fetching = PendingFetch { shares: self, fetch, isolation: self.isolation(&fetch.group_id), partitions: opened.collect() };
+        let opened = partitions
+            .into_iter()
+            .map(|it| (it, self.open(&fetch.group_id, it).map_err(ShareError::from)));
+        let fetching = PendingFetch {
+            shares: self,
+            fetch,
+            isolation: self.isolation(&fetch.group_id),
+            partitions: opened.collect(),
+        };
         fetching.run().await
     }
 }
@@ -90,7 +111,11 @@ impl PendingFetch<'_> {
     async fn run(&self) -> Vec<FetchedPartition> {
         let deadline = tokio::time::Instant::now() + Duration::from_millis(self.fetch.max_wait_ms);
         let waiter = Waiter::new();
-        let loaded = || self.partitions.iter().filter_map(|(_, loaded)| loaded.as_ref().ok());
+        let loaded = || {
+            self.partitions
+                .iter()
+                .filter_map(|(_, loaded)| loaded.as_ref().ok())
+        };
         // Register the waiter before the first read, so that no wake-up is missed.
         let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
         let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
@@ -103,19 +128,41 @@ impl PendingFetch<'_> {
             }
             let mut cold = ColdReads::default();
             let candidates = self.candidates(&waiter, &mut round, &mut cold);
-            let bytes: usize = candidates.iter().filter_map(|it| it.read.as_ref().ok()).map(|read| read.records.len()).sum();
-            if !cold.is_empty() && awaited.len() < if bytes < self.fetch.min_bytes.max(1) { MAX_DISK_WAITS } else { 1 } {
+            let bytes: usize = candidates
+                .iter()
+                .filter_map(|it| it.read.as_ref().ok())
+                .map(|read| read.records.len())
+                .sum();
+            if !cold.is_empty()
+                && awaited.len()
+                    < if bytes < self.fetch.min_bytes.max(1) {
+                        MAX_DISK_WAITS
+                    } else {
+                        1
+                    }
+            {
                 Box::pin(cold.wait()).await;
                 awaited.push(cold);
                 continue;
             }
             // A failed remote read does not complete the fetch, because the member would retry in a
             // loop.
-            let is_due = |it: &Candidate| it.read.as_ref().map_or(!it.is_remote, |read| it.is_remote && !read.records.is_empty());
+            let is_due = |it: &Candidate| {
+                it.read.as_ref().map_or(!it.is_remote, |read| {
+                    it.is_remote && !read.records.is_empty()
+                })
+            };
             let has_min_bytes = !candidates.is_empty() && bytes >= self.fetch.min_bytes;
-            if is_late || has_min_bytes || candidates.iter().any(|it| is_due(it) || self.has_backlog(it)) {
+            if is_late
+                || has_min_bytes
+                || candidates
+                    .iter()
+                    .any(|it| is_due(it) || self.has_backlog(it))
+            {
                 let (fetched, again) = self.acquire(candidates);
-                let has_changes = fetched.iter().any(|it| it.error.is_some() || !it.acquired.is_empty());
+                let has_changes = fetched
+                    .iter()
+                    .any(|it| it.error.is_some() || !it.acquired.is_empty());
                 if again && !has_changes {
                     continue;
                 }
@@ -124,13 +171,19 @@ impl PendingFetch<'_> {
                     return failed;
                 }
             }
-            is_late = tokio::time::timeout_at(deadline, waiter.woken()).await.is_err();
+            is_late = tokio::time::timeout_at(deadline, waiter.woken())
+                .await
+                .is_err();
         }
     }
 
     fn has_backlog(&self, candidate: &Candidate) -> bool {
-        let (Ok(loaded), Ok(read)) = (&self.partitions[candidate.at].1, &candidate.read) else { return false };
-        loaded.partition.has_backlog(read, candidate.fetch_offset, self.isolation)
+        let (Ok(loaded), Ok(read)) = (&self.partitions[candidate.at].1, &candidate.read) else {
+            return false;
+        };
+        loaded
+            .partition
+            .has_backlog(read, candidate.fetch_offset, self.isolation)
     }
 
     fn failed(&self) -> Vec<FetchedPartition> {
@@ -141,11 +194,19 @@ impl PendingFetch<'_> {
                 _ => None,
             },
         };
-        self.partitions.iter().filter_map(|(it, loaded)| Some(FetchedPartition::failed(*it, error(loaded)?))).collect()
+        self.partitions
+            .iter()
+            .filter_map(|(it, loaded)| Some(FetchedPartition::failed(*it, error(loaded)?)))
+            .collect()
     }
 
     /// Reads the logs of the partitions in which records may be acquired.
-    fn candidates(&self, waiter: &Arc<Waiter>, round: &mut Option<Box<RequestReads>>, cold: &mut ColdReads) -> Vec<Candidate> {
+    fn candidates(
+        &self,
+        waiter: &Arc<Waiter>,
+        round: &mut Option<Box<RequestReads>>,
+        cold: &mut ColdReads,
+    ) -> Vec<Candidate> {
         let settings = self.shares.settings(&self.fetch.group_id);
         let mut offsets = Vec::new();
         for (at, (_, loaded)) in self.partitions.iter().enumerate() {
@@ -160,24 +221,50 @@ impl PendingFetch<'_> {
         let mut has_records = false;
         let mut candidates = Vec::with_capacity(offsets.len());
         for (at, fetch_offset) in offsets {
-            let Ok(loaded) = &self.partitions[at].1 else { continue };
+            let Ok(loaded) = &self.partitions[at].1 else {
+                continue;
+            };
             let (min_one_message, isolation) = (!has_records, self.isolation);
-            let params =
-                FetchParams { fetch_offset, current_leader_epoch: -1, last_fetched_epoch: -1, max_bytes, min_one_message, isolation };
+            let params = FetchParams {
+                fetch_offset,
+                current_leader_epoch: -1,
+                last_fetched_epoch: -1,
+                max_bytes,
+                min_one_message,
+                isolation,
+            };
             let mut read = cold.read(&loaded.partition, max_bytes, || Self::read(loaded, &params));
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
             if is_remote && let Some(reads) = &self.shares.remote_reads {
-                let round = round.get_or_insert_with(|| Box::new(RequestReads::new(reads, waiter, self.fetch.max_bytes)));
-                read = round.fetch(at, &loaded.partition, &FetchParams { max_bytes: max_bytes.min(REMOTE_READ_BYTES), ..params });
+                let round = round.get_or_insert_with(|| {
+                    Box::new(RequestReads::new(reads, waiter, self.fetch.max_bytes))
+                });
+                read = round.fetch(
+                    at,
+                    &loaded.partition,
+                    &FetchParams {
+                        max_bytes: max_bytes.min(REMOTE_READ_BYTES),
+                        ..params
+                    },
+                );
             }
             has_records |= read.as_ref().is_ok_and(|read| !read.records.is_empty());
-            candidates.push(Candidate { at, fetch_offset, read, is_remote });
+            candidates.push(Candidate {
+                at,
+                fetch_offset,
+                read,
+                is_remote,
+            });
         }
         candidates
     }
 
     fn read(loaded: &LoadedShare, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
-        let outcome = if loaded.partition.is_stalled() { loaded.partition.fetch_while_stalled() } else { loaded.partition.fetch(params) };
+        let outcome = if loaded.partition.is_stalled() {
+            loaded.partition.fetch_while_stalled()
+        } else {
+            loaded.partition.fetch(params)
+        };
         match outcome? {
             FetchOutcome::Data(mut info) => {
                 if info.first_entry_incomplete {
@@ -198,14 +285,20 @@ impl PendingFetch<'_> {
         let mut again = false;
         let mut fetched = Vec::with_capacity(candidates.len());
         for candidate in candidates {
-            let (id, Ok(loaded)) = &self.partitions[candidate.at] else { continue };
+            let (id, Ok(loaded)) = &self.partitions[candidate.at] else {
+                continue;
+            };
             let result = match &candidate.read {
                 Ok(read) => self.acquire_from(loaded, *id, candidate.fetch_offset, read, remaining),
                 Err(ErrorCode::OffsetOutOfRange) => Ok(self.skip_to_log_start(loaded, *id)),
                 Err(error) => Err((*error).into()),
             };
             let result = result.unwrap_or_else(|error| FetchedPartition::failed(*id, error));
-            remaining -= result.acquired.iter().map(|it| it.last_offset - it.first_offset + 1).sum::<i64>();
+            remaining -= result
+                .acquired
+                .iter()
+                .map(|it| it.last_offset - it.first_offset + 1)
+                .sum::<i64>();
             again |= result.acquired.is_empty()
                 && matches!(&loaded.lock().state, State::Active(it) if it.next_fetch_offset() != candidate.fetch_offset);
             fetched.push(result);
@@ -229,7 +322,12 @@ impl PendingFetch<'_> {
             _ => return Ok(FetchedPartition::empty(id)),
         };
         let dir = loaded.partition.log()?.dir();
-        let placed = log_batches::read(&read.records, &dir, bound, read.aborted_transactions.as_deref());
+        let placed = log_batches::read(
+            &read.records,
+            &dir,
+            bound,
+            read.aborted_transactions.as_deref(),
+        );
         let placed: Vec<LocatedBatch> = placed.map_err(|error| {
             tracing::error!("records of {} cannot be read: {error}", loaded.key);
             ErrorCode::KafkaStorageError
@@ -245,22 +343,41 @@ impl PendingFetch<'_> {
         };
         let acquired = {
             let mut inner = loaded.lock();
-            let State::Active(partition) = &mut inner.state else { return Ok(FetchedPartition::empty(id)) };
+            let State::Active(partition) = &mut inner.state else {
+                return Ok(FetchedPartition::empty(id));
+            };
             if partition.next_fetch_offset() != fetch_offset {
                 // Another member acquired the records first.
                 return Ok(FetchedPartition::empty(id));
             }
-            partition.acquire(self.shares.clock.monotonic_ms(), &settings, &params, &batches)
+            partition.acquire(
+                self.shares.clock.monotonic_ms(),
+                &settings,
+                &params,
+                &batches,
+            )
         };
         // There are new locks to expire, and the start offset may have skipped deleted records.
         loaded.locks_changed.notify_one();
-        let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Ok(FetchedPartition::empty(id)) };
-        let records = log_batches::slice(&read.records, &placed, first.first_offset, last.last_offset);
-        Ok(FetchedPartition { partition: id, error: None, records, acquired })
+        let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
+            return Ok(FetchedPartition::empty(id));
+        };
+        let records =
+            log_batches::slice(&read.records, &placed, first.first_offset, last.last_offset);
+        Ok(FetchedPartition {
+            partition: id,
+            error: None,
+            records,
+            acquired,
+        })
     }
 
     /// Advances the share partition's start offset to the log start offset.
-    fn skip_to_log_start(&self, loaded: &Arc<LoadedShare>, id: TopicIdPartition) -> FetchedPartition {
+    fn skip_to_log_start(
+        &self,
+        loaded: &Arc<LoadedShare>,
+        id: TopicIdPartition,
+    ) -> FetchedPartition {
         let settings = self.shares.settings(&self.fetch.group_id);
         if let Ok(log) = loaded.partition.leader_log(-1)
             && let State::Active(partition) = &mut loaded.lock().state

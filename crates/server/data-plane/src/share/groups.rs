@@ -20,7 +20,8 @@ use ottla_wire::protocol::messages::alter_share_group_offsets_response::AlterSha
 use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use ottla_wire::protocol::messages::share_group_describe_response::DescribedGroup;
 use ottla_wire::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
 };
 
 use crate::context::Broker;
@@ -50,7 +51,12 @@ impl GroupCoordinator {
         }
         let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
-        let beat = self.runtime.write(partition, move |shard, now| Ok(shard.share_group_heartbeat(now, &client, request))).await;
+        let beat = self
+            .runtime
+            .write(partition, move |shard, now| {
+                Ok(shard.share_group_heartbeat(now, &client, request))
+            })
+            .await;
         beat.unwrap_or_else(|error| (failed(group_error(error)), None))
     }
 
@@ -67,23 +73,44 @@ impl GroupCoordinator {
             }
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
-            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_share_group(&id))).await;
+            let group = self
+                .runtime
+                .read_committed(partition, move |view| {
+                    Some(view.committed.describe_share_group(&id))
+                })
+                .await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
         described.await
     }
 
     /// Returns the partitions with initialized share state. Empty for an unknown group.
-    pub async fn initialized_share_partitions(&self, group_id: &str) -> Result<TopicPartitions, ErrorCode> {
+    pub async fn initialized_share_partitions(
+        &self,
+        group_id: &str,
+    ) -> Result<TopicPartitions, ErrorCode> {
         let (partition, id) = (self.partition_for(group_id), group_id.to_owned());
         let initialized = self.runtime.read_committed(partition, move |view| {
-            let state = view.committed.share_group(&id).ok().and_then(|group| group.state_partitions());
-            Some(state.map(|state| state.initialized_partitions()).unwrap_or_default())
+            let state = view
+                .committed
+                .share_group(&id)
+                .ok()
+                .and_then(|group| group.state_partitions());
+            Some(
+                state
+                    .map(|state| state.initialized_partitions())
+                    .unwrap_or_default(),
+            )
         });
         initialized.await
     }
 
-    async fn share_state_initialized(&self, group_id: String, partitions: TopicPartitions, succeeded: bool) -> Result<(), ErrorCode> {
+    async fn share_state_initialized(
+        &self,
+        group_id: String,
+        partitions: TopicPartitions,
+        succeeded: bool,
+    ) -> Result<(), ErrorCode> {
         let partition = self.partition_for(&group_id);
         let written = self.runtime.write(partition, move |shard, _| {
             let effects = match succeeded {
@@ -98,7 +125,13 @@ impl GroupCoordinator {
     async fn alter_share_group_offsets(
         &self,
         request: AlterShareGroupOffsetsRequest,
-    ) -> Result<(Vec<AlterShareGroupOffsetsResponseTopic>, StateInitialization), GroupError> {
+    ) -> Result<
+        (
+            Vec<AlterShareGroupOffsetsResponseTopic>,
+            StateInitialization,
+        ),
+        GroupError,
+    > {
         let partition = self.partition_for(&request.group_id);
         let altered = self.runtime.write(partition, move |shard, now| {
             Ok(match shard.alter_share_group_offsets(now, &request) {
@@ -106,10 +139,15 @@ impl GroupCoordinator {
                 Err(error) => (Err(error), Effects::default()),
             })
         });
-        altered.await.unwrap_or_else(|error| Err(group_error(error)))
+        altered
+            .await
+            .unwrap_or_else(|error| Err(group_error(error)))
     }
 
-    async fn begin_share_offset_deletion(&self, request: DeleteShareGroupOffsetsRequest) -> Result<OffsetDeletion, GroupError> {
+    async fn begin_share_offset_deletion(
+        &self,
+        request: DeleteShareGroupOffsetsRequest,
+    ) -> Result<OffsetDeletion, GroupError> {
         let partition = self.partition_for(&request.group_id);
         let begun = self.runtime.write(partition, move |shard, _| {
             Ok(match shard.begin_share_offset_deletion(&request) {
@@ -120,14 +158,29 @@ impl GroupCoordinator {
         begun.await.unwrap_or_else(|error| Err(group_error(error)))
     }
 
-    async fn complete_share_offset_deletion(&self, group_id: String, topics: BTreeSet<Uuid>) -> Result<(), ErrorCode> {
+    async fn complete_share_offset_deletion(
+        &self,
+        group_id: String,
+        topics: BTreeSet<Uuid>,
+    ) -> Result<(), ErrorCode> {
         let partition = self.partition_for(&group_id);
-        self.runtime.write(partition, move |shard, _| Ok(((), shard.complete_share_offset_deletion(&group_id, &topics)))).await
+        self.runtime
+            .write(partition, move |shard, _| {
+                Ok(((), shard.complete_share_offset_deletion(&group_id, &topics)))
+            })
+            .await
     }
 
-    async fn begin_share_group_deletion(&self, group_id: String) -> Result<Option<StateDeletion>, ErrorCode> {
+    async fn begin_share_group_deletion(
+        &self,
+        group_id: String,
+    ) -> Result<Option<StateDeletion>, ErrorCode> {
         let partition = self.partition_for(&group_id);
-        self.runtime.write(partition, move |shard, _| shard.begin_share_group_deletion(&group_id)).await
+        self.runtime
+            .write(partition, move |shard, _| {
+                shard.begin_share_group_deletion(&group_id)
+            })
+            .await
     }
 }
 
@@ -136,20 +189,38 @@ async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) 
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
         auto_topic_creation::create_topics(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
     }
-    let errors = run_concurrently(initialization.partitions.clone(), |(topic_id, partition, start_offset)| async move {
-        let key = SharePartitionKey { group_id: initialization.group_id.clone(), topic_id, partition };
-        let error = broker.share_persister.initialize(&key, initialization.state_epoch, start_offset).await.err()?;
-        tracing::warn!("the share group state of {key} could not be initialized: {error}");
-        Some(((topic_id, partition), error))
-    });
+    let errors = run_concurrently(
+        initialization.partitions.clone(),
+        |(topic_id, partition, start_offset)| async move {
+            let key = SharePartitionKey {
+                group_id: initialization.group_id.clone(),
+                topic_id,
+                partition,
+            };
+            let error = broker
+                .share_persister
+                .initialize(&key, initialization.state_epoch, start_offset)
+                .await
+                .err()?;
+            tracing::warn!("the share group state of {key} could not be initialized: {error}");
+            Some(((topic_id, partition), error))
+        },
+    );
     errors.await.into_iter().flatten().collect()
 }
 
 /// Deletes share partition states. Returns an error for each topic that was not fully deleted.
-async fn delete_states(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid, ShareStateError> {
+async fn delete_states(
+    broker: &Arc<Broker>,
+    deletion: &StateDeletion,
+) -> BTreeMap<Uuid, ShareStateError> {
     let mut keys = Vec::new();
     for (&topic_id, partitions) in &deletion.partitions {
-        keys.extend(partitions.iter().map(|&partition| SharePartitionKey { group_id: deletion.group_id.clone(), topic_id, partition }));
+        keys.extend(partitions.iter().map(|&partition| SharePartitionKey {
+            group_id: deletion.group_id.clone(),
+            topic_id,
+            partition,
+        }));
     }
     let failures = run_concurrently(keys, |key| async move {
         let error = broker.share_persister.delete(&key).await.err()?;
@@ -170,7 +241,11 @@ pub fn initialize_in_background(broker: &Arc<Broker>, initialization: StateIniti
         let errors = initialize(&broker, &initialization).await;
         let partitions = initialization.topic_partitions();
         let group_id = initialization.group_id;
-        if let Err(error) = broker.groups.share_state_initialized(group_id.clone(), partitions, errors.is_empty()).await {
+        if let Err(error) = broker
+            .groups
+            .share_state_initialized(group_id.clone(), partitions, errors.is_empty())
+            .await
+        {
             tracing::warn!(group = group_id, %error, "could not store the initialization of share partitions");
         }
     }));
@@ -188,11 +263,19 @@ pub async fn alter_offsets(
     let errors = initialize(broker, &initialization).await;
     if errors.is_empty() {
         let partitions = initialization.topic_partitions();
-        broker.groups.share_state_initialized(initialization.group_id, partitions, true).await.map_err(group_error)?;
+        broker
+            .groups
+            .share_state_initialized(initialization.group_id, partitions, true)
+            .await
+            .map_err(group_error)?;
         return Ok(topics);
     }
     for topic in &mut topics {
-        for partition in topic.partitions.iter_mut().filter(|partition| partition.error_code == 0) {
+        for partition in topic
+            .partitions
+            .iter_mut()
+            .filter(|partition| partition.error_code == 0)
+        {
             if let Some(error) = errors.get(&(topic.topic_id, partition.partition_index)) {
                 partition.error_code = error.code.code();
                 partition.error_message = Some(error.message.clone());
@@ -210,30 +293,51 @@ pub async fn delete_offsets(
     if request.group_id.is_empty() {
         return Err(group_error(ErrorCode::InvalidGroupId));
     }
-    let OffsetDeletion { deletion, errors } = broker.groups.begin_share_offset_deletion(request).await?;
-    let Some(deletion) = deletion else { return Ok(errors) };
+    let OffsetDeletion { deletion, errors } =
+        broker.groups.begin_share_offset_deletion(request).await?;
+    let Some(deletion) = deletion else {
+        return Ok(errors);
+    };
     let failed = delete_states(broker, &deletion).await;
     let image = broker.image();
     let answer = |topic_id: Uuid, error: Option<ErrorCode>| DeleteShareGroupOffsetsResponseTopic {
-        topic_name: image.topics.topic_by_id(topic_id).map(|topic| topic.name.clone()).unwrap_or_default(),
+        topic_name: image
+            .topics
+            .topic_by_id(topic_id)
+            .map(|topic| topic.name.clone())
+            .unwrap_or_default(),
         topic_id,
         error_code: error.unwrap_or(ErrorCode::None).code(),
         error_message: error.map(|error| error.message().to_owned()),
         ..Default::default()
     };
-    let (left, gone): (Vec<Uuid>, Vec<Uuid>) = deletion.partitions.keys().partition(|id| failed.contains_key(id));
+    let (left, gone): (Vec<Uuid>, Vec<Uuid>) = deletion
+        .partitions
+        .keys()
+        .partition(|id| failed.contains_key(id));
     if !gone.is_empty() {
-        let completed = broker.groups.complete_share_offset_deletion(deletion.group_id, gone.iter().copied().collect()).await;
+        let completed = broker
+            .groups
+            .complete_share_offset_deletion(deletion.group_id, gone.iter().copied().collect())
+            .await;
         completed.map_err(group_error)?;
     }
     let answered = gone.into_iter().map(|id| answer(id, None));
-    let unanswered = left.into_iter().map(|id| answer(id, failed.get(&id).map(|error| error.code)));
+    let unanswered = left
+        .into_iter()
+        .map(|id| answer(id, failed.get(&id).map(|error| error.code)));
     Ok(answered.chain(errors).chain(unanswered).collect())
 }
 
 /// Deletes a share group's state from the share coordinator. Call before deleting any group.
 pub async fn prepare_deletion(broker: &Arc<Broker>, group_id: &str) -> Result<(), ErrorCode> {
-    let Some(deletion) = broker.groups.begin_share_group_deletion(group_id.to_owned()).await? else { return Ok(()) };
+    let Some(deletion) = broker
+        .groups
+        .begin_share_group_deletion(group_id.to_owned())
+        .await?
+    else {
+        return Ok(());
+    };
     match delete_states(broker, &deletion).await.into_values().next() {
         Some(error) => Err(error.code),
         None => Ok(()),

@@ -129,14 +129,20 @@ impl InFlight {
 
     /// Returns the first and last offset of the last batch that starts at or before `offset`.
     pub(crate) fn floor_batch(&self, offset: i64) -> Option<(i64, i64)> {
-        self.batches.range(..=offset).next_back().map(|(&first, &last)| (first, last))
+        self.batches
+            .range(..=offset)
+            .next_back()
+            .map(|(&first, &last)| (first, last))
     }
 
     pub(crate) fn batches_between(&self, first: i64, last: i64) -> Vec<(i64, i64)> {
         if first > last {
             return Vec::new();
         }
-        self.batches.range(first..=last).map(|(&first, &last)| (first, last)).collect()
+        self.batches
+            .range(first..=last)
+            .map(|(&first, &last)| (first, last))
+            .collect()
     }
 
     pub(crate) fn runs(&self) -> impl Iterator<Item = (i64, &RecordRange)> {
@@ -144,9 +150,21 @@ impl InFlight {
     }
 
     /// Returns the record ranges that overlap `first..=last`, without trimming them.
-    pub(crate) fn runs_between(&self, first: i64, last: i64) -> impl Iterator<Item = (i64, &RecordRange)> {
-        let begin = self.runs.range(..=first).next_back().filter(|(_, run)| run.last_offset >= first).map_or(first, |(&begin, _)| begin);
-        self.runs.range(begin..=last.max(begin)).map(|(&first, run)| (first, run)).filter(move |(begin, _)| *begin <= last)
+    pub(crate) fn runs_between(
+        &self,
+        first: i64,
+        last: i64,
+    ) -> impl Iterator<Item = (i64, &RecordRange)> {
+        let begin = self
+            .runs
+            .range(..=first)
+            .next_back()
+            .filter(|(_, run)| run.last_offset >= first)
+            .map_or(first, |(&begin, _)| begin);
+        self.runs
+            .range(begin..=last.max(begin))
+            .map(|(&first, run)| (first, run))
+            .filter(move |(begin, _)| *begin <= last)
     }
 
     /// Adds a batch whose records all have one state.
@@ -157,7 +175,9 @@ impl InFlight {
 
     /// Splits the record range containing `offset`, so that a range starts at `offset`.
     fn split_at(&mut self, offset: i64) {
-        let Some((_, run)) = self.runs.range_mut(..offset).next_back() else { return };
+        let Some((_, run)) = self.runs.range_mut(..offset).next_back() else {
+            return;
+        };
         if run.last_offset >= offset {
             let rest = run.clone();
             run.last_offset = offset - 1;
@@ -166,7 +186,12 @@ impl InFlight {
     }
 
     /// Applies `change` to the records in `first..=last`, splitting and merging ranges as needed.
-    pub(crate) fn update(&mut self, first: i64, last: i64, mut change: impl FnMut(i64, &mut RecordRange)) {
+    pub(crate) fn update(
+        &mut self,
+        first: i64,
+        last: i64,
+        mut change: impl FnMut(i64, &mut RecordRange),
+    ) {
         if first > last {
             return;
         }
@@ -182,12 +207,25 @@ impl InFlight {
 
     /// Merges adjacent ranges with the same batch and state, in and next to `first..=last`.
     fn join(&mut self, first: i64, last: i64) {
-        let begin = self.runs.range(..first).next_back().map_or(first, |(&begin, _)| begin);
+        let begin = self
+            .runs
+            .range(..first)
+            .next_back()
+            .map_or(first, |(&begin, _)| begin);
         let end = last.saturating_add(1);
-        let mut starts = self.runs.range(begin..=end).map(|(&start, _)| start).collect::<Vec<_>>().into_iter();
-        let Some(mut current) = starts.next() else { return };
+        let mut starts = self
+            .runs
+            .range(begin..=end)
+            .map(|(&start, _)| start)
+            .collect::<Vec<_>>()
+            .into_iter();
+        let Some(mut current) = starts.next() else {
+            return;
+        };
         for start in starts {
-            let (Some(left), Some(right)) = (self.runs.get(&current), self.runs.get(&start)) else { continue };
+            let (Some(left), Some(right)) = (self.runs.get(&current), self.runs.get(&start)) else {
+                continue;
+            };
             let adjacent = left.last_offset + 1 == start && !self.batches.contains_key(&start);
             if adjacent && left.same_state(right) {
                 let last_offset = right.last_offset;
@@ -224,11 +262,20 @@ mod tests {
     use super::*;
 
     fn run(last_offset: i64, state: RecordState) -> RecordRange {
-        RecordRange { last_offset, state, delivery_count: 1, lock: None, transition: None }
+        RecordRange {
+            last_offset,
+            state,
+            delivery_count: 1,
+            lock: None,
+            transition: None,
+        }
     }
 
     fn range_states(in_flight: &InFlight) -> Vec<(i64, i64, RecordState)> {
-        in_flight.runs().map(|(first, run)| (first, run.last_offset, run.state)).collect()
+        in_flight
+            .runs()
+            .map(|(first, run)| (first, run.last_offset, run.state))
+            .collect()
     }
 
     use RecordState::{Acknowledged, Available};
@@ -238,7 +285,10 @@ mod tests {
         let mut it = InFlight::default();
         it.insert(0, run(9, Available));
         it.update(3, 5, |_, run| run.state = Acknowledged);
-        assert_eq!(range_states(&it), [(0, 2, Available), (3, 5, Acknowledged), (6, 9, Available)]);
+        assert_eq!(
+            range_states(&it),
+            [(0, 2, Available), (3, 5, Acknowledged), (6, 9, Available)]
+        );
         it.update(0, 2, |_, run| run.state = Acknowledged);
         assert_eq!(range_states(&it), [(0, 5, Acknowledged), (6, 9, Available)]);
         it.update(0, 9, |_, run| run.state = Available);
@@ -251,7 +301,10 @@ mod tests {
         it.insert(0, run(4, Available));
         it.insert(5, run(9, Available));
         it.update(0, 9, |_, run| run.state = Acknowledged);
-        assert_eq!(range_states(&it), [(0, 4, Acknowledged), (5, 9, Acknowledged)]);
+        assert_eq!(
+            range_states(&it),
+            [(0, 4, Acknowledged), (5, 9, Acknowledged)]
+        );
     }
 
     #[test]
@@ -259,7 +312,11 @@ mod tests {
         let mut it = InFlight::default();
         it.insert(0, run(4, Available));
         it.insert(10, run(14, Available));
-        let found = |first, last| it.runs_between(first, last).map(|(first, _)| first).collect::<Vec<_>>();
+        let found = |first, last| {
+            it.runs_between(first, last)
+                .map(|(first, _)| first)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(found(0, 20), [0, 10]);
         assert_eq!(found(4, 9), [0]);
         assert_eq!(found(5, 9), [] as [i64; 0]);

@@ -41,7 +41,9 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(crate) use self::fetch::{FetchedPartition, ShareFetch};
 use self::offset_reset::OffsetReset;
-pub(crate) use self::sessions::{FINAL_EPOCH, SessionContext, SessionKey, ShareSessions, TopicIdPartition};
+pub(crate) use self::sessions::{
+    FINAL_EPOCH, SessionContext, SessionKey, ShareSessions, TopicIdPartition,
+};
 pub(crate) use self::share_partition::{AcknowledgementBatch, AcquireMode, acknowledge_type};
 use ottla_control_plane::config::DynamicConfig;
 use ottla_coordinator::share::batches::StateBatch;
@@ -71,7 +73,10 @@ pub(crate) struct ShareError {
 
 impl From<ErrorCode> for ShareError {
     fn from(code: ErrorCode) -> ShareError {
-        ShareError { code, message: Some(code.message().to_owned()) }
+        ShareError {
+            code,
+            message: Some(code.message().to_owned()),
+        }
     }
 }
 
@@ -80,14 +85,19 @@ impl From<ShareStateError> for ShareError {
     /// `SharePartition.fetchPersisterError`.
     fn from(error: ShareStateError) -> ShareError {
         let code = match error.code {
-            ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress => {
-                ErrorCode::CoordinatorNotAvailable
+            ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::CoordinatorLoadInProgress => ErrorCode::CoordinatorNotAvailable,
+            ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
+                ErrorCode::NotLeaderOrFollower
             }
-            ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => ErrorCode::NotLeaderOrFollower,
             code @ (ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition) => code,
             _ => ErrorCode::UnknownServerError,
         };
-        ShareError { code, message: Some(error.message) }
+        ShareError {
+            code,
+            message: Some(error.message),
+        }
     }
 }
 
@@ -95,7 +105,10 @@ impl From<ShareStateError> for ShareError {
 fn is_fencing(code: ErrorCode) -> bool {
     matches!(
         code,
-        ErrorCode::NotLeaderOrFollower | ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition
+        ErrorCode::NotLeaderOrFollower
+            | ErrorCode::FencedStateEpoch
+            | ErrorCode::GroupIdNotFound
+            | ErrorCode::UnknownTopicOrPartition
     )
 }
 
@@ -128,7 +141,11 @@ struct LoadedShareState {
 
 impl LoadedShareState {
     fn dead_record_count(&self) -> i64 {
-        if let State::Active(partition) = &self.state { partition.dead_record_count() } else { 0 }
+        if let State::Active(partition) = &self.state {
+            partition.dead_record_count()
+        } else {
+            0
+        }
     }
 }
 
@@ -207,7 +224,12 @@ impl SharePartitions {
         persister: Arc<SharePersister>,
         remote_reads: Option<Arc<RemoteReads>>,
     ) -> Arc<SharePartitions> {
-        let max_sessions = usize::try_from(config.static_config().long("group.share.max.share.sessions")).unwrap_or(0);
+        let max_sessions = usize::try_from(
+            config
+                .static_config()
+                .long("group.share.max.share.sessions"),
+        )
+        .unwrap_or(0);
         let (request_archiving, archiving_requests) = mpsc::unbounded_channel();
         Arc::new_cyclic(|this| SharePartitions {
             sessions: ShareSessions::new(max_sessions),
@@ -229,11 +251,16 @@ impl SharePartitions {
     /// of the group and broker config names.
     fn setting(&self, image: &MetadataImage, group_id: &str, name: &str) -> i64 {
         let config = self.config.current();
-        let set = image.configs.value(&ConfigResource::group(group_id), &format!("share.{name}"));
+        let set = image
+            .configs
+            .value(&ConfigResource::group(group_id), &format!("share.{name}"));
         match set.and_then(|text| text.trim().parse::<i64>().ok()) {
             // `clamp` would panic if an operator had set a minimum above the maximum.
             Some(value) => {
-                let (min, max) = (config.long(&format!("group.share.min.{name}")), config.long(&format!("group.share.max.{name}")));
+                let (min, max) = (
+                    config.long(&format!("group.share.min.{name}")),
+                    config.long(&format!("group.share.max.{name}")),
+                );
                 value.min(max).max(min)
             }
             None => config.long(&format!("group.share.{name}")),
@@ -241,16 +268,29 @@ impl SharePartitions {
     }
 
     pub(crate) fn lock_duration_ms(&self, group_id: &str) -> i32 {
-        i32::try_from(self.setting(&self.replicas.image(), group_id, "record.lock.duration.ms")).unwrap_or(i32::MAX)
+        i32::try_from(self.setting(&self.replicas.image(), group_id, "record.lock.duration.ms"))
+            .unwrap_or(i32::MAX)
     }
 
     fn settings(&self, group_id: &str) -> ShareSettings {
         let image = self.replicas.image();
         let group = ConfigResource::group(group_id);
-        let renew = image.configs.value(&group, "share.renew.acknowledge.enable");
+        let renew = image
+            .configs
+            .value(&group, "share.renew.acknowledge.enable");
         ShareSettings {
-            lock_duration_ms: u64::try_from(self.setting(&image, group_id, "record.lock.duration.ms")).unwrap_or(0),
-            max_delivery_count: i16::try_from(self.setting(&image, group_id, "delivery.count.limit")).unwrap_or(i16::MAX),
+            lock_duration_ms: u64::try_from(self.setting(
+                &image,
+                group_id,
+                "record.lock.duration.ms",
+            ))
+            .unwrap_or(0),
+            max_delivery_count: i16::try_from(self.setting(
+                &image,
+                group_id,
+                "delivery.count.limit",
+            ))
+            .unwrap_or(i16::MAX),
             max_in_flight_records: self.setting(&image, group_id, "partition.max.record.locks"),
             renew_enabled: renew.is_none_or(|text| !text.trim().eq_ignore_ascii_case("false")),
             has_dead_letter_queue: dead_letters::is_enabled(&image, &group),
@@ -260,8 +300,13 @@ impl SharePartitions {
     /// Returns the isolation level that a group has set with `share.isolation.level`.
     fn isolation(&self, group_id: &str) -> FetchIsolation {
         let image = self.replicas.image();
-        match image.configs.value(&ConfigResource::group(group_id), "share.isolation.level") {
-            Some(level) if level.trim().eq_ignore_ascii_case("read_committed") => FetchIsolation::TransactionCommitted,
+        match image
+            .configs
+            .value(&ConfigResource::group(group_id), "share.isolation.level")
+        {
+            Some(level) if level.trim().eq_ignore_ascii_case("read_committed") => {
+                FetchIsolation::TransactionCommitted
+            }
             _ => FetchIsolation::HighWatermark,
         }
     }
@@ -269,7 +314,10 @@ impl SharePartitions {
     /// Returns the partition if this broker leads it and its topic still has this id.
     fn led_partition(&self, topic_id: Uuid, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         let image = self.replicas.image();
-        let topic = image.topics.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = image
+            .topics
+            .topic_by_id(topic_id)
+            .ok_or(ErrorCode::UnknownTopicId)?;
         let partition = self.replicas.partition(&topic.name, index)?;
         match partition.topic_id() == topic_id {
             true if partition.is_leader() => Ok(partition),
@@ -279,8 +327,16 @@ impl SharePartitions {
     }
 
     /// Returns the share partition, and begins to load it if it is not loaded.
-    fn open(&self, group_id: &str, (topic_id, index): TopicIdPartition) -> Result<Arc<LoadedShare>, ErrorCode> {
-        let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition: index };
+    fn open(
+        &self,
+        group_id: &str,
+        (topic_id, index): TopicIdPartition,
+    ) -> Result<Arc<LoadedShare>, ErrorCode> {
+        let key = SharePartitionKey {
+            group_id: group_id.to_owned(),
+            topic_id,
+            partition: index,
+        };
         let mut loaded = self.loaded.lock();
         if let Some(loaded) = loaded.get(&key).filter(|it| !it.is_abandoned()) {
             return Ok(Arc::clone(loaded));
@@ -311,15 +367,29 @@ impl SharePartitions {
         Ok(new)
     }
 
-    fn find(&self, group_id: &str, (topic_id, partition): TopicIdPartition) -> Option<Arc<LoadedShare>> {
-        self.loaded.lock().get(&SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition }).map(Arc::clone)
+    fn find(
+        &self,
+        group_id: &str,
+        (topic_id, partition): TopicIdPartition,
+    ) -> Option<Arc<LoadedShare>> {
+        self.loaded
+            .lock()
+            .get(&SharePartitionKey {
+                group_id: group_id.to_owned(),
+                topic_id,
+                partition,
+            })
+            .map(Arc::clone)
     }
 
     /// Unloads a share partition. It is reloaded on next use.
     fn drop_loaded(&self, it: &Arc<LoadedShare>, error: ShareError) {
         {
             let mut loaded = self.loaded.lock();
-            if loaded.get(&it.key).is_some_and(|current| Arc::ptr_eq(current, it)) {
+            if loaded
+                .get(&it.key)
+                .is_some_and(|current| Arc::ptr_eq(current, it))
+            {
                 loaded.remove(&it.key);
             }
         }
@@ -327,7 +397,13 @@ impl SharePartitions {
     }
 
     fn drop_where(&self, gone: impl Fn(&LoadedShare) -> bool, error: ErrorCode) {
-        let gone: Vec<Arc<LoadedShare>> = self.loaded.lock().values().filter(|it| gone(it)).map(Arc::clone).collect();
+        let gone: Vec<Arc<LoadedShare>> = self
+            .loaded
+            .lock()
+            .values()
+            .filter(|it| gone(it))
+            .map(Arc::clone)
+            .collect();
         for it in gone {
             self.drop_loaded(&it, error.into());
         }
@@ -344,7 +420,9 @@ impl SharePartitions {
         let begun = self.begin_acknowledge(key, partition, batches);
         async move {
             match begun? {
-                Some(answer) => answer.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower.into())),
+                Some(answer) => answer
+                    .await
+                    .unwrap_or(Err(ErrorCode::NotLeaderOrFollower.into())),
                 None => Ok(()),
             }
         }
@@ -356,13 +434,25 @@ impl SharePartitions {
         partition: TopicIdPartition,
         batches: &[AcknowledgementBatch],
     ) -> Result<Option<WriteResultReceiver>, ShareError> {
-        let loaded = self.find(&key.group_id, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let loaded = self
+            .find(&key.group_id, partition)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let settings = self.settings(&key.group_id);
         let answer = {
             let mut inner = loaded.lock();
-            let State::Active(partition) = &mut inner.state else { return Err(ErrorCode::UnknownTopicOrPartition.into()) };
-            let change = partition.acknowledge(self.clock.monotonic_ms(), &settings, &key.member_id, batches);
-            let change = change.map_err(|error| ShareError { code: error.code, message: Some(error.message.to_owned()) })?;
+            let State::Active(partition) = &mut inner.state else {
+                return Err(ErrorCode::UnknownTopicOrPartition.into());
+            };
+            let change = partition.acknowledge(
+                self.clock.monotonic_ms(),
+                &settings,
+                &key.member_id,
+                batches,
+            );
+            let change = change.map_err(|error| ShareError {
+                code: error.code,
+                message: Some(error.message.to_owned()),
+            })?;
             change.map(|change| self.submit(&loaded, &mut inner, change))
         };
         // Renewals extend locks, so reschedule the expiry timer.
@@ -371,9 +461,18 @@ impl SharePartitions {
     }
 
     /// Queues a state write. The returned channel resolves when it is persisted.
-    fn submit(&self, loaded: &Arc<LoadedShare>, inner: &mut LoadedShareState, change: StateChange) -> WriteResultReceiver {
+    fn submit(
+        &self,
+        loaded: &Arc<LoadedShare>,
+        inner: &mut LoadedShareState,
+        change: StateChange,
+    ) -> WriteResultReceiver {
         let (sender, answer) = oneshot::channel();
-        let write = StateWrite { transition: Some(change.transition), state_batches: change.state_batches, answer: Some(sender) };
+        let write = StateWrite {
+            transition: Some(change.transition),
+            state_batches: change.state_batches,
+            answer: Some(sender),
+        };
         self.queue(loaded, inner, write);
         answer
     }
@@ -391,14 +490,24 @@ impl SharePartitions {
     /// Closes a session and releases its member's acquired records. After a group's last session,
     /// its share partitions are unloaded once their pending writes finish.
     pub(crate) fn release_session(&self, key: &SessionKey) {
-        let Some(partitions) = self.sessions.remove(key) else { return };
+        let Some(partitions) = self.sessions.remove(key) else {
+            return;
+        };
         let settings = self.settings(&key.group_id);
         for partition in partitions {
-            let Some(loaded) = self.find(&key.group_id, partition) else { continue };
+            let Some(loaded) = self.find(&key.group_id, partition) else {
+                continue;
+            };
             let mut inner = loaded.lock();
-            let State::Active(partition) = &mut inner.state else { continue };
+            let State::Active(partition) = &mut inner.state else {
+                continue;
+            };
             if let Some(change) = partition.release_acquired(&settings, &key.member_id) {
-                let write = StateWrite { transition: Some(change.transition), state_batches: change.state_batches, answer: None };
+                let write = StateWrite {
+                    transition: Some(change.transition),
+                    state_batches: change.state_batches,
+                    answer: None,
+                };
                 self.queue(&loaded, &mut inner, write);
             }
         }
@@ -419,11 +528,17 @@ impl SharePartitions {
         let is_idle = |it: &LoadedShare| {
             let inner = it.lock();
             let has_dead_records = inner.dead_record_count() > 0;
-            it.is_abandoned.fetch_or(has_dead_records && !inner.is_writing, Ordering::Relaxed);
+            it.is_abandoned
+                .fetch_or(has_dead_records && !inner.is_writing, Ordering::Relaxed);
             !has_dead_records && !inner.is_writing
         };
-        let idle: Vec<Arc<LoadedShare>> =
-            self.loaded.lock().values().filter(|it| it.key.group_id == group_id && is_idle(it)).map(Arc::clone).collect();
+        let idle: Vec<Arc<LoadedShare>> = self
+            .loaded
+            .lock()
+            .values()
+            .filter(|it| it.key.group_id == group_id && is_idle(it))
+            .map(Arc::clone)
+            .collect();
         for it in idle {
             self.drop_loaded(&it, ErrorCode::NotLeaderOrFollower.into());
         }
@@ -431,7 +546,16 @@ impl SharePartitions {
 
     /// Returns the groups whose dead letters cannot be written, each with the reason.
     pub(crate) fn blocked_groups(&self) -> BTreeMap<String, String> {
-        self.loaded.lock().values().filter_map(|it| Some((it.key.group_id.clone(), it.lock().dead_letter_failure.clone()?))).collect()
+        self.loaded
+            .lock()
+            .values()
+            .filter_map(|it| {
+                Some((
+                    it.key.group_id.clone(),
+                    it.lock().dead_letter_failure.clone()?,
+                ))
+            })
+            .collect()
     }
 
     pub fn metrics(&self, out: &mut Exposition) {
@@ -458,11 +582,18 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
                 }
                 inner.state = State::Active(partition);
             }
-            shares.tasks.spawn(boxed(expire_locks(Weak::clone(&shares.this), Arc::downgrade(&loaded), Arc::clone(&loaded.locks_changed))));
+            shares.tasks.spawn(boxed(expire_locks(
+                Weak::clone(&shares.this),
+                Arc::downgrade(&loaded),
+                Arc::clone(&loaded.locks_changed),
+            )));
             loaded.waiters.wake_all();
         }
         Err(error) => {
-            tracing::debug!("share partition {} could not be loaded: {error}", loaded.key);
+            tracing::debug!(
+                "share partition {} could not be loaded: {error}",
+                loaded.key
+            );
             shares.drop_loaded(&loaded, error);
         }
     }
@@ -472,36 +603,55 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
 ///
 /// Differs: a time-dependent start offset is persisted before any record is delivered. Kafka waits
 /// for the first acknowledgement, so a new leader may pick a later offset and skip records.
-async fn restore(shares: &SharePartitions, loaded: &LoadedShare) -> Result<SharePartition, ShareError> {
+async fn restore(
+    shares: &SharePartitions,
+    loaded: &LoadedShare,
+) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
     loaded.lock().persisted = resets::PersistedState::read(&read);
-    let reset = (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
+    let reset =
+        (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
     let start_offset = match reset {
         Some(reset) => initial_offset(shares, loaded, reset).await?,
         None => read.start_offset,
     };
     let partition = SharePartition::new(leader_epoch, start_offset, &read).map_err(|problem| {
-        tracing::error!("the share group state of {} is damaged: {problem}", loaded.key);
+        tracing::error!(
+            "the share group state of {} is damaged: {problem}",
+            loaded.key
+        );
         ShareError {
             code: ErrorCode::UnknownServerError,
-            message: Some(format!("Failed to initialize the share partition {}", loaded.key)),
+            message: Some(format!(
+                "Failed to initialize the share partition {}",
+                loaded.key
+            )),
         }
     })?;
     if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
-        shares.persist(loaded, &partition.write_state(Vec::new())).await?;
+        shares
+            .persist(loaded, &partition.write_state(Vec::new()))
+            .await?;
     }
     Ok(partition)
 }
 
 fn offset_reset_of(shares: &SharePartitions, loaded: &LoadedShare) -> OffsetReset {
     let image = shares.replicas.image();
-    let reset = image.configs.value(&ConfigResource::group(loaded.key.group_id.as_str()), "share.auto.offset.reset");
+    let reset = image.configs.value(
+        &ConfigResource::group(loaded.key.group_id.as_str()),
+        "share.auto.offset.reset",
+    );
     OffsetReset::parse(reset.unwrap_or("latest").trim())
 }
 
 /// Returns the start offset for a group with no stored offset, according to `reset`.
-async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: OffsetReset) -> Result<i64, ShareError> {
+async fn initial_offset(
+    shares: &SharePartitions,
+    loaded: &LoadedShare,
+    reset: OffsetReset,
+) -> Result<i64, ShareError> {
     let log = loaded.partition.leader_log(-1)?;
     match reset {
         OffsetReset::Earliest => Ok(log.log_start_offset()),
@@ -510,22 +660,37 @@ async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: O
             let timestamp = shares.clock.now_ms().saturating_sub(duration_ms).max(0);
             let found = match shares.remote_reads.as_ref().filter(|_| log.is_tiered()) {
                 Some(reads) => {
-                    let search =
-                        reads.offset_for_timestamp(&loaded.partition, timestamp, tokio::time::Instant::now() + reads.search_timeout());
+                    let search = reads.offset_for_timestamp(
+                        &loaded.partition,
+                        timestamp,
+                        tokio::time::Instant::now() + reads.search_timeout(),
+                    );
                     // Avoid a partition-level REQUEST_TIMED_OUT, which consumers treat as fatal.
-                    Box::pin(search)
-                        .await
-                        .map_err(|code| if code == ErrorCode::RequestTimedOut { ErrorCode::OffsetNotAvailable } else { code })?
+                    Box::pin(search).await.map_err(|code| {
+                        if code == ErrorCode::RequestTimedOut {
+                            ErrorCode::OffsetNotAvailable
+                        } else {
+                            code
+                        }
+                    })?
                 }
                 None => log
                     .look_up(move |log| log.offset_for_timestamp(timestamp))
                     .await
                     .map_err(|error| loaded.partition.read_error_code(&error))?,
             };
-            let found = found.map(|found| found.offset).filter(|&offset| offset < log.high_watermark());
+            let found = found
+                .map(|found| found.offset)
+                .filter(|&offset| offset < log.high_watermark());
             found.ok_or_else(|| {
-                let message = format!("Offset for timestamp {timestamp} not found for topic partition: {}", loaded.key);
-                ShareError { code: ErrorCode::OffsetNotAvailable, message: Some(message) }
+                let message = format!(
+                    "Offset for timestamp {timestamp} not found for topic partition: {}",
+                    loaded.key
+                );
+                ShareError {
+                    code: ErrorCode::OffsetNotAvailable,
+                    message: Some(message),
+                }
             })
         }
     }
@@ -545,20 +710,31 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
                 inner.is_writing = false;
                 break;
             }
-            let state_batches = writes.iter().flat_map(|write| write.state_batches.iter().copied()).collect();
+            let state_batches = writes
+                .iter()
+                .flat_map(|write| write.state_batches.iter().copied())
+                .collect();
             (writes, partition.write_state(state_batches))
         };
         let result = shares.persist(&loaded, &request).await;
         let result = result.map_err(ShareError::from);
         if let Err(error) = &result {
-            tracing::warn!("the share group state of {} could not be written: {error}", loaded.key);
+            tracing::warn!(
+                "the share group state of {} could not be written: {error}",
+                loaded.key
+            );
         }
         let settings = shares.settings(&loaded.key.group_id);
         {
             let mut inner = loaded.lock();
             if let State::Active(partition) = &mut inner.state {
                 for transition in writes.iter().filter_map(|write| write.transition) {
-                    partition.complete(shares.clock.monotonic_ms(), &settings, transition, result.is_ok());
+                    partition.complete(
+                        shares.clock.monotonic_ms(),
+                        &settings,
+                        transition,
+                        result.is_ok(),
+                    );
                 }
             }
         }
@@ -581,14 +757,22 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
 
 /// Releases records when their locks expire, as long as the share partition exists. It runs after
 /// the load and after each write, so it also finds the records that need dead letters.
-async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<LoadedShare>, locks_changed: Arc<Notify>) {
+async fn expire_locks(
+    shares: Weak<SharePartitions>,
+    loaded: Weak<LoadedShare>,
+    locks_changed: Arc<Notify>,
+) {
     loop {
         let next = {
-            let (Some(shares), Some(loaded)) = (shares.upgrade(), loaded.upgrade()) else { return };
+            let (Some(shares), Some(loaded)) = (shares.upgrade(), loaded.upgrade()) else {
+                return;
+            };
             let settings = shares.settings(&loaded.key.group_id);
             let now_ms = shares.clock.monotonic_ms();
             let mut inner = loaded.lock();
-            let State::Active(partition) = &mut inner.state else { return };
+            let State::Active(partition) = &mut inner.state else {
+                return;
+            };
             let expired = partition.expire_locks(now_ms, &settings);
             let next = partition.next_lock_expiry();
             if !inner.is_archiving && inner.dead_record_count() > 0 {
@@ -596,7 +780,15 @@ async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<LoadedShare>, 
                 let _ = shares.request_archiving.send(Arc::clone(&loaded));
             }
             if !expired.is_empty() {
-                shares.queue(&loaded, &mut inner, StateWrite { transition: None, state_batches: expired, answer: None });
+                shares.queue(
+                    &loaded,
+                    &mut inner,
+                    StateWrite {
+                        transition: None,
+                        state_batches: expired,
+                        answer: None,
+                    },
+                );
                 drop(inner);
                 loaded.waiters.wake_all();
             }
@@ -618,11 +810,14 @@ impl Publisher for SharePartitions {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         self.dead_letter_groups.publish(delta, image);
         let broker_id = self.replicas.broker_id();
-        let topics_changed = delta.deleted_topics().next().is_some() || delta.changed_topics().next().is_some();
+        let topics_changed =
+            delta.deleted_topics().next().is_some() || delta.changed_topics().next().is_some();
         if topics_changed && !self.loaded.lock().is_empty() {
             let is_led = |it: &LoadedShare| {
                 let topic = image.topics.topic_by_id(it.key.topic_id);
-                topic.and_then(|topic| topic.partition(it.key.partition)).is_some_and(|partition| partition.leader == broker_id)
+                topic
+                    .and_then(|topic| topic.partition(it.key.partition))
+                    .is_some_and(|partition| partition.leader == broker_id)
             };
             self.drop_where(|it| !is_led(it), ErrorCode::NotLeaderOrFollower);
         }

@@ -13,7 +13,9 @@ impl OffsetReset {
     /// Parses a validated config value. Anything unknown means the default, `latest`.
     pub(super) fn parse(text: &str) -> OffsetReset {
         match text.split_once(':') {
-            Some(("by_duration", duration)) => duration_ms(duration).map_or(OffsetReset::Latest, OffsetReset::ByDuration),
+            Some(("by_duration", duration)) => {
+                duration_ms(duration).map_or(OffsetReset::Latest, OffsetReset::ByDuration)
+            }
             None if text == "earliest" => OffsetReset::Earliest,
             _ => OffsetReset::Latest,
         }
@@ -28,11 +30,19 @@ fn duration_ms(text: &str) -> Option<i64> {
         None => (text.strip_prefix('P')?, ""),
     };
     let mut total: f64 = 0.0;
-    for (part, units) in [(days, &[('D', 86_400_000.0)][..]), (time, &[('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)][..])] {
+    for (part, units) in [
+        (days, &[('D', 86_400_000.0)][..]),
+        (
+            time,
+            &[('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)][..],
+        ),
+    ] {
         let mut number = String::new();
         for symbol in part.chars() {
             match units.iter().find(|(unit, _)| *unit == symbol) {
-                Some((_, factor)) => total += std::mem::take(&mut number).parse::<f64>().ok()? * factor,
+                Some((_, factor)) => {
+                    total += std::mem::take(&mut number).parse::<f64>().ok()? * factor
+                }
                 None => number.push(symbol),
             }
         }
@@ -54,7 +64,10 @@ mod tests {
             ("earliest", OffsetReset::Earliest),
             ("latest", OffsetReset::Latest),
             ("by_duration:PT1H", OffsetReset::ByDuration(3_600_000)),
-            ("by_duration:P1DT2H3M4.5S", OffsetReset::ByDuration(93_784_500)),
+            (
+                "by_duration:P1DT2H3M4.5S",
+                OffsetReset::ByDuration(93_784_500),
+            ),
             ("by_duration:nonsense", OffsetReset::Latest),
             ("nonsense", OffsetReset::Latest),
         ] {

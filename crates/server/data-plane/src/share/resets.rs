@@ -31,24 +31,42 @@ pub(super) struct PersistedState {
 
 impl PersistedState {
     pub(super) fn read(read: &ReadState) -> PersistedState {
-        let has_completed = read.state_batches.iter().any(|batch| is_terminal(batch.delivery_state));
-        PersistedState { start_offset: read.start_offset, has_completed, sent_start_offset: read.start_offset }
+        let has_completed = read
+            .state_batches
+            .iter()
+            .any(|batch| is_terminal(batch.delivery_state));
+        PersistedState {
+            start_offset: read.start_offset,
+            has_completed,
+            sent_start_offset: read.start_offset,
+        }
     }
 }
 
 impl SharePartitions {
     /// Writes a state to the coordinator, and records it for [`SharePartitions::is_outdated`].
-    pub(super) async fn persist(&self, loaded: &LoadedShare, state: &WriteState) -> Result<(), ShareStateError> {
+    pub(super) async fn persist(
+        &self,
+        loaded: &LoadedShare,
+        state: &WriteState,
+    ) -> Result<(), ShareStateError> {
         let start_offset = state.start_offset;
         loaded.lock().persisted.sent_start_offset = start_offset;
         self.persister.write(&loaded.key, state).await?;
-        loaded.lock().persisted =
-            PersistedState { start_offset, has_completed: state.delivery_complete_count > 0, sent_start_offset: start_offset };
+        loaded.lock().persisted = PersistedState {
+            start_offset,
+            has_completed: state.delivery_complete_count > 0,
+            sent_start_offset: start_offset,
+        };
         Ok(())
     }
 
     /// Drops stale cached state for the partitions that are new to a session.
-    pub(crate) async fn drop_outdated(self: &Arc<Self>, group_id: &str, partitions: &[TopicIdPartition]) {
+    pub(crate) async fn drop_outdated(
+        self: &Arc<Self>,
+        group_id: &str,
+        partitions: &[TopicIdPartition],
+    ) {
         let check = |loaded: Arc<LoadedShare>| {
             let shares = Arc::clone(self);
             self.tasks.spawn(boxed(async move {
@@ -57,7 +75,11 @@ impl SharePartitions {
                 }
             }))
         };
-        let checks: Vec<_> = partitions.iter().filter_map(|&partition| self.find(group_id, partition)).map(check).collect();
+        let checks: Vec<_> = partitions
+            .iter()
+            .filter_map(|&partition| self.find(group_id, partition))
+            .map(check)
+            .collect();
         let deadline = tokio::time::Instant::now() + CHECK_TIMEOUT;
         for check in checks {
             let _ = tokio::time::timeout_at(deadline, check).await;
@@ -68,15 +90,24 @@ impl SharePartitions {
     /// epochs is not enough, because a recreated group reuses epochs.
     pub(super) async fn is_outdated(&self, loaded: &LoadedShare) -> Result<bool, ShareStateError> {
         let before = match &*loaded.lock() {
-            LoadedShareState { state: State::Active(_), persisted, .. } => *persisted,
+            LoadedShareState {
+                state: State::Active(_),
+                persisted,
+                ..
+            } => *persisted,
             _ => return Ok(false),
         };
         let summary = self.persister.read_summary(&loaded.key).await?;
         let inner = loaded.lock();
-        let State::Active(partition) = &inner.state else { return Ok(false) };
+        let State::Active(partition) = &inner.state else {
+            return Ok(false);
+        };
         let own = partition.write_state(Vec::new());
-        let has_moved = !(before.start_offset..=inner.persisted.sent_start_offset).contains(&summary.start_offset);
-        let was_emptied = before.has_completed && summary.start_offset == before.start_offset && summary.delivery_complete_count == 0;
+        let has_moved = !(before.start_offset..=inner.persisted.sent_start_offset)
+            .contains(&summary.start_offset);
+        let was_emptied = before.has_completed
+            && summary.start_offset == before.start_offset
+            && summary.delivery_complete_count == 0;
         Ok(summary.state_epoch != own.state_epoch || has_moved || was_emptied)
     }
 }

@@ -60,7 +60,11 @@ pub(crate) enum SessionContext {
     /// The request reads all partitions of the session, and the response includes only those with
     /// updates. `epoch` is the session's epoch after the request, and `added` has its new
     /// partitions.
-    Subsequent { partitions: Vec<TopicIdPartition>, added: Vec<TopicIdPartition>, epoch: i32 },
+    Subsequent {
+        partitions: Vec<TopicIdPartition>,
+        added: Vec<TopicIdPartition>,
+        epoch: i32,
+    },
     /// The request closes the session and fetches no records.
     Final,
 }
@@ -73,7 +77,10 @@ pub(crate) struct ShareSessions {
 
 impl ShareSessions {
     pub(crate) fn new(max_sessions: usize) -> ShareSessions {
-        ShareSessions { max_sessions, sessions: Mutex::default() }
+        ShareSessions {
+            max_sessions,
+            sessions: Mutex::default(),
+        }
     }
 
     /// Creates or updates the share session for a ShareFetch request, and validates its epoch.
@@ -101,29 +108,68 @@ impl ShareSessions {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
                 let mut seen = HashSet::with_capacity(requested.len());
-                let partitions: Vec<TopicIdPartition> = requested.iter().copied().filter(|partition| seen.insert(*partition)).collect();
-                let cached = partitions.iter().map(|&partition| CachedPartition { partition, requires_update: false });
-                sessions.insert(key.clone(), Session { epoch: next_epoch(INITIAL_EPOCH), connection, partitions: cached.collect() });
+                let partitions: Vec<TopicIdPartition> = requested
+                    .iter()
+                    .copied()
+                    .filter(|partition| seen.insert(*partition))
+                    .collect();
+                let cached = partitions.iter().map(|&partition| CachedPartition {
+                    partition,
+                    requires_update: false,
+                });
+                sessions.insert(
+                    key.clone(),
+                    Session {
+                        epoch: next_epoch(INITIAL_EPOCH),
+                        connection,
+                        partitions: cached.collect(),
+                    },
+                );
                 Ok(SessionContext::Initial(partitions))
             }
             _ => {
-                let session = sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
+                let session = sessions
+                    .get_mut(key)
+                    .ok_or(ErrorCode::ShareSessionNotFound)?;
                 if session.epoch != epoch {
                     return Err(ErrorCode::InvalidShareSessionEpoch);
                 }
                 let mut added: Vec<TopicIdPartition> = Vec::new();
                 if !requested.is_empty() {
-                    let mut known: HashSet<TopicIdPartition> = session.partitions.iter().map(|cached| cached.partition).collect();
-                    added.extend(requested.iter().filter(|partition| known.insert(**partition)));
-                    session.partitions.extend(added.iter().map(|&partition| CachedPartition { partition, requires_update: true }));
+                    let mut known: HashSet<TopicIdPartition> = session
+                        .partitions
+                        .iter()
+                        .map(|cached| cached.partition)
+                        .collect();
+                    added.extend(
+                        requested
+                            .iter()
+                            .filter(|partition| known.insert(**partition)),
+                    );
+                    session
+                        .partitions
+                        .extend(added.iter().map(|&partition| CachedPartition {
+                            partition,
+                            requires_update: true,
+                        }));
                 }
                 if !forgotten.is_empty() {
                     let forgotten: HashSet<&TopicIdPartition> = forgotten.iter().collect();
-                    session.partitions.retain(|cached| !forgotten.contains(&cached.partition));
+                    session
+                        .partitions
+                        .retain(|cached| !forgotten.contains(&cached.partition));
                 }
                 session.epoch = next_epoch(session.epoch);
-                let partitions = session.partitions.iter().map(|cached| cached.partition).collect();
-                Ok(SessionContext::Subsequent { partitions, added, epoch: session.epoch })
+                let partitions = session
+                    .partitions
+                    .iter()
+                    .map(|cached| cached.partition)
+                    .collect();
+                Ok(SessionContext::Subsequent {
+                    partitions,
+                    added,
+                    epoch: session.epoch,
+                })
             }
         }
     }
@@ -134,7 +180,9 @@ impl ShareSessions {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         let mut sessions = self.sessions.lock();
-        let session = sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
+        let session = sessions
+            .get_mut(key)
+            .ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch == FINAL_EPOCH {
             return Ok(());
         }
@@ -147,15 +195,30 @@ impl ShareSessions {
 
     /// Returns whether to include each (partition, has records, has error) entry in the response,
     /// and moves partitions with records to the back. Fails if the session epoch has changed.
-    pub(crate) fn select(&self, key: &SessionKey, epoch: i32, answers: &[(TopicIdPartition, bool, bool)]) -> Result<Vec<bool>, ErrorCode> {
+    pub(crate) fn select(
+        &self,
+        key: &SessionKey,
+        epoch: i32,
+        answers: &[(TopicIdPartition, bool, bool)],
+    ) -> Result<Vec<bool>, ErrorCode> {
         let mut sessions = self.sessions.lock();
-        let session = sessions.get_mut(key).filter(|session| session.epoch == epoch).ok_or(ErrorCode::InvalidShareSessionEpoch)?;
-        let places: HashMap<TopicIdPartition, usize> =
-            session.partitions.iter().enumerate().map(|(at, cached)| (cached.partition, at)).collect();
+        let session = sessions
+            .get_mut(key)
+            .filter(|session| session.epoch == epoch)
+            .ok_or(ErrorCode::InvalidShareSessionEpoch)?;
+        let places: HashMap<TopicIdPartition, usize> = session
+            .partitions
+            .iter()
+            .enumerate()
+            .map(|(at, cached)| (cached.partition, at))
+            .collect();
         let mut had_records = HashSet::new();
         let mut selected = Vec::with_capacity(answers.len());
         for &(partition, has_records, has_error) in answers {
-            let Some(cached) = places.get(&partition).and_then(|&at| session.partitions.get_mut(at)) else {
+            let Some(cached) = places
+                .get(&partition)
+                .and_then(|&at| session.partitions.get_mut(at))
+            else {
                 selected.push(true);
                 continue;
             };
@@ -166,22 +229,38 @@ impl ShareSessions {
             }
         }
         // Move partitions that had records to the back. The stable sort preserves relative order.
-        session.partitions.shared_sort_by_key(|cached| had_records.contains(&cached.partition));
+        session
+            .partitions
+            .shared_sort_by_key(|cached| had_records.contains(&cached.partition));
         Ok(selected)
     }
 
     /// Ends a session. Returns its partitions, or `None` if the session does not exist.
     pub(crate) fn remove(&self, key: &SessionKey) -> Option<Vec<TopicIdPartition>> {
         let session = self.sessions.lock().remove(key)?;
-        Some(session.partitions.into_iter().map(|cached| cached.partition).collect())
+        Some(
+            session
+                .partitions
+                .into_iter()
+                .map(|cached| cached.partition)
+                .collect(),
+        )
     }
 
     pub(crate) fn keys_for_connection(&self, connection: SocketAddr) -> Vec<SessionKey> {
-        self.sessions.lock().iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
+        self.sessions
+            .lock()
+            .iter()
+            .filter(|(_, session)| session.connection == connection)
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     pub(crate) fn has_group(&self, group_id: &str) -> bool {
-        self.sessions.lock().keys().any(|key| key.group_id == group_id)
+        self.sessions
+            .lock()
+            .keys()
+            .any(|key| key.group_id == group_id)
     }
 
     pub(crate) fn clear(&self) {
@@ -197,7 +276,10 @@ mod tests {
     const B: TopicIdPartition = (Uuid::from_u128(1), 1);
 
     fn key(member: &str) -> SessionKey {
-        SessionKey { group_id: "g".to_owned(), member_id: member.to_owned() }
+        SessionKey {
+            group_id: "g".to_owned(),
+            member_id: member.to_owned(),
+        }
     }
 
     fn connection(port: u16) -> SocketAddr {
@@ -217,16 +299,45 @@ mod tests {
     fn a_session_remembers_its_partitions_and_counts_its_requests() {
         let it = ShareSessions::new(1);
         assert_eq!(open(&it, 1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));
-        assert_eq!(open(&it, 0, &[A], &[]), Ok(SessionContext::Initial(vec![A])));
-        assert_eq!(open(&it, 1, &[B], &[]), Ok(SessionContext::Subsequent { partitions: vec![A, B], added: vec![B], epoch: 2 }));
-        assert_eq!(open(&it, 1, &[], &[]), Err(ErrorCode::InvalidShareSessionEpoch));
-        assert_eq!(open(&it, 2, &[], &[A]), Ok(SessionContext::Subsequent { partitions: vec![B], added: vec![], epoch: 3 }));
+        assert_eq!(
+            open(&it, 0, &[A], &[]),
+            Ok(SessionContext::Initial(vec![A]))
+        );
+        assert_eq!(
+            open(&it, 1, &[B], &[]),
+            Ok(SessionContext::Subsequent {
+                partitions: vec![A, B],
+                added: vec![B],
+                epoch: 2
+            })
+        );
+        assert_eq!(
+            open(&it, 1, &[], &[]),
+            Err(ErrorCode::InvalidShareSessionEpoch)
+        );
+        assert_eq!(
+            open(&it, 2, &[], &[A]),
+            Ok(SessionContext::Subsequent {
+                partitions: vec![B],
+                added: vec![],
+                epoch: 3
+            })
+        );
         assert_eq!(it.acknowledge(&key("m"), 3), Ok(()));
-        assert_eq!(it.acknowledge(&key("m"), 3), Err(ErrorCode::InvalidShareSessionEpoch));
-        assert_eq!(it.acknowledge(&key("m"), 0), Err(ErrorCode::InvalidShareSessionEpoch));
+        assert_eq!(
+            it.acknowledge(&key("m"), 3),
+            Err(ErrorCode::InvalidShareSessionEpoch)
+        );
+        assert_eq!(
+            it.acknowledge(&key("m"), 0),
+            Err(ErrorCode::InvalidShareSessionEpoch)
+        );
         assert_eq!(open(&it, -1, &[], &[]), Ok(SessionContext::Final));
         assert_eq!(it.remove(&key("m")), Some(vec![B]));
-        assert_eq!(open(&it, -1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));
+        assert_eq!(
+            open(&it, -1, &[], &[]),
+            Err(ErrorCode::ShareSessionNotFound)
+        );
     }
 
     #[test]
@@ -241,7 +352,10 @@ mod tests {
     #[test]
     fn a_session_does_not_begin_with_acknowledgements() {
         let it = ShareSessions::new(1);
-        assert_eq!(it.open(&key("m"), 0, connection(1), &[A], &[], true), Err(ErrorCode::InvalidRequest));
+        assert_eq!(
+            it.open(&key("m"), 0, connection(1), &[A], &[], true),
+            Err(ErrorCode::InvalidRequest)
+        );
     }
 
     #[test]
@@ -250,19 +364,38 @@ mod tests {
         open(&it, 0, &[A], &[]).expect("a session");
         open(&it, 1, &[B], &[]).expect("one more partition");
         let none = [(A, false, false), (B, false, false)];
-        assert_eq!(it.select(&key("m"), 2, &none), Ok(vec![false, true]), "a new partition is told of once");
+        assert_eq!(
+            it.select(&key("m"), 2, &none),
+            Ok(vec![false, true]),
+            "a new partition is told of once"
+        );
         assert_eq!(it.select(&key("m"), 2, &none), Ok(vec![false, false]));
         assert_eq!(it.select(&key("m"), 2, &[(A, false, true)]), Ok(vec![true]));
-        assert_eq!(it.select(&key("m"), 2, &[(A, false, false)]), Ok(vec![true]), "and that its error is gone");
-        assert_eq!(it.select(&key("m"), 1, &none), Err(ErrorCode::InvalidShareSessionEpoch));
+        assert_eq!(
+            it.select(&key("m"), 2, &[(A, false, false)]),
+            Ok(vec![true]),
+            "and that its error is gone"
+        );
+        assert_eq!(
+            it.select(&key("m"), 1, &none),
+            Err(ErrorCode::InvalidShareSessionEpoch)
+        );
     }
 
     #[test]
     fn a_partition_that_returned_records_moves_to_the_back() {
         let it = ShareSessions::new(1);
         open(&it, 0, &[A, B], &[]).expect("a session");
-        it.select(&key("m"), 1, &[(A, true, false), (B, false, false)]).expect("selected");
-        assert_eq!(open(&it, 1, &[], &[]), Ok(SessionContext::Subsequent { partitions: vec![B, A], added: vec![], epoch: 2 }));
+        it.select(&key("m"), 1, &[(A, true, false), (B, false, false)])
+            .expect("selected");
+        assert_eq!(
+            open(&it, 1, &[], &[]),
+            Ok(SessionContext::Subsequent {
+                partitions: vec![B, A],
+                added: vec![],
+                epoch: 2
+            })
+        );
     }
 
     #[test]

@@ -26,7 +26,9 @@ use ottla_coordinator::share::batches::StateBatch;
 use ottla_coordinator::share::{ReadState, WriteState};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::in_flight::{AcquisitionLock, DeadLetterCause, InFlight, RecordRange, RecordState, Transition};
+use super::in_flight::{
+    AcquisitionLock, DeadLetterCause, InFlight, RecordRange, RecordState, Transition,
+};
 
 /// A share group's dynamic configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,11 +107,17 @@ pub(crate) struct AcknowledgeError {
 }
 
 const fn invalid_state(message: &'static str) -> AcknowledgeError {
-    AcknowledgeError { code: ErrorCode::InvalidRecordState, message }
+    AcknowledgeError {
+        code: ErrorCode::InvalidRecordState,
+        message,
+    }
 }
 
 const fn invalid_request(message: &'static str) -> AcknowledgeError {
-    AcknowledgeError { code: ErrorCode::InvalidRequest, message }
+    AcknowledgeError {
+        code: ErrorCode::InvalidRequest,
+        message,
+    }
 }
 
 /// State batches to persist, and the transition to complete after the write.
@@ -136,7 +144,11 @@ pub(crate) struct SharePartition {
 impl SharePartition {
     /// Restores a share partition from persisted state, or fails if the state is invalid. For a new
     /// group, `start_offset` comes from the offset reset strategy.
-    pub(crate) fn new(leader_epoch: i32, start_offset: i64, read: &ReadState) -> Result<SharePartition, String> {
+    pub(crate) fn new(
+        leader_epoch: i32,
+        start_offset: i64,
+        read: &ReadState,
+    ) -> Result<SharePartition, String> {
         let mut partition = SharePartition {
             state_epoch: read.state_epoch,
             leader_epoch,
@@ -145,19 +157,37 @@ impl SharePartition {
             in_flight: InFlight::default(),
             next_transition: 0,
         };
-        let unlocked =
-            |last_offset, state, delivery_count| RecordRange { last_offset, state, delivery_count, lock: None, transition: None };
+        let unlocked = |last_offset, state, delivery_count| RecordRange {
+            last_offset,
+            state,
+            delivery_count,
+            lock: None,
+            transition: None,
+        };
         let mut next_offset = start_offset;
         for batch in &read.state_batches {
-            if batch.first_offset < next_offset || batch.last_offset < batch.first_offset || batch.last_offset == i64::MAX {
-                return Err(format!("invalid state batch {}-{} after offset {next_offset}", batch.first_offset, batch.last_offset));
+            if batch.first_offset < next_offset
+                || batch.last_offset < batch.first_offset
+                || batch.last_offset == i64::MAX
+            {
+                return Err(format!(
+                    "invalid state batch {}-{} after offset {next_offset}",
+                    batch.first_offset, batch.last_offset
+                ));
             }
-            let state = RecordState::from_code(batch.delivery_state).filter(|&state| state != RecordState::Acquired);
+            let state = RecordState::from_code(batch.delivery_state)
+                .filter(|&state| state != RecordState::Acquired);
             let state = state.ok_or_else(|| format!("delivery state {}", batch.delivery_state))?;
             if batch.first_offset > next_offset {
-                partition.in_flight.insert(next_offset, unlocked(batch.first_offset - 1, RecordState::Available, 0));
+                partition.in_flight.insert(
+                    next_offset,
+                    unlocked(batch.first_offset - 1, RecordState::Available, 0),
+                );
             }
-            partition.in_flight.insert(batch.first_offset, unlocked(batch.last_offset, state, batch.delivery_count));
+            partition.in_flight.insert(
+                batch.first_offset,
+                unlocked(batch.last_offset, state, batch.delivery_count),
+            );
             next_offset = batch.last_offset + 1;
         }
         if let Some(last_offset) = partition.in_flight.last_offset() {
@@ -179,8 +209,15 @@ impl SharePartition {
 
     /// Counts delivery-complete records at or after the start offset, including pending changes.
     pub(crate) fn delivery_complete_count(&self) -> i32 {
-        let done = self.in_flight.runs().filter(|(_, run)| run.state.is_terminal());
-        i32::try_from(done.map(|(first, run)| run.last_offset - first + 1).sum::<i64>()).unwrap_or(i32::MAX)
+        let done = self
+            .in_flight
+            .runs()
+            .filter(|(_, run)| run.state.is_terminal());
+        i32::try_from(
+            done.map(|(first, run)| run.last_offset - first + 1)
+                .sum::<i64>(),
+        )
+        .unwrap_or(i32::MAX)
     }
 
     pub(crate) fn write_state(&self, state_batches: Vec<StateBatch>) -> WriteState {
@@ -201,21 +238,33 @@ impl SharePartition {
 
     /// Returns the first offset that has never been delivered.
     fn first_new_offset(&self) -> i64 {
-        if self.in_flight.is_empty() { self.end_offset } else { self.end_offset + 1 }
+        if self.in_flight.is_empty() {
+            self.end_offset
+        } else {
+            self.end_offset + 1
+        }
     }
 
     fn in_flight_records(&self) -> i64 {
-        if self.in_flight.is_empty() { 0 } else { self.end_offset - self.start_offset + 1 }
+        if self.in_flight.is_empty() {
+            0
+        } else {
+            self.end_offset - self.start_offset + 1
+        }
     }
 
     /// Returns whether the in-flight state allows acquiring more records. Does not check the log.
     pub(crate) fn can_acquire(&self, settings: &ShareSettings) -> bool {
-        self.next_fetch_offset() != self.end_offset + 1 || self.in_flight_records() < settings.max_in_flight_records
+        self.next_fetch_offset() != self.end_offset + 1
+            || self.in_flight_records() < settings.max_in_flight_records
     }
 
     /// Returns an exclusive upper bound on the offsets that acquiring `max_records` can reach.
     pub(crate) fn acquire_bound(&self, fetch_offset: i64, max_records: i64) -> i64 {
-        self.end_offset.max(fetch_offset).saturating_add(max_records.max(0)).saturating_add(1)
+        self.end_offset
+            .max(fetch_offset)
+            .saturating_add(max_records.max(0))
+            .saturating_add(1)
     }
 
     /// Acquires records for a member. `batches` are the log's batches. They must not overlap, and
@@ -228,15 +277,21 @@ impl SharePartition {
         params: &AcquireParams<'_>,
         batches: &[LogBatch],
     ) -> Vec<AcquiredRange> {
-        let (Some(first_batch), Some(last_batch)) = (batches.first(), batches.last()) else { return Vec::new() };
+        let (Some(first_batch), Some(last_batch)) = (batches.first(), batches.last()) else {
+            return Vec::new();
+        };
         if last_batch.last_offset < self.start_offset {
             return Vec::new();
         }
         let mut last_offset = last_batch.last_offset;
-        let mut max_records = params.max_records.min(settings.max_in_flight_records - self.in_flight_records());
+        let mut max_records = params
+            .max_records
+            .min(settings.max_in_flight_records - self.in_flight_records());
         if max_records <= 0 {
             // No new records may be acquired, but released ones can be redelivered.
-            max_records = params.max_records.min(self.end_offset - params.fetch_offset + 1);
+            max_records = params
+                .max_records
+                .min(self.end_offset - params.fetch_offset + 1);
             last_offset = last_offset.min(self.end_offset);
         }
         if max_records <= 0 {
@@ -250,9 +305,13 @@ impl SharePartition {
             Some((first, last)) if last >= base_offset => base_offset = first,
             Some(_) => {}
         }
-        let lock =
-            AcquisitionLock { member_id: Arc::clone(params.member_id), expires_at_ms: now_ms.saturating_add(settings.lock_duration_ms) };
-        let known = self.in_flight.batches_between(first_batch.base_offset.min(base_offset), last_offset);
+        let lock = AcquisitionLock {
+            member_id: Arc::clone(params.member_id),
+            expires_at_ms: now_ms.saturating_add(settings.lock_duration_ms),
+        };
+        let known = self
+            .in_flight
+            .batches_between(first_batch.base_offset.min(base_offset), last_offset);
         let mut acquired = Vec::new();
         let mut count = 0;
         let mut only_known = false;
@@ -268,13 +327,28 @@ impl SharePartition {
                 break;
             }
             let limit = (params.mode == AcquireMode::RecordLimit).then_some(max_records - count);
-            let got = self.acquire_in_flight(settings, &lock, (first, last), (from, to), limit, &mut acquired);
+            let got = self.acquire_in_flight(
+                settings,
+                &lock,
+                (first, last),
+                (from, to),
+                limit,
+                &mut acquired,
+            );
             count += got;
             only_known = throttled && got > 0;
         }
         let next_new = known.last().map_or(base_offset, |&(_, last)| last + 1);
         if !only_known && count < max_records && next_new <= last_offset {
-            self.acquire_new(&lock, params, batches, next_new, last_offset, max_records - count, &mut acquired);
+            self.acquire_new(
+                &lock,
+                params,
+                batches,
+                next_new,
+                last_offset,
+                max_records - count,
+                &mut acquired,
+            );
         }
         self.archive_aborted(batches, &mut acquired);
         self.advance_start_offset();
@@ -286,8 +360,15 @@ impl SharePartition {
         if first > last {
             return false;
         }
-        let available = self.in_flight.runs_between(first, last).filter(|(_, run)| run.is_available());
-        available.map(|(_, run)| run.delivery_count).max().unwrap_or(0) >= throttle_delivery_count(settings)
+        let available = self
+            .in_flight
+            .runs_between(first, last)
+            .filter(|(_, run)| run.is_available());
+        available
+            .map(|(_, run)| run.delivery_count)
+            .max()
+            .unwrap_or(0)
+            >= throttle_delivery_count(settings)
     }
 
     /// Acquires the available records of a batch within `range`, and returns their number.
@@ -309,14 +390,21 @@ impl SharePartition {
         let mut taken: Vec<AcquiredRange> = Vec::new();
         let mut count = 0;
         let mut throttle_limit: Option<i64> = None;
-        for (begin, run) in self.in_flight.runs_between(first, last).filter(|(_, run)| run.is_available()) {
+        for (begin, run) in self
+            .in_flight
+            .runs_between(first, last)
+            .filter(|(_, run)| run.is_available())
+        {
             let (begin, end) = (begin.max(first), run.last_offset.min(last));
-            let is_last_attempt = max_delivery_count > 2 && run.delivery_count == max_delivery_count - 1;
+            let is_last_attempt =
+                max_delivery_count > 2 && run.delivery_count == max_delivery_count - 1;
             if is_last_attempt && count > 0 {
                 break;
             }
             if run.delivery_count >= throttle_at && throttle_limit.is_none() {
-                let halvings = u32::try_from(run.delivery_count - throttle_at + 1).unwrap_or(0).min(62);
+                let halvings = u32::try_from(run.delivery_count - throttle_at + 1)
+                    .unwrap_or(0)
+                    .min(62);
                 throttle_limit = Some(((batch.1 - batch.0 + 1) >> halvings).max(1));
             }
             let mut take = end - begin + 1;
@@ -340,18 +428,25 @@ impl SharePartition {
             }
         }
         for it in &taken {
-            self.in_flight.update(it.first_offset, it.last_offset, |_, run| {
-                run.state = RecordState::Acquired;
-                run.delivery_count = run.delivery_count.saturating_add(1);
-                run.lock = Some(lock.clone());
-            });
+            self.in_flight
+                .update(it.first_offset, it.last_offset, |_, run| {
+                    run.state = RecordState::Acquired;
+                    run.delivery_count = run.delivery_count.saturating_add(1);
+                    run.lock = Some(lock.clone());
+                });
         }
         // Merge adjacent records with the same delivery count into one range, but only within this
         // batch.
         let of_earlier_batches = acquired.len();
         for it in taken {
-            match acquired.get_mut(of_earlier_batches..).and_then(<[AcquiredRange]>::last_mut) {
-                Some(left) if left.last_offset + 1 == it.first_offset && left.delivery_count == it.delivery_count => {
+            match acquired
+                .get_mut(of_earlier_batches..)
+                .and_then(<[AcquiredRange]>::last_mut)
+            {
+                Some(left)
+                    if left.last_offset + 1 == it.first_offset
+                        && left.delivery_count == it.delivery_count =>
+                {
                     left.last_offset = it.last_offset;
                 }
                 _ => acquired.push(it),
@@ -361,7 +456,10 @@ impl SharePartition {
     }
 
     /// Acquires records that have never been delivered.
-    #[expect(clippy::too_many_arguments, reason = "one step of `acquire`, which has these at hand")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one step of `acquire`, which has these at hand"
+    )]
     fn acquire_new(
         &mut self,
         lock: &AcquisitionLock,
@@ -372,7 +470,11 @@ impl SharePartition {
         max_records: i64,
         acquired: &mut Vec<AcquiredRange>,
     ) {
-        let first = if self.in_flight.is_empty() { first.max(self.end_offset) } else { first };
+        let first = if self.in_flight.is_empty() {
+            first.max(self.end_offset)
+        } else {
+            first
+        };
         if first > last {
             return;
         }
@@ -380,8 +482,13 @@ impl SharePartition {
         if max_records < last - first + 1 {
             // Round the limit up to the end of the log batch that contains the last record.
             let wanted = first + max_records - 1;
-            let holder = batches.iter().take_while(|batch| batch.base_offset <= wanted).last();
-            last_acquired = holder.map_or(wanted, |batch| batch.last_offset.max(wanted)).min(last);
+            let holder = batches
+                .iter()
+                .take_while(|batch| batch.base_offset <= wanted)
+                .last();
+            last_acquired = holder
+                .map_or(wanted, |batch| batch.last_offset.max(wanted))
+                .min(last);
         }
         let mut run = RecordRange {
             last_offset: last_acquired,
@@ -402,13 +509,20 @@ impl SharePartition {
                 run.delivery_count = 0;
                 run.lock = None;
             });
-            acquired.push(AcquiredRange { first_offset: first, last_offset: limited, delivery_count: 1 });
+            acquired.push(AcquiredRange {
+                first_offset: first,
+                last_offset: limited,
+                delivery_count: 1,
+            });
             return;
         }
         let mut begin = first;
         let mut cuts = Vec::new();
         if last_acquired - first + 1 > params.batch_size {
-            for batch in batches.iter().take_while(|batch| batch.base_offset <= last_acquired) {
+            for batch in batches
+                .iter()
+                .take_while(|batch| batch.base_offset <= last_acquired)
+            {
                 if batch.base_offset > begin && batch.base_offset - begin >= params.batch_size {
                     cuts.push((begin, batch.base_offset - 1));
                     begin = batch.base_offset;
@@ -419,18 +533,23 @@ impl SharePartition {
         for (first_offset, last_offset) in cuts {
             run.last_offset = last_offset;
             self.in_flight.insert(first_offset, run.clone());
-            acquired.push(AcquiredRange { first_offset, last_offset, delivery_count: 1 });
+            acquired.push(AcquiredRange {
+                first_offset,
+                last_offset,
+                delivery_count: 1,
+            });
         }
     }
 
     /// Archives the offsets between the fetch offset and the first batch, which compaction removed.
     fn archive_stale(&mut self, fetch_offset: i64, base_offset: i64) {
         if fetch_offset < base_offset {
-            self.in_flight.update(fetch_offset, base_offset - 1, |_, run| {
-                if run.state == RecordState::Available {
-                    archive(run);
-                }
-            });
+            self.in_flight
+                .update(fetch_offset, base_offset - 1, |_, run| {
+                    if run.state == RecordState::Available {
+                        archive(run);
+                    }
+                });
             self.advance_start_offset();
         }
     }
@@ -438,11 +557,12 @@ impl SharePartition {
     /// Archives records of aborted transactions, and removes them from `acquired`.
     fn archive_aborted(&mut self, batches: &[LogBatch], acquired: &mut Vec<AcquiredRange>) {
         for batch in batches.iter().filter(|batch| batch.aborted) {
-            self.in_flight.update(batch.base_offset, batch.last_offset, |_, run| {
-                if run.state == RecordState::Acquired {
-                    archive(run);
-                }
-            });
+            self.in_flight
+                .update(batch.base_offset, batch.last_offset, |_, run| {
+                    if run.state == RecordState::Acquired {
+                        archive(run);
+                    }
+                });
             let whole = std::mem::take(acquired);
             for it in whole {
                 if it.last_offset < batch.base_offset || it.first_offset > batch.last_offset {
@@ -450,10 +570,16 @@ impl SharePartition {
                     continue;
                 }
                 if it.first_offset < batch.base_offset {
-                    acquired.push(AcquiredRange { last_offset: batch.base_offset - 1, ..it });
+                    acquired.push(AcquiredRange {
+                        last_offset: batch.base_offset - 1,
+                        ..it
+                    });
                 }
                 if it.last_offset > batch.last_offset {
-                    acquired.push(AcquiredRange { first_offset: batch.last_offset + 1, ..it });
+                    acquired.push(AcquiredRange {
+                        first_offset: batch.last_offset + 1,
+                        ..it
+                    });
                 }
             }
         }
@@ -471,12 +597,22 @@ impl SharePartition {
         let transition = self.next_transition;
         let mut state_batches = Vec::new();
         for batch in batches {
-            if let Err(error) = self.acknowledge_batch(now_ms, settings, member_id, batch, transition, &mut state_batches) {
+            if let Err(error) = self.acknowledge_batch(
+                now_ms,
+                settings,
+                member_id,
+                batch,
+                transition,
+                &mut state_batches,
+            ) {
                 self.complete(now_ms, settings, transition, false);
                 return Err(error);
             }
         }
-        Ok((!state_batches.is_empty()).then_some(StateChange { transition, state_batches }))
+        Ok((!state_batches.is_empty()).then_some(StateChange {
+            transition,
+            state_batches,
+        }))
     }
 
     fn acknowledge_batch(
@@ -488,7 +624,11 @@ impl SharePartition {
         transition: u64,
         state_batches: &mut Vec<StateBatch>,
     ) -> Result<(), AcknowledgeError> {
-        if batch.acknowledge_types.iter().any(|kind| !(acknowledge_type::GAP..=acknowledge_type::RENEW).contains(kind)) {
+        if batch
+            .acknowledge_types
+            .iter()
+            .any(|kind| !(acknowledge_type::GAP..=acknowledge_type::RENEW).contains(kind))
+        {
             return Err(invalid_request("Invalid acknowledge type."));
         }
         if batch.last_offset < self.start_offset {
@@ -496,39 +636,65 @@ impl SharePartition {
             return Ok(());
         }
         let floor = self.in_flight.floor_batch(batch.first_offset);
-        let floor =
-            floor.or_else(|| (batch.first_offset < self.start_offset).then(|| self.in_flight.floor_batch(self.start_offset)).flatten());
+        let floor = floor.or_else(|| {
+            (batch.first_offset < self.start_offset)
+                .then(|| self.in_flight.floor_batch(self.start_offset))
+                .flatten()
+        });
         let Some((floor, _)) = floor else {
-            return Err(invalid_state("Batch record not found. The request batch offsets are not found in the cache."));
+            return Err(invalid_state(
+                "Batch record not found. The request batch offsets are not found in the cache.",
+            ));
         };
-        let last_known = self.in_flight.floor_batch(batch.last_offset).filter(|&(first, _)| first >= floor).map(|(_, last)| last);
+        let last_known = self
+            .in_flight
+            .floor_batch(batch.last_offset)
+            .filter(|&(first, _)| first >= floor)
+            .map(|(_, last)| last);
         match last_known {
             Some(last) if last < batch.first_offset => {
-                return Err(invalid_request("Batch record not found. The first offset in request is past acquired records."));
+                return Err(invalid_request(
+                    "Batch record not found. The first offset in request is past acquired records.",
+                ));
             }
             Some(last) if last >= batch.last_offset => {}
-            _ => return Err(invalid_request("Batch record not found. The last offset in request is past acquired records.")),
+            _ => {
+                return Err(invalid_request(
+                    "Batch record not found. The last offset in request is past acquired records.",
+                ));
+            }
         }
         let first = batch.first_offset.max(self.start_offset);
         let acquired = self.in_flight.runs_between(first, batch.last_offset);
         for (_, run) in acquired {
             if run.transition.is_some() {
-                return Err(invalid_state("The record state is invalid. The acknowledgement of delivery could not be completed."));
+                return Err(invalid_state(
+                    "The record state is invalid. The acknowledgement of delivery could not be \
+                     completed.",
+                ));
             }
             match &run.lock {
                 Some(lock) if *lock.member_id == *member_id => {}
                 Some(_) => return Err(invalid_state("Member is not the owner of batch record")),
-                None => return Err(invalid_state("The batch cannot be acknowledged. The batch is not in the acquired state.")),
+                None => {
+                    return Err(invalid_state(
+                        "The batch cannot be acknowledged. The batch is not in the acquired state.",
+                    ));
+                }
             }
         }
         // Update consecutive offsets with the same acknowledge type as one range.
         let type_at = |offset: i64| match batch.acknowledge_types.as_slice() {
             [one] => Some(*one),
-            many => usize::try_from(offset - batch.first_offset).ok().and_then(|at| many.get(at).copied()),
+            many => usize::try_from(offset - batch.first_offset)
+                .ok()
+                .and_then(|at| many.get(at).copied()),
         };
         let mut begin = first;
         while begin <= batch.last_offset {
-            let Some(kind) = type_at(begin) else { return Err(invalid_request("An offset without acknowledge type.")) };
+            let Some(kind) = type_at(begin) else {
+                return Err(invalid_request("An offset without acknowledge type."));
+            };
             let mut end = begin;
             if batch.acknowledge_types.len() == 1 {
                 end = batch.last_offset;
@@ -537,13 +703,24 @@ impl SharePartition {
                     end += 1;
                 }
             }
-            self.acknowledge_range(now_ms, settings, begin, end, kind, transition, state_batches)?;
+            self.acknowledge_range(
+                now_ms,
+                settings,
+                begin,
+                end,
+                kind,
+                transition,
+                state_batches,
+            )?;
             begin = end + 1;
         }
         Ok(())
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one step of `acknowledge_batch`, which has these at hand")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one step of `acknowledge_batch`, which has these at hand"
+    )]
     fn acknowledge_range(
         &mut self,
         now_ms: u64,
@@ -556,7 +733,9 @@ impl SharePartition {
     ) -> Result<(), AcknowledgeError> {
         if kind == acknowledge_type::RENEW {
             if !settings.renew_enabled {
-                return Err(invalid_state("Renewing acquisition locks is not enabled for the group."));
+                return Err(invalid_state(
+                    "Renewing acquisition locks is not enabled for the group.",
+                ));
             }
             let expires_at_ms = now_ms.saturating_add(settings.lock_duration_ms);
             self.in_flight.update(first, last, |_, run| {
@@ -580,12 +759,26 @@ impl SharePartition {
     }
 
     /// Releases the records of a member that has left. Returns `None` if it had none.
-    pub(crate) fn release_acquired(&mut self, settings: &ShareSettings, member_id: &str) -> Option<StateChange> {
+    pub(crate) fn release_acquired(
+        &mut self,
+        settings: &ShareSettings,
+        member_id: &str,
+    ) -> Option<StateChange> {
         self.next_transition += 1;
         let transition = self.next_transition;
-        let has = |run: &RecordRange| run.transition.is_none() && run.lock.as_ref().is_some_and(|lock| *lock.member_id == *member_id);
-        let held: Vec<(i64, i64)> =
-            self.in_flight.runs().filter(|(_, run)| has(run)).map(|(first, run)| (first, run.last_offset)).collect();
+        let has = |run: &RecordRange| {
+            run.transition.is_none()
+                && run
+                    .lock
+                    .as_ref()
+                    .is_some_and(|lock| *lock.member_id == *member_id)
+        };
+        let held: Vec<(i64, i64)> = self
+            .in_flight
+            .runs()
+            .filter(|(_, run)| has(run))
+            .map(|(first, run)| (first, run.last_offset))
+            .collect();
         let mut state_batches = Vec::with_capacity(held.len());
         for (first, last) in held {
             self.in_flight.update(first, last, |begin, run| {
@@ -593,19 +786,38 @@ impl SharePartition {
                 state_batches.push(state_batch(begin, run));
             });
         }
-        (!state_batches.is_empty()).then_some(StateChange { transition, state_batches })
+        (!state_batches.is_empty()).then_some(StateChange {
+            transition,
+            state_batches,
+        })
     }
 
     /// Returns the time at which the next lock expires, in monotonic milliseconds.
     pub(crate) fn next_lock_expiry(&self) -> Option<u64> {
-        self.in_flight.runs().filter_map(|(_, run)| run.lock.as_ref()).map(|lock| lock.expires_at_ms).min()
+        self.in_flight
+            .runs()
+            .filter_map(|(_, run)| run.lock.as_ref())
+            .map(|lock| lock.expires_at_ms)
+            .min()
     }
 
     /// Releases records with expired locks at once. The caller should persist the returned states.
-    pub(crate) fn expire_locks(&mut self, now_ms: u64, settings: &ShareSettings) -> Vec<StateBatch> {
-        let has_expired = |run: &RecordRange| run.lock.as_ref().is_some_and(|lock| lock.expires_at_ms <= now_ms);
-        let expired: Vec<(i64, i64)> =
-            self.in_flight.runs().filter(|(_, run)| has_expired(run)).map(|(first, run)| (first, run.last_offset)).collect();
+    pub(crate) fn expire_locks(
+        &mut self,
+        now_ms: u64,
+        settings: &ShareSettings,
+    ) -> Vec<StateBatch> {
+        let has_expired = |run: &RecordRange| {
+            run.lock
+                .as_ref()
+                .is_some_and(|lock| lock.expires_at_ms <= now_ms)
+        };
+        let expired: Vec<(i64, i64)> = self
+            .in_flight
+            .runs()
+            .filter(|(_, run)| has_expired(run))
+            .map(|(first, run)| (first, run.last_offset))
+            .collect();
         let mut state_batches = Vec::with_capacity(expired.len());
         for (first, last) in expired {
             self.in_flight.update(first, last, |begin, run| {
@@ -619,13 +831,29 @@ impl SharePartition {
 
     /// Commits a transition, or rolls its records back to Acquired if the write failed and their
     /// locks have not expired.
-    pub(crate) fn complete(&mut self, now_ms: u64, settings: &ShareSettings, transition: u64, persisted: bool) {
-        let is_part = |run: &RecordRange| run.transition.as_ref().is_some_and(|it| it.id == transition);
-        let parts: Vec<(i64, i64)> =
-            self.in_flight.runs().filter(|(_, run)| is_part(run)).map(|(first, run)| (first, run.last_offset)).collect();
+    pub(crate) fn complete(
+        &mut self,
+        now_ms: u64,
+        settings: &ShareSettings,
+        transition: u64,
+        persisted: bool,
+    ) {
+        let is_part = |run: &RecordRange| {
+            run.transition
+                .as_ref()
+                .is_some_and(|it| it.id == transition)
+        };
+        let parts: Vec<(i64, i64)> = self
+            .in_flight
+            .runs()
+            .filter(|(_, run)| is_part(run))
+            .map(|(first, run)| (first, run.last_offset))
+            .collect();
         for (first, last) in parts {
             self.in_flight.update(first, last, |_, run| {
-                let Some(before) = run.transition.take() else { return };
+                let Some(before) = run.transition.take() else {
+                    return;
+                };
                 if persisted {
                     return;
                 }
@@ -640,13 +868,23 @@ impl SharePartition {
         self.advance_start_offset();
     }
 
-    pub(crate) fn advance_log_start_offset(&mut self, settings: &ShareSettings, log_start_offset: i64) {
+    pub(crate) fn advance_log_start_offset(
+        &mut self,
+        settings: &ShareSettings,
+        log_start_offset: i64,
+    ) {
         if log_start_offset <= self.start_offset {
             return;
         }
-        let may_need_letter =
-            |run: &RecordRange| matches!(run.state, RecordState::Archiving(_)) || (settings.has_dead_letter_queue && run.lock.is_some());
-        if self.in_flight.runs().any(|(first, run)| first < log_start_offset && may_need_letter(run)) {
+        let may_need_letter = |run: &RecordRange| {
+            matches!(run.state, RecordState::Archiving(_))
+                || (settings.has_dead_letter_queue && run.lock.is_some())
+        };
+        if self
+            .in_flight
+            .runs()
+            .any(|(first, run)| first < log_start_offset && may_need_letter(run))
+        {
             return self.archive_before(log_start_offset);
         }
         self.in_flight.remove_before(log_start_offset);
@@ -688,7 +926,12 @@ fn throttle_delivery_count(settings: &ShareSettings) -> i16 {
 }
 
 fn state_batch(first_offset: i64, run: &RecordRange) -> StateBatch {
-    StateBatch { first_offset, last_offset: run.last_offset, delivery_state: run.state.code(), delivery_count: run.delivery_count }
+    StateBatch {
+        first_offset,
+        last_offset: run.last_offset,
+        delivery_state: run.state.code(),
+        delivery_count: run.delivery_count,
+    }
 }
 
 /// Returns the state of a released record: available, unless it has reached the delivery limit.
@@ -701,12 +944,20 @@ fn available_or_archived(settings: &ShareSettings, delivery_count: i16) -> Recor
 }
 
 fn undeliverable_state(settings: &ShareSettings, cause: DeadLetterCause) -> RecordState {
-    if settings.has_dead_letter_queue { RecordState::Archiving(Some(cause)) } else { RecordState::Archived }
+    if settings.has_dead_letter_queue {
+        RecordState::Archiving(Some(cause))
+    } else {
+        RecordState::Archived
+    }
 }
 
 fn begin_transition(settings: &ShareSettings, run: &mut RecordRange, state: RecordState, id: u64) {
     let Some(lock) = run.lock.take() else { return };
-    run.state = if state == RecordState::Available { available_or_archived(settings, run.delivery_count) } else { state };
+    run.state = if state == RecordState::Available {
+        available_or_archived(settings, run.delivery_count)
+    } else {
+        state
+    };
     run.transition = Some(Transition { id, lock });
 }
 

@@ -24,7 +24,9 @@ impl Default for MetadataCache {
 impl MetadataCache {
     /// Returns a cache with the empty image.
     pub fn new() -> MetadataCache {
-        MetadataCache { image: watch::Sender::new(Arc::new(MetadataImage::default())) }
+        MetadataCache {
+            image: watch::Sender::new(Arc::new(MetadataImage::default())),
+        }
     }
 
     /// Returns the newest image.
@@ -38,10 +40,16 @@ impl MetadataCache {
     }
 
     /// Waits until an image satisfies `condition`, and returns that image.
-    pub async fn wait_for(&self, mut condition: impl FnMut(&MetadataImage) -> bool) -> Arc<MetadataImage> {
+    pub async fn wait_for(
+        &self,
+        mut condition: impl FnMut(&MetadataImage) -> bool,
+    ) -> Arc<MetadataImage> {
         let mut receiver = self.image.subscribe();
         // `self` owns the sender, so the channel cannot close during the wait.
-        let image = receiver.wait_for(|image| condition(image)).await.map(|image| Arc::clone(&image));
+        let image = receiver
+            .wait_for(|image| condition(image))
+            .await
+            .map(|image| Arc::clone(&image));
         image.unwrap_or_else(|_| self.image())
     }
 }

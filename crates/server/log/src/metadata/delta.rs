@@ -72,14 +72,22 @@ impl MetadataDelta {
         delta.snapshot = Some(Arc::new(next.clone()));
         for topic in next.topics.iter() {
             let known = image.topics.topic_by_id(topic.id);
-            let partitions =
-                topic.partitions.iter().filter(|&(&index, partition)| known.and_then(|known| known.partition(index)) != Some(partition));
-            let changes = TopicChanges { partitions: partitions.map(|(&index, _)| index).collect(), created: known.is_none() };
+            let partitions = topic.partitions.iter().filter(|&(&index, partition)| {
+                known.and_then(|known| known.partition(index)) != Some(partition)
+            });
+            let changes = TopicChanges {
+                partitions: partitions.map(|(&index, _)| index).collect(),
+                created: known.is_none(),
+            };
             for &index in &changes.partitions {
-                if let Some((before, after)) = known.and_then(|known| known.partition(index)).zip(topic.partition(index))
+                if let Some((before, after)) = known
+                    .and_then(|known| known.partition(index))
+                    .zip(topic.partition(index))
                     && before.leader_epoch != after.leader_epoch
                 {
-                    delta.possibly_unclean_elections.insert((topic.id, index), after.leader_epoch);
+                    delta
+                        .possibly_unclean_elections
+                        .insert((topic.id, index), after.leader_epoch);
                 }
             }
             if changes.created || !changes.partitions.is_empty() {
@@ -87,12 +95,19 @@ impl MetadataDelta {
             }
         }
         let is_gone = |topic: &&Arc<TopicImage>| next.topics.topic_by_id(topic.id).is_none();
-        delta.deleted_topics = image.topics.iter().filter(is_gone).map(|topic| topic.id).collect();
+        delta.deleted_topics = image
+            .topics
+            .iter()
+            .filter(is_gone)
+            .map(|topic| topic.id)
+            .collect();
         delta.brokers = changed_keys(&image.cluster.brokers, &next.cluster.brokers);
         delta.controllers = changed_keys(&image.cluster.controllers, &next.cluster.controllers);
         delta.configs = changed_keys(&image.configs.by_resource, &next.configs.by_resource);
-        let is_of_deleted =
-            |resource: &ConfigResource| resource.type_ == ConfigResourceType::Topic && next.topics.topic(&resource.name).is_none();
+        let is_of_deleted = |resource: &ConfigResource| {
+            resource.type_ == ConfigResourceType::Topic
+                && next.topics.topic(&resource.name).is_none()
+        };
         delta.configs.retain(|resource| !is_of_deleted(resource));
         delta.features = image.features != next.features;
         delta.client_quotas = image.client_quotas != next.client_quotas;
@@ -117,7 +132,10 @@ impl MetadataDelta {
 
     /// Returns the image after the changes.
     pub fn apply(&self, provenance: Provenance) -> MetadataImage {
-        MetadataImage { provenance, ..self.next.clone() }
+        MetadataImage {
+            provenance,
+            ..self.next.clone()
+        }
     }
 
     /// Bases the delta on `image`, which already contains some of its changes. The delta may then
@@ -131,12 +149,16 @@ impl MetadataDelta {
 
     /// Returns the created or changed topics, excluding topics that were later deleted.
     pub fn changed_topics(&self) -> impl Iterator<Item = (&Arc<TopicImage>, &TopicChanges)> {
-        self.topics.iter().filter_map(|(id, changes)| Some((self.next.topics.topic_by_id(*id)?, changes)))
+        self.topics
+            .iter()
+            .filter_map(|(id, changes)| Some((self.next.topics.topic_by_id(*id)?, changes)))
     }
 
     /// Returns the topics of the old image that were removed, in their old state.
     pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.deleted_topics.iter().filter_map(|id| self.image.topics.topic_by_id(*id))
+        self.deleted_topics
+            .iter()
+            .filter_map(|id| self.image.topics.topic_by_id(*id))
     }
 
     /// Returns the brokers that registered, changed or were removed.
@@ -179,6 +201,13 @@ impl MetadataDelta {
     }
 }
 
-fn changed_keys<K: Ord + Clone, V: PartialEq + Clone>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> BTreeSet<K> {
-    old.keys().chain(new.keys()).filter(|&key| old.get(key) != new.get(key)).cloned().collect_set()
+fn changed_keys<K: Ord + Clone, V: PartialEq + Clone>(
+    old: &OrdMap<K, V>,
+    new: &OrdMap<K, V>,
+) -> BTreeSet<K> {
+    old.keys()
+        .chain(new.keys())
+        .filter(|&key| old.get(key) != new.get(key))
+        .cloned()
+        .collect_set()
 }

@@ -21,8 +21,14 @@ pub const STREAMS_VERSION: &str = "streams.version";
 pub const SUPPORTED: [(&str, VersionRange); 7] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, VersionRange::new(0, 1)),
     (GROUP_VERSION, VersionRange::new(0, 1)),
-    (KRAFT_VERSION, VersionRange::new(KRAFT_VERSIONS.0, KRAFT_VERSIONS.1)),
-    (METADATA_VERSION, VersionRange::new(7, LATEST_METADATA_VERSION.0)),
+    (
+        KRAFT_VERSION,
+        VersionRange::new(KRAFT_VERSIONS.0, KRAFT_VERSIONS.1),
+    ),
+    (
+        METADATA_VERSION,
+        VersionRange::new(7, LATEST_METADATA_VERSION.0),
+    ),
     (SHARE_VERSION, VersionRange::new(0, 2)),
     (STREAMS_VERSION, VersionRange::new(0, 1)),
     (TRANSACTION_VERSION, VersionRange::new(0, 2)),
@@ -41,7 +47,10 @@ pub const NEW_CLUSTER: [(&str, i16); 6] = [
 
 /// Returns the levels of a feature that this build supports, or `None` for an unknown feature.
 pub fn supported(name: &str) -> Option<VersionRange> {
-    SUPPORTED.iter().find(|(known, _)| *known == name).map(|&(_, range)| range)
+    SUPPORTED
+        .iter()
+        .find(|(known, _)| *known == name)
+        .map(|&(_, range)| range)
 }
 
 /// The highest metadata.version of this build.
@@ -54,15 +63,19 @@ pub struct MetadataVersion(pub i16);
 impl MetadataVersion {
     /// The metadata.version names, starting at level 7.
     const NAMES: [&'static str; 27] = [
-        "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1", "3.7-IV2", "3.7-IV3",
-        "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0",
+        "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2",
+        "3.7-IV0", "3.7-IV1", "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0",
+        "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0",
         "4.4-IV0", "4.4-IV1", "4.4-IV2",
     ];
 
     /// Returns the level's name, such as `4.3-IV0`, or `None` for a level that this build does not
     /// know.
     pub fn name(self) -> Option<&'static str> {
-        usize::try_from(self.0.saturating_sub(7)).ok().and_then(|index| MetadataVersion::NAMES.get(index)).copied()
+        usize::try_from(self.0.saturating_sub(7))
+            .ok()
+            .and_then(|index| MetadataVersion::NAMES.get(index))
+            .copied()
     }
 
     /// The level after the latest one. It has a name, but no release supports it yet.
@@ -70,12 +83,17 @@ impl MetadataVersion {
 
     /// Like [`MetadataVersion::name`], but also covers the unstable, unreleased level.
     pub fn name_of_any(self) -> Option<&'static str> {
-        self.name().or_else(|| (self == MetadataVersion::UNSTABLE.0).then_some(MetadataVersion::UNSTABLE.1))
+        self.name().or_else(|| {
+            (self == MetadataVersion::UNSTABLE.0).then_some(MetadataVersion::UNSTABLE.1)
+        })
     }
 
     /// Returns all levels and their names, oldest first, including the unstable level.
     pub fn all() -> impl Iterator<Item = (MetadataVersion, &'static str)> {
-        let released = MetadataVersion::NAMES.iter().zip(7..).map(|(&name, level)| (MetadataVersion(level), name));
+        let released = MetadataVersion::NAMES
+            .iter()
+            .zip(7..)
+            .map(|(&name, level)| (MetadataVersion(level), name));
         released.chain([MetadataVersion::UNSTABLE])
     }
 
@@ -83,12 +101,19 @@ impl MetadataVersion {
     /// `4.1.1`). Source: `fromVersionString`.
     pub fn from_release(text: &str) -> Option<MetadataVersion> {
         let words: Vec<&str> = text.trim_end_matches('.').split('.').collect();
-        let release = if words.len() > 2 { words[..2].join(".") } else { text.to_owned() };
+        let release = if words.len() > 2 {
+            words[..2].join(".")
+        } else {
+            text.to_owned()
+        };
         if let Some((level, _)) = MetadataVersion::all().find(|(_, name)| *name == release) {
             return Some(level);
         }
         let of_release = |name: &str| name.split_once('-').is_some_and(|(of, _)| of == release);
-        MetadataVersion::all().filter(|(level, name)| of_release(name) && *level <= LATEST_METADATA_VERSION).map(|(level, _)| level).last()
+        MetadataVersion::all()
+            .filter(|(level, name)| of_release(name) && *level <= LATEST_METADATA_VERSION)
+            .map(|(level, _)| level)
+            .last()
     }
 
     pub fn leader_epoch_bump_on_isr_shrink(self) -> bool {
@@ -119,7 +144,9 @@ impl MetadataVersion {
     pub fn changed_metadata_since(self, older: MetadataVersion) -> bool {
         /// The levels that introduced new records or fields.
         const FORMAT_CHANGE_LEVELS: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
-        FORMAT_CHANGE_LEVELS.iter().any(|level| (older.0 + 1..=self.0).contains(level))
+        FORMAT_CHANGE_LEVELS
+            .iter()
+            .any(|level| (older.0 + 1..=self.0).contains(level))
     }
 
     pub fn has_cordoned_directories(self) -> bool {
@@ -176,13 +203,25 @@ const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
 
 /// The features in Kafka's order.
 pub const FEATURES: [Feature; 6] = [
-    Feature { name: KRAFT_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(21))], dependencies: &[] },
     Feature {
-        name: TRANSACTION_VERSION,
-        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(24)), (2, MetadataVersion(24))],
+        name: KRAFT_VERSION,
+        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(21))],
         dependencies: &[],
     },
-    Feature { name: GROUP_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(22))], dependencies: &[] },
+    Feature {
+        name: TRANSACTION_VERSION,
+        levels: &[
+            (0, MIN_METADATA_VERSION),
+            (1, MetadataVersion(24)),
+            (2, MetadataVersion(24)),
+        ],
+        dependencies: &[],
+    },
+    Feature {
+        name: GROUP_VERSION,
+        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(22))],
+        dependencies: &[],
+    },
     Feature {
         name: ELIGIBLE_LEADER_REPLICAS_VERSION,
         levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(26))],
@@ -190,16 +229,28 @@ pub const FEATURES: [Feature; 6] = [
     },
     Feature {
         name: SHARE_VERSION,
-        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(28)), (2, MetadataVersion(31))],
+        levels: &[
+            (0, MIN_METADATA_VERSION),
+            (1, MetadataVersion(28)),
+            (2, MetadataVersion(31)),
+        ],
         dependencies: &[],
     },
-    Feature { name: STREAMS_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(29))], dependencies: &[] },
+    Feature {
+        name: STREAMS_VERSION,
+        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(29))],
+        dependencies: &[],
+    },
 ];
 
 impl Feature {
     /// Returns the level of a new cluster with this metadata.version.
     pub fn default_level(&self, metadata_version: MetadataVersion) -> i16 {
-        self.levels.iter().take_while(|(_, first)| *first <= metadata_version).last().map_or(0, |(level, _)| *level)
+        self.levels
+            .iter()
+            .take_while(|(_, first)| *first <= metadata_version)
+            .last()
+            .map_or(0, |(level, _)| *level)
     }
 
     pub fn has_level(&self, level: i16) -> bool {
@@ -208,7 +259,10 @@ impl Feature {
 
     /// Returns the features that a level depends on, with their lowest levels.
     pub fn dependencies_of(&self, level: i16) -> impl Iterator<Item = (&'static str, i16)> {
-        self.dependencies.iter().filter(move |(of, ..)| *of == level).map(|&(_, name, needed)| (name, needed))
+        self.dependencies
+            .iter()
+            .filter(move |(of, ..)| *of == level)
+            .map(|&(_, name, needed)| (name, needed))
     }
 }
 
@@ -218,22 +272,50 @@ mod tests {
 
     #[test]
     fn a_new_cluster_has_the_default_levels() {
-        for (name, level) in NEW_CLUSTER.into_iter().filter(|(name, _)| *name != METADATA_VERSION) {
-            let feature = FEATURES.iter().find(|feature| feature.name == name).expect("known");
-            assert_eq!(feature.default_level(MetadataVersion(NEW_CLUSTER[0].1)), level, "{name}");
+        for (name, level) in NEW_CLUSTER
+            .into_iter()
+            .filter(|(name, _)| *name != METADATA_VERSION)
+        {
+            let feature = FEATURES
+                .iter()
+                .find(|feature| feature.name == name)
+                .expect("known");
+            assert_eq!(
+                feature.default_level(MetadataVersion(NEW_CLUSTER[0].1)),
+                level,
+                "{name}"
+            );
             assert!(feature.has_level(level));
         }
     }
 
     #[test]
     fn a_release_name_maps_to_its_highest_level() {
-        assert_eq!(MetadataVersion::from_release("4.1"), Some(MetadataVersion(27)));
-        assert_eq!(MetadataVersion::from_release("4.1.1"), Some(MetadataVersion(27)));
-        assert_eq!(MetadataVersion::from_release("4.0-IV1"), Some(MetadataVersion(23)));
-        assert_eq!(MetadataVersion::from_release("3.3"), Some(MetadataVersion(7)));
-        assert_eq!(MetadataVersion::from_release("4.4"), Some(MetadataVersion(33)));
+        assert_eq!(
+            MetadataVersion::from_release("4.1"),
+            Some(MetadataVersion(27))
+        );
+        assert_eq!(
+            MetadataVersion::from_release("4.1.1"),
+            Some(MetadataVersion(27))
+        );
+        assert_eq!(
+            MetadataVersion::from_release("4.0-IV1"),
+            Some(MetadataVersion(23))
+        );
+        assert_eq!(
+            MetadataVersion::from_release("3.3"),
+            Some(MetadataVersion(7))
+        );
+        assert_eq!(
+            MetadataVersion::from_release("4.4"),
+            Some(MetadataVersion(33))
+        );
         assert_eq!(MetadataVersion::from_release("4.5"), None, "not released");
-        assert_eq!(MetadataVersion::from_release("4.4-IV0"), Some(MetadataVersion(31)));
+        assert_eq!(
+            MetadataVersion::from_release("4.4-IV0"),
+            Some(MetadataVersion(31))
+        );
         assert_eq!(MetadataVersion::from_release("0.7"), None);
     }
 }

@@ -56,14 +56,22 @@ pub enum FormatError {
 /// Returns whether all directories are unformatted and safe to format. Changes nothing.
 pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     let is_formatted = |dir: &PathBuf| fs::exists(&dir.join(META_PROPERTIES));
-    let missing: Vec<&PathBuf> = options.log_dirs.iter().filter(|dir| !is_formatted(dir)).collect();
+    let missing: Vec<&PathBuf> = options
+        .log_dirs
+        .iter()
+        .filter(|dir| !is_formatted(dir))
+        .collect();
     match missing.first() {
         None => return Ok(false),
         Some(_) if missing.len() < options.log_dirs.len() => {
             // An unreadable directory might already be formatted. It goes offline when it is
             // opened.
             let is_absent = |dir: &&&PathBuf| fs::size(&dir.join(META_PROPERTIES)).is_ok();
-            return missing.iter().find(is_absent).map_or(Ok(false), |path| Err(FormatError::PartlyFormatted { path: path.to_path_buf() }));
+            return missing.iter().find(is_absent).map_or(Ok(false), |path| {
+                Err(FormatError::PartlyFormatted {
+                    path: path.to_path_buf(),
+                })
+            });
         }
         Some(_) => {}
     }
@@ -83,15 +91,28 @@ pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<boo
     let directories: Vec<NewDirectory> = options
         .log_dirs
         .iter()
-        .map(|dir| NewDirectory { path: dir.clone(), id: Uuid::random(random), is_metadata: *dir == options.metadata_log_dir })
+        .map(|dir| NewDirectory {
+            path: dir.clone(),
+            id: Uuid::random(random),
+            is_metadata: *dir == options.metadata_log_dir,
+        })
         .collect();
-    let voter = directories.iter().find(|directory| directory.is_metadata).map(|directory| Voter {
-        key: ReplicaKey { id: options.node_id, directory_id: directory.id },
-        endpoints: vec![options.controller_endpoint.clone()],
-        kraft_versions: KRAFT_VERSIONS,
-    });
+    let voter = directories
+        .iter()
+        .find(|directory| directory.is_metadata)
+        .map(|directory| Voter {
+            key: ReplicaKey {
+                id: options.node_id,
+                directory_id: directory.id,
+            },
+            endpoints: vec![options.controller_endpoint.clone()],
+            kraft_versions: KRAFT_VERSIONS,
+        });
     let formatting = Formatting {
-        cluster_id: options.cluster_id.clone().unwrap_or_else(|| Uuid::random(random).to_string()),
+        cluster_id: options
+            .cluster_id
+            .clone()
+            .unwrap_or_else(|| Uuid::random(random).to_string()),
         node_id: options.node_id,
         bootstrap: bootstrap_records(),
         kraft_version: 1,
@@ -129,12 +150,28 @@ impl Formatting {
     /// directory is atomically marked as formatted.
     pub fn write(&self, directories: &[NewDirectory]) -> Result<(), FormatError> {
         let now_ms = self.now_ms;
-        let unwritable =
-            |what| move |error: crate::raft::control::RaftRecordError| FormatError::Unwritable { what, reason: error.to_string() };
-        let values: Result<Vec<_>, _> = self.bootstrap.iter().map(VersionedRecord::to_value).collect();
-        let values = values.map_err(|error| FormatError::Unwritable { what: BOOTSTRAP, reason: error.to_string() })?;
-        let bootstrap = Snapshot { values, ..Snapshot::default() };
-        let bootstrap = bootstrap.to_bytes(0, now_ms).map_err(unwritable(BOOTSTRAP))?;
+        let unwritable = |what| {
+            move |error: crate::raft::control::RaftRecordError| FormatError::Unwritable {
+                what,
+                reason: error.to_string(),
+            }
+        };
+        let values: Result<Vec<_>, _> = self
+            .bootstrap
+            .iter()
+            .map(VersionedRecord::to_value)
+            .collect();
+        let values = values.map_err(|error| FormatError::Unwritable {
+            what: BOOTSTRAP,
+            reason: error.to_string(),
+        })?;
+        let bootstrap = Snapshot {
+            values,
+            ..Snapshot::default()
+        };
+        let bootstrap = bootstrap
+            .to_bytes(0, now_ms)
+            .map_err(unwritable(BOOTSTRAP))?;
         // All new files become durable together. Then one rename per directory marks it as
         // formatted.
         let mut unsynced: Vec<PathBuf> = Vec::new();
@@ -145,7 +182,11 @@ impl Formatting {
             fs::create_dir_all(dir)?;
             fs::write(&dir.join(BOOTSTRAP), &bootstrap)?;
             let (cluster_id, node_id) = (self.cluster_id.clone(), self.node_id);
-            let meta = MetaProperties { cluster_id, node_id, directory_id: Some(directory.id) };
+            let meta = MetaProperties {
+                cluster_id,
+                node_id,
+                directory_id: Some(directory.id),
+            };
             let path = dir.join(META_PROPERTIES);
             let tmp = fs::with_suffix(&path, ".tmp");
             fs::write(&tmp, meta.to_text(&date).as_bytes())?;
@@ -160,8 +201,16 @@ impl Formatting {
                     voters: Some(voters.clone()),
                     values: Vec::new(),
                 };
-                let first = first.to_bytes(0, now_ms).map_err(unwritable("the first snapshot"))?;
-                let path = metadata_dir.join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
+                let first = first
+                    .to_bytes(0, now_ms)
+                    .map_err(unwritable("the first snapshot"))?;
+                let path = metadata_dir.join(
+                    SnapshotId {
+                        end_offset: 0,
+                        epoch: 0,
+                    }
+                    .file_name(),
+                );
                 // An earlier attempt may have left this file, which is read-only.
                 fs::remove_file(&path)?;
                 fs::write(&path, &first)?;
@@ -170,8 +219,16 @@ impl Formatting {
             }
         }
         // Also sync the parents, so that all directories exist before any is marked as formatted.
-        let mut dirs: Vec<&Path> = directories.iter().map(|directory| directory.path.as_path()).collect();
-        dirs.extend(directories.iter().filter_map(|directory| directory.path.parent()).filter(|parent| !parent.as_os_str().is_empty()));
+        let mut dirs: Vec<&Path> = directories
+            .iter()
+            .map(|directory| directory.path.as_path())
+            .collect();
+        dirs.extend(
+            directories
+                .iter()
+                .filter_map(|directory| directory.path.parent())
+                .filter(|parent| !parent.as_os_str().is_empty()),
+        );
         dirs.sort_unstable();
         dirs.dedup();
         unsynced.extend(dirs.iter().map(|dir| dir.to_path_buf()));
@@ -179,7 +236,12 @@ impl Formatting {
         for (tmp, path) in &renames {
             fs::rename_unsynced(tmp, path)?;
         }
-        fs::sync_together(&directories.iter().map(|directory| directory.path.as_path()).collect::<Vec<_>>())?;
+        fs::sync_together(
+            &directories
+                .iter()
+                .map(|directory| directory.path.as_path())
+                .collect::<Vec<_>>(),
+        )?;
         Ok(())
     }
 }
@@ -190,7 +252,10 @@ fn holds_logs(dir: &Path) -> Result<bool, StorageError> {
         let is_log = crate::storage::log::parse_topic_partition_name(path).is_some();
         // A metadata directory may have lost its segments and still record an epoch in which this
         // node has voted.
-        let is_of_log = |file: &PathBuf| file.extension().is_some_and(|extension| extension == "log") || file.ends_with("quorum-state");
+        let is_of_log = |file: &PathBuf| {
+            file.extension().is_some_and(|extension| extension == "log")
+                || file.ends_with("quorum-state")
+        };
         if is_log && fs::list(path)?.iter().any(is_of_log) {
             return Ok(true);
         }
@@ -201,8 +266,14 @@ fn holds_logs(dir: &Path) -> Result<bool, StorageError> {
 /// Returns the feature levels of a new cluster.
 pub fn bootstrap_records() -> Vec<VersionedRecord> {
     let levels = features::NEW_CLUSTER.iter();
-    let record = |&(name, feature_level): &(&str, i16)| FeatureLevelRecord { name: name.to_owned(), feature_level, ..Default::default() };
-    levels.map(|level| VersionedRecord::new(record(level), 0)).collect()
+    let record = |&(name, feature_level): &(&str, i16)| FeatureLevelRecord {
+        name: name.to_owned(),
+        feature_level,
+        ..Default::default()
+    };
+    levels
+        .map(|level| VersionedRecord::new(record(level), 0))
+        .collect()
 }
 
 fn format_java_date(now_ms: i64) -> String {
@@ -221,7 +292,11 @@ mod tests {
             metadata_log_dir: dir.join("a"),
             node_id: 1,
             cluster_id: None,
-            controller_endpoint: VoterEndpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 },
+            controller_endpoint: VoterEndpoint {
+                name: "CONTROLLER".to_owned(),
+                host: "localhost".to_owned(),
+                port: 9093,
+            },
             clock: Arc::new(ManualClock::new(1_795_429_724_112)),
         }
     }
@@ -231,13 +306,23 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let options = options(dir.path());
         assert!(format_if_new(&options, &mut Random::new(1)).expect("formatted"));
-        let a = MetaProperties::read(&dir.path().join("a")).expect("read").expect("formatted");
-        let b = MetaProperties::read(&dir.path().join("b")).expect("read").expect("formatted");
+        let a = MetaProperties::read(&dir.path().join("a"))
+            .expect("read")
+            .expect("formatted");
+        let b = MetaProperties::read(&dir.path().join("b"))
+            .expect("read")
+            .expect("formatted");
         assert_eq!((a.node_id, &a.cluster_id), (1, &b.cluster_id));
         assert_ne!(a.directory_id, b.directory_id);
         assert!(!format_if_new(&options, &mut Random::new(2)).expect("left alone"));
-        assert_eq!(MetaProperties::read(&dir.path().join("a")).expect("read"), Some(a));
-        assert_eq!(format_java_date(1_795_429_724_112), "Mon Nov 23 10:28:44 UTC 2026");
+        assert_eq!(
+            MetaProperties::read(&dir.path().join("a")).expect("read"),
+            Some(a)
+        );
+        assert_eq!(
+            format_java_date(1_795_429_724_112),
+            "Mon Nov 23 10:28:44 UTC 2026"
+        );
     }
 
     #[test]

@@ -49,7 +49,11 @@ pub struct Provenance {
 
 impl Default for Provenance {
     fn default() -> Provenance {
-        Provenance { offset: -1, epoch: -1, timestamp_ms: -1 }
+        Provenance {
+            offset: -1,
+            epoch: -1,
+            timestamp_ms: -1,
+        }
     }
 }
 
@@ -153,7 +157,10 @@ impl BrokerRegistration {
     /// Returns whether a replica in `directory` is reachable. Also true if the directory is not
     /// known.
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
-        if self.directories.is_empty() || directory == directory::MIGRATING || directory == directory::UNASSIGNED {
+        if self.directories.is_empty()
+            || directory == directory::MIGRATING
+            || directory == directory::UNASSIGNED
+        {
             return true;
         }
         directory != directory::LOST && self.directories.contains(&directory)
@@ -184,7 +191,9 @@ impl ClusterImage {
 
     /// Returns whether the broker is registered, unfenced and not shutting down.
     pub fn is_active(&self, id: i32) -> bool {
-        self.brokers.get(&id).is_some_and(|broker| broker.is_active())
+        self.brokers
+            .get(&id)
+            .is_some_and(|broker| broker.is_active())
     }
 }
 
@@ -247,18 +256,33 @@ impl PartitionRegistration {
 
     /// Returns the directory of this broker's replica, or `None` if it has no replica.
     pub fn directory(&self, broker_id: i32) -> Option<Uuid> {
-        let index = self.replicas.iter().position(|&replica| replica == broker_id)?;
+        let index = self
+            .replicas
+            .iter()
+            .position(|&replica| replica == broker_id)?;
         self.directories.get(index).copied()
     }
 
     /// Returns the replicas whose directory is offline or whose broker fails the `there` predicate.
-    pub fn offline_replicas(&self, cluster: &ClusterImage, there: impl Fn(&BrokerRegistration) -> bool) -> Vec<i32> {
+    pub fn offline_replicas(
+        &self,
+        cluster: &ClusterImage,
+        there: impl Fn(&BrokerRegistration) -> bool,
+    ) -> Vec<i32> {
         let is_offline = |place: usize, replica: i32| {
             cluster.broker(replica).is_none_or(|broker| {
-                !there(broker) || self.directories.get(place).is_some_and(|&directory| !broker.has_online_directory(directory))
+                !there(broker)
+                    || self
+                        .directories
+                        .get(place)
+                        .is_some_and(|&directory| !broker.has_online_directory(directory))
             })
         };
-        let offline = self.replicas.iter().enumerate().filter(|&(place, &replica)| is_offline(place, replica));
+        let offline = self
+            .replicas
+            .iter()
+            .enumerate()
+            .filter(|&(place, &replica)| is_offline(place, replica));
         offline.map(|(_, &replica)| replica).collect()
     }
 
@@ -314,7 +338,9 @@ impl TopicsImage {
 
     /// Returns the topics from `name` on, sorted by name.
     pub fn iter_from(&self, name: &str) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.by_name.range::<_, str>((std::ops::Bound::Included(name), std::ops::Bound::Unbounded)).map(|(_, topic)| topic)
+        self.by_name
+            .range::<_, str>((std::ops::Bound::Included(name), std::ops::Bound::Unbounded))
+            .map(|(_, topic)| topic)
     }
 
     pub fn len(&self) -> usize {
@@ -334,10 +360,16 @@ impl TopicsImage {
     /// Adds or replaces a partition of a topic. The topic is copied only if an older image shares
     /// it.
     pub(super) fn put_partition(&mut self, id: Uuid, index: i32, partition: PartitionRegistration) {
-        let Some(by_id) = self.by_id.remove(&id) else { return };
-        let Some(topic) = self.by_name.get_mut(&by_id.name) else { return };
+        let Some(by_id) = self.by_id.remove(&id) else {
+            return;
+        };
+        let Some(topic) = self.by_name.get_mut(&by_id.name) else {
+            return;
+        };
         drop(by_id);
-        Arc::make_mut(topic).partitions.insert(index, Arc::new(partition));
+        Arc::make_mut(topic)
+            .partitions
+            .insert(index, Arc::new(partition));
         self.by_id.insert(id, Arc::clone(topic));
     }
 
@@ -403,20 +435,32 @@ pub struct ConfigResource {
 
 impl ConfigResource {
     pub fn topic(name: impl Into<String>) -> ConfigResource {
-        ConfigResource { type_: ConfigResourceType::Topic, name: name.into() }
+        ConfigResource {
+            type_: ConfigResourceType::Topic,
+            name: name.into(),
+        }
     }
 
     pub fn broker(id: i32) -> ConfigResource {
-        ConfigResource { type_: ConfigResourceType::Broker, name: id.to_string() }
+        ConfigResource {
+            type_: ConfigResourceType::Broker,
+            name: id.to_string(),
+        }
     }
 
     /// Returns the resource for the cluster-wide default broker configs.
     pub fn broker_default() -> ConfigResource {
-        ConfigResource { type_: ConfigResourceType::Broker, name: String::new() }
+        ConfigResource {
+            type_: ConfigResourceType::Broker,
+            name: String::new(),
+        }
     }
 
     pub fn group(name: impl Into<String>) -> ConfigResource {
-        ConfigResource { type_: ConfigResourceType::Group, name: name.into() }
+        ConfigResource {
+            type_: ConfigResourceType::Group,
+            name: name.into(),
+        }
     }
 }
 
@@ -434,7 +478,10 @@ impl ConfigsImage {
 
     /// Returns the value that is set on `resource` under `name`.
     pub fn value(&self, resource: &ConfigResource, name: &str) -> Option<&str> {
-        self.by_resource.get(resource)?.get(name).map(String::as_str)
+        self.by_resource
+            .get(resource)?
+            .get(name)
+            .map(String::as_str)
     }
 
     /// Returns all resources with configs, sorted by type and name.
@@ -491,7 +538,9 @@ pub struct ScramCredential {
 impl std::fmt::Debug for ScramCredential {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // Keys must not appear in logs.
-        f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
+        f.debug_struct("ScramCredential")
+            .field("iterations", &self.iterations)
+            .finish_non_exhaustive()
     }
 }
 

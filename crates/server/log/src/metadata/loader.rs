@@ -35,11 +35,20 @@ impl MetadataLoader {
     /// Returns a loader that continues after `image`.
     pub fn new(image: Arc<MetadataImage>) -> MetadataLoader {
         let (delta, provenance) = (MetadataDelta::new(Arc::clone(&image)), image.provenance);
-        MetadataLoader { image, delta, transaction: None, provenance }
+        MetadataLoader {
+            image,
+            delta,
+            transaction: None,
+            provenance,
+        }
     }
 
     /// Continues from the state in a snapshot, which replaces everything that was loaded before.
-    pub fn load_snapshot(&mut self, records: &[MetadataRecord], provenance: Provenance) -> Result<(), ReplayError> {
+    pub fn load_snapshot(
+        &mut self,
+        records: &[MetadataRecord],
+        provenance: Provenance,
+    ) -> Result<(), ReplayError> {
         let mut state = MetadataDelta::new(Arc::default());
         for record in records {
             state.replay(record)?;
@@ -79,12 +88,21 @@ impl MetadataLoader {
                     }
                 }
                 MetadataRecord::EndTransaction(_) => {
-                    self.delta = self.transaction.take().ok_or(ReplayError::Transaction("EndTransactionRecord"))?;
+                    self.delta = self
+                        .transaction
+                        .take()
+                        .ok_or(ReplayError::Transaction("EndTransactionRecord"))?;
                 }
                 MetadataRecord::AbortTransaction(_) => {
-                    self.transaction.take().ok_or(ReplayError::Transaction("AbortTransactionRecord"))?;
+                    self.transaction
+                        .take()
+                        .ok_or(ReplayError::Transaction("AbortTransactionRecord"))?;
                 }
-                record => self.transaction.as_mut().unwrap_or(&mut self.delta).replay(record)?,
+                record => self
+                    .transaction
+                    .as_mut()
+                    .unwrap_or(&mut self.delta)
+                    .replay(record)?,
             }
         }
         let last = batch.base_offset + batch.records.len() as i64 - 1;
@@ -94,7 +112,11 @@ impl MetadataLoader {
 
     /// Advances the loaded position to `offset`. Also called for control records.
     pub fn passed(&mut self, offset: i64, epoch: i32, timestamp_ms: i64) {
-        self.provenance = Provenance { offset, epoch, timestamp_ms };
+        self.provenance = Provenance {
+            offset,
+            epoch,
+            timestamp_ms,
+        };
     }
 
     /// Returns the delta since the previous call and the new image, excluding any open transaction.
@@ -123,8 +145,16 @@ mod tests {
     fn topic(name: &str, id: u128, partition_epoch: i32) -> Vec<MetadataRecord> {
         let topic_id = Uuid::from_u128(id);
         vec![
-            MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id, ..Default::default() }),
-            MetadataRecord::Partition(PartitionRecord { topic_id, partition_epoch, ..Default::default() }),
+            MetadataRecord::Topic(TopicRecord {
+                name: name.to_owned(),
+                topic_id,
+                ..Default::default()
+            }),
+            MetadataRecord::Partition(PartitionRecord {
+                topic_id,
+                partition_epoch,
+                ..Default::default()
+            }),
             MetadataRecord::Config(ConfigRecord {
                 resource_type: 2,
                 resource_name: name.to_owned(),
@@ -138,17 +168,63 @@ mod tests {
     #[test]
     fn a_snapshot_that_skips_records_is_published_as_a_difference() {
         let mut loader = MetadataLoader::new(Arc::default());
-        let at = |offset| Provenance { offset, epoch: 1, timestamp_ms: 0 };
-        loader.load_snapshot(&[topic("same", 1, 0), topic("gone", 2, 0), topic("changed", 3, 0)].concat(), at(9)).expect("loaded");
+        let at = |offset| Provenance {
+            offset,
+            epoch: 1,
+            timestamp_ms: 0,
+        };
+        loader
+            .load_snapshot(
+                &[
+                    topic("same", 1, 0),
+                    topic("gone", 2, 0),
+                    topic("changed", 3, 0),
+                ]
+                .concat(),
+                at(9),
+            )
+            .expect("loaded");
         let (delta, _) = loader.take().expect("an image");
-        assert_eq!(delta.changed_topics().filter(|(_, changes)| changes.created).count(), 3);
+        assert_eq!(
+            delta
+                .changed_topics()
+                .filter(|(_, changes)| changes.created)
+                .count(),
+            3
+        );
 
-        loader.load_snapshot(&[topic("same", 1, 0), topic("changed", 3, 1), topic("new", 4, 0)].concat(), at(20)).expect("loaded");
+        loader
+            .load_snapshot(
+                &[
+                    topic("same", 1, 0),
+                    topic("changed", 3, 1),
+                    topic("new", 4, 0),
+                ]
+                .concat(),
+                at(20),
+            )
+            .expect("loaded");
         let (delta, image) = loader.take().expect("an image");
-        let changed: Vec<_> = delta.changed_topics().map(|(topic, changes)| (topic.name.as_str(), changes.created)).collect();
+        let changed: Vec<_> = delta
+            .changed_topics()
+            .map(|(topic, changes)| (topic.name.as_str(), changes.created))
+            .collect();
         assert_eq!(changed, [("changed", false), ("new", true)]);
-        assert_eq!(delta.deleted_topics().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["gone"]);
-        assert_eq!(delta.changed_configs().iter().map(|resource| resource.name.as_str()).collect::<Vec<_>>(), ["new"]);
+        assert_eq!(
+            delta
+                .deleted_topics()
+                .map(|topic| topic.name.as_str())
+                .collect::<Vec<_>>(),
+            ["gone"]
+        );
+        assert_eq!(
+            delta
+                .changed_configs()
+                .iter()
+                .map(|resource| resource.name.as_str())
+                .collect::<Vec<_>>(),
+            ["new"]
+        );
         assert_eq!((image.topics.len(), image.provenance.offset), (3, 20));
     }
 }

@@ -6,7 +6,9 @@
 //! Source: Kafka's `MetadataRecordSerde` and `metadata/src/main/resources/common/metadata`.
 
 use bytes::Bytes;
-use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, TaggedField, VersionRange, Writer};
+use ottla_wire::protocol::codec::{
+    DecodeError, EncodeError, Message, Reader, TaggedField, VersionRange, Writer,
+};
 use ottla_wire::protocol::messages::*;
 
 /// The version of the frame around each record.
@@ -15,14 +17,24 @@ const FRAME_VERSION: u32 = 1;
 /// Why a record's value cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    #[error("metadata record with unknown frame version {0}: the log was written by a newer release")]
+    #[error(
+        "metadata record with unknown frame version {0}: the log was written by a newer release"
+    )]
     UnknownFrameVersion(u32),
     #[error("unknown metadata record type {0}: the log was written by a newer release")]
     UnknownType(u32),
-    #[error("{name} has no version {version} in this build, which knows {} to {}: the log was written by a newer release", known.min, known.max)]
-    UnknownVersion { name: &'static str, version: u32, known: KnownVersions },
+    #[error("{name} has no version {version} in this build, which knows {} to {}: the log was \
+             written by a newer release", known.min, known.max)]
+    UnknownVersion {
+        name: &'static str,
+        version: u32,
+        known: KnownVersions,
+    },
     #[error("malformed {name}: {source}")]
-    Malformed { name: &'static str, source: DecodeError },
+    Malformed {
+        name: &'static str,
+        source: DecodeError,
+    },
 }
 
 /// The versions of a record type that this build reads.
@@ -133,7 +145,10 @@ const NEWER_RECORD_TAG: u32 = u32::MAX;
 
 /// Returns the type, the version and the body of a record.
 fn read_frame(value: Bytes) -> Result<(u32, u32, Bytes), RecordError> {
-    let malformed = |source| RecordError::Malformed { name: "metadata record frame", source };
+    let malformed = |source| RecordError::Malformed {
+        name: "metadata record frame",
+        source,
+    };
     let mut reader = Reader::new(value);
     let frame_version = reader.uvarint().map_err(malformed)?;
     if frame_version != FRAME_VERSION {
@@ -145,11 +160,21 @@ fn read_frame(value: Bytes) -> Result<(u32, u32, Bytes), RecordError> {
 }
 
 fn decode<M: Message>(version: u32, body: Bytes) -> Result<(M, i16), RecordError> {
-    let unknown = RecordError::UnknownVersion { name: M::NAME, version, known: M::VERSIONS };
-    let version = i16::try_from(version).ok().filter(|&version| M::VERSIONS.contains(version)).ok_or(unknown)?;
+    let unknown = RecordError::UnknownVersion {
+        name: M::NAME,
+        version,
+        known: M::VERSIONS,
+    };
+    let version = i16::try_from(version)
+        .ok()
+        .filter(|&version| M::VERSIONS.contains(version))
+        .ok_or(unknown)?;
     match M::from_bytes(body, version) {
         Ok(record) => Ok((record, version)),
-        Err(source) => Err(RecordError::Malformed { name: M::NAME, source }),
+        Err(source) => Err(RecordError::Malformed {
+            name: M::NAME,
+            source,
+        }),
     }
 }
 
@@ -167,25 +192,46 @@ impl MetadataRecord {
 
     fn wrap_in_no_op(value: Bytes) -> MetadataRecord {
         let mut carrier = NoOpRecord::default();
-        carrier.unknown_tagged_fields.push(TaggedField { tag: NEWER_RECORD_TAG, data: value });
+        carrier.unknown_tagged_fields.push(TaggedField {
+            tag: NEWER_RECORD_TAG,
+            data: value,
+        });
         MetadataRecord::NoOp(carrier)
     }
 
     /// Returns the wrapped record if its type was added after Kafka 4.3.
     pub fn later(&self) -> Option<LaterRecord> {
-        let MetadataRecord::NoOp(carrier) = self else { return None };
-        let [TaggedField { tag: NEWER_RECORD_TAG, data }] = carrier.unknown_tagged_fields.as_slice() else { return None };
-        LaterRecord::read_variant(data.clone()).ok().map(|(record, _)| record)
+        let MetadataRecord::NoOp(carrier) = self else {
+            return None;
+        };
+        let [
+            TaggedField {
+                tag: NEWER_RECORD_TAG,
+                data,
+            },
+        ] = carrier.unknown_tagged_fields.as_slice()
+        else {
+            return None;
+        };
+        LaterRecord::read_variant(data.clone())
+            .ok()
+            .map(|(record, _)| record)
     }
 
     /// Returns the record's value, with its body at `version`.
     pub fn to_value(&self, version: i16) -> Result<Bytes, EncodeError> {
-        self.later().map_or_else(|| self.variant_value(version), |later| later.variant_value(version))
+        self.later().map_or_else(
+            || self.variant_value(version),
+            |later| later.variant_value(version),
+        )
     }
 
     /// Returns the record's body as Kafka's tools print it.
     pub fn to_json(&self, version: i16) -> serde_json::Value {
-        self.later().map_or_else(|| self.variant_json(version), |later| later.variant_json(version))
+        self.later().map_or_else(
+            || self.variant_json(version),
+            |later| later.variant_json(version),
+        )
     }
 
     /// Returns the number of the record's type.
@@ -204,13 +250,18 @@ impl MetadataRecord {
     }
 
     fn record_type(&self) -> RecordType {
-        self.later().map_or_else(|| self.variant_type(), |later| later.variant_type())
+        self.later()
+            .map_or_else(|| self.variant_type(), |later| later.variant_type())
     }
 }
 
 impl From<UnregisterControllerRecord> for MetadataRecord {
     fn from(record: UnregisterControllerRecord) -> MetadataRecord {
-        MetadataRecord::wrap_in_no_op(LaterRecord::from(record).variant_value(0).expect("version 0 holds any id and tagged fields"))
+        MetadataRecord::wrap_in_no_op(
+            LaterRecord::from(record)
+                .variant_value(0)
+                .expect("version 0 holds any id and tagged fields"),
+        )
     }
 }
 
@@ -223,7 +274,10 @@ pub struct VersionedRecord {
 
 impl VersionedRecord {
     pub fn new(record: impl Into<MetadataRecord>, version: i16) -> VersionedRecord {
-        VersionedRecord { record: record.into(), version }
+        VersionedRecord {
+            record: record.into(),
+            version,
+        }
     }
 
     pub fn to_value(&self) -> Result<Bytes, EncodeError> {
@@ -238,63 +292,131 @@ mod tests {
     /// Record values written by Apache Kafka 4.1.1. The last entry uses the 4.4 schema.
     const GOLDEN: [(&str, &str); 18] = [
         ("NO_OP_RECORD", "01140000"),
-        ("BEGIN_TRANSACTION_RECORD", "01170001001212426f6f747374726170207265636f726473"),
+        (
+            "BEGIN_TRANSACTION_RECORD",
+            "01170001001212426f6f747374726170207265636f726473",
+        ),
         ("END_TRANSACTION_RECORD", "01180000"),
-        ("FEATURE_LEVEL_RECORD", "010c000e67726f75702e76657273696f6e000100"),
-        ("TOPIC_RECORD", "0102000362312c2321c85a054e7eba56ba0f3279594a00"),
+        (
+            "FEATURE_LEVEL_RECORD",
+            "010c000e67726f75702e76657273696f6e000100",
+        ),
+        (
+            "TOPIC_RECORD",
+            "0102000362312c2321c85a054e7eba56ba0f3279594a00",
+        ),
         (
             "PARTITION_RECORD",
             "0103020000000073dcac0907294e3ab25fbc90deb6e70202000000010200000001010100000001000000000000000002020e9e9ef12b431e9bc225c73c1c489500",
         ),
-        ("PARTITION_CHANGE_RECORD", "01050200000000e2d4fa1702484f1896f0500c7c04aa600100050200000001"),
-        ("CONFIG_RECORD", "01040002056b722d640b7365676d656e742e6d730000"),
-        ("REMOVE_TOPIC_RECORD", "0109004f76090db5dc400e83ef5238397e45cf00"),
-        ("PRODUCER_IDS_RECORD", "010f0000000001000000000000000b00000000000003e800"),
-        ("BROKER_REGISTRATION_CHANGE_RECORD", "01110000000001000000000000000b010001ff"),
-        ("BROKER_REGISTRATION_CHANGE_RECORD", "01110100000001000000000000002a01010101"),
-        ("UNREGISTER_BROKER_RECORD", "0101000000000300000000000000eb00"),
+        (
+            "PARTITION_CHANGE_RECORD",
+            "01050200000000e2d4fa1702484f1896f0500c7c04aa600100050200000001",
+        ),
+        (
+            "CONFIG_RECORD",
+            "01040002056b722d640b7365676d656e742e6d730000",
+        ),
+        (
+            "REMOVE_TOPIC_RECORD",
+            "0109004f76090db5dc400e83ef5238397e45cf00",
+        ),
+        (
+            "PRODUCER_IDS_RECORD",
+            "010f0000000001000000000000000b00000000000003e800",
+        ),
+        (
+            "BROKER_REGISTRATION_CHANGE_RECORD",
+            "01110000000001000000000000000b010001ff",
+        ),
+        (
+            "BROKER_REGISTRATION_CHANGE_RECORD",
+            "01110100000001000000000000002a01010101",
+        ),
+        (
+            "UNREGISTER_BROKER_RECORD",
+            "0101000000000300000000000000eb00",
+        ),
         (
             "CLIENT_QUOTA_RECORD",
             "010e00030a636c69656e742d69640000057573657206616c696365001370726f64756365725f627974655f7261746540900000000000000000",
         ),
-        ("ACCESS_CONTROL_ENTRY_RECORD", "011200a9df2b9b3ee34588a1e8d24d07d085c802046b722d040b557365723a616c696365022a030300"),
+        (
+            "ACCESS_CONTROL_ENTRY_RECORD",
+            "011200a9df2b9b3ee34588a1e8d24d07d085c802046b722d040b557365723a616c696365022a030300",
+        ),
         ("CLEAR_ELR_RECORD", "011c000675782d726f00"),
         ("REMOVE_DELEGATION_TOKEN_RECORD", "011a00027400"),
         ("UNREGISTER_CONTROLLER_RECORD", "011d000000000700"),
     ];
 
     fn decode_hex(hex: &str) -> Bytes {
-        (0..hex.len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hex")).collect()
+        (0..hex.len())
+            .step_by(2)
+            .map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hex"))
+            .collect()
     }
 
     #[test]
     fn golden_values_round_trip() {
         for (name, hex) in GOLDEN {
-            let (record, version) = MetadataRecord::from_value(decode_hex(hex)).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let (record, version) = MetadataRecord::from_value(decode_hex(hex))
+                .unwrap_or_else(|error| panic!("{name}: {error}"));
             assert_eq!(record.type_name(), name);
-            assert_eq!(record.to_value(version).expect("encodes"), decode_hex(hex), "{name}");
+            assert_eq!(
+                record.to_value(version).expect("encodes"),
+                decode_hex(hex),
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn golden_fields_are_read() {
-        let (record, version) = MetadataRecord::from_value(decode_hex(GOLDEN[5].1)).expect("decodes");
-        let MetadataRecord::Partition(partition) = record else { panic!("a partition") };
-        assert_eq!((version, partition.replicas, partition.leader, partition.directories.len()), (2, vec![1], 1, 1));
+        let (record, version) =
+            MetadataRecord::from_value(decode_hex(GOLDEN[5].1)).expect("decodes");
+        let MetadataRecord::Partition(partition) = record else {
+            panic!("a partition")
+        };
+        assert_eq!(
+            (
+                version,
+                partition.replicas,
+                partition.leader,
+                partition.directories.len()
+            ),
+            (2, vec![1], 1, 1)
+        );
         let (record, _) = MetadataRecord::from_value(decode_hex(GOLDEN[10].1)).expect("decodes");
-        let MetadataRecord::BrokerRegistrationChange(change) = record else { panic!("a change") };
-        assert_eq!((change.broker_id, change.broker_epoch, change.fenced), (1, 11, -1));
+        let MetadataRecord::BrokerRegistrationChange(change) = record else {
+            panic!("a change")
+        };
+        assert_eq!(
+            (change.broker_id, change.broker_epoch, change.fenced),
+            (1, 11, -1)
+        );
     }
 
     #[test]
     fn an_unknown_type_or_version_is_refused() {
-        assert_eq!(MetadataRecord::from_value(decode_hex("017f0000")), Err(RecordError::UnknownType(127)));
-        assert_eq!(MetadataRecord::from_value(decode_hex("01060000")), Err(RecordError::UnknownType(6)));
-        assert_eq!(MetadataRecord::from_value(decode_hex("02140000")), Err(RecordError::UnknownFrameVersion(2)));
-        let error = MetadataRecord::from_value(decode_hex("01140100")).expect_err("NoOp has only version 0");
+        assert_eq!(
+            MetadataRecord::from_value(decode_hex("017f0000")),
+            Err(RecordError::UnknownType(127))
+        );
+        assert_eq!(
+            MetadataRecord::from_value(decode_hex("01060000")),
+            Err(RecordError::UnknownType(6))
+        );
+        assert_eq!(
+            MetadataRecord::from_value(decode_hex("02140000")),
+            Err(RecordError::UnknownFrameVersion(2))
+        );
+        let error = MetadataRecord::from_value(decode_hex("01140100"))
+            .expect_err("NoOp has only version 0");
         assert_eq!(
             error.to_string(),
-            "NoOpRecord has no version 1 in this build, which knows 0 to 0: the log was written by a newer release"
+            "NoOpRecord has no version 1 in this build, which knows 0 to 0: the log was written by \
+             a newer release"
         );
     }
 }

@@ -18,19 +18,39 @@ use super::record::{LaterRecord, MetadataRecord};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     #[error("{record}: no topic has the ID {topic_id}")]
-    UnknownTopicId { record: &'static str, topic_id: Uuid },
+    UnknownTopicId {
+        record: &'static str,
+        topic_id: Uuid,
+    },
     #[error("{record}: no topic is named '{name}'")]
     UnknownTopic { record: &'static str, name: String },
     #[error("{record}: topic '{topic}' has no partition {partition}")]
-    UnknownPartition { record: &'static str, topic: String, partition: i32 },
+    UnknownPartition {
+        record: &'static str,
+        topic: String,
+        partition: i32,
+    },
     #[error("topic '{name}' is created a second time with the ID {topic_id}")]
     DuplicateTopic { name: String, topic_id: Uuid },
     #[error("{record}: broker {id} is not registered with epoch {epoch}")]
-    UnknownBroker { record: &'static str, id: i32, epoch: i64 },
+    UnknownBroker {
+        record: &'static str,
+        id: i32,
+        epoch: i64,
+    },
     #[error("{record}: {field} has the unknown value {value}")]
-    UnknownValue { record: &'static str, field: &'static str, value: i64 },
+    UnknownValue {
+        record: &'static str,
+        field: &'static str,
+        value: i64,
+    },
     #[error("{name} level {level} is not supported: this build reads levels {min} to {max}")]
-    UnsupportedFeatureLevel { name: String, level: i16, min: i16, max: i16 },
+    UnsupportedFeatureLevel {
+        name: String,
+        level: i16,
+        min: i16,
+        max: i16,
+    },
     #[error("next producer ID {next} is not greater than the current one, {current}")]
     ProducerIdsGoBack { next: i64, current: i64 },
     #[error("access control entry {0} exists already")]
@@ -53,10 +73,20 @@ impl MetadataDelta {
             MetadataRecord::Config(record) => return self.config(record),
             MetadataRecord::PartitionChange(record) => return self.replay_partition_change(record),
             MetadataRecord::FenceBroker(record) => {
-                return self.change_broker("FenceBrokerRecord", record.id, record.epoch, |broker| broker.fenced = true);
+                return self.change_broker(
+                    "FenceBrokerRecord",
+                    record.id,
+                    record.epoch,
+                    |broker| broker.fenced = true,
+                );
             }
             MetadataRecord::UnfenceBroker(record) => {
-                return self.change_broker("UnfenceBrokerRecord", record.id, record.epoch, |broker| broker.fenced = false);
+                return self.change_broker(
+                    "UnfenceBrokerRecord",
+                    record.id,
+                    record.epoch,
+                    |broker| broker.fenced = false,
+                );
             }
             MetadataRecord::RemoveTopic(record) => return self.remove_topic(record),
             MetadataRecord::DelegationToken(record) => self.replay_delegation_token(record),
@@ -64,15 +94,24 @@ impl MetadataDelta {
             MetadataRecord::FeatureLevel(record) => return self.feature_level(record),
             MetadataRecord::ClientQuota(record) => self.replay_client_quota(record),
             MetadataRecord::ProducerIds(record) => return self.replay_producer_ids(record),
-            MetadataRecord::BrokerRegistrationChange(record) => return self.replay_registration_change(record),
+            MetadataRecord::BrokerRegistrationChange(record) => {
+                return self.replay_registration_change(record);
+            }
             MetadataRecord::AccessControlEntry(record) => return self.replay_acl(record),
             MetadataRecord::RemoveAccessControlEntry(record) => {
                 self.acls = true;
-                self.next.acls.entries.remove(&record.id).ok_or(ReplayError::UnknownAcl(record.id))?;
+                self.next
+                    .acls
+                    .entries
+                    .remove(&record.id)
+                    .ok_or(ReplayError::UnknownAcl(record.id))?;
             }
             MetadataRecord::RemoveUserScramCredential(record) => {
                 self.scram = true;
-                self.next.scram.credentials.remove(&(record.mechanism, record.name.clone()));
+                self.next
+                    .scram
+                    .credentials
+                    .remove(&(record.mechanism, record.name.clone()));
             }
             MetadataRecord::RemoveDelegationToken(record) => {
                 self.delegation_tokens = true;
@@ -80,7 +119,9 @@ impl MetadataDelta {
             }
             MetadataRecord::RegisterController(record) => self.register_controller(record),
             MetadataRecord::ClearElr(record) => return self.clear_elr(record),
-            MetadataRecord::ZkMigrationState(record) => self.next.features.zk_migration_state = record.zk_migration_state,
+            MetadataRecord::ZkMigrationState(record) => {
+                self.next.features.zk_migration_state = record.zk_migration_state
+            }
             MetadataRecord::NoOp(_) => match record.later() {
                 Some(LaterRecord::UnregisterController(record)) => {
                     self.controllers.insert(record.controller_id);
@@ -88,7 +129,9 @@ impl MetadataDelta {
                 }
                 None => {}
             },
-            MetadataRecord::BeginTransaction(_) | MetadataRecord::EndTransaction(_) | MetadataRecord::AbortTransaction(_) => {}
+            MetadataRecord::BeginTransaction(_)
+            | MetadataRecord::EndTransaction(_)
+            | MetadataRecord::AbortTransaction(_) => {}
         }
         Ok(())
     }
@@ -96,15 +139,25 @@ impl MetadataDelta {
     fn topic(&mut self, record: &TopicRecord) -> Result<(), ReplayError> {
         let topics = &mut self.next.topics;
         if topics.topic(&record.name).is_some() || topics.topic_by_id(record.topic_id).is_some() {
-            return Err(ReplayError::DuplicateTopic { name: record.name.clone(), topic_id: record.topic_id });
+            return Err(ReplayError::DuplicateTopic {
+                name: record.name.clone(),
+                topic_id: record.topic_id,
+            });
         }
-        topics.insert(TopicImage { name: record.name.clone(), id: record.topic_id, partitions: Default::default() });
+        topics.insert(TopicImage {
+            name: record.name.clone(),
+            id: record.topic_id,
+            partitions: Default::default(),
+        });
         self.topics.entry(record.topic_id).or_default().created = true;
         Ok(())
     }
 
     fn remove_topic(&mut self, record: &RemoveTopicRecord) -> Result<(), ReplayError> {
-        let unknown = ReplayError::UnknownTopicId { record: "RemoveTopicRecord", topic_id: record.topic_id };
+        let unknown = ReplayError::UnknownTopicId {
+            record: "RemoveTopicRecord",
+            topic_id: record.topic_id,
+        };
         let topic = self.next.topics.remove(record.topic_id).ok_or(unknown)?;
         self.topics.remove(&record.topic_id);
         self.deleted_topics.insert(record.topic_id);
@@ -114,12 +167,23 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn require_topic(&self, record: &'static str, topic_id: Uuid) -> Result<&Arc<TopicImage>, ReplayError> {
-        self.next.topics.topic_by_id(topic_id).ok_or(ReplayError::UnknownTopicId { record, topic_id })
+    fn require_topic(
+        &self,
+        record: &'static str,
+        topic_id: Uuid,
+    ) -> Result<&Arc<TopicImage>, ReplayError> {
+        self.next
+            .topics
+            .topic_by_id(topic_id)
+            .ok_or(ReplayError::UnknownTopicId { record, topic_id })
     }
 
     fn put_partition(&mut self, topic_id: Uuid, index: i32, partition: PartitionRegistration) {
-        self.topics.entry(topic_id).or_default().partitions.insert(index);
+        self.topics
+            .entry(topic_id)
+            .or_default()
+            .partitions
+            .insert(index);
         self.next.topics.put_partition(topic_id, index, partition);
     }
 
@@ -146,15 +210,23 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn replay_partition_change(&mut self, record: &PartitionChangeRecord) -> Result<(), ReplayError> {
+    fn replay_partition_change(
+        &mut self,
+        record: &PartitionChangeRecord,
+    ) -> Result<(), ReplayError> {
         let topic = self.require_topic("PartitionChangeRecord", record.topic_id)?;
         let Some(partition) = topic.partition(record.partition_id) else {
             let (topic, partition) = (topic.name.clone(), record.partition_id);
-            return Err(ReplayError::UnknownPartition { record: "PartitionChangeRecord", topic, partition });
+            return Err(ReplayError::UnknownPartition {
+                record: "PartitionChangeRecord",
+                topic,
+                partition,
+            });
         };
         let changed = merge(partition, record)?;
         if is_maybe_unclean_election(partition, &changed) {
-            self.possibly_unclean_elections.insert((record.topic_id, record.partition_id), changed.leader_epoch);
+            self.possibly_unclean_elections
+                .insert((record.topic_id, record.partition_id), changed.leader_epoch);
         }
         self.put_partition(record.topic_id, record.partition_id, changed);
         Ok(())
@@ -164,8 +236,16 @@ impl MetadataDelta {
         let topics: Vec<Arc<TopicImage>> = if record.topic_name.is_empty() {
             self.next.topics.iter().cloned().collect()
         } else {
-            let unknown = || ReplayError::UnknownTopic { record: "ClearElrRecord", name: record.topic_name.clone() };
-            vec![Arc::clone(self.next.topics.topic(&record.topic_name).ok_or_else(unknown)?)]
+            let unknown = || ReplayError::UnknownTopic {
+                record: "ClearElrRecord",
+                name: record.topic_name.clone(),
+            };
+            vec![Arc::clone(
+                self.next
+                    .topics
+                    .topic(&record.topic_name)
+                    .ok_or_else(unknown)?,
+            )]
         };
         for topic in topics {
             for (&index, partition) in &topic.partitions {
@@ -185,11 +265,21 @@ impl MetadataDelta {
     fn config(&mut self, record: &ConfigRecord) -> Result<(), ReplayError> {
         let Some(type_) = ConfigResourceType::from_code(record.resource_type) else {
             let value = i64::from(record.resource_type);
-            return Err(ReplayError::UnknownValue { record: "ConfigRecord", field: "resourceType", value });
+            return Err(ReplayError::UnknownValue {
+                record: "ConfigRecord",
+                field: "resourceType",
+                value,
+            });
         };
-        let resource = ConfigResource { type_, name: record.resource_name.clone() };
+        let resource = ConfigResource {
+            type_,
+            name: record.resource_name.clone(),
+        };
         let by_resource = &mut self.next.configs.by_resource;
-        let mut configs = by_resource.get(&resource).map(|configs| BTreeMap::clone(configs)).unwrap_or_default();
+        let mut configs = by_resource
+            .get(&resource)
+            .map(|configs| BTreeMap::clone(configs))
+            .unwrap_or_default();
         match &record.value {
             Some(value) => configs.insert(record.name.clone(), value.clone()),
             None => configs.remove(&record.name),
@@ -218,7 +308,14 @@ impl MetadataDelta {
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
             listeners: listeners.collect(),
-            supported_features: features.map(|f| (f.name.clone(), (f.min_supported_version, f.max_supported_version))).collect(),
+            supported_features: features
+                .map(|f| {
+                    (
+                        f.name.clone(),
+                        (f.min_supported_version, f.max_supported_version),
+                    )
+                })
+                .collect(),
             rack: record.rack.clone(),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
@@ -226,13 +323,25 @@ impl MetadataDelta {
             cordoned_directories: record.cordoned_log_dirs.clone(),
         };
         self.brokers.insert(broker.id);
-        self.next.cluster.brokers.insert(broker.id, Arc::new(broker));
+        self.next
+            .cluster
+            .brokers
+            .insert(broker.id, Arc::new(broker));
     }
 
     fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> Result<(), ReplayError> {
         let id = record.broker_id;
-        if self.next.cluster.broker(id).is_none_or(|broker| broker.epoch != record.broker_epoch) {
-            return Err(ReplayError::UnknownBroker { record: "UnregisterBrokerRecord", id, epoch: record.broker_epoch });
+        if self
+            .next
+            .cluster
+            .broker(id)
+            .is_none_or(|broker| broker.epoch != record.broker_epoch)
+        {
+            return Err(ReplayError::UnknownBroker {
+                record: "UnregisterBrokerRecord",
+                id,
+                epoch: record.broker_epoch,
+            });
         }
         self.next.cluster.brokers.remove(&id);
         self.brokers.insert(id);
@@ -246,7 +355,11 @@ impl MetadataDelta {
         epoch: i64,
         change: impl FnOnce(&mut BrokerRegistration),
     ) -> Result<(), ReplayError> {
-        let broker = self.next.cluster.broker(id).filter(|broker| broker.epoch == epoch);
+        let broker = self
+            .next
+            .cluster
+            .broker(id)
+            .filter(|broker| broker.epoch == epoch);
         let broker = broker.ok_or(ReplayError::UnknownBroker { record, id, epoch })?;
         let mut changed = BrokerRegistration::clone(broker);
         change(&mut changed);
@@ -257,9 +370,16 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn replay_registration_change(&mut self, record: &BrokerRegistrationChangeRecord) -> Result<(), ReplayError> {
+    fn replay_registration_change(
+        &mut self,
+        record: &BrokerRegistrationChangeRecord,
+    ) -> Result<(), ReplayError> {
         const NAME: &str = "BrokerRegistrationChangeRecord";
-        let unknown = |field, value: i8| ReplayError::UnknownValue { record: NAME, field, value: i64::from(value) };
+        let unknown = |field, value: i8| ReplayError::UnknownValue {
+            record: NAME,
+            field,
+            value: i64::from(value),
+        };
         let fenced = match record.fenced {
             0 => None,
             1 => Some(true),
@@ -267,7 +387,10 @@ impl MetadataDelta {
             value => return Err(unknown("fenced", value)),
         };
         if !matches!(record.in_controlled_shutdown, 0 | 1) {
-            return Err(unknown("inControlledShutdown", record.in_controlled_shutdown));
+            return Err(unknown(
+                "inControlledShutdown",
+                record.in_controlled_shutdown,
+            ));
         }
         self.change_broker(NAME, record.broker_id, record.broker_epoch, |broker| {
             if let Some(fenced) = fenced {
@@ -299,10 +422,20 @@ impl MetadataDelta {
             incarnation_id: record.incarnation_id,
             zk_migration_ready: record.zk_migration_ready,
             listeners: listeners.collect(),
-            supported_features: features.map(|f| (f.name.clone(), (f.min_supported_version, f.max_supported_version))).collect(),
+            supported_features: features
+                .map(|f| {
+                    (
+                        f.name.clone(),
+                        (f.min_supported_version, f.max_supported_version),
+                    )
+                })
+                .collect(),
         };
         self.controllers.insert(controller.id);
-        self.next.cluster.controllers.insert(controller.id, Arc::new(controller));
+        self.next
+            .cluster
+            .controllers
+            .insert(controller.id, Arc::new(controller));
     }
 
     fn feature_level(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
@@ -316,7 +449,12 @@ impl MetadataDelta {
             && !supported.contains(level)
         {
             let (name, min, max) = (name.to_owned(), supported.min, supported.max);
-            return Err(ReplayError::UnsupportedFeatureLevel { name, level, min, max });
+            return Err(ReplayError::UnsupportedFeatureLevel {
+                name,
+                level,
+                min,
+                max,
+            });
         }
         self.features = true;
         if name == features::METADATA_VERSION {
@@ -330,9 +468,16 @@ impl MetadataDelta {
     }
 
     fn replay_client_quota(&mut self, record: &ClientQuotaRecord) {
-        let entity: ClientQuotaEntity = record.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect();
+        let entity: ClientQuotaEntity = record
+            .entity
+            .iter()
+            .map(|part| (part.entity_type.clone(), part.entity_name.clone()))
+            .collect();
         let entities = &mut self.next.client_quotas.entities;
-        let mut quotas = entities.get(&entity).map(|quotas| BTreeMap::clone(quotas)).unwrap_or_default();
+        let mut quotas = entities
+            .get(&entity)
+            .map(|quotas| BTreeMap::clone(quotas))
+            .unwrap_or_default();
         if record.remove {
             quotas.remove(&record.key);
         } else {
@@ -384,7 +529,10 @@ impl MetadataDelta {
             iterations: record.iterations,
         };
         self.scram = true;
-        self.next.scram.credentials.insert((record.mechanism, record.name.clone()), Arc::new(credential));
+        self.next.scram.credentials.insert(
+            (record.mechanism, record.name.clone()),
+            Arc::new(credential),
+        );
     }
 
     fn replay_delegation_token(&mut self, record: &DelegationTokenRecord) {
@@ -398,28 +546,42 @@ impl MetadataDelta {
             expiration_timestamp_ms: record.expiration_timestamp,
         };
         self.delegation_tokens = true;
-        self.next.delegation_tokens.tokens.insert(record.token_id.clone(), Arc::new(token));
+        self.next
+            .delegation_tokens
+            .tokens
+            .insert(record.token_id.clone(), Arc::new(token));
     }
 }
 
 fn recovery_state(record: &'static str, code: i8) -> Result<LeaderRecoveryState, ReplayError> {
-    let unknown = ReplayError::UnknownValue { record, field: "leaderRecoveryState", value: i64::from(code) };
+    let unknown = ReplayError::UnknownValue {
+        record,
+        field: "leaderRecoveryState",
+        value: i64::from(code),
+    };
     LeaderRecoveryState::from_code(code).ok_or(unknown)
 }
 
 /// Returns whether a change begins a leader epoch that may lack committed records.
-fn is_maybe_unclean_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
+fn is_maybe_unclean_election(
+    before: &PartitionRegistration,
+    after: &PartitionRegistration,
+) -> bool {
     // A leader that comes back after a leaderless period may have lost its log tail.
     let was_leaderless = !before.has_leader() || !after.has_leader();
     // Cancelling a reassignment puts an old replica into the ISR if only new ones are in sync.
     let is_dropped = |id: &i32| before.adding_replicas.contains(id) && !after.replicas.contains(id);
-    let is_unclean = after.leader_recovery_state == LeaderRecoveryState::Recovering || before.isr.iter().all(is_dropped);
+    let is_unclean = after.leader_recovery_state == LeaderRecoveryState::Recovering
+        || before.isr.iter().all(is_dropped);
     after.leader_epoch != before.leader_epoch && (was_leaderless || is_unclean)
 }
 
 /// Returns a partition after a change. The partition epoch increases with every change, the leader
 /// epoch whenever a leader is named, even if it is the same one.
-pub fn merge(partition: &PartitionRegistration, record: &PartitionChangeRecord) -> Result<PartitionRegistration, ReplayError> {
+pub fn merge(
+    partition: &PartitionRegistration,
+    record: &PartitionChangeRecord,
+) -> Result<PartitionRegistration, ReplayError> {
     let mut changed = partition.clone();
     if let Some(replicas) = &record.replicas {
         changed.replicas = replicas.clone();
@@ -444,7 +606,8 @@ pub fn merge(partition: &PartitionRegistration, record: &PartitionChangeRecord) 
         changed.leader_epoch += 1;
     }
     if record.leader_recovery_state != -1 {
-        changed.leader_recovery_state = recovery_state("PartitionChangeRecord", record.leader_recovery_state)?;
+        changed.leader_recovery_state =
+            recovery_state("PartitionChangeRecord", record.leader_recovery_state)?;
     }
     if let Some(elr) = &record.eligible_leader_replicas {
         changed.elr = elr.clone();

@@ -13,56 +13,113 @@ use super::record::VersionedRecord;
 
 /// Returns the records of `image`, at the versions for its metadata.version.
 pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
-    let version = image.features.metadata_version.map_or(LATEST_METADATA_VERSION, MetadataVersion);
+    let version = image
+        .features
+        .metadata_version
+        .map_or(LATEST_METADATA_VERSION, MetadataVersion);
     let mut records = Vec::new();
     push_feature_records(&image.features, &mut records);
     for broker in image.cluster.brokers.values() {
         records.push(broker_record(broker, version));
     }
     if version.has_controller_registration() {
-        records.extend(image.cluster.controllers.values().map(|controller| controller_record(controller)));
+        records.extend(
+            image
+                .cluster
+                .controllers
+                .values()
+                .map(|controller| controller_record(controller)),
+        );
     }
     for topic in image.topics.iter() {
-        let record = TopicRecord { name: topic.name.clone(), topic_id: topic.id, ..Default::default() };
+        let record = TopicRecord {
+            name: topic.name.clone(),
+            topic_id: topic.id,
+            ..Default::default()
+        };
         records.push(VersionedRecord::new(record, 0));
-        records.extend(topic.partitions.iter().map(|(&index, partition)| partition_record(topic.id, index, partition, version)));
+        records.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|(&index, partition)| partition_record(topic.id, index, partition, version)),
+        );
     }
     for (resource, configs) in image.configs.iter() {
-        records.extend(configs.iter().map(|(name, value)| config_record(resource, name, value)));
+        records.extend(
+            configs
+                .iter()
+                .map(|(name, value)| config_record(resource, name, value)),
+        );
     }
     for (entity, quotas) in &image.client_quotas.entities {
-        records.extend(quotas.iter().map(|(key, &value)| quota_record(entity, key, value)));
+        records.extend(
+            quotas
+                .iter()
+                .map(|(key, &value)| quota_record(entity, key, value)),
+        );
     }
     if let Some(next_producer_id) = image.producer_ids.next_producer_id {
-        let record = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id, ..Default::default() };
+        let record = ProducerIdsRecord {
+            broker_id: -1,
+            broker_epoch: -1,
+            next_producer_id,
+            ..Default::default()
+        };
         records.push(VersionedRecord::new(record, 0));
     }
     records.extend(image.acls.entries.values().map(|entry| acl_record(entry)));
     if version.has_scram() {
-        records.extend(image.scram.credentials.iter().map(|((mechanism, name), credential)| {
-            let record = UserScramCredentialRecord {
-                name: name.clone(),
-                mechanism: *mechanism,
-                salt: credential.salt.clone(),
-                stored_key: credential.stored_key.clone(),
-                server_key: credential.server_key.clone(),
-                iterations: credential.iterations,
-                ..Default::default()
-            };
-            VersionedRecord::new(record, 0)
-        }));
+        records.extend(
+            image
+                .scram
+                .credentials
+                .iter()
+                .map(|((mechanism, name), credential)| {
+                    let record = UserScramCredentialRecord {
+                        name: name.clone(),
+                        mechanism: *mechanism,
+                        salt: credential.salt.clone(),
+                        stored_key: credential.stored_key.clone(),
+                        server_key: credential.server_key.clone(),
+                        iterations: credential.iterations,
+                        ..Default::default()
+                    };
+                    VersionedRecord::new(record, 0)
+                }),
+        );
     }
     if version.has_delegation_tokens() {
-        records.extend(image.delegation_tokens.tokens.values().map(|token| token_record(token)));
+        records.extend(
+            image
+                .delegation_tokens
+                .tokens
+                .values()
+                .map(|token| token_record(token)),
+        );
     }
     records
 }
 
 fn push_feature_records(image: &FeaturesImage, records: &mut Vec<VersionedRecord>) {
-    let Some(metadata_version) = image.metadata_version else { return };
-    let others = image.finalized.iter().map(|(name, &level)| (name.as_str(), level));
-    for (name, feature_level) in std::iter::once((features::METADATA_VERSION, metadata_version)).chain(others) {
-        records.push(VersionedRecord::new(FeatureLevelRecord { name: name.to_owned(), feature_level, ..Default::default() }, 0));
+    let Some(metadata_version) = image.metadata_version else {
+        return;
+    };
+    let others = image
+        .finalized
+        .iter()
+        .map(|(name, &level)| (name.as_str(), level));
+    for (name, feature_level) in
+        std::iter::once((features::METADATA_VERSION, metadata_version)).chain(others)
+    {
+        records.push(VersionedRecord::new(
+            FeatureLevelRecord {
+                name: name.to_owned(),
+                feature_level,
+                ..Default::default()
+            },
+            0,
+        ));
     }
 }
 
@@ -75,12 +132,15 @@ fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> Versi
         security_protocol: endpoint.security_protocol,
         ..Default::default()
     });
-    let features = broker.supported_features.iter().map(|(name, &(min, max))| BrokerFeature {
-        name: name.clone(),
-        min_supported_version: min,
-        max_supported_version: max,
-        ..Default::default()
-    });
+    let features = broker
+        .supported_features
+        .iter()
+        .map(|(name, &(min, max))| BrokerFeature {
+            name: name.clone(),
+            min_supported_version: min,
+            max_supported_version: max,
+            ..Default::default()
+        });
     let record = RegisterBrokerRecord {
         broker_id: broker.id,
         incarnation_id: broker.incarnation_id,
@@ -90,8 +150,15 @@ fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> Versi
         rack: broker.rack.clone(),
         fenced: broker.fenced,
         in_controlled_shutdown: broker.in_controlled_shutdown,
-        log_dirs: if version.has_directories() { broker.directories.clone() } else { Vec::new() },
-        cordoned_log_dirs: broker.cordoned_directories.clone().filter(|_| version.has_cordoned_directories()),
+        log_dirs: if version.has_directories() {
+            broker.directories.clone()
+        } else {
+            Vec::new()
+        },
+        cordoned_log_dirs: broker
+            .cordoned_directories
+            .clone()
+            .filter(|_| version.has_cordoned_directories()),
         ..Default::default()
     };
     VersionedRecord::new(record, version.register_broker_record_version())
@@ -99,19 +166,25 @@ fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> Versi
 
 fn controller_record(controller: &ControllerRegistration) -> VersionedRecord {
     use register_controller_record::{ControllerEndpoint, ControllerFeature};
-    let end_points = controller.listeners.iter().map(|endpoint| ControllerEndpoint {
-        name: endpoint.name.clone(),
-        host: endpoint.host.clone(),
-        port: endpoint.port,
-        security_protocol: endpoint.security_protocol,
-        ..Default::default()
-    });
-    let features = controller.supported_features.iter().map(|(name, &(min, max))| ControllerFeature {
-        name: name.clone(),
-        min_supported_version: min,
-        max_supported_version: max,
-        ..Default::default()
-    });
+    let end_points = controller
+        .listeners
+        .iter()
+        .map(|endpoint| ControllerEndpoint {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
+            ..Default::default()
+        });
+    let features = controller
+        .supported_features
+        .iter()
+        .map(|(name, &(min, max))| ControllerFeature {
+            name: name.clone(),
+            min_supported_version: min,
+            max_supported_version: max,
+            ..Default::default()
+        });
     let record = RegisterControllerRecord {
         controller_id: controller.id,
         incarnation_id: controller.incarnation_id,
@@ -124,7 +197,12 @@ fn controller_record(controller: &ControllerRegistration) -> VersionedRecord {
 }
 
 /// Returns a record with a partition's whole state.
-pub fn partition_record(topic_id: Uuid, index: i32, partition: &PartitionRegistration, version: MetadataVersion) -> VersionedRecord {
+pub fn partition_record(
+    topic_id: Uuid,
+    index: i32,
+    partition: &PartitionRegistration,
+    version: MetadataVersion,
+) -> VersionedRecord {
     let unless_empty = |ids: &Vec<i32>| (version.has_elr() && !ids.is_empty()).then(|| ids.clone());
     let record = PartitionRecord {
         partition_id: index,
@@ -137,7 +215,11 @@ pub fn partition_record(topic_id: Uuid, index: i32, partition: &PartitionRegistr
         leader_recovery_state: partition.leader_recovery_state.code(),
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
-        directories: if version.has_directories() { partition.directories.clone() } else { Vec::new() },
+        directories: if version.has_directories() {
+            partition.directories.clone()
+        } else {
+            Vec::new()
+        },
         eligible_leader_replicas: unless_empty(&partition.elr),
         last_known_elr: unless_empty(&partition.last_known_elr),
         ..Default::default()
@@ -157,12 +239,20 @@ fn config_record(resource: &ConfigResource, name: &str, value: &str) -> Versione
 }
 
 fn quota_record(entity: &ClientQuotaEntity, key: &str, value: f64) -> VersionedRecord {
-    let entity = entity.iter().map(|(entity_type, entity_name)| client_quota_record::EntityData {
-        entity_type: entity_type.clone(),
-        entity_name: entity_name.clone(),
+    let entity = entity.iter().map(
+        |(entity_type, entity_name)| client_quota_record::EntityData {
+            entity_type: entity_type.clone(),
+            entity_name: entity_name.clone(),
+            ..Default::default()
+        },
+    );
+    let record = ClientQuotaRecord {
+        entity: entity.collect(),
+        key: key.to_owned(),
+        value,
+        remove: false,
         ..Default::default()
-    });
-    let record = ClientQuotaRecord { entity: entity.collect(), key: key.to_owned(), value, remove: false, ..Default::default() };
+    };
     VersionedRecord::new(record, 0)
 }
 

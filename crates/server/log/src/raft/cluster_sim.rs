@@ -34,15 +34,28 @@ const OBSERVER_ID: i32 = 9;
 #[derive(Debug, Clone)]
 enum Message {
     Vote(VoteAsked),
-    VoteAnswered { epoch: i32, pre_vote: bool, answer: VoteAnswer },
+    VoteAnswered {
+        epoch: i32,
+        pre_vote: bool,
+        answer: VoteAnswer,
+    },
     Fetch(FetchAsked),
     FetchAnswered(FetchAsked, FetchAnswer),
     FetchSnapshot(SnapshotId),
     SnapshotFetched(SnapshotId),
     Report(Voter),
-    LeaderAnnounced { epoch: i32 },
-    LeaderResigned { epoch: i32, successors: Vec<ReplicaKey> },
-    AnnouncementAnswered { error: ErrorCode, epoch: i32, leader_id: Option<i32> },
+    LeaderAnnounced {
+        epoch: i32,
+    },
+    LeaderResigned {
+        epoch: i32,
+        successors: Vec<ReplicaKey>,
+    },
+    AnnouncementAnswered {
+        error: ErrorCode,
+        epoch: i32,
+        leader_id: Option<i32>,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -91,11 +104,24 @@ struct Replica {
 impl Replica {
     fn new(key: ReplicaKey) -> Replica {
         let (log, snapshots) = (MemoryLog::default(), Vec::new());
-        Replica { key, log, snapshots, quorum_state: None, engine: None, fetches: 0, epoch: 0, high_watermark: 0, committed: 0 }
+        Replica {
+            key,
+            log,
+            snapshots,
+            quorum_state: None,
+            engine: None,
+            fetches: 0,
+            epoch: 0,
+            high_watermark: 0,
+            committed: 0,
+        }
     }
 
     fn publish_snapshots(&mut self) {
-        let snapshots = SnapshotRange { earliest: self.snapshots.first().copied(), latest: self.snapshots.last().copied() };
+        let snapshots = SnapshotRange {
+            earliest: self.snapshots.first().copied(),
+            latest: self.snapshots.last().copied(),
+        };
         if let Some(engine) = &mut self.engine {
             engine.set_snapshots(snapshots);
         }
@@ -147,26 +173,58 @@ struct Sim {
 }
 
 fn replica_key(id: i32) -> ReplicaKey {
-    ReplicaKey { id, directory_id: Uuid::from_u128(100 + id as u128) }
+    ReplicaKey {
+        id,
+        directory_id: Uuid::from_u128(100 + id as u128),
+    }
 }
 
 fn entries(log: &MemoryLog) -> impl Iterator<Item = Entry> + '_ {
     log.batches().map(|batch| {
         let written = match &batch.content {
-            BatchContent::Data(values) => u64::from_be_bytes(values[0][..].try_into().expect("eight bytes")),
+            BatchContent::Data(values) => {
+                u64::from_be_bytes(values[0][..].try_into().expect("eight bytes"))
+            }
             BatchContent::Control(_) => 0,
         };
-        Entry { base_offset: batch.base_offset, last_offset: batch.last_offset, epoch: batch.epoch, written }
+        Entry {
+            base_offset: batch.base_offset,
+            last_offset: batch.last_offset,
+            epoch: batch.epoch,
+            written,
+        }
     })
 }
 
 impl Sim {
     fn new(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) -> Sim {
         let mut random = Random::new(seed);
-        let ids: Vec<i32> = if random.one_in(4) { (1..=5).collect() } else { (1..=3).collect() };
-        let named = |id| if kraft_version == 0 { ReplicaKey { id, directory_id: Uuid::ZERO } } else { replica_key(id) };
-        let voters = VoterSet::new(ids.iter().map(|&id| Voter { key: named(id), endpoints: Vec::new(), kraft_versions: (0, 1) }));
-        let replicas = ids.iter().copied().chain([OBSERVER_ID]).map(|id| (id, Replica::new(replica_key(id)))).collect();
+        let ids: Vec<i32> = if random.one_in(4) {
+            (1..=5).collect()
+        } else {
+            (1..=3).collect()
+        };
+        let named = |id| {
+            if kraft_version == 0 {
+                ReplicaKey {
+                    id,
+                    directory_id: Uuid::ZERO,
+                }
+            } else {
+                replica_key(id)
+            }
+        };
+        let voters = VoterSet::new(ids.iter().map(|&id| Voter {
+            key: named(id),
+            endpoints: Vec::new(),
+            kraft_versions: (0, 1),
+        }));
+        let replicas = ids
+            .iter()
+            .copied()
+            .chain([OBSERVER_ID])
+            .map(|id| (id, Replica::new(replica_key(id))))
+            .collect();
         let mut sim = Sim {
             random,
             broken,
@@ -197,21 +255,45 @@ impl Sim {
 
     fn schedule_after(&mut self, delay_ms: u64, happening: SimEvent) {
         self.scheduled += 1;
-        self.event_queue.insert((self.now_ms + delay_ms, self.scheduled), happening);
+        self.event_queue
+            .insert((self.now_ms + delay_ms, self.scheduled), happening);
     }
 
     fn start(&mut self, id: i32) {
         let seed = self.random.next_u64();
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let mut voters = VoterHistory::default();
-        let latest = replica.snapshots.last().copied().unwrap_or(SnapshotId { end_offset: 0, epoch: 0 });
-        let (kraft_version, set) = self.snapshot_voters.get(&latest).unwrap_or(&self.first).clone();
+        let latest = replica.snapshots.last().copied().unwrap_or(SnapshotId {
+            end_offset: 0,
+            epoch: 0,
+        });
+        let (kraft_version, set) = self
+            .snapshot_voters
+            .get(&latest)
+            .unwrap_or(&self.first)
+            .clone();
         voters.load_snapshot(latest.end_offset, kraft_version, Some(set));
-        replica.log.batches().for_each(|batch| note_voters(&mut voters, batch));
-        let log_end = LogEnd { last_epoch: replica.log.last_epoch().max(latest.epoch), end_offset: replica.log.end_offset() };
-        let mut engine = Engine::new(RaftOptions::new(replica.key), replica.quorum_state, log_end, voters, Random::new(seed), self.now_ms);
+        replica
+            .log
+            .batches()
+            .for_each(|batch| note_voters(&mut voters, batch));
+        let log_end = LogEnd {
+            last_epoch: replica.log.last_epoch().max(latest.epoch),
+            end_offset: replica.log.end_offset(),
+        };
+        let mut engine = Engine::new(
+            RaftOptions::new(replica.key),
+            replica.quorum_state,
+            log_end,
+            voters,
+            Random::new(seed),
+            self.now_ms,
+        );
         engine.set_committed_offset(replica.committed);
-        assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} decreased after a restart");
+        assert!(
+            engine.epoch() >= replica.epoch,
+            "the epoch of replica {id} decreased after a restart"
+        );
         (replica.engine, replica.high_watermark) = (Some(engine), 0);
         replica.publish_snapshots();
         replica.fetches += 1;
@@ -227,11 +309,17 @@ impl Sim {
             replica.log.crash(&mut self.random);
             match self.broken {
                 Some(BrokenDisk::ForgetsVotes) => {
-                    replica.quorum_state = replica.quorum_state.map(|state| QuorumState { voted: None, ..state });
+                    replica.quorum_state = replica.quorum_state.map(|state| QuorumState {
+                        voted: None,
+                        ..state
+                    });
                 }
                 Some(BrokenDisk::LosesSyncedRecords) => {
                     let (start, end) = (replica.log.start_offset(), replica.log.end_offset());
-                    replica.log.truncate_to(start + self.random.below((end - start) as u64 + 1) as i64).expect("cut");
+                    replica
+                        .log
+                        .truncate_to(start + self.random.below((end - start) as u64 + 1) as i64)
+                        .expect("cut");
                 }
                 None => {}
             }
@@ -242,14 +330,22 @@ impl Sim {
         if !self.is_healed && (self.cut.contains(&(from, to)) || self.random.one_in(50)) {
             return;
         }
-        let delay_ms = if !self.is_healed && self.random.one_in(30) { self.random.below(4_000) } else { 1 + self.random.below(20) };
+        let delay_ms = if !self.is_healed && self.random.one_in(30) {
+            self.random.below(4_000)
+        } else {
+            1 + self.random.below(20)
+        };
         self.schedule_after(delay_ms, SimEvent::Message { from, to, message });
     }
 
     /// Passes an event to a running replica and executes the resulting commands.
     fn handle(&mut self, id: i32, event: Event) {
         let now_ms = self.now_ms;
-        if let Some(engine) = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut()) {
+        if let Some(engine) = self
+            .replicas
+            .get_mut(&id)
+            .and_then(|replica| replica.engine.as_mut())
+        {
             let commands = engine.handle(event, now_ms);
             self.execute_commands(id, commands);
         }
@@ -259,8 +355,16 @@ impl Sim {
         let mut commands = VecDeque::from(commands);
         while let Some(command) = commands.pop_front() {
             let replica = self.replicas.get_mut(&id).expect("a replica");
-            let voters = replica.engine.as_ref().and_then(|engine| engine.voters().latest()).into_iter().flat_map(VoterSet::iter);
-            let voters: Vec<ReplicaKey> = voters.map(|voter| voter.key).filter(|voter| voter.id != id).collect();
+            let voters = replica
+                .engine
+                .as_ref()
+                .and_then(|engine| engine.voters().latest())
+                .into_iter()
+                .flat_map(VoterSet::iter);
+            let voters: Vec<ReplicaKey> = voters
+                .map(|voter| voter.key)
+                .filter(|voter| voter.id != id)
+                .collect();
             match command {
                 Command::Persist(state) => {
                     replica.quorum_state = Some(state);
@@ -273,7 +377,8 @@ impl Sim {
                     }
                 }
                 Command::AppendControl { epoch, records } => {
-                    let batch = control_batch(replica.log.end_offset(), epoch, 0, &records).expect("a batch");
+                    let batch = control_batch(replica.log.end_offset(), epoch, 0, &records)
+                        .expect("a batch");
                     commands.extend(self.append(id, epoch, &batch));
                 }
                 Command::BecameLeader { epoch, .. } => self.check_single_leader(epoch, id),
@@ -284,26 +389,48 @@ impl Sim {
                         self.send(id, leader, Message::FetchSnapshot(snapshot));
                     }
                 }
-                Command::RequestVotes { epoch, pre_vote, log_end } => {
+                Command::RequestVotes {
+                    epoch,
+                    pre_vote,
+                    log_end,
+                } => {
                     let candidate = replica.key;
                     for voter in voters {
-                        let asked = VoteAsked { epoch, candidate, voter: Some(voter), log_end, pre_vote };
+                        let asked = VoteAsked {
+                            epoch,
+                            candidate,
+                            voter: Some(voter),
+                            log_end,
+                            pre_vote,
+                        };
                         self.send(id, voter.id, Message::Vote(asked));
                     }
                 }
-                Command::AnnounceLeader { epoch, to } => {
-                    to.into_iter().for_each(|voter| self.send(id, voter.id, Message::LeaderAnnounced { epoch }))
-                }
+                Command::AnnounceLeader { epoch, to } => to
+                    .into_iter()
+                    .for_each(|voter| self.send(id, voter.id, Message::LeaderAnnounced { epoch })),
                 Command::AnnounceResignation { epoch, successors } => {
                     for voter in voters {
-                        self.send(id, voter.id, Message::LeaderResigned { epoch, successors: successors.clone() });
+                        self.send(
+                            id,
+                            voter.id,
+                            Message::LeaderResigned {
+                                epoch,
+                                successors: successors.clone(),
+                            },
+                        );
                     }
                 }
             }
         }
         let replica = self.replicas.get_mut(&id).expect("a replica");
-        let Some(engine) = &replica.engine else { return };
-        assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} decreased");
+        let Some(engine) = &replica.engine else {
+            return;
+        };
+        assert!(
+            engine.epoch() >= replica.epoch,
+            "the epoch of replica {id} decreased"
+        );
         replica.epoch = engine.epoch();
         if let Some(deadline_ms) = engine.next_deadline_ms() {
             let delay_ms = deadline_ms.saturating_sub(self.now_ms);
@@ -314,20 +441,46 @@ impl Sim {
     /// Appends a leader's batch, which is synced a little later.
     fn append(&mut self, id: i32, epoch: i32, batch: &Bytes) -> Vec<Command> {
         let replica = self.replicas.get_mut(&id).expect("a replica");
-        replica.log.append_as_leader(batch, epoch).expect("appended");
-        let log_end = LogEnd { last_epoch: epoch, end_offset: replica.log.end_offset() };
-        let commands = replica.engine.as_mut().map(|engine| engine.handle(Event::Appended(log_end), self.now_ms));
-        let delay_ms = if self.random.one_in(20) { self.random.below(2_000) } else { self.random.below(10) };
+        replica
+            .log
+            .append_as_leader(batch, epoch)
+            .expect("appended");
+        let log_end = LogEnd {
+            last_epoch: epoch,
+            end_offset: replica.log.end_offset(),
+        };
+        let commands = replica
+            .engine
+            .as_mut()
+            .map(|engine| engine.handle(Event::Appended(log_end), self.now_ms));
+        let delay_ms = if self.random.one_in(20) {
+            self.random.below(2_000)
+        } else {
+            self.random.below(10)
+        };
         self.schedule_after(delay_ms, SimEvent::Flush(id));
         commands.unwrap_or_default()
     }
 
     fn receive(&mut self, from: i32, to: i32, message: Message) {
         let now_ms = self.now_ms;
-        let Some(Replica { log, snapshots, engine: Some(engine), fetches, .. }) = self.replicas.get_mut(&to) else {
+        let Some(Replica {
+            log,
+            snapshots,
+            engine: Some(engine),
+            fetches,
+            ..
+        }) = self.replicas.get_mut(&to)
+        else {
             if let Message::Fetch(asked) = message {
                 // The target is down, so the connection is refused.
-                self.handle(from, Event::LeaderEnded { leader_id: to, epoch: asked.epoch });
+                self.handle(
+                    from,
+                    Event::LeaderEnded {
+                        leader_id: to,
+                        epoch: asked.epoch,
+                    },
+                );
             }
             return;
         };
@@ -335,9 +488,29 @@ impl Sim {
             Message::Vote(asked) => {
                 let (answer, commands) = engine.vote(asked, now_ms);
                 self.execute_commands(to, commands);
-                self.send(to, from, Message::VoteAnswered { epoch: asked.epoch, pre_vote: asked.pre_vote, answer });
+                self.send(
+                    to,
+                    from,
+                    Message::VoteAnswered {
+                        epoch: asked.epoch,
+                        pre_vote: asked.pre_vote,
+                        answer,
+                    },
+                );
             }
-            Message::VoteAnswered { epoch, pre_vote, answer } => self.handle(to, Event::VoteAnswered { from, epoch, pre_vote, answer }),
+            Message::VoteAnswered {
+                epoch,
+                pre_vote,
+                answer,
+            } => self.handle(
+                to,
+                Event::VoteAnswered {
+                    from,
+                    epoch,
+                    pre_vote,
+                    answer,
+                },
+            ),
             Message::Fetch(asked) => {
                 let (answer, commands) = engine.answer_fetch(asked, &*log, now_ms).expect("read");
                 self.execute_commands(to, commands);
@@ -347,16 +520,34 @@ impl Sim {
                 *fetches += 1;
                 let number = *fetches;
                 let (error, epoch, leader_id) = (answer.error, answer.epoch, answer.leader_id);
-                let commands = engine.take_fetched(&asked, answer, log, now_ms).expect("nothing committed is cut off");
+                let commands = engine
+                    .take_fetched(&asked, answer, log, now_ms)
+                    .expect("nothing committed is cut off");
                 let (is_static, local) = (engine.voters().kraft_version() == 0, engine.local());
                 self.execute_commands(to, commands);
                 if is_static && self.random.one_in(5) {
-                    self.send(to, from, Message::Report(Voter { key: local, endpoints: Vec::new(), kraft_versions: KRAFT_VERSIONS }));
+                    self.send(
+                        to,
+                        from,
+                        Message::Report(Voter {
+                            key: local,
+                            endpoints: Vec::new(),
+                            kraft_versions: KRAFT_VERSIONS,
+                        }),
+                    );
                 }
                 if error == ErrorCode::NotLeaderOrFollower && epoch == asked.epoch {
                     match leader_id {
-                        None => self.handle(to, Event::NoLeaderKnownTo { voter_id: from, epoch }),
-                        Some(leader_id) if leader_id == from => self.handle(to, Event::LeaderEnded { leader_id, epoch }),
+                        None => self.handle(
+                            to,
+                            Event::NoLeaderKnownTo {
+                                voter_id: from,
+                                epoch,
+                            },
+                        ),
+                        Some(leader_id) if leader_id == from => {
+                            self.handle(to, Event::LeaderEnded { leader_id, epoch })
+                        }
                         Some(_) => {}
                     }
                 }
@@ -370,7 +561,9 @@ impl Sim {
             }
             Message::SnapshotFetched(id) => {
                 let (kraft_version, voters) = self.snapshot_voters[&id].clone();
-                let commands = engine.install_snapshot(id, (kraft_version, Some(voters)), log, now_ms).expect("installed");
+                let commands = engine
+                    .install_snapshot(id, (kraft_version, Some(voters)), log, now_ms)
+                    .expect("installed");
                 if log.start_offset() == id.end_offset && !snapshots.contains(&id) {
                     *snapshots = vec![id];
                 }
@@ -381,39 +574,90 @@ impl Sim {
                 let _ = engine.note_reported_voter(voter);
             }
             Message::LeaderAnnounced { epoch } => {
-                self.handle(to, Event::LeaderAnnounced { leader_id: from, epoch });
+                self.handle(
+                    to,
+                    Event::LeaderAnnounced {
+                        leader_id: from,
+                        epoch,
+                    },
+                );
                 self.respond_to_epoch_request(to, from, epoch);
             }
             Message::LeaderResigned { epoch, successors } => {
-                self.handle(to, Event::LeaderResigned { leader_id: from, epoch, successors });
+                self.handle(
+                    to,
+                    Event::LeaderResigned {
+                        leader_id: from,
+                        epoch,
+                        successors,
+                    },
+                );
                 self.respond_to_epoch_request(to, from, epoch);
             }
-            Message::AnnouncementAnswered { error, epoch, leader_id } => {
-                self.handle(to, Event::AnnouncementAnswered { error, epoch, leader_id })
-            }
+            Message::AnnouncementAnswered {
+                error,
+                epoch,
+                leader_id,
+            } => self.handle(
+                to,
+                Event::AnnouncementAnswered {
+                    error,
+                    epoch,
+                    leader_id,
+                },
+            ),
         }
     }
 
     fn respond_to_epoch_request(&mut self, id: i32, to: i32, asked_epoch: i32) {
-        let Some(engine) = self.replicas.get(&id).and_then(|replica| replica.engine.as_ref()) else { return };
-        let error = if asked_epoch < engine.epoch() { ErrorCode::FencedLeaderEpoch } else { ErrorCode::None };
-        let answer = Message::AnnouncementAnswered { error, epoch: engine.epoch(), leader_id: engine.leader_id() };
+        let Some(engine) = self
+            .replicas
+            .get(&id)
+            .and_then(|replica| replica.engine.as_ref())
+        else {
+            return;
+        };
+        let error = if asked_epoch < engine.epoch() {
+            ErrorCode::FencedLeaderEpoch
+        } else {
+            ErrorCode::None
+        };
+        let answer = Message::AnnouncementAnswered {
+            error,
+            epoch: engine.epoch(),
+            leader_id: engine.leader_id(),
+        };
         self.send(id, to, answer);
     }
 
     fn fetch(&mut self, id: i32, number: u64) {
-        let Some(replica) = self.replicas.get_mut(&id) else { return };
-        let Some(engine) = replica.engine.as_ref().filter(|_| replica.fetches == number) else { return };
+        let Some(replica) = self.replicas.get_mut(&id) else {
+            return;
+        };
+        let Some(engine) = replica
+            .engine
+            .as_ref()
+            .filter(|_| replica.fetches == number)
+        else {
+            return;
+        };
         let (target, asked) = (engine.fetch_target(), engine.fetch(500));
         replica.fetches += 1;
         let number = replica.fetches;
         // Retry if no response arrives in time.
         self.schedule_after(500, SimEvent::Fetch { id, number });
-        let others: Vec<i32> = self.replicas.keys().copied().filter(|&other| other != id).collect();
+        let others: Vec<i32> = self
+            .replicas
+            .keys()
+            .copied()
+            .filter(|&other| other != id)
+            .collect();
         let any = others[self.random.below(others.len() as u64) as usize];
         match target {
             // An unresponsive leader may have been replaced.
-            Some(FetchTarget::Leader(leader)) if !self.random.one_in(10) => self.send(id, leader, Message::Fetch(asked)),
+            Some(FetchTarget::Leader(leader)) if !self.random.one_in(10) => {
+                self.send(id, leader, Message::Fetch(asked))
+            }
             Some(_) => self.send(id, any, Message::Fetch(asked)),
             None => {}
         }
@@ -425,11 +669,19 @@ impl Sim {
             .replicas
             .values()
             .filter(is_leader)
-            .map(|replica| (replica.key.id, replica.engine.as_ref().map_or(0, Engine::epoch), replica.log.end_offset()))
+            .map(|replica| {
+                (
+                    replica.key.id,
+                    replica.engine.as_ref().map_or(0, Engine::epoch),
+                    replica.log.end_offset(),
+                )
+            })
             .collect();
         for (id, epoch, end_offset) in leaders {
             self.written += 1;
-            let values = (0..1 + self.random.below(3)).map(|_| Bytes::copy_from_slice(&self.written.to_be_bytes())).collect::<Vec<_>>();
+            let values = (0..1 + self.random.below(3))
+                .map(|_| Bytes::copy_from_slice(&self.written.to_be_bytes()))
+                .collect::<Vec<_>>();
             let batch = data_batch(end_offset, epoch, 0, values).expect("a batch");
             let commands = self.append(id, epoch, &batch);
             self.execute_commands(id, commands);
@@ -439,18 +691,49 @@ impl Sim {
     fn take_snapshot(&mut self) {
         let ids: Vec<i32> = self.replicas.keys().copied().collect();
         let id = ids[self.random.below(ids.len() as u64) as usize];
-        let Some(replica) = self.replicas.get_mut(&id).filter(|replica| replica.engine.is_some()) else { return };
-        let Some(last) = entries(&replica.log).find(|entry| entry.last_offset + 1 == replica.high_watermark) else { return };
-        let snapshot = SnapshotId { end_offset: replica.high_watermark, epoch: last.epoch };
-        if replica.snapshots.last().is_none_or(|latest| latest.end_offset < snapshot.end_offset) {
-            let (kraft_version, voters) = replica.engine.as_ref().expect("it runs").voters().at(snapshot.end_offset - 1);
+        let Some(replica) = self
+            .replicas
+            .get_mut(&id)
+            .filter(|replica| replica.engine.is_some())
+        else {
+            return;
+        };
+        let Some(last) =
+            entries(&replica.log).find(|entry| entry.last_offset + 1 == replica.high_watermark)
+        else {
+            return;
+        };
+        let snapshot = SnapshotId {
+            end_offset: replica.high_watermark,
+            epoch: last.epoch,
+        };
+        if replica
+            .snapshots
+            .last()
+            .is_none_or(|latest| latest.end_offset < snapshot.end_offset)
+        {
+            let (kraft_version, voters) = replica
+                .engine
+                .as_ref()
+                .expect("it runs")
+                .voters()
+                .at(snapshot.end_offset - 1);
             let voters = (kraft_version, voters.expect("voters").clone());
-            let first = self.snapshot_voters.entry(snapshot).or_insert_with(|| voters.clone());
-            assert_eq!(*first, voters, "replica {id} has a different voter set at {snapshot:?}");
+            let first = self
+                .snapshot_voters
+                .entry(snapshot)
+                .or_insert_with(|| voters.clone());
+            assert_eq!(
+                *first, voters,
+                "replica {id} has a different voter set at {snapshot:?}"
+            );
             replica.snapshots.push(snapshot);
             if self.random.one_in(2) {
                 replica.snapshots = vec![snapshot];
-                replica.log.delete_before(snapshot.end_offset).expect("deleted");
+                replica
+                    .log
+                    .delete_before(snapshot.end_offset)
+                    .expect("deleted");
             }
             replica.publish_snapshots();
         }
@@ -460,8 +743,13 @@ impl Sim {
     fn upgrade(&mut self) {
         let ids: Vec<i32> = self.replicas.keys().copied().collect();
         for id in ids {
-            let engine = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut());
-            let Some(Ok(commands)) = engine.map(Engine::upgrade_kraft_version) else { continue };
+            let engine = self
+                .replicas
+                .get_mut(&id)
+                .and_then(|replica| replica.engine.as_mut());
+            let Some(Ok(commands)) = engine.map(Engine::upgrade_kraft_version) else {
+                continue;
+            };
             self.upgrades += 1;
             self.execute_commands(id, commands);
             if self.random.one_in(2) {
@@ -477,8 +765,16 @@ impl Sim {
         let candidate = self.replicas[&ids[self.random.below(ids.len() as u64) as usize]].key;
         for id in ids {
             let has_disk = |voter: &&Voter| self.replicas[&voter.key.id].key == voter.key;
-            let Some(engine) = self.replicas[&id].engine.as_ref().filter(|engine| engine.is_leader()) else { continue };
-            let Some(voters) = engine.voters().latest() else { continue };
+            let Some(engine) = self.replicas[&id]
+                .engine
+                .as_ref()
+                .filter(|engine| engine.is_leader())
+            else {
+                continue;
+            };
+            let Some(voters) = engine.voters().latest() else {
+                continue;
+            };
             let mut next = voters.clone();
             let change = match voters.get(candidate.id) {
                 Some(voter) => {
@@ -486,7 +782,11 @@ impl Sim {
                     VoterChange::Remove(voter.key)
                 }
                 None => {
-                    let voter = Voter { key: candidate, endpoints: Vec::new(), kraft_versions: (0, 1) };
+                    let voter = Voter {
+                        key: candidate,
+                        endpoints: Vec::new(),
+                        kraft_versions: (0, 1),
+                    };
                     next.insert(voter.clone());
                     VoterChange::Add(voter)
                 }
@@ -495,8 +795,13 @@ impl Sim {
                 continue;
             }
             let now_ms = self.now_ms;
-            let engine = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut());
-            if let Some(Ok((_, commands))) = engine.map(|engine| engine.change_voters(change, now_ms)) {
+            let engine = self
+                .replicas
+                .get_mut(&id)
+                .and_then(|replica| replica.engine.as_mut());
+            if let Some(Ok((_, commands))) =
+                engine.map(|engine| engine.change_voters(change, now_ms))
+            {
                 self.changes += 1;
                 self.execute_commands(id, commands);
             }
@@ -524,7 +829,11 @@ impl Sim {
             }
             // Partition the network into two halves.
             5 => {
-                let half: BTreeSet<i32> = ids.iter().copied().filter(|_| self.random.one_in(2)).collect();
+                let half: BTreeSet<i32> = ids
+                    .iter()
+                    .copied()
+                    .filter(|_| self.random.one_in(2))
+                    .collect();
                 self.cut = ids
                     .iter()
                     .flat_map(|&a| ids.iter().map(move |&b| (a, b)))
@@ -535,7 +844,10 @@ impl Sim {
             6 if !self.has_lost_a_disk && id != OBSERVER_ID && self.first.0 > 0 => {
                 self.has_lost_a_disk = true;
                 self.crash(id);
-                let key = ReplicaKey { id, directory_id: Uuid::from_u128(900) };
+                let key = ReplicaKey {
+                    id,
+                    directory_id: Uuid::from_u128(900),
+                };
                 self.replicas.insert(id, Replica::new(key));
                 self.schedule_after(10, SimEvent::Restart(id));
             }
@@ -546,20 +858,40 @@ impl Sim {
     }
 
     fn run_until(&mut self, end_ms: u64, is_done: impl Fn(&Sim) -> bool) {
-        while self.event_queue.first_key_value().is_some_and(|((at_ms, _), _)| *at_ms <= end_ms) && !is_done(self) {
-            let Some(((at_ms, _), happening)) = self.event_queue.pop_first() else { return };
+        while self
+            .event_queue
+            .first_key_value()
+            .is_some_and(|((at_ms, _), _)| *at_ms <= end_ms)
+            && !is_done(self)
+        {
+            let Some(((at_ms, _), happening)) = self.event_queue.pop_first() else {
+                return;
+            };
             self.now_ms = at_ms;
             match happening {
                 SimEvent::Message { from, to, message } => self.receive(from, to, message),
                 SimEvent::Tick(id) => {
-                    let is_due = |engine: &Engine| engine.next_deadline_ms().is_none_or(|deadline_ms| deadline_ms <= at_ms);
-                    if self.replicas.get(&id).and_then(|replica| replica.engine.as_ref()).is_some_and(is_due) {
+                    let is_due = |engine: &Engine| {
+                        engine
+                            .next_deadline_ms()
+                            .is_none_or(|deadline_ms| deadline_ms <= at_ms)
+                    };
+                    if self
+                        .replicas
+                        .get(&id)
+                        .and_then(|replica| replica.engine.as_ref())
+                        .is_some_and(is_due)
+                    {
                         self.handle(id, Event::Tick);
                     }
                 }
                 SimEvent::Fetch { id, number } => self.fetch(id, number),
                 SimEvent::Flush(id) => {
-                    if let Some(replica) = self.replicas.get_mut(&id).filter(|replica| replica.engine.is_some()) {
+                    if let Some(replica) = self
+                        .replicas
+                        .get_mut(&id)
+                        .filter(|replica| replica.engine.is_some())
+                    {
                         replica.log.flush().expect("flushed");
                         let end_offset = replica.log.end_offset();
                         self.handle(id, Event::Flushed { end_offset });
@@ -591,7 +923,11 @@ impl Sim {
                     self.schedule_after(delay_ms, SimEvent::Restart(id));
                 }
                 SimEvent::Restart(id) => {
-                    if self.replicas.get(&id).is_some_and(|replica| replica.engine.is_none()) {
+                    if self
+                        .replicas
+                        .get(&id)
+                        .is_some_and(|replica| replica.engine.is_none())
+                    {
                         self.start(id);
                     }
                 }
@@ -602,18 +938,30 @@ impl Sim {
     fn heal(&mut self) {
         self.is_healed = true;
         self.cut.clear();
-        let down: Vec<i32> = self.replicas.values().filter(|replica| replica.engine.is_none()).map(|replica| replica.key.id).collect();
+        let down: Vec<i32> = self
+            .replicas
+            .values()
+            .filter(|replica| replica.engine.is_none())
+            .map(|replica| replica.key.id)
+            .collect();
         down.into_iter().for_each(|id| self.start(id));
     }
 
     /// Returns whether all replicas agree on the leader and have committed past `end_offset`.
     fn has_converged(&self, end_offset: i64) -> bool {
-        let mut leaders = self.replicas.values().map(|replica| replica.engine.as_ref().and_then(Engine::leader_id));
+        let mut leaders = self
+            .replicas
+            .values()
+            .map(|replica| replica.engine.as_ref().and_then(Engine::leader_id));
         let first = leaders.next().flatten();
         first.is_some()
             && leaders.all(|leader| leader == first)
             && self.replicas.values().all(|replica| {
-                replica.engine.as_ref().and_then(Engine::high_watermark).is_some_and(|high_watermark| high_watermark > end_offset)
+                replica
+                    .engine
+                    .as_ref()
+                    .and_then(Engine::high_watermark)
+                    .is_some_and(|high_watermark| high_watermark > end_offset)
             })
     }
 
@@ -633,34 +981,66 @@ impl Sim {
     fn check_committed_records(&mut self, id: i32, high_watermark: i64) {
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let known = std::mem::replace(&mut replica.high_watermark, high_watermark);
-        assert!(high_watermark > known, "the high watermark of replica {id} went from {known} to {high_watermark}");
+        assert!(
+            high_watermark > known,
+            "the high watermark of replica {id} went from {known} to {high_watermark}"
+        );
         if high_watermark == replica.log.start_offset() {
             // A snapshot was installed.
-            assert!(self.committed.values().any(|entry| entry.last_offset + 1 == high_watermark), "replica {id} has an unknown snapshot");
+            assert!(
+                self.committed
+                    .values()
+                    .any(|entry| entry.last_offset + 1 == high_watermark),
+                "replica {id} has an unknown snapshot"
+            );
             return;
         }
-        let told: Vec<Entry> =
-            entries(&replica.log).filter(|entry| entry.last_offset >= known && entry.base_offset < high_watermark).collect();
+        let told: Vec<Entry> = entries(&replica.log)
+            .filter(|entry| entry.last_offset >= known && entry.base_offset < high_watermark)
+            .collect();
         let mut next_offset = None;
         for &entry in &told {
-            assert!(next_offset.is_none_or(|next_offset| next_offset == entry.base_offset), "replica {id} has a gap at {next_offset:?}");
+            assert!(
+                next_offset.is_none_or(|next_offset| next_offset == entry.base_offset),
+                "replica {id} has a gap at {next_offset:?}"
+            );
             next_offset = Some(entry.last_offset + 1);
             let first = *self.committed.entry(entry.base_offset).or_insert(entry);
-            assert_eq!(first, entry, "replica {id} has a batch that differs from the committed one");
+            assert_eq!(
+                first, entry,
+                "replica {id} has a batch that differs from the committed one"
+            );
         }
-        assert!(next_offset.is_some_and(|next_offset| next_offset >= high_watermark), "replica {id} is missing committed records");
+        assert!(
+            next_offset.is_some_and(|next_offset| next_offset >= high_watermark),
+            "replica {id} is missing committed records"
+        );
         // Only the leader knows which voter set committed these records.
-        let voters = replica.engine.as_ref().filter(|engine| engine.is_leader()).and_then(|engine| engine.voters().latest()).cloned();
-        let (Some(&last), Some(voters)) = (told.last(), voters) else { return };
+        let voters = replica
+            .engine
+            .as_ref()
+            .filter(|engine| engine.is_leader())
+            .and_then(|engine| engine.voters().latest())
+            .cloned();
+        let (Some(&last), Some(voters)) = (told.last(), voters) else {
+            return;
+        };
         let has_it = |voter: &&Voter| {
             let replica = &self.replicas[&voter.key.id];
-            let is_in_log = || replica.log.durable_end_offset() > last.last_offset && entries(&replica.log).any(|entry| entry == last);
-            voter.key.matches(replica.key) && (replica.log.start_offset() > last.last_offset || is_in_log())
+            let is_in_log = || {
+                replica.log.durable_end_offset() > last.last_offset
+                    && entries(&replica.log).any(|entry| entry == last)
+            };
+            voter.key.matches(replica.key)
+                && (replica.log.start_offset() > last.last_offset || is_in_log())
         };
         let on_disk = voters.iter().filter(has_it).count();
         // The majority may have included the replica that lost its disk.
         let lost = usize::from(self.has_lost_a_disk);
-        assert!(on_disk + lost >= voters.majority(), "{last:?} is committed but stored on only {on_disk} disks");
+        assert!(
+            on_disk + lost >= voters.majority(),
+            "{last:?} is committed but stored on only {on_disk} disks"
+        );
     }
 }
 
@@ -669,13 +1049,29 @@ fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
     let mut sim = Sim::new(seed, kraft_version, broken);
     sim.run_until(FAULT_PHASE_MS, |_| false);
     sim.heal();
-    let end_offset = sim.replicas.values().map(|replica| replica.log.end_offset()).max().unwrap_or(0);
+    let end_offset = sim
+        .replicas
+        .values()
+        .map(|replica| replica.log.end_offset())
+        .max()
+        .unwrap_or(0);
     let deadline_ms = sim.now_ms + CONVERGENCE_TIMEOUT_MS;
     sim.run_until(deadline_ms, |sim| sim.has_converged(end_offset));
-    assert!(sim.has_converged(end_offset), "replicas did not converge within {CONVERGENCE_TIMEOUT_MS} ms of the last fault");
-    let engines = sim.replicas.values().filter_map(|replica| replica.engine.as_ref());
-    let voters: Vec<_> = engines.map(|engine| (engine.voters().kraft_version(), engine.voters().latest())).collect();
-    assert!(voters.iter().all(|known| *known == voters[0]), "the replicas know different voters: {voters:?}");
+    assert!(
+        sim.has_converged(end_offset),
+        "replicas did not converge within {CONVERGENCE_TIMEOUT_MS} ms of the last fault"
+    );
+    let engines = sim
+        .replicas
+        .values()
+        .filter_map(|replica| replica.engine.as_ref());
+    let voters: Vec<_> = engines
+        .map(|engine| (engine.voters().kraft_version(), engine.voters().latest()))
+        .collect();
+    assert!(
+        voters.iter().all(|known| *known == voters[0]),
+        "the replicas know different voters: {voters:?}"
+    );
 }
 
 #[test]
@@ -687,7 +1083,9 @@ fn replicas_agree_in_random_histories() {
 #[test]
 fn replicas_agree_in_random_histories_with_an_upgrade() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories_with_an_upgrade";
-    histories::play(test, SIMULATION_RUNS / 2, |seed| run_simulation(seed, 0, None));
+    histories::play(test, SIMULATION_RUNS / 2, |seed| {
+        run_simulation(seed, 0, None)
+    });
 }
 
 #[test]
@@ -704,8 +1102,12 @@ fn an_upgrade_is_lost_and_repeated_in_the_histories() {
 #[test]
 fn durability_violations_are_detected_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {
-        let is_found = |seed| std::panic::catch_unwind(|| run_simulation(seed, 1, Some(broken))).is_err();
-        assert!((0..40 * SIMULATION_RUNS).any(is_found), "{broken:?} makes no difference");
+        let is_found =
+            |seed| std::panic::catch_unwind(|| run_simulation(seed, 1, Some(broken))).is_err();
+        assert!(
+            (0..40 * SIMULATION_RUNS).any(is_found),
+            "{broken:?} makes no difference"
+        );
     }
 }
 

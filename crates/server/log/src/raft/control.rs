@@ -42,8 +42,15 @@ pub enum RaftRecordError {
 
 impl RaftRecord {
     /// Returns the LeaderChange record that starts an epoch.
-    pub fn leader_change(leader_id: i32, voters: &VoterSet, granting: impl Iterator<Item = ReplicaKey>) -> RaftRecord {
-        let voter = |id: i32| leader_change_message::Voter { voter_id: id, ..Default::default() };
+    pub fn leader_change(
+        leader_id: i32,
+        voters: &VoterSet,
+        granting: impl Iterator<Item = ReplicaKey>,
+    ) -> RaftRecord {
+        let voter = |id: i32| leader_change_message::Voter {
+            voter_id: id,
+            ..Default::default()
+        };
         RaftRecord::LeaderChange(LeaderChangeMessage {
             version: 0,
             leader_id,
@@ -56,32 +63,60 @@ impl RaftRecord {
     /// Reads a record of a control batch.
     pub fn parse(key: &[u8], value: Bytes) -> Result<RaftRecord, RaftRecordError> {
         Ok(match ControlRecordType::parse(key) {
-            Some(ControlRecordType::LeaderChange) => RaftRecord::LeaderChange(Message::from_bytes(value, 0)?),
-            Some(ControlRecordType::KRaftVersion) => RaftRecord::KRaftVersion(KRaftVersionRecord::from_bytes(value, 0)?.kraft_version),
-            Some(ControlRecordType::KRaftVoters) => RaftRecord::Voters(VoterSet::from_record(&VotersRecord::from_bytes(value, 0)?)),
+            Some(ControlRecordType::LeaderChange) => {
+                RaftRecord::LeaderChange(Message::from_bytes(value, 0)?)
+            }
+            Some(ControlRecordType::KRaftVersion) => {
+                RaftRecord::KRaftVersion(KRaftVersionRecord::from_bytes(value, 0)?.kraft_version)
+            }
+            Some(ControlRecordType::KRaftVoters) => {
+                RaftRecord::Voters(VoterSet::from_record(&VotersRecord::from_bytes(value, 0)?))
+            }
             Some(ControlRecordType::SnapshotHeader) => {
                 let header = SnapshotHeaderRecord::from_bytes(value, 0)?;
-                RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms: header.last_contained_log_timestamp }
+                RaftRecord::SnapshotHeader {
+                    last_contained_log_timestamp_ms: header.last_contained_log_timestamp,
+                }
             }
             Some(ControlRecordType::SnapshotFooter) => RaftRecord::SnapshotFooter,
-            _ => RaftRecord::Other(ControlRecordType::parse_id(key).ok_or(RaftRecordError::Incomplete)?),
+            _ => RaftRecord::Other(
+                ControlRecordType::parse_id(key).ok_or(RaftRecordError::Incomplete)?,
+            ),
         })
     }
 
     fn to_control_record(&self) -> Result<ControlRecord, RaftRecordError> {
         let (type_, value) = match self {
-            RaftRecord::LeaderChange(message) => (ControlRecordType::LeaderChange, message.to_bytes(0)?),
+            RaftRecord::LeaderChange(message) => {
+                (ControlRecordType::LeaderChange, message.to_bytes(0)?)
+            }
             RaftRecord::KRaftVersion(version) => {
-                let record = KRaftVersionRecord { version: 0, kraft_version: *version, ..Default::default() };
+                let record = KRaftVersionRecord {
+                    version: 0,
+                    kraft_version: *version,
+                    ..Default::default()
+                };
                 (ControlRecordType::KRaftVersion, record.to_bytes(0)?)
             }
-            RaftRecord::Voters(voters) => (ControlRecordType::KRaftVoters, voters.to_record().to_bytes(0)?),
-            RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms } => {
+            RaftRecord::Voters(voters) => (
+                ControlRecordType::KRaftVoters,
+                voters.to_record().to_bytes(0)?,
+            ),
+            RaftRecord::SnapshotHeader {
+                last_contained_log_timestamp_ms,
+            } => {
                 let last_contained_log_timestamp = *last_contained_log_timestamp_ms;
-                let record = SnapshotHeaderRecord { version: 0, last_contained_log_timestamp, ..Default::default() };
+                let record = SnapshotHeaderRecord {
+                    version: 0,
+                    last_contained_log_timestamp,
+                    ..Default::default()
+                };
                 (ControlRecordType::SnapshotHeader, record.to_bytes(0)?)
             }
-            RaftRecord::SnapshotFooter => (ControlRecordType::SnapshotFooter, SnapshotFooterRecord::default().to_bytes(0)?),
+            RaftRecord::SnapshotFooter => (
+                ControlRecordType::SnapshotFooter,
+                SnapshotFooterRecord::default().to_bytes(0)?,
+            ),
             RaftRecord::Other(_) => return Err(RaftRecordError::Incomplete),
         };
         Ok(ControlRecord::new(type_, value))
@@ -89,8 +124,16 @@ impl RaftRecord {
 }
 
 /// Encodes a control batch.
-pub fn control_batch(base_offset: i64, epoch: i32, timestamp_ms: i64, records: &[RaftRecord]) -> Result<Bytes, RaftRecordError> {
-    let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(epoch).control(true);
+pub fn control_batch(
+    base_offset: i64,
+    epoch: i32,
+    timestamp_ms: i64,
+    records: &[RaftRecord],
+) -> Result<Bytes, RaftRecordError> {
+    let mut builder = BatchBuilder::new(Compression::None)
+        .base_offset(base_offset)
+        .partition_leader_epoch(epoch)
+        .control(true);
     for record in records {
         builder.append_control(timestamp_ms, &record.to_control_record()?)?;
     }
@@ -104,7 +147,9 @@ pub fn data_batch(
     timestamp_ms: i64,
     values: impl IntoIterator<Item = Bytes>,
 ) -> Result<Bytes, RaftRecordError> {
-    let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(epoch);
+    let mut builder = BatchBuilder::new(Compression::None)
+        .base_offset(base_offset)
+        .partition_leader_epoch(epoch);
     for value in values {
         builder.append(timestamp_ms, None, Some(&value), &[])?;
     }
@@ -141,7 +186,9 @@ pub fn read_batches(bytes: &Bytes) -> impl Iterator<Item = Result<LogBatch, Raft
             let mut control = Vec::new();
             for record in records {
                 let record = record?;
-                let (Some(key), Some(value)) = (record.key, record.value) else { return Err(RaftRecordError::Incomplete) };
+                let (Some(key), Some(value)) = (record.key, record.value) else {
+                    return Err(RaftRecordError::Incomplete);
+                };
                 control.push(RaftRecord::parse(&key, value)?);
             }
             BatchContent::Control(control)

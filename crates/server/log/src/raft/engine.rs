@@ -42,7 +42,12 @@ pub struct RaftOptions {
 impl RaftOptions {
     /// Creates options with Kafka's default timeouts.
     pub fn new(local: ReplicaKey) -> RaftOptions {
-        RaftOptions { local, election_timeout_ms: 1000, fetch_timeout_ms: 2000, election_backoff_max_ms: 1000 }
+        RaftOptions {
+            local,
+            election_timeout_ms: 1000,
+            fetch_timeout_ms: 2000,
+            election_backoff_max_ms: 1000,
+        }
     }
 }
 
@@ -65,11 +70,20 @@ pub enum Event {
     /// The log is durable up to this offset.
     Flushed { end_offset: i64 },
     /// A voter responded to a vote or pre-vote request for this epoch.
-    VoteAnswered { from: i32, epoch: i32, pre_vote: bool, answer: VoteAnswer },
+    VoteAnswered {
+        from: i32,
+        epoch: i32,
+        pre_vote: bool,
+        answer: VoteAnswer,
+    },
     /// Another node sent BeginQuorumEpoch.
     LeaderAnnounced { leader_id: i32, epoch: i32 },
     /// The leader sent EndQuorumEpoch, with its successors in order of preference.
-    LeaderResigned { leader_id: i32, epoch: i32, successors: Vec<ReplicaKey> },
+    LeaderResigned {
+        leader_id: i32,
+        epoch: i32,
+        successors: Vec<ReplicaKey>,
+    },
     /// The leader of this epoch reports that it no longer leads, or refuses connections.
     LeaderEnded { leader_id: i32, epoch: i32 },
     /// Another voter reported that it has no leader in this epoch.
@@ -77,7 +91,11 @@ pub enum Event {
     /// The leader of this epoch sent a part of a snapshot.
     SnapshotPartFetched { epoch: i32 },
     /// Another node responded to BeginQuorumEpoch or EndQuorumEpoch.
-    AnnouncementAnswered { error: ErrorCode, epoch: i32, leader_id: Option<i32> },
+    AnnouncementAnswered {
+        error: ErrorCode,
+        epoch: i32,
+        leader_id: Option<i32>,
+    },
     /// Resign the leadership gracefully.
     Resign,
 }
@@ -88,7 +106,10 @@ pub enum Command {
     /// Write the file quorum-state, durably.
     Persist(QuorumState),
     /// Append a control batch of this epoch at the end of the log.
-    AppendControl { epoch: i32, records: Vec<RaftRecord> },
+    AppendControl {
+        epoch: i32,
+        records: Vec<RaftRecord>,
+    },
     /// This node is leader. It may append after replaying up to `epoch_start_offset`.
     BecameLeader { epoch: i32, epoch_start_offset: i64 },
     /// This node is no longer leader. The state machine must discard uncommitted state.
@@ -98,11 +119,18 @@ pub enum Command {
     /// Fetch this snapshot from the leader, then call [`Engine::install_snapshot`].
     FetchSnapshot(SnapshotId),
     /// Ask all other voters for their (pre-)vote.
-    RequestVotes { epoch: i32, pre_vote: bool, log_end: LogEnd },
+    RequestVotes {
+        epoch: i32,
+        pre_vote: bool,
+        log_end: LogEnd,
+    },
     /// Send BeginQuorumEpoch to these voters.
     AnnounceLeader { epoch: i32, to: Vec<ReplicaKey> },
     /// Send EndQuorumEpoch to the other voters, with the successors in order of preference.
-    AnnounceResignation { epoch: i32, successors: Vec<ReplicaKey> },
+    AnnounceResignation {
+        epoch: i32,
+        successors: Vec<ReplicaKey>,
+    },
 }
 
 /// The node that a replica should fetch from.
@@ -154,26 +182,68 @@ impl Engine {
         mut random: Random,
         now_ms: u64,
     ) -> Engine {
-        let stored = stored.unwrap_or(QuorumState { epoch: 0, leader_id: None, voted: None });
-        let is_voter = voters.latest().is_some_and(|voters| voters.contains(options.local));
-        let deadline_ms = now_ms + options.election_timeout_ms + random.below(options.election_timeout_ms.max(1));
+        let stored = stored.unwrap_or(QuorumState {
+            epoch: 0,
+            leader_id: None,
+            voted: None,
+        });
+        let is_voter = voters
+            .latest()
+            .is_some_and(|voters| voters.contains(options.local));
+        let deadline_ms =
+            now_ms + options.election_timeout_ms + random.below(options.election_timeout_ms.max(1));
         let election_deadline_ms = if is_voter { deadline_ms } else { NO_DEADLINE };
         let (epoch, state) = if log_end.last_epoch > stored.epoch {
-            (log_end.last_epoch, EpochState::Unattached { leader_id: None, voted: None, election_deadline_ms })
+            (
+                log_end.last_epoch,
+                EpochState::Unattached {
+                    leader_id: None,
+                    voted: None,
+                    election_deadline_ms,
+                },
+            )
         } else if stored.leader_id == Some(options.local.id) {
             // A restarted leader may have lost records that it sent, so it needs a new epoch.
-            (stored.epoch, EpochState::Resigned { election_deadline_ms: deadline_ms })
+            (
+                stored.epoch,
+                EpochState::Resigned {
+                    election_deadline_ms: deadline_ms,
+                },
+            )
         } else if is_voter && stored.voted == Some(options.local) {
-            (stored.epoch, EpochState::Candidate { ballot: Ballot::of(options.local.id), election_deadline_ms })
+            (
+                stored.epoch,
+                EpochState::Candidate {
+                    ballot: Ballot::of(options.local.id),
+                    election_deadline_ms,
+                },
+            )
         } else {
-            let QuorumState { epoch, leader_id, voted } = stored;
+            let QuorumState {
+                epoch,
+                leader_id,
+                voted,
+            } = stored;
             let state = match leader_id {
-                Some(leader_id) if voters.latest().is_some_and(|voters| voters.get(leader_id).is_some()) => {
+                Some(leader_id)
+                    if voters
+                        .latest()
+                        .is_some_and(|voters| voters.get(leader_id).is_some()) =>
+                {
                     let fetch_deadline_ms = now_ms + options.fetch_timeout_ms;
-                    EpochState::Follower { leader_id, voted, fetch_deadline_ms, has_fetched: false }
+                    EpochState::Follower {
+                        leader_id,
+                        voted,
+                        fetch_deadline_ms,
+                        has_fetched: false,
+                    }
                 }
                 // The address of a leader outside the voter set is unknown.
-                leader_id => EpochState::Unattached { leader_id, voted, election_deadline_ms },
+                leader_id => EpochState::Unattached {
+                    leader_id,
+                    voted,
+                    election_deadline_ms,
+                },
             };
             (epoch, state)
         };
@@ -213,8 +283,8 @@ impl Engine {
         self.committed = self.committed.max(offset);
     }
 
-    /// Returns the offset below which everything is committed and on this replica's disk. Unlike the
-    /// high watermark, it survives an election.
+    /// Returns the offset below which everything is committed and on this replica's disk. Unlike
+    /// the high watermark, it survives an election.
     #[doc(hidden)]
     pub fn committed_offset(&self) -> i64 {
         self.committed.min(self.flushed)
@@ -251,7 +321,8 @@ impl Engine {
         match &self.state {
             EpochState::Leader(_) | EpochState::Resigned { .. } => Some(self.options.local.id),
             EpochState::Follower { leader_id, .. } => Some(*leader_id),
-            EpochState::Prospective { leader_id, .. } | EpochState::Unattached { leader_id, .. } => *leader_id,
+            EpochState::Prospective { leader_id, .. }
+            | EpochState::Unattached { leader_id, .. } => *leader_id,
             EpochState::Candidate { .. } => None,
         }
     }
@@ -267,7 +338,10 @@ impl Engine {
 
     pub fn other_voters(&self) -> Vec<ReplicaKey> {
         let voters = self.voters.latest().into_iter().flat_map(VoterSet::iter);
-        voters.map(|voter| voter.key).filter(|voter| voter.id != self.options.local.id).collect()
+        voters
+            .map(|voter| voter.key)
+            .filter(|voter| voter.id != self.options.local.id)
+            .collect()
     }
 
     /// Returns the node to fetch from, or `None` while leading or running an election.
@@ -282,23 +356,39 @@ impl Engine {
     /// Returns the monotonic time of the next [`Event::Tick`], or `None` if no timer is set.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let deadline_ms = match &self.state {
-            EpochState::Unattached { election_deadline_ms, .. }
-            | EpochState::Prospective { election_deadline_ms, .. }
-            | EpochState::Candidate { election_deadline_ms, .. }
-            | EpochState::Resigned { election_deadline_ms } => *election_deadline_ms,
+            EpochState::Unattached {
+                election_deadline_ms,
+                ..
+            }
+            | EpochState::Prospective {
+                election_deadline_ms,
+                ..
+            }
+            | EpochState::Candidate {
+                election_deadline_ms,
+                ..
+            }
+            | EpochState::Resigned {
+                election_deadline_ms,
+            } => *election_deadline_ms,
             // An observer never starts an election; it keeps fetching.
-            EpochState::Follower { fetch_deadline_ms, .. } if self.is_voter() => *fetch_deadline_ms,
+            EpochState::Follower {
+                fetch_deadline_ms, ..
+            } if self.is_voter() => *fetch_deadline_ms,
             EpochState::Follower { .. } => NO_DEADLINE,
             EpochState::Leader(_) if self.was_removed() => 0,
             EpochState::Leader(_) if self.is_only_voter() => NO_DEADLINE,
-            EpochState::Leader(leadership) => leadership.announce_deadline_ms.min(self.check_quorum_deadline_ms(leadership)),
+            EpochState::Leader(leadership) => leadership
+                .announce_deadline_ms
+                .min(self.check_quorum_deadline_ms(leadership)),
         };
         (deadline_ms != NO_DEADLINE).then_some(deadline_ms)
     }
 
     /// Returns when the leader must resign: 1.5 fetch timeouts after a majority last fetched.
     fn check_quorum_deadline_ms(&self, leadership: &Leadership) -> u64 {
-        let contact_ms = leadership.majority_contact_ms(&self.voter_set(), self.options.local, NO_DEADLINE);
+        let contact_ms =
+            leadership.majority_contact_ms(&self.voter_set(), self.options.local, NO_DEADLINE);
         contact_ms.saturating_add(self.options.fetch_timeout_ms * 3 / 2)
     }
 
@@ -308,12 +398,16 @@ impl Engine {
 
     /// Returns whether this replica is in the voter set.
     pub fn is_voter(&self) -> bool {
-        self.voters.latest().is_some_and(|voters| voters.contains(self.options.local))
+        self.voters
+            .latest()
+            .is_some_and(|voters| voters.contains(self.options.local))
     }
 
     /// Returns whether this replica is the only voter.
     pub fn is_only_voter(&self) -> bool {
-        self.voters.latest().is_some_and(|voters| voters.is_only(self.options.local))
+        self.voters
+            .latest()
+            .is_some_and(|voters| voters.is_only(self.options.local))
     }
 
     /// Returns whether a request comes from a different quorum: this replica is the only voter, and
@@ -324,7 +418,9 @@ impl Engine {
     }
 
     pub(super) fn election_deadline(&mut self, now_ms: u64) -> u64 {
-        now_ms + self.options.election_timeout_ms + self.random.below(self.options.election_timeout_ms.max(1))
+        now_ms
+            + self.options.election_timeout_ms
+            + self.random.below(self.options.election_timeout_ms.max(1))
     }
 
     /// Handles an event at the monotonic time `now_ms`.
@@ -338,21 +434,36 @@ impl Engine {
                 self.flushed = self.flushed.max(end_offset.min(self.log_end.end_offset));
                 self.advance_high_watermark(&mut commands);
             }
-            Event::VoteAnswered { from, epoch, pre_vote, answer } => {
-                self.handle_vote_response(from, epoch, pre_vote, answer, now_ms, &mut commands)
+            Event::VoteAnswered {
+                from,
+                epoch,
+                pre_vote,
+                answer,
+            } => self.handle_vote_response(from, epoch, pre_vote, answer, now_ms, &mut commands),
+            Event::LeaderAnnounced { leader_id, epoch } => {
+                self.learn_epoch(Some(leader_id), epoch, now_ms, &mut commands)
             }
-            Event::LeaderAnnounced { leader_id, epoch } => self.learn_epoch(Some(leader_id), epoch, now_ms, &mut commands),
-            Event::LeaderResigned { leader_id, epoch, successors } => {
-                self.leader_resigned(leader_id, epoch, &successors, now_ms, &mut commands)
+            Event::LeaderResigned {
+                leader_id,
+                epoch,
+                successors,
+            } => self.leader_resigned(leader_id, epoch, &successors, now_ms, &mut commands),
+            Event::LeaderEnded { leader_id, epoch } => {
+                self.handle_leader_loss(leader_id, epoch, now_ms)
             }
-            Event::LeaderEnded { leader_id, epoch } => self.handle_leader_loss(leader_id, epoch, now_ms),
-            Event::NoLeaderKnownTo { voter_id, epoch } => self.handle_leaderless_voter(voter_id, epoch, now_ms),
+            Event::NoLeaderKnownTo { voter_id, epoch } => {
+                self.handle_leaderless_voter(voter_id, epoch, now_ms)
+            }
             Event::SnapshotPartFetched { epoch } => {
                 if epoch == self.epoch {
                     self.leader_answered(now_ms);
                 }
             }
-            Event::AnnouncementAnswered { error, epoch, leader_id } => {
+            Event::AnnouncementAnswered {
+                error,
+                epoch,
+                leader_id,
+            } => {
                 self.handle_common_response(error, leader_id, epoch, now_ms, &mut commands);
             }
             Event::Resign => {
@@ -378,7 +489,10 @@ impl Engine {
             self.become_candidate(now_ms, commands);
             return;
         }
-        if self.next_deadline_ms().is_none_or(|deadline_ms| now_ms < deadline_ms) {
+        if self
+            .next_deadline_ms()
+            .is_none_or(|deadline_ms| now_ms < deadline_ms)
+        {
             return;
         }
         match &self.state {
@@ -387,46 +501,67 @@ impl Engine {
             EpochState::Prospective { .. } => self.abandon_pre_vote(now_ms, commands),
             // Bump the epoch, so that others stop treating this node as the leader.
             EpochState::Resigned { .. } => self.become_unattached(self.epoch + 1, now_ms, commands),
-            EpochState::Unattached { .. } | EpochState::Follower { .. } | EpochState::Candidate { .. } => {
-                self.become_prospective(now_ms, commands)
-            }
+            EpochState::Unattached { .. }
+            | EpochState::Follower { .. }
+            | EpochState::Candidate { .. } => self.become_prospective(now_ms, commands),
         }
     }
 
     /// Resigns unless a majority fetches, and resends BeginQuorumEpoch to silent voters.
     pub(super) fn tick_as_leader(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let (voters, local) = (self.voter_set(), self.options.local);
-        let EpochState::Leader(leadership) = &self.state else { return };
+        let EpochState::Leader(leadership) = &self.state else {
+            return;
+        };
         if now_ms >= self.check_quorum_deadline_ms(leadership) {
-            tracing::warn!(epoch = self.epoch, "resigning: a majority of the voters has not fetched in time");
+            tracing::warn!(
+                epoch = self.epoch,
+                "resigning: a majority of the voters has not fetched in time"
+            );
             self.resign(now_ms, commands);
             return;
         }
-        let EpochState::Leader(leadership) = &mut self.state else { return };
+        let EpochState::Leader(leadership) = &mut self.state else {
+            return;
+        };
         leadership.forget_observers(&voters, now_ms);
         let announce_interval_ms = self.options.fetch_timeout_ms / 2;
         leadership.announce_deadline_ms = now_ms + announce_interval_ms.max(1);
         let to = leadership.silent_voters(&voters, local, announce_interval_ms, now_ms);
         if !to.is_empty() {
-            commands.push(Command::AnnounceLeader { epoch: self.epoch, to });
+            commands.push(Command::AnnounceLeader {
+                epoch: self.epoch,
+                to,
+            });
         }
     }
 
     fn resign(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let voters = self.voter_set();
-        let EpochState::Leader(leadership) = &self.state else { return };
+        let EpochState::Leader(leadership) = &self.state else {
+            return;
+        };
         let successors = leadership.successors(&voters, self.options.local);
         commands.push(Command::LostLeadership { epoch: self.epoch });
         if !successors.is_empty() {
-            commands.push(Command::AnnounceResignation { epoch: self.epoch, successors });
+            commands.push(Command::AnnounceResignation {
+                epoch: self.epoch,
+                successors,
+            });
         }
         let election_deadline_ms = self.election_deadline(now_ms);
-        self.state = EpochState::Resigned { election_deadline_ms };
+        self.state = EpochState::Resigned {
+            election_deadline_ms,
+        };
     }
 
     pub(super) fn advance_high_watermark(&mut self, commands: &mut Vec<Command>) {
-        let EpochState::Leader(leadership) = &self.state else { return };
-        let Some(voters) = self.voters.latest() else { return };
+        let EpochState::Leader(leadership) = &self.state else {
+            return;
+        };
+        let Some(voters) = self.voters.latest() else {
+            return;
+        };
         if let Some(offset) = leadership.majority_offset(voters, self.options.local, self.flushed) {
             self.raise_high_watermark(offset, commands);
         }

@@ -61,15 +61,27 @@ pub struct SnapshotRange {
 pub enum FetchError {
     #[error(transparent)]
     Log(#[from] RaftLogError),
-    #[error("the leader requests truncating the metadata log to {offset}, below the high watermark {high_watermark}")]
+    #[error(
+        "the leader requests truncating the metadata log to {offset}, below the high watermark \
+         {high_watermark}"
+    )]
     TruncationBelowHighWatermark { offset: i64, high_watermark: i64 },
 }
 
 impl Engine {
     /// Builds this replica's next Fetch request.
     pub fn fetch(&self, max_bytes: usize) -> FetchAsked {
-        let LogEnd { last_epoch, end_offset } = self.log_end;
-        FetchAsked { from: self.options.local, epoch: self.epoch, fetch_offset: end_offset, last_fetched_epoch: last_epoch, max_bytes }
+        let LogEnd {
+            last_epoch,
+            end_offset,
+        } = self.log_end;
+        FetchAsked {
+            from: self.options.local,
+            epoch: self.epoch,
+            fetch_offset: end_offset,
+            last_fetched_epoch: last_epoch,
+            max_bytes,
+        }
     }
 
     /// Handles a Fetch request. The commands must be executed before the response is sent.
@@ -80,8 +92,14 @@ impl Engine {
         now_ms: u64,
     ) -> Result<(FetchAnswer, Vec<Command>), RaftLogError> {
         let mut commands = Vec::new();
-        let is_illegal = asked.fetch_offset < 0 || asked.last_fetched_epoch < 0 || asked.last_fetched_epoch > asked.epoch;
-        let error = if is_illegal { ErrorCode::InvalidRequest } else { self.leader_only_error(asked.epoch, asked.from) };
+        let is_illegal = asked.fetch_offset < 0
+            || asked.last_fetched_epoch < 0
+            || asked.last_fetched_epoch > asked.epoch;
+        let error = if is_illegal {
+            ErrorCode::InvalidRequest
+        } else {
+            self.leader_only_error(asked.epoch, asked.from)
+        };
         let mut content = FetchedContent::Records(Bytes::new());
         if error == ErrorCode::None {
             content = match self.difference(asked, log) {
@@ -94,7 +112,16 @@ impl Engine {
             };
         }
         let high_watermark = self.high_watermark.filter(|_| error == ErrorCode::None);
-        Ok((FetchAnswer { error, epoch: self.epoch, leader_id: self.leader_id(), high_watermark, content }, commands))
+        Ok((
+            FetchAnswer {
+                error,
+                epoch: self.epoch,
+                leader_id: self.leader_id(),
+                high_watermark,
+                content,
+            },
+            commands,
+        ))
     }
 
     /// Returns the error code for a request that only the leader of `epoch` may serve.
@@ -102,24 +129,41 @@ impl Engine {
         match epoch.cmp(&self.epoch) {
             Ordering::Less => ErrorCode::FencedLeaderEpoch,
             Ordering::Greater => ErrorCode::UnknownLeaderEpoch,
-            Ordering::Equal if !self.is_leader() || from.id == self.options.local.id => ErrorCode::NotLeaderOrFollower,
+            Ordering::Equal if !self.is_leader() || from.id == self.options.local.id => {
+                ErrorCode::NotLeaderOrFollower
+            }
             Ordering::Equal => ErrorCode::None,
         }
     }
 
     /// Validates a FetchSnapshot request on the leader, and records that the sender is alive.
-    pub fn answer_snapshot_fetch(&mut self, epoch: i32, from: ReplicaKey, now_ms: u64) -> ErrorCode {
+    pub fn answer_snapshot_fetch(
+        &mut self,
+        epoch: i32,
+        from: ReplicaKey,
+        now_ms: u64,
+    ) -> ErrorCode {
         let refusal = self.leader_only_error(epoch, from);
-        if let (EpochState::Leader(leadership), Some(voters), ErrorCode::None) = (&mut self.state, self.voters.latest(), refusal) {
+        if let (EpochState::Leader(leadership), Some(voters), ErrorCode::None) =
+            (&mut self.state, self.voters.latest(), refusal)
+        {
             leadership.heard_from(voters, from, now_ms);
         }
         refusal
     }
 
     /// Records a replica's fetch offset as its durable log end.
-    fn fetched(&mut self, from: ReplicaKey, fetch_offset: i64, now_ms: u64, commands: &mut Vec<Command>) {
+    fn fetched(
+        &mut self,
+        from: ReplicaKey,
+        fetch_offset: i64,
+        now_ms: u64,
+        commands: &mut Vec<Command>,
+    ) {
         let end_offset = self.log_end.end_offset;
-        let Some(voters) = self.voters.latest() else { return };
+        let Some(voters) = self.voters.latest() else {
+            return;
+        };
         if from.id >= 0
             && let EpochState::Leader(leadership) = &mut self.state
         {
@@ -138,13 +182,20 @@ impl Engine {
         now_ms: u64,
     ) -> Result<Vec<Command>, FetchError> {
         let mut commands = Vec::new();
-        if self.handle_common_response(answer.error, answer.leader_id, answer.epoch, now_ms, &mut commands)
-            || !matches!(self.state, EpochState::Follower { .. })
+        if self.handle_common_response(
+            answer.error,
+            answer.leader_id,
+            answer.epoch,
+            now_ms,
+            &mut commands,
+        ) || !matches!(self.state, EpochState::Follower { .. })
         {
             return Ok(commands);
         }
         // A stale response could truncate records that have been committed since.
-        if (asked.epoch, asked.fetch_offset, asked.last_fetched_epoch) != (self.epoch, self.log_end.end_offset, self.log_end.last_epoch) {
+        if (asked.epoch, asked.fetch_offset, asked.last_fetched_epoch)
+            != (self.epoch, self.log_end.end_offset, self.log_end.last_epoch)
+        {
             return Ok(commands);
         }
         match answer.content {
@@ -158,9 +209,15 @@ impl Engine {
                 return Ok(commands);
             }
             FetchedContent::Snapshot(id) => {
-                // Committed records are the same everywhere, so their epochs grow with their offsets.
-                if id.end_offset <= self.committed || Some(id.epoch) < self.epoch_before(self.committed, log)? {
-                    return Err(FetchError::TruncationBelowHighWatermark { offset: id.end_offset, high_watermark: self.committed });
+                // Committed records are the same everywhere, so their epochs grow with their
+                // offsets.
+                if id.end_offset <= self.committed
+                    || Some(id.epoch) < self.epoch_before(self.committed, log)?
+                {
+                    return Err(FetchError::TruncationBelowHighWatermark {
+                        offset: id.end_offset,
+                        high_watermark: self.committed,
+                    });
                 }
                 commands.push(Command::FetchSnapshot(id));
             }
@@ -192,15 +249,27 @@ impl Engine {
     fn epoch_before(&self, offset: i64, log: &impl RaftLog) -> Result<Option<i32>, RaftLogError> {
         if offset <= log.start_offset() || offset > log.end_offset() {
             let snapshots = [self.snapshots.earliest, self.snapshots.latest];
-            return Ok(snapshots.into_iter().flatten().find(|id| id.end_offset == offset).map(|id| id.epoch));
+            return Ok(snapshots
+                .into_iter()
+                .flatten()
+                .find(|id| id.end_offset == offset)
+                .map(|id| id.epoch));
         }
         let bytes = log.read(offset - 1, 1)?;
-        Ok(read_batches(&bytes).next().and_then(Result::ok).map(|batch| batch.epoch))
+        Ok(read_batches(&bytes)
+            .next()
+            .and_then(Result::ok)
+            .map(|batch| batch.epoch))
     }
 
     /// Records a response from the leader, which resets the fetch timeout.
     pub(super) fn leader_answered(&mut self, now_ms: u64) {
-        if let EpochState::Follower { fetch_deadline_ms, has_fetched, .. } = &mut self.state {
+        if let EpochState::Follower {
+            fetch_deadline_ms,
+            has_fetched,
+            ..
+        } = &mut self.state
+        {
             (*fetch_deadline_ms, *has_fetched) = (now_ms + self.options.fetch_timeout_ms, true);
         }
     }
@@ -214,19 +283,35 @@ impl Engine {
             _ => local.end_offset,
         };
         if offset < self.committed {
-            return Err(FetchError::TruncationBelowHighWatermark { offset, high_watermark: self.committed });
+            return Err(FetchError::TruncationBelowHighWatermark {
+                offset,
+                high_watermark: self.committed,
+            });
         }
-        tracing::info!(offset, "truncating the metadata log: it diverges from the leader's");
+        tracing::info!(
+            offset,
+            "truncating the metadata log: it diverges from the leader's"
+        );
         log.truncate_to(offset)?;
         // An empty log continues at the end of the snapshot.
-        let snapshot = self.snapshots.latest.filter(|snapshot| log.last_epoch() == 0 && snapshot.end_offset == offset);
+        let snapshot = self
+            .snapshots
+            .latest
+            .filter(|snapshot| log.last_epoch() == 0 && snapshot.end_offset == offset);
         let last_epoch = snapshot.map_or(log.last_epoch(), |snapshot| snapshot.epoch);
-        self.truncated(LogEnd { last_epoch, end_offset: log.end_offset() });
+        self.truncated(LogEnd {
+            last_epoch,
+            end_offset: log.end_offset(),
+        });
         Ok(())
     }
 
     /// Appends and syncs fetched batches. Returns false if they are malformed or out of order.
-    fn append_fetched(&mut self, records: &Bytes, log: &mut impl RaftLog) -> Result<bool, RaftLogError> {
+    fn append_fetched(
+        &mut self,
+        records: &Bytes,
+        log: &mut impl RaftLog,
+    ) -> Result<bool, RaftLogError> {
         let (mut batches, mut size_bytes, mut next_offset) = (Vec::new(), 0, log.end_offset());
         for batch in read_batches(records) {
             match batch {
@@ -238,7 +323,11 @@ impl Engine {
                     return Ok(false);
                 }
                 Ok(batch) if batch.base_offset != next_offset => {
-                    tracing::warn!(offset = batch.base_offset, next_offset, "the leader sent an out-of-order batch");
+                    tracing::warn!(
+                        offset = batch.base_offset,
+                        next_offset,
+                        "the leader sent an out-of-order batch"
+                    );
                     return Ok(false);
                 }
                 // The batches are from a newer leader than the response (KAFKA-18723).
@@ -255,8 +344,13 @@ impl Engine {
         }
         log.append_as_follower(&records[..size_bytes])?;
         log.flush()?;
-        batches.iter().for_each(|batch| note_voters(&mut self.voters, batch));
-        self.log_end = LogEnd { last_epoch: log.last_epoch(), end_offset: log.end_offset() };
+        batches
+            .iter()
+            .for_each(|batch| note_voters(&mut self.voters, batch));
+        self.log_end = LogEnd {
+            last_epoch: log.last_epoch(),
+            end_offset: log.end_offset(),
+        };
         self.flushed = self.log_end.end_offset;
         Ok(true)
     }
@@ -270,16 +364,26 @@ impl Engine {
         now_ms: u64,
     ) -> Result<Vec<Command>, RaftLogError> {
         let mut commands = Vec::new();
-        let end = LogEnd { last_epoch: id.epoch, end_offset: id.end_offset };
+        let end = LogEnd {
+            last_epoch: id.epoch,
+            end_offset: id.end_offset,
+        };
         if self.is_leader() || id.end_offset <= self.committed || self.covers_snapshot(id, log)? {
             return Ok(commands);
         }
         log.truncate_fully_and_start_at(id.end_offset)?;
         (self.log_end, self.flushed) = (end, id.end_offset);
-        self.voters.load_snapshot(id.end_offset, kraft_version, voters);
-        self.snapshots = SnapshotRange { earliest: Some(id), latest: Some(id) };
+        self.voters
+            .load_snapshot(id.end_offset, kraft_version, voters);
+        self.snapshots = SnapshotRange {
+            earliest: Some(id),
+            latest: Some(id),
+        };
         self.raise_high_watermark(id.end_offset, &mut commands);
-        if let EpochState::Follower { fetch_deadline_ms, .. } = &mut self.state {
+        if let EpochState::Follower {
+            fetch_deadline_ms, ..
+        } = &mut self.state
+        {
             *fetch_deadline_ms = now_ms + self.options.fetch_timeout_ms;
         }
         Ok(commands)
@@ -287,7 +391,11 @@ impl Engine {
 
     /// Returns the diverging epoch or snapshot for a fetch, or `None` if the logs match.
     fn difference(&self, asked: FetchAsked, log: &impl RaftLog) -> Option<FetchedContent> {
-        let FetchAsked { fetch_offset, last_fetched_epoch, .. } = asked;
+        let FetchAsked {
+            fetch_offset,
+            last_fetched_epoch,
+            ..
+        } = asked;
         let SnapshotRange { earliest, latest } = self.snapshots;
         // An empty replica catches up faster from a snapshot, except the bootstrap one at 0.
         if let Some(latest) = latest.filter(|latest| fetch_offset == 0 && latest.end_offset > 0) {
@@ -305,21 +413,32 @@ impl Engine {
             }
         }
         let end = self.end_of_epoch(log, last_fetched_epoch);
-        (end.last_epoch != last_fetched_epoch || end.end_offset < fetch_offset).then_some(FetchedContent::Diverging(end))
+        (end.last_epoch != last_fetched_epoch || end.end_offset < fetch_offset)
+            .then_some(FetchedContent::Diverging(end))
     }
 
     /// Returns the largest epoch up to `epoch` and its end offset, or else the log end.
     fn end_of_epoch(&self, log: &impl RaftLog, epoch: i32) -> LogEnd {
-        let Some((last_epoch, end_offset)) = log.end_offset_for_epoch(epoch) else { return self.log_end };
+        let Some((last_epoch, end_offset)) = log.end_offset_for_epoch(epoch) else {
+            return self.log_end;
+        };
         // The epoch before the log start is known from the snapshot that ends there.
-        let snapshot = self.snapshots.earliest.filter(|earliest| last_epoch == epoch && earliest.end_offset == end_offset);
-        LogEnd { last_epoch: snapshot.map_or(last_epoch, |earliest| earliest.epoch), end_offset }
+        let snapshot = self
+            .snapshots
+            .earliest
+            .filter(|earliest| last_epoch == epoch && earliest.end_offset == end_offset);
+        LogEnd {
+            last_epoch: snapshot.map_or(last_epoch, |earliest| earliest.epoch),
+            end_offset,
+        }
     }
 }
 
 /// Adds the voters and the kraft.version that a batch sets.
 pub fn note_voters(history: &mut VoterHistory, batch: &LogBatch) {
-    let BatchContent::Control(records) = &batch.content else { return };
+    let BatchContent::Control(records) = &batch.content else {
+        return;
+    };
     for (record, at) in records.iter().zip(batch.base_offset..) {
         match record {
             RaftRecord::Voters(voters) => history.add_voters(at, voters.clone()),

@@ -63,9 +63,19 @@ impl Leadership {
     }
 
     /// Records that `from` is durable up to `fetch_offset`. `end_offset` is the leader's log end.
-    pub fn fetched(&mut self, voters: &VoterSet, from: ReplicaKey, fetch_offset: i64, end_offset: i64, now_ms: u64) {
+    pub fn fetched(
+        &mut self,
+        voters: &VoterSet,
+        from: ReplicaKey,
+        fetch_offset: i64,
+        end_offset: i64,
+        now_ms: u64,
+    ) {
         let is_voter = voters.contains(from);
-        let key = voters.get(from.id).filter(|_| is_voter).map_or(from, |voter| voter.key);
+        let key = voters
+            .get(from.id)
+            .filter(|_| is_voter)
+            .map_or(from, |voter| voter.key);
         if key != from {
             self.directories.insert(from.id, from.directory_id);
         }
@@ -92,7 +102,11 @@ impl Leadership {
     ///
     /// Differs: Kafka keeps using a replaced disk's directory id until the voter reports again.
     pub(super) fn reported_voter(&self, id: i32) -> Option<&Voter> {
-        self.reports.get(&id).filter(|voter| self.directories.get(&id).is_none_or(|&directory| directory == voter.key.directory_id))
+        self.reports.get(&id).filter(|voter| {
+            self.directories
+                .get(&id)
+                .is_none_or(|&directory| directory == voter.key.directory_id)
+        })
     }
 
     /// Re-keys the voters' progress when they gain directory ids, so the quorum check still passes.
@@ -105,21 +119,44 @@ impl Leadership {
     }
 
     /// Returns the observers: the non-voting replicas that fetch from this leader.
-    pub fn observers<'a>(&'a self, voters: &'a VoterSet, now_ms: u64) -> impl Iterator<Item = (ReplicaKey, Progress)> + 'a {
-        let is_observer = move |(key, progress): &(&ReplicaKey, &Progress)| !voters.contains(**key) && !is_expired(progress, now_ms);
-        self.progress.iter().filter(is_observer).map(|(&key, &progress)| (key, progress))
+    pub fn observers<'a>(
+        &'a self,
+        voters: &'a VoterSet,
+        now_ms: u64,
+    ) -> impl Iterator<Item = (ReplicaKey, Progress)> + 'a {
+        let is_observer = move |(key, progress): &(&ReplicaKey, &Progress)| {
+            !voters.contains(**key) && !is_expired(progress, now_ms)
+        };
+        self.progress
+            .iter()
+            .filter(is_observer)
+            .map(|(&key, &progress)| (key, progress))
     }
 
     /// Returns the offset that is durable on a majority, counting the leader up to `flushed`.
     ///
     /// Returns `None` until that majority has reached the current epoch (Raft §5.4.2).
-    pub fn majority_offset(&self, voters: &VoterSet, local: ReplicaKey, flushed: i64) -> Option<i64> {
+    pub fn majority_offset(
+        &self,
+        voters: &VoterSet,
+        local: ReplicaKey,
+        flushed: i64,
+    ) -> Option<i64> {
         let mut offsets: Vec<Option<i64>> = voters
             .iter()
-            .map(|voter| if is_same_replica(voter, local) { Some(flushed) } else { self.progress(voter.key).end_offset })
+            .map(|voter| {
+                if is_same_replica(voter, local) {
+                    Some(flushed)
+                } else {
+                    self.progress(voter.key).end_offset
+                }
+            })
             .collect();
         offsets.sort_unstable_by(|a, b| b.cmp(a));
-        let offset = offsets.get(voters.majority().saturating_sub(1)).copied().flatten()?;
+        let offset = offsets
+            .get(voters.majority().saturating_sub(1))
+            .copied()
+            .flatten()?;
         (offset > self.epoch_start_offset).then_some(offset)
     }
 
@@ -127,38 +164,65 @@ impl Leadership {
     pub fn majority_contact_ms(&self, voters: &VoterSet, local: ReplicaKey, now_ms: u64) -> u64 {
         let mut contacts: Vec<u64> = voters
             .iter()
-            .map(
-                |voter| {
-                    if is_same_replica(voter, local) { now_ms } else { self.progress(voter.key).last_fetch_ms.unwrap_or(self.since_ms) }
-                },
-            )
+            .map(|voter| {
+                if is_same_replica(voter, local) {
+                    now_ms
+                } else {
+                    self.progress(voter.key)
+                        .last_fetch_ms
+                        .unwrap_or(self.since_ms)
+                }
+            })
             .collect();
         contacts.sort_unstable_by(|a, b| b.cmp(a));
-        contacts.get(voters.majority().saturating_sub(1)).copied().unwrap_or(now_ms)
+        contacts
+            .get(voters.majority().saturating_sub(1))
+            .copied()
+            .unwrap_or(now_ms)
     }
 
     /// Returns the other voters that have not fetched within `timeout_ms`.
-    pub fn silent_voters(&self, voters: &VoterSet, local: ReplicaKey, timeout_ms: u64, now_ms: u64) -> Vec<ReplicaKey> {
-        let others = voters.iter().map(|voter| voter.key).filter(|key| key.id != local.id);
-        let is_silent = |key: &ReplicaKey| self.progress(*key).last_fetch_ms.is_none_or(|at| now_ms.saturating_sub(at) >= timeout_ms);
+    pub fn silent_voters(
+        &self,
+        voters: &VoterSet,
+        local: ReplicaKey,
+        timeout_ms: u64,
+        now_ms: u64,
+    ) -> Vec<ReplicaKey> {
+        let others = voters
+            .iter()
+            .map(|voter| voter.key)
+            .filter(|key| key.id != local.id);
+        let is_silent = |key: &ReplicaKey| {
+            self.progress(*key)
+                .last_fetch_ms
+                .is_none_or(|at| now_ms.saturating_sub(at) >= timeout_ms)
+        };
         others.filter(is_silent).collect()
     }
 
     /// Returns the other voters, sorted by log end offset in descending order.
     pub fn successors(&self, voters: &VoterSet, local: ReplicaKey) -> Vec<ReplicaKey> {
-        let mut others: Vec<ReplicaKey> = voters.iter().map(|voter| voter.key).filter(|key| key.id != local.id).collect();
+        let mut others: Vec<ReplicaKey> = voters
+            .iter()
+            .map(|voter| voter.key)
+            .filter(|key| key.id != local.id)
+            .collect();
         others.shared_sort_by_key(|&key| std::cmp::Reverse(self.progress(key).end_offset));
         others
     }
 
     /// Removes the observers whose session has timed out.
     pub fn forget_observers(&mut self, voters: &VoterSet, now_ms: u64) {
-        self.progress.retain(|&key, progress| voters.contains(key) || !is_expired(progress, now_ms));
+        self.progress
+            .retain(|&key, progress| voters.contains(key) || !is_expired(progress, now_ms));
     }
 }
 
 fn is_expired(progress: &Progress, now_ms: u64) -> bool {
-    progress.last_fetch_ms.is_none_or(|at| now_ms.saturating_sub(at) >= OBSERVER_SESSION_TIMEOUT_MS)
+    progress
+        .last_fetch_ms
+        .is_none_or(|at| now_ms.saturating_sub(at) >= OBSERVER_SESSION_TIMEOUT_MS)
 }
 
 fn is_same_replica(voter: &Voter, replica: ReplicaKey) -> bool {
@@ -170,11 +234,18 @@ mod tests {
     use super::*;
 
     fn key(id: i32, directory: u128) -> ReplicaKey {
-        ReplicaKey { id, directory_id: Uuid::from_u128(directory) }
+        ReplicaKey {
+            id,
+            directory_id: Uuid::from_u128(directory),
+        }
     }
 
     fn voters() -> VoterSet {
-        VoterSet::new([1, 2, 3].map(|id| Voter { key: key(id, 10), endpoints: Vec::new(), kraft_versions: (0, 1) }))
+        VoterSet::new([1, 2, 3].map(|id| Voter {
+            key: key(id, 10),
+            endpoints: Vec::new(),
+            kraft_versions: (0, 1),
+        }))
     }
 
     #[test]
@@ -182,7 +253,11 @@ mod tests {
         let (voters, local) = (voters(), key(1, 10));
         let mut leadership = Leadership::new(0, BTreeSet::new(), 0);
         leadership.fetched(&voters, key(2, 99), 8, 8, 5);
-        assert_eq!(leadership.majority_offset(&voters, local, 8), None, "node 2 lost its disk and is an observer now");
+        assert_eq!(
+            leadership.majority_offset(&voters, local, 8),
+            None,
+            "node 2 lost its disk and is an observer now"
+        );
         leadership.fetched(&voters, key(2, 10), 3, 8, 6);
         leadership.fetched(&voters, key(2, 99), 8, 8, 7);
         assert_eq!(leadership.majority_offset(&voters, local, 8), Some(3));
@@ -195,7 +270,13 @@ mod tests {
         let mut leadership = Leadership::new(0, BTreeSet::new(), 0);
         leadership.fetched(&voters, key(2, 10), 3, 8, 5);
         leadership.fetched(&voters, key(7, 10), 3, 8, 5);
-        assert_eq!(leadership.observers(&voters, 5).map(|(key, _)| key).collect::<Vec<_>>(), [key(7, 10)]);
+        assert_eq!(
+            leadership
+                .observers(&voters, 5)
+                .map(|(key, _)| key)
+                .collect::<Vec<_>>(),
+            [key(7, 10)]
+        );
         leadership.forget_observers(&voters, OBSERVER_SESSION_TIMEOUT_MS + 4);
         assert_eq!(leadership.progress(key(7, 10)).end_offset, Some(3));
         leadership.forget_observers(&voters, OBSERVER_SESSION_TIMEOUT_MS + 5);
@@ -208,8 +289,17 @@ mod tests {
         let voters = voters();
         let mut leadership = Leadership::new(0, BTreeSet::new(), 0);
         leadership.fetched(&voters, key(3, 10), 3, 8, 5);
-        assert_eq!(leadership.successors(&voters, key(1, 10)), [key(3, 10), key(2, 10)]);
-        assert_eq!(leadership.silent_voters(&voters, key(1, 10), 10, 14), [key(2, 10)]);
-        assert_eq!(leadership.silent_voters(&voters, key(1, 10), 10, 15).len(), 2);
+        assert_eq!(
+            leadership.successors(&voters, key(1, 10)),
+            [key(3, 10), key(2, 10)]
+        );
+        assert_eq!(
+            leadership.silent_voters(&voters, key(1, 10), 10, 14),
+            [key(2, 10)]
+        );
+        assert_eq!(
+            leadership.silent_voters(&voters, key(1, 10), 10, 15).len(),
+            2
+        );
     }
 }

@@ -68,13 +68,18 @@ impl MemoryLog {
     /// Simulates a crash, which loses a random number of unflushed batches.
     pub fn crash(&mut self, random: &mut ottla_wire::common::random::Random) {
         let unflushed = self.batches.len() - self.durable;
-        self.batches.truncate(self.durable + random.below(unflushed as u64 + 1) as usize);
+        self.batches
+            .truncate(self.durable + random.below(unflushed as u64 + 1) as usize);
         self.durable = self.batches.len();
     }
 
     /// The first offset that a crash can lose.
     pub fn durable_end_offset(&self) -> i64 {
-        self.durable.checked_sub(1).map_or(self.start_offset, |last| self.batches[last].0.last_offset + 1)
+        self.durable
+            .checked_sub(1)
+            .map_or(self.start_offset, |last| {
+                self.batches[last].0.last_offset + 1
+            })
     }
 
     /// All batches.
@@ -88,7 +93,10 @@ impl RaftLog for MemoryLog {
         self.append_as_follower(batch)?;
         match self.last_epoch() == epoch {
             true => Ok(()),
-            false => Err(RaftLogError::Failed(format!("cannot append a batch with epoch {} in epoch {epoch}", self.last_epoch()))),
+            false => Err(RaftLogError::Failed(format!(
+                "cannot append a batch with epoch {} in epoch {epoch}",
+                self.last_epoch()
+            ))),
         }
     }
 
@@ -129,7 +137,11 @@ impl RaftLog for MemoryLog {
 
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
         let mut read = Vec::new();
-        for (_, raw) in self.batches.iter().filter(|(batch, _)| batch.last_offset >= offset) {
+        for (_, raw) in self
+            .batches
+            .iter()
+            .filter(|(batch, _)| batch.last_offset >= offset)
+        {
             if !read.is_empty() && read.len() + raw.len() > max_bytes {
                 break;
             }
@@ -143,7 +155,9 @@ impl RaftLog for MemoryLog {
     }
 
     fn end_offset(&self) -> i64 {
-        self.batches.last().map_or(self.start_offset, |(batch, _)| batch.last_offset + 1)
+        self.batches
+            .last()
+            .map_or(self.start_offset, |(batch, _)| batch.last_offset + 1)
     }
 
     fn last_epoch(&self) -> i32 {
@@ -152,9 +166,14 @@ impl RaftLog for MemoryLog {
 
     fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let next = self.batches().find(|batch| batch.epoch > epoch);
-        let last = self.batches().take_while(|batch| batch.epoch <= epoch).last();
+        let last = self
+            .batches()
+            .take_while(|batch| batch.epoch <= epoch)
+            .last();
         match (last, next) {
-            (Some(last), _) if next.is_some() || last.epoch == epoch => Some((last.epoch, last.last_offset + 1)),
+            (Some(last), _) if next.is_some() || last.epoch == epoch => {
+                Some((last.epoch, last.last_offset + 1))
+            }
             (None, Some(next)) => Some((epoch, next.base_offset)),
             _ => None,
         }
@@ -167,13 +186,17 @@ impl RaftLog for MemoryLog {
     }
 
     fn truncate_fully_and_start_at(&mut self, offset: i64) -> Result<(), RaftLogError> {
-        *self = MemoryLog { start_offset: offset, ..MemoryLog::default() };
+        *self = MemoryLog {
+            start_offset: offset,
+            ..MemoryLog::default()
+        };
         Ok(())
     }
 
     fn delete_before(&mut self, offset: i64) -> Result<(), RaftLogError> {
         let before = self.batches.len();
-        self.batches.retain(|(batch, _)| batch.last_offset >= offset);
+        self.batches
+            .retain(|(batch, _)| batch.last_offset >= offset);
         self.durable -= (before - self.batches.len()).min(self.durable);
         self.start_offset = self.start_offset.max(offset);
         Ok(())

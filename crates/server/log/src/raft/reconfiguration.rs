@@ -41,35 +41,64 @@ pub enum VoterChangeRefusal {
 impl VoterChangeRefusal {
     /// Returns Kafka's error code and message.
     pub fn to_error(self) -> (ErrorCode, &'static str) {
-        let not_ready = "Request timed out waiting for leader to establish HWM and fence previous voter changes";
+        let not_ready = "Request timed out waiting for leader to establish HWM and fence previous \
+                         voter changes";
         match self {
-            VoterChangeRefusal::NotLeader => (ErrorCode::NotLeaderOrFollower, ErrorCode::NotLeaderOrFollower.message()),
+            VoterChangeRefusal::NotLeader => (
+                ErrorCode::NotLeaderOrFollower,
+                ErrorCode::NotLeaderOrFollower.message(),
+            ),
             VoterChangeRefusal::NotReady => (ErrorCode::RequestTimedOut, not_ready),
-            VoterChangeRefusal::Static => (ErrorCode::UnsupportedVersion, "Voters cannot change because the kraft.version feature is 0"),
-            VoterChangeRefusal::Duplicate => (ErrorCode::DuplicateVoter, "The voter id is already part of the set of voters"),
-            VoterChangeRefusal::NotFound => (ErrorCode::VoterNotFound, "The voter is not part of the set of voters, or the only one"),
-            VoterChangeRefusal::Lagging => (ErrorCode::RequestTimedOut, "Aborted add voter operation since the voter is lagging behind"),
+            VoterChangeRefusal::Static => (
+                ErrorCode::UnsupportedVersion,
+                "Voters cannot change because the kraft.version feature is 0",
+            ),
+            VoterChangeRefusal::Duplicate => (
+                ErrorCode::DuplicateVoter,
+                "The voter id is already part of the set of voters",
+            ),
+            VoterChangeRefusal::NotFound => (
+                ErrorCode::VoterNotFound,
+                "The voter is not part of the set of voters, or the only one",
+            ),
+            VoterChangeRefusal::Lagging => (
+                ErrorCode::RequestTimedOut,
+                "Aborted add voter operation since the voter is lagging behind",
+            ),
         }
     }
 }
 
 impl Engine {
     /// Changes the voters. Returns the record's offset; the change is final once that commits.
-    pub fn change_voters(&mut self, change: VoterChange, now_ms: u64) -> Result<(i64, Vec<Command>), VoterChangeRefusal> {
-        let EpochState::Leader(leadership) = &self.state else { return Err(VoterChangeRefusal::NotLeader) };
+    pub fn change_voters(
+        &mut self,
+        change: VoterChange,
+        now_ms: u64,
+    ) -> Result<(i64, Vec<Command>), VoterChangeRefusal> {
+        let EpochState::Leader(leadership) = &self.state else {
+            return Err(VoterChangeRefusal::NotLeader);
+        };
         if self.voters.kraft_version() < 1 {
             return Err(VoterChangeRefusal::Static);
         }
         let high_watermark = self.high_watermark.ok_or(VoterChangeRefusal::NotReady)?;
-        let latest = self.voters.latest_entry().filter(|&(offset, _)| offset < high_watermark);
-        let mut voters = latest.map(|(_, voters)| voters.clone()).ok_or(VoterChangeRefusal::NotReady)?;
+        let latest = self
+            .voters
+            .latest_entry()
+            .filter(|&(offset, _)| offset < high_watermark);
+        let mut voters = latest
+            .map(|(_, voters)| voters.clone())
+            .ok_or(VoterChangeRefusal::NotReady)?;
         match change {
             VoterChange::Add(voter) => {
                 if voters.get(voter.key.id).is_some() {
                     return Err(VoterChangeRefusal::Duplicate);
                 }
                 let progress = leadership.progress(voter.key);
-                let is_following = progress.last_fetch_ms.is_some_and(|at| now_ms.saturating_sub(at) < MAX_LAST_FETCH_AGE_MS);
+                let is_following = progress
+                    .last_fetch_ms
+                    .is_some_and(|at| now_ms.saturating_sub(at) < MAX_LAST_FETCH_AGE_MS);
                 if !is_following || progress.last_caught_up_ms.is_none() {
                     return Err(VoterChangeRefusal::Lagging);
                 }
@@ -90,13 +119,22 @@ impl Engine {
         }
         let offset = self.log_end.end_offset;
         self.voters.add_voters(offset, voters.clone());
-        Ok((offset, vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::Voters(voters)] }]))
+        Ok((
+            offset,
+            vec![Command::AppendControl {
+                epoch: self.epoch,
+                records: vec![RaftRecord::Voters(voters)],
+            }],
+        ))
     }
 
     /// Returns whether this leader's own removal from the voter set is committed. It must keep
     /// leading until then, because no other node can commit in its epoch.
     pub(super) fn was_removed(&self) -> bool {
         let latest = self.voters.latest_entry();
-        latest.is_some_and(|(offset, voters)| !voters.contains(self.options.local) && self.high_watermark.is_some_and(|end| end > offset))
+        latest.is_some_and(|(offset, voters)| {
+            !voters.contains(self.options.local)
+                && self.high_watermark.is_some_and(|end| end > offset)
+        })
     }
 }

@@ -6,7 +6,9 @@
 
 use bytes::Bytes;
 
-use super::control::{BatchContent, RaftRecord, RaftRecordError, control_batch, data_batch, read_batches};
+use super::control::{
+    BatchContent, RaftRecord, RaftRecordError, control_batch, data_batch, read_batches,
+};
 use super::voters::VoterSet;
 
 /// Identifies a snapshot by its end offset and epoch.
@@ -27,10 +29,19 @@ impl SnapshotId {
     /// Parses a snapshot file name.
     pub fn from_file_name(name: &str) -> Option<SnapshotId> {
         let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
-        if offset.len() != 20 || epoch.len() != 10 || !offset.bytes().chain(epoch.bytes()).all(|byte| byte.is_ascii_digit()) {
+        if offset.len() != 20
+            || epoch.len() != 10
+            || !offset
+                .bytes()
+                .chain(epoch.bytes())
+                .all(|byte| byte.is_ascii_digit())
+        {
             return None;
         }
-        Some(SnapshotId { end_offset: offset.parse().ok()?, epoch: epoch.parse().ok()? })
+        Some(SnapshotId {
+            end_offset: offset.parse().ok()?,
+            epoch: epoch.parse().ok()?,
+        })
     }
 }
 
@@ -64,7 +75,9 @@ pub enum SnapshotError {
 impl Snapshot {
     /// Serializes the snapshot. Batch offsets start at 0, and all batches carry `epoch`.
     pub fn to_bytes(&self, epoch: i32, now_ms: i64) -> Result<Vec<u8>, RaftRecordError> {
-        let mut header = vec![RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms: self.last_contained_log_timestamp_ms }];
+        let mut header = vec![RaftRecord::SnapshotHeader {
+            last_contained_log_timestamp_ms: self.last_contained_log_timestamp_ms,
+        }];
         if let (Some(voters), true) = (&self.voters, self.kraft_version > 0) {
             header.push(RaftRecord::KRaftVersion(self.kraft_version));
             header.push(RaftRecord::Voters(voters.clone()));
@@ -84,7 +97,12 @@ impl Snapshot {
             offset += batch.len() as i64;
             rest = later;
         }
-        bytes.extend_from_slice(&control_batch(offset, epoch, now_ms, &[RaftRecord::SnapshotFooter])?);
+        bytes.extend_from_slice(&control_batch(
+            offset,
+            epoch,
+            now_ms,
+            &[RaftRecord::SnapshotFooter],
+        )?);
         Ok(bytes)
     }
 
@@ -98,9 +116,12 @@ impl Snapshot {
                 BatchContent::Control(records) => {
                     for record in records {
                         match record {
-                            RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms } => {
+                            RaftRecord::SnapshotHeader {
+                                last_contained_log_timestamp_ms,
+                            } => {
                                 has_header = true;
-                                snapshot.last_contained_log_timestamp_ms = last_contained_log_timestamp_ms;
+                                snapshot.last_contained_log_timestamp_ms =
+                                    last_contained_log_timestamp_ms;
                             }
                             RaftRecord::KRaftVersion(version) => snapshot.kraft_version = version,
                             RaftRecord::Voters(voters) => snapshot.voters = Some(voters),
@@ -155,15 +176,25 @@ pub struct StoredSnapshot {
 impl SnapshotPolicy {
     /// Returns whether a snapshot is due, given the bytes and time since the last one.
     pub fn is_due(&self, new_bytes: u64, since_last_ms: u64) -> bool {
-        new_bytes > 0 && (new_bytes >= self.max_new_record_bytes || (self.max_interval_ms > 0 && since_last_ms >= self.max_interval_ms))
+        new_bytes > 0
+            && (new_bytes >= self.max_new_record_bytes
+                || (self.max_interval_ms > 0 && since_last_ms >= self.max_interval_ms))
     }
 
     /// Returns whether the oldest snapshot exceeds retention. At least one snapshot is always kept.
     pub fn is_surplus(&self, snapshots: &[StoredSnapshot], log_bytes: u64, now_ms: i64) -> bool {
-        let [oldest, _, ..] = snapshots else { return false };
-        let total = log_bytes + snapshots.iter().map(|snapshot| snapshot.size_bytes).sum::<u64>();
+        let [oldest, _, ..] = snapshots else {
+            return false;
+        };
+        let total = log_bytes
+            + snapshots
+                .iter()
+                .map(|snapshot| snapshot.size_bytes)
+                .sum::<u64>();
         let too_large = self.retention_bytes >= 0 && total > self.retention_bytes as u64;
-        too_large || self.retention_ms >= 0 && now_ms.saturating_sub(oldest.last_timestamp_ms) > self.retention_ms
+        too_large
+            || self.retention_ms >= 0
+                && now_ms.saturating_sub(oldest.last_timestamp_ms) > self.retention_ms
     }
 }
 
@@ -173,7 +204,10 @@ mod tests {
     use crate::raft::voters::{ReplicaKey, Voter, VoterEndpoint};
 
     fn decode_hex(hex: &str) -> Bytes {
-        (0..hex.len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hex")).collect()
+        (0..hex.len())
+            .step_by(2)
+            .map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hex"))
+            .collect()
     }
 
     /// The `00000000000000000000-0000000000.checkpoint` of a formatted Apache Kafka 4.1.1 node:
@@ -187,8 +221,15 @@ mod tests {
     fn golden_voters() -> VoterSet {
         let directory_id = "Ag6enxK0Mem8InHHPBxIlQ".parse().expect("a UUID");
         VoterSet::new([Voter {
-            key: ReplicaKey { id: 1, directory_id },
-            endpoints: vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 19093 }],
+            key: ReplicaKey {
+                id: 1,
+                directory_id,
+            },
+            endpoints: vec![VoterEndpoint {
+                name: "CONTROLLER".to_owned(),
+                host: "localhost".to_owned(),
+                port: 19093,
+            }],
             kraft_versions: (0, 1),
         }])
     }
@@ -199,8 +240,15 @@ mod tests {
         assert_eq!(snapshot.kraft_version, 1);
         let voters = snapshot.voters.expect("voters");
         let voter = voters.get(1).expect("voter 1");
-        assert_eq!(voter.endpoints, golden_voters().get(1).expect("voter 1").endpoints);
-        assert_eq!(voter.key.directory_id.0, <[u8; 16]>::try_from(&decode_hex("020e9e9ef12b431e9bc225c73c1c4895")[..]).expect("16 bytes"));
+        assert_eq!(
+            voter.endpoints,
+            golden_voters().get(1).expect("voter 1").endpoints
+        );
+        assert_eq!(
+            voter.key.directory_id.0,
+            <[u8; 16]>::try_from(&decode_hex("020e9e9ef12b431e9bc225c73c1c4895")[..])
+                .expect("16 bytes")
+        );
     }
 
     #[test]
@@ -214,18 +262,31 @@ mod tests {
 
     #[test]
     fn many_records_round_trip_in_several_batches() {
-        let values: Vec<Bytes> = (0..25_000u32).map(|i| Bytes::copy_from_slice(&i.to_be_bytes())).collect();
-        let snapshot = Snapshot { last_contained_log_timestamp_ms: 5, kraft_version: 1, voters: Some(golden_voters()), values };
+        let values: Vec<Bytes> = (0..25_000u32)
+            .map(|i| Bytes::copy_from_slice(&i.to_be_bytes()))
+            .collect();
+        let snapshot = Snapshot {
+            last_contained_log_timestamp_ms: 5,
+            kraft_version: 1,
+            voters: Some(golden_voters()),
+            values,
+        };
         let written = Bytes::from(snapshot.to_bytes(3, 9).expect("written"));
         assert_eq!(read_batches(&written).count(), 5);
         assert_eq!(Snapshot::parse(&written).expect("parsed"), snapshot);
         let cut = written.slice(..written.len() - 75);
-        assert!(matches!(Snapshot::parse(&cut), Err(SnapshotError::NoFooter)));
+        assert!(matches!(
+            Snapshot::parse(&cut),
+            Err(SnapshotError::NoFooter)
+        ));
     }
 
     #[test]
     fn file_names_round_trip() {
-        let id = SnapshotId { end_offset: 42, epoch: 7 };
+        let id = SnapshotId {
+            end_offset: 42,
+            epoch: 7,
+        };
         assert_eq!(id.file_name(), "00000000000000000042-0000000007.checkpoint");
         assert_eq!(SnapshotId::from_file_name(&id.file_name()), Some(id));
         assert_eq!(SnapshotId::from_file_name("42-7.checkpoint"), None);
@@ -235,7 +296,10 @@ mod tests {
     #[test]
     fn retention_keeps_the_newest_snapshot() {
         let stored = |end_offset, last_timestamp_ms| StoredSnapshot {
-            id: SnapshotId { end_offset, epoch: 1 },
+            id: SnapshotId {
+                end_offset,
+                epoch: 1,
+            },
             size_bytes: 60 << 20,
             last_timestamp_ms,
         };
@@ -244,9 +308,24 @@ mod tests {
         let snapshots = [stored(1, 0), stored(2, 8 * day), stored(3, 8 * day)];
         assert!(policy.is_surplus(&snapshots, 0, 8 * day), "large and old");
         assert!(policy.is_surplus(&snapshots[1..], 0, 8 * day), "large");
-        assert!(!policy.is_surplus(&snapshots[2..], 1 << 40, 100 * day), "the newest");
-        let small = SnapshotPolicy { retention_bytes: 60 << 21, ..policy };
-        assert!(small.is_surplus(&snapshots[1..], 1, 8 * day) && !small.is_surplus(&snapshots[1..], 0, 8 * day), "with the log");
-        assert!(policy.is_due(20 << 20, 0) && policy.is_due(1, 3_600_000) && !policy.is_due(0, 3_600_000) && !policy.is_due(1, 0));
+        assert!(
+            !policy.is_surplus(&snapshots[2..], 1 << 40, 100 * day),
+            "the newest"
+        );
+        let small = SnapshotPolicy {
+            retention_bytes: 60 << 21,
+            ..policy
+        };
+        assert!(
+            small.is_surplus(&snapshots[1..], 1, 8 * day)
+                && !small.is_surplus(&snapshots[1..], 0, 8 * day),
+            "with the log"
+        );
+        assert!(
+            policy.is_due(20 << 20, 0)
+                && policy.is_due(1, 3_600_000)
+                && !policy.is_due(0, 3_600_000)
+                && !policy.is_due(1, 0)
+        );
     }
 }

@@ -65,12 +65,19 @@ pub struct Ballot {
 impl Ballot {
     /// Returns a ballot with only the replica's own vote.
     pub fn of(local_id: i32) -> Ballot {
-        Ballot { granted: BTreeSet::from([local_id]), rejected: BTreeSet::new() }
+        Ballot {
+            granted: BTreeSet::from([local_id]),
+            rejected: BTreeSet::new(),
+        }
     }
 
     /// Records a vote, replacing any earlier one of the same voter.
     pub fn record(&mut self, voter_id: i32, granted: bool) {
-        let (into, from) = if granted { (&mut self.granted, &mut self.rejected) } else { (&mut self.rejected, &mut self.granted) };
+        let (into, from) = if granted {
+            (&mut self.granted, &mut self.rejected)
+        } else {
+            (&mut self.rejected, &mut self.granted)
+        };
         from.remove(&voter_id);
         into.insert(voter_id);
     }

@@ -23,8 +23,14 @@ impl Engine {
     /// Records a voter's UpdateRaftVoter report under kraft.version 0, for this epoch.
     #[doc(hidden)]
     pub fn note_reported_voter(&mut self, voter: Voter) -> Result<(), VoterChangeRefusal> {
-        let EpochState::Leader(leadership) = &mut self.state else { return Err(VoterChangeRefusal::NotLeader) };
-        if !self.voters.latest().is_some_and(|voters| voters.contains(voter.key)) {
+        let EpochState::Leader(leadership) = &mut self.state else {
+            return Err(VoterChangeRefusal::NotLeader);
+        };
+        if !self
+            .voters
+            .latest()
+            .is_some_and(|voters| voters.contains(voter.key))
+        {
             return Err(VoterChangeRefusal::NotFound);
         }
         leadership.record_voter_update(voter);
@@ -34,15 +40,25 @@ impl Engine {
     /// Returns the voter set that an upgrade would write, or the reason it is not possible.
     #[doc(hidden)]
     pub fn upgraded_voters(&self) -> Result<VoterSet, String> {
-        let EpochState::Leader(leadership) = &self.state else { return Err("This controller does not lead the quorum.".to_owned()) };
+        let EpochState::Leader(leadership) = &self.state else {
+            return Err("This controller does not lead the quorum.".to_owned());
+        };
         if self.voters.kraft_version() >= DYNAMIC_QUORUM_VERSION {
             return Err("The voters are in the metadata log already.".to_owned());
         }
         let (mut upgraded, mut silent) = (VoterSet::default(), Vec::new());
         for configured in self.voter_set().iter() {
             let voter = if configured.key.id == self.options.local.id {
-                let endpoints = self.local_endpoints.as_ref().unwrap_or(&configured.endpoints).clone();
-                Some(Voter { key: self.options.local, endpoints, kraft_versions: KRAFT_VERSIONS })
+                let endpoints = self
+                    .local_endpoints
+                    .as_ref()
+                    .unwrap_or(&configured.endpoints)
+                    .clone();
+                Some(Voter {
+                    key: self.options.local,
+                    endpoints,
+                    kraft_versions: KRAFT_VERSIONS,
+                })
             } else {
                 leadership.reported_voter(configured.key.id).cloned()
             };
@@ -62,10 +78,15 @@ impl Engine {
         if silent.is_empty() {
             return Ok(upgraded);
         }
-        let (noun, verb) = if silent.len() == 1 { ("Voter", "has") } else { ("Voters", "have") };
+        let (noun, verb) = if silent.len() == 1 {
+            ("Voter", "has")
+        } else {
+            ("Voters", "have")
+        };
         Err(format!(
-            "{noun} {} {verb} not reported to the active controller. Every voter must run, with a release that can upgrade \
-             kraft.version; try again some seconds after the last one has started.",
+            "{noun} {} {verb} not reported to the active controller. Every voter must run, with a \
+             release that can upgrade kraft.version; try again some seconds after the last one has \
+             started.",
             silent.join(", ")
         ))
     }
@@ -78,11 +99,15 @@ impl Engine {
             leadership.rekey_voter_progress(&configured, &voters);
         }
         let offset = self.log_end.end_offset;
-        self.voters.add_kraft_version(offset, DYNAMIC_QUORUM_VERSION);
+        self.voters
+            .add_kraft_version(offset, DYNAMIC_QUORUM_VERSION);
         self.voters.add_voters(offset + 1, voters.clone());
         Ok(vec![Command::AppendControl {
             epoch: self.epoch,
-            records: vec![RaftRecord::KRaftVersion(DYNAMIC_QUORUM_VERSION), RaftRecord::Voters(voters)],
+            records: vec![
+                RaftRecord::KRaftVersion(DYNAMIC_QUORUM_VERSION),
+                RaftRecord::Voters(voters),
+            ],
         }])
     }
 }
@@ -93,7 +118,9 @@ fn check_kraft_version_support(voter: &Voter) -> Result<(), String> {
         return Err(format!("Voter {id} only supports versions {min}-{max}."));
     }
     if voter.key.directory_id.is_zero() {
-        return Err(format!("Voter {id} has no directory.id in its meta.properties."));
+        return Err(format!(
+            "Voter {id} has no directory.id in its meta.properties."
+        ));
     }
     Ok(())
 }
@@ -103,13 +130,21 @@ fn check_kraft_version_support(voter: &Voter) -> Result<(), String> {
 /// Differs: Kafka accepts any address. A wrong one is unused while the voters are static, but would
 /// break the next election once it is in the log.
 fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result<(), String> {
-    let Some(endpoint) = voter.endpoints.first() else { return Ok(()) };
-    let is_shared = others.iter().any(|other| other.endpoints.first() == Some(endpoint));
-    let is_hidden = is_local_host(&endpoint.host) && configured.endpoints.first().is_some_and(|known| !is_local_host(&known.host));
+    let Some(endpoint) = voter.endpoints.first() else {
+        return Ok(());
+    };
+    let is_shared = others
+        .iter()
+        .any(|other| other.endpoints.first() == Some(endpoint));
+    let is_hidden = is_local_host(&endpoint.host)
+        && configured
+            .endpoints
+            .first()
+            .is_some_and(|known| !is_local_host(&known.host));
     if is_shared || is_hidden {
         return Err(format!(
-            "Voter {} advertises {}:{}, where other nodes cannot reach it. Put its address into its advertised.listeners as {}://HOST:PORT, \
-             and restart it.",
+            "Voter {} advertises {}:{}, where other nodes cannot reach it. Put its address into \
+             its advertised.listeners as {}://HOST:PORT, and restart it.",
             voter.key.id, endpoint.host, endpoint.port, endpoint.name
         ));
     }
@@ -117,5 +152,8 @@ fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result
 }
 
 fn is_local_host(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified())
+    host.eq_ignore_ascii_case("localhost")
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }

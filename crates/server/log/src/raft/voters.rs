@@ -20,7 +20,8 @@ pub struct ReplicaKey {
 impl ReplicaKey {
     /// Returns whether `other` has this key. A key without a directory id matches any directory.
     pub fn matches(self, other: ReplicaKey) -> bool {
-        self.id == other.id && (self.directory_id.is_zero() || self.directory_id == other.directory_id)
+        self.id == other.id
+            && (self.directory_id.is_zero() || self.directory_id == other.directory_id)
     }
 }
 
@@ -50,7 +51,12 @@ pub struct VoterSet {
 
 impl VoterSet {
     pub fn new(voters: impl IntoIterator<Item = Voter>) -> VoterSet {
-        VoterSet { voters: voters.into_iter().map(|voter| (voter.key.id, voter)).collect() }
+        VoterSet {
+            voters: voters
+                .into_iter()
+                .map(|voter| (voter.key.id, voter))
+                .collect(),
+        }
     }
 
     /// Adds a voter, replacing any voter with the same node id.
@@ -68,7 +74,9 @@ impl VoterSet {
 
     /// Returns whether the replica is a voter.
     pub fn contains(&self, key: ReplicaKey) -> bool {
-        self.voters.get(&key.id).is_some_and(|voter| voter.key.matches(key))
+        self.voters
+            .get(&key.id)
+            .is_some_and(|voter| voter.key.matches(key))
     }
 
     /// Returns whether the replica is the only voter.
@@ -114,19 +122,33 @@ impl VoterSet {
             },
             ..Default::default()
         });
-        VotersRecord { version: 0, voters: voters.collect(), ..Default::default() }
+        VotersRecord {
+            version: 0,
+            voters: voters.collect(),
+            ..Default::default()
+        }
     }
 
     pub fn from_record(record: &VotersRecord) -> VoterSet {
         VoterSet::new(record.voters.iter().map(|voter| {
             Voter {
-                key: ReplicaKey { id: voter.voter_id, directory_id: voter.voter_directory_id },
+                key: ReplicaKey {
+                    id: voter.voter_id,
+                    directory_id: voter.voter_directory_id,
+                },
                 endpoints: voter
                     .endpoints
                     .iter()
-                    .map(|endpoint| VoterEndpoint { name: endpoint.name.clone(), host: endpoint.host.clone(), port: endpoint.port })
+                    .map(|endpoint| VoterEndpoint {
+                        name: endpoint.name.clone(),
+                        host: endpoint.host.clone(),
+                        port: endpoint.port,
+                    })
                     .collect(),
-                kraft_versions: (voter.kraft_version_feature.min_supported_version, voter.kraft_version_feature.max_supported_version),
+                kraft_versions: (
+                    voter.kraft_version_feature.min_supported_version,
+                    voter.kraft_version_feature.max_supported_version,
+                ),
             }
         }))
     }
@@ -168,13 +190,25 @@ impl VoterHistory {
 
     /// The kraft.version and the voters as of the record at `offset`.
     pub fn at(&self, offset: i64) -> (i16, Option<&VoterSet>) {
-        let kraft_version = self.kraft_versions.range(..=offset).next_back().map_or(0, |(_, &version)| version);
-        (kraft_version, self.sets.range(..=offset).next_back().map(|(_, voters)| voters))
+        let kraft_version = self
+            .kraft_versions
+            .range(..=offset)
+            .next_back()
+            .map_or(0, |(_, &version)| version);
+        (
+            kraft_version,
+            self.sets
+                .range(..=offset)
+                .next_back()
+                .map(|(_, voters)| voters),
+        )
     }
 
     /// Returns the current voter set and the offset of its record.
     pub fn latest_entry(&self) -> Option<(i64, &VoterSet)> {
-        self.sets.last_key_value().map(|(&offset, voters)| (offset, voters))
+        self.sets
+            .last_key_value()
+            .map(|(&offset, voters)| (offset, voters))
     }
 
     /// Returns the current voter set.
@@ -184,11 +218,15 @@ impl VoterHistory {
 
     /// Returns whether the voters come from the log, not only from the bootstrap snapshot.
     pub fn is_in_log(&self) -> bool {
-        self.sets.last_key_value().is_some_and(|(&offset, _)| offset >= 0)
+        self.sets
+            .last_key_value()
+            .is_some_and(|(&offset, _)| offset >= 0)
     }
 
     /// Returns the current kraft.version.
     pub fn kraft_version(&self) -> i16 {
-        self.kraft_versions.last_key_value().map_or(0, |(_, &version)| version)
+        self.kraft_versions
+            .last_key_value()
+            .map_or(0, |(_, &version)| version)
     }
 }

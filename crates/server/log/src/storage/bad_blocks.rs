@@ -35,8 +35,9 @@ pub(super) fn ranges_overlap(a: &Range<u64>, b: &Range<u64>) -> bool {
 /// Returns instructions for the offline repair of a bad block in a segment in `dir`.
 pub(super) fn repair_advice(dir: &Path, topic_partition: &TopicPartition) -> String {
     format!(
-        "If another replica has {topic_partition}, wait until it is the leader, then delete {} and start this broker, which copies \
-         the partition again. Only on the last replica, run ottla check --accept-loss {topic_partition} {}",
+        "If another replica has {topic_partition}, wait until it is the leader, then delete {} and \
+         start this broker, which copies the partition again. Only on the last replica, run ottla \
+         check --accept-loss {topic_partition} {}",
         dir.display(),
         dir.parent().unwrap_or(dir).display()
     )
@@ -53,11 +54,16 @@ impl BadBlocks {
     }
 
     pub(super) fn all(&self) -> Vec<Range<u64>> {
-        self.ranges().map(|ranges| ranges.clone()).unwrap_or_default()
+        self.ranges()
+            .map(|ranges| ranges.clone())
+            .unwrap_or_default()
     }
 
     pub(super) fn first_overlapping(&self, bytes: Range<u64>) -> Option<Range<u64>> {
-        self.ranges()?.iter().find(|range| ranges_overlap(range, &bytes)).cloned()
+        self.ranges()?
+            .iter()
+            .find(|range| ranges_overlap(range, &bytes))
+            .cloned()
     }
 
     /// Marks the block at `position` as bad and returns the merged range. Long ranges grow by 25%
@@ -66,7 +72,9 @@ impl BadBlocks {
         let mut ranges = self.0.get_or_init(Box::default).lock();
         let mut added = block_at(position);
         if let Some(before) = ranges.iter().find(|range| range.end == added.start) {
-            added.end = added.end.max(block_at(before.end + (before.end - before.start) / 4).start);
+            added.end = added
+                .end
+                .max(block_at(before.end + (before.end - before.start) / 4).start);
         }
         ranges.retain(|range| {
             let touches = range.start <= added.end && added.start <= range.end;
@@ -97,9 +105,18 @@ mod tests {
         for block in [5, 1, 3, 2] {
             bad.add(block * BLOCK_BYTES_U64 + 7);
         }
-        assert_eq!(bad.all(), [BLOCK_BYTES_U64..4 * BLOCK_BYTES_U64, 5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64]);
         assert_eq!(
-            (bad.first_overlapping(0..BLOCK_BYTES_U64), bad.first_overlapping(4 * BLOCK_BYTES_U64..u64::MAX)),
+            bad.all(),
+            [
+                BLOCK_BYTES_U64..4 * BLOCK_BYTES_U64,
+                5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64
+            ]
+        );
+        assert_eq!(
+            (
+                bad.first_overlapping(0..BLOCK_BYTES_U64),
+                bad.first_overlapping(4 * BLOCK_BYTES_U64..u64::MAX)
+            ),
             (None, Some(5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64))
         );
         let ends = std::iter::successors(Some(0), |end| Some(bad.add(*end).end));

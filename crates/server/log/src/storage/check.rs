@@ -31,7 +31,9 @@ use super::log::parse_topic_partition_name;
 use super::log_dirs::CLUSTER_METADATA_DIR;
 use super::meta_properties::{META_PROPERTIES, MetaProperties};
 use super::partition_metadata::{self, PARTITION_METADATA};
-use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
+use super::segment::{
+    INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path,
+};
 use super::truncated_records::TruncatedRecords;
 use super::unsynced_tail::UnsyncedTail;
 use super::{bad_blocks, checkpoint, fs};
@@ -53,7 +55,12 @@ pub struct Finding {
 impl Finding {
     /// Returns a finding for a checkpoint that names a partition without a directory.
     pub fn without_log(checkpoint: &Path, partition: &TopicPartition) -> Finding {
-        Finding { path: checkpoint.to_owned(), position: None, problem: format!("{partition} has no directory"), repair: Repair::None }
+        Finding {
+            path: checkpoint.to_owned(),
+            position: None,
+            problem: format!("{partition} has no directory"),
+            repair: Repair::None,
+        }
     }
 }
 
@@ -181,12 +188,31 @@ struct AbortMarker {
 impl<'a> Checker<'a> {
     pub fn new(report: &'a mut dyn FnMut(Finding), progress: &'a dyn Fn(u64)) -> Checker<'a> {
         let counts = Counts::default();
-        Checker { report, progress, counts, repairable: 0, logs: Vec::new(), without_log: Vec::new(), topic_ids: BTreeMap::new() }
+        Checker {
+            report,
+            progress,
+            counts,
+            repairable: 0,
+            logs: Vec::new(),
+            without_log: Vec::new(),
+            topic_ids: BTreeMap::new(),
+        }
     }
 
-    fn found(&mut self, path: &Path, position: impl Into<Option<u64>>, problem: impl Into<String>, repair: Repair) {
+    fn found(
+        &mut self,
+        path: &Path,
+        position: impl Into<Option<u64>>,
+        problem: impl Into<String>,
+        repair: Repair,
+    ) {
         self.repairable += usize::from(repair != Repair::None);
-        (self.report)(Finding { path: path.to_owned(), position: position.into(), problem: problem.into(), repair });
+        (self.report)(Finding {
+            path: path.to_owned(),
+            position: position.into(),
+            problem: problem.into(),
+            repair,
+        });
     }
 
     /// Checks a log directory (one of `log.dirs`). Fails if the directory cannot be read at all.
@@ -194,8 +220,18 @@ impl<'a> Checker<'a> {
         let paths = fs::list(dir)?;
         match MetaProperties::read(dir) {
             Ok(Some(_)) => {}
-            Ok(None) => self.found(&dir.join(META_PROPERTIES), None, "the directory is not formatted: the file is missing", Repair::None),
-            Err(error) => self.found(&dir.join(META_PROPERTIES), None, error.reason.to_string(), Repair::None),
+            Ok(None) => self.found(
+                &dir.join(META_PROPERTIES),
+                None,
+                "the directory is not formatted: the file is missing",
+                Repair::None,
+            ),
+            Err(error) => self.found(
+                &dir.join(META_PROPERTIES),
+                None,
+                error.reason.to_string(),
+                Repair::None,
+            ),
         }
         let starts = self.offsets(dir, checkpoint::LOG_START_OFFSET_CHECKPOINT);
         let recovery_points = self.offsets(dir, checkpoint::RECOVERY_POINT_CHECKPOINT);
@@ -206,7 +242,9 @@ impl<'a> Checker<'a> {
             if let Some(topic_partition) = TruncatedRecords::partition_of(path) {
                 self.report_truncated_records(path, &topic_partition);
             }
-            let Some(topic_partition) = parse_topic_partition_name(path) else { continue };
+            let Some(topic_partition) = parse_topic_partition_name(path) else {
+                continue;
+            };
             let start = starts.get(&topic_partition).copied().unwrap_or(0);
             let mut attempts = 0;
             // A running broker may remove files while they are read. The log is then checked again,
@@ -230,28 +268,47 @@ impl<'a> Checker<'a> {
         }
         self.check_duplicates(before);
         let checked: Vec<CheckedLog> = self.logs[before..].to_vec();
-        let is_unknown =
-            |tp: &&TopicPartition| !checked.iter().any(|log| log.topic_partition == **tp) && !fs::is_dir(&dir.join(tp.to_string()));
+        let is_unknown = |tp: &&TopicPartition| {
+            !checked.iter().any(|log| log.topic_partition == **tp)
+                && !fs::is_dir(&dir.join(tp.to_string()))
+        };
         for topic_partition in starts.keys().filter(is_unknown) {
-            self.without_log.push((dir.join(checkpoint::LOG_START_OFFSET_CHECKPOINT), topic_partition.clone()));
+            self.without_log.push((
+                dir.join(checkpoint::LOG_START_OFFSET_CHECKPOINT),
+                topic_partition.clone(),
+            ));
         }
         let committed = [
-            (checkpoint::RECOVERY_POINT_CHECKPOINT, &recovery_points, "flushed"),
-            (checkpoint::HIGH_WATERMARK_CHECKPOINT, &high_watermarks, "committed"),
+            (
+                checkpoint::RECOVERY_POINT_CHECKPOINT,
+                &recovery_points,
+                "flushed",
+            ),
+            (
+                checkpoint::HIGH_WATERMARK_CHECKPOINT,
+                &high_watermarks,
+                "committed",
+            ),
         ];
         for (name, offsets, what) in committed {
             for (topic_partition, &offset) in offsets {
-                match checked.iter().find(|log| log.topic_partition == *topic_partition) {
+                match checked
+                    .iter()
+                    .find(|log| log.topic_partition == *topic_partition)
+                {
                     Some(log) if offset > log.end_offset && !log.is_unreadable => {
                         let problem = format!(
-                            "records of {topic_partition} up to offset {offset} were {what}, but the log ends at {}",
+                            "records of {topic_partition} up to offset {offset} were {what}, but \
+                             the log ends at {}",
                             log.end_offset
                         );
                         self.found(&dir.join(name), None, problem, Repair::None);
                     }
                     Some(_) => {}
                     None if fs::is_dir(&dir.join(topic_partition.to_string())) => {}
-                    None => self.without_log.push((dir.join(name), topic_partition.clone())),
+                    None => self
+                        .without_log
+                        .push((dir.join(name), topic_partition.clone())),
                 }
             }
         }
@@ -261,10 +318,16 @@ impl<'a> Checker<'a> {
     fn report_truncated_records(&mut self, stray: &Path, topic_partition: &TopicPartition) {
         let problem = TruncatedRecords::read(stray).map_or_else(
             |error| error.to_string(),
-            |TruncatedRecords { first_offset, high_watermark, .. }| {
+            |TruncatedRecords {
+                 first_offset,
+                 high_watermark,
+                 ..
+             }| {
                 format!(
-                    "the committed offsets {first_offset} to {} of {topic_partition} were cut, because a new leader lacked them. To have them \
-                     back, make this broker the only replica, stop it, and run this check with --restore {}. To accept the loss, delete the directory",
+                    "the committed offsets {first_offset} to {} of {topic_partition} were cut, \
+                     because a new leader lacked them. To have them back, make this broker the \
+                     only replica, stop it, and run this check with --restore {}. To accept the \
+                     loss, delete the directory",
                     high_watermark - 1,
                     stray.display()
                 )
@@ -276,8 +339,15 @@ impl<'a> Checker<'a> {
     fn check_duplicates(&mut self, from: usize) {
         for n in from..self.logs.len() {
             let (log, others) = (self.logs[n].clone(), &self.logs[..from]);
-            if let Some(other) = others.iter().find(|other| other.topic_partition == log.topic_partition).map(|other| other.dir.clone()) {
-                let problem = format!("the partition is in {} too: Apache Kafka does not start with both", other.display());
+            if let Some(other) = others
+                .iter()
+                .find(|other| other.topic_partition == log.topic_partition)
+                .map(|other| other.dir.clone())
+            {
+                let problem = format!(
+                    "the partition is in {} too: Apache Kafka does not start with both",
+                    other.display()
+                );
                 self.found(&log.dir, None, problem, Repair::None);
             }
         }
@@ -286,16 +356,28 @@ impl<'a> Checker<'a> {
     fn offsets(&mut self, dir: &Path, name: &str) -> BTreeMap<TopicPartition, i64> {
         let path = dir.join(name);
         checkpoint::read_offsets(&path).unwrap_or_else(|error| {
-            self.found(&path, None, error.reason.to_string(), Repair::Lossless("it is replaced by a new one"));
+            self.found(
+                &path,
+                None,
+                error.reason.to_string(),
+                Repair::Lossless("it is replaced by a new one"),
+            );
             BTreeMap::new()
         })
     }
 
     /// Checks the directory of one log.
-    pub fn check_log(&mut self, dir: &Path, topic_partition: TopicPartition, checkpointed_start: i64) -> Result<(), StorageError> {
+    pub fn check_log(
+        &mut self,
+        dir: &Path,
+        topic_partition: TopicPartition,
+        checkpointed_start: i64,
+    ) -> Result<(), StorageError> {
         self.repairable = 0;
         self.counts.logs += 1;
-        let is_metadata = dir.file_name().is_some_and(|name| name == CLUSTER_METADATA_DIR);
+        let is_metadata = dir
+            .file_name()
+            .is_some_and(|name| name == CLUSTER_METADATA_DIR);
         self.check_topic_id(dir, &topic_partition, is_metadata);
         let (mut bases, mut producer_snapshots, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
         // The metadata log starts at its oldest snapshot, so collect the snapshot offsets.
@@ -303,8 +385,14 @@ impl<'a> Checker<'a> {
         let files = fs::list(dir)?;
         let unsynced_tail = UnsyncedTail::from_files(&files);
         for path in files {
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
-            let Some((base, suffix)) = name.split_at_checked(20).and_then(|(digits, suffix)| Some((digits.parse::<i64>().ok()?, suffix)))
+            let name = path
+                .file_name()
+                .and_then(|name| name.to_str())
+                .unwrap_or_default()
+                .to_owned();
+            let Some((base, suffix)) = name
+                .split_at_checked(20)
+                .and_then(|(digits, suffix)| Some((digits.parse::<i64>().ok()?, suffix)))
             else {
                 continue;
             };
@@ -312,33 +400,62 @@ impl<'a> Checker<'a> {
                 LOG_SUFFIX => bases.push(base),
                 INDEX_SUFFIX | TIME_INDEX_SUFFIX | TXN_INDEX_SUFFIX => indexes.push((base, path)),
                 ".snapshot" => producer_snapshots.push((base, path)),
-                _ if is_metadata && suffix.ends_with(".checkpoint") => metadata_snapshots.push(base),
+                _ if is_metadata && suffix.ends_with(".checkpoint") => {
+                    metadata_snapshots.push(base)
+                }
                 // Do not report ".deleted" files: a broker removes them after a minute or at
                 // startup.
                 _ if suffix.ends_with(".cleaned") => {
-                    self.found(&path, None, "left over from a compaction", Repair::Lossless("it is removed"));
+                    self.found(
+                        &path,
+                        None,
+                        "left over from a compaction",
+                        Repair::Lossless("it is removed"),
+                    );
                 }
                 _ if suffix.ends_with(".swap") => {
-                    self.found(&path, None, "a compaction was interrupted", Repair::Lossless("the compaction is finished, or undone"));
+                    self.found(
+                        &path,
+                        None,
+                        "a compaction was interrupted",
+                        Repair::Lossless("the compaction is finished, or undone"),
+                    );
                 }
                 _ => {}
             }
         }
         bases.sort_unstable();
-        for (_, path) in indexes.iter().filter(|(base, _)| bases.binary_search(base).is_err()) {
-            self.found(path, None, "an index without its log", Repair::Lossless("it is removed"));
+        for (_, path) in indexes
+            .iter()
+            .filter(|(base, _)| bases.binary_search(base).is_err())
+        {
+            self.found(
+                path,
+                None,
+                "an index without its log",
+                Repair::Lossless("it is removed"),
+            );
         }
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
-        let mut walk =
-            LogScan { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..LogScan::default() };
+        let mut walk = LogScan {
+            first_base,
+            log_start_offset: checkpointed_start,
+            next_offset: first_base,
+            unsynced_tail,
+            ..LogScan::default()
+        };
         let (mut is_damaged, mut is_unreadable) = (false, false);
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;
             is_damaged = match self.check_segment(dir, base, &bases[n + 1..], &mut walk) {
                 Err(error) if error.is_unreadable() => {
-                    let mut problem = format!("{}; the log is not checked from offset {} on", error.reason, walk.next_offset);
+                    let mut problem = format!(
+                        "{}; the log is not checked from offset {} on",
+                        error.reason, walk.next_offset
+                    );
                     if !is_metadata {
-                        problem += &format!(". {}", bad_blocks::repair_advice(dir, &topic_partition));
+                        problem +=
+                            &format!(". {}", bad_blocks::repair_advice(dir, &topic_partition));
                     }
                     self.found(&error.path, error.bad_block(), problem, Repair::None);
                     is_unreadable = true;
@@ -355,26 +472,57 @@ impl<'a> Checker<'a> {
         }
         let start = checkpointed_start.max(bases.first().copied().unwrap_or(0));
         if checkpointed_start > walk.next_offset && !is_unreadable {
-            let problem = format!("the log ends at {}, before the start offset of its checkpoint, {checkpointed_start}", walk.next_offset);
+            let problem = format!(
+                "the log ends at {}, before the start offset of its checkpoint, \
+                 {checkpointed_start}",
+                walk.next_offset
+            );
             let first_offset = bases.first().copied().unwrap_or(0);
             let bytes = self.size_of_segments(dir, &bases)?;
-            self.found(dir, None, problem, Repair::Cut { first_offset, last_offset: Some(walk.next_offset - 1), bytes });
+            self.found(
+                dir,
+                None,
+                problem,
+                Repair::Cut {
+                    first_offset,
+                    last_offset: Some(walk.next_offset - 1),
+                    bytes,
+                },
+            );
         }
-        let bad_epochs = !is_unreadable && self.check_epochs(dir, &walk, metadata_snapshots.iter().copied().min().unwrap_or(start));
+        let bad_epochs = !is_unreadable
+            && self.check_epochs(
+                dir,
+                &walk,
+                metadata_snapshots.iter().copied().min().unwrap_or(start),
+            );
         for (offset, path) in producer_snapshots {
             let problem = match fs::read(&path) {
                 Err(error) if error.is_unreadable() => Some(error.reason.to_string()),
-                content => snapshot_producers(&content?).err().map(|problem| problem.to_string()),
+                content => snapshot_producers(&content?)
+                    .err()
+                    .map(|problem| problem.to_string()),
             };
             if let Some(problem) = problem {
-                self.found(&path, None, problem, Repair::Lossless("it is rebuilt from the log"));
+                self.found(
+                    &path,
+                    None,
+                    problem,
+                    Repair::Lossless("it is rebuilt from the log"),
+                );
             } else if offset > walk.next_offset && !is_unreadable {
-                let problem = format!("it is of offset {offset}, but the log ends at {}", walk.next_offset);
+                let problem = format!(
+                    "it is of offset {offset}, but the log ends at {}",
+                    walk.next_offset
+                );
                 self.found(&path, None, problem, Repair::Lossless("it is removed"));
             }
         }
         // Recovery would fail at the bad block.
-        let (end_offset, repairable) = (walk.next_offset, if is_unreadable { 0 } else { self.repairable });
+        let (end_offset, repairable) = (
+            walk.next_offset,
+            if is_unreadable { 0 } else { self.repairable },
+        );
         self.logs.push(CheckedLog {
             dir: dir.to_owned(),
             topic_partition,
@@ -386,7 +534,11 @@ impl<'a> Checker<'a> {
             was_compacted: walk.is_compacted,
             compacted_to: bases.last().copied().unwrap_or(0),
             bad_epochs,
-            remote_epochs: if bad_epochs { walk.remote_epochs(dir) } else { Vec::new() },
+            remote_epochs: if bad_epochs {
+                walk.remote_epochs(dir)
+            } else {
+                Vec::new()
+            },
             checkpointed_start,
             is_damaged,
             is_unreadable,
@@ -399,31 +551,63 @@ impl<'a> Checker<'a> {
         match partition_metadata::read(dir) {
             Ok(Some(id)) => match self.topic_ids.get(&topic_partition.topic).cloned() {
                 Some((other, of)) if other != id => {
-                    let problem = format!("the topic's id is {id} here and {other} in {}", of.display());
+                    let problem = format!(
+                        "the topic's id is {id} here and {other} in {}",
+                        of.display()
+                    );
                     self.found(&path, None, problem, Repair::None);
                 }
                 Some(_) => {}
-                None => drop(self.topic_ids.insert(topic_partition.topic.clone(), (id, path))),
+                None => drop(
+                    self.topic_ids
+                        .insert(topic_partition.topic.clone(), (id, path)),
+                ),
             },
             Ok(None) if is_metadata => {}
-            Ok(None) => self.found(&path, None, "the file with the topic's id is missing", Repair::None),
+            Ok(None) => self.found(
+                &path,
+                None,
+                "the file with the topic's id is missing",
+                Repair::None,
+            ),
             Err(error) => self.found(&path, None, error.reason.to_string(), Repair::None),
         }
     }
 
     fn size_of_segments(&self, dir: &Path, bases: &[i64]) -> Result<u64, StorageError> {
-        bases.iter().map(|base| Ok(fs::size(&segment_path(dir, *base, LOG_SUFFIX, ""))?.unwrap_or(0))).sum()
+        bases
+            .iter()
+            .map(|base| Ok(fs::size(&segment_path(dir, *base, LOG_SUFFIX, ""))?.unwrap_or(0)))
+            .sum()
     }
 
     /// Reads a segment. Returns false if recovery would truncate the log in it.
-    fn check_segment(&mut self, dir: &Path, base: i64, later: &[i64], walk: &mut LogScan) -> Result<bool, StorageError> {
+    fn check_segment(
+        &mut self,
+        dir: &Path,
+        base: i64,
+        later: &[i64],
+        walk: &mut LogScan,
+    ) -> Result<bool, StorageError> {
         let path = segment_path(dir, base, LOG_SUFFIX, "");
         let log = LogFile::open(&path)?;
         if base < walk.next_offset || (base > walk.next_offset && walk.unsynced_tail.covers(base)) {
-            let problem = format!("it begins at offset {base}, but the segment before it ends at {}", walk.next_offset);
+            let problem = format!(
+                "it begins at offset {base}, but the segment before it ends at {}",
+                walk.next_offset
+            );
             let last_offset = last_readable_offset(dir, &mut log.batches(0, u64::MAX), later)?;
             let bytes = log.size_bytes() + self.size_of_segments(dir, later)?;
-            self.found(&path, 0, problem, Repair::Cut { first_offset: walk.next_offset, last_offset, bytes });
+            self.found(
+                &path,
+                0,
+                problem,
+                Repair::Cut {
+                    first_offset: walk.next_offset,
+                    last_offset,
+                    bytes,
+                },
+            );
             return Ok(false);
         }
         walk.record_gap_before(base, &path, 0);
@@ -440,12 +624,25 @@ impl<'a> Checker<'a> {
             }
             let batch = match batches.next_batch() {
                 Ok(Some(batch)) => batch,
-                Ok(None) => break Some((position, format!("{} bytes at the end are not a whole batch", log.size_bytes() - position))),
+                Ok(None) => {
+                    break Some((
+                        position,
+                        format!(
+                            "{} bytes at the end are not a whole batch",
+                            log.size_bytes() - position
+                        ),
+                    ));
+                }
                 Err(InspectError::Storage(error)) => return Err(error),
-                Err(InspectError::Batch { source: BatchError::OldMagic { magic, .. }, .. }) => {
+                Err(InspectError::Batch {
+                    source: BatchError::OldMagic { magic, .. },
+                    ..
+                }) => {
                     // Intact data in an unsupported format must not be truncated.
-                    let problem =
-                        format!("messages of format {magic}, from before Kafka 0.11: this build reads neither them nor what follows");
+                    let problem = format!(
+                        "messages of format {magic}, from before Kafka 0.11: this build reads \
+                         neither them nor what follows"
+                    );
                     self.found(&path, position, problem, Repair::None);
                     walk.is_foreign = true;
                     return Ok(false);
@@ -471,7 +668,9 @@ impl<'a> Checker<'a> {
             if i64::from(header.record_count) != header.count_from_offsets() {
                 walk.is_compacted = true;
             }
-            let content = batches.bytes(&batch).map_err(|error| StorageError::new(&path, std::io::Error::other(error.to_string())))?;
+            let content = batches.bytes(&batch).map_err(|error| {
+                StorageError::new(&path, std::io::Error::other(error.to_string()))
+            })?;
             if let Ok(view) = BatchView::parse(&content) {
                 if let Some(problem) = self.check_records(&view) {
                     self.found(&path, position, problem, Repair::None);
@@ -482,12 +681,24 @@ impl<'a> Checker<'a> {
         if let Some((position, problem)) = wrong {
             let last_offset = last_readable_offset(dir, &mut batches, later)?;
             let bytes = log.size_bytes() - position + self.size_of_segments(dir, later)?;
-            self.found(&path, position, problem, Repair::Cut { first_offset: segment_next, last_offset, bytes });
+            self.found(
+                &path,
+                position,
+                problem,
+                Repair::Cut {
+                    first_offset: segment_next,
+                    last_offset,
+                    bytes,
+                },
+            );
             return Ok(false);
         }
         let is_wrong = "it is rebuilt from the log";
         let size = log.size_bytes();
-        for (suffix, problem) in [(INDEX_SUFFIX, offset_index.problem(size)), (TIME_INDEX_SUFFIX, time_index.problem())] {
+        for (suffix, problem) in [
+            (INDEX_SUFFIX, offset_index.problem(size)),
+            (TIME_INDEX_SUFFIX, time_index.problem()),
+        ] {
             let path = segment_path(dir, base, suffix, "");
             // Ignore missing indexes of an empty segment, as left by a crash or a full disk.
             if let Some((position, problem)) = problem.filter(|_| size > 0 || fs::exists(&path)) {
@@ -501,7 +712,12 @@ impl<'a> Checker<'a> {
         };
         if let Some((position, problem)) = problem {
             // Startup does not read the markers, so it detects only some of these problems.
-            self.found(&txn_index, position, problem, Repair::Lossless("--repair rebuilds it from the log"));
+            self.found(
+                &txn_index,
+                position,
+                problem,
+                Repair::Lossless("--repair rebuilds it from the log"),
+            );
         }
         Ok(true)
     }
@@ -513,11 +729,20 @@ impl<'a> Checker<'a> {
         for record in view.summaries(DecompressionLimits::default()) {
             let record = match record {
                 Ok(record) => record,
-                Err(error) => return Some(format!("the batch at offset {} cannot be read: {error}", header.base_offset)),
+                Err(error) => {
+                    return Some(format!(
+                        "the batch at offset {} cannot be read: {error}",
+                        header.base_offset
+                    ));
+                }
             };
             self.counts.records += 1;
             if record.offset <= last || record.offset > header.last_offset() {
-                return Some(format!("record {} does not follow {last} in a batch that ends at {}", record.offset, header.last_offset()));
+                return Some(format!(
+                    "record {} does not follow {last} in a batch that ends at {}",
+                    record.offset,
+                    header.last_offset()
+                ));
             }
             last = record.offset;
         }
@@ -535,20 +760,46 @@ impl<'a> Checker<'a> {
                 return true;
             }
         };
-        let falls = entries.windows(2).find(|pair| pair[1].0 <= pair[0].0 || pair[1].1 < pair[0].1);
+        let falls = entries
+            .windows(2)
+            .find(|pair| pair[1].0 <= pair[0].0 || pair[1].1 < pair[0].1);
         let problem = if let Some([before, after]) = falls {
-            Some(format!("epoch {} from offset {} follows epoch {} from offset {}", after.0, after.1, before.0, before.1))
-        } else if let Some((epoch, start)) = entries.iter().find(|(_, start)| *start > walk.next_offset) {
-            Some(format!("epoch {epoch} begins at offset {start}, but the log ends at {}", walk.next_offset))
+            Some(format!(
+                "epoch {} from offset {} follows epoch {} from offset {}",
+                after.0, after.1, before.0, before.1
+            ))
+        } else if let Some((epoch, start)) =
+            entries.iter().find(|(_, start)| *start > walk.next_offset)
+        {
+            Some(format!(
+                "epoch {epoch} begins at offset {start}, but the log ends at {}",
+                walk.next_offset
+            ))
         } else {
             // Records below the log start offset may still be on disk, but have no epoch entries.
-            let known = |offset| entries.iter().rev().find(|(_, from)| *from <= offset).map(|(epoch, _)| *epoch);
-            let live = walk.epochs.iter().filter(|run| run.last_offset >= log_start_offset && run.epoch != -1);
-            let ends = live.flat_map(|run| [(run.start_offset.max(log_start_offset), run.epoch), (run.last_offset, run.epoch)]);
-            ends.into_iter().find(|(offset, epoch)| known(*offset) != Some(*epoch)).map(|(offset, epoch)| match known(offset) {
-                Some(known) => format!("offset {offset} is of epoch {epoch}, not {known}"),
-                None => format!("offset {offset} is of epoch {epoch}, which is missing"),
-            })
+            let known = |offset| {
+                entries
+                    .iter()
+                    .rev()
+                    .find(|(_, from)| *from <= offset)
+                    .map(|(epoch, _)| *epoch)
+            };
+            let live = walk
+                .epochs
+                .iter()
+                .filter(|run| run.last_offset >= log_start_offset && run.epoch != -1);
+            let ends = live.flat_map(|run| {
+                [
+                    (run.start_offset.max(log_start_offset), run.epoch),
+                    (run.last_offset, run.epoch),
+                ]
+            });
+            ends.into_iter()
+                .find(|(offset, epoch)| known(*offset) != Some(*epoch))
+                .map(|(offset, epoch)| match known(offset) {
+                    Some(known) => format!("offset {offset} is of epoch {epoch}, not {known}"),
+                    None => format!("offset {offset} is of epoch {epoch}, which is missing"),
+                })
         };
         match problem {
             Some(problem) => self.found(&path, None, problem, repair),
@@ -559,13 +810,20 @@ impl<'a> Checker<'a> {
 }
 
 impl LogScan {
-    /// Returns the entries of the epoch file that begin before the first segment, if they are in order.
+    /// Returns the entries of the epoch file that begin before the first segment, if they are in
+    /// order.
     fn remote_epochs(&self, dir: &Path) -> Vec<(i32, i64)> {
         // Ignore read errors, which the check has already reported.
-        let mut epochs = checkpoint::read_epochs(&dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
+        let mut epochs = checkpoint::read_epochs(&dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT))
+            .unwrap_or_default();
         epochs.retain(|&(_, start)| start < self.first_base);
-        let rises = epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
-        let fits = epochs.last().zip(self.epochs.first()).is_none_or(|(last, run)| last.0 <= run.epoch);
+        let rises = epochs
+            .windows(2)
+            .all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
+        let fits = epochs
+            .last()
+            .zip(self.epochs.first())
+            .is_none_or(|(last, run)| last.0 <= run.epoch);
         if rises && fits { epochs } else { Vec::new() }
     }
 
@@ -573,7 +831,12 @@ impl LogScan {
     fn record_gap_before(&mut self, offset: i64, path: &Path, position: u64) {
         if offset > self.next_offset {
             let (first_offset, last_offset) = (self.next_offset, offset - 1);
-            self.gap.get_or_insert_with(|| Gap { path: path.to_owned(), position, first_offset, last_offset });
+            self.gap.get_or_insert_with(|| Gap {
+                path: path.to_owned(),
+                position,
+                first_offset,
+                last_offset,
+            });
             self.gaps += 1;
             self.next_offset = offset;
         }
@@ -588,9 +851,20 @@ impl LogScan {
                 None
             }
             before => {
-                let falls = before.filter(|before| epoch < before.epoch).map(|before| before.epoch);
-                self.epochs.push(EpochRun { epoch, start_offset: header.base_offset, last_offset });
-                falls.map(|before| format!("the batch before offset {} is of leader epoch {before}, and it of {epoch}", header.base_offset))
+                let falls = before
+                    .filter(|before| epoch < before.epoch)
+                    .map(|before| before.epoch);
+                self.epochs.push(EpochRun {
+                    epoch,
+                    start_offset: header.base_offset,
+                    last_offset,
+                });
+                falls.map(|before| {
+                    format!(
+                        "the batch before offset {} is of leader epoch {before}, and it of {epoch}",
+                        header.base_offset
+                    )
+                })
             }
         }
     }
@@ -601,34 +875,64 @@ impl LogScan {
             return;
         }
         if !header.is_control() {
-            self.open.entry(header.producer_id).or_insert(header.base_offset);
+            self.open
+                .entry(header.producer_id)
+                .or_insert(header.base_offset);
             return;
         }
         let first_offset = self.open.remove(&header.producer_id);
         if end_txn_marker(view).is_some_and(|marker| !marker.commit) {
-            let last_stable_offset = self.open.values().copied().min().unwrap_or(header.next_offset());
-            markers.insert(header.last_offset(), AbortMarker { producer_id: header.producer_id, first_offset, last_stable_offset });
+            let last_stable_offset = self
+                .open
+                .values()
+                .copied()
+                .min()
+                .unwrap_or(header.next_offset());
+            markers.insert(
+                header.last_offset(),
+                AbortMarker {
+                    producer_id: header.producer_id,
+                    first_offset,
+                    last_stable_offset,
+                },
+            );
         }
     }
 }
 
 /// Returns why recovery would reject this batch, or None if it would not.
-fn find_batch_problem(batches: &mut LogBatches<'_>, batch: &LogBatch, base: i64, next_offset: i64) -> Result<Option<String>, StorageError> {
+fn find_batch_problem(
+    batches: &mut LogBatches<'_>,
+    batch: &LogBatch,
+    base: i64,
+    next_offset: i64,
+) -> Result<Option<String>, StorageError> {
     let (first, last) = (batch.header.base_offset, batch.header.last_offset());
     if batch.magic != 2 {
-        return Ok(Some(format!("the batch of offsets {first} to {last} has the unknown magic {}", batch.magic)));
+        return Ok(Some(format!(
+            "the batch of offsets {first} to {last} has the unknown magic {}",
+            batch.magic
+        )));
     }
     if !batches.is_valid(batch)? {
-        return Ok(Some(format!("the checksum of the batch of offsets {first} to {last} is wrong")));
+        return Ok(Some(format!(
+            "the checksum of the batch of offsets {first} to {last} is wrong"
+        )));
     }
     if first < next_offset || last < first || i32::try_from(last.wrapping_sub(base)).is_err() {
-        return Ok(Some(format!("offsets {first} to {last} do not follow {next_offset}")));
+        return Ok(Some(format!(
+            "offsets {first} to {last} do not follow {next_offset}"
+        )));
     }
     Ok(None)
 }
 
 /// Returns the last offset in any readable batch header from here to the end of the log.
-fn last_readable_offset(dir: &Path, batches: &mut LogBatches<'_>, later: &[i64]) -> Result<Option<i64>, StorageError> {
+fn last_readable_offset(
+    dir: &Path,
+    batches: &mut LogBatches<'_>,
+    later: &[i64],
+) -> Result<Option<i64>, StorageError> {
     fn last(batches: &mut LogBatches<'_>) -> Option<i64> {
         let mut last = None;
         while let Ok(Some(batch)) = batches.next_batch() {

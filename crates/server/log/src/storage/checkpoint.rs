@@ -28,7 +28,10 @@ pub fn read_offsets(path: &Path) -> Result<BTreeMap<TopicPartition, i64>, Storag
         let mut fields = line.split_ascii_whitespace();
         let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
         match fields.next() {
-            None => Some((TopicPartition::new(topic, partition.parse().ok()?), offset.parse().ok()?)),
+            None => Some((
+                TopicPartition::new(topic, partition.parse().ok()?),
+                offset.parse().ok()?,
+            )),
             Some(_) => None,
         }
     })
@@ -72,7 +75,12 @@ fn parse_epoch(line: &str) -> Option<(i32, i64)> {
 
 /// Returns the content of a leader epoch checkpoint.
 pub fn epochs_text(epochs: &[(i32, i64)]) -> String {
-    format_checkpoint(epochs.iter().map(|(epoch, offset)| format!("{epoch} {offset}")).collect())
+    format_checkpoint(
+        epochs
+            .iter()
+            .map(|(epoch, offset)| format!("{epoch} {offset}"))
+            .collect(),
+    )
 }
 
 fn format_checkpoint(lines: Vec<String>) -> String {
@@ -84,29 +92,52 @@ fn format_checkpoint(lines: Vec<String>) -> String {
 }
 
 fn read_lines<T>(path: &Path, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, StorageError> {
-    let malformed = |what: String| StorageError::new(path, std::io::Error::new(std::io::ErrorKind::InvalidData, what));
+    let malformed = |what: String| {
+        StorageError::new(
+            path,
+            std::io::Error::new(std::io::ErrorKind::InvalidData, what),
+        )
+    };
     let read = fs::with_retry(|| fs::read_if_exists(path));
-    let read = read.map_err(|error| if error.is_unreadable() { malformed(error.reason.to_string()) } else { error });
-    let Some(content) = read? else { return Ok(Vec::new()) };
+    let read = read.map_err(|error| {
+        if error.is_unreadable() {
+            malformed(error.reason.to_string())
+        } else {
+            error
+        }
+    });
+    let Some(content) = read? else {
+        return Ok(Vec::new());
+    };
     parse_lines(&content, parse).map_err(malformed)
 }
 
 fn parse_lines<T>(content: &[u8], parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, String> {
     let text = str::from_utf8(content).map_err(|_| "not text".to_owned())?;
     let mut lines = text.lines();
-    let Some(version) = lines.next() else { return Ok(Vec::new()) };
+    let Some(version) = lines.next() else {
+        return Ok(Vec::new());
+    };
     if version.trim() != "0" {
         return Err(format!("unknown checkpoint version '{version}'"));
     }
     // Kafka reads a file that ends after the version as an empty one.
-    let Some(count) = lines.next() else { return Ok(Vec::new()) };
-    let count: usize = count.trim().parse().map_err(|_| format!("malformed entry count '{count}'"))?;
+    let Some(count) = lines.next() else {
+        return Ok(Vec::new());
+    };
+    let count: usize = count
+        .trim()
+        .parse()
+        .map_err(|_| format!("malformed entry count '{count}'"))?;
     let mut entries = Vec::new();
     for line in lines {
         entries.push(parse(line).ok_or_else(|| format!("malformed line '{line}'"))?);
     }
     if entries.len() != count {
-        return Err(format!("expected {count} entries in the checkpoint but found {}", entries.len()));
+        return Err(format!(
+            "expected {count} entries in the checkpoint but found {}",
+            entries.len()
+        ));
     }
     Ok(entries)
 }
@@ -119,8 +150,15 @@ mod tests {
     fn offsets_round_trip_in_kafkas_text() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join(RECOVERY_POINT_CHECKPOINT);
-        let offsets = BTreeMap::from([(TopicPartition::new("a", 0), 5), (TopicPartition::new("b-1", 12), 7)]);
-        fs::write(&path, offsets_text(offsets.iter().map(|(tp, offset)| (tp, *offset))).as_bytes()).expect("written");
+        let offsets = BTreeMap::from([
+            (TopicPartition::new("a", 0), 5),
+            (TopicPartition::new("b-1", 12), 7),
+        ]);
+        fs::write(
+            &path,
+            offsets_text(offsets.iter().map(|(tp, offset)| (tp, *offset))).as_bytes(),
+        )
+        .expect("written");
         assert_eq!(fs::read(&path).expect("read"), b"0\n2\na 0 5\nb-1 12 7\n");
         assert_eq!(read_offsets(&path).expect("parsed"), offsets);
     }
@@ -141,7 +179,13 @@ mod tests {
     fn malformed_checkpoints_are_refused() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join(LEADER_EPOCH_CHECKPOINT);
-        for text in ["1\n0\n", "0\nx\n", "0\n2\n1 1\n", "0\n1\n1\n", "0\n1\n1 x\n"] {
+        for text in [
+            "1\n0\n",
+            "0\nx\n",
+            "0\n2\n1 1\n",
+            "0\n1\n1\n",
+            "0\n1\n1 x\n",
+        ] {
             fs::write_atomically(&path, text.as_bytes()).expect("written");
             assert!(read_epochs(&path).is_err(), "{text:?}");
         }

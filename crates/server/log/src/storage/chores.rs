@@ -79,8 +79,8 @@ impl Chores {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Returns the partitions that have rolled since the last call. If there are none, the next roll
-    /// wakes `waker`.
+    /// Returns the partitions that have rolled since the last call. If there are none, the next
+    /// roll wakes `waker`.
     pub(super) fn poll_rolled(&self, waker: &Waker) -> Poll<BTreeSet<TopicPartition>> {
         let (partitions, waiting) = &mut *self.rolled.lock();
         if partitions.is_empty() {
@@ -130,7 +130,10 @@ mod tests {
         chores.schedule_file_deletion(30);
         assert!(!chores.take_due_deletion(9));
         assert!(chores.take_due_deletion(10));
-        assert!(!chores.take_due_deletion(1000), "who took it notes the others");
+        assert!(
+            !chores.take_due_deletion(1000),
+            "who took it notes the others"
+        );
     }
 
     #[test]
@@ -138,6 +141,12 @@ mod tests {
         let chores = Chores::default();
         chores.note_high_watermark();
         chores.note_high_watermark();
-        assert_eq!((chores.take_high_watermark_flag(), chores.take_high_watermark_flag()), (true, false));
+        assert_eq!(
+            (
+                chores.take_high_watermark_flag(),
+                chores.take_high_watermark_flag()
+            ),
+            (true, false)
+        );
     }
 }

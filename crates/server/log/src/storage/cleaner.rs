@@ -92,10 +92,16 @@ impl Default for CleanerConfig {
 pub(super) enum CleanError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("compaction aborted: the log was truncated, moved or deleted, or the broker is stopping")]
+    #[error(
+        "compaction aborted: the log was truncated, moved or deleted, or the broker is stopping"
+    )]
     Aborted,
     #[error("{path} cannot be read at byte {position}: {error}", path = .path.display())]
-    Unreadable { path: PathBuf, position: u64, error: BatchError },
+    Unreadable {
+        path: PathBuf,
+        position: u64,
+        error: BatchError,
+    },
     #[error("the compacted segment {path} would be larger than 2147483647 bytes", path = .path.display())]
     TooLarge { path: PathBuf },
 }
@@ -122,7 +128,11 @@ pub(super) struct Cleaner<'a> {
 
 impl Cleaner<'_> {
     /// Cleans a log in one round. The caller holds [`state::Running`].
-    pub(super) fn clean(&self, log: &Log, cleanable: &Cleanable) -> Result<CompactionResult, CleanError> {
+    pub(super) fn clean(
+        &self,
+        log: &Log,
+        cleanable: &Cleanable,
+    ) -> Result<CompactionResult, CleanError> {
         match self.run(log, cleanable) {
             // Read errors are expected if the segment was truncated or deleted concurrently.
             Err(_) if self.is_aborted(log) => Err(CleanError::Aborted),
@@ -139,10 +149,25 @@ impl Cleaner<'_> {
         }
         // The active segment is never included.
         let whole = |segment: &&Arc<Segment>| segment.base_offset() < cleanable.end_offset;
-        let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)].iter().filter(whole).cloned().collect();
-        inactive.iter().try_for_each(|segment| self.verify(log, segment))?;
-        let mut round = CompactionResult { end_offset: cleanable.first_dirty_offset, ..CompactionResult::default() };
-        let map = self.read_keys(log, &inactive, cleanable, AbortedTxnTracker::new(aborted.clone()), &mut round)?;
+        let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)]
+            .iter()
+            .filter(whole)
+            .cloned()
+            .collect();
+        inactive
+            .iter()
+            .try_for_each(|segment| self.verify(log, segment))?;
+        let mut round = CompactionResult {
+            end_offset: cleanable.first_dirty_offset,
+            ..CompactionResult::default()
+        };
+        let map = self.read_keys(
+            log,
+            &inactive,
+            cleanable,
+            AbortedTxnTracker::new(aborted.clone()),
+            &mut round,
+        )?;
         if map.latest_offset() < cleanable.first_dirty_offset {
             return Ok(round);
         }
@@ -158,9 +183,15 @@ impl Cleaner<'_> {
             round_end_offset: cleanable.end_offset,
             counts: Counts::default(),
         };
-        let rewritten: Vec<Arc<Segment>> =
-            inactive.iter().filter(|segment| segment.base_offset() <= map.latest_offset()).cloned().collect();
-        let (max_bytes, max_index_bytes) = (config.segment_bytes.max(0) as u64, config.segment_index_bytes.max(0) as u64);
+        let rewritten: Vec<Arc<Segment>> = inactive
+            .iter()
+            .filter(|segment| segment.base_offset() <= map.latest_offset())
+            .cloned()
+            .collect();
+        let (max_bytes, max_index_bytes) = (
+            config.segment_bytes.max(0) as u64,
+            config.segment_index_bytes.max(0) as u64,
+        );
         for group in group_segments(&rewritten, max_bytes, max_index_bytes, cleanable.end_offset) {
             self.clean_group(log, &group, &mut survivors, truncations)?;
         }
@@ -176,11 +207,19 @@ impl Cleaner<'_> {
 
     /// Throttles after `bytes` of I/O. Fails if the cleaning has been aborted.
     fn pause(&self, log: &Log, bytes: usize) -> Result<(), CleanError> {
-        let wait_ms = self.throttle.observe(bytes as u64, self.config.io_max_bytes_per_second, self.clock.monotonic_ms());
+        let wait_ms = self.throttle.observe(
+            bytes as u64,
+            self.config.io_max_bytes_per_second,
+            self.clock.monotonic_ms(),
+        );
         if wait_ms > 0 && !self.is_aborted(log) {
             log.cleaning().sleep(Duration::from_millis(wait_ms));
         }
-        if self.is_aborted(log) { Err(CleanError::Aborted) } else { Ok(()) }
+        if self.is_aborted(log) {
+            Err(CleanError::Aborted)
+        } else {
+            Ok(())
+        }
     }
 
     /// Fails if the segment is corrupt, so that bad data never replaces records or gets a new CRC.
@@ -194,7 +233,10 @@ impl Cleaner<'_> {
             self.pause(log, next.position.saturating_sub(at.position) as usize)?;
             at = next;
         }
-        segment.damage().pop().map_or(Ok(()), |damage| Err(StorageError::from(damage).into()))
+        segment
+            .damage()
+            .pop()
+            .map_or(Ok(()), |damage| Err(StorageError::from(damage).into()))
     }
 
     /// Calls `visit` for each batch in `[from, to)`. Fails on bytes that are not a valid batch.
@@ -208,11 +250,21 @@ impl Cleaner<'_> {
         segment.visit_whole_batches(from, to, |batch, position| {
             let batch = match batch {
                 Ok(batch) => batch,
-                Err(error) => return Err(CleanError::Unreadable { path: segment.path().to_owned(), position, error }),
+                Err(error) => {
+                    return Err(CleanError::Unreadable {
+                        path: segment.path().to_owned(),
+                        position,
+                        error,
+                    });
+                }
             };
             self.pause(log, batch.bytes().len())?;
             visit(&batch).map_err(|error| match error {
-                CleanError::Unreadable { path, error, .. } => CleanError::Unreadable { path, position, error },
+                CleanError::Unreadable { path, error, .. } => CleanError::Unreadable {
+                    path,
+                    position,
+                    error,
+                },
                 other => other,
             })
         })
@@ -230,7 +282,9 @@ impl Cleaner<'_> {
         let memory_bytes = self.config.dedupe_buffer_size_bytes / self.config.threads.max(1) as u64;
         let mut map = OffsetMap::new(memory_bytes, self.config.dedupe_buffer_load_factor);
         for (n, segment) in segments.iter().enumerate() {
-            let next = segments.get(n + 1).map_or(cleanable.end_offset, |next| next.base_offset());
+            let next = segments
+                .get(n + 1)
+                .map_or(cleanable.end_offset, |next| next.base_offset());
             if next <= cleanable.first_dirty_offset {
                 continue;
             }
@@ -245,17 +299,27 @@ impl Cleaner<'_> {
                     } else if !transactions.is_aborted(header) {
                         // Differs: only whole batches are mapped, and at least one, to guarantee
                         // progress.
-                        if !map.is_empty() && map.would_overflow(usize::try_from(header.record_count).unwrap_or(0)) {
+                        if !map.is_empty()
+                            && map.would_overflow(usize::try_from(header.record_count).unwrap_or(0))
+                        {
                             is_full = true;
                             return Ok(false);
                         }
-                        let keyed = batch.visit_records::<BatchError>(Default::default(), |record| {
-                            if let Some(key) = record.key.filter(|_| record.offset >= cleanable.first_dirty_offset) {
-                                map.put(key, record.offset);
-                            }
-                            Ok(())
-                        });
-                        keyed.map_err(|error| CleanError::Unreadable { path: segment.path().to_owned(), position: 0, error })?;
+                        let keyed =
+                            batch.visit_records::<BatchError>(Default::default(), |record| {
+                                if let Some(key) = record
+                                    .key
+                                    .filter(|_| record.offset >= cleanable.first_dirty_offset)
+                                {
+                                    map.put(key, record.offset);
+                                }
+                                Ok(())
+                            });
+                        keyed.map_err(|error| CleanError::Unreadable {
+                            path: segment.path().to_owned(),
+                            position: 0,
+                            error,
+                        })?;
                     }
                     map.set_latest_offset(header.last_offset());
                     Ok(true)
@@ -278,30 +342,56 @@ impl Cleaner<'_> {
         survivors: &mut CompactionFilter<'_>,
         truncations: u64,
     ) -> Result<(), CleanError> {
-        let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(()) };
+        let (Some(first), Some(last)) = (group.first(), group.last()) else {
+            return Ok(());
+        };
         let (dir, base_offset) = (log.dir(), first.base_offset());
         survivors.last_records = log
             .last_data_offsets()
             .into_iter()
-            .map(|(id, (producer_epoch, offset))| (id, LastProducerRecord { producer_epoch, data_offset: (offset >= 0).then_some(offset) }))
+            .map(|(id, (producer_epoch, offset))| {
+                (
+                    id,
+                    LastProducerRecord {
+                        producer_epoch,
+                        data_offset: (offset >= 0).then_some(offset),
+                    },
+                )
+            })
             .collect();
         remove_leftover_files(&dir, base_offset)?;
-        let cleaned = Segment::open(&dir, base_offset, &log.config(), self.clock.now_ms(), true, CLEANED_SUFFIX)
-            .map_err(|error| self.abandon_cleaned_segment(&dir, base_offset, error.into()))?;
-        let written = self.write_group(log, group, survivors, &cleaned).and_then(|()| {
-            fs::set_modified_ms(cleaned.path(), fs::modified_ms(last.path())?)?;
-            Ok(log.replace_segments(group, &cleaned, truncations)?)
-        });
+        let cleaned = Segment::open(
+            &dir,
+            base_offset,
+            &log.config(),
+            self.clock.now_ms(),
+            true,
+            CLEANED_SUFFIX,
+        )
+        .map_err(|error| self.abandon_cleaned_segment(&dir, base_offset, error.into()))?;
+        let written = self
+            .write_group(log, group, survivors, &cleaned)
+            .and_then(|()| {
+                fs::set_modified_ms(cleaned.path(), fs::modified_ms(last.path())?)?;
+                Ok(log.replace_segments(group, &cleaned, truncations)?)
+            });
         match written {
             Ok(true) => Ok(()),
             Ok(false) => Err(self.abandon_cleaned_segment(&dir, base_offset, CleanError::Aborted)),
             // The I/O error took the directory offline. The next startup removes temporary files.
-            Err(CleanError::Storage(error)) if !error.is_full() && !self.is_aborted(log) => Err(CleanError::Storage(error)),
+            Err(CleanError::Storage(error)) if !error.is_full() && !self.is_aborted(log) => {
+                Err(CleanError::Storage(error))
+            }
             Err(error) => Err(self.abandon_cleaned_segment(&dir, base_offset, error)),
         }
     }
 
-    fn abandon_cleaned_segment(&self, dir: &std::path::Path, base_offset: i64, error: CleanError) -> CleanError {
+    fn abandon_cleaned_segment(
+        &self,
+        dir: &std::path::Path,
+        base_offset: i64,
+        error: CleanError,
+    ) -> CleanError {
         // A failure here means that the whole directory is already gone.
         let _ = remove_leftover_files(dir, base_offset);
         error
@@ -314,16 +404,23 @@ impl Cleaner<'_> {
         survivors: &mut CompactionFilter<'_>,
         cleaned: &Segment,
     ) -> Result<(), CleanError> {
-        let chunk = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2).clamp(16 << 10, 1 << 20);
+        let chunk = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2)
+            .clamp(16 << 10, 1 << 20);
         let mut pending = Vec::new();
         for segment in group {
             self.visit(log, segment, (0, segment.size_bytes()), |batch| {
-                survivors.filter(batch, &mut pending).map_err(|error| CleanError::Unreadable {
-                    path: segment.path().to_owned(),
-                    position: 0,
-                    error,
-                })?;
-                if pending.len() >= chunk { self.write(log, cleaned, &mut pending) } else { Ok(()) }?;
+                survivors
+                    .filter(batch, &mut pending)
+                    .map_err(|error| CleanError::Unreadable {
+                        path: segment.path().to_owned(),
+                        position: 0,
+                        error,
+                    })?;
+                if pending.len() >= chunk {
+                    self.write(log, cleaned, &mut pending)
+                } else {
+                    Ok(())
+                }?;
                 Ok(true)
             })?;
         }
@@ -336,10 +433,14 @@ impl Cleaner<'_> {
 
     fn write(&self, log: &Log, segment: &Segment, pending: &mut Vec<u8>) -> Result<(), CleanError> {
         if segment.size_bytes() + pending.len() as u64 > i32::MAX as u64 {
-            return Err(CleanError::TooLarge { path: segment.path().to_owned() });
+            return Err(CleanError::TooLarge {
+                path: segment.path().to_owned(),
+            });
         }
-        let batches: Vec<StampedBatch<'_>> =
-            Batches::new(pending).map_while(Result::ok).map(|batch| StampedBatch::from_view(&batch)).collect();
+        let batches: Vec<StampedBatch<'_>> = Batches::new(pending)
+            .map_while(Result::ok)
+            .map(|batch| StampedBatch::from_view(&batch))
+            .collect();
         if !batches.is_empty() {
             segment.append(&batches, true)?;
             segment.write_back()?;
@@ -352,12 +453,19 @@ impl Cleaner<'_> {
 }
 
 fn remove_leftover_files(dir: &std::path::Path, base_offset: i64) -> Result<(), StorageError> {
-    segment_files(dir, base_offset, CLEANED_SUFFIX).iter().try_for_each(|path| fs::remove_file(path))
+    segment_files(dir, base_offset, CLEANED_SUFFIX)
+        .iter()
+        .try_for_each(|path| fs::remove_file(path))
 }
 
 /// Groups neighbouring segments that fit into one. `end_offset` is an upper limit for the end of
 /// the last segment.
-fn group_segments(segments: &[Arc<Segment>], max_bytes: u64, max_index_bytes: u64, end_offset: i64) -> Vec<Vec<Arc<Segment>>> {
+fn group_segments(
+    segments: &[Arc<Segment>],
+    max_bytes: u64,
+    max_index_bytes: u64,
+    end_offset: i64,
+) -> Vec<Vec<Arc<Segment>>> {
     let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
     let (mut bytes, mut index_bytes, mut first) = (0, (0, 0), 0);
     for (n, segment) in segments.iter().enumerate() {
@@ -365,7 +473,10 @@ fn group_segments(segments: &[Arc<Segment>], max_bytes: u64, max_index_bytes: u6
         let (index, time_index) = segment.index_sizes_bytes();
         // Relative offsets have 31 bits. The base offset of the next segment limits the offsets in
         // this one.
-        let last = segments.get(n + 1).map_or(end_offset, |next| next.base_offset()) - 1;
+        let last = segments
+            .get(n + 1)
+            .map_or(end_offset, |next| next.base_offset())
+            - 1;
         let fits = bytes + size <= max_bytes
             && index_bytes.0 + index <= max_index_bytes
             && index_bytes.1 + time_index <= max_index_bytes

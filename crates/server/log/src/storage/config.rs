@@ -106,7 +106,10 @@ impl Default for LogConfig {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
-            cleanup_policy: CleanupPolicy { compact: false, delete: true },
+            cleanup_policy: CleanupPolicy {
+                compact: false,
+                delete: true,
+            },
             unclean_leader_election_enable: false,
             min_insync_replicas: 1,
             compression_type: CompressionType::Producer,

@@ -50,7 +50,12 @@ pub fn subscribe_to_damage() -> watch::Receiver<DamageStats> {
 pub fn report_damage(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
-    DAMAGE_STATS.send_modify(|found| *found = DamageStats { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
+    DAMAGE_STATS.send_modify(|found| {
+        *found = DamageStats {
+            count: found.count + 1,
+            latest: Some((SystemClock::new().now_ms(), text)),
+        }
+    });
 }
 
 /// A countdown in [`tick_verification_window`] calls. While nonzero, reads verify recent writes.
@@ -64,7 +69,10 @@ pub fn start_verifying_recent_writes() {
 
 /// Counts down the process-wide window in which reads verify recent writes.
 pub fn tick_verification_window() {
-    let _ = VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| calls.checked_sub(1));
+    let _ =
+        VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| {
+            calls.checked_sub(1)
+        });
 }
 
 pub(super) fn skips_verifying_recent_writes() -> bool {
@@ -102,14 +110,23 @@ impl Damage {
     }
 
     pub(super) fn announce(&self) {
-        report_damage(&self.path, self.bytes.start, format_args!("{}", self.describe_impact()));
+        report_damage(
+            &self.path,
+            self.bytes.start,
+            format_args!("{}", self.describe_impact()),
+        );
     }
 
     fn describe_impact(&self) -> String {
         if self.offsets.is_empty() {
             return format!("({}): {} bytes hold no batch", self.problem, self.len());
         }
-        format!("({}): offsets {} to {} cannot be read", self.problem, self.offsets.start, self.offsets.end - 1)
+        format!(
+            "({}): offsets {} to {} cannot be read",
+            self.problem,
+            self.offsets.start,
+            self.offsets.end - 1
+        )
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -120,35 +137,56 @@ impl Damage {
 /// Formats the part of the message after the file name.
 impl std::fmt::Display for Damage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "is damaged at byte {} {}", self.bytes.start, self.describe_impact())
+        write!(
+            f,
+            "is damaged at byte {} {}",
+            self.bytes.start,
+            self.describe_impact()
+        )
     }
 }
 
 #[doc(hidden)]
 impl From<Damage> for StorageError {
     fn from(damage: Damage) -> StorageError {
-        let reason = std::io::Error::new(std::io::ErrorKind::InvalidData, CorruptionReason(format!("the file {damage}")));
+        let reason = std::io::Error::new(
+            std::io::ErrorKind::InvalidData,
+            CorruptionReason(format!("the file {damage}")),
+        );
         StorageError::new(damage.path, reason)
     }
 }
 
 /// Creates the quarantine directory for the log in `dir`. It is nested in a stray directory, where
 /// Apache Kafka neither rejects nor reads it.
-pub(super) fn create_quarantine_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
+pub(super) fn create_quarantine_dir(
+    dir: &Path,
+    topic_partition: &TopicPartition,
+) -> Result<PathBuf, StorageError> {
     let topic_id = partition_metadata::read(dir).ok().flatten();
-    let entry = dir.with_file_name(quarantine_dir_name(topic_partition, topic_id.unwrap_or(Uuid::ZERO)));
+    let entry = dir.with_file_name(quarantine_dir_name(
+        topic_partition,
+        topic_id.unwrap_or(Uuid::ZERO),
+    ));
     let aside = entry.join(DAMAGED_DIR);
     fs::create_dir(&aside)?;
     // Each addition restarts the entry's retention period.
     topic_id.map_or(Ok(()), |id| Marker::new(id, dir).write_synced(&entry))?;
-    aside.ancestors().skip(1).take(2).try_for_each(fs::sync_dir)?;
+    aside
+        .ancestors()
+        .skip(1)
+        .take(2)
+        .try_for_each(fs::sync_dir)?;
     Ok(aside)
 }
 
 /// Returns `path`, with a numeric suffix if it already exists.
 pub(super) fn unique_path(path: &Path) -> PathBuf {
     let numbered = (2u64..).map(|n| fs::with_suffix(path, &format!(".{n}")));
-    std::iter::once(path.to_owned()).chain(numbered).find(|path| !fs::exists(path)).unwrap_or_default()
+    std::iter::once(path.to_owned())
+        .chain(numbered)
+        .find(|path| !fs::exists(path))
+        .unwrap_or_default()
 }
 
 /// Copies `bytes` of the file at `path` to `<aside>/<its name>.at-<position>`, durably.

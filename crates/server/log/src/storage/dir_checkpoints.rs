@@ -1,5 +1,6 @@
-//! Writes the four offset checkpoints of a log directory, for the periodic tasks and for single logs.
-//! Sources: `LogManager.checkpointRecoveryOffsetsInDir`, `LogCleanerManager.maybeTruncateCheckpoint`.
+//! Writes the four offset checkpoints of a log directory, for the periodic tasks and for single
+//! logs. Sources: `LogManager.checkpointRecoveryOffsetsInDir`,
+//! `LogCleanerManager.maybeTruncateCheckpoint`.
 //!
 //! Invariant: an entry never covers offsets that its log will rewrite. A log lowers its entries
 //! before truncation, after recovery truncated it, and on creation.
@@ -18,13 +19,18 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
 use super::checkpoint::{
-    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
+    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT,
 };
 use super::errors::StorageError;
 use super::fs;
 
-pub(super) const CHECKPOINT_FILES: [&str; 4] =
-    [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT];
+pub(super) const CHECKPOINT_FILES: [&str; 4] = [
+    RECOVERY_POINT_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    HIGH_WATERMARK_CHECKPOINT,
+    CLEANER_OFFSET_CHECKPOINT,
+];
 
 type PartitionOffsets = BTreeMap<TopicPartition, i64>;
 
@@ -47,16 +53,33 @@ struct CheckpointFiles {
 }
 
 impl CheckpointFiles {
-    fn entry(&mut self, dir: &Path, name: &'static str, topic_partition: &TopicPartition) -> Result<Option<i64>, StorageError> {
+    fn entry(
+        &mut self,
+        dir: &Path,
+        name: &'static str,
+        topic_partition: &TopicPartition,
+    ) -> Result<Option<i64>, StorageError> {
         if !self.texts.contains_key(name) {
             let entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
             // The file may be missing or corrupt if it has no entries, so force the next write.
-            self.texts.insert(name, if entries.is_empty() { String::new() } else { format_entries(&entries) });
+            self.texts.insert(
+                name,
+                if entries.is_empty() {
+                    String::new()
+                } else {
+                    format_entries(&entries)
+                },
+            );
         }
         Ok(find_offset(&self.texts[name], topic_partition))
     }
 
-    fn change(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut PartitionOffsets)) -> Result<(), StorageError> {
+    fn change(
+        &mut self,
+        dir: &Path,
+        name: &'static str,
+        change: impl FnOnce(&mut PartitionOffsets),
+    ) -> Result<(), StorageError> {
         let mut entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
         change(&mut entries);
         self.write(dir, name, format_entries(&entries))
@@ -64,7 +87,12 @@ impl CheckpointFiles {
 
     /// Like [`CheckpointFiles::change`], but deletes the file if the disk is full. The log start
     /// offset checkpoint is never deleted, because deleted records would reappear.
-    fn change_or_remove(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut PartitionOffsets)) -> Result<(), StorageError> {
+    fn change_or_remove(
+        &mut self,
+        dir: &Path,
+        name: &'static str,
+        change: impl FnOnce(&mut PartitionOffsets),
+    ) -> Result<(), StorageError> {
         match self.change(dir, name, change) {
             Err(error) if error.is_full() && name != LOG_START_OFFSET_CHECKPOINT => {
                 self.texts.remove(name);
@@ -84,17 +112,26 @@ impl CheckpointFiles {
 }
 
 fn format_entries(entries: &PartitionOffsets) -> String {
-    checkpoint::offsets_text(entries.iter().map(|(topic_partition, offset)| (topic_partition, *offset)))
+    checkpoint::offsets_text(
+        entries
+            .iter()
+            .map(|(topic_partition, offset)| (topic_partition, *offset)),
+    )
 }
 
 /// Binary-searches a sorted checkpoint for a partition's offset.
 fn find_offset(text: &str, wanted: &TopicPartition) -> Option<i64> {
     let mut lines = text.splitn(3, '\n').nth(2)?;
     while !lines.is_empty() {
-        let begin = lines.as_bytes()[..lines.len() / 2].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let begin = lines.as_bytes()[..lines.len() / 2]
+            .iter()
+            .rposition(|byte| *byte == b'\n')
+            .map_or(0, |at| at + 1);
         let (line, after) = lines[begin..].split_once('\n')?;
         let mut fields = line.split(' ');
-        match (fields.next()?, fields.next()?.parse::<i32>().ok()?).cmp(&(wanted.topic.as_str(), wanted.partition)) {
+        match (fields.next()?, fields.next()?.parse::<i32>().ok()?)
+            .cmp(&(wanted.topic.as_str(), wanted.partition))
+        {
             Ordering::Less => lines = after,
             Ordering::Equal => return fields.next()?.parse().ok(),
             Ordering::Greater => lines = &lines[..begin],
@@ -116,7 +153,12 @@ impl DirCheckpoints {
 
     /// Replaces a file by what `text` returns, which must be sorted by partition. Writes only if
     /// the content has changed, so an idle node writes nothing.
-    pub(super) fn write(&self, dir: &Path, name: &'static str, text: impl Fn() -> String) -> Result<(), StorageError> {
+    pub(super) fn write(
+        &self,
+        dir: &Path,
+        name: &'static str,
+        text: impl Fn() -> String,
+    ) -> Result<(), StorageError> {
         loop {
             let changes = self.files.lock().changes;
             let text = text();
@@ -128,11 +170,23 @@ impl DirCheckpoints {
     }
 
     /// Caps the partition's entry in each file at `offset`. Unchanged files are not rewritten.
-    pub(super) fn lower_offsets(&self, names: &[&'static str], topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
+    pub(super) fn lower_offsets(
+        &self,
+        names: &[&'static str],
+        topic_partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.lock_files_for_update() else {
+            return Ok(());
+        };
         for name in names {
-            if files.entry(dir, name, topic_partition)?.is_some_and(|entry| entry > offset) {
-                files.change_or_remove(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))?;
+            if files
+                .entry(dir, name, topic_partition)?
+                .is_some_and(|entry| entry > offset)
+            {
+                files.change_or_remove(dir, name, |entries| {
+                    entries.extend([(topic_partition.clone(), offset)])
+                })?;
             }
         }
         Ok(())
@@ -141,32 +195,56 @@ impl DirCheckpoints {
     /// Removes stale entries of a deleted partition with this name. Also prunes all other missing
     /// partitions, to avoid one rewrite each when thousands are created.
     pub(super) fn forget(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
-        let stays = |other: &TopicPartition| other != topic_partition && fs::exists(&dir.join(other.to_string()));
+        let Some((dir, mut files)) = self.lock_files_for_update() else {
+            return Ok(());
+        };
+        let stays = |other: &TopicPartition| {
+            other != topic_partition && fs::exists(&dir.join(other.to_string()))
+        };
         for name in CHECKPOINT_FILES {
             if files.entry(dir, name, topic_partition)?.is_some() {
-                files.change_or_remove(dir, name, |entries| entries.retain(|other, _| stays(other)))?;
+                files.change_or_remove(dir, name, |entries| {
+                    entries.retain(|other, _| stays(other))
+                })?;
             }
         }
         Ok(())
     }
 
     /// Adds an entry for the partition to checkpoint `name` if it is missing, even for offset 0.
-    pub(super) fn ensure(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
+    pub(super) fn ensure(
+        &self,
+        name: &'static str,
+        topic_partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.lock_files_for_update() else {
+            return Ok(());
+        };
         if files.entry(dir, name, topic_partition)?.is_some() {
             return Ok(());
         }
-        files.change(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))
+        files.change(dir, name, |entries| {
+            entries.extend([(topic_partition.clone(), offset)])
+        })
     }
 
     /// Sets the partition's entry in one file.
-    pub(super) fn set(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
+    pub(super) fn set(
+        &self,
+        name: &'static str,
+        topic_partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.lock_files_for_update() else {
+            return Ok(());
+        };
         if files.entry(dir, name, topic_partition)?.unwrap_or(0) == offset {
             return Ok(());
         }
-        files.change(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))
+        files.change(dir, name, |entries| {
+            entries.extend([(topic_partition.clone(), offset)])
+        })
     }
 }
 
@@ -179,16 +257,27 @@ mod tests {
     fn checkpoints_in_temp_dir(entries: &PartitionOffsets) -> (tempfile::TempDir, DirCheckpoints) {
         let (dir, checkpoints) = (fs::faults::dir_in_memory(), DirCheckpoints::default());
         checkpoints.attach(dir.path());
-        checkpoints.write(dir.path(), RECOVERY_POINT_CHECKPOINT, || format_entries(entries)).expect("written");
+        checkpoints
+            .write(dir.path(), RECOVERY_POINT_CHECKPOINT, || {
+                format_entries(entries)
+            })
+            .expect("written");
         (dir, checkpoints)
     }
 
     #[test]
     fn every_entry_is_found_and_no_other() {
-        let all = || ["a", "a-1", "b"].into_iter().flat_map(|topic| (0..12).map(move |partition| TopicPartition::new(topic, partition)));
+        let all = || {
+            ["a", "a-1", "b"].into_iter().flat_map(|topic| {
+                (0..12).map(move |partition| TopicPartition::new(topic, partition))
+            })
+        };
         let entries: PartitionOffsets = all().zip(0..).step_by(2).collect();
         for topic_partition in all() {
-            assert_eq!(find_offset(&format_entries(&entries), &topic_partition), entries.get(&topic_partition).copied());
+            assert_eq!(
+                find_offset(&format_entries(&entries), &topic_partition),
+                entries.get(&topic_partition).copied()
+            );
             assert_eq!(find_offset("", &topic_partition), None);
         }
     }
@@ -201,12 +290,19 @@ mod tests {
         let text = || {
             let text = checkpoint::offsets_text([(&topic_partition, offset.get())]);
             if offset.replace(4) == 10 {
-                checkpoints.lower_offsets(&CHECKPOINT_FILES, &topic_partition, 4).expect("lowered");
+                checkpoints
+                    .lower_offsets(&CHECKPOINT_FILES, &topic_partition, 4)
+                    .expect("lowered");
             }
             text
         };
-        checkpoints.write(dir.path(), RECOVERY_POINT_CHECKPOINT, text).expect("written");
-        assert_eq!(fs::read(&dir.path().join(RECOVERY_POINT_CHECKPOINT)).expect("read"), b"0\n1\nt 0 4\n");
+        checkpoints
+            .write(dir.path(), RECOVERY_POINT_CHECKPOINT, text)
+            .expect("written");
+        assert_eq!(
+            fs::read(&dir.path().join(RECOVERY_POINT_CHECKPOINT)).expect("read"),
+            b"0\n1\nt 0 4\n"
+        );
     }
 
     #[test]

@@ -62,7 +62,11 @@ impl DirHealth {
 
     /// Fails if the directory is offline.
     pub fn check(&self) -> Result<(), StorageError> {
-        if self.is_online() { Ok(()) } else { self.error().map_or(Ok(()), Err) }
+        if self.is_online() {
+            Ok(())
+        } else {
+            self.error().map_or(Ok(()), Err)
+        }
     }
 
     /// Returns `result`, and takes the directory offline if it is an error.
@@ -103,7 +107,10 @@ impl DirHealth {
     /// Takes the directory offline if its disk is full. Called where other brokers can take over.
     pub(super) fn fail_if_full(&self, dir: &Path) {
         if self.is_full() {
-            self.fail(&StorageError::new(dir, std::io::ErrorKind::StorageFull.into()));
+            self.fail(&StorageError::new(
+                dir,
+                std::io::ErrorKind::StorageFull.into(),
+            ));
         }
     }
 
@@ -127,7 +134,8 @@ impl DirHealth {
     }
 
     pub(super) fn set_stall(&self, is_stalled: bool, unresponsive_ms: u64) {
-        self.unresponsive_ms.store(unresponsive_ms, Ordering::Relaxed);
+        self.unresponsive_ms
+            .store(unresponsive_ms, Ordering::Relaxed);
         self.stall.set(is_stalled);
     }
 

@@ -44,7 +44,8 @@ pub fn remove_empty_batches(records: &[u8], end_offset: i64) -> Option<Bytes> {
     let mut batches = whole_batches(records).peekable();
     while let Some(batch) = batches.next() {
         let (header, batch_end) = (batch.header(), position + batch.bytes().len());
-        let breaks_clients = is_empty(&batch) && (header.is_control() || batches.peek().is_some_and(is_empty));
+        let breaks_clients =
+            is_empty(&batch) && (header.is_control() || batches.peek().is_some_and(is_empty));
         if breaks_clients && header.next_offset() < end_offset {
             kept.extend_from_slice(&records[copy_from..position]);
             copy_from = batch_end;

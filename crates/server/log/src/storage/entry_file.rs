@@ -46,7 +46,11 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     /// Returns the file of an existing segment, which is opened when it is first used.
     pub(super) fn from_existing(path: PathBuf) -> Result<EntryFile<SIZE>, StorageError> {
         let len = fs::size(&path)?.unwrap_or(0) as usize / SIZE;
-        Ok(EntryFile { written: len, cached_from: len, ..EntryFile::new_uncreated(path) })
+        Ok(EntryFile {
+            written: len,
+            cached_from: len,
+            ..EntryFile::new_uncreated(path)
+        })
     }
 
     /// Returns a file that does not exist yet. [`EntryFile::ensure`] or the first write creates it.
@@ -114,7 +118,12 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         // A short read means that the file was truncated meanwhile. The zeroes then read as an
         // entry before all others, and the scan that follows every lookup starts at the beginning
         // of the segment.
-        fs::read_at(&*self.file.open()?, self.path(), &mut entry, (n * SIZE) as u64)?;
+        fs::read_at(
+            &*self.file.open()?,
+            self.path(),
+            &mut entry,
+            (n * SIZE) as u64,
+        )?;
         Ok(entry)
     }
 
@@ -128,20 +137,28 @@ impl<const SIZE: usize> EntryFile<SIZE> {
                     Err(error) if error.is_unreadable() => {
                         let position = (n * SIZE) as u64;
                         if !self.has_bad_blocks() {
-                            damage::report_damage(self.path(), position, format_args!("({}): the scrub rebuilds this index", error.reason));
+                            damage::report_damage(
+                                self.path(),
+                                position,
+                                format_args!("({}): the scrub rebuilds this index", error.reason),
+                            );
                         }
                         self.bad_blocks.add(position)
                     }
                     entry => return entry,
                 },
             };
-            let Some(before) = (bad.start as usize / SIZE).checked_sub(1) else { return Ok([0; SIZE]) };
+            let Some(before) = (bad.start as usize / SIZE).checked_sub(1) else {
+                return Ok([0; SIZE]);
+            };
             n = before;
         }
     }
 
     fn bad_blocks_at(&self, n: usize) -> Option<Range<u64>> {
-        self.bad_blocks.first_overlapping((n * SIZE) as u64..((n + 1) * SIZE) as u64).filter(|_| n < self.cached_from)
+        self.bad_blocks
+            .first_overlapping((n * SIZE) as u64..((n + 1) * SIZE) as u64)
+            .filter(|_| n < self.cached_from)
     }
 
     pub(super) fn has_bad_blocks(&self) -> bool {
@@ -150,22 +167,33 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     /// Probes for bad blocks by reading one entry from each block.
     pub(super) fn find_bad_blocks(&mut self) -> Result<(), StorageError> {
-        let mut entries = (0..self.cached_from).step_by(BLOCK_BYTES / SIZE).chain(self.cached_from.checked_sub(1));
+        let mut entries = (0..self.cached_from)
+            .step_by(BLOCK_BYTES / SIZE)
+            .chain(self.cached_from.checked_sub(1));
         entries.try_for_each(|n| self.readable_entry(n).map(drop))
     }
 
     /// Returns all entries in their on-disk format, including unwritten entries.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; self.cached_from * SIZE];
-        if !bytes.is_empty() && fs::read_at(&*self.file.open()?, self.path(), &mut bytes, 0)? < self.cached_from * SIZE {
-            return Err(StorageError::new(self.path(), std::io::ErrorKind::UnexpectedEof.into()));
+        if !bytes.is_empty()
+            && fs::read_at(&*self.file.open()?, self.path(), &mut bytes, 0)?
+                < self.cached_from * SIZE
+        {
+            return Err(StorageError::new(
+                self.path(),
+                std::io::ErrorKind::UnexpectedEof.into(),
+            ));
         }
         bytes.extend_from_slice(self.cache.as_flattened());
         Ok(bytes)
     }
 
     /// Like [`slice::partition_point`], over the entries.
-    pub(super) fn partition_point(&mut self, pred: impl Fn(&[u8; SIZE]) -> bool) -> Result<usize, StorageError> {
+    pub(super) fn partition_point(
+        &mut self,
+        pred: impl Fn(&[u8; SIZE]) -> bool,
+    ) -> Result<usize, StorageError> {
         if let Some(first) = self.cache.first()
             && pred(first)
         {
@@ -175,7 +203,12 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         while low < high {
             if high - low <= SEARCH_READ_ENTRIES && !self.has_bad_blocks() {
                 let entries = &mut [[0; SIZE]; SEARCH_READ_ENTRIES][..high - low];
-                match fs::read_at(&*self.file.open()?, self.path(), entries.as_flattened_mut(), (low * SIZE) as u64) {
+                match fs::read_at(
+                    &*self.file.open()?,
+                    self.path(),
+                    entries.as_flattened_mut(),
+                    (low * SIZE) as u64,
+                ) {
                     Err(error) if error.is_unreadable() => {}
                     read => return read.map(|_| low + entries.partition_point(&pred)),
                 }
@@ -215,7 +248,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         if len < self.written {
             fs::set_len(&*self.writable()?, self.path(), (len * SIZE) as u64)?;
             self.written = len;
-            self.bad_blocks.forget(|bad| bad.start >= (len * SIZE) as u64);
+            self.bad_blocks
+                .forget(|bad| bad.start >= (len * SIZE) as u64);
         }
         Ok(())
     }
@@ -238,7 +272,10 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     /// Writes the entries that are only in memory, without syncing.
     pub(super) fn write_out(&mut self) -> Result<(), StorageError> {
         if self.written < self.len() {
-            let (from, position) = (self.written - self.cached_from, (self.written * SIZE) as u64);
+            let (from, position) = (
+                self.written - self.cached_from,
+                (self.written * SIZE) as u64,
+            );
             let bytes = self.cache[from..].concat();
             fs::write_at(&*self.writable()?, self.path(), &bytes, position)?;
             self.written = self.len();
@@ -253,13 +290,18 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     /// Writes all entries and syncs the file.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
-        self.begin_flush()?.map_or(Ok(()), |(file, path)| fs::sync(&file, &path))
+        self.begin_flush()?
+            .map_or(Ok(()), |(file, path)| fs::sync(&file, &path))
     }
 
     /// Writes all entries, and returns the file if the caller must sync it.
     pub(super) fn begin_flush(&mut self) -> Result<Option<UnsyncedFile>, StorageError> {
         self.write_out()?;
-        let unsynced = if self.is_dirty { Some((self.file.open()?, self.path().to_owned())) } else { None };
+        let unsynced = if self.is_dirty {
+            Some((self.file.open()?, self.path().to_owned()))
+        } else {
+            None
+        };
         self.is_dirty = false;
         Ok(unsynced)
     }
@@ -283,15 +325,24 @@ mod tests {
         }
         assert_eq!(file.len(), 3000);
         for target in [0, 1, 700, 1500, 2990, 2999, 4000] {
-            let found = file.partition_point(|entry| *entry <= numbered_entry(target)).expect("searched");
+            let found = file
+                .partition_point(|entry| *entry <= numbered_entry(target))
+                .expect("searched");
             assert_eq!(found, (target + 1).min(3000));
         }
         assert_eq!(file.entry(5).expect("read"), numbered_entry(5));
         file.flush().expect("flushed");
         file.release();
-        assert_eq!(file.partition_point(|entry| *entry < numbered_entry(2999)).expect("searched"), 2999);
+        assert_eq!(
+            file.partition_point(|entry| *entry < numbered_entry(2999))
+                .expect("searched"),
+            2999
+        );
         let mut again = EntryFile::<4>::from_existing(path).expect("opened");
-        assert_eq!((again.len(), again.entry(2999).expect("read")), (3000, numbered_entry(2999)));
+        assert_eq!(
+            (again.len(), again.entry(2999).expect("read")),
+            (3000, numbered_entry(2999))
+        );
     }
 
     #[test]

@@ -47,7 +47,12 @@ impl LeaderEpochs {
     }
 
     pub(super) fn without_entries(&self) -> LeaderEpochs {
-        LeaderEpochs { path: self.path.clone(), entries: Vec::new(), is_unwritten: false, has_stale_entries: false }
+        LeaderEpochs {
+            path: self.path.clone(),
+            entries: Vec::new(),
+            is_unwritten: false,
+            has_stale_entries: false,
+        }
     }
 
     /// Prepends the entries of `earlier` that start before this cache's first entry.
@@ -71,14 +76,20 @@ impl LeaderEpochs {
 
     /// Returns the entries that begin before `offset`.
     pub(super) fn before(&self, offset: i64) -> Vec<(i32, i64)> {
-        self.entries.iter().copied().take_while(|&(_, start)| start < offset).collect()
+        self.entries
+            .iter()
+            .copied()
+            .take_while(|&(_, start)| start < offset)
+            .collect()
     }
 
     /// Replaces the entries in memory. The file is rewritten only if `entries` is not empty.
     pub(super) fn replace(&mut self, entries: &[(i32, i64)]) {
         self.entries.clear();
         self.is_unwritten = false;
-        entries.iter().for_each(|&(epoch, start_offset)| self.assign(epoch, start_offset));
+        entries
+            .iter()
+            .for_each(|&(epoch, start_offset)| self.assign(epoch, start_offset));
     }
 
     pub(super) fn entries(&self) -> &[(i32, i64)] {
@@ -104,7 +115,8 @@ impl LeaderEpochs {
 
     /// Records that `epoch` starts at `start_offset`, unless it is already the current epoch.
     pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) {
-        self.is_unwritten |= epoch >= 0 && start_offset >= 0 && self.insert(epoch, start_offset) || self.has_stale_entries;
+        self.is_unwritten |= epoch >= 0 && start_offset >= 0 && self.insert(epoch, start_offset)
+            || self.has_stale_entries;
     }
 
     /// Like [`LeaderEpochs::assign`], but ignores non-increasing epochs. Used when scanning
@@ -117,7 +129,12 @@ impl LeaderEpochs {
 
     /// Returns the checkpoint's path and new content if there are unwritten entries.
     pub(super) fn pending_checkpoint(&self) -> Option<(PathBuf, Vec<u8>)> {
-        self.is_unwritten.then(|| (self.path.clone(), checkpoint::epochs_text(&self.entries).into_bytes()))
+        self.is_unwritten.then(|| {
+            (
+                self.path.clone(),
+                checkpoint::epochs_text(&self.entries).into_bytes(),
+            )
+        })
     }
 
     /// Marks the content from [`LeaderEpochs::pending_checkpoint`] as written.
@@ -145,7 +162,10 @@ impl LeaderEpochs {
         let end = self.entries[higher].1;
         // A request for an epoch before all known ones gets its own epoch back, so that the
         // follower truncates to the start of this log.
-        Some((higher.checked_sub(1).map_or(epoch, |n| self.entries[n].0), end))
+        Some((
+            higher.checked_sub(1).map_or(epoch, |n| self.entries[n].0),
+            end,
+        ))
     }
 
     /// Removes the epochs that begin at or after `end_offset`.
@@ -158,15 +178,23 @@ impl LeaderEpochs {
     /// As [`LeaderEpochs::truncate_from_end`], for a log that is being loaded and ends at
     /// `log_end_offset`.
     pub(super) fn truncate_on_load(&mut self, log_end_offset: i64) -> Result<(), StorageError> {
-        let has_lost_records = self.latest().is_some_and(|(_, start)| start > log_end_offset);
+        let has_lost_records = self
+            .latest()
+            .is_some_and(|(_, start)| start > log_end_offset);
         self.has_stale_entries |= self.remove_epochs_from(log_end_offset);
         self.is_unwritten |= has_lost_records;
-        if has_lost_records { self.write_if_dirty() } else { Ok(()) }
+        if has_lost_records {
+            self.write_if_dirty()
+        } else {
+            Ok(())
+        }
     }
 
     /// Removes the epochs that start at or after `end_offset`. Returns true if any were removed.
     fn remove_epochs_from(&mut self, end_offset: i64) -> bool {
-        let kept = self.entries.partition_point(|&(_, start)| start < end_offset);
+        let kept = self
+            .entries
+            .partition_point(|&(_, start)| start < end_offset);
         let drops = kept < self.entries.len();
         self.entries.truncate(kept);
         drops
@@ -175,7 +203,9 @@ impl LeaderEpochs {
     /// Removes the epochs that end before `start_offset`. The epoch that contains it then begins
     /// there.
     pub(super) fn truncate_from_start(&mut self, start_offset: i64) -> Result<(), StorageError> {
-        let begun = self.entries.partition_point(|&(_, start)| start <= start_offset);
+        let begun = self
+            .entries
+            .partition_point(|&(_, start)| start <= start_offset);
         if begun == 0 || (begun == 1 && self.entries[0].1 == start_offset) {
             return Ok(());
         }
@@ -188,7 +218,11 @@ impl LeaderEpochs {
 
     /// Writes the checkpoint if there are unwritten entries. Ignores disk-full errors.
     pub(super) fn write_if_dirty(&mut self) -> Result<(), StorageError> {
-        if self.is_unwritten { ignore_disk_full(self.write()) } else { Ok(()) }
+        if self.is_unwritten {
+            ignore_disk_full(self.write())
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn clear(&mut self) -> Result<(), StorageError> {
@@ -197,7 +231,10 @@ impl LeaderEpochs {
     }
 
     fn write(&mut self) -> Result<(), StorageError> {
-        fs::write_atomically(&self.path, checkpoint::epochs_text(&self.entries).as_bytes())?;
+        fs::write_atomically(
+            &self.path,
+            checkpoint::epochs_text(&self.entries).as_bytes(),
+        )?;
         self.written();
         Ok(())
     }
@@ -240,7 +277,10 @@ mod tests {
         fs::write_all_atomically(&[(path, content)], &[]).expect("written");
         epochs.written();
         assert_eq!(epochs.pending_checkpoint(), None);
-        assert_eq!(LeaderEpochs::load(dir.path()).expect("loaded").entries(), epochs.entries());
+        assert_eq!(
+            LeaderEpochs::load(dir.path()).expect("loaded").entries(),
+            epochs.entries()
+        );
     }
 
     #[test]
@@ -250,13 +290,19 @@ mod tests {
         epochs.truncate_on_load(2).expect("noted");
         assert_eq!(epochs.entries(), [(0, 0)]);
         assert_eq!(epochs.pending_checkpoint(), None);
-        assert_eq!(LeaderEpochs::load(dir.path()).expect("loaded").entries(), [(0, 0), (2, 2)]);
+        assert_eq!(
+            LeaderEpochs::load(dir.path()).expect("loaded").entries(),
+            [(0, 0), (2, 2)]
+        );
         // The epoch is not new, but its record must not be attributed to epoch 2.
         epochs.assign(0, 2);
         let (path, content) = epochs.pending_checkpoint().expect("to be written");
         fs::write_all_atomically(&[(path, content)], &[]).expect("written");
         epochs.written();
-        assert_eq!(LeaderEpochs::load(dir.path()).expect("loaded").entries(), [(0, 0)]);
+        assert_eq!(
+            LeaderEpochs::load(dir.path()).expect("loaded").entries(),
+            [(0, 0)]
+        );
         epochs.assign(0, 3);
         assert_eq!(epochs.pending_checkpoint(), None);
     }

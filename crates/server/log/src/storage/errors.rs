@@ -18,30 +18,42 @@ pub struct StorageError {
 
 impl StorageError {
     pub fn new(path: impl Into<PathBuf>, reason: std::io::Error) -> StorageError {
-        StorageError { path: path.into(), reason: Arc::new(reason) }
+        StorageError {
+            path: path.into(),
+            reason: Arc::new(reason),
+        }
     }
 
     /// Returns whether the disk was full. Unlike other errors this one says nothing about the
     /// disk's health, and the write may be retried later. A failed sync never counts as full,
     /// because it leaves the file in an unknown state.
     pub fn is_full(&self) -> bool {
-        matches!(self.reason.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
+        matches!(
+            self.reason.kind(),
+            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded
+        )
     }
 
-    /// Returns whether some bytes of a segment are corrupt or unreadable. The rest of the log and of
-    /// its directory stays in use.
+    /// Returns whether some bytes of a segment are corrupt or unreadable. The rest of the log and
+    /// of its directory stays in use.
     #[doc(hidden)]
     pub fn is_damage(&self) -> bool {
-        self.reason.get_ref().is_some_and(|reason| reason.is::<CorruptionReason>())
+        self.reason
+            .get_ref()
+            .is_some_and(|reason| reason.is::<CorruptionReason>())
     }
 
     /// Returns whether a single bad block could have caused this read error. A failure of the whole
     /// disk is detected by writes instead.
     #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
-        // Direct reads report a medium error as ENODATA, and some file systems a wrong checksum as EBADMSG.
-        const BAD_BLOCK_ERRNOS: [Errno; 4] = [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::ILSEQ];
-        self.bad_block().is_some() || Errno::from_io_error(&self.reason).is_some_and(|errno| BAD_BLOCK_ERRNOS.contains(&errno))
+        // Direct reads report a medium error as ENODATA, and some file systems a wrong checksum as
+        // EBADMSG.
+        const BAD_BLOCK_ERRNOS: [Errno; 4] =
+            [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::ILSEQ];
+        self.bad_block().is_some()
+            || Errno::from_io_error(&self.reason)
+                .is_some_and(|errno| BAD_BLOCK_ERRNOS.contains(&errno))
     }
 
     pub(super) fn from_bad_block(path: impl Into<PathBuf>, position: u64) -> StorageError {
@@ -50,7 +62,10 @@ impl StorageError {
 
     /// Returns the position of the block that could not be read, if it is known.
     pub(super) fn bad_block(&self) -> Option<u64> {
-        self.reason.get_ref()?.downcast_ref::<BadBlock>().map(|block| block.0)
+        self.reason
+            .get_ref()?
+            .downcast_ref::<BadBlock>()
+            .map(|block| block.0)
     }
 
     /// Marks a read error as non-fatal corruption if a bad block may have caused it.
@@ -58,7 +73,13 @@ impl StorageError {
         if !self.is_unreadable() {
             return self;
         }
-        StorageError::new(self.path, std::io::Error::new(std::io::ErrorKind::InvalidData, CorruptionReason(self.reason.to_string())))
+        StorageError::new(
+            self.path,
+            std::io::Error::new(
+                std::io::ErrorKind::InvalidData,
+                CorruptionReason(self.reason.to_string()),
+            ),
+        )
     }
 
     /// Converts any error into a fatal error, which takes the directory offline.
@@ -99,10 +120,16 @@ pub enum AppendError {
     CorruptMessage(String),
     /// INVALID_RECORD, with the invalid records if they are known.
     #[error("{message}")]
-    InvalidRecord { message: String, record_errors: Vec<RecordError> },
+    InvalidRecord {
+        message: String,
+        record_errors: Vec<RecordError>,
+    },
     /// INVALID_TIMESTAMP, with the invalid records.
     #[error("{message}")]
-    InvalidTimestamp { message: String, record_errors: Vec<RecordError> },
+    InvalidTimestamp {
+        message: String,
+        record_errors: Vec<RecordError>,
+    },
     /// MESSAGE_TOO_LARGE: a batch exceeds `max.message.bytes`.
     #[error("{0}")]
     MessageTooLarge(String),
@@ -138,6 +165,12 @@ pub enum ReadError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// OFFSET_OUT_OF_RANGE.
-    #[error("offset {offset} is outside the log, which holds {log_start_offset} up to {log_end_offset}")]
-    OffsetOutOfRange { offset: i64, log_start_offset: i64, log_end_offset: i64 },
+    #[error(
+        "offset {offset} is outside the log, which holds {log_start_offset} up to {log_end_offset}"
+    )]
+    OffsetOutOfRange {
+        offset: i64,
+        log_start_offset: i64,
+        log_end_offset: i64,
+    },
 }

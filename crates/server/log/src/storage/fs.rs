@@ -73,12 +73,22 @@ pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
 }
 
 /// Runs `read`, and retries once after a bad-block error.
-pub(super) fn with_retry<T>(mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
-    read().or_else(|error| if error.is_unreadable() { read() } else { Err(error) })
+pub(super) fn with_retry<T>(
+    mut read: impl FnMut() -> Result<T, StorageError>,
+) -> Result<T, StorageError> {
+    read().or_else(|error| {
+        if error.is_unreadable() {
+            read()
+        } else {
+            Err(error)
+        }
+    })
 }
 
 /// Reads optional or rebuildable data, and returns an empty value on a bad-block error.
-pub(super) fn empty_if_unreadable<T: Default>(read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+pub(super) fn empty_if_unreadable<T: Default>(
+    read: impl FnMut() -> Result<T, StorageError>,
+) -> Result<T, StorageError> {
     match with_retry(read) {
         Err(error) if error.is_unreadable() => {
             tracing::warn!(%error, "skipping data that the disk cannot read");
@@ -97,15 +107,24 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> Result<(), StorageError>
 
 /// Like [`write_atomically`] for several files, which are synced in parallel. `written` lists
 /// additional files that only need a sync.
-pub fn write_all_atomically(files: &[(PathBuf, Vec<u8>)], written: &[PathBuf]) -> Result<(), StorageError> {
-    let tmp: Vec<PathBuf> = files.iter().map(|(path, _)| with_suffix(path, ".tmp")).collect();
+pub fn write_all_atomically(
+    files: &[(PathBuf, Vec<u8>)],
+    written: &[PathBuf],
+) -> Result<(), StorageError> {
+    let tmp: Vec<PathBuf> = files
+        .iter()
+        .map(|(path, _)| with_suffix(path, ".tmp"))
+        .collect();
     for ((_, content), tmp) in files.iter().zip(&tmp) {
         write(tmp, content).inspect_err(|_| drop(remove_file(tmp)))?;
     }
     sync_together(&tmp.iter().chain(written).collect::<Vec<_>>())?;
     let mut dirs: Vec<&Path> = Vec::new();
     for path in files.iter().map(|(path, _)| path).chain(written) {
-        dirs.extend(path.parent().filter(|parent| !parent.as_os_str().is_empty() && !dirs.contains(parent)));
+        dirs.extend(
+            path.parent()
+                .filter(|parent| !parent.as_os_str().is_empty() && !dirs.contains(parent)),
+        );
     }
     for ((path, _), tmp) in files.iter().zip(&tmp) {
         rename_unsynced(tmp, path)?;
@@ -134,12 +153,17 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
     for _ in 1..paths.len().min(THREADS) {
         // Helper threads are best effort: if one fails to spawn or starts late, the other threads
         // do its work, so it is not joined.
-        let _ = std::thread::Builder::new().name("sync".to_owned()).spawn(work.clone());
+        let _ = std::thread::Builder::new()
+            .name("sync".to_owned())
+            .spawn(work.clone());
     }
     work();
     drop(work);
     let lost = |path| StorageError::new(path, io::Error::other("a sync did not complete"));
-    paths.iter().map(|path| results.recv().unwrap_or_else(|_| Err(lost(path)))).fold(Ok(()), Result::and)
+    paths
+        .iter()
+        .map(|path| results.recv().unwrap_or_else(|_| Err(lost(path))))
+        .fold(Ok(()), Result::and)
 }
 
 /// Syncs the file system that holds `path`. This is faster than syncing many files one by one.
@@ -163,13 +187,18 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     faults::will_write(path);
     let granted = faults::grant(content.len());
     let _call = Call::begin_fast(path)?;
-    retry_on_fd_exhaustion(|| fs::write(path, &content[..granted])).map_err(to_storage_error(path))?;
+    retry_on_fd_exhaustion(|| fs::write(path, &content[..granted]))
+        .map_err(to_storage_error(path))?;
     check_fully_written(path, granted, content.len())
 }
 
 /// Fails after a partial write, which tests inject to simulate a full disk.
 fn check_fully_written(path: &Path, granted: usize, wanted: usize) -> Result<(), StorageError> {
-    if granted == wanted { Ok(()) } else { Err(StorageError::new(path, ErrorKind::StorageFull.into())) }
+    if granted == wanted {
+        Ok(())
+    } else {
+        Err(StorageError::new(path, ErrorKind::StorageFull.into()))
+    }
 }
 
 /// Syncs a file by name. Succeeds if the file does not exist.
@@ -223,7 +252,9 @@ pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     check_sync_fault(dir)?;
     let _call = Call::begin_bulk(dir)?;
-    retry_on_fd_exhaustion(|| File::open(dir)).and_then(|dir| dir.sync_all()).map_err(to_sync_error(dir))?;
+    retry_on_fd_exhaustion(|| File::open(dir))
+        .and_then(|dir| dir.sync_all())
+        .map_err(to_sync_error(dir))?;
     faults::has_synced(dir);
     Ok(())
 }
@@ -235,7 +266,9 @@ pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
     match fs::create_dir(dir) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(false),
-        Err(error) if error.kind() == ErrorKind::NotFound => fs::create_dir_all(dir).map(|()| true).map_err(to_storage_error(dir)),
+        Err(error) if error.kind() == ErrorKind::NotFound => fs::create_dir_all(dir)
+            .map(|()| true)
+            .map_err(to_storage_error(dir)),
         Err(error) => Err(StorageError::new(dir, error)),
     }
 }
@@ -298,14 +331,19 @@ pub fn size(path: &Path) -> Result<Option<u64>, StorageError> {
 /// Returns when a file was last changed, in milliseconds since 1970.
 pub fn modified_ms(path: &Path) -> Result<i64, StorageError> {
     let _call = Call::begin_fast(path)?;
-    let modified = fs::metadata(path).and_then(|metadata| metadata.modified()).map_err(to_storage_error(path))?;
-    Ok(modified.duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64))
+    let modified = fs::metadata(path)
+        .and_then(|metadata| metadata.modified())
+        .map_err(to_storage_error(path))?;
+    Ok(modified
+        .duration_since(std::time::UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64))
 }
 
 /// Sets the time when a file was last changed, in milliseconds since 1970.
 pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError> {
     faults::check(path)?;
-    let modified = std::time::UNIX_EPOCH + std::time::Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
+    let modified = std::time::UNIX_EPOCH
+        + std::time::Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
     let _call = Call::begin_fast(path)?;
     retry_on_fd_exhaustion(|| OpenOptions::new().write(true).open(path))
         .and_then(|file| file.set_modified(modified))
@@ -316,7 +354,8 @@ pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError
 pub fn make_read_only(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
     let _call = Call::begin_fast(path)?;
-    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o400)).map_err(to_storage_error(path))
+    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o400))
+        .map_err(to_storage_error(path))
 }
 
 /// Returns the paths in a directory, sorted by name.
@@ -337,7 +376,10 @@ pub fn list_dirs(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
 /// Reads a directory without the 32 KB buffer that the standard library allocates for each. Startup
 /// lists the directory of every partition.
 #[cfg(target_os = "linux")]
-fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
+fn list_with(
+    dir: &Path,
+    wanted: impl Fn(&Path, FileType) -> bool,
+) -> Result<Vec<PathBuf>, StorageError> {
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
 
@@ -371,8 +413,15 @@ pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
         return Err(StorageError::new(path, ErrorKind::StorageFull.into()));
     }
     faults::will_create(path);
-    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path))
-        .map_err(to_storage_error(path))
+    retry_on_fd_exhaustion(|| {
+        OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)
+    })
+    .map_err(to_storage_error(path))
 }
 
 /// Opens an existing file for reading and writing.
@@ -382,7 +431,8 @@ pub fn open_for_writing(path: &Path) -> Result<File, StorageError> {
     }
     faults::check(path)?;
     let _call = Call::begin_fast(path)?;
-    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).open(path)).map_err(to_storage_error(path))
+    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).open(path))
+        .map_err(to_storage_error(path))
 }
 
 /// Opens an existing file for reading.
@@ -394,13 +444,20 @@ pub fn open(path: &Path) -> Result<File, StorageError> {
 
 /// Reads up to `buffer.len()` bytes at `position`, fewer only at the end of the file. Returns the
 /// number of bytes read.
-pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
+pub fn read_at(
+    file: &File,
+    path: &Path,
+    buffer: &mut [u8],
+    position: u64,
+) -> Result<usize, StorageError> {
     faults::check(path)?;
     faults::check_read(path, position, buffer.len())?;
     let _call = Call::begin_fast(path)?;
     if page_cache::mode() != MayWait::Always {
         let read = page_cache::read_cached(file, buffer, position).map(|()| buffer.len());
-        return read.map_err(|errno| page_cache::to_miss(errno, path, position..position + buffer.len() as u64));
+        return read.map_err(|errno| {
+            page_cache::to_miss(errno, path, position..position + buffer.len() as u64)
+        });
     }
     let mut done = 0;
     while done < buffer.len() {
@@ -416,14 +473,20 @@ pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Re
 }
 
 /// As [`read_at`], into a new buffer of `len` bytes, which is not zeroed first.
-pub(super) fn read_vec_at(file: &File, path: &Path, len: usize, position: u64) -> Result<Vec<u8>, StorageError> {
+pub(super) fn read_vec_at(
+    file: &File,
+    path: &Path,
+    len: usize,
+    position: u64,
+) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
     faults::check_read(path, position, len)?;
     let _call = Call::begin_fast(path)?;
     if page_cache::mode() != MayWait::Always {
         // A read that does not wait needs a zeroed buffer, which costs more than two probes.
         let bytes = position..position + len as u64;
-        page_cache::read_cached(file, &mut [0], position).map_err(|errno| page_cache::to_miss(errno, path, bytes.clone()))?;
+        page_cache::read_cached(file, &mut [0], position)
+            .map_err(|errno| page_cache::to_miss(errno, path, bytes.clone()))?;
         page_cache::check_cached(file, path, bytes)?;
     }
     let mut buffer = Vec::with_capacity(len);
@@ -439,18 +502,29 @@ pub(super) fn read_vec_at(file: &File, path: &Path, len: usize, position: u64) -
     Ok(buffer)
 }
 
-pub fn write_at(file: &File, path: &Path, content: &[u8], position: u64) -> Result<(), StorageError> {
+pub fn write_at(
+    file: &File,
+    path: &Path,
+    content: &[u8],
+    position: u64,
+) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
     let granted = faults::grant(content.len());
     let _call = Call::begin_fast(path)?;
-    file.write_all_at(&content[..granted], position).map_err(to_storage_error(path))?;
+    file.write_all_at(&content[..granted], position)
+        .map_err(to_storage_error(path))?;
     check_fully_written(path, granted, content.len())
 }
 
 /// Writes `slices` one after the other at `position`, in one system call if the system accepts them
 /// all.
-pub fn write_vectored_at(file: &File, path: &Path, mut slices: &mut [IoSlice<'_>], mut position: u64) -> Result<(), StorageError> {
+pub fn write_vectored_at(
+    file: &File,
+    path: &Path,
+    mut slices: &mut [IoSlice<'_>],
+    mut position: u64,
+) -> Result<(), StorageError> {
     const IOV_MAX: usize = 1024;
     faults::check(path)?;
     faults::will_write(path);
@@ -458,8 +532,13 @@ pub fn write_vectored_at(file: &File, path: &Path, mut slices: &mut [IoSlice<'_>
     let wanted = slices.iter().map(|slice| slice.len()).sum();
     let granted = faults::grant(wanted);
     if granted < wanted {
-        let content: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).take(granted).collect();
-        file.write_all_at(&content, position).map_err(to_storage_error(path))?;
+        let content: Vec<u8> = slices
+            .iter()
+            .flat_map(|slice| slice.iter().copied())
+            .take(granted)
+            .collect();
+        file.write_all_at(&content, position)
+            .map_err(to_storage_error(path))?;
         return check_fully_written(path, granted, wanted);
     }
     IoSlice::advance_slices(&mut slices, 0);
@@ -487,7 +566,12 @@ pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
 
 /// Copies the range `bytes` of `source` (at path `from`) to the file `to`, and returns that file
 /// unsynced. Unreadable blocks are replaced with zeroes.
-pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Path) -> Result<File, StorageError> {
+pub(super) fn copy_range(
+    source: &File,
+    from: &Path,
+    bytes: Range<u64>,
+    to: &Path,
+) -> Result<File, StorageError> {
     const COPY_CHUNK_BYTES: u64 = 1 << 20;
     let (target, mut buffer) = (open_or_create(to)?, Vec::new());
     for position in bytes.clone().step_by(COPY_CHUNK_BYTES as usize) {
@@ -496,7 +580,8 @@ pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Pat
             Err(error) if error.is_unreadable() => {
                 buffer.fill(0);
                 for block in split_into_blocks(position..position + buffer.len() as u64) {
-                    let part = &mut buffer[(block.start - position) as usize..(block.end - position) as usize];
+                    let part = &mut buffer
+                        [(block.start - position) as usize..(block.end - position) as usize];
                     empty_if_unreadable(|| read_at(source, from, part, block.start))?;
                 }
                 buffer.len()
@@ -524,7 +609,14 @@ pub(super) fn write_back(file: &File, path: &Path, bytes: Range<u64>) -> Result<
     let _call = Call::begin_bulk(path)?;
     match sync_file_range(file, bytes) {
         // Some sandboxes do not offer the call.
-        Err(error) if matches!(error.kind(), Unsupported | InvalidInput | PermissionDenied | Interrupted) => Ok(()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                Unsupported | InvalidInput | PermissionDenied | Interrupted
+            ) =>
+        {
+            Ok(())
+        }
         written => written.map_err(to_sync_error(path)),
     }
 }
@@ -546,20 +638,26 @@ pub(crate) fn is_locked(file: &File, path: &Path) -> Result<bool, StorageError> 
     use rustix::process::{Flock, FlockType, fcntl_getlk};
     let _call = Call::begin_fast(path)?;
     let holder = fcntl_getlk(file, &Flock::from(FlockType::WriteLock));
-    holder.map(|holder| holder.is_some()).map_err(|error| StorageError::new(path, error.into()))
+    holder
+        .map(|holder| holder.is_some())
+        .map_err(|error| StorageError::new(path, error.into()))
 }
 
 /// Checks that this process may write to `path`, without writing.
 pub(crate) fn check_writable(path: &Path) -> Result<(), StorageError> {
     let _call = Call::begin_fast(path)?;
-    rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| StorageError::new(path, error.into()))
+    rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
+        .map_err(|error| StorageError::new(path, error.into()))
 }
 
 /// Returns the size of the file system that holds `path`, and the bytes available to this process.
 pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
     let _call = Call::begin_fast(path)?;
     let stat = rustix::fs::statvfs(path).map_err(|error| StorageError::new(path, error.into()))?;
-    Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
+    Ok((
+        stat.f_blocks.saturating_mul(stat.f_frsize),
+        stat.f_bavail.saturating_mul(stat.f_frsize),
+    ))
 }
 
 /// Returns `path` with `suffix` appended to its name.

@@ -1,4 +1,5 @@
-//! Detects hung file calls, marks their log directories as stalled, and enforces an optional timeout.
+//! Detects hung file calls, marks their log directories as stalled, and enforces an optional
+//! timeout.
 //!
 //! Invariant: only the time passed to [`HangWatchdog::look`] counts, so a process pause is not
 //! mistaken for a hang.
@@ -84,7 +85,14 @@ struct CallAge {
 
 impl CallAge {
     fn next(self, number: Option<u64>, passed_ms: u64) -> CallAge {
-        CallAge { number, ms: if number.is_some() && number == self.number { self.ms + passed_ms } else { 0 } }
+        CallAge {
+            number,
+            ms: if number.is_some() && number == self.number {
+                self.ms + passed_ms
+            } else {
+                0
+            },
+        }
     }
 }
 
@@ -97,7 +105,10 @@ impl HangWatchdog {
             slow_ms: 0,
             quiet_ms: 0,
         };
-        HangWatchdog { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
+        HangWatchdog {
+            dirs: dirs.into_iter().map(watched).collect(),
+            threads: Vec::new(),
+        }
     }
 
     /// Checks all threads, `passed_ms` after the last check, and updates directory health.
@@ -106,39 +117,91 @@ impl HangWatchdog {
         for thread in calls::threads() {
             let (call, step) = (thread.calls.current(), thread.steps.current());
             if call.is_some() || step.is_some() {
-                let known = before.iter().find(|seen| Arc::ptr_eq(&seen.thread, &thread));
-                let (last_call, last_step) = known.map(|seen| (seen.call, seen.step)).unwrap_or_default();
-                self.threads.push(BusyThread { thread, call: last_call.next(call, passed_ms), step: last_step.next(step, passed_ms) });
+                let known = before
+                    .iter()
+                    .find(|seen| Arc::ptr_eq(&seen.thread, &thread));
+                let (last_call, last_step) =
+                    known.map(|seen| (seen.call, seen.step)).unwrap_or_default();
+                self.threads.push(BusyThread {
+                    thread,
+                    call: last_call.next(call, passed_ms),
+                    step: last_step.next(step, passed_ms),
+                });
             }
         }
-        let mut sight = HangReport { has_call: self.threads.iter().any(|seen| seen.call.number.is_some()), ..HangReport::default() };
-        sight.steps_in_bulk_calls = self.threads.iter().filter(|seen| seen.step.number.is_some() && seen.thread.is_in_bulk_call()).count();
+        let mut sight = HangReport {
+            has_call: self.threads.iter().any(|seen| seen.call.number.is_some()),
+            ..HangReport::default()
+        };
+        sight.steps_in_bulk_calls = self
+            .threads
+            .iter()
+            .filter(|seen| seen.step.number.is_some() && seen.thread.is_in_bulk_call())
+            .count();
         let (mut held_up_ms, mut slowest_ms) = (vec![0; self.dirs.len()], vec![0; self.dirs.len()]);
-        for seen in self.threads.iter().filter(|seen| seen.call.ms >= OVERDUE_CALL_MS) {
-            let Some((path, is_bulk)) = seen.call.number.and_then(|call| seen.thread.target(call)) else { continue };
+        for seen in self
+            .threads
+            .iter()
+            .filter(|seen| seen.call.ms >= OVERDUE_CALL_MS)
+        {
+            let Some((path, is_bulk)) = seen.call.number.and_then(|call| seen.thread.target(call))
+            else {
+                continue;
+            };
             let held_ms = self.held_up_ms(seen);
             sight.has_overdue_call = true;
             sight.is_held_up |= held_ms >= OVERDUE_CALL_MS;
-            let Some(index) = self.index_of(&path) else { continue };
+            let Some(index) = self.index_of(&path) else {
+                continue;
+            };
             held_up_ms[index] = held_ms.max(held_up_ms[index]);
-            slowest_ms[index] = held_ms.max(slowest_ms[index]).max(if is_bulk { seen.call.ms / BULK_FACTOR } else { seen.call.ms });
+            slowest_ms[index] = held_ms.max(slowest_ms[index]).max(if is_bulk {
+                seen.call.ms / BULK_FACTOR
+            } else {
+                seen.call.ms
+            });
             let dir = &self.dirs[index];
-            let limit_ms = if is_bulk { limits.bulk_call_ms } else { limits.call_ms };
+            let limit_ms = if is_bulk {
+                limits.bulk_call_ms
+            } else {
+                limits.call_ms
+            };
             if seen.call.ms >= limit_ms && !dir.health.is_offline_after_hang() {
-                let reason = io::Error::new(ErrorKind::TimedOut, format!("the disk has not answered for {limit_ms} ms"));
+                let reason = io::Error::new(
+                    ErrorKind::TimedOut,
+                    format!("the disk has not answered for {limit_ms} ms"),
+                );
                 let error = StorageError::new(path, reason);
                 dir.health.give_up(&error);
-                let inner = self.dirs.iter().map(|other| other.path.clone()).filter(|it| it.starts_with(&dir.path) && *it != dir.path);
-                calls::block_dir(calls::BlockedDir { dir: dir.path.clone(), except: inner.collect(), error });
+                let inner = self
+                    .dirs
+                    .iter()
+                    .map(|other| other.path.clone())
+                    .filter(|it| it.starts_with(&dir.path) && *it != dir.path);
+                calls::block_dir(calls::BlockedDir {
+                    dir: dir.path.clone(),
+                    except: inner.collect(),
+                    error,
+                });
                 sight.has_given_up = true;
             }
         }
-        let blocked_threads = self.threads.iter().filter(|seen| seen.step.ms >= OVERDUE_CALL_MS).count();
-        let stall_ms = if blocked_threads >= STALL_THREADS { OVERDUE_CALL_MS } else { STALL_MS };
+        let blocked_threads = self
+            .threads
+            .iter()
+            .filter(|seen| seen.step.ms >= OVERDUE_CALL_MS)
+            .count();
+        let stall_ms = if blocked_threads >= STALL_THREADS {
+            OVERDUE_CALL_MS
+        } else {
+            STALL_MS
+        };
         for (index, dir) in self.dirs.iter_mut().enumerate() {
-            // A failed directory stays stalled: hung threads hold their locks between two calls too.
+            // A failed directory stays stalled: hung threads hold their locks between two calls
+            // too.
             let is_stalled = held_up_ms[index] >= stall_ms || dir.health.is_offline_after_hang();
-            sight.has_new_stall |= dir.update(is_stalled, slowest_ms[index] >= UNRESPONSIVE_MS, passed_ms);
+            sight.has_new_stall |=
+                dir.update(is_stalled, slowest_ms[index] >= UNRESPONSIVE_MS, passed_ms);
             if is_stalled {
                 sight.blocked_threads = blocked_threads;
             }
@@ -149,32 +212,56 @@ impl HangWatchdog {
     /// Returns how long a call may have blocked a latency-critical step, directly or through a
     /// lock. Steps that stalled long before the call began are not attributed to it.
     fn held_up_ms(&self, caller: &BusyThread) -> u64 {
-        let steps = self.threads.iter().map(|seen| seen.step.ms).filter(|&step_ms| step_ms <= caller.call.ms + STALL_MS);
+        let steps = self
+            .threads
+            .iter()
+            .map(|seen| seen.step.ms)
+            .filter(|&step_ms| step_ms <= caller.call.ms + STALL_MS);
         steps.fold(caller.step.ms, u64::max).min(caller.call.ms)
     }
 
     /// Returns the innermost directory that holds `path`.
     fn index_of(&self, path: &Path) -> Option<usize> {
-        let depth =
-            |dir: &WatchedDir| [&dir.path, &dir.real_path].into_iter().find(|it| path.starts_with(it)).map(|it| it.as_os_str().len());
-        self.dirs.iter().enumerate().filter_map(|(index, dir)| Some((depth(dir)?, index))).max().map(|(_, index)| index)
+        let depth = |dir: &WatchedDir| {
+            [&dir.path, &dir.real_path]
+                .into_iter()
+                .find(|it| path.starts_with(it))
+                .map(|it| it.as_os_str().len())
+        };
+        self.dirs
+            .iter()
+            .enumerate()
+            .filter_map(|(index, dir)| Some((depth(dir)?, index)))
+            .max()
+            .map(|(_, index)| index)
     }
 }
 
 impl WatchedDir {
     /// Updates the directory's health, and returns whether it has just become unresponsive.
     fn update(&mut self, is_stalled: bool, is_slow: bool, passed_ms: u64) -> bool {
-        let (is_new, dir) = (is_slow && self.health.unresponsive_ms() == 0, self.path.display());
-        self.quiet_ms = if is_slow { 0 } else { self.quiet_ms + passed_ms };
+        let (is_new, dir) = (
+            is_slow && self.health.unresponsive_ms() == 0,
+            self.path.display(),
+        );
+        self.quiet_ms = if is_slow {
+            0
+        } else {
+            self.quiet_ms + passed_ms
+        };
         if is_slow {
             if self.slow_ms == 0 && self.health.is_online() {
                 tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions wait");
             }
             self.slow_ms += if is_new { UNRESPONSIVE_MS } else { passed_ms };
-        } else if self.quiet_ms > UNRESPONSIVE_MS + STALL_MS && std::mem::take(&mut self.slow_ms) > 0 && self.health.is_online() {
+        } else if self.quiet_ms > UNRESPONSIVE_MS + STALL_MS
+            && std::mem::take(&mut self.slow_ms) > 0
+            && self.health.is_online()
+        {
             tracing::info!(%dir, "the disk is responsive again");
         }
-        self.health.set_stall(is_stalled, if is_slow { self.slow_ms } else { 0 });
+        self.health
+            .set_stall(is_stalled, if is_slow { self.slow_ms } else { 0 });
         is_new
     }
 }
@@ -185,7 +272,10 @@ mod tests {
 
     use super::*;
 
-    const LIMITS: HangLimits = HangLimits { call_ms: 10_000, bulk_call_ms: 40_000 };
+    const LIMITS: HangLimits = HangLimits {
+        call_ms: 10_000,
+        bulk_call_ms: 40_000,
+    };
 
     /// Two watched directories, and a file in the first.
     struct Fixture {
@@ -198,11 +288,20 @@ mod tests {
     fn fixture() -> Fixture {
         let root = tempfile::tempdir().expect("a directory");
         // One directory name is deliberately a prefix of the other.
-        let (dirs, health_by_dir) = (["data-1", "data"].map(|name| root.path().join(name)), <[Arc<DirHealth>; 2]>::default());
-        dirs.iter().for_each(|dir| fs::create_dir_all(dir).expect("created"));
+        let (dirs, health_by_dir) = (
+            ["data-1", "data"].map(|name| root.path().join(name)),
+            <[Arc<DirHealth>; 2]>::default(),
+        );
+        dirs.iter()
+            .for_each(|dir| fs::create_dir_all(dir).expect("created"));
         let file = dirs[0].join("file");
         fs::write(&file, b"content").expect("written");
-        Fixture { watch: HangWatchdog::new(dirs.into_iter().zip(health_by_dir.clone()).collect()), health_by_dir, file, _root: root }
+        Fixture {
+            watch: HangWatchdog::new(dirs.into_iter().zip(health_by_dir.clone()).collect()),
+            health_by_dir,
+            file,
+            _root: root,
+        }
     }
 
     impl Fixture {
@@ -210,7 +309,10 @@ mod tests {
         fn check_after_ms(&mut self, ms: u64) -> (bool, bool) {
             self.watch.look(ms, LIMITS);
             assert!(self.health_by_dir[1].is_online() && !self.health_by_dir[1].may_block());
-            (self.health_by_dir[0].may_block(), self.health_by_dir[0].is_online())
+            (
+                self.health_by_dir[0].may_block(),
+                self.health_by_dir[0].is_online(),
+            )
         }
     }
 
@@ -222,10 +324,18 @@ mod tests {
             let _call = calls::Call::begin_read(&file);
             let seen = [0, 999, 1, 2000, 6999, 1].map(|ms| it.check_after_ms(ms));
             let (sound, stalled) = ((false, true), (true, true));
-            assert_eq!(seen, [sound, sound, stalled, stalled, stalled, (true, false)]);
+            assert_eq!(
+                seen,
+                [sound, sound, stalled, stalled, stalled, (true, false)]
+            );
         });
         let error = fs::write(&it.file, b"late").expect_err("barred");
-        assert!(error.to_string().ends_with("file: the disk has not answered for 10000 ms"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .ends_with("file: the disk has not answered for 10000 ms"),
+            "{error}"
+        );
     }
 
     #[test]
@@ -235,7 +345,10 @@ mod tests {
         for _ in 0..3 {
             calls::step(|| {
                 let _call = calls::Call::begin_read(&file);
-                assert_eq!([it.check_after_ms(9000), it.check_after_ms(9000)], [(false, true), (true, true)]);
+                assert_eq!(
+                    [it.check_after_ms(9000), it.check_after_ms(9000)],
+                    [(false, true), (true, true)]
+                );
             });
         }
         assert_eq!(it.check_after_ms(9000), (false, true));
@@ -258,17 +371,30 @@ mod tests {
     fn fsync_has_a_longer_hang_timeout() {
         let mut it = fixture();
         let pipe = fs::with_suffix(&it.file, ".pipe");
-        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
+        assert!(
+            std::process::Command::new("mkfifo")
+                .arg(&pipe)
+                .status()
+                .expect("it runs")
+                .success()
+        );
         let (path, (ended, end)) = (pipe.clone(), mpsc::channel());
         // Simulate a hang: opening a FIFO blocks until its other end is opened.
         std::thread::spawn(move || ended.send(fs::sync_path(&path)));
-        let is_in_call =
-            |thread: &Arc<calls::Thread>| thread.calls.current().and_then(|call| thread.target(call)) == Some((pipe.clone(), true));
+        let is_in_call = |thread: &Arc<calls::Thread>| {
+            thread.calls.current().and_then(|call| thread.target(call))
+                == Some((pipe.clone(), true))
+        };
         while !calls::threads().iter().any(is_in_call) {
             std::thread::yield_now();
         }
-        assert_eq!([0, 39_999, 1].map(|ms| it.check_after_ms(ms).1), [true, true, false]);
+        assert_eq!(
+            [0, 39_999, 1].map(|ms| it.check_after_ms(ms).1),
+            [true, true, false]
+        );
         std::fs::write(&pipe, b"").expect("opened");
-        end.recv().expect("ended").expect_err("a pipe cannot be synced");
+        end.recv()
+            .expect("ended")
+            .expect_err("a pipe cannot be synced");
     }
 }

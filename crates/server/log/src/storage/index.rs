@@ -17,13 +17,30 @@ pub(super) struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    pub(super) fn new(path: PathBuf, base_offset: i64, max_bytes: i32, create: bool) -> Result<OffsetIndex, StorageError> {
-        let file = if create { EntryFile::create(path)? } else { EntryFile::from_existing(path)? };
-        Ok(OffsetIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, file })
+    pub(super) fn new(
+        path: PathBuf,
+        base_offset: i64,
+        max_bytes: i32,
+        create: bool,
+    ) -> Result<OffsetIndex, StorageError> {
+        let file = if create {
+            EntryFile::create(path)?
+        } else {
+            EntryFile::from_existing(path)?
+        };
+        Ok(OffsetIndex {
+            base_offset,
+            max_entries: max_bytes.max(0) as usize / ENTRY_SIZE,
+            file,
+        })
     }
 
     pub(super) fn new_uncreated(path: PathBuf, base_offset: i64, max_bytes: i32) -> OffsetIndex {
-        OffsetIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, file: EntryFile::new_uncreated(path) }
+        OffsetIndex {
+            base_offset,
+            max_entries: max_bytes.max(0) as usize / ENTRY_SIZE,
+            file: EntryFile::new_uncreated(path),
+        }
     }
 
     fn parse(&self, entry: &[u8; ENTRY_SIZE]) -> (i64, u64) {
@@ -41,7 +58,10 @@ impl OffsetIndex {
     pub(super) fn last(&mut self) -> Result<(i64, u64), StorageError> {
         match self.file.len() {
             0 => Ok((self.base_offset, 0)),
-            len => self.file.readable_entry(len - 1).map(|entry| self.parse(&entry)),
+            len => self
+                .file
+                .readable_entry(len - 1)
+                .map(|entry| self.parse(&entry)),
         }
     }
 
@@ -49,18 +69,31 @@ impl OffsetIndex {
     /// 0)`.
     pub(super) fn lookup(&mut self, offset: i64) -> Result<(i64, u64), StorageError> {
         let relative = offset - self.base_offset;
-        match self.file.partition_point(|entry| relative_offset(entry) <= relative)? {
+        match self
+            .file
+            .partition_point(|entry| relative_offset(entry) <= relative)?
+        {
             0 => Ok((self.base_offset, 0)),
-            n => self.file.readable_entry(n - 1).map(|entry| self.parse(&entry)),
+            n => self
+                .file
+                .readable_entry(n - 1)
+                .map(|entry| self.parse(&entry)),
         }
     }
 
     /// Returns the offset of the first entry whose position is at least `position`.
     pub(super) fn upper_bound(&mut self, position: u64) -> Result<Option<i64>, StorageError> {
-        let before = |entry: &[u8; ENTRY_SIZE]| u64::from(u32::from_be_bytes(entry[4..].try_into().expect("four bytes"))) < position;
+        let before = |entry: &[u8; ENTRY_SIZE]| {
+            u64::from(u32::from_be_bytes(
+                entry[4..].try_into().expect("four bytes"),
+            )) < position
+        };
         match self.file.partition_point(before)? {
             n if n == self.file.len() => Ok(None),
-            n => self.file.readable_entry(n).map(|entry| Some(self.parse(&entry).0)),
+            n => self
+                .file
+                .readable_entry(n)
+                .map(|entry| Some(self.parse(&entry).0)),
         }
     }
 
@@ -78,13 +111,17 @@ impl OffsetIndex {
     /// Removes the entries at or above `offset`.
     pub(super) fn truncate_to(&mut self, offset: i64) -> Result<(), StorageError> {
         let relative = offset - self.base_offset;
-        let kept = self.file.partition_point(|entry| relative_offset(entry) < relative)?;
+        let kept = self
+            .file
+            .partition_point(|entry| relative_offset(entry) < relative)?;
         self.file.truncate(kept)
     }
 }
 
 fn relative_offset(entry: &[u8; ENTRY_SIZE]) -> i64 {
-    i64::from(i32::from_be_bytes(entry[..4].try_into().expect("four bytes")))
+    i64::from(i32::from_be_bytes(
+        entry[..4].try_into().expect("four bytes"),
+    ))
 }
 
 #[cfg(test)]
@@ -94,11 +131,20 @@ mod tests {
     #[test]
     fn lookup_gives_the_floor_entry() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let mut index = OffsetIndex::new(dir.path().join("x.index"), 100, 80, true).expect("created");
-        assert_eq!((index.lookup(100).expect("found"), index.last().expect("read")), ((100, 0), (100, 0)));
+        let mut index =
+            OffsetIndex::new(dir.path().join("x.index"), 100, 80, true).expect("created");
+        assert_eq!(
+            (
+                index.lookup(100).expect("found"),
+                index.last().expect("read")
+            ),
+            ((100, 0), (100, 0))
+        );
         for n in 1..=10i64 {
             assert!(!index.is_full());
-            index.append(100 + n * 10, n as u64 * 1000).expect("appended");
+            index
+                .append(100 + n * 10, n as u64 * 1000)
+                .expect("appended");
         }
         assert!(index.is_full());
         assert_eq!(index.lookup(109).expect("found"), (100, 0));

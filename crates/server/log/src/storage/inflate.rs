@@ -50,7 +50,11 @@ impl InflaterPool {
     }
 
     /// Like [`InflaterPool::inspect`], and passes the decompressed batch (stale CRC) to `read`.
-    pub(crate) fn inspect_and_read(&self, batch: &BatchView<'_>, read: Option<&mut dyn FnMut(&BatchView<'_>)>) -> BatchInspection {
+    pub(crate) fn inspect_and_read(
+        &self,
+        batch: &BatchView<'_>,
+        read: Option<&mut dyn FnMut(&BatchView<'_>)>,
+    ) -> BatchInspection {
         if batch.payload().len() > MAX_INFLATED_BYTES {
             return BatchInspection::Unknown;
         }
@@ -91,17 +95,23 @@ struct Inflater {
 impl Inflater {
     fn inspect(&mut self, batch: &BatchView<'_>) -> Option<BatchInspection> {
         self.batch.clear();
-        self.batch.extend_from_slice(&batch.bytes()[..BATCH_OVERHEAD]);
+        self.batch
+            .extend_from_slice(&batch.bytes()[..BATCH_OVERHEAD]);
         match batch.header().compression().ok()? {
             Compression::Gzip => self.gzip(batch.payload())?,
             Compression::Zstd => self.zstd(batch.payload())?,
-            codec => codec.decompress_into(batch.payload(), MAX_INFLATED_BYTES, &mut self.batch).ok()?,
+            codec => codec
+                .decompress_into(batch.payload(), MAX_INFLATED_BYTES, &mut self.batch)
+                .ok()?,
         }
         let length = i32::try_from(self.batch.len() - LOG_OVERHEAD).ok()?;
         self.batch[LENGTH_FIELD].copy_from_slice(&length.to_be_bytes());
         self.batch[CODEC_BYTE_AND_MASK.0] &= !CODEC_BYTE_AND_MASK.1;
         let survey = BatchView::parse(&self.batch).ok()?.survey();
-        Some(BatchInspection::Inflated { size_bytes: self.batch.len() - BATCH_OVERHEAD, survey })
+        Some(BatchInspection::Inflated {
+            size_bytes: self.batch.len() - BATCH_OVERHEAD,
+            survey,
+        })
     }
 
     /// Appends the content of exactly one gzip member without optional fields (RFC 1952).
@@ -119,14 +129,23 @@ impl Inflater {
         if !header.starts_with(&GZIP_HEADER) || size > MAX_INFLATED_BYTES {
             return None;
         }
-        let decoder = self.gzip.get_or_insert_with(|| flate2::Decompress::new(false));
+        let decoder = self
+            .gzip
+            .get_or_insert_with(|| flate2::Decompress::new(false));
         decoder.reset(false);
         self.batch.resize(BATCH_OVERHEAD + size + SLACK_BYTES, 0);
-        let status = decoder.decompress(deflated, &mut self.batch[BATCH_OVERHEAD..], FlushDecompress::Finish).ok()?;
+        let status = decoder
+            .decompress(
+                deflated,
+                &mut self.batch[BATCH_OVERHEAD..],
+                FlushDecompress::Finish,
+            )
+            .ok()?;
         self.batch.truncate(BATCH_OVERHEAD + size);
         let mut crc = flate2::Crc::new();
         crc.update(&self.batch[BATCH_OVERHEAD..]);
-        let is_whole = status == Status::StreamEnd && (decoder.total_in(), decoder.total_out()) == (deflated.len() as u64, size as u64);
+        let is_whole = status == Status::StreamEnd
+            && (decoder.total_in(), decoder.total_out()) == (deflated.len() as u64, size as u64);
         (is_whole && crc.sum() == u32::from_le_bytes(*checksum)).then_some(())
     }
 
@@ -137,13 +156,17 @@ impl Inflater {
     fn zstd(&mut self, frame: &[u8]) -> Option<()> {
         const ZSTD_SINGLE_SEGMENT_FLAG: u8 = 0x20;
         const MAX_WINDOW_BYTES: u64 = 128 << 20;
-        let &[0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] = frame else { return None };
+        let &[0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] = frame else {
+            return None;
+        };
         let window_bytes = match flags & ZSTD_SINGLE_SEGMENT_FLAG {
             0 => (8 + u64::from(window & 7)) << (7 + (window >> 3)),
             // The window is as large as the content.
             _ => MAX_WINDOW_BYTES,
         };
-        if window_bytes > MAX_WINDOW_BYTES || zstd_safe::find_frame_compressed_size(frame) != Ok(frame.len()) {
+        if window_bytes > MAX_WINDOW_BYTES
+            || zstd_safe::find_frame_compressed_size(frame) != Ok(frame.len())
+        {
             return None;
         }
         if self.zstd.is_none() {
@@ -167,12 +190,24 @@ mod tests {
 
     use super::*;
 
-    const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+    const CODECS: [Compression; 4] = [
+        Compression::Gzip,
+        Compression::Snappy,
+        Compression::Lz4,
+        Compression::Zstd,
+    ];
 
     fn batch(compression: Compression, records: i64, value_bytes: usize) -> Vec<u8> {
         let mut builder = BatchBuilder::new(compression);
         for number in 0..records {
-            builder.append(1000 + number, None, Some(&vec![number as u8; value_bytes]), &[]).expect("appended");
+            builder
+                .append(
+                    1000 + number,
+                    None,
+                    Some(&vec![number as u8; value_bytes]),
+                    &[],
+                )
+                .expect("appended");
         }
         builder.finish_vec().expect("finished")
     }
@@ -197,7 +232,14 @@ mod tests {
             assert!(survey.is_some());
             for codec in CODECS {
                 let content = inspect(&inflaters, &batch(codec, records, value_bytes));
-                assert_eq!(content, BatchInspection::Inflated { size_bytes: plain.len() - BATCH_OVERHEAD, survey }, "{codec}");
+                assert_eq!(
+                    content,
+                    BatchInspection::Inflated {
+                        size_bytes: plain.len() - BATCH_OVERHEAD,
+                        survey
+                    },
+                    "{codec}"
+                );
             }
         }
         assert_eq!(inflaters.idle().len(), 1);
@@ -208,7 +250,14 @@ mod tests {
     #[test]
     fn a_large_batch_falls_back_to_streaming() {
         for codec in CODECS {
-            assert_eq!(inspect(&InflaterPool::default(), &batch(codec, 1, MAX_INFLATED_BYTES)), BatchInspection::Unknown, "{codec}");
+            assert_eq!(
+                inspect(
+                    &InflaterPool::default(),
+                    &batch(codec, 1, MAX_INFLATED_BYTES)
+                ),
+                BatchInspection::Unknown,
+                "{codec}"
+            );
         }
     }
 
@@ -217,12 +266,33 @@ mod tests {
         let plain = batch(Compression::None, 10, 100);
         // Java's producer streams, so its frames have a window and no size.
         let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("an encoder");
-        encoder.write_all(&plain[BATCH_OVERHEAD..]).and_then(|()| encoder.flush()).expect("written");
-        let mut bytes = with_payload(&batch(Compression::Zstd, 10, 100), &encoder.finish().expect("finished"));
-        for (window, is_surveyed) in [(17 << 3, true), (17 << 3 | 1, false), (0xff, false), (0, false)] {
+        encoder
+            .write_all(&plain[BATCH_OVERHEAD..])
+            .and_then(|()| encoder.flush())
+            .expect("written");
+        let mut bytes = with_payload(
+            &batch(Compression::Zstd, 10, 100),
+            &encoder.finish().expect("finished"),
+        );
+        for (window, is_surveyed) in [
+            (17 << 3, true),
+            (17 << 3 | 1, false),
+            (0xff, false),
+            (0, false),
+        ] {
             bytes[BATCH_OVERHEAD + 5] = window;
             let content = inspect(&InflaterPool::default(), &bytes);
-            assert_eq!(matches!(content, BatchInspection::Inflated { survey: Some(_), .. }), is_surveyed, "{window}");
+            assert_eq!(
+                matches!(
+                    content,
+                    BatchInspection::Inflated {
+                        survey: Some(_),
+                        ..
+                    }
+                ),
+                is_surveyed,
+                "{window}"
+            );
         }
     }
 
@@ -244,16 +314,31 @@ mod tests {
                 }
                 let bytes = with_payload(&whole, &payload);
                 let view = BatchView::parse(&bytes).expect("a batch");
-                let streamed: Result<Vec<_>, _> = view.summaries(DecompressionLimits::default()).collect();
+                let streamed: Result<Vec<_>, _> =
+                    view.summaries(DecompressionLimits::default()).collect();
                 refused += u32::from(streamed.is_err());
-                if let BatchInspection::Inflated { survey: Some(survey), .. } = inflaters.inspect(&view) {
-                    let records = streamed.unwrap_or_else(|error| panic!("{codec}: {error}: {payload:?}"));
-                    assert_eq!(records.iter().map(|record| record.timestamp).max(), Some(survey.max_timestamp));
-                    assert_eq!(records.iter().map(|record| record.offset).eq(0..5), survey.offsets_are_dense);
+                if let BatchInspection::Inflated {
+                    survey: Some(survey),
+                    ..
+                } = inflaters.inspect(&view)
+                {
+                    let records =
+                        streamed.unwrap_or_else(|error| panic!("{codec}: {error}: {payload:?}"));
+                    assert_eq!(
+                        records.iter().map(|record| record.timestamp).max(),
+                        Some(survey.max_timestamp)
+                    );
+                    assert_eq!(
+                        records.iter().map(|record| record.offset).eq(0..5),
+                        survey.offsets_are_dense
+                    );
                     surveyed += 1;
                 }
             }
-            assert!(surveyed > 200 && refused > 500, "{codec}: {surveyed} {refused}");
+            assert!(
+                surveyed > 200 && refused > 500,
+                "{codec}: {surveyed} {refused}"
+            );
         }
     }
 }

@@ -17,7 +17,9 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 pub use ottla_wire::protocol::batch::OldMessage;
-use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
+use ottla_wire::protocol::batch::{
+    BATCH_OVERHEAD, BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD,
+};
 
 use super::errors::StorageError;
 use super::fs;
@@ -25,7 +27,8 @@ use super::padding::may_be_padding;
 pub use super::producer_state::{SnapshotProblem, SnapshotProducer, snapshot_producers};
 use super::scan::ReadWindow;
 pub use indexes::{
-    AbortedTransaction, IndexEntry, IndexFile, OffsetIndexFile, OffsetPosition, TimeIndexFile, TimestampOffset, TxnIndexFile,
+    AbortedTransaction, IndexEntry, IndexFile, OffsetIndexFile, OffsetPosition, TimeIndexFile,
+    TimestampOffset, TxnIndexFile,
 };
 
 const READ_CHUNK_BYTES: usize = 256 * 1024;
@@ -43,7 +46,11 @@ pub enum InspectError {
     #[error("{0}")]
     Corrupt(String),
     #[error("{path} at position {position}: {source}", path = path.display())]
-    Batch { path: PathBuf, position: u64, source: BatchError },
+    Batch {
+        path: PathBuf,
+        position: u64,
+        source: BatchError,
+    },
 }
 
 /// A `.log` or `.checkpoint` file.
@@ -56,8 +63,15 @@ pub struct LogFile {
 impl LogFile {
     pub fn open(path: &Path) -> Result<LogFile, StorageError> {
         let file = fs::open(path)?;
-        let size = file.metadata().map_err(|error| StorageError::new(path, error))?.len();
-        Ok(LogFile { path: path.to_owned(), file, size })
+        let size = file
+            .metadata()
+            .map_err(|error| StorageError::new(path, error))?
+            .len();
+        Ok(LogFile {
+            path: path.to_owned(),
+            file,
+            size,
+        })
     }
 
     /// Returns the size of the file when it was opened.
@@ -68,7 +82,12 @@ impl LogFile {
     /// Returns the batches that lie completely within `[from, end)`.
     pub fn batches(&self, from: u64, end: u64) -> LogBatches<'_> {
         let end = end.min(self.size);
-        LogBatches { path: &self.path, window: ReadWindow::new(&self.file, &self.path, end, READ_CHUNK_BYTES), position: from, end }
+        LogBatches {
+            path: &self.path,
+            window: ReadWindow::new(&self.file, &self.path, end, READ_CHUNK_BYTES),
+            position: from,
+            end,
+        }
     }
 }
 
@@ -111,8 +130,15 @@ impl LogBatches<'_> {
             Some(LogEntry::Batch(batch)) => Ok(Some(batch)),
             Some(LogEntry::Message(message)) => {
                 self.position = position;
-                let source = BatchError::OldMagic { position: 0, magic: message.magic };
-                Err(InspectError::Batch { path: self.path.to_owned(), position, source })
+                let source = BatchError::OldMagic {
+                    position: 0,
+                    magic: message.magic,
+                };
+                Err(InspectError::Batch {
+                    path: self.path.to_owned(),
+                    position,
+                    source,
+                })
             }
             None => Ok(None),
         }
@@ -126,11 +152,14 @@ impl LogBatches<'_> {
         }
         let bytes = self.window.bytes(position, HEADER_SIZE_UP_TO_MAGIC)?;
         // The file is shorter than when it was opened, because it is being truncated.
-        let Some(prefix) = bytes.first_chunk::<HEADER_SIZE_UP_TO_MAGIC>() else { return Ok(None) };
+        let Some(prefix) = bytes.first_chunk::<HEADER_SIZE_UP_TO_MAGIC>() else {
+            return Ok(None);
+        };
         let length = i32::from_be_bytes(prefix[8..12].try_into().expect("four bytes"));
         if length < MIN_MESSAGE_LENGTH {
             return Err(InspectError::Corrupt(format!(
-                "Found record size {length} smaller than minimum record overhead ({MIN_MESSAGE_LENGTH}) in file {}.",
+                "Found record size {length} smaller than minimum record overhead \
+                 ({MIN_MESSAGE_LENGTH}) in file {}.",
                 self.path.display()
             )));
         }
@@ -143,12 +172,20 @@ impl LogBatches<'_> {
             let size = usize::try_from(size_bytes).unwrap_or(usize::MAX);
             let bytes = Bytes::copy_from_slice(self.window.bytes(position, size)?);
             let message = OldMessage::parse(&bytes).map_err(|reason| {
-                InspectError::Corrupt(format!("the message at position {position} of {} is invalid: {reason}", self.path.display()))
+                InspectError::Corrupt(format!(
+                    "the message at position {position} of {} is invalid: {reason}",
+                    self.path.display()
+                ))
             })?;
             self.position += size_bytes;
             return Ok(Some(LogEntry::Message(message)));
         }
-        let Some(mut bytes) = self.window.bytes(position, BATCH_OVERHEAD)?.first_chunk::<BATCH_OVERHEAD>().copied() else {
+        let Some(mut bytes) = self
+            .window
+            .bytes(position, BATCH_OVERHEAD)?
+            .first_chunk::<BATCH_OVERHEAD>()
+            .copied()
+        else {
             return Err(InspectError::Corrupt(format!(
                 "Failed to load record batch header at position {position} of {}",
                 self.path.display()
@@ -156,12 +193,24 @@ impl LogBatches<'_> {
         };
         // Force magic 2, so that a header with a bad magic or length can still be displayed.
         bytes[MAGIC_POSITION] = 2;
-        bytes[8..12].copy_from_slice(&length.max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32).to_be_bytes());
-        let mut header =
-            BatchHeader::parse(&bytes).map_err(|source| InspectError::Batch { path: self.path.to_owned(), position, source })?;
+        bytes[8..12].copy_from_slice(
+            &length
+                .max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32)
+                .to_be_bytes(),
+        );
+        let mut header = BatchHeader::parse(&bytes).map_err(|source| InspectError::Batch {
+            path: self.path.to_owned(),
+            position,
+            source,
+        })?;
         header.length = length;
         self.position += size_bytes;
-        Ok(Some(LogEntry::Batch(LogBatch { position, size_bytes, magic, header })))
+        Ok(Some(LogEntry::Batch(LogBatch {
+            position,
+            size_bytes,
+            magic,
+            header,
+        })))
     }
 
     /// Returns whether the rest of the file is empty or the padding of an active segment.
@@ -170,7 +219,11 @@ impl LogBatches<'_> {
             return Ok(self.position >= self.end);
         }
         let len = (self.end - self.position) as usize;
-        Ok(self.window.bytes(self.position, len)?.iter().all(|&byte| byte == 0))
+        Ok(self
+            .window
+            .bytes(self.position, len)?
+            .iter()
+            .all(|&byte| byte == 0))
     }
 
     /// Returns whether the batch is long enough and its checksum matches.
@@ -182,7 +235,12 @@ impl LogBatches<'_> {
         let mut position = batch.position + CRC_START_POSITION;
         let mut crc = 0;
         while position < end {
-            let piece = self.window.bytes(position, usize::try_from(end - position).unwrap_or(READ_CHUNK_BYTES).min(READ_CHUNK_BYTES))?;
+            let piece = self.window.bytes(
+                position,
+                usize::try_from(end - position)
+                    .unwrap_or(READ_CHUNK_BYTES)
+                    .min(READ_CHUNK_BYTES),
+            )?;
             if piece.is_empty() {
                 return Ok(false);
             }
@@ -194,8 +252,16 @@ impl LogBatches<'_> {
 
     /// Returns the bytes of a batch, with its magic byte forced to 2.
     pub fn bytes(&mut self, batch: &LogBatch) -> Result<Vec<u8>, InspectError> {
-        let failed = |source| InspectError::Batch { path: self.path.to_owned(), position: batch.position, source };
-        let too_large = || failed(BatchError::TooLarge { limit: isize::MAX as u64 });
+        let failed = |source| InspectError::Batch {
+            path: self.path.to_owned(),
+            position: batch.position,
+            source,
+        };
+        let too_large = || {
+            failed(BatchError::TooLarge {
+                limit: isize::MAX as u64,
+            })
+        };
         let size = usize::try_from(batch.size_bytes).map_err(|_| too_large())?;
         let mut bytes = self.window.bytes(batch.position, size)?.to_vec();
         if let Some(magic) = bytes.get_mut(MAGIC_POSITION) {

@@ -31,7 +31,12 @@ impl<const THREADS: usize> IoPool<THREADS> {
         let mut state = state.lock();
         if state.jobs.len() >= state.idle_threads && state.threads < THREADS {
             let pool = self.clone();
-            state.threads += usize::from(std::thread::Builder::new().name("disk-io".to_owned()).spawn(move || pool.run_jobs()).is_ok());
+            state.threads += usize::from(
+                std::thread::Builder::new()
+                    .name("disk-io".to_owned())
+                    .spawn(move || pool.run_jobs())
+                    .is_ok(),
+            );
         }
         if state.threads == 0 {
             // The process may not start a thread.
@@ -44,7 +49,10 @@ impl<const THREADS: usize> IoPool<THREADS> {
     }
 
     /// Runs `job` in the pool, unless the caller stops waiting before it starts.
-    pub(super) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         let (sender, result) = tokio::sync::oneshot::channel();
         self.submit(Box::new(move || {
             if !sender.is_closed() {
@@ -63,8 +71,10 @@ impl<const THREADS: usize> IoPool<THREADS> {
         loop {
             let mut state = state.lock();
             state.idle_threads += 1;
-            state =
-                has_job.wait_timeout_while(state, IDLE_TIMEOUT, |state| state.jobs.is_empty()).unwrap_or_else(PoisonError::into_inner).0;
+            state = has_job
+                .wait_timeout_while(state, IDLE_TIMEOUT, |state| state.jobs.is_empty())
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
             state.idle_threads -= 1;
             let Some(job) = state.jobs.pop_front() else {
                 state.threads -= 1;
@@ -90,7 +100,11 @@ mod tests {
 
     #[test]
     fn blocked_jobs_take_a_bounded_number_of_threads_and_all_run_later() {
-        let (pool, disk, (sender, finished)) = (ReadPool::default(), Arc::new(Mutex::new(())), mpsc::channel());
+        let (pool, disk, (sender, finished)) = (
+            ReadPool::default(),
+            Arc::new(Mutex::new(())),
+            mpsc::channel(),
+        );
         let hang = disk.lock();
         for _ in 0..100 {
             let (disk, sender) = (Arc::clone(&disk), sender.clone());

@@ -23,8 +23,16 @@ pub(super) fn check_case_collision(dir: &Path, name: &str) -> Result<(), Storage
     }
     let entries = fs::list(dir)?;
     let mut names = entries.iter().filter_map(|entry| entry.file_name());
-    let Some(other) = names.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else { return Ok(()) };
-    let reason =
-        format!("this is the directory of {}, because the file system ignores case; delete one of the two topics", other.display());
-    Err(StorageError::new(path, io::Error::new(ErrorKind::AlreadyExists, reason)))
+    let Some(other) = names.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else {
+        return Ok(());
+    };
+    let reason = format!(
+        "this is the directory of {}, because the file system ignores case; delete one of the two \
+         topics",
+        other.display()
+    );
+    Err(StorageError::new(
+        path,
+        io::Error::new(ErrorKind::AlreadyExists, reason),
+    ))
 }

@@ -2,9 +2,9 @@
 //!
 //! 1. `.deleted` and `.cleaned` files are removed; complete `.swap` files replace the segments that
 //!    they were made from.
-//! 2. Indexes without a log are removed, unless they show that it is lost. A segment with missing or
-//!    malformed indexes is recovered. If it is not the last and has lost records, it stays as it is,
-//!    and the loss is [`damage`].
+//! 2. Indexes without a log are removed, unless they show that it is lost. A segment with missing
+//!    or malformed indexes is recovered. If it is not the last and has lost records, it stays as it
+//!    is, and the loss is [`damage`].
 //! 3. After an unclean stop every segment from the recovery point on is read, except one that ends
 //!    exactly there. The log is cut at the first batch that is incomplete or invalid, or at a
 //!    hole between two segments ([`super::unsynced_tail`]). Later segments are removed, and indexes
@@ -37,8 +37,8 @@ use super::errors::{StorageError, ignore_disk_full};
 use super::log::{AppendOrigin, LogOptions};
 use super::producer_state::{CompletedTxn, ProducerState, snapshot_producers};
 use super::segment::{
-    Boundary, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, OffsetLookup, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
-    producer_batch, segment_path,
+    Boundary, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, OffsetLookup, Segment, TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX, end_txn_marker, producer_batch, segment_path,
 };
 use super::tier_markers::{self, MISSING_TAIL_FILE, TIERED_MARKER_FILE, TierMarkers};
 use super::txn_index::AbortedTxn;
@@ -70,8 +70,17 @@ pub(super) struct LoadedLog {
 /// Returns the state of a log in a directory that was just created, without reading anything.
 pub(super) fn new_empty_log(options: &LogOptions) -> LoadedLog {
     let base_offset = options.log_start_offset;
-    let segment = Segment::new_empty(&options.dir, base_offset, &options.config, options.clock.now_ms());
-    let mut producers = ProducerState::new(&options.dir, options.topic_partition.clone(), options.producer_id_expiration_ms);
+    let segment = Segment::new_empty(
+        &options.dir,
+        base_offset,
+        &options.config,
+        options.clock.now_ms(),
+    );
+    let mut producers = ProducerState::new(
+        &options.dir,
+        options.topic_partition.clone(),
+        options.producer_id_expiration_ms,
+    );
     producers.set_map_end_offset(base_offset);
     LoadedLog {
         segments: Segments::from([(base_offset, Arc::new(segment))]),
@@ -91,7 +100,8 @@ pub(super) fn new_empty_log(options: &LogOptions) -> LoadedLog {
 pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedLog, StorageError> {
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
-    let (unsynced_snapshots, recovered, recovered_producers) = (RefCell::default(), RefCell::default(), RefCell::default());
+    let (unsynced_snapshots, recovered, recovered_producers) =
+        (RefCell::default(), RefCell::default(), RefCell::default());
     let unsynced_tail = UnsyncedTail::from_files(&found);
     LogLoader {
         options,
@@ -112,8 +122,17 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
 ///
 /// Differs: Kafka leaves these records without an epoch, so their divergence from the leader is
 /// never detected.
-fn restore_missing_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_offset: i64) -> Result<(), StorageError> {
-    let Some((_, known_from)) = epochs.earliest().filter(|&(_, offset)| offset > log_start_offset) else { return Ok(()) };
+fn restore_missing_epochs(
+    epochs: &mut LeaderEpochs,
+    segments: &Segments,
+    log_start_offset: i64,
+) -> Result<(), StorageError> {
+    let Some((_, known_from)) = epochs
+        .earliest()
+        .filter(|&(_, offset)| offset > log_start_offset)
+    else {
+        return Ok(());
+    };
     let mut earlier = epochs.without_entries();
     for segment in segments.range(..known_from).map(|(_, segment)| segment) {
         // A compacted log can begin with a gap, which needs no epoch.
@@ -155,9 +174,21 @@ impl LogLoader<'_> {
     }
 
     fn new_producer_state(&self) -> Result<ProducerState, StorageError> {
-        let listed = if self.listing_is_stale.get() { &fs::list(self.dir())? } else { &self.found };
-        let (topic_partition, expiration_ms) = (self.options.topic_partition.clone(), self.options.producer_id_expiration_ms);
-        Ok(ProducerState::with_snapshots(self.dir(), topic_partition, expiration_ms, listed))
+        let listed = if self.listing_is_stale.get() {
+            &fs::list(self.dir())?
+        } else {
+            &self.found
+        };
+        let (topic_partition, expiration_ms) = (
+            self.options.topic_partition.clone(),
+            self.options.producer_id_expiration_ms,
+        );
+        Ok(ProducerState::with_snapshots(
+            self.dir(),
+            topic_partition,
+            expiration_ms,
+            listed,
+        ))
     }
 
     fn has_file(&self, name: &str) -> bool {
@@ -167,7 +198,11 @@ impl LogLoader<'_> {
     fn load(&self, is_start_known: bool) -> Result<LoadedLog, StorageError> {
         let found = self.finish_swaps(self.handle_orphan_indexes()?)?;
         let mut has_epochs = self.has_file(checkpoint::LEADER_EPOCH_CHECKPOINT);
-        let mut epochs = match if has_epochs { LeaderEpochs::load(self.dir()) } else { Ok(LeaderEpochs::new(self.dir())) } {
+        let mut epochs = match if has_epochs {
+            LeaderEpochs::load(self.dir())
+        } else {
+            Ok(LeaderEpochs::new(self.dir()))
+        } {
             Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
                 tracing::warn!(%error, "rebuilding damaged leader epochs from the log");
                 has_epochs = false;
@@ -176,12 +211,18 @@ impl LogLoader<'_> {
             loaded => loaded?,
         };
         let had_epochs = epochs.latest().is_some();
-        let txn_indexes = if self.has_file(TXN_INDEX_LIST) { TxnIndexList::read(self.dir())? } else { TxnIndexList::default() };
+        let txn_indexes = if self.has_file(TXN_INDEX_LIST) {
+            TxnIndexList::read(self.dir())?
+        } else {
+            TxnIndexList::default()
+        };
         self.salvage_first_snapshot(&found, &epochs)?;
         let mut segments = self.open_segments(found, &txn_indexes, &mut epochs)?;
         if !had_epochs {
             epochs = LeaderEpochs::new(self.dir());
-            segments.values().try_for_each(|segment| segment.collect_epochs(&mut epochs))?;
+            segments
+                .values()
+                .try_for_each(|segment| segment.collect_epochs(&mut epochs))?;
         }
         if !self.options.had_clean_shutdown {
             self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
@@ -190,7 +231,10 @@ impl LogLoader<'_> {
             && !last.has_bad_blocks()
         {
             tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
-            let before = segments.range(..last.base_offset()).map(|(base, segment)| (*base, segment.clone())).collect();
+            let before = segments
+                .range(..last.base_offset())
+                .map(|(base, segment)| (*base, segment.clone()))
+                .collect();
             self.recover_segment(&last, &before, &[], false, &mut epochs)?;
         }
         let mut log_end_offset = None;
@@ -200,16 +244,25 @@ impl LogLoader<'_> {
             let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
             if is_unreadable && !(self.options.had_clean_shutdown && end < synced_end) {
                 // The log end offset cannot be determined.
-                return Err(StorageError::from_bad_block(last.path(), block_at(position).start));
+                return Err(StorageError::from_bad_block(
+                    last.path(),
+                    block_at(position).start,
+                ));
             }
-            if self.options.had_clean_shutdown && end != synced_end && (is_unreadable || last.would_end_at(synced_end)?) {
+            if self.options.had_clean_shutdown
+                && end != synced_end
+                && (is_unreadable || last.would_end_at(synced_end)?)
+            {
                 end = synced_end;
                 last.set_end_offset(end);
                 last.survey(end - 1, u64::MAX)?;
             }
             last.set_end_offset(end);
             if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
-                let what = format_args!("(unexpected end of log): offsets {end} to {} were synced, and are gone", synced_end - 1);
+                let what = format_args!(
+                    "(unexpected end of log): offsets {end} to {} were synced, and are gone",
+                    synced_end - 1
+                );
                 damage::report_damage(last.path(), last.size_bytes(), what);
             }
             if end >= self.options.log_start_offset {
@@ -217,15 +270,21 @@ impl LogLoader<'_> {
             } else {
                 let start = self.options.log_start_offset;
                 tracing::warn!(dir = %self.dir().display(), end, start, "the log ends before its start offset: deleting all segments");
-                self.delete(&std::mem::take(&mut segments).into_keys().collect::<Vec<_>>())?;
+                self.delete(
+                    &std::mem::take(&mut segments)
+                        .into_keys()
+                        .collect::<Vec<_>>(),
+                )?;
                 self.listing_is_stale.set(true);
                 epochs.clear()?;
-                self.new_producer_state()?.truncate_fully_and_start_at(self.options.log_start_offset)?;
+                self.new_producer_state()?
+                    .truncate_fully_and_start_at(self.options.log_start_offset)?;
             }
         }
         if segments.is_empty() {
             let base_offset = self.options.log_start_offset;
-            let segment = Segment::new_empty(self.dir(), base_offset, &self.options.config, self.now_ms);
+            let segment =
+                Segment::new_empty(self.dir(), base_offset, &self.options.config, self.now_ms);
             if base_offset > 0 {
                 // Only the first segment's file name records this log start offset.
                 segment.create_files()?;
@@ -237,7 +296,10 @@ impl LogLoader<'_> {
             Some(end) if self.options.had_clean_shutdown => end,
             // Not beyond the checkpoint, because only a flush may advance the recovery point.
             Some(end) => self.options.recovery_point.min(end),
-            None => self.options.recovery_point.min(self.options.log_start_offset),
+            None => self
+                .options
+                .recovery_point
+                .min(self.options.log_start_offset),
         };
         let log_end_offset = log_end_offset.unwrap_or(self.options.log_start_offset);
         let first_base_offset = segments.keys().next().copied().unwrap_or(0);
@@ -249,24 +311,43 @@ impl LogLoader<'_> {
         // too, use the lowest possible start. An empty log may legitimately have no epochs.
         let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
-        let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
+        let earlier_start = if is_start_known || has_lost_epochs {
+            Some(self.options.log_start_offset)
+        } else {
+            first_epoch_start
+        };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
-        if let Some(start) = earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed) {
+        if let Some(start) =
+            earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed)
+        {
             ignore_disk_full(self.checkpoint_start(start))?;
         }
         epochs.write_if_dirty()?;
         let mut producers = self.new_producer_state()?;
-        let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
+        let was_cut = producers
+            .latest_snapshot_offset()
+            .is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
         // Rebuilding a segment's indexes may have removed the snapshots of later segments.
         let clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
         // A tiered log needs the snapshot at its first segment.
-        let start = earlier_start.filter(|_| producers.has_snapshot(first_base_offset)).unwrap_or(log_start_offset);
-        rebuild_producer_state(&mut producers, &segments, start, log_end_offset, self.now_ms, clean)?;
+        let start = earlier_start
+            .filter(|_| producers.has_snapshot(first_base_offset))
+            .unwrap_or(log_start_offset);
+        rebuild_producer_state(
+            &mut producers,
+            &segments,
+            start,
+            log_end_offset,
+            self.now_ms,
+            clean,
+        )?;
         if let Some(recovered) = self.recovered_producers.take() {
             producers.merge_cached_batches(recovered);
         }
-        producers.unsynced_snapshots.append(&mut self.unsynced_snapshots.borrow_mut());
+        producers
+            .unsynced_snapshots
+            .append(&mut self.unsynced_snapshots.borrow_mut());
         if was_cut {
             fs::sync_dir(self.dir())?;
         }
@@ -287,21 +368,38 @@ impl LogLoader<'_> {
     /// Returns the log's marker flags, and sets the lost-end flag if synced records are missing.
     fn signs(&self, log_end_offset: i64) -> Result<TierMarkers, StorageError> {
         // After a clean stop the checkpoint is exact; the tail marker may predate a truncation.
-        let synced_below = if self.options.had_clean_shutdown { self.options.recovery_point } else { self.synced_below() };
+        let synced_below = if self.options.had_clean_shutdown {
+            self.options.recovery_point
+        } else {
+            self.synced_below()
+        };
         let is_short = log_end_offset < synced_below && !self.options.records_count_when_flushed;
         if is_short {
             tier_markers::write_missing_tail_marker(self.dir(), true)?;
         }
-        Ok(TierMarkers { has_lost_end: is_short || self.has_file(MISSING_TAIL_FILE), was_tiered: self.has_file(TIERED_MARKER_FILE) })
+        Ok(TierMarkers {
+            has_lost_end: is_short || self.has_file(MISSING_TAIL_FILE),
+            was_tiered: self.has_file(TIERED_MARKER_FILE),
+        })
     }
 
     /// Reconstructs a lost producer snapshot at the first local segment of a possibly tiered log.
     /// Transactions that began in remote storage are visible only in the transaction indexes and
     /// later snapshots, so this must run before recovery rebuilds those files.
-    fn salvage_first_snapshot(&self, found: &[PathBuf], epochs: &LeaderEpochs) -> Result<(), StorageError> {
+    fn salvage_first_snapshot(
+        &self,
+        found: &[PathBuf],
+        epochs: &LeaderEpochs,
+    ) -> Result<(), StorageError> {
         let bases = segment_base_offsets(found);
-        let start = epochs.earliest().map_or(0, |(_, start)| start).max(self.options.log_start_offset);
-        let Some(&first) = bases.first().filter(|first| start < **first && !self.options.config.cleanup_policy.compact) else {
+        let start = epochs
+            .earliest()
+            .map_or(0, |(_, start)| start)
+            .max(self.options.log_start_offset);
+        let Some(&first) = bases
+            .first()
+            .filter(|first| start < **first && !self.options.config.cleanup_policy.compact)
+        else {
             return Ok(());
         };
         let mut producers = self.new_producer_state()?;
@@ -314,10 +412,24 @@ impl LogLoader<'_> {
                 .collect_aborted(first, first, &mut aborted)
                 .or_else(|it| if it.is_damage() { Ok(false) } else { Err(it) })?;
         }
-        let mut open: Vec<(i64, i64)> = aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect();
-        for offset in found.iter().filter_map(|path| ProducerState::snapshot_offset(path)).filter(|offset| *offset > first) {
-            let later = producers.read_snapshot(offset)?.and_then(|content| snapshot_producers(&content).ok()).unwrap_or_default();
-            open.extend(later.iter().filter_map(|it| Some((it.producer_id, it.current_txn_first_offset?))));
+        let mut open: Vec<(i64, i64)> = aborted
+            .iter()
+            .map(|txn| (txn.producer_id, txn.first_offset))
+            .collect();
+        for offset in found
+            .iter()
+            .filter_map(|path| ProducerState::snapshot_offset(path))
+            .filter(|offset| *offset > first)
+        {
+            let later = producers
+                .read_snapshot(offset)?
+                .and_then(|content| snapshot_producers(&content).ok())
+                .unwrap_or_default();
+            open.extend(
+                later
+                    .iter()
+                    .filter_map(|it| Some((it.producer_id, it.current_txn_first_offset?))),
+            );
         }
         open.retain(|(_, first_offset)| (0..first).contains(first_offset));
         if open.is_empty() {
@@ -325,18 +437,27 @@ impl LogLoader<'_> {
         }
         tracing::warn!(dir = %self.dir().display(), offset = first, "rebuilding a missing or damaged producer snapshot");
         self.listing_is_stale.set(true);
-        producers.store_snapshot(first, &self.new_producer_state()?.into_snapshot(open.into_iter()))
+        producers.store_snapshot(
+            first,
+            &self.new_producer_state()?.into_snapshot(open.into_iter()),
+        )
     }
 
     /// Checkpoints the log start offset, so that it is never inferred from rebuilt epochs.
     fn checkpoint_start(&self, start: i64) -> Result<(), StorageError> {
-        self.options.dir_health.checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &self.options.topic_partition, start)
+        self.options.dir_health.checkpoints.ensure(
+            checkpoint::LOG_START_OFFSET_CHECKPOINT,
+            &self.options.topic_partition,
+            start,
+        )
     }
 
     /// Returns the offset below which closed segments were synced. The unsynced-tail marker moves
     /// with each roll, long before the checkpoint does.
     fn synced_below(&self) -> i64 {
-        self.options.recovery_point.max(self.unsynced_tail.start().unwrap_or(0))
+        self.options
+            .recovery_point
+            .max(self.unsynced_tail.start().unwrap_or(0))
     }
 
     /// Returns the offset where recovery starts. It skips lost segments, to keep later ones.
@@ -349,15 +470,35 @@ impl LogLoader<'_> {
     /// with successors was lost: it gets an empty file, which is [`damage`], so no reader skips it.
     fn handle_orphan_indexes(&self) -> Result<Vec<PathBuf>, StorageError> {
         let (bases, mut has_changed) = (segment_base_offsets(&self.found), false);
-        let is_swapping = self.found.iter().any(|path| file_name(path).ends_with(SWAP_SUFFIX));
-        for index in self.found.iter().filter(|path| file_name(path).ends_with(INDEX_SUFFIX)) {
-            let Some(base_offset) = base_offset_of(index) else { continue };
-            let Err(at) = bases.binary_search(&base_offset) else { continue };
+        let is_swapping = self
+            .found
+            .iter()
+            .any(|path| file_name(path).ends_with(SWAP_SUFFIX));
+        for index in self
+            .found
+            .iter()
+            .filter(|path| file_name(path).ends_with(INDEX_SUFFIX))
+        {
+            let Some(base_offset) = base_offset_of(index) else {
+                continue;
+            };
+            let Err(at) = bases.binary_search(&base_offset) else {
+                continue;
+            };
             // If there is a `.deleted` index, the deleted files belong to a compacted-away segment.
-            let has_deleted = |suffix| self.found.contains(&segment_path(self.dir(), base_offset, suffix, DELETED_SUFFIX));
+            let has_deleted = |suffix| {
+                self.found.contains(&segment_path(
+                    self.dir(),
+                    base_offset,
+                    suffix,
+                    DELETED_SUFFIX,
+                ))
+            };
             let is_deleted = is_swapping || (has_deleted(LOG_SUFFIX) && !has_deleted(INDEX_SUFFIX));
             // The first segment's directory entry is always synced before the first roll.
-            let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.synced_below());
+            let is_kept = |&next: &i64| {
+                next > self.options.log_start_offset && (at == 0 || next <= self.synced_below())
+            };
             let is_lost = !is_deleted
                 && bases.get(at).is_some_and(is_kept)
                 && self.index_reveals_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
@@ -371,7 +512,10 @@ impl LogLoader<'_> {
         }
         // Detect segments that lost whole batches before recovery rebuilds the indexes that prove
         // it.
-        for pair in bases.windows(2).filter(|pair| !is_swapping && pair[1] <= self.synced_below()) {
+        for pair in bases
+            .windows(2)
+            .filter(|pair| !is_swapping && pair[1] <= self.synced_below())
+        {
             if pair[1] > self.recovery_start() && self.open(pair[0])?.lacks_last_batches()? {
                 self.lost_below.set(pair[1]);
             }
@@ -385,13 +529,27 @@ impl LogLoader<'_> {
 
     /// Returns whether the orphaned indexes at `base_offset` prove that records are missing: they
     /// are non-empty, and the previous segment ends before that offset.
-    fn index_reveals_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
-        let previous_end = previous.map(|previous| self.open(previous)?.read_end()).transpose()?;
-        Ok(self.open(base_offset)?.has_index_entry()? && previous_end.is_none_or(|(end, _)| end <= base_offset))
+    fn index_reveals_gap(
+        &self,
+        base_offset: i64,
+        previous: Option<i64>,
+    ) -> Result<bool, StorageError> {
+        let previous_end = previous
+            .map(|previous| self.open(previous)?.read_end())
+            .transpose()?;
+        Ok(self.open(base_offset)?.has_index_entry()?
+            && previous_end.is_none_or(|(end, _)| end <= base_offset))
     }
 
     fn open(&self, base_offset: i64) -> Result<Segment, StorageError> {
-        Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "")
+        Segment::open(
+            self.dir(),
+            base_offset,
+            &self.options.config,
+            self.now_ms,
+            false,
+            "",
+        )
     }
 
     /// Removes temporary files, completes interrupted swaps, and returns the new file listing.
@@ -401,7 +559,9 @@ impl LogLoader<'_> {
         for path in found {
             match file_name(&path) {
                 _ if self.unsynced_tail.is_file(&path) => {}
-                name if name.ends_with(DELETED_SUFFIX) && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) => {
+                name if name.ends_with(DELETED_SUFFIX)
+                    && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) =>
+                {
                     fs::remove_file(&path)?;
                     has_deleted = true;
                 }
@@ -411,9 +571,14 @@ impl LogLoader<'_> {
             }
         }
         // Swap files at or after the first cleaned file belong to an incomplete set.
-        let first_cleaned = cleaned.iter().filter_map(|path| base_offset_of(path)).min().unwrap_or(i64::MAX);
-        let (invalid, swaps): (Vec<_>, Vec<_>) =
-            swaps.into_iter().partition(|path| base_offset_of(path).is_none_or(|base| base >= first_cleaned));
+        let first_cleaned = cleaned
+            .iter()
+            .filter_map(|path| base_offset_of(path))
+            .min()
+            .unwrap_or(i64::MAX);
+        let (invalid, swaps): (Vec<_>, Vec<_>) = swaps
+            .into_iter()
+            .partition(|path| base_offset_of(path).is_none_or(|base| base >= first_cleaned));
         // Delete these first and durably: only the `.cleaned` files show that they are invalid.
         invalid.iter().try_for_each(|path| fs::remove_file(path))?;
         // Sync the directory, because a killed process may also have left unsynced renames.
@@ -425,10 +590,19 @@ impl LogLoader<'_> {
         for path in &swaps {
             let name = file_name(path);
             if let (Some(base_offset), true) = (base_offset_of(path), name.ends_with(".log.swap")) {
-                let segment = Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, SWAP_SUFFIX)?;
+                let segment = Segment::open(
+                    self.dir(),
+                    base_offset,
+                    &self.options.config,
+                    self.now_ms,
+                    false,
+                    SWAP_SUFFIX,
+                )?;
                 first = first.min(base_offset);
                 // An empty swap still replaces the files at its own base offset.
-                end = end.max(segment.read_next_offset()?).max(base_offset.saturating_add(1));
+                end = end
+                    .max(segment.read_next_offset()?)
+                    .max(base_offset.saturating_add(1));
             }
         }
         if swaps.is_empty() {
@@ -437,7 +611,9 @@ impl LogLoader<'_> {
         self.listing_is_stale.set(true);
         // Remove the segments that the swap files replace.
         for path in fs::list(self.dir())? {
-            if !file_name(&path).ends_with(SWAP_SUFFIX) && base_offset_of(&path).is_some_and(|base| (first..end).contains(&base)) {
+            if !file_name(&path).ends_with(SWAP_SUFFIX)
+                && base_offset_of(&path).is_some_and(|base| (first..end).contains(&base))
+            {
                 fs::remove_file(&path)?;
             }
         }
@@ -446,18 +622,33 @@ impl LogLoader<'_> {
         fs::list(self.dir())
     }
 
-    fn open_segments(&self, found: Vec<PathBuf>, txn_indexes: &TxnIndexList, epochs: &mut LeaderEpochs) -> Result<Segments, StorageError> {
+    fn open_segments(
+        &self,
+        found: Vec<PathBuf>,
+        txn_indexes: &TxnIndexList,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<Segments, StorageError> {
         let mut segments = Segments::new();
         let bases = segment_base_offsets(&found);
         // All segments from this offset on are recovered later anyway.
         let unflushed_from = match self.options.had_clean_shutdown {
             true => i64::MAX,
-            false => bases.iter().copied().filter(|&base| base <= self.recovery_start()).max().unwrap_or(i64::MIN),
+            false => bases
+                .iter()
+                .copied()
+                .filter(|&base| base <= self.recovery_start())
+                .max()
+                .unwrap_or(i64::MIN),
         };
         for path in &found {
-            let Some(base_offset) = base_offset_of(path) else { continue };
+            let Some(base_offset) = base_offset_of(path) else {
+                continue;
+            };
             let name = file_name(path);
-            if [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX].iter().any(|suffix| name.ends_with(suffix)) {
+            if [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
+                .iter()
+                .any(|suffix| name.ends_with(suffix))
+            {
                 if !fs::exists(&segment_path(self.dir(), base_offset, LOG_SUFFIX, "")) {
                     tracing::warn!(path = %path.display(), "removing an index without its log");
                     fs::remove_file(path)?;
@@ -466,14 +657,24 @@ impl LogLoader<'_> {
                 let segment = Arc::new(self.open(base_offset)?);
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
-                let has_lost_entries = txn_indexes.had_more_entries(base_offset, segment.aborted_count());
+                let has_lost_entries =
+                    txn_indexes.had_more_entries(base_offset, segment.aborted_count());
                 let lacks_indexes = base_offset < unflushed_from
-                    && (has_lost_entries || txn_indexes.is_partly_replayed(base_offset) || !segment.indexes_are_sane()?);
+                    && (has_lost_entries
+                        || txn_indexes.is_partly_replayed(base_offset)
+                        || !segment.indexes_are_sane()?);
                 if lacks_indexes
                     && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?))
                     && segment.has_lost_records()?
                 {
-                    segment.mark_tainted(0, if has_lost_entries { TaintedState::AbortedTransactions } else { TaintedState::State });
+                    segment.mark_tainted(
+                        0,
+                        if has_lost_entries {
+                            TaintedState::AbortedTransactions
+                        } else {
+                            TaintedState::State
+                        },
+                    );
                 } else if lacks_indexes {
                     // Bad indexes are expected on empty segments after Apache Kafka was killed.
                     let is_empty = segment.size_bytes() == 0;
@@ -498,7 +699,8 @@ impl LogLoader<'_> {
     /// corrupt marker causes that, and recovery would truncate the intact batches after it.
     fn is_appendable(&self, last: &Segment) -> Result<bool, StorageError> {
         let end_offset = self.options.recovery_point;
-        let ends_well = last.offset_and_time_indexes_are_sane()? && last.read_end()? == (end_offset, last.size_bytes());
+        let ends_well = last.offset_and_time_indexes_are_sane()?
+            && last.read_end()? == (end_offset, last.size_bytes());
         if ends_well {
             last.set_end_offset(end_offset);
         }
@@ -508,9 +710,9 @@ impl LogLoader<'_> {
     /// Recovers a segment. If it must be truncated, the segments at the offsets in `later` are
     /// deleted first, because afterwards nothing would show that they follow a hole.
     ///
-    /// With `keeps_snapshots` the later producer snapshots stay, unless the segment is cut. A replay
-    /// cannot replace them: compaction may have removed the marker of a transaction that is open in
-    /// an earlier snapshot, and that transaction would never end.
+    /// With `keeps_snapshots` the later producer snapshots stay, unless the segment is cut. A
+    /// replay cannot replace them: compaction may have removed the marker of a transaction that is
+    /// open in an earlier snapshot, and that transaction would never end.
     fn recover_segment(
         &self,
         segment: &Segment,
@@ -530,45 +732,76 @@ impl LogLoader<'_> {
         let skips_bad_blocks = !self.options.records_count_when_flushed;
         let kept = loop {
             producers = self.new_producer_state()?;
-            let kept = keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
+            let kept =
+                keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
-            rebuild_producer_state(&mut producers, before, self.options.log_start_offset, segment.base_offset(), self.now_ms, false)?;
+            rebuild_producer_state(
+                &mut producers,
+                before,
+                self.options.log_start_offset,
+                segment.base_offset(),
+                self.now_ms,
+                false,
+            )?;
             let recovery =
-                segment.recover(&mut producers, epochs, skips_bad_blocks, &read, &|cut| self.prepare_truncation(segment, cut, later))?;
+                segment.recover(&mut producers, epochs, skips_bad_blocks, &read, &|cut| {
+                    self.prepare_truncation(segment, cut, later)
+                })?;
             is_cut |= recovery.is_cut;
             if recovery.is_state_valid && !(is_cut && keeps_snapshots) {
                 break kept.unwrap_or_default();
             }
             keeps_snapshots = false;
         };
-        *self.recovered.borrow_mut().entry(segment.base_offset()).or_default() |= is_cut;
+        *self
+            .recovered
+            .borrow_mut()
+            .entry(segment.base_offset())
+            .or_default() |= is_cut;
         // With this snapshot, recovering the next segment need not read this one again.
         if !kept.contains(&producers.map_end_offset()) {
             producers.take_snapshot_if_there_is_space()?;
         }
-        self.unsynced_snapshots.borrow_mut().append(&mut producers.unsynced_snapshots);
+        self.unsynced_snapshots
+            .borrow_mut()
+            .append(&mut producers.unsynced_snapshots);
         *self.recovered_producers.borrow_mut() = Some(producers);
         Ok(())
     }
 
     /// Deletes the `later` segments before `segment` is truncated. Data is quarantined if it was
     /// synced or has a bad block.
-    fn prepare_truncation(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
+    fn prepare_truncation(
+        &self,
+        segment: &Segment,
+        cut: Boundary,
+        later: &[i64],
+    ) -> Result<(), StorageError> {
         // The tail marker is unreliable for the last segment, because truncation does not move it.
         if segment.has_bad_blocks()
             || cut.offset < self.options.recovery_point
-            || later.first().is_some_and(|&next| next <= self.synced_below())
+            || later
+                .first()
+                .is_some_and(|&next| next <= self.synced_below())
         {
             let keep = || {
-                let aside = damage::create_quarantine_dir(self.dir(), &self.options.topic_partition)?;
+                let aside =
+                    damage::create_quarantine_dir(self.dir(), &self.options.topic_partition)?;
                 damage::quarantine(segment.path(), cut.position..segment.size_bytes(), &aside)?;
-                for path in later.iter().map(|base_offset| segment_path(self.dir(), *base_offset, LOG_SUFFIX, "")) {
+                for path in later
+                    .iter()
+                    .map(|base_offset| segment_path(self.dir(), *base_offset, LOG_SUFFIX, ""))
+                {
                     damage::quarantine(&path, 0..fs::size(&path)?.unwrap_or(0), &aside)?;
                 }
                 Ok::<_, StorageError>(aside)
             };
             let (offset, aside) = (cut.offset, keep()?);
-            let what = format_args!("(unrecoverable): truncating the log at offset {offset}, and keeping the rest in {}", aside.display());
+            let what = format_args!(
+                "(unrecoverable): truncating the log at offset {offset}, and keeping the rest in \
+                 {}",
+                aside.display()
+            );
             damage::report_damage(segment.path(), cut.position, what);
         }
         self.delete(later)
@@ -577,11 +810,15 @@ impl LogLoader<'_> {
     /// Returns whether the segment ends exactly at the recovery point, and so needs no recovery.
     fn is_synced(&self, segment: &Segment, epochs: &LeaderEpochs) -> Result<bool, StorageError> {
         // Epochs are synced before their records, so an empty epoch cache means that it was lost.
-        if segment.base_offset() >= self.options.recovery_point || epochs.latest().is_none() || !segment.indexes_are_sane()? {
+        if segment.base_offset() >= self.options.recovery_point
+            || epochs.latest().is_none()
+            || !segment.indexes_are_sane()?
+        {
             return Ok(false);
         }
         let (next_offset, end) = segment.read_end()?;
-        let ends_there = next_offset == self.options.recovery_point && segment.cut_padding_at(end)?;
+        let ends_there =
+            next_offset == self.options.recovery_point && segment.cut_padding_at(end)?;
         Ok(ends_there && segment.indexes_end_below(self.options.recovery_point)?)
     }
 
@@ -591,16 +828,22 @@ impl LogLoader<'_> {
         txn_indexes: &TxnIndexList,
         epochs: &mut LeaderEpochs,
     ) -> Result<(), StorageError> {
-        let from = segments.range(..=self.recovery_start()).next_back().map_or(i64::MIN, |(base, _)| *base);
+        let from = segments
+            .range(..=self.recovery_start())
+            .next_back()
+            .map_or(i64::MIN, |(base, _)| *base);
         let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
-            let is_suspect =
-                txn_indexes.had_more_entries(*base_offset, segment.aborted_count()) || txn_indexes.is_partly_replayed(*base_offset);
+            let is_suspect = txn_indexes.had_more_entries(*base_offset, segment.aborted_count())
+                || txn_indexes.is_partly_replayed(*base_offset);
             if n == 0 && !is_suspect && self.is_synced(&segment, epochs)? {
                 continue;
             }
-            let before: Segments = segments.range(..base_offset).map(|(base, segment)| (*base, segment.clone())).collect();
+            let before: Segments = segments
+                .range(..base_offset)
+                .map(|(base, segment)| (*base, segment.clone()))
+                .collect();
             if let Some(previous) = before.values().next_back() {
                 let end = previous.read_next_offset()?;
                 if !self.is_valid_successor(end, &segment) {
@@ -617,7 +860,12 @@ impl LogLoader<'_> {
                 }
             }
             self.recover_segment(&segment, &before, &unflushed[n + 1..], false, epochs)?;
-            if self.recovered.borrow().get(base_offset).is_some_and(|is_cut| *is_cut) {
+            if self
+                .recovered
+                .borrow()
+                .get(base_offset)
+                .is_some_and(|is_cut| *is_cut)
+            {
                 segments.retain(|base, _| base <= base_offset);
                 break;
             }
@@ -645,12 +893,21 @@ impl LogLoader<'_> {
             self.listing_is_stale.set(true);
             fs::remove_file(&path(LOG_SUFFIX))?;
             fs::sync_dir(self.dir())?;
-            for suffix in [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, ".snapshot"] {
+            for suffix in [
+                INDEX_SUFFIX,
+                TIME_INDEX_SUFFIX,
+                TXN_INDEX_SUFFIX,
+                ".snapshot",
+            ] {
                 fs::remove_file(&path(suffix))?;
             }
         }
         // Sync, or a crash could resurrect a snapshot of records that have since been replaced.
-        if base_offsets.is_empty() { Ok(()) } else { fs::sync_dir(self.dir()) }
+        if base_offsets.is_empty() {
+            Ok(())
+        } else {
+            fs::sync_dir(self.dir())
+        }
     }
 }
 
@@ -659,30 +916,48 @@ impl LogLoader<'_> {
 /// the old segments.
 pub(super) fn finish_swap(dir: &Path, swaps: &[PathBuf]) -> Result<(), StorageError> {
     fs::sync_dir(dir)?;
-    let (logs, indexes): (Vec<_>, Vec<_>) = swaps.iter().partition(|path| file_name(path).ends_with(".log.swap"));
+    let (logs, indexes): (Vec<_>, Vec<_>) = swaps
+        .iter()
+        .partition(|path| file_name(path).ends_with(".log.swap"));
     for paths in [logs, indexes] {
-        paths.iter().try_for_each(|path| fs::rename_unsynced(path, &path.with_extension("")))?;
+        paths
+            .iter()
+            .try_for_each(|path| fs::rename_unsynced(path, &path.with_extension("")))?;
         fs::sync_dir(dir)?;
     }
     Ok(())
 }
 
 fn file_name(path: &Path) -> &str {
-    path.file_name().and_then(|name| name.to_str()).unwrap_or("")
+    path.file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or("")
 }
 
 /// Parses the base offset from a segment file's name, ignoring its suffixes.
 fn base_offset_of(path: &Path) -> Option<i64> {
     let (digits, rest) = file_name(path).split_at_checked(20)?;
-    let known = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, ".snapshot"];
-    if !digits.bytes().all(|digit| digit.is_ascii_digit()) || !known.iter().any(|suffix| rest.starts_with(suffix)) {
+    let known = [
+        LOG_SUFFIX,
+        INDEX_SUFFIX,
+        TIME_INDEX_SUFFIX,
+        TXN_INDEX_SUFFIX,
+        ".snapshot",
+    ];
+    if !digits.bytes().all(|digit| digit.is_ascii_digit())
+        || !known.iter().any(|suffix| rest.starts_with(suffix))
+    {
         return None;
     }
     digits.parse().ok()
 }
 
 pub(super) fn segment_base_offsets(files: &[PathBuf]) -> Vec<i64> {
-    files.iter().filter(|path| file_name(path).ends_with(LOG_SUFFIX)).filter_map(|path| base_offset_of(path)).collect()
+    files
+        .iter()
+        .filter(|path| file_name(path).ends_with(LOG_SUFFIX))
+        .filter_map(|path| base_offset_of(path))
+        .collect()
 }
 
 /// Brings the producer state to `end_offset`, from the newest snapshot at or below it and the
@@ -710,7 +985,13 @@ pub(super) fn rebuild_producer_state(
     let was_empty = producers.is_empty() && producers.map_end_offset() >= end_offset;
     producers.truncate_and_reload(log_start_offset, end_offset, now_ms)?;
     if !was_empty {
-        advance_producer_state(producers, segments, log_start_offset, end_offset, &snapshots_at)?;
+        advance_producer_state(
+            producers,
+            segments,
+            log_start_offset,
+            end_offset,
+            &snapshots_at,
+        )?;
     }
     producers.set_map_end_offset(end_offset);
     producers.take_snapshot_if_there_is_space()?;
@@ -728,14 +1009,21 @@ pub(super) fn advance_producer_state(
 ) -> Result<Vec<AbortedTxn>, StorageError> {
     let mut aborted = Vec::new();
     if end_offset > producers.map_end_offset() {
-        let from = segments.range(..=producers.map_end_offset()).next_back().map_or(i64::MIN, |(base, _)| *base);
+        let from = segments
+            .range(..=producers.map_end_offset())
+            .next_back()
+            .map_or(i64::MIN, |(base, _)| *base);
         for (&base_offset, segment) in segments.range(from..end_offset.max(from)) {
-            let start = base_offset.max(producers.map_end_offset()).max(log_start_offset);
+            let start = base_offset
+                .max(producers.map_end_offset())
+                .max(log_start_offset);
             producers.set_map_end_offset(start);
             if snapshots_at.contains(&base_offset) {
                 producers.take_snapshot_if_there_is_space()?;
             }
-            let Some(position) = segment.position_of(start)? else { continue };
+            let Some(position) = segment.position_of(start)? else {
+                continue;
+            };
             let has_passed_damage = segment.visit_headers(position, |header, control_batch| {
                 if header.base_offset >= end_offset {
                     return Ok(false);
@@ -752,24 +1040,49 @@ pub(super) fn advance_producer_state(
 }
 
 /// Applies a stored batch to the producer state, and returns the transaction that it aborts.
-pub(super) fn replay_batch(producers: &mut ProducerState, header: &BatchHeader, batch: Option<&BatchView<'_>>) -> Option<AbortedTxn> {
+pub(super) fn replay_batch(
+    producers: &mut ProducerState,
+    header: &BatchHeader,
+    batch: Option<&BatchView<'_>>,
+) -> Option<AbortedTxn> {
     let batch = producer_batch(header, || batch.and_then(end_txn_marker))?;
     let mut append = producers.prepare_update(batch.producer_id);
     // The leader has accepted this batch, so only an impossible transaction state can fail it.
-    let completed = append.append(&batch, AppendOrigin::Replication, producers.topic_partition()).ok()?;
+    let completed = append
+        .append(
+            &batch,
+            AppendOrigin::Replication,
+            producers.topic_partition(),
+        )
+        .ok()?;
     producers.update(append);
     let completed = completed?;
-    let CompletedTxn { producer_id, first_offset, last_offset, .. } = completed;
+    let CompletedTxn {
+        producer_id,
+        first_offset,
+        last_offset,
+        ..
+    } = completed;
     let last_stable_offset = producers.last_stable_offset_after(&completed);
     producers.complete_txn(&completed);
-    completed.is_aborted.then_some(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset })
+    completed.is_aborted.then_some(AbortedTxn {
+        producer_id,
+        first_offset,
+        last_offset,
+        last_stable_offset,
+    })
 }
 
 /// Returns a segment's existing files that have the extra suffix `second`, such as `.swap`.
 pub(super) fn segment_files(dir: &Path, base_offset: i64, second: &str) -> Vec<PathBuf> {
-    [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
-        .iter()
-        .map(|suffix| segment_path(dir, base_offset, suffix, second))
-        .filter(|path| fs::exists(path))
-        .collect()
+    [
+        LOG_SUFFIX,
+        INDEX_SUFFIX,
+        TIME_INDEX_SUFFIX,
+        TXN_INDEX_SUFFIX,
+    ]
+    .iter()
+    .map(|suffix| segment_path(dir, base_offset, suffix, second))
+    .filter(|path| fs::exists(path))
+    .collect()
 }

@@ -23,8 +23,8 @@
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
 //! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
-//! `flush_settings`, `swap`, `repair`, and for tiered topics `tier`, `upload`, `local_retention` and
-//! `continuation`.
+//! `flush_settings`, `swap`, `repair`, and for tiered topics `tier`, `upload`, `local_retention`
+//! and `continuation`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,8 +78,9 @@ use flush_settings::SyncTracker;
 pub use flush_settings::Syncer;
 use offsets::{OffsetMetadata, Offsets};
 pub use read::{
-    AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, FetchIsolation,
-    LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP, ReadInfo, TimestampAndOffset,
+    AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP,
+    EARLIEST_TIMESTAMP, FetchIsolation, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP,
+    ReadInfo, TimestampAndOffset,
 };
 
 /// A producer's state, as DescribeProducers reports it.
@@ -128,7 +129,12 @@ pub struct LogOptions {
 
 impl LogOptions {
     /// Returns the default options for a log, which open it as if after an unclean stop.
-    pub fn new(dir: impl Into<PathBuf>, topic_partition: TopicPartition, config: Arc<LogConfig>, clock: Arc<dyn Clock>) -> LogOptions {
+    pub fn new(
+        dir: impl Into<PathBuf>,
+        topic_partition: TopicPartition,
+        config: Arc<LogConfig>,
+        clock: Arc<dyn Clock>,
+    ) -> LogOptions {
         LogOptions {
             dir: dir.into(),
             topic_partition,
@@ -186,8 +192,19 @@ impl Log {
     /// Opens or creates the log, and recovers it if `had_clean_shutdown` is false.
     pub fn open(options: LogOptions) -> Result<Log, StorageError> {
         // Remove stale checkpoint entries first, or a restart would apply them to the new log.
-        let forget = || if fs::exists(&options.dir) { Ok(()) } else { options.dir_health.checkpoints.forget(&options.topic_partition) };
-        let opened = forget().and_then(|()| fs::create_dir(&options.dir)).and_then(|is_new| Log::open_inner(&options, is_new, false));
+        let forget = || {
+            if fs::exists(&options.dir) {
+                Ok(())
+            } else {
+                options
+                    .dir_health
+                    .checkpoints
+                    .forget(&options.topic_partition)
+            }
+        };
+        let opened = forget()
+            .and_then(|()| fs::create_dir(&options.dir))
+            .and_then(|is_new| Log::open_inner(&options, is_new, false));
         options.dir_health.note_unless_full(opened)
     }
 
@@ -195,10 +212,17 @@ impl Log {
     pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
         // Any log that fails to load must take its directory offline.
         let loaded = Log::open_inner(&options, false, is_start_known).map_err(|error| {
-            let is_of_segment = error.path.extension().is_some_and(|extension| extension == "log");
+            let is_of_segment = error
+                .path
+                .extension()
+                .is_some_and(|extension| extension == "log");
             if error.is_unreadable() && is_of_segment {
-                let advice = super::bad_blocks::repair_advice(&options.dir, &options.topic_partition);
-                StorageError::new(&error.path, std::io::Error::other(format!("{}. {advice}", error.reason)))
+                let advice =
+                    super::bad_blocks::repair_advice(&options.dir, &options.topic_partition);
+                StorageError::new(
+                    &error.path,
+                    std::io::Error::other(format!("{}. {advice}", error.reason)),
+                )
             } else if error.is_damage() {
                 error.to_fatal()
             } else {
@@ -208,9 +232,17 @@ impl Log {
         options.dir_health.note(loaded)
     }
 
-    fn open_inner(options: &LogOptions, is_new: bool, is_start_known: bool) -> Result<Log, StorageError> {
+    fn open_inner(
+        options: &LogOptions,
+        is_new: bool,
+        is_start_known: bool,
+    ) -> Result<Log, StorageError> {
         let checkpoints = &options.dir_health.checkpoints;
-        let found_id = if is_new { None } else { partition_metadata::read(&options.dir)? };
+        let found_id = if is_new {
+            None
+        } else {
+            partition_metadata::read(&options.dir)?
+        };
         let given_id = options.topic_id.filter(|_| found_id.is_none());
         if let Some(topic_id) = given_id {
             // Written now, because Apache Kafka treats a partition without this file as stray.
@@ -219,7 +251,11 @@ impl Log {
             written.inspect_err(|_| drop(is_new.then(|| fs::remove_dir_all(&options.dir))))?;
         }
         let topic_id = found_id.or(given_id);
-        let loaded = if is_new { loader::new_empty_log(options) } else { loader::load(options, is_start_known)? };
+        let loaded = if is_new {
+            loader::new_empty_log(options)
+        } else {
+            loader::load(options, is_start_known)?
+        };
         // High watermarks beyond the log end are common after a power cut, so they are left to the
         // next periodic checkpoint.
         checkpoints.lower_offsets(
@@ -227,9 +263,16 @@ impl Log {
             &options.topic_partition,
             loaded.log_end_offset,
         )?;
-        let (&active_base_offset, active) = loaded.segments.iter().next_back().expect("loading leaves an active segment");
-        let log_end =
-            OffsetMetadata { offset: loaded.log_end_offset, segment_base_offset: active_base_offset, position: active.size_bytes() };
+        let (&active_base_offset, active) = loaded
+            .segments
+            .iter()
+            .next_back()
+            .expect("loading leaves an active segment");
+        let log_end = OffsetMetadata {
+            offset: loaded.log_end_offset,
+            segment_base_offset: active_base_offset,
+            position: active.size_bytes(),
+        };
         let log = Log {
             topic_partition: options.topic_partition.clone(),
             dir: RwLock::new(options.dir.clone()),
@@ -251,7 +294,10 @@ impl Log {
                 truncations: 0,
                 swaps: 0,
             }),
-            writer: Mutex::new(WriterState { producers: loaded.producers, deleted: Vec::new() }),
+            writer: Mutex::new(WriterState {
+                producers: loaded.producers,
+                deleted: Vec::new(),
+            }),
             segments: RwLock::new(loaded.segments),
             epochs: Mutex::new(loaded.epochs),
             unsynced_tail: Mutex::new(loaded.unsynced_tail),
@@ -262,7 +308,8 @@ impl Log {
             tier: tier::LazyTierState::from_markers(loaded.earlier_start, loaded.signs),
         };
         if options.had_clean_shutdown {
-            log.unsynced_tail().advance(&options.dir, active_base_offset)?;
+            log.unsynced_tail()
+                .advance(&options.dir, active_base_offset)?;
         }
         // The high watermark begins at the log start offset until the caller sets it.
         let high_watermark = log.resolve(loaded.log_start_offset)?;
@@ -275,7 +322,9 @@ impl Log {
         }
         log.list_txn_indexes()?;
         // Close the files, because most of the thousands of logs loaded at startup stay idle.
-        log.all_segments().iter().try_for_each(|segment| segment.release_files())?;
+        log.all_segments()
+            .iter()
+            .try_for_each(|segment| segment.release_files())?;
         Ok(log)
     }
 
@@ -287,7 +336,10 @@ impl Log {
     fn lock_writer_if_open(&self) -> Result<MutexGuard<'_, WriterState>, StorageError> {
         let writer = self.writer();
         if self.closed.load(Ordering::Acquire) {
-            return Err(StorageError::new(self.dir(), std::io::Error::other("the log is closed")));
+            return Err(StorageError::new(
+                self.dir(),
+                std::io::Error::other("the log is closed"),
+            ));
         }
         self.dir_health.check()?;
         Ok(writer)
@@ -296,12 +348,20 @@ impl Log {
     /// Returns `result`. An error takes the directory offline, unless the log is closed.
     fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let is_cache_miss = result.as_ref().is_err_and(fs::page_cache::is_miss);
-        if is_cache_miss || self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note(result) }
+        if is_cache_miss || self.closed.load(Ordering::Acquire) {
+            result
+        } else {
+            self.dir_health.note(result)
+        }
     }
 
     /// Like [`Log::note`], but tolerates a full disk, which must have left the log unchanged.
     fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
-        if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note_unless_full(result) }
+        if self.closed.load(Ordering::Acquire) {
+            result
+        } else {
+            self.dir_health.note_unless_full(result)
+        }
     }
 
     /// Waits for any change in progress, and returns whether the log is still open.
@@ -327,7 +387,10 @@ impl Log {
     /// Returns [`Log::producer_id_count`] and, if `wants_active`, [`Log::active_producers`].
     /// Returns `None` rather than blocking on a stalled disk.
     #[doc(hidden)]
-    pub fn producers_unless_stalled(&self, wants_active: bool) -> Option<(usize, Vec<ActiveProducer>)> {
+    pub fn producers_unless_stalled(
+        &self,
+        wants_active: bool,
+    ) -> Option<(usize, Vec<ActiveProducer>)> {
         let writer = loop {
             match self.writer.try_lock() {
                 Some(writer) => break writer,
@@ -335,7 +398,14 @@ impl Log {
                 None => std::thread::sleep(Duration::from_micros(100)),
             }
         };
-        Some((writer.producers.producer_id_count(), if wants_active { writer.producers.active_producers() } else { Vec::new() }))
+        Some((
+            writer.producers.producer_id_count(),
+            if wants_active {
+                writer.producers.active_producers()
+            } else {
+                Vec::new()
+            },
+        ))
     }
 
     fn offsets(&self) -> MutexGuard<'_, Offsets> {
@@ -363,7 +433,11 @@ impl Log {
     }
 
     fn active(&self) -> Arc<Segment> {
-        self.segments().values().next_back().expect("there is always an active segment").clone()
+        self.segments()
+            .values()
+            .next_back()
+            .expect("there is always an active segment")
+            .clone()
     }
 
     /// Returns all segments, oldest first.
@@ -372,12 +446,18 @@ impl Log {
     }
 
     fn floor_segment(&self, offset: i64) -> Option<Arc<Segment>> {
-        self.segments().range(..=offset).next_back().map(|(_, segment)| segment.clone())
+        self.segments()
+            .range(..=offset)
+            .next_back()
+            .map(|(_, segment)| segment.clone())
     }
 
     fn higher_segment(&self, base_offset: i64) -> Option<Arc<Segment>> {
         use std::ops::Bound::{Excluded, Unbounded};
-        self.segments().range((Excluded(base_offset), Unbounded)).next().map(|(_, segment)| segment.clone())
+        self.segments()
+            .range((Excluded(base_offset), Unbounded))
+            .next()
+            .map(|(_, segment)| segment.clone())
     }
 
     pub fn topic_partition(&self) -> &TopicPartition {
@@ -396,7 +476,11 @@ impl Log {
         if self.topic_id().is_none() {
             let written = partition_metadata::write(&self.dir(), topic_id);
             // An empty log is retried like a new one, and a partial file does not harm it.
-            if is_empty { self.note_unless_full(written) } else { self.note(written) }?;
+            if is_empty {
+                self.note_unless_full(written)
+            } else {
+                self.note(written)
+            }?;
             self.topic_id.get_or_init(|| topic_id);
             *unsynced = true;
         }
@@ -434,14 +518,22 @@ impl Log {
     }
 
     pub fn size_bytes(&self) -> u64 {
-        self.segments().values().map(|segment| segment.size_bytes()).sum()
+        self.segments()
+            .values()
+            .map(|segment| segment.size_bytes())
+            .sum()
     }
 
     /// Returns the total size of the segment that contains `offset` and all later segments.
     #[doc(hidden)]
     pub fn size_bytes_from(&self, offset: i64) -> u64 {
-        let first = self.floor_segment(offset).map_or(i64::MIN, |segment| segment.base_offset());
-        self.segments().range(first..).map(|(_, segment)| segment.size_bytes()).sum()
+        let first = self
+            .floor_segment(offset)
+            .map_or(i64::MIN, |segment| segment.base_offset());
+        self.segments()
+            .range(first..)
+            .map(|(_, segment)| segment.size_bytes())
+            .sum()
     }
 
     /// Returns the last epoch in the leader epoch file.
@@ -462,7 +554,11 @@ impl Log {
     }
 
     /// Records the start offset of a new leader's epoch. It is persisted with the first append.
-    pub fn assign_epoch_start_offset(&self, leader_epoch: i32, start_offset: i64) -> Result<(), StorageError> {
+    pub fn assign_epoch_start_offset(
+        &self,
+        leader_epoch: i32,
+        start_offset: i64,
+    ) -> Result<(), StorageError> {
         let _writer = self.lock_writer_if_open()?;
         self.epochs().assign(leader_epoch, start_offset);
         Ok(())
@@ -484,8 +580,13 @@ impl Log {
         let _tail = self.unsynced_tail();
         self.closed.store(true, Ordering::Release);
         // The old paths may soon belong to a new partition of the same name.
-        self.all_segments().iter().for_each(|segment| segment.on_dir_renamed(&dir));
-        writer.deleted.drain(..).for_each(|deleted| deleted.on_dir_renamed(&dir));
+        self.all_segments()
+            .iter()
+            .for_each(|segment| segment.on_dir_renamed(&dir));
+        writer
+            .deleted
+            .drain(..)
+            .for_each(|deleted| deleted.on_dir_renamed(&dir));
         *self.dir.write() = dir;
     }
 
@@ -525,13 +626,19 @@ impl Log {
 
     /// Returns the paths of the segment files, oldest first (for tools and tests).
     pub fn segment_paths(&self) -> Vec<PathBuf> {
-        self.segments().values().map(|segment| segment.path().to_owned()).collect()
+        self.segments()
+            .values()
+            .map(|segment| segment.path().to_owned())
+            .collect()
     }
 }
 
 impl std::fmt::Debug for Log {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Log").field("topic_partition", &self.topic_partition).field("offsets", &*self.offsets()).finish_non_exhaustive()
+        f.debug_struct("Log")
+            .field("topic_partition", &self.topic_partition)
+            .field("offsets", &*self.offsets())
+            .finish_non_exhaustive()
     }
 }
 
@@ -542,7 +649,10 @@ pub fn parse_topic_partition_name(dir: &Path) -> Option<TopicPartition> {
     if topic.is_empty() {
         return None;
     }
-    Some(TopicPartition::new(topic, partition.parse().ok().filter(|&p: &i32| p >= 0)?))
+    Some(TopicPartition::new(
+        topic,
+        partition.parse().ok().filter(|&p: &i32| p >= 0)?,
+    ))
 }
 
 #[cfg(test)]

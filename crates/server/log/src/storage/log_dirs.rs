@@ -21,7 +21,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 
 use super::checkpoint::{
-    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
+    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT,
 };
 use super::chores::Chores;
 use super::config::LogConfig;
@@ -92,7 +93,8 @@ pub enum OpenError {
     NotFormatted { path: PathBuf },
     #[error("{0}")]
     Inconsistent(String),
-    #[error("{path} is a ZooKeeper broker's (meta.properties is of version 0): migrate to KRaft with Kafka 3.9 first", path = path.display())]
+    #[error("{path} is a ZooKeeper broker's (meta.properties is of version 0): migrate to KRaft \
+             with Kafka 3.9 first", path = path.display())]
     OfZooKeeper { path: PathBuf },
 }
 
@@ -104,7 +106,11 @@ pub enum LogDirsError {
     #[error("no log directory is online")]
     AllOffline,
     #[error("the log of {topic_partition} belongs to topic id {found}, not {wanted}")]
-    InconsistentTopicId { topic_partition: TopicPartition, found: Uuid, wanted: Uuid },
+    InconsistentTopicId {
+        topic_partition: TopicPartition,
+        found: Uuid,
+        wanted: Uuid,
+    },
 }
 
 /// One log directory, for DescribeLogDirs and registration.
@@ -143,8 +149,13 @@ impl Dir {
 
     /// Fails if the partition's directory name collides with another topic's. The caller must hold
     /// the returned guard until the log is created.
-    fn reserve_name(&self, topic_partition: &TopicPartition) -> Result<Option<MutexGuard<'_, ()>>, StorageError> {
-        let Some(naming) = &self.naming else { return Ok(None) };
+    fn reserve_name(
+        &self,
+        topic_partition: &TopicPartition,
+    ) -> Result<Option<MutexGuard<'_, ()>>, StorageError> {
+        let Some(naming) = &self.naming else {
+            return Ok(None);
+        };
         let turn = naming.lock();
         letter_case::check_case_collision(&self.path, &topic_partition.to_string())?;
         Ok(Some(turn))
@@ -194,9 +205,21 @@ impl LogDirs {
     /// Fails if the `meta.properties` files are inconsistent or belong to another node.
     pub fn is_first_opening(options: &LogDirsOptions) -> Result<bool, OpenError> {
         check_meta_properties(options)?;
-        let lacks_id = |dir: &Path| matches!(MetaProperties::read(dir), Ok(Some(MetaProperties { directory_id: None, .. })));
+        let lacks_id = |dir: &Path| {
+            matches!(
+                MetaProperties::read(dir),
+                Ok(Some(MetaProperties {
+                    directory_id: None,
+                    ..
+                }))
+            )
+        };
         let is_first = |dir: &PathBuf| !fs::exists(&dir.join(LOCK_FILE)) || lacks_id(dir);
-        Ok(options.dirs.iter().chain(&options.metadata_only_dir).any(is_first))
+        Ok(options
+            .dirs
+            .iter()
+            .chain(&options.metadata_only_dir)
+            .any(is_first))
     }
 
     /// Locks the directories, validates their `meta.properties`, and reads the clean-shutdown
@@ -207,7 +230,8 @@ impl LogDirs {
             Some(path) => Some(open_dir(path, &options)?.0),
             None => None,
         };
-        let (mut dirs, mut clusters, mut broker_epochs) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut dirs, mut clusters, mut broker_epochs) =
+            (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for path in &options.dirs {
             match open_dir(path, &options) {
                 Ok((dir, cluster_id, broker_epoch)) => {
@@ -234,12 +258,18 @@ impl LogDirs {
                 Err(error) => return Err(error),
             }
         }
-        if let Some(error) = dirs.first().and_then(|dir| dir.health.error()).filter(|_| clusters.is_empty()) {
+        if let Some(error) = dirs
+            .first()
+            .and_then(|dir| dir.health.error())
+            .filter(|_| clusters.is_empty())
+        {
             return Err(error.into());
         }
         let mut clusters = clusters.into_iter();
         let (Some(cluster_id), None) = (clusters.next(), clusters.next()) else {
-            return Err(OpenError::Inconsistent("the log directories do not all belong to one cluster".to_owned()));
+            return Err(OpenError::Inconsistent(
+                "the log directories do not all belong to one cluster".to_owned(),
+            ));
         };
         let mut broker_epochs = broker_epochs.into_iter();
         let previous_broker_epoch = match (broker_epochs.next(), broker_epochs.next()) {
@@ -281,7 +311,10 @@ impl LogDirs {
 
     /// Returns the monotonic time `delay_ms` from now.
     fn due_ms(&self, delay_ms: i64) -> u64 {
-        self.options.clock.monotonic_ms().saturating_add_signed(delay_ms.max(0))
+        self.options
+            .clock
+            .monotonic_ms()
+            .saturating_add_signed(delay_ms.max(0))
     }
 
     pub fn cluster_id(&self) -> &str {
@@ -292,7 +325,11 @@ impl LogDirs {
     /// PreviousBrokerEpoch). Returns -1 if data may be missing: after an unclean shutdown or with
     /// an offline directory.
     pub fn previous_broker_epoch(&self) -> i64 {
-        if self.has_offline_directory() { -1 } else { self.previous_broker_epoch.load(Ordering::Acquire) }
+        if self.has_offline_directory() {
+            -1
+        } else {
+            self.previous_broker_epoch.load(Ordering::Acquire)
+        }
     }
 
     pub fn directories(&self) -> Vec<LogDir> {
@@ -309,52 +346,94 @@ impl LogDirs {
 
     /// Takes full directories offline, so that their partitions fail over to other brokers.
     pub fn give_up_full_directories(&self) {
-        self.dirs.iter().for_each(|dir| dir.health.fail_if_full(&dir.path));
+        self.dirs
+            .iter()
+            .for_each(|dir| dir.health.fail_if_full(&dir.path));
     }
 
     /// Sets which directories are cordoned (accept no new replicas). Existing replicas stay.
     pub fn set_cordoned(&self, is_cordoned: impl Fn(&Path) -> bool) {
-        self.dirs.iter().for_each(|dir| dir.cordoned.store(is_cordoned(&dir.path), Ordering::Relaxed));
+        self.dirs.iter().for_each(|dir| {
+            dir.cordoned
+                .store(is_cordoned(&dir.path), Ordering::Relaxed)
+        });
     }
 
     /// Returns the durations of all segment flushes in all directories.
     pub fn flushes(&self) -> Observations {
         let mut all = Observations::default();
-        self.dirs.iter().for_each(|dir| all.add(&dir.health.flushes.read()));
+        self.dirs
+            .iter()
+            .for_each(|dir| all.add(&dir.health.flushes.read()));
         all
     }
 
     /// Returns whether the last stop left a clean-shutdown file in this directory. (The metadata
     /// log ignores it.)
     pub fn had_clean_shutdown(&self, dir: &Path) -> bool {
-        self.dirs.iter().any(|known| known.path == dir && known.had_clean_shutdown)
+        self.dirs
+            .iter()
+            .any(|known| known.path == dir && known.had_clean_shutdown)
     }
 
     /// Returns a directory's health, for sharing with external logs such as the metadata log.
     pub fn health(&self, dir: &Path) -> Option<Arc<DirHealth>> {
-        self.dirs.iter().find(|known| known.path == dir).map(|known| known.health.clone())
+        self.dirs
+            .iter()
+            .find(|known| known.path == dir)
+            .map(|known| known.health.clone())
     }
 
     /// Returns why the node cannot continue: its metadata directory has failed, or every directory
     /// has.
     pub fn fatal_failure(&self, metadata_dir: &Path) -> Option<String> {
         let failed = |dir: &&Dir| !dir.health.is_online();
-        let reason = |dir: &Dir| dir.health.error().map_or_else(String::new, |error| format!(": {error}"));
-        if let Some(dir) = self.all_dirs().filter(failed).find(|dir| dir.path == metadata_dir) {
-            return Some(format!("the metadata log directory {} has failed{}", dir.path.display(), reason(dir)));
+        let reason = |dir: &Dir| {
+            dir.health
+                .error()
+                .map_or_else(String::new, |error| format!(": {error}"))
+        };
+        if let Some(dir) = self
+            .all_dirs()
+            .filter(failed)
+            .find(|dir| dir.path == metadata_dir)
+        {
+            return Some(format!(
+                "the metadata log directory {} has failed{}",
+                dir.path.display(),
+                reason(dir)
+            ));
         }
-        let last = self.dirs.last().filter(|_| self.dirs.iter().all(|dir| failed(&dir)))?;
-        Some(format!("every log directory has failed, the last {}{}", last.path.display(), reason(last)))
+        let last = self
+            .dirs
+            .last()
+            .filter(|_| self.dirs.iter().all(|dir| failed(&dir)))?;
+        Some(format!(
+            "every log directory has failed, the last {}{}",
+            last.path.display(),
+            reason(last)
+        ))
     }
 
-    fn log_options(&self, dir: &Dir, path: PathBuf, topic_partition: &TopicPartition, config: Arc<LogConfig>) -> LogOptions {
+    fn log_options(
+        &self,
+        dir: &Dir,
+        path: PathBuf,
+        topic_partition: &TopicPartition,
+        config: Arc<LogConfig>,
+    ) -> LogOptions {
         dir.health.checkpoints.attach(&dir.path);
         LogOptions {
             producer_id_expiration_ms: self.producer_id_expiration_ms.load(Ordering::Relaxed),
             dir_health: dir.health.clone(),
             progress: self.options.progress.clone(),
             chores: self.chores.clone(),
-            ..LogOptions::new(path, topic_partition.clone(), config, self.options.clock.clone())
+            ..LogOptions::new(
+                path,
+                topic_partition.clone(),
+                config,
+                self.options.clock.clone(),
+            )
         }
     }
 
@@ -364,22 +443,34 @@ impl LogDirs {
 
     /// Returns the log of a partition, or None if there is none or its directory is offline.
     pub fn log(&self, topic_partition: &TopicPartition) -> Option<Arc<Log>> {
-        self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).map(|hosted| hosted.log.clone())
+        self.hosted()
+            .get(topic_partition)
+            .filter(|hosted| self.is_online(hosted))
+            .map(|hosted| hosted.log.clone())
     }
 
     /// Returns all logs in online directories, sorted by partition.
     pub fn logs(&self) -> Vec<Arc<Log>> {
-        self.hosted().values().filter(|hosted| self.is_online(hosted)).map(|hosted| hosted.log.clone()).collect()
+        self.hosted()
+            .values()
+            .filter(|hosted| self.is_online(hosted))
+            .map(|hosted| hosted.log.clone())
+            .collect()
     }
 
     fn logs_in(&self, dir: usize) -> Vec<(TopicPartition, Arc<Log>)> {
         let logs = self.hosted();
-        logs.iter().filter(|(_, hosted)| hosted.dir == dir).map(|(tp, hosted)| (tp.clone(), hosted.log.clone())).collect()
+        logs.iter()
+            .filter(|(_, hosted)| hosted.dir == dir)
+            .map(|(tp, hosted)| (tp.clone(), hosted.log.clone()))
+            .collect()
     }
 
     /// Returns the id of the directory that holds the log of a partition.
     pub fn directory_of(&self, topic_partition: &TopicPartition) -> Option<Uuid> {
-        self.hosted().get(topic_partition).map(|hosted| self.dirs[hosted.dir].id)
+        self.hosted()
+            .get(topic_partition)
+            .map(|hosted| self.dirs[hosted.dir].id)
     }
 
     /// Takes a directory offline after an I/O error. [`LogDirs::log`] no longer returns its logs.
@@ -391,14 +482,22 @@ impl LogDirs {
 
     /// Applies a new `producer.id.expiration.ms` to all open and future logs.
     pub fn set_producer_id_expiration_ms(&self, expiration_ms: i64) {
-        if self.producer_id_expiration_ms.swap(expiration_ms, Ordering::Relaxed) != expiration_ms {
-            self.logs().iter().for_each(|log| log.set_producer_id_expiration_ms(expiration_ms));
+        if self
+            .producer_id_expiration_ms
+            .swap(expiration_ms, Ordering::Relaxed)
+            != expiration_ms
+        {
+            self.logs()
+                .iter()
+                .for_each(|log| log.set_producer_id_expiration_ms(expiration_ms));
         }
     }
 
     /// Expires idle producer ids. Called every `producer.id.expiration.check.interval.ms`.
     pub fn remove_expired_producers(&self) {
-        self.logs().iter().for_each(|log| log.remove_expired_producers());
+        self.logs()
+            .iter()
+            .for_each(|log| log.remove_expired_producers());
     }
 
     /// Flushes rolled segments, and whole logs whose `flush.ms` has passed
@@ -406,10 +505,18 @@ impl LogDirs {
     pub fn flush_dirty_logs(&self) {
         for log in self.logs() {
             let overdue = log.recovery_point() < log.log_end_offset()
-                && self.options.clock.monotonic_ms().saturating_sub(log.last_flush_time_ms())
+                && self
+                    .options
+                    .clock
+                    .monotonic_ms()
+                    .saturating_sub(log.last_flush_time_ms())
                     >= log.config().flush_ms.max(0).cast_unsigned();
             // Ignore the error, which has already taken the directory offline.
-            let _ = if overdue { log.flush() } else { log.flush_rolled() };
+            let _ = if overdue {
+                log.flush()
+            } else {
+                log.flush_rolled()
+            };
         }
     }
 
@@ -460,8 +567,11 @@ impl LogDirs {
     /// `gone`.
     fn checkpoint_dir(&self, index: usize) -> Result<(), StorageError> {
         let gone = std::mem::take(&mut *self.dirs[index].gone());
-        let results =
-            [self.checkpoint_dir_offsets(index), self.checkpoint_dir_high_watermarks(index), self.write_cleaner_checkpoint(index)];
+        let results = [
+            self.checkpoint_dir_offsets(index),
+            self.checkpoint_dir_high_watermarks(index),
+            self.write_cleaner_checkpoint(index),
+        ];
         let written: Result<(), StorageError> = results.into_iter().collect();
         if written.is_err() {
             self.dirs[index].gone().extend(gone);
@@ -470,23 +580,40 @@ impl LogDirs {
     }
 
     fn checkpoint_dir_offsets(&self, index: usize) -> Result<(), StorageError> {
-        self.write_checkpoint(index, RECOVERY_POINT_CHECKPOINT, |log| Some(log.recovery_point()))?;
+        self.write_checkpoint(index, RECOVERY_POINT_CHECKPOINT, |log| {
+            Some(log.recovery_point())
+        })?;
         self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, Log::start_to_checkpoint)
     }
 
     fn checkpoint_dir_high_watermarks(&self, index: usize) -> Result<(), StorageError> {
-        self.write_checkpoint(index, HIGH_WATERMARK_CHECKPOINT, |log| Some(log.high_watermark()))
+        self.write_checkpoint(index, HIGH_WATERMARK_CHECKPOINT, |log| {
+            Some(log.high_watermark())
+        })
     }
 
-    fn write_checkpoint(&self, index: usize, name: &'static str, offset: impl Fn(&Log) -> Option<i64>) -> Result<(), StorageError> {
+    fn write_checkpoint(
+        &self,
+        index: usize,
+        name: &'static str,
+        offset: impl Fn(&Log) -> Option<i64>,
+    ) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
         dir.health.check()?;
         let text = || {
-            let logs: Vec<Arc<Log>> =
-                self.hosted().values().filter(|hosted| hosted.dir == index).map(|hosted| hosted.log.clone()).collect();
-            checkpoint::offsets_text(logs.iter().filter_map(|log| Some((log.topic_partition(), offset(log)?))))
+            let logs: Vec<Arc<Log>> = self
+                .hosted()
+                .values()
+                .filter(|hosted| hosted.dir == index)
+                .map(|hosted| hosted.log.clone())
+                .collect();
+            checkpoint::offsets_text(
+                logs.iter()
+                    .filter_map(|log| Some((log.topic_partition(), offset(log)?))),
+            )
         };
-        dir.health.note_unless_full(dir.health.checkpoints.write(&dir.path, name, text))
+        dir.health
+            .note_unless_full(dir.health.checkpoints.write(&dir.path, name, text))
     }
 
     /// Stops cleanly: flushes and closes every log, writes the checkpoints and last the
@@ -515,12 +642,23 @@ impl LogDirs {
         if dir.health.is_online() {
             self.sync_new_partitions(index);
             let logs = self.logs_in(index);
-            let futures = self.future_replicas().into_iter().filter(|future| future.log.dir().parent() == Some(&dir.path));
-            let logs: Vec<_> = logs.into_iter().chain(futures.map(|future| (future.topic_partition, future.log))).collect();
-            let all_at_once = logs.iter().filter(|(_, log)| log.is_dirty()).count() > SYNCFS_FILE_THRESHOLD;
+            let futures = self
+                .future_replicas()
+                .into_iter()
+                .filter(|future| future.log.dir().parent() == Some(&dir.path));
+            let logs: Vec<_> = logs
+                .into_iter()
+                .chain(futures.map(|future| (future.topic_partition, future.log)))
+                .collect();
+            let all_at_once =
+                logs.iter().filter(|(_, log)| log.is_dirty()).count() > SYNCFS_FILE_THRESHOLD;
             let closed = logs.iter().try_for_each(|(_, log)| {
                 let _paused = log.cleaning().abort_and_pause();
-                if all_at_once { log.close_unsynced() } else { log.flush().and_then(|()| log.close()) }
+                if all_at_once {
+                    log.close_unsynced()
+                } else {
+                    log.flush().and_then(|()| log.close())
+                }
             });
             let closed = match all_at_once {
                 true => closed.and_then(|()| dir.health.note(fs::sync_file_system(&dir.path))),
@@ -531,9 +669,15 @@ impl LogDirs {
             }
             // Unresolved duplicate logs are not flushed or checkpointed, so the shutdown is
             // unclean.
-            let was_loaded = dir.loaded.load(Ordering::Acquire) && self.duplicates().iter().all(|duplicate| duplicate.dir != index);
+            let was_loaded = dir.loaded.load(Ordering::Acquire)
+                && self
+                    .duplicates()
+                    .iter()
+                    .all(|duplicate| duplicate.dir != index);
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
-                let _ = dir.health.note(clean_shutdown::write(&dir.path, broker_epoch));
+                let _ = dir
+                    .health
+                    .note(clean_shutdown::write(&dir.path, broker_epoch));
             }
         }
         dir.unlock();
@@ -549,26 +693,42 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
             return Err(OpenError::OfZooKeeper { path: path.clone() });
         }
         // An unreadable directory is taken offline later.
-        let Ok(Some(properties)) = MetaProperties::read(path) else { continue };
+        let Ok(Some(properties)) = MetaProperties::read(path) else {
+            continue;
+        };
         let inconsistent = |text: String| Err(OpenError::Inconsistent(text));
         if properties.node_id != options.node_id {
             let (found, wanted) = (properties.node_id, options.node_id);
-            return inconsistent(format!("stored node id {found} doesn't match node.id {wanted} in {}", path.display()));
+            return inconsistent(format!(
+                "stored node id {found} doesn't match node.id {wanted} in {}",
+                path.display()
+            ));
         }
         match &cluster {
             Some((id, _)) if *id == properties.cluster_id => {}
             Some((id, first)) => {
                 let (found, first, path) = (properties.cluster_id, first.display(), path.display());
-                return inconsistent(format!("cluster id {found} in {path} differs from {id} in {first}"));
+                return inconsistent(format!(
+                    "cluster id {found} in {path} differs from {id} in {first}"
+                ));
             }
             None => cluster = Some((properties.cluster_id, path)),
         }
-        let Some(id) = properties.directory_id else { continue };
+        let Some(id) = properties.directory_id else {
+            continue;
+        };
         if u128::from_be_bytes(id.0) < RESERVED_DIRECTORY_IDS {
-            return inconsistent(format!("directory id {id} in {} is reserved", path.display()));
+            return inconsistent(format!(
+                "directory id {id} in {} is reserved",
+                path.display()
+            ));
         }
         if let Some(first) = ids.insert(id, path) {
-            return inconsistent(format!("duplicate directory id {id} in {} and {}", first.display(), path.display()));
+            return inconsistent(format!(
+                "duplicate directory id {id} in {} and {}",
+                first.display(),
+                path.display()
+            ));
         }
     }
     Ok(())
@@ -588,14 +748,18 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
     if !fs::is_dir(path) {
         // Distinguish a failing disk from an unformatted directory.
         fs::size(path)?;
-        return Err(OpenError::NotFormatted { path: path.to_owned() });
+        return Err(OpenError::NotFormatted {
+            path: path.to_owned(),
+        });
     }
     let lock_path = path.join(LOCK_FILE);
     let lock = fs::open_or_create(&lock_path)?;
     if !fs::try_lock(&lock, &lock_path)? {
         return Err(OpenError::Locked { path: lock_path });
     }
-    let mut properties = MetaProperties::read(path)?.ok_or_else(|| OpenError::NotFormatted { path: path.to_owned() })?;
+    let mut properties = MetaProperties::read(path)?.ok_or_else(|| OpenError::NotFormatted {
+        path: path.to_owned(),
+    })?;
     let id = match properties.directory_id {
         Some(id) => id,
         None => {
@@ -623,7 +787,9 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
 
 /// Returns the date for the comment of a properties file, in Java's format.
 pub fn java_date(now_ms: i64) -> String {
-    let time = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default().to_zoned(jiff::tz::TimeZone::UTC);
+    let time = jiff::Timestamp::from_millisecond(now_ms)
+        .unwrap_or_default()
+        .to_zoned(jiff::tz::TimeZone::UTC);
     time.strftime("%a %b %d %H:%M:%S UTC %Y").to_string()
 }
 

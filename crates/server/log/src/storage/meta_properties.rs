@@ -25,28 +25,56 @@ impl MetaProperties {
     /// Reads the file in `dir`. Returns None if the directory is not formatted.
     pub fn read(dir: &Path) -> Result<Option<MetaProperties>, StorageError> {
         let path = dir.join(META_PROPERTIES);
-        let malformed = |what: String| StorageError::new(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, what));
-        let Some(content) = fs::read_if_exists(&path)? else { return Ok(None) };
-        let mut properties = properties::read(&content).map_err(|error| malformed(error.to_string()))?.properties;
+        let malformed = |what: String| {
+            StorageError::new(
+                &path,
+                std::io::Error::new(std::io::ErrorKind::InvalidData, what),
+            )
+        };
+        let Some(content) = fs::read_if_exists(&path)? else {
+            return Ok(None);
+        };
+        let mut properties = properties::read(&content)
+            .map_err(|error| malformed(error.to_string()))?
+            .properties;
         match properties.get("version").map(String::as_str) {
             Some("1") => {}
             Some(other) => return Err(malformed(format!("version {other} is not supported"))),
-            None => return Err(malformed("version is missing; it should say version=1".to_owned())),
+            None => {
+                return Err(malformed(
+                    "version is missing; it should say version=1".to_owned(),
+                ));
+            }
         }
-        let cluster_id = properties.remove("cluster.id").ok_or_else(|| malformed("cluster.id is missing".to_owned()))?;
-        let node_id = properties.get("node.id").ok_or_else(|| malformed("node.id is missing".to_owned()))?;
-        let node_id = node_id.parse().map_err(|_| malformed(format!("malformed node.id '{node_id}'")))?;
+        let cluster_id = properties
+            .remove("cluster.id")
+            .ok_or_else(|| malformed("cluster.id is missing".to_owned()))?;
+        let node_id = properties
+            .get("node.id")
+            .ok_or_else(|| malformed("node.id is missing".to_owned()))?;
+        let node_id = node_id
+            .parse()
+            .map_err(|_| malformed(format!("malformed node.id '{node_id}'")))?;
         let directory_id = match properties.get("directory.id") {
-            Some(id) => Some(id.parse::<Uuid>().map_err(|error| malformed(error.to_string()))?),
+            Some(id) => Some(
+                id.parse::<Uuid>()
+                    .map_err(|error| malformed(error.to_string()))?,
+            ),
             None => None,
         };
-        Ok(Some(MetaProperties { cluster_id, node_id, directory_id }))
+        Ok(Some(MetaProperties {
+            cluster_id,
+            node_id,
+            directory_id,
+        }))
     }
 
     /// Returns whether the file in `dir` is that of a ZooKeeper broker, whose version is 0 or
     /// missing.
     pub fn is_of_zookeeper(dir: &Path) -> bool {
-        let content = fs::read_if_exists(&dir.join(META_PROPERTIES)).ok().flatten();
+        let content = fs::read_if_exists(&dir.join(META_PROPERTIES))
+            .ok()
+            .flatten();
         let file = content.and_then(|content| properties::read(&content).ok());
         file.is_some_and(|file| match file.properties.get("version") {
             Some(version) => version == "0",
@@ -79,15 +107,28 @@ mod tests {
     fn properties_round_trip() {
         let dir = tempfile::tempdir().expect("temporary directory");
         assert_eq!(MetaProperties::read(dir.path()).expect("read"), None);
-        let written = MetaProperties { cluster_id: "c".to_owned(), node_id: 3, directory_id: Some(Uuid::from_u128(1 << 100)) };
-        written.write(dir.path(), "Thu Jan 01 00:00:00 GMT 1970").expect("written");
-        assert_eq!(MetaProperties::read(dir.path()).expect("read"), Some(written));
+        let written = MetaProperties {
+            cluster_id: "c".to_owned(),
+            node_id: 3,
+            directory_id: Some(Uuid::from_u128(1 << 100)),
+        };
+        written
+            .write(dir.path(), "Thu Jan 01 00:00:00 GMT 1970")
+            .expect("written");
+        assert_eq!(
+            MetaProperties::read(dir.path()).expect("read"),
+            Some(written)
+        );
     }
 
     #[test]
     fn a_zookeeper_directory_is_refused() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        fs::write_atomically(&dir.path().join(META_PROPERTIES), b"version=0\nbroker.id=1\n").expect("written");
+        fs::write_atomically(
+            &dir.path().join(META_PROPERTIES),
+            b"version=0\nbroker.id=1\n",
+        )
+        .expect("written");
         assert!(MetaProperties::read(dir.path()).is_err());
         assert!(MetaProperties::is_of_zookeeper(dir.path()));
         fs::write_atomically(&dir.path().join(META_PROPERTIES), b"broker.id=1\n").expect("written");

@@ -28,7 +28,11 @@ fn open_files() -> &'static OpenFiles {
     const MIN_LIMIT: usize = 32;
     static OPEN_FILES: std::sync::LazyLock<OpenFiles> = std::sync::LazyLock::new(|| {
         fs::descriptors::set_close_idle(|| open_files().close_idle());
-        OpenFiles::new(usize::try_from(fs::descriptors::limit() / 2).unwrap_or(usize::MAX).max(MIN_LIMIT))
+        OpenFiles::new(
+            usize::try_from(fs::descriptors::limit() / 2)
+                .unwrap_or(usize::MAX)
+                .max(MIN_LIMIT),
+        )
     });
     &OPEN_FILES
 }
@@ -71,7 +75,11 @@ struct FileState {
 
 impl OpenFiles {
     fn new(limit: usize) -> OpenFiles {
-        OpenFiles { limit, queue: Mutex::default(), open: AtomicUsize::new(0) }
+        OpenFiles {
+            limit,
+            queue: Mutex::default(),
+            open: AtomicUsize::new(0),
+        }
     }
 
     /// Adds a file that was opened, and closes another one if there are too many.
@@ -97,8 +105,12 @@ impl OpenFiles {
             if queue.len() <= limit {
                 return;
             }
-            let Some(oldest) = queue.pop_front() else { return };
-            let Some(other) = oldest.upgrade() else { continue };
+            let Some(oldest) = queue.pop_front() else {
+                return;
+            };
+            let Some(other) = oldest.upgrade() else {
+                continue;
+            };
             if other.used.swap(false, Ordering::AcqRel) {
                 queue.push_back(oldest);
                 continue;
@@ -107,7 +119,12 @@ impl OpenFiles {
                 queue.push_back(oldest);
                 continue;
             };
-            if !state.pinned && state.file.as_ref().is_some_and(|file| Arc::strong_count(file) > 1) {
+            if !state.pinned
+                && state
+                    .file
+                    .as_ref()
+                    .is_some_and(|file| Arc::strong_count(file) > 1)
+            {
                 queue.push_back(oldest);
                 continue;
             }
@@ -131,7 +148,11 @@ pub(super) struct LazyFile {
 
 impl LazyFile {
     pub(super) fn new(path: PathBuf) -> LazyFile {
-        LazyFile { path, slot: Arc::default(), all: open_files() }
+        LazyFile {
+            path,
+            slot: Arc::default(),
+            all: open_files(),
+        }
     }
 
     /// Returns the file's original path, ignoring renames.
@@ -144,10 +165,15 @@ impl LazyFile {
     }
 
     pub(super) fn current_path(&self) -> PathBuf {
-        self.state().renamed.as_deref().unwrap_or(&self.path).to_owned()
+        self.state()
+            .renamed
+            .as_deref()
+            .unwrap_or(&self.path)
+            .to_owned()
     }
 
-    /// Appends `suffix` to the file's name, without a sync. Returns the new path if there is a file.
+    /// Appends `suffix` to the file's name, without a sync. Returns the new path if there is a
+    /// file.
     pub(super) fn add_suffix(&self, suffix: &str) -> Result<Option<PathBuf>, StorageError> {
         let (mut state, to) = (self.state(), fs::with_suffix(&self.path, suffix));
         let exists = fs::exists(&self.path);
@@ -161,7 +187,12 @@ impl LazyFile {
     /// Notes that the file's directory is now called `dir`.
     pub(super) fn on_dir_renamed(&self, dir: &Path) {
         let mut state = self.state();
-        state.renamed = state.renamed.as_deref().unwrap_or(&self.path).file_name().map(|name| dir.join(name).into());
+        state.renamed = state
+            .renamed
+            .as_deref()
+            .unwrap_or(&self.path)
+            .file_name()
+            .map(|name| dir.join(name).into());
     }
 
     /// Returns the file, which must exist.
@@ -173,7 +204,10 @@ impl LazyFile {
         self.file(fs::open_or_create)
     }
 
-    fn file(&self, open: impl FnOnce(&Path) -> Result<File, StorageError>) -> Result<Arc<File>, StorageError> {
+    fn file(
+        &self,
+        open: impl FnOnce(&Path) -> Result<File, StorageError>,
+    ) -> Result<Arc<File>, StorageError> {
         let mut state = self.state();
         self.slot.used.store(true, Ordering::Release);
         if let Some(file) = &state.file {
@@ -224,15 +258,25 @@ mod tests {
         let file = |n: usize| {
             let path = dir.path().join(n.to_string());
             fs::write(&path, b"content").expect("written");
-            LazyFile { path, slot: Arc::default(), all }
+            LazyFile {
+                path,
+                slot: Arc::default(),
+                all,
+            }
         };
-        Fixture { files: (0..count).map(file).collect(), _dir: dir, all }
+        Fixture {
+            files: (0..count).map(file).collect(),
+            _dir: dir,
+            all,
+        }
     }
 
     impl Fixture {
         fn open_file_indexes(&self) -> Vec<usize> {
             let is_open = |file: &LazyFile| file.slot.state.lock().file.is_some();
-            (0..self.files.len()).filter(|&n| is_open(&self.files[n])).collect()
+            (0..self.files.len())
+                .filter(|&n| is_open(&self.files[n]))
+                .collect()
         }
     }
 
@@ -256,7 +300,10 @@ mod tests {
     #[test]
     fn files_in_use_are_counted_and_not_closed() {
         let it = files(5, 2);
-        let held: Vec<_> = it.files[..3].iter().map(|file| file.open().expect("opened")).collect();
+        let held: Vec<_> = it.files[..3]
+            .iter()
+            .map(|file| file.open().expect("opened"))
+            .collect();
         assert_eq!(it.open_file_indexes(), [0, 1, 2]);
         assert!(it.files[0].is_over_limit());
         drop(held);
@@ -269,7 +316,11 @@ mod tests {
     fn a_pinned_file_is_readable_under_another_name() {
         let it = files(5, 2);
         it.files[0].pin().expect("opened");
-        fs::rename_unsynced(it.files[0].path(), &fs::with_suffix(it.files[0].path(), ".deleted")).expect("renamed");
+        fs::rename_unsynced(
+            it.files[0].path(),
+            &fs::with_suffix(it.files[0].path(), ".deleted"),
+        )
+        .expect("renamed");
         for n in 1..5 {
             it.files[n].open().expect("opened");
         }

@@ -15,7 +15,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The padding alignment. It is small in tests, so that most of them exercise padding.
 pub(super) const ALIGNMENT_BYTES: u64 = if cfg!(test) { 512 } else { 64 << 10 };
 /// Shorter segments get no padding, because there may be thousands of them.
-const MIN_SEGMENT_BYTES: u64 = if cfg!(test) { ALIGNMENT_BYTES } else { 16 * ALIGNMENT_BYTES };
+const MIN_SEGMENT_BYTES: u64 = if cfg!(test) {
+    ALIGNMENT_BYTES
+} else {
+    16 * ALIGNMENT_BYTES
+};
 
 static ZEROES: [u8; ALIGNMENT_BYTES as usize] = [0; ALIGNMENT_BYTES as usize];
 
@@ -77,7 +81,10 @@ mod tests {
     /// Appends `batches` batches of about 100 bytes each.
     fn append_batches(log: &Log, batches: usize) {
         for _ in 0..batches {
-            produce(log, &plain_batch(START_MS, &["some thirty bytes for a record"]));
+            produce(
+                log,
+                &plain_batch(START_MS, &["some thirty bytes for a record"]),
+            );
         }
     }
 
@@ -90,7 +97,10 @@ mod tests {
 
     /// Returns the lengths of the `.log` files, oldest first.
     fn file_sizes(log: &Log) -> Vec<u64> {
-        log.segment_paths().iter().map(|path| fs::size(path).expect("a size").expect("a file")).collect()
+        log.segment_paths()
+            .iter()
+            .map(|path| fs::size(path).expect("a size").expect("a file"))
+            .collect()
     }
 
     fn count_records(log: &Log) -> usize {
@@ -102,7 +112,10 @@ mod tests {
         let fixture = Fixture::new(LogConfig::default());
         let log = padded_log(&fixture);
         let (size, file_size) = (log.size_bytes(), file_sizes(&log)[0]);
-        assert!(file_size > size && file_size.is_multiple_of(ALIGNMENT_BYTES), "{size} {file_size}");
+        assert!(
+            file_size > size && file_size.is_multiple_of(ALIGNMENT_BYTES),
+            "{size} {file_size}"
+        );
         assert_eq!(count_records(&log), 100);
         assert!(log.remove_idle_padding().expect("looked"), "it has grown");
         assert!(!log.remove_idle_padding().expect("removed"), "it has not");
@@ -135,7 +148,11 @@ mod tests {
             let (size, recovery_point) = (log.size_bytes(), log.recovery_point());
             assert!(file_sizes(&log)[0] > size);
             drop(log);
-            let again = Log::open(crate::storage::log::LogOptions { recovery_point, ..fixture.options() }).expect("opened");
+            let again = Log::open(crate::storage::log::LogOptions {
+                recovery_point,
+                ..fixture.options()
+            })
+            .expect("opened");
             assert_eq!((again.size_bytes(), file_sizes(&again)), (size, vec![size]));
             again.update_high_watermark(again.log_end_offset());
             assert_eq!(count_records(&again), 100);
@@ -150,7 +167,10 @@ mod tests {
         append_batches(&log, 5);
         // Simulate a power cut before the file's new length was durable.
         let first = &log.segment_paths()[0];
-        let padded = fs::size(first).expect("a size").expect("a file").next_multiple_of(ALIGNMENT_BYTES);
+        let padded = fs::size(first)
+            .expect("a size")
+            .expect("a file")
+            .next_multiple_of(ALIGNMENT_BYTES);
         fs::set_len(&fs::open_for_writing(first).expect("opened"), first, padded).expect("padded");
         drop(log);
         let again = fixture.open();
@@ -163,7 +183,12 @@ mod tests {
         let log = padded_log(&fixture);
         let batch = plain_batch(START_MS, &["some thirty bytes for a record"]);
         fs::faults::set_free_space(4 * batch.len() as u64 + 50);
-        let appended = (0..10).take_while(|_| log.append_as_leader(&batch, 0, AppendOrigin::Client).is_ok()).count();
+        let appended = (0..10)
+            .take_while(|_| {
+                log.append_as_leader(&batch, 0, AppendOrigin::Client)
+                    .is_ok()
+            })
+            .count();
         fs::faults::clear();
         assert!((1..=4).contains(&appended), "{appended}");
         append_batches(&log, 1);

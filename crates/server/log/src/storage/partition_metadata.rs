@@ -14,11 +14,23 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 /// partition. A power cut before the first sync can cause all three.
 pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(PARTITION_METADATA);
-    let Some(content) = fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0)) else { return Ok(None) };
+    let Some(content) =
+        fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0))
+    else {
+        return Ok(None);
+    };
     if is_truncated(&content) && !has_records(dir)? {
         return Ok(None);
     }
-    let malformed = || StorageError::new(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, "malformed partition metadata"));
+    let malformed = || {
+        StorageError::new(
+            &path,
+            std::io::Error::new(
+                std::io::ErrorKind::InvalidData,
+                "malformed partition metadata",
+            ),
+        )
+    };
     let text = String::from_utf8(content).map_err(|_| malformed())?;
     let (mut version, mut topic_id) = (None, None);
     for line in text.lines() {
@@ -38,11 +50,18 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
 /// Returns whether `found` is a prefix of a valid file, optionally followed by zeroes.
 fn is_truncated(found: &[u8]) -> bool {
     let found = found.split(|byte| *byte == 0).next().unwrap_or_default();
-    found.len() < content(Uuid::ZERO).len() && found.iter().zip(b"version: 0\ntopic_id: ").all(|(found, expected)| found == expected)
+    found.len() < content(Uuid::ZERO).len()
+        && found
+            .iter()
+            .zip(b"version: 0\ntopic_id: ")
+            .all(|(found, expected)| found == expected)
 }
 
 fn has_records(dir: &Path) -> Result<bool, StorageError> {
-    for path in fs::list(dir)?.iter().filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
+    for path in fs::list(dir)?
+        .iter()
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+    {
         if fs::size(path)?.is_some_and(|size| size > 0) {
             return Ok(true);
         }
@@ -50,7 +69,8 @@ fn has_records(dir: &Path) -> Result<bool, StorageError> {
     Ok(false)
 }
 
-/// Writes the file without syncing it. A power cut may leave it empty or short, which [`read`] accepts.
+/// Writes the file without syncing it. A power cut may leave it empty or short, which [`read`]
+/// accepts.
 pub fn write(dir: &Path, topic_id: Uuid) -> Result<(), StorageError> {
     fs::write(&dir.join(PARTITION_METADATA), &content(topic_id))
 }
@@ -79,7 +99,11 @@ mod tests {
     fn the_file_is_43_bytes_and_round_trips() {
         let dir = tempfile::tempdir().expect("temporary directory");
         assert_eq!(read(dir.path()).expect("read"), None);
-        fs::write(&dir.path().join(PARTITION_METADATA), &content(Uuid::from_u128(1))).expect("written");
+        fs::write(
+            &dir.path().join(PARTITION_METADATA),
+            &content(Uuid::from_u128(1)),
+        )
+        .expect("written");
         let content = fs::read(&dir.path().join(PARTITION_METADATA)).expect("read");
         assert_eq!(content, b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!(content.len(), 43);

@@ -71,7 +71,11 @@ impl BatchMetadata {
     fn first_sequence(&self) -> i32 {
         // Sequence numbers wrap from i32::MAX to 0.
         let first = i64::from(self.last_sequence) - i64::from(self.offset_delta);
-        if first < 0 && self.last_sequence >= 0 { (first + (1 << 31)) as i32 } else { first as i32 }
+        if first < 0 && self.last_sequence >= 0 {
+            (first + (1 << 31)) as i32
+        } else {
+            first as i32
+        }
     }
 
     pub(super) fn first_offset(&self) -> i64 {
@@ -177,7 +181,11 @@ pub(super) struct ProducerState {
 
 impl ProducerState {
     /// Returns the state of a log without snapshots.
-    pub(super) fn new(dir: &Path, topic_partition: TopicPartition, expiration_ms: i64) -> ProducerState {
+    pub(super) fn new(
+        dir: &Path,
+        topic_partition: TopicPartition,
+        expiration_ms: i64,
+    ) -> ProducerState {
         ProducerState {
             dir: dir.to_owned(),
             topic_partition,
@@ -194,9 +202,17 @@ impl ProducerState {
     }
 
     /// Creates an empty state that tracks the snapshot files among `files`.
-    pub(super) fn with_snapshots(dir: &Path, topic_partition: TopicPartition, expiration_ms: i64, files: &[PathBuf]) -> ProducerState {
+    pub(super) fn with_snapshots(
+        dir: &Path,
+        topic_partition: TopicPartition,
+        expiration_ms: i64,
+        files: &[PathBuf],
+    ) -> ProducerState {
         let mut state = ProducerState::new(dir, topic_partition, expiration_ms);
-        state.snapshots = files.iter().filter_map(|path| ProducerState::snapshot_offset(path)).collect();
+        state.snapshots = files
+            .iter()
+            .filter_map(|path| ProducerState::snapshot_offset(path))
+            .collect();
         state
     }
 
@@ -207,7 +223,12 @@ impl ProducerState {
 
     /// Parses the offset from a snapshot's file name. Returns `None` for other files.
     pub(super) fn snapshot_offset(path: &Path) -> Option<i64> {
-        path.extension().filter(|extension| *extension == "snapshot").and(path.file_stem())?.to_str()?.parse().ok()
+        path.extension()
+            .filter(|extension| *extension == "snapshot")
+            .and(path.file_stem())?
+            .to_str()?
+            .parse()
+            .ok()
     }
 
     pub(super) fn snapshot_path(&self, offset: i64) -> PathBuf {
@@ -216,8 +237,16 @@ impl ProducerState {
 
     /// Removes the snapshots that belong to no segment. The newest one stays if it is after all
     /// segments, because then a clean stop wrote it.
-    pub(super) fn remove_stray_snapshots(&mut self, base_offsets: &[i64]) -> Result<(), StorageError> {
-        let stray: Vec<i64> = self.snapshots.iter().copied().filter(|offset| !base_offsets.contains(offset)).collect();
+    pub(super) fn remove_stray_snapshots(
+        &mut self,
+        base_offsets: &[i64],
+    ) -> Result<(), StorageError> {
+        let stray: Vec<i64> = self
+            .snapshots
+            .iter()
+            .copied()
+            .filter(|offset| !base_offsets.contains(offset))
+            .collect();
         let newest_base = base_offsets.iter().max().copied().unwrap_or(i64::MIN);
         for (n, offset) in stray.iter().enumerate() {
             if n + 1 < stray.len() || *offset < newest_base {
@@ -235,7 +264,10 @@ impl ProducerState {
 
     /// Renames the snapshot of a deleted segment. Returns the new path, which the caller removes
     /// later. Does not sync.
-    pub(super) fn mark_snapshot_deleted(&mut self, offset: i64) -> Result<Option<PathBuf>, StorageError> {
+    pub(super) fn mark_snapshot_deleted(
+        &mut self,
+        offset: i64,
+    ) -> Result<Option<PathBuf>, StorageError> {
         let path = self.snapshot_path(offset);
         if !self.snapshots.remove(&offset) || !fs::exists(&path) {
             return Ok(None);
@@ -249,7 +281,8 @@ impl ProducerState {
     pub(super) fn merge_cached_batches(&mut self, mut replayed: ProducerState) {
         for (id, entry) in &mut self.producers {
             if let Some(known) = replayed.producers.remove(id)
-                && (known.producer_epoch, known.batches.back()) == (entry.producer_epoch, entry.batches.back())
+                && (known.producer_epoch, known.batches.back())
+                    == (entry.producer_epoch, entry.batches.back())
             {
                 entry.batches = known.batches;
             }
@@ -288,7 +321,8 @@ impl ProducerState {
     }
 
     pub(super) fn on_high_watermark_updated(&mut self, high_watermark: i64) {
-        self.unreplicated.retain(|_, txn| txn.last_offset.is_none_or(|last| last >= high_watermark));
+        self.unreplicated
+            .retain(|_, txn| txn.last_offset.is_none_or(|last| last >= high_watermark));
     }
 
     pub(super) fn on_log_start_offset_incremented(&mut self, log_start_offset: i64) {
@@ -303,14 +337,23 @@ impl ProducerState {
         if entry.producer_epoch != batch.producer_epoch {
             return None;
         }
-        let same = |known: &&BatchMetadata| known.first_sequence() == batch.base_sequence && known.last_sequence == batch.last_sequence;
+        let same = |known: &&BatchMetadata| {
+            known.first_sequence() == batch.base_sequence
+                && known.last_sequence == batch.last_sequence
+        };
         entry.batches.iter().find(same).copied()
     }
 
     /// Returns the producer's oldest cached offset if `batch` may be an older one of its last five.
     pub(super) fn uncached_batches_end_offset(&self, batch: &ProducerBatch) -> Option<i64> {
-        let entry = self.producers.get(&batch.producer_id).filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
-        let oldest = entry.batches.front().filter(|_| entry.batches.len() < NUM_BATCHES_TO_RETAIN)?;
+        let entry = self
+            .producers
+            .get(&batch.producer_id)
+            .filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
+        let oldest = entry
+            .batches
+            .front()
+            .filter(|_| entry.batches.len() < NUM_BATCHES_TO_RETAIN)?;
         (batch.last_sequence < oldest.first_sequence()).then(|| oldest.first_offset())
     }
 
@@ -318,12 +361,16 @@ impl ProducerState {
     /// earlier epoch may have ended without the producer knowing.
     pub(super) fn has_ongoing_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
         let entry = self.producers.get(&producer_id);
-        entry.is_some_and(|entry| entry.current_txn_first_offset.is_some() && entry.producer_epoch == producer_epoch)
+        entry.is_some_and(|entry| {
+            entry.current_txn_first_offset.is_some() && entry.producer_epoch == producer_epoch
+        })
     }
 
     /// Returns the newest epoch with which the producer has written.
     pub(super) fn producer_epoch(&self, producer_id: i64) -> Option<i16> {
-        self.producers.get(&producer_id).map(|entry| entry.producer_epoch)
+        self.producers
+            .get(&producer_id)
+            .map(|entry| entry.producer_epoch)
     }
 
     pub(super) fn prepare_update(&self, producer_id: i64) -> ProducerAppend {
@@ -335,7 +382,10 @@ impl ProducerState {
             known_epoch: known.producer_epoch,
             known_last_sequence: known.last_sequence(),
             known_has_batches: !known.batches.is_empty(),
-            updated: ProducerEntry { batches: VecDeque::new(), ..*known },
+            updated: ProducerEntry {
+                batches: VecDeque::new(),
+                ..*known
+            },
             started: Vec::new(),
             transaction_version: 0,
             verification: None,
@@ -345,23 +395,39 @@ impl ProducerState {
     /// Applies a validated append to the producer state.
     pub(super) fn update(&mut self, append: ProducerAppend) {
         for first_offset in append.started {
-            self.ongoing.insert(first_offset, Txn { producer_id: append.producer_id, last_offset: None });
+            self.ongoing.insert(
+                first_offset,
+                Txn {
+                    producer_id: append.producer_id,
+                    last_offset: None,
+                },
+            );
         }
-        self.producers.entry(append.producer_id).or_insert_with(ProducerEntry::empty).merge(append.updated);
+        self.producers
+            .entry(append.producer_id)
+            .or_insert_with(ProducerEntry::empty)
+            .merge(append.updated);
     }
 
     /// Returns the last stable offset that the log will have after `completed`.
     pub(super) fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
-        let next = self.ongoing.iter().find(|(_, txn)| txn.producer_id != completed.producer_id);
-        // A follower appends many batches at once, so `ongoing` can hold transactions that begin after
-        // the marker. Kafka counts them, and a search of the index then ends too early.
-        next.map_or(i64::MAX, |(first_offset, _)| *first_offset).min(completed.last_offset + 1)
+        let next = self
+            .ongoing
+            .iter()
+            .find(|(_, txn)| txn.producer_id != completed.producer_id);
+        // A follower appends many batches at once, so `ongoing` can hold transactions that begin
+        // after the marker. Kafka counts them, and a search of the index then ends too early.
+        next.map_or(i64::MAX, |(first_offset, _)| *first_offset)
+            .min(completed.last_offset + 1)
     }
 
     /// Completes a transaction. It stays unstable until the high watermark passes its marker.
     pub(super) fn complete_txn(&mut self, completed: &CompletedTxn) {
         self.ongoing.remove(&completed.first_offset);
-        let txn = Txn { producer_id: completed.producer_id, last_offset: Some(completed.last_offset) };
+        let txn = Txn {
+            producer_id: completed.producer_id,
+            last_offset: Some(completed.last_offset),
+        };
         self.unreplicated.insert(completed.first_offset, txn);
     }
 
@@ -371,7 +437,8 @@ impl ProducerState {
 
     pub(super) fn remove_expired(&mut self, now_ms: i64) {
         let expiration_ms = self.expiration_ms;
-        self.producers.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
+        self.producers
+            .retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
         self.verifications.remove_expired(now_ms, expiration_ms);
     }
 
@@ -394,14 +461,28 @@ impl ProducerState {
     /// Returns the epoch and offset of each producer's last data batch. Compaction keeps these
     /// batches, so that sequence numbers can still be checked after it.
     pub(super) fn last_data_offsets(&self) -> BTreeMap<i64, (i16, i64)> {
-        self.producers.iter().map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset()))).collect_map()
+        self.producers
+            .iter()
+            .map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset())))
+            .collect_map()
     }
 
     /// Loads the newest snapshot in `(log_start_offset, log_end_offset]`, unless the state already
     /// ends at `log_end_offset`.
-    pub(super) fn truncate_and_reload(&mut self, log_start_offset: i64, log_end_offset: i64, now_ms: i64) -> Result<(), StorageError> {
+    pub(super) fn truncate_and_reload(
+        &mut self,
+        log_start_offset: i64,
+        log_end_offset: i64,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let outside = |&offset: &i64| offset > log_end_offset || offset <= log_start_offset;
-        for offset in self.snapshots.iter().copied().filter(outside).collect::<Vec<_>>() {
+        for offset in self
+            .snapshots
+            .iter()
+            .copied()
+            .filter(outside)
+            .collect::<Vec<_>>()
+        {
             self.remove_snapshot(offset)?;
         }
         if log_end_offset == self.map_end_offset {
@@ -413,7 +494,8 @@ impl ProducerState {
         self.unreplicated.clear();
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = self.snapshot_path(offset);
-            let Ok(mut producers) = parse_snapshot(&fs::empty_if_unreadable(|| fs::read(&path))?) else {
+            let Ok(mut producers) = parse_snapshot(&fs::empty_if_unreadable(|| fs::read(&path))?)
+            else {
                 tracing::warn!(path = %path.display(), "removing a corrupt producer snapshot");
                 self.remove_snapshot(offset)?;
                 continue;
@@ -429,7 +511,13 @@ impl ProducerState {
     fn fill(&mut self, offset: i64, producers: Vec<(i64, ProducerEntry)>) {
         for (producer_id, entry) in producers {
             if let Some(first_offset) = entry.current_txn_first_offset {
-                self.ongoing.insert(first_offset, Txn { producer_id, last_offset: None });
+                self.ongoing.insert(
+                    first_offset,
+                    Txn {
+                        producer_id,
+                        last_offset: None,
+                    },
+                );
             }
             self.producers.insert(producer_id, entry);
         }
@@ -437,8 +525,14 @@ impl ProducerState {
     }
 
     /// Fills an empty state from the content of the snapshot at `offset`.
-    pub(super) fn load_snapshot_bytes(&mut self, offset: i64, snapshot: &[u8]) -> Result<(), StorageError> {
-        let producers = parse_snapshot(snapshot).map_err(|it| StorageError::new(self.snapshot_path(offset), std::io::Error::other(it)))?;
+    pub(super) fn load_snapshot_bytes(
+        &mut self,
+        offset: i64,
+        snapshot: &[u8],
+    ) -> Result<(), StorageError> {
+        let producers = parse_snapshot(snapshot).map_err(|it| {
+            StorageError::new(self.snapshot_path(offset), std::io::Error::other(it))
+        })?;
         self.fill(offset, producers);
         Ok(())
     }
@@ -449,11 +543,18 @@ impl ProducerState {
 
     /// Returns the content of the snapshot at `offset`, unless it is missing or damaged.
     pub(super) fn read_snapshot(&self, offset: i64) -> Result<Option<Vec<u8>>, StorageError> {
-        Ok(fs::empty_if_unreadable(|| fs::read_if_exists(&self.snapshot_path(offset)))?.filter(|content| parse_snapshot(content).is_ok()))
+        Ok(
+            fs::empty_if_unreadable(|| fs::read_if_exists(&self.snapshot_path(offset)))?
+                .filter(|content| parse_snapshot(content).is_ok()),
+        )
     }
 
     /// Writes the snapshot at `offset`, durably.
-    pub(super) fn store_snapshot(&mut self, offset: i64, content: &[u8]) -> Result<(), StorageError> {
+    pub(super) fn store_snapshot(
+        &mut self,
+        offset: i64,
+        content: &[u8],
+    ) -> Result<(), StorageError> {
         fs::write_atomically(&self.snapshot_path(offset), content)?;
         self.snapshots.insert(offset);
         Ok(())
@@ -462,7 +563,10 @@ impl ProducerState {
     /// Serializes a snapshot with these open transactions, as (producer id, first offset).
     pub(super) fn into_snapshot(mut self, open: impl Iterator<Item = (i64, i64)>) -> Vec<u8> {
         for (producer_id, first_offset) in open {
-            self.producers.entry(producer_id).or_insert_with(ProducerEntry::empty).current_txn_first_offset = Some(first_offset);
+            self.producers
+                .entry(producer_id)
+                .or_insert_with(ProducerEntry::empty)
+                .current_txn_first_offset = Some(first_offset);
         }
         snapshot_bytes(&self.producers)
     }
@@ -486,7 +590,11 @@ impl ProducerState {
         }
         let path = self.snapshot_path(self.map_end_offset);
         let content = snapshot_bytes(&self.producers);
-        let written = if sync { fs::write_synced(&path, &content) } else { fs::write(&path, &content) };
+        let written = if sync {
+            fs::write_synced(&path, &content)
+        } else {
+            fs::write(&path, &content)
+        };
         if let Err(error) = written {
             // Remove the partial snapshot to free space. Loading would reject it anyway.
             let _ = fs::remove_file(&path);

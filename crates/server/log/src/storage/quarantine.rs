@@ -49,19 +49,34 @@ impl Marker {
     /// Returns a marker for data that is now taken from the log in `dir`.
     pub(super) fn new(topic_id: Uuid, dir: &Path) -> Marker {
         // A clock that is behind, as after a boot, must not make the entry older than its files.
-        let modified = fs::list(dir).into_iter().flatten().filter_map(|file| fs::modified_ms(&file).ok());
-        Marker { topic_id, since_ms: modified.fold(SystemClock::new().now_ms(), i64::max), replaced: None }
+        let modified = fs::list(dir)
+            .into_iter()
+            .flatten()
+            .filter_map(|file| fs::modified_ms(&file).ok());
+        Marker {
+            topic_id,
+            since_ms: modified.fold(SystemClock::new().now_ms(), i64::max),
+            replaced: None,
+        }
     }
 
     pub fn read(entry: &Path) -> Option<Marker> {
         let json: Value = serde_json::from_slice(&fs::read(&entry.join(MARKER_FILE)).ok()?).ok()?;
         let epoch = |name: &str| i32::try_from(json[name].as_i64()?).ok();
         let replaced = || {
-            let (verified_epoch, committed_epoch) = (epoch("verifiedEpoch")?, epoch("committedEpoch")?);
-            Some(ReplacedReplica { verified_epoch, committed_epoch, high_watermark: json["highWatermark"].as_i64()? })
+            let (verified_epoch, committed_epoch) =
+                (epoch("verifiedEpoch")?, epoch("committedEpoch")?);
+            Some(ReplacedReplica {
+                verified_epoch,
+                committed_epoch,
+                high_watermark: json["highWatermark"].as_i64()?,
+            })
         };
-        let marker =
-            Marker { topic_id: json["topicId"].as_str()?.parse().ok()?, since_ms: json["sinceMs"].as_i64()?, replaced: replaced() };
+        let marker = Marker {
+            topic_id: json["topicId"].as_str()?.parse().ok()?,
+            since_ms: json["sinceMs"].as_i64()?,
+            replaced: replaced(),
+        };
         // A stray that an operator has put back into use still contains its old marker.
         (json["name"] == entry.file_name()?.to_str()?).then_some(marker)
     }
@@ -81,14 +96,18 @@ impl Marker {
 
     /// Writes the marker so that a power loss cannot bring back the previous one.
     pub(super) fn write_synced(&self, entry: &Path) -> Result<(), StorageError> {
-        self.write(entry).and_then(|()| fs::sync_path(&entry.join(MARKER_FILE)))
+        self.write(entry)
+            .and_then(|()| fs::sync_path(&entry.join(MARKER_FILE)))
     }
 }
 
 /// Starts the retention period of a new entry.
 pub(super) fn start_retention(entry: &Path, topic_id: Option<Uuid>) {
     if let Some(Err(error)) = topic_id.map(|id| Marker::new(id, entry).write(entry)) {
-        tracing::warn!("{} will not expire: {error}; delete it with 'ottla cluster quarantine purge'", entry.display());
+        tracing::warn!(
+            "{} will not expire: {error}; delete it with 'ottla cluster quarantine purge'",
+            entry.display()
+        );
     }
 }
 
@@ -96,8 +115,20 @@ pub(super) fn start_retention(entry: &Path, topic_id: Option<Uuid>) {
 /// which Apache Kafka leaves in each stray as sparse files of 10 MiB.
 pub(super) fn size_bytes(dir: &Path, depth: u32) -> u64 {
     let size = |path: &Path| {
-        if fs::is_dir(path) { Some(size_bytes(path, depth.checked_sub(1)?)) } else { fs::size(path).ok()? }
+        if fs::is_dir(path) {
+            Some(size_bytes(path, depth.checked_sub(1)?))
+        } else {
+            fs::size(path).ok()?
+        }
     };
-    let is_index = |path: &Path| path.extension().is_some_and(|it| it == "index" || it == "timeindex");
-    fs::list(dir).into_iter().flatten().filter(|path| !is_index(path)).filter_map(|path| size(&path)).sum()
+    let is_index = |path: &Path| {
+        path.extension()
+            .is_some_and(|it| it == "index" || it == "timeindex")
+    };
+    fs::list(dir)
+        .into_iter()
+        .flatten()
+        .filter(|path| !is_index(path))
+        .filter_map(|path| size(&path))
+        .sum()
 }

@@ -39,21 +39,50 @@ pub(super) struct ReadWindow<'a> {
 impl<'a> ReadWindow<'a> {
     /// Returns a window on the first `end` bytes, which reads at least `chunk` bytes at a time.
     pub(super) fn new(file: &'a File, path: &'a Path, end: u64, chunk: usize) -> ReadWindow<'a> {
-        ReadWindow { file, path, end, start: 0, buffer: Vec::new(), held: 0..0, chunk, is_uncached: false, bad: None, known_bad: None }
+        ReadWindow {
+            file,
+            path,
+            end,
+            start: 0,
+            buffer: Vec::new(),
+            held: 0..0,
+            chunk,
+            is_uncached: false,
+            bad: None,
+            known_bad: None,
+        }
     }
 
     /// Makes the window skip the blocks in `known_bad`, and record new ones there.
     pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> ReadWindow<'a> {
-        ReadWindow { known_bad: Some(known_bad), ..self }
+        ReadWindow {
+            known_bad: Some(known_bad),
+            ..self
+        }
     }
 
     /// Returns a window sized for a sequential read of about `bytes`.
-    pub(super) fn with_read_size(file: &'a File, path: &'a Path, end: u64, bytes: u64) -> ReadWindow<'a> {
-        ReadWindow::new(file, path, end, usize::try_from(bytes).unwrap_or(BATCH_CHUNK_BYTES).clamp(HEADER_CHUNK_BYTES, BATCH_CHUNK_BYTES))
+    pub(super) fn with_read_size(
+        file: &'a File,
+        path: &'a Path,
+        end: u64,
+        bytes: u64,
+    ) -> ReadWindow<'a> {
+        ReadWindow::new(
+            file,
+            path,
+            end,
+            usize::try_from(bytes)
+                .unwrap_or(BATCH_CHUNK_BYTES)
+                .clamp(HEADER_CHUNK_BYTES, BATCH_CHUNK_BYTES),
+        )
     }
 
     pub(super) fn uncached(file: &'a File, path: &'a Path, end: u64) -> ReadWindow<'a> {
-        ReadWindow { is_uncached: true, ..ReadWindow::new(file, path, end, BATCH_CHUNK_BYTES) }
+        ReadWindow {
+            is_uncached: true,
+            ..ReadWindow::new(file, path, end, BATCH_CHUNK_BYTES)
+        }
     }
 
     /// Returns `wanted` bytes from `position` on, fewer only at the end.
@@ -66,16 +95,32 @@ impl<'a> ReadWindow<'a> {
     }
 
     /// Like [`ReadWindow::bytes`], but stops at a bad block and also returns its range.
-    pub(super) fn readable_bytes(&mut self, position: u64, wanted: usize) -> Result<(&[u8], Option<Range<u64>>), StorageError> {
+    pub(super) fn readable_bytes(
+        &mut self,
+        position: u64,
+        wanted: usize,
+    ) -> Result<(&[u8], Option<Range<u64>>), StorageError> {
         let available = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = wanted.min(available);
-        let is_held = position + wanted as u64 <= self.start + (self.held.end - self.held.start) as u64;
-        if position < self.start || (!is_held && self.bad.as_ref().is_none_or(|bad| bad.end <= position)) {
-            self.read_until_bad_block(position..position + wanted.max(self.chunk).min(available) as u64)?;
+        let is_held =
+            position + wanted as u64 <= self.start + (self.held.end - self.held.start) as u64;
+        if position < self.start
+            || (!is_held && self.bad.as_ref().is_none_or(|bad| bad.end <= position))
+        {
+            self.read_until_bad_block(
+                position..position + wanted.max(self.chunk).min(available) as u64,
+            )?;
         }
         let from = (self.held.start + (position - self.start) as usize).min(self.held.end);
         let bytes = &self.buffer[from..(from + wanted).min(self.held.end)];
-        Ok((bytes, if bytes.len() < wanted { self.bad.clone() } else { None }))
+        Ok((
+            bytes,
+            if bytes.len() < wanted {
+                self.bad.clone()
+            } else {
+                None
+            },
+        ))
     }
 
     /// Reads the range `bytes` in chunks, and calls `visit` with each chunk and its position.
@@ -86,15 +131,24 @@ impl<'a> ReadWindow<'a> {
     ) -> Result<(), StorageError> {
         let chunk = self.chunk;
         for position in bytes.clone().step_by(chunk) {
-            visit(self.bytes(position, (bytes.end - position).min(chunk as u64) as usize)?, position)?;
+            visit(
+                self.bytes(position, (bytes.end - position).min(chunk as u64) as usize)?,
+                position,
+            )?;
         }
         Ok(())
     }
 
     fn read_until_bad_block(&mut self, bytes: Range<u64>) -> Result<(), StorageError> {
         self.bad = None;
-        let mut bad = self.known_bad.and_then(|known| known.first_overlapping(bytes.clone()));
-        let (position, end) = (bytes.start, bad.as_ref().map_or(bytes.end, |bad| bad.start.max(bytes.start)));
+        let mut bad = self
+            .known_bad
+            .and_then(|known| known.first_overlapping(bytes.clone()));
+        let (position, end) = (
+            bytes.start,
+            bad.as_ref()
+                .map_or(bytes.end, |bad| bad.start.max(bytes.start)),
+        );
         match self.read(position, (end - position) as usize) {
             // Reread block by block, to locate the bad block and to retry transient errors.
             Err(error) if error.is_unreadable() => {
@@ -102,7 +156,10 @@ impl<'a> ReadWindow<'a> {
                 for block in split_into_blocks(position..end) {
                     match self.read(block.start, (block.end - block.start) as usize) {
                         Err(error) if error.is_unreadable() => {
-                            bad = Some(self.known_bad.map_or(block_at(block.start), |known| known.add(block.start)));
+                            bad = Some(
+                                self.known_bad
+                                    .map_or(block_at(block.start), |known| known.add(block.start)),
+                            );
                         }
                         read => read?,
                     }
@@ -137,7 +194,12 @@ impl<'a> ReadWindow<'a> {
         let blocks = (before + len).next_multiple_of(BLOCK_BYTES);
         self.buffer.resize(blocks + BLOCK_BYTES, 0);
         let first = self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
-        let read = uncached::read_at(self.file, self.path, &mut self.buffer[first..first + blocks], position - before as u64)?;
+        let read = uncached::read_at(
+            self.file,
+            self.path,
+            &mut self.buffer[first..first + blocks],
+            position - before as u64,
+        )?;
         self.held = first + before..first + read.clamp(before, before + len);
         Ok(())
     }
@@ -165,14 +227,25 @@ pub(super) struct HeaderScanner<'a> {
 }
 
 impl<'a> HeaderScanner<'a> {
-    pub(super) fn new(file: &'a File, path: &'a Path, position: u64, end: u64) -> HeaderScanner<'a> {
-        HeaderScanner { window: ReadWindow::new(file, path, end, HEADER_CHUNK_BYTES), position }
+    pub(super) fn new(
+        file: &'a File,
+        path: &'a Path,
+        position: u64,
+        end: u64,
+    ) -> HeaderScanner<'a> {
+        HeaderScanner {
+            window: ReadWindow::new(file, path, end, HEADER_CHUNK_BYTES),
+            position,
+        }
     }
 
     /// As [`ReadWindow::with_bad_blocks`]. A header in a bad block is then
     /// [`NextHeader::Unreadable`] instead of an error.
     pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> HeaderScanner<'a> {
-        HeaderScanner { window: self.window.with_bad_blocks(known_bad), ..self }
+        HeaderScanner {
+            window: self.window.with_bad_blocks(known_bad),
+            ..self
+        }
     }
 
     pub(super) fn peek(&mut self) -> Result<NextHeader, StorageError> {
@@ -219,7 +292,10 @@ pub(super) struct BatchScanner<'a> {
 
 impl<'a> BatchScanner<'a> {
     pub(super) fn new(file: &'a File, path: &'a Path, position: u64, end: u64) -> BatchScanner<'a> {
-        BatchScanner { window: ReadWindow::new(file, path, end, BATCH_CHUNK_BYTES), position }
+        BatchScanner {
+            window: ReadWindow::new(file, path, end, BATCH_CHUNK_BYTES),
+            position,
+        }
     }
 
     pub(super) fn position(&self) -> u64 {
@@ -227,7 +303,9 @@ impl<'a> BatchScanner<'a> {
     }
 
     /// Returns the next batch, or `None` at the end. The caller must stop after a batch error.
-    pub(super) fn next(&mut self) -> Result<Option<Result<BatchView<'_>, BatchError>>, StorageError> {
+    pub(super) fn next(
+        &mut self,
+    ) -> Result<Option<Result<BatchView<'_>, BatchError>>, StorageError> {
         let position = self.position;
         if position >= self.window.end {
             return Ok(None);

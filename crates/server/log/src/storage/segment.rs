@@ -107,9 +107,17 @@ impl Inner {
     }
 
     /// Records a batch at `position`, and adds index entries once per index interval.
-    fn index_batch(&mut self, header: &BatchHeader, position: u64, index_interval_bytes: u64) -> Result<(), StorageError> {
+    fn index_batch(
+        &mut self,
+        header: &BatchHeader,
+        position: u64,
+        index_interval_bytes: u64,
+    ) -> Result<(), StorageError> {
         if header.max_timestamp > self.max_timestamp()?.timestamp {
-            self.max_timestamp = Some(TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() });
+            self.max_timestamp = Some(TimestampOffset {
+                timestamp: header.max_timestamp,
+                offset: header.last_offset(),
+            });
         }
         if self.bytes_since_last_index_entry > index_interval_bytes {
             self.offset_index.append(header.last_offset(), position)?;
@@ -167,7 +175,12 @@ pub(super) fn segment_path(dir: &Path, base_offset: i64, suffix: &str, second: &
 
 impl Segment {
     /// Returns an empty segment. Its files must not exist; the first append creates them.
-    pub(super) fn new_empty(dir: &Path, base_offset: i64, config: &LogConfig, now_ms: i64) -> Segment {
+    pub(super) fn new_empty(
+        dir: &Path,
+        base_offset: i64,
+        config: &LogConfig,
+        now_ms: i64,
+    ) -> Segment {
         let path = |suffix| segment_path(dir, base_offset, suffix, "");
         Segment {
             base_offset,
@@ -180,8 +193,16 @@ impl Segment {
             failed_sync: Mutex::default(),
             writeback: Writeback::starting_at(0),
             inner: Mutex::new(Inner {
-                offset_index: OffsetIndex::new_uncreated(path(INDEX_SUFFIX), base_offset, config.segment_index_bytes),
-                time_index: TimeIndex::new_uncreated(path(TIME_INDEX_SUFFIX), base_offset, config.segment_index_bytes),
+                offset_index: OffsetIndex::new_uncreated(
+                    path(INDEX_SUFFIX),
+                    base_offset,
+                    config.segment_index_bytes,
+                ),
+                time_index: TimeIndex::new_uncreated(
+                    path(TIME_INDEX_SUFFIX),
+                    base_offset,
+                    config.segment_index_bytes,
+                ),
                 txn_index: TxnIndex::new_uncreated(path(TXN_INDEX_SUFFIX), base_offset),
                 max_timestamp: None,
                 first_batch_timestamp: None,
@@ -202,7 +223,9 @@ impl Segment {
     /// Removes the files left by a failed [`Segment::open`] of a new segment. After a restart they
     /// would hide any records that the previous segment receives beyond their base offset.
     pub(super) fn remove_partial(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
-        let mut paths = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX].iter().map(|suffix| segment_path(dir, base_offset, suffix, ""));
+        let mut paths = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX]
+            .iter()
+            .map(|suffix| segment_path(dir, base_offset, suffix, ""));
         // The removal must succeed, so treat even a full disk as a fatal I/O error.
         paths
             .try_for_each(|path| fs::remove_file(&path))
@@ -225,8 +248,18 @@ impl Segment {
             fs::set_len(&*file.open_or_create()?, file.path(), 0)?;
         }
         let inner = Inner {
-            offset_index: OffsetIndex::new(path(INDEX_SUFFIX), base_offset, config.segment_index_bytes, create)?,
-            time_index: TimeIndex::new(path(TIME_INDEX_SUFFIX), base_offset, config.segment_index_bytes, create)?,
+            offset_index: OffsetIndex::new(
+                path(INDEX_SUFFIX),
+                base_offset,
+                config.segment_index_bytes,
+                create,
+            )?,
+            time_index: TimeIndex::new(
+                path(TIME_INDEX_SUFFIX),
+                base_offset,
+                config.segment_index_bytes,
+                create,
+            )?,
             txn_index: TxnIndex::new(path(TXN_INDEX_SUFFIX), base_offset)?,
             max_timestamp: None,
             first_batch_timestamp: None,
@@ -290,7 +323,11 @@ impl Segment {
     pub(super) fn records(&self, position: u64, len: usize) -> Result<Records, StorageError> {
         let file = self.file()?;
         if !self.file.is_over_limit() && !fs::is_reserved(&*file) {
-            return Ok(Records::File(FileSlice { file, position, len }));
+            return Ok(Records::File(FileSlice {
+                file,
+                position,
+                len,
+            }));
         }
         Ok(Records::Bytes(self.read_bytes(position, len)?.into()))
     }
@@ -298,7 +335,8 @@ impl Segment {
     /// Copies up to `len` bytes at `position` into memory.
     pub(super) fn read_bytes(&self, position: u64, len: usize) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; len];
-        let read = fs::read_at(&*self.file()?, self.path(), &mut bytes, position).map_err(StorageError::into_damage_if_unreadable)?;
+        let read = fs::read_at(&*self.file()?, self.path(), &mut bytes, position)
+            .map_err(StorageError::into_damage_if_unreadable)?;
         bytes.truncate(read);
         Ok(bytes)
     }
@@ -315,7 +353,10 @@ impl Segment {
     }
 
     pub(super) fn age(&self) {
-        self.fresh_from[0].store(self.fresh_from[1].swap(self.size_bytes(), Ordering::Relaxed), Ordering::Relaxed);
+        self.fresh_from[0].store(
+            self.fresh_from[1].swap(self.size_bytes(), Ordering::Relaxed),
+            Ordering::Relaxed,
+        );
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -350,7 +391,9 @@ impl Segment {
 
     pub(super) fn should_roll(&self, params: &RollParams) -> Result<bool, StorageError> {
         let size = self.size_bytes();
-        if size + params.append_bytes > params.max_segment_bytes || !self.is_relative(params.last_offset) {
+        if size + params.append_bytes > params.max_segment_bytes
+            || !self.is_relative(params.last_offset)
+        {
             return Ok(true);
         }
         {
@@ -385,7 +428,9 @@ impl Segment {
         }
         let first = match self.headers(&*self.file()?, 0, size).next()? {
             NextHeader::Batch(first) => Some(first.header.max_timestamp),
-            NextHeader::Unreadable(_) if !self.is_damaged() => self.survey(self.base_offset, 1).map(|()| None)?,
+            NextHeader::Unreadable(_) if !self.is_damaged() => {
+                self.survey(self.base_offset, 1).map(|()| None)?
+            }
             NextHeader::Unreadable(_) | NextHeader::End => None,
         };
         self.inner().first_batch_timestamp = first;
@@ -406,21 +451,44 @@ impl Segment {
 
     /// Appends batches in one write and returns their start position. `more_follows` enables
     /// padding.
-    pub(super) fn append(&self, batches: &[StampedBatch<'_>], more_follows: bool) -> Result<u64, StorageError> {
+    pub(super) fn append(
+        &self,
+        batches: &[StampedBatch<'_>],
+        more_follows: bool,
+    ) -> Result<u64, StorageError> {
         let start = self.size_bytes();
         self.create_files()?;
         let file = self.file()?;
-        let end = start + batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
+        let end = start
+            + batches
+                .iter()
+                .map(|batch| batch.size_bytes() as u64)
+                .sum::<u64>();
         let write = |zeroes: &[u8]| {
             let zeroes = (!zeroes.is_empty()).then_some(zeroes);
             if let ([batch], None) = (batches, zeroes) {
-                let mut parts = [IoSlice::new(&batch.header_bytes), IoSlice::new(&batch.payload)];
+                let mut parts = [
+                    IoSlice::new(&batch.header_bytes),
+                    IoSlice::new(&batch.payload),
+                ];
                 return fs::write_vectored_at(&file, self.path(), &mut parts, start);
             }
-            let parts = batches.iter().flat_map(|batch| [&batch.header_bytes, &*batch.payload]).chain(zeroes);
-            fs::write_vectored_at(&file, self.path(), &mut parts.map(IoSlice::new).collect::<Vec<_>>(), start)
+            let parts = batches
+                .iter()
+                .flat_map(|batch| [&batch.header_bytes, &*batch.payload])
+                .chain(zeroes);
+            fs::write_vectored_at(
+                &file,
+                self.path(),
+                &mut parts.map(IoSlice::new).collect::<Vec<_>>(),
+                start,
+            )
         };
-        let mut zeroes = if more_follows { self.padding.zeroes_after(start, end) } else { &[] };
+        let mut zeroes = if more_follows {
+            self.padding.zeroes_after(start, end)
+        } else {
+            &[]
+        };
         let mut written = write(zeroes);
         if !zeroes.is_empty() && written.as_ref().is_err_and(StorageError::is_full) {
             // Retry without padding, because the records alone may still fit.
@@ -443,7 +511,14 @@ impl Segment {
         let mut position = start;
         for batch in batches {
             let (base_offset, size_bytes) = (batch.header.base_offset, batch.size_bytes());
-            inner.latest.push(BatchPosition { base_offset, position, size_bytes }, batch.header.last_offset());
+            inner.latest.push(
+                BatchPosition {
+                    base_offset,
+                    position,
+                    size_bytes,
+                },
+                batch.header.last_offset(),
+            );
             if batch.header.record_count == 0 {
                 self.has_empty_batches.store(true, Ordering::Relaxed);
             }
@@ -459,12 +534,26 @@ impl Segment {
     }
 
     /// Adds an aborted transaction to the index; does nothing for a committed one.
-    pub(super) fn append_completed_txn(&self, completed: &CompletedTxn, last_stable_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn append_completed_txn(
+        &self,
+        completed: &CompletedTxn,
+        last_stable_offset: i64,
+    ) -> Result<(), StorageError> {
         if !completed.is_aborted {
             return Ok(());
         }
-        let CompletedTxn { producer_id, first_offset, last_offset, .. } = *completed;
-        self.inner().txn_index.append(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset })
+        let CompletedTxn {
+            producer_id,
+            first_offset,
+            last_offset,
+            ..
+        } = *completed;
+        self.inner().txn_index.append(AbortedTxn {
+            producer_id,
+            first_offset,
+            last_offset,
+            last_stable_offset,
+        })
     }
 
     /// Adds aborted transactions from the index of another segment.
@@ -474,13 +563,24 @@ impl Segment {
     }
 
     /// Collects the aborted transactions that overlap `[from, to)`; see [`TxnIndex::collect`].
-    pub(super) fn collect_aborted(&self, from: i64, to: i64, found: &mut Vec<AbortedTxn>) -> Result<bool, StorageError> {
+    pub(super) fn collect_aborted(
+        &self,
+        from: i64,
+        to: i64,
+        found: &mut Vec<AbortedTxn>,
+    ) -> Result<bool, StorageError> {
         if self.is_damaged()
-            && let Some(damage) = self.damage().into_iter().find(|damage| damage.taints == TaintedState::AbortedTransactions)
+            && let Some(damage) = self
+                .damage()
+                .into_iter()
+                .find(|damage| damage.taints == TaintedState::AbortedTransactions)
         {
             return Err(damage.into());
         }
-        self.inner().txn_index.collect(from, to, found).map_err(|error| self.note_txn_index_error(error))
+        self.inner()
+            .txn_index
+            .collect(from, to, found)
+            .map_err(|error| self.note_txn_index_error(error))
     }
 
     pub(super) fn aborted_count(&self) -> usize {
@@ -490,13 +590,20 @@ impl Segment {
     /// Returns the sizes of the offset index and the time index.
     pub(super) fn index_sizes_bytes(&self) -> (u64, u64) {
         let inner = self.inner();
-        (inner.offset_index.file.size_bytes(), inner.time_index.file.size_bytes())
+        (
+            inner.offset_index.file.size_bytes(),
+            inner.time_index.file.size_bytes(),
+        )
     }
 
     /// Returns the content of the offset index, the time index and the transaction index.
     pub(super) fn index_bytes(&self) -> Result<[Vec<u8>; 3], StorageError> {
         let inner = self.inner();
-        Ok([inner.offset_index.file.bytes()?, inner.time_index.file.bytes()?, inner.txn_index.file.bytes()?])
+        Ok([
+            inner.offset_index.file.bytes()?,
+            inner.time_index.file.bytes()?,
+            inner.txn_index.file.bytes()?,
+        ])
     }
 
     /// Truncates the segment at the batch that holds `offset`.
@@ -507,7 +614,8 @@ impl Segment {
         self.inner().latest.clear();
         self.set_end_offset(offset);
         if let Some(position) = position {
-            self.damage.forget(&mut damage, |damage| damage.bytes.start >= position);
+            self.damage
+                .forget(&mut damage, |damage| damage.bytes.start >= position);
             self.bad_blocks.forget(|bad| bad.start >= position);
             self.size.store(position, Ordering::Release);
             self.writeback.continue_at(position);
@@ -529,7 +637,8 @@ impl Segment {
         // The batch with the largest timestamp may be gone: start from the last index entry and
         // look for a larger one in the batches after it.
         let max = inner.time_index.last()?;
-        inner.max_timestamp = Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+        inner.max_timestamp =
+            Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(())
     }
 
@@ -602,11 +711,16 @@ impl Segment {
     }
 
     /// Syncs an index without holding `inner`, which request threads need.
-    fn flush_index(&self, begin: fn(&mut Inner) -> Result<Option<UnsyncedFile>, StorageError>) -> Result<(), StorageError> {
+    fn flush_index(
+        &self,
+        begin: fn(&mut Inner) -> Result<Option<UnsyncedFile>, StorageError>,
+    ) -> Result<(), StorageError> {
         let mut failed = self.failed_sync.lock();
         if failed.is_none() {
             let unsynced = begin(&mut self.inner())?;
-            *failed = unsynced.and_then(|(file, path)| fs::sync(&file, &path).err()).map(Box::new);
+            *failed = unsynced
+                .and_then(|(file, path)| fs::sync(&file, &path).err())
+                .map(Box::new);
         }
         failed.as_deref().cloned().map_or(Ok(()), Err)
     }

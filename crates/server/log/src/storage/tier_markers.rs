@@ -20,14 +20,25 @@ pub(super) struct TierMarkers {
     pub(super) was_tiered: bool,
 }
 
-pub(super) fn write_missing_tail_marker(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
+pub(super) fn write_missing_tail_marker(
+    dir: &Path,
+    has_lost_end: bool,
+) -> Result<(), StorageError> {
     let path = dir.join(MISSING_TAIL_FILE);
     // The removal is not synced, because a stale marker only causes one extra check.
-    ignore_disk_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
+    ignore_disk_full(if has_lost_end {
+        fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir))
+    } else {
+        fs::remove_file(&path)
+    })
 }
 
 /// Does not sync, because the directory is synced before any local segment is deleted.
 pub(super) fn write_tiered_marker(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
     let path = dir.join(TIERED_MARKER_FILE);
-    ignore_disk_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })
+    ignore_disk_full(if is_tiered {
+        fs::write(&path, &[])
+    } else {
+        fs::remove_file(&path)
+    })
 }

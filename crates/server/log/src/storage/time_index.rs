@@ -25,19 +25,41 @@ pub(super) struct TimeIndex {
 }
 
 impl TimeIndex {
-    pub(super) fn new(path: PathBuf, base_offset: i64, max_bytes: i32, create: bool) -> Result<TimeIndex, StorageError> {
-        let file = if create { EntryFile::create(path)? } else { EntryFile::from_existing(path)? };
-        Ok(TimeIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, last: None, file })
+    pub(super) fn new(
+        path: PathBuf,
+        base_offset: i64,
+        max_bytes: i32,
+        create: bool,
+    ) -> Result<TimeIndex, StorageError> {
+        let file = if create {
+            EntryFile::create(path)?
+        } else {
+            EntryFile::from_existing(path)?
+        };
+        Ok(TimeIndex {
+            base_offset,
+            max_entries: max_bytes.max(0) as usize / ENTRY_SIZE,
+            last: None,
+            file,
+        })
     }
 
     pub(super) fn new_uncreated(path: PathBuf, base_offset: i64, max_bytes: i32) -> TimeIndex {
         let max_entries = max_bytes.max(0) as usize / ENTRY_SIZE;
-        TimeIndex { base_offset, max_entries, last: None, file: EntryFile::new_uncreated(path) }
+        TimeIndex {
+            base_offset,
+            max_entries,
+            last: None,
+            file: EntryFile::new_uncreated(path),
+        }
     }
 
     fn parse(&self, entry: &[u8; ENTRY_SIZE]) -> TimestampOffset {
         let relative = i32::from_be_bytes(entry[8..].try_into().expect("four bytes"));
-        TimestampOffset { timestamp: timestamp(entry), offset: self.base_offset + i64::from(relative) }
+        TimestampOffset {
+            timestamp: timestamp(entry),
+            offset: self.base_offset + i64::from(relative),
+        }
     }
 
     /// Returns whether the index is full, reserving one slot for the entry added at a roll.
@@ -51,8 +73,14 @@ impl TimeIndex {
             return Ok(last);
         }
         let last = match self.file.len() {
-            0 => TimestampOffset { timestamp: -1, offset: self.base_offset },
-            len => self.file.readable_entry(len - 1).map(|entry| self.parse(&entry))?,
+            0 => TimestampOffset {
+                timestamp: -1,
+                offset: self.base_offset,
+            },
+            len => self
+                .file
+                .readable_entry(len - 1)
+                .map(|entry| self.parse(&entry))?,
         };
         self.last = Some(last);
         Ok(last)
@@ -61,9 +89,18 @@ impl TimeIndex {
     /// Returns the last entry whose timestamp is at most `target`, or timestamp -1 at the base
     /// offset if there is none.
     pub(super) fn lookup(&mut self, target: i64) -> Result<TimestampOffset, StorageError> {
-        match self.file.partition_point(|entry| timestamp(entry) <= target)? {
-            0 => Ok(TimestampOffset { timestamp: -1, offset: self.base_offset }),
-            n => self.file.readable_entry(n - 1).map(|entry| self.parse(&entry)),
+        match self
+            .file
+            .partition_point(|entry| timestamp(entry) <= target)?
+        {
+            0 => Ok(TimestampOffset {
+                timestamp: -1,
+                offset: self.base_offset,
+            }),
+            n => self
+                .file
+                .readable_entry(n - 1)
+                .map(|entry| self.parse(&entry)),
         }
     }
 
@@ -82,7 +119,11 @@ impl TimeIndex {
     /// Removes the entries at or above `offset`.
     pub(super) fn truncate_to(&mut self, offset: i64) -> Result<(), StorageError> {
         let relative = offset - self.base_offset;
-        let below = |entry: &[u8; ENTRY_SIZE]| i64::from(i32::from_be_bytes(entry[8..].try_into().expect("four bytes"))) < relative;
+        let below = |entry: &[u8; ENTRY_SIZE]| {
+            i64::from(i32::from_be_bytes(
+                entry[8..].try_into().expect("four bytes"),
+            )) < relative
+        };
         let kept = self.file.partition_point(below)?;
         self.last = None;
         self.file.truncate(kept)
@@ -109,9 +150,15 @@ mod tests {
     #[test]
     fn only_increasing_timestamps_are_indexed() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let mut index = TimeIndex::new(dir.path().join("x.timeindex"), 10, 1200, true).expect("created");
+        let mut index =
+            TimeIndex::new(dir.path().join("x.timeindex"), 10, 1200, true).expect("created");
         assert_eq!(index.last().expect("read"), index_entry(-1, 10));
-        for entry in [index_entry(100, 12), index_entry(100, 14), index_entry(90, 15), index_entry(200, 16)] {
+        for entry in [
+            index_entry(100, 12),
+            index_entry(100, 14),
+            index_entry(90, 15),
+            index_entry(200, 16),
+        ] {
             index.maybe_append(entry).expect("appended");
         }
         assert_eq!(index.file.len(), 2);

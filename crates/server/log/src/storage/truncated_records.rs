@@ -39,7 +39,8 @@ impl TruncatedRecords {
 
     /// Returns the partition of a stray directory, or `None` if it does not hold truncated records.
     pub(super) fn partition_of(stray: &Path) -> Option<TopicPartition> {
-        parse_stray_name(stray).filter(|_| fs::exists(&TruncatedRecords::segments_dir(stray).join(OFFSETS_FILE)))
+        parse_stray_name(stray)
+            .filter(|_| fs::exists(&TruncatedRecords::segments_dir(stray).join(OFFSETS_FILE)))
     }
 
     pub(super) fn read(stray: &Path) -> Result<TruncatedRecords, StorageError> {
@@ -47,13 +48,26 @@ impl TruncatedRecords {
         let parse = |json: Value| {
             Some(TruncatedRecords {
                 topic_id: json.get("topicId")?.as_str().and_then(|id| id.parse().ok()),
-                first_offset: json.get("firstOffset")?.as_i64().filter(|&offset| offset >= 0)?,
+                first_offset: json
+                    .get("firstOffset")?
+                    .as_i64()
+                    .filter(|&offset| offset >= 0)?,
                 previous_epoch: i32::try_from(json.get("previousEpoch")?.as_i64()?).ok()?,
-                high_watermark: json.get("highWatermark")?.as_i64().filter(|&offset| offset > 0)?,
+                high_watermark: json
+                    .get("highWatermark")?
+                    .as_i64()
+                    .filter(|&offset| offset > 0)?,
             })
         };
-        let parsed = serde_json::from_slice(&fs::read(&path)?).ok().and_then(parse);
-        parsed.ok_or_else(|| StorageError::new(path, std::io::Error::new(std::io::ErrorKind::InvalidData, "the file is malformed")))
+        let parsed = serde_json::from_slice(&fs::read(&path)?)
+            .ok()
+            .and_then(parse);
+        parsed.ok_or_else(|| {
+            StorageError::new(
+                path,
+                std::io::Error::new(std::io::ErrorKind::InvalidData, "the file is malformed"),
+            )
+        })
     }
 
     /// Writes and syncs the description file and the segments' directory entries.
@@ -64,6 +78,9 @@ impl TruncatedRecords {
             "previousEpoch": self.previous_epoch,
             "highWatermark": self.high_watermark,
         });
-        fs::write_atomically(&TruncatedRecords::segments_dir(stray).join(OFFSETS_FILE), json.to_string().as_bytes())
+        fs::write_atomically(
+            &TruncatedRecords::segments_dir(stray).join(OFFSETS_FILE),
+            json.to_string().as_bytes(),
+        )
     }
 }

@@ -25,7 +25,12 @@ pub struct AbortedTxn {
 impl AbortedTxn {
     pub(super) fn to_bytes(self) -> [u8; ENTRY_SIZE] {
         let mut entry = [0; ENTRY_SIZE];
-        let fields = [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset];
+        let fields = [
+            self.producer_id,
+            self.first_offset,
+            self.last_offset,
+            self.last_stable_offset,
+        ];
         for (place, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
             place.copy_from_slice(&field.to_be_bytes());
         }
@@ -33,8 +38,19 @@ impl AbortedTxn {
     }
 
     fn parse(entry: &[u8; ENTRY_SIZE]) -> AbortedTxn {
-        let field = |n: usize| i64::from_be_bytes(entry[2 + n * 8..10 + n * 8].try_into().expect("eight bytes"));
-        AbortedTxn { producer_id: field(0), first_offset: field(1), last_offset: field(2), last_stable_offset: field(3) }
+        let field = |n: usize| {
+            i64::from_be_bytes(
+                entry[2 + n * 8..10 + n * 8]
+                    .try_into()
+                    .expect("eight bytes"),
+            )
+        };
+        AbortedTxn {
+            producer_id: field(0),
+            first_offset: field(1),
+            last_offset: field(2),
+            last_stable_offset: field(3),
+        }
     }
 }
 
@@ -47,11 +63,19 @@ pub(super) struct TxnIndex {
 
 impl TxnIndex {
     pub(super) fn new(path: PathBuf, base_offset: i64) -> Result<TxnIndex, StorageError> {
-        Ok(TxnIndex { base_offset, has_new_name: false, file: EntryFile::from_existing(path)? })
+        Ok(TxnIndex {
+            base_offset,
+            has_new_name: false,
+            file: EntryFile::from_existing(path)?,
+        })
     }
 
     pub(super) fn new_uncreated(path: PathBuf, base_offset: i64) -> TxnIndex {
-        TxnIndex { base_offset, has_new_name: false, file: EntryFile::new_uncreated(path) }
+        TxnIndex {
+            base_offset,
+            has_new_name: false,
+            file: EntryFile::new_uncreated(path),
+        }
     }
 
     pub(super) fn append(&mut self, txn: AbortedTxn) -> Result<(), StorageError> {
@@ -71,12 +95,24 @@ impl TxnIndex {
     }
 
     pub(super) fn entries(&self) -> Result<Vec<AbortedTxn>, StorageError> {
-        Ok(self.file.bytes()?.as_chunks().0.iter().map(AbortedTxn::parse).collect())
+        Ok(self
+            .file
+            .bytes()?
+            .as_chunks()
+            .0
+            .iter()
+            .map(AbortedTxn::parse)
+            .collect())
     }
 
     /// Adds the transactions that overlap `[from, to)` to `found`. Returns true if later segments
     /// need not be searched.
-    pub(super) fn collect(&mut self, from: i64, to: i64, found: &mut Vec<AbortedTxn>) -> Result<bool, StorageError> {
+    pub(super) fn collect(
+        &mut self,
+        from: i64,
+        to: i64,
+        found: &mut Vec<AbortedTxn>,
+    ) -> Result<bool, StorageError> {
         for n in 0..self.file.len() {
             let txn = self.entry(n)?;
             if txn.last_offset >= from && txn.first_offset < to {
@@ -99,7 +135,11 @@ impl TxnIndex {
     }
 
     pub(super) fn reset(&mut self) -> Result<(), StorageError> {
-        if fs::exists(self.file.path()) { self.file.reset() } else { Ok(()) }
+        if fs::exists(self.file.path()) {
+            self.file.reset()
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether the entries can belong to this segment and to each other: no transaction may
@@ -109,9 +149,15 @@ impl TxnIndex {
         for n in 0..self.file.len() {
             let version = self.file.entry(n).map(|entry| [entry[0], entry[1]])?;
             let txn = self.entry(n)?;
-            let begins_and_ends = txn.last_offset >= self.base_offset && (0..txn.last_offset).contains(&txn.first_offset);
-            let is_stable = (last_stable_offset..=txn.last_offset + 1).contains(&txn.last_stable_offset);
-            if version != [0, 0] || !begins_and_ends || !is_stable || txn.first_offset < last_stable_offset {
+            let begins_and_ends = txn.last_offset >= self.base_offset
+                && (0..txn.last_offset).contains(&txn.first_offset);
+            let is_stable =
+                (last_stable_offset..=txn.last_offset + 1).contains(&txn.last_stable_offset);
+            if version != [0, 0]
+                || !begins_and_ends
+                || !is_stable
+                || txn.first_offset < last_stable_offset
+            {
                 return Ok(false);
             }
             last_stable_offset = txn.last_stable_offset;
@@ -124,15 +170,28 @@ impl TxnIndex {
 mod tests {
     use super::*;
 
-    fn txn(producer_id: i64, first_offset: i64, last_offset: i64, last_stable_offset: i64) -> AbortedTxn {
-        AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset }
+    fn txn(
+        producer_id: i64,
+        first_offset: i64,
+        last_offset: i64,
+        last_stable_offset: i64,
+    ) -> AbortedTxn {
+        AbortedTxn {
+            producer_id,
+            first_offset,
+            last_offset,
+            last_stable_offset,
+        }
     }
 
     #[test]
     fn an_entry_has_kafkas_bytes() {
         let expected = "000000000000000003e8000000000000000600000000000000080000000000000009";
         let bytes = txn(1000, 6, 8, 9).to_bytes();
-        assert_eq!(bytes.iter().map(|b| format!("{b:02x}")).collect::<String>(), expected);
+        assert_eq!(
+            bytes.iter().map(|b| format!("{b:02x}")).collect::<String>(),
+            expected
+        );
         assert_eq!(AbortedTxn::parse(&bytes), txn(1000, 6, 8, 9));
     }
 

@@ -27,14 +27,25 @@ pub(super) struct TxnIndexList(BTreeMap<i64, usize>);
 
 impl TxnIndexList {
     pub(super) fn read(dir: &Path) -> Result<TxnIndexList, StorageError> {
-        let content = fs::empty_if_unreadable(|| fs::read_if_exists(&dir.join(TXN_INDEX_LIST)))?.unwrap_or_default();
-        let parse = |line: &str| line.split_once(' ').and_then(|(base, len)| Some((base.parse().ok()?, len.parse().ok()?)));
-        Ok(TxnIndexList(String::from_utf8_lossy(&content).lines().filter_map(parse).collect()))
+        let content = fs::empty_if_unreadable(|| fs::read_if_exists(&dir.join(TXN_INDEX_LIST)))?
+            .unwrap_or_default();
+        let parse = |line: &str| {
+            line.split_once(' ')
+                .and_then(|(base, len)| Some((base.parse().ok()?, len.parse().ok()?)))
+        };
+        Ok(TxnIndexList(
+            String::from_utf8_lossy(&content)
+                .lines()
+                .filter_map(parse)
+                .collect(),
+        ))
     }
 
     /// Returns whether the index of the segment at `base_offset` had more than `len` entries.
     pub(super) fn had_more_entries(&self, base_offset: i64, len: usize) -> bool {
-        self.0.get(&base_offset).is_some_and(|listed| *listed > len && *listed != PARTLY_REPLAYED)
+        self.0
+            .get(&base_offset)
+            .is_some_and(|listed| *listed > len && *listed != PARTLY_REPLAYED)
     }
 
     pub(super) fn is_partly_replayed(&self, base_offset: i64) -> bool {
@@ -42,12 +53,21 @@ impl TxnIndexList {
     }
 
     /// Writes the list if it has changed, and ignores a full disk.
-    pub(super) fn update(&mut self, dir: &Path, lens: impl Iterator<Item = (i64, usize)>) -> Result<(), StorageError> {
+    pub(super) fn update(
+        &mut self,
+        dir: &Path,
+        lens: impl Iterator<Item = (i64, usize)>,
+    ) -> Result<(), StorageError> {
         let lens: BTreeMap<i64, usize> = lens.filter(|(_, len)| *len > 0).collect_map();
         if lens == self.0 {
             return Ok(());
         }
-        let text: String = lens.iter().map(|(base_offset, len)| format!("{base_offset} {len}\n")).collect();
-        ignore_disk_full(fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes()).map(|()| self.0 = lens))
+        let text: String = lens
+            .iter()
+            .map(|(base_offset, len)| format!("{base_offset} {len}\n"))
+            .collect();
+        ignore_disk_full(
+            fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes()).map(|()| self.0 = lens),
+        )
     }
 }

@@ -34,14 +34,24 @@ fn marker_path(dir: &Path, offset: i64) -> PathBuf {
 }
 
 fn parse_marker_offset(path: &Path) -> Option<i64> {
-    path.file_name()?.to_str()?.strip_suffix(MARKER_SUFFIX)?.parse().ok()
+    path.file_name()?
+        .to_str()?
+        .strip_suffix(MARKER_SUFFIX)?
+        .parse()
+        .ok()
 }
 
 impl UnsyncedTail {
     /// Finds the marker among a log's files. Of several, the highest offset wins.
     pub(super) fn from_files(files: &[PathBuf]) -> UnsyncedTail {
         // Assume that the marker is not durable, because a killed process may not have synced it.
-        UnsyncedTail { from: files.iter().filter_map(|path| parse_marker_offset(path)).max(), is_durable: false }
+        UnsyncedTail {
+            from: files
+                .iter()
+                .filter_map(|path| parse_marker_offset(path))
+                .max(),
+            is_durable: false,
+        }
     }
 
     /// Returns the base offset of the first possibly unsynced segment.
@@ -59,7 +69,11 @@ impl UnsyncedTail {
     }
 
     /// Makes the mark durable for all segments after the one at `base_offset`.
-    pub(super) fn mark_segments_after(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn mark_segments_after(
+        &mut self,
+        dir: &Path,
+        base_offset: i64,
+    ) -> Result<(), StorageError> {
         match self.from.filter(|from| *from <= base_offset) {
             Some(_) if self.is_durable => Ok(()),
             from => self.set(dir, from.unwrap_or(base_offset)),
@@ -80,12 +94,20 @@ impl UnsyncedTail {
 
     /// Marks the segments before `base_offset` as synced. Losing this in a power cut is safe.
     pub(super) fn advance(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
-        if self.covers(base_offset) { self.move_to(dir, base_offset) } else { Ok(()) }
+        if self.covers(base_offset) {
+            self.move_to(dir, base_offset)
+        } else {
+            Ok(())
+        }
     }
 
     fn move_to(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
         // An operator may have removed the file because it ends in `.deleted`.
-        match self.from.map(|from| marker_path(dir, from)).filter(|old| fs::exists(old)) {
+        match self
+            .from
+            .map(|from| marker_path(dir, from))
+            .filter(|old| fs::exists(old))
+        {
             Some(old) => fs::rename_unsynced(&old, &marker_path(dir, offset))?,
             None => fs::write(&marker_path(dir, offset), &[])?,
         }

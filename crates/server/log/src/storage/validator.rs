@@ -18,14 +18,16 @@
 //! (coordinators, the Raft leader) are checked as a whole, not record by record. If the records'
 //! offsets do not count up from 0, an uncompressed batch is renumbered, where Kafka stores it as it
 //! is. A compressed one is refused with INVALID_RECORD, where Kafka says UNKNOWN_SERVER_ERROR.
-//! A refusal for `max.decompressed.message.bytes` names the record, where Kafka sends only the code.
+//! A refusal for `max.decompressed.message.bytes` names the record, where Kafka sends only the
+//! code.
 
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{
-    BATCH_OVERHEAD, BatchBuilder, BatchError, BatchHeader, BatchView, Batches, DecompressionLimits, NO_TIMESTAMP, Survey, TimestampType,
+    BATCH_OVERHEAD, BatchBuilder, BatchError, BatchHeader, BatchView, Batches, DecompressionLimits,
+    NO_TIMESTAMP, Survey, TimestampType,
 };
 use ottla_wire::protocol::compression::Compression;
 
@@ -64,7 +66,10 @@ pub(super) struct Validator<'a> {
 
 impl Validator<'_> {
     /// Checks `records` and prepares its batches. Ignores an incomplete batch at the end.
-    pub(super) fn validate<'a>(&self, records: &'a [u8]) -> Result<ValidatedBatches<'a>, AppendError> {
+    pub(super) fn validate<'a>(
+        &self,
+        records: &'a [u8],
+    ) -> Result<ValidatedBatches<'a>, AppendError> {
         let stamps_append_time = self.config.message_timestamp_type == TimestampType::LogAppendTime;
         let mut batches = Vec::new();
         for batch in Batches::new(records) {
@@ -74,51 +79,75 @@ impl Validator<'_> {
                 Err(error) => return Err(self.to_append_error(error)),
             };
             if self.origin == AppendOrigin::Client && !batches.is_empty() {
-                return Err(invalid_record("Compressed outer record has more than one batch".to_owned()));
+                return Err(invalid_record(
+                    "Compressed outer record has more than one batch".to_owned(),
+                ));
             }
             batches.push(self.validate_batch(batch)?);
         }
         if batches.is_empty() {
-            return Err(invalid_record("Record batch has no batches at all".to_owned()));
+            return Err(invalid_record(
+                "Record batch has no batches at all".to_owned(),
+            ));
         }
-        Ok(ValidatedBatches { batches, log_append_time_ms: if stamps_append_time { self.now_ms } else { -1 } })
+        Ok(ValidatedBatches {
+            batches,
+            log_append_time_ms: if stamps_append_time { self.now_ms } else { -1 },
+        })
     }
 
     fn validate_batch<'a>(&self, batch: BatchView<'a>) -> Result<StampedBatch<'a>, AppendError> {
         let header = batch.header();
         let tp = self.topic_partition;
         let from_client = self.origin == AppendOrigin::Client;
-        if self.origin == AppendOrigin::RaftLeader && header.partition_leader_epoch != self.leader_epoch {
+        if self.origin == AppendOrigin::RaftLeader
+            && header.partition_leader_epoch != self.leader_epoch
+        {
             return Err(invalid_record(format!(
-                "Append from Raft leader did not set the batch epoch correctly, expected {} but the batch has {}",
+                "Append from Raft leader did not set the batch epoch correctly, expected {} but \
+                 the batch has {}",
                 self.leader_epoch, header.partition_leader_epoch
             )));
         }
         if from_client && header.base_offset != 0 {
             return Err(invalid_record(format!(
-                "The baseOffset of the record batch in the append to {tp} should be 0, but it is {}",
+                "The baseOffset of the record batch in the append to {tp} should be 0, but it is \
+                 {}",
                 header.base_offset
             )));
         }
         let max_bytes = self.config.max_message_bytes.max(0) as usize;
         if self.origin != AppendOrigin::RaftLeader && header.size_bytes() > max_bytes {
             return Err(AppendError::MessageTooLarge(format!(
-                "The record batch size in the append to {tp} is {} bytes which exceeds the maximum configured value of {max_bytes}).",
+                "The record batch size in the append to {tp} is {} bytes which exceeds the maximum \
+                 configured value of {max_bytes}).",
                 header.size_bytes()
             )));
         }
         if batch.verify_crc().is_err() {
-            return Err(AppendError::CorruptMessage(format!("Record is corrupt (stored crc = {}) in topic partition {tp}.", header.crc)));
+            return Err(AppendError::CorruptMessage(format!(
+                "Record is corrupt (stored crc = {}) in topic partition {tp}.",
+                header.crc
+            )));
         }
         if from_client {
-            header.check_from_client().map_err(|error| invalid_record(format!("{error} in topic partition {tp}")))?;
+            header
+                .check_from_client()
+                .map_err(|error| invalid_record(format!("{error} in topic partition {tp}")))?;
         }
-        let source = header.compression().map_err(|error| self.to_append_error(error))?;
+        let source = header
+            .compression()
+            .map_err(|error| self.to_append_error(error))?;
         let target = self.target(header, source);
-        let records = if from_client && !(self.content == BatchInspection::Trusted && self.can_skip_decompression(header)) {
+        let records = if from_client
+            && !(self.content == BatchInspection::Trusted && self.can_skip_decompression(header))
+        {
             self.validate_records(&batch, source, target)?
         } else {
-            RecordStats { max_timestamp: header.max_timestamp, offsets_are_dense: true }
+            RecordStats {
+                max_timestamp: header.max_timestamp,
+                offsets_are_dense: true,
+            }
         };
         if target.is_some() || !records.offsets_are_dense {
             let (compression, level) = target.unwrap_or((source, None));
@@ -136,13 +165,23 @@ impl Validator<'_> {
     }
 
     /// Returns the codec and level to recompress a batch with, or None to keep it.
-    fn target(&self, header: &BatchHeader, source: Compression) -> Option<(Compression, Option<i32>)> {
-        if header.is_control() && source == Compression::None { None } else { self.config.compression_type.recompress(source) }
+    fn target(
+        &self,
+        header: &BatchHeader,
+        source: Compression,
+    ) -> Option<(Compression, Option<i32>)> {
+        if header.is_control() && source == Compression::None {
+            None
+        } else {
+            self.config.compression_type.recompress(source)
+        }
     }
 
     /// Returns whether a trusted client's batch can be accepted without decompression.
     pub(super) fn can_skip_decompression(&self, header: &BatchHeader) -> bool {
-        let Ok(source) = header.compression() else { return false };
+        let Ok(source) = header.compression() else {
+            return false;
+        };
         source != Compression::None
             && self.max_decompressed_message_bytes.is_none()
             && self.target(header, source).is_none()
@@ -162,7 +201,9 @@ impl Validator<'_> {
                     && self.time_is_in_bounds(header.max_timestamp)
             }
         };
-        !config.cleanup_policy.compact && times_are_fine && header.timestamp_type() == TimestampType::CreateTime
+        !config.cleanup_policy.compact
+            && times_are_fine
+            && header.timestamp_type() == TimestampType::CreateTime
     }
 
     /// Returns whether a timestamp is absent or within `message.timestamp.*.max.ms` of now.
@@ -173,7 +214,8 @@ impl Validator<'_> {
     /// As [`Validator::time_is_in_bounds`], but treats [`NO_TIMESTAMP`] as an ordinary time.
     fn is_near_now(&self, timestamp: i64) -> bool {
         let age = self.now_ms.wrapping_sub(timestamp);
-        age <= self.config.message_timestamp_before_max_ms && age.wrapping_neg() <= self.config.message_timestamp_after_max_ms
+        age <= self.config.message_timestamp_before_max_ms
+            && age.wrapping_neg() <= self.config.message_timestamp_after_max_ms
     }
 
     /// Returns how much a batch may decompress to. If it will be stored without compression,
@@ -195,7 +237,9 @@ impl Validator<'_> {
         let survey = match self.content {
             // The fast path's summary lacks the sizes of individual records.
             BatchInspection::Inflated { size_bytes, .. }
-                if self.max_decompressed_message_bytes.is_some_and(|max| size_bytes > max.get() as usize) =>
+                if self
+                    .max_decompressed_message_bytes
+                    .is_some_and(|max| size_bytes > max.get() as usize) =>
             {
                 None
             }
@@ -203,14 +247,25 @@ impl Validator<'_> {
             BatchInspection::Unknown | BatchInspection::Trusted => batch.survey(),
         };
         match survey {
-            Some(Survey { max_timestamp, offsets_are_dense, has_null_key, min_timestamp })
-                if (offsets_are_dense || !keeps_offsets)
-                    && !(has_null_key && self.config.cleanup_policy.compact)
-                    && self.times_are_in_bounds(min_timestamp, max_timestamp) =>
+            Some(Survey {
+                max_timestamp,
+                offsets_are_dense,
+                has_null_key,
+                min_timestamp,
+            }) if (offsets_are_dense || !keeps_offsets)
+                && !(has_null_key && self.config.cleanup_policy.compact)
+                && self.times_are_in_bounds(min_timestamp, max_timestamp) =>
             {
-                Ok(RecordStats { max_timestamp: max_timestamp.max(NO_TIMESTAMP), offsets_are_dense })
+                Ok(RecordStats {
+                    max_timestamp: max_timestamp.max(NO_TIMESTAMP),
+                    offsets_are_dense,
+                })
             }
-            _ => self.validate_each_record(batch, self.limits(target.map(|(codec, _)| codec)), keeps_offsets),
+            _ => self.validate_each_record(
+                batch,
+                self.limits(target.map(|(codec, _)| codec)),
+                keeps_offsets,
+            ),
         }
     }
 
@@ -231,26 +286,48 @@ impl Validator<'_> {
         let (header, config) = (batch.header(), self.config);
         let compacted = config.cleanup_policy.compact;
         let creates_time = config.message_timestamp_type == TimestampType::CreateTime;
-        let (before, after) = (config.message_timestamp_before_max_ms, config.message_timestamp_after_max_ms);
-        let mut found = RecordStats { max_timestamp: -1, offsets_are_dense: true };
+        let (before, after) = (
+            config.message_timestamp_before_max_ms,
+            config.message_timestamp_after_max_ms,
+        );
+        let mut found = RecordStats {
+            max_timestamp: -1,
+            offsets_are_dense: true,
+        };
         let mut errors: Vec<RecordError> = Vec::new();
         let mut error_count: usize = 0;
         let mut timestamp_is_at_fault = false;
-        let is_compressed = header.compression().is_ok_and(|codec| codec != Compression::None);
-        let max_body_bytes = self.max_decompressed_message_bytes.filter(|_| is_compressed);
+        let is_compressed = header
+            .compression()
+            .is_ok_and(|codec| codec != Compression::None);
+        let max_body_bytes = self
+            .max_decompressed_message_bytes
+            .filter(|_| is_compressed);
         for (index, record) in (0..).zip(batch.summaries(limits)) {
             let record = record.map_err(|error| self.to_append_error(error))?;
-            if let Some(max) = max_body_bytes.filter(|max| record_body_size(record.size_bytes) > max.get() as usize) {
+            if let Some(max) = max_body_bytes
+                .filter(|max| record_body_size(record.size_bytes) > max.get() as usize)
+            {
                 let size = record_body_size(record.size_bytes);
-                let message = format!("Record {index} has {size} bytes after decompression, but max.decompressed.message.bytes is {max}");
-                return Err(invalid_records(1, vec![RecordError { batch_index: index, message }]));
+                let message = format!(
+                    "Record {index} has {size} bytes after decompression, but \
+                     max.decompressed.message.bytes is {max}"
+                );
+                return Err(invalid_records(
+                    1,
+                    vec![RecordError {
+                        batch_index: index,
+                        message,
+                    }],
+                ));
             }
             let expected_offset = header.base_offset + i64::from(index);
             found.offsets_are_dense &= record.offset == expected_offset;
             found.max_timestamp = found.max_timestamp.max(record.timestamp);
             let without_key = compacted && record.key_len.is_none();
             let out_of_range = creates_time && !self.time_is_in_bounds(record.timestamp);
-            let wrong_type = (!creates_time || record.timestamp == -1) && header.timestamp_type() == TimestampType::LogAppendTime;
+            let wrong_type = (!creates_time || record.timestamp == -1)
+                && header.timestamp_type() == TimestampType::LogAppendTime;
             let misplaced = keeps_offsets && record.offset != expected_offset;
             if !(without_key || out_of_range || wrong_type || misplaced) {
                 continue;
@@ -261,42 +338,67 @@ impl Validator<'_> {
                 continue;
             }
             let message = if without_key {
-                format!("Compacted topic cannot accept message without key in topic partition {}", self.topic_partition)
+                format!(
+                    "Compacted topic cannot accept message without key in topic partition {}",
+                    self.topic_partition
+                )
             } else if out_of_range {
                 format!(
-                    "Timestamp {} of message with offset {} is out of range. The timestamp should be within [{}, {}]",
+                    "Timestamp {} of message with offset {} is out of range. The timestamp should \
+                     be within [{}, {}]",
                     record.timestamp,
                     record.offset,
                     self.now_ms.wrapping_sub(before),
                     self.now_ms.wrapping_add(after)
                 )
             } else if !wrong_type {
-                format!("Record {index} of a compressed batch has the offset {}, but it must be {expected_offset}", record.offset)
+                format!(
+                    "Record {index} of a compressed batch has the offset {}, but it must be \
+                     {expected_offset}",
+                    record.offset
+                )
             } else {
                 format!(
-                    "Invalid timestamp type in message with offset {}. Producer should not set timestamp type to LogAppendTime.",
+                    "Invalid timestamp type in message with offset {}. Producer should not set \
+                     timestamp type to LogAppendTime.",
                     record.offset
                 )
             };
-            errors.push(RecordError { batch_index: index, message });
+            errors.push(RecordError {
+                batch_index: index,
+                message,
+            });
         }
         if errors.is_empty() {
             return Ok(found);
         }
         if timestamp_is_at_fault {
-            let message = "One or more records have been rejected due to invalid timestamp".to_owned();
-            return Err(AppendError::InvalidTimestamp { message, record_errors: errors });
+            let message =
+                "One or more records have been rejected due to invalid timestamp".to_owned();
+            return Err(AppendError::InvalidTimestamp {
+                message,
+                record_errors: errors,
+            });
         }
         Err(invalid_records(error_count, errors))
     }
 
     /// Rewrites the batch with consecutive offsets, starting at its base offset.
-    fn rebuild<'a>(&self, batch: &BatchView<'a>, compression: Compression, level: Option<i32>) -> Result<StampedBatch<'a>, AppendError> {
+    fn rebuild<'a>(
+        &self,
+        batch: &BatchView<'a>,
+        compression: Compression,
+        level: Option<i32>,
+    ) -> Result<StampedBatch<'a>, AppendError> {
         let header = batch.header();
         let mut builder = BatchBuilder::new(compression)
             .compression_level(level)
             .base_offset(header.base_offset)
-            .producer(header.producer_id, header.producer_epoch, header.base_sequence)
+            .producer(
+                header.producer_id,
+                header.producer_epoch,
+                header.base_sequence,
+            )
             .transactional(header.is_transactional());
         if self.config.message_timestamp_type == TimestampType::LogAppendTime {
             builder = builder.log_append_time(self.now_ms);
@@ -308,27 +410,39 @@ impl Validator<'_> {
             builder.append_record_ref(&record)
         });
         copied.map_err(|error| self.to_append_error(error))?;
-        let bytes = builder.finish_vec().map_err(|error| self.to_append_error(error))?;
+        let bytes = builder
+            .finish_vec()
+            .map_err(|error| self.to_append_error(error))?;
         let max_bytes = self.config.max_message_bytes.max(0) as usize;
         if self.origin != AppendOrigin::RaftLeader && bytes.len() > max_bytes {
             return Err(AppendError::MessageTooLarge(format!(
-                "Message batch size is {} bytes in append to partition {} which exceeds the maximum configured size of {max_bytes}.",
+                "Message batch size is {} bytes in append to partition {} which exceeds the \
+                 maximum configured size of {max_bytes}.",
                 bytes.len(),
                 self.topic_partition
             )));
         }
         let header = BatchHeader::parse(&bytes).map_err(|error| self.to_append_error(error))?;
-        let header_bytes = bytes[..BATCH_OVERHEAD].try_into().expect("a parsed batch has a whole header");
-        Ok(StampedBatch { header, header_bytes, payload: Cow::Owned(bytes[BATCH_OVERHEAD..].to_vec()) })
+        let header_bytes = bytes[..BATCH_OVERHEAD]
+            .try_into()
+            .expect("a parsed batch has a whole header");
+        Ok(StampedBatch {
+            header,
+            header_bytes,
+            payload: Cow::Owned(bytes[BATCH_OVERHEAD..].to_vec()),
+        })
     }
 
     fn to_append_error(&self, error: BatchError) -> AppendError {
         let message = format!("{error} in topic partition {}", self.topic_partition);
         match error {
-            BatchError::OldMagic { .. } | BatchError::InvalidBatch(_) | BatchError::InvalidRecord { .. } | BatchError::Unwritable(_) => {
-                invalid_record(message)
+            BatchError::OldMagic { .. }
+            | BatchError::InvalidBatch(_)
+            | BatchError::InvalidRecord { .. }
+            | BatchError::Unwritable(_) => invalid_record(message),
+            BatchError::UnknownCompression { .. } => {
+                AppendError::UnsupportedCompressionType(message)
             }
-            BatchError::UnknownCompression { .. } => AppendError::UnsupportedCompressionType(message),
             BatchError::TooLarge { .. } => AppendError::MessageTooLarge(message),
             BatchError::Truncated { .. }
             | BatchError::InvalidLength { .. }
@@ -347,7 +461,9 @@ struct RecordStats {
 
 /// Returns the size of a record without its length field, which is a signed varint.
 fn record_body_size(size_bytes: usize) -> usize {
-    let field_bytes = (1..5).find(|&bytes| size_bytes.saturating_sub(bytes) < 1 << (7 * bytes - 1)).unwrap_or(5);
+    let field_bytes = (1..5)
+        .find(|&bytes| size_bytes.saturating_sub(bytes) < 1 << (7 * bytes - 1))
+        .unwrap_or(5);
     size_bytes.saturating_sub(field_bytes)
 }
 
@@ -359,30 +475,50 @@ fn with_timestamp_type(header: &BatchHeader, timestamp_type: TimestampType) -> i
     }
 }
 
-pub(crate) fn decompression_limits(config: &LogConfig, target: Option<Compression>) -> DecompressionLimits {
+pub(crate) fn decompression_limits(
+    config: &LogConfig,
+    target: Option<Compression>,
+) -> DecompressionLimits {
     let max_message_bytes = config.max_message_bytes.max(0) as u64;
     let max_batch_bytes = match target {
         Some(Compression::None) => max_message_bytes,
         _ => INFLATED_BATCH_BYTES.max(max_message_bytes.saturating_mul(INFLATED_BATCH_RATIO)),
     };
     let default = DecompressionLimits::default();
-    let max_record_bytes = default.max_record_bytes.min(usize::try_from(max_batch_bytes).unwrap_or(usize::MAX));
-    DecompressionLimits { max_record_bytes, max_batch_bytes }
+    let max_record_bytes = default
+        .max_record_bytes
+        .min(usize::try_from(max_batch_bytes).unwrap_or(usize::MAX));
+    DecompressionLimits {
+        max_record_bytes,
+        max_batch_bytes,
+    }
 }
 
 /// Returns Kafka's error for a batch with `count` invalid records. `errors` lists the first few.
 pub(crate) fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
-    let show = |error: &RecordError| format!("RecordError(batchIndex={}, message='{}')", error.batch_index, error.message);
+    let show = |error: &RecordError| {
+        format!(
+            "RecordError(batchIndex={}, message='{}')",
+            error.batch_index, error.message
+        )
+    };
     let shown: Vec<String> = errors.iter().take(3).map(show).collect();
     let message = format!(
-        "One or more records have been rejected due to {count} record errors in total, and only showing the first three errors at most: [{}]",
+        "One or more records have been rejected due to {count} record errors in total, and only \
+         showing the first three errors at most: [{}]",
         shown.join(", ")
     );
-    AppendError::InvalidRecord { message, record_errors: errors }
+    AppendError::InvalidRecord {
+        message,
+        record_errors: errors,
+    }
 }
 
 fn invalid_record(message: String) -> AppendError {
-    AppendError::InvalidRecord { message, record_errors: Vec::new() }
+    AppendError::InvalidRecord {
+        message,
+        record_errors: Vec::new(),
+    }
 }
 
 /// Validates the CRCs and offset order of replicated batches. Ignores a trailing partial batch.
@@ -395,11 +531,19 @@ pub(super) fn check_replicated_batches<'a>(
         let batch = match batch {
             Ok(batch) => batch,
             Err(BatchError::Truncated { .. }) => break,
-            Err(error) => return Err(AppendError::CorruptMessage(format!("{error} in topic partition {topic_partition}"))),
+            Err(error) => {
+                return Err(AppendError::CorruptMessage(format!(
+                    "{error} in topic partition {topic_partition}"
+                )));
+            }
         };
-        batch.verify_crc().map_err(|error| AppendError::CorruptMessage(format!("{error} in topic partition {topic_partition}")))?;
+        batch.verify_crc().map_err(|error| {
+            AppendError::CorruptMessage(format!("{error} in topic partition {topic_partition}"))
+        })?;
         let header = batch.header();
-        let ascending = batches.last().is_none_or(|last| header.base_offset > last.header.last_offset());
+        let ascending = batches
+            .last()
+            .is_none_or(|last| header.base_offset > last.header.last_offset());
         if !ascending || header.last_offset() < header.base_offset {
             return Err(AppendError::UnexpectedAppendOffset(format!(
                 "Out of order offsets found in append to {topic_partition}: {} to {}",

@@ -57,7 +57,13 @@ impl Verifications {
             _ => {
                 self.guards += 1;
                 let guard = VerificationGuard(self.guards);
-                let begun = Verification { guard, since_ms: now_ms, lowest_sequence: sequence, producer_epoch, supports_epoch_bump };
+                let begun = Verification {
+                    guard,
+                    since_ms: now_ms,
+                    lowest_sequence: sequence,
+                    producer_epoch,
+                    supports_epoch_bump,
+                };
                 self.by_producer.insert(producer_id, begun);
                 guard
             }
@@ -70,22 +76,35 @@ impl Verifications {
 
     /// Returns whether this is the guard of the producer's verification.
     pub(super) fn matches(&self, producer_id: i64, guard: Option<VerificationGuard>) -> bool {
-        guard.is_some() && self.by_producer.get(&producer_id).map(|verification| verification.guard) == guard
+        guard.is_some()
+            && self
+                .by_producer
+                .get(&producer_id)
+                .map(|verification| verification.guard)
+                == guard
     }
 
     /// Clears the producer's verification after a transactional batch or a marker is appended. The
     /// previous transaction's marker does not clear the next transaction's verification, which
     /// already has the marker's epoch.
     pub(super) fn on_append(&mut self, producer_id: i64, producer_epoch: i16, is_marker: bool) {
-        let is_for_the_next =
-            |verification: &Verification| is_marker && verification.supports_epoch_bump && verification.producer_epoch == producer_epoch;
-        if self.by_producer.get(&producer_id).is_some_and(|verification| !is_for_the_next(verification)) {
+        let is_for_the_next = |verification: &Verification| {
+            is_marker
+                && verification.supports_epoch_bump
+                && verification.producer_epoch == producer_epoch
+        };
+        if self
+            .by_producer
+            .get(&producer_id)
+            .is_some_and(|verification| !is_for_the_next(verification))
+        {
             self.by_producer.remove(&producer_id);
         }
     }
 
     pub(super) fn remove_expired(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.by_producer.retain(|_, verification| now_ms - verification.since_ms < expiration_ms);
+        self.by_producer
+            .retain(|_, verification| now_ms - verification.since_ms < expiration_ms);
     }
 }
 

@@ -26,24 +26,56 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Has the leaders upload the topics of an authorized request, in at most half of its timeout.
 pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRequest) {
-    if broker.backups.is_none() || broker.config().long("remote.log.deleted.topic.retention.ms") == 0 {
+    if broker.backups.is_none()
+        || broker
+            .config()
+            .long("remote.log.deleted.topic.retention.ms")
+            == 0
+    {
         return;
     }
     let (image, mut by_leader) = (broker.image(), BTreeMap::<i32, BTreeSet<String>>::new());
-    let names = request.topic_names.iter().chain(request.topics.iter().filter_map(|it| it.name.as_ref()));
-    let mut ids: BTreeSet<_> = names.filter_map(|name| Some(image.topics.topic(name)?.id)).collect();
+    let names = request
+        .topic_names
+        .iter()
+        .chain(request.topics.iter().filter_map(|it| it.name.as_ref()));
+    let mut ids: BTreeSet<_> = names
+        .filter_map(|name| Some(image.topics.topic(name)?.id))
+        .collect();
     ids.extend(request.topics.iter().map(|it| it.topic_id));
-    for topic in ids.into_iter().filter_map(|id| image.topics.topic_by_id(id)) {
+    for topic in ids
+        .into_iter()
+        .filter_map(|id| image.topics.topic_by_id(id))
+    {
         for partition in topic.partitions.values() {
-            by_leader.entry(partition.leader).or_default().insert(topic.name.clone());
+            by_leader
+                .entry(partition.leader)
+                .or_default()
+                .insert(topic.name.clone());
         }
     }
     // librdkafka sends a timeout of 0, and still waits for the response.
-    let timeout_ms = u16::try_from(request.timeout_ms / 2).ok().filter(|&ms| ms > 0).unwrap_or(u16::MAX).min(MAX_TIMEOUT_MS);
+    let timeout_ms = u16::try_from(request.timeout_ms / 2)
+        .ok()
+        .filter(|&ms| ms > 0)
+        .unwrap_or(u16::MAX)
+        .min(MAX_TIMEOUT_MS);
     let ask = |(leader, topics): (i32, BTreeSet<String>)| async move {
-        let topics = topics.into_iter().map(|topic| DescribableLogDirTopic { topic, ..Default::default() }).collect();
-        let mut request = DescribeLogDirsRequest { topics: Some(topics), ..Default::default() };
-        request.unknown_tagged_fields.push(TaggedField { tag: UPLOAD_TAG, data: Bytes::copy_from_slice(&timeout_ms.to_be_bytes()) });
+        let topics = topics
+            .into_iter()
+            .map(|topic| DescribableLogDirTopic {
+                topic,
+                ..Default::default()
+            })
+            .collect();
+        let mut request = DescribeLogDirsRequest {
+            topics: Some(topics),
+            ..Default::default()
+        };
+        request.unknown_tagged_fields.push(TaggedField {
+            tag: UPLOAD_TAG,
+            data: Bytes::copy_from_slice(&timeout_ms.to_be_bytes()),
+        });
         if leader == broker.node_id() {
             upload_if_requested(broker, &request).await;
         } else {
@@ -59,29 +91,57 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
 
 /// Returns the timeout if the request asks for an upload.
 pub(crate) fn requested_timeout(request: &DescribeLogDirsRequest) -> Option<Duration> {
-    let field = request.unknown_tagged_fields.as_slice().iter().find(|field| field.tag == UPLOAD_TAG)?;
-    Some(Duration::from_millis(u16::from_be_bytes(field.data[..].try_into().ok()?).into()))
+    let field = request
+        .unknown_tagged_fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == UPLOAD_TAG)?;
+    Some(Duration::from_millis(
+        u16::from_be_bytes(field.data[..].try_into().ok()?).into(),
+    ))
 }
 
 pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &DescribeLogDirsRequest) {
-    let (Some(limit), Some(rounds)) = (requested_timeout(request), BackupLoop::from_broker(broker)) else { return };
-    let topics: BTreeSet<String> = request.topics.iter().flatten().map(|it| it.topic.clone()).collect();
+    let (Some(limit), Some(rounds)) = (requested_timeout(request), BackupLoop::from_broker(broker))
+    else {
+        return;
+    };
+    let topics: BTreeSet<String> = request
+        .topics
+        .iter()
+        .flatten()
+        .map(|it| it.topic.clone())
+        .collect();
     let uploaded = timeout(limit, Box::pin(upload(&rounds, &topics, limit))).await;
-    if let Err(cause) = uploaded.unwrap_or_else(|_| Err(format!("the upload, or an open transaction, takes longer than {limit:?}"))) {
+    if let Err(cause) = uploaded.unwrap_or_else(|_| {
+        Err(format!(
+            "the upload, or an open transaction, takes longer than {limit:?}"
+        ))
+    }) {
         warn!("{topics:?} may be deleted without their last records in the bucket: {cause}");
     }
 }
 
-async fn upload(rounds: &Arc<BackupLoop>, topics: &BTreeSet<String>, limit: Duration) -> Result<(), String> {
+async fn upload(
+    rounds: &Arc<BackupLoop>,
+    topics: &BTreeSet<String>,
+    limit: Duration,
+) -> Result<(), String> {
     let (mut tiered, mut compacted) = (Vec::new(), Vec::new());
     for partition in rounds.broker.replicas.partitions() {
         if topics.contains(&partition.topic_partition().topic)
-            && let Ok(log) = partition.check_disk().and_then(|()| partition.leader_log(-1))
+            && let Ok(log) = partition
+                .check_disk()
+                .and_then(|()| partition.leader_log(-1))
             && log.log_start_offset() < log.log_end_offset()
         {
             let key = (partition.topic_id(), partition.topic_partition().partition);
             tiered.extend(PendingUpload::from_partition(&partition, &log));
-            compacted.extend(rounds.is_backed_up(&log).then(|| (key, log.last_stable_offset())));
+            compacted.extend(
+                rounds
+                    .is_backed_up(&log)
+                    .then(|| (key, log.last_stable_offset())),
+            );
         }
     }
     if tiered.is_empty() && compacted.is_empty() {
@@ -107,6 +167,10 @@ async fn upload(rounds: &Arc<BackupLoop>, topics: &BTreeSet<String>, limit: Dura
         }
     };
     // The metadata backup may lack a new topic or its latest configs.
-    let (metadata, (), ()) = tokio::join!(rounds.try_upload_metadata(), wait_for_uploads(&mut tiered), checkpoints);
+    let (metadata, (), ()) = tokio::join!(
+        rounds.try_upload_metadata(),
+        wait_for_uploads(&mut tiered),
+        checkpoints
+    );
     metadata.map(drop)
 }

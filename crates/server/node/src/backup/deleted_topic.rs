@@ -13,9 +13,17 @@ use ottla_tiered_storage::backup::{Store, replicas};
 use ottla_wire::common::uuid::Uuid;
 
 /// Starts building the logs unless already started, and returns the progress.
-pub(crate) fn start_log_rebuild(broker: &Arc<Broker>, request: PrepareLogsRequest) -> PrepareLogsResponse {
-    let refusal = |reason: &str| PrepareLogsResponse { failure: Some(reason.to_owned()), ready_in_epoch: None };
-    let Some(backups) = broker.backups.clone() else { return refusal("it lacks remote.backup.enable=true") };
+pub(crate) fn start_log_rebuild(
+    broker: &Arc<Broker>,
+    request: PrepareLogsRequest,
+) -> PrepareLogsResponse {
+    let refusal = |reason: &str| PrepareLogsResponse {
+        failure: Some(reason.to_owned()),
+        ready_in_epoch: None,
+    };
+    let Some(backups) = broker.backups.clone() else {
+        return refusal("it lacks remote.backup.enable=true");
+    };
     let topic_id = request.topic_id;
     if exists(broker, topic_id) {
         return refusal("the topic exists");
@@ -31,7 +39,12 @@ pub(crate) fn start_log_rebuild(broker: &Arc<Broker>, request: PrepareLogsReques
         Some((_, progress)) if progress.ready_in_epoch.is_none() => return progress,
         Some((known, progress)) if has_logs && known == request => return progress,
         // Keep these logs, because a concurrent restore command may be about to use them.
-        Some(_) if has_logs => return refusal("it has logs from another attempt with other partitions or ends; restart it to drop them"),
+        Some(_) if has_logs => {
+            return refusal(
+                "it has logs from another attempt with other partitions or ends; restart it to \
+                 drop them",
+            );
+        }
         // The broker is still deleting the topic.
         None if has_logs => return PrepareLogsResponse::default(),
         _ => {}
@@ -41,10 +54,16 @@ pub(crate) fn start_log_rebuild(broker: &Arc<Broker>, request: PrepareLogsReques
     let broker = Arc::clone(broker);
     tokio::spawn(boxed(async move {
         let progress = match build_logs(&broker, &request).await {
-            Ok(()) => PrepareLogsResponse { ready_in_epoch: Some(broker.controller.broker_epoch()), failure: None },
+            Ok(()) => PrepareLogsResponse {
+                ready_in_epoch: Some(broker.controller.broker_epoch()),
+                failure: None,
+            },
             Err(error) => {
                 let _ = spawn_blocking(move || discard_logs(&broker, topic_id)).await;
-                PrepareLogsResponse { ready_in_epoch: None, failure: Some(format!("{error:#}")) }
+                PrepareLogsResponse {
+                    ready_in_epoch: None,
+                    failure: Some(format!("{error:#}")),
+                }
             }
         };
         backups.prepared().insert(topic_id, (request, progress));
@@ -53,23 +72,44 @@ pub(crate) fn start_log_rebuild(broker: &Arc<Broker>, request: PrepareLogsReques
 }
 
 fn exists(broker: &Broker, topic_id: Uuid) -> bool {
-    broker.replicas.host().image().topics.topic_by_id(topic_id).is_some()
+    broker
+        .replicas
+        .host()
+        .image()
+        .topics
+        .topic_by_id(topic_id)
+        .is_some()
 }
 
 fn logs_of(broker: &Broker, topic_id: Uuid) -> Vec<Arc<Log>> {
-    broker.replicas.log_dirs().logs().into_iter().filter(|log| log.topic_id() == Some(topic_id)).collect()
+    broker
+        .replicas
+        .log_dirs()
+        .logs()
+        .into_iter()
+        .filter(|log| log.topic_id() == Some(topic_id))
+        .collect()
 }
 
 fn discard_logs(broker: &Broker, topic_id: Uuid) {
-    for log in logs_of(broker, topic_id).iter().filter(|_| !exists(broker, topic_id)) {
+    for log in logs_of(broker, topic_id)
+        .iter()
+        .filter(|_| !exists(broker, topic_id))
+    {
         // Ignore errors, which take the log directory offline by themselves.
         let _ = broker.replicas.log_dirs().delete(log.topic_partition());
     }
 }
 
 async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Result<()> {
-    let tiering = broker.tiering.as_ref().context("the broker has no tiered storage")?;
-    tiering.owns_bucket().await.map_err(|reason| anyhow!(reason))?;
+    let tiering = broker
+        .tiering
+        .as_ref()
+        .context("the broker has no tiered storage")?;
+    tiering
+        .owns_bucket()
+        .await
+        .map_err(|reason| anyhow!(reason))?;
     let store = Store::new(tiering.storage().clone());
     let backup = Backup::load(&store, &broker.cluster_id).await?;
     let topic = backup
@@ -80,15 +120,38 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
         .context("the broker's bucket has no such deleted topic")?;
     let indexes: Vec<i32> = request.partitions.iter().map(|(index, _)| *index).collect();
     let count = topic::partition_count(&store, &backup, topic).await?;
-    let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));
+    let are_valid = indexes.is_sorted_by(|a, b| a < b)
+        && indexes.iter().all(|index| (0..count).contains(index));
     ensure!(are_valid, "the topic has no such partitions");
     let dirs = Arc::clone(broker.replicas.log_dirs());
     let mut partitions = topic::plan_deleted_partitions(&store, &backup, topic, &indexes).await?;
     for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
-        let is_expected = partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;
-        ensure!(is_expected, "in its bucket {} ends at {}; check the URL, and try again", partition.name(), partition.end_offset);
-        ensure!(broker.replicas.host().image().topics.topic(&topic.name).is_none(), "a topic of that name exists");
-        let logs = replicas::create_logs(&store, vec![Arc::clone(&dirs)], partition, topic.deleted_ms, None).await?;
+        let is_expected =
+            partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;
+        ensure!(
+            is_expected,
+            "in its bucket {} ends at {}; check the URL, and try again",
+            partition.name(),
+            partition.end_offset
+        );
+        ensure!(
+            broker
+                .replicas
+                .host()
+                .image()
+                .topics
+                .topic(&topic.name)
+                .is_none(),
+            "a topic of that name exists"
+        );
+        let logs = replicas::create_logs(
+            &store,
+            vec![Arc::clone(&dirs)],
+            partition,
+            topic.deleted_ms,
+            None,
+        )
+        .await?;
         spawn_blocking(move || logs.iter().try_for_each(|log| log.flush())).await??;
     }
     spawn_blocking(move || {
@@ -96,7 +159,17 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
         dirs.checkpoint_high_watermarks();
     })
     .await?;
-    ensure!(logs_of(broker, topic.id).iter().filter(|log| log.is_online()).count() == partitions.len(), "a log directory has failed");
-    ensure!(broker.clock.now_ms() < topic.kept_until_ms, "the deleted topic's grace time has expired");
+    ensure!(
+        logs_of(broker, topic.id)
+            .iter()
+            .filter(|log| log.is_online())
+            .count()
+            == partitions.len(),
+        "a log directory has failed"
+    );
+    ensure!(
+        broker.clock.now_ms() < topic.kept_until_ms,
+        "the deleted topic's grace time has expired"
+    );
     Ok(())
 }

@@ -30,8 +30,16 @@ const TIMEOUT_REASON: &str = "it takes longer than remote.backup.shutdown.timeou
 
 /// Removes this broker's clean-shutdown record from the bucket before clients can write. This needs
 /// no ownership check, because it only makes a restore more cautious.
-pub(crate) async fn clear_shutdown_record(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
-    let forgotten = timeout(START_TIMEOUT, cluster::delete_shutdown_marker(&Store::new(storage), &cluster_id, broker_id)).await;
+pub(crate) async fn clear_shutdown_record(
+    storage: RemoteStorage,
+    cluster_id: String,
+    broker_id: i32,
+) {
+    let forgotten = timeout(
+        START_TIMEOUT,
+        cluster::delete_shutdown_marker(&Store::new(storage), &cluster_id, broker_id),
+    )
+    .await;
     // Not fatal: the first periodic backup also clears the record, and warns if it cannot.
     if !matches!(forgotten, Ok(Ok(()))) {
         debug!("could not record this broker start in the bucket yet");
@@ -60,21 +68,33 @@ impl ShutdownBackup {
         }
         let mut waiting = Vec::new();
         let uploads = async {
-            waiting = rounds.map_logs(|_, partition, log| early_upload(partition, log)).await;
+            waiting = rounds
+                .map_logs(|_, partition, log| early_upload(partition, log))
+                .await;
             wait_for_uploads(&mut waiting).await;
         };
         if timeout_at(begun + limit / 2, uploads).await.is_err()
             && let Some(first) = waiting.first()
         {
             let (name, others) = (first.partition.topic_partition(), waiting.len() - 1);
-            warn!("the last records of {name} and of {others} other partitions are not uploaded, because {TIMEOUT_REASON}");
+            warn!(
+                "the last records of {name} and of {others} other partitions are not uploaded, \
+                 because {TIMEOUT_REASON}"
+            );
         }
-        Some(ShutdownBackup { before: broker.image(), time_left: limit.saturating_sub(begun.elapsed()), rounds })
+        Some(ShutdownBackup {
+            before: broker.image(),
+            time_left: limit.saturating_sub(begun.elapsed()),
+            rounds,
+        })
     }
 
     /// Stores the final backup. Periodic backups must have stopped, and logs must no longer change.
     pub(crate) async fn make(self) {
-        match timeout(self.time_left, self.store_all()).await.unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned())) {
+        match timeout(self.time_left, self.store_all())
+            .await
+            .unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned()))
+        {
             Ok(()) => info!("made a last backup"),
             Err(reason) => warn_of_failure(&reason),
         }
@@ -83,7 +103,9 @@ impl ShutdownBackup {
     async fn store_all(&self) -> Result<(), String> {
         // Recheck ownership: a restored cluster may have claimed the bucket during controlled
         // shutdown.
-        let owner = marker::owner(self.rounds.tiering.storage()).await.map_err(|error| error.to_string())?;
+        let owner = marker::owner(self.rounds.tiering.storage())
+            .await
+            .map_err(|error| error.to_string())?;
         if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
@@ -92,47 +114,84 @@ impl ShutdownBackup {
         let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
         let (now_ms, broker) = (ends?, &self.rounds.broker);
         logs?;
-        cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms)
-            .await
-            .map_err(|error| error.to_string())
+        cluster::write_shutdown_marker(
+            &self.rounds.store,
+            &broker.cluster_id,
+            broker.node_id(),
+            now_ms,
+        )
+        .await
+        .map_err(|error| error.to_string())
     }
 
     /// Backs up the cluster metadata and the checkpoint, and returns the backup's timestamp.
     async fn store_metadata_and_checkpoint(&self) -> Result<i64, String> {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
-        // Records above the high watermark may be acknowledged too, and the next start commits them.
+        // Records above the high watermark may be acknowledged too, and the next start commits
+        // them.
         let present = rounds
-            .map_logs(|_, partition, log| Some(ReplicaOffsets { high_watermark: log.log_end_offset(), ..position(partition, log) }))
+            .map_logs(|_, partition, log| {
+                Some(ReplicaOffsets {
+                    high_watermark: log.log_end_offset(),
+                    ..position(partition, log)
+                })
+            })
             .await;
         let image = broker.image();
-        let assigned =
-            image.topics.iter().filter(|topic| !is_tiering_metadata_topic(&topic.name)).flat_map(|topic| topic.partitions.values());
-        let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
+        let assigned = image
+            .topics
+            .iter()
+            .filter(|topic| !is_tiering_metadata_topic(&topic.name))
+            .flat_map(|topic| topic.partitions.values());
+        let is_whole = assigned
+            .filter(|partition| partition.replicas.contains(&id))
+            .count()
+            == present.len();
         let checkpoint = rounds.save_checkpoint(present, rounds.backups.tails.unflushed(), now_ms);
         let (metadata, checkpoint) = tokio::join!(rounds.try_upload_metadata(), checkpoint);
         metadata.and(checkpoint)?;
         if !is_whole {
-            return Err("cannot determine the end offsets, because some logs are offline".to_owned());
+            return Err(
+                "cannot determine the end offsets, because some logs are offline".to_owned(),
+            );
         }
         Ok(now_ms)
     }
 
     /// Returns the leader epoch for a partition's final backup, or `None` if leadership moved.
     fn epoch_of(&self, partition: &Partition) -> Option<i32> {
-        let (id, name, now) = (self.rounds.broker.node_id(), partition.topic_partition(), partition.registration());
+        let (id, name, now) = (
+            self.rounds.broker.node_id(),
+            partition.topic_partition(),
+            partition.registration(),
+        );
         // A broker that was the last leader in an earlier run may have lost records since.
         let before = self.before.topics.partition(&name.topic, name.partition);
-        let has_just_ended = !now.has_leader() && before.is_none_or(|before| before.leader_epoch < now.leader_epoch);
-        let was_last = has_just_ended && (now.isr.contains(&id) || now.last_known_elr.contains(&id));
+        let has_just_ended =
+            !now.has_leader() && before.is_none_or(|before| before.leader_epoch < now.leader_epoch);
+        let was_last =
+            has_just_ended && (now.isr.contains(&id) || now.last_known_elr.contains(&id));
         (now.leader == id || was_last).then_some(now.leader_epoch)
     }
 
     /// Adds small changes to the checkpoint, and returns the logs that need objects of their own.
     async fn extend_tails(&self) -> Vec<(Arc<Partition>, Arc<Log>)> {
-        let (tails, now_ms, mut due) = (&self.rounds.backups.tails, self.rounds.broker.clock.now_ms(), Vec::new());
+        let (tails, now_ms, mut due) = (
+            &self.rounds.backups.tails,
+            self.rounds.broker.clock.now_ms(),
+            Vec::new(),
+        );
         for (partition, log) in self.rounds.map_logs(changed_log).await {
-            if !tails.extend(&log, partition.topic_id(), log.latest_epoch().unwrap_or(-1), now_ms).await {
+            if !tails
+                .extend(
+                    &log,
+                    partition.topic_id(),
+                    log.latest_epoch().unwrap_or(-1),
+                    now_ms,
+                )
+                .await
+            {
                 due.push((partition, log));
             }
         }
@@ -146,15 +205,32 @@ impl ShutdownBackup {
             while tasks.len() < MAX_CONCURRENT_LOGS
                 && let Some((partition, log)) = due.next()
             {
-                let Some(leader_epoch) = self.epoch_of(&partition) else { continue };
-                let (rounds, now_ms) = (Arc::clone(&self.rounds), self.rounds.broker.clock.now_ms());
+                let Some(leader_epoch) = self.epoch_of(&partition) else {
+                    continue;
+                };
+                let (rounds, now_ms) =
+                    (Arc::clone(&self.rounds), self.rounds.broker.clock.now_ms());
                 tasks.spawn(async move {
-                    let stored =
-                        rounds.backups.tails.back_up(&rounds.store, &log, partition.topic_id(), leader_epoch, now_ms, &|| true).await;
-                    stored.map_err(|error| format!("cannot back up {}: {error}", partition.topic_partition()))
+                    let stored = rounds
+                        .backups
+                        .tails
+                        .back_up(
+                            &rounds.store,
+                            &log,
+                            partition.topic_id(),
+                            leader_epoch,
+                            now_ms,
+                            &|| true,
+                        )
+                        .await;
+                    stored.map_err(|error| {
+                        format!("cannot back up {}: {error}", partition.topic_partition())
+                    })
                 });
             }
-            let Some(stored) = tasks.join_next().await else { return outcome };
+            let Some(stored) = tasks.join_next().await else {
+                return outcome;
+            };
             outcome = outcome.and(stored.unwrap_or_else(|error| Err(error.to_string())));
         }
     }
@@ -176,15 +252,33 @@ fn warn_of_failure(reason: &str) {
 }
 
 /// Selects a compacted log for backup, unless its backup is known to be current.
-fn changed_log(rounds: &BackupLoop, partition: &Arc<Partition>, log: &Log) -> Option<(Arc<Partition>, Arc<Log>)> {
+fn changed_log(
+    rounds: &BackupLoop,
+    partition: &Arc<Partition>,
+    log: &Log,
+) -> Option<(Arc<Partition>, Arc<Log>)> {
     let name = partition.topic_partition();
-    let stored = rounds.backups.stored_logs().get(&(partition.topic_id(), name.partition)).copied();
-    let has_changed = stored.is_none() || stored != log.latest_epoch().map(|epoch| (epoch, log.last_stable_offset()));
+    let stored = rounds
+        .backups
+        .stored_logs()
+        .get(&(partition.topic_id(), name.partition))
+        .copied();
+    let has_changed = stored.is_none()
+        || stored
+            != log
+                .latest_epoch()
+                .map(|epoch| (epoch, log.last_stable_offset()));
     let is_due = has_changed && rounds.is_backed_up(log);
-    partition.log().ok().filter(|_| is_due).map(|log| (Arc::clone(partition), log))
+    partition
+        .log()
+        .ok()
+        .filter(|_| is_due)
+        .map(|log| (Arc::clone(partition), log))
 }
 
 /// Only topics with `remote.upload.interval.ms` allow early rolls.
 fn early_upload(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
-    log.tier_config().filter(|it| it.upload_interval_ms >= 0).and_then(|_| PendingUpload::from_partition(partition, log))
+    log.tier_config()
+        .filter(|it| it.upload_interval_ms >= 0)
+        .and_then(|_| PendingUpload::from_partition(partition, log))
 }

@@ -23,13 +23,27 @@ impl PendingUpload {
     pub(super) fn from_partition(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
         let config = log.tier_config().filter(|it| !it.copy_disable)?;
         let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
-        (!is_delayed).then(|| PendingUpload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
+        (!is_delayed).then(|| PendingUpload {
+            partition: Arc::clone(partition),
+            end_offset: log.log_end_offset(),
+            is_rolled: false,
+        })
     }
 
     /// Rolls the active segment once earlier ones are uploaded. Returns false when finished.
     fn advance(&mut self) -> bool {
-        let Some(log) = self.partition.leader_log(-1).ok().filter(|_| !self.partition.is_stalled()) else { return false };
-        let is_uploaded = log.log_start_offset().max(log.highest_remote_offset().map_or(0, |offset| offset + 1)) >= self.end_offset;
+        let Some(log) = self
+            .partition
+            .leader_log(-1)
+            .ok()
+            .filter(|_| !self.partition.is_stalled())
+        else {
+            return false;
+        };
+        let is_uploaded = log
+            .log_start_offset()
+            .max(log.highest_remote_offset().map_or(0, |offset| offset + 1))
+            >= self.end_offset;
         self.is_rolled = self.is_rolled || is_uploaded || self.partition.roll_for_upload();
         !is_uploaded
     }

@@ -1,5 +1,6 @@
 //! The periodic backup loop, which stores changes every `remote.backup.interval.ms`. The metadata,
-//! the checkpoint and each large change of a log are stored independently, so none delays the others.
+//! the checkpoint and each large change of a log are stored independently, so none delays the
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +16,9 @@ use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
-use ottla_tiered_storage::backup::cluster::{Checkpoint, MetadataBackup, ReplicaOffsets, is_tiering_metadata_topic};
+use ottla_tiered_storage::backup::cluster::{
+    Checkpoint, MetadataBackup, ReplicaOffsets, is_tiering_metadata_topic,
+};
 use ottla_tiered_storage::backup::logs::LogTail;
 use ottla_tiered_storage::backup::tails::Key;
 use ottla_tiered_storage::backup::{Store, retention};
@@ -79,20 +82,32 @@ struct LogFingerprint {
 
 /// Runs periodic backups until the future is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let Some(rounds) = BackupLoop::from_broker(&broker) else { return };
+    let Some(rounds) = BackupLoop::from_broker(&broker) else {
+        return;
+    };
     tokio::join!(rounds.metadata(), rounds.checkpoints());
 }
 
 fn is_secret(config: &ConfigRecord) -> bool {
-    let resource = || ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
-    config.resource_type == ConfigResourceType::Broker.code() && may_be_secret(&config.name) && !validation_backup::is_backup(&resource())
+    let resource = || ConfigResource {
+        type_: ConfigResourceType::Broker,
+        name: config.resource_name.clone(),
+    };
+    config.resource_type == ConfigResourceType::Broker.code()
+        && may_be_secret(&config.name)
+        && !validation_backup::is_backup(&resource())
 }
 
 /// Returns a fingerprint of the set of topics and partitions, and of which are tiered.
 fn topics_fingerprint(image: &MetadataImage) -> i64 {
     image.topics.iter().fold(0, |sum: i64, topic| {
         let (high, low) = topic.id.halves();
-        sum.wrapping_add(if is_tiered(image, &topic.name) { high } else { low }).wrapping_add(topic.partition_count() as i64)
+        sum.wrapping_add(if is_tiered(image, &topic.name) {
+            high
+        } else {
+            low
+        })
+        .wrapping_add(topic.partition_count() as i64)
     })
 }
 
@@ -100,7 +115,10 @@ impl BackupLoop {
     /// Returns `None` if backups are disabled.
     pub(crate) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
         let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
-        let (of_users, of_coordinators) = (Semaphore::new(MAX_CONCURRENT_LOGS), Semaphore::new(MAX_CONCURRENT_LOGS));
+        let (of_users, of_coordinators) = (
+            Semaphore::new(MAX_CONCURRENT_LOGS),
+            Semaphore::new(MAX_CONCURRENT_LOGS),
+        );
         let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
         Some(Arc::new(BackupLoop {
             broker,
@@ -114,17 +132,28 @@ impl BackupLoop {
     }
 
     fn grace_ms(&self) -> i64 {
-        self.broker.config().long("remote.log.deleted.topic.retention.ms")
+        self.broker
+            .config()
+            .long("remote.log.deleted.topic.retention.ms")
     }
 
     fn next_delay(&self, has_succeeded: bool) -> Duration {
-        if has_succeeded { self.backups.config.interval } else { self.backups.config.interval.min(MAX_RETRY_DELAY) }
+        if has_succeeded {
+            self.backups.config.interval
+        } else {
+            self.backups.config.interval.min(MAX_RETRY_DELAY)
+        }
     }
 
     /// Returns whether it is time to check that an unchanged backup still exists. A bucket
     /// lifecycle rule or an operator may have deleted it.
     fn is_check_due(&self, checked_at: &mut Instant) -> bool {
-        let interval = Duration::from_millis(self.broker.config().long("remote.log.sweep.interval.ms").unsigned_abs());
+        let interval = Duration::from_millis(
+            self.broker
+                .config()
+                .long("remote.log.sweep.interval.ms")
+                .unsigned_abs(),
+        );
         let is_due = checked_at.elapsed() >= interval;
         if is_due {
             *checked_at = Instant::now();
@@ -133,7 +162,10 @@ impl BackupLoop {
     }
 
     pub(crate) fn is_withheld(&self, topic: &str) -> bool {
-        !self.store.is_encrypted() && self.backups.config.is_secret(topic, &|name| self.broker.image().topics.topic(name).is_some())
+        !self.store.is_encrypted()
+            && self.backups.config.is_secret(topic, &|name| {
+                self.broker.image().topics.topic(name).is_some()
+            })
     }
 
     async fn metadata(self: &Arc<Self>) {
@@ -145,16 +177,28 @@ impl BackupLoop {
                 stored = None;
             }
             let image = self.broker.image();
-            if !stored.as_ref().is_some_and(|(old, due_ms)| self.broker.clock.now_ms() < *due_ms && old.same_state(&image)) {
-                stored = self.backups.attempt(BackupUnit::Metadata, self.save_metadata()).await;
+            if !stored.as_ref().is_some_and(|(old, due_ms)| {
+                self.broker.clock.now_ms() < *due_ms && old.same_state(&image)
+            }) {
+                stored = self
+                    .backups
+                    .attempt(BackupUnit::Metadata, self.save_metadata())
+                    .await;
             }
-            let (wait, topics) = (self.next_delay(stored.is_some()), topics_fingerprint(&image));
+            let (wait, topics) = (
+                self.next_delay(stored.is_some()),
+                topics_fingerprint(&image),
+            );
             sleep(wait.min(MIN_METADATA_INTERVAL)).await;
             // Wake early when topics change: a new topic's segments cannot be restored without its
             // metadata.
-            let _ =
-                timeout(wait.saturating_sub(MIN_METADATA_INTERVAL), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics))
-                    .await;
+            let _ = timeout(
+                wait.saturating_sub(MIN_METADATA_INTERVAL),
+                self.broker
+                    .metadata
+                    .wait_for(|new| topics_fingerprint(new) != topics),
+            )
+            .await;
         }
     }
 
@@ -167,70 +211,132 @@ impl BackupLoop {
                 None => sleep(MIN_METADATA_INTERVAL).await,
             }
         }
-        Err("the bucket has later metadata than this broker; if an earlier cluster had the same id, use another prefix".to_owned())
+        Err(
+            "the bucket has later metadata than this broker; if an earlier cluster had the same \
+             id, use another prefix"
+                .to_owned(),
+        )
     }
 
     /// Uploads the metadata. Returns `None` if the bucket has newer metadata.
-    pub(super) async fn try_upload_metadata(self: &Arc<Self>) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
+    pub(super) async fn try_upload_metadata(
+        self: &Arc<Self>,
+    ) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
         let (this, image) = (Arc::clone(self), self.broker.image());
         let copy = Arc::clone(&image);
-        let metadata = spawn_blocking(move || this.metadata_of(&copy)).await.map_err(|error| error.to_string())??;
-        let due_ms =
-            metadata.save(&self.store, &self.broker.cluster_id, &image, self.grace_ms()).await.map_err(|error| error.to_string())?;
+        let metadata = spawn_blocking(move || this.metadata_of(&copy))
+            .await
+            .map_err(|error| error.to_string())??;
+        let due_ms = metadata
+            .save(
+                &self.store,
+                &self.broker.cluster_id,
+                &image,
+                self.grace_ms(),
+            )
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(due_ms.map(|due_ms| (image, due_ms)))
     }
 
     fn metadata_of(&self, image: &MetadataImage) -> Result<MetadataBackup, String> {
         let mut metadata =
-            MetadataBackup::from_image(&self.store, image, is_secret, self.broker.clock.now_ms()).map_err(|error| error.to_string())?;
-        let is_compacted = |topic: &str| self.broker.dynamic_config.log_config(image, topic).cleanup_policy.compact;
-        let withheld = image.topics.iter().filter(|topic| self.is_withheld(&topic.name) && is_compacted(&topic.name));
-        metadata.withheld.extend(withheld.map(|topic| format!("the records of {}", topic.name)));
+            MetadataBackup::from_image(&self.store, image, is_secret, self.broker.clock.now_ms())
+                .map_err(|error| error.to_string())?;
+        let is_compacted = |topic: &str| {
+            self.broker
+                .dynamic_config
+                .log_config(image, topic)
+                .cleanup_policy
+                .compact
+        };
+        let withheld = image
+            .topics
+            .iter()
+            .filter(|topic| self.is_withheld(&topic.name) && is_compacted(&topic.name));
+        metadata
+            .withheld
+            .extend(withheld.map(|topic| format!("the records of {}", topic.name)));
         Ok(metadata)
     }
 
     /// Applies `look` to each replica whose disk is not stalled, and collects the results.
-    pub(super) async fn map_logs<T: Send + 'static>(self: &Arc<Self>, look: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
+    pub(super) async fn map_logs<T: Send + 'static>(
+        self: &Arc<Self>,
+        look: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>,
+    ) -> Vec<T> {
         let this = Arc::clone(self);
         let seen = spawn_blocking(move || {
             let partitions = this.broker.replicas.partitions();
-            let partitions = partitions.iter().filter(|it| !it.is_stalled() && !is_tiering_metadata_topic(&it.topic_partition().topic));
-            partitions.filter_map(|partition| look(&this, partition, &*partition.log().ok()?)).collect::<Vec<T>>()
+            let partitions = partitions.iter().filter(|it| {
+                !it.is_stalled() && !is_tiering_metadata_topic(&it.topic_partition().topic)
+            });
+            partitions
+                .filter_map(|partition| look(&this, partition, &*partition.log().ok()?))
+                .collect::<Vec<T>>()
         });
         seen.await.unwrap_or_default()
     }
 
     async fn checkpoints(self: &Arc<Self>) {
-        let (mut stored, mut requests, tails) = (None, self.backups.positions_requested.subscribe(), &self.backups.tails);
-        let (mut logs, mut checked_at, mut failures) = (LogBackups::default(), Instant::now(), 0_u32);
+        let (mut stored, mut requests, tails) = (
+            None,
+            self.backups.positions_requested.subscribe(),
+            &self.backups.tails,
+        );
+        let (mut logs, mut checked_at, mut failures) =
+            (LogBackups::default(), Instant::now(), 0_u32);
         loop {
-            let (requested, now_ms, schemas_end) = (*requests.borrow_and_update(), self.broker.clock.now_ms(), self.schemas_end());
+            let (requested, now_ms, schemas_end) = (
+                *requests.borrow_and_update(),
+                self.broker.clock.now_ms(),
+                self.schemas_end(),
+            );
             // After repeated failures, another cluster may have used the bucket.
             if self.is_check_due(&mut checked_at) || failures == 2 {
                 stored = None;
                 self.request_indexes(&mut logs, tails.keys());
             }
-            let mut present = self.map_logs(|_, partition, log| Some(position(partition, log))).await;
+            let mut present = self
+                .map_logs(|_, partition, log| Some(position(partition, log)))
+                .await;
             present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
             let load = async {
                 self.tiering.owns_bucket().await?;
                 self.load_tails().await
             };
             let mut has_schemas = true;
-            if tails.is_loaded() || self.backups.attempt(BackupUnit::Checkpoint, load).await.is_some() {
+            if tails.is_loaded()
+                || self
+                    .backups
+                    .attempt(BackupUnit::Checkpoint, load)
+                    .await
+                    .is_some()
+            {
                 has_schemas = self.back_up_logs(&mut logs).await;
                 let content = (present, tails.unflushed());
                 if stored.as_ref() != Some(&content) {
                     let save = async {
                         self.tiering.owns_bucket().await?;
-                        self.save_checkpoint(content.0.clone(), content.1.clone(), now_ms).await
+                        self.save_checkpoint(content.0.clone(), content.1.clone(), now_ms)
+                            .await
                     };
-                    stored = self.backups.attempt(BackupUnit::Checkpoint, save).await.map(|()| content);
+                    stored = self
+                        .backups
+                        .attempt(BackupUnit::Checkpoint, save)
+                        .await
+                        .map(|()| content);
                     self.request_indexes(&mut logs, tails.count_upload());
                 }
             }
-            failures = if stored.is_some() { 0 } else { failures.saturating_add(1) };
-            self.backups.positions_answered.send_replace((requested, stored.is_some()));
+            failures = if stored.is_some() {
+                0
+            } else {
+                failures.saturating_add(1)
+            };
+            self.backups
+                .positions_answered
+                .send_replace((requested, stored.is_some()));
             tokio::select! {
                 biased;
                 _ = timeout(self.next_delay(stored.is_some()), requests.changed()) => {}
@@ -248,14 +354,29 @@ impl BackupLoop {
     }
 
     pub(super) async fn load_tails(&self) -> Result<(), String> {
-        self.backups.tails.load(&self.store, &self.broker.cluster_id, self.broker.node_id()).await.map_err(|error| error.to_string())
+        self.backups
+            .tails
+            .load(&self.store, &self.broker.cluster_id, self.broker.node_id())
+            .await
+            .map_err(|error| error.to_string())
     }
 
-    pub(super) async fn save_checkpoint(&self, present: Vec<ReplicaOffsets>, tails: Vec<LogTail>, now_ms: i64) -> Result<(), String> {
-        let configs = retention::configs_to_back_up(self.broker.dynamic_config.static_config().originals());
+    pub(super) async fn save_checkpoint(
+        &self,
+        present: Vec<ReplicaOffsets>,
+        tails: Vec<LogTail>,
+        now_ms: i64,
+    ) -> Result<(), String> {
+        let configs =
+            retention::configs_to_back_up(self.broker.dynamic_config.static_config().originals());
         let checkpoint = Checkpoint::new(present, tails, configs, now_ms);
         checkpoint
-            .save(&self.store, &self.broker.cluster_id, self.broker.node_id(), self.grace_ms())
+            .save(
+                &self.store,
+                &self.broker.cluster_id,
+                self.broker.node_id(),
+                self.grace_ms(),
+            )
             .await
             .map_err(|error| error.to_string())
     }
@@ -264,7 +385,10 @@ impl BackupLoop {
     /// tiering was disabled has to get its oldest records first.
     pub(super) fn is_backed_up(&self, log: &Log) -> bool {
         let topic = &log.topic_partition().topic;
-        is_compacted(topic, log) && log.log_end_offset() > 0 && !log.relies_on_store() && !self.is_withheld(topic)
+        is_compacted(topic, log)
+            && log.log_end_offset() > 0
+            && !log.relies_on_store()
+            && !self.is_withheld(topic)
     }
 
     /// Returns a log's fingerprint if this broker backs it up.
@@ -284,22 +408,45 @@ impl BackupLoop {
         while let Some(Ok(done)) = logs.tasks.try_join_next() {
             logs.finish(done);
         }
-        let led = self.map_logs(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
-        let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
-        let marks: BTreeMap<Key, _> = led.iter().map(|(name, (_, mark))| ((mark.topic_id, name.partition), *mark)).collect_map();
-        let schemas = led.get(&TopicPartition::new(SCHEMAS_TOPIC, 0)).map(|(_, mark)| (mark.topic_id, 0));
+        let led = self
+            .map_logs(|this, partition, log| {
+                this.mark(partition, log)
+                    .map(|mark| (Arc::clone(partition), mark))
+            })
+            .await;
+        let led: BTreeMap<_, _> = led
+            .into_iter()
+            .map(|it| (it.0.topic_partition().clone(), it))
+            .collect_map();
+        let marks: BTreeMap<Key, _> = led
+            .iter()
+            .map(|(name, (_, mark))| ((mark.topic_id, name.partition), *mark))
+            .collect_map();
+        let schemas = led
+            .get(&TopicPartition::new(SCHEMAS_TOPIC, 0))
+            .map(|(_, mark)| (mark.topic_id, 0));
         let was_running = schemas.is_some_and(|key| logs.running.contains(&key));
         logs.stored.retain(|key, old| marks.get(key) == Some(&*old));
-        self.backups.due().retain(|part, _| !matches!(part, BackupUnit::Log(name) if !led.contains_key(name)));
+        self.backups
+            .due()
+            .retain(|part, _| !matches!(part, BackupUnit::Log(name) if !led.contains_key(name)));
         let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, LogFingerprint))| {
-            (mark.last_stable_offset < mark.high_watermark).then(|| BackupUnit::Unstable(name.clone(), mark.last_stable_offset))
+            (mark.last_stable_offset < mark.high_watermark)
+                .then(|| BackupUnit::Unstable(name.clone(), mark.last_stable_offset))
         };
-        self.backups.set_waiting_for_txn(led.iter().filter_map(unstable).collect());
+        self.backups
+            .set_waiting_for_txn(led.iter().filter_map(unstable).collect());
         for (name, (partition, mark)) in led {
             let (this, key) = (Arc::clone(self), (mark.topic_id, name.partition));
             if !logs.stored.contains_key(&key) && logs.running.insert(key) {
                 logs.tasks.spawn(boxed(async move {
-                    (key, this.backups.attempt(BackupUnit::Log(name), this.save_log(&partition, mark)).await.map(|()| mark))
+                    (
+                        key,
+                        this.backups
+                            .attempt(BackupUnit::Log(name), this.save_log(&partition, mark))
+                            .await
+                            .map(|()| mark),
+                    )
                 }));
             }
         }
@@ -320,12 +467,21 @@ impl BackupLoop {
         while let Ok(Some(Ok(done))) = timeout_at(deadline, logs.tasks.join_next()).await {
             logs.finish(done);
         }
-        *self.backups.stored_logs() = logs.stored.iter().map(|(key, it)| (*key, (it.leader_epoch, it.last_stable_offset))).collect();
+        *self.backups.stored_logs() = logs
+            .stored
+            .iter()
+            .map(|(key, it)| (*key, (it.leader_epoch, it.last_stable_offset)))
+            .collect();
         !was_running && schemas.is_none_or(|key| !logs.running.contains(&key))
     }
 
     fn schemas_end(&self) -> Option<i64> {
-        let partition = self.broker.replicas.partition(SCHEMAS_TOPIC, 0).ok().filter(|it| it.is_leader() && !it.is_stalled())?;
+        let partition = self
+            .broker
+            .replicas
+            .partition(SCHEMAS_TOPIC, 0)
+            .ok()
+            .filter(|it| it.is_leader() && !it.is_stalled())?;
         partition.log().ok().map(|log| log.high_watermark())
     }
 
@@ -341,18 +497,48 @@ impl BackupLoop {
     async fn save_log(&self, partition: &Partition, mark: LogFingerprint) -> Result<(), String> {
         let (topic, tails) = (&partition.topic_partition().topic, &self.backups.tails);
         let reader = self.tail_readers.acquire().await;
-        let Ok(log) = partition.leader_log(mark.leader_epoch) else { return Ok(()) };
-        if tails.extend(&log, mark.topic_id, mark.leader_epoch, self.broker.clock.now_ms()).await {
+        let Ok(log) = partition.leader_log(mark.leader_epoch) else {
+            return Ok(());
+        };
+        if tails
+            .extend(
+                &log,
+                mark.topic_id,
+                mark.leader_epoch,
+                self.broker.clock.now_ms(),
+            )
+            .await
+        {
             return Ok(());
         }
         drop(reader);
-        let turns = if topic_name::is_internal(topic) { &self.of_coordinators } else { &self.of_users };
+        let turns = if topic_name::is_internal(topic) {
+            &self.of_coordinators
+        } else {
+            &self.of_users
+        };
         let weight = (1 + (mark.size_bytes >> 20)).min(MAX_LOG_WEIGHT) as u32;
-        let _turn = if topic == SCHEMAS_TOPIC { None } else { Some(turns.acquire_many(weight).await) };
+        let _turn = if topic == SCHEMAS_TOPIC {
+            None
+        } else {
+            Some(turns.acquire_many(weight).await)
+        };
         self.tiering.owns_bucket().await?;
-        let Ok(log) = partition.leader_log(mark.leader_epoch) else { return Ok(()) };
+        let Ok(log) = partition.leader_log(mark.leader_epoch) else {
+            return Ok(());
+        };
         let is_leader = || partition.leader_log(mark.leader_epoch).is_ok();
-        match tails.back_up(&self.store, &log, mark.topic_id, mark.leader_epoch, self.broker.clock.now_ms(), &is_leader).await {
+        match tails
+            .back_up(
+                &self.store,
+                &log,
+                mark.topic_id,
+                mark.leader_epoch,
+                self.broker.clock.now_ms(),
+                &is_leader,
+            )
+            .await
+        {
             Err(error) if is_leader() => Err(error.to_string()),
             _ => Ok(()),
         }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Cause, Event, Move, PartitionName, Reason, Rules};
 use ottla_control_plane::balancing::status::{
-    ENABLE_HINT, MAX_LISTED_MOVES, RoundSummary, StartedMove, format_move_count, millis, needs_operator,
+    ENABLE_HINT, MAX_LISTED_MOVES, RoundSummary, StartedMove, format_move_count, millis,
+    needs_operator,
 };
 use ottla_data_plane::context::Node;
 use ottla_wire::internal::Collect;
@@ -21,19 +22,28 @@ pub(super) struct Journal {
 }
 
 fn with_advice(message: String, cause: Cause) -> String {
-    cause.controller_advice().map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"))
+    cause
+        .controller_advice()
+        .map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"))
 }
 
 impl Journal {
     pub(super) fn new(node: Arc<Node>) -> Journal {
-        Journal { node, begun: BTreeMap::new(), advised: BTreeSet::new(), notes: Vec::new() }
+        Journal {
+            node,
+            begun: BTreeMap::new(),
+            advised: BTreeSet::new(),
+            notes: Vec::new(),
+        }
     }
 
     pub(super) fn tell(&mut self, events: Vec<Event>, rules: Rules) {
         let mut dropped: BTreeMap<Cause, usize> = BTreeMap::new();
         for event in events {
             match event {
-                Event::Planned { moves, bytes } if rules.allows_moves() => info!(moves, bytes, "the balancer has made a plan"),
+                Event::Planned { moves, bytes } if rules.allows_moves() => {
+                    info!(moves, bytes, "the balancer has made a plan")
+                }
                 Event::Planned { .. } => {}
                 Event::Done(one) => self.end(one, None),
                 Event::GivenUp(one, cause) if self.begun.contains_key(&one.name) => {
@@ -41,28 +51,43 @@ impl Journal {
                 }
                 Event::GivenUp(_, cause) => *dropped.entry(cause).or_default() += 1,
                 Event::Suspended { broker, limit } => {
-                    info!(broker, limit_ms = millis(limit), "the balancer's moves wait for a broker that is down")
+                    info!(
+                        broker,
+                        limit_ms = millis(limit),
+                        "the balancer's moves wait for a broker that is down"
+                    )
                 }
                 Event::Stalled { name, needs } => {
                     let problem = format!(
-                        "it has gained nothing for 10 minutes, while producers write {}/s to the partitions that share its \
-                         throttle; set balancer.throttle.bytes.per.second and any rate of the brokers' own well above that, or else \
-                         see 'ottla health'",
+                        "it has gained nothing for 10 minutes, while producers write {}/s to the \
+                         partitions that share its throttle; set \
+                         balancer.throttle.bytes.per.second and any rate of the brokers' own well \
+                         above that, or else see 'ottla health'",
                         HumanBytes(needs)
                     );
                     warn!(partition = %name, "a move of the balancer has stalled: {problem}");
-                    self.begun.entry(name).and_modify(|it| it.problem = Some(problem));
+                    self.begun
+                        .entry(name)
+                        .and_modify(|it| it.problem = Some(problem));
                 }
                 Event::Hindered(it) if needs_operator(&it) && rules.allows_moves() => {
-                    warn!("the balancer cannot repair everything: {}", with_advice(it.to_string(), it.cause));
+                    warn!(
+                        "the balancer cannot repair everything: {}",
+                        with_advice(it.to_string(), it.cause)
+                    );
                 }
-                Event::Hindered(it) if rules.allows_moves() => info!("the balancer takes no action on: {it}"),
+                Event::Hindered(it) if rules.allows_moves() => {
+                    info!("the balancer takes no action on: {it}")
+                }
                 Event::Hindered(_) => {}
             }
         }
-        dropped
-            .into_iter()
-            .for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", format_move_count(moves)));
+        dropped.into_iter().for_each(|(cause, moves)| {
+            info!(
+                "the balancer has dropped {} from its plan, because {cause}",
+                format_move_count(moves)
+            )
+        });
     }
 
     /// Records that a replica move completed, or why it was abandoned.
@@ -70,14 +95,27 @@ impl Journal {
         let (now_ms, known) = (self.node.clock.monotonic_ms(), self.begun.remove(&one.name));
         let (since_ms, copied) = known.map_or((now_ms, 0), |it| (it.since_ms, it.copied));
         match &problem {
-            Some(problem) => warn!(partition = %one.name, reason = %one.reason, "the balancer has abandoned a move, because {problem}"),
+            Some(problem) => {
+                warn!(partition = %one.name, reason = %one.reason, "the balancer has abandoned a move, because {problem}")
+            }
             // The controller already logs leader changes, and a plan may have thousands.
             None if one.copies.is_empty() => {}
-            None => info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move"),
+            None => {
+                info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move")
+            }
         }
-        let copied = if problem.is_none() { one.bytes() } else { copied };
+        let copied = if problem.is_none() {
+            one.bytes()
+        } else {
+            copied
+        };
         self.node.balancer_status.shown().record_finished_move(
-            StartedMove { one, since_ms, copied, problem },
+            StartedMove {
+                one,
+                since_ms,
+                copied,
+                problem,
+            },
             now_ms,
             self.node.clock.now_ms(),
         );
@@ -85,7 +123,10 @@ impl Journal {
 
     /// Publishes the balancer's status after a round.
     pub(super) fn show(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
-        let (now_ms, mut known) = (self.node.clock.monotonic_ms(), std::mem::take(&mut self.begun));
+        let (now_ms, mut known) = (
+            self.node.clock.monotonic_ms(),
+            std::mem::take(&mut self.begun),
+        );
         for (one, copied) in balancer.running() {
             let mut begun = known.remove(&one.name).unwrap_or_else(|| {
                 if !one.copies.is_empty() {
@@ -96,20 +137,42 @@ impl Journal {
             });
             begun.one.reason = one.reason;
             let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
-            self.begun
-                .insert(one.name.clone(), StartedMove { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
+            self.begun.insert(
+                one.name.clone(),
+                StartedMove {
+                    copied: copied.iter().copied().fold(0, u64::saturating_add),
+                    problem,
+                    ..begun
+                },
+            );
         }
         let planned = balancer.waiting();
-        let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.allows_moves()).map(|it| it.reason).collect_set();
+        let reasons: BTreeSet<Reason> = planned
+            .iter()
+            .filter(|_| !rules.allows_moves())
+            .map(|it| it.reason)
+            .collect_set();
         if let Some(reason) = reasons.difference(&self.advised).next() {
-            let advice = if rules.is_paused { "'ottla cluster balancer resume' lets it go on" } else { ENABLE_HINT };
+            let advice = if rules.is_paused {
+                "'ottla cluster balancer resume' lets it go on"
+            } else {
+                ENABLE_HINT
+            };
             let text = format!(
-                "the balancer advises {} ({reason}), which 'ottla cluster balancer status' shows; {advice}",
+                "the balancer advises {} ({reason}), which 'ottla cluster balancer status' shows; \
+                 {advice}",
                 format_move_count(planned.len())
             );
-            if *reason < Reason::Racks { warn!("{text}") } else { info!("{text}") }
+            if *reason < Reason::Racks {
+                warn!("{text}")
+            } else {
+                info!("{text}")
+            }
         }
-        notes.iter().filter(|note| !self.notes.contains(note)).for_each(|note| info!("{note}"));
+        notes
+            .iter()
+            .filter(|note| !self.notes.contains(note))
+            .for_each(|note| info!("{note}"));
         (self.advised, self.notes) = (reasons, notes.clone());
         self.node.balancer_status.shown().sight = Some(RoundSummary {
             moving: self.begun.values().cloned().collect(),
@@ -117,7 +180,10 @@ impl Journal {
             planned_moves: planned.len(),
             planned_bytes: planned.iter().map(Move::bytes).fold(0, u64::saturating_add),
             unresolved: balancer.problems().to_vec(),
-            timers: balancer.timers().map(|(loss, at)| (loss, millis(at))).collect(),
+            timers: balancer
+                .timers()
+                .map(|(loss, at)| (loss, millis(at)))
+                .collect(),
             notes,
         });
     }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_balance::throttle_markers::DIRECTORY;
-use ottla_control_plane::balancing::poll::{BrokerCommand, BrokerReport, DirectoryReport, Poll, PollResponse, ReplicaReport};
+use ottla_control_plane::balancing::poll::{
+    BrokerCommand, BrokerReport, DirectoryReport, Poll, PollResponse, ReplicaReport,
+};
 use ottla_control_plane::config::balancer::may_delete_strays;
 use ottla_control_plane::controller_link::link::QuorumLeader;
 use ottla_data_plane::context::Broker;
@@ -31,7 +33,14 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     // Runs separately, so that its requests and file deletions do not delay reports.
     let delete_strays = async {
         while last_order.changed().await.is_ok() {
-            broker.replicas.delete_replaced_strays(|| last_order.borrow().is_some_and(|it| may_delete_strays(&broker.image(), it))).await;
+            broker
+                .replicas
+                .delete_replaced_strays(|| {
+                    last_order
+                        .borrow()
+                        .is_some_and(|it| may_delete_strays(&broker.image(), it))
+                })
+                .await;
         }
     };
     tokio::select! {
@@ -56,12 +65,22 @@ async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<Opti
 }
 
 /// Polls one quorum leader for commands. Never returns.
-async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &watch::Sender<Option<i32>>) {
+async fn serve(
+    broker: &Arc<Broker>,
+    leader: &QuorumLeader,
+    deletes_strays: &watch::Sender<Option<i32>>,
+) {
     let mut report = None;
     loop {
-        let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
+        let poll = Poll {
+            broker_id: broker.node_id(),
+            broker_epoch: broker.controller.broker_epoch(),
+            report: report.take(),
+        };
         let answer = match &leader.address {
-            _ if leader.id == broker.node_id() => broker.balancer_polls.answer(poll, &broker.image()).await.0,
+            _ if leader.id == broker.node_id() => {
+                broker.balancer_polls.answer(poll, &broker.image()).await.0
+            }
             Some(address) => match broker.controller.poll(address, &poll.to_request()).await {
                 Some(response) => PollResponse::from_response(&response).0,
                 None => Err(ErrorCode::NetworkException),
@@ -71,11 +90,15 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
         match answer {
             Ok(None) => {}
             Ok(Some(order)) => {
-                let caught_up = broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset);
+                let caught_up = broker
+                    .metadata
+                    .wait_for(|image| image.provenance.offset >= order.metadata_offset);
                 let lags = timeout(METADATA_TIMEOUT, caught_up).await.is_err();
                 deletes_strays.send_replace(order.deletes_strays.filter(|_| !lags));
                 let broker = Arc::clone(broker);
-                report = spawn_blocking(move || execute(&broker, order, lags)).await.ok();
+                report = spawn_blocking(move || execute(&broker, order, lags))
+                    .await
+                    .ok();
             }
             Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
             // The heartbeat task already logs controller failures.
@@ -90,8 +113,12 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
     for (name, path) in &order.directories {
         let name = TopicPartition::new(&*name.topic, name.partition);
         error_codes.push(
-            if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path)) }
-                .code(),
+            if lags {
+                ErrorCode::RequestTimedOut
+            } else {
+                alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path))
+            }
+            .code(),
         );
         broker.replica_moves.notify_one();
     }
@@ -99,7 +126,11 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
         number: order.number,
         error_codes,
         min_isr: broker.config().min_insync_replicas,
-        has_directory_rate: broker.dynamic_config.static_config().originals().contains_key(DIRECTORY.rate),
+        has_directory_rate: broker
+            .dynamic_config
+            .static_config()
+            .originals()
+            .contains_key(DIRECTORY.rate),
         directories: directories(broker, order.deletes_strays.is_some()),
     }
 }
@@ -107,7 +138,12 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
 fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     let log_dirs = broker.replicas.log_dirs();
     let all = log_dirs.directories();
-    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.may_block());
+    let hangs = |dir: &LogDir| {
+        dir.online
+            && log_dirs
+                .health(&dir.path)
+                .is_some_and(|health| health.may_block())
+    };
     if all.iter().any(hangs) {
         return Vec::new();
     }
@@ -115,20 +151,58 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     let quarantine = broker.replicas.retained_quarantine(deletes_strays);
     let describe = |dir: &LogDir| {
         let mut topics: BTreeMap<&str, Vec<ReplicaReport>> = BTreeMap::new();
-        let replicas =
-            logs.iter().map(|log| (log.topic_partition(), log, false)).chain(futures.iter().map(|it| (&it.topic_partition, &it.log, true)));
-        for (name, log, is_future) in replicas.filter(|(_, log, _)| dir.online && log.dir().parent() == Some(&dir.path)) {
-            topics.entry(&name.topic).or_default().push(replica(name.partition, log, is_future));
+        let replicas = logs
+            .iter()
+            .map(|log| (log.topic_partition(), log, false))
+            .chain(
+                futures
+                    .iter()
+                    .map(|it| (&it.topic_partition, &it.log, true)),
+            );
+        for (name, log, is_future) in
+            replicas.filter(|(_, log, _)| dir.online && log.dir().parent() == Some(&dir.path))
+        {
+            topics
+                .entry(&name.topic)
+                .or_default()
+                .push(replica(name.partition, log, is_future));
         }
-        let (total_bytes, usable_bytes) = dir.online.then(|| fs::space(&dir.path).ok()).flatten().unwrap_or_default();
-        let (path, topics) =
-            (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
-        let stray_bytes = quarantine.iter().filter(|it| it.path.parent() == Some(&dir.path)).map(|it| it.bytes).sum();
-        DirectoryReport { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
+        let (total_bytes, usable_bytes) = dir
+            .online
+            .then(|| fs::space(&dir.path).ok())
+            .flatten()
+            .unwrap_or_default();
+        let (path, topics) = (
+            describe_log_dirs::absolute(&dir.path),
+            topics
+                .into_iter()
+                .map(|(topic, it)| (topic.to_owned(), it))
+                .collect(),
+        );
+        let stray_bytes = quarantine
+            .iter()
+            .filter(|it| it.path.parent() == Some(&dir.path))
+            .map(|it| it.bytes)
+            .sum();
+        DirectoryReport {
+            path,
+            total_bytes,
+            usable_bytes,
+            stray_bytes,
+            is_offline: !dir.online,
+            is_cordoned: dir.cordoned,
+            topics,
+        }
     };
     all.iter().map(describe).collect()
 }
 
 fn replica(partition: i32, log: &Log, is_future: bool) -> ReplicaReport {
-    ReplicaReport { partition, is_future, size: log.size_bytes(), start: log.local_log_start_offset(), end: log.log_end_offset() }
+    ReplicaReport {
+        partition,
+        is_future,
+        size: log.size_bytes(),
+        start: log.local_log_start_offset(),
+        end: log.log_end_offset(),
+    }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_balance::throttle_markers::{self, CONTROLLER_MARK, FOLLOWER, REPLICA_LIST_CONFIGS};
-use ottla_balance::{Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica};
+use ottla_balance::{
+    Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica,
+};
 use ottla_control_plane::balancing::poll::{self, BrokerReport};
 use ottla_control_plane::config::balancer::BalancerConfig;
 use ottla_controller::balancer::original_and_target_replicas;
@@ -25,19 +27,41 @@ pub(super) fn build_cluster_model(
     now: Duration,
 ) -> Cluster {
     let mut shifts = DirMoves::new();
-    for (id, (topic, replicas)) in
-        reports.iter().flat_map(|(id, it)| it.directories.iter().flat_map(|it| &it.topics).map(move |it| (*id, it)))
-    {
-        replicas.iter().filter(|it| it.is_future).for_each(|it| shifts.entry((topic, it.partition)).or_default().push(id));
+    for (id, (topic, replicas)) in reports.iter().flat_map(|(id, it)| {
+        it.directories
+            .iter()
+            .flat_map(|it| &it.topics)
+            .map(move |it| (*id, it))
+    }) {
+        replicas
+            .iter()
+            .filter(|it| it.is_future)
+            .for_each(|it| shifts.entry((topic, it.partition)).or_default().push(id));
     }
-    let min_isr = reports.values().map(|it| it.min_isr).fold(min_isr, i32::max).unsigned_abs() as usize;
+    let min_isr = reports
+        .values()
+        .map(|it| it.min_isr)
+        .fold(min_isr, i32::max)
+        .unsigned_abs() as usize;
     let mut cluster = Cluster::new(partitions(image, config, min_isr, &shifts));
     for broker in image.cluster.brokers.values() {
-        let report = reports.get(&broker.id).filter(|it| broker.is_active() && !it.directories.is_empty());
-        let directories = report.map(|it| it.directories.iter().map(|it| directory(&cluster, broker.id, it, meter, now)).collect());
+        let report = reports
+            .get(&broker.id)
+            .filter(|it| broker.is_active() && !it.directories.is_empty());
+        let directories = report.map(|it| {
+            it.directories
+                .iter()
+                .map(|it| directory(&cluster, broker.id, it, meter, now))
+                .collect()
+        });
         cluster.add(
             broker.id,
-            Broker { rack: broker.rack.clone(), is_running: broker.is_active(), is_cordoned: is_cordoned(broker), directories },
+            Broker {
+                rack: broker.rack.clone(),
+                is_running: broker.is_active(),
+                is_cordoned: is_cordoned(broker),
+                directories,
+            },
         );
     }
     cluster.is_current = true;
@@ -46,28 +70,61 @@ pub(super) fn build_cluster_model(
     cluster
 }
 
-fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: usize, shifts: &DirMoves<'_>) -> Vec<Partition> {
-    let mut partitions = Vec::with_capacity(image.topics.iter().map(|topic| topic.partition_count()).sum());
+fn partitions(
+    image: &MetadataImage,
+    config: &BalancerConfig,
+    default_min_isr: usize,
+    shifts: &DirMoves<'_>,
+) -> Vec<Partition> {
+    let mut partitions = Vec::with_capacity(
+        image
+            .topics
+            .iter()
+            .map(|topic| topic.partition_count())
+            .sum(),
+    );
     for topic in image.topics.iter() {
         let configs = image.configs.resource(&ConfigResource::topic(&topic.name));
-        let value = |name: &str| configs.and_then(|configs| configs.get(name)).map_or("", |text| text.trim());
-        let own = throttle_markers::entries(value(FOLLOWER.replicas)).filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry));
-        let marked: BTreeSet<(i32, i32)> = own.filter_map(throttle_markers::parse_entry).collect_set();
-        let unthrottled =
-            REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
-        let (name, is_excluded) = (Arc::<str>::from(topic.name.as_str()), config.excludes(&topic.name));
-        let min_isr = value("min.insync.replicas").parse().unwrap_or(default_min_isr);
+        let value = |name: &str| {
+            configs
+                .and_then(|configs| configs.get(name))
+                .map_or("", |text| text.trim())
+        };
+        let own = throttle_markers::entries(value(FOLLOWER.replicas))
+            .filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry));
+        let marked: BTreeSet<(i32, i32)> =
+            own.filter_map(throttle_markers::parse_entry).collect_set();
+        let unthrottled = REPLICA_LIST_CONFIGS
+            .into_iter()
+            .any(|list| throttle_markers::is_wildcard(value(list)))
+            .then_some(Cause::ThrottlesAll);
+        let (name, is_excluded) = (
+            Arc::<str>::from(topic.name.as_str()),
+            config.excludes(&topic.name),
+        );
+        let min_isr = value("min.insync.replicas")
+            .parse()
+            .unwrap_or(default_min_isr);
         for (&index, it) in &topic.partitions {
             let (replicas, target) = original_and_target_replicas(it);
-            let receivers = if it.is_reassigning() { Some(&it.adding_replicas) } else { shifts.get(&(topic.name.as_str(), index)) };
+            let receivers = if it.is_reassigning() {
+                Some(&it.adding_replicas)
+            } else {
+                shifts.get(&(topic.name.as_str(), index))
+            };
             partitions.push(Partition {
-                name: PartitionName { topic: Arc::clone(&name), partition: index },
+                name: PartitionName {
+                    topic: Arc::clone(&name),
+                    partition: index,
+                },
                 replicas,
                 target: it.is_reassigning().then_some(target),
                 leader: it.has_leader().then_some(it.leader),
                 isr: it.isr.clone(),
                 offline: it.offline_replicas(&image.cluster, |_| true),
-                is_marked: receivers.is_some_and(|ids| !ids.is_empty() && ids.iter().all(|id| marked.contains(&(index, *id)))),
+                is_marked: receivers.is_some_and(|ids| {
+                    !ids.is_empty() && ids.iter().all(|id| marked.contains(&(index, *id)))
+                }),
                 unthrottled,
                 min_isr,
                 is_excluded,
@@ -78,16 +135,43 @@ fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: u
     partitions
 }
 
-fn directory(cluster: &Cluster, id: i32, it: &poll::DirectoryReport, meter: &mut ProduceRateMeter, now: Duration) -> Directory {
+fn directory(
+    cluster: &Cluster,
+    id: i32,
+    it: &poll::DirectoryReport,
+    meter: &mut ProduceRateMeter,
+    now: Duration,
+) -> Directory {
     let mut replicas = Vec::new();
-    for (topic, replica) in it.topics.iter().flat_map(|(topic, replicas)| replicas.iter().map(move |it| (topic, it))) {
-        let Some(at) = cluster.position(topic, replica.partition) else { continue };
-        replicas.push(StoredReplica { partition: at, size: replica.size, is_future: replica.is_future });
+    for (topic, replica) in it
+        .topics
+        .iter()
+        .flat_map(|(topic, replicas)| replicas.iter().map(move |it| (topic, it)))
+    {
+        let Some(at) = cluster.position(topic, replica.partition) else {
+            continue;
+        };
+        replicas.push(StoredReplica {
+            partition: at,
+            size: replica.size,
+            is_future: replica.is_future,
+        });
         let partition = &cluster.partitions()[at];
         if partition.leader == Some(id) && !replica.is_future && replica.size > 0 {
-            meter.observe(now, &partition.name, replica.start..replica.end, replica.size);
+            meter.observe(
+                now,
+                &partition.name,
+                replica.start..replica.end,
+                replica.size,
+            );
         }
     }
     let space = (it.total_bytes > 0).then_some((it.total_bytes, it.usable_bytes));
-    Directory { path: it.path.clone(), space, is_offline: it.is_offline, is_cordoned: it.is_cordoned, replicas }
+    Directory {
+        path: it.path.clone(),
+        space,
+        is_offline: it.is_offline,
+        is_cordoned: it.is_cordoned,
+        replicas,
+    }
 }

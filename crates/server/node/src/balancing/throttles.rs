@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Move;
-use ottla_balance::throttle_markers::{self, CONTROLLER_MARK, DIRECTORY, REPLICA_LIST_CONFIGS, SIDES, ThrottleSide};
+use ottla_balance::throttle_markers::{
+    self, CONTROLLER_MARK, DIRECTORY, REPLICA_LIST_CONFIGS, SIDES, ThrottleSide,
+};
 use ottla_control_plane::balancing::poll::BrokerReport;
 use ottla_controller::balancer::Throttles;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -17,42 +19,83 @@ const DIR_MOVE_PREFIX: &str = "0";
 
 /// Returns the source and destination brokers of a move, each with the side to throttle.
 fn throttled_brokers(one: &Move) -> impl Iterator<Item = (i32, ThrottleSide)> {
-    let shifts = one.copies.iter().filter(|it| one.from.contains(&it.broker)).map(|it| (it.broker, DIRECTORY));
-    throttle_markers::senders_and_receivers(&one.from, &one.to).into_iter().chain(shifts)
+    let shifts = one
+        .copies
+        .iter()
+        .filter(|it| one.from.contains(&it.broker))
+        .map(|it| (it.broker, DIRECTORY));
+    throttle_markers::senders_and_receivers(&one.from, &one.to)
+        .into_iter()
+        .chain(shifts)
 }
 
 /// Returns (topic, config name, value) for each throttled replicas config.
-fn throttled_replica_lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &str)> {
-    let topics = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic);
+fn throttled_replica_lists(
+    image: &MetadataImage,
+) -> impl Iterator<Item = (&str, &'static str, &str)> {
+    let topics = image
+        .configs
+        .iter()
+        .filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic);
     topics.flat_map(|(topic, configs)| {
-        REPLICA_LIST_CONFIGS.into_iter().filter_map(move |list| Some((topic.name.as_str(), list, configs.get(list)?.as_str())))
+        REPLICA_LIST_CONFIGS
+            .into_iter()
+            .filter_map(move |list| Some((topic.name.as_str(), list, configs.get(list)?.as_str())))
     })
 }
 
 /// Returns the throttle rate configs set by the balancer, including on unregistered brokers.
 fn rates_set_by_balancer(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
-    let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
+    let brokers = image
+        .configs
+        .iter()
+        .filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
     brokers.flat_map(|(broker, configs)| {
-        let is_own =
-            |side: &ThrottleSide| configs.get(side.rate).is_some_and(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK);
-        SIDES.into_iter().filter(is_own).filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
+        let is_own = |side: &ThrottleSide| {
+            configs
+                .get(side.rate)
+                .is_some_and(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK)
+        };
+        SIDES
+            .into_iter()
+            .filter(is_own)
+            .filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
     })
 }
 
 /// Returns a throttle entry's broker if it sent no report, so its log dir move may still be
 /// running.
-fn unreported_dir_move(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, topic: &str, entry: &str) -> Option<i32> {
-    let (partition, id) = throttle_markers::parse_entry(entry)
-        .filter(|_| entry.split_once(':').is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX))?;
-    let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
-    (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
+fn unreported_dir_move(
+    image: &MetadataImage,
+    reports: &BTreeMap<i32, BrokerReport>,
+    topic: &str,
+    entry: &str,
+) -> Option<i32> {
+    let (partition, id) = throttle_markers::parse_entry(entry).filter(|_| {
+        entry
+            .split_once(':')
+            .is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX)
+    })?;
+    let has_reported = image.cluster.is_active(id)
+        && reports
+            .get(&id)
+            .is_some_and(|it| !it.directories.is_empty());
+    (!has_reported
+        && image
+            .topics
+            .partition(topic, partition)?
+            .replicas
+            .contains(&id))
+    .then_some(id)
 }
 
 /// Returns whether balancer throttles remain in the metadata, which may indicate unfinished moves.
 pub(super) fn has_leftover_throttles(image: &MetadataImage) -> bool {
     rates_set_by_balancer(image).next().is_some()
-        || throttled_replica_lists(image)
-            .any(|(.., list)| throttle_markers::entries(list).any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)))
+        || throttled_replica_lists(image).any(|(.., list)| {
+            throttle_markers::entries(list)
+                .any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it))
+        })
 }
 
 pub(super) struct ThrottleNeeds<'a> {
@@ -63,23 +106,54 @@ pub(super) struct ThrottleNeeds<'a> {
 
 /// Returns the throttle changes, and a note for each externally set rate that overrides the
 /// balancer's.
-pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, needs: &ThrottleNeeds<'_>) -> (Throttles, Vec<String>) {
+pub(super) fn changes(
+    image: &MetadataImage,
+    reports: &BTreeMap<i32, BrokerReport>,
+    needs: &ThrottleNeeds<'_>,
+) -> (Throttles, Vec<String>) {
     let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
-    for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
+    for one in needs
+        .moves
+        .iter()
+        .filter(|one| image.topics.topic(&one.name.topic).is_some())
+    {
         for (id, side) in throttled_brokers(one) {
-            let entry = format!("{CONTROLLER_MARK}{}:{}{id}", one.name.partition, if side == DIRECTORY { DIR_MOVE_PREFIX } else { "" });
-            changes.lists.entry((one.name.topic.to_string(), side.replicas)).or_default().insert(entry);
+            let entry = format!(
+                "{CONTROLLER_MARK}{}:{}{id}",
+                one.name.partition,
+                if side == DIRECTORY {
+                    DIR_MOVE_PREFIX
+                } else {
+                    ""
+                }
+            );
+            changes
+                .lists
+                .entry((one.name.topic.to_string(), side.replicas))
+                .or_default()
+                .insert(entry);
             // A restarting broker keeps its rate, because it fetches before it is active again.
-            let has_rate = image.configs.value(&ConfigResource::broker(id), side.rate).is_some();
-            rates.extend((side == DIRECTORY || has_rate || image.cluster.is_active(id)).then_some((id, side.rate)));
+            let has_rate = image
+                .configs
+                .value(&ConfigResource::broker(id), side.rate)
+                .is_some();
+            rates.extend(
+                (side == DIRECTORY || has_rate || image.cluster.is_active(id))
+                    .then_some((id, side.rate)),
+            );
         }
     }
     for (topic, name, list) in throttled_replica_lists(image) {
-        let own: BTreeSet<String> =
-            throttle_markers::entries(list).filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)).map(str::to_owned).collect_set();
+        let own: BTreeSet<String> = throttle_markers::entries(list)
+            .filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it))
+            .map(str::to_owned)
+            .collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
-        for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?))) {
+        for (entry, id) in own
+            .iter()
+            .filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?)))
+        {
             wanted.insert(entry.clone());
             rates.insert((id, DIRECTORY.rate));
         }
@@ -88,9 +162,11 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
         }
     }
     // Keep the throttle rates during manual reassignments, which may rely on them.
-    changes
-        .rates
-        .extend(rates_set_by_balancer(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
+    changes.rates.extend(
+        rates_set_by_balancer(image)
+            .filter(|rate| !needs.has_other_moves && !rates.contains(rate))
+            .map(|rate| (rate, None)),
+    );
     let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
@@ -98,9 +174,17 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
             present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK),
             present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK),
         );
-        let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
-        if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
-            notes.push(format!("broker {id} has its own {name}, which counts instead of balancer.throttle.bytes.per.second"));
+        let is_in_file =
+            name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
+        if is_in_file
+            || foreign
+                .or(image.configs.value(&ConfigResource::broker_default(), name))
+                .is_some()
+        {
+            notes.push(format!(
+                "broker {id} has its own {name}, which counts instead of \
+                 balancer.throttle.bytes.per.second"
+            ));
             changes.rates.extend(own.map(|_| ((id, name), None)));
         } else if own != Some(&wanted) {
             changes.rates.insert((id, name), Some(wanted.clone()));

@@ -5,6 +5,13 @@ use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
-    node.controller.on_behalf_of(ctx).allocate_producer_ids(request).await
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: AllocateProducerIdsRequest,
+) -> AllocateProducerIdsResponse {
+    node.controller
+        .on_behalf_of(ctx)
+        .allocate_producer_ids(request)
+        .await
 }

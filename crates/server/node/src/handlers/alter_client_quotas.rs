@@ -14,9 +14,20 @@ use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotas
 /// The maximum DNS lookups per request, which bounds the work that a malicious one can cause.
 const MAX_DNS_LOOKUPS: usize = 64;
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    let addresses = request.entries.iter().flat_map(|entry| &entry.entity).filter(|part| part.entity_type == IP);
-    let names: BTreeSet<&String> = addresses.filter_map(|part| part.entity_name.as_ref()).filter(|name| !name.is_empty()).collect_set();
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: AlterClientQuotasRequest,
+) -> AlterClientQuotasResponse {
+    let addresses = request
+        .entries
+        .iter()
+        .flat_map(|entry| &entry.entity)
+        .filter(|part| part.entity_type == IP);
+    let names: BTreeSet<&String> = addresses
+        .filter_map(|part| part.entity_name.as_ref())
+        .filter(|name| !name.is_empty())
+        .collect_set();
     let mut unresolvable = BTreeSet::new();
     let mut lookups = 0;
     for name in names {
@@ -28,9 +39,14 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClie
             unresolvable.insert(name.clone());
         }
     }
-    node.controller.on_behalf_of(ctx).alter_client_quotas(request, unresolvable).await
+    node.controller
+        .on_behalf_of(ctx)
+        .alter_client_quotas(request, unresolvable)
+        .await
 }
 
 async fn is_resolvable(name: &str) -> bool {
-    tokio::net::lookup_host((name, 0)).await.is_ok_and(|mut addresses| addresses.next().is_some())
+    tokio::net::lookup_host((name, 0))
+        .await
+        .is_ok_and(|mut addresses| addresses.next().is_some())
 }

@@ -3,12 +3,17 @@
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
+use ottla_wire::protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
 
 pub(crate) async fn handle(
     node: &Node,
     ctx: &RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    node.controller.on_behalf_of(ctx).alter_partition_reassignments(request).await
+    node.controller
+        .on_behalf_of(ctx)
+        .alter_partition_reassignments(request)
+        .await
 }

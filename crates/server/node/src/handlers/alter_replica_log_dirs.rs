@@ -19,7 +19,9 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_tiered_storage::backup::topic::PrepareLogsRequest;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
+use ottla_wire::protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
 use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use tracing::warn;
 
@@ -33,16 +35,33 @@ pub(crate) async fn handle(
 ) -> AlterReplicaLogDirsResponse {
     if request.dirs.is_empty() && report::is_requested(&request.unknown_tagged_fields) {
         let unknown_tagged_fields = broker.damage_report().await.to_fields();
-        broker.replicas.host().repairs.scrubs_requested.send_modify(|requests| *requests += 1);
-        return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
+        broker
+            .replicas
+            .host()
+            .repairs
+            .scrubs_requested
+            .send_modify(|requests| *requests += 1);
+        return AlterReplicaLogDirsResponse {
+            unknown_tagged_fields,
+            ..Default::default()
+        };
     }
-    if let Some(prepare) = PrepareLogsRequest::from_fields(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
+    if let Some(prepare) = PrepareLogsRequest::from_fields(&request.unknown_tagged_fields)
+        .filter(|_| request.dirs.is_empty())
+    {
         let unknown_tagged_fields = deleted_topic::start_log_rebuild(broker, prepare).to_fields();
-        return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
+        return AlterReplicaLogDirsResponse {
+            unknown_tagged_fields,
+            ..Default::default()
+        };
     }
     let broker = Arc::clone(broker);
-    if let Some(Value::Array(paths)) = quarantine::field(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
-        let errors = tokio::task::spawn_blocking(move || purge(&broker, &paths)).await.unwrap_or_default();
+    if let Some(Value::Array(paths)) =
+        quarantine::field(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty())
+    {
+        let errors = tokio::task::spawn_blocking(move || purge(&broker, &paths))
+            .await
+            .unwrap_or_default();
         let mut response = AlterReplicaLogDirsResponse::default();
         quarantine::add_field(&mut response.unknown_tagged_fields, &errors);
         return response;
@@ -53,9 +72,17 @@ pub(crate) async fn handle(
             for topic in dir.topics {
                 let partitions = results.entry(topic.name.clone()).or_default();
                 for partition_index in topic.partitions {
-                    let error_code =
-                        start_replica_move(&broker, TopicPartition::new(topic.name.clone(), partition_index), Path::new(&dir.path)).code();
-                    partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code, ..Default::default() });
+                    let error_code = start_replica_move(
+                        &broker,
+                        TopicPartition::new(topic.name.clone(), partition_index),
+                        Path::new(&dir.path),
+                    )
+                    .code();
+                    partitions.push(AlterReplicaLogDirPartitionResult {
+                        partition_index,
+                        error_code,
+                        ..Default::default()
+                    });
                 }
             }
         }
@@ -63,28 +90,55 @@ pub(crate) async fn handle(
         results
     });
     let results = results.await.unwrap_or_default().into_iter();
-    let results = results.map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult { topic_name, partitions, ..Default::default() });
-    AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+    let results = results.map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult {
+        topic_name,
+        partitions,
+        ..Default::default()
+    });
+    AlterReplicaLogDirsResponse {
+        results: results.collect(),
+        ..Default::default()
+    }
 }
 
 /// Deletes entries of the quarantine, and returns the errors. Only listed entries can be deleted.
 fn purge(broker: &Broker, paths: &[Value]) -> Value {
     let log_dirs = broker.replicas.log_dirs();
-    let entries: BTreeMap<_, _> = log_dirs.quarantine_entries().into_iter().map(|it| (absolute(&it.path), it)).collect();
+    let entries: BTreeMap<_, _> = log_dirs
+        .quarantine_entries()
+        .into_iter()
+        .map(|it| (absolute(&it.path), it))
+        .collect();
     let delete = |path: &str| match entries.get(path) {
-        Some(entry) => log_dirs.delete_quarantined(entry, "a client purged it").map_err(|error| error.to_string()),
+        Some(entry) => log_dirs
+            .delete_quarantined(entry, "a client purged it")
+            .map_err(|error| error.to_string()),
         None => Err(format!("{path} is not in the quarantine")),
     };
-    paths.iter().filter_map(|path| delete(path.as_str()?).err()).collect()
+    paths
+        .iter()
+        .filter_map(|path| delete(path.as_str()?).err())
+        .collect()
 }
 
 /// Starts moving a replica to another log directory. Blocks until the cleaner releases the log.
-pub(crate) fn start_replica_move(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
-    let known = broker.replicas.partition(&topic_partition.topic, topic_partition.partition);
-    let begun = broker.replicas.log_dirs().begin_move(&topic_partition, path);
+pub(crate) fn start_replica_move(
+    broker: &Broker,
+    topic_partition: TopicPartition,
+    path: &Path,
+) -> ErrorCode {
+    let known = broker
+        .replicas
+        .partition(&topic_partition.topic, topic_partition.partition);
+    let begun = broker
+        .replicas
+        .log_dirs()
+        .begin_move(&topic_partition, path);
     match (begun, known) {
         (Ok(_), Ok(_)) => ErrorCode::None,
-        (Ok(_) | Err(MoveError::NoReplica), Err(ErrorCode::NotLeaderOrFollower)) => ErrorCode::ReplicaNotAvailable,
+        (Ok(_) | Err(MoveError::NoReplica), Err(ErrorCode::NotLeaderOrFollower)) => {
+            ErrorCode::ReplicaNotAvailable
+        }
         (Ok(_) | Err(MoveError::NoReplica), Err(error_code)) => error_code,
         (Err(error), _) => {
             warn!(%topic_partition, path = %path.display(), "a replica cannot be moved: {error}");

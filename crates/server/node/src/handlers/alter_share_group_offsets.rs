@@ -15,7 +15,9 @@ use ottla_wire::protocol::messages::alter_share_group_offsets_request::AlterShar
 use ottla_wire::protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
-use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+use ottla_wire::protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -28,33 +30,62 @@ pub(crate) async fn handle(
         ..Default::default()
     };
     if !broker.share_groups_enabled() {
-        return failed(ErrorCode::UnsupportedVersion, ErrorCode::UnsupportedVersion.message().to_owned());
+        return failed(
+            ErrorCode::UnsupportedVersion,
+            ErrorCode::UnsupportedVersion.message().to_owned(),
+        );
     }
-    if let Err(error) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {
+    if let Err(error) = broker
+        .access(ctx)
+        .check(Read, Resource::group(&request.group_id))
+    {
         return failed(error, error.message().to_owned());
     }
     let image = broker.image();
     let mut refused = Vec::new();
     request.topics.retain(|topic| {
-        let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.topic_name));
-        let found = allowed.and_then(|()| image.topics.topic(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition));
-        found.inspect_err(|&error| refused.push(topic_error(topic, error))).is_ok()
+        let allowed = broker
+            .access(ctx)
+            .check(Read, Resource::topic(&topic.topic_name));
+        let found = allowed.and_then(|()| {
+            image
+                .topics
+                .topic(&topic.topic_name)
+                .ok_or(ErrorCode::UnknownTopicOrPartition)
+        });
+        found
+            .inspect_err(|&error| refused.push(topic_error(topic, error)))
+            .is_ok()
     });
     match groups::alter_offsets(broker, request).await {
         Ok(mut responses) => {
             responses.extend(refused);
-            AlterShareGroupOffsetsResponse { responses, ..Default::default() }
+            AlterShareGroupOffsetsResponse {
+                responses,
+                ..Default::default()
+            }
         }
         Err(error) => failed(error.error, error.message),
     }
 }
 
-fn topic_error(topic: &AlterShareGroupOffsetsRequestTopic, error: ErrorCode) -> AlterShareGroupOffsetsResponseTopic {
-    let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
-        partition_index: partition.partition_index,
-        error_code: error.code(),
-        error_message: Some(error.message().to_owned()),
+fn topic_error(
+    topic: &AlterShareGroupOffsetsRequestTopic,
+    error: ErrorCode,
+) -> AlterShareGroupOffsetsResponseTopic {
+    let partitions =
+        topic
+            .partitions
+            .iter()
+            .map(|partition| AlterShareGroupOffsetsResponsePartition {
+                partition_index: partition.partition_index,
+                error_code: error.code(),
+                error_message: Some(error.message().to_owned()),
+                ..Default::default()
+            });
+    AlterShareGroupOffsetsResponseTopic {
+        topic_name: topic.topic_name.clone(),
+        partitions: partitions.collect(),
         ..Default::default()
-    });
-    AlterShareGroupOffsetsResponseTopic { topic_name: topic.topic_name.clone(), partitions: partitions.collect(), ..Default::default() }
+    }
 }

@@ -3,12 +3,17 @@
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+use ottla_wire::protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
 
 pub(crate) async fn handle(
     node: &Node,
     ctx: &RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    node.controller.on_behalf_of(ctx).alter_user_scram_credentials(request).await
+    node.controller
+        .on_behalf_of(ctx)
+        .alter_user_scram_credentials(request)
+        .await
 }

@@ -10,7 +10,11 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: BrokerRegistrationRequest,
+) -> BrokerRegistrationResponse {
     let controller = node.controller.on_behalf_of(ctx);
     let response = controller.register_broker(request.clone()).await;
     if response.error_code != ErrorCode::DuplicateBrokerRegistration.code() {
@@ -18,16 +22,32 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerReg
     }
     let image = node.image();
     let registered = image.cluster.broker(request.broker_id);
-    let has_its_directories = registered.is_some_and(|broker| broker.directories.iter().any(|id| request.log_dirs.contains(id)));
+    let has_its_directories = registered.is_some_and(|broker| {
+        broker
+            .directories
+            .iter()
+            .any(|id| request.log_dirs.contains(id))
+    });
     if !has_its_directories || node.heartbeat_connections.has(request.broker_id) {
         return response;
     }
     let quorum_epoch = node.controller.leader().borrow().epoch;
-    let max_wait_ms = u64::try_from(node.config().broker_heartbeat_interval_ms).unwrap_or(0) * 3 / 2;
-    if node.heartbeat_connections.track_duplicate_id_ms(request.broker_id, quorum_epoch, node.clock.monotonic_ms()) < max_wait_ms {
+    let max_wait_ms =
+        u64::try_from(node.config().broker_heartbeat_interval_ms).unwrap_or(0) * 3 / 2;
+    if node.heartbeat_connections.track_duplicate_id_ms(
+        request.broker_id,
+        quorum_epoch,
+        node.clock.monotonic_ms(),
+    ) < max_wait_ms
+    {
         return response;
     }
     let broker_epoch = registered.map(|broker| broker.epoch);
-    controller.end_session(EndedBroker { broker_id: request.broker_id, broker_epoch }).await;
+    controller
+        .end_session(EndedBroker {
+            broker_id: request.broker_id,
+            broker_epoch,
+        })
+        .await;
     controller.register_broker(request).await
 }

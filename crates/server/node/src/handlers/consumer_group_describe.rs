@@ -19,10 +19,27 @@ pub(crate) async fn handle(
 ) -> ConsumerGroupDescribeResponse {
     let groups = if broker.groups.is_consumer_protocol_enabled() {
         let describe = |ids| broker.groups.describe_consumer_groups(ids);
-        describe_authorized(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await
+        describe_authorized(
+            broker.access(ctx),
+            request.group_ids,
+            request.include_authorized_operations,
+            describe,
+        )
+        .await
     } else {
         let error_code = ErrorCode::UnsupportedVersion.code();
-        request.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() }).collect()
+        request
+            .group_ids
+            .into_iter()
+            .map(|group_id| DescribedGroup {
+                group_id,
+                error_code,
+                ..Default::default()
+            })
+            .collect()
     };
-    ConsumerGroupDescribeResponse { groups, ..Default::default() }
+    ConsumerGroupDescribeResponse {
+        groups,
+        ..Default::default()
+    }
 }

@@ -3,8 +3,17 @@
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::protocol::messages::{ControllerRegistrationRequest, ControllerRegistrationResponse};
+use ottla_wire::protocol::messages::{
+    ControllerRegistrationRequest, ControllerRegistrationResponse,
+};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ControllerRegistrationRequest) -> ControllerRegistrationResponse {
-    node.controller.on_behalf_of(ctx).register_controller(request).await
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: ControllerRegistrationRequest,
+) -> ControllerRegistrationResponse {
+    node.controller
+        .on_behalf_of(ctx)
+        .register_controller(request)
+        .await
 }

@@ -1,5 +1,5 @@
-//! CreateDelegationToken, versions 1-3: creates a token for the client, or for a user on whom it has
-//! CREATE_TOKENS. Source: `KafkaApis.handleCreateTokenRequest`.
+//! CreateDelegationToken, versions 1-3: creates a token for the client, or for a user on whom it
+//! has CREATE_TOKENS. Source: `KafkaApis.handleCreateTokenRequest`.
 
 use ottla_controller::refusal::Refuse;
 use ottla_controller::tokens;
@@ -13,7 +13,11 @@ use ottla_wire::protocol::messages::{CreateDelegationTokenRequest, CreateDelegat
 
 use crate::delegation_tokens::{NO_TIME, check_login, forward_to_controller};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: CreateDelegationTokenRequest,
+) -> CreateDelegationTokenResponse {
     let owner = tokens::owner(&request, &ctx.principal);
     let mut response = match check(node, ctx, &request, &owner) {
         Ok(()) => forward_to_controller(node, ctx, request).await,
@@ -29,15 +33,33 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDel
         response.token_requester_principal_type = ctx.principal.principal_type.clone();
         response.token_requester_principal_name = ctx.principal.name.clone();
     }
-    CreateDelegationTokenResponse { principal_type: owner.principal_type, principal_name: owner.name, ..response }
+    CreateDelegationTokenResponse {
+        principal_type: owner.principal_type,
+        principal_name: owner.name,
+        ..response
+    }
 }
 
-fn check(node: &Node, ctx: &RequestContext, request: &CreateDelegationTokenRequest, owner: &Principal) -> Result<(), ErrorCode> {
+fn check(
+    node: &Node,
+    ctx: &RequestContext,
+    request: &CreateDelegationTokenRequest,
+    owner: &Principal,
+) -> Result<(), ErrorCode> {
     check_login(ctx)?;
-    if *owner != *ctx.principal && !node.access(ctx).may(AclOperation::CreateTokens, Resource::user(&owner.to_string())) {
+    if *owner != *ctx.principal
+        && !node.access(ctx).may(
+            AclOperation::CreateTokens,
+            Resource::user(&owner.to_string()),
+        )
+    {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
-    if request.renewers.iter().any(|renewer| renewer.principal_type != "User") {
+    if request
+        .renewers
+        .iter()
+        .any(|renewer| renewer.principal_type != "User")
+    {
         return Err(ErrorCode::InvalidPrincipalType);
     }
     Ok(())

@@ -21,20 +21,49 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 /// Returns whether this is a restore by topic id, which could expose any deleted topic's data.
 pub(super) fn is_restore(topic: &CreatableTopic) -> bool {
-    topic.configs.iter().any(|config| config.name == CommitRestoreRequest::CONFIG)
+    topic
+        .configs
+        .iter()
+        .any(|config| config.name == CommitRestoreRequest::CONFIG)
 }
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    mut request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
     let access = node.access(ctx);
     let mut denied = take_denied(access.with_cluster_override(Create), &mut request);
-    let restores = request.topics.extract_if(.., |topic| is_restore(topic) && !access.may(Alter, Resource::CLUSTER));
-    denied.extend(restores.map(|topic| failed(&topic.name, ApiError::generic(ErrorCode::ClusterAuthorizationFailed))));
+    let restores = request.topics.extract_if(.., |topic| {
+        is_restore(topic) && !access.may(Alter, Resource::CLUSTER)
+    });
+    denied.extend(restores.map(|topic| {
+        failed(
+            &topic.name,
+            ApiError::generic(ErrorCode::ClusterAuthorizationFailed),
+        )
+    }));
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
-    let mut response = node.controller.on_behalf_of(ctx).create_topics(request, quota).await;
-    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
-        if let Err(error) = access.without_denial_log().check(DescribeConfigs, Resource::topic(&topic.name)) {
+    let mut response = node
+        .controller
+        .on_behalf_of(ctx)
+        .create_topics(request, quota)
+        .await;
+    for topic in response
+        .topics
+        .iter_mut()
+        .filter(|topic| topic.error_code == ErrorCode::None.code())
+    {
+        if let Err(error) = access
+            .without_denial_log()
+            .check(DescribeConfigs, Resource::topic(&topic.name))
+        {
             topic.topic_config_error_code = error.code();
-            (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+            (
+                topic.num_partitions,
+                topic.replication_factor,
+                topic.configs,
+            ) = (-1, -1, Some(Vec::new()));
         }
     }
     response.topics.extend(denied);
@@ -47,7 +76,20 @@ fn take_denied(access: Access<'_>, request: &mut CreateTopicsRequest) -> Vec<Cre
         return Vec::new();
     }
     let repeated = find_duplicates(request.topics.iter().map(|topic| topic.name.clone()));
-    let is_denied = |name: &str| !repeated.contains(name) && name != CLUSTER_METADATA && !access.may(Create, Resource::topic(name));
-    let denied = request.topics.extract_if(.., |topic| is_denied(&topic.name));
-    denied.map(|topic| failed(&topic.name, ApiError::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed."))).collect()
+    let is_denied = |name: &str| {
+        !repeated.contains(name)
+            && name != CLUSTER_METADATA
+            && !access.may(Create, Resource::topic(name))
+    };
+    let denied = request
+        .topics
+        .extract_if(.., |topic| is_denied(&topic.name));
+    denied
+        .map(|topic| {
+            failed(
+                &topic.name,
+                ApiError::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed."),
+            )
+        })
+        .collect()
 }

@@ -19,20 +19,41 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_wire::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    mut request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
     let mut seen = HashSet::new();
-    request.groups_names.retain(|group| seen.insert(group.clone()));
-    let denied = broker.access(ctx).take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
+    request
+        .groups_names
+        .retain(|group| seen.insert(group.clone()));
+    let denied = broker
+        .access(ctx)
+        .take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
     let (mut results, mut groups) = (Vec::new(), Vec::new());
-    let prepare = |group_id: String| async move { (groups::prepare_deletion(broker, &group_id).await, group_id) };
+    let prepare = |group_id: String| async move {
+        (groups::prepare_deletion(broker, &group_id).await, group_id)
+    };
     for (prepared, group_id) in run_concurrently(request.groups_names, prepare).await {
         match prepared {
             Ok(()) => groups.push(group_id),
-            Err(error) => results.push(DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }),
+            Err(error) => results.push(DeletableGroupResult {
+                group_id,
+                error_code: error.code(),
+                ..Default::default()
+            }),
         }
     }
     results.extend(broker.groups.delete_groups(groups).await);
     let error_code = ErrorCode::GroupAuthorizationFailed.code();
-    results.extend(denied.into_iter().map(|group_id| DeletableGroupResult { group_id, error_code, ..Default::default() }));
-    DeleteGroupsResponse { results, ..Default::default() }
+    results.extend(denied.into_iter().map(|group_id| DeletableGroupResult {
+        group_id,
+        error_code,
+        ..Default::default()
+    }));
+    DeleteGroupsResponse {
+        results,
+        ..Default::default()
+    }
 }

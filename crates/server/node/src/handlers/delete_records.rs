@@ -21,7 +21,9 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::acls::AclOperation::Delete;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use ottla_wire::protocol::messages::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
 use ottla_wire::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 /// A record deletion that followers or remote storage have not applied yet.
@@ -33,67 +35,123 @@ struct PendingDeletion {
     offset: i64,
 }
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
     let (mut pending, mut tiered) = (Vec::new(), Vec::new());
     let mut concerns_backup = false;
     let disk_wait = DiskWait::new(request.timeout_ms);
     for topic in request.topics {
-        let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
-        let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
-        let is_protected = is_allowed && image.topics.topic(&result.name).is_some() && is_protected(broker, &result.name);
+        let mut result = DeleteRecordsTopicResult {
+            name: topic.name,
+            ..Default::default()
+        };
+        let is_allowed = broker
+            .access(ctx)
+            .may(Delete, Resource::topic(&result.name));
+        let is_protected = is_allowed
+            && image.topics.topic(&result.name).is_some()
+            && is_protected(broker, &result.name);
         for wanted in topic.partitions {
-            disk_wait.before(broker, &result.name, wanted.partition_index).await;
+            disk_wait
+                .before(broker, &result.name, wanted.partition_index)
+                .await;
             let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
                 _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
                 None => Err(ErrorCode::UnknownTopicOrPartition),
-                Some(_) if topic_name::is_internal(&result.name) => Err(ErrorCode::InvalidTopicException),
+                Some(_) if topic_name::is_internal(&result.name) => {
+                    Err(ErrorCode::InvalidTopicException)
+                }
                 Some(_) if is_protected => Err(ErrorCode::PolicyViolation),
-                Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {
-                    let offset = partition.delete_records(wanted.offset)?;
-                    let (log, low_watermark) = (partition.log()?, partition.low_watermark()?);
-                    let deletion = PendingDeletion { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset };
-                    if log.is_tiered() {
-                        tiered.push(deletion.clone());
-                    } else {
-                        concerns_backup |= log.config().cleanup_policy.compact;
-                    }
-                    if low_watermark < offset {
-                        pending.push(deletion);
-                    }
-                    Ok(low_watermark)
-                }),
+                Some(_) => broker
+                    .replicas
+                    .partition(&result.name, wanted.partition_index)
+                    .and_then(|partition| {
+                        let offset = partition.delete_records(wanted.offset)?;
+                        let (log, low_watermark) = (partition.log()?, partition.low_watermark()?);
+                        let deletion = PendingDeletion {
+                            partition,
+                            topic_at: topics.len(),
+                            partition_at: result.partitions.len(),
+                            offset,
+                        };
+                        if log.is_tiered() {
+                            tiered.push(deletion.clone());
+                        } else {
+                            concerns_backup |= log.config().cleanup_policy.compact;
+                        }
+                        if low_watermark < offset {
+                            pending.push(deletion);
+                        }
+                        Ok(low_watermark)
+                    }),
             };
-            result.partitions.push(to_partition_result(wanted.partition_index, deleted));
+            result
+                .partitions
+                .push(to_partition_result(wanted.partition_index, deleted));
         }
         topics.push(result);
     }
     let timeout_ms = request.timeout_ms;
     let backup = async {
         if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_backup) {
-            backups.store_log_starts(Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0))).await;
+            backups
+                .store_log_starts(Duration::from_millis(
+                    u64::try_from(timeout_ms / 2).unwrap_or(0),
+                ))
+                .await;
         }
     };
     let store = run_concurrently(tiered, |deletion: PendingDeletion| async move {
-        let error = Box::pin(broker.tiering.as_ref()?.confirm_deletion(&deletion.partition, deletion.offset)).await.err()?;
+        let error = Box::pin(
+            broker
+                .tiering
+                .as_ref()?
+                .confirm_deletion(&deletion.partition, deletion.offset),
+        )
+        .await
+        .err()?;
         Some((deletion, error))
     });
-    let (unconfirmed, (), ()) = tokio::join!(store, backup, wait_for_replicas(&mut topics, pending, timeout_ms));
+    let (unconfirmed, (), ()) = tokio::join!(
+        store,
+        backup,
+        wait_for_replicas(&mut topics, pending, timeout_ms)
+    );
     for (deletion, error) in unconfirmed.into_iter().flatten() {
         let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
         *result = to_partition_result(result.partition_index, Err(error));
     }
-    DeleteRecordsResponse { topics, ..Default::default() }
+    DeleteRecordsResponse {
+        topics,
+        ..Default::default()
+    }
 }
 
 /// Returns whether the topic is deletion-protected. Logs why, as the response has no message.
 fn is_protected(broker: &Broker, topic: &str) -> bool {
-    let checked = broker.config().topic_policy.check_destructive_change(topic, "its records cannot be deleted");
-    checked.map_err(|refusal| tracing::warn!("refused DeleteRecords: {}", refusal.message.unwrap_or_default())).is_err()
+    let checked = broker
+        .config()
+        .topic_policy
+        .check_destructive_change(topic, "its records cannot be deleted");
+    checked
+        .map_err(|refusal| {
+            tracing::warn!(
+                "refused DeleteRecords: {}",
+                refusal.message.unwrap_or_default()
+            )
+        })
+        .is_err()
 }
 
-fn to_partition_result(partition_index: i32, low_watermark: Result<i64, ErrorCode>) -> DeleteRecordsPartitionResult {
+fn to_partition_result(
+    partition_index: i32,
+    low_watermark: Result<i64, ErrorCode>,
+) -> DeleteRecordsPartitionResult {
     DeleteRecordsPartitionResult {
         partition_index,
         low_watermark: *low_watermark.as_ref().unwrap_or(&-1),
@@ -103,16 +161,26 @@ fn to_partition_result(partition_index: i32, low_watermark: Result<i64, ErrorCod
 }
 
 /// Waits until all followers have advanced their log start offset, or the request times out.
-async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending: Vec<PendingDeletion>, timeout_ms: i32) {
+async fn wait_for_replicas(
+    topics: &mut [DeleteRecordsTopicResult],
+    mut pending: Vec<PendingDeletion>,
+    timeout_ms: i32,
+) {
     let waiter = Waiter::new();
-    let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
-    let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let _registrations: Vec<_> = pending
+        .iter()
+        .map(|pending| pending.partition.register(&waiter))
+        .collect();
+    let deadline =
+        tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     let mut is_over = false;
     while !pending.is_empty() {
         pending.retain(|pending| {
             let low_watermark = match pending.partition.low_watermark() {
                 Ok(low_watermark) if low_watermark < pending.offset && !is_over => return true,
-                Ok(low_watermark) if low_watermark < pending.offset => Err(ErrorCode::RequestTimedOut),
+                Ok(low_watermark) if low_watermark < pending.offset => {
+                    Err(ErrorCode::RequestTimedOut)
+                }
                 low_watermark => low_watermark,
             };
             let result = &mut topics[pending.topic_at].partitions[pending.partition_at];
@@ -120,7 +188,9 @@ async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending:
             false
         });
         if !pending.is_empty() {
-            is_over = tokio::time::timeout_at(deadline, waiter.woken()).await.is_err();
+            is_over = tokio::time::timeout_at(deadline, waiter.woken())
+                .await
+                .is_err();
         }
     }
 }

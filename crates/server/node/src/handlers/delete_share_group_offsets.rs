@@ -10,7 +10,9 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::{Delete, Read};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
-use ottla_wire::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+use ottla_wire::protocol::messages::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -23,20 +25,35 @@ pub(crate) async fn handle(
         ..Default::default()
     };
     if !broker.share_groups_enabled() {
-        return failed(ErrorCode::UnsupportedVersion, ErrorCode::UnsupportedVersion.message().to_owned());
+        return failed(
+            ErrorCode::UnsupportedVersion,
+            ErrorCode::UnsupportedVersion.message().to_owned(),
+        );
     }
-    if let Err(error) = broker.access(ctx).check(Delete, Resource::group(&request.group_id)) {
+    if let Err(error) = broker
+        .access(ctx)
+        .check(Delete, Resource::group(&request.group_id))
+    {
         return failed(error, error.message().to_owned());
     }
-    let denied = broker.access(ctx).take_denied(Read, &mut request.topics, |topic| Resource::topic(&topic.topic_name));
-    let denied = denied.into_iter().map(|topic| DeleteShareGroupOffsetsResponseTopic {
-        topic_name: topic.topic_name,
-        error_code: ErrorCode::TopicAuthorizationFailed.code(),
-        error_message: Some(ErrorCode::TopicAuthorizationFailed.message().to_owned()),
-        ..Default::default()
-    });
+    let denied = broker
+        .access(ctx)
+        .take_denied(Read, &mut request.topics, |topic| {
+            Resource::topic(&topic.topic_name)
+        });
+    let denied = denied
+        .into_iter()
+        .map(|topic| DeleteShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name,
+            error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            error_message: Some(ErrorCode::TopicAuthorizationFailed.message().to_owned()),
+            ..Default::default()
+        });
     match groups::delete_offsets(broker, request).await {
-        Ok(responses) => DeleteShareGroupOffsetsResponse { responses: denied.chain(responses).collect(), ..Default::default() },
+        Ok(responses) => DeleteShareGroupOffsetsResponse {
+            responses: denied.chain(responses).collect(),
+            ..Default::default()
+        },
         Err(error) => failed(error.error, error.message),
     }
 }

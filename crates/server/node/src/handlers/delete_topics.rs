@@ -22,7 +22,11 @@ use crate::backup::before_deletion;
 /// The first version in which exceeding the mutation quota fails the request (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 5;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     delete(broker, Some(broker), ctx, request).await
 }
 
@@ -34,53 +38,114 @@ pub(super) async fn delete(
 ) -> DeleteTopicsResponse {
     if !node.config().delete_topic_enable {
         // TOPIC_DELETION_DISABLED was added in version 3.
-        return request.refuse(if ctx.api_version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled });
+        return request.refuse(if ctx.api_version < 3 {
+            ErrorCode::InvalidRequest
+        } else {
+            ErrorCode::TopicDeletionDisabled
+        });
     }
-    let denied = take_denied(node.access(ctx).with_cluster_override(Delete), &node.image(), &mut request);
+    let denied = take_denied(
+        node.access(ctx).with_cluster_override(Delete),
+        &node.image(),
+        &mut request,
+    );
     if let Some(broker) = broker {
         before_deletion::upload_topics(broker, &request).await;
     }
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
-    let mut response = node.controller.on_behalf_of(ctx).delete_topics(request, quota).await;
+    let mut response = node
+        .controller
+        .on_behalf_of(ctx)
+        .delete_topics(request, quota)
+        .await;
     response.responses.extend(denied);
     response
 }
 
-fn take_denied(access: Access<'_>, image: &MetadataImage, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
+fn take_denied(
+    access: Access<'_>,
+    image: &MetadataImage,
+    request: &mut DeleteTopicsRequest,
+) -> Vec<DeletableTopicResult> {
     let mut denied = Vec::new();
     if !access.is_restricted() {
         return denied;
     }
-    let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::ZERO));
-    let repeated = find_duplicates(by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id))));
+    let by_name = request
+        .topic_names
+        .iter()
+        .map(|name| (Some(name.clone()), Uuid::ZERO));
+    let repeated = find_duplicates(
+        by_name.chain(
+            request
+                .topics
+                .iter()
+                .map(|topic| (topic.name.clone(), topic.topic_id)),
+        ),
+    );
     let mut stays = |name: Option<String>, topic_id: Uuid| {
         let is_single = !repeated.contains(&(name.clone(), topic_id));
         let allowed = match name {
-            Some(name) if is_single && topic_id.is_zero() => check_name(access, image, &name).map_err(|error| (Some(name), error)),
+            Some(name) if is_single && topic_id.is_zero() => {
+                check_name(access, image, &name).map_err(|error| (Some(name), error))
+            }
             None if is_single && !topic_id.is_zero() => check_id(access, image, topic_id),
             // The controller rejects these regardless of permissions.
             _ => Ok(()),
         };
-        let Err((name, error)) = allowed else { return true };
-        denied.push(DeletableTopicResult { name, topic_id, error_code: error.code(), error_message: text(error), ..Default::default() });
+        let Err((name, error)) = allowed else {
+            return true;
+        };
+        denied.push(DeletableTopicResult {
+            name,
+            topic_id,
+            error_code: error.code(),
+            error_message: text(error),
+            ..Default::default()
+        });
         false
     };
-    request.topic_names.retain(|name| stays(Some(name.clone()), Uuid::ZERO));
-    request.topics.retain(|topic| stays(topic.name.clone(), topic.topic_id));
+    request
+        .topic_names
+        .retain(|name| stays(Some(name.clone()), Uuid::ZERO));
+    request
+        .topics
+        .retain(|topic| stays(topic.name.clone(), topic.topic_id));
     denied
 }
 
 /// Authorizes deletion by name. Reveals that a topic is missing only to clients with DESCRIBE.
 fn check_name(access: Access<'_>, image: &MetadataImage, name: &str) -> Result<(), ErrorCode> {
-    let (visible, deletable) = (access.check(Describe, Resource::topic(name)), access.check(Delete, Resource::topic(name)));
+    let (visible, deletable) = (
+        access.check(Describe, Resource::topic(name)),
+        access.check(Delete, Resource::topic(name)),
+    );
     visible?;
-    deletable.map_err(|error| if image.topics.topic(name).is_some() { error } else { ErrorCode::UnknownTopicOrPartition })
+    deletable.map_err(|error| {
+        if image.topics.topic(name).is_some() {
+            error
+        } else {
+            ErrorCode::UnknownTopicOrPartition
+        }
+    })
 }
 
 /// Authorizes deletion by id. The error includes the topic name if the client has DESCRIBE. Unknown
 /// ids are rejected, because a controller with newer metadata would delete them unchecked.
-fn check_id(access: Access<'_>, image: &MetadataImage, id: Uuid) -> Result<(), (Option<String>, ErrorCode)> {
-    let name = &image.topics.topic_by_id(id).ok_or((None, ErrorCode::UnknownTopicId))?.name;
-    let shown = access.may(Describe, Resource::topic(name)).then(|| name.clone());
-    access.check(Delete, Resource::topic(name)).map_err(|error| (shown, error))
+fn check_id(
+    access: Access<'_>,
+    image: &MetadataImage,
+    id: Uuid,
+) -> Result<(), (Option<String>, ErrorCode)> {
+    let name = &image
+        .topics
+        .topic_by_id(id)
+        .ok_or((None, ErrorCode::UnknownTopicId))?
+        .name;
+    let shown = access
+        .may(Describe, Resource::topic(name))
+        .then(|| name.clone());
+    access
+        .check(Delete, Resource::topic(name))
+        .map_err(|error| (shown, error))
 }

@@ -4,6 +4,10 @@ use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     super::delete_topics::delete(node, None, ctx, request).await
 }

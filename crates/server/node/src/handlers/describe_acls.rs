@@ -6,7 +6,11 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
-pub(crate) async fn handle(node: &Node, _ctx: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    _ctx: &RequestContext,
+    request: DescribeAclsRequest,
+) -> DescribeAclsResponse {
     if node.access_control.is_some() {
         return describe_acls(&node.image().acls, request);
     }

@@ -6,13 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_controller::quotas::{CLIENT_ID, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, IP, PRODUCER_BYTE_RATE, REQUEST_PERCENTAGE, USER};
+use ottla_controller::quotas::{
+    CLIENT_ID, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, IP, PRODUCER_BYTE_RATE,
+    REQUEST_PERCENTAGE, USER,
+};
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::image::{ClientQuotaEntity, ClientQuotasImage};
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use ottla_wire::protocol::messages::describe_client_quotas_response::{
+    EntityData, EntryData, ValueData,
+};
 use ottla_wire::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
 /// The match types of a quota filter component.
@@ -21,7 +26,12 @@ const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
 
 /// Kafka's ordering of quota keys, so that `kafka-configs` prints identical output.
-const VALUE_ORDER: [&str; 4] = [REQUEST_PERCENTAGE, PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE];
+const VALUE_ORDER: [&str; 4] = [
+    REQUEST_PERCENTAGE,
+    PRODUCER_BYTE_RATE,
+    CONSUMER_BYTE_RATE,
+    CONTROLLER_MUTATION_RATE,
+];
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -29,10 +39,17 @@ pub(crate) async fn handle(
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     match describe(&broker.image().client_quotas, &request) {
-        Ok(entries) => DescribeClientQuotasResponse { entries: Some(entries), error_message: Some(String::new()), ..Default::default() },
-        Err((code, text)) => {
-            DescribeClientQuotasResponse { error_code: code.code(), error_message: Some(text), entries: None, ..Default::default() }
-        }
+        Ok(entries) => DescribeClientQuotasResponse {
+            entries: Some(entries),
+            error_message: Some(String::new()),
+            ..Default::default()
+        },
+        Err((code, text)) => DescribeClientQuotasResponse {
+            error_code: code.code(),
+            error_message: Some(text),
+            entries: None,
+            ..Default::default()
+        },
     }
 }
 
@@ -52,25 +69,43 @@ impl<'a> Filter<'a> {
                 return invalid("Invalid empty entity type.");
             }
             if filter.names(entity_type) {
-                return invalid(&format!("Entity type {entity_type} cannot appear more than once in the filter."));
+                return invalid(&format!(
+                    "Entity type {entity_type} cannot appear more than once in the filter."
+                ));
             }
             if ![IP, USER, CLIENT_ID].contains(&entity_type) {
-                return Err((ErrorCode::UnsupportedVersion, format!("Unsupported entity type {entity_type}")));
+                return Err((
+                    ErrorCode::UnsupportedVersion,
+                    format!("Unsupported entity type {entity_type}"),
+                ));
             }
             match (component.match_type, component.match_.as_deref()) {
-                (MATCH_EXACT, None) => return invalid("Request specified MATCH_TYPE_EXACT, but set match string to null."),
+                (MATCH_EXACT, None) => {
+                    return invalid(
+                        "Request specified MATCH_TYPE_EXACT, but set match string to null.",
+                    );
+                }
                 (MATCH_EXACT, name) => drop(filter.exact.insert(entity_type, name)),
                 (MATCH_DEFAULT, None) => drop(filter.exact.insert(entity_type, None)),
-                (MATCH_DEFAULT, _) => return invalid("Request specified MATCH_TYPE_DEFAULT, but also specified a match string."),
+                (MATCH_DEFAULT, _) => {
+                    return invalid(
+                        "Request specified MATCH_TYPE_DEFAULT, but also specified a match string.",
+                    );
+                }
                 (MATCH_SPECIFIED, None) => drop(filter.specified.insert(entity_type)),
-                (MATCH_SPECIFIED, _) => return invalid("Request specified MATCH_TYPE_SPECIFIED, but also specified a match string."),
+                (MATCH_SPECIFIED, _) => {
+                    return invalid(
+                        "Request specified MATCH_TYPE_SPECIFIED, but also specified a match \
+                         string.",
+                    );
+                }
                 (unknown, _) => return invalid(&format!("Unknown match type {unknown}")),
             }
         }
         if filter.names(IP) && (filter.names(USER) || filter.names(CLIENT_ID)) {
             return invalid(
-                "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter \
-                 component.",
+                "Invalid entity filter component combination. IP filter component should not be \
+                 used with user or clientId filter component.",
             );
         }
         Ok(filter)
@@ -84,18 +119,38 @@ impl<'a> Filter<'a> {
         if strict && entity.len() != self.exact.len() + self.specified.len() {
             return false;
         }
-        let exact = self.exact.iter().all(|(entity_type, name)| entity.get(*entity_type).is_some_and(|found| found.as_deref() == *name));
-        exact && self.specified.iter().all(|entity_type| entity.contains_key(*entity_type))
+        let exact = self.exact.iter().all(|(entity_type, name)| {
+            entity
+                .get(*entity_type)
+                .is_some_and(|found| found.as_deref() == *name)
+        });
+        exact
+            && self
+                .specified
+                .iter()
+                .all(|entity_type| entity.contains_key(*entity_type))
     }
 }
 
-fn describe(quotas: &ClientQuotasImage, request: &DescribeClientQuotasRequest) -> Result<Vec<EntryData>, (ErrorCode, String)> {
+fn describe(
+    quotas: &ClientQuotasImage,
+    request: &DescribeClientQuotasRequest,
+) -> Result<Vec<EntryData>, (ErrorCode, String)> {
     let filter = Filter::parse(request)?;
-    let matching = quotas.entities.iter().filter(|(entity, _)| filter.matches(entity, request.strict));
+    let matching = quotas
+        .entities
+        .iter()
+        .filter(|(entity, _)| filter.matches(entity, request.strict));
     let place = |key: &str| VALUE_ORDER.iter().position(|known| *known == key);
     let in_order = |values: &BTreeMap<String, f64>| {
-        let mut values: Vec<ValueData> =
-            values.iter().map(|(key, &value)| ValueData { key: key.clone(), value, ..Default::default() }).collect();
+        let mut values: Vec<ValueData> = values
+            .iter()
+            .map(|(key, &value)| ValueData {
+                key: key.clone(),
+                value,
+                ..Default::default()
+            })
+            .collect();
         values.shared_sort_by_key(|value| place(&value.key));
         values
     };
@@ -120,10 +175,16 @@ mod tests {
     use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
 
     fn entity(parts: &[(&str, Option<&str>)]) -> ClientQuotaEntity {
-        parts.iter().map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned))).collect()
+        parts
+            .iter()
+            .map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned)))
+            .collect()
     }
 
-    fn matching_entities(strict: bool, components: &[(&str, i8, Option<&str>)]) -> Result<Vec<String>, String> {
+    fn matching_entities(
+        strict: bool,
+        components: &[(&str, i8, Option<&str>)],
+    ) -> Result<Vec<String>, String> {
         let mut quotas = ClientQuotasImage::default();
         let entities = [
             entity(&[(USER, Some("u"))]),
@@ -133,29 +194,63 @@ mod tests {
             entity(&[(IP, Some("1.2.3.4"))]),
         ];
         for entity in entities {
-            quotas.entities.insert(entity, Arc::new(BTreeMap::from([("producer_byte_rate".to_owned(), 1.0)])));
+            quotas.entities.insert(
+                entity,
+                Arc::new(BTreeMap::from([("producer_byte_rate".to_owned(), 1.0)])),
+            );
         }
-        let components = components.iter().map(|(entity_type, match_type, name)| ComponentData {
-            entity_type: (*entity_type).to_owned(),
-            match_type: *match_type,
-            match_: name.map(str::to_owned),
+        let components = components
+            .iter()
+            .map(|(entity_type, match_type, name)| ComponentData {
+                entity_type: (*entity_type).to_owned(),
+                match_type: *match_type,
+                match_: name.map(str::to_owned),
+                ..Default::default()
+            });
+        let request = DescribeClientQuotasRequest {
+            components: components.collect(),
+            strict,
             ..Default::default()
-        });
-        let request = DescribeClientQuotasRequest { components: components.collect(), strict, ..Default::default() };
+        };
         let entries = describe(&quotas, &request).map_err(|(_, text)| text)?;
-        let part = |part: &EntityData| format!("{}={}", part.entity_type, part.entity_name.as_deref().unwrap_or("<default>"));
-        Ok(entries.iter().map(|entry| entry.entity.iter().map(part).collect::<Vec<_>>().join(",")).collect())
+        let part = |part: &EntityData| {
+            format!(
+                "{}={}",
+                part.entity_type,
+                part.entity_name.as_deref().unwrap_or("<default>")
+            )
+        };
+        Ok(entries
+            .iter()
+            .map(|entry| entry.entity.iter().map(part).collect::<Vec<_>>().join(","))
+            .collect())
     }
 
     #[test]
     fn filters_match_exact_default_and_any_specified_names() {
         let all = matching_entities(false, &[]).expect("valid");
         assert_eq!(all.len(), 5);
-        assert_eq!(matching_entities(false, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["client-id=c,user=u", "user=u"]);
-        assert_eq!(matching_entities(true, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["user=u"]);
-        assert_eq!(matching_entities(false, &[(USER, MATCH_DEFAULT, None)]).expect("valid"), ["user=<default>"]);
         assert_eq!(
-            matching_entities(true, &[(USER, MATCH_SPECIFIED, None), (CLIENT_ID, MATCH_SPECIFIED, None)]).expect("valid"),
+            matching_entities(false, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"),
+            ["client-id=c,user=u", "user=u"]
+        );
+        assert_eq!(
+            matching_entities(true, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"),
+            ["user=u"]
+        );
+        assert_eq!(
+            matching_entities(false, &[(USER, MATCH_DEFAULT, None)]).expect("valid"),
+            ["user=<default>"]
+        );
+        assert_eq!(
+            matching_entities(
+                true,
+                &[
+                    (USER, MATCH_SPECIFIED, None),
+                    (CLIENT_ID, MATCH_SPECIFIED, None)
+                ]
+            )
+            .expect("valid"),
             ["client-id=c,user=u"]
         );
         assert_eq!(matching_entities(true, &[]).expect("valid"), [""; 0]);
@@ -163,13 +258,30 @@ mod tests {
 
     #[test]
     fn a_filter_that_contradicts_itself_is_refused() {
-        let refusal = |components: &[(&str, i8, Option<&str>)]| matching_entities(false, components).expect_err("refused");
-        assert_eq!(refusal(&[("", MATCH_EXACT, None)]), "Invalid empty entity type.");
-        assert_eq!(refusal(&[("group", MATCH_EXACT, None)]), "Unsupported entity type group");
-        assert_eq!(refusal(&[(USER, MATCH_EXACT, None)]), "Request specified MATCH_TYPE_EXACT, but set match string to null.");
+        let refusal = |components: &[(&str, i8, Option<&str>)]| {
+            matching_entities(false, components).expect_err("refused")
+        };
+        assert_eq!(
+            refusal(&[("", MATCH_EXACT, None)]),
+            "Invalid empty entity type."
+        );
+        assert_eq!(
+            refusal(&[("group", MATCH_EXACT, None)]),
+            "Unsupported entity type group"
+        );
+        assert_eq!(
+            refusal(&[(USER, MATCH_EXACT, None)]),
+            "Request specified MATCH_TYPE_EXACT, but set match string to null."
+        );
         assert_eq!(refusal(&[(USER, 3, None)]), "Unknown match type 3");
         let twice = [(USER, MATCH_DEFAULT, None), (USER, MATCH_SPECIFIED, None)];
-        assert_eq!(refusal(&twice), "Entity type user cannot appear more than once in the filter.");
-        assert!(refusal(&[(IP, MATCH_DEFAULT, None), (USER, MATCH_DEFAULT, None)]).starts_with("Invalid entity filter component"));
+        assert_eq!(
+            refusal(&twice),
+            "Entity type user cannot appear more than once in the filter."
+        );
+        assert!(
+            refusal(&[(IP, MATCH_DEFAULT, None), (USER, MATCH_DEFAULT, None)])
+                .starts_with("Invalid entity filter component")
+        );
     }
 }

@@ -17,17 +17,33 @@ use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeClusterResp
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
     let access = node.access(ctx);
     // Controller listeners are only for administrators (KIP-919).
     if ctx.listener_kind == ListenerKind::Controller
         && let Err(error) = access.check(Alter, Resource::CLUSTER)
     {
-        return DescribeClusterResponse { error_code: error.code(), error_message: Some(error.message().to_owned()), ..Default::default() };
+        return DescribeClusterResponse {
+            error_code: error.code(),
+            error_message: Some(error.message().to_owned()),
+            ..Default::default()
+        };
     }
     let refused = |code: ErrorCode, text: String| {
-        let code = if ctx.api_version == 0 { ErrorCode::InvalidRequest } else { code };
-        DescribeClusterResponse { error_code: code.code(), error_message: Some(text), ..Default::default() }
+        let code = if ctx.api_version == 0 {
+            ErrorCode::InvalidRequest
+        } else {
+            code
+        };
+        DescribeClusterResponse {
+            error_code: code.code(),
+            error_message: Some(text),
+            ..Default::default()
+        }
     };
     let (own, name, other_name) = match ctx.listener_kind {
         ListenerKind::Broker => (BROKERS, "BROKER", "CONTROLLER"),
@@ -38,10 +54,18 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeC
         BROKERS | CONTROLLERS => {
             return refused(
                 ErrorCode::MismatchedEndpointType,
-                format!("The request was sent to an endpoint of type {name}, but we wanted an endpoint of type {other_name}"),
+                format!(
+                    "The request was sent to an endpoint of type {name}, but we wanted an endpoint \
+                     of type {other_name}"
+                ),
             );
         }
-        other => return refused(ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")),
+        other => {
+            return refused(
+                ErrorCode::UnsupportedEndpointType,
+                format!("Unsupported endpoint type {other}"),
+            );
+        }
     }
     let image = node.image();
     let nodes = match ctx.listener_kind {
@@ -49,37 +73,56 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeC
         ListenerKind::Controller => controllers(&image, &ctx.listener_name),
     };
     let controller_id = match ctx.listener_kind {
-        ListenerKind::Broker => nodes.iter().find(|it| !it.is_fenced).map_or(-1, |it| it.broker_id),
+        ListenerKind::Broker => nodes
+            .iter()
+            .find(|it| !it.is_fenced)
+            .map_or(-1, |it| it.broker_id),
         ListenerKind::Controller => node.controller.leader().borrow().id,
     };
     DescribeClusterResponse {
         cluster_id: node.cluster_id.clone(),
         controller_id,
         brokers: nodes,
-        cluster_authorized_operations: if request.include_cluster_authorized_operations { access.cluster_operations() } else { i32::MIN },
+        cluster_authorized_operations: if request.include_cluster_authorized_operations {
+            access.cluster_operations()
+        } else {
+            i32::MIN
+        },
         endpoint_type: own,
         ..Default::default()
     }
 }
 
-fn brokers(image: &MetadataImage, listener_name: &str, include_fenced: bool) -> Vec<DescribeClusterBroker> {
-    let brokers = image.cluster.brokers.values().filter(|registered| !registered.fenced || include_fenced).filter_map(|registered| {
-        let endpoint = registered.listener(listener_name)?;
-        Some(DescribeClusterBroker {
-            broker_id: registered.id,
-            host: endpoint.host.clone(),
-            port: i32::from(endpoint.port),
-            rack: registered.rack.clone(),
-            is_fenced: registered.fenced,
-            ..Default::default()
-        })
-    });
+fn brokers(
+    image: &MetadataImage,
+    listener_name: &str,
+    include_fenced: bool,
+) -> Vec<DescribeClusterBroker> {
+    let brokers = image
+        .cluster
+        .brokers
+        .values()
+        .filter(|registered| !registered.fenced || include_fenced)
+        .filter_map(|registered| {
+            let endpoint = registered.listener(listener_name)?;
+            Some(DescribeClusterBroker {
+                broker_id: registered.id,
+                host: endpoint.host.clone(),
+                port: i32::from(endpoint.port),
+                rack: registered.rack.clone(),
+                is_fenced: registered.fenced,
+                ..Default::default()
+            })
+        });
     brokers.collect()
 }
 
 fn controllers(image: &MetadataImage, listener_name: &str) -> Vec<DescribeClusterBroker> {
     let reachable = image.cluster.controllers.values().filter_map(|controller| {
-        let endpoint = controller.listeners.iter().find(|endpoint| endpoint.name == listener_name)?;
+        let endpoint = controller
+            .listeners
+            .iter()
+            .find(|endpoint| endpoint.name == listener_name)?;
         Some(DescribeClusterBroker {
             broker_id: controller.id,
             host: endpoint.host.clone(),

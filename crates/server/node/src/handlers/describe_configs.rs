@@ -10,14 +10,26 @@ use ottla_wire::protocol::acls::AclOperation::DescribeConfigs;
 use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_wire::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
     let image = node.image();
     let (mut results, mut denied) = (Vec::new(), Vec::new());
     for resource in request.resources {
-        match node.access(ctx).check_configs(DescribeConfigs, resource.resource_type, &resource.resource_name) {
-            Ok(()) => {
-                results.push(describe(&node.dynamic_config, &image, &resource, request.include_synonyms, request.include_documentation))
-            }
+        match node.access(ctx).check_configs(
+            DescribeConfigs,
+            resource.resource_type,
+            &resource.resource_name,
+        ) {
+            Ok(()) => results.push(describe(
+                &node.dynamic_config,
+                &image,
+                &resource,
+                request.include_synonyms,
+                request.include_documentation,
+            )),
             Err(error) => denied.push(DescribeConfigsResult {
                 error_code: error.code(),
                 error_message: Some(error.message().to_owned()),
@@ -28,5 +40,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeC
         }
     }
     results.extend(denied);
-    DescribeConfigsResponse { results, ..Default::default() }
+    DescribeConfigsResponse {
+        results,
+        ..Default::default()
+    }
 }

@@ -12,8 +12,21 @@ use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
     let describe = |ids| broker.groups.describe_groups(ids, ctx.api_version);
-    let groups = describe_authorized(broker.access(ctx), request.groups, request.include_authorized_operations, describe).await;
-    DescribeGroupsResponse { groups, ..Default::default() }
+    let groups = describe_authorized(
+        broker.access(ctx),
+        request.groups,
+        request.include_authorized_operations,
+        describe,
+    )
+    .await;
+    DescribeGroupsResponse {
+        groups,
+        ..Default::default()
+    }
 }

@@ -21,7 +21,9 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::service_report;
 use ottla_wire::protocol::acls::AclOperation::ClusterAction;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
+use ottla_wire::protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
 use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::backup::before_deletion;
@@ -31,19 +33,35 @@ use crate::{service_states, tier_report};
 /// that fail it is reported as unknown. Apache Kafka ignores the field.
 pub(crate) const WRITE_TEST_TAG: u32 = 10_030;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    if before_deletion::requested_timeout(&request).is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER) {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    if before_deletion::requested_timeout(&request).is_some()
+        && broker.access(ctx).may(ClusterAction, Resource::CLUSTER)
+    {
         before_deletion::upload_if_requested(broker, &request).await;
     }
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|&partition| (topic.topic.as_str(), partition))).collect()
+        topics
+            .iter()
+            .flat_map(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .map(|&partition| (topic.topic.as_str(), partition))
+            })
+            .collect()
     });
     let logs = broker.replicas.log_dirs().logs();
     let wanted_logs: Vec<&Arc<Log>> = logs
         .iter()
         .filter(|log| {
             let name = log.topic_partition();
-            wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
+            wanted
+                .as_ref()
+                .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
         })
         .collect();
     let futures = broker.replicas.log_dirs().future_replicas();
@@ -51,31 +69,56 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         .iter()
         .filter(|future| {
             let name = &future.topic_partition;
-            wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
+            wanted
+                .as_ref()
+                .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
         })
         .collect();
     let log_dirs = broker.replicas.log_dirs();
     let mut unwritable = Vec::new();
-    if request.unknown_tagged_fields.as_slice().iter().any(|field| field.tag == WRITE_TEST_TAG)
+    if request
+        .unknown_tagged_fields
+        .as_slice()
+        .iter()
+        .any(|field| field.tag == WRITE_TEST_TAG)
         && broker.access(ctx).may(ClusterAction, Resource::CLUSTER)
     {
-        let test = |path: PathBuf| async move { (!log_dirs.is_writable(&path).await).then_some(path) };
-        let paths: Vec<PathBuf> = log_dirs.health_by_dir().into_iter().map(|(path, _)| path).collect();
+        let test =
+            |path: PathBuf| async move { (!log_dirs.is_writable(&path).await).then_some(path) };
+        let paths: Vec<PathBuf> = log_dirs
+            .health_by_dir()
+            .into_iter()
+            .map(|(path, _)| path)
+            .collect();
         unwritable.extend(run_concurrently(paths, test).await.into_iter().flatten());
     }
     let stores_metadata = !unwritable.contains(&broker.config().metadata_log_dir);
     let answers = |dir: &LogDir| {
-        stores_metadata && !unwritable.contains(&dir.path) && log_dirs.health(&dir.path).is_some_and(|health| !health.may_block())
+        stores_metadata
+            && !unwritable.contains(&dir.path)
+            && log_dirs
+                .health(&dir.path)
+                .is_some_and(|health| !health.may_block())
     };
-    let results = log_dirs.directories().iter().map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures)).collect();
-    let mut response = DescribeLogDirsResponse { results, ..Default::default() };
+    let results = log_dirs
+        .directories()
+        .iter()
+        .map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures))
+        .collect();
+    let mut response = DescribeLogDirsResponse {
+        results,
+        ..Default::default()
+    };
     if report::is_requested(&request.unknown_tagged_fields) {
         response.unknown_tagged_fields = broker.damage_report().await.to_fields();
         service_report::add_to(&mut response.unknown_tagged_fields, &service_states::all());
     }
     if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
-        let is_wanted =
-            |name: &TopicPartition| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)));
+        let is_wanted = |name: &TopicPartition| {
+            wanted
+                .as_ref()
+                .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
+        };
         if let Some(report) = tier_report::broker_report(broker, is_wanted) {
             report.add_to(&mut response.unknown_tagged_fields);
         }
@@ -83,44 +126,80 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     if quarantine::field(&request.unknown_tagged_fields).is_some() {
         let replicas = Arc::clone(&broker.replicas);
         let list = move || {
-            replicas.log_dirs().quarantine_entries().iter().map(|it| replicas.describe_quarantined(it).to_json()).collect::<Value>()
+            replicas
+                .log_dirs()
+                .quarantine_entries()
+                .iter()
+                .map(|it| replicas.describe_quarantined(it).to_json())
+                .collect::<Value>()
         };
-        quarantine::add_field(&mut response.unknown_tagged_fields, &tokio::task::spawn_blocking(list).await.unwrap_or_default());
+        quarantine::add_field(
+            &mut response.unknown_tagged_fields,
+            &tokio::task::spawn_blocking(list).await.unwrap_or_default(),
+        );
     }
     response
 }
 
 /// Describes a log directory. The size of a stalled disk is reported as unknown.
-fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureReplica]) -> DescribeLogDirsResult {
+fn describe(
+    dir: &LogDir,
+    answers: bool,
+    logs: &[&Arc<Log>],
+    futures: &[&FutureReplica],
+) -> DescribeLogDirsResult {
     let log_dir = absolute(&dir.path);
     if !dir.online {
-        return DescribeLogDirsResult { log_dir, error_code: ErrorCode::KafkaStorageError.code(), ..Default::default() };
+        return DescribeLogDirsResult {
+            log_dir,
+            error_code: ErrorCode::KafkaStorageError.code(),
+            ..Default::default()
+        };
     }
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for log in logs.iter().filter(|log| log.dir().parent() == Some(&dir.path)) {
+    for log in logs
+        .iter()
+        .filter(|log| log.dir().parent() == Some(&dir.path))
+    {
         let name = log.topic_partition();
-        topics.entry(&name.topic).or_default().push(DescribeLogDirsPartition {
-            partition_index: name.partition,
-            partition_size: i64::try_from(log.size_bytes()).unwrap_or(i64::MAX),
-            offset_lag: (log.high_watermark() - log.log_end_offset()).max(0),
-            ..Default::default()
-        });
+        topics
+            .entry(&name.topic)
+            .or_default()
+            .push(DescribeLogDirsPartition {
+                partition_index: name.partition,
+                partition_size: i64::try_from(log.size_bytes()).unwrap_or(i64::MAX),
+                offset_lag: (log.high_watermark() - log.log_end_offset()).max(0),
+                ..Default::default()
+            });
     }
-    for future in futures.iter().filter(|future| future.log.dir().parent() == Some(&dir.path)) {
-        topics.entry(&future.topic_partition.topic).or_default().push(DescribeLogDirsPartition {
-            partition_index: future.topic_partition.partition,
-            partition_size: i64::try_from(future.log.size_bytes()).unwrap_or(i64::MAX),
-            offset_lag: future.offset_lag,
-            is_future_key: true,
-            ..Default::default()
-        });
+    for future in futures
+        .iter()
+        .filter(|future| future.log.dir().parent() == Some(&dir.path))
+    {
+        topics
+            .entry(&future.topic_partition.topic)
+            .or_default()
+            .push(DescribeLogDirsPartition {
+                partition_index: future.topic_partition.partition,
+                partition_size: i64::try_from(future.log.size_bytes()).unwrap_or(i64::MAX),
+                offset_lag: future.offset_lag,
+                is_future_key: true,
+                ..Default::default()
+            });
     }
-    let (total_bytes, usable_bytes) = answers.then(|| volume_capacity(&dir.path)).flatten().unwrap_or((-1, -1));
+    let (total_bytes, usable_bytes) = answers
+        .then(|| volume_capacity(&dir.path))
+        .flatten()
+        .unwrap_or((-1, -1));
     DescribeLogDirsResult {
         log_dir,
         topics: topics
             .into_iter()
-            .map(|(name, partitions)| DescribeLogDirsTopic { name: name.to_owned(), partitions, ..Default::default() })
+            .map(|(name, partitions)| DescribeLogDirsTopic {
+                name: name.to_owned(),
+                partitions,
+                ..Default::default()
+            })
             .collect(),
         total_bytes,
         usable_bytes,
@@ -130,7 +209,10 @@ fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureR
 }
 
 pub(crate) fn absolute(path: &Path) -> String {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+    std::path::absolute(path)
+        .unwrap_or_else(|_| path.to_owned())
+        .display()
+        .to_string()
 }
 
 fn volume_capacity(path: &Path) -> Option<(i64, i64)> {

@@ -8,19 +8,37 @@ use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::describe_quorum_response::{self, Listener, PartitionData, ReplicaState, TopicData};
-use ottla_wire::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request};
+use ottla_wire::protocol::messages::describe_quorum_response::{
+    self, Listener, PartitionData, ReplicaState, TopicData,
+};
+use ottla_wire::protocol::messages::{
+    DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
+};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
     let asks_for_the_log = match &request.topics[..] {
-        [topic] => topic.topic_name == topic_name::CLUSTER_METADATA && matches!(&topic.partitions[..], [only] if only.partition_index == 0),
+        [topic] => {
+            topic.topic_name == topic_name::CLUSTER_METADATA
+                && matches!(&topic.partitions[..], [only] if only.partition_index == 0)
+        }
         _ => false,
     };
     if !asks_for_the_log {
-        return error_response(&request, ctx.api_version, ErrorCode::UnknownTopicOrPartition);
+        return error_response(
+            &request,
+            ctx.api_version,
+            ErrorCode::UnknownTopicOrPartition,
+        );
     }
     let Some(quorum) = node.controller.describe_quorum().await else {
-        return DescribeQuorumResponse { error_code: ErrorCode::BrokerNotAvailable.code(), ..Default::default() };
+        return DescribeQuorumResponse {
+            error_code: ErrorCode::BrokerNotAvailable.code(),
+            ..Default::default()
+        };
     };
     // Only the leader knows the replicas' progress. Without a leader, return the local view.
     if quorum.leader_id >= 0
@@ -31,13 +49,21 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQ
     }
     if quorum.state != "leader" && ctx.listener_kind == ListenerKind::Controller {
         // A forwarding broker rediscovers the active controller only on NOT_CONTROLLER.
-        let error = if ctx.forwarded.is_some() { ErrorCode::NotController } else { ErrorCode::NotLeaderOrFollower };
+        let error = if ctx.forwarded.is_some() {
+            ErrorCode::NotController
+        } else {
+            ErrorCode::NotLeaderOrFollower
+        };
         return error_response(&request, ctx.api_version, error);
     }
     describe(&quorum, ctx.api_version)
 }
 
-fn error_response(request: &DescribeQuorumRequest, version: i16, error: ErrorCode) -> DescribeQuorumResponse {
+fn error_response(
+    request: &DescribeQuorumRequest,
+    version: i16,
+    error: ErrorCode,
+) -> DescribeQuorumResponse {
     let refused = |topic: &describe_quorum_request::TopicData| TopicData {
         topic_name: topic.topic_name.clone(),
         partitions: topic
@@ -52,13 +78,20 @@ fn error_response(request: &DescribeQuorumRequest, version: i16, error: ErrorCod
             .collect(),
         ..Default::default()
     };
-    DescribeQuorumResponse { topics: request.topics.iter().map(refused).collect(), ..Default::default() }
+    DescribeQuorumResponse {
+        topics: request.topics.iter().map(refused).collect(),
+        ..Default::default()
+    }
 }
 
 fn describe(quorum: &QuorumDescription, version: i16) -> DescribeQuorumResponse {
     let state = |replica: &ReplicaDescription| ReplicaState {
         replica_id: replica.key.id,
-        replica_directory_id: if version >= 2 { replica.key.directory_id } else { Uuid::ZERO },
+        replica_directory_id: if version >= 2 {
+            replica.key.directory_id
+        } else {
+            Uuid::ZERO
+        },
         log_end_offset: replica.log_end_offset,
         last_fetch_timestamp: replica.last_fetch_ms,
         last_caught_up_timestamp: replica.last_caught_up_ms,
@@ -73,20 +106,34 @@ fn describe(quorum: &QuorumDescription, version: i16) -> DescribeQuorumResponse 
         error_message: Some(String::new()),
         ..Default::default()
     };
-    let nodes = quorum.voters.iter().filter(|_| version >= 2).map(|voter| describe_quorum_response::Node {
-        node_id: voter.key.id,
-        listeners: voter
-            .endpoints
+    let nodes =
+        quorum
+            .voters
             .iter()
-            .map(|endpoint| Listener {
-                name: endpoint.name.clone(),
-                host: endpoint.host.clone(),
-                port: endpoint.port,
+            .filter(|_| version >= 2)
+            .map(|voter| describe_quorum_response::Node {
+                node_id: voter.key.id,
+                listeners: voter
+                    .endpoints
+                    .iter()
+                    .map(|endpoint| Listener {
+                        name: endpoint.name.clone(),
+                        host: endpoint.host.clone(),
+                        port: endpoint.port,
+                        ..Default::default()
+                    })
+                    .collect(),
                 ..Default::default()
-            })
-            .collect(),
+            });
+    let topic = TopicData {
+        topic_name: topic_name::CLUSTER_METADATA.to_owned(),
+        partitions: vec![partition],
         ..Default::default()
-    });
-    let topic = TopicData { topic_name: topic_name::CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() };
-    DescribeQuorumResponse { topics: vec![topic], nodes: nodes.collect(), error_message: Some(String::new()), ..Default::default() }
+    };
+    DescribeQuorumResponse {
+        topics: vec![topic],
+        nodes: nodes.collect(),
+        error_message: Some(String::new()),
+        ..Default::default()
+    }
 }

@@ -9,7 +9,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_coordinator::share::{SharePartitionKey, StateSummary, UNINITIALIZED_DELIVERY_COMPLETE_COUNT, UNINITIALIZED_START_OFFSET};
+use ottla_coordinator::share::{
+    SharePartitionKey, StateSummary, UNINITIALIZED_DELIVERY_COMPLETE_COUNT,
+    UNINITIALIZED_START_OFFSET,
+};
 use ottla_data_plane::access::{Access, Resource};
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::coordinators::end_offsets::end_offsets;
@@ -21,9 +24,12 @@ use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use ottla_wire::protocol::messages::describe_share_group_offsets_response::{
-    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic,
+    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic,
 };
-use ottla_wire::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+use ottla_wire::protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+};
 
 /// The lag reported while the group has no start offset for a partition.
 const UNINITIALIZED_LAG: i64 = -1;
@@ -40,16 +46,24 @@ pub(crate) async fn handle(
             false => Err(ErrorCode::UnsupportedVersion),
         };
         match described {
-            Ok(topics) => DescribeShareGroupOffsetsResponseGroup { group_id, topics, ..Default::default() },
+            Ok(topics) => DescribeShareGroupOffsetsResponseGroup {
+                group_id,
+                topics,
+                ..Default::default()
+            },
             Err(error) => DescribeShareGroupOffsetsResponseGroup {
                 group_id,
                 error_code: error.code(),
-                error_message: (error != ErrorCode::GroupAuthorizationFailed).then(|| error.message().to_owned()),
+                error_message: (error != ErrorCode::GroupAuthorizationFailed)
+                    .then(|| error.message().to_owned()),
                 ..Default::default()
             },
         }
     });
-    DescribeShareGroupOffsetsResponse { groups: groups.await, ..Default::default() }
+    DescribeShareGroupOffsetsResponse {
+        groups: groups.await,
+        ..Default::default()
+    }
 }
 
 async fn describe(
@@ -63,14 +77,27 @@ async fn describe(
     let (mut unknown, mut denied) = (Vec::new(), Vec::new());
     match group.topics {
         None => {
-            for (topic_id, partitions) in broker.groups.initialized_share_partitions(&group.group_id).await? {
-                if let Some(topic) = image.topics.topic_by_id(topic_id).filter(|topic| access.may(Describe, Resource::topic(&topic.name))) {
-                    wanted.insert(topic_id, (topic.name.clone(), partitions.into_iter().collect()));
+            for (topic_id, partitions) in broker
+                .groups
+                .initialized_share_partitions(&group.group_id)
+                .await?
+            {
+                if let Some(topic) = image
+                    .topics
+                    .topic_by_id(topic_id)
+                    .filter(|topic| access.may(Describe, Resource::topic(&topic.name)))
+                {
+                    wanted.insert(
+                        topic_id,
+                        (topic.name.clone(), partitions.into_iter().collect()),
+                    );
                 }
             }
         }
         Some(mut topics) => {
-            denied = access.take_denied(Describe, &mut topics, |topic| Resource::topic(&topic.topic_name));
+            denied = access.take_denied(Describe, &mut topics, |topic| {
+                Resource::topic(&topic.topic_name)
+            });
             for topic in topics {
                 match image.topics.topic(&topic.topic_name) {
                     Some(known) => {
@@ -86,27 +113,60 @@ async fn describe(
         }
     }
     let group_id = &group.group_id;
-    let described = run_concurrently(Vec::from_iter(wanted), |(topic_id, (topic_name, indexes))| async move {
-        let partitions = run_concurrently(indexes, |partition| async move {
-            (partition, read_summary(broker, &SharePartitionKey { group_id: group_id.clone(), topic_id, partition }).await)
-        });
-        let partitions = describe_with_lag(broker, &topic_name, partitions.await).await;
-        DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions, ..Default::default() }
-    });
+    let described = run_concurrently(
+        Vec::from_iter(wanted),
+        |(topic_id, (topic_name, indexes))| async move {
+            let partitions = run_concurrently(indexes, |partition| async move {
+                (
+                    partition,
+                    read_summary(
+                        broker,
+                        &SharePartitionKey {
+                            group_id: group_id.clone(),
+                            topic_id,
+                            partition,
+                        },
+                    )
+                    .await,
+                )
+            });
+            let partitions = describe_with_lag(broker, &topic_name, partitions.await).await;
+            DescribeShareGroupOffsetsResponseTopic {
+                topic_name,
+                topic_id,
+                partitions,
+                ..Default::default()
+            }
+        },
+    );
     let mut described = described.await;
     described.extend(unknown);
-    described.extend(denied.into_iter().map(|topic| denied_topic(topic.topic_name, topic.partitions)));
+    described.extend(
+        denied
+            .into_iter()
+            .map(|topic| denied_topic(topic.topic_name, topic.partitions)),
+    );
     Ok(described)
 }
 
-fn denied_topic(topic_name: String, partitions: Vec<i32>) -> DescribeShareGroupOffsetsResponseTopic {
+fn denied_topic(
+    topic_name: String,
+    partitions: Vec<i32>,
+) -> DescribeShareGroupOffsetsResponseTopic {
     let error = ErrorCode::TopicAuthorizationFailed;
-    let partitions = partitions.into_iter().map(|index| DescribeShareGroupOffsetsResponsePartition {
-        error_code: error.code(),
-        error_message: Some(error.message().to_owned()),
-        ..without_offset(index)
-    });
-    DescribeShareGroupOffsetsResponseTopic { topic_name, partitions: partitions.collect(), ..Default::default() }
+    let partitions =
+        partitions
+            .into_iter()
+            .map(|index| DescribeShareGroupOffsetsResponsePartition {
+                error_code: error.code(),
+                error_message: Some(error.message().to_owned()),
+                ..without_offset(index)
+            });
+    DescribeShareGroupOffsetsResponseTopic {
+        topic_name,
+        partitions: partitions.collect(),
+        ..Default::default()
+    }
 }
 
 fn without_offset(partition_index: i32) -> DescribeShareGroupOffsetsResponsePartition {
@@ -134,16 +194,25 @@ async fn describe_with_lag(
     partitions: Vec<(i32, Option<StateSummary>)>,
 ) -> Vec<DescribeShareGroupOffsetsResponsePartition> {
     let has_lag = |summary: &StateSummary| {
-        summary.start_offset != UNINITIALIZED_START_OFFSET && summary.delivery_complete_count != UNINITIALIZED_DELIVERY_COMPLETE_COUNT
+        summary.start_offset != UNINITIALIZED_START_OFFSET
+            && summary.delivery_complete_count != UNINITIALIZED_DELIVERY_COMPLETE_COUNT
     };
-    let read = partitions.iter().filter(|(_, summary)| summary.as_ref().is_some_and(has_lag));
-    let read = read.map(|&(partition, _)| TopicPartition::new(topic, partition)).collect();
+    let read = partitions
+        .iter()
+        .filter(|(_, summary)| summary.as_ref().is_some_and(has_lag));
+    let read = read
+        .map(|&(partition, _)| TopicPartition::new(topic, partition))
+        .collect();
     let ends = end_offsets(&broker.inter_broker, &broker.replicas, read).await;
     let describe = |(partition_index, summary): (i32, Option<StateSummary>)| {
-        let Some(summary) = summary else { return without_offset(partition_index) };
+        let Some(summary) = summary else {
+            return without_offset(partition_index);
+        };
         let lag = match ends.get(&TopicPartition::new(topic, partition_index)) {
             None => UNINITIALIZED_LAG,
-            Some(Ok(end_offset)) => end_offset - summary.start_offset - i64::from(summary.delivery_complete_count),
+            Some(Ok(end_offset)) => {
+                end_offset - summary.start_offset - i64::from(summary.delivery_complete_count)
+            }
             Some(Err(error)) => {
                 return DescribeShareGroupOffsetsResponsePartition {
                     partition_index,

@@ -18,12 +18,25 @@ pub(crate) async fn handle(
 ) -> DescribeTransactionsResponse {
     let access = broker.access(ctx);
     let states = run_concurrently(request.transactional_ids, |transactional_id| async move {
-        let mut state = match access.check(Describe, Resource::transactional_id(&transactional_id)) {
-            Ok(()) => broker.transactions.describe_transaction(transactional_id).await,
-            Err(error) => TransactionState { transactional_id, error_code: error.code(), ..Default::default() },
+        let mut state = match access.check(Describe, Resource::transactional_id(&transactional_id))
+        {
+            Ok(()) => {
+                broker
+                    .transactions
+                    .describe_transaction(transactional_id)
+                    .await
+            }
+            Err(error) => TransactionState {
+                transactional_id,
+                error_code: error.code(),
+                ..Default::default()
+            },
         };
         access.hide(&mut state.topics, |topic| Resource::topic(&topic.topic));
         state
     });
-    DescribeTransactionsResponse { transaction_states: states.await, ..Default::default() }
+    DescribeTransactionsResponse {
+        transaction_states: states.await,
+        ..Default::default()
+    }
 }

@@ -12,8 +12,12 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::internal::user_store;
 use ottla_wire::protocol::codec::TaggedField;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
-use ottla_wire::protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
+use ottla_wire::protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use ottla_wire::protocol::messages::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
 
 pub(crate) async fn handle(
     node: &Node,
@@ -22,22 +26,37 @@ pub(crate) async fn handle(
 ) -> DescribeUserScramCredentialsResponse {
     let mut response = describe(&node.image().scram, &request);
     if node.config().settings().text(INITIAL_USERS_FILE).is_some() {
-        response.unknown_tagged_fields.push(TaggedField { tag: user_store::TAG, data: Default::default() });
+        response.unknown_tagged_fields.push(TaggedField {
+            tag: user_store::TAG,
+            data: Default::default(),
+        });
     }
     response
 }
 
-fn describe(scram: &ScramImage, request: &DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse {
+fn describe(
+    scram: &ScramImage,
+    request: &DescribeUserScramCredentialsRequest,
+) -> DescribeUserScramCredentialsResponse {
     // Count each user's occurrences in the request, to detect duplicates.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     match request.users.as_deref() {
-        None | Some([]) => {
-            users.extend(scram.credentials.keys().filter(|(_, user)| !user_store::is_marker(user)).map(|(_, user)| (user.as_str(), 1)))
-        }
-        Some(named) => named.iter().for_each(|user| *users.entry(&user.name).or_default() += 1),
+        None | Some([]) => users.extend(
+            scram
+                .credentials
+                .keys()
+                .filter(|(_, user)| !user_store::is_marker(user))
+                .map(|(_, user)| (user.as_str(), 1)),
+        ),
+        Some(named) => named
+            .iter()
+            .for_each(|user| *users.entry(&user.name).or_default() += 1),
     }
     let results = users.into_iter().map(|(user, count)| {
-        let credentials = scram.credentials.iter().filter(|((_, name), _)| name == user);
+        let credentials = scram
+            .credentials
+            .iter()
+            .filter(|((_, name), _)| name == user);
         let credential_infos: Vec<CredentialInfo> = credentials
             .map(|((mechanism, _), credential)| CredentialInfo {
                 mechanism: *mechanism,
@@ -52,9 +71,15 @@ fn describe(scram: &ScramImage, request: &DescribeUserScramCredentialsRequest) -
             ..Default::default()
         };
         if count > 1 {
-            refused(ErrorCode::DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request: ")
+            refused(
+                ErrorCode::DuplicateResource,
+                "Cannot describe SCRAM credentials for the same user twice in a single request: ",
+            )
         } else if credential_infos.is_empty() {
-            refused(ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist: ")
+            refused(
+                ErrorCode::ResourceNotFound,
+                "Attempt to describe a user credential that does not exist: ",
+            )
         } else {
             DescribeUserScramCredentialsResult {
                 user: user.to_owned(),
@@ -64,5 +89,9 @@ fn describe(scram: &ScramImage, request: &DescribeUserScramCredentialsRequest) -
             }
         }
     });
-    DescribeUserScramCredentialsResponse { results: results.collect(), error_message: Some(String::new()), ..Default::default() }
+    DescribeUserScramCredentialsResponse {
+        results: results.collect(),
+        error_message: Some(String::new()),
+        ..Default::default()
+    }
 }

@@ -9,29 +9,49 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: EnvelopeRequest,
+) -> EnvelopeResponse {
     match handle_inner_request(node, ctx, request).await {
         Ok(response) => response,
-        Err(code) => EnvelopeResponse { error_code: code.code(), ..Default::default() },
+        Err(code) => EnvelopeResponse {
+            error_code: code.code(),
+            ..Default::default()
+        },
     }
 }
 
-async fn handle_inner_request(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> Result<EnvelopeResponse, ErrorCode> {
+async fn handle_inner_request(
+    node: &Node,
+    ctx: &RequestContext,
+    request: EnvelopeRequest,
+) -> Result<EnvelopeResponse, ErrorCode> {
     let client = envelope::original_client(ctx, &request)?;
     // Until its ACLs are loaded this node cannot be the active controller, so request a retry.
-    if node.access_control.as_ref().is_some_and(|control| !control.is_loaded()) {
+    if node
+        .access_control
+        .as_ref()
+        .is_some_and(|control| !control.is_loaded())
+    {
         return Err(ErrorCode::NotController);
     }
-    let reply = dispatch::handle_forwarded(node, &client, request.request_data).await.map_err(|error| {
-        tracing::warn!("failed to handle a request forwarded by a broker: {error}");
-        match error {
-            DispatchError::Unencodable { .. } => ErrorCode::UnknownServerError,
-            _ => ErrorCode::UnsupportedVersion,
-        }
-    })?;
+    let reply = dispatch::handle_forwarded(node, &client, request.request_data)
+        .await
+        .map_err(|error| {
+            tracing::warn!("failed to handle a request forwarded by a broker: {error}");
+            match error {
+                DispatchError::Unencodable { .. } => ErrorCode::UnknownServerError,
+                _ => ErrorCode::UnsupportedVersion,
+            }
+        })?;
     match reply.ok_or(ErrorCode::NotController)? {
         // Strip the frame's length prefix.
-        Reply::Frame(frame) => Ok(EnvelopeResponse { response_data: Some(frame.to_bytes().slice(4..)), ..Default::default() }),
+        Reply::Frame(frame) => Ok(EnvelopeResponse {
+            response_data: Some(frame.to_bytes().slice(4..)),
+            ..Default::default()
+        }),
         Reply::Nothing | Reply::Close(_) => Err(ErrorCode::UnknownServerError),
     }
 }

@@ -7,9 +7,17 @@ use ottla_wire::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegat
 
 use crate::delegation_tokens::{NO_TIME, check_login, forward_to_controller};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: ExpireDelegationTokenRequest,
+) -> ExpireDelegationTokenResponse {
     match check_login(ctx) {
         Ok(()) => forward_to_controller(node, ctx, request).await,
-        Err(code) => ExpireDelegationTokenResponse { error_code: code.code(), expiry_timestamp_ms: NO_TIME, ..Default::default() },
+        Err(code) => ExpireDelegationTokenResponse {
+            error_code: code.code(),
+            expiry_timestamp_ms: NO_TIME,
+            ..Default::default()
+        },
     }
 }

@@ -22,10 +22,13 @@ use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::FetchRequest;
-use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use ottla_wire::protocol::messages::fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
+};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::messages::{
-    BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 
 use crate::node::server::Server;
@@ -46,16 +49,25 @@ impl Leader {
     async fn start() -> Leader {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().display().to_string();
-        let properties: BTreeMap<String, String> =
-            [("node.id", "1"), ("log.dirs", path.as_str()), ("listeners", "PLAINTEXT://127.0.0.1:0")]
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into();
+        let properties: BTreeMap<String, String> = [
+            ("node.id", "1"),
+            ("log.dirs", path.as_str()),
+            ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
-        let mut server = Server::start(config, SystemClock::shared(), Arc::default()).await.expect("started");
+        let mut server = Server::start(config, SystemClock::shared(), Arc::default())
+            .await
+            .expect("started");
         server.stop_housekeeping();
         let leader = Leader { server, _dir: dir };
         leader.publish(registration(FOLLOWER_EPOCH));
-        leader.publish(TopicRecord { name: "t".to_owned(), topic_id: TOPIC, ..Default::default() });
+        leader.publish(TopicRecord {
+            name: "t".to_owned(),
+            topic_id: TOPIC,
+            ..Default::default()
+        });
         for partition_id in 0..PARTITIONS {
             leader.publish(PartitionRecord {
                 partition_id,
@@ -72,7 +84,8 @@ impl Leader {
     }
 
     fn publish(&self, record: impl Into<MetadataRecord>) {
-        let (replicas, record): (_, MetadataRecord) = (&self.server.broker().replicas, record.into());
+        let (replicas, record): (_, MetadataRecord) =
+            (&self.server.broker().replicas, record.into());
         let mut delta = MetadataDelta::new(replicas.image());
         delta.replay(&record).expect("a valid record");
         let image = Arc::new(delta.apply(Provenance::default()));
@@ -80,18 +93,31 @@ impl Leader {
     }
 
     fn partition(&self, index: i32) -> Arc<Partition> {
-        self.server.broker().replicas.partition("t", index).expect("a replica")
+        self.server
+            .broker()
+            .replicas
+            .partition("t", index)
+            .expect("a replica")
     }
 
     fn append(&self, index: i32) {
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
-        self.partition(index).append_as_leader(&batch.finish().expect("a batch"), AppendOrigin::Client, 1).expect("appended");
+        batch
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
+        self.partition(index)
+            .append_as_leader(&batch.finish().expect("a batch"), AppendOrigin::Client, 1)
+            .expect("appended");
     }
 
     /// Returns a follower session and a consumer session, with all partitions idle.
     async fn sessions(&self) -> [Session<'_>; 2] {
-        let session = |replica_id| Session { broker: self.server.broker(), replica_id, id: 0, epoch: 0 };
+        let session = |replica_id| Session {
+            broker: self.server.broker(),
+            replica_id,
+            id: 0,
+            epoch: 0,
+        };
         let mut sessions = [session(FOLLOWER), session(-1)];
         let all: Vec<(i32, i64)> = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
         for session in &mut sessions {
@@ -105,11 +131,18 @@ impl Leader {
     /// Appends the first record of a partition, and has the follower and then the consumer read it.
     async fn pass_record(&self, index: i32, sessions: &mut [Session<'_>; 2]) {
         self.append(index);
-        assert_eq!(sessions[1].fetch(&[]).await.read, NOTHING, "the record is not committed");
+        assert_eq!(
+            sessions[1].fetch(&[]).await.read,
+            NOTHING,
+            "the record is not committed"
+        );
         for session in sessions {
             for _ in 0..2 {
                 let fetched = session.fetch(&[]).await;
-                assert_eq!((fetched.with_records(), fetched.read), (vec![index], vec![index]));
+                assert_eq!(
+                    (fetched.with_records(), fetched.read),
+                    (vec![index], vec![index])
+                );
             }
             assert_eq!(session.fetch(&[(index, 1)]).await.read, [index]);
             // The follower's last fetch advanced the high watermark, so fetch again to receive the
@@ -121,11 +154,20 @@ impl Leader {
 }
 
 fn registration(broker_epoch: i64) -> RegisterBrokerRecord {
-    RegisterBrokerRecord { broker_id: FOLLOWER, broker_epoch, fenced: false, ..Default::default() }
+    RegisterBrokerRecord {
+        broker_id: FOLLOWER,
+        broker_epoch,
+        fenced: false,
+        ..Default::default()
+    }
 }
 
 fn change(partition_id: i32) -> PartitionChangeRecord {
-    PartitionChangeRecord { partition_id, topic_id: TOPIC, ..Default::default() }
+    PartitionChangeRecord {
+        partition_id,
+        topic_id: TOPIC,
+        ..Default::default()
+    }
 }
 
 struct Session<'a> {
@@ -143,12 +185,23 @@ struct Fetched {
 
 impl Fetched {
     fn with_records(&self) -> Vec<i32> {
-        let has_records = |data: &&PartitionData| data.records.as_ref().is_some_and(|records| !records.is_empty());
-        self.told.iter().filter(has_records).map(|data| data.partition_index).collect()
+        let has_records = |data: &&PartitionData| {
+            data.records
+                .as_ref()
+                .is_some_and(|records| !records.is_empty())
+        };
+        self.told
+            .iter()
+            .filter(has_records)
+            .map(|data| data.partition_index)
+            .collect()
     }
 
     fn errors(&self) -> Vec<ErrorCode> {
-        self.told.iter().map(|data| ErrorCode::from_code(data.error_code)).collect()
+        self.told
+            .iter()
+            .map(|data| ErrorCode::from_code(data.error_code))
+            .collect()
     }
 }
 
@@ -163,8 +216,19 @@ fn request(named: &[(i32, i64)]) -> FetchRequest {
         ..Default::default()
     };
     let partitions = named.iter().map(partition).collect();
-    let topic = FetchTopic { topic: "t".to_owned(), topic_id: TOPIC, partitions, ..Default::default() };
-    FetchRequest { topics: vec![topic], max_wait_ms: 0, min_bytes: 1, max_bytes: 10_000, ..Default::default() }
+    let topic = FetchTopic {
+        topic: "t".to_owned(),
+        topic_id: TOPIC,
+        partitions,
+        ..Default::default()
+    };
+    FetchRequest {
+        topics: vec![topic],
+        max_wait_ms: 0,
+        min_bytes: 1,
+        max_bytes: 10_000,
+        ..Default::default()
+    }
 }
 
 impl Session<'_> {
@@ -173,8 +237,17 @@ impl Session<'_> {
     }
 
     async fn forget(&mut self, partition: i32) -> Fetched {
-        let topic = ForgottenTopic { topic: "t".to_owned(), topic_id: TOPIC, partitions: vec![partition], ..Default::default() };
-        self.send(FetchRequest { forgotten_topics_data: vec![topic], ..request(&[]) }).await
+        let topic = ForgottenTopic {
+            topic: "t".to_owned(),
+            topic_id: TOPIC,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        self.send(FetchRequest {
+            forgotten_topics_data: vec![topic],
+            ..request(&[])
+        })
+        .await
     }
 
     fn prepare(&self, request: FetchRequest) -> (RequestContext, FetchRequest) {
@@ -198,18 +271,40 @@ impl Session<'_> {
             waited: Waited::default(),
             forwarded: None,
         };
-        let replica_state = ReplicaState { replica_id: self.replica_id, replica_epoch: FOLLOWER_EPOCH, ..Default::default() };
-        (ctx, FetchRequest { replica_id: -1, replica_state, session_id: self.id, session_epoch: self.epoch, ..request })
+        let replica_state = ReplicaState {
+            replica_id: self.replica_id,
+            replica_epoch: FOLLOWER_EPOCH,
+            ..Default::default()
+        };
+        (
+            ctx,
+            FetchRequest {
+                replica_id: -1,
+                replica_state,
+                session_id: self.id,
+                session_epoch: self.epoch,
+                ..request
+            },
+        )
     }
 
     async fn send(&mut self, request: FetchRequest) -> Fetched {
         let (ctx, request) = self.prepare(request);
-        let (mut context, limits) = open_fetch_context(self.broker, &ctx, &request).expect("the session");
+        let (mut context, limits) =
+            open_fetch_context(self.broker, &ctx, &request).expect("the session");
         let response = serve_fetch(self.broker, &ctx, &mut context, &limits).await;
         (self.id, self.epoch) = (response.session_id, self.epoch + 1);
         Fetched {
-            read: context.wanted.iter().map(|wanted| wanted.partition).collect(),
-            told: response.responses.into_iter().flat_map(|topic| topic.partitions).collect(),
+            read: context
+                .wanted
+                .iter()
+                .map(|wanted| wanted.partition)
+                .collect(),
+            told: response
+                .responses
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .collect(),
         }
     }
 }
@@ -218,13 +313,21 @@ impl Session<'_> {
 async fn a_waiting_request_reads_only_the_partition_that_gets_a_record() {
     let leader = Leader::start().await;
     let [mut follower, mut consumer] = leader.sessions().await;
-    let waiting = || FetchRequest { max_wait_ms: 30_000, ..request(&[]) };
+    let waiting = || FetchRequest {
+        max_wait_ms: 30_000,
+        ..request(&[])
+    };
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { leader.append(3) });
     assert_eq!((fetched.with_records(), fetched.read), (vec![3], vec![3]));
     let (fetched, _) = tokio::join!(biased; consumer.send(waiting()), follower.fetch(&[(3, 1)]));
     assert_eq!((fetched.with_records(), fetched.read), (vec![3], vec![3]));
     let told = follower.fetch(&[]).await.told;
-    assert_eq!(told.iter().map(|data| data.high_watermark).collect::<Vec<_>>(), [1]);
+    assert_eq!(
+        told.iter()
+            .map(|data| data.high_watermark)
+            .collect::<Vec<_>>(),
+        [1]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -234,14 +337,25 @@ async fn a_new_log_start_offset_is_reported() {
     for (index, is_retention) in [(1, false), (2, true)] {
         leader.pass_record(index, &mut sessions).await;
         if is_retention {
-            assert_eq!(leader.partition(index).log().expect("its log").delete_old_segments().expect("deleted"), 1);
+            assert_eq!(
+                leader
+                    .partition(index)
+                    .log()
+                    .expect("its log")
+                    .delete_old_segments()
+                    .expect("deleted"),
+                1
+            );
             leader.server.broker().replicas.wake_after_retention();
         } else {
             leader.partition(index).delete_records(1).expect("deleted");
         }
         for session in &mut sessions {
             let fetched = session.fetch(&[]).await;
-            assert_eq!((fetched.read, fetched.told[0].log_start_offset), (vec![index], 1));
+            assert_eq!(
+                (fetched.read, fetched.told[0].log_start_offset),
+                (vec![index], 1)
+            );
             assert_eq!(session.fetch(&[]).await.read, NOTHING);
         }
     }
@@ -251,22 +365,55 @@ async fn a_new_log_start_offset_is_reported() {
 async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
     let leader = Leader::start().await;
     let mut sessions = leader.sessions().await;
-    leader.publish(PartitionChangeRecord { leader: 1, ..change(0) });
-    leader.publish(PartitionChangeRecord { leader: FOLLOWER, ..change(1) });
-    let (replicas, isr, directories) = (Some(vec![FOLLOWER]), Some(vec![FOLLOWER]), Some(vec![Uuid::ZERO]));
-    leader.publish(PartitionChangeRecord { leader: FOLLOWER, replicas, isr, directories, ..change(2) });
+    leader.publish(PartitionChangeRecord {
+        leader: 1,
+        ..change(0)
+    });
+    leader.publish(PartitionChangeRecord {
+        leader: FOLLOWER,
+        ..change(1)
+    });
+    let (replicas, isr, directories) = (
+        Some(vec![FOLLOWER]),
+        Some(vec![FOLLOWER]),
+        Some(vec![Uuid::ZERO]),
+    );
+    leader.publish(PartitionChangeRecord {
+        leader: FOLLOWER,
+        replicas,
+        isr,
+        directories,
+        ..change(2)
+    });
     leader.partition(3).set_offline();
-    let errors = [ErrorCode::FencedLeaderEpoch, ErrorCode::FencedLeaderEpoch, ErrorCode::NotLeaderOrFollower, ErrorCode::KafkaStorageError];
+    let errors = [
+        ErrorCode::FencedLeaderEpoch,
+        ErrorCode::FencedLeaderEpoch,
+        ErrorCode::NotLeaderOrFollower,
+        ErrorCode::KafkaStorageError,
+    ];
     for session in &mut sessions {
         for _ in 0..2 {
             let fetched = session.fetch(&[]).await;
-            assert_eq!((fetched.errors(), fetched.read), (errors.to_vec(), vec![0, 1, 2, 3]));
+            assert_eq!(
+                (fetched.errors(), fetched.read),
+                (errors.to_vec(), vec![0, 1, 2, 3])
+            );
         }
         assert_eq!(session.forget(1).await.read, [0, 2, 3]);
     }
-    leader.publish(RemoveTopicRecord { topic_id: TOPIC, ..Default::default() });
-    for (session, error) in sessions.iter_mut().zip([ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition]) {
-        assert_eq!(session.fetch(&[]).await.errors(), [error; PARTITIONS as usize - 1]);
+    leader.publish(RemoveTopicRecord {
+        topic_id: TOPIC,
+        ..Default::default()
+    });
+    for (session, error) in sessions.iter_mut().zip([
+        ErrorCode::UnknownTopicId,
+        ErrorCode::UnknownTopicOrPartition,
+    ]) {
+        assert_eq!(
+            session.fetch(&[]).await.errors(),
+            [error; PARTITIONS as usize - 1]
+        );
     }
 }
 
@@ -274,10 +421,18 @@ async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
 async fn a_follower_joins_the_isr_without_a_new_record() {
     let leader = Leader::start().await;
     let [mut follower, _] = leader.sessions().await;
-    let fence = |fenced| BrokerRegistrationChangeRecord { broker_id: FOLLOWER, broker_epoch: FOLLOWER_EPOCH, fenced, ..Default::default() };
+    let fence = |fenced| BrokerRegistrationChangeRecord {
+        broker_id: FOLLOWER,
+        broker_epoch: FOLLOWER_EPOCH,
+        fenced,
+        ..Default::default()
+    };
     leader.publish(fence(1));
     follower.fetch(&[]).await;
-    leader.publish(PartitionChangeRecord { isr: Some(vec![1]), ..change(5) });
+    leader.publish(PartitionChangeRecord {
+        isr: Some(vec![1]),
+        ..change(5)
+    });
     for _ in 0..2 {
         assert_eq!(follower.fetch(&[]).await.read, [5]);
     }
@@ -286,7 +441,9 @@ async fn a_follower_joins_the_isr_without_a_new_record() {
     leader.publish(fence(-1));
     for _ in 0..2 {
         follower.fetch(&[]).await;
-        let wanted = partition.pending_isr_change().expect("the leader asks, and again after a refusal");
+        let wanted = partition
+            .pending_isr_change()
+            .expect("the leader asks, and again after a refusal");
         partition.end_isr_change(&wanted, Err(ErrorCode::IneligibleReplica));
     }
 }
@@ -296,7 +453,10 @@ async fn the_session_of_an_earlier_process_is_refused() {
     let leader = Leader::start().await;
     let [mut follower, _] = leader.sessions().await;
     leader.publish(registration(FOLLOWER_EPOCH + 1));
-    assert_eq!(follower.fetch(&[]).await.errors(), [ErrorCode::NotLeaderOrFollower; PARTITIONS as usize]);
+    assert_eq!(
+        follower.fetch(&[]).await.errors(),
+        [ErrorCode::NotLeaderOrFollower; PARTITIONS as usize]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -305,8 +465,16 @@ async fn partitions_that_do_not_fit_into_a_response_take_turns() {
     let [mut follower, _] = leader.sessions().await;
     [6, 2, 4].into_iter().for_each(|index| leader.append(index));
     for index in [2, 4, 6, 2] {
-        let fetched = follower.send(FetchRequest { max_bytes: 1, ..request(&[]) }).await;
-        assert_eq!((fetched.with_records(), fetched.read.len()), (vec![index], 3));
+        let fetched = follower
+            .send(FetchRequest {
+                max_bytes: 1,
+                ..request(&[])
+            })
+            .await;
+        assert_eq!(
+            (fetched.with_records(), fetched.read.len()),
+            (vec![index], 3)
+        );
     }
 }
 
@@ -315,7 +483,12 @@ async fn a_late_request_of_the_follower_is_corrected_by_its_session() {
     let leader = Leader::start().await;
     let mut sessions = leader.sessions().await;
     leader.pass_record(3, &mut sessions).await;
-    let mut late = Session { broker: leader.server.broker(), replica_id: FOLLOWER, id: 0, epoch: -1 };
+    let mut late = Session {
+        broker: leader.server.broker(),
+        replica_id: FOLLOWER,
+        id: 0,
+        epoch: -1,
+    };
     late.fetch(&[(3, 0)]).await;
     assert_eq!(sessions[0].fetch(&[]).await.read, [3]);
 }
@@ -325,24 +498,48 @@ async fn a_consumer_of_a_follower_detects_log_truncation() {
     let leader = Leader::start().await;
     let mut sessions = leader.sessions().await;
     leader.pass_record(3, &mut sessions).await;
-    leader.publish(PartitionChangeRecord { leader: FOLLOWER, ..change(3) });
+    leader.publish(PartitionChangeRecord {
+        leader: FOLLOWER,
+        ..change(3)
+    });
     let mut in_new_epoch = request(&[(3, 1)]);
     in_new_epoch.topics[0].partitions[0].current_leader_epoch = 1;
     sessions[1].send(in_new_epoch).await;
     assert_eq!(sessions[1].fetch(&[]).await.read, NOTHING);
-    leader.partition(3).truncate_to_leader(1, EpochEnd { epoch: 0, end_offset: 0 }).expect("cut");
-    assert_eq!(sessions[1].fetch(&[]).await.errors(), [ErrorCode::OffsetOutOfRange]);
+    leader
+        .partition(3)
+        .truncate_to_leader(
+            1,
+            EpochEnd {
+                epoch: 0,
+                end_offset: 0,
+            },
+        )
+        .expect("cut");
+    assert_eq!(
+        sessions[1].fetch(&[]).await.errors(),
+        [ErrorCode::OffsetOutOfRange]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leader() {
     let leader = Leader::start().await;
     let [mut follower, _] = leader.sessions().await;
-    let mut early = FetchRequest { max_wait_ms: i32::MAX, ..request(&[(3, 0)]) };
+    let mut early = FetchRequest {
+        max_wait_ms: i32::MAX,
+        ..request(&[(3, 0)])
+    };
     early.topics[0].partitions[0].current_leader_epoch = 1;
-    assert_eq!(follower.send(early.clone()).await.errors(), [ErrorCode::UnknownLeaderEpoch]);
+    assert_eq!(
+        follower.send(early.clone()).await.errors(),
+        [ErrorCode::UnknownLeaderEpoch]
+    );
     let learns = async {
-        leader.publish(PartitionChangeRecord { leader: 1, ..change(3) });
+        leader.publish(PartitionChangeRecord {
+            leader: 1,
+            ..change(3)
+        });
         leader.append(3);
     };
     let (fetched, ()) = tokio::join!(biased; follower.send(early), learns);
@@ -355,15 +552,31 @@ async fn a_follower_can_end_its_long_poll_without_losing_its_session() {
     let [mut follower, _] = leader.sessions().await;
     let (broker, id) = (follower.broker, follower.id);
     let hurry = || {
-        let (ctx, hurried) = Session { broker, replica_id: FOLLOWER, id, epoch: INTERRUPT_FETCH_EPOCH }.prepare(request(&[]));
-        assert_eq!(open_fetch_context(broker, &ctx, &hurried).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+        let (ctx, hurried) = Session {
+            broker,
+            replica_id: FOLLOWER,
+            id,
+            epoch: INTERRUPT_FETCH_EPOCH,
+        }
+        .prepare(request(&[]));
+        assert_eq!(
+            open_fetch_context(broker, &ctx, &hurried).err(),
+            Some(ErrorCode::InvalidFetchSessionEpoch)
+        );
     };
-    let waiting = || FetchRequest { max_wait_ms: i32::MAX, ..request(&[]) };
+    let waiting = || FetchRequest {
+        max_wait_ms: i32::MAX,
+        ..request(&[])
+    };
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { hurry() });
     assert_eq!(fetched.read, NOTHING);
     // The request for an early response may arrive before the fetch itself.
     hurry();
     assert_eq!(follower.send(waiting()).await.read, NOTHING);
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { leader.append(3) });
-    assert_eq!((fetched.with_records(), follower.id), (vec![3], id), "a wish counts once");
+    assert_eq!(
+        (fetched.with_records(), follower.id),
+        (vec![3], id),
+        "a wish counts once"
+    );
 }

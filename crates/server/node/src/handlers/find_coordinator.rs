@@ -26,7 +26,11 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
     let mut may_create = true;
     if ctx.api_version >= 4 {
         let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
@@ -35,18 +39,45 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
             let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
             // Kafka sends a message only if it rejects the whole request.
-            let is_of_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type) && error != ErrorCode::ClusterAuthorizationFailed;
-            let error_message = Some(if is_of_key { String::new() } else { error.message().to_owned() });
-            coordinators.push(Coordinator { key, node_id, host, port, error_code: error.code(), error_message, ..Default::default() });
+            let is_of_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type)
+                && error != ErrorCode::ClusterAuthorizationFailed;
+            let error_message = Some(if is_of_key {
+                String::new()
+            } else {
+                error.message().to_owned()
+            });
+            coordinators.push(Coordinator {
+                key,
+                node_id,
+                host,
+                port,
+                error_code: error.code(),
+                error_message,
+                ..Default::default()
+            });
         }
-        return FindCoordinatorResponse { coordinators, ..Default::default() };
+        return FindCoordinatorResponse {
+            coordinators,
+            ..Default::default()
+        };
     }
     let found = find(broker, ctx, request.key_type, &request.key, &mut may_create).await;
     let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
     let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
     // Kafka uses the error's name if it has no message, even for NONE.
-    let message = if error == ErrorCode::None { "NONE" } else { error.message() };
-    FindCoordinatorResponse { error_code: error.code(), error_message: Some(message.to_owned()), node_id, host, port, ..Default::default() }
+    let message = if error == ErrorCode::None {
+        "NONE"
+    } else {
+        error.message()
+    };
+    FindCoordinatorResponse {
+        error_code: error.code(),
+        error_message: Some(message.to_owned()),
+        node_id,
+        host,
+        port,
+        ..Default::default()
+    }
 }
 
 fn no_node() -> (i32, String, i32) {
@@ -63,9 +94,18 @@ async fn find(
 ) -> Result<(i32, String, i32), ErrorCode> {
     let access = broker.access(ctx);
     let (allowed, topic) = match key_type {
-        GROUP => (access.check(Describe, Resource::group(key)), topic_name::CONSUMER_OFFSETS),
-        TRANSACTION => (access.check(Describe, Resource::transactional_id(key)), topic_name::TRANSACTION_STATE),
-        SHARE if ctx.api_version >= 6 => (access.check(ClusterAction, Resource::CLUSTER), topic_name::SHARE_GROUP_STATE),
+        GROUP => (
+            access.check(Describe, Resource::group(key)),
+            topic_name::CONSUMER_OFFSETS,
+        ),
+        TRANSACTION => (
+            access.check(Describe, Resource::transactional_id(key)),
+            topic_name::TRANSACTION_STATE,
+        ),
+        SHARE if ctx.api_version >= 6 => (
+            access.check(ClusterAction, Resource::CLUSTER),
+            topic_name::SHARE_GROUP_STATE,
+        ),
         _ => return Err(ErrorCode::InvalidRequest),
     };
     allowed?;
@@ -76,11 +116,22 @@ async fn find(
         auto_topic_creation::create_topics(broker, None, &[topic]).await;
     }
     let image = broker.image();
-    let topic = image.topics.topic(topic).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let topic = image
+        .topics
+        .topic(topic)
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
-    let partition = topic.partition(java_hash::partition_for(key, partitions)).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let leader = image.cluster.broker(partition.leader).filter(|leader| !leader.fenced).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let endpoint = leader.listener(&ctx.listener_name).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let partition = topic
+        .partition(java_hash::partition_for(key, partitions))
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let leader = image
+        .cluster
+        .broker(partition.leader)
+        .filter(|leader| !leader.fenced)
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let endpoint = leader
+        .listener(&ctx.listener_name)
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
     Ok((leader.id, endpoint.host.clone(), i32::from(endpoint.port)))
 }
 
@@ -88,7 +139,10 @@ async fn find(
 /// Source: `SharePartitionKey.validate`.
 fn is_share_partition(key: &str) -> bool {
     let mut parts = key.rsplitn(3, ':');
-    let (Some(partition), Some(topic_id), Some(group)) = (parts.next(), parts.next(), parts.next()) else { return false };
+    let (Some(partition), Some(topic_id), Some(group)) = (parts.next(), parts.next(), parts.next())
+    else {
+        return false;
+    };
     !group.is_empty() && topic_id.parse::<Uuid>().is_ok() && partition.parse::<i32>().is_ok()
 }
 
@@ -98,10 +152,20 @@ mod tests {
 
     #[test]
     fn keys_of_share_partitions_have_three_parts() {
-        for key in ["g:AAAAAAAAAAAAAAAAAAAAAQ:0", "a:b:AAAAAAAAAAAAAAAAAAAAAQ:12"] {
+        for key in [
+            "g:AAAAAAAAAAAAAAAAAAAAAQ:0",
+            "a:b:AAAAAAAAAAAAAAAAAAAAAQ:12",
+        ] {
             assert!(is_share_partition(key), "{key}");
         }
-        for key in ["", "g", "g:0", "g:nope:0", ":AAAAAAAAAAAAAAAAAAAAAQ:0", "g:AAAAAAAAAAAAAAAAAAAAAQ:x"] {
+        for key in [
+            "",
+            "g",
+            "g:0",
+            "g:nope:0",
+            ":AAAAAAAAAAAAAAAAAAAAAQ:0",
+            "g:AAAAAAAAAAAAAAAAAAAAAQ:x",
+        ] {
             assert!(!is_share_partition(key), "{key}");
         }
     }

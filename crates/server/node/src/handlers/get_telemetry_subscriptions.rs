@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
+use ottla_wire::protocol::messages::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -22,14 +22,32 @@ use ottla_wire::protocol::acls::ResourceType;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
     match init(broker, broker.access(ctx), request).await {
-        Ok(ProducerIdAndEpoch { producer_id, producer_epoch }) => {
-            InitProducerIdResponse { producer_id, producer_epoch, ..Default::default() }
-        }
+        Ok(ProducerIdAndEpoch {
+            producer_id,
+            producer_epoch,
+        }) => InitProducerIdResponse {
+            producer_id,
+            producer_epoch,
+            ..Default::default()
+        },
         Err(error) => {
-            let error = if ctx.api_version < 4 { error.before_producer_fenced() } else { error };
-            InitProducerIdResponse { error_code: error.code(), producer_id: -1, producer_epoch: -1, ..Default::default() }
+            let error = if ctx.api_version < 4 {
+                error.before_producer_fenced()
+            } else {
+                error
+            };
+            InitProducerIdResponse {
+                error_code: error.code(),
+                producer_id: -1,
+                producer_epoch: -1,
+                ..Default::default()
+            }
         }
     }
 }
@@ -37,24 +55,44 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 fn authorize(access: Access<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     let Some(id) = &request.transactional_id else {
         // Since KIP-679, WRITE permission on any topic can replace IDEMPOTENT_WRITE.
-        let is_writer =
-            !access.without_audit_log().may(IdempotentWrite, Resource::CLUSTER) && access.is_allowed_on_any(Write, ResourceType::Topic);
-        return if is_writer { Ok(()) } else { access.check(IdempotentWrite, Resource::CLUSTER) };
+        let is_writer = !access
+            .without_audit_log()
+            .may(IdempotentWrite, Resource::CLUSTER)
+            && access.is_allowed_on_any(Write, ResourceType::Topic);
+        return if is_writer {
+            Ok(())
+        } else {
+            access.check(IdempotentWrite, Resource::CLUSTER)
+        };
     };
     access.check(Write, Resource::transactional_id(id))?;
-    if request.enable2_pc { access.check(TwoPhaseCommit, Resource::transactional_id(id)) } else { Ok(()) }
+    if request.enable2_pc {
+        access.check(TwoPhaseCommit, Resource::transactional_id(id))
+    } else {
+        Ok(())
+    }
 }
 
-async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
+async fn init(
+    broker: &Arc<Broker>,
+    access: Access<'_>,
+    request: InitProducerIdRequest,
+) -> Result<ProducerIdAndEpoch, ErrorCode> {
     authorize(access, &request)?;
     let expected = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
-        (producer_id, producer_epoch) => Some(ProducerIdAndEpoch { producer_id, producer_epoch }),
+        (producer_id, producer_epoch) => Some(ProducerIdAndEpoch {
+            producer_id,
+            producer_epoch,
+        }),
     };
     let Some(transactional_id) = request.transactional_id else {
         broker.producer_ids.wait_for_block(&broker.controller).await;
-        return Ok(ProducerIdAndEpoch { producer_id: broker.producer_ids.take()?, producer_epoch: 0 });
+        return Ok(ProducerIdAndEpoch {
+            producer_id: broker.producer_ids.take()?,
+            producer_epoch: 0,
+        });
     };
     let request = InitProducerId {
         transactional_id,
@@ -66,7 +104,9 @@ async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdR
     if broker.producer_ids.is_empty() {
         // An existing transactional id keeps its producer id, so try without awaiting an id block.
         match broker.transactions.init_producer_id(request.clone()).await {
-            Err(ErrorCode::CoordinatorLoadInProgress) => broker.producer_ids.wait_for_block(&broker.controller).await,
+            Err(ErrorCode::CoordinatorLoadInProgress) => {
+                broker.producer_ids.wait_for_block(&broker.controller).await
+            }
             answer => return answer,
         }
     }

@@ -15,16 +15,35 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Read;
 use ottla_wire::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    mut request: JoinGroupRequest,
+) -> JoinGroupResponse {
     if ctx.api_version == 0 {
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
     let access = broker.access(ctx);
     let mut response = match access.check(Read, Resource::group(&request.group_id)) {
-        Ok(()) => broker.groups.join_group(ctx, request, access.visible_topics()).await,
-        Err(error) => JoinGroupResponse { error_code: error.code(), ..Default::default() },
+        Ok(()) => {
+            broker
+                .groups
+                .join_group(ctx, request, access.visible_topics())
+                .await
+        }
+        Err(error) => JoinGroupResponse {
+            error_code: error.code(),
+            ..Default::default()
+        },
     };
-    let name = response.protocol_name.take().filter(|name| !name.is_empty());
-    response.protocol_name = if ctx.api_version < 7 { Some(name.unwrap_or_default()) } else { name };
+    let name = response
+        .protocol_name
+        .take()
+        .filter(|name| !name.is_empty());
+    response.protocol_name = if ctx.api_version < 7 {
+        Some(name.unwrap_or_default())
+    } else {
+        name
+    };
     response
 }

@@ -21,37 +21,66 @@ const TYPES: [ConfigResourceType; 5] = [
     ConfigResourceType::Topic,
 ];
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
-    let supported = if ctx.api_version == 0 { &[ConfigResourceType::ClientMetrics][..] } else { &TYPES[..] };
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    let supported = if ctx.api_version == 0 {
+        &[ConfigResourceType::ClientMetrics][..]
+    } else {
+        &TYPES[..]
+    };
     let is_supported = |code: &i8| supported.iter().any(|type_| type_.code() == *code);
     if !request.resource_types.iter().all(is_supported) {
-        return ListConfigResourcesResponse { error_code: ErrorCode::UnsupportedVersion.code(), ..Default::default() };
+        return ListConfigResourcesResponse {
+            error_code: ErrorCode::UnsupportedVersion.code(),
+            ..Default::default()
+        };
     }
-    let wanted = |type_: &&ConfigResourceType| request.resource_types.is_empty() || request.resource_types.contains(&type_.code());
+    let wanted = |type_: &&ConfigResourceType| {
+        request.resource_types.is_empty() || request.resource_types.contains(&type_.code())
+    };
     let image = broker.image();
     let config_resources = supported
         .iter()
         .filter(wanted)
         .flat_map(|&type_| {
-            names(&image, type_, &ctx.listener_name).into_iter().map(move |resource_name| ConfigResource {
-                resource_name,
-                resource_type: type_.code(),
-                ..Default::default()
-            })
+            names(&image, type_, &ctx.listener_name)
+                .into_iter()
+                .map(move |resource_name| ConfigResource {
+                    resource_name,
+                    resource_type: type_.code(),
+                    ..Default::default()
+                })
         })
         .collect();
-    ListConfigResourcesResponse { config_resources, ..Default::default() }
+    ListConfigResourcesResponse {
+        config_resources,
+        ..Default::default()
+    }
 }
 
 fn names(image: &MetadataImage, type_: ConfigResourceType, listener_name: &str) -> Vec<String> {
     match type_ {
-        ConfigResourceType::Topic => image.topics.iter().map(|topic| topic.name.clone()).collect(),
+        ConfigResourceType::Topic => image
+            .topics
+            .iter()
+            .map(|topic| topic.name.clone())
+            .collect(),
         ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {
-            let reachable = image.cluster.brokers.values().filter(|broker| broker.listener(listener_name).is_some());
+            let reachable = image
+                .cluster
+                .brokers
+                .values()
+                .filter(|broker| broker.listener(listener_name).is_some());
             reachable.map(|broker| broker.id.to_string()).collect()
         }
-        ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
-            image.configs.iter().filter(|(resource, _)| resource.type_ == type_).map(|(resource, _)| resource.name.clone()).collect()
-        }
+        ConfigResourceType::ClientMetrics | ConfigResourceType::Group => image
+            .configs
+            .iter()
+            .filter(|(resource, _)| resource.type_ == type_)
+            .map(|(resource, _)| resource.name.clone())
+            .collect(),
     }
 }

@@ -8,7 +8,9 @@ use ottla_controller::reassignments::list_partition_reassignments;
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::codec::TaggedField;
-use ottla_wire::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use ottla_wire::protocol::messages::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 
 pub(crate) async fn handle(
     node: &Node,
@@ -20,9 +22,21 @@ pub(crate) async fn handle(
     }
     let image = node.image();
     let mut response = list_partition_reassignments(&image, &request);
-    if request.unknown_tagged_fields.as_slice().iter().any(|field| field.tag == STATUS_TAG) {
-        let status = node.balancer_status.to_json(node.dynamic_config.static_config(), &image, node.clock.monotonic_ms());
-        response.unknown_tagged_fields.push(TaggedField { tag: STATUS_TAG, data: status.to_string().into() });
+    if request
+        .unknown_tagged_fields
+        .as_slice()
+        .iter()
+        .any(|field| field.tag == STATUS_TAG)
+    {
+        let status = node.balancer_status.to_json(
+            node.dynamic_config.static_config(),
+            &image,
+            node.clock.monotonic_ms(),
+        );
+        response.unknown_tagged_fields.push(TaggedField {
+            tag: STATUS_TAG,
+            data: status.to_string().into(),
+        });
     }
     response
 }

@@ -18,9 +18,21 @@ use regex::Regex;
 
 const PATTERN_SIZE_LIMIT_BYTES: usize = 1 << 20;
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
-    let failed = |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
-    let pattern = match request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(|it| anchored_regex(&it)).transpose() {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
+    let failed = |error: ErrorCode| ListTransactionsResponse {
+        error_code: error.code(),
+        ..Default::default()
+    };
+    let pattern = match request
+        .transactional_id_pattern
+        .filter(|pattern| !pattern.is_empty())
+        .map(|it| anchored_regex(&it))
+        .transpose()
+    {
         Ok(pattern) => pattern,
         Err(_) => return failed(ErrorCode::InvalidRegularExpression),
     };
@@ -44,10 +56,20 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         duration_ms: request.duration_filter,
         transactional_id_pattern: pattern,
     };
-    match broker.transactions.list_transactions(filter, broker.clock.now_ms()).await {
+    match broker
+        .transactions
+        .list_transactions(filter, broker.clock.now_ms())
+        .await
+    {
         Ok(mut transaction_states) => {
-            broker.access(ctx).hide(&mut transaction_states, |state| Resource::transactional_id(&state.transactional_id));
-            ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
+            broker.access(ctx).hide(&mut transaction_states, |state| {
+                Resource::transactional_id(&state.transactional_id)
+            });
+            ListTransactionsResponse {
+                unknown_state_filters,
+                transaction_states,
+                ..Default::default()
+            }
         }
         Err(error) => failed(error),
     }
@@ -55,7 +77,11 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 
 fn anchored_regex(pattern: &str) -> Result<Regex, regex::Error> {
     // Compile it alone first: the wrapping parentheses could make a pattern such as `)|(` valid.
-    let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(PATTERN_SIZE_LIMIT_BYTES).build();
+    let compile = |pattern: &str| {
+        regex::RegexBuilder::new(pattern)
+            .size_limit(PATTERN_SIZE_LIMIT_BYTES)
+            .build()
+    };
     compile(pattern)?;
     compile(&format!("^(?:{pattern})$"))
 }

@@ -9,27 +9,48 @@ use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::{Delete, Read};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use ottla_wire::protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
 use ottla_wire::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetDeleteRequest) -> OffsetDeleteResponse {
-    if let Err(error) = broker.access(ctx).check(Delete, Resource::group(&request.group_id)) {
-        return OffsetDeleteResponse { error_code: error.code(), ..Default::default() };
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    mut request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
+    if let Err(error) = broker
+        .access(ctx)
+        .check(Delete, Resource::group(&request.group_id))
+    {
+        return OffsetDeleteResponse {
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
     let image = broker.image();
     let mut results: IndexMap<String, Vec<OffsetDeleteResponsePartition>> = IndexMap::new();
     let mut known = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
         let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.name));
-        let exists = |index: i32| allowed.is_ok() && image.topics.partition(&topic.name, index).is_some();
-        let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions).into_iter().partition(|p| exists(p.partition_index));
+        let exists =
+            |index: i32| allowed.is_ok() && image.topics.partition(&topic.name, index).is_some();
+        let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
+            .into_iter()
+            .partition(|p| exists(p.partition_index));
         if !missing.is_empty() {
             let partition = |index: i32| OffsetDeleteResponsePartition {
                 partition_index: index,
-                error_code: allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition).code(),
+                error_code: allowed
+                    .err()
+                    .unwrap_or(ErrorCode::UnknownTopicOrPartition)
+                    .code(),
                 ..Default::default()
             };
-            results.entry(topic.name.clone()).or_default().extend(missing.iter().map(|p| partition(p.partition_index)));
+            results
+                .entry(topic.name.clone())
+                .or_default()
+                .extend(missing.iter().map(|p| partition(p.partition_index)));
         }
         if !exist.is_empty() {
             topic.partitions = exist;
@@ -43,12 +64,21 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         return response;
     }
     for topic in response.topics.drain(..) {
-        results.entry(topic.name).or_default().extend(topic.partitions);
+        results
+            .entry(topic.name)
+            .or_default()
+            .extend(topic.partitions);
     }
-    response.topics.extend(results.into_iter().map(|(name, partitions)| OffsetDeleteResponseTopic {
-        name,
-        partitions,
-        ..Default::default()
-    }));
+    response
+        .topics
+        .extend(
+            results
+                .into_iter()
+                .map(|(name, partitions)| OffsetDeleteResponseTopic {
+                    name,
+                    partitions,
+                    ..Default::default()
+                }),
+        );
     response
 }

@@ -17,28 +17,47 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use ottla_wire::protocol::messages::offset_fetch_response::{
-    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
-    OffsetFetchResponseTopics,
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use ottla_wire::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     if ctx.api_version >= 8 {
         let require_stable = request.require_stable;
-        let groups = run_concurrently(request.groups, |group| fetch_group(broker, ctx, group, require_stable)).await;
-        return OffsetFetchResponse { groups, ..Default::default() };
-    }
-    let topics = request.topics.map(|topics| {
-        let topic = |t: ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| OffsetFetchRequestTopics {
-            name: t.name,
-            partition_indexes: t.partition_indexes,
+        let groups = run_concurrently(request.groups, |group| {
+            fetch_group(broker, ctx, group, require_stable)
+        })
+        .await;
+        return OffsetFetchResponse {
+            groups,
             ..Default::default()
         };
+    }
+    let topics = request.topics.map(|topics| {
+        let topic =
+            |t: ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
+                OffsetFetchRequestTopics {
+                    name: t.name,
+                    partition_indexes: t.partition_indexes,
+                    ..Default::default()
+                }
+            };
         topics.into_iter().map(topic).collect()
     });
-    let group = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() };
+    let group = OffsetFetchRequestGroup {
+        group_id: request.group_id,
+        topics,
+        ..Default::default()
+    };
     let group = fetch_group(broker, ctx, group, request.require_stable).await;
     OffsetFetchResponse {
         error_code: group.error_code,
@@ -57,7 +76,11 @@ fn single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTo
         error_code: p.error_code,
         ..Default::default()
     };
-    OffsetFetchResponseTopic { name: topic.name, partitions: topic.partitions.into_iter().map(partition).collect(), ..Default::default() }
+    OffsetFetchResponseTopic {
+        name: topic.name,
+        partitions: topic.partitions.into_iter().map(partition).collect(),
+        ..Default::default()
+    }
 }
 
 async fn fetch_group(
@@ -89,7 +112,11 @@ async fn fetch_group(
     }
     if let Some(topics) = &mut group.topics {
         let denied = access.take_denied(Describe, topics, |topic| Resource::topic(&topic.name));
-        refused.extend(denied.iter().map(|topic| topic_error(topic, ErrorCode::TopicAuthorizationFailed)));
+        refused.extend(
+            denied
+                .iter()
+                .map(|topic| topic_error(topic, ErrorCode::TopicAuthorizationFailed)),
+        );
     }
     let all = group.topics.is_none();
     let mut response = match broker.groups.fetch_offsets(group, require_stable).await {
@@ -102,7 +129,10 @@ async fn fetch_group(
     if by_id && all {
         // Offsets are stored by topic name. A deleted topic has no id, so it is omitted.
         response.topics.retain_mut(|topic| {
-            topic.topic_id = image.topics.topic(&topic.name).map_or(Uuid::ZERO, |found| found.id);
+            topic.topic_id = image
+                .topics
+                .topic(&topic.name)
+                .map_or(Uuid::ZERO, |found| found.id);
             !topic.topic_id.is_zero()
         });
     }
@@ -110,13 +140,30 @@ async fn fetch_group(
     response
 }
 
-fn group_error(group: &OffsetFetchRequestGroup, error: ErrorCode, api_version: i16) -> OffsetFetchResponseGroup {
+fn group_error(
+    group: &OffsetFetchRequestGroup,
+    error: ErrorCode,
+    api_version: i16,
+) -> OffsetFetchResponseGroup {
     let group_id = group.group_id.clone();
     if api_version >= 2 {
-        return OffsetFetchResponseGroup { group_id, error_code: error.code(), ..Default::default() };
+        return OffsetFetchResponseGroup {
+            group_id,
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
-    let topics = group.topics.iter().flatten().map(|topic| topic_error(topic, error)).collect();
-    OffsetFetchResponseGroup { group_id, topics, ..Default::default() }
+    let topics = group
+        .topics
+        .iter()
+        .flatten()
+        .map(|topic| topic_error(topic, error))
+        .collect();
+    OffsetFetchResponseGroup {
+        group_id,
+        topics,
+        ..Default::default()
+    }
 }
 
 fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {

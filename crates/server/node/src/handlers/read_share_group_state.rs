@@ -9,7 +9,9 @@ use ottla_coordinator::share::SharePartitionKey;
 use ottla_data_plane::context::Broker;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::protocol::messages::read_share_group_state_response::{PartitionResult, ReadStateResult};
+use ottla_wire::protocol::messages::read_share_group_state_response::{
+    PartitionResult, ReadStateResult,
+};
 use ottla_wire::protocol::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
 pub(crate) async fn handle(
@@ -17,14 +19,23 @@ pub(crate) async fn handle(
     _ctx: &RequestContext,
     request: ReadShareGroupStateRequest,
 ) -> ReadShareGroupStateResponse {
-    if request.group_id.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty()) {
+    if request.group_id.is_empty()
+        || request
+            .topics
+            .iter()
+            .any(|topic| topic.partitions.is_empty())
+    {
         return ReadShareGroupStateResponse::default();
     }
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
         let partitions = run_concurrently(topic.partitions, |it| async move {
-            let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
+            let key = SharePartitionKey {
+                group_id: group_id.clone(),
+                topic_id,
+                partition: it.partition,
+            };
             let partition = it.partition;
             match broker.share_coordinator.read(key, it.leader_epoch).await {
                 Ok(read) => PartitionResult {
@@ -34,12 +45,22 @@ pub(crate) async fn handle(
                     state_batches: read.state_batches.iter().map(Into::into).collect(),
                     ..Default::default()
                 },
-                Err(error) => {
-                    PartitionResult { partition, error_code: error.code.code(), error_message: Some(error.message), ..Default::default() }
-                }
+                Err(error) => PartitionResult {
+                    partition,
+                    error_code: error.code.code(),
+                    error_message: Some(error.message),
+                    ..Default::default()
+                },
             }
         });
-        ReadStateResult { topic_id, partitions: partitions.await, ..Default::default() }
+        ReadStateResult {
+            topic_id,
+            partitions: partitions.await,
+            ..Default::default()
+        }
     });
-    ReadShareGroupStateResponse { results: results.await, ..Default::default() }
+    ReadShareGroupStateResponse {
+        results: results.await,
+        ..Default::default()
+    }
 }

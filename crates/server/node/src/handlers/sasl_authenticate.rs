@@ -6,10 +6,16 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-pub(crate) async fn handle(_node: &Node, _ctx: &RequestContext, _request: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
+pub(crate) async fn handle(
+    _node: &Node,
+    _ctx: &RequestContext,
+    _request: SaslAuthenticateRequest,
+) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
-        error_message: Some("SaslAuthenticate request received after successful authentication".to_owned()),
+        error_message: Some(
+            "SaslAuthenticate request received after successful authentication".to_owned(),
+        ),
         ..Default::default()
     }
 }

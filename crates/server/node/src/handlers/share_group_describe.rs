@@ -10,13 +10,36 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_group_describe_response::DescribedGroup;
 use ottla_wire::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: ShareGroupDescribeRequest,
+) -> ShareGroupDescribeResponse {
     if !broker.share_groups_enabled() {
         let error_code = ErrorCode::UnsupportedVersion.code();
-        let groups = request.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() });
-        return ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
+        let groups = request
+            .group_ids
+            .into_iter()
+            .map(|group_id| DescribedGroup {
+                group_id,
+                error_code,
+                ..Default::default()
+            });
+        return ShareGroupDescribeResponse {
+            groups: groups.collect(),
+            ..Default::default()
+        };
     }
     let describe = |ids| broker.groups.describe_share_groups(ids);
-    let groups = describe_authorized(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await;
-    ShareGroupDescribeResponse { groups, ..Default::default() }
+    let groups = describe_authorized(
+        broker.access(ctx),
+        request.group_ids,
+        request.include_authorized_operations,
+        describe,
+    )
+    .await;
+    ShareGroupDescribeResponse {
+        groups,
+        ..Default::default()
+    }
 }

@@ -12,18 +12,31 @@ use ottla_wire::protocol::acls::AclOperation::{Describe, Read};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
-    let failed = |error: ErrorCode| ShareGroupHeartbeatResponse { error_code: error.code(), ..Default::default() };
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &RequestContext,
+    request: ShareGroupHeartbeatRequest,
+) -> ShareGroupHeartbeatResponse {
+    let failed = |error: ErrorCode| ShareGroupHeartbeatResponse {
+        error_code: error.code(),
+        ..Default::default()
+    };
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion);
     }
-    if let Err(error) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {
+    if let Err(error) = broker
+        .access(ctx)
+        .check(Read, Resource::group(&request.group_id))
+    {
         return failed(error);
     }
     if !is_member_id_valid(&request.member_id) {
         return failed(ErrorCode::InvalidRequest);
     }
-    if let Err(error) = broker.access(ctx).check_topics(Describe, request.subscribed_topic_names.iter().flatten()) {
+    if let Err(error) = broker
+        .access(ctx)
+        .check_topics(Describe, request.subscribed_topic_names.iter().flatten())
+    {
         return failed(error);
     }
     let (response, initialization) = broker.groups.share_group_heartbeat(ctx, request).await;

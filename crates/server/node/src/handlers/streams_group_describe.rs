@@ -17,11 +17,32 @@ pub(crate) async fn handle(
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let groups = if broker.groups.is_streams_protocol_enabled() {
-        let describe = |ids| broker.groups.describe_streams_groups(ids, request.include_topology_description);
-        describe_authorized(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await
+        let describe = |ids| {
+            broker
+                .groups
+                .describe_streams_groups(ids, request.include_topology_description)
+        };
+        describe_authorized(
+            broker.access(ctx),
+            request.group_ids,
+            request.include_authorized_operations,
+            describe,
+        )
+        .await
     } else {
         let error_code = ErrorCode::UnsupportedVersion.code();
-        request.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() }).collect()
+        request
+            .group_ids
+            .into_iter()
+            .map(|group_id| DescribedGroup {
+                group_id,
+                error_code,
+                ..Default::default()
+            })
+            .collect()
     };
-    StreamsGroupDescribeResponse { groups, ..Default::default() }
+    StreamsGroupDescribeResponse {
+        groups,
+        ..Default::default()
+    }
 }

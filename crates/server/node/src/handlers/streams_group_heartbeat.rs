@@ -15,7 +15,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::Topology;
 use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
-use ottla_wire::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ottla_wire::protocol::messages::{
+    CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 
 /// The maximum number of topic creation errors listed in a heartbeat's status.
 const MAX_SHOWN_ERRORS: usize = 3;
@@ -31,10 +33,16 @@ pub(crate) async fn handle(
         ..Default::default()
     };
     if !broker.groups.is_streams_protocol_enabled() {
-        return failed(ErrorCode::UnsupportedVersion, ErrorCode::UnsupportedVersion.message().to_owned());
+        return failed(
+            ErrorCode::UnsupportedVersion,
+            ErrorCode::UnsupportedVersion.message().to_owned(),
+        );
     }
     let access = broker.access(ctx);
-    let denied = |error: ErrorCode| StreamsGroupHeartbeatResponse { error_code: error.code(), ..Default::default() };
+    let denied = |error: ErrorCode| StreamsGroupHeartbeatResponse {
+        error_code: error.code(),
+        ..Default::default()
+    };
     if let Err(error) = access.check(Read, Resource::group(&request.group_id)) {
         return denied(error);
     }
@@ -50,7 +58,13 @@ pub(crate) async fn handle(
     let answer = broker.groups.streams_group_heartbeat(ctx, request).await;
     let mut response = answer.response;
     if !answer.topics_to_create.is_empty() {
-        create_topics(broker, ctx, &group_id, answer.topics_to_create, &mut response);
+        create_topics(
+            broker,
+            ctx,
+            &group_id,
+            answer.topics_to_create,
+            &mut response,
+        );
     }
     response
 }
@@ -65,28 +79,53 @@ fn create_topics(
 ) {
     let mut names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let status_code = StatusCode::MissingInternalTopics as i8;
-    let missing = response.status.iter_mut().flatten().find(|status| status.status_code == status_code);
-    let mut denied = broker.access(ctx).with_cluster_override(Create).take_denied(Create, &mut names, |name| Resource::topic(name));
+    let missing = response
+        .status
+        .iter_mut()
+        .flatten()
+        .find(|status| status.status_code == status_code);
+    let mut denied = broker
+        .access(ctx)
+        .with_cluster_override(Create)
+        .take_denied(Create, &mut names, |name| Resource::topic(name));
     // Members supply the topic configs, which could request a topic restore, so check them.
-    let restores = topics.iter().filter(|topic| super::create_topics::is_restore(topic) && names.contains(&topic.name));
+    let restores = topics
+        .iter()
+        .filter(|topic| super::create_topics::is_restore(topic) && names.contains(&topic.name));
     denied.extend(restores.map(|topic| topic.name.clone()));
     if !denied.is_empty() {
         let status_detail = format!("Unauthorized to CREATE on topics {}.", denied.join(", "));
         match missing {
             Some(status) => status.status_detail += &format!("; {status_detail}"),
-            None => response.status.get_or_insert_default().push(Status { status_code, status_detail, ..Default::default() }),
+            None => response.status.get_or_insert_default().push(Status {
+                status_code,
+                status_detail,
+                ..Default::default()
+            }),
         }
         return;
     }
     // Cache errors for two heartbeats: enough to reach every member, yet retry soon.
-    let keep_ms = u64::try_from(broker.groups.streams_heartbeat_interval_ms(group_id)).unwrap_or(0) * 2;
-    let topics = CreateTopicsRequest { topics, timeout_ms: broker.config().request_timeout_ms, ..Default::default() };
-    broker.streams_topics.create(ctx, broker.quotas.topic_creation(ctx), topics, keep_ms);
+    let keep_ms =
+        u64::try_from(broker.groups.streams_heartbeat_interval_ms(group_id)).unwrap_or(0) * 2;
+    let topics = CreateTopicsRequest {
+        topics,
+        timeout_ms: broker.config().request_timeout_ms,
+        ..Default::default()
+    };
+    broker
+        .streams_topics
+        .create(ctx, broker.quotas.topic_creation(ctx), topics, keep_ms);
     let errors = broker.streams_topics.errors(&names);
     if let Some(status) = missing
         && !errors.is_empty()
     {
-        let mut shown = errors.iter().take(MAX_SHOWN_ERRORS).map(|(name, text)| format!("{name} ({text})")).collect::<Vec<_>>().join(", ");
+        let mut shown = errors
+            .iter()
+            .take(MAX_SHOWN_ERRORS)
+            .map(|(name, text)| format!("{name} ({text})"))
+            .collect::<Vec<_>>()
+            .join(", ");
         if errors.len() > MAX_SHOWN_ERRORS {
             shown += &format!(" and {} more", errors.len() - MAX_SHOWN_ERRORS);
         }
@@ -99,9 +138,24 @@ fn topics_of(topology: &Topology) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for subtopology in &topology.subtopologies {
         names.extend(subtopology.source_topics.iter().map(String::as_str));
-        names.extend(subtopology.repartition_sink_topics.iter().map(String::as_str));
-        names.extend(subtopology.repartition_source_topics.iter().map(|topic| topic.name.as_str()));
-        names.extend(subtopology.state_changelog_topics.iter().map(|topic| topic.name.as_str()));
+        names.extend(
+            subtopology
+                .repartition_sink_topics
+                .iter()
+                .map(String::as_str),
+        );
+        names.extend(
+            subtopology
+                .repartition_source_topics
+                .iter()
+                .map(|topic| topic.name.as_str()),
+        );
+        names.extend(
+            subtopology
+                .state_changelog_topics
+                .iter()
+                .map(|topic| topic.name.as_str()),
+        );
     }
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(*name));
@@ -111,14 +165,26 @@ fn topics_of(topology: &Topology) -> Vec<&str> {
 /// Rejects a topology that uses Kafka's internal topics or invalid topic names.
 fn check_names(topology: &Topology) -> Result<(), String> {
     let names = topics_of(topology);
-    let chosen = |choose: &dyn Fn(&str) -> bool| names.iter().copied().filter(|name| choose(name)).collect::<Vec<_>>();
+    let chosen = |choose: &dyn Fn(&str) -> bool| {
+        names
+            .iter()
+            .copied()
+            .filter(|name| choose(name))
+            .collect::<Vec<_>>()
+    };
     let internal = chosen(&topic_name::is_internal);
     if !internal.is_empty() {
-        return Err(format!("Use of Kafka internal topics {} in a Kafka Streams topology is prohibited.", internal.join(",")));
+        return Err(format!(
+            "Use of Kafka internal topics {} in a Kafka Streams topology is prohibited.",
+            internal.join(",")
+        ));
     }
     let invalid = chosen(&|name| topic_name::validate(name).is_err());
     if !invalid.is_empty() {
-        return Err(format!("Topic names {} are not valid topic names.", invalid.join(",")));
+        return Err(format!(
+            "Topic names {} are not valid topic names.",
+            invalid.join(",")
+        ));
     }
     Ok(())
 }
@@ -131,12 +197,26 @@ mod tests {
     #[test]
     fn the_error_lists_internal_and_invalid_topics() {
         let topology = |names: &[&str]| Topology {
-            subtopologies: vec![Subtopology { source_topics: names.iter().map(|name| (*name).to_owned()).collect(), ..Default::default() }],
+            subtopologies: vec![Subtopology {
+                source_topics: names.iter().map(|name| (*name).to_owned()).collect(),
+                ..Default::default()
+            }],
             ..Default::default()
         };
         assert_eq!(check_names(&topology(&["a", "b"])), Ok(()));
-        let text = "Use of Kafka internal topics __consumer_offsets in a Kafka Streams topology is prohibited.";
-        assert_eq!(check_names(&topology(&["a b", "__consumer_offsets", "__consumer_offsets"])), Err(text.to_owned()));
-        assert_eq!(check_names(&topology(&["a b", "c", "d/e"])), Err("Topic names a b,d/e are not valid topic names.".to_owned()));
+        let text = "Use of Kafka internal topics __consumer_offsets in a Kafka Streams topology is \
+                    prohibited.";
+        assert_eq!(
+            check_names(&topology(&[
+                "a b",
+                "__consumer_offsets",
+                "__consumer_offsets"
+            ])),
+            Err(text.to_owned())
+        );
+        assert_eq!(
+            check_names(&topology(&["a b", "c", "d/e"])),
+            Err("Topic names a b,d/e are not valid topic names.".to_owned())
+        );
     }
 }

@@ -10,7 +10,9 @@ use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Read;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse};
+use ottla_wire::protocol::messages::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -25,7 +27,10 @@ pub(crate) async fn handle(
     if !broker.groups.is_streams_protocol_enabled() {
         return response(ErrorCode::UnsupportedVersion, None);
     }
-    if let Err(code) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {
+    if let Err(code) = broker
+        .access(ctx)
+        .check(Read, Resource::group(&request.group_id))
+    {
         return response(code, None);
     }
     match broker.groups.update_topology_description(request).await {

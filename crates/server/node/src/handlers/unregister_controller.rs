@@ -4,6 +4,13 @@ use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: UnregisterControllerRequest) -> UnregisterControllerResponse {
-    node.controller.on_behalf_of(ctx).change(request, None, Into::into).await
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: UnregisterControllerRequest,
+) -> UnregisterControllerResponse {
+    node.controller
+        .on_behalf_of(ctx)
+        .change(request, None, Into::into)
+        .await
 }

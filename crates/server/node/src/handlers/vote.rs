@@ -13,23 +13,49 @@ use ottla_wire::protocol::messages::{VoteRequest, VoteResponse};
 
 use crate::quorum_parts::{leader_endpoint, metadata_partition};
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: VoteRequest) -> VoteResponse {
-    let refused = |error: ErrorCode| VoteResponse { error_code: error.code(), ..Default::default() };
+pub(crate) async fn handle(
+    node: &Node,
+    ctx: &RequestContext,
+    request: VoteRequest,
+) -> VoteResponse {
+    let refused = |error: ErrorCode| VoteResponse {
+        error_code: error.code(),
+        ..Default::default()
+    };
     if node.is_other_cluster(request.cluster_id.as_deref()) {
         return refused(ErrorCode::InconsistentClusterId);
     }
-    let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
-    if let Some(unknown_tagged_fields) = node.controller.reject_other_history(partition.replica_id, &request.unknown_tagged_fields) {
-        return VoteResponse { unknown_tagged_fields, ..refused(ErrorCode::InconsistentClusterId) };
+    let Some(partition) = metadata_partition!(request) else {
+        return refused(ErrorCode::InvalidRequest);
+    };
+    if let Some(unknown_tagged_fields) = node
+        .controller
+        .reject_other_history(partition.replica_id, &request.unknown_tagged_fields)
+    {
+        return VoteResponse {
+            unknown_tagged_fields,
+            ..refused(ErrorCode::InconsistentClusterId)
+        };
     }
     let asked = VoteAsked {
         epoch: partition.replica_epoch,
-        candidate: ReplicaKey { id: partition.replica_id, directory_id: partition.replica_directory_id },
-        voter: (request.voter_id >= 0).then_some(ReplicaKey { id: request.voter_id, directory_id: partition.voter_directory_id }),
-        log_end: LogEnd { last_epoch: partition.last_offset_epoch, end_offset: partition.last_offset },
+        candidate: ReplicaKey {
+            id: partition.replica_id,
+            directory_id: partition.replica_directory_id,
+        },
+        voter: (request.voter_id >= 0).then_some(ReplicaKey {
+            id: request.voter_id,
+            directory_id: partition.voter_directory_id,
+        }),
+        log_end: LogEnd {
+            last_epoch: partition.last_offset_epoch,
+            end_offset: partition.last_offset,
+        },
         pre_vote: partition.pre_vote,
     };
-    let Some(answered) = node.controller.vote(asked).await else { return refused(ErrorCode::BrokerNotAvailable) };
+    let Some(answered) = node.controller.vote(asked).await else {
+        return refused(ErrorCode::BrokerNotAvailable);
+    };
     let leader_id = answered.answer.leader_id.unwrap_or(-1);
     let partition = PartitionData {
         error_code: answered.answer.error.code(),
@@ -39,9 +65,15 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: VoteReque
         ..Default::default()
     };
     VoteResponse {
-        topics: vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() }],
+        topics: vec![TopicData {
+            topic_name: CLUSTER_METADATA.to_owned(),
+            partitions: vec![partition],
+            ..Default::default()
+        }],
         node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
-        unknown_tagged_fields: node.controller.history_fields(&request.unknown_tagged_fields),
+        unknown_tagged_fields: node
+            .controller
+            .history_fields(&request.unknown_tagged_fields),
         ..Default::default()
     }
 }

@@ -10,7 +10,9 @@ use ottla_coordinator::share::{SharePartitionKey, WriteState};
 use ottla_data_plane::context::Broker;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
+use ottla_wire::protocol::messages::write_share_group_state_response::{
+    PartitionResult, WriteStateResult,
+};
 use ottla_wire::protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
 pub(crate) async fn handle(
@@ -18,14 +20,23 @@ pub(crate) async fn handle(
     _ctx: &RequestContext,
     request: WriteShareGroupStateRequest,
 ) -> WriteShareGroupStateResponse {
-    if request.group_id.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty()) {
+    if request.group_id.is_empty()
+        || request
+            .topics
+            .iter()
+            .any(|topic| topic.partitions.is_empty())
+    {
         return WriteShareGroupStateResponse::default();
     }
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
         let partitions = run_concurrently(topic.partitions, |it| async move {
-            let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
+            let key = SharePartitionKey {
+                group_id: group_id.clone(),
+                topic_id,
+                partition: it.partition,
+            };
             let partition = it.partition;
             let write = WriteState {
                 state_epoch: it.state_epoch,
@@ -35,13 +46,26 @@ pub(crate) async fn handle(
                 state_batches: it.state_batches.iter().map(Into::into).collect(),
             };
             match broker.share_coordinator.write_state(key, write).await {
-                Ok(()) => PartitionResult { partition, ..Default::default() },
-                Err(error) => {
-                    PartitionResult { partition, error_code: error.code.code(), error_message: Some(error.message), ..Default::default() }
-                }
+                Ok(()) => PartitionResult {
+                    partition,
+                    ..Default::default()
+                },
+                Err(error) => PartitionResult {
+                    partition,
+                    error_code: error.code.code(),
+                    error_message: Some(error.message),
+                    ..Default::default()
+                },
             }
         });
-        WriteStateResult { topic_id, partitions: partitions.await, ..Default::default() }
+        WriteStateResult {
+            topic_id,
+            partitions: partitions.await,
+            ..Default::default()
+        }
     });
-    WriteShareGroupStateResponse { results: results.await, ..Default::default() }
+    WriteShareGroupStateResponse {
+        results: results.await,
+        ..Default::default()
+    }
 }

@@ -4,7 +4,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_control_plane::config::{BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol};
+use ottla_control_plane::config::{
+    BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol,
+};
 use ottla_data_plane::context::{Broker, Node};
 use ottla_log::internal::with_stall_protection;
 use ottla_security::settings::{SettingError, Settings};
@@ -34,23 +36,48 @@ pub(crate) struct MetricsSources {
 impl MetricsSources {
     /// Creates an empty set of sources, and loads the endpoint's TLS keys if configured.
     pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<MetricsSources>, String> {
-        let address = config.settings().text(METRICS_LISTENER).and_then(|it| Some(it.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
+        let address = config
+            .settings()
+            .text(METRICS_LISTENER)
+            .and_then(|it| Some(it.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
         let config = MetricsConfig::of(config)?;
-        let tls = config.tls.as_ref().map(|settings| ServerTls::new(settings, SecurityProtocol::Ssl)).transpose();
+        let tls = config
+            .tls
+            .as_ref()
+            .map(|settings| ServerTls::new(settings, SecurityProtocol::Ssl))
+            .transpose();
         let tls = tls.map_err(|error| format!("{METRICS_LISTENER}: {error}"))?;
-        tls.iter().flat_map(ServerTls::warnings).for_each(|warning| warn!("{METRICS_LISTENER}: {warning}"));
+        tls.iter()
+            .flat_map(ServerTls::warnings)
+            .for_each(|warning| warn!("{METRICS_LISTENER}: {warning}"));
         if tls.is_none() && config.login.is_some() {
-            warn!("the password for /metrics travels unencrypted; set {METRICS_LISTENER}=https://HOST:PORT");
+            warn!(
+                "the password for /metrics travels unencrypted; set \
+                 {METRICS_LISTENER}=https://HOST:PORT"
+            );
         }
-        let guard = MetricsSecurity { tls: tls.map(Arc::new), login: config.login.clone(), host: address };
-        Ok(Arc::new(MetricsSources { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
+        let guard = MetricsSecurity {
+            tls: tls.map(Arc::new),
+            login: config.login.clone(),
+            host: address,
+        };
+        Ok(Arc::new(MetricsSources {
+            node: OnceLock::new(),
+            broker: OnceLock::new(),
+            config,
+            guard,
+        }))
     }
 
     /// Serves HTTP on `listeners` until the returned tasks are dropped.
     pub(crate) fn serve(self: &Arc<Self>, listeners: Vec<TcpListener>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if !listeners.is_empty() {
-            tasks.spawn(boxed(metrics_port::serve(Arc::<MetricsSources>::clone(self), self.guard.clone(), listeners)));
+            tasks.spawn(boxed(metrics_port::serve(
+                Arc::<MetricsSources>::clone(self),
+                self.guard.clone(),
+                listeners,
+            )));
         }
         if let Some((tls, settings)) = self.guard.tls.clone().zip(self.config.tls.clone()) {
             tasks.spawn(boxed(reload_certificates(tls, settings)));
@@ -65,10 +92,14 @@ async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let (tls, settings) = (Arc::clone(&tls), settings.clone());
-        let Ok(reloaded) = spawn_blocking(move || tls.reload(&settings)).await else { return };
+        let Ok(reloaded) = spawn_blocking(move || tls.reload(&settings)).await else {
+            return;
+        };
         match &reloaded {
             Ok(true) => info!("{METRICS_LISTENER} uses its new certificates"),
-            Err(error) if logged.as_ref() != Some(error) => warn!("{METRICS_LISTENER} keeps its certificates: {error}"),
+            Err(error) if logged.as_ref() != Some(error) => {
+                warn!("{METRICS_LISTENER} keeps its certificates: {error}")
+            }
             Ok(false) | Err(_) => {}
         }
         logged = reloaded.err();
@@ -80,19 +111,37 @@ impl endpoint::MonitoredServer for MetricsSources {
         // Read `broker` first: it is set last, so if it is present then `node` is too.
         let broker = self.broker.get().map(Arc::as_ref);
         let node = self.node.get().map(Arc::as_ref);
-        let subject = ScrapeTarget { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
+        let subject = ScrapeTarget {
+            node,
+            broker,
+            tls: self.guard.tls.as_deref(),
+            per_partition: self.config.per_partition,
+        };
         Box::pin(with_stall_protection(scrape::scrape(subject, format)))
     }
 
     fn unhealthy(&self) -> Option<&'static str> {
-        if self.broker.get().is_some_and(|broker| broker.replicas.log_dirs().directories().iter().all(|dir| !dir.online)) {
+        if self.broker.get().is_some_and(|broker| {
+            broker
+                .replicas
+                .log_dirs()
+                .directories()
+                .iter()
+                .all(|dir| !dir.online)
+        }) {
             return Some("every log directory has failed");
         }
-        self.node.get()?.controller.has_failed().then_some("the controller has failed")
+        self.node
+            .get()?
+            .controller
+            .has_failed()
+            .then_some("the controller has failed")
     }
 
     fn not_serving(&self) -> Option<&'static str> {
-        let Some(node) = self.node.get() else { return Some("starting: loading the logs") };
+        let Some(node) = self.node.get() else {
+            return Some("starting: loading the logs");
+        };
         if node.is_stopping() {
             return Some("shutting down");
         }
@@ -105,7 +154,9 @@ impl endpoint::MonitoredServer for MetricsSources {
         }
         match node.image().cluster.broker(node.node_id()) {
             Some(own) if own.is_active() => None,
-            Some(own) if own.in_controlled_shutdown => Some("shutting down: handing the partitions over"),
+            Some(own) if own.in_controlled_shutdown => {
+                Some("shutting down: handing the partitions over")
+            }
             _ => Some("fenced: not registered with the controller"),
         }
     }
@@ -117,10 +168,16 @@ impl endpoint::MonitoredServer for MetricsSources {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(failure) => warn!("accepting a metrics connection failed: {failure}"),
-            Failure::Connection(address, failure) => debug!(%address, "a metrics connection failed: {failure}"),
-            Failure::Handshake(address, failure) => debug!(%address, "the TLS handshake of a metrics connection failed: {failure}"),
+            Failure::Connection(address, failure) => {
+                debug!(%address, "a metrics connection failed: {failure}")
+            }
+            Failure::Handshake(address, failure) => {
+                debug!(%address, "the TLS handshake of a metrics connection failed: {failure}")
+            }
             Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
-            Failure::Evicted(address) => debug!(%address, "closed an idle metrics connection to admit a new one"),
+            Failure::Evicted(address) => {
+                debug!(%address, "closed an idle metrics connection to admit a new one")
+            }
         }
     }
 }

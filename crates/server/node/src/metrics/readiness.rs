@@ -19,22 +19,40 @@ pub(super) fn unready_reason(node: &Node) -> Option<String> {
         };
         return Some(reason.to_owned());
     }
-    if node.config().is_broker() { replica_unready_reason(&node.image(), node.node_id()) } else { None }
+    if node.config().is_broker() {
+        replica_unready_reason(&node.image(), node.node_id())
+    } else {
+        None
+    }
 }
 
 fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<String> {
     let own = image.cluster.broker(broker_id);
     let (mut behind, mut offline) = (0, 0);
-    for partition in image.topics.iter().flat_map(|topic| topic.partitions.values()).filter(|it| is_missing_from_isr(it, broker_id)) {
-        let is_offline = own.zip(partition.directory(broker_id)).is_some_and(|(own, directory)| !own.has_online_directory(directory));
-        if is_offline { offline += 1 } else { behind += 1 }
+    for partition in image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.values())
+        .filter(|it| is_missing_from_isr(it, broker_id))
+    {
+        let is_offline = own
+            .zip(partition.directory(broker_id))
+            .is_some_and(|(own, directory)| !own.has_online_directory(directory));
+        if is_offline {
+            offline += 1
+        } else {
+            behind += 1
+        }
     }
     match (behind, offline) {
         (0, 0) => None,
-        (_, 0) => Some(format!("catching up: this broker is not in the ISR of {behind} of its partitions")),
-        _ => {
-            Some(format!("a log directory has failed, with {offline} of this broker's replicas: repair it, or move them to other brokers"))
-        }
+        (_, 0) => Some(format!(
+            "catching up: this broker is not in the ISR of {behind} of its partitions"
+        )),
+        _ => Some(format!(
+            "a log directory has failed, with {offline} of this broker's replicas: repair it, or \
+             move them to other brokers"
+        )),
     }
 }
 
@@ -42,7 +60,8 @@ fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<Strin
 fn is_missing_from_isr(partition: &PartitionRegistration, broker_id: i32) -> bool {
     // Ignore replicas being added by a reassignment, which may take days. Replicas being removed
     // still count, because they are needed until the new ones are in sync.
-    let is_relied_on = partition.replicas.contains(&broker_id) && !partition.adding_replicas.contains(&broker_id);
+    let is_relied_on =
+        partition.replicas.contains(&broker_id) && !partition.adding_replicas.contains(&broker_id);
     is_relied_on && partition.has_leader() && !partition.isr.contains(&broker_id)
 }
 
@@ -61,12 +80,25 @@ mod tests {
     /// Returns why broker 1 is not ready in a cluster with this one partition.
     fn reason_for_partition(leader: i32, isr: &[i32], adding: &[i32]) -> Option<String> {
         let topic_id = Uuid::from_u128(1000);
-        let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };
+        let topic = TopicRecord {
+            name: "t".to_owned(),
+            topic_id,
+            ..Default::default()
+        };
         let (isr, adding_replicas) = (isr.to_vec(), adding.to_vec());
-        let partition = PartitionRecord { topic_id, replicas: vec![1, 2, 3], isr, adding_replicas, leader, ..Default::default() };
+        let partition = PartitionRecord {
+            topic_id,
+            replicas: vec![1, 2, 3],
+            isr,
+            adding_replicas,
+            leader,
+            ..Default::default()
+        };
         let records: [MetadataRecord; 2] = [topic.into(), partition.into()];
         let mut delta = MetadataDelta::new(Arc::new(MetadataImage::default()));
-        records.iter().for_each(|record| delta.replay(record).expect("replayed"));
+        records
+            .iter()
+            .for_each(|record| delta.replay(record).expect("replayed"));
         replica_unready_reason(&delta.apply(Provenance::default()), 1)
     }
 
@@ -76,8 +108,20 @@ mod tests {
             reason_for_partition(2, &[2, 3], &[]).as_deref(),
             Some("catching up: this broker is not in the ISR of 1 of its partitions")
         );
-        assert_eq!(reason_for_partition(2, &[1, 2], &[]), None, "another broker is dead");
-        assert_eq!(reason_for_partition(-1, &[3], &[]), None, "there is no leader to copy from");
-        assert_eq!(reason_for_partition(2, &[2, 3], &[1]), None, "a move adds the replica");
+        assert_eq!(
+            reason_for_partition(2, &[1, 2], &[]),
+            None,
+            "another broker is dead"
+        );
+        assert_eq!(
+            reason_for_partition(-1, &[3], &[]),
+            None,
+            "there is no leader to copy from"
+        );
+        assert_eq!(
+            reason_for_partition(2, &[2, 3], &[1]),
+            None,
+            "a move adds the replica"
+        );
     }
 }

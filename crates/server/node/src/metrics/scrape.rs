@@ -50,11 +50,16 @@ pub(super) async fn scrape(subject: ScrapeTarget<'_>, format: Format) -> String 
 }
 
 /// Returns the current counter snapshot and a baseline from a few minutes ago.
-fn counter_snapshots(node: &Node, broker: Option<&Broker>) -> (Arc<CounterSnapshot>, Arc<CounterSnapshot>) {
+fn counter_snapshots(
+    node: &Node,
+    broker: Option<&Broker>,
+) -> (Arc<CounterSnapshot>, Arc<CounterSnapshot>) {
     let now = Arc::new(CounterSnapshot {
         at_ms: node.clock.monotonic_ms(),
         requests: node.metrics.requests.read(),
-        flushes: broker.map(|broker| broker.replicas.log_dirs().flushes()).unwrap_or_default(),
+        flushes: broker
+            .map(|broker| broker.replicas.log_dirs().flushes())
+            .unwrap_or_default(),
         busy: total_busy_time(),
         quorum: node.controller.measures(),
     });
@@ -62,8 +67,17 @@ fn counter_snapshots(node: &Node, broker: Option<&Broker>) -> (Arc<CounterSnapsh
     (now, earlier)
 }
 
-async fn write_node_metrics(out: &mut Exposition, node: &Node, serves: bool, now: &CounterSnapshot, earlier: &CounterSnapshot) {
-    let quorum = tokio::time::timeout(QUORUM_TIMEOUT, node.controller.describe_quorum()).await.ok().flatten();
+async fn write_node_metrics(
+    out: &mut Exposition,
+    node: &Node,
+    serves: bool,
+    now: &CounterSnapshot,
+    earlier: &CounterSnapshot,
+) {
+    let quorum = tokio::time::timeout(QUORUM_TIMEOUT, node.controller.describe_quorum())
+        .await
+        .ok()
+        .flatten();
     let image = node.image();
     requests::requests(out, now, earlier);
     if node.config().is_broker() {
@@ -78,7 +92,12 @@ async fn write_node_metrics(out: &mut Exposition, node: &Node, serves: bool, now
         cluster::write_cluster(out, node, &image);
         cluster::write_metadata_lag(out, node, &image, quorum.as_ref());
         access::write_authorizer(out, node, &image);
-        node.balancer_status.metrics(out, node.dynamic_config.static_config(), &image, node.clock.monotonic_ms());
+        node.balancer_status.metrics(
+            out,
+            node.dynamic_config.static_config(),
+            &image,
+            node.clock.monotonic_ms(),
+        );
     }
     node::connections(out, node);
     node::write_corruption_count(out);
@@ -86,7 +105,13 @@ async fn write_node_metrics(out: &mut Exposition, node: &Node, serves: bool, now
     node::write_idle_ratio(out, now, earlier);
 }
 
-fn write_broker_metrics(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &CounterSnapshot, earlier: &CounterSnapshot) {
+fn write_broker_metrics(
+    out: &mut Exposition,
+    broker: &Broker,
+    per_partition: bool,
+    now: &CounterSnapshot,
+    earlier: &CounterSnapshot,
+) {
     let image = broker.image();
     requests::write_waiting_requests(out, broker);
     requests::topics(out, broker, &image);
@@ -105,7 +130,9 @@ fn write_broker_metrics(out: &mut Exposition, broker: &Broker, per_partition: bo
 /// Returns the total busy time of the runtime's worker threads.
 fn total_busy_time() -> Duration {
     let runtime = tokio::runtime::Handle::current().metrics();
-    (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker)).sum()
+    (0..runtime.num_workers())
+        .map(|worker| runtime.worker_total_busy_duration(worker))
+        .sum()
 }
 
 fn bool_to_gauge(is: bool) -> f64 {

@@ -31,10 +31,20 @@ struct Acceptors {
 
 /// Accepts connections on the `bound` listeners and on dynamically added ones, until `role` shuts
 /// down. Returns when the last connection has closed.
-pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<BoundListener>, admissions: Arc<ConnectionLimiter>) {
+pub(crate) async fn run(
+    role: Role,
+    mut config: Arc<BrokerConfig>,
+    bound: Vec<BoundListener>,
+    admissions: Arc<ConnectionLimiter>,
+) {
     let node = Arc::clone(role.node());
     let mut shutdown = role.shutdown_signal();
-    let mut acceptors = Acceptors { role, admissions, ports: Ports::new(), open: BTreeMap::new() };
+    let mut acceptors = Acceptors {
+        role,
+        admissions,
+        ports: Ports::new(),
+        open: BTreeMap::new(),
+    };
     for bound in bound {
         acceptors.accept(bound);
     }
@@ -68,22 +78,51 @@ impl Acceptors {
         }
     }
 
-    async fn open(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<BoundListener>, StartError> {
-        let gate = self.role.node().authentication.gate(endpoint, config).await.map_err(|error| StartError::Config(error.0))?;
-        endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(BoundListener::listen).transpose()
+    async fn open(
+        &self,
+        endpoint: &Endpoint,
+        config: &BrokerConfig,
+    ) -> Result<Option<BoundListener>, StartError> {
+        let gate = self
+            .role
+            .node()
+            .authentication
+            .gate(endpoint, config)
+            .await
+            .map_err(|error| StartError::Config(error.0))?;
+        endpoints::open_one(endpoint, gate, config, &self.ports)
+            .await?
+            .map(BoundListener::listen)
+            .transpose()
     }
 
     /// Closes removed listeners and opens added ones after a config change. Also retries listeners
     /// that failed to open earlier, because the change may have fixed them.
     async fn follow(&mut self, old: &BrokerConfig, new: &BrokerConfig) {
         let node = Arc::clone(self.role.node());
-        let is_added =
-            |endpoint: &Endpoint| node.dynamic_config.static_config().listeners.iter().all(|it| it.listener != endpoint.listener);
+        let is_added = |endpoint: &Endpoint| {
+            node.dynamic_config
+                .static_config()
+                .listeners
+                .iter()
+                .all(|it| it.listener != endpoint.listener)
+        };
         let ports = self.ports.clone();
         let kind = self.role.listener_kind();
         let is_own = |endpoint: &&Endpoint| endpoints::kind(endpoint, new) == kind;
-        let named = |config: &BrokerConfig, name: &str| config.listeners.iter().find(|endpoint| endpoint.listener == name).cloned();
-        for Endpoint { listener, .. } in old.listeners.iter().filter(is_own).filter(|endpoint| named(new, &endpoint.listener).is_none()) {
+        let named = |config: &BrokerConfig, name: &str| {
+            config
+                .listeners
+                .iter()
+                .find(|endpoint| endpoint.listener == name)
+                .cloned()
+        };
+        for Endpoint { listener, .. } in old
+            .listeners
+            .iter()
+            .filter(is_own)
+            .filter(|endpoint| named(new, &endpoint.listener).is_none())
+        {
             info!("closing listener {listener}");
             if let Some(mut accepting) = self.open.remove(listener.as_str()) {
                 // Wait for the close, as a new listener may need the port.
@@ -92,7 +131,8 @@ impl Acceptors {
             self.ports.remove(listener.as_str());
         }
         for endpoint in new.listeners.iter().filter(is_own) {
-            let stayed_closed = is_added(endpoint) && !self.open.contains_key(endpoint.listener.as_str());
+            let stayed_closed =
+                is_added(endpoint) && !self.open.contains_key(endpoint.listener.as_str());
             match named(old, &endpoint.listener).filter(|_| !stayed_closed) {
                 None => match self.open(endpoint, new).await {
                     Ok(Some(bound)) => {
@@ -103,7 +143,10 @@ impl Acceptors {
                     Err(error) => error!("listener {} stays closed: {error}", endpoint.listener),
                 },
                 Some(same) if same == *endpoint => {}
-                Some(_) => warn!("listener {} keeps the address that it has in the node's properties", endpoint.listener),
+                Some(_) => warn!(
+                    "listener {} keeps the address that it has in the node's properties",
+                    endpoint.listener
+                ),
             }
         }
         if let Role::Broker(broker) = &self.role
@@ -116,12 +159,23 @@ impl Acceptors {
     /// Re-registers the broker with its current advertised listeners.
     async fn register(&self, broker: &Broker, config: &BrokerConfig) {
         let image = broker.image();
-        let Some(registered) = image.cluster.broker(broker.node_id()) else { return };
+        let Some(registered) = image.cluster.broker(broker.node_id()) else {
+            return;
+        };
         let advertised = endpoints::advertised(config, &self.ports).await.brokers;
-        for name in self.ports.keys().filter(|name| advertised.iter().all(|endpoint| endpoint.name != ***name)) {
-            warn!("clients cannot use listener {name} until the node restarts with it in advertised.listeners");
+        for name in self
+            .ports
+            .keys()
+            .filter(|name| advertised.iter().all(|endpoint| endpoint.name != ***name))
+        {
+            warn!(
+                "clients cannot use listener {name} until the node restarts with it in \
+                 advertised.listeners"
+            );
         }
-        let listeners = advertised.into_iter().filter(|endpoint| self.ports.contains_key(endpoint.name.as_str()));
+        let listeners = advertised
+            .into_iter()
+            .filter(|endpoint| self.ports.contains_key(endpoint.name.as_str()));
         let registration = BrokerOptions {
             cluster_id: broker.cluster_id.clone(),
             listeners: listeners.collect(),
@@ -131,7 +185,8 @@ impl Acceptors {
             incarnation_id: registered.incarnation_id,
         };
         let request = registration.registration_request(registered.id);
-        let code = ErrorCode::from_code(broker.controller.register_broker(request).await.error_code);
+        let code =
+            ErrorCode::from_code(broker.controller.register_broker(request).await.error_code);
         if code != ErrorCode::None {
             error!("failed to advertise the new listeners; a restart is required: {code}");
         }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use ottla_control_plane::authentication::{Authentication, ListenerSecurity};
 use ottla_control_plane::config::endpoint::is_wildcard;
-use ottla_control_plane::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme};
+use ottla_control_plane::config::{
+    BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme,
+};
 use ottla_log::metadata::image;
 use ottla_log::raft::voters::VoterEndpoint;
 use ottla_server_common::request_context::ListenerKind;
@@ -31,15 +33,32 @@ pub(crate) struct BoundListener<Socket = TcpListener> {
 
 impl BoundListener<ReservedSocket> {
     pub(crate) fn listen(self) -> Result<BoundListener, StartError> {
-        let BoundListener { name, kind, gate, sockets, port } = self;
-        Ok(BoundListener { name, kind, gate, sockets: listen(sockets)?, port })
+        let BoundListener {
+            name,
+            kind,
+            gate,
+            sockets,
+            port,
+        } = self;
+        Ok(BoundListener {
+            name,
+            kind,
+            gate,
+            sockets: listen(sockets)?,
+            port,
+        })
     }
 }
 
 fn listen(sockets: Vec<ReservedSocket>) -> Result<Vec<TcpListener>, StartError> {
     let one = |socket: ReservedSocket| {
-        let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
-        socket.listen().map_err(|source| StartError::Listen { address, source })
+        let address = socket
+            .local_addr()
+            .map(|address| address.to_string())
+            .unwrap_or_default();
+        socket
+            .listen()
+            .map_err(|source| StartError::Listen { address, source })
     };
     sockets.into_iter().map(one).collect()
 }
@@ -65,9 +84,19 @@ pub(crate) async fn open(
                 continue;
             }
             Err(error) => {
-                let is_dynamic = configs.current().differences(config).any(|name| error.0.contains(name));
-                let origin = if is_dynamic { " (kafka-configs has set this, which overrides the properties file)" } else { "" };
-                return Err(StartError::Config(format!("listener {}: {error}{origin}", endpoint.listener)));
+                let is_dynamic = configs
+                    .current()
+                    .differences(config)
+                    .any(|name| error.0.contains(name));
+                let origin = if is_dynamic {
+                    " (kafka-configs has set this, which overrides the properties file)"
+                } else {
+                    ""
+                };
+                return Err(StartError::Config(format!(
+                    "listener {}: {error}{origin}",
+                    endpoint.listener
+                )));
             }
         };
         if let Some(opened) = open_one(endpoint, gate, config, &ports).await? {
@@ -86,59 +115,133 @@ pub(crate) async fn open_one(
     others: &Ports,
 ) -> Result<Option<BoundListener<ReservedSocket>>, StartError> {
     let kind = kind(endpoint, config);
-    let (sockets, port) = match reserve(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
+    let (sockets, port) = match reserve(
+        endpoint.host.as_deref().unwrap_or_default(),
+        endpoint.port,
+        config,
+        others,
+    )
+    .await
+    {
         Err(error) if kind == ListenerKind::Controller => {
             // Several nodes on one machine may share a properties file and differ only in --listen
             // and --data. Then they have the same controller port, and only one of them can open
             // it.
-            warn!("listener {} stays closed: {error}; tools cannot use --bootstrap-controller with this node", endpoint.listener);
+            warn!(
+                "listener {} stays closed: {error}; tools cannot use --bootstrap-controller with \
+                 this node",
+                endpoint.listener
+            );
             return Ok(None);
         }
         listening => listening?,
     };
     if gate.is_some() {
-        info!("listener {} speaks {} on port {port}", endpoint.listener, endpoint.security_protocol);
+        info!(
+            "listener {} speaks {} on port {port}",
+            endpoint.listener, endpoint.security_protocol
+        );
     }
-    Ok(Some(BoundListener { name: endpoint.listener.as_str().into(), kind, gate, sockets, port }))
+    Ok(Some(BoundListener {
+        name: endpoint.listener.as_str().into(),
+        kind,
+        gate,
+        sockets,
+        port,
+    }))
 }
 
 pub(super) fn kind(endpoint: &Endpoint, config: &BrokerConfig) -> ListenerKind {
-    if config.controller_listener_names.contains(&endpoint.listener) { ListenerKind::Controller } else { ListenerKind::Broker }
+    if config
+        .controller_listener_names
+        .contains(&endpoint.listener)
+    {
+        ListenerKind::Controller
+    } else {
+        ListenerKind::Broker
+    }
 }
 
 /// Opens the endpoint for metrics if one is configured, and logs its address.
 pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListener>, StartError> {
-    let Some(address) = config.originals().get(METRICS_LISTENER).filter(|address| !address.is_empty()) else {
+    let Some(address) = config
+        .originals()
+        .get(METRICS_LISTENER)
+        .filter(|address| !address.is_empty())
+    else {
         return Ok(Vec::new());
     };
-    let invalid = || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
+    let invalid =
+        || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
     let (scheme, rest) = split_scheme(address);
-    let (host, port) = split_host_port(rest, BracketMode::Any).filter(|(host, _)| !host.contains('/')).ok_or_else(invalid)?;
+    let (host, port) = split_host_port(rest, BracketMode::Any)
+        .filter(|(host, _)| !host.contains('/'))
+        .ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
     // The metrics port is bound first, so check that it does not conflict with a Kafka listener.
-    let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
-    let is_apart = |other: &Endpoint| address_of(host).zip(other.host.as_deref().and_then(address_of)).is_some_and(|(a, b)| a != b);
-    if let Some(other) = config.listeners.iter().find(|other| port != 0 && other.port == port && !is_apart(other)) {
-        let source = io::Error::new(ErrorKind::AddrInUse, format!("this node's listener {} has the port already", other.listener));
-        return Err(StartError::Listen { address: address.clone(), source });
+    let address_of = |host: &str| {
+        host.parse::<IpAddr>()
+            .ok()
+            .filter(|address| !address.is_unspecified())
+    };
+    let is_apart = |other: &Endpoint| {
+        address_of(host)
+            .zip(other.host.as_deref().and_then(address_of))
+            .is_some_and(|(a, b)| a != b)
+    };
+    if let Some(other) = config
+        .listeners
+        .iter()
+        .find(|other| port != 0 && other.port == port && !is_apart(other))
+    {
+        let source = io::Error::new(
+            ErrorKind::AddrInUse,
+            format!(
+                "this node's listener {} has the port already",
+                other.listener
+            ),
+        );
+        return Err(StartError::Listen {
+            address: address.clone(),
+            source,
+        });
     }
     let (sockets, port) = reserve(host, port, config, &Ports::new()).await?;
     let listeners = listen(sockets)?;
-    info!("metrics on {scheme}://{}/metrics", host_and_port(if is_wildcard(host) { "localhost" } else { host }, port));
+    info!(
+        "metrics on {scheme}://{}/metrics",
+        host_and_port(if is_wildcard(host) { "localhost" } else { host }, port)
+    );
     Ok(listeners)
 }
 
 /// Reserves `port` at every address of `host`. The error names a conflicting listener.
-async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<ReservedSocket>, u16), StartError> {
+async fn reserve(
+    host: &str,
+    port: u16,
+    config: &BrokerConfig,
+    others: &Ports,
+) -> Result<(Vec<ReservedSocket>, u16), StartError> {
     let failed = |source: io::Error| {
-        let own = others.iter().find(|&(_, &taken)| taken == port).filter(|_| source.kind() == ErrorKind::AddrInUse);
+        let own = others
+            .iter()
+            .find(|&(_, &taken)| taken == port)
+            .filter(|_| source.kind() == ErrorKind::AddrInUse);
         let source = match own {
-            Some((name, _)) => io::Error::new(source.kind(), format!("this node's listener {name} has the port already")),
+            Some((name, _)) => io::Error::new(
+                source.kind(),
+                format!("this node's listener {name} has the port already"),
+            ),
             None => source,
         };
-        StartError::Listen { address: host_and_port(if host.is_empty() { "0.0.0.0" } else { host }, port), source }
+        StartError::Listen {
+            address: host_and_port(if host.is_empty() { "0.0.0.0" } else { host }, port),
+            source,
+        }
     };
-    let listeners = ports::open(host, port, SocketOptions::from_config(config)).await.map_err(failed)?;
+    let listeners = ports::open(host, port, SocketOptions::from_config(config))
+        .await
+        .map_err(failed)?;
     let port = listeners[0].local_addr().map_err(failed)?.port();
     Ok((listeners, port))
 }
@@ -153,10 +256,18 @@ pub(crate) struct AdvertisedAddresses {
 pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> AdvertisedAddresses {
     let is_open = |endpoint: &&Endpoint| ports.contains_key(endpoint.listener.as_str());
     let first = config.controller_listener_names.first();
-    let controller = config.controller_listeners().filter(is_open).find(|endpoint| Some(&endpoint.listener) == first);
+    let controller = config
+        .controller_listeners()
+        .filter(is_open)
+        .find(|endpoint| Some(&endpoint.listener) == first);
     let controller = controller.map(|endpoint| advertised_controller(config, endpoint));
     let named = |endpoint: &Endpoint| endpoint.host.clone().filter(|host| !is_wildcard(host));
-    let machine = match config.advertised_listeners.iter().chain(&controller).all(|endpoint| named(endpoint).is_some()) {
+    let machine = match config
+        .advertised_listeners
+        .iter()
+        .chain(&controller)
+        .all(|endpoint| named(endpoint).is_some())
+    {
         true => String::new(),
         false => host_name::fully_qualified_name().await,
     };
@@ -165,20 +276,30 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
         0 => ports.get(endpoint.listener.as_str()).copied().unwrap_or(0),
         port => port,
     };
-    let brokers = config.advertised_listeners.iter().map(|endpoint| image::Endpoint {
-        name: endpoint.listener.clone(),
-        host: host(endpoint),
-        port: port(endpoint),
-        security_protocol: endpoint.security_protocol.code(),
-    });
+    let brokers = config
+        .advertised_listeners
+        .iter()
+        .map(|endpoint| image::Endpoint {
+            name: endpoint.listener.clone(),
+            host: host(endpoint),
+            port: port(endpoint),
+            security_protocol: endpoint.security_protocol.code(),
+        });
     AdvertisedAddresses {
         brokers: brokers.collect(),
-        controller: controller.map(|endpoint| VoterEndpoint { host: host(&endpoint), port: port(&endpoint), name: endpoint.listener }),
+        controller: controller.map(|endpoint| VoterEndpoint {
+            host: host(&endpoint),
+            port: port(&endpoint),
+            name: endpoint.listener,
+        }),
     }
 }
 
 /// Returns the controller's listener, with the address from `advertised.listeners` if there is one.
 fn advertised_controller(config: &BrokerConfig, listener: &Endpoint) -> Endpoint {
-    let advertised = config.advertised_controller_listeners.iter().find(|advertised| advertised.listener == listener.listener);
+    let advertised = config
+        .advertised_controller_listeners
+        .iter()
+        .find(|advertised| advertised.listener == listener.listener);
     advertised.unwrap_or(listener).clone()
 }

@@ -13,7 +13,10 @@ const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the machine's own name, such as `kafka1`.
 pub(crate) fn local_host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// Returns the machine's full name, such as `kafka1.example.com`.
@@ -26,11 +29,17 @@ pub(crate) async fn fully_qualified_name() -> String {
     match tokio::time::timeout(DNS_TIMEOUT, receiver).await {
         Ok(Ok(Some(canonical))) => canonical,
         Ok(_) => {
-            warn!("this machine's name, {host_name}, does not resolve: clients are told localhost unless advertised.listeners is set");
+            warn!(
+                "this machine's name, {host_name}, does not resolve: clients are told localhost \
+                 unless advertised.listeners is set"
+            );
             "localhost".to_owned()
         }
         Err(_) => {
-            warn!("looking up the full name of {host_name} took too long: clients are told {host_name} unless advertised.listeners is set");
+            warn!(
+                "looking up the full name of {host_name} took too long: clients are told \
+                 {host_name} unless advertised.listeners is set"
+            );
             host_name
         }
     }
@@ -41,20 +50,34 @@ pub(crate) async fn fully_qualified_name() -> String {
 ///
 /// Differs: Kafka advertises the bare address if it has no name, and `localhost` if the name
 /// belongs to the loopback address. The host's own name is right more often.
-fn canonical_name(host_name: &str, addresses_of: fn(&str) -> Vec<IpAddr>, name_of: fn(IpAddr) -> Option<String>) -> Option<String> {
+fn canonical_name(
+    host_name: &str,
+    addresses_of: fn(&str) -> Vec<IpAddr>,
+    name_of: fn(IpAddr) -> Option<String>,
+) -> Option<String> {
     if host_name == "localhost" {
         return Some(host_name.to_owned());
     }
     let addresses = addresses_of(host_name);
     // Prefer IPv4, as Java does.
-    let address = *addresses.iter().find(|address| address.is_ipv4()).or(addresses.first())?;
+    let address = *addresses
+        .iter()
+        .find(|address| address.is_ipv4())
+        .or(addresses.first())?;
     let leads_back = |name: &String| addresses_of(name).contains(&address);
     let is_local = |name: &String| name == "localhost" || name.starts_with("localhost.");
-    Some(name_of(address).filter(|name| !is_local(name) && leads_back(name)).unwrap_or_else(|| host_name.to_owned()))
+    Some(
+        name_of(address)
+            .filter(|name| !is_local(name) && leads_back(name))
+            .unwrap_or_else(|| host_name.to_owned()),
+    )
 }
 
 fn addresses_of(name: &str) -> Vec<IpAddr> {
-    (name, 0).to_socket_addrs().map(|addresses| addresses.map(|address| address.ip()).collect()).unwrap_or_default()
+    (name, 0)
+        .to_socket_addrs()
+        .map(|addresses| addresses.map(|address| address.ip()).collect())
+        .unwrap_or_default()
 }
 
 fn reverse_lookup(address: IpAddr) -> Option<String> {
@@ -69,21 +92,35 @@ mod tests {
 
     fn names(name: &str) -> Vec<IpAddr> {
         match name {
-            "kafka1" | "kafka1.example.com" | "localhost" => vec![IpAddr::V6(std::net::Ipv6Addr::LOCALHOST), ADDRESS],
+            "kafka1" | "kafka1.example.com" | "localhost" => {
+                vec![IpAddr::V6(std::net::Ipv6Addr::LOCALHOST), ADDRESS]
+            }
             _ => Vec::new(),
         }
     }
 
     #[test]
     fn the_fqdn_is_advertised_if_it_resolves_to_the_same_address() {
-        assert_eq!(canonical_name("kafka1", names, |_| Some("kafka1.example.com".to_owned())).as_deref(), Some("kafka1.example.com"));
-        assert_eq!(canonical_name("kafka1", names, |_| Some("old.example.com".to_owned())).as_deref(), Some("kafka1"));
+        assert_eq!(
+            canonical_name("kafka1", names, |_| Some("kafka1.example.com".to_owned())).as_deref(),
+            Some("kafka1.example.com")
+        );
+        assert_eq!(
+            canonical_name("kafka1", names, |_| Some("old.example.com".to_owned())).as_deref(),
+            Some("kafka1")
+        );
     }
 
     #[test]
     fn the_host_name_is_advertised_without_an_fqdn() {
-        assert_eq!(canonical_name("kafka1", names, |_| None).as_deref(), Some("kafka1"));
-        assert_eq!(canonical_name("kafka1", names, |_| Some("localhost".to_owned())).as_deref(), Some("kafka1"));
+        assert_eq!(
+            canonical_name("kafka1", names, |_| None).as_deref(),
+            Some("kafka1")
+        );
+        assert_eq!(
+            canonical_name("kafka1", names, |_| Some("localhost".to_owned())).as_deref(),
+            Some("kafka1")
+        );
     }
 
     #[test]
@@ -93,6 +130,14 @@ mod tests {
 
     #[test]
     fn localhost_is_not_looked_up() {
-        assert_eq!(canonical_name("localhost", |_| panic!("looked up"), |_| panic!("looked up")).as_deref(), Some("localhost"));
+        assert_eq!(
+            canonical_name(
+                "localhost",
+                |_| panic!("looked up"),
+                |_| panic!("looked up")
+            )
+            .as_deref(),
+            Some("localhost")
+        );
     }
 }

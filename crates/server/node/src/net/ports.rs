@@ -27,18 +27,32 @@ impl SocketOptions {
     /// Differs: the buffer sizes take effect only if the properties set them. Kafka's default of
     /// 100 kB is less than what operating systems choose today.
     pub(crate) fn from_config(config: &BrokerConfig) -> SocketOptions {
-        let set = |name: &str, size: i32| u32::try_from(size).ok().filter(|_| config.originals().contains_key(name));
+        let set = |name: &str, size: i32| {
+            u32::try_from(size)
+                .ok()
+                .filter(|_| config.originals().contains_key(name))
+        };
         SocketOptions {
-            backlog: u32::try_from(config.socket_listen_backlog_size).ok().filter(|&size| size > 0).unwrap_or(50),
+            backlog: u32::try_from(config.socket_listen_backlog_size)
+                .ok()
+                .filter(|&size| size > 0)
+                .unwrap_or(50),
             send_buffer_bytes: set("socket.send.buffer.bytes", config.socket_send_buffer_bytes),
-            receive_buffer_bytes: set("socket.receive.buffer.bytes", config.socket_receive_buffer_bytes),
+            receive_buffer_bytes: set(
+                "socket.receive.buffer.bytes",
+                config.socket_receive_buffer_bytes,
+            ),
         }
     }
 }
 
 /// Returns `HOST:PORT` in the form of bootstrap.servers, with an IPv6 address in brackets.
 pub(crate) fn host_and_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
 }
 
 /// A bound socket that reserves its port, but does not listen yet.
@@ -62,7 +76,11 @@ impl ReservedSocket {
 
 /// Binds every address of `host`. Port 0 picks a port that is free on all of them. Unavailable
 /// addresses are skipped if others remain, as `localhost` may resolve to IPv6 with IPv6 disabled.
-pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<ReservedSocket>> {
+pub(crate) async fn open(
+    host: &str,
+    port: u16,
+    options: SocketOptions,
+) -> io::Result<Vec<ReservedSocket>> {
     let addresses = addresses(host, port).await?;
     let mut attempts = if port == 0 { FREE_PORT_ATTEMPTS } else { 1 };
     loop {
@@ -76,18 +94,23 @@ pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::R
 
 /// Free ports on which child processes will listen.
 ///
-/// On Linux, the ports stay bound with `SO_REUSEADDR` until this is dropped. A child can still listen
-/// on them, but the kernel does not pick them as ephemeral ports. Other systems do not allow the
-/// child's bind, so there the ports are released at once.
+/// On Linux, the ports stay bound with `SO_REUSEADDR` until this is dropped. A child can still
+/// listen on them, but the kernel does not pick them as ephemeral ports. Other systems do not allow
+/// the child's bind, so there the ports are released at once.
 pub(crate) struct ChildPorts {
     pub(crate) ports: Vec<u16>,
     _sockets: Vec<ReservedSocket>,
 }
 
 impl ChildPorts {
-    /// Picks `count` distinct ports that are free on every address of `host`, which may be in brackets.
+    /// Picks `count` distinct ports that are free on every address of `host`, which may be in
+    /// brackets.
     pub(crate) async fn reserve(host: &str, count: u16) -> io::Result<ChildPorts> {
-        let options = SocketOptions { backlog: 1, send_buffer_bytes: None, receive_buffer_bytes: None };
+        let options = SocketOptions {
+            backlog: 1,
+            send_buffer_bytes: None,
+            receive_buffer_bytes: None,
+        };
         let (mut ports, mut sockets) = (Vec::new(), Vec::new());
         for _ in 0..count {
             let opened = open(host.trim_matches(['[', ']']), 0, options).await?;
@@ -95,25 +118,38 @@ impl ChildPorts {
             sockets.extend(opened);
         }
         if cfg!(target_os = "linux") {
-            sockets.iter().try_for_each(|reserved| reserved.socket.set_reuseaddr(true))?;
+            sockets
+                .iter()
+                .try_for_each(|reserved| reserved.socket.set_reuseaddr(true))?;
         } else {
             sockets.clear();
         }
-        Ok(ChildPorts { ports, _sockets: sockets })
+        Ok(ChildPorts {
+            ports,
+            _sockets: sockets,
+        })
     }
 }
 
 async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if is_wildcard(host) {
-        return Ok(vec![SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))]);
+        return Ok(vec![
+            SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)),
+            SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
+        ]);
     }
     let unresolved = |error: io::Error| {
         let text = error.to_string();
-        let reason = text.strip_prefix("failed to lookup address information: ").unwrap_or(&text);
+        let reason = text
+            .strip_prefix("failed to lookup address information: ")
+            .unwrap_or(&text);
         io::Error::new(error.kind(), format!("cannot resolve '{host}': {reason}"))
     };
     let mut addresses: Vec<SocketAddr> = Vec::new();
-    for address in tokio::net::lookup_host((host, port)).await.map_err(unresolved)? {
+    for address in tokio::net::lookup_host((host, port))
+        .await
+        .map_err(unresolved)?
+    {
         // A hosts file may list an address twice, which would fail the second bind.
         if !addresses.contains(&address) {
             addresses.push(address);
@@ -131,13 +167,22 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
         }
         match reserve(address, options) {
             Ok(listener) => listeners.push(listener),
-            Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(explain_bind_error(&error, address, addresses.len() == 1)),
-            Err(error) => drop(failure.get_or_insert_with(|| explain_bind_error(&error, address, addresses.len() == 1))),
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                return Err(explain_bind_error(&error, address, addresses.len() == 1));
+            }
+            Err(error) => {
+                drop(failure.get_or_insert_with(|| {
+                    explain_bind_error(&error, address, addresses.len() == 1)
+                }))
+            }
         }
     }
     match failure {
         Some(failure) if listeners.is_empty() => Err(failure),
-        None if listeners.is_empty() => Err(io::Error::new(ErrorKind::AddrNotAvailable, "the host has no address")),
+        None if listeners.is_empty() => Err(io::Error::new(
+            ErrorKind::AddrNotAvailable,
+            "the host has no address",
+        )),
         _ => Ok(listeners),
     }
 }
@@ -147,7 +192,9 @@ fn explain_bind_error(error: &io::Error, address: SocketAddr, is_only: bool) -> 
         ErrorKind::AddrInUse if is_only => "the address is in use (by another broker?)".to_owned(),
         ErrorKind::AddrInUse => format!("{address} is in use (by another broker?)"),
         ErrorKind::AddrNotAvailable => format!("this machine has no address {}", address.ip()),
-        ErrorKind::PermissionDenied if address.port() < 1024 => "ports below 1024 need root or CAP_NET_BIND_SERVICE".to_owned(),
+        ErrorKind::PermissionDenied if address.port() < 1024 => {
+            "ports below 1024 need root or CAP_NET_BIND_SERVICE".to_owned()
+        }
         _ => error.to_string(),
     };
     io::Error::new(error.kind(), text)
@@ -158,7 +205,11 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
     let socket = match bind(address, options, false) {
         // On macOS the retry below would succeed despite an existing wildcard listener, such as a
         // container's published port, and steal its local clients.
-        Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && accepts_connections(address) => {
+        Err(error)
+            if error.kind() == ErrorKind::AddrInUse
+                && cfg!(not(target_os = "linux"))
+                && accepts_connections(address) =>
+        {
             return Err(error);
         }
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
@@ -170,18 +221,29 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
         }
         bound => bound?,
     };
-    Ok(ReservedSocket { socket, backlog: options.backlog })
+    Ok(ReservedSocket {
+        socket,
+        backlog: options.backlog,
+    })
 }
 
 /// Returns whether another process is listening on a local address.
 fn accepts_connections(mut address: SocketAddr) -> bool {
     if address.ip().is_unspecified() {
-        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+        address.set_ip(if address.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        });
     }
     TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
 }
 
-fn bind(address: SocketAddr, options: SocketOptions, reuses_address: bool) -> io::Result<TcpSocket> {
+fn bind(
+    address: SocketAddr,
+    options: SocketOptions,
+    reuses_address: bool,
+) -> io::Result<TcpSocket> {
     let socket = match address.ip() {
         IpAddr::V4(_) => TcpSocket::new_v4()?,
         IpAddr::V6(_) => {
@@ -207,7 +269,11 @@ fn bind(address: SocketAddr, options: SocketOptions, reuses_address: bool) -> io
 mod tests {
     use super::*;
 
-    const OPTIONS: SocketOptions = SocketOptions { backlog: 50, send_buffer_bytes: None, receive_buffer_bytes: None };
+    const OPTIONS: SocketOptions = SocketOptions {
+        backlog: 50,
+        send_buffer_bytes: None,
+        receive_buffer_bytes: None,
+    };
 
     fn address(text: &str) -> SocketAddr {
         text.parse().expect("an address")
@@ -217,15 +283,22 @@ mod tests {
     async fn a_name_is_refused_when_one_of_its_addresses_is_taken() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = taken.local_addr().expect("its address").port();
-        let both = [SocketAddr::from(([127, 0, 0, 2], port)), SocketAddr::from(([127, 0, 0, 1], port))];
+        let both = [
+            SocketAddr::from(([127, 0, 0, 2], port)),
+            SocketAddr::from(([127, 0, 0, 1], port)),
+        ];
         let error = open_all(&both, OPTIONS).expect_err("taken");
-        assert_eq!(error.to_string(), format!("127.0.0.1:{port} is in use (by another broker?)"));
+        assert_eq!(
+            error.to_string(),
+            format!("127.0.0.1:{port} is in use (by another broker?)")
+        );
     }
 
     #[tokio::test]
     async fn a_non_local_address_is_skipped() {
         // No machine has an address of 192.0.2.0/24, which is reserved for documentation.
-        let listeners = open_all(&[address("192.0.2.1:0"), address("127.0.0.1:0")], OPTIONS).expect("one address is left");
+        let listeners = open_all(&[address("192.0.2.1:0"), address("127.0.0.1:0")], OPTIONS)
+            .expect("one address is left");
         assert_eq!(listeners.len(), 1);
         let error = open_all(&[address("192.0.2.1:0")], OPTIONS).expect_err("no address is left");
         assert_eq!(error.to_string(), "this machine has no address 192.0.2.1");
@@ -235,7 +308,10 @@ mod tests {
     async fn a_wildcard_listener_uses_one_port_on_all_addresses() {
         for host in ["", "0.0.0.0", "::"] {
             let listeners = open(host, 0, OPTIONS).await.expect("a free port");
-            let ports: Vec<u16> = listeners.iter().map(|listener| listener.local_addr().expect("bound").port()).collect();
+            let ports: Vec<u16> = listeners
+                .iter()
+                .map(|listener| listener.local_addr().expect("bound").port())
+                .collect();
             assert!(ports.iter().all(|port| *port == ports[0]), "{ports:?}");
             let error = open("0.0.0.0", ports[0], OPTIONS).await.expect_err("taken");
             assert!(error.to_string().contains("is in use"), "{error}");
@@ -246,35 +322,66 @@ mod tests {
     async fn a_listener_on_all_addresses_and_one_on_localhost_exclude_each_other() {
         for (first, second) in [("0.0.0.0", "127.0.0.1"), ("127.0.0.1", "0.0.0.0")] {
             let taken = std::net::TcpListener::bind((first, 0)).expect("a port");
-            let wanted = address(&format!("{second}:{}", taken.local_addr().expect("its address").port()));
+            let wanted = address(&format!(
+                "{second}:{}",
+                taken.local_addr().expect("its address").port()
+            ));
             assert!(accepts_connections(wanted));
-            assert_eq!(reserve(wanted, OPTIONS).expect_err("taken").kind(), ErrorKind::AddrInUse);
+            assert_eq!(
+                reserve(wanted, OPTIONS).expect_err("taken").kind(),
+                ErrorKind::AddrInUse
+            );
         }
         let silent = reserve(address("127.0.0.1:0"), OPTIONS).expect("a port");
-        assert!(!accepts_connections(silent.local_addr().expect("its address")));
+        assert!(!accepts_connections(
+            silent.local_addr().expect("its address")
+        ));
     }
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_childs_port_stays_bound_and_only_one_node_can_listen_on_it() {
-        let reserved = ChildPorts::reserve("localhost", 2).await.expect("free ports");
+        let reserved = ChildPorts::reserve("localhost", 2)
+            .await
+            .expect("free ports");
         assert_eq!(reserved.ports.len(), 2);
         for &port in &reserved.ports {
             let address = SocketAddr::from(([127, 0, 0, 1], port));
-            assert_eq!(bind(address, OPTIONS, false).expect_err("reserved").kind(), ErrorKind::AddrInUse);
-            let _node = bind(address, OPTIONS, true).and_then(|socket| socket.listen(1)).expect("listens");
-            assert_eq!(open("localhost", port, OPTIONS).await.expect_err("taken").kind(), ErrorKind::AddrInUse);
+            assert_eq!(
+                bind(address, OPTIONS, false).expect_err("reserved").kind(),
+                ErrorKind::AddrInUse
+            );
+            let _node = bind(address, OPTIONS, true)
+                .and_then(|socket| socket.listen(1))
+                .expect("listens");
+            assert_eq!(
+                open("localhost", port, OPTIONS)
+                    .await
+                    .expect_err("taken")
+                    .kind(),
+                ErrorKind::AddrInUse
+            );
         }
     }
 
     #[tokio::test]
     async fn a_childs_host_may_be_in_brackets() {
         // The wildcard address works on machines without IPv6 too.
-        assert_eq!(ChildPorts::reserve("[::]", 1).await.expect("a free port").ports.len(), 1);
+        assert_eq!(
+            ChildPorts::reserve("[::]", 1)
+                .await
+                .expect("a free port")
+                .ports
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn an_ipv6_address_is_written_in_brackets() {
-        assert_eq!((host_and_port("::1", 1), host_and_port("a.b", 1)), ("[::1]:1".to_owned(), "a.b:1".to_owned()));
+        assert_eq!(
+            (host_and_port("::1", 1), host_and_port("a.b", 1)),
+            ("[::1]:1".to_owned(), "a.b:1".to_owned())
+        );
     }
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use ottla_control_plane::backup_state::BackupState;
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
-use ottla_control_plane::controller_link::lifecycle::{CordonedDirectories, Lifecycle, LifecycleOptions};
+use ottla_control_plane::controller_link::lifecycle::{
+    CordonedDirectories, Lifecycle, LifecycleOptions,
+};
 use ottla_control_plane::quorum::{BrokerOptions, QuorumError};
 use ottla_data_plane::context::{Broker, Node, Role};
 use ottla_data_plane::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
@@ -84,18 +86,25 @@ impl BrokerParts {
         tiering: Option<TieringConfig>,
         mut random: Random,
     ) -> BrokerParts {
-        let (dynamic_config, clock): (&Arc<DynamicConfig>, &Arc<dyn Clock>) = (node.dynamic_config(), node.clock());
+        let (dynamic_config, clock): (&Arc<DynamicConfig>, &Arc<dyn Clock>) =
+            (node.dynamic_config(), node.clock());
         let log_configs = {
             let dynamic_config = Arc::clone(dynamic_config);
-            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.log_config(image, topic))
+            Box::new(move |image: &MetadataImage, topic: &str| {
+                dynamic_config.log_config(image, topic)
+            })
         };
         let record_limits = {
             let dynamic_config = Arc::clone(dynamic_config);
-            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.max_decompressed_message_bytes(image, topic))
+            Box::new(move |image: &MetadataImage, topic: &str| {
+                dynamic_config.max_decompressed_message_bytes(image, topic)
+            })
         };
         let tier_configs = {
             let dynamic_config = Arc::clone(dynamic_config);
-            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.current().tier_config(image, topic))
+            Box::new(move |image: &MetadataImage, topic: &str| {
+                dynamic_config.current().tier_config(image, topic)
+            })
         };
         let credentials = node.authentication().outgoing.broker_credentials();
         // A dynamic `num.replica.fetchers` takes effect only at startup.
@@ -108,14 +117,21 @@ impl BrokerParts {
             tier_configs,
             credentials.clone(),
         );
-        replicas.host().await_registration(registration.incarnation_id);
+        replicas
+            .host()
+            .await_registration(registration.incarnation_id);
         let tier = tiering.map(Tier::new);
         if let Some(tier) = &tier {
             replicas.tier_with(Arc::clone(tier) as _);
         }
-        let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
+        let groups = Arc::new(GroupCoordinator::new(
+            Arc::clone(dynamic_config),
+            Arc::clone(clock),
+            Arc::clone(&replicas),
+        ));
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));
-        let inter_broker = InterBrokerClient::new(&config, Arc::clone(node.metadata()), credentials);
+        let inter_broker =
+            InterBrokerClient::new(&config, Arc::clone(node.metadata()), credentials);
         let transactions = Arc::new(TransactionCoordinator::new(
             &config,
             Arc::clone(clock),
@@ -124,11 +140,23 @@ impl BrokerParts {
             Arc::clone(&producer_ids),
             Arc::clone(&inter_broker),
         ));
-        let (max_bytes, has_subscriptions) = (config.long("telemetry.max.bytes"), Arc::clone(&node.has_telemetry_subscriptions));
-        let telemetry = Arc::new(Telemetry::new(max_bytes, Arc::clone(clock), Random::new(random.next_u64()), has_subscriptions));
-        let share_coordinator = ShareCoordinator::new(&config, Arc::clone(clock), Arc::clone(&replicas));
-        let share_persister = SharePersister::new(Arc::clone(&share_coordinator), Arc::clone(&inter_broker));
-        let remote_reads = tier.clone().map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));
+        let (max_bytes, has_subscriptions) = (
+            config.long("telemetry.max.bytes"),
+            Arc::clone(&node.has_telemetry_subscriptions),
+        );
+        let telemetry = Arc::new(Telemetry::new(
+            max_bytes,
+            Arc::clone(clock),
+            Random::new(random.next_u64()),
+            has_subscriptions,
+        ));
+        let share_coordinator =
+            ShareCoordinator::new(&config, Arc::clone(clock), Arc::clone(&replicas));
+        let share_persister =
+            SharePersister::new(Arc::clone(&share_coordinator), Arc::clone(&inter_broker));
+        let remote_reads = tier
+            .clone()
+            .map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));
         let shares = SharePartitions::new(
             Arc::clone(dynamic_config),
             Arc::clone(clock),
@@ -137,7 +165,11 @@ impl BrokerParts {
             remote_reads.clone(),
         );
         BrokerParts {
-            lifecycle: LifecycleOptions::new(&config, registration, cordoned_directories(dynamic_config, log_dirs)),
+            lifecycle: LifecycleOptions::new(
+                &config,
+                registration,
+                cordoned_directories(dynamic_config, log_dirs),
+            ),
             config,
             random,
             replicas,
@@ -185,7 +217,8 @@ impl BrokerParts {
         topics: &StartupTopics,
     ) -> Result<BrokerRole, StartError> {
         let config = self.config;
-        let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
+        let lifecycle =
+            Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
         tokio::select! {
             biased;
             // Abort startup if the metadata log fails, because the broker could never catch up.
@@ -196,10 +229,18 @@ impl BrokerParts {
         }
         let backups = BackupState::new(&config).map(Arc::new);
         if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
-            boxed(last::clear_shutdown_record(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
+            boxed(last::clear_shutdown_record(
+                tier.storage().clone(),
+                node.cluster_id.clone(),
+                config.node_id,
+            ))
+            .await;
         }
         Box::pin(topics.create_before_listening(&node)).await;
-        let bound = reserved.into_iter().map(BoundListener::listen).collect::<Result<_, _>>()?;
+        let bound = reserved
+            .into_iter()
+            .map(BoundListener::listen)
+            .collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let tiering = self.tier.map(|tier| {
             let parts = TieringParts {
@@ -213,17 +254,24 @@ impl BrokerParts {
             Tiering::new(tier, parts)
         });
         let broker = Arc::new(Broker {
-            streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
+            streams_topics: Arc::new(StreamsTopics::new(
+                node.controller.clone(),
+                Arc::clone(&node.clock),
+            )),
             fetch_sessions: FetchSessions::new(slots, self.random),
             backups,
             topics_in_creation: Arc::default(),
             replica_moves: Notify::new(),
-            append_queue: AppendQueue::new(Arc::clone(&node.clock)).with_trusted_headers(config.trusts_compressed_batches()),
+            append_queue: AppendQueue::new(Arc::clone(&node.clock))
+                .with_trusted_headers(config.trusts_compressed_batches()),
             node,
             replicas: self.replicas,
             producer_ids: self.producer_ids,
             groups: self.groups,
-            add_partitions_to_txn: AddPartitionsToTxn::new(Arc::clone(&self.transactions), Arc::clone(&self.inter_broker)),
+            add_partitions_to_txn: AddPartitionsToTxn::new(
+                Arc::clone(&self.transactions),
+                Arc::clone(&self.inter_broker),
+            ),
             inter_broker: self.inter_broker,
             transactions: self.transactions,
             telemetry: self.telemetry,
@@ -234,9 +282,19 @@ impl BrokerParts {
             schema_validation: self.schema_validation,
             tiering,
         });
-        let accepting = tokio::spawn(boxed(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions)));
+        let accepting = tokio::spawn(boxed(acceptors::run(
+            Role::Broker(Arc::clone(&broker)),
+            Arc::clone(&config),
+            bound,
+            admissions,
+        )));
         let housekeeping = housekeeping::start(&config, &broker, &given_up);
-        Ok(BrokerRole { broker, lifecycle, accepting, housekeeping })
+        Ok(BrokerRole {
+            broker,
+            lifecycle,
+            accepting,
+            housekeeping,
+        })
     }
 }
 
@@ -251,8 +309,16 @@ impl BrokerRole {
     /// Hands over the partitions and closes connections. Waiting requests get no response.
     pub(super) async fn shutdown(&mut self, disks: &DiskWatchdog) {
         let config = self.broker.config();
-        let hand_over = || disks.await_unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_TIMEOUT));
-        let last_backup = disks.await_unless_hung(None, Box::pin(ShutdownBackup::prepare(&self.broker))).await.flatten();
+        let hand_over = || {
+            disks.await_unless_hung(
+                Some(&config.metadata_log_dir),
+                self.lifecycle.controlled_shutdown(SHUTDOWN_TIMEOUT),
+            )
+        };
+        let last_backup = disks
+            .await_unless_hung(None, Box::pin(ShutdownBackup::prepare(&self.broker)))
+            .await
+            .flatten();
         // Keep connections open during the handover, so that followers can fetch and clients are
         // redirected. If no broker can take over, close client connections first.
         let has_failover_brokers = self.broker.has_failover_brokers();
@@ -265,23 +331,38 @@ impl BrokerRole {
             error!("accepting connections failed: {failure}");
         }
         let ended = async { while self.housekeeping.join_next().await.is_some() {} };
-        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.await_unless_hung(None, ended)).await.is_err() {
+        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.await_unless_hung(None, ended))
+            .await
+            .is_err()
+        {
             warn!("closing the logs while a compaction or deletion is still running");
         }
         if !has_failover_brokers {
             hand_over().await;
         }
-        disks.await_unless_hung(None, self.broker.replicas.stop_fetching()).await;
+        disks
+            .await_unless_hung(None, self.broker.replicas.stop_fetching())
+            .await;
         if let Some(last_backup) = last_backup {
-            disks.await_unless_hung(None, Box::pin(last_backup.make())).await;
+            disks
+                .await_unless_hung(None, Box::pin(last_backup.make()))
+                .await;
         }
     }
 }
 
-fn cordoned_directories(dynamic_config: &Arc<DynamicConfig>, log_dirs: &Arc<LogDirs>) -> CordonedDirectories {
+fn cordoned_directories(
+    dynamic_config: &Arc<DynamicConfig>,
+    log_dirs: &Arc<LogDirs>,
+) -> CordonedDirectories {
     let (dynamic_config, log_dirs) = (Arc::clone(dynamic_config), Arc::clone(log_dirs));
     Box::new(move || {
         let config = dynamic_config.current();
-        log_dirs.directories().into_iter().filter(|dir| config.is_cordoned(&dir.path) && !dir.id.is_zero()).map(|dir| dir.id).collect()
+        log_dirs
+            .directories()
+            .into_iter()
+            .filter(|dir| config.is_cordoned(&dir.path) && !dir.id.is_zero())
+            .map(|dir| dir.id)
+            .collect()
     })
 }

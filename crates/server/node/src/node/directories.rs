@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::controller_link::heartbeat_trigger::{directories_request, unreported_directories};
+use ottla_control_plane::controller_link::heartbeat_trigger::{
+    directories_request, unreported_directories,
+};
 use ottla_controller::replica_reports::{EMPTY_BROKER_EPOCH, LogEnd};
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::features::MetadataVersion;
@@ -32,30 +34,59 @@ const INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// Differs: Kafka checks only the directories still in `log.dirs`, so it may elect a replica whose
 /// log was recreated empty or has missing records.
-pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
+pub(super) fn previous_broker_epoch(
+    log_dirs: &LogDirs,
+    image: &MetadataImage,
+    broker_id: i32,
+) -> i64 {
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
     if epoch < 0 && !log_dirs.has_offline_directory() && log_dirs.logs().is_empty() {
         return EMPTY_BROKER_EPOCH;
     }
 
-    let last_registration = image.cluster.broker(broker_id).filter(|own| own.epoch == epoch);
+    let last_registration = image
+        .cluster
+        .broker(broker_id)
+        .filter(|own| own.epoch == epoch);
     let mut assigned = image.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().filter_map(move |(&index, partition)| {
-            // A replica that was handed over, or a tiered one that this broker cannot serve, is
-            // also marked LOST, but still has its log.
-            let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
-            let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
-            // A replica that the last process recreated keeps its old directory while it has no leader.
-            let was_recreated = |id| last_registration.is_some_and(|own| !own.has_online_directory(id)) && has_log() && !is_eligible();
-            partition
-                .directory(broker_id)
-                .filter(|&id| !was_recreated(id))
-                .filter(|&id| id != directory::LOST || (!has_log() && (!is_tiered(image, &topic.name) || is_eligible())))
-        })
+        topic
+            .partitions
+            .iter()
+            .filter_map(move |(&index, partition)| {
+                // A replica that was handed over, or a tiered one that this broker cannot serve, is
+                // also marked LOST, but still has its log.
+                let has_log = || {
+                    log_dirs
+                        .log(&TopicPartition::new(topic.name.clone(), index))
+                        .is_some()
+                };
+                let is_eligible =
+                    || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
+                // A replica that the last process recreated keeps its old directory while it has no
+                // leader.
+                let was_recreated = |id| {
+                    last_registration.is_some_and(|own| !own.has_online_directory(id))
+                        && has_log()
+                        && !is_eligible()
+                };
+                partition
+                    .directory(broker_id)
+                    .filter(|&id| !was_recreated(id))
+                    .filter(|&id| {
+                        id != directory::LOST
+                            || (!has_log() && (!is_tiered(image, &topic.name) || is_eligible()))
+                    })
+            })
     });
-    match assigned.find(|&id| id == directory::LOST || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))) {
+    match assigned.find(|&id| {
+        id == directory::LOST
+            || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))
+    }) {
         Some(id) if epoch >= 0 => {
-            warn!("the log directory {id} had replicas and is not in log.dirs, so the last stop does not count as clean");
+            warn!(
+                "the log directory {id} had replicas and is not in log.dirs, so the last stop does \
+                 not count as clean"
+            );
             -1
         }
         _ if epoch >= 0 && has_eligible_replica_with_gap(log_dirs, image, broker_id) => -1,
@@ -66,17 +97,28 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
 /// Returns whether an electable replica has an unexplained offset gap, so electing it could lose
 /// records. Known corruption is excluded: readers cannot skip it, and reporting an unclean shutdown
 /// would make the broker's healthy replicas ineligible too.
-fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
+fn has_eligible_replica_with_gap(
+    log_dirs: &LogDirs,
+    image: &MetadataImage,
+    broker_id: i32,
+) -> bool {
     for topic in image.topics.iter() {
         for (&index, partition) in topic.partitions.iter() {
-            if partition.replicas.len() < 2 || !(partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id)) {
+            if partition.replicas.len() < 2
+                || !(partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id))
+            {
                 continue;
             }
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
-            let Some(log) = log_dirs.log(&topic_partition) else { continue };
+            let Some(log) = log_dirs.log(&topic_partition) else {
+                continue;
+            };
             // Treat an I/O error like a gap, because it takes the log directory offline.
             if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
-                warn!("{topic_partition} may lack records between its segments, so the last stop does not count as clean");
+                warn!(
+                    "{topic_partition} may lack records between its segments, so the last stop \
+                     does not count as clean"
+                );
                 return true;
             }
         }
@@ -87,27 +129,61 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
 /// Reports failed log directories to the controller, so that it moves leadership away.
 pub(super) async fn report_failures(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
-    while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
+    while timeout(INTERVAL, shutdown.wait_for(is_stopping))
+        .await
+        .is_err()
+    {
         let own = (broker.node_id(), broker.controller.broker_epoch());
-        let failed = unreported_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
+        let failed = unreported_failures(
+            own,
+            &broker.image(),
+            &broker.replicas.log_dirs().directories(),
+        );
         if failed.is_empty() {
             continue;
         }
         // Stop fetching first, or leaders would try to add these replicas back to the ISR.
         let replicas = Arc::clone(&broker.replicas);
-        let _ = timeout(INTERVAL, spawn_blocking(move || replicas.take_failed_logs_offline())).await;
-        let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);
+        let _ = timeout(
+            INTERVAL,
+            spawn_blocking(move || replicas.take_failed_logs_offline()),
+        )
+        .await;
+        let code = ErrorCode::from_code(
+            broker
+                .controller
+                .report_offline_directories(failed)
+                .await
+                .error_code,
+        );
         if code != ErrorCode::None {
-            warn!("could not report the failed log directory to the controller, retrying: {}", code.name());
+            warn!(
+                "could not report the failed log directory to the controller, retrying: {}",
+                code.name()
+            );
         }
     }
 }
 
 /// Returns the offline directories that are still in the broker's registration. Empty while the
 /// broker is fenced: it leads nothing, and the reporting heartbeat would unfence it.
-fn unreported_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: &[LogDir]) -> Vec<Uuid> {
-    let Some(own) = image.cluster.broker(id).filter(|own| own.epoch == epoch && !own.fenced) else { return Vec::new() };
-    directories.iter().filter(|dir| !dir.online && own.directories.contains(&dir.id)).map(|dir| dir.id).collect()
+fn unreported_failures(
+    (id, epoch): (i32, i64),
+    image: &MetadataImage,
+    directories: &[LogDir],
+) -> Vec<Uuid> {
+    let Some(own) = image
+        .cluster
+        .broker(id)
+        .filter(|own| own.epoch == epoch && !own.fenced)
+    else {
+        return Vec::new();
+    };
+    directories
+        .iter()
+        .filter(|dir| !dir.online && own.directories.contains(&dir.id))
+        .map(|dir| dir.id)
+        .collect()
 }
 
 /// Reports each replica's log directory to the controller, which cannot infer it with multiple or
@@ -118,22 +194,37 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     // The last metadata and directory state for which all assignments were up to date.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
     let mut refusal_changes = 0;
-    while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
+    while timeout(INTERVAL, shutdown.wait_for(is_stopping))
+        .await
+        .is_err()
+    {
         let (image, directories) = (broker.image(), broker.replicas.log_dirs().directories());
-        if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes()) != refusal_changes {
+        if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes())
+            != refusal_changes
+        {
             settled = None;
         }
-        if settled.take().is_some_and(|(known, known_directories)| same_assignments(&known, &image) && known_directories == directories) {
+        if settled.take().is_some_and(|(known, known_directories)| {
+            same_assignments(&known, &image) && known_directories == directories
+        }) {
             settled = Some((image, directories));
             continue;
         }
         let sweeping = Arc::clone(&broker);
-        let (requests, is_final) = spawn_blocking(move || due_requests(&sweeping)).await.unwrap_or_default();
+        let (requests, is_final) = spawn_blocking(move || due_requests(&sweeping))
+            .await
+            .unwrap_or_default();
         settled = (requests.is_empty() && is_final).then_some((image, directories));
         for request in requests {
-            let response = broker.controller.assign_replicas_to_directories(request).await;
+            let response = broker
+                .controller
+                .assign_replicas_to_directories(request)
+                .await;
             if response.error_code != ErrorCode::None.code() {
-                debug!("the controller rejected the directory assignments: {}", ErrorCode::from_code(response.error_code));
+                debug!(
+                    "the controller rejected the directory assignments: {}",
+                    ErrorCode::from_code(response.error_code)
+                );
             }
         }
     }
@@ -144,14 +235,21 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
 fn same_assignments(a: &MetadataImage, b: &MetadataImage) -> bool {
     a.features.metadata_version == b.features.metadata_version
         && a.topics.len() == b.topics.len()
-        && a.topics.iter().zip(b.topics.iter()).all(|(a, b)| Arc::ptr_eq(a, b))
+        && a.topics
+            .iter()
+            .zip(b.topics.iter())
+            .all(|(a, b)| Arc::ptr_eq(a, b))
 }
 
 /// Returns the requests for the replicas that have no leader or another directory in the metadata.
 /// Also returns whether the result is stable, meaning no replica is moving or missing its log.
 fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
     let image = broker.image();
-    if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
+    if !image
+        .features
+        .metadata_version
+        .is_some_and(|level| MetadataVersion(level).has_directories())
+    {
         return (Vec::new(), true);
     }
     let mut is_final = broker.replicas.log_dirs().future_replicas().is_empty();
@@ -159,19 +257,41 @@ fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
     let replicas = partitions.filter_map(|partition| {
         let directory = broker.replicas.directory_to_report(&partition);
         is_final &= directory.is_some();
-        Some((partition.topic_id(), partition.topic_partition().partition, directory?))
+        Some((
+            partition.topic_id(),
+            partition.topic_partition().partition,
+            directory?,
+        ))
     });
-    let (mut due, others): (Vec<_>, Vec<_>) = replicas.partition(|&(topic_id, index, directory)| {
-        let partition = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
-        !directory::is_reserved(directory) && partition.is_some_and(|it| !it.has_leader() && it.replicas.len() > 1)
-    });
-    due.extend(unreported_directories(broker.node_id(), &image, others.into_iter()));
+    let (mut due, others): (Vec<_>, Vec<_>) =
+        replicas.partition(|&(topic_id, index, directory)| {
+            let partition = image
+                .topics
+                .topic_by_id(topic_id)
+                .and_then(|topic| topic.partition(index));
+            !directory::is_reserved(directory)
+                && partition.is_some_and(|it| !it.has_leader() && it.replicas.len() > 1)
+        });
+    due.extend(unreported_directories(
+        broker.node_id(),
+        &image,
+        others.into_iter(),
+    ));
 
     let request = |replicas| {
-        let mut request = directories_request((broker.node_id(), broker.controller.broker_epoch()), replicas);
-        for topic in request.directories.iter_mut().flat_map(|directory| &mut directory.topics) {
+        let mut request = directories_request(
+            (broker.node_id(), broker.controller.broker_epoch()),
+            replicas,
+        );
+        for topic in request
+            .directories
+            .iter_mut()
+            .flat_map(|directory| &mut directory.topics)
+        {
             for partition in &mut topic.partitions {
-                if let Some(end) = log_end(broker, &image, topic.topic_id, partition.partition_index) {
+                if let Some(end) =
+                    log_end(broker, &image, topic.topic_id, partition.partition_index)
+                {
                     end.add_to(&mut partition.unknown_tagged_fields);
                 }
             }
@@ -184,15 +304,26 @@ fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
 /// Returns the end of a replica's log, unless its disk is offline or stalled.
 fn log_end(broker: &Broker, image: &MetadataImage, topic_id: Uuid, index: i32) -> Option<LogEnd> {
     let topic = image.topics.topic_by_id(topic_id)?;
-    let partition = broker.replicas.partition(&topic.name, index).ok().filter(|it| it.topic_id() == topic_id && !it.is_stalled())?;
+    let partition = broker
+        .replicas
+        .partition(&topic.name, index)
+        .ok()
+        .filter(|it| it.topic_id() == topic_id && !it.is_stalled())?;
 
     // Read the epoch first: once it has no leader, nothing is appended to the log.
     let current_leader_epoch = partition.registration().leader_epoch;
     let log = partition.log().ok()?;
     let offset = log.log_end_offset();
     // Retention may have deleted the last record.
-    let last_epoch = log.epoch_of(offset - 1).or_else(|| log.latest_epoch()).unwrap_or(-1);
-    Some(LogEnd { current_leader_epoch, last_epoch, offset })
+    let last_epoch = log
+        .epoch_of(offset - 1)
+        .or_else(|| log.latest_epoch())
+        .unwrap_or(-1);
+    Some(LogEnd {
+        current_leader_epoch,
+        last_epoch,
+        offset,
+    })
 }
 
 /// Keeps new replicas out of the directories in `cordoned.log.dirs`, which can change at any time.
@@ -200,7 +331,10 @@ pub(super) async fn follow_cordoned(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     let mut config = broker.config();
     loop {
-        broker.replicas.log_dirs().set_cordoned(|path| config.is_cordoned(path));
+        broker
+            .replicas
+            .log_dirs()
+            .set_cordoned(|path| config.is_cordoned(path));
         tokio::select! {
             biased;
             _ = shutdown.wait_for(is_stopping) => return,
@@ -227,14 +361,27 @@ mod tests {
     #[test]
     fn a_failure_is_reported_until_the_metadata_shows_it() {
         let [sound, failed] = [1_000, 2_000].map(Uuid::from_u128);
-        let directories = [sound, failed].map(|id| LogDir { path: "dir".into(), id, online: id == sound, cordoned: false });
+        let directories = [sound, failed].map(|id| LogDir {
+            path: "dir".into(),
+            id,
+            online: id == sound,
+            cordoned: false,
+        });
         let untold = |registered: &[Uuid]| {
             let mut image = MetadataImage::default();
-            let own = BrokerRegistration { id: 1, epoch: 20, directories: registered.to_vec(), ..Default::default() };
+            let own = BrokerRegistration {
+                id: 1,
+                epoch: 20,
+                directories: registered.to_vec(),
+                ..Default::default()
+            };
             image.cluster.brokers.insert(1, Arc::new(own));
             unreported_failures((1, 20), &image, &directories)
         };
-        assert_eq!((untold(&[sound, failed]), untold(&[sound])), (vec![failed], vec![]));
+        assert_eq!(
+            (untold(&[sound, failed]), untold(&[sound])),
+            (vec![failed], vec![])
+        );
     }
 
     #[test]
@@ -243,12 +390,32 @@ mod tests {
         let after = |image: &Arc<MetadataImage>, record: MetadataRecord| {
             let mut delta = MetadataDelta::new(Arc::clone(image));
             delta.replay(&record).expect("a valid record");
-            Arc::new(delta.apply(Provenance { offset: image.provenance.offset + 1, ..Default::default() }))
+            Arc::new(delta.apply(Provenance {
+                offset: image.provenance.offset + 1,
+                ..Default::default()
+            }))
         };
-        let first = after(&Arc::default(), TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into());
-        assert!(same_assignments(&first, &after(&first, NoOpRecord::default().into())));
+        let first = after(
+            &Arc::default(),
+            TopicRecord {
+                name: "t".to_owned(),
+                topic_id,
+                ..Default::default()
+            }
+            .into(),
+        );
+        assert!(same_assignments(
+            &first,
+            &after(&first, NoOpRecord::default().into())
+        ));
         let (replicas, directories) = (vec![1], vec![directory::UNASSIGNED]);
-        let partition = PartitionRecord { topic_id, partition_id: 0, replicas, directories, ..Default::default() };
+        let partition = PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            replicas,
+            directories,
+            ..Default::default()
+        };
         assert!(!same_assignments(&first, &after(&first, partition.into())));
     }
 
@@ -256,7 +423,11 @@ mod tests {
     fn a_stop_is_not_clean_if_a_disk_a_segment_or_a_log_has_gone_since() {
         let dir = tempfile::tempdir().expect("a directory");
         let [topic_id, present, removed] = [7, 1_000, 2_000].map(Uuid::from_u128);
-        let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id: Some(present) };
+        let meta = MetaProperties {
+            cluster_id: "cluster".to_owned(),
+            node_id: 1,
+            directory_id: Some(present),
+        };
         meta.write(dir.path(), "now").expect("written");
         let start = || {
             let options = LogDirsOptions {
@@ -274,16 +445,41 @@ mod tests {
         };
         let log_dirs = start();
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
-        let (batch, config) = (batch.finish().expect("a batch"), LogConfig { segment_bytes: 100, ..Default::default() });
-        let log = log_dirs.create(&TopicPartition::new("t", 0), topic_id, None, Arc::new(config)).expect("created");
+        batch
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
+        let (batch, config) = (
+            batch.finish().expect("a batch"),
+            LogConfig {
+                segment_bytes: 100,
+                ..Default::default()
+            },
+        );
+        let log = log_dirs
+            .create(
+                &TopicPartition::new("t", 0),
+                topic_id,
+                None,
+                Arc::new(config),
+            )
+            .expect("created");
         for _ in 0..3 {
-            log.append_as_leader(&batch, 0, AppendOrigin::Client).expect("appended");
+            log.append_as_leader(&batch, 0, AppendOrigin::Client)
+                .expect("appended");
         }
         log_dirs.shutdown(42);
         let image_with = |directory, eligible: &[i32]| {
             let mut delta = MetadataDelta::new(Arc::default());
-            delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
+            delta
+                .replay(
+                    &TopicRecord {
+                        name: "t".to_owned(),
+                        topic_id,
+                        ..Default::default()
+                    }
+                    .into(),
+                )
+                .expect("a topic");
             let partition = PartitionRecord {
                 topic_id,
                 partition_id: 0,
@@ -295,22 +491,49 @@ mod tests {
             delta.replay(&partition.into()).expect("a partition");
             delta.apply(Provenance::default())
         };
-        for (registered, eligible, expected) in [(present, 2, 42), (present, 1, -1), (removed, 2, -1)] {
+        for (registered, eligible, expected) in
+            [(present, 2, 42), (present, 1, -1), (removed, 2, -1)]
+        {
             let mut image = image_with(removed, &[eligible]);
-            let own = BrokerRegistration { id: 1, epoch: 42, directories: vec![registered], ..Default::default() };
+            let own = BrokerRegistration {
+                id: 1,
+                epoch: 42,
+                directories: vec![registered],
+                ..Default::default()
+            };
             image.cluster.brokers.insert(1, Arc::new(own));
-            assert_eq!(previous_broker_epoch(&start(), &image, 1), expected, "a replaced disk counts only once");
+            assert_eq!(
+                previous_broker_epoch(&start(), &image, 1),
+                expected,
+                "a replaced disk counts only once"
+            );
         }
-        let epoch_with = |directory, eligible: &[i32]| previous_broker_epoch(&start(), &image_with(directory, eligible), 1);
+        let epoch_with = |directory, eligible: &[i32]| {
+            previous_broker_epoch(&start(), &image_with(directory, eligible), 1)
+        };
         let epoch = |directory| epoch_with(directory, &[]);
-        assert_eq!([present, directory::UNASSIGNED, directory::LOST, removed].map(epoch), [42, 42, 42, -1]);
+        assert_eq!(
+            [present, directory::UNASSIGNED, directory::LOST, removed].map(epoch),
+            [42, 42, 42, -1]
+        );
         assert_eq!(epoch_with(present, &[1]), 42);
         std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
-        assert_eq!(epoch_with(present, &[1]), 42, "its index makes it damage, which is repaired");
+        assert_eq!(
+            epoch_with(present, &[1]),
+            42,
+            "its index makes it damage, which is repaired"
+        );
         for suffix in ["log", "index", "timeindex"] {
-            std::fs::remove_file(dir.path().join(format!("t-0/00000000000000000001.{suffix}"))).expect("removed");
+            std::fs::remove_file(
+                dir.path()
+                    .join(format!("t-0/00000000000000000001.{suffix}")),
+            )
+            .expect("removed");
         }
-        assert_eq!((epoch_with(present, &[2]), epoch_with(present, &[1])), (42, -1));
+        assert_eq!(
+            (epoch_with(present, &[2]), epoch_with(present, &[1])),
+            (42, -1)
+        );
         std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
         assert_eq!(epoch(present), EMPTY_BROKER_EPOCH);
     }

@@ -22,23 +22,41 @@ pub(super) fn hold_space(dir: &Path) -> Option<File> {
     let (total_bytes, _) = fs::space(dir).ok().filter(|&space| has_room(space))?;
     let path = dir.join(".reserved");
     let file = fs::open_or_create(&path).ok()?;
-    let written = fs::write_at(&file, &path, &vec![1; MAX_HELD_BYTES.min(reserved_bytes(total_bytes) / 2) as usize], 0);
+    let written = fs::write_at(
+        &file,
+        &path,
+        &vec![1; MAX_HELD_BYTES.min(reserved_bytes(total_bytes) / 2) as usize],
+        0,
+    );
     fs::remove_file(&path).and(written).ok().map(|()| file)
 }
 
 /// Returns whether a node that cannot store metadata must exit. A broker does so only as the active
 /// controller, which blocks every change in the cluster, and only if the others can replace it.
 pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>) -> bool {
-    let Ok(Some(quorum)) = timeout(QUORUM_TIMEOUT, node.controller.describe_quorum()).await else { return false };
+    let Ok(Some(quorum)) = timeout(QUORUM_TIMEOUT, node.controller.describe_quorum()).await else {
+        return false;
+    };
     let mut others: Vec<i32> = quorum.voters.iter().map(|voter| voter.key.id).collect();
     let voters = others.len();
     others.retain(|&id| id != node.node_id());
-    let Some(broker) = broker else { return others.len() == voters || 2 * others.len() > voters };
+    let Some(broker) = broker else {
+        return others.len() == voters || 2 * others.len() > voters;
+    };
     if node.controller.leader().borrow().id != node.node_id() {
         return false;
     }
     let since_ms = quorum.now_ms - QUORUM_TIMEOUT.as_millis() as i64;
-    others.retain(|&id| quorum.voter_states.iter().any(|state| state.key.id == id && state.last_fetch_ms >= since_ms));
+    others.retain(|&id| {
+        quorum
+            .voter_states
+            .iter()
+            .any(|state| state.key.id == id && state.last_fetch_ms >= since_ms)
+    });
     let successors = Successors::ask(broker, others.iter().copied().collect()).await;
-    2 * others.iter().filter(|&&id| !successors.is_troubled(id)).count() > voters
+    2 * others
+        .iter()
+        .filter(|&&id| !successors.is_troubled(id))
+        .count()
+        > voters
 }

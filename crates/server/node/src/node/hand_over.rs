@@ -25,9 +25,24 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// removes them from the ISRs and elects other leaders. They can rejoin once
 /// [`super::directories`] reports their real directories.
 pub(super) async fn leave_isrs(broker: &Broker, partitions: &[Arc<Partition>]) -> ErrorCode {
-    let replicas: Vec<_> = partitions.iter().map(|it| (it.topic_id(), it.topic_partition().partition, directory::LOST)).collect();
-    let response = timeout(REQUEST_TIMEOUT, broker.controller.assign_directories(&replicas)).await;
-    response.map_or(ErrorCode::RequestTimedOut, |response| ErrorCode::from_code(response.error_code))
+    let replicas: Vec<_> = partitions
+        .iter()
+        .map(|it| {
+            (
+                it.topic_id(),
+                it.topic_partition().partition,
+                directory::LOST,
+            )
+        })
+        .collect();
+    let response = timeout(
+        REQUEST_TIMEOUT,
+        broker.controller.assign_directories(&replicas),
+    )
+    .await;
+    response.map_or(ErrorCode::RequestTimedOut, |response| {
+        ErrorCode::from_code(response.error_code)
+    })
 }
 
 /// For each broker that has responded, its replicas on disks that take writes. `None` stands for
@@ -44,16 +59,40 @@ impl Successors {
     /// would not know that their storage has paused too.
     pub(super) async fn ask(broker: &Broker, ids: BTreeSet<i32>) -> Successors {
         let ask = |id: i32| async move {
-            let mut request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-            request.unknown_tagged_fields.push(TaggedField { tag: WRITE_TEST_TAG, data: Bytes::new() });
-            let response = timeout(REQUEST_TIMEOUT, broker.inter_broker.call_even_if_fenced(id, &request)).await.ok()??;
-            Some((id, (!response.results.is_empty()).then(|| WritableDisks::of(response.results))))
+            let mut request = DescribeLogDirsRequest {
+                topics: None,
+                ..Default::default()
+            };
+            request.unknown_tagged_fields.push(TaggedField {
+                tag: WRITE_TEST_TAG,
+                data: Bytes::new(),
+            });
+            let response = timeout(
+                REQUEST_TIMEOUT,
+                broker.inter_broker.call_even_if_fenced(id, &request),
+            )
+            .await
+            .ok()??;
+            Some((
+                id,
+                (!response.results.is_empty()).then(|| WritableDisks::of(response.results)),
+            ))
         };
-        Successors(run_concurrently(Vec::from_iter(ids), ask).await.into_iter().flatten().collect())
+        Successors(
+            run_concurrently(Vec::from_iter(ids), ask)
+                .await
+                .into_iter()
+                .flatten()
+                .collect(),
+        )
     }
 
     pub(super) fn can_take(&self, id: i32, name: &TopicPartition) -> bool {
-        self.0.get(&id).is_some_and(|disks| disks.as_ref().is_none_or(|disks| disks.replicas.contains(name)))
+        self.0.get(&id).is_some_and(|disks| {
+            disks
+                .as_ref()
+                .is_none_or(|disks| disks.replicas.contains(name))
+        })
     }
 
     /// Returns whether a broker has responded that none of its disks takes writes.
@@ -63,21 +102,45 @@ impl Successors {
 
     /// Returns whether a healthy broker knows this one as fenced.
     pub(super) async fn have_fenced(&self, broker: &Broker) -> bool {
-        let Some(id) = self.0.keys().copied().find(|&id| !self.is_troubled(id)) else { return false };
-        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-        let response = timeout(REQUEST_TIMEOUT, broker.inter_broker.call_even_if_fenced(id, &request)).await;
-        response.ok().flatten().is_some_and(|response| response.brokers.iter().all(|it| it.node_id != broker.node_id()))
+        let Some(id) = self.0.keys().copied().find(|&id| !self.is_troubled(id)) else {
+            return false;
+        };
+        let request = MetadataRequest {
+            topics: Some(Vec::new()),
+            ..Default::default()
+        };
+        let response = timeout(
+            REQUEST_TIMEOUT,
+            broker.inter_broker.call_even_if_fenced(id, &request),
+        )
+        .await;
+        response.ok().flatten().is_some_and(|response| {
+            response
+                .brokers
+                .iter()
+                .all(|it| it.node_id != broker.node_id())
+        })
     }
 }
 
 impl WritableDisks {
     fn of(mut dirs: Vec<DescribeLogDirsResult>) -> WritableDisks {
-        dirs.retain(|dir| u64::try_from(dir.total_bytes).ok().zip(u64::try_from(dir.usable_bytes).ok()).is_some_and(has_room));
+        dirs.retain(|dir| {
+            u64::try_from(dir.total_bytes)
+                .ok()
+                .zip(u64::try_from(dir.usable_bytes).ok())
+                .is_some_and(has_room)
+        });
         let mut replicas = BTreeSet::new();
         for topic in dirs.iter().flat_map(|dir| &dir.topics) {
             let current = topic.partitions.iter().filter(|it| !it.is_future_key);
-            replicas.extend(current.map(|it| TopicPartition::new(topic.name.clone(), it.partition_index)));
+            replicas.extend(
+                current.map(|it| TopicPartition::new(topic.name.clone(), it.partition_index)),
+            );
         }
-        WritableDisks { count: dirs.len(), replicas }
+        WritableDisks {
+            count: dirs.len(),
+            replicas,
+        }
     }
 }

@@ -25,37 +25,84 @@ const SWEEP_INTERVAL_MS: i64 = 1000;
 const SKIP_VERIFICATION_MS: i64 = 5 * 60_000;
 
 /// Starts the periodic maintenance tasks. At shutdown, each exits after its current run.
-pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &DiskAbandoned) -> JoinSet<()> {
+pub(super) fn start(
+    config: &BrokerConfig,
+    broker: &Arc<Broker>,
+    given_up: &DiskAbandoned,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(boxed(run_until_shutdown(broker, directories::report_failures(Arc::clone(broker)))));
-    tasks.spawn(boxed(run_until_shutdown(broker, directories::report_assignments(Arc::clone(broker)))));
-    tasks.spawn(boxed(run_until_shutdown(broker, resume_after_stalls(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        directories::report_failures(Arc::clone(broker)),
+    )));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        directories::report_assignments(Arc::clone(broker)),
+    )));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        resume_after_stalls(Arc::clone(broker)),
+    )));
     tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
-    tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
-    tasks.spawn(boxed(run_until_shutdown(broker, backup::rounds::run(Arc::clone(broker)))));
-    tasks.spawn(boxed(run_until_shutdown(broker, balancing::reporter::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(flush_rolled_segments(
+        Arc::clone(broker),
+        given_up.clone(),
+    )));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        backup::rounds::run(Arc::clone(broker)),
+    )));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        balancing::reporter::run(Arc::clone(broker)),
+    )));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
-    tasks.spawn(boxed(run_until_shutdown(broker, repairs::holes::run(Arc::clone(broker)))));
-    tasks.spawn(boxed(run_until_shutdown(broker, dead_letters::writer::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        repairs::holes::run(Arc::clone(broker)),
+    )));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        dead_letters::writer::run(Arc::clone(broker)),
+    )));
     if let Some(tiering) = &broker.tiering {
         tasks.spawn(boxed(run_until_shutdown(broker, Arc::clone(tiering).run())));
     }
-    let initial_delay = Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
+    let initial_delay =
+        Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
     for dir in 0..broker.replicas.log_dirs().directories().len() {
-        tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));
+        tasks.spawn(boxed(scrubs::run(
+            Arc::clone(broker),
+            dir,
+            ScrubConfig::of(config.originals()).unwrap_or_default(),
+            initial_delay,
+        )));
     }
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
-    let producer_ids = Arc::clone(&broker.producer_ids).run_prefetch_loop(broker.controller.clone());
+    let producer_ids =
+        Arc::clone(&broker.producer_ids).run_prefetch_loop(broker.controller.clone());
     tasks.spawn(boxed(run_until_shutdown(broker, producer_ids)));
     if config.is_remote_storage_enabled() {
-        tasks.spawn(boxed(run_until_shutdown(broker, recover_epoch_histories(Arc::clone(broker)))));
+        tasks.spawn(boxed(run_until_shutdown(
+            broker,
+            recover_epoch_histories(Arc::clone(broker)),
+        )));
     }
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Treat huge intervals as disabled, which is how Kafka's configs express "never".
-        if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
+        if let Some(interval) = u64::try_from(interval_ms)
+            .ok()
+            .filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000)
+        {
             let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
-            tasks.spawn(boxed(run_periodically(first, Duration::from_millis(interval), Arc::clone(broker), given_up.clone(), work)));
+            tasks.spawn(boxed(run_periodically(
+                first,
+                Duration::from_millis(interval),
+                Arc::clone(broker),
+                given_up.clone(),
+                work,
+            )));
         }
     };
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
@@ -73,31 +120,56 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
         broker.replicas.wake_after_retention();
     });
     if config.is_remote_storage_enabled() {
-        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| broker.replicas.roll_for_uploads());
-        every(0, SWEEP_INTERVAL_MS, |broker| broker.replicas.reserve_space_for_uploads());
+        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+            broker.replicas.roll_for_uploads()
+        });
+        every(0, SWEEP_INTERVAL_MS, |broker| {
+            broker.replicas.reserve_space_for_uploads()
+        });
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
     }
     every(initial, config.log_retention_check_interval_ms, |broker| {
         broker.replicas.log_dirs().delete_old_segments();
     });
-    every(initial, config.log_retention_check_interval_ms, |broker| broker.replicas.expire_quarantine());
-    every(initial, config.log_flush_scheduler_interval_ms, |broker| broker.replicas.log_dirs().flush_dirty_logs());
-    let checkpoint_ms = config.log_flush_offset_checkpoint_interval_ms.min(config.log_flush_start_offset_checkpoint_interval_ms);
-    every(initial, i64::from(checkpoint_ms), |broker| broker.replicas.log_dirs().checkpoint_offsets());
+    every(initial, config.log_retention_check_interval_ms, |broker| {
+        broker.replicas.expire_quarantine()
+    });
+    every(initial, config.log_flush_scheduler_interval_ms, |broker| {
+        broker.replicas.log_dirs().flush_dirty_logs()
+    });
+    let checkpoint_ms = config
+        .log_flush_offset_checkpoint_interval_ms
+        .min(config.log_flush_start_offset_checkpoint_interval_ms);
+    every(initial, i64::from(checkpoint_ms), |broker| {
+        broker.replicas.log_dirs().checkpoint_offsets()
+    });
     let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
-    every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().checkpoint_high_watermarks());
-    every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().remove_idle_padding());
+    every(high_watermark_ms, high_watermark_ms, |broker| {
+        broker.replicas.log_dirs().checkpoint_high_watermarks()
+    });
+    every(high_watermark_ms, high_watermark_ms, |broker| {
+        broker.replicas.log_dirs().remove_idle_padding()
+    });
     every(SKIP_VERIFICATION_MS, SKIP_VERIFICATION_MS, |broker| {
-        broker.replicas.log_dirs().logs().iter().for_each(|log| log.age());
+        broker
+            .replicas
+            .log_dirs()
+            .logs()
+            .iter()
+            .for_each(|log| log.age());
         ottla_log::internal::damage::tick_verification_window();
     });
     let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
     every(producer_check_ms, producer_check_ms, |broker| {
         let log_dirs = broker.replicas.log_dirs();
-        log_dirs.set_producer_id_expiration_ms(i64::from(broker.config().producer_id_expiration_ms));
+        log_dirs
+            .set_producer_id_expiration_ms(i64::from(broker.config().producer_id_expiration_ms));
         log_dirs.remove_expired_producers();
     });
-    broker.replicas.log_dirs().configure_cleaner(cleaner_config(config));
+    broker
+        .replicas
+        .log_dirs()
+        .configure_cleaner(cleaner_config(config));
     if config.log_cleaner_enable {
         tasks.spawn(boxed(run_cleaners(Arc::clone(broker), given_up.clone())));
     }
@@ -105,7 +177,10 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
 }
 
 /// Cancels `work` at shutdown. Without a quorum it would block until its request timed out.
-pub(super) fn run_until_shutdown<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
+pub(super) fn run_until_shutdown<F: Future<Output = ()>>(
+    broker: &Broker,
+    work: F,
+) -> impl Future<Output = ()> + use<F> {
     let mut shutdown = broker.shutdown_signal();
     async move {
         tokio::select! {
@@ -118,7 +193,11 @@ pub(super) fn run_until_shutdown<F: Future<Output = ()>>(broker: &Broker, work: 
 
 /// Runs `work` on the blocking pool, and returns whether it finished. Stops waiting when a hung
 /// disk is abandoned, because the work may never return and the other disks still need it.
-async fn run_blocking(given_up: &mut DiskAbandoned, what: &str, work: impl FnOnce() + Send + 'static) -> bool {
+async fn run_blocking(
+    given_up: &mut DiskAbandoned,
+    what: &str,
+    work: impl FnOnce() + Send + 'static,
+) -> bool {
     given_up.mark_unchanged();
     tokio::select! {
         biased;
@@ -143,7 +222,11 @@ async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: DiskAbandoned)
         };
         broker.replicas.wake_tier(&rolled);
         let broker = Arc::clone(&broker);
-        let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
+        let flush = move || {
+            rolled.iter().for_each(|topic_partition| {
+                broker.replicas.log_dirs().flush_rolled(topic_partition)
+            })
+        };
         while !run_blocking(&mut given_up, "syncing rolled segments", flush.clone()).await {}
     }
 }
@@ -178,9 +261,12 @@ fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
         enable: config.log_cleaner_enable,
         threads: usize::try_from(config.log_cleaner_threads).unwrap_or(0),
         dedupe_buffer_size_bytes: u64::try_from(config.log_cleaner_dedupe_buffer_size).unwrap_or(0),
-        dedupe_buffer_load_factor: number("log.cleaner.io.buffer.load.factor").unwrap_or(defaults.dedupe_buffer_load_factor),
-        io_buffer_size_bytes: usize::try_from(config.long("log.cleaner.io.buffer.size")).unwrap_or(0),
-        io_max_bytes_per_second: number("log.cleaner.io.max.bytes.per.second").unwrap_or(defaults.io_max_bytes_per_second),
+        dedupe_buffer_load_factor: number("log.cleaner.io.buffer.load.factor")
+            .unwrap_or(defaults.dedupe_buffer_load_factor),
+        io_buffer_size_bytes: usize::try_from(config.long("log.cleaner.io.buffer.size"))
+            .unwrap_or(0),
+        io_max_bytes_per_second: number("log.cleaner.io.max.bytes.per.second")
+            .unwrap_or(defaults.io_max_bytes_per_second),
     }
 }
 
@@ -190,9 +276,15 @@ async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();
     let mut pause = Duration::ZERO;
-    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
+    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping))
+        .await
+        .is_err()
+    {
         let config = broker.config();
-        broker.replicas.log_dirs().configure_cleaner(cleaner_config(&config));
+        broker
+            .replicas
+            .log_dirs()
+            .configure_cleaner(cleaner_config(&config));
         if given_up.has_changed().unwrap_or(false) {
             // Cleaners may be stuck for ever on the abandoned disk.
             given_up.mark_unchanged();
@@ -203,7 +295,11 @@ async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
             let broker = Arc::clone(&broker);
             running.spawn_blocking(move || while broker.replicas.log_dirs().clean() {});
         }
-        pause = Duration::from_millis(u64::try_from(config.log_cleaner_backoff_ms).unwrap_or(0).max(1));
+        pause = Duration::from_millis(
+            u64::try_from(config.log_cleaner_backoff_ms)
+                .unwrap_or(0)
+                .max(1),
+        );
     }
     broker.replicas.log_dirs().stop_cleaning();
     while let Some(ended) = running.join_next().await {
@@ -213,12 +309,24 @@ async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     }
 }
 
-async fn run_periodically(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: DiskAbandoned, work: fn(&Broker)) {
+async fn run_periodically(
+    first: Duration,
+    interval: Duration,
+    broker: Arc<Broker>,
+    mut given_up: DiskAbandoned,
+    work: fn(&Broker),
+) {
     let mut shutdown = broker.shutdown_signal();
     let mut pause = first;
-    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
+    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping))
+        .await
+        .is_err()
+    {
         let broker = Arc::clone(&broker);
-        run_blocking(&mut given_up, "periodic work on the logs", move || work(&broker)).await;
+        run_blocking(&mut given_up, "periodic work on the logs", move || {
+            work(&broker)
+        })
+        .await;
         pause = interval;
     }
 }

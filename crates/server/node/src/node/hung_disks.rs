@@ -43,7 +43,11 @@ pub(super) type DiskAbandoned = watch::Receiver<()>;
 
 impl DiskWatchdog {
     /// `limit_ms` is `log.dir.hang.timeout.ms`.
-    pub(super) fn watch(log_dirs: &Arc<LogDirs>, followers: Arc<FollowerConnections>, limit_ms: u64) -> std::io::Result<DiskWatchdog> {
+    pub(super) fn watch(
+        log_dirs: &Arc<LogDirs>,
+        followers: Arc<FollowerConnections>,
+        limit_ms: u64,
+    ) -> std::io::Result<DiskWatchdog> {
         let ((running, ended), (giving_up, given_up)) = (mpsc::channel(), watch::channel(()));
         let is_stopping = Arc::<AtomicBool>::default();
         let watcher = Watcher {
@@ -54,8 +58,15 @@ impl DiskWatchdog {
             is_stopping: Arc::clone(&is_stopping),
             giving_up,
         };
-        std::thread::Builder::new().name("disk-watch".to_owned()).spawn(move || watcher.run(&ended))?;
-        Ok(DiskWatchdog { log_dirs: Arc::clone(log_dirs), is_stopping, given_up, _running: running })
+        std::thread::Builder::new()
+            .name("disk-watch".to_owned())
+            .spawn(move || watcher.run(&ended))?;
+        Ok(DiskWatchdog {
+            log_dirs: Arc::clone(log_dirs),
+            is_stopping,
+            given_up,
+            _running: running,
+        })
     }
 
     pub(super) fn given_up(&self) -> DiskAbandoned {
@@ -68,13 +79,27 @@ impl DiskWatchdog {
     }
 
     /// Awaits `work`, but only briefly once `dir` (any if `None`) is abandoned as hung.
-    pub(super) async fn await_unless_hung<T>(&self, dir: Option<&Path>, work: impl Future<Output = T>) -> Option<T> {
-        let health_by_dir = self.log_dirs.health_by_dir().into_iter().filter(|(path, _)| dir.is_none_or(|dir| dir == path));
+    pub(super) async fn await_unless_hung<T>(
+        &self,
+        dir: Option<&Path>,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let health_by_dir = self
+            .log_dirs
+            .health_by_dir()
+            .into_iter()
+            .filter(|(path, _)| dir.is_none_or(|dir| dir == path));
         let health_by_dir: Vec<Arc<DirHealth>> = health_by_dir.map(|(_, health)| health).collect();
         let mut given_up = self.given_up();
         let hung = async {
             // Waiting cannot fail, because the sender lives as long as `self`.
-            let _ = given_up.wait_for(|()| health_by_dir.iter().any(|health| health.is_offline_after_hang())).await;
+            let _ = given_up
+                .wait_for(|()| {
+                    health_by_dir
+                        .iter()
+                        .any(|health| health.is_offline_after_hang())
+                })
+                .await;
             tokio::time::sleep(SHUTDOWN_STEP_TIMEOUT).await;
         };
         tokio::select! {
@@ -99,8 +124,13 @@ impl Watcher {
     fn run(mut self, ended: &mpsc::Receiver<()>) {
         let (mut interval_ms, mut alarm) = (IDLE_INTERVAL_MS, Alarm::default());
         // Count only the planned interval: any excess is a process pause, not a disk stall.
-        while ended.recv_timeout(Duration::from_millis(interval_ms)) == Err(mpsc::RecvTimeoutError::Timeout) {
-            let mut limits = HangLimits { call_ms: self.limit_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR) };
+        while ended.recv_timeout(Duration::from_millis(interval_ms))
+            == Err(mpsc::RecvTimeoutError::Timeout)
+        {
+            let mut limits = HangLimits {
+                call_ms: self.limit_ms,
+                bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR),
+            };
             if self.is_stopping.load(Ordering::Relaxed) {
                 limits.call_ms = self.limit_ms.min(STOPPING_LIMIT_MS);
                 if self.limit_ms == u64::MAX {
@@ -112,7 +142,11 @@ impl Watcher {
                 workers.replace_blocked(sight.blocked_threads);
             }
             let was_alarmed = alarm.is_on();
-            alarm.note(sight, interval_ms, self.workers.map_or(usize::MAX, Workers::count));
+            alarm.note(
+                sight,
+                interval_ms,
+                self.workers.map_or(usize::MAX, Workers::count),
+            );
             match (self.workers, was_alarmed, alarm.is_on()) {
                 (Some(workers), false, true) => workers.alarm(),
                 (Some(workers), true, false) => workers.calm(),
@@ -124,7 +158,11 @@ impl Watcher {
             if sight.has_given_up {
                 self.giving_up.send_replace(());
             }
-            interval_ms = if sight.has_call { BUSY_INTERVAL_MS } else { IDLE_INTERVAL_MS };
+            interval_ms = if sight.has_call {
+                BUSY_INTERVAL_MS
+            } else {
+                IDLE_INTERVAL_MS
+            };
         }
     }
 }
@@ -146,10 +184,18 @@ impl Alarm {
 
     fn note(&mut self, sight: HangReport, passed_ms: u64, workers: usize) {
         let are_all_syncing = sight.steps_in_bulk_calls >= workers;
-        self.syncing_checks = if are_all_syncing { self.syncing_checks.saturating_add(1) } else { 0 };
+        self.syncing_checks = if are_all_syncing {
+            self.syncing_checks.saturating_add(1)
+        } else {
+            0
+        };
         let begins = sight.is_held_up || self.syncing_checks >= FSYNC_CHECKS_BEFORE_ALARM;
         let goes_on = self.is_on() && (sight.has_overdue_call || are_all_syncing);
-        self.left_ms = if begins || goes_on { ALARM_CLEAR_MS } else { self.left_ms.saturating_sub(passed_ms) };
+        self.left_ms = if begins || goes_on {
+            ALARM_CLEAR_MS
+        } else {
+            self.left_ms.saturating_sub(passed_ms)
+        };
     }
 }
 
@@ -161,14 +207,24 @@ mod tests {
     fn alarms<const N: usize>(syncing: [usize; N]) -> [bool; N] {
         let mut alarm = Alarm::default();
         syncing.map(|steps_in_bulk_calls| {
-            alarm.note(HangReport { steps_in_bulk_calls, ..HangReport::default() }, ALARM_CLEAR_MS / 2, 2);
+            alarm.note(
+                HangReport {
+                    steps_in_bulk_calls,
+                    ..HangReport::default()
+                },
+                ALARM_CLEAR_MS / 2,
+                2,
+            );
             alarm.is_on()
         })
     }
 
     #[test]
     fn short_syncs_raise_the_alarm_if_they_block_every_worker() {
-        assert_eq!(alarms([2, 2, 2, 0, 2, 1, 1]), [false, false, true, true, true, true, false]);
+        assert_eq!(
+            alarms([2, 2, 2, 0, 2, 1, 1]),
+            [false, false, true, true, true, true, false]
+        );
         assert_eq!(alarms([2, 2, 1, 2, 2, 0, 1, 1, 1]), [false; 9]);
     }
 }

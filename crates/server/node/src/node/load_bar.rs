@@ -51,11 +51,22 @@ impl LoadBar {
     /// Returns a progress bar, or `None` if there is no terminal to show it on.
     pub(crate) fn on_terminal(progress: &Arc<LoadProgress>) -> Option<LoadBar> {
         let stderr = std::io::stderr();
-        let in_foreground = rustix::termios::tcgetpgrp(&stderr).is_ok_and(|group| group == rustix::process::getpgrp());
-        (stderr.is_terminal() && in_foreground).then(|| LoadBar::start(Arc::clone(progress), ProgressDrawTarget::stderr(), SHOW_AFTER))
+        let in_foreground = rustix::termios::tcgetpgrp(&stderr)
+            .is_ok_and(|group| group == rustix::process::getpgrp());
+        (stderr.is_terminal() && in_foreground).then(|| {
+            LoadBar::start(
+                Arc::clone(progress),
+                ProgressDrawTarget::stderr(),
+                SHOW_AFTER,
+            )
+        })
     }
 
-    fn start(progress: Arc<LoadProgress>, target: ProgressDrawTarget, max_wait: Duration) -> LoadBar {
+    fn start(
+        progress: Arc<LoadProgress>,
+        target: ProgressDrawTarget,
+        max_wait: Duration,
+    ) -> LoadBar {
         let (stop, stopped) = mpsc::channel();
         progress.is_shown.store(true, Ordering::Relaxed);
         let show = move || {
@@ -73,8 +84,14 @@ impl LoadBar {
             *VISIBLE_BAR.lock() = None;
             bar.finish_and_clear();
         };
-        let thread = std::thread::Builder::new().name("load-bar".to_owned()).spawn(show).ok();
-        LoadBar { stop: Some(stop), thread }
+        let thread = std::thread::Builder::new()
+            .name("load-bar".to_owned())
+            .spawn(show)
+            .ok();
+        LoadBar {
+            stop: Some(stop),
+            thread,
+        }
     }
 }
 
@@ -89,7 +106,8 @@ impl Drop for LoadBar {
 
 fn bar(target: ProgressDrawTarget) -> ProgressBar {
     let style = ProgressStyle::with_template("Loading logs {bar:40} {pos}/{len} {msg}");
-    ProgressBar::with_draw_target(Some(0), target).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+    ProgressBar::with_draw_target(Some(0), target)
+        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
 fn draw(bar: &ProgressBar, now: Loaded) {
@@ -99,7 +117,11 @@ fn draw(bar: &ProgressBar, now: Loaded) {
     bar.set_length(now.logs_found);
     bar.set_position(now.logs_loaded);
     if now.segments_recovered > 0 {
-        bar.set_message(format!("recovery has read {} of {} segments", HumanBytes(now.bytes_recovered), now.segments_recovered));
+        bar.set_message(format!(
+            "recovery has read {} of {} segments",
+            HumanBytes(now.bytes_recovered),
+            now.segments_recovered
+        ));
     }
     bar.tick();
 }
@@ -121,10 +143,34 @@ mod tests {
         let bar = bar(target);
         draw(&bar, Loaded::default());
         assert_eq!(terminal.contents(), "");
-        draw(&bar, Loaded { logs_found: 40, logs_loaded: 20, ..Loaded::default() });
-        assert_eq!(terminal.contents().trim_end(), format!("Loading logs {}{} 20/40", "█".repeat(20), "░".repeat(20)));
-        draw(&bar, Loaded { logs_found: 40, logs_loaded: 40, segments_recovered: 3, bytes_recovered: 3 << 20 });
-        assert!(terminal.contents().ends_with("40/40 recovery has read 3.00 MiB of 3 segments"), "{}", terminal.contents());
+        draw(
+            &bar,
+            Loaded {
+                logs_found: 40,
+                logs_loaded: 20,
+                ..Loaded::default()
+            },
+        );
+        assert_eq!(
+            terminal.contents().trim_end(),
+            format!("Loading logs {}{} 20/40", "█".repeat(20), "░".repeat(20))
+        );
+        draw(
+            &bar,
+            Loaded {
+                logs_found: 40,
+                logs_loaded: 40,
+                segments_recovered: 3,
+                bytes_recovered: 3 << 20,
+            },
+        );
+        assert!(
+            terminal
+                .contents()
+                .ends_with("40/40 recovery has read 3.00 MiB of 3 segments"),
+            "{}",
+            terminal.contents()
+        );
         bar.finish_and_clear();
         assert_eq!(terminal.contents(), "");
     }

@@ -17,7 +17,8 @@ pub(super) async fn report() {
         if late >= LONG_PAUSE {
             let late_ms = late.as_millis();
             tracing::warn!(
-                "this node was paused for at least {late_ms} ms; check for a stopped process, swapping or an overloaded machine"
+                "this node was paused for at least {late_ms} ms; check for a stopped process, \
+                 swapping or an overloaded machine"
             );
         }
     }

@@ -52,7 +52,9 @@ impl ForwardingPort {
         let accepting = tokio::spawn(async move {
             loop {
                 let (stream, address) = listener.accept().await.expect("a connection");
-                let Some(node) = behind.lock().clone() else { continue };
+                let Some(node) = behind.lock().clone() else {
+                    continue;
+                };
                 let peer = Peer {
                     address,
                     listener_name: "CONTROLLER".into(),
@@ -66,7 +68,11 @@ impl ForwardingPort {
                 tokio::spawn(connection::serve(Role::Controller(node), stream, peer, ()));
             }
         });
-        ForwardingPort { number, node, accepting }
+        ForwardingPort {
+            number,
+            node,
+            accepting,
+        }
     }
 
     fn forward_to(&self, node: Option<Arc<Node>>) {
@@ -91,14 +97,24 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn format(voters: usize, observers: usize, properties: &[(&'static str, &'static str)]) -> Cluster {
+    async fn format(
+        voters: usize,
+        observers: usize,
+        properties: &[(&'static str, &'static str)],
+    ) -> Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let mut ports = Vec::new();
         for _ in 0..voters + observers {
             ports.push(ForwardingPort::open().await);
         }
         let nodes = ports.iter().map(|_| None).collect();
-        let cluster = Cluster { dir, ports, voters, nodes, properties: properties.to_vec() };
+        let cluster = Cluster {
+            dir,
+            ports,
+            voters,
+            nodes,
+            properties: properties.to_vec(),
+        };
         (0..voters + observers).for_each(|index| cluster.format_initial_node(index));
         cluster
     }
@@ -106,16 +122,28 @@ impl Cluster {
     fn format_initial_node(&self, index: usize) {
         let directory_id = |index: usize| Uuid::from_u128(1000 + index as u128);
         let voter = |index: usize| Voter {
-            key: ReplicaKey { id: index as i32 + 1, directory_id: directory_id(index) },
-            endpoints: vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: self.ports[index].number }],
+            key: ReplicaKey {
+                id: index as i32 + 1,
+                directory_id: directory_id(index),
+            },
+            endpoints: vec![VoterEndpoint {
+                name: "CONTROLLER".to_owned(),
+                host: "127.0.0.1".to_owned(),
+                port: self.ports[index].number,
+            }],
             kraft_versions: (0, 1),
         };
         let is_static = self.properties.contains(&STATIC);
-        let voters = (index < self.voters && !is_static).then(|| VoterSet::new((0..self.voters).map(voter)));
+        let voters =
+            (index < self.voters && !is_static).then(|| VoterSet::new((0..self.voters).map(voter)));
         format_node(self.dir.path(), index, directory_id(index), voters);
     }
 
-    async fn start(voters: usize, observers: usize, properties: &[(&'static str, &'static str)]) -> Cluster {
+    async fn start(
+        voters: usize,
+        observers: usize,
+        properties: &[(&'static str, &'static str)],
+    ) -> Cluster {
         let mut cluster = Cluster::format(voters, observers, properties).await;
         (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index));
         cluster
@@ -144,40 +172,78 @@ impl Cluster {
         self.open_with_clock(index, SystemClock::shared())
     }
 
-    fn open_with_clock(&self, index: usize, clock: Arc<dyn Clock>) -> Result<(NodeParts, Quorum), QuorumError> {
+    fn open_with_clock(
+        &self,
+        index: usize,
+        clock: Arc<dyn Clock>,
+    ) -> Result<(NodeParts, Quorum), QuorumError> {
         let is_voter = index < self.voters;
         let port = self.ports[index].number;
-        let servers: Vec<String> = self.ports[..self.voters].iter().map(|port| format!("127.0.0.1:{}", port.number)).collect();
+        let servers: Vec<String> = self.ports[..self.voters]
+            .iter()
+            .map(|port| format!("127.0.0.1:{}", port.number))
+            .collect();
         let mut properties = vec![
-            ("process.roles", if is_voter { "controller" } else { "broker" }.to_owned()),
+            (
+                "process.roles",
+                if is_voter { "controller" } else { "broker" }.to_owned(),
+            ),
             ("node.id", format!("{}", index + 1)),
             ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("listeners", if is_voter { format!("CONTROLLER://127.0.0.1:{port}") } else { format!("PLAINTEXT://127.0.0.1:{port}") }),
+            (
+                "listeners",
+                if is_voter {
+                    format!("CONTROLLER://127.0.0.1:{port}")
+                } else {
+                    format!("PLAINTEXT://127.0.0.1:{port}")
+                },
+            ),
             ("controller.quorum.election.timeout.ms", "200".to_owned()),
             ("controller.quorum.fetch.timeout.ms", "500".to_owned()),
             ("log.dirs", self.path(index).display().to_string()),
         ];
         if self.properties.contains(&STATIC) {
-            let voters: Vec<String> = servers.iter().enumerate().map(|(index, server)| format!("{}@{server}", index + 1)).collect();
+            let voters: Vec<String> = servers
+                .iter()
+                .enumerate()
+                .map(|(index, server)| format!("{}@{server}", index + 1))
+                .collect();
             properties.push(("controller.quorum.voters", voters.join(",")));
         } else {
             properties.push(("controller.quorum.bootstrap.servers", servers.join(",")));
         }
-        properties.extend(self.properties.iter().filter(|&property| *property != STATIC).map(|&(name, value)| (name, value.to_owned())));
-        let properties = properties.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        properties.extend(
+            self.properties
+                .iter()
+                .filter(|&property| *property != STATIC)
+                .map(|&(name, value)| (name, value.to_owned())),
+        );
+        let properties = properties
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
         let parts = NodeParts::new(dynamic_config, clock);
         let options = parts.quorum_options(Random::from_entropy());
-        let log_config = MetadataLogConfig { segment_bytes: 2000, ..options.log_config };
-        let mut quorum = Quorum::open(QuorumOptions { joins_others: true, log_config, ..options })?;
+        let log_config = MetadataLogConfig {
+            segment_bytes: 2000,
+            ..options.log_config
+        };
+        let mut quorum = Quorum::open(QuorumOptions {
+            joins_others: true,
+            log_config,
+            ..options
+        })?;
         quorum.set_bootstrap_timeout_ms(super::bootstrap_check::bootstrap_timeout_ms(&config));
         Ok((parts, quorum))
     }
 
     /// Shuts a node down gracefully.
     async fn close(&mut self, index: usize) {
-        let Some(node) = self.nodes[index].take() else { return };
+        let Some(node) = self.nodes[index].take() else {
+            return;
+        };
         node.controller.close().await;
         self.cut_off(index);
         node.begin_shutdown();
@@ -187,7 +253,9 @@ impl Cluster {
     /// Stops a node abruptly, without notifying the others.
     async fn drop_node(&mut self, index: usize) {
         self.cut_off(index);
-        let Some(node) = self.nodes[index].take() else { return };
+        let Some(node) = self.nodes[index].take() else {
+            return;
+        };
         node.begin_shutdown();
         node.quorum_ended.send_replace(true);
         let mut leader = node.controller.leader();
@@ -201,13 +269,18 @@ impl Cluster {
     }
 
     fn running(&self) -> impl Iterator<Item = (usize, &Arc<Node>)> {
-        self.nodes.iter().enumerate().filter_map(|(index, node)| Some((index, node.as_ref()?)))
+        self.nodes
+            .iter()
+            .enumerate()
+            .filter_map(|(index, node)| Some((index, node.as_ref()?)))
     }
 
     /// Waits until all running nodes agree on a live leader, and returns its index.
     async fn leader(&self) -> usize {
         eventually("a leader", || {
-            let mut leaders = self.running().map(|(_, node)| node.controller.leader().borrow().id);
+            let mut leaders = self
+                .running()
+                .map(|(_, node)| node.controller.leader().borrow().id);
             let first = leaders.next()?;
             let index = usize::try_from(first - 1).ok()?;
             (leaders.all(|leader| leader == first) && self.nodes[index].is_some()).then_some(index)
@@ -235,7 +308,8 @@ impl Cluster {
         eventually("the same image everywhere", || {
             let images: Vec<_> = self.running().map(|(_, node)| node.image()).collect();
             let (first, others) = images.split_first()?;
-            let is_same = |image: &Arc<MetadataImage>| image.same_state(first) && image.provenance.offset > 0;
+            let is_same =
+                |image: &Arc<MetadataImage>| image.same_state(first) && image.provenance.offset > 0;
             (is_same(first) && others.iter().all(is_same)).then(|| Arc::clone(first))
         })
         .await
@@ -252,7 +326,13 @@ fn format_node(dir: &Path, index: usize, directory_id: Uuid, voters: Option<Vote
         now_ms: 0,
     };
     let path = dir.join(format!("{}", index + 1));
-    formatting.write(&[NewDirectory { path, id: directory_id, is_metadata: true }]).expect("formatted");
+    formatting
+        .write(&[NewDirectory {
+            path,
+            id: directory_id,
+            is_metadata: true,
+        }])
+        .expect("formatted");
 }
 
 async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
@@ -264,26 +344,52 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| panic!("no {what} in {TIMEOUT:?}"))
+    tokio::time::timeout(TIMEOUT, wait)
+        .await
+        .unwrap_or_else(|_| panic!("no {what} in {TIMEOUT:?}"))
 }
 
 fn quota(user: &str) -> AlterClientQuotasRequest {
-    let entity = EntityData { entity_type: "user".to_owned(), entity_name: Some(user.to_owned()), ..Default::default() };
-    let op = OpData { key: "producer_byte_rate".to_owned(), value: 1000.0, ..Default::default() };
-    let entry = EntryData { entity: vec![entity], ops: vec![op], ..Default::default() };
-    AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }
+    let entity = EntityData {
+        entity_type: "user".to_owned(),
+        entity_name: Some(user.to_owned()),
+        ..Default::default()
+    };
+    let op = OpData {
+        key: "producer_byte_rate".to_owned(),
+        value: 1000.0,
+        ..Default::default()
+    };
+    let entry = EntryData {
+        entity: vec![entity],
+        ops: vec![op],
+        ..Default::default()
+    };
+    AlterClientQuotasRequest {
+        entries: vec![entry],
+        ..Default::default()
+    }
 }
 
 /// Sets a user quota directly on one controller, without forwarding.
 async fn set_quota(port: &ForwardingPort, user: &str) -> ErrorCode {
     let address = ([127, 0, 0, 1], port.number).into();
-    let Ok(connection) = Connection::connect(address, &connection_options(0)).await else { return ErrorCode::BrokerNotAvailable };
+    let Ok(connection) = Connection::connect(address, &connection_options(0)).await else {
+        return ErrorCode::BrokerNotAvailable;
+    };
     let response = connection.send(&quota(user)).await;
-    response.map_or(ErrorCode::BrokerNotAvailable, |response| ErrorCode::from_code(response.entries[0].error_code))
+    response.map_or(ErrorCode::BrokerNotAvailable, |response| {
+        ErrorCode::from_code(response.entries[0].error_code)
+    })
 }
 
 fn users(image: &MetadataImage) -> Vec<String> {
-    image.client_quotas.entities.keys().filter_map(|entity| entity.get("user")?.clone()).collect()
+    image
+        .client_quotas
+        .entities
+        .keys()
+        .filter_map(|entity| entity.get("user")?.clone())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -297,13 +403,24 @@ async fn assert_nodes_agree(cluster: Cluster) {
     cluster.write("alice").await;
     let image = eventually("alice everywhere", || {
         let images: Vec<_> = cluster.running().map(|(_, node)| node.image()).collect();
-        images.iter().all(|image| users(image) == ["alice"]).then(|| Arc::clone(&images[0]))
+        images
+            .iter()
+            .all(|image| users(image) == ["alice"])
+            .then(|| Arc::clone(&images[0]))
     })
     .await;
-    assert!(image.features.metadata_version.is_some(), "the first leader has written the first records");
+    assert!(
+        image.features.metadata_version.is_some(),
+        "the first leader has written the first records"
+    );
     let leader = cluster.leader().await;
     for index in (0..3).filter(|&index| index != leader) {
-        assert_eq!(set_quota(&cluster.ports[index], "bob").await, ErrorCode::NotController, "node {} does not lead", index + 1);
+        assert_eq!(
+            set_quota(&cluster.ports[index], "bob").await,
+            ErrorCode::NotController,
+            "node {} does not lead",
+            index + 1
+        );
     }
 }
 
@@ -330,9 +447,18 @@ async fn a_broker_finds_the_leader_for_its_clients_and_sees_their_changes_at_onc
     let mut cluster = Cluster::start(3, 1, &[]).await;
     let broker = Arc::clone(cluster.nodes[3].as_ref().expect("it runs"));
     for user in ["first", "second", "third"] {
-        let response = broker.controller.alter_client_quotas(quota(user), Default::default()).await;
-        assert_eq!(ErrorCode::from_code(response.entries[0].error_code), ErrorCode::None);
-        assert!(users(&broker.image()).iter().any(|known| known == user), "{user} is not published");
+        let response = broker
+            .controller
+            .alter_client_quotas(quota(user), Default::default())
+            .await;
+        assert_eq!(
+            ErrorCode::from_code(response.entries[0].error_code),
+            ErrorCode::None
+        );
+        assert!(
+            users(&broker.image()).iter().any(|known| known == user),
+            "{user} is not published"
+        );
         let leader = cluster.leader().await;
         cluster.drop_node(leader).await;
         cluster.start_node(leader);
@@ -358,8 +484,14 @@ async fn a_long_absent_node_catches_up_from_a_snapshot() {
     for index in 0..100 {
         cluster.write(&format!("user-{index:03}")).await;
     }
-    let files = || std::fs::read_dir(cluster.path(leader).join("__cluster_metadata-0")).expect("listed");
-    let has_snapshot = files().any(|file| file.expect("a file").file_name().to_string_lossy().ends_with(".checkpoint"));
+    let files =
+        || std::fs::read_dir(cluster.path(leader).join("__cluster_metadata-0")).expect("listed");
+    let has_snapshot = files().any(|file| {
+        file.expect("a file")
+            .file_name()
+            .to_string_lossy()
+            .ends_with(".checkpoint")
+    });
     assert!(has_snapshot);
     cluster.start_node(away);
     cluster.start_node(3);
@@ -377,8 +509,14 @@ async fn uncommitted_records_of_a_former_leader_are_discarded() {
         cluster.drop_node(other).await;
     }
     // No majority is left to commit the write, so the leader eventually resigns.
-    assert_eq!(set_quota(&cluster.ports[leader], "void").await, ErrorCode::NotController);
-    assert_eq!(users(&cluster.nodes[leader].as_ref().expect("it runs").image()), ["committed"]);
+    assert_eq!(
+        set_quota(&cluster.ports[leader], "void").await,
+        ErrorCode::NotController
+    );
+    assert_eq!(
+        users(&cluster.nodes[leader].as_ref().expect("it runs").image()),
+        ["committed"]
+    );
     cluster.drop_node(leader).await;
     others.iter().for_each(|&other| cluster.start_node(other));
     cluster.write("later").await;
@@ -396,21 +534,38 @@ async fn a_voter_with_a_new_disk_joins_by_itself() {
     let directory_id = Uuid::from_u128(2000);
     format_node(cluster.dir.path(), 1, directory_id, None);
     cluster.start_node(1);
-    let voter = ReplicaKey { id: 2, directory_id };
+    let voter = ReplicaKey {
+        id: 2,
+        directory_id,
+    };
     let joined = async {
         loop {
             let leader = cluster.leader().await;
-            let quorum = cluster.nodes[leader].as_ref().expect("it runs").controller.describe_quorum().await.expect("it runs");
+            let quorum = cluster.nodes[leader]
+                .as_ref()
+                .expect("it runs")
+                .controller
+                .describe_quorum()
+                .await
+                .expect("it runs");
             if quorum.voters.contains(voter) && quorum.voters.len() == 3 {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, joined).await.expect("node 2 votes again");
+    tokio::time::timeout(TIMEOUT, joined)
+        .await
+        .expect("node 2 votes again");
     // Prove that the new voter counts: without it there is no majority.
     let leader = cluster.leader().await;
-    cluster.close((0..3).find(|&index| index != 1 && index != leader).unwrap_or(0)).await;
+    cluster
+        .close(
+            (0..3)
+                .find(|&index| index != 1 && index != leader)
+                .unwrap_or(0),
+        )
+        .await;
     cluster.write("after").await;
     let image = cluster.settled().await;
     assert_eq!(users(&image), ["after", "before"]);

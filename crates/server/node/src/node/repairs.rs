@@ -79,11 +79,17 @@ pub(super) async fn run(broker: Arc<Broker>) {
     while tasks.join_next().await.is_some() {}
 }
 
-async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartition, permits: &Semaphore) {
+async fn repair_with_retries(
+    broker: &Arc<Broker>,
+    topic_partition: &TopicPartition,
+    permits: &Semaphore,
+) {
     let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
-    let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + LEADER_HANDOVER_DELAY);
+    let (mut failures, mut failing_since, mut hand_over_at) =
+        (0, None, Instant::now() + LEADER_HANDOVER_DELAY);
     loop {
-        let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MERGE_DAMAGED_LOGS_DELAY);
+        let may_mix =
+            failing_since.is_some_and(|since: Instant| since.elapsed() >= MERGE_DAMAGED_LOGS_DELAY);
         // Back off re-reads exponentially, because a bad sector can block the disk for seconds.
         let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
@@ -107,23 +113,41 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
                 continue;
             }
             Ok(Err(failure)) => failure,
-            Err(panic) => Failure { advice: format!("the repair failed: {panic}"), has_no_source: false },
+            Err(panic) => Failure {
+                advice: format!("the repair failed: {panic}"),
+                has_no_source: false,
+            },
         };
         let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
         if broker.is_stopping() {
             return;
         }
         if failing >= FAILURE_REPORT_DELAY
-            && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= DECLARE_LOST_DELAY)
+            && repairs.advise(
+                topic_partition,
+                &failure.advice,
+                failure.has_no_source && failing >= DECLARE_LOST_DELAY,
+            )
         {
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
         transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
         if failing >= ABANDON_HOLES_DELAY {
-            let (broker, name, has_no_source) = (Arc::clone(broker), topic_partition.clone(), failure.has_no_source);
-            let _ = spawn_blocking(move || holes::abandon_repair(&broker, &name, has_no_source)).await;
+            let (broker, name, has_no_source) = (
+                Arc::clone(broker),
+                topic_partition.clone(),
+                failure.has_no_source,
+            );
+            let _ =
+                spawn_blocking(move || holes::abandon_repair(&broker, &name, has_no_source)).await;
         }
-        if timeout(RETRY_BACKOFF.exact(failures), shutdown.wait_for(is_stopping)).await.is_ok() {
+        if timeout(
+            RETRY_BACKOFF.exact(failures),
+            shutdown.wait_for(is_stopping),
+        )
+        .await
+        .is_ok()
+        {
             return;
         }
         failures += 1;
@@ -131,12 +155,28 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
 }
 
 /// Gives up leadership, no earlier than `not_before`. The replica then rejoins as a follower.
-async fn transfer_leadership(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
-    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
+async fn transfer_leadership(
+    broker: &Arc<Broker>,
+    topic_partition: &TopicPartition,
+    not_before: &mut Instant,
+) {
+    let Ok(partition) = broker
+        .replicas
+        .partition(&topic_partition.topic, topic_partition.partition)
+    else {
+        return;
+    };
     let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
-    if Instant::now() >= *not_before && spawn_blocking(move || has_better_leader(&asking, &asked)).await.unwrap_or(false) {
+    if Instant::now() >= *not_before
+        && spawn_blocking(move || has_better_leader(&asking, &asked))
+            .await
+            .unwrap_or(false)
+    {
         *not_before = Instant::now() + HANDOVER_RETRY_DELAY;
-        warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
+        warn!(
+            "{topic_partition}: handing the partition to another replica, because this one is \
+             damaged"
+        );
         // Ignore failures: the repair continues even if the controller is unavailable.
         super::hand_over::leave_isrs(broker, &[partition]).await;
     }
@@ -144,7 +184,11 @@ async fn transfer_leadership(broker: &Arc<Broker>, topic_partition: &TopicPartit
 
 /// Returns whether this broker is the leader and a new leader could serve more records. Blocks.
 fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
-    let Some((log, damage)) = partition.leader_log(-1).ok().and_then(|log| log.damage().pop().map(|damage| (log, damage))) else {
+    let Some((log, damage)) = partition
+        .leader_log(-1)
+        .ok()
+        .and_then(|log| log.damage().pop().map(|damage| (log, damage)))
+    else {
         return false;
     };
     let mut peers = Peer::all(broker, partition);
@@ -152,13 +196,19 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
     // A corrupt uncommitted batch blocks followers, and so all writes. A new leader drops it.
     let is_uncommitted = damage.offsets.end > log.high_watermark();
     let offset = damage.offsets.start.max(log.log_start_offset());
-    let helps = |peer: &Peer<'_>| log.can_read_from(peer, offset) || peer.has_denied() || is_uncommitted;
+    let helps =
+        |peer: &Peer<'_>| log.can_read_from(peer, offset) || peer.has_denied() || is_uncommitted;
     // The controller would elect the first peer, so make sure that it is alive.
     peers.iter().any(helps) && peers[0].has_answered()
 }
 
 /// Tries to repair all corruption in a log. Returns false if there is none. Blocks.
-fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retries_reads: bool) -> Result<bool, Failure> {
+fn repair(
+    broker: &Broker,
+    topic_partition: &TopicPartition,
+    may_mix: bool,
+    retries_reads: bool,
+) -> Result<bool, Failure> {
     let log = broker.replicas.log_dirs().log(topic_partition);
     if let Some(log) = log.as_ref().filter(|_| retries_reads) {
         log.retry_bad_blocks();
@@ -166,11 +216,20 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
     let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
     if let Some(log) = log.as_ref().filter(|_| damage.is_empty() || retries_reads) {
         match log.rebuild_txn_indexes() {
-            Ok(count) => _ = broker.replicas.host().repairs.repaired.fetch_add(count, Ordering::Relaxed),
+            Ok(count) => {
+                _ = broker
+                    .replicas
+                    .host()
+                    .repairs
+                    .repaired
+                    .fetch_add(count, Ordering::Relaxed)
+            }
             Err(error) if damage.is_empty() => {
                 broker.replicas.host().repairs.note(topic_partition, true);
                 return Err(Failure {
-                    advice: format!("rebuilding a transaction index failed, and is tried again: {error}"),
+                    advice: format!(
+                        "rebuilding a transaction index failed, and is tried again: {error}"
+                    ),
                     has_no_source: false,
                 });
             }
@@ -178,66 +237,122 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
             Err(_) => {}
         }
     }
-    broker.replicas.host().repairs.note(topic_partition, !damage.is_empty());
-    let (Some(log), Some(last)) = (log, damage.last()) else { return Ok(false) };
-    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
-        return Err(Failure { advice: "the repair waits for the cluster's metadata".to_owned(), has_no_source: false });
+    broker
+        .replicas
+        .host()
+        .repairs
+        .note(topic_partition, !damage.is_empty());
+    let (Some(log), Some(last)) = (log, damage.last()) else {
+        return Ok(false);
+    };
+    let Ok(partition) = broker
+        .replicas
+        .partition(&topic_partition.topic, topic_partition.partition)
+    else {
+        return Err(Failure {
+            advice: "the repair waits for the cluster's metadata".to_owned(),
+            has_no_source: false,
+        });
     };
     if log.is_frozen() {
-        return Err(Failure { advice: "the repair waits until this broker has remote storage".to_owned(), has_no_source: false });
+        return Err(Failure {
+            advice: "the repair waits until this broker has remote storage".to_owned(),
+            has_no_source: false,
+        });
     }
     let peers = Peer::all(broker, &partition);
     if peers.is_empty() {
         if log.delete_damaged_if_uploaded() {
             return Err(uploaded_segment_failure());
         }
-        let advice = format!("the partition has no other replica, so {}", data_loss_advice(&log, last));
-        return Err(Failure { advice, has_no_source: true });
+        let advice = format!(
+            "the partition has no other replica, so {}",
+            data_loss_advice(&log, last)
+        );
+        return Err(Failure {
+            advice,
+            has_no_source: true,
+        });
     }
     let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
     let mut failed = None;
     for damage in &damage {
         // A replica that compacted differently may not match, so try each replica as the preferred
         // source.
-        match try_each_source_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
+        match try_each_source_first(&sources, |sources| {
+            log.repair(damage, sources)
+                .map(|it| note_repaired(broker, topic_partition, &it))
+        }) {
             Ok(()) => {}
-            Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
+            Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => {
+                failed = Some(error)
+            }
             Err(_) => {}
         }
     }
     if matches!(failed, Some(RepairError::NeedsRebuild)) {
-        let rebuild = |mixes| try_each_source_first(&sources, |sources| rebuild(broker, &partition, &log, sources, mixes));
-        failed =
-            rebuild(false).or_else(|error| if may_mix && peers.iter().any(Peer::is_damaged) { rebuild(true) } else { Err(error) }).err();
+        let rebuild = |mixes| {
+            try_each_source_first(&sources, |sources| {
+                rebuild(broker, &partition, &log, sources, mixes)
+            })
+        };
+        failed = rebuild(false)
+            .or_else(|error| {
+                if may_mix && peers.iter().any(Peer::is_damaged) {
+                    rebuild(true)
+                } else {
+                    Err(error)
+                }
+            })
+            .err();
     }
     match failed {
         None => Ok(true),
         Some(_) if log.delete_damaged_if_uploaded() => Err(uploaded_segment_failure()),
         Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
-            Err(Failure { advice: format!("{reason}; Apache Kafka needs that permission for a repair"), has_no_source: false })
+            Err(Failure {
+                advice: format!("{reason}; Apache Kafka needs that permission for a repair"),
+                has_no_source: false,
+            })
         }
         Some(RepairError::NoSource(reason)) => {
             let advice = format!(
-                "{reason}; the repair goes on when a replica can give the records. If none ever can, {}",
+                "{reason}; the repair goes on when a replica can give the records. If none ever \
+                 can, {}",
                 data_loss_advice(&log, last)
             );
-            Err(Failure { advice, has_no_source: true })
+            Err(Failure {
+                advice,
+                has_no_source: true,
+            })
         }
-        Some(error) => Err(Failure { advice: format!("the repair failed, and is tried again: {error}"), has_no_source: false }),
+        Some(error) => Err(Failure {
+            advice: format!("the repair failed, and is tried again: {error}"),
+            has_no_source: false,
+        }),
     }
 }
 
 fn uploaded_segment_failure() -> Failure {
-    Failure { advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that".to_owned(), has_no_source: false }
+    Failure {
+        advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that"
+            .to_owned(),
+        has_no_source: false,
+    }
 }
 
 /// Retries `repair` with each source as the preferred one. Fails with the most recoverable error.
-fn try_each_source_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
+fn try_each_source_first(
+    sources: &[&dyn Source],
+    repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>,
+) -> Result<(), RepairError> {
     let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
     for _ in 0..sources.len() {
         match repair(&sources) {
             Err(RepairError::NoSource(_)) if outcome.is_err() => {}
-            Err(error @ (RepairError::NoSource(_) | RepairError::NeedsRebuild)) => outcome = Err(error),
+            Err(error @ (RepairError::NoSource(_) | RepairError::NeedsRebuild)) => {
+                outcome = Err(error)
+            }
             done => return done,
         }
         sources.rotate_left(1);
@@ -245,14 +360,28 @@ fn try_each_source_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]
     outcome
 }
 
-fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources: &[&dyn Source], mixes: bool) -> Result<(), RepairError> {
+fn rebuild(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    log: &Arc<Log>,
+    sources: &[&dyn Source],
+    mixes: bool,
+) -> Result<(), RepairError> {
     let topic_partition = log.topic_partition();
     let mut rebuild = broker.replicas.log_dirs().begin_rebuild(log, sources)?;
     rebuild.mixes = mixes;
-    info!("{topic_partition}: making a new copy of the log, because its damage cannot be repaired in place");
+    info!(
+        "{topic_partition}: making a new copy of the log, because its damage cannot be repaired in \
+         place"
+    );
     rebuild.catch_up(|| broker.is_stopping())?;
     let damage = log.damage();
-    let forget_gaps = || damage.iter().filter(|it| it.is_hole()).for_each(|hole| partition.forget_gap(hole.offsets.end));
+    let forget_gaps = || {
+        damage
+            .iter()
+            .filter(|it| it.is_hole())
+            .for_each(|hole| partition.forget_gap(hole.offsets.end))
+    };
     partition.replace_log(|| rebuild.finish().inspect(|_| forget_gaps()).map(Some))?;
     broker.replicas.register_group_commit(partition);
     note_repaired(broker, topic_partition, &damage);
@@ -260,10 +389,16 @@ fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources:
 }
 
 fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Damage]) {
-    broker.replicas.host().repairs.repaired.fetch_add(damage.len() as u64, Ordering::Relaxed);
+    broker
+        .replicas
+        .host()
+        .repairs
+        .repaired
+        .fetch_add(damage.len() as u64, Ordering::Relaxed);
     for Damage { path, bytes, .. } in damage {
         warn!(
-            "{topic_partition}: repaired {} at byte {} from another replica; the damaged bytes are quarantined",
+            "{topic_partition}: repaired {} at byte {} from another replica; the damaged bytes are \
+             quarantined",
             path.display(),
             bytes.start
         );
@@ -280,10 +415,13 @@ fn data_loss_advice(log: &Log, last: &Damage) -> String {
     if log.is_tiered() && log.highest_remote_offset().is_none() {
         return "the repair waits for the list of remote segments".to_owned();
     }
-    let uploads = log.highest_remote_offset().map(|highest| format!(" --uploads-end {name}:{}", highest + 1)).unwrap_or_default();
+    let uploads = log
+        .highest_remote_offset()
+        .map(|highest| format!(" --uploads-end {name}:{}", highest + 1))
+        .unwrap_or_default();
     format!(
-        "those offsets are lost, unless a backup has the file. {meanwhile}. To take the damage out, stop this broker and run: \
-         ottla check --accept-loss {name} {}{uploads}",
+        "those offsets are lost, unless a backup has the file. {meanwhile}. To take the damage \
+         out, stop this broker and run: ottla check --accept-loss {name} {}{uploads}",
         dir.parent().unwrap_or(&dir).display()
     )
 }

@@ -37,7 +37,17 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     loop {
         let mut futures = broker.replicas.log_dirs().future_replicas();
         // Skip future logs whose source log is offline.
-        if futures.extract_if(.., |future| broker.replicas.log_dirs().log(&future.topic_partition).is_none()).count() > 0 {
+        if futures
+            .extract_if(.., |future| {
+                broker
+                    .replicas
+                    .log_dirs()
+                    .log(&future.topic_partition)
+                    .is_none()
+            })
+            .count()
+            > 0
+        {
             let broker = Arc::clone(&broker);
             let _ = spawn_blocking(move || quarantine_abandoned(&broker)).await;
         }
@@ -53,7 +63,10 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
                 FAILURE_PAUSE
             });
-            if tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_ok() {
+            if tokio::time::timeout(pause, shutdown.wait_for(is_stopping))
+                .await
+                .is_ok()
+            {
                 return;
             }
         }
@@ -65,10 +78,17 @@ fn quarantine_abandoned(broker: &Broker) {
     let image = broker.image();
     // An image without a metadata version means that no metadata has been loaded yet.
     if image.features.metadata_version.is_some() {
-        broker.replicas.log_dirs().mark_abandoned_futures_stray(|topic_partition, topic_id| {
-            let registration = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(topic_partition.partition));
-            registration.is_some_and(|registration| registration.replicas.contains(&broker.node_id()))
-        });
+        broker
+            .replicas
+            .log_dirs()
+            .mark_abandoned_futures_stray(|topic_partition, topic_id| {
+                let registration = image
+                    .topics
+                    .topic_by_id(topic_id)
+                    .and_then(|topic| topic.partition(topic_partition.partition));
+                registration
+                    .is_some_and(|registration| registration.replicas.contains(&broker.node_id()))
+            });
     }
 }
 
@@ -77,13 +97,29 @@ fn quarantine_abandoned(broker: &Broker) {
 async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
     let topic_partition = &future.topic_partition;
     let bytes_per_second = copy_rate_limit(broker);
-    let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
-    let bytes = run_blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
+    let step_bytes = usize::try_from(bytes_per_second)
+        .unwrap_or(STEP_BYTES)
+        .clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
+    let bytes = run_blocking(broker, topic_partition, move |broker, it| {
+        broker.replicas.log_dirs().copy_to_future(it, step_bytes)
+    })
+    .await?;
     // Check the remaining bytes too: the final copy is unthrottled, and a few records can be large.
-    let rest = broker.replicas.log_dirs().log(topic_partition).map_or(0, |log| log.size_bytes().saturating_sub(future.log.size_bytes()));
-    let is_near = future.offset_lag <= MAX_FINAL_COPY_RECORDS && rest <= bytes_per_second.max(step_bytes as u64);
+    let rest = broker
+        .replicas
+        .log_dirs()
+        .log(topic_partition)
+        .map_or(0, |log| {
+            log.size_bytes().saturating_sub(future.log.size_bytes())
+        });
+    let is_near = future.offset_lag <= MAX_FINAL_COPY_RECORDS
+        && rest <= bytes_per_second.max(step_bytes as u64);
     let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
-    Ok(if bytes == 0 && !is_moved { IDLE_PAUSE } else { Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second) })
+    Ok(if bytes == 0 && !is_moved {
+        IDLE_PAUSE
+    } else {
+        Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second)
+    })
 }
 
 async fn run_blocking<T: Send + 'static>(
@@ -93,30 +129,49 @@ async fn run_blocking<T: Send + 'static>(
 ) -> Result<T, String> {
     let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
     let done = spawn_blocking(move || work(&broker, &topic_partition)).await;
-    done.map_err(|failure| failure.to_string())?.map_err(|failure| failure.to_string())
+    done.map_err(|failure| failure.to_string())?
+        .map_err(|failure| failure.to_string())
 }
 
 /// Returns the copy limit in bytes per second, a dynamic-only config like other replication quotas.
 fn copy_rate_limit(broker: &Broker) -> u64 {
     let image = broker.image();
-    let set_on = |resource: &ConfigResource| image.configs.resource(resource).and_then(|set| set.get(LIMIT_CONFIG).cloned());
-    let own = ConfigResource { type_: ConfigResourceType::Broker, name: broker.node_id().to_string() };
+    let set_on = |resource: &ConfigResource| {
+        image
+            .configs
+            .resource(resource)
+            .and_then(|set| set.get(LIMIT_CONFIG).cloned())
+    };
+    let own = ConfigResource {
+        type_: ConfigResourceType::Broker,
+        name: broker.node_id().to_string(),
+    };
     let set = set_on(&own).or_else(|| set_on(&ConfigResource::broker_default()));
-    set.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX).max(1)
+    set.and_then(|text| text.trim().parse().ok())
+        .unwrap_or(u64::MAX)
+        .max(1)
 }
 
 /// Reports the new directory, copies the rest and swaps the log. Returns whether it did.
 async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Result<bool, String> {
-    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
+    let Ok(partition) = broker
+        .replicas
+        .partition(&topic_partition.topic, topic_partition.partition)
+    else {
         // There is no image yet, or the partition was deleted, which ends the move.
         return Ok(false);
     };
     let announced = run_blocking(broker, topic_partition, |broker, topic_partition| {
         // Requests wait during the swap, so this fsync must leave it as little as possible to sync.
         catch_up(broker, topic_partition)?;
-        broker.replicas.log_dirs().prepare_future_promotion(topic_partition)
+        broker
+            .replicas
+            .log_dirs()
+            .prepare_future_promotion(topic_partition)
     });
-    let Some(directory) = announced.await? else { return Ok(false) };
+    let Some(directory) = announced.await? else {
+        return Ok(false);
+    };
     let mut shutdown = broker.shutdown_signal();
     tokio::select! {
         biased;
@@ -146,7 +201,12 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
 /// Copies the remaining records while appends continue.
 fn catch_up(broker: &Broker, topic_partition: &TopicPartition) -> Result<(), MoveError> {
     for _ in 0..CATCH_UP_STEPS {
-        if broker.replicas.log_dirs().copy_to_future(topic_partition, STEP_BYTES)? == 0 {
+        if broker
+            .replicas
+            .log_dirs()
+            .copy_to_future(topic_partition, STEP_BYTES)?
+            == 0
+        {
             break;
         }
     }
@@ -155,13 +215,29 @@ fn catch_up(broker: &Broker, topic_partition: &TopicPartition) -> Result<(), Mov
 
 /// Reports a replica's `(topic, partition, directory)` assignment to the controller.
 async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), String> {
-    if !broker.image().features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
+    if !broker
+        .image()
+        .features
+        .metadata_version
+        .is_some_and(|level| MetadataVersion(level).has_directories())
+    {
         return Ok(());
     }
     let response = broker.controller.assign_directories(&[replica]).await;
-    let partitions = response.directories.iter().flat_map(|directory| &directory.topics).flat_map(|topic| &topic.partitions);
-    match partitions.map(|partition| partition.error_code).chain([response.error_code]).find(|code| *code != ErrorCode::None.code()) {
-        Some(code) => Err(format!("the controller refused the new directory: {}", ErrorCode::from_code(code).name())),
+    let partitions = response
+        .directories
+        .iter()
+        .flat_map(|directory| &directory.topics)
+        .flat_map(|topic| &topic.partitions);
+    match partitions
+        .map(|partition| partition.error_code)
+        .chain([response.error_code])
+        .find(|code| *code != ErrorCode::None.code())
+    {
+        Some(code) => Err(format!(
+            "the controller refused the new directory: {}",
+            ErrorCode::from_code(code).name()
+        )),
         None => Ok(()),
     }
 }

@@ -39,14 +39,17 @@ pub(super) fn replicas(
     let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);
     // A single batch can exceed the fetch response size limit.
     let largest_batch = usize::try_from(config.socket_request_max_bytes).unwrap_or(0);
-    let response_bytes = usize::try_from(fetcher_config.replica_fetch_response_max_bytes).unwrap_or(0);
+    let response_bytes =
+        usize::try_from(fetcher_config.replica_fetch_response_max_bytes).unwrap_or(0);
     let options = ConnectionOptions {
         client_id: format!("broker-{}-fetcher", config.node_id),
         setup_timeout: socket_timeout,
         request_timeout: socket_timeout,
         send_buffer: None,
         receive_buffer: None,
-        max_response_bytes: response_bytes.max(largest_batch).saturating_add(RESPONSE_FIELD_BYTES),
+        max_response_bytes: response_bytes
+            .max(largest_batch)
+            .saturating_add(RESPONSE_FIELD_BYTES),
     };
     let connections = NodeConnections::with_credentials(options, credentials);
     replicas.fetch_with(Fetchers::new(host, Arc::new(connections), fetcher_config));

@@ -20,10 +20,27 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
 
 /// Scrubs the directory with this index until the broker stops.
-pub(super) async fn run(broker: Arc<Broker>, dir: usize, config: ScrubConfig, initial_delay: Duration) {
-    let (log_dirs, repairs) = (Arc::clone(broker.replicas.log_dirs()), &broker.replicas.host().repairs);
-    let Some(path) = log_dirs.directories().get(dir).map(|dir| dir.path.display().to_string()) else { return };
-    let (mut shutdown, mut requests) = (broker.shutdown_signal(), repairs.scrubs_requested.subscribe());
+pub(super) async fn run(
+    broker: Arc<Broker>,
+    dir: usize,
+    config: ScrubConfig,
+    initial_delay: Duration,
+) {
+    let (log_dirs, repairs) = (
+        Arc::clone(broker.replicas.log_dirs()),
+        &broker.replicas.host().repairs,
+    );
+    let Some(path) = log_dirs
+        .directories()
+        .get(dir)
+        .map(|dir| dir.path.display().to_string())
+    else {
+        return;
+    };
+    let (mut shutdown, mut requests) = (
+        broker.shutdown_signal(),
+        repairs.scrubs_requested.subscribe(),
+    );
     let mut answers = *requests.borrow();
     if answers > 0 {
         requests.mark_changed();
@@ -33,19 +50,30 @@ pub(super) async fn run(broker: Arc<Broker>, dir: usize, config: ScrubConfig, in
         _ = requests.changed() => true,
         () = sleep(initial_delay) => false,
     };
-    let Ok(mut scrub) = spawn_blocking(move || Scrub::resume(log_dirs, dir)).await else { return };
+    let Ok(mut scrub) = spawn_blocking(move || Scrub::resume(log_dirs, dir)).await else {
+        return;
+    };
     let step_bytes = (config.bytes_per_second / 10).clamp(STEP_BYTES.0, STEP_BYTES.1);
-    let (mut checkpointed, mut goes_on) = (Instant::now(), scrub.is_running() && config.interval_ms.is_some());
+    let (mut checkpointed, mut goes_on) = (
+        Instant::now(),
+        scrub.is_running() && config.interval_ms.is_some(),
+    );
     loop {
-        let until_due_ms = config.interval_ms.map(|interval_ms| interval_ms.saturating_sub(scrub.age_ms()));
+        let until_due_ms = config
+            .interval_ms
+            .map(|interval_ms| interval_ms.saturating_sub(scrub.age_ms()));
         if is_requested || (!goes_on && until_due_ms == Some(0)) {
             answers = *requests.borrow_and_update();
             scrub.begin();
             goes_on = true;
         }
-        let mut next = Instant::now() + Duration::from_millis(until_due_ms.unwrap_or(u64::MAX).min(LONGEST_SLEEP_MS));
+        let mut next = Instant::now()
+            + Duration::from_millis(until_due_ms.unwrap_or(u64::MAX).min(LONGEST_SLEEP_MS));
         if goes_on {
-            let (began, is_checkpoint_due) = (Instant::now(), checkpointed.elapsed() >= CHECKPOINT_INTERVAL);
+            let (began, is_checkpoint_due) = (
+                Instant::now(),
+                checkpointed.elapsed() >= CHECKPOINT_INTERVAL,
+            );
             let stepped = spawn_blocking(move || {
                 let bytes = scrub.step(step_bytes);
                 if is_checkpoint_due || !scrub.is_running() {
@@ -53,10 +81,22 @@ pub(super) async fn run(broker: Arc<Broker>, dir: usize, config: ScrubConfig, in
                 }
                 (scrub, bytes)
             });
-            let Ok((stepped, bytes)) = stepped.await else { return };
-            (scrub, checkpointed) = (stepped, if is_checkpoint_due { began } else { checkpointed });
+            let Ok((stepped, bytes)) = stepped.await else {
+                return;
+            };
+            (scrub, checkpointed) = (
+                stepped,
+                if is_checkpoint_due {
+                    began
+                } else {
+                    checkpointed
+                },
+            );
             repairs.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
-            next = began + Duration::from_secs_f64(bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64);
+            next = began
+                + Duration::from_secs_f64(
+                    bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64,
+                );
             goes_on = scrub.is_running();
             if !goes_on {
                 if dir == 0 {
@@ -79,8 +119,14 @@ pub(super) async fn run(broker: Arc<Broker>, dir: usize, config: ScrubConfig, in
 }
 
 fn log_completion(path: &str, took_ms: u64, config: &ScrubConfig) {
-    if config.interval_ms.is_some_and(|interval_ms| took_ms > interval_ms) {
-        warn!("scrubbed {path} in {took_ms} ms, which is more than log.scrub.interval.ms; raise log.scrub.io.max.bytes.per.second");
+    if config
+        .interval_ms
+        .is_some_and(|interval_ms| took_ms > interval_ms)
+    {
+        warn!(
+            "scrubbed {path} in {took_ms} ms, which is more than log.scrub.interval.ms; raise \
+             log.scrub.io.max.bytes.per.second"
+        );
     } else {
         info!("scrubbed {path} in {took_ms} ms");
     }

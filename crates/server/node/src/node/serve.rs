@@ -57,7 +57,9 @@ const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    main_with(args.into_iter().collect(), &[], no_validator, |_, _| Err("--topics is not available in an embedded broker".to_owned()))
+    main_with(args.into_iter().collect(), &[], no_validator, |_, _| {
+        Err("--topics is not available in an embedded broker".to_owned())
+    })
 }
 
 fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Validator>, String> {
@@ -81,12 +83,25 @@ pub(crate) fn main_with(
             return ExitCode::SUCCESS;
         }
         Err(EarlyExit::Mistake(text)) => {
-            let _ = writeln!(std::io::stderr(), "ottla serve: {text}\nTry 'ottla serve --help' for the options.");
+            let _ = writeln!(
+                std::io::stderr(),
+                "ottla serve: {text}\nTry 'ottla serve --help' for the options."
+            );
             return ExitCode::FAILURE;
         }
     };
-    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || StderrLogWriter);
-    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options, open_validator, read_topics)) {
+    let logging = loggers::start(
+        if options.json_log {
+            LogFormat::Json
+        } else {
+            LogFormat::Text
+        },
+        || StderrLogWriter,
+    );
+    match logging
+        .map_err(anyhow::Error::msg)
+        .and_then(|()| run(options, open_validator, read_topics))
+    {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "ottla serve: {}", one_line(&error));
@@ -95,30 +110,56 @@ pub(crate) fn main_with(
     }
 }
 
-fn run(mut options: Options, open_validator: ValidatorFactory, read_topics: ReadTopics) -> anyhow::Result<()> {
+fn run(
+    mut options: Options,
+    open_validator: ValidatorFactory,
+    read_topics: ReadTopics,
+) -> anyhow::Result<()> {
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
         StartupTopics::read(read_topics, options.topics.as_deref(), 1, Some(count))?;
-        return nodes::run(&options, count, temporary.as_ref().map(tempfile::TempDir::path));
+        return nodes::run(
+            &options,
+            count,
+            temporary.as_ref().map(tempfile::TempDir::path),
+        );
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
     services::take_from_file(&mut options.services, &mut file)?;
-    let secured = options.secure.then(|| SecureSetup::node(&options, &mut file.properties)).transpose()?;
+    let secured = options
+        .secure
+        .then(|| SecureSetup::node(&options, &mut file.properties))
+        .transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
     let brokers = (!config.roles_are_given()).then_some(1);
-    let topics = StartupTopics::read(read_topics, options.topics.as_deref(), config.num_partitions, brokers)?;
+    let topics = StartupTopics::read(
+        read_topics,
+        options.topics.as_deref(),
+        config.num_partitions,
+        brokers,
+    )?;
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
     let start = remote_start(&options, &config);
     if start.check()? && config.is_broker() {
         // With a properties file, an empty node may be joining an existing cluster.
-        let is_alone =
-            ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].iter().all(|key| !file.properties.contains_key(*key));
-        start.check_store_access(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
+        let is_alone = [
+            "controller.quorum.voters",
+            "controller.quorum.bootstrap.servers",
+        ]
+        .iter()
+        .all(|key| !file.properties.contains_key(*key));
+        start
+            .check_store_access(
+                &config.log_dirs,
+                is_alone && matches!(MetaProperties::read(start.dir), Ok(None)),
+            )
+            .context("--remote")?;
     }
-    let has_registry = services::has_registry(&options.services) || std::env::var_os(own_registry::READ_STDIN_ENV).is_some();
+    let has_registry = services::has_registry(&options.services)
+        || std::env::var_os(own_registry::READ_STDIN_ENV).is_some();
     registry::init_validator(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
@@ -130,20 +171,35 @@ fn run(mut options: Options, open_validator: ValidatorFactory, read_topics: Read
 }
 
 fn remote_start<'a>(options: &'a Options, config: &'a BrokerConfig) -> remote::RemoteStartup<'a> {
-    remote::RemoteStartup { url: options.remote.as_deref(), properties: config.originals(), dir: &config.metadata_log_dir }
+    remote::RemoteStartup {
+        url: options.remote.as_deref(),
+        properties: config.originals(),
+        dir: &config.metadata_log_dir,
+    }
 }
 
 fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
-    BrokerConfig::from_properties(properties).map_err(|error| match advice::config_error_hint(&error, properties) {
-        Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
-        None => error.into(),
+    BrokerConfig::from_properties(properties).map_err(|error| {
+        match advice::config_error_hint(&error, properties) {
+            Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
+            None => error.into(),
+        }
     })
 }
 
 /// Logs config warnings, and rejects properties that conflict with the existing data.
-fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerConfig) -> anyhow::Result<()> {
+fn check_properties(
+    options: &Options,
+    file: &PropertiesFile,
+    config: &BrokerConfig,
+) -> anyhow::Result<()> {
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
+    for warning in file
+        .warnings
+        .iter()
+        .chain(config.warnings())
+        .chain(&environment::warning(variables))
+    {
         warn!("{warning}");
     }
     if let Some(advice) = advice::data_dir_hint(&file.properties, &config.log_dirs) {
@@ -158,11 +214,26 @@ fn handle_parent_line(line: &[u8]) {
 }
 
 /// Starts the node, prints the ready line, and runs until a shutdown signal.
-async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
-    let has_parent = options.until_stdin_ends && std::env::var_os(service_states::READ_STDIN_ENV).is_some();
-    let mut stop = if has_parent { StopSignals::with_lines(handle_parent_line) } else { StopSignals::new(options.until_stdin_ends) }?;
+async fn serve(
+    config: BrokerConfig,
+    secured: Option<&SecureSetup>,
+    options: &Options,
+    topics: &StartupTopics,
+) -> anyhow::Result<()> {
+    let has_parent =
+        options.until_stdin_ends && std::env::var_os(service_states::READ_STDIN_ENV).is_some();
+    let mut stop = if has_parent {
+        StopSignals::with_lines(handle_parent_line)
+    } else {
+        StopSignals::new(options.until_stdin_ends)
+    }?;
     let config = Arc::new(config);
-    let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
+    let dirs = config
+        .log_dirs
+        .iter()
+        .map(|dir| dir.display().to_string())
+        .collect::<Vec<_>>()
+        .join(",");
     let progress = Arc::new(LoadProgress::default());
     let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
     let certificates = secured.map(SecureSetup::path);
@@ -170,10 +241,21 @@ async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Op
         if !options.ephemeral {
             missing_disk::record_locations(config);
         }
-        remote_start(options, config).note().map_err(|error| one_line(&error))?;
-        stays_secure::check_and_mark_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
+        remote_start(options, config)
+            .note()
+            .map_err(|error| one_line(&error))?;
+        stays_secure::check_and_mark_node(options, config, image, certificates.as_deref())
+            .map_err(|error| one_line(&error))
     };
-    let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, topics, before_ports, stop.received()).await;
+    let started = Server::start_until(
+        Arc::clone(&config),
+        SystemClock::shared(),
+        progress,
+        topics,
+        before_ports,
+        stop.received(),
+    )
+    .await;
     let Ok(server) = started.map_err(advice::with_advice)? else {
         info!("stopped before the node was ready");
         return Ok(());
@@ -223,7 +305,10 @@ async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Op
     colocated_services.print_ready();
     // Container tooling waits for one of these log lines from Apache Kafka.
     let id = server.node_id();
-    info!("[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
+    info!(
+        "[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from \
+         RECOVERY to RUNNING."
+    );
     info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");
     info!("[KafkaServer id={id}] started (kafka.server.KafkaServer)");
     let failure = tokio::select! {

@@ -78,9 +78,21 @@ pub struct Server {
 
 impl Server {
     /// Starts a node, and returns when it serves clients. `progress` counts loaded logs.
-    pub async fn start(config: Arc<BrokerConfig>, clock: Arc<dyn Clock>, progress: Arc<LoadProgress>) -> Result<Server, StartError> {
+    pub async fn start(
+        config: Arc<BrokerConfig>,
+        clock: Arc<dyn Clock>,
+        progress: Arc<LoadProgress>,
+    ) -> Result<Server, StartError> {
         let topics = StartupTopics::default();
-        let Ok(server) = Server::start_until(config, clock, progress, &topics, |_, _| Ok(()), std::future::pending::<Infallible>()).await?;
+        let Ok(server) = Server::start_until(
+            config,
+            clock,
+            progress,
+            &topics,
+            |_, _| Ok(()),
+            std::future::pending::<Infallible>(),
+        )
+        .await?;
         Ok(server)
     }
 
@@ -97,7 +109,9 @@ impl Server {
     ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
         let tiering = tiering_config(&config)?;
-        let user_store = UserStore::load(&config.settings()).map_err(|error| StartError::Config(error.0))?.map(Arc::new);
+        let user_store = UserStore::load(&config.settings())
+            .map_err(|error| StartError::Config(error.0))?
+            .map(Arc::new);
         // Serve probes first: startup can take minutes, and a failed probe would get the node
         // restarted.
         let observed = MetricsSources::new(&config).map_err(StartError::Config)?;
@@ -106,7 +120,15 @@ impl Server {
         let format = format_options(&config, &clock);
         let is_new = format_if_new(&format, &mut random)?;
         if is_new {
-            info!("formatted {}", format.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", "));
+            info!(
+                "formatted {}",
+                format
+                    .log_dirs
+                    .iter()
+                    .map(|dir| dir.display().to_string())
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            );
         }
         let log_dirs = log_dirs_options(&config, &clock, progress);
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
@@ -125,22 +147,43 @@ impl Server {
         config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
         dynamic_config.update(image);
-        log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));
+        log_dirs.set_producer_id_expiration_ms(i64::from(
+            dynamic_config.current().producer_id_expiration_ms,
+        ));
         log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
-        let previous_broker_epoch = directories::previous_broker_epoch(&log_dirs, image, config.node_id);
+        let previous_broker_epoch =
+            directories::previous_broker_epoch(&log_dirs, image, config.node_id);
         let current = dynamic_config.current();
         log_dirs.set_cordoned(|path| current.is_cordoned(path));
         if let Some(reason) = log_dirs.fatal_failure(&config.metadata_log_dir) {
             return Err(StartError::LogDirsFailed(reason));
         }
 
-        let (bound, ports) = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
-        parts.authentication().save_crl_issuers(&config).map_err(|error| StartError::Config(error.0))?;
-        let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
-        let for_controllers = for_controllers.into_iter().map(BoundListener::listen).collect::<Result<_, _>>()?;
-        let AdvertisedAddresses { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
-        let address = advertised.first().map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
-        let address = address.or_else(|| controller.as_ref().map(|endpoint| host_and_port(&endpoint.host, endpoint.port)));
+        let (bound, ports) =
+            open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
+        parts
+            .authentication()
+            .save_crl_issuers(&config)
+            .map_err(|error| StartError::Config(error.0))?;
+        let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound
+            .into_iter()
+            .partition(|bound| bound.kind == ListenerKind::Controller);
+        let for_controllers = for_controllers
+            .into_iter()
+            .map(BoundListener::listen)
+            .collect::<Result<_, _>>()?;
+        let AdvertisedAddresses {
+            brokers: advertised,
+            controller,
+        } = endpoints::advertised(&config, &ports).await;
+        let address = advertised
+            .first()
+            .map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
+        let address = address.or_else(|| {
+            controller
+                .as_ref()
+                .map(|endpoint| host_and_port(&endpoint.host, endpoint.port))
+        });
         if let Some(controller) = controller {
             let protocol = config.security_protocol(&controller.name);
             quorum.advertise_controller(controller);
@@ -152,30 +195,67 @@ impl Server {
             cluster_id: quorum.cluster_id().to_owned(),
             listeners: advertised,
             rack: config.broker_rack.clone(),
-            directories: log_dirs.directories().iter().filter(|dir| dir.online).map(|dir| dir.id).collect(),
+            directories: log_dirs
+                .directories()
+                .iter()
+                .filter(|dir| dir.online)
+                .map(|dir| dir.id)
+                .collect(),
             previous_broker_epoch,
-            incarnation_id: if tiering.is_some() { incarnation_at(&config.metadata_log_dir, incarnation_id) } else { incarnation_id },
+            incarnation_id: if tiering.is_some() {
+                incarnation_at(&config.metadata_log_dir, incarnation_id)
+            } else {
+                incarnation_id
+            },
         });
-        let broker = registration
-            .clone()
-            .map(|registration| BrokerParts::new(Arc::clone(&config), &parts, &log_dirs, registration, tiering, random));
-        let publishers = broker.as_ref().map(BrokerParts::publishers).unwrap_or_default();
+        let broker = registration.clone().map(|registration| {
+            BrokerParts::new(
+                Arc::clone(&config),
+                &parts,
+                &log_dirs,
+                registration,
+                tiering,
+                random,
+            )
+        });
+        let publishers = broker
+            .as_ref()
+            .map(BrokerParts::publishers)
+            .unwrap_or_default();
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers)?;
         observed.node.get_or_init(|| Arc::clone(&node));
-        let hung_disks = DiskWatchdog::watch(&log_dirs, Arc::clone(&node.follower_connections), config.hang_timeout_ms());
-        let hung_disks =
-            hung_disks.map_err(|error| StartError::Config(format!("cannot start the thread that watches the disks: {error}")))?;
+        let hung_disks = DiskWatchdog::watch(
+            &log_dirs,
+            Arc::clone(&node.follower_connections),
+            config.hang_timeout_ms(),
+        );
+        let hung_disks = hung_disks.map_err(|error| {
+            StartError::Config(format!(
+                "cannot start the thread that watches the disks: {error}"
+            ))
+        })?;
 
         // Accept controller connections before a leader is known, as the election may need this
         // node's vote.
-        let admissions = ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        tasks.spawn(boxed(Arc::clone(&node.authentication).run_reload_loop(dynamic_config, clock)));
-        tasks.spawn(boxed(listener::close_excess_connections(Arc::clone(&node), Arc::clone(&admissions))));
+        let admissions =
+            ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
+        tasks.spawn(boxed(
+            Arc::clone(&node.authentication).run_reload_loop(dynamic_config, clock),
+        ));
+        tasks.spawn(boxed(listener::close_excess_connections(
+            Arc::clone(&node),
+            Arc::clone(&admissions),
+        )));
         tasks.spawn(boxed(pauses::report()));
         tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
         let role = Role::Controller(Arc::clone(&node));
-        let controllers = tokio::spawn(boxed(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions))));
+        let controllers = tokio::spawn(boxed(acceptors::run(
+            role,
+            Arc::clone(&config),
+            for_controllers,
+            Arc::clone(&admissions),
+        )));
         let mut server = Server {
             node,
             broker: None,
@@ -201,28 +281,48 @@ impl Server {
             };
             match started {
                 Ok(mut role) => {
-                    let watch = troubled_disks::run(Arc::clone(&role.broker), Arc::clone(&server.metadata_without_space));
-                    role.housekeeping.spawn(boxed(housekeeping::run_until_shutdown(&role.broker, watch)));
+                    let watch = troubled_disks::run(
+                        Arc::clone(&role.broker),
+                        Arc::clone(&server.metadata_without_space),
+                    );
+                    role.housekeeping
+                        .spawn(boxed(housekeeping::run_until_shutdown(&role.broker, watch)));
                     observed.broker.get_or_init(|| Arc::clone(&role.broker));
                     server.broker = Some(role);
                 }
                 Err(stopped) => {
                     server.hung_disks.begin_shutdown();
-                    server.hung_disks.await_unless_hung(None, replicas.stop_fetching()).await;
+                    server
+                        .hung_disks
+                        .await_unless_hung(None, replicas.stop_fetching())
+                        .await;
                     server.shutdown().await;
                     return stopped.map(Err);
                 }
             }
         }
-        server.node.authentication.advise(&config, &server.node.image());
+        server
+            .node
+            .authentication
+            .advise(&config, &server.node.image());
         if let Some(store) = &user_store {
-            server.outdated_logins = server.node.authentication.report_generated_passwords(store, server.node.image());
+            server.outdated_logins = server
+                .node
+                .authentication
+                .report_generated_passwords(store, server.node.image());
         } else if config.originals().contains_key(INITIAL_USERS_FILE)
-            && server.node.image().scram.credentials.keys().any(|(_, name)| is_marker(name))
+            && server
+                .node
+                .image()
+                .scram
+                .credentials
+                .keys()
+                .any(|(_, name)| is_marker(name))
         {
             warn!(
-                "{INITIAL_USERS_FILE} is now empty, so generated passwords that were changed or removed work again, \
-                 and --revoke leaves their SCRAM logins; set it again, or revoke those users and delete their SCRAM credentials"
+                "{INITIAL_USERS_FILE} is now empty, so generated passwords that were changed or \
+                 removed work again, and --revoke leaves their SCRAM logins; set it again, or \
+                 revoke those users and delete their SCRAM credentials"
             );
         }
         Ok(Ok(server))
@@ -289,19 +389,31 @@ impl Server {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
             }
-            let before = std::mem::replace(&mut refused, self.metadata_without_space.load(Ordering::Relaxed));
+            let before = std::mem::replace(
+                &mut refused,
+                self.metadata_without_space.load(Ordering::Relaxed),
+            );
             if refused > before {
-                let is_due = full_disks::must_exit_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
+                let is_due = full_disks::must_exit_for_metadata(
+                    &self.node,
+                    self.broker.as_ref().map(|role| &*role.broker),
+                )
+                .await;
                 let now_ms = self.node.clock.monotonic_ms();
-                due_at_ms = due_at_ms.filter(|due_at_ms| is_due && now_ms - due_at_ms < DISK_FULL_WINDOW_MS);
+                due_at_ms = due_at_ms
+                    .filter(|due_at_ms| is_due && now_ms - due_at_ms < DISK_FULL_WINDOW_MS);
                 if due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms >= DISK_FULL_GRACE_MS) {
                     let dir = config.metadata_log_dir.display();
                     return format!(
-                        "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
+                        "the metadata log directory {dir} has failed: No space left on device; \
+                         free some, and start the node again"
                     );
                 }
                 // Space may have been freed meanwhile, so only a later failure counts.
-                (due_at_ms, refused) = (due_at_ms.or(is_due.then_some(now_ms)), self.metadata_without_space.load(Ordering::Relaxed));
+                (due_at_ms, refused) = (
+                    due_at_ms.or(is_due.then_some(now_ms)),
+                    self.metadata_without_space.load(Ordering::Relaxed),
+                );
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }
@@ -316,20 +428,34 @@ impl Server {
             broker.shutdown(disks).await;
         }
         self.node.begin_shutdown();
-        disks.await_unless_hung(Some(&config.metadata_log_dir), self.node.controller.close()).await;
+        disks
+            .await_unless_hung(Some(&config.metadata_log_dir), self.node.controller.close())
+            .await;
         self.node.quorum_ended.send_replace(true);
         if let Some(Err(failure)) = disks.await_unless_hung(None, self.controllers).await {
             error!("accepting connections of other nodes failed: {failure}");
         }
         let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
         // A broker that never registered keeps the epoch of its previous clean shutdown.
-        let broker_epoch = if broker_epoch < 0 { log_dirs.previous_broker_epoch() } else { broker_epoch };
+        let broker_epoch = if broker_epoch < 0 {
+            log_dirs.previous_broker_epoch()
+        } else {
+            broker_epoch
+        };
         log_dirs.stop_cleaning();
         let close = |(dir, _): (PathBuf, _)| {
             let log_dirs = Arc::clone(&log_dirs);
-            (dir.clone(), spawn_blocking(move || log_dirs.shutdown_dir_at_path(&dir, broker_epoch)))
+            (
+                dir.clone(),
+                spawn_blocking(move || log_dirs.shutdown_dir_at_path(&dir, broker_epoch)),
+            )
         };
-        for (dir, closing) in log_dirs.health_by_dir().into_iter().map(close).collect::<Vec<_>>() {
+        for (dir, closing) in log_dirs
+            .health_by_dir()
+            .into_iter()
+            .map(close)
+            .collect::<Vec<_>>()
+        {
             if let Some(Err(failure)) = disks.await_unless_hung(Some(&dir), closing).await {
                 error!("the logs could not be closed: {failure}");
             }
@@ -345,10 +471,21 @@ pub(super) async fn open_listeners(
     users: ScramImage,
 ) -> Result<(Vec<BoundListener<ReservedSocket>>, Ports), StartError> {
     let config = parts.dynamic_config().current();
-    let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), is_alone && config.is_broker()).await?;
+    let opened = endpoints::open(
+        parts.dynamic_config(),
+        parts.authentication(),
+        is_alone && config.is_broker(),
+    )
+    .await?;
     match parts.authentication().load(&config, users) {
-        Err(error) if !is_alone => return Err(StartError::Config(format!("this node cannot connect to others: {error}"))),
-        Err(error) if config.roles_are_given() => warn!("this node could not connect to others if they joined it: {error}"),
+        Err(error) if !is_alone => {
+            return Err(StartError::Config(format!(
+                "this node cannot connect to others: {error}"
+            )));
+        }
+        Err(error) if config.roles_are_given() => {
+            warn!("this node could not connect to others if they joined it: {error}")
+        }
         Err(_) | Ok(()) => {}
     }
     Ok(opened)
@@ -356,32 +493,64 @@ pub(super) async fn open_listeners(
 
 /// Rejects properties that need a feature this build lacks, if the node must not run without it.
 pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
-    let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
-    let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let is_set = |name: &str| {
+        config
+            .originals()
+            .get(name)
+            .is_some_and(|value| !value.trim().is_empty())
+    };
+    let is_true = |name: &str| {
+        config
+            .originals()
+            .get(name)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
     let refuse = |text: String| Err(StartError::Config(text));
-    if let Some(dir) = config.log_dirs.iter().chain([&config.metadata_log_dir]).find(|dir| dir.join(IN_PROGRESS_MARKER).exists()) {
-        return refuse(format!("the restore into {} has not finished; run 'ottla restore' again", dir.display()));
+    if let Some(dir) = config
+        .log_dirs
+        .iter()
+        .chain([&config.metadata_log_dir])
+        .find(|dir| dir.join(IN_PROGRESS_MARKER).exists())
+    {
+        return refuse(format!(
+            "the restore into {} has not finished; run 'ottla restore' again",
+            dir.display()
+        ));
     }
     if is_true("zookeeper.metadata.migration.enable") {
-        return refuse("zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first".to_owned());
+        return refuse(
+            "zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first"
+                .to_owned(),
+        );
     }
     // If `process.roles` is set too, `zookeeper.connect` is a leftover, which Kafka 4 ignores too.
     if is_set("zookeeper.connect") && !config.roles_are_given() {
         return refuse(
-            "zookeeper.connect is set, and process.roles is not: migrate to KRaft with Kafka 3.9 first, or delete the zookeeper lines to \
-             start an empty cluster"
+            "zookeeper.connect is set, and process.roles is not: migrate to KRaft with Kafka 3.9 \
+             first, or delete the zookeeper lines to start an empty cluster"
                 .to_owned(),
         );
     }
-    for warning in directory_names::check(config.originals()).map_err(|error| StartError::Config(error.to_string()))? {
+    for warning in directory_names::check(config.originals())
+        .map_err(|error| StartError::Config(error.to_string()))?
+    {
         warn!("{warning}");
     }
-    bootstrap_check::check(config, config.metadata_log_dir.join(META_PROPERTIES).exists())?;
-    let misplaced = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir).map(|dir| dir.join(METADATA_DIR));
+    bootstrap_check::check(
+        config,
+        config.metadata_log_dir.join(META_PROPERTIES).exists(),
+    )?;
+    let misplaced = config
+        .log_dirs
+        .iter()
+        .filter(|dir| **dir != config.metadata_log_dir)
+        .map(|dir| dir.join(METADATA_DIR));
     match misplaced.into_iter().find(|path| path.exists()) {
         Some(path) => {
             let (path, expected) = (path.display(), config.metadata_log_dir.display());
-            refuse(format!("{path} is a metadata log, but metadata.log.dir is {expected}"))
+            refuse(format!(
+                "{path} is a metadata log, but metadata.log.dir is {expected}"
+            ))
         }
         None => Ok(()),
     }
@@ -390,6 +559,9 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
 /// Reads the tiered storage config, and logs any ignored settings.
 pub(super) fn tiering_config(config: &BrokerConfig) -> Result<Option<TieringConfig>, StartError> {
     let tiering = TieringConfig::of(config).map_err(StartError::Config)?;
-    tiering.iter().flat_map(|tiering| &tiering.warnings).for_each(|warning| warn!("{warning}"));
+    tiering
+        .iter()
+        .flat_map(|tiering| &tiering.warnings)
+        .for_each(|warning| warn!("{warning}"));
     Ok(tiering)
 }

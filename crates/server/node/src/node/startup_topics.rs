@@ -30,16 +30,26 @@ pub(super) struct StartupTopics {
 
 impl StartupTopics {
     /// `brokers` is the size of the cluster, if the command line determines it.
-    pub(super) fn read(read: ReadTopics, path: Option<&Path>, partitions: i32, brokers: Option<u16>) -> anyhow::Result<StartupTopics> {
-        let Some(path) = path else { return Ok(StartupTopics::default()) };
+    pub(super) fn read(
+        read: ReadTopics,
+        path: Option<&Path>,
+        partitions: i32,
+        brokers: Option<u16>,
+    ) -> anyhow::Result<StartupTopics> {
+        let Some(path) = path else {
+            return Ok(StartupTopics::default());
+        };
         let batches = read(path, partitions).map_err(anyhow::Error::msg)?;
         if let Some(brokers) = brokers
-            && let Some(topic) = batches.iter().flatten().find(|topic| i32::from(topic.replication_factor) > i32::from(brokers))
+            && let Some(topic) = batches
+                .iter()
+                .flatten()
+                .find(|topic| i32::from(topic.replication_factor) > i32::from(brokers))
         {
             let (path, name, factor) = (path.display(), &topic.name, topic.replication_factor);
             anyhow::bail!(
-                "{path}: topic '{name}' needs {factor} brokers, but this cluster has {brokers}; remove its replicationFactor, or use \
-                 --nodes {factor}"
+                "{path}: topic '{name}' needs {factor} brokers, but this cluster has {brokers}; \
+                 remove its replicationFactor, or use --nodes {factor}"
             );
         }
         Ok(StartupTopics { batches })
@@ -47,19 +57,31 @@ impl StartupTopics {
 
     fn all_exist(&self, node: &Node) -> bool {
         let image = node.image();
-        self.batches.iter().flatten().all(|topic| image.topics.topic(&topic.name).is_some())
+        self.batches
+            .iter()
+            .flatten()
+            .all(|topic| image.topics.topic(&topic.name).is_some())
     }
 
     /// Tries once to create the topics. [`StartupTopics::finish`] retries and reports errors.
     pub(super) async fn create_before_listening(&self, node: &Node) {
         // Without this wait, the first broker of a new cluster would get all partitions.
         let config = node.config();
-        let voters = if config.is_controller() { config.quorum_voters().count() } else { 0 };
-        let replicas = self.batches.iter().flatten().filter_map(|topic| usize::try_from(topic.replication_factor).ok());
+        let voters = if config.is_controller() {
+            config.quorum_voters().count()
+        } else {
+            0
+        };
+        let replicas = self
+            .batches
+            .iter()
+            .flatten()
+            .filter_map(|topic| usize::try_from(topic.replication_factor).ok());
         let expected = replicas.fold(voters, usize::max);
         let are_peers_up = || {
             let image = node.image();
-            image.cluster.brokers.len() >= expected && image.cluster.brokers.values().all(|broker| !broker.fenced)
+            image.cluster.brokers.len() >= expected
+                && image.cluster.brokers.values().all(|broker| !broker.fenced)
         };
         let peers = async {
             while !self.all_exist(node) && !are_peers_up() {
@@ -75,11 +97,19 @@ impl StartupTopics {
         let mut warn_at_ms = 0;
         while !self.all_exist(node) {
             let obstacle = self.create_missing(node).await?;
-            if let Some(obstacle) = obstacle.as_ref().filter(|_| node.clock.monotonic_ms() >= warn_at_ms) {
+            if let Some(obstacle) = obstacle
+                .as_ref()
+                .filter(|_| node.clock.monotonic_ms() >= warn_at_ms)
+            {
                 warn!("--topics: still waiting to create {obstacle}");
                 warn_at_ms = node.clock.monotonic_ms() + WARNING_INTERVAL_MS;
             }
-            tokio::time::sleep(if obstacle.is_some() { RETRY_INTERVAL } else { POLL_INTERVAL }).await;
+            tokio::time::sleep(if obstacle.is_some() {
+                RETRY_INTERVAL
+            } else {
+                POLL_INTERVAL
+            })
+            .await;
         }
         Ok(())
     }
@@ -89,19 +119,35 @@ impl StartupTopics {
         let mut obstacle = None;
         for batch in &self.batches {
             let image = node.image();
-            let topics: Vec<CreatableTopic> = batch.iter().filter(|topic| image.topics.topic(&topic.name).is_none()).cloned().collect();
+            let topics: Vec<CreatableTopic> = batch
+                .iter()
+                .filter(|topic| image.topics.topic(&topic.name).is_none())
+                .cloned()
+                .collect();
             if topics.is_empty() {
                 continue;
             }
-            let request = CreateTopicsRequest { topics, timeout_ms: node.config().request_timeout_ms, ..Default::default() };
+            let request = CreateTopicsRequest {
+                topics,
+                timeout_ms: node.config().request_timeout_ms,
+                ..Default::default()
+            };
             for result in node.controller.create_topics(request, None).await.topics {
                 let code = ErrorCode::from_code(result.error_code);
-                let error = || format!("topic '{}': {}", result.name, result.error_message.as_deref().unwrap_or(code.message()));
+                let error = || {
+                    format!(
+                        "topic '{}': {}",
+                        result.name,
+                        result.error_message.as_deref().unwrap_or(code.message())
+                    )
+                };
                 match code {
                     ErrorCode::None => info!("--topics: created topic {}", result.name),
                     // Another broker created the topic from the same topics file.
                     ErrorCode::TopicAlreadyExists => {}
-                    _ if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => obstacle = Some(error()),
+                    _ if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => {
+                        obstacle = Some(error())
+                    }
                     _ => anyhow::bail!("--topics: cannot create {}", error()),
                 }
             }

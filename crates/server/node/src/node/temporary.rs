@@ -39,22 +39,37 @@ impl TemporaryBroker {
         let path = directory.path().display().to_string();
         // Use `log.dir` for the default, so that the caller can override it with `log.dir` or
         // `log.dirs`.
-        let defaults = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir", path.as_str()), ("group.initial.rebalance.delay.ms", "0")];
-        let properties: BTreeMap<String, String> =
-            defaults.iter().chain(properties).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect_map();
-        let config = BrokerConfig::from_properties(&properties).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let defaults = [
+            ("listeners", "PLAINTEXT://127.0.0.1:0"),
+            ("log.dir", path.as_str()),
+            ("group.initial.rebalance.delay.ms", "0"),
+        ];
+        let properties: BTreeMap<String, String> = defaults
+            .iter()
+            .chain(properties)
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+            .collect_map();
+        let config = BrokerConfig::from_properties(&properties)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
 
         let (started, start) = mpsc::channel();
         let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("temporary-broker".to_owned()).spawn(move || {
-            let outcome = run(config, &started, stopped);
-            drop(directory);
-            if let Err(error) = outcome {
-                let _ = started.send(Err(error));
-            }
-        })?;
-        let address = start.recv().map_err(|_| io::Error::other("the broker panicked while it started"))??;
-        Ok(TemporaryBroker { address, running: Some((stop, thread)) })
+        let thread = std::thread::Builder::new()
+            .name("temporary-broker".to_owned())
+            .spawn(move || {
+                let outcome = run(config, &started, stopped);
+                drop(directory);
+                if let Err(error) = outcome {
+                    let _ = started.send(Err(error));
+                }
+            })?;
+        let address = start
+            .recv()
+            .map_err(|_| io::Error::other("the broker panicked while it started"))??;
+        Ok(TemporaryBroker {
+            address,
+            running: Some((stop, thread)),
+        })
     }
 
     /// Returns the `host:port` for a client's `bootstrap.servers`.
@@ -74,12 +89,21 @@ impl Drop for TemporaryBroker {
 }
 
 /// Starts a node, sends its address, and serves until `stopped`. Releases all files on return.
-fn run(config: BrokerConfig, started: &mpsc::Sender<io::Result<String>>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
+fn run(
+    config: BrokerConfig,
+    started: &mpsc::Sender<io::Result<String>>,
+    stopped: oneshot::Receiver<()>,
+) -> io::Result<()> {
     // Heavy appends call `block_in_place`, which panics in the single thread of a `#[tokio::test]`.
     // Two workers are enough for a test, and many tests run at once.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
-        let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default()).await.map_err(io::Error::other)?;
+        let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default())
+            .await
+            .map_err(io::Error::other)?;
         let _ = started.send(Ok(server.address().to_owned()));
         tokio::select! {
             reason = server.failed() => error!("{reason}"),

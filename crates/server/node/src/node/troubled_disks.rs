@@ -1,5 +1,5 @@
-//! Withdraws the replicas on a full or unresponsive disk from their ISRs until it recovers, if other
-//! in-sync replicas can take over. No election can choose a withdrawn replica.
+//! Withdraws the replicas on a full or unresponsive disk from their ISRs until it recovers, if
+//! other in-sync replicas can take over. No election can choose a withdrawn replica.
 //!
 //! Invariant: nothing changes if the disks of all replicas are in trouble.
 //! Invariant: this task takes no lock that a hung disk can hold.
@@ -48,11 +48,15 @@ struct Disk {
 
 impl Disk {
     fn blocks_metadata(&self) -> bool {
-        self.has_metadata && (self.metadata_full_checks >= METADATA_FULL_CHECKS || self.health.unresponsive_ms() >= HAND_OVER_MS)
+        self.has_metadata
+            && (self.metadata_full_checks >= METADATA_FULL_CHECKS
+                || self.health.unresponsive_ms() >= HAND_OVER_MS)
     }
 
     fn holds(&self, partition: &Partition) -> bool {
-        partition.disk().is_some_and(|disk| Arc::ptr_eq(&disk, &self.health))
+        partition
+            .disk()
+            .is_some_and(|disk| Arc::ptr_eq(&disk, &self.health))
     }
 
     fn is_unusable_for(&self, ms: u64) -> bool {
@@ -61,13 +65,18 @@ impl Disk {
 
     /// A broker that misses new metadata cannot serve the replicas on its other disks for long.
     fn affects(&self, partition: &Partition, ms: u64) -> bool {
-        self.is_troubled && self.is_unusable_for(ms) && (self.blocks_metadata() || self.holds(partition))
+        self.is_troubled
+            && self.is_unusable_for(ms)
+            && (self.blocks_metadata() || self.holds(partition))
     }
 }
 
 /// `metadata_without_space` counts the writes that the metadata log has rejected.
 pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU64>) {
-    let (log_dirs, metadata_dir) = (broker.replicas.log_dirs(), broker.config().metadata_log_dir.clone());
+    let (log_dirs, metadata_dir) = (
+        broker.replicas.log_dirs(),
+        broker.config().metadata_log_dir.clone(),
+    );
     let disk = |(path, health): (PathBuf, _)| Disk {
         has_metadata: path == metadata_dir,
         path,
@@ -81,13 +90,24 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
         sleep(INTERVAL).await;
         let was_troubled = disks.iter().any(|disk| disk.is_troubled);
         for disk in &mut disks {
-            if disk.has_metadata && std::mem::replace(&mut rejected, metadata_without_space.load(Ordering::Relaxed)) != rejected {
+            if disk.has_metadata
+                && std::mem::replace(
+                    &mut rejected,
+                    metadata_without_space.load(Ordering::Relaxed),
+                ) != rejected
+            {
                 // This comes first, so that records do not take the released space.
-                let _ = disk.health.note_unless_full::<()>(Err(StorageError::new(&disk.path, std::io::ErrorKind::StorageFull.into())));
-                (held_space, disk.metadata_full_checks) = (None, disk.metadata_full_checks.saturating_add(1));
+                let _ = disk.health.note_unless_full::<()>(Err(StorageError::new(
+                    &disk.path,
+                    std::io::ErrorKind::StorageFull.into(),
+                )));
+                (held_space, disk.metadata_full_checks) =
+                    (None, disk.metadata_full_checks.saturating_add(1));
             }
             disk.is_troubled |= disk.is_unusable_for(HAND_OVER_MS);
-            if disk.is_troubled && (!disk.health.is_online() || log_dirs.is_writable(&disk.path).await) {
+            if disk.is_troubled
+                && (!disk.health.is_online() || log_dirs.is_writable(&disk.path).await)
+            {
                 disk.health.has_space();
                 (disk.is_troubled, disk.metadata_full_checks) = (false, 0);
             }
@@ -110,13 +130,28 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
 /// Lets the replicas back whose disk has recovered, or whose partition has lost its leader.
 fn rejoin(broker: &Broker, disks: &[Disk]) {
     let has_stale_metadata = &broker.replicas.host().has_stale_metadata;
-    if has_stale_metadata.load(Ordering::Relaxed) && disks.iter().any(|disk| disk.has_metadata && disk.is_troubled) {
+    if has_stale_metadata.load(Ordering::Relaxed)
+        && disks
+            .iter()
+            .any(|disk| disk.has_metadata && disk.is_troubled)
+    {
         return;
     }
     has_stale_metadata.store(false, Ordering::Relaxed);
-    for partition in broker.replicas.partitions().iter().filter(|it| it.is_withdrawn.load(Ordering::Acquire)) {
-        let has_leader = partition.latest_registration().is_some_and(|it| it.has_leader());
-        if !has_leader || !disks.iter().any(|disk| disk.is_troubled && disk.holds(partition)) {
+    for partition in broker
+        .replicas
+        .partitions()
+        .iter()
+        .filter(|it| it.is_withdrawn.load(Ordering::Acquire))
+    {
+        let has_leader = partition
+            .latest_registration()
+            .is_some_and(|it| it.has_leader());
+        if !has_leader
+            || !disks
+                .iter()
+                .any(|disk| disk.is_troubled && disk.holds(partition))
+        {
             partition.is_withdrawn.store(false, Ordering::Release);
             if !broker.replicas.is_behind(partition.topic_partition()) {
                 partition.set_deposed(false);
@@ -127,12 +162,18 @@ fn rejoin(broker: &Broker, disks: &[Disk]) {
 
 async fn withdraw(broker: &Broker, disks: &[Disk]) {
     let own_id = broker.node_id();
-    let is_affected = |partition: &Partition, ms| disks.iter().any(|disk| disk.affects(partition, ms));
+    let is_affected =
+        |partition: &Partition, ms| disks.iter().any(|disk| disk.affects(partition, ms));
     let (mut partitions, mut peers) = (broker.replicas.partitions(), BTreeSet::new());
     partitions.retain(|partition| {
-        let is_due = !partition.is_withdrawn.load(Ordering::Acquire) && is_affected(partition, HAND_OVER_MS);
-        let registration = partition.latest_registration().filter(|it| is_due && it.isr.contains(&own_id));
-        registration.inspect(|it| peers.extend(it.isr.iter().copied().filter(|&id| id != own_id))).is_some()
+        let is_due =
+            !partition.is_withdrawn.load(Ordering::Acquire) && is_affected(partition, HAND_OVER_MS);
+        let registration = partition
+            .latest_registration()
+            .filter(|it| is_due && it.isr.contains(&own_id));
+        registration
+            .inspect(|it| peers.extend(it.isr.iter().copied().filter(|&id| id != own_id)))
+            .is_some()
     });
     let successors = Successors::ask(broker, peers).await;
     let is_stale = disks.iter().any(Disk::blocks_metadata);
@@ -145,19 +186,39 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
     sleep(WATCHDOG_DELAY).await;
     partitions.retain(|partition| {
         let name = partition.topic_partition();
-        let Some((registration, log)) = partition.latest_registration().zip(broker.replicas.log_dirs().log(name)) else { return false };
-        let healthy = registration.isr.iter().filter(|&&id| successors.can_take(id, name)).count();
-        let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1).min(registration.replicas.len());
+        let Some((registration, log)) = partition
+            .latest_registration()
+            .zip(broker.replicas.log_dirs().log(name))
+        else {
+            return false;
+        };
+        let healthy = registration
+            .isr
+            .iter()
+            .filter(|&&id| successors.can_take(id, name))
+            .count();
+        let min_isr = usize::try_from(log.config().min_insync_replicas)
+            .unwrap_or(1)
+            .min(registration.replicas.len());
         match healthy {
             0 => false,
             _ if healthy >= min_isr || is_fenced => is_affected(partition, HAND_OVER_MS),
-            _ => registration.leader == own_id && is_affected(partition, HAND_OVER_BELOW_MIN_ISR_MS),
+            _ => {
+                registration.leader == own_id && is_affected(partition, HAND_OVER_BELOW_MIN_ISR_MS)
+            }
         }
     });
     for some in partitions.chunks(MAX_PER_REQUEST) {
-        let set_withdrawn = |is_withdrawn| some.iter().for_each(|it| it.is_withdrawn.store(is_withdrawn, Ordering::Release));
+        let set_withdrawn = |is_withdrawn| {
+            some.iter()
+                .for_each(|it| it.is_withdrawn.store(is_withdrawn, Ordering::Release))
+        };
         set_withdrawn(true);
-        let code = if is_fenced { ErrorCode::None } else { leave_isrs(broker, some).await };
+        let code = if is_fenced {
+            ErrorCode::None
+        } else {
+            leave_isrs(broker, some).await
+        };
         if code == ErrorCode::UnsupportedVersion {
             // Before metadata.version 3.7, only the end of the process moves leadership.
             broker.replicas.log_dirs().give_up_full_directories();
@@ -165,10 +226,18 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
         if code != ErrorCode::None {
             return set_withdrawn(false);
         }
-        warn!(partitions = some.len(), "a disk is full or unresponsive, so other replicas take over until it recovers");
+        warn!(
+            partitions = some.len(),
+            "a disk is full or unresponsive, so other replicas take over until it recovers"
+        );
         if is_stale {
-            broker.replicas.host().has_stale_metadata.store(true, Ordering::Relaxed);
-            some.iter().for_each(|partition| partition.set_deposed(true));
+            broker
+                .replicas
+                .host()
+                .has_stale_metadata
+                .store(true, Ordering::Relaxed);
+            some.iter()
+                .for_each(|partition| partition.set_deposed(true));
         }
     }
 }

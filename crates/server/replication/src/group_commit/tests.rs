@@ -38,20 +38,69 @@ struct Fixture {
 
 impl Fixture {
     fn new(config: LogConfig, leader: i32, replicas: &[i32]) -> Fixture {
-        let runtime = Builder::new_current_thread().enable_time().max_blocking_threads(1).build().expect("a runtime");
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .max_blocking_threads(1)
+            .build()
+            .expect("a runtime");
         let mut delta = MetadataDelta::new(Arc::default());
-        delta.replay(&TopicRecord { name: "t".to_owned(), topic_id: TOPIC, ..Default::default() }.into()).expect("valid");
+        delta
+            .replay(
+                &TopicRecord {
+                    name: "t".to_owned(),
+                    topic_id: TOPIC,
+                    ..Default::default()
+                }
+                .into(),
+            )
+            .expect("valid");
         let (replicas, isr) = (replicas.to_vec(), replicas.to_vec());
-        let record = PartitionRecord { partition_id: 0, topic_id: TOPIC, replicas, isr, leader, leader_epoch: EPOCH, ..Default::default() };
+        let record = PartitionRecord {
+            partition_id: 0,
+            topic_id: TOPIC,
+            replicas,
+            isr,
+            leader,
+            leader_epoch: EPOCH,
+            ..Default::default()
+        };
         delta.replay(&record.into()).expect("valid");
-        let registration = Arc::clone(delta.apply(Provenance::default()).topics.topic("t").and_then(|it| it.partition(0)).expect("there"));
-        let (dir, name, clock) = (tempfile::tempdir().expect("a directory"), TopicPartition::new("t", 0), SystemClock::shared());
-        let options = LogOptions::new(dir.path().join("t-0"), name.clone(), Arc::new(config), Arc::clone(&clock));
+        let registration = Arc::clone(
+            delta
+                .apply(Provenance::default())
+                .topics
+                .topic("t")
+                .and_then(|it| it.partition(0))
+                .expect("there"),
+        );
+        let (dir, name, clock) = (
+            tempfile::tempdir().expect("a directory"),
+            TopicPartition::new("t", 0),
+            SystemClock::shared(),
+        );
+        let options = LogOptions::new(
+            dir.path().join("t-0"),
+            name.clone(),
+            Arc::new(config),
+            Arc::clone(&clock),
+        );
         let log = Arc::new(Log::open(options).expect("opened"));
         let host = Arc::new(Host::new(BROKER, Arc::clone(&clock), 30_000));
-        let partition = Arc::new(Partition::new(&host, name, TOPIC, registration, Some(Arc::clone(&log))));
+        let partition = Arc::new(Partition::new(
+            &host,
+            name,
+            TOPIC,
+            registration,
+            Some(Arc::clone(&log)),
+        ));
         runtime.block_on(async { GroupCommit::new(clock).serve(&partition) });
-        Fixture { runtime, host, partition, log, _dir: dir }
+        Fixture {
+            runtime,
+            host,
+            partition,
+            log,
+            _dir: dir,
+        }
     }
 
     /// Blocks all fsyncs until the returned sender is dropped.
@@ -64,16 +113,22 @@ impl Fixture {
     /// Unblocks the fsyncs and waits for them to finish.
     fn release(&self, held: mpsc::Sender<()>) {
         drop(held);
-        self.runtime.block_on(self.runtime.spawn_blocking(|| ())).expect("no panic");
+        self.runtime
+            .block_on(self.runtime.spawn_blocking(|| ()))
+            .expect("no panic");
     }
 
     fn append(&self, sequence: i32) -> bool {
-        self.partition.append_as_leader(&batch(sequence), AppendOrigin::Client, -1).expect("appended").duplicate
+        self.partition
+            .append_as_leader(&batch(sequence), AppendOrigin::Client, -1)
+            .expect("appended")
+            .duplicate
     }
 
     /// Returns whether a record is acknowledged with `acks=1`, and with `acks=all`.
     fn acknowledged(&self, offset: i64) -> Result<(bool, bool), ErrorCode> {
-        let is_written = !self.partition.awaits_sync() || self.partition.is_settled(offset, EPOCH)?;
+        let is_written =
+            !self.partition.awaits_sync() || self.partition.is_settled(offset, EPOCH)?;
         Ok((is_written, self.partition.is_replicated(offset, EPOCH)?))
     }
 
@@ -86,7 +141,12 @@ impl Fixture {
     fn copied(&self) -> FetchStates {
         let mut copies = FetchStates::new(2, Arc::clone(&self.host), 1000);
         copies.follow((TOPIC, 0), Arc::clone(&self.partition), EPOCH);
-        let data = PartitionData { records: Some(Records::Bytes(batch(0))), high_watermark: 0, log_start_offset: 0, ..Default::default() };
+        let data = PartitionData {
+            records: Some(Records::Bytes(batch(0))),
+            high_watermark: 0,
+            log_start_offset: 0,
+            ..Default::default()
+        };
         copies.take((TOPIC, 0), &data, &mut FollowUps::default());
         assert_eq!(self.log.log_end_offset(), 1);
         copies
@@ -94,12 +154,19 @@ impl Fixture {
 }
 
 fn flush_every_record_config() -> LogConfig {
-    LogConfig { flush_messages: 1, ..LogConfig::default() }
+    LogConfig {
+        flush_messages: 1,
+        ..LogConfig::default()
+    }
 }
 
 fn batch(sequence: i32) -> bytes::Bytes {
-    let mut builder = BatchBuilder::new(Compression::None).producer(7, 0, sequence).partition_leader_epoch(EPOCH);
-    builder.append(1, None, Some(b"value"), &[]).expect("a small record");
+    let mut builder = BatchBuilder::new(Compression::None)
+        .producer(7, 0, sequence)
+        .partition_leader_epoch(EPOCH);
+    builder
+        .append(1, None, Some(b"value"), &[])
+        .expect("a small record");
     builder.finish().expect("a batch")
 }
 
@@ -107,8 +174,14 @@ fn batch(sequence: i32) -> bytes::Bytes {
 fn neither_a_batch_nor_its_duplicate_is_acknowledged_before_the_sync() {
     let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
     let held = it.hold_syncs();
-    assert_eq!([it.append(0), it.append(1), it.append(0)], [false, false, true]);
-    assert_eq!((it.acknowledged(0), it.partition.is_committed(1, EPOCH)), (Ok((false, false)), Ok(false)));
+    assert_eq!(
+        [it.append(0), it.append(1), it.append(0)],
+        [false, false, true]
+    );
+    assert_eq!(
+        (it.acknowledged(0), it.partition.is_committed(1, EPOCH)),
+        (Ok((false, false)), Ok(false))
+    );
     it.release(held);
     assert_eq!(it.acknowledged(1), Ok((true, true)));
     assert!(!it.partition.awaits_sync());
@@ -127,8 +200,14 @@ fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_recor
             min_one_message: true,
             isolation,
         };
-        let follower = FollowerFetch { replica_id: 2, broker_epoch: -1, log_start_offset: 0 };
-        it.partition.fetch_as_follower(&params, &follower, true).expect("fetched");
+        let follower = FollowerFetch {
+            replica_id: 2,
+            broker_epoch: -1,
+            log_start_offset: 0,
+        };
+        it.partition
+            .fetch_as_follower(&params, &follower, true)
+            .expect("fetched");
     };
     let held = it.hold_syncs();
     it.append(0);
@@ -136,7 +215,10 @@ fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_recor
     fetch(1);
     assert_eq!(it.acknowledged(0), Ok((false, false)));
     it.release(held);
-    assert_eq!((it.acknowledged(0), it.acknowledged(1)), (Ok((true, true)), Ok((true, false))));
+    assert_eq!(
+        (it.acknowledged(0), it.acknowledged(1)),
+        (Ok((true, true)), Ok((true, false)))
+    );
     fetch(2);
     assert_eq!(it.acknowledged(1), Ok((true, true)));
 }
@@ -148,7 +230,10 @@ fn a_failed_sync_acknowledges_nothing() {
     it.append(0);
     it.break_disk();
     it.release(held);
-    assert_eq!((it.acknowledged(0), it.log.high_watermark()), (Err(ErrorCode::KafkaStorageError), 0));
+    assert_eq!(
+        (it.acknowledged(0), it.log.high_watermark()),
+        (Err(ErrorCode::KafkaStorageError), 0)
+    );
 }
 
 #[test]
@@ -159,14 +244,25 @@ fn a_follower_reports_an_offset_only_after_its_sync() {
         let mut copies = it.copied();
         {
             let mut synced = pin!(copies.synced());
-            assert!(synced.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            assert!(
+                synced
+                    .as_mut()
+                    .poll(&mut Context::from_waker(Waker::noop()))
+                    .is_pending()
+            );
             if is_broken {
                 it.break_disk();
             }
             it.release(held);
             it.runtime.block_on(synced);
         }
-        assert_eq!(copies.session.position((TOPIC, 0)).map(|position| position.fetch_offset), (!is_broken).then_some(1));
+        assert_eq!(
+            copies
+                .session
+                .position((TOPIC, 0))
+                .map(|position| position.fetch_offset),
+            (!is_broken).then_some(1)
+        );
         assert_eq!(it.log.high_watermark(), 0, "only the leader commits");
     }
 }
@@ -176,12 +272,22 @@ fn a_topic_without_the_setting_waits_for_no_sync() {
     let it = Fixture::new(LogConfig::default(), BROKER, &[BROKER]);
     let _held = it.hold_syncs();
     it.append(0);
-    assert_eq!((it.acknowledged(0), it.partition.awaits_sync()), (Ok((true, true)), false));
+    assert_eq!(
+        (it.acknowledged(0), it.partition.awaits_sync()),
+        (Ok((true, true)), false)
+    );
 }
 
 #[test]
 fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
-    let it = Fixture::new(LogConfig { flush_ms: 1, ..LogConfig::default() }, BROKER, &[BROKER]);
+    let it = Fixture::new(
+        LogConfig {
+            flush_ms: 1,
+            ..LogConfig::default()
+        },
+        BROKER,
+        &[BROKER],
+    );
     for sequence in 0..3 {
         it.append(sequence);
         assert_eq!(it.acknowledged(sequence.into()), Ok((true, true)));
@@ -191,6 +297,8 @@ fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
             }
         };
         // The timeout is generous, and only guards against a hang.
-        it.runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), flushed).await }).expect("flushed");
+        it.runtime
+            .block_on(async { tokio::time::timeout(Duration::from_secs(60), flushed).await })
+            .expect("flushed");
     }
 }

@@ -10,11 +10,27 @@ use crate::waiters::dirty_partitions::Watch;
 
 impl Followers {
     /// Returns whether the follower may go idle: another fetch would only update its fetch time.
-    pub(crate) fn may_go_idle(&self, fetch: &FollowerFetch, fetch_offset: i64, isr: &[i32]) -> bool {
-        let known = self.of(fetch.replica_id).map(|known| (known.log_end_offset, known.log_start_offset, known.broker_epoch));
+    pub(crate) fn may_go_idle(
+        &self,
+        fetch: &FollowerFetch,
+        fetch_offset: i64,
+        isr: &[i32],
+    ) -> bool {
+        let known = self.of(fetch.replica_id).map(|known| {
+            (
+                known.log_end_offset,
+                known.log_start_offset,
+                known.broker_epoch,
+            )
+        });
         self.pending.is_none()
             && isr.contains(&fetch.replica_id)
-            && known == Some((fetch_offset, fetch.log_start_offset, Some(fetch.broker_epoch)))
+            && known
+                == Some((
+                    fetch_offset,
+                    fetch.log_start_offset,
+                    Some(fetch.broker_epoch),
+                ))
     }
 
     /// Marks a follower idle: each session fetch counts it as caught up until the watch closes.
@@ -26,11 +42,15 @@ impl Followers {
 
     /// Returns whether every follower's log end offset equals `offset`.
     pub(crate) fn all_end_at(&self, offset: i64) -> bool {
-        self.progress.iter().all(|follower| follower.log_end_offset == offset)
+        self.progress
+            .iter()
+            .all(|follower| follower.log_end_offset == offset)
     }
 
     pub(crate) fn is_follower_idle(&self, replica_id: i32) -> bool {
-        self.resting.iter().any(|(resting, watch)| *resting == replica_id && watch.is_open())
+        self.resting
+            .iter()
+            .any(|(resting, watch)| *resting == replica_id && watch.is_open())
     }
 
     /// Updates the last-caught-up times of idle followers before an ISR shrink. Skips followers
@@ -40,9 +60,13 @@ impl Followers {
             // Check the watch before reading its fetch time, so that the time is final if it has
             // closed.
             let is_open = watch.is_open();
-            let follower = self.progress.iter_mut().find(|follower| follower.replica_id == *replica_id);
+            let follower = self
+                .progress
+                .iter_mut()
+                .find(|follower| follower.replica_id == *replica_id);
             if let Some(follower) = follower.filter(|_| isr.contains(replica_id)) {
-                follower.last_caught_up_ms = follower.last_caught_up_ms.max(Some(watch.last_fetch_ms()));
+                follower.last_caught_up_ms =
+                    follower.last_caught_up_ms.max(Some(watch.last_fetch_ms()));
             }
             is_open
         });

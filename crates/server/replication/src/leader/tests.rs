@@ -51,8 +51,18 @@ impl Fixture {
 
     /// Registers a broker with its id as its epoch, and applies `change` to the registration.
     fn change_broker(&mut self, id: i32, change: impl FnOnce(&mut BrokerRegistration)) {
-        let endpoint = Endpoint { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092, security_protocol: 0 };
-        let mut broker = BrokerRegistration { id, epoch: i64::from(id), listeners: vec![endpoint], ..Default::default() };
+        let endpoint = Endpoint {
+            name: "PLAINTEXT".to_owned(),
+            host: "localhost".to_owned(),
+            port: 9092,
+            security_protocol: 0,
+        };
+        let mut broker = BrokerRegistration {
+            id,
+            epoch: i64::from(id),
+            listeners: vec![endpoint],
+            ..Default::default()
+        };
         change(&mut broker);
         self.cluster.brokers.insert(id, Arc::new(broker));
     }
@@ -71,7 +81,11 @@ impl Fixture {
     }
 
     fn fetch(&mut self, replica_id: i32, fetch_offset: i64) -> Result<Progressed, ErrorCode> {
-        let fetch = FollowerFetch { replica_id, broker_epoch: i64::from(replica_id), log_start_offset: 0 };
+        let fetch = FollowerFetch {
+            replica_id,
+            broker_epoch: i64::from(replica_id),
+            log_start_offset: 0,
+        };
         self.act(|followers, moment| followers.note_fetch(&fetch, fetch_offset, moment))
     }
 
@@ -96,7 +110,9 @@ fn the_slowest_in_sync_replica_holds_the_high_watermark() {
 
 #[test]
 fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
-    let waits = |it: &mut Fixture| [2, 3].map(|id| it.act(|followers, moment| followers.waits_for(id, moment)));
+    let waits = |it: &mut Fixture| {
+        [2, 3].map(|id| it.act(|followers, moment| followers.waits_for(id, moment)))
+    };
     let mut it = Fixture::new(&[1, 2]);
     it.log_end_offset = 10;
     it.fetch(3, 4).expect("noted");
@@ -110,7 +126,11 @@ fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
     assert!(it.expand(3));
     it.log_end_offset = 30;
     it.now_ms += MAX_LAG_MS + 1;
-    assert_eq!(waits(&mut it), [true, true], "the controller may have added 3 to the ISR");
+    assert_eq!(
+        waits(&mut it),
+        [true, true],
+        "the controller may have added 3 to the ISR"
+    );
 }
 
 #[test]
@@ -143,19 +163,29 @@ fn a_pending_isr_change_uses_the_maximal_isr() {
     it.fetch(3, 10).expect("noted");
     it.high_watermark = 10;
     assert!(it.expand(3) && !it.expand(3));
-    assert_eq!(it.followers.pending().expect("a change").isr, [(1, 1), (2, 2), (3, 3)]);
+    assert_eq!(
+        it.followers.pending().expect("a change").isr,
+        [(1, 1), (2, 2), (3, 3)]
+    );
     assert_eq!(it.followers.maximal_isr_len(&it.registration), 3);
     it.log_end_offset = 12;
     it.now_ms += MAX_LAG_MS + 1;
     it.fetch(2, 12).expect("noted");
     assert_eq!(it.high_watermark(), Some(10), "broker 3 may be in the ISR");
     it.followers.end_change();
-    assert!(!it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)), "broker 2 is caught up");
+    assert!(
+        !it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)),
+        "broker 2 is caught up"
+    );
     it.log_end_offset = 13;
     it.now_ms += MAX_LAG_MS + 1;
     assert!(it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)));
     assert_eq!(it.followers.pending().expect("a change").isr, [(1, 1)]);
-    assert_eq!(it.high_watermark(), Some(12), "broker 2 may still be in the ISR");
+    assert_eq!(
+        it.high_watermark(),
+        Some(12),
+        "broker 2 may still be in the ISR"
+    );
 }
 
 #[test]
@@ -178,8 +208,15 @@ fn a_fetch_from_before_a_restart_is_refused() {
     let mut it = Fixture::new(&[1]);
     it.change_broker(2, |broker| broker.epoch = 9);
     assert_eq!(it.fetch(2, 0), Err(ErrorCode::NotLeaderOrFollower));
-    let without_epoch = FollowerFetch { replica_id: 2, broker_epoch: -1, log_start_offset: 0 };
-    assert!(it.act(|followers, moment| followers.note_fetch(&without_epoch, 0, moment)).is_ok());
+    let without_epoch = FollowerFetch {
+        replica_id: 2,
+        broker_epoch: -1,
+        log_start_offset: 0,
+    };
+    assert!(
+        it.act(|followers, moment| followers.note_fetch(&without_epoch, 0, moment))
+            .is_ok()
+    );
     assert!(it.expand(2));
 }
 
@@ -217,14 +254,21 @@ fn a_reader_is_sent_to_the_fullest_in_sync_replica_in_its_rack() {
     it.fetch(2, 8).expect("noted");
     it.fetch(3, 9).expect("noted");
     let preferred = |it: &mut Fixture, fetch_offset| {
-        let reader = Reader { rack: "a", listener: "PLAINTEXT", fetch_offset };
+        let reader = Reader {
+            rack: "a",
+            listener: "PLAINTEXT",
+            fetch_offset,
+        };
         it.act(|followers, moment| followers.preferred_replica(&reader, moment))
     };
     assert_eq!(preferred(&mut it, 5), None);
     it.change_broker(2, |broker| broker.rack = Some("a".to_owned()));
     assert_eq!(preferred(&mut it, 5), Some(2));
     it.change_broker(3, |broker| broker.rack = Some("a".to_owned()));
-    assert_eq!((preferred(&mut it, 5), preferred(&mut it, 10)), (Some(3), None));
+    assert_eq!(
+        (preferred(&mut it, 5), preferred(&mut it, 10)),
+        (Some(3), None)
+    );
     it.registration.isr = vec![1, 2];
     assert_eq!(preferred(&mut it, 5), Some(2));
     it.change_broker(1, |broker| broker.rack = Some("a".to_owned()));
@@ -238,8 +282,16 @@ fn a_replica_in_a_failed_directory_does_not_join() {
     it.change_broker(2, |broker| broker.directories = vec![sound]);
     for (directory, joins) in [(failed, false), (sound, true)] {
         it.registration.directories[1] = directory;
-        let fetch = FollowerFetch { replica_id: 2, broker_epoch: 2, log_start_offset: 0 };
-        it.act(|followers, moment| followers.note_fetch(&fetch, 0, moment)).expect("noted");
-        assert_eq!(it.act(|followers, moment| followers.maybe_expand(2, moment)), joins);
+        let fetch = FollowerFetch {
+            replica_id: 2,
+            broker_epoch: 2,
+            log_start_offset: 0,
+        };
+        it.act(|followers, moment| followers.note_fetch(&fetch, 0, moment))
+            .expect("noted");
+        assert_eq!(
+            it.act(|followers, moment| followers.maybe_expand(2, moment)),
+            joins
+        );
     }
 }

@@ -27,8 +27,12 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn leader_to_follow(&self) -> Option<(i32, i32)> {
         let state = self.state();
         let registration = &state.registration;
-        let follows = !state.gone && state.log.is_some() && registration.has_leader() && registration.leader != self.host.broker_id;
-        (follows && self.host.is_registered()).then_some((registration.leader, registration.leader_epoch))
+        let follows = !state.gone
+            && state.log.is_some()
+            && registration.has_leader()
+            && registration.leader != self.host.broker_id;
+        (follows && self.host.is_registered())
+            .then_some((registration.leader, registration.leader_epoch))
     }
 
     /// Returns the fetch position: the first unverified offset gap, or else the log end offset.
@@ -37,7 +41,11 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Appends fetched records, and adopts the leader's high watermark and log start offset.
-    pub fn append_as_follower(&self, leader_epoch: i32, fetched: &FetchedRecords<'_>) -> Result<Position, PartitionAppendError> {
+    pub fn append_as_follower(
+        &self,
+        leader_epoch: i32,
+        fetched: &FetchedRecords<'_>,
+    ) -> Result<Position, PartitionAppendError> {
         let mut advanced = false;
         let position = self.follow(leader_epoch, |log| {
             if log.log_end_offset() != fetched.fetch_offset {
@@ -47,11 +55,17 @@ impl<L: ReplicaLog> Partition<L> {
             }
             self.agreement.agree(leader_epoch);
             let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
-            let appended = match self.gaps().batches_before_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
+            let appended = match self.gaps().batches_before_hole(
+                &config,
+                fetched.fetch_offset,
+                fetched.high_watermark,
+                records,
+            ) {
                 ([], Some(hole)) => {
                     return Err(AppendError::UnexpectedAppendOffset(format!(
-                        "the leader lacks offsets {} to {}, and the topic is not compacted; elect another leader, or accept the loss by \
-                         setting the topic's min.insync.replicas to 1 for a minute",
+                        "the leader lacks offsets {} to {}, and the topic is not compacted; elect \
+                         another leader, or accept the loss by setting the topic's \
+                         min.insync.replicas to 1 for a minute",
                         hole.start,
                         hole.end - 1
                     )));
@@ -60,7 +74,9 @@ impl<L: ReplicaLog> Partition<L> {
                 (whole, _) => log.append_as_follower(whole).map(drop),
             };
             // A full disk needs the new log start offset to free space.
-            if appended.as_ref().is_err_and(|error| !matches!(error, AppendError::Storage(error) if error.is_full())) {
+            if appended.as_ref().is_err_and(
+                |error| !matches!(error, AppendError::Storage(error) if error.is_full()),
+            ) {
                 return appended;
             }
             if log.log_end_offset() >= fetched.high_watermark {
@@ -80,18 +96,31 @@ impl<L: ReplicaLog> Partition<L> {
     /// `fetch_offset`. An ISR member could be elected after truncating, so it gets an error until
     /// the leader removes it from the ISR. A repair comes first, because the leader may need the
     /// records after the hole.
-    pub(crate) fn has_hole(&self, fetch_offset: i64, records: &[u8]) -> Result<bool, PartitionAppendError> {
+    pub(crate) fn has_hole(
+        &self,
+        fetch_offset: i64,
+        records: &[u8],
+    ) -> Result<bool, PartitionAppendError> {
         if self.gaps().first_gap_end().is_none() {
             return Ok(false);
         }
         // The lock keeps a repair from replacing the log during the decision.
         let state = self.state();
-        let Some(hole) = self.gaps().hole(fetch_offset, records) else { return Ok(false) };
-        let problem = format!("this replica lacks offsets {} to {}, which the leader has", hole.start, hole.end - 1);
+        let Some(hole) = self.gaps().hole(fetch_offset, records) else {
+            return Ok(false);
+        };
+        let problem = format!(
+            "this replica lacks offsets {} to {}, which the leader has",
+            hole.start,
+            hole.end - 1
+        );
         if state.registration.isr.contains(&self.host.broker_id) || self.awaits_hole_repair() {
             return Err(AppendError::UnexpectedAppendOffset(problem).into());
         }
-        tracing::error!("{}: {problem}; copying the log again from there", self.topic_partition);
+        tracing::error!(
+            "{}: {problem}; copying the log again from there",
+            self.topic_partition
+        );
         Ok(true)
     }
 
@@ -119,10 +148,19 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Truncates the log to the point where it diverges from the leader's.
-    pub fn truncate_to_leader(&self, leader_epoch: i32, diverging: EpochEnd) -> Result<Position, PartitionAppendError> {
+    pub fn truncate_to_leader(
+        &self,
+        leader_epoch: i32,
+        diverging: EpochEnd,
+    ) -> Result<Position, PartitionAppendError> {
         self.follow(leader_epoch, |log| {
-            let own = log.end_offset_for_epoch(diverging.epoch).map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
-            let (offset, high_watermark) = (truncation_offset(diverging, own, log.log_end_offset()), log.high_watermark());
+            let own = log
+                .end_offset_for_epoch(diverging.epoch)
+                .map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
+            let (offset, high_watermark) = (
+                truncation_offset(diverging, own, log.log_end_offset()),
+                log.high_watermark(),
+            );
             log.truncate_to(offset)?;
             if offset < high_watermark {
                 self.gaps().set_caught_up(None);
@@ -141,13 +179,26 @@ impl<L: ReplicaLog> Partition<L> {
     pub(crate) fn needs_leader_log_start(&self) -> bool {
         let state = self.state();
         let registration = &state.registration;
-        let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
-        !can_lead && state.log.as_deref().is_some_and(|log| log.log_end_offset() > 0 && has_no_records(log))
+        let can_lead = registration
+            .isr
+            .iter()
+            .chain(&registration.elr)
+            .any(|&id| id == self.host.broker_id);
+        !can_lead
+            && state
+                .log
+                .as_deref()
+                .is_some_and(|log| log.log_end_offset() > 0 && has_no_records(log))
     }
 
     /// Resets an out-of-range log to fit the leader's offsets. An empty log restarts at the
     /// leader's log start. An electable replica gets here only if the leader lacks its offsets.
-    pub fn restart_as_follower(&self, leader_epoch: i32, leader_start: i64, leader_end: i64) -> Result<Position, PartitionAppendError> {
+    pub fn restart_as_follower(
+        &self,
+        leader_epoch: i32,
+        leader_start: i64,
+        leader_end: i64,
+    ) -> Result<Position, PartitionAppendError> {
         let topic_partition = &self.topic_partition;
         if leader_start < 0 || leader_end < 0 {
             return Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange));
@@ -157,17 +208,26 @@ impl<L: ReplicaLog> Partition<L> {
             self.gaps().set_caught_up(None);
             match restart(log.log_end_offset(), leader_start, leader_end) {
                 Restart::TruncateTo(offset) => {
-                    tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; truncating to it");
+                    tracing::warn!(
+                        "{topic_partition}: the leader's log ends at {offset}, before this one; \
+                         truncating to it"
+                    );
                     log.truncate_to(offset)?;
                 }
                 Restart::StartAt(offset) => {
-                    tracing::warn!("{topic_partition}: the leader's log starts at {offset}, after the end of this one; starting there");
+                    tracing::warn!(
+                        "{topic_partition}: the leader's log starts at {offset}, after the end of \
+                         this one; starting there"
+                    );
                     log.truncate_fully_and_start_at(offset)?;
                 }
                 Restart::Continue => {}
             }
             if log.log_end_offset() > leader_start && has_no_records(log) {
-                tracing::info!("{topic_partition}: this log has no records; copying the leader's from its start at {leader_start}");
+                tracing::info!(
+                    "{topic_partition}: this log has no records; copying the leader's from its \
+                     start at {leader_start}"
+                );
                 log.truncate_fully_and_start_at(leader_start)?;
             }
             Ok(())
@@ -184,10 +244,18 @@ impl<L: ReplicaLog> Partition<L> {
         let changed = {
             let state = self.state();
             let registration = &state.registration;
-            if state.gone || registration.leader == self.host.broker_id || registration.leader_epoch != leader_epoch {
-                return Err(PartitionAppendError::Refused(ErrorCode::NotLeaderOrFollower));
+            if state.gone
+                || registration.leader == self.host.broker_id
+                || registration.leader_epoch != leader_epoch
+            {
+                return Err(PartitionAppendError::Refused(
+                    ErrorCode::NotLeaderOrFollower,
+                ));
             }
-            let log = state.log.as_ref().ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
+            let log = state
+                .log
+                .as_ref()
+                .ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
             let changed = change(log);
             if changed.is_ok() && !log.is_online() {
                 // The disk may have failed during the write, so do not report the new offset to the
@@ -195,7 +263,9 @@ impl<L: ReplicaLog> Partition<L> {
                 return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
             }
             changed.map(|()| Position {
-                fetch_offset: self.gaps().fetch_offset(log.log_start_offset()..log.log_end_offset()),
+                fetch_offset: self
+                    .gaps()
+                    .fetch_offset(log.log_start_offset()..log.log_end_offset()),
                 last_fetched_epoch: log.latest_epoch().unwrap_or(-1),
                 log_start_offset: log.log_start_offset(),
             })
@@ -211,6 +281,14 @@ impl<L: ReplicaLog> Partition<L> {
 /// log with a leader epoch is not read, because the leader can check it.
 fn has_no_records(log: &impl ReplicaLog) -> bool {
     let start = log.log_start_offset();
-    let has_no_batch = || log.read(log.local_log_start_offset(), 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());
+    let has_no_batch = || {
+        log.read(
+            log.local_log_start_offset(),
+            1,
+            true,
+            FetchIsolation::LogEnd,
+        )
+        .is_ok_and(|read| read.records.is_empty())
+    };
     start == log.log_end_offset() || (log.latest_epoch().is_none() && has_no_batch())
 }

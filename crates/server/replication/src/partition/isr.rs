@@ -32,12 +32,18 @@ impl<L: ReplicaLog> Partition<L> {
         let image = self.host.image();
         let (wants_change, advanced) = {
             let state = self.state();
-            let Ok(log) = state.leader_log(self.host.broker_id) else { return };
-            let Some(mut followers) = state.followers() else { return };
+            let Ok(log) = state.leader_log(self.host.broker_id) else {
+                return;
+            };
+            let Some(mut followers) = state.followers() else {
+                return;
+            };
             followers.record_idle_fetches(&state.registration.isr);
             let moment = state.moment(&self.host, log, &image.cluster);
             let wants_change = followers.maybe_shrink(self.host.broker_id, &moment);
-            if moment.high_watermark < moment.log_end_offset || !followers.all_end_at(moment.log_end_offset) {
+            if moment.high_watermark < moment.log_end_offset
+                || !followers.all_end_at(moment.log_end_offset)
+            {
                 self.mark_for_isr_check();
             }
             drop(followers);
@@ -56,8 +62,12 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn waits_for(&self, replica_id: i32) -> bool {
         let image = self.host.image();
         let state = self.state();
-        let Ok(log) = state.leader_log(self.host.broker_id) else { return false };
-        let Some(followers) = state.followers() else { return false };
+        let Ok(log) = state.leader_log(self.host.broker_id) else {
+            return false;
+        };
+        let Some(followers) = state.followers() else {
+            return false;
+        };
         followers.waits_for(replica_id, &state.moment(&self.host, log, &image.cluster))
     }
 
@@ -69,18 +79,26 @@ impl<L: ReplicaLog> Partition<L> {
     ///
     /// A change rejected for stale metadata stays pending until newer metadata arrives, because an
     /// earlier request whose response was lost may have applied it.
-    pub fn end_isr_change(&self, change: &IsrChange, response: Result<AcceptedIsr, ErrorCode>) -> bool {
+    pub fn end_isr_change(
+        &self,
+        change: &IsrChange,
+        response: Result<AcceptedIsr, ErrorCode>,
+    ) -> bool {
         {
             let mut state = self.state_mut();
             let known = Arc::clone(&state.registration);
-            let Some(followers) = state.followers_mut() else { return false };
+            let Some(followers) = state.followers_mut() else {
+                return false;
+            };
             if followers.pending() != Some(change) {
                 // Newer metadata has superseded the change.
                 return false;
             }
             match response {
                 Ok(accepted) => {
-                    if accepted.leader_epoch != known.leader_epoch || accepted.partition_epoch < known.partition_epoch {
+                    if accepted.leader_epoch != known.leader_epoch
+                        || accepted.partition_epoch < known.partition_epoch
+                    {
                         return false;
                     }
                     followers.end_change();
@@ -93,7 +111,9 @@ impl<L: ReplicaLog> Partition<L> {
                     });
                 }
                 // Same partition epoch, so the controller definitely did not apply the change.
-                Err(ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica) => followers.end_change(),
+                Err(ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica) => {
+                    followers.end_change()
+                }
                 Err(
                     ErrorCode::UnknownTopicOrPartition
                     | ErrorCode::UnknownTopicId

@@ -18,7 +18,10 @@ pub(crate) struct LastCopyTracker {
 impl LastCopyTracker {
     /// Treats all elections up to `leader_epoch` as unverified.
     pub(super) fn new(leader_epoch: i32) -> LastCopyTracker {
-        LastCopyTracker { agreed_epoch: AtomicI32::new(-1), maybe_unclean_epoch: AtomicI32::new(leader_epoch) }
+        LastCopyTracker {
+            agreed_epoch: AtomicI32::new(-1),
+            maybe_unclean_epoch: AtomicI32::new(leader_epoch),
+        }
     }
 
     pub(super) fn agree(&self, leader_epoch: i32) {
@@ -26,12 +29,17 @@ impl LastCopyTracker {
     }
 
     pub(crate) fn doubt(&self, leader_epoch: i32) {
-        self.maybe_unclean_epoch.fetch_max(leader_epoch, Ordering::Relaxed);
+        self.maybe_unclean_epoch
+            .fetch_max(leader_epoch, Ordering::Relaxed);
     }
 
     pub(crate) fn may_have_last_copy(&self, log: &Log) -> bool {
         // The log's latest epoch also counts: this replica either led or replicated records in it.
-        let agreed_epoch = self.agreed_epoch.load(Ordering::Relaxed).max(log.latest_epoch().unwrap_or(-1));
-        log.log_end_offset() > log.local_log_start_offset() && agreed_epoch < self.maybe_unclean_epoch.load(Ordering::Relaxed)
+        let agreed_epoch = self
+            .agreed_epoch
+            .load(Ordering::Relaxed)
+            .max(log.latest_epoch().unwrap_or(-1));
+        log.log_end_offset() > log.local_log_start_offset()
+            && agreed_epoch < self.maybe_unclean_epoch.load(Ordering::Relaxed)
     }
 }

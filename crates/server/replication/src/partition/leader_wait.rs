@@ -36,7 +36,10 @@ impl LeaderWaitBudget {
     fn period(&self, now_ms: u64) -> MutexGuard<'_, BudgetPeriod> {
         let mut period = self.0.lock();
         if now_ms >= period.end_ms {
-            *period = BudgetPeriod { end_ms: now_ms + BUDGET_PERIOD_MS, left_ms: MAX_WAIT_MS };
+            *period = BudgetPeriod {
+                end_ms: now_ms + BUDGET_PERIOD_MS,
+                left_ms: MAX_WAIT_MS,
+            };
         }
         period
     }
@@ -52,8 +55,13 @@ impl<L: ReplicaLog> Partition<L> {
     /// Waits briefly for this broker to become leader, within the connection's wait budget.
     #[doc(hidden)]
     pub async fn await_leadership(&self, budget: &LeaderWaitBudget) -> bool {
-        let (lost_leadership_ms, begun_ms) = (self.state().lost_leadership_ms, self.host.clock.monotonic_ms());
-        if lost_leadership_ms.is_some_and(|at_ms| begun_ms.saturating_sub(at_ms) < STALE_CLIENT_WINDOW_MS) {
+        let (lost_leadership_ms, begun_ms) = (
+            self.state().lost_leadership_ms,
+            self.host.clock.monotonic_ms(),
+        );
+        if lost_leadership_ms
+            .is_some_and(|at_ms| begun_ms.saturating_sub(at_ms) < STALE_CLIENT_WINDOW_MS)
+        {
             return false;
         }
         let left_ms = budget.period(begun_ms).left_ms;
@@ -68,7 +76,11 @@ impl<L: ReplicaLog> Partition<L> {
             }
         };
         let leads = timeout(Duration::from_millis(left_ms), leads).await.is_ok();
-        let waited_ms = if leads { self.host.clock.monotonic_ms().saturating_sub(begun_ms) } else { left_ms };
+        let waited_ms = if leads {
+            self.host.clock.monotonic_ms().saturating_sub(begun_ms)
+        } else {
+            left_ms
+        };
         budget.period(begun_ms).left_ms = left_ms.saturating_sub(waited_ms);
         leads
     }

@@ -43,8 +43,16 @@ impl Partition {
     /// could enlarge. A throttled follower gets no records, and so keeps waiting. Source: case F of
     /// `DelayedFetch.tryComplete`.
     #[doc(hidden)]
-    pub fn has_backlog(&self, read: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
-        !read.records.is_empty() && self.log().is_ok_and(|log| log.is_in_older_segment(fetch_offset, isolation))
+    pub fn has_backlog(
+        &self,
+        read: &ReadInfo,
+        fetch_offset: i64,
+        isolation: FetchIsolation,
+    ) -> bool {
+        !read.records.is_empty()
+            && self
+                .log()
+                .is_ok_and(|log| log.is_in_older_segment(fetch_offset, isolation))
     }
 }
 
@@ -66,10 +74,18 @@ impl<L: ReplicaLog> Partition<L> {
     /// Serves a client's fetch, without the empty batches that would break it. Unless the client
     /// `reads_followers`, fails if this broker is not the leader.
     #[doc(hidden)]
-    pub fn fetch_as_consumer(&self, params: &FetchParams, reads_followers: bool) -> Result<FetchOutcome, ErrorCode> {
+    pub fn fetch_as_consumer(
+        &self,
+        params: &FetchParams,
+        reads_followers: bool,
+    ) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
         let epoch = params.current_leader_epoch;
-        let log = if reads_followers { self.replica_log(epoch)? } else { self.leader_log(epoch)? };
+        let log = if reads_followers {
+            self.replica_log(epoch)?
+        } else {
+            self.leader_log(epoch)?
+        };
         self.read(&log, params, L::read_for_consumer)
     }
 
@@ -78,7 +94,8 @@ impl<L: ReplicaLog> Partition<L> {
         let state = self.state();
         state.check_leader_epoch(current_leader_epoch)?;
         // A broker whose registration was replaced has a stale log, and would reject valid offsets.
-        if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore {
+        if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore
+        {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         state.log.clone().ok_or(ErrorCode::KafkaStorageError)
@@ -90,7 +107,9 @@ impl<L: ReplicaLog> Partition<L> {
         let state = self.state();
         let log = state.leader_log(self.host.broker_id).ok()?;
         let image = self.host.image();
-        state.followers()?.preferred_replica(reader, &state.moment(&self.host, log, &image.cluster))
+        state
+            .followers()?
+            .preferred_replica(reader, &state.moment(&self.host, log, &image.cluster))
     }
 
     /// Returns whether the high watermark has reached the leader epoch's start offset. Until then,
@@ -98,21 +117,35 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn knows_committed_offsets(&self) -> bool {
         let state = self.state();
         let high_watermark = state.log.as_ref().map_or(-1, |log| log.high_watermark());
-        state.followers().is_none_or(|followers| followers.epoch_start_offset() <= high_watermark)
+        state
+            .followers()
+            .is_none_or(|followers| followers.epoch_start_offset() <= high_watermark)
     }
 
     /// Serves a follower fetch. The first read of a request (`is_new`) also records the follower's
     /// progress, which may advance the high watermark and expand the ISR.
-    pub fn fetch_as_follower(&self, params: &FetchParams, follower: &FollowerFetch, is_new: bool) -> Result<FetchOutcome, ErrorCode> {
+    pub fn fetch_as_follower(
+        &self,
+        params: &FetchParams,
+        follower: &FollowerFetch,
+        is_new: bool,
+    ) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
         let log = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             let log = state.leader_log(self.host.broker_id)?;
-            if !state.followers().is_some_and(|followers| followers.contains(follower.replica_id)) {
+            if !state
+                .followers()
+                .is_some_and(|followers| followers.contains(follower.replica_id))
+            {
                 // The follower may have newer metadata, so let it retry.
                 let has_epoch = params.current_leader_epoch >= 0;
-                return Err(if has_epoch { ErrorCode::UnknownLeaderEpoch } else { ErrorCode::NotLeaderOrFollower });
+                return Err(if has_epoch {
+                    ErrorCode::UnknownLeaderEpoch
+                } else {
+                    ErrorCode::NotLeaderOrFollower
+                });
             }
             Arc::clone(log)
         };
@@ -136,14 +169,21 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Option<Arc<Watch>> {
         let state = self.state();
         let isr = &state.registration.isr;
-        let mut followers = state.followers().filter(|followers| followers.may_go_idle(follower, fetch_offset, isr))?;
+        let mut followers = state
+            .followers()
+            .filter(|followers| followers.may_go_idle(follower, fetch_offset, isr))?;
         let watch = begin()?;
         followers.rest(follower.replica_id, Arc::clone(&watch), isr);
         Some(watch)
     }
 
     /// Records a follower's progress. Source: `Partition.updateFollowerFetchState`.
-    fn note_fetch(&self, params: &FetchParams, follower: &FollowerFetch, log_end_offset: i64) -> Result<(), ErrorCode> {
+    fn note_fetch(
+        &self,
+        params: &FetchParams,
+        follower: &FollowerFetch,
+        log_end_offset: i64,
+    ) -> Result<(), ErrorCode> {
         let image = self.host.image();
         let (advanced, wants_change, is_overtaken, doubted) = {
             let state = self.state();
@@ -152,18 +192,32 @@ impl<L: ReplicaLog> Partition<L> {
             let mut followers = state.followers().ok_or(ErrorCode::NotLeaderOrFollower)?;
             let moment = state.moment(&self.host, log, &image.cluster);
             // Use the log end offset at read time, so that later appends do not count as lag.
-            let at_read = Moment { log_end_offset, ..moment };
+            let at_read = Moment {
+                log_end_offset,
+                ..moment
+            };
             // Check only at or above the high watermark, as reads below it are always verified.
-            let is_stuck = params.fetch_offset >= moment.high_watermark && followers.is_stuck(follower.replica_id, params.fetch_offset);
+            let is_stuck = params.fetch_offset >= moment.high_watermark
+                && followers.is_stuck(follower.replica_id, params.fetch_offset);
             let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
             let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
-            let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
+            let high_watermark = if progressed.end {
+                followers.high_watermark(&moment)
+            } else {
+                None
+            };
             let advanced = high_watermark.is_some_and(|offset| log.maybe_commit(offset));
             if progressed.end {
                 self.mark_for_isr_check();
             }
-            let is_overtaken = (progressed.end || progressed.start) && followers.is_follower_idle(follower.replica_id);
-            (advanced || progressed.start, wants_change, is_overtaken, is_stuck.then(|| Arc::clone(log)))
+            let is_overtaken = (progressed.end || progressed.start)
+                && followers.is_follower_idle(follower.replica_id);
+            (
+                advanced || progressed.start,
+                wants_change,
+                is_overtaken,
+                is_stuck.then(|| Arc::clone(log)),
+            )
         };
         if let Some(log) = doubted {
             // The follower may have rejected these unverified batches as corrupt.
@@ -189,7 +243,9 @@ impl<L: ReplicaLog> Partition<L> {
         read_log: impl FnOnce(&L, i64, usize, bool, FetchIsolation) -> Result<ReadInfo, ReadError>,
     ) -> Result<FetchOutcome, ErrorCode> {
         if params.last_fetched_epoch >= 0 {
-            let (epoch, end_offset) = log.end_offset_for_epoch(params.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
+            let (epoch, end_offset) = log
+                .end_offset_for_epoch(params.last_fetched_epoch)
+                .ok_or(ErrorCode::OffsetOutOfRange)?;
             // An offset below the log start offset is out of range, regardless of its epoch
             // (KAFKA-12996).
             if params.fetch_offset < log.log_start_offset() {
@@ -209,11 +265,19 @@ impl<L: ReplicaLog> Partition<L> {
         if log.is_in_unchecked_gap(params.fetch_offset) && self.is_leader() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        match read_log(log, params.fetch_offset, params.max_bytes, params.min_one_message, params.isolation) {
+        match read_log(
+            log,
+            params.fetch_offset,
+            params.max_bytes,
+            params.min_one_message,
+            params.isolation,
+        ) {
             Ok(info) => Ok(FetchOutcome::Data(info)),
-            Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset })
-                if (log_start_offset..log_end_offset).contains(&offset) =>
-            {
+            Err(ReadError::OffsetOutOfRange {
+                offset,
+                log_start_offset,
+                log_end_offset,
+            }) if (log_start_offset..log_end_offset).contains(&offset) => {
                 if params.isolation == FetchIsolation::LogEnd {
                     // Upload the active segment, so the follower can skip it too.
                     self.host.request_upload(&self.topic_partition);
@@ -223,7 +287,10 @@ impl<L: ReplicaLog> Partition<L> {
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
             Err(ReadError::Storage(error)) => {
                 // A read holds no lock, so a move may have replaced the log and renamed its files.
-                if self.log().is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log)) {
+                if self
+                    .log()
+                    .is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log))
+                {
                     self.log_failed(&error);
                 }
                 Err(self.read_error_code(&error))
@@ -235,18 +302,29 @@ impl<L: ReplicaLog> Partition<L> {
     /// possible, and otherwise Kafka's code, which clients report to their user.
     #[doc(hidden)]
     pub fn read_error_code(&self, error: &StorageError) -> ErrorCode {
-        let is_only_copy = || self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered());
+        let is_only_copy = || {
+            self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered())
+        };
         let is_lost = || is_only_copy() || self.host.repairs.is_lost(&self.topic_partition);
         // A transaction index is rebuilt without another replica.
-        let is_of_index = error.path.extension().is_some_and(|extension| extension == "txnindex");
-        if error.is_damage() && !is_of_index && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
+        let is_of_index = error
+            .path
+            .extension()
+            .is_some_and(|extension| extension == "txnindex");
+        if error.is_damage() && !is_of_index && is_lost() {
+            ErrorCode::CorruptMessage
+        } else {
+            ErrorCode::KafkaStorageError
+        }
     }
 
     /// Returns the lowest log start offset among the live replicas.
     pub fn low_watermark(&self) -> Result<i64, ErrorCode> {
         let state = self.state();
         let log_start_offset = state.leader_log(self.host.broker_id)?.log_start_offset();
-        Ok(state.followers().map_or(log_start_offset, |followers| followers.low_watermark(log_start_offset, &self.host.image().cluster)))
+        Ok(state.followers().map_or(log_start_offset, |followers| {
+            followers.low_watermark(log_start_offset, &self.host.image().cluster)
+        }))
     }
 }
 
@@ -266,7 +344,11 @@ impl Partition {
         if policy.compact && !policy.delete {
             return Err(ErrorCode::PolicyViolation);
         }
-        let offset = if offset == -1 { log.high_watermark() } else { offset };
+        let offset = if offset == -1 {
+            log.high_watermark()
+        } else {
+            offset
+        };
         if offset < 0 {
             return Err(ErrorCode::OffsetOutOfRange);
         }
@@ -301,17 +383,40 @@ mod tests {
 
     #[test]
     fn a_read_of_a_log_that_a_move_has_replaced_leaves_the_partition_online() {
-        let (dir, name, topic_id) = (tempfile::tempdir().expect("a directory"), TopicPartition::new("t", 0), Uuid::from_u128(1000));
+        let (dir, name, topic_id) = (
+            tempfile::tempdir().expect("a directory"),
+            TopicPartition::new("t", 0),
+            Uuid::from_u128(1000),
+        );
         let open = |disk: &str| {
             Arc::new(
-                Log::open(LogOptions::new(dir.path().join(disk), name.clone(), Arc::default(), SystemClock::shared())).expect("opened"),
+                Log::open(LogOptions::new(
+                    dir.path().join(disk),
+                    name.clone(),
+                    Arc::default(),
+                    SystemClock::shared(),
+                ))
+                .expect("opened"),
             )
         };
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
-        open("old").append_as_leader(&batch.finish().expect("a batch"), 0, AppendOrigin::Client).expect("appended");
+        batch
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
+        open("old")
+            .append_as_leader(&batch.finish().expect("a batch"), 0, AppendOrigin::Client)
+            .expect("appended");
         let mut delta = MetadataDelta::new(Arc::default());
-        delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("valid");
+        delta
+            .replay(
+                &TopicRecord {
+                    name: "t".to_owned(),
+                    topic_id,
+                    ..Default::default()
+                }
+                .into(),
+            )
+            .expect("valid");
         let record = PartitionRecord {
             partition_id: 0,
             topic_id,
@@ -322,12 +427,31 @@ mod tests {
             ..Default::default()
         };
         delta.replay(&record.into()).expect("valid");
-        let registration = Arc::clone(delta.apply(Provenance::default()).topics.topic("t").and_then(|it| it.partition(0)).expect("there"));
+        let registration = Arc::clone(
+            delta
+                .apply(Provenance::default())
+                .topics
+                .topic("t")
+                .and_then(|it| it.partition(0))
+                .expect("there"),
+        );
         // A log that was just opened has no open files.
-        let (old, host) = (open("old"), Arc::new(Host::new(1, SystemClock::shared(), 30_000)));
-        let partition = Partition::new(&host, name.clone(), topic_id, registration, Some(Arc::clone(&old)));
+        let (old, host) = (
+            open("old"),
+            Arc::new(Host::new(1, SystemClock::shared(), 30_000)),
+        );
+        let partition = Partition::new(
+            &host,
+            name.clone(),
+            topic_id,
+            registration,
+            Some(Arc::clone(&old)),
+        );
 
-        assert_eq!(partition.replace_log(|| Ok::<_, ()>(Some(open("new")))), Ok(true));
+        assert_eq!(
+            partition.replace_log(|| Ok::<_, ()>(Some(open("new")))),
+            Ok(true)
+        );
         std::fs::remove_dir_all(old.dir()).expect("removed");
         let params = FetchParams {
             fetch_offset: 0,
@@ -337,7 +461,10 @@ mod tests {
             min_one_message: true,
             isolation: FetchIsolation::LogEnd,
         };
-        assert_eq!(partition.read(&old, &params, ReplicaLog::read).err(), Some(ErrorCode::KafkaStorageError));
+        assert_eq!(
+            partition.read(&old, &params, ReplicaLog::read).err(),
+            Some(ErrorCode::KafkaStorageError)
+        );
         assert!(partition.fetch(&params).is_ok());
     }
 }

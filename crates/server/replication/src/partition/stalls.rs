@@ -39,7 +39,12 @@ impl<L: ReplicaLog> Partition<L> {
     #[inline]
     #[doc(hidden)]
     pub fn check_disk(&self) -> Result<(), ErrorCode> {
-        if self.is_stalled() { self.check_not_deposed().and(Err(ErrorCode::KafkaStorageError)) } else { Ok(()) }
+        if self.is_stalled() {
+            self.check_not_deposed()
+                .and(Err(ErrorCode::KafkaStorageError))
+        } else {
+            Ok(())
+        }
     }
 
     /// Waits without a thread while the disk is stalled. Fails once waiting has become pointless.
@@ -63,7 +68,11 @@ impl<L: ReplicaLog> Partition<L> {
     #[doc(hidden)]
     pub fn fetch_while_stalled(&self) -> Result<FetchOutcome, ErrorCode> {
         self.check_worth_waiting()?;
-        let log = self.state.try_read().and_then(|state| state.log.clone()).ok_or(ErrorCode::KafkaStorageError)?;
+        let log = self
+            .state
+            .try_read()
+            .and_then(|state| state.log.clone())
+            .ok_or(ErrorCode::KafkaStorageError)?;
         Ok(FetchOutcome::Data(ReadInfo {
             records: Records::default(),
             first_entry_incomplete: false,
@@ -80,20 +89,38 @@ impl<L: ReplicaLog> Partition<L> {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         self.check_not_deposed()?;
-        if self.disk().is_some_and(|disk| disk.is_online()) { Ok(()) } else { Err(ErrorCode::KafkaStorageError) }
+        if self.disk().is_some_and(|disk| disk.is_online()) {
+            Ok(())
+        } else {
+            Err(ErrorCode::KafkaStorageError)
+        }
     }
 
     /// Returns the latest registration, even if a stall has kept it from being applied.
     #[doc(hidden)]
     pub fn latest_registration(&self) -> Option<Arc<PartitionRegistration>> {
-        let published = Arc::clone(self.host.image().topics.topic_by_id(self.topic_id)?.partition(self.topic_partition.partition)?);
-        let applied = self.state.try_read().map(|state| Arc::clone(&state.registration));
-        Some(applied.filter(|applied| applied.partition_epoch > published.partition_epoch).unwrap_or(published))
+        let published = Arc::clone(
+            self.host
+                .image()
+                .topics
+                .topic_by_id(self.topic_id)?
+                .partition(self.topic_partition.partition)?,
+        );
+        let applied = self
+            .state
+            .try_read()
+            .map(|state| Arc::clone(&state.registration));
+        Some(
+            applied
+                .filter(|applied| applied.partition_epoch > published.partition_epoch)
+                .unwrap_or(published),
+        )
     }
 
     /// Returns whether another broker leads the partition, or it was deleted.
     pub(crate) fn has_other_leader(&self) -> bool {
-        self.latest_registration().is_none_or(|it| it.has_leader() && it.leader != self.host.broker_id)
+        self.latest_registration()
+            .is_none_or(|it| it.has_leader() && it.leader != self.host.broker_id)
     }
 
     /// Stops or resumes acknowledging writes, for a leader change that cannot be applied yet.
@@ -107,25 +134,41 @@ impl<L: ReplicaLog> Partition<L> {
     #[inline]
     #[doc(hidden)]
     pub fn check_not_deposed(&self) -> Result<(), ErrorCode> {
-        if self.is_deposed.load(Ordering::Acquire) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
+        if self.is_deposed.load(Ordering::Acquire) {
+            Err(ErrorCode::NotLeaderOrFollower)
+        } else {
+            Ok(())
+        }
     }
 
     /// Takes the partition offline if its directory has failed, and returns whether it was online.
     /// `known` supplies the registration in case a stuck thread holds the state lock.
-    pub(crate) fn leave_failed_disk(&self, known: impl FnOnce() -> Option<Arc<PartitionRegistration>>) -> bool {
-        let is_failed = |disk: &Option<Arc<DirHealth>>| disk.as_ref().is_some_and(|disk| !disk.is_online());
+    pub(crate) fn leave_failed_disk(
+        &self,
+        known: impl FnOnce() -> Option<Arc<PartitionRegistration>>,
+    ) -> bool {
+        let is_failed =
+            |disk: &Option<Arc<DirHealth>>| disk.as_ref().is_some_and(|disk| !disk.is_online());
         if !is_failed(&self.state.disk()) {
             return false;
         }
         let was_online = if let Some(mut state) = self.state.try_write() {
             // Recheck the disk, because the replica may just have moved to a healthy directory.
-            if self.state.disk().take_if(|disk| !disk.is_online()).is_none() {
+            if self
+                .state
+                .disk()
+                .take_if(|disk| !disk.is_online())
+                .is_none()
+            {
                 return false;
             }
             state.drop_offline_log(&self.host).is_some()
         } else {
             let known = known();
-            let (gone, registration) = (known.is_none(), known.unwrap_or_else(unassigned_registration));
+            let (gone, registration) = (
+                known.is_none(),
+                known.unwrap_or_else(unassigned_registration),
+            );
             if !self.state.replace(State {
                 log: None,
                 registration,

@@ -23,7 +23,12 @@ pub(super) struct StateLock<T> {
 
 impl<T> StateLock<T> {
     pub(super) fn new(state: T, disk: Option<Arc<DirHealth>>) -> StateLock<T> {
-        StateLock { first: RwLock::new(state), replacement: OnceLock::new(), waiting_writers: AtomicU32::new(0), disk: Mutex::new(disk) }
+        StateLock {
+            first: RwLock::new(state),
+            replacement: OnceLock::new(),
+            waiting_writers: AtomicU32::new(0),
+            disk: Mutex::new(disk),
+        }
     }
 
     pub(super) fn disk(&self) -> MutexGuard<'_, Option<Arc<DirHealth>>> {
@@ -56,7 +61,13 @@ impl<T> StateLock<T> {
     #[cold]
     fn read_contended(&self) -> RwLockReadGuard<'_, T> {
         let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.is_stalled();
-        retry(|| if may_try() { self.current().try_read() } else { None })
+        retry(|| {
+            if may_try() {
+                self.current().try_read()
+            } else {
+                None
+            }
+        })
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, T> {

@@ -38,7 +38,9 @@ impl SyncState {
 
     /// Compare-and-swap. Returns whether the state was `from`.
     fn change(&self, from: u8, to: u8) -> bool {
-        self.0.compare_exchange(from, to, Ordering::SeqCst, Ordering::SeqCst).is_ok()
+        self.0
+            .compare_exchange(from, to, Ordering::SeqCst, Ordering::SeqCst)
+            .is_ok()
     }
 }
 
@@ -49,12 +51,14 @@ impl<L: ReplicaLog> Partition<L> {
         self.sync_state.get() != IDLE
     }
 
-    /// Waits until the syncs have ended or failed. Returns early if this broker stops following, since
-    /// a leader's syncs may never end.
+    /// Waits until the syncs have ended or failed. Returns early if this broker stops following,
+    /// since a leader's syncs may never end.
     pub(crate) async fn wait_for_follower_sync(&self) {
         let waiter = Waiter::new();
         let _registration = self.register(&waiter);
-        while matches!(self.sync_state.get(), SYNC_REQUESTED | RUNNING) && self.leader_to_follow().is_some() {
+        while matches!(self.sync_state.get(), SYNC_REQUESTED | RUNNING)
+            && self.leader_to_follow().is_some()
+        {
             waiter.woken().await;
         }
     }
@@ -65,17 +69,24 @@ impl Partition {
     /// Returns the same errors as [`Partition::is_committed`].
     #[doc(hidden)]
     pub fn is_settled(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
-        Ok(self.state().leader_log_since(self.host.broker_id, leader_epoch)?.settled_end_offset() > last_offset)
+        Ok(self
+            .state()
+            .leader_log_since(self.host.broker_id, leader_epoch)?
+            .settled_end_offset()
+            > last_offset)
     }
 
     /// Marks an fsync as due. Returns whether the caller must schedule [`Partition::sync`].
     pub(crate) fn request_sync(&self) -> bool {
         let wanted = |state| (state != FAILED).then_some(SYNC_REQUESTED);
-        self.sync_state.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, wanted) == Ok(IDLE)
+        self.sync_state
+            .0
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, wanted)
+            == Ok(IDLE)
     }
 
-    /// Syncs the log if that is due, moves the leader's high watermark, and wakes the waiters. Returns
-    /// whether it must be called again.
+    /// Syncs the log if that is due, moves the leader's high watermark, and wakes the waiters.
+    /// Returns whether it must be called again.
     pub(crate) fn sync(&self) -> bool {
         self.sync_state.set(RUNNING);
         let log = self.log().ok();
@@ -92,7 +103,12 @@ impl Partition {
             }
             failed => {
                 let mut state = self.state_mut();
-                if state.log.as_ref().map(Arc::as_ptr).is_some_and(|current| Some(current) != log.as_ref().map(Arc::as_ptr)) {
+                if state
+                    .log
+                    .as_ref()
+                    .map(Arc::as_ptr)
+                    .is_some_and(|current| Some(current) != log.as_ref().map(Arc::as_ptr))
+                {
                     // The replica has moved to another directory meanwhile.
                     return true;
                 }
@@ -102,7 +118,10 @@ impl Partition {
                 // If the log is still online, the error only means that deletion or shutdown closed
                 // it.
                 if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {
-                    tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
+                    tracing::error!(
+                        "{}: {error}; taking the partition offline",
+                        self.topic_partition
+                    );
                 }
                 self.wake_all();
                 false

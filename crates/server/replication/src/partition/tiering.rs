@@ -41,7 +41,10 @@ pub struct RemoteLogState {
 impl RemoteLogState {
     fn apply(self, log: &Log) -> Result<(), StorageError> {
         let start = self.log_start_offset;
-        let Some((end, markers)) = self.end.filter(|(end, _)| end.next_offset >= log.log_end_offset()) else {
+        let Some((end, markers)) = self
+            .end
+            .filter(|(end, _)| end.next_offset >= log.log_end_offset())
+        else {
             if start > log.log_end_offset() {
                 return log.truncate_fully_and_start_at(start);
             }
@@ -57,7 +60,10 @@ impl RemoteLogState {
         match log.append_as_follower(&markers) {
             Ok(_) => log.flush(),
             Err(AppendError::Storage(error)) => Err(error),
-            Err(error) => Err(StorageError::new(log.dir(), std::io::Error::other(error.to_string()))),
+            Err(error) => Err(StorageError::new(
+                log.dir(),
+                std::io::Error::other(error.to_string()),
+            )),
         }
     }
 }
@@ -65,7 +71,13 @@ impl RemoteLogState {
 impl<L: ReplicaLog> State<L> {
     pub(super) fn next_tier_status(&self, host: &Host) -> TierStatus {
         let registration = &self.registration;
-        let Some(log) = self.log.as_ref().filter(|log| log.is_tiered() && host.is_registered()) else { return TierStatus::Unknown };
+        let Some(log) = self
+            .log
+            .as_ref()
+            .filter(|log| log.is_tiered() && host.is_registered())
+        else {
+            return TierStatus::Unknown;
+        };
         if registration.leader != host.broker_id {
             return if registration.has_leader() && registration.isr.contains(&host.broker_id) {
                 TierStatus::InSync
@@ -73,24 +85,38 @@ impl<L: ReplicaLog> State<L> {
                 TierStatus::Unknown
             };
         }
-        let is_clean = self.tier_status == TierStatus::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
+        let is_clean = self.tier_status == TierStatus::InSync
+            && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
         // A paused leader may see both its replacement and its re-election in one delta.
-        let has_stayed = self.leading_since.is_some() && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
-        let is_trusted = is_clean || self.tier_status == TierStatus::Compared || has_stayed || registration.leader_epoch == 0;
-        let has_tiered =
-            || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
+        let has_stayed = self.leading_since.is_some()
+            && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
+        let is_trusted = is_clean
+            || self.tier_status == TierStatus::Compared
+            || has_stayed
+            || registration.leader_epoch == 0;
+        let has_tiered = || {
+            [METADATA_TOPIC, OWNER_TOPIC]
+                .iter()
+                .any(|name| host.image().topics.topic(name).is_some())
+                || is_restored(&host.image())
+        };
         // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
-        let must_ask = !is_trusted && (is_alone || self.may_lack_log_tail(log) || self.replaces_lost_disk(host)) && has_tiered();
+        let must_ask = !is_trusted
+            && (is_alone || self.may_lack_log_tail(log) || self.replaces_lost_disk(host))
+            && has_tiered();
         match must_ask {
             true => TierStatus::AwaitsStore,
-            false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => TierStatus::ElectedFromIsr,
+            false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => {
+                TierStatus::ElectedFromIsr
+            }
             false => TierStatus::Unknown,
         }
     }
 
     fn is_unclean(&self) -> bool {
-        self.registration.leader_recovery_state != LeaderRecoveryState::Recovered && self.registration.replicas.len() > 1
+        self.registration.leader_recovery_state != LeaderRecoveryState::Recovered
+            && self.registration.replicas.len() > 1
     }
 
     /// Returns whether this replica was elected from outside the ISR while another one's disk is
@@ -98,7 +124,10 @@ impl<L: ReplicaLog> State<L> {
     fn replaces_lost_disk(&self, host: &Host) -> bool {
         let image = host.image();
         let has_lost_disk = |&id: &i32| {
-            let placement = image.cluster.broker(id).zip(self.registration.directory(id));
+            let placement = image
+                .cluster
+                .broker(id)
+                .zip(self.registration.directory(id));
             placement.is_some_and(|(broker, directory)| !broker.has_online_directory(directory))
         };
         self.is_unclean() && self.registration.replicas.iter().any(has_lost_disk)
@@ -106,8 +135,10 @@ impl<L: ReplicaLog> State<L> {
 
     fn may_lack_log_tail(&self, log: &L) -> bool {
         let end = log.log_end_offset();
-        // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
-        let is_rebuilt = log.local_log_start_offset() == end && (self.is_unclean() || log.last_stable_offset() < end);
+        // A log that was just rebuilt lacks the markers of the transactions that are open in the
+        // store.
+        let is_rebuilt = log.local_log_start_offset() == end
+            && (self.is_unclean() || log.last_stable_offset() < end);
         log.log_start_offset() == end || is_rebuilt || log.has_lost_end()
     }
 
@@ -133,7 +164,10 @@ impl Partition {
     #[doc(hidden)]
     pub fn may_lack_log_tail(&self) -> bool {
         let state = self.state();
-        state.log.as_ref().is_none_or(|log| state.may_lack_log_tail(log))
+        state
+            .log
+            .as_ref()
+            .is_none_or(|log| state.may_lack_log_tail(log))
     }
 
     /// Returns whether this replica may have missed an earlier leader's log start offset update.
@@ -145,7 +179,11 @@ impl Partition {
 
     /// Starts leading in `leader_epoch`, continuing from the state in remote storage.
     #[doc(hidden)]
-    pub fn lead_from_remote_state(&self, leader_epoch: i32, inheritance: RemoteLogState) -> Result<(), ErrorCode> {
+    pub fn lead_from_remote_state(
+        &self,
+        leader_epoch: i32,
+        inheritance: RemoteLogState,
+    ) -> Result<(), ErrorCode> {
         self.check_disk()?;
         let begun = {
             let mut state = self.state_mut();
@@ -154,14 +192,20 @@ impl Partition {
                 return Ok(());
             }
             let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
-            let inherited = if log.is_tiered() { inheritance.apply(&log) } else { Ok(()) };
+            let inherited = if log.is_tiered() {
+                inheritance.apply(&log)
+            } else {
+                Ok(())
+            };
             inherited.and_then(|()| {
                 state.tier_status = TierStatus::Compared;
                 state.take_role(&self.host, true)
             })
         };
         self.wake_all();
-        begun.inspect_err(|error| self.log_failed(error)).map_err(|_| ErrorCode::KafkaStorageError)
+        begun
+            .inspect_err(|error| self.log_failed(error))
+            .map_err(|_| ErrorCode::KafkaStorageError)
     }
 
     /// Durably advances the log start offset, if this broker is the leader in `leader_epoch`.
@@ -170,7 +214,9 @@ impl Partition {
         self.check_disk()?;
         let state = self.state();
         state.check_leader_epoch(leader_epoch)?;
-        let deleted = state.leader_log(self.host.broker_id)?.delete_records_before(offset);
+        let deleted = state
+            .leader_log(self.host.broker_id)?
+            .delete_records_before(offset);
         drop(state);
         self.wake_all();
         match deleted {
@@ -189,7 +235,9 @@ impl Partition {
         self.check_disk()?;
         let state = self.state();
         let own = state.leader_log(self.host.broker_id)?.log_start_offset();
-        Ok(state.followers().map_or(own, |followers| followers.min_log_start_offset(&state.registration.isr, own)))
+        Ok(state.followers().map_or(own, |followers| {
+            followers.min_log_start_offset(&state.registration.isr, own)
+        }))
     }
 
     /// Runs `work` while preventing a replica move or repair from replacing the log.
@@ -206,50 +254,85 @@ impl Partition {
             return false;
         }
         let state = self.state();
-        let Ok(log) = state.leader_log(self.host.broker_id) else { return true };
+        let Ok(log) = state.leader_log(self.host.broker_id) else {
+            return true;
+        };
         if log.tier_config().is_none_or(|config| config.copy_disable) {
             return true;
         }
         // Ignore errors: either the log directory is already offline or the disk is full.
-        let Some((highest, active)) = log.highest_remote_offset().zip(log.local_segments().ok().and_then(|mut all| all.pop())) else {
+        let Some((highest, active)) = log
+            .highest_remote_offset()
+            .zip(log.local_segments().ok().and_then(|mut all| all.pop()))
+        else {
             return false;
         };
-        active.size_bytes == 0 || (active.base_offset <= log.log_start_offset().max(highest + 1) && log.roll().is_ok())
+        active.size_bytes == 0
+            || (active.base_offset <= log.log_start_offset().max(highest + 1) && log.roll().is_ok())
     }
 
     /// Returns the offset that uploads must reach before skipping ahead pays off. A skip discards
     /// the local records, so it must save more than those, or a whole segment. `records` are the
     /// next to replicate, and give an estimate of the bytes per offset.
     pub(crate) fn min_skip_offset(&self, records: &[u8]) -> Option<i64> {
-        let log = self.log().ok().filter(|log| log.tier_config().is_some_and(|config| config.skips_uploaded))?;
+        let log = self.log().ok().filter(|log| {
+            log.tier_config()
+                .is_some_and(|config| config.skips_uploaded)
+        })?;
         let log_end_offset = log.log_end_offset();
-        let offsets = Batches::new(records).map_while(Result::ok).last()?.header().next_offset().saturating_sub(log_end_offset);
-        let offset_bytes = (records.len() as u64).checked_div(u64::try_from(offsets).ok()?)?.max(1);
-        let bytes = log.size_bytes().min(log.config().segment_bytes.unsigned_abs().into());
+        let offsets = Batches::new(records)
+            .map_while(Result::ok)
+            .last()?
+            .header()
+            .next_offset()
+            .saturating_sub(log_end_offset);
+        let offset_bytes = (records.len() as u64)
+            .checked_div(u64::try_from(offsets).ok()?)?
+            .max(1);
+        let bytes = log
+            .size_bytes()
+            .min(log.config().segment_bytes.unsigned_abs().into());
         Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
     }
 
     /// Resets this follower's log to start after a remote segment. If it is ahead of the segment,
     /// it keeps its later records and drops only those up to its gap.
-    pub(crate) fn continue_after(&self, leader_epoch: i32, start: i64, end: &RemoteEndState) -> Result<Position, PartitionAppendError> {
+    pub(crate) fn continue_after(
+        &self,
+        leader_epoch: i32,
+        start: i64,
+        end: &RemoteEndState,
+    ) -> Result<Position, PartitionAppendError> {
         let registration = self.registration();
-        let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
+        let can_lead = registration
+            .isr
+            .iter()
+            .chain(&registration.elr)
+            .any(|&id| id == self.host.broker_id);
         let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
         self.follow(leader_epoch, |log| {
             if !log.is_tiered() || start < 0 {
-                return refusal("this broker and the leader do not agree yet that the topic is tiered");
+                return refusal(
+                    "this broker and the leader do not agree yet that the topic is tiered",
+                );
             }
             // The local log extends past the remote segment only if the fetch was checking an
             // offset gap.
             if end.next_offset < log.log_end_offset() {
-                let gap_end = self.gaps().first_gap_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
+                let gap_end = self
+                    .gaps()
+                    .first_gap_end()
+                    .filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
                 if let Some(gap_end) = gap_end {
                     log.delete_local_before(gap_end)?;
                     self.gaps().forget_below(gap_end);
                     return Ok(());
                 }
                 if can_lead {
-                    return refusal("cannot reset this replica's log while it may have a gap and is eligible for election");
+                    return refusal(
+                        "cannot reset this replica's log while it may have a gap and is eligible \
+                         for election",
+                    );
                 }
             }
             log.continue_after(start, end)?;

@@ -45,7 +45,10 @@ impl Replicas {
     /// Wraps `self` in an `Arc`, so that changes can run on helper threads and bypass a hung disk.
     #[doc(hidden)]
     pub fn shared(self) -> Arc<Replicas> {
-        Arc::new_cyclic(|this| Replicas { this: Weak::clone(this), ..self })
+        Arc::new_cyclic(|this| Replicas {
+            this: Weak::clone(this),
+            ..self
+        })
     }
 
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
@@ -65,7 +68,9 @@ impl Replicas {
         if self.host.behind().is_empty() {
             return;
         }
-        let Some(_changing) = self.changing.try_lock() else { return };
+        let Some(_changing) = self.changing.try_lock() else {
+            return;
+        };
         let (image, mut due) = (self.image(), self.host.behind().clone());
         due.retain(|name| !self.must_wait(name, &image));
         self.backlog().due.clone_from(&due);
@@ -73,36 +78,59 @@ impl Replicas {
         let all = |change| due.iter().map(move |name| (change, name.clone()));
         self.change_all(
             &image,
-            [PartitionAction::Remove, PartitionAction::Apply, PartitionAction::ReapplyRole, PartitionAction::Configure]
-                .into_iter()
-                .flat_map(all)
-                .collect(),
+            [
+                PartitionAction::Remove,
+                PartitionAction::Apply,
+                PartitionAction::ReapplyRole,
+                PartitionAction::Configure,
+            ]
+            .into_iter()
+            .flat_map(all)
+            .collect(),
         );
         self.backlog().due.clear();
         // An ISR change request or its response may have been deferred too.
-        due.iter().for_each(|name| self.host.request_isr_change(name));
+        due.iter()
+            .for_each(|name| self.host.request_isr_change(name));
     }
 
     /// Applies the deferred changes, and wakes the fetches that got no records during a stall.
     #[doc(hidden)]
     pub fn resume_after_stall(&self) {
         self.catch_up();
-        self.partitions().iter().for_each(|partition| partition.wake_all());
+        self.partitions()
+            .iter()
+            .for_each(|partition| partition.wake_all());
     }
 
     /// Applies the changes in order. The caller must hold the `changing` lock.
-    pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(PartitionAction, TopicPartition)>) {
-        let round = ChangeContext { image: Arc::clone(image), configs: Mutex::default() };
+    pub(super) fn change_all(
+        &self,
+        image: &Arc<MetadataImage>,
+        changes: Vec<(PartitionAction, TopicPartition)>,
+    ) {
+        let round = ChangeContext {
+            image: Arc::clone(image),
+            configs: Mutex::default(),
+        };
         let changed = match self.this.upgrade() {
             Some(replicas) => stall_bypass::run_all(ChangeWork { replicas, round }, changes),
-            None => changes.iter().map(|(change, name)| self.change(*change, name, &round)).collect(),
+            None => changes
+                .iter()
+                .map(|(change, name)| self.change(*change, name, &round))
+                .collect(),
         };
         // Assign all at the end, because each new assignment interrupts a fetch in flight.
         self.assign_fetchers(changed.iter().flatten());
     }
 
     /// Applies one change. Returns the partition if it may need a different fetcher.
-    fn change(&self, change: PartitionAction, name: &TopicPartition, round: &ChangeContext) -> Option<Arc<Partition>> {
+    fn change(
+        &self,
+        change: PartitionAction,
+        name: &TopicPartition,
+        round: &ChangeContext,
+    ) -> Option<Arc<Partition>> {
         let image = &*round.image;
         if self.must_wait(name, image) {
             self.defer(name);
@@ -112,16 +140,26 @@ impl Replicas {
         let hosted = || self.partition(&name.topic, name.partition).ok();
         match change {
             PartitionAction::Remove => {
-                if hosted().is_some_and(|partition| topic.is_none_or(|topic| topic.id != partition.topic_id())) {
+                if hosted().is_some_and(|partition| {
+                    topic.is_none_or(|topic| topic.id != partition.topic_id())
+                }) {
                     self.remove(&name.topic, name.partition, None);
                 }
                 None
             }
-            PartitionAction::Apply => self.apply(topic?, name.partition, topic?.partition(name.partition)?, image),
-            PartitionAction::ReapplyRole => hosted().inspect(|partition| partition.update(&partition.registration())),
+            PartitionAction::Apply => self.apply(
+                topic?,
+                name.partition,
+                topic?.partition(name.partition)?,
+                image,
+            ),
+            PartitionAction::ReapplyRole => {
+                hosted().inspect(|partition| partition.update(&partition.registration()))
+            }
             PartitionAction::Configure => {
                 let partition = hosted()?;
-                partition.set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
+                partition
+                    .set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
                 let has_other_log = self.configure_tier(&partition, image);
                 if let Ok(log) = partition.log() {
                     log.update_config(round.config(self, &partition));
@@ -130,13 +168,19 @@ impl Replicas {
                 }
                 has_other_log.then_some(partition)
             }
-            PartitionAction::OpenLog => hosted().filter(|partition| self.open_missing_log(partition, image)),
+            PartitionAction::OpenLog => {
+                hosted().filter(|partition| self.open_missing_log(partition, image))
+            }
         }
     }
 
     fn defer(&self, name: &TopicPartition) {
         self.host.defer_partition(name);
-        if let Some(partition) = self.partition(&name.topic, name.partition).ok().filter(|it| it.has_other_leader()) {
+        if let Some(partition) = self
+            .partition(&name.topic, name.partition)
+            .ok()
+            .filter(|it| it.has_other_leader())
+        {
             partition.set_deposed(true);
         }
     }
@@ -144,14 +188,25 @@ impl Replicas {
     fn must_wait(&self, name: &TopicPartition, image: &MetadataImage) -> bool {
         let is_stalled = self.log_dirs.has_stalled_directory();
         if self.backlog().stuck.contains_key(name) {
-            return is_stalled || !self.log_dirs.health_by_dir().iter().any(|(_, health)| health.is_offline_after_hang());
+            return is_stalled
+                || !self
+                    .log_dirs
+                    .health_by_dir()
+                    .iter()
+                    .any(|(_, health)| health.is_offline_after_hang());
         }
         if !is_any_stalled() {
             return false;
         }
-        let assigned = || image.topics.partition(&name.topic, name.partition).and_then(|it| assigned_directory(it, self.host.broker_id));
+        let assigned = || {
+            image
+                .topics
+                .partition(&name.topic, name.partition)
+                .and_then(|it| assigned_directory(it, self.host.broker_id))
+        };
         // A partition in a directory that just failed is deferred until it is offline.
-        self.partition(&name.topic, name.partition).is_ok_and(|partition| partition.is_stalled())
+        self.partition(&name.topic, name.partition)
+            .is_ok_and(|partition| partition.is_stalled())
             || self.log_dirs.would_stall(name, assigned())
     }
 }
@@ -185,13 +240,23 @@ impl BypassableWork for ChangeWork {
     }
 
     fn leave(&self, (_, name): &Self::Item) {
-        *self.replicas.backlog().stuck.entry(name.clone()).or_default() += 1;
+        *self
+            .replicas
+            .backlog()
+            .stuck
+            .entry(name.clone())
+            .or_default() += 1;
         self.replicas.defer(name);
     }
 
     fn finish_abandoned(&self, (_, name): &Self::Item) {
         let mut backlog = self.replicas.backlog();
-        if let Some(others) = backlog.stuck.remove(name).map(|threads| threads - 1).filter(|&others| others > 0) {
+        if let Some(others) = backlog
+            .stuck
+            .remove(name)
+            .map(|threads| threads - 1)
+            .filter(|&others| others > 0)
+        {
             backlog.stuck.insert(name.clone(), others);
         }
         // The late change applied a possibly stale image, so apply the latest one.

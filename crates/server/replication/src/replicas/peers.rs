@@ -18,34 +18,75 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Extracts the error code, log start offset and records from a debugging fetch response.
 pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
-    let Some(data) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
+    let Some(data) = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .next()
+    else {
         return (ErrorCode::from_code(response.error_code), -1, Bytes::new());
     };
-    (ErrorCode::from_code(data.error_code), data.log_start_offset, data.records.and_then(|it| it.as_bytes().cloned()).unwrap_or_default())
+    (
+        ErrorCode::from_code(data.error_code),
+        data.log_start_offset,
+        data.records
+            .and_then(|it| it.as_bytes().cloned())
+            .unwrap_or_default(),
+    )
 }
 
 impl Replicas {
     /// Builds a debugging-replica Fetch, which any replica serves without affecting the ISR.
     #[doc(hidden)]
-    pub fn debug_replica_request(&self, topic_id: Uuid, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
-        let partition = FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() };
+    pub fn debug_replica_request(
+        &self,
+        topic_id: Uuid,
+        partition: i32,
+        fetch_offset: i64,
+        max_bytes: i32,
+    ) -> FetchRequest {
+        let partition = FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: max_bytes,
+            ..Default::default()
+        };
         // The epoch identifies a broker to ottla, so that CLUSTER_ACTION is sufficient.
         let replica_epoch = self.host.broker_epoch();
         FetchRequest {
-            replica_state: ReplicaState { replica_id: DEBUGGING_REPLICA, replica_epoch, ..Default::default() },
+            replica_state: ReplicaState {
+                replica_id: DEBUGGING_REPLICA,
+                replica_epoch,
+                ..Default::default()
+            },
             max_bytes,
-            topics: vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }],
+            topics: vec![FetchTopic {
+                topic_id,
+                partitions: vec![partition],
+                ..Default::default()
+            }],
             ..Default::default()
         }
     }
 
     /// Queries the offsets of a leader or follower replica. The error names the broker.
     #[doc(hidden)]
-    pub async fn fetch_peer_offsets(&self, broker_id: i32, name: &TopicPartition) -> Result<PeerOffsets, String> {
+    pub async fn fetch_peer_offsets(
+        &self,
+        broker_id: i32,
+        name: &TopicPartition,
+    ) -> Result<PeerOffsets, String> {
         let asked = async {
-            let is_running = self.image().cluster.broker(broker_id).is_some_and(|broker| !broker.fenced);
+            let is_running = self
+                .image()
+                .cluster
+                .broker(broker_id)
+                .is_some_and(|broker| !broker.fenced);
             let fetchers = self.fetchers().filter(|_| is_running).ok_or("is down")?;
-            let connection = fetchers.spare_connection(broker_id).await.map_err(|error| format!("does not answer: {error}"))?;
+            let connection = fetchers
+                .spare_connection(broker_id)
+                .await
+                .map_err(|error| format!("does not answer: {error}"))?;
             let ask = |timestamp| list_offset(&connection, name, DEBUGGING_REPLICA, -1, timestamp);
             // Query the local log start first, so that concurrent retention is not mistaken for
             // tiering.
@@ -58,7 +99,9 @@ impl Replicas {
                 relies_on_store: log_start_offset < local_log_start_offset,
             })
         };
-        let found = tokio::time::timeout(REQUEST_TIMEOUT, asked).await.unwrap_or_else(|_| Err("does not answer".to_owned()));
+        let found = tokio::time::timeout(REQUEST_TIMEOUT, asked)
+            .await
+            .unwrap_or_else(|_| Err("does not answer".to_owned()));
         found.map_err(|problem| format!("broker {broker_id} {problem}"))
     }
 }

@@ -38,13 +38,26 @@ pub(super) struct UncleanElections(BTreeMap<Uuid, BTreeMap<i32, i32>>);
 impl UncleanElections {
     pub(super) fn update(&mut self, delta: &MetadataDelta, broker_id: i32) {
         // A snapshot hides earlier elections. They do not matter to a replica that is in sync.
-        for topic in loaded_snapshot(delta).iter().flat_map(|snapshot| snapshot.topics.iter()) {
-            for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| !partition.isr.contains(&broker_id)) {
-                self.0.entry(topic.id).or_default().insert(index, partition.leader_epoch);
+        for topic in loaded_snapshot(delta)
+            .iter()
+            .flat_map(|snapshot| snapshot.topics.iter())
+        {
+            for (&index, partition) in topic
+                .partitions
+                .iter()
+                .filter(|(_, partition)| !partition.isr.contains(&broker_id))
+            {
+                self.0
+                    .entry(topic.id)
+                    .or_default()
+                    .insert(index, partition.leader_epoch);
             }
         }
         for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
-            self.0.entry(topic_id).or_default().insert(index, leader_epoch);
+            self.0
+                .entry(topic_id)
+                .or_default()
+                .insert(index, leader_epoch);
         }
         for topic in delta.deleted_topics() {
             self.0.remove(&topic.id);
@@ -57,11 +70,17 @@ impl Replicas {
     pub(super) fn quarantine_strays(&self, image: &MetadataImage) {
         let expected = |found: &TopicPartition| {
             let topic = image.topics.topic(&found.topic)?;
-            topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
+            topic
+                .partition(found.partition)?
+                .replicas
+                .contains(&self.host.broker_id)
+                .then_some(topic.id)
         };
         let logs = self.log_dirs.logs();
         self.log_dirs.settle(&expected);
-        logs.iter().filter(|log| expected(log.topic_partition()).is_none()).for_each(|log| self.mark_replaced(log));
+        logs.iter()
+            .filter(|log| expected(log.topic_partition()).is_none())
+            .for_each(|log| self.mark_replaced(log));
     }
 
     /// Quarantines the log of a replica that was reassigned while this broker was running.
@@ -71,7 +90,8 @@ impl Replicas {
             return error!("the log of {name} could not be quarantined: {failure}");
         }
         warn!(
-            "quarantined {name} as {}, because it was replaced before it could learn whether an election has lost its records",
+            "quarantined {name} as {}, because it was replaced before it could learn whether an \
+             election has lost its records",
             log.dir().display()
         );
         self.mark_replaced(log);
@@ -79,35 +99,81 @@ impl Replicas {
 
     /// Lets `balancer.delete.strays` delete a new stray, unless it may have a record's last copy.
     fn mark_replaced(&self, log: &Log) {
-        let (path, index, high_watermark) = (log.dir(), log.topic_partition().partition, log.high_watermark());
-        let Some(marker) = Marker::read(&path) else { return };
-        let Some((_, partition)) = self.find_partition(&marker, index) else { return };
+        let (path, index, high_watermark) = (
+            log.dir(),
+            log.topic_partition().partition,
+            log.high_watermark(),
+        );
+        let Some(marker) = Marker::read(&path) else {
+            return;
+        };
+        let Some((_, partition)) = self.find_partition(&marker, index) else {
+            return;
+        };
         let has_records = log.log_end_offset() > log.local_log_start_offset();
-        if has_records && !log.latest_epoch().is_some_and(|epoch| self.is_clean_since(epoch, &marker, index, &partition)) {
-            return warn!("{} stays in the quarantine, because an election may have lost its records", path.display());
+        if has_records
+            && !log
+                .latest_epoch()
+                .is_some_and(|epoch| self.is_clean_since(epoch, &marker, index, &partition))
+        {
+            return warn!(
+                "{} stays in the quarantine, because an election may have lost its records",
+                path.display()
+            );
         }
-        let committed_epoch = log.epoch_of(high_watermark - 1).unwrap_or(partition.leader_epoch);
-        let replaced = Some(ReplacedReplica { verified_epoch: partition.leader_epoch, committed_epoch, high_watermark });
+        let committed_epoch = log
+            .epoch_of(high_watermark - 1)
+            .unwrap_or(partition.leader_epoch);
+        let replaced = Some(ReplacedReplica {
+            verified_epoch: partition.leader_epoch,
+            committed_epoch,
+            high_watermark,
+        });
         rewrite(&Marker { replaced, ..marker }, &path);
     }
 
-    fn find_partition(&self, marker: &Marker, index: i32) -> Option<(TopicPartition, Arc<PartitionRegistration>)> {
+    fn find_partition(
+        &self,
+        marker: &Marker,
+        index: i32,
+    ) -> Option<(TopicPartition, Arc<PartitionRegistration>)> {
         let image = self.host.image();
         let topic = image.topics.topic_by_id(marker.topic_id)?;
-        Some((TopicPartition::new(topic.name.clone(), index), Arc::clone(topic.partition(index)?)))
+        Some((
+            TopicPartition::new(topic.name.clone(), index),
+            Arc::clone(topic.partition(index)?),
+        ))
     }
 
     /// Returns whether the metadata has reached `epoch`, and all later elections were clean.
-    fn is_clean_since(&self, epoch: i32, marker: &Marker, index: i32, partition: &PartitionRegistration) -> bool {
-        let unclean = self.unclean_elections.lock().0.get(&marker.topic_id).and_then(|epochs| epochs.get(&index).copied());
+    fn is_clean_since(
+        &self,
+        epoch: i32,
+        marker: &Marker,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> bool {
+        let unclean = self
+            .unclean_elections
+            .lock()
+            .0
+            .get(&marker.topic_id)
+            .and_then(|epochs| epochs.get(&index).copied());
         (unclean.unwrap_or(-1)..=partition.leader_epoch).contains(&epoch)
     }
 
     /// Returns an entry's replica and partition if `balancer.delete.strays` applies to it.
-    fn replaced_replica(&self, entry: &QuarantineEntry) -> Option<(ReplacedReplica, TopicPartition, Arc<PartitionRegistration>)> {
+    fn replaced_replica(
+        &self,
+        entry: &QuarantineEntry,
+    ) -> Option<(ReplacedReplica, TopicPartition, Arc<PartitionRegistration>)> {
         let marker = entry.marker?;
-        let (replica, (name, partition)) = (marker.replaced?, self.find_partition(&marker, entry.name.partition)?);
-        self.is_clean_since(replica.verified_epoch, &marker, name.partition, &partition).then_some((replica, name, partition))
+        let (replica, (name, partition)) = (
+            marker.replaced?,
+            self.find_partition(&marker, entry.name.partition)?,
+        );
+        self.is_clean_since(replica.verified_epoch, &marker, name.partition, &partition)
+            .then_some((replica, name, partition))
     }
 
     /// Returns the time until an entry expires, or why it does not expire.
@@ -116,28 +182,55 @@ impl Replicas {
             return Err(LAST_COPY_NOTE);
         }
         let (marker, image) = (entry.marker.ok_or("unknown age")?, self.host.image());
-        let topic = image.topics.topic_by_id(marker.topic_id).ok_or("deleted or unknown topic")?;
-        topic.partition(entry.name.partition).ok_or("unknown partition")?;
+        let topic = image
+            .topics
+            .topic_by_id(marker.topic_id)
+            .ok_or("deleted or unknown topic")?;
+        topic
+            .partition(entry.name.partition)
+            .ok_or("unknown partition")?;
         let config = (self.log_configs)(&image, &topic.name);
         if !config.cleanup_policy.delete || config.retention_ms < 0 {
-            return Err(if config.cleanup_policy.compact { "compacted topic" } else { "unlimited retention" });
+            return Err(if config.cleanup_policy.compact {
+                "compacted topic"
+            } else {
+                "unlimited retention"
+            });
         }
-        Ok(config.retention_ms.saturating_sub(self.log_dirs.quarantine_age_ms(entry)))
+        Ok(config
+            .retention_ms
+            .saturating_sub(self.log_dirs.quarantine_age_ms(entry)))
     }
 
     /// Describes an entry of the quarantine for tools.
     #[doc(hidden)]
     pub fn describe_quarantined(&self, entry: &QuarantineEntry) -> ReportedEntry {
-        let (remaining_ms, known) = (self.remaining_ms(entry), entry.marker.and_then(|it| self.find_partition(&it, entry.name.partition)));
-        let is_unverified = entry.kind == QuarantineEntry::STRAY && known.is_some() && self.replaced_replica(entry).is_none();
-        let notes: Vec<&str> = remaining_ms.err().into_iter().chain(is_unverified.then_some(LAST_COPY_NOTE)).collect();
+        let (remaining_ms, known) = (
+            self.remaining_ms(entry),
+            entry
+                .marker
+                .and_then(|it| self.find_partition(&it, entry.name.partition)),
+        );
+        let is_unverified = entry.kind == QuarantineEntry::STRAY
+            && known.is_some()
+            && self.replaced_replica(entry).is_none();
+        let notes: Vec<&str> = remaining_ms
+            .err()
+            .into_iter()
+            .chain(is_unverified.then_some(LAST_COPY_NOTE))
+            .collect();
         ReportedEntry {
-            path: std::path::absolute(&entry.path).unwrap_or_else(|_| entry.path.clone()).display().to_string(),
+            path: std::path::absolute(&entry.path)
+                .unwrap_or_else(|_| entry.path.clone())
+                .display()
+                .to_string(),
             topic: known.map_or_else(|| entry.name.topic.clone(), |(name, _)| name.topic),
             partition: entry.name.partition.into(),
             kind: entry.kind.to_owned(),
             bytes: entry.bytes,
-            expires_at_ms: remaining_ms.ok().map(|ms| self.host.clock.now_ms().saturating_add(ms)),
+            expires_at_ms: remaining_ms
+                .ok()
+                .map(|ms| self.host.clock.now_ms().saturating_add(ms)),
             note: notes.join(", "),
         }
     }
@@ -145,7 +238,11 @@ impl Replicas {
     /// Returns the quarantine, without the strays that are about to be deleted if `deletes_strays`.
     #[doc(hidden)]
     pub fn retained_quarantine(&self, deletes_strays: bool) -> Vec<QuarantineEntry> {
-        self.log_dirs.quarantine_entries().into_iter().filter(|entry| !deletes_strays || self.replaced_replica(entry).is_none()).collect()
+        self.log_dirs
+            .quarantine_entries()
+            .into_iter()
+            .filter(|entry| !deletes_strays || self.replaced_replica(entry).is_none())
+            .collect()
     }
 
     /// Deletes the entries that have been in the quarantine for their topic's `retention.ms`.
@@ -176,18 +273,38 @@ impl Replicas {
             return;
         }
         let log_dirs = Arc::clone(&self.log_dirs);
-        for entry in spawn_blocking(move || log_dirs.quarantine_entries()).await.unwrap_or_default() {
-            let Ok(Some(is_replicated)) = timeout(REQUEST_TIMEOUT, self.leader_has_committed_offsets(&entry)).await else { continue };
+        for entry in spawn_blocking(move || log_dirs.quarantine_entries())
+            .await
+            .unwrap_or_default()
+        {
+            let Ok(Some(is_replicated)) =
+                timeout(REQUEST_TIMEOUT, self.leader_has_committed_offsets(&entry)).await
+            else {
+                continue;
+            };
             if !is_allowed() {
                 return;
             }
             let replicas = Arc::clone(self);
             let finish = move || {
                 if is_replicated {
-                    replicas.delete_quarantined(&entry, "other brokers have replaced this replica (balancer.delete.strays)");
+                    replicas.delete_quarantined(
+                        &entry,
+                        "other brokers have replaced this replica (balancer.delete.strays)",
+                    );
                 } else if let Some(marker) = entry.marker {
-                    warn!("{} stays in the quarantine, because the leader lacks its committed records", entry.path.display());
-                    rewrite(&Marker { replaced: None, ..marker }, &entry.path);
+                    warn!(
+                        "{} stays in the quarantine, because the leader lacks its committed \
+                         records",
+                        entry.path.display()
+                    );
+                    rewrite(
+                        &Marker {
+                            replaced: None,
+                            ..marker
+                        },
+                        &entry.path,
+                    );
                 }
             };
             let _ = spawn_blocking(finish).await;
@@ -197,11 +314,24 @@ impl Replicas {
     /// Returns whether the leader's log reaches a stray's high watermark, which guards against
     /// lagging or restored metadata. Returns `None` if the stray cannot be deleted now.
     async fn leader_has_committed_offsets(&self, entry: &QuarantineEntry) -> Option<bool> {
-        let (replica, name, partition) =
-            self.replaced_replica(entry).filter(|(.., it)| it.has_leader() && it.isr.len() >= it.replicas.len())?;
-        let leader = self.fetchers()?.spare_connection(partition.leader).await.ok()?;
-        let (_, end) = end_of_epoch(&leader, &name, (self.host.broker_id, partition.leader_epoch), replica.committed_epoch).await.ok()?;
-        let is_unchanged = self.replaced_replica(entry)?.2.partition_epoch == partition.partition_epoch;
+        let (replica, name, partition) = self
+            .replaced_replica(entry)
+            .filter(|(.., it)| it.has_leader() && it.isr.len() >= it.replicas.len())?;
+        let leader = self
+            .fetchers()?
+            .spare_connection(partition.leader)
+            .await
+            .ok()?;
+        let (_, end) = end_of_epoch(
+            &leader,
+            &name,
+            (self.host.broker_id, partition.leader_epoch),
+            replica.committed_epoch,
+        )
+        .await
+        .ok()?;
+        let is_unchanged =
+            self.replaced_replica(entry)?.2.partition_epoch == partition.partition_epoch;
         (is_unchanged && end >= 0).then_some(end >= replica.high_watermark)
     }
 }

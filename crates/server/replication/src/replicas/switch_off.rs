@@ -49,9 +49,19 @@ impl Replicas {
     }
 
     /// Applies the topic's tiering `config` to a log, or starts draining it.
-    pub(super) fn switch_tiering(&self, log: &Log, config: Option<TierConfig>, has_followers: bool, led_in_epoch: Option<i32>) {
-        let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else { return self.set_tier_config(log, config) };
-        let is_off = config.is_none() && (log.was_tiered() || (has_followers && may_be_switched_off(&self.host.image(), &name.topic)));
+    pub(super) fn switch_tiering(
+        &self,
+        log: &Log,
+        config: Option<TierConfig>,
+        has_followers: bool,
+        led_in_epoch: Option<i32>,
+    ) {
+        let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else {
+            return self.set_tier_config(log, config);
+        };
+        let is_off = config.is_none()
+            && (log.was_tiered()
+                || (has_followers && may_be_switched_off(&self.host.image(), &name.topic)));
         // Even a fully local follower may be about to be rebuilt from remote storage.
         let may_follow = has_followers && led_in_epoch.is_none();
         let may_drain = is_off && (log.relies_on_store() || (may_follow && log.is_tiered()));
@@ -62,7 +72,13 @@ impl Replicas {
         let has_changed = {
             let mut state = self.tiers.state();
             let known = state.draining.remove(name);
-            let (has_drained, drain) = (known.is_some(), known.unwrap_or(Drain { led_in_epoch, ..Drain::default() }));
+            let (has_drained, drain) = (
+                known.is_some(),
+                known.unwrap_or(Drain {
+                    led_in_epoch,
+                    ..Drain::default()
+                }),
+            );
             let drains = may_drain && !drain.is_done;
             if drains {
                 state.draining.insert(name.clone(), drain);
@@ -85,7 +101,12 @@ impl Replicas {
             return;
         }
         let now_ms = self.host.clock.monotonic_ms();
-        let due: Vec<_> = self.tiers.state().switched_off.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
+        let due: Vec<_> = self
+            .tiers
+            .state()
+            .switched_off
+            .extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms)
+            .collect();
         for (name, (_, tries)) in due {
             let Ok(partition) = self.partition(&name.topic, name.partition) else {
                 self.tiers.state().draining.remove(&name);
@@ -96,7 +117,10 @@ impl Replicas {
                 // A concurrent config change schedules another check.
                 let mut state = self.tiers.state();
                 if drains && !state.switched_off.contains_key(&name) {
-                    state.draining.entry(name.clone()).and_modify(|drain| drain.is_done = true);
+                    state
+                        .draining
+                        .entry(name.clone())
+                        .and_modify(|drain| drain.is_done = true);
                     drop(state);
                     self.host.defer_partition(&name);
                 }
@@ -104,16 +128,31 @@ impl Replicas {
             };
             match tries % 4 {
                 3 if drains => {
-                    let problem = format!("this replica stays tiered until its disk has the partition's oldest records: {problem}");
+                    let problem = format!(
+                        "this replica stays tiered until its disk has the partition's oldest \
+                         records: {problem}"
+                    );
                     warn!("{name}: {problem}");
-                    self.tiers.state().draining.entry(name.clone()).and_modify(|drain| drain.problem = Some(problem));
+                    self.tiers
+                        .state()
+                        .draining
+                        .entry(name.clone())
+                        .and_modify(|drain| drain.problem = Some(problem));
                 }
-                3 => warn!("{name}: this replica may lack its leader's oldest records, which are lost if it is elected: {problem}"),
+                3 => warn!(
+                    "{name}: this replica may lack its leader's oldest records, which are lost if \
+                     it is elected: {problem}"
+                ),
                 _ => {}
             }
             // Deleting remote objects waits for a draining replica, so keep its backoff short.
-            let due_ms = self.host.clock.monotonic_ms() + (1000 << (tries / 4).min(if drains { 4 } else { 10 }));
-            self.tiers.state().switched_off.entry(name).or_insert((due_ms, tries + 1));
+            let due_ms = self.host.clock.monotonic_ms()
+                + (1000 << (tries / 4).min(if drains { 4 } else { 10 }));
+            self.tiers
+                .state()
+                .switched_off
+                .entry(name)
+                .or_insert((due_ms, tries + 1));
         }
     }
 }

@@ -13,13 +13,16 @@ use ottla_wire::common::clock::{Clock, ManualClock, SystemClock};
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::{
-    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord,
+    TopicRecord,
 };
 
 use super::*;
 use crate::leader::{FollowerFetch, IsrChange};
 use crate::partition::leader_wait::LeaderWaitBudget;
-use crate::partition::{AcceptedIsr, FetchOutcome, FetchParams, FetchedRecords, PartitionAppendError};
+use crate::partition::{
+    AcceptedIsr, FetchOutcome, FetchParams, FetchedRecords, PartitionAppendError,
+};
 use crate::waiters::Waiter;
 
 const BROKER: i32 = 1;
@@ -40,8 +43,16 @@ fn open_all(dirs: &[&Path]) -> Fixture {
 
 /// New directories get the ids 777, 778 and so on.
 fn open_with_clock(dirs: &[&Path], clock: Arc<dyn Clock>) -> Fixture {
-    for (dir, id) in dirs.iter().zip(777..).filter(|(dir, _)| !dir.join("meta.properties").exists()) {
-        let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: BROKER, directory_id: Some(Uuid::from_u128(id)) };
+    for (dir, id) in dirs
+        .iter()
+        .zip(777..)
+        .filter(|(dir, _)| !dir.join("meta.properties").exists())
+    {
+        let meta = MetaProperties {
+            cluster_id: "cluster".to_owned(),
+            node_id: BROKER,
+            directory_id: Some(Uuid::from_u128(id)),
+        };
         meta.write(dir, "now").expect("written");
     }
     let options = LogDirsOptions {
@@ -56,7 +67,10 @@ fn open_with_clock(dirs: &[&Path], clock: Arc<dyn Clock>) -> Fixture {
     let log_dirs = Arc::new(LogDirs::open(options).expect("opened"));
     log_dirs.load_before_metadata(&|_| Arc::default());
     let configs: LogConfigs = Box::new(|_, _| Arc::default());
-    Fixture { replicas: Replicas::new(BROKER, log_dirs, configs), image: Arc::default() }
+    Fixture {
+        replicas: Replicas::new(BROKER, log_dirs, configs),
+        image: Arc::default(),
+    }
 }
 
 impl Fixture {
@@ -71,15 +85,27 @@ impl Fixture {
 
     fn append(&self) -> Result<i64, PartitionAppendError> {
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        batch
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
         let batch = batch.finish().expect("a batch");
-        let partition = self.replicas.partition("t", 0).map_err(PartitionAppendError::Refused)?;
-        partition.append_as_leader(&batch, AppendOrigin::Client, -1).map(|info| info.first_offset)
+        let partition = self
+            .replicas
+            .partition("t", 0)
+            .map_err(PartitionAppendError::Refused)?;
+        partition
+            .append_as_leader(&batch, AppendOrigin::Client, -1)
+            .map(|info| info.first_offset)
     }
 }
 
 fn topic(id: Uuid) -> MetadataRecord {
-    TopicRecord { name: "t".to_owned(), topic_id: id, ..Default::default() }.into()
+    TopicRecord {
+        name: "t".to_owned(),
+        topic_id: id,
+        ..Default::default()
+    }
+    .into()
 }
 
 fn partition(id: Uuid, leader: i32, isr: &[i32]) -> MetadataRecord {
@@ -106,11 +132,24 @@ fn a_created_partition_takes_records_and_a_deleted_one_is_gone() {
     assert_eq!(it.append().expect("appended"), 0);
     let held = it.replicas.partition("t", 0).expect("the partition");
     assert_eq!(held.log().expect("its log").high_watermark(), 1);
-    assert_eq!(it.replicas.partition("t", 1).err(), Some(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(
+        it.replicas.partition("t", 1).err(),
+        Some(ErrorCode::UnknownTopicOrPartition)
+    );
 
-    it.publish(&[RemoveTopicRecord { topic_id: TOPIC, ..Default::default() }.into()]);
-    assert_eq!(it.replicas.partition("t", 0).err(), Some(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(held.leader_log(-1).err(), Some(ErrorCode::NotLeaderOrFollower));
+    it.publish(&[RemoveTopicRecord {
+        topic_id: TOPIC,
+        ..Default::default()
+    }
+    .into()]);
+    assert_eq!(
+        it.replicas.partition("t", 0).err(),
+        Some(ErrorCode::UnknownTopicOrPartition)
+    );
+    assert_eq!(
+        held.leader_log(-1).err(),
+        Some(ErrorCode::NotLeaderOrFollower)
+    );
     assert!(!dir.path().join("t-0").exists());
 }
 
@@ -121,13 +160,27 @@ async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
     it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
     let held = it.replicas.partition("t", 0).expect("the partition");
     assert!(!held.is_about_to_lead().await, "another broker leads");
-    let change = |leader| PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader, ..Default::default() }.into();
-    let (leads, ()) = tokio::join!(held.is_about_to_lead(), async { it.publish(&[change(BROKER)]) });
+    let change = |leader| {
+        PartitionChangeRecord {
+            partition_id: 0,
+            topic_id: TOPIC,
+            leader,
+            ..Default::default()
+        }
+        .into()
+    };
+    let (leads, ()) = tokio::join!(held.is_about_to_lead(), async {
+        it.publish(&[change(BROKER)])
+    });
     assert!(leads);
     it.publish(&[change(2)]);
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     let answer = std::pin::pin!(held.is_about_to_lead()).poll(&mut context);
-    assert_eq!(answer, std::task::Poll::Ready(false), "clients of the old leader do not wait");
+    assert_eq!(
+        answer,
+        std::task::Poll::Ready(false),
+        "clients of the old leader do not wait"
+    );
 }
 
 #[tokio::test]
@@ -137,12 +190,24 @@ async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
     it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
     let clock = Arc::new(ManualClock::new(0));
     let host = Arc::new(Host::new(BROKER, Arc::<ManualClock>::clone(&clock), 1000));
-    let registration = it.replicas.partition("t", 0).expect("the partition").registration();
-    let followed: Partition = Partition::new(&host, TopicPartition::new("t", 0), TOPIC, registration, None);
+    let registration = it
+        .replicas
+        .partition("t", 0)
+        .expect("the partition")
+        .registration();
+    let followed: Partition = Partition::new(
+        &host,
+        TopicPartition::new("t", 0),
+        TOPIC,
+        registration,
+        None,
+    );
     let budget = LeaderWaitBudget::default();
     let waits = || {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        std::pin::pin!(followed.await_leadership(&budget)).poll(&mut context).is_pending()
+        std::pin::pin!(followed.await_leadership(&budget))
+            .poll(&mut context)
+            .is_pending()
     };
     assert!(waits());
     assert!(!followed.await_leadership(&budget).await);
@@ -158,8 +223,22 @@ fn a_topic_deleted_and_created_again_starts_empty() {
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
     it.append().expect("appended");
     let again = Uuid::from_u128(2000);
-    it.publish(&[RemoveTopicRecord { topic_id: TOPIC, ..Default::default() }.into(), topic(again), partition(again, BROKER, &[BROKER])]);
-    assert_eq!(it.replicas.partition("t", 0).expect("the new one").topic_id(), again);
+    it.publish(&[
+        RemoveTopicRecord {
+            topic_id: TOPIC,
+            ..Default::default()
+        }
+        .into(),
+        topic(again),
+        partition(again, BROKER, &[BROKER]),
+    ]);
+    assert_eq!(
+        it.replicas
+            .partition("t", 0)
+            .expect("the new one")
+            .topic_id(),
+        again
+    );
     assert_eq!(it.append().expect("appended"), 0);
 }
 
@@ -168,7 +247,10 @@ fn only_the_leader_appends_and_only_in_its_epoch() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
-    assert_eq!(it.append().map_err(|error| error.error_code()), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(
+        it.append().map_err(|error| error.error_code()),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
     it.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -179,8 +261,14 @@ fn only_the_leader_appends_and_only_in_its_epoch() {
     .into()]);
     assert_eq!(it.append().expect("appended"), 0);
     let partition = it.replicas.partition("t", 0).expect("the partition");
-    assert_eq!(partition.leader_log(3).err(), Some(ErrorCode::FencedLeaderEpoch));
-    assert_eq!(partition.leader_log(5).err(), Some(ErrorCode::UnknownLeaderEpoch));
+    assert_eq!(
+        partition.leader_log(3).err(),
+        Some(ErrorCode::FencedLeaderEpoch)
+    );
+    assert_eq!(
+        partition.leader_log(5).err(),
+        Some(ErrorCode::UnknownLeaderEpoch)
+    );
     assert!(partition.leader_log(4).is_ok());
 }
 
@@ -191,14 +279,24 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
     let partition = it.replicas.partition("t", 0).expect("the partition");
     let mut batch = BatchBuilder::new(Compression::None);
-    batch.append(1, Some(b"key"), None, &[]).expect("a small record");
+    batch
+        .append(1, Some(b"key"), None, &[])
+        .expect("a small record");
     let batch = batch.finish().expect("a batch");
     let append = || {
         let appended = partition.append_as_coordinator(&batch, AppendOrigin::Coordinator, 3);
-        appended.map(|info| info.last_leader_epoch).map_err(|error| error.error_code())
+        appended
+            .map(|info| info.last_leader_epoch)
+            .map_err(|error| error.error_code())
     };
     let mut lead = |leader| {
-        it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader, ..Default::default() }.into()]);
+        it.publish(&[PartitionChangeRecord {
+            partition_id: 0,
+            topic_id: TOPIC,
+            leader,
+            ..Default::default()
+        }
+        .into()]);
     };
     assert_eq!(append(), Ok(3));
     lead(BROKER);
@@ -208,7 +306,10 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
     assert_eq!(append(), Err(ErrorCode::NotLeaderOrFollower));
     lead(BROKER);
     assert_eq!(append(), Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(partition.is_committed(2, 3), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(
+        partition.is_committed(2, 3),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
     assert_eq!(partition.is_committed(2, 6), Ok(true));
 }
 
@@ -221,9 +322,18 @@ fn the_high_watermark_waits_for_the_other_replicas() {
     let partition = it.replicas.partition("t", 0).expect("the partition");
     assert_eq!(partition.is_replicated(0, 3), Ok(false));
     // The other replica leaves the ISR, so this broker's records count as replicated.
-    it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, isr: Some(vec![BROKER]), ..Default::default() }.into()]);
+    it.publish(&[PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: TOPIC,
+        isr: Some(vec![BROKER]),
+        ..Default::default()
+    }
+    .into()]);
     assert_eq!(partition.is_replicated(0, 3), Ok(true));
-    assert_eq!(partition.is_replicated(0, 2), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(
+        partition.is_replicated(0, 2),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
 }
 
 #[tokio::test]
@@ -236,9 +346,19 @@ async fn partition_waiters_are_woken() {
     let _registration = partition.register(&waiter);
     it.append().expect("appended");
     waiter.woken().await;
-    it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: 2, ..Default::default() }.into()]);
+    it.publish(&[PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: TOPIC,
+        leader: 2,
+        ..Default::default()
+    }
+    .into()]);
     waiter.woken().await;
-    it.publish(&[RemoveTopicRecord { topic_id: TOPIC, ..Default::default() }.into()]);
+    it.publish(&[RemoveTopicRecord {
+        topic_id: TOPIC,
+        ..Default::default()
+    }
+    .into()]);
     waiter.woken().await;
 }
 
@@ -248,7 +368,13 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
     it.append().expect("appended in epoch 3");
-    it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);
+    it.publish(&[PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: TOPIC,
+        leader: BROKER,
+        ..Default::default()
+    }
+    .into()]);
     it.append().expect("appended in epoch 4");
     let partition = it.replicas.partition("t", 0).expect("the partition");
     let fetch = |fetch_offset, last_fetched_epoch| {
@@ -262,10 +388,24 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
         })
     };
     assert!(matches!(fetch(1, 3), Ok(FetchOutcome::Data(_))));
-    assert!(matches!(fetch(2, 3), Ok(FetchOutcome::Diverging { epoch: 3, end_offset: 1, .. })));
+    assert!(matches!(
+        fetch(2, 3),
+        Ok(FetchOutcome::Diverging {
+            epoch: 3,
+            end_offset: 1,
+            ..
+        })
+    ));
     // For an epoch older than all known epochs, the end offset is the first known epoch's start
     // offset.
-    assert!(matches!(fetch(1, 1), Ok(FetchOutcome::Diverging { epoch: 1, end_offset: 0, .. })));
+    assert!(matches!(
+        fetch(1, 1),
+        Ok(FetchOutcome::Diverging {
+            epoch: 1,
+            end_offset: 0,
+            ..
+        })
+    ));
 }
 
 #[test]
@@ -282,9 +422,20 @@ fn unassigned_logs_become_strays_at_the_first_image() {
     assert!(!dir.path().join("t-0").exists());
     let names: Vec<String> = std::fs::read_dir(dir.path())
         .expect("a directory")
-        .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
+        .map(|entry| {
+            entry
+                .expect("an entry")
+                .file_name()
+                .to_string_lossy()
+                .into_owned()
+        })
         .collect();
-    assert!(names.iter().any(|name| name.starts_with("t-0.") && name.ends_with("-stray")), "{names:?}");
+    assert!(
+        names
+            .iter()
+            .any(|name| name.starts_with("t-0.") && name.ends_with("-stray")),
+        "{names:?}"
+    );
 }
 
 #[test]
@@ -292,10 +443,20 @@ fn a_restarted_broker_leads_only_after_its_registration() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.replicas.host().await_registration(Uuid::from_u128(5));
-    let register =
-        |incarnation| RegisterBrokerRecord { broker_id: BROKER, incarnation_id: Uuid::from_u128(incarnation), ..Default::default() };
-    it.publish(&[register(4).into(), topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-    assert_eq!(it.append().map_err(|error| error.error_code()), Err(ErrorCode::NotLeaderOrFollower));
+    let register = |incarnation| RegisterBrokerRecord {
+        broker_id: BROKER,
+        incarnation_id: Uuid::from_u128(incarnation),
+        ..Default::default()
+    };
+    it.publish(&[
+        register(4).into(),
+        topic(TOPIC),
+        partition(TOPIC, BROKER, &[BROKER]),
+    ]);
+    assert_eq!(
+        it.append().map_err(|error| error.error_code()),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
     it.publish(&[register(5).into()]);
     assert_eq!(it.append().expect("appended"), 0);
 }
@@ -304,8 +465,16 @@ fn a_restarted_broker_leads_only_after_its_registration() {
 fn an_alter_partition_response_may_race_with_newer_metadata() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
-    let follower = RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() };
-    it.publish(&[follower.into(), topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+    let follower = RegisterBrokerRecord {
+        broker_id: 2,
+        fenced: false,
+        ..Default::default()
+    };
+    it.publish(&[
+        follower.into(),
+        topic(TOPIC),
+        partition(TOPIC, BROKER, &[BROKER]),
+    ]);
     let partition = it.replicas.partition("t", 0).expect("the partition");
     let wanted_change = || {
         let params = FetchParams {
@@ -316,8 +485,14 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
             min_one_message: true,
             isolation: FetchIsolation::LogEnd,
         };
-        let follower = FollowerFetch { replica_id: 2, broker_epoch: -1, log_start_offset: 0 };
-        partition.fetch_as_follower(&params, &follower, true).expect("read");
+        let follower = FollowerFetch {
+            replica_id: 2,
+            broker_epoch: -1,
+            log_start_offset: 0,
+        };
+        partition
+            .fetch_as_follower(&params, &follower, true)
+            .expect("read");
         partition.pending_isr_change().expect("broker 2 is in sync")
     };
     let accepted = |change: &IsrChange| {
@@ -328,8 +503,12 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
             leader_recovery_state: LeaderRecoveryState::Recovered,
         })
     };
-    let isr_record =
-        |isr: &[i32]| PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, isr: Some(isr.to_vec()), ..Default::default() };
+    let isr_record = |isr: &[i32]| PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: TOPIC,
+        isr: Some(isr.to_vec()),
+        ..Default::default()
+    };
 
     // Newer metadata arrives before the AlterPartition response, making it stale (KAFKA-12686).
     let change = wanted_change();
@@ -342,13 +521,25 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
     let change = wanted_change();
     assert!(!partition.end_isr_change(&change, Err(ErrorCode::InvalidUpdateVersion)));
     assert_eq!(partition.pending_isr_change(), Some(change.clone()));
-    assert!(partition.end_isr_change(&change, Err(ErrorCode::UnknownServerError)), "it is to be sent again");
+    assert!(
+        partition.end_isr_change(&change, Err(ErrorCode::UnknownServerError)),
+        "it is to be sent again"
+    );
 
     // The AlterPartition response arrives first, and the metadata only confirms it.
     assert!(!partition.end_isr_change(&change, accepted(&change)));
-    assert_eq!((partition.registration().isr.as_slice(), partition.pending_isr_change()), (&[BROKER, 2][..], None));
+    assert_eq!(
+        (
+            partition.registration().isr.as_slice(),
+            partition.pending_isr_change()
+        ),
+        (&[BROKER, 2][..], None)
+    );
     it.publish(&[isr_record(&[BROKER, 2]).into()]);
-    assert_eq!(partition.registration().partition_epoch, change.partition_epoch + 1);
+    assert_eq!(
+        partition.registration().partition_epoch,
+        change.partition_epoch + 1
+    );
 }
 
 #[test]
@@ -357,19 +548,52 @@ fn a_process_acts_only_under_its_own_registration() {
     let mut it = open(dir.path());
     it.replicas.host().await_registration(Uuid::from_u128(5));
     let register = |incarnation, broker_epoch| {
-        RegisterBrokerRecord { broker_id: BROKER, incarnation_id: Uuid::from_u128(incarnation), broker_epoch, ..Default::default() }.into()
+        RegisterBrokerRecord {
+            broker_id: BROKER,
+            incarnation_id: Uuid::from_u128(incarnation),
+            broker_epoch,
+            ..Default::default()
+        }
+        .into()
     };
-    let followed = |it: &Fixture| it.replicas.partition("t", 0).ok().and_then(|partition| partition.leader_to_follow());
+    let followed = |it: &Fixture| {
+        it.replicas
+            .partition("t", 0)
+            .ok()
+            .and_then(|partition| partition.leader_to_follow())
+    };
     // Another process is registered with this broker id, so this one is rejected.
-    it.publish(&[register(4, 40), topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
-    assert_eq!((followed(&it), dir.path().join("t-0").exists()), (None, false));
+    it.publish(&[
+        register(4, 40),
+        topic(TOPIC),
+        partition(TOPIC, 2, &[BROKER, 2]),
+    ]);
+    assert_eq!(
+        (followed(&it), dir.path().join("t-0").exists()),
+        (None, false)
+    );
     it.publish(&[register(5, 50)]);
-    assert_eq!((followed(&it), it.replicas.host().broker_epoch()), (Some((2, 3)), 50));
+    assert_eq!(
+        (followed(&it), it.replicas.host().broker_epoch()),
+        (Some((2, 3)), 50)
+    );
     // A new process replaces this one, and is elected.
     it.publish(&[register(6, 60)]);
-    assert_eq!((followed(&it), it.replicas.host().broker_epoch()), (None, 50));
-    it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);
-    assert_eq!(it.append().map_err(|error| error.error_code()), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(
+        (followed(&it), it.replicas.host().broker_epoch()),
+        (None, 50)
+    );
+    it.publish(&[PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: TOPIC,
+        leader: BROKER,
+        ..Default::default()
+    }
+    .into()]);
+    assert_eq!(
+        it.append().map_err(|error| error.error_code()),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
 }
 
 #[test]
@@ -378,9 +602,16 @@ fn a_loaded_log_gets_the_config_of_the_first_image() {
     let records = [topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])];
     open(dir.path()).publish(&records);
     let mut it = open(dir.path());
-    let log = it.replicas.log_dirs().log(&TopicPartition::new("t", 0)).expect("loaded");
+    let log = it
+        .replicas
+        .log_dirs()
+        .log(&TopicPartition::new("t", 0))
+        .expect("loaded");
     // Simulate a config removed while the broker was down, which no metadata record reflects.
-    log.update_config(Arc::new(LogConfig { retention_ms: 1000, ..LogConfig::default() }));
+    log.update_config(Arc::new(LogConfig {
+        retention_ms: 1000,
+        ..LogConfig::default()
+    }));
     it.publish(&records);
     assert_eq!(log.config().retention_ms, LogConfig::default().retention_ms);
 }
@@ -396,17 +627,34 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
     let follower = it.replicas.partition("t", 0).expect("the partition");
     let offer = |fetch_offset, base_offset: i64| {
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        batch
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
         let mut batch = batch.finish_vec().expect("a batch");
         batch[..8].copy_from_slice(&base_offset.to_be_bytes());
         batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
-        let fetched = FetchedRecords { fetch_offset, records: &batch, high_watermark: base_offset + 1, log_start_offset: 0 };
-        follower.append_as_follower(3, &fetched).map(|position| position.fetch_offset).ok()
+        let fetched = FetchedRecords {
+            fetch_offset,
+            records: &batch,
+            high_watermark: base_offset + 1,
+            log_start_offset: 0,
+        };
+        follower
+            .append_as_follower(3, &fetched)
+            .map(|position| position.fetch_offset)
+            .ok()
     };
     assert_eq!((offer(0, 0), offer(1, 5)), (Some(1), None));
     for value in [Some("compact".to_owned()), None] {
         let (resource_name, name) = ("t".to_owned(), "cleanup.policy".to_owned());
-        it.publish(&[ConfigRecord { resource_type: 2, resource_name, name, value, ..Default::default() }.into()]);
+        it.publish(&[ConfigRecord {
+            resource_type: 2,
+            resource_name,
+            name,
+            value,
+            ..Default::default()
+        }
+        .into()]);
     }
     assert_eq!(offer(1, 5), Some(6));
 }
@@ -420,16 +668,34 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
     let follower = it.replicas.partition("t", 0).expect("the partition");
     let offer = |offset: i64, epoch: i32| {
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        batch
+            .append(1, None, Some(b"value"), &[])
+            .expect("a small record");
         let mut batch = batch.finish_vec().expect("a batch");
         batch[..8].copy_from_slice(&offset.to_be_bytes());
         batch[12..16].copy_from_slice(&epoch.to_be_bytes());
-        let fetched = FetchedRecords { fetch_offset: offset, records: &batch, high_watermark: 2, log_start_offset: offset };
+        let fetched = FetchedRecords {
+            fetch_offset: offset,
+            records: &batch,
+            high_watermark: 2,
+            log_start_offset: offset,
+        };
         follower.append_as_follower(3, &fetched).is_ok()
     };
     assert!(offer(0, 0));
-    std::os::unix::fs::symlink("/dev/full", dir.path().join("t-0/leader-epoch-checkpoint.tmp")).expect("linked");
+    std::os::unix::fs::symlink(
+        "/dev/full",
+        dir.path().join("t-0/leader-epoch-checkpoint.tmp"),
+    )
+    .expect("linked");
     assert!(!offer(1, 1));
     let log = follower.log().expect("its log");
-    assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (1, 1, 1));
+    assert_eq!(
+        (
+            log.log_start_offset(),
+            log.high_watermark(),
+            log.log_end_offset()
+        ),
+        (1, 1, 1)
+    );
 }

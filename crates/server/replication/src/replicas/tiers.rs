@@ -72,7 +72,11 @@ impl Tiers {
     /// Sets whether a partition is offline for lack of tiering. Returns whether that changed.
     pub(super) fn set_refused(&self, key: PartitionKey, is_refused: bool) -> bool {
         let mut state = self.state();
-        let has_changed = if is_refused { state.refused.insert(key) } else { state.refused.remove(&key) };
+        let has_changed = if is_refused {
+            state.refused.insert(key)
+        } else {
+            state.refused.remove(&key)
+        };
         state.refusal_changes += u64::from(has_changed);
         has_changed
     }
@@ -107,27 +111,48 @@ impl Replicas {
     }
 
     pub(super) fn tier_config(&self, image: &MetadataImage, topic: &str) -> Option<TierConfig> {
-        is_tiered(image, topic).then(|| self.tiers.configs.as_ref().map_or_else(TierConfig::default, |configs| configs(image, topic)))
+        is_tiered(image, topic).then(|| {
+            self.tiers
+                .configs
+                .as_ref()
+                .map_or_else(TierConfig::default, |configs| configs(image, topic))
+        })
     }
 
     pub(super) fn set_tier_config(&self, log: &Log, config: Option<TierConfig>) {
         let config = config.or_else(|| self.is_draining(log.topic_partition()).then_some(DRAINING));
         // Ignore errors, which take the log directory offline by themselves.
-        let (Ok(()), Some(config)) = (log.set_tier_config(config), config) else { return };
+        let (Ok(()), Some(config)) = (log.set_tier_config(config), config) else {
+            return;
+        };
         if self.tiers.remote.get().is_none() {
             return log.freeze();
         }
         if let Ok(interval_ms) = u64::try_from(config.upload_interval_ms) {
             let due_ms = self.host.clock.monotonic_ms().saturating_add(interval_ms);
-            self.tiers.state().rolls.entry(log.topic_partition().clone()).and_modify(|known| *known = due_ms.min(*known)).or_insert(due_ms);
+            self.tiers
+                .state()
+                .rolls
+                .entry(log.topic_partition().clone())
+                .and_modify(|known| *known = due_ms.min(*known))
+                .or_insert(due_ms);
         }
         if !log.history().is_complete() {
-            self.tiers.state().incomplete.entry(log.topic_partition().clone()).or_default();
+            self.tiers
+                .state()
+                .incomplete
+                .entry(log.topic_partition().clone())
+                .or_default();
         }
     }
 
     /// Sets a new log's tiering config. Unless the partition is new too, it may replace a lost log.
-    pub(super) fn tier_new_log(&self, log: &Log, config: Option<TierConfig>, registration: &PartitionRegistration) {
+    pub(super) fn tier_new_log(
+        &self,
+        log: &Log,
+        config: Option<TierConfig>,
+        registration: &PartitionRegistration,
+    ) {
         if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
             // Ignore errors, which take the log directory offline by themselves.
             let _ = log.set_lost_end(true);
@@ -144,18 +169,31 @@ impl Replicas {
         config: Option<TierConfig>,
         led_in_epoch: Option<i32>,
     ) -> bool {
-        if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
-            let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
+        if let Some(log) = self
+            .log_dirs
+            .log(name)
+            .filter(|log| log.topic_id().is_none_or(|id| id == topic.id))
+        {
+            let has_followers = topic
+                .partition(name.partition)
+                .is_some_and(|it| it.replicas.len() > 1);
             self.switch_tiering(&log, config, has_followers, led_in_epoch);
         }
         if config.is_none() || self.tiers.remote.get().is_some() {
             return false;
         }
-        let is_first = self.tiers.state().refused.range((topic.id, 0)..=(topic.id, i32::MAX)).next().is_none();
+        let is_first = self
+            .tiers
+            .state()
+            .refused
+            .range((topic.id, 0)..=(topic.id, i32::MAX))
+            .next()
+            .is_none();
         if self.tiers.set_refused((topic.id, name.partition), true) && is_first {
             error!(
-                "topic '{}' has remote.storage.enable=true and this broker has no remote storage, so its replicas here are offline; start \
-                 the broker with remote.log.storage.system.enable=true and the cluster's store, or reassign them",
+                "topic '{}' has remote.storage.enable=true and this broker has no remote storage, \
+                 so its replicas here are offline; start the broker with \
+                 remote.log.storage.system.enable=true and the cluster's store, or reassign them",
                 topic.name
             );
         }
@@ -165,11 +203,19 @@ impl Replicas {
     /// Applies a tiering config change. Returns whether the partition gained or lost its log.
     pub(super) fn configure_tier(&self, partition: &Partition, image: &MetadataImage) -> bool {
         // Skip deleted topics, whose missing configs must not be treated as disabling tiering.
-        let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else { return false };
-        let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
+        let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else {
+            return false;
+        };
+        let (name, config) = (
+            partition.topic_partition(),
+            self.tier_config(image, &topic.name),
+        );
         let leader_epoch = topic.partition(name.partition).map(|it| it.leader_epoch);
-        let led_in_epoch = leader_epoch.filter(|&epoch| partition.is_leader() && epoch == partition.leader_epoch());
-        if partition.with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, led_in_epoch)) {
+        let led_in_epoch = leader_epoch
+            .filter(|&epoch| partition.is_leader() && epoch == partition.leader_epoch());
+        if partition
+            .with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, led_in_epoch))
+        {
             partition.set_offline();
             return true;
         }
@@ -189,11 +235,21 @@ impl Replicas {
     /// Notifies the tiering service of the logs that need attention.
     #[doc(hidden)]
     pub fn wake_tier(&self, partitions: &BTreeSet<TopicPartition>) {
-        let Some(remote) = self.tiers.remote.get() else { return };
-        for log in partitions.iter().filter_map(|name| self.log_dirs.log(name)).filter(|log| log.is_tiered()) {
+        let Some(remote) = self.tiers.remote.get() else {
+            return;
+        };
+        for log in partitions
+            .iter()
+            .filter_map(|name| self.log_dirs.log(name))
+            .filter(|log| log.is_tiered())
+        {
             remote.wake(log.topic_partition());
             // A move or rebuild may have lost epochs. Checking now could block on disk.
-            self.tiers.state().incomplete.entry(log.topic_partition().clone()).or_default();
+            self.tiers
+                .state()
+                .incomplete
+                .entry(log.topic_partition().clone())
+                .or_default();
         }
     }
 
@@ -202,20 +258,47 @@ impl Replicas {
     #[doc(hidden)]
     pub fn roll_for_uploads(&self) {
         let now_ms = self.host.clock.monotonic_ms();
-        let due: Vec<_> = self.tiers.state().rolls.extract_if(.., |_, due_ms| *due_ms <= now_ms).collect();
+        let due: Vec<_> = self
+            .tiers
+            .state()
+            .rolls
+            .extract_if(.., |_, due_ms| *due_ms <= now_ms)
+            .collect();
         for (name, _) in due {
             let config = self.log_dirs.log(&name).and_then(|log| log.tier_config());
-            let Some(interval_ms) = config.and_then(|config| u64::try_from(config.upload_interval_ms).ok()) else { continue };
-            let is_done = self.partition(&name.topic, name.partition).is_ok_and(|partition| partition.roll_for_upload());
-            self.tiers.state().rolls.entry(name).or_insert(if is_done { now_ms.saturating_add(interval_ms) } else { now_ms });
+            let Some(interval_ms) =
+                config.and_then(|config| u64::try_from(config.upload_interval_ms).ok())
+            else {
+                continue;
+            };
+            let is_done = self
+                .partition(&name.topic, name.partition)
+                .is_ok_and(|partition| partition.roll_for_upload());
+            self.tiers.state().rolls.entry(name).or_insert(if is_done {
+                now_ms.saturating_add(interval_ms)
+            } else {
+                now_ms
+            });
         }
-        self.tiers.state().rolled_for_followers.retain(|_, until_ms| *until_ms > now_ms);
+        self.tiers
+            .state()
+            .rolled_for_followers
+            .retain(|_, until_ms| *until_ms > now_ms);
         for name in self.host.take_upload_requests() {
-            let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
-            let skips = self.log_dirs.log(&name).and_then(|log| log.tier_config()).is_some_and(|config| config.skips_uploaded);
+            let Ok(partition) = self.partition(&name.topic, name.partition) else {
+                continue;
+            };
+            let skips = self
+                .log_dirs
+                .log(&name)
+                .and_then(|log| log.tier_config())
+                .is_some_and(|config| config.skips_uploaded);
             let is_wanted = skips && !self.tiers.state().rolled_for_followers.contains_key(&name);
             if is_wanted && partition.roll_for_upload() {
-                self.tiers.state().rolled_for_followers.insert(name, now_ms + FOLLOWER_ROLL_INTERVAL_MS);
+                self.tiers
+                    .state()
+                    .rolled_for_followers
+                    .insert(name, now_ms + FOLLOWER_ROLL_INTERVAL_MS);
             }
         }
     }
@@ -223,52 +306,105 @@ impl Replicas {
     /// Recovers missing leader epochs from remote storage. Called about once a second.
     #[doc(hidden)]
     pub async fn recover_leader_epochs(&self) {
-        let (Some(remote), now_ms) = (self.tiers.remote.get(), self.host.clock.monotonic_ms()) else { return };
-        let due: Vec<_> = self.tiers.state().incomplete.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
+        let (Some(remote), now_ms) = (self.tiers.remote.get(), self.host.clock.monotonic_ms())
+        else {
+            return;
+        };
+        let due: Vec<_> = self
+            .tiers
+            .state()
+            .incomplete
+            .extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms)
+            .collect();
         for (name, (_, tries)) in due {
-            let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
-            let completed = timeout(EPOCHS_TIMEOUT, recover_epoch_history(&**remote, &partition)).await;
-            if let Err(problem) = completed.unwrap_or_else(|_| Err("the store does not answer".to_owned())) {
+            let Ok(partition) = self.partition(&name.topic, name.partition) else {
+                continue;
+            };
+            let completed =
+                timeout(EPOCHS_TIMEOUT, recover_epoch_history(&**remote, &partition)).await;
+            if let Err(problem) =
+                completed.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+            {
                 if tries == 2 {
-                    warn!("{name} lacks the leader epochs of its oldest remote records, so this replica cannot serve them yet: {problem}");
+                    warn!(
+                        "{name} lacks the leader epochs of its oldest remote records, so this \
+                         replica cannot serve them yet: {problem}"
+                    );
                 }
-                self.tiers.state().incomplete.insert(name, (now_ms + (1000 << (tries / 4).min(10)), tries + 1));
+                self.tiers
+                    .state()
+                    .incomplete
+                    .insert(name, (now_ms + (1000 << (tries / 4).min(10)), tries + 1));
             }
         }
     }
 }
 
-async fn recover_epoch_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {
-    partition.check_disk().map_err(|_| "the replica's disk is not responding")?;
-    let Ok(log) = partition.log() else { return Ok(()) };
+async fn recover_epoch_history(
+    remote: &dyn RemoteTier,
+    partition: &Partition,
+) -> Result<(), String> {
+    partition
+        .check_disk()
+        .map_err(|_| "the replica's disk is not responding")?;
+    let Ok(log) = partition.log() else {
+        return Ok(());
+    };
     let mut tried = None;
     loop {
         let history = log.history();
         if history.is_complete() {
             return Ok(());
         }
-        let first = history.epochs.first().copied().filter(|first| tried.replace(*first) != Some(*first));
+        let first = history
+            .epochs
+            .first()
+            .copied()
+            .filter(|first| tried.replace(*first) != Some(*first));
         let (epoch, offset) = first.ok_or("the log has no leader epoch to start recovery from")?;
-        let (log, earlier) = (Arc::clone(&log), epochs_before(remote, partition, epoch, offset).await?);
+        let (log, earlier) = (
+            Arc::clone(&log),
+            epochs_before(remote, partition, epoch, offset).await?,
+        );
         let completed = tokio::task::spawn_blocking(move || log.complete_epochs(&earlier)).await;
-        completed.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
-        info!("{}: recovered the leader epochs before offset {offset} from the remote store", partition.topic_partition());
+        completed
+            .map_err(|panic| panic.to_string())?
+            .map_err(|error| error.to_string())?;
+        info!(
+            "{}: recovered the leader epochs before offset {offset} from the remote store",
+            partition.topic_partition()
+        );
         remote.wake(partition.topic_partition());
     }
 }
 
 /// Returns a leader epoch history that starts before `offset` of `epoch`. It comes from the segment
 /// with that record, or else from the latest epoch that uploaded the preceding record.
-async fn epochs_before(remote: &dyn RemoteTier, partition: &Partition, epoch: i32, offset: i64) -> Result<Vec<(i32, i64)>, String> {
+async fn epochs_before(
+    remote: &dyn RemoteTier,
+    partition: &Partition,
+    epoch: i32,
+    offset: i64,
+) -> Result<Vec<(i32, i64)>, String> {
     let recent = (epoch - MAX_EPOCH_PROBES).max(0);
     let mut places = vec![(epoch, offset)];
-    places.extend((0..recent.min(MAX_EPOCH_PROBES)).chain(recent..=epoch).rev().map(|epoch| (epoch, offset - 1)));
+    places.extend(
+        (0..recent.min(MAX_EPOCH_PROBES))
+            .chain(recent..=epoch)
+            .rev()
+            .map(|epoch| (epoch, offset - 1)),
+    );
     for (epoch, at) in places {
-        let Some(end) = remote.segment_end(partition, epoch, at).await? else { continue };
+        let Some(end) = remote.segment_end(partition, epoch, at).await? else {
+            continue;
+        };
         let epochs = end.epochs()?;
         if epochs.first().is_some_and(|&(_, start)| start < offset) {
             return Ok(epochs);
         }
     }
-    Err(format!("no remote segment with offset {} is listed", offset - 1))
+    Err(format!(
+        "no remote segment with offset {} is listed",
+        offset - 1
+    ))
 }

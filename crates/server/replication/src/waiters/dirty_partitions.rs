@@ -64,7 +64,11 @@ impl DirtyPartitions {
 
     /// Starts watching the partition at this session index.
     pub fn watch(self: &Arc<Self>, place: usize) -> WatchGuard {
-        WatchGuard(Arc::new(Watch { dirty: Arc::clone(self), place, ended_ms: AtomicU64::new(NOT_ENDED) }))
+        WatchGuard(Arc::new(Watch {
+            dirty: Arc::clone(self),
+            place,
+            ended_ms: AtomicU64::new(NOT_ENDED),
+        }))
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
@@ -104,7 +108,14 @@ impl Watch {
     /// Ends the watch, and returns whether it was still active.
     fn end(&self) -> bool {
         let last_fetch_ms = self.dirty.last_fetch_ms.load(Ordering::Acquire);
-        self.ended_ms.compare_exchange(NOT_ENDED, last_fetch_ms, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.ended_ms
+            .compare_exchange(
+                NOT_ENDED,
+                last_fetch_ms,
+                Ordering::AcqRel,
+                Ordering::Acquire,
+            )
+            .is_ok()
     }
 }
 

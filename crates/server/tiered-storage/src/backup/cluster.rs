@@ -15,7 +15,10 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
 use super::logs::{self, LogTail, TailsByIndex};
-use super::store::{BackupError, Result, Store, backup_error, last_version_number, next_version_number, retry_if_replaced};
+use super::store::{
+    BackupError, Result, Store, backup_error, last_version_number, next_version_number,
+    retry_if_replaced,
+};
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 
@@ -24,7 +27,8 @@ pub type Configs = Vec<(String, String)>;
 
 /// The placeholder broker id for the replica offsets that a restore writes.
 pub(super) const NO_BROKER: i32 = -1;
-/// How many earlier checkpoints are searched for tails, in case the bucket lacks the newest indexes.
+/// How many earlier checkpoints are searched for tails, in case the bucket lacks the newest
+/// indexes.
 const EARLIER_CHECKPOINTS: usize = 4;
 
 /// Returns whether a topic is tiering metadata, which a restored cluster recreates.
@@ -60,9 +64,19 @@ stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, 
 
 impl MetadataBackup {
     /// Builds a backup of `image`, without secrets unless `store` is encrypted.
-    pub fn from_image(store: &Store, image: &MetadataImage, is_secret: fn(&ConfigRecord) -> bool, time_ms: i64) -> Result<MetadataBackup> {
+    pub fn from_image(
+        store: &Store,
+        image: &MetadataImage,
+        is_secret: fn(&ConfigRecord) -> bool,
+        time_ms: i64,
+    ) -> Result<MetadataBackup> {
         let (mut records, mut withheld) = (Vec::new(), BTreeSet::new());
-        let markers_in_use: BTreeSet<String> = image.scram.credentials.values().map(|it| marker_name(&it.salt)).collect();
+        let markers_in_use: BTreeSet<String> = image
+            .scram
+            .credentials
+            .values()
+            .map(|it| marker_name(&it.salt))
+            .collect();
         for record in snapshot::records(image) {
             let secret = match &record.record {
                 _ if store.is_encrypted() => None,
@@ -70,14 +84,23 @@ impl MetadataBackup {
                 // are kept, so that changed passwords stay invalid.
                 MetadataRecord::UserScramCredential(user)
                     if markers_in_use.contains(&user.name)
-                        || image.scram.credentials.contains_key(&(user.mechanism, marker_name(&user.salt))) =>
+                        || image
+                            .scram
+                            .credentials
+                            .contains_key(&(user.mechanism, marker_name(&user.salt))) =>
                 {
                     continue;
                 }
                 MetadataRecord::UserScramCredential(user) if is_marker(&user.name) => None,
-                MetadataRecord::UserScramCredential(user) => Some(format!("the password of the user {}", user.name)),
-                MetadataRecord::DelegationToken(token) => Some(format!("the delegation tokens of {}", token.owner)),
-                MetadataRecord::Config(config) if is_secret(config) => Some(format!("the dynamic config {}", config.name)),
+                MetadataRecord::UserScramCredential(user) => {
+                    Some(format!("the password of the user {}", user.name))
+                }
+                MetadataRecord::DelegationToken(token) => {
+                    Some(format!("the delegation tokens of {}", token.owner))
+                }
+                MetadataRecord::Config(config) if is_secret(config) => {
+                    Some(format!("the dynamic config {}", config.name))
+                }
                 _ => None,
             };
             if secret.is_none() {
@@ -85,54 +108,98 @@ impl MetadataBackup {
             }
             withheld.extend(secret);
         }
-        Ok(MetadataBackup { time_ms, records: encode_records(&records)?, withheld: withheld.into_iter().collect(), deleted: Vec::new() })
+        Ok(MetadataBackup {
+            time_ms,
+            records: encode_records(&records)?,
+            withheld: withheld.into_iter().collect(),
+            deleted: Vec::new(),
+        })
     }
 
     pub fn image(&self) -> Result<MetadataImage> {
-        let unreadable =
-            |reason: String| backup_error(format!("cannot read the metadata in the backup: {reason}; use the ottla that wrote it"));
+        let unreadable = |reason: String| {
+            backup_error(format!(
+                "cannot read the metadata in the backup: {reason}; use the ottla that wrote it"
+            ))
+        };
         let mut delta = MetadataDelta::new(Arc::default());
         for value in &self.records {
-            let (record, _) = MetadataRecord::from_value(value.clone()).map_err(|error| unreadable(error.to_string()))?;
-            delta.replay(&record).map_err(|error| unreadable(error.to_string()))?;
+            let (record, _) = MetadataRecord::from_value(value.clone())
+                .map_err(|error| unreadable(error.to_string()))?;
+            delta
+                .replay(&record)
+                .map_err(|error| unreadable(error.to_string()))?;
         }
         Ok(delta.next().clone())
     }
 
     /// Returns the topics that are in this backup but not in `image`. Fails if `image` comes from
     /// an empty cluster with the same id, which would make every topic look deleted.
-    fn find_deleted_topics(&self, image: &MetadataImage, now_ms: i64, grace_ms: i64) -> Result<Vec<DeletedTopic>> {
+    fn find_deleted_topics(
+        &self,
+        image: &MetadataImage,
+        now_ms: i64,
+        grace_ms: i64,
+    ) -> Result<Vec<DeletedTopic>> {
         let (old, mut deleted) = (self.image()?, self.deleted.clone());
         // A lower next producer id indicates a reset cluster, because the ids only increase.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
             return Err(backup_error(
-                "this cluster has the id of the one in the bucket, but not its past; stop it, and restore it with a new id",
+                "this cluster has the id of the one in the bucket, but not its past; stop it, and \
+                 restore it with a new id",
             ));
         }
         deleted.retain(|topic| image.topics.topic_by_id(topic.id).is_none());
-        deleted.extend(old.topics.iter().filter(|topic| image.topics.topic_by_id(topic.id).is_none()).map(|topic| DeletedTopic {
-            name: topic.name.clone(),
-            id: topic.id,
-            deleted_ms: now_ms,
-            kept_until_ms: now_ms,
-            configs: topic_configs(&old, &topic.name),
-            partitions: topic.partition_count() as i32,
-            replication_factor: topic.partition(0).map_or(1, |partition| target_replicas(partition).len() as i16),
-            leader_epoch: topic.partitions.values().map(|partition| partition.leader_epoch).max().unwrap_or(0),
-        }));
-        deleted.iter_mut().for_each(|topic| topic.kept_until_ms = topic.deleted_ms.saturating_add(grace_ms));
+        deleted.extend(
+            old.topics
+                .iter()
+                .filter(|topic| image.topics.topic_by_id(topic.id).is_none())
+                .map(|topic| DeletedTopic {
+                    name: topic.name.clone(),
+                    id: topic.id,
+                    deleted_ms: now_ms,
+                    kept_until_ms: now_ms,
+                    configs: topic_configs(&old, &topic.name),
+                    partitions: topic.partition_count() as i32,
+                    replication_factor: topic
+                        .partition(0)
+                        .map_or(1, |partition| target_replicas(partition).len() as i16),
+                    leader_epoch: topic
+                        .partitions
+                        .values()
+                        .map(|partition| partition.leader_epoch)
+                        .max()
+                        .unwrap_or(0),
+                }),
+        );
+        deleted
+            .iter_mut()
+            .for_each(|topic| topic.kept_until_ms = topic.deleted_ms.saturating_add(grace_ms));
         Ok(deleted)
     }
 
     /// Saves this backup of `image`, and purges deleted topics after their grace period. Returns
     /// when the next grace period ends, or `None` if the bucket already has newer metadata.
-    pub async fn save(mut self, store: &Store, cluster_id: &str, image: &MetadataImage, grace_ms: i64) -> Result<Option<i64>> {
-        let (name, now_ms) = (metadata_object_name(cluster_id, image.provenance.offset), self.time_ms);
+    pub async fn save(
+        mut self,
+        store: &Store,
+        cluster_id: &str,
+        image: &MetadataImage,
+        grace_ms: i64,
+    ) -> Result<Option<i64>> {
+        let (name, now_ms) = (
+            metadata_object_name(cluster_id, image.provenance.offset),
+            self.time_ms,
+        );
         let mut versions = store.list(&metadata_folder(cluster_id)).await?;
         if last_version_number(&versions) > image.provenance.offset {
             return Ok(None);
         }
-        let (previous_name, previous) = store.newest::<MetadataBackup>(&versions).await?.sound.unwrap_or_default();
+        let (previous_name, previous) = store
+            .newest::<MetadataBackup>(&versions)
+            .await?
+            .sound
+            .unwrap_or_default();
         for topic in previous.find_deleted_topics(image, now_ms, grace_ms)? {
             if topic.kept_until_ms > now_ms {
                 self.deleted.push(topic);
@@ -142,39 +209,80 @@ impl MetadataBackup {
         }
         // Skip the write if another broker has already saved this change. A restored cluster always
         // saves its first change, a broker registration.
-        let is_known = (&previous.records, &previous.withheld, &previous.deleted) == (&self.records, &self.withheld, &self.deleted);
+        let is_known = (&previous.records, &previous.withheld, &previous.deleted)
+            == (&self.records, &self.withheld, &self.deleted);
         if !is_known && previous_name != name {
             store.put(&name, &self).await?;
             versions.retain(|version| *version != previous_name && *version != name);
             store.delete(&versions).await?;
         }
-        Ok(Some(self.deleted.iter().map(|topic| topic.kept_until_ms).min().unwrap_or(i64::MAX)))
+        Ok(Some(
+            self.deleted
+                .iter()
+                .map(|topic| topic.kept_until_ms)
+                .min()
+                .unwrap_or(i64::MAX),
+        ))
     }
 }
 
 pub(super) fn encode_records(records: &[VersionedRecord]) -> Result<Vec<Bytes>> {
-    records.iter().map(|record| record.to_value().map_err(backup_error)).collect()
+    records
+        .iter()
+        .map(|record| record.to_value().map_err(backup_error))
+        .collect()
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: &str) -> VersionedRecord {
     let (resource_type, resource_name) = (resource.type_.code(), resource.name.clone());
     let (name, value) = (name.to_owned(), Some(value.to_owned()));
-    VersionedRecord::new(ConfigRecord { resource_type, resource_name, name, value, ..Default::default() }, 0)
+    VersionedRecord::new(
+        ConfigRecord {
+            resource_type,
+            resource_name,
+            name,
+            value,
+            ..Default::default()
+        },
+        0,
+    )
 }
 
 pub(super) fn topic_configs(image: &MetadataImage, topic: &str) -> Vec<(String, String)> {
-    image.configs.resource(&ConfigResource::topic(topic)).map(|configs| BTreeMap::clone(configs).into_iter().collect()).unwrap_or_default()
+    image
+        .configs
+        .resource(&ConfigResource::topic(topic))
+        .map(|configs| BTreeMap::clone(configs).into_iter().collect())
+        .unwrap_or_default()
 }
 
 /// Returns the replicas that a partition has after its reassignment.
 pub(super) fn target_replicas(partition: &PartitionRegistration) -> Vec<i32> {
-    partition.replicas.iter().copied().filter(|id| !partition.removing_replicas.contains(id)).collect()
+    partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|id| !partition.removing_replicas.contains(id))
+        .collect()
 }
 
 /// Returns the brokers that were running or had replicas.
 pub(super) fn brokers_of(image: &MetadataImage) -> BTreeSet<i32> {
-    let replicas = image.topics.iter().flat_map(|topic| topic.partitions.values()).flat_map(|partition| target_replicas(partition));
-    replicas.chain(image.cluster.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.id)).collect()
+    let replicas = image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.values())
+        .flat_map(|partition| target_replicas(partition));
+    replicas
+        .chain(
+            image
+                .cluster
+                .brokers
+                .values()
+                .filter(|broker| !broker.fenced)
+                .map(|broker| broker.id),
+        )
+        .collect()
 }
 
 pub(super) fn metadata_folder(cluster_id: &str) -> String {
@@ -195,13 +303,22 @@ fn shutdown_marker_name(cluster_id: &str, broker: impl std::fmt::Display) -> Str
 
 /// Records a clean shutdown: the broker's offsets at `positions_ms` are final, and metadata is
 /// saved.
-pub async fn write_shutdown_marker(store: &Store, cluster_id: &str, broker_id: i32, positions_ms: i64) -> Result<()> {
-    store.put(&shutdown_marker_name(cluster_id, broker_id), &positions_ms).await
+pub async fn write_shutdown_marker(
+    store: &Store,
+    cluster_id: &str,
+    broker_id: i32,
+    positions_ms: i64,
+) -> Result<()> {
+    store
+        .put(&shutdown_marker_name(cluster_id, broker_id), &positions_ms)
+        .await
 }
 
 /// Deletes the clean shutdown marker. The broker's next offsets backup also invalidates it.
 pub async fn delete_shutdown_marker(store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
-    store.delete(&[shutdown_marker_name(cluster_id, broker_id)]).await
+    store
+        .delete(&[shutdown_marker_name(cluster_id, broker_id)])
+        .await
 }
 
 /// A replica's start and end offsets.
@@ -230,19 +347,59 @@ pub struct Checkpoint {
 stored!(Checkpoint: time_ms, present, gone; 0 => configs, 1 => tails);
 
 impl Checkpoint {
-    pub fn new(present: Vec<ReplicaOffsets>, tails: Vec<LogTail>, configs: Configs, time_ms: i64) -> Checkpoint {
-        Checkpoint { time_ms, present, gone: Vec::new(), configs, tails }
+    pub fn new(
+        present: Vec<ReplicaOffsets>,
+        tails: Vec<LogTail>,
+        configs: Configs,
+        time_ms: i64,
+    ) -> Checkpoint {
+        Checkpoint {
+            time_ms,
+            present,
+            gone: Vec::new(),
+            configs,
+            tails,
+        }
     }
 
-    pub async fn save(mut self, store: &Store, cluster_id: &str, broker_id: i32, grace_ms: i64) -> Result<()> {
+    pub async fn save(
+        mut self,
+        store: &Store,
+        cluster_id: &str,
+        broker_id: i32,
+        grace_ms: i64,
+    ) -> Result<()> {
         let folder = positions_folder(cluster_id, broker_id);
         let mut versions = store.list(&folder).await?;
-        let (previous_name, previous) = store.newest::<Checkpoint>(&versions).await?.sound.unwrap_or_default();
-        let present: BTreeSet<_> = self.present.iter().map(|it| (it.topic_id, it.partition)).collect_set();
+        let (previous_name, previous) = store
+            .newest::<Checkpoint>(&versions)
+            .await?
+            .sound
+            .unwrap_or_default();
+        let present: BTreeSet<_> = self
+            .present
+            .iter()
+            .map(|it| (it.topic_id, it.partition))
+            .collect_set();
         let now_ms = self.time_ms;
-        self.gone.extend(previous.gone.into_iter().chain(previous.present.into_iter().map(|position| (now_ms, position))));
-        self.gone.retain(|(since_ms, it)| now_ms.saturating_sub(*since_ms) <= grace_ms && !present.contains(&(it.topic_id, it.partition)));
-        store.put(&format!("{folder}{:020}", next_version_number(&versions, now_ms)), &self).await?;
+        self.gone.extend(
+            previous.gone.into_iter().chain(
+                previous
+                    .present
+                    .into_iter()
+                    .map(|position| (now_ms, position)),
+            ),
+        );
+        self.gone.retain(|(since_ms, it)| {
+            now_ms.saturating_sub(*since_ms) <= grace_ms
+                && !present.contains(&(it.topic_id, it.partition))
+        });
+        store
+            .put(
+                &format!("{folder}{:020}", next_version_number(&versions, now_ms)),
+                &self,
+            )
+            .await?;
         versions.retain(|version| *version != previous_name);
         store.delete(&versions).await
     }
@@ -278,39 +435,81 @@ impl Backup {
                 missing_backup_advice(store).await?
             )));
         };
-        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, warnings, ..Backup::default() };
+        let mut backup = Backup {
+            cluster_id: cluster_id.to_owned(),
+            metadata,
+            warnings,
+            ..Backup::default()
+        };
         let mut by_broker: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for name in store.list(&format!("clusters/{cluster_id}/positions/")).await? {
-            by_broker.entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned()).or_default().push(name);
+        for name in store
+            .list(&format!("clusters/{cluster_id}/positions/"))
+            .await?
+        {
+            by_broker
+                .entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned())
+                .or_default()
+                .push(name);
         }
         let mut stopped = BTreeSet::new();
         for (broker, versions) in by_broker {
-            let positions: Checkpoint = store.newest(&versions).await?.into_result(&mut backup.warnings)?.unwrap_or_default();
-            match store.get::<i64>(&shutdown_marker_name(cluster_id, &broker)).await {
-                Ok(time_ms) if time_ms == positions.time_ms => stopped.extend(broker.parse::<i32>().ok()),
-                Ok(_) | Err(BackupError::Remote(RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => {}
+            let positions: Checkpoint = store
+                .newest(&versions)
+                .await?
+                .into_result(&mut backup.warnings)?
+                .unwrap_or_default();
+            match store
+                .get::<i64>(&shutdown_marker_name(cluster_id, &broker))
+                .await
+            {
+                Ok(time_ms) if time_ms == positions.time_ms => {
+                    stopped.extend(broker.parse::<i32>().ok())
+                }
+                Ok(_)
+                | Err(BackupError::Remote(
+                    RemoteError::Missing { .. } | RemoteError::Damaged { .. },
+                )) => {}
                 Err(error) => return Err(error),
             }
-            backup.configs.extend(broker.parse().ok().map(|id| (id, positions.configs.clone())));
+            backup.configs.extend(
+                broker
+                    .parse()
+                    .ok()
+                    .map(|id| (id, positions.configs.clone())),
+            );
             backup.merge(positions);
             for name in versions.iter().rev().skip(1).take(EARLIER_CHECKPOINTS) {
                 match store.get::<Checkpoint>(name).await {
                     Err(error) if error.is_unavailable() => return Err(error),
-                    earlier => logs::add_tails(&mut backup.tails, earlier.unwrap_or_default().tails),
+                    earlier => {
+                        logs::add_tails(&mut backup.tails, earlier.unwrap_or_default().tails)
+                    }
                 }
             }
         }
-        backup.is_final = !stopped.is_empty() && backup.warnings.is_empty() && brokers_of(&backup.metadata.image()?).is_subset(&stopped);
+        backup.is_final = !stopped.is_empty()
+            && backup.warnings.is_empty()
+            && brokers_of(&backup.metadata.image()?).is_subset(&stopped);
         Ok(backup)
     }
 
     /// Merges a broker's offsets, keeping the most advanced replica's end and the highest start.
     fn merge(&mut self, positions: Checkpoint) {
-        let rank = |(time_ms, position): (i64, ReplicaOffsets)| (position.leader_epoch, position.high_watermark, time_ms);
+        let rank = |(time_ms, position): (i64, ReplicaOffsets)| {
+            (position.leader_epoch, position.high_watermark, time_ms)
+        };
         let time_ms = positions.time_ms;
         logs::add_tails(&mut self.tails, positions.tails);
-        for new in positions.gone.into_iter().chain(positions.present.into_iter().map(|position| (time_ms, position))) {
-            let known = self.positions.entry((new.1.topic_id, new.1.partition)).or_insert(new);
+        for new in positions.gone.into_iter().chain(
+            positions
+                .present
+                .into_iter()
+                .map(|position| (time_ms, position)),
+        ) {
+            let known = self
+                .positions
+                .entry((new.1.topic_id, new.1.partition))
+                .or_insert(new);
             let log_start_offset = known.1.log_start_offset.max(new.1.log_start_offset);
             if rank(new) > rank(*known) {
                 *known = new;
@@ -321,14 +520,22 @@ impl Backup {
 
     /// Returns the time of the most recent backup.
     pub fn time_ms(&self) -> i64 {
-        self.positions.values().map(|(time_ms, _)| *time_ms).fold(self.metadata.time_ms, i64::max)
+        self.positions
+            .values()
+            .map(|(time_ms, _)| *time_ms)
+            .fold(self.metadata.time_ms, i64::max)
     }
 }
 
 /// Returns the clusters that have a backup.
 pub(super) async fn cluster_ids(store: &Store) -> Result<BTreeSet<String>> {
     let names = store.list("clusters/").await?;
-    Ok(names.iter().filter(|name| name.contains("/metadata/")).filter_map(|name| name.split('/').nth(1)).map(str::to_owned).collect())
+    Ok(names
+        .iter()
+        .filter(|name| name.contains("/metadata/"))
+        .filter_map(|name| name.split('/').nth(1))
+        .map(str::to_owned)
+        .collect())
 }
 
 /// Returns the tails of every cluster that has used the bucket.
@@ -350,6 +557,9 @@ pub(super) async fn missing_backup_advice(store: &Store) -> Result<String> {
     let ids = cluster_ids(store).await?;
     Ok(match ids.is_empty() {
         true => "check the URL, and whether the brokers had remote.backup.enable=true".to_owned(),
-        false => format!("the bucket has backups of {}, which --of-cluster ID restores as a whole", Vec::from_iter(ids).join(", ")),
+        false => format!(
+            "the bucket has backups of {}, which --of-cluster ID restores as a whole",
+            Vec::from_iter(ids).join(", ")
+        ),
     })
 }

@@ -31,8 +31,10 @@ pub(super) fn frame(name: &str, is_sealed: bool, body: &[u8]) -> Bytes {
 
 /// Returns whether the body is encrypted, and the body.
 pub(super) fn unframe(name: &str, bytes: &Bytes) -> Result<(bool, Bytes), FrameError> {
-    let (content, _) =
-        bytes.split_last_chunk::<4>().filter(|(content, crc)| checksum(name, content) == **crc).ok_or(FrameError::Damaged)?;
+    let (content, _) = bytes
+        .split_last_chunk::<4>()
+        .filter(|(content, crc)| checksum(name, content) == **crc)
+        .ok_or(FrameError::Damaged)?;
     match content.strip_prefix(MAGIC) {
         Some([VERSION, is_sealed, body @ ..]) => Ok((*is_sealed != 0, bytes.slice_ref(body))),
         Some([version, _, ..]) => Err(FrameError::Version(*version)),
@@ -125,12 +127,19 @@ impl<A: BackupCodec, B: BackupCodec> BackupCodec for (A, B) {
 }
 
 /// Decodes a tagged field, or returns the default if an older release omitted it.
-pub(super) fn decode_tagged_field<T: BackupCodec + Default>(fields: &TaggedFields, tag: u32) -> Result<T, DecodeError> {
-    fields.as_slice().iter().find(|field| field.tag == tag).map_or_else(|| Ok(T::default()), |field| decode(field.data.clone()))
+pub(super) fn decode_tagged_field<T: BackupCodec + Default>(
+    fields: &TaggedFields,
+    tag: u32,
+) -> Result<T, DecodeError> {
+    fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == tag)
+        .map_or_else(|| Ok(T::default()), |field| decode(field.data.clone()))
 }
 
-/// Stores the fields of a structure in this order, which is part of the format. Those after a semicolon
-/// are tagged.
+/// Stores the fields of a structure in this order, which is part of the format. Those after a
+/// semicolon are tagged.
 macro_rules! stored {
     ($name:ident: $($field:ident),* $(; $($tag:literal => $later:ident),*)?) => {
         const _: () = {

@@ -12,8 +12,8 @@ use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::{
-    OffsetCommitKey, OffsetCommitValue, ShareGroupMetadataKey, ShareGroupStatePartitionMetadataValue, ShareSnapshotKey, ShareSnapshotValue,
-    ShareUpdateValue,
+    OffsetCommitKey, OffsetCommitValue, ShareGroupMetadataKey,
+    ShareGroupStatePartitionMetadataValue, ShareSnapshotKey, ShareSnapshotValue, ShareUpdateValue,
 };
 
 use super::logs::BackupIndex;
@@ -39,7 +39,12 @@ pub(super) fn split_i16_prefix(bytes: Bytes) -> Result<(i16, Bytes)> {
 
 pub(super) fn decode_message<M: Message>(version: i16, bytes: Bytes) -> Result<M> {
     let read = M::decode(&mut Reader::new(bytes), version);
-    read.map_err(|error| backup_error(format!("cannot read a record {} in the backup: {error}", M::NAME)))
+    read.map_err(|error| {
+        backup_error(format!(
+            "cannot read a record {} in the backup: {error}",
+            M::NAME
+        ))
+    })
 }
 
 fn with_i16_prefix(number: i16, rest: &[u8]) -> Bytes {
@@ -65,7 +70,12 @@ impl CoordinatorEntry {
     /// Decodes a `__consumer_offsets` entry if it is an offset commit.
     pub(super) fn offset_commit(&self) -> Result<Option<(OffsetCommitKey, OffsetCommitValue)>> {
         (self.kind == OFFSET_COMMIT)
-            .then(|| Ok((decode_message(0, self.key.clone())?, decode_message(self.version, self.value.clone())?)))
+            .then(|| {
+                Ok((
+                    decode_message(0, self.key.clone())?,
+                    decode_message(self.version, self.value.clone())?,
+                ))
+            })
             .transpose()
     }
 }
@@ -78,7 +88,10 @@ pub(super) async fn read_entries(
     until_ms: i64,
     tombstones_until_ms: i64,
 ) -> Result<Vec<Vec<CoordinatorEntry>>> {
-    let parts = logs.iter().map(|log| read_partition_entries(store, log, until_ms, tombstones_until_ms).boxed()).collect();
+    let parts = logs
+        .iter()
+        .map(|log| read_partition_entries(store, log, until_ms, tombstones_until_ms).boxed())
+        .collect();
     run_concurrently(16, parts).await
 }
 
@@ -88,17 +101,27 @@ async fn read_partition_entries(
     until_ms: i64,
     tombstones_until_ms: i64,
 ) -> Result<Vec<CoordinatorEntry>> {
-    let Some(index) = &log.index else { return Ok(Vec::new()) };
+    let Some(index) = &log.index else {
+        return Ok(Vec::new());
+    };
     let mut by_key: BTreeMap<(i16, Bytes), Vec<CoordinatorEntry>> = BTreeMap::new();
     index
         .for_each_record(store, &mut |record| {
-            let limit_ms = if record.value.is_some() { until_ms } else { tombstones_until_ms };
-            let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else { return Ok(()) };
+            let limit_ms = if record.value.is_some() {
+                until_ms
+            } else {
+                tombstones_until_ms
+            };
+            let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else {
+                return Ok(());
+            };
             let (kind, key) = split_i16_prefix(key)?;
             // A share update is a delta on the previous snapshot. Other records overwrite their
             // key.
             let (kind, family) = match (log.topic.as_str(), kind) {
-                (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => (OFFSET_COMMIT, OFFSET_COMMIT),
+                (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => {
+                    (OFFSET_COMMIT, OFFSET_COMMIT)
+                }
                 (CONSUMER_OFFSETS, SHARE_GROUP | SHARE_GROUP_PARTITIONS) => (kind, kind),
                 (SHARE_GROUP_STATE, SHARE_SNAPSHOT | SHARE_UPDATE) => (kind, SHARE_SNAPSHOT),
                 _ => return Ok(()),
@@ -107,12 +130,14 @@ async fn read_partition_entries(
             if kind == family {
                 entries.clear();
             }
-            entries.extend(record.value.map(split_i16_prefix).transpose()?.map(|(version, value)| CoordinatorEntry {
-                kind,
-                key,
-                version,
-                value,
-            }));
+            entries.extend(record.value.map(split_i16_prefix).transpose()?.map(
+                |(version, value)| CoordinatorEntry {
+                    kind,
+                    key,
+                    version,
+                    value,
+                },
+            ));
             Ok(())
         })
         .await?;
@@ -122,12 +147,24 @@ async fn read_partition_entries(
 /// Truncates share state at the log end. A macro, as snapshots and updates share no type.
 macro_rules! cut_state {
     ($state:ident, $partition:ident) => {{
-        let (start, end) = ($partition.translate_offset($state.start_offset), $partition.end_offset);
-        let is_cut = start != $state.start_offset || $state.state_batches.iter().any(|batch| batch.last_offset >= end);
+        let (start, end) = (
+            $partition.translate_offset($state.start_offset),
+            $partition.end_offset,
+        );
+        let is_cut = start != $state.start_offset
+            || $state
+                .state_batches
+                .iter()
+                .any(|batch| batch.last_offset >= end);
         if is_cut {
             $state.start_offset = start;
-            $state.state_batches.retain(|batch| batch.first_offset < end && start < end);
-            $state.state_batches.iter_mut().for_each(|batch| batch.last_offset = batch.last_offset.min(end - 1));
+            $state
+                .state_batches
+                .retain(|batch| batch.first_offset < end && start < end);
+            $state
+                .state_batches
+                .iter_mut()
+                .for_each(|batch| batch.last_offset = batch.last_offset.min(end - 1));
             // -1 makes the partition leader recompute the count when it loads the state.
             $state.delivery_complete_count = -1;
         }
@@ -148,14 +185,22 @@ impl GroupAdjuster<'_> {
     /// Adjusts a share state entry to the restored log. Returns false to drop it.
     fn adjust_share_state(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
         let key: ShareSnapshotKey = decode_message(0, entry.key.clone())?;
-        let Some(partition) = self.by_id.get(&(key.topic_id, key.partition)) else { return Ok(false) };
+        let Some(partition) = self.by_id.get(&(key.topic_id, key.partition)) else {
+            return Ok(false);
+        };
         let mut is_cut = false;
         match entry.kind {
-            SHARE_SNAPSHOT => entry.change(|state: &mut ShareSnapshotValue| is_cut = cut_state!(state, partition))?,
-            _ => entry.change(|state: &mut ShareUpdateValue| is_cut = cut_state!(state, partition))?,
+            SHARE_SNAPSHOT => entry
+                .change(|state: &mut ShareSnapshotValue| is_cut = cut_state!(state, partition))?,
+            _ => entry
+                .change(|state: &mut ShareUpdateValue| is_cut = cut_state!(state, partition))?,
         }
-        self.groups.entry(key.group_id.clone()).or_default().extend(is_cut.then(|| partition.name().to_string()));
-        self.share_states.insert((key.group_id, key.topic_id, key.partition));
+        self.groups
+            .entry(key.group_id.clone())
+            .or_default()
+            .extend(is_cut.then(|| partition.name().to_string()));
+        self.share_states
+            .insert((key.group_id, key.topic_id, key.partition));
         Ok(true)
     }
 
@@ -167,18 +212,35 @@ impl GroupAdjuster<'_> {
             let group = decode_message::<ShareGroupMetadataKey>(0, entry.key.clone())?.group_id;
             entry.change(|known: &mut ShareGroupStatePartitionMetadataValue| {
                 known.initialized_topics.retain_mut(|topic| {
-                    topic.partitions.retain(|&index| self.share_states.contains(&(group.clone(), topic.topic_id, index)));
+                    topic.partitions.retain(|&index| {
+                        self.share_states
+                            .contains(&(group.clone(), topic.topic_id, index))
+                    });
                     !topic.partitions.is_empty()
                 });
             })?;
         }
-        let Some((key, old)) = entry.offset_commit()? else { return Ok(true) };
-        let partition = self.by_name.get(&(key.topic.as_str(), key.partition)).copied();
-        let Some(partition) = partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id) else { return Ok(false) };
+        let Some((key, old)) = entry.offset_commit()? else {
+            return Ok(true);
+        };
+        let partition = self
+            .by_name
+            .get(&(key.topic.as_str(), key.partition))
+            .copied();
+        let Some(partition) =
+            partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id)
+        else {
+            return Ok(false);
+        };
         let offset = partition.translate_offset(old.offset);
-        self.groups.entry(key.group).or_default().extend((offset != old.offset).then(|| partition.name().to_string()));
+        self.groups
+            .entry(key.group)
+            .or_default()
+            .extend((offset != old.offset).then(|| partition.name().to_string()));
         // Reset the epoch, which the log may lack, and the commit time, which drives expiry.
-        entry.change(|new: &mut OffsetCommitValue| (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms))?;
+        entry.change(|new: &mut OffsetCommitValue| {
+            (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms)
+        })?;
         Ok(true)
     }
 }
@@ -194,8 +256,14 @@ pub(super) async fn adjust_group_state(
     logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
     let entries = read_entries(store, logs, i64::MAX, i64::MAX).await?;
     let mut fitting = GroupAdjuster {
-        by_name: partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect(),
-        by_id: partitions.iter().map(|it| ((it.topic_id, it.partition), it)).collect(),
+        by_name: partitions
+            .iter()
+            .map(|it| ((it.topic.as_str(), it.partition), it))
+            .collect(),
+        by_id: partitions
+            .iter()
+            .map(|it| ((it.topic_id, it.partition), it))
+            .collect(),
         share_states: BTreeSet::new(),
         groups: BTreeMap::new(),
         now_ms,
@@ -203,20 +271,40 @@ pub(super) async fn adjust_group_state(
     for (log, entries) in logs.iter_mut().zip(entries) {
         let mut kept = Vec::new();
         for mut entry in entries {
-            let stays = if log.topic == SHARE_GROUP_STATE { fitting.adjust_share_state(&mut entry)? } else { fitting.group(&mut entry)? };
+            let stays = if log.topic == SHARE_GROUP_STATE {
+                fitting.adjust_share_state(&mut entry)?
+            } else {
+                fitting.group(&mut entry)?
+            };
             kept.extend(stays.then_some(entry));
         }
         let mut batches = Vec::new();
-        for (entries, base_offset) in kept.chunks(RECORDS_PER_BATCH).zip((0..).step_by(RECORDS_PER_BATCH)) {
-            let mut batch = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(log.leader_epoch);
+        for (entries, base_offset) in kept
+            .chunks(RECORDS_PER_BATCH)
+            .zip((0..).step_by(RECORDS_PER_BATCH))
+        {
+            let mut batch = BatchBuilder::new(Compression::None)
+                .base_offset(base_offset)
+                .partition_leader_epoch(log.leader_epoch);
             for entry in entries {
-                let (key, value) = (with_i16_prefix(entry.kind, &entry.key), with_i16_prefix(entry.version, &entry.value));
-                batch.append(now_ms, Some(&key), Some(&value), &[]).map_err(backup_error)?;
+                let (key, value) = (
+                    with_i16_prefix(entry.kind, &entry.key),
+                    with_i16_prefix(entry.version, &entry.value),
+                );
+                batch
+                    .append(now_ms, Some(&key), Some(&value), &[])
+                    .map_err(backup_error)?;
             }
             batches.push(batch.finish().map_err(backup_error)?);
         }
         (log.log_start_offset, log.end_offset, log.producers) = (0, kept.len() as i64, Vec::new());
-        log.index = (!kept.is_empty()).then(|| BackupIndex::from_inline_batches(&batches)).transpose()?;
+        log.index = (!kept.is_empty())
+            .then(|| BackupIndex::from_inline_batches(&batches))
+            .transpose()?;
     }
-    Ok(fitting.groups.into_iter().map(|(group, moved)| (group, moved.into_iter().collect())).collect())
+    Ok(fitting
+        .groups
+        .into_iter()
+        .map(|(group, moved)| (group, moved.into_iter().collect()))
+        .collect())
 }

@@ -74,7 +74,8 @@ impl Node {
         // Shutdown returns no errors, so check the broker epoch, which it writes only on success.
         if dirs.has_offline_directory() || self.open()?.previous_broker_epoch() != BROKER_EPOCH {
             return Err(backup_error(format!(
-                "the logs of node {} could not be synced; check its disks and run the restore again",
+                "the logs of node {} could not be synced; check its disks and run the restore \
+                 again",
                 self.id
             )));
         }
@@ -82,11 +83,22 @@ impl Node {
     }
 
     fn format(&self, plan: &RestorePlan, users: &[VersionedRecord]) -> Result<()> {
-        let voters = if let QuorumRole::Dynamic(voters) = &self.quorum { Some(voters.clone()) } else { None };
-        let (mut random, kraft_version, time_ms) = (Random::from_entropy(), i16::from(voters.is_some()), plan.metadata.time_ms);
+        let voters = if let QuorumRole::Dynamic(voters) = &self.quorum {
+            Some(voters.clone())
+        } else {
+            None
+        };
+        let (mut random, kraft_version, time_ms) = (
+            Random::from_entropy(),
+            i16::from(voters.is_some()),
+            plan.metadata.time_ms,
+        );
         let new = self.dirs().map(|path| {
             let is_metadata = *path == self.metadata_log_dir;
-            let voter = voters.as_ref().filter(|_| is_metadata).and_then(|voters| voters.get(self.id));
+            let voter = voters
+                .as_ref()
+                .filter(|_| is_metadata)
+                .and_then(|voters| voters.get(self.id));
             NewDirectory {
                 path: path.clone(),
                 id: voter.map_or_else(|| Uuid::random(&mut random), |voter| voter.key.directory_id),
@@ -94,15 +106,31 @@ impl Node {
             }
         });
         let (cluster_id, now_ms) = (plan.cluster_id.clone(), SystemClock::shared().now_ms());
-        let formatting = Formatting { cluster_id, node_id: self.id, bootstrap: bootstrap_records(), kraft_version, voters: None, now_ms };
-        formatting.write(&new.collect::<Vec<_>>()).map_err(backup_error)?;
+        let formatting = Formatting {
+            cluster_id,
+            node_id: self.id,
+            bootstrap: bootstrap_records(),
+            kraft_version,
+            voters: None,
+            now_ms,
+        };
+        formatting
+            .write(&new.collect::<Vec<_>>())
+            .map_err(backup_error)?;
         if matches!(self.quorum, QuorumRole::Observer) {
             return Ok(());
         }
         let values = [plan.metadata.records.clone(), encode_records(users)?].concat();
-        let snapshot = Snapshot { last_contained_log_timestamp_ms: time_ms, kraft_version, voters, values };
+        let snapshot = Snapshot {
+            last_contained_log_timestamp_ms: time_ms,
+            kraft_version,
+            voters,
+            values,
+        };
         let (bytes, dir) = (
-            snapshot.to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms).map_err(backup_error)?,
+            snapshot
+                .to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms)
+                .map_err(backup_error)?,
             self.metadata_log_dir.join(CLUSTER_METADATA_DIR),
         );
         fs::create_dir_all(&dir)
@@ -115,7 +143,13 @@ impl Node {
 /// Restores the nodes' directories, which the caller has locked. Adds `users` to the metadata.
 ///
 /// A read-only copy does not own the bucket, so it may find newer backups, and updates `plan`.
-pub async fn restore(store: &Store, nodes: &[Node], plan: &mut RestorePlan, users: &[VersionedRecord], is_copy: bool) -> Result<()> {
+pub async fn restore(
+    store: &Store,
+    nodes: &[Node],
+    plan: &mut RestorePlan,
+    users: &[VersionedRecord],
+    is_copy: bool,
+) -> Result<()> {
     let mut brokers = Vec::new();
     for node in nodes {
         node.format(plan, users)?;
@@ -127,23 +161,48 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut RestorePlan, user
     }
     let (running, present) = match is_copy {
         true => (Some(LiveCluster::OldCluster), None),
-        false if has_cluster_run(store, &plan.cluster_id).await? => {
-            (Some(LiveCluster::NewCluster), Some(Backup::load(store, &plan.cluster_id).await?.metadata.image()?))
-        }
+        false if has_cluster_run(store, &plan.cluster_id).await? => (
+            Some(LiveCluster::NewCluster),
+            Some(
+                Backup::load(store, &plan.cluster_id)
+                    .await?
+                    .metadata
+                    .image()?,
+            ),
+        ),
         false => (None, None),
     };
     let (image, time_ms, mut parts) = (plan.metadata.image()?, plan.metadata.time_ms, Vec::new());
     let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
     // Skip topics deleted since, whose backups are removed after the grace period.
-    partitions.retain(|it| present.as_ref().is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some()));
+    partitions.retain(|it| {
+        present
+            .as_ref()
+            .is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some())
+    });
     // Read source offsets first, because a newer backup of them would be unusable.
     partitions.shared_sort_by_key(|it| !it.has_source_offsets);
     for partition in partitions {
-        let Some(placed) = image.topics.partition(&partition.topic, partition.partition) else { continue };
-        let dirs: Vec<_> =
-            brokers.iter().filter(|(node, _)| placed.replicas.contains(&node.id)).map(|(_, dirs)| Arc::clone(dirs)).collect();
+        let Some(placed) = image
+            .topics
+            .partition(&partition.topic, partition.partition)
+        else {
+            continue;
+        };
+        let dirs: Vec<_> = brokers
+            .iter()
+            .filter(|(node, _)| placed.replicas.contains(&node.id))
+            .map(|(_, dirs)| Arc::clone(dirs))
+            .collect();
         if !dirs.is_empty() {
-            parts.push(async move { replicas::create_logs(store, dirs, partition, time_ms, running).await.map(drop) }.boxed());
+            parts.push(
+                async move {
+                    replicas::create_logs(store, dirs, partition, time_ms, running)
+                        .await
+                        .map(drop)
+                }
+                .boxed(),
+            );
         }
     }
     run_concurrently(32, parts).await?;
@@ -165,7 +224,11 @@ pub enum RestoreState {
 
 /// Lists a directory, ignoring the marker file and entries such as `lost+found`.
 fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut entries = if fs::exists(dir) { fs::list(dir).map_err(backup_error)? } else { Vec::new() };
+    let mut entries = if fs::exists(dir) {
+        fs::list(dir).map_err(backup_error)?
+    } else {
+        Vec::new()
+    };
     entries.retain(|entry| !entry.ends_with("lost+found") && !entry.ends_with(IN_PROGRESS_MARKER));
     Ok(entries)
 }
@@ -174,24 +237,34 @@ fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
 pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
     let (mut found, mut used) = (RestoreState::Nothing, Vec::<&PathBuf>::new());
     for dir in dirs {
-        let mark = fs::read_if_exists(&dir.join(IN_PROGRESS_MARKER)).map_err(backup_error)?.unwrap_or_default();
+        let mark = fs::read_if_exists(&dir.join(IN_PROGRESS_MARKER))
+            .map_err(backup_error)?
+            .unwrap_or_default();
         let mark = String::from_utf8_lossy(&mark);
         match mark.strip_suffix(COMPLETE_SUFFIX) {
-            _ if mark.is_empty() => used.extend((!list_data_entries(dir)?.is_empty()).then_some(*dir)),
+            _ if mark.is_empty() => {
+                used.extend((!list_data_entries(dir)?.is_empty()).then_some(*dir))
+            }
             Some(_) if matches!(found, RestoreState::Unfinished(_)) => {}
             Some(id) => found = RestoreState::Whole(id.to_owned()),
             None => found = RestoreState::Unfinished(mark.to_string()),
         }
     }
     if let RestoreState::Whole(id) = &found {
-        if dirs.iter().all(|dir| MetaProperties::read(dir).ok().flatten().is_some_and(|meta| meta.cluster_id == *id)) {
+        if dirs.iter().all(|dir| {
+            MetaProperties::read(dir)
+                .ok()
+                .flatten()
+                .is_some_and(|meta| meta.cluster_id == *id)
+        }) {
             return Ok(found);
         }
         found = RestoreState::Unfinished(id.clone());
     }
     match used.first() {
         Some(dir) => Err(backup_error(format!(
-            "{} is not empty, and a restore overwrites nothing; move it away, or name another directory",
+            "{} is not empty, and a restore overwrites nothing; move it away, or name another \
+             directory",
             dir.display()
         ))),
         None => Ok(found),
@@ -208,9 +281,14 @@ impl RestoreLock {
         let mut claim = RestoreLock(Vec::new());
         for dir in dirs {
             let path = dir.join(IN_PROGRESS_MARKER);
-            let file = fs::create_dir_all(dir).and_then(|()| fs::open_or_create(&path)).map_err(backup_error)?;
+            let file = fs::create_dir_all(dir)
+                .and_then(|()| fs::open_or_create(&path))
+                .map_err(backup_error)?;
             if !fs::try_lock(&file, &path).map_err(backup_error)? {
-                return Err(backup_error(format!("another restore is writing to {}; wait for it", dir.display())));
+                return Err(backup_error(format!(
+                    "another restore is writing to {}; wait for it",
+                    dir.display()
+                )));
             }
             claim.0.push((path, file));
         }
@@ -218,8 +296,16 @@ impl RestoreLock {
         for dir in dirs {
             fs::sync_dir(dir).map_err(backup_error)?;
             // Do not delete a configured directory that is nested in this directory.
-            for entry in list_data_entries(dir)?.iter().filter(|entry| !dirs.iter().any(|dir| dir.starts_with(entry))) {
-                if fs::is_dir(entry) { fs::remove_dir_all(entry) } else { fs::remove_file(entry) }.map_err(backup_error)?;
+            for entry in list_data_entries(dir)?
+                .iter()
+                .filter(|entry| !dirs.iter().any(|dir| dir.starts_with(entry)))
+            {
+                if fs::is_dir(entry) {
+                    fs::remove_dir_all(entry)
+                } else {
+                    fs::remove_file(entry)
+                }
+                .map_err(backup_error)?;
             }
         }
         Ok(claim)
@@ -228,7 +314,9 @@ impl RestoreLock {
     fn write(&self, text: &str) -> Result<()> {
         for (path, file) in &self.0 {
             fs::write_at(file, path, text.as_bytes(), 0).map_err(backup_error)?;
-            fs::set_len(file, path, text.len() as u64).and_then(|()| fs::sync(file, path)).map_err(backup_error)?;
+            fs::set_len(file, path, text.len() as u64)
+                .and_then(|()| fs::sync(file, path))
+                .map_err(backup_error)?;
         }
         Ok(())
     }
@@ -241,5 +329,9 @@ impl RestoreLock {
 
 /// Removes the marker files from fully restored directories, so that nodes can start.
 pub fn remove_marker_files(dirs: &[&PathBuf]) -> Result<()> {
-    dirs.iter().try_for_each(|dir| fs::remove_file(&dir.join(IN_PROGRESS_MARKER)).and_then(|()| fs::sync_dir(dir))).map_err(backup_error)
+    dirs.iter()
+        .try_for_each(|dir| {
+            fs::remove_file(&dir.join(IN_PROGRESS_MARKER)).and_then(|()| fs::sync_dir(dir))
+        })
+        .map_err(backup_error)
 }

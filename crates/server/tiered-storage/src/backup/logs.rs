@@ -18,7 +18,9 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
 use super::format::stored;
-use super::store::{Result, Store, backup_error, last_version_number, next_version_number, run_blocking};
+use super::store::{
+    Result, Store, backup_error, last_version_number, next_version_number, run_blocking,
+};
 
 const READ_BYTES: usize = 1 << 20;
 const TARGET_OBJECT_BYTES: usize = 4 << 20;
@@ -77,7 +79,16 @@ pub type TailsByIndex = BTreeMap<String, LogTail>;
 
 impl LogTail {
     fn after(key: (Uuid, i32), base: String, index: BackupIndex) -> LogTail {
-        LogTail { key, base, is_whole_log: false, index: BackupIndex { pieces: Vec::new(), tail: Bytes::new(), ..index } }
+        LogTail {
+            key,
+            base,
+            is_whole_log: false,
+            index: BackupIndex {
+                pieces: Vec::new(),
+                tail: Bytes::new(),
+                ..index
+            },
+        }
     }
 
     pub(super) fn size_bytes(&self) -> usize {
@@ -89,31 +100,63 @@ impl LogTail {
     }
 
     /// Returns this tail up to the log's last stable offset, unless that takes `max_bytes` or more.
-    pub(super) fn extended(self, log: &Log, max_bytes: usize, time_ms: i64) -> Result<Option<LogTail>> {
-        let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), self.index.is_encrypted);
+    pub(super) fn extended(
+        self,
+        log: &Log,
+        max_bytes: usize,
+        time_ms: i64,
+    ) -> Result<Option<LogTail>> {
+        let (log_start_offset, end_offset, is_encrypted) = (
+            log.log_start_offset(),
+            log.last_stable_offset(),
+            self.index.is_encrypted,
+        );
         let mut continues = self.index.fits(log);
-        let mut growing = if continues { IndexBuilder::from(self.index.clone()) } else { IndexBuilder::starting_at(log_start_offset) };
+        let mut growing = if continues {
+            IndexBuilder::from(self.index.clone())
+        } else {
+            IndexBuilder::starting_at(log_start_offset)
+        };
         while growing.next_offset < end_offset && growing.tail.len() < max_bytes {
             growing.read(log, end_offset)?;
             if continues && growing.has_gap {
                 (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
             }
         }
-        let index = BackupIndex { time_ms, is_encrypted, log_start_offset, ..growing.into_index() };
+        let index = BackupIndex {
+            time_ms,
+            is_encrypted,
+            log_start_offset,
+            ..growing.into_index()
+        };
         let is_small = index.tail.len() < max_bytes;
-        Ok(is_small.then_some(LogTail { is_whole_log: self.is_whole_log || !continues, index, ..self }))
+        Ok(is_small.then_some(LogTail {
+            is_whole_log: self.is_whole_log || !continues,
+            index,
+            ..self
+        }))
     }
 
     /// Stores the tail as the version right after its index, unless that index is superseded.
     pub(super) async fn flush(&self, store: &Store) -> Result<()> {
         let folder = folder(self.key.0, self.key.1);
-        let newest = store.newest::<BackupIndex>(&filter_index_names(&store.list(&folder).await?)).await?.sound;
-        let Some((name, base)) = newest.filter(|(name, _)| *name == self.base) else { return Ok(()) };
+        let newest = store
+            .newest::<BackupIndex>(&filter_index_names(&store.list(&folder).await?))
+            .await?
+            .sound;
+        let Some((name, base)) = newest.filter(|(name, _)| *name == self.base) else {
+            return Ok(());
+        };
         let mut index = base.with_tail(Some(self));
         // The pieces keep their key, so the next leader must still rewrite them.
         index.is_encrypted &= !store.uses_old_encryption_key(&name).await?;
         let epoch = writer_epoch(&name).unwrap_or(0);
-        store.put(&index_name(&folder, epoch, next_version_number(&[name], 0)), &index).await
+        store
+            .put(
+                &index_name(&folder, epoch, next_version_number(&[name], 0)),
+                &index,
+            )
+            .await
     }
 }
 
@@ -121,10 +164,16 @@ impl BackupIndex {
     fn with_tail(self, tail: Option<&LogTail>) -> BackupIndex {
         match tail {
             None => self,
-            Some(LogTail { is_whole_log: true, index, .. }) => index.clone(),
-            Some(LogTail { index, .. }) => {
-                BackupIndex { pieces: self.pieces, tail: [&self.tail[..], &index.tail[..]].concat().into(), ..index.clone() }
-            }
+            Some(LogTail {
+                is_whole_log: true,
+                index,
+                ..
+            }) => index.clone(),
+            Some(LogTail { index, .. }) => BackupIndex {
+                pieces: self.pieces,
+                tail: [&self.tail[..], &index.tail[..]].concat().into(),
+                ..index.clone()
+            },
         }
     }
 
@@ -136,8 +185,8 @@ impl BackupIndex {
         Ok(growing.into_index())
     }
 
-    /// Loads the newest version whose pieces all exist, or else the batches before the first missing
-    /// piece. Warns if that is not the newest version.
+    /// Loads the newest version whose pieces all exist, or else the batches before the first
+    /// missing piece. Warns if that is not the newest version.
     pub(super) async fn load(
         store: &Store,
         tails: &TailsByIndex,
@@ -149,34 +198,62 @@ impl BackupIndex {
         let (mut versions, mut incomplete) = (filter_index_names(&names), None);
         loop {
             let newest = store.newest::<BackupIndex>(&versions).await?;
-            let name = newest.sound.as_ref().map(|(name, _)| name.clone()).unwrap_or_default();
-            let Some(index) = newest.into_result(warnings)? else { break };
+            let name = newest
+                .sound
+                .as_ref()
+                .map(|(name, _)| name.clone())
+                .unwrap_or_default();
+            let Some(index) = newest.into_result(warnings)? else {
+                break;
+            };
             let index = index.with_tail(tails.get(&name));
-            let Some(piece) = index.missing_piece(&names) else { return Ok(Some(index)) };
+            let Some(piece) = index.missing_piece(&names) else {
+                return Ok(Some(index));
+            };
             if incomplete.is_none() {
-                warnings.push(format!("the backup lacks its object {piece}, so that partition ends earlier"));
+                warnings.push(format!(
+                    "the backup lacks its object {piece}, so that partition ends earlier"
+                ));
                 incomplete = Some(index);
             }
             versions.retain(|version| *version < name);
         }
-        let Some(index) = incomplete else { return Ok(None) };
+        let Some(index) = incomplete else {
+            return Ok(None);
+        };
         let mut growing = IndexBuilder::starting_at(index.log_start_offset);
-        for piece in index.pieces.iter().take_while(|piece| names.binary_search(piece).is_ok()) {
+        for piece in index
+            .pieces
+            .iter()
+            .take_while(|piece| names.binary_search(piece).is_ok())
+        {
             let part: Bytes = store.get(piece).await?;
-            Batches::new(&part).try_for_each(|batch| batch.map(|batch| growing.add(&batch))).map_err(backup_error)?;
+            Batches::new(&part)
+                .try_for_each(|batch| batch.map(|batch| growing.add(&batch)))
+                .map_err(backup_error)?;
             growing.tail.clear();
             growing.index.pieces.push(piece.clone());
         }
-        Ok(Some(BackupIndex { log_start_offset: index.log_start_offset, ..growing.into_index() }))
+        Ok(Some(BackupIndex {
+            log_start_offset: index.log_start_offset,
+            ..growing.into_index()
+        }))
     }
 
     /// Stores the first index of a partition.
     pub(super) async fn save(&self, store: &Store, topic_id: Uuid, partition: i32) -> Result<()> {
-        store.put(&index_name(&folder(topic_id, partition), self.last_epoch, 0), self).await
+        store
+            .put(
+                &index_name(&folder(topic_id, partition), self.last_epoch, 0),
+                self,
+            )
+            .await
     }
 
     fn missing_piece(&self, names: &[String]) -> Option<&String> {
-        self.pieces.iter().find(|piece| names.binary_search(piece).is_err())
+        self.pieces
+            .iter()
+            .find(|piece| names.binary_search(piece).is_err())
     }
 
     /// Returns whether this index still references all data objects of `earlier`.
@@ -200,16 +277,29 @@ impl BackupIndex {
     pub(super) async fn check(&self, store: &Store, topic_id: Uuid, partition: i32) -> Result<()> {
         let (folder, mut next_offset) = (folder(topic_id, partition), None);
         for number in 0..self.part_count() {
-            let (part, name) = (self.part(store, number).await?, self.pieces.get(number).unwrap_or(&folder));
+            let (part, name) = (
+                self.part(store, number).await?,
+                self.pieces.get(number).unwrap_or(&folder),
+            );
             for batch in Batches::new(&part) {
-                let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch)).map_err(|error| store.damaged(name, error))?;
-                if next_offset.replace(batch.header().next_offset()) > Some(batch.header().base_offset) {
+                let batch = batch
+                    .and_then(|batch| batch.verify_crc().map(|()| batch))
+                    .map_err(|error| store.damaged(name, error))?;
+                if next_offset.replace(batch.header().next_offset())
+                    > Some(batch.header().base_offset)
+                {
                     return Err(store.damaged(name, "its offsets decrease"));
                 }
             }
         }
         match next_offset.filter(|offset| *offset != self.end_offset) {
-            Some(offset) => Err(store.damaged(&folder, format!("the backup ends at offset {offset}, expected {}", self.end_offset))),
+            Some(offset) => Err(store.damaged(
+                &folder,
+                format!(
+                    "the backup ends at offset {offset}, expected {}",
+                    self.end_offset
+                ),
+            )),
             None => Ok(()),
         }
     }
@@ -218,7 +308,9 @@ impl BackupIndex {
     pub(super) async fn sample_key(&self, store: &Store) -> Result<Option<Bytes>> {
         for number in (0..self.part_count()).rev().take(2) {
             let part = self.part(store, number).await?;
-            let mut batches = Batches::new(&part).map_while(|batch| batch.ok()).filter(|batch| !batch.header().is_control());
+            let mut batches = Batches::new(&part)
+                .map_while(|batch| batch.ok())
+                .filter(|batch| !batch.header().is_control());
             if let Some(key) = batches.find_map(|batch| batch.records().next()?.ok()?.key) {
                 return Ok(Some(key));
             }
@@ -226,13 +318,19 @@ impl BackupIndex {
         Ok(None)
     }
 
-    pub(super) async fn for_each_record(&self, store: &Store, visit: &mut (dyn FnMut(Record) -> Result<()> + Send)) -> Result<()> {
+    pub(super) async fn for_each_record(
+        &self,
+        store: &Store,
+        visit: &mut (dyn FnMut(Record) -> Result<()> + Send),
+    ) -> Result<()> {
         for number in 0..self.part_count() {
             let part = self.part(store, number).await?;
             for batch in Batches::new(&part) {
                 let batch = batch.map_err(backup_error)?;
                 if !batch.header().is_control() {
-                    batch.records().try_for_each(|record| visit(record.map_err(backup_error)?))?;
+                    batch
+                        .records()
+                        .try_for_each(|record| visit(record.map_err(backup_error)?))?;
                 }
             }
         }
@@ -241,7 +339,9 @@ impl BackupIndex {
 
     /// Returns whether the log restarted without these records, e.g. after losing its disk.
     fn has_records_lost_by(&self, log: &Log) -> bool {
-        let shares_nothing = log.end_offset_for_epoch(self.last_epoch).is_some_and(|(_, end)| end <= self.log_start_offset);
+        let shares_nothing = log
+            .end_offset_for_epoch(self.last_epoch)
+            .is_some_and(|(_, end)| end <= self.log_start_offset);
         shares_nothing && self.has_records()
     }
 
@@ -251,9 +351,12 @@ impl BackupIndex {
 
     /// Returns whether this backup can be extended: the log matches it and has not shrunk much.
     fn fits(&self, log: &Log) -> bool {
-        let shares_history =
-            log.end_offset_for_epoch(self.last_epoch).is_some_and(|(epoch, end)| epoch == self.last_epoch && end >= self.end_offset);
-        shares_history && log.log_start_offset() <= self.end_offset && self.size_bytes as u64 <= log.size_bytes() + log.size_bytes() / 4
+        let shares_history = log
+            .end_offset_for_epoch(self.last_epoch)
+            .is_some_and(|(epoch, end)| epoch == self.last_epoch && end >= self.end_offset);
+        shares_history
+            && log.log_start_offset() <= self.end_offset
+            && self.size_bytes as u64 <= log.size_bytes() + log.size_bytes() / 4
     }
 }
 
@@ -268,47 +371,92 @@ struct IndexBuilder {
 
 impl From<BackupIndex> for IndexBuilder {
     fn from(index: BackupIndex) -> IndexBuilder {
-        let producers = index.producers.iter().map(|producer| (producer.id, *producer)).collect();
-        IndexBuilder { tail: index.tail.to_vec(), producers, next_offset: index.end_offset, has_gap: false, index }
+        let producers = index
+            .producers
+            .iter()
+            .map(|producer| (producer.id, *producer))
+            .collect();
+        IndexBuilder {
+            tail: index.tail.to_vec(),
+            producers,
+            next_offset: index.end_offset,
+            has_gap: false,
+            index,
+        }
     }
 }
 
 impl IndexBuilder {
     fn starting_at(offset: i64) -> IndexBuilder {
-        BackupIndex { end_offset: offset, last_epoch: -1, ..BackupIndex::default() }.into()
+        BackupIndex {
+            end_offset: offset,
+            last_epoch: -1,
+            ..BackupIndex::default()
+        }
+        .into()
     }
 
     fn add(&mut self, batch: &BatchView<'_>) {
         let (header, index) = (batch.header(), &mut self.index);
         self.tail.extend_from_slice(batch.bytes());
         index.size_bytes += batch.bytes().len() as i64;
-        (index.end_offset, index.last_epoch) = (header.next_offset(), header.partition_leader_epoch);
+        (index.end_offset, index.last_epoch) =
+            (header.next_offset(), header.partition_leader_epoch);
         index.max_timestamp = index.max_timestamp.max(header.max_timestamp);
         if header.is_transactional() {
-            let (id, epoch, last_timestamp) = (header.producer_id, header.producer_epoch, header.max_timestamp);
-            let known = self.producers.get(&id).and_then(|producer| producer.open_since);
+            let (id, epoch, last_timestamp) = (
+                header.producer_id,
+                header.producer_epoch,
+                header.max_timestamp,
+            );
+            let known = self
+                .producers
+                .get(&id)
+                .and_then(|producer| producer.open_since);
             let open_since = match header.is_control() {
                 // A log does not recognize a marker that compaction has emptied.
                 true => known.filter(|_| header.record_count == 0),
                 false => known.or(Some(header.base_offset)),
             };
-            self.producers.insert(id, TxnProducerState { id, epoch, last_timestamp, open_since, is_aborted: Some(false) });
+            self.producers.insert(
+                id,
+                TxnProducerState {
+                    id,
+                    epoch,
+                    last_timestamp,
+                    open_since,
+                    is_aborted: Some(false),
+                },
+            );
         }
     }
 
     /// Reads the next batches below `end_offset`.
     fn read(&mut self, log: &Log, end_offset: i64) -> Result<()> {
         let from = self.next_offset;
-        let read = || log.read_verified_up_to(from, READ_BYTES, FetchIsolation::TransactionCommitted).map_err(backup_error);
+        let read = || {
+            log.read_verified_up_to(from, READ_BYTES, FetchIsolation::TransactionCommitted)
+                .map_err(backup_error)
+        };
         let bytes = read()?;
-        let batches: Vec<BatchView<'_>> = Batches::new(&bytes).map(|batch| batch.map_err(backup_error)).collect::<Result<_>>()?;
+        let batches: Vec<BatchView<'_>> = Batches::new(&bytes)
+            .map(|batch| batch.map_err(backup_error))
+            .collect::<Result<_>>()?;
         let Some(to) = batches.last().map(|last| last.header().next_offset()) else {
             (self.next_offset, self.has_gap) = (end_offset, true);
             return Ok(());
         };
         let mut aborted = BTreeSet::new();
-        if batches.iter().any(|batch| batch.header().is_transactional()) {
-            aborted.extend(log.aborted_transactions(from, to).map_err(backup_error)?.iter().map(|it| (it.producer_id, it.first_offset)));
+        if batches
+            .iter()
+            .any(|batch| batch.header().is_transactional())
+        {
+            aborted.extend(
+                log.aborted_transactions(from, to)
+                    .map_err(backup_error)?
+                    .iter()
+                    .map(|it| (it.producer_id, it.first_offset)),
+            );
             // Reread to detect concurrent compaction, which drops an aborted transaction's index
             // entry along with its records. The caller then retries at the same offset.
             if !read()?.starts_with(&bytes) {
@@ -317,7 +465,8 @@ impl IndexBuilder {
         }
         for batch in &batches {
             let header = batch.header();
-            self.has_gap |= header.base_offset > self.next_offset || i64::from(header.record_count) < header.count_from_offsets();
+            self.has_gap |= header.base_offset > self.next_offset
+                || i64::from(header.record_count) < header.count_from_offsets();
             self.next_offset = header.next_offset();
             if !is_aborted(header, &mut aborted) {
                 self.add(batch);
@@ -327,23 +476,42 @@ impl IndexBuilder {
     }
 
     async fn store_tail(&mut self, store: &Store, folder: &str, leader_epoch: i32) -> Result<()> {
-        let name = format!("{folder}{leader_epoch:010}-piece-{:016x}", Random::from_entropy().next_u64());
-        store.put(&name, &Bytes::from(std::mem::take(&mut self.tail))).await?;
+        let name = format!(
+            "{folder}{leader_epoch:010}-piece-{:016x}",
+            Random::from_entropy().next_u64()
+        );
+        store
+            .put(&name, &Bytes::from(std::mem::take(&mut self.tail)))
+            .await?;
         self.index.pieces.push(name);
         Ok(())
     }
 
     fn into_index(self) -> BackupIndex {
         let since_ms = self.index.max_timestamp.saturating_sub(PRODUCER_EXPIRY_MS);
-        let producers = self.producers.into_values().filter(|it| it.open_since.is_some() || it.last_timestamp >= since_ms).collect();
-        BackupIndex { tail: self.tail.into(), producers, ..self.index }
+        let producers = self
+            .producers
+            .into_values()
+            .filter(|it| it.open_since.is_some() || it.last_timestamp >= since_ms)
+            .collect();
+        BackupIndex {
+            tail: self.tail.into(),
+            producers,
+            ..self.index
+        }
     }
 }
 
 /// `aborted` holds the (producer id, first offset) of aborted transactions that have not ended yet.
 fn is_aborted(header: &BatchHeader, aborted: &mut BTreeSet<(i64, i64)>) -> bool {
     let begun = (header.producer_id, i64::MIN)..=(header.producer_id, header.last_offset());
-    let Some(&transaction) = aborted.range(begun).next().filter(|_| header.is_transactional()) else { return false };
+    let Some(&transaction) = aborted
+        .range(begun)
+        .next()
+        .filter(|_| header.is_transactional())
+    else {
+        return false;
+    };
     if header.is_control() {
         aborted.remove(&transaction);
     }
@@ -364,7 +532,11 @@ pub(super) fn writer_epoch(name: &str) -> Option<i32> {
 }
 
 fn filter_index_names(names: &[String]) -> Vec<String> {
-    names.iter().filter(|name| name.rsplit('-').nth(1) == Some("index")).cloned().collect()
+    names
+        .iter()
+        .filter(|name| name.rsplit('-').nth(1) == Some("index"))
+        .cloned()
+        .collect()
 }
 
 /// Backs up a leader's log to its last stable offset, including the broker's `known` tail. Returns
@@ -381,27 +553,48 @@ pub(super) async fn back_up(
     let key = (topic_id, log.topic_partition().partition);
     let folder = folder(topic_id, key.1);
     let mut names = store.list(&folder).await?;
-    if names.last().is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1)) {
-        return Err(backup_error("a newer leader has written to this partition's backup"));
+    if names
+        .last()
+        .is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1))
+    {
+        return Err(backup_error(
+            "a newer leader has written to this partition's backup",
+        ));
     }
     let indexes = filter_index_names(&names);
-    let (previous_name, previous) = store.newest::<BackupIndex>(&indexes).await?.sound.unwrap_or_default();
-    let kept: BTreeSet<String> = previous.pieces.iter().chain([&previous_name]).cloned().collect_set();
+    let (previous_name, previous) = store
+        .newest::<BackupIndex>(&indexes)
+        .await?
+        .sound
+        .unwrap_or_default();
+    let kept: BTreeSet<String> = previous
+        .pieces
+        .iter()
+        .chain([&previous_name])
+        .cloned()
+        .collect_set();
     let known = known.filter(|tail| tail.base == previous_name && tail.has_changes());
     let previous = previous.with_tail(known);
     // Internal topics are exempt, because new coordinator records supersede the old ones.
     if previous.has_records_lost_by(log) && !topic_name::is_internal(&log.topic_partition().topic) {
         return Err(backup_error(format!(
-            "its log has begun again, and only the backup has the earlier records; save them with 'ottla restore --from URL --data DIR \
-             --read-only', then remove {}",
+            "its log has begun again, and only the backup has the earlier records; save them with \
+             'ottla restore --from URL --data DIR --read-only', then remove {}",
             store.url(&folder)
         )));
     }
-    let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), store.is_encrypted());
-    let is_usable = !previous_name.is_empty() && previous.is_encrypted == is_encrypted && previous.missing_piece(&names).is_none();
+    let (log_start_offset, end_offset, is_encrypted) = (
+        log.log_start_offset(),
+        log.last_stable_offset(),
+        store.is_encrypted(),
+    );
+    let is_usable = !previous_name.is_empty()
+        && previous.is_encrypted == is_encrypted
+        && previous.missing_piece(&names).is_none();
     // Rewrite the backup after a key rotation. Unlike segments, its objects never expire, and a
     // retired key would go unnoticed until a restore.
-    let mut continues = is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
+    let mut continues =
+        is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
     if end_offset < previous.end_offset.min(log.log_end_offset()) {
         return Ok(None);
@@ -409,7 +602,11 @@ pub(super) async fn back_up(
     if continues && end_offset == previous.end_offset && known.is_none() {
         return Ok(Some(LogTail::after(key, previous_name, previous)));
     }
-    let mut growing = if continues { IndexBuilder::from(previous) } else { IndexBuilder::starting_at(log_start_offset) };
+    let mut growing = if continues {
+        IndexBuilder::from(previous)
+    } else {
+        IndexBuilder::starting_at(log_start_offset)
+    };
     while growing.next_offset < end_offset && is_leader() {
         let log = Arc::clone(log);
         growing = run_blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
@@ -426,7 +623,12 @@ pub(super) async fn back_up(
     if !is_leader() {
         return Ok(None);
     }
-    let index = BackupIndex { time_ms: now_ms, is_encrypted, log_start_offset, ..growing.into_index() };
+    let index = BackupIndex {
+        time_ms: now_ms,
+        is_encrypted,
+        log_start_offset,
+        ..growing.into_index()
+    };
     let name = index_name(&folder, leader_epoch, next_version_number(&indexes, now_ms));
     store.put(&name, &index).await?;
     names.retain(|name| !kept.contains(name));
@@ -437,7 +639,10 @@ pub(super) async fn back_up(
 /// Keeps the longest tail of each index.
 pub(super) fn add_tails(tails: &mut TailsByIndex, more: impl IntoIterator<Item = LogTail>) {
     for tail in more {
-        if tails.get(&tail.base).is_none_or(|known| known.index.end_offset < tail.index.end_offset) {
+        if tails
+            .get(&tail.base)
+            .is_none_or(|known| known.index.end_offset < tail.index.end_offset)
+        {
             tails.insert(tail.base.clone(), tail);
         }
     }
@@ -446,10 +651,13 @@ pub(super) fn add_tails(tails: &mut TailsByIndex, more: impl IntoIterator<Item =
 /// Returns the partitions backed up by a broker. Index number 0, written by a restore, is ignored.
 pub async fn backed_up_partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
     let indexes = filter_index_names(&store.list("logs/").await?);
-    let named = indexes.iter().filter(|name| last_version_number(std::slice::from_ref(*name)) > 0).filter_map(|name| {
-        let mut parts = name.split('/').skip(1);
-        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-    });
+    let named = indexes
+        .iter()
+        .filter(|name| last_version_number(std::slice::from_ref(*name)) > 0)
+        .filter_map(|name| {
+            let mut parts = name.split('/').skip(1);
+            Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+        });
     Ok(named.collect())
 }
 
@@ -465,15 +673,39 @@ pub struct BackupEnd {
 }
 
 impl BackupEnd {
-    pub async fn load(store: &Store, tails: &TailsByIndex, topic_id: Uuid, partition: i32) -> Result<BackupEnd> {
+    pub async fn load(
+        store: &Store,
+        tails: &TailsByIndex,
+        topic_id: Uuid,
+        partition: i32,
+    ) -> Result<BackupEnd> {
         let folder = folder(topic_id, partition);
         let names = store.list(&folder).await?;
-        let (name, index) = store.newest::<BackupIndex>(&filter_index_names(&names)).await?.sound.unwrap_or_default();
+        let (name, index) = store
+            .newest::<BackupIndex>(&filter_index_names(&names))
+            .await?
+            .sound
+            .unwrap_or_default();
         let index = index.with_tail(tails.get(&name));
-        let last_part = index.part(store, index.pieces.len().saturating_sub(usize::from(index.tail.is_empty()))).await?;
-        let last_batch = Batches::new(&last_part).map_while(|batch| batch.ok()).last().map(|batch| *batch.header());
+        let last_part = index
+            .part(
+                store,
+                index
+                    .pieces
+                    .len()
+                    .saturating_sub(usize::from(index.tail.is_empty())),
+            )
+            .await?;
+        let last_batch = Batches::new(&last_part)
+            .map_while(|batch| batch.ok())
+            .last()
+            .map(|batch| *batch.header());
         Ok(BackupEnd {
-            writer_epoch: names.iter().filter_map(|name| writer_epoch(name)).max().unwrap_or(-1),
+            writer_epoch: names
+                .iter()
+                .filter_map(|name| writer_epoch(name))
+                .max()
+                .unwrap_or(-1),
             folder: store.url(&folder),
             offset: index.end_offset,
             last_batch,
@@ -483,15 +715,30 @@ impl BackupEnd {
     /// Returns whether a log's `batches`, read from the backup's last offset, diverge from the
     /// backup.
     pub fn differs_from(&self, batches: &[u8]) -> bool {
-        let own = Batches::new(batches).map_while(|batch| batch.ok()).next().filter(|batch| batch.header().base_offset < self.offset);
-        let (Some(own), Some(last)) = (own, &self.last_batch) else { return false };
+        let own = Batches::new(batches)
+            .map_while(|batch| batch.ok())
+            .next()
+            .filter(|batch| batch.header().base_offset < self.offset);
+        let (Some(own), Some(last)) = (own, &self.last_batch) else {
+            return false;
+        };
         // Compaction preserves these fields. It changes the timestamp only if it removes records.
-        let identity = |it: &BatchHeader| (it.base_offset, it.next_offset(), it.partition_leader_epoch, it.producer_id);
+        let identity = |it: &BatchHeader| {
+            (
+                it.base_offset,
+                it.next_offset(),
+                it.partition_leader_epoch,
+                it.producer_id,
+            )
+        };
         let own = own.header();
-        identity(own) != identity(last) || (own.record_count == last.record_count && own.max_timestamp != last.max_timestamp)
+        identity(own) != identity(last)
+            || (own.record_count == last.record_count && own.max_timestamp != last.max_timestamp)
     }
 }
 
 pub(super) async fn delete_topic(store: &Store, topic_id: Uuid) -> Result<()> {
-    store.delete(&store.list(&format!("logs/{topic_id}/")).await?).await
+    store
+        .delete(&store.list(&format!("logs/{topic_id}/")).await?)
+        .await
 }

@@ -37,7 +37,8 @@ pub fn parse_all(bytes: &[u8]) {
     let bytes = bytes::Bytes::copy_from_slice(bytes);
     let _ = format::unframe("name", &bytes);
     let _ = format::decode::<plan::RestorePlan>(bytes.clone()).map(|plan| plan.metadata.image());
-    let _ = format::decode::<cluster::MetadataBackup>(bytes.clone()).map(|metadata| metadata.image());
+    let _ =
+        format::decode::<cluster::MetadataBackup>(bytes.clone()).map(|metadata| metadata.image());
     let _ = format::decode::<cluster::Checkpoint>(bytes.clone());
     let _ = format::decode::<logs::BackupIndex>(bytes.clone());
     let _ = topic::CommitRestoreRequest::parse(&String::from_utf8_lossy(&bytes));

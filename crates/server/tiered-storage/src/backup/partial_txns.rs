@@ -34,12 +34,24 @@ async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProd
     let mut known = TxnsByProducer::new();
     index
         .for_each_record(store, &mut |record| {
-            let (Some((0, key)), Some(value)) = (record.key.map(split_i16_prefix).transpose()?, record.value) else { return Ok(()) };
+            let (Some((0, key)), Some(value)) =
+                (record.key.map(split_i16_prefix).transpose()?, record.value)
+            else {
+                return Ok(());
+            };
             let (version, value) = split_i16_prefix(value)?;
-            let (key, value): (TransactionLogKey, TransactionLogValue) = (decode_message(0, key)?, decode_message(version, value)?);
-            let (_, partitions) = known.entry(value.producer_id).or_insert_with(|| (key.transactional_id, BTreeSet::new()));
+            let (key, value): (TransactionLogKey, TransactionLogValue) =
+                (decode_message(0, key)?, decode_message(version, value)?);
+            let (_, partitions) = known
+                .entry(value.producer_id)
+                .or_insert_with(|| (key.transactional_id, BTreeSet::new()));
             for topic in value.transaction_partitions.unwrap_or_default() {
-                partitions.extend(topic.partition_ids.iter().map(|&index| (topic.topic.clone(), index)));
+                partitions.extend(
+                    topic
+                        .partition_ids
+                        .iter()
+                        .map(|&index| (topic.topic.clone(), index)),
+                );
             }
             Ok(())
         })
@@ -53,31 +65,62 @@ pub(super) async fn find_partial_txns(
     partitions: &[RestoredPartition],
     states: &[RestoredPartition],
 ) -> Result<Vec<PartialTxn>> {
-    let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read_txn_state(store, index).boxed()).collect();
-    let coordinated: TxnsByProducer = run_concurrently(16, parts).await?.into_iter().flatten().collect();
-    let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect_map();
+    let parts = states
+        .iter()
+        .filter_map(|state| state.index.as_ref())
+        .map(|index| read_txn_state(store, index).boxed())
+        .collect();
+    let coordinated: TxnsByProducer = run_concurrently(16, parts)
+        .await?
+        .into_iter()
+        .flatten()
+        .collect();
+    let places: BTreeMap<_, usize> = partitions
+        .iter()
+        .enumerate()
+        .map(|(at, it)| ((it.topic.as_str(), it.partition), at))
+        .collect_map();
     let mut producers: BTreeMap<i64, BTreeMap<usize, TxnProducerState>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         for producer in &partition.producers {
-            producers.entry(producer.id).or_default().insert(at, *producer);
+            producers
+                .entry(producer.id)
+                .or_default()
+                .insert(at, *producer);
         }
     }
     let mut all = Vec::new();
     for (producer_id, mut seen) in producers {
-        let mut torn = PartialTxn { producer_id, ..PartialTxn::default() };
+        let mut torn = PartialTxn {
+            producer_id,
+            ..PartialTxn::default()
+        };
         if let Some((transactional_id, used)) = coordinated.get(&producer_id) {
             torn.transactional_id = Some(transactional_id.clone());
-            for at in used.iter().filter_map(|(topic, index)| places.get(&(topic.as_str(), *index))) {
+            for at in used
+                .iter()
+                .filter_map(|(topic, index)| places.get(&(topic.as_str(), *index)))
+            {
                 seen.entry(*at).or_default();
             }
         }
-        let last_write_ms = seen.values().map(|producer| producer.last_timestamp).max().unwrap_or_default();
+        let last_write_ms = seen
+            .values()
+            .map(|producer| producer.last_timestamp)
+            .max()
+            .unwrap_or_default();
         for (at, producer) in seen {
             let name = partitions[at].name().to_string();
             match (producer.open_since, producer.is_aborted) {
                 (Some(offset), Some(false)) => torn.cut.push((name, offset)),
                 (Some(offset), None) => torn.undecided.push((name, offset)),
-                _ if partitions[at].complete_until_ms.max(producer.last_timestamp) < last_write_ms => torn.behind.push(name),
+                _ if partitions[at]
+                    .complete_until_ms
+                    .max(producer.last_timestamp)
+                    < last_write_ms =>
+                {
+                    torn.behind.push(name)
+                }
                 _ => {}
             }
         }

@@ -76,14 +76,22 @@ pub(super) struct PartitionSpec {
 
 pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
     !topic_name::is_internal(topic)
-        && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
+        && configs.iter().any(|(name, value)| {
+            name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true")
+        })
 }
 
-pub(super) async fn plan_partitions(store: &Store, backup: &Backup, wanted: Vec<PartitionSpec>) -> Result<Vec<RestoredPartition>> {
+pub(super) async fn plan_partitions(
+    store: &Store,
+    backup: &Backup,
+    wanted: Vec<PartitionSpec>,
+) -> Result<Vec<RestoredPartition>> {
     let batches = &LogStartBatches::read(&store.storage).await?;
     let mut parts = Vec::new();
     for wanted in &wanted {
-        parts.push(retry_if_replaced(move || plan_partition(store, backup, batches, wanted)).boxed());
+        parts.push(
+            retry_if_replaced(move || plan_partition(store, backup, batches, wanted)).boxed(),
+        );
     }
     run_concurrently(32, parts).await
 }
@@ -97,7 +105,12 @@ pub async fn check_backups(store: &Store, partitions: &[RestoredPartition]) -> R
     run_concurrently(8, parts).await.map(drop)
 }
 
-async fn plan_partition(store: &Store, backup: &Backup, batches: &LogStartBatches, wanted: &PartitionSpec) -> Result<RestoredPartition> {
+async fn plan_partition(
+    store: &Store,
+    backup: &Backup,
+    batches: &LogStartBatches,
+    wanted: &PartitionSpec,
+) -> Result<RestoredPartition> {
     let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
     let known = backup.positions.get(&(topic_id, partition)).copied();
     let (position_ms, position) = known.unwrap_or_default();
@@ -112,37 +125,84 @@ async fn plan_partition(store: &Store, backup: &Backup, batches: &LogStartBatche
         ..RestoredPartition::default()
     };
     if wanted.is_tiered {
-        restored.use_remote_segments(store, batches, position, position_ms.max(backup.metadata.time_ms)).await?;
+        restored
+            .use_remote_segments(
+                store,
+                batches,
+                position,
+                position_ms.max(backup.metadata.time_ms),
+            )
+            .await?;
     } else if !restored.is_only_local
-        && let Some(index) = BackupIndex::load(store, &backup.tails, topic_id, partition, &mut restored.warnings).await?
+        && let Some(index) = BackupIndex::load(
+            store,
+            &backup.tails,
+            topic_id,
+            partition,
+            &mut restored.warnings,
+        )
+        .await?
     {
         restored.use_backup_index(index);
     }
     restored.has_missing_objects = !restored.warnings.is_empty();
     if known.is_none() && restored.end_offset == 0 {
-        restored
-            .warnings
-            .push(format!("no broker has backed up where {} ends, so its empty partitions may have had records", restored.topic));
+        restored.warnings.push(format!(
+            "no broker has backed up where {} ends, so its empty partitions may have had records",
+            restored.topic
+        ));
     }
-    let lost_at_end = position.high_watermark.saturating_sub(restored.end_offset.max(restored.log_start_offset)).max(0);
+    let lost_at_end = position
+        .high_watermark
+        .saturating_sub(restored.end_offset.max(restored.log_start_offset))
+        .max(0);
     restored.lost_offsets = restored.lost_offsets.saturating_add(lost_at_end);
     if lost_at_end == 0 {
-        restored.complete_until_ms =
-            if wanted.is_final && known.is_some() { i64::MAX } else { restored.complete_until_ms.max(position_ms) };
+        restored.complete_until_ms = if wanted.is_final && known.is_some() {
+            i64::MAX
+        } else {
+            restored.complete_until_ms.max(position_ms)
+        };
     }
     if restored.end_offset <= restored.log_start_offset {
         // An empty log starts after the lost records, so that their offsets are not reused.
         let end_offset = restored.log_start_offset.max(position.high_watermark);
-        restored =
-            RestoredPartition { log_start_offset: end_offset, end_offset, producers: Vec::new(), tiered: None, index: None, ..restored };
+        restored = RestoredPartition {
+            log_start_offset: end_offset,
+            end_offset,
+            producers: Vec::new(),
+            tiered: None,
+            index: None,
+            ..restored
+        };
     }
-    let leader_epoch = restored.leader_epoch.checked_add(LEADER_EPOCH_BUMP).filter(|epoch| VALID_LEADER_EPOCHS.contains(epoch));
-    restored.leader_epoch = leader_epoch.ok_or_else(|| backup_error(format!("{} has used up its leader epochs", restored.name())))?;
+    let leader_epoch = restored
+        .leader_epoch
+        .checked_add(LEADER_EPOCH_BUMP)
+        .filter(|epoch| VALID_LEADER_EPOCHS.contains(epoch));
+    restored.leader_epoch = leader_epoch.ok_or_else(|| {
+        backup_error(format!("{} has used up its leader epochs", restored.name()))
+    })?;
     if partition == 0 && restored.complete_until_ms < i64::MAX {
-        let (topic, index) = (&wanted.name.topic, restored.index.clone().unwrap_or_default());
-        if let Some(id) = schemas::last_skipped_id(store, topic, &index, restored.leader_epoch / LEADER_EPOCH_BUMP).await? {
-            restored.corrections.extend(schemas::markers(id).map(|marker| (backup.metadata.time_ms, marker)));
-            restored.warnings.push(format!("{topic} may lack the newest schemas, so ottla's registry continues with the id {}", id + 1));
+        let (topic, index) = (
+            &wanted.name.topic,
+            restored.index.clone().unwrap_or_default(),
+        );
+        if let Some(id) = schemas::last_skipped_id(
+            store,
+            topic,
+            &index,
+            restored.leader_epoch / LEADER_EPOCH_BUMP,
+        )
+        .await?
+        {
+            restored
+                .corrections
+                .extend(schemas::markers(id).map(|marker| (backup.metadata.time_ms, marker)));
+            restored.warnings.push(format!(
+                "{topic} may lack the newest schemas, so ottla's registry continues with the id {}",
+                id + 1
+            ));
         }
     }
     Ok(restored)
@@ -164,38 +224,72 @@ impl RestoredPartition {
 
     /// Returns the batches in one part of a compacted partition's backup, or `None` after the last.
     pub async fn read_part(&self, store: &Store, number: usize) -> Result<Option<Bytes>> {
-        let Some(index) = self.index.as_ref().filter(|index| number < index.part_count()) else { return Ok(None) };
+        let Some(index) = self
+            .index
+            .as_ref()
+            .filter(|index| number < index.part_count())
+        else {
+            return Ok(None);
+        };
         index.part(store, number).await.map(Some)
     }
 
     /// Maps a group's committed offset to the restored log.
     pub(super) fn translate_offset(&self, offset: i64) -> i64 {
-        if offset >= 0 && self.log_start_offset == self.end_offset { self.end_offset } else { offset.min(self.end_offset) }
+        if offset >= 0 && self.log_start_offset == self.end_offset {
+            self.end_offset
+        } else {
+            offset.min(self.end_offset)
+        }
     }
 
     /// Returns this partition with the newer backup that a running cluster has written.
-    pub(super) async fn with_newer_backup(&self, store: &Store) -> Result<Option<RestoredPartition>> {
+    pub(super) async fn with_newer_backup(
+        &self,
+        store: &Store,
+    ) -> Result<Option<RestoredPartition>> {
         let load = || async move {
             let mut warnings = Vec::new();
-            let index = BackupIndex::load(store, &TailsByIndex::new(), self.topic_id, self.partition, &mut warnings).await?;
+            let index = BackupIndex::load(
+                store,
+                &TailsByIndex::new(),
+                self.topic_id,
+                self.partition,
+                &mut warnings,
+            )
+            .await?;
             Ok(index.filter(|_| warnings.is_empty()))
         };
-        let Some(index) = retry_if_replaced(load).await? else { return Ok(None) };
-        let mut new = RestoredPartition { is_loss_exact: false, ..self.clone() };
+        let Some(index) = retry_if_replaced(load).await? else {
+            return Ok(None);
+        };
+        let mut new = RestoredPartition {
+            is_loss_exact: false,
+            ..self.clone()
+        };
         new.use_backup_index(index);
         if new.end_offset <= new.log_start_offset {
             (new.end_offset, new.producers, new.index) = (new.log_start_offset, Vec::new(), None);
         }
-        new.lost_offsets = self.lost_offsets.saturating_sub(new.end_offset.saturating_sub(self.end_offset)).max(0);
+        new.lost_offsets = self
+            .lost_offsets
+            .saturating_sub(new.end_offset.saturating_sub(self.end_offset))
+            .max(0);
         Ok(Some(new))
     }
 
     /// Verifies that all objects needed to restore this partition are readable.
     async fn check(&self, store: &Store) -> Result<()> {
-        let Some(index) = &self.index else { return Ok(()) };
+        let Some(index) = &self.index else {
+            return Ok(());
+        };
         match index.check(store, self.topic_id, self.partition).await {
             Err(error) if error.is_gone() => {
-                let newer = self.with_newer_backup(store).await?.and_then(|it| it.index).ok_or(error)?;
+                let newer = self
+                    .with_newer_backup(store)
+                    .await?
+                    .and_then(|it| it.index)
+                    .ok_or(error)?;
                 newer.check(store, self.topic_id, self.partition).await
             }
             checked => checked,
@@ -205,22 +299,33 @@ impl RestoredPartition {
     /// Records a range of lost offsets below the restored end offset.
     fn record_lost_offsets(&mut self, offsets: Range<i64>, effect: &str) {
         if !offsets.is_empty() {
-            self.lost_offsets = self.lost_offsets.saturating_add(offsets.end.saturating_sub(offsets.start));
-            self.warnings.push(format!("{} lacks the offsets {} to {}; {effect}", self.name(), offsets.start, offsets.end - 1));
+            self.lost_offsets = self
+                .lost_offsets
+                .saturating_add(offsets.end.saturating_sub(offsets.start));
+            self.warnings.push(format!(
+                "{} lacks the offsets {} to {}; {effect}",
+                self.name(),
+                offsets.start,
+                offsets.end - 1
+            ));
         }
     }
 
     /// Returns the segments whose objects all exist with the right sizes, and warns of the others.
     async fn complete_segments(&mut self, store: &Store) -> Result<Vec<SegmentMetadata>> {
         let storage = &store.storage;
-        let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
+        let mut listed = storage
+            .list_partition(&self.topic, self.topic_id, self.partition)
+            .await?;
         listed.retain(|segment| segment.is_whole);
         let (mut parts, mut segments, mut flaws) = (Vec::new(), Vec::new(), Vec::new());
         for segment in &listed {
             parts.push(
                 async move {
                     match storage.describe_complete(segment).await {
-                        Err(flaw @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => Ok(Err((segment.id, flaw))),
+                        Err(flaw @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => {
+                            Ok(Err((segment.id, flaw)))
+                        }
                         described => Ok(Ok(described?)),
                     }
                 }
@@ -234,36 +339,51 @@ impl RestoredPartition {
             }
         }
         if !flaws.is_empty() {
-            // A running cluster may have deleted or replaced the segment, so the caller reads again.
-            let now = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
+            // A running cluster may have deleted or replaced the segment, so the caller reads
+            // again.
+            let now = storage
+                .list_partition(&self.topic, self.topic_id, self.partition)
+                .await?;
             for (id, flaw) in flaws {
                 if !now.iter().any(|it| it.id == id && it.is_whole) {
                     return Err(flaw.into());
                 }
-                self.warnings.push(format!("{flaw}, so its segment is left out"));
+                self.warnings
+                    .push(format!("{flaw}, so its segment is left out"));
             }
         }
         Ok(segments)
     }
 
-    /// Ends `history` before its first gap that lies among the uploads since `since_ms`, and records
-    /// the earlier gaps.
-    fn end_before_recent_gap(&mut self, history: &mut History, position: ReplicaOffsets, since_ms: i64) {
+    /// Ends `history` before its first gap that lies among the uploads since `since_ms`, and
+    /// records the earlier gaps.
+    fn end_before_recent_gap(
+        &mut self,
+        history: &mut History,
+        position: ReplicaOffsets,
+        since_ms: i64,
+    ) {
         for at in 1..history.segments.len() {
             let next = &history.segments[at];
-            let gap = history.offsets_of(&history.segments[at - 1]).end..history.offsets_of(next).start;
+            let gap =
+                history.offsets_of(&history.segments[at - 1]).end..history.offsets_of(next).start;
             if gap.is_empty() || gap.end <= self.log_start_offset {
                 continue;
             }
             // An earlier restore has ended the partition here.
-            let is_abandoned = position.leader_epoch > last_epoch(history) && position.high_watermark == gap.start;
+            let is_abandoned =
+                position.leader_epoch > last_epoch(history) && position.high_watermark == gap.start;
             if next.event_timestamp_ms < since_ms && !is_abandoned {
-                self.record_lost_offsets(gap.start.max(self.log_start_offset)..gap.end, OFFSET_GAP_WARNING);
+                self.record_lost_offsets(
+                    gap.start.max(self.log_start_offset)..gap.end,
+                    OFFSET_GAP_WARNING,
+                );
                 continue;
             }
             self.warnings.push(format!(
-                "{} lacks the offsets {} to {}, so it ends before them; until the new cluster uploads, read the later records with \
-                 'ottla consume --remote URL --topic {} --partition {} --offset {}'",
+                "{} lacks the offsets {} to {}, so it ends before them; until the new cluster \
+                 uploads, read the later records with 'ottla consume --remote URL --topic {} \
+                 --partition {} --offset {}'",
                 self.name(),
                 gap.start,
                 gap.end - 1,
@@ -272,7 +392,10 @@ impl RestoredPartition {
                 gap.end
             ));
             // The caller counts the offsets up to the high watermark.
-            let uncounted = history.end_offset().saturating_sub(position.high_watermark.max(gap.start)).max(0);
+            let uncounted = history
+                .end_offset()
+                .saturating_sub(position.high_watermark.max(gap.start))
+                .max(0);
             self.lost_offsets = self.lost_offsets.saturating_add(uncounted);
             history.segments.truncate(at);
             return;
@@ -296,34 +419,63 @@ impl RestoredPartition {
         backup_ms: i64,
     ) -> Result<()> {
         let storage = &store.storage;
-        let history = storage.history(self.complete_segments(store).await?).await?;
+        let history = storage
+            .history(self.complete_segments(store).await?)
+            .await?;
         let starts = LogStarts::read_with(storage, batches, self.topic_id, self.partition).await?;
-        // If the last segment is superseded, earlier records are deleted, and later ones have diverged.
-        let Some(mut history) = history.filter(|it| it.segments.last().is_some_and(|last| !starts.is_segment_superseded(last))) else {
+        // If the last segment is superseded, earlier records are deleted, and later ones have
+        // diverged.
+        let Some(mut history) = history.filter(|it| {
+            it.segments
+                .last()
+                .is_some_and(|last| !starts.is_segment_superseded(last))
+        }) else {
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
         };
         let start = self.log_start_offset.max(starts.of(&history.leader_epochs));
-        let retained = history.segments.iter().chain(&history.others).filter(|segment| segment.end_offset >= start);
-        self.log_start_offset = retained.map(|segment| segment.start_offset).min().unwrap_or(start).max(start);
+        let retained = history
+            .segments
+            .iter()
+            .chain(&history.others)
+            .filter(|segment| segment.end_offset >= start);
+        self.log_start_offset = retained
+            .map(|segment| segment.start_offset)
+            .min()
+            .unwrap_or(start)
+            .max(start);
         self.record_lost_offsets(
             start..self.log_start_offset.min(position.high_watermark),
             "they have expired since the backup, or are lost",
         );
-        self.end_before_recent_gap(&mut history, position, backup_ms.saturating_sub(MAX_REPLICATION_LAG_MS));
+        self.end_before_recent_gap(
+            &mut history,
+            position,
+            backup_ms.saturating_sub(MAX_REPLICATION_LAG_MS),
+        );
         let last = history.segments.last().expect("a history has segments");
         let epochs = storage.index(last, IndexType::LeaderEpoch).await?;
         let snapshot = storage.index(last, IndexType::ProducerSnapshot).await?;
         let open = storage.open_txns(&history).await?;
-        let producers =
-            snapshot_producers(&snapshot).map_err(|_| backup_error(format!("the last producer snapshot of {} is damaged", self.name())))?;
-        for producer in producers.iter().filter(|it| it.coordinator_epoch >= 0 || it.current_txn_first_offset.is_some()) {
+        let producers = snapshot_producers(&snapshot).map_err(|_| {
+            backup_error(format!(
+                "the last producer snapshot of {} is damaged",
+                self.name()
+            ))
+        })?;
+        for producer in producers
+            .iter()
+            .filter(|it| it.coordinator_epoch >= 0 || it.current_txn_first_offset.is_some())
+        {
             self.producers.push(TxnProducerState {
                 id: producer.producer_id,
                 epoch: producer.producer_epoch,
                 last_timestamp: producer.last_timestamp,
                 open_since: producer.current_txn_first_offset,
-                is_aborted: open.iter().find(|open| open.producer_id == producer.producer_id).and_then(|open| open.is_aborted),
+                is_aborted: open
+                    .iter()
+                    .find(|open| open.producer_id == producer.producer_id)
+                    .and_then(|open| open.is_aborted),
             });
         }
         self.leader_epoch = self.leader_epoch.max(last_epoch(&history));
@@ -350,9 +502,18 @@ mod tests {
             leader_epochs: vec![(0, start_offset)],
             ..Default::default()
         });
-        for (since_ms, leader_epoch, high_watermark, end) in [(0, 0, 30, 10), (1, 0, 30, 30), (1, LEADER_EPOCH_BUMP, 10, 10)] {
-            let mut history = History::new(&segments[1], vec![(0, 0)], segments.to_vec()).expect("a history");
-            let position = ReplicaOffsets { leader_epoch, high_watermark, ..Default::default() };
+        for (since_ms, leader_epoch, high_watermark, end) in [
+            (0, 0, 30, 10),
+            (1, 0, 30, 30),
+            (1, LEADER_EPOCH_BUMP, 10, 10),
+        ] {
+            let mut history =
+                History::new(&segments[1], vec![(0, 0)], segments.to_vec()).expect("a history");
+            let position = ReplicaOffsets {
+                leader_epoch,
+                high_watermark,
+                ..Default::default()
+            };
             RestoredPartition::default().end_before_recent_gap(&mut history, position, since_ms);
             assert_eq!(history.end_offset(), end);
         }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
 use ottla_log::metadata::image::{
-    BrokerRegistration, ConfigResource, ConfigResourceType, LeaderRecoveryState, MetadataImage, NO_LEADER, PartitionRegistration, directory,
+    BrokerRegistration, ConfigResource, ConfigResourceType, LeaderRecoveryState, MetadataImage,
+    NO_LEADER, PartitionRegistration, directory,
 };
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
@@ -23,8 +24,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use super::cluster::{
-    self, Backup, Checkpoint, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of, config_record, is_tiering_metadata_topic,
-    target_replicas, topic_configs,
+    self, Backup, Checkpoint, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of,
+    config_record, is_tiering_metadata_topic, target_replicas, topic_configs,
 };
 use super::format::stored;
 use super::groups;
@@ -33,20 +34,25 @@ use super::partial_txns::{self, PartialTxn};
 use super::partition::{self, PartitionSpec, RestoredPartition};
 use super::retention::{self, RequiredRetention};
 use super::sources::{self, AffectedConnector};
-use super::store::{Result, Store, backup_error, last_version_number, retry_if_replaced, run_concurrently};
+use super::store::{
+    Result, Store, backup_error, last_version_number, retry_if_replaced, run_concurrently,
+};
 use super::unknown::{self, AddedTopic, UnknownTopic};
 use crate::marker;
 
 /// The restored metadata log's first snapshot. It is ahead of an empty log, so restored controllers
 /// never vote for a freshly formatted controller.
-pub(super) const INITIAL_SNAPSHOT_ID: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
+pub(super) const INITIAL_SNAPSHOT_ID: SnapshotId = SnapshotId {
+    end_offset: 2,
+    epoch: 1,
+};
 /// The broker epoch of the simulated clean shutdown of all restored brokers.
 pub(super) const BROKER_EPOCH: i64 = 1;
 /// The producer id bump of a restore. It exceeds any allocations since the last backup.
 const PRODUCER_ID_BUMP: i64 = 1 << 40;
 const PLAINTEXT: i16 = 0;
-const WAS_SECURED_WARNING: &str =
-    "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
+const WAS_SECURED_WARNING: &str = "the old cluster had TLS or logins; without --secure or the old \
+                                   properties, the new one lets everybody in";
 
 #[derive(Clone, Default, PartialEq)]
 pub struct RestorePlan {
@@ -98,32 +104,48 @@ fn plan_object_name(cluster_id: &str) -> String {
     format!("clusters/{cluster_id}/plan")
 }
 
-/// Returns the final plan's object name, which sorts after [`plan_object_name`] and so supersedes it.
+/// Returns the final plan's object name, which sorts after [`plan_object_name`] and so supersedes
+/// it.
 fn final_plan_object_name(cluster_id: &str) -> String {
     format!("{}-settled", plan_object_name(cluster_id))
 }
 
 /// Returns the object name for a restored cluster's initial replica offsets.
 fn offsets_object_name(cluster_id: &str, version: i64) -> String {
-    format!("{}{version}", cluster::positions_folder(cluster_id, NO_BROKER))
+    format!(
+        "{}{version}",
+        cluster::positions_folder(cluster_id, NO_BROKER)
+    )
 }
 
 /// Returns whether the cluster has run, as shown by a metadata backup of its own.
 pub(super) async fn has_cluster_run(store: &Store, cluster_id: &str) -> Result<bool> {
-    Ok(last_version_number(&store.list(&cluster::metadata_folder(cluster_id)).await?) >= INITIAL_SNAPSHOT_ID.end_offset)
+    Ok(
+        last_version_number(&store.list(&cluster::metadata_folder(cluster_id)).await?)
+            >= INITIAL_SNAPSHOT_ID.end_offset,
+    )
 }
 
-pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn(&str) -> bool) -> Vec<PartitionSpec> {
+pub(super) fn partitions_in(
+    image: &MetadataImage,
+    is_final: bool,
+    is_wanted: fn(&str) -> bool,
+) -> Vec<PartitionSpec> {
     let mut wanted = Vec::new();
     for topic in image.topics.iter().filter(|topic| is_wanted(&topic.name)) {
         let is_tiered = partition::is_tiered(&topic.name, &topic_configs(image, &topic.name));
-        wanted.extend(topic.partitions.iter().map(|(&index, partition)| PartitionSpec {
-            name: TopicPartition::new(topic.name.clone(), index),
-            topic_id: topic.id,
-            leader_epoch: partition.leader_epoch,
-            is_tiered,
-            is_final,
-        }));
+        wanted.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|(&index, partition)| PartitionSpec {
+                    name: TopicPartition::new(topic.name.clone(), index),
+                    topic_id: topic.id,
+                    leader_epoch: partition.leader_epoch,
+                    is_tiered,
+                    is_final,
+                }),
+        );
     }
     wanted
 }
@@ -131,12 +153,17 @@ pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn
 impl RestorePlan {
     /// Loads the plan of an already started restore, if any.
     pub async fn load(store: &Store, cluster_id: &str) -> Result<Option<RestorePlan>> {
-        store.newest(&store.list(&plan_object_name(cluster_id)).await?).await?.into_result(&mut Vec::new())
+        store
+            .newest(&store.list(&plan_object_name(cluster_id)).await?)
+            .await?
+            .into_result(&mut Vec::new())
     }
 
     /// Returns whether the old cluster had a listener with TLS or authentication.
     pub fn was_secured(&self) -> bool {
-        self.warnings.iter().any(|warning| warning == WAS_SECURED_WARNING)
+        self.warnings
+            .iter()
+            .any(|warning| warning == WAS_SECURED_WARNING)
     }
 
     /// Plans a restore without modifying the bucket.
@@ -146,43 +173,89 @@ impl RestorePlan {
 
     async fn read(store: &Store, request: &RestoreRequest) -> Result<RestorePlan> {
         let old_owner = marker::owner(&store.storage).await?;
-        let mut backup = Backup::load(store, &source_cluster_id(store, request, old_owner.as_ref()).await?).await?;
+        let mut backup = Backup::load(
+            store,
+            &source_cluster_id(store, request, old_owner.as_ref()).await?,
+        )
+        .await?;
         let image = backup.metadata.image()?;
-        if let Some(reason) = image.topics.iter().find_map(|topic| topic_name::validate(&topic.name).err()) {
-            return Err(backup_error(format!("the backup has an invalid topic: {reason}")));
+        if let Some(reason) = image
+            .topics
+            .iter()
+            .find_map(|topic| topic_name::validate(&topic.name).err())
+        {
+            return Err(backup_error(format!(
+                "the backup has an invalid topic: {reason}"
+            )));
         }
-        let (image, unknown_topics) = unknown::complete_image(store, &mut backup, image, &request.added_topics).await?;
+        let (image, unknown_topics) =
+            unknown::complete_image(store, &mut backup, image, &request.added_topics).await?;
         // Plan coordinator topics last: their backups change often and are read right afterwards.
-        let of_users = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic));
+        let of_users = partitions_in(&image, backup.is_final, |topic| {
+            !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic)
+        });
         let mut partitions = partition::plan_partitions(store, &backup, of_users).await?;
-        let connectors = sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
-        let of_coordinators =
-            partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic));
+        let connectors =
+            sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
+        let of_coordinators = partitions_in(&image, backup.is_final, |topic| {
+            !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic)
+        });
         let mut internal = partition::plan_partitions(store, &backup, of_coordinators).await?;
-        let states: Vec<_> = internal.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
+        let states: Vec<_> = internal
+            .extract_if(.., |partition| partition.topic == TRANSACTION_STATE)
+            .collect();
         let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
-        let groups = groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
+        let groups =
+            groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
         // Restore `__transaction_state` empty, so old producers are rejected and transactional ids
         // get new producer ids. If the topic were missing, old producers would hang.
         internal.extend(states.into_iter().map(|old| {
-            let RestoredPartition { topic, topic_id, partition, leader_epoch, .. } = old;
-            RestoredPartition { topic, topic_id, partition, leader_epoch, ..RestoredPartition::default() }
+            let RestoredPartition {
+                topic,
+                topic_id,
+                partition,
+                leader_epoch,
+                ..
+            } = old;
+            RestoredPartition {
+                topic,
+                topic_id,
+                partition,
+                leader_epoch,
+                ..RestoredPartition::default()
+            }
         }));
         // Give the rewritten topics new ids, so that their backups stay separate from the old ones.
         let (mut random, mut new_ids) = (Random::from_entropy(), BTreeMap::new());
         for partition in &mut internal {
-            partition.topic_id = *new_ids.entry(partition.topic_id).or_insert_with(|| Uuid::random(&mut random));
+            partition.topic_id = *new_ids
+                .entry(partition.topic_id)
+                .or_insert_with(|| Uuid::random(&mut random));
         }
         partitions.extend(internal);
-        let brokers = Vec::from_iter(request.brokers.clone().unwrap_or_else(|| brokers_of(&image)));
-        let kept = retention::restore_configs(&backup, &image, &partitions, &brokers, request.has_properties);
+        let brokers = Vec::from_iter(
+            request
+                .brokers
+                .clone()
+                .unwrap_or_else(|| brokers_of(&image)),
+        );
+        let kept = retention::restore_configs(
+            &backup,
+            &image,
+            &partitions,
+            &brokers,
+            request.has_properties,
+        );
         backup.warnings.extend(kept.warnings);
         let mut plan = RestorePlan {
             cluster_id: request.cluster_id.clone(),
             keeps_expired: request.keeps_expired,
             positions: initial_offsets(&backup, &partitions, kept.retention.required.clone()),
             retention: Some(kept.retention),
-            metadata: MetadataBackup { time_ms: backup.time_ms(), ..backup.metadata },
+            metadata: MetadataBackup {
+                time_ms: backup.time_ms(),
+                ..backup.metadata
+            },
             old_cluster_id: backup.cluster_id,
             warnings: backup.warnings,
             has_stopped: backup.is_final,
@@ -202,53 +275,119 @@ impl RestorePlan {
     }
 
     /// Converts the old cluster's image into the new cluster's metadata records.
-    fn records(&mut self, mut image: MetadataImage, random: &mut Random) -> Result<Vec<VersionedRecord>> {
+    fn records(
+        &mut self,
+        mut image: MetadataImage,
+        random: &mut Random,
+    ) -> Result<Vec<VersionedRecord>> {
         let keeps_replicas = brokers_of(&image).iter().eq(&self.brokers);
         let old = std::mem::take(&mut image.cluster);
-        if old.brokers.values().flat_map(|broker| &broker.listeners).any(|listener| listener.security_protocol != PLAINTEXT) {
+        if old
+            .brokers
+            .values()
+            .flat_map(|broker| &broker.listeners)
+            .any(|listener| listener.security_protocol != PLAINTEXT)
+        {
             self.warnings.push(WAS_SECURED_WARNING.to_owned());
         }
         let rack = |id: i32| old.broker(id).and_then(|broker| broker.rack.clone());
         for &id in &self.brokers {
             let like = old.broker(id).or(old.brokers.values().next());
-            let supported_features = like.map(|broker| broker.supported_features.clone()).unwrap_or_default();
-            let broker =
-                BrokerRegistration { id, epoch: BROKER_EPOCH, fenced: true, rack: rack(id), supported_features, ..Default::default() };
+            let supported_features = like
+                .map(|broker| broker.supported_features.clone())
+                .unwrap_or_default();
+            let broker = BrokerRegistration {
+                id,
+                epoch: BROKER_EPOCH,
+                fenced: true,
+                rack: rack(id),
+                supported_features,
+                ..Default::default()
+            };
             image.cluster.brokers.insert(id, Arc::new(broker));
         }
-        image.producer_ids.next_producer_id = Some(image.producer_ids.next_producer_id.unwrap_or(0).saturating_add(PRODUCER_ID_BUMP));
-        let ids: BTreeMap<&str, Uuid> = self.partitions.iter().map(|it| (it.topic.as_str(), it.topic_id)).collect_map();
+        image.producer_ids.next_producer_id = Some(
+            image
+                .producer_ids
+                .next_producer_id
+                .unwrap_or(0)
+                .saturating_add(PRODUCER_ID_BUMP),
+        );
+        let ids: BTreeMap<&str, Uuid> = self
+            .partitions
+            .iter()
+            .map(|it| (it.topic.as_str(), it.topic_id))
+            .collect_map();
         let mut records = snapshot::records(&image);
         records.retain_mut(|record| match &mut record.record {
-            MetadataRecord::Topic(topic) => ids.get(topic.name.as_str()).map(|id| topic.topic_id = *id).is_some(),
+            MetadataRecord::Topic(topic) => ids
+                .get(topic.name.as_str())
+                .map(|id| topic.topic_id = *id)
+                .is_some(),
             MetadataRecord::Partition(_) => false,
-            MetadataRecord::Config(config) if config.resource_type == ConfigResourceType::Topic.code() => {
+            MetadataRecord::Config(config)
+                if config.resource_type == ConfigResourceType::Topic.code() =>
+            {
                 ids.contains_key(config.resource_name.as_str())
             }
             MetadataRecord::Config(config) => config.name != "remote.log.storage.takeover",
             _ => true,
         });
-        let version = image.features.metadata_version.map_or(LATEST_METADATA_VERSION, MetadataVersion);
+        let version = image
+            .features
+            .metadata_version
+            .map_or(LATEST_METADATA_VERSION, MetadataVersion);
         let mut has_fewer_replicas = false;
         for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
-            let with_records = partitions.iter().find(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
+            let with_records = partitions.iter().find(|it| {
+                it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic)
+            });
             let unlimited = with_records.filter(|_| self.keeps_expired);
-            records.extend(unlimited.map(|it| config_record(&ConfigResource::topic(&it.topic), "retention.ms", "-1")));
-            let known = partitions.iter().filter_map(|it| image.topics.partition(&it.topic, it.partition));
-            let mut placed: Vec<Vec<i32>> = known.map(|partition| target_replicas(partition)).collect();
+            records.extend(
+                unlimited.map(|it| {
+                    config_record(&ConfigResource::topic(&it.topic), "retention.ms", "-1")
+                }),
+            );
+            let known = partitions
+                .iter()
+                .filter_map(|it| image.topics.partition(&it.topic, it.partition));
+            let mut placed: Vec<Vec<i32>> =
+                known.map(|partition| target_replicas(partition)).collect();
             if !keeps_replicas {
                 let factor = placed.iter().map(Vec::len).max().unwrap_or(1);
                 has_fewer_replicas |= factor > self.brokers.len();
-                let brokers = self.brokers.iter().map(|&id| UsableBroker { id, rack: rack(id), fenced: false });
-                placed = place(brokers, partitions.len(), factor.min(self.brokers.len()) as i16, random).map_err(backup_error)?;
+                let brokers = self.brokers.iter().map(|&id| UsableBroker {
+                    id,
+                    rack: rack(id),
+                    fenced: false,
+                });
+                placed = place(
+                    brokers,
+                    partitions.len(),
+                    factor.min(self.brokers.len()) as i16,
+                    random,
+                )
+                .map_err(backup_error)?;
             }
             for (partition, replicas) in partitions.iter().zip(placed) {
-                let stopped = stopped_partition(replicas, partition.leader_epoch, image.features.elr_enabled());
-                records.push(snapshot::partition_record(partition.topic_id, partition.partition, &stopped, version));
+                let stopped = stopped_partition(
+                    replicas,
+                    partition.leader_epoch,
+                    image.features.elr_enabled(),
+                );
+                records.push(snapshot::partition_record(
+                    partition.topic_id,
+                    partition.partition,
+                    &stopped,
+                    version,
+                ));
             }
         }
         if has_fewer_replicas {
-            self.warnings.push(format!("replication factors are lowered to {}, the number of brokers", self.brokers.len()));
+            self.warnings.push(format!(
+                "replication factors are lowered to {}, the number of brokers",
+                self.brokers.len()
+            ));
         }
         Ok(records)
     }
@@ -259,23 +398,41 @@ impl RestorePlan {
             return Ok(first);
         }
         self.save_logs(store).await?;
-        store.put_if_absent(&plan_object_name(&self.cluster_id), &self).await
+        store
+            .put_if_absent(&plan_object_name(&self.cluster_id), &self)
+            .await
     }
 
     async fn save_logs(&self, store: &Store) -> Result<()> {
-        let internal = self.partitions.iter().filter(|partition| topic_name::is_internal(&partition.topic));
-        let parts = internal.filter_map(|it| Some(it.index.as_ref()?.save(store, it.topic_id, it.partition).boxed())).collect();
+        let internal = self
+            .partitions
+            .iter()
+            .filter(|partition| topic_name::is_internal(&partition.topic));
+        let parts = internal
+            .filter_map(|it| {
+                Some(
+                    it.index
+                        .as_ref()?
+                        .save(store, it.topic_id, it.partition)
+                        .boxed(),
+                )
+            })
+            .collect();
         run_concurrently(16, parts).await.map(drop)
     }
 
     /// Fails if applying the plan would roll back what this node has done since.
     pub async fn check_is_current(&self, store: &Store, node_id: i32) -> Result<()> {
         let id = &self.cluster_id;
-        let is_late_broker = self.brokers.contains(&node_id) && store.list(&cluster::positions_folder(id, node_id)).await?.is_empty();
+        let is_late_broker = self.brokers.contains(&node_id)
+            && store
+                .list(&cluster::positions_folder(id, node_id))
+                .await?
+                .is_empty();
         if !is_late_broker && has_cluster_run(store, id).await? {
             return Err(backup_error(format!(
-                "the cluster {id} has run since its restore; format the node with kafka-storage to let it join, or restore all nodes with a \
-                 new --cluster-id"
+                "the cluster {id} has run since its restore; format the node with kafka-storage to \
+                 let it join, or restore all nodes with a new --cluster-id"
             )));
         }
         Ok(())
@@ -286,18 +443,31 @@ impl RestorePlan {
     pub async fn claim_bucket(self, store: &Store, now_ms: i64) -> Result<RestorePlan> {
         self.hand_over(store).await?;
         let id = self.cluster_id.clone();
-        let settled = store.newest(&store.list(&final_plan_object_name(&id)).await?).await?.into_result(&mut Vec::new())?;
+        let settled = store
+            .newest(&store.list(&final_plan_object_name(&id)).await?)
+            .await?
+            .into_result(&mut Vec::new())?;
         if has_cluster_run(store, &id).await? {
             return Ok(settled.unwrap_or(self));
         }
         let plan = match settled {
             Some(plan) => plan,
             None if self.is_outdated(store).await? => {
-                store.put_if_absent(&final_plan_object_name(&id), &self.rebuild_plan(store, now_ms).await?).await?
+                store
+                    .put_if_absent(
+                        &final_plan_object_name(&id),
+                        &self.rebuild_plan(store, now_ms).await?,
+                    )
+                    .await?
             }
-            None => store.put_if_absent(&final_plan_object_name(&id), &self).await?,
+            None => {
+                store
+                    .put_if_absent(&final_plan_object_name(&id), &self)
+                    .await?
+            }
         };
-        plan.back_up(store, INITIAL_SNAPSHOT_ID.end_offset - 1).await?;
+        plan.back_up(store, INITIAL_SNAPSHOT_ID.end_offset - 1)
+            .await?;
         Ok(plan)
     }
 
@@ -306,16 +476,26 @@ impl RestorePlan {
     async fn is_outdated(&self, store: &Store) -> Result<bool> {
         let mut parts = Vec::new();
         for it in &self.partitions {
-            let Some(planned) = it.index.as_ref().filter(|index| index.part_count() > 1) else { continue };
+            let Some(planned) = it.index.as_ref().filter(|index| index.part_count() > 1) else {
+                continue;
+            };
             parts.push(
                 retry_if_replaced(move || async move {
-                    let newest = BackupIndex::load(store, &TailsByIndex::new(), it.topic_id, it.partition, &mut Vec::new()).await?;
+                    let newest = BackupIndex::load(
+                        store,
+                        &TailsByIndex::new(),
+                        it.topic_id,
+                        it.partition,
+                        &mut Vec::new(),
+                    )
+                    .await?;
                     Ok(newest.is_some_and(|newest| newest.keeps_pieces_of(planned)))
                 })
                 .boxed(),
             );
         }
-        let has_gone_on = Backup::load(store, &self.old_cluster_id).await?.time_ms() != self.metadata.time_ms;
+        let has_gone_on =
+            Backup::load(store, &self.old_cluster_id).await?.time_ms() != self.metadata.time_ms;
         Ok(has_gone_on || run_concurrently(32, parts).await?.contains(&false))
     }
 
@@ -329,15 +509,29 @@ impl RestorePlan {
             added_topics: self.added_topics.clone(),
             now_ms,
         };
-        let plan = RestorePlan { old_owner: self.old_owner.clone(), ..RestorePlan::build(store, &request).await? };
+        let plan = RestorePlan {
+            old_owner: self.old_owner.clone(),
+            ..RestorePlan::build(store, &request).await?
+        };
         plan.save_logs(store).await?;
         Ok(plan)
     }
 
     /// Stores an initial backup of the new cluster, which its own later backups supersede.
     async fn back_up(&self, store: &Store, version: i64) -> Result<()> {
-        store.put_if_absent(&offsets_object_name(&self.cluster_id, version), &self.positions).await?;
-        store.put_if_absent(&cluster::metadata_object_name(&self.cluster_id, version), &self.metadata).await.map(drop)
+        store
+            .put_if_absent(
+                &offsets_object_name(&self.cluster_id, version),
+                &self.positions,
+            )
+            .await?;
+        store
+            .put_if_absent(
+                &cluster::metadata_object_name(&self.cluster_id, version),
+                &self.metadata,
+            )
+            .await
+            .map(drop)
     }
 
     async fn hand_over(&self, store: &Store) -> Result<()> {
@@ -348,7 +542,8 @@ impl RestorePlan {
         if owner != self.old_owner {
             let owner = owner.unwrap_or_else(|| "nobody".to_owned());
             return Err(backup_error(format!(
-                "cluster {owner} took ownership of the bucket after the restore as {id} began; retry with another --cluster-id"
+                "cluster {owner} took ownership of the bucket after the restore as {id} began; \
+                 retry with another --cluster-id"
             )));
         }
         // Back up first, so that the new cluster is restorable even if it is lost before it starts.
@@ -357,15 +552,25 @@ impl RestorePlan {
     }
 }
 
-async fn source_cluster_id(store: &Store, request: &RestoreRequest, owner: Option<&String>) -> Result<String> {
+async fn source_cluster_id(
+    store: &Store,
+    request: &RestoreRequest,
+    owner: Option<&String>,
+) -> Result<String> {
     let Some(old) = request.of_cluster.as_ref().or(owner) else {
-        return Err(backup_error(format!("no cluster owns {}; {}", store.storage.bucket(), cluster::missing_backup_advice(store).await?)));
+        return Err(backup_error(format!(
+            "no cluster owns {}; {}",
+            store.storage.bucket(),
+            cluster::missing_backup_advice(store).await?
+        )));
     };
     let new = &request.cluster_id;
     // Another node may have just stored a plan for `new`, which then takes precedence.
     let has_plan = !store.list(&plan_object_name(new)).await?.is_empty();
     if !has_plan && (owner == Some(new) || has_cluster_run(store, new).await?) {
-        return Err(backup_error(format!("the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'")));
+        return Err(backup_error(format!(
+            "the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'"
+        )));
     }
     if !has_plan
         && request.of_cluster.is_none()
@@ -373,8 +578,12 @@ async fn source_cluster_id(store: &Store, request: &RestoreRequest, owner: Optio
         && !has_cluster_run(store, old).await?
     {
         return Err(backup_error(format!(
-            "a restore as the cluster {old} has begun; go on with --cluster-id {old}, or give it up and begin again with --of-cluster {}",
-            store.get::<RestorePlan>(&plan_object_name(old)).await?.old_cluster_id
+            "a restore as the cluster {old} has begun; go on with --cluster-id {old}, or give it \
+             up and begin again with --of-cluster {}",
+            store
+                .get::<RestorePlan>(&plan_object_name(old))
+                .await?
+                .old_cluster_id
         )));
     }
     Ok(old.clone())
@@ -388,29 +597,46 @@ pub fn is_restored(image: &MetadataImage) -> bool {
 /// Returns whether a registering broker lacks its restored data while one of its partitions is
 /// still leaderless. If it were elected, the other replicas would truncate their restored records.
 pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epoch: i64) -> bool {
-    let is_first = image.cluster.broker(broker_id).is_some_and(|broker| broker.epoch == BROKER_EPOCH && broker.incarnation_id.is_zero());
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    let is_first = image
+        .cluster
+        .broker(broker_id)
+        .is_some_and(|broker| broker.epoch == BROKER_EPOCH && broker.incarnation_id.is_zero());
+    let mut partitions = image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.values());
     is_first
         && previous_broker_epoch != BROKER_EPOCH
         && is_restored(image)
-        && partitions.any(|partition| !partition.has_leader() && partition.replicas.contains(&broker_id))
+        && partitions
+            .any(|partition| !partition.has_leader() && partition.replicas.contains(&broker_id))
 }
 
 /// Fails if this cluster was restored with encryption keys but `store` has none, because the broker
 /// would then upload plaintext. An explicit `encryption.enabled=false` allows that.
 pub async fn check_encryption_keys(store: &Store, cluster_id: &str) -> Result<()> {
-    if !store.storage.has_encryption_setting() && store.is_sealed(&offsets_object_name(cluster_id, 0)).await? {
+    if !store.storage.has_encryption_setting()
+        && store.is_sealed(&offsets_object_name(cluster_id, 0)).await?
+    {
         return Err(backup_error(
-            "this cluster was restored from an encrypted bucket, and this broker has no keys; restart it with the cluster's \
-             rsm.config.encryption.*",
+            "this cluster was restored from an encrypted bucket, and this broker has no keys; \
+             restart it with the cluster's rsm.config.encryption.*",
         ));
     }
     Ok(())
 }
 
 /// Returns a partition's state after a clean shutdown of all its brokers.
-fn stopped_partition(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionRegistration {
-    let (isr, elr) = if has_elr { (Vec::new(), replicas.clone()) } else { (replicas.iter().copied().take(1).collect(), Vec::new()) };
+fn stopped_partition(
+    replicas: Vec<i32>,
+    leader_epoch: i32,
+    has_elr: bool,
+) -> PartitionRegistration {
+    let (isr, elr) = if has_elr {
+        (Vec::new(), replicas.clone())
+    } else {
+        (replicas.iter().copied().take(1).collect(), Vec::new())
+    };
     PartitionRegistration {
         directories: vec![directory::UNASSIGNED; replicas.len()],
         replicas,
@@ -428,7 +654,11 @@ fn stopped_partition(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> Pa
 
 /// Returns the new cluster's initial replica offsets. They are stored as removed replicas, because
 /// only those entries have a timestamp for how far each log is complete.
-fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> Checkpoint {
+fn initial_offsets(
+    backup: &Backup,
+    partitions: &[RestoredPartition],
+    configs: Configs,
+) -> Checkpoint {
     let time_ms = backup.time_ms();
     let restored = partitions.iter().map(|it| {
         let position = ReplicaOffsets {
@@ -441,8 +671,17 @@ fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: C
         };
         (it.complete_until_ms.min(time_ms), position)
     });
-    let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect_set();
-    let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied();
+    let deleted: BTreeSet<Uuid> = backup
+        .metadata
+        .deleted
+        .iter()
+        .map(|topic| topic.id)
+        .collect_set();
+    let gone = backup
+        .positions
+        .values()
+        .filter(|(_, position)| deleted.contains(&position.topic_id))
+        .copied();
     Checkpoint {
         time_ms,
         present: Vec::new(),

@@ -46,19 +46,30 @@ async fn fill_logs(
     running: Option<LiveCluster>,
 ) -> Result<Vec<Arc<Log>>> {
     let planned = partition.clone();
-    let logs: Vec<Arc<Log>> = run_blocking(move || dirs.iter().map(|dirs| create_empty_log(dirs, &planned)).collect()).await?;
+    let logs: Vec<Arc<Log>> = run_blocking(move || {
+        dirs.iter()
+            .map(|dirs| create_empty_log(dirs, &planned))
+            .collect()
+    })
+    .await?;
     let (mut restored, mut replacements) = (partition.clone(), 0);
     while let Err(error) = download(store, &logs, &restored).await {
         if !error.is_gone() || running.is_none() || replacements == MAX_READ_RETRIES {
             return Err(error);
         }
         if running == Some(LiveCluster::OldCluster) && partition.has_source_offsets {
-            return Err(backup_error(format!("{error}; the running cluster may have just replaced the backup, so run the restore again")));
+            return Err(backup_error(format!(
+                "{error}; the running cluster may have just replaced the backup, so run the \
+                 restore again"
+            )));
         }
         restored = restored.with_newer_backup(store).await?.ok_or(error)?;
         replacements += 1;
         let start = restored.log_start_offset;
-        for_each_log(&logs, move |log| log.truncate_fully_and_start_at(start).map_err(backup_error)).await?;
+        for_each_log(&logs, move |log| {
+            log.truncate_fully_and_start_at(start).map_err(backup_error)
+        })
+        .await?;
     }
     if running == Some(LiveCluster::NewCluster) && replacements > 0 {
         // The leader's log has the markers and the corrections already.
@@ -70,13 +81,18 @@ async fn fill_logs(
     Ok(logs)
 }
 
-async fn for_each_log(logs: &[Arc<Log>], work: impl Fn(&Log) -> Result<()> + Send + 'static) -> Result<()> {
+async fn for_each_log(
+    logs: &[Arc<Log>],
+    work: impl Fn(&Log) -> Result<()> + Send + 'static,
+) -> Result<()> {
     let logs = logs.to_vec();
     run_blocking(move || logs.iter().try_for_each(|log| work(log))).await
 }
 
 async fn download(store: &Store, logs: &[Arc<Log>], partition: &RestoredPartition) -> Result<()> {
-    let Some(index) = &partition.index else { return Ok(()) };
+    let Some(index) = &partition.index else {
+        return Ok(());
+    };
     for number in 0..index.part_count() {
         let part = index.part(store, number).await?;
         for_each_log(logs, move |log| append(log, &part)).await?;
@@ -86,13 +102,25 @@ async fn download(store: &Store, logs: &[Arc<Log>], partition: &RestoredPartitio
 
 fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
     // The log gets its topic's configs when the broker begins to serve it.
-    let config = Arc::new(LogConfig { retention_ms: -1, retention_bytes: -1, ..LogConfig::default() });
-    let log = dirs.create(&partition.name(), partition.topic_id, None, config).map_err(backup_error)?;
+    let config = Arc::new(LogConfig {
+        retention_ms: -1,
+        retention_bytes: -1,
+        ..LogConfig::default()
+    });
+    let log = dirs
+        .create(&partition.name(), partition.topic_id, None, config)
+        .map_err(backup_error)?;
     if let Some((leader_epoch_checkpoint, producer_snapshot)) = partition.tiered.clone() {
-        let end = RemoteEndState { next_offset: partition.end_offset, leader_epoch_checkpoint, producer_snapshot };
-        log.continue_after(partition.log_start_offset, &end).map_err(backup_error)?;
+        let end = RemoteEndState {
+            next_offset: partition.end_offset,
+            leader_epoch_checkpoint,
+            producer_snapshot,
+        };
+        log.continue_after(partition.log_start_offset, &end)
+            .map_err(backup_error)?;
     } else if partition.log_start_offset > 0 {
-        log.truncate_fully_and_start_at(partition.log_start_offset).map_err(backup_error)?;
+        log.truncate_fully_and_start_at(partition.log_start_offset)
+            .map_err(backup_error)?;
     }
     Ok(log)
 }
@@ -102,7 +130,8 @@ fn append(log: &Log, batches: &[u8]) -> Result<()> {
     for batch in Batches::new(batches) {
         let batch = batch.map_err(backup_error)?;
         if batch.header().last_offset() >= log.log_start_offset() {
-            log.append_as_follower(batch.bytes()).map_err(backup_error)?;
+            log.append_as_follower(batch.bytes())
+                .map_err(backup_error)?;
         }
     }
     log.update_high_watermark(log.log_end_offset());
@@ -112,11 +141,17 @@ fn append(log: &Log, batches: &[u8]) -> Result<()> {
 /// Sets the restored log's high watermark and log start offset.
 fn commit(log: &Log, partition: &RestoredPartition) -> Result<()> {
     if log.log_end_offset() != partition.end_offset {
-        return Err(backup_error(format!("the restored log ends at offset {}, expected {}", log.log_end_offset(), partition.end_offset)));
+        return Err(backup_error(format!(
+            "the restored log ends at offset {}, expected {}",
+            log.log_end_offset(),
+            partition.end_offset
+        )));
     }
     log.update_high_watermark(log.log_end_offset());
     // The first batch may begin before the log start offset.
-    log.maybe_increment_log_start_offset(partition.log_start_offset).map(drop).map_err(backup_error)
+    log.maybe_increment_log_start_offset(partition.log_start_offset)
+        .map(drop)
+        .map_err(backup_error)
 }
 
 /// Ends the orphaned open transactions, appends the corrections, and commits the log.
@@ -124,24 +159,47 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
     commit(log, partition)?;
     let active = log.active_producers();
     for producer in &partition.producers {
-        let Some(first_offset) = producer.open_since else { continue };
-        let coordinator_epoch = active.iter().find(|it| it.producer_id == producer.id).map_or(0, |it| it.coordinator_epoch.max(0));
-        let (producer_id, producer_epoch, is_aborted) = (producer.id, producer.epoch, producer.is_aborted);
-        let open = OpenTxn { producer_id, producer_epoch, coordinator_epoch, first_offset, is_aborted };
-        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(backup_error)?)
-            .map_err(backup_error)?;
+        let Some(first_offset) = producer.open_since else {
+            continue;
+        };
+        let coordinator_epoch = active
+            .iter()
+            .find(|it| it.producer_id == producer.id)
+            .map_or(0, |it| it.coordinator_epoch.max(0));
+        let (producer_id, producer_epoch, is_aborted) =
+            (producer.id, producer.epoch, producer.is_aborted);
+        let open = OpenTxn {
+            producer_id,
+            producer_epoch,
+            coordinator_epoch,
+            first_offset,
+            is_aborted,
+        };
+        log.append_as_follower(
+            &open
+                .marker(log.log_end_offset(), partition.leader_epoch, time_ms)
+                .map_err(backup_error)?,
+        )
+        .map_err(backup_error)?;
     }
     for corrections in partition.corrections.chunks(OFFSET_FIXES_PER_BATCH) {
-        let mut batch =
-            BatchBuilder::new(Compression::None).base_offset(log.log_end_offset()).partition_leader_epoch(partition.leader_epoch);
+        let mut batch = BatchBuilder::new(Compression::None)
+            .base_offset(log.log_end_offset())
+            .partition_leader_epoch(partition.leader_epoch);
         for (timestamp, (key, value)) in corrections {
-            batch.append(*timestamp, Some(&key[..]), Some(&value[..]), &[]).map_err(backup_error)?;
+            batch
+                .append(*timestamp, Some(&key[..]), Some(&value[..]), &[])
+                .map_err(backup_error)?;
         }
-        log.append_as_follower(&batch.finish().map_err(backup_error)?).map_err(backup_error)?;
+        log.append_as_follower(&batch.finish().map_err(backup_error)?)
+            .map_err(backup_error)?;
     }
     log.update_high_watermark(log.log_end_offset());
     if log.last_stable_offset() < log.log_end_offset() {
-        return Err(backup_error(format!("the transaction at offset {} has no commit or abort marker", log.last_stable_offset())));
+        return Err(backup_error(format!(
+            "the transaction at offset {} has no commit or abort marker",
+            log.last_stable_offset()
+        )));
     }
     Ok(())
 }

@@ -16,9 +16,14 @@ fn parse_json(bytes: Option<Bytes>) -> Value {
     serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Returns the last id to skip, if this is a registry's topic. `restores` counts the cluster's restores,
-/// because the markers of earlier ones may be lost too.
-pub(super) async fn last_skipped_id(store: &Store, topic: &str, index: &BackupIndex, restores: i32) -> Result<Option<i64>> {
+/// Returns the last id to skip, if this is a registry's topic. `restores` counts the cluster's
+/// restores, because the markers of earlier ones may be lost too.
+pub(super) async fn last_skipped_id(
+    store: &Store,
+    topic: &str,
+    index: &BackupIndex,
+    restores: i32,
+) -> Result<Option<i64>> {
     let key = parse_json(index.sample_key(store).await?);
     if topic != "_schemas" && !(key["keytype"].is_string() && key["magic"].is_u64()) {
         return Ok(None);
@@ -26,14 +31,24 @@ pub(super) async fn last_skipped_id(store: &Store, topic: &str, index: &BackupIn
     let (mut highest, max_id) = (0, i64::from(i32::MAX));
     index
         .for_each_record(store, &mut |record| {
-            highest = parse_json(record.value)["id"].as_i64().unwrap_or(0).clamp(highest, max_id);
+            highest = parse_json(record.value)["id"]
+                .as_i64()
+                .unwrap_or(0)
+                .clamp(highest, max_id);
             Ok(())
         })
         .await?;
-    Ok(Some(highest + (SCHEMA_ID_BUMP * i64::from(restores)).min((max_id - highest) / 2)))
+    Ok(Some(
+        highest + (SCHEMA_ID_BUMP * i64::from(restores)).min((max_id - highest) / 2),
+    ))
 }
 
 /// Returns the keys and values that tell the registry its highest id.
 pub(super) fn markers(id: i64) -> [(Bytes, Bytes); 2] {
-    CONTEXTS.map(|name| (format!(r#"{{"keytype":"NOOP","magic":0,"highestIdOf":"{name}"}}"#).into(), format!(r#"{{"id":{id}}}"#).into()))
+    CONTEXTS.map(|name| {
+        (
+            format!(r#"{{"keytype":"NOOP","magic":0,"highestIdOf":"{name}"}}"#).into(),
+            format!(r#"{{"id":{id}}}"#).into(),
+        )
+    })
 }

@@ -20,7 +20,8 @@ use super::unknown::UnknownTopic;
 /// How far the clocks of workers and brokers may differ.
 const MAX_CLOCK_SKEW_MS: i64 = 5000;
 /// The prefix of the placeholder that replaces an unsafe source offset.
-const PLACEHOLDER_PREFIX: &str = "ottla restore has held this offset back, because records from before it may be lost: ";
+const PLACEHOLDER_PREFIX: &str =
+    "ottla restore has held this offset back, because records from before it may be lost: ";
 
 /// A source connector whose offsets were ahead of its output, or may have been.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,18 +48,26 @@ stored!(SourceOffset: partition, last, restored);
 fn parse_key(key: &[u8]) -> Option<(String, Value)> {
     let key: Value = serde_json::from_slice(key).ok()?;
     match key.get("payload").unwrap_or(&key).as_array()?.as_slice() {
-        [Value::String(connector), partition @ (Value::Object(_) | Value::Null)] => Some((connector.clone(), partition.clone())),
+        [
+            Value::String(connector),
+            partition @ (Value::Object(_) | Value::Null),
+        ] => Some((connector.clone(), partition.clone())),
         _ => None,
     }
 }
 
 fn has_only_fields(partition: &Value, fields: &[&str]) -> bool {
-    partition.as_object().is_some_and(|all| all.len() == fields.len() && fields.iter().all(|field| all.contains_key(*field)))
+    partition.as_object().is_some_and(|all| {
+        all.len() == fields.len() && fields.iter().all(|field| all.contains_key(*field))
+    })
 }
 
 /// Extracts the original offset from an earlier restore's placeholder.
 fn parse_placeholder(value: &[u8]) -> Option<String> {
-    serde_json::from_slice::<String>(value).ok()?.strip_prefix(PLACEHOLDER_PREFIX).map(str::to_owned)
+    serde_json::from_slice::<String>(value)
+        .ok()?
+        .strip_prefix(PLACEHOLDER_PREFIX)
+        .map(str::to_owned)
 }
 
 /// The connectors' output topics, and how complete their restored data is.
@@ -74,14 +83,29 @@ struct OutputTopics {
 
 impl OutputTopics {
     async fn read_status(&mut self, store: &Store, topic: &[RestoredPartition]) -> Result<()> {
-        let until_ms = topic.iter().map(|partition| partition.complete_until_ms).min().unwrap_or(0);
-        for index in topic.iter().filter_map(|partition| partition.index.as_ref()) {
+        let until_ms = topic
+            .iter()
+            .map(|partition| partition.complete_until_ms)
+            .min()
+            .unwrap_or(0);
+        for index in topic
+            .iter()
+            .filter_map(|partition| partition.index.as_ref())
+        {
             index
                 .for_each_record(store, &mut |record| {
                     let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-                    let used = key.strip_prefix("status-topic-").and_then(|names| names.split_once(":connector-"));
-                    if let Some(connector) = used.map(|(_, connector)| connector).or(key.strip_prefix("status-connector-")) {
-                        let (topics, known_ms) = self.tracked.entry(connector.to_owned()).or_insert((BTreeSet::new(), until_ms));
+                    let used = key
+                        .strip_prefix("status-topic-")
+                        .and_then(|names| names.split_once(":connector-"));
+                    if let Some(connector) = used
+                        .map(|(_, connector)| connector)
+                        .or(key.strip_prefix("status-connector-"))
+                    {
+                        let (topics, known_ms) = self
+                            .tracked
+                            .entry(connector.to_owned())
+                            .or_insert((BTreeSet::new(), until_ms));
                         topics.extend(used.map(|(topic, _)| topic.to_owned()));
                         *known_ms = until_ms.min(*known_ms);
                     }
@@ -96,7 +120,9 @@ impl OutputTopics {
     /// complete. Returns all topics if the connector's active topics are not tracked.
     fn of(&self, connector: &str, partition: &Value) -> Vec<(&str, i64)> {
         let (mut topics, listed_ms): (Vec<&String>, i64) = match self.tracked.get(connector) {
-            Some((topics, listed_ms)) if !topics.is_empty() => (topics.iter().collect(), *listed_ms),
+            Some((topics, listed_ms)) if !topics.is_empty() => {
+                (topics.iter().collect(), *listed_ms)
+            }
             _ => (self.complete_until_ms.keys().collect(), i64::MAX),
         };
         // MirrorMaker preserves partition numbers, and at most adds a prefix to topic names.
@@ -106,15 +132,24 @@ impl OutputTopics {
             && topics.iter().any(|topic| topic.ends_with(source))
         {
             topics.retain(|topic| topic.ends_with(source));
-            only = partition["partition"].as_u64().and_then(|index| usize::try_from(index).ok());
+            only = partition["partition"]
+                .as_u64()
+                .and_then(|index| usize::try_from(index).ok());
         }
         let until_ms = |topic: &String| match self.complete_until_ms.get(topic) {
-            Some(all) => only.and_then(|index| all.get(index)).or_else(|| all.iter().min()).copied().unwrap_or(0),
+            Some(all) => only
+                .and_then(|index| all.get(index))
+                .or_else(|| all.iter().min())
+                .copied()
+                .unwrap_or(0),
             None if self.lacks_a_name => 0,
             // The topic was deleted, or is in another cluster.
             None => i64::MAX,
         };
-        topics.into_iter().map(|topic| (topic.as_str(), until_ms(topic).min(listed_ms))).collect()
+        topics
+            .into_iter()
+            .map(|topic| (topic.as_str(), until_ms(topic).min(listed_ms)))
+            .collect()
     }
 }
 
@@ -137,23 +172,48 @@ struct KeyVersions {
 type VersionsByKey = BTreeMap<Bytes, Vec<(usize, KeyVersions)>>;
 
 /// Reads a Connect offsets topic by key. Returns `None` if it is some other topic.
-async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &OutputTopics) -> Result<Option<VersionsByKey>> {
+async fn read_offsets(
+    store: &Store,
+    topic: &[RestoredPartition],
+    outputs: &OutputTopics,
+) -> Result<Option<VersionsByKey>> {
     let (mut keys, mut has_other_keys) = (VersionsByKey::new(), false);
     for (at, restored) in topic.iter().enumerate() {
-        let Some(index) = &restored.index else { continue };
+        let Some(index) = &restored.index else {
+            continue;
+        };
         index
             .for_each_record(store, &mut |record| {
                 let key = record.key.unwrap_or_default();
-                if keys.get(&key).and_then(|places| places.last()).is_none_or(|(place, _)| *place != at) {
+                if keys
+                    .get(&key)
+                    .and_then(|places| places.last())
+                    .is_none_or(|(place, _)| *place != at)
+                {
                     let Some((connector, partition)) = parse_key(&key) else {
                         has_other_keys = true;
                         return Ok(());
                     };
-                    let until_ms = outputs.of(&connector, &partition).iter().map(|(_, until_ms)| *until_ms).min().unwrap_or(i64::MAX);
-                    let versions = KeyVersions { connector, partition, until_ms, last_ms: 0, last: None, covered: None };
+                    let until_ms = outputs
+                        .of(&connector, &partition)
+                        .iter()
+                        .map(|(_, until_ms)| *until_ms)
+                        .min()
+                        .unwrap_or(i64::MAX);
+                    let versions = KeyVersions {
+                        connector,
+                        partition,
+                        until_ms,
+                        last_ms: 0,
+                        last: None,
+                        covered: None,
+                    };
                     keys.entry(key.clone()).or_default().push((at, versions));
                 }
-                let Some((_, versions)) = keys.get_mut(&key).and_then(|places| places.last_mut()) else { return Ok(()) };
+                let Some((_, versions)) = keys.get_mut(&key).and_then(|places| places.last_mut())
+                else {
+                    return Ok(());
+                };
                 if record.value.is_none() || is_covered(record.timestamp, versions.until_ms) {
                     versions.covered = record.value.clone().map(|value| (record.timestamp, value));
                 }
@@ -162,7 +222,10 @@ async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &Outp
             })
             .await?;
     }
-    let has_status = keys.values().flatten().any(|(_, versions)| outputs.tracked.contains_key(&versions.connector));
+    let has_status = keys
+        .values()
+        .flatten()
+        .any(|(_, versions)| outputs.tracked.contains_key(&versions.connector));
     Ok((has_status || (has_offsets_topic_name(topic) && !has_other_keys)).then_some(keys))
 }
 
@@ -171,15 +234,33 @@ fn has_offsets_topic_name(topic: &[RestoredPartition]) -> bool {
 }
 
 /// Adds correction records to a Connect offsets topic, and returns the affected connectors.
-async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], outputs: &OutputTopics) -> Result<Vec<AffectedConnector>> {
-    let Some(keys) = read_offsets(store, topic, outputs).await? else { return Ok(Vec::new()) };
-    topic.iter_mut().for_each(|partition| partition.has_source_offsets = true);
+async fn add_offset_corrections(
+    store: &Store,
+    topic: &mut [RestoredPartition],
+    outputs: &OutputTopics,
+) -> Result<Vec<AffectedConnector>> {
+    let Some(keys) = read_offsets(store, topic, outputs).await? else {
+        return Ok(Vec::new());
+    };
+    topic
+        .iter_mut()
+        .for_each(|partition| partition.has_source_offsets = true);
     let mut connectors: BTreeMap<&String, (BTreeSet<&str>, Vec<SourceOffset>)> = BTreeMap::new();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     for (key, places) in &keys {
         // Use the newest version, because adding partitions moves a key to another partition.
-        let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else { continue };
-        let KeyVersions { connector, partition, last: Some(last), .. } = versions else { continue };
+        let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else {
+            continue;
+        };
+        let KeyVersions {
+            connector,
+            partition,
+            last: Some(last),
+            ..
+        } = versions
+        else {
+            continue;
+        };
         // MirrorMaker's heartbeats and checkpoints never read their offsets.
         if has_only_fields(partition, &["sourceClusterAlias", "targetClusterAlias"])
             || has_only_fields(partition, &["group", "topic", "partition"])
@@ -190,33 +271,58 @@ async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], 
         let (last, restored, correction) = match (parse_placeholder(last), &versions.covered) {
             (Some(held), _) => (held, None, None),
             (None, Some((_, covered))) if covered == last => continue,
-            (None, Some((time_ms, covered))) => {
-                (text(last), parse_placeholder(covered).is_none().then(|| text(covered)), Some(((*time_ms).max(0), covered.clone())))
-            }
-            (None, None) => {
-                (text(last), None, Some((0, Bytes::from(Value::from(format!("{PLACEHOLDER_PREFIX}{}", text(last))).to_string()))))
-            }
+            (None, Some((time_ms, covered))) => (
+                text(last),
+                parse_placeholder(covered).is_none().then(|| text(covered)),
+                Some(((*time_ms).max(0), covered.clone())),
+            ),
+            (None, None) => (
+                text(last),
+                None,
+                Some((
+                    0,
+                    Bytes::from(
+                        Value::from(format!("{PLACEHOLDER_PREFIX}{}", text(last))).to_string(),
+                    ),
+                )),
+            ),
         };
         for (at, _) in places {
-            topic[*at].corrections.extend(correction.clone().map(|(time_ms, value)| (time_ms, (key.clone(), value))));
+            topic[*at].corrections.extend(
+                correction
+                    .clone()
+                    .map(|(time_ms, value)| (time_ms, (key.clone(), value))),
+            );
         }
         let (topics, offsets) = connectors.entry(connector).or_default();
-        let behind = outputs.of(connector, partition).into_iter().filter(|(_, until_ms)| !is_covered(versions.last_ms, *until_ms));
+        let behind = outputs
+            .of(connector, partition)
+            .into_iter()
+            .filter(|(_, until_ms)| !is_covered(versions.last_ms, *until_ms));
         topics.extend(behind.map(|(topic, _)| topic));
-        offsets.push(SourceOffset { partition: partition.to_string(), last, restored });
+        offsets.push(SourceOffset {
+            partition: partition.to_string(),
+            last,
+            restored,
+        });
     }
-    let described = connectors.into_iter().map(|(name, (topics, offsets))| AffectedConnector {
-        name: name.clone(),
-        offsets_topic: topic[0].topic.clone(),
-        topics: topics.into_iter().map(str::to_owned).collect(),
-        offsets,
-    });
+    let described = connectors
+        .into_iter()
+        .map(|(name, (topics, offsets))| AffectedConnector {
+            name: name.clone(),
+            offsets_topic: topic[0].topic.clone(),
+            topics: topics.into_iter().map(str::to_owned).collect(),
+            offsets,
+        });
     Ok(described.collect())
 }
 
 /// Returns a sample record key, used to identify Connect's internal topics.
 async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes> {
-    for index in topic.iter().filter_map(|partition| partition.index.as_ref()) {
+    for index in topic
+        .iter()
+        .filter_map(|partition| partition.index.as_ref())
+    {
         if let Some(key) = index.sample_key(store).await? {
             return Ok(key);
         }
@@ -230,22 +336,47 @@ pub(super) async fn rewind_source_offsets(
     partitions: &mut [RestoredPartition],
     unknown: &[UnknownTopic],
 ) -> Result<Vec<AffectedConnector>> {
-    let mut topics: Vec<&mut [RestoredPartition]> = partitions.chunk_by_mut(|a, b| a.topic_id == b.topic_id).collect();
-    let keys = run_concurrently(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
-    let mut outputs = OutputTopics { lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()), ..OutputTopics::default() };
+    let mut topics: Vec<&mut [RestoredPartition]> = partitions
+        .chunk_by_mut(|a, b| a.topic_id == b.topic_id)
+        .collect();
+    let keys = run_concurrently(
+        16,
+        topics
+            .iter()
+            .map(|topic| sample_key(store, topic).boxed())
+            .collect(),
+    )
+    .await?;
+    let mut outputs = OutputTopics {
+        lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()),
+        ..OutputTopics::default()
+    };
     let mut of_offsets = Vec::new();
     for (topic, key) in topics.iter_mut().zip(&keys) {
-        outputs.complete_until_ms.insert(topic[0].topic.clone(), topic.iter().map(|it| it.complete_until_ms).collect());
-        if ["status-", "ledger-[", "snapshot-["].iter().any(|start| key.starts_with(start.as_bytes())) {
+        outputs.complete_until_ms.insert(
+            topic[0].topic.clone(),
+            topic.iter().map(|it| it.complete_until_ms).collect(),
+        );
+        if ["status-", "ledger-[", "snapshot-["]
+            .iter()
+            .any(|start| key.starts_with(start.as_bytes()))
+        {
             outputs.read_status(store, topic).await?;
         } else if parse_key(key).is_some() {
             of_offsets.push(topic);
         }
     }
-    outputs.complete_until_ms.extend(unknown.iter().filter_map(|topic| Some((topic.name.clone()?, vec![0]))));
+    outputs.complete_until_ms.extend(
+        unknown
+            .iter()
+            .filter_map(|topic| Some((topic.name.clone()?, vec![0]))),
+    );
     let mut connectors = Vec::new();
     // Without Connect status records, an offsets topic is recognized only by its name.
-    for topic in of_offsets.into_iter().filter(|topic| !outputs.tracked.is_empty() || has_offsets_topic_name(topic)) {
+    for topic in of_offsets
+        .into_iter()
+        .filter(|topic| !outputs.tracked.is_empty() || has_offsets_topic_name(topic))
+    {
         connectors.extend(add_offset_corrections(store, topic, &outputs).await?);
     }
     Ok(connectors)

@@ -45,29 +45,44 @@ pub(super) fn backup_error(reason: impl Display) -> BackupError {
     BackupError::Failed(reason.to_string())
 }
 
-pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(backup_error)?
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(backup_error)?
 }
 
 /// Retries a read if an object disappears, because a running cluster replaces backups and expires
 /// segments. Fails if the same object is missing twice.
-pub(super) async fn retry_if_replaced<T, F: Future<Output = Result<T>>>(mut read: impl FnMut() -> F) -> Result<T> {
+pub(super) async fn retry_if_replaced<T, F: Future<Output = Result<T>>>(
+    mut read: impl FnMut() -> F,
+) -> Result<T> {
     let mut missed = BTreeSet::new();
     loop {
         match read().await {
-            Err(error) if error.is_gone() && missed.len() < MAX_READ_RETRIES && missed.insert(error.to_string()) => {}
+            Err(error)
+                if error.is_gone()
+                    && missed.len() < MAX_READ_RETRIES
+                    && missed.insert(error.to_string()) => {}
             result => return result,
         }
     }
 }
 
 /// Runs up to `width` futures concurrently, and returns their results in order.
-pub(super) async fn run_concurrently<T>(width: usize, parts: Vec<BoxFuture<'_, Result<T>>>) -> Result<Vec<T>> {
-    let (mut parts, mut running, mut results) = (parts.into_iter(), FuturesOrdered::new(), Vec::new());
+pub(super) async fn run_concurrently<T>(
+    width: usize,
+    parts: Vec<BoxFuture<'_, Result<T>>>,
+) -> Result<Vec<T>> {
+    let (mut parts, mut running, mut results) =
+        (parts.into_iter(), FuturesOrdered::new(), Vec::new());
     loop {
         let room = width - running.len();
         running.extend(parts.by_ref().take(room));
-        let Some(result) = running.next().await else { return Ok(results) };
+        let Some(result) = running.next().await else {
+            return Ok(results);
+        };
         results.push(result?);
     }
 }
@@ -84,10 +99,15 @@ impl<T> NewestVersion<T> {
     pub(super) fn into_result(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
         if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
             return Err(backup_error(format!(
-                "{damage}, and no older version is intact; restore the object, or delete it to continue without it"
+                "{damage}, and no older version is intact; restore the object, or delete it to \
+                 continue without it"
             )));
         }
-        warnings.extend(self.damage.iter().map(|damage| format!("{damage}; an older version is used")));
+        warnings.extend(
+            self.damage
+                .iter()
+                .map(|damage| format!("{damage}; an older version is used")),
+        );
         Ok(self.sound.map(|(_, value)| value))
     }
 }
@@ -116,21 +136,45 @@ impl Store {
     }
 
     pub(super) fn damaged(&self, name: &str, reason: impl Display) -> BackupError {
-        RemoteError::Damaged { object: self.url(name), reason: reason.to_string() }.into()
+        RemoteError::Damaged {
+            object: self.url(name),
+            reason: reason.to_string(),
+        }
+        .into()
     }
 
     /// Returns the sorted names that begin with `prefix`, without files such as `.DS_Store`.
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
-        let (objects, root) = (self.storage.bucket().list(&self.key(prefix)).await?, self.key(""));
-        let names = objects.iter().filter_map(|object| object.key.strip_prefix(&root));
-        let is_ours =
-            |name: &&str| name.rsplit('/').next().unwrap_or_default().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        let (objects, root) = (
+            self.storage.bucket().list(&self.key(prefix)).await?,
+            self.key(""),
+        );
+        let names = objects
+            .iter()
+            .filter_map(|object| object.key.strip_prefix(&root));
+        let is_ours = |name: &&str| {
+            name.rsplit('/')
+                .next()
+                .unwrap_or_default()
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        };
         Ok(names.filter(is_ours).map(str::to_owned).collect())
     }
 
     pub(super) async fn get<T: BackupCodec>(&self, name: &str) -> Result<T> {
-        let bytes = match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
-            Err(error) if error.is_not_found() => return Err(RemoteError::Missing { object: self.url(name) }.into()),
+        let bytes = match self
+            .storage
+            .bucket()
+            .get(&self.key(name), MAX_OBJECT_BYTES)
+            .await
+        {
+            Err(error) if error.is_not_found() => {
+                return Err(RemoteError::Missing {
+                    object: self.url(name),
+                }
+                .into());
+            }
             bytes => bytes?,
         };
         let body = match (format::unframe(name, &bytes), self.storage.keys().cloned()) {
@@ -141,13 +185,19 @@ impl Store {
             }
             (Ok((true, _)), None) => {
                 return Err(backup_error(format!(
-                    "{} is encrypted; set the cluster's rsm.config.encryption.* (for a tool, with --remote-config)",
+                    "{} is encrypted; set the cluster's rsm.config.encryption.* (for a tool, with \
+                     --remote-config)",
                     self.url(name)
                 )));
             }
-            (Err(FrameError::Damaged), _) => return Err(self.damaged(name, "its checksum is wrong")),
+            (Err(FrameError::Damaged), _) => {
+                return Err(self.damaged(name, "its checksum is wrong"));
+            }
             (Err(FrameError::Version(version)), _) => {
-                return Err(backup_error(format!("{} has version {version} of the format; use a newer ottla", self.url(name))));
+                return Err(backup_error(format!(
+                    "{} has version {version} of the format; use a newer ottla",
+                    self.url(name)
+                )));
             }
         };
         format::decode(body).map_err(|error| self.damaged(name, error))
@@ -155,7 +205,12 @@ impl Store {
 
     /// Returns whether an object exists and is encrypted.
     pub(super) async fn is_sealed(&self, name: &str) -> Result<bool> {
-        match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
+        match self
+            .storage
+            .bucket()
+            .get(&self.key(name), MAX_OBJECT_BYTES)
+            .await
+        {
             Err(error) if error.is_not_found() => Ok(false),
             bytes => Ok(matches!(format::unframe(name, &bytes?), Ok((true, _)))),
         }
@@ -163,28 +218,53 @@ impl Store {
 
     /// Returns whether the object is not encrypted with this store's active key.
     pub(super) async fn uses_old_encryption_key(&self, name: &str) -> Result<bool> {
-        let Some(keys) = self.storage.keys() else { return Ok(false) };
-        let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
+        let Some(keys) = self.storage.keys() else {
+            return Ok(false);
+        };
+        let bytes = self
+            .storage
+            .bucket()
+            .get(&self.key(name), MAX_OBJECT_BYTES)
+            .await?;
         Ok(!format::unframe(name, &bytes).is_ok_and(|(_, body)| keys.uses_active_key(&body)))
     }
 
     /// Reads the newest intact version. `versions` must be sorted oldest first.
-    pub(super) async fn newest<T: BackupCodec>(&self, versions: &[String]) -> Result<NewestVersion<T>> {
+    pub(super) async fn newest<T: BackupCodec>(
+        &self,
+        versions: &[String],
+    ) -> Result<NewestVersion<T>> {
         let mut damage = Vec::new();
         for name in versions.iter().rev() {
             match self.get(name).await {
-                Ok(value) => return Ok(NewestVersion { sound: Some((name.clone(), value)), damage }),
-                Err(BackupError::Remote(error @ RemoteError::Damaged { .. })) => damage.push(error.to_string()),
+                Ok(value) => {
+                    return Ok(NewestVersion {
+                        sound: Some((name.clone(), value)),
+                        damage,
+                    });
+                }
+                Err(BackupError::Remote(error @ RemoteError::Damaged { .. })) => {
+                    damage.push(error.to_string())
+                }
                 Err(error) => return Err(error),
             }
         }
-        Ok(NewestVersion { sound: None, damage })
+        Ok(NewestVersion {
+            sound: None,
+            damage,
+        })
     }
 
     async fn encode_object(&self, name: &str, value: &impl BackupCodec) -> Result<Bytes> {
-        let (body, name) = (format::encode(value).map_err(backup_error)?, name.to_owned());
+        let (body, name) = (
+            format::encode(value).map_err(backup_error)?,
+            name.to_owned(),
+        );
         match self.storage.keys().cloned() {
-            Some(keys) => run_blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?))).await,
+            Some(keys) => {
+                run_blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?)))
+                    .await
+            }
             None => Ok(format::frame(&name, false, &body)),
         }
     }
@@ -192,14 +272,25 @@ impl Store {
     /// Writes an object and reads it back, because the caller may go on to delete an older one.
     pub(super) async fn put(&self, name: &str, value: &impl BackupCodec) -> Result<()> {
         let (bucket, key) = (self.storage.bucket(), self.key(name));
-        bucket.put(&key, self.encode_object(name, value).await?).await?;
+        bucket
+            .put(&key, self.encode_object(name, value).await?)
+            .await?;
         let stored = bucket.get(&key, MAX_OBJECT_BYTES).await?;
-        format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the object read back differs from what was written"))
+        format::unframe(name, &stored)
+            .map(drop)
+            .map_err(|_| self.damaged(name, "the object read back differs from what was written"))
     }
 
     /// Writes an object unless it exists, and returns the stored value.
     pub(super) async fn put_if_absent<T: BackupCodec>(&self, name: &str, value: &T) -> Result<T> {
-        self.storage.bucket().try_put(&self.key(name), self.encode_object(name, value).await?, Condition::Absent).await?;
+        self.storage
+            .bucket()
+            .try_put(
+                &self.key(name),
+                self.encode_object(name, value).await?,
+                Condition::Absent,
+            )
+            .await?;
         self.get(name).await
     }
 
@@ -213,7 +304,11 @@ impl Store {
 
 /// Returns the numeric suffix of the last version's name, or -1 if there is none.
 pub(super) fn last_version_number(versions: &[String]) -> i64 {
-    versions.iter().rev().find_map(|name| name.rsplit(['/', '-']).next()?.parse().ok()).unwrap_or(-1)
+    versions
+        .iter()
+        .rev()
+        .find_map(|name| name.rsplit(['/', '-']).next()?.parse().ok())
+        .unwrap_or(-1)
 }
 
 /// Returns the next version number. It is time-based, to exceed versions that a listing missed.

@@ -45,8 +45,15 @@ impl LogTails {
     pub async fn load(&self, store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
         let load = || async {
             let versions = store.list(&positions_folder(cluster_id, broker_id)).await?;
-            let (_, checkpoint) = store.newest::<Checkpoint>(&versions).await?.sound.unwrap_or_default();
-            checkpoint.tails.into_iter().for_each(|tail| self.insert(tail, None));
+            let (_, checkpoint) = store
+                .newest::<Checkpoint>(&versions)
+                .await?
+                .sound
+                .unwrap_or_default();
+            checkpoint
+                .tails
+                .into_iter()
+                .for_each(|tail| self.insert(tail, None));
             Result::Ok(())
         };
         self.loaded.get_or_try_init(load).await.copied()
@@ -57,7 +64,14 @@ impl LogTails {
     }
 
     fn insert(&self, tail: LogTail, open_in_epoch: Option<i32>) {
-        self.tails.lock().insert(tail.key, TrackedTail { tail, open_in_epoch, repeated_bytes: 0 });
+        self.tails.lock().insert(
+            tail.key,
+            TrackedTail {
+                tail,
+                open_in_epoch,
+                repeated_bytes: 0,
+            },
+        );
     }
 
     pub fn keys(&self) -> Vec<Key> {
@@ -66,14 +80,25 @@ impl LogTails {
 
     /// Returns the tails for the next checkpoint.
     pub fn unflushed(&self) -> Vec<LogTail> {
-        self.tails.lock().values().filter(|it| it.tail.has_changes()).map(|it| it.tail.clone()).collect()
+        self.tails
+            .lock()
+            .values()
+            .filter(|it| it.tail.has_changes())
+            .map(|it| it.tail.clone())
+            .collect()
     }
 
     /// Counts an upload of all tails. Returns the partitions that should get an index now.
     pub fn count_upload(&self) -> Vec<Key> {
         let mut tails = self.tails.lock();
-        tails.values_mut().for_each(|it| it.repeated_bytes += it.tail.size_bytes());
-        tails.values().filter(|it| it.repeated_bytes >= MAX_REPEATED_BYTES).map(|it| it.tail.key).collect()
+        tails
+            .values_mut()
+            .for_each(|it| it.repeated_bytes += it.tail.size_bytes());
+        tails
+            .values()
+            .filter(|it| it.repeated_bytes >= MAX_REPEATED_BYTES)
+            .map(|it| it.tail.key)
+            .collect()
     }
 
     /// Makes a partition's next backup check the bucket and write an index. Returns its tail.
@@ -85,20 +110,41 @@ impl LogTails {
     }
 
     /// Adds a log's new batches to its tail. Returns false if it needs [`LogTails::back_up`].
-    pub async fn extend(&self, log: &Arc<Log>, topic_id: Uuid, leader_epoch: i32, now_ms: i64) -> bool {
+    pub async fn extend(
+        &self,
+        log: &Arc<Log>,
+        topic_id: Uuid,
+        leader_epoch: i32,
+        now_ms: i64,
+    ) -> bool {
         let (key, log) = ((topic_id, log.topic_partition().partition), Arc::clone(log));
-        let open = self.tails.lock().get(&key).filter(|it| it.open_in_epoch == Some(leader_epoch)).map(|it| it.tail.clone());
+        let open = self
+            .tails
+            .lock()
+            .get(&key)
+            .filter(|it| it.open_in_epoch == Some(leader_epoch))
+            .map(|it| it.tail.clone());
         let Some(tail) = open else { return false };
-        let max_bytes = (CHECKPOINT_BYTES / self.tails.lock().len().max(1)).clamp(MIN_TAIL_BYTES, MAX_INLINE_TAIL_BYTES);
+        let max_bytes = (CHECKPOINT_BYTES / self.tails.lock().len().max(1))
+            .clamp(MIN_TAIL_BYTES, MAX_INLINE_TAIL_BYTES);
         // In another epoch, the log may have been truncated during the read.
-        let read = move || Ok(tail.extended(&log, max_bytes, now_ms)?.filter(|_| log.latest_epoch() == Some(leader_epoch)));
-        let Ok(Some(tail)) = run_blocking(read).await else { return false };
-        self.tails.lock().entry(key).and_modify(|it| (it.tail, it.repeated_bytes) = (tail, 0));
+        let read = move || {
+            Ok(tail
+                .extended(&log, max_bytes, now_ms)?
+                .filter(|_| log.latest_epoch() == Some(leader_epoch)))
+        };
+        let Ok(Some(tail)) = run_blocking(read).await else {
+            return false;
+        };
+        self.tails
+            .lock()
+            .entry(key)
+            .and_modify(|it| (it.tail, it.repeated_bytes) = (tail, 0));
         true
     }
 
-    /// Backs up a leader's log to its own objects. `is_leader` checks whether the broker still leads
-    /// in `leader_epoch`.
+    /// Backs up a leader's log to its own objects. `is_leader` checks whether the broker still
+    /// leads in `leader_epoch`.
     pub async fn back_up(
         &self,
         store: &Store,
@@ -110,10 +156,21 @@ impl LogTails {
     ) -> Result<()> {
         // Close it first, because even a failed request may store a newer index.
         let known = self.close((topic_id, log.topic_partition().partition));
-        if let Some(tail) = logs::back_up(store, log, topic_id, leader_epoch, now_ms, known.as_ref(), is_leader).await? {
+        if let Some(tail) = logs::back_up(
+            store,
+            log,
+            topic_id,
+            leader_epoch,
+            now_ms,
+            known.as_ref(),
+            is_leader,
+        )
+        .await?
+        {
             // An earlier leader may still replace its own index. The first records need an index,
             // because a later leader checks only that for records that its log has lost.
-            let open_in_epoch = logs::writer_epoch(&tail.base).filter(|epoch| *epoch == leader_epoch && tail.index.has_records());
+            let open_in_epoch = logs::writer_epoch(&tail.base)
+                .filter(|epoch| *epoch == leader_epoch && tail.index.has_records());
             self.insert(tail, open_in_epoch);
         }
         Ok(())

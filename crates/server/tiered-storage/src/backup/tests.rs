@@ -46,7 +46,10 @@ proptest! {
 fn a_newer_format_is_not_reported_as_corruption() {
     let content = b"ottla-backup\x02\x00";
     let crc = crc32c::crc32c(content).to_be_bytes();
-    assert_eq!(format::unframe("", &[&content[..], &crc[..]].concat().into()), Err(FrameError::Version(2)));
+    assert_eq!(
+        format::unframe("", &[&content[..], &crc[..]].concat().into()),
+        Err(FrameError::Version(2))
+    );
 }
 
 /// A leader's log and its bucket.
@@ -61,60 +64,119 @@ struct Leader {
 impl Leader {
     fn with_store(memory: &Memory) -> Leader {
         let dir = tempfile::tempdir().expect("a directory");
-        let options = LogOptions::new(dir.path().join("t-0"), TopicPartition::new("t", 0), Arc::default(), SystemClock::shared());
-        let store = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
-        Leader { log: Arc::new(Log::open(options).expect("a log")), memory: memory.clone(), store, tails: LogTails::default(), _dir: dir }
+        let options = LogOptions::new(
+            dir.path().join("t-0"),
+            TopicPartition::new("t", 0),
+            Arc::default(),
+            SystemClock::shared(),
+        );
+        let store = Store::new(
+            RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new())
+                .expect("a store"),
+        );
+        Leader {
+            log: Arc::new(Log::open(options).expect("a log")),
+            memory: memory.clone(),
+            store,
+            tails: LogTails::default(),
+            _dir: dir,
+        }
     }
 
     fn append(&self, batch: BatchBuilder) {
-        self.log.append_as_follower(&batch.finish().expect("a batch")).expect("appended");
+        self.log
+            .append_as_follower(&batch.finish().expect("a batch"))
+            .expect("appended");
         self.log.update_high_watermark(self.log.log_end_offset());
     }
 
     /// Appends a record that is large enough for two to fill a backup object.
     fn write(&self, mut batch: BatchBuilder) {
-        batch.append(1, Some(b"key"), Some(&[0; 40_000]), &[]).expect("a record");
+        batch
+            .append(1, Some(b"key"), Some(&[0; 40_000]), &[])
+            .expect("a record");
         self.append(batch);
     }
 
     async fn back_up(&self, epoch: i32) -> bool {
-        self.tails.back_up(&self.store, &self.log, TOPIC_ID, epoch, self.log.log_end_offset(), &|| true).await.is_ok()
+        self.tails
+            .back_up(
+                &self.store,
+                &self.log,
+                TOPIC_ID,
+                epoch,
+                self.log.log_end_offset(),
+                &|| true,
+            )
+            .await
+            .is_ok()
     }
 
     async fn stored(&self) -> Vec<i64> {
         self.memory.clear_faults();
-        let tails = self.tails.unflushed().into_iter().map(|tail| (tail.base.clone(), tail)).collect();
-        let index = BackupIndex::load(&self.store, &tails, TOPIC_ID, 0, &mut Vec::new()).await.expect("sound").expect("a backup");
+        let tails = self
+            .tails
+            .unflushed()
+            .into_iter()
+            .map(|tail| (tail.base.clone(), tail))
+            .collect();
+        let index = BackupIndex::load(&self.store, &tails, TOPIC_ID, 0, &mut Vec::new())
+            .await
+            .expect("sound")
+            .expect("a backup");
         let mut offsets = Vec::new();
         let mut note = |record: ottla_wire::protocol::batch::Record| {
             offsets.push(record.offset);
             Ok(())
         };
-        index.for_each_record(&self.store, &mut note).await.expect("read");
+        index
+            .for_each_record(&self.store, &mut note)
+            .await
+            .expect("read");
         offsets
     }
 }
 
 fn batch_at(offset: i64, epoch: i32) -> BatchBuilder {
-    BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(epoch)
+    BatchBuilder::new(Compression::None)
+        .base_offset(offset)
+        .partition_leader_epoch(epoch)
 }
 
 #[tokio::test]
 async fn a_failed_request_never_loses_a_backup() {
-    for fault in [Fault::Fail(ErrorKind::Unavailable), Fault::LoseAnswer, Fault::CutShort, Fault::FlipBit(200), Fault::Ignore] {
+    for fault in [
+        Fault::Fail(ErrorKind::Unavailable),
+        Fault::LoseAnswer,
+        Fault::CutShort,
+        Fault::FlipBit(200),
+        Fault::Ignore,
+    ] {
         for faulty in 0..8 {
             let leader = Leader::with_store(&Memory::new());
             for offset in 0..3 {
                 leader.write(batch_at(offset, 0));
-                assert!((offset == 2 && leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await) || leader.back_up(0).await);
+                assert!(
+                    (offset == 2 && leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await)
+                        || leader.back_up(0).await
+                );
             }
             leader.write(batch_at(3, 0));
             let mut requests = 0..;
-            leader.memory.set_faults(move |_, _| (requests.next() == Some(faulty)).then_some(fault));
+            leader
+                .memory
+                .set_faults(move |_, _| (requests.next() == Some(faulty)).then_some(fault));
             leader.back_up(0).await;
-            assert!(leader.stored().await.starts_with(&[0, 1, 2]), "{fault:?} at request {faulty}");
+            assert!(
+                leader.stored().await.starts_with(&[0, 1, 2]),
+                "{fault:?} at request {faulty}"
+            );
             assert!(leader.back_up(0).await);
-            assert_eq!(leader.stored().await, [0, 1, 2, 3], "{fault:?} at request {faulty}");
+            assert_eq!(
+                leader.stored().await,
+                [0, 1, 2, 3],
+                "{fault:?} at request {faulty}"
+            );
         }
     }
 }
@@ -124,17 +186,34 @@ async fn a_tail_replaces_the_backup_of_a_log_that_has_shrunk() {
     let leader = Leader::with_store(&Memory::new());
     assert!(leader.back_up(0).await);
     leader.write(batch_at(0, 0));
-    assert!(!leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await, "the first records need an index");
+    assert!(
+        !leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await,
+        "the first records need an index"
+    );
     leader.write(batch_at(1, 0));
     assert!(leader.back_up(0).await);
     leader.log.truncate_fully_and_start_at(5).expect("emptied");
     leader.write(batch_at(5, 0));
-    assert!(!leader.tails.extend(&leader.log, TOPIC_ID, 1, 0).await, "another epoch needs its own index");
+    assert!(
+        !leader.tails.extend(&leader.log, TOPIC_ID, 1, 0).await,
+        "another epoch needs its own index"
+    );
     assert!(leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await);
     assert_eq!(leader.stored().await, [5]);
-    assert_eq!((1..100).find(|_| !leader.tails.count_upload().is_empty()), Some(27), "the uploads of 40 kB that make a MiB");
-    leader.tails.release(&leader.store, (TOPIC_ID, 0)).await.expect("flushed");
-    assert_eq!((leader.stored().await, leader.tails.keys()), (vec![5], Vec::new()));
+    assert_eq!(
+        (1..100).find(|_| !leader.tails.count_upload().is_empty()),
+        Some(27),
+        "the uploads of 40 kB that make a MiB"
+    );
+    leader
+        .tails
+        .release(&leader.store, (TOPIC_ID, 0))
+        .await
+        .expect("flushed");
+    assert_eq!(
+        (leader.stored().await, leader.tails.keys()),
+        (vec![5], Vec::new())
+    );
 }
 
 #[tokio::test]
@@ -144,7 +223,9 @@ async fn a_backup_excludes_aborted_and_open_transactions() {
     for (offset, commits) in [(0, false), (2, true), (4, false)] {
         leader.write(of_producer(offset));
         let mut marker = of_producer(offset + 1).control(true);
-        marker.append_control(1, &ControlRecord::end_transaction(commits, 0)).expect("a marker");
+        marker
+            .append_control(1, &ControlRecord::end_transaction(commits, 0))
+            .expect("a marker");
         leader.append(marker);
     }
     leader.write(of_producer(6));
@@ -163,26 +244,56 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
         let (old, new) = (Leader::with_store(&memory), Leader::with_store(&memory));
         (0..2).for_each(|offset| old.write(batch_at(offset, 0)));
         assert!(old.back_up(0).await);
-        records.into_iter().for_each(|(offset, epoch)| new.write(batch_at(offset, epoch)));
+        records
+            .into_iter()
+            .for_each(|(offset, epoch)| new.write(batch_at(offset, epoch)));
         assert!(new.back_up(1).await);
         old.write(batch_at(2, 0));
         assert!(!old.back_up(0).await);
         assert_eq!(new.stored().await, records.map(|(offset, _)| offset));
         new.write(batch_at(new.log.log_end_offset(), 1));
         assert!(new.back_up(1).await);
-        assert!(memory.objects().keys().all(|key| key.contains("/0000000001-")), "nothing of the old backup is used");
+        assert!(
+            memory
+                .objects()
+                .keys()
+                .all(|key| key.contains("/0000000001-")),
+            "nothing of the old backup is used"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_backup_does_not_need_a_retired_key() {
     let mut leader = Leader::with_store(&Memory::new());
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/aiven/private.pem");
-    for (offset, active, all) in [(0, "old", "old"), (1, "old", "old"), (2, "new", "old,new"), (3, "new", "new")] {
-        let named = [("enabled", "true"), ("key.pair.id", active), ("key.pairs", all)];
-        let mut settings = BTreeMap::from(named.map(|(name, value)| (format!("encryption.{name}"), value.to_owned())));
-        settings.extend(all.split(',').map(|id| (format!("encryption.key.pairs.{id}.private.key.file"), file.to_owned())));
-        leader.store = Store::new(RemoteStorage::with_bucket(leader.memory.bucket(), Layout::Aiven, &settings).expect("a store"));
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../tests/golden/aiven/private.pem"
+    );
+    for (offset, active, all) in [
+        (0, "old", "old"),
+        (1, "old", "old"),
+        (2, "new", "old,new"),
+        (3, "new", "new"),
+    ] {
+        let named = [
+            ("enabled", "true"),
+            ("key.pair.id", active),
+            ("key.pairs", all),
+        ];
+        let mut settings = BTreeMap::from(
+            named.map(|(name, value)| (format!("encryption.{name}"), value.to_owned())),
+        );
+        settings.extend(all.split(',').map(|id| {
+            (
+                format!("encryption.key.pairs.{id}.private.key.file"),
+                file.to_owned(),
+            )
+        }));
+        leader.store = Store::new(
+            RemoteStorage::with_bucket(leader.memory.bucket(), Layout::Aiven, &settings)
+                .expect("a store"),
+        );
         leader.write(batch_at(offset, 0));
         assert!(leader.back_up(0).await);
     }

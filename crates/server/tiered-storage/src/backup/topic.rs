@@ -1,8 +1,8 @@
 //! Restores a deleted topic into a running cluster.
 //!
-//! First each future leader builds its logs ([`PrepareLogsRequest`]). Then the controller creates the topic
-//! under its old id, with only those replicas in sync ([`CommitRestoreRequest`]). So clients never
-//! see it empty, and a restore that is interrupted has changed nothing for them.
+//! First each future leader builds its logs ([`PrepareLogsRequest`]). Then the controller creates
+//! the topic under its old id, with only those replicas in sync ([`CommitRestoreRequest`]). So
+//! clients never see it empty, and a restore that is interrupted has changed nothing for them.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ use super::store::{Result, Store, backup_error, retry_if_replaced};
 use super::{groups, plan, unknown};
 use crate::marker;
 
-/// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and [`PrepareLogsResponse`].
+/// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and
+/// [`PrepareLogsResponse`].
 const RESTORE_TAG: u32 = 10_010;
 
 /// Group offsets deleted this shortly before the backup saw a topic's deletion count as part of it.
@@ -41,8 +42,13 @@ pub struct GroupOffset {
 
 /// Returns a deleted topic's partition count, including any added after the metadata backup.
 pub async fn partition_count(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<i32> {
-    let traces = unknown::find_unknown_topics(store, backup, &|id, partition, _| id != topic.id || partition < topic.partitions).await?;
-    Ok(traces.get(&topic.id).map_or(topic.partitions, |trace| trace.partitions))
+    let traces = unknown::find_unknown_topics(store, backup, &|id, partition, _| {
+        id != topic.id || partition < topic.partitions
+    })
+    .await?;
+    Ok(traces
+        .get(&topic.id)
+        .map_or(topic.partitions, |trace| trace.partitions))
 }
 
 /// Determines the start and end offsets of these partitions of a deleted topic.
@@ -53,18 +59,40 @@ pub async fn plan_deleted_partitions(
     indexes: &[i32],
 ) -> Result<Vec<RestoredPartition>> {
     topic_name::validate(&topic.name).map_err(backup_error)?;
-    partition::plan_partitions(store, backup, indexes.iter().map(|&index| deleted_partition(topic, index)).collect()).await
+    partition::plan_partitions(
+        store,
+        backup,
+        indexes
+            .iter()
+            .map(|&index| deleted_partition(topic, index))
+            .collect(),
+    )
+    .await
 }
 
 fn deleted_partition(topic: &DeletedTopic, index: i32) -> PartitionSpec {
-    let (name, is_tiered) = (TopicPartition::new(topic.name.clone(), index), partition::is_tiered(&topic.name, &topic.configs));
-    PartitionSpec { name, topic_id: topic.id, leader_epoch: topic.leader_epoch, is_tiered, is_final: false }
+    let (name, is_tiered) = (
+        TopicPartition::new(topic.name.clone(), index),
+        partition::is_tiered(&topic.name, &topic.configs),
+    );
+    PartitionSpec {
+        name,
+        topic_id: topic.id,
+        leader_epoch: topic.leader_epoch,
+        is_tiered,
+        is_final: false,
+    }
 }
 
 /// Returns the compacted partitions that the bucket's owner has backed up, of the topics whose name
 /// and id are wanted. Of several topics with one name, that is the newest.
-pub async fn find_compacted(store: &Store, is_wanted: &dyn Fn(&str, Uuid) -> bool) -> Result<Vec<RestoredPartition>> {
-    let Some(owner) = marker::owner(&store.storage).await? else { return Ok(Vec::new()) };
+pub async fn find_compacted(
+    store: &Store,
+    is_wanted: &dyn Fn(&str, Uuid) -> bool,
+) -> Result<Vec<RestoredPartition>> {
+    let Some(owner) = marker::owner(&store.storage).await? else {
+        return Ok(Vec::new());
+    };
     if store.list(&metadata_folder(&owner)).await?.is_empty() {
         return Ok(Vec::new());
     }
@@ -90,25 +118,45 @@ impl TopicPlan {
     async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<TopicPlan> {
         let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
         let partitions = plan_deleted_partitions(store, backup, topic, &indexes).await?;
-        let internal =
-            plan::partitions_in(&backup.metadata.image()?, false, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
+        let internal = plan::partitions_in(&backup.metadata.image()?, false, |name| {
+            [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name)
+        });
         let mut states = partition::plan_partitions(store, backup, internal).await?;
-        let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
-        let mut plan =
-            TopicPlan { torn: partial_txns::find_partial_txns(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
-        for entry in groups::read_entries(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS))
-            .await?
-            .iter()
-            .flatten()
+        let of_groups: Vec<_> = states
+            .extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS)
+            .collect();
+        let mut plan = TopicPlan {
+            torn: partial_txns::find_partial_txns(store, &partitions, &states).await?,
+            partitions,
+            offsets: BTreeMap::new(),
+        };
+        for entry in groups::read_entries(
+            store,
+            &of_groups,
+            topic.deleted_ms,
+            topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS),
+        )
+        .await?
+        .iter()
+        .flatten()
         {
             if let Some((key, value)) = entry.offset_commit()?
                 && key.topic == topic.name
                 && (value.topic_id.is_zero() || value.topic_id == topic.id)
-                && let Some(partition) = usize::try_from(key.partition).ok().and_then(|index| plan.partitions.get(index))
+                && let Some(partition) = usize::try_from(key.partition)
+                    .ok()
+                    .and_then(|index| plan.partitions.get(index))
             {
                 let offset = partition.translate_offset(value.offset);
-                let fitted = GroupOffset { offset, metadata: value.metadata, has_moved: offset != value.offset };
-                plan.offsets.entry(key.group).or_default().insert(partition.name(), fitted);
+                let fitted = GroupOffset {
+                    offset,
+                    metadata: value.metadata,
+                    has_moved: offset != value.offset,
+                };
+                plan.offsets
+                    .entry(key.group)
+                    .or_default()
+                    .insert(partition.name(), fitted);
             }
         }
         Ok(plan)
@@ -136,12 +184,23 @@ stored!(PrepareLogsResponse: ready_in_epoch, failure);
 
 fn to_fields(value: &impl BackupCodec) -> TaggedFields {
     let mut fields = TaggedFields::default();
-    fields.push(TaggedField { tag: RESTORE_TAG, data: format::encode(value).unwrap_or_default() });
+    fields.push(TaggedField {
+        tag: RESTORE_TAG,
+        data: format::encode(value).unwrap_or_default(),
+    });
     fields
 }
 
 fn from_fields<T: BackupCodec>(fields: &TaggedFields) -> Option<T> {
-    format::decode(fields.as_slice().iter().find(|field| field.tag == RESTORE_TAG)?.data.clone()).ok()
+    format::decode(
+        fields
+            .as_slice()
+            .iter()
+            .find(|field| field.tag == RESTORE_TAG)?
+            .data
+            .clone(),
+    )
+    .ok()
 }
 
 impl PrepareLogsRequest {
@@ -179,18 +238,30 @@ impl CommitRestoreRequest {
     pub const CONFIG: &'static str = "ottla.restore";
 
     pub fn to_text(&self) -> String {
-        let brokers = self.broker_epochs.iter().map(|(id, epoch)| format!("{id}:{epoch}"));
-        [self.topic_id.to_string(), self.leader_epoch.to_string()].into_iter().chain(brokers).collect::<Vec<_>>().join(" ")
+        let brokers = self
+            .broker_epochs
+            .iter()
+            .map(|(id, epoch)| format!("{id}:{epoch}"));
+        [self.topic_id.to_string(), self.leader_epoch.to_string()]
+            .into_iter()
+            .chain(brokers)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     pub fn parse(text: &str) -> Option<CommitRestoreRequest> {
         let mut words = text.split(' ');
         let (topic_id, leader_epoch) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        let brokers = words.map(|word| word.split_once(':').and_then(|(id, epoch)| Some((id.parse().ok()?, epoch.parse().ok()?))));
-        partition::VALID_LEADER_EPOCHS.contains(&leader_epoch).then_some(CommitRestoreRequest {
-            topic_id,
-            leader_epoch,
-            broker_epochs: brokers.collect::<Option<_>>()?,
-        })
+        let brokers = words.map(|word| {
+            word.split_once(':')
+                .and_then(|(id, epoch)| Some((id.parse().ok()?, epoch.parse().ok()?)))
+        });
+        partition::VALID_LEADER_EPOCHS
+            .contains(&leader_epoch)
+            .then_some(CommitRestoreRequest {
+                topic_id,
+                leader_epoch,
+                broker_epochs: brokers.collect::<Option<_>>()?,
+            })
     }
 }

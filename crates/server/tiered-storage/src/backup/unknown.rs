@@ -12,9 +12,13 @@ use ottla_log::metadata::record::MetadataRecord;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
-use ottla_wire::protocol::messages::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+use ottla_wire::protocol::messages::{
+    ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+};
 
-use super::cluster::{self, Backup, brokers_of, is_tiering_metadata_topic, target_replicas, topic_configs};
+use super::cluster::{
+    self, Backup, brokers_of, is_tiering_metadata_topic, target_replicas, topic_configs,
+};
 use super::format::stored;
 use super::store::{Result, Store, backup_error};
 use super::{logs, partition};
@@ -24,9 +28,16 @@ const MAX_PARTITIONS: i32 = 1_000_000;
 /// The replication factor of an added topic, capped at the number of brokers.
 const REPLICATION_FACTOR: usize = 3;
 /// The configs of an added tiered topic. Nothing expires until the user changes them.
-const TIERED_TOPIC_CONFIGS: [(&str, &str); 4] =
-    [("remote.storage.enable", "true"), ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-const COMPACTED_TOPIC_CONFIGS: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("cleanup.policy", "compact")];
+const TIERED_TOPIC_CONFIGS: [(&str, &str); 4] = [
+    ("remote.storage.enable", "true"),
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+];
+const COMPACTED_TOPIC_CONFIGS: [(&str, &str); 2] = [
+    ("remote.storage.enable", "false"),
+    ("cleanup.policy", "compact"),
+];
 
 /// A topic in the bucket that is missing from the metadata, or has unexpected segments.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -60,11 +71,21 @@ pub struct AddedTopic {
 }
 stored!(AddedTopic: id, name);
 
-fn record_unknown_partition(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid, partition: i32) -> Result<&mut UnknownTopic> {
+fn record_unknown_partition(
+    traces: &mut BTreeMap<Uuid, UnknownTopic>,
+    id: Uuid,
+    partition: i32,
+) -> Result<&mut UnknownTopic> {
     if !(0..MAX_PARTITIONS).contains(&partition) {
-        return Err(backup_error(format!("the bucket has an invalid partition number {partition} for topic id {id}; remove its folder")));
+        return Err(backup_error(format!(
+            "the bucket has an invalid partition number {partition} for topic id {id}; remove its \
+             folder"
+        )));
     }
-    let trace = traces.entry(id).or_insert_with(|| UnknownTopic { id, ..UnknownTopic::default() });
+    let trace = traces.entry(id).or_insert_with(|| UnknownTopic {
+        id,
+        ..UnknownTopic::default()
+    });
     trace.partitions = trace.partitions.max(partition + 1);
     Ok(trace)
 }
@@ -78,7 +99,14 @@ pub(super) async fn find_unknown_topics(
 ) -> Result<BTreeMap<Uuid, UnknownTopic>> {
     let mut traces = BTreeMap::new();
     for (name, id, partition) in store.storage.list_folders().await? {
-        if !is_known(id, partition, true) && store.storage.list_partition(&name, id, partition).await?.iter().any(|it| it.is_whole) {
+        if !is_known(id, partition, true)
+            && store
+                .storage
+                .list_partition(&name, id, partition)
+                .await?
+                .iter()
+                .any(|it| it.is_whole)
+        {
             let trace = record_unknown_partition(&mut traces, id, partition)?;
             (trace.name, trace.has_segments) = (Some(name), true);
         }
@@ -99,10 +127,23 @@ pub(super) async fn find_unknown_topics(
 /// Returns the ids of other clusters' coordinator topics, left in the bucket by earlier restores.
 async fn other_clusters_internal_topics(store: &Store, cluster_id: &str) -> Result<BTreeSet<Uuid>> {
     let mut ids = BTreeSet::new();
-    for other in cluster::cluster_ids(store).await?.iter().filter(|other| *other != cluster_id) {
+    for other in cluster::cluster_ids(store)
+        .await?
+        .iter()
+        .filter(|other| *other != cluster_id)
+    {
         // The backup's key may be retired. Its topics are then just reported as unknown.
-        if let Ok(image) = Backup::load(store, other).await.and_then(|backup| backup.metadata.image()) {
-            ids.extend(image.topics.iter().filter(|topic| topic_name::is_internal(&topic.name)).map(|topic| topic.id));
+        if let Ok(image) = Backup::load(store, other)
+            .await
+            .and_then(|backup| backup.metadata.image())
+        {
+            ids.extend(
+                image
+                    .topics
+                    .iter()
+                    .filter(|topic| topic_name::is_internal(&topic.name))
+                    .map(|topic| topic.id),
+            );
         }
     }
     Ok(ids)
@@ -120,12 +161,17 @@ pub(super) async fn complete_image(
     skipped.extend(backup.metadata.deleted.iter().map(|topic| topic.id));
     let is_tiered = |name: &str| partition::is_tiered(name, &topic_configs(&image, name));
     let is_known = |id: Uuid, partition: i32, is_segment: bool| match image.topics.topic_by_id(id) {
-        Some(topic) => topic.partition(partition).is_some() && (!is_segment || is_tiered(&topic.name)),
+        Some(topic) => {
+            topic.partition(partition).is_some() && (!is_segment || is_tiered(&topic.name))
+        }
         None => skipped.contains(&id),
     };
     let traces = find_unknown_topics(store, backup, &is_known).await?;
     // Ignore offsets from long-removed brokers, which may list topics that were deleted since.
-    let recent = backup.positions.values().filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
+    let recent = backup
+        .positions
+        .values()
+        .filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
     let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
     let (mut records, mut unknown) = (Vec::new(), Vec::new());
     for trace in traces.into_values() {
@@ -136,43 +182,78 @@ pub(super) async fn complete_image(
             continue;
         };
         let count = topic.partition_count() as i32;
-        let replicas = topic.partitions.values().map(|partition| target_replicas(partition)).cycle();
-        records.extend((count..trace.partitions).zip(replicas).map(|(index, replicas)| partition_record(topic.id, index, replicas)));
+        let replicas = topic
+            .partitions
+            .values()
+            .map(|partition| target_replicas(partition))
+            .cycle();
+        records.extend(
+            (count..trace.partitions)
+                .zip(replicas)
+                .map(|(index, replicas)| partition_record(topic.id, index, replicas)),
+        );
         if trace.partitions > count {
             backup.warnings.push(format!(
-                "{} has got more than its {count} partitions after the last backup of the metadata; it comes back with the {} that the \
-                 bucket shows, so add any that are missing before clients write",
+                "{} has got more than its {count} partitions after the last backup of the \
+                 metadata; it comes back with the {} that the bucket shows, so add any that are \
+                 missing before clients write",
                 topic.name, trace.partitions
             ));
         }
         if trace.has_segments && !is_tiered(&topic.name) {
-            unknown.push(UnknownTopic { partitions: trace.partitions.max(count), ..trace });
+            unknown.push(UnknownTopic {
+                partitions: trace.partitions.max(count),
+                ..trace
+            });
         }
     }
-    let (brokers, mut delta) = (Vec::from_iter(brokers_of(&image)), MetadataDelta::new(Arc::new(image)));
+    let (brokers, mut delta) = (
+        Vec::from_iter(brokers_of(&image)),
+        MetadataDelta::new(Arc::new(image)),
+    );
     replay(&mut delta, &records)?;
     for wanted in added {
         match unknown.iter().position(|topic| topic.id == wanted.id) {
             Some(at) => {
-                let records = records_to_add_topic(delta.next(), &unknown.remove(at), wanted, &brokers, &mut backup.warnings)?;
+                let records = records_to_add_topic(
+                    delta.next(),
+                    &unknown.remove(at),
+                    wanted,
+                    &brokers,
+                    &mut backup.warnings,
+                )?;
                 replay(&mut delta, &records)?;
             }
             // A running cluster has since added the topic to its metadata backup.
             None if delta.next().topics.topic_by_id(wanted.id).is_some() => {}
-            None => return Err(backup_error(format!("the bucket has no unknown topic with the id {}; a dry run lists them", wanted.id))),
+            None => {
+                return Err(backup_error(format!(
+                    "the bucket has no unknown topic with the id {}; a dry run lists them",
+                    wanted.id
+                )));
+            }
         }
     }
     Ok((delta.next().clone(), unknown))
 }
 
 fn replay(delta: &mut MetadataDelta, records: &[MetadataRecord]) -> Result<()> {
-    records.iter().try_for_each(|record| delta.replay(record).map_err(backup_error))
+    records
+        .iter()
+        .try_for_each(|record| delta.replay(record).map_err(backup_error))
 }
 
 /// Builds a partition record with only its replicas. The restore plan sets the other fields.
 fn partition_record(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> MetadataRecord {
-    let record =
-        PartitionRecord { topic_id, partition_id, replicas, leader: NO_LEADER, leader_epoch: 0, partition_epoch: 0, ..Default::default() };
+    let record = PartitionRecord {
+        topic_id,
+        partition_id,
+        replicas,
+        leader: NO_LEADER,
+        leader_epoch: 0,
+        partition_epoch: 0,
+        ..Default::default()
+    };
     record.into()
 }
 
@@ -185,30 +266,68 @@ fn records_to_add_topic(
 ) -> Result<Vec<MetadataRecord>> {
     let id = topic.id;
     let name = match (&topic.name, &wanted.name) {
-        _ if topic.source() == "none" => return Err(backup_error(format!("the bucket has no records of the topic with the id {id}"))),
+        _ if topic.source() == "none" => {
+            return Err(backup_error(format!(
+                "the bucket has no records of the topic with the id {id}"
+            )));
+        }
         (Some(name), Some(other)) if name != other => {
-            return Err(backup_error(format!("topic id {id} must keep its name {name}, because its segments are stored under that name")));
+            return Err(backup_error(format!(
+                "topic id {id} must keep its name {name}, because its segments are stored under \
+                 that name"
+            )));
         }
         (Some(name), _) | (None, Some(name)) => name,
-        (None, None) => return Err(backup_error(format!("the bucket lacks the name of the topic {id}; give it as --add-topic {id}=NAME"))),
+        (None, None) => {
+            return Err(backup_error(format!(
+                "the bucket lacks the name of the topic {id}; give it as --add-topic {id}=NAME"
+            )));
+        }
     };
     topic_name::validate(name).map_err(backup_error)?;
     if topic_name::is_internal(name) || is_tiering_metadata_topic(name) {
-        return Err(backup_error(format!("{name} is the name of an internal topic; choose another")));
+        return Err(backup_error(format!(
+            "{name} is the name of an internal topic; choose another"
+        )));
     }
     let mut records = Vec::new();
     if image.topics.topic_by_id(id).is_none() {
         if let Some(other) = image.topics.topic(name) {
-            warnings.push(format!("the topic {name} with the id {} gives way to the added one, and stays in the bucket", other.id));
-            records.push(RemoveTopicRecord { topic_id: other.id, ..Default::default() }.into());
+            warnings.push(format!(
+                "the topic {name} with the id {} gives way to the added one, and stays in the \
+                 bucket",
+                other.id
+            ));
+            records.push(
+                RemoveTopicRecord {
+                    topic_id: other.id,
+                    ..Default::default()
+                }
+                .into(),
+            );
         }
-        records.push(TopicRecord { name: name.clone(), topic_id: id, ..Default::default() }.into());
+        records.push(
+            TopicRecord {
+                name: name.clone(),
+                topic_id: id,
+                ..Default::default()
+            }
+            .into(),
+        );
         for index in 0..topic.partitions {
-            let replicas = brokers.iter().cycle().skip(index as usize % brokers.len().max(1)).take(brokers.len().min(REPLICATION_FACTOR));
+            let replicas = brokers
+                .iter()
+                .cycle()
+                .skip(index as usize % brokers.len().max(1))
+                .take(brokers.len().min(REPLICATION_FACTOR));
             records.push(partition_record(id, index, replicas.copied().collect()));
         }
     }
-    let configs: &[(&str, &str)] = if topic.has_segments { &TIERED_TOPIC_CONFIGS } else { &COMPACTED_TOPIC_CONFIGS };
+    let configs: &[(&str, &str)] = if topic.has_segments {
+        &TIERED_TOPIC_CONFIGS
+    } else {
+        &COMPACTED_TOPIC_CONFIGS
+    };
     for (config, value) in configs {
         let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), name.clone());
         let record = ConfigRecord {
@@ -220,8 +339,14 @@ fn records_to_add_topic(
         };
         records.push(record.into());
     }
-    let set: Vec<String> = configs.iter().map(|(config, value)| format!("{config}={value}")).collect();
-    warnings
-        .push(format!("{name} is added with {}; check its configs, ACLs and number of partitions before clients use it", set.join(", ")));
+    let set: Vec<String> = configs
+        .iter()
+        .map(|(config, value)| format!("{config}={value}"))
+        .collect();
+    warnings.push(format!(
+        "{name} is added with {}; check its configs, ACLs and number of partitions before clients \
+         use it",
+        set.join(", ")
+    ));
     Ok(records)
 }

@@ -10,7 +10,11 @@ use crate::manifest::ManifestExtensions;
 const PATH: &str = "orders-z7Z-BUTcSwS8aWN723hcPg/0/00000000000000000000-NbEnuYotRXmaCYoPCJcQKQ";
 
 fn golden(name: &str) -> Vec<u8> {
-    std::fs::read(format!("{}/../../../tests/golden/aiven/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    std::fs::read(format!(
+        "{}/../../../tests/golden/aiven/{name}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap()
 }
 
 fn single_bit_flips(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
@@ -25,19 +29,35 @@ fn single_bit_flips(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 fn manifests_and_custom_metadata_are_written_as_the_plug_in_does() {
     for format in ["plain", "compressed", "encrypted", "compressed-encrypted"] {
         let theirs = golden(&format!("{format}/{PATH}.rsm-manifest"));
-        assert_eq!(String::from_utf8(Manifest::parse(&theirs).unwrap().to_bytes()), String::from_utf8(theirs));
+        assert_eq!(
+            String::from_utf8(Manifest::parse(&theirs).unwrap().to_bytes()),
+            String::from_utf8(theirs)
+        );
     }
     let custom = Bytes::from(golden("plain.custom"));
-    assert_eq!(layout::parse_custom_location(&custom).unwrap(), (Some(String::new()), Some(PATH.to_owned())));
-    assert_eq!(layout::encode_custom_metadata([true; 3], 1530 + 38 + 709, "", PATH), Some(custom));
-    assert_eq!(STANDARD.encode(chunks::pack_sizes(&[1113, 2275, 3378, 4608])), "KLUv/SAQgQAAAAAABAAABE8BCjsAAAAEzg==");
+    assert_eq!(
+        layout::parse_custom_location(&custom).unwrap(),
+        (Some(String::new()), Some(PATH.to_owned()))
+    );
+    assert_eq!(
+        layout::encode_custom_metadata([true; 3], 1530 + 38 + 709, "", PATH),
+        Some(custom)
+    );
+    assert_eq!(
+        STANDARD.encode(chunks::pack_sizes(&[1113, 2275, 3378, 4608])),
+        "KLUv/SAQgQAAAAAABAAABE8BCjsAAAAEzg=="
+    );
 }
 
 #[test]
 fn each_flipped_bit_in_our_manifest_is_noticed() {
     let mut manifest = Manifest::parse(&golden(&format!("plain/{PATH}.rsm-manifest"))).unwrap();
-    manifest.additions =
-        Some(ManifestExtensions { chunk_crcs: vec![1, 2, 3], index_crcs: [4; 5], aborted: Vec::new(), omits_txn_index: false });
+    manifest.additions = Some(ManifestExtensions {
+        chunk_crcs: vec![1, 2, 3],
+        index_crcs: [4; 5],
+        aborted: Vec::new(),
+        omits_txn_index: false,
+    });
     let bytes = manifest.to_bytes();
     assert_eq!(Manifest::parse(&bytes), Ok(manifest));
     assert!(single_bit_flips(&bytes).all(|bytes| Manifest::parse(&bytes).is_err()));
@@ -45,8 +65,10 @@ fn each_flipped_bit_in_our_manifest_is_noticed() {
 
 #[test]
 fn no_flipped_bit_panics() {
-    single_bit_flips(&golden(&format!("compressed/{PATH}.rsm-manifest"))).for_each(|bytes| examine(&bytes));
-    single_bit_flips(&golden(&format!("plain/{PATH}.log"))[..152]).for_each(|bytes| examine(&bytes));
+    single_bit_flips(&golden(&format!("compressed/{PATH}.rsm-manifest")))
+        .for_each(|bytes| examine(&bytes));
+    single_bit_flips(&golden(&format!("plain/{PATH}.log"))[..152])
+        .for_each(|bytes| examine(&bytes));
 }
 
 proptest! {

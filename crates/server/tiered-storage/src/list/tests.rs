@@ -16,7 +16,11 @@ fn segment(id: u128, offsets: Range<i64>, history: &[(i32, i64)]) -> SegmentMeta
         start_offset: offsets.start,
         end_offset: offsets.end - 1,
         max_timestamp_ms: offsets.end - 1,
-        leader_epochs: history[first..].iter().filter(|it| it.1 < offsets.end).map(|it| (it.0, it.1.max(offsets.start))).collect(),
+        leader_epochs: history[first..]
+            .iter()
+            .filter(|it| it.1 < offsets.end)
+            .map(|it| (it.0, it.1.max(offsets.start)))
+            .collect(),
         size_bytes: offsets.end.abs_diff(offsets.start),
         ..Default::default()
     }
@@ -25,13 +29,19 @@ fn segment(id: u128, offsets: Range<i64>, history: &[(i32, i64)]) -> SegmentMeta
 fn apply_states(list: &mut SegmentList, segment: &SegmentMetadata, states: &[SegmentState]) {
     for &state in states {
         let value = Event::new(segment, state).encode().expect("encoded");
-        list.apply(&Event::decode(value).expect("decoded").expect("a known type"));
+        list.apply(
+            &Event::decode(value)
+                .expect("decoded")
+                .expect("a known type"),
+        );
     }
 }
 
 fn list_of_finished(ranges: &[(i64, i64)], history: &[(i32, i64)]) -> SegmentList {
     let mut list = SegmentList::default();
-    (0..).zip(ranges).for_each(|(id, range)| apply_states(&mut list, &segment(id, range.0..range.1, history), FINISHED));
+    (0..).zip(ranges).for_each(|(id, range)| {
+        apply_states(&mut list, &segment(id, range.0..range.1, history), FINISHED)
+    });
     list
 }
 
@@ -47,7 +57,8 @@ fn view<'a>(list: &'a SegmentList, epochs: &'a [(i32, i64)], local: Range<i64>) 
 }
 
 fn expire_by_size(view: ReplicaView<'_>, bytes: i64, local: &[(i64, u64)]) -> i64 {
-    view.expiry(Retention { ms: -1, bytes }, local, 0).log_start_offset
+    view.expiry(Retention { ms: -1, bytes }, local, 0)
+        .log_start_offset
 }
 
 fn deletable_ids(view: ReplicaView<'_>) -> Vec<u8> {
@@ -56,8 +67,12 @@ fn deletable_ids(view: ReplicaView<'_>) -> Vec<u8> {
 
 #[test]
 fn kafka_20732_data_in_both_tiers_counts_once_for_retention() {
-    let (list, local) = (list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH), [(0, 10), (10, 10), (20, 10), (30, 5)]);
-    let starts = [35, 26, 25, 15, 0].map(|bytes| expire_by_size(view(&list, FIRST_EPOCH, 0..35), bytes, &local));
+    let (list, local) = (
+        list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH),
+        [(0, 10), (10, 10), (20, 10), (30, 5)],
+    );
+    let starts = [35, 26, 25, 15, 0]
+        .map(|bytes| expire_by_size(view(&list, FIRST_EPOCH, 0..35), bytes, &local));
     assert_eq!(starts, [0, 0, 10, 20, 30]);
 }
 
@@ -67,19 +82,38 @@ fn kafka_17062_failed_uploads_do_not_count_and_go_once_they_are_replaced() {
     apply_states(&mut list, &segment(7, 10..20, FIRST_EPOCH), &[CopyStarted]);
     apply_states(&mut list, &segment(8, 20..30, FIRST_EPOCH), &[CopyStarted]);
     let view = view(&list, FIRST_EPOCH, 20..30);
-    assert_eq!([21, 20].map(|bytes| expire_by_size(view, bytes, &[(20, 10)])), [0, 10]);
-    assert_eq!((view.highest_remote_offset(), deletable_ids(view)), (19, vec![7]));
+    assert_eq!(
+        [21, 20].map(|bytes| expire_by_size(view, bytes, &[(20, 10)])),
+        [0, 10]
+    );
+    assert_eq!(
+        (view.highest_remote_offset(), deletable_ids(view)),
+        (19, vec![7])
+    );
 }
 
 #[test]
 fn kafka_15241_diverged_segments_are_not_read_or_continued() {
-    let (mut list, elected) = (list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH), [(0, 0), (1, 15)]);
+    let (mut list, elected) = (
+        list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH),
+        [(0, 0), (1, 15)],
+    );
     let unclean = view(&list, &elected, 0..40);
-    assert_eq!((unclean.highest_remote_offset(), unclean.span(12).map(|it| it.end_offset), unclean.span(15)), (9, Some(14), None));
+    assert_eq!(
+        (
+            unclean.highest_remote_offset(),
+            unclean.span(12).map(|it| it.end_offset),
+            unclean.span(15)
+        ),
+        (9, Some(14), None)
+    );
     assert!(deletable_ids(unclean).is_empty());
     apply_states(&mut list, &segment(3, 12..25, &elected), FINISHED);
     assert_eq!(view(&list, &elected, 0..40).highest_remote_offset(), 24);
-    assert_eq!([0, 1].map(|choice| list.holding(0, 13, choice).map(|it| it.end_offset)), [Some(19), Some(24)]);
+    assert_eq!(
+        [0, 1].map(|choice| list.holding(0, 13, choice).map(|it| it.end_offset)),
+        [Some(19), Some(24)]
+    );
     assert_eq!(deletable_ids(view(&list, &[(1, 16)], 25..40)), [0, 1, 2]);
 }
 
@@ -87,10 +121,21 @@ fn kafka_15241_diverged_segments_are_not_read_or_continued() {
 fn kafka_16890_16511_15479_retention_handles_overlaps_and_epoch_changes() {
     let history = [(5, 0), (6, 15), (7, 15), (9, 100)];
     let list = list_of_finished(&[(0, 51), (14, 151), (140, 200)], &history);
-    let by_time = |epochs: &[(i32, i64)], now_ms| view(&list, epochs, 200..200).expiry(Retention { ms: 10, bytes: -1 }, &[], now_ms);
-    assert_eq!(by_time(&[(5, 0), (7, 15), (9, 100)], 61), RetentionResult { log_start_offset: 51, next_ms: Some(161) });
+    let by_time = |epochs: &[(i32, i64)], now_ms| {
+        view(&list, epochs, 200..200).expiry(Retention { ms: 10, bytes: -1 }, &[], now_ms)
+    };
+    assert_eq!(
+        by_time(&[(5, 0), (7, 15), (9, 100)], 61),
+        RetentionResult {
+            log_start_offset: 51,
+            next_ms: Some(161)
+        }
+    );
     let shortened = [(7, 51), (9, 100)];
-    assert_eq!([160, 161, 210].map(|now_ms| by_time(&shortened, now_ms).log_start_offset), [51, 151, 200]);
+    assert_eq!(
+        [160, 161, 210].map(|now_ms| by_time(&shortened, now_ms).log_start_offset),
+        [51, 151, 200]
+    );
     assert_eq!(deletable_ids(view(&list, &shortened, 200..200)), [0]);
     assert_eq!(deletable_ids(view(&list, &[(9, 200)], 200..200)), [0, 1, 2]);
 }
@@ -98,30 +143,70 @@ fn kafka_16890_16511_15479_retention_handles_overlaps_and_epoch_changes() {
 #[test]
 fn kafka_17995_a_huge_retention_expires_nothing() {
     let list = list_of_finished(&[(0, 10)], FIRST_EPOCH);
-    let expiry = view(&list, FIRST_EPOCH, 10..10).expiry(Retention { ms: i64::MAX, bytes: i64::MAX }, &[], 1 << 50);
-    assert_eq!(expiry, RetentionResult { log_start_offset: 0, next_ms: None });
+    let expiry = view(&list, FIRST_EPOCH, 10..10).expiry(
+        Retention {
+            ms: i64::MAX,
+            bytes: i64::MAX,
+        },
+        &[],
+        1 << 50,
+    );
+    assert_eq!(
+        expiry,
+        RetentionResult {
+            log_start_offset: 0,
+            next_ms: None
+        }
+    );
 }
 
 #[test]
 fn only_a_recorded_deletion_raises_the_log_start() {
     let mut list = list_of_finished(&[(20, 30)], FIRST_EPOCH);
-    apply_states(&mut list, &segment(6, 0..10, FIRST_EPOCH), &[CopyStarted, DeleteStarted, DeleteFinished]);
+    apply_states(
+        &mut list,
+        &segment(6, 0..10, FIRST_EPOCH),
+        &[CopyStarted, DeleteStarted, DeleteFinished],
+    );
     let lacking = view(&list, FIRST_EPOCH, 30..35);
-    assert_eq!((lacking.proven_log_start_offset(), expire_by_size(lacking, 0, &[(30, 5)])), (None, 0));
+    assert_eq!(
+        (
+            lacking.proven_log_start_offset(),
+            expire_by_size(lacking, 0, &[(30, 5)])
+        ),
+        (None, 0)
+    );
     assert_eq!(lacking.find_span(0, &mut |_, _| true), Err(0));
     apply_states(&mut list, &segment(8, 10..20, FIRST_EPOCH), DELETING);
-    assert_eq!(view(&list, FIRST_EPOCH, 30..35).proven_log_start_offset(), None);
+    assert_eq!(
+        view(&list, FIRST_EPOCH, 30..35).proven_log_start_offset(),
+        None
+    );
     apply_states(&mut list, &segment(7, 0..10, FIRST_EPOCH), DELETING);
-    assert_eq!(view(&list, FIRST_EPOCH, 30..35).proven_log_start_offset(), Some(20));
+    assert_eq!(
+        view(&list, FIRST_EPOCH, 30..35).proven_log_start_offset(),
+        Some(20)
+    );
 }
 
 #[test]
 fn a_deletion_that_a_deposed_leader_began_is_undone() {
-    let (mut list, stored) = (SegmentList::default(), [segment(0, 0..10, FIRST_EPOCH), segment(1, 10..20, FIRST_EPOCH)]);
-    stored.iter().for_each(|segment| apply_states(&mut list, segment, DELETING));
+    let (mut list, stored) = (
+        SegmentList::default(),
+        [
+            segment(0, 0..10, FIRST_EPOCH),
+            segment(1, 10..20, FIRST_EPOCH),
+        ],
+    );
+    stored
+        .iter()
+        .for_each(|segment| apply_states(&mut list, segment, DELETING));
     let needy = view(&list, FIRST_EPOCH, 20..25);
     assert!(deletable_ids(needy).is_empty() && needy.repair_events(&stored[..1]).is_empty());
-    needy.repair_events(&stored).iter().for_each(|event| list.apply(event));
+    needy
+        .repair_events(&stored)
+        .iter()
+        .for_each(|event| list.apply(event));
     assert!(view(&list, FIRST_EPOCH, 20..25).holes().is_empty());
 }
 
@@ -134,9 +219,17 @@ fn a_leader_leaves_the_segments_of_its_successors_alone() {
 #[test]
 fn late_records_do_not_bring_a_segment_back() {
     let (mut list, only) = (SegmentList::default(), segment(0, 0..10, FIRST_EPOCH));
-    apply_states(&mut list, &only, &[CopyStarted, CopyFinished, CopyStarted, DeleteFinished]);
+    apply_states(
+        &mut list,
+        &only,
+        &[CopyStarted, CopyFinished, CopyStarted, DeleteFinished],
+    );
     assert_eq!(list.state(only.id), Some(CopyFinished));
-    apply_states(&mut list, &only, &[DeleteStarted, CopyFinished, DeleteFinished, CopyFinished]);
+    apply_states(
+        &mut list,
+        &only,
+        &[DeleteStarted, CopyFinished, DeleteFinished, CopyFinished],
+    );
     assert!(list.is_empty());
 }
 

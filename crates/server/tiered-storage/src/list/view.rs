@@ -7,7 +7,9 @@ use ottla_wire::common::uuid::Uuid;
 
 use super::{SegmentEntry, SegmentList, epoch_offset_range};
 use crate::records::Event;
-use crate::records::SegmentState::{self, CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+use crate::records::SegmentState::{
+    self, CopyFinished, CopyStarted, DeleteFinished, DeleteStarted,
+};
 use crate::segment::SegmentMetadata;
 
 /// A partition's remote segments, interpreted against one replica's epochs and offsets.
@@ -71,11 +73,15 @@ impl<'a> ReplicaView<'a> {
     /// offset that they have in the same leader epoch.
     fn shared_offsets(self, entry: &SegmentEntry) -> Option<Range<i64>> {
         let shared_end = |&(epoch, _): &(i32, i64)| {
-            let (theirs, ours) = (entry.offsets_of(epoch)?, epoch_offset_range(self.epochs, epoch, self.log_end_offset)?);
+            let (theirs, ours) = (
+                entry.offsets_of(epoch)?,
+                epoch_offset_range(self.epochs, epoch, self.log_end_offset)?,
+            );
             overlap(&theirs, &ours).then(|| theirs.end.min(ours.end))
         };
         let end = entry.with_epochs(|epochs| epochs.iter().rev().find_map(shared_end))?;
-        Some(entry.start_offset.max(self.log_start_offset)..end).filter(|offsets| !offsets.is_empty())
+        Some(entry.start_offset.max(self.log_start_offset)..end)
+            .filter(|offsets| !offsets.is_empty())
     }
 
     /// Returns the slice that contains `offset`, or else the next slice. Prefers whole segments.
@@ -83,8 +89,17 @@ impl<'a> ReplicaView<'a> {
         let offset = offset.max(self.log_start_offset);
         let rank = |part: &SegmentSlice<'_>| (part.1.start.max(offset), !is_whole_segment(part));
         let mut best: Option<SegmentSlice<'a>> = None;
-        for entry in self.list.finished_segments_from(offset).filter(|entry| !self.without.contains(&entry.id)) {
-            let Some(offsets) = self.shared_offsets(entry).filter(|offsets| offsets.end > offset) else { continue };
+        for entry in self
+            .list
+            .finished_segments_from(offset)
+            .filter(|entry| !self.without.contains(&entry.id))
+        {
+            let Some(offsets) = self
+                .shared_offsets(entry)
+                .filter(|offsets| offsets.end > offset)
+            else {
+                continue;
+            };
             let part = (entry, offsets);
             if rank(&part) == (offset, false) {
                 return Some(part);
@@ -100,14 +115,20 @@ impl<'a> ReplicaView<'a> {
     fn chain(self, offset: i64) -> impl Iterator<Item = SegmentSlice<'a>> {
         let mut next = offset.max(self.log_start_offset);
         std::iter::from_fn(move || {
-            let part = self.part(next).filter(|(_, offsets)| offsets.start <= next)?;
+            let part = self
+                .part(next)
+                .filter(|(_, offsets)| offsets.start <= next)?;
             next = part.1.end;
             Some(part)
         })
     }
 
     fn span_of(self, (entry, offsets): SegmentSlice<'_>) -> SegmentSpan {
-        SegmentSpan { segment: self.list.metadata(entry), start_offset: offsets.start, end_offset: offsets.end - 1 }
+        SegmentSpan {
+            segment: self.list.metadata(entry),
+            start_offset: offsets.start,
+            end_offset: offsets.end - 1,
+        }
     }
 
     /// Returns the span that contains `offset`, or else the next span.
@@ -118,7 +139,11 @@ impl<'a> ReplicaView<'a> {
     /// Returns the first span at or after `offset` for which `wanted(max_timestamp,
     /// txn_index_empty)` is true. If the search hits an offset that is missing from both tiers,
     /// fails with that offset.
-    pub fn find_span(self, offset: i64, wanted: &mut dyn FnMut(i64, bool) -> bool) -> Result<Option<SegmentSpan>, i64> {
+    pub fn find_span(
+        self,
+        offset: i64,
+        wanted: &mut dyn FnMut(i64, bool) -> bool,
+    ) -> Result<Option<SegmentSpan>, i64> {
         let mut next = offset.max(self.log_start_offset);
         for part in self.chain(next) {
             if wanted(part.0.max_timestamp_ms, part.0.txn_index_empty) {
@@ -126,7 +151,11 @@ impl<'a> ReplicaView<'a> {
             }
             next = part.1.end;
         }
-        if next < self.local_log_start_offset { Err(next) } else { Ok(None) }
+        if next < self.local_log_start_offset {
+            Err(next)
+        } else {
+            Ok(None)
+        }
     }
 
     /// Returns the spans that cover `offsets`, or `None` if any offset is not uploaded.
@@ -146,15 +175,28 @@ impl<'a> ReplicaView<'a> {
     pub fn highest_remote_offset(self) -> i64 {
         let first = self.local_log_start_offset.max(self.log_start_offset);
         let before = || {
-            let kept = self.list.finished_segments_from(0).next_back().map(|entry| entry.end_offset + 1);
-            kept.max(self.list.deleted.last().map(|it| it.end)).map_or(0, |end| end.min(first))
+            let kept = self
+                .list
+                .finished_segments_from(0)
+                .next_back()
+                .map(|entry| entry.end_offset + 1);
+            kept.max(self.list.deleted.last().map(|it| it.end))
+                .map_or(0, |end| end.min(first))
         };
-        self.chain(first).filter(is_whole_segment).last().map_or_else(before, |(_, offsets)| offsets.end) - 1
+        self.chain(first)
+            .filter(is_whole_segment)
+            .last()
+            .map_or_else(before, |(_, offsets)| offsets.end)
+            - 1
     }
 
     /// Returns the offset ranges that are missing from both local and remote storage.
     pub fn holes(self) -> Vec<Range<i64>> {
-        let (mut next, end, mut holes) = (self.log_start_offset, self.local_log_start_offset, Vec::new());
+        let (mut next, end, mut holes) = (
+            self.log_start_offset,
+            self.local_log_start_offset,
+            Vec::new(),
+        );
         while next < end {
             let offsets = self.part(next).map_or(end..end, |(_, offsets)| offsets);
             if offsets.start > next {
@@ -166,13 +208,16 @@ impl<'a> ReplicaView<'a> {
     }
 
     fn fills_gap(self, entry: &SegmentEntry, holes: &[Range<i64>]) -> bool {
-        self.shared_offsets(entry).is_some_and(|offsets| holes.iter().any(|hole| overlap(hole, &offsets)))
+        self.shared_offsets(entry)
+            .is_some_and(|offsets| holes.iter().any(|hole| overlap(hole, &offsets)))
     }
 
     /// Returns the events that register the stored segments which fill a hole.
     pub fn repair_events(self, stored: &[SegmentMetadata]) -> Vec<Event> {
         let (holes, mut events) = (self.holes(), Vec::new());
-        for segment in stored.iter().filter(|it| SegmentEntry::new(it, CopyFinished).is_some_and(|entry| self.fills_gap(&entry, &holes))) {
+        for segment in stored.iter().filter(|it| {
+            SegmentEntry::new(it, CopyFinished).is_some_and(|entry| self.fills_gap(&entry, &holes))
+        }) {
             let states: &[SegmentState] = match self.list.state(segment.id) {
                 Some(DeleteStarted) => &[DeleteFinished, CopyStarted, CopyFinished],
                 Some(_) => &[CopyFinished],
@@ -182,7 +227,13 @@ impl<'a> ReplicaView<'a> {
         }
         let mut repaired = self.list.clone();
         events.iter().for_each(|event| repaired.apply(event));
-        if !(ReplicaView { list: &repaired, ..self }).holes().is_empty() {
+        if !(ReplicaView {
+            list: &repaired,
+            ..self
+        })
+        .holes()
+        .is_empty()
+        {
             // A deletion has gone too far to undo, and its remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }
@@ -192,30 +243,59 @@ impl<'a> ReplicaView<'a> {
     /// Returns a higher log start offset set by an earlier leader, if the list records the deletion
     /// of the segments before it. Segments that are merely absent are not evidence.
     pub fn proven_log_start_offset(self) -> Option<i64> {
-        let hole = self.holes().into_iter().next().filter(|hole| hole.start == self.log_start_offset)?;
-        self.list.deleted.iter().find(|deleted| deleted.contains(&hole.start)).map(|deleted| deleted.end.min(hole.end))
+        let hole = self
+            .holes()
+            .into_iter()
+            .next()
+            .filter(|hole| hole.start == self.log_start_offset)?;
+        self.list
+            .deleted
+            .iter()
+            .find(|deleted| deleted.contains(&hole.start))
+            .map(|deleted| deleted.end.min(hole.end))
     }
 
     /// Returns the log start offset and last remote segment from which an empty log resumes as
     /// leader in `leader_epoch`, or `None` if remote storage has nothing newer. `stored` lists
     /// complete segments in the bucket that the metadata may have lost.
-    pub fn resume_point_for_empty_log(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
+    pub fn resume_point_for_empty_log(
+        self,
+        leader_epoch: i32,
+        stored: &[SegmentMetadata],
+    ) -> Option<(i64, SegmentMetadata)> {
         let list = self.list.with_stored_segments(stored);
-        let earlier = || list.finished_segments_from(0).filter(|entry| entry.last_epoch < leader_epoch);
+        let earlier = || {
+            list.finished_segments_from(0)
+                .filter(|entry| entry.last_epoch < leader_epoch)
+        };
         // Ties go to the newest upload.
-        let last =
-            earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_below_log_start(last))?;
+        let last = earlier()
+            .rev()
+            .max_by_key(|entry| (entry.last_epoch, entry.end_offset))
+            .filter(|last| !self.is_below_log_start(last))?;
         let start = earlier().map(|entry| entry.start_offset).min()?;
         Some((start.max(self.log_start_offset), list.metadata(last)))
     }
 
     /// Applies retention to both tiers. `local` has the base offset and size of each local segment.
-    pub fn expiry(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> RetentionResult {
+    pub fn expiry(
+        self,
+        retention: Retention,
+        local: &[(i64, u64)],
+        now_ms: i64,
+    ) -> RetentionResult {
         let parts: Vec<SegmentSlice<'_>> = self.chain(self.log_start_offset).collect();
-        let mut expiry = RetentionResult { log_start_offset: self.log_start_offset, next_ms: None };
-        let too_large = u64::try_from(retention.bytes).map_or(0, |limit| count_over_size_limit(&parts, local, limit));
+        let mut expiry = RetentionResult {
+            log_start_offset: self.log_start_offset,
+            next_ms: None,
+        };
+        let too_large = u64::try_from(retention.bytes)
+            .map_or(0, |limit| count_over_size_limit(&parts, local, limit));
         for (at, (entry, offsets)) in parts.iter().enumerate() {
-            let last_ms = entry.max_timestamp_ms.checked_add(retention.ms).filter(|_| retention.ms >= 0);
+            let last_ms = entry
+                .max_timestamp_ms
+                .checked_add(retention.ms)
+                .filter(|_| retention.ms >= 0);
             if at >= too_large && last_ms.is_none_or(|last_ms| now_ms <= last_ms) {
                 expiry.next_ms = last_ms.and_then(|last_ms| last_ms.checked_add(1));
                 break;
@@ -227,16 +307,34 @@ impl<'a> ReplicaView<'a> {
 
     /// Returns the first offset that `retention` keeps. Unlike expiry, this passes a hole if the
     /// segment after it has expired.
-    pub fn first_retained_offset(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> i64 {
-        let from = |log_start_offset: i64| ReplicaView { log_start_offset, ..self }.expiry(retention, local, now_ms).log_start_offset;
-        let past_hole = self.holes().into_iter().rev().find_map(|hole| Some(from(hole.end)).filter(|&offset| offset > hole.end));
+    pub fn first_retained_offset(
+        self,
+        retention: Retention,
+        local: &[(i64, u64)],
+        now_ms: i64,
+    ) -> i64 {
+        let from = |log_start_offset: i64| {
+            ReplicaView {
+                log_start_offset,
+                ..self
+            }
+            .expiry(retention, local, now_ms)
+            .log_start_offset
+        };
+        let past_hole = self
+            .holes()
+            .into_iter()
+            .rev()
+            .find_map(|hole| Some(from(hole.end)).filter(|&offset| offset > hole.end));
         past_hole.unwrap_or_else(|| from(self.log_start_offset))
     }
 
     /// Returns whether the log start has passed a segment. Diverged segments stay until then too,
     /// because another unclean election may revive their history.
     fn is_below_log_start(self, entry: &SegmentEntry) -> bool {
-        let precedes = |&(epoch, offset): &(i32, i64)| offset <= self.log_start_offset && entry.last_epoch < epoch;
+        let precedes = |&(epoch, offset): &(i32, i64)| {
+            offset <= self.log_start_offset && entry.last_epoch < epoch
+        };
         entry.end_offset < self.log_start_offset || self.epochs.first().is_some_and(precedes)
     }
 
@@ -248,19 +346,27 @@ impl<'a> ReplicaView<'a> {
         if self.is_below_log_start(&entry) && self.log_start_offset > 0 {
             return Some(Vec::new());
         }
-        self.spans_covering(self.shared_offsets(&entry).filter(|offsets| offsets.end > entry.end_offset)?)
+        self.spans_covering(
+            self.shared_offsets(&entry)
+                .filter(|offsets| offsets.end > entry.end_offset)?,
+        )
     }
 
     /// Returns the events that re-register a diverged segment, so that it expires normally. Its
     /// leader epochs have ended, so it can never become part of this log.
     pub fn re_register_events(self, leader_epoch: i32, segment: &SegmentMetadata) -> Vec<Event> {
         let is_foreign = |entry: SegmentEntry| {
-            entry.last_epoch < leader_epoch && !self.is_below_log_start(&entry) && self.shared_offsets(&entry).is_none()
+            entry.last_epoch < leader_epoch
+                && !self.is_below_log_start(&entry)
+                && self.shared_offsets(&entry).is_none()
         };
         if !SegmentEntry::new(segment, CopyFinished).is_some_and(is_foreign) {
             return Vec::new();
         }
-        vec![Event::new(segment, CopyStarted), Event::new(segment, CopyFinished)]
+        vec![
+            Event::new(segment, CopyStarted),
+            Event::new(segment, CopyFinished),
+        ]
     }
 
     /// Returns the segments that the leader of `leader_epoch` may delete, oldest first.
@@ -269,11 +375,17 @@ impl<'a> ReplicaView<'a> {
         let is_needless = |entry: &SegmentEntry| match entry.state {
             CopyFinished => false,
             // A former leader may still finish this upload, and followers would then rely on it.
-            CopyStarted => self.shared_offsets(entry).is_none_or(|offsets| self.spans_covering(offsets).is_some()),
+            CopyStarted => self
+                .shared_offsets(entry)
+                .is_none_or(|offsets| self.spans_covering(offsets).is_some()),
             DeleteStarted | DeleteFinished => !self.fills_gap(entry, &holes),
         };
         let is_switched_off = !is_tiered && self.log_start_offset >= self.local_log_start_offset;
-        let known = self.list.entries.iter().filter(|entry| entry.last_epoch <= leader_epoch);
+        let known = self
+            .list
+            .entries
+            .iter()
+            .filter(|entry| entry.last_epoch <= leader_epoch);
         known
             .filter(|entry| is_switched_off || self.is_below_log_start(entry) || is_needless(entry))
             .map(|entry| DeletableSegment {

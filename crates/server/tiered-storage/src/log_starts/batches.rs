@@ -1,5 +1,5 @@
-//! Stores the log start offsets of many partitions in one object, `ottla/log-start-batches/NUMBER-CRC`,
-//! with lines of the form `TOPICID PARTITION EPOCH OFFSET`.
+//! Stores the log start offsets of many partitions in one object,
+//! `ottla/log-start-batches/NUMBER-CRC`, with lines of the form `TOPICID PARTITION EPOCH OFFSET`.
 //!
 //! Invariant: a writer deletes only objects that it has merged into its own. So brokers can write
 //! concurrently, and a reader merges whatever it finds.
@@ -28,7 +28,10 @@ fn parse_key(key: &str) -> Option<(u64, u32)> {
 }
 
 fn damaged(storage: &RemoteStorage, key: &str) -> RemoteError {
-    RemoteError::Damaged { object: storage.bucket().url_of(key), reason: "its checksum is wrong".to_owned() }
+    RemoteError::Damaged {
+        object: storage.bucket().url_of(key),
+        reason: "its checksum is wrong".to_owned(),
+    }
 }
 
 /// The merged content of the shared objects.
@@ -42,30 +45,53 @@ impl LogStartBatches {
     pub async fn read(storage: &RemoteStorage) -> Result<LogStartBatches, RemoteError> {
         'listing: for _ in 0..MAX_LISTINGS {
             let mut batches = LogStartBatches::default();
-            for object in storage.bucket().list(&folder(storage)).await?.into_iter().rev().take(MAX_OBJECTS) {
-                let Some((_, crc)) = parse_key(&object.key) else { continue };
+            for object in storage
+                .bucket()
+                .list(&folder(storage))
+                .await?
+                .into_iter()
+                .rev()
+                .take(MAX_OBJECTS)
+            {
+                let Some((_, crc)) = parse_key(&object.key) else {
+                    continue;
+                };
                 let bytes = match storage.bucket().get(&object.key, MAX_OBJECT_BYTES).await {
                     Err(error) if error.is_not_found() => continue 'listing,
                     bytes => bytes?,
                 };
-                if crc32c::crc32c(&bytes) != crc || !String::from_utf8_lossy(&bytes).lines().all(|line| batches.add_line(line).is_some()) {
+                if crc32c::crc32c(&bytes) != crc
+                    || !String::from_utf8_lossy(&bytes)
+                        .lines()
+                        .all(|line| batches.add_line(line).is_some())
+                {
                     return Err(damaged(storage, &object.key));
                 }
                 batches.keys.push(object.key);
             }
             return Ok(batches);
         }
-        Err(RemoteError::Unavailable(format!("{} keeps changing; try again", storage.bucket().url_of(&folder(storage)))))
+        Err(RemoteError::Unavailable(format!(
+            "{} keeps changing; try again",
+            storage.bucket().url_of(&folder(storage))
+        )))
     }
 
     fn add_line(&mut self, line: &str) -> Option<()> {
         let mut words = line.split(' ');
-        self.add((words.next()?.parse().ok()?, words.next()?.parse().ok()?), words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        self.add(
+            (words.next()?.parse().ok()?, words.next()?.parse().ok()?),
+            words.next()?.parse().ok()?,
+            words.next()?.parse().ok()?,
+        );
         Some(())
     }
 
     pub fn add(&mut self, partition: (Uuid, i32), epoch: i32, offset: i64) {
-        let (new, known) = (LogStart { epoch, offset }, self.starts.entry(partition).or_default());
+        let (new, known) = (
+            LogStart { epoch, offset },
+            self.starts.entry(partition).or_default(),
+        );
         if !known.iter().any(|old| old.supersedes(new)) {
             known.retain(|old| !new.supersedes(*old));
             known.push(new);
@@ -76,10 +102,25 @@ impl LogStartBatches {
     pub async fn save(self, storage: &RemoteStorage) -> Result<(), RemoteError> {
         let mut text = String::new();
         for ((topic_id, partition), starts) in &self.starts {
-            text.extend(starts.iter().map(|start| format!("{topic_id} {partition} {} {}\n", start.epoch, start.offset)));
+            text.extend(
+                starts.iter().map(|start| {
+                    format!("{topic_id} {partition} {} {}\n", start.epoch, start.offset)
+                }),
+            );
         }
-        let number = self.keys.first().and_then(|key| parse_key(key)).map_or(0, |(number, _)| number.wrapping_add(1));
-        let (bucket, key) = (storage.bucket(), format!("{}{number:020}-{:08x}", folder(storage), crc32c::crc32c(text.as_bytes())));
+        let number = self
+            .keys
+            .first()
+            .and_then(|key| parse_key(key))
+            .map_or(0, |(number, _)| number.wrapping_add(1));
+        let (bucket, key) = (
+            storage.bucket(),
+            format!(
+                "{}{number:020}-{:08x}",
+                folder(storage),
+                crc32c::crc32c(text.as_bytes())
+            ),
+        );
         bucket.put(&key, text.clone().into()).await?;
         if bucket.get(&key, MAX_OBJECT_BYTES).await? != text {
             bucket.delete(&key).await?;
@@ -102,7 +143,11 @@ impl LogStartBatches {
         self.starts.keys().any(|(id, _)| *id == topic_id)
     }
 
-    pub(super) async fn delete_topic(mut self, storage: &RemoteStorage, topic_id: Uuid) -> Result<(), RemoteError> {
+    pub(super) async fn delete_topic(
+        mut self,
+        storage: &RemoteStorage,
+        topic_id: Uuid,
+    ) -> Result<(), RemoteError> {
         if !self.has_topic(topic_id) {
             return Ok(());
         }

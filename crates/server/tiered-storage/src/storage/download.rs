@@ -35,20 +35,40 @@ impl OpenSegment {
     pub(super) fn block_memory_bytes(&self, block: u64) -> u64 {
         let index = &self.manifest.chunks;
         let stored = chunks::len(index.stored(index.chunks_in_block(block)));
-        if self.is_plain() { stored } else { stored + chunks::len(index.original_range(index.chunks_in_block(block))) }
+        if self.is_plain() {
+            stored
+        } else {
+            stored + chunks::len(index.original_range(index.chunks_in_block(block)))
+        }
     }
 
     fn is_plain(&self) -> bool {
         self.key.is_none() && !self.manifest.chunks.is_compressed()
     }
 
-    fn check(&self, stored: &[u8], crc: impl FnOnce(&ManifestExtensions) -> u32) -> Result<(), &'static str> {
-        let differs = self.manifest.additions.as_ref().is_some_and(|ours| crc(ours) != crc32c::crc32c(stored));
-        if differs { Err("the bytes do not match the CRC in the manifest") } else { Ok(()) }
+    fn check(
+        &self,
+        stored: &[u8],
+        crc: impl FnOnce(&ManifestExtensions) -> u32,
+    ) -> Result<(), &'static str> {
+        let differs = self
+            .manifest
+            .additions
+            .as_ref()
+            .is_some_and(|ours| crc(ours) != crc32c::crc32c(stored));
+        if differs {
+            Err("the bytes do not match the CRC in the manifest")
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks the CRC of an index, and decrypts it.
-    fn verify_and_decrypt(&self, stored: Bytes, crc: impl FnOnce(&ManifestExtensions) -> u32) -> Result<Bytes, &'static str> {
+    fn verify_and_decrypt(
+        &self,
+        stored: Bytes,
+        crc: impl FnOnce(&ManifestExtensions) -> u32,
+    ) -> Result<Bytes, &'static str> {
         self.check(&stored, crc)?;
         match &self.key {
             Some(key) if !stored.is_empty() => key.decrypt(&stored).map(Bytes::from),
@@ -59,11 +79,20 @@ impl OpenSegment {
     /// Allocates the buffers for a decrypted chunk and for the decoded block.
     fn buffers(&self, block: u64, stored_len: usize) -> [Buffer; 2] {
         let index = &self.manifest.chunks;
-        let size = if self.is_plain() { 0 } else { chunks::len(index.original_range(index.chunks_in_block(block))) as usize };
+        let size = if self.is_plain() {
+            0
+        } else {
+            chunks::len(index.original_range(index.chunks_in_block(block))) as usize
+        };
         [if self.key.is_some() { stored_len } else { 0 }, size].map(Buffer::with_capacity)
     }
 
-    fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Buffer; 2]) -> Result<Bytes, String> {
+    fn decode_block(
+        &self,
+        block: u64,
+        stored: Bytes,
+        [mut decrypted, mut decoded]: [Buffer; 2],
+    ) -> Result<Bytes, String> {
         let index = &self.manifest.chunks;
         if stored.len() as u64 != chunks::len(index.stored(index.chunks_in_block(block))) {
             return Err("it is cut short".to_owned());
@@ -73,7 +102,8 @@ impl OpenSegment {
             let size = chunks::len(index.original_range(chunk..chunk + 1)) as usize;
             let bytes = rest.split_to(chunks::len(index.stored(chunk..chunk + 1)) as usize);
             let in_chunk = |reason: &str| format!("in chunk {chunk}, {reason}");
-            self.check(&bytes, |ours| ours.chunk_crcs[chunk as usize]).map_err(in_chunk)?;
+            self.check(&bytes, |ours| ours.chunk_crcs[chunk as usize])
+                .map_err(in_chunk)?;
             let bytes = match &self.key {
                 Some(key) => key.decrypt_into(&bytes, &mut decrypted).map_err(in_chunk)?,
                 None => &bytes[..],
@@ -81,24 +111,39 @@ impl OpenSegment {
             if index.is_compressed() {
                 let start = decoded.len();
                 decoded.resize(start + size, 0);
-                if zstd::bulk::decompress_to_buffer(bytes, &mut decoded[start..]).ok() != Some(size) {
+                if zstd::bulk::decompress_to_buffer(bytes, &mut decoded[start..]).ok() != Some(size)
+                {
                     return Err(format!("chunk {chunk} does not decompress to {size} bytes"));
                 }
             } else if self.key.is_some() {
                 decoded.extend_from_slice(bytes);
             }
         }
-        Ok(if self.is_plain() { stored } else { decoded.freeze() })
+        Ok(if self.is_plain() {
+            stored
+        } else {
+            decoded.freeze()
+        })
     }
 }
 
 impl RemoteStorage {
     pub(super) async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, RemoteError> {
-        self.0.bucket.get(key, max_bytes).await.map_err(|error| self.failed(key, &error))
+        self.0
+            .bucket
+            .get(key, max_bytes)
+            .await
+            .map_err(|error| self.failed(key, &error))
     }
 
     pub(super) async fn size_of(&self, key: &str) -> Result<u64, RemoteError> {
-        Ok(self.0.bucket.head(key).await.map_err(|error| self.failed(key, &error))?.size)
+        Ok(self
+            .0
+            .bucket
+            .head(key)
+            .await
+            .map_err(|error| self.failed(key, &error))?
+            .size)
     }
 
     /// Rejects an oversized download, so that a corrupt manifest cannot exhaust memory.
@@ -107,17 +152,36 @@ impl RemoteStorage {
             return Ok(());
         }
         let name = self.name(key);
-        Err(RemoteError::Config(format!("{name} has a part of {size} bytes; if that is right, raise rsm.config.fetch.chunk.cache.size")))
+        Err(RemoteError::Config(format!(
+            "{name} has a part of {size} bytes; if that is right, raise \
+             rsm.config.fetch.chunk.cache.size"
+        )))
     }
 
-    pub(super) async fn download_manifest(&self, segment: &SegmentMetadata) -> Result<Manifest, RemoteError> {
+    pub(super) async fn download_manifest(
+        &self,
+        segment: &SegmentMetadata,
+    ) -> Result<Manifest, RemoteError> {
         let key = self.key(segment, MANIFEST_SUFFIX)?;
         let (_turn, bytes) = match self.get(&key, USUAL_MANIFEST_SIZE).await {
-            Err(RemoteError::Damaged { .. }) => (Some(self.0.large_manifest.lock().await), self.get(&key, MAX_MANIFEST_SIZE).await?),
+            Err(RemoteError::Damaged { .. }) => (
+                Some(self.0.large_manifest.lock().await),
+                self.get(&key, MAX_MANIFEST_SIZE).await?,
+            ),
             result => (None, result?),
         };
-        let manifest = self.decode(move || Manifest::parse(&bytes)).await?.map_err(|reason| self.damaged(&key, reason))?;
-        let name = |segment: &SegmentMetadata| (segment.topic_id, segment.partition, segment.id, segment.start_offset);
+        let manifest = self
+            .decode(move || Manifest::parse(&bytes))
+            .await?
+            .map_err(|reason| self.damaged(&key, reason))?;
+        let name = |segment: &SegmentMetadata| {
+            (
+                segment.topic_id,
+                segment.partition,
+                segment.id,
+                segment.start_offset,
+            )
+        };
         if name(&manifest.segment) != name(segment) {
             return Err(self.damaged(&key, "it describes another segment"));
         }
@@ -125,45 +189,105 @@ impl RemoteStorage {
     }
 
     /// Like [`RemoteStorage::download_manifest`], and checks it against the segment's metadata.
-    pub(super) async fn manifest_of(&self, segment: &SegmentMetadata) -> Result<Manifest, RemoteError> {
+    pub(super) async fn manifest_of(
+        &self,
+        segment: &SegmentMetadata,
+    ) -> Result<Manifest, RemoteError> {
         if self.0.layout == Layout::LocalTieredStorage {
             let chunks = ChunkIndex::for_plain_file(segment.size_bytes);
-            return Ok(Manifest { segment: segment.clone(), chunks, index_sizes: [0; 5], encryption: None, additions: None });
+            return Ok(Manifest {
+                segment: segment.clone(),
+                chunks,
+                index_sizes: [0; 5],
+                encryption: None,
+                additions: None,
+            });
         }
         let manifest = self.download_manifest(segment).await?;
-        if (manifest.segment.end_offset, manifest.segment.size_bytes) != (segment.end_offset, segment.size_bytes) {
-            return Err(self.damaged(&self.key(segment, MANIFEST_SUFFIX)?, "its end offset or size differs from the segment's metadata"));
+        if (manifest.segment.end_offset, manifest.segment.size_bytes)
+            != (segment.end_offset, segment.size_bytes)
+        {
+            return Err(self.damaged(
+                &self.key(segment, MANIFEST_SUFFIX)?,
+                "its end offset or size differs from the segment's metadata",
+            ));
         }
         Ok(manifest)
     }
 
-    pub(super) async fn open(&self, segment: &SegmentMetadata) -> Result<Arc<OpenSegment>, RemoteError> {
+    pub(super) async fn open(
+        &self,
+        segment: &SegmentMetadata,
+    ) -> Result<Arc<OpenSegment>, RemoteError> {
         let (storage, owned) = (self.clone(), segment.clone());
         let download: Download<OpenSegment> = Box::pin(async move {
             let opened = storage.open_uncached(&owned).await?;
             let weight = opened.manifest.weight();
             Ok((opened, weight))
         });
-        self.0.cache.get((segment.id, EntryKind::Manifest, 0), USUAL_MANIFEST_SIZE, download).await
+        self.0
+            .cache
+            .get(
+                (segment.id, EntryKind::Manifest, 0),
+                USUAL_MANIFEST_SIZE,
+                download,
+            )
+            .await
     }
 
-    pub(super) async fn open_uncached(&self, segment: &SegmentMetadata) -> Result<OpenSegment, RemoteError> {
-        let (mut manifest, log_key, mut key) = (self.manifest_of(segment).await?, self.key(segment, LOG_SUFFIX)?, None);
+    pub(super) async fn open_uncached(
+        &self,
+        segment: &SegmentMetadata,
+    ) -> Result<OpenSegment, RemoteError> {
+        let (mut manifest, log_key, mut key) = (
+            self.manifest_of(segment).await?,
+            self.key(segment, LOG_SUFFIX)?,
+            None,
+        );
         if let Some(encryption) = manifest.encryption.clone() {
             let (keys, name) = (self.0.config.keys.clone(), self.name(&log_key));
-            key = Some(self.decode(move || DataKey::from_wrapped(keys.as_ref(), &name, &encryption.wrapped_key, encryption.aad)).await??);
+            key = Some(
+                self.decode(move || {
+                    DataKey::from_wrapped(
+                        keys.as_ref(),
+                        &name,
+                        &encryption.wrapped_key,
+                        encryption.aad,
+                    )
+                })
+                .await??,
+            );
         } else if manifest.additions.is_none() && !manifest.chunks.is_compressed() {
             manifest.chunks = ChunkIndex::for_plain_file(manifest.chunks.file_size);
         }
-        self.check_part_size(&log_key, manifest.chunks.chunk_size.min(manifest.chunks.file_size))?;
-        Ok(OpenSegment { manifest, log_key, key, read_ends: Mutex::default() })
+        self.check_part_size(
+            &log_key,
+            manifest.chunks.chunk_size.min(manifest.chunks.file_size),
+        )?;
+        Ok(OpenSegment {
+            manifest,
+            log_key,
+            key,
+            read_ends: Mutex::default(),
+        })
     }
 
     pub(super) fn download_block(&self, opened: &Arc<OpenSegment>, block: u64) -> Download<Bytes> {
         let (storage, opened) = (self.clone(), Arc::clone(opened));
         Box::pin(async move {
-            let (key, range) = (opened.log_key.clone(), opened.manifest.chunks.stored(opened.manifest.chunks.chunks_in_block(block)));
-            let stored = storage.0.bucket.get_range(&key, range).await.map_err(|error| storage.failed(&key, &error))?;
+            let (key, range) = (
+                opened.log_key.clone(),
+                opened
+                    .manifest
+                    .chunks
+                    .stored(opened.manifest.chunks.chunks_in_block(block)),
+            );
+            let stored = storage
+                .0
+                .bucket
+                .get_range(&key, range)
+                .await
+                .map_err(|error| storage.failed(&key, &error))?;
             let buffers = opened.buffers(block, stored.len());
             let bytes = storage
                 .decode(move || opened.decode_block(block, stored, buffers))
@@ -174,7 +298,11 @@ impl RemoteStorage {
         })
     }
 
-    pub(super) fn index_key(&self, segment: &SegmentMetadata, index: IndexType) -> Result<String, RemoteError> {
+    pub(super) fn index_key(
+        &self,
+        segment: &SegmentMetadata,
+        index: IndexType,
+    ) -> Result<String, RemoteError> {
         self.key(segment, self.0.layout.suffix_of(index))
     }
 
@@ -188,25 +316,46 @@ impl RemoteStorage {
         let stored = self.stored_index(&key, opened, index).await?;
         // Producer snapshots have a CRC, and offset lookups are verified against the batches. Other
         // indexes written by Apache Kafka can be verified only by downloading them twice.
-        let is_checked = matches!(index, IndexType::Offset | IndexType::ProducerSnapshot) || opened.manifest.additions.is_some();
-        if !is_checked && opened.key.is_none() && stored != self.stored_index(&key, opened, index).await? {
+        let is_checked = matches!(index, IndexType::Offset | IndexType::ProducerSnapshot)
+            || opened.manifest.additions.is_some();
+        if !is_checked
+            && opened.key.is_none()
+            && stored != self.stored_index(&key, opened, index).await?
+        {
             return Err(self.damaged(&key, "the store has returned two different contents"));
         }
         let opened = Arc::clone(opened);
         let check = move || -> Result<Bytes, String> {
-            indexes::validate_index(index, opened.verify_and_decrypt(stored, |ours| ours.index_crcs[index as usize])?)
+            indexes::validate_index(
+                index,
+                opened.verify_and_decrypt(stored, |ours| ours.index_crcs[index as usize])?,
+            )
         };
-        self.decode(check).await?.map_err(|reason| self.damaged(&key, reason))
+        self.decode(check)
+            .await?
+            .map_err(|reason| self.damaged(&key, reason))
     }
 
-    async fn stored_index(&self, key: &str, opened: &OpenSegment, index: IndexType) -> Result<Bytes, RemoteError> {
+    async fn stored_index(
+        &self,
+        key: &str,
+        opened: &OpenSegment,
+        index: IndexType,
+    ) -> Result<Bytes, RemoteError> {
         let range = opened.manifest.index_range(index as usize);
         match self.0.layout {
-            Layout::LocalTieredStorage => self.get(key, self.0.config.budget.max(MAX_CHUNK_SIZE)).await,
+            Layout::LocalTieredStorage => {
+                self.get(key, self.0.config.budget.max(MAX_CHUNK_SIZE))
+                    .await
+            }
             Layout::Aiven if range.is_empty() => Ok(Bytes::new()),
             Layout::Aiven => {
                 self.check_part_size(key, chunks::len(range.clone()))?;
-                self.0.bucket.get_range(key, range).await.map_err(|error| self.failed(key, &error))
+                self.0
+                    .bucket
+                    .get_range(key, range)
+                    .await
+                    .map_err(|error| self.failed(key, &error))
             }
         }
     }

@@ -21,45 +21,82 @@ use super::{State, Tiering};
 /// Puts a checksum of the directory into the last four bytes of a random incarnation id. The other
 /// brokers then see it in the registration, which has no field to spare.
 pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
-    let path = metadata_dir.canonicalize().unwrap_or_else(|_| metadata_dir.to_owned());
+    let path = metadata_dir
+        .canonicalize()
+        .unwrap_or_else(|_| metadata_dir.to_owned());
     // The creation time is optional, as some file systems lack it. Inode numbers are not always
     // stable.
-    let created = path.metadata().and_then(|it| it.created()).ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-    let checksum = crc32c::crc32c(format!("{} {}", path.display(), created.unwrap_or_default().as_nanos()).as_bytes());
+    let created = path
+        .metadata()
+        .and_then(|it| it.created())
+        .ok()
+        .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    let checksum = crc32c::crc32c(
+        format!(
+            "{} {}",
+            path.display(),
+            created.unwrap_or_default().as_nanos()
+        )
+        .as_bytes(),
+    );
     let (high, low) = random.halves();
-    Uuid::from_u128(u128::from(high as u64) << 64 | u128::from(low as u64 >> 32) << 32 | u128::from(checksum))
+    Uuid::from_u128(
+        u128::from(high as u64) << 64 | u128::from(low as u64 >> 32) << 32 | u128::from(checksum),
+    )
 }
 
 fn broker_location(broker: &BrokerRegistration) -> String {
     let mut hosts = BTreeSet::new();
     hosts.extend(broker.listeners.iter().map(|it| it.host.as_str()));
-    format!("{}#{:08x}", Vec::from_iter(hosts).join(","), broker.incarnation_id.halves().1 as u32)
+    format!(
+        "{}#{:08x}",
+        Vec::from_iter(hosts).join(","),
+        broker.incarnation_id.halves().1 as u32
+    )
 }
 
 /// Returns whether the directory is the same, and hosts were only added or only removed. One common
 /// host is not enough, because a clone on another machine may also have a listener on `localhost`.
 fn is_same_location(one: &str, other: &str) -> bool {
-    let includes = |all: &str, some: &str| some.split([',', '#']).all(|part| all.split([',', '#']).any(|it| it == part));
+    let includes = |all: &str, some: &str| {
+        some.split([',', '#'])
+            .all(|part| all.split([',', '#']).any(|it| it == part))
+    };
     includes(one, other) || includes(other, one)
 }
 
 fn broker_locations(image: &MetadataImage) -> Vec<String> {
-    image.cluster.brokers.values().map(|it| broker_location(it)).collect()
+    image
+        .cluster
+        .brokers
+        .values()
+        .map(|it| broker_location(it))
+        .collect()
 }
 
 /// Records other brokers' locations when they join or move, in case this broker is down later.
 pub(crate) async fn track_broker_locations(tiering: Arc<Tiering>) {
     let mut failures = 0_u32;
     loop {
-        let seen = (broker_locations(&tiering.replicas.host().image()), tiering.own_location());
+        let seen = (
+            broker_locations(&tiering.replicas.host().image()),
+            tiering.own_location(),
+        );
         let vouched = async {
             let mut state = tiering.ownership.state.lock().await;
             tiering.ownership.read_owner_records(&mut state).await?;
-            if state.notes.places.is_empty() { Ok(()) } else { tiering.vouch_for_others(&mut state).await }
+            if state.notes.places.is_empty() {
+                Ok(())
+            } else {
+                tiering.vouch_for_others(&mut state).await
+            }
         };
         if vouched.await.is_ok() && seen.1.is_some() {
             failures = 0;
-            tiering.metadata.wait_for(|image| broker_locations(image) != seen.0).await;
+            tiering
+                .metadata
+                .wait_for(|image| broker_locations(image) != seen.0)
+                .await;
         } else {
             failures = failures.saturating_add(1);
         }
@@ -71,12 +108,24 @@ impl Tiering {
     /// Returns this broker's location, once it has registered. Before that, the metadata is stale.
     fn own_location(&self) -> Option<String> {
         let is_registered = self.replicas.host().is_registered();
-        self.replicas.host().image().cluster.broker(self.broker_id()).filter(|_| is_registered).map(|it| broker_location(it))
+        self.replicas
+            .host()
+            .image()
+            .cluster
+            .broker(self.broker_id())
+            .filter(|_| is_registered)
+            .map(|it| broker_location(it))
     }
 
     fn is_at_known_location(&self, state: &State) -> bool {
-        self.own_location()
-            .is_some_and(|own| state.notes.places.is_empty() || state.notes.places.iter().any(|known| is_same_location(known, &own)))
+        self.own_location().is_some_and(|own| {
+            state.notes.places.is_empty()
+                || state
+                    .notes
+                    .places
+                    .iter()
+                    .any(|known| is_same_location(known, &own))
+        })
     }
 
     /// Fails for a broker at an unknown location, until a known broker or the operator confirms it.
@@ -87,23 +136,37 @@ impl Tiering {
         if self.is_at_known_location(state) {
             return Ok(());
         }
-        self.own_location().ok_or("this broker has not registered yet")?;
-        let code = format!("moved-{:08x}", crc32c::crc32c(state.notes.places.join(" ").as_bytes()));
+        self.own_location()
+            .ok_or("this broker has not registered yet")?;
+        let code = format!(
+            "moved-{:08x}",
+            crc32c::crc32c(state.notes.places.join(" ").as_bytes())
+        );
         if !self.is_takeover_requested(&code) {
             return Err(format!(
-                "this broker has another host or directory than those that have used the store, so its cluster may be a clone; start \
-                 one of those, or, if no other cluster uses this store, set the broker config {TAKEOVER_CONFIG}={code}"
+                "this broker has another host or directory than those that have used the store, so \
+                 its cluster may be a clone; start one of those, or, if no other cluster uses this \
+                 store, set the broker config {TAKEOVER_CONFIG}={code}"
             ));
         }
         self.record_locations(state).await
     }
 
     pub(super) async fn vouch_for_others(&self, state: &mut State) -> Result<(), String> {
-        if self.is_at_known_location(state) { self.record_locations(state).await } else { Ok(()) }
+        if self.is_at_known_location(state) {
+            self.record_locations(state).await
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) async fn record_locations(&self, state: &mut State) -> Result<(), String> {
         let places = broker_locations(&self.replicas.host().image());
-        if places == state.notes.places { Ok(()) } else { self.note(state, OwnerRecord::from_broker_locations(&places)).await }
+        if places == state.notes.places {
+            Ok(())
+        } else {
+            self.note(state, OwnerRecord::from_broker_locations(&places))
+                .await
+        }
     }
 }

@@ -17,12 +17,27 @@ impl TieringRound<'_> {
     pub(super) async fn copy(&mut self) -> Result<(), String> {
         self.finish_upload().await?;
         self.list_local_segments().await?;
-        let Some((base_offset, size_bytes)) = self.next_upload() else { return Ok(()) };
-        let (tiering, topic) = (self.tiering, &self.replica.partition.topic_partition().topic);
-        let _turn = tiering.limits.uploads.permit(tiering.setting("remote.log.manager.copier.thread.pool.size")).await;
-        if let Err(throttle_ms) = tiering.limits.admit_upload(&tiering.config.current(), size_bytes, self.now_ms()) {
+        let Some((base_offset, size_bytes)) = self.next_upload() else {
+            return Ok(());
+        };
+        let (tiering, topic) = (
+            self.tiering,
+            &self.replica.partition.topic_partition().topic,
+        );
+        let _turn = tiering
+            .limits
+            .uploads
+            .permit(tiering.setting("remote.log.manager.copier.thread.pool.size"))
+            .await;
+        if let Err(throttle_ms) =
+            tiering
+                .limits
+                .admit_upload(&tiering.config.current(), size_bytes, self.now_ms())
+        {
             let pause_ms = throttle_ms.min(tiering.interval().as_millis() as u64);
-            tiering.tier.count(topic, |counters| counters.copy_throttle_ms += pause_ms);
+            tiering
+                .tier
+                .count(topic, |counters| counters.copy_throttle_ms += pause_ms);
             self.schedule_round_in(pause_ms);
             return Ok(());
         }
@@ -37,19 +52,43 @@ impl TieringRound<'_> {
     /// Returns the base offset and size of the next segment to upload, and records the upload lag.
     fn next_upload(&mut self) -> Option<(i64, u64)> {
         let config = self.log.tier_config()?;
-        let first_offset = self.history.local_log_start_offset.max(self.highest_remote_offset + 1);
-        let pending = &self.local[self.local.partition_point(|segment| segment.next_offset <= first_offset)..];
-        let closed = || pending.iter().filter(|segment| !segment.is_active && !config.copy_disable);
+        let first_offset = self
+            .history
+            .local_log_start_offset
+            .max(self.highest_remote_offset + 1);
+        let pending = &self.local[self
+            .local
+            .partition_point(|segment| segment.next_offset <= first_offset)..];
+        let closed = || {
+            pending
+                .iter()
+                .filter(|segment| !segment.is_active && !config.copy_disable)
+        };
         let now_ms = self.tiering.clock.now_ms();
-        let delay_ms = closed().next().and_then(|_| delay_ms(&config, pending, now_ms));
+        let delay_ms = closed()
+            .next()
+            .and_then(|_| delay_ms(&config, pending, now_ms));
         {
             let mut status = self.replica.status.lock();
-            (status.copy_lag_segments, status.copy_lag_bytes) = (closed().count() as u64, closed().map(|it| it.size_bytes).sum());
-            status.copy_due_since_ms = status.copy_due_since_ms.or(Some(now_ms)).filter(|_| delay_ms == Some(0));
+            (status.copy_lag_segments, status.copy_lag_bytes) = (
+                closed().count() as u64,
+                closed().map(|it| it.size_bytes).sum(),
+            );
+            status.copy_due_since_ms = status
+                .copy_due_since_ms
+                .or(Some(now_ms))
+                .filter(|_| delay_ms == Some(0));
         }
-        let &LocalSegment { base_offset, next_offset, size_bytes, .. } = pending.first()?;
+        let &LocalSegment {
+            base_offset,
+            next_offset,
+            size_bytes,
+            ..
+        } = pending.first()?;
         match delay_ms? {
-            0 if next_offset <= self.log.last_stable_offset() => return Some((base_offset, size_bytes)),
+            0 if next_offset <= self.log.last_stable_offset() => {
+                return Some((base_offset, size_bytes));
+            }
             0 => self.memory.awaited_offset = Some(next_offset),
             delay_ms => self.schedule_round_in(delay_ms),
         }
@@ -59,25 +98,55 @@ impl TieringRound<'_> {
     /// Returns a warning if an upload has waited longer than the maximum transaction timeout.
     pub(super) fn hanging_transaction(&mut self) -> Option<String> {
         let offset = self.history.last_stable_offset;
-        self.memory.awaited_offset.filter(|_| offset < self.history.high_watermark)?;
-        let waited_ms = self.tiering.clock.now_ms().abs_diff(self.replica.status.lock().copy_due_since_ms?);
-        let left_ms = self.tiering.setting("transaction.max.timeout.ms").saturating_sub(waited_ms);
+        self.memory
+            .awaited_offset
+            .filter(|_| offset < self.history.high_watermark)?;
+        let waited_ms = self
+            .tiering
+            .clock
+            .now_ms()
+            .abs_diff(self.replica.status.lock().copy_due_since_ms?);
+        let left_ms = self
+            .tiering
+            .setting("transaction.max.timeout.ms")
+            .saturating_sub(waited_ms);
         let is_hanging = self.is_due(self.now_ms() + left_ms);
-        is_hanging.then(|| format!("uploads wait for the transaction at offset {offset}; look for it with kafka-transactions find-hanging"))
+        is_hanging.then(|| {
+            format!(
+                "uploads wait for the transaction at offset {offset}; look for it with \
+                 kafka-transactions find-hanging"
+            )
+        })
     }
 
     async fn upload(&mut self, base_offset: i64) -> Result<(), String> {
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
         tiering.owns_bucket().await?;
-        let upload = tiering.limits.on_disk(move || log.prepare_upload(base_offset).map_err(text)).await?;
-        let (mut segment, data) = self.describe(upload.ok_or_else(|| format!("the segment at offset {base_offset} has changed"))?);
+        let upload = tiering
+            .limits
+            .on_disk(move || log.prepare_upload(base_offset).map_err(text))
+            .await?;
+        let (mut segment, data) = self.describe(
+            upload.ok_or_else(|| format!("the segment at offset {base_offset} has changed"))?,
+        );
         self.plan_sweep();
         self.memory.abandoned.push(segment.id);
-        tiering.announce(std::slice::from_ref(&segment), SegmentState::CopyStarted).await?;
-        segment.custom_metadata = tiering.storage().upload(&segment, data).await.map_err(text)?;
-        let size = segment.custom_metadata.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        tiering
+            .announce(std::slice::from_ref(&segment), SegmentState::CopyStarted)
+            .await?;
+        segment.custom_metadata = tiering
+            .storage()
+            .upload(&segment, data)
+            .await
+            .map_err(text)?;
+        let size = segment
+            .custom_metadata
+            .as_ref()
+            .map_or(0, |bytes| bytes.len() as u64);
         if size > tiering.setting(CUSTOM_METADATA_MAX_BYTES) {
-            return Err(format!("a segment's custom metadata has {size} bytes; raise {CUSTOM_METADATA_MAX_BYTES}"));
+            return Err(format!(
+                "a segment's custom metadata has {size} bytes; raise {CUSTOM_METADATA_MAX_BYTES}"
+            ));
         }
         self.memory.abandoned.pop();
         self.memory.unannounced = Some(Box::new(segment));
@@ -86,18 +155,43 @@ impl TieringRound<'_> {
 
     /// Records a finished upload. Retried alone, so a metadata outage causes no re-upload.
     async fn finish_upload(&mut self) -> Result<(), String> {
-        let Some(segment) = self.memory.unannounced.as_deref().cloned() else { return Ok(()) };
+        let Some(segment) = self.memory.unannounced.as_deref().cloned() else {
+            return Ok(());
+        };
         // A leader's log is append-only, so if it still leads, the uploaded bytes are still valid.
-        self.replica.partition.leader_log(self.role.leader_epoch.unwrap_or(-1)).map_err(|code| code.message())?;
-        self.tiering.announce(std::slice::from_ref(&segment), SegmentState::CopyFinished).await?;
+        self.replica
+            .partition
+            .leader_log(self.role.leader_epoch.unwrap_or(-1))
+            .map_err(|code| code.message())?;
+        self.tiering
+            .announce(std::slice::from_ref(&segment), SegmentState::CopyFinished)
+            .await?;
         self.memory.unannounced = None;
         self.look()?;
-        let SegmentMetadata { start_offset, end_offset, id, .. } = segment;
-        if end_offset >= self.history.local_log_start_offset.max(self.highest_remote_offset + 1) {
-            return Err(format!("upload {id} of offsets {start_offset} to {end_offset} was not added to the remote segment list"));
+        let SegmentMetadata {
+            start_offset,
+            end_offset,
+            id,
+            ..
+        } = segment;
+        if end_offset
+            >= self
+                .history
+                .local_log_start_offset
+                .max(self.highest_remote_offset + 1)
+        {
+            return Err(format!(
+                "upload {id} of offsets {start_offset} to {end_offset} was not added to the remote \
+                 segment list"
+            ));
         }
-        tracing::info!("{}: uploaded the offsets {start_offset} to {end_offset} as {id}", self.replica.partition.topic_partition());
-        self.tiering.tier.count(&segment.topic, |counters| counters.copy_bytes += segment.size_bytes);
+        tracing::info!(
+            "{}: uploaded the offsets {start_offset} to {end_offset} as {id}",
+            self.replica.partition.topic_partition()
+        );
+        self.tiering.tier.count(&segment.topic, |counters| {
+            counters.copy_bytes += segment.size_bytes
+        });
         self.replica.status.lock().copy_due_since_ms = None;
         self.schedule_round_in(0);
         Ok(())
@@ -118,16 +212,30 @@ impl TieringRound<'_> {
             leader_epochs: upload.epochs,
             size_bytes: upload.size_bytes,
             custom_metadata: None,
-            txn_index_empty: upload.txn_index.as_ref().is_none_or(|index| index.is_empty()),
+            txn_index_empty: upload
+                .txn_index
+                .as_ref()
+                .is_none_or(|index| index.is_empty()),
         };
-        let aborted = upload.aborted.into_iter().map(|Aborted { producer_id, first_offset, last_offset, last_stable_offset }| AbortedTxn {
-            producer_id,
-            first_offset,
-            last_offset,
-            last_stable_offset,
-        });
+        let aborted = upload.aborted.into_iter().map(
+            |Aborted {
+                 producer_id,
+                 first_offset,
+                 last_offset,
+                 last_stable_offset,
+             }| AbortedTxn {
+                producer_id,
+                first_offset,
+                last_offset,
+                last_stable_offset,
+            },
+        );
         let data = SegmentData {
-            log: FileSlice { file: upload.file, position: 0, len: upload.size_bytes as usize },
+            log: FileSlice {
+                file: upload.file,
+                position: 0,
+                len: upload.size_bytes as usize,
+            },
             log_path: upload.path,
             offset_index: upload.offset_index,
             time_index: upload.time_index,
@@ -145,25 +253,46 @@ impl TieringRound<'_> {
             return Ok(());
         }
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
-        let Some(due) = tiering.limits.on_disk(move || Ok(log.offset_awaiting_confirmation())).await? else { return Ok(()) };
+        let Some(due) = tiering
+            .limits
+            .on_disk(move || Ok(log.offset_awaiting_confirmation()))
+            .await?
+        else {
+            return Ok(());
+        };
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.check_store(false).await?;
         self.catch_up().await?;
         let offsets = self.history.local_log_start_offset..due.min(self.highest_remote_offset) + 1;
-        let spans = self.trusted(|view| view.spans_covering(offsets))?.unwrap_or_default();
+        let spans = self
+            .trusted(|view| view.spans_covering(offsets))?
+            .unwrap_or_default();
         let (found, outcome) = tiering.confirm(&spans).await;
         // New replicas rebuild from the remote segment just before the local log, so it must be
         // complete.
-        if let Some(last) = spans[..found].iter().rfind(|span| span.end_offset == span.segment.end_offset) {
-            self.log.confirm_remote(&self.history, last.end_offset.min(due));
+        if let Some(last) = spans[..found]
+            .iter()
+            .rfind(|span| span.end_offset == span.segment.end_offset)
+        {
+            self.log
+                .confirm_remote(&self.history, last.end_offset.min(due));
             let log = Arc::clone(&self.log);
-            tiering.limits.on_disk(move || log.delete_old_segments().map_err(text)).await?;
+            tiering
+                .limits
+                .on_disk(move || log.delete_old_segments().map_err(text))
+                .await?;
         }
         if let Err(error @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) = &outcome
             && self.role.leader_epoch.is_some()
-            && self.log.tier_config().is_some_and(|config| !config.copy_disable)
+            && self
+                .log
+                .tier_config()
+                .is_some_and(|config| !config.copy_disable)
         {
-            tracing::warn!("{}: {error}; its records are uploaded again", self.replica.partition.topic_partition());
+            tracing::warn!(
+                "{}: {error}; its records are uploaded again",
+                self.replica.partition.topic_partition()
+            );
             self.memory.missing.push(spans[found].segment.id);
         }
         self.look()?;
@@ -174,10 +303,14 @@ impl TieringRound<'_> {
 /// Returns how long `remote.copy.lag.*` delays the first segment's upload, or `None` if the upload
 /// must wait for more records.
 fn delay_ms(config: &TierConfig, segments: &[LocalSegment], now_ms: i64) -> Option<u64> {
-    let effective = |lag: i64, local_retention: i64| u64::try_from(if lag == -1 { local_retention } else { lag }).ok();
+    let effective = |lag: i64, local_retention: i64| {
+        u64::try_from(if lag == -1 { local_retention } else { lag }).ok()
+    };
     let (first, newer) = segments.split_first()?;
     let newer_bytes: u64 = newer.iter().map(|segment| segment.size_bytes).sum();
-    if effective(config.copy_lag_bytes, config.local_retention_bytes).is_some_and(|lag| newer_bytes >= lag) {
+    if effective(config.copy_lag_bytes, config.local_retention_bytes)
+        .is_some_and(|lag| newer_bytes >= lag)
+    {
         return Some(0);
     }
     // As in Kafka, a future timestamp does not delay the upload.

@@ -26,7 +26,9 @@ impl TieringRound<'_> {
             let offset = self.retention_start_offset().await?;
             // Retention frees the disk, so it continues during a store outage.
             let is_failing = self.memory.failures.contains_key(&Step::Start);
-            if offset > self.history.log_start_offset && (is_failing || self.store_log_start(offset).await.is_err()) {
+            if offset > self.history.log_start_offset
+                && (is_failing || self.store_log_start(offset).await.is_err())
+            {
                 self.schedule_round_in(0);
             }
             self.raise_log_start(offset, "retention").await?;
@@ -37,30 +39,71 @@ impl TieringRound<'_> {
     async fn retention_start_offset(&mut self) -> Result<i64, String> {
         let config = self.log.config();
         if !config.cleanup_policy.delete {
-            if config.cleanup_policy.compact && !self.tiering.replicas.is_draining(self.log.topic_partition()) {
-                return Err("the brokers' default cleanup.policy is compact, which tiering forbids; set delete on the topic".to_owned());
+            if config.cleanup_policy.compact
+                && !self
+                    .tiering
+                    .replicas
+                    .is_draining(self.log.topic_partition())
+            {
+                return Err(
+                    "the brokers' default cleanup.policy is compact, which tiering forbids; set \
+                     delete on the topic"
+                        .to_owned(),
+                );
             }
             return Ok(self.history.log_start_offset);
         }
         if config.retention_bytes >= 0 {
             self.list_local_segments().await?;
         }
-        let local: Vec<(i64, u64)> = self.local.iter().map(|segment| (segment.base_offset, segment.size_bytes)).collect();
-        let (retention, now_ms) = (Retention { ms: config.retention_ms, bytes: config.retention_bytes }, self.tiering.clock.now_ms());
+        let local: Vec<(i64, u64)> = self
+            .local
+            .iter()
+            .map(|segment| (segment.base_offset, segment.size_bytes))
+            .collect();
+        let (retention, now_ms) = (
+            Retention {
+                ms: config.retention_ms,
+                bytes: config.retention_bytes,
+            },
+            self.tiering.clock.now_ms(),
+        );
         // All partitions expire at the same instants, so that their log starts share an object.
         let step_ms = (self.tiering.interval().as_millis() as i64).clamp(1, MAX_EXPIRY_DELAY_MS);
         let expiry = self.view(|view| view.expiry(retention, &local, now_ms - now_ms % step_ms))?;
         if let Some(next_ms) = expiry.next_ms {
-            self.schedule_round_in((next_ms.saturating_add(step_ms - 1) / step_ms * step_ms).abs_diff(now_ms));
+            self.schedule_round_in(
+                (next_ms.saturating_add(step_ms - 1) / step_ms * step_ms).abs_diff(now_ms),
+            );
         }
         Ok(expiry.log_start_offset.min(self.history.last_stable_offset))
     }
 
-    pub(super) async fn raise_log_start(&mut self, offset: i64, reason: &str) -> Result<(), String> {
-        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| offset > self.history.log_start_offset) else { return Ok(()) };
+    pub(super) async fn raise_log_start(
+        &mut self,
+        offset: i64,
+        reason: &str,
+    ) -> Result<(), String> {
+        let Some(leader_epoch) = self
+            .role
+            .leader_epoch
+            .filter(|_| offset > self.history.log_start_offset)
+        else {
+            return Ok(());
+        };
         let partition = Arc::clone(&self.replica.partition);
-        self.tiering.limits.on_disk(move || partition.expire_before(leader_epoch, offset).map_err(|code| text(code.message()))).await?;
-        tracing::info!("{}: the log now starts at offset {offset}, because of {reason}", self.replica.partition.topic_partition());
+        self.tiering
+            .limits
+            .on_disk(move || {
+                partition
+                    .expire_before(leader_epoch, offset)
+                    .map_err(|code| text(code.message()))
+            })
+            .await?;
+        tracing::info!(
+            "{}: the log now starts at offset {offset}, because of {reason}",
+            self.replica.partition.topic_partition()
+        );
         self.look()
     }
 
@@ -69,11 +112,13 @@ impl TieringRound<'_> {
         let garbage = self.garbage()?;
         let mut ids = self.past_grace_time(&garbage)?;
         let is_listed = |id: &Uuid| self.view(|view| view.list.state(*id).is_some()) != Ok(false);
-        let [abandoned, missing]: [Vec<Uuid>; 2] =
-            [&self.memory.abandoned, &self.memory.missing].map(|ids| ids.iter().copied().filter(is_listed).collect());
+        let [abandoned, missing]: [Vec<Uuid>; 2] = [&self.memory.abandoned, &self.memory.missing]
+            .map(|ids| ids.iter().copied().filter(is_listed).collect());
         (self.memory.abandoned, self.memory.missing) = (abandoned, missing);
         // Another leader may have found an abandoned upload complete, and marked it finished.
-        let is_unfinished = |id: &Uuid| self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted));
+        let is_unfinished = |id: &Uuid| {
+            self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted))
+        };
         ids.extend(self.memory.abandoned.iter().copied().filter(is_unfinished));
         for id in self.memory.missing.clone() {
             if let Some(segment) = self.view(|view| view.list.segment(id))?
@@ -82,8 +127,12 @@ impl TieringRound<'_> {
                 ids.push(id);
             }
         }
-        let mut segments: Vec<SegmentMetadata> =
-            self.view(|view| ids.iter().take(MAX_SEGMENTS_PER_BATCH).filter_map(|id| view.list.segment(*id)).collect())?;
+        let mut segments: Vec<SegmentMetadata> = self.view(|view| {
+            ids.iter()
+                .take(MAX_SEGMENTS_PER_BATCH)
+                .filter_map(|id| view.list.segment(*id))
+                .collect()
+        })?;
         segments.shared_sort_by_key(|segment| (segment.end_offset, segment.id));
         segments.dedup_by_key(|segment| segment.id);
         if segments.is_empty() {
@@ -108,11 +157,23 @@ impl TieringRound<'_> {
     /// This includes out-of-sync replicas, which can join the ISR before they finish backfilling.
     async fn check_no_replica_is_draining(&self) -> Result<(), String> {
         let (tiering, partition) = (self.tiering, &self.replica.partition);
-        let replicas = if self.role.is_tiered { Vec::new() } else { partition.registration().replicas.clone() };
+        let replicas = if self.role.is_tiered {
+            Vec::new()
+        } else {
+            partition.registration().replicas.clone()
+        };
         for id in replicas.into_iter().filter(|id| *id != tiering.broker_id()) {
-            let offsets = tiering.replicas.fetch_peer_offsets(id, partition.topic_partition()).await;
-            if offsets.map_err(|problem| format!("another replica may still need them, and {problem}"))?.relies_on_store {
-                return Err(format!("broker {id} needs the segments until it has copied their records"));
+            let offsets = tiering
+                .replicas
+                .fetch_peer_offsets(id, partition.topic_partition())
+                .await;
+            if offsets
+                .map_err(|problem| format!("another replica may still need them, and {problem}"))?
+                .relies_on_store
+            {
+                return Err(format!(
+                    "broker {id} needs the segments until it has copied their records"
+                ));
             }
         }
         Ok(())
@@ -121,27 +182,50 @@ impl TieringRound<'_> {
     fn garbage(&self) -> Result<Vec<DeletableSegment>, String> {
         // With an incomplete epoch history, the log's segments cannot be distinguished from
         // diverged ones.
-        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(Vec::new()) };
+        let Some(leader_epoch) = self
+            .role
+            .leader_epoch
+            .filter(|_| self.history.is_complete())
+        else {
+            return Ok(Vec::new());
+        };
         let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
         let mut status = self.replica.status.lock();
-        (status.delete_lag_segments, status.delete_lag_bytes) = (garbage.len() as u64, garbage.iter().map(|it| it.size_bytes).sum());
+        (status.delete_lag_segments, status.delete_lag_bytes) = (
+            garbage.len() as u64,
+            garbage.iter().map(|it| it.size_bytes).sum(),
+        );
         Ok(garbage)
     }
 
     /// Returns segments whose grace period has ended. It starts once the ISR's log start is past
     /// them.
     fn past_grace_time(&mut self, garbage: &[DeletableSegment]) -> Result<Vec<Uuid>, String> {
-        let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
-        let (delay_ms, now_ms) = (self.tiering.setting("remote.log.delete.delay.ms"), self.now_ms());
+        let known_start = self
+            .replica
+            .partition
+            .isr_log_start_offset()
+            .map_err(|code| code.message())?;
+        let (delay_ms, now_ms) = (
+            self.tiering.setting("remote.log.delete.delay.ms"),
+            self.now_ms(),
+        );
         let (mut since_ms, mut due) = (BTreeMap::new(), Vec::new());
         for segment in garbage {
             if known_start < self.history.log_start_offset.min(segment.end_offset + 1) {
                 self.schedule_round_in(self.tiering.interval().as_millis() as u64);
                 continue;
             }
-            let since = self.memory.obsolete_since_ms.get(&segment.id).copied().unwrap_or(now_ms);
+            let since = self
+                .memory
+                .obsolete_since_ms
+                .get(&segment.id)
+                .copied()
+                .unwrap_or(now_ms);
             since_ms.insert(segment.id, since);
-            if segment.state == SegmentState::DeleteStarted || self.is_due(since.saturating_add(delay_ms)) {
+            if segment.state == SegmentState::DeleteStarted
+                || self.is_due(since.saturating_add(delay_ms))
+            {
                 due.push(segment.id);
             }
         }
@@ -151,17 +235,30 @@ impl TieringRound<'_> {
 
     /// Returns whether other remote segments cover everything that the log needs from this one.
     async fn is_replaced(&self, segment: &SegmentMetadata) -> Result<bool, String> {
-        let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
+        let known_start = self
+            .replica
+            .partition
+            .isr_log_start_offset()
+            .map_err(|code| code.message())?;
         let is_known = known_start >= self.history.log_start_offset.min(segment.end_offset + 1);
-        let Some(others) = self.trusted(|view| view.replacements(segment))?.filter(|_| is_known) else { return Ok(false) };
+        let Some(others) = self
+            .trusted(|view| view.replacements(segment))?
+            .filter(|_| is_known)
+        else {
+            return Ok(false);
+        };
         Ok(self.tiering.confirm(&others).await.1.is_ok())
     }
 
     /// A truncated segment list may reference a segment that another leader deleted, but not its
     /// replacement `unlisted`. Marks the deleted segment missing, so the replacement fills the gap.
     async fn note_missing_replacement(&mut self, unlisted: &SegmentMetadata) -> Result<(), String> {
-        let spans = self.trusted(|view| view.replacements(unlisted))?.unwrap_or_default();
-        if let (found, Err(ottla_tiered_storage::RemoteError::Missing { .. })) = self.tiering.confirm(&spans).await {
+        let spans = self
+            .trusted(|view| view.replacements(unlisted))?
+            .unwrap_or_default();
+        if let (found, Err(ottla_tiered_storage::RemoteError::Missing { .. })) =
+            self.tiering.confirm(&spans).await
+        {
             self.memory.missing.push(spans[found].segment.id);
             self.schedule_round_in(0);
         }
@@ -169,7 +266,13 @@ impl TieringRound<'_> {
     }
 
     async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {
-        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(()) };
+        let Some(leader_epoch) = self
+            .role
+            .leader_epoch
+            .filter(|_| self.history.is_complete())
+        else {
+            return Ok(());
+        };
         let events = self.trusted(|view| view.re_register_events(leader_epoch, segment))?;
         self.tiering.write(events).await
     }
@@ -177,15 +280,21 @@ impl TieringRound<'_> {
     /// Deletes orphaned objects that are not in the segment list, such as a former leader's late
     /// uploads.
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
-        let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
+        let (abandoned_uploads, had_segments) =
+            self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
         // A restored cluster's segment list omits segments that expired before the restore.
-        let had_segments = had_segments || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
+        let had_segments = had_segments
+            || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
         // Sweep after a role change: the previous leader may not have, and the list may have lost
         // entries.
-        if abandoned_uploads != self.memory.swept_uploads || (had_segments && self.memory.swept_as != Some(self.role)) {
+        if abandoned_uploads != self.memory.swept_uploads
+            || (had_segments && self.memory.swept_as != Some(self.role))
+        {
             self.plan_sweep();
         }
-        let (tiering, Some(since_ms)) = (self.tiering, self.memory.unswept_since_ms) else { return Ok(()) };
+        let (tiering, Some(since_ms)) = (self.tiering, self.memory.unswept_since_ms) else {
+            return Ok(());
+        };
         if !self.is_due(since_ms.saturating_add(tiering.setting("remote.log.sweep.interval.ms"))) {
             return Ok(());
         }
@@ -198,14 +307,21 @@ impl TieringRound<'_> {
             unlisted.retain(|listed| view.list.state(listed.id).is_none());
             !view.holes().is_empty()
         })?;
-        let oldest_kept_ms = tiering.clock.now_ms().saturating_sub_unsigned(tiering.setting("remote.log.delete.delay.ms"));
+        let oldest_kept_ms = tiering
+            .clock
+            .now_ms()
+            .saturating_sub_unsigned(tiering.setting("remote.log.delete.delay.ms"));
         let (mut leftovers, mut some_wait) = (Vec::new(), false);
         for listed in unlisted {
             if has_holes || listed.modified_ms > oldest_kept_ms {
                 some_wait = true;
                 continue;
             }
-            let described = if listed.is_whole && self.role.is_tiered { Some(tiering.storage().describe(&listed).await) } else { None };
+            let described = if listed.is_whole && self.role.is_tiered {
+                Some(tiering.storage().describe(&listed).await)
+            } else {
+                None
+            };
             let is_leftover = match described {
                 Some(Ok(segment)) => {
                     self.relist_if_foreign(&segment).await?;
@@ -215,7 +331,9 @@ impl TieringRound<'_> {
                     }
                     is_replaced
                 }
-                Some(Err(ottla_tiered_storage::RemoteError::Unavailable(cause))) => return Err(cause),
+                Some(Err(ottla_tiered_storage::RemoteError::Unavailable(cause))) => {
+                    return Err(cause);
+                }
                 Some(Err(_)) => listed.start_offset < self.history.log_start_offset,
                 None => true,
             };
@@ -225,9 +343,12 @@ impl TieringRound<'_> {
         if !leftovers.is_empty() {
             self.check_no_replica_is_draining().await?;
         }
-        tiering.delete_unlisted(&leftovers, &|| self.has_role()).await?;
+        tiering
+            .delete_unlisted(&leftovers, &|| self.has_role())
+            .await?;
         // The last upload may have been abandoned just now, so sweep once more.
-        some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads) != abandoned_uploads;
+        some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads)
+            != abandoned_uploads;
         self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
         self.memory.swept_as = Some(self.role);
         self.schedule_round_in(0);

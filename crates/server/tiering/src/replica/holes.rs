@@ -20,40 +20,62 @@ impl TieringRound<'_> {
         let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         self.catch_up().await?;
-        let Some(last) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
+        let Some(last) = self.trusted(|view| view.holes().pop())? else {
+            return Ok(());
+        };
         let mut listed = self.list_store().await?;
         listed.retain(|it| it.is_whole && it.start_offset < last.end);
-        self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
+        self.view(|view| {
+            listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished))
+        })?;
         let (stored, unreadable) = self.read_manifests(&listed, true).await;
         drop(permit);
         let events = self.trusted(|view| view.repair_events(&stored))?;
-        let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
+        let count = events
+            .iter()
+            .filter(|event| event.state == SegmentState::CopyFinished)
+            .count();
         tiering.write(events).await?;
         if count > 0 {
-            tracing::info!("{name}: added {count} segments of the store to the list of remote segments");
+            tracing::info!(
+                "{name}: added {count} segments of the store to the list of remote segments"
+            );
             self.plan_sweep();
         }
         self.look()?;
-        if let Some(offset) = self.view(|view| view.proven_log_start_offset())?.filter(|_| unreadable.is_none()) {
+        if let Some(offset) = self
+            .view(|view| view.proven_log_start_offset())?
+            .filter(|_| unreadable.is_none())
+        {
             tiering.check_store(false).await?;
-            self.raise_log_start(offset, "an earlier leader's deletion").await?;
+            self.raise_log_start(offset, "an earlier leader's deletion")
+                .await?;
         }
-        let Some(hole) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
-        if !self.history.is_complete() && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))? {
-            return Err("the log's old leader epochs are missing and not yet recovered from the remote store".to_owned());
+        let Some(hole) = self.trusted(|view| view.holes().pop())? else {
+            return Ok(());
+        };
+        if !self.history.is_complete()
+            && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))?
+        {
+            return Err(
+                "the log's old leader epochs are missing and not yet recovered from the remote \
+                 store"
+                    .to_owned(),
+            );
         }
         let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
         Err(unreadable.map(text).unwrap_or_else(|| {
             format!(
-                "{store} lacks the offsets {first} to {} of {name}; check the bucket and prefix, bring the objects back, or give up \
-                 all before offset {end} with kafka-delete-records",
+                "{store} lacks the offsets {first} to {} of {name}; check the bucket and prefix, \
+                 bring the objects back, or give up all before offset {end} with \
+                 kafka-delete-records",
                 end - 1
             )
         }))
     }
 
-    /// Returns the segments whose manifests can be read, and the last failure. With `only_complete`,
-    /// their other objects must exist too.
+    /// Returns the segments whose manifests can be read, and the last failure. With
+    /// `only_complete`, their other objects must exist too.
     pub(super) async fn read_manifests(
         &self,
         listed: &[ListedSegment],
@@ -63,7 +85,11 @@ impl TieringRound<'_> {
         let (mut stored, mut unreadable) = (Vec::new(), None);
         for some in listed.chunks(MAX_SEGMENTS_PER_BATCH) {
             let describe = |at: usize| async move {
-                if only_complete { storage.describe_complete(&some[at]).await } else { storage.describe(&some[at]).await }
+                if only_complete {
+                    storage.describe_complete(&some[at]).await
+                } else {
+                    storage.describe(&some[at]).await
+                }
             };
             for result in run_concurrently((0..some.len()).collect(), describe).await {
                 match result {
@@ -81,23 +107,43 @@ impl TieringRound<'_> {
     /// Checks local offset gaps, where readers wait because a lost segment looks like compaction.
     /// If the store has records in a gap, the local segments before it are dropped.
     async fn check_local_gaps(&mut self) -> Result<(), String> {
-        if !self.log.has_unchecked_gaps() || self.highest_remote_offset < self.history.local_log_start_offset {
+        if !self.log.has_unchecked_gaps()
+            || self.highest_remote_offset < self.history.local_log_start_offset
+        {
             self.log.mark_gaps_checked();
             return Ok(());
         }
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
-        let mut gaps = tiering.limits.on_disk(move || log.unexplained_gaps().map_err(text)).await?;
+        let mut gaps = tiering
+            .limits
+            .on_disk(move || log.unexplained_gaps().map_err(text))
+            .await?;
         while let Some(std::ops::Range { start, end }) = gaps.pop() {
-            let spans = self.trusted(|view| view.spans_covering(self.history.local_log_start_offset..end))?.unwrap_or_default();
-            let Some(at) = spans.iter().position(|span| span.end_offset >= start) else { continue };
-            let stored = tiering.storage().read(&spans[at].segment, start, end, 1, true).await.map_err(text)?;
+            let spans = self
+                .trusted(|view| view.spans_covering(self.history.local_log_start_offset..end))?
+                .unwrap_or_default();
+            let Some(at) = spans.iter().position(|span| span.end_offset >= start) else {
+                continue;
+            };
+            let stored = tiering
+                .storage()
+                .read(&spans[at].segment, start, end, 1, true)
+                .await
+                .map_err(text)?;
             if stored.is_some_and(|batches| !batches.records.is_empty()) {
                 tiering.check_store(false).await?;
                 tiering.confirm(&spans).await.1.map_err(text)?;
                 let log = Arc::clone(&self.log);
-                tiering.limits.on_disk(move || log.delete_local_before(end).map_err(text)).await?;
+                tiering
+                    .limits
+                    .on_disk(move || log.delete_local_before(end).map_err(text))
+                    .await?;
                 let name = self.replica.partition.topic_partition();
-                tracing::error!("{name}: the disk lacks the offsets {start} to {}; from now on readers get them from the store", end - 1);
+                tracing::error!(
+                    "{name}: the disk lacks the offsets {start} to {}; from now on readers get \
+                     them from the store",
+                    end - 1
+                );
                 break;
             }
         }
@@ -106,7 +152,14 @@ impl TieringRound<'_> {
     }
 
     pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
-        let (partition, name) = (&self.replica.partition, self.replica.partition.topic_partition());
-        self.tiering.storage().list_partition(&name.topic, partition.topic_id(), name.partition).await.map_err(text)
+        let (partition, name) = (
+            &self.replica.partition,
+            self.replica.partition.topic_partition(),
+        );
+        self.tiering
+            .storage()
+            .list_partition(&name.topic, partition.topic_id(), name.partition)
+            .await
+            .map_err(text)
     }
 }

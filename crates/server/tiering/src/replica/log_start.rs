@@ -20,22 +20,33 @@ impl TieringRound<'_> {
     async fn learn_log_start(&mut self) -> Result<bool, String> {
         let (tiering, replica) = (self.tiering, self.replica);
         if !self.memory.may_be_rolled_back
-            && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?)
+            && (!replica.partition.may_have_missed_start()
+                || self.view(|view| view.list.topic().is_empty())?)
         {
             return Ok(true);
         }
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.create_store_if_unused().await?;
-        let mut start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
+        let mut start = tiering
+            .log_starts(&replica.partition)
+            .await?
+            .of(&self.history.epochs);
         if start > self.history.log_start_offset {
             tiering.check_store(false).await?;
             // Re-read the start offset: it may have come from another cluster and been reverted by
             // a takeover.
-            start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
+            start = tiering
+                .log_starts(&replica.partition)
+                .await?
+                .of(&self.history.epochs);
         }
         drop(permit);
         if start > self.history.log_start_offset {
-            self.raise_log_start(start.min(self.log.high_watermark()), "an earlier leader's deletion").await?;
+            self.raise_log_start(
+                start.min(self.log.high_watermark()),
+                "an earlier leader's deletion",
+            )
+            .await?;
         }
         let has_all = start <= self.history.log_start_offset;
         if !has_all {
@@ -48,7 +59,9 @@ impl TieringRound<'_> {
         if offset > self.memory.stored_start {
             let tiering = self.tiering;
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
-            tiering.store_log_start(&self.replica.partition, offset).await?;
+            tiering
+                .store_log_start(&self.replica.partition, offset)
+                .await?;
             self.memory.stored_start = offset;
         }
         Ok(())

@@ -60,15 +60,30 @@ struct Syscall<'a> {
 }
 
 impl Kernel {
-    pub(super) fn handle_call(&mut self, id: ProcessId, index: usize, next: NextAction) -> Result<()> {
+    pub(super) fn handle_call(
+        &mut self,
+        id: ProcessId,
+        index: usize,
+        next: NextAction,
+    ) -> Result<()> {
         let process = self.processes.get_mut(&id).context("a process is gone")?;
-        let (tracee, registers) = (process.threads[index].tracee, process.threads[index].registers);
+        let (tracee, registers) = (
+            process.threads[index].tracee,
+            process.threads[index].registers,
+        );
         let mut call = Syscall {
             id,
             process,
             tracee,
             registers,
-            arguments: [registers.rdi, registers.rsi, registers.rdx, registers.r10, registers.r8, registers.r9],
+            arguments: [
+                registers.rdi,
+                registers.rsi,
+                registers.rdx,
+                registers.r10,
+                registers.r8,
+                registers.r9,
+            ],
             now_ns: self.now_ns,
             max_sync_ns: self.max_sync_ns,
             network: &mut self.network,
@@ -84,16 +99,20 @@ impl Kernel {
         };
         let outcome = outcome.with_context(|| format!("system call {}", registers.orig_rax))?;
         // Ignore calls that only read real files, since their number varies between host machines.
-        self.has_acted = !matches!(outcome, Outcome::Now(NextAction::Run)) || !call.events.is_empty();
+        self.has_acted =
+            !matches!(outcome, Outcome::Now(NextAction::Run)) || !call.events.is_empty();
         let thread = &mut call.process.threads[index];
         match outcome {
             Outcome::Now(next) => thread.next = next,
-            Outcome::After(wait, until_ns, next) => (thread.wait, thread.next) = (Some((wait, until_ns)), next),
+            Outcome::After(wait, until_ns, next) => {
+                (thread.wait, thread.next) = (Some((wait, until_ns)), next)
+            }
             Outcome::Exit(code) => self.end(id, ProcessExit::Exit(code)),
         }
         if self.has_acted {
             self.calls += 1;
-            self.fingerprint = (self.fingerprint ^ registers.orig_rax ^ (id as u64) << 16).wrapping_mul(0x100_0000_01b3);
+            self.fingerprint = (self.fingerprint ^ registers.orig_rax ^ (id as u64) << 16)
+                .wrapping_mul(0x100_0000_01b3);
             if self.calls.is_multiple_of(SYSCALLS_PER_TICK) {
                 self.advance_to(self.now_ns + TICK_NS);
             }
@@ -107,12 +126,19 @@ impl Syscall<'_> {
         let [a, b, c, d, ..] = self.arguments;
         match self.registers.orig_rax as i64 {
             libc::SYS_futex => self.futex(),
-            libc::SYS_sched_yield => Ok(Outcome::After(WaitCondition::Time, self.now_ns + 1000, NextAction::Return(0))),
+            libc::SYS_sched_yield => Ok(Outcome::After(
+                WaitCondition::Time,
+                self.now_ns + 1000,
+                NextAction::Return(0),
+            )),
             libc::SYS_nanosleep => self.sleep(a, false),
             libc::SYS_clock_nanosleep => self.sleep(c, b != 0),
             libc::SYS_clock_gettime => self.read_clock(),
             libc::SYS_getrandom => self.random_bytes(),
-            libc::SYS_sched_getaffinity => self.tracee.write(c, &0b11u64.to_le_bytes()).and(return_value(8)),
+            libc::SYS_sched_getaffinity => self
+                .tracee
+                .write(c, &0b11u64.to_le_bytes())
+                .and(return_value(8)),
             libc::SYS_getcpu | SYS_CACHESTAT => return_errno(libc::ENOSYS),
             libc::SYS_exit_group => Ok(Outcome::Exit(a as i32)),
 
@@ -144,8 +170,12 @@ impl Syscall<'_> {
             libc::SYS_write | libc::SYS_sendto => self.write(&[(b, c as usize)], None),
             libc::SYS_writev => self.write(&self.tracee.read_iovecs(b, c)?, None),
             libc::SYS_pwrite64 => self.write(&[(b, c as usize)], Some(d)),
-            libc::SYS_pwritev | libc::SYS_pwritev2 => self.write(&self.tracee.read_iovecs(b, c)?, Some(d)),
-            libc::SYS_read if matches!(self.descriptor(a), Descriptor::Socket(_)) => self.receive(false),
+            libc::SYS_pwritev | libc::SYS_pwritev2 => {
+                self.write(&self.tracee.read_iovecs(b, c)?, Some(d))
+            }
+            libc::SYS_read if matches!(self.descriptor(a), Descriptor::Socket(_)) => {
+                self.receive(false)
+            }
             // Only whole files are read without a position.
             libc::SYS_read | libc::SYS_getdents64 => self.read_file(0..u64::MAX),
             libc::SYS_pread64 => self.read_file(d..d.saturating_add(c)),
@@ -163,7 +193,9 @@ impl Syscall<'_> {
             libc::SYS_openat => self.open(self.path(Some(a), b)?, c as i32),
             libc::SYS_mkdir => self.make_directory(self.path(None, a)?),
             libc::SYS_rename => self.rename(self.path(None, a)?, self.path(None, b)?),
-            libc::SYS_renameat | libc::SYS_renameat2 => self.rename(self.path(Some(a), b)?, self.path(Some(c), d)?),
+            libc::SYS_renameat | libc::SYS_renameat2 => {
+                self.rename(self.path(Some(a), b)?, self.path(Some(c), d)?)
+            }
             libc::SYS_linkat => self.link(self.path(Some(a), b)?, self.path(Some(c), d)?),
             libc::SYS_unlink | libc::SYS_rmdir => self.remove(self.path(None, a)?),
             libc::SYS_unlinkat => self.remove(self.path(Some(a), b)?),
@@ -182,11 +214,18 @@ impl Syscall<'_> {
     }
 
     fn descriptor(&self, number: u64) -> Descriptor {
-        self.process.descriptors.get(&(number as i32)).cloned().unwrap_or(Descriptor::Other)
+        self.process
+            .descriptors
+            .get(&(number as i32))
+            .cloned()
+            .unwrap_or(Descriptor::Other)
     }
 
     /// Opens a real descriptor, so that the open file limit applies, and registers it.
-    fn open_descriptor(&mut self, descriptor: impl FnOnce(&Process, i32) -> Descriptor) -> Result<Outcome> {
+    fn open_descriptor(
+        &mut self,
+        descriptor: impl FnOnce(&Process, i32) -> Descriptor,
+    ) -> Result<Outcome> {
         let number = self.tracee.run_syscall()? as i32;
         if number >= 0 {
             let descriptor = descriptor(self.process, number);
@@ -196,8 +235,13 @@ impl Syscall<'_> {
     }
 
     fn close(&mut self) -> Result<Outcome> {
-        if let Some(closed @ Descriptor::Socket(socket)) = self.process.descriptors.remove(&(self.arguments[0] as i32))
-            && self.process.descriptors.values().all(|other| *other != closed)
+        if let Some(closed @ Descriptor::Socket(socket)) =
+            self.process.descriptors.remove(&(self.arguments[0] as i32))
+            && self
+                .process
+                .descriptors
+                .values()
+                .all(|other| *other != closed)
         {
             self.socket_owners.remove(&socket);
             self.network.close(socket, self.now_ns);
@@ -208,8 +252,12 @@ impl Syscall<'_> {
     fn write(&mut self, pieces: &[(u64, usize)], position: Option<u64>) -> Result<Outcome> {
         let number = self.arguments[0];
         match self.descriptor(number) {
-            Descriptor::Socket(socket) => self.send(socket, self.tracee.read_memory_ranges(pieces)?),
-            Descriptor::Stored(disk, inode, path) => self.write_file(disk, inode, path, pieces, position),
+            Descriptor::Socket(socket) => {
+                self.send(socket, self.tracee.read_memory_ranges(pieces)?)
+            }
+            Descriptor::Stored(disk, inode, path) => {
+                self.write_file(disk, inode, path, pieces, position)
+            }
             waker @ Descriptor::Waker(_) => {
                 self.process.signal_edge(&waker);
                 return_value(8)
@@ -221,7 +269,11 @@ impl Syscall<'_> {
                 while let Some(end) = output.iter().position(|&byte| byte == b'\n') {
                     let line = String::from_utf8_lossy(&output[..end]).into_owned();
                     output.drain(..=end);
-                    self.events.push_back(Event::Printed { process: self.id, is_error: number == 2, line });
+                    self.events.push_back(Event::Printed {
+                        process: self.id,
+                        is_error: number == 2,
+                        line,
+                    });
                 }
                 return_value(bytes.len())
             }

@@ -14,7 +14,10 @@ impl Syscall<'_> {
             return Ok(u64::MAX);
         }
         let (seconds, nanoseconds) = self.tracee.read_pair(address)?;
-        Ok(seconds.saturating_mul(SECOND).saturating_add(nanoseconds).saturating_add(if is_absolute { 0 } else { self.now_ns }))
+        Ok(seconds
+            .saturating_mul(SECOND)
+            .saturating_add(nanoseconds)
+            .saturating_add(if is_absolute { 0 } else { self.now_ns }))
     }
 
     pub(super) fn futex(&mut self) -> Result<Outcome> {
@@ -25,24 +28,49 @@ impl Syscall<'_> {
                 if u32::from_le_bytes(self.tracee.read(address)?) != value {
                     return return_errno(libc::EAGAIN);
                 }
-                let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 { 0 } else { WALL_OFFSET_NS };
-                let until_ns = self.deadline_ns(timeout, command == libc::FUTEX_WAIT_BITSET)?.saturating_sub(lead_ns);
-                Ok(Outcome::After(WaitCondition::Futex { address, value }, until_ns, NextAction::Return(-i64::from(libc::ETIMEDOUT))))
+                let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 {
+                    0
+                } else {
+                    WALL_OFFSET_NS
+                };
+                let until_ns = self
+                    .deadline_ns(timeout, command == libc::FUTEX_WAIT_BITSET)?
+                    .saturating_sub(lead_ns);
+                Ok(Outcome::After(
+                    WaitCondition::Futex { address, value },
+                    until_ns,
+                    NextAction::Return(-i64::from(libc::ETIMEDOUT)),
+                ))
             }
-            libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => return_value(
-                self.process.wake(value as usize, |wait| matches!(wait, WaitCondition::Futex { address: at, .. } if at == address)),
-            ),
+            libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => return_value(self.process.wake(
+                value as usize,
+                |wait| matches!(wait, WaitCondition::Futex { address: at, .. } if at == address),
+            )),
             other => bail!("the simulator does not know the futex operation {other}"),
         }
     }
 
     pub(super) fn sleep(&self, duration: u64, is_absolute: bool) -> Result<Outcome> {
-        Ok(Outcome::After(WaitCondition::Time, self.deadline_ns(duration, is_absolute)?, NextAction::Return(0)))
+        Ok(Outcome::After(
+            WaitCondition::Time,
+            self.deadline_ns(duration, is_absolute)?,
+            NextAction::Return(0),
+        ))
     }
 
     pub(super) fn read_clock(&self) -> Result<Outcome> {
-        let now_ns = self.now_ns + if self.arguments[0] as i32 == libc::CLOCK_REALTIME { WALL_OFFSET_NS } else { 0 };
-        self.tracee.write(self.arguments[1], [now_ns / SECOND, now_ns % SECOND].map(u64::to_le_bytes).as_flattened())?;
+        let now_ns = self.now_ns
+            + if self.arguments[0] as i32 == libc::CLOCK_REALTIME {
+                WALL_OFFSET_NS
+            } else {
+                0
+            };
+        self.tracee.write(
+            self.arguments[1],
+            [now_ns / SECOND, now_ns % SECOND]
+                .map(u64::to_le_bytes)
+                .as_flattened(),
+        )?;
         return_value(0)
     }
 
@@ -67,8 +95,12 @@ impl Syscall<'_> {
         poller.tokens.retain(|(watched, _)| *watched != source);
         poller.edges.retain(|edge| *edge != source);
         if operation as i32 != libc::EPOLL_CTL_DEL {
-            poller.tokens.push((source.clone(), u64::from_le_bytes(self.tracee.read(event + 4)?)));
-            if matches!(source, Descriptor::Socket(socket) if self.network.sockets[socket].readiness() != 0) {
+            poller.tokens.push((
+                source.clone(),
+                u64::from_le_bytes(self.tracee.read(event + 4)?),
+            ));
+            if matches!(source, Descriptor::Socket(socket) if self.network.sockets[socket].readiness() != 0)
+            {
                 self.process.signal_edge(&source);
             }
         }
@@ -80,8 +112,13 @@ impl Syscall<'_> {
         if timeout_ms == 0 || !self.process.pollers[poller].edges.is_empty() {
             return self.take_events();
         }
-        let until_ns = u64::try_from(timeout_ms).map_or(u64::MAX, |ms| self.now_ns + ms * MILLISECOND);
-        Ok(Outcome::After(WaitCondition::Poller(poller), until_ns, NextAction::TakeEvents))
+        let until_ns =
+            u64::try_from(timeout_ms).map_or(u64::MAX, |ms| self.now_ns + ms * MILLISECOND);
+        Ok(Outcome::After(
+            WaitCondition::Poller(poller),
+            until_ns,
+            NextAction::TakeEvents,
+        ))
     }
 
     pub(super) fn take_events(&mut self) -> Result<Outcome> {
@@ -95,7 +132,12 @@ impl Syscall<'_> {
                 Descriptor::Socket(socket) => self.network.sockets[socket].readiness(),
                 _ => libc::EPOLLIN as u32,
             };
-            if let Some((_, token)) = poller.tokens.iter().find(|(watched, _)| *watched == source).filter(|_| readiness != 0) {
+            if let Some((_, token)) = poller
+                .tokens
+                .iter()
+                .find(|(watched, _)| *watched == source)
+                .filter(|_| readiness != 0)
+            {
                 events.extend(readiness.to_le_bytes());
                 events.extend(token.to_le_bytes());
             }

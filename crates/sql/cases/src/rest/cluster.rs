@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::NewTopic;
-use ottla_client::{Admin, ClientConfig, ClientKind, Consumer, Producer, ProducerRecord, TopicPartition};
+use ottla_client::{
+    Admin, ClientConfig, ClientKind, Consumer, Producer, ProducerRecord, TopicPartition,
+};
 use ottla_sql::TopicInfo;
 use tokio::runtime::Runtime;
 
@@ -27,13 +29,20 @@ fn block_on_until<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, String> {
     let result = runtime.block_on(async { tokio::time::timeout_at(deadline.into(), work).await });
-    result.unwrap_or_else(|_| Err("the time is over".into())).map_err(|error| format!("cannot {doing}: {error}"))
+    result
+        .unwrap_or_else(|_| Err("the time is over".into()))
+        .map_err(|error| format!("cannot {doing}: {error}"))
 }
 
 impl Cluster {
     pub(super) fn connect(broker: &str, deadline: Instant) -> Result<Cluster, String> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-        let connect = async { Ok(Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, broker)?).await?) };
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| error.to_string())?;
+        let connect = async {
+            Ok(Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, broker)?).await?)
+        };
         Ok(Cluster {
             admin: block_on_until(&runtime, deadline, "reach the broker", connect)?,
             broker: broker.to_owned(),
@@ -53,8 +62,13 @@ impl Cluster {
             ..NewTopic::default()
         };
         block_on_until(&self.runtime, self.deadline, "create the topics", async {
-            let created = self.admin.create_topics(&topics.iter().map(new).collect::<Vec<_>>(), false).await;
-            Ok(created.into_values().try_for_each(|result| result.map(drop))?)
+            let created = self
+                .admin
+                .create_topics(&topics.iter().map(new).collect::<Vec<_>>(), false)
+                .await;
+            Ok(created
+                .into_values()
+                .try_for_each(|result| result.map(drop))?)
         })
     }
 
@@ -63,11 +77,31 @@ impl Cluster {
             return Ok(());
         }
         block_on_until(&self.runtime, self.deadline, "write the inputs", async {
-            let producer = Producer::connect(&ClientConfig::with_servers(ClientKind::Producer, &self.broker)?).await?;
+            let producer = Producer::connect(&ClientConfig::with_servers(
+                ClientKind::Producer,
+                &self.broker,
+            )?)
+            .await?;
             let mut deliveries = Vec::new();
-            for (topic, TopicRecord { key, value, timestamp, headers }) in records {
+            for (
+                topic,
+                TopicRecord {
+                    key,
+                    value,
+                    timestamp,
+                    headers,
+                },
+            ) in records
+            {
                 let (key, value) = (key.as_deref(), value.as_deref());
-                let record = ProducerRecord { topic, key, value, timestamp: Some(*timestamp), headers, ..ProducerRecord::default() };
+                let record = ProducerRecord {
+                    topic,
+                    key,
+                    value,
+                    timestamp: Some(*timestamp),
+                    headers,
+                    ..ProducerRecord::default()
+                };
                 deliveries.push(producer.send(record).await?);
             }
             for delivery in deliveries {
@@ -78,16 +112,26 @@ impl Cluster {
     }
 
     pub(super) fn read(&self, topic: &str) -> Result<Partitions, String> {
-        block_on_until(&self.runtime, self.deadline, "read a topic", self.records(topic, "read_committed"))
+        block_on_until(
+            &self.runtime,
+            self.deadline,
+            "read a topic",
+            self.records(topic, "read_committed"),
+        )
     }
 
     async fn records(&self, topic: &str, isolation: &str) -> Result<Partitions, Failure> {
-        let config = ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", &self.broker);
         let config =
-            config.property("isolation.level", isolation).property("auto.offset.reset", "earliest").property("fetch.max.wait.ms", "10");
+            ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", &self.broker);
+        let config = config
+            .property("isolation.level", isolation)
+            .property("auto.offset.reset", "earliest")
+            .property("fetch.max.wait.ms", "10");
         let consumer = Consumer::new(&config.build()?).await?;
         let count = consumer.partitions_for(topic).await?.partitions.len() as i32;
-        let partitions: Vec<_> = (0..count).map(|index| TopicPartition::new(topic, index)).collect();
+        let partitions: Vec<_> = (0..count)
+            .map(|index| TopicPartition::new(topic, index))
+            .collect();
         consumer.assign(partitions.clone());
         let mut found = Partitions::new();
         for (partition, end) in consumer.end_offsets(&partitions).await {
@@ -95,8 +139,16 @@ impl Cluster {
             while consumer.position(&partition).await? < end {
                 for record in consumer.poll(Duration::from_millis(20)).await? {
                     let (key, value) = (record.key.map(Into::into), record.value.map(Into::into));
-                    let raw = TopicRecord { key, value, timestamp: record.timestamp, headers: record.headers };
-                    found.entry(record.partition).or_default().push((record.offset, raw));
+                    let raw = TopicRecord {
+                        key,
+                        value,
+                        timestamp: record.timestamp,
+                        headers: record.headers,
+                    };
+                    found
+                        .entry(record.partition)
+                        .or_default()
+                        .push((record.offset, raw));
                 }
             }
         }
@@ -106,26 +158,45 @@ impl Cluster {
     /// Returns a source partition that its query's group has not fully committed. Offsets are read
     /// before records, so the output of a committed record is already visible and in-flight work is
     /// never missed.
-    pub(super) fn first_lagging(&self, readers: &[(String, Vec<String>)]) -> Result<Option<String>, String> {
-        block_on_until(&self.runtime, self.deadline, "read the offsets of the queries", async {
-            let mut committed = Vec::new();
-            for (group, _) in readers {
-                committed.push(self.admin.list_group_offsets(group, None, false).await?);
-            }
-            let all = self.admin.list_topics().await?;
-            for ((group, sources), committed) in readers.iter().zip(committed) {
-                let is_internal = |name: &&String| name.starts_with(&format!("{group}-")) && !name.ends_with("-changelog");
-                for topic in sources.iter().chain(all.iter().map(|topic| &topic.name).filter(is_internal)) {
-                    for (index, records) in self.records(topic, "read_uncommitted").await? {
-                        let next =
-                            committed.get(&TopicPartition::new(topic, index)).and_then(|it| Some(it.as_ref().ok()?.as_ref()?.offset));
-                        if records.last().is_some_and(|(last, _)| next.is_none_or(|next| next <= *last)) {
-                            return Ok(Some(format!("{group} has not processed partition {index} of {topic}")));
+    pub(super) fn first_lagging(
+        &self,
+        readers: &[(String, Vec<String>)],
+    ) -> Result<Option<String>, String> {
+        block_on_until(
+            &self.runtime,
+            self.deadline,
+            "read the offsets of the queries",
+            async {
+                let mut committed = Vec::new();
+                for (group, _) in readers {
+                    committed.push(self.admin.list_group_offsets(group, None, false).await?);
+                }
+                let all = self.admin.list_topics().await?;
+                for ((group, sources), committed) in readers.iter().zip(committed) {
+                    let is_internal = |name: &&String| {
+                        name.starts_with(&format!("{group}-")) && !name.ends_with("-changelog")
+                    };
+                    for topic in sources
+                        .iter()
+                        .chain(all.iter().map(|topic| &topic.name).filter(is_internal))
+                    {
+                        for (index, records) in self.records(topic, "read_uncommitted").await? {
+                            let next = committed
+                                .get(&TopicPartition::new(topic, index))
+                                .and_then(|it| Some(it.as_ref().ok()?.as_ref()?.offset));
+                            if records
+                                .last()
+                                .is_some_and(|(last, _)| next.is_none_or(|next| next <= *last))
+                            {
+                                return Ok(Some(format!(
+                                    "{group} has not processed partition {index} of {topic}"
+                                )));
+                            }
                         }
                     }
                 }
-            }
-            Ok(None)
-        })
+                Ok(None)
+            },
+        )
     }
 }

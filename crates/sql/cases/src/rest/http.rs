@@ -23,23 +23,46 @@ pub(super) struct Response {
 }
 
 impl Http<'_> {
-    pub(super) fn send(self, method: &str, path: &str, accept: &str, body: &str) -> Result<Response, String> {
+    pub(super) fn send(
+        self,
+        method: &str,
+        path: &str,
+        accept: &str,
+        body: &str,
+    ) -> Result<Response, String> {
         let (address, length) = (self.address, body.len());
-        let head = format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\nAccept: {accept}\r\nContent-Type: application/json\r\n");
+        let head = format!(
+            "{method} {path} HTTP/1.0\r\nHost: {address}\r\nAccept: {accept}\r\nContent-Type: \
+             application/json\r\n"
+        );
         let request = format!("{head}Content-Length: {length}\r\n\r\n{body}");
-        let sent = TcpStream::connect(address).and_then(|mut stream| stream.write_all(request.as_bytes()).map(|()| stream));
+        let sent = TcpStream::connect(address)
+            .and_then(|mut stream| stream.write_all(request.as_bytes()).map(|()| stream));
         let stream = sent.map_err(|error| format!("cannot send {method} {path}: {error}"))?;
-        let mut response = Response { status: 0, stream, deadline: self.deadline, received: Vec::new() };
+        let mut response = Response {
+            status: 0,
+            stream,
+            deadline: self.deadline,
+            received: Vec::new(),
+        };
         let end = loop {
-            match response.received.windows(4).position(|bytes| bytes == b"\r\n\r\n") {
+            match response
+                .received
+                .windows(4)
+                .position(|bytes| bytes == b"\r\n\r\n")
+            {
                 Some(end) => break end + 4,
                 None if response.receive()? => {}
                 None => return Err(format!("{method} {path} got no response")),
             }
         };
         let head: Vec<u8> = response.received.drain(..end).collect();
-        let status = String::from_utf8_lossy(&head).split(' ').nth(1).and_then(|status| status.parse().ok());
-        response.status = status.ok_or_else(|| format!("the response to {method} {path} is not HTTP"))?;
+        let status = String::from_utf8_lossy(&head)
+            .split(' ')
+            .nth(1)
+            .and_then(|status| status.parse().ok());
+        response.status =
+            status.ok_or_else(|| format!("the response to {method} {path} is not HTTP"))?;
         Ok(response)
     }
 }
@@ -54,24 +77,45 @@ impl Response {
     pub(super) fn json(mut self) -> Result<(u16, Json), String> {
         while self.receive()? {}
         let json = crate::json::parse(&String::from_utf8_lossy(&self.received));
-        Ok((self.status, json.map_err(|reason| format!("a response {} is not JSON ({reason}): {}", self.status, self.excerpt()))?))
+        Ok((
+            self.status,
+            json.map_err(|reason| {
+                format!(
+                    "a response {} is not JSON ({reason}): {}",
+                    self.status,
+                    self.excerpt()
+                )
+            })?,
+        ))
     }
 
     /// Reads more of the response. Returns false at EOF.
     fn receive(&mut self) -> Result<bool, String> {
         let mut buffer = [0; 8192];
-        let left = Some(self.deadline.saturating_duration_since(Instant::now())).filter(|left| !left.is_zero());
-        let left = left.filter(|_| self.received.len() < MAX_RESPONSE_BYTES).ok_or(ErrorKind::TimedOut.into());
-        match left.and_then(|left| self.stream.set_read_timeout(Some(left))).and_then(|()| self.stream.read(&mut buffer)) {
+        let left = Some(self.deadline.saturating_duration_since(Instant::now()))
+            .filter(|left| !left.is_zero());
+        let left = left
+            .filter(|_| self.received.len() < MAX_RESPONSE_BYTES)
+            .ok_or(ErrorKind::TimedOut.into());
+        match left
+            .and_then(|left| self.stream.set_read_timeout(Some(left)))
+            .and_then(|()| self.stream.read(&mut buffer))
+        {
             Ok(count) => {
                 self.received.extend_from_slice(&buffer[..count]);
                 Ok(count > 0)
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
             Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) => {
-                Err(format!("a response has not ended; so far it is {}", self.excerpt()))
+                Err(format!(
+                    "a response has not ended; so far it is {}",
+                    self.excerpt()
+                ))
             }
-            Err(error) => Err(format!("a response broke off ({error}) after {}", self.excerpt())),
+            Err(error) => Err(format!(
+                "a response broke off ({error}) after {}",
+                self.excerpt()
+            )),
         }
     }
 

@@ -47,40 +47,86 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     // Leave time to stop the server before the case times out.
     let deadline = Instant::now() + TIME_LIMIT - server::STOP_TIMEOUT - Duration::from_secs(1);
     let is_query = |statement: &&String| statement.starts_with("SELECT ");
-    let (others, queries) = case.statements.split_at(case.statements.iter().take_while(|statement| !is_query(statement)).count());
+    let (others, queries) = case.statements.split_at(
+        case.statements
+            .iter()
+            .take_while(|statement| !is_query(statement))
+            .count(),
+    );
     if !queries.iter().all(|statement| is_query(&statement)) {
         return Err("the queries must stand after all other statements".to_owned());
     }
     let (mut world, presets) = TestEnv::from_case(case)?;
-    let server = Server::start(program.ok_or("a case over HTTP needs the program ottla")?, deadline)?;
+    let server = Server::start(
+        program.ok_or("a case over HTTP needs the program ottla")?,
+        deadline,
+    )?;
     let cluster = Cluster::connect(&server.broker, deadline)?;
     cluster.create(&world.topics.all())?;
-    let registry = HttpRegistry::from_url(&format!("http://{}", server.registry)).map_err(|error| error.to_string())?;
-    register_schemas(&presets, Http { address: &server.registry, deadline })?;
+    let registry = HttpRegistry::from_url(&format!("http://{}", server.registry))
+        .map_err(|error| error.to_string())?;
+    register_schemas(
+        &presets,
+        Http {
+            address: &server.registry,
+            deadline,
+        },
+    )?;
     let has_inserts = dry_run(&mut world, others, case);
-    let run = RestCaseRun { case, engine: &world.engine, cluster, registry, sql: Http { address: &server.sql, deadline } };
-    match (run.requests(others, queries, has_inserts), case.json.object("expectedError")?) {
+    let run = RestCaseRun {
+        case,
+        engine: &world.engine,
+        cluster,
+        registry,
+        sql: Http {
+            address: &server.sql,
+            deadline,
+        },
+    };
+    match (
+        run.requests(others, queries, has_inserts),
+        case.json.object("expectedError")?,
+    ) {
         (Ok(()), None) => Ok(()),
-        (Ok(()), Some(expected)) => Err(format!("Expected the error {expected}, but there was none")),
-        (Err(CaseError::Refused(status, entity)), Some(expected)) => responses::check_error(expected, status, &entity, &case.statements),
-        (Err(CaseError::Refused(status, entity)), None) => Err(format!("the server answered {status}: {}", entity["message"].plain())),
+        (Ok(()), Some(expected)) => {
+            Err(format!("Expected the error {expected}, but there was none"))
+        }
+        (Err(CaseError::Refused(status, entity)), Some(expected)) => {
+            responses::check_error(expected, status, &entity, &case.statements)
+        }
+        (Err(CaseError::Refused(status, entity)), None) => Err(format!(
+            "the server answered {status}: {}",
+            entity["message"].plain()
+        )),
         (Err(CaseError::Failure(reason)), _) => Err(reason + &server.log_suffix()),
     }
 }
 
 /// Registers schemas with compatibility checks off, like ksqlDB's mock registry.
 fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), String> {
-    let change =
-        |method, path: &str, body: serde_json::Value| match http.send(method, path, "application/json", &body.to_string())?.json()? {
-            (200, _) => Ok(()),
-            (status, answer) => Err(format!("the registry answered {status} to {path}: {answer}")),
-        };
+    let change = |method, path: &str, body: serde_json::Value| match http
+        .send(method, path, "application/json", &body.to_string())?
+        .json()?
+    {
+        (200, _) => Ok(()),
+        (status, answer) => Err(format!(
+            "the registry answered {status} to {path}: {answer}"
+        )),
+    };
     change("PUT", "/config", json!({"compatibility": "NONE"}))?;
     change("PUT", "/mode?force=true", json!({"mode": "IMPORT"}))?;
-    for PresetSchema { subject, schema, id } in presets {
-        let references: Vec<_> = schema.references.iter().map(|reference| reference.to_json()).collect();
-        let entity =
-            json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
+    for PresetSchema {
+        subject,
+        schema,
+        id,
+    } in presets
+    {
+        let references: Vec<_> = schema
+            .references
+            .iter()
+            .map(|reference| reference.to_json())
+            .collect();
+        let entity = json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
         let segment: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
         change("POST", &format!("/subjects/{segment}/versions"), entity)?;
     }
@@ -110,17 +156,33 @@ struct RestCaseRun<'a> {
 }
 
 impl RestCaseRun<'_> {
-    fn requests(&self, others: &[String], queries: &[String], has_inserts: bool) -> Result<(), CaseError> {
+    fn requests(
+        &self,
+        others: &[String],
+        queries: &[String],
+        has_inserts: bool,
+    ) -> Result<(), CaseError> {
         let case = self.case;
-        let waits_for_query = case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
+        let waits_for_query =
+            case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
         // ksqlDB's queries start slowly, so they see all inputs in timestamp order. Ours start at
         // once, so write the inputs first if possible.
-        let is_declared = |topic: &str| self.engine.sources().any(|source| source.topic == topic && !source.is_derived);
-        let writes_first = !waits_for_query && !has_inserts && case.inputs.iter().all(|record| is_declared(&record.topic));
+        let is_declared = |topic: &str| {
+            self.engine
+                .sources()
+                .any(|source| source.topic == topic && !source.is_derived)
+        };
+        let writes_first = !waits_for_query
+            && !has_inserts
+            && case.inputs.iter().all(|record| is_declared(&record.topic));
         if writes_first {
             self.write_inputs()?;
         }
-        let entities = if others.is_empty() { Vec::new() } else { self.statements(&others.join("\n"))? };
+        let entities = if others.is_empty() {
+            Vec::new()
+        } else {
+            self.statements(&others.join("\n"))?
+        };
         let mut expected = case.json.list("responses")?.iter();
         for ((entity, expected), statement) in entities.iter().zip(&mut expected).zip(others) {
             responses::check_admin(expected, entity, statement)?;
@@ -131,9 +193,21 @@ impl RestCaseRun<'_> {
         if waits_for_query || !case.inputs.is_empty() || has_inserts {
             self.wait_for_queries()?;
         }
-        let again = queries.iter().filter(|_| case.json.flag("testPullWithProtoFormat") == Ok(Some(true)));
-        for (index, (query, accept)) in queries.iter().map(|query| (query, JSON)).chain(again.map(|query| (query, PROTOBUF))).enumerate() {
-            self.query(query, accept, expected.next(), waits_for_query && index == 0)?;
+        let again = queries
+            .iter()
+            .filter(|_| case.json.flag("testPullWithProtoFormat") == Ok(Some(true)));
+        for (index, (query, accept)) in queries
+            .iter()
+            .map(|query| (query, JSON))
+            .chain(again.map(|query| (query, PROTOBUF)))
+            .enumerate()
+        {
+            self.query(
+                query,
+                accept,
+                expected.next(),
+                waits_for_query && index == 0,
+            )?;
         }
         if let Some(missing) = expected.next() {
             return Err(format!("there is no response for {missing}").into());
@@ -141,7 +215,13 @@ impl RestCaseRun<'_> {
         if waits_for_query {
             self.wait_for_queries()?;
         }
-        Ok(case.outputs.iter().map(|record| &record.topic).collect_set().into_iter().try_for_each(|it| self.check_outputs(it))?)
+        Ok(case
+            .outputs
+            .iter()
+            .map(|record| &record.topic)
+            .collect_set()
+            .into_iter()
+            .try_for_each(|it| self.check_outputs(it))?)
     }
 
     fn statements(&self, text: &str) -> Result<Vec<Json>, CaseError> {
@@ -156,26 +236,56 @@ impl RestCaseRun<'_> {
         let mut records = Vec::new();
         for record in &self.case.inputs {
             let layout = topic_layout(self.engine, &record.topic)?;
-            records.push((record.topic.as_str(), Codec { layout: &layout, registry: &self.registry, reads_doubles: false }.write(record)?));
+            records.push((
+                record.topic.as_str(),
+                Codec {
+                    layout: &layout,
+                    registry: &self.registry,
+                    reads_doubles: false,
+                }
+                .write(record)?,
+            ));
         }
         self.cluster.write(&records)
     }
 
     /// Waits until every persistent query is running and has committed all of its input.
     fn wait_for_queries(&self) -> Result<(), CaseError> {
-        let without_number = |id: &str| id.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned();
+        let without_number = |id: &str| {
+            id.trim_end_matches(|last: char| last.is_ascii_digit())
+                .to_owned()
+        };
         loop {
-            let (listed, mut readers, mut is_running) = (self.statements("SHOW QUERIES;")?, Vec::new(), true);
+            let (listed, mut readers, mut is_running) =
+                (self.statements("SHOW QUERIES;")?, Vec::new(), true);
             let mut own: Vec<_> = self.engine.queries().collect();
-            for query in listed.first().map_or(Ok(&[][..]), |entity| entity.list("queries"))? {
+            for query in listed
+                .first()
+                .map_or(Ok(&[][..]), |entity| entity.list("queries"))?
+            {
                 let id = query.required("id")?;
-                if let Some(index) = own.iter().position(|known| without_number(&known.id) == without_number(id)) {
+                if let Some(index) = own
+                    .iter()
+                    .position(|known| without_number(&known.id) == without_number(id))
+                {
                     is_running &= query["statusCount"].get("RUNNING").is_some();
-                    let sources = own.remove(index).sources.iter().map(|source| source.topic.clone()).collect();
-                    readers.push((format!("_confluent-ksql-{}query_{id}", server::SERVICE_ID), sources));
+                    let sources = own
+                        .remove(index)
+                        .sources
+                        .iter()
+                        .map(|source| source.topic.clone())
+                        .collect();
+                    readers.push((
+                        format!("_confluent-ksql-{}query_{id}", server::SERVICE_ID),
+                        sources,
+                    ));
                 }
             }
-            let behind = if is_running { self.cluster.first_lagging(&readers)? } else { Some("a query does not run".to_owned()) };
+            let behind = if is_running {
+                self.cluster.first_lagging(&readers)?
+            } else {
+                Some("a query does not run".to_owned())
+            };
             match behind {
                 None => return Ok(()),
                 Some(reason) if Instant::now() + POLL_INTERVAL * 10 > self.sql.deadline => {
@@ -187,12 +297,27 @@ impl RestCaseRun<'_> {
     }
 
     /// Runs a query. With `writes_inputs`, produces the inputs once the response starts.
-    fn query(&self, text: &str, accept: &str, expected: Option<&Json>, writes_inputs: bool) -> Result<(), CaseError> {
+    fn query(
+        &self,
+        text: &str,
+        accept: &str,
+        expected: Option<&Json>,
+        writes_inputs: bool,
+    ) -> Result<(), CaseError> {
         let (path, body) = match accept {
-            JSON => ("/query", json!({"ksql": text, "streamsProperties": self.case.properties})),
-            _ => ("/query-stream", json!({"sql": text, "properties": self.case.properties})),
+            JSON => (
+                "/query",
+                json!({"ksql": text, "streamsProperties": self.case.properties}),
+            ),
+            _ => (
+                "/query-stream",
+                json!({"sql": text, "properties": self.case.properties}),
+            ),
         };
-        let (in_order, settled) = (self.case.json["outputConditions"].flag("verifyOrder")? == Some(true), Instant::now() + RETRY_PERIOD);
+        let (in_order, settled) = (
+            self.case.json["outputConditions"].flag("verifyOrder")? == Some(true),
+            Instant::now() + RETRY_PERIOD,
+        );
         loop {
             let mut response = self.sql.send("POST", path, accept, &body.to_string())?;
             if writes_inputs && response.status == 200 {
@@ -201,12 +326,25 @@ impl RestCaseRun<'_> {
             }
             let (result, until) = match response.json()? {
                 (200, Json::Array(entries)) => {
-                    let checked = expected.map_or(Ok(()), |it| responses::check_query(it, &entries, accept == PROTOBUF, text, in_order));
-                    let failed = entries.iter().find_map(|entry| entry.get("errorMessage")).filter(|_| expected.is_none());
-                    (failed.map_or(checked.map_err(CaseError::Failure), |error| Err(format!("the query failed: {error}").into())), settled)
+                    let checked = expected.map_or(Ok(()), |it| {
+                        responses::check_query(it, &entries, accept == PROTOBUF, text, in_order)
+                    });
+                    let failed = entries
+                        .iter()
+                        .find_map(|entry| entry.get("errorMessage"))
+                        .filter(|_| expected.is_none());
+                    (
+                        failed.map_or(checked.map_err(CaseError::Failure), |error| {
+                            Err(format!("the query failed: {error}").into())
+                        }),
+                        settled,
+                    )
                 }
                 // Retry on 503: the server is still starting the query.
-                (503, entity) => (Err(CaseError::Refused(503, entity)), self.sql.deadline - RETRY_PERIOD),
+                (503, entity) => (
+                    Err(CaseError::Refused(503, entity)),
+                    self.sql.deadline - RETRY_PERIOD,
+                ),
                 (status, entity) => return Err(CaseError::Refused(status, entity)),
             };
             if result.is_ok() || writes_inputs || Instant::now() > until {
@@ -218,20 +356,50 @@ impl RestCaseRun<'_> {
 
     /// Checks a topic's output. Record order is only enforced within each partition.
     fn check_outputs(&self, topic: &str) -> Result<(), String> {
-        let (layout, checks) = (topic_layout(self.engine, topic)?, Checks { headers: false, zero_timestamps: true });
-        let codec = Codec { layout: &layout, registry: &self.registry, reads_doubles: self.case.reads_doubles };
+        let (layout, checks) = (
+            topic_layout(self.engine, topic)?,
+            Checks {
+                headers: false,
+                zero_timestamps: true,
+            },
+        );
+        let codec = Codec {
+            layout: &layout,
+            registry: &self.registry,
+            reads_doubles: self.case.reads_doubles,
+        };
         let mut partitions: Vec<Vec<DecodedRecord>> = Vec::new();
         for records in self.cluster.read(topic)?.into_values() {
-            partitions.push(records.iter().rev().map(|(_, raw)| codec.read(raw)).collect::<Result<_, _>>()?);
+            partitions.push(
+                records
+                    .iter()
+                    .rev()
+                    .map(|(_, raw)| codec.read(raw))
+                    .collect::<Result<_, _>>()?,
+            );
         }
-        let expected: Vec<_> = self.case.outputs.iter().filter(|record| record.topic == topic).collect();
+        let expected: Vec<_> = self
+            .case
+            .outputs
+            .iter()
+            .filter(|record| record.topic == topic)
+            .collect();
         let mut actual = Vec::new();
         for record in &expected {
-            let is_next = |rest: &&mut Vec<DecodedRecord>| rest.last().is_some_and(|head| first_mismatch(record, head, checks).is_none());
-            let Some(head) = partitions.iter_mut().find(is_next).and_then(Vec::pop) else { break };
+            let is_next = |rest: &&mut Vec<DecodedRecord>| {
+                rest.last()
+                    .is_some_and(|head| first_mismatch(record, head, checks).is_none())
+            };
+            let Some(head) = partitions.iter_mut().find(is_next).and_then(Vec::pop) else {
+                break;
+            };
             actual.push(head);
         }
-        actual.extend(partitions.into_iter().flat_map(|rest| rest.into_iter().rev()));
+        actual.extend(
+            partitions
+                .into_iter()
+                .flat_map(|rest| rest.into_iter().rev()),
+        );
         check_topic(topic, &expected, &actual, checks)
     }
 }

@@ -47,27 +47,58 @@ impl Server {
             "--with",
             "sql",
         ]);
-        command.args(OVERRIDES.iter().flat_map(|setting| ["--override", setting])).env("KAFKA_LOG", "warn");
-        let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut process = started.map_err(|error| format!("cannot start {} serve: {error}", program.display()))?;
+        command
+            .args(OVERRIDES.iter().flat_map(|setting| ["--override", setting]))
+            .env("KAFKA_LOG", "warn");
+        let started = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
+        let mut process = started
+            .map_err(|error| format!("cannot start {} serve: {error}", program.display()))?;
         let (output, log) = (process.stdout.take(), process.stderr.take());
-        let mut server = Server { process, last_line: Arc::default(), broker: String::new(), registry: String::new(), sql: String::new() };
+        let mut server = Server {
+            process,
+            last_line: Arc::default(),
+            broker: String::new(),
+            registry: String::new(),
+            sql: String::new(),
+        };
         let ((sender, lines), last_line) = (mpsc::channel(), server.last_line.clone());
         let log = std::thread::spawn(move || {
-            for line in log.into_iter().flat_map(|log| BufReader::new(log).lines().map_while(Result::ok)) {
+            for line in log
+                .into_iter()
+                .flat_map(|log| BufReader::new(log).lines().map_while(Result::ok))
+            {
                 *last_line.lock() = line;
             }
         });
         std::thread::spawn(move || {
-            output.into_iter().flat_map(|output| BufReader::new(output).lines().map_while(Result::ok)).for_each(|it| drop(sender.send(it)));
+            output
+                .into_iter()
+                .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok))
+                .for_each(|it| drop(sender.send(it)));
             // Drain the log before the channel closes: it explains an early exit.
             drop(log.join());
         });
-        while [&server.broker, &server.registry, &server.sql].iter().any(|address| address.is_empty()) {
+        while [&server.broker, &server.registry, &server.sql]
+            .iter()
+            .any(|address| address.is_empty())
+        {
             let line = lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-            let line = line.map_err(|_| format!("the temporary server did not start{}", server.log_suffix()))?;
-            let Some((service, rest)) = line.split_once(" ready on ") else { continue };
-            let address = rest.split([' ', ',']).next().unwrap_or_default().trim_start_matches("http://").to_owned();
+            let line = line.map_err(|_| {
+                format!("the temporary server did not start{}", server.log_suffix())
+            })?;
+            let Some((service, rest)) = line.split_once(" ready on ") else {
+                continue;
+            };
+            let address = rest
+                .split([' ', ','])
+                .next()
+                .unwrap_or_default()
+                .trim_start_matches("http://")
+                .to_owned();
             match service {
                 "ottla" => server.broker = address,
                 "schema-registry" => server.registry = address,
@@ -81,7 +112,11 @@ impl Server {
     /// Returns the server's last log line as a suffix for a failure message, or an empty string.
     pub(super) fn log_suffix(&self) -> String {
         let line = self.last_line.lock();
-        if line.is_empty() { String::new() } else { format!(". The server's log ends: {line}") }
+        if line.is_empty() {
+            String::new()
+        } else {
+            format!(". The server's log ends: {line}")
+        }
     }
 }
 

@@ -26,12 +26,19 @@ enum Step {
 /// Parses a file's tests, each of which starts with `--@test:`.
 pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, String> {
     let pieces = split(text);
-    if !pieces.iter().flat_map(|run_statement_text| &run_statement_text.directives).any(|directive| directive.name == "test") {
+    if !pieces
+        .iter()
+        .flat_map(|run_statement_text| &run_statement_text.directives)
+        .any(|directive| directive.name == "test")
+    {
         return Ok(Vec::new());
     }
     let mut tests: Vec<(String, Vec<Step>)> = Vec::new();
     let add = |tests: &mut Vec<(String, Vec<Step>)>, step, line| {
-        tests.last_mut().map(|(_, steps)| steps.push(step)).ok_or_else(|| format!("line {line} stands before the first --@test:"))
+        tests
+            .last_mut()
+            .map(|(_, steps)| steps.push(step))
+            .ok_or_else(|| format!("line {line} stands before the first --@test:"))
     };
     for run_statement_text in pieces {
         for directive in run_statement_text.directives {
@@ -41,14 +48,20 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
                 "expected.message" => add(&mut tests, Step::Expect(Some(directive.value)), line)?,
                 "expected.error" => add(&mut tests, Step::Expect(None), line)?,
                 other => {
-                    return Err(format!("line {line}: there is no directive --@{other}; use test, expected.message or expected.error"));
+                    return Err(format!(
+                        "line {line}: there is no directive --@{other}; use test, expected.message \
+                         or expected.error"
+                    ));
                 }
             }
         }
         if !run_statement_text.text.is_empty() {
             add(
                 &mut tests,
-                Step::Statement(run_statement_text.text.to_owned(), run_statement_text.place.line),
+                Step::Statement(
+                    run_statement_text.text.to_owned(),
+                    run_statement_text.place.line,
+                ),
                 run_statement_text.place.line,
             )?;
         }
@@ -63,23 +76,40 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
 
 fn run(steps: &[Step], file: &Path) -> Result<(), String> {
     let folder = file.parent().unwrap_or(Path::new("")).to_owned();
-    let mut test =
-        Test { world: TestEnv::new()?, pipeline: Pipeline::default(), session: Properties::new(), variables: Variables::new(), folder };
+    let mut test = Test {
+        world: TestEnv::new()?,
+        pipeline: Pipeline::default(),
+        session: Properties::new(),
+        variables: Variables::new(),
+        folder,
+    };
     let mut expected: Option<&str> = None;
     for step in steps {
         match step {
             Step::Expect(message) => expected = message.as_deref().or(expected).or(Some("")),
-            Step::Statement(text, line) => match (test.statement(text, Grammar::Script), expected) {
-                (Ok(()), _) => {}
-                (Err(error), None) => return Err(format!("{}:{line}: {error}", file.display())),
-                (Err(error), Some(part)) if contains_message(&error, part) => return Ok(()),
-                (Err(error), Some(part)) => {
-                    return Err(format!("{}:{line}: Expected exception with message \"{part}\" but got \"{error}\"", file.display()));
+            Step::Statement(text, line) => {
+                match (test.statement(text, Grammar::Script), expected) {
+                    (Ok(()), _) => {}
+                    (Err(error), None) => {
+                        return Err(format!("{}:{line}: {error}", file.display()));
+                    }
+                    (Err(error), Some(part)) if contains_message(&error, part) => return Ok(()),
+                    (Err(error), Some(part)) => {
+                        return Err(format!(
+                            "{}:{line}: Expected exception with message \"{part}\" but got \
+                             \"{error}\"",
+                            file.display()
+                        ));
+                    }
                 }
-            },
+            }
         }
     }
-    expected.map_or(Ok(()), |part| Err(format!("Did not get expected exception with message \"{part}\"")))
+    expected.map_or(Ok(()), |part| {
+        Err(format!(
+            "Did not get expected exception with message \"{part}\""
+        ))
+    })
 }
 
 struct Test {
@@ -93,14 +123,24 @@ struct Test {
 impl Test {
     fn statement(&mut self, text: &str, grammar: Grammar) -> Result<(), String> {
         let text = substitute(text, &self.variables).map_err(|error| error.message)?;
-        for run_statement_text in split(&text).iter().filter(|run_statement_text| !run_statement_text.text.is_empty()) {
+        for run_statement_text in split(&text)
+            .iter()
+            .filter(|run_statement_text| !run_statement_text.text.is_empty())
+        {
             self.run_statement_text(run_statement_text, grammar)?;
         }
         Ok(())
     }
 
-    fn run_statement_text(&mut self, run_statement_text: &StatementText<'_>, grammar: Grammar) -> Result<(), String> {
-        match run_statement_text.parse(&self.world.engine, grammar).map_err(|error| error.message)? {
+    fn run_statement_text(
+        &mut self,
+        run_statement_text: &StatementText<'_>,
+        grammar: Grammar,
+    ) -> Result<(), String> {
+        match run_statement_text
+            .parse(&self.world.engine, grammar)
+            .map_err(|error| error.message)?
+        {
             Statement::Set { name, value } => {
                 check_property(&name, &value).map_err(|error| error.message)?;
                 self.session.insert(name, value);
@@ -114,23 +154,43 @@ impl Test {
                     .map_err(|reason| format!("Could not read {path}: {reason}"))?;
                 for run_statement_text in split(&script) {
                     self.statement(run_statement_text.text, Grammar::Server)
-                        .map_err(|error| format!("{path}:{}: {error}", run_statement_text.place.line))?;
+                        .map_err(|error| {
+                            format!("{path}:{}: {error}", run_statement_text.place.line)
+                        })?;
                 }
             }
             Statement::InsertValues(insert) => {
-                let record = self.world.engine.insert_values(&insert, &self.session, now()).map_err(|error| error.message)?;
-                let raw = TopicRecord { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
+                let record = self
+                    .world
+                    .engine
+                    .insert_values(&insert, &self.session, now())
+                    .map_err(|error| error.message)?;
+                let raw = TopicRecord {
+                    key: record.key,
+                    value: record.value,
+                    timestamp: record.timestamp,
+                    headers: Vec::new(),
+                };
                 self.pipeline.send(&record.topic, raw)?;
             }
-            Statement::AssertValues(values) => asserts::assert_next_record(&values, false, &self.world, &mut self.pipeline)?,
-            Statement::AssertTombstone(values) => asserts::assert_next_record(&values, true, &self.world, &mut self.pipeline)?,
-            Statement::AssertSource(create) => asserts::assert_source(&create, &self.world, &self.session)?,
+            Statement::AssertValues(values) => {
+                asserts::assert_next_record(&values, false, &self.world, &mut self.pipeline)?
+            }
+            Statement::AssertTombstone(values) => {
+                asserts::assert_next_record(&values, true, &self.world, &mut self.pipeline)?
+            }
+            Statement::AssertSource(create) => {
+                asserts::assert_source(&create, &self.world, &self.session)?
+            }
             statement => {
                 if let Statement::CreateSource(create) = &statement {
                     self.world.ensure_topic(create, 1);
                 }
-                self.pipeline
-                    .apply(self.world.execute(&statement, run_statement_text.text, &self.session).map_err(|error| error.message)?)?;
+                self.pipeline.apply(
+                    self.world
+                        .execute(&statement, run_statement_text.text, &self.session)
+                        .map_err(|error| error.message)?,
+                )?;
             }
         }
         Ok(())

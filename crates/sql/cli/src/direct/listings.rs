@@ -12,10 +12,17 @@ use serde_json::{Value, json};
 pub(super) fn schema(sql_type: &SqlType) -> Value {
     let mut described = json!({"type": sql_type.base_name()});
     match sql_type {
-        SqlType::Decimal { precision, scale } => described["parameters"] = json!({"precision": precision, "scale": scale}),
-        SqlType::Array(member) | SqlType::Map(_, member) => described["memberSchema"] = schema(member),
+        SqlType::Decimal { precision, scale } => {
+            described["parameters"] = json!({"precision": precision, "scale": scale})
+        }
+        SqlType::Array(member) | SqlType::Map(_, member) => {
+            described["memberSchema"] = schema(member)
+        }
         SqlType::Struct(fields) => {
-            described["fields"] = fields.iter().map(|field| json!({"name": &*field.name, "schema": schema(&field.sql_type)})).collect()
+            described["fields"] = fields
+                .iter()
+                .map(|field| json!({"name": &*field.name, "schema": schema(&field.sql_type)}))
+                .collect()
         }
         _ => {}
     }
@@ -34,7 +41,11 @@ fn summary(source: &Source) -> Value {
 }
 
 pub(super) fn sources<'a>(kind: SourceKind, all: impl Iterator<Item = &'a Source>) -> Value {
-    let name = if kind == SourceKind::Stream { "streams" } else { "tables" };
+    let name = if kind == SourceKind::Stream {
+        "streams"
+    } else {
+        "tables"
+    };
     json!({"@type": name, name: all.filter(|source| source.kind == kind).map(summary).collect::<Value>()})
 }
 
@@ -43,7 +54,9 @@ pub(super) fn description(source: &Source) -> Value {
         let mut field = json!({"name": &*column.name, "schema": schema(&column.sql_type)});
         match &column.namespace {
             Namespace::Key => field["type"] = "KEY".into(),
-            Namespace::Headers(key) => (field["type"], field["headerKey"]) = ("HEADER".into(), key.as_deref().into()),
+            Namespace::Headers(key) => {
+                (field["type"], field["headerKey"]) = ("HEADER".into(), key.as_deref().into())
+            }
             Namespace::Value => {}
         }
         field
@@ -55,18 +68,41 @@ pub(super) fn description(source: &Source) -> Value {
 
 pub(super) fn function_names() -> Value {
     // The parser turns some operators into function calls.
-    let is_further = |name: &String| function(name).is_none() && !matches!(name.as_str(), "||" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL");
-    let further = BTreeSet::from_iter(ottla_sql_standard::function_names().into_iter().filter(is_further));
-    let of_streams = functions().iter().map(|function| json!({"name": function.name, "category": function.category}));
-    let names: Value = of_streams.chain(further.into_iter().map(|name| json!({"name": name, "category": "AD HOC"}))).collect();
+    let is_further = |name: &String| {
+        function(name).is_none()
+            && !matches!(
+                name.as_str(),
+                "||" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL"
+            )
+    };
+    let further = BTreeSet::from_iter(
+        ottla_sql_standard::function_names()
+            .into_iter()
+            .filter(is_further),
+    );
+    let of_streams = functions()
+        .iter()
+        .map(|function| json!({"name": function.name, "category": function.category}));
+    let names: Value = of_streams
+        .chain(
+            further
+                .into_iter()
+                .map(|name| json!({"name": name, "category": "AD HOC"})),
+        )
+        .collect();
     json!({"@type": "function_names", "functions": names})
 }
 
 pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlResult<Value> {
     let found = function(&name.name);
     let standard = standard_function_help(statement).map(|(_, description)| description);
-    let Some(description) = standard.or_else(|| found.map(|found| found.description.to_owned())) else {
-        return Err(SqlError::new(format!("Can't find any functions with the name '{}'", name.name)).at(name.place));
+    let Some(description) = standard.or_else(|| found.map(|found| found.description.to_owned()))
+    else {
+        return Err(SqlError::new(format!(
+            "Can't find any functions with the name '{}'",
+            name.name
+        ))
+        .at(name.place));
     };
     let variants = found.into_iter().flat_map(|found| found.variants()).map(|variant| {
         let arguments = variant
@@ -75,7 +111,10 @@ pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlRes
             .map(|one| json!({"name": one.name, "type": one.type_name, "description": "", "isVariadic": one.is_variadic}));
         json!({"arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": ""})
     });
-    let kind = found.map_or_else(|| "AD HOC".to_owned(), |found| format!("{:?}", found.kind).to_uppercase());
+    let kind = found.map_or_else(
+        || "AD HOC".to_owned(),
+        |found| format!("{:?}", found.kind).to_uppercase(),
+    );
     // The keys are those of a server's response, which this can replace.
     Ok(json!({
         "@type": "describe_function", "name": name.name.to_uppercase(), "description": description, "author": "", "version": "",

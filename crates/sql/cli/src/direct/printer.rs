@@ -22,7 +22,13 @@ impl<'a, 's> Printer<'a, 's> {
     pub(super) fn new(screen: &'a mut Screen<'s>) -> Printer<'a, 's> {
         let session = &*screen.session;
         let shows_progress = session.terminals.stderr && !session.quiet() && !session.compat();
-        Printer { screen, types: Vec::new(), row_count: 0, shows_progress, bar: None }
+        Printer {
+            screen,
+            types: Vec::new(),
+            row_count: 0,
+            shows_progress,
+            bar: None,
+        }
     }
 
     fn clear(&mut self) {
@@ -39,7 +45,11 @@ impl Drop for Printer<'_, '_> {
 }
 
 fn is_output_a_file() -> bool {
-    io::stdout().as_fd().try_clone_to_owned().and_then(|output| File::from(output).metadata()).is_ok_and(|output| output.is_file())
+    io::stdout()
+        .as_fd()
+        .try_clone_to_owned()
+        .and_then(|output| File::from(output).metadata())
+        .is_ok_and(|output| output.is_file())
 }
 
 impl Sink for Printer<'_, '_> {
@@ -47,12 +57,19 @@ impl Sink for Printer<'_, '_> {
         self.clear();
         // Piped output may end up on the terminal, where the progress bar would overwrite it.
         self.shows_progress &= is_output_a_file();
-        self.types = schema.columns.iter().map(|column| column.sql_type.clone()).collect();
+        self.types = schema
+            .columns
+            .iter()
+            .map(|column| column.sql_type.clone())
+            .collect();
         Ok(self.screen.begin(schema, None)?)
     }
 
     fn row(&mut self, values: &[Value], is_tombstone: bool) -> anyhow::Result<()> {
-        let cells = values.iter().zip(&self.types).map(|(value, sql_type)| cell_of(value, sql_type));
+        let cells = values
+            .iter()
+            .zip(&self.types)
+            .map(|(value, sql_type)| cell_of(value, sql_type));
         self.screen.row(cells.collect(), is_tombstone)?;
         self.row_count += 1;
         Ok(())
@@ -83,12 +100,20 @@ impl Sink for Printer<'_, '_> {
         }
         let message = match progress {
             Some(Progress { topic, read, total }) => {
-                format!("reading {topic}: {} %", u128::from(*read) * 100 / u128::from(*total).max(1))
+                format!(
+                    "reading {topic}: {} %",
+                    u128::from(*read) * 100 / u128::from(*total).max(1)
+                )
             }
             None => "working".to_owned(),
         };
-        let style = || ProgressStyle::with_template("{spinner} {wide_msg}").unwrap_or_else(|_| ProgressStyle::default_spinner());
-        let bar = self.bar.get_or_insert_with(|| ProgressBar::new_spinner().with_style(style()));
+        let style = || {
+            ProgressStyle::with_template("{spinner} {wide_msg}")
+                .unwrap_or_else(|_| ProgressStyle::default_spinner())
+        };
+        let bar = self
+            .bar
+            .get_or_insert_with(|| ProgressBar::new_spinner().with_style(style()));
         bar.set_message(message);
         bar.tick();
     }

@@ -14,7 +14,9 @@ use ottla_sql_language::ast::{Identifier, Listing, Query, SourceKind, Statement}
 use ottla_sql_language::lexer::{is_reserved, tokens};
 use ottla_sql_language::{Name, Span, SqlError, SqlResult, quoted, quoted_if_needed};
 use ottla_sql_server::SUBSTITUTION_KEY;
-use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, as_ksql_filter, consumer_config, has_query, source_words};
+use ottla_sql_topics::{
+    FIXED_CONFIG, Request, Topics, as_ksql_filter, consumer_config, has_query, source_words,
+};
 use serde_json::{Value, json};
 
 use super::listings;
@@ -37,20 +39,38 @@ pub(crate) struct DirectBackend {
 }
 
 impl DirectBackend {
-    pub(crate) async fn connect(session: &mut Session, options: &Options) -> anyhow::Result<DirectBackend> {
-        let megabytes = options.parsed::<std::num::NonZeroU32>("max-memory")?.map_or(MAX_MEMORY_MB, u32::from);
+    pub(crate) async fn connect(
+        session: &mut Session,
+        options: &Options,
+    ) -> anyhow::Result<DirectBackend> {
+        let megabytes = options
+            .parsed::<std::num::NonZeroU32>("max-memory")?
+            .map_or(MAX_MEMORY_MB, u32::from);
         let config = admin_config(session, options, None)?;
         let registry = match schema_registry::find(session, options, &Default::default())? {
             // Auto-detect the registry even when piped: topics with schemas need it.
             None => local_registry::find(session, options).await,
             named => named,
         };
-        let registry = registry.map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
-        let reader = consumer_config(client_builder(session, options, ClientKind::Consumer, ["command-config"])?)?;
-        let (admin, consumer): (ottla_client::Admin, _) =
-            (connect_with_retry(session, &config).await?, connect_with_retry(session, &reader).await?);
+        let registry = registry
+            .map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
+        let reader = consumer_config(client_builder(
+            session,
+            options,
+            ClientKind::Consumer,
+            ["command-config"],
+        )?)?;
+        let (admin, consumer): (ottla_client::Admin, _) = (
+            connect_with_retry(session, &config).await?,
+            connect_with_retry(session, &reader).await?,
+        );
         let _notices = session.report_lost_brokers(admin.cluster());
-        let topics = Topics::new(admin, consumer, registry, (megabytes as usize).saturating_mul(1 << 20))?;
+        let topics = Topics::new(
+            admin,
+            consumer,
+            registry,
+            (megabytes as usize).saturating_mul(1 << 20),
+        )?;
         Ok(DirectBackend {
             topics,
             has_server_sources: false,
@@ -71,8 +91,12 @@ impl DirectBackend {
             return Ok(());
         }
         check_property(name, value)?;
-        match FIXED_CONFIG.iter().find(|(fixed, only)| session_property(name) == Some(*fixed) && !value.trim().eq_ignore_ascii_case(only)) {
-            Some((fixed, only)) => Err(SqlError::new(format!("Without a server, {fixed} is always {only}. WHERE can choose the records."))),
+        match FIXED_CONFIG.iter().find(|(fixed, only)| {
+            session_property(name) == Some(*fixed) && !value.trim().eq_ignore_ascii_case(only)
+        }) {
+            Some((fixed, only)) => Err(SqlError::new(format!(
+                "Without a server, {fixed} is always {only}. WHERE can choose the records."
+            ))),
             None => Ok(()),
         }
     }
@@ -81,56 +105,123 @@ impl DirectBackend {
     pub(crate) fn warn_of_unused_declarations(&self, session: &mut Session) {
         if !self.unused.is_empty() {
             session.warn(format_args!(
-                "the declaration of {} was not stored or used: without a SQL server it lasts only for this session; \
-                 give a server's URL to store it",
+                "the declaration of {} was not stored or used: without a SQL server it lasts only \
+                 for this session; give a server's URL to store it",
                 self.unused.join(", ")
             ));
         }
     }
 
     pub(crate) fn describe(&self) -> String {
-        format!("Queries read the topics of {}, and change nothing. SHOW TOPICS; lists them.", self.servers)
+        format!(
+            "Queries read the topics of {}, and change nothing. SHOW TOPICS; lists them.",
+            self.servers
+        )
     }
 
     pub(crate) async fn sources(&self, typed: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
-        let columns = |source: &Source| source.schema.columns.iter().map(|column| column.name.to_string()).collect::<Vec<_>>();
-        let mut sources: Vec<_> = self.engine().sources().map(|source| (quoted_if_needed(&source.name), columns(source))).collect();
-        let named: Vec<&str> = source_words(typed).into_iter().map(|range| typed[range].trim_matches(['`', '"'])).collect();
-        for topic in self.topics.names().await?.into_iter().filter(|topic| !topic.starts_with("__")) {
+        let columns = |source: &Source| {
+            source
+                .schema
+                .columns
+                .iter()
+                .map(|column| column.name.to_string())
+                .collect::<Vec<_>>()
+        };
+        let mut sources: Vec<_> = self
+            .engine()
+            .sources()
+            .map(|source| (quoted_if_needed(&source.name), columns(source)))
+            .collect();
+        let named: Vec<&str> = source_words(typed)
+            .into_iter()
+            .map(|range| typed[range].trim_matches(['`', '"']))
+            .collect();
+        for topic in self
+            .topics
+            .names()
+            .await?
+            .into_iter()
+            .filter(|topic| !topic.starts_with("__"))
+        {
             let mut known = Vec::new();
             if named.iter().any(|name| name.eq_ignore_ascii_case(&topic)) {
-                let name = Identifier { name: topic.replace('.', "_").into(), place: Span::default() };
-                known = self.topics.describe(&name, "").await.map(|described| columns(&described.source)).unwrap_or_default();
+                let name = Identifier {
+                    name: topic.replace('.', "_").into(),
+                    place: Span::default(),
+                };
+                known = self
+                    .topics
+                    .describe(&name, "")
+                    .await
+                    .map(|described| columns(&described.source))
+                    .unwrap_or_default();
             }
-            sources.push((if is_reserved(&topic.to_uppercase()) { quoted(&topic) } else { topic }, known));
+            sources.push((
+                if is_reserved(&topic.to_uppercase()) {
+                    quoted(&topic)
+                } else {
+                    topic
+                },
+                known,
+            ));
         }
         Ok(sources)
     }
 
-    /// Returns the query if its output ends with the status lines of a server, which scripts expect.
+    /// Returns the query if its output ends with the status lines of a server, which scripts
+    /// expect.
     pub(crate) fn server_form(&self, screen: &Screen<'_>, text: &str) -> Option<Query> {
-        (self.has_server_sources && screen.format == Format::Plain).then(|| as_ksql_filter(text)).flatten()
+        (self.has_server_sources && screen.format == Format::Plain)
+            .then(|| as_ksql_filter(text))
+            .flatten()
     }
 
     fn final_message(&self, query: &Query, row_count: u64) -> Option<&'static str> {
-        self.engine().source(&query.from.source.name).filter(|source| source.kind == SourceKind::Stream)?;
-        if query.limit.map(u64::from) == Some(row_count) { Some("Limit Reached") } else { query.is_pull().then_some("Query Completed") }
+        self.engine()
+            .source(&query.from.source.name)
+            .filter(|source| source.kind == SourceKind::Stream)?;
+        if query.limit.map(u64::from) == Some(row_count) {
+            Some("Limit Reached")
+        } else {
+            query.is_pull().then_some("Query Completed")
+        }
     }
 
     /// Runs a statement. Returns false if unreadable records were skipped.
-    pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, text: &str, properties: &Properties) -> anyhow::Result<bool> {
+    pub(crate) async fn execute(
+        &mut self,
+        screen: &mut Screen<'_>,
+        text: &str,
+        properties: &Properties,
+    ) -> anyhow::Result<bool> {
         // Properties from `--config-file` have not been validated yet.
         if !self.has_server_sources {
-            properties.iter().try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
+            properties
+                .iter()
+                .try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
         }
-        self.unused.retain(|name| !tokens(text).any(|token| token.unquoted().eq_ignore_ascii_case(name)));
+        self.unused
+            .retain(|name| !tokens(text).any(|token| token.unquoted().eq_ignore_ascii_case(name)));
         if has_query(text) {
-            let (row_limit, keeps_case, starts_at_end) = (screen.row_limit, screen.keeps_case, self.starts_at_end);
-            let request = Request { text: text.to_owned(), properties: properties.clone(), row_limit, keeps_case, starts_at_end };
+            let (row_limit, keeps_case, starts_at_end) =
+                (screen.row_limit, screen.keeps_case, self.starts_at_end);
+            let request = Request {
+                text: text.to_owned(),
+                properties: properties.clone(),
+                row_limit,
+                keeps_case,
+                starts_at_end,
+            };
             let mut printer = Printer::new(screen);
-            let (is_whole, row_count) = (self.topics.answer(request, &mut printer).await?, printer.row_count);
+            let (is_whole, row_count) = (
+                self.topics.answer(request, &mut printer).await?,
+                printer.row_count,
+            );
             drop(printer);
-            let query = self.server_form(screen, text).filter(|_| row_limit != Some(row_count));
+            let query = self
+                .server_form(screen, text)
+                .filter(|_| row_limit != Some(row_count));
             if let Some(message) = query.and_then(|query| self.final_message(&query, row_count)) {
                 screen.line(message)?;
             }
@@ -141,7 +232,10 @@ impl DirectBackend {
             Statement::CreateSource(_)
             | Statement::CreateType { .. }
             | Statement::DropType { .. }
-            | Statement::DropSource { delete_topic: false, .. } => {
+            | Statement::DropSource {
+                delete_topic: false,
+                ..
+            } => {
                 self.topics.declare(&statement, text, properties).await?;
                 match &statement {
                     Statement::CreateSource(create) => self.unused.push(create.name.name.clone()),
@@ -152,30 +246,51 @@ impl DirectBackend {
             }
             Statement::List(Listing::Topics { all, .. }) => {
                 let mut listed = Vec::new();
-                for name in self.topics.names().await?.iter().filter(|name| *all || !name.starts_with('_')) {
-                    let topic = self.topics.admin().cluster().topic(name, AutoCreate::Never).await?;
+                for name in self
+                    .topics
+                    .names()
+                    .await?
+                    .iter()
+                    .filter(|name| *all || !name.starts_with('_'))
+                {
+                    let topic = self
+                        .topics
+                        .admin()
+                        .cluster()
+                        .topic(name, AutoCreate::Never)
+                        .await?;
                     listed.push(
                         json!({"name": name, "replicaInfo": topic.partitions.iter().map(|one| one.replicas.len()).collect::<Value>()}),
                     );
                 }
                 json!({"@type": "kafka_topics", "topics": listed})
             }
-            Statement::List(Listing::Sources { kind, .. }) => listings::sources(*kind, self.engine().sources().map(|source| &**source)),
+            Statement::List(Listing::Sources { kind, .. }) => {
+                listings::sources(*kind, self.engine().sources().map(|source| &**source))
+            }
             Statement::List(Listing::Types) => {
-                let types: serde_json::Map<_, _> =
-                    self.engine().types().map(|(name, sql_type)| (name.to_string(), listings::schema(sql_type))).collect();
+                let types: serde_json::Map<_, _> = self
+                    .engine()
+                    .types()
+                    .map(|(name, sql_type)| (name.to_string(), listings::schema(sql_type)))
+                    .collect();
                 json!({"@type": "type_list", "types": types})
             }
             Statement::List(Listing::Functions) => listings::function_names(),
             Statement::DescribeFunction(name) => listings::function_description(name, text)?,
             Statement::Describe { name, .. } => {
                 let described = self.topics.describe(name, text).await?;
-                described.hint.iter().try_for_each(|hint| screen.notice(hint))?;
+                described
+                    .hint
+                    .iter()
+                    .try_for_each(|hint| screen.notice(hint))?;
                 listings::description(&described.source)
             }
             _ => {
-                let message = "This statement needs a server: start one with 'ottla serve --with sql', and give its URL.\n\
-                               Without one there are SELECT, SHOW TOPICS, DESCRIBE, and CREATE STREAM or TABLE with columns.";
+                let message = "This statement needs a server: start one with 'ottla serve --with \
+                               sql', and give its URL.\n\
+                               Without one there are SELECT, SHOW TOPICS, DESCRIBE, and CREATE \
+                               STREAM or TABLE with columns.";
                 return Err(SqlError::new(message).into());
             }
         };

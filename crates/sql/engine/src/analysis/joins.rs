@@ -24,7 +24,11 @@ pub(crate) struct JoinInfo {
 impl JoinInfo {
     /// Orders a left and a right value as they appear in the ON clause.
     pub(crate) fn as_written<T>(&self, left: T, right: T) -> (T, T) {
-        if self.flipped { (right, left) } else { (left, right) }
+        if self.flipped {
+            (right, left)
+        } else {
+            (left, right)
+        }
     }
 
     pub(crate) fn condition_text(&self) -> String {
@@ -36,50 +40,101 @@ impl JoinInfo {
 /// Checks the join that adds the source at position `added` of the scope.
 pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<JoinInfo> {
     let on = scope.qualify(&join.on)?;
-    let is_equality = |side: &Expr| matches!(side.kind, ExprKind::Comparison { operator: ComparisonOperator::Equal, .. });
+    let is_equality = |side: &Expr| {
+        matches!(
+            side.kind,
+            ExprKind::Comparison {
+                operator: ComparisonOperator::Equal,
+                ..
+            }
+        )
+    };
     let (first, second) = match &on.kind {
-        ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right } => (&**left, &**right),
-        ExprKind::Comparison { .. } => return reject_at(on.place, "Only equality join criteria is supported."),
+        ExprKind::Comparison {
+            operator: ComparisonOperator::Equal,
+            left,
+            right,
+        } => (&**left, &**right),
+        ExprKind::Comparison { .. } => {
+            return reject_at(on.place, "Only equality join criteria is supported.");
+        }
         ExprKind::Logical { left, right, .. } if is_equality(left) && is_equality(right) => {
-            return reject_at(on.place, format!("Invalid join condition: joins on multiple conditions are not yet supported. Got {on}."));
+            return reject_at(
+                on.place,
+                format!(
+                    "Invalid join condition: joins on multiple conditions are not yet supported. \
+                     Got {on}."
+                ),
+            );
         }
         _ => return reject_at(on.place, format!("Unsupported join expression: {on}")),
     };
     scope.check(&on, "JOIN ON", ExtraColumns::default())?;
-    let (first_source, second_source) = (require_single_source(first, &on, scope)?, require_single_source(second, &on, scope)?);
+    let (first_source, second_source) = (
+        require_single_source(first, &on, scope)?,
+        require_single_source(second, &on, scope)?,
+    );
     let alias = |index: usize| quoted(&scope.sources[index].alias);
     if first_source == second_source {
         let name = alias(first_source);
-        let rule = "Each side of the join must reference exactly one source and not the same source.";
-        return reject_at(on.place, format!("{rule} Left side references {name} and right references {name}"));
+        let rule =
+            "Each side of the join must reference exactly one source and not the same source.";
+        return reject_at(
+            on.place,
+            format!("{rule} Left side references {name} and right references {name}"),
+        );
     }
     if first_source.max(second_source) > added {
         let later = alias(first_source.max(second_source));
         return reject_at(
             on.place,
-            format!("A join criteria can only reference sources that are already joined, but {later} is joined later."),
+            format!(
+                "A join criteria can only reference sources that are already joined, but {later} \
+                 is joined later."
+            ),
         );
     }
-    check_windows(&scope.sources[first_source], &scope.sources[second_source], on.place)?;
+    check_windows(
+        &scope.sources[first_source],
+        &scope.sources[second_source],
+        on.place,
+    )?;
     if first_source != added && second_source != added {
         let (expected, right, left) = (alias(added), alias(second_source), alias(first_source));
         return reject_at(
             on.place,
             format!(
-                "A join criteria is expected to reference the source ({expected}) in the FROM clause, \
-                 instead the right source references {right} and the left source references {left}"
+                "A join criteria is expected to reference the source ({expected}) in the FROM \
+                 clause, instead the right source references {right} and the left source \
+                 references {left}"
             ),
         );
     }
     let flipped = first_source == added;
-    let (left, right) = if flipped { (second.clone(), first.clone()) } else { (first.clone(), second.clone()) };
+    let (left, right) = if flipped {
+        (second.clone(), first.clone())
+    } else {
+        (first.clone(), second.clone())
+    };
     let left_source = first_source.min(second_source);
-    Ok(JoinInfo { kind: join.kind, within: join.within, left_source, left, right, flipped, place: join.at.0, condition: on.place })
+    Ok(JoinInfo {
+        kind: join.kind,
+        within: join.within,
+        left_source,
+        left,
+        right,
+        flipped,
+        place: join.at.0,
+        condition: on.place,
+    })
 }
 
 fn require_single_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usize> {
     let mut sources = side.walk().filter_map(|node| match &node.kind {
-        ExprKind::Column { source: Some(alias), .. } => scope.position(alias),
+        ExprKind::Column {
+            source: Some(alias),
+            ..
+        } => scope.position(alias),
         _ => None,
     });
     match sources.next() {
@@ -95,23 +150,39 @@ fn require_single_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usi
 }
 
 fn check_windows(left: &AliasedSource, right: &AliasedSource, place: Span) -> SqlResult<()> {
-    match (left.source.window.map(|window| window.kind), right.source.window.map(|window| window.kind)) {
+    match (
+        left.source.window.map(|window| window.kind),
+        right.source.window.map(|window| window.kind),
+    ) {
         (None, None) => Ok(()),
         (Some(a), Some(b)) if (a == WindowType::Session) == (b == WindowType::Session) => Ok(()),
         (Some(a), Some(b)) => reject_at(
             place,
             format!(
                 "Incompatible windowed sources.\nLeft source: {a}\nRight source: {b}\n\
-                 Session windowed sources can only be joined to other session windowed sources, and may still not result in expected \
-                 behaviour as session bounds must be an exact match for the join to work\n\
-                 Hopping and tumbling windowed sources can only be joined to other hopping and tumbling windowed sources"
+                 Session windowed sources can only be joined to other session windowed sources, \
+                 and may still not result in expected behaviour as session bounds must be an exact \
+                 match for the join to work\n\
+                 Hopping and tumbling windowed sources can only be joined to other hopping and \
+                 tumbling windowed sources"
             ),
         ),
         (a, b) => {
             let line = |side: &AliasedSource, kind: Option<WindowType>| {
-                format!("{} is {} windowed", quoted(&side.alias), kind.map_or("not", WindowType::name))
+                format!(
+                    "{} is {} windowed",
+                    quoted(&side.alias),
+                    kind.map_or("not", WindowType::name)
+                )
             };
-            reject_at(place, format!("Can not join windowed source to non-windowed source.\n{}\n{}", line(left, a), line(right, b)))
+            reject_at(
+                place,
+                format!(
+                    "Can not join windowed source to non-windowed source.\n{}\n{}",
+                    line(left, a),
+                    line(right, b)
+                ),
+            )
         }
     }
 }

@@ -24,7 +24,9 @@ pub(crate) struct AliasedSource {
 
 impl AliasedSource {
     fn has(&self, column: &str) -> bool {
-        is_pseudo_column(column) || (self.source.window.is_some() && is_window_bound(column)) || self.columns.contains(column)
+        is_pseudo_column(column)
+            || (self.source.window.is_some() && is_window_bound(column))
+            || self.columns.contains(column)
     }
 }
 
@@ -36,26 +38,62 @@ pub(crate) struct Scope {
 impl Scope {
     pub(crate) fn from_query(query: &Query, metastore: &Metastore) -> SqlResult<Scope> {
         let mut sources: Vec<AliasedSource> = Vec::new();
-        for relation in std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation)) {
+        for relation in
+            std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation))
+        {
             let (name, place) = (&relation.source.name, relation.source.place);
             let Some(source) = metastore.sources.get(name) else {
-                return reject_at(place, format!("{name} does not exist.{}", metastore.did_you_mean(name, None)));
+                return reject_at(
+                    place,
+                    format!(
+                        "{name} does not exist.{}",
+                        metastore.did_you_mean(name, None)
+                    ),
+                );
             };
             if sources.len() == MAX_SOURCES {
-                return reject_at(place, format!("A query can join at most {MAX_SOURCES} sources. Split it into two queries."));
+                return reject_at(
+                    place,
+                    format!(
+                        "A query can join at most {MAX_SOURCES} sources. Split it into two queries."
+                    ),
+                );
             }
             if sources.iter().any(|earlier| earlier.source.name == *name) {
                 return match sources.len() {
-                    1 => reject_at(place, format!("Can not join '{name}' to '{name}': self joins are not yet supported.")),
-                    _ => reject_at(place, format!("N-way joins do not support multiple occurrences of the same source. Source: '{name}'.")),
+                    1 => reject_at(
+                        place,
+                        format!(
+                            "Can not join '{name}' to '{name}': self joins are not yet supported."
+                        ),
+                    ),
+                    _ => reject_at(
+                        place,
+                        format!(
+                            "N-way joins do not support multiple occurrences of the same source. \
+                             Source: '{name}'."
+                        ),
+                    ),
                 };
             }
             let alias = relation.alias.name.clone();
             if sources.iter().any(|earlier| earlier.alias == alias) {
-                return reject_at(relation.alias.place, format!("Two sources have the alias '{alias}'. Give each its own."));
+                return reject_at(
+                    relation.alias.place,
+                    format!("Two sources have the alias '{alias}'. Give each its own."),
+                );
             }
-            let columns = source.schema.columns.iter().map(|column| column.name.clone()).collect();
-            sources.push(AliasedSource { alias, source: source.clone(), columns });
+            let columns = source
+                .schema
+                .columns
+                .iter()
+                .map(|column| column.name.clone())
+                .collect();
+            sources.push(AliasedSource {
+                alias,
+                source: source.clone(),
+                columns,
+            });
         }
         let scope = Scope { sources };
         scope.check_joined_names(query)?;
@@ -67,10 +105,14 @@ impl Scope {
         let mut seen = HashMap::new();
         for aliased in self.sources.iter().filter(|_| self.is_join()) {
             for column in &aliased.source.schema.columns {
-                if let Some(other) = seen.insert(join_column_name(&aliased.alias, &column.name), &aliased.alias) {
+                if let Some(other) = seen.insert(
+                    join_column_name(&aliased.alias, &column.name),
+                    &aliased.alias,
+                ) {
                     let name = join_column_name(&aliased.alias, &column.name);
                     let message = format!(
-                        "A column of {other} and one of {} would both be called {name}. Give one of them another alias.",
+                        "A column of {other} and one of {} would both be called {name}. Give one \
+                         of them another alias.",
                         aliased.alias
                     );
                     return reject_at(query.from.alias.place, message);
@@ -89,27 +131,57 @@ impl Scope {
     }
 
     pub(crate) fn position(&self, alias: &str) -> Option<usize> {
-        self.sources.iter().position(|aliased| &*aliased.alias == alias)
+        self.sources
+            .iter()
+            .position(|aliased| &*aliased.alias == alias)
     }
 
     /// Whether more than one source has this column, so that it needs a prefix in the result.
     pub(crate) fn is_shared(&self, column: &str) -> bool {
-        self.is_join() && (is_pseudo_column(column) || self.sources.iter().filter(|aliased| aliased.columns.contains(column)).count() > 1)
+        self.is_join()
+            && (is_pseudo_column(column)
+                || self
+                    .sources
+                    .iter()
+                    .filter(|aliased| aliased.columns.contains(column))
+                    .count()
+                    > 1)
     }
 
     /// Qualifies each column with its source. Unknown ones are left for [`Scope::check`].
     pub(crate) fn qualify(&self, expression: &Expr) -> SqlResult<Expr> {
         self.check_lambdas(expression, &mut Vec::new())?;
         expression.rewrite(&mut |node| {
-            let ExprKind::Column { source: None, name } = &node.kind else { return Ok(None) };
-            let mut owners: Vec<_> = self.sources.iter().filter(|aliased| aliased.has(name)).map(|aliased| &aliased.alias).collect();
+            let ExprKind::Column { source: None, name } = &node.kind else {
+                return Ok(None);
+            };
+            let mut owners: Vec<_> = self
+                .sources
+                .iter()
+                .filter(|aliased| aliased.has(name))
+                .map(|aliased| &aliased.alias)
+                .collect();
             if owners.len() > 1 {
                 owners.shared_sort();
-                let choices = join_with_conjunction(owners.iter().map(|owner| format!("{owner}.{name}")), "or");
-                let error = error_with_position(node.place, format!("Column '{name}' is ambiguous. Could be {choices}."));
+                let choices = join_with_conjunction(
+                    owners.iter().map(|owner| format!("{owner}.{name}")),
+                    "or",
+                );
+                let error = error_with_position(
+                    node.place,
+                    format!("Column '{name}' is ambiguous. Could be {choices}."),
+                );
                 return Err(error.prefixed("Exception while preparing statement: "));
             }
-            Ok(owners.pop().map(|owner| Expr::new(ExprKind::Column { source: Some(owner.clone()), name: name.clone() }, node.place)))
+            Ok(owners.pop().map(|owner| {
+                Expr::new(
+                    ExprKind::Column {
+                        source: Some(owner.clone()),
+                        name: name.clone(),
+                    },
+                    node.place,
+                )
+            }))
         })
     }
 
@@ -117,28 +189,55 @@ impl Scope {
         let depth = outer.len();
         if let ExprKind::Lambda { parameters, .. } = &expression.kind {
             for parameter in parameters {
-                if self.sources.iter().any(|aliased| aliased.columns.contains(parameter)) {
-                    return reject_at(expression.place, format!("Lambda function argument can't be a column name: {parameter}"));
+                if self
+                    .sources
+                    .iter()
+                    .any(|aliased| aliased.columns.contains(parameter))
+                {
+                    return reject_at(
+                        expression.place,
+                        format!("Lambda function argument can't be a column name: {parameter}"),
+                    );
                 }
                 if outer[..depth].contains(&parameter) {
-                    return reject_at(expression.place, "Reusing lambda arguments in nested lambda is not allowed");
+                    return reject_at(
+                        expression.place,
+                        "Reusing lambda arguments in nested lambda is not allowed",
+                    );
                 }
                 outer.push(parameter);
             }
         }
-        expression.children().into_iter().try_for_each(|child| self.check_lambdas(child, outer))?;
+        expression
+            .children()
+            .into_iter()
+            .try_for_each(|child| self.check_lambdas(child, outer))?;
         outer.truncate(depth);
         Ok(())
     }
 
     /// Rejects references to unknown columns in a qualified expression.
-    pub(crate) fn check(&self, expression: &Expr, clause: &str, extras: ExtraColumns) -> SqlResult<()> {
+    pub(crate) fn check(
+        &self,
+        expression: &Expr,
+        clause: &str,
+        extras: ExtraColumns,
+    ) -> SqlResult<()> {
         for node in expression.walk() {
-            let ExprKind::Column { source, name } = &node.kind else { continue };
+            let ExprKind::Column { source, name } = &node.kind else {
+                continue;
+            };
             let is_bound = extras.window_bounds && is_window_bound(name);
             let exists = match source {
-                Some(alias) => self.position(alias).is_some_and(|index| is_bound || self.sources[index].has(name)),
-                None => (is_bound && !self.is_join()) || (extras.synthetic_key && self.is_join() && name.starts_with(SYNTHETIC_KEY)),
+                Some(alias) => self
+                    .position(alias)
+                    .is_some_and(|index| is_bound || self.sources[index].has(name)),
+                None => {
+                    (is_bound && !self.is_join())
+                        || (extras.synthetic_key
+                            && self.is_join()
+                            && name.starts_with(SYNTHETIC_KEY))
+                }
             };
             if !exists {
                 return Err(unresolved_column_error(node, clause));
@@ -154,11 +253,26 @@ impl Scope {
             return strip_qualifiers(expression);
         }
         expression.rewrite(&mut |node| {
-            let ExprKind::Column { source: Some(source), name } = &node.kind else { return Ok(None) };
+            let ExprKind::Column {
+                source: Some(source),
+                name,
+            } = &node.kind
+            else {
+                return Ok(None);
+            };
             // If the source is not windowed, a window bound refers to the aggregation.
-            let is_own = self.position(source).is_some_and(|index| self.sources[index].has(name));
+            let is_own = self
+                .position(source)
+                .is_some_and(|index| self.sources[index].has(name));
             Ok(Some(Expr::new(
-                ExprKind::Column { source: None, name: if is_own { join_column_name(source, name) } else { name.clone() } },
+                ExprKind::Column {
+                    source: None,
+                    name: if is_own {
+                        join_column_name(source, name)
+                    } else {
+                        name.clone()
+                    },
+                },
                 node.place,
             )))
         })
@@ -174,21 +288,35 @@ pub(crate) struct ExtraColumns {
 
 pub(crate) fn strip_qualifiers(expression: &Expr) -> SqlResult<Expr> {
     expression.rewrite(&mut |node| match &node.kind {
-        ExprKind::Column { source: Some(_), name } => {
-            Ok(Some(Expr::new(ExprKind::Column { source: None, name: name.clone() }, node.place)))
-        }
+        ExprKind::Column {
+            source: Some(_),
+            name,
+        } => Ok(Some(Expr::new(
+            ExprKind::Column {
+                source: None,
+                name: name.clone(),
+            },
+            node.place,
+        ))),
         _ => Ok(None),
     })
 }
 
 pub(crate) fn column_name(expression: &Expr) -> Option<&Name> {
-    if let ExprKind::Column { name, .. } = &expression.kind { Some(name) } else { None }
+    if let ExprKind::Column { name, .. } = &expression.kind {
+        Some(name)
+    } else {
+        None
+    }
 }
 
 fn unresolved_column_error(column: &Expr, clause: &str) -> SqlError {
     let mut message = format!("{clause} column '{column}' cannot be resolved.");
     if clause == "PARTITION BY" {
-        message += &format!(" '{column}' must be a column in the source schema since PARTITION BY is applied on the input.");
+        message += &format!(
+            " '{column}' must be a column in the source schema since PARTITION BY is applied on \
+             the input."
+        );
     }
     error_with_position(column.place, message)
 }

@@ -43,8 +43,15 @@ pub(crate) struct KeyedJoin {
     equal: Vec<Expr>,
 }
 
-pub(crate) fn plan_join_keys(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Vec<KeyedJoin>> {
-    let mut keys = KeyPlanner { analysis, context, joins: Vec::new() };
+pub(crate) fn plan_join_keys(
+    analysis: &Analysis,
+    context: &Context<'_>,
+) -> SqlResult<Vec<KeyedJoin>> {
+    let mut keys = KeyPlanner {
+        analysis,
+        context,
+        joins: Vec::new(),
+    };
     for info in &analysis.joins {
         let join = keys.next(info)?;
         keys.joins.push(join);
@@ -54,7 +61,14 @@ pub(crate) fn plan_join_keys(analysis: &Analysis, context: &Context<'_>) -> SqlR
 }
 
 pub(crate) fn prefix_columns(aliased: &AliasedSource, schema: &LogicalSchema) -> LogicalSchema {
-    schema.columns.iter().map(|column| Column { name: join_column_name(&aliased.alias, &column.name), ..column.clone() }).collect()
+    schema
+        .columns
+        .iter()
+        .map(|column| Column {
+            name: join_column_name(&aliased.alias, &column.name),
+            ..column.clone()
+        })
+        .collect()
 }
 
 struct KeyPlanner<'a> {
@@ -66,9 +80,14 @@ struct KeyPlanner<'a> {
 impl KeyPlanner<'_> {
     fn next(&self, info: &JoinInfo) -> SqlResult<KeyedJoin> {
         let scope = &self.analysis.scope;
-        let (first, right, previous) = (scope.first(), &scope.sources[self.joins.len() + 1], self.joins.last());
+        let (first, right, previous) = (
+            scope.first(),
+            &scope.sources[self.joins.len() + 1],
+            self.joins.last(),
+        );
         let is_foreign = self.verify(info, right)?;
-        let own_key = |aliased: &AliasedSource| aliased.source.schema.key().cloned().collect::<Vec<_>>();
+        let own_key =
+            |aliased: &AliasedSource| aliased.source.schema.key().cloned().collect::<Vec<_>>();
         let keying = |key: &[Column], by: Expr| SideKeyPlan {
             changes_key: changes_key(key, std::slice::from_ref(&by)),
             by,
@@ -80,72 +99,143 @@ impl KeyPlanner<'_> {
         if is_foreign {
             // A foreign key is partitioned by its bytes, and their schema id differs from that of
             // the right table's producer.
-            let sides = [None, Some(right_side).filter(|_| right.source.key_format.format.uses_registry())];
-            let columns = prefix_columns(first, &first.source.schema).key().cloned().collect();
-            return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
+            let sides = [
+                None,
+                Some(right_side).filter(|_| right.source.key_format.format.uses_registry()),
+            ];
+            let columns = prefix_columns(first, &first.source.schema)
+                .key()
+                .cloned()
+                .collect();
+            return Ok(KeyedJoin {
+                key: JoinKey::Foreign,
+                columns,
+                sides,
+                equal: Vec::new(),
+            });
         }
         // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
         // next join, which would yield false matches in a one-off query.
-        let is_optional = self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
-        if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
-            let advice = "Join on the key of a table that is present in every row, or put the outer join last.";
-            return reject_at(info.condition, format!("Invalid join condition: {} can be NULL after the outer join. {advice}", info.left));
+        let is_optional =
+            self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
+        if is_optional
+            && scope.sources[..=self.joins.len()]
+                .iter()
+                .all(|aliased| aliased.source.kind == SourceKind::Table)
+        {
+            let advice = "Join on the key of a table that is present in every row, or put the \
+                          outer join last.";
+            return reject_at(
+                info.condition,
+                format!(
+                    "Invalid join condition: {} can be NULL after the outer join. {advice}",
+                    info.left
+                ),
+            );
         }
-        let continues = previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));
+        let continues =
+            previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));
         let left_side = match previous {
             None => Some(keying(&own_key(first), strip_qualifiers(&info.left)?)),
             Some(_) if continues.is_some() => None,
             Some(_) if is_optional => Some(keying(&[], scope.flatten(&info.left)?)),
             Some(previous) => Some(keying(&previous.columns, scope.flatten(&info.left)?)),
         };
-        let mut equal = continues.map(|previous| previous.equal.clone()).unwrap_or_default();
+        let mut equal = continues
+            .map(|previous| previous.equal.clone())
+            .unwrap_or_default();
         equal.extend(pair.into_iter().skip(usize::from(continues.is_some())));
         if info.kind == JoinKind::Outer {
             equal.clear();
         }
-        let viable: Vec<_> = equal.iter().filter(|expression| column_name(expression).is_some()).cloned().collect();
-        let chosen = viable.iter().find(|column| self.is_selected(column)).or(viable.first());
+        let viable: Vec<_> = equal
+            .iter()
+            .filter(|expression| column_name(expression).is_some())
+            .cloned()
+            .collect();
+        let chosen = viable
+            .iter()
+            .find(|column| self.is_selected(column))
+            .or(viable.first());
         let (name, key) = match chosen.map(|column| &column.kind) {
-            Some(ExprKind::Column { source: Some(source), name }) => (join_column_name(source, name), JoinKey::Columns(viable.clone())),
+            Some(ExprKind::Column {
+                source: Some(source),
+                name,
+            }) => (
+                join_column_name(source, name),
+                JoinKey::Columns(viable.clone()),
+            ),
             _ => {
-                let columns = scope.sources[..self.joins.len() + 2].iter().flat_map(|aliased| &aliased.source.schema.columns);
-                (Aliases::excluding_columns(columns).unique_alias(SYNTHETIC_KEY), JoinKey::Synthetic)
+                let columns = scope.sources[..self.joins.len() + 2]
+                    .iter()
+                    .flat_map(|aliased| &aliased.source.schema.columns);
+                (
+                    Aliases::excluding_columns(columns).unique_alias(SYNTHETIC_KEY),
+                    JoinKey::Synthetic,
+                )
             }
         };
-        let columns = vec![Column::key(name, self.type_in(&scope.sources[info.left_source], &info.left)?)];
-        Ok(KeyedJoin { key, columns, sides: [left_side, Some(right_side)], equal })
+        let columns = vec![Column::key(
+            name,
+            self.type_in(&scope.sources[info.left_source], &info.left)?,
+        )];
+        Ok(KeyedJoin {
+            key,
+            columns,
+            sides: [left_side, Some(right_side)],
+            equal,
+        })
     }
 
     /// Whether the source at `position` is on the nullable side of an earlier outer join.
     fn may_be_missing(&self, position: usize) -> bool {
-        self.analysis.joins[..self.joins.len()].iter().enumerate().any(|(index, join)| match join.kind {
-            JoinKind::Inner => false,
-            JoinKind::Left => position == index + 1,
-            JoinKind::Right => position <= index,
-            JoinKind::Outer => position <= index + 1,
-        })
+        self.analysis.joins[..self.joins.len()]
+            .iter()
+            .enumerate()
+            .any(|(index, join)| match join.kind {
+                JoinKind::Inner => false,
+                JoinKind::Left => position == index + 1,
+                JoinKind::Right => position <= index,
+                JoinKind::Outer => position <= index + 1,
+            })
     }
 
     fn is_selected(&self, column: &Expr) -> bool {
-        let ExprKind::Column { source: Some(source), .. } = &column.kind else { return false };
+        let ExprKind::Column {
+            source: Some(source),
+            ..
+        } = &column.kind
+        else {
+            return false;
+        };
         self.analysis.items.iter().any(|item| match item {
-            SelectEntry::All(position, _) => position.is_none() || *position == self.analysis.scope.position(source),
+            SelectEntry::All(position, _) => {
+                position.is_none() || *position == self.analysis.scope.position(source)
+            }
             SelectEntry::Single(expression, _) => expression == column,
             SelectEntry::Fields(_) => false,
         })
     }
 
     fn type_in(&self, aliased: &AliasedSource, expression: &Expr) -> SqlResult<SqlType> {
-        type_of(&self.context.compiler(&aliased.source.query_schema()), &strip_qualifiers(expression)?)
+        type_of(
+            &self.context.compiler(&aliased.source.query_schema()),
+            &strip_qualifiers(expression)?,
+        )
     }
 
     /// Rejects a join that Streams does not support. Returns whether it is a foreign-key join.
     fn verify(&self, info: &JoinInfo, right: &AliasedSource) -> SqlResult<bool> {
         let sources = &self.analysis.scope.sources;
         let left = &sources[info.left_source];
-        let left_is_table = sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table);
+        let left_is_table = sources[..=self.joins.len()]
+            .iter()
+            .all(|aliased| aliased.source.kind == SourceKind::Table);
         let is_key = |aliased: &AliasedSource, side: &Expr| {
-            !changes_key(&aliased.source.schema.key().cloned().collect::<Vec<_>>(), std::slice::from_ref(side))
+            !changes_key(
+                &aliased.source.schema.key().cloned().collect::<Vec<_>>(),
+                std::slice::from_ref(side),
+            )
         };
         let refuse_kind = |problem: &str| {
             let kind = match info.kind {
@@ -154,40 +244,83 @@ impl KeyPlanner<'_> {
                 JoinKind::Right => "RIGHT [OUTER] JOIN",
                 JoinKind::Outer => "[FULL] OUTER JOIN",
             };
-            reject_at(info.place, format!("Invalid join {problem}. Got {} {kind} {}.", left.source.name, right.source.name))
+            reject_at(
+                info.place,
+                format!(
+                    "Invalid join {problem}. Got {} {kind} {}.",
+                    left.source.name, right.source.name
+                ),
+            )
         };
-        let refuse_condition =
-            |problem: &str| reject_at(info.condition, format!("Invalid join condition: {problem}. Got {}.", info.condition_text()));
+        let refuse_condition = |problem: &str| {
+            reject_at(
+                info.condition,
+                format!(
+                    "Invalid join condition: {problem}. Got {}.",
+                    info.condition_text()
+                ),
+            )
+        };
         match (left_is_table, right.source.kind) {
             (false, SourceKind::Stream) => return Ok(false),
             (false, SourceKind::Table) if info.kind == JoinKind::Outer => {
                 return refuse_kind("type: full-outer join not supported for stream-table join");
             }
             (false, SourceKind::Table) if is_key(right, &info.right) => return Ok(false),
-            (false, SourceKind::Table) => return refuse_condition("stream-table joins require to join on the table's primary key"),
-            (true, SourceKind::Stream) => return refuse_kind("order: table-stream joins are not supported; only stream-table joins"),
+            (false, SourceKind::Table) => {
+                return refuse_condition(
+                    "stream-table joins require to join on the table's primary key",
+                );
+            }
+            (true, SourceKind::Stream) => {
+                return refuse_kind(
+                    "order: table-stream joins are not supported; only stream-table joins",
+                );
+            }
             (true, SourceKind::Table) => {}
         }
         if !is_key(right, &info.right) {
-            return refuse_condition("table-table joins require to join on the primary key of the right input table");
+            return refuse_condition(
+                "table-table joins require to join on the primary key of the right input table",
+            );
         }
         // A foreign-key join keeps the first table's key, so joining on the second table's key is
         // again a foreign-key join.
-        let follows_foreign = info.left_source == 1 && self.joins.first().is_some_and(|join| matches!(join.key, JoinKey::Foreign));
+        let follows_foreign = info.left_source == 1
+            && self
+                .joins
+                .first()
+                .is_some_and(|join| matches!(join.key, JoinKey::Foreign));
         let is_foreign = follows_foreign || !is_key(left, &info.left);
         if is_foreign && info.kind == JoinKind::Outer {
-            return refuse_kind("type: full-outer join not supported for foreign-key table-table join");
+            return refuse_kind(
+                "type: full-outer join not supported for foreign-key table-table join",
+            );
         }
         if is_foreign && !self.joins.is_empty() {
-            return refuse_condition("foreign-key table-table joins are not supported as part of n-way joins");
+            return refuse_condition(
+                "foreign-key table-table joins are not supported as part of n-way joins",
+            );
         }
-        let (left_type, right_type) = (self.type_in(left, &info.left)?, self.type_in(right, &info.right)?);
+        let (left_type, right_type) = (
+            self.type_in(left, &info.left)?,
+            self.type_in(right, &info.right)?,
+        );
         if left_type != right_type {
-            let (first, second) = info.as_written(format!("{}{{{left_type}}}", info.left), format!("{}{{{right_type}}}", info.right));
-            return reject_at(info.condition, format!("Invalid join condition: types don't match. Got {first} = {second}."));
+            let (first, second) = info.as_written(
+                format!("{}{{{left_type}}}", info.left),
+                format!("{}{{{right_type}}}", info.right),
+            );
+            return reject_at(
+                info.condition,
+                format!("Invalid join condition: types don't match. Got {first} = {second}."),
+            );
         }
         if is_foreign && right.source.window.is_some() {
-            return reject_at(info.place, "Foreign-key table-table joins are not supported on windowed tables.");
+            return reject_at(
+                info.place,
+                "Foreign-key table-table joins are not supported on windowed tables.",
+            );
         }
         Ok(is_foreign)
     }
@@ -203,7 +336,11 @@ impl KeyPlanner<'_> {
 
     /// Returns the key format of the leftmost side that needs no repartition.
     fn preferred_format(&self, join: usize) -> Option<KeyFormat> {
-        let mut sides = (0..2).filter(|&side| !self.joins[join].sides[side].as_ref().is_some_and(|keying| keying.changes_key));
+        let mut sides = (0..2).filter(|&side| {
+            !self.joins[join].sides[side]
+                .as_ref()
+                .is_some_and(|keying| keying.changes_key)
+        });
         sides.find_map(|side| match Self::upstream(join, side) {
             Some(upstream) => self.preferred_format(upstream),
             None => Some(self.source_format(join, side)),
@@ -212,9 +349,16 @@ impl KeyPlanner<'_> {
 
     fn resolve_formats(&mut self, join: usize) {
         let format = self.preferred_format(join).unwrap_or_else(|| {
-            let mut formats = self.analysis.scope.sources[..join + 2].iter().map(|aliased| aliased.source.key());
-            let default = || KeyFormat { spec: FormatSpec::new(self.context.settings.key_format()), window: None };
-            formats.find(|format| format.spec.format != Format::None).unwrap_or_else(default)
+            let mut formats = self.analysis.scope.sources[..join + 2]
+                .iter()
+                .map(|aliased| aliased.source.key());
+            let default = || KeyFormat {
+                spec: FormatSpec::new(self.context.settings.key_format()),
+                window: None,
+            };
+            formats
+                .find(|format| format.spec.format != Format::None)
+                .unwrap_or_else(default)
         });
         self.set_format(join, &format);
     }
@@ -222,11 +366,15 @@ impl KeyPlanner<'_> {
     fn set_format(&mut self, join: usize, format: &KeyFormat) {
         for side in 0..2 {
             let upstream = Self::upstream(join, side);
-            let own = upstream.map_or_else(|| Some(self.source_format(join, side)), |upstream| self.preferred_format(upstream));
+            let own = upstream.map_or_else(
+                || Some(self.source_format(join, side)),
+                |upstream| self.preferred_format(upstream),
+            );
             let mut is_rewritten = false;
             if let Some(keying) = &mut self.joins[join].sides[side] {
                 keying.is_forced = format.spec.format.uses_registry();
-                is_rewritten = keying.changes_key || keying.is_forced || own.is_some_and(|own| own != *format);
+                is_rewritten =
+                    keying.changes_key || keying.is_forced || own.is_some_and(|own| own != *format);
                 keying.format = is_rewritten.then(|| format.clone());
             }
             match upstream {

@@ -8,7 +8,8 @@ use indexmap::IndexMap;
 use ottla_sql_functions::{Meter, coerce, resolve_constant};
 use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, LogicalOperator};
 use ottla_sql_language::{
-    Column, Quoting, Row, Span, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted,
+    Column, Quoting, Row, Span, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound,
+    literal_text, quoted,
 };
 
 use crate::analysis::scope::column_name;
@@ -52,11 +53,19 @@ enum KeyConstraint {
 impl AccessPlanner<'_> {
     pub(crate) fn access(&self, condition: Option<&Expr>) -> SqlResult<Access> {
         let settings = self.context.settings;
-        let Some(condition) = condition else { return self.scan_or_reject(self.place, "Missing WHERE clause") };
-        let Some(alternatives) = to_disjunctive_form(condition) else {
-            return self.scan_or_reject(condition.place, "The WHERE clause has too many alternatives");
+        let Some(condition) = condition else {
+            return self.scan_or_reject(self.place, "Missing WHERE clause");
         };
-        if let Some((place, problem)) = alternatives.iter().find_map(|conjunction| self.scan_reason(conjunction)) {
+        let Some(alternatives) = to_disjunctive_form(condition) else {
+            return self.scan_or_reject(
+                condition.place,
+                "The WHERE clause has too many alternatives",
+            );
+        };
+        if let Some((place, problem)) = alternatives
+            .iter()
+            .find_map(|conjunction| self.scan_reason(conjunction))
+        {
             return self.scan_or_reject(place, &problem);
         }
         let mut keys: IndexMap<Row, WindowStartRange> = IndexMap::new();
@@ -68,7 +77,9 @@ impl AccessPlanner<'_> {
                     *starts = (starts.0.min(first), starts.1.max(last));
                 }
                 KeyConstraint::Range(operator, value)
-                    if alternatives.len() == 1 && self.source.window.is_none() && settings.is_on(RANGE_SCANS) =>
+                    if alternatives.len() == 1
+                        && self.source.window.is_none()
+                        && settings.is_on(RANGE_SCANS) =>
                 {
                     return Ok(match operator {
                         ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => {
@@ -85,7 +96,11 @@ impl AccessPlanner<'_> {
             (true, true) => Ok(Access::Scan),
             (true, false) => reject_at(
                 condition.place,
-                format!("Query requires table scan to be enabled. Table scans can be enabled by setting {}=true", TABLE_SCANS.name),
+                format!(
+                    "Query requires table scan to be enabled. Table scans can be enabled by \
+                     setting {}=true",
+                    TABLE_SCANS.name
+                ),
             ),
         }
     }
@@ -95,16 +110,21 @@ impl AccessPlanner<'_> {
             return Ok(Access::Scan);
         }
         let windows = match self.source.window {
-            Some(_) => "\n - (optionally) limits the time bounds of the windowed table, by WINDOWSTART and WINDOWEND.",
+            Some(_) => {
+                "\n - (optionally) limits the time bounds of the windowed table, by WINDOWSTART \
+                 and WINDOWEND."
+            }
             None => "",
         };
         reject_at(
             place,
             format!(
-                "{problem}. {PULL_HELP}\nPull queries require a WHERE clause that:\n \
-                 - includes a key equality expression, e.g. `SELECT * FROM X WHERE <key-column>=Y;`.\n \
-                 - in the case of a multi-column key, is a conjunction of equality expressions that cover all key columns.{windows}\n\
-                 If more flexible queries are needed, table scans can be enabled by setting {}=true.",
+                "{problem}. {PULL_HELP}\nPull queries require a WHERE clause that:\n - includes a \
+                 key equality expression, e.g. `SELECT * FROM X WHERE <key-column>=Y;`.\n - in the \
+                 case of a multi-column key, is a conjunction of equality expressions that cover \
+                 all key columns.{windows}\n\
+                 If more flexible queries are needed, table scans can be enabled by setting \
+                 {}=true.",
                 TABLE_SCANS.name
             ),
         )
@@ -112,15 +132,22 @@ impl AccessPlanner<'_> {
 
     /// Returns why a conjunction cannot use a key lookup, if it cannot.
     fn scan_reason(&self, conjunction: &Conjunction) -> Option<(Span, String)> {
-        let (schema, is_strict) = (&self.source.schema, !self.context.settings.is_on(TABLE_SCANS));
+        let (schema, is_strict) = (
+            &self.source.schema,
+            !self.context.settings.is_on(TABLE_SCANS),
+        );
         let key_text = || join_commas(schema.key());
         let mut seen = Vec::new();
         for term in conjunction {
             let problem = match (&term.kind, as_column_comparison(term)) {
                 (_, Some((name, operator, _))) => match schema.find_key(name) {
-                    Some(_) if !is_ordering(operator) => format!("Bound on key columns '[{}]' must currently be '='", key_text()),
+                    Some(_) if !is_ordering(operator) => format!(
+                        "Bound on key columns '[{}]' must currently be '='",
+                        key_text()
+                    ),
                     Some(_) if is_strict && seen.contains(&name) => {
-                        "A comparison condition on the key column cannot be combined with other comparisons such as an IN predicate"
+                        "A comparison condition on the key column cannot be combined with other \
+                         comparisons such as an IN predicate"
                             .to_owned()
                     }
                     Some(_) => {
@@ -131,10 +158,15 @@ impl AccessPlanner<'_> {
                 },
                 // Other predicates are applied as a filter after the key lookup.
                 _ if !is_strict => continue,
-                (ExprKind::Comparison { left, right, .. }, None) if column_name(left).or(column_name(right)).is_some() => {
-                    "A comparison must be between a key column and a resolvable expression".to_owned()
+                (ExprKind::Comparison { left, right, .. }, None)
+                    if column_name(left).or(column_name(right)).is_some() =>
+                {
+                    "A comparison must be between a key column and a resolvable expression"
+                        .to_owned()
                 }
-                (ExprKind::Comparison { .. }, None) => "A comparison must directly reference a key column".to_owned(),
+                (ExprKind::Comparison { .. }, None) => {
+                    "A comparison must directly reference a key column".to_owned()
+                }
                 (ExprKind::Like { value, .. }, _) if column_name(value).is_some() => continue,
                 (ExprKind::Like { .. }, _) => "Like condition must be between strings".to_owned(),
                 _ => format!("Unsupported expression in WHERE clause: {term}"),
@@ -143,15 +175,23 @@ impl AccessPlanner<'_> {
         }
         let place = conjunction.first().map_or(self.place, |term| term.place);
         if seen.is_empty() {
-            let text = conjunction.iter().map(Expr::to_string).reduce(|all, next| format!("({all} AND {next})")).unwrap_or_default();
-            return Some((place, format!("WHERE clause missing key column for disjunct: {text}")));
+            let text = conjunction
+                .iter()
+                .map(Expr::to_string)
+                .reduce(|all, next| format!("({all} AND {next})"))
+                .unwrap_or_default();
+            return Some((
+                place,
+                format!("WHERE clause missing key column for disjunct: {text}"),
+            ));
         }
         (seen.len() < schema.key().count()).then(|| {
             let specified = join_commas(seen.iter().map(|name| quoted(name)));
             (
                 place,
                 format!(
-                    "Multi-column sources must specify every key in the WHERE clause. Specified: [{specified}] Expected: [{}]",
+                    "Multi-column sources must specify every key in the WHERE clause. Specified: \
+                     [{specified}] Expected: [{}]",
                     key_text()
                 ),
             )
@@ -160,29 +200,50 @@ impl AccessPlanner<'_> {
 
     fn constraint(&self, conjunction: &Conjunction) -> SqlResult<KeyConstraint> {
         let schema = &self.source.schema;
-        let (mut key, mut range, mut starts) = (vec![None; schema.key().count()], None, ALL_WINDOW_STARTS);
+        let (mut key, mut range, mut starts) =
+            (vec![None; schema.key().count()], None, ALL_WINDOW_STARTS);
         for term in conjunction {
-            let Some((name, operator, other)) = as_column_comparison(term) else { continue };
+            let Some((name, operator, other)) = as_column_comparison(term) else {
+                continue;
+            };
             if let Some((index, column)) = schema.find_key(name) {
                 let value = self.key_value(other, column, term)?;
                 if operator == ComparisonOperator::Equal {
                     key[index].get_or_insert(value);
-                } else if key.len() == 1 && matches!(column.sql_type, SqlType::String | SqlType::Bytes) {
+                } else if key.len() == 1
+                    && matches!(column.sql_type, SqlType::String | SqlType::Bytes)
+                {
                     range.get_or_insert(KeyConstraint::Range(operator, value));
                 }
             } else if is_window_bound(name) {
                 starts = self.narrow(starts, name, operator, other);
             }
         }
-        Ok(key.into_iter().collect::<Option<Row>>().map(|key| KeyConstraint::Key(key, starts)).or(range).unwrap_or(KeyConstraint::Nothing))
+        Ok(key
+            .into_iter()
+            .collect::<Option<Row>>()
+            .map(|key| KeyConstraint::Key(key, starts))
+            .or(range)
+            .unwrap_or(KeyConstraint::Nothing))
     }
 
     fn key_value(&self, expression: &Expr, column: &Column, term: &Expr) -> SqlResult<Value> {
-        let value = match (&expression.kind, self.context.compiler(&Default::default()).type_of(expression)?) {
-            (ExprKind::Literal(literal), Some(own)) => coerce(literal, &own, &column.sql_type).ok_or_else(|| {
-                let text = literal.as_str().map_or_else(|| literal_text(literal), str::to_owned);
-                SqlError::new(format!("'{text}' can not be converted to the type of the key column: {}", column.to_sql(Quoting::Never)))
-            }),
+        let value = match (
+            &expression.kind,
+            self.context
+                .compiler(&Default::default())
+                .type_of(expression)?,
+        ) {
+            (ExprKind::Literal(literal), Some(own)) => coerce(literal, &own, &column.sql_type)
+                .ok_or_else(|| {
+                    let text = literal
+                        .as_str()
+                        .map_or_else(|| literal_text(literal), str::to_owned);
+                    SqlError::new(format!(
+                        "'{text}' can not be converted to the type of the key column: {}",
+                        column.to_sql(Quoting::Never)
+                    ))
+                }),
             _ => resolve_constant(
                 expression,
                 &column.name,
@@ -193,35 +254,72 @@ impl AccessPlanner<'_> {
             ),
         };
         match value.map_err(|error| error.at(expression.place))? {
-            Value::Null => reject_at(expression.place, format!("Primary key columns can not be NULL: {term}")),
+            Value::Null => reject_at(
+                expression.place,
+                format!("Primary key columns can not be NULL: {term}"),
+            ),
             value => Ok(value),
         }
     }
 
-    fn narrow(&self, (first, last): WindowStartRange, name: &str, operator: ComparisonOperator, bound: &Expr) -> WindowStartRange {
-        let time =
-            resolve_constant(bound, name, &SqlType::BigInt, "pull query", &self.context.settings.functions, &mut self.meter.borrow_mut())
-                .ok()
-                .and_then(|time| time.as_i64());
-        let size = if name == WINDOWSTART { Some(0) } else { self.source.window.and_then(|window| window.size_ms) };
-        let Some(start) = time.zip(size).map(|(time, size)| time.saturating_sub(size)) else { return (first, last) };
+    fn narrow(
+        &self,
+        (first, last): WindowStartRange,
+        name: &str,
+        operator: ComparisonOperator,
+        bound: &Expr,
+    ) -> WindowStartRange {
+        let time = resolve_constant(
+            bound,
+            name,
+            &SqlType::BigInt,
+            "pull query",
+            &self.context.settings.functions,
+            &mut self.meter.borrow_mut(),
+        )
+        .ok()
+        .and_then(|time| time.as_i64());
+        let size = if name == WINDOWSTART {
+            Some(0)
+        } else {
+            self.source.window.and_then(|window| window.size_ms)
+        };
+        let Some(start) = time.zip(size).map(|(time, size)| time.saturating_sub(size)) else {
+            return (first, last);
+        };
         match operator {
             ComparisonOperator::Equal => (first.max(start), last.min(start)),
-            ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => (first, last.min(start)),
-            ComparisonOperator::GreaterThan | ComparisonOperator::GreaterThanOrEqual => (first.max(start), last),
+            ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => {
+                (first, last.min(start))
+            }
+            ComparisonOperator::GreaterThan | ComparisonOperator::GreaterThanOrEqual => {
+                (first.max(start), last)
+            }
             _ => (first, last),
         }
     }
 }
 
 fn is_ordering(operator: ComparisonOperator) -> bool {
-    !matches!(operator, ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom | ComparisonOperator::IsNotDistinctFrom)
+    !matches!(
+        operator,
+        ComparisonOperator::NotEqual
+            | ComparisonOperator::IsDistinctFrom
+            | ComparisonOperator::IsNotDistinctFrom
+    )
 }
 
 /// Matches a column-to-constant comparison, normalized so that the column is on the left.
 fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)> {
     use ComparisonOperator::{GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual};
-    let ExprKind::Comparison { operator, left, right } = &term.kind else { return None };
+    let ExprKind::Comparison {
+        operator,
+        left,
+        right,
+    } = &term.kind
+    else {
+        return None;
+    };
     let is_constant = |side: &Expr| side.walk().all(|node| column_name(node).is_none());
     match (column_name(left), column_name(right)) {
         (Some(name), _) if is_constant(right) => Some((name, *operator, right)),
@@ -242,30 +340,54 @@ fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)
 /// The condition as an OR of ANDs, with IN and BETWEEN as comparisons. `None` if that is too large.
 fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
     let compare = |operator, left: &Expr, right: &Expr| {
-        Expr::new(ExprKind::Comparison { operator, left: Box::new(left.clone()), right: Box::new(right.clone()) }, right.place)
+        Expr::new(
+            ExprKind::Comparison {
+                operator,
+                left: Box::new(left.clone()),
+                right: Box::new(right.clone()),
+            },
+            right.place,
+        )
     };
     let size = |alternatives: &[Conjunction]| alternatives.iter().map(Vec::len).sum::<usize>();
     Some(match &condition.kind {
-        ExprKind::In { value, list } if column_name(value).is_some() => {
-            list.iter().map(|item| vec![compare(ComparisonOperator::Equal, value, item)]).collect()
-        }
+        ExprKind::In { value, list } if column_name(value).is_some() => list
+            .iter()
+            .map(|item| vec![compare(ComparisonOperator::Equal, value, item)])
+            .collect(),
         ExprKind::Between { value, min, max } => {
             vec![vec![
                 compare(ComparisonOperator::GreaterThanOrEqual, value, min),
                 compare(ComparisonOperator::LessThanOrEqual, value, max),
             ]]
         }
-        ExprKind::Logical { operator, left, right } => {
+        ExprKind::Logical {
+            operator,
+            left,
+            right,
+        } => {
             let (mut left, right) = (to_disjunctive_form(left)?, to_disjunctive_form(right)?);
             if *operator == LogicalOperator::Or {
                 left.extend(right);
                 return (size(&left) <= MAX_COMPARISONS).then_some(left);
             }
-            let nodes = |alternatives: &[Conjunction]| alternatives.iter().flatten().map(|term| term.walk().count()).sum::<usize>();
-            if nodes(&left).saturating_mul(right.len()).saturating_add(nodes(&right).saturating_mul(left.len())) > 3 * MAX_COMPARISONS {
+            let nodes = |alternatives: &[Conjunction]| {
+                alternatives
+                    .iter()
+                    .flatten()
+                    .map(|term| term.walk().count())
+                    .sum::<usize>()
+            };
+            if nodes(&left)
+                .saturating_mul(right.len())
+                .saturating_add(nodes(&right).saturating_mul(left.len()))
+                > 3 * MAX_COMPARISONS
+            {
                 return None;
             }
-            left.iter().flat_map(|a| right.iter().map(move |b| [&a[..], &b[..]].concat())).collect()
+            left.iter()
+                .flat_map(|a| right.iter().map(move |b| [&a[..], &b[..]].concat()))
+                .collect()
         }
         _ => vec![vec![condition.clone()]],
     })

@@ -11,7 +11,9 @@ use std::time::Instant;
 use ottla_sql_formats::Format;
 use ottla_sql_functions::{Meter, OverBudget};
 use ottla_sql_language::ast::{ComparisonOperator, ExprKind, Query};
-use ottla_sql_language::{Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted};
+use ottla_sql_language::{
+    Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted,
+};
 use ottla_streams::{Entry, Store, StoreReader, StreamsError};
 
 use self::access::{ALL_WINDOW_STARTS, Access, AccessPlanner};
@@ -48,7 +50,11 @@ impl PullRows {
     /// scan without matches can be cancelled.
     pub fn step(&mut self, deadline: Option<Instant>) -> Option<Result<Option<Row>, PullError>> {
         let entry = self.entries.next()?.map_err(PullError::Store);
-        Some(entry.and_then(|entry| self.lookup.row(entry, deadline, &self.log).map_err(PullError::Budget)))
+        Some(entry.and_then(|entry| {
+            self.lookup
+                .row(entry, deadline, &self.log)
+                .map_err(PullError::Budget)
+        }))
     }
 }
 
@@ -85,55 +91,107 @@ struct SharedLookup {
 }
 
 impl PullQuery {
-    pub(crate) fn new(statement: &Query, analysis: &Analysis, catalog: &Catalog, settings: &Settings) -> SqlResult<PullQuery> {
+    pub(crate) fn new(
+        statement: &Query,
+        analysis: &Analysis,
+        catalog: &Catalog,
+        settings: &Settings,
+    ) -> SqlResult<PullQuery> {
         let source = &analysis.scope.first().source;
         let context = Context::new(settings, QueryKind::Pull, &None);
         let input = source.query_schema();
         let compiler = context.compiler(&input);
-        let condition =
-            analysis.filter.as_ref().map(|filter| context.condition(&analysis.scope.flatten(filter)?, "WHERE", &input)).transpose()?;
-        let mut access =
-            AccessPlanner { source, context: &context, place: analysis.place, meter: Default::default() }.access(condition.as_ref())?;
+        let condition = analysis
+            .filter
+            .as_ref()
+            .map(|filter| context.condition(&analysis.scope.flatten(filter)?, "WHERE", &input))
+            .transpose()?;
+        let mut access = AccessPlanner {
+            source,
+            context: &context,
+            place: analysis.place,
+            meter: Default::default(),
+        }
+        .access(condition.as_ref())?;
         if let Access::Keys(keys) = &access {
             // Meter the serialized keys: each may repeat a large shared value.
             let mut meter = Meter::default();
-            keys.iter().flat_map(|(key, _)| key).try_for_each(|part| meter.keep(&settings.functions.budget, part, None))?;
+            keys.iter()
+                .flat_map(|(key, _)| key)
+                .try_for_each(|part| meter.keep(&settings.functions.budget, part, None))?;
         }
-        let filter = condition.map(|condition| compile_term(&compiler, &condition, "Predicate")).transpose()?;
+        let filter = condition
+            .map(|condition| compile_term(&compiler, &condition, "Predicate"))
+            .transpose()?;
 
-        let (schema, selected) =
-            match analysis.items.iter().find_map(|item| if let SelectEntry::All(_, place) = item { Some(*place) } else { None }) {
-                Some(place) if analysis.items.len() > 1 => {
-                    return reject_at(place, "Pull queries only support wildcards in the projects if they are the only expression");
-                }
-                Some(_) => {
-                    let bounds = source.window.iter().flat_map(|_| window_bounds()).map(|bound| Column::key(bound.name, bound.sql_type));
-                    let schema = &source.schema;
-                    let schema: LogicalSchema =
-                        schema.key().cloned().chain(bounds).chain(schema.headers().chain(schema.value()).cloned()).collect();
-                    let selected = schema.columns.iter().map(identity_select).collect();
-                    (schema, selected)
-                }
-                None => {
-                    let selected = resolve_selects(analysis, &[], &compiler)?;
-                    let column = |(alias, expression): &(Name, _)| {
-                        let is_key = is_window_bound(alias) || source.schema.find_key(alias).is_some();
-                        let sql_type = type_of(&compiler, expression)?;
-                        Ok(if is_key { Column::key(alias.clone(), sql_type) } else { Column::value(alias.clone(), sql_type) })
-                    };
-                    (selected.iter().map(column).collect::<SqlResult<_>>()?, selected)
-                }
-            };
+        let (schema, selected) = match analysis.items.iter().find_map(|item| {
+            if let SelectEntry::All(_, place) = item {
+                Some(*place)
+            } else {
+                None
+            }
+        }) {
+            Some(place) if analysis.items.len() > 1 => {
+                return reject_at(
+                    place,
+                    "Pull queries only support wildcards in the projects if they are the only \
+                     expression",
+                );
+            }
+            Some(_) => {
+                let bounds = source
+                    .window
+                    .iter()
+                    .flat_map(|_| window_bounds())
+                    .map(|bound| Column::key(bound.name, bound.sql_type));
+                let schema = &source.schema;
+                let schema: LogicalSchema = schema
+                    .key()
+                    .cloned()
+                    .chain(bounds)
+                    .chain(schema.headers().chain(schema.value()).cloned())
+                    .collect();
+                let selected = schema.columns.iter().map(identity_select).collect();
+                (schema, selected)
+            }
+            None => {
+                let selected = resolve_selects(analysis, &[], &compiler)?;
+                let column = |(alias, expression): &(Name, _)| {
+                    let is_key = is_window_bound(alias) || source.schema.find_key(alias).is_some();
+                    let sql_type = type_of(&compiler, expression)?;
+                    Ok(if is_key {
+                        Column::key(alias.clone(), sql_type)
+                    } else {
+                        Column::value(alias.clone(), sql_type)
+                    })
+                };
+                (
+                    selected.iter().map(column).collect::<SqlResult<_>>()?,
+                    selected,
+                )
+            }
+        };
         check_distinct(&schema, false, analysis.place)?;
         let selects: Vec<(Name, CompiledTerm)> = selected
             .iter()
-            .map(|(alias, expression)| Ok((alias.clone(), compile_term(&compiler, expression, "Select")?)))
+            .map(|(alias, expression)| {
+                Ok((
+                    alias.clone(),
+                    compile_term(&compiler, expression, "Select")?,
+                ))
+            })
             .collect::<SqlResult<_>>()?;
 
-        let Some((query, store)) = catalog.creating_query(&source.name).and_then(|query| Some((query, query.step.store()?))) else {
+        let Some((query, store)) = catalog
+            .creating_query(&source.name)
+            .and_then(|query| Some((query, query.step.store()?)))
+        else {
             let (name, advice) = (&source.name, "To derive a queryable table, you can do");
-            let problem =
-                format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
+            let problem = format!(
+                "The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * \
+                 FROM {name}'.",
+                quoted(name)
+            );
             return reject_at(statement.from.source.place, problem + PULL_HELP);
         };
         // Byte order matches SQL order only for ASCII strings in the KAFKA format. SQL compares
@@ -145,10 +203,27 @@ impl PullQuery {
         }
         let key_bytes = key_bytes(&access, query, store)?;
         let only_key = point_lookup_key(statement, &access, store);
-        let is_plain = are_simple_exprs(selects.iter().map(|(_, term)| term).chain(&filter).chain(rows::terms_after_store(&query.step)));
+        let is_plain = are_simple_exprs(
+            selects
+                .iter()
+                .map(|(_, term)| term)
+                .chain(&filter)
+                .chain(rows::terms_after_store(&query.step)),
+        );
         let typed_store = records::store(store);
-        let shared = Arc::new(SharedLookup { query: query.clone(), source: source.clone(), store: store.clone(), typed_store, selects });
-        let lookup = Lookup { shared, access, key_bytes, filter };
+        let shared = Arc::new(SharedLookup {
+            query: query.clone(),
+            source: source.clone(),
+            store: store.clone(),
+            typed_store,
+            selects,
+        });
+        let lookup = Lookup {
+            shared,
+            access,
+            key_bytes,
+            filter,
+        };
         let (schema, limit) = (Arc::new(schema), statement.limit);
         Ok(PullQuery {
             schema,
@@ -165,8 +240,17 @@ impl PullQuery {
     pub fn with_key(&self, key: Value) -> SqlResult<PullQuery> {
         let access = Access::Keys(vec![(vec![key.clone()], ALL_WINDOW_STARTS)]);
         let key_bytes = key_bytes(&access, &self.query, &self.lookup.shared.store)?;
-        let lookup = Arc::new(Lookup { shared: Arc::clone(&self.lookup.shared), access, key_bytes, filter: None });
-        Ok(PullQuery { only_key: Some(key), lookup, ..self.clone() })
+        let lookup = Arc::new(Lookup {
+            shared: Arc::clone(&self.lookup.shared),
+            access,
+            key_bytes,
+            filter: None,
+        });
+        Ok(PullQuery {
+            only_key: Some(key),
+            lookup,
+            ..self.clone()
+        })
     }
 
     pub fn topic(&self) -> &str {
@@ -180,7 +264,11 @@ impl PullQuery {
 
     /// Returns the number of keys to look up, or `None` for a scan.
     pub fn key_count(&self) -> Option<usize> {
-        if let Access::Keys(keys) = &self.lookup.access { Some(keys.len()) } else { None }
+        if let Access::Keys(keys) = &self.lookup.access {
+            Some(keys.len())
+        } else {
+            None
+        }
     }
 
     /// The store with its formats, for `Streams::store` or `TestDriver::store`.
@@ -198,7 +286,11 @@ impl PullQuery {
             }
             _ => lookup.entries(&reader, 0),
         };
-        PullRows { entries, lookup, log }
+        PullRows {
+            entries,
+            lookup,
+            log,
+        }
     }
 
     pub fn explain(&self) -> Explanation {
@@ -207,38 +299,78 @@ impl PullQuery {
             Access::Range(..) => "RANGE_SCAN ]".to_owned(),
             Access::Scan => "TABLE_SCAN ]".to_owned(),
         };
-        let execution_plan = format!(" > [ {access} | Store: {} | Query: {}\n", self.store, self.query.id);
-        let (schema, source) = (LogicalSchema::clone(&self.schema), &self.lookup.shared.source);
-        Explanation { schema, window: source.window, sources: vec![source.name.clone()], sink: None, execution_plan }
+        let execution_plan = format!(
+            " > [ {access} | Store: {} | Query: {}\n",
+            self.store, self.query.id
+        );
+        let (schema, source) = (
+            LogicalSchema::clone(&self.schema),
+            &self.lookup.shared.source,
+        );
+        Explanation {
+            schema,
+            window: source.window,
+            sources: vec![source.name.clone()],
+            sink: None,
+            execution_plan,
+        }
     }
 }
 
 fn are_simple_exprs<'a>(terms: impl Iterator<Item = &'a CompiledTerm>) -> bool {
-    use ExprKind::{Between, Column, Comparison, Dereference, In, IsNotNull, IsNull, Literal, Logical, Not};
-    terms.flat_map(|term| term.expression.walk()).enumerate().all(|(index, part)| {
-        let picks = matches!(part.kind, Literal(_) | Column { .. } | Dereference { .. });
-        let compares =
-            matches!(part.kind, Comparison { .. } | Between { .. } | In { .. } | IsNull(_) | IsNotNull(_) | Logical { .. } | Not(_));
-        index < MAX_SIMPLE_EXPR_NODES && (picks || compares)
-    })
+    use ExprKind::{
+        Between, Column, Comparison, Dereference, In, IsNotNull, IsNull, Literal, Logical, Not,
+    };
+    terms
+        .flat_map(|term| term.expression.walk())
+        .enumerate()
+        .all(|(index, part)| {
+            let picks = matches!(part.kind, Literal(_) | Column { .. } | Dereference { .. });
+            let compares = matches!(
+                part.kind,
+                Comparison { .. }
+                    | Between { .. }
+                    | In { .. }
+                    | IsNull(_)
+                    | IsNotNull(_)
+                    | Logical { .. }
+                    | Not(_)
+            );
+            index < MAX_SIMPLE_EXPR_NODES && (picks || compares)
+        })
 }
 
 /// Returns the key of `key = literal` if the lookup alone decides the condition: in these formats,
 /// strings or integers are equal if and only if their bytes are.
 fn point_lookup_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value> {
-    let (ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, Access::Keys(keys)) =
-        (&statement.filter.as_ref()?.kind, access)
+    let (
+        ExprKind::Comparison {
+            operator: ComparisonOperator::Equal,
+            left,
+            right,
+        },
+        Access::Keys(keys),
+    ) = (&statement.filter.as_ref()?.kind, access)
     else {
         return None;
     };
-    let key @ (Value::String(_) | Value::Integer(_) | Value::BigInt(_)) = keys.first()?.0.first()? else { return None };
+    let key @ (Value::String(_) | Value::Integer(_) | Value::BigInt(_)) =
+        keys.first()?.0.first()?
+    else {
+        return None;
+    };
     let is_exact = matches!(store.layout.key_format.format, Format::Kafka | Format::Json);
-    (is_exact && column_name(left).is_some() && matches!(right.kind, ExprKind::Literal(_))).then(|| key.clone())
+    (is_exact && column_name(left).is_some() && matches!(right.kind, ExprKind::Literal(_)))
+        .then(|| key.clone())
 }
 
 /// Serializes the keys for routing. `None` if an external producer, with any partitioner and schema
 /// id, placed them.
-fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlResult<Option<Vec<Vec<u8>>>> {
+fn key_bytes(
+    access: &Access,
+    query: &PersistentQuery,
+    store: &Channel,
+) -> SqlResult<Option<Vec<Vec<u8>>>> {
     fn is_partitioned_by_query(step: &Step) -> bool {
         match &step.op {
             Op::Repartition(_) => true,
@@ -246,10 +378,21 @@ fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlRe
             _ => step.inputs.first().is_some_and(is_partitioned_by_query),
         }
     }
-    let (Access::Keys(keys), true) = (access, is_partitioned_by_query(&query.step)) else { return Ok(None) };
+    let (Access::Keys(keys), true) = (access, is_partitioned_by_query(&query.step)) else {
+        return Ok(None);
+    };
     let topic = query.topic_of(store, "changelog").name;
-    let bytes = |key: &Row| store.key.to_bytes(&topic, key).map(Option::unwrap_or_default).map_err(|error| SqlError::new(error.message));
-    keys.iter().map(|(key, _)| bytes(key)).collect::<SqlResult<_>>().map(Some)
+    let bytes = |key: &Row| {
+        store
+            .key
+            .to_bytes(&topic, key)
+            .map(Option::unwrap_or_default)
+            .map_err(|error| SqlError::new(error.message))
+    };
+    keys.iter()
+        .map(|(key, _)| bytes(key))
+        .collect::<SqlResult<_>>()
+        .map(Some)
 }
 
 /// Keys, stored rows and timestamps.
@@ -258,36 +401,67 @@ type Entries = Box<dyn Iterator<Item = Result<(Key, Row, i64), StreamsError>> + 
 impl Lookup {
     /// Returns the store entries for the key at `index`, or all entries in a scan.
     fn entries(&self, reader: &StoreReader<Key, Values>, index: usize) -> Entries {
-        let key = |columns: &[Value]| Key { columns: columns.to_vec(), window: None };
+        let key = |columns: &[Value]| Key {
+            columns: columns.to_vec(),
+            window: None,
+        };
         let plain = |entry: Entry<Key, Values>| (entry.key, entry.value.0, entry.timestamp);
         let entries = match (&self.access, self.shared.source.window) {
             (Access::Keys(keys), None) => {
-                return Box::new(reader.entry(&key(&keys[index].0)).map(|entry| entry.map(plain)).transpose().into_iter());
+                return Box::new(
+                    reader
+                        .entry(&key(&keys[index].0))
+                        .map(|entry| entry.map(plain))
+                        .transpose()
+                        .into_iter(),
+                );
             }
             (Access::Range(from, to), None) => {
-                let [from, to] = [from, to].map(|bound| bound.as_ref().map(|value| key(std::slice::from_ref(value))));
-                reader.range((from, to)).map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries)
+                let [from, to] = [from, to]
+                    .map(|bound| bound.as_ref().map(|value| key(std::slice::from_ref(value))));
+                reader
+                    .range((from, to))
+                    .map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries)
             }
-            (_, None) => reader.all().map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries),
+            (_, None) => reader
+                .all()
+                .map(|entries| Box::new(entries.map(move |entry| entry.map(plain))) as Entries),
             (access, Some(_)) => {
                 let windows = match access {
-                    Access::Keys(keys) => reader.windows(&key(&keys[index].0), keys[index].1.0..=keys[index].1.1),
+                    Access::Keys(keys) => {
+                        reader.windows(&key(&keys[index].0), keys[index].1.0..=keys[index].1.1)
+                    }
                     _ => reader.all_windows(..),
                 };
                 windows.map(|entries| {
-                    Box::new(entries.map(|entry| entry.map(|entry| (Key::from(entry.key), entry.value.0, entry.timestamp)))) as Entries
+                    Box::new(entries.map(|entry| {
+                        entry.map(|entry| (Key::from(entry.key), entry.value.0, entry.timestamp))
+                    })) as Entries
                 })
             }
         };
         entries.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
     }
 
-    fn row(&self, (key, stored, timestamp): (Key, Row, i64), deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
-        let Some(mut row) = rows::apply_after_store(&self.shared.query.step, &key, stored, deadline, log)? else { return Ok(None) };
+    fn row(
+        &self,
+        (key, stored, timestamp): (Key, Row, i64),
+        deadline: Option<Instant>,
+        log: &Logger,
+    ) -> Result<Option<Row>, OverBudget> {
+        let Some(mut row) =
+            rows::apply_after_store(&self.shared.query.step, &key, stored, deadline, log)?
+        else {
+            return Ok(None);
+        };
         row.extend([Value::BigInt(timestamp), Value::Null, Value::Null]);
         key.append_to(&mut row);
         let meter = &mut Meter::with_deadline(deadline);
-        let is_wanted = self.filter.as_ref().map_or(Ok(true), |filter| rows::eval_predicate(filter, &row, meter, log))?;
-        is_wanted.then(|| rows::project(&self.shared.selects, &row, meter, log)).transpose()
+        let is_wanted = self.filter.as_ref().map_or(Ok(true), |filter| {
+            rows::eval_predicate(filter, &row, meter, log)
+        })?;
+        is_wanted
+            .then(|| rows::project(&self.shared.selects, &row, meter, log))
+            .transpose()
     }
 }

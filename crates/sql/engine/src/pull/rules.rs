@@ -14,42 +14,77 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
     let clauses = [
         ("JOIN", query.joins.first().map(|join| join.at.0)),
         ("WINDOW", query.window.as_ref().map(|window| window.at.0)),
-        ("GROUP BY", first(&query.group_by).or(analysis.is_aggregation.then_some(analysis.place))),
+        (
+            "GROUP BY",
+            first(&query.group_by).or(analysis.is_aggregation.then_some(analysis.place)),
+        ),
         ("PARTITION BY", first(&query.partition_by)),
         ("HAVING", first(query.having.as_slice())),
     ];
     if let Some((clause, Some(place))) = clauses.into_iter().find(|(_, place)| place.is_some()) {
-        return refuse_with_help(place, format!("Pull queries don't support {clause} clauses."));
+        return refuse_with_help(
+            place,
+            format!("Pull queries don't support {clause} clauses."),
+        );
     }
     if query.limit.is_some() && !settings.is_on(PULL_LIMIT) {
-        let problem =
-            format!("LIMIT clause in pull queries is currently disabled. You can enable them by setting {}=true.", PULL_LIMIT.name);
+        let problem = format!(
+            "LIMIT clause in pull queries is currently disabled. You can enable them by setting \
+             {}=true.",
+            PULL_LIMIT.name
+        );
         return refuse_with_help(analysis.place, problem);
     }
-    let selected: Vec<_> = analysis.selected_exprs().map(|(expression, _)| expression).collect();
-    for (clause, expressions) in [("SELECT", selected), ("WHERE", analysis.filter.iter().collect())] {
-        let is_unknown = |node: &&Expr| column_name(node).is_some_and(|name| matches!(&**name, ROWPARTITION | ROWOFFSET));
-        let unknown: Vec<_> = expressions.into_iter().flat_map(Expr::walk).filter(is_unknown).collect();
+    let selected: Vec<_> = analysis
+        .selected_exprs()
+        .map(|(expression, _)| expression)
+        .collect();
+    for (clause, expressions) in [
+        ("SELECT", selected),
+        ("WHERE", analysis.filter.iter().collect()),
+    ] {
+        let is_unknown = |node: &&Expr| {
+            column_name(node).is_some_and(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
+        };
+        let unknown: Vec<_> = expressions
+            .into_iter()
+            .flat_map(Expr::walk)
+            .filter(is_unknown)
+            .collect();
         if let Some(first) = unknown.first() {
-            let names = join_commas(unknown.iter().copied().filter_map(column_name).map(|name| quoted(name)));
+            let names = join_commas(
+                unknown
+                    .iter()
+                    .copied()
+                    .filter_map(column_name)
+                    .map(|name| quoted(name)),
+            );
             return refuse_with_help(
                 first.place,
-                format!("Pull queries don't support the following columns in {clause} clauses: {names}\n"),
+                format!(
+                    "Pull queries don't support the following columns in {clause} clauses: \
+                     {names}\n"
+                ),
             );
         }
     }
     if !settings.is_on(PULL_QUERIES) {
         return reject_at(
             analysis.place,
-            format!("Pull queries are disabled.{PULL_HELP}\nPlease set {}=true to enable this feature.\n", PULL_QUERIES.name),
+            format!(
+                "Pull queries are disabled.{PULL_HELP}\nPlease set {}=true to enable this \
+                 feature.\n",
+                PULL_QUERIES.name
+            ),
         );
     }
     if analysis.scope.first().source.kind == SourceKind::Stream && !settings.is_on(STREAM_PULLS) {
         return reject_at(
             analysis.place,
             format!(
-                "Pull queries on streams are disabled. To create a push query on the stream, add EMIT CHANGES to the end. \
-                 To enable pull queries on streams, set the {} config to 'true'.",
+                "Pull queries on streams are disabled. To create a push query on the stream, add \
+                 EMIT CHANGES to the end. To enable pull queries on streams, set the {} config to \
+                 'true'.",
                 STREAM_PULLS.name
             ),
         );

@@ -19,17 +19,27 @@ impl Data for Values {}
 
 impl From<Windowed<Key>> for Key {
     fn from(windowed: Windowed<Key>) -> Key {
-        Key { columns: windowed.key.columns, window: Some((windowed.start, windowed.end)) }
+        Key {
+            columns: windowed.key.columns,
+            window: Some((windowed.start, windowed.end)),
+        }
     }
 }
 
 impl Key {
     pub(crate) fn from_row(columns: Row) -> Key {
-        Key { columns, window: None }
+        Key {
+            columns,
+            window: None,
+        }
     }
 
     pub(crate) fn append_to(&self, row: &mut Row) {
         row.extend_from_slice(&self.columns);
-        row.extend(self.window.iter().flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]));
+        row.extend(
+            self.window
+                .iter()
+                .flat_map(|(start, end)| [Value::BigInt(*start), Value::BigInt(*end)]),
+        );
     }
 }

@@ -22,9 +22,12 @@ impl Flow {
         match self {
             Flow::Stream(stream) => stream,
             Flow::Table(table) => table.changes(),
-            Flow::Windows(table) => {
-                table.changes().key_by_with_key(|Windowed { key, start, end, .. }, _| key.map(|key| Windowed::new(key, start, end).into()))
-            }
+            Flow::Windows(table) => table.changes().key_by_with_key(
+                |Windowed {
+                     key, start, end, ..
+                 },
+                 _| key.map(|key| Windowed::new(key, start, end).into()),
+            ),
         }
     }
 }

@@ -42,24 +42,36 @@ pub(crate) struct Builder<'a> {
 
 impl Builder<'_> {
     pub(crate) fn persistent(&self, step: &Step, sink: Option<&Sink>) {
-        let mut stream = self.flow(step, vec![true; step.width()], false).into_stream();
+        let mut stream = self
+            .flow(step, vec![true; step.width()], false)
+            .into_stream();
         let Some(sink) = sink else { return };
         let log = self.log.step_logger(&sink.source.name);
         if let Some(time) = sink.time.clone() {
             let log = log.clone();
             stream = stream.transform(move |cx, key, row| {
-                let timestamp = row.as_ref().map_or(Ok(cx.stream_time().max(0)), |row| time.read(key.as_ref(), &row.0));
+                let timestamp = row.as_ref().map_or(Ok(cx.stream_time().max(0)), |row| {
+                    time.read(key.as_ref(), &row.0)
+                });
                 match timestamp {
                     Ok(timestamp) => cx.forward_at(key, row, timestamp),
-                    Err(cause) => {
-                        log.failed(format_args!("Error writing row with extracted timestamp: {cause}"), &row.unwrap_or_default().0)
-                    }
+                    Err(cause) => log.failed(
+                        format_args!("Error writing row with extracted timestamp: {cause}"),
+                        &row.unwrap_or_default().0,
+                    ),
                 }
                 Ok(())
             });
         }
-        let (key, value) = (records::key_format(&sink.channel, Some(&log)), records::value_format(&sink.channel.value, Some(&log)));
-        stream.to(Topic::with(sink.source.topic.clone(), key.nullable(), value.nullable()));
+        let (key, value) = (
+            records::key_format(&sink.channel, Some(&log)),
+            records::value_format(&sink.channel.value, Some(&log)),
+        );
+        stream.to(Topic::with(
+            sink.source.topic.clone(),
+            key.nullable(),
+            value.nullable(),
+        ));
     }
 
     /// Adds a fast path for stateless queries, which bypasses the operators added by
@@ -70,8 +82,14 @@ impl Builder<'_> {
         }
     }
 
-    pub(crate) fn transient(&self, step: &Step, take: impl Fn(Option<Key>, Option<Row>) + Send + Sync + 'static) {
-        self.flow(step, vec![true; step.width()], false).into_stream().for_each(move |key, row, _| take(key, row.map(|row| row.0)));
+    pub(crate) fn transient(
+        &self,
+        step: &Step,
+        take: impl Fn(Option<Key>, Option<Row>) + Send + Sync + 'static,
+    ) {
+        self.flow(step, vec![true; step.width()], false)
+            .into_stream()
+            .for_each(move |key, row, _| take(key, row.map(|row| row.0)));
     }
 
     /// Builds `step` and its upstream steps. `used` flags the columns read downstream; other
@@ -82,53 +100,112 @@ impl Builder<'_> {
         let input = |used: Vec<bool>| self.flow(&step.inputs[0], used, is_looked_up);
         let width = step.inputs.first().map_or(0, Step::width);
         match &step.op {
-            Op::Read(reading) => {
-                Flow::Stream(read::source_stream(self.app, reading, &used, self.stops_without_time, self.is_one_off && is_looked_up, &log))
-            }
+            Op::Read(reading) => Flow::Stream(read::source_stream(
+                self.app,
+                reading,
+                &used,
+                self.stops_without_time,
+                self.is_one_off && is_looked_up,
+                &log,
+            )),
             Op::Rename => input(used),
-            Op::Filter(condition) => filter(input(mark_used(used, [condition.code.columns()])), condition.clone(), self.is_changelog, log),
+            Op::Filter(condition) => filter(
+                input(mark_used(used, [condition.code.columns()])),
+                condition.clone(),
+                self.is_changelog,
+                log,
+            ),
             Op::Project(selects) => {
-                let mut used = mark_used(vec![false; width], selects.iter().map(|(_, term)| term.code.columns()));
+                let mut used = mark_used(
+                    vec![false; width],
+                    selects.iter().map(|(_, term)| term.code.columns()),
+                );
                 if is_only_filtered(&step.inputs[0]) {
-                    used.truncate(used.iter().rposition(|is_used| *is_used).map_or(0, |last| last + 1));
+                    used.truncate(
+                        used.iter()
+                            .rposition(|is_used| *is_used)
+                            .map_or(0, |last| last + 1),
+                    );
                 }
                 project(input(used), selects.as_slice().into(), log)
             }
             Op::Rekey(parts) => {
                 used.truncate(width);
-                let stream = input(mark_used(used, parts.iter().map(|part| part.term.code.columns()))).into_stream();
+                let stream = input(mark_used(
+                    used,
+                    parts.iter().map(|part| part.term.code.columns()),
+                ))
+                .into_stream();
                 Flow::Stream(rekey(&stream, parts.clone(), width, log))
             }
             Op::Explode(functions) => {
                 used.truncate(width);
-                let (stream, functions) =
-                    (input(mark_used(used, functions.iter().map(|function| function.columns()))).into_stream(), functions.clone());
+                let (stream, functions) = (
+                    input(mark_used(
+                        used,
+                        functions.iter().map(|function| function.columns()),
+                    ))
+                    .into_stream(),
+                    functions.clone(),
+                );
                 Flow::Stream(stream.flat_map_with_context(move |_, row, _| {
-                    let rows = row.map(|row| rows::explode(&functions, row.0, &log)).transpose()?;
+                    let rows = row
+                        .map(|row| rows::explode(&functions, row.0, &log))
+                        .transpose()?;
                     Ok(rows.into_iter().flatten().map(|row| Some(Values(row))))
                 }))
             }
             Op::Repartition(topic) => {
                 // NULL keys must not match, but Protobuf and DELIMITED read them back as non-null.
-                let stream = input(used).into_stream().key_by_with_key(|key, _| key.filter(|key| key.columns != [Value::Null]));
+                let stream = input(used)
+                    .into_stream()
+                    .key_by_with_key(|key, _| key.filter(|key| key.columns != [Value::Null]));
                 Flow::Stream(repartition_through(&stream, topic, &log))
             }
             Op::Materialize(channel) => {
                 // Persistent queries store all columns, since an upgrade may select more of them.
-                let flow = input(if self.is_persistent { vec![true; width] } else { used });
+                let flow = input(if self.is_persistent {
+                    vec![true; width]
+                } else {
+                    used
+                });
                 let store = records::nullable_store(channel, &log);
                 Flow::Table(match flow {
                     Flow::Table(table) => table.materialize(store),
                     other => other.into_stream().changes_to_table(store),
                 })
             }
-            Op::Aggregate(aggregation) => aggregate::add_aggregation(input(vec![true; width]), aggregation, self.room.clone(), log),
+            Op::Aggregate(aggregation) => aggregate::add_aggregation(
+                input(vec![true; width]),
+                aggregation,
+                self.room.clone(),
+                log,
+            ),
             Op::Join(joining) => {
                 let (left, right) = used.split_at(width);
-                let foreign_key = if let JoinStrategy::ForeignKey(key) = &joining.how { key.code.columns() } else { &[] };
-                let is_looked_up = step.kind == SourceKind::Stream && step.inputs[1].kind == SourceKind::Table;
-                let left = self.flow(&step.inputs[0], mark_used(left.to_vec(), [foreign_key]), false);
-                join::add_join(step, joining, left, self.flow(&step.inputs[1], right[..step.inputs[1].width()].to_vec(), is_looked_up), log)
+                let foreign_key = if let JoinStrategy::ForeignKey(key) = &joining.how {
+                    key.code.columns()
+                } else {
+                    &[]
+                };
+                let is_looked_up =
+                    step.kind == SourceKind::Stream && step.inputs[1].kind == SourceKind::Table;
+                let left = self.flow(
+                    &step.inputs[0],
+                    mark_used(left.to_vec(), [foreign_key]),
+                    false,
+                );
+                join::add_join(
+                    step,
+                    joining,
+                    left,
+                    self.flow(
+                        &step.inputs[1],
+                        right[..step.inputs[1].width()].to_vec(),
+                        is_looked_up,
+                    ),
+                    log,
+                )
             }
         }
     }
@@ -152,14 +229,23 @@ fn is_only_filtered(step: &Step) -> bool {
 
 /// Filters rows. In a changelog, non-matching rows become tombstones, and tombstones pass.
 fn filter(flow: Flow, condition: CompiledTerm, is_changelog: bool, log: Logger) -> Flow {
-    let holds = move |row: &Values| rows::eval_predicate(&condition, &row.0, &mut Meter::default(), &log);
+    let holds =
+        move |row: &Values| rows::eval_predicate(&condition, &row.0, &mut Meter::default(), &log);
     match flow {
-        Flow::Stream(stream) if is_changelog => {
-            Flow::Stream(stream.try_map(move |row| row.as_ref().map_or(Ok(false), &holds).map(|holds| row.filter(|_| holds))))
+        Flow::Stream(stream) if is_changelog => Flow::Stream(stream.try_map(move |row| {
+            row.as_ref()
+                .map_or(Ok(false), &holds)
+                .map(|holds| row.filter(|_| holds))
+        })),
+        Flow::Stream(stream) => {
+            Flow::Stream(stream.try_filter(move |row| row.as_ref().map_or(Ok(false), &holds)))
         }
-        Flow::Stream(stream) => Flow::Stream(stream.try_filter(move |row| row.as_ref().map_or(Ok(false), &holds))),
-        Flow::Table(table) => Flow::Table(table.filter_with_context(move |_, row, _| Ok(holds(row)?))),
-        Flow::Windows(table) => Flow::Windows(table.filter_with_context(move |_, row, _| Ok(holds(row)?))),
+        Flow::Table(table) => {
+            Flow::Table(table.filter_with_context(move |_, row, _| Ok(holds(row)?)))
+        }
+        Flow::Windows(table) => {
+            Flow::Windows(table.filter_with_context(move |_, row, _| Ok(holds(row)?)))
+        }
     }
 }
 
@@ -169,7 +255,10 @@ fn as_column_index(term: &CompiledTerm) -> Option<usize> {
 
 /// Whether the projection is a prefix of the input columns, as in `SELECT *`.
 fn is_prefix_projection(selects: &[(Name, CompiledTerm)]) -> bool {
-    selects.iter().enumerate().all(|(index, (_, term))| as_column_index(term) == Some(index))
+    selects
+        .iter()
+        .enumerate()
+        .all(|(index, (_, term))| as_column_index(term) == Some(index))
 }
 
 fn project(flow: Flow, selects: Arc<[(Name, CompiledTerm)]>, log: Logger) -> Flow {
@@ -182,7 +271,9 @@ fn project(flow: Flow, selects: Arc<[(Name, CompiledTerm)]>, log: Logger) -> Flo
         Ok(row)
     };
     match flow {
-        Flow::Stream(stream) => Flow::Stream(stream.try_map(move |row| row.map(&compute).transpose())),
+        Flow::Stream(stream) => {
+            Flow::Stream(stream.try_map(move |row| row.map(&compute).transpose()))
+        }
         Flow::Table(table) => Flow::Table(table.try_map(compute)),
         Flow::Windows(table) => Flow::Windows(table.try_map(compute)),
     }
@@ -190,7 +281,13 @@ fn project(flow: Flow, selects: Arc<[(Name, CompiledTerm)]>, log: Logger) -> Flo
 
 fn rekey(stream: &Rows, parts: Vec<KeyPart>, width: usize, log: Logger) -> Rows {
     stream.transform(move |cx, old, mut row| {
-        let key = rows::rekey(&parts, old.as_ref(), row.as_mut().map(|row| &mut row.0), width, &log)?;
+        let key = rows::rekey(
+            &parts,
+            old.as_ref(),
+            row.as_mut().map(|row| &mut row.0),
+            width,
+            &log,
+        )?;
         cx.forward(key, row);
         Ok(())
     })

@@ -13,7 +13,14 @@ use crate::step::{SourceStep, TimeColumn};
 
 /// Builds a source stream. With `stops`, a missing timestamp fails the query. With `comes_first`,
 /// the table is loaded before the other sources.
-pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
+pub(super) fn source_stream(
+    app: &Topology,
+    reading: &SourceStep,
+    used: &[bool],
+    stops: bool,
+    comes_first: bool,
+    log: &Logger,
+) -> Rows {
     let (source, channel) = (&reading.source, &reading.channel);
     let mut decoded = used.to_vec();
     decoded.resize(source.schema.value().count(), false);
@@ -28,29 +35,46 @@ pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool],
     );
     // A schema id in a header has the bytes of a prefix. Results are serialized again and must not
     // name that schema, except in the KAFKA format, which can copy the bytes.
-    let id_header = |part: Part, format: Format| (format != Format::Kafka).then(|| (part.header(), format.uses_registry()));
-    topic = topic.framing_headers([id_header(Part::Key, source.key_format.format), id_header(Part::Value, source.value_format.format)]);
+    let id_header = |part: Part, format: Format| {
+        (format != Format::Kafka).then(|| (part.header(), format.uses_registry()))
+    };
+    topic = topic.framing_headers([
+        id_header(Part::Key, source.key_format.format),
+        id_header(Part::Value, source.value_format.format),
+    ]);
 
-    let clock = reading.time.clone().map(|column| TimestampExtractor { column, is_table: source.kind == SourceKind::Table });
+    let clock = reading.time.clone().map(|column| TimestampExtractor {
+        column,
+        is_table: source.kind == SourceKind::Table,
+    });
     let reads_time = used.get(decoded.len() + source.schema.headers().count()) == Some(&true);
     if comes_first && !reads_time {
         // Tasks process the oldest record first, so timestamp 0 loads the whole table before the
         // first stream row.
-        topic = topic.timestamps(|_, _, _| Ok(0)).preview_timestamps(|_, _, _| 0);
+        topic = topic
+            .timestamps(|_, _, _| Ok(0))
+            .preview_timestamps(|_, _, _| 0);
     } else if let Some(clock) = clock.clone() {
         let log = log.clone();
-        topic = topic.preview_timestamps(clock.preview(reading)).timestamps(move |key, row, record| {
-            let row = row.and_then(Option::as_ref);
-            match clock.read(key.as_ref(), row, record) {
-                Ok(time) => Ok(time),
-                // An error here would only skip the record, so the next operator raises it.
-                Err(_) if stops => Ok(record.timestamp().max(0)),
-                Err(cause) => Err(log_missing_timestamp(&cause, row, &log).into()),
-            }
-        });
+        topic =
+            topic
+                .preview_timestamps(clock.preview(reading))
+                .timestamps(move |key, row, record| {
+                    let row = row.and_then(Option::as_ref);
+                    match clock.read(key.as_ref(), row, record) {
+                        Ok(time) => Ok(time),
+                        // An error here would only skip the record, so the next operator raises it.
+                        Err(_) if stops => Ok(record.timestamp().max(0)),
+                        Err(cause) => Err(log_missing_timestamp(&cause, row, &log).into()),
+                    }
+                });
     }
 
-    let (widening, required, log) = (ColumnAppender::new(source, used), clock.filter(|_| stops), log.clone());
+    let (widening, required, log) = (
+        ColumnAppender::new(source, used),
+        clock.filter(|_| stops),
+        log.clone(),
+    );
     let records = app.stream(topic);
     let records = if reading.needs_key {
         records.transform(|cx, key: Option<Key>, row: Option<Values>| {
@@ -67,11 +91,19 @@ pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool],
         return records;
     }
     records.map_with_context(move |key, row, record| {
-        if let Some(Err(cause)) = required.as_ref().map(|clock| clock.read(key.as_ref(), row.as_ref(), record)) {
+        if let Some(Err(cause)) = required
+            .as_ref()
+            .map(|clock| clock.read(key.as_ref(), row.as_ref(), record))
+        {
             log_missing_timestamp(&cause, row.as_ref(), &log);
-            return Err(format!("Fatal user code error in TimestampExtractor callback for record: {cause}").into());
+            return Err(format!(
+                "Fatal user code error in TimestampExtractor callback for record: {cause}"
+            )
+            .into());
         }
-        let Some(Values(mut row)) = row else { return Ok(None) };
+        let Some(Values(mut row)) = row else {
+            return Ok(None);
+        };
         widening.apply(key.as_ref(), &mut row, record);
         Ok(Some(Values(row)))
     })
@@ -90,7 +122,12 @@ struct TimestampExtractor {
 }
 
 impl TimestampExtractor {
-    fn read(&self, key: Option<&Key>, row: Option<&Values>, record: &RecordContext) -> Result<i64, String> {
+    fn read(
+        &self,
+        key: Option<&Key>,
+        row: Option<&Values>,
+        record: &RecordContext,
+    ) -> Result<i64, String> {
         match self.column.read(key, row.map_or(&[], |row| &row.0)) {
             // A tombstone has no timestamp column but must still apply: use the record timestamp.
             Err(_) if self.is_table && row.is_none() => Ok(record.timestamp().max(0)),
@@ -100,11 +137,19 @@ impl TimestampExtractor {
 
     /// Returns an extractor that decodes only the timestamp. It logs nothing, because the record is
     /// decoded again later.
-    fn preview(&self, reading: &SourceStep) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
+    fn preview(
+        &self,
+        reading: &SourceStep,
+    ) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
         let (clock, TimeColumn { in_key, index, .. }) = (self.clone(), &self.column);
-        let wanted: Vec<_> = (0..reading.source.schema.value().count()).map(|column| !in_key && column == *index).collect();
+        let wanted: Vec<_> = (0..reading.source.schema.value().count())
+            .map(|column| !in_key && column == *index)
+            .collect();
         let keys = records::key_format(&reading.channel, None);
-        let (values, topic) = (records::value_format(&reading.channel.value.clone().only(&wanted), None), reading.source.topic.clone());
+        let (values, topic) = (
+            records::value_format(&reading.channel.value.clone().only(&wanted), None),
+            reading.source.topic.clone(),
+        );
         move |key, value, record| match (keys.decode(&topic, key), values.decode(&topic, value)) {
             (Ok(key), Ok(row)) => clock.read(key.as_ref(), row.as_ref(), record).unwrap_or(-1),
             _ => -1,

@@ -28,28 +28,54 @@ fn convert_serde_error(error: RecordError, report: impl FnOnce(&RecordError)) ->
     Box::new(error)
 }
 
-fn format<T: 'static>(serde: Serde, is_key: bool, log: Option<&Logger>, wrap: fn(Row) -> T, row_of: fn(&T) -> &[Value]) -> Format<T> {
+fn format<T: 'static>(
+    serde: Serde,
+    is_key: bool,
+    log: Option<&Logger>,
+    wrap: fn(Row) -> T,
+    row_of: fn(&T) -> &[Value],
+) -> Format<T> {
     let (writer, write_log, log) = (serde.clone(), log.cloned(), log.cloned());
     let write = move |topic: &str, value: &T, out: &mut Vec<u8>| {
         writer.write(topic, row_of(value), out).map_err(|error| {
-            let kind = IncidentKind::Serialization { topic: topic.to_owned(), is_key };
-            convert_serde_error(error, |error| write_log.iter().for_each(|log| log.report(kind.clone(), error, row_text(row_of(value)))))
+            let kind = IncidentKind::Serialization {
+                topic: topic.to_owned(),
+                is_key,
+            };
+            convert_serde_error(error, |error| {
+                write_log
+                    .iter()
+                    .for_each(|log| log.report(kind.clone(), error, row_text(row_of(value))))
+            })
         })
     };
     let read = move |topic: &str, bytes: Option<&[u8]>| {
         let Some(bytes) = bytes else { return Ok(None) };
-        serde.read(topic, bytes).map(|row| row.map(wrap)).map_err(|error| {
-            let kind = IncidentKind::Deserialization { topic: topic.to_owned(), is_key };
-            convert_serde_error(error, |error| log.iter().for_each(|log| log.report(kind.clone(), error, STANDARD.encode(bytes))))
-        })
+        serde
+            .read(topic, bytes)
+            .map(|row| row.map(wrap))
+            .map_err(|error| {
+                let kind = IncidentKind::Deserialization {
+                    topic: topic.to_owned(),
+                    is_key,
+                };
+                convert_serde_error(error, |error| {
+                    log.iter()
+                        .for_each(|log| log.report(kind.clone(), error, STANDARD.encode(bytes)))
+                })
+            })
     };
     Format::with_nulls(write, read)
 }
 
 /// The format of a channel's keys, with their windows if it has any.
 pub(crate) fn key_format(channel: &Channel, log: Option<&Logger>) -> Format<Key> {
-    let plain = format(channel.key.clone(), true, log, Key::from_row, |key| &key.columns);
-    let Some(window) = channel.layout.window else { return plain };
+    let plain = format(channel.key.clone(), true, log, Key::from_row, |key| {
+        &key.columns
+    });
+    let Some(window) = channel.layout.window else {
+        return plain;
+    };
     let windowed = match window.size_ms {
         Some(size) => plain.windowed(duration(size)),
         None => plain.sessions(),
@@ -72,8 +98,11 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
     log: &Logger,
     row_of: fn(&mut T) -> &mut Row,
 ) -> Format<T> {
-    let limited: Vec<_> =
-        columns.cloned().enumerate().filter(|(_, column)| capacity::has_unrepresentable_values(format, &column.sql_type)).collect();
+    let limited: Vec<_> = columns
+        .cloned()
+        .enumerate()
+        .filter(|(_, column)| capacity::has_unrepresentable_values(format, &column.sql_type))
+        .collect();
     if limited.is_empty() {
         return plain;
     }
@@ -82,8 +111,14 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
         let mut whole = whole.clone();
         let row = row_of(&mut whole);
         for (index, Column { name, sql_type, .. }) in &limited {
-            if let Some(Err(cause)) = row.get(*index).map(|value| capacity::check_representable(format, value, sql_type)) {
-                log.failed(format_args!("Failed to store column {name}; writing NULL instead: {cause}"), row);
+            if let Some(Err(cause)) = row
+                .get(*index)
+                .map(|value| capacity::check_representable(format, value, sql_type))
+            {
+                log.failed(
+                    format_args!("Failed to store column {name}; writing NULL instead: {cause}"),
+                    row,
+                );
                 row[*index] = Value::Null;
             }
         }
@@ -94,16 +129,28 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
 
 pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {
     let layout = &channel.layout;
-    let keys =
-        nullify_unrepresentable(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
-    let types: Vec<_> = layout.schema.key().map(|column| column.sql_type.clone()).collect();
+    let keys = nullify_unrepresentable(
+        key_format(channel, Some(log)),
+        layout.key_format.format,
+        layout.schema.key(),
+        log,
+        |key| &mut key.columns,
+    );
+    let types: Vec<_> = layout
+        .schema
+        .key()
+        .map(|column| column.sql_type.clone())
+        .collect();
     if !types.iter().any(has_decimals) {
         return keys;
     }
     // Normalize decimal keys: a source key has its record's scale, but a lookup uses the column's.
     let scaled = move |key: &Key| {
         let mut key = key.clone();
-        key.columns.iter_mut().zip(&types).for_each(|(value, sql_type)| *value = rescale_to_type(value, sql_type));
+        key.columns
+            .iter_mut()
+            .zip(&types)
+            .for_each(|(value, sql_type)| *value = rescale_to_type(value, sql_type));
         key
     };
     keys.map(|read| read, scaled)
@@ -111,21 +158,35 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
 
 pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
-    nullify_unrepresentable(value_format(&channel.value, Some(log)), format, schema.value(), log, |row| &mut row.0)
+    nullify_unrepresentable(
+        value_format(&channel.value, Some(log)),
+        format,
+        schema.value(),
+        log,
+        |row| &mut row.0,
+    )
 }
 
 /// Like [`internal_value_format`], but for potentially large aggregation states.
 pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
-    if schema.value().any(|column| capacity::loses_nulls(format, &column.sql_type)) {
+    if schema
+        .value()
+        .any(|column| capacity::loses_nulls(format, &column.sql_type))
+    {
         return internal_value_format(channel, log);
     }
-    let values = state_cache::with_cache(value_format(&channel.value, Some(log)), schema.value().cloned().collect());
+    let values = state_cache::with_cache(
+        value_format(&channel.value, Some(log)),
+        schema.value().cloned().collect(),
+    );
     nullify_unrepresentable(values, format, schema.value(), log, |row| &mut row.0)
 }
 
 pub(crate) fn store(channel: &Channel) -> Store<Key, Values> {
-    Store::named(channel.layout.name.clone()).key_format(key_format(channel, None)).value_format(value_format(&channel.value, None))
+    Store::named(channel.layout.name.clone())
+        .key_format(key_format(channel, None))
+        .value_format(value_format(&channel.value, None))
 }
 
 /// Returns the store definition for operators, which drop rows with a null key.

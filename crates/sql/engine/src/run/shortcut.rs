@@ -61,25 +61,52 @@ struct Keys {
 impl JsonFastPath {
     /// Returns `None` if the query is not eligible for the fast path.
     pub(crate) fn new(step: &Step, sink: &Sink) -> Option<JsonFastPath> {
-        let Op::Project(selects) = &step.op else { return None };
-        let reading = step.source_steps().next().filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
+        let Op::Project(selects) = &step.op else {
+            return None;
+        };
+        let reading = step
+            .source_steps()
+            .next()
+            .filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
         let (from, to) = (&reading.channel, &sink.channel);
         // With the registry down, a record would wait twice: here and in the fallback.
-        let has_registry = [from, to].iter().any(|channel| channel.layout.key_format.format.uses_registry());
+        let has_registry = [from, to]
+            .iter()
+            .any(|channel| channel.layout.key_format.format.uses_registry());
         let conditions: Vec<_> = step.walk().into_iter().filter_map(condition_of).collect();
-        let terms = || conditions.iter().copied().chain(selects.iter().map(|(_, term)| term));
-        if has_registry || reading.needs_key || sink.time.is_some() || terms().any(|term| term.expression.walk().any(is_random)) {
+        let terms = || {
+            conditions
+                .iter()
+                .copied()
+                .chain(selects.iter().map(|(_, term)| term))
+        };
+        if has_registry
+            || reading.needs_key
+            || sink.time.is_some()
+            || terms().any(|term| term.expression.walk().any(is_random))
+        {
             return None;
         }
 
         let width = reading.source.schema.value().count();
         let copy_of = |term: &CompiledTerm| as_column_index(term).filter(|column| *column < width);
-        let computed = selects.iter().map(|(_, term)| term).filter(|term| copy_of(term).is_none());
-        let mut looked_at = mark_used(vec![false; width], conditions.iter().copied().chain(computed).map(|term| term.code.columns()));
+        let computed = selects
+            .iter()
+            .map(|(_, term)| term)
+            .filter(|term| copy_of(term).is_none());
+        let mut looked_at = mark_used(
+            vec![false; width],
+            conditions
+                .iter()
+                .copied()
+                .chain(computed)
+                .map(|term| term.code.columns()),
+        );
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
             looked_at[time.index] = true;
         }
-        let widening = (looked_at.len() > width).then(|| ColumnAppender::new(&reading.source, &looked_at));
+        let widening =
+            (looked_at.len() > width).then(|| ColumnAppender::new(&reading.source, &looked_at));
         let copies: Vec<_> = selects.iter().map(|(_, term)| copy_of(term)).collect();
         Some(JsonFastPath {
             topic: reading.source.topic.clone(),
@@ -87,14 +114,19 @@ impl JsonFastPath {
                 reader: records::key_format(from, None),
                 writer: records::key_format(to, None),
                 shared: have_same_keys(&from.layout, &to.layout).then(|| from.key.clone()),
-                needs_decoding: widening.is_some() || reading.time.as_ref().is_some_and(|time| time.in_key),
+                needs_decoding: widening.is_some()
+                    || reading.time.as_ref().is_some_and(|time| time.in_key),
             },
             values: from.value.transcript(&to.value, &copies, &looked_at)?,
             width,
             time: reading.time.clone(),
             widening,
             conditions: conditions.iter().map(|term| term.code.clone()).collect(),
-            selects: selects.iter().map(|(_, term)| term.code.clone()).zip(copies).collect(),
+            selects: selects
+                .iter()
+                .map(|(_, term)| term.code.clone())
+                .zip(copies)
+                .collect(),
             is_prefix: is_prefix_projection(selects),
         })
     }
@@ -124,14 +156,25 @@ impl JsonFastPath {
         value: &[u8],
         draft: &mut RowBuffer,
     ) -> Result<(), EarlyExit> {
-        let keeps_key = key_bytes.is_none_or(|bytes| self.keys.shared.as_ref().is_some_and(|serde| serde.is_canonical(bytes)));
+        let keeps_key = key_bytes.is_none_or(|bytes| {
+            self.keys
+                .shared
+                .as_ref()
+                .is_some_and(|serde| serde.is_canonical(bytes))
+        });
         let key = match keeps_key && !self.keys.needs_decoding {
             true => None,
-            false => self.keys.reader.decode(&self.topic, key_bytes).or(Err(EarlyExit::Declined))?,
+            false => self
+                .keys
+                .reader
+                .decode(&self.topic, key_bytes)
+                .or(Err(EarlyExit::Declined))?,
         };
         fall_back_unless(self.values.read(value, draft))?;
         let timestamp = match &self.time {
-            Some(time) => time.read(key.as_ref(), &draft.row).or(Err(EarlyExit::Declined))?,
+            Some(time) => time
+                .read(key.as_ref(), &draft.row)
+                .or(Err(EarlyExit::Declined))?,
             None => passage.record().timestamp(),
         };
         passage.arrive(timestamp).map_err(EarlyExit::Failed)?;
@@ -140,7 +183,9 @@ impl JsonFastPath {
         }
         for condition in &self.conditions {
             let mut has_failed = false;
-            let holds = condition.holds(&draft.row, &mut Meter::default(), &mut |_| has_failed = true);
+            let holds = condition.holds(&draft.row, &mut Meter::default(), &mut |_| {
+                has_failed = true
+            });
             fall_back_unless(!has_failed)?;
             if !holds? {
                 return Ok(());
@@ -148,10 +193,18 @@ impl JsonFastPath {
         }
         self.compute(value, draft)?;
         let encoded = match key.filter(|_| !keeps_key) {
-            Some(key) => self.keys.writer.encode(&self.topic, &key).or(Err(EarlyExit::Declined))?,
+            Some(key) => self
+                .keys
+                .writer
+                .encode(&self.topic, &key)
+                .or(Err(EarlyExit::Declined))?,
             None => None,
         };
-        let key_bytes = if keeps_key { key_bytes } else { encoded.as_deref() };
+        let key_bytes = if keeps_key {
+            key_bytes
+        } else {
+            encoded.as_deref()
+        };
         fall_back_unless(passage.write(key_bytes, |out| self.values.write(value, draft, out)))
     }
 
@@ -159,12 +212,18 @@ impl JsonFastPath {
     #[inline]
     fn compute(&self, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
         if self.is_prefix {
-            draft.computed.extend_from_slice(draft.row.get(self.width..self.selects.len()).unwrap_or_default());
+            draft.computed.extend_from_slice(
+                draft
+                    .row
+                    .get(self.width..self.selects.len())
+                    .unwrap_or_default(),
+            );
             return Ok(());
         }
         let mut meter = Meter::default();
         for (code, copy) in &self.selects {
-            if let Some(text_bytes) = copy.and_then(|column| draft.copied_text_bytes(value, column)) {
+            if let Some(text_bytes) = copy.and_then(|column| draft.copied_text_bytes(value, column))
+            {
                 code.charge_copy(&mut meter, text_bytes)?;
                 continue;
             }
@@ -181,20 +240,39 @@ impl JsonFastPath {
 }
 
 fn fall_back_unless(is_ordinary: bool) -> Result<(), EarlyExit> {
-    if is_ordinary { Ok(()) } else { Err(EarlyExit::Declined) }
+    if is_ordinary {
+        Ok(())
+    } else {
+        Err(EarlyExit::Declined)
+    }
 }
 
 fn condition_of(step: &Step) -> Option<&CompiledTerm> {
-    if let Op::Filter(condition) = &step.op { Some(condition) } else { None }
+    if let Op::Filter(condition) = &step.op {
+        Some(condition)
+    } else {
+        None
+    }
 }
 
 /// Random expressions are ineligible: re-evaluation in a fallback would skew them.
 fn is_random(expression: &Expr) -> bool {
-    let is_named = |name: &str| ["RANDOM", "UUID"].iter().any(|own| own.eq_ignore_ascii_case(name));
+    let is_named = |name: &str| {
+        ["RANDOM", "UUID"]
+            .iter()
+            .any(|own| own.eq_ignore_ascii_case(name))
+    };
     matches!(&expression.kind, ExprKind::Call { name, arguments } if arguments.is_empty() && is_named(name))
 }
 
 fn have_same_keys(from: &QueryTopic, to: &QueryTopic) -> bool {
-    let is_plain = |topic: &QueryTopic| topic.key_format.format == SqlFormat::Kafka && topic.window.is_none();
-    is_plain(from) && is_plain(to) && from.schema.key().map(|column| &column.sql_type).eq(to.schema.key().map(|column| &column.sql_type))
+    let is_plain =
+        |topic: &QueryTopic| topic.key_format.format == SqlFormat::Kafka && topic.window.is_none();
+    is_plain(from)
+        && is_plain(to)
+        && from
+            .schema
+            .key()
+            .map(|column| &column.sql_type)
+            .eq(to.schema.key().map(|column| &column.sql_type))
 }

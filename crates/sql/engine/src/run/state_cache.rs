@@ -43,17 +43,32 @@ struct CachingFormat {
 
 /// Wraps `plain` in a cache for the rows of one store.
 pub(super) fn with_cache(plain: Format<Values>, columns: Vec<Column>) -> Format<Values> {
-    let reader = Arc::new(CachingFormat { plain, columns, memory: Mutex::default() });
+    let reader = Arc::new(CachingFormat {
+        plain,
+        columns,
+        memory: Mutex::default(),
+    });
     let writer = Arc::clone(&reader);
-    Format::with_nulls(move |topic, state, out| writer.write(topic, state, out), move |topic, bytes| reader.read(topic, bytes))
+    Format::with_nulls(
+        move |topic, state, out| writer.write(topic, state, out),
+        move |topic, bytes| reader.read(topic, bytes),
+    )
 }
 
 impl CachingFormat {
     fn read(&self, topic: &str, bytes: Option<&[u8]>) -> Result<Option<Values>, BoxError> {
-        let Some(large) = bytes.filter(|bytes| bytes.len() >= MIN_BYTES) else { return self.plain.decode(topic, bytes) };
+        let Some(large) = bytes.filter(|bytes| bytes.len() >= MIN_BYTES) else {
+            return self.plain.decode(topic, bytes);
+        };
         let fingerprint = fingerprint(large);
-        let found = self.memory.lock().take(fingerprint).filter(|entry| entry.bytes == large);
-        let Some(entry) = found else { return self.plain.decode(topic, bytes) };
+        let found = self
+            .memory
+            .lock()
+            .take(fingerprint)
+            .filter(|entry| entry.bytes == large);
+        let Some(entry) = found else {
+            return self.plain.decode(topic, bytes);
+        };
         let state = entry.state.clone();
         self.memory.lock().last_read = Some(entry);
         Ok(Some(state))
@@ -66,12 +81,18 @@ impl CachingFormat {
             self.keep(unchanged);
             return Ok(true);
         }
-        let Some(bytes) = self.plain.encode(topic, state)? else { return Ok(false) };
+        let Some(bytes) = self.plain.encode(topic, state)? else {
+            return Ok(false);
+        };
         out.extend_from_slice(&bytes);
         if bytes.len() >= MIN_BYTES {
             // `row_bytes` counts only half of an element's actual memory, so double it.
             let memory_bytes = bytes.capacity() + 2 * row_bytes(&state.0, &self.columns);
-            self.keep(Entry { bytes, state: state.clone(), memory_bytes });
+            self.keep(Entry {
+                bytes,
+                state: state.clone(),
+                memory_bytes,
+            });
         }
         Ok(true)
     }
@@ -98,10 +119,14 @@ impl StateCache {
 
 /// A fast hash. A collision only causes an eviction.
 fn fingerprint(bytes: &[u8]) -> u64 {
-    let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
+    let mix =
+        |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
     let (words, rest) = bytes.as_chunks();
-    let of_words = words.iter().fold(0, |hash, word| mix(hash, u64::from_le_bytes(*word)));
-    rest.iter().fold(of_words, |hash, byte| mix(hash, u64::from(*byte)))
+    let of_words = words
+        .iter()
+        .fold(0, |hash, word| mix(hash, u64::from_le_bytes(*word)));
+    rest.iter()
+        .fold(of_words, |hash, byte| mix(hash, u64::from(*byte)))
 }
 
 #[cfg(test)]
@@ -128,21 +153,40 @@ mod tests {
             },
         );
         let format = with_cache(plain, vec![Column::value("A", SqlType::String)]);
-        let counts = || (ENCODED.load(Ordering::Relaxed), DECODED.load(Ordering::Relaxed));
+        let counts = || {
+            (
+                ENCODED.load(Ordering::Relaxed),
+                DECODED.load(Ordering::Relaxed),
+            )
+        };
         let texts = ["a", "b"].map(|letter| letter.repeat(MIN_BYTES));
-        let states = texts.each_ref().map(|text| Values(vec![text.as_str().into()]));
+        let states = texts
+            .each_ref()
+            .map(|text| Values(vec![text.as_str().into()]));
         for state in &states {
             format.encode("t", state).unwrap();
         }
         for (text, state) in texts.iter().zip(&states).cycle().take(6) {
-            assert_eq!(format.decode("t", Some(text.as_bytes())).unwrap().as_ref(), Some(state));
+            assert_eq!(
+                format.decode("t", Some(text.as_bytes())).unwrap().as_ref(),
+                Some(state)
+            );
             assert_eq!(format.encode("t", state).unwrap().unwrap(), text.as_bytes());
         }
         assert_eq!(counts(), (2, 0));
         // After a rollback the store still has the old bytes.
         format.decode("t", Some(texts[0].as_bytes())).unwrap();
-        assert_eq!(format.encode("t", &states[1]).unwrap().unwrap(), texts[1].as_bytes());
-        assert_eq!(format.decode("t", Some(texts[0].as_bytes())).unwrap().as_ref(), Some(&states[0]));
+        assert_eq!(
+            format.encode("t", &states[1]).unwrap().unwrap(),
+            texts[1].as_bytes()
+        );
+        assert_eq!(
+            format
+                .decode("t", Some(texts[0].as_bytes()))
+                .unwrap()
+                .as_ref(),
+            Some(&states[0])
+        );
         assert_eq!(counts(), (3, 1));
     }
 }

@@ -24,7 +24,12 @@ const MAX_EXPANSION: usize = 8;
 const SMALL_STATE_BYTES: usize = 512;
 
 pub(super) fn can_grow(state: &SqlType) -> bool {
-    state.contains(&|part| matches!(part, SqlType::String | SqlType::Bytes | SqlType::Array(_) | SqlType::Map(..)))
+    state.contains(&|part| {
+        matches!(
+            part,
+            SqlType::String | SqlType::Bytes | SqlType::Array(_) | SqlType::Map(..)
+        )
+    })
 }
 
 /// A topic to which every update of a group is written.
@@ -38,7 +43,10 @@ impl Destination {
     /// reports it.
     fn record_bytes(&self, key: &Key, row: &[Value]) -> usize {
         let mut bytes = Vec::new();
-        let _ = self.channel.key.write(&self.topic, &key.columns, &mut bytes);
+        let _ = self
+            .channel
+            .key
+            .write(&self.topic, &key.columns, &mut bytes);
         let _ = self.channel.value.write(&self.topic, row, &mut bytes);
         bytes.len()
     }
@@ -56,14 +64,29 @@ pub(crate) struct StateLimit {
 }
 
 impl StateLimit {
-    pub(crate) fn new(step: &Step, (changelog, store): (String, &Channel), sink: &Sink, properties: &Properties) -> StateLimit {
-        let limit = properties.get(&format!("producer.{LIMIT_PROPERTY}")).or(properties.get(LIMIT_PROPERTY));
+    pub(crate) fn new(
+        step: &Step,
+        (changelog, store): (String, &Channel),
+        sink: &Sink,
+        properties: &Properties,
+    ) -> StateLimit {
+        let limit = properties
+            .get(&format!("producer.{LIMIT_PROPERTY}"))
+            .or(properties.get(LIMIT_PROPERTY));
         let silence: ProcessingLog = Arc::new(|_| {});
         StateLimit {
-            limit_bytes: limit.and_then(|limit| limit.trim().parse().ok()).unwrap_or(DEFAULT_LIMIT_BYTES),
+            limit_bytes: limit
+                .and_then(|limit| limit.trim().parse().ok())
+                .unwrap_or(DEFAULT_LIMIT_BYTES),
             step: step.clone(),
-            changelog: Destination { topic: changelog, channel: store.clone() },
-            sink: Destination { topic: sink.source.topic.clone(), channel: sink.channel.clone() },
+            changelog: Destination {
+                topic: changelog,
+                channel: store.clone(),
+            },
+            sink: Destination {
+                topic: sink.source.topic.clone(),
+                channel: sink.channel.clone(),
+            },
             columns: store.layout.schema.value().cloned().collect(),
             silence: Logger::new("", &silence),
         }
@@ -72,7 +95,13 @@ impl StateLimit {
     /// Picks the larger state of each aggregate call, as the fallback if two merged sessions are
     /// too large.
     pub(super) fn pick_larger_states(&self, first: &[Value], second: &[Value]) -> Row {
-        let pick_larger_states = |index| if self.size(first, index) < self.size(second, index) { &second[index] } else { &first[index] };
+        let pick_larger_states = |index| {
+            if self.size(first, index) < self.size(second, index) {
+                &second[index]
+            } else {
+                &first[index]
+            }
+        };
         (0..first.len()).map(pick_larger_states).cloned().collect()
     }
 
@@ -92,12 +121,17 @@ impl StateLimit {
         let first_call = aggregation.kept.len();
         while !self.fits(key, state) {
             let size = |index: &usize| self.size(state, *index);
-            let changed = (first_call..state.len()).filter(|index| size(index) >= SMALL_STATE_BYTES && state[*index] != before[*index]);
-            let Some(largest) = changed.max_by_key(size) else { return };
+            let changed = (first_call..state.len()).filter(|index| {
+                size(index) >= SMALL_STATE_BYTES && state[*index] != before[*index]
+            });
+            let Some(largest) = changed.max_by_key(size) else {
+                return;
+            };
             state[largest] = before[largest].clone();
             report(format!(
-                "Error computing {}, which leaves out the row: its group is full, because it must fit a record of {} bytes. \
-                 To keep more, raise {LIMIT_PROPERTY}, and max.message.bytes of the topics {} and {}.",
+                "Error computing {}, which leaves out the row: its group is full, because it must \
+                 fit a record of {} bytes. To keep more, raise {LIMIT_PROPERTY}, and \
+                 max.message.bytes of the topics {} and {}.",
                 aggregation.calls[largest - first_call].0,
                 self.limit_bytes,
                 self.sink.topic,
@@ -114,7 +148,9 @@ impl StateLimit {
         if self.changelog.record_bytes(key, state) > usable_bytes {
             return false;
         }
-        let result = apply_after_store(&self.step, key, state.to_vec(), None, &self.silence).ok().flatten();
+        let result = apply_after_store(&self.step, key, state.to_vec(), None, &self.silence)
+            .ok()
+            .flatten();
         result.is_none_or(|row| self.sink.record_bytes(key, &row) <= usable_bytes)
     }
 }

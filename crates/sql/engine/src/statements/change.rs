@@ -61,14 +61,24 @@ pub struct AppliedCommand {
 
 impl CatalogChange {
     pub(crate) fn with_message(message: impl Into<String>) -> CatalogChange {
-        CatalogChange { message: message.into(), ..CatalogChange::default() }
+        CatalogChange {
+            message: message.into(),
+            ..CatalogChange::default()
+        }
     }
 
     pub(crate) fn commit(self, catalog: &mut Catalog) -> AppliedCommand {
         let metastore = &mut catalog.metastore;
         if let Some(source) = self.put {
             if let Some(query) = self.started.as_ref().filter(|query| query.sink.is_some()) {
-                metastore.origins.insert(source.name.clone(), query.sources.iter().map(|origin| origin.name.clone()).collect());
+                metastore.origins.insert(
+                    source.name.clone(),
+                    query
+                        .sources
+                        .iter()
+                        .map(|origin| origin.name.clone())
+                        .collect(),
+                );
             }
             metastore.sources.insert(source.name.clone(), source);
         }
@@ -82,15 +92,36 @@ impl CatalogChange {
             None => {}
         }
         catalog.next_number += u64::from(self.takes_number);
-        catalog.queries.extend(self.started.iter().map(|query| (query.id.clone(), query.clone())));
+        catalog.queries.extend(
+            self.started
+                .iter()
+                .map(|query| (query.id.clone(), query.clone())),
+        );
         for query in &self.terminated {
             catalog.queries.shift_remove(&query.id);
         }
         for query in self.terminated.iter().chain(&self.resumed) {
             catalog.paused.remove(&query.id);
         }
-        catalog.paused.extend(self.paused.iter().map(|query| query.id.clone()));
-        let CatalogChange { message, warnings, started, terminated, paused, resumed, .. } = self;
-        AppliedCommand { message, warnings, started, terminated, paused, resumed }
+        catalog
+            .paused
+            .extend(self.paused.iter().map(|query| query.id.clone()));
+        let CatalogChange {
+            message,
+            warnings,
+            started,
+            terminated,
+            paused,
+            resumed,
+            ..
+        } = self;
+        AppliedCommand {
+            message,
+            warnings,
+            started,
+            terminated,
+            paused,
+            resumed,
+        }
     }
 }

@@ -81,7 +81,11 @@ pub(super) struct Alias {
 
 impl Field {
     pub(super) fn new(name: &str, node: Node) -> Field {
-        Field { name: name.to_owned(), node, ..Field::default() }
+        Field {
+            name: name.to_owned(),
+            node,
+            ..Field::default()
+        }
     }
 }
 
@@ -91,17 +95,32 @@ impl Node {
     }
 
     pub(super) fn record(form: Form, names: Vec<String>, fields: IndexMap<String, Field>) -> Node {
-        Node::Record(Record { form, names, fields, aliases: Vec::new() }.into())
+        Node::Record(
+            Record {
+                form,
+                names,
+                fields,
+                aliases: Vec::new(),
+            }
+            .into(),
+        )
     }
 
     pub(super) fn as_record(&self) -> Option<&Record> {
-        if let Node::Record(record) = self { Some(record) } else { None }
+        if let Node::Record(record) = self {
+            Some(record)
+        } else {
+            None
+        }
     }
 
     /// Takes the type of the values from a map's entry.
     pub(super) fn entry_value(&self) -> Option<Box<Node>> {
         let fields = &self.as_record()?.fields;
-        fields.get("value").filter(|_| fields.len() == 2 && fields.contains_key("key")).map(|value| value.node.clone().into())
+        fields
+            .get("value")
+            .filter(|_| fields.len() == 2 && fields.contains_key("key"))
+            .map(|value| value.node.clone().into())
     }
 
     pub(super) fn to_type(&self) -> InferredType {
@@ -111,25 +130,45 @@ impl Node {
             Node::Converted(sql_type) => InferredType::Declared(sql_type.clone()),
             Node::Array(item) => InferredType::Array(item.to_type().into()),
             Node::Map(value) | Node::Entries(value) => InferredType::Map(value.to_type().into()),
-            Node::Choice(branches) => branches.iter().map(Node::to_type).fold(InferredType::Unknown, InferredType::merge),
+            Node::Choice(branches) => branches
+                .iter()
+                .map(Node::to_type)
+                .fold(InferredType::Unknown, InferredType::merge),
             Node::Record(record) => record.to_type(),
         }
     }
 
     /// Adds the aliases whose uppercased names are in `here`, or in `below` for nested records.
-    pub(super) fn add_aliases(&mut self, here: &BTreeSet<String>, below: &BTreeSet<String>, depth: usize) {
+    pub(super) fn add_aliases(
+        &mut self,
+        here: &BTreeSet<String>,
+        below: &BTreeSet<String>,
+        depth: usize,
+    ) {
         match self {
-            Node::Array(inner) | Node::Map(inner) | Node::Entries(inner) => inner.add_aliases(below, below, depth),
-            Node::Choice(branches) if below.iter().any(|name| name.starts_with(&ONE_OF_FIELD.to_uppercase())) => {
+            Node::Array(inner) | Node::Map(inner) | Node::Entries(inner) => {
+                inner.add_aliases(below, below, depth)
+            }
+            Node::Choice(branches)
+                if below
+                    .iter()
+                    .any(|name| name.starts_with(&ONE_OF_FIELD.to_uppercase())) =>
+            {
                 let names = (0..).map(|number| format!("{ONE_OF_FIELD}{number}"));
-                let fields = names.zip(branches.drain(..)).map(|(name, node)| (name.clone(), Field::new(&name, node))).collect();
+                let fields = names
+                    .zip(branches.drain(..))
+                    .map(|(name, node)| (name.clone(), Field::new(&name, node)))
+                    .collect();
                 *self = Node::record(Form::Untagged, Vec::new(), fields);
                 self.add_aliases(here, below, depth);
             }
             Node::Record(record) if depth < MAX_ALIAS_DEPTH => {
                 record.add_aliases(here);
                 let depth = depth + usize::from(!record.aliases.is_empty());
-                record.fields.values_mut().for_each(|field| field.node.add_aliases(below, below, depth));
+                record
+                    .fields
+                    .values_mut()
+                    .for_each(|field| field.node.add_aliases(below, below, depth));
             }
             _ => {}
         }
@@ -143,19 +182,33 @@ impl Record {
 
     /// The uppercased names of the struct's own fields.
     pub(super) fn shown_names(&self) -> impl Iterator<Item = String> {
-        self.fields.values().map(|field| field.oneof.as_ref().unwrap_or(&field.name).to_uppercase())
+        self.fields
+            .values()
+            .map(|field| field.oneof.as_ref().unwrap_or(&field.name).to_uppercase())
     }
 
     fn add_aliases(&mut self, wanted: &BTreeSet<String>) {
         let (taken, is_union) = (BTreeSet::from_iter(self.shown_names()), self.is_union());
         for (index, (written, field)) in self.fields.iter().enumerate() {
-            let own = [written, &field.name].into_iter().chain(&field.other_names).map(|name| (name, None));
-            let inner = field.node.as_record().filter(|_| is_union).into_iter().flat_map(|branch| branch.fields.values().enumerate());
+            let own = [written, &field.name]
+                .into_iter()
+                .chain(&field.other_names)
+                .map(|name| (name, None));
+            let inner = field
+                .node
+                .as_record()
+                .filter(|_| is_union)
+                .into_iter()
+                .flat_map(|branch| branch.fields.values().enumerate());
             let mut seen = BTreeSet::new();
             for (name, inner) in own.chain(inner.map(|(place, field)| (&field.name, Some(place)))) {
                 let upper = name.to_uppercase();
                 if wanted.contains(&upper) && !taken.contains(&upper) && seen.insert(upper) {
-                    self.aliases.push(Alias { name: name.clone(), field: index, inner });
+                    self.aliases.push(Alias {
+                        name: name.clone(),
+                        field: index,
+                        inner,
+                    });
                 }
             }
         }
@@ -164,15 +217,33 @@ impl Record {
     fn to_type(&self) -> InferredType {
         let mut members = IndexMap::<&str, Member>::new();
         let own = self.fields.values().map(|field| match &field.oneof {
-            Some(oneof) => (oneof, InferredType::Struct(assign_names(vec![Member::new(&field.name, field.node.to_type())], false)), false),
+            Some(oneof) => (
+                oneof,
+                InferredType::Struct(assign_names(
+                    vec![Member::new(&field.name, field.node.to_type())],
+                    false,
+                )),
+                false,
+            ),
             None => (&field.name, field.node.to_type(), false),
         });
         let aliases = self.aliases.iter().map(|alias| {
             let node = &self.fields[alias.field].node;
-            (&alias.name, alias.inner.zip(node.as_record()).map_or(node, |(inner, branch)| &branch.fields[inner].node).to_type(), true)
+            (
+                &alias.name,
+                alias
+                    .inner
+                    .zip(node.as_record())
+                    .map_or(node, |(inner, branch)| &branch.fields[inner].node)
+                    .to_type(),
+                true,
+            )
         });
         for (name, kind, is_alias) in own.chain(aliases).filter(|(name, ..)| !name.is_empty()) {
-            let member = members.entry(name).or_insert_with(|| Member { is_alias, ..Member::new(name, InferredType::Unknown) });
+            let member = members.entry(name).or_insert_with(|| Member {
+                is_alias,
+                ..Member::new(name, InferredType::Unknown)
+            });
             member.kind = std::mem::replace(&mut member.kind, InferredType::Unknown).merge(kind);
         }
         InferredType::Struct(assign_names(members.into_values().collect(), false))
@@ -205,7 +276,11 @@ pub(super) struct Expansion {
 
 impl Expansion {
     /// Expands the type with this identity, unless it contains itself or a limit is reached.
-    pub(super) fn enter(&mut self, identity: usize, expand: impl FnOnce(&mut Expansion) -> Node) -> Node {
+    pub(super) fn enter(
+        &mut self,
+        identity: usize,
+        expand: impl FnOnce(&mut Expansion) -> Node,
+    ) -> Node {
         if self.open.contains(&identity) || self.open.len() >= MAX_DEPTH || !self.spend("") {
             return Node::Open;
         }

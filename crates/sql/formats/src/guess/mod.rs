@@ -55,10 +55,20 @@ impl SchemaGuess {
         match &self.members[..] {
             _ if self.schemas.is_some() || self.is_json_object() => {
                 parse_frame(self.part, headers, bytes).is_none()
-                    && !matches!(sample::parse_document(self.part, bytes), Some(Json::Object(_)))
+                    && !matches!(
+                        sample::parse_document(self.part, bytes),
+                        Some(Json::Object(_))
+                    )
             }
-            [Member { kind: InferredType::Text(_), .. }] => {
-                self.part == Part::Value && self.spec.format == Format::Kafka && str::from_utf8(bytes).is_err()
+            [
+                Member {
+                    kind: InferredType::Text(_),
+                    ..
+                },
+            ] => {
+                self.part == Part::Value
+                    && self.spec.format == Format::Kafka
+                    && str::from_utf8(bytes).is_err()
             }
             _ => false,
         }
@@ -66,10 +76,15 @@ impl SchemaGuess {
 
     /// Whether these bytes, though readable as KAFKA, contradict the inferred type.
     pub fn is_refuted_by(&self, bytes: &[u8]) -> bool {
-        let ([column], Format::Kafka) = (&self.columns[..], self.spec.format) else { return false };
+        let ([column], Format::Kafka) = (&self.columns[..], self.spec.format) else {
+            return false;
+        };
         match (&column.sql_type, self.part) {
             (SqlType::String, Part::Key) => sample::text(bytes).is_none(),
-            (SqlType::String, Part::Value) => self.members.iter().any(|member| member.kind == InferredType::Unknown),
+            (SqlType::String, Part::Value) => self
+                .members
+                .iter()
+                .any(|member| member.kind == InferredType::Unknown),
             (SqlType::Double, _) => !sample::is_double(bytes),
             (SqlType::BigInt, _) => self.has_only_zeros && bytes != [0; 8],
             _ => false,
@@ -78,17 +93,31 @@ impl SchemaGuess {
 }
 
 /// Infers a schema from a sample (newest last), or from the topic's subject if it is empty.
-pub fn guess(topic: &str, sample: &mut Sample, registry: Option<&Arc<dyn SchemaRegistry>>) -> SqlResult<SchemaGuess> {
+pub fn guess(
+    topic: &str,
+    sample: &mut Sample,
+    registry: Option<&Arc<dyn SchemaRegistry>>,
+) -> SqlResult<SchemaGuess> {
     let (part, frames) = (sample.part, std::mem::take(&mut sample.frames));
     // A topic that has moved to a schema still has its older JSON objects.
-    let has_schemas = sample.counts.framed > 0 && (sample.counts.framed + sample.counts.objects) * 2 > sample.counts.all;
+    let has_schemas = sample.counts.framed > 0
+        && (sample.counts.framed + sample.counts.objects) * 2 > sample.counts.all;
     let mut advice = Some("give the URL of the registry");
-    if let Some(registry) = registry.filter(|_| has_schemas || sample.is_empty() || sample.schemas.is_some()) {
-        let failed = |error| SqlError::new(format!("Cannot read the schema of the subject {}: {error}", subject(topic, part)));
+    if let Some(registry) =
+        registry.filter(|_| has_schemas || sample.is_empty() || sample.schemas.is_some())
+    {
+        let failed = |error| {
+            SqlError::new(format!(
+                "Cannot read the schema of the subject {}: {error}",
+                subject(topic, part)
+            ))
+        };
         match registered::guess(topic, sample, &frames, registry).map_err(failed)? {
             registered::Outcome::Found(guess) => return Ok(*guess),
             registered::Outcome::Unrelated => {}
-            registered::Outcome::UnknownIds => advice = Some("the registry does not know them; check its URL"),
+            registered::Outcome::UnknownIds => {
+                advice = Some("the registry does not know them; check its URL")
+            }
             registered::Outcome::Undecodable => advice = None,
         }
     }
@@ -96,10 +125,13 @@ pub fn guess(topic: &str, sample: &mut Sample, registry: Option<&Arc<dyn SchemaR
     frames.iter().for_each(|(_, bytes)| sample.add_plain(bytes));
     let counts = &sample.counts;
     // The integer 0x0000_0001_0000_0000 also starts like the Confluent wire format.
-    match advice.filter(|_| sample.is_framed() && counts.of_eight_bytes < counts.all && counts.documents < counts.framed) {
-        Some(next) => {
-            Err(SqlError::new(format!("The {}s of the topic {topic} reference schemas of a Schema Registry: {next}", part.name())))
-        }
+    match advice.filter(|_| {
+        sample.is_framed() && counts.of_eight_bytes < counts.all && counts.documents < counts.framed
+    }) {
+        Some(next) => Err(SqlError::new(format!(
+            "The {}s of the topic {topic} reference schemas of a Schema Registry: {next}",
+            part.name()
+        ))),
         None => Ok(sample.guess_without_schema()),
     }
 }

@@ -18,7 +18,8 @@ use crate::decimals;
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
 use crate::inferred_type::{
-    DATE_LENGTH, InferredType, Member, StringContent, declared_value, epoch_count, epoch_text, fits_decimal, has_utc_offset, is_truncated,
+    DATE_LENGTH, InferredType, Member, StringContent, declared_value, epoch_count, epoch_text,
+    fits_decimal, has_utc_offset, is_truncated,
 };
 use crate::json::{Cursor, as_json, exact_double, skip};
 use crate::layout::java_map;
@@ -61,7 +62,10 @@ pub struct SchemaDrift {
 
 impl SchemaDrift {
     pub fn is_none(&self) -> bool {
-        self.record_mismatch.is_none() && self.member.is_none() && self.truncated.is_none() && !self.is_new
+        self.record_mismatch.is_none()
+            && self.member.is_none()
+            && self.truncated.is_none()
+            && !self.is_new
     }
 }
 
@@ -110,14 +114,29 @@ struct Context {
 
 impl Projection {
     /// `guess` must not have the KAFKA format, and `used` must have one flag per column.
-    pub fn new(guess: &SchemaGuess, used: &[bool], interest: &UsedFields, is_time: fn(&str) -> bool) -> Projection {
+    pub fn new(
+        guess: &SchemaGuess,
+        used: &[bool],
+        interest: &UsedFields,
+        is_time: fn(&str) -> bool,
+    ) -> Projection {
         let node = |place: usize| {
             let name = &guess.columns[place].name;
-            used[place].then(|| Node::new(&guess.members[place].kind, is_opened(name, interest) && !interest.has_star, interest))
+            used[place].then(|| {
+                Node::new(
+                    &guess.members[place].kind,
+                    is_opened(name, interest) && !interest.has_star,
+                    interest,
+                )
+            })
         };
         let root = match guess.spec.is_unwrapped() {
             true => Root::Bare(guess.columns[0].name.to_string(), node(0)),
-            false => Root::Columns(Fields::new(&guess.members, interest.has_star, |place, _| node(place))),
+            false => Root::Columns(Fields::new(
+                &guess.members,
+                interest.has_star,
+                |place, _| node(place),
+            )),
         };
         let context = Context {
             interest: interest.clone(),
@@ -137,13 +156,29 @@ impl Projection {
     }
 
     /// Fills the needed columns of `row`, which has a slot for every column.
-    pub fn read(&mut self, headers: &[RecordHeader], bytes: &[u8], row: &mut [Value]) -> Result<SchemaDrift, RecordError> {
-        self.wanted.iter().for_each(|place| row[*place] = Value::Null);
-        let outcome = match self.schemas.as_mut().and_then(|schemas| Some((schemas, parse_frame(self.part, headers, bytes)?))) {
+    pub fn read(
+        &mut self,
+        headers: &[RecordHeader],
+        bytes: &[u8],
+        row: &mut [Value],
+    ) -> Result<SchemaDrift, RecordError> {
+        self.wanted
+            .iter()
+            .for_each(|place| row[*place] = Value::Null);
+        let outcome = match self
+            .schemas
+            .as_mut()
+            .and_then(|schemas| Some((schemas, parse_frame(self.part, headers, bytes)?)))
+        {
             Some((schemas, frame)) => {
                 self.context.surprise.is_new = schemas.decode(&frame, &mut self.json)?;
                 // Unlike in a plain key, digits are a number here.
-                if self.json == b"null" { Ok(()) } else { self.root.read(Part::Value, &self.json, row, &mut self.context) }
+                if self.json == b"null" {
+                    Ok(())
+                } else {
+                    self.root
+                        .read(Part::Value, &self.json, row, &mut self.context)
+                }
             }
             None => self.root.read(self.part, bytes, row, &mut self.context),
         };
@@ -153,27 +188,40 @@ impl Projection {
 }
 
 impl Root {
-    fn read(&mut self, part: Part, bytes: &[u8], row: &mut [Value], context: &mut Context) -> Result<(), RecordError> {
+    fn read(
+        &mut self,
+        part: Part,
+        bytes: &[u8],
+        row: &mut [Value],
+        context: &mut Context,
+    ) -> Result<(), RecordError> {
         match self {
-            Root::Columns(_) if bytes.starts_with(&[0, 0]) => {
-                Err(RecordError::bad_record("The record appears to use the Schema Registry wire format"))
-            }
+            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::bad_record(
+                "The record appears to use the Schema Registry wire format",
+            )),
             Root::Columns(fields) => {
                 let text = decode_text(bytes).map_err(RecordError::bad_record)?;
                 let mut cursor = Cursor::new(&text);
                 if !cursor.sign(b'{') {
                     return Err(RecordError::bad_record("It is not a JSON object"));
                 }
-                fields.read(&mut cursor, 0, row, context).filter(|()| cursor.rest().is_empty()).ok_or_else(|| syntax_error(&text))
+                fields
+                    .read(&mut cursor, 0, row, context)
+                    .filter(|()| cursor.rest().is_empty())
+                    .ok_or_else(|| syntax_error(&text))
             }
             Root::Bare(name, node) => {
-                let text = json_text(part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?;
+                let text = json_text(part, bytes)
+                    .ok_or_else(|| RecordError::bad_record("It is not JSON"))?;
                 let mut cursor = Cursor::new(text);
                 let read = match node {
-                    Some(node) => node.read(&mut cursor, 0, name, context).map(|value| row[0] = value),
+                    Some(node) => node
+                        .read(&mut cursor, 0, name, context)
+                        .map(|value| row[0] = value),
                     None => cursor.skip_value(0),
                 };
-                read.filter(|()| cursor.rest().is_empty()).ok_or_else(|| syntax_error(text))
+                read.filter(|()| cursor.rest().is_empty())
+                    .ok_or_else(|| syntax_error(text))
             }
         }
     }
@@ -184,13 +232,20 @@ impl Root {
 fn syntax_error(text: &str) -> RecordError {
     let mut parser = Parser::new(text, DIALECT);
     let error = skip(&mut parser, 0).and_then(|()| parser.end()).err();
-    error.map_or_else(|| RecordError::bad_record("Its arrays and objects nest too deep"), RecordError::bad_record)
+    error.map_or_else(
+        || RecordError::bad_record("Its arrays and objects nest too deep"),
+        RecordError::bad_record,
+    )
 }
 
 /// Consumes the comma or the closing bracket after an item. Returns true for the bracket.
 #[inline(always)]
 fn closes(cursor: &mut Cursor<'_>, bracket: u8) -> Option<bool> {
-    if cursor.sign(b',') { Some(false) } else { cursor.sign(bracket).then_some(true) }
+    if cursor.sign(b',') {
+        Some(false)
+    } else {
+        cursor.sign(bracket).then_some(true)
+    }
 }
 
 fn is_opened(name: &str, interest: &UsedFields) -> bool {
@@ -198,39 +253,75 @@ fn is_opened(name: &str, interest: &UsedFields) -> bool {
 }
 
 impl Fields {
-    fn new(members: &[Member], is_whole: bool, node: impl Fn(usize, &Member) -> Option<Node>) -> Fields {
-        let list: Vec<(Box<str>, _)> =
-            members.iter().enumerate().map(|(place, member)| (member.spelling.as_str().into(), node(place, member))).collect();
-        let upper_places = members.iter().map(|member| member.spelling.to_uppercase()).zip(0..).collect();
+    fn new(
+        members: &[Member],
+        is_whole: bool,
+        node: impl Fn(usize, &Member) -> Option<Node>,
+    ) -> Fields {
+        let list: Vec<(Box<str>, _)> = members
+            .iter()
+            .enumerate()
+            .map(|(place, member)| (member.spelling.as_str().into(), node(place, member)))
+            .collect();
+        let upper_places = members
+            .iter()
+            .map(|member| member.spelling.to_uppercase())
+            .zip(0..)
+            .collect();
         Fields {
             upper_places,
-            places: list.iter().enumerate().map(|(place, (spelling, _))| (spelling.clone(), place)).collect(),
+            places: list
+                .iter()
+                .enumerate()
+                .map(|(place, (spelling, _))| (spelling.clone(), place))
+                .collect(),
             list,
             is_whole,
         }
     }
 
     /// Reads an object after its opening brace.
-    fn read(&mut self, cursor: &mut Cursor<'_>, depth: usize, values: &mut [Value], context: &mut Context) -> Option<()> {
+    fn read(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        depth: usize,
+        values: &mut [Value],
+        context: &mut Context,
+    ) -> Option<()> {
         let (mut is_closed, mut expected) = (cursor.sign(b'}'), 0);
         while !is_closed {
             let name = cursor.name()?;
             // Try the expected position before hashing: field order rarely varies between records.
             let place = match self.list.get(expected) {
                 Some((spelling, _)) if **spelling == *name => Some(expected),
-                _ => self.places.get(&*name).or_else(|| context.has_schemas.then(|| self.upper_places.get(&name.to_uppercase()))?).copied(),
+                _ => self
+                    .places
+                    .get(&*name)
+                    .or_else(|| {
+                        context
+                            .has_schemas
+                            .then(|| self.upper_places.get(&name.to_uppercase()))?
+                    })
+                    .copied(),
             };
             match place {
                 Some(place) => {
                     expected = place + 1;
                     match &mut self.list[place].1 {
-                        Some(node) => values[place] = node.read(cursor, depth + 1, &name, context)?,
+                        Some(node) => {
+                            values[place] = node.read(cursor, depth + 1, &name, context)?
+                        }
                         None => cursor.skip_value(depth + 1)?,
                     }
                 }
                 None => {
-                    if (self.is_whole || context.interest.names(&name)) && !(depth == 0 && is_system_column(&name)) {
-                        context.surprise.member.get_or_insert_with(|| name.to_string());
+                    if (self.is_whole || context.interest.names(&name))
+                        && !(depth == 0 && is_system_column(&name))
+                    {
+                        context
+                            .surprise
+                            .member
+                            .get_or_insert_with(|| name.to_string());
                     }
                     cursor.skip_value(depth + 1)?;
                 }
@@ -248,16 +339,30 @@ impl Node {
             InferredType::Array(item) => Node::Array(Node::new(item, false, interest).into()),
             InferredType::Map(value) => Node::Map(Node::new(value, false, interest).into()),
             InferredType::Struct(members) if members.is_empty() => Node::Empty,
-            InferredType::Struct(members) => Node::Struct(Fields::new(members, !is_in_parts, |_, member| {
-                let is_wanted = !is_in_parts || interest.names(&member.name);
-                is_wanted.then(|| Node::new(&member.kind, is_in_parts && is_opened(&member.name, interest), interest))
-            })),
+            InferredType::Struct(members) => {
+                Node::Struct(Fields::new(members, !is_in_parts, |_, member| {
+                    let is_wanted = !is_in_parts || interest.names(&member.name);
+                    is_wanted.then(|| {
+                        Node::new(
+                            &member.kind,
+                            is_in_parts && is_opened(&member.name, interest),
+                            interest,
+                        )
+                    })
+                }))
+            }
             scalar => Node::Scalar(scalar.clone()),
         }
     }
 
     /// Decodes one value. `name` is the name of the innermost enclosing field.
-    fn read(&mut self, cursor: &mut Cursor<'_>, depth: usize, name: &str, context: &mut Context) -> Option<Value> {
+    fn read(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        depth: usize,
+        name: &str,
+        context: &mut Context,
+    ) -> Option<Value> {
         match (self, cursor.rest().first()) {
             (Node::Struct(fields), Some(b'{')) => {
                 cursor.sign(b'{');
@@ -278,14 +383,19 @@ impl Node {
                 cursor.sign(b'{');
                 let (mut entries, mut is_closed) = (Entries::new(), cursor.sign(b'}'));
                 while !is_closed {
-                    entries.insert(Value::from(&*cursor.name()?), value.read(cursor, depth + 1, name, context)?);
+                    entries.insert(
+                        Value::from(&*cursor.name()?),
+                        value.read(cursor, depth + 1, name, context)?,
+                    );
                     is_closed = closes(cursor, b'}')?;
                 }
                 Some(java_map(entries, !context.has_schemas))
             }
             (node, first) => {
-                if matches!(node, Node::Scalar(InferredType::BigInt | InferredType::Declared(SqlType::BigInt)))
-                    && let Some(number) = cursor.plain_integer()
+                if matches!(
+                    node,
+                    Node::Scalar(InferredType::BigInt | InferredType::Declared(SqlType::BigInt))
+                ) && let Some(number) = cursor.plain_integer()
                 {
                     return Some(Value::BigInt(number));
                 }
@@ -294,8 +404,14 @@ impl Node {
                     // here.
                     Cursor::clone(cursor).skip_value(depth)?;
                 }
-                let json = cursor.plain_text().map(|text| Json::String(text.into())).or_else(|| cursor.value())?;
-                Some(node.value(&json, name, context).unwrap_or_else(|| context.record_mismatch(name)))
+                let json = cursor
+                    .plain_text()
+                    .map(|text| Json::String(text.into()))
+                    .or_else(|| cursor.value())?;
+                Some(
+                    node.value(&json, name, context)
+                        .unwrap_or_else(|| context.record_mismatch(name)),
+                )
             }
         }
     }
@@ -305,31 +421,44 @@ impl Node {
             (_, Json::Null) => Some(Value::Null),
             (Node::Scalar(InferredType::BigInt), _) => json.as_long().map(Value::BigInt),
             // Map -0.0 to 0.0 to match Jackson, which parses via BigDecimal.
-            (Node::Scalar(InferredType::Double), _) => {
-                exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number }))
-            }
-            (Node::Scalar(InferredType::Text(_) | InferredType::Declared(SqlType::String)), Json::String(text)) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Double), _) => exact_double(json)
+                .map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
+            (
+                Node::Scalar(InferredType::Text(_) | InferredType::Declared(SqlType::String)),
+                Json::String(text),
+            ) => Some(context.text(text)),
             (Node::Scalar(InferredType::Declared(sql_type)), _) => {
                 if is_truncated(json, sql_type) {
                     context.surprise.truncated = Some(name.to_owned());
                 }
                 declared_value(json, sql_type)
             }
-            (Node::Scalar(InferredType::Dates), Json::String(text)) if text.len() <= DATE_LENGTH && (context.is_time)(text) => {
+            (Node::Scalar(InferredType::Dates), Json::String(text))
+                if text.len() <= DATE_LENGTH && (context.is_time)(text) =>
+            {
                 Some(context.text(text))
             }
-            (Node::Scalar(InferredType::LocalTimes), Json::String(text)) if !has_utc_offset(text) && (context.is_time)(text) => {
+            (Node::Scalar(InferredType::LocalTimes), Json::String(text))
+                if !has_utc_offset(text) && (context.is_time)(text) =>
+            {
                 Some(context.text(text))
             }
-            (Node::Scalar(InferredType::EpochCounts { digits }), _) => epoch_count(json, *digits).map(Value::BigInt),
+            (Node::Scalar(InferredType::EpochCounts { digits }), _) => {
+                epoch_count(json, *digits).map(Value::BigInt)
+            }
             (Node::Scalar(InferredType::EpochTimes { digits, is_local }), Json::Number(count)) => {
                 epoch_text(count, *digits, *is_local).map(Value::from)
             }
-            (Node::Scalar(InferredType::Times | InferredType::EpochTimes { .. }), Json::String(text)) if (context.is_time)(text) => {
-                Some(context.text(text))
+            (
+                Node::Scalar(InferredType::Times | InferredType::EpochTimes { .. }),
+                Json::String(text),
+            ) if (context.is_time)(text) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Boolean), Json::Bool(value)) => {
+                Some(Value::Boolean(*value))
             }
-            (Node::Scalar(InferredType::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),
-            (Node::Scalar(InferredType::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),
+            (Node::Scalar(InferredType::Decimal), Json::Number(text)) if fits_decimal(text) => {
+                decimals::parse(text).ok().map(Value::from)
+            }
             (Node::Scalar(InferredType::Text(mixture)), _) => {
                 if matches!(json, Json::Number(_)) && *mixture != StringContent::Numbers {
                     (*mixture, context.surprise.is_new) = (StringContent::Numbers, true);
@@ -347,7 +476,9 @@ impl Context {
         if text.len() > MAX_KEPT_BYTES {
             return text.into();
         }
-        let hash = text.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        let hash = text.bytes().fold(0_usize, |hash, byte| {
+            hash.wrapping_mul(31).wrapping_add(byte.into())
+        });
         match &mut self.texts[hash % INTERNED_STRINGS] {
             Some(kept) if **kept == *text => Value::String(Arc::clone(kept)),
             other => Value::String(Arc::clone(other.insert(text.into()))),
@@ -356,7 +487,9 @@ impl Context {
 
     #[cold]
     fn record_mismatch(&mut self, name: &str) -> Value {
-        self.surprise.record_mismatch.get_or_insert_with(|| format!("The value of '{name}' does not fit the guessed type"));
+        self.surprise
+            .record_mismatch
+            .get_or_insert_with(|| format!("The value of '{name}' does not fit the guessed type"));
         Value::Null
     }
 }

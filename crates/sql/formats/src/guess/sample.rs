@@ -53,7 +53,10 @@ pub(super) struct RecordCounts {
 impl Sample {
     /// `is_time` recognizes strings that are timestamps.
     pub fn new(part: Part, is_time: fn(&str) -> bool) -> Sample {
-        let rules = InferenceRules { is_time, room: MAX_INNER_FIELDS };
+        let rules = InferenceRules {
+            is_time,
+            room: MAX_INNER_FIELDS,
+        };
         Sample {
             part,
             counts: RecordCounts::default(),
@@ -98,7 +101,10 @@ impl Sample {
 
     /// Adds the aliases among these uppercased names to the next guess. False if it has no schema.
     pub fn request_aliases(&mut self, names: &BTreeSet<String>) -> bool {
-        self.schemas.as_mut().map(|schemas| schemas.requested.clone_from(names)).is_some()
+        self.schemas
+            .as_mut()
+            .map(|schemas| schemas.requested.clone_from(names))
+            .is_some()
     }
 
     pub(super) fn add_plain(&mut self, bytes: &[u8]) {
@@ -120,16 +126,33 @@ impl Sample {
     }
 
     fn add_line(&mut self, bytes: &[u8]) {
-        let Some(line) = text(bytes).filter(|line| !line.starts_with(['{', '['])) else { return };
-        let fields = |delimiter: char| 1 + line.split('"').step_by(2).map(|unquoted| unquoted.matches(delimiter).count()).sum::<usize>();
-        let likeliest = || ['|', '\t', ';', ','].into_iter().map(|delimiter| (delimiter, fields(delimiter))).max_by_key(|found| found.1);
+        let Some(line) = text(bytes).filter(|line| !line.starts_with(['{', '['])) else {
+            return;
+        };
+        let fields = |delimiter: char| {
+            1 + line
+                .split('"')
+                .step_by(2)
+                .map(|unquoted| unquoted.matches(delimiter).count())
+                .sum::<usize>()
+        };
+        let likeliest = || {
+            ['|', '\t', ';', ',']
+                .into_iter()
+                .map(|delimiter| (delimiter, fields(delimiter)))
+                .max_by_key(|found| found.1)
+        };
         self.first_line = self.first_line.or_else(likeliest);
-        self.counts.like_first_line += u64::from(self.first_line.is_some_and(|(delimiter, count)| fields(delimiter) == count));
+        self.counts.like_first_line += u64::from(
+            self.first_line
+                .is_some_and(|(delimiter, count)| fields(delimiter) == count),
+        );
     }
 
     /// Returns the delimiter and the number of fields, if the records look like lines of CSV.
     pub fn delimiter(&self) -> Option<(char, usize)> {
-        self.first_line.filter(|(_, count)| *count > 1 && self.is_usual(self.counts.like_first_line))
+        self.first_line
+            .filter(|(_, count)| *count > 1 && self.is_usual(self.counts.like_first_line))
     }
 
     fn is_usual(&self, count: u64) -> bool {
@@ -139,7 +162,11 @@ impl Sample {
     pub(super) fn guess_without_schema(&self) -> SchemaGuess {
         let (counts, is_value) = (&self.counts, self.part == Part::Value);
         if self.is_empty() {
-            return if is_value { self.bare(Format::Kafka, InferredType::Unknown) } else { self.build_guess(Format::Kafka, Vec::new()) };
+            return if is_value {
+                self.bare(Format::Kafka, InferredType::Unknown)
+            } else {
+                self.build_guess(Format::Kafka, Vec::new())
+            };
         }
         if counts.objects * 2 > counts.all {
             let guess = self.build_guess(Format::Json, self.shape.members(0, true));
@@ -149,9 +176,16 @@ impl Sample {
         }
         if counts.documents == counts.all {
             let kind = self.shape.kind(0);
-            if is_value || !kind.sql_type().contains(&|inner| matches!(inner, SqlType::Map(..))) {
+            if is_value
+                || !kind
+                    .sql_type()
+                    .contains(&|inner| matches!(inner, SqlType::Map(..)))
+            {
                 let guess = self.bare(Format::Json, kind);
-                return SchemaGuess { spec: guess.spec.with_wrapping(Some(Wrapping::Unwrap)), ..guess };
+                return SchemaGuess {
+                    spec: guess.spec.with_wrapping(Some(Wrapping::Unwrap)),
+                    ..guess
+                };
             }
         }
         let sql_type = match () {
@@ -162,26 +196,68 @@ impl Sample {
             () if is_value && self.is_usual(counts.texts) => SqlType::String,
             () => SqlType::Bytes,
         };
-        let mixture = if counts.numbers * 2 > counts.all { StringContent::Numbers } else { StringContent::Plain };
+        let mixture = if counts.numbers * 2 > counts.all {
+            StringContent::Numbers
+        } else {
+            StringContent::Plain
+        };
         let mut guess = self.bare(Format::Kafka, InferredType::Text(mixture));
         if sql_type != SqlType::String {
             guess.members.clear();
             guess.columns[0].sql_type = sql_type;
         }
-        SchemaGuess { has_only_zeros: counts.zeros == counts.all, ..guess }
+        SchemaGuess {
+            has_only_zeros: counts.zeros == counts.all,
+            ..guess
+        }
     }
 
     pub(super) fn bare(&self, format: Format, kind: InferredType) -> SchemaGuess {
-        let name = if self.part == Part::Key { "ROWKEY" } else { "ROWVAL" };
-        self.build_guess(format, vec![Member { name: name.into(), ..Member::new("", kind) }])
+        let name = if self.part == Part::Key {
+            "ROWKEY"
+        } else {
+            "ROWVAL"
+        };
+        self.build_guess(
+            format,
+            vec![Member {
+                name: name.into(),
+                ..Member::new("", kind)
+            }],
+        )
     }
 
     pub(super) fn build_guess(&self, format: Format, mut members: Vec<Member>) -> SchemaGuess {
-        let reserved = members.extract_if(.., |member| is_system_column(&member.name)).map(|member| member.spelling).collect();
-        let namespace = if self.part == Part::Key { Namespace::Key } else { Namespace::Value };
-        let column = |member: &Member| Column { name: member.name.clone(), sql_type: member.kind.sql_type(), namespace: namespace.clone() };
-        let (spec, columns) = (FormatSpec { is_strict: true, ..FormatSpec::new(format) }, members.iter().map(column).collect());
-        SchemaGuess { part: self.part, spec, columns, members, reserved, schemas: None, has_only_zeros: false }
+        let reserved = members
+            .extract_if(.., |member| is_system_column(&member.name))
+            .map(|member| member.spelling)
+            .collect();
+        let namespace = if self.part == Part::Key {
+            Namespace::Key
+        } else {
+            Namespace::Value
+        };
+        let column = |member: &Member| Column {
+            name: member.name.clone(),
+            sql_type: member.kind.sql_type(),
+            namespace: namespace.clone(),
+        };
+        let (spec, columns) = (
+            FormatSpec {
+                is_strict: true,
+                ..FormatSpec::new(format)
+            },
+            members.iter().map(column).collect(),
+        );
+        SchemaGuess {
+            part: self.part,
+            spec,
+            columns,
+            members,
+            reserved,
+            schemas: None,
+            has_only_zeros: false,
+        }
     }
 }
 
@@ -190,7 +266,9 @@ pub fn is_blank(bytes: &[u8]) -> bool {
 }
 
 pub(super) fn text(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()))
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()))
 }
 
 /// A heuristic: typical BIGINTs start with two sign-extension bytes, and typical doubles do not.
@@ -201,7 +279,10 @@ pub(super) fn is_double(bytes: &[u8]) -> bool {
 /// Returns the bytes as a string, unless their start shows that they are not meant as JSON.
 pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text).trim_matches([' ', '\t', '\n', '\r']);
+    let text = text
+        .strip_prefix('\u{feff}')
+        .unwrap_or(text)
+        .trim_matches([' ', '\t', '\n', '\r']);
     match part {
         // Treat all-digit keys as strings: other keys may well contain letters.
         Part::Key => text.starts_with(['{', '[', '"']).then_some(text),

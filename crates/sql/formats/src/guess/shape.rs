@@ -5,7 +5,9 @@
 use indexmap::IndexMap;
 use ottla_java::json::Json;
 
-use crate::inferred_type::{DATE_LENGTH, InferredType, Member, StringContent, assign_names, fits_decimal, has_utc_offset};
+use crate::inferred_type::{
+    DATE_LENGTH, InferredType, Member, StringContent, assign_names, fits_decimal, has_utc_offset,
+};
 use crate::json::exact_double;
 
 /// An inner object with more distinct names is treated as a map.
@@ -61,12 +63,16 @@ impl Shape {
             }
             Json::Array(items) if depth <= MAX_DEPTH => {
                 let shape = self.items.get_or_insert_default();
-                items.iter().for_each(|item| shape.add(item, depth + 1, rules));
+                items
+                    .iter()
+                    .for_each(|item| shape.add(item, depth + 1, rules));
             }
             Json::Object(members) if depth <= MAX_DEPTH => {
-                self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new()));
+                self.objects
+                    .get_or_insert_with(|| Objects::Members(IndexMap::new()));
                 for (name, value) in members {
-                    self.member(name, &mut rules.room).add(value, depth + 1, rules);
+                    self.member(name, &mut rules.room)
+                        .add(value, depth + 1, rules);
                 }
             }
             _ => self.texts += 1,
@@ -75,22 +81,35 @@ impl Shape {
 
     /// Adds a top-level object, keeping at most `most` member names as columns.
     pub(super) fn add_columns(&mut self, node: &Json<'_>, most: usize, rules: &mut InferenceRules) {
-        let Objects::Members(known) = self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new())) else { return };
+        let Objects::Members(known) = self
+            .objects
+            .get_or_insert_with(|| Objects::Members(IndexMap::new()))
+        else {
+            return;
+        };
         for (name, value) in node.members().into_iter().flatten() {
             if let Some(shape) = known.get_mut(&**name) {
                 shape.add(value, 1, rules);
             } else if known.len() < most {
-                known.entry(name.to_string()).or_default().add(value, 1, rules);
+                known
+                    .entry(name.to_string())
+                    .or_default()
+                    .add(value, 1, rules);
             }
         }
     }
 
     fn member(&mut self, name: &str, room: &mut usize) -> &mut Shape {
-        let is_full = |known: &IndexMap<String, Shape>| (known.len() >= MAX_FIELDS || *room == 0) && !known.contains_key(name);
+        let is_full = |known: &IndexMap<String, Shape>| {
+            (known.len() >= MAX_FIELDS || *room == 0) && !known.contains_key(name)
+        };
         if matches!(&self.objects, Some(Objects::Members(known)) if is_full(known)) {
             self.become_map();
         }
-        match self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new())) {
+        match self
+            .objects
+            .get_or_insert_with(|| Objects::Members(IndexMap::new()))
+        {
             Objects::Map(values) => values,
             Objects::Members(known) => {
                 let place = known.get_index_of(name).unwrap_or_else(|| {
@@ -131,8 +150,11 @@ impl Shape {
         let mut room = usize::MAX;
         match other.objects {
             Some(Objects::Members(members)) => {
-                self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new()));
-                members.into_iter().for_each(|(name, shape)| self.member(&name, &mut room).merge(shape));
+                self.objects
+                    .get_or_insert_with(|| Objects::Members(IndexMap::new()));
+                members
+                    .into_iter()
+                    .for_each(|(name, shape)| self.member(&name, &mut room).merge(shape));
             }
             Some(Objects::Map(values)) => {
                 self.become_map();
@@ -143,7 +165,13 @@ impl Shape {
     }
 
     pub(super) fn kind(&self, depth: usize) -> InferredType {
-        let sorts = [self.has_booleans, self.has_numbers, self.texts > 0, self.items.is_some(), self.objects.is_some()];
+        let sorts = [
+            self.has_booleans,
+            self.has_numbers,
+            self.texts > 0,
+            self.items.is_some(),
+            self.objects.is_some(),
+        ];
         match sorts.into_iter().filter(|is_there| *is_there).count() {
             0 => InferredType::Unknown,
             1 if depth <= MAX_DEPTH => self.common_type(depth).unwrap_or_else(|| self.text()),
@@ -155,15 +183,21 @@ impl Shape {
     fn common_type(&self, depth: usize) -> Option<InferredType> {
         match (&self.items, &self.objects) {
             (Some(items), _) => Some(InferredType::Array(items.kind(depth + 1).into())),
-            (_, Some(Objects::Map(values))) => Some(InferredType::Map(values.kind(depth + 1).into())),
+            (_, Some(Objects::Map(values))) => {
+                Some(InferredType::Map(values.kind(depth + 1).into()))
+            }
             // A field cannot have an empty name.
             (_, Some(Objects::Members(known))) if known.len() == 1 && known.contains_key("") => {
                 Some(InferredType::Map(known[0].kind(depth + 1).into()))
             }
             (_, Some(_)) => Some(InferredType::Struct(self.members(depth, false))),
             _ if self.has_booleans => Some(InferredType::Boolean),
-            _ if !self.has_numbers && !self.exceeds_date => (self.times == self.texts).then_some(InferredType::Dates),
-            _ if !self.has_numbers && !self.has_offsets => (self.times == self.texts).then_some(InferredType::LocalTimes),
+            _ if !self.has_numbers && !self.exceeds_date => {
+                (self.times == self.texts).then_some(InferredType::Dates)
+            }
+            _ if !self.has_numbers && !self.has_offsets => {
+                (self.times == self.texts).then_some(InferredType::LocalTimes)
+            }
             _ if !self.has_numbers => (self.times == self.texts).then_some(InferredType::Times),
             _ if !self.exceeds_long => Some(InferredType::BigInt),
             _ if !self.exceeds_decimal => Some(InferredType::Decimal),
@@ -181,8 +215,15 @@ impl Shape {
 
     /// Returns the objects' members. If `are_columns`, system column names are avoided.
     pub(super) fn members(&self, depth: usize, are_columns: bool) -> Vec<Member> {
-        let Some(Objects::Members(known)) = &self.objects else { return Vec::new() };
+        let Some(Objects::Members(known)) = &self.objects else {
+            return Vec::new();
+        };
         let named = known.iter().filter(|(name, _)| !name.is_empty());
-        assign_names(named.map(|(spelling, shape)| Member::new(spelling, shape.kind(depth + 1))).collect(), are_columns)
+        assign_names(
+            named
+                .map(|(spelling, shape)| Member::new(spelling, shape.kind(depth + 1)))
+                .collect(),
+            are_columns,
+        )
     }
 }

@@ -6,7 +6,10 @@ use ottla_data::json::DIALECT;
 use ottla_java::json::{Dialect, Json, Parser, SyntaxError, is_plain_ascii};
 
 /// The parser settings for values nested in the top-level object.
-const NESTED_DIALECT: Dialect = Dialect { max_depth: DIALECT.max_depth - 1, ..DIALECT };
+const NESTED_DIALECT: Dialect = Dialect {
+    max_depth: DIALECT.max_depth - 1,
+    ..DIALECT
+};
 /// Any number of this many digits fits an `i64`.
 const MAX_DIGITS: usize = 18;
 
@@ -62,7 +65,11 @@ impl<'a> Cursor<'a> {
 
     #[inline(always)]
     pub(super) fn boolean(&mut self) -> Option<bool> {
-        if self.word("true") { Some(true) } else { self.word("false").then_some(false) }
+        if self.word("true") {
+            Some(true)
+        } else {
+            self.word("false").then_some(false)
+        }
     }
 
     /// Reads an ASCII string that contains no escapes.
@@ -85,10 +92,13 @@ impl<'a> Cursor<'a> {
         let digits = &self.rest()[usize::from(is_negative)..];
         let (mut number, mut count) = (0_i64, 0);
         while let Some(digit @ b'0'..=b'9') = digits.get(count) {
-            number = number.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
+            number = number
+                .wrapping_mul(10)
+                .wrapping_add(i64::from(digit - b'0'));
             count += 1;
         }
-        if count == 0 || count > MAX_DIGITS || matches!(digits.get(count), Some(b'.' | b'e' | b'E')) {
+        if count == 0 || count > MAX_DIGITS || matches!(digits.get(count), Some(b'.' | b'e' | b'E'))
+        {
             return None;
         }
         if digits[0] == b'0' && (count > 1 || is_negative) {
@@ -122,7 +132,10 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    fn parse<T>(&mut self, read: impl FnOnce(&mut Parser<'a>) -> Result<T, SyntaxError>) -> Option<T> {
+    fn parse<T>(
+        &mut self,
+        read: impl FnOnce(&mut Parser<'a>) -> Result<T, SyntaxError>,
+    ) -> Option<T> {
         let mut parser = Parser::new(self.text.get(self.at..)?, NESTED_DIALECT);
         let found = read(&mut parser).ok()?;
         self.at = self.text.len() - parser.rest().len();
@@ -139,12 +152,17 @@ fn unescaped_ascii_len(bytes: &[u8]) -> usize {
         let word = u64::from_le_bytes(*word);
         // An ASCII byte's top bit is set only by a borrow, which affects only later bytes.
         let equal_to = |byte: u8| (word ^ each(byte)).wrapping_sub(each(1));
-        let found = (word | word.wrapping_sub(each(b' ')) | equal_to(b'"') | equal_to(b'\\')) & each(0x80);
+        let found =
+            (word | word.wrapping_sub(each(b' ')) | equal_to(b'"') | equal_to(b'\\')) & each(0x80);
         if found != 0 {
             return index * 8 + found.trailing_zeros() as usize / 8;
         }
     }
-    words.len() * 8 + rest.iter().take_while(|byte| is_plain_ascii(&[**byte])).count()
+    words.len() * 8
+        + rest
+            .iter()
+            .take_while(|byte| is_plain_ascii(&[**byte]))
+            .count()
 }
 
 /// Skips a value nested `depth` levels deep.

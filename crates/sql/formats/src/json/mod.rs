@@ -33,13 +33,25 @@ pub(crate) struct Json {
 
 impl Json {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> Json {
-        let fields: Arc<[Field]> = columns.iter().map(|column| Field::new(column.name.clone(), column.sql_type.clone())).collect();
+        let fields: Arc<[Field]> = columns
+            .iter()
+            .map(|column| Field::new(column.name.clone(), column.sql_type.clone()))
+            .collect();
         Json {
-            heads: fields.iter().map(|field| write::encode_member_name(&field.name)).collect(),
-            scanner: if spec.is_unwrapped() || spec.is_strict { None } else { Scanner::new(&fields) },
+            heads: fields
+                .iter()
+                .map(|field| write::encode_member_name(&field.name))
+                .collect(),
+            scanner: if spec.is_unwrapped() || spec.is_strict {
+                None
+            } else {
+                Scanner::new(&fields)
+            },
             fields,
             is_unwrapped: spec.is_unwrapped(),
-            reader: Reader { is_strict: spec.is_strict },
+            reader: Reader {
+                is_strict: spec.is_strict,
+            },
         }
     }
 }
@@ -67,7 +79,12 @@ pub(crate) fn leading_value(bytes: &[u8]) -> Option<String> {
 }
 
 impl Json {
-    pub(crate) fn transcript(&self, to: &Json, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcoder> {
+    pub(crate) fn transcript(
+        &self,
+        to: &Json,
+        copies: &[Option<usize>],
+        looked_at: &[bool],
+    ) -> Option<Transcoder> {
         let scanner = self.scanner.clone().filter(|_| !to.is_unwrapped)?;
         Transcoder::new(scanner, (&self.fields, &to.fields), copies, looked_at)
     }
@@ -77,23 +94,40 @@ impl Json {
         let scanner = self.scanner.as_ref()?;
         let mut row = Row::with_capacity(self.fields.len());
         row.resize_with(self.fields.len(), Value::default);
-        let want = |place| if input.uses(place) { FieldUse::Value } else { FieldUse::Check };
-        scanner.read(input.bytes, &mut row, want, |_, _| {}).map(|()| row)
+        let want = |place| {
+            if input.uses(place) {
+                FieldUse::Value
+            } else {
+                FieldUse::Check
+            }
+        };
+        scanner
+            .read(input.bytes, &mut row, want, |_, _| {})
+            .map(|()| row)
     }
 
     /// The slow path, which reads any record and produces the errors.
     pub(crate) fn read_tree(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
             return Err(RecordError::bad_record(
-                "The record appears to use the Schema Registry wire format; use the format JSON_SR, AVRO or PROTOBUF",
+                "The record appears to use the Schema Registry wire format; use the format \
+                 JSON_SR, AVRO or PROTOBUF",
             ));
         }
-        let text =
-            decode_leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::bad_record)?;
+        let text = decode_leading_text(input.bytes, |text| {
+            document(text, self.reader.is_strict).is_ok()
+        })
+        .map_err(RecordError::bad_record)?;
         let document = document(&text, self.reader.is_strict)?;
         let row = match (&*self.fields, &document) {
-            ([field], _) if self.is_unwrapped => self.reader.value(&document, &field.sql_type, input.uses(0)).map(|value| vec![value]),
-            (fields, json::Json::Object(members)) => self.reader.fields(members, fields, &|index| input.uses(index)),
+            ([field], _) if self.is_unwrapped => self
+                .reader
+                .value(&document, &field.sql_type, input.uses(0))
+                .map(|value| vec![value]),
+            (fields, json::Json::Object(members)) => {
+                self.reader
+                    .fields(members, fields, &|index| input.uses(index))
+            }
             _ => Err(read::mismatch(&document, &"STRUCT")),
         };
         row.map_err(RecordError::bad_record)
@@ -108,11 +142,18 @@ impl RowCodec for Json {
     fn write(&self, _: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
         match (&*self.fields, row) {
             (_, [Value::Null]) if self.is_unwrapped => return Ok(false),
-            ([field], [value]) if self.is_unwrapped => write::write_value(value, &field.sql_type, out)?,
-            (fields, _) => json::list(out, b"{}", row.iter().zip(fields).zip(&self.heads), |out, ((own, field), head)| {
-                out.extend_from_slice(head);
-                write::write_value(own, &field.sql_type, out)
-            })?,
+            ([field], [value]) if self.is_unwrapped => {
+                write::write_value(value, &field.sql_type, out)?
+            }
+            (fields, _) => json::list(
+                out,
+                b"{}",
+                row.iter().zip(fields).zip(&self.heads),
+                |out, ((own, field), head)| {
+                    out.extend_from_slice(head);
+                    write::write_value(own, &field.sql_type, out)
+                },
+            )?,
         }
         Ok(true)
     }

@@ -30,7 +30,10 @@ impl TypeMismatch {
 
 impl From<String> for TypeMismatch {
     fn from(reason: String) -> TypeMismatch {
-        TypeMismatch { reason, path: String::new() }
+        TypeMismatch {
+            reason,
+            path: String::new(),
+        }
     }
 }
 
@@ -59,7 +62,11 @@ pub(super) fn mismatch(node: &Json<'_>, required: &dyn Display) -> TypeMismatch 
 
 #[cold]
 fn coercion_error(sql_type: &SqlType) -> TypeMismatch {
-    format!("Can't coerce string to type. targetType: {}", sql_type.base_name()).into()
+    format!(
+        "Can't coerce string to type. targetType: {}",
+        sql_type.base_name()
+    )
+    .into()
 }
 
 #[cold]
@@ -69,11 +76,22 @@ fn lossy_value_error(text: &str, sql_type: &SqlType) -> TypeMismatch {
 
 /// Converts a number to a double. `None` on overflow, or if an integer would lose precision.
 pub(crate) fn exact_double(node: &Json<'_>) -> Option<f64> {
-    let Json::Number(text) = node else { return None };
-    let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
+    let Json::Number(text) = node else {
+        return None;
+    };
+    let number = text
+        .parse::<f64>()
+        .ok()
+        .filter(|number| number.is_finite())?;
     let is_exact = match is_integer(text) {
         true => text.len() < 16 || format!("{number:.0}") == *text,
-        false => number != 0.0 || !text.split(['e', 'E']).next()?.contains(|digit| ('1'..='9').contains(&digit)),
+        false => {
+            number != 0.0
+                || !text
+                    .split(['e', 'E'])
+                    .next()?
+                    .contains(|digit| ('1'..='9').contains(&digit))
+        }
     };
     is_exact.then_some(number)
 }
@@ -85,7 +103,12 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Converts a value. Unless `is_used`, it is only validated.
-    pub(super) fn value(self, node: &Json<'_>, sql_type: &SqlType, is_used: bool) -> Result<Value, TypeMismatch> {
+    pub(super) fn value(
+        self,
+        node: &Json<'_>,
+        sql_type: &SqlType,
+        is_used: bool,
+    ) -> Result<Value, TypeMismatch> {
         Ok(match (sql_type, node) {
             (_, Json::Null) => Value::Null,
             (SqlType::String, _) if !is_used => Value::Null,
@@ -97,29 +120,46 @@ impl Reader {
                 text.into()
             }
             // Coercing a string such as "00501" to a number would drop its leading zeros.
-            (SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. }, Json::String(_)) if self.is_strict => {
+            (
+                SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. },
+                Json::String(_),
+            ) if self.is_strict => {
                 return Err(lossy_value_error("A text", sql_type));
             }
             (SqlType::Boolean, Json::Bool(value)) => Value::Boolean(*value),
             (SqlType::Integer, _) => {
                 let number = self.integer(node, sql_type)?;
                 match i32::try_from(number) {
-                    Err(_) if matches!(node, Json::String(_)) => return Err(coercion_error(sql_type)),
-                    Err(_) if self.is_strict => return Err(lossy_value_error(&number.to_string(), sql_type)),
+                    Err(_) if matches!(node, Json::String(_)) => {
+                        return Err(coercion_error(sql_type));
+                    }
+                    Err(_) if self.is_strict => {
+                        return Err(lossy_value_error(&number.to_string(), sql_type));
+                    }
                     _ => Value::Integer(number as i32),
                 }
             }
             (SqlType::BigInt, _) => Value::BigInt(self.integer(node, sql_type)?),
             (SqlType::Timestamp, _) => Value::Timestamp(self.integer(node, sql_type)?),
             (SqlType::Time, _) => time(self.integer(node, sql_type)?)?,
-            (SqlType::Date, _) => Value::Date(self.integer(node, sql_type)?.try_into().map_err(|_| "The date is out of range".to_owned())?),
+            (SqlType::Date, _) => Value::Date(
+                self.integer(node, sql_type)?
+                    .try_into()
+                    .map_err(|_| "The date is out of range".to_owned())?,
+            ),
             (SqlType::Double, Json::Number(text)) => {
-                let number = if self.is_strict { exact_double(node) } else { text.parse().ok() };
+                let number = if self.is_strict {
+                    exact_double(node)
+                } else {
+                    text.parse().ok()
+                };
                 let number: f64 = number.ok_or_else(|| lossy_value_error(text, sql_type))?;
                 // Map -0.0 to 0.0 to match Jackson, which parses via BigDecimal.
                 Value::Double(if number == 0.0 { 0.0 } else { number })
             }
-            (SqlType::Double, Json::String(text)) => Value::Double(parse_double(text).ok_or_else(|| coercion_error(sql_type))?),
+            (SqlType::Double, Json::String(text)) => {
+                Value::Double(parse_double(text).ok_or_else(|| coercion_error(sql_type))?)
+            }
             (SqlType::Decimal { precision, scale }, Json::Number(text) | Json::String(text)) => {
                 decimals::rescale_exact(decimals::parse(text)?, *precision, *scale)?.into()
             }
@@ -130,22 +170,38 @@ impl Reader {
             (SqlType::Array(item), Json::Array(items)) => {
                 let mut values = Vec::with_capacity(if is_used { items.len() } else { 0 });
                 for (index, node) in items.iter().enumerate() {
-                    let value = self.value(node, item, is_used).map_err(|unfit| unfit.prepend_path(format_args!("[{index}]")))?;
+                    let value = self
+                        .value(node, item, is_used)
+                        .map_err(|unfit| unfit.prepend_path(format_args!("[{index}]")))?;
                     values.extend(is_used.then_some(value));
                 }
-                if is_used { Value::Array(values.into()) } else { Value::Null }
+                if is_used {
+                    Value::Array(values.into())
+                } else {
+                    Value::Null
+                }
             }
             (SqlType::Map(_, of_values), Json::Object(members)) => {
                 let mut entries = Entries::with_capacity(if is_used { members.len() } else { 0 });
                 for (key, node) in members {
-                    let value = self.value(node, of_values, is_used).map_err(|unfit| unfit.prepend_path(format_args!(".{key}.value")))?;
+                    let value = self
+                        .value(node, of_values, is_used)
+                        .map_err(|unfit| unfit.prepend_path(format_args!(".{key}.value")))?;
                     entries.extend(is_used.then(|| (Value::from(&**key), value)));
                 }
-                if is_used { java_map(entries, true) } else { Value::Null }
+                if is_used {
+                    java_map(entries, true)
+                } else {
+                    Value::Null
+                }
             }
             (SqlType::Struct(fields), Json::Object(members)) => {
                 let values = self.fields(members, fields, &|_| is_used)?;
-                if is_used { Value::Struct(values.into()) } else { Value::Null }
+                if is_used {
+                    Value::Struct(values.into())
+                } else {
+                    Value::Null
+                }
             }
             _ => return Err(mismatch(node, sql_type)),
         })
@@ -164,33 +220,69 @@ impl Reader {
         let exact = decimals::parse(text)?;
         let number = long_value(&exact);
         let is_exact = || decimals::rescale_exact(exact, 19, 0).is_ok_and(|whole| whole == number);
-        if self.is_strict && !is_exact() { Err(lossy_value_error(text, sql_type)) } else { Ok(number) }
+        if self.is_strict && !is_exact() {
+            Err(lossy_value_error(text, sql_type))
+        } else {
+            Ok(number)
+        }
     }
 
     /// Matches JSON members to fields by exact name, else uppercased. The last duplicate wins.
-    pub(super) fn fields(self, members: &Members<'_>, fields: &[Field], uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, TypeMismatch> {
+    pub(super) fn fields(
+        self,
+        members: &Members<'_>,
+        fields: &[Field],
+        uses: &dyn Fn(usize) -> bool,
+    ) -> Result<Vec<Value>, TypeMismatch> {
         // Inferred schemas have one field per spelling, so such names must match exactly.
-        let spelled: Vec<&str> = fields.iter().map(|field| &*field.name).filter(|name| self.is_strict && upper(name) != *name).collect();
+        let spelled: Vec<&str> = fields
+            .iter()
+            .map(|field| &*field.name)
+            .filter(|name| self.is_strict && upper(name) != *name)
+            .collect();
         let is_free = |own: &str| !spelled.contains(&own);
         let index = (members.len().saturating_mul(fields.len()) > MAX_LINEAR_PAIRS).then(|| {
-            let upper = members.iter().filter(|(name, _)| is_free(name)).map(|(name, node)| (upper(name), node));
-            upper.chain(members.iter().map(|(name, node)| (Cow::Borrowed(&**name), node))).collect::<HashMap<_, _>>()
+            let upper = members
+                .iter()
+                .filter(|(name, _)| is_free(name))
+                .map(|(name, node)| (upper(name), node));
+            upper
+                .chain(
+                    members
+                        .iter()
+                        .map(|(name, node)| (Cow::Borrowed(&**name), node)),
+                )
+                .collect::<HashMap<_, _>>()
         });
         let is_ascii = index.is_none() && members.iter().all(|(name, _)| name.is_ascii());
         let mut values = Vec::with_capacity(fields.len());
         for (place, Field { name, sql_type }) in fields.iter().enumerate() {
             let is_upper = |own: &str| match is_ascii {
-                true => own.len() == name.len() && own.bytes().zip(name.bytes()).all(|(own, byte)| own.to_ascii_uppercase() == byte),
+                true => {
+                    own.len() == name.len()
+                        && own
+                            .bytes()
+                            .zip(name.bytes())
+                            .all(|(own, byte)| own.to_ascii_uppercase() == byte)
+                }
                 false => upper(own) == **name,
             };
             let node = match &index {
                 Some(index) => index.get(&**name).copied(),
                 None => {
                     let exact = members.iter().rfind(|(own, _)| **own == **name);
-                    exact.or_else(|| members.iter().rfind(|(own, _)| is_upper(own) && is_free(own))).map(|(_, node)| node)
+                    exact
+                        .or_else(|| {
+                            members
+                                .iter()
+                                .rfind(|(own, _)| is_upper(own) && is_free(own))
+                        })
+                        .map(|(_, node)| node)
                 }
             };
-            let value = node.map_or(Ok(Value::Null), |node| self.value(node, sql_type, uses(place)));
+            let value = node.map_or(Ok(Value::Null), |node| {
+                self.value(node, sql_type, uses(place))
+            });
             values.push(value.map_err(|unfit| unfit.prepend_path(format_args!(".{name}")))?);
         }
         Ok(values)
@@ -203,7 +295,14 @@ pub(crate) fn coerce(node: &Json<'_>, sql_type: &SqlType, is_strict: bool) -> Op
 }
 
 fn upper(name: &str) -> Cow<'_, str> {
-    if name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_lowercase()) { name.into() } else { name.to_uppercase().into() }
+    if name
+        .bytes()
+        .all(|byte| byte.is_ascii() && !byte.is_ascii_lowercase())
+    {
+        name.into()
+    } else {
+        name.to_uppercase().into()
+    }
 }
 
 /// Coerces a JSON value to STRING. Arrays are formatted like Java's `List.toString`.
@@ -226,7 +325,8 @@ fn as_text(node: &Json<'_>, out: &mut String) {
 pub(crate) fn as_json(node: &Json<'_>) -> String {
     let mut tree = node.clone();
     tree.edit(&mut |json| match json {
-        Json::Number(text) if is_integer(text) && text.starts_with(|first| ('1'..='9').contains(&first)) => {}
+        Json::Number(text)
+            if is_integer(text) && text.starts_with(|first| ('1'..='9').contains(&first)) => {}
         Json::Number(text) => {
             if let Ok(number) = decimals::parse(text) {
                 *text = decimals::to_java_string(&number).into();

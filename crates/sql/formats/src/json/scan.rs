@@ -40,11 +40,30 @@ struct Slot {
 impl Slot {
     fn new(field: &Field) -> Slot {
         let ignores_case = !field.name.bytes().any(|byte| byte.is_ascii_lowercase());
-        let mask = |byte: &u8| if ignores_case && byte.is_ascii_uppercase() { !0x20 } else { 0xff };
-        let word = |piece: &[u8], of: &dyn Fn(&u8) -> u8| piece.iter().rev().fold(0, |word, byte| word << 8 | u64::from(of(byte)));
+        let mask = |byte: &u8| {
+            if ignores_case && byte.is_ascii_uppercase() {
+                !0x20
+            } else {
+                0xff
+            }
+        };
+        let word = |piece: &[u8], of: &dyn Fn(&u8) -> u8| {
+            piece
+                .iter()
+                .rev()
+                .fold(0, |word, byte| word << 8 | u64::from(of(byte)))
+        };
         let quoted = format!("\"{}\"", field.name);
-        let pattern = quoted.as_bytes().chunks(8).map(|piece| (word(piece, &|byte| *byte), word(piece, &mask))).collect();
-        Slot { field: field.clone(), ignores_case, pattern }
+        let pattern = quoted
+            .as_bytes()
+            .chunks(8)
+            .map(|piece| (word(piece, &|byte| *byte), word(piece, &mask)))
+            .collect();
+        Slot {
+            field: field.clone(),
+            ignores_case,
+            pattern,
+        }
     }
 
     /// Whether `bytes` starts with this field's name. May miss a match near the record's end.
@@ -52,24 +71,40 @@ impl Slot {
     fn is_named_by(&self, bytes: &[u8]) -> bool {
         let (words, _) = bytes.as_chunks();
         words.len() >= self.pattern.len()
-            && self.pattern.iter().zip(words).all(|((own, mask), word)| u64::from_le_bytes(*word) & mask == *own)
+            && self
+                .pattern
+                .iter()
+                .zip(words)
+                .all(|((own, mask), word)| u64::from_le_bytes(*word) & mask == *own)
     }
 }
 
 /// Compares names by length first, then ignoring case. `upper` must be uppercase.
 fn compare_names(upper: &[u8], name: &[u8]) -> std::cmp::Ordering {
-    upper.len().cmp(&name.len()).then_with(|| upper.iter().copied().cmp(name.iter().map(u8::to_ascii_uppercase)))
+    upper.len().cmp(&name.len()).then_with(|| {
+        upper
+            .iter()
+            .copied()
+            .cmp(name.iter().map(u8::to_ascii_uppercase))
+    })
 }
 
 impl Scanner {
     /// Returns `None` if a name is not plain ASCII, or if two differ only in case.
     pub(super) fn new(fields: &[Field]) -> Option<Scanner> {
-        let upper = |(place, field): (usize, &Field)| (Box::from(field.name.to_ascii_uppercase().as_bytes()), place);
+        let upper = |(place, field): (usize, &Field)| {
+            (Box::from(field.name.to_ascii_uppercase().as_bytes()), place)
+        };
         let mut by_name: Box<[(Box<[u8]>, usize)]> = fields.iter().enumerate().map(upper).collect();
         by_name.sort_by(|(first, _), (second, _)| compare_names(first, second));
         let are_distinct = by_name.windows(2).all(|pair| pair[0].0 != pair[1].0);
-        let are_plain = fields.iter().all(|field| is_plain_ascii(field.name.as_bytes()));
-        (are_distinct && are_plain).then(|| Scanner { slots: fields.iter().map(Slot::new).collect(), by_name })
+        let are_plain = fields
+            .iter()
+            .all(|field| is_plain_ascii(field.name.as_bytes()));
+        (are_distinct && are_plain).then(|| Scanner {
+            slots: fields.iter().map(Slot::new).collect(),
+            by_name,
+        })
     }
 
     /// Fills the all-NULL `row`. `plain` gets the position of each canonically encoded member.
@@ -108,7 +143,11 @@ impl Scanner {
     /// Returns the next member's field index, trying `expected` first. Skips unknown members.
     #[inline(always)]
     fn next_field(&self, cursor: &mut Cursor<'_>, expected: usize) -> Option<Option<usize>> {
-        if let Some(slot) = self.slots.get(expected).filter(|slot| slot.is_named_by(cursor.rest())) {
+        if let Some(slot) = self
+            .slots
+            .get(expected)
+            .filter(|slot| slot.is_named_by(cursor.rest()))
+        {
             cursor.at += slot.field.name.len() + 2;
             return cursor.sign(b':').then_some(Some(expected));
         }
@@ -121,9 +160,13 @@ impl Scanner {
     fn search<'a>(&self, mut cursor: Cursor<'a>) -> Option<(Cursor<'a>, Option<usize>)> {
         let name = cursor.name()?;
         let place = match name.is_ascii() {
-            true => self.find(&name).filter(|place| self.slots[*place].ignores_case || *self.slots[*place].field.name == *name),
+            true => self.find(&name).filter(|place| {
+                self.slots[*place].ignores_case || *self.slots[*place].field.name == *name
+            }),
             // Some non-ASCII letters uppercase to ASCII, such as ß to SS.
-            false => self.find(&name.to_uppercase()).filter(|place| self.slots[*place].ignores_case),
+            false => self
+                .find(&name.to_uppercase())
+                .filter(|place| self.slots[*place].ignores_case),
         };
         if place.is_none() {
             cursor.skip_value(1)?;
@@ -132,7 +175,10 @@ impl Scanner {
     }
 
     fn find(&self, name: &str) -> Option<usize> {
-        self.by_name.binary_search_by(|(upper, _)| compare_names(upper, name.as_bytes())).ok().map(|at| self.by_name[at].1)
+        self.by_name
+            .binary_search_by(|(upper, _)| compare_names(upper, name.as_bytes()))
+            .ok()
+            .map(|at| self.by_name[at].1)
     }
 }
 
@@ -154,20 +200,36 @@ impl SeenFields {
         if place < self.untouched && self.seen & bit != 0 {
             return None;
         }
-        *self = SeenFields { expected: place + 1, untouched: self.untouched.max(place + 1), seen: self.seen | bit };
+        *self = SeenFields {
+            expected: place + 1,
+            untouched: self.untouched.max(place + 1),
+            seen: self.seen | bit,
+        };
         Some(())
     }
 }
 
 #[inline(always)]
-fn read_value_fast(cursor: &mut Cursor<'_>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<()> {
+fn read_value_fast(
+    cursor: &mut Cursor<'_>,
+    sql_type: &SqlType,
+    want: FieldUse,
+    value: &mut Value,
+) -> Option<()> {
     // Like the tree parser, leave a check-only field NULL only if that saves an allocation.
     let (makes_text, makes_other) = (want == FieldUse::Value, want != FieldUse::Copy);
     match sql_type {
-        SqlType::String => set(value, makes_text, cursor.plain_text()?, |text| Value::String(Arc::from(text))),
+        SqlType::String => set(value, makes_text, cursor.plain_text()?, |text| {
+            Value::String(Arc::from(text))
+        }),
         SqlType::Integer => set(value, makes_other, cursor.plain_integer()?, Value::Integer),
         SqlType::BigInt => set(value, makes_other, cursor.plain_integer()?, Value::BigInt),
-        SqlType::Timestamp => set(value, makes_other, cursor.plain_integer()?, Value::Timestamp),
+        SqlType::Timestamp => set(
+            value,
+            makes_other,
+            cursor.plain_integer()?,
+            Value::Timestamp,
+        ),
         SqlType::Boolean => set(value, makes_other, cursor.boolean()?, Value::Boolean),
         _ => return None,
     }
@@ -183,7 +245,14 @@ fn set<T>(value: &mut Value, is_wanted: bool, found: T, make: impl FnOnce(T) -> 
 
 /// Takes the cursor by value, so that the caller's cursor can stay in registers.
 #[inline(never)]
-fn read_value_slow<'a>(mut cursor: Cursor<'a>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<Cursor<'a>> {
-    *value = Reader { is_strict: false }.value(&cursor.value()?, sql_type, want != FieldUse::Check).ok()?;
+fn read_value_slow<'a>(
+    mut cursor: Cursor<'a>,
+    sql_type: &SqlType,
+    want: FieldUse,
+    value: &mut Value,
+) -> Option<Cursor<'a>> {
+    *value = Reader { is_strict: false }
+        .value(&cursor.value()?, sql_type, want != FieldUse::Check)
+        .ok()?;
     Some(cursor)
 }

@@ -43,7 +43,11 @@ impl RowBuffer {
     #[inline]
     fn bytes_of<'a>(&self, record: &'a [u8], column: usize) -> Option<&'a [u8]> {
         let place = self.places[column].clone();
-        if place.is_empty() { None } else { record.get(place) }
+        if place.is_empty() {
+            None
+        } else {
+            record.get(place)
+        }
     }
 
     /// Resets `width` columns to NULL, skipping those that already are.
@@ -53,7 +57,10 @@ impl RowBuffer {
             self.row.resize_with(width, Value::default);
             self.places.resize(width, 0..0);
         }
-        self.row.iter_mut().filter(|value| !matches!(value, Value::Null)).for_each(|value| *value = Value::Null);
+        self.row
+            .iter_mut()
+            .filter(|value| !matches!(value, Value::Null))
+            .for_each(|value| *value = Value::Null);
         self.places.iter_mut().for_each(|place| place.end = 0);
         self.computed.clear();
     }
@@ -70,35 +77,67 @@ impl Transcoder {
         let (mut wants, mut members) = (vec![FieldUse::Check; from.len()], Vec::new());
         for (field, copy) in to.iter().zip(copies) {
             if let Some(column) = *copy {
-                from.get(column).filter(|own| own.sql_type == field.sql_type)?;
+                from.get(column)
+                    .filter(|own| own.sql_type == field.sql_type)?;
                 wants[column] = FieldUse::Copy;
             }
-            members.push(OutputColumn { head: write::encode_member_name(&field.name), sql_type: field.sql_type.clone(), copy: *copy });
+            members.push(OutputColumn {
+                head: write::encode_member_name(&field.name),
+                sql_type: field.sql_type.clone(),
+                copy: *copy,
+            });
         }
-        wants.iter_mut().zip(looked_at).filter(|(_, is_looked_at)| **is_looked_at).for_each(|(want, _)| *want = FieldUse::Value);
-        (to.len() == copies.len()).then(|| Transcoder { scanner, wants: wants.into(), members: members.into() })
+        wants
+            .iter_mut()
+            .zip(looked_at)
+            .filter(|(_, is_looked_at)| **is_looked_at)
+            .for_each(|(want, _)| *want = FieldUse::Value);
+        (to.len() == copies.len()).then(|| Transcoder {
+            scanner,
+            wants: wants.into(),
+            members: members.into(),
+        })
     }
 
     /// Returns false if the caller must fall back to `Serde::read`, as for every invalid record.
     pub fn read(&self, record: &[u8], draft: &mut RowBuffer) -> bool {
         draft.reset(self.wants.len());
         let RowBuffer { row, places, .. } = draft;
-        self.scanner.read(record, row, |column| self.wants[column], |column, place| places[column] = place).is_some()
+        self.scanner
+            .read(
+                record,
+                row,
+                |column| self.wants[column],
+                |column, place| places[column] = place,
+            )
+            .is_some()
     }
 
     /// Appends the output for `record`, which was read into `draft`. Returns false, leaving partial
     /// output, if a value does not fit its column; `Serde::write` then gives the error.
     pub fn write(&self, record: &[u8], draft: &RowBuffer, out: &mut Vec<u8>) -> bool {
         let mut computed = draft.computed.iter();
-        let written = list(out, b"{}", &self.members, |out, OutputColumn { head, sql_type, copy }| {
-            out.extend_from_slice(head);
-            if let Some(json) = copy.and_then(|column| draft.bytes_of(record, column)) {
-                out.extend_from_slice(json);
-                return Ok(());
-            }
-            let value = copy.map_or_else(|| computed.next(), |column| draft.row.get(column)).ok_or(())?;
-            write::write_value(value, sql_type, out).map_err(drop)
-        });
+        let written = list(
+            out,
+            b"{}",
+            &self.members,
+            |out,
+             OutputColumn {
+                 head,
+                 sql_type,
+                 copy,
+             }| {
+                out.extend_from_slice(head);
+                if let Some(json) = copy.and_then(|column| draft.bytes_of(record, column)) {
+                    out.extend_from_slice(json);
+                    return Ok(());
+                }
+                let value = copy
+                    .map_or_else(|| computed.next(), |column| draft.row.get(column))
+                    .ok_or(())?;
+                write::write_value(value, sql_type, out).map_err(drop)
+            },
+        );
         written.is_ok()
     }
 }

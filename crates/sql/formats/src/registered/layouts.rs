@@ -10,7 +10,9 @@ use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, WriterSc
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::internal::sync::RwLock;
 
-use super::from_columns::{generate_schema, is_bare_message, message_name, options_of, root_type, unregistered_schema};
+use super::from_columns::{
+    generate_schema, is_bare_message, message_name, options_of, root_type, unregistered_schema,
+};
 use super::physical::SchemaCodec;
 use super::reading::ReadPlan;
 use super::writing::WritePlan;
@@ -28,14 +30,29 @@ struct RowReader {
 }
 
 impl RowReader {
-    fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, is_own_avro: bool) -> Result<RowReader, RecordError> {
-        let schema = physical.schema().ok_or_else(|| RecordError::bad_setup("Unsupported schema: it accepts values of any type"))?;
-        Ok(RowReader { reading: ReadPlan::new(root, schema, is_own_avro, ""), physical, is_unwrapped })
+    fn new(
+        physical: SchemaCodec,
+        root: &SqlType,
+        is_unwrapped: bool,
+        is_own_avro: bool,
+    ) -> Result<RowReader, RecordError> {
+        let schema = physical.schema().ok_or_else(|| {
+            RecordError::bad_setup("Unsupported schema: it accepts values of any type")
+        })?;
+        Ok(RowReader {
+            reading: ReadPlan::new(root, schema, is_own_avro, ""),
+            physical,
+            is_unwrapped,
+        })
     }
 
     fn read(&self, data: &[u8], input: Input<'_>) -> Result<Row, RecordError> {
         let value = self.physical.read(data)?;
-        if self.is_unwrapped { Ok(vec![self.reading.value(value)?]) } else { self.reading.fields(value, &|column| input.uses(column)) }
+        if self.is_unwrapped {
+            Ok(vec![self.reading.value(value)?])
+        } else {
+            self.reading.fields(value, &|column| input.uses(column))
+        }
     }
 }
 
@@ -46,13 +63,28 @@ struct RowWriter {
 }
 
 impl RowWriter {
-    fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, format: Format) -> Result<RowWriter, RecordError> {
-        let schema = physical.schema().ok_or_else(|| RecordError::bad_setup("Unsupported schema: it accepts values of any type"))?;
-        Ok(RowWriter { writing: WritePlan::new(root, schema, format)?, physical, is_unwrapped })
+    fn new(
+        physical: SchemaCodec,
+        root: &SqlType,
+        is_unwrapped: bool,
+        format: Format,
+    ) -> Result<RowWriter, RecordError> {
+        let schema = physical.schema().ok_or_else(|| {
+            RecordError::bad_setup("Unsupported schema: it accepts values of any type")
+        })?;
+        Ok(RowWriter {
+            writing: WritePlan::new(root, schema, format)?,
+            physical,
+            is_unwrapped,
+        })
     }
 
     fn write(&self, row: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
-        let value = if self.is_unwrapped { self.writing.value(&row[0])? } else { self.writing.fields(row)? };
+        let value = if self.is_unwrapped {
+            self.writing.value(&row[0])?
+        } else {
+            self.writing.fields(row)?
+        };
         self.physical.write(&value, out)
     }
 }
@@ -67,7 +99,10 @@ struct WriterSchema {
 
 impl WriterSchema {
     fn has_message(&self, path: &[i32]) -> bool {
-        self.parsed.get_or_init(|| self.stored.parse().ok()).as_deref().is_some_and(|parsed| has_message(parsed, path))
+        self.parsed
+            .get_or_init(|| self.stored.parse().ok())
+            .as_deref()
+            .is_some_and(|parsed| has_message(parsed, path))
     }
 }
 
@@ -107,20 +142,40 @@ impl RegistryCodec {
     }
 
     fn registry(&self) -> Result<&dyn SchemaRegistry, RegistryError> {
-        let unset = || RegistryError::Refused(format!("The format {} needs 'ksql.schema.registry.url'", self.spec.format));
+        let unset = || {
+            RegistryError::Refused(format!(
+                "The format {} needs 'ksql.schema.registry.url'",
+                self.spec.format
+            ))
+        };
         self.registry.as_deref().ok_or_else(unset)
     }
 
     fn written(&self, topic: &str, id: SchemaId) -> Result<Arc<WriterSchema>, RecordError> {
-        let known = self.written.read().get(topic, id).map(|found| found.cloned());
+        let known = self
+            .written
+            .read()
+            .get(topic, id)
+            .map(|found| found.cloned());
         let found = known.unwrap_or_else(|| {
-            let found = match self.registry().and_then(|registry| registry.schema(id, Some(&subject(topic, self.part)))) {
-                Ok(Some(stored)) => Ok(Arc::new(WriterSchema { stored, sources: RwLock::default(), parsed: OnceLock::new() })),
-                Ok(None) => Err(SerdesError::Record(format!("The Schema Registry has no schema {id}"))),
+            let found = match self
+                .registry()
+                .and_then(|registry| registry.schema(id, Some(&subject(topic, self.part))))
+            {
+                Ok(Some(stored)) => Ok(Arc::new(WriterSchema {
+                    stored,
+                    sources: RwLock::default(),
+                    parsed: OnceLock::new(),
+                })),
+                Ok(None) => Err(SerdesError::Record(format!(
+                    "The Schema Registry has no schema {id}"
+                ))),
                 Err(RegistryError::Unavailable(reason)) => Err(SerdesError::Unavailable(reason)),
                 Err(RegistryError::Refused(reason)) => Err(SerdesError::Config(reason)),
             };
-            let weighed = found.clone().map(|written| (written.clone(), written.stored.size()));
+            let weighed = found
+                .clone()
+                .map(|written| (written.clone(), written.stored.size()));
             self.written.write().put(topic, id, weighed);
             found
         });
@@ -136,11 +191,18 @@ impl RegistryCodec {
             return source.clone();
         }
         let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
-        let physical = SchemaCodec::from_message_indexes(&written.stored, path, options_of(&self.spec))
-            .map(|physical| physical.with_warning_sink(self.registry.clone()));
-        let source =
-            physical.and_then(|physical| RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
-        written.sources.write().insert(path.to_vec(), source.clone(), written.stored.size(), None);
+        let physical =
+            SchemaCodec::from_message_indexes(&written.stored, path, options_of(&self.spec))
+                .map(|physical| physical.with_warning_sink(self.registry.clone()));
+        let source = physical
+            .and_then(|physical| {
+                RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)
+            })
+            .map(Arc::new);
+        written
+            .sources
+            .write()
+            .insert(path.to_vec(), source.clone(), written.stored.size(), None);
         source
     }
 
@@ -150,24 +212,47 @@ impl RegistryCodec {
         }
         let (registry, subject) = (self.registry()?, subject(topic, self.part));
         let stored = match self.spec.schema_id() {
-            Some(id) => registry.schema(SchemaId::Id(id), Some(&subject))?.ok_or_else(|| {
-                RecordError::bad_setup(format!("Failed to fetch schema for serialization from Schema Registry using schema id: {id}"))
-            })?,
-            None => StoredSchema { id: registry.register(&subject, &self.own)?, schema: self.own.clone(), dependencies: Vec::new() },
+            Some(id) => registry
+                .schema(SchemaId::Id(id), Some(&subject))?
+                .ok_or_else(|| {
+                    RecordError::bad_setup(format!(
+                        "Failed to fetch schema for serialization from Schema Registry using \
+                         schema id: {id}"
+                    ))
+                })?,
+            None => StoredSchema {
+                id: registry.register(&subject, &self.own)?,
+                schema: self.own.clone(),
+                dependencies: Vec::new(),
+            },
         };
         if stored.schema.schema_type != self.own.schema_type {
             return Err(RecordError::bad_setup(self.wrong_type_message(&stored)));
         }
         registry.check_rules(&subject, stored.id)?;
-        let physical = SchemaCodec::from_message_name(&stored, message_name(&self.spec), options_of(&self.spec))?
-            .with_warning_sink(self.registry.clone());
-        let target = Arc::new(RowWriter::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
-        self.targets.write().insert(topic.to_owned(), target.clone());
+        let physical = SchemaCodec::from_message_name(
+            &stored,
+            message_name(&self.spec),
+            options_of(&self.spec),
+        )?
+        .with_warning_sink(self.registry.clone());
+        let target = Arc::new(RowWriter::new(
+            physical,
+            &self.root,
+            self.spec.is_unwrapped(),
+            self.spec.format,
+        )?);
+        self.targets
+            .write()
+            .insert(topic.to_owned(), target.clone());
         Ok(target)
     }
 
     fn wrong_type_message(&self, stored: &StoredSchema) -> String {
-        format!("Schema {} has type {}, which does not match format {}", stored.id, stored.schema.schema_type, self.spec.format)
+        format!(
+            "Schema {} has type {}, which does not match format {}",
+            stored.id, stored.schema.schema_type, self.spec.format
+        )
     }
 }
 
@@ -177,17 +262,30 @@ impl RowCodec for RegistryCodec {
         let written = self.written(input.topic, frame.id)?;
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match written.stored.schema.schema_type {
-            other if other != self.own.schema_type => return Err(RecordError::bad_record(self.wrong_type_message(&written.stored))),
-            SchemaType::Protobuf => {
-                frame.unambiguous_message(&mut buffer, |path| written.has_message(path)).map_err(RecordError::bad_record)?
+            other if other != self.own.schema_type => {
+                return Err(RecordError::bad_record(
+                    self.wrong_type_message(&written.stored),
+                ));
             }
+            SchemaType::Protobuf => frame
+                .unambiguous_message(&mut buffer, |path| written.has_message(path))
+                .map_err(RecordError::bad_record)?,
             _ => (&[][..], frame.data()),
         };
         match (self.source(&written, path), &self.plain) {
-            (Err(RecordError { fault: ErrorCause::Setup, .. }), Some(plain)) => plain.read(Input { bytes: data, ..input }),
-            (Ok(source), Some(_)) => {
-                source.read(data, input).or_else(|error| source.read(leading_value(data).ok_or(error)?.as_bytes(), input))
-            }
+            (
+                Err(RecordError {
+                    fault: ErrorCause::Setup,
+                    ..
+                }),
+                Some(plain),
+            ) => plain.read(Input {
+                bytes: data,
+                ..input
+            }),
+            (Ok(source), Some(_)) => source
+                .read(data, input)
+                .or_else(|error| source.read(leading_value(data).ok_or(error)?.as_bytes(), input)),
             (source, _) => source?.read(data, input),
         }
     }
@@ -203,7 +301,9 @@ impl RowCodec for RegistryCodec {
 }
 
 fn parse_frame(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> {
-    Framed::read(part, &[], input.bytes).ok_or_else(|| RecordError::bad_record("Unknown magic byte! The record has no Schema Registry id"))
+    Framed::read(part, &[], input.bytes).ok_or_else(|| {
+        RecordError::bad_record("Unknown magic byte! The record has no Schema Registry id")
+    })
 }
 
 /// Reads JSON_SR as plain JSON, ignoring the registered schema.
@@ -215,7 +315,10 @@ pub(crate) struct LenientJsonSrCodec {
 
 impl RowCodec for LenientJsonSrCodec {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
-        self.reader.read(Input { bytes: parse_frame(self.part, input)?.data(), ..input })
+        self.reader.read(Input {
+            bytes: parse_frame(self.part, input)?.data(),
+            ..input
+        })
     }
 
     fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
@@ -233,12 +336,21 @@ pub(crate) struct ProtobufNoSrCodec {
 impl ProtobufNoSrCodec {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<ProtobufNoSrCodec> {
         let is_bare = is_bare_message(spec, columns);
-        let (stored, root) = (unregistered_schema(spec, columns)?, root_type(columns, is_bare));
+        let (stored, root) = (
+            unregistered_schema(spec, columns)?,
+            root_type(columns, is_bare),
+        );
         let physical = || SchemaCodec::from_message_name(&stored, None, options_of(spec));
-        let source = physical().and_then(|physical| RowReader::new(physical, &root, is_bare, false));
-        let target = physical().and_then(|physical| RowWriter::new(physical, &root, is_bare, spec.format));
+        let source =
+            physical().and_then(|physical| RowReader::new(physical, &root, is_bare, false));
+        let target =
+            physical().and_then(|physical| RowWriter::new(physical, &root, is_bare, spec.format));
         let refused = |error: RecordError| SqlError::new(error.message);
-        Ok(ProtobufNoSrCodec { source: source.map_err(refused)?, target: target.map_err(refused)?, is_unwrapped: spec.is_unwrapped() })
+        Ok(ProtobufNoSrCodec {
+            source: source.map_err(refused)?,
+            target: target.map_err(refused)?,
+            is_unwrapped: spec.is_unwrapped(),
+        })
     }
 }
 
@@ -248,6 +360,10 @@ impl RowCodec for ProtobufNoSrCodec {
     }
 
     fn write(&self, _: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
-        if self.is_unwrapped && row[0].is_null() { Ok(false) } else { self.target.write(row, out).map(|()| true) }
+        if self.is_unwrapped && row[0].is_null() {
+            Ok(false)
+        } else {
+            self.target.write(row, out).map(|()| true)
+        }
     }
 }

@@ -27,12 +27,24 @@ fn unusable_schema_error(stored: &StoredSchema, reason: impl std::fmt::Display) 
 
 impl SchemaCodec {
     /// For Protobuf, selects the named message, or the first by default.
-    pub fn from_message_name(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<SchemaCodec, RecordError> {
-        let parsed = stored.parse().map_err(|error| unusable_schema_error(stored, error))?;
+    pub fn from_message_name(
+        stored: &StoredSchema,
+        message: Option<&str>,
+        options: Options,
+    ) -> Result<SchemaCodec, RecordError> {
+        let parsed = stored
+            .parse()
+            .map_err(|error| unusable_schema_error(stored, error))?;
         let path = match (stored.schema.schema_type, message) {
             (SchemaType::Protobuf, Some(name)) => {
-                let codec = parsed.codec(&CodecOptions { message: Some(name.to_owned()), ..CodecOptions::default() });
-                codec.map_err(|error| unusable_schema_error(stored, error))?.message_path().to_vec()
+                let codec = parsed.codec(&CodecOptions {
+                    message: Some(name.to_owned()),
+                    ..CodecOptions::default()
+                });
+                codec
+                    .map_err(|error| unusable_schema_error(stored, error))?
+                    .message_path()
+                    .to_vec()
             }
             (SchemaType::Protobuf, None) => vec![0],
             _ => Vec::new(),
@@ -41,10 +53,19 @@ impl SchemaCodec {
     }
 
     /// For Protobuf, selects the message by a record's message indexes.
-    pub fn from_message_indexes(stored: &StoredSchema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
-        let parsed = stored.parse().map_err(|error| unusable_schema_error(stored, error))?;
+    pub fn from_message_indexes(
+        stored: &StoredSchema,
+        path: &[i32],
+        options: Options,
+    ) -> Result<SchemaCodec, RecordError> {
+        let parsed = stored
+            .parse()
+            .map_err(|error| unusable_schema_error(stored, error))?;
         if !path.is_empty() && !has_message(&*parsed, path) {
-            return Err(RecordError::bad_record(format!("The schema {} has no message at the record's indexes", stored.id)));
+            return Err(RecordError::bad_record(format!(
+                "The schema {} has no message at the record's indexes",
+                stored.id
+            )));
         }
         SchemaCodec::from_parsed(stored, &*parsed, path, options)
     }
@@ -55,12 +76,20 @@ impl SchemaCodec {
         path: &[i32],
         options: Options,
     ) -> Result<SchemaCodec, RecordError> {
-        let plan =
-            registry::build_codec(parsed, &stored.dependencies, path, options).map_err(|error| unusable_schema_error(stored, error))?;
-        Ok(SchemaCodec { plan, prefix: Frame::new_prefix(stored.id, path).prefix, id: stored.id, registry: None })
+        let plan = registry::build_codec(parsed, &stored.dependencies, path, options)
+            .map_err(|error| unusable_schema_error(stored, error))?;
+        Ok(SchemaCodec {
+            plan,
+            prefix: Frame::new_prefix(stored.id, path).prefix,
+            id: stored.id,
+            registry: None,
+        })
     }
 
-    pub(crate) fn with_warning_sink(self, registry: Option<Arc<dyn SchemaRegistry>>) -> SchemaCodec {
+    pub(crate) fn with_warning_sink(
+        self,
+        registry: Option<Arc<dyn SchemaRegistry>>,
+    ) -> SchemaCodec {
         SchemaCodec { registry, ..self }
     }
 
@@ -81,11 +110,16 @@ impl SchemaCodec {
 
     /// Decodes the payload that follows the wire format prefix.
     pub fn read(&self, data: &[u8]) -> Result<Value, RecordError> {
-        self.plan.read(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::bad_record)
+        self.plan
+            .read(Bytes::copy_from_slice(data), &|text| self.tell(text))
+            .map(|data| data.value)
+            .map_err(RecordError::bad_record)
     }
 
     /// Appends the encoded payload, without the wire format prefix.
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
-        self.plan.write(value, out, &|text| self.tell(text)).map_err(RecordError::bad_record)
+        self.plan
+            .write(value, out, &|text| self.tell(text))
+            .map_err(RecordError::bad_record)
     }
 }

@@ -23,41 +23,84 @@ pub(super) enum ReadPlan {
 
 impl ReadPlan {
     /// `is_own_avro` (Avro with no schema id set) rescales decimals and maps `.` in names to `_`.
-    pub(super) fn new(sql_type: &SqlType, schema: &Schema, is_own_avro: bool, path: &str) -> ReadPlan {
-        let below = |sql_type, schema, step: &str| ReadPlan::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"));
+    pub(super) fn new(
+        sql_type: &SqlType,
+        schema: &Schema,
+        is_own_avro: bool,
+        path: &str,
+    ) -> ReadPlan {
+        let below = |sql_type, schema, step: &str| {
+            ReadPlan::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"))
+        };
         let is_decimal = schema.logical() == Some(Logical::Decimal);
         match (sql_type, &schema.ty) {
-            (SqlType::Decimal { precision, scale }, _) if is_decimal && is_own_avro => ReadPlan::Fitted(*precision, *scale),
+            (SqlType::Decimal { precision, scale }, _) if is_decimal && is_own_avro => {
+                ReadPlan::Fitted(*precision, *scale)
+            }
             (SqlType::Decimal { .. }, _) if is_decimal => ReadPlan::Scalar(sql_type.clone()),
             (SqlType::Bytes, Type::Bytes) if !is_decimal => ReadPlan::Scalar(SqlType::Bytes),
             (SqlType::Boolean | SqlType::String, Type::Boolean)
-            | (SqlType::Integer | SqlType::Date | SqlType::Time, Type::Int8 | Type::Int16 | Type::Int32)
-            | (SqlType::BigInt | SqlType::Timestamp | SqlType::String, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64)
+            | (
+                SqlType::Integer | SqlType::Date | SqlType::Time,
+                Type::Int8 | Type::Int16 | Type::Int32,
+            )
+            | (
+                SqlType::BigInt | SqlType::Timestamp | SqlType::String,
+                Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64,
+            )
             | (SqlType::Double | SqlType::String, Type::Float32 | Type::Float64)
             | (SqlType::String, Type::String) => ReadPlan::Scalar(sql_type.clone()),
-            (SqlType::Array(item), Type::Array(items)) => ReadPlan::Array(below(item, items, "ARRAY").into()),
+            (SqlType::Array(item), Type::Array(items)) => {
+                ReadPlan::Array(below(item, items, "ARRAY").into())
+            }
             (SqlType::Map(key, value), Type::Map(keys, values)) => {
                 ReadPlan::Map([below(key, keys, "MAP_KEY"), below(value, values, "MAP_VAL")].into())
             }
             (SqlType::Struct(fields), Type::Struct(members)) => {
-                let name = |field: &Field| if is_own_avro { field.name.replace('.', "_") } else { field.name.to_string() };
-                let places: HashMap<String, usize> = fields.iter().enumerate().map(|(place, field)| (name(field), place)).collect();
+                let name = |field: &Field| {
+                    if is_own_avro {
+                        field.name.replace('.', "_")
+                    } else {
+                        field.name.to_string()
+                    }
+                };
+                let places: HashMap<String, usize> = fields
+                    .iter()
+                    .enumerate()
+                    .map(|(place, field)| (name(field), place))
+                    .collect();
                 let member = |member: &ottla_data::Field| {
-                    let place = *places.get(&member.name).or_else(|| places.get(&member.name.to_uppercase()))?;
+                    let place = *places
+                        .get(&member.name)
+                        .or_else(|| places.get(&member.name.to_uppercase()))?;
                     let path = format!("{path}->{}", fields[place].name);
-                    Some((place, ReadPlan::new(&fields[place].sql_type, &member.schema, is_own_avro, &path)))
+                    Some((
+                        place,
+                        ReadPlan::new(&fields[place].sql_type, &member.schema, is_own_avro, &path),
+                    ))
                 };
                 ReadPlan::Struct(fields.len(), members.iter().map(member).collect())
             }
             _ => {
-                let found = if is_decimal { "decimal".to_owned() } else { schema.ty.name().to_lowercase() };
-                ReadPlan::Mismatch(format!("Cannot deserialize type {found} as type {} for path: {path}", sql_type.base_name()))
+                let found = if is_decimal {
+                    "decimal".to_owned()
+                } else {
+                    schema.ty.name().to_lowercase()
+                };
+                ReadPlan::Mismatch(format!(
+                    "Cannot deserialize type {found} as type {} for path: {path}",
+                    sql_type.base_name()
+                ))
             }
         }
     }
 
     /// Converts a struct's fields. Strings for which `uses` is false stay NULL.
-    pub(super) fn fields(&self, value: Connect, uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, RecordError> {
+    pub(super) fn fields(
+        &self,
+        value: Connect,
+        uses: &dyn Fn(usize) -> bool,
+    ) -> Result<Vec<Value>, RecordError> {
         match (self, value) {
             (ReadPlan::Struct(count, members), Connect::Struct(own)) => {
                 let mut values = vec![Value::Null; *count];
@@ -79,15 +122,24 @@ impl ReadPlan {
         Ok(match (self, value) {
             (ReadPlan::Mismatch(reason), _) => return Err(RecordError::bad_record(reason)),
             (_, Connect::Null) => Value::Null,
-            (ReadPlan::Scalar(sql_type), value) => scalar(sql_type, value).ok_or_else(|| type_mismatch(sql_type))?,
+            (ReadPlan::Scalar(sql_type), value) => {
+                scalar(sql_type, value).ok_or_else(|| type_mismatch(sql_type))?
+            }
             (ReadPlan::Fitted(precision, scale), Connect::Decimal(number)) => {
-                decimals::rescale_exact(*number, *precision, *scale).map_err(RecordError::bad_record)?.into()
+                decimals::rescale_exact(*number, *precision, *scale)
+                    .map_err(RecordError::bad_record)?
+                    .into()
             }
-            (ReadPlan::Array(reading), Connect::Array(items)) => {
-                Value::Array(items.into_iter().map(|item| reading.value(item)).collect::<Result<_, _>>()?)
-            }
+            (ReadPlan::Array(reading), Connect::Array(items)) => Value::Array(
+                items
+                    .into_iter()
+                    .map(|item| reading.value(item))
+                    .collect::<Result<_, _>>()?,
+            ),
             (ReadPlan::Map(readings), Connect::Map(entries)) => {
-                let entries = entries.into_iter().map(|(key, value)| Ok((readings[0].value(key)?, readings[1].value(value)?)));
+                let entries = entries
+                    .into_iter()
+                    .map(|(key, value)| Ok((readings[0].value(key)?, readings[1].value(value)?)));
                 java_map(entries.collect::<Result<Entries, RecordError>>()?, false)
             }
             (_, value) => Value::Struct(self.fields(value, &|_| true)?.into()),
@@ -103,7 +155,9 @@ fn scalar(sql_type: &SqlType, value: Connect) -> Option<Value> {
     };
     Some(match (sql_type, value) {
         (SqlType::String, Connect::String(text)) => text.into(),
-        (SqlType::String, value) => integer.map_or_else(|| value.to_string(), |number| number.to_string()).into(),
+        (SqlType::String, value) => integer
+            .map_or_else(|| value.to_string(), |number| number.to_string())
+            .into(),
         (SqlType::Integer, _) => Value::Integer(integer? as i32),
         (SqlType::Date, _) => Value::Date(integer? as i32),
         (SqlType::Time, _) => Value::Time(integer? as i32),

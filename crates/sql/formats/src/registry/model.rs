@@ -22,18 +22,32 @@ pub struct StoredSchema {
 
 impl StoredSchema {
     pub(crate) fn parse(&self) -> Result<Arc<dyn ottla_schema::Schema>, SchemaError> {
-        ottla_schema::parse(self.schema.schema_type, &self.schema.text, &self.dependencies, Strictness::Stored)
+        ottla_schema::parse(
+            self.schema.schema_type,
+            &self.schema.text,
+            &self.dependencies,
+            Strictness::Stored,
+        )
     }
 
     pub(crate) fn size(&self) -> usize {
-        self.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
+        self.schema.text.len()
+            + self
+                .dependencies
+                .iter()
+                .map(|dependency| dependency.text.len())
+                .sum::<usize>()
     }
 }
 
 /// A blocking Schema Registry client. `None` means that the registry reported no such schema.
 pub trait SchemaRegistry: Send + Sync {
     /// Fetches a schema by id. `subject` selects the schema context.
-    fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError>;
+    fn schema(
+        &self,
+        id: SchemaId,
+        subject: Option<&str>,
+    ) -> Result<Option<StoredSchema>, RegistryError>;
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError>;
 

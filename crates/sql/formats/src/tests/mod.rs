@@ -24,7 +24,12 @@ fn sample_of(part: Part, records: &[&[u8]]) -> Sample {
     sample
 }
 
-fn guess(topic: &str, part: Part, records: &[&[u8]], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<SchemaGuess> {
+fn guess(
+    topic: &str,
+    part: Part,
+    records: &[&[u8]],
+    registry: Option<Arc<dyn SchemaRegistry>>,
+) -> SqlResult<SchemaGuess> {
     crate::guess(topic, &mut sample_of(part, records), registry.as_ref())
 }
 
@@ -33,7 +38,13 @@ fn columns(text: &str) -> Vec<Column> {
 }
 
 fn serde_with(spec: &FormatSpec, schema: &str, registry: &Arc<MemoryRegistry>) -> Serde {
-    Serde::new(spec, Part::Value, &columns(schema), Some(registry.clone() as Arc<dyn SchemaRegistry>)).unwrap()
+    Serde::new(
+        spec,
+        Part::Value,
+        &columns(schema),
+        Some(registry.clone() as Arc<dyn SchemaRegistry>),
+    )
+    .unwrap()
 }
 
 fn serde(format: Format, schema: &str) -> Serde {
@@ -41,7 +52,10 @@ fn serde(format: Format, schema: &str) -> Serde {
 }
 
 fn read(serde: &Serde, bytes: impl AsRef<[u8]>) -> Result<Row, String> {
-    serde.read("t", bytes.as_ref()).map(Option::unwrap).map_err(|error| error.message)
+    serde
+        .read("t", bytes.as_ref())
+        .map(Option::unwrap)
+        .map_err(|error| error.message)
 }
 
 fn serialize_row(serde: &Serde, row: &[Value]) -> Vec<u8> {

@@ -8,16 +8,39 @@ use super::*;
 use crate::{ErrorCause, infer};
 
 fn scalar_type() -> impl Strategy<Value = SqlType> {
-    use SqlType::{BigInt, Boolean, Bytes, Date, Decimal, Double, Integer, String, Time, Timestamp};
-    prop::sample::select(vec![Boolean, Integer, BigInt, Double, Decimal { precision: 19, scale: 4 }, String, Bytes, Date, Time, Timestamp])
+    use SqlType::{
+        BigInt, Boolean, Bytes, Date, Decimal, Double, Integer, String, Time, Timestamp,
+    };
+    prop::sample::select(vec![
+        Boolean,
+        Integer,
+        BigInt,
+        Double,
+        Decimal {
+            precision: 19,
+            scale: 4,
+        },
+        String,
+        Bytes,
+        Date,
+        Time,
+        Timestamp,
+    ])
 }
 
 fn any_type() -> BoxedStrategy<SqlType> {
     let nested = scalar_type().prop_recursive(3, 12, 3, |inner| {
         prop_oneof![
             inner.clone().prop_map(SqlType::array),
-            inner.clone().prop_map(|value| SqlType::map(SqlType::String, value)),
-            vec(inner, 1..3).prop_map(|types| SqlType::Struct((0..).zip(types).map(|(at, it)| Field::new(format!("F{at}"), it)).collect())),
+            inner
+                .clone()
+                .prop_map(|value| SqlType::map(SqlType::String, value)),
+            vec(inner, 1..3).prop_map(|types| SqlType::Struct(
+                (0..)
+                    .zip(types)
+                    .map(|(at, it)| Field::new(format!("F{at}"), it))
+                    .collect()
+            )),
         ]
     });
     nested.boxed()
@@ -29,24 +52,46 @@ fn value_of(sql_type: &SqlType, has_nulls: bool) -> BoxedStrategy<Value> {
         SqlType::Integer => any::<i32>().prop_map(Value::from).boxed(),
         SqlType::BigInt => any::<i64>().prop_map(Value::from).boxed(),
         SqlType::Double => prop::num::f64::NORMAL.prop_map(Value::from).boxed(),
-        SqlType::Decimal { .. } => any::<i64>().prop_map(|unscaled| BigDecimal::new(unscaled.into(), 4).into()).boxed(),
+        SqlType::Decimal { .. } => any::<i64>()
+            .prop_map(|unscaled| BigDecimal::new(unscaled.into(), 4).into())
+            .boxed(),
         SqlType::String => "[a-c ,\"\n#é😀\\\\]{1,6}".prop_map(Value::from).boxed(),
-        SqlType::Bytes => vec(any::<u8>(), 1..5).prop_map(|bytes| Value::Bytes(bytes.into())).boxed(),
+        SqlType::Bytes => vec(any::<u8>(), 1..5)
+            .prop_map(|bytes| Value::Bytes(bytes.into()))
+            .boxed(),
         SqlType::Date => (-700_000..2_900_000).prop_map(Value::Date).boxed(),
         SqlType::Time => (0..86_400_000).prop_map(Value::Time).boxed(),
         SqlType::Timestamp => (-1i64 << 50..1 << 50).prop_map(Value::Timestamp).boxed(),
-        SqlType::Array(item) => vec(value_of(item, has_nulls), 0..3).prop_map(Value::array).boxed(),
-        SqlType::Map(key, value) => vec((value_of(key, false), value_of(value, has_nulls)), 0..3).prop_map(Value::map).boxed(),
-        SqlType::Struct(fields) => {
-            fields.iter().map(|field| value_of(&field.sql_type, has_nulls)).collect::<Vec<_>>().prop_map(Value::structure).boxed()
-        }
+        SqlType::Array(item) => vec(value_of(item, has_nulls), 0..3)
+            .prop_map(Value::array)
+            .boxed(),
+        SqlType::Map(key, value) => vec((value_of(key, false), value_of(value, has_nulls)), 0..3)
+            .prop_map(Value::map)
+            .boxed(),
+        SqlType::Struct(fields) => fields
+            .iter()
+            .map(|field| value_of(&field.sql_type, has_nulls))
+            .collect::<Vec<_>>()
+            .prop_map(Value::structure)
+            .boxed(),
     };
-    if has_nulls { prop_oneof![1 => Just(Value::Null), 4 => present].boxed() } else { present }
+    if has_nulls {
+        prop_oneof![1 => Just(Value::Null), 4 => present].boxed()
+    } else {
+        present
+    }
 }
 
 /// Generates a format, columns that it supports, and a matching row.
 fn rows() -> impl Strategy<Value = (Format, Vec<Column>, Row)> {
-    let formats = vec![Format::Json, Format::JsonSr, Format::Avro, Format::Protobuf, Format::ProtobufNoSr, Format::Delimited];
+    let formats = vec![
+        Format::Json,
+        Format::JsonSr,
+        Format::Avro,
+        Format::Protobuf,
+        Format::ProtobufNoSr,
+        Format::Delimited,
+    ];
     prop::sample::select(formats).prop_flat_map(|format| {
         let is_protobuf = matches!(format, Format::Protobuf | Format::ProtobufNoSr);
         let is_too_deep = |it: &SqlType| matches!(it, SqlType::Array(item) if matches!(**item, SqlType::Array(_) | SqlType::Map(..)));

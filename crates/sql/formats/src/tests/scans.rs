@@ -7,18 +7,20 @@ use crate::RowBuffer;
 use crate::json::Json;
 use crate::layout::Input;
 
-const TYPES: &str =
-    "STRING|STRING|INT|BIGINT|BOOLEAN|TIMESTAMP|DOUBLE|DATE|TIME|BYTES|DECIMAL(5,2)|ARRAY<INT>|MAP<STRING,STRING>|STRUCT<A INT>";
-const NAMES: &str = "A|a|B|b|SS|I|Id|ID|SIX_CH|SEVEN_7|A_NAME_OF_THREE_WORDS|a_name_of_three_words|@|{|É|_";
+const TYPES: &str = "STRING|STRING|INT|BIGINT|BOOLEAN|TIMESTAMP|DOUBLE|DATE|TIME|BYTES|DECIMAL(5,2)|ARRAY<INT>|MAP<STRING,STRING>|STRUCT<A INT>";
+const NAMES: &str =
+    "A|a|B|b|SS|I|Id|ID|SIX_CH|SEVEN_7|A_NAME_OF_THREE_WORDS|a_name_of_three_words|@|{|É|_";
 /// Near misses of `NAMES`: other spellings, or names that differ only in the ASCII case bit.
-const ODD_NAMES: &str = r#"ß|ı|é|\u0041|\u0061|`|[|\u007f||six_cH|seven_7|SEVEN_8|A_NAME_OF_THREE_WORDZ|A\"|a\\|other"#;
+const ODD_NAMES: &str =
+    r#"ß|ı|é|\u0041|\u0061|`|[|\u007f||six_cH|seven_7|SEVEN_8|A_NAME_OF_THREE_WORDZ|A\"|a\\|other"#;
 const NUMBERS: &str = "0|7|-7|42|-0|007|-01|2147483647|2147483648|-2147483648|-2147483649|999999999999999999|9223372036854775807|\
     -9223372036854775808|9223372036854775808|123456789012345678901234567890|1.0|1.5|1e2|1E2|-1e-2|1e999";
 const TEXTS: &str = r#"""|"x"|"12"|"AQ=="|"seven77"|"eight888"|"a text that is longer than two words"|"é"|"😀"|"a text and then a 😀"|
     "\n"|"\u0041"|"\/"|"\ud83d"|"a text with \" in its middle"|"ends in \\"|"}"|"/ ~!#[]""#;
-const OTHER_JSON_VALUES: &str = r#"null|true|false|[]|[1, 2]|["x"]|{}|{"a":1}|{"A":"1","b":null}|{"k":"v","k":"w"}"#;
-const MALFORMED_JSON: &str =
-    "|-|1.|1e|+1|12x|nul|nullx|truefalse|NaN|-Infinity|\"open|\"a\tb\"|\"a long text with a\ttab\"|\"\\x\"|[1|[1,]|{\"a\"}|'a'";
+const OTHER_JSON_VALUES: &str =
+    r#"null|true|false|[]|[1, 2]|["x"]|{}|{"a":1}|{"A":"1","b":null}|{"k":"v","k":"w"}"#;
+const MALFORMED_JSON: &str = "|-|1.|1e|+1|12x|nul|nullx|truefalse|NaN|-Infinity|\"open|\"a\tb\"|\"a \
+                              long text with a\ttab\"|\"\\x\"|[1|[1,]|{\"a\"}|'a'";
 
 fn pick(random: &mut Random, list: &'static str) -> &'static str {
     let all: Vec<_> = list.split('|').map(str::trim_start).collect();
@@ -30,7 +32,13 @@ fn any_columns(random: &mut Random) -> Vec<Column> {
     names.sort_unstable();
     names.dedup();
     random.shuffle(&mut names);
-    columns(&names.iter().map(|name| format!("`{name}` {}", pick(random, TYPES))).collect::<Vec<_>>().join(", "))
+    columns(
+        &names
+            .iter()
+            .map(|name| format!("`{name}` {}", pick(random, TYPES)))
+            .collect::<Vec<_>>()
+            .join(", "),
+    )
 }
 
 fn any_value(random: &mut Random, column: &Column) -> String {
@@ -60,8 +68,17 @@ fn any_record(random: &mut Random, columns: &[Column]) -> Vec<u8> {
             _ => vec![column.name.to_string()],
         };
         for name in names {
-            let [a, b, c, d] = [(); 4].map(|()| if random.one_in(5) { [" ", "\t\r\n"][random.below(2) as usize] } else { "" });
-            members.push(format!("{a}\"{name}\"{b}:{c}{}{d}", any_value(random, column)));
+            let [a, b, c, d] = [(); 4].map(|()| {
+                if random.one_in(5) {
+                    [" ", "\t\r\n"][random.below(2) as usize]
+                } else {
+                    ""
+                }
+            });
+            members.push(format!(
+                "{a}\"{name}\"{b}:{c}{}{d}",
+                any_value(random, column)
+            ));
         }
     }
     if random.one_in(4) {
@@ -88,7 +105,11 @@ fn json(columns: &[Column]) -> Json {
 }
 
 fn input<'a>(bytes: &'a [u8], used: &'a [bool]) -> Input<'a> {
-    Input { topic: "t", bytes, used }
+    Input {
+        topic: "t",
+        bytes,
+        used,
+    }
 }
 
 #[test]
@@ -97,10 +118,15 @@ fn scanner_agrees_with_tree_parser() {
     for seed in 0..2_000 {
         let random = &mut Random::new(seed);
         let columns = any_columns(random);
-        let (json, used) = (json(&columns), Vec::from_iter(columns.iter().map(|_| random.one_in(2))));
+        let (json, used) = (
+            json(&columns),
+            Vec::from_iter(columns.iter().map(|_| random.one_in(2))),
+        );
         for _ in 0..20 {
             let record = any_record(random, &columns);
-            let of_tree = json.read_tree(input(&record, &used)).map_err(|error| error.message);
+            let of_tree = json
+                .read_tree(input(&record, &used))
+                .map_err(|error| error.message);
             refused += usize::from(of_tree.is_err());
             if let Some(row) = json.scan(input(&record, &used)) {
                 assert_eq!(Ok(row), of_tree, "seed {seed}: {}", record.escape_ascii());
@@ -108,33 +134,61 @@ fn scanner_agrees_with_tree_parser() {
             }
         }
     }
-    assert!(scanned > 8_000 && refused > 8_000, "{scanned} were scanned and {refused} refused");
+    assert!(
+        scanned > 8_000 && refused > 8_000,
+        "{scanned} were scanned and {refused} refused"
+    );
 }
 
 #[test]
 fn transcoder_agrees_with_row_writer() {
     let (mut draft, mut transcribed) = (RowBuffer::default(), 0);
-    let serde = |columns: &[Column]| Serde::new(&FormatSpec::new(Format::Json), Part::Value, columns, None).unwrap();
+    let serde = |columns: &[Column]| {
+        Serde::new(&FormatSpec::new(Format::Json), Part::Value, columns, None).unwrap()
+    };
     for seed in 0..2_000 {
         let random = &mut Random::new(seed);
         let from = any_columns(random);
         let looked_at = Vec::from_iter(from.iter().map(|_| random.one_in(3)));
-        let places = Vec::from_iter((0..=random.below(4)).map(|_| random.below(from.len() as u64) as usize));
-        let to = Vec::from_iter((0..).zip(&places).map(|(at, place)| Column::value(format!("\"{at}😀"), from[*place].sql_type.clone())));
-        let copies = Vec::from_iter(places.iter().map(|place| (!looked_at[*place] || random.one_in(2)).then_some(*place)));
+        let places =
+            Vec::from_iter((0..=random.below(4)).map(|_| random.below(from.len() as u64) as usize));
+        let to =
+            Vec::from_iter((0..).zip(&places).map(|(at, place)| {
+                Column::value(format!("\"{at}😀"), from[*place].sql_type.clone())
+            }));
+        let copies = Vec::from_iter(
+            places
+                .iter()
+                .map(|place| (!looked_at[*place] || random.one_in(2)).then_some(*place)),
+        );
         let (reader, writer) = (json(&from), serde(&to));
-        let Some(transcript) = serde(&from).transcript(&writer, &copies, &looked_at) else { continue };
+        let Some(transcript) = serde(&from).transcript(&writer, &copies, &looked_at) else {
+            continue;
+        };
         for _ in 0..20 {
             let (record, mut out) = (any_record(random, &from), Vec::new());
             if !transcript.read(&record, &mut draft) {
                 continue;
             }
-            let computed = places.iter().zip(&copies).filter(|(_, copy)| copy.is_none());
-            draft.computed.extend(computed.map(|(place, _)| draft.row[*place].clone()));
+            let computed = places
+                .iter()
+                .zip(&copies)
+                .filter(|(_, copy)| copy.is_none());
+            draft
+                .computed
+                .extend(computed.map(|(place, _)| draft.row[*place].clone()));
             assert!(transcript.write(&record, &draft, &mut out));
             let row = reader.read_tree(input(&record, &[])).unwrap();
-            let expected = serialize_row(&writer, &Vec::from_iter(places.iter().map(|place| row[*place].clone())));
-            assert_eq!(String::from_utf8(out), String::from_utf8(expected), "seed {seed}: {}", record.escape_ascii());
+            let expected = serialize_row(
+                &writer,
+                &Vec::from_iter(places.iter().map(|place| row[*place].clone())),
+            );
+            assert_eq!(
+                String::from_utf8(out),
+                String::from_utf8(expected),
+                "seed {seed}: {}",
+                record.escape_ascii()
+            );
             transcribed += 1;
         }
     }
@@ -146,16 +200,26 @@ fn scanner_has_the_tree_parsers_depth_limit() {
     let json = json(&columns("a STRING"));
     for name in ["A", "unknown"] {
         for (levels, is_taken) in [(199, true), (200, false)] {
-            let record = format!("{{\"{name}\":{}{}}}", "[".repeat(levels), "]".repeat(levels));
+            let record = format!(
+                "{{\"{name}\":{}{}}}",
+                "[".repeat(levels),
+                "]".repeat(levels)
+            );
             let input = input(record.as_bytes(), &[false]);
-            assert_eq!([json.scan(input).is_some(), json.read_tree(input).is_ok()], [is_taken; 2], "{name}, {levels}");
+            assert_eq!(
+                [json.scan(input).is_some(), json.read_tree(input).is_ok()],
+                [is_taken; 2],
+                "{name}, {levels}"
+            );
         }
     }
 }
 
 #[test]
 fn a_wide_record_is_scanned_in_order_and_no_repeated_member_is_missed() {
-    let json = json(&columns(&Vec::from_iter((0..300).map(|at| format!("c{at} INT"))).join(", ")));
+    let json = json(&columns(
+        &Vec::from_iter((0..300).map(|at| format!("c{at} INT"))).join(", "),
+    ));
     let members = Vec::from_iter((0..300).map(|at| format!("\"c{at}\":{at}"))).join(",");
     let scan = |more: &str| json.scan(input(format!("{{{members}{more}}}").as_bytes(), &[]));
     assert_eq!(scan(""), Some((0..300).map(Value::Integer).collect()));

@@ -15,12 +15,37 @@ use crate::limits::replace_state;
 pub(super) fn build_by_offset(setup: &AggregateSetup, is_latest: bool) -> SqlResult<AggregateImpl> {
     let count = setup.literals.get(0).as_i64();
     if count.is_some_and(|count| count < 1) {
-        return Err(SqlError::new(format!("{}N must be 1 or greater", if is_latest { "latest" } else { "earliest" })));
+        return Err(SqlError::new(format!(
+            "{}N must be 1 or greater",
+            if is_latest { "latest" } else { "earliest" }
+        )));
     }
-    let skips_null = setup.literals.0.last().and_then(Value::as_bool).unwrap_or(true);
-    let entry = SqlType::structure([Field::new("SEQ", SqlType::BigInt), Field::new("VAL", setup.input.clone())])?;
-    let wrap = |item| if count.is_some() { SqlType::array(item) } else { item };
-    AggregateImpl::new(wrap(entry), wrap(setup.input.clone()), ByOffset { is_latest, skips_null, count: count.map(|count| count as usize) })
+    let skips_null = setup
+        .literals
+        .0
+        .last()
+        .and_then(Value::as_bool)
+        .unwrap_or(true);
+    let entry = SqlType::structure([
+        Field::new("SEQ", SqlType::BigInt),
+        Field::new("VAL", setup.input.clone()),
+    ])?;
+    let wrap = |item| {
+        if count.is_some() {
+            SqlType::array(item)
+        } else {
+            item
+        }
+    };
+    AggregateImpl::new(
+        wrap(entry),
+        wrap(setup.input.clone()),
+        ByOffset {
+            is_latest,
+            skips_null,
+            count: count.map(|count| count as usize),
+        },
+    )
 }
 
 struct ByOffset {
@@ -43,7 +68,11 @@ fn sequence_number(entry: &Value) -> Option<i64> {
 impl ByOffset {
     /// Stores up to `count` of `entries`, which must be in arrival order.
     fn keep(&self, state: &mut Value, entries: Vec<Value>, count: usize) -> Outcome<()> {
-        let dropped = if self.is_latest { entries.len().saturating_sub(count) } else { 0 };
+        let dropped = if self.is_latest {
+            entries.len().saturating_sub(count)
+        } else {
+            0
+        };
         replace_state(state, entries.into_iter().skip(dropped).take(count))
     }
 }
@@ -54,7 +83,9 @@ impl Fold for ByOffset {
     }
 
     fn add(&self, state: &mut Value, arguments: Arguments) -> Outcome<()> {
-        let is_full = self.count.map_or(!state.is_null(), |count| items(state).len() >= count);
+        let is_full = self
+            .count
+            .map_or(!state.is_null(), |count| items(state).len() >= count);
         if self.skips_null && arguments.get(0).is_null() || is_full && !self.is_latest {
             return Ok(());
         }
@@ -72,7 +103,10 @@ impl Fold for ByOffset {
             entries.sort_by_key(sequence_number);
             return self.keep(state, entries, count);
         }
-        if state.is_null() || !other.is_null() && (sequence_number(other) > sequence_number(state)) == self.is_latest {
+        if state.is_null()
+            || !other.is_null()
+                && (sequence_number(other) > sequence_number(state)) == self.is_latest
+        {
             *state = other.clone();
         }
         Ok(())
@@ -80,6 +114,10 @@ impl Fold for ByOffset {
 
     fn result(&self, state: &Value) -> Value {
         let value = |entry: &Value| Arguments(items(entry)).get(1).clone();
-        if self.count.is_some() { Value::array(items(state).iter().map(value)) } else { value(state) }
+        if self.count.is_some() {
+            Value::array(items(state).iter().map(value))
+        } else {
+            value(state)
+        }
     }
 }

@@ -28,15 +28,24 @@ fn hash(value: &Value) -> [u8; 16] {
     match value {
         Value::Null => return [0; 16],
         Value::Boolean(value) => digest.update([u8::from(*value)]),
-        Value::Integer(number) | Value::Date(number) | Value::Time(number) => digest.update(number.to_be_bytes()),
+        Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
+            digest.update(number.to_be_bytes())
+        }
         Value::BigInt(number) | Value::Timestamp(number) => digest.update(number.to_be_bytes()),
-        Value::Double(number) => digest.update(if number.is_nan() { f64::NAN } else { *number }.to_be_bytes()),
+        Value::Double(number) => {
+            digest.update(if number.is_nan() { f64::NAN } else { *number }.to_be_bytes())
+        }
         Value::Decimal(number) => digest.update(number.to_plain_string()),
         Value::String(text) => digest.update(text.as_bytes()),
         Value::Bytes(bytes) => digest.update(bytes),
-        Value::Array(items) | Value::Struct(items) => items.iter().for_each(|item| digest.update(hash(item))),
+        Value::Array(items) | Value::Struct(items) => {
+            items.iter().for_each(|item| digest.update(hash(item)))
+        }
         Value::Map(entries) => {
-            let mut hashes: Vec<_> = entries.iter().map(|(key, value)| [hash(key), hash(value)]).collect();
+            let mut hashes: Vec<_> = entries
+                .iter()
+                .map(|(key, value)| [hash(key), hash(value)])
+                .collect();
             hashes.sort_unstable();
             hashes.iter().flatten().for_each(|hash| digest.update(hash));
         }
@@ -63,10 +72,19 @@ fn raise_register(words: &mut Arc<[Value]>, index: usize, rank: i32) {
 fn offer(words: &mut Arc<[Value]>, hash: i32) {
     if words.len() >= FULL_LENGTH {
         let rank = (hash << INDEX_BITS).leading_zeros().min(32 - INDEX_BITS) + 1;
-        raise_register(words, (hash as u32 >> (32 - INDEX_BITS)) as usize, rank as i32);
+        raise_register(
+            words,
+            (hash as u32 >> (32 - INDEX_BITS)) as usize,
+            rank as i32,
+        );
     } else if let Err(at) = words.binary_search_by_key(&hash, word) {
         let (lower, higher) = words.split_at(at);
-        let hashes: Arc<[Value]> = lower.iter().cloned().chain([Value::Integer(hash)]).chain(higher.iter().cloned()).collect();
+        let hashes: Arc<[Value]> = lower
+            .iter()
+            .cloned()
+            .chain([Value::Integer(hash)])
+            .chain(higher.iter().cloned())
+            .collect();
         if hashes.len() < FULL_LENGTH {
             *words = hashes;
         } else {
@@ -89,12 +107,19 @@ impl Fold for Distinct {
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
-        let shorter = if items(other).len() > items(state).len() { std::mem::replace(state, other.clone()) } else { other.clone() };
-        let (Value::Array(words), shorter) = (state, items(&shorter)) else { return Ok(()) };
+        let shorter = if items(other).len() > items(state).len() {
+            std::mem::replace(state, other.clone())
+        } else {
+            other.clone()
+        };
+        let (Value::Array(words), shorter) = (state, items(&shorter)) else {
+            return Ok(());
+        };
         if shorter.len() < FULL_LENGTH {
             shorter.iter().for_each(|hash| offer(words, word(hash)));
         } else {
-            (0..REGISTERS).for_each(|index| raise_register(words, index, read_register(shorter, index)));
+            (0..REGISTERS)
+                .for_each(|index| raise_register(words, index, read_register(shorter, index)));
         }
         Ok(())
     }
@@ -119,6 +144,9 @@ fn estimate(ranks: &[u32; 32]) -> f64 {
         power *= power;
         of_empty += power * f64::from(1_u32 << doubling);
     }
-    let of_others = ranks[1..].iter().rev().fold(0.0, |sum, count| (sum + f64::from(*count)) / 2.0);
+    let of_others = ranks[1..]
+        .iter()
+        .rev()
+        .fold(0.0, |sum, count| (sum + f64::from(*count)) / 2.0);
     all * all / (2.0 * std::f64::consts::LN_2 * (all * of_empty + of_others))
 }

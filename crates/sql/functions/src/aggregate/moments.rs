@@ -14,15 +14,37 @@ pub(super) fn average(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     build_moments(setup, None)
 }
 
-pub(super) fn build_dispersion(setup: &AggregateSetup, finish: fn(f64) -> f64) -> SqlResult<AggregateImpl> {
+pub(super) fn build_dispersion(
+    setup: &AggregateSetup,
+    finish: fn(f64) -> f64,
+) -> SqlResult<AggregateImpl> {
     build_moments(setup, Some(finish))
 }
 
-fn build_moments(setup: &AggregateSetup, of_variance: Option<fn(f64) -> f64>) -> SqlResult<AggregateImpl> {
+fn build_moments(
+    setup: &AggregateSetup,
+    of_variance: Option<fn(f64) -> f64>,
+) -> SqlResult<AggregateImpl> {
     let is_exact = *setup.input != SqlType::Double;
-    let sum = Field::new("SUM", if is_exact { SqlType::decimal(38, 0)? } else { SqlType::Double });
-    let fields = [sum, Field::new("COUNT", SqlType::BigInt)].into_iter().chain(of_variance.map(|_| Field::new("M2", SqlType::Double)));
-    AggregateImpl::new(SqlType::structure(fields)?, SqlType::Double, Moments { is_exact, of_variance })
+    let sum = Field::new(
+        "SUM",
+        if is_exact {
+            SqlType::decimal(38, 0)?
+        } else {
+            SqlType::Double
+        },
+    );
+    let fields = [sum, Field::new("COUNT", SqlType::BigInt)]
+        .into_iter()
+        .chain(of_variance.map(|_| Field::new("M2", SqlType::Double)));
+    AggregateImpl::new(
+        SqlType::structure(fields)?,
+        SqlType::Double,
+        Moments {
+            is_exact,
+            of_variance,
+        },
+    )
 }
 
 /// A sum, as either an integer or a double. The unused part is 0.
@@ -40,7 +62,10 @@ impl Total {
     }
 
     fn plus(self, other: Total, times: i64) -> Total {
-        Total(self.0.wrapping_add(other.0.wrapping_mul(times.into())), self.1 + other.1 * times as f64)
+        Total(
+            self.0.wrapping_add(other.0.wrapping_mul(times.into())),
+            self.1 + other.1 * times as f64,
+        )
     }
 
     fn to_double(self) -> f64 {
@@ -59,17 +84,32 @@ struct State {
 impl State {
     fn from_value(state: &Value) -> Outcome<State> {
         let fields = Arguments(items(state));
-        Ok(State { sum: Total::from_value(fields.get(0))?, count: fields.integer(1)?, squares: fields.double(2).unwrap_or(0.0) })
+        Ok(State {
+            sum: Total::from_value(fields.get(0))?,
+            count: fields.integer(1)?,
+            squares: fields.double(2).unwrap_or(0.0),
+        })
     }
 
     fn mean(&self) -> f64 {
-        if self.count == 0 { 0.0 } else { self.sum.to_double() / self.count as f64 }
+        if self.count == 0 {
+            0.0
+        } else {
+            self.sum.to_double() / self.count as f64
+        }
     }
 
     /// Returns one value's contribution to `squares` (Youngs-Cramer formula).
     fn variance_contribution(&self, value: Total) -> f64 {
-        let distance = Total::default().plus(value, self.count).plus(self.sum, -1).to_double();
-        if self.count < 2 { 0.0 } else { distance * distance / (self.count as f64 * (self.count - 1) as f64) }
+        let distance = Total::default()
+            .plus(value, self.count)
+            .plus(self.sum, -1)
+            .to_double();
+        if self.count < 2 {
+            0.0
+        } else {
+            distance * distance / (self.count as f64 * (self.count - 1) as f64)
+        }
     }
 }
 
@@ -81,16 +121,32 @@ struct Moments {
 
 impl Moments {
     fn value(&self, state: &State) -> Value {
-        let sum = if self.is_exact { BigDecimal::from(state.sum.0).into() } else { state.sum.1.into() };
-        Value::structure([sum, state.count.into()].into_iter().chain(self.of_variance.map(|_| state.squares.into())))
+        let sum = if self.is_exact {
+            BigDecimal::from(state.sum.0).into()
+        } else {
+            state.sum.1.into()
+        };
+        Value::structure(
+            [sum, state.count.into()]
+                .into_iter()
+                .chain(self.of_variance.map(|_| state.squares.into())),
+        )
     }
 
     fn change(&self, state: &mut Value, value: &Value, sign: i64) -> Outcome<()> {
         if !value.is_null() {
             let (old, value) = (State::from_value(state)?, Total::from_value(value)?);
-            let mut new = State { sum: old.sum.plus(value, sign), count: old.count + sign, squares: old.squares };
+            let mut new = State {
+                sum: old.sum.plus(value, sign),
+                count: old.count + sign,
+                squares: old.squares,
+            };
             // Subtracting rows must not leave a rounding residue, which could be negative.
-            new.squares += if sign > 0 { new.variance_contribution(value) } else { -old.variance_contribution(value) };
+            new.squares += if sign > 0 {
+                new.variance_contribution(value)
+            } else {
+                -old.variance_contribution(value)
+            };
             if new.count < 2 || new.squares < 0.0 {
                 new.squares = 0.0;
             }
@@ -112,8 +168,13 @@ impl Fold for Moments {
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
         let (one, two) = (State::from_value(state)?, State::from_value(other)?);
         let (count, distance) = (one.count + two.count, one.mean() - two.mean());
-        let between = one.count as f64 * two.count as f64 * distance * distance / count.max(1) as f64;
-        *state = self.value(&State { sum: one.sum.plus(two.sum, 1), count, squares: one.squares + two.squares + between });
+        let between =
+            one.count as f64 * two.count as f64 * distance * distance / count.max(1) as f64;
+        *state = self.value(&State {
+            sum: one.sum.plus(two.sum, 1),
+            count,
+            squares: one.squares + two.squares + between,
+        });
         Ok(())
     }
 
@@ -136,8 +197,16 @@ impl Fold for Moments {
 }
 
 pub(super) fn correlation(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
-    let sums = ["X_SUM", "Y_SUM", "X_SQUARED_SUM", "Y_SQUARED_SUM", "XY_SUM"].map(|name| Field::new(name, SqlType::Double));
-    AggregateImpl::new(SqlType::structure(sums.into_iter().chain([Field::new("COUNT", SqlType::BigInt)]))?, SqlType::Double, Correlation)
+    let sums = ["X_SUM", "Y_SUM", "X_SQUARED_SUM", "Y_SQUARED_SUM", "XY_SUM"]
+        .map(|name| Field::new(name, SqlType::Double));
+    AggregateImpl::new(
+        SqlType::structure(
+            sums.into_iter()
+                .chain([Field::new("COUNT", SqlType::BigInt)]),
+        )?,
+        SqlType::Double,
+        Correlation,
+    )
 }
 
 struct Correlation;
@@ -150,13 +219,20 @@ impl Correlation {
 
     fn plus(state: &Value, more: [f64; 6]) -> Value {
         let sums = Correlation::sums(state);
-        Value::structure((0..5).map(|index| Value::Double(sums[index] + more[index])).chain([Value::BigInt((sums[5] + more[5]) as i64)]))
+        Value::structure(
+            (0..5)
+                .map(|index| Value::Double(sums[index] + more[index]))
+                .chain([Value::BigInt((sums[5] + more[5]) as i64)]),
+        )
     }
 
     fn change(state: &mut Value, arguments: Arguments, sign: f64) -> Outcome<()> {
         if !arguments.0.iter().any(Value::is_null) {
             let (x, y) = (arguments.double(0)?, arguments.double(1)?);
-            *state = Correlation::plus(state, [x, y, x * x, y * y, x * y, 1.0].map(|term| term * sign));
+            *state = Correlation::plus(
+                state,
+                [x, y, x * x, y * y, x * y, 1.0].map(|term| term * sign),
+            );
         }
         Ok(())
     }

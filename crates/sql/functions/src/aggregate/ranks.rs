@@ -34,14 +34,28 @@ impl Fold for MinOrMax {
 }
 
 pub(super) fn top_k(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<AggregateImpl> {
-    let k =
-        usize::try_from(setup.literals.integer_or(0, 0)).ok().filter(|k| *k > 0).ok_or_else(|| SqlError::new("k must be 1 or greater"))?;
-    let others = setup.others.iter().enumerate().map(|(index, other)| Field::new(format!("col{index}"), other.clone()));
+    let k = usize::try_from(setup.literals.integer_or(0, 0))
+        .ok()
+        .filter(|k| *k > 0)
+        .ok_or_else(|| SqlError::new("k must be 1 or greater"))?;
+    let others = setup
+        .others
+        .iter()
+        .enumerate()
+        .map(|(index, other)| Field::new(format!("col{index}"), other.clone()));
     let item = match setup.others {
         [] => setup.input.clone(),
-        _ => SqlType::structure([Field::new("sort_col", setup.input.clone())].into_iter().chain(others))?,
+        _ => SqlType::structure(
+            [Field::new("sort_col", setup.input.clone())]
+                .into_iter()
+                .chain(others),
+        )?,
     };
-    AggregateImpl::new(SqlType::array(item.clone()), SqlType::array(item), TopK { k, is_distinct })
+    AggregateImpl::new(
+        SqlType::array(item.clone()),
+        SqlType::array(item),
+        TopK { k, is_distinct },
+    )
 }
 
 /// Keeps the top values in descending order, with ties in arrival order.
@@ -51,13 +65,21 @@ struct TopK {
 }
 
 fn order(left: &Value, right: &Value) -> Ordering {
-    compare(items(left).first().unwrap_or(left), items(right).first().unwrap_or(right)).unwrap_or(Ordering::Equal)
+    compare(
+        items(left).first().unwrap_or(left),
+        items(right).first().unwrap_or(right),
+    )
+    .unwrap_or(Ordering::Equal)
 }
 
 impl TopK {
     fn insert(&self, state: &mut Value, more: &[Value]) -> Outcome<()> {
         let kept = items(state);
-        if kept.len() >= self.k && more.iter().all(|item| order(item, &kept[self.k - 1]).is_le()) {
+        if kept.len() >= self.k
+            && more
+                .iter()
+                .all(|item| order(item, &kept[self.k - 1]).is_le())
+        {
             return Ok(());
         }
         let mut all = [kept, more].concat();

@@ -9,12 +9,30 @@ use crate::failure::{Failure, Outcome};
 use crate::function::{AggregateImpl, AggregateSetup, Fold};
 
 pub(super) fn count(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
-    AggregateImpl::new(SqlType::BigInt, SqlType::BigInt, Sum { sql_type: SqlType::BigInt, counts: true })
+    AggregateImpl::new(
+        SqlType::BigInt,
+        SqlType::BigInt,
+        Sum {
+            sql_type: SqlType::BigInt,
+            counts: true,
+        },
+    )
 }
 
 pub(super) fn sum(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
-    let sql_type = if let SqlType::Array(item) = setup.input { &**item } else { setup.input };
-    AggregateImpl::new(sql_type.clone(), sql_type.clone(), Sum { sql_type: sql_type.clone(), counts: false })
+    let sql_type = if let SqlType::Array(item) = setup.input {
+        &**item
+    } else {
+        setup.input
+    };
+    AggregateImpl::new(
+        sql_type.clone(),
+        sql_type.clone(),
+        Sum {
+            sql_type: sql_type.clone(),
+            counts: false,
+        },
+    )
 }
 
 struct Sum {
@@ -27,16 +45,28 @@ impl Sum {
     fn change(&self, state: &mut Value, by: &Value, sign: i32) -> Outcome<()> {
         match (state, by) {
             (_, Value::Null) => {}
-            (Value::Integer(sum), Value::Integer(by)) => *sum = sum.wrapping_add(by.wrapping_mul(sign)),
-            (Value::BigInt(sum), Value::BigInt(by)) => *sum = sum.wrapping_add(by.wrapping_mul(sign.into())),
+            (Value::Integer(sum), Value::Integer(by)) => {
+                *sum = sum.wrapping_add(by.wrapping_mul(sign))
+            }
+            (Value::BigInt(sum), Value::BigInt(by)) => {
+                *sum = sum.wrapping_add(by.wrapping_mul(sign.into()))
+            }
             (Value::Double(sum), Value::Double(by)) => *sum += by * f64::from(sign),
             (Value::Decimal(sum), Value::Decimal(by)) => {
-                let exact = if sign < 0 { &**sum - &**by } else { &**sum + &**by };
-                *sum = decimal::round_to_type(&exact, &self.sql_type).map_err(Failure::fatal)?.into();
+                let exact = if sign < 0 {
+                    &**sum - &**by
+                } else {
+                    &**sum + &**by
+                };
+                *sum = decimal::round_to_type(&exact, &self.sql_type)
+                    .map_err(Failure::fatal)?
+                    .into();
             }
             (state, Value::Array(items)) => {
                 let mut total = self.init();
-                items.iter().try_for_each(|item| self.change(&mut total, item, 1))?;
+                items
+                    .iter()
+                    .try_for_each(|item| self.change(&mut total, item, 1))?;
                 self.change(state, &total, sign)?;
             }
             _ => return Err(Failure::wrong_type()),
@@ -45,7 +75,11 @@ impl Sum {
     }
 
     fn take(&self, state: &mut Value, value: &Value, sign: i32) -> Outcome<()> {
-        if self.counts { self.change(state, &Value::BigInt((!value.is_null()).into()), sign) } else { self.change(state, value, sign) }
+        if self.counts {
+            self.change(state, &Value::BigInt((!value.is_null()).into()), sign)
+        } else {
+            self.change(state, value, sign)
+        }
     }
 }
 

@@ -9,12 +9,19 @@ use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
 use crate::limits::check_bytes;
 
-pub(super) fn compile_binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, left: &Node, right: &Node) -> SqlResult<Node<'e>> {
+pub(super) fn compile_binary<'e>(
+    expr: &'e Expr,
+    operator: ArithmeticOperator,
+    left: &Node,
+    right: &Node,
+) -> SqlResult<Node<'e>> {
     let sql_type = result_type(operator, left.sql_type.as_ref(), right.sql_type.as_ref())
         .map_err(|error| error.prefixed(format_args!("Error processing expression: {expr}. ")))?;
     let scale = decimal::digit_counts(&sql_type).1;
     let operand = |node: &Node| match (&sql_type, &node.sql_type) {
-        (SqlType::Decimal { .. }, Some(own)) => node.cast(&decimal::widen(own, own)?, Mode::Explicit).map(|node| node.code),
+        (SqlType::Decimal { .. }, Some(own)) => node
+            .cast(&decimal::widen(own, own)?, Mode::Explicit)
+            .map(|node| node.code),
         _ => node.cast(&sql_type, Mode::Explicit).map(|node| node.code),
     };
     let (left, right, is_text) = (operand(left)?, operand(right)?, sql_type == SqlType::String);
@@ -22,13 +29,20 @@ pub(super) fn compile_binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, l
         let before = context.held();
         match (left(context)?, right(context)?) {
             (Value::Integer(left), Value::Integer(right)) => {
-                Ok(Value::Integer(apply_to_integers(operator, left.into(), right.into())? as i32))
+                Ok(Value::Integer(
+                    apply_to_integers(operator, left.into(), right.into())? as i32,
+                ))
             }
-            (Value::BigInt(left), Value::BigInt(right)) => apply_to_integers(operator, left, right).map(Value::BigInt),
-            (Value::Double(left), Value::Double(right)) => Ok(apply_to_doubles(operator, left, right).into()),
-            (Value::Decimal(left), Value::Decimal(right)) => {
-                context.charge_result(before, decimal::compute(operator, &left, &right, scale)?.into())
+            (Value::BigInt(left), Value::BigInt(right)) => {
+                apply_to_integers(operator, left, right).map(Value::BigInt)
             }
+            (Value::Double(left), Value::Double(right)) => {
+                Ok(apply_to_doubles(operator, left, right).into())
+            }
+            (Value::Decimal(left), Value::Decimal(right)) => context.charge_result(
+                before,
+                decimal::compute(operator, &left, &right, scale)?.into(),
+            ),
             (left, right) if is_text => {
                 let parts = [&left, &right].map(|part| part.as_str().unwrap_or("null"));
                 check_bytes(parts[0].len() + parts[1].len())?;
@@ -39,17 +53,31 @@ pub(super) fn compile_binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, l
     }))
 }
 
-fn result_type(operator: ArithmeticOperator, left: Option<&SqlType>, right: Option<&SqlType>) -> SqlResult<SqlType> {
+fn result_type(
+    operator: ArithmeticOperator,
+    left: Option<&SqlType>,
+    right: Option<&SqlType>,
+) -> SqlResult<SqlType> {
     let (Some(left), Some(right)) = (left, right) else {
-        return Err(SqlError::new(format!("Arithmetic on types {} and {} are not supported.", type_text(left), type_text(right))));
+        return Err(SqlError::new(format!(
+            "Arithmetic on types {} and {} are not supported.",
+            type_text(left),
+            type_text(right)
+        )));
     };
     match (left, right) {
-        (SqlType::String, SqlType::String) if operator == ArithmeticOperator::Add => Ok(SqlType::String),
-        _ if !left.is_number() || !right.is_number() => {
-            Err(SqlError::new(format!("Unsupported arithmetic types. {} {}", left.base_name(), right.base_name())))
+        (SqlType::String, SqlType::String) if operator == ArithmeticOperator::Add => {
+            Ok(SqlType::String)
         }
+        _ if !left.is_number() || !right.is_number() => Err(SqlError::new(format!(
+            "Unsupported arithmetic types. {} {}",
+            left.base_name(),
+            right.base_name()
+        ))),
         (SqlType::Double, _) | (_, SqlType::Double) => Ok(SqlType::Double),
-        (SqlType::Decimal { .. }, _) | (_, SqlType::Decimal { .. }) => decimal::result_type(operator, left, right),
+        (SqlType::Decimal { .. }, _) | (_, SqlType::Decimal { .. }) => {
+            decimal::result_type(operator, left, right)
+        }
         (SqlType::Integer, SqlType::Integer) => Ok(SqlType::Integer),
         _ => Ok(SqlType::BigInt),
     }
@@ -76,17 +104,27 @@ fn apply_to_doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 
     }
 }
 
-pub(super) fn compile_unary<'e>(expr: &'e Expr, is_negative: bool, value: Node) -> SqlResult<Node<'e>> {
+pub(super) fn compile_unary<'e>(
+    expr: &'e Expr,
+    is_negative: bool,
+    value: Node,
+) -> SqlResult<Node<'e>> {
     let Some(sql_type) = value.sql_type.clone().filter(SqlType::is_number) else {
-        return Err(SqlError::new(format!("A sign needs a number, but {} is {}.", value.expr, type_text(value.sql_type.as_ref()))));
+        return Err(SqlError::new(format!(
+            "A sign needs a number, but {} is {}.",
+            value.expr,
+            type_text(value.sql_type.as_ref())
+        )));
     };
     let code = value.code;
-    Ok(Node::new(expr, sql_type, move |context| match code(context)? {
-        Value::Null => Err(Failure::new("The operand of a sign is NULL")),
-        Value::Integer(number) if is_negative => Ok(number.wrapping_neg().into()),
-        Value::BigInt(number) if is_negative => Ok(number.wrapping_neg().into()),
-        Value::Double(number) if is_negative => Ok((-number).into()),
-        Value::Decimal(number) if is_negative => Ok((-&*number).into()),
-        same => Ok(same),
+    Ok(Node::new(expr, sql_type, move |context| {
+        match code(context)? {
+            Value::Null => Err(Failure::new("The operand of a sign is NULL")),
+            Value::Integer(number) if is_negative => Ok(number.wrapping_neg().into()),
+            Value::BigInt(number) if is_negative => Ok(number.wrapping_neg().into()),
+            Value::Double(number) if is_negative => Ok((-number).into()),
+            Value::Decimal(number) if is_negative => Ok((-&*number).into()),
+            same => Ok(same),
+        }
     }))
 }

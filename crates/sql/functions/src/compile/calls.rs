@@ -28,19 +28,36 @@ pub(super) struct ResolvedCall {
 
 pub(super) fn find(name: &str) -> SqlResult<&'static Function> {
     catalog::function(name).ok_or_else(|| {
-        let similar = closest(&name.to_ascii_uppercase(), catalog::functions().iter().map(|function| function.name));
-        let hint = similar.map(|similar| format!(". Did you mean {similar}?")).unwrap_or_default();
-        SqlError::new(format!("Can't find any functions with the name '{name}'{hint}"))
+        let similar = closest(
+            &name.to_ascii_uppercase(),
+            catalog::functions().iter().map(|function| function.name),
+        );
+        let hint = similar
+            .map(|similar| format!(". Did you mean {similar}?"))
+            .unwrap_or_default();
+        SqlError::new(format!(
+            "Can't find any functions with the name '{name}'{hint}"
+        ))
     })
 }
 
 impl Builder<'_> {
-    pub(super) fn call<'e>(&mut self, expr: &'e Expr, name: &str, arguments: &'e [Expr]) -> SqlResult<Node<'e>> {
+    pub(super) fn call<'e>(
+        &mut self,
+        expr: &'e Expr,
+        name: &str,
+        arguments: &'e [Expr],
+    ) -> SqlResult<Node<'e>> {
         let function = find(name)?;
         if self.purpose != CompileMode::Typing && function.kind != FunctionKind::Scalar {
-            let kind = if function.kind == FunctionKind::Table { "a table" } else { "an aggregate" };
+            let kind = if function.kind == FunctionKind::Table {
+                "a table"
+            } else {
+                "an aggregate"
+            };
             return Err(SqlError::new(format!(
-                "Can't find any functions with the name '{name}' that are allowed here: it is {kind} function"
+                "Can't find any functions with the name '{name}' that are allowed here: it is \
+                 {kind} function"
             )));
         }
         let call = self.resolve(function, arguments)?;
@@ -51,13 +68,25 @@ impl Builder<'_> {
         })
     }
 
-    pub(super) fn resolve(&mut self, function: &'static Function, arguments: &[Expr]) -> SqlResult<ResolvedCall> {
+    pub(super) fn resolve(
+        &mut self,
+        function: &'static Function,
+        arguments: &[Expr],
+    ) -> SqlResult<ResolvedCall> {
         // `COUNT(*)` counts a value that is never NULL.
         let any_row = [Expr::literal(1_i64)];
-        let arguments = if arguments.is_empty() && function.name == "COUNT" { &any_row } else { arguments };
+        let arguments = if arguments.is_empty() && function.name == "COUNT" {
+            &any_row
+        } else {
+            arguments
+        };
         let (mut nodes, mut actuals) = (Vec::new(), Vec::new());
         for argument in arguments {
-            let node = if let ExprKind::Lambda { .. } = argument.kind { type_only_node(argument, None) } else { self.node(argument)? };
+            let node = if let ExprKind::Lambda { .. } = argument.kind {
+                type_only_node(argument, None)
+            } else {
+                self.node(argument)?
+            };
             actuals.push(match (&argument.kind, &node.sql_type) {
                 (ExprKind::Lambda { parameters, .. }, _) => ArgType::Lambda(parameters.len()),
                 (ExprKind::IntervalUnit(_), _) => ArgType::Unit,
@@ -68,33 +97,66 @@ impl Builder<'_> {
         self.bind(function, nodes, &actuals)
     }
 
-    fn bind(&mut self, function: &'static Function, nodes: Vec<Node>, actuals: &[ArgType]) -> SqlResult<ResolvedCall> {
+    fn bind(
+        &mut self,
+        function: &'static Function,
+        nodes: Vec<Node>,
+        actuals: &[ArgType],
+    ) -> SqlResult<ResolvedCall> {
         let (signatures, mut bindings) = (function.signatures(), Bindings::default());
-        let signature = resolve_overload(&function.spelling(), &signatures, actuals, function.kind != FunctionKind::Aggregate)?;
-        let (mut values, mut types, mut required, mut lambdas, mut literals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for (position, (formal, node)) in signature.formals_for(nodes.len()).into_iter().flatten().zip(nodes).enumerate() {
+        let signature = resolve_overload(
+            &function.spelling(),
+            &signatures,
+            actuals,
+            function.kind != FunctionKind::Aggregate,
+        )?;
+        let (mut values, mut types, mut required, mut lambdas, mut literals) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (position, (formal, node)) in signature
+            .formals_for(nodes.len())
+            .into_iter()
+            .flatten()
+            .zip(nodes)
+            .enumerate()
+        {
             match &node.expr.kind {
                 ExprKind::Lambda { parameters, body } => {
-                    lambdas
-                        .push(self.lambda(&formal.declared, parameters, body, &mut bindings).map_err(|error| error.at(node.expr.place))?);
+                    lambdas.push(
+                        self.lambda(&formal.declared, parameters, body, &mut bindings)
+                            .map_err(|error| error.at(node.expr.place))?,
+                    );
                 }
                 ExprKind::Literal(value) if formal.is_literal => literals.push(value.clone()),
                 _ if formal.is_literal => {
                     let (name, position, expr) = (function.name, position + 1, node.expr);
-                    let message =
-                        format!("Parameter {position} passed to function {name} must be a literal constant, but was expression: '{expr}'");
+                    let message = format!(
+                        "Parameter {position} passed to function {name} must be a literal \
+                         constant, but was expression: '{expr}'"
+                    );
                     return Err(SqlError::new(message).at(expr.place));
                 }
                 kind => {
-                    let wanted = node.sql_type.as_ref().and_then(|actual| formal.declared.bind(actual, true, &mut bindings));
+                    let wanted = node
+                        .sql_type
+                        .as_ref()
+                        .and_then(|actual| formal.declared.bind(actual, true, &mut bindings));
                     let node = match (&wanted, kind) {
-                        (Some(wanted), _) if node.sql_type.as_ref() != Some(wanted) => {
-                            self.null_on_error(node.cast(wanted, self.cast_mode())?, &wanted.to_string())
-                        }
-                        (_, ExprKind::Call { name, .. } | ExprKind::Dereference { field: name, .. }) => self.null_on_error(node, name),
+                        (Some(wanted), _) if node.sql_type.as_ref() != Some(wanted) => self
+                            .null_on_error(
+                                node.cast(wanted, self.cast_mode())?,
+                                &wanted.to_string(),
+                            ),
+                        (
+                            _,
+                            ExprKind::Call { name, .. } | ExprKind::Dereference { field: name, .. },
+                        ) => self.null_on_error(node, name),
                         _ => node,
                     };
-                    required.extend(formal.rejects_null.then(|| (values.len(), formal.name.clone())));
+                    required.extend(
+                        formal
+                            .rejects_null
+                            .then(|| (values.len(), formal.name.clone())),
+                    );
                     values.push(node.code);
                     types.push(wanted);
                 }
@@ -102,18 +164,42 @@ impl Builder<'_> {
         }
         let result = signature.result.resolve(&bindings)?;
         check_type(&result)?;
-        Ok(ResolvedCall { function, result, values, types, required, lambdas, literals })
+        Ok(ResolvedCall {
+            function,
+            result,
+            values,
+            types,
+            required,
+            lambdas,
+            literals,
+        })
     }
 
-    fn lambda(&mut self, declared: &ParamType, parameters: &[Name], body: &Expr, bindings: &mut Bindings) -> SqlResult<Code> {
-        let ParamType::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda cannot stand here.")) };
-        let inputs = inputs.iter().map(|input| input.resolve(bindings)).collect::<SqlResult<Vec<_>>>()?;
+    fn lambda(
+        &mut self,
+        declared: &ParamType,
+        parameters: &[Name],
+        body: &Expr,
+        bindings: &mut Bindings,
+    ) -> SqlResult<Code> {
+        let ParamType::Lambda(inputs, result) = declared else {
+            return Err(SqlError::new("A lambda cannot stand here."));
+        };
+        let inputs = inputs
+            .iter()
+            .map(|input| input.resolve(bindings))
+            .collect::<SqlResult<Vec<_>>>()?;
         let outer = self.variables.len();
-        self.variables.extend(parameters.iter().cloned().zip(inputs.iter().cloned()));
+        self.variables
+            .extend(parameters.iter().cloned().zip(inputs.iter().cloned()));
         let body = self.node(body);
         self.variables.truncate(outer);
         let body = body?;
-        if body.sql_type.as_ref().is_some_and(|actual| result.bind(actual, false, bindings).is_some()) {
+        if body
+            .sql_type
+            .as_ref()
+            .is_some_and(|actual| result.bind(actual, false, bindings).is_some())
+        {
             return Ok(body.code);
         }
         let actual = type_text(body.sql_type.as_ref());
@@ -121,22 +207,40 @@ impl Builder<'_> {
         Err(SqlError::new(match (&**result, result.resolve(bindings)) {
             (ParamType::Generic(name), Ok(bound)) => {
                 format!(
-                    "Found invalid instance of generic schema when mapping {declared} to {given}. Cannot map {name} to both {bound} and {actual}"
+                    "Found invalid instance of generic schema when mapping {declared} to {given}. \
+                     Cannot map {name} to both {bound} and {actual}"
                 )
             }
-            _ => format!("Cannot infer generics for {declared} from {given} because they do not have the same schema structure."),
+            _ => format!(
+                "Cannot infer generics for {declared} from {given} because they do not have the \
+                 same schema structure."
+            ),
         }))
     }
 }
 
 impl ResolvedCall {
     pub(super) fn folding(&self, builder: &Builder) -> SqlResult<AggregateImpl> {
-        let types = self.types.iter().map(|sql_type| sql_type.clone().or((self.function.name == "COUNT").then_some(SqlType::BigInt)));
+        let types = self.types.iter().map(|sql_type| {
+            sql_type
+                .clone()
+                .or((self.function.name == "COUNT").then_some(SqlType::BigInt))
+        });
         let types = types.collect::<Option<Vec<_>>>().unwrap_or_default();
-        let (Body::Aggregate(set_up), Some((input, others))) = (self.function.body, types.split_first()) else {
-            return Err(SqlError::new(format!("{} needs arguments with a type. Cast NULL to the type that you mean.", self.function.name)));
+        let (Body::Aggregate(set_up), Some((input, others))) =
+            (self.function.body, types.split_first())
+        else {
+            return Err(SqlError::new(format!(
+                "{} needs arguments with a type. Cast NULL to the type that you mean.",
+                self.function.name
+            )));
         };
-        set_up(&AggregateSetup { input, others, literals: Arguments(&self.literals), settings: builder.settings })
+        set_up(&AggregateSetup {
+            input,
+            others,
+            literals: Arguments(&self.literals),
+            settings: builder.settings,
+        })
     }
 }
 
@@ -159,13 +263,31 @@ pub(super) fn with_evaluated_args<R>(
 }
 
 fn compile_scalar_call(expr: &Expr, call: ResolvedCall) -> Node<'_> {
-    let ResolvedCall { function, result, values, types, required, lambdas, .. } = call;
-    let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
+    let ResolvedCall {
+        function,
+        result,
+        values,
+        types,
+        required,
+        lambdas,
+        ..
+    } = call;
+    let prepared = if let Body::Prepared(prepare) = function.body {
+        Some(prepare(&types))
+    } else {
+        None
+    };
     Node::new(expr, result, move |context| {
         let before = context.held();
         with_evaluated_args(&values, context, |arguments, context| {
-            if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {
-                fail!("Failed to invoke function {}: {name} is NULL", function.name);
+            if let Some((_, name)) = required
+                .iter()
+                .find(|(position, _)| arguments.get(*position).is_null())
+            {
+                fail!(
+                    "Failed to invoke function {}: {name} is NULL",
+                    function.name
+                );
             }
             if !function.accepts_null && arguments.0.iter().any(Value::is_null) {
                 return Ok(Value::Null);
@@ -177,7 +299,9 @@ fn compile_scalar_call(expr: &Expr, call: ResolvedCall) -> Node<'_> {
                 _ => fail!("{} is not a scalar function", function.name),
             };
             let charge_result = outcome.and_then(|value| context.charge_result(before, value));
-            charge_result.map_err(|failure| failure.within(format_args!("Failed to invoke function {}", function.name)))
+            charge_result.map_err(|failure| {
+                failure.within(format_args!("Failed to invoke function {}", function.name))
+            })
         })
     })
 }

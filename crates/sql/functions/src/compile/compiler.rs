@@ -17,7 +17,8 @@ use crate::function::{AggregateImpl, Body, FunctionKind};
 use crate::java;
 use crate::settings::Settings;
 
-/// Types and compiles expressions over rows with given columns. Column references must be unqualified.
+/// Types and compiles expressions over rows with given columns. Column references must be
+/// unqualified.
 pub struct Compiler<'a> {
     columns: Columns,
     settings: &'a Settings,
@@ -28,21 +29,36 @@ impl<'a> Compiler<'a> {
     /// Creates a compiler over the **value** columns of `schema`. Like in ksqlDB, the caller must
     /// copy key and pseudo-columns into the value.
     pub fn new(schema: &LogicalSchema, settings: &'a Settings) -> Compiler<'a> {
-        Compiler::with_columns(schema.value().map(|column| (column.name.clone(), column.sql_type.clone())), settings)
+        Compiler::with_columns(
+            schema
+                .value()
+                .map(|column| (column.name.clone(), column.sql_type.clone())),
+            settings,
+        )
     }
 
     /// Creates a compiler over `columns`. For duplicate names, the first wins.
-    pub fn with_columns(columns: impl IntoIterator<Item = (impl Into<Name>, SqlType)>, settings: &'a Settings) -> Compiler<'a> {
+    pub fn with_columns(
+        columns: impl IntoIterator<Item = (impl Into<Name>, SqlType)>,
+        settings: &'a Settings,
+    ) -> Compiler<'a> {
         let mut by_name = Columns::new();
         for (index, (name, sql_type)) in columns.into_iter().enumerate() {
             by_name.entry(name.into()).or_insert((index, sql_type));
         }
-        Compiler { columns: by_name, settings, purpose: CompileMode::Running }
+        Compiler {
+            columns: by_name,
+            settings,
+            purpose: CompileMode::Running,
+        }
     }
 
     /// Uses ksqlDB's pull query semantics: a failed subexpression makes the whole expression NULL.
     pub fn for_pull_query(self) -> Compiler<'a> {
-        Compiler { purpose: CompileMode::Pulling, ..self }
+        Compiler {
+            purpose: CompileMode::Pulling,
+            ..self
+        }
     }
 
     fn builder(&self, purpose: CompileMode) -> Builder<'_> {
@@ -67,9 +83,16 @@ impl<'a> Compiler<'a> {
         let mut builder = self.builder(self.purpose);
         builder.keeps_scales = role == "Select";
         let node = builder.node(expression).map_err(|error| {
-            let role = if self.purpose == CompileMode::Pulling { "expression" } else { role };
+            let role = if self.purpose == CompileMode::Pulling {
+                "expression"
+            } else {
+                role
+            };
             let cause = error.message.strip_suffix('.').unwrap_or(&error.message);
-            SqlError { message: format!("Invalid {role}: {cause}. expression: {expression}"), ..error }
+            SqlError {
+                message: format!("Invalid {role}: {cause}. expression: {expression}"),
+                ..error
+            }
         })?;
         Ok(CompiledExpr {
             sql_type: node.sql_type,
@@ -81,7 +104,9 @@ impl<'a> Compiler<'a> {
 
     pub fn aggregate(&self, call: &Expr) -> SqlResult<Aggregate> {
         let (resolved, builder) = self.resolve(call, FunctionKind::Aggregate)?;
-        let folding = resolved.folding(&builder).map_err(|error| error.at(call.place))?;
+        let folding = resolved
+            .folding(&builder)
+            .map_err(|error| error.at(call.place))?;
         Ok(Aggregate {
             folding,
             arguments: resolved.values.into(),
@@ -91,8 +116,18 @@ impl<'a> Compiler<'a> {
     }
 
     pub fn table_function(&self, call: &Expr) -> SqlResult<TableFunction> {
-        let (ResolvedCall { function, result, values, .. }, builder) = self.resolve(call, FunctionKind::Table)?;
-        let Body::Table(body) = function.body else { return Err(SqlError::new(format!("{call} is not a table function."))) };
+        let (
+            ResolvedCall {
+                function,
+                result,
+                values,
+                ..
+            },
+            builder,
+        ) = self.resolve(call, FunctionKind::Table)?;
+        let Body::Table(body) = function.body else {
+            return Err(SqlError::new(format!("{call} is not a table function.")));
+        };
         Ok(TableFunction {
             name: function.name,
             sql_type: result,
@@ -107,13 +142,18 @@ impl<'a> Compiler<'a> {
     fn resolve(&self, call: &Expr, kind: FunctionKind) -> SqlResult<(ResolvedCall, Builder<'_>)> {
         let mut builder = self.builder(self.purpose);
         let resolved = match &call.kind {
-            ExprKind::Call { name, arguments } if find(name)?.kind == kind => builder.resolve(find(name)?, arguments),
-            _ => Err(SqlError::new(format!("{call} calls a kind of function that is not allowed here."))),
+            ExprKind::Call { name, arguments } if find(name)?.kind == kind => {
+                builder.resolve(find(name)?, arguments)
+            }
+            _ => Err(SqlError::new(format!(
+                "{call} calls a kind of function that is not allowed here."
+            ))),
         };
         let mut resolved = resolved.map_err(|error| error.at(call.place))?;
         for argument in &mut resolved.values {
             let code = argument.clone();
-            *argument = Arc::new(move |context| code(context).or_else(|failure| context.recover(failure)));
+            *argument =
+                Arc::new(move |context| code(context).or_else(|failure| context.recover(failure)));
         }
         Ok((resolved, builder))
     }
@@ -141,9 +181,16 @@ impl CompiledExpr {
 
     /// Evaluates `row` and charges the result to `meter`. An error goes to `report` and yields
     /// NULL; in a cast, constructor or nested call, only for that subexpression.
-    pub fn evaluate(&self, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<Value, OverBudget> {
+    pub fn evaluate(
+        &self,
+        row: &[Value],
+        meter: &mut Meter,
+        report: FailureCallback,
+    ) -> Result<Value, OverBudget> {
         let value = Context::run(row, (&self.budget, &mut *meter), report, &*self.code)?;
-        meter.keep(&self.budget, &value, self.sql_type()).map(|()| value)
+        meter
+            .keep(&self.budget, &value, self.sql_type())
+            .map(|()| value)
     }
 
     /// Charges `meter` as [`CompiledExpr::evaluate`] would, for a scalar that is copied undecoded.
@@ -153,10 +200,17 @@ impl CompiledExpr {
     }
 
     /// Returns whether the value for `row` is TRUE.
-    pub fn holds(&self, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<bool, OverBudget> {
-        Context::run(row, (&self.budget, meter), report, |context| match (self.code)(context) {
-            Ok(Value::Boolean(holds)) => Ok(holds),
-            other => other.map(|_| false),
+    pub fn holds(
+        &self,
+        row: &[Value],
+        meter: &mut Meter,
+        report: FailureCallback,
+    ) -> Result<bool, OverBudget> {
+        Context::run(row, (&self.budget, meter), report, |context| {
+            match (self.code)(context) {
+                Ok(Value::Boolean(holds)) => Ok(holds),
+                other => other.map(|_| false),
+            }
         })
     }
 }
@@ -196,17 +250,35 @@ impl Aggregate {
 
     /// Evaluates the arguments on `row` and adds them to `state`. An error leaves the state
     /// unchanged; the query must stop if the error [is fatal](crate::Failure::is_fatal).
-    pub fn add(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
-        let add =
-            |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.add(state, arguments));
+    pub fn add(
+        &self,
+        state: &mut Value,
+        row: &[Value],
+        meter: &mut Meter,
+        report: FailureCallback,
+    ) -> Result<(), OverBudget> {
+        let add = |context: &mut Context| {
+            with_evaluated_args(&self.arguments, context, |arguments, _| {
+                self.folding.fold.add(state, arguments)
+            })
+        };
         Context::run(row, (&self.budget, &mut *meter), report, add)?;
         meter.keep(&self.budget, state, Some(self.state_type()))
     }
 
     /// Subtracts `row` from `state`.
-    pub fn undo(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
-        let undo =
-            |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.undo(state, arguments));
+    pub fn undo(
+        &self,
+        state: &mut Value,
+        row: &[Value],
+        meter: &mut Meter,
+        report: FailureCallback,
+    ) -> Result<(), OverBudget> {
+        let undo = |context: &mut Context| {
+            with_evaluated_args(&self.arguments, context, |arguments, _| {
+                self.folding.fold.undo(state, arguments)
+            })
+        };
         Context::run(row, (&self.budget, meter), report, undo)
     }
 
@@ -242,13 +314,32 @@ impl TableFunction {
     }
 
     /// Returns one value per output row, or none on error. They are charged to `meter`.
-    pub fn apply(&self, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<Vec<Value>, OverBudget> {
-        let body = |arguments: Arguments, _: &mut Context| if arguments.get(0).is_null() { Ok(Vec::new()) } else { (self.body)(arguments) };
+    pub fn apply(
+        &self,
+        row: &[Value],
+        meter: &mut Meter,
+        report: FailureCallback,
+    ) -> Result<Vec<Value>, OverBudget> {
+        let body = |arguments: Arguments, _: &mut Context| {
+            if arguments.get(0).is_null() {
+                Ok(Vec::new())
+            } else {
+                (self.body)(arguments)
+            }
+        };
         let values = Context::run(row, (&self.budget, &mut *meter), report, |context| {
             let outcome = with_evaluated_args(&self.arguments, context, body);
-            outcome.map_err(|failure| failure.within(format_args!("Table function {} threw an exception", self.name)))
+            outcome.map_err(|failure| {
+                failure.within(format_args!(
+                    "Table function {} threw an exception",
+                    self.name
+                ))
+            })
         })?;
-        values.iter().try_for_each(|value| meter.keep(&self.budget, value, None)).map(|()| values)
+        values
+            .iter()
+            .try_for_each(|value| meter.keep(&self.budget, value, None))
+            .map(|()| values)
     }
 }
 
@@ -264,24 +355,41 @@ pub fn resolve_constant(
     meter: &mut Meter,
 ) -> SqlResult<Value> {
     let refuse = |message: String| Err(SqlError::new(message).at(expression.place));
-    if expression.walk().any(|part| matches!(part.kind, ExprKind::Column { .. })) {
-        return refuse(format!("Unsupported column reference in {operation}: {expression}"));
+    if expression
+        .walk()
+        .any(|part| matches!(part.kind, ExprKind::Column { .. }))
+    {
+        return refuse(format!(
+            "Unsupported column reference in {operation}: {expression}"
+        ));
     }
-    let compiled = Compiler::new(&LogicalSchema::new(Vec::new()), settings).compile(expression, operation)?;
+    let compiled =
+        Compiler::new(&LogicalSchema::new(Vec::new()), settings).compile(expression, operation)?;
     let mut first_failure = None;
-    let value = compiled.evaluate(&[], meter, &mut |failure| _ = first_failure.get_or_insert(failure))?;
+    let value = compiled.evaluate(&[], meter, &mut |failure| {
+        _ = first_failure.get_or_insert(failure)
+    })?;
     if let Some(failure) = first_failure {
         return refuse(failure.to_string());
     }
-    let Some(from) = compiled.sql_type() else { return Ok(Value::Null) };
+    let Some(from) = compiled.sql_type() else {
+        return Ok(Value::Null);
+    };
     if let Some(fitted) = coerce(&value, from, to) {
         return Ok(fitted);
     }
     let hint = match (from, to) {
-        (SqlType::String, SqlType::Timestamp) => ". Timestamp format must be yyyy-mm-ddThh:mm:ss[.S]",
+        (SqlType::String, SqlType::Timestamp) => {
+            ". Timestamp format must be yyyy-mm-ddThh:mm:ss[.S]"
+        }
         (SqlType::String, SqlType::Time) => ". Time format must be hh:mm:ss[.S]",
         (SqlType::String, SqlType::Date) => ". Date format must be yyyy-mm-dd",
         _ => "",
     };
-    refuse(format!("Expected type {to} for field {} but got {}({}){hint}", quoted(name), from.base_name(), java::text(&value, from)?))
+    refuse(format!(
+        "Expected type {to} for field {} but got {}({}){hint}",
+        quoted(name),
+        from.base_name(),
+        java::text(&value, from)?
+    ))
 }

@@ -20,12 +20,30 @@ pub(super) struct Node<'e> {
 }
 
 impl<'e> Node<'e> {
-    pub(super) fn new(expr: &'e Expr, sql_type: SqlType, code: impl Fn(&mut Context) -> Outcome + Send + Sync + 'static) -> Node<'e> {
-        Node { expr, sql_type: Some(sql_type), code: Arc::new(code), constant: None, column: None, parts: Vec::new() }
+    pub(super) fn new(
+        expr: &'e Expr,
+        sql_type: SqlType,
+        code: impl Fn(&mut Context) -> Outcome + Send + Sync + 'static,
+    ) -> Node<'e> {
+        Node {
+            expr,
+            sql_type: Some(sql_type),
+            code: Arc::new(code),
+            constant: None,
+            column: None,
+            parts: Vec::new(),
+        }
     }
 
     pub(super) fn constant(expr: &'e Expr, sql_type: Option<SqlType>, value: Value) -> Node<'e> {
-        Node { expr, sql_type, constant: Some(value.clone()), code: Arc::new(move |_| Ok(value.clone())), column: None, parts: Vec::new() }
+        Node {
+            expr,
+            sql_type,
+            constant: Some(value.clone()),
+            code: Arc::new(move |_| Ok(value.clone())),
+            column: None,
+            parts: Vec::new(),
+        }
     }
 
     /// Adds a cast to `to`. Constants are folded at compile time if the cast succeeds.
@@ -40,7 +58,11 @@ impl<'e> Node<'e> {
             });
         };
         cast::check(&from, to)?;
-        if let Some(Ok(value)) = self.constant.as_ref().map(|value| cast::convert(value, &from, to, mode)) {
+        if let Some(Ok(value)) = self
+            .constant
+            .as_ref()
+            .map(|value| cast::convert(value, &from, to, mode))
+        {
             return Ok(Node::constant(self.expr, Some(to.clone()), value));
         }
         let (code, target) = (self.code.clone(), to.clone());

@@ -35,7 +35,8 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "ARRAY":
     "GENERATE_SERIES" ["INT|BIGINT: #! start, #! end -> ARRAY<#>", "INT|BIGINT: #! start, #! end, INT! step -> ARRAY<#>"]
         "Returns the numbers from start to end, both included." Lambda(generate_series).in_upper_case();
     "SLICE" ["ARRAY<T> in, INT from, INT to -> ARRAY<T>"]
-        "Returns the elements between two positions, both included. A NULL position stands for that end of the array."
+        "Returns the elements between two positions, both included. A NULL position stands for \
+         that end of the array."
         Plain(slice).accepting_null();
 };
 
@@ -53,16 +54,30 @@ fn distinct<'a>(items: impl Iterator<Item = &'a Value>) -> Outcome {
 
 fn filter_by_membership(arguments: Arguments, is_member: bool) -> Outcome {
     let right: HashSet<&Value> = arguments.items(1).iter().collect();
-    distinct(arguments.items(0).iter().filter(|item| right.contains(item) == is_member))
+    distinct(
+        arguments
+            .items(0)
+            .iter()
+            .filter(|item| right.contains(item) == is_member),
+    )
 }
 
 fn join(arguments: Arguments) -> Outcome {
-    let Value::Array(items) = arguments.get(0) else { return Ok(Value::Null) };
-    let delimiter = if arguments.0.len() == 1 { "," } else { arguments.text_or(1, "") };
+    let Value::Array(items) = arguments.get(0) else {
+        return Ok(Value::Null);
+    };
+    let delimiter = if arguments.0.len() == 1 {
+        ","
+    } else {
+        arguments.text_or(1, "")
+    };
     let mut out = String::new();
     for (index, item) in items.iter().enumerate() {
         use Value::{BigInt, Boolean, Decimal, Double, Integer, Null};
-        if !matches!(item, Null | Boolean(_) | Integer(_) | BigInt(_) | Double(_) | Decimal(_) | Value::String(_)) {
+        if !matches!(
+            item,
+            Null | Boolean(_) | Integer(_) | BigInt(_) | Double(_) | Decimal(_) | Value::String(_)
+        ) {
             fail!("Only booleans, numbers and strings can be joined. Cast the elements to STRING");
         }
         push_bounded(&mut out, if index == 0 { "" } else { delimiter })?;
@@ -72,8 +87,15 @@ fn join(arguments: Arguments) -> Outcome {
 }
 
 fn remove(arguments: Arguments) -> Outcome {
-    let Value::Array(items) = arguments.get(0) else { return Ok(Value::Null) };
-    Ok(Value::array(items.iter().filter(|item| *item != arguments.get(1)).cloned()))
+    let Value::Array(items) = arguments.get(0) else {
+        return Ok(Value::Null);
+    };
+    Ok(Value::array(
+        items
+            .iter()
+            .filter(|item| *item != arguments.get(1))
+            .cloned(),
+    ))
 }
 
 fn sort(arguments: Arguments) -> Outcome {
@@ -82,16 +104,28 @@ fn sort(arguments: Arguments) -> Outcome {
         "DESC" | "DESCENDING" => true,
         _ => return Ok(Value::Null),
     };
-    let (nulls, mut items): (Vec<&Value>, Vec<&Value>) = arguments.items(0).iter().partition(|item| item.is_null());
-    items.windows(2).try_for_each(|pair| java::compare(pair[0], pair[1]).map(drop))?;
+    let (nulls, mut items): (Vec<&Value>, Vec<&Value>) =
+        arguments.items(0).iter().partition(|item| item.is_null());
+    items
+        .windows(2)
+        .try_for_each(|pair| java::compare(pair[0], pair[1]).map(drop))?;
     let order = |left, right| java::compare(left, right).unwrap_or(Ordering::Equal);
-    items.sort_by(|left, right| if is_descending { order(*right, *left) } else { order(*left, *right) });
+    items.sort_by(|left, right| {
+        if is_descending {
+            order(*right, *left)
+        } else {
+            order(*left, *right)
+        }
+    });
     Ok(Value::array(items.into_iter().chain(nulls).cloned()))
 }
 
 /// Checks the row budget before allocating, because many queries may allocate at once.
 fn generate_series(arguments: Arguments, _: &[Code], context: &mut Context) -> Outcome {
-    let (start, end) = (i128::from(arguments.integer(0)?), i128::from(arguments.integer(1)?));
+    let (start, end) = (
+        i128::from(arguments.integer(0)?),
+        i128::from(arguments.integer(1)?),
+    );
     let step = i128::from(arguments.integer_or(2, if end > start { 1 } else { -1 }));
     if step == 0 {
         fail!("GENERATE_SERIES step cannot be zero");
@@ -106,12 +140,26 @@ fn generate_series(arguments: Arguments, _: &[Code], context: &mut Context) -> O
     let is_int = matches!(arguments.get(0), Value::Integer(_));
     // A `usize` range has an exact length, so the array is allocated only once.
     let numbers = (0..count).map(|index| start + index as i128 * step);
-    Ok(Value::array(numbers.map(|number| if is_int { Value::Integer(number as i32) } else { Value::BigInt(number as i64) })))
+    Ok(Value::array(numbers.map(|number| {
+        if is_int {
+            Value::Integer(number as i32)
+        } else {
+            Value::BigInt(number as i64)
+        }
+    })))
 }
 
 fn slice(arguments: Arguments) -> Outcome {
-    let Value::Array(items) = arguments.get(0) else { return Ok(Value::Null) };
-    let (start, end) = (usize::try_from(arguments.integer_or(1, 1) - 1), usize::try_from(arguments.integer_or(2, items.len() as i64)));
-    let part = start.ok().zip(end.ok()).and_then(|(start, end)| items.get(start..end));
+    let Value::Array(items) = arguments.get(0) else {
+        return Ok(Value::Null);
+    };
+    let (start, end) = (
+        usize::try_from(arguments.integer_or(1, 1) - 1),
+        usize::try_from(arguments.integer_or(2, items.len() as i64)),
+    );
+    let part = start
+        .ok()
+        .zip(end.ok())
+        .and_then(|(start, end)| items.get(start..end));
     Ok(part.map(|part| Value::Array(part.into())).into())
 }

@@ -11,7 +11,8 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "CONDITIONAL":
         Plain(first_non_null).accepting_null().in_upper_case();
     "IFNULL" ["T expression, T altValue -> T"] "Returns the first argument, or the second if the first is NULL."
         Plain(first_non_null).accepting_null().in_upper_case();
-    "NULLIF" ["T expr1, T expr2 -> T"] "Returns the first argument, or NULL if it equals the second."
+    "NULLIF" ["T expr1, T expr2 -> T"] "Returns the first argument, or NULL if it equals the \
+                                        second."
         Plain(|a| Ok(if a.get(0) == a.get(1) { Value::Null } else { a.get(0).clone() })).accepting_null().in_upper_case();
 };
 
@@ -21,5 +22,10 @@ pub(crate) const MISC_FUNCTIONS: &[Function] = functions! { "OTHER":
 };
 
 fn first_non_null(arguments: Arguments) -> Outcome {
-    Ok(arguments.0.iter().find(|value| !value.is_null()).cloned().unwrap_or_default())
+    Ok(arguments
+        .0
+        .iter()
+        .find(|value| !value.is_null())
+        .cloned()
+        .unwrap_or_default())
 }

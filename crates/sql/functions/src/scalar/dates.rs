@@ -31,7 +31,8 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "DATE / TIME":
     "PARSE_TIMESTAMP" [
         "VARCHAR formattedTimestamp, VARCHAR formatPattern -> TIMESTAMP",
         "VARCHAR formattedTimestamp, VARCHAR formatPattern, VARCHAR timeZone -> TIMESTAMP"
-    ] "Reads a timestamp by a pattern. A zone in the text goes before the given one, and that before GMT."
+    ] "Reads a timestamp by a pattern. A zone in the text goes before the given one, and that \
+       before GMT."
         Prepared(|_| with_pattern(|a, pattern, zone| Ok(Value::Timestamp(pattern.parse(a.text(0)?)?.instant(zone)?))));
     "STRINGTODATE" ["VARCHAR! formattedDate, VARCHAR! formatPattern -> INT"] "Reads a date as days since 1970. PARSE_DATE is its successor."
         Prepared(|_| with_pattern(parse_days));
@@ -59,11 +60,16 @@ fn now() -> i64 {
 }
 
 fn date(days: i64) -> Outcome {
-    i32::try_from(days).map(Value::Date).map_err(|_| Failure::new("The date is too far from 1970"))
+    i32::try_from(days)
+        .map(Value::Date)
+        .map_err(|_| Failure::new("The date is too far from 1970"))
 }
 
 fn add_interval(arguments: Arguments, sign: i64) -> Outcome {
-    let (by, from) = (arguments.integer(0)? * arguments.integer(1)? * sign, arguments.integer(2)?);
+    let (by, from) = (
+        arguments.integer(0)? * arguments.integer(1)? * sign,
+        arguments.integer(2)?,
+    );
     match arguments.get(2) {
         Value::Date(_) => date((from * DAY_MS + by) / DAY_MS),
         Value::Time(_) => Ok(Value::Time((from + by).rem_euclid(DAY_MS) as i32)),
@@ -79,27 +85,40 @@ fn convert_zone() -> ScalarClosure {
     let (sources, targets) = (zone_cache(), zone_cache());
     Box::new(move |arguments| {
         let ms = arguments.integer(0)?;
-        let offset = |zones: &Cache<ZoneId>, index| zones.with(arguments.text(index)?, |zone| Ok(zone.offset_at(ms)));
-        Ok(Value::Timestamp(ms.wrapping_add((offset(&targets, 2)? - offset(&sources, 1)?) * 1000)))
+        let offset = |zones: &Cache<ZoneId>, index| {
+            zones.with(arguments.text(index)?, |zone| Ok(zone.offset_at(ms)))
+        };
+        Ok(Value::Timestamp(ms.wrapping_add(
+            (offset(&targets, 2)? - offset(&sources, 1)?) * 1000,
+        )))
     })
 }
 
 /// Wraps a function whose second argument is a format pattern and third a time zone.
 fn with_pattern(body: fn(Arguments, &DateTimeFormatter, &ZoneId) -> Outcome) -> ScalarClosure {
-    let (patterns, zones) = (Cache::new(|pattern| Ok(DateTimeFormatter::from_pattern(pattern)?)), zone_cache());
+    let (patterns, zones) = (
+        Cache::new(|pattern| Ok(DateTimeFormatter::from_pattern(pattern)?)),
+        zone_cache(),
+    );
     Box::new(move |arguments| {
         let (pattern, zone) = (arguments.text(1)?, arguments.text_or(2, "GMT"));
-        let outcome = patterns.with(pattern, |pattern| zones.with(zone, |zone| body(arguments, pattern, zone)));
+        let outcome = patterns.with(pattern, |pattern| {
+            zones.with(zone, |zone| body(arguments, pattern, zone))
+        });
         outcome.map_err(|failure| failure.within(format_args!("With formatter '{pattern}'")))
     })
 }
 
 fn print_date(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
-    Ok(pattern.format(Temporal::date(arguments.integer(0)?))?.into())
+    Ok(pattern
+        .format(Temporal::date(arguments.integer(0)?))?
+        .into())
 }
 
 fn print_instant(arguments: Arguments, pattern: &DateTimeFormatter, zone: &ZoneId) -> Outcome {
-    Ok(pattern.format(Temporal::instant(arguments.integer(0)?, zone))?.into())
+    Ok(pattern
+        .format(Temporal::instant(arguments.integer(0)?, zone))?
+        .into())
 }
 
 fn parse_time(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
@@ -114,7 +133,9 @@ fn parse_time(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> 
 }
 
 fn parse_days(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
-    let Some(days) = pattern.parse(arguments.text(0)?)?.date()? else { fail!("The pattern must specify a complete date") };
+    let Some(days) = pattern.parse(arguments.text(0)?)?.date()? else {
+        fail!("The pattern must specify a complete date")
+    };
     Ok(Value::Integer(days as i32))
 }
 

@@ -7,8 +7,12 @@ use crate::failure::{Failure, Outcome};
 use crate::limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, check_bytes};
 
 /// Overlong numbers are accepted when parsing, and fail only if printed.
-const DIALECT: Dialect =
-    Dialect { max_depth: 200, max_digits: usize::MAX, max_values: MAX_VALUE_BYTES / ELEMENT_BYTES, ..Dialect::STANDARD };
+const DIALECT: Dialect = Dialect {
+    max_depth: 200,
+    max_digits: usize::MAX,
+    max_values: MAX_VALUE_BYTES / ELEMENT_BYTES,
+    ..Dialect::STANDARD
+};
 
 /// Returns `None` for blank input.
 pub(super) fn parse(text: &str) -> Outcome<Option<Json<'_>>> {
@@ -24,7 +28,12 @@ pub(super) fn to_compact_string(mut json: Json<'_>, is_plain: bool) -> Outcome<S
     let mut reprint = |json: &mut Json<'_>| {
         if let Json::Number(digits) = json {
             let number = decimal::parse(digits)?;
-            *digits = if is_plain { decimal::to_plain_string(&number) } else { ottla_java::decimal::to_java_string(&number) }.into();
+            *digits = if is_plain {
+                decimal::to_plain_string(&number)
+            } else {
+                ottla_java::decimal::to_java_string(&number)
+            }
+            .into();
             bytes += digits.len();
         }
         check_bytes(bytes)
@@ -42,7 +51,11 @@ pub(super) fn to_compact_string(mut json: Json<'_>, is_plain: bool) -> Outcome<S
 
 /// Returns a string without quotes, and any other value as JSON.
 pub(super) fn unquoted(json: Json<'_>) -> Outcome<String> {
-    if let Json::String(text) = json { Ok(text.into_owned()) } else { to_compact_string(json, false) }
+    if let Json::String(text) = json {
+        Ok(text.into_owned())
+    } else {
+        to_compact_string(json, false)
+    }
 }
 
 pub(super) fn quoted(text: &str) -> String {

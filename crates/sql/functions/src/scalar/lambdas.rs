@@ -15,9 +15,11 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "LAMBDA":
     "FILTER" ["ARRAY<T> array, (T)BOOLEAN function -> ARRAY<T>", "MAP<K, V> map, (K, V)BOOLEAN biFunction -> MAP<K, V>"]
         "Keeps the elements or entries for which the lambda is true." Lambda(filter);
     "REDUCE" ["ARRAY<T> list, S initialState, (S, T)S biFunction -> S", "MAP<K, V> map, S initialState, (S, K, V)S triFunction -> S"]
-        "Folds the elements or entries into one value: the lambda makes each state from the one before." Lambda(reduce).accepting_null();
+        "Folds the elements or entries into one value: the lambda makes each state from the one \
+         before." Lambda(reduce).accepting_null();
     "TRANSFORM" ["ARRAY<T> array, (T)R function -> ARRAY<R>", "MAP<K, V> map, (K, V)R biFunction1, (K, V)T biFunction2 -> MAP<R, T>"]
-        "Replaces each element by the lambda's result. For a map, one lambda makes the keys and another the values." Lambda(transform);
+        "Replaces each element by the lambda's result. For a map, one lambda makes the keys and \
+         another the values." Lambda(transform);
 };
 
 /// Inserts a lambda's result. Like ksqlDB, rejects NULL values and duplicate keys.
@@ -32,7 +34,12 @@ fn insert(entries: &mut Entries, key: Value, value: Value) -> Outcome<()> {
 }
 
 fn filter(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> Outcome {
-    let mut holds = |inputs: &[&Value]| context.call(&lambdas[0], inputs)?.as_bool().ok_or_else(|| Failure::new("The condition is NULL"));
+    let mut holds = |inputs: &[&Value]| {
+        context
+            .call(&lambdas[0], inputs)?
+            .as_bool()
+            .ok_or_else(|| Failure::new("The condition is NULL"))
+    };
     if let Value::Map(entries) = arguments.get(0) {
         let mut kept = Entries::new();
         for (key, value) in entries.iter() {
@@ -56,12 +63,19 @@ fn reduce(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> Outc
     let before = context.held();
     let mut next = |inputs: &[&Value]| {
         let of_state = context.held() - before;
-        context.call(&lambdas[0], inputs).inspect(|_| context.release(of_state))
+        context
+            .call(&lambdas[0], inputs)
+            .inspect(|_| context.release(of_state))
     };
     match arguments.get(0) {
         _ if start.is_null() => Ok(start),
-        Value::Map(entries) => to_hash_map_order(entries).into_iter().try_fold(start, |state, (key, value)| next(&[&state, key, value])),
-        _ => arguments.items(0).iter().try_fold(start, |state, item| next(&[&state, item])),
+        Value::Map(entries) => to_hash_map_order(entries)
+            .into_iter()
+            .try_fold(start, |state, (key, value)| next(&[&state, key, value])),
+        _ => arguments
+            .items(0)
+            .iter()
+            .try_fold(start, |state, item| next(&[&state, item])),
     }
 }
 
@@ -70,7 +84,10 @@ fn transform(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> O
     if let (Value::Map(entries), [of_key, of_value]) = (arguments.get(0), lambdas) {
         let mut made = Entries::new();
         for (key, value) in entries.iter() {
-            let (key, value) = (context.call(of_key, &[key, value])?, context.call(of_value, &[key, value])?);
+            let (key, value) = (
+                context.call(of_key, &[key, value])?,
+                context.call(of_value, &[key, value])?,
+            );
             add_element_size(&key, &mut size).and_then(|()| add_size(&value, &mut size))?;
             insert(&mut made, key, value)?;
         }

@@ -40,7 +40,8 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
     "RADIANS" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Converts degrees to radians." Plain(|a| apply(a, f64::to_radians));
     "RANDOM" ["-> DOUBLE"] "Returns a random number that is at least 0 and less than 1." Plain(random);
     "ROUND" ["INT|BIGINT: #! val -> BIGINT", "DOUBLE val -> BIGINT", "DECIMAL val -> WHOLE", "DOUBLE|DECIMAL: # val, INT decimalPlaces -> #"]
-        "Rounds to a whole number, or to a number of places, which may be negative. A half goes up: -2.5 becomes -2."
+        "Rounds to a whole number, or to a number of places, which may be negative. A half goes \
+         up: -2.5 becomes -2."
         Plain(|a| round(a, round_half_up, |number| if number.is_positive() { RoundingMode::HalfUp } else { RoundingMode::HalfDown }))
         .with_spelling("Round");
     "SIGN" ["INT|BIGINT|DOUBLE: # value -> INT"] "Returns -1, 0 or 1 for a number below, at or above 0."
@@ -59,7 +60,8 @@ pub(crate) const MISC_FUNCTIONS: &[Function] = functions! { "OTHER":
     "GEO_DISTANCE" [
         "DOUBLE! lat1, DOUBLE! lon1, DOUBLE! lat2, DOUBLE! lon2 -> DOUBLE",
         "DOUBLE! lat1, DOUBLE! lon1, DOUBLE! lat2, DOUBLE! lon2, VARCHAR units -> DOUBLE"
-    ] "Returns the distance between two points on the globe, in kilometres or with 'miles' in miles." Plain(geo_distance).accepting_null();
+    ] "Returns the distance between two points on the globe, in kilometres or with 'miles' in \
+       miles." Plain(geo_distance).accepting_null();
 };
 
 fn apply(arguments: Arguments, function: fn(f64) -> f64) -> Outcome {
@@ -75,10 +77,17 @@ fn abs(arguments: Arguments) -> Outcome {
     })
 }
 
-fn round_to_integer(arguments: Arguments, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
+fn round_to_integer(
+    arguments: Arguments,
+    of_double: fn(f64) -> f64,
+    mode: RoundingMode,
+) -> Outcome {
     Ok(match arguments.get(0) {
         Value::Double(number) => of_double(*number).into(),
-        Value::Decimal(number) => number.with_scale_round(0, mode).with_scale(number.fractional_digit_count()).into(),
+        Value::Decimal(number) => number
+            .with_scale_round(0, mode)
+            .with_scale(number.fractional_digit_count())
+            .into(),
         integer => integer.clone(),
     })
 }
@@ -87,16 +96,29 @@ fn round_half_up(number: f64) -> f64 {
     number.floor() + f64::from(number - number.floor() >= 0.5)
 }
 
-fn round(arguments: Arguments, of_double: fn(f64) -> f64, mode: fn(&BigDecimal) -> RoundingMode) -> Outcome {
+fn round(
+    arguments: Arguments,
+    of_double: fn(f64) -> f64,
+    mode: fn(&BigDecimal) -> RoundingMode,
+) -> Outcome {
     let to_places = |number: &BigDecimal, places: i64| {
         // Clamp the scale: extra decimal places would only waste memory.
-        number.with_scale_round(places.max(-i64::from(MAX_PRECISION) - 1).min(number.fractional_digit_count()), mode(number))
+        number.with_scale_round(
+            places
+                .max(-i64::from(MAX_PRECISION) - 1)
+                .min(number.fractional_digit_count()),
+            mode(number),
+        )
     };
     Ok(match (arguments.get(0), arguments.get(1).as_i64()) {
         (Value::Decimal(number), None) => to_places(number, 0).into(),
-        (Value::Decimal(number), Some(places)) => to_places(number, places).with_scale(number.fractional_digit_count()).into(),
+        (Value::Decimal(number), Some(places)) => to_places(number, places)
+            .with_scale(number.fractional_digit_count())
+            .into(),
         (Value::Double(number), None) => (of_double(*number) as i64).into(),
-        (number, Some(places)) => decimal::double_value(&to_places(&decimal::from_value(number)?, places)).into(),
+        (number, Some(places)) => {
+            decimal::double_value(&to_places(&decimal::from_value(number)?, places)).into()
+        }
         (_, None) => arguments.integer(0)?.into(),
     })
 }
@@ -113,7 +135,13 @@ fn log(arguments: Arguments) -> Outcome {
 fn power(arguments: Arguments) -> Outcome {
     let (base, exponent) = (arguments.double(0)?, arguments.double(1)?);
     // For ±1 to a non-finite power, return NaN like Java. C's `pow` gives 1.
-    Ok(Value::Double(if base.abs() == 1.0 && !exponent.is_finite() { f64::NAN } else { base.powf(exponent) }))
+    Ok(Value::Double(
+        if base.abs() == 1.0 && !exponent.is_finite() {
+            f64::NAN
+        } else {
+            base.powf(exponent)
+        },
+    ))
 }
 
 fn random(_: Arguments) -> Outcome {
@@ -122,7 +150,12 @@ fn random(_: Arguments) -> Outcome {
 }
 
 fn geo_distance(arguments: Arguments) -> Outcome {
-    let (lat1, lon1, lat2, lon2) = (arguments.double(0)?, arguments.double(1)?, arguments.double(2)?, arguments.double(3)?);
+    let (lat1, lon1, lat2, lon2) = (
+        arguments.double(0)?,
+        arguments.double(1)?,
+        arguments.double(2)?,
+        arguments.double(3)?,
+    );
     if lat1.abs().max(lat2.abs()) > 90.0 || lon1.abs().max(lon2.abs()) > 180.0 {
         fail!("A latitude must lie between -90 and 90, and a longitude between -180 and 180");
     }
@@ -132,6 +165,7 @@ fn geo_distance(arguments: Arguments) -> Outcome {
         other => fail!("The unit must be 'km' or 'miles', not '{other}'"),
     };
     let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
-    let share = haversine(lat2 - lat1) + haversine(lon2 - lon1) * lat1.to_radians().cos() * lat2.to_radians().cos();
+    let share = haversine(lat2 - lat1)
+        + haversine(lon2 - lon1) * lat1.to_radians().cos() * lat2.to_radians().cos();
     Ok(Value::Double(2.0 * share.sqrt().asin() * radius))
 }

@@ -21,28 +21,43 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
 };
 
 fn with_pattern(index: usize, body: fn(&Regex, Arguments) -> Outcome) -> ScalarClosure {
-    let compile = |text: &str| Regex::new(text).map_err(|why| Failure::new(format!("Invalid regular expression pattern: {text}: {why}")));
+    let compile = |text: &str| {
+        Regex::new(text).map_err(|why| {
+            Failure::new(format!("Invalid regular expression pattern: {text}: {why}"))
+        })
+    };
     let patterns = Cache::new(compile);
-    Box::new(move |arguments| patterns.with(arguments.text(index)?, |pattern| body(pattern, arguments)))
+    Box::new(move |arguments| {
+        patterns.with(arguments.text(index)?, |pattern| body(pattern, arguments))
+    })
 }
 
 fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Outcome<RegexMatch<'a>>> {
-    pattern.find_all(text).map(|found| found.map_err(|_| Failure::new("The regular expression needs too much backtracking")))
+    pattern.find_all(text).map(|found| {
+        found.map_err(|_| Failure::new("The regular expression needs too much backtracking"))
+    })
 }
 
 /// Returns the requested capture group index, or `None` if the pattern has no such group.
 fn group(pattern: &Regex, arguments: Arguments) -> Outcome<Option<usize>> {
-    let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else { fail!("The capture group index must not be negative") };
+    let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else {
+        fail!("The capture group index must not be negative")
+    };
     Ok(Some(group).filter(|group| *group <= pattern.group_count()))
 }
 
 fn extract(pattern: &Regex, arguments: Arguments) -> Outcome {
     let found = matches(pattern, arguments.text(1)?).next().transpose()?;
-    Ok(found.zip(group(pattern, arguments)?).and_then(|(found, group)| *found.groups.get(group)?).into())
+    Ok(found
+        .zip(group(pattern, arguments)?)
+        .and_then(|(found, group)| *found.groups.get(group)?)
+        .into())
 }
 
 fn extract_all(pattern: &Regex, arguments: Arguments) -> Outcome {
-    let Some(group) = group(pattern, arguments)? else { return Ok(Value::Null) };
+    let Some(group) = group(pattern, arguments)? else {
+        return Ok(Value::Null);
+    };
     let (mut all, mut size) = (Vec::new(), 0);
     for found in matches(pattern, arguments.text(1)?) {
         let value = Value::from(found?.groups.get(group).copied().flatten());
@@ -53,12 +68,19 @@ fn extract_all(pattern: &Regex, arguments: Arguments) -> Outcome {
 }
 
 fn replace(pattern: &Regex, arguments: Arguments) -> Outcome {
-    let (text, replacement) = (arguments.text(0)?, pattern.replacement(arguments.text(2)?, MissingGroup::Refused));
+    let (text, replacement) = (
+        arguments.text(0)?,
+        pattern.replacement(arguments.text(2)?, MissingGroup::Refused),
+    );
     let (mut out, mut copied) = (String::new(), 0);
     for found in matches(pattern, text) {
         let found = found?;
         push_bounded(&mut out, text.get(copied..found.place.start).unwrap_or(""))?;
-        replacement.as_ref().map_err(|why| Failure::new(*why))?.parts(&found).try_for_each(|part| push_bounded(&mut out, part))?;
+        replacement
+            .as_ref()
+            .map_err(|why| Failure::new(*why))?
+            .parts(&found)
+            .try_for_each(|part| push_bounded(&mut out, part))?;
         copied = found.place.end;
     }
     Ok((out + &text[copied..]).into())

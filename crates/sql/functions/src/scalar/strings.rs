@@ -24,19 +24,24 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
         Plain(|a| Ok(usize::try_from(a.integer(0)?).ok().filter(|n| *n > 0).map(|n| a.get(n).clone()).into())).accepting_null();
     "FIELD" ["VARCHAR str, VARCHAR... args -> INT"] "Returns the position of the first string among the others, or 0."
         Plain(|a| Ok(int_from_usize((1..a.0.len()).find(|n| !a.get(0).is_null() && a.get(*n) == a.get(0)).unwrap_or(0)))).accepting_null();
-    "INITCAP" ["VARCHAR str -> VARCHAR"] "Puts the first letter of each word in upper case and the others in lower case." Plain(initial_capitals);
+    "INITCAP" ["VARCHAR str -> VARCHAR"] "Puts the first letter of each word in upper case and the \
+                                          others in lower case." Plain(initial_capitals);
     "INSTR" [
         "VARCHAR str, VARCHAR substring -> INT",
         "VARCHAR str, VARCHAR substring, INT! position -> INT",
         "VARCHAR str, VARCHAR substring, INT! position, INT! occurrence -> INT"
-    ] "Returns the position of a substring, or 0. A negative position searches backwards from the end." Plain(position).accepting_null();
+    ] "Returns the position of a substring, or 0. A negative position searches backwards from the \
+       end." Plain(position).accepting_null();
     "LCASE" ["VARCHAR input -> VARCHAR"] "Converts to lower case." Plain(|a| Ok(a.text(0)?.to_lowercase().into()));
-    "LEN" ["VARCHAR|BYTES: # input -> INT"] "Returns the number of bytes, or of characters, where those beyond U+FFFF count twice."
+    "LEN" ["VARCHAR|BYTES: # input -> INT"] "Returns the number of bytes, or of characters, where \
+                                             those beyond U+FFFF count twice."
         Plain(|a| Ok(int_from_usize(length_of(a.get(0)))));
     "LPAD" ["VARCHAR|BYTES: # input, INT targetLen, # padding -> #"] "Fills up to a length from the left, or cuts off the end."
         Plain(|a| pad(a, true)).with_spelling("LPad");
-    "MASK" ["VARCHAR input -> VARCHAR", "VARCHAR input, VARCHAR upper, VARCHAR lower, VARCHAR digit, VARCHAR other -> VARCHAR"]
-        "Replaces capitals by X, small letters by x, digits by n and the rest by -, or by the given masks. A NULL mask keeps the character."
+    "MASK" ["VARCHAR input -> VARCHAR", "VARCHAR input, VARCHAR upper, VARCHAR lower, VARCHAR \
+                                         digit, VARCHAR other -> VARCHAR"]
+        "Replaces capitals by X, small letters by x, digits by n and the rest by -, or by the \
+         given masks. A NULL mask keeps the character."
         Plain(|a| mask(a, 1, |_, all| (0, all))).accepting_null();
     "MASK_KEEP_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", PARTIAL_MASK_SIGNATURE] "Masks all but the first characters, as MASK does."
         Plain(|a| mask(a, 2, |some, all| (some, all))).accepting_null();
@@ -51,36 +56,53 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
         Plain(|a| pad(a, false)).with_spelling("RPad");
     "SPLIT" ["VARCHAR|BYTES: # input, # delimiter -> ARRAY<#>"] "Splits at a delimiter, or into single characters if the delimiter is empty."
         Plain(split);
-    "SPLIT_TO_MAP" ["VARCHAR input, VARCHAR entryDelimiter, VARCHAR kvDelimiter -> MAP<VARCHAR, VARCHAR>"]
-        "Splits into entries, and each entry into key and value. Of two entries with one key the last counts." Plain(split_to_map);
+    "SPLIT_TO_MAP" ["VARCHAR input, VARCHAR entryDelimiter, VARCHAR kvDelimiter -> MAP<VARCHAR, \
+                     VARCHAR>"]
+        "Splits into entries, and each entry into key and value. Of two entries with one key the \
+         last counts." Plain(split_to_map);
     "SUBSTRING" ["VARCHAR|BYTES: # str, INT pos -> #", "VARCHAR|BYTES: # str, INT pos, INT length -> #"]
         "Returns the part from a position on. A negative position counts from the end." Plain(substring);
     "TRIM" ["VARCHAR input -> VARCHAR"] "Removes spaces and control characters from both ends." Plain(|a| Ok(trim(a.text(0)?).into()));
     "UCASE" ["VARCHAR input -> VARCHAR"] "Converts to upper case." Plain(|a| Ok(a.text(0)?.to_uppercase().into()));
 };
 
-const PARTIAL_MASK_SIGNATURE: &str = "VARCHAR input, INT! numChars, VARCHAR upper, VARCHAR lower, VARCHAR digit, VARCHAR other -> VARCHAR";
+const PARTIAL_MASK_SIGNATURE: &str = "VARCHAR input, INT! numChars, VARCHAR upper, VARCHAR lower, \
+                                      VARCHAR digit, VARCHAR other -> VARCHAR";
 
 fn length_of(value: &Value) -> usize {
-    value.as_str().map_or_else(|| raw_bytes(value).len(), utf16_len)
+    value
+        .as_str()
+        .map_or_else(|| raw_bytes(value).len(), utf16_len)
 }
 
 fn raw_bytes(value: &Value) -> &[u8] {
-    if let Value::Bytes(bytes) = value { bytes } else { value.as_str().unwrap_or("").as_bytes() }
+    if let Value::Bytes(bytes) = value {
+        bytes
+    } else {
+        value.as_str().unwrap_or("").as_bytes()
+    }
 }
 
 fn character(arguments: Arguments) -> Outcome {
     let Some(mut rest) = arguments.get(0).as_str() else {
-        let code = u32::try_from(arguments.integer(0)?).ok().filter(|code| *code <= char::MAX.into());
-        return Ok(code.map(|code| char::from_u32(code).unwrap_or('?').to_string()).into());
+        let code = u32::try_from(arguments.integer(0)?)
+            .ok()
+            .filter(|code| *code <= char::MAX.into());
+        return Ok(code
+            .map(|code| char::from_u32(code).unwrap_or('?').to_string())
+            .into());
     };
     if rest.len() < 6 || !rest.starts_with("\\u") {
         return Ok(Value::Null);
     }
     let mut units = Vec::new();
     while let Some((before, escape)) = rest.split_once("\\u") {
-        let unit = escape.split_at_checked(4).and_then(|(digits, after)| Some((u16::from_str_radix(digits, 16).ok()?, after)));
-        let Some((unit, after)) = unit else { fail!("\\u needs four hexadecimal digits") };
+        let unit = escape
+            .split_at_checked(4)
+            .and_then(|(digits, after)| Some((u16::from_str_radix(digits, 16).ok()?, after)));
+        let Some((unit, after)) = unit else {
+            fail!("\\u needs four hexadecimal digits")
+        };
         units.extend(before.encode_utf16().chain([unit]));
         rest = after;
     }
@@ -96,13 +118,25 @@ fn build_concat(types: &[Option<SqlType>], has_separator: bool) -> ScalarClosure
             (true, [Value::Null, ..]) => return Ok(Value::Null),
             (true, [separator, parts @ ..]) => (raw_bytes(separator), parts),
         };
-        let parts: Vec<&[u8]> = parts.iter().filter(|part| !part.is_null()).map(raw_bytes).collect();
-        check_bytes(parts.iter().map(|part| part.len() + separator.len()).sum::<usize>().saturating_sub(separator.len()))?;
+        let parts: Vec<&[u8]> = parts
+            .iter()
+            .filter(|part| !part.is_null())
+            .map(raw_bytes)
+            .collect();
+        check_bytes(
+            parts
+                .iter()
+                .map(|part| part.len() + separator.len())
+                .sum::<usize>()
+                .saturating_sub(separator.len()),
+        )?;
         let joined = parts.join(separator);
         if is_binary {
             Ok(Bytes::from(joined).into())
         } else {
-            String::from_utf8(joined).map(Value::from).map_err(|_| Failure::wrong_type())
+            String::from_utf8(joined)
+                .map(Value::from)
+                .map_err(|_| Failure::wrong_type())
         }
     })
 }
@@ -111,32 +145,60 @@ fn build_concat(types: &[Option<SqlType>], has_separator: bool) -> ScalarClosure
 fn initial_capitals(arguments: Arguments) -> Outcome {
     let is_space = |character: char| character.is_ascii_whitespace() || character == '\x0b';
     let mut out = String::new();
-    for word in arguments.text(0)?.to_lowercase().trim_start_matches(is_space).split_inclusive(is_space) {
+    for word in arguments
+        .text(0)?
+        .to_lowercase()
+        .trim_start_matches(is_space)
+        .split_inclusive(is_space)
+    {
         let mut characters = word.chars();
-        out.extend(characters.next().into_iter().flat_map(char::to_uppercase).chain(characters));
+        out.extend(
+            characters
+                .next()
+                .into_iter()
+                .flat_map(char::to_uppercase)
+                .chain(characters),
+        );
     }
     Ok(out.into())
 }
 
 fn position(arguments: Arguments) -> Outcome {
-    let (Some(text), Some(part)) = (arguments.get(0).as_str(), arguments.get(1).as_str()) else { return Ok(0.into()) };
-    let (from, occurrence, all) = (arguments.integer_or(2, 1), arguments.integer_or(3, 1), utf16_len(text) as i64);
+    let (Some(text), Some(part)) = (arguments.get(0).as_str(), arguments.get(1).as_str()) else {
+        return Ok(0.into());
+    };
+    let (from, occurrence, all) = (
+        arguments.integer_or(2, 1),
+        arguments.integer_or(3, 1),
+        utf16_len(text) as i64,
+    );
     if from.abs() > all || occurrence < 1 {
         return Ok(0.into());
     }
     let (reversed_text, reversed_part): (String, String);
     let (text, part) = if from < 0 {
-        (reversed_text, reversed_part) = (text.chars().rev().collect(), part.chars().rev().collect());
+        (reversed_text, reversed_part) =
+            (text.chars().rev().collect(), part.chars().rev().collect());
         (reversed_text.as_str(), reversed_part.as_str())
     } else {
         (text, part)
     };
     // As in ksqlDB, position 0 searches only the last character.
-    let skipped = if from == 0 { (all - 1).max(0) } else { from.abs() - 1 };
+    let skipped = if from == 0 {
+        (all - 1).max(0)
+    } else {
+        from.abs() - 1
+    };
     let rest = java::substring(text, skipped as usize, usize::MAX);
-    let Some(index) = nth_occurrence(&rest, part, occurrence) else { return Ok(0.into()) };
+    let Some(index) = nth_occurrence(&rest, part, occurrence) else {
+        return Ok(0.into());
+    };
     let index = utf16_len(&rest[..index]) as i64 + from.abs();
-    Ok(Value::Integer(if from < 0 { all - index - utf16_len(part) as i64 + 2 } else { index } as i32))
+    Ok(Value::Integer(if from < 0 {
+        all - index - utf16_len(part) as i64 + 2
+    } else {
+        index
+    } as i32))
 }
 
 /// Finds the nth, possibly overlapping, occurrence in linear time (Knuth-Morris-Pratt).
@@ -164,16 +226,35 @@ fn nth_occurrence(text: &str, part: &str, mut occurrence: i64) -> Option<usize> 
 
 fn pad(arguments: Arguments, on_left: bool) -> Outcome {
     fn padded<T: Copy>(input: &[T], target: usize, padding: &[T], on_left: bool) -> Vec<T> {
-        let (fill, kept) = (padding.iter().cycle().take(target.saturating_sub(input.len())), input.iter().take(target));
-        if on_left { fill.chain(kept).copied().collect() } else { kept.chain(fill).copied().collect() }
+        let (fill, kept) = (
+            padding
+                .iter()
+                .cycle()
+                .take(target.saturating_sub(input.len())),
+            input.iter().take(target),
+        );
+        if on_left {
+            fill.chain(kept).copied().collect()
+        } else {
+            kept.chain(fill).copied().collect()
+        }
     }
-    let Some(target) = usize::try_from(arguments.integer(1)?).ok().filter(|_| !raw_bytes(arguments.get(2)).is_empty()) else {
+    let Some(target) = usize::try_from(arguments.integer(1)?)
+        .ok()
+        .filter(|_| !raw_bytes(arguments.get(2)).is_empty())
+    else {
         return Ok(Value::Null);
     };
     check_bytes(target)?;
-    let units = |index| arguments.text(index).map(|text| text.encode_utf16().collect::<Vec<_>>());
+    let units = |index| {
+        arguments
+            .text(index)
+            .map(|text| text.encode_utf16().collect::<Vec<_>>())
+    };
     Ok(match arguments.get(0) {
-        Value::Bytes(input) => Bytes::from(padded(input, target, arguments.bytes(2)?, on_left)).into(),
+        Value::Bytes(input) => {
+            Bytes::from(padded(input, target, arguments.bytes(2)?, on_left)).into()
+        }
         _ => from_utf16(padded(&units(0)?, target, &units(2)?, on_left)).into(),
     })
 }
@@ -181,16 +262,35 @@ fn pad(arguments: Arguments, on_left: bool) -> Outcome {
 /// `part` maps the count argument and the string length to the range to mask.
 ///
 /// Unlike in ksqlDB, a surrogate pair is masked as a single character.
-fn mask(arguments: Arguments, first_mask: usize, part: fn(usize, usize) -> (usize, usize)) -> Outcome {
-    static CLASSES: LazyLock<Vec<Regex>> =
-        LazyLock::new(|| [r"\p{Lu}", r"\p{Ll}", r"\p{Nd}"].into_iter().filter_map(|class| Regex::new(class).ok()).collect());
+fn mask(
+    arguments: Arguments,
+    first_mask: usize,
+    part: fn(usize, usize) -> (usize, usize),
+) -> Outcome {
+    static CLASSES: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+        [r"\p{Lu}", r"\p{Ll}", r"\p{Nd}"]
+            .into_iter()
+            .filter_map(|class| Regex::new(class).ok())
+            .collect()
+    });
     let mut masks = [Some('X'), Some('x'), Some('n'), Some('-')];
     for (mask, given) in masks.iter_mut().zip(arguments.0.iter().skip(first_mask)) {
-        let invalid = |given| Failure::new(format!("Invalid mask character. Must be only single character, but was '{given}'"));
-        *mask = given.as_str().map(|given| given.parse().map_err(|_| invalid(given))).transpose()?;
+        let invalid = |given| {
+            Failure::new(format!(
+                "Invalid mask character. Must be only single character, but was '{given}'"
+            ))
+        };
+        *mask = given
+            .as_str()
+            .map(|given| given.parse().map_err(|_| invalid(given)))
+            .transpose()?;
     }
-    let Ok(some) = usize::try_from(arguments.integer_or(1, 0)) else { fail!("The number of characters must not be negative") };
-    let Some(text) = arguments.get(0).as_str() else { return Ok(Value::Null) };
+    let Ok(some) = usize::try_from(arguments.integer_or(1, 0)) else {
+        fail!("The number of characters must not be negative")
+    };
+    let Some(text) = arguments.get(0).as_str() else {
+        return Ok(Value::Null);
+    };
     let all = text.chars().count();
     let (start, end) = part(some.min(all), all);
     let class = |character: char| match character {
@@ -198,16 +298,33 @@ fn mask(arguments: Arguments, first_mask: usize, part: fn(usize, usize) -> (usiz
         'a'..='z' => 1,
         '0'..='9' => 2,
         '\0'..='\x7f' => 3,
-        _ => CLASSES.iter().position(|class| class.is_match(character.encode_utf8(&mut [0; 4]))).unwrap_or(3),
+        _ => CLASSES
+            .iter()
+            .position(|class| class.is_match(character.encode_utf8(&mut [0; 4])))
+            .unwrap_or(3),
     };
-    let masked = |(index, character)| masks[class(character)].filter(|_| (start..end).contains(&index)).unwrap_or(character);
-    Ok(text.chars().enumerate().map(masked).collect::<String>().into())
+    let masked = |(index, character)| {
+        masks[class(character)]
+            .filter(|_| (start..end).contains(&index))
+            .unwrap_or(character)
+    };
+    Ok(text
+        .chars()
+        .enumerate()
+        .map(masked)
+        .collect::<String>()
+        .into())
 }
 
 fn replace(arguments: Arguments) -> Outcome {
     let (text, old, new) = (arguments.text(0)?, arguments.text(1)?, arguments.text(2)?);
     if new.len() > old.len() {
-        check_bytes(text.matches(old).count().saturating_mul(new.len() - old.len()).saturating_add(text.len()))?;
+        check_bytes(
+            text.matches(old)
+                .count()
+                .saturating_mul(new.len() - old.len())
+                .saturating_add(text.len()),
+        )?;
     }
     Ok(text.replace(old, new).into())
 }
@@ -221,7 +338,11 @@ fn split(arguments: Arguments) -> Outcome {
         (Value::Bytes(input), Value::Bytes(delimiter)) => {
             let mut start = 0;
             let ends = memchr::memmem::find_iter(input, delimiter).chain([input.len()]);
-            limits::collect_array(ends.map(|end| input.slice(std::mem::replace(&mut start, end + delimiter.len())..end).into()))
+            limits::collect_array(ends.map(|end| {
+                input
+                    .slice(std::mem::replace(&mut start, end + delimiter.len())..end)
+                    .into()
+            }))
         }
         _ => match (arguments.text(0)?, arguments.text(1)?) {
             (text, "") => limits::collect_array(text.split_inclusive(|_| true).map(Value::from)),
@@ -231,23 +352,36 @@ fn split(arguments: Arguments) -> Outcome {
 }
 
 fn split_to_map(arguments: Arguments) -> Outcome {
-    let (text, between_entries, within_entry) = (arguments.text(0)?, arguments.text(1)?, arguments.text(2)?);
+    let (text, between_entries, within_entry) =
+        (arguments.text(0)?, arguments.text(1)?, arguments.text(2)?);
     if between_entries.is_empty() || within_entry.is_empty() || between_entries == within_entry {
         return Ok(Value::Null);
     }
     limits::check_elements(text.matches(between_entries).count())?;
-    Ok(Value::map(text.split(between_entries).filter_map(|entry| {
-        let mut parts = entry.split(within_entry).map(Value::from);
-        parts.next().zip(parts.next())
-    })))
+    Ok(Value::map(text.split(between_entries).filter_map(
+        |entry| {
+            let mut parts = entry.split(within_entry).map(Value::from);
+            parts.next().zip(parts.next())
+        },
+    )))
 }
 
 fn substring(arguments: Arguments) -> Outcome {
     let (all, position) = (length_of(arguments.get(0)) as i64, arguments.integer(1)?);
-    let start = if position < 0 { all + position } else { position - 1 }.clamp(0, all);
-    let (start, end) = (start as usize, (start + arguments.integer_or(2, all)).clamp(start, all) as usize);
+    let start = if position < 0 {
+        all + position
+    } else {
+        position - 1
+    }
+    .clamp(0, all);
+    let (start, end) = (
+        start as usize,
+        (start + arguments.integer_or(2, all)).clamp(start, all) as usize,
+    );
     Ok(match arguments.get(0) {
         Value::Bytes(bytes) => bytes.slice(start..end).into(),
-        _ => java::substring(arguments.text(0)?, start, end).as_ref().into(),
+        _ => java::substring(arguments.text(0)?, start, end)
+            .as_ref()
+            .into(),
     })
 }

@@ -21,7 +21,11 @@ fn cube(arguments: Arguments) -> Outcome<Vec<Value>> {
         let next = Value::array(row.iter().cloned());
         add_element_size(&next, &mut size)?;
         rows.push(next);
-        let Some(lowest) = row.iter().zip(columns).rposition(|(shown, column)| shown.is_null() && !column.is_null()) else {
+        let Some(lowest) = row
+            .iter()
+            .zip(columns)
+            .rposition(|(shown, column)| shown.is_null() && !column.is_null())
+        else {
             return Ok(rows);
         };
         row[lowest] = columns[lowest].clone();

@@ -23,7 +23,12 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "URL":
     "URL_EXTRACT_QUERY" ["VARCHAR input -> VARCHAR"] "Returns the decoded query." Plain(|a| Ok(uri(a)?.query.map(decode).into()));
 };
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b' ');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'*')
+    .remove(b' ');
 
 fn uri(arguments: Arguments<'_>) -> Outcome<Uri<'_>> {
     // The message leaves out the URL, because it may hold a password.
@@ -36,7 +41,11 @@ fn decode(text: &str) -> String {
 
 fn decode_parameter(arguments: Arguments) -> Outcome {
     let text = arguments.text(0)?;
-    if !text.split('%').skip(1).all(|escape| escape.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2) {
+    if !text
+        .split('%')
+        .skip(1)
+        .all(|escape| escape.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2)
+    {
         fail!("A % must be followed by two hexadecimal digits");
     }
     Ok(decode(&text.replace('+', " ")).into())
@@ -44,7 +53,14 @@ fn decode_parameter(arguments: Arguments) -> Outcome {
 
 /// Splits before decoding. ksqlDB does the reverse, truncating values at an escaped `&`.
 fn parameter(arguments: Arguments) -> Outcome {
-    let (Some(query), wanted) = (uri(arguments)?.query, arguments.text(1)?) else { return Ok(Value::Null) };
-    let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    Ok(pairs.find(|(name, _)| decode(name) == wanted).map(|(_, value)| decode(value)).into())
+    let (Some(query), wanted) = (uri(arguments)?.query, arguments.text(1)?) else {
+        return Ok(Value::Null);
+    };
+    let mut pairs = query
+        .split('&')
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    Ok(pairs
+        .find(|(name, _)| decode(name) == wanted)
+        .map(|(_, value)| decode(value))
+        .into())
 }

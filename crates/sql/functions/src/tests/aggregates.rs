@@ -7,15 +7,24 @@ use super::{compiler, text};
 use crate::{Aggregate, Meter, Settings};
 
 fn aggregate(sql: &str) -> Aggregate {
-    compiler(&Settings::default()).aggregate(&parse_expression(sql).unwrap()).unwrap()
+    compiler(&Settings::default())
+        .aggregate(&parse_expression(sql).unwrap())
+        .unwrap()
 }
 
 /// Aggregates one row per number, with the number in column `I`.
 fn fold(aggregate: &Aggregate, numbers: impl IntoIterator<Item = Option<i32>>) -> Value {
     let mut state = aggregate.init();
-    numbers
-        .into_iter()
-        .for_each(|number| aggregate.add(&mut state, &[number.into()], &mut Meter::default(), &mut |failure| panic!("{failure}")).unwrap());
+    numbers.into_iter().for_each(|number| {
+        aggregate
+            .add(
+                &mut state,
+                &[number.into()],
+                &mut Meter::default(),
+                &mut |failure| panic!("{failure}"),
+            )
+            .unwrap()
+    });
     state
 }
 
@@ -23,7 +32,13 @@ fn result_text(aggregate: &Aggregate, state: &Value) -> String {
     match aggregate.result(state) {
         Value::Double(number) => format!("{:.4}", number + 0.0),
         Value::Map(entries) => {
-            format!("{:?}", entries.iter().map(|(key, count)| (key.as_str(), count.as_i64())).collect::<std::collections::BTreeSet<_>>())
+            format!(
+                "{:?}",
+                entries
+                    .iter()
+                    .map(|(key, count)| (key.as_str(), count.as_i64()))
+                    .collect::<std::collections::BTreeSet<_>>()
+            )
         }
         other => text(&other, aggregate.result_type()),
     }
@@ -56,10 +71,20 @@ fn aggregates_return_expected_results() {
     for (sql, expected) in RESULTS {
         let aggregate = aggregate(sql);
         let last = if sql.contains("COUNT_DISTINCT") { 2 } else { 1 };
-        assert_eq!(result_text(&aggregate, &fold(&aggregate, [Some(2), Some(6), Some(3), Some(last), None])), expected, "{sql}");
+        assert_eq!(
+            result_text(
+                &aggregate,
+                &fold(&aggregate, [Some(2), Some(6), Some(3), Some(last), None])
+            ),
+            expected,
+            "{sql}"
+        );
     }
     let correlation = aggregate("CORRELATION(I, 1 - 2 * I)");
-    assert_eq!(result_text(&correlation, &fold(&correlation, [1, 5, 9].map(Some))), "-1.0000");
+    assert_eq!(
+        result_text(&correlation, &fold(&correlation, [1, 5, 9].map(Some))),
+        "-1.0000"
+    );
 }
 
 proptest! {
@@ -92,16 +117,34 @@ fn the_mean_of_large_integers_does_not_overflow() {
 fn a_decimal_sum_that_overflows_is_fatal_and_keeps_its_state() {
     let sum = aggregate("SUM(CAST(I AS DECIMAL(2, 0)))");
     let (mut state, mut fatal) = (fold(&sum, [Some(99)]), Vec::new());
-    sum.add(&mut state, &[100.into()], &mut Meter::default(), &mut |failure| fatal.push(failure.is_fatal())).unwrap();
-    sum.add(&mut state, &[1.into()], &mut Meter::default(), &mut |failure| fatal.push(failure.is_fatal())).unwrap();
-    assert_eq!((result_text(&sum, &state).as_str(), fatal), ("99", vec![false, true]));
+    sum.add(
+        &mut state,
+        &[100.into()],
+        &mut Meter::default(),
+        &mut |failure| fatal.push(failure.is_fatal()),
+    )
+    .unwrap();
+    sum.add(
+        &mut state,
+        &[1.into()],
+        &mut Meter::default(),
+        &mut |failure| fatal.push(failure.is_fatal()),
+    )
+    .unwrap();
+    assert_eq!(
+        (result_text(&sum, &state).as_str(), fatal),
+        ("99", vec![false, true])
+    );
 }
 
 #[test]
 fn many_distinct_values_are_estimated_in_a_state_of_fixed_size() {
     let count = aggregate("COUNT_DISTINCT(I)");
     assert_eq!(count.state_type(), &SqlType::array(SqlType::Integer));
-    let (mut state, other) = (fold(&count, (0..4000).map(Some)), fold(&count, (2000..40_000).map(Some)));
+    let (mut state, other) = (
+        fold(&count, (0..4000).map(Some)),
+        fold(&count, (2000..40_000).map(Some)),
+    );
     assert!(count.result(&state).as_i64().unwrap().abs_diff(4000) < 100);
     count.merge(&mut state, &other, &mut drop);
     assert!(count.result(&state).as_i64().unwrap().abs_diff(40_000) < 1000);
@@ -113,7 +156,20 @@ fn limits_and_literal_arguments_are_applied() {
     let settings = Settings::from_properties([("ksql.functions.collect_list.limit", "2")]).unwrap();
     let compile = |sql| compiler(&settings).aggregate(&parse_expression(sql).unwrap());
     let list = compile("COLLECT_LIST(I)").unwrap();
-    assert_eq!(result_text(&list, &fold(&list, [1, 2, 3].map(Some))), "[1, 2]");
-    assert!(compile("TOPK(I, I)").err().unwrap().message.contains("must be a literal constant"));
-    assert!(compile("TOPK(I, 0)").is_err() && compile("LATEST_BY_OFFSET(I, 0)").is_err() && compile("AVG(N)").is_err());
+    assert_eq!(
+        result_text(&list, &fold(&list, [1, 2, 3].map(Some))),
+        "[1, 2]"
+    );
+    assert!(
+        compile("TOPK(I, I)")
+            .err()
+            .unwrap()
+            .message
+            .contains("must be a literal constant")
+    );
+    assert!(
+        compile("TOPK(I, 0)").is_err()
+            && compile("LATEST_BY_OFFSET(I, 0)").is_err()
+            && compile("AVG(N)").is_err()
+    );
 }

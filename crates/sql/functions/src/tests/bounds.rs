@@ -24,17 +24,30 @@ fn a_value_that_would_be_too_large_is_a_failure() {
 
 #[test]
 fn nested_lambdas_hit_the_work_limit() {
-    let sql = "TRANSFORM(ARRAY[REPLACE(LPAD('', 1000, 'a'), 'a', LPAD('', 9000, 'a'))], X => FILTER(GENERATE_SERIES(1, 9000), Y => IFNULL(LEN(X), 0) < 0))";
+    let sql = "TRANSFORM(ARRAY[REPLACE(LPAD('', 1000, 'a'), 'a', LPAD('', 9000, 'a'))], X => \
+               FILTER(GENERATE_SERIES(1, 9000), Y => IFNULL(LEN(X), 0) < 0))";
     assert!(run(sql).ends_with("more than the limit of 256 MiB for one row"));
-    let doubling = (0..30).fold("A".to_owned(), |inner, _| format!("TRANSFORM({inner}, X => STRUCT(P := X, Q := X))"));
+    let doubling = (0..30).fold("A".to_owned(), |inner, _| {
+        format!("TRANSFORM({inner}, X => STRUCT(P := X, Q := X))")
+    });
     assert!(run(&doubling).contains("more than 100000 parts"));
 }
 
 #[test]
 fn the_deepest_expression_fits_the_stack_of_a_thread() {
-    for wrap in ["ABS(#)", "(# + 1)", "CASE WHEN TRUE THEN # END", "ARRAY[#][1]", "REDUCE(ARRAY[1], #, (X, Y) => X)"] {
-        let deeper = |sql: &String| Some(wrap.replace('#', sql)).filter(|sql| parse_expression(sql).is_ok());
-        let deepest = std::iter::successors(Some("1".to_owned()), deeper).take(2 * MAX_DEPTH).last().unwrap();
+    for wrap in [
+        "ABS(#)",
+        "(# + 1)",
+        "CASE WHEN TRUE THEN # END",
+        "ARRAY[#][1]",
+        "REDUCE(ARRAY[1], #, (X, Y) => X)",
+    ] {
+        let deeper =
+            |sql: &String| Some(wrap.replace('#', sql)).filter(|sql| parse_expression(sql).is_ok());
+        let deepest = std::iter::successors(Some("1".to_owned()), deeper)
+            .take(2 * MAX_DEPTH)
+            .last()
+            .unwrap();
         assert!(run(&deepest).parse::<i32>().is_ok(), "{wrap}");
     }
 }
@@ -49,7 +62,11 @@ fn edge_values(type_name: &str) -> &'static [&'static str] {
         "BYTES" => &["TO_BYTES('', 'hex')", "TO_BYTES('ff00', 'hex')"],
         "DATE" => &["FROM_DAYS(2147483647)", "FROM_DAYS(-2147483648)"],
         "TIME" => &["CAST('23:59' AS TIME)"],
-        "TIMESTAMP" => &["T", "FROM_UNIXTIME(9223372036854775807)", "FROM_UNIXTIME(-9223372036854775808)"],
+        "TIMESTAMP" => &[
+            "T",
+            "FROM_UNIXTIME(9223372036854775807)",
+            "FROM_UNIXTIME(-9223372036854775808)",
+        ],
         "INTERVAL UNIT" => &["DAYS"],
         "ARRAY<VARCHAR>" => &["ARRAY['a', S]"],
         _ if type_name.starts_with("ARRAY") => &["A", "ARRAY[I, 1]", "SLICE(ARRAY[1], 1, 0)"],
@@ -61,9 +78,16 @@ fn edge_values(type_name: &str) -> &'static [&'static str] {
 #[test]
 fn no_function_panics_on_edge_values() {
     let (settings, mut compiled) = (Settings::default(), 0);
-    for function in functions().iter().filter(|function| function.kind == FunctionKind::Scalar) {
+    for function in functions()
+        .iter()
+        .filter(|function| function.kind == FunctionKind::Scalar)
+    {
         for variant in function.variants() {
-            let choices: Vec<_> = variant.parameters.iter().map(|parameter| edge_values(&parameter.type_name)).collect();
+            let choices: Vec<_> = variant
+                .parameters
+                .iter()
+                .map(|parameter| edge_values(&parameter.type_name))
+                .collect();
             let all: usize = choices.iter().map(|choice| choice.len()).product();
             // A stride coprime to the list lengths covers every value of every parameter.
             for mut index in (0..all.min(60)).map(|turn| turn * 9973 % all) {
@@ -72,9 +96,16 @@ fn no_function_panics_on_edge_values() {
                     index /= choice.len();
                     chosen
                 };
-                let sql = format!("{}({})", function.name, choices.iter().map(&mut next).collect::<Vec<_>>().join(", "));
-                if let Ok(call) = compiler(&settings).compile(&parse_expression(&sql).unwrap(), "Select") {
-                    call.evaluate(&[], &mut Meter::default(), &mut drop).unwrap();
+                let sql = format!(
+                    "{}({})",
+                    function.name,
+                    choices.iter().map(&mut next).collect::<Vec<_>>().join(", ")
+                );
+                if let Ok(call) =
+                    compiler(&settings).compile(&parse_expression(&sql).unwrap(), "Select")
+                {
+                    call.evaluate(&[], &mut Meter::default(), &mut drop)
+                        .unwrap();
                     compiled += 1;
                 }
             }

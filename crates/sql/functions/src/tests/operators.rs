@@ -44,10 +44,21 @@ fn decimals_get_the_digits_that_their_results_need() {
         ("ROUND(N)", "DECIMAL(2, 0)"),
         ("GREATEST(N, 100.1)", "DECIMAL(5, 2)"),
         ("ARRAY[I, N]", "ARRAY<DECIMAL(12, 2)>"),
-        ("TOPK(I, S, 2)", "ARRAY<STRUCT<`sort_col` INTEGER, `col0` STRING>>"),
+        (
+            "TOPK(I, S, 2)",
+            "ARRAY<STRUCT<`sort_col` INTEGER, `col0` STRING>>",
+        ),
         ("EXPLODE(A) + COUNT(*)", "BIGINT"),
     ] {
-        assert_eq!(compiler(&settings).type_of(&parse_expression(sql).unwrap()).unwrap().unwrap().to_string(), expected, "{sql}");
+        assert_eq!(
+            compiler(&settings)
+                .type_of(&parse_expression(sql).unwrap())
+                .unwrap()
+                .unwrap()
+                .to_string(),
+            expected,
+            "{sql}"
+        );
     }
 }
 
@@ -138,10 +149,14 @@ fn constructors_subscripts_and_cases() {
 #[test]
 fn failed_subexpression_is_null_unless_disabled() {
     let sql = "ARRAY[1 / 0, 2]";
-    assert_eq!(run_with(sql, &[], &Settings::default()), "[null, 2] !Error processing array item: / by zero");
+    assert_eq!(
+        run_with(sql, &[], &Settings::default()),
+        "[null, 2] !Error processing array item: / by zero"
+    );
     let strict = Settings::from_properties([("ksql.nested.error.set.null", "false")]).unwrap();
     assert_eq!(run_with(sql, &[], &strict), "null !/ by zero");
-    let printing = Settings::from_properties([("ksql.cast.strings.preserve.nulls", "false")]).unwrap();
+    let printing =
+        Settings::from_properties([("ksql.cast.strings.preserve.nulls", "false")]).unwrap();
     assert_eq!(run_with("LEN(CAST(I AS STRING))", &[], &printing), "4");
     assert!(Settings::from_properties([("ksql.functions.collect_set.limit", "many")]).is_err());
 }
@@ -166,12 +181,26 @@ fn an_overload_is_chosen_or_refused_with_the_alternatives() {
 #[test]
 fn an_error_points_at_the_innermost_expression_and_columns_are_listed() {
     let settings = Settings::default();
-    let error = compiler(&settings).compile(&parse_expression("ABS(1) + LEN(NOPE)").unwrap(), "Select").err().unwrap();
-    assert_eq!(error.place.map(|place| (place.start, place.end)), Some((13, 17)));
-    let compiled = compiler(&settings).compile(&parse_expression("LEN(S) + I + I").unwrap(), "Select").unwrap();
+    let error = compiler(&settings)
+        .compile(&parse_expression("ABS(1) + LEN(NOPE)").unwrap(), "Select")
+        .err()
+        .unwrap();
+    assert_eq!(
+        error.place.map(|place| (place.start, place.end)),
+        Some((13, 17))
+    );
+    let compiled = compiler(&settings)
+        .compile(&parse_expression("LEN(S) + I + I").unwrap(), "Select")
+        .unwrap();
     assert_eq!(compiled.columns(), [0, 3]);
     assert_eq!(
-        compiled.evaluate(&[2.into(), Value::Null, Value::Null, "abc".into()], &mut Meter::default(), &mut drop).unwrap(),
+        compiled
+            .evaluate(
+                &[2.into(), Value::Null, Value::Null, "abc".into()],
+                &mut Meter::default(),
+                &mut drop
+            )
+            .unwrap(),
         Value::Integer(7)
     );
 }
@@ -180,16 +209,31 @@ fn an_error_points_at_the_innermost_expression_and_columns_are_listed() {
 fn insert_coercion_is_lossless() {
     let insert = |sql: &str, to: &str| {
         let to: SqlType = parse_type(to, &NoTypes).unwrap();
-        let value =
-            resolve_constant(&parse_expression(sql).unwrap(), "C", &to, "insert value", &Settings::default(), &mut Meter::default());
+        let value = resolve_constant(
+            &parse_expression(sql).unwrap(),
+            "C",
+            &to,
+            "insert value",
+            &Settings::default(),
+            &mut Meter::default(),
+        );
         value.map_or_else(|error| error.message, |value| text(&value, &to))
     };
     assert_eq!(insert("1.5", "DECIMAL(4, 2)"), "1.50");
-    assert_eq!(insert("STRUCT(Y := ARRAY[1])", "STRUCT<X INT, Y ARRAY<DOUBLE>>"), "Struct{Y=[1.0]}");
+    assert_eq!(
+        insert("STRUCT(Y := ARRAY[1])", "STRUCT<X INT, Y ARRAY<DOUBLE>>"),
+        "Struct{Y=[1.0]}"
+    );
     assert_eq!(insert("'2026-03'", "DATE"), "2026-03-01");
     assert_eq!(insert("NULL", "BYTES"), "null");
-    assert_eq!(insert("1.555", "DECIMAL(4, 2)"), "Expected type DECIMAL(4, 2) for field `C` but got DECIMAL(1.555)");
-    assert_eq!(insert("'1'", "INT"), "Expected type INTEGER for field `C` but got STRING(1)");
+    assert_eq!(
+        insert("1.555", "DECIMAL(4, 2)"),
+        "Expected type DECIMAL(4, 2) for field `C` but got DECIMAL(1.555)"
+    );
+    assert_eq!(
+        insert("'1'", "INT"),
+        "Expected type INTEGER for field `C` but got STRING(1)"
+    );
     assert!(insert("ARRAY[1 / 0]", "ARRAY<INT>").contains("by zero"));
     assert!(insert("X + 1", "INT").starts_with("Unsupported column reference in insert value"));
 }
@@ -198,31 +242,76 @@ fn insert_coercion_is_lossless() {
 fn decimal_keys_are_normalized_to_the_column_scale() {
     let (settings, mut row) = (Settings::default(), vec![Value::Null; 5]);
     row.push("1.5".parse::<bigdecimal::BigDecimal>().unwrap().into());
-    let key = compiler(&settings).compile(&parse_expression("N").unwrap(), "Group By").unwrap();
+    let key = compiler(&settings)
+        .compile(&parse_expression("N").unwrap(), "Group By")
+        .unwrap();
     assert_eq!(
-        text(&key.evaluate(&row, &mut Meter::default(), &mut |failure| panic!("{failure}")).unwrap(), key.sql_type().unwrap()),
+        text(
+            &key.evaluate(&row, &mut Meter::default(), &mut |failure| panic!(
+                "{failure}"
+            ))
+            .unwrap(),
+            key.sql_type().unwrap()
+        ),
         "1.50"
     );
-    assert_eq!(run_with("ARRAY_DISTINCT(ARRAY[N, CAST(1.5 AS DECIMAL(4, 2))])", &row, &settings), "[1.50]");
+    assert_eq!(
+        run_with(
+            "ARRAY_DISTINCT(ARRAY[N, CAST(1.5 AS DECIMAL(4, 2))])",
+            &row,
+            &settings
+        ),
+        "[1.50]"
+    );
     assert_eq!(run_with("N", &row, &settings), "1.5");
 }
 
 #[test]
 fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
     let settings = Settings::default();
-    let schema = parse_schema("N DECIMAL(4, 2), A ARRAY<DECIMAL(4, 2)>, S STRUCT<X DECIMAL(4, 2)>", &NoTypes).unwrap();
+    let schema = parse_schema(
+        "N DECIMAL(4, 2), A ARRAY<DECIMAL(4, 2)>, S STRUCT<X DECIMAL(4, 2)>",
+        &NoTypes,
+    )
+    .unwrap();
     let run = |sql: &str, role: &str, given: &str| {
         let number = Value::from(given.parse::<bigdecimal::BigDecimal>().unwrap());
-        let row = [number.clone(), Value::array([number.clone()]), Value::structure([number])];
-        let compiled = Compiler::new(&schema, &settings).compile(&parse_expression(sql).unwrap(), role).unwrap();
-        text(&compiled.evaluate(&row, &mut Meter::default(), &mut |failure| panic!("{failure}")).unwrap(), compiled.sql_type().unwrap())
+        let row = [
+            number.clone(),
+            Value::array([number.clone()]),
+            Value::structure([number]),
+        ];
+        let compiled = Compiler::new(&schema, &settings)
+            .compile(&parse_expression(sql).unwrap(), role)
+            .unwrap();
+        text(
+            &compiled
+                .evaluate(&row, &mut Meter::default(), &mut |failure| {
+                    panic!("{failure}")
+                })
+                .unwrap(),
+            compiled.sql_type().unwrap(),
+        )
     };
     for given in ["1.5", "1.50", "1.500"] {
-        assert_eq!(["N", "A", "S", "A[1]"].map(|sql| run(sql, "Group By", given)), ["1.50", "[1.50]", "Struct{X=1.50}", "1.50"]);
-        assert_eq!(["ARRAY_CONTAINS(A, N)", "A = ARRAY[N]", "S = STRUCT(X := N)"].map(|sql| run(sql, "Select", given)), ["true"; 3]);
-        assert_eq!(["S->X", "A[1]"].map(|sql| run(sql, "Select", given)), [given; 2]);
+        assert_eq!(
+            ["N", "A", "S", "A[1]"].map(|sql| run(sql, "Group By", given)),
+            ["1.50", "[1.50]", "Struct{X=1.50}", "1.50"]
+        );
+        assert_eq!(
+            ["ARRAY_CONTAINS(A, N)", "A = ARRAY[N]", "S = STRUCT(X := N)"]
+                .map(|sql| run(sql, "Select", given)),
+            ["true"; 3]
+        );
+        assert_eq!(
+            ["S->X", "A[1]"].map(|sql| run(sql, "Select", given)),
+            [given; 2]
+        );
     }
-    assert_eq!(["1.505", "0.001", "0.000"].map(|given| run("N", "Group By", given)), ["1.505", "0.001", "0.00"]);
+    assert_eq!(
+        ["1.505", "0.001", "0.000"].map(|given| run("N", "Group By", given)),
+        ["1.505", "0.001", "0.00"]
+    );
 }
 
 #[test]
@@ -238,7 +327,11 @@ fn decimals_match_java_reference_results() {
         let exact = format!("CAST('{input}' AS DECIMAL(400, {}))", scale.max(0));
         assert_eq!(rounded, java["rounded"][0], "{line}");
         assert_eq!(run(&exact), java["plain"], "{line}");
-        assert_eq!(run(&format!("CAST({exact} AS BIGINT)")), java["long"].to_string(), "{line}");
+        assert_eq!(
+            run(&format!("CAST({exact} AS BIGINT)")),
+            java["long"].to_string(),
+            "{line}"
+        );
         let double: f64 = run(&format!("CAST({exact} AS DOUBLE)")).parse().unwrap();
         assert_eq!(format!("{:x}", double.to_bits()), java["double"], "{line}");
     }

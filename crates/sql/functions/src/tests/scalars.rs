@@ -100,8 +100,15 @@ fn regular_expressions_match_java() {
         REGEXP_EXTRACT('(', 'a') ==> null !Invalid regular expression",
     );
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
-        let (regex, input, _, replacement, _, all): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
-        assert_eq!(run(&format!("REGEXP_REPLACE('{input}', '{regex}', '{replacement}')")), all, "{line}");
+        let (regex, input, _, replacement, _, all): (String, String, bool, String, String, String) =
+            serde_json::from_str(line).unwrap();
+        assert_eq!(
+            run(&format!(
+                "REGEXP_REPLACE('{input}', '{regex}', '{replacement}')"
+            )),
+            all,
+            "{line}"
+        );
     }
 }
 
@@ -110,8 +117,16 @@ fn json_keeps_the_digits_of_numbers() {
     for line in include_str!("../../../../../tests/golden/json/cases.jsonl").lines() {
         let [text, needs, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
         let text = text.replace('\'', "''");
-        assert_eq!(run(&format!("IS_JSON_STRING('{text}')")), ["", "digits", "rest"].contains(&&*needs).to_string(), "{line}");
-        assert!(!needs.is_empty() || run(&format!("EXTRACTJSONFIELD('[{text}]', '$')")) == format!("[{exact}]"), "{line}");
+        assert_eq!(
+            run(&format!("IS_JSON_STRING('{text}')")),
+            ["", "digits", "rest"].contains(&&*needs).to_string(),
+            "{line}"
+        );
+        assert!(
+            !needs.is_empty()
+                || run(&format!("EXTRACTJSONFIELD('[{text}]', '$')")) == format!("[{exact}]"),
+            "{line}"
+        );
     }
     check(
         r#"EXTRACTJSONFIELD('{"a":[1,{"b c":1.10}]}', '$.a[1]["b c"]') ==> 1.10
@@ -187,21 +202,30 @@ fn collections_and_lambdas() {
 #[test]
 fn table_functions_give_their_rows_in_order() {
     let rows = |sql: &str| {
-        let function = compiler(&Settings::default()).table_function(&parse_expression(sql).unwrap()).unwrap();
+        let function = compiler(&Settings::default())
+            .table_function(&parse_expression(sql).unwrap())
+            .unwrap();
         let mut texts = Vec::new();
-        let values = function.apply(&[], &mut Meter::default(), &mut |failure| texts.push(failure.to_string())).unwrap();
+        let values = function
+            .apply(&[], &mut Meter::default(), &mut |failure| {
+                texts.push(failure.to_string())
+            })
+            .unwrap();
         texts.extend(values.iter().map(|value| text(value, function.sql_type())));
         texts.join(" ")
     };
     assert_eq!(rows("EXPLODE(ARRAY[1.5, NULL])"), "1.5 null");
     assert_eq!(rows("CUBE_EXPLODE(A)"), "");
-    assert_eq!(rows("CUBE_EXPLODE(ARRAY[1, NULL, 3])"), "[null, null, null] [null, null, 3] [1, null, null] [1, null, 3]");
+    assert_eq!(
+        rows("CUBE_EXPLODE(ARRAY[1, NULL, 3])"),
+        "[null, null, null] [null, null, 3] [1, null, null] [1, null, 3]"
+    );
     assert!(rows("CUBE_EXPLODE(GENERATE_SERIES(1, 1000))").ends_with("limit of 16 MiB"));
 }
 
 #[test]
 fn a_pattern_may_change_from_row_to_row() {
-    let sql =
-        "ARRAY_JOIN(ARRAY_DISTINCT(TRANSFORM(GENERATE_SERIES(1, 40), X => LEN(REGEXP_EXTRACT(LPAD('', X, '.'), LPAD('', 50, 'a'))) - X)))";
+    let sql = "ARRAY_JOIN(ARRAY_DISTINCT(TRANSFORM(GENERATE_SERIES(1, 40), X => \
+               LEN(REGEXP_EXTRACT(LPAD('', X, '.'), LPAD('', 50, 'a'))) - X)))";
     assert_eq!(run(sql), "0");
 }

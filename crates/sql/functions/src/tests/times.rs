@@ -77,20 +77,44 @@ fn dst_transition_uses_the_earlier_offset() {
 
 /// Evaluates `sql` with `texts` substituted for `{}`. Returns `None` on error.
 fn call(sql: &str, texts: &[&str]) -> Option<String> {
-    let sql = texts.iter().fold(sql.to_owned(), |sql, text| sql.replacen("{}", &format!("'{}'", text.replace('\'', "''")), 1));
+    let sql = texts.iter().fold(sql.to_owned(), |sql, text| {
+        sql.replacen("{}", &format!("'{}'", text.replace('\'', "''")), 1)
+    });
     Some(run(&sql)).filter(|result| !result.starts_with("null !"))
 }
 
 #[test]
 fn patterns_match_java_reference_results() {
     for line in include_str!("../../../../../tests/golden/dates/format.jsonl").lines() {
-        let (pattern, zone, ms, _, text): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
-        assert_eq!(call(&format!("FORMAT_TIMESTAMP(FROM_UNIXTIME({ms}), {{}}, {{}})"), &[&pattern, &zone]), text, "{line}");
+        let (pattern, zone, ms, _, text): (String, String, i64, Option<String>, Option<String>) =
+            serde_json::from_str(line).unwrap();
+        assert_eq!(
+            call(
+                &format!("FORMAT_TIMESTAMP(FROM_UNIXTIME({ms}), {{}}, {{}})"),
+                &[&pattern, &zone]
+            ),
+            text,
+            "{line}"
+        );
     }
     for line in include_str!("../../../../../tests/golden/dates/parse.jsonl").lines() {
-        let (pattern, text, simple_ms, ms): (String, String, Option<i64>, Option<i64>) = serde_json::from_str(line).unwrap();
-        assert_eq!(call("UNIX_TIMESTAMP(PARSE_TIMESTAMP({}, {}))", &[&text, &pattern]), ms.map(|ms| ms.to_string()), "{line}");
-        let days = simple_ms.filter(|ms| ms % DAY_MS == 0).map(|ms| (ms / DAY_MS).to_string());
-        assert_eq!(call("UNIX_DATE(PARSE_DATE({}, {}))", &[&text, &pattern]), days, "{line}");
+        let (pattern, text, simple_ms, ms): (String, String, Option<i64>, Option<i64>) =
+            serde_json::from_str(line).unwrap();
+        assert_eq!(
+            call(
+                "UNIX_TIMESTAMP(PARSE_TIMESTAMP({}, {}))",
+                &[&text, &pattern]
+            ),
+            ms.map(|ms| ms.to_string()),
+            "{line}"
+        );
+        let days = simple_ms
+            .filter(|ms| ms % DAY_MS == 0)
+            .map(|ms| (ms / DAY_MS).to_string());
+        assert_eq!(
+            call("UNIX_DATE(PARSE_DATE({}, {}))", &[&text, &pattern]),
+            days,
+            "{line}"
+        );
     }
 }

@@ -16,7 +16,10 @@ pub struct Identifier {
 impl Identifier {
     /// Creates an identifier without a source position.
     pub fn new(name: impl Into<Name>) -> Self {
-        Self { name: name.into(), place: Span::default() }
+        Self {
+            name: name.into(),
+            place: Span::default(),
+        }
     }
 }
 
@@ -221,7 +224,10 @@ impl Hash for Expr {
 
 impl From<ExprKind> for Expr {
     fn from(kind: ExprKind) -> Self {
-        Self { kind, place: Span::default() }
+        Self {
+            kind,
+            place: Span::default(),
+        }
     }
 }
 
@@ -229,7 +235,10 @@ impl From<ExprKind> for Expr {
 macro_rules! children {
     ($kind:expr, $iter:ident, $deref:ident) => {
         match $kind {
-            ExprKind::Literal(_) | ExprKind::Column { .. } | ExprKind::LambdaVariable(_) | ExprKind::IntervalUnit(_) => Vec::new(),
+            ExprKind::Literal(_)
+            | ExprKind::Column { .. }
+            | ExprKind::LambdaVariable(_)
+            | ExprKind::IntervalUnit(_) => Vec::new(),
             ExprKind::Dereference { base: only, .. }
             | ExprKind::Sign { value: only, .. }
             | ExprKind::Not(only)
@@ -237,14 +246,27 @@ macro_rules! children {
             | ExprKind::IsNotNull(only)
             | ExprKind::Cast { value: only, .. }
             | ExprKind::Lambda { body: only, .. } => vec![only.$deref()],
-            ExprKind::Subscript { base: left, index: right }
+            ExprKind::Subscript {
+                base: left,
+                index: right,
+            }
             | ExprKind::Arithmetic { left, right, .. }
             | ExprKind::Comparison { left, right, .. }
             | ExprKind::Logical { left, right, .. }
-            | ExprKind::Like { value: left, pattern: right, .. } => vec![left.$deref(), right.$deref()],
-            ExprKind::Between { value, min, max } => vec![value.$deref(), min.$deref(), max.$deref()],
+            | ExprKind::Like {
+                value: left,
+                pattern: right,
+                ..
+            } => vec![left.$deref(), right.$deref()],
+            ExprKind::Between { value, min, max } => {
+                vec![value.$deref(), min.$deref(), max.$deref()]
+            }
             ExprKind::In { value, list } => std::iter::once(value.$deref()).chain(list).collect(),
-            ExprKind::Case { operand, whens, default } => {
+            ExprKind::Case {
+                operand,
+                whens,
+                default,
+            } => {
                 let whens = whens.$iter().flat_map(|(when, then)| [when, then]);
                 operand
                     .$iter()
@@ -253,8 +275,14 @@ macro_rules! children {
                     .chain(default.$iter().map(|default| default.$deref()))
                     .collect()
             }
-            ExprKind::Call { arguments: items, .. } | ExprKind::Array(items) => items.$iter().collect(),
-            ExprKind::Map(entries) => entries.$iter().flat_map(|(key, value)| [key, value]).collect(),
+            ExprKind::Call {
+                arguments: items, ..
+            }
+            | ExprKind::Array(items) => items.$iter().collect(),
+            ExprKind::Map(entries) => entries
+                .$iter()
+                .flat_map(|(key, value)| [key, value])
+                .collect(),
             ExprKind::Struct(fields) => fields.$iter().map(|(_, value)| value).collect(),
         }
     };
@@ -267,7 +295,11 @@ impl Expr {
 
     /// Creates an unqualified column reference.
     pub fn column(name: impl Into<Name>) -> Self {
-        ExprKind::Column { source: None, name: name.into() }.into()
+        ExprKind::Column {
+            source: None,
+            name: name.into(),
+        }
+        .into()
     }
 
     pub fn literal(value: impl Into<Value>) -> Self {
@@ -294,7 +326,10 @@ impl Expr {
     }
 
     /// Returns a copy rewritten top-down. A node returned by `replace` is not descended into.
-    pub fn rewrite(&self, replace: &mut dyn FnMut(&Expr) -> SqlResult<Option<Expr>>) -> SqlResult<Expr> {
+    pub fn rewrite(
+        &self,
+        replace: &mut dyn FnMut(&Expr) -> SqlResult<Option<Expr>>,
+    ) -> SqlResult<Expr> {
         let mut copy = self.clone();
         let mut pending = vec![&mut copy];
         while let Some(next) = pending.pop() {

@@ -46,9 +46,7 @@ pub enum SelectItem {
         at: NodeSpan,
     },
     /// `base->*`.
-    StructAll {
-        base: Expr,
-    },
+    StructAll { base: Expr },
     Single {
         expression: Expr,
         alias: Option<Identifier>,

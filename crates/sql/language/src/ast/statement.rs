@@ -179,7 +179,11 @@ impl TableElement {
             Some(Constraint::Headers) => Namespace::Headers(None),
             Some(Constraint::Header(key)) => Namespace::Headers(Some(key.clone())),
         };
-        Column { name: self.name.name.clone(), sql_type: self.sql_type.clone(), namespace }
+        Column {
+            name: self.name.name.clone(),
+            sql_type: self.sql_type.clone(),
+            namespace,
+        }
     }
 }
 
@@ -247,7 +251,11 @@ impl Properties {
         let value = value.into();
         match self.0.iter_mut().find(|property| property.name == name) {
             Some(property) => property.value = value,
-            None => self.0.push(Property { name: name.to_owned(), value, at: NodeSpan::default() }),
+            None => self.0.push(Property {
+                name: name.to_owned(),
+                value,
+                at: NodeSpan::default(),
+            }),
         }
     }
 }

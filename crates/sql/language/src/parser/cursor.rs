@@ -75,16 +75,29 @@ impl<'a> Parser<'a> {
         if text.len() > MAX_STATEMENT_BYTES {
             return Err(too_long_error(text.len()));
         }
-        let tokens: Vec<_> = tokens_from(text, origin).filter(|token| !token.is_trivia()).collect();
+        let tokens: Vec<_> = tokens_from(text, origin)
+            .filter(|token| !token.is_trivia())
+            .collect();
         let place = tokens.last().map_or(origin, |last| {
-            let column = last.place.column.saturating_add(last.text.chars().count() as u32);
-            Span { start: last.place.end, column, ..last.place }
+            let column = last
+                .place
+                .column
+                .saturating_add(last.text.chars().count() as u32);
+            Span {
+                start: last.place.end,
+                column,
+                ..last.place
+            }
         });
         Ok(Self {
             text,
             origin,
             tokens,
-            end: Token { kind: TokenKind::Whitespace, text: "<EOF>", place },
+            end: Token {
+                kind: TokenKind::Whitespace,
+                text: "<EOF>",
+                place,
+            },
             position: 0,
             nesting: 0,
             parentheses: 0,
@@ -104,7 +117,9 @@ impl<'a> Parser<'a> {
     }
 
     pub(crate) fn ahead(&self, distance: usize) -> &Token<'a> {
-        self.tokens.get(self.position + distance).unwrap_or(&self.end)
+        self.tokens
+            .get(self.position + distance)
+            .unwrap_or(&self.end)
     }
 
     pub(crate) fn advance(&mut self) -> Token<'a> {
@@ -119,12 +134,16 @@ impl<'a> Parser<'a> {
 
     /// The span from `start` through the last consumed token.
     pub(crate) fn since(&self, start: Span) -> Span {
-        self.tokens[..self.position].last().map_or(start, |last| start.through(last.place))
+        self.tokens[..self.position]
+            .last()
+            .map_or(start, |last| start.through(last.place))
     }
 
     pub(super) fn text_of(&self, place: Span) -> &'a str {
         let offset = |position: u32| (position - self.origin.start) as usize;
-        self.text.get(offset(place.start)..offset(place.end)).unwrap_or_default()
+        self.text
+            .get(offset(place.start)..offset(place.end))
+            .unwrap_or_default()
     }
 
     /// Consumes the next token if it matches `text`.
@@ -134,7 +153,10 @@ impl<'a> Parser<'a> {
 
     /// Consumes the next tokens only if they match the whole sequence `texts`.
     pub(crate) fn eat_all(&mut self, texts: &[&str]) -> bool {
-        let matches = texts.iter().enumerate().all(|(distance, text)| self.ahead(distance).is(text));
+        let matches = texts
+            .iter()
+            .enumerate()
+            .all(|(distance, text)| self.ahead(distance).is(text));
         if matches {
             self.position += texts.len();
         }
@@ -158,7 +180,10 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a non-empty comma-separated list.
-    pub(crate) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+    pub(crate) fn list<T>(
+        &mut self,
+        mut item: impl FnMut(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<Vec<T>> {
         let mut items = Vec::new();
         loop {
             items.push(item(self)?);
@@ -169,14 +194,25 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a possibly empty comma-separated list, and the closing `bracket`.
-    pub(crate) fn list_until<T>(&mut self, bracket: &str, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
-        let items = if self.peek().is(bracket) { Vec::new() } else { self.list(item)? };
+    pub(crate) fn list_until<T>(
+        &mut self,
+        bracket: &str,
+        item: impl FnMut(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<Vec<T>> {
+        let items = if self.peek().is(bracket) {
+            Vec::new()
+        } else {
+            self.list(item)?
+        };
         self.close_list(bracket)?;
         Ok(items)
     }
 
     /// Parses a non-empty list in parentheses.
-    pub(crate) fn parenthesized<T>(&mut self, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
+    pub(crate) fn parenthesized<T>(
+        &mut self,
+        item: impl FnMut(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<Vec<T>> {
         self.expect("(")?;
         let items = self.list(item)?;
         self.close_list(")")?;
@@ -198,7 +234,11 @@ impl<'a> Parser<'a> {
             return Err(self.expected_name("a name"));
         }
         let token = self.advance();
-        let name = if token.kind == TokenKind::Word { token.text.to_ascii_uppercase() } else { token.unquoted() };
+        let name = if token.kind == TokenKind::Word {
+            token.text.to_ascii_uppercase()
+        } else {
+            token.unquoted()
+        };
         if token.kind == TokenKind::Variable {
             self.refuse_variable(token);
         } else if name.is_empty() {
@@ -206,16 +246,25 @@ impl<'a> Parser<'a> {
         } else if name.trim_matches(|character| character <= ' ') != name {
             self.refuse(token.place, format!("name is not trimmed: '{name}'"));
         }
-        Ok(Identifier { name: name.into(), place: token.place })
+        Ok(Identifier {
+            name: name.into(),
+            place: token.place,
+        })
     }
 
     /// Parses a stream or table name, which must be valid in topic names.
     pub(super) fn source_name(&mut self) -> SqlResult<Identifier> {
         let identifier = self.identifier()?;
         let Identifier { name, place } = &identifier;
-        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
+        if !name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
+        {
             let rule = "Source names may only contain alphanumeric values, '_' or '-'";
-            self.refuse(*place, format!("Illegal argument at {place}. {rule}. Got: '{name}'"));
+            self.refuse(
+                *place,
+                format!("Illegal argument at {place}. {rule}. Got: '{name}'"),
+            );
         }
         Ok(identifier)
     }
@@ -230,7 +279,11 @@ impl<'a> Parser<'a> {
     /// Increases the nesting depth. Must be paired with `leave`.
     pub(crate) fn enter(&mut self) -> SqlResult<()> {
         self.nesting += 1;
-        if self.nesting > MAX_NESTING { Err(too_deep(self.peek().place)) } else { Ok(()) }
+        if self.nesting > MAX_NESTING {
+            Err(too_deep(self.peek().place))
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn leave(&mut self) {
@@ -243,7 +296,8 @@ impl<'a> Parser<'a> {
             true => message.to_string().replace(char::is_control, " "),
             false => format!("Failed to prepare statement: {message}"),
         };
-        self.refusal.get_or_insert_with(|| SqlError::new(worded()).at(place));
+        self.refusal
+            .get_or_insert_with(|| SqlError::new(worded()).at(place));
     }
 
     pub(super) fn refuse_variable(&mut self, token: Token<'_>) {
@@ -251,7 +305,11 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn expect_end(&self) -> SqlResult<()> {
-        if self.is_at_end() { Ok(()) } else { Err(self.expected("nothing more")) }
+        if self.is_at_end() {
+            Ok(())
+        } else {
+            Err(self.expected("nothing more"))
+        }
     }
 
     /// Returns `result` if all input was consumed without an error.
@@ -262,13 +320,22 @@ impl<'a> Parser<'a> {
 
     /// Formats the next token for an error message.
     pub(crate) fn shown_token(&self) -> String {
-        let is_secret = mark_secret_tokens(&self.tokens.iter().collect::<Vec<_>>()).get(self.position) == Some(&true);
-        if is_secret { MASK.to_owned() } else { format!("'{}'", truncate_text(self.peek().text, 100)) }
+        let is_secret = mark_secret_tokens(&self.tokens.iter().collect::<Vec<_>>())
+            .get(self.position)
+            == Some(&true);
+        if is_secret {
+            MASK.to_owned()
+        } else {
+            format!("'{}'", truncate_text(self.peek().text, 100))
+        }
     }
 
     fn near(&self) -> String {
         let Span { line, column, .. } = self.peek().place;
-        format!("Syntax error at or near {} at line {line}:{column}", self.shown_token())
+        format!(
+            "Syntax error at or near {} at line {line}:{column}",
+            self.shown_token()
+        )
     }
 
     pub(crate) fn expected(&self, what: &str) -> SqlError {
@@ -284,42 +351,79 @@ impl<'a> Parser<'a> {
         if kind != TokenKind::Word || self.shown_token() == MASK {
             return self.expected(what);
         }
-        let suggested_fix = format!("To use it as one, write {}.", quoted(&text.to_ascii_uppercase()));
-        let reserved = format!("\"{text}\" is a reserved keyword and it can't be used as an identifier");
-        self.syntax_error(format!("{}: expected {what}.\n{reserved}. {suggested_fix}", self.near()))
+        let suggested_fix = format!(
+            "To use it as one, write {}.",
+            quoted(&text.to_ascii_uppercase())
+        );
+        let reserved =
+            format!("\"{text}\" is a reserved keyword and it can't be used as an identifier");
+        self.syntax_error(format!(
+            "{}: expected {what}.\n{reserved}. {suggested_fix}",
+            self.near()
+        ))
     }
 
     /// A syntax error at the next token, in ksqlDB's three-line format.
     pub(super) fn syntax_error(&self, detail: impl Display) -> SqlError {
         let Token { kind, text, place } = *self.peek();
         let detail = match kind {
-            TokenKind::Unterminated if text.starts_with("/*") => "The comment that begins here has no closing */.".to_owned(),
-            TokenKind::Unterminated => format!("The {} here has no partner that closes it.", &text[..1]),
+            TokenKind::Unterminated if text.starts_with("/*") => {
+                "The comment that begins here has no closing */.".to_owned()
+            }
+            TokenKind::Unterminated => {
+                format!("The {} here has no partner that closes it.", &text[..1])
+            }
             _ => match describe_confusable(self.peek()) {
-                Some((what, suggested_fix)) => format!("The character here is {what}. {suggested_fix}"),
+                Some((what, suggested_fix)) => {
+                    format!("The character here is {what}. {suggested_fix}")
+                }
                 None => detail.to_string(),
             },
         };
         let masked = mask_secrets(self.text);
-        let line = masked.lines().nth((place.line - self.origin.line) as usize).unwrap_or_default();
+        let line = masked
+            .lines()
+            .nth((place.line - self.origin.line) as usize)
+            .unwrap_or_default();
         let line = truncate_text(line, MAX_QUOTED_CHARS);
-        SqlError::new(format!("line {}:{}: Syntax Error\n{detail}\nStatement: {line}", place.line, place.column)).at(place)
+        SqlError::new(format!(
+            "line {}:{}: Syntax Error\n{detail}\nStatement: {line}",
+            place.line, place.column
+        ))
+        .at(place)
     }
 }
 
 fn truncate_text(text: &str, characters: usize) -> String {
-    text.char_indices().nth(characters).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
+    text.char_indices().nth(characters).map_or_else(
+        || text.to_owned(),
+        |(end, _)| format!("{}...", &text[..end]),
+    )
 }
 
 pub(crate) fn undefined_variable(token: Token<'_>) -> String {
-    format!("Illegal argument at {}. Got: '{}', a variable that is not defined. Give it a value with DEFINE.", token.place, token.text)
+    format!(
+        "Illegal argument at {}. Got: '{}', a variable that is not defined. Give it a value with \
+         DEFINE.",
+        token.place, token.text
+    )
 }
 
 pub(crate) fn too_long_error(bytes: usize) -> SqlError {
-    SqlError::new(format!("Statement is too large to parse: it has {bytes} bytes, and the limit is {MAX_STATEMENT_BYTES}."))
+    SqlError::new(format!(
+        "Statement is too large to parse: it has {bytes} bytes, and the limit is \
+         {MAX_STATEMENT_BYTES}."
+    ))
 }
 
 pub(super) fn too_deep(place: Span) -> SqlError {
-    let cause = format!("Expressions and types are limited to {MAX_DEPTH} levels of nesting; each operator in a + b + c adds a level.");
-    SqlError::new(format!("line {}:{}: Statement is too large to parse. {cause}", place.line, place.column)).at(place)
+    let cause = format!(
+        "Expressions and types are limited to {MAX_DEPTH} levels of nesting; each operator in a + \
+         b + c adds a level."
+    );
+    SqlError::new(format!(
+        "line {}:{}: Statement is too large to parse. {cause}",
+        place.line, place.column
+    ))
+    .at(place)
 }

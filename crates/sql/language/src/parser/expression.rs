@@ -4,7 +4,9 @@ use std::collections::HashSet;
 
 use super::cursor::{MAX_DEPTH, MAX_NESTING, Parser, too_deep};
 use super::sql_type::{is_at_number, optional_literal, sql_type};
-use crate::ast::{ArithmeticOperator, ComparisonOperator, Expr, ExprKind, Identifier, LogicalOperator, TimeUnit};
+use crate::ast::{
+    ArithmeticOperator, ComparisonOperator, Expr, ExprKind, Identifier, LogicalOperator, TimeUnit,
+};
 use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
@@ -29,7 +31,11 @@ fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> ExprResult {
     let first_child = parser.depths.len().saturating_sub(expr.children().len());
     let depth = 1 + parser.depths.drain(first_child..).max().unwrap_or(0);
     parser.depths.push(depth);
-    if depth > MAX_DEPTH { Err(too_deep(place)) } else { Ok(expr) }
+    if depth > MAX_DEPTH {
+        Err(too_deep(place))
+    } else {
+        Ok(expr)
+    }
 }
 
 /// Like `node`, with a span from `start` to the current position.
@@ -53,16 +59,29 @@ fn boolean(parser: &mut Parser<'_>) -> ExprResult {
 
 fn parse_logical(parser: &mut Parser<'_>) -> ExprResult {
     let first = parse_negation(parser)?;
-    if parser.peek().is("AND") || parser.peek().is("OR") { parse_and_or_chains(parser, first) } else { Ok(first) }
+    if parser.peek().is("AND") || parser.peek().is("OR") {
+        parse_and_or_chains(parser, first)
+    } else {
+        Ok(first)
+    }
 }
 
 fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult {
-    let operand = |parser: &mut Parser<'_>, expr, operator| Operand { expr, depth: parser.depths.pop().unwrap_or(1), operator };
-    let (mut alternatives, mut conditions) = (Vec::new(), vec![operand(parser, first, Span::default())]);
+    let operand = |parser: &mut Parser<'_>, expr, operator| Operand {
+        expr,
+        depth: parser.depths.pop().unwrap_or(1),
+        operator,
+    };
+    let (mut alternatives, mut conditions) =
+        (Vec::new(), vec![operand(parser, first, Span::default())]);
     loop {
         if !parser.peek().is("AND") {
             let operator = conditions[0].operator;
-            let all = build_logical_chain(parser, LogicalOperator::And, std::mem::take(&mut conditions))?;
+            let all = build_logical_chain(
+                parser,
+                LogicalOperator::And,
+                std::mem::take(&mut conditions),
+            )?;
             alternatives.push(operand(parser, all, operator));
             if !parser.peek().is("OR") {
                 return build_logical_chain(parser, LogicalOperator::Or, alternatives);
@@ -75,22 +94,43 @@ fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult 
 }
 
 /// Builds an AND or OR tree. Balancing preserves operand order, so results are unchanged.
-fn build_logical_chain(parser: &mut Parser<'_>, operator: LogicalOperator, operands: Vec<Operand>) -> ExprResult {
+fn build_logical_chain(
+    parser: &mut Parser<'_>,
+    operator: LogicalOperator,
+    operands: Vec<Operand>,
+) -> ExprResult {
     let is_balanced = operands.len() > MAX_LEFT_DEEP_OPERANDS;
     combine_operands(parser, operator, operands, is_balanced)
 }
 
-fn combine_operands(parser: &mut Parser<'_>, operator: LogicalOperator, mut operands: Vec<Operand>, is_balanced: bool) -> ExprResult {
+fn combine_operands(
+    parser: &mut Parser<'_>,
+    operator: LogicalOperator,
+    mut operands: Vec<Operand>,
+    is_balanced: bool,
+) -> ExprResult {
     if operands.len() == 1 {
         let only = operands.remove(0);
         parser.depths.push(only.depth);
         return Ok(only.expr);
     }
-    let later = operands.split_off(if is_balanced { operands.len() / 2 } else { operands.len() - 1 });
+    let later = operands.split_off(if is_balanced {
+        operands.len() / 2
+    } else {
+        operands.len() - 1
+    });
     let place = later[0].operator;
     let left = combine_operands(parser, operator, operands, is_balanced)?;
     let right = combine_operands(parser, operator, later, is_balanced)?;
-    node(parser, ExprKind::Logical { operator, left, right }, place)
+    node(
+        parser,
+        ExprKind::Logical {
+            operator,
+            left,
+            right,
+        },
+        place,
+    )
 }
 
 fn parse_negation(parser: &mut Parser<'_>) -> ExprResult {
@@ -100,7 +140,9 @@ fn parse_negation(parser: &mut Parser<'_>) -> ExprResult {
     }
     let operand = value(parser)?;
     let result = parse_predicate(parser, operand)?;
-    nots.into_iter().rev().try_fold(result, |inner, start| node_since(parser, ExprKind::Not(inner), start))
+    nots.into_iter().rev().try_fold(result, |inner, start| {
+        node_since(parser, ExprKind::Not(inner), start)
+    })
 }
 
 fn comparison_operator(token: &Token<'_>) -> Option<ComparisonOperator> {
@@ -136,19 +178,49 @@ fn parse_predicate(parser: &mut Parser<'_>, left: Box<Expr>) -> ExprResult {
     negated_if(parser, is_negated, result, start)
 }
 
-fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> ExprResult {
-    if is_negated { node_since(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
+fn negated_if(
+    parser: &mut Parser<'_>,
+    is_negated: bool,
+    inner: Box<Expr>,
+    start: Span,
+) -> ExprResult {
+    if is_negated {
+        node_since(parser, ExprKind::Not(inner), start)
+    } else {
+        Ok(inner)
+    }
 }
 
-fn parse_comparison(parser: &mut Parser<'_>, operator: ComparisonOperator, left: Box<Expr>, place: Span) -> ExprResult {
+fn parse_comparison(
+    parser: &mut Parser<'_>,
+    operator: ComparisonOperator,
+    left: Box<Expr>,
+    place: Span,
+) -> ExprResult {
     let right = value(parser)?;
-    node(parser, ExprKind::Comparison { operator, left, right }, place)
+    node(
+        parser,
+        ExprKind::Comparison {
+            operator,
+            left,
+            right,
+        },
+        place,
+    )
 }
 
 fn parse_is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let is_negated = parser.eat("NOT");
     if parser.eat("NULL") {
-        return node_since(parser, if is_negated { ExprKind::IsNotNull(left) } else { ExprKind::IsNull(left) }, start);
+        return node_since(
+            parser,
+            if is_negated {
+                ExprKind::IsNotNull(left)
+            } else {
+                ExprKind::IsNull(left)
+            },
+            start,
+        );
     }
     if !parser.eat_all(&["DISTINCT", "FROM"]) {
         return Err(parser.expected("NULL or DISTINCT FROM"));
@@ -161,7 +233,15 @@ fn parse_between(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprR
     let min = value(parser)?;
     parser.expect("AND")?;
     let max = value(parser)?;
-    node_since(parser, ExprKind::Between { value: left, min, max }, start)
+    node_since(
+        parser,
+        ExprKind::Between {
+            value: left,
+            min,
+            max,
+        },
+        start,
+    )
 }
 
 fn parse_in_list(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
@@ -176,10 +256,21 @@ fn parse_like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
         let (place, text) = (parser.peek().place, parser.string()?);
         escape = text.chars().next();
         if text.encode_utf16().count() != 1 {
-            parser.refuse(place, format!("{place}: Expected single character escape but got: {text}"));
+            parser.refuse(
+                place,
+                format!("{place}: Expected single character escape but got: {text}"),
+            );
         }
     }
-    node_since(parser, ExprKind::Like { value: left, pattern, escape }, start)
+    node_since(
+        parser,
+        ExprKind::Like {
+            value: left,
+            pattern,
+            escape,
+        },
+        start,
+    )
 }
 
 /// How tightly an operator binds; 0 for any other token.
@@ -198,7 +289,9 @@ fn value(parser: &mut Parser<'_>) -> ExprResult {
     loop {
         let mut operand = parse_signed(parser)?;
         let next = precedence(parser.peek());
-        while let Some((left, operator)) = waiting.pop_if(|(_, operator)| precedence(operator) >= next) {
+        while let Some((left, operator)) =
+            waiting.pop_if(|(_, operator)| precedence(operator) >= next)
+        {
             operand = binary(parser, &operator, left, operand)?;
         }
         if next == 0 {
@@ -208,16 +301,38 @@ fn value(parser: &mut Parser<'_>) -> ExprResult {
     }
 }
 
-fn binary(parser: &mut Parser<'_>, token: &Token<'_>, left: Box<Expr>, right: Box<Expr>) -> ExprResult {
+fn binary(
+    parser: &mut Parser<'_>,
+    token: &Token<'_>,
+    left: Box<Expr>,
+    right: Box<Expr>,
+) -> ExprResult {
     let operator = match token.text {
         "+" => ArithmeticOperator::Add,
         "-" => ArithmeticOperator::Subtract,
         "*" => ArithmeticOperator::Multiply,
         "/" => ArithmeticOperator::Divide,
         "%" => ArithmeticOperator::Modulus,
-        _ => return node(parser, ExprKind::Call { name: "CONCAT".into(), arguments: vec![*left, *right] }, token.place),
+        _ => {
+            return node(
+                parser,
+                ExprKind::Call {
+                    name: "CONCAT".into(),
+                    arguments: vec![*left, *right],
+                },
+                token.place,
+            );
+        }
     };
-    node(parser, ExprKind::Arithmetic { operator, left, right }, token.place)
+    node(
+        parser,
+        ExprKind::Arithmetic {
+            operator,
+            left,
+            right,
+        },
+        token.place,
+    )
 }
 
 fn parse_signed(parser: &mut Parser<'_>) -> ExprResult {
@@ -228,7 +343,16 @@ fn parse_signed(parser: &mut Parser<'_>) -> ExprResult {
     let start = parser.peek().place;
     let base = parse_primary(parser)?;
     let operand = parse_suffixes(parser, base, start)?;
-    signs.iter().rev().try_fold(operand, |value, sign| node_since(parser, ExprKind::Sign { negative: sign.is("-"), value }, sign.place))
+    signs.iter().rev().try_fold(operand, |value, sign| {
+        node_since(
+            parser,
+            ExprKind::Sign {
+                negative: sign.is("-"),
+                value,
+            },
+            sign.place,
+        )
+    })
 }
 
 fn parse_suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Span) -> ExprResult {
@@ -257,7 +381,10 @@ fn parse_time_zone(parser: &mut Parser<'_>) -> SqlResult<()> {
     let start = parser.peek().place;
     if parser.eat_all(&["AT", "TIME", "ZONE"]) {
         parser.string()?;
-        parser.refuse(parser.since(start), "AT TIME ZONE is not yet implemented. Use CONVERT_TZ.");
+        parser.refuse(
+            parser.since(start),
+            "AT TIME ZONE is not yet implemented. Use CONVERT_TZ.",
+        );
     }
     Ok(())
 }
@@ -279,9 +406,17 @@ fn parse_primary(parser: &mut Parser<'_>) -> ExprResult {
 
 fn parse_parenthesized(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.parentheses += 1;
-    let inner = if parser.parentheses > MAX_NESTING { Err(too_deep(start)) } else { parse_logical(parser) }?;
+    let inner = if parser.parentheses > MAX_NESTING {
+        Err(too_deep(start))
+    } else {
+        parse_logical(parser)
+    }?;
     parser.parentheses -= 1;
-    if parser.eat(")") { Ok(inner) } else { Err(parser.syntax_error(format!("missing ')' at {}", parser.shown_token()))) }
+    if parser.eat(")") {
+        Ok(inner)
+    } else {
+        Err(parser.syntax_error(format!("missing ')' at {}", parser.shown_token())))
+    }
 }
 
 fn parse_leaf(parser: &mut Parser<'_>, start: Span) -> ExprResult {
@@ -295,31 +430,63 @@ fn parse_leaf(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let kind = if parser.eat(".") {
         let name = parser.identifier()?.name;
         parser.qualifiers.push(first.clone());
-        ExprKind::Column { source: Some(first.name), name }
-    } else if parser.lambda_parameters.get(&first.name).is_some_and(|lambdas| *lambdas > 0) {
+        ExprKind::Column {
+            source: Some(first.name),
+            name,
+        }
+    } else if parser
+        .lambda_parameters
+        .get(&first.name)
+        .is_some_and(|lambdas| *lambdas > 0)
+    {
         ExprKind::LambdaVariable(first.name)
     } else {
         if parser.peek().kind == TokenKind::String {
             parser.advance();
-            parser.refuse(parser.since(start), format!("Unknown type: {}. To convert a string, write CAST('...' AS type).", first.name));
+            parser.refuse(
+                parser.since(start),
+                format!(
+                    "Unknown type: {}. To convert a string, write CAST('...' AS type).",
+                    first.name
+                ),
+            );
         }
-        ExprKind::Column { source: None, name: first.name }
+        ExprKind::Column {
+            source: None,
+            name: first.name,
+        }
     };
     node_since(parser, kind, start)
 }
 
 fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.enter()?;
-    let operand = if parser.peek().is("WHEN") { None } else { Some(value(parser)?) };
+    let operand = if parser.peek().is("WHEN") {
+        None
+    } else {
+        Some(value(parser)?)
+    };
     parser.leave();
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
         parser.expect("WHEN")?;
         whens.push(parse_pair(parser, "THEN")?);
     }
-    let default = if parser.eat("ELSE") { Some(boolean(parser)?) } else { None };
+    let default = if parser.eat("ELSE") {
+        Some(boolean(parser)?)
+    } else {
+        None
+    };
     parser.expect("END")?;
-    node_since(parser, ExprKind::Case { operand, whens, default }, start)
+    node_since(
+        parser,
+        ExprKind::Case {
+            operand,
+            whens,
+            default,
+        },
+        start,
+    )
 }
 
 fn parse_pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
@@ -359,14 +526,24 @@ fn parse_structure(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     node_since(parser, ExprKind::Struct(fields), start)
 }
 
-pub(crate) fn first_repeated<'a, T: Eq + std::hash::Hash + ?Sized>(mut items: impl Iterator<Item = &'a T>) -> Option<&'a T> {
+pub(crate) fn first_repeated<'a, T: Eq + std::hash::Hash + ?Sized>(
+    mut items: impl Iterator<Item = &'a T>,
+) -> Option<&'a T> {
     let mut seen = HashSet::new();
     items.find(|item| !seen.insert(*item))
 }
 
 pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
-    let units = [TimeUnit::Milliseconds, TimeUnit::Seconds, TimeUnit::Minutes, TimeUnit::Hours, TimeUnit::Days];
-    units.into_iter().find(|unit| token.is(unit.name()) || token.is(unit.name().trim_end_matches('S')))
+    let units = [
+        TimeUnit::Milliseconds,
+        TimeUnit::Seconds,
+        TimeUnit::Minutes,
+        TimeUnit::Hours,
+        TimeUnit::Days,
+    ];
+    units
+        .into_iter()
+        .find(|unit| token.is(unit.name()) || token.is(unit.name().trim_end_matches('S')))
 }
 
 fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
@@ -382,7 +559,12 @@ fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
                 return Err(parser.expected("the lambdas after all other arguments"));
             }
             (is_first, saw_lambda) = (false, is_lambda);
-            if is_lambda { parse_lambda(parser) } else { parse_argument(parser) }.map(|boxed| *boxed)
+            if is_lambda {
+                parse_lambda(parser)
+            } else {
+                parse_argument(parser)
+            }
+            .map(|boxed| *boxed)
         })?
     };
     node_since(parser, ExprKind::Call { name, arguments }, start)
@@ -414,21 +596,37 @@ fn parse_lambda(parser: &mut Parser<'_>) -> ExprResult {
     let start = parser.peek().place;
     let parameters = lambda_parameters(parser)?;
     for parameter in &parameters {
-        *parser.lambda_parameters.entry(parameter.clone()).or_default() += 1;
+        *parser
+            .lambda_parameters
+            .entry(parameter.clone())
+            .or_default() += 1;
     }
     let body = boolean(parser)?;
     for parameter in &parameters {
-        parser.lambda_parameters.entry(parameter.clone()).and_modify(|lambdas| *lambdas -= 1);
+        parser
+            .lambda_parameters
+            .entry(parameter.clone())
+            .and_modify(|lambdas| *lambdas -= 1);
     }
     node_since(parser, ExprKind::Lambda { parameters, body }, start)
 }
 
 fn lambda_parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<Name>> {
     let start = parser.peek().place;
-    let identifiers = if parser.peek().is("(") { parser.parenthesized(Parser::identifier)? } else { vec![parser.identifier()?] };
-    let names: Vec<_> = identifiers.into_iter().map(|Identifier { name, .. }| name).collect();
+    let identifiers = if parser.peek().is("(") {
+        parser.parenthesized(Parser::identifier)?
+    } else {
+        vec![parser.identifier()?]
+    };
+    let names: Vec<_> = identifiers
+        .into_iter()
+        .map(|Identifier { name, .. }| name)
+        .collect();
     if first_repeated(names.iter()).is_some() {
-        parser.refuse(parser.since(start), format!("Lambda arguments have duplicates: [{}]", names.join(", ")));
+        parser.refuse(
+            parser.since(start),
+            format!("Lambda arguments have duplicates: [{}]", names.join(", ")),
+        );
     }
     parser.expect("=>")?;
     Ok(names)

@@ -18,7 +18,12 @@ use crate::error::{Span, SqlResult};
 use crate::schema::LogicalSchema;
 use crate::types::SqlType;
 
-pub(crate) const START_SPAN: Span = Span { start: 0, end: 0, line: 1, column: 1 };
+pub(crate) const START_SPAN: Span = Span {
+    start: 0,
+    end: 0,
+    line: 1,
+    column: 1,
+};
 
 /// Parses one statement, including shell-only and test-only ones. The semicolon is optional.
 pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statement> {
@@ -26,7 +31,12 @@ pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statem
 }
 
 /// Parses one statement that starts at position `origin` in a script.
-pub(crate) fn parse_at(text: &str, origin: Span, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
+pub(crate) fn parse_at(
+    text: &str,
+    origin: Span,
+    types: &dyn TypeRegistry,
+    grammar: Grammar,
+) -> SqlResult<Statement> {
     let mut parser = Parser::new(text, origin, types)?;
     let statement = statement::whole_statement(&mut parser, grammar)?;
     parser.finish(statement)
@@ -54,6 +64,10 @@ pub fn parse_type(text: &str, types: &dyn TypeRegistry) -> SqlResult<SqlType> {
 /// Parses a column list without parentheses, such as `ID INT KEY, NAME STRING`.
 pub fn parse_schema(text: &str, types: &dyn TypeRegistry) -> SqlResult<LogicalSchema> {
     let mut parser = Parser::new(text, START_SPAN, types)?;
-    let elements = if parser.is_at_end() { Vec::new() } else { parser.list(statement::table_element)? };
+    let elements = if parser.is_at_end() {
+        Vec::new()
+    } else {
+        parser.list(statement::table_element)?
+    };
     parser.finish(elements.iter().map(|element| element.to_column()).collect())
 }

@@ -3,7 +3,10 @@
 use super::cursor::Parser;
 use super::expression::{expression, first_repeated, time_unit, value_expression};
 use super::sql_type::integer;
-use crate::ast::{Emit, Expr, Interval, Join, JoinKind, NodeSpan, Query, Relation, SelectItem, Window, WindowKind, Within};
+use crate::ast::{
+    Emit, Expr, Interval, Join, JoinKind, NodeSpan, Query, Relation, SelectItem, Window,
+    WindowKind, Within,
+};
 use crate::error::SqlResult;
 
 /// Limited because later passes recurse once per join.
@@ -20,31 +23,61 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     let mut joins = Vec::new();
     while let Some(join) = parse_join(parser)? {
         if joins.len() == MAX_JOINS {
-            parser.refuse(join.at.0, format!("A query may have at most {MAX_JOINS} joins. Split it into several queries."));
+            parser.refuse(
+                join.at.0,
+                format!(
+                    "A query may have at most {MAX_JOINS} joins. Split it into several queries."
+                ),
+            );
         }
         joins.push(join);
     }
-    let window = parser.eat("WINDOW").then(|| parse_window(parser)).transpose()?;
-    let filter = parser.eat("WHERE").then(|| expression(parser)).transpose()?;
+    let window = parser
+        .eat("WINDOW")
+        .then(|| parse_window(parser))
+        .transpose()?;
+    let filter = parser
+        .eat("WHERE")
+        .then(|| expression(parser))
+        .transpose()?;
     let group_by = parse_by_clause(parser, "GROUP")?;
     let partition_by = parse_by_clause(parser, "PARTITION")?;
-    let having = parser.eat("HAVING").then(|| expression(parser)).transpose()?;
+    let having = parser
+        .eat("HAVING")
+        .then(|| expression(parser))
+        .transpose()?;
     let emit = match () {
         () if !parser.eat("EMIT") => is_persistent.then_some(Emit::Changes),
         () if parser.eat("CHANGES") => Some(Emit::Changes),
         () if parser.eat("FINAL") => Some(Emit::Final),
         () => return Err(parser.syntax_error("Expecting {'CHANGES', 'FINAL'}")),
     };
-    let limit = parse_limit(parser, if emit.is_none() { "Pull queries" } else { "Queries" })?;
+    let limit = parse_limit(
+        parser,
+        if emit.is_none() {
+            "Pull queries"
+        } else {
+            "Queries"
+        },
+    )?;
     if !parser.is_at_end() && !parser.peek().is(";") {
         // ksqlDB leaves the error's detail line empty here, and its test cases expect that.
         let mut error = parser.syntax_error("");
         let clauses = "JOIN, WINDOW, WHERE, GROUP BY, PARTITION BY, HAVING, EMIT and LIMIT";
-        error.message += &format!("\nThe query cannot go on with {}. Its clauses are {clauses}, in this order.", parser.shown_token());
+        error.message += &format!(
+            "\nThe query cannot go on with {}. Its clauses are {clauses}, in this order.",
+            parser.shown_token()
+        );
         return Err(error);
     }
-    let relations: Vec<_> = std::iter::once(&from).chain(joins.iter().take(MAX_JOINS).map(|join| &join.relation)).collect();
-    parser.qualifiers.retain(|qualifier| !relations.iter().any(|relation| relation.source == *qualifier || relation.alias == *qualifier));
+    let relations: Vec<_> = std::iter::once(&from)
+        .chain(joins.iter().take(MAX_JOINS).map(|join| &join.relation))
+        .collect();
+    parser.qualifiers.retain(|qualifier| {
+        !relations
+            .iter()
+            .any(|relation| relation.source == *qualifier || relation.alias == *qualifier)
+    });
     Ok(Box::new(Query {
         select,
         from,
@@ -67,9 +100,15 @@ pub(super) fn parse_limit(parser: &mut Parser<'_>, statements: &str) -> SqlResul
     let start = parser.peek().place;
     let limit = integer(parser, "LIMIT")?;
     if limit < 0 {
-        parser.refuse(parser.since(start), format!("{statements} don't support negative integers in the LIMIT clause."));
+        parser.refuse(
+            parser.since(start),
+            format!("{statements} don't support negative integers in the LIMIT clause."),
+        );
     } else if limit > i64::from(i32::MAX) {
-        parser.refuse(parser.since(start), format!("LIMIT must be at most {}.", i32::MAX));
+        parser.refuse(
+            parser.since(start),
+            format!("LIMIT must be at most {}.", i32::MAX),
+        );
     }
     Ok(u32::try_from(limit).ok())
 }
@@ -77,19 +116,27 @@ pub(super) fn parse_limit(parser: &mut Parser<'_>, statements: &str) -> SqlResul
 fn parse_select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     let start = parser.peek().place;
     if parser.eat("*") {
-        return Ok(SelectItem::All { source: None, at: NodeSpan(start) });
+        return Ok(SelectItem::All {
+            source: None,
+            at: NodeSpan(start),
+        });
     }
     if parser.ahead(1).is(".") && parser.ahead(2).is("*") {
         let source = parser.identifier()?;
         parser.eat_all(&[".", "*"]);
         parser.qualifiers.push(source.clone());
-        return Ok(SelectItem::All { source: Some(source), at: NodeSpan(parser.since(start)) });
+        return Ok(SelectItem::All {
+            source: Some(source),
+            at: NodeSpan(parser.since(start)),
+        });
     }
     let expression = expression(parser)?;
     if parser.eat_all(&["->", "*"]) {
         return Ok(SelectItem::StructAll { base: expression });
     }
-    let alias = (parser.eat("AS") || parser.is_identifier(0)).then(|| parser.identifier()).transpose()?;
+    let alias = (parser.eat("AS") || parser.is_identifier(0))
+        .then(|| parser.identifier())
+        .transpose()?;
     Ok(SelectItem::Single { expression, alias })
 }
 
@@ -97,10 +144,15 @@ fn parse_relation(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let source = parser.source_name()?;
     // EMIT and PARTITION are not reserved, so disambiguate with the following token.
     let (next, after) = (parser.peek(), parser.ahead(1));
-    let is_clause = (next.is("EMIT") && parser.is_identifier(1) && !after.is("EMIT") && !after.is("PARTITION"))
-        || (next.is("PARTITION") && after.is("BY"));
+    let is_clause =
+        (next.is("EMIT") && parser.is_identifier(1) && !after.is("EMIT") && !after.is("PARTITION"))
+            || (next.is("PARTITION") && after.is("BY"));
     let has_alias = parser.eat("AS") || (parser.is_identifier(0) && !is_clause);
-    let alias = if has_alias { parser.source_name()? } else { source.clone() };
+    let alias = if has_alias {
+        parser.source_name()?
+    } else {
+        source.clone()
+    };
     Ok(Relation { source, alias })
 }
 
@@ -118,10 +170,19 @@ fn parse_join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
     }
     parser.expect("JOIN")?;
     let relation = parse_relation(parser)?;
-    let within = parser.eat("WITHIN").then(|| parse_within(parser)).transpose()?;
+    let within = parser
+        .eat("WITHIN")
+        .then(|| parse_within(parser))
+        .transpose()?;
     parser.expect("ON")?;
     let on = expression(parser)?;
-    Ok(Some(Join { kind, relation, within, on, at: NodeSpan(parser.since(start)) }))
+    Ok(Some(Join {
+        kind,
+        relation,
+        within,
+        on,
+        at: NodeSpan(parser.since(start)),
+    }))
 }
 
 pub(crate) fn parse_within(parser: &mut Parser<'_>) -> SqlResult<Within> {
@@ -133,44 +194,77 @@ pub(crate) fn parse_within(parser: &mut Parser<'_>) -> SqlResult<Within> {
         after = parse_interval(parser)?;
         parser.expect(")")?;
     }
-    let grace = parser.eat_all(&["GRACE", "PERIOD"]).then(|| parse_interval(parser)).transpose()?;
-    Ok(Within { before, after, grace })
+    let grace = parser
+        .eat_all(&["GRACE", "PERIOD"])
+        .then(|| parse_interval(parser))
+        .transpose()?;
+    Ok(Within {
+        before,
+        after,
+        grace,
+    })
 }
 
 pub(super) fn parse_interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
     let start = parser.peek().place;
     let amount = integer(parser, "a length of time")?;
-    let unit = time_unit(parser.peek()).ok_or_else(|| parser.expected("MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS"))?;
+    let unit = time_unit(parser.peek())
+        .ok_or_else(|| parser.expected("MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS"))?;
     parser.advance();
     if amount < 0 {
         parser.refuse(parser.since(start), "A duration must not be negative.");
     } else if amount.checked_mul(unit.millis()).is_none() {
-        parser.refuse(parser.since(start), "A duration in milliseconds must fit into a BIGINT.");
+        parser.refuse(
+            parser.since(start),
+            "A duration in milliseconds must fit into a BIGINT.",
+        );
     }
     Ok(Interval { amount, unit })
 }
 
 pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
-    let name = (parser.is_identifier(0) && parser.ahead(2).is("(")).then(|| parser.identifier()).transpose()?;
+    let name = (parser.is_identifier(0) && parser.ahead(2).is("("))
+        .then(|| parser.identifier())
+        .transpose()?;
     let start = parser.peek().place;
     let sized = |parser: &mut Parser<'_>, words: &[&str]| {
-        words.iter().try_for_each(|word| parser.expect(word)).and_then(|()| parse_interval(parser))
+        words
+            .iter()
+            .try_for_each(|word| parser.expect(word))
+            .and_then(|()| parse_interval(parser))
     };
     let kind = match () {
-        () if parser.eat("TUMBLING") => WindowKind::Tumbling { size: sized(parser, &["(", "SIZE"])? },
-        () if parser.eat("HOPPING") => {
-            WindowKind::Hopping { size: sized(parser, &["(", "SIZE"])?, advance: sized(parser, &[",", "ADVANCE", "BY"])? }
-        }
-        () if parser.eat("SESSION") => WindowKind::Session { gap: sized(parser, &["("])? },
+        () if parser.eat("TUMBLING") => WindowKind::Tumbling {
+            size: sized(parser, &["(", "SIZE"])?,
+        },
+        () if parser.eat("HOPPING") => WindowKind::Hopping {
+            size: sized(parser, &["(", "SIZE"])?,
+            advance: sized(parser, &[",", "ADVANCE", "BY"])?,
+        },
+        () if parser.eat("SESSION") => WindowKind::Session {
+            gap: sized(parser, &["("])?,
+        },
         () => return Err(parser.expected("TUMBLING, HOPPING or SESSION")),
     };
-    let retention = parser.eat_all(&[",", "RETENTION"]).then(|| parse_interval(parser)).transpose()?;
-    let grace = parser.eat_all(&[",", "GRACE", "PERIOD"]).then(|| parse_interval(parser)).transpose()?;
+    let retention = parser
+        .eat_all(&[",", "RETENTION"])
+        .then(|| parse_interval(parser))
+        .transpose()?;
+    let grace = parser
+        .eat_all(&[",", "GRACE", "PERIOD"])
+        .then(|| parse_interval(parser))
+        .transpose()?;
     if parser.eat(",") {
         return Err(parser.expected("RETENTION and then GRACE PERIOD, each at most once"));
     }
     parser.expect(")")?;
-    Ok(Window { name, kind, retention, grace, at: NodeSpan(parser.since(start)) })
+    Ok(Window {
+        name,
+        kind,
+        retention,
+        grace,
+        at: NodeSpan(parser.since(start)),
+    })
 }
 
 /// Parses `GROUP BY` or `PARTITION BY`. The expression list may be parenthesized.
@@ -180,13 +274,22 @@ fn parse_by_clause(parser: &mut Parser<'_>, word: &str) -> SqlResult<Vec<Expr>> 
         return Ok(Vec::new());
     }
     parser.expect("BY")?;
-    let expressions =
-        if is_at_tuple(parser) && parser.eat("(") { parser.list_until(")", value_expression)? } else { parser.list(value_expression)? };
+    let expressions = if is_at_tuple(parser) && parser.eat("(") {
+        parser.list_until(")", value_expression)?
+    } else {
+        parser.list(value_expression)?
+    };
     if expressions.is_empty() {
-        parser.refuse(parser.since(start), format!("{word} BY requires at least one expression"));
+        parser.refuse(
+            parser.since(start),
+            format!("{word} BY requires at least one expression"),
+        );
     }
     if let Some(repeated) = first_repeated(expressions.iter()) {
-        parser.refuse(repeated.place, format!("Duplicate {word} BY expression: {repeated}"));
+        parser.refuse(
+            repeated.place,
+            format!("Duplicate {word} BY expression: {repeated}"),
+        );
     }
     Ok(expressions)
 }

@@ -38,11 +38,17 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
         (simple, depth)
     };
     // `INT ARRAY` is another way to write `ARRAY<INT>`, and so is `INT[]` in an ad-hoc query.
-    while depth <= MAX_DEPTH && (parser.eat("ARRAY") || (parser.is_standard && parser.eat_all(&["[", "]"]))) {
+    while depth <= MAX_DEPTH
+        && (parser.eat("ARRAY") || (parser.is_standard && parser.eat_all(&["[", "]"])))
+    {
         (result, depth) = (SqlType::array(result), depth + 1);
     }
     parser.leave();
-    if depth > MAX_DEPTH { Err(too_deep(start)) } else { Ok((result, depth)) }
+    if depth > MAX_DEPTH {
+        Err(too_deep(start))
+    } else {
+        Ok((result, depth))
+    }
 }
 
 fn count_type_nodes(parser: &mut Parser<'_>, named: &SqlType, start: Span) -> SqlResult<()> {
@@ -50,9 +56,10 @@ fn count_type_nodes(parser: &mut Parser<'_>, named: &SqlType, start: Span) -> Sq
     while let Some(part) = pending.pop() {
         parser.type_parts += 1;
         if parser.type_parts > MAX_TYPE_PARTS {
-            return Err(
-                SqlError::new(format!("Statement is too large to parse: its types have more than {MAX_TYPE_PARTS} parts.")).at(start)
-            );
+            return Err(SqlError::new(format!(
+                "Statement is too large to parse: its types have more than {MAX_TYPE_PARTS} parts."
+            ))
+            .at(start));
         }
         match part {
             SqlType::Array(item) => pending.push(item),
@@ -80,7 +87,10 @@ fn structure(parser: &mut Parser<'_>, start: Span) -> SqlResult<TypeWithDepth> {
         deepest = deepest.max(depth);
         Ok(Field::new(name, sql_type))
     })?;
-    Ok((type_or_placeholder(parser, start, SqlType::structure(fields)), deepest + 1))
+    Ok((
+        type_or_placeholder(parser, start, SqlType::structure(fields)),
+        deepest + 1,
+    ))
 }
 
 fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
@@ -93,7 +103,11 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
         parser.expect(",")?;
         let scale = integer(parser, "DECIMAL(SCALE)")?;
         parser.expect(")")?;
-        return Ok(type_or_placeholder(parser, start, SqlType::decimal(precision, scale)));
+        return Ok(type_or_placeholder(
+            parser,
+            start,
+            SqlType::decimal(precision, scale),
+        ));
     }
     if !parser.is_identifier(0) {
         return Err(parser.expected("a type"));
@@ -109,10 +123,18 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
         })?;
     }
     let known = SqlType::primitive(&name).or_else(|| parser.types.resolve(&name));
-    Ok(type_or_placeholder(parser, start, known.ok_or_else(|| SqlError::new(format!("Cannot resolve unknown type: {name}")))))
+    Ok(type_or_placeholder(
+        parser,
+        start,
+        known.ok_or_else(|| SqlError::new(format!("Cannot resolve unknown type: {name}"))),
+    ))
 }
 
-fn type_or_placeholder(parser: &mut Parser<'_>, start: Span, sql_type: SqlResult<SqlType>) -> SqlType {
+fn type_or_placeholder(
+    parser: &mut Parser<'_>,
+    start: Span,
+    sql_type: SqlResult<SqlType>,
+) -> SqlType {
     sql_type.unwrap_or_else(|error| {
         parser.refuse(parser.since(start), error);
         SqlType::String
@@ -121,7 +143,10 @@ fn type_or_placeholder(parser: &mut Parser<'_>, start: Span, sql_type: SqlResult
 
 pub(crate) fn is_at_number(parser: &Parser<'_>) -> bool {
     let distance = usize::from(parser.peek().is("-"));
-    matches!(parser.ahead(distance).kind, TokenKind::Integer | TokenKind::Decimal | TokenKind::Float)
+    matches!(
+        parser.ahead(distance).kind,
+        TokenKind::Integer | TokenKind::Decimal | TokenKind::Float
+    )
 }
 
 fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
@@ -134,16 +159,33 @@ fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
     let text = format!("{sign}{}", token.text);
     let (value, problem) = match token.kind {
         TokenKind::Integer => {
-            let narrowest = |value: i64| i32::try_from(value).map_or(Value::BigInt(value), Value::Integer);
+            let narrowest =
+                |value: i64| i32::try_from(value).map_or(Value::BigInt(value), Value::Integer);
             let wide = || decimal(&format!("{text}.")).filter(|_| parser.is_standard);
-            (text.parse().ok().map(narrowest).or_else(wide), "Invalid numeric literal")
+            (
+                text.parse().ok().map(narrowest).or_else(wide),
+                "Invalid numeric literal",
+            )
         }
-        TokenKind::Float => (text.parse().ok().filter(|value: &f64| value.is_finite()).map(Value::Double), "Number overflows DOUBLE"),
+        TokenKind::Float => (
+            text.parse()
+                .ok()
+                .filter(|value: &f64| value.is_finite())
+                .map(Value::Double),
+            "Number overflows DOUBLE",
+        ),
         _ => (decimal(&text), "Number has more digits than a DECIMAL"),
     };
     Ok(value.unwrap_or_else(|| {
         // Reproduce ksqlDB's off-by-one column number in this message.
-        parser.refuse(parser.since(start), format!("line {}:{}: {problem}: {text:.100}", start.line, start.column + 1));
+        parser.refuse(
+            parser.since(start),
+            format!(
+                "line {}:{}: {problem}: {text:.100}",
+                start.line,
+                start.column + 1
+            ),
+        );
         Value::Integer(1)
     }))
 }
@@ -160,7 +202,10 @@ fn decimal(text: &str) -> Option<Value> {
 pub(crate) fn integer(parser: &mut Parser<'_>, purpose: &str) -> SqlResult<i64> {
     let start = parser.peek().place;
     Ok(number(parser)?.as_i64().unwrap_or_else(|| {
-        parser.refuse(parser.since(start), format!("Value must be integer for command: {purpose}"));
+        parser.refuse(
+            parser.since(start),
+            format!("Value must be integer for command: {purpose}"),
+        );
         1
     }))
 }
@@ -186,5 +231,6 @@ pub(super) fn literal(parser: &mut Parser<'_>) -> SqlResult<Value> {
         parser.refuse_variable(token);
         return Ok(Value::Null);
     }
-    optional_literal(parser)?.ok_or_else(|| parser.expected("a string in single quotes, a number, TRUE, FALSE or NULL"))
+    optional_literal(parser)?
+        .ok_or_else(|| parser.expected("a string in single quotes, a number, TRUE, FALSE or NULL"))
 }

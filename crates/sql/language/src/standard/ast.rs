@@ -1,6 +1,8 @@
 //! The AST for standard SQL queries.
 
-use crate::ast::{ArithmeticOperator, ComparisonOperator, Emit, Identifier, LogicalOperator, Window, Within};
+use crate::ast::{
+    ArithmeticOperator, ComparisonOperator, Emit, Identifier, LogicalOperator, Window, Within,
+};
 use crate::error::Span;
 use crate::name::Name;
 use crate::types::SqlType;
@@ -178,12 +180,12 @@ pub struct Expr {
     pub place: Span,
 }
 
-/// `NOT IN`, `NOT BETWEEN`, `NOT LIKE` and `IS NOT NULL` are a `Not` around the predicate, and `IS TRUE`
-/// is `IS NOT DISTINCT FROM TRUE`.
+/// `NOT IN`, `NOT BETWEEN`, `NOT LIKE` and `IS NOT NULL` are a `Not` around the predicate, and
+/// `IS TRUE` is `IS NOT DISTINCT FROM TRUE`.
 #[derive(Clone, Debug)]
 pub enum ExprKind {
-    /// NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`, or an integer beyond BIGINT) or
-    /// STRING. A minus before digits is part of the number.
+    /// NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`, or an integer beyond BIGINT)
+    /// or STRING. A minus before digits is part of the number.
     Literal(Value),
     /// `a`, `a.b` or `a.b.c`: a lambda parameter, or a column with optional table and fields.
     Path(Vec<Identifier>),

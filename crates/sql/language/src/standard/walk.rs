@@ -5,7 +5,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use ottla_wire::internal::SharedSort;
 
 use super::ast::{
-    Body, Call, Distinct, Expr, ExprKind, FrameBound, GroupBy, JoinCondition, OrderItem, Query, Relation, Select, SelectItem,
+    Body, Call, Distinct, Expr, ExprKind, FrameBound, GroupBy, JoinCondition, OrderItem, Query,
+    Relation, Select, SelectItem,
 };
 use crate::ast::Identifier;
 use crate::name::Name;
@@ -54,7 +55,9 @@ impl NameCollector {
         self.body(&query.body);
         self.order(&query.order_by);
         for table in &query.with {
-            self.defined.entry(table.name.name.clone()).and_modify(|count| *count -= 1);
+            self.defined
+                .entry(table.name.name.clone())
+                .and_modify(|count| *count -= 1);
         }
     }
 
@@ -77,7 +80,9 @@ impl NameCollector {
         for item in &select.items {
             match item {
                 SelectItem::All { .. } => {}
-                SelectItem::Fields(expression) | SelectItem::Single { expression, .. } => self.expression(expression),
+                SelectItem::Fields(expression) | SelectItem::Single { expression, .. } => {
+                    self.expression(expression)
+                }
             }
         }
         if let Some(from) = &select.from {
@@ -86,12 +91,20 @@ impl NameCollector {
         if let GroupBy::Keys(keys) | GroupBy::Sets { keys, .. } = &select.group_by {
             self.expressions(keys);
         }
-        self.expressions(select.filter.iter().chain(&select.partition_by).chain(&select.having).chain(&select.qualify));
+        self.expressions(
+            select
+                .filter
+                .iter()
+                .chain(&select.partition_by)
+                .chain(&select.having)
+                .chain(&select.qualify),
+        );
     }
 
     fn relation(&mut self, relation: &Relation) {
         match relation {
-            Relation::Named { name, .. } if self.defined.get(&name.name).is_some_and(|count| *count > 0) => {}
+            Relation::Named { name, .. }
+                if self.defined.get(&name.name).is_some_and(|count| *count > 0) => {}
             Relation::Named { name, .. } => self.tables.push(name.clone()),
             Relation::Derived { query, .. } => self.query(query),
             Relation::Function { arguments, .. } => self.expressions(arguments),
@@ -108,7 +121,8 @@ impl NameCollector {
     }
 
     fn identifiers(&mut self, identifiers: &[Identifier]) {
-        self.names.extend(identifiers.iter().map(|identifier| identifier.name.clone()));
+        self.names
+            .extend(identifiers.iter().map(|identifier| identifier.name.clone()));
     }
 
     fn order(&mut self, items: &[OrderItem]) {
@@ -134,10 +148,17 @@ impl NameCollector {
             | ExprKind::IsNull(only)
             | ExprKind::Cast { value: only, .. }
             | ExprKind::Lambda { body: only, .. } => self.expression(only),
-            ExprKind::Subscript { base: left, index: right }
+            ExprKind::Subscript {
+                base: left,
+                index: right,
+            }
             | ExprKind::Arithmetic { left, right, .. }
             | ExprKind::Comparison { left, right, .. } => self.expressions([&**left, right]),
-            ExprKind::Logical { operands: items, .. } | ExprKind::Array(items) | ExprKind::Row(items) => self.expressions(items),
+            ExprKind::Logical {
+                operands: items, ..
+            }
+            | ExprKind::Array(items)
+            | ExprKind::Row(items) => self.expressions(items),
             ExprKind::Between { value, min, max } => self.expressions([&**value, min, max]),
             ExprKind::In { value, list } => self.expressions(list.iter().chain([&**value])),
             ExprKind::Quantified { value, query, .. } => {
@@ -145,7 +166,11 @@ impl NameCollector {
                 self.query(query);
             }
             ExprKind::Exists(query) | ExprKind::Subquery(query) => self.query(query),
-            ExprKind::Case { operand, whens, default } => {
+            ExprKind::Case {
+                operand,
+                whens,
+                default,
+            } => {
                 self.expressions(operand.as_deref().into_iter().chain(default.as_deref()));
                 self.pairs(whens);
             }
@@ -166,7 +191,11 @@ impl NameCollector {
         let Some(over) = &call.over else { return };
         self.expressions(&over.partition_by);
         self.order(&over.order_by);
-        for bound in over.frame.iter().flat_map(|frame| [&frame.start, &frame.end]) {
+        for bound in over
+            .frame
+            .iter()
+            .flat_map(|frame| [&frame.start, &frame.end])
+        {
             if let FrameBound::Preceding(distance) | FrameBound::Following(distance) = bound {
                 self.expression(distance);
             }

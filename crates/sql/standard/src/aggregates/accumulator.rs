@@ -20,7 +20,11 @@ pub(crate) trait Accumulator: Send {
 
     /// Removes the oldest row. Supported only after `Aggregate::start_sliding`.
     fn remove_oldest(&mut self) -> Outcome<()> {
-        Err(Failure::Fatal("This aggregate does not support sliding frames. Start the frame at UNBOUNDED PRECEDING.".to_owned()))
+        Err(Failure::Fatal(
+            "This aggregate does not support sliding frames. Start the frame at UNBOUNDED \
+             PRECEDING."
+                .to_owned(),
+        ))
     }
 
     /// Returns the result so far. More rows may follow.
@@ -48,22 +52,44 @@ pub(crate) struct Aggregate {
 
 impl Aggregate {
     /// Creates an unnamed aggregate. `resolve` sets the name later.
-    pub(super) fn new<A: Accumulator + 'static>(ty: Type, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
-        Aggregate { name: "".into(), ty, follows_order: false, is_distinct: false, start: boxed_factory(start), start_sliding: None }
+    pub(super) fn new<A: Accumulator + 'static>(
+        ty: Type,
+        start: impl Fn() -> A + Send + Sync + 'static,
+    ) -> Aggregate {
+        Aggregate {
+            name: "".into(),
+            ty,
+            follows_order: false,
+            is_distinct: false,
+            start: boxed_factory(start),
+            start_sliding: None,
+        }
     }
 
-    pub(super) fn sliding<A: Accumulator + 'static>(self, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
-        Aggregate { start_sliding: Some(boxed_factory(start)), ..self }
+    pub(super) fn sliding<A: Accumulator + 'static>(
+        self,
+        start: impl Fn() -> A + Send + Sync + 'static,
+    ) -> Aggregate {
+        Aggregate {
+            start_sliding: Some(boxed_factory(start)),
+            ..self
+        }
     }
 
     pub(super) fn with_order_sensitivity(self, follows_order: bool) -> Aggregate {
-        Aggregate { follows_order, ..self }
+        Aggregate {
+            follows_order,
+            ..self
+        }
     }
 
     /// Wraps this aggregate so that rows are first sorted by an extra argument.
     pub(super) fn sorted(self, is_descending: bool) -> Aggregate {
         let start = self.start;
-        Aggregate::new(self.ty, move || BufferingAccumulator::new(&start, Some(is_descending))).with_order_sensitivity(true)
+        Aggregate::new(self.ty, move || {
+            BufferingAccumulator::new(&start, Some(is_descending))
+        })
+        .with_order_sensitivity(true)
     }
 
     pub(crate) fn start(&self) -> Box<dyn Accumulator> {
@@ -90,7 +116,9 @@ impl fmt::Debug for Aggregate {
     }
 }
 
-fn boxed_factory<A: Accumulator + 'static>(start: impl Fn() -> A + Send + Sync + 'static) -> AccumulatorFactory {
+fn boxed_factory<A: Accumulator + 'static>(
+    start: impl Fn() -> A + Send + Sync + 'static,
+) -> AccumulatorFactory {
     Arc::new(move || -> Box<dyn Accumulator> { Box::new(start()) })
 }
 
@@ -104,7 +132,8 @@ pub(super) fn check_size(bytes: usize) -> Outcome<()> {
     }
     let limit = MAX_STATE_BYTES >> 20;
     Err(Failure::Fatal(format!(
-        "An aggregate would hold more than {limit} MiB for one group or frame. Give it fewer rows, with WHERE, GROUP BY or a shorter frame."
+        "An aggregate would hold more than {limit} MiB for one group or frame. Give it fewer rows, \
+         with WHERE, GROUP BY or a shorter frame."
     )))
 }
 
@@ -122,7 +151,14 @@ struct BufferingAccumulator {
 
 impl BufferingAccumulator {
     fn new(start: &AccumulatorFactory, sorting: Option<bool>) -> BufferingAccumulator {
-        BufferingAccumulator { start: start.clone(), sorting, rows: VecDeque::new(), row_bytes: 0, inner: start(), replayed: 0 }
+        BufferingAccumulator {
+            start: start.clone(),
+            sorting,
+            rows: VecDeque::new(),
+            row_bytes: 0,
+            inner: start(),
+            replayed: 0,
+        }
     }
 
     fn restart(&mut self) {
@@ -156,7 +192,10 @@ impl Accumulator for BufferingAccumulator {
     }
 
     fn remove_oldest(&mut self) -> Outcome<()> {
-        self.row_bytes -= self.rows.pop_front().map_or(0, |row| BufferingAccumulator::bytes_of_row(&row));
+        self.row_bytes -= self
+            .rows
+            .pop_front()
+            .map_or(0, |row| BufferingAccumulator::bytes_of_row(&row));
         self.restart();
         Ok(())
     }
@@ -167,7 +206,8 @@ impl Accumulator for BufferingAccumulator {
             self.restart();
         }
         while let Some(row) = self.rows.get(self.replayed) {
-            self.inner.add(&row[..row.len() - usize::from(self.sorting.is_some())])?;
+            self.inner
+                .add(&row[..row.len() - usize::from(self.sorting.is_some())])?;
             self.replayed += 1;
         }
         self.inner.result()

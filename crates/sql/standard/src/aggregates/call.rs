@@ -21,21 +21,37 @@ pub(super) struct Call<'a> {
 impl Call<'_> {
     /// Returns the argument types, failing unless there are exactly `N`.
     pub(super) fn types<const N: usize>(&self) -> SqlResult<[Type; N]> {
-        let types: Vec<Type> = self.arguments.iter().map(|argument| argument.ty.clone()).collect();
-        types.try_into().map_err(|_| self.usage_error("has the wrong number of arguments"))
+        let types: Vec<Type> = self
+            .arguments
+            .iter()
+            .map(|argument| argument.ty.clone())
+            .collect();
+        types
+            .try_into()
+            .map_err(|_| self.usage_error("has the wrong number of arguments"))
     }
 
     /// Rejects a type that fails `test`. The NULL type is always accepted.
-    pub(super) fn require(&self, ty: &Type, test: impl Fn(&Type) -> bool, wanted: &str) -> SqlResult<()> {
+    pub(super) fn require(
+        &self,
+        ty: &Type,
+        test: impl Fn(&Type) -> bool,
+        wanted: &str,
+    ) -> SqlResult<()> {
         if *ty == Type::Null || test(ty) {
             return Ok(());
         }
-        Err(SqlError::new(format!("{} takes {wanted}, not {ty}. Convert the value with CAST.", self.name)))
+        Err(SqlError::new(format!(
+            "{} takes {wanted}, not {ty}. Convert the value with CAST.",
+            self.name
+        )))
     }
 
     /// Pops the last argument if it is a constant that `read` accepts, and not the only one.
     pub(super) fn capture<T>(&mut self, read: impl FnOnce(&Value) -> Option<T>) -> Option<T> {
-        let [_, .., last] = &self.arguments[..] else { return None };
+        let [_, .., last] = &self.arguments[..] else {
+            return None;
+        };
         let value = last.as_constant()?;
         let captured = read(value)?;
         self.captured.push(format!("{value:?}"));
@@ -52,13 +68,19 @@ impl Call<'_> {
 
     /// Moves the `WITHIN GROUP` expression to the first argument. Returns true if descending.
     pub(super) fn take_within_group(&mut self) -> bool {
-        let Some((value, is_descending)) = self.within_group.take() else { return false };
+        let Some((value, is_descending)) = self.within_group.take() else {
+            return false;
+        };
         self.arguments.insert(0, value);
-        self.captured.extend(is_descending.then(|| "DESC".to_owned()));
+        self.captured
+            .extend(is_descending.then(|| "DESC".to_owned()));
         is_descending
     }
 
     pub(super) fn usage_error(&self, problem: &str) -> SqlError {
-        SqlError::new(format!("{0} {problem}. Write {0}{1}.", self.name, self.usage))
+        SqlError::new(format!(
+            "{0} {problem}. Write {0}{1}.",
+            self.name, self.usage
+        ))
     }
 }

@@ -27,8 +27,15 @@ pub(super) enum RowSelector {
 }
 
 pub(super) fn resolve_row_selector(call: &mut Call, choice: RowSelector) -> SqlResult<Aggregate> {
-    let ty = if let RowSelector::ExtremeBy(_) = choice { call.types().map(|[ty, _]| ty)? } else { call.types().map(|[ty]| ty)? };
-    Ok(choice.aggregate(ty).with_order_sensitivity(!matches!(choice, RowSelector::Extreme(_) | RowSelector::Shared)))
+    let ty = if let RowSelector::ExtremeBy(_) = choice {
+        call.types().map(|[ty, _]| ty)?
+    } else {
+        call.types().map(|[ty]| ty)?
+    };
+    Ok(choice.aggregate(ty).with_order_sensitivity(!matches!(
+        choice,
+        RowSelector::Extreme(_) | RowSelector::Shared
+    )))
 }
 
 #[derive(Clone)]
@@ -42,21 +49,38 @@ impl Fold for RowSelector {
     type State = SelectedRow;
 
     fn single(self, arguments: &[Value]) -> Option<SelectedRow> {
-        let keeps_null =
-            matches!(self, RowSelector::Shared | RowSelector::First { skips_null: false } | RowSelector::Last { skips_null: false });
+        let keeps_null = matches!(
+            self,
+            RowSelector::Shared
+                | RowSelector::First { skips_null: false }
+                | RowSelector::Last { skips_null: false }
+        );
         if !keeps_null && arguments.iter().any(Value::is_null) {
             return None;
         }
-        let held_bytes = arguments.iter().map(|value| bytes_of(value) - size_of::<Value>()).sum();
-        Some(SelectedRow { value: argument(arguments, 0).clone(), key: argument(arguments, 1).clone(), held_bytes })
+        let held_bytes = arguments
+            .iter()
+            .map(|value| bytes_of(value) - size_of::<Value>())
+            .sum();
+        Some(SelectedRow {
+            value: argument(arguments, 0).clone(),
+            key: argument(arguments, 1).clone(),
+            held_bytes,
+        })
     }
 
     fn merge(self, chosen: &mut SelectedRow, later: &SelectedRow) {
         match self {
-            RowSelector::Extreme(wanted) if compare(&later.value, &chosen.value) == wanted => *chosen = later.clone(),
-            RowSelector::ExtremeBy(wanted) if compare(&later.key, &chosen.key) == wanted => *chosen = later.clone(),
+            RowSelector::Extreme(wanted) if compare(&later.value, &chosen.value) == wanted => {
+                *chosen = later.clone()
+            }
+            RowSelector::ExtremeBy(wanted) if compare(&later.key, &chosen.key) == wanted => {
+                *chosen = later.clone()
+            }
             RowSelector::Last { .. } => *chosen = later.clone(),
-            RowSelector::Shared if compare(&later.value, &chosen.value).is_ne() => chosen.value = Value::Null,
+            RowSelector::Shared if compare(&later.value, &chosen.value).is_ne() => {
+                chosen.value = Value::Null
+            }
             _ => {}
         }
     }

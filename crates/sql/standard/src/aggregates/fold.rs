@@ -28,8 +28,18 @@ pub(super) trait Fold: Copy + Send + Sync + 'static {
     }
 
     fn aggregate(self, ty: Type) -> Aggregate {
-        let sliding = move || SlidingAccumulator { fold: self, older: Vec::new(), newer: Vec::new(), of_newer: None, stack_bytes: 0 };
-        Aggregate::new(ty, move || RunningAccumulator { fold: self, state: None }).sliding(sliding)
+        let sliding = move || SlidingAccumulator {
+            fold: self,
+            older: Vec::new(),
+            newer: Vec::new(),
+            of_newer: None,
+            stack_bytes: 0,
+        };
+        Aggregate::new(ty, move || RunningAccumulator {
+            fold: self,
+            state: None,
+        })
+        .sliding(sliding)
     }
 }
 
@@ -56,7 +66,11 @@ struct RunningAccumulator<F: Fold> {
 
 impl<F: Fold> Accumulator for RunningAccumulator<F> {
     fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
-        append(self.fold, &mut self.state, self.fold.single(arguments).as_ref());
+        append(
+            self.fold,
+            &mut self.state,
+            self.fold.single(arguments).as_ref(),
+        );
         Ok(())
     }
 
@@ -101,7 +115,10 @@ impl<F: Fold> Accumulator for SlidingAccumulator<F> {
                 self.stack_bytes += bytes::<F>(below);
             }
         }
-        self.stack_bytes -= self.older.pop().map_or(0, |state| bytes::<F>(state.as_ref()));
+        self.stack_bytes -= self
+            .older
+            .pop()
+            .map_or(0, |state| bytes::<F>(state.as_ref()));
         Ok(())
     }
 

@@ -16,14 +16,31 @@ use crate::types::Type;
 
 pub(super) fn histogram(call: &mut Call) -> SqlResult<Aggregate> {
     let [ty] = call.types()?;
-    call.require(&ty, |ty| !matches!(ty, Type::Array(_) | Type::Map(..) | Type::Struct(_)), "a simple value such as a STRING")?;
-    Ok(Aggregate::new(Type::Map(Arc::new(ty), Arc::new(Type::BigInt)), Histogram::default).with_order_sensitivity(true))
+    call.require(
+        &ty,
+        |ty| !matches!(ty, Type::Array(_) | Type::Map(..) | Type::Struct(_)),
+        "a simple value such as a STRING",
+    )?;
+    Ok(Aggregate::new(
+        Type::Map(Arc::new(ty), Arc::new(Type::BigInt)),
+        Histogram::default,
+    )
+    .with_order_sensitivity(true))
 }
 
 pub(super) fn mode(call: &mut Call) -> SqlResult<Aggregate> {
-    let winner_of_tie = if call.take_within_group() { Ordering::Greater } else { Ordering::Less };
+    let winner_of_tie = if call.take_within_group() {
+        Ordering::Greater
+    } else {
+        Ordering::Less
+    };
     let [ty] = call.types()?;
-    Ok(Aggregate::new(ty, move || Mode { winner_of_tie, counts: Counts::default(), best: Value::Null, best_count: 0 }))
+    Ok(Aggregate::new(ty, move || Mode {
+        winner_of_tie,
+        counts: Counts::default(),
+        best: Value::Null,
+        best_count: 0,
+    }))
 }
 
 #[derive(Default)]
@@ -67,7 +84,11 @@ impl Accumulator for Histogram {
     }
 
     fn result(&mut self) -> Outcome {
-        let entries = self.counts.by_key.values().map(|(value, count)| (value.clone(), Value::BigInt(*count)));
+        let entries = self
+            .counts
+            .by_key
+            .values()
+            .map(|(value, count)| (value.clone(), Value::BigInt(*count)));
         Ok(self.has_rows.then(|| Value::map(entries)).into())
     }
 
@@ -87,7 +108,9 @@ impl Accumulator for Mode {
     fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
         let value = argument(arguments, 0);
         let count = self.counts.add(value)?;
-        if count > self.best_count || (count == self.best_count && compare(value, &self.best) == self.winner_of_tie) {
+        if count > self.best_count
+            || (count == self.best_count && compare(value, &self.best) == self.winner_of_tie)
+        {
             (self.best, self.best_count) = (value.clone(), count);
         }
         Ok(())

@@ -19,22 +19,52 @@ pub(super) fn array_agg(call: &mut Call) -> SqlResult<Aggregate> {
 }
 
 pub(super) fn collect_list(call: &mut Call) -> SqlResult<Aggregate> {
-    list(call, ListPolicy { limit: call.settings.collect_list_limit, ..ListPolicy::ALL })
+    list(
+        call,
+        ListPolicy {
+            limit: call.settings.collect_list_limit,
+            ..ListPolicy::ALL
+        },
+    )
 }
 
 pub(super) fn collect_set(call: &mut Call) -> SqlResult<Aggregate> {
-    list(call, ListPolicy { limit: call.settings.collect_set_limit, skips_repeats: true, ..ListPolicy::ALL })
+    list(
+        call,
+        ListPolicy {
+            limit: call.settings.collect_set_limit,
+            skips_repeats: true,
+            ..ListPolicy::ALL
+        },
+    )
 }
 
 pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate> {
     let skips_null = call.capture(Value::as_bool).unwrap_or(true);
     let count = call.pop_count_arg()?;
     if call.arguments.len() > 1 {
-        return Err(call.usage_error("takes only a constant count and a constant BOOLEAN after the value"));
+        return Err(
+            call.usage_error("takes only a constant count and a constant BOOLEAN after the value")
+        );
     }
     match count {
-        Some(limit) => list(call, ListPolicy { limit, is_latest, skips_null, skips_repeats: false }),
-        None => resolve_row_selector(call, if is_latest { RowSelector::Last { skips_null } } else { RowSelector::First { skips_null } }),
+        Some(limit) => list(
+            call,
+            ListPolicy {
+                limit,
+                is_latest,
+                skips_null,
+                skips_repeats: false,
+            },
+        ),
+        None => resolve_row_selector(
+            call,
+            if is_latest {
+                RowSelector::Last { skips_null }
+            } else {
+                RowSelector::First { skips_null }
+            },
+        ),
     }
 }
 
@@ -47,14 +77,27 @@ pub(super) fn string_agg(call: &mut Call) -> SqlResult<Aggregate> {
         call.require(&of_separator, Type::is_text, "a STRING as its separator")?;
         ty
     };
-    call.require(&ty, |ty| ty.is_text() || ty.is_integer(), "a STRING or an integer")?;
+    call.require(
+        &ty,
+        |ty| ty.is_text() || ty.is_integer(),
+        "a STRING or an integer",
+    )?;
     let separator = separator.unwrap_or_else(|| ",".into());
-    Ok(Aggregate::new(Type::String, move || Text { separator: separator.clone(), text: None }).with_order_sensitivity(true))
+    Ok(Aggregate::new(Type::String, move || Text {
+        separator: separator.clone(),
+        text: None,
+    })
+    .with_order_sensitivity(true))
 }
 
 fn list(call: &Call, keep: ListPolicy) -> SqlResult<Aggregate> {
     let [ty] = call.types()?;
-    let start = move || List { keep, items: None, seen: HashSet::new(), held_bytes: 0 };
+    let start = move || List {
+        keep,
+        items: None,
+        seen: HashSet::new(),
+        held_bytes: 0,
+    };
     Ok(Aggregate::new(Type::array(ty), start).with_order_sensitivity(true))
 }
 
@@ -68,7 +111,12 @@ struct ListPolicy {
 }
 
 impl ListPolicy {
-    const ALL: ListPolicy = ListPolicy { limit: usize::MAX, is_latest: false, skips_null: false, skips_repeats: false };
+    const ALL: ListPolicy = ListPolicy {
+        limit: usize::MAX,
+        is_latest: false,
+        skips_null: false,
+        skips_repeats: false,
+    };
 }
 
 struct List {
@@ -103,7 +151,11 @@ impl Accumulator for List {
     }
 
     fn result(&mut self) -> Outcome {
-        Ok(self.items.as_ref().map(|items| Value::array(items.iter().cloned())).into())
+        Ok(self
+            .items
+            .as_ref()
+            .map(|items| Value::array(items.iter().cloned()))
+            .into())
     }
 
     fn bytes(&self) -> usize {
@@ -124,7 +176,9 @@ impl Accumulator for Text {
             return Ok(());
         }
         if let Some(text) = &mut self.text {
-            text.push_str(arguments.get(1).map_or(&*self.separator, |separator| separator.as_str().unwrap_or_default()));
+            text.push_str(arguments.get(1).map_or(&*self.separator, |separator| {
+                separator.as_str().unwrap_or_default()
+            }));
         }
         let text = self.text.get_or_insert_default();
         match value.as_i64() {

@@ -33,7 +33,9 @@ pub(super) fn statistic(call: &mut Call, statistic: Statistic) -> SqlResult<Aggr
         Statistic::Variance(_) | Statistic::Deviation(_) => call.types::<1>()?.to_vec(),
         _ => call.types::<2>()?.to_vec(),
     };
-    types.iter().try_for_each(|ty| call.require(ty, Type::is_number, "numbers"))?;
+    types
+        .iter()
+        .try_for_each(|ty| call.require(ty, Type::is_number, "numbers"))?;
     Ok(statistic.aggregate(Type::Double))
 }
 
@@ -60,7 +62,12 @@ struct VariableMoments {
 impl VariableMoments {
     fn from_value(value: &Value) -> VariableMoments {
         let is_finite = !matches!(value, Value::Double(number) if !number.is_finite());
-        VariableMoments { origin: value.clone(), sum: 0.0, squares: 0.0, is_finite }
+        VariableMoments {
+            origin: value.clone(),
+            sum: 0.0,
+            squares: 0.0,
+            is_finite,
+        }
     }
 
     /// Merges in `later`. Returns the difference of the means, multiplied by both counts.
@@ -98,14 +105,28 @@ impl Moments {
     fn correlation(&self) -> f64 {
         let product = self.x.squares * self.y.squares;
         // A single square root is more accurate, but the product may overflow or underflow.
-        let spread = if product.is_normal() { product.sqrt() } else { self.x.squares.sqrt() * self.y.squares.sqrt() };
+        let spread = if product.is_normal() {
+            product.sqrt()
+        } else {
+            self.x.squares.sqrt() * self.y.squares.sqrt()
+        };
         // Propagate overflow, which dividing by infinity would hide.
-        if spread.is_finite() { (self.products / spread).clamp(-1.0, 1.0) } else { spread }
+        if spread.is_finite() {
+            (self.products / spread).clamp(-1.0, 1.0)
+        } else {
+            spread
+        }
     }
 
     fn slope(&self) -> Option<f64> {
         let squares = self.x.squares;
-        (!self.x.is_constant()).then(|| if squares.is_finite() { self.products / squares } else { squares })
+        (!self.x.is_constant()).then(|| {
+            if squares.is_finite() {
+                self.products / squares
+            } else {
+                squares
+            }
+        })
     }
 }
 
@@ -127,19 +148,29 @@ impl Fold for Statistic {
     fn merge(self, moments: &mut Moments, later: &Moments) {
         let y_distance = moments.y.merge(moments.count, &later.y, later.count);
         let x_distance = moments.x.merge(moments.count, &later.x, later.count);
-        moments.products += later.products + x_distance * y_distance / weight(moments.count, later.count);
+        moments.products +=
+            later.products + x_distance * y_distance / weight(moments.count, later.count);
         moments.count += later.count;
     }
 
     fn result(self, moments: &Moments) -> Outcome {
-        let Moments { count, y, x, products } = moments;
+        let Moments {
+            count,
+            y,
+            x,
+            products,
+        } = moments;
         let result = match self {
             Statistic::Variance(basis) => moments.divide_by_count(y.squares, basis),
             Statistic::Deviation(basis) => moments.divide_by_count(y.squares, basis).map(f64::sqrt),
             Statistic::Covariance(basis) => moments.divide_by_count(*products, basis),
-            Statistic::Correlation => (!x.is_constant() && !y.is_constant()).then(|| moments.correlation()),
+            Statistic::Correlation => {
+                (!x.is_constant() && !y.is_constant()).then(|| moments.correlation())
+            }
             Statistic::Slope => moments.slope(),
-            Statistic::Intercept => moments.slope().map(|slope| y.mean(*count) - slope * x.mean(*count)),
+            Statistic::Intercept => moments
+                .slope()
+                .map(|slope| y.mean(*count) - slope * x.mean(*count)),
         };
         match result {
             None => Ok(Value::Null),

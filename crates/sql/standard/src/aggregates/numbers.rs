@@ -10,11 +10,20 @@ use crate::function::{Failure, Outcome};
 const MONTH_MS: i64 = 30 * 24 * 60 * 60 * 1000;
 
 pub(super) fn overflow(type_name: &str, next_step: &str) -> Failure {
-    Failure::Fatal(format!("The result of an aggregate is too large for {type_name}. {next_step}."))
+    Failure::Fatal(format!(
+        "The result of an aggregate is too large for {type_name}. {next_step}."
+    ))
 }
 
 pub(super) fn require_finite(number: f64) -> Outcome<f64> {
-    if number.is_finite() { Ok(number) } else { Err(overflow("a DOUBLE", "Divide the values by a constant first")) }
+    if number.is_finite() {
+        Ok(number)
+    } else {
+        Err(overflow(
+            "a DOUBLE",
+            "Divide the values by a constant first",
+        ))
+    }
 }
 
 /// Rounds half away from zero. The divisor is positive.
@@ -38,7 +47,9 @@ pub(super) fn difference(left: &Value, right: &Value) -> f64 {
             let distance = left.abs_diff(*right) as f64;
             if left < right { -distance } else { distance }
         }
-        (Value::Decimal(left), Value::Decimal(right)) => ottla_java::decimal::double_value(&(&**left - &**right)),
+        (Value::Decimal(left), Value::Decimal(right)) => {
+            ottla_java::decimal::double_value(&(&**left - &**right))
+        }
         _ => double_of(left) - double_of(right),
     }
 }
@@ -48,20 +59,40 @@ pub(super) fn decimal_quotient(dividend: &BigDecimal, divisor: i64, min_scale: u
     const SIGNIFICANT_DIGITS: i64 = 20;
     // Normalize, so that trailing zeros do not affect the result.
     let dividend = dividend.normalized();
-    let min_whole_digits = ottla_java::decimal::integer_digit_count(&dividend) - i64::from(divisor.ilog10() + 1);
-    let scale = (SIGNIFICANT_DIGITS - min_whole_digits).max(dividend.fractional_digit_count()).max(min_scale.into());
-    BigDecimal::new(rounded_quotient(&dividend.with_scale(scale).into_bigint_and_scale().0, divisor), scale)
+    let min_whole_digits =
+        ottla_java::decimal::integer_digit_count(&dividend) - i64::from(divisor.ilog10() + 1);
+    let scale = (SIGNIFICANT_DIGITS - min_whole_digits)
+        .max(dividend.fractional_digit_count())
+        .max(min_scale.into());
+    BigDecimal::new(
+        rounded_quotient(
+            &dividend.with_scale(scale).into_bigint_and_scale().0,
+            divisor,
+        ),
+        scale,
+    )
 }
 
 pub(super) fn interval_parts(interval: &[Value]) -> [i128; 2] {
-    [0, 1].map(|index: usize| interval.get(index).and_then(Value::as_i64).unwrap_or(0).into())
+    [0, 1].map(|index: usize| {
+        interval
+            .get(index)
+            .and_then(Value::as_i64)
+            .unwrap_or(0)
+            .into()
+    })
 }
 
 pub(super) fn interval_quotient([months, milliseconds]: [i128; 2], divisor: i64) -> Outcome {
     let (whole_months, rest) = (months / i128::from(divisor), months % i128::from(divisor));
     let milliseconds = rounded_quotient(&(BigInt::from(rest) * MONTH_MS + milliseconds), divisor);
     match (whole_months.to_i64(), milliseconds.to_i64()) {
-        (Some(months), Some(milliseconds)) => Ok(Value::structure([months.into(), milliseconds.into()])),
-        _ => Err(overflow("an INTERVAL", "Aggregate EXTRACT(EPOCH FROM ...) instead")),
+        (Some(months), Some(milliseconds)) => {
+            Ok(Value::structure([months.into(), milliseconds.into()]))
+        }
+        _ => Err(overflow(
+            "an INTERVAL",
+            "Aggregate EXTRACT(EPOCH FROM ...) instead",
+        )),
     }
 }

@@ -15,7 +15,8 @@ use crate::encoding::{encode_key, from_key, from_ordinal, has_ordinals, ordinal_
 use crate::function::Outcome;
 use crate::types::Type;
 
-/// Fractions are fixed-point, in units of 1/`FRACTION_DENOMINATOR`: as a double, 0.07 * 100 exceeds 7.
+/// Fractions are fixed-point, in units of 1/`FRACTION_DENOMINATOR`: as a double, 0.07 * 100 exceeds
+/// 7.
 const FRACTION_PLACES: u32 = 18;
 const FRACTION_DENOMINATOR: i64 = 10_i64.pow(FRACTION_PLACES);
 
@@ -31,17 +32,37 @@ pub(super) enum Method {
 
 pub(super) fn median(call: &mut Call) -> SqlResult<Aggregate> {
     let [input] = call.types()?;
-    let method = if interpolated_type(&input).is_some() { Method::Continuous } else { Method::Discrete };
-    aggregate(call, Quantiles { input, method, fractions: Fractions::One(Some(FRACTION_DENOMINATOR / 2)), is_descending: false })
+    let method = if interpolated_type(&input).is_some() {
+        Method::Continuous
+    } else {
+        Method::Discrete
+    };
+    aggregate(
+        call,
+        Quantiles {
+            input,
+            method,
+            fractions: Fractions::One(Some(FRACTION_DENOMINATOR / 2)),
+            is_descending: false,
+        },
+    )
 }
 
 pub(super) fn quantile(call: &mut Call, method: Method) -> SqlResult<Aggregate> {
     let is_descending = call.take_within_group();
     let [input, _] = call.types()?;
-    let fractions = call
-        .capture(Fractions::from_value)
-        .ok_or_else(|| call.usage_error("needs a constant fraction from 0 to 1, or an array of them"))?;
-    aggregate(call, Quantiles { input, method, fractions, is_descending })
+    let fractions = call.capture(Fractions::from_value).ok_or_else(|| {
+        call.usage_error("needs a constant fraction from 0 to 1, or an array of them")
+    })?;
+    aggregate(
+        call,
+        Quantiles {
+            input,
+            method,
+            fractions,
+            is_descending,
+        },
+    )
 }
 
 pub(super) fn percentile(call: &mut Call, method: Method) -> SqlResult<Aggregate> {
@@ -54,13 +75,21 @@ pub(super) fn percentile(call: &mut Call, method: Method) -> SqlResult<Aggregate
 fn aggregate(call: &Call, quantiles: Quantiles) -> SqlResult<Aggregate> {
     let mut ty = quantiles.input.clone();
     if quantiles.method == Method::Continuous {
-        call.require(&ty, |ty| interpolated_type(ty).is_some(), "a number, a time or an INTERVAL")?;
+        call.require(
+            &ty,
+            |ty| interpolated_type(ty).is_some(),
+            "a number, a time or an INTERVAL",
+        )?;
         ty = interpolated_type(&ty).unwrap_or(ty);
     }
     if let Fractions::Many(_) = quantiles.fractions {
         ty = Type::array(ty);
     }
-    Ok(if has_ordinals(&quantiles.input) { with_sample_type::<i64>(ty, quantiles) } else { with_sample_type::<Box<[u8]>>(ty, quantiles) })
+    Ok(if has_ordinals(&quantiles.input) {
+        with_sample_type::<i64>(ty, quantiles)
+    } else {
+        with_sample_type::<Box<[u8]>>(ty, quantiles)
+    })
 }
 
 fn with_sample_type<T: Sample>(ty: Type, quantiles: Quantiles) -> Aggregate {
@@ -101,9 +130,19 @@ enum Fractions {
 
 impl Fractions {
     fn from_value(value: &Value) -> Option<Fractions> {
-        let fraction = |value: &Value| if value.is_null() { Some(None) } else { to_fixed_point(value).map(Some) };
+        let fraction = |value: &Value| {
+            if value.is_null() {
+                Some(None)
+            } else {
+                to_fixed_point(value).map(Some)
+            }
+        };
         match value {
-            Value::Array(items) => items.iter().map(fraction).collect::<Option<_>>().map(Fractions::Many),
+            Value::Array(items) => items
+                .iter()
+                .map(fraction)
+                .collect::<Option<_>>()
+                .map(Fractions::Many),
             _ => fraction(value).map(Fractions::One),
         }
     }
@@ -117,7 +156,11 @@ fn to_fixed_point(fraction: &Value) -> Option<i64> {
         _ => BigDecimal::from(fraction.as_i64()?),
     };
     let is_in_range = (BigDecimal::from(0)..=BigDecimal::from(1)).contains(&fraction);
-    is_in_range.then(|| fraction.with_scale(FRACTION_PLACES.into()))?.into_bigint_and_scale().0.to_i64()
+    is_in_range
+        .then(|| fraction.with_scale(FRACTION_PLACES.into()))?
+        .into_bigint_and_scale()
+        .0
+        .to_i64()
 }
 
 /// A value in a form that is small and fast to compare.
@@ -166,25 +209,45 @@ struct Samples<T> {
 
 impl<T: Sample> Samples<T> {
     fn at(&mut self, index: usize) -> Value {
-        let rank = if self.quantiles.is_descending { self.ranked.len() - 1 - index } else { index };
-        self.ranked.get(rank).map(|sample| sample.value(&self.quantiles.input)).into()
+        let rank = if self.quantiles.is_descending {
+            self.ranked.len() - 1 - index
+        } else {
+            index
+        };
+        self.ranked
+            .get(rank)
+            .map(|sample| sample.value(&self.quantiles.input))
+            .into()
     }
 
     /// Requires at least one sample.
     fn quantile(&mut self, fraction: Option<i64>) -> Outcome {
-        let Some(fraction) = fraction else { return Ok(Value::Null) };
-        let (fraction, count, whole) = (fraction as u128, self.ranked.len() as u128, FRACTION_DENOMINATOR as u128);
+        let Some(fraction) = fraction else {
+            return Ok(Value::Null);
+        };
+        let (fraction, count, whole) = (
+            fraction as u128,
+            self.ranked.len() as u128,
+            FRACTION_DENOMINATOR as u128,
+        );
         if self.quantiles.method == Method::Discrete {
             return Ok(self.at((fraction * count).div_ceil(whole).saturating_sub(1) as usize));
         }
         let position = fraction * (count - 1);
-        let (from, to) = (self.at((position / whole) as usize), self.at(position.div_ceil(whole) as usize));
+        let (from, to) = (
+            self.at((position / whole) as usize),
+            self.at(position.div_ceil(whole) as usize),
+        );
         interpolate(&from, &to, (position % whole) as i64)
     }
 
     fn row_bytes(&self, sample: Option<&T>) -> usize {
         let sample_bytes = sample.map_or(0, T::size);
-        if self.rows.is_some() { 2 * sample_bytes + size_of::<Option<T>>() } else { sample_bytes }
+        if self.rows.is_some() {
+            2 * sample_bytes + size_of::<Option<T>>()
+        } else {
+            sample_bytes
+        }
     }
 }
 
@@ -202,7 +265,9 @@ impl<T: Sample> Accumulator for Samples<T> {
     }
 
     fn remove_oldest(&mut self) -> Outcome<()> {
-        let Some(row) = self.rows.as_mut().and_then(VecDeque::pop_front) else { return Ok(()) };
+        let Some(row) = self.rows.as_mut().and_then(VecDeque::pop_front) else {
+            return Ok(());
+        };
         self.held_bytes -= self.row_bytes(row.as_ref());
         if let Some(sample) = row {
             self.ranked.remove(&sample);
@@ -215,9 +280,11 @@ impl<T: Sample> Accumulator for Samples<T> {
         match &quantiles.fractions {
             _ if self.ranked.len() == 0 => Ok(Value::Null),
             Fractions::One(fraction) => self.quantile(*fraction),
-            Fractions::Many(fractions) => {
-                fractions.iter().map(|fraction| self.quantile(*fraction)).collect::<Outcome<_>>().map(Value::Array)
-            }
+            Fractions::Many(fractions) => fractions
+                .iter()
+                .map(|fraction| self.quantile(*fraction))
+                .collect::<Outcome<_>>()
+                .map(Value::Array),
         }
     }
 
@@ -228,25 +295,49 @@ impl<T: Sample> Accumulator for Samples<T> {
 
 /// Interpolates linearly at `parts / FRACTION_DENOMINATOR`.
 fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
-    let weighted = |from: i128, to: i128| from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts);
+    let weighted = |from: i128, to: i128| {
+        from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts)
+    };
     // Cannot overflow: the result lies between two `i64` values.
-    let between =
-        |from: i64, to: i64| rounded_quotient(&weighted(from.into(), to.into()).into(), FRACTION_DENOMINATOR).to_i64().unwrap_or(from);
+    let between = |from: i64, to: i64| {
+        rounded_quotient(
+            &weighted(from.into(), to.into()).into(),
+            FRACTION_DENOMINATOR,
+        )
+        .to_i64()
+        .unwrap_or(from)
+    };
     let share = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
     Ok(match (from, to) {
-        (Value::Decimal(from), Value::Decimal(to)) => (&**from + (&**to - &**from) * share()).normalized().into(),
+        (Value::Decimal(from), Value::Decimal(to)) => {
+            (&**from + (&**to - &**from) * share()).normalized().into()
+        }
         (Value::Timestamp(from), Value::Timestamp(to)) => Value::Timestamp(between(*from, *to)),
-        (Value::Date(from), Value::Date(to)) => Value::Timestamp(between(i64::from(*from) * DAY_MS, i64::from(*to) * DAY_MS)),
-        (Value::Time(from), Value::Time(to)) => Value::Time(between((*from).into(), (*to).into()) as i32),
+        (Value::Date(from), Value::Date(to)) => {
+            Value::Timestamp(between(i64::from(*from) * DAY_MS, i64::from(*to) * DAY_MS))
+        }
+        (Value::Time(from), Value::Time(to)) => {
+            Value::Time(between((*from).into(), (*to).into()) as i32)
+        }
         (Value::Struct(from), Value::Struct(to)) => {
             let (from, to) = (interval_parts(from), interval_parts(to));
-            interval_quotient([weighted(from[0], to[0]), weighted(from[1], to[1])], FRACTION_DENOMINATOR)?
+            interval_quotient(
+                [weighted(from[0], to[0]), weighted(from[1], to[1])],
+                FRACTION_DENOMINATOR,
+            )?
         }
         _ if from == to => Value::Double(double_of(from)),
         _ => {
-            let (share, distance) = (parts as f64 / FRACTION_DENOMINATOR as f64, difference(to, from));
+            let (share, distance) = (
+                parts as f64 / FRACTION_DENOMINATOR as f64,
+                difference(to, from),
+            );
             let (from, to) = (double_of(from), double_of(to));
-            Value::Double(if distance.is_finite() { from + distance * share } else { from * (1.0 - share) + to * share })
+            Value::Double(if distance.is_finite() {
+                from + distance * share
+            } else {
+                from * (1.0 - share) + to * share
+            })
         }
     })
 }

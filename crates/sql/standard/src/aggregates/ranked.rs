@@ -17,7 +17,11 @@ pub(super) struct RankedMultiset<T> {
 
 impl<T: Ord> RankedMultiset<T> {
     pub(super) fn new() -> RankedMultiset<T> {
-        RankedMultiset { chunks: Vec::new(), unsorted: Vec::new(), len: 0 }
+        RankedMultiset {
+            chunks: Vec::new(),
+            unsorted: Vec::new(),
+            len: 0,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -26,7 +30,9 @@ impl<T: Ord> RankedMultiset<T> {
 
     pub(super) fn insert(&mut self, item: T) {
         self.len += 1;
-        let Some(index) = self.chunk_for(&item) else { return self.unsorted.push(item) };
+        let Some(index) = self.chunk_for(&item) else {
+            return self.unsorted.push(item);
+        };
         let chunk = &mut self.chunks[index];
         chunk.insert(chunk.partition_point(|other| *other <= item), item);
         self.split(index);
@@ -34,8 +40,12 @@ impl<T: Ord> RankedMultiset<T> {
 
     pub(super) fn remove(&mut self, item: &T) {
         self.sort();
-        let Some(index) = self.chunk_for(item) else { return };
-        let Ok(position) = self.chunks[index].binary_search(item) else { return };
+        let Some(index) = self.chunk_for(item) else {
+            return;
+        };
+        let Ok(position) = self.chunks[index].binary_search(item) else {
+            return;
+        };
         self.chunks[index].remove(position);
         self.len -= 1;
         if self.chunks[index].is_empty() {
@@ -90,7 +100,8 @@ mod tests {
     #[test]
     fn ranks_are_those_of_a_sorted_list() {
         for (seed, spread) in [(1, 3), (2, 100), (3, u64::MAX)] {
-            let (mut random, mut ranked, mut sorted) = (Random::new(seed), RankedMultiset::new(), Vec::new());
+            let (mut random, mut ranked, mut sorted) =
+                (Random::new(seed), RankedMultiset::new(), Vec::new());
             for step in 0..6000 {
                 let grows = step < 500 || random.one_in(5) == (step > 2500);
                 if grows || sorted.is_empty() {
@@ -102,7 +113,11 @@ mod tests {
                 }
                 if step >= 500 {
                     let rank = random.below(sorted.len() as u64 + 1) as usize;
-                    assert_eq!((ranked.len(), ranked.get(rank)), (sorted.len(), sorted.get(rank)), "seed {seed}, step {step}");
+                    assert_eq!(
+                        (ranked.len(), ranked.get(rank)),
+                        (sorted.len(), sorted.get(rank)),
+                        "seed {seed}, step {step}"
+                    );
                 }
             }
         }

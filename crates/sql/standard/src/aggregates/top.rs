@@ -13,15 +13,29 @@ use crate::function::Outcome;
 use crate::types::Type;
 
 pub(super) fn top(call: &mut Call, skips_repeats: bool) -> SqlResult<Aggregate> {
-    let k = call.pop_count_arg()?.ok_or_else(|| call.usage_error("needs a constant integer as its last argument"))?;
+    let k = call
+        .pop_count_arg()?
+        .ok_or_else(|| call.usage_error("needs a constant integer as its last argument"))?;
     let has_columns = call.arguments.len() > 1 && !skips_repeats;
     let item = if has_columns {
-        let names = std::iter::once(Name::from("sort_col")).chain((0..call.arguments.len()).map(|index| format!("col{index}").into()));
-        Type::Struct(names.zip(call.arguments.iter().map(|argument| argument.ty.clone())).collect())
+        let names = std::iter::once(Name::from("sort_col"))
+            .chain((0..call.arguments.len()).map(|index| format!("col{index}").into()));
+        Type::Struct(
+            names
+                .zip(call.arguments.iter().map(|argument| argument.ty.clone()))
+                .collect(),
+        )
     } else {
         call.types().map(|[ty]| ty)?
     };
-    let start = move || Top { k, skips_repeats, items: BTreeMap::new(), rows: 0, key: Vec::new(), held_bytes: 0 };
+    let start = move || Top {
+        k,
+        skips_repeats,
+        items: BTreeMap::new(),
+        rows: 0,
+        key: Vec::new(),
+        held_bytes: 0,
+    };
     Ok(Aggregate::new(Type::array(item), start).with_order_sensitivity(has_columns))
 }
 
@@ -46,24 +60,39 @@ impl Accumulator for Top {
         self.rows += 1;
         self.key.clear();
         append_key(value, &mut self.key);
-        let is_too_small = self.items.len() >= self.k && self.items.first_key_value().is_some_and(|((worst, _), _)| self.key <= *worst);
+        let is_too_small = self.items.len() >= self.k
+            && self
+                .items
+                .first_key_value()
+                .is_some_and(|((worst, _), _)| self.key <= *worst);
         if value.is_null() || is_too_small {
             return Ok(());
         }
         let row = Reverse(if self.skips_repeats { 0 } else { self.rows });
-        self.items.entry((self.key.clone(), row)).or_insert_with(|| {
-            let item = if arguments.len() > 1 { Value::Struct(arguments.into()) } else { value.clone() };
-            self.held_bytes += entry_bytes(&self.key, &item);
-            item
-        });
+        self.items
+            .entry((self.key.clone(), row))
+            .or_insert_with(|| {
+                let item = if arguments.len() > 1 {
+                    Value::Struct(arguments.into())
+                } else {
+                    value.clone()
+                };
+                self.held_bytes += entry_bytes(&self.key, &item);
+                item
+            });
         if self.items.len() > self.k {
-            self.held_bytes -= self.items.pop_first().map_or(0, |((key, _), item)| entry_bytes(&key, &item));
+            self.held_bytes -= self
+                .items
+                .pop_first()
+                .map_or(0, |((key, _), item)| entry_bytes(&key, &item));
         }
         check_size(self.held_bytes)
     }
 
     fn result(&mut self) -> Outcome {
-        Ok((self.rows > 0).then(|| Value::array(self.items.values().rev().cloned())).into())
+        Ok((self.rows > 0)
+            .then(|| Value::array(self.items.values().rev().cloned()))
+            .into())
     }
 
     fn bytes(&self) -> usize {

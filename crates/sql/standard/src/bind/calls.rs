@@ -4,7 +4,10 @@ use ottla_sql_language::standard::{Call, ExprKind, OrderItem};
 use ottla_sql_language::{Name, Span, SqlResult, Value};
 use ottla_wire::common::suggest::closest;
 
-use super::pending::{POSITIONAL_FUNCTIONS, PendingAggregate, SortExpr, Stage, guard_with_filter, reject_aggregate_clauses};
+use super::pending::{
+    POSITIONAL_FUNCTIONS, PendingAggregate, SortExpr, Stage, guard_with_filter,
+    reject_aggregate_clauses,
+};
 use super::rows::{Rows, append_tiebreakers};
 use super::{Binder, reject_at};
 use crate::aggregates::{self, is_aggregate};
@@ -50,8 +53,14 @@ impl Binder<'_> {
         if name == "GROUPING" {
             return self.grouping_call(call, place);
         }
-        if POSITIONAL_FUNCTIONS.iter().any(|known| known.eq_ignore_ascii_case(name)) {
-            return reject_at(place, format!("{name} needs a window, as in {name}(…) OVER (ORDER BY …)."));
+        if POSITIONAL_FUNCTIONS
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(name))
+        {
+            return reject_at(
+                place,
+                format!("{name} needs a window, as in {name}(…) OVER (ORDER BY …)."),
+            );
         }
         if let Some(result) = self.with_lambda(call, place)? {
             return Ok(result);
@@ -63,7 +72,10 @@ impl Binder<'_> {
                 || "The manual's page \"Functions in ad-hoc queries\" lists them.".to_owned(),
                 |near| format!("Did you mean {near}?"),
             );
-            return reject_at(call.name.place, format!("There is no function {name}. {advice}"));
+            return reject_at(
+                call.name.place,
+                format!("There is no function {name}. {advice}"),
+            );
         }
         reject_aggregate_clauses(call, place)?;
         if let ("FLOOR" | "TRUNC", [only]) = (name, &call.arguments[..])
@@ -71,8 +83,17 @@ impl Binder<'_> {
         {
             self.level.floored_divisor = Some(right.place);
         }
-        let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
-        if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| TIME_FUNCTIONS.contains(&name)) {
+        let mut arguments = call
+            .arguments
+            .iter()
+            .map(|argument| self.expression(argument))
+            .collect::<SqlResult<Vec<_>>>()?;
+        if let Some((text, value)) = call
+            .arguments
+            .last()
+            .zip(arguments.last_mut())
+            .filter(|_| TIME_FUNCTIONS.contains(&name))
+        {
             *value = self.as_timestamp(text, value.clone())?;
         }
         match (name, &mut arguments[..]) {
@@ -81,15 +102,25 @@ impl Binder<'_> {
             ("FROM_UNIXTIME" | "TO_TIMESTAMP", [time]) if epoch_digits(&time.ty).is_some() => {
                 return Ok(to_timestamp(time.clone(), name)?.with_origin(Origin::Plain));
             }
-            ("TIMESTAMPTOSTRING", [time, ..]) if epoch_digits(&time.ty) == Some(3) => *time = as_epoch_count(time.clone()),
+            ("TIMESTAMPTOSTRING", [time, ..]) if epoch_digits(&time.ty) == Some(3) => {
+                *time = as_epoch_count(time.clone())
+            }
             _ => {}
         }
-        let gives_rows = is_table_function(name) || name == "GENERATE_SERIES" && self.level.expands_series;
+        let gives_rows =
+            is_table_function(name) || name == "GENERATE_SERIES" && self.level.expands_series;
         if !gives_rows {
             let ty = self.type_of_rounding(name, &arguments);
-            return differences::checked_call(name, arguments, &self.context).map(|value| Expr { ty: ty.unwrap_or(value.ty), ..value });
+            return differences::checked_call(name, arguments, &self.context).map(|value| Expr {
+                ty: ty.unwrap_or(value.ty),
+                ..value
+            });
         }
-        arguments.iter().try_for_each(|value| self.level.calls.reject_from_stage(Stage::Table, value, "another", place))?;
+        arguments.iter().try_for_each(|value| {
+            self.level
+                .calls
+                .reject_from_stage(Stage::Table, value, "another", place)
+        })?;
         let array = table_function(name, arguments, &self.context)?;
         self.count_constant(&array, place)?;
         let id = self.element_column(&array);
@@ -99,27 +130,64 @@ impl Binder<'_> {
 
     /// Gives a rounded decimal its new scale, unless it must match a streaming query's type.
     fn type_of_rounding(&self, name: &str, arguments: &[Expr]) -> Option<Type> {
-        let ("ROUND" | "TRUNC" | "TRUNCATE", [number, places]) = (name, arguments) else { return None };
-        let is_padded = !matches!(number.ty, Type::Decimal { .. }) || self.has_streaming_semantics(number);
-        let places = places.as_constant().and_then(Value::as_i64).filter(|_| !is_padded)?;
-        Some(decimals::decimal_type(decimals::digit_counts(&number.ty).0, places.min(MAX_PRINTED_PLACES)))
+        let ("ROUND" | "TRUNC" | "TRUNCATE", [number, places]) = (name, arguments) else {
+            return None;
+        };
+        let is_padded =
+            !matches!(number.ty, Type::Decimal { .. }) || self.has_streaming_semantics(number);
+        let places = places
+            .as_constant()
+            .and_then(Value::as_i64)
+            .filter(|_| !is_padded)?;
+        Some(decimals::decimal_type(
+            decimals::digit_counts(&number.ty).0,
+            places.min(MAX_PRINTED_PLACES),
+        ))
     }
 
     fn has_streaming_semantics(&self, number: &Expr) -> bool {
-        number.ty != ANY_DECIMAL && number.columns().is_subset(&self.stream_columns) && !may_be_inexact(number)
+        number.ty != ANY_DECIMAL
+            && number.columns().is_subset(&self.stream_columns)
+            && !may_be_inexact(number)
     }
 
     /// Binds an aggregate call, rejecting nested calls of stage `first_refused` or later.
-    pub(super) fn pending(&mut self, call: &Call, first_refused: Stage, place: Span) -> SqlResult<PendingAggregate> {
-        let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
-        let filter = call.filter.as_ref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
-        let (order, mut within) = (self.bind_sort_keys(&call.order_by)?, self.bind_sort_keys(&call.within_group)?);
-        for value in arguments.iter().chain(&filter).chain(order.iter().chain(&within).map(|key| &key.value)) {
-            self.level.calls.reject_from_stage(first_refused, value, &call.name.name, place)?;
+    pub(super) fn pending(
+        &mut self,
+        call: &Call,
+        first_refused: Stage,
+        place: Span,
+    ) -> SqlResult<PendingAggregate> {
+        let mut arguments = call
+            .arguments
+            .iter()
+            .map(|argument| self.expression(argument))
+            .collect::<SqlResult<Vec<_>>>()?;
+        let filter = call
+            .filter
+            .as_ref()
+            .map(|filter| self.condition(filter, "FILTER"))
+            .transpose()?;
+        let (order, mut within) = (
+            self.bind_sort_keys(&call.order_by)?,
+            self.bind_sort_keys(&call.within_group)?,
+        );
+        for value in arguments
+            .iter()
+            .chain(&filter)
+            .chain(order.iter().chain(&within).map(|key| &key.value))
+        {
+            self.level
+                .calls
+                .reject_from_stage(first_refused, value, &call.name.name, place)?;
         }
         let mut name = &*call.name.name;
         let joins_texts = matches!(name, "STRING_AGG" | "LISTAGG" | "ARRAY_AGG");
-        let order = if joins_texts && order.is_empty() { std::mem::take(&mut within) } else { order };
+        let order = if joins_texts && order.is_empty() {
+            std::mem::take(&mut within)
+        } else {
+            order
+        };
         if within.len() > 1 {
             return reject_at(place, "WITHIN GROUP takes one expression.");
         }
@@ -129,36 +197,64 @@ impl Binder<'_> {
                 name = if name == "MIN" { "MIN_BY" } else { "MAX_BY" };
                 arguments.push(sort_key(arguments[0].clone()));
             }
-            ("MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [_, key]) | ("COUNT_DISTINCT" | "APPROX_COUNT_DISTINCT", [key]) => {
+            ("MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [_, key])
+            | ("COUNT_DISTINCT" | "APPROX_COUNT_DISTINCT", [key]) => {
                 *key = sort_key(key.clone());
             }
             ("SUM" | "AVG", [value]) => *value = as_epoch_count(value.clone()),
             ("COUNT", [key]) if call.is_distinct => *key = sort_key(key.clone()),
             _ => {}
         }
-        if let ("MIN" | "MAX" | "MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [.., key]) | ("TOPK" | "TOPKDISTINCT", [key, ..]) =
-            (name, &mut arguments[..])
+        if let ("MIN" | "MAX" | "MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [.., key])
+        | ("TOPK" | "TOPKDISTINCT", [key, ..]) = (name, &mut arguments[..])
         {
             self.check_text_order(std::slice::from_mut(key));
         }
-        within.iter_mut().for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
+        within
+            .iter_mut()
+            .for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
         let within = within.pop().map(|key| (key.value, key.is_descending));
-        let (aggregate, arguments) = aggregates::resolve(name, arguments, within, self.context.settings)?;
-        let is_distinct = (call.is_distinct || aggregate.is_distinct) && !matches!(&*call.name.name, "MIN" | "MAX");
+        let (aggregate, arguments) =
+            aggregates::resolve(name, arguments, within, self.context.settings)?;
+        let is_distinct = (call.is_distinct || aggregate.is_distinct)
+            && !matches!(&*call.name.name, "MIN" | "MAX");
         if is_distinct && arguments.len() != 1 {
-            return reject_at(place, "DISTINCT takes one value. Put several into a STRUCT.");
+            return reject_at(
+                place,
+                "DISTINCT takes one value. Put several into a STRUCT.",
+            );
         }
-        Ok(PendingAggregate { aggregate, arguments, is_distinct, filter, order })
+        Ok(PendingAggregate {
+            aggregate,
+            arguments,
+            is_distinct,
+            filter,
+            order,
+        })
     }
 
     pub(super) fn bind_sort_keys(&mut self, order_by: &[OrderItem]) -> SqlResult<Vec<SortExpr>> {
-        order_by.iter().map(|item| Ok(SortExpr::from_order_item(item, self.expression(&item.expression)?))).collect()
+        order_by
+            .iter()
+            .map(|item| {
+                Ok(SortExpr::from_order_item(
+                    item,
+                    self.expression(&item.expression)?,
+                ))
+            })
+            .collect()
     }
 
     /// Adds the column of an aggregate or window function, whose type follows its first argument.
     pub(super) fn result_column(&mut self, name: &str, ty: Type, arguments: &[Expr]) -> ColumnId {
         let is_computed = name.contains("COUNT") || name == "AVG" && ty != Type::Double;
-        self.derived_column(ty, arguments.get(..1).filter(|_| !is_computed).unwrap_or_default())
+        self.derived_column(
+            ty,
+            arguments
+                .get(..1)
+                .filter(|_| !is_computed)
+                .unwrap_or_default(),
+        )
     }
 
     fn aggregate_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
@@ -166,20 +262,63 @@ impl Binder<'_> {
         let pending = self.pending(call, Stage::Aggregate, place);
         self.level.grouped = grouped;
         let pending = pending?;
-        let used: Vec<ColumnId> = pending.arguments.iter().chain(&pending.filter).flat_map(Expr::columns).collect();
-        if self.level.parameters.iter().any(|(_, parameter)| parameter.columns().iter().any(|id| used.contains(id))) {
-            return reject_at(place, "An aggregate cannot use the parameter of an enclosing lambda.");
+        let used: Vec<ColumnId> = pending
+            .arguments
+            .iter()
+            .chain(&pending.filter)
+            .flat_map(Expr::columns)
+            .collect();
+        if self
+            .level
+            .parameters
+            .iter()
+            .any(|(_, parameter)| parameter.columns().iter().any(|id| used.contains(id)))
+        {
+            return reject_at(
+                place,
+                "An aggregate cannot use the parameter of an enclosing lambda.",
+            );
         }
         // In standard SQL, an aggregate of only outer columns belongs to the enclosing query.
-        if !used.is_empty() && !self.level.columns.iter().any(|column| used.contains(&column.id)) {
-            return reject_at(place, "This aggregate uses only columns of the query around it. Select it there, in a subquery of FROM.");
+        if !used.is_empty()
+            && !self
+                .level
+                .columns
+                .iter()
+                .any(|column| used.contains(&column.id))
+        {
+            return reject_at(
+                place,
+                "This aggregate uses only columns of the query around it. Select it there, in a \
+                 subquery of FROM.",
+            );
         }
-        let known = self.level.calls.aggregates.iter().find(|(_, known)| *known == pending).map(|(id, _)| *id);
-        let id = known.unwrap_or_else(|| self.result_column(&call.name.name, pending.aggregate.ty.clone(), &pending.arguments));
-        if pending.arguments.iter().all(|argument| self.has_streaming_semantics(argument)) && &*call.name.name != "AVG" {
+        let known = self
+            .level
+            .calls
+            .aggregates
+            .iter()
+            .find(|(_, known)| *known == pending)
+            .map(|(id, _)| *id);
+        let id = known.unwrap_or_else(|| {
+            self.result_column(
+                &call.name.name,
+                pending.aggregate.ty.clone(),
+                &pending.arguments,
+            )
+        });
+        if pending
+            .arguments
+            .iter()
+            .all(|argument| self.has_streaming_semantics(argument))
+            && &*call.name.name != "AVG"
+        {
             self.stream_columns.insert(id);
         }
-        self.level.calls.aggregates.extend(known.is_none().then_some((id, pending)));
+        self.level
+            .calls
+            .aggregates
+            .extend(known.is_none().then_some((id, pending)));
         Ok(self.column(id))
     }
 
@@ -189,36 +328,97 @@ impl Binder<'_> {
         rows: &mut Rows,
         pending: Vec<(ColumnId, PendingAggregate)>,
     ) -> SqlResult<Vec<(ColumnId, AggregateCall)>> {
-        let guarded =
-            |call: &PendingAggregate| call.arguments.iter().map(|value| guard_with_filter(call.filter.as_ref(), value)).collect::<Vec<_>>();
-        let inputs = pending.iter().flat_map(|(_, call)| guarded(call).into_iter().chain(call.filter.clone())).collect();
+        let guarded = |call: &PendingAggregate| {
+            call.arguments
+                .iter()
+                .map(|value| guard_with_filter(call.filter.as_ref(), value))
+                .collect::<Vec<_>>()
+        };
+        let inputs = pending
+            .iter()
+            .flat_map(|(_, call)| guarded(call).into_iter().chain(call.filter.clone()))
+            .collect();
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();
-        for (id, PendingAggregate { aggregate, arguments, is_distinct, filter, order }) in pending {
+        for (
+            id,
+            PendingAggregate {
+                aggregate,
+                arguments,
+                is_distinct,
+                filter,
+                order,
+            },
+        ) in pending
+        {
             let arguments = columns.by_ref().take(arguments.len()).collect();
             let filter = filter.and_then(|_| columns.next());
-            let order = if aggregate.follows_order { append_tiebreakers(self.sort_keys(rows, order), &rows.order) } else { Vec::new() };
-            calls.push((id, AggregateCall { aggregate, arguments, is_distinct, filter, order }));
+            let order = if aggregate.follows_order {
+                append_tiebreakers(self.sort_keys(rows, order), &rows.order)
+            } else {
+                Vec::new()
+            };
+            calls.push((
+                id,
+                AggregateCall {
+                    aggregate,
+                    arguments,
+                    is_distinct,
+                    filter,
+                    order,
+                },
+            ));
         }
         Ok(calls)
     }
 
     /// Zips the outputs of several table functions, padding the shorter ones with NULL.
-    pub(super) fn add_table_functions(&mut self, rows: &mut Rows, tables: Vec<(ColumnId, Expr)>) -> SqlResult<()> {
+    pub(super) fn add_table_functions(
+        &mut self,
+        rows: &mut Rows,
+        tables: Vec<(ColumnId, Expr)>,
+    ) -> SqlResult<()> {
         if tables.is_empty() {
             return Ok(());
         }
-        let fields: Vec<(Name, Type)> = tables.iter().map(|(id, _)| (id.0.to_string().into(), self.types[id.0].clone())).collect();
+        let fields: Vec<(Name, Type)> = tables
+            .iter()
+            .map(|(id, _)| (id.0.to_string().into(), self.types[id.0].clone()))
+            .collect();
         let (ids, arrays): (Vec<ColumnId>, Vec<Expr>) = tables.into_iter().unzip();
         let zipped = Function::new("ZIP", |arrays| {
-            let lists: Vec<&[Value]> = arrays.iter().map(|array| if let Value::Array(items) = array { &items[..] } else { &[] }).collect();
+            let lists: Vec<&[Value]> = arrays
+                .iter()
+                .map(|array| {
+                    if let Value::Array(items) = array {
+                        &items[..]
+                    } else {
+                        &[]
+                    }
+                })
+                .collect();
             let length = lists.iter().map(|items| items.len()).max().unwrap_or(0);
-            Ok(Value::array(
-                (0..length).map(|index| Value::structure(lists.iter().map(|items| items.get(index).cloned().unwrap_or_default()))),
-            ))
+            Ok(Value::array((0..length).map(|index| {
+                Value::structure(
+                    lists
+                        .iter()
+                        .map(|items| items.get(index).cloned().unwrap_or_default()),
+                )
+            })))
         });
-        let (item, _) = self.add_unnest(rows, Expr::call(zipped.accepting_null(), Type::array(Type::Struct(fields.into())), arrays), false);
-        let columns = ids.into_iter().map(|id| Ok((id, field(self.column(item), &id.0.to_string())?))).collect::<SqlResult<_>>()?;
+        let (item, _) = self.add_unnest(
+            rows,
+            Expr::call(
+                zipped.accepting_null(),
+                Type::array(Type::Struct(fields.into())),
+                arrays,
+            ),
+            false,
+        );
+        let columns = ids
+            .into_iter()
+            .map(|id| Ok((id, field(self.column(item), &id.0.to_string())?)))
+            .collect::<SqlResult<_>>()?;
         rows.plan.push(Op::Compute(columns));
         Ok(())
     }

@@ -24,22 +24,45 @@ impl Binder<'_> {
     /// Binds an expression, rejecting aggregate, window and table function calls.
     pub(super) fn scalar(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
         let value = self.expression(expression)?;
-        self.level.calls.reject_calls_in(&value, clause, expression.place).map(|()| value)
+        self.level
+            .calls
+            .reject_calls_in(&value, clause, expression.place)
+            .map(|()| value)
     }
 
-    pub(super) fn scalars(&mut self, expressions: &[syntax::Expr], clause: &str) -> SqlResult<Vec<Expr>> {
-        expressions.iter().map(|expression| self.scalar(expression, clause)).collect()
+    pub(super) fn scalars(
+        &mut self,
+        expressions: &[syntax::Expr],
+        clause: &str,
+    ) -> SqlResult<Vec<Expr>> {
+        expressions
+            .iter()
+            .map(|expression| self.scalar(expression, clause))
+            .collect()
     }
 
-    pub(super) fn scalar_condition(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
+    pub(super) fn scalar_condition(
+        &mut self,
+        expression: &syntax::Expr,
+        clause: &str,
+    ) -> SqlResult<Expr> {
         let value = self.condition(expression, clause)?;
-        self.level.calls.reject_calls_in(&value, clause, expression.place).map(|()| value)
+        self.level
+            .calls
+            .reject_calls_in(&value, clause, expression.place)
+            .map(|()| value)
     }
 
     pub(super) fn condition(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
         let value = self.expression(expression)?;
         if !matches!(value.ty, Type::Boolean | Type::Null) {
-            return reject_at(expression.place, format!("{clause} needs a BOOLEAN, but this is {}. Compare it with something.", value.ty));
+            return reject_at(
+                expression.place,
+                format!(
+                    "{clause} needs a BOOLEAN, but this is {}. Compare it with something.",
+                    value.ty
+                ),
+            );
         }
         coerce(value, &Type::Boolean)
     }
@@ -52,25 +75,41 @@ impl Binder<'_> {
         self.level.expands_series = expands_series && takes_only_scalars(expression);
         let value = with_span(expression.place, self.bind_by_kind(expression))?;
         self.level.expands_series = expands_series;
-        let may_repeat = matches!(expression.kind, ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. });
+        let may_repeat = matches!(
+            expression.kind,
+            ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. }
+        );
         self.parts += if may_repeat { value.walk().count() } else { 1 };
         if self.parts > MAX_EXPR_NODES || may_repeat && expr_depth(&value) > MAX_EXPR_DEPTH {
-            return reject_at(expression.place, "The expressions of the query are too large. Compute their parts in a WITH.");
+            return reject_at(
+                expression.place,
+                "The expressions of the query are too large. Compute their parts in a WITH.",
+            );
         }
-        self.count_constant(&value, expression.place).map(|()| value)
+        self.count_constant(&value, expression.place)
+            .map(|()| value)
     }
 
     pub(super) fn count_constant(&mut self, value: &Expr, place: Span) -> SqlResult<()> {
         self.constant_bytes += value.as_constant().map_or(0, bytes_of);
         if self.constant_bytes > MAX_CONSTANT_BYTES {
             let limit = MAX_CONSTANT_BYTES >> 20;
-            return reject_at(place, format!("The constants of the query need more than {limit} MiB. Use shorter series and texts."));
+            return reject_at(
+                place,
+                format!(
+                    "The constants of the query need more than {limit} MiB. Use shorter series and \
+                     texts."
+                ),
+            );
         }
         Ok(())
     }
 
     fn all(&mut self, expressions: &[syntax::Expr]) -> SqlResult<Vec<Expr>> {
-        expressions.iter().map(|expression| self.expression(expression)).collect()
+        expressions
+            .iter()
+            .map(|expression| self.expression(expression))
+            .collect()
     }
 
     fn bind_by_kind(&mut self, expression: &syntax::Expr) -> SqlResult<Expr> {
@@ -78,65 +117,137 @@ impl Binder<'_> {
         match &expression.kind {
             ExprKind::Literal(value) => Ok(operators::literal(value.clone())),
             ExprKind::Path(path) => self.path(path),
-            ExprKind::Field { base, field } => self.expression(base).and_then(|base| self.field_of(base, field)),
+            ExprKind::Field { base, field } => self
+                .expression(base)
+                .and_then(|base| self.field_of(base, field)),
             ExprKind::Subscript { base, index } => {
                 let (base, index) = (self.expression(base)?, self.expression(index)?);
                 let index = check_subscript(&base.ty, index, &self.context);
                 self.part_of(base, |base| operators::subscript(base, index))
             }
-            ExprKind::Sign { is_negative, value } => operators::unary_sign(*is_negative, self.expression(value)?),
-            ExprKind::Arithmetic { operator: ArithmeticOperator::Divide, left, right } => self.division(left, right),
-            ExprKind::Arithmetic { operator, left, right } => {
-                operators::written_arithmetic(*operator, self.expression(left)?, self.expression(right)?)
+            ExprKind::Sign { is_negative, value } => {
+                operators::unary_sign(*is_negative, self.expression(value)?)
             }
-            ExprKind::Comparison { operator, left, right } => self.comparison(*operator, left, right),
+            ExprKind::Arithmetic {
+                operator: ArithmeticOperator::Divide,
+                left,
+                right,
+            } => self.division(left, right),
+            ExprKind::Arithmetic {
+                operator,
+                left,
+                right,
+            } => operators::written_arithmetic(
+                *operator,
+                self.expression(left)?,
+                self.expression(right)?,
+            ),
+            ExprKind::Comparison {
+                operator,
+                left,
+                right,
+            } => self.comparison(*operator, left, right),
             ExprKind::Logical { operator, operands } => {
-                let (kind, word) = if *operator == LogicalOperator::And { (Kind::And, "AND") } else { (Kind::Or, "OR") };
-                Ok(Expr::predicate(kind, operands.iter().map(|operand| self.condition(operand, word)).collect::<SqlResult<_>>()?))
+                let (kind, word) = if *operator == LogicalOperator::And {
+                    (Kind::And, "AND")
+                } else {
+                    (Kind::Or, "OR")
+                };
+                Ok(Expr::predicate(
+                    kind,
+                    operands
+                        .iter()
+                        .map(|operand| self.condition(operand, word))
+                        .collect::<SqlResult<_>>()?,
+                ))
             }
             ExprKind::Not(value) => Ok(self.condition(value, "NOT")?.negated()),
-            ExprKind::IsNull(value) => Ok(Expr::predicate(Kind::IsNull, vec![self.expression(value)?])),
+            ExprKind::IsNull(value) => {
+                Ok(Expr::predicate(Kind::IsNull, vec![self.expression(value)?]))
+            }
             ExprKind::Between { value, min, max } => {
                 let above = self.comparison(ComparisonOperator::GreaterThanOrEqual, value, min)?;
-                Ok(Expr::predicate(Kind::And, vec![above, self.comparison(ComparisonOperator::LessThanOrEqual, value, max)?]))
+                Ok(Expr::predicate(
+                    Kind::And,
+                    vec![
+                        above,
+                        self.comparison(ComparisonOperator::LessThanOrEqual, value, max)?,
+                    ],
+                ))
             }
-            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => Ok(Expr::predicate(
-                Kind::Or,
-                list.iter().map(|row| self.comparison(ComparisonOperator::Equal, value, row)).collect::<SqlResult<_>>()?,
-            )),
+            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => {
+                Ok(Expr::predicate(
+                    Kind::Or,
+                    list.iter()
+                        .map(|row| self.comparison(ComparisonOperator::Equal, value, row))
+                        .collect::<SqlResult<_>>()?,
+                ))
+            }
             ExprKind::In { value, list } => {
                 let (value, list) = (self.expression(value)?, self.all(list)?);
                 list.iter().for_each(|item| self.check_base64(&value, item));
                 if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
                     self.parts += value.walk().count().saturating_mul(list.len());
                 }
-                if self.parts > MAX_EXPR_NODES { Ok(value) } else { operators::in_list(value, list) }
+                if self.parts > MAX_EXPR_NODES {
+                    Ok(value)
+                } else {
+                    operators::in_list(value, list)
+                }
             }
-            ExprKind::Quantified { operator, is_all, value, query } => self.quantified(*operator, *is_all, value, query),
+            ExprKind::Quantified {
+                operator,
+                is_all,
+                value,
+                query,
+            } => self.quantified(*operator, *is_all, value, query),
             ExprKind::Exists(query) => self.subquery(SubqueryKind::Exists, query),
             ExprKind::Subquery(query) => self.subquery(SubqueryKind::Value, query),
-            ExprKind::Case { operand, whens, default } => self.case(operand.as_deref(), whens, default.as_deref()),
+            ExprKind::Case {
+                operand,
+                whens,
+                default,
+            } => self.case(operand.as_deref(), whens, default.as_deref()),
             ExprKind::Cast { value, to, is_try } => self.cast(value, to, *is_try),
             ExprKind::Call(call) => self.call(call, place),
-            ExprKind::Lambda { .. } => reject_at(place, "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments."),
+            ExprKind::Lambda { .. } => reject_at(
+                place,
+                "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments.",
+            ),
             ExprKind::Array(items) => operators::array(self.all(items)?),
             ExprKind::Map(entries) => operators::map(
-                entries.iter().map(|(key, value)| Ok((self.expression(key)?, self.expression(value)?))).collect::<SqlResult<_>>()?,
+                entries
+                    .iter()
+                    .map(|(key, value)| Ok((self.expression(key)?, self.expression(value)?)))
+                    .collect::<SqlResult<_>>()?,
             ),
             ExprKind::Struct(fields) => operators::structure(
-                fields.iter().map(|(name, value)| Ok((name.name.clone(), self.expression(value)?))).collect::<SqlResult<_>>()?,
+                fields
+                    .iter()
+                    .map(|(name, value)| Ok((name.name.clone(), self.expression(value)?)))
+                    .collect::<SqlResult<_>>()?,
             ),
             ExprKind::Row(values) => operators::structure(
-                self.all(values)?.into_iter().zip(1..).map(|(value, number)| (format!("F{number}").into(), value)).collect(),
+                self.all(values)?
+                    .into_iter()
+                    .zip(1..)
+                    .map(|(value, number)| (format!("F{number}").into(), value))
+                    .collect(),
             ),
         }
     }
 
     fn cast(&mut self, text: &syntax::Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> {
         let value = self.expression(text)?;
-        let to = if *to == CastType::Sql(SqlType::Timestamp) && is_record_time(text, &value) { &CastType::Instant } else { to };
+        let to = if *to == CastType::Sql(SqlType::Timestamp) && is_record_time(text, &value) {
+            &CastType::Instant
+        } else {
+            to
+        };
         let value = match to {
-            CastType::Instant | CastType::Sql(SqlType::Date | SqlType::Time) => self.as_timestamp(text, value)?,
+            CastType::Instant | CastType::Sql(SqlType::Date | SqlType::Time) => {
+                self.as_timestamp(text, value)?
+            }
             CastType::Sql(to) => check_cast(value, &Type::from(to), &self.context),
             _ => value,
         };
@@ -152,12 +263,18 @@ impl Binder<'_> {
         let (mut conditions, mut results) = (Vec::new(), Vec::new());
         for (when, then) in whens {
             conditions.push(match operand {
-                Some(operand) => with_span(when.place, self.comparison(ComparisonOperator::Equal, operand, when))?,
+                Some(operand) => with_span(
+                    when.place,
+                    self.comparison(ComparisonOperator::Equal, operand, when),
+                )?,
                 None => self.condition(when, "WHEN")?,
             });
             results.push(self.expression(then)?);
         }
-        results.push(default.map_or_else(|| Ok(operators::literal(Value::Null)), |default| self.expression(default))?);
+        results.push(default.map_or_else(
+            || Ok(operators::literal(Value::Null)),
+            |default| self.expression(default),
+        )?);
         let (ty, results) = unify(results)?;
         let (mut conditions, mut arguments) = (conditions.into_iter(), Vec::new());
         for result in results {
@@ -191,7 +308,9 @@ fn takes_only_scalars(expression: &syntax::Expr) -> bool {
         ExprKind::Call(call) => {
             call.over.is_none()
                 && !is_aggregate(&call.name.name)
-                && !IN_NAMES_OF_ARRAY_FUNCTIONS.iter().any(|part| call.name.name.contains(part))
+                && !IN_NAMES_OF_ARRAY_FUNCTIONS
+                    .iter()
+                    .any(|part| call.name.name.contains(part))
         }
         ExprKind::Cast { to, .. } => !matches!(to, CastType::Sql(SqlType::Array(_))),
         other => matches!(other, ExprKind::Arithmetic { .. } | ExprKind::Sign { .. }),

@@ -29,14 +29,27 @@ impl Binder<'_> {
     pub(super) fn grouping_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
         reject_aggregate_clauses(call, place)?;
         if !(1..=MAX_ARGUMENTS).contains(&call.arguments.len()) {
-            return reject_at(place, format!("GROUPING takes 1 to {MAX_ARGUMENTS} keys of GROUP BY."));
+            return reject_at(
+                place,
+                format!("GROUPING takes 1 to {MAX_ARGUMENTS} keys of GROUP BY."),
+            );
         }
         let arguments = self.scalars(&call.arguments, "GROUPING")?;
-        if let Some(known) = self.level.calls.groupings.iter().find(|known| known.arguments == arguments) {
+        if let Some(known) = self
+            .level
+            .calls
+            .groupings
+            .iter()
+            .find(|known| known.arguments == arguments)
+        {
             return Ok(self.column(known.id));
         }
         let id = self.new_column(Type::Integer);
-        self.level.calls.groupings.push(PendingGrouping { id, arguments, place });
+        self.level.calls.groupings.push(PendingGrouping {
+            id,
+            arguments,
+            place,
+        });
         Ok(self.column(id))
     }
 
@@ -48,8 +61,16 @@ impl Binder<'_> {
         sets: &[Vec<usize>],
         calls: &mut PendingCalls,
     ) -> SqlResult<GroupingSetColumns> {
-        if let Some(call) = calls.groupings.iter().find(|call| !call.arguments.iter().all(|argument| keys.contains(argument))) {
-            return reject_at(call.place, "GROUPING takes only keys of GROUP BY, written exactly as in that clause.");
+        if let Some(call) = calls.groupings.iter().find(|call| {
+            !call
+                .arguments
+                .iter()
+                .all(|argument| keys.contains(argument))
+        }) {
+            return reject_at(
+                call.place,
+                "GROUPING takes only keys of GROUP BY, written exactly as in that clause.",
+            );
         }
         // Map duplicate keys to their first occurrence.
         let first_like = |key: &Expr| keys.iter().position(|other| other == key).unwrap_or(0);
@@ -58,29 +79,65 @@ impl Binder<'_> {
         for (set, number) in sets.iter().zip(0_i64..) {
             let mut is_in_set = vec![false; keys.len()];
             set.iter().for_each(|key| is_in_set[firsts[*key]] = true);
-            let bits =
-                |call: &PendingGrouping| call.arguments.iter().fold(0, |bits, key| bits * 2 + i32::from(!is_in_set[first_like(key)]));
+            let bits = |call: &PendingGrouping| {
+                call.arguments.iter().fold(0, |bits, key| {
+                    bits * 2 + i32::from(!is_in_set[first_like(key)])
+                })
+            };
             let mut row = vec![literal(number.into()), literal(set.is_empty().into())];
             row.extend(firsts.iter().map(|first| literal(is_in_set[*first].into())));
-            row.extend(calls.groupings.iter().map(|call| literal(Value::Integer(bits(call)))));
+            row.extend(
+                calls
+                    .groupings
+                    .iter()
+                    .map(|call| literal(Value::Integer(bits(call)))),
+            );
             table.push(row);
         }
-        let (set, is_total) = (self.new_column(Type::BigInt), self.new_column(Type::Boolean));
-        let has_keys: Vec<ColumnId> = keys.iter().map(|_| self.new_column(Type::Boolean)).collect();
+        let (set, is_total) = (
+            self.new_column(Type::BigInt),
+            self.new_column(Type::Boolean),
+        );
+        let has_keys: Vec<ColumnId> = keys
+            .iter()
+            .map(|_| self.new_column(Type::Boolean))
+            .collect();
         let groupings: Vec<ColumnId> = calls.groupings.iter().map(|call| call.id).collect();
-        let table = Plan::leaf(Op::Values { columns: [&[set, is_total][..], &has_keys, &groupings].concat(), rows: table });
+        let table = Plan::leaf(Op::Values {
+            columns: [&[set, is_total][..], &has_keys, &groupings].concat(),
+            rows: table,
+        });
 
         // The empty set yields a group even without rows. An outer join adds a placeholder row,
         // which aggregates must ignore.
         let values = self.columns_for(rows, keys.to_vec());
         let is_real = self.column_for(rows, literal(true.into()));
-        let join = Op::Join { kind: JoinKind::Left, conditions: Vec::new() };
-        rows.plan = Plan { op: join, inputs: vec![table, std::mem::take(&mut rows.plan)] };
-        rows.plan.filter(vec![Expr::predicate(Kind::Or, vec![self.column(is_real), self.column(is_total)])]);
+        let join = Op::Join {
+            kind: JoinKind::Left,
+            conditions: Vec::new(),
+        };
+        rows.plan = Plan {
+            op: join,
+            inputs: vec![table, std::mem::take(&mut rows.plan)],
+        };
+        rows.plan.filter(vec![Expr::predicate(
+            Kind::Or,
+            vec![self.column(is_real), self.column(is_total)],
+        )]);
         for (_, call) in &mut calls.aggregates {
-            call.filter = Some(call.filter.take().map_or_else(|| self.column(is_real), |own| null_unless(self.column(is_real), &own)));
+            call.filter = Some(call.filter.take().map_or_else(
+                || self.column(is_real),
+                |own| null_unless(self.column(is_real), &own),
+            ));
         }
-        let masked = firsts.iter().map(|first| null_unless(self.column(has_keys[*first]), &self.column(values[*first]))).collect();
-        Ok(GroupingSetColumns { keys: self.columns_for(rows, masked), set, groupings })
+        let masked = firsts
+            .iter()
+            .map(|first| null_unless(self.column(has_keys[*first]), &self.column(values[*first])))
+            .collect();
+        Ok(GroupingSetColumns {
+            keys: self.columns_for(rows, masked),
+            set,
+            groupings,
+        })
     }
 }

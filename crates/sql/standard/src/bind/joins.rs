@@ -19,36 +19,86 @@ use crate::types::Type;
 impl Binder<'_> {
     pub(super) fn join(&mut self, join: &Join) -> SqlResult<Source> {
         let mut left = self.relation(&join.left)?;
-        left.columns.retain(|column| column.reach != Visibility::Synthetic);
+        left.columns
+            .retain(|column| column.reach != Visibility::Synthetic);
         if matches!(join.right, syntax::Relation::Function { .. }) {
             return self.join_function(left, join);
         }
-        let is_lateral = matches!(join.right, syntax::Relation::Derived { is_lateral: true, .. });
-        let mut right =
-            if is_lateral { self.within(&left.columns, |binder| binder.relation(&join.right)) } else { self.relation(&join.right) }?;
-        if let Some(twice) = right.columns.iter().filter_map(|column| column.source.as_ref()).find(|name| has_source(&left, name)) {
-            return reject_at(join.place, format!("Two tables are called {twice}. Give each its own alias."));
+        let is_lateral = matches!(
+            join.right,
+            syntax::Relation::Derived {
+                is_lateral: true,
+                ..
+            }
+        );
+        let mut right = if is_lateral {
+            self.within(&left.columns, |binder| binder.relation(&join.right))
+        } else {
+            self.relation(&join.right)
+        }?;
+        if let Some(twice) = right
+            .columns
+            .iter()
+            .filter_map(|column| column.source.as_ref())
+            .find(|name| has_source(&left, name))
+        {
+            return reject_at(
+                join.place,
+                format!("Two tables are called {twice}. Give each its own alias."),
+            );
         }
         let (mut conditions, mut merged) = (Vec::new(), Vec::new());
         for name in shared_names(&join.condition, &left, &right, join.place) {
-            let sides = [self.merge(&mut left, &name)?, self.merge(&mut right, &name)?];
-            conditions.push(with_span(name.place, compare(ComparisonOperator::Equal, sides[0].clone(), sides[1].clone()))?);
+            let sides = [
+                self.merge(&mut left, &name)?,
+                self.merge(&mut right, &name)?,
+            ];
+            conditions.push(with_span(
+                name.place,
+                compare(
+                    ComparisonOperator::Equal,
+                    sides[0].clone(),
+                    sides[1].clone(),
+                ),
+            )?);
             merged.push((name, sides));
         }
-        let windows = if is_ksql_join(join) { self.same_window_conditions(&left, &right)? } else { Vec::new() };
+        let windows = if is_ksql_join(join) {
+            self.same_window_conditions(&left, &right)?
+        } else {
+            Vec::new()
+        };
         let left_width = left.columns.len();
         let mut columns = [left.columns, right.columns].concat();
         if let JoinCondition::On(condition) = &join.condition {
-            conditions.push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
-            let is_of_bounds = columns.iter().any(|it| is_window_bound(&it.name) && conditions[0].columns().contains(&it.id));
+            conditions
+                .push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
+            let is_of_bounds = columns
+                .iter()
+                .any(|it| is_window_bound(&it.name) && conditions[0].columns().contains(&it.id));
             conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
         }
         if let Some(within) = join.within {
-            conditions.extend(with_span(join.place, within_bounds(within, join.kind, &left.rows, &right.rows))?);
+            conditions.extend(with_span(
+                join.place,
+                within_bounds(within, join.kind, &left.rows, &right.rows),
+            )?);
         }
-        let mut rows = if is_lateral && !right.rows.plan.outer().is_disjoint(&left.rows.plan.output_columns()) {
-            let right = Source { rows: right.rows, columns: columns.split_off(left_width) };
-            let joined = with_span(join.place, self.join_lateral(join.kind, left.rows, right, conditions))?;
+        let mut rows = if is_lateral
+            && !right
+                .rows
+                .plan
+                .outer()
+                .is_disjoint(&left.rows.plan.output_columns())
+        {
+            let right = Source {
+                rows: right.rows,
+                columns: columns.split_off(left_width),
+            };
+            let joined = with_span(
+                join.place,
+                self.join_lateral(join.kind, left.rows, right, conditions),
+            )?;
             columns.extend(joined.columns);
             joined.rows
         } else {
@@ -61,49 +111,99 @@ impl Binder<'_> {
                 JoinKind::Right => right,
                 JoinKind::Full => with_span(name.place, coalesce_pair(left, right))?,
             };
-            first.push(ScopeColumn::new(None, name.name, self.column_for(&mut rows, value), Role::Value));
+            first.push(ScopeColumn::new(
+                None,
+                name.name,
+                self.column_for(&mut rows, value),
+                Role::Value,
+            ));
         }
         first.append(&mut columns);
-        Ok(Source { rows, columns: first })
+        Ok(Source {
+            rows,
+            columns: first,
+        })
     }
 
     /// In ksqlDB a window is part of its key, so two keys match only in the same window.
     fn same_window_conditions(&self, left: &Source, right: &Source) -> SqlResult<Vec<Expr>> {
-        let bounds = right.columns.iter().filter(|column| column.role == Role::Key && is_window_bound(&column.name));
-        let pairs = bounds.filter_map(|own| Some((left.columns.iter().find(|it| it.role == Role::Key && it.name == own.name)?, own)));
-        pairs.map(|(left, right)| compare(ComparisonOperator::Equal, self.column(left.id), self.column(right.id))).collect()
+        let bounds = right
+            .columns
+            .iter()
+            .filter(|column| column.role == Role::Key && is_window_bound(&column.name));
+        let pairs = bounds.filter_map(|own| {
+            Some((
+                left.columns
+                    .iter()
+                    .find(|it| it.role == Role::Key && it.name == own.name)?,
+                own,
+            ))
+        });
+        pairs
+            .map(|(left, right)| {
+                compare(
+                    ComparisonOperator::Equal,
+                    self.column(left.id),
+                    self.column(right.id),
+                )
+            })
+            .collect()
     }
 
-    fn joined(&mut self, kind: JoinKind, mut left: Rows, mut right: Rows, conditions: Vec<Expr>) -> SqlResult<Rows> {
+    fn joined(
+        &mut self,
+        kind: JoinKind,
+        mut left: Rows,
+        mut right: Rows,
+        conditions: Vec<Expr>,
+    ) -> SqlResult<Rows> {
         // Swap the sides, because SQLite does not auto-index the right side of a RIGHT JOIN.
         if kind == JoinKind::Right {
             std::mem::swap(&mut left, &mut right);
         }
-        let kind = if kind == JoinKind::Right { JoinKind::Left } else { kind };
+        let kind = if kind == JoinKind::Right {
+            JoinKind::Left
+        } else {
+            kind
+        };
         let time = match (left.time, right.time) {
             (Some(left), Some(right)) => Some(call("GREATEST", vec![left, right], &self.context)?),
             (left, right) => left.or(right),
         };
-        let plan = Plan { op: Op::Join { kind, conditions }, inputs: vec![left.plan, right.plan] };
-        Ok(Rows { plan, order: [left.order, right.order].concat(), time })
+        let plan = Plan {
+            op: Op::Join { kind, conditions },
+            inputs: vec![left.plan, right.plan],
+        };
+        Ok(Rows {
+            plan,
+            order: [left.order, right.order].concat(),
+            time,
+        })
     }
 
     fn join_function(&mut self, left: Source, join: &Join) -> SqlResult<Source> {
         let condition = match &join.condition {
-            JoinCondition::None | JoinCondition::On(syntax::Expr { kind: ExprKind::Literal(Value::Boolean(true)), .. })
-                if matches!(join.kind, JoinKind::Inner | JoinKind::Left) =>
-            {
-                None
-            }
+            JoinCondition::None
+            | JoinCondition::On(syntax::Expr {
+                kind: ExprKind::Literal(Value::Boolean(true)),
+                ..
+            }) if matches!(join.kind, JoinKind::Inner | JoinKind::Left) => None,
             JoinCondition::On(condition) if join.kind == JoinKind::Inner => Some(condition),
             _ => {
                 let advice = "For another join, put the function into a subquery.";
-                return reject_at(join.place, format!("A function takes CROSS JOIN, JOIN … ON, or LEFT JOIN … ON TRUE. {advice}"));
+                return reject_at(
+                    join.place,
+                    format!(
+                        "A function takes CROSS JOIN, JOIN … ON, or LEFT JOIN … ON TRUE. {advice}"
+                    ),
+                );
             }
         };
         let mut source = self.unnest(left, &join.right, join.kind == JoinKind::Left)?;
         if let Some(condition) = condition {
-            let condition = self.within(&source.columns, |binder| binder.scalar_condition(condition, "ON"))?;
+            let condition = self.within(&source.columns, |binder| {
+                binder.scalar_condition(condition, "ON")
+            })?;
             source.rows.plan.filter(vec![condition]);
         }
         Ok(source)
@@ -111,30 +211,60 @@ impl Binder<'_> {
 
     /// Returns one side's USING column, and hides it from unqualified references.
     fn merge(&self, side: &mut Source, name: &Identifier) -> SqlResult<Expr> {
-        let Some((id, own)) = resolve_unqualified(&side.columns, name)?.map(|column| (column.id, column.name.clone())) else {
+        let Some((id, own)) = resolve_unqualified(&side.columns, name)?
+            .map(|column| (column.id, column.name.clone()))
+        else {
             self.lacks_name.set(true);
-            return reject_at(name.place, format!("USING needs a column {} on both sides.", name.name));
+            return reject_at(
+                name.place,
+                format!("USING needs a column {} on both sides.", name.name),
+            );
         };
-        side.columns.iter_mut().filter(|column| column.id == id && column.name == own).for_each(|column| column.reach = Visibility::Merged);
+        side.columns
+            .iter_mut()
+            .filter(|column| column.id == id && column.name == own)
+            .for_each(|column| column.reach = Visibility::Merged);
         Ok(self.column(id))
     }
 
     /// Adds ksqlDB's synthetic join key, which `*` lists first if no column holds the key.
-    fn synthetic_key(&mut self, join: &Join, columns: &[ScopeColumn], rows: &mut Rows) -> Option<ScopeColumn> {
-        let JoinCondition::On(syntax::Expr { kind: ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, .. }) =
-            &join.condition
+    fn synthetic_key(
+        &mut self,
+        join: &Join,
+        columns: &[ScopeColumn],
+        rows: &mut Rows,
+    ) -> Option<ScopeColumn> {
+        let JoinCondition::On(syntax::Expr {
+            kind:
+                ExprKind::Comparison {
+                    operator: ComparisonOperator::Equal,
+                    left,
+                    right,
+                },
+            ..
+        }) = &join.condition
         else {
             return None;
         };
         let is_column = |side: &syntax::Expr| matches!(side.kind, ExprKind::Path(_));
-        if !matches!(join.right, syntax::Relation::Named { .. }) || join.kind != JoinKind::Full && (is_column(left) || is_column(right)) {
+        if !matches!(join.right, syntax::Relation::Named { .. })
+            || join.kind != JoinKind::Full && (is_column(left) || is_column(right))
+        {
             return None;
         }
-        let key = self.within(columns, |binder| coalesce_pair(binder.expression(left)?, binder.expression(right)?)).ok()?;
-        let name = Aliases::excluding_names(columns.iter().map(|column| &*column.name)).unique_alias(SYNTHETIC_KEY);
-        let is_of_tables = key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
-        is_of_tables
-            .then(|| ScopeColumn { reach: Visibility::Synthetic, ..ScopeColumn::new(None, name, self.column_for(rows, key), Role::Key) })
+        let key = self
+            .within(columns, |binder| {
+                coalesce_pair(binder.expression(left)?, binder.expression(right)?)
+            })
+            .ok()?;
+        let name = Aliases::excluding_names(columns.iter().map(|column| &*column.name))
+            .unique_alias(SYNTHETIC_KEY);
+        let is_of_tables =
+            key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
+        is_of_tables.then(|| ScopeColumn {
+            reach: Visibility::Synthetic,
+            ..ScopeColumn::new(None, name, self.column_for(rows, key), Role::Key)
+        })
     }
 }
 
@@ -147,12 +277,23 @@ fn is_ksql_join(join: &Join) -> bool {
             _ => false,
         }
     }
-    let is_equality = |on: &syntax::Expr| matches!(on.kind, ExprKind::Comparison { operator: ComparisonOperator::Equal, .. });
+    let is_equality = |on: &syntax::Expr| {
+        matches!(
+            on.kind,
+            ExprKind::Comparison {
+                operator: ComparisonOperator::Equal,
+                ..
+            }
+        )
+    };
     matches!((&join.condition, &join.right), (JoinCondition::On(on), syntax::Relation::Named { name, .. }) if is_equality(on) && !names(&join.left, name))
 }
 
 fn has_source(source: &Source, name: &str) -> bool {
-    source.columns.iter().any(|column| column.source.as_deref() == Some(name))
+    source
+        .columns
+        .iter()
+        .any(|column| column.source.as_deref() == Some(name))
 }
 
 fn coalesce_pair(left: Expr, right: Expr) -> SqlResult<Expr> {
@@ -160,32 +301,71 @@ fn coalesce_pair(left: Expr, right: Expr) -> SqlResult<Expr> {
     Ok(Expr::new(Kind::Coalesce, ty, sides))
 }
 
-fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place: Span) -> Vec<Identifier> {
-    let is_shown = |column: &&ScopeColumn| column.role != Role::Pseudo && column.reach == Visibility::Plain;
+fn shared_names(
+    condition: &JoinCondition,
+    left: &Source,
+    right: &Source,
+    place: Span,
+) -> Vec<Identifier> {
+    let is_shown =
+        |column: &&ScopeColumn| column.role != Role::Pseudo && column.reach == Visibility::Plain;
     match condition {
         JoinCondition::Using(names) => names.clone(),
         JoinCondition::Natural => (left.columns.iter().filter(is_shown))
-            .filter(|column| right.columns.iter().filter(is_shown).any(|other| other.name == column.name))
-            .map(|column| Identifier { name: column.name.clone(), place })
+            .filter(|column| {
+                right
+                    .columns
+                    .iter()
+                    .filter(is_shown)
+                    .any(|other| other.name == column.name)
+            })
+            .map(|column| Identifier {
+                name: column.name.clone(),
+                place,
+            })
             .collect(),
         JoinCondition::None | JoinCondition::On(_) => Vec::new(),
     }
 }
 
 /// Builds the time bounds of WITHIN. As in ksqlDB, a RIGHT JOIN measures from the right row.
-fn within_bounds(within: Within, kind: JoinKind, left: &Rows, right: &Rows) -> SqlResult<[Expr; 2]> {
+fn within_bounds(
+    within: Within,
+    kind: JoinKind,
+    left: &Rows,
+    right: &Rows,
+) -> SqlResult<[Expr; 2]> {
     let (Some(left), Some(right)) = (left.time.clone(), right.time.clone()) else {
-        return reject_at(Span::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");
+        return reject_at(
+            Span::default(),
+            "WITHIN needs a stream on both sides. Compare their times after ON instead.",
+        );
     };
-    let (origin, other) = if kind == JoinKind::Right { (right, left) } else { (left, right) };
+    let (origin, other) = if kind == JoinKind::Right {
+        (right, left)
+    } else {
+        (left, right)
+    };
     let shifted = |ms: i64| {
         let arguments = vec![origin.clone(), Expr::constant(ms, Type::BigInt)];
         Expr::strict_call("WITHIN", Type::BigInt, arguments, |values| {
-            Ok(values[0].as_i64().zip(values[1].as_i64()).map(|(time, ms)| time.saturating_add(ms)).into())
+            Ok(values[0]
+                .as_i64()
+                .zip(values[1].as_i64())
+                .map(|(time, ms)| time.saturating_add(ms))
+                .into())
         })
     };
     Ok([
-        compare(ComparisonOperator::GreaterThanOrEqual, other.clone(), shifted(-within.before.millis()))?,
-        compare(ComparisonOperator::LessThanOrEqual, other, shifted(within.after.millis()))?,
+        compare(
+            ComparisonOperator::GreaterThanOrEqual,
+            other.clone(),
+            shifted(-within.before.millis()),
+        )?,
+        compare(
+            ComparisonOperator::LessThanOrEqual,
+            other,
+            shifted(within.after.millis()),
+        )?,
     ])
 }

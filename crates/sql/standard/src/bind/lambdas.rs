@@ -13,8 +13,16 @@ use crate::types::Type;
 impl Binder<'_> {
     /// Binds a TRANSFORM, FILTER or REDUCE call. Returns `None` for other functions.
     pub(super) fn with_lambda(&mut self, text: &Call, place: Span) -> SqlResult<Option<Expr>> {
-        let name = text.name.name.trim_start_matches("LIST_").trim_start_matches("ARRAY_");
-        let Some((collection, rest)) = text.arguments.split_first().filter(|_| matches!(name, "TRANSFORM" | "FILTER" | "REDUCE")) else {
+        let name = text
+            .name
+            .name
+            .trim_start_matches("LIST_")
+            .trim_start_matches("ARRAY_");
+        let Some((collection, rest)) = text
+            .arguments
+            .split_first()
+            .filter(|_| matches!(name, "TRANSFORM" | "FILTER" | "REDUCE"))
+        else {
             return Ok(None);
         };
         reject_aggregate_clauses(text, place)?;
@@ -25,21 +33,47 @@ impl Binder<'_> {
         }
         let item = match &array.ty {
             Type::Array(_) | Type::Null => self.element_column(&array),
-            other => return reject_at(collection.place, format!("{name} needs an ARRAY or a MAP, but this is {other}.")),
+            other => {
+                return reject_at(
+                    collection.place,
+                    format!("{name} needs an ARRAY or a MAP, but this is {other}."),
+                );
+            }
         };
-        let seen =
-            if is_map { vec![field(self.column(item), "KEY")?, field(self.column(item), "VALUE")?] } else { vec![self.column(item)] };
-        let transformed =
-            |array, body: Expr| Expr::new(Kind::Lambda(Iteration::Transform { item }), Type::array(body.ty.clone()), vec![array, body]);
+        let seen = if is_map {
+            vec![
+                field(self.column(item), "KEY")?,
+                field(self.column(item), "VALUE")?,
+            ]
+        } else {
+            vec![self.column(item)]
+        };
+        let transformed = |array, body: Expr| {
+            Expr::new(
+                Kind::Lambda(Iteration::Transform { item }),
+                Type::array(body.ty.clone()),
+                vec![array, body],
+            )
+        };
         let result = match (name, rest) {
             ("TRANSFORM", [lambda]) if !is_map => transformed(array, self.lambda(lambda, &seen)?),
             ("TRANSFORM", [of_key, of_value]) if is_map => {
-                let entry = vec![("KEY".into(), self.lambda(of_key, &seen)?), ("VALUE".into(), self.lambda(of_value, &seen)?)];
+                let entry = vec![
+                    ("KEY".into(), self.lambda(of_key, &seen)?),
+                    ("VALUE".into(), self.lambda(of_value, &seen)?),
+                ];
                 transformed(array, structure(entry)?)
             }
             ("FILTER", [lambda]) => {
-                let body = with_span(lambda.place, coerce(self.lambda(lambda, &seen)?, &Type::Boolean))?;
-                Expr::new(Kind::Lambda(Iteration::Filter { item }), array.ty.clone(), vec![array, body])
+                let body = with_span(
+                    lambda.place,
+                    coerce(self.lambda(lambda, &seen)?, &Type::Boolean),
+                )?;
+                Expr::new(
+                    Kind::Lambda(Iteration::Filter { item }),
+                    array.ty.clone(),
+                    vec![array, body],
+                )
             }
             ("REDUCE", [start, lambda]) => {
                 // The lambda's type may be wider than the initial state's, as in a sum starting at
@@ -49,26 +83,56 @@ impl Binder<'_> {
                 let trial = self.lambda(lambda, &[&[self.column(narrow)], &seen[..]].concat())?;
                 let (ty, mut both) = with_span(lambda.place, unify(vec![start, trial]))?;
                 let state = self.new_column(ty.clone());
-                let body = with_span(lambda.place, coerce(self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?, &ty))?;
-                return Ok(Some(Expr::new(Kind::Lambda(Iteration::Reduce { item, state }), ty, vec![array, both.remove(0), body])));
+                let body = with_span(
+                    lambda.place,
+                    coerce(
+                        self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?,
+                        &ty,
+                    ),
+                )?;
+                return Ok(Some(Expr::new(
+                    Kind::Lambda(Iteration::Reduce { item, state }),
+                    ty,
+                    vec![array, both.remove(0), body],
+                )));
             }
-            _ => return reject_at(place, format!("Invalid arguments for {name}. Run DESCRIBE FUNCTION {name}; to list its signatures.")),
+            _ => {
+                return reject_at(
+                    place,
+                    format!(
+                        "Invalid arguments for {name}. Run DESCRIBE FUNCTION {name}; to list its \
+                         signatures."
+                    ),
+                );
+            }
         };
-        if is_map { call("MAP_FROM_ENTRIES", vec![result], &self.context).map(Some) } else { Ok(Some(result)) }
+        if is_map {
+            call("MAP_FROM_ENTRIES", vec![result], &self.context).map(Some)
+        } else {
+            Ok(Some(result))
+        }
     }
 
     fn lambda(&mut self, lambda: &syntax::Expr, values: &[Expr]) -> SqlResult<Expr> {
         match &lambda.kind {
             ExprKind::Lambda { parameters, body } if parameters.len() == values.len() => {
                 let known = self.level.parameters.len();
-                self.level.parameters.extend(parameters.iter().map(|name| name.name.clone()).zip(values.iter().cloned()));
+                self.level.parameters.extend(
+                    parameters
+                        .iter()
+                        .map(|name| name.name.clone())
+                        .zip(values.iter().cloned()),
+                );
                 let body = self.expression(body);
                 self.level.parameters.truncate(known);
                 body
             }
             _ => {
                 let names = ["x", "(x, y)", "(x, y, z)"][values.len() - 1];
-                reject_at(lambda.place, format!("Expected a lambda of the form {names} => … here."))
+                reject_at(
+                    lambda.place,
+                    format!("Expected a lambda of the form {names} => … here."),
+                )
             }
         }
     }

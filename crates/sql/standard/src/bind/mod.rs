@@ -94,7 +94,11 @@ struct Binder<'a> {
     has_star: bool,
 }
 
-pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<BoundQuery, PlanError> {
+pub(crate) fn bind(
+    query: &Query,
+    tables: &[Table],
+    settings: &Settings,
+) -> Result<BoundQuery, PlanError> {
     let mut binder = Binder {
         tables,
         context: Context {
@@ -118,14 +122,45 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
         lacks_name: Cell::new(false),
         has_star: false,
     };
-    let Relation { rows, outputs } = binder.query(query).map_err(|error| PlanError { error, lacks_name: binder.lacks_name.get() })?;
-    let shown: Vec<Expr> = outputs.iter().map(|output| to_display_expr(binder.column(output.id))).collect();
-    let names = headings::deduplicate_names(outputs.iter().map(|output| output.heading.clone()).collect());
-    let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
+    let Relation { rows, outputs } = binder.query(query).map_err(|error| PlanError {
+        error,
+        lacks_name: binder.lacks_name.get(),
+    })?;
+    let shown: Vec<Expr> = outputs
+        .iter()
+        .map(|output| to_display_expr(binder.column(output.id)))
+        .collect();
+    let names = headings::deduplicate_names(
+        outputs
+            .iter()
+            .map(|output| output.heading.clone())
+            .collect(),
+    );
+    let schema = names
+        .into_iter()
+        .zip(&shown)
+        .map(|(name, value)| Column::value(name, value.ty.to_sql()))
+        .collect();
     let outputs = outputs.iter().map(|output| output.id).collect();
-    let Binder { types, subqueries, shared, has_star, context, .. } = binder;
+    let Binder {
+        types,
+        subqueries,
+        shared,
+        has_star,
+        context,
+        ..
+    } = binder;
     Ok(BoundQuery {
-        program: QueryPlan { root: rows.plan, outputs, shown, order: rows.order, subqueries, shared, types, needed: Columns::new() },
+        program: QueryPlan {
+            root: rows.plan,
+            outputs,
+            shown,
+            order: rows.order,
+            subqueries,
+            shared,
+            types,
+            needed: Columns::new(),
+        },
         schema,
         has_star,
         warnings: context.warnings,
@@ -133,7 +168,15 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
 }
 
 pub(crate) fn own_function_names() -> Vec<&'static str> {
-    pending::POSITIONAL_FUNCTIONS.into_iter().chain(["GROUPING", "UNNEST", "REGEXP_SPLIT_TO_TABLE", "STRING_TO_TABLE"]).collect()
+    pending::POSITIONAL_FUNCTIONS
+        .into_iter()
+        .chain([
+            "GROUPING",
+            "UNNEST",
+            "REGEXP_SPLIT_TO_TABLE",
+            "STRING_TO_TABLE",
+        ])
+        .collect()
 }
 
 fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
@@ -154,7 +197,14 @@ impl Binder<'_> {
     }
 
     fn element_column(&mut self, array: &Expr) -> ColumnId {
-        self.new_column_with(array.origin, if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null })
+        self.new_column_with(
+            array.origin,
+            if let Type::Array(item) = &array.ty {
+                (**item).clone()
+            } else {
+                Type::Null
+            },
+        )
     }
 
     fn new_column_with(&mut self, origin: Origin, ty: Type) -> ColumnId {
@@ -169,27 +219,46 @@ impl Binder<'_> {
 
     fn query(&mut self, query: &Query) -> SqlResult<Relation> {
         let known = self.common.len();
-        query.with.iter().try_for_each(|table| self.define(table, query.is_recursive))?;
+        query
+            .with
+            .iter()
+            .try_for_each(|table| self.define(table, query.is_recursive))?;
         let mut relation = self.body(&query.body, &query.order_by)?;
         self.common.truncate(known);
         if query.limit.is_some() || query.offset > 0 {
             let Rows { plan, order, .. } = &mut relation.rows;
-            plan.push(Op::Limit { order: order.clone(), skip: query.offset, take: query.limit });
+            plan.push(Op::Limit {
+                order: order.clone(),
+                skip: query.offset,
+                take: query.limit,
+            });
         }
         Ok(relation)
     }
 
     fn body(&mut self, body: &Body, order_by: &[OrderItem]) -> SqlResult<Relation> {
         let relation = match body {
-            Body::Select(select) => return self.with_nested_scope(|binder| binder.select(select, order_by)),
+            Body::Select(select) => {
+                return self.with_nested_scope(|binder| binder.select(select, order_by));
+            }
             Body::Values(rows) => self.with_nested_scope(|binder| binder.values(rows))?,
             Body::Nested(query) => self.query(query)?,
-            Body::Set { operator, is_all, left, right, place } => {
+            Body::Set {
+                operator,
+                is_all,
+                left,
+                right,
+                place,
+            } => {
                 let sides = [self.body(left, &[])?, self.body(right, &[])?];
                 with_span(*place, self.set(*operator, *is_all, sides))?
             }
         };
-        if order_by.is_empty() { Ok(relation) } else { self.with_nested_scope(|binder| binder.sorted(relation, order_by)) }
+        if order_by.is_empty() {
+            Ok(relation)
+        } else {
+            self.with_nested_scope(|binder| binder.sorted(relation, order_by))
+        }
     }
 
     fn with_nested_scope<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {

@@ -38,14 +38,21 @@ pub(super) fn append_tiebreakers(mut first: Vec<SortKey>, ties: &[SortKey]) -> V
 impl Binder<'_> {
     /// Returns a column for each expression, adding computed columns to `rows` as needed.
     pub(super) fn columns_for(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Vec<ColumnId> {
-        let (output_columns, mut added) = (rows.plan.output_columns(), Vec::<(ColumnId, Expr)>::new());
+        let (output_columns, mut added) =
+            (rows.plan.output_columns(), Vec::<(ColumnId, Expr)>::new());
         let mut columns = Vec::new();
         for value in values {
-            let own = value
-                .as_column()
-                .filter(|id| output_columns.contains(id) && self.types[id.0] == value.ty && self.origins[id.0] == value.origin);
-            let known =
-                own.or_else(|| added.iter().find(|(_, earlier)| *earlier == value && earlier.origin == value.origin).map(|(id, _)| *id));
+            let own = value.as_column().filter(|id| {
+                output_columns.contains(id)
+                    && self.types[id.0] == value.ty
+                    && self.origins[id.0] == value.origin
+            });
+            let known = own.or_else(|| {
+                added
+                    .iter()
+                    .find(|(_, earlier)| *earlier == value && earlier.origin == value.origin)
+                    .map(|(id, _)| *id)
+            });
             columns.push(known.unwrap_or_else(|| {
                 let id = self.new_column_with(value.origin, value.ty.clone());
                 added.push((id, value));
@@ -64,7 +71,10 @@ impl Binder<'_> {
 
     /// Returns the equality keys for `columns`.
     pub(super) fn keys_of(&mut self, rows: &mut Rows, columns: &[ColumnId]) -> Vec<ColumnId> {
-        let keys = columns.iter().map(|id| sort_key(self.column(*id))).collect();
+        let keys = columns
+            .iter()
+            .map(|id| sort_key(self.column(*id)))
+            .collect();
         self.columns_for(rows, keys)
     }
 
@@ -73,23 +83,48 @@ impl Binder<'_> {
         Ok(aggregates::resolve(name, vec![self.column(column)], None, self.context.settings)?.0)
     }
 
-    pub(super) fn simple_call(&mut self, name: &str, column: ColumnId) -> SqlResult<(ColumnId, AggregateCall)> {
+    pub(super) fn simple_call(
+        &mut self,
+        name: &str,
+        column: ColumnId,
+    ) -> SqlResult<(ColumnId, AggregateCall)> {
         let aggregate = self.aggregate_of(name, column)?;
         let id = self.new_column(aggregate.ty.clone());
-        Ok((id, AggregateCall { aggregate, arguments: vec![column], is_distinct: false, filter: None, order: Vec::new() }))
+        Ok((
+            id,
+            AggregateCall {
+                aggregate,
+                arguments: vec![column],
+                is_distinct: false,
+                filter: None,
+                order: Vec::new(),
+            },
+        ))
     }
 
     /// Adds a GROUP BY. Groups are ordered by their first rows.
-    pub(super) fn group(&mut self, rows: &mut Rows, mut keys: Vec<ColumnId>, mut calls: Vec<(ColumnId, AggregateCall)>) -> SqlResult<()> {
+    pub(super) fn group(
+        &mut self,
+        rows: &mut Rows,
+        mut keys: Vec<ColumnId>,
+        mut calls: Vec<(ColumnId, AggregateCall)>,
+    ) -> SqlResult<()> {
         let mut seen = std::collections::HashSet::new();
         keys.retain(|key| seen.insert(*key));
         // If several strings denote the same time, the group shows the smallest.
-        for key in keys.iter().filter(|key| needs_normalization(&self.types[key.0])).collect::<Vec<_>>() {
+        for key in keys
+            .iter()
+            .filter(|key| needs_normalization(&self.types[key.0]))
+            .collect::<Vec<_>>()
+        {
             calls.push((*key, self.simple_call("MIN", *key)?.1));
         }
         let (keys, mut order) = (self.keys_of(rows, &keys), Vec::new());
         if let Some(first) = rows.order.first().filter(|_| !keys.is_empty()) {
-            let (column, call) = self.simple_call(if first.is_descending { "MAX" } else { "MIN" }, first.column)?;
+            let (column, call) = self.simple_call(
+                if first.is_descending { "MAX" } else { "MIN" },
+                first.column,
+            )?;
             calls.push((column, call));
             order.push(SortKey { column, ..*first });
         }
@@ -109,8 +144,19 @@ impl Binder<'_> {
         partition: &[ColumnId],
         order: Vec<SortKey>,
     ) -> ColumnId {
-        let id = self.new_column(if let WindowFunction::Aggregate(aggregate) = &function { aggregate.ty.clone() } else { Type::BigInt });
-        let call = WindowCall { function, arguments, filter: None, partition: self.keys_of(rows, partition), order, frame: None };
+        let id = self.new_column(if let WindowFunction::Aggregate(aggregate) = &function {
+            aggregate.ty.clone()
+        } else {
+            Type::BigInt
+        });
+        let call = WindowCall {
+            function,
+            arguments,
+            filter: None,
+            partition: self.keys_of(rows, partition),
+            order,
+            frame: None,
+        };
         rows.plan.push(Op::Window(vec![(id, call)]));
         id
     }
@@ -126,14 +172,35 @@ impl Binder<'_> {
         Ok(self.add_window(rows, (function, vec![column]), partition, Vec::new()))
     }
 
-    pub(super) fn add_row_number(&mut self, rows: &mut Rows, partition: &[ColumnId], order: Vec<SortKey>) -> ColumnId {
-        self.add_window(rows, (WindowFunction::Positional("row_number"), Vec::new()), partition, order)
+    pub(super) fn add_row_number(
+        &mut self,
+        rows: &mut Rows,
+        partition: &[ColumnId],
+        order: Vec<SortKey>,
+    ) -> ColumnId {
+        self.add_window(
+            rows,
+            (WindowFunction::Positional("row_number"), Vec::new()),
+            partition,
+            order,
+        )
     }
 
     /// Keeps only the first row for each distinct value of the `partition` columns.
-    pub(super) fn keep_first(&mut self, rows: &mut Rows, partition: &[ColumnId], order: Vec<SortKey>) {
+    pub(super) fn keep_first(
+        &mut self,
+        rows: &mut Rows,
+        partition: &[ColumnId],
+        order: Vec<SortKey>,
+    ) {
         let number = self.add_row_number(rows, partition, order);
-        let sides = vec![self.column(number), Expr::constant(Value::BigInt(1), Type::BigInt)];
-        rows.plan.filter(vec![Expr::predicate(Kind::Compare(ComparisonOperator::Equal), sides)]);
+        let sides = vec![
+            self.column(number),
+            Expr::constant(Value::BigInt(1), Type::BigInt),
+        ];
+        rows.plan.filter(vec![Expr::predicate(
+            Kind::Compare(ComparisonOperator::Equal),
+            sides,
+        )]);
     }
 }

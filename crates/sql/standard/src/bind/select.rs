@@ -1,6 +1,8 @@
 //! Binds one SELECT: first all its clauses, then their operators in SQL evaluation order.
 
-use ottla_sql_language::standard::{self as syntax, Distinct, ExprKind, GroupBy, OrderItem, Select};
+use ottla_sql_language::standard::{
+    self as syntax, Distinct, ExprKind, GroupBy, OrderItem, Select,
+};
 use ottla_sql_language::{Span, SqlResult, Value, quoted_if_needed};
 
 use super::items::Item;
@@ -40,19 +42,30 @@ impl Keys {
 
     /// Replaces key expressions with their columns. Fails on an ungrouped column.
     fn replace(&self, value: &mut Expr) -> Result<(), ColumnId> {
-        if let Some((_, id)) = self.columns.iter().find(|(key, _)| key == value && key.as_constant().is_none()) {
+        if let Some((_, id)) = self
+            .columns
+            .iter()
+            .find(|(key, _)| key == value && key.as_constant().is_none())
+        {
             *value = Expr::column(*id, value.ty.clone()).with_origin(value.origin);
             return Ok(());
         }
         match value.kind {
             Kind::Column(id) if self.gone.contains(&id) => Err(id),
-            _ => value.arguments.iter_mut().try_for_each(|argument| self.replace(argument)),
+            _ => value
+                .arguments
+                .iter_mut()
+                .try_for_each(|argument| self.replace(argument)),
         }
     }
 }
 
 impl Binder<'_> {
-    pub(super) fn select(&mut self, select: &Select, order_by: &[OrderItem]) -> SqlResult<Relation> {
+    pub(super) fn select(
+        &mut self,
+        select: &Select,
+        order_by: &[OrderItem],
+    ) -> SqlResult<Relation> {
         let mut rows = Rows::default();
         if let Some(from) = &select.from {
             let source = self.relation(from)?;
@@ -60,19 +73,43 @@ impl Binder<'_> {
         }
         let bounds = select.window.as_ref().map(|_| self.declare_bounds());
         let items = self.items(select)?;
-        let filter = select.filter.as_ref().map(|filter| self.scalar_condition(filter, "WHERE")).transpose()?;
+        let filter = select
+            .filter
+            .as_ref()
+            .map(|filter| self.scalar_condition(filter, "WHERE"))
+            .transpose()?;
         let mut keys = self.group_keys(&select.group_by, &items)?;
-        let has_groups = !matches!(select.group_by, GroupBy::None) || select.having.is_some() || bounds.is_some();
+        let has_groups = !matches!(select.group_by, GroupBy::None)
+            || select.having.is_some()
+            || bounds.is_some();
         if has_groups || self.level.calls.has_aggregates() {
-            self.level.grouped = Some(keys.iter().filter_map(Expr::as_column).chain(bounds.into_iter().flatten()).collect());
-            self.level.shadowed_keys = keys.iter().filter(|key| self.is_shadowed(key)).cloned().collect();
+            self.level.grouped = Some(
+                keys.iter()
+                    .filter_map(Expr::as_column)
+                    .chain(bounds.into_iter().flatten())
+                    .collect(),
+            );
+            self.level.shadowed_keys = keys
+                .iter()
+                .filter(|key| self.is_shadowed(key))
+                .cloned()
+                .collect();
         }
         let mut bind_after_grouping = self.bind_after_grouping(select, items, order_by)?;
         let mut calls = std::mem::take(&mut self.level.calls);
 
         // Filters run before windowing, unless they reference the window bounds.
-        let uses_bounds = |filter: &Expr| bounds.into_iter().flatten().any(|bound| filter.columns().contains(&bound));
-        let (after, before) = filter.map(crate::rewrite::conjuncts).unwrap_or_default().into_iter().partition(uses_bounds);
+        let uses_bounds = |filter: &Expr| {
+            bounds
+                .into_iter()
+                .flatten()
+                .any(|bound| filter.columns().contains(&bound))
+        };
+        let (after, before) = filter
+            .map(crate::rewrite::conjuncts)
+            .unwrap_or_default()
+            .into_iter()
+            .partition(uses_bounds);
         rows.plan.filter(before);
         if let Some((window, bounds)) = select.window.as_ref().zip(bounds) {
             self.add_bounds(&mut rows, window, &keys, bounds)?;
@@ -80,30 +117,49 @@ impl Binder<'_> {
         }
         rows.plan.filter(after);
         if has_groups || calls.has_aggregates() {
-            self.aggregate(&mut rows, keys, &mut calls, &mut bind_after_grouping, select)?;
+            self.aggregate(
+                &mut rows,
+                keys,
+                &mut calls,
+                &mut bind_after_grouping,
+                select,
+            )?;
         }
-        rows.plan.filter(bind_after_grouping.having.take().into_iter().collect());
+        rows.plan
+            .filter(bind_after_grouping.having.take().into_iter().collect());
         self.add_windows(&mut rows, calls.windows);
-        rows.plan.filter(bind_after_grouping.qualify.take().into_iter().collect());
+        rows.plan
+            .filter(bind_after_grouping.qualify.take().into_iter().collect());
         self.add_table_functions(&mut rows, calls.tables)?;
         self.project(rows, bind_after_grouping, &select.distinct, select.place)
     }
 
     /// Binds ORDER BY after UNION, VALUES or parentheses, with only output columns in scope.
-    pub(super) fn sorted(&mut self, relation: Relation, order_by: &[OrderItem]) -> SqlResult<Relation> {
+    pub(super) fn sorted(
+        &mut self,
+        relation: Relation,
+        order_by: &[OrderItem],
+    ) -> SqlResult<Relation> {
         let outputs = relation.outputs.clone();
-        let item = |it: &Output| Item { heading: it.heading.clone(), ..Item::new(self.column(it.id), it.name.clone(), Span::default()) };
+        let item = |it: &Output| Item {
+            heading: it.heading.clone(),
+            ..Item::new(self.column(it.id), it.name.clone(), Span::default())
+        };
         let items: Vec<Item> = outputs.iter().map(item).collect();
         let mut source = to_derived_table(relation);
         self.level.columns = source.columns;
         let order = self.order(order_by, &items)?;
-        order
-            .iter()
-            .zip(order_by)
-            .try_for_each(|(key, item)| self.level.calls.reject_calls_in(&key.value, "this ORDER BY", item.expression.place))?;
+        order.iter().zip(order_by).try_for_each(|(key, item)| {
+            self.level
+                .calls
+                .reject_calls_in(&key.value, "this ORDER BY", item.expression.place)
+        })?;
         let keys = self.sort_keys(&mut source.rows, order);
         source.rows.sort(keys);
-        Ok(Relation { rows: source.rows, outputs })
+        Ok(Relation {
+            rows: source.rows,
+            outputs,
+        })
     }
 
     fn group_keys(&mut self, group_by: &GroupBy, items: &[Item]) -> SqlResult<Vec<Expr>> {
@@ -112,31 +168,68 @@ impl Binder<'_> {
                 return binder.expression(key);
             }
             let is_column = matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
-            let value = if is_column { binder.expression(key)? } else { binder.bind_item_or_expr(key, items, "GROUP BY")? };
-            binder.level.calls.reject_calls_in(&value, "GROUP BY", key.place).map(|()| value)
+            let value = if is_column {
+                binder.expression(key)?
+            } else {
+                binder.bind_item_or_expr(key, items, "GROUP BY")?
+            };
+            binder
+                .level
+                .calls
+                .reject_calls_in(&value, "GROUP BY", key.place)
+                .map(|()| value)
         };
         match group_by {
             GroupBy::None => Ok(Vec::new()),
             GroupBy::All => {
-                let is_key = |value: &&Expr| value.as_constant().is_none() && self.level.calls.earliest_stage(value).is_none();
-                Ok(items.iter().map(|item| &item.value).filter(is_key).cloned().collect())
+                let is_key = |value: &&Expr| {
+                    value.as_constant().is_none()
+                        && self.level.calls.earliest_stage(value).is_none()
+                };
+                Ok(items
+                    .iter()
+                    .map(|item| &item.value)
+                    .filter(is_key)
+                    .cloned()
+                    .collect())
             }
-            GroupBy::Keys(keys) | GroupBy::Sets { keys, .. } => keys.iter().map(|each| key(self, each)).collect(),
+            GroupBy::Keys(keys) | GroupBy::Sets { keys, .. } => {
+                keys.iter().map(|each| key(self, each)).collect()
+            }
         }
     }
 
     /// Whether a GROUP BY number is a constant because it cannot be a column position. ksqlDB users
     /// write `SELECT COUNT(*) … GROUP BY 1`, with any number, to aggregate all rows.
     fn is_constant_key(&self, key: &syntax::Expr, items: &[Item]) -> bool {
-        let ExprKind::Literal(Value::Integer(number)) = key.kind else { return false };
-        let item = usize::try_from(number).ok().and_then(|number| items.get(number.checked_sub(1)?));
-        item.is_none_or(|item| self.level.calls.earliest_stage(&item.value) == Some(Stage::Aggregate))
+        let ExprKind::Literal(Value::Integer(number)) = key.kind else {
+            return false;
+        };
+        let item = usize::try_from(number)
+            .ok()
+            .and_then(|number| items.get(number.checked_sub(1)?));
+        item.is_none_or(|item| {
+            self.level.calls.earliest_stage(&item.value) == Some(Stage::Aggregate)
+        })
     }
 
     fn is_shadowed(&self, key: &Expr) -> bool {
-        let (SelectScope { columns, aliases, .. }, used) = (&self.level, key.columns());
-        let mut names = columns.iter().filter(|column| used.contains(&column.id)).map(|column| &column.name);
-        key.as_column().is_none() && names.any(|name| aliases.iter().any(|(alias, _)| equals_ignoring_case(alias, name)))
+        let (
+            SelectScope {
+                columns, aliases, ..
+            },
+            used,
+        ) = (&self.level, key.columns());
+        let mut names = columns
+            .iter()
+            .filter(|column| used.contains(&column.id))
+            .map(|column| &column.name);
+        key.as_column().is_none()
+            && names.any(|name| {
+                aliases
+                    .iter()
+                    .any(|(alias, _)| equals_ignoring_case(alias, name))
+            })
     }
 
     /// Matches an expression against the GROUP BY keys. In `x / 2 AS x … HAVING x / 2 > 1`, `x`
@@ -151,28 +244,72 @@ impl Binder<'_> {
         let value = self.expression(expression);
         (self.level.grouped, self.level.calls, self.level.is_trial) = (Some(grouped), calls, false);
         self.lacks_name.set(false);
-        value.ok().filter(|value| self.level.shadowed_keys.contains(value))
+        value
+            .ok()
+            .filter(|value| self.level.shadowed_keys.contains(value))
     }
 
-    fn bind_after_grouping(&mut self, select: &Select, mut items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<AfterGrouping> {
+    fn bind_after_grouping(
+        &mut self,
+        select: &Select,
+        mut items: Vec<Item>,
+        order_by: &[OrderItem],
+    ) -> SqlResult<AfterGrouping> {
         // After DISTINCT, the name of a cast's operand can only mean the cast.
-        for item in items.iter_mut().filter(|item| matches!(select.distinct, Distinct::Rows) && item.function.is_none()) {
+        for item in items
+            .iter_mut()
+            .filter(|item| matches!(select.distinct, Distinct::Rows) && item.function.is_none())
+        {
             item.function.clone_from(&item.cast_operand);
         }
-        let mut condition = |condition: &Option<syntax::Expr>, clause| condition.as_ref().map(|it| self.condition(it, clause)).transpose();
-        let (having, qualify) = (condition(&select.having, "HAVING")?, condition(&select.qualify, "QUALIFY")?);
-        for (value, clause, text) in [(&having, "HAVING", &select.having), (&qualify, "QUALIFY", &select.qualify)] {
+        let mut condition = |condition: &Option<syntax::Expr>, clause| {
+            condition
+                .as_ref()
+                .map(|it| self.condition(it, clause))
+                .transpose()
+        };
+        let (having, qualify) = (
+            condition(&select.having, "HAVING")?,
+            condition(&select.qualify, "QUALIFY")?,
+        );
+        for (value, clause, text) in [
+            (&having, "HAVING", &select.having),
+            (&qualify, "QUALIFY", &select.qualify),
+        ] {
             if let Some((value, text)) = value.as_ref().zip(text.as_ref()) {
-                self.level.calls.reject_later_stages(value, clause, text.place)?;
+                self.level
+                    .calls
+                    .reject_later_stages(value, clause, text.place)?;
             }
         }
-        let on = if let Distinct::On(keys) = &select.distinct { &keys[..] } else { &[] };
-        let distinct_on = on.iter().map(|key| self.bind_item_or_expr(key, &items, "DISTINCT ON")).collect::<SqlResult<_>>()?;
-        Ok(AfterGrouping { order: self.order(order_by, &items)?, items, having, qualify, distinct_on })
+        let on = if let Distinct::On(keys) = &select.distinct {
+            &keys[..]
+        } else {
+            &[]
+        };
+        let distinct_on = on
+            .iter()
+            .map(|key| self.bind_item_or_expr(key, &items, "DISTINCT ON"))
+            .collect::<SqlResult<_>>()?;
+        Ok(AfterGrouping {
+            order: self.order(order_by, &items)?,
+            items,
+            having,
+            qualify,
+            distinct_on,
+        })
     }
 
-    fn bind_item_or_expr(&mut self, key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Expr> {
-        select_item_position(key, items, clause)?.map_or_else(|| self.expression(key), |position| Ok(items[position].value.clone()))
+    fn bind_item_or_expr(
+        &mut self,
+        key: &syntax::Expr,
+        items: &[Item],
+        clause: &str,
+    ) -> SqlResult<Expr> {
+        select_item_position(key, items, clause)?.map_or_else(
+            || self.expression(key),
+            |position| Ok(items[position].value.clone()),
+        )
     }
 
     fn order(&mut self, order_by: &[OrderItem], items: &[Item]) -> SqlResult<Vec<SortExpr>> {
@@ -181,27 +318,44 @@ impl Binder<'_> {
             let value = self.bind_item_or_expr(&key.expression, items, "ORDER BY")?;
             if let (None, ExprKind::Path(path)) = (item, &key.expression.kind)
                 && let [name] = &path[..]
-                && items
-                    .iter()
-                    .any(|it| it.cast_operand.as_ref() == Some(&name.name) && (it.value.ty == Type::String) != (value.ty == Type::String))
+                && items.iter().any(|it| {
+                    it.cast_operand.as_ref() == Some(&name.name)
+                        && (it.value.ty == Type::String) != (value.ty == Type::String)
+                })
             {
                 self.context.warnings.add(&format!(
-                    "unlike in PostgreSQL, ORDER BY {} sorts by the column, not by its cast; give the cast an alias",
+                    "unlike in PostgreSQL, ORDER BY {} sorts by the column, not by its cast; give \
+                     the cast an alias",
                     name.name
                 ));
             }
-            Ok(SortExpr { item, ..SortExpr::from_order_item(key, value) })
+            Ok(SortExpr {
+                item,
+                ..SortExpr::from_order_item(key, value)
+            })
         };
         order_by.iter().map(&mut sorting).collect()
     }
 
     pub(super) fn sort_keys(&mut self, rows: &mut Rows, mut order: Vec<SortExpr>) -> Vec<SortKey> {
-        order.iter_mut().for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
-        let columns = self.columns_for(rows, order.iter().map(|key| sort_key(key.value.clone())).collect());
+        order
+            .iter_mut()
+            .for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
+        let columns = self.columns_for(
+            rows,
+            order
+                .iter()
+                .map(|key| sort_key(key.value.clone()))
+                .collect(),
+        );
         order
             .iter()
             .zip(columns)
-            .map(|(key, column)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first })
+            .map(|(key, column)| SortKey {
+                column,
+                is_descending: key.is_descending,
+                nulls_first: key.nulls_first,
+            })
             .collect()
     }
 
@@ -221,58 +375,138 @@ impl Binder<'_> {
         let place = select.place;
         let sets = match &select.group_by {
             GroupBy::Sets { .. } if select.window.is_some() => {
-                return reject_at(place, "WINDOW cannot have grouping sets. Group by DATE_TRUNC or DATE_BIN of a time instead.");
+                return reject_at(
+                    place,
+                    "WINDOW cannot have grouping sets. Group by DATE_TRUNC or DATE_BIN of a time \
+                     instead.",
+                );
             }
             GroupBy::Sets { sets, .. } if any_set_omits_constant(sets, &keys) => {
-                return reject_at(place, "A constant must be in all grouping sets. Select it in a subquery, and group by that column.");
+                return reject_at(
+                    place,
+                    "A constant must be in all grouping sets. Select it in a subquery, and group \
+                     by that column.",
+                );
             }
             GroupBy::Sets { sets, .. } => Some(sets.clone()),
             _ => (!calls.groupings.is_empty()).then(|| vec![(0..keys.len()).collect()]),
         };
-        let repetition = sets.map(|sets| self.repeat_for_sets(rows, &keys, &sets, calls)).transpose()?;
+        let repetition = sets
+            .map(|sets| self.repeat_for_sets(rows, &keys, &sets, calls))
+            .transpose()?;
         let keys = match &repetition {
             Some(repetition) => {
-                let others = repetition.groupings.iter().chain([&repetition.set]).map(|id| (self.column(*id), *id));
-                Keys::new(rows, keys.into_iter().zip(repetition.keys.iter().copied()).chain(others).collect())
+                let others = repetition
+                    .groupings
+                    .iter()
+                    .chain([&repetition.set])
+                    .map(|id| (self.column(*id), *id));
+                Keys::new(
+                    rows,
+                    keys.into_iter()
+                        .zip(repetition.keys.iter().copied())
+                        .chain(others)
+                        .collect(),
+                )
             }
             None => self.keys(rows, keys),
         };
-        let items = bind_after_grouping.items.iter_mut().map(|item| (&mut item.value, item.place));
-        let others =
-            (bind_after_grouping.having.iter_mut().chain(&mut bind_after_grouping.qualify).chain(&mut bind_after_grouping.distinct_on))
-                .chain(bind_after_grouping.order.iter_mut().map(|key| &mut key.value))
-                .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
-                .chain(calls.tables.iter_mut().map(|(_, array)| array));
+        let items = bind_after_grouping
+            .items
+            .iter_mut()
+            .map(|item| (&mut item.value, item.place));
+        let others = (bind_after_grouping
+            .having
+            .iter_mut()
+            .chain(&mut bind_after_grouping.qualify)
+            .chain(&mut bind_after_grouping.distinct_on))
+        .chain(
+            bind_after_grouping
+                .order
+                .iter_mut()
+                .map(|key| &mut key.value),
+        )
+        .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
+        .chain(calls.tables.iter_mut().map(|(_, array)| array));
         for (value, place) in items.chain(others.map(|value| (value, place))) {
             // A correlated subquery would still reference the column from before grouping.
             if repetition.is_some() && self.has_subquery_on(value, &keys.gone) {
-                return reject_at(place, "A subquery cannot use the columns of grouping sets. Put the grouping into a WITH.");
+                return reject_at(
+                    place,
+                    "A subquery cannot use the columns of grouping sets. Put the grouping into a \
+                     WITH.",
+                );
             }
             if let Err(gone) = keys.replace(value) {
                 let name = self.name_of(gone);
-                return reject_at(place, format!("{name} is not part of GROUP BY. Add it there, or use an aggregate such as MIN({name})."));
+                return reject_at(
+                    place,
+                    format!(
+                        "{name} is not part of GROUP BY. Add it there, or use an aggregate such as \
+                         MIN({name})."
+                    ),
+                );
             }
         }
         let aggregates = self.aggregate_calls(rows, std::mem::take(&mut calls.aggregates))?;
-        self.group(rows, keys.columns.into_iter().map(|(_, id)| id).collect(), aggregates)?;
-        rows.sort(repetition.iter().map(|repetition| SortKey::ascending(repetition.set)).collect());
+        self.group(
+            rows,
+            keys.columns.into_iter().map(|(_, id)| id).collect(),
+            aggregates,
+        )?;
+        rows.sort(
+            repetition
+                .iter()
+                .map(|repetition| SortKey::ascending(repetition.set))
+                .collect(),
+        );
         Ok(())
     }
 
     fn name_of(&self, id: ColumnId) -> String {
-        let known = self.level.columns.iter().filter(|column| column.id == id).min_by_key(|column| column.role == Role::Pseudo);
-        known.map_or_else(|| "An expression".to_owned(), |column| quoted_if_needed(&column.name))
+        let known = self
+            .level
+            .columns
+            .iter()
+            .filter(|column| column.id == id)
+            .min_by_key(|column| column.role == Role::Pseudo);
+        known.map_or_else(
+            || "An expression".to_owned(),
+            |column| quoted_if_needed(&column.name),
+        )
     }
 
-    fn project(&mut self, mut rows: Rows, mut bind_after_grouping: AfterGrouping, distinct: &Distinct, place: Span) -> SqlResult<Relation> {
-        let shown = self.keys(&mut rows, bind_after_grouping.items.iter().map(|item| item.value.clone()).collect());
+    fn project(
+        &mut self,
+        mut rows: Rows,
+        mut bind_after_grouping: AfterGrouping,
+        distinct: &Distinct,
+        place: Span,
+    ) -> SqlResult<Relation> {
+        let shown = self.keys(
+            &mut rows,
+            bind_after_grouping
+                .items
+                .iter()
+                .map(|item| item.value.clone())
+                .collect(),
+        );
         let ids: Vec<ColumnId> = shown.columns.iter().map(|(_, id)| *id).collect();
         let is_distinct = matches!(distinct, Distinct::Rows);
         for key in &mut bind_after_grouping.order {
             if let Some(position) = key.item {
                 key.value = self.column(ids[position]);
-            } else if let Err(gone) = shown.replace(&mut key.value).or_else(|gone| if is_distinct { Err(gone) } else { Ok(()) }) {
-                return reject_at(place, format!("With DISTINCT, ORDER BY can use only what is selected, and not {}.", self.name_of(gone)));
+            } else if let Err(gone) = shown
+                .replace(&mut key.value)
+                .or_else(|gone| if is_distinct { Err(gone) } else { Ok(()) })
+            {
+                return reject_at(
+                    place,
+                    format!(
+                        "With DISTINCT, ORDER BY can use only what is selected, and not {}.",
+                        self.name_of(gone)
+                    ),
+                );
             }
         }
         if is_distinct {
@@ -280,8 +514,10 @@ impl Binder<'_> {
         }
         let order = self.sort_keys(&mut rows, bind_after_grouping.order);
         if !bind_after_grouping.distinct_on.is_empty() {
-            let (partition, order) =
-                (self.columns_for(&mut rows, bind_after_grouping.distinct_on), append_tiebreakers(order.clone(), &rows.order));
+            let (partition, order) = (
+                self.columns_for(&mut rows, bind_after_grouping.distinct_on),
+                append_tiebreakers(order.clone(), &rows.order),
+            );
             self.keep_first(&mut rows, &partition, order);
         }
         rows.sort(order);
@@ -289,7 +525,12 @@ impl Binder<'_> {
             .items
             .into_iter()
             .zip(ids)
-            .map(|(item, id)| Output { id, name: item.name, heading: item.heading, implicit_name: item.cast_operand.or(item.function) })
+            .map(|(item, id)| Output {
+                id,
+                name: item.name,
+                heading: item.heading,
+                implicit_name: item.cast_operand.or(item.function),
+            })
             .collect();
         Ok(Relation { rows, outputs })
     }
@@ -297,16 +538,30 @@ impl Binder<'_> {
 
 /// Whether a grouping set omits a constant key, which cannot be nulled out in the output.
 fn any_set_omits_constant(sets: &[Vec<usize>], keys: &[Expr]) -> bool {
-    let is_in_all = |key: &Expr| sets.iter().all(|set| set.iter().any(|position| keys[*position] == *key));
-    keys.iter().any(|key| key.as_constant().is_some() && !is_in_all(key))
+    let is_in_all = |key: &Expr| {
+        sets.iter()
+            .all(|set| set.iter().any(|position| keys[*position] == *key))
+    };
+    keys.iter()
+        .any(|key| key.as_constant().is_some() && !is_in_all(key))
 }
 
 /// Resolves an ordinal or alias to the index of a SELECT item.
-fn select_item_position(key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Option<usize>> {
+fn select_item_position(
+    key: &syntax::Expr,
+    items: &[Item],
+    clause: &str,
+) -> SqlResult<Option<usize>> {
     match &key.kind {
         ExprKind::Literal(Value::Integer(number)) => match usize::try_from(*number) {
             Ok(number) if (1..=items.len()).contains(&number) => Ok(Some(number - 1)),
-            _ => reject_at(key.place, format!("{clause} {number} names no column: the query selects {}.", items.len())),
+            _ => reject_at(
+                key.place,
+                format!(
+                    "{clause} {number} names no column: the query selects {}.",
+                    items.len()
+                ),
+            ),
         },
         ExprKind::Path(path) if path.len() == 1 => {
             let mut found = find_by_name(items.iter(), &path[0].name, |item| &item.heading);
@@ -316,13 +571,29 @@ fn select_item_position(key: &syntax::Expr, items: &[Item], clause: &str) -> Sql
             if found.is_empty() {
                 found = items
                     .iter()
-                    .filter(|item| item.function.as_ref().is_some_and(|name| equals_ignoring_case(name, &path[0].name)))
+                    .filter(|item| {
+                        item.function
+                            .as_ref()
+                            .is_some_and(|name| equals_ignoring_case(name, &path[0].name))
+                    })
                     .collect();
             }
-            if found.iter().skip(1).any(|item| item.value != found[0].value) {
-                return reject_at(key.place, format!("{clause} {} is ambiguous. Name its table, or give its number.", path[0].name));
+            if found
+                .iter()
+                .skip(1)
+                .any(|item| item.value != found[0].value)
+            {
+                return reject_at(
+                    key.place,
+                    format!(
+                        "{clause} {} is ambiguous. Name its table, or give its number.",
+                        path[0].name
+                    ),
+                );
             }
-            Ok(found.first().and_then(|first| items.iter().position(|item| std::ptr::eq(item, *first))))
+            Ok(found
+                .first()
+                .and_then(|first| items.iter().position(|item| std::ptr::eq(item, *first))))
         }
         _ => Ok(None),
     }

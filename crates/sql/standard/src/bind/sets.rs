@@ -15,29 +15,59 @@ pub(super) fn check_widths(left: &Relation, right: &Relation) -> SqlResult<()> {
     if left == right {
         Ok(())
     } else {
-        Err(SqlError::new(format!("Both queries need the same number of columns, but they have {left} and {right}.")))
+        Err(SqlError::new(format!(
+            "Both queries need the same number of columns, but they have {left} and {right}."
+        )))
     }
 }
 
 fn combine_rows(set: Set, sides: [Rows; 2]) -> Rows {
-    Rows { plan: Plan { op: Op::Set(set), inputs: sides.map(|side| side.plan).into() }, ..Rows::default() }
+    Rows {
+        plan: Plan {
+            op: Op::Set(set),
+            inputs: sides.map(|side| side.plan).into(),
+        },
+        ..Rows::default()
+    }
 }
 
 impl Binder<'_> {
-    pub(super) fn set(&mut self, operator: SetOperator, is_all: bool, [mut left, mut right]: [Relation; 2]) -> SqlResult<Relation> {
+    pub(super) fn set(
+        &mut self,
+        operator: SetOperator,
+        is_all: bool,
+        [mut left, mut right]: [Relation; 2],
+    ) -> SqlResult<Relation> {
         check_widths(&left, &right)?;
         let (mut types, mut values) = (Vec::new(), [Vec::new(), Vec::new()]);
         for (one, other) in left.outputs.iter().zip(&right.outputs) {
-            let pair = unify(vec![self.constant_or_column(&left.rows, one.id), self.constant_or_column(&right.rows, other.id)]);
-            let (ty, pair) = pair.map_err(|error| error.prefixed(format_args!("The column {} differs between the queries. ", one.name)))?;
+            let pair = unify(vec![
+                self.constant_or_column(&left.rows, one.id),
+                self.constant_or_column(&right.rows, other.id),
+            ]);
+            let (ty, pair) = pair.map_err(|error| {
+                error.prefixed(format_args!(
+                    "The column {} differs between the queries. ",
+                    one.name
+                ))
+            })?;
             types.push(ty);
-            values.iter_mut().zip(pair).for_each(|(side, value)| side.push(value));
+            values
+                .iter_mut()
+                .zip(pair)
+                .for_each(|(side, value)| side.push(value));
         }
         let [of_left, of_right] = values;
-        let mut parts = [self.columns_for(&mut left.rows, of_left), self.columns_for(&mut right.rows, of_right)];
+        let mut parts = [
+            self.columns_for(&mut left.rows, of_left),
+            self.columns_for(&mut right.rows, of_right),
+        ];
         let outputs = self.outputs_like(&left.outputs, &types);
         for (index, output) in outputs.iter().enumerate() {
-            self.origins[output.id.0] = Origin::derive(&types[index], &parts.each_ref().map(|part| self.column(part[index])));
+            self.origins[output.id.0] = Origin::derive(
+                &types[index],
+                &parts.each_ref().map(|part| self.column(part[index])),
+            );
         }
         let mut columns: Vec<ColumnId> = outputs.iter().map(|output| output.id).collect();
         // SQLite lacks INTERSECT ALL and EXCEPT ALL, so number duplicates to make them distinct.
@@ -48,7 +78,13 @@ impl Binder<'_> {
             }
             columns.push(self.new_column(Type::BigInt));
         }
-        let set = Set { operator, is_all: is_all && !counts_rows, columns, parts, working: None };
+        let set = Set {
+            operator,
+            is_all: is_all && !counts_rows,
+            columns,
+            parts,
+            working: None,
+        };
         let rows = if set.is_all || !types.iter().any(needs_normalization) {
             combine_rows(set, [left.rows, right.rows])
         } else {
@@ -62,10 +98,24 @@ impl Binder<'_> {
         for ((side, part), is_right) in sides.iter_mut().zip(&mut set.parts).zip([false, true]) {
             part.push(self.column_for(side, literal(is_right.into())));
         }
-        let (operator, keys, is_right) = (set.operator, set.columns.clone(), self.new_column(Type::Boolean));
+        let (operator, keys, is_right) = (
+            set.operator,
+            set.columns.clone(),
+            self.new_column(Type::Boolean),
+        );
         set.columns.push(is_right);
-        let mut rows = combine_rows(Set { operator: SetOperator::Union, is_all: true, ..set }, sides);
-        let calls = vec![self.simple_call("MIN", is_right)?, self.simple_call("MAX", is_right)?];
+        let mut rows = combine_rows(
+            Set {
+                operator: SetOperator::Union,
+                is_all: true,
+                ..set
+            },
+            sides,
+        );
+        let calls = vec![
+            self.simple_call("MIN", is_right)?,
+            self.simple_call("MAX", is_right)?,
+        ];
         let (on_left, on_right) = (self.column(calls[0].0).negated(), self.column(calls[1].0));
         self.group(&mut rows, keys, calls)?;
         rows.plan.filter(match operator {
@@ -78,28 +128,65 @@ impl Binder<'_> {
 
     /// Prefers the constant, because a string literal can adopt the other query's column type.
     fn constant_or_column(&self, rows: &Rows, id: ColumnId) -> Expr {
-        let computed = if let Op::Compute(columns) = &rows.plan.op { &columns[..] } else { &[] };
-        let constant = computed.iter().find(|(own, value)| *own == id && value.as_constant().is_some());
+        let computed = if let Op::Compute(columns) = &rows.plan.op {
+            &columns[..]
+        } else {
+            &[]
+        };
+        let constant = computed
+            .iter()
+            .find(|(own, value)| *own == id && value.as_constant().is_some());
         constant.map_or_else(|| self.column(id), |(_, value)| value.clone())
     }
 
     pub(super) fn values(&mut self, rows: &[Vec<syntax::Expr>]) -> SqlResult<Relation> {
         let width = rows[0].len();
         if let Some(odd) = rows.iter().find(|row| row.len() != width) {
-            return reject_at(odd[0].place, format!("Every row of VALUES needs {width} values, as the first has."));
+            return reject_at(
+                odd[0].place,
+                format!("Every row of VALUES needs {width} values, as the first has."),
+            );
         }
         let (mut bound, mut outputs) = (vec![Vec::new(); rows.len()], Vec::new());
         for index in 0..width {
-            let values = rows.iter().map(|row| self.scalar(&row[index], "VALUES")).collect::<SqlResult<_>>()?;
+            let values = rows
+                .iter()
+                .map(|row| self.scalar(&row[index], "VALUES"))
+                .collect::<SqlResult<_>>()?;
             let (ty, values) = with_span(rows[0][index].place, unify(values))?;
             let id = self.derived_column(ty, &values);
-            bound.iter_mut().zip(values).for_each(|(row, value)| row.push(value));
+            bound
+                .iter_mut()
+                .zip(values)
+                .for_each(|(row, value)| row.push(value));
             let name: Name = format!("COLUMN{}", index + 1).into();
-            outputs.push(Output { id, heading: name.clone(), name, implicit_name: None });
+            outputs.push(Output {
+                id,
+                heading: name.clone(),
+                name,
+                implicit_name: None,
+            });
         }
         let position = self.new_column(Type::BigInt);
-        bound.iter_mut().zip(0_i64..).for_each(|(row, number)| row.push(literal(number.into())));
-        let plan = Plan::leaf(Op::Values { columns: outputs.iter().map(|output| output.id).chain([position]).collect(), rows: bound });
-        Ok(Relation { rows: Rows { plan, order: vec![SortKey::ascending(position)], time: None }, outputs })
+        bound
+            .iter_mut()
+            .zip(0_i64..)
+            .for_each(|(row, number)| row.push(literal(number.into())));
+        let plan = Plan::leaf(Op::Values {
+            columns: outputs
+                .iter()
+                .map(|output| output.id)
+                .chain([position])
+                .collect(),
+            rows: bound,
+        });
+        Ok(Relation {
+            rows: Rows {
+                plan,
+                order: vec![SortKey::ascending(position)],
+                time: None,
+            },
+            outputs,
+        })
     }
 }

@@ -21,36 +21,78 @@ pub(super) struct CommonTable {
 }
 
 impl Binder<'_> {
-    pub(super) fn define(&mut self, table: &syntax::CommonTable, is_recursive: bool) -> SqlResult<()> {
-        let names_itself = is_recursive && table.query.tables().iter().any(|name| name.name == table.name.name);
-        let mut relation = if names_itself { self.recursion(table)? } else { self.query(&table.query)? };
+    pub(super) fn define(
+        &mut self,
+        table: &syntax::CommonTable,
+        is_recursive: bool,
+    ) -> SqlResult<()> {
+        let names_itself = is_recursive
+            && table
+                .query
+                .tables()
+                .iter()
+                .any(|name| name.name == table.name.name);
+        let mut relation = if names_itself {
+            self.recursion(table)?
+        } else {
+            self.query(&table.query)?
+        };
         rename(&mut relation.outputs, table)?;
         self.shared.push(relation.rows.plan);
         let (name, index) = (table.name.name.clone(), Some(self.shared.len() - 1));
-        self.common.push(CommonTable { name, outputs: relation.outputs, order: relation.rows.order, index, is_used: false });
+        self.common.push(CommonTable {
+            name,
+            outputs: relation.outputs,
+            order: relation.rows.order,
+            index,
+            is_used: false,
+        });
         Ok(())
     }
 
     fn recursion(&mut self, table: &syntax::CommonTable) -> SqlResult<Relation> {
-        let syntax::Query { body: Body::Set { operator: SetOperator::Union, is_all, left, right, place }, limit: None, offset: 0, .. } =
-            &table.query
+        let syntax::Query {
+            body:
+                Body::Set {
+                    operator: SetOperator::Union,
+                    is_all,
+                    left,
+                    right,
+                    place,
+                },
+            limit: None,
+            offset: 0,
+            ..
+        } = &table.query
         else {
             return reject_at(
                 table.name.place,
-                "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, without LIMIT.",
+                "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, \
+                 without LIMIT.",
             );
         };
         if !(table.query.with.is_empty() && table.query.order_by.is_empty()) {
             return reject_at(
                 table.name.place,
-                "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that uses it.",
+                "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that \
+                 uses it.",
             );
         }
         let mut first = self.body(left, &[])?;
         rename(&mut first.outputs, table)?;
         // Widen INT to BIGINT, so that a literal in the anchor does not limit the recursion.
-        let wide = |ty: &Type| if *ty == Type::Integer { Type::BigInt } else { ty.clone() };
-        let types: Vec<Type> = first.outputs.iter().map(|output| wide(&self.types[output.id.0])).collect();
+        let wide = |ty: &Type| {
+            if *ty == Type::Integer {
+                Type::BigInt
+            } else {
+                ty.clone()
+            }
+        };
+        let types: Vec<Type> = first
+            .outputs
+            .iter()
+            .map(|output| wide(&self.types[output.id.0]))
+            .collect();
         let working = self.outputs_like(&first.outputs, &types);
         let ids = |outputs: &[Output]| outputs.iter().map(|output| output.id).collect::<Vec<_>>();
         self.common.push(CommonTable {
@@ -63,22 +105,44 @@ impl Binder<'_> {
         let mut step = self.body(right, &[])?;
         self.common.pop();
         with_span(*place, super::sets::check_widths(&first, &step))?;
-        let parts = [with_span(*place, self.converted(&mut first, &types))?, with_span(*place, self.converted(&mut step, &types))?];
+        let parts = [
+            with_span(*place, self.converted(&mut first, &types))?,
+            with_span(*place, self.converted(&mut step, &types))?,
+        ];
         let outputs = self.outputs_like(&first.outputs, &types);
-        let set = Set { operator: SetOperator::Union, is_all: *is_all, columns: ids(&outputs), parts, working: Some(ids(&working)) };
-        let plan = Plan { op: Op::Set(set), inputs: vec![first.rows.plan, step.rows.plan] };
+        let set = Set {
+            operator: SetOperator::Union,
+            is_all: *is_all,
+            columns: ids(&outputs),
+            parts,
+            working: Some(ids(&working)),
+        };
+        let plan = Plan {
+            op: Op::Set(set),
+            inputs: vec![first.rows.plan, step.rows.plan],
+        };
         if !(plan.outer().is_empty() && plan.inputs[1].reads_working_table()) {
-            let rule = "name itself after FROM or JOIN of its step, and use no column of a query around it";
+            let rule = "name itself after FROM or JOIN of its step, and use no column of a query \
+                        around it";
             return reject_at(table.name.place, format!("A recursion must {rule}."));
         }
-        Ok(Relation { rows: Rows { plan, ..Rows::default() }, outputs })
+        Ok(Relation {
+            rows: Rows {
+                plan,
+                ..Rows::default()
+            },
+            outputs,
+        })
     }
 
     pub(super) fn outputs_like(&mut self, outputs: &[Output], types: &[Type]) -> Vec<Output> {
         outputs
             .iter()
             .zip(types)
-            .map(|(output, ty)| Output { id: self.new_column_with(self.origins[output.id.0], ty.clone()), ..output.clone() })
+            .map(|(output, ty)| Output {
+                id: self.new_column_with(self.origins[output.id.0], ty.clone()),
+                ..output.clone()
+            })
             .collect()
     }
 
@@ -89,41 +153,105 @@ impl Binder<'_> {
             computed = std::mem::take(columns);
             relation.rows.plan.pop();
         }
-        let value = |id: ColumnId| computed.iter().find(|(own, _)| *own == id).map_or_else(|| self.column(id), |(_, value)| value.clone());
-        let values = relation.outputs.iter().zip(types).map(|(output, ty)| coerce(value(output.id), ty)).collect::<SqlResult<_>>()?;
+        let value = |id: ColumnId| {
+            computed
+                .iter()
+                .find(|(own, _)| *own == id)
+                .map_or_else(|| self.column(id), |(_, value)| value.clone())
+        };
+        let values = relation
+            .outputs
+            .iter()
+            .zip(types)
+            .map(|(output, ty)| coerce(value(output.id), ty))
+            .collect::<SqlResult<_>>()?;
         Ok(self.columns_for(&mut relation.rows, values))
     }
 
     pub(super) fn common_table(&mut self, name: &Identifier) -> SqlResult<Option<Relation>> {
-        let Some(table) = self.common.iter_mut().rfind(|table| table.name == name.name) else { return Ok(None) };
+        let Some(table) = self
+            .common
+            .iter_mut()
+            .rfind(|table| table.name == name.name)
+        else {
+            return Ok(None);
+        };
         let is_first = !std::mem::replace(&mut table.is_used, true);
         let (mut outputs, mut order) = (table.outputs.clone(), table.order.clone());
         let Some(index) = table.index else {
             if !is_first {
-                return reject_at(name.place, "A recursive CTE can reference itself only once.");
+                return reject_at(
+                    name.place,
+                    "A recursive CTE can reference itself only once.",
+                );
             }
-            let plan = Plan::leaf(Op::Working(outputs.iter().map(|output| output.id).collect()));
-            return Ok(Some(Relation { rows: Rows { plan, ..Rows::default() }, outputs }));
+            let plan = Plan::leaf(Op::Working(
+                outputs.iter().map(|output| output.id).collect(),
+            ));
+            return Ok(Some(Relation {
+                rows: Rows {
+                    plan,
+                    ..Rows::default()
+                },
+                outputs,
+            }));
         };
         let outer = Vec::from_iter(self.shared[index].outer());
         if !is_first && !outer.is_empty() {
-            return reject_at(name.place, format!("{} uses a column of an outer query, so it can be referenced only once.", name.name));
+            return reject_at(
+                name.place,
+                format!(
+                    "{} uses a column of an outer query, so it can be referenced only once.",
+                    name.name
+                ),
+            );
         }
         // The first reference keeps the column ids, so that a CTE used once can be inlined.
         let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
-        for id in outputs.iter_mut().map(|output| &mut output.id).chain(order.iter_mut().map(|key| &mut key.column)) {
+        for id in outputs
+            .iter_mut()
+            .map(|output| &mut output.id)
+            .chain(order.iter_mut().map(|key| &mut key.column))
+        {
             if columns.iter().all(|(_, shared)| shared != id) {
-                columns.push((if is_first { *id } else { self.new_column_with(self.origins[id.0], self.types[id.0].clone()) }, *id));
+                columns.push((
+                    if is_first {
+                        *id
+                    } else {
+                        self.new_column_with(self.origins[id.0], self.types[id.0].clone())
+                    },
+                    *id,
+                ));
             }
-            *id = columns.iter().find(|(_, shared)| shared == id).map_or(*id, |(own, _)| *own);
+            *id = columns
+                .iter()
+                .find(|(_, shared)| shared == id)
+                .map_or(*id, |(own, _)| *own);
         }
-        Ok(Some(Relation { rows: Rows { plan: Plan::leaf(Op::Shared { index, columns, outer }), order, time: None }, outputs }))
+        Ok(Some(Relation {
+            rows: Rows {
+                plan: Plan::leaf(Op::Shared {
+                    index,
+                    columns,
+                    outer,
+                }),
+                order,
+                time: None,
+            },
+            outputs,
+        }))
     }
 }
 
 fn rename(outputs: &mut [Output], table: &syntax::CommonTable) -> SqlResult<()> {
     if let Some(extra) = table.columns.get(outputs.len()) {
-        return reject_at(extra.place, format!("Too many column aliases: {} has no column left for {}.", table.name.name, extra.name));
+        return reject_at(
+            extra.place,
+            format!(
+                "Too many column aliases: {} has no column left for {}.",
+                table.name.name, extra.name
+            ),
+        );
     }
     for (output, name) in outputs.iter_mut().zip(&table.columns) {
         (output.name, output.heading) = (name.name.clone(), name.name.clone());

@@ -16,12 +16,18 @@ use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["DATE_PART", "DATEPART"], date_part),
-    (&["EPOCH"], |call| extract_as_decimal(call.takes(&[Any])?, "epoch")),
+    (&["EPOCH"], |call| {
+        extract_as_decimal(call.takes(&[Any])?, "epoch")
+    }),
     (&["YEAR"], |call| extract_as_integer(call, "year")),
     (&["QUARTER"], |call| extract_as_integer(call, "quarter")),
     (&["MONTH"], |call| extract_as_integer(call, "month")),
-    (&["WEEK", "WEEKOFYEAR"], |call| extract_as_integer(call, "week")),
-    (&["DAY", "DAYOFMONTH"], |call| extract_as_integer(call, "day")),
+    (&["WEEK", "WEEKOFYEAR"], |call| {
+        extract_as_integer(call, "week")
+    }),
+    (&["DAY", "DAYOFMONTH"], |call| {
+        extract_as_integer(call, "day")
+    }),
     (&["DAYOFWEEK"], |call| extract_as_integer(call, "dow")),
     (&["ISODOW"], |call| extract_as_integer(call, "isodow")),
     (&["ISOYEAR"], |call| extract_as_integer(call, "isoyear")),
@@ -33,11 +39,17 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["LAST_DAY"], last_day),
     (&["DATE_TRUNC", "DATETRUNC"], truncate),
     (&["DATE_DIFF", "DATEDIFF"], date_diff),
-    (&["DATE_BIN"], |call| bucket(call.takes_at_least(2, &[Span, Timestamp, Timestamp])?)),
+    (&["DATE_BIN"], |call| {
+        bucket(call.takes_at_least(2, &[Span, Timestamp, Timestamp])?)
+    }),
     (&["TIME_BUCKET"], |call| {
         let is_date = *call.ty(1) == Type::Date;
         let start = bucket(call.takes_at_least(2, &[Span, Timestamp, Timestamp])?)?;
-        if is_date { cast_to(start, &Type::Date) } else { Ok(start) }
+        if is_date {
+            cast_to(start, &Type::Date)
+        } else {
+            Ok(start)
+        }
     }),
 ];
 
@@ -55,33 +67,115 @@ struct Field {
     of_interval: Option<fn(Interval) -> i64>,
 }
 
-const fn date_field(names: &'static [&'static str], of_timestamp: fn(i64) -> i64, of_interval: Option<fn(Interval) -> i64>) -> Field {
-    Field { names, places: 0, applies_to_time: false, of_timestamp, of_interval }
+const fn date_field(
+    names: &'static [&'static str],
+    of_timestamp: fn(i64) -> i64,
+    of_interval: Option<fn(Interval) -> i64>,
+) -> Field {
+    Field {
+        names,
+        places: 0,
+        applies_to_time: false,
+        of_timestamp,
+        of_interval,
+    }
 }
 
-const fn time_field(names: &'static [&'static str], places: i64, of_timestamp: fn(i64) -> i64, of_interval: fn(Interval) -> i64) -> Field {
-    Field { names, places, applies_to_time: true, of_timestamp, of_interval: Some(of_interval) }
+const fn time_field(
+    names: &'static [&'static str],
+    places: i64,
+    of_timestamp: fn(i64) -> i64,
+    of_interval: fn(Interval) -> i64,
+) -> Field {
+    Field {
+        names,
+        places,
+        applies_to_time: true,
+        of_timestamp,
+        of_interval: Some(of_interval),
+    }
 }
 
 const FIELDS: &[Field] = &[
-    date_field(&["millennium"], |ms| (year(ms) + 999).div_euclid(1000), Some(|span| span.months / 12_000)),
-    date_field(&["century"], |ms| (year(ms) + 99).div_euclid(100), Some(|span| span.months / 1200)),
-    date_field(&["decade"], |ms| year(ms).div_euclid(10), Some(|span| span.months / 120)),
+    date_field(
+        &["millennium"],
+        |ms| (year(ms) + 999).div_euclid(1000),
+        Some(|span| span.months / 12_000),
+    ),
+    date_field(
+        &["century"],
+        |ms| (year(ms) + 99).div_euclid(100),
+        Some(|span| span.months / 1200),
+    ),
+    date_field(
+        &["decade"],
+        |ms| year(ms).div_euclid(10),
+        Some(|span| span.months / 120),
+    ),
     date_field(&["year"], year, Some(|span| span.months / 12)),
     date_field(&["isoyear"], |ms| civil(iso_week_thursday(ms)).0, None),
-    date_field(&["quarter"], |ms| (civil(days(ms)).1 + 2) / 3, Some(|span| span.months % 12 / 3 + 1)),
-    date_field(&["month"], |ms| civil(days(ms)).1, Some(|span| span.months % 12)),
-    date_field(&["week", "weekofyear"], |ms| (day_of_year(iso_week_thursday(ms)) + 6) / 7, None),
-    date_field(&["day", "dayofmonth"], |ms| civil(days(ms)).2, Some(|span| span.ms / DAY_MS)),
-    date_field(&["dow", "dayofweek", "weekday"], |ms| (days(ms) + 4).rem_euclid(7), None),
+    date_field(
+        &["quarter"],
+        |ms| (civil(days(ms)).1 + 2) / 3,
+        Some(|span| span.months % 12 / 3 + 1),
+    ),
+    date_field(
+        &["month"],
+        |ms| civil(days(ms)).1,
+        Some(|span| span.months % 12),
+    ),
+    date_field(
+        &["week", "weekofyear"],
+        |ms| (day_of_year(iso_week_thursday(ms)) + 6) / 7,
+        None,
+    ),
+    date_field(
+        &["day", "dayofmonth"],
+        |ms| civil(days(ms)).2,
+        Some(|span| span.ms / DAY_MS),
+    ),
+    date_field(
+        &["dow", "dayofweek", "weekday"],
+        |ms| (days(ms) + 4).rem_euclid(7),
+        None,
+    ),
     date_field(&["isodow"], |ms| (days(ms) + 3).rem_euclid(7) + 1, None),
     date_field(&["doy", "dayofyear"], |ms| day_of_year(days(ms)), None),
-    date_field(&["timezone", "timezone_hour", "timezone_minute"], |_| 0, None),
-    time_field(&["hour"], 0, |ms| ms.rem_euclid(DAY_MS) / HOUR_MS, |span| span.ms % DAY_MS / HOUR_MS),
-    time_field(&["minute"], 0, |ms| ms.rem_euclid(HOUR_MS) / MINUTE_MS, |span| span.ms % HOUR_MS / MINUTE_MS),
-    time_field(&["second"], 3, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
-    time_field(&["millisecond"], 0, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
-    time_field(&["microsecond", "microseconds", "us"], 0, |ms| ms.rem_euclid(MINUTE_MS) * 1000, |span| span.ms % MINUTE_MS * 1000),
+    date_field(
+        &["timezone", "timezone_hour", "timezone_minute"],
+        |_| 0,
+        None,
+    ),
+    time_field(
+        &["hour"],
+        0,
+        |ms| ms.rem_euclid(DAY_MS) / HOUR_MS,
+        |span| span.ms % DAY_MS / HOUR_MS,
+    ),
+    time_field(
+        &["minute"],
+        0,
+        |ms| ms.rem_euclid(HOUR_MS) / MINUTE_MS,
+        |span| span.ms % HOUR_MS / MINUTE_MS,
+    ),
+    time_field(
+        &["second"],
+        3,
+        |ms| ms.rem_euclid(MINUTE_MS),
+        |span| span.ms % MINUTE_MS,
+    ),
+    time_field(
+        &["millisecond"],
+        0,
+        |ms| ms.rem_euclid(MINUTE_MS),
+        |span| span.ms % MINUTE_MS,
+    ),
+    time_field(
+        &["microsecond", "microseconds", "us"],
+        0,
+        |ms| ms.rem_euclid(MINUTE_MS) * 1000,
+        |span| span.ms % MINUTE_MS * 1000,
+    ),
     time_field(&["epoch"], 3, |ms| ms, epoch_ms),
 ];
 
@@ -100,7 +194,9 @@ fn months(ms: i64) -> i64 {
 }
 
 fn start_of_month(months: i64) -> Outcome<i64> {
-    epoch_day(0, months + 1, 1).checked_mul(DAY_MS).ok_or_else(out_of_range)
+    epoch_day(0, months + 1, 1)
+        .checked_mul(DAY_MS)
+        .ok_or_else(out_of_range)
 }
 
 fn day_of_year(days: i64) -> i64 {
@@ -114,31 +210,55 @@ fn iso_week_thursday(ms: i64) -> i64 {
 
 /// Returns the length of an interval, with years of 365.25 days as in PostgreSQL.
 pub(super) fn epoch_ms(span: Interval) -> i64 {
-    (span.months / 12 * (365 * DAY_MS + DAY_MS / 4) + span.months % 12 * MONTH_MS).saturating_add(span.ms)
+    (span.months / 12 * (365 * DAY_MS + DAY_MS / 4) + span.months % 12 * MONTH_MS)
+        .saturating_add(span.ms)
 }
 
 /// Builds a call that extracts a field of the last argument. `make` gets the value and its scale.
-fn extract_field(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> SqlResult<Expr> {
+fn extract_field(
+    mut call: Call,
+    name: &str,
+    ty: Type,
+    make: fn(i64, i64) -> Value,
+) -> SqlResult<Expr> {
     let is_named = |field: &&Field| {
-        let is_unit = Interval::unit(name).is_some_and(|unit| Interval::unit(field.names[0]) == Some(unit));
+        let is_unit =
+            Interval::unit(name).is_some_and(|unit| Interval::unit(field.names[0]) == Some(unit));
         is_unit || field.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     };
-    let field = FIELDS.iter().find(is_named).ok_or_else(|| call.refusal(&format!("does not know the field {}", excerpt(name))))?;
+    let field = FIELDS
+        .iter()
+        .find(is_named)
+        .ok_or_else(|| call.refusal(&format!("does not know the field {}", excerpt(name))))?;
     let source = days_as_interval(call.arguments.remove(call.arguments.len() - 1))?;
-    let (identity, places) = (format!("{} {}", call.identity, field.names[0]), field.places);
+    let (identity, places) = (
+        format!("{} {}", call.identity, field.names[0]),
+        field.places,
+    );
     let source = match (&source.ty, field.of_interval) {
         (Type::Interval, Some(read)) => {
-            return Ok(Expr::strict_call(&identity, ty, vec![source], move |values| {
-                Ok(make(read(Interval::from_value(&values[0])), places))
-            }));
+            return Ok(Expr::strict_call(
+                &identity,
+                ty,
+                vec![source],
+                move |values| Ok(make(read(Interval::from_value(&values[0])), places)),
+            ));
         }
         (Type::Time, _) if field.applies_to_time => source,
         (Type::Interval | Type::Time, _) => {
-            return Err(call.refusal(&format!("finds no {} in a value of the type {}", field.names[0], source.ty)));
+            return Err(call.refusal(&format!(
+                "finds no {} in a value of the type {}",
+                field.names[0], source.ty
+            )));
         }
         _ => to_timestamp(source, call.name)?,
     };
-    Ok(Expr::strict_call(&identity, ty, vec![source], move |values| Ok(make((field.of_timestamp)(integer(&values[0])), places))))
+    Ok(Expr::strict_call(
+        &identity,
+        ty,
+        vec![source],
+        move |values| Ok(make((field.of_timestamp)(integer(&values[0])), places)),
+    ))
 }
 
 fn date_part(call: Call) -> SqlResult<Expr> {
@@ -149,51 +269,80 @@ fn date_part(call: Call) -> SqlResult<Expr> {
 
 /// Returns a DECIMAL like PostgreSQL, so that dividing the result does not truncate.
 fn extract_as_decimal(call: Call, name: &str) -> SqlResult<Expr> {
-    extract_field(call, name, ANY_DECIMAL, |number, places| BigDecimal::new(number.into(), places).into())
+    extract_field(call, name, ANY_DECIMAL, |number, places| {
+        BigDecimal::new(number.into(), places).into()
+    })
 }
 
 fn extract_as_integer(call: Call, name: &str) -> SqlResult<Expr> {
-    extract_field(call.takes(&[Any])?, name, Type::BigInt, |number, places| (number / 10_i64.pow(places as u32)).into())
+    extract_field(call.takes(&[Any])?, name, Type::BigInt, |number, places| {
+        (number / 10_i64.pow(places as u32)).into()
+    })
 }
 
 /// Subtracts field by field. As in PostgreSQL, missing days are borrowed from the earlier month.
 fn age(mut call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 1 {
-        call.arguments.insert(0, literal(Value::Timestamp(days(call.context.now_ms) * DAY_MS)));
+        call.arguments.insert(
+            0,
+            literal(Value::Timestamp(days(call.context.now_ms) * DAY_MS)),
+        );
     }
-    call.takes(&[Timestamp, Timestamp])?.build(Type::Interval, |values| {
-        let (end, start) = (integer(&values[0]), integer(&values[1]));
-        let (earlier, later) = (start.min(end), start.max(end));
-        let ms = (later - start_of_month(months(later))?) - (earlier - start_of_month(months(earlier))?);
-        let (borrowed, (year, month, _)) = (i64::from(ms < 0), civil(days(earlier)));
-        let ms = ms + borrowed * month_length(year, month) * DAY_MS;
-        let span = Interval::try_from_parts(Some(months(later) - months(earlier) - borrowed), Some(ms))?;
-        Ok(if end < start { span.negated() } else { span }.into())
-    })
+    call.takes(&[Timestamp, Timestamp])?
+        .build(Type::Interval, |values| {
+            let (end, start) = (integer(&values[0]), integer(&values[1]));
+            let (earlier, later) = (start.min(end), start.max(end));
+            let ms = (later - start_of_month(months(later))?)
+                - (earlier - start_of_month(months(earlier))?);
+            let (borrowed, (year, month, _)) = (i64::from(ms < 0), civil(days(earlier)));
+            let ms = ms + borrowed * month_length(year, month) * DAY_MS;
+            let span = Interval::try_from_parts(
+                Some(months(later) - months(earlier) - borrowed),
+                Some(ms),
+            )?;
+            Ok(if end < start { span.negated() } else { span }.into())
+        })
 }
 
 fn last_day(call: Call) -> SqlResult<Expr> {
     call.takes(&[Timestamp])?.build(Type::Date, |values| {
-        i32::try_from(epoch_day(0, months(integer(&values[0])) + 2, 0)).map(Value::Date).map_err(|_| out_of_range())
+        i32::try_from(epoch_day(0, months(integer(&values[0])) + 2, 0))
+            .map(Value::Date)
+            .map_err(|_| out_of_range())
     })
 }
 
 /// Returns the start of the bucket containing `ms`. Buckets are aligned to `origin`.
 fn bucket_start(ms: i64, width: Interval, origin: i64) -> Outcome {
     let start = match width {
-        Interval { months: 0, ms: length @ 1.. } => {
+        Interval {
+            months: 0,
+            ms: length @ 1..,
+        } => {
             let past_start = (i128::from(ms) - i128::from(origin)).rem_euclid(length.into());
             ms.checked_sub(past_start as i64).ok_or_else(out_of_range)?
         }
-        Interval { months: length @ 1.., ms: 0 } => start_of_month(months(ms) - (months(ms) - months(origin)).rem_euclid(length))?,
-        _ => return no_value(format!("A bucket cannot be {width} wide: it must be positive, and have either months or smaller units")),
+        Interval {
+            months: length @ 1..,
+            ms: 0,
+        } => start_of_month(months(ms) - (months(ms) - months(origin)).rem_euclid(length))?,
+        _ => {
+            return no_value(format!(
+                "A bucket cannot be {width} wide: it must be positive, and have either months or \
+                 smaller units"
+            ));
+        }
     };
     Ok(Value::Timestamp(start))
 }
 
 fn bucket(call: Call) -> SqlResult<Expr> {
     call.build(Type::Timestamp, |values| {
-        bucket_start(integer(&values[1]), Interval::from_value(&values[0]), values.get(2).map_or(FIRST_MONDAY_MS, integer))
+        bucket_start(
+            integer(&values[1]),
+            Interval::from_value(&values[0]),
+            values.get(2).map_or(FIRST_MONDAY_MS, integer),
+        )
     })
 }
 
@@ -201,15 +350,28 @@ fn bucket(call: Call) -> SqlResult<Expr> {
 fn with_unit(mut call: Call, ty: Type, body: fn(Interval, &[Value]) -> Outcome) -> SqlResult<Expr> {
     let unit = call.unit(0)?;
     call.arguments.remove(0);
-    Ok(Expr::strict_call(&format!("{} {unit}", call.identity), ty, call.arguments, move |values| body(unit, values)))
+    Ok(Expr::strict_call(
+        &format!("{} {unit}", call.identity),
+        ty,
+        call.arguments,
+        move |values| body(unit, values),
+    ))
 }
 
 fn truncate(call: Call) -> SqlResult<Expr> {
-    with_unit(call.takes(&[Text, Timestamp])?, Type::Timestamp, |unit, values| {
-        // Centuries and millennia start in years such as 2001, not 2000.
-        let origin = if unit.months >= 1200 { epoch_day(2001, 1, 1) * DAY_MS } else { FIRST_MONDAY_MS };
-        bucket_start(integer(&values[0]), unit, origin)
-    })
+    with_unit(
+        call.takes(&[Text, Timestamp])?,
+        Type::Timestamp,
+        |unit, values| {
+            // Centuries and millennia start in years such as 2001, not 2000.
+            let origin = if unit.months >= 1200 {
+                epoch_day(2001, 1, 1) * DAY_MS
+            } else {
+                FIRST_MONDAY_MS
+            };
+            bucket_start(integer(&values[0]), unit, origin)
+        },
+    )
 }
 
 /// Counts the unit boundaries between two times, like DuckDB. The two-argument form follows MySQL,
@@ -218,15 +380,23 @@ fn date_diff(call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 2 {
         return call
             .takes(&[Timestamp, Timestamp])?
-            .build(Type::BigInt, |values| Ok((days(integer(&values[0])) - days(integer(&values[1]))).into()));
+            .build(Type::BigInt, |values| {
+                Ok((days(integer(&values[0])) - days(integer(&values[1]))).into())
+            });
     }
-    with_unit(call.takes(&[Text, Timestamp, Timestamp])?, Type::BigInt, |unit, values| {
-        let (start, end) = (integer(&values[0]), integer(&values[1]));
-        let count = match unit {
-            Interval::WEEK => Some((days(end) - days(start)) / 7),
-            Interval { months: 0, ms } => end.div_euclid(ms).checked_sub(start.div_euclid(ms)),
-            Interval { months: length, .. } => Some(months(end).div_euclid(length) - months(start).div_euclid(length)),
-        };
-        count.map(Value::BigInt).ok_or_else(out_of_range)
-    })
+    with_unit(
+        call.takes(&[Text, Timestamp, Timestamp])?,
+        Type::BigInt,
+        |unit, values| {
+            let (start, end) = (integer(&values[0]), integer(&values[1]));
+            let count = match unit {
+                Interval::WEEK => Some((days(end) - days(start)) / 7),
+                Interval { months: 0, ms } => end.div_euclid(ms).checked_sub(start.div_euclid(ms)),
+                Interval { months: length, .. } => {
+                    Some(months(end).div_euclid(length) - months(start).div_euclid(length))
+                }
+            };
+            count.map(Value::BigInt).ok_or_else(out_of_range)
+        },
+    )
 }

@@ -14,12 +14,20 @@ use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["COALESCE"], |call| coalesce(call.require_min_args(1)?)),
-    (&["IFNULL", "NVL"], |call| coalesce(call.takes(&[Any, Any])?)),
+    (&["IFNULL", "NVL"], |call| {
+        coalesce(call.takes(&[Any, Any])?)
+    }),
     (&["NULLIF"], null_if),
     (&["IF", "IIF"], bind_if),
-    (&["GREATEST"], |call| greatest_or_least(call, Ordering::Greater)),
+    (&["GREATEST"], |call| {
+        greatest_or_least(call, Ordering::Greater)
+    }),
     (&["LEAST"], |call| greatest_or_least(call, Ordering::Less)),
-    (&["AS_VALUE"], |call| call.takes(&[Any]).map(Call::into_arguments).map(|[value]| value)),
+    (&["AS_VALUE"], |call| {
+        call.takes(&[Any])
+            .map(Call::into_arguments)
+            .map(|[value]| value)
+    }),
     (&["TYPEOF", "PG_TYPEOF"], type_name),
 ];
 
@@ -37,8 +45,13 @@ fn null_if(call: Call) -> SqlResult<Expr> {
         _ => common.clone(),
     };
     let function = Function::new("NULLIF", move |values| {
-        let is_equal = compare(&key_of(&values[0], &common)?, &key_of(&values[1], &common)?).is_eq();
-        Ok(if is_equal { Value::Null } else { values[0].clone() })
+        let is_equal =
+            compare(&key_of(&values[0], &common)?, &key_of(&values[1], &common)?).is_eq();
+        Ok(if is_equal {
+            Value::Null
+        } else {
+            values[0].clone()
+        })
     });
     Ok(Expr::call(function.accepting_null(), ty, values))
 }
@@ -54,7 +67,14 @@ fn greatest_or_least(call: Call, wanted: Ordering) -> SqlResult<Expr> {
     let call = call.require_min_args(1)?;
     let (ty, values) = unify(call.arguments)?;
     let common = ty.clone();
-    Ok(Expr::call(Function::new(call.identity, move |values| min_or_max(values, &common, wanted)).accepting_null(), ty, values))
+    Ok(Expr::call(
+        Function::new(call.identity, move |values| {
+            min_or_max(values, &common, wanted)
+        })
+        .accepting_null(),
+        ty,
+        values,
+    ))
 }
 
 /// Returns the largest or smallest non-NULL value, and the first one on a tie.
@@ -62,7 +82,10 @@ pub(super) fn min_or_max(values: &[Value], ty: &Type, wanted: Ordering) -> Outco
     let mut best: Option<(Value, &Value)> = None;
     for value in values.iter().filter(|value| !value.is_null()) {
         let key = key_of(value, ty)?;
-        if best.as_ref().is_none_or(|(best, _)| compare(&key, best) == wanted) {
+        if best
+            .as_ref()
+            .is_none_or(|(best, _)| compare(&key, best) == wanted)
+        {
             best = Some((key, value));
         }
     }
@@ -72,5 +95,9 @@ pub(super) fn min_or_max(values: &[Value], ty: &Type, wanted: Ordering) -> Outco
 fn type_name(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Any])?;
     let name = Value::from(call.ty(0).to_string());
-    Ok(Expr::call(Function::new("TYPEOF", move |_| Ok(name.clone())).accepting_null(), Type::String, call.arguments))
+    Ok(Expr::call(
+        Function::new("TYPEOF", move |_| Ok(name.clone())).accepting_null(),
+        Type::String,
+        call.arguments,
+    ))
 }

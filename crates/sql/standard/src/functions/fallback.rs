@@ -12,20 +12,26 @@ use crate::operators::{stream_plan, to_date, to_display_expr, to_integer, to_tim
 use crate::types::Type;
 
 pub(super) fn call(call: Call) -> SqlResult<Expr> {
-    let Some(function) = ottla_sql_functions::function(call.name).filter(|function| function.kind == FunctionKind::Scalar) else {
+    let Some(function) = ottla_sql_functions::function(call.name)
+        .filter(|function| function.kind == FunctionKind::Scalar)
+    else {
         return Err(call.refusal("is not a scalar function"));
     };
     let (name, variants) = (function.name, function.variants());
     let mut arguments = Vec::new();
     for (position, argument) in call.arguments.into_iter().enumerate() {
         // Normalize decimal scales, because ksqlDB's functions treat 1.5 and 1.50 as different.
-        arguments.push(to_display_expr(match declared_param_types(&variants, position)[..] {
-            ["TIMESTAMP"] => to_timestamp(argument, name)?,
-            ["DATE"] => to_date(argument, name)?,
-            _ => argument,
-        }));
+        arguments.push(to_display_expr(
+            match declared_param_types(&variants, position)[..] {
+                ["TIMESTAMP"] => to_timestamp(argument, name)?,
+                ["DATE"] => to_date(argument, name)?,
+                _ => argument,
+            },
+        ));
     }
-    let compile = |types: &[Type]| stream_plan::compile(&to_ksql_call(name, types), types, call.context.settings);
+    let compile = |types: &[Type]| {
+        stream_plan::compile(&to_ksql_call(name, types), types, call.context.settings)
+    };
     let compiled: CompiledExpr = match compile(&types_of(&arguments)) {
         Ok(compiled) => compiled,
         Err(refusal) => {
@@ -34,29 +40,57 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
             match compile(&types) {
                 Ok(compiled) => compiled,
                 // If the call only failed on an untyped NULL, the function is strict: return NULL.
-                Err(_) if with_typed_null(&types).any(|types| compile(&types).is_ok()) => return Ok(null_result(arguments)),
+                Err(_) if with_typed_null(&types).any(|types| compile(&types).is_ok()) => {
+                    return Ok(null_result(arguments));
+                }
                 Err(_) => return Err(flatten_error(&refusal)),
             }
         }
     };
     let ty = compiled.sql_type().map_or(Type::Null, Type::from);
-    let function = Function::new(format!("KSQL {name}"), move |values| stream_plan::evaluate(&compiled, values)).accepting_null();
+    let function = Function::new(format!("KSQL {name}"), move |values| {
+        stream_plan::evaluate(&compiled, values)
+    })
+    .accepting_null();
     let is_volatile = matches!(name, "RANDOM" | "UUID") && arguments.is_empty();
-    Ok(Expr::call(if is_volatile { function.volatile() } else { function }, ty, arguments))
+    Ok(Expr::call(
+        if is_volatile {
+            function.volatile()
+        } else {
+            function
+        },
+        ty,
+        arguments,
+    ))
 }
 
 fn types_of(arguments: &[Expr]) -> Vec<Type> {
-    arguments.iter().map(|argument| argument.ty.clone()).collect()
+    arguments
+        .iter()
+        .map(|argument| argument.ty.clone())
+        .collect()
 }
 
 pub(super) fn to_ksql_call(name: &str, types: &[Type]) -> ast::Expr {
-    let argument =
-        |(position, ty): (usize, &Type)| if *ty == Type::Null { ast::Expr::literal(Value::Null) } else { stream_plan::operand(position) };
-    ExprKind::Call { name: name.into(), arguments: types.iter().enumerate().map(argument).collect() }.into()
+    let argument = |(position, ty): (usize, &Type)| {
+        if *ty == Type::Null {
+            ast::Expr::literal(Value::Null)
+        } else {
+            stream_plan::operand(position)
+        }
+    };
+    ExprKind::Call {
+        name: name.into(),
+        arguments: types.iter().enumerate().map(argument).collect(),
+    }
+    .into()
 }
 
 fn declared_param_types(variants: &[Variant], position: usize) -> Vec<&str> {
-    let mut names: Vec<&str> = variants.iter().filter_map(|variant| Some(&*variant.parameters.get(position)?.type_name)).collect();
+    let mut names: Vec<&str> = variants
+        .iter()
+        .filter_map(|variant| Some(&*variant.parameters.get(position)?.type_name))
+        .collect();
     names.dedup();
     names
 }
@@ -66,8 +100,12 @@ fn narrow_arguments(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec
     let narrow = |(position, argument): (usize, Expr)| {
         let names = declared_param_types(variants, position);
         match argument.ty {
-            Type::Decimal { scale: 0, .. } if names.contains(&"BIGINT") => to_integer(argument, &Type::BigInt),
-            Type::Decimal { scale: 0, .. } | Type::BigInt if names.contains(&"INT") && !names.contains(&"BIGINT") => {
+            Type::Decimal { scale: 0, .. } if names.contains(&"BIGINT") => {
+                to_integer(argument, &Type::BigInt)
+            }
+            Type::Decimal { scale: 0, .. } | Type::BigInt
+                if names.contains(&"INT") && !names.contains(&"BIGINT") =>
+            {
                 to_integer(argument, &Type::Integer)
             }
             _ => Ok(argument),
@@ -78,10 +116,20 @@ fn narrow_arguments(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec
 
 /// Yields the argument types with one NULL replaced by each candidate type.
 fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
-    let nulls = (0..types.len()).filter(|position| types[*position] == Type::Null).take(2);
+    let nulls = (0..types.len())
+        .filter(|position| types[*position] == Type::Null)
+        .take(2);
     nulls.flat_map(move |position| {
         let map = Type::Map(Type::String.into(), Type::String.into());
-        [Type::String, Type::Double, Type::BigInt, Type::array(Type::String), map].into_iter().map(move |candidate| {
+        [
+            Type::String,
+            Type::Double,
+            Type::BigInt,
+            Type::array(Type::String),
+            map,
+        ]
+        .into_iter()
+        .map(move |candidate| {
             let mut types = types.to_vec();
             types[position] = candidate;
             types
@@ -90,8 +138,16 @@ fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
 }
 
 fn flatten_error(refusal: &SqlError) -> SqlError {
-    let lines = refusal.message.lines().filter(|line| !line.starts_with("For detailed information"));
-    let (overloads, sentences): (Vec<&str>, Vec<&str>) = lines.partition(|line| line.ends_with(')'));
-    let list = if overloads.is_empty() { String::new() } else { format!(" {}.", overloads.join(", ")) };
+    let lines = refusal
+        .message
+        .lines()
+        .filter(|line| !line.starts_with("For detailed information"));
+    let (overloads, sentences): (Vec<&str>, Vec<&str>) =
+        lines.partition(|line| line.ends_with(')'));
+    let list = if overloads.is_empty() {
+        String::new()
+    } else {
+        format!(" {}.", overloads.join(", "))
+    };
     SqlError::new(sentences.join(" ") + &list)
 }

@@ -17,10 +17,15 @@ use crate::types::Type;
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["->"], |call| operator(call, Output::Json)),
     (&["->>"], |call| operator(call, Output::Text)),
-    (&["JSON_EXTRACT", "JSON_QUERY"], |call| by_path(call, Output::Json)),
+    (&["JSON_EXTRACT", "JSON_QUERY"], |call| {
+        by_path(call, Output::Json)
+    }),
     (&["JSON_EXTRACT_STRING"], |call| by_path(call, Output::Text)),
     (&["JSON_VALUE"], |call| by_path(call, Output::Scalar)),
-    (&["JSON_EXTRACT_PATH_TEXT", "JSONB_EXTRACT_PATH_TEXT"], |call| by_keys(call.require_min_args(2)?, Output::Text)),
+    (
+        &["JSON_EXTRACT_PATH_TEXT", "JSONB_EXTRACT_PATH_TEXT"],
+        |call| by_keys(call.require_min_args(2)?, Output::Text),
+    ),
 ];
 
 #[derive(Clone, Copy, PartialEq)]
@@ -36,8 +41,13 @@ enum Output {
 /// As in MySQL and DuckDB, the right operand may be a path.
 fn operator(call: Call, output: Output) -> SqlResult<Expr> {
     let call = call.takes(&[Any, Any])?;
-    let is_path = constant_text(&call.arguments[1]).is_some_and(|key| key.starts_with("$.") || key.starts_with("$["));
-    if is_path { by_path(call, output) } else { by_keys(call, output) }
+    let is_path = constant_text(&call.arguments[1])
+        .is_some_and(|key| key.starts_with("$.") || key.starts_with("$["));
+    if is_path {
+        by_path(call, output)
+    } else {
+        by_keys(call, output)
+    }
 }
 
 fn by_path(call: Call, output: Output) -> SqlResult<Expr> {
@@ -48,7 +58,8 @@ fn by_path(call: Call, output: Output) -> SqlResult<Expr> {
             .or_else(|| parse_json_path(&with_brackets(path)))
             .ok_or_else(|| call.refusal("needs a path such as '$.lines[0].price'"))?;
         call.arguments.truncate(1);
-        call.arguments.extend(keys.into_iter().map(|key| literal(key.into())));
+        call.arguments
+            .extend(keys.into_iter().map(|key| literal(key.into())));
     }
     by_keys(call, output)
 }
@@ -57,43 +68,64 @@ fn by_path(call: Call, output: Output) -> SqlResult<Expr> {
 fn with_brackets(path: &str) -> String {
     let mut steps = path.split(".\"");
     let start = steps.next().unwrap_or_default().to_owned();
-    steps.fold(start, |path, step| format!("{path}[\"{}", step.replacen('"', "\"]", 1)))
+    steps.fold(start, |path, step| {
+        format!("{path}[\"{}", step.replacen('"', "\"]", 1))
+    })
 }
 
 fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
     let mut value = call.arguments.remove(0);
-    let mut keys = call.arguments.drain(..).map(|key| cast_to(key, &Type::String)).collect::<SqlResult<Vec<_>>>()?;
+    let mut keys = call
+        .arguments
+        .drain(..)
+        .map(|key| cast_to(key, &Type::String))
+        .collect::<SqlResult<Vec<_>>>()?;
     let is_document = !value.ty.is_nested();
     while value.ty.is_nested() && !keys.is_empty() {
         let key = keys.remove(0);
         value = match value.ty.clone() {
-            Type::Array(item) => Expr::strict_call("JSON ELEMENT", Type::clone(&item), vec![value, key], |values| {
-                Ok(element(items(&values[0]), text(&values[1])).cloned().into())
-            }),
+            Type::Array(item) => Expr::strict_call(
+                "JSON ELEMENT",
+                Type::clone(&item),
+                vec![value, key],
+                |values| Ok(element(items(&values[0]), text(&values[1])).cloned().into()),
+            ),
             Type::Struct(_) => {
-                let name = constant_text(&key).ok_or_else(|| call.refusal("needs the name of a STRUCT's field in quotes"))?;
+                let name = constant_text(&key)
+                    .ok_or_else(|| call.refusal("needs the name of a STRUCT's field in quotes"))?;
                 field(value.clone(), name).unwrap_or_else(|_| null_result(vec![value]))
             }
             _ => subscript(value, key)?,
         };
     }
     if output == Output::Text && value.ty.contains(&|ty| matches!(ty, Type::Struct(_))) {
-        call.context
-            .warnings
-            .add("an object becomes JSON text with its field names in upper case; extract it from ROWRAW for the original");
+        call.context.warnings.add(
+            "an object becomes JSON text with its field names in upper case; extract it from \
+             ROWRAW for the original",
+        );
     }
     let found = match value.ty {
         _ if is_document || !keys.is_empty() => {
-            keys.insert(0, if value.ty == Type::Bytes { value } else { cast_to(value, &Type::String)? });
-            Expr::strict_call(call.identity, Type::String, keys, move |values| extract(&values[0], &values[1..], output))
+            keys.insert(
+                0,
+                if value.ty == Type::Bytes {
+                    value
+                } else {
+                    cast_to(value, &Type::String)?
+                },
+            );
+            Expr::strict_call(call.identity, Type::String, keys, move |values| {
+                extract(&values[0], &values[1..], output)
+            })
         }
         _ if output == Output::Json => return Ok(value),
         // The text of 25 must not depend on whether another record has 9.5.
         Type::Double => cast_to(value, &ANY_DECIMAL)?,
         _ if !value.ty.is_nested() => value,
         _ if output == Output::Scalar => null_result(vec![value]),
-        _ => super::call("TO_JSON_STRING", vec![value], call.context)
-            .and_then(|json| super::call("NULLIF", vec![json, literal("null".into())], call.context))?,
+        _ => super::call("TO_JSON_STRING", vec![value], call.context).and_then(|json| {
+            super::call("NULLIF", vec![json, literal("null".into())], call.context)
+        })?,
     };
     Ok(cast_to(found, &Type::String)?.with_origin(Origin::Inferred))
 }
@@ -106,13 +138,20 @@ fn element<'a, T>(items: &'a [T], position: &str) -> Option<&'a T> {
 
 fn extract(document: &Value, keys: &[Value], output: Output) -> Outcome {
     let document = String::from_utf8_lossy(raw_bytes(document));
-    let Ok(root) = read(&document, Dialect::STANDARD) else { return no_value(format!("Cannot read {} as JSON", excerpt(&document))) };
-    let found =
-        keys.iter().map(text).try_fold(&root, |json, key| if let Json::Array(items) = json { element(items, key) } else { json.get(key) });
-    Ok(match (found, output) {
-        (None, _) | (Some(Json::Null), Output::Text | Output::Scalar) | (Some(Json::Array(_) | Json::Object(_)), Output::Scalar) => {
-            Value::Null
+    let Ok(root) = read(&document, Dialect::STANDARD) else {
+        return no_value(format!("Cannot read {} as JSON", excerpt(&document)));
+    };
+    let found = keys.iter().map(text).try_fold(&root, |json, key| {
+        if let Json::Array(items) = json {
+            element(items, key)
+        } else {
+            json.get(key)
         }
+    });
+    Ok(match (found, output) {
+        (None, _)
+        | (Some(Json::Null), Output::Text | Output::Scalar)
+        | (Some(Json::Array(_) | Json::Object(_)), Output::Scalar) => Value::Null,
         (Some(Json::String(text)), Output::Text | Output::Scalar) => Value::from(&**text),
         (Some(json), _) => json.to_string().into(),
     })

@@ -57,16 +57,30 @@ fn definitions() -> impl Iterator<Item = &'static Definition> {
 /// Binds a scalar function call. `name` must be uppercase.
 pub(crate) fn call(name: &str, arguments: Vec<Expr>, context: &Context) -> SqlResult<Expr> {
     match definitions().find(|(names, _)| names.contains(&name)) {
-        Some((names, bind)) => bind(Call { name, identity: names[0], arguments, context }),
-        None => fallback::call(Call { name, identity: name, arguments, context }),
+        Some((names, bind)) => bind(Call {
+            name,
+            identity: names[0],
+            arguments,
+            context,
+        }),
+        None => fallback::call(Call {
+            name,
+            identity: name,
+            arguments,
+            context,
+        }),
     }
 }
 
 /// The sorted names of all scalar functions, including operators that desugar to calls.
 pub(crate) fn names() -> Vec<&'static str> {
-    let shared = ottla_sql_functions::functions().iter().filter(|function| function.kind == FunctionKind::Scalar);
-    let mut names: Vec<_> =
-        definitions().flat_map(|(names, _)| names.iter().copied()).chain(shared.map(|function| function.name)).collect();
+    let shared = ottla_sql_functions::functions()
+        .iter()
+        .filter(|function| function.kind == FunctionKind::Scalar);
+    let mut names: Vec<_> = definitions()
+        .flat_map(|(names, _)| names.iter().copied())
+        .chain(shared.map(|function| function.name))
+        .collect();
     names.sort_unstable();
     names.dedup();
     names

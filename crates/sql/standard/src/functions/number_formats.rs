@@ -19,15 +19,30 @@ pub(super) const FUNCTIONS: &[Definition] = &[(&["TO_NUMBER"], |call| {
     let call = call.takes(&[Text, Text])?;
     let templates = CompiledArg::new(&call.arguments[1], Template::compile)?;
     call.build(ANY_DECIMAL, move |values| {
-        let unreadable = || Failure::NoValue(format!("Cannot read {} by {}", excerpt(text(&values[0])), excerpt(text(&values[1]))));
-        templates.with(&values[1], |template| template.parse(text(&values[0])).map(Value::from).ok_or_else(unreadable))
+        let unreadable = || {
+            Failure::NoValue(format!(
+                "Cannot read {} by {}",
+                excerpt(text(&values[0])),
+                excerpt(text(&values[1]))
+            ))
+        };
+        templates.with(&values[1], |template| {
+            template
+                .parse(text(&values[0]))
+                .map(Value::from)
+                .ok_or_else(unreadable)
+        })
     })
 })];
 
 pub(super) fn to_char(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Number, Text])?;
     let templates = CompiledArg::new(&call.arguments[1], Template::compile)?;
-    call.build(Type::String, move |values| templates.with(&values[1], |template| Ok(template.format(&*exact(&values[0])?).into())))
+    call.build(Type::String, move |values| {
+        templates.with(&values[1], |template| {
+            Ok(template.format(&*exact(&values[0])?).into())
+        })
+    })
 }
 
 /// The parts of a template such as `FM$9,990.00MI`.
@@ -47,16 +62,37 @@ impl Template {
         static PARTS: LazyLock<Regex> = LazyLock::new(|| {
             Regex::new(r#"^(FM|)([^A-Z0-9.,"]*)(S?)([09,]{0,99})(\.[09]{1,99}|)(S|MI|PR|)([^A-Z0-9.,"]*)$"#).expect("the pattern is valid")
         });
-        let plain = template.to_ascii_uppercase().replace('G', ",").replace('D', ".").replace('L', " ");
-        let Some(parts) = PARTS.captures(&plain).filter(|_| plain.contains(['0', '9'])) else {
+        let plain = template
+            .to_ascii_uppercase()
+            .replace('G', ",")
+            .replace('D', ".")
+            .replace('L', " ");
+        let Some(parts) = PARTS
+            .captures(&plain)
+            .filter(|_| plain.contains(['0', '9']))
+        else {
             return Err(format!(
-                "Cannot use {} as the template of a number. Write one like 'FM9,990.00', or convert milliseconds since 1970 with FROM_UNIXTIME",
+                "Cannot use {} as the template of a number. Write one like 'FM9,990.00', or \
+                 convert milliseconds since 1970 with FROM_UNIXTIME",
                 excerpt(template)
             ));
         };
-        let [mode, prefix, sign, whole, fraction, trailing_sign, suffix] = parts.extract::<7>().1.map(str::to_owned);
-        let (is_unpadded, has_leading_sign, fraction) = (!mode.is_empty(), !sign.is_empty(), fraction.replace('.', ""));
-        Ok(Template { is_unpadded, prefix, has_leading_sign, whole, fraction, trailing_sign, suffix })
+        let [mode, prefix, sign, whole, fraction, trailing_sign, suffix] =
+            parts.extract::<7>().1.map(str::to_owned);
+        let (is_unpadded, has_leading_sign, fraction) = (
+            !mode.is_empty(),
+            !sign.is_empty(),
+            fraction.replace('.', ""),
+        );
+        Ok(Template {
+            is_unpadded,
+            prefix,
+            has_leading_sign,
+            whole,
+            fraction,
+            trailing_sign,
+            suffix,
+        })
     }
 
     fn format(&self, number: &BigDecimal) -> String {
@@ -71,23 +107,43 @@ impl Template {
             (sign, false) => ("", if sign == "S" { "+" } else { blank }),
         };
         let (whole, fraction) = self.digits(&to_plain_string(&rounded.abs()));
-        let (padding, point) = (blank.repeat(self.whole.len() - whole.len()), if self.fraction.is_empty() { "" } else { "." });
-        format!("{}{padding}{before}{whole}{point}{fraction}{after}{}", self.prefix, self.suffix)
+        let (padding, point) = (
+            blank.repeat(self.whole.len() - whole.len()),
+            if self.fraction.is_empty() { "" } else { "." },
+        );
+        format!(
+            "{}{padding}{before}{whole}{point}{fraction}{after}{}",
+            self.prefix, self.suffix
+        )
     }
 
     /// Lays out the digits before and after the point of a rounded number without a sign.
     fn digits(&self, number: &str) -> (String, String) {
         let (whole, mut fraction) = number.split_once('.').unwrap_or((number, ""));
         if self.is_unpadded {
-            fraction = &fraction[..fraction.trim_end_matches('0').len().max(self.fraction.trim_end_matches('9').len())];
+            fraction = &fraction[..fraction
+                .trim_end_matches('0')
+                .len()
+                .max(self.fraction.trim_end_matches('9').len())];
         }
-        let mut digits: Vec<char> = if fraction.is_empty() { whole } else { whole.trim_start_matches('0') }.chars().collect();
+        let mut digits: Vec<char> = if fraction.is_empty() {
+            whole
+        } else {
+            whole.trim_start_matches('0')
+        }
+        .chars()
+        .collect();
         let (mut places, mut shown) = (self.whole.clone(), String::new());
         while !digits.is_empty() || places.contains('0') {
             match places.pop() {
                 Some(',') => shown.insert(0, ','),
                 Some(_) => shown.insert(0, digits.pop().unwrap_or('0')),
-                None => return (self.whole.replace(['0', '9'], "#"), "#".repeat(self.fraction.len())),
+                None => {
+                    return (
+                        self.whole.replace(['0', '9'], "#"),
+                        "#".repeat(self.fraction.len()),
+                    );
+                }
             }
         }
         (shown, fraction.to_owned())
@@ -95,11 +151,21 @@ impl Template {
 
     /// Rejects a number whose whole part is longer than the template's. PostgreSQL drops digits.
     fn parse(&self, text: &str) -> Option<BigDecimal> {
-        let number = text.trim_matches(|character: char| !character.is_ascii_digit() && character != '.');
+        let number =
+            text.trim_matches(|character: char| !character.is_ascii_digit() && character != '.');
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let fraction = fraction.get(..self.fraction.len().min(fraction.len())).filter(|_| whole.len() <= self.whole.len())?;
+        let fraction = fraction
+            .get(..self.fraction.len().min(fraction.len()))
+            .filter(|_| whole.len() <= self.whole.len())?;
         let digits = whole.replace(',', "") + fraction;
-        let sign = if text.contains('-') || self.trailing_sign == "PR" && text.contains('<') { "-" } else { "" };
-        Some(BigDecimal::new(format!("{sign}{digits}").parse().ok()?, fraction.len() as i64))
+        let sign = if text.contains('-') || self.trailing_sign == "PR" && text.contains('<') {
+            "-"
+        } else {
+            ""
+        };
+        Some(BigDecimal::new(
+            format!("{sign}{digits}").parse().ok()?,
+            fraction.len() as i64,
+        ))
     }
 }

@@ -137,14 +137,27 @@ fn like_agrees_with_its_definition() {
         match pattern {
             [] => text.is_empty(),
             ['%', rest @ ..] => (0..=text.len()).any(|skipped| is_like(&text[skipped..], rest)),
-            [first, rest @ ..] => text.first().is_some_and(|own| *first == '_' || own == first) && is_like(&text[1..], rest),
+            [first, rest @ ..] => {
+                text.first()
+                    .is_some_and(|own| *first == '_' || own == first)
+                    && is_like(&text[1..], rest)
+            }
         }
     }
-    let run = TestRunner::deterministic().run(&("[aé\n]{0,5}", "[aé%]{0,5}|[a.%_]{0,4}"), |(text, pattern)| {
-        let expected = is_like(&text.chars().collect::<Vec<_>>(), &pattern.chars().collect::<Vec<_>>());
-        assert_eq!(outcome(&format!("LIKE('{text}', '{pattern}')")).0, expected.to_string());
-        Ok(())
-    });
+    let run = TestRunner::deterministic().run(
+        &("[aé\n]{0,5}", "[aé%]{0,5}|[a.%_]{0,4}"),
+        |(text, pattern)| {
+            let expected = is_like(
+                &text.chars().collect::<Vec<_>>(),
+                &pattern.chars().collect::<Vec<_>>(),
+            );
+            assert_eq!(
+                outcome(&format!("LIKE('{text}', '{pattern}')")).0,
+                expected.to_string()
+            );
+            Ok(())
+        },
+    );
     run.unwrap();
 }
 
@@ -277,45 +290,107 @@ fn other_names_fall_back_to_ksql_functions() {
         INITCAP(1) ==> REFUSED does not accept parameters (INTEGER). Valid alternatives are: initcap(VARCHAR str).",
     );
     for text in ["RANDOM()", "UUID()"] {
-        assert!(matches!(Binder::default().parse(text).unwrap().kind, Kind::Call(function) if function.is_volatile));
+        assert!(
+            matches!(Binder::default().parse(text).unwrap().kind, Kind::Call(function) if function.is_volatile)
+        );
     }
 }
 
 /// The column must stay in the expression, because a later record may give it a type.
 #[test]
 fn every_function_accepts_a_null_typed_column() {
-    const NEEDS_NO_COLUMN: [&str; 9] =
-        ["NOW", "CURRENT_TIMESTAMP", "LOCALTIMESTAMP", "CURRENT_DATE", "TODAY", "CURRENT_TIME", "LOCALTIME", "PI", "RANDOM"];
+    const NEEDS_NO_COLUMN: [&str; 9] = [
+        "NOW",
+        "CURRENT_TIMESTAMP",
+        "LOCALTIMESTAMP",
+        "CURRENT_DATE",
+        "TODAY",
+        "CURRENT_TIME",
+        "LOCALTIME",
+        "PI",
+        "RANDOM",
+    ];
     let has_lambda = |name: &str| matches!(name, "FILTER" | "REDUCE" | "TRANSFORM");
-    for name in names().into_iter().filter(|name| !NEEDS_NO_COLUMN.contains(name) && !has_lambda(name)) {
-        let calls = ["", "'day', "]
+    for name in names()
+        .into_iter()
+        .filter(|name| !NEEDS_NO_COLUMN.contains(name) && !has_lambda(name))
+    {
+        let calls = ["", "'day', "].into_iter().flat_map(|unit| {
+            (1..=6).map(move |count| {
+                format!("`{name}`({unit}{})", vec!["COL(NULL)"; count].join(", "))
+            })
+        });
+        let taken = calls
             .into_iter()
-            .flat_map(|unit| (1..=6).map(move |count| format!("`{name}`({unit}{})", vec!["COL(NULL)"; count].join(", "))));
-        let taken = calls.into_iter().find_map(|text| Some((Binder::default().parse(&text).ok()?, text)));
+            .find_map(|text| Some((Binder::default().parse(&text).ok()?, text)));
         let (call, text) = taken.unwrap_or_else(|| panic!("{name} takes no NULL"));
-        assert_eq!(call.walk().filter(|part| part.as_column().is_some()).count(), text.matches("COL(NULL)").count(), "{text}");
-        assert!(!outcome(&text).0.starts_with("FATAL") && outcome(&text).0 != "WARNS", "{text}");
+        assert_eq!(
+            call.walk()
+                .filter(|part| part.as_column().is_some())
+                .count(),
+            text.matches("COL(NULL)").count(),
+            "{text}"
+        );
+        assert!(
+            !outcome(&text).0.starts_with("FATAL") && outcome(&text).0 != "WARNS",
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn the_manual_names_every_function() {
-    let read = |page: &str| std::fs::read_to_string(format!("{}/../../../docs/sql/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let read = |page: &str| {
+        std::fs::read_to_string(format!(
+            "{}/../../../docs/sql/{page}",
+            env!("CARGO_MANIFEST_DIR")
+        ))
+        .unwrap()
+    };
     let (ours, of_streams) = (read("standard-functions.md"), read("functions.md"));
     let name = Regex::new(r"`([A-Z][A-Z0-9_]*)[(`]").unwrap();
     let listed = |tables: &str| -> BTreeSet<String> {
-        let calls = tables.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
-        calls.flat_map(|calls| name.captures_iter(calls).map(|found| found[1].to_owned())).collect()
+        let calls = tables
+            .lines()
+            .filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
+        calls
+            .flat_map(|calls| name.captures_iter(calls).map(|found| found[1].to_owned()))
+            .collect()
     };
-    let (scalars, aggregates) = ours.split_once("\n## Conditions").unwrap().1.split_once("\n## Aggregates").unwrap();
-    let unlisted: Vec<_> = crate::aggregates::names().into_iter().filter(|name| !listed(aggregates).contains(*name)).collect();
+    let (scalars, aggregates) = ours
+        .split_once("\n## Conditions")
+        .unwrap()
+        .1
+        .split_once("\n## Aggregates")
+        .unwrap();
+    let unlisted: Vec<_> = crate::aggregates::names()
+        .into_iter()
+        .filter(|name| !listed(aggregates).contains(*name))
+        .collect();
     assert!(unlisted.is_empty(), "missing aggregates: {unlisted:?}");
     let (ours, of_streams) = (listed(scalars), listed(&of_streams));
-    let is_operator = |name: &str| matches!(name, "||" | "->" | "->>" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL");
-    let missing: Vec<_> =
-        names().into_iter().filter(|name| !is_operator(name) && !ours.contains(*name) && !of_streams.contains(*name)).collect();
-    let unknown: Vec<_> = ours.iter().filter(|name| !names().contains(&name.as_str()) && !super::is_table_function(name)).collect();
-    assert!(missing.is_empty() && unknown.is_empty(), "missing: {missing:?}, unknown: {unknown:?}");
+    let is_operator = |name: &str| {
+        matches!(
+            name,
+            "||" | "->" | "->>" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL"
+        )
+    };
+    let missing: Vec<_> = names()
+        .into_iter()
+        .filter(|name| !is_operator(name) && !ours.contains(*name) && !of_streams.contains(*name))
+        .collect();
+    let unknown: Vec<_> = ours
+        .iter()
+        .filter(|name| !names().contains(&name.as_str()) && !super::is_table_function(name))
+        .collect();
+    assert!(
+        missing.is_empty() && unknown.is_empty(),
+        "missing: {missing:?}, unknown: {unknown:?}"
+    );
     let own: Vec<_> = definitions().flat_map(|(names, _)| *names).collect();
-    assert_eq!(own.len(), own.iter().collect::<BTreeSet<_>>().len(), "a name is defined twice");
+    assert_eq!(
+        own.len(),
+        own.iter().collect::<BTreeSet<_>>().len(),
+        "a name is defined twice"
+    );
 }

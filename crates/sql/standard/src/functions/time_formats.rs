@@ -18,7 +18,9 @@ use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["STRFTIME"], strftime),
-    (&["STRPTIME"], |call| read(call, |format| Ok(from_strftime(format)))),
+    (&["STRPTIME"], |call| {
+        read(call, |format| Ok(from_strftime(format)))
+    }),
     (&["TO_CHAR"], to_char),
     (&["TO_DATE"], read_by_template),
     (&["DAYNAME"], |call| name(call, "%A")),
@@ -60,11 +62,23 @@ const NUMERIC_PATTERNS: &[(&str, &str)] = &[
 ];
 
 /// Textual patterns, whose case sets the output's case, with jiff's specifier and the width.
-const TEXT_PATTERNS: &[(&str, char, usize)] =
-    &[("MONTH", 'B', 9), ("MON", 'b', 0), ("DAY", 'A', 9), ("DY", 'a', 0), ("AM", 'p', 0), ("PM", 'p', 0), ("TZ", 'Z', 0)];
+const TEXT_PATTERNS: &[(&str, char, usize)] = &[
+    ("MONTH", 'B', 9),
+    ("MON", 'b', 0),
+    ("DAY", 'A', 9),
+    ("DY", 'a', 0),
+    ("AM", 'p', 0),
+    ("PM", 'p', 0),
+    ("TZ", 'Z', 0),
+];
 
 fn piece(format: impl Into<String>) -> FormatSegment {
-    FormatSegment { format: format.into(), width: 0, is_lower_case: false, from_number: None }
+    FormatSegment {
+        format: format.into(),
+        width: 0,
+        is_lower_case: false,
+        from_number: None,
+    }
 }
 
 /// Translates the DuckDB format specifiers that differ from jiff's.
@@ -89,20 +103,34 @@ fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
     let (mut rest, mut pieces) = (template, Vec::new());
     while let Some(first) = rest.chars().next() {
         let is_unpadded = begins_with(rest, "FM");
-        let (next, length) = match pattern(if is_unpadded { &rest[2..] } else { rest }, is_unpadded) {
+        let (next, length) = match pattern(if is_unpadded { &rest[2..] } else { rest }, is_unpadded)
+        {
             Some((next, length)) => (next, length + if is_unpadded { 2 } else { 0 }),
             None if first == '"' => {
                 let quoted = rest[1..].split('"').next().unwrap_or("");
-                (piece(quoted.replace('%', "%%")), (quoted.len() + 2).min(rest.len()))
+                (
+                    piece(quoted.replace('%', "%%")),
+                    (quoted.len() + 2).min(rest.len()),
+                )
             }
             // Reject unsupported PostgreSQL patterns instead of copying them as literal text.
-            None if first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z') || begins_with(rest, "TH") => {
-                return Err(format!("Unknown pattern at {}. Put plain text in double quotes", excerpt(rest)));
+            None if first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z')
+                || begins_with(rest, "TH") =>
+            {
+                return Err(format!(
+                    "Unknown pattern at {}. Put plain text in double quotes",
+                    excerpt(rest)
+                ));
             }
-            None => (piece(first.to_string().replace('%', "%%")), first.len_utf8()),
+            None => (
+                piece(first.to_string().replace('%', "%%")),
+                first.len_utf8(),
+            ),
         };
         rest = &rest[length..];
-        let is_ordinal = begins_with(rest, "TH") && matches!(&*next.format, "%d" | "%-d" | "%q") && next.from_number.is_none();
+        let is_ordinal = begins_with(rest, "TH")
+            && matches!(&*next.format, "%d" | "%-d" | "%q")
+            && next.from_number.is_none();
         let suffix = is_ordinal.then(|| FormatSegment {
             is_lower_case: rest.starts_with('t'),
             from_number: Some(ordinal_suffix),
@@ -125,55 +153,111 @@ fn ordinal_suffix(day: u32) -> String {
 }
 
 fn begins_with(text: &str, pattern: &str) -> bool {
-    text.get(..pattern.len()).is_some_and(|front| front.eq_ignore_ascii_case(pattern))
+    text.get(..pattern.len())
+        .is_some_and(|front| front.eq_ignore_ascii_case(pattern))
 }
 
 /// Parses the template pattern at the start of `text`. Also returns its length.
 fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
-    if let Some((name, format)) = NUMERIC_PATTERNS.iter().find(|(name, _)| begins_with(text, name) && !begins_with(text, "SSSS")) {
+    if let Some((name, format)) = NUMERIC_PATTERNS
+        .iter()
+        .find(|(name, _)| begins_with(text, name) && !begins_with(text, "SSSS"))
+    {
         let drops_zeros = is_unpadded && format.len() == 2;
-        return Some((piece(if drops_zeros { format.replace('%', "%-") } else { (*format).to_owned() }), name.len()));
+        return Some((
+            piece(if drops_zeros {
+                format.replace('%', "%-")
+            } else {
+                (*format).to_owned()
+            }),
+            name.len(),
+        ));
     }
-    let Some((name, letter, width)) = TEXT_PATTERNS.iter().find(|(name, ..)| begins_with(text, name)) else {
-        let name = ["WW", "W", "D"].into_iter().find(|name| begins_with(text, name))?;
+    let Some((name, letter, width)) = TEXT_PATTERNS
+        .iter()
+        .find(|(name, ..)| begins_with(text, name))
+    else {
+        let name = ["WW", "W", "D"]
+            .into_iter()
+            .find(|name| begins_with(text, name))?;
         let (format, compute): (&str, fn(u32) -> String) = match name {
             "D" => ("%w", |weekday| (weekday + 1).to_string()),
             "WW" if !is_unpadded => ("%j", |day| format!("{:02}", day.div_ceil(7))),
-            _ => (if name == "W" { "%d" } else { "%j" }, |day| day.div_ceil(7).to_string()),
+            _ => (if name == "W" { "%d" } else { "%j" }, |day| {
+                day.div_ceil(7).to_string()
+            }),
         };
-        return Some((FormatSegment { from_number: Some(compute), ..piece(format) }, name.len()));
+        return Some((
+            FormatSegment {
+                from_number: Some(compute),
+                ..piece(format)
+            },
+            name.len(),
+        ));
     };
     let format = format!("%{}{letter}", if text.starts_with(name) { "^" } else { "" });
     let is_lower_case = text.starts_with(|first: char| first.is_ascii_lowercase());
-    Some((FormatSegment { format, width: if is_unpadded { 0 } else { *width }, is_lower_case, from_number: None }, name.len()))
+    Some((
+        FormatSegment {
+            format,
+            width: if is_unpadded { 0 } else { *width },
+            is_lower_case,
+            from_number: None,
+        },
+        name.len(),
+    ))
 }
 
 fn format_time(ms: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Error> {
-    let time = BrokenDownTime::from(&jiff::Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
+    let time =
+        BrokenDownTime::from(&jiff::Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
     let mut whole = String::new();
-    for FormatSegment { format, width, is_lower_case, from_number } in pieces {
+    for FormatSegment {
+        format,
+        width,
+        is_lower_case,
+        from_number,
+    } in pieces
+    {
         let part = format!("{:<width$}", time.to_string(format)?);
-        let part = from_number.and_then(|compute| part.parse().ok().map(compute)).unwrap_or(part);
-        whole += &if *is_lower_case { part.to_lowercase() } else { part };
+        let part = from_number
+            .and_then(|compute| part.parse().ok().map(compute))
+            .unwrap_or(part);
+        whole += &if *is_lower_case {
+            part.to_lowercase()
+        } else {
+            part
+        };
     }
     Ok(whole)
 }
 
 fn format_value(time: &Value, pieces: &[FormatSegment]) -> Outcome {
-    let whole = format_time(integer(time), pieces).map_err(|error| Failure::NoValue(format!("Cannot print a time: {error}")))?;
+    let whole = format_time(integer(time), pieces)
+        .map_err(|error| Failure::NoValue(format!("Cannot print a time: {error}")))?;
     check_bytes(whole.len()).map(|()| whole.into())
 }
 
 /// Limits format strings, which may come from records and expand to many times their size.
 const MAX_FORMAT_BYTES: usize = 1000;
 
-fn compile_format_arg(call: &Call, translate: FormatTranslator) -> SqlResult<CompiledArg<Vec<FormatSegment>>> {
+fn compile_format_arg(
+    call: &Call,
+    translate: FormatTranslator,
+) -> SqlResult<CompiledArg<Vec<FormatSegment>>> {
     CompiledArg::new(&call.arguments[1], move |format| {
         if format.len() > MAX_FORMAT_BYTES {
-            return Err(format!("The format of a time is longer than {MAX_FORMAT_BYTES} bytes. Shorten it"));
+            return Err(format!(
+                "The format of a time is longer than {MAX_FORMAT_BYTES} bytes. Shorten it"
+            ));
         }
         let pieces = translate(format)?;
-        format_time(0, &pieces).map_err(|error| format!("Cannot use {} as the format of a time: {error}", excerpt(format)))?;
+        format_time(0, &pieces).map_err(|error| {
+            format!(
+                "Cannot use {} as the format of a time: {error}",
+                excerpt(format)
+            )
+        })?;
         Ok(pieces)
     })
 }
@@ -181,7 +265,9 @@ fn compile_format_arg(call: &Call, translate: FormatTranslator) -> SqlResult<Com
 fn print(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Timestamp, Text])?;
     let formats = compile_format_arg(&call, translate)?;
-    call.build(Type::String, move |values| formats.with(&values[1], |pieces| format_value(&values[0], pieces)))
+    call.build(Type::String, move |values| {
+        formats.with(&values[1], |pieces| format_value(&values[0], pieces))
+    })
 }
 
 fn to_char(mut call: Call) -> SqlResult<Expr> {
@@ -192,20 +278,36 @@ fn to_char(mut call: Call) -> SqlResult<Expr> {
         return print(call, from_template);
     }
     let span = cast_to(call.arguments[0].clone(), &Type::Interval)?;
-    call.arguments[0] = Expr::strict_call("TIME OF DAY", Type::Timestamp, vec![span], |values| match Interval::from_value(&values[0]) {
-        Interval { months: 0, ms: ms @ 0..DAY_MS } => Ok(Value::Timestamp(ms)),
-        other => no_value(format!("TO_CHAR takes an interval of 0 to 24 hours, not {other}")),
+    call.arguments[0] = Expr::strict_call("TIME OF DAY", Type::Timestamp, vec![span], |values| {
+        match Interval::from_value(&values[0]) {
+            Interval {
+                months: 0,
+                ms: ms @ 0..DAY_MS,
+            } => Ok(Value::Timestamp(ms)),
+            other => no_value(format!(
+                "TO_CHAR takes an interval of 0 to 24 hours, not {other}"
+            )),
+        }
     });
     print(call, |template| {
         let pieces = from_template(template)?;
         let has_date = format_time(0, &pieces).ok() != format_time(500 * DAY_MS, &pieces).ok();
-        if has_date { Err("A TIME or an INTERVAL has no date to format. Use EXTRACT".to_owned()) } else { Ok(pieces) }
+        if has_date {
+            Err("A TIME or an INTERVAL has no date to format. Use EXTRACT".to_owned())
+        } else {
+            Ok(pieces)
+        }
     })
 }
 
 /// As in DuckDB and SQLite, the format may come first.
 fn strftime(mut call: Call) -> SqlResult<Expr> {
-    if call.arguments.first().and_then(constant_text).is_some_and(|first| first.contains('%')) {
+    if call
+        .arguments
+        .first()
+        .and_then(constant_text)
+        .is_some_and(|first| first.contains('%'))
+    {
         call.arguments.reverse();
     }
     print(call, |format| Ok(from_strftime(format)))
@@ -213,7 +315,10 @@ fn strftime(mut call: Call) -> SqlResult<Expr> {
 
 fn name(call: Call, format: &str) -> SqlResult<Expr> {
     let pieces = [piece(format)];
-    call.takes(&[Timestamp])?.build(Type::String, move |values| format_value(&values[0], &pieces))
+    call.takes(&[Timestamp])?
+        .build(Type::String, move |values| {
+            format_value(&values[0], &pieces)
+        })
 }
 
 pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {
@@ -231,14 +336,31 @@ fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Text])?;
     let formats = compile_format_arg(&call, translate)?;
     let is_date = call.identity == "TO_DATE";
-    let to_value = move |ms: i64| if is_date { Value::Date(ms.div_euclid(DAY_MS) as i32) } else { Value::Timestamp(ms) };
-    call.build(if is_date { Type::Date } else { Type::Timestamp }, move |values| {
-        formats.with(&values[1], |pieces| {
-            let format: String = pieces.iter().map(|piece| piece.format.as_str()).collect();
-            let unreadable = |_| Failure::NoValue(format!("Cannot read {} by {}", excerpt(text(&values[0])), excerpt(text(&values[1]))));
-            parse_time(text(&values[0]).trim_end(), &format).map(to_value).map_err(unreadable)
-        })
-    })
+    let to_value = move |ms: i64| {
+        if is_date {
+            Value::Date(ms.div_euclid(DAY_MS) as i32)
+        } else {
+            Value::Timestamp(ms)
+        }
+    };
+    call.build(
+        if is_date { Type::Date } else { Type::Timestamp },
+        move |values| {
+            formats.with(&values[1], |pieces| {
+                let format: String = pieces.iter().map(|piece| piece.format.as_str()).collect();
+                let unreadable = |_| {
+                    Failure::NoValue(format!(
+                        "Cannot read {} by {}",
+                        excerpt(text(&values[0])),
+                        excerpt(text(&values[1]))
+                    ))
+                };
+                parse_time(text(&values[0]).trim_end(), &format)
+                    .map(to_value)
+                    .map_err(unreadable)
+            })
+        },
+    )
 }
 
 /// Parses a time. Missing fields default to 1900-01-01T00:00Z, as in C and DuckDB.
@@ -250,11 +372,19 @@ fn parse_time(text: &str, format: &str) -> Result<i64, jiff::Error> {
             if time.iso_week().is_none() {
                 time.set_year(time.year().or(Some(1900)))?;
             }
-            if [time.iso_week(), time.sunday_based_week(), time.monday_based_week()] == [None; 3] && time.day_of_year().is_none() {
+            if [
+                time.iso_week(),
+                time.sunday_based_week(),
+                time.monday_based_week(),
+            ] == [None; 3]
+                && time.day_of_year().is_none()
+            {
                 time.set_month(time.month().or(Some(1)))?;
                 time.set_day(time.day().or(Some(1)))?;
             }
-            time.offset().unwrap_or(Offset::UTC).to_timestamp(time.to_datetime()?)?
+            time.offset()
+                .unwrap_or(Offset::UTC)
+                .to_timestamp(time.to_datetime()?)?
         }
     };
     Ok(instant.as_microsecond().div_euclid(1000))

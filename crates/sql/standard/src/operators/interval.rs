@@ -19,18 +19,39 @@ pub(crate) const MONTH_MS: i64 = 30 * DAY_MS;
 const MAX_TEXT_LEN: usize = 200;
 
 const UNITS: &[(&[&str], Interval)] = &[
-    (&["millisecond", "milliseconds", "ms", "msec", "msecs"], Interval::from_ms(1)),
-    (&["second", "seconds", "s", "sec", "secs"], Interval::from_ms(1000)),
-    (&["minute", "minutes", "m", "min", "mins"], Interval::from_ms(MINUTE_MS)),
-    (&["hour", "hours", "h", "hr", "hrs"], Interval::from_ms(HOUR_MS)),
+    (
+        &["millisecond", "milliseconds", "ms", "msec", "msecs"],
+        Interval::from_ms(1),
+    ),
+    (
+        &["second", "seconds", "s", "sec", "secs"],
+        Interval::from_ms(1000),
+    ),
+    (
+        &["minute", "minutes", "m", "min", "mins"],
+        Interval::from_ms(MINUTE_MS),
+    ),
+    (
+        &["hour", "hours", "h", "hr", "hrs"],
+        Interval::from_ms(HOUR_MS),
+    ),
     (&["day", "days", "d"], Interval::DAY),
     (&["week", "weeks", "w"], Interval::WEEK),
-    (&["month", "months", "mon", "mons"], Interval::from_months(1)),
+    (
+        &["month", "months", "mon", "mons"],
+        Interval::from_months(1),
+    ),
     (&["quarter", "quarters", "qtr"], Interval::from_months(3)),
-    (&["year", "years", "y", "yr", "yrs"], Interval::from_months(12)),
+    (
+        &["year", "years", "y", "yr", "yrs"],
+        Interval::from_months(12),
+    ),
     (&["decade", "decades"], Interval::from_months(120)),
     (&["century", "centuries"], Interval::from_months(1200)),
-    (&["millennium", "millennia", "millenniums"], Interval::from_months(12_000)),
+    (
+        &["millennium", "millennia", "millenniums"],
+        Interval::from_months(12_000),
+    ),
 ];
 
 /// Months and milliseconds. Months fit in an INT, and negating either part cannot overflow.
@@ -41,7 +62,9 @@ pub(crate) struct Interval {
 }
 
 pub(crate) fn out_of_range() -> Failure {
-    Failure::Fatal("A time or an interval is out of range. Check the units of its operands.".to_owned())
+    Failure::Fatal(
+        "A time or an interval is out of range. Check the units of its operands.".to_owned(),
+    )
 }
 
 impl Interval {
@@ -59,17 +82,26 @@ impl Interval {
     /// Range-checks both parts. `None` means that the caller's arithmetic overflowed.
     pub(crate) fn try_from_parts(months: Option<i64>, ms: Option<i64>) -> Outcome<Interval> {
         let months = months.filter(|months| months.unsigned_abs() <= i32::MAX as u64);
-        months.zip(ms.filter(|ms| *ms != i64::MIN)).map(|(months, ms)| Interval { months, ms }).ok_or_else(out_of_range)
+        months
+            .zip(ms.filter(|ms| *ms != i64::MIN))
+            .map(|(months, ms)| Interval { months, ms })
+            .ok_or_else(out_of_range)
     }
 
     pub(crate) fn from_value(value: &Value) -> Interval {
         let part = |index: usize| items(value).get(index).map_or(0, integer);
-        Interval { months: part(0), ms: part(1) }
+        Interval {
+            months: part(0),
+            ms: part(1),
+        }
     }
 
     /// Returns the length of a unit such as `DAY` or `hours`.
     pub(crate) fn unit(name: &str) -> Option<Interval> {
-        UNITS.iter().find(|(names, _)| names.iter().any(|known| known.eq_ignore_ascii_case(name))).map(|(_, length)| *length)
+        UNITS
+            .iter()
+            .find(|(names, _)| names.iter().any(|known| known.eq_ignore_ascii_case(name)))
+            .map(|(_, length)| *length)
     }
 
     /// Returns the total length in milliseconds, for comparisons.
@@ -78,23 +110,35 @@ impl Interval {
     }
 
     pub(crate) fn negated(self) -> Interval {
-        Interval { months: self.months.saturating_neg(), ms: self.ms.saturating_neg() }
+        Interval {
+            months: self.months.saturating_neg(),
+            ms: self.ms.saturating_neg(),
+        }
     }
 
     pub(crate) fn plus(self, other: Interval) -> Outcome<Interval> {
-        Interval::try_from_parts(self.months.checked_add(other.months), self.ms.checked_add(other.ms))
+        Interval::try_from_parts(
+            self.months.checked_add(other.months),
+            self.ms.checked_add(other.ms),
+        )
     }
 
     pub(crate) fn times(self, factor: &Value) -> Outcome<Interval> {
         if let Some(factor) = factor.as_i64() {
-            return Interval::try_from_parts(self.months.checked_mul(factor), self.ms.checked_mul(factor));
+            return Interval::try_from_parts(
+                self.months.checked_mul(factor),
+                self.ms.checked_mul(factor),
+            );
         }
         let factor = decimals::exact(factor)?;
         self.scaled(&|part| Ok(part * &*factor))
     }
 
     /// Multiplies or divides both parts. A fraction of a month becomes days.
-    pub(super) fn scaled(self, scale: &dyn Fn(&BigDecimal) -> Outcome<BigDecimal>) -> Outcome<Interval> {
+    pub(super) fn scaled(
+        self,
+        scale: &dyn Fn(&BigDecimal) -> Outcome<BigDecimal>,
+    ) -> Outcome<Interval> {
         let months = scale(&self.months.into())?;
         let whole_months = months.with_scale_round(0, RoundingMode::Down);
         let ms = scale(&self.ms.into())? + (&months - &whole_months) * BigDecimal::from(MONTH_MS);
@@ -107,12 +151,16 @@ impl Interval {
             let (year, month, day) = civil(ms.div_euclid(DAY_MS));
             let month = month + self.months;
             let days = epoch_day(year, month, day.min(month_length(year, month)));
-            ms = days.checked_mul(DAY_MS).and_then(|midnight| midnight.checked_add(ms.rem_euclid(DAY_MS))).ok_or_else(out_of_range)?;
+            ms = days
+                .checked_mul(DAY_MS)
+                .and_then(|midnight| midnight.checked_add(ms.rem_euclid(DAY_MS)))
+                .ok_or_else(out_of_range)?;
         }
         ms.checked_add(self.ms).ok_or_else(out_of_range)
     }
 
-    /// Reads `1 day 2.5 hours`, `3 days 04:05:06`, `2 months ago` or `P1DT2H`. A bare number is seconds.
+    /// Reads `1 day 2.5 hours`, `3 days 04:05:06`, `2 months ago` or `P1DT2H`. A bare number is
+    /// seconds.
     pub(crate) fn parse(text: &str) -> Option<Interval> {
         let text = (text.len() <= MAX_TEXT_LEN).then(|| text.trim().to_ascii_lowercase())?;
         if let Some(period) = text.strip_prefix('p').filter(|period| !period.is_empty()) {
@@ -128,7 +176,9 @@ impl Interval {
     fn parse_terms(text: &str) -> Option<Interval> {
         let (mut rest, mut sum) = (text.trim_start(), Interval::default());
         loop {
-            let (amount, after) = split_while(rest, |character| character.is_ascii_digit() || "+-.:".contains(character));
+            let (amount, after) = split_while(rest, |character| {
+                character.is_ascii_digit() || "+-.:".contains(character)
+            });
             let (unit, after) = split_while(after, |character| character.is_ascii_alphabetic());
             let term = match unit {
                 "" if amount.contains(':') => Interval::parse_clock_time(amount)?,
@@ -151,16 +201,27 @@ impl Interval {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
         let (mut units, mut sum) = ([HOUR_MS, MINUTE_MS, 1000].into_iter(), Interval::default());
         for amount in unsigned.split(':') {
-            let unit = units.next().filter(|unit| !amount.contains(['+', '-']) && (*unit == 1000 || !amount.contains('.')))?;
-            sum = sum.plus(Interval::from_ms(unit).multiply_by_literal(amount)?).ok()?;
+            let unit = units.next().filter(|unit| {
+                !amount.contains(['+', '-']) && (*unit == 1000 || !amount.contains('.'))
+            })?;
+            sum = sum
+                .plus(Interval::from_ms(unit).multiply_by_literal(amount)?)
+                .ok()?;
         }
-        Some(if text.starts_with('-') { sum.negated() } else { sum })
+        Some(if text.starts_with('-') {
+            sum.negated()
+        } else {
+            sum
+        })
     }
 }
 
 /// Splits off the prefix matching `test`, and trims leading whitespace from the rest.
 fn split_while(text: &str, test: fn(char) -> bool) -> (&str, &str) {
-    let (front, rest) = text.split_at(text.find(|character| !test(character)).unwrap_or(text.len()));
+    let (front, rest) = text.split_at(
+        text.find(|character| !test(character))
+            .unwrap_or(text.len()),
+    );
     (front, rest.trim_start())
 }
 
@@ -174,9 +235,20 @@ impl From<Interval> for Value {
 impl fmt::Display for Interval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mut separator, mut follows_negative) = ("", false);
-        for (amount, unit) in [(self.months / 12, "year"), (self.months % 12, "mon"), (self.ms / DAY_MS, "day")] {
+        for (amount, unit) in [
+            (self.months / 12, "year"),
+            (self.months % 12, "mon"),
+            (self.ms / DAY_MS, "day"),
+        ] {
             if amount != 0 {
-                let (sign, plural) = (if follows_negative && amount > 0 { "+" } else { "" }, if amount == 1 { "" } else { "s" });
+                let (sign, plural) = (
+                    if follows_negative && amount > 0 {
+                        "+"
+                    } else {
+                        ""
+                    },
+                    if amount == 1 { "" } else { "s" },
+                );
                 write!(f, "{separator}{sign}{amount} {unit}{plural}")?;
                 (separator, follows_negative) = (" ", amount < 0);
             }
@@ -193,6 +265,12 @@ impl fmt::Display for Interval {
         let ms = clock.abs();
         let fraction = format!(".{:03}", ms % 1000);
         let fraction = fraction.trim_end_matches(['0', '.']);
-        write!(f, "{separator}{sign}{:02}:{:02}:{:02}{fraction}", ms / HOUR_MS, ms / MINUTE_MS % 60, ms / 1000 % 60)
+        write!(
+            f,
+            "{separator}{sign}{:02}:{:02}:{:02}{fraction}",
+            ms / HOUR_MS,
+            ms / MINUTE_MS % 60,
+            ms / 1000 % 60
+        )
     }
 }

@@ -27,7 +27,9 @@ pub(crate) mod values;
 pub(crate) use self::arithmetic::{arithmetic, may_be_inexact, unary_sign, written_arithmetic};
 pub(crate) use self::cast::{cast, cast_to, to_date, to_integer, to_timestamp};
 pub(crate) use self::common_type::{coerce, unify};
-pub(crate) use self::comparison::{coerce_operands, compare, in_array, in_list, key_of, needs_normalization, sort_key};
+pub(crate) use self::comparison::{
+    coerce_operands, compare, in_array, in_list, key_of, needs_normalization, sort_key,
+};
 pub(crate) use self::constants::literal;
 pub(crate) use self::nested::{array, field, map, structure, subscript};
 pub(crate) use self::presentation::to_display_expr;

@@ -1,6 +1,8 @@
 //! Evaluates expressions with the streaming engine's compiler, to reuse its functions and casts.
 
-use ottla_sql_functions::{CompiledExpr, Compiler, FailureCallback, MAX_VALUE_BYTES, Meter, OverBudget, Settings};
+use ottla_sql_functions::{
+    CompiledExpr, Compiler, FailureCallback, MAX_VALUE_BYTES, Meter, OverBudget, Settings,
+};
 use ottla_sql_language::{SqlError, SqlResult, Value, ast};
 
 use super::values::too_large;
@@ -15,28 +17,59 @@ pub(crate) fn operand(position: usize) -> ast::Expr {
 }
 
 pub(crate) fn compiler<'a>(types: &[Type], settings: &'a Settings) -> Compiler<'a> {
-    Compiler::with_columns(types.iter().enumerate().map(|(position, ty)| (format!("C{position}"), ty.to_sql())), settings)
+    Compiler::with_columns(
+        types
+            .iter()
+            .enumerate()
+            .map(|(position, ty)| (format!("C{position}"), ty.to_sql())),
+        settings,
+    )
 }
 
-pub(crate) fn compile(expression: &ast::Expr, types: &[Type], settings: &Settings) -> SqlResult<CompiledExpr> {
-    compiler(types, settings).compile(expression, ROLE).map_err(|error| {
-        // Strip the quoted expression, which shows placeholder columns instead of the user's.
-        let message = error.message.strip_prefix(&format!("Invalid {ROLE}: ")).unwrap_or(&error.message);
-        SqlError::new(format!("{}.", message.rsplit_once(". expression: ").map_or(message, |(cause, _)| cause)))
-    })
+pub(crate) fn compile(
+    expression: &ast::Expr,
+    types: &[Type],
+    settings: &Settings,
+) -> SqlResult<CompiledExpr> {
+    compiler(types, settings)
+        .compile(expression, ROLE)
+        .map_err(|error| {
+            // Strip the quoted expression, which shows placeholder columns instead of the user's.
+            let message = error
+                .message
+                .strip_prefix(&format!("Invalid {ROLE}: "))
+                .unwrap_or(&error.message);
+            SqlError::new(format!(
+                "{}.",
+                message
+                    .rsplit_once(". expression: ")
+                    .map_or(message, |(cause, _)| cause)
+            ))
+        })
 }
 
 pub(crate) fn evaluate(compiled: &CompiledExpr, operands: &[Value]) -> Outcome {
-    run(operands, &|meter, report| compiled.evaluate(operands, meter, report))
+    run(operands, &|meter, report| {
+        compiled.evaluate(operands, meter, report)
+    })
 }
 
 /// Runs compiled code, and classifies an error as `NoValue` or `Fatal`.
-pub(crate) fn run(operands: &[Value], code: &dyn Fn(&mut Meter, FailureCallback) -> Result<Value, OverBudget>) -> Outcome {
+pub(crate) fn run(
+    operands: &[Value],
+    code: &dyn Fn(&mut Meter, FailureCallback) -> Result<Value, OverBudget>,
+) -> Outcome {
     let mut first_failure = None;
-    let value = code(&mut Meter::default(), &mut |failure| _ = first_failure.get_or_insert(failure));
+    let value = code(&mut Meter::default(), &mut |failure| {
+        _ = first_failure.get_or_insert(failure)
+    });
     let value = value.map_err(|over| Failure::Fatal(over.to_string()))?;
-    let Some(message) = first_failure.map(|failure| failure.to_string()) else { return Ok(value) };
-    if message.contains(&format!("than the limit of {} MiB", MAX_VALUE_BYTES >> 20)) || message.ends_with(" MiB for one row") {
+    let Some(message) = first_failure.map(|failure| failure.to_string()) else {
+        return Ok(value);
+    };
+    if message.contains(&format!("than the limit of {} MiB", MAX_VALUE_BYTES >> 20))
+        || message.ends_with(" MiB for one row")
+    {
         return Err(too_large());
     }
     // Some ksqlDB functions fail on NULL input, whereas standard SQL returns NULL.

@@ -31,13 +31,18 @@ pub(crate) struct Binder {
 
 impl Binder {
     pub(crate) fn parse(&mut self, text: &str) -> SqlResult<Expr> {
-        static CALL: std::sync::LazyLock<Regex> =
-            std::sync::LazyLock::new(|| Regex::new(r"\b(LEFT|RIGHT|I?LIKE|INTERVAL|IF|DATE|REPLACE|RANGE)\(").unwrap());
+        static CALL: std::sync::LazyLock<Regex> = std::sync::LazyLock::new(|| {
+            Regex::new(r"\b(LEFT|RIGHT|I?LIKE|INTERVAL|IF|DATE|REPLACE|RANGE)\(").unwrap()
+        });
         self.bind(&parse_expression(&CALL.replace_all(text, "`$1`("))?)
     }
 
     fn bind(&mut self, syntax: &ast::Expr) -> SqlResult<Expr> {
-        let mut parts = syntax.children().into_iter().map(|part| self.bind(part)).collect::<SqlResult<Vec<_>>>()?;
+        let mut parts = syntax
+            .children()
+            .into_iter()
+            .map(|part| self.bind(part))
+            .collect::<SqlResult<Vec<_>>>()?;
         let mut next = || parts.remove(0);
         match &syntax.kind {
             ExprKind::Literal(value) => Ok(literal(value.clone())),
@@ -51,25 +56,55 @@ impl Binder {
             ExprKind::Subscript { .. } => subscript(next(), next()),
             ExprKind::Array(_) => array(parts),
             ExprKind::Map(entries) => map(entries.iter().map(|_| (next(), next())).collect()),
-            ExprKind::Struct(fields) => structure(fields.iter().map(|(name, _)| (name.clone(), next())).collect()),
+            ExprKind::Struct(fields) => structure(
+                fields
+                    .iter()
+                    .map(|(name, _)| (name.clone(), next()))
+                    .collect(),
+            ),
             ExprKind::Call { name, arguments } => self.call(name, arguments, parts),
             other => panic!("the tests have no {other:?}"),
         }
     }
 
-    fn call(&mut self, name: &str, syntax: &[ast::Expr], mut arguments: Vec<Expr>) -> SqlResult<Expr> {
-        let context = Context { settings: &Settings::default(), now_ms: NOW_MS, is_continuous: false, warnings: Default::default() };
+    fn call(
+        &mut self,
+        name: &str,
+        syntax: &[ast::Expr],
+        mut arguments: Vec<Expr>,
+    ) -> SqlResult<Expr> {
+        let context = Context {
+            settings: &Settings::default(),
+            now_ms: NOW_MS,
+            is_continuous: false,
+            warnings: Default::default(),
+        };
         match (name, syntax.first().map(|first| &first.kind)) {
             ("COL" | "ISO", _) => {
-                let (id, value) = (ColumnId(self.columns), self.frame.evaluate(&arguments[0]).unwrap());
+                let (id, value) = (
+                    ColumnId(self.columns),
+                    self.frame.evaluate(&arguments[0]).unwrap(),
+                );
                 self.columns += 1;
                 self.frame.set(id, value);
-                Ok(Expr::column(id, if name == "ISO" { Type::TimeText(TimeForm::Instant) } else { arguments.remove(0).ty }))
+                Ok(Expr::column(
+                    id,
+                    if name == "ISO" {
+                        Type::TimeText(TimeForm::Instant)
+                    } else {
+                        arguments.remove(0).ty
+                    },
+                ))
             }
-            ("TRY", Some(ExprKind::Cast { value, to })) => cast(self.bind(value)?, &CastType::Sql(to.clone()), true),
+            ("TRY", Some(ExprKind::Cast { value, to })) => {
+                cast(self.bind(value)?, &CastType::Sql(to.clone()), true)
+            }
             ("NUMERIC", _) => cast(arguments.remove(0), &CastType::AnyDecimal, false),
             ("SORT_KEY", _) => Ok(sort_key(arguments.remove(0))),
-            _ => match name.strip_prefix("ROWS_").or(functions::is_table_function(name).then_some(name)) {
+            _ => match name
+                .strip_prefix("ROWS_")
+                .or(functions::is_table_function(name).then_some(name))
+            {
                 Some(name) => functions::table_function(name, arguments, &context),
                 None => functions::call(name, arguments, &context),
             },
@@ -84,9 +119,16 @@ pub(crate) fn outcome(text: &str) -> (String, String) {
         Err(error) => return (format!("REFUSED {error}"), String::new()),
     };
     let ty = expression.ty.to_string();
-    let shown = match binder.frame.evaluate(&cast_to(to_display_expr(expression), &Type::String).unwrap_or(literal("BYTES".into()))) {
+    let shown = match binder.frame.evaluate(
+        &cast_to(to_display_expr(expression), &Type::String).unwrap_or(literal("BYTES".into())),
+    ) {
         Err(message) => format!("FATAL {message}"),
-        Ok(Value::Null) => if binder.frame.failures.is_empty() { "NULL" } else { "WARNS" }.to_owned(),
+        Ok(Value::Null) => if binder.frame.failures.is_empty() {
+            "NULL"
+        } else {
+            "WARNS"
+        }
+        .to_owned(),
         Ok(value) => values::text(&value).to_owned(),
     };
     (shown, ty)
@@ -99,7 +141,9 @@ pub(crate) fn check(lines: &str) {
         let (text, expected) = line.split_once(" ==>").unwrap();
         let ((shown, ty), expected) = (outcome(text), expected.trim());
         let is_right = match (expected.split_once(' '), expected.split_once(" :: ")) {
-            (Some((kind @ ("FATAL" | "REFUSED"), part)), _) => shown.starts_with(kind) && shown.contains(part) && !shown.contains('\n'),
+            (Some((kind @ ("FATAL" | "REFUSED"), part)), _) => {
+                shown.starts_with(kind) && shown.contains(part) && !shown.contains('\n')
+            }
             (_, Some(expected)) => expected == (&*shown, &*ty),
             _ => expected == shown,
         };
@@ -154,16 +198,28 @@ fn decimals_are_exact_and_are_printed_as_in_streams() {
 #[test]
 fn a_quotient_has_twenty_digits_whatever_the_scales_of_its_operands() {
     let operands = (any::<i64>(), -5..30_i64, any::<i32>(), -5..30_i64);
-    let divide = |left: &BigDecimal, right: &BigDecimal| decimals::compute(ArithmeticOperator::Divide, left, right).unwrap();
-    let run = TestRunner::deterministic().run(&operands, |(left, left_scale, right, right_scale)| {
-        let (left, right) = (BigDecimal::new(left.into(), left_scale), BigDecimal::new(right.into(), right_scale));
-        if !right.is_zero() {
-            let quotient = divide(&left, &right);
-            assert!((&quotient * &right - &left).abs() <= left.abs() * BigDecimal::new(1.into(), 20));
-            assert_eq!(divide(&left.with_scale(40), &right.with_scale(35)), quotient);
-        }
-        Ok(())
-    });
+    let divide = |left: &BigDecimal, right: &BigDecimal| {
+        decimals::compute(ArithmeticOperator::Divide, left, right).unwrap()
+    };
+    let run =
+        TestRunner::deterministic().run(&operands, |(left, left_scale, right, right_scale)| {
+            let (left, right) = (
+                BigDecimal::new(left.into(), left_scale),
+                BigDecimal::new(right.into(), right_scale),
+            );
+            if !right.is_zero() {
+                let quotient = divide(&left, &right);
+                assert!(
+                    (&quotient * &right - &left).abs()
+                        <= left.abs() * BigDecimal::new(1.into(), 20)
+                );
+                assert_eq!(
+                    divide(&left.with_scale(40), &right.with_scale(35)),
+                    quotient
+                );
+            }
+            Ok(())
+        });
     run.unwrap();
 }
 
@@ -232,10 +288,20 @@ fn times_and_intervals_have_arithmetic() {
 
 #[test]
 fn time_and_interval_strings_round_trip() {
-    let values = (-62_000_000_000_000..253_000_000_000_000_i64, -30_000..30_000_i64, "[0-9a-zé:.+ TZP-]{0,30}");
+    let values = (
+        -62_000_000_000_000..253_000_000_000_000_i64,
+        -30_000..30_000_i64,
+        "[0-9a-zé:.+ TZP-]{0,30}",
+    );
     let run = TestRunner::deterministic().run(&values, |(ms, months, noise)| {
-        assert_eq!(time_text::parse_instant(&format_timestamp(ms)), Some(ms * 1000));
-        assert_eq!(Interval::parse(&Interval { months, ms }.to_string()), Some(Interval { months, ms }));
+        assert_eq!(
+            time_text::parse_instant(&format_timestamp(ms)),
+            Some(ms * 1000)
+        );
+        assert_eq!(
+            Interval::parse(&Interval { months, ms }.to_string()),
+            Some(Interval { months, ms })
+        );
         let text = format!("2024-01-31T10:00{noise}");
         assert!(!is_time_text(&text) || time_text::parse_instant(&text).is_some());
         Interval::parse(&noise);
@@ -246,11 +312,26 @@ fn time_and_interval_strings_round_trip() {
 
 #[test]
 fn only_whole_dates_in_iso_8601_are_guessed_to_be_times() {
-    for text in ["2024-02-29", "2024-02-29 10:00", "2024-02-29T10:00:00.123456789Z", "2024-02-29T10:00:00-0330", "2024-02-29 10:00:00+01"] {
+    for text in [
+        "2024-02-29",
+        "2024-02-29 10:00",
+        "2024-02-29T10:00:00.123456789Z",
+        "2024-02-29T10:00:00-0330",
+        "2024-02-29 10:00:00+01",
+    ] {
         assert!(is_time_text(text), "{text}");
     }
-    for text in ["", "2024", "2024-02", "2023-02-29", "2024-2-9", " 2024-02-29", "2024-02-29T", "2024-02-29T24:00", "2024-02-29T10:00:00."]
-    {
+    for text in [
+        "",
+        "2024",
+        "2024-02",
+        "2023-02-29",
+        "2024-2-9",
+        " 2024-02-29",
+        "2024-02-29T",
+        "2024-02-29T24:00",
+        "2024-02-29T10:00:00.",
+    ] {
         assert!(!is_time_text(text), "{text}");
     }
 }
@@ -294,14 +375,22 @@ fn constant_is_coerced_to_the_column_type() {
         "COL(CURRENT_DATE()) = DATE_TRUNC('day', NOW())",
     ] {
         let comparison = Binder::default().parse(text).unwrap();
-        assert!(comparison.arguments[0].as_column().is_some() && comparison.arguments[1].as_constant().is_some(), "{text}");
+        assert!(
+            comparison.arguments[0].as_column().is_some()
+                && comparison.arguments[1].as_constant().is_some(),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn casts_that_differ_stay_unequal_after_a_coercion() {
-    let narrow = Binder::default().parse("CAST(COL(1.2345) AS DECIMAL(3, 1))").unwrap();
-    let wide = Binder::default().parse("CAST(COL(1.2345) AS DECIMAL(5, 3))").unwrap();
+    let narrow = Binder::default()
+        .parse("CAST(COL(1.2345) AS DECIMAL(3, 1))")
+        .unwrap();
+    let wide = Binder::default()
+        .parse("CAST(COL(1.2345) AS DECIMAL(5, 3))")
+        .unwrap();
     assert_ne!(coerce(narrow, &wide.ty).unwrap(), wide);
 }
 
@@ -319,18 +408,33 @@ fn short_and_long_in_lists_use_three_valued_logic() {
             COL(NULL) IN (1{more}) ==> NULL"
         ));
     }
-    let long = Binder::default().parse("COL(1) IN (1, 2, 3, 4, 5, 6, 7, 8, 9)").unwrap();
+    let long = Binder::default()
+        .parse("COL(1) IN (1, 2, 3, 4, 5, 6, 7, 8, 9)")
+        .unwrap();
     assert!(matches!(long.kind, Kind::Call(_)));
-    assert_eq!(Binder::default().parse("COL(1) IN (1)").unwrap().kind, Kind::Compare(ComparisonOperator::Equal));
+    assert_eq!(
+        Binder::default().parse("COL(1) IN (1)").unwrap().kind,
+        Kind::Compare(ComparisonOperator::Equal)
+    );
 }
 
 #[test]
 fn in_list_evaluates_large_or_volatile_operand_once() {
-    let nested = (0..30).fold("COL(true)".to_owned(), |value, _| format!("({value} IN (COL(true), COL(NULL)))"));
+    let nested = (0..30).fold("COL(true)".to_owned(), |value, _| {
+        format!("({value} IN (COL(true), COL(NULL)))")
+    });
     assert!(Binder::default().parse(&nested).unwrap().walk().count() < 1000);
     check(&format!("{nested} ==> true"));
-    let random = Binder::default().parse("FLOOR(RANDOM() * 2) IN (0, 1)").unwrap();
-    assert_eq!(random.walk().filter(|part| matches!(&part.kind, Kind::Call(function) if function.is_volatile)).count(), 1);
+    let random = Binder::default()
+        .parse("FLOOR(RANDOM() * 2) IN (0, 1)")
+        .unwrap();
+    assert_eq!(
+        random
+            .walk()
+            .filter(|part| matches!(&part.kind, Kind::Call(function) if function.is_volatile))
+            .count(),
+        1
+    );
 }
 
 #[test]
@@ -366,5 +470,11 @@ fn type_growth_is_bounded() {
         let column = Expr::column(ColumnId(0), value.ty);
         structure(vec![("A".into(), column.clone()), ("B".into(), column)])
     };
-    assert!((0..64).try_fold(literal(1.into()), double).unwrap_err().message.contains("Nest fewer values"));
+    assert!(
+        (0..64)
+            .try_fold(literal(1.into()), double)
+            .unwrap_err()
+            .message
+            .contains("Nest fewer values")
+    );
 }

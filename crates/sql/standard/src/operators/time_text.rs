@@ -9,7 +9,12 @@ const SECOND_US: i64 = 1_000_000;
 /// Returns whether a string is a date, with or without a time: `2026-03-07`, `2026-03-07 14:30` or
 /// `2026-03-07T14:30:00.123456+01:00`.
 pub fn is_time_text(text: &str) -> bool {
-    Reader { rest: text.as_bytes(), is_strict: true }.instant().is_some()
+    Reader {
+        rest: text.as_bytes(),
+        is_strict: true,
+    }
+    .instant()
+    .is_some()
 }
 
 /// Returns the form of a valid time string.
@@ -23,12 +28,19 @@ pub(crate) fn time_form(text: &str) -> TimeForm {
 
 /// Parses microseconds since 1970. Accepts loose forms such as `2026-3-7 9:30 UTC`.
 pub(super) fn parse_instant(text: &str) -> Option<i64> {
-    Reader { rest: text.trim().as_bytes(), is_strict: false }.instant()
+    Reader {
+        rest: text.trim().as_bytes(),
+        is_strict: false,
+    }
+    .instant()
 }
 
 /// Parses a string such as `9:30` or `09:30:00.5` to microseconds since midnight.
 pub(super) fn time_of_day(text: &str) -> Option<i64> {
-    let mut reader = Reader { rest: text.as_bytes(), is_strict: false };
+    let mut reader = Reader {
+        rest: text.as_bytes(),
+        is_strict: false,
+    };
     reader.clock().filter(|_| reader.rest.is_empty())
 }
 
@@ -53,7 +65,9 @@ impl Reader<'_> {
         self.one_of(b"-")?;
         let month = self.field().filter(|month| (1..=12).contains(month))?;
         self.one_of(b"-")?;
-        let day = self.field().filter(|day| *day >= 1 && (*day <= 28 || *day <= month_length(year, month)))?;
+        let day = self
+            .field()
+            .filter(|day| *day >= 1 && (*day <= 28 || *day <= month_length(year, month)))?;
         Some(epoch_day(year, month, day))
     }
 
@@ -73,7 +87,11 @@ impl Reader<'_> {
 
     /// Parses fractional seconds, truncating to microseconds.
     fn fraction(&mut self) -> Option<i64> {
-        let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let count = self
+            .rest
+            .iter()
+            .take_while(|byte| byte.is_ascii_digit())
+            .count();
         let kept = count.min(6);
         let micros = self.digits(1, kept)? * 10_i64.pow(6 - kept as u32);
         self.rest = &self.rest[count - kept..];
@@ -93,12 +111,19 @@ impl Reader<'_> {
         let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
         let hours = self.digits(2, 2).filter(|hours| *hours <= 18)?;
         let has_minutes = self.one_of(b":").is_some() || !self.rest.is_empty();
-        let minutes = if has_minutes { self.digits(2, 2).filter(|minutes| *minutes < 60)? } else { 0 };
+        let minutes = if has_minutes {
+            self.digits(2, 2).filter(|minutes| *minutes < 60)?
+        } else {
+            0
+        };
         Some(sign * (hours * 60 + minutes) * 60 * SECOND_US)
     }
 
     fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
-        let (first, rest) = self.rest.split_first().filter(|(first, _)| bytes.contains(first))?;
+        let (first, rest) = self
+            .rest
+            .split_first()
+            .filter(|(first, _)| bytes.contains(first))?;
         self.rest = rest;
         Some(*first)
     }
@@ -108,9 +133,18 @@ impl Reader<'_> {
     }
 
     fn digits(&mut self, least: usize, most: usize) -> Option<i64> {
-        let count = self.rest.iter().take(most).take_while(|byte| byte.is_ascii_digit()).count();
+        let count = self
+            .rest
+            .iter()
+            .take(most)
+            .take_while(|byte| byte.is_ascii_digit())
+            .count();
         let (digits, rest) = self.rest.split_at(count);
         self.rest = rest;
-        (count >= least).then(|| digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
+        (count >= least).then(|| {
+            digits
+                .iter()
+                .fold(0, |number, digit| number * 10 + i64::from(digit - b'0'))
+        })
     }
 }

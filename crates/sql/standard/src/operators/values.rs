@@ -39,7 +39,11 @@ pub(crate) fn double(value: &Value) -> f64 {
 }
 
 pub(crate) fn items(value: &Value) -> &[Value] {
-    if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
+    if let Value::Array(items) | Value::Struct(items) = value {
+        items
+    } else {
+        &[]
+    }
 }
 
 pub(crate) fn int_from_usize(number: usize) -> Value {
@@ -47,27 +51,56 @@ pub(crate) fn int_from_usize(number: usize) -> Value {
 }
 
 pub(crate) fn raw_bytes(value: &Value) -> &[u8] {
-    if let Value::Bytes(bytes) = value { bytes } else { text(value).as_bytes() }
+    if let Value::Bytes(bytes) = value {
+        bytes
+    } else {
+        text(value).as_bytes()
+    }
 }
 
 pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
     let present = || parts.iter().filter(|part| !part.is_null());
     let separator_bytes = raw_bytes(separator).len();
-    check_bytes(present().map(|part| raw_bytes(part).len() + separator_bytes).sum::<usize>().saturating_sub(separator_bytes))?;
+    check_bytes(
+        present()
+            .map(|part| raw_bytes(part).len() + separator_bytes)
+            .sum::<usize>()
+            .saturating_sub(separator_bytes),
+    )?;
     if is_binary {
-        return Ok(Bytes::from(present().map(raw_bytes).collect::<Vec<_>>().join(raw_bytes(separator))).into());
+        return Ok(Bytes::from(
+            present()
+                .map(raw_bytes)
+                .collect::<Vec<_>>()
+                .join(raw_bytes(separator)),
+        )
+        .into());
     }
-    Ok(present().map(text).collect::<Vec<_>>().join(text(separator)).into())
+    Ok(present()
+        .map(text)
+        .collect::<Vec<_>>()
+        .join(text(separator))
+        .into())
 }
 
 /// Builds a range-checked INT or BIGINT. `None` means the caller's arithmetic overflowed.
 pub(crate) fn checked_integer(number: Option<i64>, is_int: bool) -> Outcome {
     let (value, name, wider) = if is_int {
-        (number.and_then(|number| i32::try_from(number).ok()).map(Value::Integer), "INT", "BIGINT")
+        (
+            number
+                .and_then(|number| i32::try_from(number).ok())
+                .map(Value::Integer),
+            "INT",
+            "BIGINT",
+        )
     } else {
         (number.map(Value::BigInt), "BIGINT", "DECIMAL")
     };
-    value.ok_or_else(|| Failure::Fatal(format!("A result is out of the range of {name}. Cast an operand to {wider}.")))
+    value.ok_or_else(|| {
+        Failure::Fatal(format!(
+            "A result is out of the range of {name}. Cast an operand to {wider}."
+        ))
+    })
 }
 
 pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
@@ -77,16 +110,27 @@ pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
 /// Truncates and quotes a string for an error message.
 pub(crate) fn excerpt(text: &str) -> String {
     let shown: String = text.chars().take(MAX_EXCERPT_CHARS).collect();
-    format!("'{}{}'", shown.escape_debug(), if shown.len() < text.len() { "…" } else { "" })
+    format!(
+        "'{}{}'",
+        shown.escape_debug(),
+        if shown.len() < text.len() { "…" } else { "" }
+    )
 }
 
 pub(crate) fn too_large() -> Failure {
     let limit = MAX_VALUE_BYTES >> 20;
-    Failure::Fatal(format!("A value would be larger than the limit of {limit} MiB. Use smaller inputs, or filter out the row with WHERE."))
+    Failure::Fatal(format!(
+        "A value would be larger than the limit of {limit} MiB. Use smaller inputs, or filter out \
+         the row with WHERE."
+    ))
 }
 
 pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {
-    if bytes > MAX_VALUE_BYTES { Err(too_large()) } else { Ok(()) }
+    if bytes > MAX_VALUE_BYTES {
+        Err(too_large())
+    } else {
+        Ok(())
+    }
 }
 
 pub(crate) fn check_elements(count: usize) -> Outcome<()> {
@@ -103,10 +147,12 @@ fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
         Value::String(text) => *total += text.len(),
         Value::Bytes(bytes) => *total += bytes.len(),
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
-        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| add_element_size(item, total))?,
-        Value::Map(entries) => {
-            entries.iter().try_for_each(|(key, value)| add_element_size(key, total).and_then(|()| add_size(value, total)))?
-        }
+        Value::Array(items) | Value::Struct(items) => items
+            .iter()
+            .try_for_each(|item| add_element_size(item, total))?,
+        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| {
+            add_element_size(key, total).and_then(|()| add_size(value, total))
+        })?,
         _ => {}
     }
     check_bytes(*total)

@@ -13,8 +13,17 @@ use crate::tables::{Scan, Table};
 /// Optimizes the plan, and returns the remaining scans.
 pub(crate) fn rewrite(program: &mut QueryPlan, tables: &[Table]) -> Vec<Scan> {
     inline_shared(program);
-    let QueryPlan { root, subqueries, shared, types, .. } = program;
-    for plan in std::iter::once(root).chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan)).chain(shared) {
+    let QueryPlan {
+        root,
+        subqueries,
+        shared,
+        types,
+        ..
+    } = program;
+    for plan in std::iter::once(root)
+        .chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan))
+        .chain(shared)
+    {
         conditions::push_down(plan, Vec::new());
         join_keys::compute_keys(plan, types);
         merge_into_scan(plan, tables);
@@ -24,9 +33,18 @@ pub(crate) fn rewrite(program: &mut QueryPlan, tables: &[Table]) -> Vec<Scan> {
 
 /// Inlines CTEs that are used once, so that conditions can be pushed into them.
 fn inline_shared(program: &mut QueryPlan) {
-    let QueryPlan { root, subqueries, shared, .. } = program;
+    let QueryPlan {
+        root,
+        subqueries,
+        shared,
+        ..
+    } = program;
     let mut uses = vec![0_usize; shared.len()];
-    for plan in std::iter::once(&*root).chain(subqueries.iter().map(|subquery| &subquery.plan)).chain(&*shared).flat_map(Plan::walk) {
+    for plan in std::iter::once(&*root)
+        .chain(subqueries.iter().map(|subquery| &subquery.plan))
+        .chain(&*shared)
+        .flat_map(Plan::walk)
+    {
         if let Op::Shared { index, .. } = plan.op {
             uses[index] += 1;
         }
@@ -35,24 +53,41 @@ fn inline_shared(program: &mut QueryPlan) {
         let (earlier, later) = shared.split_at_mut(index);
         inline(&mut later[0], earlier, &uses);
     }
-    std::iter::once(root).chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan)).for_each(|plan| inline(plan, shared, &uses));
+    std::iter::once(root)
+        .chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan))
+        .for_each(|plan| inline(plan, shared, &uses));
 }
 
 fn inline(plan: &mut Plan, shared: &mut [Plan], uses: &[usize]) {
     match &plan.op {
-        Op::Shared { index, columns, .. } if uses[*index] == 1 && columns.iter().all(|(own, shared)| own == shared) => {
+        Op::Shared { index, columns, .. }
+            if uses[*index] == 1 && columns.iter().all(|(own, shared)| own == shared) =>
+        {
             *plan = std::mem::take(&mut shared[*index]);
         }
-        _ => plan.inputs.iter_mut().for_each(|input| inline(input, shared, uses)),
+        _ => plan
+            .inputs
+            .iter_mut()
+            .for_each(|input| inline(input, shared, uses)),
     }
 }
 
 /// Merges per-record operators into the `Read` directly below them.
 fn merge_into_scan(plan: &mut Plan, tables: &[Table]) {
-    plan.inputs.iter_mut().for_each(|input| merge_into_scan(input, tables));
-    let [input] = &mut plan.inputs[..] else { return };
-    let output_columns = if matches!(input.op, Op::Read(_)) { input.output_columns() } else { return };
-    let Op::Read(read) = &mut input.op else { return };
+    plan.inputs
+        .iter_mut()
+        .for_each(|input| merge_into_scan(input, tables));
+    let [input] = &mut plan.inputs[..] else {
+        return;
+    };
+    let output_columns = if matches!(input.op, Op::Read(_)) {
+        input.output_columns()
+    } else {
+        return;
+    };
+    let Op::Read(read) = &mut input.op else {
+        return;
+    };
     let is_own = |value: &Expr| !value.has_subquery() && value.columns().is_subset(&output_columns);
     let is_absorbed = match &mut plan.op {
         Op::Filter(conditions) => {
@@ -63,11 +98,18 @@ fn merge_into_scan(plan: &mut Plan, tables: &[Table]) {
             conditions.is_empty()
         }
         Op::Compute(columns) => {
-            read.steps.extend(columns.extract_if(.., |(_, value)| is_own(value)).map(|(id, value)| Step::Compute(id, value)));
+            read.steps.extend(
+                columns
+                    .extract_if(.., |(_, value)| is_own(value))
+                    .map(|(id, value)| Step::Compute(id, value)),
+            );
             columns.is_empty()
         }
         Op::Limit { order, skip, take } if read.is_sorted_by_keys(order) => {
-            read.steps.push(Step::Limit { skip: *skip, take: *take });
+            read.steps.push(Step::Limit {
+                skip: *skip,
+                take: *take,
+            });
             true
         }
         _ => false,

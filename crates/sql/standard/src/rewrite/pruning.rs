@@ -16,7 +16,12 @@ struct Pruning<'a> {
 /// Returns the scans that the result depends on.
 pub(super) fn prune(program: &mut QueryPlan) -> Vec<Scan> {
     let mut pruning = Pruning {
-        needed: program.outputs.iter().copied().chain(columns_of_order(&program.order)).collect(),
+        needed: program
+            .outputs
+            .iter()
+            .copied()
+            .chain(columns_of_order(&program.order))
+            .collect(),
         seen_subqueries: vec![false; program.subqueries.len()],
         subqueries: &mut program.subqueries,
         used_shared: vec![false; program.shared.len()],
@@ -45,9 +50,20 @@ impl Pruning<'_> {
                     *plan = Plan::default();
                 }
             }
-            Op::Set(Set { is_all: true, columns, parts, working: None, .. }) => {
+            Op::Set(Set {
+                is_all: true,
+                columns,
+                parts,
+                working: None,
+                ..
+            }) => {
                 for part in parts {
-                    *part = part.iter().zip(&*columns).filter(|(_, id)| needed.contains(id)).map(|(own, _)| *own).collect();
+                    *part = part
+                        .iter()
+                        .zip(&*columns)
+                        .filter(|(_, id)| needed.contains(id))
+                        .map(|(own, _)| *own)
+                        .collect();
                 }
                 columns.retain(|id| needed.contains(id));
             }
@@ -63,7 +79,11 @@ impl Pruning<'_> {
             return self.plan(plan);
         }
         self.needed.extend(plan.op.used());
-        plan.op.expressions().into_iter().flat_map(Expr::walk).for_each(|node| self.subquery(node));
+        plan.op
+            .expressions()
+            .into_iter()
+            .flat_map(Expr::walk)
+            .for_each(|node| self.subquery(node));
         plan.inputs.iter_mut().for_each(|input| self.plan(input));
     }
 
@@ -79,7 +99,11 @@ impl Pruning<'_> {
     }
 
     fn read(&mut self, read: &mut Read) {
-        read.outputs = read.produced().into_iter().filter(|id| self.needed.contains(id)).collect();
+        read.outputs = read
+            .produced()
+            .into_iter()
+            .filter(|id| self.needed.contains(id))
+            .collect();
         let mut needed: Columns = read.outputs.iter().copied().collect();
         read.steps.reverse();
         read.steps.retain(|step| match step {
@@ -91,7 +115,13 @@ impl Pruning<'_> {
             Step::Limit { .. } => true,
         });
         read.steps.reverse();
-        (read.scan.columns, read.columns) = read.scan.columns.iter().zip(&read.columns).filter(|(_, id)| needed.contains(id)).unzip();
+        (read.scan.columns, read.columns) = read
+            .scan
+            .columns
+            .iter()
+            .zip(&read.columns)
+            .filter(|(_, id)| needed.contains(id))
+            .unzip();
         self.scans.push(read.scan.clone());
     }
 }

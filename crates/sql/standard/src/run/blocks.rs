@@ -11,12 +11,19 @@ pub(super) fn name(ColumnId(id): ColumnId) -> String {
 }
 
 pub(super) fn names(ids: &[ColumnId]) -> String {
-    ids.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")
+    ids.iter()
+        .map(|id| name(*id))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Returns the clause with a space before it, or nothing for an empty list.
 pub(super) fn clause(words: &str, list: &str) -> String {
-    if list.is_empty() { String::new() } else { format!(" {words} {list}") }
+    if list.is_empty() {
+        String::new()
+    } else {
+        format!(" {words} {list}")
+    }
 }
 
 pub(super) fn order_by(order: &[SortKey]) -> String {
@@ -28,7 +35,10 @@ pub(super) fn order_by(order: &[SortKey]) -> String {
             if key.nulls_first { "FIRST" } else { "LAST" }
         )
     };
-    clause("ORDER BY", &order.iter().map(key).collect::<Vec<_>>().join(", "))
+    clause(
+        "ORDER BY",
+        &order.iter().map(key).collect::<Vec<_>>().join(", "),
+    )
 }
 
 /// Joins conditions as a balanced tree, because SQLite limits the depth of an expression.
@@ -69,11 +79,20 @@ pub(super) struct SelectBlock {
 
 impl SelectBlock {
     pub(super) fn from_table(table: TempTable) -> SelectBlock {
-        SelectBlock { from: table.name.clone(), columns: table.columns.clone(), tables: vec![table], ..SelectBlock::default() }
+        SelectBlock {
+            from: table.name.clone(),
+            columns: table.columns.clone(),
+            tables: vec![table],
+            ..SelectBlock::default()
+        }
     }
 
     pub(super) fn from_query(query: &str, columns: Vec<ColumnId>) -> SelectBlock {
-        SelectBlock { from: format!("({query})"), columns, ..SelectBlock::default() }
+        SelectBlock {
+            from: format!("({query})"),
+            columns,
+            ..SelectBlock::default()
+        }
     }
 
     /// Returns whether the block has only FROM and WHERE clauses.
@@ -86,7 +105,12 @@ impl SelectBlock {
     }
 
     pub(super) fn columns_in(&self, needed: &Columns) -> Vec<ColumnId> {
-        self.columns.iter().copied().chain(self.computed.iter().map(|(id, _)| *id)).filter(|id| needed.contains(id)).collect()
+        self.columns
+            .iter()
+            .copied()
+            .chain(self.computed.iter().map(|(id, _)| *id))
+            .filter(|id| needed.contains(id))
+            .collect()
     }
 
     pub(super) fn select(&self, outputs: &[ColumnId]) -> String {
@@ -94,25 +118,45 @@ impl SelectBlock {
             Some((_, value)) => format!("{value} AS {}", name(*id)),
             None => name(*id),
         };
-        let items = if outputs.is_empty() { "NULL".to_owned() } else { outputs.iter().map(item).collect::<Vec<_>>().join(", ") };
-        let filter = if self.conditions.is_empty() { String::new() } else { clause("WHERE", &join_with_and(&self.conditions)) };
+        let items = if outputs.is_empty() {
+            "NULL".to_owned()
+        } else {
+            outputs.iter().map(item).collect::<Vec<_>>().join(", ")
+        };
+        let filter = if self.conditions.is_empty() {
+            String::new()
+        } else {
+            clause("WHERE", &join_with_and(&self.conditions))
+        };
         format!("SELECT {items} FROM {}{filter}{}", self.from, self.ending)
     }
 
     /// Wraps the block as a subquery in a new SELECT.
     pub(super) fn nested(self, needed: &Columns) -> SelectBlock {
         // The OFFSET stops SQLite from flattening the subquery and duplicating its expressions.
-        let barrier = if self.has_limit || self.computed.is_empty() { "" } else { " LIMIT -1 OFFSET 0" };
+        let barrier = if self.has_limit || self.computed.is_empty() {
+            ""
+        } else {
+            " LIMIT -1 OFFSET 0"
+        };
         let columns = self.columns_in(needed);
         SelectBlock::from_query(&format!("{}{barrier}", self.select(&columns)), columns)
     }
 
     /// Nests the block if needed, so that it accepts another clause that uses these columns.
     pub(super) fn nest_if_needed(self, used: &Columns, needed: &Columns) -> SelectBlock {
-        if self.is_closed || self.computed.iter().any(|(id, _)| used.contains(id)) { self.nested(needed) } else { self }
+        if self.is_closed || self.computed.iter().any(|(id, _)| used.contains(id)) {
+            self.nested(needed)
+        } else {
+            self
+        }
     }
 
     pub(super) fn plain(self, needed: &Columns) -> SelectBlock {
-        if self.is_plain() { self } else { self.nested(needed) }
+        if self.is_plain() {
+            self
+        } else {
+            self.nested(needed)
+        }
     }
 }

@@ -32,8 +32,10 @@ const CANCEL_CHECK_INSTRUCTIONS: i32 = 10_000;
 /// The number of error messages that are buffered. Further errors are only counted.
 const MAX_BUFFERED_FAILURES: usize = 16;
 /// SQLite requires a recursive CTE's step to be a single SELECT.
-const RECURSIVE_STEP_ERROR: &str = "The step of a recursion can only join, filter and select its rows. \
-    Move DISTINCT, GROUP BY, UNNEST, window functions and subqueries of FROM to a WITH before it, or to the query after it.";
+const RECURSIVE_STEP_ERROR: &str = "The step of a recursion can only join, filter and select its \
+                                    rows. Move DISTINCT, GROUP BY, UNNEST, window functions and \
+                                    subqueries of FROM to a WITH before it, or to the query after \
+                                    it.";
 
 #[derive(Default)]
 struct CallbackState {
@@ -53,16 +55,33 @@ impl Callbacks {
         self.0.lock()
     }
 
-    fn compute(&self, compute: impl FnOnce(&mut Frame) -> Result<Stored, String>) -> rusqlite::Result<Stored> {
+    fn compute(
+        &self,
+        compute: impl FnOnce(&mut Frame) -> Result<Stored, String>,
+    ) -> rusqlite::Result<Stored> {
         let shared = &mut *self.lock();
-        let computed = if shared.is_cancelled.load(Relaxed) { Err(CANCELLED.to_owned()) } else { compute(&mut shared.frame) };
-        shared.further_failures += shared.frame.failures.len().saturating_sub(MAX_BUFFERED_FAILURES) as u64;
+        let computed = if shared.is_cancelled.load(Relaxed) {
+            Err(CANCELLED.to_owned())
+        } else {
+            compute(&mut shared.frame)
+        };
+        shared.further_failures += shared
+            .frame
+            .failures
+            .len()
+            .saturating_sub(MAX_BUFFERED_FAILURES) as u64;
         shared.frame.failures.truncate(MAX_BUFFERED_FAILURES);
-        computed.map_err(|fatal| rusqlite::Error::UserFunctionError(shared.fatal.get_or_insert(fatal).clone().into()))
+        computed.map_err(|fatal| {
+            rusqlite::Error::UserFunctionError(shared.fatal.get_or_insert(fatal).clone().into())
+        })
     }
 
     fn null_unless_fatal(&self, outcome: Outcome) -> rusqlite::Result<Stored> {
-        self.compute(|frame| frame.null_unless_fatal(outcome).map(|value| to_sqlite(&value)))
+        self.compute(|frame| {
+            frame
+                .null_unless_fatal(outcome)
+                .map(|value| to_sqlite(&value))
+        })
     }
 }
 
@@ -79,31 +98,63 @@ impl Database {
     pub(super) fn open(limits: &Limits) -> anyhow::Result<Database> {
         let mut connection = Connection::open("")?;
         let is_cancelled = limits.is_cancelled.clone();
-        connection.progress_handler(CANCEL_CHECK_INSTRUCTIONS, Some(move || is_cancelled.load(Relaxed)))?;
-        let calling =
-            Callbacks(Arc::new(Mutex::new(CallbackState { is_cancelled: limits.is_cancelled.clone(), ..CallbackState::default() })));
-        let database = Database { connection, calling, max_bytes: limits.max_bytes, state_bytes: Arc::default() };
+        connection.progress_handler(
+            CANCEL_CHECK_INSTRUCTIONS,
+            Some(move || is_cancelled.load(Relaxed)),
+        )?;
+        let calling = Callbacks(Arc::new(Mutex::new(CallbackState {
+            is_cancelled: limits.is_cancelled.clone(),
+            ..CallbackState::default()
+        })));
+        let database = Database {
+            connection,
+            calling,
+            max_bytes: limits.max_bytes,
+            state_bytes: Arc::default(),
+        };
         let kib = (limits.max_bytes / 16).min(MAX_CACHE_BYTES) >> 10;
-        database.execute(&format!("PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{kib}; BEGIN"))?;
+        database.execute(&format!(
+            "PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{kib}; BEGIN"
+        ))?;
         let only = SingleRow(database.calling.clone());
-        database.checked(database.connection.create_aggregate_function("only", 1, FunctionFlags::default(), only))?;
+        database.checked(database.connection.create_aggregate_function(
+            "only",
+            1,
+            FunctionFlags::default(),
+            only,
+        ))?;
         Ok(database)
     }
 
     fn checked<T>(&self, result: rusqlite::Result<T>) -> anyhow::Result<T> {
-        result.map_err(|error| match (self.calling.lock().fatal.take(), error.sqlite_error_code()) {
-            (Some(fatal), _) => anyhow!(fatal),
-            (_, Some(ErrorCode::OperationInterrupted)) => anyhow!(CANCELLED),
-            (_, Some(ErrorCode::DiskFull | ErrorCode::CannotOpen | ErrorCode::SystemIoFailure)) => {
-                anyhow!("The query cannot write its temporary files: {error}. Set TMPDIR to a directory with more room.")
-            }
-            _ => {
-                // Omit the generated SQL from the message.
-                let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error { msg } else { error.to_string() };
-                if cause == "circular reference: working" {
-                    return anyhow!(RECURSIVE_STEP_ERROR);
+        result.map_err(|error| {
+            match (self.calling.lock().fatal.take(), error.sqlite_error_code()) {
+                (Some(fatal), _) => anyhow!(fatal),
+                (_, Some(ErrorCode::OperationInterrupted)) => anyhow!(CANCELLED),
+                (
+                    _,
+                    Some(ErrorCode::DiskFull | ErrorCode::CannotOpen | ErrorCode::SystemIoFailure),
+                ) => {
+                    anyhow!(
+                        "The query cannot write its temporary files: {error}. Set TMPDIR to a \
+                         directory with more room."
+                    )
                 }
-                anyhow!("SQLite cannot run a query of this shape or size: {cause}. Split it into simpler steps with WITH.")
+                _ => {
+                    // Omit the generated SQL from the message.
+                    let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error {
+                        msg
+                    } else {
+                        error.to_string()
+                    };
+                    if cause == "circular reference: working" {
+                        return anyhow!(RECURSIVE_STEP_ERROR);
+                    }
+                    anyhow!(
+                        "SQLite cannot run a query of this shape or size: {cause}. Split it into \
+                         simpler steps with WITH."
+                    )
+                }
             }
         })
     }
@@ -117,9 +168,24 @@ impl Database {
     }
 
     /// Lets `fill` insert rows of `width` values. Also returns the row count.
-    pub(super) fn fill<T>(&self, table: &str, width: usize, fill: impl FnOnce(Store<'_>) -> anyhow::Result<T>) -> anyhow::Result<(T, u64)> {
-        let places = if width == 0 { "NULL".to_owned() } else { vec!["?"; width].join(", ") };
-        let (mut statement, mut count) = (self.checked(self.connection.prepare(&format!("INSERT INTO {table} VALUES ({places})")))?, 0);
+    pub(super) fn fill<T>(
+        &self,
+        table: &str,
+        width: usize,
+        fill: impl FnOnce(Store<'_>) -> anyhow::Result<T>,
+    ) -> anyhow::Result<(T, u64)> {
+        let places = if width == 0 {
+            "NULL".to_owned()
+        } else {
+            vec!["?"; width].join(", ")
+        };
+        let (mut statement, mut count) = (
+            self.checked(
+                self.connection
+                    .prepare(&format!("INSERT INTO {table} VALUES ({places})")),
+            )?,
+            0,
+        );
         let filled = fill(&mut |values| {
             for (value, place) in values.zip(1_usize..) {
                 self.checked(statement.raw_bind_parameter(place, to_sqlite(value)))?;
@@ -130,13 +196,21 @@ impl Database {
         Ok((filled, count))
     }
 
-    pub(super) fn each_row(&self, statement: &str, program: &QueryPlan, host: &mut dyn Host) -> anyhow::Result<()> {
+    pub(super) fn each_row(
+        &self,
+        statement: &str,
+        program: &QueryPlan,
+        host: &mut dyn Host,
+    ) -> anyhow::Result<()> {
         let mut statement = self.checked(self.connection.prepare(statement))?;
         let (mut rows, mut frame) = (statement.raw_query(), Frame::default());
         while let Some(row) = self.checked(rows.next())? {
             frame.row_bytes = 0;
             for (index, id) in program.outputs.iter().enumerate() {
-                frame.set(*id, from_sqlite(self.checked(row.get_ref(index))?, &program.types[id.0]));
+                frame.set(
+                    *id,
+                    from_sqlite(self.checked(row.get_ref(index))?, &program.types[id.0]),
+                );
             }
             self.report_failures(host);
             if !emit(&program.shown, &mut frame, host)? {
@@ -149,8 +223,18 @@ impl Database {
     pub(super) fn report_failures(&self, host: &mut dyn Host) {
         let shared = &mut *self.calling.lock();
         let further = std::mem::take(&mut shared.further_failures) as usize;
-        let repeated = shared.frame.failures.last().into_iter().flat_map(|last| std::iter::repeat_n(last, further));
-        shared.frame.failures.iter().chain(repeated).for_each(|message| host.report(message, false));
+        let repeated = shared
+            .frame
+            .failures
+            .last()
+            .into_iter()
+            .flat_map(|last| std::iter::repeat_n(last, further));
+        shared
+            .frame
+            .failures
+            .iter()
+            .chain(repeated)
+            .for_each(|message| host.report(message, false));
         shared.frame.failures.clear();
     }
 
@@ -161,7 +245,12 @@ impl Database {
         is_deterministic: bool,
         body: impl Fn(&Context<'_>, &mut Frame) -> Result<Stored, String> + Send + 'static,
     ) -> anyhow::Result<()> {
-        let flags = FunctionFlags::default() | if is_deterministic { FunctionFlags::SQLITE_DETERMINISTIC } else { FunctionFlags::empty() };
+        let flags = FunctionFlags::default()
+            | if is_deterministic {
+                FunctionFlags::SQLITE_DETERMINISTIC
+            } else {
+                FunctionFlags::empty()
+            };
         let (calling, last_bytes) = (self.calling.clone(), Cell::new(0));
         // SQLite retains each function's last result, so their sum is the row's size.
         let counted = move |context: &Context<'_>, frame: &mut Frame| {
@@ -173,11 +262,20 @@ impl Database {
             Ok(result)
         };
         self.checked(
-            self.connection.create_scalar_function(name, -1, flags, move |context| calling.compute(|frame| counted(context, frame))),
+            self.connection
+                .create_scalar_function(name, -1, flags, move |context| {
+                    calling.compute(|frame| counted(context, frame))
+                }),
         )
     }
 
-    pub(super) fn define_aggregate(&self, name: &str, aggregate: &Aggregate, types: Vec<Type>, is_sliding: bool) -> anyhow::Result<()> {
+    pub(super) fn define_aggregate(
+        &self,
+        name: &str,
+        aggregate: &Aggregate,
+        types: Vec<Type>,
+        is_sliding: bool,
+    ) -> anyhow::Result<()> {
         let folding = SqliteAggregate {
             aggregate: aggregate.clone(),
             types,
@@ -187,7 +285,12 @@ impl Database {
             result_bytes: Cell::new(0),
             calling: self.calling.clone(),
         };
-        self.checked(self.connection.create_window_function(name, -1, FunctionFlags::default(), folding))
+        self.checked(self.connection.create_window_function(
+            name,
+            -1,
+            FunctionFlags::default(),
+            folding,
+        ))
     }
 }
 
@@ -227,13 +330,25 @@ impl Drop for State {
 
 impl SqliteAggregate {
     fn start(&self) -> State {
-        let accumulator = if self.is_sliding { self.aggregate.start_sliding() } else { self.aggregate.start() };
-        State { accumulator: AssertUnwindSafe(accumulator), bytes: 0, total: self.state_bytes.clone() }
+        let accumulator = if self.is_sliding {
+            self.aggregate.start_sliding()
+        } else {
+            self.aggregate.start()
+        };
+        State {
+            accumulator: AssertUnwindSafe(accumulator),
+            bytes: 0,
+            total: self.state_bytes.clone(),
+        }
     }
 
     /// Checks a window function's FILTER, which is passed as an extra argument.
     fn is_filtered_out(&self, context: &Context<'_>) -> bool {
-        context.len() > self.types.len() && matches!(context.get_raw(self.types.len()), ValueRef::Null | ValueRef::Integer(0))
+        context.len() > self.types.len()
+            && matches!(
+                context.get_raw(self.types.len()),
+                ValueRef::Null | ValueRef::Integer(0)
+            )
     }
 
     fn after(&self, step: Outcome<()>) -> rusqlite::Result<()> {
@@ -250,14 +365,22 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
         if self.is_filtered_out(context) {
             return Ok(());
         }
-        let arguments: Vec<Value> = self.types.iter().enumerate().map(|(index, ty)| from_sqlite(context.get_raw(index), ty)).collect();
+        let arguments: Vec<Value> = self
+            .types
+            .iter()
+            .enumerate()
+            .map(|(index, ty)| from_sqlite(context.get_raw(index), ty))
+            .collect();
         self.after(state.accumulator.add(&arguments))?;
-        if state.update_memory_usage() <= self.max_bytes.max(SMALL_STATES_BYTES) && state.bytes <= self.max_bytes {
+        if state.update_memory_usage() <= self.max_bytes.max(SMALL_STATES_BYTES)
+            && state.bytes <= self.max_bytes
+        {
             return Ok(());
         }
         let (name, megabytes) = (&self.aggregate.name, self.max_bytes >> 20);
         self.after(Err(Failure::Fatal(format!(
-            "{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose fewer rows."
+            "{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose \
+             fewer rows."
         ))))
     }
 
@@ -268,7 +391,10 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
 
 impl WindowAggregate<State, Stored> for SqliteAggregate {
     fn value(&self, state: Option<&mut State>) -> rusqlite::Result<Stored> {
-        let outcome = state.map_or_else(|| self.start().accumulator.result(), |state| state.accumulator.result());
+        let outcome = state.map_or_else(
+            || self.start().accumulator.result(),
+            |state| state.accumulator.result(),
+        );
         self.calling.compute(|frame| {
             let result = to_sqlite(&frame.null_unless_fatal(outcome)?);
             let bytes = ValueRef::from(&result).as_bytes().map_or(0, <[u8]>::len);
@@ -278,7 +404,11 @@ impl WindowAggregate<State, Stored> for SqliteAggregate {
     }
 
     fn inverse(&self, context: &mut Context<'_>, state: &mut State) -> rusqlite::Result<()> {
-        if self.is_filtered_out(context) { Ok(()) } else { self.after(state.accumulator.remove_oldest()) }
+        if self.is_filtered_out(context) {
+            Ok(())
+        } else {
+            self.after(state.accumulator.remove_oldest())
+        }
     }
 }
 
@@ -295,10 +425,16 @@ impl functions::Aggregate<Option<Stored>, Stored> for SingleRow {
             return Ok(());
         }
         let message = "A scalar subquery returned several rows. Use an aggregate, LIMIT 1 or IN.";
-        self.0.null_unless_fatal(Err(Failure::Fatal(message.to_owned()))).map(drop)
+        self.0
+            .null_unless_fatal(Err(Failure::Fatal(message.to_owned())))
+            .map(drop)
     }
 
-    fn finalize(&self, _: &mut Context<'_>, state: Option<Option<Stored>>) -> rusqlite::Result<Stored> {
+    fn finalize(
+        &self,
+        _: &mut Context<'_>,
+        state: Option<Option<Stored>>,
+    ) -> rusqlite::Result<Stored> {
         Ok(state.flatten().unwrap_or(Stored::Null))
     }
 }

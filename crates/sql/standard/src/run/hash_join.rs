@@ -29,22 +29,71 @@ pub(super) struct HashJoin<'a> {
 
 impl<'a> HashJoin<'a> {
     /// Reads the smaller side. Returns `None` for other plans, or if that side is too large.
-    pub(super) fn load(plan: &'a Plan, reader: &mut Reader<'_>) -> anyhow::Result<Option<HashJoin<'a>>> {
-        let Op::Join { kind: kind @ (JoinKind::Inner | JoinKind::Left), conditions } = &plan.op else { return Ok(None) };
-        let [Plan { op: Op::Read(left), .. }, Plan { op: Op::Read(right), .. }] = &plan.inputs[..] else { return Ok(None) };
-        let is_swapped = *kind == JoinKind::Inner && reader.host.max_records(&left.scan) < reader.host.max_records(&right.scan);
-        let (probe, build): (&Read, &Read) = if is_swapped { (right, left) } else { (left, right) };
+    pub(super) fn load(
+        plan: &'a Plan,
+        reader: &mut Reader<'_>,
+    ) -> anyhow::Result<Option<HashJoin<'a>>> {
+        let Op::Join {
+            kind: kind @ (JoinKind::Inner | JoinKind::Left),
+            conditions,
+        } = &plan.op
+        else {
+            return Ok(None);
+        };
+        let [
+            Plan {
+                op: Op::Read(left), ..
+            },
+            Plan {
+                op: Op::Read(right),
+                ..
+            },
+        ] = &plan.inputs[..]
+        else {
+            return Ok(None);
+        };
+        let is_swapped = *kind == JoinKind::Inner
+            && reader.host.max_records(&left.scan) < reader.host.max_records(&right.scan);
+        let (probe, build): (&Read, &Read) = if is_swapped {
+            (right, left)
+        } else {
+            (left, right)
+        };
         let pair = |condition: &Expr| {
-            let (Kind::Compare(ComparisonOperator::Equal), [one, other]) = (&condition.kind, &condition.arguments[..]) else { return None };
-            let side = |read: &Read| [one, other].into_iter().filter_map(Expr::as_column).find(|id| read.outputs.contains(id));
+            let (Kind::Compare(ComparisonOperator::Equal), [one, other]) =
+                (&condition.kind, &condition.arguments[..])
+            else {
+                return None;
+            };
+            let side = |read: &Read| {
+                [one, other]
+                    .into_iter()
+                    .filter_map(Expr::as_column)
+                    .find(|id| read.outputs.contains(id))
+            };
             side(probe).zip(side(build))
         };
-        let Some((probe_keys, build_keys)) = conditions.iter().map(pair).collect::<Option<(Vec<_>, Vec<_>)>>() else { return Ok(None) };
-        let (share, min_row_bytes) = (reader.share(), ENTRY_BYTES + build.outputs.len() * size_of::<Value>());
-        if probe_keys.is_empty() || reader.host.max_records(&build.scan) > (share / min_row_bytes) as u64 {
+        let Some((probe_keys, build_keys)) = conditions
+            .iter()
+            .map(pair)
+            .collect::<Option<(Vec<_>, Vec<_>)>>()
+        else {
+            return Ok(None);
+        };
+        let (share, min_row_bytes) = (
+            reader.share(),
+            ENTRY_BYTES + build.outputs.len() * size_of::<Value>(),
+        );
+        if probe_keys.is_empty()
+            || reader.host.max_records(&build.scan) > (share / min_row_bytes) as u64
+        {
             return Ok(None);
         }
-        let (mut ends, mut next, mut values) = (HashMap::<Key, (usize, usize)>::new(), Vec::new(), Vec::new());
+        let (mut ends, mut next, mut values) = (
+            HashMap::<Key, (usize, usize)>::new(),
+            Vec::new(),
+            Vec::new(),
+        );
         let (mut key, mut bytes) = (Vec::new(), 0);
         reader.each(build, &mut |frame, _| {
             if build_keys.iter().any(|id| frame.get(*id).is_null()) {
@@ -54,14 +103,30 @@ impl<'a> HashJoin<'a> {
             let row = next.len();
             next.push(row);
             match ends.entry(Key::new(&key)) {
-                Entry::Occupied(known) => next[std::mem::replace(&mut known.into_mut().1, row)] = row,
+                Entry::Occupied(known) => {
+                    next[std::mem::replace(&mut known.into_mut().1, row)] = row
+                }
                 Entry::Vacant(new) => _ = new.insert((row, row)),
             }
-            bytes += ENTRY_BYTES + key.len() + build.outputs.iter().map(|id| bytes_of(frame.get(*id))).sum::<usize>();
+            bytes += ENTRY_BYTES
+                + key.len()
+                + build
+                    .outputs
+                    .iter()
+                    .map(|id| bytes_of(frame.get(*id)))
+                    .sum::<usize>();
             values.extend(build.outputs.iter().map(|id| frame.get(*id).clone()));
             Ok(bytes <= share)
         })?;
-        Ok((bytes <= share).then_some(HashJoin { probe, build, probe_keys, keeps_unmatched: *kind == JoinKind::Left, ends, next, values }))
+        Ok((bytes <= share).then_some(HashJoin {
+            probe,
+            build,
+            probe_keys,
+            keeps_unmatched: *kind == JoinKind::Left,
+            ends,
+            next,
+            values,
+        }))
     }
 
     /// Calls `take` for each row that the frame's record joins, until it returns false.
@@ -75,10 +140,18 @@ impl<'a> HashJoin<'a> {
         let (outputs, row_bytes) = (&self.build.outputs, frame.row_bytes);
         let Some(&(first, last)) = self.ends.get(&key[..]) else {
             outputs.iter().for_each(|id| frame.set(*id, Value::Null));
-            return if self.keeps_unmatched { take(frame) } else { Ok(true) };
+            return if self.keeps_unmatched {
+                take(frame)
+            } else {
+                Ok(true)
+            };
         };
-        for row in std::iter::successors(Some(first), |row| (*row != last).then(|| self.next[*row])) {
-            outputs.iter().zip(&self.values[row * outputs.len()..]).for_each(|(id, value)| frame.set(*id, value.clone()));
+        for row in std::iter::successors(Some(first), |row| (*row != last).then(|| self.next[*row]))
+        {
+            outputs
+                .iter()
+                .zip(&self.values[row * outputs.len()..])
+                .for_each(|(id, value)| frame.set(*id, value.clone()));
             frame.row_bytes = row_bytes;
             if !take(frame)? {
                 return Ok(false);

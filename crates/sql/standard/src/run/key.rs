@@ -21,13 +21,17 @@ pub(super) enum Key {
 /// Replaces `key` with the encoding of these columns.
 pub(super) fn encode_columns(frame: &Frame, columns: &[ColumnId], key: &mut Vec<u8>) {
     key.clear();
-    columns.iter().for_each(|id| append_key(frame.get(*id), key));
+    columns
+        .iter()
+        .for_each(|id| append_key(frame.get(*id), key));
 }
 
 impl Key {
     pub(super) fn new(bytes: &[u8]) -> Key {
         let mut inline = [0; INLINE_BYTES];
-        let Some(start) = inline.get_mut(..bytes.len()) else { return Key::Boxed(bytes.into()) };
+        let Some(start) = inline.get_mut(..bytes.len()) else {
+            return Key::Boxed(bytes.into());
+        };
         start.copy_from_slice(bytes);
         Key::Inline(bytes.len() as u8, inline)
     }

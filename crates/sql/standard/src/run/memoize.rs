@@ -28,11 +28,20 @@ struct MemoTable {
 
 impl SqliteGenerator<'_> {
     /// Wraps `subquery` so that it runs once per distinct set of correlated values.
-    pub(super) fn memoize_subquery(&mut self, plan: &Plan, subquery: String) -> anyhow::Result<String> {
+    pub(super) fn memoize_subquery(
+        &mut self,
+        plan: &Plan,
+        subquery: String,
+    ) -> anyhow::Result<String> {
         let keys: Vec<ColumnId> = plan.outer().into_iter().collect();
         let all = &self.program.subqueries;
         let is_volatile = |plan: &Plan| plan.op.expressions().into_iter().any(Expr::is_volatile);
-        if !(1..=MAX_KEYS).contains(&keys.len()) || all.iter().flat_map(|subquery| subquery.plan.walk()).any(is_volatile) {
+        if !(1..=MAX_KEYS).contains(&keys.len())
+            || all
+                .iter()
+                .flat_map(|subquery| subquery.plan.walk())
+                .any(is_volatile)
+        {
             return Ok(subquery);
         }
         let (count, max_bytes) = (keys.len(), self.database.max_bytes / 16 / all.len());
@@ -40,13 +49,28 @@ impl SqliteGenerator<'_> {
         let values = Arc::new(Mutex::new(MemoTable::default()));
         let define = |name: &str, body: Body| {
             let values = values.clone();
-            self.database.define_scalar(name, false, move |context, _| Ok(body(&mut values.lock(), key_of(context, count), context)))
+            self.database.define_scalar(name, false, move |context, _| {
+                Ok(body(&mut values.lock(), key_of(context, count), context))
+            })
         };
-        define(&knows, Box::new(|values, key, _| values.known.contains_key(&key).into()))?;
-        define(&recall, Box::new(|values, key, _| values.known.get(&key).cloned().unwrap_or(Stored::Null)))?;
-        define(&keep, Box::new(move |values, key, context| values.keep(key, context.get(count).unwrap_or(Stored::Null), max_bytes)))?;
+        define(
+            &knows,
+            Box::new(|values, key, _| values.known.contains_key(&key).into()),
+        )?;
+        define(
+            &recall,
+            Box::new(|values, key, _| values.known.get(&key).cloned().unwrap_or(Stored::Null)),
+        )?;
+        define(
+            &keep,
+            Box::new(move |values, key, context| {
+                values.keep(key, context.get(count).unwrap_or(Stored::Null), max_bytes)
+            }),
+        )?;
         let keys = names(&keys);
-        Ok(format!("(CASE WHEN {knows}({keys}) THEN {recall}({keys}) ELSE {keep}({keys}, {subquery}) END)"))
+        Ok(format!(
+            "(CASE WHEN {knows}({keys}) THEN {recall}({keys}) ELSE {keep}({keys}, {subquery}) END)"
+        ))
     }
 }
 
@@ -56,7 +80,8 @@ impl MemoTable {
         if self.bytes > max_bytes {
             *self = MemoTable::default();
         }
-        self.bytes += ENTRY_BYTES + key.len() + ValueRef::from(&value).as_bytes().map_or(0, <[u8]>::len);
+        self.bytes +=
+            ENTRY_BYTES + key.len() + ValueRef::from(&value).as_bytes().map_or(0, <[u8]>::len);
         self.known.insert(key, value.clone());
         value
     }

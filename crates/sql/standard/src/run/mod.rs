@@ -31,9 +31,18 @@ pub(crate) fn run(program: &QueryPlan, host: &mut dyn Host, limits: &Limits) -> 
     }
     let reader = Reader::new(host, limits);
     let database = Database::open(limits)?;
-    let mut writer =
-        SqliteGenerator { program, database: &database, reader, shared: HashMap::new(), subqueries: HashMap::new(), mentions: 0, names: 0 };
-    let outcome = writer.result().and_then(|statement| database.each_row(&statement, program, writer.reader.host));
+    let mut writer = SqliteGenerator {
+        program,
+        database: &database,
+        reader,
+        shared: HashMap::new(),
+        subqueries: HashMap::new(),
+        mentions: 0,
+        names: 0,
+    };
+    let outcome = writer
+        .result()
+        .and_then(|statement| database.each_row(&statement, program, writer.reader.host));
     database.report_failures(writer.reader.host);
     outcome
 }

@@ -14,7 +14,8 @@ use crate::tables::{Entry, Host};
 pub(super) const CANCELLED: &str = "The query was cancelled.";
 
 /// A callback that stores one row.
-pub(super) type Store<'a> = &'a mut dyn FnMut(&mut dyn Iterator<Item = &Value>) -> anyhow::Result<()>;
+pub(super) type Store<'a> =
+    &'a mut dyn FnMut(&mut dyn Iterator<Item = &Value>) -> anyhow::Result<()>;
 
 /// A callback that gets the frame's row, and returns false to stop.
 pub(super) type Take<'a> = &'a mut dyn FnMut(&mut Frame, &mut dyn Host) -> anyhow::Result<bool>;
@@ -28,7 +29,11 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(host: &'a mut dyn Host, limits: &'a Limits) -> Reader<'a> {
-        Reader { host, limits, reported: 0 }
+        Reader {
+            host,
+            limits,
+            reported: 0,
+        }
     }
 
     /// The memory that a fast path may use.
@@ -38,9 +43,13 @@ impl<'a> Reader<'a> {
 
     /// Calls `take` for each matching record until it returns false. Returns the count read.
     pub(super) fn each(&mut self, read: &Read, take: Take<'_>) -> anyhow::Result<i64> {
-        let (mut frame, mut row, mut counts) = (Frame::default(), Row::new(), vec![0_u64; read.steps.len()]);
+        let (mut frame, mut row, mut counts) =
+            (Frame::default(), Row::new(), vec![0_u64; read.steps.len()]);
         let (reported, mut sequence) = (std::mem::take(&mut self.reported), 0);
-        let mut wants_more = !read.steps.iter().any(|step| matches!(step, Step::Limit { take: Some(0), .. }));
+        let mut wants_more = !read
+            .steps
+            .iter()
+            .any(|step| matches!(step, Step::Limit { take: Some(0), .. }));
         if wants_more {
             self.host.begin(&read.scan)?;
         }
@@ -48,14 +57,23 @@ impl<'a> Reader<'a> {
             if self.limits.is_cancelled.load(Relaxed) {
                 bail!(CANCELLED);
             }
-            read.columns.iter().zip(row.drain(..)).for_each(|(id, value)| frame.set(*id, value));
+            read.columns
+                .iter()
+                .zip(row.drain(..))
+                .for_each(|(id, value)| frame.set(*id, value));
             frame.row_bytes = 0;
             frame.set(read.sequence, Value::BigInt(sequence));
             frame.set(read.is_tombstone, Value::Boolean(entry == Entry::Tombstone));
-            if apply_steps(&read.steps, &mut counts, &mut frame, &mut wants_more).map_err(|fatal| anyhow!(fatal))? {
+            if apply_steps(&read.steps, &mut counts, &mut frame, &mut wants_more)
+                .map_err(|fatal| anyhow!(fatal))?
+            {
                 wants_more &= take(&mut frame, self.host)?;
             }
-            frame.failures.drain(..).filter(|_| sequence >= reported).for_each(|message| self.host.report(&message, true));
+            frame
+                .failures
+                .drain(..)
+                .filter(|_| sequence >= reported)
+                .for_each(|message| self.host.report(&message, true));
             sequence += 1;
         }
         Ok(sequence)
@@ -64,10 +82,21 @@ impl<'a> Reader<'a> {
 
 /// Sends a result row to the host. Returns false to stop the query.
 pub(super) fn emit(shown: &[Expr], frame: &mut Frame, host: &mut dyn Host) -> anyhow::Result<bool> {
-    host.emit(shown.iter().map(|value| frame.evaluate(value)).collect::<Result<_, _>>().map_err(|fatal| anyhow!(fatal))?)
+    host.emit(
+        shown
+            .iter()
+            .map(|value| frame.evaluate(value))
+            .collect::<Result<_, _>>()
+            .map_err(|fatal| anyhow!(fatal))?,
+    )
 }
 
-fn apply_steps(steps: &[Step], counts: &mut [u64], frame: &mut Frame, wants_more: &mut bool) -> Result<bool, String> {
+fn apply_steps(
+    steps: &[Step],
+    counts: &mut [u64],
+    frame: &mut Frame,
+    wants_more: &mut bool,
+) -> Result<bool, String> {
     for (step, count) in steps.iter().zip(counts) {
         match step {
             Step::Filter(condition) if frame.holds(condition)? => {}

@@ -1,5 +1,5 @@
-//! Reduces a pipeline's rows in memory, so that SQLite stores fewer: to the top N, the first of each
-//! partition, or groups.
+//! Reduces a pipeline's rows in memory, so that SQLite stores fewer: to the top N, the first of
+//! each partition, or groups.
 
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
@@ -18,8 +18,16 @@ use crate::ordering::compare;
 use crate::plan::{AggregateCall, Grouping, SortKey, WindowCall};
 
 impl Reader<'_> {
-    pub(super) fn store_all(&mut self, input: &Pipeline<'_>, store: Store<'_>) -> anyhow::Result<()> {
-        input.each(self, &mut |frame, _| store(&mut input.outputs.iter().map(|id| frame.get(*id))).map(|()| true)).map(drop)
+    pub(super) fn store_all(
+        &mut self,
+        input: &Pipeline<'_>,
+        store: Store<'_>,
+    ) -> anyhow::Result<()> {
+        input
+            .each(self, &mut |frame, _| {
+                store(&mut input.outputs.iter().map(|id| frame.get(*id))).map(|()| true)
+            })
+            .map(drop)
     }
 
     /// Stores at least the first `count` rows in this order.
@@ -35,10 +43,15 @@ impl Reader<'_> {
         let size = |row: &Row| row.iter().map(bytes_of).sum::<usize>();
         input.each(self, &mut |frame, _| {
             // After a selection, the row at `count` is the best of those that are not needed.
-            if is_full && compare_rows(&keys, |_, key| frame.get(key.column), &kept[count]).is_ge() {
+            if is_full && compare_rows(&keys, |_, key| frame.get(key.column), &kept[count]).is_ge()
+            {
                 return Ok(true);
             }
-            let row: Row = input.outputs.iter().map(|id| frame.get(*id).clone()).collect();
+            let row: Row = input
+                .outputs
+                .iter()
+                .map(|id| frame.get(*id).clone())
+                .collect();
             bytes += size(&row);
             kept.push(row);
             if kept.len() > count.saturating_mul(2).max(1_000) {
@@ -56,17 +69,35 @@ impl Reader<'_> {
         kept.iter().try_for_each(|row| store(&mut row.iter()))
     }
 
-    /// Stores at least the first row of each of the window's partitions. Returns whether only those.
-    pub(super) fn store_firsts(&mut self, input: &Pipeline<'_>, window: &WindowCall, store: Store<'_>) -> anyhow::Result<bool> {
-        let (keys, width, share) = (positions_of(&window.order, input), input.outputs.len(), self.share());
+    /// Stores at least the first row of each of the window's partitions. Returns whether only
+    /// those.
+    pub(super) fn store_firsts(
+        &mut self,
+        input: &Pipeline<'_>,
+        window: &WindowCall,
+        store: Store<'_>,
+    ) -> anyhow::Result<bool> {
+        let (keys, width, share) = (
+            positions_of(&window.order, input),
+            input.outputs.len(),
+            self.share(),
+        );
         let (mut starts, mut values) = (HashMap::<Key, usize>::new(), Vec::<Value>::new());
         let (mut key, mut bytes, mut is_exact) = (Vec::new(), 0, true);
         input.each(self, &mut |frame, _| {
             encode_columns(frame, &window.partition, &mut key);
-            match starts.get(&key[..]).map(|start| &mut values[*start..][..width]) {
-                Some(first) if compare_rows(&keys, |_, key| frame.get(key.column), first).is_ge() => {}
+            match starts
+                .get(&key[..])
+                .map(|start| &mut values[*start..][..width])
+            {
+                Some(first)
+                    if compare_rows(&keys, |_, key| frame.get(key.column), first).is_ge() => {}
                 Some(first) => {
-                    for (value, id) in first.iter_mut().zip(&input.outputs).filter(|(_, id)| !window.partition.contains(id)) {
+                    for (value, id) in first
+                        .iter_mut()
+                        .zip(&input.outputs)
+                        .filter(|(_, id)| !window.partition.contains(id))
+                    {
                         bytes = bytes + bytes_of(frame.get(*id)) - bytes_of(value);
                         value.clone_from(frame.get(*id));
                     }
@@ -74,22 +105,40 @@ impl Reader<'_> {
                 None => {
                     starts.insert(Key::new(&key), values.len());
                     values.extend(input.outputs.iter().map(|id| frame.get(*id).clone()));
-                    bytes += ENTRY_BYTES + key.len() + input.outputs.iter().map(|id| bytes_of(frame.get(*id))).sum::<usize>();
+                    bytes += ENTRY_BYTES
+                        + key.len()
+                        + input
+                            .outputs
+                            .iter()
+                            .map(|id| bytes_of(frame.get(*id)))
+                            .sum::<usize>();
                 }
             }
             if bytes > share {
-                std::mem::take(&mut values).chunks(width).try_for_each(|row| store(&mut row.iter()))?;
+                std::mem::take(&mut values)
+                    .chunks(width)
+                    .try_for_each(|row| store(&mut row.iter()))?;
                 (starts, bytes, is_exact) = (HashMap::new(), 0, false);
             }
             Ok(true)
         })?;
-        values.chunks(width).try_for_each(|row| store(&mut row.iter())).map(|()| is_exact)
+        values
+            .chunks(width)
+            .try_for_each(|row| store(&mut row.iter()))
+            .map(|()| is_exact)
     }
 
     /// Aggregates in memory and stores the groups. Stores nothing and returns false if too large.
-    pub(super) fn store_groups(&mut self, input: &Pipeline<'_>, grouping: &Grouping, store: Store<'_>) -> anyhow::Result<bool> {
+    pub(super) fn store_groups(
+        &mut self,
+        input: &Pipeline<'_>,
+        grouping: &Grouping,
+        store: Store<'_>,
+    ) -> anyhow::Result<bool> {
         let (mut groups, share) = (Groups::new(grouping), self.share());
-        let count = input.each(self, &mut |frame, _| groups.add(frame).map(|()| groups.bytes <= share))?;
+        let count = input.each(self, &mut |frame, _| {
+            groups.add(frame).map(|()| groups.bytes <= share)
+        })?;
         if groups.bytes > share {
             self.reported = count;
             return Ok(false);
@@ -97,9 +146,16 @@ impl Reader<'_> {
         let mut frame = Frame::default();
         for Group { mut keys, states } in groups.by_key.into_values() {
             for mut state in states {
-                keys.push(frame.null_unless_fatal(state.accumulator.result()).map_err(|fatal| anyhow!(fatal))?);
+                keys.push(
+                    frame
+                        .null_unless_fatal(state.accumulator.result())
+                        .map_err(|fatal| anyhow!(fatal))?,
+                );
             }
-            frame.failures.drain(..).for_each(|message| self.host.report(&message, false));
+            frame
+                .failures
+                .drain(..)
+                .for_each(|message| self.host.report(&message, false));
             store(&mut keys.iter())?;
         }
         Ok(true)
@@ -108,10 +164,17 @@ impl Reader<'_> {
 
 /// Pairs each sort key with its index in a stored row.
 fn positions_of(order: &[SortKey], input: &Pipeline<'_>) -> Vec<(usize, SortKey)> {
-    order.iter().filter_map(|key| Some((input.outputs.iter().position(|id| *id == key.column)?, *key))).collect()
+    order
+        .iter()
+        .filter_map(|key| Some((input.outputs.iter().position(|id| *id == key.column)?, *key)))
+        .collect()
 }
 
-fn compare_rows<'a>(keys: &[(usize, SortKey)], left: impl Fn(usize, &SortKey) -> &'a Value, right: &[Value]) -> Ordering {
+fn compare_rows<'a>(
+    keys: &[(usize, SortKey)],
+    left: impl Fn(usize, &SortKey) -> &'a Value,
+    right: &[Value],
+) -> Ordering {
     keys.iter()
         .map(|(index, key)| compare_by_key(left(*index, key), &right[*index], key))
         .find(|order| order.is_ne())
@@ -119,8 +182,16 @@ fn compare_rows<'a>(keys: &[(usize, SortKey)], left: impl Fn(usize, &SortKey) ->
 }
 
 fn compare_by_key(left: &Value, right: &Value, key: &SortKey) -> Ordering {
-    let is_reversed = if left.is_null() || right.is_null() { key.nulls_first } else { key.is_descending };
-    if is_reversed { compare(right, left) } else { compare(left, right) }
+    let is_reversed = if left.is_null() || right.is_null() {
+        key.nulls_first
+    } else {
+        key.is_descending
+    };
+    if is_reversed {
+        compare(right, left)
+    } else {
+        compare(left, right)
+    }
 }
 
 struct Groups<'a> {
@@ -145,7 +216,13 @@ struct State {
 
 impl<'a> Groups<'a> {
     fn new(grouping: &'a Grouping) -> Groups<'a> {
-        let mut groups = Groups { grouping, by_key: IndexMap::new(), bytes: 0, key: Vec::new(), arguments: Row::new() };
+        let mut groups = Groups {
+            grouping,
+            by_key: IndexMap::new(),
+            bytes: 0,
+            key: Vec::new(),
+            arguments: Row::new(),
+        };
         if grouping.keys.is_empty() {
             groups.start(Row::new());
         }
@@ -153,20 +230,36 @@ impl<'a> Groups<'a> {
     }
 
     fn start(&mut self, keys: Row) -> usize {
-        let start = |(_, call): &(_, AggregateCall)| State { accumulator: call.aggregate.start(), seen: HashSet::new() };
+        let start = |(_, call): &(_, AggregateCall)| State {
+            accumulator: call.aggregate.start(),
+            seen: HashSet::new(),
+        };
         let states: Vec<State> = self.grouping.calls.iter().map(start).collect();
         self.bytes += 2 * ENTRY_BYTES + self.key.len() + keys.iter().map(bytes_of).sum::<usize>();
-        self.bytes += states.iter().map(|state| size_of::<State>() + state.accumulator.bytes()).sum::<usize>();
-        self.by_key.insert_full(Key::new(&self.key), Group { keys, states }).0
+        self.bytes += states
+            .iter()
+            .map(|state| size_of::<State>() + state.accumulator.bytes())
+            .sum::<usize>();
+        self.by_key
+            .insert_full(Key::new(&self.key), Group { keys, states })
+            .0
     }
 
     fn add(&mut self, frame: &mut Frame) -> anyhow::Result<()> {
         let Grouping { keys, calls } = self.grouping;
         encode_columns(frame, keys, &mut self.key);
-        let known = if keys.is_empty() { Some(0) } else { self.by_key.get_index_of(&self.key[..]) };
-        let index = known.unwrap_or_else(|| self.start(keys.iter().map(|id| frame.get(*id).clone()).collect()));
+        let known = if keys.is_empty() {
+            Some(0)
+        } else {
+            self.by_key.get_index_of(&self.key[..])
+        };
+        let index = known
+            .unwrap_or_else(|| self.start(keys.iter().map(|id| frame.get(*id).clone()).collect()));
         for ((_, call), state) in calls.iter().zip(&mut self.by_key[index].states) {
-            if call.filter.is_some_and(|filter| frame.get(filter).as_bool() != Some(true)) {
+            if call
+                .filter
+                .is_some_and(|filter| frame.get(filter).as_bool() != Some(true))
+            {
                 continue;
             }
             if call.is_distinct {
@@ -180,12 +273,15 @@ impl<'a> Groups<'a> {
                 std::slice::from_ref(frame.get(only))
             } else {
                 self.arguments.clear();
-                self.arguments.extend(call.arguments.iter().map(|id| frame.get(*id).clone()));
+                self.arguments
+                    .extend(call.arguments.iter().map(|id| frame.get(*id).clone()));
                 &self.arguments[..]
             };
             self.bytes = self.bytes.saturating_sub(state.accumulator.bytes());
             if let Err(failure) = state.accumulator.add(arguments) {
-                frame.null_unless_fatal(Err(failure)).map_err(|fatal| anyhow!(fatal))?;
+                frame
+                    .null_unless_fatal(Err(failure))
+                    .map_err(|fatal| anyhow!(fatal))?;
             }
             self.bytes += state.accumulator.bytes();
         }

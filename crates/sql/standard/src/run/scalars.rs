@@ -30,18 +30,31 @@ impl SqliteGenerator<'_> {
                 _ => return self.callback(value, |value| to_sqlite(&value)),
             },
             Kind::Subquery(index) => return self.subquery(*index, &value.arguments),
-            Kind::Call(_) | Kind::Lambda(_) => return self.callback(value, |value| to_sqlite(&value)),
-            _ if value.arguments.len() > MAX_OPERANDS && !value.has_subquery() => return self.callback(value, |value| to_sqlite(&value)),
+            Kind::Call(_) | Kind::Lambda(_) => {
+                return self.callback(value, |value| to_sqlite(&value));
+            }
+            _ if value.arguments.len() > MAX_OPERANDS && !value.has_subquery() => {
+                return self.callback(value, |value| to_sqlite(&value));
+            }
             _ => {}
         }
         let parts = self.scalars(&value.arguments)?;
         Ok(match (&value.kind, &parts[..]) {
             (Kind::Not, [only]) => format!("(NOT {only})"),
             (Kind::IsNull, [only]) => format!("({only} IS NULL)"),
-            (Kind::Compare(operator), [left, right]) => format!("({left} {} {right})", operator.symbol()),
+            (Kind::Compare(operator), [left, right]) => {
+                format!("({left} {} {right})", operator.symbol())
+            }
             (Kind::Case, [whens @ .., default]) => {
-                let whens: String = whens.chunks_exact(2).map(|pair| format!("WHEN {} THEN {} ", pair[0], pair[1])).collect();
-                if whens.is_empty() { default.clone() } else { format!("(CASE {whens}ELSE {default} END)") }
+                let whens: String = whens
+                    .chunks_exact(2)
+                    .map(|pair| format!("WHEN {} THEN {} ", pair[0], pair[1]))
+                    .collect();
+                if whens.is_empty() {
+                    default.clone()
+                } else {
+                    format!("(CASE {whens}ELSE {default} END)")
+                }
             }
             (Kind::And, _) => format!("({})", parts.join(" AND ")),
             (Kind::Or, _) => format!("({})", parts.join(" OR ")),
@@ -51,9 +64,14 @@ impl SqliteGenerator<'_> {
 
     /// Registers a callback that evaluates the expression, and returns the SQL that calls it.
     fn callback(&mut self, value: &Expr, encode: fn(Value) -> Stored) -> anyhow::Result<String> {
-        let (mut value, mut inputs, mut texts) = (value.clone(), Vec::<(ColumnId, Type)>::new(), Vec::new());
+        let (mut value, mut inputs, mut texts) =
+            (value.clone(), Vec::<(ColumnId, Type)>::new(), Vec::new());
         if matches!(value.kind, Kind::Call(_) | Kind::Lambda(_)) {
-            for argument in value.arguments.iter_mut().filter(|argument| argument.has_subquery()) {
+            for argument in value
+                .arguments
+                .iter_mut()
+                .filter(|argument| argument.has_subquery())
+            {
                 let id = ColumnId(self.program.types.len() + inputs.len());
                 texts.push(self.scalar(argument)?);
                 inputs.push((id, argument.ty.clone()));
@@ -64,60 +82,118 @@ impl SqliteGenerator<'_> {
             value = Expr::column(ColumnId(self.program.types.len()), value.ty);
             inputs.extend(value.as_column().map(|id| (id, value.ty.clone())));
         }
-        for (id, ty) in value.columns().into_iter().filter_map(|id| Some((id, self.program.types.get(id.0)?))) {
+        for (id, ty) in value
+            .columns()
+            .into_iter()
+            .filter_map(|id| Some((id, self.program.types.get(id.0)?)))
+        {
             texts.push(name(id));
             inputs.push((id, ty.clone()));
         }
         let function = self.new_name();
-        self.database.define_scalar(&function, value.is_pure(), move |context, frame| {
-            inputs.iter().enumerate().for_each(|(index, (id, ty))| frame.set(*id, from_sqlite(context.get_raw(index), ty)));
-            frame.evaluate(&value).map(encode)
-        })?;
+        self.database
+            .define_scalar(&function, value.is_pure(), move |context, frame| {
+                inputs.iter().enumerate().for_each(|(index, (id, ty))| {
+                    frame.set(*id, from_sqlite(context.get_raw(index), ty))
+                });
+                frame.evaluate(&value).map(encode)
+            })?;
         Ok(format!("{function}({})", texts.join(", ")))
     }
 
     fn subquery(&mut self, index: usize, arguments: &[Expr]) -> anyhow::Result<String> {
         let program = self.program;
-        let Subquery { usage, plan, outputs } = &program.subqueries[index];
+        let Subquery {
+            usage,
+            plan,
+            outputs,
+        } = &program.subqueries[index];
         let before = self.mentions;
         if !self.subqueries.contains_key(&index) {
             let block = self.block(plan)?;
             // Nest the block, or dropping its output columns would also drop its aggregation.
-            let select = if block.is_closed { block.nested(&program.needed) } else { block }.select(outputs);
-            self.subqueries.insert(index, (select, self.mentions - before));
+            let select = if block.is_closed {
+                block.nested(&program.needed)
+            } else {
+                block
+            }
+            .select(outputs);
+            self.subqueries
+                .insert(index, (select, self.mentions - before));
         }
         let (select, inner_mentions) = self.subqueries[&index].clone();
         self.mentions = before + inner_mentions + 1;
         if self.mentions > MAX_SUBQUERY_REFERENCES {
-            anyhow::bail!("The query repeats its subqueries more than {MAX_SUBQUERY_REFERENCES} times. Select their results in a WITH.");
+            anyhow::bail!(
+                "The query repeats its subqueries more than {MAX_SUBQUERY_REFERENCES} times. \
+                 Select their results in a WITH."
+            );
         }
         Ok(match usage {
             SubqueryKind::Exists => format!("(EXISTS ({select}))"),
-            SubqueryKind::Value => self.memoize_subquery(plan, format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])))?,
-            SubqueryKind::In => format!("(({}) IN ({select}))", self.scalars(&arguments[..outputs.len()])?.join(", ")),
+            SubqueryKind::Value => self.memoize_subquery(
+                plan,
+                format!(
+                    "(SELECT only({}) FROM ({select} LIMIT 2))",
+                    name(outputs[0])
+                ),
+            )?,
+            SubqueryKind::In => format!(
+                "(({}) IN ({select}))",
+                self.scalars(&arguments[..outputs.len()])?.join(", ")
+            ),
         })
     }
 
     /// Implements UNNEST with `json_each`. Returns its call, and the function that decodes an item.
-    pub(super) fn unnest_sql(&mut self, array: &Expr, item: ColumnId) -> anyhow::Result<(String, String)> {
+    pub(super) fn unnest_sql(
+        &mut self,
+        array: &Expr,
+        item: ColumnId,
+    ) -> anyhow::Result<(String, String)> {
         let list = self.callback(array, |array| match array {
-            Value::Array(items) => Stored::Text(format!("[{}]", items.iter().map(as_json_string).collect::<Vec<_>>().join(","))),
+            Value::Array(items) => Stored::Text(format!(
+                "[{}]",
+                items
+                    .iter()
+                    .map(as_json_string)
+                    .collect::<Vec<_>>()
+                    .join(",")
+            )),
             _ => Stored::Null,
         })?;
-        let (decode, holder) = (self.new_name(), Type::array(self.program.types[item.0].clone()));
-        self.database.define_scalar(&decode, true, move |context, _| {
-            let ValueRef::Text(digits) = context.get_raw(0) else { return Ok(Stored::Null) };
-            let bytes: Vec<u8> = digits.chunks_exact(2).map(|pair| (pair[0] & 15) << 4 | pair[1] & 15).collect();
-            let Value::Array(only) = from_sqlite(ValueRef::Blob(&bytes), &holder) else { return Ok(Stored::Null) };
-            Ok(only.first().map_or(Stored::Null, to_sqlite))
-        })?;
+        let (decode, holder) = (
+            self.new_name(),
+            Type::array(self.program.types[item.0].clone()),
+        );
+        self.database
+            .define_scalar(&decode, true, move |context, _| {
+                let ValueRef::Text(digits) = context.get_raw(0) else {
+                    return Ok(Stored::Null);
+                };
+                let bytes: Vec<u8> = digits
+                    .chunks_exact(2)
+                    .map(|pair| (pair[0] & 15) << 4 | pair[1] & 15)
+                    .collect();
+                let Value::Array(only) = from_sqlite(ValueRef::Blob(&bytes), &holder) else {
+                    return Ok(Stored::Null);
+                };
+                Ok(only.first().map_or(Stored::Null, to_sqlite))
+            })?;
         Ok((list, decode))
     }
 }
 
 /// Encodes an item as a one-element array (always a BLOB), with one letter per nibble.
 fn as_json_string(item: &Value) -> String {
-    let bytes = if let Stored::Blob(bytes) = to_sqlite(&Value::array([item.clone()])) { bytes } else { Vec::new() };
-    let letters = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|half| char::from(b'@' | half));
+    let bytes = if let Stored::Blob(bytes) = to_sqlite(&Value::array([item.clone()])) {
+        bytes
+    } else {
+        Vec::new()
+    };
+    let letters = bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .map(|half| char::from(b'@' | half));
     std::iter::once('"').chain(letters).chain(['"']).collect()
 }

@@ -75,7 +75,8 @@ impl Journal {
     pub(super) fn clear(&mut self, are_coming: bool) {
         self.buffer_pool.clear();
         let parts = self.parts.drain(..).map(|(_, outputs)| outputs);
-        self.buffer_pool.extend(parts.filter(|outputs| are_coming && !outputs.is_oversized()));
+        self.buffer_pool
+            .extend(parts.filter(|outputs| are_coming && !outputs.is_oversized()));
         self.buffer_pool.iter_mut().for_each(Outputs::clear);
         self.entries.clear();
         self.size_bytes = 0;
@@ -83,21 +84,27 @@ impl Journal {
 
     /// Returns whether any non-changelog record was sent.
     pub(super) fn has_sent_results(&self) -> bool {
-        self.entries
-            .iter()
-            .any(|entry| entry.state == SendState::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
+        self.entries.iter().any(|entry| {
+            entry.state == SendState::Sent
+                && !matches!(self.output(entry).1.destination, Destination::Changelog(_))
+        })
     }
 
     /// Marks all records for resending after a transaction abort.
     pub(super) fn mark_all_unsent(&mut self) {
-        self.entries.iter_mut().filter(|entry| entry.state == SendState::Sent).for_each(|entry| entry.state = SendState::Unsent);
+        self.entries
+            .iter_mut()
+            .filter(|entry| entry.state == SendState::Sent)
+            .for_each(|entry| entry.state = SendState::Unsent);
     }
 
     /// Marks for resending the records that overtook an unsent one of their key, to keep key order.
     pub(super) fn mark_reordered_unsent(&mut self, range: Range<usize>) {
         let mut unsent = HashSet::new();
         for entry in &mut self.entries[range] {
-            let Some(key) = self.parts[entry.place.0].1.get(entry.place.1).key else { continue };
+            let Some(key) = self.parts[entry.place.0].1.get(entry.place.1).key else {
+                continue;
+            };
             let row = (entry.target, entry.partition, key);
             match entry.state {
                 SendState::Unsent => drop(unsent.insert(row)),
@@ -109,12 +116,15 @@ impl Journal {
 
     /// Returns the next range at or after `from` with about `size_bytes` of unsent records.
     pub(super) fn next_unsent(&self, from: usize, size_bytes: usize) -> Option<Range<usize>> {
-        let mut unsent = (from..self.entries.len()).filter(|at| self.entries[*at].state == SendState::Unsent).peekable();
+        let mut unsent = (from..self.entries.len())
+            .filter(|at| self.entries[*at].state == SendState::Unsent)
+            .peekable();
         let (start, mut taken_bytes) = (*unsent.peek()?, 0);
         let end = unsent.find(|at| {
             let is_full = taken_bytes >= size_bytes;
             let Output { key, value, .. } = self.output(&self.entries[*at]).1;
-            taken_bytes += size_of::<Entry>() + key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+            taken_bytes +=
+                size_of::<Entry>() + key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
             is_full
         });
         Some(start..end.unwrap_or(self.entries.len()))
@@ -128,16 +138,38 @@ mod tests {
 
     #[test]
     fn only_later_records_of_an_unsent_key_are_resent() {
-        let records =
-            [("a", SendState::Sent), ("a", SendState::Unsent), ("b", SendState::Skipped), ("b", SendState::Sent), ("a", SendState::Sent)];
+        let records = [
+            ("a", SendState::Sent),
+            ("a", SendState::Unsent),
+            ("b", SendState::Skipped),
+            ("b", SendState::Sent),
+            ("a", SendState::Sent),
+        ];
         let (mut journal, mut outputs) = (Journal::default(), Outputs::default());
         for (at, (key, state)) in records.into_iter().enumerate() {
             let record = RecordContext::for_timer(0, 0);
-            outputs.push((Destination::Sink(0), Placement::Exact(0)), Some(key.as_bytes()), None, 0, None, record.origin());
-            journal.entries.push(Entry { place: (0, at), target: 0, partition: 0, state, has_own_time: true, has_own_value: true });
+            outputs.push(
+                (Destination::Sink(0), Placement::Exact(0)),
+                Some(key.as_bytes()),
+                None,
+                0,
+                None,
+                record.origin(),
+            );
+            journal.entries.push(Entry {
+                place: (0, at),
+                target: 0,
+                partition: 0,
+                state,
+                has_own_time: true,
+                has_own_value: true,
+            });
         }
         journal.parts.push((TaskId::new(0, 0), outputs));
         journal.mark_reordered_unsent(0..5);
-        assert_eq!([0, 2, 5].map(|from| journal.next_unsent(from, 1)), [Some(1..4), Some(4..5), None]);
+        assert_eq!(
+            [0, 2, 5].map(|from| journal.next_unsent(from, 1)),
+            [Some(1..4), Some(4..5), None]
+        );
     }
 }

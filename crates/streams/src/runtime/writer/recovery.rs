@@ -22,7 +22,11 @@ const STEP_BYTES: usize = 64 << 10;
 
 impl Writer {
     /// Retries until every record is delivered or skipped. Leaves the transaction open.
-    pub(super) async fn recover(&mut self, tasks: &mut Tasks, mut attempt: ProducerResult) -> Result<(), StreamsError> {
+    pub(super) async fn recover(
+        &mut self,
+        tasks: &mut Tasks,
+        mut attempt: ProducerResult,
+    ) -> Result<(), StreamsError> {
         let all = 0..self.journal.entries.len();
         let mut is_first = true;
         while self.await_results(tasks, attempt, all.clone()).await? {
@@ -54,25 +58,44 @@ impl Writer {
 
     async fn abort(&mut self) -> Result<(), StreamsError> {
         if self.is_in_transaction {
-            self.producer.abort_transaction().await.map_err(|error| client_error("cannot abort a transaction", &error))?;
+            self.producer
+                .abort_transaction()
+                .await
+                .map_err(|error| client_error("cannot abort a transaction", &error))?;
             self.is_in_transaction = false;
         }
         Ok(())
     }
 
     /// Awaits the records in `range`. Returns whether any was rejected; other failures are errors.
-    async fn await_results(&mut self, tasks: &mut Tasks, attempt: ProducerResult, range: Range<usize>) -> Result<bool, StreamsError> {
-        let first = attempt.as_ref().err().map(|(_, error)| error.clone()).or_else(|| Some(self.failures().first()?.1.clone()));
+    async fn await_results(
+        &mut self,
+        tasks: &mut Tasks,
+        attempt: ProducerResult,
+        range: Range<usize>,
+    ) -> Result<bool, StreamsError> {
+        let first = attempt
+            .as_ref()
+            .err()
+            .map(|(_, error)| error.clone())
+            .or_else(|| Some(self.failures().first()?.1.clone()));
         if first.is_none_or(|error| caused_by_rejection(&error)) {
             self.producer.flush().await;
         } else {
             return Err(self.explain(attempt).await);
         }
-        let mut refusals =
-            Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))));
+        let mut refusals = Vec::from_iter(
+            self.failures()
+                .iter()
+                .filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))),
+        );
         if refusals.is_empty() {
             let is_delivered = attempt.is_ok() && self.failures().is_empty();
-            return if is_delivered { Ok(false) } else { Err(self.explain(attempt).await) };
+            return if is_delivered {
+                Ok(false)
+            } else {
+                Err(self.explain(attempt).await)
+            };
         }
         self.mark_failed_unsent(|_| true);
         refusals.shared_sort_by_key(|(at, _)| *at);
@@ -80,7 +103,9 @@ impl Writer {
         for (at, refusal) in refusals {
             let mut entry = self.journal.entries[at];
             let (task, output) = self.journal.output(&entry);
-            let work = tasks.get_mut(&task).ok_or_else(|| StreamsError::Unavailable(format!("the task {task} was closed too early")))?;
+            let work = tasks.get_mut(&task).ok_or_else(|| {
+                StreamsError::Unavailable(format!("the task {task} was closed too early"))
+            })?;
             self.topics[entry.target].refuse(work, &mut entry, &output, &refusal)?;
             self.journal.entries[at] = entry;
             self.asked.insert(task);
@@ -102,15 +127,30 @@ impl Writer {
 
     /// Reloads topic configs. Fails if an internal topic rejected a timestamp that it now accepts,
     /// so that no handler skips that record.
-    async fn reload_topic_rules(&mut self, refusals: &[(usize, Rejection)]) -> Result<(), StreamsError> {
+    async fn reload_topic_rules(
+        &mut self,
+        refusals: &[(usize, Rejection)],
+    ) -> Result<(), StreamsError> {
         for (index, target) in self.topics.iter_mut().enumerate() {
-            let flaws = Vec::from_iter(refusals.iter().filter(|(at, _)| self.journal.entries[*at].target == index).map(|(_, it)| it.flaw));
+            let flaws = Vec::from_iter(
+                refusals
+                    .iter()
+                    .filter(|(at, _)| self.journal.entries[*at].target == index)
+                    .map(|(_, it)| it.flaw),
+            );
             if flaws.is_empty() {
                 continue;
             }
             let is_known = target.read_rules(&self.app).await;
-            if is_known && target.is_internal && flaws.contains(&Violation::Time) && !target.rules.has_timestamp_limits() {
-                return Err(StreamsError::Unavailable(format!("{} rejected a record before its timestamp limit was raised", target.name)));
+            if is_known
+                && target.is_internal
+                && flaws.contains(&Violation::Time)
+                && !target.rules.has_timestamp_limits()
+            {
+                return Err(StreamsError::Unavailable(format!(
+                    "{} rejected a record before its timestamp limit was raised",
+                    target.name
+                )));
             }
         }
         Ok(())

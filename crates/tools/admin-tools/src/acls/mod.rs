@@ -19,7 +19,9 @@ use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;
-use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
+use ottla_client::admin::{
+    AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern,
+};
 use ottla_client::internal::matches_networks;
 use ottla_security::internal::why_cidr_never_matches;
 use ottla_wire::internal::Collect;
@@ -32,14 +34,25 @@ use options::Action;
 
 pub use options::operation_names;
 
-pub const TOOL: Tool = Tool { name: "kafka-acls", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-acls",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::parse_action(session, options)?;
     match execute(session, options, action) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) && !is_kafka_usage_error(&error) => {
+        Err(error)
+            if session.compat() && !is_broken_pipe(&error) && !is_kafka_usage_error(&error) =>
+        {
             // Kafka's tool prints a stack trace after this line.
-            writeln!(session.out, "Error while executing ACL command: {}", one_line(&error))?;
+            writeln!(
+                session.out,
+                "Error while executing ACL command: {}",
+                one_line(&error)
+            )?;
             Ok(Exit::FAILURE)
         }
         Err(error) => Err(with_advice(error)),
@@ -50,15 +63,23 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Returns whether Kafka's tool prints its usage for this error. It does not for values that it
 /// parses after validating the arguments.
 fn is_kafka_usage_error(error: &anyhow::Error) -> bool {
-    let found_late = |text: &str| text.starts_with("Cannot parse argument '") || text.starts_with("Found multiple arguments for option ");
-    error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
+    let found_late = |text: &str| {
+        text.starts_with("Cannot parse argument '")
+            || text.starts_with("Found multiple arguments for option ")
+    };
+    error
+        .downcast_ref::<Usage>()
+        .is_some_and(|usage| !found_late(&usage.0))
 }
 
 /// Adds advice to an error caused by the broker configuration rather than by this command.
 fn with_advice(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
-            Failure::new(api.message()).with_code(api.code).advise("without one, all clients have full access").into()
+            Failure::new(api.message())
+                .with_code(api.code)
+                .advise("without one, all clients have full access")
+                .into()
         }
         _ => error,
     }
@@ -83,12 +104,16 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
         Action::Add => {
             let pattern_type = options::pattern_type(options)?;
             if matches!(pattern_type, PatternType::Any | PatternType::Match) {
-                let text = format!("A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls.");
+                let text = format!(
+                    "A '--resource-pattern-type' value of '{pattern_type}' is not valid when \
+                     adding acls."
+                );
                 return Err(Usage(text).into());
             }
             let entries = entries::entries(options)?;
             if entries.values().any(BTreeSet::is_empty) {
-                let text = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
+                let text = "You must specify one of: --allow-principal, --deny-principal when \
+                            trying to add ACLs.";
                 return Err(Usage::new(text).into());
             }
             warn_principal_case(session, &entries);
@@ -102,11 +127,15 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
         Action::Remove => {
             let entries = entries::entries(options)?;
             let force = options.has("force");
-            let has_own_flags = options.has("dry-run") || options.has("yes") || session.format() != Format::Plain;
-            let asks_as_kafka = session.compat() || (session.is_script_on_terminal() && session.has_console() && !has_own_flags);
-            connect::with_admin(session, options, "deleteAcls", async |session, admin| match asks_as_kafka {
-                true => remove_as_kafka(session, admin, &entries, force).await,
-                false => remove(session, admin, &entries, force, dry_run).await,
+            let has_own_flags =
+                options.has("dry-run") || options.has("yes") || session.format() != Format::Plain;
+            let asks_as_kafka = session.compat()
+                || (session.is_script_on_terminal() && session.has_console() && !has_own_flags);
+            connect::with_admin(session, options, "deleteAcls", async |session, admin| {
+                match asks_as_kafka {
+                    true => remove_as_kafka(session, admin, &entries, force).await,
+                    false => remove(session, admin, &entries, force, dry_run).await,
+                }
             })
         }
     }
@@ -114,27 +143,54 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
 
 /// Warns about principals such as `user:alice`, which brokers accept although they match no user.
 fn warn_principal_case(session: &mut Session, entries: &AclsByResource) {
-    let principals: BTreeSet<&str> = entries.values().flatten().map(|entry| entry.principal.as_str()).collect_set();
-    for principal in principals.into_iter().filter(|_| !session.compat()).collect::<Vec<_>>() {
+    let principals: BTreeSet<&str> = entries
+        .values()
+        .flatten()
+        .map(|entry| entry.principal.as_str())
+        .collect_set();
+    for principal in principals
+        .into_iter()
+        .filter(|_| !session.compat())
+        .collect::<Vec<_>>()
+    {
         if let Some((kind, name)) = principal.split_once(':')
             && kind != "User"
             && kind.eq_ignore_ascii_case("user")
         {
-            session.warn(format_args!("{principal} will not match any user: the type is case-sensitive, so use User:{name}"));
+            session.warn(format_args!(
+                "{principal} will not match any user: the type is case-sensitive, so use \
+                 User:{name}"
+            ));
         }
     }
 }
 
 /// Warns about network ranges that brokers may accept but that match no client. The `ottla`
 /// subcommands reject such `--host` values.
-async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &AclsByResource) -> anyhow::Result<()> {
-    let refuses = options.is_short() && options.typed().iter().any(|word| word.split('=').next() == Some("--host"));
+async fn check_networks(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    entries: &AclsByResource,
+) -> anyhow::Result<()> {
+    let refuses = options.is_short()
+        && options
+            .typed()
+            .iter()
+            .any(|word| word.split('=').next() == Some("--host"));
     let mut acls = Vec::new();
     for (pattern, entries) in entries {
-        acls.extend(entries.iter().map(|entry| AclBinding { pattern: pattern.clone(), entry: entry.clone() }));
+        acls.extend(entries.iter().map(|entry| AclBinding {
+            pattern: pattern.clone(),
+            entry: entry.clone(),
+        }));
     }
     let has_networks = matches_networks(admin, &acls).await?;
-    for reason in acls.iter().filter_map(|acl| why_cidr_never_matches(&acl.entry.host, has_networks)).collect_set() {
+    for reason in acls
+        .iter()
+        .filter_map(|acl| why_cidr_never_matches(&acl.entry.host, has_networks))
+        .collect_set()
+    {
         if refuses {
             return Err(Usage(reason).into());
         }
@@ -145,18 +201,35 @@ async fn check_networks(session: &mut Session, options: &Options, admin: &Admin,
 
 /// Formats a resource as Java prints a `ResourcePattern`.
 fn resource_text(resource: &ResourcePattern) -> String {
-    let ResourcePattern { resource_type, name, pattern_type } = resource;
-    format!("ResourcePattern(resourceType={resource_type}, name={name}, patternType={pattern_type})")
+    let ResourcePattern {
+        resource_type,
+        name,
+        pattern_type,
+    } = resource;
+    format!(
+        "ResourcePattern(resourceType={resource_type}, name={name}, patternType={pattern_type})"
+    )
 }
 
 /// Formats an entry as Java prints an `AccessControlEntry`.
 fn entry_text(entry: &AccessControlEntry) -> String {
-    let AccessControlEntry { principal, host, operation, permission_type } = entry;
-    format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission_type})")
+    let AccessControlEntry {
+        principal,
+        host,
+        operation,
+        permission_type,
+    } = entry;
+    format!(
+        "(principal={principal}, host={host}, operation={operation}, permissionType={permission_type})"
+    )
 }
 
 fn format_entries<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
-    entries.into_iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
+    entries
+        .into_iter()
+        .map(|entry| format!("\t{}", entry_text(entry)))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Formats a resource and the entries to change. `shown` prepares a line for the output stream.
@@ -165,7 +238,10 @@ fn change_text<'a>(
     entries: impl IntoIterator<Item = &'a AccessControlEntry>,
     shown: impl Fn(&str) -> String,
 ) -> (String, String) {
-    let lines: Vec<String> = entries.into_iter().map(|entry| format!("\t{}", shown(&entry_text(entry)))).collect();
+    let lines: Vec<String> = entries
+        .into_iter()
+        .map(|entry| format!("\t{}", shown(&entry_text(entry))))
+        .collect();
     (shown(&resource_text(resource)), lines.join("\n"))
 }
 
@@ -178,10 +254,21 @@ fn group_by_resource(bindings: impl IntoIterator<Item = AclBinding>) -> AclsByRe
 }
 
 fn as_json(entries: &AclsByResource, more: &[(&str, Value)]) -> Vec<Value> {
-    entries.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| entry_json(resource, entry, more))).collect()
+    entries
+        .iter()
+        .flat_map(|(resource, entries)| {
+            entries
+                .iter()
+                .map(move |entry| entry_json(resource, entry, more))
+        })
+        .collect()
 }
 
-fn entry_json(resource: &ResourcePattern, entry: &AccessControlEntry, more: &[(&str, Value)]) -> Value {
+fn entry_json(
+    resource: &ResourcePattern,
+    entry: &AccessControlEntry,
+    more: &[(&str, Value)],
+) -> Value {
     let mut object = serde_json::Map::new();
     for (name, value) in [
         ("resourceType", resource.resource_type.name()),
@@ -194,7 +281,10 @@ fn entry_json(resource: &ResourcePattern, entry: &AccessControlEntry, more: &[(&
     ] {
         object.insert(name.to_owned(), value.into());
     }
-    object.extend(more.iter().map(|(name, value)| (name.to_string(), value.clone())));
+    object.extend(
+        more.iter()
+            .map(|(name, value)| (name.to_string(), value.clone())),
+    );
     Value::Object(object)
 }
 
@@ -210,7 +300,11 @@ fn table(entries: &AclsByResource) -> Table {
     ]);
     for (resource, entries) in entries {
         for entry in entries {
-            let tone = if entry.permission_type == AclPermissionType::Deny { Tone::Bad } else { Tone::Good };
+            let tone = if entry.permission_type == AclPermissionType::Deny {
+                Tone::Bad
+            } else {
+                Tone::Good
+            };
             table.row([
                 resource.resource_type.into(),
                 resource.name.as_str().into(),
@@ -227,7 +321,12 @@ fn table(entries: &AclsByResource) -> Table {
 
 fn print_resources(out: &mut dyn Write, entries: &AclsByResource) -> io::Result<()> {
     for (resource, entries) in entries {
-        writeln!(out, "Current ACLs for resource `{}`:\n{}\n", resource_text(resource), format_entries(entries))?;
+        writeln!(
+            out,
+            "Current ACLs for resource `{}`:\n{}\n",
+            resource_text(resource),
+            format_entries(entries)
+        )?;
     }
     Ok(())
 }
@@ -238,17 +337,37 @@ async fn list(
     resources: &BTreeSet<ResourcePattern>,
     principals: &BTreeSet<String>,
 ) -> anyhow::Result<Exit> {
-    let mut filters: Vec<AclBindingFilter> = resources.iter().map(|resource| entries::binding_filter(resource, None)).collect();
+    let mut filters: Vec<AclBindingFilter> = resources
+        .iter()
+        .map(|resource| entries::binding_filter(resource, None))
+        .collect();
     if filters.is_empty() {
         filters.push(AclBindingFilter::ANY);
     }
     let mut bindings = Vec::new();
     for filter in &filters {
-        bindings.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
+        bindings.extend(
+            session
+                .with_progress("Listing ACLs", admin.describe_acls(filter))
+                .await?,
+        );
     }
-    let of = |principal: &str| group_by_resource(bindings.iter().filter(|it| it.entry.principal == principal).cloned());
-    let wanted =
-        || group_by_resource(bindings.iter().filter(|it| principals.is_empty() || principals.contains(&it.entry.principal)).cloned());
+    let of = |principal: &str| {
+        group_by_resource(
+            bindings
+                .iter()
+                .filter(|it| it.entry.principal == principal)
+                .cloned(),
+        )
+    };
+    let wanted = || {
+        group_by_resource(
+            bindings
+                .iter()
+                .filter(|it| principals.is_empty() || principals.contains(&it.entry.principal))
+                .cloned(),
+        )
+    };
     match session.format() {
         Format::Json => print_json(session, &as_json(&wanted(), &[]))?,
         Format::Table => {
@@ -270,20 +389,36 @@ async fn list(
     Ok(Exit::SUCCESS)
 }
 
-async fn add(session: &mut Session, admin: &Admin, entries: &AclsByResource, dry_run: bool) -> anyhow::Result<Exit> {
+async fn add(
+    session: &mut Session,
+    admin: &Admin,
+    entries: &AclsByResource,
+    dry_run: bool,
+) -> anyhow::Result<Exit> {
     let is_text = session.format() != Format::Json;
     let mut added = AclsByResource::new();
     let mut committed = CommittedChanges::default();
     for (resource, entries) in entries {
-        let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::binding_filter(resource, None))).await?;
+        let existing = session
+            .with_progress(
+                "Listing ACLs",
+                admin.describe_acls(&entries::binding_filter(resource, None)),
+            )
+            .await?;
         let mut missing = BTreeSet::new();
         for entry in entries {
-            let binding = AclBinding { pattern: resource.clone(), entry: entry.clone() };
+            let binding = AclBinding {
+                pattern: resource.clone(),
+                entry: entry.clone(),
+            };
             if !existing.contains(&binding) {
                 missing.insert(entry.clone());
             } else if is_text {
                 let (pattern, entry) = (resource_text(resource), entry_text(entry));
-                writeln!(session.out, "Acl (pattern={pattern}, entry={entry}) already exists.")?;
+                writeln!(
+                    session.out,
+                    "Acl (pattern={pattern}, entry={entry}) already exists."
+                )?;
             }
         }
         if missing.is_empty() {
@@ -292,11 +427,19 @@ async fn add(session: &mut Session, admin: &Admin, entries: &AclsByResource, dry
         if is_text {
             let begin = if dry_run { "Would add" } else { "Adding" };
             let (resource, lines) = change_text(resource, &missing, |line| session.shown(line));
-            writeln!(session.out, "{begin} ACLs for resource `{resource}`: \n {lines}\n")?;
+            writeln!(
+                session.out,
+                "{begin} ACLs for resource `{resource}`: \n {lines}\n"
+            )?;
         }
         if !dry_run {
-            let new = missing.iter().map(|entry| AclBinding { pattern: resource.clone(), entry: entry.clone() });
-            let results = session.with_progress("Adding ACLs", admin.create_acls(&new.collect::<Vec<_>>())).await;
+            let new = missing.iter().map(|entry| AclBinding {
+                pattern: resource.clone(),
+                entry: entry.clone(),
+            });
+            let results = session
+                .with_progress("Adding ACLs", admin.create_acls(&new.collect::<Vec<_>>()))
+                .await;
             results.into_values().collect::<Result<(), ClientError>>()?;
             // Brokers apply changes in order, so the last one stands for all.
             committed.acls = vec![(entries::binding_filter(resource, missing.last()), true)];
@@ -305,37 +448,71 @@ async fn add(session: &mut Session, admin: &Admin, entries: &AclsByResource, dry
     }
     committed.wait_for_brokers(session, admin).await;
     if !is_text {
-        print_json(session, &as_json(&added, &[("change", "added".into()), ("dryRun", dry_run.into())]))?;
+        print_json(
+            session,
+            &as_json(
+                &added,
+                &[("change", "added".into()), ("dryRun", dry_run.into())],
+            ),
+        )?;
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Returns the filters for the entries to remove. A resource without entries matches all its ACLs.
 fn removal_filters(entries: &AclsByResource) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter>> {
-    let of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| match entries.is_empty() {
+    let of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| match entries
+        .is_empty()
+    {
         true => vec![entries::binding_filter(resource, None)],
-        false => entries.iter().map(|entry| entries::binding_filter(resource, Some(entry))).collect(),
+        false => entries
+            .iter()
+            .map(|entry| entries::binding_filter(resource, Some(entry)))
+            .collect(),
     };
-    entries.iter().map(|(resource, entries)| (resource, of(resource, entries))).collect_map()
+    entries
+        .iter()
+        .map(|(resource, entries)| (resource, of(resource, entries)))
+        .collect_map()
 }
 
-async fn remove(session: &mut Session, admin: &Admin, entries: &AclsByResource, force: bool, dry_run: bool) -> anyhow::Result<Exit> {
+async fn remove(
+    session: &mut Session,
+    admin: &Admin,
+    entries: &AclsByResource,
+    force: bool,
+    dry_run: bool,
+) -> anyhow::Result<Exit> {
     let filters: Vec<AclBindingFilter> = removal_filters(entries).into_values().flatten().collect();
     if dry_run || !force {
         let mut found = Vec::new();
         for filter in &filters {
-            found.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
+            found.extend(
+                session
+                    .with_progress("Listing ACLs", admin.describe_acls(filter))
+                    .await?,
+            );
         }
         let found = group_by_resource(found);
         let count: usize = found.values().map(BTreeSet::len).sum();
         if dry_run {
             match session.format() {
-                Format::Json => print_json(session, &as_json(&found, &[("change", "removed".into()), ("dryRun", true.into())]))?,
+                Format::Json => print_json(
+                    session,
+                    &as_json(
+                        &found,
+                        &[("change", "removed".into()), ("dryRun", true.into())],
+                    ),
+                )?,
                 _ if count == 0 => writeln!(session.out, "No ACL would be removed.")?,
                 _ => {
                     for (resource, entries) in &found {
-                        let (resource, lines) = change_text(resource, entries, |line| session.shown(line));
-                        writeln!(session.out, "Would remove ACLs for resource `{resource}`: \n {lines}\n")?;
+                        let (resource, lines) =
+                            change_text(resource, entries, |line| session.shown(line));
+                        writeln!(
+                            session.out,
+                            "Would remove ACLs for resource `{resource}`: \n {lines}\n"
+                        )?;
                     }
                 }
             }
@@ -347,21 +524,41 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &AclsByResource, 
                 let (resource, lines) = change_text(resource, entries, printable);
                 writeln!(session.err, "{resource}\n{lines}")?;
             }
-            let question = if count == 1 { "Remove it?".to_owned() } else { format!("Remove these {count} ACLs?") };
+            let question = if count == 1 {
+                "Remove it?".to_owned()
+            } else {
+                format!("Remove these {count} ACLs?")
+            };
             if !session.confirm(&question, true)? {
                 return Ok(Exit::FAILURE);
             }
         }
     }
-    let results = session.with_progress("Removing ACLs", admin.delete_acls(&filters)).await;
-    let removed: Vec<Vec<AclBinding>> = results.into_values().collect::<Result<_, ClientError>>()?;
+    let results = session
+        .with_progress("Removing ACLs", admin.delete_acls(&filters))
+        .await;
+    let removed: Vec<Vec<AclBinding>> =
+        results.into_values().collect::<Result<_, ClientError>>()?;
     let removed = group_by_resource(removed.into_iter().flatten());
     // Brokers apply the removals of one request together, so one stands for all.
-    let last = removed.last_key_value().map(|(resource, entries)| (entries::binding_filter(resource, entries.last()), false));
-    CommittedChanges { acls: Vec::from_iter(last), ..Default::default() }.wait_for_brokers(session, admin).await;
+    let last = removed
+        .last_key_value()
+        .map(|(resource, entries)| (entries::binding_filter(resource, entries.last()), false));
+    CommittedChanges {
+        acls: Vec::from_iter(last),
+        ..Default::default()
+    }
+    .wait_for_brokers(session, admin)
+    .await;
     match removed.values().map(BTreeSet::len).sum::<usize>() {
         _ if session.format() == Format::Json => {
-            print_json(session, &as_json(&removed, &[("change", "removed".into()), ("dryRun", false.into())]))?;
+            print_json(
+                session,
+                &as_json(
+                    &removed,
+                    &[("change", "removed".into()), ("dryRun", false.into())],
+                ),
+            )?;
         }
         // Print nothing when piped, to match Kafka's tool.
         _ if !session.terminals.stdout => {}
@@ -373,17 +570,27 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &AclsByResource, 
 }
 
 /// Removes entries as Kafka's tool does, with a confirmation prompt for each resource.
-async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &AclsByResource, force: bool) -> anyhow::Result<Exit> {
+async fn remove_as_kafka(
+    session: &mut Session,
+    admin: &Admin,
+    entries: &AclsByResource,
+    force: bool,
+) -> anyhow::Result<Exit> {
     for (resource, filters) in removal_filters(entries) {
         if !force {
             let resource_text = resource_text(resource);
             match &entries[resource] {
                 all if all.is_empty() => {
-                    writeln!(session.out, "Are you sure you want to delete all ACLs for resource filter `{resource_text}`? (y/n)")?;
+                    writeln!(
+                        session.out,
+                        "Are you sure you want to delete all ACLs for resource filter \
+                         `{resource_text}`? (y/n)"
+                    )?;
                 }
                 some => writeln!(
                     session.out,
-                    "Are you sure you want to remove ACLs: \n {}\n from resource filter `{resource_text}`? (y/n)",
+                    "Are you sure you want to remove ACLs: \n {}\n from resource filter \
+                     `{resource_text}`? (y/n)",
                     format_entries(some)
                 )?,
             }
@@ -393,15 +600,22 @@ async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &AclsByR
             }
             let mut answer = String::new();
             io::stdin().read_line(&mut answer)?;
-            if !answer.trim_end_matches(['\r', '\n']).eq_ignore_ascii_case("y") {
+            if !answer
+                .trim_end_matches(['\r', '\n'])
+                .eq_ignore_ascii_case("y")
+            {
                 continue;
             }
         }
-        admin.delete_acls(&filters).await.into_values().collect::<Result<Vec<_>, ClientError>>()?;
+        admin
+            .delete_acls(&filters)
+            .await
+            .into_values()
+            .collect::<Result<Vec<_>, ClientError>>()?;
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Java's message for a prompt without a terminal.
-const NO_CONSOLE_MESSAGE: &str =
-    "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
+const NO_CONSOLE_MESSAGE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return \
+                                  value of \"java.lang.System.console()\" is null";

@@ -9,7 +9,9 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
+};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -34,14 +36,23 @@ impl Action {
             None | Some("status") => Ok(Action::Status),
             Some("pause") => Ok(Action::Pause),
             Some("resume") => Ok(Action::Resume),
-            Some(other) => Err(Usage(format!("invalid choice: '{other}'; balancer takes status, pause or resume"))),
+            Some(other) => Err(Usage(format!(
+                "invalid choice: '{other}'; balancer takes status, pause or resume"
+            ))),
         }
     }
 }
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> anyhow::Result<Exit> {
-    let status =
-        if verb == Action::Status { balancer_status(admin).await? } else { set_paused(session, admin, verb == Action::Pause).await? };
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    verb: Action,
+) -> anyhow::Result<Exit> {
+    let status = if verb == Action::Status {
+        balancer_status(admin).await?
+    } else {
+        set_paused(session, admin, verb == Action::Pause).await?
+    };
     if session.format() == Format::Json {
         print_json(session, &status)?;
     } else {
@@ -54,24 +65,43 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> a
 }
 
 /// Pauses or resumes the balancer, waits for the change to take effect, and returns the status.
-async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> anyhow::Result<Value> {
-    let change = AlterConfigOp { name: PAUSED_CONFIG.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
-    let changes = BTreeMap::from([(ConfigResource::new(ConfigResourceType::Broker, String::new()), vec![change])]);
-    admin.incremental_alter_configs(&changes, false).await.into_values().collect::<Result<Vec<_>, _>>()?;
+async fn set_paused(
+    session: &mut Session,
+    admin: &Admin,
+    is_paused: bool,
+) -> anyhow::Result<Value> {
+    let change = AlterConfigOp {
+        name: PAUSED_CONFIG.to_owned(),
+        type_: AlterConfigOpType::Set,
+        value: Some(is_paused.to_string()),
+    };
+    let changes = BTreeMap::from([(
+        ConfigResource::new(ConfigResourceType::Broker, String::new()),
+        vec![change],
+    )]);
+    admin
+        .incremental_alter_configs(&changes, false)
+        .await
+        .into_values()
+        .collect::<Result<Vec<_>, _>>()?;
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let status = balancer_status(admin).await?;
         match status["paused"].as_bool() {
-            None => session.warn(format_args!("{PAUSED_CONFIG}={is_paused} is stored, and takes effect when a balancer runs")),
+            None => session.warn(format_args!(
+                "{PAUSED_CONFIG}={is_paused} is stored, and takes effect when a balancer runs"
+            )),
             Some(shown) if shown == is_paused => {}
             Some(_) if Instant::now() < end => {
                 sleep(RETRY_DELAY).await;
                 continue;
             }
             Some(_) => {
-                return Err(Failure::new(format!("the controller does not report {PAUSED_CONFIG}={is_paused}"))
-                    .advise("see 'ottla health'")
-                    .into());
+                return Err(Failure::new(format!(
+                    "the controller does not report {PAUSED_CONFIG}={is_paused}"
+                ))
+                .advise("see 'ottla health'")
+                .into());
             }
         }
         return Ok(status);
@@ -88,7 +118,15 @@ fn json_array<'a>(status: &'a Value, name: &str) -> &'a [Value] {
 
 fn format_with_advice(it: &Value) -> String {
     let message = json_text(&it["message"]);
-    if it["advice"].is_string() { format!("{}; {}.", message.trim_end_matches('.'), json_text(&it["advice"])) } else { message }
+    if it["advice"].is_string() {
+        format!(
+            "{}; {}.",
+            message.trim_end_matches('.'),
+            json_text(&it["advice"])
+        )
+    } else {
+        message
+    }
 }
 
 fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
@@ -102,16 +140,37 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
         writeln!(session.out)?;
         moves_table(moves.into_iter().flatten()).print(session)?;
     }
-    let more = status["plannedMoves"].as_u64().unwrap_or(0).saturating_sub(MAX_MOVES_SHOWN as u64);
+    let more = status["plannedMoves"]
+        .as_u64()
+        .unwrap_or(0)
+        .saturating_sub(MAX_MOVES_SHOWN as u64);
     if more > 0 {
         writeln!(session.out, "and {more} more that are planned")?;
     }
     let mut lines = Vec::new();
-    for one in moves.into_iter().flatten().filter(|it| it["problem"].is_string()) {
-        lines.push(format!("{}-{}: {}.", json_text(&one["topic"]), one["partition"], json_text(&one["problem"])));
+    for one in moves
+        .into_iter()
+        .flatten()
+        .filter(|it| it["problem"].is_string())
+    {
+        lines.push(format!(
+            "{}-{}: {}.",
+            json_text(&one["topic"]),
+            one["partition"],
+            json_text(&one["problem"])
+        ));
     }
-    lines.extend(json_array(status, "unmended").iter().map(|it| format!("Not mended: {}.", format_with_advice(it).trim_end_matches('.'))));
-    lines.extend(json_array(status, "notes").iter().map(|it| format!("Note: {}.", json_text(it))));
+    lines.extend(json_array(status, "unmended").iter().map(|it| {
+        format!(
+            "Not mended: {}.",
+            format_with_advice(it).trim_end_matches('.')
+        )
+    }));
+    lines.extend(
+        json_array(status, "notes")
+            .iter()
+            .map(|it| format!("Note: {}.", json_text(it))),
+    );
     if !lines.is_empty() {
         writeln!(session.out, "\n{}", lines.join("\n"))?;
     }
@@ -131,20 +190,38 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         text("REASON"),
     ]);
     for it in moves {
-        let with_directory = |id: &Value| match json_array(it, "logDirs").iter().find(|directory| directory["nodeId"] == *id) {
+        let with_directory = |id: &Value| match json_array(it, "logDirs")
+            .iter()
+            .find(|directory| directory["nodeId"] == *id)
+        {
             Some(directory) => format!("{id}:{}", json_text(&directory["logDir"])),
             None => id.to_string(),
         };
-        let bytes = |name: &str| it[name].as_u64().map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string());
+        let bytes = |name: &str| {
+            it[name]
+                .as_u64()
+                .map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string())
+        };
         let cells = [
             json_text(&it["topic"]),
             it["partition"].to_string(),
-            json_array(it, "replicas").iter().map(Value::to_string).collect::<Vec<_>>().join(","),
-            json_array(it, "newReplicas").iter().map(with_directory).collect::<Vec<_>>().join(","),
+            json_array(it, "replicas")
+                .iter()
+                .map(Value::to_string)
+                .collect::<Vec<_>>()
+                .join(","),
+            json_array(it, "newReplicas")
+                .iter()
+                .map(with_directory)
+                .collect::<Vec<_>>()
+                .join(","),
             json_text(&it["state"]),
             bytes("copiedBytes"),
             bytes("bytes"),
-            it["elapsedMs"].as_u64().map_or_else(|| "-".to_owned(), |ms| format!("{:#}", HumanDuration(Duration::from_millis(ms)))),
+            it["elapsedMs"].as_u64().map_or_else(
+                || "-".to_owned(),
+                |ms| format!("{:#}", HumanDuration(Duration::from_millis(ms))),
+            ),
             json_text(&it["message"]),
         ];
         table.row(cells.map(TableCell::from));

@@ -48,12 +48,19 @@ pub(super) struct Plan {
 
 type OngoingMoves = BTreeMap<TopicPartition, PartitionReassignment>;
 
-pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &ResizeRequest) -> anyhow::Result<Plan> {
+pub(super) async fn plan(
+    session: &mut Session,
+    admin: &Admin,
+    request: &ResizeRequest,
+) -> anyhow::Result<Plan> {
     let registered = RegisteredBrokers::fetch(admin).await?;
     let mut disks = Disks::read(session, admin, &registered).await;
     let under_way = admin.list_partition_reassignments(None).await?;
     let placements = guard::placements(admin).await?;
-    let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
+    let topics: BTreeSet<&str> = placements
+        .iter()
+        .map(|it| it.partition.topic.as_str())
+        .collect_set();
     guard::check_brokers_listed(&registered, &placements, &[])?;
     if request.goal == ResizeKind::Decommission
         && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
@@ -62,19 +69,37 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &ResizeR
     {
         return Err(unknown.into());
     }
-    check_preconditions(request, &registered, &disks, &under_way, &placements, &topics)?;
+    check_preconditions(
+        request,
+        &registered,
+        &disks,
+        &under_way,
+        &placements,
+        &topics,
+    )?;
     // Replicas of topics that the user cannot describe are only detectable if the broker responds.
-    let silent = request.ids.iter().copied().find(|id| request.goal != ResizeKind::Add && !disks.held.contains_key(id));
+    let silent = request
+        .ids
+        .iter()
+        .copied()
+        .find(|id| request.goal != ResizeKind::Add && !disks.held.contains_key(id));
     if let Some(id) = silent {
         check_permissions(admin, id).await?;
     }
     let cordons = plan_cordons(session, admin, request, &mut disks).await?;
     let mut summary = plan_moves(request, &disks, &under_way, &placements)?;
-    summary.moves.shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
+    summary
+        .moves
+        .shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
     summary.warn(session, &disks);
     stalls::warn(session, admin, &summary.moves).await;
-    let throttles = Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;
-    Ok(Plan { summary, cordons, throttles })
+    let throttles =
+        Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;
+    Ok(Plan {
+        summary,
+        cordons,
+        throttles,
+    })
 }
 
 fn check_preconditions(
@@ -93,24 +118,51 @@ fn check_preconditions(
         if request.goal == ResizeKind::Drain {
             check_exists(id, registered, placements)?;
         }
-        if let Some(hidden) = disks.held.get(&id).into_iter().flatten().find(|it| !topics.contains(it.topic.as_str())) {
-            let failure = Failure::new(format!("broker {id} holds {hidden}, but the cluster does not list that topic"));
-            return Err(failure.advise("connect as a user who can describe all topics, or try again if the topic is being deleted"));
+        if let Some(hidden) = disks
+            .held
+            .get(&id)
+            .into_iter()
+            .flatten()
+            .find(|it| !topics.contains(it.topic.as_str()))
+        {
+            let failure = Failure::new(format!(
+                "broker {id} holds {hidden}, but the cluster does not list that topic"
+            ));
+            return Err(failure.advise(
+                "connect as a user who can describe all topics, or try again if the topic is being \
+                 deleted",
+            ));
         }
     }
-    let is_own = |it: &PartitionReassignment| it.adding_replicas.iter().chain(&it.removing_replicas).any(|id| request.ids.contains(id));
+    let is_own = |it: &PartitionReassignment| {
+        it.adding_replicas
+            .iter()
+            .chain(&it.removing_replicas)
+            .any(|id| request.ids.contains(id))
+    };
     match under_way.iter().find(|(_, it)| !is_own(it)) {
-        Some((partition, _)) => Err(Failure::new(format!("{partition} is already being reassigned")).advise(
-            "see kafka-reassign-partitions --list; wait for the moves or --cancel them, after 'ottla cluster balancer pause' if the \
-             balancer started them",
+        Some((partition, _)) => Err(Failure::new(format!(
+            "{partition} is already being reassigned"
+        ))
+        .advise(
+            "see kafka-reassign-partitions --list; wait for the moves or --cancel them, after \
+             'ottla cluster balancer pause' if the balancer started them",
         )),
         None => Ok(()),
     }
 }
 
-fn check_exists(id: i32, registered: &RegisteredBrokers, placements: &[Placement]) -> Result<(), Failure> {
+fn check_exists(
+    id: i32,
+    registered: &RegisteredBrokers,
+    placements: &[Placement],
+) -> Result<(), Failure> {
     // Replicas can be on a broker that was unregistered, or that an old cluster does not list.
-    if !registered.is_down(id) && guard::check_empty(placements, id).is_ok() { registered.check(id) } else { Ok(()) }
+    if !registered.is_down(id) && guard::check_empty(placements, id).is_ok() {
+        registered.check(id)
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns an error if the broker may hold replicas that the user cannot see.
@@ -118,35 +170,71 @@ async fn check_permissions(admin: &Admin, id: i32) -> Result<(), Failure> {
     if !guard::may_have_hidden_topics(admin).await {
         return Ok(());
     }
-    let failure = Failure::new(format!("broker {id} does not report its replicas, and this user has no permission to describe all topics"));
-    Err(failure.advise("connect as a user with that permission, or start the broker; if you know it is empty, use 'unregister'"))
+    let failure = Failure::new(format!(
+        "broker {id} does not report its replicas, and this user has no permission to describe all \
+         topics"
+    ));
+    Err(failure.advise(
+        "connect as a user with that permission, or start the broker; if you know it is empty, use \
+         'unregister'",
+    ))
 }
 
 /// Returns the brokers whose `cordoned.log.dirs` must change. Uncordons added brokers in `disks`.
-async fn plan_cordons(session: &mut Session, admin: &Admin, request: &ResizeRequest, disks: &mut Disks) -> anyhow::Result<Vec<i32>> {
+async fn plan_cordons(
+    session: &mut Session,
+    admin: &Admin,
+    request: &ResizeRequest,
+    disks: &mut Disks,
+) -> anyhow::Result<Vec<i32>> {
     let mut cordons = Vec::new();
     for &id in &request.ids {
-        let Some(broker) = disks.brokers.get_mut(&id).filter(|broker| broker.state != State::Down) else { continue };
+        let Some(broker) = disks
+            .brokers
+            .get_mut(&id)
+            .filter(|broker| broker.state != State::Down)
+        else {
+            continue;
+        };
         let (resources, names) = ([throttles::broker_resource(id)], [CORDON_CONFIG.to_owned()]);
-        let configs = admin.describe_configs(&resources, Some(names.as_slice()), false, false).await.into_values().next().transpose()?;
-        let config = configs.into_iter().flatten().find(|config| config.name == CORDON_CONFIG);
+        let configs = admin
+            .describe_configs(&resources, Some(names.as_slice()), false, false)
+            .await
+            .into_values()
+            .next()
+            .transpose()?;
+        let config = configs
+            .into_iter()
+            .flatten()
+            .find(|config| config.name == CORDON_CONFIG);
         match (request.goal, config) {
-            (ResizeKind::Add, Some(config)) if broker.state == State::Cordoned && config.source == ConfigSource::DynamicBrokerConfig => {
+            (ResizeKind::Add, Some(config))
+                if broker.state == State::Cordoned
+                    && config.source == ConfigSource::DynamicBrokerConfig =>
+            {
                 broker.state = State::Open;
                 cordons.push(id);
             }
             (ResizeKind::Add, _) => {
                 if let Some(obstacle) = broker.state.obstacle() {
-                    let failure = Failure::new(format!("broker {id} {obstacle}, so it cannot accept replicas"));
-                    return Err(failure.advise("kafka-log-dirs --describe shows its directories").into());
+                    let failure = Failure::new(format!(
+                        "broker {id} {obstacle}, so it cannot accept replicas"
+                    ));
+                    return Err(failure
+                        .advise("kafka-log-dirs --describe shows its directories")
+                        .into());
                 }
             }
-            (_, None) => session.warn(format_args!("broker {id} is older than Kafka 4.3 and cannot be cordoned, so new topics may use it")),
+            (_, None) => session.warn(format_args!(
+                "broker {id} is older than Kafka 4.3 and cannot be cordoned, so new topics may use \
+                 it"
+            )),
             (_, Some(config)) if config.value.as_deref() != Some("*") => {
                 let list = config.value.as_deref().unwrap_or_default();
                 if !list.is_empty() && config.source == ConfigSource::DynamicBrokerConfig {
                     session.warn(format_args!(
-                        "this replaces {CORDON_CONFIG}={list} of broker {id}; restore that config before re-adding the broker"
+                        "this replaces {CORDON_CONFIG}={list} of broker {id}; restore that config \
+                         before re-adding the broker"
                     ));
                 }
                 cordons.push(id);
@@ -157,20 +245,33 @@ async fn plan_cordons(session: &mut Session, admin: &Admin, request: &ResizeRequ
     Ok(cordons)
 }
 
-fn plan_moves(request: &ResizeRequest, disks: &Disks, under_way: &OngoingMoves, placements: &[Placement]) -> Result<Summary, Failure> {
+fn plan_moves(
+    request: &ResizeRequest,
+    disks: &Disks,
+    under_way: &OngoingMoves,
+    placements: &[Placement],
+) -> Result<Summary, Failure> {
     let is_adding = request.goal == ResizeKind::Add;
-    let mut brokers = disks.chosen(&|id| is_adding || !request.ids.contains(&id), request.ignores_racks)?;
+    let mut brokers = disks.chosen(
+        &|id| is_adding || !request.ids.contains(&id),
+        request.ignores_racks,
+    )?;
     for (id, broker) in &mut brokers {
         if is_adding && broker.state == State::Open && !request.ids.contains(id) {
             broker.state = State::Settled;
         }
     }
-    let must_leave = |replicas: &[i32]| !is_adding && replicas.iter().any(|id| request.ids.contains(id));
+    let must_leave =
+        |replicas: &[i32]| !is_adding && replicas.iter().any(|id| request.ids.contains(id));
     // For an ongoing reassignment, plan from its target replicas but copy from its original ones.
-    let (mut current, mut chosen, mut others) = (Assignment::new(), Assignment::new(), Assignment::new());
+    let (mut current, mut chosen, mut others) =
+        (Assignment::new(), Assignment::new(), Assignment::new());
     for placement in placements {
         let (from, mut to) = match under_way.get(&placement.partition) {
-            Some(it) => (subtract_ids(&it.replicas, &it.adding_replicas), subtract_ids(&it.replicas, &it.removing_replicas)),
+            Some(it) => (
+                subtract_ids(&it.replicas, &it.adding_replicas),
+                subtract_ids(&it.replicas, &it.removing_replicas),
+            ),
             None => (placement.replicas.clone(), placement.replicas.clone()),
         };
         if must_leave(&from) {
@@ -179,16 +280,32 @@ fn plan_moves(request: &ResizeRequest, disks: &Disks, under_way: &OngoingMoves, 
             // Reverting a move onto a drained broker copies no data.
             to.clone_from(&from);
         }
-        let may_move = if is_adding { placement.leader.is_some() } else { must_leave(&to) };
+        let may_move = if is_adding {
+            placement.leader.is_some()
+        } else {
+            must_leave(&to)
+        };
         let planned = if may_move { &mut chosen } else { &mut others };
         planned.insert(placement.partition.clone(), to);
         current.insert(placement.partition.clone(), from);
     }
-    let mut proposed = spread(&chosen, &others, &disks.sizes, &brokers, PlacementGoal { replication_factor: None, is_even: is_adding })?;
+    let mut proposed = spread(
+        &chosen,
+        &others,
+        &disks.sizes,
+        &brokers,
+        PlacementGoal {
+            replication_factor: None,
+            is_even: is_adding,
+        },
+    )?;
     proposed.append(&mut others);
     // Include ongoing reassignments explicitly, or a reverted move would look like a no-op.
     for (partition, it) in under_way {
-        if let Some(from) = current.get_mut(partition).filter(|from| proposed.get(partition) == Some(&**from)) {
+        if let Some(from) = current
+            .get_mut(partition)
+            .filter(|from| proposed.get(partition) == Some(&**from))
+        {
             from.clone_from(&it.replicas);
         }
     }
@@ -196,5 +313,9 @@ fn plan_moves(request: &ResizeRequest, disks: &Disks, under_way: &OngoingMoves, 
 }
 
 fn subtract_ids(replicas: &[i32], left_out: &[i32]) -> Vec<i32> {
-    replicas.iter().copied().filter(|id| !left_out.contains(id)).collect()
+    replicas
+        .iter()
+        .copied()
+        .filter(|id| !left_out.contains(id))
+        .collect()
 }

@@ -29,22 +29,50 @@ pub(super) fn is_purge(options: &Options) -> Result<bool, Usage> {
     match options.stray().get(1).map(String::as_str) {
         None | Some("list") => Ok(false),
         Some("purge") => Ok(true),
-        Some(other) => Err(Usage(format!("invalid choice: '{other}'; quarantine takes list or purge"))),
+        Some(other) => Err(Usage(format!(
+            "invalid choice: '{other}'; quarantine takes list or purge"
+        ))),
     }
 }
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, options: &Options, ids: &[i32], is_purge: bool) -> anyhow::Result<Exit> {
-    let (mut entries, topics, names) = (list(session, admin, ids).await?, options.values("topic"), options.values("name"));
-    let has_name = |entry: &ReportedEntry, name: &str| !name.is_empty() && Path::new(&entry.path).ends_with(name);
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    options: &Options,
+    ids: &[i32],
+    is_purge: bool,
+) -> anyhow::Result<Exit> {
+    let (mut entries, topics, names) = (
+        list(session, admin, ids).await?,
+        options.values("topic"),
+        options.values("name"),
+    );
+    let has_name = |entry: &ReportedEntry, name: &str| {
+        !name.is_empty() && Path::new(&entry.path).ends_with(name)
+    };
     entries.retain(|(_, it)| topics.is_empty() || topics.contains(&it.topic.as_str()));
     entries.retain(|(_, it)| names.is_empty() || names.iter().any(|name| has_name(it, name)));
-    if let Some(name) = names.iter().find(|name| !entries.iter().any(|(_, it)| has_name(it, name))) {
+    if let Some(name) = names
+        .iter()
+        .find(|name| !entries.iter().any(|(_, it)| has_name(it, name)))
+    {
         let message = format!("no quarantined log matches --name '{}'", printable(name));
-        return Err(Failure::new(message).advise("run 'ottla cluster quarantine list' to see the paths").into());
+        return Err(Failure::new(message)
+            .advise("run 'ottla cluster quarantine list' to see the paths")
+            .into());
     }
-    let (is_json, deletes) = (session.format() == Format::Json, is_purge && !options.has("dry-run") && !entries.is_empty());
-    let bytes = entries.iter().fold(0, |sum, (_, it)| it.bytes.saturating_add(sum));
-    let total = format!("{} ({})", pluralize(entries.len(), "quarantined log"), HumanBytes(bytes));
+    let (is_json, deletes) = (
+        session.format() == Format::Json,
+        is_purge && !options.has("dry-run") && !entries.is_empty(),
+    );
+    let bytes = entries
+        .iter()
+        .fold(0, |sum, (_, it)| it.bytes.saturating_add(sum));
+    let total = format!(
+        "{} ({})",
+        pluralize(entries.len(), "quarantined log"),
+        HumanBytes(bytes)
+    );
     if !is_json && !entries.is_empty() {
         table(&entries, session.format()).print(session)?;
     }
@@ -66,59 +94,149 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, options: &Options,
         writeln!(session.err, "No quarantined logs found.")?;
     } else if is_purge && !session.quiet() {
         session.out.flush()?;
-        writeln!(session.err, "{} {total}.", if deletes { "Deleted" } else { "Would delete" })?;
+        writeln!(
+            session.err,
+            "{} {total}.",
+            if deletes { "Deleted" } else { "Would delete" }
+        )?;
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Returns the entries of the brokers `ids`, or of all live brokers, each with its broker.
-async fn list(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Vec<(i32, ReportedEntry)>> {
-    let mut request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: damage::request() };
+async fn list(
+    session: &mut Session,
+    admin: &Admin,
+    ids: &[i32],
+) -> anyhow::Result<Vec<(i32, ReportedEntry)>> {
+    let mut request = DescribeLogDirsRequest {
+        topics: Some(Vec::new()),
+        unknown_tagged_fields: damage::request(),
+    };
     report::add_field(&mut request.unknown_tagged_fields, &Value::Null);
     let mut all: Option<Vec<_>> = None;
     for id in running_brokers(admin, ids).await? {
         let response = admin.cluster().send_to(id, &request).await?;
         if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-            return Err(Failure::new(format!("broker {id} rejected the request")).advise("grant this user Describe on the cluster").into());
+            return Err(Failure::new(format!("broker {id} rejected the request"))
+                .advise("grant this user Describe on the cluster")
+                .into());
         }
         match ReportedEntry::from_fields(&response.unknown_tagged_fields) {
-            Some(entries) => all.get_or_insert_default().extend(entries.into_iter().map(|entry| (id, entry))),
-            None => session.warn(format_args!("skipping broker {id}: it is Apache Kafka, or an earlier ottla")),
+            Some(entries) => all
+                .get_or_insert_default()
+                .extend(entries.into_iter().map(|entry| (id, entry))),
+            None => session.warn(format_args!(
+                "skipping broker {id}: it is Apache Kafka, or an earlier ottla"
+            )),
         }
-        let stalled = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default().stalled;
-        for dir in response.results.iter().filter(|dir| dir.error_code != 0 || stalled.contains(&dir.log_dir)) {
-            session.warn(format_args!("skipping {} of broker {id}: it is offline or not responding", printable(&dir.log_dir)));
+        let stalled = DamageReport::from_fields(&response.unknown_tagged_fields)
+            .unwrap_or_default()
+            .stalled;
+        for dir in response
+            .results
+            .iter()
+            .filter(|dir| dir.error_code != 0 || stalled.contains(&dir.log_dir))
+        {
+            session.warn(format_args!(
+                "skipping {} of broker {id}: it is offline or not responding",
+                printable(&dir.log_dir)
+            ));
         }
     }
-    all.ok_or_else(|| Failure::new("no broker reports its quarantine").advise("look for *-stray in the log directories").into())
+    all.ok_or_else(|| {
+        Failure::new("no broker reports its quarantine")
+            .advise("look for *-stray in the log directories")
+            .into()
+    })
 }
 
 async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Result<()> {
     let mut errors = Vec::new();
-    for chunk in entries.chunk_by(|a, b| a.0 == b.0).flat_map(|of_broker| of_broker.chunks(ENTRIES_PER_REQUEST)) {
+    for chunk in entries
+        .chunk_by(|a, b| a.0 == b.0)
+        .flat_map(|of_broker| of_broker.chunks(ENTRIES_PER_REQUEST))
+    {
         let (id, mut request) = (chunk[0].0, AlterReplicaLogDirsRequest::default());
-        report::add_field(&mut request.unknown_tagged_fields, &chunk.iter().map(|(_, it)| it.path.as_str()).collect());
-        let Some(Value::Array(failed)) = report::field(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
-            return Err(Failure::new(format!("broker {id} rejected the purge")).advise("grant this user Alter on the cluster").into());
+        report::add_field(
+            &mut request.unknown_tagged_fields,
+            &chunk.iter().map(|(_, it)| it.path.as_str()).collect(),
+        );
+        let Some(Value::Array(failed)) = report::field(
+            &admin
+                .cluster()
+                .send_to(id, &request)
+                .await?
+                .unknown_tagged_fields,
+        ) else {
+            return Err(Failure::new(format!("broker {id} rejected the purge"))
+                .advise("grant this user Alter on the cluster")
+                .into());
         };
-        errors.extend(failed.iter().map(|error| format!("broker {id}: {}", error.as_str().unwrap_or_default())));
+        errors.extend(
+            failed
+                .iter()
+                .map(|error| format!("broker {id}: {}", error.as_str().unwrap_or_default())),
+        );
     }
-    let Some(first) = errors.first() else { return Ok(()) };
-    let message = format!("could not delete {} of {}, such as on {first}", errors.len(), pluralize(entries.len(), "quarantined log"));
-    Err(Failure::new(message).advise("run 'ottla cluster quarantine list' to see what remains").into())
+    let Some(first) = errors.first() else {
+        return Ok(());
+    };
+    let message = format!(
+        "could not delete {} of {}, such as on {first}",
+        errors.len(),
+        pluralize(entries.len(), "quarantined log")
+    );
+    Err(Failure::new(message)
+        .advise("run 'ottla cluster quarantine list' to see what remains")
+        .into())
 }
 
 fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
     // A terminal shows the path below its row, where it is never truncated.
     let has_path_column = format != Format::Table;
-    let mut columns = vec![number("BROKER"), text("TOPIC"), number("PARTITION"), text("KIND"), number("SIZE"), text("EXPIRES")];
-    columns.extend(has_path_column.then_some(text("PATH")).into_iter().chain([text("NOTE").whole()]));
+    let mut columns = vec![
+        number("BROKER"),
+        text("TOPIC"),
+        number("PARTITION"),
+        text("KIND"),
+        number("SIZE"),
+        text("EXPIRES"),
+    ];
+    columns.extend(
+        has_path_column
+            .then_some(text("PATH"))
+            .into_iter()
+            .chain([text("NOTE").whole()]),
+    );
     let mut table = Table::new(columns);
     for (id, it) in entries {
-        let size = if format == Format::Table { HumanBytes(it.bytes).to_string() } else { it.bytes.to_string() };
-        let expires = it.expires_at_ms.map_or_else(|| "never".to_owned(), utc_text);
-        let mut cells = Vec::from([&id.to_string(), &it.topic, &it.partition.to_string(), &it.kind, &size, &expires].map(TableCell::from));
-        cells.extend(has_path_column.then_some(&it.path).into_iter().chain([&it.note]).map(TableCell::from));
+        let size = if format == Format::Table {
+            HumanBytes(it.bytes).to_string()
+        } else {
+            it.bytes.to_string()
+        };
+        let expires = it
+            .expires_at_ms
+            .map_or_else(|| "never".to_owned(), utc_text);
+        let mut cells = Vec::from(
+            [
+                &id.to_string(),
+                &it.topic,
+                &it.partition.to_string(),
+                &it.kind,
+                &size,
+                &expires,
+            ]
+            .map(TableCell::from),
+        );
+        cells.extend(
+            has_path_column
+                .then_some(&it.path)
+                .into_iter()
+                .chain([&it.note])
+                .map(TableCell::from),
+        );
         table.row(cells);
         if !has_path_column {
             table.note(&it.path);

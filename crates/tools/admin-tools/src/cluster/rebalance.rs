@@ -54,18 +54,40 @@ impl Request {
         options.conflict("leaders-only", &["throttle", "heal-after"])?;
         let timer = |name: &str, default: Duration| -> Result<Duration, Usage> {
             options.require_used_with(name, &["continuous"])?;
-            let Some(text) = options.value(name)? else { return Ok(default) };
-            Ok(Duration::from_millis(time::duration_ms(text).map_err(|why| Usage(format!("--{name}: {why}")))?.unsigned_abs()))
+            let Some(text) = options.value(name)? else {
+                return Ok(default);
+            };
+            Ok(Duration::from_millis(
+                time::duration_ms(text)
+                    .map_err(|why| Usage(format!("--{name}: {why}")))?
+                    .unsigned_abs(),
+            ))
         };
-        let ActionDelays { heal_after, even_after } = ActionDelays::default();
-        let timers = ActionDelays { heal_after: timer("heal-after", heal_after)?, even_after: timer("even-after", even_after)? };
+        let ActionDelays {
+            heal_after,
+            even_after,
+        } = ActionDelays::default();
+        let timers = ActionDelays {
+            heal_after: timer("heal-after", heal_after)?,
+            even_after: timer("even-after", even_after)?,
+        };
         let throttle = match moves::parse_rate(options, "throttle")? {
             Some(..=0) => return Err(Usage::new("--throttle must be above 0")),
             rate => rate.map_or(DEFAULT_THROTTLE, i64::unsigned_abs),
         };
-        let compile =
-            |text: &str| Ok((text.to_owned(), Pattern::whole(text).map_err(|error| Usage(format!("--exclude-topics: {error}")))?));
-        let excluded = options.value("exclude-topics")?.into_iter().flat_map(excluded_topics).map(compile).collect::<Result<_, Usage>>()?;
+        let compile = |text: &str| {
+            Ok((
+                text.to_owned(),
+                Pattern::whole(text)
+                    .map_err(|error| Usage(format!("--exclude-topics: {error}")))?,
+            ))
+        };
+        let excluded = options
+            .value("exclude-topics")?
+            .into_iter()
+            .flat_map(excluded_topics)
+            .map(compile)
+            .collect::<Result<_, Usage>>()?;
         Ok(Request {
             throttle,
             is_leaders_only: options.has("leaders-only"),
@@ -77,19 +99,37 @@ impl Request {
     }
 }
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+) -> anyhow::Result<Exit> {
     let topics = admin.list_topics().await?;
     // With `--leaders-only`, the reassignments of an interrupted run are treated as external.
     let mut throttles = Throttles::default();
     if !request.is_leaders_only {
-        throttles = Throttles::load_for_rebalance(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
+        throttles = Throttles::load_for_rebalance(
+            admin,
+            topics.iter().map(|it| it.name.as_str()).collect_set(),
+            request.throttle,
+        )
+        .await?;
     }
     if guard::may_have_hidden_topics(admin).await {
-        session.warn("no permission to describe all topics; hidden topics are not counted or repaired");
+        session.warn(
+            "no permission to describe all topics; hidden topics are not counted or repaired",
+        );
     }
     let survey = StateCollector::new(request, session.wait_limit());
-    for (text, _) in request.excluded.iter().filter(|(_, pattern)| !topics.iter().any(|it| pattern.is_match(&it.name).unwrap_or(true))) {
-        session.warn(format_args!("--exclude-topics: '{text}' matches no topic; it must match a whole name, as 'orders-.*' does"));
+    for (text, _) in request.excluded.iter().filter(|(_, pattern)| {
+        !topics
+            .iter()
+            .any(|it| pattern.is_match(&it.name).unwrap_or(true))
+    }) {
+        session.warn(format_args!(
+            "--exclude-topics: '{text}' matches no topic; it must match a whole name, as \
+             'orders-.*' does"
+        ));
     }
     drop(topics);
     match request.timers {
@@ -105,10 +145,19 @@ async fn run_once(
     mut survey: StateCollector,
     throttles: Throttles,
 ) -> anyhow::Result<Exit> {
-    let cluster = session.with_progress("Measuring sizes and traffic", survey.first_snapshot(admin, &throttles)).await?;
+    let cluster = session
+        .with_progress(
+            "Measuring sizes and traffic",
+            survey.first_snapshot(admin, &throttles),
+        )
+        .await?;
     // The throttle markers of an offline broker remain even after a completed run.
-    let resumes = throttles.brokers().into_iter().any(|id| cluster.is_running(id));
-    let (balancer, plan) = Balancer::with_one_off_plan(survey.now(), &cluster, request.is_leaders_only, resumes);
+    let resumes = throttles
+        .brokers()
+        .into_iter()
+        .any(|id| cluster.is_running(id));
+    let (balancer, plan) =
+        Balancer::with_one_off_plan(survey.now(), &cluster, request.is_leaders_only, resumes);
     let cost = show::estimate_cost(&plan, &cluster, request.throttle);
     drop(cluster);
     if request.is_dry_run {
@@ -118,7 +167,11 @@ async fn run_once(
     show::print_plan(session, &plan, &cost)?;
     let mut rounds = BalancerLoop::new(survey, balancer, throttles, plan.moves.len());
     if resumes || !plan.moves.is_empty() {
-        let question = if plan.moves.is_empty() { "Remove the throttles of an earlier run?" } else { "Make these moves?" };
+        let question = if plan.moves.is_empty() {
+            "Remove the throttles of an earlier run?"
+        } else {
+            "Make these moves?"
+        };
         if !session.confirm(question, true)? {
             return Ok(Exit::FAILURE);
         }
@@ -131,22 +184,49 @@ async fn run_once(
             return Ok(rounds.interrupted(session, exit));
         }
     }
-    let unresolved = plan.problems.iter().filter(|it| it.trouble.is_serious()).count();
+    let unresolved = plan
+        .problems
+        .iter()
+        .filter(|it| it.trouble.is_serious())
+        .count();
     if session.format() == Format::Json {
         let mut result = show::json(&plan, &cost, false);
-        (result["done"], result["givenUp"]) = (rounds.done.into(), std::mem::take(&mut rounds.given_up).into());
+        (result["done"], result["givenUp"]) = (
+            rounds.done.into(),
+            std::mem::take(&mut rounds.given_up).into(),
+        );
         print_json(session, &result)?;
     } else if plan.moves.is_empty() {
-        writeln!(session.out, "{}", if plan.problems.is_empty() { "The cluster is balanced." } else { "Nothing was changed." })?;
+        writeln!(
+            session.out,
+            "{}",
+            if plan.problems.is_empty() {
+                "The cluster is balanced."
+            } else {
+                "Nothing was changed."
+            }
+        )?;
     } else {
-        writeln!(session.out, "Changed {} of {}.", rounds.done, pluralize(plan.moves.len(), "partition"))?;
+        writeln!(
+            session.out,
+            "Changed {} of {}.",
+            rounds.done,
+            pluralize(plan.moves.len(), "partition")
+        )?;
     }
     if rounds.failed > 0 {
-        return Err(Failure::new(format!("{} of the plan did not end as planned", pluralize(rounds.failed, "move")))
-            .advise(RESUME_HINT)
-            .into());
+        return Err(Failure::new(format!(
+            "{} of the plan did not end as planned",
+            pluralize(rounds.failed, "move")
+        ))
+        .advise(RESUME_HINT)
+        .into());
     }
-    Ok(if unresolved > 0 { EXIT_UNREPAIRED } else { Exit::SUCCESS })
+    Ok(if unresolved > 0 {
+        EXIT_UNREPAIRED
+    } else {
+        Exit::SUCCESS
+    })
 }
 
 async fn run_continuously(
@@ -158,17 +238,31 @@ async fn run_continuously(
     throttles: Throttles,
 ) -> anyhow::Result<Exit> {
     survey.look(admin, &throttles).await?;
-    let what = if request.is_leaders_only { "leaders" } else { "replicas and leaders" };
-    if !session.confirm(&format!("Move {what} whenever needed, without asking again?"), true)? {
+    let what = if request.is_leaders_only {
+        "leaders"
+    } else {
+        "replicas and leaders"
+    };
+    if !session.confirm(
+        &format!("Move {what} whenever needed, without asking again?"),
+        true,
+    )? {
         return Ok(Exit::FAILURE);
     }
     // An empty election detects a missing permission at startup, not when a broker fails.
-    admin.elect_leaders(ElectionType::Preferred, Some(&[])).await?;
+    admin
+        .elect_leaders(ElectionType::Preferred, Some(&[]))
+        .await?;
     let mut signals = Signals::listen()?;
     if !session.quiet() {
         session.warn("watching the cluster until you stop this command");
     }
-    let mut rounds = BalancerLoop::new(survey, Balancer::continuous(timers, request.is_leaders_only), throttles, 0);
+    let mut rounds = BalancerLoop::new(
+        survey,
+        Balancer::continuous(timers, request.is_leaders_only),
+        throttles,
+        0,
+    );
     let exit = tokio::select! {
         exit = signals.next() => exit,
         error = Box::pin(rounds.run_forever(session, admin, timers)) => return Err(error),

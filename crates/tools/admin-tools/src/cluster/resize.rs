@@ -36,7 +36,11 @@ const MAX_CONCURRENT_MOVES: usize = 500;
 
 pub(super) const RESUME_HINT: &str = "run this command again to resume";
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, request: &ResizeRequest) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    request: &ResizeRequest,
+) -> anyhow::Result<Exit> {
     let mut plan = plan(session, admin, request).await?;
     if request.goal == ResizeKind::Decommission {
         warn_if_voters(session, admin, &request.ids).await;
@@ -60,7 +64,9 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &ResizeRe
             done = Box::pin(execute(session, admin, request, &mut plan)) => done.map(|()| None)?,
         };
         if let Some(exit) = interrupted {
-            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"));
+            session.warn(format_args!(
+                "interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"
+            ));
             return Ok(exit);
         }
     }
@@ -73,31 +79,63 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &ResizeRe
         ResizeKind::Drain => "holds no replicas",
         ResizeKind::Decommission => "is no longer registered",
     };
-    request.ids.iter().try_for_each(|id| writeln!(session.out, "Broker {id} {state}."))?;
+    request
+        .ids
+        .iter()
+        .try_for_each(|id| writeln!(session.out, "Broker {id} {state}."))?;
     Ok(Exit::SUCCESS)
 }
 
 fn describe_steps(request: &ResizeRequest, plan: &Plan) -> Vec<String> {
-    let verb = if request.goal == ResizeKind::Add { "uncordon" } else { "cordon" };
-    let mut steps: Vec<String> = plan.cordons.iter().map(|id| format!("{verb} broker {id}")).collect();
+    let verb = if request.goal == ResizeKind::Add {
+        "uncordon"
+    } else {
+        "cordon"
+    };
+    let mut steps: Vec<String> = plan
+        .cordons
+        .iter()
+        .map(|id| format!("{verb} broker {id}"))
+        .collect();
     let has_moves = !plan.summary.moves.is_empty();
     if has_moves {
-        steps.push(format!("reassign {}, and elect the preferred leaders", pluralize(plan.summary.moves.len(), "partition")));
+        steps.push(format!(
+            "reassign {}, and elect the preferred leaders",
+            pluralize(plan.summary.moves.len(), "partition")
+        ));
     }
     if !plan.throttles.is_empty() || (has_moves && request.throttle.is_some()) {
         steps.push("remove the throttles of this command".to_owned());
     }
     if request.goal == ResizeKind::Decommission {
-        steps.extend(request.ids.iter().map(|id| format!("unregister broker {id} when it has stopped")));
+        steps.extend(
+            request
+                .ids
+                .iter()
+                .map(|id| format!("unregister broker {id} when it has stopped")),
+        );
     }
     steps
 }
 
-fn print_plan(session: &mut Session, request: &ResizeRequest, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
-    print_json(session, &json!({"nodeIds": request.ids, "dryRun": request.is_dry_run, "steps": steps, "plan": plan.summary.json()}))
+fn print_plan(
+    session: &mut Session,
+    request: &ResizeRequest,
+    plan: &Plan,
+    steps: &[String],
+) -> anyhow::Result<()> {
+    print_json(
+        session,
+        &json!({"nodeIds": request.ids, "dryRun": request.is_dry_run, "steps": steps, "plan": plan.summary.json()}),
+    )
 }
 
-fn preview(session: &mut Session, request: &ResizeRequest, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
+fn preview(
+    session: &mut Session,
+    request: &ResizeRequest,
+    plan: &Plan,
+    steps: &[String],
+) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         return print_plan(session, request, plan, steps);
     }
@@ -111,23 +149,41 @@ fn preview(session: &mut Session, request: &ResizeRequest, plan: &Plan, steps: &
     if steps.is_empty() {
         writeln!(session.out, "Nothing would change.")?;
     }
-    Ok(steps.iter().try_for_each(|step| writeln!(session.out, "Would {step}."))?)
+    Ok(steps
+        .iter()
+        .try_for_each(|step| writeln!(session.out, "Would {step}."))?)
 }
 
 /// Warns if one of these brokers is also a quorum voter. ZooKeeper clusters have no quorum.
 async fn warn_if_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
-    let Ok(quorum) = admin.describe_metadata_quorum().await else { return };
-    for id in quorum.voters.iter().map(|voter| voter.replica_id).filter(|id| brokers.contains(id)) {
+    let Ok(quorum) = admin.describe_metadata_quorum().await else {
+        return;
+    };
+    for id in quorum
+        .voters
+        .iter()
+        .map(|voter| voter.replica_id)
+        .filter(|id| brokers.contains(id))
+    {
         session.warn(format_args!(
-            "node {id} is also a voter of the quorum; remove it first with kafka-metadata-quorum remove-controller, or start it again \
-             with process.roles=controller"
+            "node {id} is also a voter of the quorum; remove it first with kafka-metadata-quorum \
+             remove-controller, or start it again with process.roles=controller"
         ));
     }
 }
 
-async fn execute(session: &mut Session, admin: &Admin, request: &ResizeRequest, plan: &mut Plan) -> anyhow::Result<()> {
+async fn execute(
+    session: &mut Session,
+    admin: &Admin,
+    request: &ResizeRequest,
+    plan: &mut Plan,
+) -> anyhow::Result<()> {
     cordon(session, admin, request.goal, &plan.cordons).await?;
-    let leaving: &[i32] = if request.goal == ResizeKind::Decommission { &request.ids } else { &[] };
+    let leaving: &[i32] = if request.goal == ResizeKind::Decommission {
+        &request.ids
+    } else {
+        &[]
+    };
     let parts = plan.summary.moves.len().div_ceil(MAX_CONCURRENT_MOVES);
     for (at, moves) in plan.summary.moves.chunks(MAX_CONCURRENT_MOVES).enumerate() {
         if parts > 1 && !session.quiet() {
@@ -136,8 +192,15 @@ async fn execute(session: &mut Session, admin: &Admin, request: &ResizeRequest, 
         plan.throttles.set(admin, moves, &[]).await?;
         let refusal = start(admin, moves).await.pop_first();
         // If one move is rejected, the others continue and need the throttle until they end.
-        reassign_partitions::wait_for_moves(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map())
-            .await?;
+        reassign_partitions::wait_for_moves(
+            session,
+            admin,
+            moves
+                .iter()
+                .map(|it| (it.partition.clone(), it.to.clone()))
+                .collect_map(),
+        )
+        .await?;
         plan.throttles.clear(session, admin, leaving).await?;
         if let Some((partition, error)) = refusal {
             return Err(Failure::new(format!("{partition} cannot be moved: {error}")).into());
@@ -155,16 +218,34 @@ async fn execute(session: &mut Session, admin: &Admin, request: &ResizeRequest, 
     Ok(())
 }
 
-async fn cordon(session: &mut Session, admin: &Admin, goal: ResizeKind, brokers: &[i32]) -> Result<(), ClientError> {
-    let (type_, value) =
-        if goal == ResizeKind::Add { (AlterConfigOpType::Delete, None) } else { (AlterConfigOpType::Set, Some("*".to_owned())) };
-    let change = AlterConfigOp { name: CORDON_CONFIG.to_owned(), type_, value };
-    let changes = brokers.iter().map(|id| (throttles::broker_resource(*id), vec![change.clone()])).collect_map();
+async fn cordon(
+    session: &mut Session,
+    admin: &Admin,
+    goal: ResizeKind,
+    brokers: &[i32],
+) -> Result<(), ClientError> {
+    let (type_, value) = if goal == ResizeKind::Add {
+        (AlterConfigOpType::Delete, None)
+    } else {
+        (AlterConfigOpType::Set, Some("*".to_owned()))
+    };
+    let change = AlterConfigOp {
+        name: CORDON_CONFIG.to_owned(),
+        type_,
+        value,
+    };
+    let changes = brokers
+        .iter()
+        .map(|id| (throttles::broker_resource(*id), vec![change.clone()]))
+        .collect_map();
     for (broker, result) in admin.incremental_alter_configs(&changes, false).await {
         match result {
             // The cluster's metadata.version may be too old.
             Err(error) if goal != ResizeKind::Add && error.is(ErrorCode::InvalidConfig) => {
-                session.warn(format_args!("broker {} cannot be cordoned, so new topics may use it: {error}", broker.name));
+                session.warn(format_args!(
+                    "broker {} cannot be cordoned, so new topics may use it: {error}",
+                    broker.name
+                ));
             }
             other => other?,
         }
@@ -175,31 +256,63 @@ async fn cordon(session: &mut Session, admin: &Admin, goal: ResizeKind, brokers:
 /// Waits until the metadata shows the completed moves, and elects the preferred leaders. Returns an
 /// error if a partition ended up on other brokers than planned.
 async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
-    let topics: BTreeSet<String> = moves.iter().map(|it| it.partition.topic.clone()).collect_set();
+    let topics: BTreeSet<String> = moves
+        .iter()
+        .map(|it| it.partition.topic.clone())
+        .collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let described = admin.describe_topics(&topics).await;
         // Ignore topics that were deleted during the move.
         let astray = moves.iter().find_map(|it| {
-            let partitions = &described.get(&it.partition.topic)?.as_ref().ok()?.partitions;
-            let now = &partitions.get(usize::try_from(it.partition.partition).ok()?)?.replicas;
-            (*now != it.to).then(|| format!("{} is on {} and not on {}", it.partition, format_ids(now), format_ids(&it.to)))
+            let partitions = &described
+                .get(&it.partition.topic)?
+                .as_ref()
+                .ok()?
+                .partitions;
+            let now = &partitions
+                .get(usize::try_from(it.partition.partition).ok()?)?
+                .replicas;
+            (*now != it.to).then(|| {
+                format!(
+                    "{} is on {} and not on {}",
+                    it.partition,
+                    format_ids(now),
+                    format_ids(&it.to)
+                )
+            })
         });
         match astray {
             None => break,
             Some(text) if Instant::now() >= end => {
-                return Err(Failure::new(format!("{text}, so its move was cancelled or changed")).advise(RESUME_HINT).into());
+                return Err(
+                    Failure::new(format!("{text}, so its move was cancelled or changed"))
+                        .advise(RESUME_HINT)
+                        .into(),
+                );
             }
             Some(_) => sleep(RETRY_DELAY).await,
         }
     }
     let partitions: Vec<TopicPartition> = moves.iter().map(|it| it.partition.clone()).collect();
-    let results = admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
-    let failed = results.values().filter(|result| result.as_ref().is_err_and(|error| !error.is(ErrorCode::ElectionNotNeeded))).count();
+    let results = admin
+        .elect_leaders(ElectionType::Preferred, Some(partitions.as_slice()))
+        .await?;
+    let failed = results
+        .values()
+        .filter(|result| {
+            result
+                .as_ref()
+                .is_err_and(|error| !error.is(ErrorCode::ElectionNotNeeded))
+        })
+        .count();
     if failed > 0 {
         let partitions = pluralize(failed, "partition");
-        session.warn(format_args!("the preferred leader of {partitions} could not be elected; retry with kafka-leader-election"));
+        session.warn(format_args!(
+            "the preferred leader of {partitions} could not be elected; retry with \
+             kafka-leader-election"
+        ));
     }
     Ok(())
 }
@@ -209,9 +322,14 @@ async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let placements = guard::placements(admin).await?;
-        match brokers.iter().try_for_each(|id| guard::check_empty(&placements, *id)) {
+        match brokers
+            .iter()
+            .try_for_each(|id| guard::check_empty(&placements, *id))
+        {
             Ok(()) => return Ok(()),
-            Err(failure) if Instant::now() >= end => return Err(failure.advise(RESUME_HINT).into()),
+            Err(failure) if Instant::now() >= end => {
+                return Err(failure.advise(RESUME_HINT).into());
+            }
             // The responding broker's metadata may not include the last move yet.
             Err(_) => sleep(RETRY_DELAY).await,
         }
@@ -224,12 +342,18 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
     let mut told = BTreeSet::new();
     loop {
         let running = RegisteredBrokers::fetch(admin).await?.running();
-        let awaited: Vec<i32> = brokers.iter().copied().filter(|id| running.contains(id)).collect();
+        let awaited: Vec<i32> = brokers
+            .iter()
+            .copied()
+            .filter(|id| running.contains(id))
+            .collect();
         if awaited.is_empty() {
             break;
         }
         for id in awaited.into_iter().filter(|id| told.insert(*id)) {
-            session.warn(format_args!("broker {id} is empty; stop it now, and this command unregisters it"));
+            session.warn(format_args!(
+                "broker {id} is empty; stop it now, and this command unregisters it"
+            ));
         }
         sleep(RETRY_DELAY).await;
     }
@@ -238,7 +362,11 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
         let end = Instant::now() + PROPAGATION_TIMEOUT;
         let mut outcome = admin.unregister_broker(*id).await;
         // The stopping node may still be the active controller, and refuse to unregister itself.
-        while outcome.as_ref().is_err_and(|error| error.is(ErrorCode::InvalidRequest)) && Instant::now() < end {
+        while outcome
+            .as_ref()
+            .is_err_and(|error| error.is(ErrorCode::InvalidRequest))
+            && Instant::now() < end
+        {
             sleep(RETRY_DELAY).await;
             outcome = admin.unregister_broker(*id).await;
         }

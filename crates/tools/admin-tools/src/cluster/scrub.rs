@@ -20,26 +20,47 @@ const POLLS_AFTER_FAILED_REPAIR: u32 = 25;
 
 /// Returns `ids`, or all live brokers if it is empty. Fails if one of `ids` is not running.
 pub(super) async fn running_brokers(admin: &Admin, ids: &[i32]) -> anyhow::Result<Vec<i32>> {
-    let running: Vec<i32> = admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect();
+    let running: Vec<i32> = admin
+        .describe_cluster(false)
+        .await?
+        .brokers
+        .iter()
+        .map(|broker| broker.id)
+        .collect();
     if let Some(id) = ids.iter().find(|id| !running.contains(id)) {
         return Err(Failure::new(format!("broker {id} is not running"))
             .advise("run 'kafka-cluster list-endpoints' to see the running brokers")
             .into());
     }
-    Ok(if ids.is_empty() { running } else { ids.to_vec() })
+    Ok(if ids.is_empty() {
+        running
+    } else {
+        ids.to_vec()
+    })
 }
 
 /// Scrubs the brokers `ids`, or all live brokers.
 pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Exit> {
     let mut before = BTreeMap::new();
     for id in running_brokers(admin, ids).await? {
-        let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: report::request(), ..Default::default() };
-        match DamageReport::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) {
+        let request = AlterReplicaLogDirsRequest {
+            unknown_tagged_fields: report::request(),
+            ..Default::default()
+        };
+        match DamageReport::from_fields(
+            &admin
+                .cluster()
+                .send_to(id, &request)
+                .await?
+                .unknown_tagged_fields,
+        ) {
             Some(report) => drop(before.insert(id, report)),
             None if fetch_report(admin, id).await?.is_some() => {
                 return Err(rejection_error(id).into());
             }
-            None => session.warn(format_args!("broker {id} is not scrubbed: it is Apache Kafka, or an earlier ottla")),
+            None => session.warn(format_args!(
+                "broker {id} is not scrubbed: it is Apache Kafka, or an earlier ottla"
+            )),
         }
     }
     if before.is_empty() {
@@ -52,16 +73,29 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
         outcomes.push((id, wait_for_scrub(admin, id, &before).await?));
     }
     print(session, &outcomes)?;
-    Ok(if outcomes.iter().all(|(_, outcome)| outcome.damaged.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
+    Ok(
+        if outcomes
+            .iter()
+            .all(|(_, outcome)| outcome.damaged.is_empty())
+        {
+            Exit::SUCCESS
+        } else {
+            Exit::FAILURE
+        },
+    )
 }
 
 fn rejection_error(id: i32) -> Failure {
-    Failure::new(format!("broker {id} rejected the scrub")).advise("grant this user Alter on the cluster")
+    Failure::new(format!("broker {id} rejected the scrub"))
+        .advise("grant this user Alter on the cluster")
 }
 
 /// Returns `None` if the broker does not support damage reports.
 async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
-    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: report::request() };
+    let request = DescribeLogDirsRequest {
+        topics: Some(Vec::new()),
+        unknown_tagged_fields: report::request(),
+    };
     let response = admin.cluster().send_to(id, &request).await?;
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
         return Err(rejection_error(id).into());
@@ -70,14 +104,27 @@ async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageRep
 }
 
 /// Waits for the requested scrub to finish. The returned counts are relative to `before`.
-async fn wait_for_scrub(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Result<DamageReport> {
+async fn wait_for_scrub(
+    admin: &Admin,
+    id: i32,
+    before: &DamageReport,
+) -> anyhow::Result<DamageReport> {
     let mut pauses_left = POLLS_AFTER_FAILED_REPAIR;
     loop {
-        let now = fetch_report(admin, id).await?.filter(|now| now.scrubs_requested > before.scrubs_requested);
-        let now = now.ok_or_else(|| Failure::new(format!("broker {id} restarted during its scrub")).advise("run this again"))?;
-        if now.scrubs_answered > before.scrubs_requested && now.damaged.iter().all(|damaged| damaged.advice.is_some()) {
+        let now = fetch_report(admin, id)
+            .await?
+            .filter(|now| now.scrubs_requested > before.scrubs_requested);
+        let now = now.ok_or_else(|| {
+            Failure::new(format!("broker {id} restarted during its scrub")).advise("run this again")
+        })?;
+        if now.scrubs_answered > before.scrubs_requested
+            && now.damaged.iter().all(|damaged| damaged.advice.is_some())
+        {
             if now.damaged.is_empty() || pauses_left == 0 {
-                let (found, repaired) = (now.found.saturating_sub(before.found), now.repaired.saturating_sub(before.repaired));
+                let (found, repaired) = (
+                    now.found.saturating_sub(before.found),
+                    now.repaired.saturating_sub(before.repaired),
+                );
                 return Ok(DamageReport {
                     found,
                     repaired,
@@ -102,13 +149,28 @@ fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Res
     }
     let mut table = Table::new(["BROKER", "BYTES", "FOUND", "REPAIRED", "DAMAGED"].map(number));
     for (id, it) in outcomes {
-        let counts = [it.scrubbed_bytes, it.found, it.repaired, it.damaged.len() as u64];
-        table.row([id.to_string()].into_iter().chain(counts.map(|count| count.to_string())).map(TableCell::from).collect::<Vec<_>>());
+        let counts = [
+            it.scrubbed_bytes,
+            it.found,
+            it.repaired,
+            it.damaged.len() as u64,
+        ];
+        table.row(
+            [id.to_string()]
+                .into_iter()
+                .chain(counts.map(|count| count.to_string()))
+                .map(TableCell::from)
+                .collect::<Vec<_>>(),
+        );
     }
     table.print(session)?;
     for (id, outcome) in outcomes {
         for damaged in &outcome.damaged {
-            let text = format!("broker {id}: {}; {}", damaged.description, damaged.advice.as_deref().unwrap_or_default());
+            let text = format!(
+                "broker {id}: {}; {}",
+                damaged.description,
+                damaged.advice.as_deref().unwrap_or_default()
+            );
             session.warn(format_args!("{}", printable(&text)));
         }
     }

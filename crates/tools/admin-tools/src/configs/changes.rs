@@ -27,7 +27,11 @@ pub(super) struct Changes {
 fn parse_last_wins(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let mut configs = BTreeMap::new();
     for (name, value) in pairs::parse(text)? {
-        if configs.insert(name.clone(), value.clone()).is_some_and(|earlier| earlier != value) && !session.quiet() {
+        if configs
+            .insert(name.clone(), value.clone())
+            .is_some_and(|earlier| earlier != value)
+            && !session.quiet()
+        {
             session.warn(format_args!("{name} is set twice; using the last value"));
         }
     }
@@ -36,7 +40,11 @@ fn parse_last_wins(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap
 
 impl Changes {
     /// Reads the changes from the flags and any referenced files.
-    pub(super) fn read(session: &mut Session, options: &Options, type_: EntityType) -> anyhow::Result<Changes> {
+    pub(super) fn read(
+        session: &mut Session,
+        options: &Options,
+        type_: EntityType,
+    ) -> anyhow::Result<Changes> {
         let mut changes = Changes::default();
         if session.compat() {
             if let Some(path) = options.value("add-config-file")? {
@@ -50,55 +58,106 @@ impl Changes {
                 let read = connect::properties_file(session, path)?;
                 changes.set.extend(read.into_iter().map(|(name, value)| {
                     // List values in the file may be bracketed, as in `--add-config`.
-                    let value = if known::is_list(type_, &name) { pairs::without_brackets(&value).to_owned() } else { value };
+                    let value = if known::is_list(type_, &name) {
+                        pairs::without_brackets(&value).to_owned()
+                    } else {
+                        value
+                    };
                     (name, value)
                 }));
             }
             for text in options.values("add-config") {
-                changes.set.extend(parse_last_wins(session, &with_bare_mechanisms(text))?);
+                changes
+                    .set
+                    .extend(parse_last_wins(session, &with_bare_mechanisms(text))?);
             }
             for (name, value) in &mut changes.set {
                 *value = units::resolve(name, value)?;
             }
-            for (flag, into) in [("append-config", &mut changes.appended), ("subtract-config", &mut changes.subtracted)] {
+            for (flag, into) in [
+                ("append-config", &mut changes.appended),
+                ("subtract-config", &mut changes.subtracted),
+            ] {
                 for text in options.values(flag) {
                     into.extend(parse_last_wins(session, text)?);
                 }
             }
         }
-        let names = changes.set.keys().chain(changes.appended.keys()).chain(changes.subtracted.keys());
+        let names = changes
+            .set
+            .keys()
+            .chain(changes.appended.keys())
+            .chain(changes.subtracted.keys());
         // Differs: Kafka's tool rejects colons, but ottla's logger names contain them.
-        let signs = if type_ == EntityType::BrokerLoggers { "$._-:" } else { "$._-" };
-        if let Some(name) = names.into_iter().find(|name| !name.chars().all(|it| it.is_ascii_alphanumeric() || signs.contains(it))) {
-            return Err(Failure::new(format!("Invalid character found for config key: {name}")).into());
+        let signs = if type_ == EntityType::BrokerLoggers {
+            "$._-:"
+        } else {
+            "$._-"
+        };
+        if let Some(name) = names.into_iter().find(|name| {
+            !name
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || signs.contains(it))
+        }) {
+            return Err(
+                Failure::new(format!("Invalid character found for config key: {name}")).into(),
+            );
         }
-        changes.deleted = options.values("delete-config").into_iter().flat_map(split_names).collect();
+        changes.deleted = options
+            .values("delete-config")
+            .into_iter()
+            .flat_map(split_names)
+            .collect();
         Ok(changes)
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        self.set.keys().chain(&self.deleted).chain(self.appended.keys()).chain(self.subtracted.keys())
+        self.set
+            .keys()
+            .chain(&self.deleted)
+            .chain(self.appended.keys())
+            .chain(self.subtracted.keys())
     }
 }
 
 /// Splits `--delete-config` at commas. Repeated commas count as one, as in Kafka's parser.
 fn split_names(text: &str) -> Vec<String> {
-    let names: Vec<String> = text.split(',').filter(|name| !name.is_empty()).map(|name| name.trim().to_owned()).collect();
-    if names.is_empty() { vec![text.trim().to_owned()] } else { names }
+    let names: Vec<String> = text
+        .split(',')
+        .filter(|name| !name.is_empty())
+        .map(|name| name.trim().to_owned())
+        .collect();
+    if names.is_empty() {
+        vec![text.trim().to_owned()]
+    } else {
+        names
+    }
 }
 
 /// Adds `=` to SCRAM mechanisms that have no value: `SCRAM-SHA-256` becomes `SCRAM-SHA-256=`. Users
 /// may leave out the value because the password can come from elsewhere.
 fn with_bare_mechanisms(text: &str) -> String {
-    let are_mechanisms = text.split(',').all(|name| Mechanism::from_name(name.trim()).is_some());
-    if are_mechanisms { text.replace(',', "=,") + "=" } else { text.to_owned() }
+    let are_mechanisms = text
+        .split(',')
+        .all(|name| Mechanism::from_name(name.trim()).is_some());
+    if are_mechanisms {
+        text.replace(',', "=,") + "="
+    } else {
+        text.to_owned()
+    }
 }
 
 /// Reads a file as Latin-1, as Java does. A byte order mark becomes a part of the first name.
 fn properties_as_kafka(path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
-    let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
+    let bytes = std::fs::read(path).map_err(|source| ConnectError::File {
+        path: path.to_owned(),
+        source,
+    })?;
     let text: String = bytes.into_iter().map(char::from).collect();
-    properties::parse(&text).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })
+    properties::parse(&text).map_err(|source| ConnectError::Malformed {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]

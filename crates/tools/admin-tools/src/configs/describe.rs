@@ -9,7 +9,9 @@ use ottla_cli::output::{Elide, Format, TableCell, Tone, paint, print_json, print
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, select};
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter};
+use ottla_client::admin::{
+    Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter,
+};
 use ottla_log::metadata::config::{DefaultValue, documentation, synonyms};
 use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::internal::{Collect, SharedSort};
@@ -25,7 +27,11 @@ use super::options::Request;
 pub(super) fn heading(type_: EntityType, name: &str, all: bool) -> String {
     match name {
         "" => format!("Default configs for {} in the cluster are:", type_.name()),
-        _ => format!("{} configs for {} {name} are:", if all { "All" } else { "Dynamic" }, type_.singular()),
+        _ => format!(
+            "{} configs for {} {name} are:",
+            if all { "All" } else { "Dynamic" },
+            type_.singular()
+        ),
     }
 }
 
@@ -37,69 +43,126 @@ fn override_source(type_: EntityType, name: &str) -> Option<ConfigSource> {
         EntityType::Brokers => Some(ConfigSource::DynamicBrokerConfig),
         EntityType::ClientMetrics => Some(ConfigSource::DynamicClientMetricsConfig),
         EntityType::Groups => Some(ConfigSource::DynamicGroupConfig),
-        EntityType::BrokerLoggers | EntityType::Clients | EntityType::Users | EntityType::Ips => None,
+        EntityType::BrokerLoggers | EntityType::Clients | EntityType::Users | EntityType::Ips => {
+            None
+        }
     }
 }
 
 /// Returns the names of all entities of a type, or `None` if the cluster cannot list them.
-async fn list_entity_names(admin: &Admin, type_: EntityType) -> Result<Option<BTreeSet<String>>, ClientError> {
+async fn list_entity_names(
+    admin: &Admin,
+    type_: EntityType,
+) -> Result<Option<BTreeSet<String>>, ClientError> {
     Ok(Some(match type_ {
-        EntityType::Topics => admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(),
-        EntityType::Brokers | EntityType::BrokerLoggers => {
-            admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id.to_string()).collect()
-        }
+        EntityType::Topics => admin
+            .list_topics()
+            .await?
+            .into_iter()
+            .map(|topic| topic.name)
+            .collect(),
+        EntityType::Brokers | EntityType::BrokerLoggers => admin
+            .describe_cluster(false)
+            .await?
+            .brokers
+            .iter()
+            .map(|broker| broker.id.to_string())
+            .collect(),
         EntityType::Groups => {
             let listed = admin.list_groups(&ListGroupsFilter::default()).await?;
-            let mut names: BTreeSet<String> = listed.groups.into_iter().map(|group| group.group_id).collect_set();
+            let mut names: BTreeSet<String> = listed
+                .groups
+                .into_iter()
+                .map(|group| group.group_id)
+                .collect_set();
             match admin.list_config_resources(ConfigResourceType::Group).await {
                 Ok(resources) => names.extend(resources.into_iter().map(|resource| resource.name)),
                 // Listing is unsupported on older brokers, and the user may not be authorized.
-                Err(error) if error.is_unsupported_version() || error.is(ErrorCode::ClusterAuthorizationFailed) => return Ok(None),
+                Err(error)
+                    if error.is_unsupported_version()
+                        || error.is(ErrorCode::ClusterAuthorizationFailed) =>
+                {
+                    return Ok(None);
+                }
                 Err(error) => return Err(error),
             }
             names
         }
         _ => {
-            let resources = admin.list_config_resources(ConfigResourceType::ClientMetrics).await?;
-            resources.into_iter().map(|resource| resource.name).collect()
+            let resources = admin
+                .list_config_resources(ConfigResourceType::ClientMetrics)
+                .await?;
+            resources
+                .into_iter()
+                .map(|resource| resource.name)
+                .collect()
         }
     }))
 }
 
 /// Reports a missing entity. Compatibility mode prints it on standard output and does not fail.
-fn report_missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSet<String>) -> anyhow::Result<()> {
+fn report_missing(
+    session: &mut Session,
+    type_: EntityType,
+    name: &str,
+    known: &BTreeSet<String>,
+) -> anyhow::Result<()> {
     if session.compat() {
-        writeln!(session.out, "The {} '{name}' doesn't exist and doesn't have dynamic config.", type_.singular())?;
+        writeln!(
+            session.out,
+            "The {} '{name}' doesn't exist and doesn't have dynamic config.",
+            type_.singular()
+        )?;
         return Ok(());
     }
     let failure = match type_ {
         EntityType::Topics | EntityType::Brokers | EntityType::BrokerLoggers => {
             Failure::new(format!("{} '{name}' does not exist", type_.key()))
         }
-        EntityType::Groups => Failure::new(format!("group '{name}' does not exist and has no configs")),
+        EntityType::Groups => {
+            Failure::new(format!("group '{name}' does not exist and has no configs"))
+        }
         _ => Failure::new(format!("no client metrics subscription named '{name}'")),
     };
-    Err(match suggest::closest(name, known.iter().map(String::as_str)) {
-        Some(near) => failure.advise(format!("did you mean '{near}'?")),
-        None => failure,
-    }
-    .into())
+    Err(
+        match suggest::closest(name, known.iter().map(String::as_str)) {
+            Some(near) => failure.advise(format!("did you mean '{near}'?")),
+            None => failure,
+        }
+        .into(),
+    )
 }
 
 /// Returns the existing entities to describe. The exit code shows whether any was missing.
-async fn selected_entities(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<String>, Exit)> {
+async fn selected_entities(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+) -> anyhow::Result<(Vec<String>, Exit)> {
     let type_ = request.type_();
     let wanted: Vec<&String> = request.targets.iter().flatten().collect();
     let is_of_brokers = matches!(type_, EntityType::Brokers | EntityType::BrokerLoggers);
-    let registered = if is_of_brokers && !session.compat() { Some(RegisteredBrokers::fetch(admin).await?) } else { None };
+    let registered = if is_of_brokers && !session.compat() {
+        Some(RegisteredBrokers::fetch(admin).await?)
+    } else {
+        None
+    };
     if wanted.is_empty() {
         if let Some(registered) = &registered {
             registered.warn_offline(session);
         }
-        let listing = session.with_progress("Listing", list_entity_names(admin, type_)).await?;
+        let listing = session
+            .with_progress("Listing", list_entity_names(admin, type_))
+            .await?;
         let mut chosen: Vec<String> = match listing {
             Some(names) => names.into_iter().collect(),
-            None => admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect(),
+            None => admin
+                .list_groups(&ListGroupsFilter::default())
+                .await?
+                .groups
+                .into_iter()
+                .map(|group| group.group_id)
+                .collect(),
         };
         if is_of_brokers {
             chosen.shared_sort_by_key(|id| id.parse::<i32>().ok());
@@ -109,21 +172,36 @@ async fn selected_entities(session: &mut Session, request: &Request, admin: &Adm
     }
     // With `--all`, Kafka's tool prints the heading before it checks the name.
     if type_ == EntityType::Topics && !(request.all && session.compat()) {
-        wanted.iter().try_for_each(|name| topic_name::validate(name).map_err(Failure::new))?;
+        wanted
+            .iter()
+            .try_for_each(|name| topic_name::validate(name).map_err(Failure::new))?;
     }
     let any_will_do = request.all && (session.compat() || type_ == EntityType::Groups);
-    let known = if any_will_do { None } else { session.with_progress("Listing", list_entity_names(admin, type_)).await? };
-    let Some(known) = known else { return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS)) };
+    let known = if any_will_do {
+        None
+    } else {
+        session
+            .with_progress("Listing", list_entity_names(admin, type_))
+            .await?
+    };
+    let Some(known) = known else {
+        return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS));
+    };
     let (mut chosen, mut exit) = (Vec::new(), Exit::SUCCESS);
     for name in &wanted {
         // An unlisted topic may just be unauthorized, so let DescribeConfigs report the error.
         let may_be_hidden = type_ == EntityType::Topics && !session.compat();
-        if name.is_empty() || known.contains(*name) || may_be_hidden && select::is_hidden(admin, name).await {
+        if name.is_empty()
+            || known.contains(*name)
+            || may_be_hidden && select::is_hidden(admin, name).await
+        {
             chosen.push((*name).clone());
             continue;
         }
         let absence = match (&registered, type_.node_id(name)) {
-            (Some(registered), Some(id)) if registered.is_down(id) => registered.check(id).map_err(Into::into),
+            (Some(registered), Some(id)) if registered.is_down(id) => {
+                registered.check(id).map_err(Into::into)
+            }
             _ => report_missing(session, type_, name, &known),
         };
         if let Err(error) = absence {
@@ -136,15 +214,34 @@ async fn selected_entities(session: &mut Session, request: &Request, admin: &Adm
     Ok((chosen, exit))
 }
 
-pub(super) async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn describe(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let type_ = request.type_();
     let (names, exit) = selected_entities(session, request, admin).await?;
-    let Some(resource_type) = type_.resource_type() else { return Ok(exit) };
-    let resources: Vec<ConfigResource> = names.iter().map(|name| ConfigResource::new(resource_type, name)).collect();
+    let Some(resource_type) = type_.resource_type() else {
+        return Ok(exit);
+    };
+    let resources: Vec<ConfigResource> = names
+        .iter()
+        .map(|name| ConfigResource::new(resource_type, name))
+        .collect();
     let explained = session.format() != Format::Plain;
-    let mut described = session.with_progress("Describing configs", admin.describe_configs(&resources, None, true, explained)).await;
+    let mut described = session
+        .with_progress(
+            "Describing configs",
+            admin.describe_configs(&resources, None, true, explained),
+        )
+        .await;
     let mut documents = Vec::new();
-    let columns = [text("CONFIG").cut(Elide::Middle).whole(), text("VALUE").whole(), text("FROM"), text("DEFAULT").whole()];
+    let columns = [
+        text("CONFIG").cut(Elide::Middle).whole(),
+        text("VALUE").whole(),
+        text("FROM"),
+        text("DEFAULT").whole(),
+    ];
     let mut meanings = DescriptionTable::new(columns, session.width());
     for (at, resource) in resources.iter().enumerate() {
         let name = &resource.name;
@@ -154,25 +251,49 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
         if type_ == EntityType::Topics && !name.is_empty() {
             topic_name::validate(name).map_err(Failure::new)?;
         }
-        let outcome = described.remove(resource).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
-        let mut entries = outcome.map_err(|error| if session.compat() { java_exception::wrap_rethrown(error) } else { error.into() })?;
+        let outcome = described
+            .remove(resource)
+            .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
+        let mut entries = outcome.map_err(|error| {
+            if session.compat() {
+                java_exception::wrap_rethrown(error)
+            } else {
+                error.into()
+            }
+        })?;
         let own = override_source(type_, name).filter(|_| !request.all);
         entries.retain(|entry| own.is_none_or(|own| entry.source == own));
         entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
         match session.format() {
-            Format::Plain => entries.iter().try_for_each(|entry| writeln!(session.out, "{}", format_entry(entry)))?,
+            Format::Plain => entries
+                .iter()
+                .try_for_each(|entry| writeln!(session.out, "{}", format_entry(entry)))?,
             Format::Json => documents.push(configs_json(type_, name, &entries)),
             Format::Table => {
-                let whose = if name.is_empty() { format!("Defaults of {}", type_.name()) } else { format!("{} {name}", type_.key()) };
+                let whose = if name.is_empty() {
+                    format!("Defaults of {}", type_.name())
+                } else {
+                    format!("{} {name}", type_.key())
+                };
                 let gap = if at > 0 { "\n" } else { "" };
                 let whose = paint(&printable(&whose), Tone::Strong, session.color());
                 if entries.is_empty() {
-                    writeln!(session.out, "{gap}{whose}: nothing is set{}", if request.all { "" } else { "; --all shows every config" })?;
+                    writeln!(
+                        session.out,
+                        "{gap}{whose}: nothing is set{}",
+                        if request.all {
+                            ""
+                        } else {
+                            "; --all shows every config"
+                        }
+                    )?;
                     continue;
                 }
                 writeln!(session.out, "{gap}{whose}")?;
                 meanings.rows = entries.iter().map(|entry| row(type_, entry)).collect();
-                session.out.write_all(meanings.render(session.color()).as_bytes())?;
+                session
+                    .out
+                    .write_all(meanings.render(session.color()).as_bytes())?;
             }
         }
     }
@@ -187,9 +308,21 @@ fn java_text(value: Option<&str>) -> &str {
 }
 
 fn format_entry(entry: &ConfigEntry) -> String {
-    let synonyms = entry.synonyms.iter().map(|it| format!("{}:{}={}", it.source, it.name, java_text(it.value.as_deref())));
+    let synonyms = entry.synonyms.iter().map(|it| {
+        format!(
+            "{}:{}={}",
+            it.source,
+            it.name,
+            java_text(it.value.as_deref())
+        )
+    });
     let synonyms = synonyms.collect::<Vec<_>>().join(", ");
-    format!("  {}={} sensitive={} synonyms={{{synonyms}}}", entry.name, java_text(entry.value.as_deref()), entry.is_sensitive)
+    format!(
+        "  {}={} sensitive={} synonyms={{{synonyms}}}",
+        entry.name,
+        java_text(entry.value.as_deref()),
+        entry.is_sensitive
+    )
 }
 
 /// Returns a config's default value, in the config's own unit.
@@ -197,7 +330,10 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
     if entry.is_default() {
         return entry.value.clone();
     }
-    let of_cluster = entry.synonyms.iter().find(|it| it.source == ConfigSource::DefaultConfig);
+    let of_cluster = entry
+        .synonyms
+        .iter()
+        .find(|it| it.source == ConfigSource::DefaultConfig);
     let of_definition = || match known::definition(type_, &entry.name)?.default {
         DefaultValue::Text(text) => Some(text.to_owned()),
         DefaultValue::Required | DefaultValue::Null => None,
@@ -205,11 +341,20 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
     match of_cluster {
         // For example, `log.retention.hours` is the default of `retention.ms` in another unit.
         Some(synonym) if type_ == EntityType::Topics => {
-            let unit = synonyms::of_topic_config(&entry.name).into_iter().find(|(name, _)| *name == synonym.name).map_or(1, |it| it.1);
+            let unit = synonyms::of_topic_config(&entry.name)
+                .into_iter()
+                .find(|(name, _)| *name == synonym.name)
+                .map_or(1, |it| it.1);
             let value = synonym.value.as_deref()?;
-            Some(if unit == 1 { value.to_owned() } else { value.parse::<i64>().ok()?.checked_mul(unit)?.to_string() })
+            Some(if unit == 1 {
+                value.to_owned()
+            } else {
+                value.parse::<i64>().ok()?.checked_mul(unit)?.to_string()
+            })
         }
-        Some(synonym) if type_ != EntityType::Brokers || synonym.name == entry.name => synonym.value.clone(),
+        Some(synonym) if type_ != EntityType::Brokers || synonym.name == entry.name => {
+            synonym.value.clone()
+        }
         _ => of_definition(),
     }
 }
@@ -218,8 +363,11 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
     let configs: Map<String, Value> = entries
         .iter()
         .map(|entry| {
-            let synonyms: Vec<Value> =
-                entry.synonyms.iter().map(|it| json!({"name": it.name, "value": it.value, "source": it.source.name()})).collect();
+            let synonyms: Vec<Value> = entry
+                .synonyms
+                .iter()
+                .map(|it| json!({"name": it.name, "value": it.value, "source": it.source.name()}))
+                .collect();
             let details = json!({
                 "value": entry.value,
                 "source": entry.source.name(),
@@ -237,7 +385,9 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
 
 /// Returns a config's built-in description, falling back to the broker's documentation.
 fn config_description(entry: &ConfigEntry) -> Option<&str> {
-    documentation::of(&entry.name).or(entry.documentation.as_deref()).filter(|text| !text.is_empty())
+    documentation::of(&entry.name)
+        .or(entry.documentation.as_deref())
+        .filter(|text| !text.is_empty())
 }
 
 fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
@@ -262,9 +412,17 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
         TableCell::with_tone(value, tone),
         source.into(),
         // An unset config's value is its default, so do not print it twice.
-        TableCell::with_tone(default_value(type_, entry).filter(|_| !entry.is_default()).unwrap_or_default(), Tone::Quiet),
+        TableCell::with_tone(
+            default_value(type_, entry)
+                .filter(|_| !entry.is_default())
+                .unwrap_or_default(),
+            Tone::Quiet,
+        ),
     ];
-    Row { cells, meaning: config_description(entry).unwrap_or_default().to_owned() }
+    Row {
+        cells,
+        meaning: config_description(entry).unwrap_or_default().to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -272,7 +430,12 @@ mod tests {
     use super::*;
     use ottla_client::admin::{ConfigSynonym, ConfigType};
 
-    fn entry(name: &str, value: Option<&str>, source: ConfigSource, synonyms: &[(ConfigSource, &str, &str)]) -> ConfigEntry {
+    fn entry(
+        name: &str,
+        value: Option<&str>,
+        source: ConfigSource,
+        synonyms: &[(ConfigSource, &str, &str)],
+    ) -> ConfigEntry {
         let synonyms = synonyms.iter().map(|(source, name, value)| ConfigSynonym {
             name: name.to_string(),
             value: Some(value.to_string()),
@@ -293,9 +456,24 @@ mod tests {
     #[test]
     fn a_default_has_the_unit_of_its_config() {
         let set = ConfigSource::DynamicTopicConfig;
-        let hours = entry("retention.ms", Some("1"), set, &[(ConfigSource::DefaultConfig, "log.retention.hours", "168")]);
-        assert_eq!(default_value(EntityType::Topics, &hours).as_deref(), Some("604800000"));
-        assert_eq!(default_value(EntityType::Topics, &entry("retention.ms", Some("1"), set, &[])).as_deref(), Some("604800000"));
+        let hours = entry(
+            "retention.ms",
+            Some("1"),
+            set,
+            &[(ConfigSource::DefaultConfig, "log.retention.hours", "168")],
+        );
+        assert_eq!(
+            default_value(EntityType::Topics, &hours).as_deref(),
+            Some("604800000")
+        );
+        assert_eq!(
+            default_value(
+                EntityType::Topics,
+                &entry("retention.ms", Some("1"), set, &[])
+            )
+            .as_deref(),
+            Some("604800000")
+        );
         let of_broker = entry(
             "log.retention.ms",
             Some("1"),
@@ -307,8 +485,19 @@ mod tests {
 
     #[test]
     fn line_matches_kafka_and_hides_secrets() {
-        let password = entry("ssl.key.password", None, ConfigSource::DynamicBrokerConfig, &[]);
-        assert_eq!(format_entry(&password), "  ssl.key.password=null sensitive=true synonyms={}");
-        assert_eq!(row(EntityType::Brokers, &password).cells[1].text, "[hidden]");
+        let password = entry(
+            "ssl.key.password",
+            None,
+            ConfigSource::DynamicBrokerConfig,
+            &[],
+        );
+        assert_eq!(
+            format_entry(&password),
+            "  ssl.key.password=null sensitive=true synonyms={}"
+        );
+        assert_eq!(
+            row(EntityType::Brokers, &password).cells[1].text,
+            "[hidden]"
+        );
     }
 }

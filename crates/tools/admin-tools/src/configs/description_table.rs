@@ -20,16 +20,29 @@ pub(super) struct DescriptionTable {
 
 impl DescriptionTable {
     pub(super) fn new(columns: impl Into<Vec<Column>>, width: Option<usize>) -> DescriptionTable {
-        DescriptionTable { columns: columns.into(), rows: Vec::new(), width }
+        DescriptionTable {
+            columns: columns.into(),
+            rows: Vec::new(),
+            width,
+        }
     }
 
     pub(super) fn render(&self, color: bool) -> String {
         let widest = |at: usize| {
-            let cells = self.rows.iter().map(|row| printable(&row.cells[at].text).width()).max().unwrap_or(0);
+            let cells = self
+                .rows
+                .iter()
+                .map(|row| printable(&row.cells[at].text).width())
+                .max()
+                .unwrap_or(0);
             cells.max(self.columns[at].heading(false).width())
         };
-        let others: usize = (0..self.columns.len()).map(|at| widest(at) + COLUMN_GAP).sum();
-        let room = self.width.map_or(MAX_WIDTH, |width| width.saturating_sub(others).min(MAX_WIDTH));
+        let others: usize = (0..self.columns.len())
+            .map(|at| widest(at) + COLUMN_GAP)
+            .sum();
+        let room = self.width.map_or(MAX_WIDTH, |width| {
+            width.saturating_sub(others).min(MAX_WIDTH)
+        });
         let explains = room >= MIN_WIDTH && self.rows.iter().any(|row| !row.meaning.is_empty());
         let mut columns = self.columns.clone();
         if explains {
@@ -47,7 +60,10 @@ impl DescriptionTable {
             }
             for line in wrap_words(&row.meaning, room) {
                 cells.push(TableCell::with_tone(line, Tone::Quiet));
-                table.row(std::mem::replace(&mut cells, vec![TableCell::default(); self.columns.len()]));
+                table.row(std::mem::replace(
+                    &mut cells,
+                    vec![TableCell::default(); self.columns.len()],
+                ));
             }
         }
         table.render(self.width, color)
@@ -61,8 +77,14 @@ mod tests {
     fn sample(width: Option<usize>) -> String {
         let mut meanings = DescriptionTable::new([text("CONFIG"), text("VALUE")], width);
         meanings.rows = vec![
-            Row { cells: ["a", "1"].map(TableCell::from).into(), meaning: "How long something is kept, in milliseconds.".into() },
-            Row { cells: ["b", "2"].map(TableCell::from).into(), meaning: String::new() },
+            Row {
+                cells: ["a", "1"].map(TableCell::from).into(),
+                meaning: "How long something is kept, in milliseconds.".into(),
+            },
+            Row {
+                cells: ["b", "2"].map(TableCell::from).into(),
+                meaning: String::new(),
+            },
         ];
         meanings.render(false)
     }
@@ -80,6 +102,9 @@ mod tests {
 
     #[test]
     fn description_goes_below_the_row_on_narrow_terminals() {
-        assert_eq!(sample(Some(30)), "CONFIG  VALUE\na       1\n    How long something is\n    kept, in milliseconds.\nb       2\n");
+        assert_eq!(
+            sample(Some(30)),
+            "CONFIG  VALUE\na       1\n    How long something is\n    kept, in milliseconds.\nb       2\n"
+        );
     }
 }

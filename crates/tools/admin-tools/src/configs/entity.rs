@@ -50,12 +50,15 @@ pub(super) const DEFAULTS_FLAGS: [(&str, EntityType); 4] = [
 impl EntityType {
     /// Returns the broker id that an entity of this type and name refers to.
     pub(super) fn node_id(self, name: &str) -> Option<i32> {
-        name.parse().ok().filter(|_| matches!(self, EntityType::Brokers | EntityType::BrokerLoggers))
+        name.parse()
+            .ok()
+            .filter(|_| matches!(self, EntityType::Brokers | EntityType::BrokerLoggers))
     }
 
     /// Returns an entity as JSON. An empty name means the default entity.
     pub(super) fn document(self, name: &str) -> serde_json::Value {
-        let mut entity = serde_json::json!({self.key(): Some(name).filter(|name| !name.is_empty())});
+        let mut entity =
+            serde_json::json!({self.key(): Some(name).filter(|name| !name.is_empty())});
         if let Some(id) = self.node_id(name) {
             entity["nodeId"] = id.into();
         }
@@ -85,9 +88,14 @@ impl EntityType {
     /// Returns the type with this name. `lenient` also accepts `Topic` for `topics`.
     pub(super) fn parse(text: &str, lenient: bool) -> Option<EntityType> {
         let is_meant = |type_: &EntityType| {
-            let flag = NAME_FLAGS.iter().find(|(_, of)| of == type_).map(|(flag, _)| *flag);
+            let flag = NAME_FLAGS
+                .iter()
+                .find(|(_, of)| of == type_)
+                .map(|(flag, _)| *flag);
             type_.name() == text
-                || lenient && (type_.name().eq_ignore_ascii_case(text) || flag.is_some_and(|it| it.eq_ignore_ascii_case(text)))
+                || lenient
+                    && (type_.name().eq_ignore_ascii_case(text)
+                        || flag.is_some_and(|it| it.eq_ignore_ascii_case(text)))
         };
         TYPES.into_iter().find(is_meant)
     }
@@ -125,7 +133,11 @@ pub(super) const fn type_flags() -> [(&'static str, &'static str); 12] {
     let mut flags = [("", ""); 12];
     let mut at = 0;
     while at < flags.len() {
-        let (flag, type_) = if at < NAME_FLAGS.len() { NAME_FLAGS[at] } else { DEFAULTS_FLAGS[at - NAME_FLAGS.len()] };
+        let (flag, type_) = if at < NAME_FLAGS.len() {
+            NAME_FLAGS[at]
+        } else {
+            DEFAULTS_FLAGS[at - NAME_FLAGS.len()]
+        };
         flags[at] = (flag, type_.name());
         at += 1;
     }
@@ -143,7 +155,10 @@ mod tests {
         }
         assert_eq!(EntityType::parse("topic", false), None);
         assert_eq!(EntityType::parse("topic", true), Some(EntityType::Topics));
-        assert_eq!(EntityType::parse("Broker-Logger", true), Some(EntityType::BrokerLoggers));
+        assert_eq!(
+            EntityType::parse("Broker-Logger", true),
+            Some(EntityType::BrokerLoggers)
+        );
         assert_eq!(EntityType::parse("partitions", true), None);
     }
 }

@@ -8,17 +8,38 @@ use ottla_log::metadata::config::{self, ConfigDef, ConfigType, Definition, synon
 use super::entity::EntityType;
 
 pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
-    ("producer_byte_rate", "Bytes a second that may be sent to each broker."),
-    ("consumer_byte_rate", "Bytes a second that may be fetched from each broker."),
-    ("request_percentage", "Share of the time of one thread that requests may take on each broker, in percent."),
-    ("controller_mutation_rate", "Partitions a second that may be created or deleted."),
+    (
+        "producer_byte_rate",
+        "Bytes a second that may be sent to each broker.",
+    ),
+    (
+        "consumer_byte_rate",
+        "Bytes a second that may be fetched from each broker.",
+    ),
+    (
+        "request_percentage",
+        "Share of the time of one thread that requests may take on each broker, in percent.",
+    ),
+    (
+        "controller_mutation_rate",
+        "Partitions a second that may be created or deleted.",
+    ),
 ];
-pub(super) const IP_QUOTAS: [(&str, &str); 1] = [("connection_creation_rate", "New connections a second that each broker accepts.")];
+pub(super) const IP_QUOTAS: [(&str, &str); 1] = [(
+    "connection_creation_rate",
+    "New connections a second that each broker accepts.",
+)];
 
 /// Returns the valid config names for a user, client id or IP address.
 fn quota_names(type_: EntityType) -> Vec<&'static str> {
-    let mut names: Vec<&str> =
-        if type_ == EntityType::Ips { &IP_QUOTAS[..] } else { &USER_AND_CLIENT_QUOTAS }.iter().map(|it| it.0).collect();
+    let mut names: Vec<&str> = if type_ == EntityType::Ips {
+        &IP_QUOTAS[..]
+    } else {
+        &USER_AND_CLIENT_QUOTAS
+    }
+    .iter()
+    .map(|it| it.0)
+    .collect();
     if type_ == EntityType::Users {
         names.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);
     }
@@ -26,7 +47,9 @@ fn quota_names(type_: EntityType) -> Vec<&'static str> {
 }
 
 pub(super) fn is_user_or_client_quota(name: &str) -> bool {
-    USER_AND_CLIENT_QUOTAS.iter().any(|(known, _)| *known == name)
+    USER_AND_CLIENT_QUOTAS
+        .iter()
+        .any(|(known, _)| *known == name)
 }
 
 fn definitions(type_: EntityType) -> Option<&'static ConfigDef> {
@@ -35,13 +58,20 @@ fn definitions(type_: EntityType) -> Option<&'static ConfigDef> {
         EntityType::Brokers => Some(config::broker()),
         EntityType::Groups => Some(config::group()),
         EntityType::ClientMetrics => Some(config::client_metrics()),
-        EntityType::Clients | EntityType::Users | EntityType::Ips | EntityType::BrokerLoggers => None,
+        EntityType::Clients | EntityType::Users | EntityType::Ips | EntityType::BrokerLoggers => {
+            None
+        }
     }
 }
 
 /// Returns the names of all configs that can be set on an entity, sorted.
 pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
-    let of = |def: &'static ConfigDef| def.iter().filter(|definition| !definition.internal).map(|definition| definition.name).collect();
+    let of = |def: &'static ConfigDef| {
+        def.iter()
+            .filter(|definition| !definition.internal)
+            .map(|definition| definition.name)
+            .collect()
+    };
     let mut names: Vec<&str> = match type_ {
         EntityType::Brokers => of(config::dynamic_broker()),
         EntityType::Users | EntityType::Clients | EntityType::Ips => quota_names(type_),
@@ -57,8 +87,15 @@ pub(super) fn definition(type_: EntityType, name: &str) -> Option<&'static Defin
     if type_ != EntityType::Brokers {
         return known.get(name);
     }
-    let base = || synonyms::of_broker_config(name).last().and_then(|base| known.get(base));
-    known.get(name).or_else(|| config::dynamic_broker().get(name)).or_else(base)
+    let base = || {
+        synonyms::of_broker_config(name)
+            .last()
+            .and_then(|base| known.get(base))
+    };
+    known
+        .get(name)
+        .or_else(|| config::dynamic_broker().get(name))
+        .or_else(base)
 }
 
 pub(super) fn is_list(type_: EntityType, name: &str) -> bool {
@@ -72,7 +109,11 @@ pub(super) fn is_secret(type_: EntityType, name: &str) -> bool {
 
 pub(super) fn suggest_name(type_: EntityType, name: &str) -> Option<&'static str> {
     let known = definitions(type_)?;
-    if definition(type_, name).is_some() { None } else { config::suggestion(name, known) }
+    if definition(type_, name).is_some() {
+        None
+    } else {
+        config::suggestion(name, known)
+    }
 }
 
 #[cfg(test)]
@@ -81,19 +122,46 @@ mod tests {
 
     #[test]
     fn only_typos_get_a_suggestion() {
-        assert_eq!(suggest_name(EntityType::Topics, "retention.sm"), Some("retention.ms"));
-        assert_eq!(suggest_name(EntityType::Topics, "log.retention.ms"), Some("retention.ms"));
-        assert_eq!(suggest_name(EntityType::Topics, "internal.segment.bytes"), None);
-        assert_eq!(suggest_name(EntityType::Topics, "confluent.tier.enable"), None);
-        assert_eq!(suggest_name(EntityType::Brokers, "leader.replication.throttled.rate"), None);
-        assert_eq!(suggest_name(EntityType::Brokers, "listener.name.ext.ssl.keystore.location"), None);
-        assert_eq!(suggest_name(EntityType::Groups, "share.auto.offset.rset"), Some("share.auto.offset.reset"));
+        assert_eq!(
+            suggest_name(EntityType::Topics, "retention.sm"),
+            Some("retention.ms")
+        );
+        assert_eq!(
+            suggest_name(EntityType::Topics, "log.retention.ms"),
+            Some("retention.ms")
+        );
+        assert_eq!(
+            suggest_name(EntityType::Topics, "internal.segment.bytes"),
+            None
+        );
+        assert_eq!(
+            suggest_name(EntityType::Topics, "confluent.tier.enable"),
+            None
+        );
+        assert_eq!(
+            suggest_name(EntityType::Brokers, "leader.replication.throttled.rate"),
+            None
+        );
+        assert_eq!(
+            suggest_name(
+                EntityType::Brokers,
+                "listener.name.ext.ssl.keystore.location"
+            ),
+            None
+        );
+        assert_eq!(
+            suggest_name(EntityType::Groups, "share.auto.offset.rset"),
+            Some("share.auto.offset.reset")
+        );
         assert_eq!(suggest_name(EntityType::Users, "producer_byte_rat"), None);
     }
 
     #[test]
     fn passwords_and_unknown_broker_configs_are_secret() {
-        assert!(is_secret(EntityType::Brokers, "listener.name.ext.ssl.keystore.password"));
+        assert!(is_secret(
+            EntityType::Brokers,
+            "listener.name.ext.ssl.keystore.password"
+        ));
         assert!(is_secret(EntityType::Brokers, "my.plugin.token"));
         assert!(!is_secret(EntityType::Brokers, "log.retention.ms"));
         assert!(!is_secret(EntityType::Topics, "retention.ms"));

@@ -31,16 +31,26 @@ use ottla_cli::{connect, secret_text};
 use changes::Changes;
 use options::{Action, Request};
 
-pub const TOOL: Tool = Tool { name: "kafka-configs", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-configs",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 /// The flags that select an entity or a type's defaults, each with its `--entity-type` value.
 pub const TYPE_FLAGS: [(&str, &str); 12] = entity::type_flags();
 
 pub fn config_names(type_: &str) -> Vec<&'static str> {
-    entity::EntityType::parse(type_, false).map(known::names).unwrap_or_default()
+    entity::EntityType::parse(type_, false)
+        .map(known::names)
+        .unwrap_or_default()
 }
 
-pub fn config_definition(type_: &str, name: &str) -> Option<&'static ottla_log::metadata::config::Definition> {
+pub fn config_definition(
+    type_: &str,
+    name: &str,
+) -> Option<&'static ottla_log::metadata::config::Definition> {
     known::definition(entity::EntityType::parse(type_, false)?, name)
 }
 
@@ -55,8 +65,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if error.is::<Usage>() || error.is::<Failure>() || is_broken_pipe(&error) {
             return error;
         }
-        let words: Vec<String> = options.typed().iter().map(|word| secret_text::redact(word)).collect();
-        let _ = writeln!(session.err, "Error while executing config command with args '{}'", words.join(" "));
+        let words: Vec<String> = options
+            .typed()
+            .iter()
+            .map(|word| secret_text::redact(word))
+            .collect();
+        let _ = writeln!(
+            session.err,
+            "Error while executing config command with args '{}'",
+            words.join(" ")
+        );
         match error.downcast_ref::<KafkaFailure>() {
             Some(failure) => Failure::new(&failure.kafka).into(),
             None => error,
@@ -81,7 +99,9 @@ fn execute(session: &mut Session, options: &Options, request: &Request) -> anyho
             (Action::Describe, false) => describe::describe(session, request, admin).await,
             (Action::Describe, true) => quotas::describe(session, request, admin).await,
             (Action::Alter, false) => alter::alter(session, request, &changes, admin).await,
-            (Action::Alter, true) => quotas::alter(session, options, request, &changes, admin).await,
+            (Action::Alter, true) => {
+                quotas::alter(session, options, request, &changes, admin).await
+            }
         }
     });
     if let Err(error) = &result
@@ -89,10 +109,15 @@ fn execute(session: &mut Session, options: &Options, request: &Request) -> anyho
         && !is_connected
         && !connect::is_unresolvable(error)
         && request.all
-        && let (Action::Describe, false, Some(name)) = (request.action, is_quota, request.targets[0].first())
+        && let (Action::Describe, false, Some(name)) =
+            (request.action, is_quota, request.targets[0].first())
     {
         // Kafka's tool prints this heading before it contacts a broker.
-        writeln!(session.out, "{}", describe::heading(request.type_(), name, true))?;
+        writeln!(
+            session.out,
+            "{}",
+            describe::heading(request.type_(), name, true)
+        )?;
     }
     result
 }

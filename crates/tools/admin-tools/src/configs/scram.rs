@@ -37,21 +37,32 @@ fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, F
     let with_iterations = value.strip_prefix("iterations=").and_then(|rest| {
         let (iterations, password) = rest.split_once(",password=")?;
         let digits = iterations.strip_prefix('-').unwrap_or(iterations);
-        digits.bytes().all(|byte| byte.is_ascii_digit()).then_some((iterations, password))
+        digits
+            .bytes()
+            .all(|byte| byte.is_ascii_digit())
+            .then_some((iterations, password))
     });
     let (iterations, password) = match (with_iterations, value.strip_prefix("password=")) {
         (Some((iterations, password)), _) => (iterations, password),
         (None, Some(password)) => ("-1", password),
         (None, None) => {
             let java_name = mechanism.name().replace('-', "_");
-            return Err(Failure::new(format!("Invalid credential property {java_name}={}", without_password(value))));
+            return Err(Failure::new(format!(
+                "Invalid credential property {java_name}={}",
+                without_password(value)
+            )));
         }
     };
     let iterations = match iterations {
         "-1" => DEFAULT_ITERATIONS,
-        text => text.parse().map_err(|_| Failure::new(format!("For input string: \"{text}\"")))?,
+        text => text
+            .parse()
+            .map_err(|_| Failure::new(format!("For input string: \"{text}\"")))?,
     };
-    Ok(Credential { iterations, password: Some(password) })
+    Ok(Credential {
+        iterations,
+        password: Some(password),
+    })
 }
 
 /// Parses a SCRAM credential. The password is optional.
@@ -60,24 +71,39 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     let (before, password) = match value.split_once("password=") {
         // Kafka would treat `,iterations=` as part of the password, which is almost never intended.
         Some((_, password)) if password.contains(",iterations=") => {
-            let failure = Failure::new(format!("{name}: everything after password= is part of the password"));
-            return Err(failure.advise("write iterations=N before it, or keep the password in a --password-file"));
+            let failure = Failure::new(format!(
+                "{name}: everything after password= is part of the password"
+            ));
+            return Err(failure.advise(
+                "write iterations=N before it, or keep the password in a --password-file",
+            ));
         }
         Some((before, password)) => (before, Some(password)),
         None => (value, None),
     };
     let iterations = match before.trim_end_matches(',').trim() {
         "" | "iterations=-1" => DEFAULT_ITERATIONS,
-        text => text.strip_prefix("iterations=").and_then(|count| count.trim().parse().ok()).ok_or_else(|| {
-            Failure::new(format!("{name}={} is not a credential", without_password(value)))
+        text => text
+            .strip_prefix("iterations=")
+            .and_then(|count| count.trim().parse().ok())
+            .ok_or_else(|| {
+                Failure::new(format!(
+                    "{name}={} is not a credential",
+                    without_password(value)
+                ))
                 .advise(format!("write {name}=[iterations=8192,password=...]"))
-        })?,
+            })?,
     };
     if iterations > mechanism.max_iterations() {
-        return Err(Failure::new(format!("{iterations} iterations are too many for {name}"))
-            .advise(format!("the maximum is {}", mechanism.max_iterations())));
+        return Err(
+            Failure::new(format!("{iterations} iterations are too many for {name}"))
+                .advise(format!("the maximum is {}", mechanism.max_iterations())),
+        );
     }
-    Ok(Credential { iterations, password })
+    Ok(Credential {
+        iterations,
+        password,
+    })
 }
 
 /// Builds a user's credential alterations, prompting for a password if needed. Returns `None` if
@@ -88,21 +114,38 @@ pub(super) fn build_alterations(
     user: &str,
     changes: &Changes,
 ) -> anyhow::Result<Option<Vec<UserScramCredentialAlteration>>> {
-    let deleted = changes.deleted.iter().filter_map(|name| Mechanism::from_name(name));
-    let mut alterations: Vec<_> = deleted.map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism }).collect();
+    let deleted = changes
+        .deleted
+        .iter()
+        .filter_map(|name| Mechanism::from_name(name));
+    let mut alterations: Vec<_> = deleted
+        .map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism })
+        .collect();
     let file = options.value("password-file")?;
     // The shared password for mechanisms given without one.
     let mut common: Option<String> = None;
     for (name, value) in &changes.set {
-        let Some(mechanism) = Mechanism::from_name(name) else { continue };
-        let credential = if session.compat() { parse_as_kafka(mechanism, value)? } else { parse(mechanism, value)? };
+        let Some(mechanism) = Mechanism::from_name(name) else {
+            continue;
+        };
+        let credential = if session.compat() {
+            parse_as_kafka(mechanism, value)?
+        } else {
+            parse(mechanism, value)?
+        };
         let (iterations, fewest) = (credential.iterations, mechanism.min_iterations());
         if iterations < fewest {
-            return Err(Failure::new(format!("Iterations {iterations} is less than the minimum {fewest} required for {name}")).into());
+            return Err(Failure::new(format!(
+                "Iterations {iterations} is less than the minimum {fewest} required for {name}"
+            ))
+            .into());
         }
         let password = match (credential.password, &common) {
             (Some(_), _) if file.is_some() => {
-                return Err(Failure::new("the password is given twice: in --add-config and in --password-file").into());
+                return Err(Failure::new(
+                    "the password is given twice: in --add-config and in --password-file",
+                )
+                .into());
             }
             (Some(password), _) => password.to_owned(),
             (None, Some(password)) => password.clone(),
@@ -111,20 +154,30 @@ pub(super) fn build_alterations(
                     Some(path) => Some(secret::from_file(path)?),
                     None => secret::prompt_new_password(session, &format!("Password for {user}"))?,
                 };
-                let Some(password) = password else { return Ok(None) };
+                let Some(password) = password else {
+                    return Ok(None);
+                };
                 common.insert(password).clone()
             }
         };
         if password.is_empty() {
             return Err(match session.compat() {
                 // In Kafka the client rejects an empty password, not the tool.
-                true => {
-                    java_exception::wrap_rethrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into())
-                }
+                true => java_exception::wrap_rethrown(
+                    ApiError::new(
+                        ErrorCode::UnacceptableCredential,
+                        Some(EMPTY_PASSWORD.to_owned()),
+                    )
+                    .into(),
+                ),
                 false => Failure::new(EMPTY_PASSWORD).into(),
             });
         }
-        alterations.push(UserScramCredentialAlteration::Upsertion { mechanism, iterations, password });
+        alterations.push(UserScramCredentialAlteration::Upsertion {
+            mechanism,
+            iterations,
+            password,
+        });
     }
     Ok(Some(alterations))
 }
@@ -136,7 +189,9 @@ mod tests {
     fn parse_both_ways(value: &str) -> [Result<(i32, Option<String>), String>; 2] {
         [parse_as_kafka, parse].map(|parse| {
             let credential = parse(Mechanism::ScramSha256, value);
-            credential.map(|it| (it.iterations, it.password.map(str::to_owned))).map_err(|failure| failure.to_string())
+            credential
+                .map(|it| (it.iterations, it.password.map(str::to_owned)))
+                .map_err(|failure| failure.to_string())
         })
     }
 
@@ -149,31 +204,45 @@ mod tests {
             ("iterations=5,password=a,password=b", 5, "a,password=b"),
         ] {
             let expected = Ok((iterations, Some(password.to_owned())));
-            assert_eq!(parse_both_ways(value), [expected.clone(), expected], "{value}");
+            assert_eq!(
+                parse_both_ways(value),
+                [expected.clone(), expected],
+                "{value}"
+            );
         }
     }
 
     #[test]
     fn password_is_optional_and_never_printed() {
         let [kafkas, ours] = parse_both_ways("iterations=8192");
-        assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=iterations=8192");
+        assert_eq!(
+            kafkas.unwrap_err(),
+            "Invalid credential property SCRAM_SHA_256=iterations=8192"
+        );
         assert_eq!(ours, Ok((8192, None)));
         let [kafkas, ours] = parse_both_ways("pasword=p");
-        assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=pasword=[hidden]");
+        assert_eq!(
+            kafkas.unwrap_err(),
+            "Invalid credential property SCRAM_SHA_256=pasword=[hidden]"
+        );
         assert_eq!(
             ours.unwrap_err(),
-            "SCRAM-SHA-256=pasword=[hidden] is not a credential; write SCRAM-SHA-256=[iterations=8192,password=...]"
+            "SCRAM-SHA-256=pasword=[hidden] is not a credential; write \
+             SCRAM-SHA-256=[iterations=8192,password=...]"
         );
-        assert_eq!(parse_both_ways("iterations=,password=p")[0], Err("For input string: \"\"".to_owned()));
+        assert_eq!(
+            parse_both_ways("iterations=,password=p")[0],
+            Err("For input string: \"\"".to_owned())
+        );
     }
 
     #[test]
     fn iterations_after_the_password_are_rejected() {
         let [kafkas, ours] = parse_both_ways("password=p,iterations=8192");
         assert_eq!(kafkas, Ok((4096, Some("p,iterations=8192".to_owned()))));
-        assert!(
-            ours.unwrap_err()
-                .starts_with("SCRAM-SHA-256: everything after password= is part of the password; write iterations=N before it")
-        );
+        assert!(ours.unwrap_err().starts_with(
+            "SCRAM-SHA-256: everything after password= is part of the password; write iterations=N \
+             before it"
+        ));
     }
 }

@@ -8,7 +8,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
 
-pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
+pub(super) async fn groups(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    servers: &str,
+) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
     if options.is_short() && !options.has("all-groups") {
         // `groups delete readers orders` may be meant to delete offsets for topic `orders`.
@@ -20,10 +25,30 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
             }
         }
     }
-    deletion::run(session, options, (admin, servers), Kind::Consumer, &ids, "all committed offsets").await
+    deletion::run(
+        session,
+        options,
+        (admin, servers),
+        Kind::Consumer,
+        &ids,
+        "all committed offsets",
+    )
+    .await
 }
 
-pub(super) async fn offsets(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn offsets(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let group = options.value("group")?.unwrap_or_default().to_owned();
-    delete_offsets::delete_for_topics(session, options, admin, Kind::Consumer, &group, &options.values("topic")).await
+    delete_offsets::delete_for_topics(
+        session,
+        options,
+        admin,
+        Kind::Consumer,
+        &group,
+        &options.values("topic"),
+    )
+    .await
 }

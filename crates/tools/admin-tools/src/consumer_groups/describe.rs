@@ -19,7 +19,11 @@ use super::selection::GroupSelection;
 use crate::group_status::GroupStatus;
 use crate::group_tools::{Kind, explain_error, group_ids};
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
     let verbose = options.has("verbose");
     let (groups, exit) = describe(session, admin, &ids).await?;
@@ -30,7 +34,12 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
         let groups: Vec<rows::GroupState> = groups.into_iter().map(state).collect();
         print_states(session, &groups, verbose)?;
     } else {
-        let groups = session.with_progress("Reading offsets", GroupSelection::new(session, options, admin).sample_groups(groups)).await?;
+        let groups = session
+            .with_progress(
+                "Reading offsets",
+                GroupSelection::new(session, options, admin).sample_groups(groups),
+            )
+            .await?;
         print_offsets(session, &groups, verbose)?;
     }
     Ok(exit)
@@ -43,13 +52,17 @@ pub(super) async fn describe(
     admin: &Admin,
     ids: &[String],
 ) -> anyhow::Result<(Vec<ConsumerGroupDescription>, Exit)> {
-    let results = session.with_progress("Describing groups", admin.describe_consumer_groups(ids)).await;
+    let results = session
+        .with_progress("Describing groups", admin.describe_consumer_groups(ids))
+        .await;
     let mut groups = Vec::new();
     let mut exit = Exit::SUCCESS;
     let single = results.len() == 1;
     for (id, result) in results {
         let error = match result {
-            Ok(group) if group.state == GroupState::Dead && !session.compat() => ErrorCode::GroupIdNotFound.into(),
+            Ok(group) if group.state == GroupState::Dead && !session.compat() => {
+                ErrorCode::GroupIdNotFound.into()
+            }
             Ok(group) => {
                 groups.push(group);
                 continue;
@@ -62,7 +75,9 @@ pub(super) async fn describe(
         if error.is(ErrorCode::UnknownServerError)
             && let Some(group) = describe_without_assignments(admin, &id).await
         {
-            session.warn(format_args!("group '{id}': {error}; omitting the partition assignments"));
+            session.warn(format_args!(
+                "group '{id}': {error}; omitting the partition assignments"
+            ));
             groups.push(group);
             continue;
         }
@@ -78,7 +93,11 @@ pub(super) async fn describe(
 /// Fallback that describes a group whose member assignments cannot be decoded. Returns `None` if it
 /// is not a consumer group or the request fails.
 async fn describe_without_assignments(admin: &Admin, id: &str) -> Option<ConsumerGroupDescription> {
-    let group = admin.describe_classic_groups(&[id.to_owned()]).await.remove(id)?.ok()?;
+    let group = admin
+        .describe_classic_groups(&[id.to_owned()])
+        .await
+        .remove(id)?
+        .ok()?;
     if group.protocol != "consumer" {
         return None;
     }
@@ -102,7 +121,11 @@ fn members(group: ConsumerGroupDescription) -> GroupMembers {
             upgraded: member.upgraded,
         })
         .collect();
-    GroupMembers { group: group.group_id, state: group.state.to_string(), members }
+    GroupMembers {
+        group: group.group_id,
+        state: group.state.to_string(),
+        members,
+    }
 }
 
 fn state(group: ConsumerGroupDescription) -> rows::GroupState {
@@ -119,43 +142,83 @@ fn state(group: ConsumerGroupDescription) -> rows::GroupState {
 }
 
 /// Prints a notice about the group's state. Returns whether there are rows to print.
-fn print_state_notice(session: &mut Session, group: &str, state: &str, rows: usize) -> anyhow::Result<bool> {
+fn print_state_notice(
+    session: &mut Session,
+    group: &str,
+    state: &str,
+    rows: usize,
+) -> anyhow::Result<bool> {
     let comment = match GroupState::parse(state) {
         GroupState::Dead => {
             if session.compat() {
-                writeln!(session.out, "\nError: Consumer group '{group}' does not exist.")?;
+                writeln!(
+                    session.out,
+                    "\nError: Consumer group '{group}' does not exist."
+                )?;
             }
             return Ok(false);
         }
-        GroupState::Empty => Some(("", format!("Consumer group '{group}' has no active members."))),
-        GroupState::PreparingRebalance | GroupState::CompletingRebalance | GroupState::Assigning | GroupState::Reconciling => {
-            Some(("Warning: ", format!("Consumer group '{group}' is rebalancing.")))
-        }
+        GroupState::Empty => Some((
+            "",
+            format!("Consumer group '{group}' has no active members."),
+        )),
+        GroupState::PreparingRebalance
+        | GroupState::CompletingRebalance
+        | GroupState::Assigning
+        | GroupState::Reconciling => Some((
+            "Warning: ",
+            format!("Consumer group '{group}' is rebalancing."),
+        )),
         _ => None,
     };
     match comment {
-        Some((label, comment)) if session.prints_kafkas_notices() => writeln!(session.err, "\n{label}{comment}")?,
+        Some((label, comment)) if session.prints_kafkas_notices() => {
+            writeln!(session.err, "\n{label}{comment}")?
+        }
         Some((_, comment)) if !session.quiet() => session.warn(comment),
         _ => {}
     }
     Ok(rows > 0)
 }
 
-pub(super) fn print_offsets(session: &mut Session, groups: &[GroupStatus], verbose: bool) -> anyhow::Result<()> {
+pub(super) fn print_offsets(
+    session: &mut Session,
+    groups: &[GroupStatus],
+    verbose: bool,
+) -> anyhow::Result<()> {
     let kafkas_order = session.compat();
     match session.format() {
-        Format::Json => print_json(session, &groups.iter().map(|group| GroupOffsets::new(group, kafkas_order)).collect::<Vec<_>>())?,
+        Format::Json => print_json(
+            session,
+            &groups
+                .iter()
+                .map(|group| GroupOffsets::new(group, kafkas_order))
+                .collect::<Vec<_>>(),
+        )?,
         Format::Table => {
             for (at, group) in groups.iter().enumerate() {
                 let gap = if at > 0 { "\n" } else { "" };
-                let table = rows::offsets_table(group, &rows::partitions(group, kafkas_order), session.width(), session.color());
+                let table = rows::offsets_table(
+                    group,
+                    &rows::partitions(group, kafkas_order),
+                    session.width(),
+                    session.color(),
+                );
                 write!(session.out, "{gap}{table}")?;
             }
         }
         Format::Plain => {
             for group in groups {
-                if print_state_notice(session, &group.name, group.state.name(), group.partitions.len())? {
-                    session.out.write_all(rows::offsets_plain(&GroupOffsets::new(group, kafkas_order), verbose).as_bytes())?;
+                if print_state_notice(
+                    session,
+                    &group.name,
+                    group.state.name(),
+                    group.partitions.len(),
+                )? {
+                    session.out.write_all(
+                        rows::offsets_plain(&GroupOffsets::new(group, kafkas_order), verbose)
+                            .as_bytes(),
+                    )?;
                 }
             }
         }
@@ -163,35 +226,50 @@ pub(super) fn print_offsets(session: &mut Session, groups: &[GroupStatus], verbo
     // Kafka's columns count deleted records as lag, and cannot show that they were deleted.
     for group in groups {
         let is_shown = group.is_inspected && session.format() != Format::Plain;
-        if let Some(text) = group.deleted_records_text().filter(|_| !is_shown && !session.quiet()) {
+        if let Some(text) = group
+            .deleted_records_text()
+            .filter(|_| !is_shown && !session.quiet())
+        {
             session.warn(format_args!("group '{}': {text}", group.name));
         }
     }
     Ok(())
 }
 
-fn print_members(session: &mut Session, groups: &[GroupMembers], verbose: bool) -> anyhow::Result<()> {
+fn print_members(
+    session: &mut Session,
+    groups: &[GroupMembers],
+    verbose: bool,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
         Format::Table => rows::members_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
                 print_state_notice(session, &group.group, &group.state, group.members.len())?;
-                session.out.write_all(rows::members_plain(group, verbose).as_bytes())?;
+                session
+                    .out
+                    .write_all(rows::members_plain(group, verbose).as_bytes())?;
             }
         }
     }
     Ok(())
 }
 
-fn print_states(session: &mut Session, groups: &[rows::GroupState], verbose: bool) -> anyhow::Result<()> {
+fn print_states(
+    session: &mut Session,
+    groups: &[rows::GroupState],
+    verbose: bool,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
         Format::Table => rows::state_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
                 if print_state_notice(session, &group.group, &group.state, 1)? {
-                    session.out.write_all(rows::state_plain(group, verbose).as_bytes())?;
+                    session
+                        .out
+                        .write_all(rows::state_plain(group, verbose).as_bytes())?;
                 }
             }
         }

@@ -8,16 +8,19 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use super::selection::STATUS_FLAGS;
-use crate::group_tools::arguments::{check_describe, check_exclusive, require_groups, require_servers, selected_action};
+use crate::group_tools::arguments::{
+    check_describe, check_exclusive, require_groups, require_servers, selected_action,
+};
 use crate::group_tools::reset_flags;
 
 pub(crate) fn command() -> Command {
     let command = args::command("kafka-consumer-groups", "List, describe and delete consumer groups, and reset their offsets")
         .long_about(
             "List, describe and delete consumer groups, and reset their offsets.\n\n\
-             On a terminal, --describe shows each group's lag in records and in time. It also reports records that were deleted \
-             unread, a transaction that blocks the group, and applications that commit without joining it. A pipe gets the columns \
-             of Apache Kafka's tool. A reset only previews the new offsets unless you add --execute.",
+             On a terminal, --describe shows each group's lag in records and in time. It also \
+             reports records that were deleted unread, a transaction that blocks the group, and \
+             applications that commit without joining it. A pipe gets the columns of Apache \
+             Kafka's tool. A reset only previews the new offsets unless you add --execute.",
         )
         .args(connection_args())
         .arg(value("timeout", "MS", "Timeout for each request, such as 5s [default: 30000]").help_heading("Connection"))
@@ -45,24 +48,28 @@ pub(crate) fn command() -> Command {
             optional_value("type", "TYPE,...", "With --list: show or filter by type (classic, consumer)"),
             flag("verbose", "With --describe: add epochs and assignments"),
             optional_value("watch", "SECONDS", "With --describe: refresh, with rates [default: 2]").long_help(
-                "Refresh the lag at this interval until you press q or Ctrl-C, with rates and the time to catch up. A terminal shows \
-                 the largest lag first. A pipe gets one block, or one line of JSON, for each refresh [default: 2]",
+                "Refresh the lag at this interval until you press q or Ctrl-C, with rates and the \
+                 time to catch up. A terminal shows the largest lag first. A pipe gets one block, \
+                 or one line of JSON, for each refresh [default: 2]",
             ),
         ])
         .next_help_heading("Check the lag")
         .args([
             flag("status", "Print the status in a pipe too").long_help(
-                "Print each group's status in a pipe too, instead of Kafka's columns, and add it to JSON. This includes share groups \
-                 and streams groups. The other options of this section imply it",
+                "Print each group's status in a pipe too, instead of Kafka's columns, and add it \
+                 to JSON. This includes share groups and streams groups. The other options of this \
+                 section imply it",
             ),
             value("max", "RECORDS", "Exit with 1 if a group's lag is higher").long_help(
-                "Exit with 1 if a group's total lag exceeds this number, and with 3 if the lag cannot be determined. Records that were \
-                 deleted unread count as lag",
+                "Exit with 1 if a group's total lag exceeds this number, and with 3 if the lag \
+                 cannot be determined. Records that were deleted unread count as lag",
             ),
             value("max-age", "DURATION", "Exit with 1 if an unread record is older")
-                .long_help("Exit with 1 if an unread record is older than this, such as 5m, and with 3 if its age cannot be determined"),
+                .long_help("Exit with 1 if an unread record is older than this, such as 5m, and \
+                            with 3 if its age cannot be determined"),
             value("wait", "DURATION", "Wait this long for the lag to meet the limits")
-                .long_help("Check every second, for up to this long, until the lag meets --max and --max-age. Alone, it implies --max 0"),
+                .long_help("Check every second, for up to this long, until the lag meets --max and \
+                            --max-age. Alone, it implies --max 0"),
         ])
         .next_help_heading("Reset offsets")
         .args([flag("dry-run", "Preview the change (the default for a reset)"), flag("execute", "Apply the reset")])
@@ -98,13 +105,23 @@ const ACTIONS: [(&str, Action); 6] = [
 ];
 
 /// The flags that select the target offsets of a reset.
-const RESET_TARGETS: [&str; 8] =
-    ["to-offset", "shift-by", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "from-file"];
+const RESET_TARGETS: [&str; 8] = [
+    "to-offset",
+    "shift-by",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "from-file",
+];
 
 /// Kafka's warning if a reset has neither `--execute` nor `--dry-run`.
-const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will \
-     require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if you are scripting this \
-     command and want to keep the current default behavior without prompting.";
+const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --execute option is \
+                                  missing. In version 5.0, this command will require either \
+                                  --dry-run or --execute to be specified. You should add the \
+                                  --dry-run option explicitly if you are scripting this command \
+                                  and want to keep the current default behavior without prompting.";
 
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
@@ -131,7 +148,8 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
         require_groups(options, "delete", "[group], [all-groups]")?;
         if options.has("topic") {
             return Err(options.mistake(
-                "The consumer does not support topic-specific offset deletion from a consumer group.",
+                "The consumer does not support topic-specific offset deletion from a consumer \
+                 group.",
                 "--delete deletes whole groups; use --delete-offsets for the offsets of a topic",
             ));
         }
@@ -150,25 +168,52 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     }
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
-    options.conflict("topic", if options.is_short() { &["list"] } else { &["list", "describe"] })?;
+    options.conflict(
+        "topic",
+        if options.is_short() {
+            &["list"]
+        } else {
+            &["list", "describe"]
+        },
+    )?;
     let Some(action) = selected_action(options, &ACTIONS) else {
-        let names: Vec<String> = ACTIONS.iter().map(|(name, _)| format!("--{name}")).collect();
-        return Err(Usage(format!("Command must include exactly one action: {}", names.join(", "))));
+        let names: Vec<String> = ACTIONS
+            .iter()
+            .map(|(name, _)| format!("--{name}"))
+            .collect();
+        return Err(Usage(format!(
+            "Command must include exactly one action: {}",
+            names.join(", ")
+        )));
     };
     if action == Action::ResetOffsets && !session.compat() {
         // Kafka's tool notices these mistakes only after it has contacted the cluster.
         if !RESET_TARGETS.iter().any(|target| options.has(target)) && !options.has("from-group") {
-            let names: Vec<String> = RESET_TARGETS.iter().map(|name| format!("--{name}")).collect();
-            return Err(Usage(format!("--reset-offsets needs one of {}", names.join(", "))));
+            let names: Vec<String> = RESET_TARGETS
+                .iter()
+                .map(|name| format!("--{name}"))
+                .collect();
+            return Err(Usage(format!(
+                "--reset-offsets needs one of {}",
+                names.join(", ")
+            )));
         }
         if !options.has("all-topics") && !options.has("topic") && !options.has("from-file") {
-            return Err(Usage::new("--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or --from-file FILE"));
+            return Err(Usage::new(
+                "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or \
+                 --from-file FILE",
+            ));
         }
     }
     // Reject `--dry-run` for other actions. Kafka's tool ignores it and makes the change anyway.
-    let takes_dry_run = matches!(action, Action::ResetOffsets | Action::Delete | Action::DeleteOffsets);
+    let takes_dry_run = matches!(
+        action,
+        Action::ResetOffsets | Action::Delete | Action::DeleteOffsets
+    );
     if options.has("dry-run") && !takes_dry_run && !session.compat() {
-        return Err(Usage::new("--dry-run works only with --reset-offsets, --delete or --delete-offsets"));
+        return Err(Usage::new(
+            "--dry-run works only with --reset-offsets, --delete or --delete-offsets",
+        ));
     }
     Ok(action)
 }

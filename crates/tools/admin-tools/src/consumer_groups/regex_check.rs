@@ -35,11 +35,20 @@ struct Scanner<'a> {
 }
 
 pub(super) fn check(expression: &str) -> Result<(), &'static str> {
-    let mut scanner = Scanner { rest: expression, open_groups: 0, names: Vec::new(), before: PrevToken::Nothing };
+    let mut scanner = Scanner {
+        rest: expression,
+        open_groups: 0,
+        names: Vec::new(),
+        before: PrevToken::Nothing,
+    };
     while let Some(next) = scanner.rest.chars().next() {
         scanner.step(next)?;
     }
-    if scanner.open_groups > 0 { Err(MISSING_PAREN) } else { Ok(()) }
+    if scanner.open_groups > 0 {
+        Err(MISSING_PAREN)
+    } else {
+        Ok(())
+    }
 }
 
 impl Scanner<'_> {
@@ -139,7 +148,9 @@ impl Scanner<'_> {
         let inner = self.rest.strip_prefix('{')?;
         let end = inner.find('}')?;
         let number = |text: &str| {
-            let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
+            let digits = !text.is_empty()
+                && text.bytes().all(|byte| byte.is_ascii_digit())
+                && (text == "0" || !text.starts_with('0'));
             digits.then(|| text.parse().unwrap_or(u32::MAX))
         };
         let parse_counts = match inner[..end].split_once(',') {
@@ -305,13 +316,19 @@ impl Scanner<'_> {
             self.rest = &self.rest[2..];
             digits
         };
-        let code = if digits.bytes().all(|byte| byte.is_ascii_hexdigit()) { u32::from_str_radix(digits, 16).ok() } else { None };
+        let code = if digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            u32::from_str_radix(digits, 16).ok()
+        } else {
+            None
+        };
         code.and_then(char::from_u32).ok_or(BAD_ESCAPE)
     }
 }
 
-const POSIX_CLASSES: [&str; 14] =
-    ["alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "word", "xdigit"];
+const POSIX_CLASSES: [&str; 14] = [
+    "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
+    "space", "upper", "word", "xdigit",
+];
 
 #[cfg(test)]
 mod tests {

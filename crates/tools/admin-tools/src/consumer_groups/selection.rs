@@ -32,21 +32,37 @@ pub(super) struct GroupSelection<'a> {
 }
 
 impl<'a> GroupSelection<'a> {
-    pub(super) fn new(session: &Session, options: &'a Options, admin: &'a Admin) -> GroupSelection<'a> {
-        let detail = if wants_status(options) || (session.terminals.stdout && session.format() != Format::Plain) {
+    pub(super) fn new(
+        session: &Session,
+        options: &'a Options,
+        admin: &'a Admin,
+    ) -> GroupSelection<'a> {
+        let detail = if wants_status(options)
+            || (session.terminals.stdout && session.format() != Format::Plain)
+        {
             DetailLevel::Status
         } else if options.is_short() {
             DetailLevel::StartOffsets
         } else {
             DetailLevel::EndOffsets
         };
-        GroupSelection { options, admin, is_strict: session.compat(), tracker: GroupSampler::new(detail) }
+        GroupSelection {
+            options,
+            admin,
+            is_strict: session.compat(),
+            tracker: GroupSampler::new(detail),
+        }
     }
 
     /// Takes a sample of consumer groups that have just been described.
-    pub(super) async fn sample_groups(&mut self, described: Vec<ConsumerGroupDescription>) -> anyhow::Result<Vec<GroupStatus>> {
+    pub(super) async fn sample_groups(
+        &mut self,
+        described: Vec<ConsumerGroupDescription>,
+    ) -> anyhow::Result<Vec<GroupStatus>> {
         let mut groups: Vec<GroupStatus> = described.into_iter().map(GroupStatus::from).collect();
-        load::offsets(self.admin, &mut groups).await.map_err(java_exception::wrap_rethrown)?;
+        load::offsets(self.admin, &mut groups)
+            .await
+            .map_err(java_exception::wrap_rethrown)?;
         match self.tracker.sample(self.admin, &mut groups).await {
             Some(error) if self.is_strict => Err(java_exception::wrap_rethrown(error)),
             _ => Ok(groups),
@@ -63,7 +79,15 @@ impl<'a> GroupSelection<'a> {
         for (id, described) in admin.describe_consumer_groups(&ids).await {
             match described {
                 Ok(group) if group.state != GroupState::Dead => groups.push(group),
-                Ok(_) if ids.len() == 1 => return Err(explain_error(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await),
+                Ok(_) if ids.len() == 1 => {
+                    return Err(explain_error(
+                        admin,
+                        Kind::Consumer,
+                        &id,
+                        ErrorCode::GroupIdNotFound.into(),
+                    )
+                    .await);
+                }
                 Err(error) if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) => {
                     return Err(explain_error(admin, Kind::Consumer, &id, error).await);
                 }
@@ -75,19 +99,43 @@ impl<'a> GroupSelection<'a> {
     }
 
     async fn sample_all_types(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
-        let [named, topics]: [BTreeSet<&str>; 2] = ["group", "topic"].map(|flag| self.options.values(flag).into_iter().collect_set());
+        let [named, topics]: [BTreeSet<&str>; 2] =
+            ["group", "topic"].map(|flag| self.options.values(flag).into_iter().collect_set());
         let (mut groups, error) = load::list(self.admin).await;
-        groups.retain(|group| if named.is_empty() { group.has_consumer_protocol() } else { named.contains(group.name.as_str()) });
-        let missing = named.iter().find(|name| groups.binary_search_by(|group| group.name.as_str().cmp(name)).is_err());
+        groups.retain(|group| {
+            if named.is_empty() {
+                group.has_consumer_protocol()
+            } else {
+                named.contains(group.name.as_str())
+            }
+        });
+        let missing = named.iter().find(|name| {
+            groups
+                .binary_search_by(|group| group.name.as_str().cmp(name))
+                .is_err()
+        });
         if let Some(error) = error.filter(|_| named.is_empty() || missing.is_some()) {
             return Err(error).context("cannot list the groups");
         }
         if let Some(&name) = missing {
             // An unlisted group may be unauthorized, so describe it to get the real error.
-            let error = self.admin.describe_consumer_groups(&[name.to_owned()]).await.into_values().find_map(Result::err);
-            return Err(explain_error(self.admin, Kind::Consumer, name, error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into())).await);
+            let error = self
+                .admin
+                .describe_consumer_groups(&[name.to_owned()])
+                .await
+                .into_values()
+                .find_map(Result::err);
+            return Err(explain_error(
+                self.admin,
+                Kind::Consumer,
+                name,
+                error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into()),
+            )
+            .await);
         }
-        load::load_members_and_offsets(self.admin, &mut groups).await.context("cannot describe the groups")?;
+        load::load_members_and_offsets(self.admin, &mut groups)
+            .await
+            .context("cannot describe the groups")?;
         if !topics.is_empty() {
             groups.retain_mut(|group| group.retain_topics(&topics) || !named.is_empty());
         }

@@ -31,57 +31,92 @@ use crate::data_loss;
 use plan::PlannedDeletion;
 use request::Request;
 
-pub const TOOL: Tool = Tool { name: "kafka-delete-records", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-delete-records",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 fn command() -> Command {
-    let command = args::command("kafka-delete-records", "Delete records before an offset or a time")
-        .long_about(
-            "Delete the oldest records of partitions by advancing their log start offset. The topic, its configs and the committed \
-             offsets of consumer groups are kept. This cannot be undone, and requires a cleanup.policy that includes 'delete'.\n\n\
-             Select records with --topic and one of --before-offset, --before-time or --all, or with Apache Kafka's \
-             --offset-json-file. Nothing is deleted if any part of the request is invalid. In scripts, --topic requires --yes.",
+    let command = args::command(
+        "kafka-delete-records",
+        "Delete records before an offset or a time",
+    )
+    .long_about(
+        "Delete the oldest records of partitions by advancing their log start offset. The topic, \
+         its configs and the committed offsets of consumer groups are kept. This cannot be undone, \
+         and requires a cleanup.policy that includes 'delete'.\n\n\
+         Select records with --topic and one of --before-offset, --before-time or --all, or with \
+         Apache Kafka's --offset-json-file. Nothing is deleted if any part of the request is \
+         invalid. In scripts, --topic requires --yes.",
+    )
+    .args(connection_args())
+    .next_help_heading("Partitions")
+    .args([
+        value("topic", "TOPIC", "Topic name; can be repeated").long_help(
+            "Topic name; can be repeated. Use TOPIC:0,2 to select partitions. Ranges exclude their \
+             end, as in kafka-get-offsets: TOPIC:0-3 selects 0, 1 and 2",
+        ),
+        value(
+            "partitions",
+            "N,...",
+            "Partitions to delete from [default: all]",
+        ),
+    ])
+    .next_help_heading("What to delete")
+    .args([
+        value(
+            "before-offset",
+            "OFFSET",
+            "Delete records before this offset",
+        ),
+        value("before-time", "TIME", "Delete records before this time").long_help(
+            "Delete everything before the first record at or after this time, such as -7d, \
+             2026-01-31 or 2026-01-31T08:30:00Z",
+        ),
+        flag("all", "Delete all records"),
+        file(
+            "offset-json-file",
+            "Read partitions and offsets from a JSON file",
         )
-        .args(connection_args())
-        .next_help_heading("Partitions")
-        .args([
-            value("topic", "TOPIC", "Topic name; can be repeated").long_help(
-                "Topic name; can be repeated. Use TOPIC:0,2 to select partitions. Ranges exclude their end, as in \
-                 kafka-get-offsets: TOPIC:0-3 selects 0, 1 and 2",
-            ),
-            value("partitions", "N,...", "Partitions to delete from [default: all]"),
-        ])
-        .next_help_heading("What to delete")
-        .args([
-            value("before-offset", "OFFSET", "Delete records before this offset"),
-            value("before-time", "TIME", "Delete records before this time").long_help(
-                "Delete everything before the first record at or after this time, such as -7d, 2026-01-31 or 2026-01-31T08:30:00Z",
-            ),
-            flag("all", "Delete all records"),
-            file("offset-json-file", "Read partitions and offsets from a JSON file").long_help(
-                "Read the first offset to keep in each partition from a JSON file: {\"partitions\": [{\"topic\": \"orders\", \
-                 \"partition\": 0, \"offset\": 42}], \"version\": 1}. An offset of -1 deletes all records",
-            ),
-            flag("dry-run", "Show what would be deleted"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-delete-records --bootstrap-server localhost:9092 --topic orders --before-time -7d\n  \
-             kafka-delete-records --bootstrap-server localhost:9092 --topic orders:0 --before-offset 42 --dry-run",
-        );
+        .long_help(
+            "Read the first offset to keep in each partition from a JSON file: {\"partitions\": \
+             [{\"topic\": \"orders\", \"partition\": 0, \"offset\": 42}], \"version\": 1}. An \
+             offset of -1 deletes all records",
+        ),
+        flag("dry-run", "Show what would be deleted"),
+    ])
+    .after_help(
+        "Examples:\n  kafka-delete-records --bootstrap-server localhost:9092 --topic orders \
+         --before-time -7d\n  kafka-delete-records --bootstrap-server localhost:9092 --topic \
+         orders:0 --before-offset 42 --dry-run",
+    );
     args::with_general_args(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     connect::require_servers(session, options)?;
     if session.compat() {
-        if let Some(ours) = ["topic", "partitions", "before-offset", "before-time", "all", "dry-run"].iter().find(|flag| options.has(flag))
+        if let Some(ours) = [
+            "topic",
+            "partitions",
+            "before-offset",
+            "before-time",
+            "all",
+            "dry-run",
+        ]
+        .iter()
+        .find(|flag| options.has(flag))
         {
             return Err(Usage(format!("{ours} is not a recognized option")).into());
         }
         options.require("offset-json-file")?;
     }
     match execute(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::with_kafka_message(&error)),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            Err(java_exception::with_kafka_message(&error))
+        }
         other => other,
     }
 }
@@ -95,7 +130,14 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             // Kafka's tool reports the timeout for each partition, and succeeds.
             Err(error) if session.compat() && error.is(ErrorCode::RequestTimedOut) => {
                 writeln!(session.out, "Executing records delete operation")?;
-                print_lines(session, &request.offsets().into_keys().map(|partition| (partition, Err(error.clone()))).collect_map())?;
+                print_lines(
+                    session,
+                    &request
+                        .offsets()
+                        .into_keys()
+                        .map(|partition| (partition, Err(error.clone())))
+                        .collect_map(),
+                )?;
                 return Ok(Exit::SUCCESS);
             }
             connected => connected?,
@@ -113,15 +155,23 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             return Ok(Exit::SUCCESS);
         }
         let records: i64 = rows.iter().map(PlannedDeletion::records).sum();
-        if records > 0 && !session.quiet() && (session.terminals.stderr || request.is_from_flags()) {
+        if records > 0 && !session.quiet() && (session.terminals.stderr || request.is_from_flags())
+        {
             let table = plan_table(&rows).render(session.width(), false);
             session.err.write_all(table.as_bytes())?;
         }
         if records > 0 && data_loss::can_prompt(session, options) {
-            let topics: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
+            let topics: Vec<String> = options
+                .values("topic")
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
             data_loss::warn_internal_topics(session, &admin, &topics).await?;
         }
-        let question = format!("Delete {} at {servers}?", pluralize_with_commas(records.unsigned_abs(), "record"));
+        let question = format!(
+            "Delete {} at {servers}?",
+            pluralize_with_commas(records.unsigned_abs(), "record")
+        );
         if records > 0 && !session.confirm(&question, request.is_from_flags())? {
             return Ok(Exit::FAILURE);
         }
@@ -130,7 +180,11 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Deletes without a prompt, and succeeds despite partition errors, as Kafka's tool does.
-async fn delete_as_kafka(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+async fn delete_as_kafka(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+) -> anyhow::Result<Exit> {
     let offsets = request.offsets();
     writeln!(session.out, "Executing records delete operation")?;
     let results = admin.delete_records(&offsets).await;
@@ -139,23 +193,42 @@ async fn delete_as_kafka(session: &mut Session, admin: &Admin, request: &Request
 }
 
 /// Prints the results as Kafka's tool does.
-fn print_lines(session: &mut Session, results: &Results<TopicPartition, i64>) -> anyhow::Result<()> {
+fn print_lines(
+    session: &mut Session,
+    results: &Results<TopicPartition, i64>,
+) -> anyhow::Result<()> {
     writeln!(session.out, "Records delete operation completed:")?;
     for (partition, result) in results {
         match result {
-            Ok(low_watermark) => writeln!(session.out, "partition: {partition}\tlow_watermark: {low_watermark}")?,
-            Err(error) => writeln!(session.out, "partition: {partition}\terror: {}", java_exception::exception(error))?,
+            Ok(low_watermark) => writeln!(
+                session.out,
+                "partition: {partition}\tlow_watermark: {low_watermark}"
+            )?,
+            Err(error) => writeln!(
+                session.out,
+                "partition: {partition}\terror: {}",
+                java_exception::exception(error)
+            )?,
         }
     }
     Ok(())
 }
 
-async fn delete(session: &mut Session, admin: &Admin, rows: &[PlannedDeletion]) -> anyhow::Result<Exit> {
-    let offsets: BTreeMap<TopicPartition, i64> = rows.iter().map(|row| (row.partition.clone(), row.before)).collect_map();
+async fn delete(
+    session: &mut Session,
+    admin: &Admin,
+    rows: &[PlannedDeletion],
+) -> anyhow::Result<Exit> {
+    let offsets: BTreeMap<TopicPartition, i64> = rows
+        .iter()
+        .map(|row| (row.partition.clone(), row.before))
+        .collect_map();
     if session.format() == Format::Plain {
         writeln!(session.out, "Executing records delete operation")?;
     }
-    let results = session.with_progress("Deleting records", admin.delete_records(&offsets)).await;
+    let results = session
+        .with_progress("Deleting records", admin.delete_records(&offsets))
+        .await;
     let failed = results.values().filter(|result| result.is_err()).count();
     match session.format() {
         Format::Plain => print_lines(session, &results)?,
@@ -163,20 +236,34 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[PlannedDeletion]) 
             let row = |row: &PlannedDeletion| {
                 let result = results.get(&row.partition);
                 let low_watermark = result.and_then(|result| result.as_ref().ok());
-                let error = result.and_then(|result| result.as_ref().err()).map(ToString::to_string);
+                let error = result
+                    .and_then(|result| result.as_ref().err())
+                    .map(ToString::to_string);
                 json!({"topic": row.partition.topic, "partition": row.partition.partition, "lowWatermark": low_watermark, "error": error})
             };
             print_json(session, &rows.iter().map(row).collect::<Vec<Value>>())?;
         }
         Format::Table => {
-            let mut table =
-                Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("FIRST-OFFSET"), text("STATE")]);
+            let mut table = Table::new([
+                text("TOPIC").cut(Elide::Middle),
+                number("PARTITION").or("PART"),
+                number("FIRST-OFFSET"),
+                text("STATE"),
+            ]);
             for (partition, result) in &results {
                 let (first, state) = match result {
-                    Ok(low_watermark) => (low_watermark.to_string(), TableCell::with_tone("ok", Tone::Good)),
+                    Ok(low_watermark) => (
+                        low_watermark.to_string(),
+                        TableCell::with_tone("ok", Tone::Good),
+                    ),
                     Err(error) => ("-".to_owned(), TableCell::with_tone(error, Tone::Bad)),
                 };
-                table.row([TableCell::from(&partition.topic), partition.partition.into(), first.into(), state]);
+                table.row([
+                    TableCell::from(&partition.topic),
+                    partition.partition.into(),
+                    first.into(),
+                    state,
+                ]);
             }
             table.print(session)?;
         }
@@ -185,13 +272,22 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[PlannedDeletion]) 
         return Ok(Exit::SUCCESS);
     }
     // Retrying would not help if the profile is read-only.
-    if let Some(Err(error @ ClientError::Request(RequestError::Guarded { .. }))) = results.values().next() {
+    if let Some(Err(error @ ClientError::Request(RequestError::Guarded { .. }))) =
+        results.values().next()
+    {
         return Err(error.clone().into());
     }
     let failure = Failure::new(format!("{failed} of {} partitions failed", results.len()));
-    let is_forbidden = results.values().any(|result| result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::PolicyViolation)));
+    let is_forbidden = results.values().any(|result| {
+        result
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(ErrorCode::PolicyViolation))
+    });
     let advice = match is_forbidden {
-        true => "check that the topic does not match topic.policy.protected.pattern, and that its cleanup.policy includes delete",
+        true => {
+            "check that the topic does not match topic.policy.protected.pattern, and that its \
+             cleanup.policy includes delete"
+        }
         false => "run the command again to retry them",
     };
     Ok(session.report(&failure.advise(advice).into()))
@@ -207,7 +303,13 @@ fn plan_table(rows: &[PlannedDeletion]) -> Table {
     ]);
     for row in rows {
         let TopicPartition { topic, partition } = &row.partition;
-        table.row([TableCell::from(topic), partition.into(), row.start.into(), row.before.max(row.start).into(), row.records().into()]);
+        table.row([
+            TableCell::from(topic),
+            partition.into(),
+            row.start.into(),
+            row.before.max(row.start).into(),
+            row.records().into(),
+        ]);
     }
     table
 }
@@ -217,7 +319,13 @@ fn print_plan(session: &mut Session, rows: &[PlannedDeletion]) -> anyhow::Result
         Format::Table => plan_table(rows).print(session)?,
         Format::Plain => {
             for row in rows {
-                writeln!(session.out, "{} records of {} before offset {} would be deleted.", row.records(), row.partition, row.before)?;
+                writeln!(
+                    session.out,
+                    "{} records of {} before offset {} would be deleted.",
+                    row.records(),
+                    row.partition,
+                    row.before
+                )?;
             }
         }
         Format::Json => {
@@ -238,6 +346,12 @@ pub async fn offsets_to_delete(
     admin: &Admin,
     before: BTreeMap<TopicPartition, i64>,
 ) -> anyhow::Result<Option<Vec<(TopicPartition, std::ops::Range<i64>)>>> {
-    let rows = plan::build_plan(session, admin, &Request::File(before)).await?.ok();
-    Ok(rows.map(|rows| rows.into_iter().map(|row| (row.partition, row.start..row.before)).collect()))
+    let rows = plan::build_plan(session, admin, &Request::File(before))
+        .await?
+        .ok();
+    Ok(rows.map(|rows| {
+        rows.into_iter()
+            .map(|row| (row.partition, row.start..row.before))
+            .collect()
+    }))
 }

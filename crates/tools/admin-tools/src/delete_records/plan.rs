@@ -37,10 +37,19 @@ pub(super) async fn build_plan(
 ) -> anyhow::Result<Result<Vec<PlannedDeletion>, Exit>> {
     let (wanted, mut failures) = partitions(session, admin, request).await?;
     let ask = |spec: OffsetSpec| {
-        let specs = wanted.keys().map(|partition| (partition.clone(), spec)).collect_map();
-        async move { admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await }
+        let specs = wanted
+            .keys()
+            .map(|partition| (partition.clone(), spec))
+            .collect_map();
+        async move {
+            admin
+                .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+                .await
+        }
     };
-    let mut starts = session.with_progress("Reading offsets", ask(OffsetSpec::Earliest)).await;
+    let mut starts = session
+        .with_progress("Reading offsets", ask(OffsetSpec::Earliest))
+        .await;
     let mut ends = ask(OffsetSpec::Latest).await;
     let mut since = BTreeMap::new();
     if let Some(Cutoff::Time(moment)) = wanted.values().next() {
@@ -49,26 +58,38 @@ pub(super) async fn build_plan(
     let mut rows = Vec::new();
     for (partition, before) in &wanted {
         let missing = || Err(ClientError::from(ErrorCode::UnknownServerError));
-        let taken = |results: &mut BTreeMap<_, _>| results.remove(partition).unwrap_or_else(missing);
+        let taken =
+            |results: &mut BTreeMap<_, _>| results.remove(partition).unwrap_or_else(missing);
         let found = taken(&mut starts).and_then(|start| {
             let end = taken(&mut ends)?.offset;
             let before = match before {
                 Cutoff::Offset(END_OFFSET) => end,
                 Cutoff::Offset(offset) => *offset,
                 // If there is no record at or after the timestamp, delete up to the end offset.
-                Cutoff::Time(_) => Some(taken(&mut since)?.offset).filter(|offset| *offset >= 0).unwrap_or(end),
+                Cutoff::Time(_) => Some(taken(&mut since)?.offset)
+                    .filter(|offset| *offset >= 0)
+                    .unwrap_or(end),
             };
             Ok((start.offset, end, before))
         });
         match found {
-            Err(error) => failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error)),
-            Ok((_, _, before)) if before < 0 => failures.push(Failure::new(format!("{partition}: {before} is not an offset"))),
+            Err(error) => {
+                failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error))
+            }
+            Ok((_, _, before)) if before < 0 => failures.push(Failure::new(format!(
+                "{partition}: {before} is not an offset"
+            ))),
             Ok((_, end, before)) if before > end => {
                 failures.push(
-                    Failure::new(format!("{partition} ends at {end}, before offset {before}")).with_code(ErrorCode::OffsetOutOfRange),
+                    Failure::new(format!("{partition} ends at {end}, before offset {before}"))
+                        .with_code(ErrorCode::OffsetOutOfRange),
                 );
             }
-            Ok((start, _, before)) => rows.push(PlannedDeletion { partition: partition.clone(), start, before }),
+            Ok((start, _, before)) => rows.push(PlannedDeletion {
+                partition: partition.clone(),
+                start,
+                before,
+            }),
         }
     }
     failures.extend(compacted_topic_errors(admin, &rows).await);
@@ -91,10 +112,22 @@ async fn partitions(
     admin: &Admin,
     request: &Request,
 ) -> Result<(BTreeMap<TopicPartition, Cutoff>, Vec<Failure>), ClientError> {
-    let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
-    let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
+    let listings = session
+        .with_progress("Listing topics", admin.list_topics())
+        .await?;
+    let all: Vec<Candidate> = listings
+        .into_iter()
+        .map(|it| Candidate {
+            name: it.name,
+            internal: it.is_internal,
+        })
+        .collect();
     let metadata = admin.cluster().metadata();
-    let count = |topic: &str| metadata.topic(topic).map(|topic| topic.partitions.len() as i32);
+    let count = |topic: &str| {
+        metadata
+            .topic(topic)
+            .map(|topic| topic.partitions.len() as i32)
+    };
     let no_partition = |topic: &str, partition: i32, count: i32| {
         Failure::new(format!("topic '{topic}' has no partition {partition}"))
             .with_code(ErrorCode::UnknownTopicOrPartition)
@@ -125,9 +158,15 @@ async fn partitions(
                     missing_topics.insert(topic.clone());
                     continue;
                 };
-                failures.extend(partitions.first_missing(count).map(|missing| no_partition(topic, missing, count)));
+                failures.extend(
+                    partitions
+                        .first_missing(count)
+                        .map(|missing| no_partition(topic, missing, count)),
+                );
                 let numbers = (0..count).filter(|number| partitions.contains(*number));
-                wanted.extend(numbers.map(|number| (TopicPartition::new(topic.clone(), number), *before)));
+                wanted.extend(
+                    numbers.map(|number| (TopicPartition::new(topic.clone(), number), *before)),
+                );
             }
         }
     }
@@ -145,16 +184,30 @@ async fn compacted_topic_errors(admin: &Admin, rows: &[PlannedDeletion]) -> Vec<
     if resources.is_empty() {
         return Vec::new();
     }
-    let configs = admin.describe_configs(&resources, Some(&["cleanup.policy".to_owned()]), false, false).await;
-    let policy =
-        |entries: &Vec<ConfigEntry>| entries.iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value.clone());
+    let configs = admin
+        .describe_configs(
+            &resources,
+            Some(&["cleanup.policy".to_owned()]),
+            false,
+            false,
+        )
+        .await;
+    let policy = |entries: &Vec<ConfigEntry>| {
+        entries
+            .iter()
+            .find(|entry| entry.name == "cleanup.policy")
+            .and_then(|entry| entry.value.clone())
+    };
     let only_compacted = configs.into_iter().filter(|(_, entries)| {
         let policy = entries.as_ref().ok().and_then(policy);
         policy.is_some_and(|policy| !policy.split(',').any(|policy| policy.trim() == "delete"))
     });
     let failure = |(topic, _): (ConfigResource, _)| {
-        Failure::new(format!("topic '{}' is compacted, so its records cannot be deleted", topic.name))
-            .advise("first set cleanup.policy=compact,delete, which also enables retention")
+        Failure::new(format!(
+            "topic '{}' is compacted, so its records cannot be deleted",
+            topic.name
+        ))
+        .advise("first set cleanup.policy=compact,delete, which also enables retention")
     };
     only_compacted.map(failure).collect()
 }

@@ -27,7 +27,10 @@ pub(super) enum Cutoff {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     File(BTreeMap<TopicPartition, i64>),
-    Flags { topics: Vec<(String, Partitions)>, before: Cutoff },
+    Flags {
+        topics: Vec<(String, Partitions)>,
+        before: Cutoff,
+    },
 }
 
 const CUTOFF_FLAGS: [&str; 3] = ["before-offset", "before-time", "all"];
@@ -35,9 +38,16 @@ const CUTOFF_FLAGS: [&str; 3] = ["before-offset", "before-time", "all"];
 impl Request {
     pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
         if let Some(path) = options.value("offset-json-file")? {
-            options.conflict("offset-json-file", &["topic", "partitions", "before-offset", "before-time", "all"])?;
+            options.conflict(
+                "offset-json-file",
+                &["topic", "partitions", "before-offset", "before-time", "all"],
+            )?;
             let value = json_file::read(path, session.compat())?;
-            return Ok(Request::File(parse(&Node::root(&value, path, session.compat()))?));
+            return Ok(Request::File(parse(&Node::root(
+                &value,
+                path,
+                session.compat(),
+            ))?));
         }
         if !options.has("topic") {
             return Err(Usage::new("--topic or --offset-json-file is required").into());
@@ -47,14 +57,21 @@ impl Request {
         }
         let before = if let Some(offset) = options.parsed::<i64>("before-offset")? {
             if offset < 0 {
-                return Err(Usage(format!("--before-offset must be 0 or greater, not {offset}; to delete every record, use --all")).into());
+                return Err(Usage(format!(
+                    "--before-offset must be 0 or greater, not {offset}; to delete every record, \
+                     use --all"
+                ))
+                .into());
             }
             Cutoff::Offset(offset)
         } else if let Some(text) = options.value("before-time")? {
             let moment = time::parse_past_time(text, SystemClock::new().now_ms(), "--all")
                 .map_err(|error| Usage(format!("--before-time: {error}")))?;
             if !session.quiet() {
-                session.warn(format_args!("selecting records older than {}", time::utc_and_local_text(moment)));
+                session.warn(format_args!(
+                    "selecting records older than {}",
+                    time::utc_and_local_text(moment)
+                ));
             }
             Cutoff::Time(moment)
         } else if options.has("all") {
@@ -63,7 +80,8 @@ impl Request {
             let flags = join_names(CUTOFF_FLAGS.map(|name| format!("--{name}")), "or");
             return Err(Usage(format!("specify what to delete with {flags}")).into());
         };
-        let not_numbers = |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
+        let not_numbers =
+            |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
         let chosen = match options.value("partitions")? {
             Some(text) => Some(Partitions::parse(text).ok_or_else(|| not_numbers(text))?),
             None => None,
@@ -73,9 +91,15 @@ impl Request {
             let (topic, partitions) = match (argument.split_once(':'), &chosen) {
                 (None, chosen) => (argument, chosen.clone().unwrap_or_else(Partitions::all)),
                 (Some(_), Some(_)) => {
-                    return Err(Usage(format!("'{argument}' already selects partitions, so --partitions cannot be used")).into());
+                    return Err(Usage(format!(
+                        "'{argument}' already selects partitions, so --partitions cannot be used"
+                    ))
+                    .into());
                 }
-                (Some((topic, numbers)), None) => (topic, Partitions::parse(numbers).ok_or_else(|| not_numbers(numbers))?),
+                (Some((topic, numbers)), None) => (
+                    topic,
+                    Partitions::parse(numbers).ok_or_else(|| not_numbers(numbers))?,
+                ),
             };
             topics.push((topic.to_owned(), partitions));
         }
@@ -103,10 +127,23 @@ fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let missing = || root.refuse("Missing partitions field", "'partitions' is missing");
     let mut offsets = BTreeMap::new();
     let mut duplicates = BTreeSet::new();
-    for entry in root.get("partitions", &ROOT_KEYS)?.ok_or_else(missing)?.items()? {
+    for entry in root
+        .get("partitions", &ROOT_KEYS)?
+        .ok_or_else(missing)?
+        .items()?
+    {
         let topic = entry.field("topic", &ENTRY_KEYS)?.topic()?;
-        let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?);
-        if offsets.insert(partition.clone(), entry.field("offset", &ENTRY_KEYS)?.integer("Long")?).is_some() {
+        let partition = TopicPartition::new(
+            topic,
+            entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?,
+        );
+        if offsets
+            .insert(
+                partition.clone(),
+                entry.field("offset", &ENTRY_KEYS)?.integer("Long")?,
+            )
+            .is_some()
+        {
             duplicates.insert(partition.to_string());
         }
     }
@@ -127,27 +164,52 @@ mod tests {
 
     fn read(text: &str, is_compat: bool) -> Result<Vec<String>, String> {
         let value = serde_json::from_str(text).unwrap();
-        let offsets = parse(&Node::root(&value, "f", is_compat)).map_err(|failure| failure.to_string())?;
-        Ok(offsets.iter().map(|(partition, offset)| format!("{partition} {offset}")).collect())
+        let offsets =
+            parse(&Node::root(&value, "f", is_compat)).map_err(|failure| failure.to_string())?;
+        Ok(offsets
+            .iter()
+            .map(|(partition, offset)| format!("{partition} {offset}"))
+            .collect())
     }
 
     #[test]
     fn a_file_names_each_partition_once() {
         let entry = r#"{"topic":"t","partition":1,"offset":-1}"#;
         for is_compat in [false, true] {
-            assert_eq!(read(&format!(r#"{{"partitions":[{entry}]}}"#), is_compat), Ok(vec!["t-1 -1".into()]));
+            assert_eq!(
+                read(&format!(r#"{{"partitions":[{entry}]}}"#), is_compat),
+                Ok(vec!["t-1 -1".into()])
+            );
         }
         let twice = format!(r#"{{"version":1,"partitions":[{entry},{entry}]}}"#);
-        assert_eq!(read(&twice, false), Err("f: more than one offset for t-1".into()));
-        assert_eq!(read(&twice, true), Err("Offset json file contains duplicate topic partitions: t-1".into()));
+        assert_eq!(
+            read(&twice, false),
+            Err("f: more than one offset for t-1".into())
+        );
+        assert_eq!(
+            read(&twice, true),
+            Err("Offset json file contains duplicate topic partitions: t-1".into())
+        );
     }
 
     #[test]
     fn error_names_the_missing_field() {
         assert_eq!(read("{}", true), Err("Missing partitions field".into()));
-        assert_eq!(read(r#"{"partitions":[{"topic":"t","partition":1}]}"#, true), Err("No such field exists: `offset`".into()));
-        assert_eq!(read(r#"{"partitions":[{"topic":"t","partition":1}]}"#, false), Err("f: partitions[0]: 'offset' is missing".into()));
-        assert_eq!(read(r#"{"version":2,"partitions":[]}"#, true), Err("Not supported version field value 2".into()));
-        assert_eq!(read(r#"{"version":2,"partitions":[]}"#, false), Err("f: version: expected 1, not 2".into()));
+        assert_eq!(
+            read(r#"{"partitions":[{"topic":"t","partition":1}]}"#, true),
+            Err("No such field exists: `offset`".into())
+        );
+        assert_eq!(
+            read(r#"{"partitions":[{"topic":"t","partition":1}]}"#, false),
+            Err("f: partitions[0]: 'offset' is missing".into())
+        );
+        assert_eq!(
+            read(r#"{"version":2,"partitions":[]}"#, true),
+            Err("Not supported version field value 2".into())
+        );
+        assert_eq!(
+            read(r#"{"version":2,"partitions":[]}"#, false),
+            Err("f: version: expected 1, not 2".into())
+        );
     }
 }

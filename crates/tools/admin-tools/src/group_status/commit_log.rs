@@ -28,18 +28,41 @@ struct CommitHistory {
 }
 
 /// Fills in the last commit times of groups without members. On failure they stay unknown.
-pub(super) async fn read_commit_times(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&mut GroupStatus>) {
+pub(super) async fn read_commit_times(
+    admin: &Admin,
+    scanner: &mut Scanner<'_>,
+    groups: Vec<&mut GroupStatus>,
+) {
     if groups.is_empty() || scanner.denied.contains(CONSUMER_OFFSETS) {
         return;
     }
-    let (mut logs, error) = load::fetch_log_offsets(admin, &[CONSUMER_OFFSETS.to_owned()], &|_| true, load::END_AND_START_QUERIES).await;
+    let (mut logs, error) = load::fetch_log_offsets(
+        admin,
+        &[CONSUMER_OFFSETS.to_owned()],
+        &|_| true,
+        load::END_AND_START_QUERIES,
+    )
+    .await;
     if error.is_some_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)) {
         scanner.denied.insert(CONSUMER_OFFSETS.to_owned());
     }
-    let Some(logs) = logs.remove(CONSUMER_OFFSETS).filter(|logs| !logs.is_empty()) else { return };
-    let partition_of = |group: &str| TopicPartition::new(CONSUMER_OFFSETS, hash_code(group).checked_abs().unwrap_or(0) % logs.len() as i32);
+    let Some(logs) = logs
+        .remove(CONSUMER_OFFSETS)
+        .filter(|logs| !logs.is_empty())
+    else {
+        return;
+    };
+    let partition_of = |group: &str| {
+        TopicPartition::new(
+            CONSUMER_OFFSETS,
+            hash_code(group).checked_abs().unwrap_or(0) % logs.len() as i32,
+        )
+    };
     // Histories are keyed by group id, then by the encoded topic and partition.
-    let (mut histories, mut ranges) = (BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>::new(), BTreeMap::new());
+    let (mut histories, mut ranges) = (
+        BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>::new(),
+        BTreeMap::new(),
+    );
     for group in &groups {
         let partition = partition_of(&group.name);
         let log = logs[partition.partition as usize];
@@ -52,18 +75,32 @@ pub(super) async fn read_commit_times(admin: &Admin, scanner: &mut Scanner<'_>, 
         replay(record, &mut histories);
         record.offset + 1
     };
-    let complete = scanner.scan(ranges, IsolationLevel::ReadUncommitted, &mut visit).await;
-    for group in groups.into_iter().filter(|group| complete.contains(&partition_of(&group.name))) {
-        let own = histories.remove(group.name.as_bytes()).unwrap_or_default().into_values();
-        let mut latest = own.max_by_key(|history| history.commits.last_ms()).unwrap_or_default();
-        latest.commits.are_without_members = latest.since_membership_change >= MIN_COMMITS_FOR_INTERVAL;
+    let complete = scanner
+        .scan(ranges, IsolationLevel::ReadUncommitted, &mut visit)
+        .await;
+    for group in groups
+        .into_iter()
+        .filter(|group| complete.contains(&partition_of(&group.name)))
+    {
+        let own = histories
+            .remove(group.name.as_bytes())
+            .unwrap_or_default()
+            .into_values();
+        let mut latest = own
+            .max_by_key(|history| history.commits.last_ms())
+            .unwrap_or_default();
+        latest.commits.are_without_members =
+            latest.since_membership_change >= MIN_COMMITS_FOR_INTERVAL;
         group.commits.merge(latest.commits, group.sampled_ms);
     }
 }
 
 /// Adds an offsets-topic record to the histories. Keys start with the record type and group id;
 /// commit values start with the version and offset.
-fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>) -> Option<()> {
+fn replay(
+    record: &ConsumerRecord,
+    histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>,
+) -> Option<()> {
     let mut key = record.key.as_deref()?;
     let (record_type, length) = (key.try_get_i16().ok()?, key.try_get_u16().ok()?);
     let (group, partition) = key.split_at_checked(length.into())?;
@@ -80,7 +117,9 @@ fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Ve
             history.since_membership_change += 1;
         }
         (0 | 1, None) => _ = histories.remove(partition),
-        _ => histories.values_mut().for_each(|history| history.since_membership_change = 0),
+        _ => histories
+            .values_mut()
+            .for_each(|history| history.since_membership_change = 0),
     }
     Some(())
 }

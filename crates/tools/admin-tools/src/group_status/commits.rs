@@ -29,7 +29,10 @@ pub(super) struct CommitTimes {
 impl CommitTimes {
     /// Records a commit. Callers skip commits that rewind an offset, because those are resets.
     pub(super) fn add(&mut self, at_ms: i64) {
-        if self.last_ms().is_none_or(|last| at_ms - last >= MERGE_WINDOW_MS) {
+        if self
+            .last_ms()
+            .is_none_or(|last| at_ms - last >= MERGE_WINDOW_MS)
+        {
             self.times.push(at_ms);
         }
         if self.times.len() > MAX_COMMITS_KEPT {
@@ -49,9 +52,19 @@ impl CommitTimes {
 
     /// Returns whether to read the offsets topic again, which is not done for an abandoned group.
     pub(super) fn needs_check(&self, now_ms: i64) -> bool {
-        let was_recent = |checked: i64| self.last_ms().is_some_and(|last| checked - last < 60 * self.timeout_ms());
-        let pause = |checked: i64| if self.have_stopped(checked) { MIN_TIMEOUT_MS } else { RECHECK_MS };
-        self.checked_ms.is_none_or(|checked| now_ms - checked >= pause(checked) && was_recent(checked))
+        let was_recent = |checked: i64| {
+            self.last_ms()
+                .is_some_and(|last| checked - last < 60 * self.timeout_ms())
+        };
+        let pause = |checked: i64| {
+            if self.have_stopped(checked) {
+                MIN_TIMEOUT_MS
+            } else {
+                RECHECK_MS
+            }
+        };
+        self.checked_ms
+            .is_none_or(|checked| now_ms - checked >= pause(checked) && was_recent(checked))
     }
 
     pub(super) fn last_ms(&self) -> Option<i64> {
@@ -60,9 +73,15 @@ impl CommitTimes {
 
     /// Estimates the commit interval from the second longest gap; the longest may be a restart.
     pub(super) fn interval_ms(&self) -> Option<i64> {
-        let mut gaps: Vec<i64> = self.times.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        let mut gaps: Vec<i64> = self
+            .times
+            .windows(2)
+            .map(|pair| pair[1] - pair[0])
+            .collect();
         gaps.sort_unstable();
-        gaps.into_iter().nth_back(1).filter(|_| self.times.len() >= MIN_COMMITS_FOR_INTERVAL)
+        gaps.into_iter()
+            .nth_back(1)
+            .filter(|_| self.times.len() >= MIN_COMMITS_FOR_INTERVAL)
     }
 
     /// Returns how long the group may go without a commit. Checkpoints can be many minutes apart.
@@ -72,13 +91,21 @@ impl CommitTimes {
 
     /// Returns whether the group used to commit regularly but has stopped.
     pub(super) fn have_stopped(&self, now_ms: i64) -> bool {
-        self.interval_ms().is_some() && self.last_ms().is_some_and(|last| now_ms - last >= self.timeout_ms())
+        self.interval_ms().is_some()
+            && self
+                .last_ms()
+                .is_some_and(|last| now_ms - last >= self.timeout_ms())
     }
 
     /// Returns whether commits were arriving at their usual interval when last checked.
     pub(super) fn are_on_time(&self, now_ms: i64) -> bool {
-        let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else { return false };
-        let known_until = self.checked_ms.filter(|checked| now_ms - checked < RECHECK_MS).unwrap_or(now_ms);
+        let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else {
+            return false;
+        };
+        let known_until = self
+            .checked_ms
+            .filter(|checked| now_ms - checked < RECHECK_MS)
+            .unwrap_or(now_ms);
         known_until - last <= MIN_LATE_MS.max(3 * interval) && !self.have_stopped(now_ms)
     }
 }

@@ -21,7 +21,12 @@ pub struct Note {
 /// Formats a duration with its two largest units: `40s`, `2h 5m`.
 pub fn duration_text(ms: i64) -> String {
     let seconds = ms.max(0).unsigned_abs().div_ceil(1000);
-    match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60, seconds % 60) {
+    match (
+        seconds / 86_400,
+        seconds / 3600 % 24,
+        seconds / 60 % 60,
+        seconds % 60,
+    ) {
         (0, 0, 0, seconds) => format!("{seconds}s"),
         (0, 0, minutes, seconds) => format!("{minutes}m {seconds}s"),
         (0, hours, minutes, _) => format!("{hours}h {minutes}m"),
@@ -61,13 +66,24 @@ impl GroupStatus {
         let lag = self.lag();
         let lag = match lag.total {
             _ if self.partitions.is_empty() => "no committed offsets".to_owned(),
-            None if self.positions().any(|it| it.committed.is_none()) => "lag unknown until it commits".to_owned(),
+            None if self.positions().any(|it| it.committed.is_none()) => {
+                "lag unknown until it commits".to_owned()
+            }
             None => "lag unknown".to_owned(),
             Some(_) => format!("lag {}", lag.text()),
         };
-        let behind = self.lag_ms().filter(|ms| *ms > 0).map(|ms| format!(", {} behind", duration_text(ms)));
-        let deleted = (self.is_inspected && self.deleted() > 0).then(|| format!(", {} deleted", self.deleted()));
-        format!("{}, {lag}{}{}", self.label(), behind.unwrap_or_default(), deleted.unwrap_or_default())
+        let behind = self
+            .lag_ms()
+            .filter(|ms| *ms > 0)
+            .map(|ms| format!(", {} behind", duration_text(ms)));
+        let deleted = (self.is_inspected && self.deleted() > 0)
+            .then(|| format!(", {} deleted", self.deleted()));
+        format!(
+            "{}, {lag}{}{}",
+            self.label(),
+            behind.unwrap_or_default(),
+            deleted.unwrap_or_default()
+        )
     }
 
     /// Formats the estimated catch-up time, or a dash if the lag is not shrinking.
@@ -87,7 +103,9 @@ impl GroupStatus {
             (None, Some(producer_id)) => format!("a transaction of producer {producer_id}"),
             (None, None) => "an open transaction".to_owned(),
         };
-        let age = it.transaction_age_ms(self.sampled_ms).map(|ms| format!(", open for {}", duration_text(ms)));
+        let age = it
+            .transaction_age_ms(self.sampled_ms)
+            .map(|ms| format!(", open for {}", duration_text(ms)));
         Some(format!("{name} in {partition}{}", age.unwrap_or_default()))
     }
 
@@ -96,8 +114,12 @@ impl GroupStatus {
         let records = pluralize_with_commas(self.deleted().unsigned_abs(), "record");
         match self.positions().map(Position::deleted).max()? {
             0 => None,
-            1 => Some(format!("the group has missed {records} through deletion, or only transaction markers")),
-            _ => Some(format!("up to {records} were deleted before the group read them")),
+            1 => Some(format!(
+                "the group has missed {records} through deletion, or only transaction markers"
+            )),
+            _ => Some(format!(
+                "up to {records} were deleted before the group read them"
+            )),
         }
     }
 
@@ -107,59 +129,141 @@ impl GroupStatus {
         if !self.is_inspected {
             return notes;
         }
-        let mut add = |severity, message: String, advice| notes.push(Note { severity, message, advice });
+        let mut add = |severity, message: String, advice| {
+            notes.push(Note {
+                severity,
+                message,
+                advice,
+            })
+        };
         let ago = self.last_commit_age_ms().map(duration_text);
         if let (Status::Stalled, Some((ms, partition))) = (status, self.stalled_partition()) {
-            let message = format!("This group is stalled: its offset in {partition} has not moved for {}.", duration_text(ms));
-            add("problem", message, "Check its next record and the application's logs.");
+            let message = format!(
+                "This group is stalled: its offset in {partition} has not moved for {}.",
+                duration_text(ms)
+            );
+            add(
+                "problem",
+                message,
+                "Check its next record and the application's logs.",
+            );
         }
         if let (Status::Stopped, Some(ago)) = (status, &ago) {
-            let message = format!("This group has stopped: it has unread records, and its last commit was {ago} ago.");
-            add("warning", message, "Restart its application, or delete the group if it is no longer needed.");
+            let message = format!(
+                "This group has stopped: it has unread records, and its last commit was {ago} ago."
+            );
+            add(
+                "warning",
+                message,
+                "Restart its application, or delete the group if it is no longer needed.",
+            );
         }
-        if let Some(transaction) = self.blocking_transaction().filter(|_| !matches!(status, Status::Inactive | Status::Stopped)) {
-            let severity = if status == Status::Blocked { "warning" } else { "info" };
-            add(severity, format!("This group is waiting for {transaction}."), "It continues when that producer commits or aborts.");
+        if let Some(transaction) = self
+            .blocking_transaction()
+            .filter(|_| !matches!(status, Status::Inactive | Status::Stopped))
+        {
+            let severity = if status == Status::Blocked {
+                "warning"
+            } else {
+                "info"
+            };
+            add(
+                severity,
+                format!("This group is waiting for {transaction}."),
+                "It continues when that producer commits or aborts.",
+            );
         }
         if let Some(text) = self.deleted_records_text() {
-            add("warning", format!("{}{}.", text[..1].to_uppercase(), &text[1..]), "Its auto.offset.reset decides where it continues.");
+            add(
+                "warning",
+                format!("{}{}.", text[..1].to_uppercase(), &text[1..]),
+                "Its auto.offset.reset decides where it continues.",
+            );
         }
         for (message, advice) in self.unknown_lag_reasons() {
             add("warning", message, advice);
         }
-        if let count @ 1.. = self.positions().filter(|it| it.next == NextRecord::Unknown && it.unread() > Some(0)).count() {
-            let message = format!("The age of the next record is unknown in {}.", pluralize(count, "partition"));
-            add("info", message, "Fetching it needs Read on the topic, and is skipped if it takes too long.");
+        if let count @ 1.. = self
+            .positions()
+            .filter(|it| it.next == NextRecord::Unknown && it.unread() > Some(0))
+            .count()
+        {
+            let message = format!(
+                "The age of the next record is unknown in {}.",
+                pluralize(count, "partition")
+            );
+            add(
+                "info",
+                message,
+                "Fetching it needs Read on the topic, and is skipped if it takes too long.",
+            );
         }
         if self.commits_without_members()
             && status != Status::Stopped
             && (status != Status::CaughtUp || self.commits.interval_ms().is_some())
         {
-            let last = ago.map_or_else(|| "at an unknown time".to_owned(), |ago| format!("{ago} ago"));
-            let advice = if self.runs_without_members() { "" } else { "It is unknown whether an application is running." };
-            add("info", format!("Its offsets are committed without members, last {last}."), advice);
+            let last = ago.map_or_else(
+                || "at an unknown time".to_owned(),
+                |ago| format!("{ago} ago"),
+            );
+            let advice = if self.runs_without_members() {
+                ""
+            } else {
+                "It is unknown whether an application is running."
+            };
+            add(
+                "info",
+                format!("Its offsets are committed without members, last {last}."),
+                advice,
+            );
         }
         notes
     }
 
     /// Returns the reasons why the lag may be higher than it seems, each with advice.
     fn unknown_lag_reasons(&self) -> Vec<(String, &'static str)> {
-        let count = |applies: fn(&Position) -> bool| match self.positions().filter(|it| applies(it)).count() {
+        let count = |applies: fn(&Position) -> bool| match self
+            .positions()
+            .filter(|it| applies(it))
+            .count()
+        {
             0 => None,
             count => Some(pluralize(count, "partition")),
         };
         let mut parts = Vec::new();
         if let Some(partitions) = count(|it| it.offset_lag().is_some_and(i64::is_negative)) {
-            let advice = "The topic was created again or has lost records, and the group may skip new ones. Reset its offsets.";
-            parts.push((format!("This group has committed past the end of {partitions}."), advice));
+            let advice = "The topic was created again or has lost records, and the group may skip \
+                          new ones. Reset its offsets.";
+            parts.push((
+                format!("This group has committed past the end of {partitions}."),
+                advice,
+            ));
         }
         if let Some(partitions) = count(|it| it.log.end.is_none()) {
-            parts.push((format!("The lag in {partitions} is unknown."), "No leader has responded, or you may not describe the topic."));
+            parts.push((
+                format!("The lag in {partitions} is unknown."),
+                "No leader has responded, or you may not describe the topic.",
+            ));
         }
-        if let Some(topic) = self.uncommitted.keys().next().filter(|_| self.unread().is_some()) {
+        if let Some(topic) = self
+            .uncommitted
+            .keys()
+            .next()
+            .filter(|_| self.unread().is_some())
+        {
             let partitions = pluralize(self.uncommitted.values().sum(), "partition");
-            let others = if self.uncommitted.len() > 1 { " and other topics" } else { "" };
-            parts.push((format!("The lag leaves out {partitions} of '{topic}'{others}, where the group has never committed."), ""));
+            let others = if self.uncommitted.len() > 1 {
+                " and other topics"
+            } else {
+                ""
+            };
+            parts.push((
+                format!(
+                    "The lag leaves out {partitions} of '{topic}'{others}, where the group has \
+                     never committed."
+                ),
+                "",
+            ));
         }
         parts
     }
@@ -167,12 +271,20 @@ impl GroupStatus {
     /// Returns why a reset of this group may have no effect.
     pub(crate) fn reset_warning(&self) -> Option<String> {
         let name = &self.name;
-        let subject = match self.last_commit_age_ms().filter(|_| self.runs_without_members()) {
-            Some(ms) => format!("group '{name}' has no members, but is committing offsets (last {} ago)", duration_text(ms)),
+        let subject = match self
+            .last_commit_age_ms()
+            .filter(|_| self.runs_without_members())
+        {
+            Some(ms) => format!(
+                "group '{name}' has no members, but is committing offsets (last {} ago)",
+                duration_text(ms)
+            ),
             None => format!("group '{name}' has offsets that were committed without joining it"),
         };
-        let effect = "an application that stores its own offsets, such as Flink, ignores a reset unless it restarts without its checkpoint";
-        self.commits_without_members().then(|| format!("{subject}; {effect}"))
+        let effect = "an application that stores its own offsets, such as Flink, ignores a reset \
+                      unless it restarts without its checkpoint";
+        self.commits_without_members()
+            .then(|| format!("{subject}; {effect}"))
     }
 
     /// Returns the fields that `--status` adds to a group in JSON.
@@ -185,7 +297,12 @@ impl GroupStatus {
 
     /// Returns the fields that `--status` adds to a partition in JSON.
     pub(crate) fn partition_json(&self, it: &PartitionStatus) -> Value {
-        let (position, id) = (&it.position, it.transaction.as_ref().map(|transaction| &transaction.transactional_id));
+        let (position, id) = (
+            &it.position,
+            it.transaction
+                .as_ref()
+                .map(|transaction| &transaction.transactional_id),
+        );
         let transaction = position.is_blocked().then(|| {
             json!({"transactionalId": id, "producerId": position.blocking_producer_id(), "openSeconds": ms_to_seconds(it.transaction_age_ms(self.sampled_ms))})
         });

@@ -76,13 +76,30 @@ impl From<ConsumerGroupDescription> for GroupStatus {
             instance_id: it.group_instance_id,
             assignment: it.assignment,
         });
-        let protocol = if group.is_simple_consumer_group { "" } else { "consumer" };
-        GroupStatus { members: Some(members.collect()), ..GroupStatus::new(group.group_id, group.type_, protocol.to_owned(), group.state) }
+        let protocol = if group.is_simple_consumer_group {
+            ""
+        } else {
+            "consumer"
+        };
+        GroupStatus {
+            members: Some(members.collect()),
+            ..GroupStatus::new(
+                group.group_id,
+                group.type_,
+                protocol.to_owned(),
+                group.state,
+            )
+        }
     }
 }
 
 impl GroupStatus {
-    pub(super) fn new(name: String, kind: GroupType, protocol: String, state: GroupState) -> GroupStatus {
+    pub(super) fn new(
+        name: String,
+        kind: GroupType,
+        protocol: String,
+        state: GroupState,
+    ) -> GroupStatus {
         let (partitions, uncommitted, commits, trend) = Default::default();
         GroupStatus {
             name,
@@ -108,25 +125,39 @@ impl GroupStatus {
     }
 
     pub(super) fn partition(&self, partition: &TopicPartition) -> Option<&PartitionStatus> {
-        Some(&self.partitions[self.partitions.binary_search_by(|(other, _)| other.cmp(partition)).ok()?].1)
+        Some(
+            &self.partitions[self
+                .partitions
+                .binary_search_by(|(other, _)| other.cmp(partition))
+                .ok()?]
+            .1,
+        )
     }
 
     pub(crate) fn positions(&self) -> impl Iterator<Item = &Position> + Clone {
-        self.partitions.iter().map(|(_, partition)| &partition.position)
+        self.partitions
+            .iter()
+            .map(|(_, partition)| &partition.position)
     }
 
     pub fn topics(&self) -> impl Iterator<Item = &str> {
-        self.partitions.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|same| same[0].0.topic.as_str())
+        self.partitions
+            .chunk_by(|(one, _), (other, _)| one.topic == other.topic)
+            .map(|same| same[0].0.topic.as_str())
     }
 
     pub fn reads(&self, topic: &str) -> bool {
-        self.partitions.binary_search_by(|(partition, _)| partition.topic.as_str().cmp(topic)).is_ok()
+        self.partitions
+            .binary_search_by(|(partition, _)| partition.topic.as_str().cmp(topic))
+            .is_ok()
     }
 
     /// Drops the partitions of all other topics. Returns whether any partition is left.
     pub(crate) fn retain_topics(&mut self, topics: &BTreeSet<&str>) -> bool {
-        self.partitions.retain(|(partition, _)| topics.contains(partition.topic.as_str()));
-        self.uncommitted.retain(|topic, _| topics.contains(topic.as_str()));
+        self.partitions
+            .retain(|(partition, _)| topics.contains(partition.topic.as_str()));
+        self.uncommitted
+            .retain(|topic, _| topics.contains(topic.as_str()));
         !self.partitions.is_empty()
     }
 
@@ -140,7 +171,10 @@ impl GroupStatus {
     /// Returns the total lag as Kafka's tool computes it.
     pub(crate) fn offset_lag(&self) -> Lag {
         // A partition that never had a record has no lag, even without a committed offset.
-        Lag::sum(self.positions().map(|it| it.offset_lag().or(it.log.end.filter(|end| *end == 0))))
+        Lag::sum(
+            self.positions()
+                .map(|it| it.offset_lag().or(it.log.end.filter(|end| *end == 0))),
+        )
     }
 
     /// Returns the sum of the lags that [`GroupStatus::lag_in`] returns.
@@ -148,37 +182,62 @@ impl GroupStatus {
         if !self.is_inspected {
             return self.offset_lag();
         }
-        let is_unknown = |it: &Position| it.unread().is_none() || it.offset_lag().is_some_and(i64::is_negative);
-        let is_partial = self.partitions.is_empty() || !self.uncommitted.is_empty() || self.positions().any(is_unknown);
-        Lag { total: self.unread().or((!is_partial).then_some(0)), is_partial }
+        let is_unknown =
+            |it: &Position| it.unread().is_none() || it.offset_lag().is_some_and(i64::is_negative);
+        let is_partial = self.partitions.is_empty()
+            || !self.uncommitted.is_empty()
+            || self.positions().any(is_unknown);
+        Lag {
+            total: self.unread().or((!is_partial).then_some(0)),
+            is_partial,
+        }
     }
 
     /// Returns the lag to display: the unread offsets if they were looked up, otherwise Kafka's
     /// lag.
     pub fn lag_in(&self, position: &Position) -> Option<i64> {
-        if self.is_inspected && position.offset_lag()? >= 0 { position.unread() } else { position.offset_lag() }
+        if self.is_inspected && position.offset_lag()? >= 0 {
+            position.unread()
+        } else {
+            position.offset_lag()
+        }
     }
 
     /// Returns the sum of the known unread offset counts, or `None` if none is known.
     pub fn unread(&self) -> Option<i64> {
-        self.positions().filter(|it| it.committed.is_some()).filter_map(Position::unread).reduce(i64::saturating_add)
+        self.positions()
+            .filter(|it| it.committed.is_some())
+            .filter_map(Position::unread)
+            .reduce(i64::saturating_add)
     }
 
     pub fn deleted(&self) -> i64 {
-        self.positions().map(Position::deleted).fold(0, i64::saturating_add)
+        self.positions()
+            .map(Position::deleted)
+            .fold(0, i64::saturating_add)
     }
 
     /// Returns the age of the oldest unread record that is known.
     pub fn lag_ms(&self) -> Option<i64> {
-        Position::max_lag_ms(self.positions().filter(|it| it.committed.is_some()), self.sampled_ms)
+        Position::max_lag_ms(
+            self.positions().filter(|it| it.committed.is_some()),
+            self.sampled_ms,
+        )
     }
 
     pub fn rates(&self) -> Rates {
         let rates = self.trend.rates(self.commits.interval_ms());
         // Progress on other partitions must not hide a stuck one.
-        let is_stuck =
-            self.partitions.iter().any(|(_, it)| it.wait.is_some_and(|wait| self.sampled_ms - wait.since_ms >= self.commits.timeout_ms()));
-        Rates { seconds_to_catch_up: rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0 || !is_stuck), ..rates }
+        let is_stuck = self.partitions.iter().any(|(_, it)| {
+            it.wait
+                .is_some_and(|wait| self.sampled_ms - wait.since_ms >= self.commits.timeout_ms())
+        });
+        Rates {
+            seconds_to_catch_up: rates
+                .seconds_to_catch_up
+                .filter(|seconds| *seconds > 0.0 || !is_stuck),
+            ..rates
+        }
     }
 
     pub fn lag_graph(&self) -> String {

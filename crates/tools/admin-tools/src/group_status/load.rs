@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetSpec, Results};
+use ottla_client::admin::{
+    Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetSpec,
+    Results,
+};
 use ottla_client::internal::lag::{LogOffsets, Position};
 use ottla_client::internal::offsets_of_groups;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -18,14 +21,26 @@ use crate::streams_groups::offsets::member_partitions;
 pub type LogOffsetsByTopic = BTreeMap<String, Vec<LogOffsets>>;
 
 /// ListOffsets parameters, and an accessor for the field that stores the result.
-pub type OffsetQuery = (OffsetSpec, IsolationLevel, fn(&mut LogOffsets) -> &mut Option<i64>);
+pub type OffsetQuery = (
+    OffsetSpec,
+    IsolationLevel,
+    fn(&mut LogOffsets) -> &mut Option<i64>,
+);
 
 pub(super) const END_OFFSET_QUERY: &[OffsetQuery] = ALL_OFFSETS.split_at(1).0;
 pub(super) const END_AND_START_QUERIES: &[OffsetQuery] = ALL_OFFSETS.split_at(2).0;
 pub const ALL_OFFSETS: &[OffsetQuery] = &[
-    (OffsetSpec::Latest, IsolationLevel::ReadUncommitted, |log| &mut log.end),
-    (OffsetSpec::Earliest, IsolationLevel::ReadUncommitted, |log| &mut log.start),
-    (OffsetSpec::Latest, IsolationLevel::ReadCommitted, |log| &mut log.stable),
+    (OffsetSpec::Latest, IsolationLevel::ReadUncommitted, |log| {
+        &mut log.end
+    }),
+    (
+        OffsetSpec::Earliest,
+        IsolationLevel::ReadUncommitted,
+        |log| &mut log.start,
+    ),
+    (OffsetSpec::Latest, IsolationLevel::ReadCommitted, |log| {
+        &mut log.stable
+    }),
 ];
 
 /// Lists groups, sorted, without members or offsets. On error, the list may be partial.
@@ -34,12 +49,24 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
         Ok(listed) => listed,
         Err(error) => return (Vec::new(), Some(error)),
     };
-    listed.groups.shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
-    listed.groups.dedup_by(|one, other| one.group_id == other.group_id);
+    listed
+        .groups
+        .shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    listed
+        .groups
+        .dedup_by(|one, other| one.group_id == other.group_id);
     let groups = listed.groups.into_iter().map(|it| {
-        GroupStatus::new(it.group_id, it.type_.unwrap_or(GroupType::Classic), it.protocol, it.state.unwrap_or(GroupState::Unknown))
+        GroupStatus::new(
+            it.group_id,
+            it.type_.unwrap_or(GroupType::Classic),
+            it.protocol,
+            it.state.unwrap_or(GroupState::Unknown),
+        )
     });
-    (groups.collect(), listed.errors.into_iter().next().map(|(_, error)| error))
+    (
+        groups.collect(),
+        listed.errors.into_iter().next().map(|(_, error)| error),
+    )
 }
 
 impl GroupStatus {
@@ -50,38 +77,97 @@ impl GroupStatus {
 }
 
 fn names(groups: &[GroupStatus], is_wanted: fn(&GroupStatus) -> bool) -> Vec<String> {
-    groups.iter().filter(|group| is_wanted(group)).map(|group| group.name.clone()).collect()
+    groups
+        .iter()
+        .filter(|group| is_wanted(group))
+        .map(|group| group.name.clone())
+        .collect()
 }
 
-async fn describe(admin: &Admin, groups: &[GroupStatus]) -> Results<String, (GroupState, Vec<Member>)> {
-    let member = |id, client_id, host, instance_id, assignment| Member { id, client_id, host, instance_id, assignment };
+async fn describe(
+    admin: &Admin,
+    groups: &[GroupStatus],
+) -> Results<String, (GroupState, Vec<Member>)> {
+    let member = |id, client_id, host, instance_id, assignment| Member {
+        id,
+        client_id,
+        host,
+        instance_id,
+        assignment,
+    };
     let mut all = Results::new();
     let mut classic = names(groups, |it| !it.has_consumer_protocol());
-    let consumers = names(groups, |it| it.has_consumer_protocol() && matches!(it.kind, GroupType::Classic | GroupType::Consumer));
+    let consumers = names(groups, |it| {
+        it.has_consumer_protocol() && matches!(it.kind, GroupType::Classic | GroupType::Consumer)
+    });
     for (name, group) in admin.describe_consumer_groups(&consumers).await {
         match group {
             // The assignments cannot be decoded; describe it as a classic group to get its state.
             Err(error) if error.is(ErrorCode::UnknownServerError) => classic.push(name),
-            group => _ = all.insert(name, group.map(GroupStatus::from).map(|group| (group.state, group.members.unwrap_or_default()))),
+            group => {
+                _ = all.insert(
+                    name,
+                    group
+                        .map(GroupStatus::from)
+                        .map(|group| (group.state, group.members.unwrap_or_default())),
+                )
+            }
         }
     }
     for (name, group) in admin.describe_classic_groups(&classic).await {
         let described = group.map(|group| {
-            let members = group.members.into_iter().map(|it| member(it.member_id, it.client_id, it.host, it.group_instance_id, [].into()));
+            let members = group.members.into_iter().map(|it| {
+                member(
+                    it.member_id,
+                    it.client_id,
+                    it.host,
+                    it.group_instance_id,
+                    [].into(),
+                )
+            });
             (group.state, members.collect())
         });
         all.insert(name, described);
     }
-    for (name, group) in admin.describe_share_groups(&names(groups, |it| it.kind == GroupType::Share)).await {
+    for (name, group) in admin
+        .describe_share_groups(&names(groups, |it| it.kind == GroupType::Share))
+        .await
+    {
         let described = group.map(|group| {
-            (group.state, group.members.into_iter().map(|it| member(it.member_id, it.client_id, it.host, None, it.assignment)).collect())
+            (
+                group.state,
+                group
+                    .members
+                    .into_iter()
+                    .map(|it| member(it.member_id, it.client_id, it.host, None, it.assignment))
+                    .collect(),
+            )
         });
         all.insert(name, described);
     }
-    for (name, group) in admin.describe_streams_groups(&names(groups, |it| it.kind == GroupType::Streams)).await {
+    for (name, group) in admin
+        .describe_streams_groups(&names(groups, |it| it.kind == GroupType::Streams))
+        .await
+    {
         let described = group.map(|group| {
-            let members = group.members.iter().map(|it| (it.clone(), member_partitions(&group, it)));
-            (group.state, members.map(|(it, assignment)| member(it.member_id, it.client_id, it.host, it.instance_id, assignment)).collect())
+            let members = group
+                .members
+                .iter()
+                .map(|it| (it.clone(), member_partitions(&group, it)));
+            (
+                group.state,
+                members
+                    .map(|(it, assignment)| {
+                        member(
+                            it.member_id,
+                            it.client_id,
+                            it.host,
+                            it.instance_id,
+                            assignment,
+                        )
+                    })
+                    .collect(),
+            )
         });
         all.insert(name, described);
     }
@@ -96,7 +182,10 @@ fn keep_first_error(result: &mut Result<(), ClientError>, error: ClientError) {
 }
 
 /// Loads members and offsets for the groups. Continues after errors and returns the first one.
-pub async fn load_members_and_offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
+pub async fn load_members_and_offsets(
+    admin: &Admin,
+    groups: &mut [GroupStatus],
+) -> Result<(), ClientError> {
     let (mut described, mut result) = (describe(admin, groups).await, Ok(()));
     for group in groups.iter_mut() {
         match described.remove(&group.name) {
@@ -110,33 +199,61 @@ pub async fn load_members_and_offsets(admin: &Admin, groups: &mut [GroupStatus])
 
 /// Loads committed offsets for already described groups. Returns the first error.
 pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
-    let mut committed = offsets_of_groups(admin, &names(groups, |it| it.members.is_some() && it.kind != GroupType::Share)).await;
-    let shares = names(groups, |it| it.members.is_some() && it.kind == GroupType::Share).into_iter().map(|name| (name, None)).collect_map();
+    let mut committed = offsets_of_groups(
+        admin,
+        &names(groups, |it| {
+            it.members.is_some() && it.kind != GroupType::Share
+        }),
+    )
+    .await;
+    let shares = names(groups, |it| {
+        it.members.is_some() && it.kind == GroupType::Share
+    })
+    .into_iter()
+    .map(|name| (name, None))
+    .collect_map();
     let (mut shares, mut result) = (admin.list_share_group_offsets(&shares).await, Ok(()));
     for group in groups {
         let mut partitions = BTreeMap::<TopicPartition, PartitionStatus>::new();
         let mut add = |partition, offset, leader_epoch, share_lag| {
-            let position = Position { committed: Some(offset), share_lag, ..Position::default() };
-            partitions.insert(partition, PartitionStatus { position, leader_epoch, ..PartitionStatus::default() });
+            let position = Position {
+                committed: Some(offset),
+                share_lag,
+                ..Position::default()
+            };
+            partitions.insert(
+                partition,
+                PartitionStatus {
+                    position,
+                    leader_epoch,
+                    ..PartitionStatus::default()
+                },
+            );
         };
         match (committed.remove(&group.name), shares.remove(&group.name)) {
-            (Some(Ok(offsets)), _) => {
-                successful_results(offsets).for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None))
-            }
-            (_, Some(Ok(offsets))) => successful_results(offsets).for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
+            (Some(Ok(offsets)), _) => successful_results(offsets)
+                .for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None)),
+            (_, Some(Ok(offsets))) => successful_results(offsets)
+                .for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
             (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first_error(&mut result, error),
             (None, None) => {}
         }
         for (index, member) in group.members().iter().enumerate() {
-            member.assignment.iter().for_each(|partition| partitions.entry(partition.clone()).or_default().member = Some(index));
+            member.assignment.iter().for_each(|partition| {
+                partitions.entry(partition.clone()).or_default().member = Some(index)
+            });
         }
         group.partitions = partitions.into_iter().collect();
     }
     result
 }
 
-fn successful_results<T>(offsets: Results<TopicPartition, Option<T>>) -> impl Iterator<Item = (TopicPartition, T)> {
-    offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??)))
+fn successful_results<T>(
+    offsets: Results<TopicPartition, Option<T>>,
+) -> impl Iterator<Item = (TopicPartition, T)> {
+    offsets
+        .into_iter()
+        .filter_map(|(partition, offset)| Some((partition, offset.ok()??)))
 }
 
 /// Returns the offsets of the wanted partitions that have a leader, and the first error.
@@ -146,17 +263,30 @@ pub(crate) async fn fetch_log_offsets(
     is_wanted: &(dyn Fn(&TopicPartition) -> bool + Sync),
     queries: &[OffsetQuery],
 ) -> (LogOffsetsByTopic, Option<ClientError>) {
-    let (mut logs, mut partitions, mut first_error) = (LogOffsetsByTopic::new(), BTreeSet::new(), None);
+    let (mut logs, mut partitions, mut first_error) =
+        (LogOffsetsByTopic::new(), BTreeSet::new(), None);
     // Cache the leaders meanwhile, which saves `list_offsets` a round trip.
-    let first_partitions: Vec<TopicPartition> = topics.iter().map(|topic| TopicPartition::new(topic, 0)).collect();
-    let (described, _) = tokio::join!(admin.describe_topics(topics), admin.cluster().leaders(&first_partitions));
+    let first_partitions: Vec<TopicPartition> = topics
+        .iter()
+        .map(|topic| TopicPartition::new(topic, 0))
+        .collect();
+    let (described, _) = tokio::join!(
+        admin.describe_topics(topics),
+        admin.cluster().leaders(&first_partitions)
+    );
     for (topic, description) in described {
         match description {
             Ok(description) => {
-                let led =
-                    description.partitions.iter().filter(|it| it.leader.is_some()).map(|it| TopicPartition::new(&topic, it.partition));
+                let led = description
+                    .partitions
+                    .iter()
+                    .filter(|it| it.leader.is_some())
+                    .map(|it| TopicPartition::new(&topic, it.partition));
                 partitions.extend(led.filter(is_wanted));
-                logs.insert(topic, vec![LogOffsets::default(); description.partitions.len()]);
+                logs.insert(
+                    topic,
+                    vec![LogOffsets::default(); description.partitions.len()],
+                );
             }
             Err(error) => _ = first_error.get_or_insert(error),
         }
@@ -164,10 +294,20 @@ pub(crate) async fn fetch_log_offsets(
     // The last stable offset is the third query. If it were older than the end offset, the
     // difference would look like an open transaction.
     for pair in queries.chunks(2) {
-        let (first, second) = tokio::join!(run_query(admin, &partitions, pair.first()), run_query(admin, &partitions, pair.get(1)));
-        let results = pair.iter().zip([first, second]).flat_map(|(query, listed)| listed.into_iter().map(move |result| (query.2, result)));
+        let (first, second) = tokio::join!(
+            run_query(admin, &partitions, pair.first()),
+            run_query(admin, &partitions, pair.get(1))
+        );
+        let results = pair
+            .iter()
+            .zip([first, second])
+            .flat_map(|(query, listed)| listed.into_iter().map(move |result| (query.2, result)));
         for (field, (partition, listed)) in results {
-            match (listed, logs.get_mut(&partition.topic).and_then(|logs| logs.get_mut(partition.partition as usize))) {
+            match (
+                listed,
+                logs.get_mut(&partition.topic)
+                    .and_then(|logs| logs.get_mut(partition.partition as usize)),
+            ) {
                 (Ok(listed), Some(log)) => *field(log) = Some(listed.offset),
                 (Ok(_), None) => {}
                 (Err(error), _) => {
@@ -187,7 +327,12 @@ async fn run_query(
     partitions: &BTreeSet<TopicPartition>,
     query: Option<&OffsetQuery>,
 ) -> Results<TopicPartition, ListedOffset> {
-    let Some(&(spec, isolation, _)) = query else { return Results::new() };
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
+    let Some(&(spec, isolation, _)) = query else {
+        return Results::new();
+    };
+    let specs = partitions
+        .iter()
+        .map(|partition| (partition.clone(), spec))
+        .collect_map();
     admin.list_offsets(&specs, isolation).await
 }

@@ -31,11 +31,15 @@ use ottla_client::admin::{Admin, ConsumerGroupDescription};
 /// Returns the status of every group that consumes these topics, restricted to those topics.
 pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {
     let (mut groups, error) = load::list(admin).await;
-    error.map_or(Ok(()), Err).context("cannot list the groups")?;
+    error
+        .map_or(Ok(()), Err)
+        .context("cannot list the groups")?;
     load::load_members_and_offsets(admin, &mut groups).await?;
     let topics = topics.iter().map(String::as_str).collect();
     groups.retain_mut(|group| group.retain_topics(&topics));
-    GroupSampler::new(DetailLevel::Status).sample(admin, &mut groups).await;
+    GroupSampler::new(DetailLevel::Status)
+        .sample(admin, &mut groups)
+        .await;
     Ok(groups)
 }
 
@@ -43,6 +47,12 @@ pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result
 /// allow resetting such a group while the application is running.
 pub async fn reset_warnings(admin: &Admin, groups: Vec<ConsumerGroupDescription>) -> Vec<String> {
     let mut groups: Vec<GroupStatus> = groups.into_iter().map(GroupStatus::from).collect();
-    GroupSampler::new(DetailLevel::Status).lookups.last_commits(admin, groups.iter_mut().collect()).await;
-    groups.iter().filter_map(GroupStatus::reset_warning).collect()
+    GroupSampler::new(DetailLevel::Status)
+        .lookups
+        .last_commits(admin, groups.iter_mut().collect())
+        .await;
+    groups
+        .iter()
+        .filter_map(GroupStatus::reset_warning)
+        .collect()
 }

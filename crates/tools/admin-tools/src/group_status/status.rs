@@ -48,21 +48,29 @@ impl PartitionStatus {
     /// may be transaction markers, so they count only after more offsets are appended.
     pub(super) fn stall_duration_ms(&self, now_ms: i64) -> Option<i64> {
         let wait = self.wait?;
-        let has_records = self.position.next != NextRecord::Unknown || self.position.readable_end() > wait.first_end;
+        let has_records = self.position.next != NextRecord::Unknown
+            || self.position.readable_end() > wait.first_end;
         has_records.then_some(now_ms - wait.since_ms)
     }
 
     /// Returns the age of the transaction blocking this partition.
     pub(super) fn transaction_age_ms(&self, now_ms: i64) -> Option<i64> {
-        let start_ms = self.transaction.as_ref().and_then(|transaction| transaction.start_ms);
-        start_ms.map(|start_ms| (now_ms - start_ms).max(0)).or_else(|| self.position.lag_ms(now_ms))
+        let start_ms = self
+            .transaction
+            .as_ref()
+            .and_then(|transaction| transaction.start_ms);
+        start_ms
+            .map(|start_ms| (now_ms - start_ms).max(0))
+            .or_else(|| self.position.lag_ms(now_ms))
     }
 }
 
 impl GroupStatus {
     /// Returns whether the application commits offsets without joining the group.
     pub fn commits_without_members(&self) -> bool {
-        self.members().is_empty() && ((self.kind == GroupType::Classic && self.protocol.is_empty()) || self.commits.are_without_members)
+        self.members().is_empty()
+            && ((self.kind == GroupType::Classic && self.protocol.is_empty())
+                || self.commits.are_without_members)
     }
 
     /// Returns whether an application that commits without joining is known to be running.
@@ -77,32 +85,49 @@ impl GroupStatus {
 
     /// Returns the partition blocked by the oldest open transaction.
     pub(super) fn blocked_partition(&self) -> Option<&(TopicPartition, PartitionStatus)> {
-        self.partitions.iter().filter(|(_, it)| it.position.is_blocked()).max_by_key(|(_, it)| it.transaction_age_ms(self.sampled_ms))
+        self.partitions
+            .iter()
+            .filter(|(_, it)| it.position.is_blocked())
+            .max_by_key(|(_, it)| it.transaction_age_ms(self.sampled_ms))
     }
 
     /// Returns the longest stall and its partition, if it exceeds the stall timeout.
     pub(super) fn stalled_partition(&self) -> Option<(i64, &TopicPartition)> {
-        let waits = self.partitions.iter().filter_map(|(partition, it)| Some((it.stall_duration_ms(self.sampled_ms)?, partition)));
-        waits.max().filter(|(ms, _)| *ms >= self.commits.timeout_ms())
+        let waits = self.partitions.iter().filter_map(|(partition, it)| {
+            Some((it.stall_duration_ms(self.sampled_ms)?, partition))
+        });
+        waits
+            .max()
+            .filter(|(ms, _)| *ms >= self.commits.timeout_ms())
     }
 
     /// Returns whether a transaction has blocked the group for at least the stall timeout.
     pub fn is_blocked_for_long(&self) -> bool {
-        let age_ms = self.blocked_partition().and_then(|(_, it)| it.transaction_age_ms(self.sampled_ms));
+        let age_ms = self
+            .blocked_partition()
+            .and_then(|(_, it)| it.transaction_age_ms(self.sampled_ms));
         self.status() == Status::Blocked && age_ms >= Some(MIN_TIMEOUT_MS)
     }
 
     /// Returns whether the group has been observed too briefly to rule out a stall.
     pub fn may_be_stalled(&self) -> bool {
-        let is_open =
-            |it: &PartitionStatus| it.wait.is_some_and(|wait| wait.began_earlier && self.sampled_ms - wait.since_ms < MIN_TIMEOUT_MS);
-        self.partitions.iter().any(|(_, it)| it.member.is_some() && is_open(it))
+        let is_open = |it: &PartitionStatus| {
+            it.wait.is_some_and(|wait| {
+                wait.began_earlier && self.sampled_ms - wait.since_ms < MIN_TIMEOUT_MS
+            })
+        };
+        self.partitions
+            .iter()
+            .any(|(_, it)| it.member.is_some() && is_open(it))
     }
 
     /// Returns whether retention deleted records that a running group had not read. A single offset
     /// may be a transaction marker.
     pub fn is_losing_records(&self) -> bool {
-        let mut read = self.partitions.iter().filter(|(_, it)| it.member.is_some() || self.runs_without_members());
+        let mut read = self
+            .partitions
+            .iter()
+            .filter(|(_, it)| it.member.is_some() || self.runs_without_members());
         read.any(|(_, it)| it.position.deleted() > 1 && it.position.unread() > Some(0))
     }
 
@@ -110,23 +135,36 @@ impl GroupStatus {
         // Many clients commit only after consuming, so recent unread records do not imply a stopped
         // client.
         let mut readable = self.positions().filter(|it| !it.is_blocked());
-        let has_old_records = readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
-        self.commits.have_stopped(self.sampled_ms) && (self.commits.repeat_offsets || has_old_records || self.stalled_partition().is_some())
+        let has_old_records =
+            readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
+        self.commits.have_stopped(self.sampled_ms)
+            && (self.commits.repeat_offsets
+                || has_old_records
+                || self.stalled_partition().is_some())
     }
 
     pub fn status(&self) -> Status {
         let lag = self.lag();
         let is_running = !self.members().is_empty() || self.runs_without_members();
-        let is_old = |it: &PartitionStatus| it.transaction_age_ms(self.sampled_ms).is_none_or(|ms| ms >= BLOCKED_AFTER_MS);
+        let is_old = |it: &PartitionStatus| {
+            it.transaction_age_ms(self.sampled_ms)
+                .is_none_or(|ms| ms >= BLOCKED_AFTER_MS)
+        };
         if lag.total.unwrap_or(0) == 0 {
-            if lag.is_partial { Status::Unknown } else { Status::CaughtUp }
+            if lag.is_partial {
+                Status::Unknown
+            } else {
+                Status::CaughtUp
+            }
         } else if !is_running && self.last_commit_age_ms() > Some(ABANDONED_AFTER_MS) {
             Status::Inactive
         } else if self.has_stopped() {
             Status::Stopped
         } else if !is_running && !self.commits_without_members() {
             Status::Inactive
-        } else if (is_running || self.commits.interval_ms().is_some()) && self.stalled_partition().is_some() {
+        } else if (is_running || self.commits.interval_ms().is_some())
+            && self.stalled_partition().is_some()
+        {
             Status::Stalled
         } else if self.blocked_partition().is_some_and(|(_, it)| is_old(it)) {
             Status::Blocked

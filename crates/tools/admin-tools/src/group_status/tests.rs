@@ -8,19 +8,51 @@ use super::{GroupStatus, Member, PartitionStatus, Status, duration_text};
 
 /// Returns a memberless group on topic `t`, from (committed offset, end offset) pairs.
 pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatus {
-    let mut group = GroupStatus::new(name.to_owned(), GroupType::Classic, "consumer".to_owned(), GroupState::Empty);
+    let mut group = GroupStatus::new(
+        name.to_owned(),
+        GroupType::Classic,
+        "consumer".to_owned(),
+        GroupState::Empty,
+    );
     for (number, &(committed, end)) in (0..).zip(partitions) {
-        let position = Position { committed, log: LogOffsets { start: Some(0), stable: Some(end), end: Some(end) }, ..Position::default() };
-        group.partitions.push((TopicPartition::new("t", number), PartitionStatus { position, ..PartitionStatus::default() }));
+        let position = Position {
+            committed,
+            log: LogOffsets {
+                start: Some(0),
+                stable: Some(end),
+                end: Some(end),
+            },
+            ..Position::default()
+        };
+        group.partitions.push((
+            TopicPartition::new("t", number),
+            PartitionStatus {
+                position,
+                ..PartitionStatus::default()
+            },
+        ));
     }
     group
 }
 
 /// Finishes a sample as `update` would, using its preset next records instead of fetching.
-pub(crate) fn finish_sample(mut group: GroupStatus, previous: Option<&GroupStatus>, second: i64) -> GroupStatus {
+pub(crate) fn finish_sample(
+    mut group: GroupStatus,
+    previous: Option<&GroupStatus>,
+    second: i64,
+) -> GroupStatus {
     let given: Vec<Position> = group.positions().copied().collect();
-    group.set_log_offsets(&[("t".to_owned(), given.iter().map(|it| it.log).collect())].into(), previous, second * 1000);
-    for ((_, it), given) in group.partitions.iter_mut().zip(given).filter(|((_, it), _)| it.position.next == NextRecord::Unknown) {
+    group.set_log_offsets(
+        &[("t".to_owned(), given.iter().map(|it| it.log).collect())].into(),
+        previous,
+        second * 1000,
+    );
+    for ((_, it), given) in group
+        .partitions
+        .iter_mut()
+        .zip(given)
+        .filter(|((_, it), _)| it.position.next == NextRecord::Unknown)
+    {
         it.position.next = given.next;
     }
     group.track_progress(previous);
@@ -28,14 +60,22 @@ pub(crate) fn finish_sample(mut group: GroupStatus, previous: Option<&GroupStatu
 }
 
 /// Simulates one sample per second. `at` supplies the committed offset, end offset and next record.
-fn sample_every_second(has_member: bool, seconds: i64, at: impl Fn(i64) -> (i64, i64, NextRecord)) -> Vec<GroupStatus> {
+fn sample_every_second(
+    has_member: bool,
+    seconds: i64,
+    at: impl Fn(i64) -> (i64, i64, NextRecord),
+) -> Vec<GroupStatus> {
     let mut samples = Vec::new();
     for second in 0..=seconds {
         let (committed, end, next) = at(second);
-        let mut group = GroupStatus { is_inspected: true, ..group("g", &[(Some(committed), end)]) };
+        let mut group = GroupStatus {
+            is_inspected: true,
+            ..group("g", &[(Some(committed), end)])
+        };
         group.partitions[0].1.position.next = next;
         if has_member {
-            (group.members, group.partitions[0].1.member) = (Some(vec![Member::default()]), Some(0));
+            (group.members, group.partitions[0].1.member) =
+                (Some(vec![Member::default()]), Some(0));
         } else {
             group.protocol.clear();
         }
@@ -46,25 +86,43 @@ fn sample_every_second(has_member: bool, seconds: i64, at: impl Fn(i64) -> (i64,
 
 /// Returns each status with the second at which it begins.
 fn status_changes(samples: &[GroupStatus]) -> Vec<(usize, Status)> {
-    let mut statuses: Vec<_> = samples.iter().map(GroupStatus::status).enumerate().collect();
+    let mut statuses: Vec<_> = samples
+        .iter()
+        .map(GroupStatus::status)
+        .enumerate()
+        .collect();
     statuses.dedup_by_key(|(_, status)| *status);
     statuses
 }
 
 fn record(offset: i64, second: i64) -> NextRecord {
-    NextRecord::Readable(UnreadRecord { offset, timestamp: Some(second * 1000), ..UnreadRecord::default() })
+    NextRecord::Readable(UnreadRecord {
+        offset,
+        timestamp: Some(second * 1000),
+        ..UnreadRecord::default()
+    })
 }
 
 #[test]
 fn a_member_is_stalled_only_by_a_record_that_it_could_process() {
     let at = |next| status_changes(&sample_every_second(true, 200, |_| (10, 12, next)));
-    assert_eq!(at(record(10, 0)), [(0, Status::Active), (60, Status::Stalled)]);
+    assert_eq!(
+        at(record(10, 0)),
+        [(0, Status::Active), (60, Status::Stalled)]
+    );
     assert_eq!(at(NextRecord::Nothing), [(0, Status::CaughtUp)]);
     assert_eq!(at(NextRecord::Unknown), [(0, Status::Active)]);
-    let retry = NextRecord::Readable(UnreadRecord { offset: 10, retry_at_ms: Some(90_000), ..UnreadRecord::default() });
+    let retry = NextRecord::Readable(UnreadRecord {
+        offset: 10,
+        retry_at_ms: Some(90_000),
+        ..UnreadRecord::default()
+    });
     assert_eq!(at(retry), [(0, Status::Active), (150, Status::Stalled)]);
     let growing = sample_every_second(true, 200, |second| (10, 12 + second, NextRecord::Unknown));
-    assert_eq!(status_changes(&growing), [(0, Status::Active), (60, Status::Stalled)]);
+    assert_eq!(
+        status_changes(&growing),
+        [(0, Status::Active), (60, Status::Stalled)]
+    );
 }
 
 #[test]
@@ -75,33 +133,84 @@ fn a_job_without_members_has_stopped_after_three_missed_checkpoints_and_at_least
             (committed, second + 1, record(committed, committed))
         }))
     };
-    assert_eq!(job(2), [(0, Status::Unknown), (8, Status::Active), (1516, Status::Unknown), (1560, Status::Stopped)]);
-    assert_eq!(job(300), [(0, Status::Unknown), (1200, Status::Active), (2400, Status::Stopped)]);
+    assert_eq!(
+        job(2),
+        [
+            (0, Status::Unknown),
+            (8, Status::Active),
+            (1516, Status::Unknown),
+            (1560, Status::Stopped)
+        ]
+    );
+    assert_eq!(
+        job(300),
+        [
+            (0, Status::Unknown),
+            (1200, Status::Active),
+            (2400, Status::Stopped)
+        ]
+    );
 }
 
 #[test]
 fn tolerates_uneven_and_bursty_flink_commits() {
     for (period_ms, within) in [(6000, &[0, 2000][..]), (10_000, &[0, 5, 9, 14])] {
         let mut commits = super::commits::CommitTimes::default();
-        (0..5).flat_map(|period| within.iter().map(move |ms| period * period_ms + ms)).for_each(|at_ms| commits.add(at_ms));
-        assert!(commits.are_on_time(5 * period_ms) && commits.have_stopped(5 * period_ms + 60_000), "{commits:?}");
+        (0..5)
+            .flat_map(|period| within.iter().map(move |ms| period * period_ms + ms))
+            .for_each(|at_ms| commits.add(at_ms));
+        assert!(
+            commits.are_on_time(5 * period_ms) && commits.have_stopped(5 * period_ms + 60_000),
+            "{commits:?}"
+        );
     }
 }
 
 #[test]
 fn reset_offsets_and_idle_topics_are_not_reported() {
-    assert_eq!(status_changes(&sample_every_second(false, 200, |_| (0, 5, record(0, 0)))), [(0, Status::Unknown)]);
-    let idle = sample_every_second(false, 520, |second| (second.min(10), second.min(10) + i64::from(second >= 500), record(10, 500)));
-    assert_eq!(status_changes(&idle), [(0, Status::CaughtUp), (500, Status::Unknown)]);
+    assert_eq!(
+        status_changes(&sample_every_second(false, 200, |_| (0, 5, record(0, 0)))),
+        [(0, Status::Unknown)]
+    );
+    let idle = sample_every_second(false, 520, |second| {
+        (
+            second.min(10),
+            second.min(10) + i64::from(second >= 500),
+            record(10, 500),
+        )
+    });
+    assert_eq!(
+        status_changes(&idle),
+        [(0, Status::CaughtUp), (500, Status::Unknown)]
+    );
 }
 
 #[test]
 fn resets_neither_hide_a_stopped_job_nor_count_as_a_job() {
     for (reset_to, meanwhile) in [(0, Status::Stopped), (50, Status::Unknown)] {
-        let samples = sample_every_second(false, 260, |second| (if second < 200 { second.min(10) } else { reset_to }, 100, record(50, 0)));
-        assert_eq!([199, 230, 260].map(|second| samples[second].status()), [Status::Stopped, meanwhile, Status::Stopped]);
+        let samples = sample_every_second(false, 260, |second| {
+            (
+                if second < 200 {
+                    second.min(10)
+                } else {
+                    reset_to
+                },
+                100,
+                record(50, 0),
+            )
+        });
+        assert_eq!(
+            [199, 230, 260].map(|second| samples[second].status()),
+            [Status::Stopped, meanwhile, Status::Stopped]
+        );
     }
-    let resets = sample_every_second(false, 400, |second| ([5, 15, 55].partition_point(|at| *at <= second) as i64, 100, record(50, 0)));
+    let resets = sample_every_second(false, 400, |second| {
+        (
+            [5, 15, 55].partition_point(|at| *at <= second) as i64,
+            100,
+            record(50, 0),
+        )
+    });
     assert_eq!(status_changes(&resets), [(0, Status::Unknown)]);
 }
 
@@ -110,40 +219,86 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
     let mut blocked = sample_every_second(true, 0, |_| (10, 30, NextRecord::Unknown)).remove(0);
     blocked.partitions[0].1.position.log.stable = Some(10);
     let mut first = finish_sample(blocked.clone(), None, 0);
-    first.partitions[0].1.position.next = NextRecord::Blocked(Some(UnreadRecord { timestamp: Some(0), ..UnreadRecord::default() }));
-    let later =
-        [5, 30, 100].map(|second| finish_sample(blocked.clone(), Some(&first), second)).map(|it| (it.status(), it.is_blocked_for_long()));
-    assert_eq!(later, [(Status::Active, false), (Status::Blocked, false), (Status::Blocked, true)]);
+    first.partitions[0].1.position.next = NextRecord::Blocked(Some(UnreadRecord {
+        timestamp: Some(0),
+        ..UnreadRecord::default()
+    }));
+    let later = [5, 30, 100]
+        .map(|second| finish_sample(blocked.clone(), Some(&first), second))
+        .map(|it| (it.status(), it.is_blocked_for_long()));
+    assert_eq!(
+        later,
+        [
+            (Status::Active, false),
+            (Status::Blocked, false),
+            (Status::Blocked, true)
+        ]
+    );
     // A job that commits on a timer does so even while blocked, so no commits means it died.
     (blocked.members, first.commits.repeat_offsets) = (Some(Vec::new()), true);
-    [1000, 2000, 3000, 4000].into_iter().for_each(|at_ms| first.commits.add(at_ms));
-    assert_eq!(finish_sample(blocked, Some(&first), 100).status(), Status::Stopped);
+    [1000, 2000, 3000, 4000]
+        .into_iter()
+        .for_each(|at_ms| first.commits.add(at_ms));
+    assert_eq!(
+        finish_sample(blocked, Some(&first), 100).status(),
+        Status::Stopped
+    );
 }
 
 #[test]
 fn periodic_commits_do_not_distort_the_time_to_catch_up() {
     let estimates = |backlog: i64, read_per_second: i64| -> Vec<Option<f64>> {
-        let samples =
-            sample_every_second(true, 60, |second| (second / 5 * 5 * read_per_second, backlog + second * 300, NextRecord::Unknown));
-        samples[10..].iter().map(|sample| sample.rates().seconds_to_catch_up).collect()
+        let samples = sample_every_second(true, 60, |second| {
+            (
+                second / 5 * 5 * read_per_second,
+                backlog + second * 300,
+                NextRecord::Unknown,
+            )
+        });
+        samples[10..]
+            .iter()
+            .map(|sample| sample.rates().seconds_to_catch_up)
+            .collect()
     };
-    assert!(estimates(7, 300).iter().all(|seconds| *seconds == Some(0.0)));
-    assert!(estimates(100_000, 300).iter().chain(&estimates(7, 0)).all(Option::is_none));
+    assert!(
+        estimates(7, 300)
+            .iter()
+            .all(|seconds| *seconds == Some(0.0))
+    );
+    assert!(
+        estimates(100_000, 300)
+            .iter()
+            .chain(&estimates(7, 0))
+            .all(Option::is_none)
+    );
     assert_eq!(estimates(100_000, 1300).last(), Some(&Some(40.0)));
 }
 
 #[test]
 fn a_first_commit_and_an_offline_partition_are_not_progress() {
     let first = finish_sample(group("g", &[(Some(0), 100), (None, 5000)]), None, 0);
-    let second = finish_sample(group("g", &[(Some(0), 100), (Some(4000), 5000)]), Some(&first), 1);
+    let second = finish_sample(
+        group("g", &[(Some(0), 100), (Some(4000), 5000)]),
+        Some(&first),
+        1,
+    );
     let mut offline = group("g", &[(Some(1), 100), (Some(4000), 5000)]);
     offline.partitions[1].1.position.log = LogOffsets::default();
-    for rates in [second.rates(), finish_sample(offline, Some(&second), 2).rates()] {
-        assert_eq!((rates.consumed_per_second, rates.seconds_to_catch_up), (None, None));
+    for rates in [
+        second.rates(),
+        finish_sample(offline, Some(&second), 2).rates(),
+    ] {
+        assert_eq!(
+            (rates.consumed_per_second, rates.seconds_to_catch_up),
+            (None, None)
+        );
     }
 }
 
 #[test]
 fn durations_have_two_units() {
-    assert_eq!([200, 40_000, 65_000, 7_500_000, 180_000_000].map(duration_text), ["1s", "40s", "1m 5s", "2h 5m", "2d 2h"]);
+    assert_eq!(
+        [200, 40_000, 65_000, 7_500_000, 180_000_000].map(duration_text),
+        ["1s", "40s", "1m 5s", "2h 5m", "2d 2h"]
+    );
 }

@@ -41,7 +41,10 @@ pub(super) struct Trend(VecDeque<Sample>);
 impl Trend {
     pub(super) fn add(&mut self, sample: Sample) {
         let newest = |back: usize| self.0.iter().nth_back(back).map(|it| it.at_ms);
-        if newest(0).zip(newest(1)).is_some_and(|(last, before)| last - before < MIN_SAMPLE_INTERVAL_MS) {
+        if newest(0)
+            .zip(newest(1))
+            .is_some_and(|(last, before)| last - before < MIN_SAMPLE_INTERVAL_MS)
+        {
             self.0.pop_back();
         } else if self.0.len() == MAX_SAMPLES {
             self.0.pop_front();
@@ -51,19 +54,30 @@ impl Trend {
 
     /// Returns samples at least `age_ms` old, newest first, falling back to the oldest sample.
     fn older_than(&self, age_ms: i64, now_ms: i64) -> impl Iterator<Item = &Sample> {
-        let count = self.0.partition_point(|it| now_ms - it.at_ms >= age_ms).max(1);
-        self.0.iter().take(count).rev().filter(move |it| it.at_ms < now_ms)
+        let count = self
+            .0
+            .partition_point(|it| now_ms - it.at_ms >= age_ms)
+            .max(1);
+        self.0
+            .iter()
+            .take(count)
+            .rev()
+            .filter(move |it| it.at_ms < now_ms)
     }
 
     pub(super) fn rates(&self, commit_interval_ms: Option<i64>) -> Rates {
-        let Some(now) = self.0.back() else { return Rates::default() };
+        let Some(now) = self.0.back() else {
+            return Rates::default();
+        };
         let then = self.older_than(RATE_WINDOW_MS, now.at_ms).next();
-        let rate =
-            |sum: fn(&Sample) -> Option<i64>| Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds_between(then?, now));
+        let rate = |sum: fn(&Sample) -> Option<i64>| {
+            Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds_between(then?, now))
+        };
         Rates {
             consumed_per_second: rate(|it| it.consumed),
             produced_per_second: rate(|it| it.produced),
-            seconds_to_catch_up: self.seconds_to_catch_up(now, COMMIT_INTERVAL_MS.max(commit_interval_ms.unwrap_or(0))),
+            seconds_to_catch_up: self
+                .seconds_to_catch_up(now, COMMIT_INTERVAL_MS.max(commit_interval_ms.unwrap_or(0))),
         }
     }
 
@@ -72,14 +86,21 @@ impl Trend {
         if lag == 0 {
             return Some(0.0);
         }
-        let recent = self.older_than(2 * commit_interval_ms, now.at_ms).next().filter(|it| it.consumed < now.consumed)?;
+        let recent = self
+            .older_than(2 * commit_interval_ms, now.at_ms)
+            .next()
+            .filter(|it| it.consumed < now.consumed)?;
         // The group is keeping up if its lag is at most two commit intervals of records.
         if lag <= now.produced?.saturating_sub(recent.produced?) {
             return Some(0.0);
         }
         self.older_than(RATE_WINDOW_MS, now.at_ms).find_map(|then| {
-            let produced_per_second = now.produced?.saturating_sub(then.produced?).max(0) as f64 / seconds_between(then, now);
-            let (shrunk, noise) = ((then.lag? - lag) as f64, produced_per_second * commit_interval_ms as f64 / 1000.0);
+            let produced_per_second = now.produced?.saturating_sub(then.produced?).max(0) as f64
+                / seconds_between(then, now);
+            let (shrunk, noise) = (
+                (then.lag? - lag) as f64,
+                produced_per_second * commit_interval_ms as f64 / 1000.0,
+            );
             (shrunk > 2.0 * noise).then(|| lag as f64 * seconds_between(then, now) / shrunk)
         })
     }
@@ -87,9 +108,20 @@ impl Trend {
     /// Draws recent lag as a sparkline, with a space for unknown values.
     pub(super) fn graph(&self) -> String {
         const SPARKLINE_CHARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-        let lags = || self.0.iter().skip(self.0.len().saturating_sub(GRAPH_SAMPLES)).map(|it| it.lag);
+        let lags = || {
+            self.0
+                .iter()
+                .skip(self.0.len().saturating_sub(GRAPH_SAMPLES))
+                .map(|it| it.lag)
+        };
         let most = lags().flatten().max().unwrap_or(0).max(1);
-        lags().map(|lag| lag.map_or(' ', |lag| SPARKLINE_CHARS[(lag as f64 / most as f64 * 7.0).round() as usize % 8])).collect()
+        lags()
+            .map(|lag| {
+                lag.map_or(' ', |lag| {
+                    SPARKLINE_CHARS[(lag as f64 / most as f64 * 7.0).round() as usize % 8]
+                })
+            })
+            .collect()
     }
 }
 

@@ -39,10 +39,22 @@ pub async fn update(
     lookups: Option<&mut LookupLimits>,
 ) {
     let (previous, now_ms) = (
-        previous.iter().filter(|group| group.members.is_some()).map(|group| (group.name.as_str(), *group)).collect_map(),
+        previous
+            .iter()
+            .filter(|group| group.members.is_some())
+            .map(|group| (group.name.as_str(), *group))
+            .collect_map(),
         SystemClock::new().now_ms(),
     );
-    let non_empty = logs.iter().map(|(topic, logs)| (topic.as_str(), logs.iter().filter(|log| !log.is_empty()).count())).collect_map();
+    let non_empty = logs
+        .iter()
+        .map(|(topic, logs)| {
+            (
+                topic.as_str(),
+                logs.iter().filter(|log| !log.is_empty()).count(),
+            )
+        })
+        .collect_map();
     for group in groups.iter_mut() {
         group.is_inspected = lookups.is_some();
         group.set_log_offsets(logs, previous.get(group.name.as_str()).copied(), now_ms);
@@ -50,8 +62,20 @@ pub async fn update(
     }
     if let Some(lookups) = lookups {
         lookups.next_records(admin, groups).await;
-        let _ = timeout(with_latency_allowance(admin.cluster(), lookups.timeout), lookup_transactions(admin, groups)).await;
-        lookups.last_commits(admin, groups.iter_mut().filter(|it| it.commits_without_members() || it.unread() > Some(0)).collect()).await;
+        let _ = timeout(
+            with_latency_allowance(admin.cluster(), lookups.timeout),
+            lookup_transactions(admin, groups),
+        )
+        .await;
+        lookups
+            .last_commits(
+                admin,
+                groups
+                    .iter_mut()
+                    .filter(|it| it.commits_without_members() || it.unread() > Some(0))
+                    .collect(),
+            )
+            .await;
     }
     for group in groups {
         group.track_progress(previous.get(group.name.as_str()).copied());
@@ -63,9 +87,18 @@ impl LookupLimits {
     pub async fn next_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
         let (mut first, mut rest) = (Vec::new(), Vec::new());
         for group in groups {
-            let largest = group.positions().enumerate().max_by_key(|(_, it)| it.unread()).map(|(index, _)| index);
+            let largest = group
+                .positions()
+                .enumerate()
+                .max_by_key(|(_, it)| it.unread())
+                .map(|(index, _)| index);
             for (index, (partition, it)) in group.partitions.iter_mut().enumerate() {
-                if largest == Some(index) || it.wait.is_some() { &mut first } else { &mut rest }.push((&*partition, &mut it.position));
+                if largest == Some(index) || it.wait.is_some() {
+                    &mut first
+                } else {
+                    &mut rest
+                }
+                .push((&*partition, &mut it.position));
             }
         }
         let limit = with_latency_allowance(admin.cluster(), self.timeout);
@@ -75,11 +108,19 @@ impl LookupLimits {
     }
 
     pub(crate) async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
-        groups.retain(|it| it.members().is_empty() && it.kind != GroupType::Share && it.commits.needs_check(it.sampled_ms));
+        groups.retain(|it| {
+            it.members().is_empty()
+                && it.kind != GroupType::Share
+                && it.commits.needs_check(it.sampled_ms)
+        });
         // Use the short timeout even for a lag check, whose result does not depend on this.
         let limit = with_latency_allowance(admin.cluster(), self.timeout.min(REPORT_TIMEOUT));
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
-        let _ = timeout(2 * limit, commit_log::read_commit_times(admin, &mut scanner, groups)).await;
+        let _ = timeout(
+            2 * limit,
+            commit_log::read_commit_times(admin, &mut scanner, groups),
+        )
+        .await;
     }
 }
 
@@ -87,35 +128,71 @@ impl LookupLimits {
 /// return every producer of the last day.
 async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
     let mut unnamed = BTreeMap::<i64, Vec<&mut Option<OpenTransaction>>>::new();
-    for (_, it) in groups.iter_mut().flat_map(|group| &mut group.partitions).filter(|(_, it)| it.transaction.is_none()) {
+    for (_, it) in groups
+        .iter_mut()
+        .flat_map(|group| &mut group.partitions)
+        .filter(|(_, it)| it.transaction.is_none())
+    {
         if let Some(producer_id) = it.position.blocking_producer_id() {
-            unnamed.entry(producer_id).or_default().push(&mut it.transaction);
+            unnamed
+                .entry(producer_id)
+                .or_default()
+                .push(&mut it.transaction);
         }
     }
     if unnamed.is_empty() {
         return;
     }
-    let filter = ListTransactionsFilter { producer_ids: unnamed.keys().copied().collect(), ..Default::default() };
+    let filter = ListTransactionsFilter {
+        producer_ids: unnamed.keys().copied().collect(),
+        ..Default::default()
+    };
     let listed = admin.list_transactions(&filter).await.unwrap_or_default();
-    let ids: Vec<String> = listed.into_values().flatten().flatten().map(|it| it.transactional_id).collect();
+    let ids: Vec<String> = listed
+        .into_values()
+        .flatten()
+        .flatten()
+        .map(|it| it.transactional_id)
+        .collect();
     for (transactional_id, description) in admin.describe_transactions(&ids).await {
-        let Ok(description) = description else { continue };
-        let found = OpenTransaction { transactional_id, start_ms: description.transaction_start_time_ms };
-        unnamed.remove(&description.producer_id).into_iter().flatten().for_each(|transaction| *transaction = Some(found.clone()));
+        let Ok(description) = description else {
+            continue;
+        };
+        let found = OpenTransaction {
+            transactional_id,
+            start_ms: description.transaction_start_time_ms,
+        };
+        unnamed
+            .remove(&description.producer_id)
+            .into_iter()
+            .flatten()
+            .for_each(|transaction| *transaction = Some(found.clone()));
     }
 }
 
 impl GroupStatus {
     /// Sets the log offsets, and carries over the still valid parts of the previous sample.
-    pub(super) fn set_log_offsets(&mut self, logs: &LogOffsetsByTopic, previous: Option<&GroupStatus>, now_ms: i64) {
+    pub(super) fn set_log_offsets(
+        &mut self,
+        logs: &LogOffsetsByTopic,
+        previous: Option<&GroupStatus>,
+        now_ms: i64,
+    ) {
         let mut has_advanced = false;
         for (partition, it) in &mut self.partitions {
-            let log = logs.get(&partition.topic).and_then(|logs| logs.get(partition.partition as usize));
+            let log = logs
+                .get(&partition.topic)
+                .and_then(|logs| logs.get(partition.partition as usize));
             let before = previous.and_then(|previous| previous.partition(partition));
-            it.position.set_log(log.copied().unwrap_or_default(), before.map(|before| &before.position));
+            it.position.set_log(
+                log.copied().unwrap_or_default(),
+                before.map(|before| &before.position),
+            );
             let Some(before) = before else { continue };
             has_advanced |= it.position.committed > before.position.committed;
-            if it.position.committed == before.position.committed && it.member.is_some() == before.member.is_some() {
+            if it.position.committed == before.position.committed
+                && it.member.is_some() == before.member.is_some()
+            {
                 it.wait = before.wait;
             }
             if it.position.next == before.position.next {
@@ -123,7 +200,9 @@ impl GroupStatus {
             }
         }
         self.sampled_ms = now_ms;
-        if let Some(previous) = previous.filter(|it| self.members().is_empty() && now_ms - it.sampled_ms <= MAX_SAMPLE_INTERVAL_MS) {
+        if let Some(previous) = previous.filter(|it| {
+            self.members().is_empty() && now_ms - it.sampled_ms <= MAX_SAMPLE_INTERVAL_MS
+        }) {
             self.commits = previous.commits.clone();
             if has_advanced {
                 self.commits.add(now_ms);
@@ -134,10 +213,19 @@ impl GroupStatus {
     /// Counts partitions without commits. `non_empty` counts each topic's possibly non-empty
     /// partitions.
     fn count_uncommitted(&mut self, non_empty: &BTreeMap<&str, usize>) {
-        for same in self.partitions.chunk_by(|(one, _), (other, _)| one.topic == other.topic) {
-            let committed = same.iter().filter(|(_, it)| it.position.committed.is_some() && !it.position.log.is_empty()).count();
+        for same in self
+            .partitions
+            .chunk_by(|(one, _), (other, _)| one.topic == other.topic)
+        {
+            let committed = same
+                .iter()
+                .filter(|(_, it)| it.position.committed.is_some() && !it.position.log.is_empty())
+                .count();
             let topic = &same[0].0.topic;
-            if let Some(count @ 1..) = non_empty.get(topic.as_str()).map(|all| all.saturating_sub(committed)) {
+            if let Some(count @ 1..) = non_empty
+                .get(topic.as_str())
+                .map(|all| all.saturating_sub(committed))
+            {
                 self.uncommitted.insert(topic.clone(), count);
             }
         }
@@ -146,7 +234,8 @@ impl GroupStatus {
     /// Updates stall durations, and adds this sample to the trend.
     pub(super) fn track_progress(&mut self, previous: Option<&GroupStatus>) {
         let (now_ms, has_members) = (self.sampled_ms, !self.members().is_empty());
-        let began_earlier = previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_INTERVAL_MS);
+        let began_earlier =
+            previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_INTERVAL_MS);
         for (_, it) in &mut self.partitions {
             let has_work = match it.position.next {
                 NextRecord::Readable(record) => record.retry_at_ms <= Some(now_ms),
@@ -155,19 +244,37 @@ impl GroupStatus {
             };
             // A group keeps the offsets of topics that its members no longer subscribe to.
             let is_read = it.member.is_some() || !has_members;
-            let new = StallPeriod { since_ms: now_ms, began_earlier, first_end: it.position.readable_end() };
+            let new = StallPeriod {
+                since_ms: now_ms,
+                began_earlier,
+                first_end: it.position.readable_end(),
+            };
             it.wait = (has_work && is_read).then(|| it.wait.unwrap_or(new));
         }
         // Sums over different partitions are not comparable: an offline one would look like
         // progress.
         let known = |it: &Position| (it.committed.is_some(), it.log.end.is_some());
-        if let Some(previous) = previous.filter(|previous| previous.positions().map(known).eq(self.positions().map(known))) {
+        if let Some(previous) = previous.filter(|previous| {
+            previous
+                .positions()
+                .map(known)
+                .eq(self.positions().map(known))
+        }) {
             self.trend = previous.trend.clone();
         }
-        let sum = |offset: fn(&Position) -> Option<i64>| self.positions().filter_map(offset).reduce(i64::saturating_add);
+        let sum = |offset: fn(&Position) -> Option<i64>| {
+            self.positions()
+                .filter_map(offset)
+                .reduce(i64::saturating_add)
+        };
         let lag = self.lag();
         let lag = lag.total.filter(|total| *total > 0 || !lag.is_partial);
-        let sample = Sample { at_ms: now_ms, consumed: sum(|it| it.committed), produced: sum(|it| it.log.end), lag };
+        let sample = Sample {
+            at_ms: now_ms,
+            consumed: sum(|it| it.committed),
+            produced: sum(|it| it.log.end),
+            lag,
+        };
         self.trend.add(sample);
     }
 }
@@ -191,25 +298,65 @@ pub struct GroupSampler {
 
 impl GroupSampler {
     pub fn new(detail: DetailLevel) -> GroupSampler {
-        let lookups = LookupLimits { timeout: REPORT_TIMEOUT, max_bytes: 64 << 20, denied: BTreeSet::new() };
-        GroupSampler { detail, lookups, previous: BTreeMap::new() }
+        let lookups = LookupLimits {
+            timeout: REPORT_TIMEOUT,
+            max_bytes: 64 << 20,
+            denied: BTreeSet::new(),
+        };
+        GroupSampler {
+            detail,
+            lookups,
+            previous: BTreeMap::new(),
+        }
     }
 
     /// Adds log offsets and status to groups with committed offsets. Returns the first topic error.
-    pub async fn sample(&mut self, admin: &Admin, groups: &mut [GroupStatus]) -> Option<ClientError> {
-        let topics: Vec<String> = groups.iter().flat_map(GroupStatus::topics).collect_set().into_iter().map(str::to_owned).collect();
-        let partitions = groups.iter().flat_map(|group| &group.partitions).map(|(partition, _)| partition).collect_set();
+    pub async fn sample(
+        &mut self,
+        admin: &Admin,
+        groups: &mut [GroupStatus],
+    ) -> Option<ClientError> {
+        let topics: Vec<String> = groups
+            .iter()
+            .flat_map(GroupStatus::topics)
+            .collect_set()
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        let partitions = groups
+            .iter()
+            .flat_map(|group| &group.partitions)
+            .map(|(partition, _)| partition)
+            .collect_set();
         let (is_full, queries) = match self.detail {
             DetailLevel::EndOffsets => (false, load::END_OFFSET_QUERY),
             DetailLevel::StartOffsets => (false, load::END_AND_START_QUERIES),
             DetailLevel::Status => (true, load::ALL_OFFSETS),
         };
-        let (logs, error) = load::fetch_log_offsets(admin, &topics, &|partition| is_full || partitions.contains(partition), queries).await;
+        let (logs, error) = load::fetch_log_offsets(
+            admin,
+            &topics,
+            &|partition| is_full || partitions.contains(partition),
+            queries,
+        )
+        .await;
         let previous: Vec<&GroupStatus> = self.previous.values().collect();
-        update(admin, groups, &logs, &previous, is_full.then_some(&mut self.lookups)).await;
+        update(
+            admin,
+            groups,
+            &logs,
+            &previous,
+            is_full.then_some(&mut self.lookups),
+        )
+        .await;
         let now_ms = SystemClock::new().now_ms();
-        self.previous.retain(|_, group| now_ms - group.sampled_ms < MAX_SAMPLE_INTERVAL_MS);
-        self.previous.extend(groups.iter().map(|group| (group.name.clone(), group.clone())));
+        self.previous
+            .retain(|_, group| now_ms - group.sampled_ms < MAX_SAMPLE_INTERVAL_MS);
+        self.previous.extend(
+            groups
+                .iter()
+                .map(|group| (group.name.clone(), group.clone())),
+        );
         error
     }
 }

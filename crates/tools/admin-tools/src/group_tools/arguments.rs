@@ -9,12 +9,22 @@ pub(crate) fn require_servers(session: &Session, options: &Options) -> Result<()
     if connect::has_servers(session, options) {
         return Ok(());
     }
-    let also = if session.compat() { "" } else { " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)" };
-    Err(Usage(format!("Missing required argument \"[bootstrap-server]\"{also}")))
+    let also = if session.compat() {
+        ""
+    } else {
+        " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
+    };
+    Err(Usage(format!(
+        "Missing required argument \"[bootstrap-server]\"{also}"
+    )))
 }
 
 /// Returns an error unless `--group` or `--all-groups` selects groups.
-pub(crate) fn require_groups(options: &Options, action: &str, in_kafkas_order: &str) -> Result<(), Usage> {
+pub(crate) fn require_groups(
+    options: &Options,
+    action: &str,
+    in_kafkas_order: &str,
+) -> Result<(), Usage> {
     if options.has("group") || options.has("all-groups") {
         return Ok(());
     }
@@ -26,14 +36,26 @@ pub(crate) fn require_groups(options: &Options, action: &str, in_kafkas_order: &
 
 /// Returns an error if more than one view of a group was requested.
 pub(crate) fn check_describe(options: &Options) -> Result<(), Usage> {
-    if ["members", "offsets", "state"].iter().filter(|name| options.has(name)).count() > 1 {
+    if ["members", "offsets", "state"]
+        .iter()
+        .filter(|name| options.has(name))
+        .count()
+        > 1
+    {
         return Err(options.mistake(
             "Option [describe] takes at most one of these options: [members], [offsets], [state]",
             "--members, --offsets and --state cannot be used together",
         ));
     }
-    if options.values("state").iter().any(|state| !state.is_empty()) {
-        return Err(options.mistake("Option [describe] does not take a value for [state]", "--state takes a value only with --list"));
+    if options
+        .values("state")
+        .iter()
+        .any(|state| !state.is_empty())
+    {
+        return Err(options.mistake(
+            "Option [describe] does not take a value for [state]",
+            "--state takes a value only with --list",
+        ));
     }
     Ok(())
 }
@@ -55,7 +77,11 @@ pub(crate) fn require_dry_run_or_execute(options: &Options) -> Result<(), Usage>
 
 pub(crate) fn check_exclusive(options: &Options, names: &[&str]) -> Result<(), Usage> {
     names.iter().try_for_each(|name| {
-        let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
+        let others: Vec<&str> = names
+            .iter()
+            .copied()
+            .filter(|other| other != name)
+            .collect();
         options.conflict(name, &others)
     })
 }

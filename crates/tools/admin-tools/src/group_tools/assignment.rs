@@ -8,10 +8,16 @@ use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 
 /// Serializes the partitions as a map from topic name to partition numbers.
-pub(crate) fn as_names<S: serde::Serializer>(partitions: &[TopicPartition], serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn as_names<S: serde::Serializer>(
+    partitions: &[TopicPartition],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
+        topics
+            .entry(&partition.topic)
+            .or_default()
+            .push(partition.partition);
     }
     topics.serialize(serializer)
 }
@@ -23,7 +29,10 @@ pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
     }
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
+        topics
+            .entry(&partition.topic)
+            .or_default()
+            .push(partition.partition);
     }
     let mut texts: Vec<String> = topics
         .into_iter()

@@ -9,7 +9,9 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::{exception, wrap_rethrown};
-use ottla_cli::output::{Elide, Format, MISSING, Table, TableCell, Tone, max_width, number, pad, print_json, text};
+use ottla_cli::output::{
+    Elide, Format, MISSING, Table, TableCell, Tone, max_width, number, pad, print_json, text,
+};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, Results};
@@ -34,7 +36,10 @@ pub(crate) async fn delete_for_topics(
     topics: &[&str],
 ) -> anyhow::Result<Exit> {
     let (partitions, errors) = look_up(options, admin, topics).await?;
-    let missing = errors.into_iter().map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error))).collect();
+    let missing = errors
+        .into_iter()
+        .map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error)))
+        .collect();
     delete_for_partitions(session, options, admin, kind, group, partitions, missing).await
 }
 
@@ -55,12 +60,18 @@ pub(crate) async fn delete_for_partitions(
     // Kafka's client returns the first partition's error as the error of the whole call.
     let first_error = match admin.delete_group_offsets(group, &partitions).await {
         Ok(results) => {
-            let first = results.values().find_map(|result| result.as_ref().err().cloned());
+            let first = results
+                .values()
+                .find_map(|result| result.as_ref().err().cloned());
             outcomes.extend(results);
             first
         }
         Err(error) => {
-            outcomes.extend(partitions.into_iter().map(|partition| (partition, Err(error.clone()))));
+            outcomes.extend(
+                partitions
+                    .into_iter()
+                    .map(|partition| (partition, Err(error.clone()))),
+            );
             Some(error)
         }
     };
@@ -69,7 +80,10 @@ pub(crate) async fn delete_for_partitions(
     let for_people = session.format() != Format::Plain;
     match first_error {
         None if for_people => {}
-        None => writeln!(session.out, "Request succeeded for deleting offsets from group {group}.")?,
+        None => writeln!(
+            session.out,
+            "Request succeeded for deleting offsets from group {group}."
+        )?,
         Some(error) => {
             let text = match error.code() {
                 Some(
@@ -78,7 +92,11 @@ pub(crate) async fn delete_for_partitions(
                     | ErrorCode::GroupAuthorizationFailed
                     | ErrorCode::NonEmptyGroup),
                 ) => code.message().to_owned(),
-                Some(ErrorCode::GroupSubscribedToTopic | ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition) => {
+                Some(
+                    ErrorCode::GroupSubscribedToTopic
+                    | ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::UnknownTopicOrPartition,
+                ) => {
                     "Encountered some partition-level error, see the follow-up details.".to_owned()
                 }
                 Some(code) => format!("Encountered some unknown error: {}", code.name()),
@@ -105,16 +123,30 @@ pub(crate) async fn delete_for_partitions(
             print_json(session, &outcomes.iter().map(row).collect::<Vec<Value>>())?;
         }
     }
-    Ok(if failed && !session.compat() { Exit::FAILURE } else { Exit::SUCCESS })
+    Ok(if failed && !session.compat() {
+        Exit::FAILURE
+    } else {
+        Exit::SUCCESS
+    })
 }
 
 fn outcomes_table(outcomes: &Outcomes) -> Table {
-    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), text("OFFSET")]);
+    let mut table = Table::new([
+        text("TOPIC").cut(Elide::Middle),
+        number("PARTITION").or("PART"),
+        text("OFFSET"),
+    ]);
     for (partition, outcome) in outcomes {
-        let number = if partition.partition >= 0 { partition.partition.to_string() } else { MISSING.to_owned() };
+        let number = if partition.partition >= 0 {
+            partition.partition.to_string()
+        } else {
+            MISSING.to_owned()
+        };
         let status = match outcome {
             Ok(()) => TableCell::with_tone("deleted", Tone::Good),
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => TableCell::with_tone("does not exist", Tone::Bad),
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                TableCell::with_tone("does not exist", Tone::Bad)
+            }
             Err(error) => TableCell::with_tone(error, Tone::Bad),
         };
         table.row([TableCell::from(&partition.topic), number.into(), status]);
@@ -123,11 +155,24 @@ fn outcomes_table(outcomes: &Outcomes) -> Table {
 }
 
 fn print_outcomes(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<()> {
-    let topic_width = max_width(outcomes.keys().map(|partition| partition.topic.as_str()), 15);
-    let mut write = |cells: [&str; 3]| write!(session.out, "\n{}", pad(&[(cells[0], topic_width), (cells[1], 10), (cells[2], 15)]));
+    let topic_width = max_width(
+        outcomes.keys().map(|partition| partition.topic.as_str()),
+        15,
+    );
+    let mut write = |cells: [&str; 3]| {
+        write!(
+            session.out,
+            "\n{}",
+            pad(&[(cells[0], topic_width), (cells[1], 10), (cells[2], 15)])
+        )
+    };
     write(["TOPIC", "PARTITION", "STATUS"])?;
     for (partition, outcome) in outcomes {
-        let number = if partition.partition >= 0 { partition.partition.to_string() } else { MISSING.to_owned() };
+        let number = if partition.partition >= 0 {
+            partition.partition.to_string()
+        } else {
+            MISSING.to_owned()
+        };
         let status = match outcome {
             Ok(()) => "Successful".to_owned(),
             Err(error) => format!("Error: {}", exception(error)),
@@ -149,12 +194,18 @@ async fn preview(
     let committed = fetch_committed(admin, group).await?;
     let mut deletable = Vec::new();
     for partition in partitions {
-        let Some(Some(offset)) = committed.get(partition) else { continue };
+        let Some(Some(offset)) = committed.get(partition) else {
+            continue;
+        };
         if session.format() == Format::Json {
             let (topic, number) = (&partition.topic, partition.partition);
             deletable.push(json!({"group": group, "topic": topic, "partition": number, "offset": offset.offset, "deleted": false}));
         } else {
-            writeln!(session.out, "The offset {} of {partition} would be deleted from group '{group}'.", offset.offset)?;
+            writeln!(
+                session.out,
+                "The offset {} of {partition} would be deleted from group '{group}'.",
+                offset.offset
+            )?;
         }
     }
     if session.format() == Format::Json {
@@ -163,7 +214,9 @@ async fn preview(
     let mut exit = Exit::SUCCESS;
     for partition in missing.keys() {
         exit = session.report(
-            &Failure::new(format!("topic '{}' does not exist", partition.topic)).with_code(ErrorCode::UnknownTopicOrPartition).into(),
+            &Failure::new(format!("topic '{}' does not exist", partition.topic))
+                .with_code(ErrorCode::UnknownTopicOrPartition)
+                .into(),
         );
     }
     Ok(exit)

@@ -20,7 +20,11 @@ use serde_json::json;
 use super::{Kind, explain_error, stop_members_hint};
 
 pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
-    groups.into_iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
+    groups
+        .into_iter()
+        .map(|group| format!("'{group}'"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Why a group was not deleted: the error, and the message of Kafka's tool.
@@ -67,20 +71,39 @@ pub(crate) async fn delete(
         Kind::Consumer => find_non_consumer_groups(admin, ids).await,
         Kind::Share | Kind::Streams => find_undeletable(admin, kind, ids).await?,
     };
-    let ids: Vec<String> = ids.iter().filter(|id| !failed.contains_key(*id)).cloned().collect();
+    let ids: Vec<String> = ids
+        .iter()
+        .filter(|id| !failed.contains_key(*id))
+        .cloned()
+        .collect();
     let all = options.has("all-groups");
     if all && !ids.is_empty() && !session.compat() {
         session.announce("These groups will be deleted", &ids)?;
     }
-    let what = if let [id] = &ids[..] { format!("group '{id}'") } else { format!("{} groups", ids.len()) };
-    if !ids.is_empty() && !session.confirm(&format!("Delete {what} and {also} at {servers}?"), all)? {
+    let what = if let [id] = &ids[..] {
+        format!("group '{id}'")
+    } else {
+        format!("{} groups", ids.len())
+    };
+    if !ids.is_empty()
+        && !session.confirm(&format!("Delete {what} and {also} at {servers}?"), all)?
+    {
         return Ok(None);
     }
     let mut deleted = Vec::new();
-    for (id, result) in session.with_progress("Deleting groups", admin.delete_groups(&ids)).await {
+    for (id, result) in session
+        .with_progress("Deleting groups", admin.delete_groups(&ids))
+        .await
+    {
         match result {
             Ok(()) => deleted.push(id),
-            Err(error) => drop(failed.insert(id, DeleteError { kafka: exception(&error), error })),
+            Err(error) => drop(failed.insert(
+                id,
+                DeleteError {
+                    kafka: exception(&error),
+                    error,
+                },
+            )),
         }
     }
     Ok(Some(DeletionResult { deleted, failed }))
@@ -93,9 +116,20 @@ async fn find_non_consumer_groups(admin: &Admin, ids: &[String]) -> BTreeMap<Str
     let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
     let mut found = BTreeMap::new();
     for kind in [Kind::Share, Kind::Streams] {
-        for (id, _) in kind.members(admin, &unknown).await.into_iter().filter(|(_, members)| members.is_ok()) {
+        for (id, _) in kind
+            .members(admin, &unknown)
+            .await
+            .into_iter()
+            .filter(|(_, members)| members.is_ok())
+        {
             let error = ErrorCode::GroupIdNotFound.into();
-            found.insert(id, DeleteError { kafka: exception(&error), error });
+            found.insert(
+                id,
+                DeleteError {
+                    kafka: exception(&error),
+                    error,
+                },
+            );
         }
     }
     found
@@ -103,37 +137,76 @@ async fn find_non_consumer_groups(admin: &Admin, ids: &[String]) -> BTreeMap<Str
 
 /// Finds the groups that must not be deleted. DeleteGroups accepts groups of any kind, so Kafka's
 /// tools for share and streams groups check them first.
-async fn find_undeletable(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, DeleteError>> {
-    let listed = admin.list_groups(&kind.filter()).await.map_err(wrap_rethrown)?;
+async fn find_undeletable(
+    admin: &Admin,
+    kind: Kind,
+    ids: &[String],
+) -> anyhow::Result<BTreeMap<String, DeleteError>> {
+    let listed = admin
+        .list_groups(&kind.filter())
+        .await
+        .map_err(wrap_rethrown)?;
     if let Some((_, error)) = listed.errors.into_iter().next() {
         return Err(wrap_rethrown(error));
     }
-    let states: BTreeMap<String, Option<GroupState>> = listed.groups.into_iter().map(|group| (group.group_id, group.state)).collect_map();
-    let (noun, title) = (kind.noun(), if kind == Kind::Share { "Share" } else { "Streams" });
+    let states: BTreeMap<String, Option<GroupState>> = listed
+        .groups
+        .into_iter()
+        .map(|group| (group.group_id, group.state))
+        .collect_map();
+    let (noun, title) = (
+        kind.noun(),
+        if kind == Kind::Share {
+            "Share"
+        } else {
+            "Streams"
+        },
+    );
     let refusal = |id: &String| {
         let (code, kafka) = match states.get(id) {
-            None if kind == Kind::Share => {
-                (ErrorCode::GroupIdNotFound, format!("java.lang.IllegalArgumentException: Group '{id}' is not a {noun} group."))
-            }
+            None if kind == Kind::Share => (
+                ErrorCode::GroupIdNotFound,
+                format!("java.lang.IllegalArgumentException: Group '{id}' is not a {noun} group."),
+            ),
             None => {
-                let text = format!("java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a {noun} group.");
+                let text = format!(
+                    "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a \
+                     {noun} group."
+                );
                 (ErrorCode::GroupIdNotFound, text)
             }
-            Some(Some(GroupState::Dead)) => {
-                (ErrorCode::GroupIdNotFound, format!("java.lang.IllegalStateException: {title} group '{id}' group state is DEAD."))
-            }
+            Some(Some(GroupState::Dead)) => (
+                ErrorCode::GroupIdNotFound,
+                format!(
+                    "java.lang.IllegalStateException: {title} group '{id}' group state is DEAD."
+                ),
+            ),
             Some(None | Some(GroupState::Empty)) => return None,
             Some(Some(_)) => {
-                let text = format!("org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' is not EMPTY.");
+                let text = format!(
+                    "org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' \
+                     is not EMPTY."
+                );
                 (ErrorCode::NonEmptyGroup, text)
             }
         };
-        Some((id.clone(), DeleteError { error: code.into(), kafka }))
+        Some((
+            id.clone(),
+            DeleteError {
+                error: code.into(),
+                kafka,
+            },
+        ))
     };
     Ok(ids.iter().filter_map(refusal).collect_map())
 }
 
-pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, deletion: DeletionResult) -> anyhow::Result<Exit> {
+pub(crate) async fn print(
+    session: &mut Session,
+    admin: &Admin,
+    kind: Kind,
+    deletion: DeletionResult,
+) -> anyhow::Result<Exit> {
     let DeletionResult { deleted, failed } = deletion;
     let noun = kind.noun();
     if session.format() == Format::Json {
@@ -142,20 +215,38 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
     } else if failed.is_empty() {
         // Kafka's tool prints quotes even if there is no name.
         let is_empty_name = deleted.is_empty() && kind == Kind::Streams && session.compat();
-        let names = if is_empty_name { "''".to_owned() } else { session.shown(&quote_names(&deleted)) };
-        writeln!(session.out, "Deletion of requested {noun} groups ({names}) was successful.")?;
+        let names = if is_empty_name {
+            "''".to_owned()
+        } else {
+            session.shown(&quote_names(&deleted))
+        };
+        writeln!(
+            session.out,
+            "Deletion of requested {noun} groups ({names}) was successful."
+        )?;
     }
     if failed.is_empty() {
         return Ok(Exit::SUCCESS);
     }
     let end = if kind == Kind::Streams { "." } else { "" };
     if session.compat() {
-        writeln!(session.out, "\nError: Deletion of some {noun} groups failed:")?;
+        writeln!(
+            session.out,
+            "\nError: Deletion of some {noun} groups failed:"
+        )?;
         for (id, refusal) in &failed {
-            writeln!(session.out, "* Group '{id}' could not be deleted due to: {}", refusal.kafka)?;
+            writeln!(
+                session.out,
+                "* Group '{id}' could not be deleted due to: {}",
+                refusal.kafka
+            )?;
         }
         if !deleted.is_empty() {
-            writeln!(session.out, "\nThese {noun} groups were deleted successfully: {}{end}", quote_names(&deleted))?;
+            writeln!(
+                session.out,
+                "\nThese {noun} groups were deleted successfully: {}{end}",
+                quote_names(&deleted)
+            )?;
         }
         return Ok(Exit::SUCCESS);
     }
@@ -165,13 +256,21 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
     }
     if !deleted.is_empty() && session.format() != Format::Json {
         let names = session.shown(&quote_names(&deleted));
-        writeln!(session.out, "These {noun} groups were deleted successfully: {names}{end}")?;
+        writeln!(
+            session.out,
+            "These {noun} groups were deleted successfully: {names}{end}"
+        )?;
     }
     Ok(Exit::FAILURE)
 }
 
 /// Dry run: prints the groups that would be deleted.
-pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<Exit> {
+pub(crate) async fn preview(
+    session: &mut Session,
+    admin: &Admin,
+    kind: Kind,
+    ids: &[String],
+) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
     let mut deletable = Vec::new();
     for (id, members) in kind.members(admin, ids).await {
@@ -185,7 +284,8 @@ pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, id
             }
             Ok(members) => {
                 exit = Exit::FAILURE;
-                let failure = Failure::new(format!("group '{id}' could not be deleted")).advise(stop_members_hint(members));
+                let failure = Failure::new(format!("group '{id}' could not be deleted"))
+                    .advise(stop_members_hint(members));
                 session.report(&failure.into());
             }
             Err(error) => {

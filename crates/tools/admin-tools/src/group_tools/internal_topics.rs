@@ -4,8 +4,18 @@
 //! `StreamsGroupService.isInferredInternalTopic`.
 
 pub(crate) fn is_internal_topic(topic: &str, application: &str) -> bool {
-    let Some(rest) = topic.strip_prefix(application).filter(|rest| rest.starts_with('-')) else { return false };
-    const SUFFIXES: [&str; 4] = ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    let Some(rest) = topic
+        .strip_prefix(application)
+        .filter(|rest| rest.starts_with('-'))
+    else {
+        return false;
+    };
+    const SUFFIXES: [&str; 4] = [
+        "-changelog",
+        "-repartition",
+        "-subscription-registration-topic",
+        "-subscription-response-topic",
+    ];
     SUFFIXES.iter().any(|end| topic.ends_with(end)) || is_foreign_key_join_topic(rest)
 }
 
@@ -13,9 +23,16 @@ pub(crate) fn is_internal_topic(topic: &str, application: &str) -> bool {
 /// `…-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000014-topic`.
 fn is_foreign_key_join_topic(name: &str) -> bool {
     let numbered = || name.strip_suffix("-topic")?.rsplit_once('-');
-    let Some((join, number)) = numbered() else { return false };
-    let joins = ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];
-    !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()) && joins.iter().any(|end| join.ends_with(end))
+    let Some((join, number)) = numbered() else {
+        return false;
+    };
+    let joins = [
+        "-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION",
+        "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE",
+    ];
+    !number.is_empty()
+        && number.bytes().all(|digit| digit.is_ascii_digit())
+        && joins.iter().any(|end| join.ends_with(end))
 }
 
 #[cfg(test)]
@@ -33,9 +50,13 @@ mod tests {
         ] {
             assert!(is_internal_topic(topic, "app"), "{topic}");
         }
-        for topic in
-            ["app", "app-out", "application-store-changelog", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic", "x-app-changelog"]
-        {
+        for topic in [
+            "app",
+            "app-out",
+            "application-store-changelog",
+            "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic",
+            "x-app-changelog",
+        ] {
             assert!(!is_internal_topic(topic, "app"), "{topic}");
         }
     }

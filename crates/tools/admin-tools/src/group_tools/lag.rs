@@ -18,12 +18,19 @@ impl Lag {
         // After a topic is recreated, the lag may be negative. That must not reduce the sum.
         let known: i64 = lags.iter().flatten().map(|lag| lag.max(&0)).sum();
         let is_partial = lags.is_empty() || lags.iter().any(Option::is_none);
-        Lag { total: (known > 0 || !is_partial).then_some(known), is_partial }
+        Lag {
+            total: (known > 0 || !is_partial).then_some(known),
+            is_partial,
+        }
     }
 
     /// Formats the total: `12`, `12+` for a lower bound, or a dash if unknown.
     pub(crate) fn text(self) -> String {
-        let more = if self.is_partial && self.total.is_some() { "+" } else { "" };
+        let more = if self.is_partial && self.total.is_some() {
+            "+"
+        } else {
+            ""
+        };
         or_dash(&self.total) + more
     }
 }
@@ -43,7 +50,14 @@ pub(crate) fn heading(group: &str, says: &str, width: Option<usize>, color: bool
     let width = width.unwrap_or(usize::MAX);
     let name = split_by_width(&printable(group), width.saturating_sub(1));
     let used = name.last().map_or(0, |last| last.width());
-    let gap = if used + ": ".len() + says.width() > width { "\n  " } else { " " };
-    let name: Vec<String> = name.iter().map(|piece| paint(piece, Tone::Strong, color)).collect();
+    let gap = if used + ": ".len() + says.width() > width {
+        "\n  "
+    } else {
+        " "
+    };
+    let name: Vec<String> = name
+        .iter()
+        .map(|piece| paint(piece, Tone::Strong, color))
+        .collect();
     format!("{}:{gap}{says}", name.join("\n"))
 }

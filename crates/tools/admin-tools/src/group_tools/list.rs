@@ -23,14 +23,25 @@ pub(crate) struct GroupListing {
 }
 
 /// Lists the groups, sorted by name. An unreachable broker is reported and skipped.
-pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGroupsFilter) -> anyhow::Result<(Vec<GroupListing>, Exit)> {
-    let listed = session.with_progress("Listing groups", admin.list_groups(filter)).await.map_err(java_exception::wrap_rethrown)?;
+pub(crate) async fn groups(
+    session: &mut Session,
+    admin: &Admin,
+    filter: &ListGroupsFilter,
+) -> anyhow::Result<(Vec<GroupListing>, Exit)> {
+    let listed = session
+        .with_progress("Listing groups", admin.list_groups(filter))
+        .await
+        .map_err(java_exception::wrap_rethrown)?;
     let mut exit = Exit::SUCCESS;
     for (broker, error) in listed.errors {
         if session.compat() {
             return Err(java_exception::wrap_rethrown(error));
         }
-        exit = session.report(&Failure::new(format!("cannot query broker {broker}: {error}")).caused_by(&error).into());
+        exit = session.report(
+            &Failure::new(format!("cannot query broker {broker}: {error}"))
+                .caused_by(&error)
+                .into(),
+        );
     }
     let mut groups: Vec<GroupListing> = listed
         .groups
@@ -46,7 +57,12 @@ pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGr
 }
 
 /// Runs `--list` for share and streams groups, with `--state` if it was given.
-pub(crate) async fn run(session: &mut Session, options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    kind: Kind,
+) -> anyhow::Result<Exit> {
     let mut filter = kind.filter();
     if let Some(text) = options.value("state")?.filter(|text| !text.is_empty()) {
         filter.states = kind.parse_states(text)?;
@@ -59,7 +75,11 @@ pub(crate) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);
             writeln!(session.out, "{}", pad(&[("GROUP", width), ("STATE", 0)]))?;
             for group in &groups {
-                writeln!(session.out, "{}", pad(&[(&group.group, width), (&group.state, 0)]))?;
+                writeln!(
+                    session.out,
+                    "{}",
+                    pad(&[(&group.group, width), (&group.state, 0)])
+                )?;
             }
         }
         Format::Plain => {
@@ -80,10 +100,18 @@ pub(crate) fn state_tone(state: &str) -> Tone {
 }
 
 pub(crate) fn list_table(groups: &[GroupListing]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("TYPE").optional(), text("STATE")]);
+    let mut table = Table::new([
+        text("GROUP").cut(Elide::Middle),
+        text("TYPE").optional(),
+        text("STATE"),
+    ]);
     for group in groups {
         let state = TableCell::with_tone(&group.state, state_tone(&group.state));
-        table.row([group.group.as_str().into(), group.group_type.as_str().into(), state]);
+        table.row([
+            group.group.as_str().into(),
+            group.group_type.as_str().into(),
+            state,
+        ]);
     }
     table
 }

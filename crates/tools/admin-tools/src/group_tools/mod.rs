@@ -62,54 +62,104 @@ impl Kind {
                 types: vec![GroupType::Classic, GroupType::Consumer],
                 protocols: vec![String::new(), "consumer".to_owned()],
             },
-            Kind::Share => ListGroupsFilter { types: vec![GroupType::Share], ..ListGroupsFilter::default() },
-            Kind::Streams => ListGroupsFilter { types: vec![GroupType::Streams], ..ListGroupsFilter::default() },
+            Kind::Share => ListGroupsFilter {
+                types: vec![GroupType::Share],
+                ..ListGroupsFilter::default()
+            },
+            Kind::Streams => ListGroupsFilter {
+                types: vec![GroupType::Streams],
+                ..ListGroupsFilter::default()
+            },
         }
     }
 
     pub fn states(self) -> &'static [GroupState] {
-        use GroupState::{Assigning, CompletingRebalance, Dead, Empty, NotReady, PreparingRebalance, Reconciling, Stable};
+        use GroupState::{
+            Assigning, CompletingRebalance, Dead, Empty, NotReady, PreparingRebalance, Reconciling,
+            Stable,
+        };
         match self {
-            Kind::Consumer => &[PreparingRebalance, CompletingRebalance, Stable, Dead, Empty, Assigning, Reconciling],
+            Kind::Consumer => &[
+                PreparingRebalance,
+                CompletingRebalance,
+                Stable,
+                Dead,
+                Empty,
+                Assigning,
+                Reconciling,
+            ],
             Kind::Share => &[Stable, Dead, Empty],
             Kind::Streams => &[Stable, Dead, Empty, Assigning, Reconciling, NotReady],
         }
     }
 
     pub(crate) fn parse_states(self, text: &str) -> Result<Vec<GroupState>, Usage> {
-        let states: Vec<GroupState> = text.split(',').map(|name| GroupState::parse(&name.trim().replace('_', ""))).collect();
+        let states: Vec<GroupState> = text
+            .split(',')
+            .map(|name| GroupState::parse(&name.trim().replace('_', "")))
+            .collect();
         if states.iter().all(|state| self.states().contains(state)) {
             return Ok(states);
         }
         let valid: Vec<&str> = self.states().iter().map(|state| state.name()).collect();
-        Err(Usage(format!("Invalid state list '{text}'. Valid states are: {}", valid.join(", "))))
+        Err(Usage(format!(
+            "Invalid state list '{text}'. Valid states are: {}",
+            valid.join(", ")
+        )))
     }
 
     /// Returns how many members each group has.
     async fn members(self, admin: &Admin, groups: &[String]) -> Results<String, usize> {
         match self {
-            Kind::Consumer => count_members(admin.describe_consumer_groups(groups).await, |group| group.members.len()),
-            Kind::Share => count_members(admin.describe_share_groups(groups).await, |group| group.members.len()),
-            Kind::Streams => count_members(admin.describe_streams_groups(groups).await, |group| group.members.len()),
+            Kind::Consumer => {
+                count_members(admin.describe_consumer_groups(groups).await, |group| {
+                    group.members.len()
+                })
+            }
+            Kind::Share => count_members(admin.describe_share_groups(groups).await, |group| {
+                group.members.len()
+            }),
+            Kind::Streams => count_members(admin.describe_streams_groups(groups).await, |group| {
+                group.members.len()
+            }),
         }
     }
 }
 
-fn count_members<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> Results<String, usize> {
-    described.into_iter().map(|(group, described)| (group, described.map(|it| members(&it)))).collect()
+fn count_members<T>(
+    described: Results<String, T>,
+    members: impl Fn(&T) -> usize,
+) -> Results<String, usize> {
+    described
+        .into_iter()
+        .map(|(group, described)| (group, described.map(|it| members(&it))))
+        .collect()
 }
 
 /// Converts a tool's result to an exit code. Compatibility mode prints a failure on standard output
 /// and exits with `exit`, as Kafka's tools do; otherwise the error is returned.
-pub(crate) fn to_exit_code(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
+pub(crate) fn to_exit_code(
+    session: &mut Session,
+    kind: Kind,
+    exit: Exit,
+    result: anyhow::Result<Exit>,
+) -> anyhow::Result<Exit> {
     match result {
         Err(error) if error.is::<GroupDeletionError>() => {
             writeln!(session.out, "\nError: {error}")?;
             Ok(exit)
         }
-        Err(error) if session.compat() && !is_kafka_usage_error(kind, &error) && !is_broken_pipe(&error) => {
+        Err(error)
+            if session.compat()
+                && !is_kafka_usage_error(kind, &error)
+                && !is_broken_pipe(&error) =>
+        {
             let words = kafka_message(&error);
-            writeln!(session.out, "\nError: Executing {} group command failed due to {words}", kind.noun())?;
+            writeln!(
+                session.out,
+                "\nError: Executing {} group command failed due to {words}",
+                kind.noun()
+            )?;
             // Print a readable error where Kafka's tool prints a stack trace.
             session.report(&error);
             Ok(exit)
@@ -121,9 +171,15 @@ pub(crate) fn to_exit_code(session: &mut Session, kind: Kind, exit: Exit, result
 /// Returns whether Kafka's tool prints its usage for this error. Non-numeric and repeated values
 /// are detected only during execution, and only the streams groups tool prints its usage then.
 fn is_kafka_usage_error(kind: Kind, error: &anyhow::Error) -> bool {
-    let late = ["Cannot parse argument '", "Found multiple arguments for option "];
-    let found_late = |text: &str| kind != Kind::Streams && late.iter().any(|start| text.starts_with(start));
-    error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
+    let late = [
+        "Cannot parse argument '",
+        "Found multiple arguments for option ",
+    ];
+    let found_late =
+        |text: &str| kind != Kind::Streams && late.iter().any(|start| text.starts_with(start));
+    error
+        .downcast_ref::<Usage>()
+        .is_some_and(|usage| !found_late(&usage.0))
 }
 
 /// Returns the message of the exception that Kafka's tool would have caught.
@@ -135,23 +191,45 @@ fn kafka_message(error: &anyhow::Error) -> String {
     }
 }
 
-pub(crate) async fn group_ids(session: &Session, options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
-    session.with_progress("Listing groups", selected_group_ids(options, admin, kind)).await
+pub(crate) async fn group_ids(
+    session: &Session,
+    options: &Options,
+    admin: &Admin,
+    kind: Kind,
+) -> anyhow::Result<Vec<String>> {
+    session
+        .with_progress("Listing groups", selected_group_ids(options, admin, kind))
+        .await
 }
 
 /// Does the same as [`group_ids`] without showing a spinner.
-pub(crate) async fn selected_group_ids(options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn selected_group_ids(
+    options: &Options,
+    admin: &Admin,
+    kind: Kind,
+) -> anyhow::Result<Vec<String>> {
     if !options.has("all-groups") {
-        let mut ids: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
+        let mut ids: Vec<String> = options
+            .values("group")
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
         ids.shared_sort();
         ids.dedup();
         return Ok(ids);
     }
-    let listed = admin.list_groups(&kind.filter()).await.map_err(java_exception::wrap_rethrown)?;
+    let listed = admin
+        .list_groups(&kind.filter())
+        .await
+        .map_err(java_exception::wrap_rethrown)?;
     if let Some((_, error)) = listed.errors.into_iter().next() {
         return Err(java_exception::wrap_rethrown(error));
     }
-    let mut ids: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
+    let mut ids: Vec<String> = listed
+        .groups
+        .into_iter()
+        .map(|group| group.group_id)
+        .collect();
     ids.shared_sort();
     Ok(ids)
 }
@@ -167,15 +245,34 @@ pub fn stop_members_hint(members: usize) -> String {
 
 /// Adds advice to a group error: the closest name if the group is missing, or the right tool if it
 /// is of another type.
-pub(crate) async fn explain_error(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
+pub(crate) async fn explain_error(
+    admin: &Admin,
+    kind: Kind,
+    id: &str,
+    error: ClientError,
+) -> anyhow::Error {
     if error.is(ErrorCode::NonEmptyGroup) {
-        let members = kind.members(admin, &[id.to_owned()]).await.remove(id).and_then(Result::ok).unwrap_or(0);
-        return Failure::new(format!("group '{id}' is not empty")).caused_by(&error).advise(stop_members_hint(members)).into();
+        let members = kind
+            .members(admin, &[id.to_owned()])
+            .await
+            .remove(id)
+            .and_then(Result::ok)
+            .unwrap_or(0);
+        return Failure::new(format!("group '{id}' is not empty"))
+            .caused_by(&error)
+            .advise(stop_members_hint(members))
+            .into();
     }
     if !error.is(ErrorCode::GroupIdNotFound) {
-        return Failure::new(format!("group '{id}': {error}")).caused_by(&error).into();
+        return Failure::new(format!("group '{id}': {error}"))
+            .caused_by(&error)
+            .into();
     }
-    let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default().groups;
+    let listed = admin
+        .list_groups(&ListGroupsFilter::default())
+        .await
+        .unwrap_or_default()
+        .groups;
     if let Some(other) = listed.iter().find(|group| group.group_id == id) {
         let (noun, tool) = match other.type_ {
             Some(GroupType::Share) => ("share", "kafka-share-groups"),
@@ -183,13 +280,17 @@ pub(crate) async fn explain_error(admin: &Admin, kind: Kind, id: &str, error: Cl
             _ => ("consumer", "kafka-consumer-groups"),
         };
         if noun != kind.noun() {
-            return Failure::new(format!("group '{id}' is a {noun} group")).advise(format!("use {tool}")).into();
+            return Failure::new(format!("group '{id}' is a {noun} group"))
+                .advise(format!("use {tool}"))
+                .into();
         }
     }
     let failure = Failure::new(format!("group '{id}' does not exist")).caused_by(&error);
     let filter = kind.filter();
     let same_kind = listed.iter().filter(|group| {
-        let by_type = group.type_.is_none_or(|type_| filter.types.contains(&type_));
+        let by_type = group
+            .type_
+            .is_none_or(|type_| filter.types.contains(&type_));
         by_type && (filter.protocols.is_empty() || filter.protocols.contains(&group.protocol))
     });
     match suggest::closest(id, same_kind.map(|group| group.group_id.as_str())) {

@@ -33,27 +33,47 @@ pub fn require_all_offsets(
     };
     let mut offsets = Offsets::new();
     for (partition, committed) in listed {
-        offsets.extend(committed.with_context(unreadable)?.map(|committed| (partition, committed)));
+        offsets.extend(
+            committed
+                .with_context(unreadable)?
+                .map(|committed| (partition, committed)),
+        );
     }
     Ok(offsets)
 }
 
 /// Returns a group's offsets for `topics`, or for all topics if empty. Fails if the group or any
 /// requested topic has no committed offsets.
-pub async fn offsets(session: &Session, options: &Options, admin: &Admin, group: &str, topics: &[&str]) -> anyhow::Result<Offsets> {
+pub async fn offsets(
+    session: &Session,
+    options: &Options,
+    admin: &Admin,
+    group: &str,
+    topics: &[&str],
+) -> anyhow::Result<Offsets> {
     let mut offsets = all_offsets(admin, group).await?;
     if offsets.is_empty() {
-        return Err(match admin.describe_consumer_groups(&[group.to_owned()]).await.remove(group) {
-            Some(Err(error)) => explain_error(admin, Kind::Consumer, group, error).await,
-            _ => Failure::new(format!("group '{group}' has no offsets")).into(),
-        });
+        return Err(
+            match admin
+                .describe_consumer_groups(&[group.to_owned()])
+                .await
+                .remove(group)
+            {
+                Some(Err(error)) => explain_error(admin, Kind::Consumer, group, error).await,
+                _ => Failure::new(format!("group '{group}' has no offsets")).into(),
+            },
+        );
     }
     if !topics.is_empty() {
         let named = named_partitions(session, options, admin, topics).await?;
         offsets.retain(|partition, _| named.contains(partition));
         let has_topic = |topic: &str| offsets.keys().any(|partition| partition.topic == topic);
         if let Some(lacking) = named.iter().find(|partition| !has_topic(&partition.topic)) {
-            return Err(Failure::new(format!("group '{group}' has no offsets for topic '{}'", lacking.topic)).into());
+            return Err(Failure::new(format!(
+                "group '{group}' has no offsets for topic '{}'",
+                lacking.topic
+            ))
+            .into());
         }
     }
     Ok(offsets)

@@ -37,7 +37,12 @@ pub(super) async fn look_up(
     for (topic, description) in admin.describe_topics(&whole_topics).await {
         match description {
             Ok(description) => {
-                partitions.extend(description.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
+                partitions.extend(
+                    description
+                        .partitions
+                        .iter()
+                        .map(|it| TopicPartition::new(topic.clone(), it.partition)),
+                );
             }
             Err(error) => errors.push((topic, error)),
         }
@@ -60,15 +65,23 @@ pub(crate) async fn named_partitions(
 }
 
 /// Explains a topic error. For a missing topic, suggests the most similar name.
-pub async fn no_such_topic(session: &Session, admin: &Admin, topic: &str, error: ClientError) -> anyhow::Error {
+pub async fn no_such_topic(
+    session: &Session,
+    admin: &Admin,
+    topic: &str,
+    error: ClientError,
+) -> anyhow::Error {
     if !session.compat() && error.is(ErrorCode::InvalidTopicException) {
         let failure = Failure::new(format!("{topic:?} cannot be the name of a topic"));
-        return failure.advise("names consist of letters, digits, '.', '_' and '-'").into();
+        return failure
+            .advise("names consist of letters, digits, '.', '_' and '-'")
+            .into();
     }
     if session.compat() || !error.is(ErrorCode::UnknownTopicOrPartition) {
         return java_exception::wrap_cause(error);
     }
-    let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
+    let failure = Failure::new(format!("topic '{topic}' does not exist"))
+        .with_code(ErrorCode::UnknownTopicOrPartition);
     let known = admin.list_topics().await.unwrap_or_default();
     match suggest::closest(topic, known.iter().map(|listing| listing.name.as_str())) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
@@ -77,17 +90,33 @@ pub async fn no_such_topic(session: &Session, admin: &Admin, topic: &str, error:
 }
 
 fn join_partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
-    partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    partitions
+        .into_iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Returns an error if one of the partitions does not exist. Topics that cannot be described are
 /// skipped, because a user may have permission to change a topic but not to describe it.
-pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
-    let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect_set();
-    let described = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await;
+pub(crate) async fn check_existence(
+    session: &Session,
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+) -> anyhow::Result<()> {
+    let topics: BTreeSet<String> = partitions
+        .iter()
+        .map(|partition| partition.topic.clone())
+        .collect_set();
+    let described = admin
+        .describe_topics(&topics.into_iter().collect::<Vec<_>>())
+        .await;
     for partition in partitions {
         match described.get(&partition.topic) {
-            Some(Ok(topic)) if !usize::try_from(partition.partition).is_ok_and(|number| number < topic.partitions.len()) => {
+            Some(Ok(topic))
+                if !usize::try_from(partition.partition)
+                    .is_ok_and(|number| number < topic.partitions.len()) =>
+            {
                 return Err(no_such_partition(partition, topic.partitions.len()).into());
             }
             Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
@@ -100,15 +129,29 @@ pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions
 }
 
 fn no_such_partition(partition: &TopicPartition, count: usize) -> Failure {
-    let advice = if count == 1 { "it has only partition 0".to_owned() } else { format!("it has 0 to {}", count.saturating_sub(1)) };
-    Failure::new(format!("topic '{}' has no partition {}", partition.topic, partition.partition))
-        .with_code(ErrorCode::UnknownTopicOrPartition)
-        .advise(advice)
+    let advice = if count == 1 {
+        "it has only partition 0".to_owned()
+    } else {
+        format!("it has 0 to {}", count.saturating_sub(1))
+    };
+    Failure::new(format!(
+        "topic '{}' has no partition {}",
+        partition.topic, partition.partition
+    ))
+    .with_code(ErrorCode::UnknownTopicOrPartition)
+    .advise(advice)
 }
 
 /// Returns an error unless every partition exists and has a leader.
-pub async fn check_partitions(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
+pub async fn check_partitions(
+    session: &Session,
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+) -> anyhow::Result<()> {
+    let topics: BTreeSet<&str> = partitions
+        .iter()
+        .map(|partition| partition.topic.as_str())
+        .collect_set();
     let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
     let mut existing = BTreeSet::new();
     let mut leaderless = BTreeSet::new();
@@ -129,17 +172,35 @@ pub async fn check_partitions(session: &Session, admin: &Admin, partitions: &BTr
             Err(error) => return Err(no_such_topic(session, admin, &topic, error).await),
         }
     }
-    let fail = |code, text: String| Err(java_exception::wrap_cause(ApiError::new(code, Some(text)).into()));
+    let fail = |code, text: String| {
+        Err(java_exception::wrap_cause(
+            ApiError::new(code, Some(text)).into(),
+        ))
+    };
     let missing: Vec<&TopicPartition> = partitions.difference(&existing).collect();
     if let (Some(first), false) = (missing.first(), session.compat()) {
-        return Err(no_such_partition(first, counts.get(&first.topic).copied().unwrap_or(0)).into());
+        return Err(
+            no_such_partition(first, counts.get(&first.topic).copied().unwrap_or(0)).into(),
+        );
     }
     if !missing.is_empty() {
-        return fail(ErrorCode::UnknownTopicOrPartition, format!("The partitions \"{}\" do not exist", join_partitions(missing)));
+        return fail(
+            ErrorCode::UnknownTopicOrPartition,
+            format!(
+                "The partitions \"{}\" do not exist",
+                join_partitions(missing)
+            ),
+        );
     }
     let leaderless: Vec<&TopicPartition> = partitions.intersection(&leaderless).collect();
     if !leaderless.is_empty() {
-        return fail(ErrorCode::LeaderNotAvailable, format!("The partitions \"{}\" have no leader", join_partitions(leaderless)));
+        return fail(
+            ErrorCode::LeaderNotAvailable,
+            format!(
+                "The partitions \"{}\" have no leader",
+                join_partitions(leaderless)
+            ),
+        );
     }
     Ok(())
 }

@@ -39,17 +39,28 @@ pub(crate) fn shift_by() -> Arg {
 }
 
 pub(crate) fn to_datetime() -> Arg {
-    value("to-datetime", "TIME", "Reset to the first record since this time").long_help(
-        "Reset to the first record at or after this time, such as 2026-01-31, 2026-01-31T08:30 or -2h (two hours ago). \
-         The time is in UTC unless it ends with an offset such as +02:00",
+    value(
+        "to-datetime",
+        "TIME",
+        "Reset to the first record since this time",
+    )
+    .long_help(
+        "Reset to the first record at or after this time, such as 2026-01-31, 2026-01-31T08:30 or \
+         -2h (two hours ago). The time is in UTC unless it ends with an offset such as +02:00",
     )
 }
 
 pub(crate) fn by_duration() -> Arg {
-    value("by-duration", "DURATION", "Reset to this long ago, such as 2h or PT2H")
+    value(
+        "by-duration",
+        "DURATION",
+        "Reset to this long ago, such as 2h or PT2H",
+    )
 }
 
 pub(crate) fn from_file() -> Arg {
-    file("from-file", "Reset to the offsets in a CSV file")
-        .long_help("Reset to the offsets in a CSV file with lines of TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET")
+    file("from-file", "Reset to the offsets in a CSV file").long_help(
+        "Reset to the offsets in a CSV file with lines of TOPIC,PARTITION,OFFSET or \
+         GROUP,TOPIC,PARTITION,OFFSET",
+    )
 }

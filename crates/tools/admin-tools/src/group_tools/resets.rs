@@ -14,10 +14,18 @@ pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;
 
 pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
     let group_width = max_width(groups.keys().map(String::as_str), 15);
-    let topic_width = max_width(groups.values().flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())), 15);
+    let topic_width = max_width(
+        groups
+            .values()
+            .flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())),
+        15,
+    );
     let line = |cells: [&str; 4]| {
         let widths = [group_width, topic_width, 10, 0];
-        format!("\n{}", pad(&cells.into_iter().zip(widths).collect::<Vec<_>>()))
+        format!(
+            "\n{}",
+            pad(&cells.into_iter().zip(widths).collect::<Vec<_>>())
+        )
     };
     let mut lines = String::new();
     if !groups.is_empty() {
@@ -25,7 +33,12 @@ pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
     }
     for (group, offsets) in groups {
         for (partition, offset) in offsets {
-            lines.push_str(&line([group, &partition.topic, &partition.partition.to_string(), &offset.to_string()]));
+            lines.push_str(&line([
+                group,
+                &partition.topic,
+                &partition.partition.to_string(),
+                &offset.to_string(),
+            ]));
         }
     }
     lines.push('\n');
@@ -34,15 +47,28 @@ pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
 
 /// Formats a reset as lines of `TOPIC,PARTITION,OFFSET`. If there can be several groups, each line
 /// begins with the group. An empty line ends the text, as in Kafka.
-pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: bool, compat: bool) -> String {
-    let field = if compat { escape_csv_like_kafka } else { escape_csv };
+pub(crate) fn reset_csv(
+    groups: &BTreeMap<String, NewOffsets>,
+    single_group: bool,
+    compat: bool,
+) -> String {
+    let field = if compat {
+        escape_csv_like_kafka
+    } else {
+        escape_csv
+    };
     let mut lines = String::new();
     for (group, offsets) in groups {
         for (partition, offset) in offsets {
             if !single_group {
                 let _ = write!(lines, "{},", field(group));
             }
-            let _ = writeln!(lines, "{},{},{offset}", field(&partition.topic), partition.partition);
+            let _ = writeln!(
+                lines,
+                "{},{},{offset}",
+                field(&partition.topic),
+                partition.partition
+            );
         }
     }
     lines.push('\n');
@@ -53,12 +79,18 @@ pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: boo
 fn escape_csv(name: &str) -> String {
     let text = escape::escape_csv_cell(name);
     // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
-    if text.contains([',', ';', '"', ' ', '=']) { quoted(&text) } else { text.into_owned() }
+    if text.contains([',', ';', '"', ' ', '=']) {
+        quoted(&text)
+    } else {
+        text.into_owned()
+    }
 }
 
 /// Escapes a name as Jackson's CSV writer does, which always quotes long names.
 fn escape_csv_like_kafka(name: &str) -> String {
-    if name.encode_utf16().count() > 24 || name.contains(|character| character <= ',' || character == '\\') {
+    if name.encode_utf16().count() > 24
+        || name.contains(|character| character <= ',' || character == '\\')
+    {
         quoted(name)
     } else {
         name.to_owned()
@@ -82,12 +114,14 @@ pub(crate) fn reset_rows(groups: &BTreeMap<String, NewOffsets>) -> Vec<ResetRow<
     groups
         .iter()
         .flat_map(|(group, offsets)| {
-            offsets.iter().map(move |(partition, &new_offset)| ResetRow {
-                group,
-                topic: &partition.topic,
-                partition: partition.partition,
-                new_offset,
-            })
+            offsets
+                .iter()
+                .map(move |(partition, &new_offset)| ResetRow {
+                    group,
+                    topic: &partition.topic,
+                    partition: partition.partition,
+                    new_offset,
+                })
         })
         .collect()
 }
@@ -100,7 +134,12 @@ pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
         number("NEW-OFFSET"),
     ]);
     for row in reset_rows(groups) {
-        table.row([TableCell::from(row.group), row.topic.into(), row.partition.into(), row.new_offset.into()]);
+        table.row([
+            TableCell::from(row.group),
+            row.topic.into(),
+            row.partition.into(),
+            row.new_offset.into(),
+        ]);
     }
     table
 }
@@ -111,7 +150,11 @@ mod tests {
 
     #[test]
     fn reset_columns_and_csv_match_kafka() {
-        let offsets: NewOffsets = [(TopicPartition::new("t", 1), 5), (TopicPartition::new("t", 0), 3)].into();
+        let offsets: NewOffsets = [
+            (TopicPartition::new("t", 1), 5),
+            (TopicPartition::new("t", 0), 3),
+        ]
+        .into();
         let groups: BTreeMap<String, NewOffsets> = [("g".to_owned(), offsets)].into();
         assert_eq!(
             reset_plain(&groups),

@@ -3,7 +3,9 @@
 use std::io::Write;
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, Table, TableCell, Tone, format_tab_table, number, print_json, text};
+use ottla_cli::output::{
+    Format, Table, TableCell, Tone, format_tab_table, number, print_json, text,
+};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -29,10 +31,22 @@ impl Role {
 /// Returns the leader first, then the other voters, then the observers.
 fn replicas(quorum: &QuorumInfo) -> Result<Vec<(Role, &QuorumReplica)>, Failure> {
     let is_leader = |replica: &&QuorumReplica| replica.replica_id == quorum.leader_id;
-    let leader = quorum.voters.iter().find(is_leader).ok_or_else(|| Failure::new("the quorum has no leader at the moment"))?;
-    let followers = quorum.voters.iter().filter(|it| !is_leader(it)).map(|it| (Role::Follower, it));
+    let leader = quorum
+        .voters
+        .iter()
+        .find(is_leader)
+        .ok_or_else(|| Failure::new("the quorum has no leader at the moment"))?;
+    let followers = quorum
+        .voters
+        .iter()
+        .filter(|it| !is_leader(it))
+        .map(|it| (Role::Follower, it));
     let observers = quorum.observers.iter().map(|it| (Role::Observer, it));
-    Ok([(Role::Leader, leader)].into_iter().chain(followers).chain(observers).collect())
+    Ok([(Role::Leader, leader)]
+        .into_iter()
+        .chain(followers)
+        .chain(observers)
+        .collect())
 }
 
 #[derive(Serialize)]
@@ -47,7 +61,11 @@ struct ReplicaJson {
     status: Role,
 }
 
-pub(super) async fn replication(session: &mut Session, admin: &Admin, human_readable: bool) -> anyhow::Result<Exit> {
+pub(super) async fn replication(
+    session: &mut Session,
+    admin: &Admin,
+    human_readable: bool,
+) -> anyhow::Result<Exit> {
     let quorum = admin.describe_metadata_quorum().await?;
     let replicas = replicas(&quorum)?;
     let end = replicas[0].1.log_end_offset;
@@ -70,7 +88,15 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
                 Some(ms) if human_readable => format_age(now_ms, ms, what, session.compat()),
                 Some(ms) => Ok(ms.to_string()),
             };
-            let headings = ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
+            let headings = [
+                "NodeId",
+                "DirectoryId",
+                "LogEndOffset",
+                "Lag",
+                "LastFetchTimestamp",
+                "LastCaughtUpTimestamp",
+                "Status",
+            ];
             let mut lines = Vec::new();
             for it in &rows {
                 lines.push(vec![
@@ -83,7 +109,9 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
                     it.status.name().to_owned(),
                 ]);
             }
-            session.out.write_all(format_tab_table(&headings, &lines).as_bytes())?;
+            session
+                .out
+                .write_all(format_tab_table(&headings, &lines).as_bytes())?;
         }
         Format::Table => table(&rows, &quorum).print(session)?,
     }
@@ -98,7 +126,11 @@ fn format_age(now_ms: i64, ms: i64, what: &str, kafkas_way: bool) -> Result<Stri
              Current timestamp is {now_ms}, {what} timestamp is {ms}"
         )));
     }
-    Ok(if ms > now_ms { format!("{} ms ahead", ms - now_ms) } else { format!("{} ms ago", now_ms - ms) })
+    Ok(if ms > now_ms {
+        format!("{} ms ahead", ms - now_ms)
+    } else {
+        format!("{} ms ago", now_ms - ms)
+    })
 }
 
 fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
@@ -118,10 +150,28 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
             Some(ms) => format_age(now_ms, ms, "", false).unwrap_or_default(),
             None => "never".to_owned(),
         };
-        let status = TableCell::with_tone(it.status.name(), if it.status == Role::Leader { Tone::Good } else { Tone::Normal });
-        let lag = TableCell::with_tone(it.lag, if it.lag > 0 { Tone::Warning } else { Tone::Normal });
-        let address = quorum.nodes.get(&it.node_id).and_then(|listeners| listeners.first());
-        let address = address.map_or_else(|| "-".to_owned(), |it| format!("{}:{}", it.host, it.port));
+        let status = TableCell::with_tone(
+            it.status.name(),
+            if it.status == Role::Leader {
+                Tone::Good
+            } else {
+                Tone::Normal
+            },
+        );
+        let lag = TableCell::with_tone(
+            it.lag,
+            if it.lag > 0 {
+                Tone::Warning
+            } else {
+                Tone::Normal
+            },
+        );
+        let address = quorum
+            .nodes
+            .get(&it.node_id)
+            .and_then(|listeners| listeners.first());
+        let address =
+            address.map_or_else(|| "-".to_owned(), |it| format!("{}:{}", it.host, it.port));
         table.row([
             it.node_id.into(),
             status,
@@ -168,7 +218,10 @@ impl Node {
             text.push_str(&format!(", \"directoryId\": \"{id}\""));
         }
         if !self.endpoints.is_empty() {
-            text.push_str(&format!(", \"endpoints\": [\"{}\"]", self.endpoints.join("\", \"")));
+            text.push_str(&format!(
+                ", \"endpoints\": [\"{}\"]",
+                self.endpoints.join("\", \"")
+            ));
         }
         text.push('}');
         text
@@ -179,8 +232,15 @@ impl Status {
     fn from_quorum(cluster_id: Option<String>, quorum: &QuorumInfo) -> Result<Status, Failure> {
         let leader = replicas(quorum)?[0].1;
         // If several voters are equally far behind, the first one is used.
-        let last = quorum.voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
-        let max_follower_lag_time_ms = match (leader.last_caught_up_timestamp, last.last_caught_up_timestamp) {
+        let last = quorum
+            .voters
+            .iter()
+            .min_by_key(|voter| voter.log_end_offset)
+            .unwrap_or(leader);
+        let max_follower_lag_time_ms = match (
+            leader.last_caught_up_timestamp,
+            last.last_caught_up_timestamp,
+        ) {
             _ if last.replica_id == leader.replica_id => 0,
             (Some(leader), Some(last)) => leader - last,
             _ => -1,
@@ -188,8 +248,15 @@ impl Status {
         let node = |replica: &QuorumReplica| Node {
             id: replica.replica_id,
             node_id: replica.replica_id,
-            directory_id: (!replica.replica_directory_id.is_zero()).then(|| replica.replica_directory_id.to_string()),
-            endpoints: quorum.nodes.get(&replica.replica_id).into_iter().flatten().map(ToString::to_string).collect(),
+            directory_id: (!replica.replica_directory_id.is_zero())
+                .then(|| replica.replica_directory_id.to_string()),
+            endpoints: quorum
+                .nodes
+                .get(&replica.replica_id)
+                .into_iter()
+                .flatten()
+                .map(ToString::to_string)
+                .collect(),
         };
         Ok(Status {
             cluster_id,
@@ -211,7 +278,12 @@ pub(super) async fn status(session: &mut Session, admin: &Admin) -> anyhow::Resu
         print_json(session, &status)?;
         return Ok(Exit::SUCCESS);
     }
-    let nodes = |nodes: &[Node]| format!("[{}]", nodes.iter().map(Node::text).collect::<Vec<_>>().join(", "));
+    let nodes = |nodes: &[Node]| {
+        format!(
+            "[{}]",
+            nodes.iter().map(Node::text).collect::<Vec<_>>().join(", ")
+        )
+    };
     writeln!(
         session.out,
         "ClusterId:              {}\n\
@@ -243,7 +315,11 @@ mod tests {
     fn replica(replica_id: i32, log_end_offset: i64, caught_up: Option<i64>) -> QuorumReplica {
         QuorumReplica {
             replica_id,
-            replica_directory_id: Uuid::from_u128(if replica_id == 9 { 0 } else { replica_id as u128 }),
+            replica_directory_id: Uuid::from_u128(if replica_id == 9 {
+                0
+            } else {
+                replica_id as u128
+            }),
             log_end_offset,
             last_fetch_timestamp: caught_up,
             last_caught_up_timestamp: caught_up,
@@ -257,23 +333,48 @@ mod tests {
             high_watermark: 90,
             voters: vec![replica(1, 95, Some(1000)), replica(2, 100, Some(5000))],
             observers: vec![replica(9, 80, None)],
-            nodes: [(1, vec![QuorumListener { name: "CONTROLLER".to_owned(), host: "::1".to_owned(), port: 1 }])].into(),
+            nodes: [(
+                1,
+                vec![QuorumListener {
+                    name: "CONTROLLER".to_owned(),
+                    host: "::1".to_owned(),
+                    port: 1,
+                }],
+            )]
+            .into(),
         }
     }
 
     #[test]
     fn leader_is_first_and_slowest_voter_sets_max_lag() {
         let quorum = quorum();
-        let roles: Vec<(Role, i32)> = replicas(&quorum).unwrap().iter().map(|(role, it)| (*role, it.replica_id)).collect();
-        assert_eq!(roles, [(Role::Leader, 2), (Role::Follower, 1), (Role::Observer, 9)]);
+        let roles: Vec<(Role, i32)> = replicas(&quorum)
+            .unwrap()
+            .iter()
+            .map(|(role, it)| (*role, it.replica_id))
+            .collect();
+        assert_eq!(
+            roles,
+            [(Role::Leader, 2), (Role::Follower, 1), (Role::Observer, 9)]
+        );
         let status = Status::from_quorum(None, &quorum).unwrap();
-        assert_eq!((status.max_follower_lag, status.max_follower_lag_time_ms), (5, 4000));
+        assert_eq!(
+            (status.max_follower_lag, status.max_follower_lag_time_ms),
+            (5, 4000)
+        );
         assert_eq!(
             status.current_voters[0].text(),
-            "{\"id\": 1, \"directoryId\": \"AAAAAAAAAAAAAAAAAAAAAQ\", \"endpoints\": [\"CONTROLLER://[::1]:1\"]}"
+            "{\"id\": 1, \"directoryId\": \"AAAAAAAAAAAAAAAAAAAAAQ\", \"endpoints\": \
+             [\"CONTROLLER://[::1]:1\"]}"
         );
         assert_eq!(status.current_observers[0].text(), "{\"id\": 9}");
-        assert!(replicas(&QuorumInfo { leader_id: 7, ..quorum }).is_err());
+        assert!(
+            replicas(&QuorumInfo {
+                leader_id: 7,
+                ..quorum
+            })
+            .is_err()
+        );
     }
 
     #[test]

@@ -25,7 +25,10 @@ pub(super) async fn require(
     change: &str,
 ) -> anyhow::Result<()> {
     // All timestamps use the leader's clock, so the newest one is the time of the response.
-    let described_ms = replicas(quorum).filter_map(|replica| replica.last_fetch_timestamp).max().unwrap_or(0);
+    let described_ms = replicas(quorum)
+        .filter_map(|replica| replica.last_fetch_timestamp)
+        .max()
+        .unwrap_or(0);
     let since_ms = described_ms.saturating_add(MAX_FETCH_HOLD_MS);
     let watching = async {
         let mut silent = inactive_voters(quorum, voters, since_ms);
@@ -38,16 +41,32 @@ pub(super) async fn require(
         }
         anyhow::Ok(silent)
     };
-    let silent = session.with_progress("Checking which controllers run", watching).await?;
+    let silent = session
+        .with_progress("Checking which controllers run", watching)
+        .await?;
     if has_majority(voters.len(), silent.len()) {
         return Ok(());
     }
-    let ids = silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
-    let (noun, verb) = if silent.len() == 1 { ("controller", "does") } else { ("controllers", "do") };
+    let ids = silent
+        .iter()
+        .map(i32::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let (noun, verb) = if silent.len() == 1 {
+        ("controller", "does")
+    } else {
+        ("controllers", "do")
+    };
     let (count, needed) = (voters.len(), voters.len() / 2 + 1);
-    let text =
-        format!("{change} would stop the quorum: it would need {needed} of {count} voters, and {noun} {ids} {verb} not follow the leader");
-    Err(Failure::new(text).advise(format!("start or remove {ids} first, or add --force to continue anyway")).into())
+    let text = format!(
+        "{change} would stop the quorum: it would need {needed} of {count} voters, and {noun} \
+         {ids} {verb} not follow the leader"
+    );
+    Err(Failure::new(text)
+        .advise(format!(
+            "start or remove {ids} first, or add --force to continue anyway"
+        ))
+        .into())
 }
 
 fn replicas(quorum: &QuorumInfo) -> impl Iterator<Item = &QuorumReplica> {
@@ -62,10 +81,20 @@ fn has_majority(voters: usize, silent: usize) -> bool {
 /// fetch with a different directory ID does not count.
 fn inactive_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) -> Vec<i32> {
     let runs = |voter: &QuorumReplica| {
-        let is_same = |it: &&QuorumReplica| (it.replica_id, it.replica_directory_id) == (voter.replica_id, voter.replica_directory_id);
-        voter.replica_id == quorum.leader_id || replicas(quorum).filter(is_same).any(|it| it.last_fetch_timestamp > Some(since_ms))
+        let is_same = |it: &&QuorumReplica| {
+            (it.replica_id, it.replica_directory_id)
+                == (voter.replica_id, voter.replica_directory_id)
+        };
+        voter.replica_id == quorum.leader_id
+            || replicas(quorum)
+                .filter(is_same)
+                .any(|it| it.last_fetch_timestamp > Some(since_ms))
     };
-    voters.iter().filter(|voter| !runs(voter)).map(|voter| voter.replica_id).collect()
+    voters
+        .iter()
+        .filter(|voter| !runs(voter))
+        .map(|voter| voter.replica_id)
+        .collect()
 }
 
 #[cfg(test)]
@@ -82,11 +111,25 @@ mod tests {
             last_fetch_timestamp,
             last_caught_up_timestamp: None,
         };
-        let voters = vec![replica(1, 7, Some(0)), replica(2, 7, Some(101)), replica(3, 7, Some(100)), replica(4, 7, None)];
-        let quorum = QuorumInfo { leader_id: 1, voters, observers: vec![replica(4, 8, Some(101))], ..QuorumInfo::default() };
-        assert_eq!(inactive_voters(&quorum, &quorum.voters.iter().collect::<Vec<_>>(), 100), [3, 4]);
+        let voters = vec![
+            replica(1, 7, Some(0)),
+            replica(2, 7, Some(101)),
+            replica(3, 7, Some(100)),
+            replica(4, 7, None),
+        ];
+        let quorum = QuorumInfo {
+            leader_id: 1,
+            voters,
+            observers: vec![replica(4, 8, Some(101))],
+            ..QuorumInfo::default()
+        };
         assert_eq!(
-            [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)].map(|(voters, silent)| has_majority(voters, silent)),
+            inactive_voters(&quorum, &quorum.voters.iter().collect::<Vec<_>>(), 100),
+            [3, 4]
+        );
+        assert_eq!(
+            [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)]
+                .map(|(voters, silent)| has_majority(voters, silent)),
             [true, false, true, false, true]
         );
     }

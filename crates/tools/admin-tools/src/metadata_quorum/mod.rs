@@ -12,20 +12,42 @@ mod voters;
 use std::path::Path;
 
 use clap::Command;
-use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value};
+use ottla_cli::args::{
+    self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value,
+};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 
-pub const TOOL: Tool = Tool { name: "kafka-metadata-quorum", parser: Parser::Argparse4j, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-metadata-quorum",
+    parser: Parser::Argparse4j,
+    command,
+    run,
+};
 
 const COMMANDS: Commands = Commands {
     shared: &["bootstrap-server", "bootstrap-controller", "command-config"],
     commands: &[
-        ToolCommand { name: "describe", options: &["status", "replication", "human-readable"] },
-        ToolCommand { name: "add-controller", options: &["dry-run", "force"] },
-        ToolCommand { name: "remove-controller", options: &["controller-id", "controller-directory-id", "unregister", "dry-run", "force"] },
+        ToolCommand {
+            name: "describe",
+            options: &["status", "replication", "human-readable"],
+        },
+        ToolCommand {
+            name: "add-controller",
+            options: &["dry-run", "force"],
+        },
+        ToolCommand {
+            name: "remove-controller",
+            options: &[
+                "controller-id",
+                "controller-directory-id",
+                "unregister",
+                "dry-run",
+                "force",
+            ],
+        },
     ],
 };
 
@@ -38,7 +60,8 @@ fn command() -> Command {
             flag("human-readable", "With --replication: show relative times instead of timestamps"),
             value("controller-id", "ID", "ID of the controller to remove (-i)").alias("i"),
             value("controller-directory-id", "ID", "Directory ID of that controller (-d). 'describe' shows it").alias("d"),
-            flag("unregister", "Also unregister the controller (remove-controller). A running controller registers again"),
+            flag("unregister", "Also unregister the controller (remove-controller). A running \
+                                controller registers again"),
             flag("dry-run", "Preview the changes without applying them"),
             flag("force", "Change the voters even if that leaves no running majority"),
         ])
@@ -59,33 +82,58 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen(options)?;
     options.check_bootstrap_flags()?;
-    connect::require_servers_or(session, options, "one of the arguments --bootstrap-server --bootstrap-controller is required")?;
-    if let Some(path) = options.last("command-config").filter(|path| session.compat() && !Path::new(path).exists()) {
+    connect::require_servers_or(
+        session,
+        options,
+        "one of the arguments --bootstrap-server --bootstrap-controller is required",
+    )?;
+    if let Some(path) = options
+        .last("command-config")
+        .filter(|path| session.compat() && !Path::new(path).exists())
+    {
         return Err(Failure::new(format!("Properties file {path} does not exists!")).into());
     }
     match command {
         "describe" => {
             let (status, replication) = (options.has("status"), options.has("replication"));
             if status && replication {
-                let text = "Only one of --status or --replication should be specified with describe sub-command";
+                let text = "Only one of --status or --replication should be specified with \
+                            describe sub-command";
                 return Err(Failure::new(text).into());
             }
             if options.has("human-readable") && !replication && (status || !session.compat()) {
-                return Err(Failure::new("The option --human-readable is only supported along with --replication").into());
+                return Err(Failure::new(
+                    "The option --human-readable is only supported along with --replication",
+                )
+                .into());
             }
             if !status && !replication && session.compat() {
-                return Err(Failure::new("One of --status or --replication must be specified with describe sub-command").into());
+                return Err(Failure::new(
+                    "One of --status or --replication must be specified with describe sub-command",
+                )
+                .into());
             }
             let human_readable = options.has("human-readable");
-            let call = if replication { "describeMetadataQuorum" } else { "listNodes" };
-            connect::with_admin(session, options, call, async |session, admin| match replication {
-                true => describe::replication(session, admin, human_readable).await,
-                false => describe::status(session, admin).await,
-            })
+            let call = if replication {
+                "describeMetadataQuorum"
+            } else {
+                "listNodes"
+            };
+            connect::with_admin(
+                session,
+                options,
+                call,
+                async |session, admin| match replication {
+                    true => describe::replication(session, admin, human_readable).await,
+                    false => describe::status(session, admin).await,
+                },
+            )
         }
         "add-controller" => voters::add(session, options),
         _ => {
-            let id = options.integer("controller-id", "/-i")?.ok_or_else(|| missing_argument(options, "controller-id", "i"))?;
+            let id = options
+                .integer("controller-id", "/-i")?
+                .ok_or_else(|| missing_argument(options, "controller-id", "i"))?;
             let Some(directory) = options.last("controller-directory-id") else {
                 return Err(missing_argument(options, "controller-directory-id", "d").into());
             };
@@ -95,5 +143,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn missing_argument(options: &Options, name: &str, letter: &str) -> Usage {
-    options.mistake(format!("argument --{name}/-{letter} is required"), format!("--{name} is missing"))
+    options.mistake(
+        format!("argument --{name}/-{letter} is required"),
+        format!("--{name} is missing"),
+    )
 }

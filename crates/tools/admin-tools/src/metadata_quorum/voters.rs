@@ -33,57 +33,108 @@ const WRONG_FILE_HINT: &str = "Is this a valid controller configuration file?";
 impl Controller {
     fn read(properties: &BTreeMap<String, String>) -> Result<Controller, Failure> {
         let odd = |text: String| Failure::new(format!("{text} {WRONG_FILE_HINT}"));
-        let id = properties.get("node.id").ok_or_else(|| odd("node.id not found in configuration file.".to_owned()))?;
-        let id: i32 = id.trim().parse().map_err(|_| Failure::new(format!("For input string: \"{id}\"")))?;
+        let id = properties
+            .get("node.id")
+            .ok_or_else(|| odd("node.id not found in configuration file.".to_owned()))?;
+        let id: i32 = id
+            .trim()
+            .parse()
+            .map_err(|_| Failure::new(format!("For input string: \"{id}\"")))?;
         if id < 0 {
             return Err(odd("node.id was negative in configuration file.".to_owned()));
         }
-        if !properties.get("process.roles").is_some_and(|roles| roles.contains("controller")) {
-            return Err(odd("process.roles did not contain 'controller' in configuration file.".to_owned()));
+        if !properties
+            .get("process.roles")
+            .is_some_and(|roles| roles.contains("controller"))
+        {
+            return Err(odd(
+                "process.roles did not contain 'controller' in configuration file.".to_owned(),
+            ));
         }
-        let first_log_dir = properties.get("log.dirs").and_then(|dirs| dirs.trim().split(',').next());
-        let directory = properties.get("metadata.log.dir").map(String::as_str).or(first_log_dir);
-        let directory = directory.ok_or_else(|| odd("Neither metadata.log.dir nor log.dirs were found.".to_owned()))?;
-        Ok(Controller { id, directory_id: directory_id(directory.trim())?, listeners: listeners(properties)? })
+        let first_log_dir = properties
+            .get("log.dirs")
+            .and_then(|dirs| dirs.trim().split(',').next());
+        let directory = properties
+            .get("metadata.log.dir")
+            .map(String::as_str)
+            .or(first_log_dir);
+        let directory = directory
+            .ok_or_else(|| odd("Neither metadata.log.dir nor log.dirs were found.".to_owned()))?;
+        Ok(Controller {
+            id,
+            directory_id: directory_id(directory.trim())?,
+            listeners: listeners(properties)?,
+        })
     }
 
     /// Formats the addresses as `CONTROLLER://host:9093`, separated by commas.
     fn addresses(&self) -> String {
-        self.listeners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        self.listeners
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 
 fn directory_id(directory: &str) -> Result<Uuid, Failure> {
     let meta = match Meta::read(directory) {
         Some(Ok(meta)) => meta,
-        Some(Err(reason)) => return Err(Failure::new(format!("Unable to read meta.properties from {directory}: {reason}"))),
+        Some(Err(reason)) => {
+            return Err(Failure::new(format!(
+                "Unable to read meta.properties from {directory}: {reason}"
+            )));
+        }
         None => {
             let failure = Failure::new(format!("Unable to read meta.properties from {directory}"));
-            return Err(failure.advise("run this command on the controller's host, after formatting its directory"));
+            return Err(failure.advise(
+                "run this command on the controller's host, after formatting its directory",
+            ));
         }
     };
-    meta.directory_id.ok_or_else(|| Failure::new(format!("No directory id found in {directory}")))
+    meta.directory_id
+        .ok_or_else(|| Failure::new(format!("No directory id found in {directory}")))
 }
 
 /// Returns the controller's endpoints, preferring `advertised.listeners` over `listeners`.
 fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener>, Failure> {
     let mut known = BTreeMap::new();
     for setting in ["listeners", "advertised.listeners"] {
-        let all = properties.get(setting).map(String::as_str).unwrap_or_default();
-        for text in all.split(',').map(str::trim).filter(|text| !text.is_empty()) {
+        let all = properties
+            .get(setting)
+            .map(String::as_str)
+            .unwrap_or_default();
+        for text in all
+            .split(',')
+            .map(str::trim)
+            .filter(|text| !text.is_empty())
+        {
             let malformed = || Failure::new(format!("Unable to parse {text} to a broker endpoint"));
             let (name, host, port) = parse_listener(text).ok_or_else(malformed)?;
             let name = name.to_uppercase();
             let host = if host.is_empty() { "localhost" } else { host }.to_owned();
-            known.insert(name.clone(), QuorumListener { name, host, port: port.parse().map_err(|_| malformed())? });
+            known.insert(
+                name.clone(),
+                QuorumListener {
+                    name,
+                    host,
+                    port: port.parse().map_err(|_| malformed())?,
+                },
+            );
         }
     }
     let Some(names) = properties.get("controller.listener.names") else {
-        return Err(Failure::new(format!("controller.listener.names was not found. {WRONG_FILE_HINT}")));
+        return Err(Failure::new(format!(
+            "controller.listener.names was not found. {WRONG_FILE_HINT}"
+        )));
     };
     let mut found = Vec::new();
     for name in names.split(',').map(|name| name.trim().to_uppercase()) {
-        let unknown = || Failure::new(format!("Cannot find information about controller listener name: {name}"));
+        let unknown = || {
+            Failure::new(format!(
+                "Cannot find information about controller listener name: {name}"
+            ))
+        };
         let listener = known.get(&name).ok_or_else(unknown)?;
         if !found.contains(listener) {
             found.push(listener.clone());
@@ -94,12 +145,19 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener
 
 pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let Some(path) = options.last("command-config") else {
-        let text = "You must supply the configuration file of the controller you are adding when using add-controller.";
+        let text = "You must supply the configuration file of the controller you are adding when \
+                    using add-controller.";
         let failure = Failure::new(text);
-        return Err(if session.compat() { failure } else { failure.advise("--command-config names it") }.into());
+        return Err(if session.compat() {
+            failure
+        } else {
+            failure.advise("--command-config names it")
+        }
+        .into());
     };
     let mut properties = connect::properties_file(session, path)?;
-    let unresolved = config_providers::resolve(&mut properties).map_err(|error| Failure::new(error.to_string()))?;
+    let unresolved = config_providers::resolve(&mut properties)
+        .map_err(|error| Failure::new(error.to_string()))?;
     for warning in unresolved {
         session.warn(format_args!("{path}: {warning}"));
     }
@@ -109,33 +167,60 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
         return print_added(session, &controller, true);
     }
     // Most of these are controller properties, so do not warn about unknown client properties.
-    let config = connect::admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
+    let config = connect::admin_builder(session, options, properties)?
+        .build()
+        .map_err(ConnectError::from)?;
     connect::with_client(session, &config, async |session, admin| {
         if !session.compat() {
             check_addition(session, admin, &controller, options).await?;
         }
         if !dry_run {
-            let adding = admin.add_raft_voter(controller.id, controller.directory_id, &controller.listeners);
-            session.with_progress("Adding the controller", adding).await?;
+            let adding = admin.add_raft_voter(
+                controller.id,
+                controller.directory_id,
+                &controller.listeners,
+            );
+            session
+                .with_progress("Adding the controller", adding)
+                .await?;
         }
         print_added(session, &controller, dry_run)
     })
 }
 
 /// Checks that the controller can be added, and that the quorum keeps a running majority.
-async fn check_addition(session: &mut Session, admin: &Admin, controller: &Controller, options: &Options) -> anyhow::Result<()> {
+async fn check_addition(
+    session: &mut Session,
+    admin: &Admin,
+    controller: &Controller,
+    options: &Options,
+) -> anyhow::Result<()> {
     let (id, quorum) = (controller.id, require_dynamic_quorum(admin).await?);
     let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
-    let observer = quorum.observers.iter().find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
+    let observer = quorum
+        .observers
+        .iter()
+        .find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
     match observer {
         Some(observer) if !is_voter && !options.has("force") => {
             let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
-            majority::require(session, admin, &quorum, &voters, &format!("adding controller {id}")).await?;
+            majority::require(
+                session,
+                admin,
+                &quorum,
+                &voters,
+                &format!("adding controller {id}"),
+            )
+            .await?;
         }
         // In a real run, the leader rejects existing voters and nodes that never fetched.
         _ if !options.has("dry-run") => {}
-        _ if is_voter => return Err(Failure::new(format!("controller {id} is already a voter")).into()),
-        None => session.warn(format_args!("controller {id} does not follow the leader yet; start it before you add it")),
+        _ if is_voter => {
+            return Err(Failure::new(format!("controller {id} is already a voter")).into());
+        }
+        None => session.warn(format_args!(
+            "controller {id} does not follow the leader yet; start it before you add it"
+        )),
         Some(_) => {}
     }
     Ok(())
@@ -144,17 +229,35 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
 /// Describes the quorum. Fails for a static quorum, recognized by voters without directory IDs.
 async fn require_dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
     let quorum = admin.describe_metadata_quorum().await?;
-    if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.replica_directory_id.is_zero()) {
-        let failure = Failure::new("cannot change the voters of a static quorum (controller.quorum.voters)");
-        return Err(failure.advise("run 'kafka-features upgrade --feature kraft.version=1' first").into());
+    if !quorum.voters.is_empty()
+        && quorum
+            .voters
+            .iter()
+            .all(|voter| voter.replica_directory_id.is_zero())
+    {
+        let failure =
+            Failure::new("cannot change the voters of a static quorum (controller.quorum.voters)");
+        return Err(failure
+            .advise("run 'kafka-features upgrade --feature kraft.version=1' first")
+            .into());
     }
     Ok(quorum)
 }
 
-fn print_added(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow::Result<Exit> {
-    let Controller { id, directory_id, .. } = controller;
+fn print_added(
+    session: &mut Session,
+    controller: &Controller,
+    dry_run: bool,
+) -> anyhow::Result<Exit> {
+    let Controller {
+        id, directory_id, ..
+    } = controller;
     if session.format() == Format::Json {
-        let addresses: Vec<String> = controller.listeners.iter().map(ToString::to_string).collect();
+        let addresses: Vec<String> = controller
+            .listeners
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let directory_id = directory_id.to_string();
         print_json(
             session,
@@ -162,12 +265,25 @@ fn print_added(session: &mut Session, controller: &Controller, dry_run: bool) ->
         )?;
         return Ok(Exit::SUCCESS);
     }
-    let begin = if dry_run { "DRY RUN of adding" } else { "Added" };
-    writeln!(session.out, "{begin} controller {id} with directory id {directory_id} and endpoints: {}", controller.addresses())?;
+    let begin = if dry_run {
+        "DRY RUN of adding"
+    } else {
+        "Added"
+    };
+    writeln!(
+        session.out,
+        "{begin} controller {id} with directory id {directory_id} and endpoints: {}",
+        controller.addresses()
+    )?;
     Ok(Exit::SUCCESS)
 }
 
-pub(super) fn remove(session: &mut Session, options: &Options, id: i32, directory: &str) -> anyhow::Result<Exit> {
+pub(super) fn remove(
+    session: &mut Session,
+    options: &Options,
+    id: i32,
+    directory: &str,
+) -> anyhow::Result<Exit> {
     let unregisters = options.has("unregister");
     if unregisters && session.compat() {
         return Err(Usage::new("unrecognized arguments: '--unregister'").into());
@@ -175,66 +291,139 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
     if id < 0 {
         return Err(Failure::new(format!("Invalid negative --controller-id: {id}")).into());
     }
-    let malformed = |_| Failure::new(format!("Failed to parse --controller-directory-id: {}", kafkas_uuid_error(directory)));
+    let malformed = |_| {
+        Failure::new(format!(
+            "Failed to parse --controller-directory-id: {}",
+            kafkas_uuid_error(directory)
+        ))
+    };
     let directory_id: Uuid = directory.parse().map_err(malformed)?;
     let dry_run = options.has("dry-run");
     if dry_run && session.compat() {
         return print_removed(session, id, directory_id, true, false);
     }
-    connect::with_admin(session, options, "removeRaftVoter", async |session, admin| {
-        if unregisters {
-            require_controller_unregistration(admin).await?;
-        }
-        if !session.compat() && !confirm_removal(session, admin, id, directory_id, options).await? {
-            return Ok(Exit::FAILURE);
-        }
-        if !dry_run {
-            session.with_progress("Removing the controller", admin.remove_raft_voter(id, directory_id)).await?;
-        }
-        if unregisters
-            && !dry_run
-            && let Err(error) = session.with_progress("Unregistering the controller", admin.unregister_controller(id)).await
-        {
-            print_removed(session, id, directory_id, false, false)?;
-            let failure = Failure::new(format!("Failed to unregister controller {id}: {error}"));
-            return Err(failure.advise(format!("run 'kafka-cluster unregister-controller --id {id}'")).into());
-        }
-        print_removed(session, id, directory_id, dry_run, unregisters)
-    })
+    connect::with_admin(
+        session,
+        options,
+        "removeRaftVoter",
+        async |session, admin| {
+            if unregisters {
+                require_controller_unregistration(admin).await?;
+            }
+            if !session.compat()
+                && !confirm_removal(session, admin, id, directory_id, options).await?
+            {
+                return Ok(Exit::FAILURE);
+            }
+            if !dry_run {
+                session
+                    .with_progress(
+                        "Removing the controller",
+                        admin.remove_raft_voter(id, directory_id),
+                    )
+                    .await?;
+            }
+            if unregisters
+                && !dry_run
+                && let Err(error) = session
+                    .with_progress(
+                        "Unregistering the controller",
+                        admin.unregister_controller(id),
+                    )
+                    .await
+            {
+                print_removed(session, id, directory_id, false, false)?;
+                let failure =
+                    Failure::new(format!("Failed to unregister controller {id}: {error}"));
+                return Err(failure
+                    .advise(format!(
+                        "run 'kafka-cluster unregister-controller --id {id}'"
+                    ))
+                    .into());
+            }
+            print_removed(session, id, directory_id, dry_run, unregisters)
+        },
+    )
 }
 
 /// Checks that the voter exists and a majority stays online after its removal, then prompts.
-async fn confirm_removal(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
+async fn confirm_removal(
+    session: &mut Session,
+    admin: &Admin,
+    id: i32,
+    directory_id: Uuid,
+    options: &Options,
+) -> anyhow::Result<bool> {
     let quorum = require_dynamic_quorum(admin).await?;
     let voters = &quorum.voters;
-    let ids = voters.iter().map(|voter| voter.replica_id.to_string()).collect::<Vec<_>>().join(", ");
+    let ids = voters
+        .iter()
+        .map(|voter| voter.replica_id.to_string())
+        .collect::<Vec<_>>()
+        .join(", ");
     match voters.iter().find(|voter| voter.replica_id == id) {
         None => {
-            let failure = Failure::new(format!("controller {id} is not a voter; the voters are {ids}"));
-            let advice = format!("'kafka-cluster unregister-controller --id {id}' only unregisters it");
-            return Err(if options.has("unregister") { failure.advise(advice) } else { failure }.into());
+            let failure = Failure::new(format!(
+                "controller {id} is not a voter; the voters are {ids}"
+            ));
+            let advice =
+                format!("'kafka-cluster unregister-controller --id {id}' only unregisters it");
+            return Err(if options.has("unregister") {
+                failure.advise(advice)
+            } else {
+                failure
+            }
+            .into());
         }
         Some(voter) if voter.replica_directory_id != directory_id => {
             let actual = voter.replica_directory_id;
-            return Err(Failure::new(format!("the directory id of controller {id} is {actual}, not {directory_id}")).into());
+            return Err(Failure::new(format!(
+                "the directory id of controller {id} is {actual}, not {directory_id}"
+            ))
+            .into());
         }
         Some(_) => {}
     }
     if !options.has("force") {
-        let others: Vec<&QuorumReplica> = voters.iter().filter(|voter| voter.replica_id != id).collect();
+        let others: Vec<&QuorumReplica> = voters
+            .iter()
+            .filter(|voter| voter.replica_id != id)
+            .collect();
         if others.is_empty() {
-            return Err(Failure::new(format!("controller {id} is the only voter")).advise("add another voter first").into());
+            return Err(Failure::new(format!("controller {id} is the only voter"))
+                .advise("add another voter first")
+                .into());
         }
-        majority::require(session, admin, &quorum, &others, &format!("removing controller {id}")).await?;
+        majority::require(
+            session,
+            admin,
+            &quorum,
+            &others,
+            &format!("removing controller {id}"),
+        )
+        .await?;
     }
     if options.has("dry-run") {
         return Ok(true);
     }
-    let leads = if quorum.leader_id == id { ", which leads it," } else { "" };
-    session.confirm(&format!("Remove controller {id}{leads} from the quorum of {ids}?"), false)
+    let leads = if quorum.leader_id == id {
+        ", which leads it,"
+    } else {
+        ""
+    };
+    session.confirm(
+        &format!("Remove controller {id}{leads} from the quorum of {ids}?"),
+        false,
+    )
 }
 
-fn print_removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool, is_unregistered: bool) -> anyhow::Result<Exit> {
+fn print_removed(
+    session: &mut Session,
+    id: i32,
+    directory_id: Uuid,
+    dry_run: bool,
+    is_unregistered: bool,
+) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let mut change = json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run});
         if is_unregistered {
@@ -244,10 +433,25 @@ fn print_removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bo
         return Ok(Exit::SUCCESS);
     }
     // The double space matches Kafka's output.
-    let begin = if dry_run { "DRY RUN of removing " } else { "Removed " };
-    writeln!(session.out, "{begin} KRaft controller {id} with directory id {directory_id}")?;
+    let begin = if dry_run {
+        "DRY RUN of removing "
+    } else {
+        "Removed "
+    };
+    writeln!(
+        session.out,
+        "{begin} KRaft controller {id} with directory id {directory_id}"
+    )?;
     if is_unregistered {
-        writeln!(session.out, "{} KRaft controller {id}", if dry_run { "DRY RUN of unregistering" } else { "Unregistered" })?;
+        writeln!(
+            session.out,
+            "{} KRaft controller {id}",
+            if dry_run {
+                "DRY RUN of unregistering"
+            } else {
+                "Unregistered"
+            }
+        )?;
     }
     Ok(Exit::SUCCESS)
 }
@@ -257,7 +461,10 @@ mod tests {
     use super::*;
 
     fn properties(lines: &[(&str, &str)]) -> BTreeMap<String, String> {
-        lines.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+        lines
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect()
     }
 
     #[test]
@@ -278,17 +485,43 @@ mod tests {
             ("controller.listener.names", "CONTROLLER,second"),
         ]);
         let controller = Controller::read(&file).expect("read");
-        assert_eq!((controller.id, controller.directory_id), (3, Uuid::from_u128(7)));
-        assert_eq!(controller.addresses(), "CONTROLLER://c3:9093, SECOND://[::1]:9094");
+        assert_eq!(
+            (controller.id, controller.directory_id),
+            (3, Uuid::from_u128(7))
+        );
+        assert_eq!(
+            controller.addresses(),
+            "CONTROLLER://c3:9093, SECOND://[::1]:9094"
+        );
     }
 
     #[test]
     fn error_names_the_missing_property() {
-        let message = |lines: &[(&str, &str)]| Controller::read(&properties(lines)).expect_err("refused").to_string();
-        assert_eq!(message(&[]), "node.id not found in configuration file. Is this a valid controller configuration file?");
-        assert!(message(&[("node.id", "1"), ("process.roles", "broker")]).starts_with("process.roles did not contain 'controller'"));
-        assert!(message(&[("node.id", "1"), ("process.roles", "controller")]).starts_with("Neither metadata.log.dir nor log.dirs"));
+        let message = |lines: &[(&str, &str)]| {
+            Controller::read(&properties(lines))
+                .expect_err("refused")
+                .to_string()
+        };
+        assert_eq!(
+            message(&[]),
+            "node.id not found in configuration file. Is this a valid controller configuration \
+             file?"
+        );
+        assert!(
+            message(&[("node.id", "1"), ("process.roles", "broker")])
+                .starts_with("process.roles did not contain 'controller'")
+        );
+        assert!(
+            message(&[("node.id", "1"), ("process.roles", "controller")])
+                .starts_with("Neither metadata.log.dir nor log.dirs")
+        );
         assert!(listeners(&properties(&[("listeners", "A://:1")])).is_err());
-        assert!(listeners(&properties(&[("listeners", "A://:1"), ("controller.listener.names", "B")])).is_err());
+        assert!(
+            listeners(&properties(&[
+                ("listeners", "A://:1"),
+                ("controller.listener.names", "B")
+            ]))
+            .is_err()
+        );
     }
 }

@@ -28,20 +28,68 @@ const fn define_command(
     count: (usize, usize),
     shell_only: bool,
 ) -> CommandDef {
-    CommandDef { name, about, operands, count, shell_only }
+    CommandDef {
+        name,
+        about,
+        operands,
+        count,
+        shell_only,
+    }
 }
 
 const UNLIMITED_ARGS: usize = usize::MAX;
 static COMMANDS: [CommandDef; 10] = [
-    define_command("cat", "Show the contents of metadata files.", " targets [targets ...]", (1, UNLIMITED_ARGS), false),
-    define_command("cd", "Set the current working directory.", " [target]", (0, 1), true),
+    define_command(
+        "cat",
+        "Show the contents of metadata files.",
+        " targets [targets ...]",
+        (1, UNLIMITED_ARGS),
+        false,
+    ),
+    define_command(
+        "cd",
+        "Set the current working directory.",
+        " [target]",
+        (0, 1),
+        true,
+    ),
     define_command("exit", "Exit the metadata shell.", "", (0, 0), true),
-    define_command("find", "Search for nodes in the directory hierarchy.", " [paths [paths ...]]", (0, UNLIMITED_ARGS), false),
+    define_command(
+        "find",
+        "Search for nodes in the directory hierarchy.",
+        " [paths [paths ...]]",
+        (0, UNLIMITED_ARGS),
+        false,
+    ),
     define_command("help", "Display this help message.", "", (0, 0), true),
-    define_command("history", "Print command history.", " [numEntriesToShow]", (0, 1), true),
-    define_command("ls", "List metadata nodes.", " [targets [targets ...]]", (0, UNLIMITED_ARGS), false),
-    define_command("man", "Show the help text for a specific command.", " cmd", (1, 1), true),
-    define_command("pwd", "Print the current working directory.", "", (0, 0), true),
+    define_command(
+        "history",
+        "Print command history.",
+        " [numEntriesToShow]",
+        (0, 1),
+        true,
+    ),
+    define_command(
+        "ls",
+        "List metadata nodes.",
+        " [targets [targets ...]]",
+        (0, UNLIMITED_ARGS),
+        false,
+    ),
+    define_command(
+        "man",
+        "Show the help text for a specific command.",
+        " cmd",
+        (1, 1),
+        true,
+    ),
+    define_command(
+        "pwd",
+        "Print the current working directory.",
+        "",
+        (0, 0),
+        true,
+    ),
     define_command(
         "tree",
         "Show the contents of metadata nodes in a tree structure.",
@@ -68,33 +116,73 @@ pub(super) struct Shell {
 
 impl Shell {
     pub(super) fn new(image: Arc<MetadataImage>, is_on_terminal: bool) -> Shell {
-        Shell { tree: Tree::new(image), directory: "/".to_owned(), is_on_terminal, is_over: false }
+        Shell {
+            tree: Tree::new(image),
+            directory: "/".to_owned(),
+            is_on_terminal,
+            is_over: false,
+        }
     }
 
     /// Returns a name for printing, escaped on a terminal so that it cannot span lines.
     fn shown(&self, name: &str) -> String {
-        if self.is_on_terminal { printable(name) } else { name.to_owned() }
+        if self.is_on_terminal {
+            printable(name)
+        } else {
+            name.to_owned()
+        }
     }
 
     /// Runs a command and prints its result. Errors are part of the output, as in Kafka's shell.
-    pub(super) fn run(&mut self, words: &[String], shell: Option<&ShellContext<'_>>, out: &mut dyn Write) -> io::Result<()> {
-        let words = &words[..words.iter().rposition(|word| !word.is_empty()).map_or(0, |last| last + 1)];
-        let Some((first, operands)) = words.split_first() else { return Ok(()) };
-        let known: Vec<&CommandDef> = COMMANDS.iter().filter(|kind| shell.is_some() || !kind.shell_only).collect();
+    pub(super) fn run(
+        &mut self,
+        words: &[String],
+        shell: Option<&ShellContext<'_>>,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        let words = &words[..words
+            .iter()
+            .rposition(|word| !word.is_empty())
+            .map_or(0, |last| last + 1)];
+        let Some((first, operands)) = words.split_first() else {
+            return Ok(());
+        };
+        let known: Vec<&CommandDef> = COMMANDS
+            .iter()
+            .filter(|kind| shell.is_some() || !kind.shell_only)
+            .collect();
         let Some(kind) = known.iter().find(|kind| kind.name == first) else {
             // Abbreviated commands are rejected, but the error suggests the full name.
-            return match known.iter().filter(|kind| kind.name.starts_with(first.as_str())).collect::<Vec<_>>()[..] {
-                [near] => writeln!(out, "invalid choice: '{first}': did you mean '{}'?", near.name),
+            return match known
+                .iter()
+                .filter(|kind| kind.name.starts_with(first.as_str()))
+                .collect::<Vec<_>>()[..]
+            {
+                [near] => writeln!(
+                    out,
+                    "invalid choice: '{first}': did you mean '{}'?",
+                    near.name
+                ),
                 _ => {
-                    let names: Vec<String> = known.iter().map(|kind| format!("'{}'", kind.name)).collect();
-                    writeln!(out, "invalid choice: '{first}' (choose from {})", names.join(", "))
+                    let names: Vec<String> = known
+                        .iter()
+                        .map(|kind| format!("'{}'", kind.name))
+                        .collect();
+                    writeln!(
+                        out,
+                        "invalid choice: '{first}' (choose from {})",
+                        names.join(", ")
+                    )
                 }
             };
         };
         if operands.len() < kind.count.0 {
             return writeln!(out, "too few arguments");
         }
-        if let Some(extra) = operands.get(kind.count.1..).filter(|extra| !extra.is_empty()) {
+        if let Some(extra) = operands
+            .get(kind.count.1..)
+            .filter(|extra| !extra.is_empty())
+        {
             return writeln!(out, "unrecognized arguments: '{}'", extra.join(" "));
         }
         match kind.name {
@@ -106,7 +194,11 @@ impl Shell {
             }
             "find" => self.find(operands, out),
             "help" => help(out),
-            "history" => history(operands.first(), shell.map_or(&[][..], |shell| shell.history), out),
+            "history" => history(
+                operands.first(),
+                shell.map_or(&[][..], |shell| shell.history),
+                out,
+            ),
             "ls" => self.ls(operands, shell.and_then(|shell| shell.width), out),
             "man" => man(&operands[0], out),
             "pwd" => writeln!(out, "{}", self.directory),
@@ -118,13 +210,32 @@ impl Shell {
     /// unescaped, so names with control characters are omitted.
     pub(super) fn completions(&self, path: &str) -> Vec<String> {
         let (before, last) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
-        let Some(PathMatch { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop()
-        else {
+        let Some(PathMatch { node, .. }) = glob::find(
+            &self.tree,
+            &self.directory,
+            if before.is_empty() { "." } else { before },
+        )
+        .pop() else {
             return Vec::new();
         };
-        let slash = |name: &str| if self.tree.child(&node, name).is_some_and(|child| child.is_directory()) { "/" } else { "" };
-        let names = self.tree.names(&node).into_iter().filter(|name| name.starts_with(last) && !name.contains(escape::is_terminal_control));
-        names.map(|name| format!("{before}{name}{}", slash(&name))).collect()
+        let slash = |name: &str| {
+            if self
+                .tree
+                .child(&node, name)
+                .is_some_and(|child| child.is_directory())
+            {
+                "/"
+            } else {
+                ""
+            }
+        };
+        let names =
+            self.tree.names(&node).into_iter().filter(|name| {
+                name.starts_with(last) && !name.contains(escape::is_terminal_control)
+            });
+        names
+            .map(|name| format!("{before}{name}{}", slash(&name)))
+            .collect()
     }
 
     fn cat(&self, targets: &[String], out: &mut dyn Write) -> io::Result<()> {
@@ -174,7 +285,11 @@ impl Shell {
     fn print_paths(&self, path: &str, node: &Node, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out, "{}", self.shown(path))?;
         for name in self.tree.names(node) {
-            let below = if path == "/" { format!("/{name}") } else { format!("{path}/{name}") };
+            let below = if path == "/" {
+                format!("/{name}")
+            } else {
+                format!("{path}/{name}")
+            };
             if let Some(child) = self.tree.child(node, &name) {
                 self.print_paths(&below, &child, out)?;
             }
@@ -191,7 +306,12 @@ impl Shell {
             }
             for found in found {
                 if found.node.is_directory() {
-                    let names: Vec<String> = self.tree.names(&found.node).iter().map(|name| self.shown(name)).collect();
+                    let names: Vec<String> = self
+                        .tree
+                        .names(&found.node)
+                        .iter()
+                        .map(|name| self.shown(name))
+                        .collect();
                     directories.push((self.shown(found.name()), names));
                 } else {
                     files.push(self.shown(found.name()));
@@ -219,7 +339,9 @@ impl Shell {
             if found.is_empty() {
                 writeln!(out, "tree: {target}: No such file or directory.")?;
             }
-            found.iter().try_for_each(|found| self.print_tree(&found.node, 0, out))?;
+            found
+                .iter()
+                .try_for_each(|found| self.print_tree(&found.node, 0, out))?;
         }
         Ok(())
     }
@@ -240,7 +362,11 @@ impl Shell {
 }
 
 fn paths_or_cwd(paths: &[String]) -> Vec<&str> {
-    let named: Vec<&str> = paths.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
+    let named: Vec<&str> = paths
+        .iter()
+        .map(String::as_str)
+        .filter(|path| !path.is_empty())
+        .collect();
     if named.is_empty() { vec!["."] } else { named }
 }
 
@@ -250,8 +376,17 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
         return Ok(());
     }
     let widths = |columns: usize| -> Vec<usize> {
-        let column = |names: &[String]| names.iter().map(|name| name.chars().count() + 2).max().unwrap_or(0);
-        names.chunks(names.len().div_ceil(columns)).map(column).collect()
+        let column = |names: &[String]| {
+            names
+                .iter()
+                .map(|name| name.chars().count() + 2)
+                .max()
+                .unwrap_or(0)
+        };
+        names
+            .chunks(names.len().div_ceil(columns))
+            .map(column)
+            .collect()
     };
     let most = width.map_or(1, |width| (width / 4).max(1));
     let fits = |columns: &usize| {
@@ -261,9 +396,20 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
     let columns = (2..=most.min(names.len())).rev().find(fits).unwrap_or(1);
     let (widths, lines) = (widths(columns), names.len().div_ceil(columns));
     for line in 0..lines {
-        let cells = (0..columns).filter_map(|column| Some((column, names.get(line + column * lines)?)));
-        let text: String =
-            cells.map(|(column, name)| format!("{name:<0$}", if column + 1 < columns { widths[column] } else { 0 })).collect();
+        let cells =
+            (0..columns).filter_map(|column| Some((column, names.get(line + column * lines)?)));
+        let text: String = cells
+            .map(|(column, name)| {
+                format!(
+                    "{name:<0$}",
+                    if column + 1 < columns {
+                        widths[column]
+                    } else {
+                        0
+                    }
+                )
+            })
+            .collect();
         writeln!(out, "{text}")?;
     }
     Ok(())
@@ -273,22 +419,43 @@ fn history(count: Option<&String>, lines: &[String], out: &mut dyn Write) -> io:
     let count = match count.map(|count| (count, count.parse::<i32>())) {
         None => lines.len(),
         Some((_, Ok(count))) => usize::try_from(count).unwrap_or(0).min(lines.len()),
-        Some((count, Err(_))) => return writeln!(out, "argument numEntriesToShow: could not convert '{count}' to Integer (32 bits)"),
+        Some((count, Err(_))) => {
+            return writeln!(
+                out,
+                "argument numEntriesToShow: could not convert '{count}' to Integer (32 bits)"
+            );
+        }
     };
-    lines.iter().enumerate().skip(lines.len() - count).try_for_each(|(at, line)| writeln!(out, "{at:>5}  {line}"))
+    lines
+        .iter()
+        .enumerate()
+        .skip(lines.len() - count)
+        .try_for_each(|(at, line)| writeln!(out, "{at:>5}  {line}"))
 }
 
 fn man(name: &str, out: &mut dyn Write) -> io::Result<()> {
     match COMMANDS.iter().find(|kind| kind.name == name) {
-        Some(kind) => writeln!(out, "{name}: {}\n\nusage: {name}{}", kind.about, kind.operands),
-        None => writeln!(out, "man: unknown command {name}. Type help to get a list of commands."),
+        Some(kind) => writeln!(
+            out,
+            "{name}: {}\n\nusage: {name}{}",
+            kind.about, kind.operands
+        ),
+        None => writeln!(
+            out,
+            "man: unknown command {name}. Type help to get a list of commands."
+        ),
     }
 }
 
 fn help(out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "Welcome to the Apache Kafka metadata shell.\n")?;
-    COMMANDS.iter().try_for_each(|kind| writeln!(out, "  {:<9}{}", kind.name, kind.about))?;
-    writeln!(out, "\nPaths may have wildcards: *, ? and {{a,b}}. 'man COMMAND' shows what a command takes.")
+    COMMANDS
+        .iter()
+        .try_for_each(|kind| writeln!(out, "  {:<9}{}", kind.name, kind.about))?;
+    writeln!(
+        out,
+        "\nPaths may have wildcards: *, ? and {{a,b}}. 'man COMMAND' shows what a command takes."
+    )
 }
 
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
@@ -301,15 +468,26 @@ mod tests {
 
     #[test]
     fn names_take_the_columns_that_fit() {
-        let names: Vec<String> = ["acls", "clientQuotas", "cluster", "configs", "scram"].map(str::to_owned).into();
+        let names: Vec<String> = ["acls", "clientQuotas", "cluster", "configs", "scram"]
+            .map(str::to_owned)
+            .into();
         let printed = |width| {
             let mut out = Vec::new();
             print_columns(&names, width, &mut out).unwrap();
             String::from_utf8(out).unwrap()
         };
-        assert_eq!(printed(None), "acls\nclientQuotas\ncluster\nconfigs\nscram\n");
-        assert_eq!(printed(Some(80)), "acls  clientQuotas  cluster  configs  scram\n");
-        assert_eq!(printed(Some(25)), "acls          configs\nclientQuotas  scram\ncluster       \n");
+        assert_eq!(
+            printed(None),
+            "acls\nclientQuotas\ncluster\nconfigs\nscram\n"
+        );
+        assert_eq!(
+            printed(Some(80)),
+            "acls  clientQuotas  cluster  configs  scram\n"
+        );
+        assert_eq!(
+            printed(Some(25)),
+            "acls          configs\nclientQuotas  scram\ncluster       \n"
+        );
         assert_eq!(printed(Some(5)), printed(None));
     }
 }

@@ -34,17 +34,28 @@ pub(super) fn components(directory: &str, path: &str) -> Vec<String> {
 
 /// Returns all nodes that match a path, in order.
 pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
-    let mut found = vec![PathMatch { path: Vec::new(), node: Node::Root }];
+    let mut found = vec![PathMatch {
+        path: Vec::new(),
+        node: Node::Root,
+    }];
     for component in components(directory, path) {
-        let pattern = glob_to_regex(&component).and_then(|expression| Pattern::whole(&expression).ok());
+        let pattern =
+            glob_to_regex(&component).and_then(|expression| Pattern::whole(&expression).ok());
         let below = |parent: PathMatch| {
             let names = match &pattern {
                 None => vec![component.clone()],
-                Some(pattern) => tree.names(&parent.node).into_iter().filter(|name| pattern.is_match(name).unwrap_or(false)).collect(),
+                Some(pattern) => tree
+                    .names(&parent.node)
+                    .into_iter()
+                    .filter(|name| pattern.is_match(name).unwrap_or(false))
+                    .collect(),
             };
             let child = |name: String| {
                 let node = tree.child(&parent.node, &name)?;
-                Some(PathMatch { path: parent.path.iter().cloned().chain([name]).collect(), node })
+                Some(PathMatch {
+                    path: parent.path.iter().cloned().chain([name]).collect(),
+                    node,
+                })
             };
             names.into_iter().filter_map(child).collect::<Vec<_>>()
         };
@@ -67,7 +78,11 @@ fn glob_to_regex(glob: &str) -> Option<String> {
             ',' if in_group => expression.push_str(")|(?:"),
             '}' if in_group => expression.push_str("))"),
             letter => {
-                let letter = if letter == '\\' { letters.next().unwrap_or('\\') } else { letter };
+                let letter = if letter == '\\' {
+                    letters.next().unwrap_or('\\')
+                } else {
+                    letter
+                };
                 expression.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4])));
                 continue;
             }
@@ -88,14 +103,22 @@ mod tests {
 
     #[test]
     fn paths_resolve_against_the_current_directory() {
-        assert_eq!(components("/image/topics", "../acls/./byId/"), ["image", "acls", "byId"]);
-        assert_eq!(components("/image", "/local//version"), ["local", "version"]);
+        assert_eq!(
+            components("/image/topics", "../acls/./byId/"),
+            ["image", "acls", "byId"]
+        );
+        assert_eq!(
+            components("/image", "/local//version"),
+            ["local", "version"]
+        );
         assert!(components("/image", "../../..").is_empty());
     }
 
     #[test]
     fn wildcards_match_whole_names() {
-        let matches = |glob: &str, name: &str| glob_to_regex(glob).map(|it| Pattern::whole(&it).unwrap().is_match(name).unwrap());
+        let matches = |glob: &str, name: &str| {
+            glob_to_regex(glob).map(|it| Pattern::whole(&it).unwrap().is_match(name).unwrap())
+        };
         assert_eq!(matches("by{Name,Id}", "byId"), Some(true));
         assert_eq!(matches("by{Name,Id}", "byIds"), Some(false));
         assert_eq!(matches("a.?*", "a.b"), Some(true));

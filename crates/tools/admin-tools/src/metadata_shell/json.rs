@@ -12,8 +12,17 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
     let root = ["/".to_owned()];
     let (command, paths) = match words {
         [command] if command == "ls" || command == "find" => (command, &root[..]),
-        [command, paths @ ..] if ["cat", "find", "ls", "tree"].contains(&command.as_str()) && !paths.is_empty() => (command, paths),
-        _ => return Err(Usage::new("--output json needs a command: ls, find, cat PATH or tree PATH").into()),
+        [command, paths @ ..]
+            if ["cat", "find", "ls", "tree"].contains(&command.as_str()) && !paths.is_empty() =>
+        {
+            (command, paths)
+        }
+        _ => {
+            return Err(Usage::new(
+                "--output json needs a command: ls, find, cat PATH or tree PATH",
+            )
+            .into());
+        }
     };
     let mut nodes = Vec::new();
     for path in paths {
@@ -37,7 +46,12 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
 fn add_subtree(tree: &Tree, path: &str, node: &Node, nodes: &mut Vec<Value>) {
     nodes.push(json!({"path": path, "isDirectory": node.is_directory()}));
     for (name, child) in children(tree, node) {
-        add_subtree(tree, &format!("{}/{name}", path.trim_end_matches('/')), &child, nodes);
+        add_subtree(
+            tree,
+            &format!("{}/{name}", path.trim_end_matches('/')),
+            &child,
+            nodes,
+        );
     }
 }
 
@@ -45,10 +59,17 @@ fn add_subtree(tree: &Tree, path: &str, node: &Node, nodes: &mut Vec<Value>) {
 fn content(tree: &Tree, node: &Node) -> Value {
     match node {
         Node::File(text) => json!(text),
-        _ => children(tree, node).into_iter().map(|(name, child)| (name, content(tree, &child))).collect::<Map<_, _>>().into(),
+        _ => children(tree, node)
+            .into_iter()
+            .map(|(name, child)| (name, content(tree, &child)))
+            .collect::<Map<_, _>>()
+            .into(),
     }
 }
 
 fn children(tree: &Tree, node: &Node) -> Vec<(String, Node)> {
-    tree.names(node).into_iter().filter_map(|name| tree.child(node, &name).map(|child| (name, child))).collect()
+    tree.names(node)
+        .into_iter()
+        .filter_map(|name| tree.child(node, &name).map(|child| (name, child)))
+        .collect()
 }

@@ -27,37 +27,67 @@ pub(super) fn image(session: &mut Session, path: &Path) -> anyhow::Result<Arc<Me
 }
 
 /// Loads the newest snapshot in a directory, and then the log after it.
-fn load_directory(session: &mut Session, loader: &mut MetadataLoader, dir: &Path) -> anyhow::Result<()> {
+fn load_directory(
+    session: &mut Session,
+    loader: &mut MetadataLoader,
+    dir: &Path,
+) -> anyhow::Result<()> {
     let below = dir.join(CLUSTER_METADATA_DIR);
     let dir = if below.is_dir() { below.as_path() } else { dir };
     let mut paths = fs::list(dir)?;
     paths.shared_sort();
-    let name = |path: &Path| path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
-    let newest = paths.iter().filter_map(|path| Some((SnapshotId::from_file_name(&name(path))?, path))).max();
-    let logs: Vec<&PathBuf> = paths.iter().filter(|path| name(path).ends_with(".log")).collect();
+    let name = |path: &Path| {
+        path.file_name()
+            .and_then(|name| name.to_str())
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let newest = paths
+        .iter()
+        .filter_map(|path| Some((SnapshotId::from_file_name(&name(path))?, path)))
+        .max();
+    let logs: Vec<&PathBuf> = paths
+        .iter()
+        .filter(|path| name(path).ends_with(".log"))
+        .collect();
     if newest.is_none() && logs.is_empty() {
         let failure = Failure::new(format!("{} contains no cluster metadata", dir.display()));
-        return Err(failure.advise("specify a data directory (log.dirs) of a broker or controller").into());
+        return Err(failure
+            .advise("specify a data directory (log.dirs) of a broker or controller")
+            .into());
     }
     let mut from = 0;
     // The snapshot at offset 0 holds only bootstrap records, not state.
     if let Some((id, path)) = newest.filter(|(id, _)| id.end_offset > 0) {
-        let snapshot =
-            Snapshot::parse(&Bytes::from(fs::read(path)?)).map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
+        let snapshot = Snapshot::parse(&Bytes::from(fs::read(path)?))
+            .map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
         let records: Vec<MetadataRecord> = snapshot
             .values
             .into_iter()
             .map(|value| MetadataRecord::from_value(value).map(|(record, _)| record))
             .collect::<Result<_, _>>()?;
-        loader.load_snapshot(&records, Provenance { offset: id.end_offset - 1, epoch: id.epoch, timestamp_ms: 0 })?;
+        loader.load_snapshot(
+            &records,
+            Provenance {
+                offset: id.end_offset - 1,
+                epoch: id.epoch,
+                timestamp_ms: 0,
+            },
+        )?;
         from = id.end_offset;
     }
-    logs.into_iter().try_for_each(|path| load_file(session, loader, path, from))
+    logs.into_iter()
+        .try_for_each(|path| load_file(session, loader, path, from))
 }
 
 /// Loads a file's batches, starting at offset `from`. Snapshots are read like logs, as in Kafka's
 /// tool. Records that cannot be read are reported and skipped.
-fn load_file(session: &mut Session, loader: &mut MetadataLoader, path: &Path, from: i64) -> anyhow::Result<()> {
+fn load_file(
+    session: &mut Session,
+    loader: &mut MetadataLoader,
+    path: &Path,
+    from: i64,
+) -> anyhow::Result<()> {
     let file = LogFile::open(path)?;
     let mut batches = file.batches(0, u64::MAX);
     while let Some(batch) = batches.next_batch()? {
@@ -65,18 +95,31 @@ fn load_file(session: &mut Session, loader: &mut MetadataLoader, path: &Path, fr
             continue;
         }
         let bytes = batches.bytes(&batch)?;
-        let view = BatchView::parse(&bytes).map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
+        let view = BatchView::parse(&bytes)
+            .map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
         let mut records = Vec::new();
         for record in view.records() {
-            let record = record.map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
+            let record =
+                record.map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
             match MetadataRecord::from_value(record.value.clone().unwrap_or_default()) {
                 Ok((read, _)) => records.push(read),
-                Err(error) => session.warn(format_args!("skipping the unreadable record at offset {}: {error}", record.offset)),
+                Err(error) => session.warn(format_args!(
+                    "skipping the unreadable record at offset {}: {error}",
+                    record.offset
+                )),
             }
         }
-        let (base_offset, epoch, timestamp_ms) =
-            (batch.header.base_offset, batch.header.partition_leader_epoch, batch.header.max_timestamp);
-        loader.load(&CommittedBatch { base_offset, epoch, timestamp_ms, records: &records })?;
+        let (base_offset, epoch, timestamp_ms) = (
+            batch.header.base_offset,
+            batch.header.partition_leader_epoch,
+            batch.header.max_timestamp,
+        );
+        loader.load(&CommittedBatch {
+            base_offset,
+            epoch,
+            timestamp_ms,
+            records: &records,
+        })?;
         loader.passed(batch.header.last_offset(), epoch, timestamp_ms);
     }
     Ok(())

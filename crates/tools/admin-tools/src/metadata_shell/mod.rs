@@ -23,37 +23,55 @@ use ottla_cli::tool::{Parser, Tool};
 
 use commands::Shell;
 
-pub const TOOL: Tool = Tool { name: "kafka-metadata-shell", parser: Parser::Argparse4jOrFail, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-metadata-shell",
+    parser: Parser::Argparse4jOrFail,
+    command,
+    run,
+};
 
 fn command() -> Command {
-    let command = args::command("kafka-metadata-shell", "Browse cluster metadata as a file tree")
-        .args([
-            value("snapshot", "PATH", "Snapshot (.checkpoint), metadata log segment or data directory")
-                .value_hint(clap::ValueHint::AnyPath),
-            Arg::new("command")
-                .value_name("COMMAND")
-                .num_args(0..)
-                .help("Command to run: ls, cat, find or tree [default: interactive shell]"),
-        ])
-        .after_help(
-            "Examples:\n  \
+    let command = args::command(
+        "kafka-metadata-shell",
+        "Browse cluster metadata as a file tree",
+    )
+    .args([
+        value(
+            "snapshot",
+            "PATH",
+            "Snapshot (.checkpoint), metadata log segment or data directory",
+        )
+        .value_hint(clap::ValueHint::AnyPath),
+        Arg::new("command")
+            .value_name("COMMAND")
+            .num_args(0..)
+            .help("Command to run: ls, cat, find or tree [default: interactive shell]"),
+    ])
+    .after_help(
+        "Examples:\n  \
              kafka-metadata-shell --snapshot /var/lib/kafka/data\n  \
              kafka-metadata-shell --snapshot /var/lib/kafka/data tree /image/topics/byName",
-        );
+    );
     args::with_general_args(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if !options.has("snapshot") {
         return Err(options
-            .mistake("argument --snapshot/-s is required", "--snapshot is missing: specify a snapshot or a data directory")
+            .mistake(
+                "argument --snapshot/-s is required",
+                "--snapshot is missing: specify a snapshot or a data directory",
+            )
             .into());
     }
     let path = options.value("snapshot")?.unwrap_or_default();
     let image = load::image(session, Path::new(path))?;
     // A default output format from the environment must not disable the interactive shell.
     if session.format() == Format::Json && (options.has("output") || !options.stray().is_empty()) {
-        print_json(session, &json::run_command(&tree::Tree::new(image), options.stray())?)?;
+        print_json(
+            session,
+            &json::run_command(&tree::Tree::new(image), options.stray())?,
+        )?;
         return Ok(Exit::SUCCESS);
     }
     let mut shell = Shell::new(image, session.terminals.stdout);

@@ -18,13 +18,20 @@ use super::commands::{self, Shell, ShellContext};
 const PROMPT: &str = ">> ";
 
 pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exit> {
-    write!(session.out, "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n")?;
+    write!(
+        session.out,
+        "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n"
+    )?;
     let mut history = Vec::new();
     if session.has_console() {
         session.out.flush()?;
-        let config = Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
+        let config = Config::builder()
+            .completion_type(CompletionType::List)
+            .auto_add_history(true)
+            .build();
         let lines = MemHistory::with_config(&config);
-        let mut editor = Editor::with_history(config, lines).context("cannot read from the terminal")?;
+        let mut editor =
+            Editor::with_history(config, lines).context("cannot read from the terminal")?;
         editor.set_helper(Some(PathCompleter { shell }));
         while editor.helper().is_some_and(|paths| !paths.shell.is_over) {
             let line = match editor.readline(PROMPT) {
@@ -44,17 +51,30 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
         write!(session.out, "{PROMPT}")?;
         session.out.flush()?;
         let Some(line) = lines.next() else { break };
-        run_line(session, &mut shell, &mut history, line.context("cannot read standard input")?)?;
+        run_line(
+            session,
+            &mut shell,
+            &mut history,
+            line.context("cannot read standard input")?,
+        )?;
     }
     Ok(Exit::SUCCESS)
 }
 
-fn run_line(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>, line: String) -> io::Result<()> {
+fn run_line(
+    session: &mut Session,
+    shell: &mut Shell,
+    history: &mut Vec<String>,
+    line: String,
+) -> io::Result<()> {
     let words: Vec<String> = split_words(&line);
     if !words.is_empty() {
         history.push(line);
     }
-    let context = ShellContext { history, width: session.width() };
+    let context = ShellContext {
+        history,
+        width: session.width(),
+    };
     shell.run(&words, Some(&context), &mut session.out)?;
     session.out.flush()
 }
@@ -87,12 +107,22 @@ struct PathCompleter {
 impl Completer for PathCompleter {
     type Candidate = String;
 
-    fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
+    fn complete(
+        &self,
+        line: &str,
+        position: usize,
+        _: &rustyline::Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<String>)> {
         let typed = &line[..position];
-        let start = typed.rfind(char::is_whitespace).map_or(0, |blank| blank + 1);
+        let start = typed
+            .rfind(char::is_whitespace)
+            .map_or(0, |blank| blank + 1);
         let last = &typed[start..];
         let candidates = match typed[..start].trim() {
-            "" | "man" => commands::names().filter(|name| name.starts_with(last)).map(str::to_owned).collect(),
+            "" | "man" => commands::names()
+                .filter(|name| name.starts_with(last))
+                .map(str::to_owned)
+                .collect(),
             _ => self.shell.completions(last),
         };
         Ok((start, candidates))
@@ -113,7 +143,10 @@ mod tests {
 
     #[test]
     fn quotes_and_backslashes_keep_words_together() {
-        assert_eq!(split_words("  ls 'a b'c \"\" d\\ e "), ["ls", "a bc", "", "d e"]);
+        assert_eq!(
+            split_words("  ls 'a b'c \"\" d\\ e "),
+            ["ls", "a bc", "", "d e"]
+        );
         assert!(split_words(" ").is_empty());
     }
 }

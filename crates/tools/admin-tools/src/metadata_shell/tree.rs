@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{
-    AccessControlEntry, BrokerRegistration, ClientQuotaEntity, ConfigResource, ControllerRegistration, DelegationToken, Endpoint,
-    LeaderRecoveryState, MetadataImage, PartitionRegistration, Provenance, ScramCredential, TopicImage,
+    AccessControlEntry, BrokerRegistration, ClientQuotaEntity, ConfigResource,
+    ControllerRegistration, DelegationToken, Endpoint, LeaderRecoveryState, MetadataImage,
+    PartitionRegistration, Provenance, ScramCredential, TopicImage,
 };
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
@@ -78,29 +79,79 @@ impl Tree {
                 "scram",
                 "topics",
             ]),
-            Node::Features => {
-                image.features.finalized.keys().map(|name| format!("{FINALIZED}{name}")).chain(["metadataVersion".to_owned()]).collect()
-            }
+            Node::Features => image
+                .features
+                .finalized
+                .keys()
+                .map(|name| format!("{FINALIZED}{name}"))
+                .chain(["metadataVersion".to_owned()])
+                .collect(),
             Node::Cluster => fixed(&["brokers", "controllers"]),
-            Node::Brokers => image.cluster.brokers.keys().map(ToString::to_string).collect(),
-            Node::Controllers => image.cluster.controllers.keys().map(ToString::to_string).collect(),
+            Node::Brokers => image
+                .cluster
+                .brokers
+                .keys()
+                .map(ToString::to_string)
+                .collect(),
+            Node::Controllers => image
+                .cluster
+                .controllers
+                .keys()
+                .map(ToString::to_string)
+                .collect(),
             Node::Topics => fixed(&["byId", "byName"]),
-            Node::TopicsByName => image.topics.iter().map(|topic| topic.name.clone()).collect(),
-            Node::TopicsById => image.topics.iter().map(|topic| topic.id.to_string()).collect(),
-            Node::Topic(topic) => topic.partitions.keys().map(ToString::to_string).chain(["id".to_owned(), "name".to_owned()]).collect(),
-            Node::Configs => image.configs.iter().map(|(resource, _)| resource_name(resource)).collect(),
-            Node::ConfigsOf(resource) => image.configs.resource(resource).map(|it| it.keys().cloned().collect()).unwrap_or_default(),
-            Node::ClientQuotas => image.client_quotas.entities.keys().map(entity_name).collect(),
-            Node::ClientQuotasOf(entity) => {
-                image.client_quotas.entities.get(entity).map(|it| it.keys().cloned().collect()).unwrap_or_default()
-            }
+            Node::TopicsByName => image
+                .topics
+                .iter()
+                .map(|topic| topic.name.clone())
+                .collect(),
+            Node::TopicsById => image
+                .topics
+                .iter()
+                .map(|topic| topic.id.to_string())
+                .collect(),
+            Node::Topic(topic) => topic
+                .partitions
+                .keys()
+                .map(ToString::to_string)
+                .chain(["id".to_owned(), "name".to_owned()])
+                .collect(),
+            Node::Configs => image
+                .configs
+                .iter()
+                .map(|(resource, _)| resource_name(resource))
+                .collect(),
+            Node::ConfigsOf(resource) => image
+                .configs
+                .resource(resource)
+                .map(|it| it.keys().cloned().collect())
+                .unwrap_or_default(),
+            Node::ClientQuotas => image
+                .client_quotas
+                .entities
+                .keys()
+                .map(entity_name)
+                .collect(),
+            Node::ClientQuotasOf(entity) => image
+                .client_quotas
+                .entities
+                .get(entity)
+                .map(|it| it.keys().cloned().collect())
+                .unwrap_or_default(),
             Node::ProducerIds => fixed(&["nextProducerId"]),
             Node::Acls => fixed(&["byId"]),
             Node::AclsById => image.acls.entries.keys().map(ToString::to_string).collect(),
-            Node::Scram => MECHANISMS.iter().map(|(name, _)| (*name).to_owned()).collect(),
-            Node::ScramOf(mechanism) => {
-                image.scram.credentials.keys().filter(|(of, _)| of == mechanism).map(|(_, user)| user.clone()).collect()
-            }
+            Node::Scram => MECHANISMS
+                .iter()
+                .map(|(name, _)| (*name).to_owned())
+                .collect(),
+            Node::ScramOf(mechanism) => image
+                .scram
+                .credentials
+                .keys()
+                .filter(|(of, _)| of == mechanism)
+                .map(|(_, user)| user.clone())
+                .collect(),
             Node::DelegationTokens => image.delegation_tokens.tokens.keys().cloned().collect(),
         };
         names.shared_sort();
@@ -126,21 +177,41 @@ impl Tree {
             (Node::Image, "scram") => Some(Node::Scram),
             (Node::Image, "topics") => Some(Node::Topics),
             (Node::Features, "metadataVersion") => {
-                let version = image.features.metadata_version.and_then(|level| MetadataVersion(level).name_of_any());
+                let version = image
+                    .features
+                    .metadata_version
+                    .and_then(|level| MetadataVersion(level).name_of_any());
                 file(&format_optional(version))
             }
-            (Node::Features, name) => file(&image.features.finalized.get(name.strip_prefix(FINALIZED)?).copied().unwrap_or(0)),
+            (Node::Features, name) => file(
+                &image
+                    .features
+                    .finalized
+                    .get(name.strip_prefix(FINALIZED)?)
+                    .copied()
+                    .unwrap_or(0),
+            ),
             (Node::Cluster, "brokers") => Some(Node::Brokers),
             (Node::Cluster, "controllers") => Some(Node::Controllers),
-            (Node::Brokers, id) => file(&format_broker(image.cluster.brokers.get(&id.parse::<i32>().ok()?)?)),
-            (Node::Controllers, id) => file(&format_controller(image.cluster.controllers.get(&id.parse::<i32>().ok()?)?)),
+            (Node::Brokers, id) => file(&format_broker(
+                image.cluster.brokers.get(&id.parse::<i32>().ok()?)?,
+            )),
+            (Node::Controllers, id) => file(&format_controller(
+                image.cluster.controllers.get(&id.parse::<i32>().ok()?)?,
+            )),
             (Node::Topics, "byId") => Some(Node::TopicsById),
             (Node::Topics, "byName") => Some(Node::TopicsByName),
             (Node::TopicsByName, name) => image.topics.topic(name).cloned().map(Node::Topic),
-            (Node::TopicsById, id) => image.topics.topic_by_id(id.parse().ok()?).cloned().map(Node::Topic),
+            (Node::TopicsById, id) => image
+                .topics
+                .topic_by_id(id.parse().ok()?)
+                .cloned()
+                .map(Node::Topic),
             (Node::Topic(topic), "id") => file(&topic.id),
             (Node::Topic(topic), "name") => file(&topic.name),
-            (Node::Topic(topic), index) => file(&format_partition(topic.partition(index.parse().ok()?)?)),
+            (Node::Topic(topic), index) => {
+                file(&format_partition(topic.partition(index.parse().ok()?)?))
+            }
             (Node::Configs, name) => image
                 .configs
                 .iter()
@@ -150,16 +221,36 @@ impl Tree {
             // In Kafka's tree the default quotas of clients or users have an empty name, and cannot
             // be opened.
             (Node::ClientQuotas, "") => None,
-            (Node::ClientQuotas, name) => {
-                image.client_quotas.entities.keys().find(|entity| entity_name(entity) == name).cloned().map(Node::ClientQuotasOf)
+            (Node::ClientQuotas, name) => image
+                .client_quotas
+                .entities
+                .keys()
+                .find(|entity| entity_name(entity) == name)
+                .cloned()
+                .map(Node::ClientQuotasOf),
+            (Node::ClientQuotasOf(entity), name) => file(&java_number::double(
+                *image.client_quotas.entities.get(entity)?.get(name)?,
+            )),
+            (Node::ProducerIds, "nextProducerId") => {
+                file(&image.producer_ids.next_producer_id.unwrap_or(-1))
             }
-            (Node::ClientQuotasOf(entity), name) => file(&java_number::double(*image.client_quotas.entities.get(entity)?.get(name)?)),
-            (Node::ProducerIds, "nextProducerId") => file(&image.producer_ids.next_producer_id.unwrap_or(-1)),
             (Node::Acls, "byId") => Some(Node::AclsById),
-            (Node::AclsById, id) => file(&format_acl(image.acls.entries.get(&id.parse::<Uuid>().ok()?)?)),
-            (Node::Scram, name) => MECHANISMS.iter().find(|(known, _)| *known == name).map(|(_, mechanism)| Node::ScramOf(*mechanism)),
-            (Node::ScramOf(mechanism), user) => file(&format_credential(image.scram.credentials.get(&(*mechanism, user.to_owned()))?)),
-            (Node::DelegationTokens, id) => file(&format_token(image.delegation_tokens.tokens.get(id)?)),
+            (Node::AclsById, id) => file(&format_acl(
+                image.acls.entries.get(&id.parse::<Uuid>().ok()?)?,
+            )),
+            (Node::Scram, name) => MECHANISMS
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, mechanism)| Node::ScramOf(*mechanism)),
+            (Node::ScramOf(mechanism), user) => file(&format_credential(
+                image
+                    .scram
+                    .credentials
+                    .get(&(*mechanism, user.to_owned()))?,
+            )),
+            (Node::DelegationTokens, id) => {
+                file(&format_token(image.delegation_tokens.tokens.get(id)?))
+            }
             _ => None,
         }
     }
@@ -173,14 +264,29 @@ fn resource_name(resource: &ConfigResource) -> String {
 }
 
 fn entity_name(entity: &ClientQuotaEntity) -> String {
-    let escaped = |name: &str| name.replace('\\', "\\\\").replace('(', "\\(").replace(')', "\\)");
-    let part = |(key, shown): (&str, &str)| Some(format!("{shown}({})", escaped(entity.get(key)?.as_deref()?)));
-    let parts: Vec<String> = [("client-id", "clientId"), ("ip", "ip"), ("user", "user")].into_iter().filter_map(part).collect();
+    let escaped = |name: &str| {
+        name.replace('\\', "\\\\")
+            .replace('(', "\\(")
+            .replace(')', "\\)")
+    };
+    let part = |(key, shown): (&str, &str)| {
+        Some(format!(
+            "{shown}({})",
+            escaped(entity.get(key)?.as_deref()?)
+        ))
+    };
+    let parts: Vec<String> = [("client-id", "clientId"), ("ip", "ip"), ("user", "user")]
+        .into_iter()
+        .filter_map(part)
+        .collect();
     parts.join("_")
 }
 
 fn format_optional(value: Option<impl Display>) -> String {
-    value.map_or_else(|| "Optional.empty".to_owned(), |value| format!("Optional[{value}]"))
+    value.map_or_else(
+        || "Optional.empty".to_owned(),
+        |value| format!("Optional[{value}]"),
+    )
 }
 
 fn format_list<T: Display>(items: &[T]) -> String {
@@ -188,7 +294,10 @@ fn format_list<T: Display>(items: &[T]) -> String {
 }
 
 fn join_items(items: impl Iterator<Item = impl Display>) -> String {
-    items.map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+    items
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Formats the metadata's offset, epoch and time, without trailing zeros in the fraction.
@@ -198,16 +307,23 @@ fn format_provenance(provenance: &Provenance) -> String {
     let millis = format!("{:03}", provenance.timestamp_ms.rem_euclid(1000));
     let millis = millis.trim_end_matches('0');
     let point = if millis.is_empty() { "" } else { "." };
-    format!("offset {}, epoch {}, time {seconds}{point}{millis}Z[UTC]", provenance.offset, provenance.epoch)
+    format!(
+        "offset {}, epoch {}, time {seconds}{point}{millis}Z[UTC]",
+        provenance.offset, provenance.epoch
+    )
 }
 
 fn format_endpoints(listeners: &[Endpoint]) -> String {
     let mut sorted: Vec<&Endpoint> = listeners.iter().collect();
     sorted.shared_sort_by(|a, b| a.name.cmp(&b.name));
     let text = |it: &Endpoint| {
-        let protocol = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].get(usize::try_from(it.security_protocol).unwrap_or(usize::MAX));
+        let protocol = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
+            .get(usize::try_from(it.security_protocol).unwrap_or(usize::MAX));
         let protocol = protocol.unwrap_or(&"UNKNOWN");
-        format!("Endpoint(listenerName='{}', securityProtocol={protocol}, host='{}', port={})", it.name, it.host, it.port)
+        format!(
+            "Endpoint(listenerName='{}', securityProtocol={protocol}, host='{}', port={})",
+            it.name, it.host, it.port
+        )
     };
     join_items(sorted.into_iter().map(text))
 }
@@ -222,8 +338,9 @@ fn format_features(supported: &std::collections::BTreeMap<String, (i16, i16)>) -
 
 fn format_broker(it: &BrokerRegistration) -> String {
     format!(
-        "BrokerRegistration(id={}, epoch={}, incarnationId={}, listeners=[{}], supportedFeatures={{{}}}, rack={}, fenced={}, \
-         inControlledShutdown={}, isMigratingZkBroker=false, directories={}, cordonedDirectories={})",
+        "BrokerRegistration(id={}, epoch={}, incarnationId={}, listeners=[{}], \
+         supportedFeatures={{{}}}, rack={}, fenced={}, inControlledShutdown={}, \
+         isMigratingZkBroker=false, directories={}, cordonedDirectories={})",
         it.id,
         it.epoch,
         it.incarnation_id,
@@ -233,13 +350,16 @@ fn format_broker(it: &BrokerRegistration) -> String {
         it.fenced,
         it.in_controlled_shutdown,
         format_list(&it.directories),
-        it.cordoned_directories.as_deref().map_or_else(|| "null".to_owned(), format_list::<Uuid>)
+        it.cordoned_directories
+            .as_deref()
+            .map_or_else(|| "null".to_owned(), format_list::<Uuid>)
     )
 }
 
 fn format_controller(it: &ControllerRegistration) -> String {
     format!(
-        "ControllerRegistration(id={}, incarnationId={}, zkMigrationReady={}, listeners=[{}], supportedFeatures={{{}}})",
+        "ControllerRegistration(id={}, incarnationId={}, zkMigrationReady={}, listeners=[{}], \
+         supportedFeatures={{{}}})",
         it.id,
         it.incarnation_id,
         it.zk_migration_ready,
@@ -254,8 +374,9 @@ fn format_partition(it: &PartitionRegistration) -> String {
         LeaderRecoveryState::Recovering => "RECOVERING",
     };
     format!(
-        "PartitionRegistration(replicas={}, directories={}, isr={}, removingReplicas={}, addingReplicas={}, elr={}, lastKnownElr={}, \
-         leader={}, leaderRecoveryState={recovery}, leaderEpoch={}, partitionEpoch={})",
+        "PartitionRegistration(replicas={}, directories={}, isr={}, removingReplicas={}, \
+         addingReplicas={}, elr={}, lastKnownElr={}, leader={}, leaderRecoveryState={recovery}, \
+         leaderEpoch={}, partitionEpoch={})",
         format_list(&it.replicas),
         format_list(&it.directories),
         format_list(&it.isr),
@@ -270,11 +391,24 @@ fn format_partition(it: &PartitionRegistration) -> String {
 }
 
 fn code_name(names: &'static [&'static str], code: i8) -> &'static str {
-    usize::try_from(code).ok().and_then(|code| names.get(code)).copied().unwrap_or("UNKNOWN")
+    usize::try_from(code)
+        .ok()
+        .and_then(|code| names.get(code))
+        .copied()
+        .unwrap_or("UNKNOWN")
 }
 
 fn format_acl(it: &AccessControlEntry) -> String {
-    const RESOURCES: &[&str] = &["UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
+    const RESOURCES: &[&str] = &[
+        "UNKNOWN",
+        "ANY",
+        "TOPIC",
+        "GROUP",
+        "CLUSTER",
+        "TRANSACTIONAL_ID",
+        "DELEGATION_TOKEN",
+        "USER",
+    ];
     const PATTERNS: &[&str] = &["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
     const PERMISSIONS: &[&str] = &["UNKNOWN", "ANY", "DENY", "ALLOW"];
     const OPERATIONS: &[&str] = &[
@@ -296,7 +430,8 @@ fn format_acl(it: &AccessControlEntry) -> String {
         "TWO_PHASE_COMMIT",
     ];
     format!(
-        "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={}]",
+        "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, \
+         operation={}, permissionType={}]",
         code_name(RESOURCES, it.resource_type),
         it.resource_name,
         code_name(PATTERNS, it.pattern_type),
@@ -308,9 +443,17 @@ fn format_acl(it: &AccessControlEntry) -> String {
 }
 
 fn format_credential(it: &ScramCredential) -> String {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<String>()
+    };
     let (salt, stored, server) = (hex(&it.salt), hex(&it.stored_key), hex(&it.server_key));
-    format!("ScramCredentialData(salt={salt}, storedKey={stored}, serverKey={server}, iterations={})", it.iterations)
+    format!(
+        "ScramCredentialData(salt={salt}, storedKey={stored}, serverKey={server}, iterations={})",
+        it.iterations
+    )
 }
 
 /// Formats a token with the same unbalanced parentheses as Kafka.

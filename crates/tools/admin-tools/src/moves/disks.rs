@@ -28,21 +28,36 @@ pub(crate) struct Disks {
 
 impl Disks {
     /// Queries all live brokers, and warns if one does not respond.
-    pub(crate) async fn read(session: &mut Session, admin: &Admin, registered: &RegisteredBrokers) -> Disks {
+    pub(crate) async fn read(
+        session: &mut Session,
+        admin: &Admin,
+        registered: &RegisteredBrokers,
+    ) -> Disks {
         let running: Vec<i32> = registered.running().into_iter().collect();
-        let mut answers = session.with_progress("Reading the sizes of partitions", admin.describe_log_dirs(&running, None)).await;
+        let mut answers = session
+            .with_progress(
+                "Reading the sizes of partitions",
+                admin.describe_log_dirs(&running, None),
+            )
+            .await;
         let mut disks = Disks::default();
         for broker in registered.all() {
             let (state, room) = match answers.remove(&broker.id) {
                 None => (State::Down, None),
                 Some(Err(error)) => {
-                    session.warn(format_args!("planning without the disk usage of broker {}: {error}", broker.id));
+                    session.warn(format_args!(
+                        "planning without the disk usage of broker {}: {error}",
+                        broker.id
+                    ));
                     (State::Open, None)
                 }
                 Some(Ok(directories)) => {
                     let intake = capacity(&directories);
                     let held = disks.held.entry(broker.id).or_default();
-                    for (partition, replica) in directories.into_values().flat_map(|directory| directory.replicas) {
+                    for (partition, replica) in directories
+                        .into_values()
+                        .flat_map(|directory| directory.replicas)
+                    {
                         let size = disks.sizes.entry(partition.clone()).or_default();
                         *size = clamp_size(replica.size).max(*size);
                         held.push(partition);
@@ -50,22 +65,40 @@ impl Disks {
                     intake
                 }
             };
-            disks.brokers.insert(broker.id, Broker { rack: broker.rack.clone(), state, room });
+            disks.brokers.insert(
+                broker.id,
+                Broker {
+                    rack: broker.rack.clone(),
+                    state,
+                    room,
+                },
+            );
         }
         disks
     }
 
     /// Returns the chosen brokers for a plan, or an error if only some of them have a rack.
-    pub(crate) fn chosen(&self, is_chosen: &dyn Fn(i32) -> bool, ignores_racks: bool) -> Result<Brokers, Failure> {
+    pub(crate) fn chosen(
+        &self,
+        is_chosen: &dyn Fn(i32) -> bool,
+        ignores_racks: bool,
+    ) -> Result<Brokers, Failure> {
         let mut brokers = self.brokers.clone();
         brokers.retain(|id, _| is_chosen(*id));
         if ignores_racks {
             brokers.values_mut().for_each(|broker| broker.rack = None);
         }
         // A broker without a rack could be in any rack, so no plan could guarantee rack diversity.
-        let without_rack = brokers.iter().find(|(_, broker)| broker.rack.is_none() && broker.state != State::Down);
-        if let (Some((id, _)), true) = (without_rack, brokers.values().any(|broker| broker.rack.is_some())) {
-            let failure = Failure::new(format!("broker {id} has no rack, but other brokers have one"));
+        let without_rack = brokers
+            .iter()
+            .find(|(_, broker)| broker.rack.is_none() && broker.state != State::Down);
+        if let (Some((id, _)), true) = (
+            without_rack,
+            brokers.values().any(|broker| broker.rack.is_some()),
+        ) {
+            let failure = Failure::new(format!(
+                "broker {id} has no rack, but other brokers have one"
+            ));
             return Err(failure.advise("set its broker.rack, or add --disable-rack-aware"));
         }
         Ok(brokers)
@@ -79,17 +112,34 @@ pub fn clamp_size(size: i64) -> u64 {
 /// Returns a broker's placement state and available bytes. Brokers before Kafka 3.3 do not report
 /// free space.
 fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
-    let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
+    let is_cordoned = !directories.is_empty()
+        && directories
+            .values()
+            .all(|it| it.is_cordoned || it.error.is_some());
     // Deduplicate volumes: log dirs on the same volume report the same total and usable bytes.
     let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
     for directory in directories.values().filter(|it| it.error.is_none()) {
-        let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else { continue };
-        let volume = Volume { total: total.unsigned_abs(), usable: usable.unsigned_abs(), held: 0 };
+        let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else {
+            continue;
+        };
+        let volume = Volume {
+            total: total.unsigned_abs(),
+            usable: usable.unsigned_abs(),
+            held: 0,
+        };
         let (volume, is_open) = volumes.entry((total, usable)).or_insert((volume, false));
-        volume.held = directory.replicas.values().map(|it| clamp_size(it.size)).fold(volume.held, u64::saturating_add);
+        volume.held = directory
+            .replicas
+            .values()
+            .map(|it| clamp_size(it.size))
+            .fold(volume.held, u64::saturating_add);
         *is_open |= is_cordoned || !directory.is_cordoned;
     }
-    let room = volumes.values().filter(|(_, is_open)| *is_open).map(|(volume, _)| volume.room()).reduce(u64::saturating_add);
+    let room = volumes
+        .values()
+        .filter(|(_, is_open)| *is_open)
+        .map(|(volume, _)| volume.room())
+        .reduce(u64::saturating_add);
     match room {
         _ if is_cordoned => (State::Cordoned, room),
         Some(0) => (State::Full, room),
@@ -110,14 +160,31 @@ mod tests {
             usable_bytes: Some(usable),
             is_cordoned,
         };
-        capacity(&directories.iter().enumerate().map(|(at, it)| (format!("/{at}"), directory(it))).collect())
+        capacity(
+            &directories
+                .iter()
+                .enumerate()
+                .map(|(at, it)| (format!("/{at}"), directory(it)))
+                .collect(),
+        )
     }
 
     #[test]
     fn capacity_is_usable_free_space_minus_the_reserve() {
-        assert_eq!(capacity_of_dirs(&[(100, 50, false), (100, 50, false), (200, 30, false), (100, 90, true)]), (State::Open, Some(65)));
+        assert_eq!(
+            capacity_of_dirs(&[
+                (100, 50, false),
+                (100, 50, false),
+                (200, 30, false),
+                (100, 90, true)
+            ]),
+            (State::Open, Some(65))
+        );
         assert_eq!(capacity_of_dirs(&[(100, 4, false)]), (State::Full, Some(0)));
-        assert_eq!(capacity_of_dirs(&[(100, 50, true)]), (State::Cordoned, Some(45)));
+        assert_eq!(
+            capacity_of_dirs(&[(100, 50, true)]),
+            (State::Cordoned, Some(45))
+        );
         assert_eq!(capacity_of_dirs(&[]), (State::Open, None));
     }
 
@@ -125,10 +192,28 @@ mod tests {
     fn the_files_of_other_programs_do_not_make_a_broker_too_full() {
         const GIB: i64 = 1 << 30;
         let on_a_terabyte = |held, usable| {
-            let replicas = [(TopicPartition::new("t", 0), ReplicaInfo { size: held, offset_lag: 0, is_future: false })].into();
+            let replicas = [(
+                TopicPartition::new("t", 0),
+                ReplicaInfo {
+                    size: held,
+                    offset_lag: 0,
+                    is_future: false,
+                },
+            )]
+            .into();
             let (total_bytes, usable_bytes) = (Some(1000 * GIB), Some(usable));
             capacity(
-                &[("/data".to_owned(), LogDirDescription { error: None, replicas, total_bytes, usable_bytes, is_cordoned: false })].into(),
+                &[(
+                    "/data".to_owned(),
+                    LogDirDescription {
+                        error: None,
+                        replicas,
+                        total_bytes,
+                        usable_bytes,
+                        is_cordoned: false,
+                    },
+                )]
+                .into(),
             )
         };
         assert_eq!(on_a_terabyte(0, 40 * GIB), (State::Open, Some(38 << 30)));

@@ -45,7 +45,10 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
     let listings = admin.list_topics().await?;
     let metadata = admin.cluster().metadata();
     let mut placements = Vec::new();
-    for topic in listings.iter().filter_map(|listing| metadata.topic(&listing.name)) {
+    for topic in listings
+        .iter()
+        .filter_map(|listing| metadata.topic(&listing.name))
+    {
         placements.extend(topic.partitions.iter().map(|it| Placement {
             partition: TopicPartition::new(topic.name.clone(), it.partition),
             leader: it.leader,
@@ -61,14 +64,25 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
 pub(crate) async fn may_have_hidden_topics(admin: &Admin) -> bool {
     let names = ["ottla-cluster-unused-name".to_owned()];
     let described = admin.describe_topics(&names).await;
-    described.values().any(|result| result.as_ref().is_err_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)))
+    described.values().any(|result| {
+        result
+            .as_ref()
+            .is_err_and(|error| error.is(ErrorCode::TopicAuthorizationFailed))
+    })
 }
 
 /// Builds the error for a partition with only `usable` eligible brokers. `obstacle` explains why
 /// another broker is ineligible.
-pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: usize, obstacle: Option<String>) -> Failure {
+pub(crate) fn too_few_brokers(
+    partition: &TopicPartition,
+    count: usize,
+    usable: usize,
+    obstacle: Option<String>,
+) -> Failure {
     Failure {
-        message: format!("{partition} cannot have {count} replicas: not enough brokers ({usable} available)"),
+        message: format!(
+            "{partition} cannot have {count} replicas: not enough brokers ({usable} available)"
+        ),
         advice: obstacle,
         exception: None,
     }
@@ -76,20 +90,40 @@ pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: 
 
 /// Fails if a move needs an offline broker. An offline broker may keep an existing replica, unless
 /// the partition would depend on that replica alone.
-pub fn check_targets(registered: &RegisteredBrokers, now: &[i32], targets: &[i32]) -> Result<(), Failure> {
+pub fn check_targets(
+    registered: &RegisteredBrokers,
+    now: &[i32],
+    targets: &[i32],
+) -> Result<(), Failure> {
     let are_all_down = targets != now && targets.iter().all(|id| registered.is_down(*id));
-    targets.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))
+    targets
+        .iter()
+        .filter(|id| are_all_down || !now.contains(id))
+        .try_for_each(|id| registered.check(*id))
 }
 
 /// Returns an error if a live broker is missing from the broker list because it lacks this
 /// connection's listener. A plan would treat it as dead and move its replicas away. A dead broker
 /// stays in an ISR only as its last member. Brokers in `excused` are not checked.
-pub(crate) fn check_brokers_listed(registered: &RegisteredBrokers, placements: &[Placement], excused: &[i32]) -> Result<(), Failure> {
+pub(crate) fn check_brokers_listed(
+    registered: &RegisteredBrokers,
+    placements: &[Placement],
+    excused: &[i32],
+) -> Result<(), Failure> {
     let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
     for placement in placements.iter().filter(|it| it.isr.len() > 1) {
-        if let Some(id) = placement.isr.iter().find(|id| !listed.contains(id) && !excused.contains(id)) {
-            let failure = Failure::new(format!("broker {id} is in sync for {}, but has no address on this listener", placement.partition));
-            return Err(failure.advise("point --bootstrap-server to a listener that all brokers have"));
+        if let Some(id) = placement
+            .isr
+            .iter()
+            .find(|id| !listed.contains(id) && !excused.contains(id))
+        {
+            let failure = Failure::new(format!(
+                "broker {id} is in sync for {}, but has no address on this listener",
+                placement.partition
+            ));
+            return Err(
+                failure.advise("point --bootstrap-server to a listener that all brokers have")
+            );
         }
     }
     Ok(())
@@ -100,8 +134,14 @@ pub(crate) fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
     if placement.leader.is_some() {
         return Ok(());
     }
-    let failure = Failure::new(format!("{} has no leader, so its records cannot be copied", placement.partition));
-    Err(failure.advise(format!("start a broker that has a replica ({}), or delete the topic", format_ids(&placement.replicas))))
+    let failure = Failure::new(format!(
+        "{} has no leader, so its records cannot be copied",
+        placement.partition
+    ));
+    Err(failure.advise(format!(
+        "start a broker that has a replica ({}), or delete the topic",
+        format_ids(&placement.replicas)
+    )))
 }
 
 /// Rejects a cancellation if only the adding replicas are in sync. With unclean leader election
@@ -110,20 +150,43 @@ pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure
     if placement.isr.is_empty() || !placement.isr.iter().all(|id| adding.contains(id)) {
         return Ok(());
     }
-    let failure = Failure::new(format!("cancelling the move of {} would delete its last in-sync replica", placement.partition));
-    Err(failure.advise("let the move finish, or wait until one of the original replicas is in sync"))
+    let failure = Failure::new(format!(
+        "cancelling the move of {} would delete its last in-sync replica",
+        placement.partition
+    ));
+    Err(failure
+        .advise("let the move finish, or wait until one of the original replicas is in sync"))
 }
 
 /// Fails if the broker still hosts replicas. The caller adds advice to the error.
 pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
-    let held: Vec<&Placement> = placements.iter().filter(|it| it.replicas.contains(&id)).collect();
-    let Some(first) = held.first() else { return Ok(()) };
-    let holds = format!("broker {id} still holds {}", pluralize(held.len(), "replica"));
-    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.is_last_in_sync(id)).collect();
+    let held: Vec<&Placement> = placements
+        .iter()
+        .filter(|it| it.replicas.contains(&id))
+        .collect();
+    let Some(first) = held.first() else {
+        return Ok(());
+    };
+    let holds = format!(
+        "broker {id} still holds {}",
+        pluralize(held.len(), "replica")
+    );
+    let last: Vec<&Placement> = held
+        .iter()
+        .copied()
+        .filter(|it| it.is_last_in_sync(id))
+        .collect();
     Err(Failure::new(match last.as_slice() {
         [] => format!("{holds}, such as {}", first.partition),
-        [one] => format!("{holds}, and no other broker is in sync for {}", one.partition),
-        [one, more @ ..] => format!("{holds}, and no other broker is in sync for {} and {} more", one.partition, more.len()),
+        [one] => format!(
+            "{holds}, and no other broker is in sync for {}",
+            one.partition
+        ),
+        [one, more @ ..] => format!(
+            "{holds}, and no other broker is in sync for {} and {} more",
+            one.partition,
+            more.len()
+        ),
     }))
 }
 
@@ -142,17 +205,30 @@ mod tests {
 
     #[test]
     fn a_broker_with_replicas_is_not_empty() {
-        let all = [placement(0, &[1, 2], &[1, 2]), placement(1, &[2, 3], &[2]), placement(2, &[2, 4], &[])];
+        let all = [
+            placement(0, &[1, 2], &[1, 2]),
+            placement(1, &[2, 3], &[2]),
+            placement(2, &[2, 4], &[]),
+        ];
         let said = |id| check_empty(&all, id).unwrap_err().message;
         assert_eq!(said(1), "broker 1 still holds 1 replica, such as t-0");
-        assert_eq!(said(2), "broker 2 still holds 3 replicas, and no other broker is in sync for t-1 and 1 more");
-        assert_eq!(said(4), "broker 4 still holds 1 replica, and no other broker is in sync for t-2");
+        assert_eq!(
+            said(2),
+            "broker 2 still holds 3 replicas, and no other broker is in sync for t-1 and 1 more"
+        );
+        assert_eq!(
+            said(4),
+            "broker 4 still holds 1 replica, and no other broker is in sync for t-2"
+        );
         assert_eq!(check_empty(&all, 5), Ok(()));
     }
 
     #[test]
     fn a_move_is_not_cancelled_if_only_its_new_replicas_are_in_sync() {
         assert!(check_cancel(&placement(0, &[2, 3, 1], &[2]), &[2, 3]).is_err());
-        assert_eq!(check_cancel(&placement(0, &[2, 3, 1], &[1, 2]), &[2, 3]), Ok(()));
+        assert_eq!(
+            check_cancel(&placement(0, &[2, 3, 1], &[1, 2]), &[2, 3]),
+            Ok(())
+        );
     }
 }

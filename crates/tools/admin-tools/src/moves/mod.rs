@@ -28,13 +28,27 @@ pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 pub(crate) type Sizes = BTreeMap<TopicPartition, u64>;
 
 pub(crate) fn format_ids(brokers: &[i32]) -> String {
-    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    brokers
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Parses a rate flag in bytes per second, with an optional unit as in `10m`.
 pub(crate) fn parse_rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
-    let Some(text) = options.value(flag)?.filter(|_| !options.uses_kafka_errors()) else { return options.parsed(flag) };
-    let bytes = units::bytes(&format!("--{flag}"), text).map_err(|failure| Usage(failure.to_string()))?;
-    let wrong = |_| Usage(format!("--{flag} takes bytes per second, such as 500000, 500k or 10m, not '{text}'"));
+    let Some(text) = options
+        .value(flag)?
+        .filter(|_| !options.uses_kafka_errors())
+    else {
+        return options.parsed(flag);
+    };
+    let bytes =
+        units::bytes(&format!("--{flag}"), text).map_err(|failure| Usage(failure.to_string()))?;
+    let wrong = |_| {
+        Usage(format!(
+            "--{flag} takes bytes per second, such as 500000, 500k or 10m, not '{text}'"
+        ))
+    };
     bytes.parse().map(Some).map_err(wrong)
 }

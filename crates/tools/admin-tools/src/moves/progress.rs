@@ -31,12 +31,24 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn new(partitions: usize) -> Progress {
-        Progress { partitions, ..Progress::default() }
+        Progress {
+            partitions,
+            ..Progress::default()
+        }
     }
 
     /// Shows the number of partitions still moving, and the bytes copied so far.
-    pub(crate) fn show(&mut self, session: &mut Session, moving: usize, copies: BTreeMap<TopicPartitionReplica, CopyProgress>) {
-        let elapsed = self.shown_at.replace(Instant::now()).filter(|_| !self.copies.is_empty()).map_or(Duration::ZERO, |at| at.elapsed());
+    pub(crate) fn show(
+        &mut self,
+        session: &mut Session,
+        moving: usize,
+        copies: BTreeMap<TopicPartitionReplica, CopyProgress>,
+    ) {
+        let elapsed = self
+            .shown_at
+            .replace(Instant::now())
+            .filter(|_| !self.copies.is_empty())
+            .map_or(Duration::ZERO, |at| at.elapsed());
         self.update(moving, copies, elapsed);
         let (text, CopyProgress { done, total }) = (self.text(), self.sum());
         if session.quiet() {
@@ -44,7 +56,8 @@ impl Progress {
         }
         if session.terminals.stderr {
             let bar = self.bar.get_or_insert_with(|| ProgressBar::new(0));
-            if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}") {
+            if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}")
+            {
                 bar.set_style(style);
             }
             bar.set_length(total);
@@ -69,17 +82,26 @@ impl Progress {
     /// Removes abandoned partitions from the totals, so that they do not count as complete.
     pub(crate) fn give_up(&mut self, partitions: &BTreeSet<TopicPartition>) {
         self.partitions = self.partitions.saturating_sub(partitions.len());
-        self.copies.retain(|replica, _| !partitions.contains(&replica.topic_partition));
+        self.copies
+            .retain(|replica, _| !partitions.contains(&replica.topic_partition));
     }
 
     fn sum(&self) -> CopyProgress {
         self.copies
             .values()
-            .fold(CopyProgress::default(), |sum, copy| CopyProgress { done: sum.done + copy.done, total: sum.total + copy.total })
+            .fold(CopyProgress::default(), |sum, copy| CopyProgress {
+                done: sum.done + copy.done,
+                total: sum.total + copy.total,
+            })
     }
 
     /// Updates each replica's copy progress. Replicas missing from `now` are treated as complete.
-    fn update(&mut self, moving: usize, now: BTreeMap<TopicPartitionReplica, CopyProgress>, elapsed: Duration) {
+    fn update(
+        &mut self,
+        moving: usize,
+        now: BTreeMap<TopicPartitionReplica, CopyProgress>,
+        elapsed: Duration,
+    ) {
         let before = self.sum().done;
         for (replica, copy) in &mut self.copies {
             copy.done = now.get(replica).map_or(copy.total, |copy| copy.done);
@@ -89,19 +111,32 @@ impl Progress {
         let seconds = elapsed.as_secs_f64();
         if seconds > 0.0 {
             let latest = self.sum().done.saturating_sub(before) as f64 / seconds;
-            self.rate = if self.rate > 0.0 { 0.7 * self.rate + 0.3 * latest } else { latest };
+            self.rate = if self.rate > 0.0 {
+                0.7 * self.rate + 0.3 * latest
+            } else {
+                latest
+            };
         }
     }
 
     fn text(&self) -> String {
         let CopyProgress { done, total } = self.sum();
-        let partitions = format!("{} of {} partitions", self.partitions.saturating_sub(self.moving), self.partitions);
+        let partitions = format!(
+            "{} of {} partitions",
+            self.partitions.saturating_sub(self.moving),
+            self.partitions
+        );
         let bytes = format!("{} of {}", HumanBytes(done), HumanBytes(total));
         if self.rate < 1.0 || self.moving == 0 {
             return format!("{partitions}, {bytes}");
         }
-        let left = Duration::from_secs_f64((total.saturating_sub(done) as f64 / self.rate).min(1e9));
-        format!("{partitions}, {bytes}, {}/s, {:#} left", HumanBytes(self.rate as u64), HumanDuration(left))
+        let left =
+            Duration::from_secs_f64((total.saturating_sub(done) as f64 / self.rate).min(1e9));
+        format!(
+            "{partitions}, {bytes}, {}/s, {:#} left",
+            HumanBytes(self.rate as u64),
+            HumanDuration(left)
+        )
     }
 }
 
@@ -113,8 +148,17 @@ mod tests {
 
     fn copies(all: &[(i32, u64, u64)]) -> BTreeMap<TopicPartitionReplica, CopyProgress> {
         let copy = |(partition, done, total): &(i32, u64, u64)| {
-            let replica = TopicPartitionReplica { topic_partition: TopicPartition::new("t", *partition), broker_id: 2 };
-            (replica, CopyProgress { done: done * MIB, total: total * MIB })
+            let replica = TopicPartitionReplica {
+                topic_partition: TopicPartition::new("t", *partition),
+                broker_id: 2,
+            };
+            (
+                replica,
+                CopyProgress {
+                    done: done * MIB,
+                    total: total * MIB,
+                },
+            )
         };
         all.iter().map(copy).collect()
     }
@@ -124,13 +168,26 @@ mod tests {
         let mut progress = Progress::new(2);
         progress.update(2, copies(&[(0, 0, 100), (1, 0, 20)]), Duration::ZERO);
         assert_eq!(progress.text(), "0 of 2 partitions, 0 B of 120.00 MiB");
-        progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::from_secs(2));
-        assert_eq!(progress.text(), "0 of 2 partitions, 20.00 MiB of 120.00 MiB, 10.00 MiB/s, 10s left");
+        progress.update(
+            2,
+            copies(&[(0, 10, 100), (1, 10, 20)]),
+            Duration::from_secs(2),
+        );
+        assert_eq!(
+            progress.text(),
+            "0 of 2 partitions, 20.00 MiB of 120.00 MiB, 10.00 MiB/s, 10s left"
+        );
         // The second copy is complete, and no longer listed.
         progress.update(1, copies(&[(0, 20, 100)]), Duration::from_secs(2));
-        assert_eq!(progress.text(), "1 of 2 partitions, 40.00 MiB of 120.00 MiB, 10.00 MiB/s, 8s left");
+        assert_eq!(
+            progress.text(),
+            "1 of 2 partitions, 40.00 MiB of 120.00 MiB, 10.00 MiB/s, 8s left"
+        );
         progress.update(0, copies(&[]), Duration::from_secs(8));
-        assert_eq!(progress.text(), "2 of 2 partitions, 120.00 MiB of 120.00 MiB");
+        assert_eq!(
+            progress.text(),
+            "2 of 2 partitions, 120.00 MiB of 120.00 MiB"
+        );
     }
 
     #[test]

@@ -20,23 +20,40 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
     if copied.is_empty() {
         return;
     }
-    let topics: BTreeSet<&str> = copied.iter().map(|it| it.partition.topic.as_str()).collect_set();
+    let topics: BTreeSet<&str> = copied
+        .iter()
+        .map(|it| it.partition.topic.as_str())
+        .collect_set();
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = [MIN_ISR.to_owned()];
     let mut min_isrs: BTreeMap<String, usize> = BTreeMap::new();
-    for (topic, configs) in admin.describe_configs(&topics, Some(names.as_slice()), false, false).await {
+    for (topic, configs) in admin
+        .describe_configs(&topics, Some(names.as_slice()), false, false)
+        .await
+    {
         let Ok(configs) = configs else { continue };
-        let value = configs.iter().find(|config| config.name == MIN_ISR).and_then(|config| config.value.as_deref());
-        min_isrs.insert(topic.name.clone(), value.and_then(|text| text.parse().ok()).unwrap_or(0));
+        let value = configs
+            .iter()
+            .find(|config| config.name == MIN_ISR)
+            .and_then(|config| config.value.as_deref());
+        min_isrs.insert(
+            topic.name.clone(),
+            value.and_then(|text| text.parse().ok()).unwrap_or(0),
+        );
     }
-    let mut stalled = copied.iter().filter(|it| min_isrs.get(it.partition.topic.as_str()).is_some_and(|least| it.from.len() < *least));
+    let mut stalled = copied.iter().filter(|it| {
+        min_isrs
+            .get(it.partition.topic.as_str())
+            .is_some_and(|least| it.from.len() < *least)
+    });
     let Some(first) = stalled.next() else { return };
     let others = match stalled.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
     session.warn(format_args!(
-        "{}{others} will reject acks=all until the copy is complete; to avoid that, first lower {MIN_ISR} to the replication factor",
+        "{}{others} will reject acks=all until the copy is complete; to avoid that, first lower \
+         {MIN_ISR} to the replication factor",
         first.partition
     ));
 }

@@ -18,21 +18,34 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Starts the moves, and returns the rejected ones. A topic may have been deleted meanwhile.
 pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartition, ClientError> {
-    let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
-        moves.iter().map(|it| (it.partition.clone(), Some(it.to.clone()))).collect_map();
+    let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = moves
+        .iter()
+        .map(|it| (it.partition.clone(), Some(it.to.clone())))
+        .collect_map();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     // A plan based on stale metadata must not change a replication factor by accident.
     let mut allows_factor_change = false;
     loop {
-        let results = admin.alter_partition_reassignments_with(&targets, allows_factor_change).await;
-        let mut refusals = results.into_iter().filter_map(|(partition, result)| Some((partition, result.err()?))).collect_map();
+        let results = admin
+            .alter_partition_reassignments_with(&targets, allows_factor_change)
+            .await;
+        let mut refusals = results
+            .into_iter()
+            .filter_map(|(partition, result)| Some((partition, result.err()?)))
+            .collect_map();
         refusals.retain(|_, error| !error.is(ErrorCode::UnknownTopicOrPartition));
         targets.retain(|partition, _| refusals.contains_key(partition));
         match refusals.values().next() {
             // Clusters before Kafka 4.1 do not support the replication factor check.
-            Some(error) if error.is_unsupported_version() && !allows_factor_change => allows_factor_change = true,
+            Some(error) if error.is_unsupported_version() && !allows_factor_change => {
+                allows_factor_change = true
+            }
             // Retry: an uncordon reaches the controller only with the next heartbeat.
-            Some(error) if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end => sleep(RETRY_DELAY).await,
+            Some(error)
+                if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end =>
+            {
+                sleep(RETRY_DELAY).await
+            }
             _ => return refusals,
         }
     }

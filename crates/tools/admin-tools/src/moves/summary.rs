@@ -29,11 +29,20 @@ pub struct Move {
 
 impl Move {
     pub fn with_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
-        Move { partition, from, to, size: 0 }
+        Move {
+            partition,
+            from,
+            to,
+            size: 0,
+        }
     }
 
     pub(crate) fn added(&self) -> Vec<i32> {
-        self.to.iter().copied().filter(|id| !self.from.contains(id)).collect()
+        self.to
+            .iter()
+            .copied()
+            .filter(|id| !self.from.contains(id))
+            .collect()
     }
 
     fn bytes(&self) -> u64 {
@@ -56,17 +65,27 @@ impl Cost {
     }
 
     pub(crate) fn estimated_seconds(&self) -> Option<u64> {
-        self.throttle.filter(|rate| *rate > 0).map(|rate| self.seconds(rate))
+        self.throttle
+            .filter(|rate| *rate > 0)
+            .map(|rate| self.seconds(rate))
     }
 
     /// Formats the bytes to copy and the estimated duration.
     pub(crate) fn line(&self) -> String {
-        let size = format!("{} to change, {} to copy", pluralize(self.partitions, "partition"), HumanBytes(self.bytes));
+        let size = format!(
+            "{} to change, {} to copy",
+            pluralize(self.partitions, "partition"),
+            HumanBytes(self.bytes)
+        );
         let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
         match self.throttle {
             _ if self.bytes == 0 => size,
             Some(0) => format!("{size}, which never ends with a throttle of 0"),
-            Some(rate) => format!("{size}, about {} at {}/s a broker", time(rate), HumanBytes(rate)),
+            Some(rate) => format!(
+                "{size}, about {} at {}/s a broker",
+                time(rate),
+                HumanBytes(rate)
+            ),
             None => format!(
                 "{size} without a throttle, about {} if a broker copies {}/s",
                 time(ASSUMED_BYTES_PER_SEC),
@@ -104,15 +123,27 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Summarizes a plan. Partitions missing from `proposed` do not move but still count as load.
-    pub(crate) fn new(current: &Assignment, proposed: &Assignment, disks: &Disks, throttle: Option<u64>) -> Summary {
-        let mut summary = Summary { throttle, ..Summary::default() };
+    pub(crate) fn new(
+        current: &Assignment,
+        proposed: &Assignment,
+        disks: &Disks,
+        throttle: Option<u64>,
+    ) -> Summary {
+        let mut summary = Summary {
+            throttle,
+            ..Summary::default()
+        };
         for (partition, from) in current {
             let to = proposed.get(partition).unwrap_or(from);
             let size = disks.sizes.get(partition).copied().unwrap_or(0);
             for (replicas, is_after) in [(from, false), (to, true)] {
                 for (at, id) in replicas.iter().enumerate() {
                     let change = summary.brokers.entry(*id).or_default();
-                    let share = if is_after { &mut change.after } else { &mut change.before };
+                    let share = if is_after {
+                        &mut change.after
+                    } else {
+                        &mut change.before
+                    };
                     share.bytes += size;
                     share.replicas += 1;
                     share.leaders += usize::from(at == 0);
@@ -121,7 +152,12 @@ impl Summary {
             if from == to {
                 continue;
             }
-            let one = Move { partition: partition.clone(), from: from.clone(), to: to.clone(), size };
+            let one = Move {
+                partition: partition.clone(),
+                from: from.clone(),
+                to: to.clone(),
+                size,
+            };
             for id in one.added() {
                 let change = summary.brokers.entry(id).or_default();
                 change.received += size;
@@ -141,8 +177,18 @@ impl Summary {
     }
 
     fn cost(&self) -> Cost {
-        let busiest = self.brokers.values().map(|it| it.sent.max(it.received)).max().unwrap_or(0);
-        Cost { partitions: self.moves.len(), bytes: self.bytes(), busiest, throttle: self.throttle }
+        let busiest = self
+            .brokers
+            .values()
+            .map(|it| it.sent.max(it.received))
+            .max()
+            .unwrap_or(0);
+        Cost {
+            partitions: self.moves.len(),
+            bytes: self.bytes(),
+            busiest,
+            throttle: self.throttle,
+        }
     }
 
     pub(crate) fn line(&self) -> String {
@@ -159,17 +205,33 @@ impl Summary {
         ]);
         for it in &self.moves {
             let (topic, bytes) = (TableCell::from(&it.partition.topic), HumanBytes(it.bytes()));
-            table.row([topic, it.partition.partition.into(), format_ids(&it.from).into(), format_ids(&it.to).into(), bytes.into()]);
+            table.row([
+                topic,
+                it.partition.partition.into(),
+                format_ids(&it.from).into(),
+                format_ids(&it.to).into(),
+                bytes.into(),
+            ]);
         }
         table
     }
 
     pub(crate) fn brokers_table(&self) -> Table {
-        let mut table = Table::new([number("BROKER"), number("SIZE"), number("REPLICAS"), number("LEADERS")]);
+        let mut table = Table::new([
+            number("BROKER"),
+            number("SIZE"),
+            number("REPLICAS"),
+            number("LEADERS"),
+        ]);
         for (id, Change { before, after, .. }) in &self.brokers {
             table.row([
                 TableCell::from(id),
-                format!("{} -> {}", HumanBytes(before.bytes), HumanBytes(after.bytes)).into(),
+                format!(
+                    "{} -> {}",
+                    HumanBytes(before.bytes),
+                    HumanBytes(after.bytes)
+                )
+                .into(),
                 format!("{} -> {}", before.replicas, after.replicas).into(),
                 format!("{} -> {}", before.leaders, after.leaders).into(),
             ]);
@@ -189,21 +251,46 @@ impl Summary {
     /// Warns if the plan puts replicas on ineligible brokers or leaves partitions in fewer racks,
     /// because the selected brokers leave no choice or racks are ignored.
     pub(crate) fn warn(&self, session: &mut Session, disks: &Disks) {
-        for (id, change) in self.brokers.iter().filter(|(_, change)| change.new_replicas > 0) {
-            let Some(broker) = disks.brokers.get(id) else { continue };
+        for (id, change) in self
+            .brokers
+            .iter()
+            .filter(|(_, change)| change.new_replicas > 0)
+        {
+            let Some(broker) = disks.brokers.get(id) else {
+                continue;
+            };
             let lacks_room = broker.room.is_some_and(|room| room < change.received);
-            if let Some(obstacle) = broker.state.obstacle().or(lacks_room.then_some("is too full")) {
-                session.warn(format_args!("broker {id} {obstacle}, but this plan gives it {}", pluralize(change.new_replicas, "replica")));
+            if let Some(obstacle) = broker
+                .state
+                .obstacle()
+                .or(lacks_room.then_some("is too full"))
+            {
+                session.warn(format_args!(
+                    "broker {id} {obstacle}, but this plan gives it {}",
+                    pluralize(change.new_replicas, "replica")
+                ));
             }
         }
-        let racks = |replicas: &[i32]| replicas.iter().filter_map(|id| disks.brokers.get(id)?.rack.as_deref()).collect_set().len();
-        let mut gathered = self.moves.iter().filter(|it| racks(&it.to) < racks(&it.from).min(it.to.len()));
+        let racks = |replicas: &[i32]| {
+            replicas
+                .iter()
+                .filter_map(|id| disks.brokers.get(id)?.rack.as_deref())
+                .collect_set()
+                .len()
+        };
+        let mut gathered = self
+            .moves
+            .iter()
+            .filter(|it| racks(&it.to) < racks(&it.from).min(it.to.len()));
         if let Some(first) = gathered.next() {
             let others = match gathered.count() {
                 0 => String::new(),
                 count => format!(" and {count} more"),
             };
-            session.warn(format_args!("this plan leaves {}{others} in fewer racks than now", first.partition));
+            session.warn(format_args!(
+                "this plan leaves {}{others} in fewer racks than now",
+                first.partition
+            ));
         }
     }
 
@@ -231,12 +318,31 @@ mod tests {
     #[test]
     fn the_busiest_broker_decides_the_time() {
         let name = |number| TopicPartition::new("t", number);
-        let current = Assignment::from([(name(0), vec![1]), (name(1), vec![1]), (name(2), vec![2, 3]), (name(3), vec![3])]);
-        let proposed = Assignment::from([(name(0), vec![2]), (name(1), vec![3]), (name(2), vec![3, 2])]);
+        let current = Assignment::from([
+            (name(0), vec![1]),
+            (name(1), vec![1]),
+            (name(2), vec![2, 3]),
+            (name(3), vec![3]),
+        ]);
+        let proposed = Assignment::from([
+            (name(0), vec![2]),
+            (name(1), vec![3]),
+            (name(2), vec![3, 2]),
+        ]);
         let sizes = (0..4).map(|number| (name(number), 10 << 20)).collect();
-        let disks = Disks { sizes, held: (1..=3).map(|id| (id, Vec::new())).collect(), ..Disks::default() };
+        let disks = Disks {
+            sizes,
+            held: (1..=3).map(|id| (id, Vec::new())).collect(),
+            ..Disks::default()
+        };
         let summary = Summary::new(&current, &proposed, &disks, Some(1 << 20));
-        assert_eq!(summary.line(), "3 partitions to change, 20.00 MiB to copy, about 20 seconds at 1.00 MiB/s a broker");
-        assert_eq!(summary.json()["brokers"][2]["after"], json!({"bytes": 30 << 20, "replicas": 3, "leaders": 3}));
+        assert_eq!(
+            summary.line(),
+            "3 partitions to change, 20.00 MiB to copy, about 20 seconds at 1.00 MiB/s a broker"
+        );
+        assert_eq!(
+            summary.json()["brokers"][2]["after"],
+            json!({"bytes": 30 << 20, "replicas": 3, "leaders": 3})
+        );
     }
 }

@@ -28,12 +28,14 @@ use crate::moves::{Assignment, format_ids, guard, stalls};
 /// The retry delay for a log directory move while the broker does not have the replica yet.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-const IN_PROGRESS_MESSAGE: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a \
-     new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by \
-     resubmitting the current reassignment.";
+const IN_PROGRESS_MESSAGE: &str = "Cannot execute because there is an existing partition \
+                                   assignment.  Use --additional to override this and create a new \
+                                   partition assignment in addition to the existing one. The \
+                                   --additional flag can also be used to change the throttle by \
+                                   resubmitting the current reassignment.";
 
-const RUN_VERIFY_WARNING: &str =
-    "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
+const RUN_VERIFY_WARNING: &str = "Warning: You must run --verify periodically, until the \
+                                  reassignment completes, to ensure the throttle is removed.";
 
 pub(super) struct ExecuteOptions {
     pub(super) is_additional: bool,
@@ -54,28 +56,58 @@ pub(super) async fn current_assignment(
     admin: &Admin,
     partitions: BTreeSet<&TopicPartition>,
 ) -> anyhow::Result<Assignment> {
-    let topics: BTreeSet<&String> = partitions.iter().map(|partition| &partition.topic).collect_set();
+    let topics: BTreeSet<&String> = partitions
+        .iter()
+        .map(|partition| &partition.topic)
+        .collect_set();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
     let described = fetch_assignment(session, admin, &topics).await?;
-    let missing: Vec<String> =
-        partitions.iter().filter(|partition| !described.contains_key(**partition)).map(ToString::to_string).collect();
+    let missing: Vec<String> = partitions
+        .iter()
+        .filter(|partition| !described.contains_key(**partition))
+        .map(ToString::to_string)
+        .collect();
     if !missing.is_empty() {
         let text = format!("Unable to find partition: {}", missing.join(", "));
-        return Err(java_exception::wrap_future_error(ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(text)).into()));
+        return Err(java_exception::wrap_future_error(
+            ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(text)).into(),
+        ));
     }
-    Ok(described.into_iter().filter(|(partition, _)| partitions.contains(partition)).collect_map())
+    Ok(described
+        .into_iter()
+        .filter(|(partition, _)| partitions.contains(partition))
+        .collect_map())
 }
 
 /// Returns the current replicas of all partitions of these topics.
-pub(super) async fn fetch_assignment(session: &Session, admin: &Admin, topics: &[String]) -> anyhow::Result<Assignment> {
+pub(super) async fn fetch_assignment(
+    session: &Session,
+    admin: &Admin,
+    topics: &[String],
+) -> anyhow::Result<Assignment> {
     let mut assignment = Assignment::new();
-    for (topic, description) in session.with_progress("Describing topics", admin.describe_topics(topics)).await {
-        let description = description.map_err(|error| match error.is(ErrorCode::UnknownTopicOrPartition) {
-            true => ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(format!("Topic {topic} not found."))).into(),
-            false => error,
-        });
-        let partitions = description.map_err(java_exception::wrap_future_error)?.partitions;
-        assignment.extend(partitions.into_iter().map(|it| (TopicPartition::new(topic.clone(), it.partition), it.replicas)));
+    for (topic, description) in session
+        .with_progress("Describing topics", admin.describe_topics(topics))
+        .await
+    {
+        let description =
+            description.map_err(|error| match error.is(ErrorCode::UnknownTopicOrPartition) {
+                true => ApiError::new(
+                    ErrorCode::UnknownTopicOrPartition,
+                    Some(format!("Topic {topic} not found.")),
+                )
+                .into(),
+                false => error,
+            });
+        let partitions = description
+            .map_err(java_exception::wrap_future_error)?
+            .partitions;
+        assignment.extend(partitions.into_iter().map(|it| {
+            (
+                TopicPartition::new(topic.clone(), it.partition),
+                it.replicas,
+            )
+        }));
     }
     Ok(assignment)
 }
@@ -83,14 +115,23 @@ pub(super) async fn fetch_assignment(session: &Session, admin: &Admin, topics: &
 /// Returns the directories of the replicas on brokers that are running.
 pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::Result<LogDirs> {
     let live = admin.cluster().metadata();
-    let replicas = assignment.iter().flat_map(|(partition, brokers)| brokers.iter().map(move |broker| plan::replica(partition, *broker)));
-    let replicas: Vec<TopicPartitionReplica> = replicas.filter(|replica| live.brokers.contains_key(&replica.broker_id)).collect();
+    let replicas = assignment.iter().flat_map(|(partition, brokers)| {
+        brokers
+            .iter()
+            .map(move |broker| plan::replica(partition, *broker))
+    });
+    let replicas: Vec<TopicPartitionReplica> = replicas
+        .filter(|replica| live.brokers.contains_key(&replica.broker_id))
+        .collect();
     if replicas.is_empty() {
         return Ok(LogDirs::new());
     }
     let mut log_dirs = LogDirs::new();
     for (replica, info) in admin.describe_replica_log_dirs(&replicas).await {
-        if let Some(path) = info.map_err(java_exception::wrap_future_error)?.current_log_dir {
+        if let Some(path) = info
+            .map_err(java_exception::wrap_future_error)?
+            .current_log_dir
+        {
             log_dirs.insert(replica, path);
         }
     }
@@ -107,37 +148,71 @@ pub(super) async fn run(
     disks: Option<Disks>,
 ) -> anyhow::Result<(Exit, bool)> {
     let proposed = plan.checked()?;
-    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::wrap_future_error)?;
+    let under_way = admin
+        .list_partition_reassignments(None)
+        .await
+        .map_err(java_exception::wrap_future_error)?;
     if !execution.is_additional && !under_way.is_empty() {
         if session.compat() {
             return Err(TerseError::new(IN_PROGRESS_MESSAGE, Vec::new()).into());
         }
-        let names = under_way.keys().take(5).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let more = if under_way.len() > 5 { " and others" } else { "" };
-        let failure = Failure::new(format!("reassignments are already in progress for {names}{more}"));
-        return Err(failure.advise("use --list to see them, or --additional to start this plan anyway or change their throttle").into());
+        let names = under_way
+            .keys()
+            .take(5)
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        let more = if under_way.len() > 5 {
+            " and others"
+        } else {
+            ""
+        };
+        let failure = Failure::new(format!(
+            "reassignments are already in progress for {names}{more}"
+        ));
+        return Err(failure
+            .advise(
+                "use --list to see them, or --additional to start this plan anyway or change their \
+                 throttle",
+            )
+            .into());
     }
-    let registered = RegisteredBrokers::fetch(admin).await.map_err(java_exception::wrap_future_error)?;
+    let registered = RegisteredBrokers::fetch(admin)
+        .await
+        .map_err(java_exception::wrap_future_error)?;
     let running = registered.running();
     let is_known = |id: i32| running.contains(&id) || (registered.is_down(id) && !session.compat());
-    if let Some(unknown) = proposed.values().flatten().find(|broker| !is_known(**broker)) {
+    if let Some(unknown) = proposed
+        .values()
+        .flatten()
+        .find(|broker| !is_known(**broker))
+    {
         return Err(Failure::new(format!("Unknown broker id {unknown}")).into());
     }
     let current = current_assignment(session, admin, proposed.keys().collect()).await?;
     if !session.compat() {
         check_brokers_online(&registered, plan, &proposed, &current)?;
         check(admin, plan, &proposed, &current, execution).await?;
-        let moving = proposed.iter().filter(|(partition, replicas)| current.get(*partition) != Some(*replicas)).count();
+        let moving = proposed
+            .iter()
+            .filter(|(partition, replicas)| current.get(*partition) != Some(*replicas))
+            .count();
         if execution.is_dry_run {
             print_moves(session, &current, &proposed)?;
             session.out.flush()?;
         }
-        if moving > 0 && (session.terminals.stderr || execution.is_by_flags || execution.is_dry_run) {
+        if moving > 0 && (session.terminals.stderr || execution.is_by_flags || execution.is_dry_run)
+        {
             let disks = match disks {
                 Some(disks) => disks,
                 None => Disks::read(session, admin, &registered).await,
             };
-            let summary = Summary::new(&current, &proposed, &disks, u64::try_from(execution.throttle).ok());
+            let summary = Summary::new(
+                &current,
+                &proposed,
+                &disks,
+                u64::try_from(execution.throttle).ok(),
+            );
             if !execution.is_dry_run && !session.quiet() {
                 let table = summary.moves_table().render(session.width(), false);
                 writeln!(session.err, "{table}")?;
@@ -149,45 +224,89 @@ pub(super) async fn run(
         if execution.is_dry_run {
             return Ok((Exit::SUCCESS, false));
         }
-        if moving > 0 && !session.confirm(&format!("Move {moving} partitions?"), execution.is_by_flags)? {
+        if moving > 0
+            && !session.confirm(&format!("Move {moving} partitions?"), execution.is_by_flags)?
+        {
             return Ok((Exit::FAILURE, false));
         }
     }
     let rollback = plan::plan_json(&current, &log_dirs(admin, &current).await?);
     if session.format() != Format::Json {
         let text = ottla_cli::java_json::text(&rollback);
-        writeln!(session.out, "Current partition replica assignment\n\n{text}\n")?;
-        writeln!(session.out, "Save this to use as the --reassignment-json-file option during rollback")?;
+        writeln!(
+            session.out,
+            "Current partition replica assignment\n\n{text}\n"
+        )?;
+        writeln!(
+            session.out,
+            "Save this to use as the --reassignment-json-file option during rollback"
+        )?;
     }
     if execution.throttle >= 0 || execution.log_dirs_throttle >= 0 {
         print_status(session, RUN_VERIFY_WARNING)?;
         if execution.throttle >= 0 {
-            throttles::set_inter_broker(session, admin, &under_way, &proposed, &current, execution.throttle).await?;
+            throttles::set_inter_broker(
+                session,
+                admin,
+                &under_way,
+                &proposed,
+                &current,
+                execution.throttle,
+            )
+            .await?;
         }
         if execution.log_dirs_throttle >= 0 {
-            let brokers = plan.log_dirs.keys().map(|replica| replica.broker_id).collect();
-            throttles::set_between_log_dirs(session, admin, &brokers, execution.log_dirs_throttle).await?;
+            let brokers = plan
+                .log_dirs
+                .keys()
+                .map(|replica| replica.broker_id)
+                .collect();
+            throttles::set_between_log_dirs(session, admin, &brokers, execution.log_dirs_throttle)
+                .await?;
         }
     }
-    let targets = proposed.iter().map(|(partition, replicas)| (partition.clone(), Some(replicas.clone()))).collect_map();
-    let results = admin.alter_partition_reassignments_with(&targets, execution.allows_factor_change).await;
-    let started: Vec<String> = results.iter().filter(|(_, result)| result.is_ok()).map(|(partition, _)| partition.to_string()).collect();
-    let failed: Vec<(&TopicPartition, &ClientError)> =
-        results.iter().filter_map(|(partition, result)| Some((partition, result.as_ref().err()?))).collect();
+    let targets = proposed
+        .iter()
+        .map(|(partition, replicas)| (partition.clone(), Some(replicas.clone())))
+        .collect_map();
+    let results = admin
+        .alter_partition_reassignments_with(&targets, execution.allows_factor_change)
+        .await;
+    let started: Vec<String> = results
+        .iter()
+        .filter(|(_, result)| result.is_ok())
+        .map(|(partition, _)| partition.to_string())
+        .collect();
+    let failed: Vec<(&TopicPartition, &ClientError)> = results
+        .iter()
+        .filter_map(|(partition, result)| Some((partition, result.as_ref().err()?)))
+        .collect();
     if session.format() == Format::Json {
         let failed: Vec<Value> =
             failed.iter().map(|(partition, error)| json!({"partition": partition.to_string(), "error": message(error)})).collect();
-        print_json(session, &json!({"rollback": rollback, "started": started, "failed": failed}))?;
+        print_json(
+            session,
+            &json!({"rollback": rollback, "started": started, "failed": failed}),
+        )?;
     }
     if !failed.is_empty() {
-        let lines: Vec<String> = failed.iter().map(|(partition, error)| format!("{partition}: {}", message(error))).collect();
+        let lines: Vec<String> = failed
+            .iter()
+            .map(|(partition, error)| format!("{partition}: {}", message(error)))
+            .collect();
         if session.compat() {
             return Err(TerseError::new("Error reassigning partition(s):", lines).into());
         }
         return Ok((report_partial(session, &started, lines, execution), false));
     }
     let plural = if proposed.len() == 1 { "" } else { "s" };
-    print_status(session, &format!("Successfully started partition reassignment{plural} for {}", started.join(",")))?;
+    print_status(
+        session,
+        &format!(
+            "Successfully started partition reassignment{plural} for {}",
+            started.join(",")
+        ),
+    )?;
     if !plan.log_dirs.is_empty() {
         move_log_dirs(session, admin, plan.log_dirs.clone(), execution.timeout_ms).await?;
     }
@@ -195,7 +314,12 @@ pub(super) async fn run(
 }
 
 /// After a partial failure, reports which moves started and how to continue.
-fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>, execution: &ExecuteOptions) -> Exit {
+fn report_partial(
+    session: &mut Session,
+    started: &[String],
+    failed: Vec<String>,
+    execution: &ExecuteOptions,
+) -> Exit {
     let mut exit = Exit::FAILURE;
     let count = failed.len();
     for line in failed {
@@ -205,7 +329,10 @@ fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>
         session.warn("nothing was moved");
     } else {
         let started_names = started.join(",");
-        session.warn(format_args!("{} partitions are being moved: {started_names}; {count} are not", started.len()));
+        session.warn(format_args!(
+            "{} partitions are being moved: {started_names}; {count} are not",
+            started.len()
+        ));
         session.warn("fix the plan and run it again with --additional, or roll back with --cancel");
     }
     if execution.throttle >= 0 || execution.log_dirs_throttle >= 0 {
@@ -214,35 +341,74 @@ fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>
     exit
 }
 
-fn check_brokers_online(registered: &RegisteredBrokers, plan: &Plan, proposed: &Assignment, current: &Assignment) -> Result<(), Failure> {
+fn check_brokers_online(
+    registered: &RegisteredBrokers,
+    plan: &Plan,
+    proposed: &Assignment,
+    current: &Assignment,
+) -> Result<(), Failure> {
     for (partition, replicas) in proposed {
-        guard::check_targets(registered, current.get(partition).map(Vec::as_slice).unwrap_or_default(), replicas)?;
+        guard::check_targets(
+            registered,
+            current
+                .get(partition)
+                .map(Vec::as_slice)
+                .unwrap_or_default(),
+            replicas,
+        )?;
     }
-    plan.log_dirs.keys().try_for_each(|replica| registered.check(replica.broker_id))
+    plan.log_dirs
+        .keys()
+        .try_for_each(|replica| registered.check(replica.broker_id))
 }
 
 /// Validates the plan up front, so that it does not fail after some moves have started.
-async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assignment, execution: &ExecuteOptions) -> anyhow::Result<()> {
+async fn check(
+    admin: &Admin,
+    plan: &Plan,
+    proposed: &Assignment,
+    current: &Assignment,
+    execution: &ExecuteOptions,
+) -> anyhow::Result<()> {
     if !execution.allows_factor_change {
-        let changed = proposed.iter().find(|(partition, replicas)| current.get(*partition).is_some_and(|it| it.len() != replicas.len()));
+        let changed = proposed.iter().find(|(partition, replicas)| {
+            current
+                .get(*partition)
+                .is_some_and(|it| it.len() != replicas.len())
+        });
         if let Some((partition, replicas)) = changed {
             let (old, new) = (current.get(partition).map_or(0, Vec::len), replicas.len());
-            let failure = Failure::new(format!("the plan changes the replication factor of {partition} from {old} to {new}"));
-            return Err(failure.advise("remove --disallow-replication-factor-change to allow that").into());
+            let failure = Failure::new(format!(
+                "the plan changes the replication factor of {partition} from {old} to {new}"
+            ));
+            return Err(failure
+                .advise("remove --disallow-replication-factor-change to allow that")
+                .into());
         }
     }
-    let brokers: BTreeSet<i32> = plan.log_dirs.keys().map(|replica| replica.broker_id).collect_set();
+    let brokers: BTreeSet<i32> = plan
+        .log_dirs
+        .keys()
+        .map(|replica| replica.broker_id)
+        .collect_set();
     if brokers.is_empty() {
         return Ok(());
     }
     let brokers: Vec<i32> = brokers.into_iter().collect();
     let described = admin.describe_log_dirs(&brokers, Some(&[])).await;
     for (replica, path) in &plan.log_dirs {
-        let Some(Ok(directories)) = described.get(&replica.broker_id) else { continue };
+        let Some(Ok(directories)) = described.get(&replica.broker_id) else {
+            continue;
+        };
         if !directories.is_empty() && !directories.contains_key(path) {
             let known: Vec<&str> = directories.keys().map(String::as_str).collect();
-            let failure = Failure::new(format!("broker {} has no log directory {path}", replica.broker_id));
-            return Err(failure.advise(format!("it has {}", known.join(", "))).into());
+            let failure = Failure::new(format!(
+                "broker {} has no log directory {path}",
+                replica.broker_id
+            ));
+            return Err(failure
+                .advise(format!("it has {}", known.join(", ")))
+                .into());
         }
     }
     Ok(())
@@ -250,7 +416,12 @@ async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assi
 
 /// Sends AlterReplicaLogDirs, retrying until all moves have started. Retries are needed because a
 /// reassigned replica may not exist on its new broker yet.
-pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pending: LogDirs, timeout_ms: u64) -> anyhow::Result<()> {
+pub(super) async fn move_log_dirs(
+    session: &mut Session,
+    admin: &Admin,
+    mut pending: LogDirs,
+    timeout_ms: u64,
+) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
         let results = admin.alter_replica_log_dirs(&pending).await;
@@ -270,13 +441,21 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
                 }
             }
         }
-        begun.shared_sort_by(|a, b| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
+        begun.shared_sort_by(|a, b| {
+            (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition))
+        });
         for replica in begun {
-            let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = &replica;
+            let TopicPartitionReplica {
+                topic_partition: partition,
+                broker_id: broker,
+            } = &replica;
             let path = pending.remove(&replica).unwrap_or_default();
             print_status(
                 session,
-                &format!("Successfully started moving log directory to {path} for replica {partition} with broker {broker} "),
+                &format!(
+                    "Successfully started moving log directory to {path} for replica {partition} \
+                     with broker {broker} "
+                ),
             )?;
         }
         if pending.is_empty() {
@@ -284,12 +463,19 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
         }
         if started.elapsed() >= Duration::from_millis(timeout_ms) {
             let plural = if pending.len() == 1 { "" } else { "s" };
-            let names: Vec<String> = pending.keys().map(|it| format!("{}-{}", it.topic_partition, it.broker_id)).collect();
-            let text = format!("Timed out before log directory move{plural} could be started for: {}", names.join(","));
+            let names: Vec<String> = pending
+                .keys()
+                .map(|it| format!("{}-{}", it.topic_partition, it.broker_id))
+                .collect();
+            let text = format!(
+                "Timed out before log directory move{plural} could be started for: {}",
+                names.join(",")
+            );
             if session.compat() {
                 return Err(TerseError::new(text, Vec::new()).into());
             }
-            let advice = "the moves between brokers continue; run the plan again with --additional when --verify reports them complete";
+            let advice = "the moves between brokers continue; run the plan again with --additional \
+                          when --verify reports them complete";
             return Err(Failure::new(text).advise(advice).into());
         }
         tokio::time::sleep(RETRY_DELAY).await;
@@ -297,17 +483,34 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
 }
 
 fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
-    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), text("REPLICAS"), text("NEW-REPLICAS")]);
+    let mut table = Table::new([
+        text("TOPIC").cut(Elide::Middle),
+        number("PARTITION").or("PART"),
+        text("REPLICAS"),
+        text("NEW-REPLICAS"),
+    ]);
     for (partition, replicas) in proposed {
-        let now = current.get(partition).map(Vec::as_slice).unwrap_or_default();
+        let now = current
+            .get(partition)
+            .map(Vec::as_slice)
+            .unwrap_or_default();
         if now != replicas.as_slice() {
-            table.row([TableCell::from(&partition.topic), partition.partition.into(), format_ids(now).into(), format_ids(replicas).into()]);
+            table.row([
+                TableCell::from(&partition.topic),
+                partition.partition.into(),
+                format_ids(now).into(),
+                format_ids(replicas).into(),
+            ]);
         }
     }
     table
 }
 
-fn print_moves(session: &mut Session, current: &Assignment, proposed: &Assignment) -> anyhow::Result<()> {
+fn print_moves(
+    session: &mut Session,
+    current: &Assignment,
+    proposed: &Assignment,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &plan::plan_json(proposed, &BTreeMap::new()))?,
         _ => moves_table(current, proposed).print(session)?,

@@ -34,7 +34,12 @@ use execute::ExecuteOptions;
 use options::Action;
 use plan::Plan;
 
-pub const TOOL: Tool = Tool { name: "kafka-reassign-partitions", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-reassign-partitions",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 /// The timeout for starting log directory moves.
 const TIMEOUT_MS: u64 = 10_000;
@@ -48,7 +53,10 @@ struct TerseError {
 
 impl TerseError {
     fn new(text: impl Into<String>, lines: Vec<String>) -> TerseError {
-        TerseError { text: text.into(), lines }
+        TerseError {
+            text: text.into(),
+            lines,
+        }
     }
 }
 
@@ -110,7 +118,8 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
     let execution = ExecuteOptions {
         is_additional: options.has("additional"),
         throttle: moves::parse_rate(options, "throttle")?.unwrap_or(-1),
-        log_dirs_throttle: moves::parse_rate(options, "replica-alter-log-dirs-throttle")?.unwrap_or(-1),
+        log_dirs_throttle: moves::parse_rate(options, "replica-alter-log-dirs-throttle")?
+            .unwrap_or(-1),
         timeout_ms,
         allows_factor_change: !options.has("disallow-replication-factor-change"),
         is_dry_run: options.has("dry-run"),
@@ -124,7 +133,11 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
     let request = generate::Request::read(session, options, action)?;
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
-        let call = if action == Action::Generate { "listNodes" } else { "listPartitionReassignments" };
+        let call = if action == Action::Generate {
+            "listNodes"
+        } else {
+            "listPartitionReassignments"
+        };
         let admin = connect::admin(session, &config, call).await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         if action == Action::List {
@@ -143,15 +156,26 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
         };
         match action {
             Action::Cancel => {
-                let cancel = CancelOptions { preserve_throttles, timeout_ms, is_dry_run: execution.is_dry_run };
+                let cancel = CancelOptions {
+                    preserve_throttles,
+                    timeout_ms,
+                    is_dry_run: execution.is_dry_run,
+                };
                 verify::cancel(session, &admin, &plan, &cancel).await
             }
-            Action::Execute => match (execute::run(session, &admin, &plan, &execution, disks).await?, watch) {
-                ((_, true), Some(every)) => watch_and_verify(session, &admin, &plan, every, false).await,
+            Action::Execute => match (
+                execute::run(session, &admin, &plan, &execution, disks).await?,
+                watch,
+            ) {
+                ((_, true), Some(every)) => {
+                    watch_and_verify(session, &admin, &plan, every, false).await
+                }
                 ((exit, _), _) => Ok(exit),
             },
             _ => match watch {
-                Some(every) => watch_and_verify(session, &admin, &plan, every, preserve_throttles).await,
+                Some(every) => {
+                    watch_and_verify(session, &admin, &plan, every, preserve_throttles).await
+                }
                 None => verify::run(session, &admin, &plan, preserve_throttles).await,
             },
         }
@@ -173,8 +197,18 @@ async fn watch_and_verify(
 }
 
 /// Shows progress until these reassignments finish.
-pub(crate) async fn wait_for_moves(session: &mut Session, admin: &Admin, targets: Assignment) -> anyhow::Result<()> {
-    watch::wait_until_done(session, admin, &Plan::from_assignment(targets), Duration::from_secs(1)).await
+pub(crate) async fn wait_for_moves(
+    session: &mut Session,
+    admin: &Admin,
+    targets: Assignment,
+) -> anyhow::Result<()> {
+    watch::wait_until_done(
+        session,
+        admin,
+        &Plan::from_assignment(targets),
+        Duration::from_secs(1),
+    )
+    .await
 }
 
 fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
@@ -182,14 +216,19 @@ fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
         None => Ok(None),
         Some("") => Ok(Some(Duration::from_secs(2))),
         Some(text) => match text.parse::<f64>() {
-            Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Some(Duration::from_secs_f64(seconds))),
+            Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => {
+                Ok(Some(Duration::from_secs_f64(seconds)))
+            }
             _ => Err(Usage(format!("--watch takes seconds, not '{text}'"))),
         },
     }
 }
 
 async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
-    let moving = admin.list_partition_reassignments(None).await.map_err(java_exception::wrap_future_error)?;
+    let moving = admin
+        .list_partition_reassignments(None)
+        .await
+        .map_err(java_exception::wrap_future_error)?;
     match session.format() {
         Format::Json => {
             let row = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
@@ -208,8 +247,15 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
             ]);
             for (partition, it) in &moving {
                 let [replicas, adding, removing] =
-                    [&it.replicas, &it.adding_replicas, &it.removing_replicas].map(|it| TableCell::from(format_ids(it)));
-                table.row([TableCell::from(&partition.topic), partition.partition.into(), replicas, adding, removing]);
+                    [&it.replicas, &it.adding_replicas, &it.removing_replicas]
+                        .map(|it| TableCell::from(format_ids(it)));
+                table.row([
+                    TableCell::from(&partition.topic),
+                    partition.partition.into(),
+                    replicas,
+                    adding,
+                    removing,
+                ]);
             }
             table.print(session)?;
         }
@@ -222,10 +268,22 @@ fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>
     if moving.is_empty() {
         return "No partition reassignments found.".to_owned();
     }
-    let part = |name: &str, brokers: &[i32]| if brokers.is_empty() { String::new() } else { format!(" {name}: {}.", format_ids(brokers)) };
+    let part = |name: &str, brokers: &[i32]| {
+        if brokers.is_empty() {
+            String::new()
+        } else {
+            format!(" {name}: {}.", format_ids(brokers))
+        }
+    };
     let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
-        let (adding, removing) = (part("adding", &it.adding_replicas), part("removing", &it.removing_replicas));
-        format!("{partition}: replicas: {}.{adding}{removing}", format_ids(&it.replicas))
+        let (adding, removing) = (
+            part("adding", &it.adding_replicas),
+            part("removing", &it.removing_replicas),
+        );
+        format!(
+            "{partition}: replicas: {}.{adding}{removing}",
+            format_ids(&it.replicas)
+        )
     };
     let lines: Vec<String> = moving.iter().map(line).collect();
     format!("Current partition reassignments:\n{}", lines.join("\n"))
@@ -237,13 +295,28 @@ mod tests {
 
     #[test]
     fn moves_are_listed_as_kafka_does() {
-        let it = PartitionReassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1, 2] };
-        let shrinking = PartitionReassignment { replicas: vec![1, 2], adding_replicas: vec![], removing_replicas: vec![2] };
-        let moving = BTreeMap::from([(TopicPartition::new("t", 0), it), (TopicPartition::new("t", 1), shrinking)]);
+        let it = PartitionReassignment {
+            replicas: vec![1, 2, 3],
+            adding_replicas: vec![3],
+            removing_replicas: vec![1, 2],
+        };
+        let shrinking = PartitionReassignment {
+            replicas: vec![1, 2],
+            adding_replicas: vec![],
+            removing_replicas: vec![2],
+        };
+        let moving = BTreeMap::from([
+            (TopicPartition::new("t", 0), it),
+            (TopicPartition::new("t", 1), shrinking),
+        ]);
         assert_eq!(
             format_reassignments(&moving),
-            "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1,2.\nt-1: replicas: 1,2. removing: 2."
+            "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: \
+             1,2.\nt-1: replicas: 1,2. removing: 2."
         );
-        assert_eq!(format_reassignments(&BTreeMap::new()), "No partition reassignments found.");
+        assert_eq!(
+            format_reassignments(&BTreeMap::new()),
+            "No partition reassignments found."
+        );
     }
 }

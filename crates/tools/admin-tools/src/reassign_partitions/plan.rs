@@ -26,17 +26,27 @@ pub(super) struct Plan {
 }
 
 pub(super) fn replica(partition: &TopicPartition, broker_id: i32) -> TopicPartitionReplica {
-    TopicPartitionReplica { topic_partition: partition.clone(), broker_id }
+    TopicPartitionReplica {
+        topic_partition: partition.clone(),
+        broker_id,
+    }
 }
 
 fn duplicates<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
-    let twice: BTreeSet<T> = items.into_iter().filter(|item| !seen.insert(item.clone())).collect_set();
+    let twice: BTreeSet<T> = items
+        .into_iter()
+        .filter(|item| !seen.insert(item.clone()))
+        .collect_set();
     twice.into_iter().collect()
 }
 
 fn join_items<T: ToString>(items: &[T], separator: &str) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+    items
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(separator)
 }
 
 impl Plan {
@@ -56,26 +66,44 @@ impl Plan {
         };
         for entry in partitions {
             let topic = entry.field("topic", &ENTRY_KEYS)?.topic()?;
-            let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?);
+            let partition = TopicPartition::new(
+                topic,
+                entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?,
+            );
             let replicas = entry.field("replicas", &ENTRY_KEYS)?.list()?;
-            let replicas: Vec<i32> = replicas.iter().map(|node| node.integer("Integer")).collect::<Result<_, _>>()?;
+            let replicas: Vec<i32> = replicas
+                .iter()
+                .map(|node| node.integer("Integer"))
+                .collect::<Result<_, _>>()?;
             if let Some(log_dirs) = entry.get("log_dirs", &ENTRY_KEYS)? {
-                let log_dirs: Vec<String> = log_dirs.list()?.iter().map(Node::text).collect::<Result<_, _>>()?;
+                let log_dirs: Vec<String> = log_dirs
+                    .list()?
+                    .iter()
+                    .map(Node::text)
+                    .collect::<Result<_, _>>()?;
                 if log_dirs.len() != replicas.len() {
-                    let (brokers, dirs) = (join_items(&replicas, ", "), join_items(&log_dirs, ", "));
+                    let (brokers, dirs) =
+                        (join_items(&replicas, ", "), join_items(&log_dirs, ", "));
                     return Err(entry.refuse(
                         format!(
-                            "Size of replicas list [{brokers}] is different from size of log dirs list [{dirs}] for partition {partition}"
+                            "Size of replicas list [{brokers}] is different from size of log dirs \
+                             list [{dirs}] for partition {partition}"
                         ),
                         format_args!(
-                            "{} replicas, but {} log_dirs; write \"any\" where the broker may choose",
+                            "{} replicas, but {} log_dirs; write \"any\" where the broker may \
+                             choose",
                             replicas.len(),
                             log_dirs.len()
                         ),
                     ));
                 }
-                let chosen = replicas.iter().zip(log_dirs).filter(|(_, log_dir)| log_dir != ANY_LOG_DIR);
-                plan.log_dirs.extend(chosen.map(|(broker, log_dir)| (replica(&partition, *broker), log_dir)));
+                let chosen = replicas
+                    .iter()
+                    .zip(log_dirs)
+                    .filter(|(_, log_dir)| log_dir != ANY_LOG_DIR);
+                plan.log_dirs.extend(
+                    chosen.map(|(broker, log_dir)| (replica(&partition, *broker), log_dir)),
+                );
             }
             plan.partitions.push((partition, replicas));
         }
@@ -88,36 +116,62 @@ impl Plan {
         if self.partitions.is_empty() {
             return Err(Failure::new("Partition reassignment list cannot be empty"));
         }
-        if self.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
+        if self
+            .partitions
+            .iter()
+            .any(|(_, replicas)| replicas.is_empty())
+        {
             return Err(Failure::new("Partition replica list cannot be empty"));
         }
-        let twice = duplicates(self.partitions.iter().map(|(partition, _)| partition.clone()));
+        let twice = duplicates(
+            self.partitions
+                .iter()
+                .map(|(partition, _)| partition.clone()),
+        );
         if !twice.is_empty() {
-            return Err(Failure::new(format!("Partition reassignment contains duplicate topic partitions: {}", join_items(&twice, ","))));
+            return Err(Failure::new(format!(
+                "Partition reassignment contains duplicate topic partitions: {}",
+                join_items(&twice, ",")
+            )));
         }
         let twice: Vec<String> = self
             .partitions
             .iter()
             .map(|(partition, replicas)| (partition, duplicates(replicas.iter().copied())))
             .filter(|(_, twice)| !twice.is_empty())
-            .map(|(partition, twice)| format!("{partition} contains multiple entries for {}", join_items(&twice, ",")))
+            .map(|(partition, twice)| {
+                format!(
+                    "{partition} contains multiple entries for {}",
+                    join_items(&twice, ",")
+                )
+            })
             .collect();
         if !twice.is_empty() {
-            return Err(Failure::new(format!("Partition replica lists may not contain duplicate entries: {}", join_items(&twice, ". "))));
+            return Err(Failure::new(format!(
+                "Partition replica lists may not contain duplicate entries: {}",
+                join_items(&twice, ". ")
+            )));
         }
         Ok(self.partitions.iter().cloned().collect())
     }
 
     /// Returns a plan that lets the brokers choose the directories.
     pub(super) fn from_assignment(assignment: Assignment) -> Plan {
-        Plan { partitions: assignment.into_iter().collect(), log_dirs: LogDirs::new() }
+        Plan {
+            partitions: assignment.into_iter().collect(),
+            log_dirs: LogDirs::new(),
+        }
     }
 }
 
 /// Returns the JSON document for a plan, which [`Plan::read`] can read.
 pub(super) fn plan_json(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
     let entry = |(partition, replicas): (&TopicPartition, &Vec<i32>)| {
-        let log_dir = |broker: &i32| log_dirs.get(&replica(partition, *broker)).map_or(ANY_LOG_DIR, String::as_str);
+        let log_dir = |broker: &i32| {
+            log_dirs
+                .get(&replica(partition, *broker))
+                .map_or(ANY_LOG_DIR, String::as_str)
+        };
         let log_dirs: Vec<&str> = replicas.iter().map(log_dir).collect();
         json!({"topic": partition.topic, "partition": partition.partition, "replicas": replicas, "log_dirs": log_dirs})
     };
@@ -132,11 +186,17 @@ pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Fa
         Some(topics) => topics.items()?,
         None => Vec::new(),
     };
-    let topics: Vec<String> = topics.iter().map(|topic| topic.field("topic", &["topic"])?.topic()).collect::<Result<_, _>>()?;
+    let topics: Vec<String> = topics
+        .iter()
+        .map(|topic| topic.field("topic", &["topic"])?.topic())
+        .collect::<Result<_, _>>()?;
     let twice = duplicates(topics.iter().cloned());
     match twice.is_empty() {
         true => Ok(topics),
-        false => Err(Failure::new(format!("List of topics to reassign contains duplicate entries: [{}]", join_items(&twice, ", ")))),
+        false => Err(Failure::new(format!(
+            "List of topics to reassign contains duplicate entries: [{}]",
+            join_items(&twice, ", ")
+        ))),
     }
 }
 
@@ -146,14 +206,23 @@ pub(super) fn read_brokers(name: &str, text: &str, is_compat: bool) -> Result<Ve
         let part = if is_compat { part } else { part.trim() };
         part.parse::<i32>().map_err(|_| match is_compat {
             true => Failure::new(format!("For input string: \"{part}\"")),
-            false => Failure::new(format!("--{name} takes comma-separated broker ids, not '{text}'")),
+            false => Failure::new(format!(
+                "--{name} takes comma-separated broker ids, not '{text}'"
+            )),
         })
     };
-    let brokers: Vec<i32> = text.trim_end_matches(',').split(',').map(number).collect::<Result<_, _>>()?;
+    let brokers: Vec<i32> = text
+        .trim_end_matches(',')
+        .split(',')
+        .map(number)
+        .collect::<Result<_, _>>()?;
     let twice = duplicates(brokers.iter().copied());
     match twice.is_empty() {
         true => Ok(brokers),
-        false => Err(Failure::new(format!("Broker list contains duplicate entries: [{}]", join_items(&twice, ", ")))),
+        false => Err(Failure::new(format!(
+            "Broker list contains duplicate entries: [{}]",
+            join_items(&twice, ", ")
+        ))),
     }
 }
 
@@ -170,7 +239,10 @@ mod tests {
     fn plan_json_round_trips() {
         let text = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/d"]}]}"#;
         let plan = parse(text, false).unwrap();
-        assert_eq!(plan_json(&plan.checked().unwrap(), &plan.log_dirs).to_string(), text);
+        assert_eq!(
+            plan_json(&plan.checked().unwrap(), &plan.log_dirs).to_string(),
+            text
+        );
         assert_eq!(plan.log_dirs.len(), 1);
     }
 
@@ -178,35 +250,53 @@ mod tests {
     fn duplicate_partitions_and_replicas_are_rejected() {
         let checked = |text: &str| parse(text, false).unwrap().checked().unwrap_err().message;
         assert_eq!(checked("{}"), "Partition reassignment list cannot be empty");
-        let entry = |replicas: &str| format!(r#"{{"topic":"t","partition":0,"replicas":{replicas}}}"#);
-        assert_eq!(checked(&format!(r#"{{"partitions":[{}]}}"#, entry("[]"))), "Partition replica list cannot be empty");
+        let entry =
+            |replicas: &str| format!(r#"{{"topic":"t","partition":0,"replicas":{replicas}}}"#);
+        assert_eq!(
+            checked(&format!(r#"{{"partitions":[{}]}}"#, entry("[]"))),
+            "Partition replica list cannot be empty"
+        );
         assert_eq!(
             checked(&format!(r#"{{"partitions":[{0},{0}]}}"#, entry("[1]"))),
             "Partition reassignment contains duplicate topic partitions: t-0"
         );
         assert_eq!(
             checked(&format!(r#"{{"partitions":[{}]}}"#, entry("[1,2,1]"))),
-            "Partition replica lists may not contain duplicate entries: t-0 contains multiple entries for 1"
+            "Partition replica lists may not contain duplicate entries: t-0 contains multiple \
+             entries for 1"
         );
     }
 
     #[test]
     fn log_dirs_must_match_the_replica_count() {
-        let text = r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any"]}]}"#;
+        let text =
+            r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any"]}]}"#;
         assert_eq!(
             parse(text, true).unwrap_err(),
-            "Size of replicas list [1, 2] is different from size of log dirs list [any] for partition t-0"
+            "Size of replicas list [1, 2] is different from size of log dirs list [any] for \
+             partition t-0"
         );
         assert_eq!(
             parse(text, false).unwrap_err(),
-            "f: partitions[0]: 2 replicas, but 1 log_dirs; write \"any\" where the broker may choose"
+            "f: partitions[0]: 2 replicas, but 1 log_dirs; write \"any\" where the broker may \
+             choose"
         );
     }
 
     #[test]
     fn duplicate_brokers_are_rejected() {
         assert_eq!(read_brokers("broker-list", "1, 2", false), Ok(vec![1, 2]));
-        assert_eq!(read_brokers("broker-list", "1,x", true).unwrap_err().message, "For input string: \"x\"");
-        assert_eq!(read_brokers("broker-list", "1,2,1", false).unwrap_err().message, "Broker list contains duplicate entries: [1]");
+        assert_eq!(
+            read_brokers("broker-list", "1,x", true)
+                .unwrap_err()
+                .message,
+            "For input string: \"x\""
+        );
+        assert_eq!(
+            read_brokers("broker-list", "1,2,1", false)
+                .unwrap_err()
+                .message,
+            "Broker list contains duplicate entries: [1]"
+        );
     }
 }

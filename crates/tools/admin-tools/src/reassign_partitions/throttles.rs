@@ -9,7 +9,10 @@ use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, PartitionReassignment};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
+    PartitionReassignment,
+};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
@@ -33,38 +36,86 @@ type Moves = BTreeMap<String, BTreeMap<i32, Move>>;
 
 /// Returns the running moves together with the proposed ones. For a partition with both, this
 /// combines the sources of the running move with the proposed destinations.
-fn merge_moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: &Assignment, current: &Assignment) -> Moves {
+fn merge_moves(
+    under_way: &BTreeMap<TopicPartition, PartitionReassignment>,
+    proposed: &Assignment,
+    current: &Assignment,
+) -> Moves {
     let mut moves = Moves::new();
     for (partition, reassignment) in under_way {
-        let destinations: BTreeSet<i32> = reassignment.adding_replicas.iter().copied().collect_set();
-        let sources = reassignment.replicas.iter().copied().filter(|broker| !destinations.contains(broker)).collect();
-        moves.entry(partition.topic.clone()).or_default().insert(partition.partition, Move { sources, destinations });
+        let destinations: BTreeSet<i32> =
+            reassignment.adding_replicas.iter().copied().collect_set();
+        let sources = reassignment
+            .replicas
+            .iter()
+            .copied()
+            .filter(|broker| !destinations.contains(broker))
+            .collect();
+        moves.entry(partition.topic.clone()).or_default().insert(
+            partition.partition,
+            Move {
+                sources,
+                destinations,
+            },
+        );
     }
     for (partition, replicas) in proposed {
         let of_topic = moves.entry(partition.topic.clone()).or_default();
         let sources: BTreeSet<i32> = match of_topic.get(&partition.partition) {
             Some(under_way) => under_way.sources.clone(),
-            None => current.get(partition).into_iter().flatten().copied().collect(),
+            None => current
+                .get(partition)
+                .into_iter()
+                .flatten()
+                .copied()
+                .collect(),
         };
-        let destinations = replicas.iter().copied().filter(|broker| !sources.contains(broker)).collect();
-        of_topic.insert(partition.partition, Move { sources, destinations });
+        let destinations = replicas
+            .iter()
+            .copied()
+            .filter(|broker| !sources.contains(broker))
+            .collect();
+        of_topic.insert(
+            partition.partition,
+            Move {
+                sources,
+                destinations,
+            },
+        );
     }
     moves
 }
 
 /// Returns `PARTITION:BROKER` for each replica to throttle, sorted as text.
-fn throttled_replicas(moves: &BTreeMap<i32, Move>, brokers: impl Fn(&Move) -> &BTreeSet<i32>) -> String {
-    let texts: BTreeSet<String> =
-        moves.iter().flat_map(|(partition, it)| brokers(it).iter().map(move |broker| format!("{partition}:{broker}"))).collect_set();
+fn throttled_replicas(
+    moves: &BTreeMap<i32, Move>,
+    brokers: impl Fn(&Move) -> &BTreeSet<i32>,
+) -> String {
+    let texts: BTreeSet<String> = moves
+        .iter()
+        .flat_map(|(partition, it)| {
+            brokers(it)
+                .iter()
+                .map(move |broker| format!("{partition}:{broker}"))
+        })
+        .collect_set();
     texts.into_iter().collect::<Vec<_>>().join(",")
 }
 
 fn set(name: &str, value: impl ToString) -> AlterConfigOp {
-    AlterConfigOp { name: name.to_owned(), type_: AlterConfigOpType::Set, value: Some(value.to_string()) }
+    AlterConfigOp {
+        name: name.to_owned(),
+        type_: AlterConfigOpType::Set,
+        value: Some(value.to_string()),
+    }
 }
 
 fn delete(name: &str) -> AlterConfigOp {
-    AlterConfigOp { name: name.to_owned(), type_: AlterConfigOpType::Delete, value: None }
+    AlterConfigOp {
+        name: name.to_owned(),
+        type_: AlterConfigOpType::Delete,
+        value: None,
+    }
 }
 
 fn broker(id: &i32) -> ConfigResource {
@@ -72,9 +123,15 @@ fn broker(id: &i32) -> ConfigResource {
 }
 
 /// Changes configs. Returns the error of the first resource that fails.
-async fn alter(admin: &Admin, changes: BTreeMap<ConfigResource, Vec<AlterConfigOp>>) -> anyhow::Result<()> {
+async fn alter(
+    admin: &Admin,
+    changes: BTreeMap<ConfigResource, Vec<AlterConfigOp>>,
+) -> anyhow::Result<()> {
     let results = admin.incremental_alter_configs(&changes, false).await;
-    results.into_values().collect::<Result<(), ClientError>>().map_err(java_exception::wrap_future_error)
+    results
+        .into_values()
+        .collect::<Result<(), ClientError>>()
+        .map_err(java_exception::wrap_future_error)
 }
 
 /// Sets the inter-broker throttle, which also applies to ongoing reassignments.
@@ -89,11 +146,18 @@ pub(super) async fn set_inter_broker(
     let moves = merge_moves(under_way, proposed, current);
     let topic = |(topic, moves): (&String, &BTreeMap<i32, Move>)| {
         let leaders = set(LEADER_REPLICAS, throttled_replicas(moves, |it| &it.sources));
-        let followers = set(FOLLOWER_REPLICAS, throttled_replicas(moves, |it| &it.destinations));
+        let followers = set(
+            FOLLOWER_REPLICAS,
+            throttled_replicas(moves, |it| &it.destinations),
+        );
         (ConfigResource::topic(topic), vec![leaders, followers])
     };
-    let mut brokers: BTreeSet<i32> =
-        moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect_set();
+    let mut brokers: BTreeSet<i32> = moves
+        .values()
+        .flat_map(BTreeMap::values)
+        .flat_map(|it| it.sources.union(&it.destinations))
+        .copied()
+        .collect_set();
     if !session.compat() {
         // An offline broker's configs cannot be changed, but moves away from it must proceed.
         let running = RegisteredBrokers::fetch(admin).await?.running();
@@ -103,41 +167,100 @@ pub(super) async fn set_inter_broker(
         brokers.retain(|id| running.contains(id));
     }
     alter(admin, moves.iter().map(topic).collect_map()).await?;
-    let rates = |id: &i32| (broker(id), vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)]);
+    let rates = |id: &i32| {
+        (
+            broker(id),
+            vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)],
+        )
+    };
     alter(admin, brokers.iter().map(rates).collect_map()).await?;
-    print_status(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
+    print_status(
+        session,
+        &format!("The inter-broker throttle limit was set to {rate} B/s"),
+    )
 }
 
 /// Sets the log directory move throttle on these brokers.
-pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> anyhow::Result<()> {
-    alter(admin, brokers.iter().map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)])).collect_map()).await?;
-    print_status(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))
+pub(super) async fn set_between_log_dirs(
+    session: &mut Session,
+    admin: &Admin,
+    brokers: &BTreeSet<i32>,
+    rate: i64,
+) -> anyhow::Result<()> {
+    alter(
+        admin,
+        brokers
+            .iter()
+            .map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)]))
+            .collect_map(),
+    )
+    .await?;
+    print_status(
+        session,
+        &format!("The replica-alter-dir throttle limit was set to {rate} B/s"),
+    )
 }
 
 /// Removes all throttles, because it is unknown which brokers and partitions had them.
-pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(TopicPartition, Vec<i32>)]) -> anyhow::Result<()> {
-    let registered = RegisteredBrokers::fetch(admin).await.map_err(java_exception::wrap_future_error)?;
+pub(super) async fn clear(
+    session: &mut Session,
+    admin: &Admin,
+    targets: &[(TopicPartition, Vec<i32>)],
+) -> anyhow::Result<()> {
+    let registered = RegisteredBrokers::fetch(admin)
+        .await
+        .map_err(java_exception::wrap_future_error)?;
     let mut brokers = registered.running();
     if session.compat() {
         brokers.extend(targets.iter().flat_map(|(_, replicas)| replicas));
     } else {
         for id in registered.down() {
-            session.warn(down(id).advise("if it has a throttle, run --verify again when it is back"));
+            session
+                .warn(down(id).advise("if it has a throttle, run --verify again when it is back"));
         }
     }
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
-    print_status(session, &format!("Clearing broker-level throttles on broker{} {}", plural(ids.len()), ids.join(",")))?;
+    print_status(
+        session,
+        &format!(
+            "Clearing broker-level throttles on broker{} {}",
+            plural(ids.len()),
+            ids.join(",")
+        ),
+    )?;
     let rates = [LEADER_RATE, FOLLOWER_RATE, LOG_DIRS_RATE];
-    alter(admin, brokers.iter().map(|id| (broker(id), rates.map(delete).into())).collect_map()).await?;
-    let topics: BTreeSet<&str> = targets.iter().map(|(partition, _)| partition.topic.as_str()).collect_set();
+    alter(
+        admin,
+        brokers
+            .iter()
+            .map(|id| (broker(id), rates.map(delete).into()))
+            .collect_map(),
+    )
+    .await?;
+    let topics: BTreeSet<&str> = targets
+        .iter()
+        .map(|(partition, _)| partition.topic.as_str())
+        .collect_set();
     let names: Vec<&str> = topics.iter().copied().collect();
-    print_status(session, &format!("Clearing topic-level throttles on topic{} {}", plural(names.len()), names.join(",")))?;
+    print_status(
+        session,
+        &format!(
+            "Clearing topic-level throttles on topic{} {}",
+            plural(names.len()),
+            names.join(",")
+        ),
+    )?;
     alter(
         admin,
         topics
             .into_iter()
-            .map(|topic| (ConfigResource::topic(topic), [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete).into()))
+            .map(|topic| {
+                (
+                    ConfigResource::topic(topic),
+                    [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete).into(),
+                )
+            })
             .collect_map(),
     )
     .await
@@ -150,12 +273,22 @@ mod tests {
     #[test]
     fn throttles_source_and_new_replicas() {
         let partition = |number| TopicPartition::new("t", number);
-        let under_way = PartitionReassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1] };
+        let under_way = PartitionReassignment {
+            replicas: vec![1, 2, 3],
+            adding_replicas: vec![3],
+            removing_replicas: vec![1],
+        };
         let under_way = BTreeMap::from([(partition(0), under_way)]);
         let proposed = Assignment::from([(partition(0), vec![2, 4]), (partition(10), vec![1, 2])]);
         let current = Assignment::from([(partition(0), vec![1, 2, 3]), (partition(10), vec![1])]);
         let moves = merge_moves(&under_way, &proposed, &current);
-        assert_eq!(throttled_replicas(&moves["t"], |it| &it.sources), "0:1,0:2,10:1");
-        assert_eq!(throttled_replicas(&moves["t"], |it| &it.destinations), "0:4,10:2");
+        assert_eq!(
+            throttled_replicas(&moves["t"], |it| &it.sources),
+            "0:1,0:2,10:1"
+        );
+        assert_eq!(
+            throttled_replicas(&moves["t"], |it| &it.destinations),
+            "0:4,10:2"
+        );
     }
 }

@@ -38,15 +38,24 @@ impl PartitionMoveState {
             format!("Reassignment of partition {partition} is completed.")
         } else {
             let (current, target) = (format_ids(&self.current), format_ids(&self.target));
-            format!("There is no active reassignment of partition {partition}, but replica set is {current} rather than {target}.")
+            format!(
+                "There is no active reassignment of partition {partition}, but replica set is \
+                 {current} rather than {target}."
+            )
         }
     }
 
     fn word(&self) -> (&'static str, Tone) {
         match self {
-            PartitionMoveState { is_moving: true, .. } => ("moving", Tone::Warning),
-            PartitionMoveState { current, .. } if current.is_empty() => ("does not exist", Tone::Bad),
-            PartitionMoveState { current, target, .. } if current == target => ("completed", Tone::Good),
+            PartitionMoveState {
+                is_moving: true, ..
+            } => ("moving", Tone::Warning),
+            PartitionMoveState { current, .. } if current.is_empty() => {
+                ("does not exist", Tone::Bad)
+            }
+            PartitionMoveState {
+                current, target, ..
+            } if current == target => ("completed", Tone::Good),
             _ => ("not moving", Tone::Bad),
         }
     }
@@ -75,22 +84,33 @@ impl LogDirState {
     }
 
     fn text(&self, replica: &TopicPartitionReplica) -> String {
-        let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = replica;
+        let TopicPartitionReplica {
+            topic_partition: partition,
+            broker_id: broker,
+        } = replica;
         match self {
             LogDirState::Missing => format!(
-                "Partition {partition} is not found in any live log dir on broker {broker}. There is likely an offline log directory on \
-                 the broker."
+                "Partition {partition} is not found in any live log dir on broker {broker}. There \
+                 is likely an offline log directory on the broker."
             ),
             LogDirState::Active { target, future, .. } if target == future => {
                 format!("Reassignment of replica {partition}-{broker} is still in progress.")
             }
             LogDirState::Active { target, future, .. } => {
-                format!("Partition {partition} on broker {broker} is being moved to log dir {future} instead of {target}.")
+                format!(
+                    "Partition {partition} on broker {broker} is being moved to log dir {future} \
+                     instead of {target}."
+                )
             }
             LogDirState::Cancelled { current, target } => {
-                format!("Partition {partition} on broker {broker} is not being moved from log dir {current} to {target}.")
+                format!(
+                    "Partition {partition} on broker {broker} is not being moved from log dir \
+                     {current} to {target}."
+                )
             }
-            LogDirState::Completed => format!("Reassignment of replica {partition}-{broker} completed successfully."),
+            LogDirState::Completed => {
+                format!("Reassignment of replica {partition}-{broker} completed successfully.")
+            }
         }
     }
 }
@@ -101,7 +121,10 @@ async fn states(
     targets: &[(TopicPartition, Vec<i32>)],
     is_compat: bool,
 ) -> anyhow::Result<(BTreeMap<TopicPartition, PartitionMoveState>, bool)> {
-    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::wrap_future_error)?;
+    let under_way = admin
+        .list_partition_reassignments(None)
+        .await
+        .map_err(java_exception::wrap_future_error)?;
     let topics: BTreeSet<String> = targets
         .iter()
         .filter(|(partition, _)| !under_way.contains_key(partition))
@@ -123,22 +146,41 @@ async fn states(
         let (current, is_moving) = match under_way.get(partition) {
             Some(moving) => (moving.replicas.clone(), true),
             None => {
-                let partitions = described.get(&partition.topic).map(Vec::as_slice).unwrap_or_default();
+                let partitions = described
+                    .get(&partition.topic)
+                    .map(Vec::as_slice)
+                    .unwrap_or_default();
                 let at = usize::try_from(partition.partition).unwrap_or(usize::MAX);
                 // Kafka's tool throws if the partition id equals the partition count.
                 if is_compat && !partitions.is_empty() && at == partitions.len() {
                     return Err(anyhow::anyhow!("Index {at} out of bounds for length {at}"));
                 }
-                (partitions.get(at).map(|it| it.replicas.clone()).unwrap_or_default(), false)
+                (
+                    partitions
+                        .get(at)
+                        .map(|it| it.replicas.clone())
+                        .unwrap_or_default(),
+                    false,
+                )
             }
         };
-        states.insert(partition.clone(), PartitionMoveState { current, target: target.clone(), is_moving });
+        states.insert(
+            partition.clone(),
+            PartitionMoveState {
+                current,
+                target: target.clone(),
+                is_moving,
+            },
+        );
     }
     Ok((states, !under_way.is_empty()))
 }
 
 /// Returns the state of each replica for which the plan names a directory.
-pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::Result<BTreeMap<TopicPartitionReplica, LogDirState>> {
+pub(super) async fn log_dir_states(
+    admin: &Admin,
+    targets: &LogDirs,
+) -> anyhow::Result<BTreeMap<TopicPartitionReplica, LogDirState>> {
     if targets.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -149,7 +191,11 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
         let target = targets.get(&replica).cloned().unwrap_or_default();
         let state = match (info.current_log_dir, info.future_log_dir) {
             (None, _) => LogDirState::Missing,
-            (Some(current), Some(future)) => LogDirState::Active { current, target, future },
+            (Some(current), Some(future)) => LogDirState::Active {
+                current,
+                target,
+                future,
+            },
             (Some(current), None) if current == target => LogDirState::Completed,
             (Some(current), None) => LogDirState::Cancelled { current, target },
         };
@@ -159,12 +205,20 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
 }
 
 /// Returns the plan's log dirs on live brokers. Offline brokers are reported and set the exit code.
-async fn live_broker_log_dirs(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
+async fn live_broker_log_dirs(
+    session: &mut Session,
+    admin: &Admin,
+    plan: &Plan,
+) -> anyhow::Result<(LogDirs, Exit)> {
     let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
     if !log_dirs.is_empty() && !session.compat() {
         for id in RegisteredBrokers::fetch(admin).await?.down() {
             if log_dirs.keys().any(|replica| replica.broker_id == id) {
-                exit = session.report(&down(id).advise("skipping the moves between its directories").into());
+                exit = session.report(
+                    &down(id)
+                        .advise("skipping the moves between its directories")
+                        .into(),
+                );
                 log_dirs.retain(|replica, _| replica.broker_id != id);
             }
         }
@@ -172,24 +226,40 @@ async fn live_broker_log_dirs(session: &mut Session, admin: &Admin, plan: &Plan)
     Ok((log_dirs, exit))
 }
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, preserve_throttles: bool) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    plan: &Plan,
+    preserve_throttles: bool,
+) -> anyhow::Result<Exit> {
     let (partitions, is_moving) = states(admin, &plan.partitions, session.compat()).await?;
     if session.format() == Format::Plain {
-        let texts = partitions.iter().map(|(partition, state)| state.text(partition));
-        let lines: Vec<String> = ["Status of partition reassignment:".to_owned()].into_iter().chain(texts).collect();
+        let texts = partitions
+            .iter()
+            .map(|(partition, state)| state.text(partition));
+        let lines: Vec<String> = ["Status of partition reassignment:".to_owned()]
+            .into_iter()
+            .chain(texts)
+            .collect();
         print_status(session, &lines.join("\n"))?;
     }
     let (targets, exit) = live_broker_log_dirs(session, admin, plan).await?;
     let log_dirs = log_dir_states(admin, &targets).await?;
-    let is_done = !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
+    let is_done =
+        !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
         let mut states: Vec<_> = log_dirs.iter().collect();
-        states.shared_sort_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
+        states.shared_sort_by(|(a, _), (b, _)| {
+            (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition))
+        });
         states
     };
     match session.format() {
         Format::Plain => {
-            let texts: Vec<String> = by_broker().into_iter().map(|(replica, state)| state.text(replica)).collect();
+            let texts: Vec<String> = by_broker()
+                .into_iter()
+                .map(|(replica, state)| state.text(replica))
+                .collect();
             print_status(session, &texts.join("\n"))?;
         }
         Format::Table => {
@@ -202,7 +272,8 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
             ]);
             for (partition, state) in &partitions {
                 let (word, tone) = state.word();
-                let cells = [format_ids(&state.current), format_ids(&state.target)].map(TableCell::from);
+                let cells =
+                    [format_ids(&state.current), format_ids(&state.target)].map(TableCell::from);
                 let [current, target] = cells;
                 table.row([
                     TableCell::from(&partition.topic),
@@ -223,32 +294,61 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
                 json!({"topic": topic, "partition": number, "replicas": state.current, "target": state.target, "state": state.word().0})
             };
             let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {
-                let TopicPartitionReplica { topic_partition: partition, broker_id } = replica;
+                let TopicPartitionReplica {
+                    topic_partition: partition,
+                    broker_id,
+                } = replica;
                 let text = state.text(replica);
                 json!({"topic": partition.topic, "partition": partition.partition, "broker": broker_id, "nodeId": broker_id, "done": state.is_done(), "state": text})
             };
             let partitions: Vec<Value> = partitions.iter().map(row).collect();
             let log_dirs: Vec<Value> = by_broker().into_iter().map(moves).collect();
-            print_json(session, &json!({"partitions": partitions, "logDirs": log_dirs, "done": is_done}))?;
+            print_json(
+                session,
+                &json!({"partitions": partitions, "logDirs": log_dirs, "done": is_done}),
+            )?;
         }
     }
     // Remove the throttles even if a topic was deleted during its move.
-    let cleared = if is_done && !preserve_throttles { throttles::clear(session, admin, &plan.partitions).await } else { Ok(()) };
+    let cleared = if is_done && !preserve_throttles {
+        throttles::clear(session, admin, &plan.partitions).await
+    } else {
+        Ok(())
+    };
     if !session.compat() {
-        let missing = partitions.into_iter().filter(|(_, state)| state.current.is_empty());
-        check_existence(session, admin, &missing.map(|(partition, _)| partition).collect()).await?;
+        let missing = partitions
+            .into_iter()
+            .filter(|(_, state)| state.current.is_empty());
+        check_existence(
+            session,
+            admin,
+            &missing.map(|(partition, _)| partition).collect(),
+        )
+        .await?;
     }
     cleared?;
     Ok(exit)
 }
 
 /// Runs `--cancel`, reverting replicas to their original brokers and log directories.
-pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, options: &super::CancelOptions) -> anyhow::Result<Exit> {
-    let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
+pub(super) async fn cancel(
+    session: &mut Session,
+    admin: &Admin,
+    plan: &Plan,
+    options: &super::CancelOptions,
+) -> anyhow::Result<Exit> {
+    let partitions: Vec<TopicPartition> = plan
+        .partitions
+        .iter()
+        .map(|(partition, _)| partition.clone())
+        .collect();
     // In the request, an empty list means all partitions.
     let under_way = match partitions.is_empty() {
         true => BTreeMap::new(),
-        false => admin.list_partition_reassignments(Some(&partitions)).await.map_err(java_exception::wrap_future_error)?,
+        false => admin
+            .list_partition_reassignments(Some(&partitions))
+            .await
+            .map_err(java_exception::wrap_future_error)?,
     };
     // Skip the check when connected to controllers, which cannot describe topics.
     if !under_way.is_empty() && !session.compat() && !admin.cluster().is_of_controllers() {
@@ -260,12 +360,22 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
     }
     let moving: Vec<TopicPartition> = under_way
         .into_iter()
-        .filter(|(_, moving)| !moving.adding_replicas.is_empty() || !moving.removing_replicas.is_empty())
+        .filter(|(_, moving)| {
+            !moving.adding_replicas.is_empty() || !moving.removing_replicas.is_empty()
+        })
         .map(|(partition, _)| partition)
         .collect();
-    let names = moving.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let names = moving
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",");
     if options.is_dry_run {
-        let what = if moving.is_empty() { "No reassignment".to_owned() } else { format!("The reassignment of {names}") };
+        let what = if moving.is_empty() {
+            "No reassignment".to_owned()
+        } else {
+            format!("The reassignment of {names}")
+        };
         print_status(session, &format!("{what} would be cancelled."))?;
         return Ok(Exit::SUCCESS);
     }
@@ -273,31 +383,62 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
         return Ok(Exit::FAILURE);
     }
     if moving.is_empty() {
-        print_status(session, "None of the specified partition reassignments are active.")?;
+        print_status(
+            session,
+            "None of the specified partition reassignments are active.",
+        )?;
     } else {
-        let results = admin.alter_partition_reassignments(&moving.iter().map(|partition| (partition.clone(), None)).collect_map()).await;
+        let results = admin
+            .alter_partition_reassignments(
+                &moving
+                    .iter()
+                    .map(|partition| (partition.clone(), None))
+                    .collect_map(),
+            )
+            .await;
         let plural = |count: usize| if count == 1 { "" } else { "s" };
         let failed: Vec<String> = results
             .iter()
-            .filter_map(|(partition, result)| Some(format!("{partition}: {}", super::message(result.as_ref().err()?))))
+            .filter_map(|(partition, result)| {
+                Some(format!(
+                    "{partition}: {}",
+                    super::message(result.as_ref().err()?)
+                ))
+            })
             .collect();
         if !failed.is_empty() {
-            let text = format!("Error cancelling partition reassignment{} for:", plural(failed.len()));
+            let text = format!(
+                "Error cancelling partition reassignment{} for:",
+                plural(failed.len())
+            );
             return Err(TerseError::new(text, failed).into());
         }
-        print_status(session, &format!("Successfully cancelled partition reassignment{} for: {names}", plural(moving.len())))?;
+        print_status(
+            session,
+            &format!(
+                "Successfully cancelled partition reassignment{} for: {names}",
+                plural(moving.len())
+            ),
+        )?;
     }
     let active = |(replica, state)| match state {
         LogDirState::Active { current, .. } => Some((replica, current)),
         _ => None,
     };
     let (targets, exit) = live_broker_log_dirs(session, admin, plan).await?;
-    let moving: LogDirs = log_dir_states(admin, &targets).await?.into_iter().filter_map(active).collect_map();
+    let moving: LogDirs = log_dir_states(admin, &targets)
+        .await?
+        .into_iter()
+        .filter_map(active)
+        .collect_map();
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;
     } else if session.format() == Format::Plain {
         // Kafka's tool prints no newline after this message.
-        write!(session.out, "None of the specified partition moves are active.")?;
+        write!(
+            session.out,
+            "None of the specified partition moves are active."
+        )?;
     }
     if !options.preserve_throttles {
         throttles::clear(session, admin, &plan.partitions).await?;

@@ -24,7 +24,9 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, time};
-use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, ReplicaFetch, ReplicaRecords, Results};
+use ottla_client::admin::{
+    Admin, IsolationLevel, OffsetSpec, ReplicaFetch, ReplicaRecords, Results,
+};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -36,35 +38,66 @@ use tokio::time::Instant;
 
 use compare::{Mismatch, compare};
 
-pub const TOOL: Tool = Tool { name: "kafka-replica-verification", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-replica-verification",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 /// The backoff after a round with nothing to compare. It prevents a busy loop, because a replica
 /// that is ahead of the others responds to fetches immediately.
 const IDLE_DELAY: Duration = Duration::from_millis(100);
 
 fn command() -> Command {
-    let command = args::command("kafka-replica-verification", "Verify that the replicas of partitions have the same data")
-        .next_help_heading("Connection")
-        .args([
-            value("broker-list", "HOST:PORT,...", "Brokers to connect to").alias("bootstrap-server"),
-            file("command-config", "Client properties file. Use it for TLS, SASL and timeout settings"),
-        ])
-        .next_help_heading("Selection")
-        .args([
-            value("topics-include", "REGEX", "Topics to verify [default: all]"),
-            value("time", "TIME", "Start position [default: -1]. Use -1 for the end, -2 for the beginning, or a time such as -2h"),
-            flag("exit-at-end", "Exit at the current end of the log. Fails if the replicas differ"),
-        ])
-        .next_help_heading("Fetching")
-        .args([
-            value("fetch-size", "BYTES", "Maximum bytes per partition in a fetch [default: 1048576]"),
-            value("max-wait-ms", "MS", "Maximum time that a fetch waits for records [default: 1000]"),
-            value("report-interval-ms", "MS", "Interval between lag reports [default: 30000]"),
-        ])
-        .after_help(
-            "Example:\n  \
-             kafka-replica-verification --broker-list localhost:9092 --topics-include orders --time -2 --exit-at-end",
-        );
+    let command = args::command(
+        "kafka-replica-verification",
+        "Verify that the replicas of partitions have the same data",
+    )
+    .next_help_heading("Connection")
+    .args([
+        value("broker-list", "HOST:PORT,...", "Brokers to connect to").alias("bootstrap-server"),
+        file(
+            "command-config",
+            "Client properties file. Use it for TLS, SASL and timeout settings",
+        ),
+    ])
+    .next_help_heading("Selection")
+    .args([
+        value("topics-include", "REGEX", "Topics to verify [default: all]"),
+        value(
+            "time",
+            "TIME",
+            "Start position [default: -1]. Use -1 for the end, -2 for the beginning, or a time \
+             such as -2h",
+        ),
+        flag(
+            "exit-at-end",
+            "Exit at the current end of the log. Fails if the replicas differ",
+        ),
+    ])
+    .next_help_heading("Fetching")
+    .args([
+        value(
+            "fetch-size",
+            "BYTES",
+            "Maximum bytes per partition in a fetch [default: 1048576]",
+        ),
+        value(
+            "max-wait-ms",
+            "MS",
+            "Maximum time that a fetch waits for records [default: 1000]",
+        ),
+        value(
+            "report-interval-ms",
+            "MS",
+            "Interval between lag reports [default: 30000]",
+        ),
+    ])
+    .after_help(
+        "Example:\n  kafka-replica-verification --broker-list localhost:9092 --topics-include \
+         orders --time -2 --exit-at-end",
+    );
     args::with_general_args(command)
 }
 
@@ -80,7 +113,9 @@ struct Request {
 impl Request {
     fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
         let millis = |name: &str, default: u64| -> Result<Duration, Usage> {
-            Ok(Duration::from_millis(options.parsed::<u64>(name)?.unwrap_or(default)))
+            Ok(Duration::from_millis(
+                options.parsed::<u64>(name)?.unwrap_or(default),
+            ))
         };
         let since = match options.value("time")? {
             None | Some("-1") => OffsetSpec::Latest,
@@ -92,8 +127,12 @@ impl Request {
                     }
                     OffsetSpec::Timestamp(timestamp)
                 }
-                Err(_) if session.compat() => return Err(options.not_a_number("time", text).into()),
-                Err(_) => OffsetSpec::Timestamp(time::parse_time(text, SystemClock::new().now_ms()).map_err(Failure::new)?),
+                Err(_) if session.compat() => {
+                    return Err(options.not_a_number("time", text).into());
+                }
+                Err(_) => OffsetSpec::Timestamp(
+                    time::parse_time(text, SystemClock::new().now_ms()).map_err(Failure::new)?,
+                ),
             },
         };
         Ok(Request {
@@ -108,20 +147,28 @@ impl Request {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    log(session, "WARN", "This tool is deprecated and may be removed in a future major release.")?;
+    log(
+        session,
+        "WARN",
+        "This tool is deprecated and may be removed in a future major release.",
+    )?;
     if !options.has("broker-list") && !connect::has_servers(session, options) {
         options.require("broker-list")?;
     }
     connect::check_addresses(session, options, "broker-list")?;
     match execute(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::with_kafka_message(&error)),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            Err(java_exception::with_kafka_message(&error))
+        }
         other => other,
     }
 }
 
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
     let environment = connect::env_servers_unless_compat(session);
-    let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(connect::profile(session)?).environment(environment);
+    let mut builder = ClientConfig::builder(ClientKind::Admin)
+        .profile_from(connect::profile(session)?)
+        .environment(environment);
     if let Some(path) = options.value("command-config")? {
         builder = builder.file(connect::properties_file(session, path)?);
     }
@@ -153,7 +200,10 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Prints a message in the log format of Kafka's tool.
 fn log(session: &mut Session, level: &str, message: &str) -> std::io::Result<()> {
     if session.compat() {
-        return writeln!(session.err, "[main] {level} org.apache.kafka.tools.ReplicaVerificationTool - {message}");
+        return writeln!(
+            session.err,
+            "[main] {level} org.apache.kafka.tools.ReplicaVerificationTool - {message}"
+        );
     }
     session.warn(message);
     Ok(())
@@ -161,21 +211,52 @@ fn log(session: &mut Session, level: &str, message: &str) -> std::io::Result<()>
 
 /// Returns the brokers of each partition to compare. If there are no topics, compatibility mode
 /// prints Kafka's message and returns none.
-async fn replicas(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<BTreeMap<TopicPartition, Vec<i32>>> {
-    let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
-    let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
-    let selection = select::select(&all, std::slice::from_ref(&request.topics), false, !session.compat())?;
+async fn replicas(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+) -> anyhow::Result<BTreeMap<TopicPartition, Vec<i32>>> {
+    let listings = session
+        .with_progress("Listing topics", admin.list_topics())
+        .await?;
+    let all: Vec<Candidate> = listings
+        .into_iter()
+        .map(|it| Candidate {
+            name: it.name,
+            internal: it.is_internal,
+        })
+        .collect();
+    let selection = select::select(
+        &all,
+        std::slice::from_ref(&request.topics),
+        false,
+        !session.compat(),
+    )?;
     if selection.names.is_empty() && session.compat() {
-        log(session, "ERROR", "No topics found. [topics-include] if specified, is either filtering out all topics or there is no topic.")?;
+        log(
+            session,
+            "ERROR",
+            "No topics found. [topics-include] if specified, is either filtering out all topics or \
+             there is no topic.",
+        )?;
         return Ok(BTreeMap::new());
     }
     if selection.names.is_empty() {
         return Err(Failure::new(format!("no topic matches '{}'", request.topics)).into());
     }
     let metadata = admin.cluster().metadata();
-    let topics = selection.names.iter().filter_map(|name| metadata.topic(name));
-    let partitions = topics
-        .flat_map(|topic| topic.partitions.iter().map(|it| (TopicPartition::new(topic.name.clone(), it.partition), it.replicas.clone())));
+    let topics = selection
+        .names
+        .iter()
+        .filter_map(|name| metadata.topic(name));
+    let partitions = topics.flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            (
+                TopicPartition::new(topic.name.clone(), it.partition),
+                it.replicas.clone(),
+            )
+        })
+    });
     Ok(partitions.collect_map())
 }
 
@@ -186,20 +267,33 @@ async fn offsets(
     spec: OffsetSpec,
 ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let ask = |spec| {
-        let specs = replicas.keys().map(|partition| (partition.clone(), spec)).collect_map();
-        async move { admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await }
+        let specs = replicas
+            .keys()
+            .map(|partition| (partition.clone(), spec))
+            .collect_map();
+        async move {
+            admin
+                .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+                .await
+        }
     };
     let mut offsets = BTreeMap::new();
     let mut missing = false;
     for (partition, listed) in ask(spec).await {
-        let offset = listed.map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?.offset;
+        let offset = listed
+            .map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?
+            .offset;
         missing |= offset < 0;
         offsets.insert(partition, offset);
     }
     if missing {
         for (partition, listed) in ask(OffsetSpec::Latest).await {
-            let end = listed.map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?.offset;
-            offsets.entry(partition).and_modify(|offset| *offset = if *offset < 0 { end } else { *offset });
+            let end = listed
+                .map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?
+                .offset;
+            offsets
+                .entry(partition)
+                .and_modify(|offset| *offset = if *offset < 0 { end } else { *offset });
         }
     }
     Ok(offsets)
@@ -207,7 +301,9 @@ async fn offsets(
 
 fn format_now() -> String {
     let now = Timestamp::from_millisecond(SystemClock::new().now_ms()).unwrap_or_default();
-    now.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
+    now.to_zoned(TimeZone::system())
+        .strftime("%Y-%m-%d %H:%M:%S,%3f")
+        .to_string()
 }
 
 /// Prints an event as a timestamped text line or as JSON.
@@ -229,21 +325,40 @@ struct OfflineBrokers {
 
 impl OfflineBrokers {
     /// Refreshes the offline brokers, and reports each one that is newly offline.
-    async fn update(&mut self, session: &mut Session, admin: &Admin, replicas: &BTreeMap<TopicPartition, Vec<i32>>) {
+    async fn update(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        replicas: &BTreeMap<TopicPartition, Vec<i32>>,
+    ) {
         if session.compat() {
             return;
         }
-        let Ok(registered) = RegisteredBrokers::fetch(admin).await else { return };
-        let down: BTreeSet<i32> = replicas.values().flatten().copied().filter(|id| registered.is_down(*id)).collect_set();
+        let Ok(registered) = RegisteredBrokers::fetch(admin).await else {
+            return;
+        };
+        let down: BTreeSet<i32> = replicas
+            .values()
+            .flatten()
+            .copied()
+            .filter(|id| registered.is_down(*id))
+            .collect_set();
         for id in down.difference(&self.brokers) {
-            session.report(&brokers::down(*id).advise("its replicas are not compared").into());
+            session.report(
+                &brokers::down(*id)
+                    .advise("its replicas are not compared")
+                    .into(),
+            );
         }
         self.was_any |= !down.is_empty();
         self.brokers = down;
     }
 
     /// Returns the replicas on live brokers, omitting partitions that have none.
-    fn without(&self, replicas: &BTreeMap<TopicPartition, Vec<i32>>) -> BTreeMap<TopicPartition, Vec<i32>> {
+    fn without(
+        &self,
+        replicas: &BTreeMap<TopicPartition, Vec<i32>>,
+    ) -> BTreeMap<TopicPartition, Vec<i32>> {
         let mut left = replicas.clone();
         left.retain(|_, brokers| {
             brokers.retain(|id| !self.brokers.contains(id));
@@ -253,7 +368,12 @@ impl OfflineBrokers {
     }
 }
 
-async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &BTreeMap<TopicPartition, Vec<i32>>) -> anyhow::Result<Exit> {
+async fn verify(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+    all: &BTreeMap<TopicPartition, Vec<i32>>,
+) -> anyhow::Result<Exit> {
     let mut absent = OfflineBrokers::default();
     absent.update(session, admin, all).await;
     let mut replicas = absent.without(all);
@@ -261,31 +381,53 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
         return Ok(Exit::FAILURE);
     }
     let mut positions = offsets(admin, &replicas, request.since).await?;
-    let ends = if request.exit_at_end { offsets(admin, &replicas, OffsetSpec::Latest).await? } else { BTreeMap::new() };
-    print_event(session, "verification process is started", json!({"event": "started", "partitions": replicas.len()}))?;
+    let ends = if request.exit_at_end {
+        offsets(admin, &replicas, OffsetSpec::Latest).await?
+    } else {
+        BTreeMap::new()
+    };
+    print_event(
+        session,
+        "verification process is started",
+        json!({"event": "started", "partitions": replicas.len()}),
+    )?;
     let mut exit = Exit::SUCCESS;
     let mut reported = Instant::now();
     let mut told = BTreeSet::new();
     loop {
         let mut answers = fetch(admin, request, &replicas, &positions, &ends).await;
-        let has_failures = answers.values().flat_map(BTreeMap::values).any(Result::is_err);
+        let has_failures = answers
+            .values()
+            .flat_map(BTreeMap::values)
+            .any(Result::is_err);
         let mut lag = (-1, None, -1);
         let mut has_changes = false;
         for (partition, brokers) in &replicas {
             let mut replies: BTreeMap<i32, ReplicaRecords> = BTreeMap::new();
             for broker in brokers {
-                match answers.get_mut(broker).and_then(|results| results.remove(partition)) {
+                match answers
+                    .get_mut(broker)
+                    .and_then(|results| results.remove(partition))
+                {
                     Some(Ok(records)) => {
                         replies.insert(*broker, records);
                     }
-                    Some(Err(error)) if !session.compat() && told.insert((partition.clone(), *broker)) => {
-                        exit = session.report(&anyhow::anyhow!("replica {broker} of {partition} cannot be read: {error}"));
+                    Some(Err(error))
+                        if !session.compat() && told.insert((partition.clone(), *broker)) =>
+                    {
+                        exit = session.report(&anyhow::anyhow!(
+                            "replica {broker} of {partition} cannot be read: {error}"
+                        ));
                     }
                     _ => {}
                 }
             }
             let position = positions.entry(partition.clone()).or_default();
-            let high_watermark = replies.values().map(|reply| reply.high_watermark).max().unwrap_or(-1);
+            let high_watermark = replies
+                .values()
+                .map(|reply| reply.high_watermark)
+                .max()
+                .unwrap_or(-1);
             // Compare only when every replica has responded.
             if replies.len() == brokers.len() {
                 let (next, findings) = compare(partition, &replies);
@@ -309,16 +451,28 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
                 lag = (high_watermark - *position, Some(partition), *position);
             }
         }
-        let is_at_end = request.exit_at_end && ends.iter().all(|(partition, end)| positions.get(partition) >= Some(end));
+        let is_at_end = request.exit_at_end
+            && ends
+                .iter()
+                .all(|(partition, end)| positions.get(partition) >= Some(end));
         let is_due = reported.elapsed() > request.report_interval;
         if is_due || is_at_end {
             let (behind, partition, offset) = lag;
             let count = replicas.len();
             let name = partition.map(ToString::to_string).unwrap_or_default();
-            let (topic, number) = (partition.map(|it| &it.topic), partition.map(|it| it.partition));
-            let event =
-                json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
-            print_event(session, &format!("max lag is {behind} for partition {name} at offset {offset} among {count} partitions"), event)?;
+            let (topic, number) = (
+                partition.map(|it| &it.topic),
+                partition.map(|it| it.partition),
+            );
+            let event = json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
+            print_event(
+                session,
+                &format!(
+                    "max lag is {behind} for partition {name} at offset {offset} among {count} \
+                     partitions"
+                ),
+                event,
+            )?;
             reported = Instant::now();
         }
         if is_at_end || (request.exit_at_end && !told.is_empty() && !has_changes) {
@@ -351,15 +505,26 @@ async fn fetch(
     for (partition, brokers) in replicas {
         let position = positions.get(partition).copied().unwrap_or_default();
         for broker in brokers {
-            by_broker.entry(*broker).or_default().insert(partition.clone(), position);
+            by_broker
+                .entry(*broker)
+                .or_default()
+                .insert(partition.clone(), position);
         }
     }
     // Do not long-poll when verifying up to fixed end offsets: those records already exist.
-    let max_wait = if ends.is_empty() { request.max_wait } else { Duration::ZERO };
+    let max_wait = if ends.is_empty() {
+        request.max_wait
+    } else {
+        Duration::ZERO
+    };
     let mut fetching = JoinSet::new();
     for (broker, offsets) in by_broker {
         let admin = admin.clone();
-        let fetch = ReplicaFetch { offsets, max_partition_bytes: request.fetch_size, max_wait };
+        let fetch = ReplicaFetch {
+            offsets,
+            max_partition_bytes: request.fetch_size,
+            max_wait,
+        };
         fetching.spawn(async move { (broker, fetch_from(&admin, broker, fetch).await) });
     }
     fetching.join_all().await.into_iter().collect_map()
@@ -367,13 +532,21 @@ async fn fetch(
 
 /// Fetches at least one batch from each partition with data. Brokers exceed the fetch size only for
 /// the first non-empty partition, so omitted partitions are fetched again.
-async fn fetch_from(admin: &Admin, broker: i32, mut fetch: ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
+async fn fetch_from(
+    admin: &Admin,
+    broker: i32,
+    mut fetch: ReplicaFetch,
+) -> Results<TopicPartition, ReplicaRecords> {
     let mut results = BTreeMap::new();
     loop {
         let asked = fetch.offsets.len();
         results.extend(admin.fetch_replicas(broker, &fetch).await);
         let is_left_out = |read: &ReplicaRecords, offset: i64| {
-            read.high_watermark > offset && matches!(Batches::new(&read.records).next(), None | Some(Err(BatchError::Truncated { .. })))
+            read.high_watermark > offset
+                && matches!(
+                    Batches::new(&read.records).next(),
+                    None | Some(Err(BatchError::Truncated { .. }))
+                )
         };
         fetch.offsets.retain(|partition, offset| matches!(results.get(partition), Some(Ok(read)) if is_left_out(read, *offset)));
         if fetch.offsets.is_empty() || fetch.offsets.len() == asked {

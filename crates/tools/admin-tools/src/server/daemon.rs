@@ -41,31 +41,67 @@ pub(super) struct SpawnedServer {
 impl Daemon {
     /// Execs the server, or with `-daemon` starts it in the background. `arguments` follow its
     /// subcommand, and `tool` is the name of the calling tool.
-    pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
-        let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
-        let (mut words, mark) = ([vec![self.command], arguments].concat(), ServerMarker::default());
+    pub(super) fn start(
+        &self,
+        session: &mut Session,
+        tool: &str,
+        options: &Options,
+        arguments: Vec<&str>,
+    ) -> anyhow::Result<Exit> {
+        let program = ottla_wire::internal::process::executable_path()
+            .context("cannot find the current executable")?;
+        let (mut words, mark) = (
+            [vec![self.command], arguments].concat(),
+            ServerMarker::default(),
+        );
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
         if options.has("daemon") {
-            let Some(left) = self.spawn_daemon(session, &program, &[words, class].concat(), &mark)? else { return Ok(Exit::SUCCESS) };
+            let Some(left) =
+                self.spawn_daemon(session, &program, &[words, class].concat(), &mark)?
+            else {
+                return Ok(Exit::SUCCESS);
+            };
             if session.format() == Format::Json {
-                print_json(session, &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}))?;
+                print_json(
+                    session,
+                    &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}),
+                )?;
             }
-            return Ok(if left.is_ready || session.wait_limit().is_none() { Exit::SUCCESS } else { Exit::FAILURE });
+            return Ok(if left.is_ready || session.wait_limit().is_none() {
+                Exit::SUCCESS
+            } else {
+                Exit::FAILURE
+            });
         }
         if options.has("output") && session.format() == Format::Json {
             words.extend(["--log-format", "json"]);
         }
-        let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARKER_VAR, mark.text()).exec();
+        let error = process::Command::new(&program)
+            .arg0("ottla")
+            .args(words)
+            .args(class)
+            .env(MARKER_VAR, mark.text())
+            .exec();
         Err(error).with_context(|| format!("cannot run the {}", self.noun))
     }
 
     fn output_file(&self, session: &Session) -> anyhow::Result<PathBuf> {
-        let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let variable = |name: &str| {
+            session
+                .variable(name)
+                .filter(|value| !value.is_empty())
+                .map(PathBuf::from)
+        };
         let dir = variable("LOG_DIR")
             .or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla")))
             .or_else(|| Some(variable("HOME")?.join(".local/state/ottla")));
-        let dir =
-            dir.ok_or_else(|| Failure::new(format!("cannot find a directory for the {}'s output", self.noun)).advise("set LOG_DIR"))?;
+        let dir = dir.ok_or_else(|| {
+            Failure::new(format!(
+                "cannot find a directory for the {}'s output",
+                self.noun
+            ))
+            .advise("set LOG_DIR")
+        })?;
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         Ok(dir.join(self.output))
     }
@@ -80,26 +116,36 @@ impl Daemon {
     ) -> anyhow::Result<Option<SpawnedServer>> {
         let (noun, path) = (self.noun, self.output_file(session)?);
         let cannot_write = || format!("cannot write {}", path.display());
-        let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;
+        let mut output = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .read(true)
+            .open(&path)
+            .with_context(cannot_write)?;
         let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
         let copy = || output.try_clone().with_context(cannot_write);
         // nohup ignores SIGHUP, and a separate process group shields the server from Ctrl-C.
-        let mut child = if cfg!(target_os = "macos") { emulated_nohup() } else { process::Command::new("nohup") }
-            .arg(program)
-            .args(words)
-            .env(MARKER_VAR, mark.text())
-            .stdin(Stdio::null())
-            .stdout(copy()?)
-            .stderr(copy()?)
-            .process_group(0)
-            .spawn()
-            .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
+        let mut child = if cfg!(target_os = "macos") {
+            emulated_nohup()
+        } else {
+            process::Command::new("nohup")
+        }
+        .arg(program)
+        .args(words)
+        .env(MARKER_VAR, mark.text())
+        .stdin(Stdio::null())
+        .stdout(copy()?)
+        .stderr(copy()?)
+        .process_group(0)
+        .spawn()
+        .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
         if session.compat() {
             return Ok(None);
         }
         let began = Instant::now();
         loop {
-            let printed = read_output_from(&mut output, start).with_context(|| format!("cannot read {}", path.display()))?;
+            let printed = read_output_from(&mut output, start)
+                .with_context(|| format!("cannot read {}", path.display()))?;
             if let Some(ready) = printed.lines().find(|line| line.starts_with(self.ready)) {
                 if !session.quiet() {
                     session.warn(format_args!(
@@ -109,16 +155,39 @@ impl Daemon {
                         path.display()
                     ));
                 }
-                return Ok(Some(SpawnedServer { process: child.id(), log: path, is_ready: true }));
+                return Ok(Some(SpawnedServer {
+                    process: child.id(),
+                    log: path,
+                    is_ready: true,
+                }));
             }
-            if child.try_wait().with_context(|| format!("cannot wait for the {noun}"))?.is_some() {
-                let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it printed nothing");
-                let reason = last.strip_prefix(&format!("ottla {}: ", self.command)).unwrap_or(last);
-                return Err(Failure::new(format!("the {noun} has ended: {reason}")).advise(format!("see {}", path.display())).into());
+            if child
+                .try_wait()
+                .with_context(|| format!("cannot wait for the {noun}"))?
+                .is_some()
+            {
+                let last = printed
+                    .lines()
+                    .rfind(|line| !line.trim().is_empty())
+                    .unwrap_or("it printed nothing");
+                let reason = last
+                    .strip_prefix(&format!("ottla {}: ", self.command))
+                    .unwrap_or(last);
+                return Err(Failure::new(format!("the {noun} has ended: {reason}"))
+                    .advise(format!("see {}", path.display()))
+                    .into());
             }
             if began.elapsed() >= session.wait_limit().unwrap_or(READY_TIMEOUT) {
-                session.warn(format_args!("the {noun}, process {}, is still starting; its log is {}", child.id(), path.display()));
-                return Ok(Some(SpawnedServer { process: child.id(), log: path, is_ready: false }));
+                session.warn(format_args!(
+                    "the {noun}, process {}, is still starting; its log is {}",
+                    child.id(),
+                    path.display()
+                ));
+                return Ok(Some(SpawnedServer {
+                    process: child.id(),
+                    log: path,
+                    is_ready: false,
+                }));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -145,7 +214,17 @@ mod tests {
 
     #[test]
     fn shell_nohup_ignores_sighup_and_forwards_arguments() {
-        let output = emulated_nohup().args(["sh", "-c", r#"kill -HUP $$; printf '<%s>' "$@""#, "sh", "a b", "$c"]).output().unwrap();
+        let output = emulated_nohup()
+            .args([
+                "sh",
+                "-c",
+                r#"kill -HUP $$; printf '<%s>' "$@""#,
+                "sh",
+                "a b",
+                "$c",
+            ])
+            .output()
+            .unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), "<a b><$c>");
     }
 }

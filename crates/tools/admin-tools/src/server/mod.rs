@@ -38,6 +38,9 @@ impl ServerMarker {
 
     fn parse(text: &str) -> ServerMarker {
         let (node_id, roles) = text.split_once(':').unwrap_or((text, ""));
-        ServerMarker { node_id: node_id.to_owned(), roles: roles.split(',').map(str::to_owned).collect() }
+        ServerMarker {
+            node_id: node_id.to_owned(),
+            roles: roles.split(',').map(str::to_owned).collect(),
+        }
     }
 }

@@ -13,11 +13,15 @@ use super::{MARKER_VAR, ServerMarker};
 /// subcommand is checked because a server's child processes inherit the marker variable.
 pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMarker)>> {
     if let Ok(processes) = fs::read_dir("/proc") {
-        return Ok(processes.filter_map(|entry| read_marker(&entry.ok()?, command)).collect());
+        return Ok(processes
+            .filter_map(|entry| read_marker(&entry.ok()?, command))
+            .collect());
     }
     list_with_ps(command).ok_or_else(|| {
         let failure = Failure::new("cannot list processes on this system");
-        failure.advise("stop the broker by its process id instead").into()
+        failure
+            .advise("stop the broker by its process id instead")
+            .into()
     })
 }
 
@@ -26,9 +30,17 @@ fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker
     let words = fs::read(entry.path().join("cmdline")).ok()?;
     let is_server = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
     let environment = fs::read(entry.path().join("environ")).ok()?;
-    let value =
-        environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARKER_VAR.as_bytes())?.strip_prefix(b"="))?;
-    is_server.then(|| (process, ServerMarker::parse(&String::from_utf8_lossy(value))))
+    let value = environment.split(|byte| *byte == 0).find_map(|variable| {
+        variable
+            .strip_prefix(MARKER_VAR.as_bytes())?
+            .strip_prefix(b"=")
+    })?;
+    is_server.then(|| {
+        (
+            process,
+            ServerMarker::parse(&String::from_utf8_lossy(value)),
+        )
+    })
 }
 
 /// Lists servers with `ps`, or returns `None` if it fails. `ps` prints arguments and environment on
@@ -38,10 +50,22 @@ fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
     let mut found = Vec::new();
     for (id, words) in all.lines().filter_map(|line| line.trim().split_once(' ')) {
         let words = words.trim_start();
-        let Some(process) = id.parse().ok().and_then(Pid::from_raw).filter(|_| is_first_argument(command, words)) else { continue };
+        let Some(process) = id
+            .parse()
+            .ok()
+            .and_then(Pid::from_raw)
+            .filter(|_| is_first_argument(command, words))
+        else {
+            continue;
+        };
         let with_variables = ps(&["eww", "-o", "command=", "-p", id])?;
-        let variables = with_variables.trim().strip_prefix(words).unwrap_or_default();
-        let value = variables.split(' ').find_map(|variable| variable.strip_prefix(MARKER_VAR)?.strip_prefix('='));
+        let variables = with_variables
+            .trim()
+            .strip_prefix(words)
+            .unwrap_or_default();
+        let value = variables
+            .split(' ')
+            .find_map(|variable| variable.strip_prefix(MARKER_VAR)?.strip_prefix('='));
         found.extend(value.map(|value| (process, ServerMarker::parse(value))));
     }
     Some(found)
@@ -50,7 +74,8 @@ fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
 /// Runs `ps`. Returns empty output if the queried process has already exited.
 fn ps(arguments: &[&str]) -> Option<String> {
     let output = Command::new("ps").args(arguments).output().ok()?;
-    let has_answered = output.status.success() || (output.status.code() == Some(1) && output.stderr.is_empty());
+    let has_answered =
+        output.status.success() || (output.status.code() == Some(1) && output.stderr.is_empty());
     has_answered.then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -58,7 +83,8 @@ fn ps(arguments: &[&str]) -> Option<String> {
 fn is_first_argument(command: &str, words: &str) -> bool {
     words.match_indices(' ').any(|(at, _)| {
         let (program, arguments) = (&words[..at], &words[at + 1..]);
-        arguments.split(' ').next() == Some(command) && (!program.contains(' ') || Path::new(program).is_file())
+        arguments.split(' ').next() == Some(command)
+            && (!program.contains(' ') || Path::new(program).is_file())
     })
 }
 
@@ -83,13 +109,29 @@ mod tests {
             return writeln!(std::io::stderr(), "skipped: ps is not installed").unwrap();
         }
         let dir = tempfile::tempdir().unwrap();
-        let (program, command) = (dir.path().join("with a space"), format!("serve-{}", std::process::id()));
+        let (program, command) = (
+            dir.path().join("with a space"),
+            format!("serve-{}", std::process::id()),
+        );
         std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
         let start = |words: &[&str], mark: Option<&str>| {
             let mut server = Command::new(&program);
-            server.args(words).args(["--exact", std::thread::current().name().unwrap()]).env(CHILD_PROCESS_VAR, "1").env_remove(MARKER_VAR);
-            let mut server = server.envs(mark.map(|mark| (MARKER_VAR, mark))).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-            assert!(BufReader::new(server.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap().ends_with("running")));
+            server
+                .args(words)
+                .args(["--exact", std::thread::current().name().unwrap()])
+                .env(CHILD_PROCESS_VAR, "1")
+                .env_remove(MARKER_VAR);
+            let mut server = server
+                .envs(mark.map(|mark| (MARKER_VAR, mark)))
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            assert!(
+                BufReader::new(server.stdout.as_mut().unwrap())
+                    .lines()
+                    .any(|line| line.unwrap().ends_with("running"))
+            );
             server
         };
         let servers: [Child; 4] = [
@@ -98,7 +140,10 @@ mod tests {
             start(&[&command, &format!("{MARKER_VAR}=8:broker")], None),
             start(&["service", &command], Some("9:broker")),
         ];
-        let expected = vec![(Pid::from_child(&servers[0]), ServerMarker::parse("7:broker,controller"))];
+        let expected = vec![(
+            Pid::from_child(&servers[0]),
+            ServerMarker::parse("7:broker,controller"),
+        )];
         assert_eq!(list_with_ps(&command), Some(expected.clone()));
         assert_eq!(find_running(&command).unwrap(), expected);
         for mut server in servers {

@@ -17,28 +17,56 @@ use super::ServerMarker;
 use super::daemon::Daemon;
 use super::processes::find_running;
 
-pub const TOOL: Tool = Tool { name: "kafka-server-stop", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-server-stop",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-static SIGNALS: [(&str, Signal); 5] =
-    [("TERM", Signal::TERM), ("INT", Signal::INT), ("HUP", Signal::HUP), ("QUIT", Signal::QUIT), ("KILL", Signal::KILL)];
+static SIGNALS: [(&str, Signal); 5] = [
+    ("TERM", Signal::TERM),
+    ("INT", Signal::INT),
+    ("HUP", Signal::HUP),
+    ("QUIT", Signal::QUIT),
+    ("KILL", Signal::KILL),
+];
 
 fn command() -> Command {
-    let command = args::command("kafka-server-stop", "Stop brokers and controllers started by kafka-server-start")
-        .args([
-            value("node-id", "ID", "Stop only the node with this ID. Takes precedence over --process-role"),
-            value("process-role", "ROLE", "Stop only nodes with this role: broker or controller"),
-            args::wait_limit("Time to wait for shutdown [default: do not wait]"),
-        ])
-        .after_help("Set the SIGNAL environment variable to send a different signal.");
+    let command = args::command(
+        "kafka-server-stop",
+        "Stop brokers and controllers started by kafka-server-start",
+    )
+    .args([
+        value(
+            "node-id",
+            "ID",
+            "Stop only the node with this ID. Takes precedence over --process-role",
+        ),
+        value(
+            "process-role",
+            "ROLE",
+            "Stop only nodes with this role: broker or controller",
+        ),
+        args::wait_limit("Time to wait for shutdown [default: do not wait]"),
+    ])
+    .after_help("Set the SIGNAL environment variable to send a different signal.");
     args::with_general_args(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let (node_id, role) = (options.value("node-id")?, options.value("process-role")?);
-    let name = session.variable("SIGNAL").filter(|name| !name.is_empty()).unwrap_or("TERM").trim_start_matches("SIG").to_owned();
-    let signal = SIGNALS.iter().find(|(known, signal)| *known == name || signal.as_raw().to_string() == name);
+    let name = session
+        .variable("SIGNAL")
+        .filter(|name| !name.is_empty())
+        .unwrap_or("TERM")
+        .trim_start_matches("SIG")
+        .to_owned();
+    let signal = SIGNALS
+        .iter()
+        .find(|(known, signal)| *known == name || signal.as_raw().to_string() == name);
     let Some((_, signal)) = signal else {
         let known = args::join_names(SIGNALS.iter().map(|(name, _)| *name), "or");
         return Err(Usage(format!("SIGNAL is '{name}'; valid values are {known}")).into());
@@ -66,12 +94,20 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     for (process, mark) in &running {
         match kill_process(*process, *signal) {
             Ok(()) if session.terminals.stdout && !session.quiet() => {
-                session.warn(format_args!("node {} (process {}) is stopping", mark.node_id, process.as_raw_nonzero()));
+                session.warn(format_args!(
+                    "node {} (process {}) is stopping",
+                    mark.node_id,
+                    process.as_raw_nonzero()
+                ));
             }
             // ESRCH: the process has already exited.
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {
-                session.warn(format_args!("cannot stop node {} (process {}): {error}", mark.node_id, process.as_raw_nonzero()));
+                session.warn(format_args!(
+                    "cannot stop node {} (process {}): {error}",
+                    mark.node_id,
+                    process.as_raw_nonzero()
+                ));
                 exit = Exit::FAILURE;
             }
         }
@@ -85,9 +121,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Waits for the nodes to exit. Fails if any is still running after `limit`.
 fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
-    while let Some((process, mark)) = find_running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
+    while let Some((process, mark)) = find_running("serve")?
+        .into_iter()
+        .find(|(process, _)| stopping.iter().any(|(it, _)| it == process))
+    {
         if began.elapsed() >= limit {
-            let failure = Failure::new(format!("node {} (process {}) has not exited yet", mark.node_id, process.as_raw_nonzero()));
+            let failure = Failure::new(format!(
+                "node {} (process {}) has not exited yet",
+                mark.node_id,
+                process.as_raw_nonzero()
+            ));
             return Err(failure.advise("check its log for the cause").into());
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -96,11 +139,21 @@ fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::R
 }
 
 /// Stops the servers of one kind that the tool `starter` started, and waits for them to exit.
-pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> anyhow::Result<Exit> {
+pub(super) fn stop_all(
+    session: &mut Session,
+    kind: &Daemon,
+    starter: &str,
+) -> anyhow::Result<Exit> {
     const STOP_TIMEOUT: Duration = Duration::from_secs(20);
     let (noun, stopping) = (kind.noun, find_running(kind.command)?);
     if session.format() == Format::Json {
-        print_json(session, &stopping.iter().map(|(process, _)| json!({"process": process.as_raw_nonzero()})).collect::<Vec<Value>>())?;
+        print_json(
+            session,
+            &stopping
+                .iter()
+                .map(|(process, _)| json!({"process": process.as_raw_nonzero()}))
+                .collect::<Vec<Value>>(),
+        )?;
     }
     if stopping.is_empty() {
         return Err(Failure::new(format!("no {noun} started by {starter} is running")).into());
@@ -108,13 +161,25 @@ pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> a
     for (process, _) in &stopping {
         match kill_process(*process, Signal::TERM) {
             Ok(()) | Err(Errno::SRCH) => {}
-            Err(error) => return Err(Failure::new(format!("cannot stop process {}: {error}", process.as_raw_nonzero())).into()),
+            Err(error) => {
+                return Err(Failure::new(format!(
+                    "cannot stop process {}: {error}",
+                    process.as_raw_nonzero()
+                ))
+                .into());
+            }
         }
     }
     let began = Instant::now();
-    while let Some((process, _)) = find_running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
+    while let Some((process, _)) = find_running(kind.command)?
+        .into_iter()
+        .find(|it| stopping.contains(it))
+    {
         if began.elapsed() >= session.wait_limit().unwrap_or(STOP_TIMEOUT) {
-            let failure = Failure::new(format!("the {noun} (process {}) has not exited yet", process.as_raw_nonzero()));
+            let failure = Failure::new(format!(
+                "the {noun} (process {}) has not exited yet",
+                process.as_raw_nonzero()
+            ));
             return Err(failure.advise("check its log for the cause").into());
         }
         std::thread::sleep(POLL_INTERVAL);

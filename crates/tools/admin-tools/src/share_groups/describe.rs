@@ -16,16 +16,24 @@ use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
 use crate::group_tools::lag::Lag;
 use crate::group_tools::{Kind, collect_descriptions, group_ids};
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Share).await?;
     let verbose = options.has("verbose");
-    let results = session.with_progress("Describing groups", admin.describe_share_groups(&ids)).await;
+    let results = session
+        .with_progress("Describing groups", admin.describe_share_groups(&ids))
+        .await;
     let (groups, exit) = collect_descriptions(session, admin, Kind::Share, results).await?;
     if options.has("members") || options.has("state") {
         let groups: Vec<Group> = groups.into_iter().map(group).collect();
         print_groups(session, &groups, options.has("members"), verbose)?;
     } else {
-        let groups = session.with_progress("Reading offsets", offsets(admin, &groups)).await?;
+        let groups = session
+            .with_progress("Reading offsets", offsets(admin, &groups))
+            .await?;
         print_offsets(session, &groups, verbose)?;
     }
     Ok(exit)
@@ -50,12 +58,21 @@ fn group(group: ShareGroupDescription) -> Group {
     }
 }
 
-async fn offsets(admin: &Admin, groups: &[ShareGroupDescription]) -> anyhow::Result<Vec<GroupOffsets>> {
-    let wanted = groups.iter().map(|group| (group.group_id.clone(), None)).collect_map();
+async fn offsets(
+    admin: &Admin,
+    groups: &[ShareGroupDescription],
+) -> anyhow::Result<Vec<GroupOffsets>> {
+    let wanted = groups
+        .iter()
+        .map(|group| (group.group_id.clone(), None))
+        .collect_map();
     let mut listed = admin.list_share_group_offsets(&wanted).await;
     let mut all = Vec::new();
     for group in groups {
-        let offsets = listed.remove(&group.group_id).unwrap_or_else(|| Ok(Default::default())).map_err(java_exception::wrap_rethrown)?;
+        let offsets = listed
+            .remove(&group.group_id)
+            .unwrap_or_else(|| Ok(Default::default()))
+            .map_err(java_exception::wrap_rethrown)?;
         let mut partitions = Vec::new();
         for (partition, offset) in offsets {
             // Kafka's client also skips partitions that cannot be described.
@@ -69,12 +86,21 @@ async fn offsets(admin: &Admin, groups: &[ShareGroupDescription]) -> anyhow::Res
             });
         }
         let total_lag = Lag::sum(partitions.iter().map(|it| it.lag)).total;
-        all.push(GroupOffsets { group: group.group_id.clone(), state: group.state.to_string(), total_lag, partitions });
+        all.push(GroupOffsets {
+            group: group.group_id.clone(),
+            state: group.state.to_string(),
+            total_lag,
+            partitions,
+        });
     }
     Ok(all)
 }
 
-fn print_offsets(session: &mut Session, groups: &[GroupOffsets], verbose: bool) -> anyhow::Result<()> {
+fn print_offsets(
+    session: &mut Session,
+    groups: &[GroupOffsets],
+    verbose: bool,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
         Format::Table => {
@@ -87,9 +113,15 @@ fn print_offsets(session: &mut Session, groups: &[GroupOffsets], verbose: bool) 
         Format::Plain => {
             for group in groups {
                 if group.partitions.is_empty() {
-                    writeln!(session.out, "\nShare group '{}' has no offset information.", group.group)?;
+                    writeln!(
+                        session.out,
+                        "\nShare group '{}' has no offset information.",
+                        group.group
+                    )?;
                 } else {
-                    session.out.write_all(rows::offsets_plain(group, verbose).as_bytes())?;
+                    session
+                        .out
+                        .write_all(rows::offsets_plain(group, verbose).as_bytes())?;
                 }
             }
         }
@@ -97,7 +129,12 @@ fn print_offsets(session: &mut Session, groups: &[GroupOffsets], verbose: bool) 
     Ok(())
 }
 
-fn print_groups(session: &mut Session, groups: &[Group], members: bool, verbose: bool) -> anyhow::Result<()> {
+fn print_groups(
+    session: &mut Session,
+    groups: &[Group],
+    members: bool,
+    verbose: bool,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
         Format::Table if members => rows::members_table(groups).print(session)?,
@@ -106,7 +143,11 @@ fn print_groups(session: &mut Session, groups: &[Group], members: bool, verbose:
             for group in groups {
                 let state = GroupState::parse(&group.state);
                 if state == GroupState::Dead {
-                    writeln!(session.out, "\nError: Share group '{}' does not exist.", group.group)?;
+                    writeln!(
+                        session.out,
+                        "\nError: Share group '{}' does not exist.",
+                        group.group
+                    )?;
                 } else if state == GroupState::Empty {
                     let comment = format!("Share group '{}' has no active members.", group.group);
                     if session.prints_kafkas_notices() {
@@ -116,9 +157,13 @@ fn print_groups(session: &mut Session, groups: &[Group], members: bool, verbose:
                     }
                 }
                 if !members {
-                    session.out.write_all(rows::state_plain(group, verbose).as_bytes())?;
+                    session
+                        .out
+                        .write_all(rows::state_plain(group, verbose).as_bytes())?;
                 } else if state != GroupState::Dead && !group.members.is_empty() {
-                    session.out.write_all(rows::members_plain(group, verbose).as_bytes())?;
+                    session
+                        .out
+                        .write_all(rows::members_plain(group, verbose).as_bytes())?;
                 }
             }
         }

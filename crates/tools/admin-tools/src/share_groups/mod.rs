@@ -20,7 +20,12 @@ use ottla_cli::tool::{Parser, Tool};
 use super::group_tools::{self, Kind, TIMEOUT_MS, deletion, group_ids, list};
 use options::Action;
 
-pub const TOOL: Tool = Tool { name: "kafka-share-groups", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-share-groups",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::parse_action(session, options)?;
@@ -34,14 +39,23 @@ fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = &group_tools::connection::connect(session, options, &config, Kind::Share).await?;
+        let admin =
+            &group_tools::connection::connect(session, options, &config, Kind::Share).await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         match action {
             Action::List => list::run(session, options, admin, Kind::Share).await,
             Action::Describe => describe::run(session, options, admin).await,
             Action::Delete => {
                 let ids = group_ids(session, options, admin, Kind::Share).await?;
-                deletion::run(session, options, (admin, &servers), Kind::Share, &ids, "all offsets").await
+                deletion::run(
+                    session,
+                    options,
+                    (admin, &servers),
+                    Kind::Share,
+                    &ids,
+                    "all offsets",
+                )
+                .await
             }
             Action::ResetOffsets => offsets::reset(session, options, admin).await,
             Action::DeleteOffsets => offsets::delete(session, options, admin).await,

@@ -28,27 +28,52 @@ fn group(options: &Options) -> Result<String, Usage> {
     Ok(options.value("group")?.unwrap_or_default().to_owned())
 }
 
-pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn reset(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let group = group(options)?;
-    let described = session.with_progress("Describing the group", admin.describe_share_groups(std::slice::from_ref(&group))).await;
+    let described = session
+        .with_progress(
+            "Describing the group",
+            admin.describe_share_groups(std::slice::from_ref(&group)),
+        )
+        .await;
     match described.into_values().next() {
-        Some(Ok(description)) if !matches!(description.state, GroupState::Empty | GroupState::Dead) => {
+        Some(Ok(description))
+            if !matches!(description.state, GroupState::Empty | GroupState::Dead) =>
+        {
             let failure = Failure::new(format!("Share group '{group}' is not empty."));
             // Kafka's tool exits with this message instead of its usual "Error:" line.
-            let failure = if session.compat() { failure } else { failure.advise(stop_members_hint(description.members.len())) };
+            let failure = if session.compat() {
+                failure
+            } else {
+                failure.advise(stop_members_hint(description.members.len()))
+            };
             return Ok(session.report(&failure.into()));
         }
         Some(Err(ClientError::Api(error))) if error.code != ErrorCode::GroupIdNotFound => {
-            return Ok(session.report(&explain_error(admin, Kind::Share, &group, error.into()).await));
+            return Ok(
+                session.report(&explain_error(admin, Kind::Share, &group, error.into()).await)
+            );
         }
-        Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(java_exception::wrap_future_error(error)),
+        Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => {
+            return Err(java_exception::wrap_future_error(error));
+        }
         _ => {}
     }
     let partitions = partitions(session, options, admin, &group).await?;
     check_partitions(session, admin, &partitions).await?;
     let target = target(session, options, &group)?;
-    target.groups(session, options, admin, vec![group.clone()]).await?;
-    let current = if target.needs_committed() { start_offsets(admin, &group, &partitions).await? } else { CommittedOffsets::new() };
+    target
+        .groups(session, options, admin, vec![group.clone()])
+        .await?;
+    let current = if target.needs_committed() {
+        start_offsets(admin, &group, &partitions).await?
+    } else {
+        CommittedOffsets::new()
+    };
     let offsets = new_offsets(session, admin, &group, &partitions, &target, &current).await?;
     let mut old_offsets = OldOffsets::default();
     if should_print_summary(session, options)
@@ -57,7 +82,9 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
         old_offsets.record(&group, old, &offsets);
     }
     if !options.has("dry-run") {
-        java_exception::check_offsets_altered(admin.alter_share_group_offsets(&group, &offsets).await)?;
+        java_exception::check_offsets_altered(
+            admin.alter_share_group_offsets(&group, &offsets).await,
+        )?;
     }
     let offsets: BTreeMap<String, NewOffsets> = [(group, offsets)].into();
     old_offsets.print(session, options, &offsets, resets::reset_plain)?;
@@ -67,63 +94,124 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
 }
 
 fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Result<ResetTarget> {
-    Ok(match (options.parsed("to-offset")?, options.value("to-datetime")?, options.value("from-file")?) {
-        (Some(offset), _, _) => ResetTarget::Offset(offset),
-        (_, Some(text), _) => ResetTarget::from_time(session, text)?,
-        (_, _, Some(path)) => ResetTarget::from_file(path, &[group], session.compat())?,
-        _ if options.has("to-earliest") => ResetTarget::Earliest,
-        _ if options.has("to-current") => ResetTarget::Current,
-        _ => ResetTarget::Latest,
-    })
+    Ok(
+        match (
+            options.parsed("to-offset")?,
+            options.value("to-datetime")?,
+            options.value("from-file")?,
+        ) {
+            (Some(offset), _, _) => ResetTarget::Offset(offset),
+            (_, Some(text), _) => ResetTarget::from_time(session, text)?,
+            (_, _, Some(path)) => ResetTarget::from_file(path, &[group], session.compat())?,
+            _ if options.has("to-earliest") => ResetTarget::Earliest,
+            _ if options.has("to-current") => ResetTarget::Current,
+            _ => ResetTarget::Latest,
+        },
+    )
 }
 
 /// Returns the group's start offsets. Fails if any cannot be read, because the reset would
 /// otherwise move that partition to the log end.
-async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<CommittedOffsets> {
-    let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
-    let offsets = listed.into_values().next().transpose().map_err(java_exception::wrap_cause)?.unwrap_or_default();
+async fn start_offsets(
+    admin: &Admin,
+    group: &str,
+    partitions: &BTreeSet<TopicPartition>,
+) -> anyhow::Result<CommittedOffsets> {
+    let listed = admin
+        .list_share_group_offsets(&[(group.to_owned(), None)].into())
+        .await;
+    let offsets = listed
+        .into_values()
+        .next()
+        .transpose()
+        .map_err(java_exception::wrap_cause)?
+        .unwrap_or_default();
     let mut current = CommittedOffsets::new();
-    for (partition, offset) in offsets.into_iter().filter(|(partition, _)| partitions.contains(partition)) {
+    for (partition, offset) in offsets
+        .into_iter()
+        .filter(|(partition, _)| partitions.contains(partition))
+    {
         let offset = offset.map_err(java_exception::wrap_cause)?;
-        current.insert(partition, offset.map(|it| OffsetAndMetadata { offset: it.start_offset, ..Default::default() }));
+        current.insert(
+            partition,
+            offset.map(|it| OffsetAndMetadata {
+                offset: it.start_offset,
+                ..Default::default()
+            }),
+        );
     }
     Ok(current)
 }
 
 /// Returns the `--topic` partitions, or all the group's partitions. Not used for `--from-file`.
-async fn partitions(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
+async fn partitions(
+    session: &Session,
+    options: &Options,
+    admin: &Admin,
+    group: &str,
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("from-file") {
         return Ok(BTreeSet::new());
     }
     if options.has("topic") {
         return named_partitions(session, options, admin, &options.values("topic")).await;
     }
-    let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
-    let offsets = listed.into_values().next().transpose().map_err(java_exception::wrap_cause)?.unwrap_or_default();
+    let listed = admin
+        .list_share_group_offsets(&[(group.to_owned(), None)].into())
+        .await;
+    let offsets = listed
+        .into_values()
+        .next()
+        .transpose()
+        .map_err(java_exception::wrap_cause)?
+        .unwrap_or_default();
     Ok(offsets.into_keys().collect())
 }
 
-pub(super) async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn delete(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let group = group(options)?;
-    let topics: BTreeSet<String> = options.values("topic").into_iter().map(str::to_owned).collect_set();
+    let topics: BTreeSet<String> = options
+        .values("topic")
+        .into_iter()
+        .map(str::to_owned)
+        .collect_set();
     if options.has("dry-run") {
         return preview(session, admin, &group, &topics).await;
     }
     let topics: Vec<String> = topics.into_iter().collect();
-    let outcomes = session.with_progress("Deleting offsets", admin.delete_share_group_offsets(&group, &topics)).await;
+    let outcomes = session
+        .with_progress(
+            "Deleting offsets",
+            admin.delete_share_group_offsets(&group, &topics),
+        )
+        .await;
     // Kafka's client returns the first topic's error as the error of the whole call.
-    let first_error = outcomes.values().find_map(|outcome| outcome.as_ref().err().cloned());
+    let first_error = outcomes
+        .values()
+        .find_map(|outcome| outcome.as_ref().err().cloned());
     if let Some(error) = &first_error {
         let text = match error.code() {
             Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition) => None,
             Some(
-                ErrorCode::InvalidGroupId | ErrorCode::GroupIdNotFound | ErrorCode::GroupAuthorizationFailed | ErrorCode::NonEmptyGroup,
+                ErrorCode::InvalidGroupId
+                | ErrorCode::GroupIdNotFound
+                | ErrorCode::GroupAuthorizationFailed
+                | ErrorCode::NonEmptyGroup,
             ) => Some(error.to_string()),
-            _ => Some(format!("Encounter some unknown error: {}", java_exception::exception(error))),
+            _ => Some(format!(
+                "Encounter some unknown error: {}",
+                java_exception::exception(error)
+            )),
         };
         match text {
             Some(text) if session.compat() => writeln!(session.out, "\nError: {text}")?,
-            Some(_) if error.is(ErrorCode::GroupIdNotFound) || error.is(ErrorCode::NonEmptyGroup) => {
+            Some(_)
+                if error.is(ErrorCode::GroupIdNotFound) || error.is(ErrorCode::NonEmptyGroup) =>
+            {
                 return Err(explain_error(admin, Kind::Share, &group, error.clone()).await);
             }
             _ => {}
@@ -132,10 +220,17 @@ pub(super) async fn delete(session: &mut Session, options: &Options, admin: &Adm
     match session.format() {
         Format::Plain => {
             let width = max_width(outcomes.keys().map(String::as_str), 15);
-            let line = |topic: &str, status: &str| format!("\n{}", pad(&[(topic, width), (status, 0)]));
+            let line =
+                |topic: &str, status: &str| format!("\n{}", pad(&[(topic, width), (status, 0)]));
             let mut lines = line("TOPIC", "STATUS");
             for (topic, outcome) in &outcomes {
-                lines += &line(topic, &outcome.as_ref().map_or_else(|error| format!("Error: {error}"), |()| "Successful".to_owned()));
+                lines += &line(
+                    topic,
+                    &outcome.as_ref().map_or_else(
+                        |error| format!("Error: {error}"),
+                        |()| "Successful".to_owned(),
+                    ),
+                );
             }
             writeln!(session.out, "{lines}")?;
         }
@@ -148,7 +243,11 @@ pub(super) async fn delete(session: &mut Session, options: &Options, admin: &Adm
             print_json(session, &outcomes.iter().map(row).collect::<Vec<_>>())?;
         }
     }
-    Ok(if first_error.is_some() && !session.compat() { Exit::FAILURE } else { Exit::SUCCESS })
+    Ok(if first_error.is_some() && !session.compat() {
+        Exit::FAILURE
+    } else {
+        Exit::SUCCESS
+    })
 }
 
 fn table(outcomes: &Results<String, ()>) -> Table {
@@ -164,17 +263,29 @@ fn table(outcomes: &Results<String, ()>) -> Table {
 }
 
 /// Dry run: prints the topics whose offsets would be deleted.
-async fn preview(session: &mut Session, admin: &Admin, group: &str, topics: &BTreeSet<String>) -> anyhow::Result<Exit> {
-    let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
+async fn preview(
+    session: &mut Session,
+    admin: &Admin,
+    group: &str,
+    topics: &BTreeSet<String>,
+) -> anyhow::Result<Exit> {
+    let listed = admin
+        .list_share_group_offsets(&[(group.to_owned(), None)].into())
+        .await;
     let offsets = match listed.into_values().next() {
         Some(Err(error)) => return Err(explain_error(admin, Kind::Share, group, error).await),
         Some(Ok(offsets)) => offsets,
         None => Results::new(),
     };
-    let known: BTreeSet<String> = offsets.into_keys().map(|partition| partition.topic).collect_set();
+    let known: BTreeSet<String> = offsets
+        .into_keys()
+        .map(|partition| partition.topic)
+        .collect_set();
     let mut exit = Exit::SUCCESS;
     for topic in topics.difference(&known) {
-        exit = session.report(&anyhow::anyhow!("group '{group}' does not read topic '{topic}'"));
+        exit = session.report(&anyhow::anyhow!(
+            "group '{group}' does not read topic '{topic}'"
+        ));
     }
     let deletable: Vec<&String> = topics.intersection(&known).collect();
     if session.format() == Format::Json {
@@ -182,7 +293,10 @@ async fn preview(session: &mut Session, admin: &Admin, group: &str, topics: &BTr
         print_json(session, &deletable.iter().map(row).collect::<Vec<_>>())?;
     } else {
         for topic in deletable {
-            writeln!(session.out, "The offsets of topic '{topic}' would be deleted from group '{group}'.")?;
+            writeln!(
+                session.out,
+                "The offsets of topic '{topic}' would be deleted from group '{group}'."
+            )?;
         }
     }
     Ok(exit)

@@ -8,7 +8,8 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use crate::group_tools::arguments::{
-    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers, selected_action,
+    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers,
+    selected_action,
 };
 use crate::group_tools::reset_flags;
 
@@ -28,7 +29,8 @@ pub(super) fn command() -> Command {
         .args([
             value("group", "GROUP", "Group ID. May be repeated with --describe and --delete"),
             flag("all-groups", "Select all share groups"),
-            value("topic", "TOPIC", "Topic name. May be repeated; with --reset-offsets, use TOPIC:0,1,2 to select partitions"),
+            value("topic", "TOPIC", "Topic name. May be repeated; with --reset-offsets, use \
+                                     TOPIC:0,1,2 to select partitions"),
             flag("all-topics", "With --reset-offsets: select all topics that the group reads"),
         ])
         .next_help_heading("List and describe")
@@ -45,7 +47,8 @@ pub(super) fn command() -> Command {
             reset_flags::to_earliest(),
             reset_flags::to_latest(),
             reset_flags::to_datetime(),
-            flag("to-current", "Reset to the current start offset. Later records are delivered again"),
+            flag("to-current", "Reset to the current start offset. Later records are delivered \
+                                again"),
             reset_flags::to_offset(),
             reset_flags::from_file(),
             reset_flags::export(),
@@ -76,7 +79,14 @@ const ACTIONS: [(&str, Action); 5] = [
     ("delete-offsets", Action::DeleteOffsets),
 ];
 
-const RESET_TARGET_FLAGS: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
+const RESET_TARGET_FLAGS: [&str; 6] = [
+    "to-offset",
+    "to-datetime",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "from-file",
+];
 
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
@@ -90,8 +100,10 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     }
     if options.has("delete") {
         if !options.has("group") && !options.has("all-groups") {
-            return Err(options
-                .mistake("Option [delete] takes the options [group] or [all-groups]", "--delete needs --group GROUP or --all-groups"));
+            return Err(options.mistake(
+                "Option [delete] takes the options [group] or [all-groups]",
+                "--delete needs --group GROUP or --all-groups",
+            ));
         }
         if options.has("group") && options.has("all-groups") {
             let kafkas = "Option [delete] takes either [group] or [all-groups], not both.";
@@ -104,7 +116,10 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     }
     if options.has("delete-offsets") && !(options.has("group") && options.has("topic")) {
         let kafkas = "Option [delete-offsets] takes the following options: [group], [topic]";
-        return Err(options.mistake(kafkas, "--delete-offsets needs --group GROUP and --topic TOPIC"));
+        return Err(options.mistake(
+            kafkas,
+            "--delete-offsets needs --group GROUP and --topic TOPIC",
+        ));
     }
     if options.has("reset-offsets") {
         check_reset(options)?;
@@ -113,11 +128,17 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     options.conflict("group", &["list"])?;
     options.conflict("topic", &["list", "describe"])?;
     let action = selected_action(options, &ACTIONS).ok_or_else(|| {
-        let kafkas = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.";
+        let kafkas = "Command must include exactly one action: --list, --describe, --delete, \
+                      --reset-offsets, --delete-offsets.";
         Usage::new(kafkas)
     })?;
-    if options.has("dry-run") && matches!(action, Action::List | Action::Describe) && !session.compat() {
-        return Err(Usage::new("--dry-run works only with --reset-offsets, --delete or --delete-offsets"));
+    if options.has("dry-run")
+        && matches!(action, Action::List | Action::Describe)
+        && !session.compat()
+    {
+        return Err(Usage::new(
+            "--dry-run works only with --reset-offsets, --delete or --delete-offsets",
+        ));
     }
     Ok(action)
 }
@@ -125,15 +146,24 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
 fn check_reset(options: &Options) -> Result<(), Usage> {
     require_dry_run_or_execute(options)?;
     if !options.has("group") {
-        return Err(options.mistake("Option [reset-offsets] takes the option: [group]", "--reset-offsets needs --group GROUP"));
+        return Err(options.mistake(
+            "Option [reset-offsets] takes the option: [group]",
+            "--reset-offsets needs --group GROUP",
+        ));
     }
     if !options.has("topic") && !options.has("all-topics") && !options.has("from-file") {
         let kafkas = "Option [reset-offsets] takes one of these options: [all-topics], [topic]";
-        return Err(options.mistake(kafkas, "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or --from-file FILE"));
+        return Err(options.mistake(
+            kafkas,
+            "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or \
+             --from-file FILE",
+        ));
     }
     if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
-        let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]";
-        let ours = "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime, --to-offset, --to-current, --from-file";
+        let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], \
+                      [to-earliest], [to-latest]";
+        let ours = "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime, \
+                    --to-offset, --to-current, --from-file";
         return Err(options.mistake(kafkas, ours));
     }
     options.conflict("from-file", &["topic", "all-topics"])?;

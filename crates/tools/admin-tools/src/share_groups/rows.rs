@@ -57,7 +57,11 @@ pub(super) struct Group {
 
 /// Formats the visible columns of a line, preceded by a line break as in Kafka's tool.
 fn line<const N: usize>(cells: [(&str, usize, bool); N]) -> String {
-    let shown: Vec<(&str, usize)> = cells.into_iter().filter(|(_, _, shown)| *shown).map(|(cell, width, _)| (cell, width)).collect();
+    let shown: Vec<(&str, usize)> = cells
+        .into_iter()
+        .filter(|(_, _, shown)| *shown)
+        .map(|(cell, width, _)| (cell, width))
+        .collect();
     format!("\n{}", pad(&shown))
 }
 
@@ -74,7 +78,14 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
             (lag, 0, true),
         ])
     };
-    let mut lines = columns(["GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "START-OFFSET", "LAG"]);
+    let mut lines = columns([
+        "GROUP",
+        "TOPIC",
+        "PARTITION",
+        "LEADER-EPOCH",
+        "START-OFFSET",
+        "LAG",
+    ]);
     for row in &group.partitions {
         lines += &columns([
             &group.group,
@@ -96,19 +107,38 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         None => "lag unknown".to_owned(),
         Some(_) => format!("lag {}", lag.text()),
     };
-    let heading = heading(&group.group, &format!("{}, {says}", group.state), width, color);
+    let heading = heading(
+        &group.group,
+        &format!("{}, {says}", group.state),
+        width,
+        color,
+    );
     if group.partitions.is_empty() {
         return format!("{heading}\n");
     }
-    let mut table =
-        Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("START-OFFSET").or("START"), number("LAG")]);
+    let mut table = Table::new([
+        text("TOPIC").cut(Elide::Middle),
+        number("PARTITION").or("PART"),
+        number("START-OFFSET").or("START"),
+        number("LAG"),
+    ]);
     for row in &group.partitions {
         let lag = TableCell::with_tone(or_dash(&row.lag), lag_tone(row.lag));
-        table.row([TableCell::from(&row.topic), row.partition.into(), or_dash(&row.start_offset).into(), lag]);
+        table.row([
+            TableCell::from(&row.topic),
+            row.partition.into(),
+            or_dash(&row.start_offset).into(),
+            lag,
+        ]);
     }
     if group.partitions.len() > 1 {
         let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
-        table.row([TableCell::with_tone("TOTAL", Tone::Quiet), "".into(), "".into(), total]);
+        table.row([
+            TableCell::with_tone("TOTAL", Tone::Quiet),
+            "".into(),
+            "".into(),
+            total,
+        ]);
     }
     format!("{heading}\n{}", table.render(width, color))
 }
@@ -128,7 +158,14 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
     // Size the column to fit the coordinator's address.
     let width = max_width([coordinator.as_str()], 25);
     let heading = format!("{:<width$}", "COORDINATOR (ID)");
-    let mut lines = columns(["GROUP", &heading, "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS"]);
+    let mut lines = columns([
+        "GROUP",
+        &heading,
+        "STATE",
+        "GROUP-EPOCH",
+        "ASSIGNMENT-EPOCH",
+        "#MEMBERS",
+    ]);
     lines += &columns([
         &group.group,
         &coordinator,
@@ -141,7 +178,12 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
 }
 
 pub(super) fn state_table(groups: &[Group]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("COORDINATOR").optional(), text("STATE"), number("MEMBERS")]);
+    let mut table = Table::new([
+        text("GROUP").cut(Elide::Middle),
+        text("COORDINATOR").optional(),
+        text("STATE"),
+        number("MEMBERS"),
+    ]);
     for group in groups {
         table.row([
             TableCell::from(&group.group),
@@ -170,12 +212,35 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
             (assignment, 0, true),
         ])
     };
-    let mut lines = columns(["GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "MEMBER-EPOCH", "ASSIGNMENT"]);
+    let mut lines = columns([
+        "GROUP",
+        "CONSUMER-ID",
+        "HOST",
+        "CLIENT-ID",
+        "#PARTITIONS",
+        "MEMBER-EPOCH",
+        "ASSIGNMENT",
+    ]);
     for member in members {
         // Kafka's tool prints no dash for a member without partitions.
-        let assignment = if member.assignment.is_empty() { String::new() } else { assignment_text(&member.assignment) };
-        let (count, epoch) = (member.assignment.len().to_string(), member.member_epoch.to_string());
-        lines += &columns([&group.group, &member.consumer_id, &member.host, &member.client_id, &count, &epoch, &assignment]);
+        let assignment = if member.assignment.is_empty() {
+            String::new()
+        } else {
+            assignment_text(&member.assignment)
+        };
+        let (count, epoch) = (
+            member.assignment.len().to_string(),
+            member.member_epoch.to_string(),
+        );
+        lines += &columns([
+            &group.group,
+            &member.consumer_id,
+            &member.host,
+            &member.client_id,
+            &count,
+            &epoch,
+            &assignment,
+        ]);
     }
     lines + "\n"
 }
@@ -225,10 +290,20 @@ mod tests {
 
     #[test]
     fn offset_columns_match_kafka() {
-        let row =
-            |partition, start_offset, lag| PartitionOffset { topic: "t".to_owned(), partition, leader_epoch: Some(2), start_offset, lag };
+        let row = |partition, start_offset, lag| PartitionOffset {
+            topic: "t".to_owned(),
+            partition,
+            leader_epoch: Some(2),
+            start_offset,
+            lag,
+        };
         let partitions = vec![row(0, Some(6), Some(4)), row(1, None, None)];
-        let group = GroupOffsets { group: "g".to_owned(), state: "Empty".to_owned(), total_lag: None, partitions };
+        let group = GroupOffsets {
+            group: "g".to_owned(),
+            state: "Empty".to_owned(),
+            total_lag: None,
+            partitions,
+        };
         assert_eq!(
             offsets_plain(&group, false),
             "\nGROUP           TOPIC           PARTITION  START-OFFSET  LAG\n\
@@ -272,7 +347,13 @@ mod tests {
             member_epoch: 2,
             assignment,
         };
-        let group = group(vec![member(vec![TopicPartition::new("t", 1), TopicPartition::new("t", 0)]), member(vec![])]);
+        let group = group(vec![
+            member(vec![
+                TopicPartition::new("t", 1),
+                TopicPartition::new("t", 0),
+            ]),
+            member(vec![]),
+        ]);
         assert_eq!(
             members_plain(&group, false),
             "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID              #PARTITIONS  ASSIGNMENT\n\

@@ -31,10 +31,14 @@ pub struct NodeConfig {
 }
 
 /// Reads a node's properties, and resolves config provider references.
-pub fn read_properties(session: &mut Session, path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+pub fn read_properties(
+    session: &mut Session,
+    path: &Path,
+) -> anyhow::Result<BTreeMap<String, String>> {
     let name = || path.display().to_string();
     let mut file = properties::read(&std::fs::read(path).with_context(name)?).with_context(name)?;
-    let mut doubts = config_providers::resolve(&mut file.properties).map_err(|error| Failure::new(error.to_string()))?;
+    let mut doubts = config_providers::resolve(&mut file.properties)
+        .map_err(|error| Failure::new(error.to_string()))?;
     match config::directory_names::check(&file.properties) {
         Ok(warnings) => doubts.extend(warnings),
         Err(error) if session.compat() => doubts.push(error.to_string()),
@@ -48,22 +52,46 @@ pub fn read_properties(session: &mut Session, path: &Path) -> anyhow::Result<BTr
 
 impl NodeConfig {
     pub(super) fn read(session: &mut Session, path: &Path) -> anyhow::Result<NodeConfig> {
-        Ok(NodeConfig::from_properties(&read_properties(session, path)?)?)
+        Ok(NodeConfig::from_properties(&read_properties(
+            session, path,
+        )?)?)
     }
 
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<NodeConfig, Failure> {
         for (name, other) in [("process.roles", "process.roles"), ("node.id", "broker.id")] {
-            if ![name, other].iter().any(|name| properties.contains_key(*name)) {
-                return Err(Failure::new(format!("Missing required configuration \"{name}\" which has no default value.")));
+            if ![name, other]
+                .iter()
+                .any(|name| properties.contains_key(*name))
+            {
+                return Err(Failure::new(format!(
+                    "Missing required configuration \"{name}\" which has no default value."
+                )));
             }
         }
-        let values = config::broker().parse(properties).map_err(|error| Failure::new(error.to_string()))?;
-        let list = |name: &str| values.get(name).and_then(ConfigValue::as_list).map(<[String]>::to_vec).unwrap_or_default();
-        let text = |name: &str| values.get(name).and_then(ConfigValue::as_str).map(str::to_owned);
+        let values = config::broker()
+            .parse(properties)
+            .map_err(|error| Failure::new(error.to_string()))?;
+        let list = |name: &str| {
+            values
+                .get(name)
+                .and_then(ConfigValue::as_list)
+                .map(<[String]>::to_vec)
+                .unwrap_or_default()
+        };
+        let text = |name: &str| {
+            values
+                .get(name)
+                .and_then(ConfigValue::as_str)
+                .map(str::to_owned)
+        };
         let roles = list("process.roles");
         let is_controller = roles.iter().any(|role| role == "controller");
-        let log_dirs = Some(list("log.dirs")).filter(|dirs| !dirs.is_empty()).unwrap_or_else(|| list("log.dir"));
-        let metadata_log_dir = text("metadata.log.dir").or_else(|| log_dirs.first().cloned()).unwrap_or_default();
+        let log_dirs = Some(list("log.dirs"))
+            .filter(|dirs| !dirs.is_empty())
+            .unwrap_or_else(|| list("log.dir"));
+        let metadata_log_dir = text("metadata.log.dir")
+            .or_else(|| log_dirs.first().cloned())
+            .unwrap_or_default();
         let mut directories = log_dirs.clone();
         directories.push(metadata_log_dir.clone());
         directories.shared_sort();
@@ -71,19 +99,26 @@ impl NodeConfig {
         let has_static_voters = !list("controller.quorum.voters").is_empty();
         if !has_static_voters && list("controller.quorum.bootstrap.servers").is_empty() {
             return Err(Failure::new(
-                "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers or \
-                 controller.quorum.voters must contain a parseable set of controllers.",
+                "If using process.roles, either controller.quorum.bootstrap.servers must contain \
+                 the set of bootstrap controllers or controller.quorum.voters must contain a \
+                 parseable set of controllers.",
             ));
         }
         let controller_listener_names = list("controller.listener.names");
         let controller_address = controller_address(&values, &controller_listener_names)?;
         if is_controller && controller_address.is_none() {
             return Err(Failure::new(
-                "controller.listener.names must contain at least one value appearing in the 'listeners' configuration when running the \
-                 KRaft controller role",
+                "controller.listener.names must contain at least one value appearing in the \
+                 'listeners' configuration when running the KRaft controller role",
             ));
         }
-        let node_id = values.get(if properties.contains_key("node.id") { "node.id" } else { "broker.id" }).and_then(ConfigValue::as_i32);
+        let node_id = values
+            .get(if properties.contains_key("node.id") {
+                "node.id"
+            } else {
+                "broker.id"
+            })
+            .and_then(ConfigValue::as_i32);
         Ok(NodeConfig {
             node_id: node_id.unwrap_or(-1),
             is_broker: roles.iter().any(|role| role == "broker"),
@@ -93,7 +128,10 @@ impl NodeConfig {
             metadata_log_dir,
             controller_listener_names,
             has_static_voters,
-            unstable_features: values.get("unstable.feature.versions.enable").and_then(ConfigValue::as_bool).unwrap_or_default(),
+            unstable_features: values
+                .get("unstable.feature.versions.enable")
+                .and_then(ConfigValue::as_bool)
+                .unwrap_or_default(),
             controller_address,
         })
     }
@@ -107,9 +145,20 @@ pub(crate) fn parse_listener(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// Returns the advertised address of the node's first controller listener.
-fn controller_address(values: &ConfigValues, names: &[String]) -> Result<Option<(String, u16)>, Failure> {
-    let list = |name: &str| values.get(name).and_then(ConfigValue::as_list).map(<[String]>::to_vec).unwrap_or_default();
-    let Some(controller) = names.first() else { return Ok(None) };
+fn controller_address(
+    values: &ConfigValues,
+    names: &[String],
+) -> Result<Option<(String, u16)>, Failure> {
+    let list = |name: &str| {
+        values
+            .get(name)
+            .and_then(ConfigValue::as_list)
+            .map(<[String]>::to_vec)
+            .unwrap_or_default()
+    };
+    let Some(controller) = names.first() else {
+        return Ok(None);
+    };
     for setting in ["advertised.listeners", "listeners"] {
         for text in list(setting) {
             let malformed = || Failure::new(format!("Unable to parse {text} to a broker endpoint"));
@@ -117,8 +166,15 @@ fn controller_address(values: &ConfigValues, names: &[String]) -> Result<Option<
             if !name.eq_ignore_ascii_case(controller) {
                 continue;
             }
-            let host = if host.is_empty() || host == "0.0.0.0" { "localhost" } else { host };
-            return Ok(Some((host.to_owned(), port.parse().map_err(|_| malformed())?)));
+            let host = if host.is_empty() || host == "0.0.0.0" {
+                "localhost"
+            } else {
+                host
+            };
+            return Ok(Some((
+                host.to_owned(),
+                port.parse().map_err(|_| malformed())?,
+            )));
         }
     }
     Ok(None)
@@ -149,26 +205,45 @@ mod tests {
 
     #[test]
     fn directories_are_sorted_and_include_the_metadata_dir() {
-        let config = parse_config(&[("log.dirs", "/b,/a"), ("metadata.log.dir", "/m")]).expect("parsed");
+        let config =
+            parse_config(&[("log.dirs", "/b,/a"), ("metadata.log.dir", "/m")]).expect("parsed");
         assert_eq!(config.directories, ["/a", "/b", "/m"]);
         assert_eq!(config.metadata_log_dir, "/m");
-        assert_eq!(parse_config(&[("log.dirs", "/b,/a")]).expect("parsed").metadata_log_dir, "/b");
-        assert_eq!(config.controller_address, Some(("localhost".to_owned(), 9093)));
+        assert_eq!(
+            parse_config(&[("log.dirs", "/b,/a")])
+                .expect("parsed")
+                .metadata_log_dir,
+            "/b"
+        );
+        assert_eq!(
+            config.controller_address,
+            Some(("localhost".to_owned(), 9093))
+        );
     }
 
     #[test]
     fn advertised_controller_listener_takes_precedence() {
         let advertised = "PLAINTEXT://h:1,CONTROLLER://[::1]:7";
-        assert_eq!(parse_config(&[("advertised.listeners", advertised)]).expect("parsed").controller_address, Some(("::1".to_owned(), 7)));
+        assert_eq!(
+            parse_config(&[("advertised.listeners", advertised)])
+                .expect("parsed")
+                .controller_address,
+            Some(("::1".to_owned(), 7))
+        );
     }
 
     #[test]
     fn error_names_the_missing_property() {
         let error = parse_config(&[("process.roles", "")]).expect_err("refused");
-        assert_eq!(error, "Missing required configuration \"process.roles\" which has no default value.");
+        assert_eq!(
+            error,
+            "Missing required configuration \"process.roles\" which has no default value."
+        );
         assert!(parse_config(&[("controller.quorum.bootstrap.servers", "")]).is_err());
         assert!(
-            parse_config(&[("listeners", "PLAINTEXT://:9092")]).expect_err("refused").starts_with("controller.listener.names must contain")
+            parse_config(&[("listeners", "PLAINTEXT://:9092")])
+                .expect_err("refused")
+                .starts_with("controller.listener.names must contain")
         );
         assert!(parse_config(&[("node.id", "x")]).is_err());
     }

@@ -28,12 +28,20 @@ use super::feature_levels;
 pub(crate) use self::config::parse_listener;
 pub(crate) use self::info::Meta;
 
-pub const TOOL: Tool = Tool { name: "kafka-storage", parser: Parser::Argparse4j, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-storage",
+    parser: Parser::Argparse4j,
+    command,
+    run,
+};
 
 const COMMANDS: Commands = Commands {
     shared: &[],
     commands: &[
-        ToolCommand { name: "info", options: &["config"] },
+        ToolCommand {
+            name: "info",
+            options: &["config"],
+        },
         ToolCommand {
             name: "format",
             options: &[
@@ -48,9 +56,18 @@ const COMMANDS: Commands = Commands {
                 "add-scram",
             ],
         },
-        ToolCommand { name: "version-mapping", options: &["release-version"] },
-        ToolCommand { name: "feature-dependencies", options: &["feature"] },
-        ToolCommand { name: "random-uuid", options: &[] },
+        ToolCommand {
+            name: "version-mapping",
+            options: &["release-version"],
+        },
+        ToolCommand {
+            name: "feature-dependencies",
+            options: &["feature"],
+        },
+        ToolCommand {
+            name: "random-uuid",
+            options: &[],
+        },
     ],
 };
 
@@ -58,24 +75,51 @@ fn command() -> Command {
     with_general_args(
         args::command("storage", "Format or inspect the log directories of a node").args([
             COMMANDS.arg(),
-            file("config", "Path to server.properties (-c). For info and format").alias("c").value_hint(ValueHint::FilePath),
+            file(
+                "config",
+                "Path to server.properties (-c). For info and format",
+            )
+            .alias("c")
+            .value_hint(ValueHint::FilePath),
             value("cluster-id", "ID", "Cluster ID to format with (-t)").alias("t"),
-            flag("standalone", "Format as the only voter of a new quorum (-s)").alias("s"),
+            flag(
+                "standalone",
+                "Format as the only voter of a new quorum (-s)",
+            )
+            .alias("s"),
             value(
                 "initial-controllers",
                 "ID@HOST:PORT:DIRECTORY,...",
                 "Initial voters of a new quorum (-I). Use the same value on every node",
             )
             .alias("I"),
-            flag("no-initial-controllers", "Format without initial voters, to join a quorum later (-N)").alias("N"),
-            flag("ignore-formatted", "Skip directories that are already formatted (-g)").alias("g"),
-            value("release-version", "RELEASE", "Use the feature levels of this release (-r). For format and version-mapping").alias("r"),
-            value("feature", "NAME=LEVEL", "Set a feature level (-f). For format and feature-dependencies; may be repeated").alias("f"),
+            flag(
+                "no-initial-controllers",
+                "Format without initial voters, to join a quorum later (-N)",
+            )
+            .alias("N"),
+            flag(
+                "ignore-formatted",
+                "Skip directories that are already formatted (-g)",
+            )
+            .alias("g"),
+            value(
+                "release-version",
+                "RELEASE",
+                "Use the feature levels of this release (-r). For format and version-mapping",
+            )
+            .alias("r"),
+            value(
+                "feature",
+                "NAME=LEVEL",
+                "Set a feature level (-f). For format and feature-dependencies; may be repeated",
+            )
+            .alias("f"),
             value(
                 "add-scram",
                 "MECHANISM=[NAME=VALUE,...]",
-                "Add an initial SCRAM user (-S). Keys: name, password or password-file, and optionally salt, iterations and \
-                 saltedpassword; may be repeated",
+                "Add an initial SCRAM user (-S). Keys: name, password or password-file, and \
+                 optionally salt, iterations and saltedpassword; may be repeated",
             )
             .alias("S"),
         ]),
@@ -93,7 +137,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             let config = node_config(session, options)?;
             format::run(session, options, &config)
         }
-        "version-mapping" => feature_levels::print_version_mapping(session, options.last("release-version")),
+        "version-mapping" => {
+            feature_levels::print_version_mapping(session, options.last("release-version"))
+        }
         "feature-dependencies" => {
             require_flag(options, "feature")?;
             feature_levels::print_dependencies(session, &options.values("feature"), &LEVEL_SYNTAX)
@@ -111,22 +157,33 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 const LEVEL_SYNTAX: feature_levels::LevelSyntax = feature_levels::LevelSyntax {
     parse: parse_level,
-    unknown_level: |name, level| format!("Feature level {level} is not supported for feature {name}"),
+    unknown_level: |name, level| {
+        format!("Feature level {level} is not supported for feature {name}")
+    },
 };
 
 fn parse_level(argument: &str) -> Result<(String, i16), Failure> {
     let Some((name, level)) = argument.split_once('=') else {
         return Err(Failure::new(format!(
-            "Invalid feature format: {argument}. Expected format: 'feature=version' (e.g. 'group.version=1')"
+            "Invalid feature format: {argument}. Expected format: 'feature=version' (e.g. \
+             'group.version=1')"
         )));
     };
     let (name, level) = (name.trim().to_owned(), level.trim());
-    let level = level.parse().map_err(|_| Failure::new(format!("Invalid version format: {level} for feature {name}")))?;
+    let level = level.parse().map_err(|_| {
+        Failure::new(format!(
+            "Invalid version format: {level} for feature {name}"
+        ))
+    })?;
     Ok((name, level))
 }
 
 fn require_flag(options: &Options, name: &str) -> Result<(), Usage> {
-    if options.has(name) { Ok(()) } else { Err(Usage(format!("argument --{name} is required"))) }
+    if options.has(name) {
+        Ok(())
+    } else {
+        Err(Usage(format!("argument --{name} is required")))
+    }
 }
 
 fn node_config(session: &mut Session, options: &Options) -> anyhow::Result<NodeConfig> {

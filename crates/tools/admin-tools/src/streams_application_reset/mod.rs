@@ -36,7 +36,12 @@ use super::group_tools::stop_members_hint;
 use super::group_tools::target::ResetTarget;
 use options::Request;
 
-pub const TOOL: Tool = Tool { name: "kafka-streams-application-reset", parser: Parser::JoptWithRequired, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-streams-application-reset",
+    parser: Parser::JoptWithRequired,
+    command: options::command,
+    run,
+};
 
 /// The default address, as in Kafka's tool.
 const DEFAULT_SERVER: &str = "localhost:9092";
@@ -52,7 +57,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = &connect::admin(session, &config, "describeConsumerGroups(api=FIND_COORDINATOR)").await?;
+        let admin = &connect::admin(
+            session,
+            &config,
+            "describeConsumerGroups(api=FIND_COORDINATOR)",
+        )
+        .await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         reset(session, admin, &request, target, &servers).await
     });
@@ -60,17 +70,28 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     runtime.shutdown_background();
     match result {
         // Kafka's tool does not print its usage for argument errors found during execution.
-        Err(error) if session.compat() && error.is::<Usage>() => Err(Failure::new(one_line(&error)).into()),
+        Err(error) if session.compat() && error.is::<Usage>() => {
+            Err(Failure::new(one_line(&error)).into())
+        }
         other => other,
     }
 }
 
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
-    let builder = connect::client_builder(session, options, ClientKind::Admin, ["command-config", "config-file"])?;
+    let builder = connect::client_builder(
+        session,
+        options,
+        ClientKind::Admin,
+        ["command-config", "config-file"],
+    )?;
     let config = match builder.clone().build() {
         // Kafka's tool uses its default address even if the config file sets `bootstrap.servers`.
-        _ if session.compat() && !options.has("bootstrap-server") => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
-        Err(ottla_client::ConfigError::Missing { .. }) => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
+        _ if session.compat() && !options.has("bootstrap-server") => {
+            builder.flag("bootstrap.servers", DEFAULT_SERVER).build()
+        }
+        Err(ottla_client::ConfigError::Missing { .. }) => {
+            builder.flag("bootstrap.servers", DEFAULT_SERVER).build()
+        }
         built => built,
     };
     let config = config.map_err(ConnectError::from)?;
@@ -80,7 +101,15 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
 }
 
 fn target(session: &mut Session, options: &Options) -> anyhow::Result<ResetTarget> {
-    let given = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
+    let given = [
+        "to-offset",
+        "to-datetime",
+        "by-duration",
+        "to-earliest",
+        "to-latest",
+        "from-file",
+        "shift-by",
+    ];
     if !given.iter().any(|flag| options.has(flag)) {
         return Ok(ResetTarget::Earliest);
     }
@@ -115,15 +144,25 @@ async fn reset(
 ) -> anyhow::Result<Exit> {
     ensure_inactive(session, admin, request).await?;
     let listed = admin.list_topics().await?;
-    let topics: BTreeSet<String> = listed.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect_set();
+    let topics: BTreeSet<String> = listed
+        .into_iter()
+        .filter(|topic| !topic.is_internal)
+        .map(|topic| topic.name)
+        .collect_set();
     if request.dry_run && is_plain(session) {
-        writeln!(session.out, "----Dry run displays the actions which will be performed when running Streams Reset Tool----")?;
+        writeln!(
+            session.out,
+            "----Dry run displays the actions which will be performed when running Streams Reset \
+             Tool----"
+        )?;
     }
     let compat = session.compat();
     let internal_topics = internal_topics(request, &topics);
     if !compat {
         // Report invalid topic names before changing any offset.
-        let inferred = internal_topics.as_ref().map_err(|failure| failure.clone())?;
+        let inferred = internal_topics
+            .as_ref()
+            .map_err(|failure| failure.clone())?;
         if request.internal_topics.is_empty() {
             check_topic_ownership(admin, &request.application, inferred).await?;
         }
@@ -146,16 +185,34 @@ async fn reset(
     }
     plan.internal_topics = internal_topics?;
     if is_plain(session) {
-        let kind = if request.internal_topics.is_empty() { "inferred" } else { "specified" };
-        writeln!(session.out, "Deleting {kind} internal topics [{}]", plan.internal_topics.join(", "))?;
+        let kind = if request.internal_topics.is_empty() {
+            "inferred"
+        } else {
+            "specified"
+        };
+        writeln!(
+            session.out,
+            "Deleting {kind} internal topics [{}]",
+            plan.internal_topics.join(", ")
+        )?;
     }
-    let mut exit = if plan.missing.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
+    let mut exit = if plan.missing.is_empty() {
+        Exit::SUCCESS
+    } else {
+        Exit::FAILURE
+    };
     if !request.dry_run {
         let mut failed = false;
-        for (topic, outcome) in propagation::delete_topics(session, admin, &plan.internal_topics).await {
+        for (topic, outcome) in
+            propagation::delete_topics(session, admin, &plan.internal_topics).await
+        {
             if let Err(error) = outcome {
                 failed = true;
-                exit = session.report(&Failure::new(format!("topic '{topic}' could not be deleted: {error}")).caused_by(&error).into());
+                exit = session.report(
+                    &Failure::new(format!("topic '{topic}' could not be deleted: {error}"))
+                        .caused_by(&error)
+                        .into(),
+                );
             }
         }
         if failed && compat {
@@ -186,19 +243,33 @@ async fn reset(
 }
 
 /// Returns an error if the application has members, or removes them with `--force`.
-async fn ensure_inactive(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<()> {
+async fn ensure_inactive(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+) -> anyhow::Result<()> {
     let group = &request.application;
-    let described = admin.describe_consumer_groups(std::slice::from_ref(group)).await.remove(group);
+    let described = admin
+        .describe_consumer_groups(std::slice::from_ref(group))
+        .await
+        .remove(group);
     let members = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
         Ok(group) => group.members,
         Err(error) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error.into()),
         Err(_) if session.compat() => return Ok(()),
         Err(_) => {
             // The application may use the KIP-1071 protocol, whose members cannot be removed.
-            let described = admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group);
-            let members = described.and_then(Result::ok).map_or(0, |group| group.members.len());
+            let described = admin
+                .describe_streams_groups(std::slice::from_ref(group))
+                .await
+                .remove(group);
+            let members = described
+                .and_then(Result::ok)
+                .map_or(0, |group| group.members.len());
             if members > 0 {
-                return Err(Failure::new(format!("application '{group}' is running")).advise(stop_members_hint(members)).into());
+                return Err(Failure::new(format!("application '{group}' is running"))
+                    .advise(stop_members_hint(members))
+                    .into());
             }
             return Ok(());
         }
@@ -207,12 +278,23 @@ async fn ensure_inactive(session: &mut Session, admin: &Admin, request: &Request
         return Ok(());
     }
     if !request.force {
-        let ids: Vec<&str> = members.iter().map(|member| member.member_id.as_str()).collect();
-        let text = format!("application '{group}' is running, with the members {}", ids.join(", "));
-        return Err(Failure::new(text).advise("stop it, or use --force to remove stale members").into());
+        let ids: Vec<&str> = members
+            .iter()
+            .map(|member| member.member_id.as_str())
+            .collect();
+        let text = format!(
+            "application '{group}' is running, with the members {}",
+            ids.join(", ")
+        );
+        return Err(Failure::new(text)
+            .advise("stop it, or use --force to remove stale members")
+            .into());
     }
     if is_plain(session) {
-        writeln!(session.out, "Force deleting all active members in the group: {group}")?;
+        writeln!(
+            session.out,
+            "Force deleting all active members in the group: {group}"
+        )?;
     }
     if request.dry_run && !session.compat() {
         return Ok(());
@@ -221,15 +303,22 @@ async fn ensure_inactive(session: &mut Session, admin: &Admin, request: &Request
         .into_iter()
         .map(|member| match member.group_instance_id {
             // A static member is identified by its instance id.
-            Some(name) => MemberToRemove { member_id: String::new(), group_instance_id: Some(name) },
-            None => MemberToRemove { member_id: member.member_id, group_instance_id: None },
+            Some(name) => MemberToRemove {
+                member_id: String::new(),
+                group_instance_id: Some(name),
+            },
+            None => MemberToRemove {
+                member_id: member.member_id,
+                group_instance_id: None,
+            },
         })
         .collect();
     for (member, outcome) in admin.remove_members_from_group(group, &members).await? {
         match outcome {
             Err(error) if !error.is(ErrorCode::UnknownMemberId) => {
                 let name = member.group_instance_id.unwrap_or(member.member_id);
-                return Err(anyhow::Error::from(error).context(format!("member '{name}' could not be removed")));
+                return Err(anyhow::Error::from(error)
+                    .context(format!("member '{name}' could not be removed")));
             }
             _ => {}
         }
@@ -239,13 +328,28 @@ async fn ensure_inactive(session: &mut Session, admin: &Admin, request: &Request
 
 /// Returns the application's internal topics to delete: all, or the requested ones.
 fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
-    let is_named = |topic: &String| request.input_topics.contains(topic) || request.intermediate_topics.contains(topic);
-    let inferred = topics.iter().filter(|topic| !is_named(topic) && is_internal_topic(topic, &request.application));
-    let inferred: Vec<String> = inferred.cloned().collect();
-    let Some(foreign) = request.internal_topics.iter().find(|topic| !inferred.contains(topic)) else {
-        return Ok(if request.internal_topics.is_empty() { inferred } else { request.internal_topics.clone() });
+    let is_named = |topic: &String| {
+        request.input_topics.contains(topic) || request.intermediate_topics.contains(topic)
     };
-    let failure = Failure::new(format!("'{foreign}' is not an internal topic of application '{}'", request.application));
+    let inferred = topics
+        .iter()
+        .filter(|topic| !is_named(topic) && is_internal_topic(topic, &request.application));
+    let inferred: Vec<String> = inferred.cloned().collect();
+    let Some(foreign) = request
+        .internal_topics
+        .iter()
+        .find(|topic| !inferred.contains(topic))
+    else {
+        return Ok(if request.internal_topics.is_empty() {
+            inferred
+        } else {
+            request.internal_topics.clone()
+        });
+    };
+    let failure = Failure::new(format!(
+        "'{foreign}' is not an internal topic of application '{}'",
+        request.application
+    ));
     Err(match &inferred[..] {
         [] => failure.advise("it has none"),
         _ => failure.advise(format!("it has {}", inferred.join(", "))),
@@ -254,15 +358,29 @@ fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<S
 
 /// Fails if a topic's owner is ambiguous. For example, `shop-v2-counts-changelog` could belong to
 /// application `shop` or `shop-v2`.
-async fn check_topic_ownership(admin: &Admin, application: &str, topics: &[String]) -> Result<(), Failure> {
+async fn check_topic_ownership(
+    admin: &Admin,
+    application: &str,
+    topics: &[String],
+) -> Result<(), Failure> {
     if topics.is_empty() {
         return Ok(());
     }
     // Ignore ListGroups errors, because Kafka's tool works without that request.
-    let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default();
-    for other in listed.groups.iter().map(|group| &group.group_id).filter(|id| id.len() > application.len()) {
+    let listed = admin
+        .list_groups(&ListGroupsFilter::default())
+        .await
+        .unwrap_or_default();
+    for other in listed
+        .groups
+        .iter()
+        .map(|group| &group.group_id)
+        .filter(|id| id.len() > application.len())
+    {
         if let Some(topic) = topics.iter().find(|topic| is_internal_topic(topic, other)) {
-            let failure = Failure::new(format!("topic '{topic}' may belong to application '{other}'"));
+            let failure = Failure::new(format!(
+                "topic '{topic}' may belong to application '{other}'"
+            ));
             return Err(failure.advise("specify the topics to delete with --internal-topics"));
         }
     }
@@ -281,24 +399,46 @@ async fn plan_offsets(
     let mut plan = Plan::default();
     let plain = is_plain(session);
     if !intermediates.is_empty() {
-        session.deprecated("WARN: `--intermediate-topics` is deprecated and will be removed in a future release")?;
+        session.deprecated(
+            "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
+        )?;
     }
     if inputs.is_empty() && intermediates.is_empty() {
         if plain {
-            writeln!(session.out, "No input or intermediate topics specified. Skipping seek.")?;
+            writeln!(
+                session.out,
+                "No input or intermediate topics specified. Skipping seek."
+            )?;
         }
         return Ok(plan);
     }
     if plain && !inputs.is_empty() {
-        writeln!(session.out, "Reset-offsets for input topics [{}]", inputs.join(", "))?;
+        writeln!(
+            session.out,
+            "Reset-offsets for input topics [{}]",
+            inputs.join(", ")
+        )?;
     }
     if plain && !intermediates.is_empty() {
-        writeln!(session.out, "Seek-to-end for intermediate topics [{}]", intermediates.join(", "))?;
+        writeln!(
+            session.out,
+            "Seek-to-end for intermediate topics [{}]",
+            intermediates.join(", ")
+        )?;
     }
-    for (kind, named, label) in [("input", inputs, "Topic: "), ("intermediate", intermediates, "Topic:")] {
-        let missing: Vec<&String> = named.iter().filter(|topic| !topics.contains(*topic)).collect();
+    for (kind, named, label) in [
+        ("input", inputs, "Topic: "),
+        ("intermediate", intermediates, "Topic:"),
+    ] {
+        let missing: Vec<&String> = named
+            .iter()
+            .filter(|topic| !topics.contains(*topic))
+            .collect();
         if plain && !missing.is_empty() {
-            writeln!(session.out, "Following {kind} topics are not found, skipping them")?;
+            writeln!(
+                session.out,
+                "Following {kind} topics are not found, skipping them"
+            )?;
             for topic in &missing {
                 writeln!(session.out, "{label}{topic}")?;
             }
@@ -306,7 +446,9 @@ async fn plan_offsets(
         if !session.compat() {
             for topic in &missing {
                 let near = suggest::closest(topic, topics.iter().map(String::as_str));
-                let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
+                let near = near
+                    .map(|near| format!("; did you mean '{near}'?"))
+                    .unwrap_or_default();
                 session.report(&anyhow::anyhow!("topic '{topic}' does not exist{near}"));
             }
         }
@@ -316,19 +458,34 @@ async fn plan_offsets(
     if !partitions.is_empty() {
         let group = &request.application;
         if plain {
-            writeln!(session.out, "Following input topics offsets will be reset to (for consumer group {group})")?;
+            writeln!(
+                session.out,
+                "Following input topics offsets will be reset to (for consumer group {group})"
+            )?;
         }
         plan.inputs = offsets::new_offsets(session, admin, group, &partitions, &target?).await?;
         for (it, offset) in plan.inputs.iter().filter(|_| plain) {
-            writeln!(session.out, "Topic: {} Partition: {} Offset: {offset}", it.topic, it.partition)?;
+            writeln!(
+                session.out,
+                "Topic: {} Partition: {} Offset: {offset}",
+                it.topic, it.partition
+            )?;
         }
     }
-    let intermediates: Vec<String> = intermediates.iter().filter(|topic| !inputs.contains(topic)).cloned().collect();
+    let intermediates: Vec<String> = intermediates
+        .iter()
+        .filter(|topic| !inputs.contains(topic))
+        .cloned()
+        .collect();
     let partitions = self::partitions(admin, &intermediates, topics).await?;
     if !partitions.is_empty() {
         if plain {
             let group = &request.application;
-            writeln!(session.out, "Following intermediate topics offsets will be reset to end (for consumer group {group})")?;
+            writeln!(
+                session.out,
+                "Following intermediate topics offsets will be reset to end (for consumer group \
+                 {group})"
+            )?;
             for partition in &partitions {
                 writeln!(session.out, "Topic: {}", partition.topic)?;
             }
@@ -339,43 +496,85 @@ async fn plan_offsets(
 }
 
 /// Returns the partitions of the named topics, skipping missing topics.
-async fn partitions(admin: &Admin, named: &[String], topics: &BTreeSet<String>) -> anyhow::Result<BTreeSet<TopicPartition>> {
-    let existing: Vec<String> = named.iter().filter(|topic| topics.contains(*topic)).cloned().collect();
+async fn partitions(
+    admin: &Admin,
+    named: &[String],
+    topics: &BTreeSet<String>,
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    let existing: Vec<String> = named
+        .iter()
+        .filter(|topic| topics.contains(*topic))
+        .cloned()
+        .collect();
     let mut partitions = BTreeSet::new();
     for (topic, description) in admin.describe_topics(&existing).await {
-        partitions.extend(description?.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
+        partitions.extend(
+            description?
+                .partitions
+                .iter()
+                .map(|it| TopicPartition::new(topic.clone(), it.partition)),
+        );
     }
     Ok(partitions)
 }
 
 /// Prompts for confirmation before deleting topics.
-fn confirm(session: &mut Session, request: &Request, topics: &[String], servers: &str) -> anyhow::Result<bool> {
+fn confirm(
+    session: &mut Session,
+    request: &Request,
+    topics: &[String],
+    servers: &str,
+) -> anyhow::Result<bool> {
     if topics.is_empty() {
         return Ok(true);
     }
     if session.terminals.stderr {
-        writeln!(session.err, "These topics will be deleted ({}):", topics.len())?;
+        writeln!(
+            session.err,
+            "These topics will be deleted ({}):",
+            topics.len()
+        )?;
         for topic in topics {
             writeln!(session.err, "  {topic}")?;
         }
     }
-    session.confirm(&format!("Reset application '{}' at {servers}?", request.application), false)
+    session.confirm(
+        &format!("Reset application '{}' at {servers}?", request.application),
+        false,
+    )
 }
 
 async fn commit(admin: &Admin, request: &Request, plan: &Plan) -> anyhow::Result<()> {
-    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
-        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), (*offset).into())).collect_map();
-    java_exception::check_offsets_altered(admin.alter_group_offsets(&request.application, &offsets).await)
+    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> = plan
+        .inputs
+        .iter()
+        .chain(&plan.intermediates)
+        .map(|(partition, offset)| (partition.clone(), (*offset).into()))
+        .collect_map();
+    java_exception::check_offsets_altered(
+        admin
+            .alter_group_offsets(&request.application, &offsets)
+            .await,
+    )
 }
 
 fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow::Result<()> {
-    let offsets: NewOffsets =
-        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), *offset)).collect_map();
+    let offsets: NewOffsets = plan
+        .inputs
+        .iter()
+        .chain(&plan.intermediates)
+        .map(|(partition, offset)| (partition.clone(), *offset))
+        .collect_map();
     if !offsets.is_empty() {
         resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
     }
     if !plan.internal_topics.is_empty() {
-        let mut table = Table::new([text(if request.dry_run { "TOPICS TO DELETE" } else { "DELETED TOPICS" }).cut(Elide::Middle)]);
+        let mut table = Table::new([text(if request.dry_run {
+            "TOPICS TO DELETE"
+        } else {
+            "DELETED TOPICS"
+        })
+        .cut(Elide::Middle)]);
         for topic in &plan.internal_topics {
             table.row([TableCell::from(topic)]);
         }

@@ -14,13 +14,28 @@ use ottla_wire::internal::Collect;
 use crate::group_tools::resets::NewOffsets;
 use crate::group_tools::target::{ResetTarget, fetch_committed};
 
-async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
-    let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-    listed.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).try_collect_map()
+async fn list(
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    spec: OffsetSpec,
+) -> anyhow::Result<NewOffsets> {
+    let specs = partitions
+        .iter()
+        .map(|partition| (partition.clone(), spec))
+        .collect_map();
+    let listed = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await;
+    listed
+        .into_iter()
+        .map(|(partition, listed)| Ok((partition, listed?.offset)))
+        .try_collect_map()
 }
 
-pub(super) async fn end_offsets(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
+pub(super) async fn end_offsets(
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+) -> anyhow::Result<NewOffsets> {
     list(admin, partitions, OffsetSpec::Latest).await
 }
 
@@ -34,28 +49,51 @@ pub(super) async fn new_offsets(
     let wanted: NewOffsets = match target {
         ResetTarget::Earliest => return list(admin, partitions, OffsetSpec::Earliest).await,
         ResetTarget::Latest => return end_offsets(admin, partitions).await,
-        ResetTarget::Since(moment) => return offsets_for_time(session, admin, partitions, *moment).await,
-        ResetTarget::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
+        ResetTarget::Since(moment) => {
+            return offsets_for_time(session, admin, partitions, *moment).await;
+        }
+        ResetTarget::Offset(offset) => partitions
+            .iter()
+            .map(|partition| (partition.clone(), *offset))
+            .collect_map(),
         ResetTarget::Current | ResetTarget::ShiftBy(_) => {
-            let by = if let ResetTarget::ShiftBy(by) = target { *by } else { 0 };
+            let by = if let ResetTarget::ShiftBy(by) = target {
+                *by
+            } else {
+                0
+            };
             let committed = fetch_committed(admin, application).await?;
             // Partitions without a committed offset default to the log end offset.
             let ends = end_offsets(admin, partitions).await?;
             let position = |(partition, end): (TopicPartition, i64)| {
-                let offset = committed.get(&partition).and_then(Option::as_ref).map_or(end, |offset| offset.offset);
+                let offset = committed
+                    .get(&partition)
+                    .and_then(Option::as_ref)
+                    .map_or(end, |offset| offset.offset);
                 (partition, offset.saturating_add(by))
             };
             ends.into_iter().map(position).collect_map()
         }
         ResetTarget::Plan(plan) => {
             let plan = plan.get(application).cloned().unwrap_or_default();
-            if let Some(missing) = partitions.iter().find(|partition| !plan.contains_key(partition)) {
-                return Err(Failure::new(format!("the file has no offset for {missing}"))
-                    .advise("the file must have an offset for each partition")
-                    .into());
+            if let Some(missing) = partitions
+                .iter()
+                .find(|partition| !plan.contains_key(partition))
+            {
+                return Err(
+                    Failure::new(format!("the file has no offset for {missing}"))
+                        .advise("the file must have an offset for each partition")
+                        .into(),
+                );
             }
-            if let Some(foreign) = plan.keys().find(|partition| !partitions.contains(partition)) {
-                return Err(Failure::new(format!("the file has an offset for {foreign}, which is not in --input-topics")).into());
+            if let Some(foreign) = plan
+                .keys()
+                .find(|partition| !partitions.contains(partition))
+            {
+                return Err(Failure::new(format!(
+                    "the file has an offset for {foreign}, which is not in --input-topics"
+                ))
+                .into());
             }
             plan
         }
@@ -71,11 +109,16 @@ async fn offsets_for_time(
     moment: i64,
 ) -> anyhow::Result<NewOffsets> {
     let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
-    let without: BTreeSet<TopicPartition> =
-        offsets.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect_set();
+    let without: BTreeSet<TopicPartition> = offsets
+        .iter()
+        .filter(|(_, offset)| **offset < 0)
+        .map(|(partition, _)| partition.clone())
+        .collect_set();
     for TopicPartition { topic, partition } in &without {
-        let text =
-            format!("Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.");
+        let text = format!(
+            "Partition {partition} from topic {topic} is empty, without a committed record. \
+             Falling back to latest known offset."
+        );
         print_line(session, &text)?;
     }
     if !without.is_empty() {
@@ -95,12 +138,26 @@ async fn clamp_to_log(
     let ends = end_offsets(admin, partitions).await?;
     let mut offsets = BTreeMap::new();
     for (partition, offset) in wanted {
-        let (start, end) = (starts.get(&partition).copied().unwrap_or(0), ends.get(&partition).copied().unwrap_or(i64::MAX));
+        let (start, end) = (
+            starts.get(&partition).copied().unwrap_or(0),
+            ends.get(&partition).copied().unwrap_or(i64::MAX),
+        );
         let adjusted = if offset >= end {
-            print_line(session, &format!("New offset ({offset}) is higher than latest offset. Value will be set to {end}"))?;
+            print_line(
+                session,
+                &format!(
+                    "New offset ({offset}) is higher than latest offset. Value will be set to {end}"
+                ),
+            )?;
             end
         } else if offset <= start {
-            print_line(session, &format!("New offset ({offset}) is lower than earliest offset. Value will be set to {start}"))?;
+            print_line(
+                session,
+                &format!(
+                    "New offset ({offset}) is lower than earliest offset. Value will be set to \
+                     {start}"
+                ),
+            )?;
             start
         } else {
             offset

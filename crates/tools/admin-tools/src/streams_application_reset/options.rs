@@ -32,7 +32,8 @@ pub(super) fn command() -> Command {
             reset_flags::shift_by(),
             reset_flags::to_datetime(),
             reset_flags::by_duration(),
-            reset_flags::from_file().help("Reset to the offsets in a CSV file of TOPIC,PARTITION,OFFSET"),
+            reset_flags::from_file().help("Reset to the offsets in a CSV file of \
+                                           TOPIC,PARTITION,OFFSET"),
         ])
         .after_help(
             "Examples:\n  \
@@ -42,7 +43,15 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-const RESET_TARGET_FLAGS: [&str; 7] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
+const RESET_TARGET_FLAGS: [&str; 7] = [
+    "to-offset",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "from-file",
+    "shift-by",
+];
 
 pub(super) struct Request {
     pub(super) application: String,
@@ -65,15 +74,25 @@ impl Request {
         options.conflict("config-file", &["command-config"])?;
         if options.has("config-file") {
             session.deprecated(
-                "Option --config-file has been deprecated and will be removed in a future version. Use --command-config instead.",
+                "Option --config-file has been deprecated and will be removed in a future version. \
+                 Use --command-config instead.",
             )?;
         }
         let list = |name: &str| -> Vec<String> {
-            let lists = options.values(name).into_iter().flat_map(|list| list.split(','));
-            lists.filter(|topic| !topic.is_empty()).map(str::to_owned).collect()
+            let lists = options
+                .values(name)
+                .into_iter()
+                .flat_map(|list| list.split(','));
+            lists
+                .filter(|topic| !topic.is_empty())
+                .map(str::to_owned)
+                .collect()
         };
         Ok(Request {
-            application: options.value("application-id")?.unwrap_or_default().to_owned(),
+            application: options
+                .value("application-id")?
+                .unwrap_or_default()
+                .to_owned(),
             input_topics: list("input-topics"),
             intermediate_topics: list("intermediate-topics"),
             internal_topics: list("internal-topics"),

@@ -24,19 +24,33 @@ pub(super) type InternalTopics = BTreeMap<String, Vec<String>>;
 
 /// Returns the internal topics in a group's topology. Topics that do not follow the Streams naming
 /// convention are reported and skipped.
-pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescription) -> anyhow::Result<Vec<String>> {
+pub(super) fn internal_topics(
+    session: &mut Session,
+    group: &StreamsGroupDescription,
+) -> anyhow::Result<Vec<String>> {
     let inputs = input_topics(group);
-    let made = subtopologies(group).iter().flat_map(|part| part.repartition_source_topics.iter().chain(&part.state_changelog_topics));
-    let made = made.map(|topic| topic.name.as_str()).filter(|topic| !inputs.contains(topic));
-    let (internal, others): (Vec<&str>, Vec<&str>) = made.partition(|topic| is_internal_topic(topic, &group.group_id));
+    let made = subtopologies(group).iter().flat_map(|part| {
+        part.repartition_source_topics
+            .iter()
+            .chain(&part.state_changelog_topics)
+    });
+    let made = made
+        .map(|topic| topic.name.as_str())
+        .filter(|topic| !inputs.contains(topic));
+    let (internal, others): (Vec<&str>, Vec<&str>) =
+        made.partition(|topic| is_internal_topic(topic, &group.group_id));
     for topic in others {
         let id = &group.group_id;
         if session.compat() {
-            let text =
-                format!("The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'.");
+            let text = format!(
+                "The internal topic '{topic}' is not inferred as internal and thus will not be \
+                 deleted with the group '{id}'."
+            );
             writeln!(session.out, "\nError: {text}")?;
         } else {
-            session.warn(format_args!("keeping topic '{topic}': its name does not match the internal topics of '{id}'"));
+            session.warn(format_args!(
+                "keeping topic '{topic}': its name does not match the internal topics of '{id}'"
+            ));
         }
     }
     let mut internal: Vec<String> = internal.into_iter().map(str::to_owned).collect();
@@ -48,10 +62,17 @@ pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescrip
 /// Deletes topics, and returns the failures.
 pub(super) async fn delete_topics(admin: &Admin, topics: &[String]) -> Vec<(String, ClientError)> {
     let outcomes = admin.delete_topics(topics).await.into_iter();
-    outcomes.filter_map(|(topic, outcome)| Some((topic, outcome.err()?))).collect()
+    outcomes
+        .filter_map(|(topic, outcome)| Some((topic, outcome.err()?)))
+        .collect()
 }
 
-pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
+pub(super) async fn groups(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    servers: &str,
+) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Streams).await?;
     let mut topics = InternalTopics::new();
     if options.has("delete-all-internal-topics") {
@@ -85,49 +106,110 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
             format!("all committed offsets, and {count} topics,")
         }
     };
-    let deleted = deletion::delete(session, options, (admin, servers), Kind::Streams, &ids, &also).await?;
-    let Some(deletion) = deleted else { return Ok(Exit::FAILURE) };
+    let deleted = deletion::delete(
+        session,
+        options,
+        (admin, servers),
+        Kind::Streams,
+        &ids,
+        &also,
+    )
+    .await?;
+    let Some(deletion) = deleted else {
+        return Ok(Exit::FAILURE);
+    };
     let deleted = deletion.deleted.clone();
     let mut failed: BTreeMap<&str, ClientError> = BTreeMap::new();
     for group in &deleted {
-        let Some(topics) = topics.get(group) else { continue };
+        let Some(topics) = topics.get(group) else {
+            continue;
+        };
         for (topic, error) in delete_topics(admin, topics).await {
             if session.compat() {
                 writeln!(session.out, "Failed to delete internal topic: {topic}")?;
             } else {
-                session.report(&anyhow::anyhow!("topic '{topic}' could not be deleted: {error}"));
+                session.report(&anyhow::anyhow!(
+                    "topic '{topic}' could not be deleted: {error}"
+                ));
             }
             failed.entry(group).or_insert(error);
         }
     }
     let exit = deletion::print(session, admin, Kind::Streams, deletion).await?;
     if topics.is_empty() || deleted.is_empty() || session.format() == Format::Json {
-        return Ok(if failed.is_empty() || session.compat() { exit } else { Exit::FAILURE });
+        return Ok(if failed.is_empty() || session.compat() {
+            exit
+        } else {
+            Exit::FAILURE
+        });
     }
     if failed.is_empty() {
-        let cleaned = session.shown(&deletion::quote_names(deleted.iter().filter(|group| topics.contains_key(*group))));
-        writeln!(session.out, "Deletion of associated internal topics of the streams groups ({cleaned}) was successful.")?;
+        let cleaned = session.shown(&deletion::quote_names(
+            deleted.iter().filter(|group| topics.contains_key(*group)),
+        ));
+        writeln!(
+            session.out,
+            "Deletion of associated internal topics of the streams groups ({cleaned}) was \
+             successful."
+        )?;
         return Ok(exit);
     }
-    writeln!(session.out, "Deletion of some associated internal topics failed:")?;
+    writeln!(
+        session.out,
+        "Deletion of some associated internal topics failed:"
+    )?;
     for (group, error) in &failed {
         let words = java_exception::exception(error);
-        writeln!(session.out, "* Internal topics of the streams group '{group}' could not be deleted due to: {words}")?;
+        writeln!(
+            session.out,
+            "* Internal topics of the streams group '{group}' could not be deleted due to: {words}"
+        )?;
     }
-    Ok(if session.compat() { exit } else { Exit::FAILURE })
+    Ok(if session.compat() {
+        exit
+    } else {
+        Exit::FAILURE
+    })
 }
 
-pub(super) async fn offsets(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn offsets(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let id = options.value("group")?.unwrap_or_default().to_owned();
     if !options.has("all-input-topics") {
-        return delete_offsets::delete_for_topics(session, options, admin, Kind::Streams, &id, &options.values("input-topic")).await;
+        return delete_offsets::delete_for_topics(
+            session,
+            options,
+            admin,
+            Kind::Streams,
+            &id,
+            &options.values("input-topic"),
+        )
+        .await;
     }
-    let described = admin.describe_streams_groups(std::slice::from_ref(&id)).await.remove(&id);
+    let described = admin
+        .describe_streams_groups(std::slice::from_ref(&id))
+        .await
+        .remove(&id);
     let group = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
         Ok(group) => group,
         Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
         Err(error) => return Err(explain_error(admin, Kind::Streams, &id, error).await),
     };
-    let partitions = committed_in_inputs(admin, &group).await?.into_keys().collect();
-    delete_offsets::delete_for_partitions(session, options, admin, Kind::Streams, &id, partitions, Default::default()).await
+    let partitions = committed_in_inputs(admin, &group)
+        .await?
+        .into_keys()
+        .collect();
+    delete_offsets::delete_for_partitions(
+        session,
+        options,
+        admin,
+        Kind::Streams,
+        &id,
+        partitions,
+        Default::default(),
+    )
+    .await
 }

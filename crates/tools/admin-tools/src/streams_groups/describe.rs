@@ -26,10 +26,16 @@ enum View {
     },
 }
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let view = match (options.has("members"), options.has("state")) {
         (true, _) => View::Members,
-        (_, true) => View::State { with_assignor: options.has("assignor") },
+        (_, true) => View::State {
+            with_assignor: options.has("assignor"),
+        },
         _ => View::Offsets,
     };
     let verbose = options.has("verbose");
@@ -37,13 +43,31 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
     if options.has("topology") {
         return topology::run(session, admin, &ids).await;
     }
-    let mut results = session.with_progress("Describing groups", streams_group_details(admin, &ids, false)).await;
+    let mut results = session
+        .with_progress(
+            "Describing groups",
+            streams_group_details(admin, &ids, false),
+        )
+        .await;
     if session.compat() {
         // Kafka's tool describes the groups in command-line order, and stops at the first failure.
-        let named: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
+        let named: Vec<String> = options
+            .values("group")
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
         for id in if named.is_empty() { ids } else { named } {
-            let Some(group) = results.remove(&id) else { continue };
-            print(session, admin, vec![group.map_err(java_exception::wrap_future_error)?], view, verbose).await?;
+            let Some(group) = results.remove(&id) else {
+                continue;
+            };
+            print(
+                session,
+                admin,
+                vec![group.map_err(java_exception::wrap_future_error)?],
+                view,
+                verbose,
+            )
+            .await?;
         }
         return Ok(Exit::SUCCESS);
     }
@@ -52,7 +76,13 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
     Ok(exit)
 }
 
-async fn print(session: &mut Session, admin: &Admin, groups: Vec<StreamsGroupDetails>, view: View, verbose: bool) -> anyhow::Result<()> {
+async fn print(
+    session: &mut Session,
+    admin: &Admin,
+    groups: Vec<StreamsGroupDetails>,
+    view: View,
+    verbose: bool,
+) -> anyhow::Result<()> {
     if view == View::Offsets {
         let groups: Vec<_> = groups.into_iter().map(|details| details.group).collect();
         return print_offsets(session, admin, &groups, verbose).await;
@@ -65,22 +95,33 @@ async fn print(session: &mut Session, admin: &Admin, groups: Vec<StreamsGroupDet
         (Format::Plain, View::Members) => {
             for group in &groups {
                 if has_rows(session, &group.group, &group.state, group.members.len())? {
-                    session.out.write_all(rows::members_plain(group, verbose).as_bytes())?;
+                    session
+                        .out
+                        .write_all(rows::members_plain(group, verbose).as_bytes())?;
                 }
             }
         }
         (Format::Plain, _) => {
-            let with_assignor = view == View::State { with_assignor: true };
+            let with_assignor = view
+                == View::State {
+                    with_assignor: true,
+                };
             for group in &groups {
                 print_state_notice(session, &group.group, &group.state)?;
-                session.out.write_all(rows::state_plain(group, verbose, with_assignor).as_bytes())?;
+                session
+                    .out
+                    .write_all(rows::state_plain(group, verbose, with_assignor).as_bytes())?;
             }
         }
     }
     Ok(())
 }
 
-fn group(StreamsGroupDetails { group, assignor, .. }: StreamsGroupDetails) -> Group {
+fn group(
+    StreamsGroupDetails {
+        group, assignor, ..
+    }: StreamsGroupDetails,
+) -> Group {
     Group {
         group: group.group_id,
         state: group.state.to_string(),
@@ -94,14 +135,24 @@ fn group(StreamsGroupDetails { group, assignor, .. }: StreamsGroupDetails) -> Gr
     }
 }
 
-async fn print_offsets(session: &mut Session, admin: &Admin, groups: &[StreamsGroupDescription], verbose: bool) -> anyhow::Result<()> {
+async fn print_offsets(
+    session: &mut Session,
+    admin: &Admin,
+    groups: &[StreamsGroupDescription],
+    verbose: bool,
+) -> anyhow::Result<()> {
     let is_plain = session.format() == Format::Plain;
     let mut shown = Vec::new();
     for group in groups {
         let reading = offsets::offsets(admin, group, !is_plain);
         let partitions = session.with_progress("Reading offsets", reading).await?;
         let total_lag = partitions.iter().map(|it| it.lag.max(0)).sum();
-        shown.push(GroupOffsets { group: group.group_id.clone(), state: group.state.to_string(), total_lag, partitions });
+        shown.push(GroupOffsets {
+            group: group.group_id.clone(),
+            state: group.state.to_string(),
+            total_lag,
+            partitions,
+        });
     }
     match session.format() {
         Format::Json => print_json(session, &shown)?,
@@ -115,7 +166,9 @@ async fn print_offsets(session: &mut Session, admin: &Admin, groups: &[StreamsGr
         Format::Plain => {
             for (group, described) in shown.iter().zip(groups) {
                 if has_rows(session, &group.group, &group.state, described.members.len())? {
-                    session.out.write_all(rows::offsets_plain(group, verbose).as_bytes())?;
+                    session
+                        .out
+                        .write_all(rows::offsets_plain(group, verbose).as_bytes())?;
                 }
             }
         }
@@ -125,7 +178,12 @@ async fn print_offsets(session: &mut Session, admin: &Admin, groups: &[StreamsGr
 
 /// Returns whether a group has rows to show. Kafka's tool prints nothing for a group without
 /// members; outside compatibility mode this also prints the reason.
-fn has_rows(session: &mut Session, group: &str, state: &str, members: usize) -> anyhow::Result<bool> {
+fn has_rows(
+    session: &mut Session,
+    group: &str,
+    state: &str,
+    members: usize,
+) -> anyhow::Result<bool> {
     let has_rows = GroupState::parse(state) != GroupState::Dead && members > 0;
     if has_rows || !session.compat() {
         print_state_notice(session, group, state)?;

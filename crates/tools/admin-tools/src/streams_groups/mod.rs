@@ -27,7 +27,12 @@ use super::group_tools::target::ResetTarget;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
 use options::Action;
 
-pub const TOOL: Tool = Tool { name: "kafka-streams-groups", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-streams-groups",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::parse_action(session, options)?;
@@ -36,13 +41,18 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
-    let target = if action == Action::ResetOffsets { ResetTarget::read(session, options)? } else { None };
+    let target = if action == Action::ResetOffsets {
+        ResetTarget::read(session, options)?
+    } else {
+        None
+    };
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
     let config = connect::admin_config(session, options, Some(timeout_ms))?;
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = &group_tools::connection::connect(session, options, &config, Kind::Streams).await?;
+        let admin =
+            &group_tools::connection::connect(session, options, &config, Kind::Streams).await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         match action {
             Action::List => list::run(session, options, admin, Kind::Streams).await,

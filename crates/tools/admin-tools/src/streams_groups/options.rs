@@ -8,7 +8,8 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use crate::group_tools::arguments::{
-    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers, selected_action,
+    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers,
+    selected_action,
 };
 use crate::group_tools::reset_flags;
 
@@ -28,7 +29,8 @@ pub(super) fn command() -> Command {
         .args([
             value("group", "GROUP", "Group ID (application.id). May be repeated"),
             flag("all-groups", "Select all streams groups"),
-            value("input-topic", "TOPIC", "Input topic name. Use TOPIC:0,1,2 to select partitions; may be repeated"),
+            value("input-topic", "TOPIC", "Input topic name. Use TOPIC:0,1,2 to select partitions; \
+                                           may be repeated"),
             flag("all-input-topics", "Select all input topics"),
         ])
         .next_help_heading("List and describe")
@@ -37,7 +39,8 @@ pub(super) fn command() -> Command {
             flag("members", "With --describe: show members and tasks"),
             optional_value("state", "STATE,...", "Show the group state. With --list, optionally filter by state"),
             flag("topology", "With --describe: show the topology. Requires brokers that store it"),
-            flag("assignor", "With --describe --state: add the ASSIGNOR column to plain output, as Kafka 4.4 does"),
+            flag("assignor", "With --describe --state: add the ASSIGNOR column to plain output, as \
+                              Kafka 4.4 does"),
             flag("verbose", "With --describe: also show offsets, epochs and target assignments"),
         ])
         .next_help_heading("Reset offsets")
@@ -48,7 +51,8 @@ pub(super) fn command() -> Command {
             value("delete-internal-topic", "TOPIC", "With --reset-offsets --execute: also delete this internal topic. May be repeated"),
             flag(
                 "delete-all-internal-topics",
-                "With --delete, or --reset-offsets --execute: also delete all changelog and repartition topics",
+                "With --delete, or --reset-offsets --execute: also delete all changelog and \
+                 repartition topics",
             ),
         ])
         .after_help(
@@ -77,8 +81,16 @@ const ACTIONS: [(&str, Action); 5] = [
     ("delete-offsets", Action::DeleteOffsets),
 ];
 
-const RESET_TARGET_FLAGS: [&str; 8] =
-    ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
+const RESET_TARGET_FLAGS: [&str; 8] = [
+    "to-offset",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "shift-by",
+    "from-file",
+];
 
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     options.require_used_with("state", &["list", "describe"])?;
@@ -89,9 +101,14 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     require_servers(session, options)?;
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
-        if options.has("topology") && ["members", "offsets", "state"].iter().any(|name| options.has(name)) {
+        if options.has("topology")
+            && ["members", "offsets", "state"]
+                .iter()
+                .any(|name| options.has(name))
+        {
             return Err(options.mistake(
-                "Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]",
+                "Option [describe] takes at most one of these options: [members], [offsets], \
+                 [state], [topology]",
                 "--topology cannot be used with --members, --offsets or --state",
             ));
         }
@@ -101,7 +118,8 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
         require_groups(options, "delete", "[all-groups], [group]")?;
         if options.has("input-topic") || options.has("all-input-topics") {
             return Err(options.mistake(
-                "Kafka Streams does not support topic-specific offset deletion from a streams group.",
+                "Kafka Streams does not support topic-specific offset deletion from a streams \
+                 group.",
                 "--delete deletes whole groups; use --delete-offsets for the offsets of a topic",
             ));
         }
@@ -116,27 +134,45 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     }
     check_internal_topics(options)?;
     // Kafka's tool accepts `--dry-run` only with `--reset-offsets`.
-    let takes_dry_run = options.has("reset-offsets") || (!session.compat() && (options.has("delete") || options.has("delete-offsets")));
-    if (options.has("dry-run") && !takes_dry_run) || (options.has("execute") && !options.has("reset-offsets")) {
-        let ours = "--execute works only with --reset-offsets, and --dry-run also with --delete and --delete-offsets";
-        return Err(options.mistake("Only Option [reset-offsets] accepts [execute] or [dry-run]", ours));
+    let takes_dry_run = options.has("reset-offsets")
+        || (!session.compat() && (options.has("delete") || options.has("delete-offsets")));
+    if (options.has("dry-run") && !takes_dry_run)
+        || (options.has("execute") && !options.has("reset-offsets"))
+    {
+        let ours = "--execute works only with --reset-offsets, and --dry-run also with --delete \
+                    and --delete-offsets";
+        return Err(options.mistake(
+            "Only Option [reset-offsets] accepts [execute] or [dry-run]",
+            ours,
+        ));
     }
     options.conflict("list", &["members", "offsets"])?;
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
     options.conflict("input-topic", &["list", "describe", "delete"])?;
     let action = selected_action(options, &ACTIONS).ok_or_else(|| {
-        let text = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.";
+        let text = "Command must include exactly one action: --list, --describe, --delete, \
+                    --reset-offsets, or --delete-offsets.";
         Usage::new(text)
     })?;
     if action == Action::ResetOffsets && !session.compat() {
         // Validate early. Kafka's tool detects these errors only after connecting.
         if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
-            let names: Vec<String> = RESET_TARGET_FLAGS.iter().map(|name| format!("--{name}")).collect();
-            return Err(Usage(format!("--reset-offsets needs one of {}", names.join(", "))));
+            let names: Vec<String> = RESET_TARGET_FLAGS
+                .iter()
+                .map(|name| format!("--{name}"))
+                .collect();
+            return Err(Usage(format!(
+                "--reset-offsets needs one of {}",
+                names.join(", ")
+            )));
         }
-        if !["input-topic", "all-input-topics", "from-file"].iter().any(|scope| options.has(scope)) {
-            let text = "--reset-offsets needs to know which topics: --input-topic TOPIC, --all-input-topics or --from-file FILE";
+        if !["input-topic", "all-input-topics", "from-file"]
+            .iter()
+            .any(|scope| options.has(scope))
+        {
+            let text = "--reset-offsets needs to know which topics: --input-topic TOPIC, \
+                        --all-input-topics or --from-file FILE";
             return Err(Usage::new(text));
         }
     }
@@ -146,14 +182,18 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
 fn check_delete_offsets(options: &Options) -> Result<(), Usage> {
     if !options.has("group") || !(options.has("input-topic") || options.has("all-input-topics")) {
         return Err(options.mistake(
-            "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]",
+            "Option [delete-offsets] takes the [group] and one of these options: \
+             [all-input-topics], [input-topic]",
             "--delete-offsets needs --group GROUP, and --input-topic TOPIC or --all-input-topics",
         ));
     }
     match options.values("group")[..] {
         [_] => Ok(()),
         ref groups => Err(options.mistake(
-            format!("Option [delete-offsets] supports only one [group] at a time, but found: [{}]", groups.join(", ")),
+            format!(
+                "Option [delete-offsets] supports only one [group] at a time, but found: [{}]",
+                groups.join(", ")
+            ),
             "--delete-offsets takes one group at a time",
         )),
     }
@@ -164,7 +204,8 @@ fn check_internal_topics(options: &Options) -> Result<(), Usage> {
     if options.has("delete-all-internal-topics") {
         if !resets && !options.has("delete") {
             return Err(options.mistake(
-                "Option [delete-all-internal-topics] takes one of these options: [delete], [reset-offsets]",
+                "Option [delete-all-internal-topics] takes one of these options: [delete], \
+                 [reset-offsets]",
                 "--delete-all-internal-topics works only with --delete or --reset-offsets",
             ));
         }

@@ -21,16 +21,25 @@ use super::offsets::{committed_in_inputs, committed_in_sources};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::NewOffsets;
-use crate::group_tools::target::{CommittedOffsets, ResetTarget, check_all_or_none, fetch_committed, new_offsets};
+use crate::group_tools::target::{
+    CommittedOffsets, ResetTarget, check_all_or_none, fetch_committed, new_offsets,
+};
 use crate::group_tools::{Kind, explain_error, group_ids, stop_members_hint};
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<ResetTarget>) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    target: Option<ResetTarget>,
+) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
     if let Some(target) = &target {
         ids = target.groups(session, options, admin, ids).await?;
     }
     let execute = options.has("execute");
-    let described = session.with_progress("Describing groups", admin.describe_streams_groups(&ids)).await;
+    let described = session
+        .with_progress("Describing groups", admin.describe_streams_groups(&ids))
+        .await;
     let mut exit = Exit::SUCCESS;
     let mut all_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
     let mut old_offsets = OldOffsets::default();
@@ -39,13 +48,20 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         let description = match description {
             Ok(group) if !matches!(group.state, GroupState::Empty | GroupState::Dead) => {
                 let state = group.state;
-                let text = format!("Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.");
+                let text = format!(
+                    "Assignments can only be reset if the group '{id}' is inactive, but the \
+                     current state is {state}."
+                );
                 if session.compat() {
                     writeln!(session.out, "\nError: {text}")?;
                     all_offsets.insert(id, NewOffsets::new());
                 } else {
                     let advice = stop_members_hint(group.members.len());
-                    exit = session.report(&Failure::new(text.trim_end_matches('.')).advise(advice).into());
+                    exit = session.report(
+                        &Failure::new(text.trim_end_matches('.'))
+                            .advise(advice)
+                            .into(),
+                    );
                 }
                 continue;
             }
@@ -58,11 +74,17 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
                 continue;
             }
         };
-        let offsets = compute_new_offsets(session, options, admin, &id, &description, target.as_ref()).await?;
+        let offsets =
+            compute_new_offsets(session, options, admin, &id, &description, target.as_ref())
+                .await?;
         if let (Ok(group), true) = (&description, execute) {
             let topics = match options.has("delete-all-internal-topics") {
                 true => super::delete::internal_topics(session, group)?,
-                false => options.values("delete-internal-topic").into_iter().map(str::to_owned).collect(),
+                false => options
+                    .values("delete-internal-topic")
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
             };
             internal_topics.insert(id.clone(), topics);
         }
@@ -81,8 +103,13 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         for (group, offsets) in &all_offsets {
             commit(admin, group, offsets).await?;
             let topics = internal_topics.remove(group).unwrap_or_default();
-            if !topics.is_empty() && !delete_topics_of_reset(session, admin, group, &topics).await? {
-                exit = if session.compat() { exit } else { Exit::FAILURE };
+            if !topics.is_empty() && !delete_topics_of_reset(session, admin, group, &topics).await?
+            {
+                exit = if session.compat() {
+                    exit
+                } else {
+                    Exit::FAILURE
+                };
             }
         }
     }
@@ -105,7 +132,11 @@ fn confirm(
     }
     session.announce("The offsets of these groups will be set", offsets.keys())?;
     if !topics.is_empty() {
-        writeln!(session.err, "These topics will be deleted ({}):", topics.len())?;
+        writeln!(
+            session.err,
+            "These topics will be deleted ({}):",
+            topics.len()
+        )?;
         for topic in topics {
             writeln!(session.err, "  {topic}")?;
         }
@@ -114,24 +145,42 @@ fn confirm(
 }
 
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
-    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
-        offsets.iter().map(|(partition, &offset)| (partition.clone(), offset.into())).collect_map();
+    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> = offsets
+        .iter()
+        .map(|(partition, &offset)| (partition.clone(), offset.into()))
+        .collect_map();
     java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
 /// Deletes the internal topics and reports failures. Returns true if all were deleted.
-async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &str, topics: &[String]) -> anyhow::Result<bool> {
+async fn delete_topics_of_reset(
+    session: &mut Session,
+    admin: &Admin,
+    group: &str,
+    topics: &[String],
+) -> anyhow::Result<bool> {
     let failed = delete_topics(admin, topics).await;
-    let Some((topic, error)) = failed.first() else { return Ok(true) };
+    let Some((topic, error)) = failed.first() else {
+        return Ok(true);
+    };
     if !session.compat() {
         for (topic, error) in &failed {
-            session.report(&anyhow::anyhow!("topic '{topic}' could not be deleted: {error}"));
+            session.report(&anyhow::anyhow!(
+                "topic '{topic}' could not be deleted: {error}"
+            ));
         }
     } else if error.is(ErrorCode::UnknownTopicOrPartition) {
-        writeln!(session.out, "\nError: Deleting internal topics for group '{group}' failed because the topics do not exist.")?;
+        writeln!(
+            session.out,
+            "\nError: Deleting internal topics for group '{group}' failed because the topics do \
+             not exist."
+        )?;
     } else {
         let words = java_exception::exception(error);
-        writeln!(session.out, "\nError: Deleting internal topics for group '{group}' failed due to {words}")?;
+        writeln!(
+            session.out,
+            "\nError: Deleting internal topics for group '{group}' failed due to {words}"
+        )?;
         session.warn(format_args!("{topic}: {error}"));
     }
     Ok(false)
@@ -146,26 +195,45 @@ async fn compute_new_offsets(
     description: &Result<StreamsGroupDescription, ClientError>,
     target: Option<&ResetTarget>,
 ) -> anyhow::Result<NewOffsets> {
-    let known = || description.as_ref().map_err(|error| java_exception::wrap_rethrown(error.clone()));
+    let known = || {
+        description
+            .as_ref()
+            .map_err(|error| java_exception::wrap_rethrown(error.clone()))
+    };
     let partitions: BTreeSet<TopicPartition> = if options.has("all-input-topics") {
-        committed_in_inputs(admin, known()?).await?.into_keys().collect()
+        committed_in_inputs(admin, known()?)
+            .await?
+            .into_keys()
+            .collect()
     } else if options.has("input-topic") {
-        let partitions = named_partitions(session, options, admin, &options.values("input-topic")).await?;
+        let partitions =
+            named_partitions(session, options, admin, &options.values("input-topic")).await?;
         check_partitions(session, admin, &partitions).await?;
         require_committed(session, admin, id, partitions).await?
     } else if options.has("from-file") {
         BTreeSet::new()
     } else {
-        return Err(Usage::new("One of the reset scopes should be defined: --all-topics, --topic.").into());
+        return Err(Usage::new(
+            "One of the reset scopes should be defined: --all-topics, --topic.",
+        )
+        .into());
     };
     let Some(target) = target else {
-        let scenarios = "[to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]";
-        return Err(Usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {scenarios}")).into());
+        let scenarios = "[to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], \
+                         [to-latest], [to-current], [from-file]";
+        return Err(Usage(format!(
+            "Option '[reset-offsets]' requires one of the following scenarios: {scenarios}"
+        ))
+        .into());
     };
     if options.has("input-topic") {
         target.check_file_partitions(session, id, &partitions)?;
     }
-    let committed = if target.needs_committed() { committed_in_sources(admin, known()?).await? } else { CommittedOffsets::new() };
+    let committed = if target.needs_committed() {
+        committed_in_sources(admin, known()?).await?
+    } else {
+        CommittedOffsets::new()
+    };
     new_offsets(session, admin, id, &partitions, target, &committed).await
 }
 
@@ -177,14 +245,26 @@ async fn require_committed(
     partitions: BTreeSet<TopicPartition>,
 ) -> anyhow::Result<BTreeSet<TopicPartition>> {
     let committed = fetch_committed(admin, group).await?;
-    let foreign: Vec<String> = partitions.iter().filter(|it| !committed.contains_key(it)).map(ToString::to_string).collect();
+    let foreign: Vec<String> = partitions
+        .iter()
+        .filter(|it| !committed.contains_key(it))
+        .map(ToString::to_string)
+        .collect();
     if foreign.is_empty() {
         return Ok(partitions);
     }
     if session.compat() {
-        writeln!(session.out, "\nError: One or more topics are not part of the group '{group}'.")?;
+        writeln!(
+            session.out,
+            "\nError: One or more topics are not part of the group '{group}'."
+        )?;
         return Ok(BTreeSet::new());
     }
-    let failure = Failure::new(format!("group '{group}' has no offsets for {}", foreign.join(", ")));
-    Err(failure.advise("use --all-input-topics to select the topics that it reads").into())
+    let failure = Failure::new(format!(
+        "group '{group}' has no offsets for {}",
+        foreign.join(", ")
+    ));
+    Err(failure
+        .advise("use --all-input-topics to select the topics that it reads")
+        .into())
 }

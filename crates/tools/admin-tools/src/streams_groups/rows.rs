@@ -45,7 +45,11 @@ pub(super) struct Tasks {
 
 impl From<StreamsTasks> for Tasks {
     fn from(tasks: StreamsTasks) -> Tasks {
-        Tasks { active: tasks.active, standby: tasks.standby, warmup: tasks.warmup }
+        Tasks {
+            active: tasks.active,
+            standby: tasks.standby,
+            warmup: tasks.warmup,
+        }
     }
 }
 
@@ -53,7 +57,11 @@ impl Tasks {
     /// Formats the tasks as `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: …`, with `prefix` before each label.
     fn text(&self, prefix: &str) -> String {
         let mut text = String::new();
-        for (kind, tasks) in [("ACTIVE", &self.active), ("STANDBY", &self.standby), ("WARMUP", &self.warmup)] {
+        for (kind, tasks) in [
+            ("ACTIVE", &self.active),
+            ("STANDBY", &self.standby),
+            ("WARMUP", &self.warmup),
+        ] {
             if !tasks.is_empty() {
                 text += &format!("{prefix}{kind}: ");
             }
@@ -89,7 +97,11 @@ impl From<StreamsMemberDescription> for Member {
         Member {
             member_id: member.member_id,
             member_epoch: member.member_epoch,
-            protocol: if member.is_classic { "classic" } else { "streams" },
+            protocol: if member.is_classic {
+                "classic"
+            } else {
+                "streams"
+            },
             process_id: member.process_id,
             client_id: member.client_id,
             host: member.host,
@@ -120,10 +132,22 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
     let topic_width = max_width(group.partitions.iter().map(|row| row.topic.as_str()), 15);
     let line = |[group, topic, partition, current, epoch, end, lag]: [&str; 7]| {
         let start = [(group, group_width), (topic, topic_width), (partition, 10)];
-        let rest: &[(&str, usize)] = if verbose { &[(current, 15), (epoch, 15), (end, 15), (lag, 15)] } else { &[(lag, 0)] };
+        let rest: &[(&str, usize)] = if verbose {
+            &[(current, 15), (epoch, 15), (end, 15), (lag, 15)]
+        } else {
+            &[(lag, 0)]
+        };
         pad(&[&start[..], rest].concat()) + "\n"
     };
-    let mut lines = line(["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LEADER-EPOCH", "LOG-END-OFFSET", "OFFSET-LAG"]);
+    let mut lines = line([
+        "GROUP",
+        "TOPIC",
+        "PARTITION",
+        "CURRENT-OFFSET",
+        "LEADER-EPOCH",
+        "LOG-END-OFFSET",
+        "OFFSET-LAG",
+    ]);
     for row in &group.partitions {
         lines += &line([
             &group.group,
@@ -141,8 +165,17 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
 /// Formats one group as a heading with totals and a table.
 pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: bool) -> String {
     let lag = Lag::sum(group.partitions.iter().map(|row| Some(row.lag)));
-    let says = if group.partitions.is_empty() { "nothing read yet".to_owned() } else { format!("lag {}", lag.text()) };
-    let heading = heading(&group.group, &format!("{}, {says}", group.state), width, color);
+    let says = if group.partitions.is_empty() {
+        "nothing read yet".to_owned()
+    } else {
+        format!("lag {}", lag.text())
+    };
+    let heading = heading(
+        &group.group,
+        &format!("{}, {says}", group.state),
+        width,
+        color,
+    );
     if group.partitions.is_empty() {
         return format!("{heading}\n");
     }
@@ -164,26 +197,67 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
     }
     if group.partitions.len() > 1 {
         let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
-        table.row([TableCell::with_tone("TOTAL", Tone::Quiet), "".into(), "".into(), "".into(), total]);
+        table.row([
+            TableCell::with_tone("TOTAL", Tone::Quiet),
+            "".into(),
+            "".into(),
+            "".into(),
+            total,
+        ]);
     }
     format!("{heading}\n{}", table.render(width, color))
 }
 
 pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> String {
     let coordinator = format!("{} ({})", group.coordinator, group.coordinator_id);
-    let widths = (max_width([group.group.as_str()], 15), max_width([coordinator.as_str()], 25));
+    let widths = (
+        max_width([group.group.as_str()], 15),
+        max_width([coordinator.as_str()], 25),
+    );
     let assignor = group.assignor.as_deref().unwrap_or_default();
     let assignor_width = max_width([assignor], 15);
-    let line = |[id, coordinator, assignor, state, epoch, target_epoch, members]: [&str; 7]| {
+    let line = |[
+        id,
+        coordinator,
+        assignor,
+        state,
+        epoch,
+        target_epoch,
+        members,
+    ]: [&str; 7]| {
         let mut start = vec![(id, widths.0), (coordinator, widths.1)];
         start.extend(with_assignor.then_some((assignor, assignor_width)));
         start.push((state, 25));
-        let epochs: &[(&str, usize)] = if verbose { &[(epoch, 15), (target_epoch, 25)] } else { &[] };
+        let epochs: &[(&str, usize)] = if verbose {
+            &[(epoch, 15), (target_epoch, 25)]
+        } else {
+            &[]
+        };
         pad(&[&start[..], epochs, &[(members, 0)]].concat()) + "\n"
     };
-    let heading = line(["GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"]);
-    let (epoch, target_epoch) = (group.group_epoch.to_string(), group.target_assignment_epoch.to_string());
-    heading + &line([&group.group, &coordinator, assignor, &group.state, &epoch, &target_epoch, &group.members.len().to_string()])
+    let heading = line([
+        "GROUP",
+        "COORDINATOR (ID)",
+        "ASSIGNOR",
+        "STATE",
+        "GROUP-EPOCH",
+        "TARGET-ASSIGNMENT-EPOCH",
+        "#MEMBERS",
+    ]);
+    let (epoch, target_epoch) = (
+        group.group_epoch.to_string(),
+        group.target_assignment_epoch.to_string(),
+    );
+    heading
+        + &line([
+            &group.group,
+            &coordinator,
+            assignor,
+            &group.state,
+            &epoch,
+            &target_epoch,
+            &group.members.len().to_string(),
+        ])
 }
 
 pub(super) fn state_table(groups: &[Group]) -> Table {
@@ -211,7 +285,17 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let member_width = max_width(group.members.iter().map(|it| it.member_id.as_str()), 15);
     let process_width = max_width(group.members.iter().map(|it| it.process_id.as_str()), 15);
     let client_width = max_width(group.members.iter().map(|it| it.client_id.as_str()), 15);
-    let line = |[group, target_epoch, topology_epoch, member, protocol, epoch, process, client, tasks]: [&str; 9]| {
+    let line = |[
+        group,
+        target_epoch,
+        topology_epoch,
+        member,
+        protocol,
+        epoch,
+        process,
+        client,
+        tasks,
+    ]: [&str; 9]| {
         let start = pad(&[(group, group_width)]);
         let end = pad(&[(process, process_width), (client, client_width), (tasks, 0)]);
         if !verbose {
@@ -219,7 +303,10 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         }
         // Kafka's tool prints no space before the member column.
         let epochs = pad(&[(target_epoch, 25), (topology_epoch, 15)]);
-        format!("{start} {epochs}{} {end}\n", pad(&[(member, member_width), (protocol, 15), (epoch, 15)]))
+        format!(
+            "{start} {epochs}{} {end}\n",
+            pad(&[(member, member_width), (protocol, 15), (epoch, 15)])
+        )
     };
     let mut lines = line([
         "GROUP",
@@ -233,7 +320,11 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         "ASSIGNMENTS",
     ]);
     for member in &group.members {
-        let target = if verbose { member.target_assignment.text("TARGET-") } else { String::new() };
+        let target = if verbose {
+            member.target_assignment.text("TARGET-")
+        } else {
+            String::new()
+        };
         lines += &line([
             &group.group,
             &group.target_assignment_epoch.to_string(),
@@ -278,11 +369,25 @@ pub(super) fn members_table(groups: &[Group]) -> Table {
 
 /// Formats a reset as Kafka's tool does. The columns differ from those for other groups.
 pub(super) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
-    let line = |cells: [&str; 4]| format!("\n{}", pad(&cells.into_iter().zip([30, 30, 10, 15]).collect::<Vec<_>>()));
-    let mut lines = if groups.is_empty() { String::new() } else { line(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]) };
+    let line = |cells: [&str; 4]| {
+        format!(
+            "\n{}",
+            pad(&cells.into_iter().zip([30, 30, 10, 15]).collect::<Vec<_>>())
+        )
+    };
+    let mut lines = if groups.is_empty() {
+        String::new()
+    } else {
+        line(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"])
+    };
     for (group, offsets) in groups {
         for (partition, offset) in offsets {
-            lines += &line([group, &partition.topic, &partition.partition.to_string(), &offset.to_string()]);
+            lines += &line([
+                group,
+                &partition.topic,
+                &partition.partition.to_string(),
+                &offset.to_string(),
+            ]);
         }
     }
     lines + "\n"
@@ -294,7 +399,10 @@ mod tests {
     use ottla_wire::common::topic_partition::TopicPartition;
 
     fn group() -> Group {
-        let tasks = |numbers: &[i32]| Tasks { active: [("0".to_owned(), numbers.to_vec())].into(), ..Tasks::default() };
+        let tasks = |numbers: &[i32]| Tasks {
+            active: [("0".to_owned(), numbers.to_vec())].into(),
+            ..Tasks::default()
+        };
         let member = Member {
             member_id: "m".to_owned(),
             member_epoch: 5,
@@ -329,7 +437,12 @@ mod tests {
             lag: 10 - current.unwrap_or(0),
         };
         let partitions = vec![row(0, Some(4)), row(1, None)];
-        let group = GroupOffsets { group: "g".to_owned(), state: "Stable".to_owned(), total_lag: 16, partitions };
+        let group = GroupOffsets {
+            group: "g".to_owned(),
+            state: "Stable".to_owned(),
+            total_lag: 16,
+            partitions,
+        };
         assert_eq!(
             offsets_plain(&group, false),
             "GROUP           TOPIC           PARTITION  OFFSET-LAG\n\
@@ -359,7 +472,9 @@ mod tests {
         );
         assert_eq!(
             state_plain(&group(), true, false).lines().last(),
-            Some("g               localhost:9092 (1)        Stable                    6               5                         1")
+            Some(
+                "g               localhost:9092 (1)        Stable                    6               5                         1"
+            )
         );
     }
 
@@ -381,7 +496,11 @@ mod tests {
 
     #[test]
     fn reset_columns_match_kafka() {
-        let groups = [("g".to_owned(), NewOffsets::from([(TopicPartition::new("t", 0), 3)]))].into();
+        let groups = [(
+            "g".to_owned(),
+            NewOffsets::from([(TopicPartition::new("t", 0), 3)]),
+        )]
+        .into();
         assert_eq!(
             reset_plain(&groups),
             "\nGROUP                          TOPIC                          PARTITION  NEW-OFFSET     \n\

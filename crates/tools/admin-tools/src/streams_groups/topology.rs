@@ -11,7 +11,9 @@ use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
 use ottla_wire::internal::SharedSort;
-use ottla_wire::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionNode};
+use ottla_wire::protocol::messages::streams_group_describe_response::{
+    TopologyDescription, TopologyDescriptionNode,
+};
 use serde::Serialize;
 
 use crate::group_tools::{Kind, collect_descriptions};
@@ -51,12 +53,25 @@ enum NodeType {
     Sink,
 }
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) -> anyhow::Result<Exit> {
-    let results = session.with_progress("Describing groups", streams_group_details(admin, ids, true)).await;
-    let is_too_old =
-        !results.is_empty() && results.values().all(|result| result.as_ref().is_err_and(|error| error.is_unsupported_version()));
+pub(super) async fn run(
+    session: &mut Session,
+    admin: &Admin,
+    ids: &[String],
+) -> anyhow::Result<Exit> {
+    let results = session
+        .with_progress("Describing groups", streams_group_details(admin, ids, true))
+        .await;
+    let is_too_old = !results.is_empty()
+        && results.values().all(|result| {
+            result
+                .as_ref()
+                .is_err_and(|error| error.is_unsupported_version())
+        });
     if is_too_old && !session.compat() {
-        anyhow::bail!("the brokers cannot describe topologies; --topology needs Kafka 4.4 or later, with streams groups enabled");
+        anyhow::bail!(
+            "the brokers cannot describe topologies; --topology needs Kafka 4.4 or later, with \
+             streams groups enabled"
+        );
     }
     let (groups, mut exit) = collect_descriptions(session, admin, Kind::Streams, results).await?;
     let mut topologies = Vec::new();
@@ -65,7 +80,10 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) ->
             exit = report_missing(session, &details)?;
             continue;
         };
-        let topology = Topology { group: details.group.group_id, subtopologies: subtopologies(description)? };
+        let topology = Topology {
+            group: details.group.group_id,
+            subtopologies: subtopologies(description)?,
+        };
         if session.format() == Format::Json {
             topologies.push(topology);
             continue;
@@ -86,10 +104,20 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) ->
 fn report_missing(session: &mut Session, details: &StreamsGroupDetails) -> anyhow::Result<Exit> {
     let id = &details.group.group_id;
     let (problem, advice) = if details.topology_status == STATUS_ERROR {
-        (format!("The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."), "")
+        (
+            format!(
+                "The broker failed to fetch the topology description for streams group '{id}'. See \
+                 the broker logs for details."
+            ),
+            "",
+        )
     } else {
-        let advice = " The brokers need group.streams.topology.description.plugin.class, and a member must run Kafka Streams 4.4 or later.";
-        (format!("No topology description is stored for streams group '{id}'."), advice)
+        let advice = " The brokers need group.streams.topology.description.plugin.class, and a \
+                      member must run Kafka Streams 4.4 or later.";
+        (
+            format!("No topology description is stored for streams group '{id}'."),
+            advice,
+        )
     };
     if session.compat() {
         writeln!(session.out, "\nError: {problem}")?;
@@ -101,10 +129,18 @@ fn report_missing(session: &mut Session, details: &StreamsGroupDetails) -> anyho
 fn subtopologies(description: TopologyDescription) -> anyhow::Result<Vec<Subtopology>> {
     let mut parts = Vec::new();
     for part in description.subtopologies {
-        parts.push(Subtopology { id: part.subtopology_id, global: false, nodes: nodes(&part.nodes)? });
+        parts.push(Subtopology {
+            id: part.subtopology_id,
+            global: false,
+            nodes: nodes(&part.nodes)?,
+        });
     }
     for store in description.global_stores {
-        parts.push(Subtopology { id: parts.len().to_string(), global: true, nodes: nodes(&[store.source, store.processor])? });
+        parts.push(Subtopology {
+            id: parts.len().to_string(),
+            global: true,
+            nodes: nodes(&[store.source, store.processor])?,
+        });
     }
     Ok(parts)
 }
@@ -113,7 +149,10 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
     let mut predecessors: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for node in described {
         for successor in &node.successors {
-            predecessors.entry(successor).or_default().push(node.name.clone());
+            predecessors
+                .entry(successor)
+                .or_default()
+                .push(node.name.clone());
         }
     }
     let sorted = |names: &[String]| {
@@ -127,7 +166,10 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
             1 => (NodeType::Source, sorted(&node.source_topics)),
             2 => (NodeType::Processor, Vec::new()),
             3 => (NodeType::Sink, sorted(node.sink_topic.as_slice())),
-            other => anyhow::bail!("the node '{}' has the unknown type {other}; use the tool of the brokers' release", node.name),
+            other => anyhow::bail!(
+                "the node '{}' has the unknown type {other}; use the tool of the brokers' release",
+                node.name
+            ),
         };
         nodes.push(Node {
             name: node.name.clone(),
@@ -143,19 +185,42 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
 
 /// Formats a topology as Kafka's tool does. `shown` makes names safe for a terminal.
 fn format_topology(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> String {
-    let list = |names: &[String], if_empty: &str| if names.is_empty() { if_empty.to_owned() } else { shown(&names.join(", ")) };
+    let list = |names: &[String], if_empty: &str| {
+        if names.is_empty() {
+            if_empty.to_owned()
+        } else {
+            shown(&names.join(", "))
+        }
+    };
     let mut text = "Topologies:\n".to_owned();
     for part in parts {
-        let note = if part.global { " for global store (will not generate tasks)" } else { "" };
+        let note = if part.global {
+            " for global store (will not generate tasks)"
+        } else {
+            ""
+        };
         text += &format!("   Sub-topology: {}{note}\n", shown(&part.id));
         for node in &part.nodes {
-            let (name, to, from) = (shown(&node.name), list(&node.successors, "none"), list(&node.predecessors, "none"));
+            let (name, to, from) = (
+                shown(&node.name),
+                list(&node.successors, "none"),
+                list(&node.predecessors, "none"),
+            );
             text += &match node.node_type {
-                NodeType::Source => format!("    Source: {name} (topics: [{}])\n      --> {to}\n", list(&node.topics, "")),
+                NodeType::Source => format!(
+                    "    Source: {name} (topics: [{}])\n      --> {to}\n",
+                    list(&node.topics, "")
+                ),
                 NodeType::Processor => {
-                    format!("    Processor: {name} (stores: [{}])\n      --> {to}\n      <-- {from}\n", list(&node.stores, ""))
+                    format!(
+                        "    Processor: {name} (stores: [{}])\n      --> {to}\n      <-- {from}\n",
+                        list(&node.stores, "")
+                    )
                 }
-                NodeType::Sink => format!("    Sink: {name} (topic: {})\n      <-- {from}\n", list(&node.topics, "null")),
+                NodeType::Sink => format!(
+                    "    Sink: {name} (topic: {})\n      <-- {from}\n",
+                    list(&node.topics, "null")
+                ),
             };
         }
         text.push('\n');

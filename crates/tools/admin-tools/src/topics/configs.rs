@@ -16,9 +16,21 @@ use super::explain::{explain, similar_config};
 use super::options::Request;
 
 pub(super) fn changes(request: &Request) -> Vec<AlterConfigOp> {
-    let set = request.configs.iter().map(|(name, value)| (name, AlterConfigOpType::Set, Some(value.clone())));
-    let delete = request.deleted_configs.iter().map(|name| (name, AlterConfigOpType::Delete, None));
-    set.chain(delete).map(|(name, type_, value)| AlterConfigOp { name: name.clone(), type_, value }).collect()
+    let set = request
+        .configs
+        .iter()
+        .map(|(name, value)| (name, AlterConfigOpType::Set, Some(value.clone())));
+    let delete = request
+        .deleted_configs
+        .iter()
+        .map(|name| (name, AlterConfigOpType::Delete, None));
+    set.chain(delete)
+        .map(|(name, type_, value)| AlterConfigOp {
+            name: name.clone(),
+            type_,
+            value,
+        })
+        .collect()
 }
 
 pub(super) async fn alter(
@@ -30,23 +42,37 @@ pub(super) async fn alter(
 ) -> anyhow::Result<()> {
     check_deletions(request, admin, names).await?;
     let changes = changes(request);
-    let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> =
-        names.iter().map(|name| (ConfigResource::topic(name), changes.clone())).collect_map();
+    let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> = names
+        .iter()
+        .map(|name| (ConfigResource::topic(name), changes.clone()))
+        .collect_map();
     let results = propagation::alter_configs(session, admin, by_topic, request.dry_run).await;
     let verb = if request.dry_run { "can be" } else { "is now" };
     let sentence = |change: &AlterConfigOp| {
         let value = change.value.as_deref().unwrap_or("the cluster's default");
         format!("{} {verb} {value}", change.name)
     };
-    let configs: Value = changes.iter().map(|change| (change.name.clone(), change.value.clone())).collect();
+    let configs: Value = changes
+        .iter()
+        .map(|change| (change.name.clone(), change.value.clone()))
+        .collect();
     for (topic, result) in &results {
         let name = &topic.name;
         if let Err(error) = result {
             outcome.failed(session, name, explain(error, request, admin).await)?;
             continue;
         }
-        let text = format!("Topic {name}: {}.", changes.iter().map(sentence).collect::<Vec<_>>().join(", "));
-        record_change(outcome, session, name, Some(&text), &json!({"change": "altered", "dryRun": request.dry_run, "configs": configs}))?;
+        let text = format!(
+            "Topic {name}: {}.",
+            changes.iter().map(sentence).collect::<Vec<_>>().join(", ")
+        );
+        record_change(
+            outcome,
+            session,
+            name,
+            Some(&text),
+            &json!({"change": "altered", "dryRun": request.dry_run, "configs": configs}),
+        )?;
     }
     Ok(())
 }
@@ -59,7 +85,11 @@ async fn check_deletions(request: &Request, admin: &Admin, names: &[String]) -> 
     let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
     for (topic, entries) in admin.describe_configs(&topics, None, false, false).await {
         let entries = entries?;
-        let is_set = |name: &String| entries.iter().any(|entry| entry.name == *name && entry.source == ConfigSource::DynamicTopicConfig);
+        let is_set = |name: &String| {
+            entries.iter().any(|entry| {
+                entry.name == *name && entry.source == ConfigSource::DynamicTopicConfig
+            })
+        };
         if let Some(name) = request.deleted_configs.iter().find(|name| !is_set(name)) {
             let failure = Failure::new(format!("topic '{}' does not override {name}", topic.name));
             return Err(match similar_config(name) {

@@ -64,16 +64,30 @@ pub(super) struct Reassignment {
     pub(super) removing_replicas: Vec<i32>,
 }
 
-fn as_map<S: serde::Serializer>(pairs: &[(String, String)], serializer: S) -> Result<S::Ok, S::Error> {
-    pairs.iter().map(|(key, value)| (key, value)).collect_map().serialize(serializer)
+fn as_map<S: serde::Serializer>(
+    pairs: &[(String, String)],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    pairs
+        .iter()
+        .map(|(key, value)| (key, value))
+        .collect_map()
+        .serialize(serializer)
 }
 
 impl PartitionDescription {
     /// Returns the target number of replicas, ignoring the extra ones during a reassignment.
     pub(super) fn replication_factor(&self) -> usize {
         match &self.reassignment {
-            Some(moving) if self.replicas.iter().any(|id| moving.adding_replicas.contains(id) || moving.removing_replicas.contains(id)) => {
-                moving.replicas.len().saturating_sub(moving.adding_replicas.len())
+            Some(moving)
+                if self.replicas.iter().any(|id| {
+                    moving.adding_replicas.contains(id) || moving.removing_replicas.contains(id)
+                }) =>
+            {
+                moving
+                    .replicas
+                    .len()
+                    .saturating_sub(moving.adding_replicas.len())
             }
             _ => self.replicas.len(),
         }
@@ -84,7 +98,8 @@ impl PartitionDescription {
     }
 
     fn is_unavailable(&self, live_brokers: &BTreeSet<i32>) -> bool {
-        self.leader.is_none_or(|leader| !live_brokers.contains(&leader))
+        self.leader
+            .is_none_or(|leader| !live_brokers.contains(&leader))
     }
 
     fn is_under_min_isr(&self, min_insync_replicas: usize) -> bool {
@@ -92,7 +107,12 @@ impl PartitionDescription {
     }
 
     /// Returns whether the filters of `--describe` select this partition.
-    fn passes(&self, filters: &Filters, min_insync_replicas: usize, live_brokers: &BTreeSet<i32>) -> bool {
+    fn passes(
+        &self,
+        filters: &Filters,
+        min_insync_replicas: usize,
+        live_brokers: &BTreeSet<i32>,
+    ) -> bool {
         !filters.has_partition_filter()
             || filters.under_replicated && self.is_under_replicated()
             || filters.unavailable && self.is_unavailable(live_brokers)
@@ -102,7 +122,11 @@ impl PartitionDescription {
 }
 
 /// Removes the partitions that do not match the filters, and then topics with nothing to show.
-pub(super) fn filter(topics: Vec<TopicDescription>, filters: &Filters, live_brokers: &BTreeSet<i32>) -> Vec<TopicDescription> {
+pub(super) fn filter(
+    topics: Vec<TopicDescription>,
+    filters: &Filters,
+    live_brokers: &BTreeSet<i32>,
+) -> Vec<TopicDescription> {
     topics
         .into_iter()
         .filter_map(|mut topic| {
@@ -111,18 +135,28 @@ pub(super) fn filter(topics: Vec<TopicDescription>, filters: &Filters, live_brok
                 return (!topic.configs.is_empty()).then_some(topic);
             }
             let min_insync_replicas = topic.min_insync_replicas;
-            topic.partitions.retain(|partition| partition.passes(filters, min_insync_replicas, live_brokers));
+            topic
+                .partitions
+                .retain(|partition| partition.passes(filters, min_insync_replicas, live_brokers));
             (!filters.has_partition_filter() || !topic.partitions.is_empty()).then_some(topic)
         })
         .collect()
 }
 
 fn format_ids(ids: &[i32]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    ids.iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn configs(topic: &TopicDescription) -> String {
-    topic.configs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
+    topic
+        .configs
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Formats the topics as Kafka's tool does. A partition filter omits the topic summary lines.
@@ -130,21 +164,57 @@ pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> St
     let mut lines = String::new();
     for topic in topics {
         if !filters.has_partition_filter() {
-            let id = topic.topic_id.as_ref().map(|id| format!("\tTopicId: {id}")).unwrap_or_default();
-            let (name, count, factor) = (&topic.topic, topic.partition_count, topic.replication_factor);
+            let id = topic
+                .topic_id
+                .as_ref()
+                .map(|id| format!("\tTopicId: {id}"))
+                .unwrap_or_default();
+            let (name, count, factor) = (
+                &topic.topic,
+                topic.partition_count,
+                topic.replication_factor,
+            );
             let configs = configs(topic);
-            let _ = writeln!(lines, "Topic: {name}{id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {configs}");
+            let _ = writeln!(
+                lines,
+                "Topic: {name}{id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: \
+                 {configs}"
+            );
         }
         for partition in &topic.partitions {
-            let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
-            let _ = write!(lines, "\tTopic: {}\tPartition: {}\tLeader: {leader}", topic.topic, partition.partition);
-            let _ = write!(lines, "\tReplicas: {}\tIsr: {}", format_ids(&partition.replicas), format_ids(&partition.isr));
+            let leader = partition
+                .leader
+                .map_or_else(|| "none".to_owned(), |id| id.to_string());
+            let _ = write!(
+                lines,
+                "\tTopic: {}\tPartition: {}\tLeader: {leader}",
+                topic.topic, partition.partition
+            );
+            let _ = write!(
+                lines,
+                "\tReplicas: {}\tIsr: {}",
+                format_ids(&partition.replicas),
+                format_ids(&partition.isr)
+            );
             if let Some(moving) = &partition.reassignment {
-                let (adding, removing) = (format_ids(&moving.adding_replicas), format_ids(&moving.removing_replicas));
-                let _ = write!(lines, "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}");
+                let (adding, removing) = (
+                    format_ids(&moving.adding_replicas),
+                    format_ids(&moving.removing_replicas),
+                );
+                let _ = write!(
+                    lines,
+                    "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}"
+                );
             }
-            let known = |list: &Option<Vec<i32>>| list.as_deref().map_or_else(|| "N/A".to_owned(), format_ids);
-            let _ = writeln!(lines, "\tElr: {}\tLastKnownElr: {}", known(&partition.elr), known(&partition.last_known_elr));
+            let known = |list: &Option<Vec<i32>>| {
+                list.as_deref().map_or_else(|| "N/A".to_owned(), format_ids)
+            };
+            let _ = writeln!(
+                lines,
+                "\tElr: {}\tLastKnownElr: {}",
+                known(&partition.elr),
+                known(&partition.last_known_elr)
+            );
         }
     }
     lines
@@ -168,8 +238,15 @@ fn state(partition: &PartitionDescription, min_insync_replicas: usize) -> TableC
 /// Returns a heading such as `orders: 3 partitions, replication factor 1, id …`, wrapped to the
 /// terminal's width. The name is never truncated, because it may appear in full only here.
 fn heading(topic: &TopicDescription, width: Option<usize>, color: bool) -> String {
-    let partitions = if topic.partition_count == 1 { "partition" } else { "partitions" };
-    let mut parts = vec![format!("{} {partitions}", topic.partition_count), format!("replication factor {}", topic.replication_factor)];
+    let partitions = if topic.partition_count == 1 {
+        "partition"
+    } else {
+        "partitions"
+    };
+    let mut parts = vec![
+        format!("{} {partitions}", topic.partition_count),
+        format!("replication factor {}", topic.replication_factor),
+    ];
     parts.extend(topic.topic_id.as_ref().map(|id| format!("id {id}")));
     let mut heading = paint(&topic.topic, Tone::Strong, color) + ":";
     let mut used = topic.topic.len() + 1;
@@ -199,8 +276,16 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
         if topic.partitions.is_empty() {
             continue;
         }
-        let shows_elr = topic.partitions.iter().any(|it| it.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
-        let mut columns = vec![number("PARTITION").or("PART"), number("LEADER"), text("REPLICAS"), text("ISR")];
+        let shows_elr = topic
+            .partitions
+            .iter()
+            .any(|it| it.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
+        let mut columns = vec![
+            number("PARTITION").or("PART"),
+            number("LEADER"),
+            text("REPLICAS"),
+            text("ISR"),
+        ];
         if shows_elr {
             columns.push(text("ELR"));
         }
@@ -210,31 +295,65 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
         for partition in &topic.partitions {
             let mut cells: Vec<TableCell> = vec![
                 partition.partition.into(),
-                partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()).into(),
+                partition
+                    .leader
+                    .map_or_else(|| "none".to_owned(), |id| id.to_string())
+                    .into(),
                 format_ids(&partition.replicas).into(),
                 format_ids(&partition.isr).into(),
             ];
             if shows_elr {
-                cells.push(partition.elr.as_deref().map(format_ids).unwrap_or_default().into());
+                cells.push(
+                    partition
+                        .elr
+                        .as_deref()
+                        .map(format_ids)
+                        .unwrap_or_default()
+                        .into(),
+                );
             }
             if let Some(stats) = &topic.stats {
-                cells.extend(stats.partitions.get(&partition.partition).copied().unwrap_or_default().cells());
+                cells.extend(
+                    stats
+                        .partitions
+                        .get(&partition.partition)
+                        .copied()
+                        .unwrap_or_default()
+                        .cells(),
+                );
             }
             cells.push(state(partition, topic.min_insync_replicas));
             table.row(cells);
         }
         drawn.push_str(&table.render(width, color));
-        drawn.extend(topic.stats.as_ref().map(|stats| stats.summary(&topic.topic)));
+        drawn.extend(
+            topic
+                .stats
+                .as_ref()
+                .map(|stats| stats.summary(&topic.topic)),
+        );
     }
     drawn
 }
 
 /// Returns the `--list` table, with `title` as the name column's header.
 pub(super) fn list_table(title: &'static str, topics: &[TopicListing]) -> Table {
-    let mut table = Table::new([text(title).cut(Elide::Middle), number("PARTITIONS").or("PARTS"), number("REPLICAS").or("REPL")]);
+    let mut table = Table::new([
+        text(title).cut(Elide::Middle),
+        number("PARTITIONS").or("PARTS"),
+        number("REPLICAS").or("REPL"),
+    ]);
     for topic in topics {
-        let tone = if topic.internal { Tone::Quiet } else { Tone::Normal };
-        table.row([TableCell::with_tone(&topic.topic, tone), topic.partition_count.into(), topic.replication_factor.into()]);
+        let tone = if topic.internal {
+            Tone::Quiet
+        } else {
+            Tone::Normal
+        };
+        table.row([
+            TableCell::with_tone(&topic.topic, tone),
+            topic.partition_count.into(),
+            topic.replication_factor.into(),
+        ]);
     }
     table
 }
@@ -257,29 +376,49 @@ mod tests {
             topic_id: Some("abc".into()),
             partition_count: 3,
             replication_factor: 2,
-            configs: vec![("min.insync.replicas".into(), "2".into()), ("a".into(), "b".into())],
+            configs: vec![
+                ("min.insync.replicas".into(), "2".into()),
+                ("a".into(), "b".into()),
+            ],
             min_insync_replicas: 2,
             stats: None,
             partitions: vec![
                 healthy.clone(),
-                PartitionDescription { partition: 1, isr: vec![1], elr: None, last_known_elr: None, ..healthy.clone() },
-                PartitionDescription { partition: 2, leader: None, isr: vec![], elr: Some(vec![2]), ..healthy },
+                PartitionDescription {
+                    partition: 1,
+                    isr: vec![1],
+                    elr: None,
+                    last_known_elr: None,
+                    ..healthy.clone()
+                },
+                PartitionDescription {
+                    partition: 2,
+                    leader: None,
+                    isr: vec![],
+                    elr: Some(vec![2]),
+                    ..healthy
+                },
             ],
         }
     }
 
     fn filtered_partitions(filters: Filters) -> Vec<i32> {
         let topics = filter(vec![topic()], &filters, &[1, 2].into());
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| it.partition)).collect()
+        topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| it.partition))
+            .collect()
     }
 
     #[test]
     fn plain_output_matches_kafka() {
         assert_eq!(
             format_plain(&[topic()], &Filters::default()),
-            "Topic: t\tTopicId: abc\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: min.insync.replicas=2,a=b\n\
+            "Topic: t\tTopicId: abc\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: \
+             min.insync.replicas=2,a=b\n\
              \tTopic: t\tPartition: 0\tLeader: 1\tReplicas: 1,2\tIsr: 1,2\tElr: \tLastKnownElr: \n\
-             \tTopic: t\tPartition: 1\tLeader: 1\tReplicas: 1,2\tIsr: 1\tElr: N/A\tLastKnownElr: N/A\n\
+             \tTopic: t\tPartition: 1\tLeader: 1\tReplicas: 1,2\tIsr: 1\tElr: N/A\tLastKnownElr: \
+             N/A\n\
              \tTopic: t\tPartition: 2\tLeader: none\tReplicas: 1,2\tIsr: \tElr: 2\tLastKnownElr: \n"
         );
     }
@@ -289,26 +428,71 @@ mod tests {
         let mut topic = topic();
         topic.partitions.truncate(1);
         topic.partitions[0].replicas = vec![1, 2, 3];
-        topic.partitions[0].reassignment =
-            Some(Reassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1] });
+        topic.partitions[0].reassignment = Some(Reassignment {
+            replicas: vec![1, 2, 3],
+            adding_replicas: vec![3],
+            removing_replicas: vec![1],
+        });
         assert_eq!(topic.partitions[0].replication_factor(), 2);
-        let filters = Filters { under_min_isr: true, ..Filters::default() };
-        assert!(format_plain(&[topic], &filters).contains("\tIsr: 1,2\tAdding Replicas: 3\tRemoving Replicas: 1\tElr: "));
+        let filters = Filters {
+            under_min_isr: true,
+            ..Filters::default()
+        };
+        assert!(
+            format_plain(&[topic], &filters)
+                .contains("\tIsr: 1,2\tAdding Replicas: 3\tRemoving Replicas: 1\tElr: ")
+        );
     }
 
     #[test]
     fn filters_choose_partitions() {
-        assert_eq!(filtered_partitions(Filters { under_replicated: true, ..Filters::default() }), [1, 2]);
-        assert_eq!(filtered_partitions(Filters { unavailable: true, ..Filters::default() }), [2]);
-        assert_eq!(filtered_partitions(Filters { under_min_isr: true, ..Filters::default() }), [1, 2]);
-        assert_eq!(filtered_partitions(Filters { at_min_isr: true, ..Filters::default() }), [0]);
-        assert_eq!(filtered_partitions(Filters { overrides: true, ..Filters::default() }), [0; 0]);
+        assert_eq!(
+            filtered_partitions(Filters {
+                under_replicated: true,
+                ..Filters::default()
+            }),
+            [1, 2]
+        );
+        assert_eq!(
+            filtered_partitions(Filters {
+                unavailable: true,
+                ..Filters::default()
+            }),
+            [2]
+        );
+        assert_eq!(
+            filtered_partitions(Filters {
+                under_min_isr: true,
+                ..Filters::default()
+            }),
+            [1, 2]
+        );
+        assert_eq!(
+            filtered_partitions(Filters {
+                at_min_isr: true,
+                ..Filters::default()
+            }),
+            [0]
+        );
+        assert_eq!(
+            filtered_partitions(Filters {
+                overrides: true,
+                ..Filters::default()
+            }),
+            [0; 0]
+        );
     }
 
     #[test]
     fn heading_wraps_between_fields() {
-        assert_eq!(heading(&topic(), Some(30), false), "t: 3 partitions,\n  replication factor 2, id abc");
-        assert_eq!(heading(&topic(), Some(12), false), "t:\n  3 partitions,\n  replication factor 2,\n  id abc");
+        assert_eq!(
+            heading(&topic(), Some(30), false),
+            "t: 3 partitions,\n  replication factor 2, id abc"
+        );
+        assert_eq!(
+            heading(&topic(), Some(12), false),
+            "t:\n  3 partitions,\n  replication factor 2,\n  id abc"
+        );
     }
 
     #[test]

@@ -9,31 +9,57 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::options::{Request, TOPIC_CONFIGS};
 
 /// Appends advice to an error. The broker's message stays first, because scripts may match it.
-pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admin) -> anyhow::Error {
+pub(super) async fn explain(
+    error: &ClientError,
+    request: &Request,
+    admin: &Admin,
+) -> anyhow::Error {
     let advice = match error.code() {
-        Some(ErrorCode::InvalidConfig) if error.to_string().contains("Not a number") => Some("expected a whole number".to_owned()),
-        Some(ErrorCode::InvalidConfig) => request.configs.keys().find_map(|name| similar_config(name)),
+        Some(ErrorCode::InvalidConfig) if error.to_string().contains("Not a number") => {
+            Some("expected a whole number".to_owned())
+        }
+        Some(ErrorCode::InvalidConfig) => {
+            request.configs.keys().find_map(|name| similar_config(name))
+        }
         Some(ErrorCode::InvalidReplicationFactor) => match admin.describe_cluster(false).await {
-            Ok(cluster) if request.replication_factor.is_some_and(|factor| (1..=cluster.brokers.len()).contains(&(factor as usize))) => {
-                Some("a broker is stopping or cordoned; 'ottla cluster add-broker --id ID' uncordons one".to_owned())
+            Ok(cluster)
+                if request.replication_factor.is_some_and(|factor| {
+                    (1..=cluster.brokers.len()).contains(&(factor as usize))
+                }) =>
+            {
+                Some(
+                    "a broker is stopping or cordoned; 'ottla cluster add-broker --id ID' \
+                     uncordons one"
+                        .to_owned(),
+                )
             }
-            Ok(cluster) if cluster.brokers.len() == 1 => Some("there is 1 broker: use --replication-factor 1".to_owned()),
+            Ok(cluster) if cluster.brokers.len() == 1 => {
+                Some("there is 1 broker: use --replication-factor 1".to_owned())
+            }
             Ok(cluster) => {
                 let brokers = cluster.brokers.len();
-                Some(format!("there are {brokers} brokers: use --replication-factor {brokers} or less"))
+                Some(format!(
+                    "there are {brokers} brokers: use --replication-factor {brokers} or less"
+                ))
             }
             Err(_) => None,
         },
-        Some(ErrorCode::InvalidTopicException) if error.to_string().contains("collides") => {
-            Some("choose another name, because metric names treat '.' and '_' as the same".to_owned())
-        }
+        Some(ErrorCode::InvalidTopicException) if error.to_string().contains("collides") => Some(
+            "choose another name, because metric names treat '.' and '_' as the same".to_owned(),
+        ),
         Some(ErrorCode::PolicyViolation) if error.to_string().contains("number of partitions") => {
-            Some("create it with fewer partitions, then add more in steps with --alter --partitions".to_owned())
+            Some(
+                "create it with fewer partitions, then add more in steps with --alter --partitions"
+                    .to_owned(),
+            )
         }
         _ => None,
     };
     match advice {
-        Some(advice) => Failure::new(error.to_string().trim_end_matches('.')).caused_by(error).advise(advice).into(),
+        Some(advice) => Failure::new(error.to_string().trim_end_matches('.'))
+            .caused_by(error)
+            .advise(advice)
+            .into(),
         None => error.clone().into(),
     }
 }
@@ -43,7 +69,8 @@ pub(super) fn similar_config(name: &str) -> Option<String> {
     if TOPIC_CONFIGS.contains(&name) {
         return None;
     }
-    suggest::closest(name, TOPIC_CONFIGS.iter().copied()).map(|near| format!("did you mean '{near}'?"))
+    suggest::closest(name, TOPIC_CONFIGS.iter().copied())
+        .map(|near| format!("did you mean '{near}'?"))
 }
 
 #[cfg(test)]
@@ -52,7 +79,10 @@ mod tests {
 
     #[test]
     fn config_typo_gets_a_suggestion() {
-        assert_eq!(similar_config("retention.sm").as_deref(), Some("did you mean 'retention.ms'?"));
+        assert_eq!(
+            similar_config("retention.sm").as_deref(),
+            Some("did you mean 'retention.ms'?")
+        );
         assert_eq!(similar_config("retention.ms"), None);
         assert_eq!(similar_config("num.io.threads"), None);
     }

@@ -58,69 +58,110 @@ pub(crate) const TOPIC_CONFIGS: &[&str] = &[
 ];
 
 pub(crate) fn command() -> Command {
-    let command = args::command("kafka-topics", "Create, list, describe, alter and delete topics")
-        .long_about(
-            "Create, list, describe, alter and delete topics. Each call takes exactly one action. The options and the piped output \
-             match Apache Kafka's kafka-topics.sh.\n\n\
-             On a terminal, --describe also shows offsets, sizes, the last write and consumer groups, and --delete asks for \
-             confirmation. To manage topics from a YAML or JSON file, use 'ottla topics export' and 'ottla topics apply'.",
+    let command = args::command(
+        "kafka-topics",
+        "Create, list, describe, alter and delete topics",
+    )
+    .long_about(
+        "Create, list, describe, alter and delete topics. Each call takes exactly one action. The \
+         options and the piped output match Apache Kafka's kafka-topics.sh.\n\n\
+         On a terminal, --describe also shows offsets, sizes, the last write and consumer groups, \
+         and --delete asks for confirmation. To manage topics from a YAML or JSON file, use 'ottla \
+         topics export' and 'ottla topics apply'.",
+    )
+    .args(connection_args())
+    .next_help_heading("Actions")
+    .args([
+        flag("list", "List topics"),
+        flag("describe", "Show partitions, replicas and configs"),
+        flag("create", "Create a topic"),
+        flag("alter", "Add partitions or change configs"),
+        flag("delete", "Delete topics"),
+    ])
+    .next_help_heading("Topics")
+    .args([
+        value("topic", "TOPIC", "Topic name or regular expression").long_help(
+            "Topic name or regular expression; can be repeated. Commas separate alternatives, and \
+             an exact name takes precedence over a pattern. --create accepts only names",
+        ),
+        value("topic-id", "ID", "ID of the topic to describe"),
+        flag("exclude-internal", "Exclude internal topics"),
+        flag("if-exists", "Ignore topics that do not exist"),
+        flag("if-not-exists", "Do not fail if the topic already exists"),
+    ])
+    .next_help_heading("Create and alter")
+    .args([
+        value("partitions", "N", "Number of partitions").long_help(
+            "Total number of partitions. New topics default to the cluster's num.partitions. \
+             Adding partitions changes which partition each key maps to",
+        ),
+        value(
+            "replication-factor",
+            "N",
+            "Number of replicas per partition",
         )
-        .args(connection_args())
-        .next_help_heading("Actions")
-        .args([
-            flag("list", "List topics"),
-            flag("describe", "Show partitions, replicas and configs"),
-            flag("create", "Create a topic"),
-            flag("alter", "Add partitions or change configs"),
-            flag("delete", "Delete topics"),
-        ])
-        .next_help_heading("Topics")
-        .args([
-            value("topic", "TOPIC", "Topic name or regular expression").long_help(
-                "Topic name or regular expression; can be repeated. Commas separate alternatives, and an exact name takes precedence \
-                 over a pattern. --create accepts only names",
-            ),
-            value("topic-id", "ID", "ID of the topic to describe"),
-            flag("exclude-internal", "Exclude internal topics"),
-            flag("if-exists", "Ignore topics that do not exist"),
-            flag("if-not-exists", "Do not fail if the topic already exists"),
-        ])
-        .next_help_heading("Create and alter")
-        .args([
-            value("partitions", "N", "Number of partitions").long_help(
-                "Total number of partitions. New topics default to the cluster's num.partitions. Adding partitions changes which \
-                 partition each key maps to",
-            ),
-            value("replication-factor", "N", "Number of replicas per partition")
-                .long_help("Number of replicas per partition. Defaults to the cluster's default.replication.factor"),
-            value("replica-assignment", "B:B,...", "Assign replicas to brokers manually").long_help(
-                "Assign replicas to brokers manually. Separate broker IDs with colons and partitions with commas, as in 1:2,2:3. The \
-                 first broker of each partition is its preferred leader",
-            ),
-            value("config", "NAME=VALUE", "Set a topic config; can be repeated").long_help(format!(
-                "Set a topic config; can be repeated. Durations and sizes accept units, such as 7d or 1g. Available configs: {}",
-                TOPIC_CONFIGS.join(", ")
-            )),
-            value("delete-config", "NAME", "Reset a config to its default")
-                .long_help("Remove a config override from an existing topic, so that the cluster's default applies; can be repeated"),
-            flag("dry-run", "Validate the change without applying it"),
-        ])
-        .next_help_heading("Describe")
-        .args([
-            flag("under-replicated-partitions", "Only partitions with out-of-sync replicas"),
-            flag("unavailable-partitions", "Only partitions without a live leader"),
-            flag("under-min-isr-partitions", "Only partitions below min.insync.replicas"),
-            flag("at-min-isr-partitions", "Only partitions at min.insync.replicas"),
-            flag("topics-with-overrides", "Only topics with config overrides"),
-            value("partition-size-limit-per-response", "N", "Partitions per response [default: 2000]"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-topics --bootstrap-server localhost:9092 --create --topic orders --partitions 3\n  \
-             kafka-topics --bootstrap-server localhost:9092 --describe --topic orders --output json\n  \
-             kafka-topics --bootstrap-server localhost:9092 --alter --topic orders --config retention.ms=86400000\n  \
-             kafka-topics --bootstrap-server localhost:9092 --delete --topic 'tmp-.*' --dry-run",
-        );
+        .long_help(
+            "Number of replicas per partition. Defaults to the cluster's \
+             default.replication.factor",
+        ),
+        value(
+            "replica-assignment",
+            "B:B,...",
+            "Assign replicas to brokers manually",
+        )
+        .long_help(
+            "Assign replicas to brokers manually. Separate broker IDs with colons and partitions \
+             with commas, as in 1:2,2:3. The first broker of each partition is its preferred \
+             leader",
+        ),
+        value(
+            "config",
+            "NAME=VALUE",
+            "Set a topic config; can be repeated",
+        )
+        .long_help(format!(
+            "Set a topic config; can be repeated. Durations and sizes accept units, such as 7d or \
+             1g. Available configs: {}",
+            TOPIC_CONFIGS.join(", ")
+        )),
+        value("delete-config", "NAME", "Reset a config to its default").long_help(
+            "Remove a config override from an existing topic, so that the cluster's default \
+             applies; can be repeated",
+        ),
+        flag("dry-run", "Validate the change without applying it"),
+    ])
+    .next_help_heading("Describe")
+    .args([
+        flag(
+            "under-replicated-partitions",
+            "Only partitions with out-of-sync replicas",
+        ),
+        flag(
+            "unavailable-partitions",
+            "Only partitions without a live leader",
+        ),
+        flag(
+            "under-min-isr-partitions",
+            "Only partitions below min.insync.replicas",
+        ),
+        flag(
+            "at-min-isr-partitions",
+            "Only partitions at min.insync.replicas",
+        ),
+        flag("topics-with-overrides", "Only topics with config overrides"),
+        value(
+            "partition-size-limit-per-response",
+            "N",
+            "Partitions per response [default: 2000]",
+        ),
+    ])
+    .after_help(
+        "Examples:\n  kafka-topics --bootstrap-server localhost:9092 --create --topic orders \
+         --partitions 3\n  kafka-topics --bootstrap-server localhost:9092 --describe --topic \
+         orders --output json\n  kafka-topics --bootstrap-server localhost:9092 --alter --topic \
+         orders --config retention.ms=86400000\n  kafka-topics --bootstrap-server localhost:9092 \
+         --delete --topic 'tmp-.*' --dry-run",
+    );
     args::with_general_args(command)
 }
 
@@ -141,12 +182,20 @@ const ACTIONS: [(&str, Action); 5] = [
     ("delete", Action::Delete),
 ];
 
-const FILTERS: [&str; 4] = ["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
+const FILTERS: [&str; 4] = [
+    "under-replicated-partitions",
+    "under-min-isr-partitions",
+    "at-min-isr-partitions",
+    "unavailable-partitions",
+];
 
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (actions.next(), actions.next()) else {
-        return Err(Usage::new("Command must include exactly one action: --list, --describe, --create, --alter or --delete"));
+        return Err(Usage::new(
+            "Command must include exactly one action: --list, --describe, --create, --alter or \
+             --delete",
+        ));
     };
     if options.has("delete-config") && !session.compat() && action != Action::Alter {
         session.warn("--delete-config has no effect without --alter");
@@ -154,34 +203,53 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
         // Kafka's tool prints this notice without a program name prefix.
         let _ = writeln!(
             session.err,
-            "delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases."
+            "delete-config option is no longer supported and deprecated since version 4.0. The \
+             config will be fully removed in future releases."
         );
     }
     if !connect::has_servers(session, options) {
-        let also = if session.compat() { "" } else { " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)" };
+        let also = if session.compat() {
+            ""
+        } else {
+            " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
+        };
         return Err(Usage(format!("--bootstrap-server must be specified{also}")));
     }
-    if action == Action::Describe && options.has("if-exists") && !options.has("topic") && !options.has("topic-id") {
-        return Err(Usage::new("--topic or --topic-id is required to describe a topic"));
+    if action == Action::Describe
+        && options.has("if-exists")
+        && !options.has("topic")
+        && !options.has("topic-id")
+    {
+        return Err(Usage::new(
+            "--topic or --topic-id is required to describe a topic",
+        ));
     }
     if !matches!(action, Action::List | Action::Describe) {
         options.require("topic")?;
     }
-    let changes_configs = !session.compat() && (options.has("config") || options.has("delete-config"));
+    let changes_configs =
+        !session.compat() && (options.has("config") || options.has("delete-config"));
     if action == Action::Alter && !changes_configs {
         if options.has("bootstrap-server") && options.has("config") {
             return Err(Usage::new(
-                "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \"[alter]\" \
-                 (To alter topic configurations, the kafka-configs tool can be used.)",
+                "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \
+                 \"[alter]\" (To alter topic configurations, the kafka-configs tool can be used.)",
             ));
         }
         if !session.compat() && !options.has("partitions") {
-            return Err(Usage::new("--alter needs something to change: --partitions N, --config NAME=VALUE or --delete-config NAME"));
+            return Err(Usage::new(
+                "--alter needs something to change: --partitions N, --config NAME=VALUE or \
+                 --delete-config NAME",
+            ));
         }
         options.require("partitions")?;
     }
     let not_with = |used: &str, allowed: &[Action]| {
-        let others: Vec<&str> = ACTIONS.iter().filter(|(_, action)| !allowed.contains(action)).map(|(name, _)| *name).collect();
+        let others: Vec<&str> = ACTIONS
+            .iter()
+            .filter(|(_, action)| !allowed.contains(action))
+            .map(|(name, _)| *name)
+            .collect();
         options.conflict(used, &others)
     };
     not_with("config", &[Action::Alter, Action::Create])?;
@@ -196,7 +264,10 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
         options.conflict(filter, &["topics-with-overrides"])?;
     }
     not_with("topics-with-overrides", &[Action::Describe])?;
-    not_with("if-exists", &[Action::Alter, Action::Delete, Action::Describe])?;
+    not_with(
+        "if-exists",
+        &[Action::Alter, Action::Delete, Action::Describe],
+    )?;
     not_with("if-not-exists", &[Action::Create])?;
     not_with("exclude-internal", &[Action::List, Action::Describe])?;
     not_with("dry-run", &[Action::Create, Action::Alter, Action::Delete])?;
@@ -247,21 +318,37 @@ impl Request {
     /// client, so with `KAFKA_CLI_COMPAT` errors count as execution failures.
     pub(super) fn read(action: Action, options: &Options, strict: bool) -> anyhow::Result<Request> {
         let topics: Vec<String> = if strict {
-            options.value("topic")?.into_iter().map(str::to_owned).collect()
+            options
+                .value("topic")?
+                .into_iter()
+                .map(str::to_owned)
+                .collect()
         } else {
-            options.values("topic").into_iter().map(str::to_owned).collect()
+            options
+                .values("topic")
+                .into_iter()
+                .map(str::to_owned)
+                .collect()
         };
         let changes = matches!(action, Action::Create | Action::Alter);
         let partitions: Option<i32> = options.parsed("partitions")?;
         let replication_factor: Option<i32> = options.parsed("replication-factor")?;
         if action == Action::Create {
-            if replication_factor.is_some_and(|factor| !(1..=i32::from(i16::MAX)).contains(&factor)) {
-                return Err(Failure::new(format!("The replication factor must be between 1 and {} inclusive", i16::MAX))
-                    .illegal_argument()
-                    .into());
+            if replication_factor.is_some_and(|factor| !(1..=i32::from(i16::MAX)).contains(&factor))
+            {
+                return Err(Failure::new(format!(
+                    "The replication factor must be between 1 and {} inclusive",
+                    i16::MAX
+                ))
+                .illegal_argument()
+                .into());
             }
             if partitions.is_some_and(|partitions| partitions < 1) {
-                let text = if strict { "The partitions must be greater than 0" } else { "--partitions must be at least 1" };
+                let text = if strict {
+                    "The partitions must be greater than 0"
+                } else {
+                    "--partitions must be at least 1"
+                };
                 return Err(Failure::new(text).illegal_argument().into());
             }
         }
@@ -273,7 +360,8 @@ impl Request {
             Some(text) => {
                 let id: Uuid = text.parse().map_err(|_| match strict {
                     true => Failure::new(kafkas_uuid_error(text)),
-                    false => Failure::new(format!("'{text}' is not a topic id")).advise("--describe --topic NAME shows a topic's id"),
+                    false => Failure::new(format!("'{text}' is not a topic id"))
+                        .advise("--describe --topic NAME shows a topic's id"),
                 })?;
                 Some(id).filter(|id| !id.is_zero())
             }
@@ -286,14 +374,28 @@ impl Request {
             partitions,
             replication_factor: replication_factor.and_then(|factor| i16::try_from(factor).ok()),
             replica_assignment,
-            configs: if changes { parse_configs(&options.values("config"), strict)? } else { BTreeMap::new() },
-            deleted_configs: if strict { Vec::new() } else { options.values("delete-config").into_iter().map(str::to_owned).collect() },
+            configs: if changes {
+                parse_configs(&options.values("config"), strict)?
+            } else {
+                BTreeMap::new()
+            },
+            deleted_configs: if strict {
+                Vec::new()
+            } else {
+                options
+                    .values("delete-config")
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect()
+            },
             exclude_internal: options.has("exclude-internal"),
             if_exists: options.has("if-exists"),
             if_not_exists: options.has("if-not-exists"),
             dry_run: options.has("dry-run"),
             asks: false,
-            partitions_per_response: options.parsed("partition-size-limit-per-response")?.unwrap_or(2000),
+            partitions_per_response: options
+                .parsed("partition-size-limit-per-response")?
+                .unwrap_or(2000),
             filters: Filters {
                 under_replicated: options.has("under-replicated-partitions"),
                 unavailable: options.has("unavailable-partitions"),
@@ -308,7 +410,10 @@ impl Request {
 /// Returns the error of Java's `Uuid.fromString` for an invalid id.
 pub(crate) fn kafkas_uuid_error(text: &str) -> String {
     if let Some((end, _)) = text.char_indices().nth(24) {
-        return format!("Input string with prefix `{}` is too long to be decoded as a base64 UUID", &text[..end]);
+        return format!(
+            "Input string with prefix `{}` is too long to be decoded as a base64 UUID",
+            &text[..end]
+        );
     }
     let illegal = |c: &char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '='));
     if let Some(character) = text.chars().find(illegal) {
@@ -319,7 +424,10 @@ pub(crate) fn kafkas_uuid_error(text: &str) -> String {
     }
     // Four characters of base64 contain three bytes.
     let bytes = text.trim_end_matches('=').len() * 3 / 4;
-    format!("Input string `{text}` decoded as {bytes} bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID")
+    format!(
+        "Input string `{text}` decoded as {bytes} bytes, which is not equal to the expected 16 \
+         bytes of a base64-encoded UUID"
+    )
 }
 
 /// Parses an assignment: `1:2,2:3` means two partitions with two replicas each.
@@ -332,17 +440,30 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
             .split(':')
             .map(|id| {
                 let id = id.trim();
-                id.parse().map_err(|_| Failure::new(format!("For input string: \"{id}\"")))
+                id.parse()
+                    .map_err(|_| Failure::new(format!("For input string: \"{id}\"")))
             })
             .collect::<Result<_, _>>()?;
         let mut seen = BTreeSet::new();
-        let duplicates: BTreeSet<i32> = brokers.iter().copied().filter(|&id| !seen.insert(id)).collect_set();
+        let duplicates: BTreeSet<i32> = brokers
+            .iter()
+            .copied()
+            .filter(|&id| !seen.insert(id))
+            .collect_set();
         if !duplicates.is_empty() {
             let duplicates: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
-            return Err(Failure::new(format!("Partition replica lists may not contain duplicate entries: {}", duplicates.join(","))));
+            return Err(Failure::new(format!(
+                "Partition replica lists may not contain duplicate entries: {}",
+                duplicates.join(",")
+            )));
         }
-        if partitions.first().is_some_and(|first| first.len() != brokers.len()) {
-            return Err(Failure::new(format!("Partition {number} has different replication factor: {brokers:?}")));
+        if partitions
+            .first()
+            .is_some_and(|first| first.len() != brokers.len())
+        {
+            return Err(Failure::new(format!(
+                "Partition {number} has different replication factor: {brokers:?}"
+            )));
         }
         partitions.push(brokers);
     }
@@ -354,7 +475,8 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
 fn parse_configs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, String>, Failure> {
     let mut configs = parse_pairs(texts, kafkas_words)?;
     if kafkas_words {
-        check_as_kafka(&configs).map_err(|error| Failure::new(error.to_string()).with_code(ErrorCode::InvalidConfig))?;
+        check_as_kafka(&configs)
+            .map_err(|error| Failure::new(error.to_string()).with_code(ErrorCode::InvalidConfig))?;
     } else {
         for (name, value) in &mut configs {
             *value = units::resolve(name, value)?;
@@ -365,8 +487,13 @@ fn parse_configs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, 
 
 /// Validates topic configs locally. Source: `LogConfig.validate`.
 fn check_as_kafka(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    if let Some(unknown) = configs.keys().find(|name| config::topic().get(name).is_none()) {
-        return Err(ConfigError::InvalidConfiguration(format!("Unknown topic config name: {unknown}")));
+    if let Some(unknown) = configs
+        .keys()
+        .find(|name| config::topic().get(name).is_none())
+    {
+        return Err(ConfigError::InvalidConfiguration(format!(
+            "Unknown topic config name: {unknown}"
+        )));
     }
     config::rules::compaction_lags(&config::topic().parse(configs)?)
 }
@@ -379,14 +506,15 @@ fn parse_pairs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, St
             // Kafka splits at every '=' and requires exactly two parts, so a value cannot be empty
             // or contain '='.
             match parts[..] {
-                [key, value] if !value.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-                _ if kafkas_words => Err(Failure::new(
-                    "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
-                )),
-                _ => {
-                    Err(Failure::new(format!("--config {text} is not NAME=VALUE"))
-                        .advise("for example, use --config retention.ms=86400000"))
+                [key, value] if !value.trim().is_empty() => {
+                    Ok((key.trim().to_owned(), value.trim().to_owned()))
                 }
+                _ if kafkas_words => Err(Failure::new(
+                    "requirement failed: Invalid topic config: all configs to be added must be in \
+                     the format \"key=val\".",
+                )),
+                _ => Err(Failure::new(format!("--config {text} is not NAME=VALUE"))
+                    .advise("for example, use --config retention.ms=86400000")),
             }
         })
         .try_collect_map()
@@ -399,24 +527,42 @@ mod tests {
     #[test]
     fn compat_mode_validates_configs_locally() {
         let message = |text: &str| parse_configs(&[text], true).unwrap_err().message;
-        assert_eq!(message("retention.sm=1"), "Unknown topic config name: retention.sm");
-        assert_eq!(message("retention.ms=7d"), "Invalid value 7d for configuration retention.ms: Not a number of type LONG");
+        assert_eq!(
+            message("retention.sm=1"),
+            "Unknown topic config name: retention.sm"
+        );
+        assert_eq!(
+            message("retention.ms=7d"),
+            "Invalid value 7d for configuration retention.ms: Not a number of type LONG"
+        );
         assert!(parse_configs(&["retention.ms=7"], true).is_ok());
     }
 
     #[test]
     fn replica_assignments_are_checked_as_kafka_does() {
-        assert_eq!(parse_replica_assignment("1:2, 2 :3"), Ok(vec![vec![1, 2], vec![2, 3]]));
+        assert_eq!(
+            parse_replica_assignment("1:2, 2 :3"),
+            Ok(vec![vec![1, 2], vec![2, 3]])
+        );
         let message = |text| parse_replica_assignment(text).unwrap_err().message;
-        assert_eq!(message("1:1"), "Partition replica lists may not contain duplicate entries: 1");
-        assert_eq!(message("1,1:2"), "Partition 1 has different replication factor: [1, 2]");
+        assert_eq!(
+            message("1:1"),
+            "Partition replica lists may not contain duplicate entries: 1"
+        );
+        assert_eq!(
+            message("1,1:2"),
+            "Partition 1 has different replication factor: [1, 2]"
+        );
         assert_eq!(message("one"), "For input string: \"one\"");
     }
 
     #[test]
     fn configs_are_key_and_value() {
         let configs = parse_configs(&["a=1", "b.ms = 2m", "a=3"], false).unwrap();
-        assert_eq!(configs.into_iter().collect::<Vec<_>>(), [("a".into(), "3".into()), ("b.ms".into(), "120000".into())]);
+        assert_eq!(
+            configs.into_iter().collect::<Vec<_>>(),
+            [("a".into(), "3".into()), ("b.ms".into(), "120000".into())]
+        );
         for bad in ["a", "a=", "a=b=c"] {
             assert!(parse_configs(&[bad], false).is_err(), "{bad}");
         }

@@ -23,7 +23,12 @@ pub(super) const MAX_TOPICS: usize = 50;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_GROUPS: usize = 10;
 
-pub(super) const COLUMNS: [Column; 4] = [number("FIRST"), number("END"), number("SIZE").optional(), number("LAST-WRITE").optional()];
+pub(super) const COLUMNS: [Column; 4] = [
+    number("FIRST"),
+    number("END"),
+    number("SIZE").optional(),
+    number("LAST-WRITE").optional(),
+];
 
 #[derive(Clone, Debug)]
 pub(super) struct TopicStats {
@@ -41,17 +46,36 @@ pub(super) struct PartitionStats {
     age_ms: Option<i64>,
 }
 
-pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMap<String, TopicStats> {
-    let admin = &Admin::new(admin.cluster().until(Instant::now() + with_latency_allowance(admin.cluster(), TIMEOUT)));
+pub(super) async fn fetch(
+    admin: &Admin,
+    topics: &[TopicDescription],
+) -> BTreeMap<String, TopicStats> {
+    let admin = &Admin::new(
+        admin
+            .cluster()
+            .until(Instant::now() + with_latency_allowance(admin.cluster(), TIMEOUT)),
+    );
     // Skip leaderless partitions, which the client would retry until the deadline.
     let mut online = Vec::new();
     for topic in topics {
-        online.extend(topic.partitions.iter().filter_map(|it| Some((TopicPartition::new(&topic.name, it.partition), it.leader?))));
+        online.extend(
+            topic.partitions.iter().filter_map(|it| {
+                Some((TopicPartition::new(&topic.name, it.partition), it.leader?))
+            }),
+        );
     }
     let list = async |spec: OffsetSpec| {
-        let specs = online.iter().map(|(partition, _)| (partition.clone(), spec)).collect_map();
-        let results = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-        results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map()
+        let specs = online
+            .iter()
+            .map(|(partition, _)| (partition.clone(), spec))
+            .collect_map();
+        let results = admin
+            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+            .await;
+        results
+            .into_iter()
+            .filter_map(|(partition, result)| Some((partition, result.ok()?)))
+            .collect_map()
     };
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let (firsts, ends, newest, sizes, groups) = tokio::join!(
@@ -63,17 +87,36 @@ pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMa
     );
     let now_ms = SystemClock::new().now_ms();
     let of_partition = |partition: TopicPartition| {
-        let [first_offset, end_offset] = [&firsts, &ends].map(|offsets| offsets.get(&partition).map(|listed| listed.offset));
-        let newest = newest.get(&partition).filter(|listed| listed.timestamp >= 0 && first_offset != end_offset);
+        let [first_offset, end_offset] =
+            [&firsts, &ends].map(|offsets| offsets.get(&partition).map(|listed| listed.offset));
+        let newest = newest
+            .get(&partition)
+            .filter(|listed| listed.timestamp >= 0 && first_offset != end_offset);
         let age_ms = newest.map(|listed| now_ms.saturating_sub(listed.timestamp));
-        (partition.partition, PartitionStats { first_offset, end_offset, size_bytes: sizes.get(&partition).copied(), age_ms })
+        (
+            partition.partition,
+            PartitionStats {
+                first_offset,
+                end_offset,
+                size_bytes: sizes.get(&partition).copied(),
+                age_ms,
+            },
+        )
     };
     let of_topic = |topic: &TopicDescription| {
-        let partitions = topic.partitions.iter().map(|it| of_partition(TopicPartition::new(&topic.name, it.partition))).collect_map();
-        let groups = groups
-            .as_ref()
-            .ok()
-            .map(|groups| groups.iter().filter_map(|group| Some((group.name.clone(), group.for_topic(&topic.name)?.summary()))).collect());
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|it| of_partition(TopicPartition::new(&topic.name, it.partition)))
+            .collect_map();
+        let groups = groups.as_ref().ok().map(|groups| {
+            groups
+                .iter()
+                .filter_map(|group| {
+                    Some((group.name.clone(), group.for_topic(&topic.name)?.summary()))
+                })
+                .collect()
+        });
         (topic.name.clone(), TopicStats { partitions, groups })
     };
     topics.iter().map(of_topic).collect_map()
@@ -85,7 +128,11 @@ fn format_size(bytes: i64) -> String {
 
 fn format_age(ms: i64) -> String {
     let duration = HumanDuration(Duration::from_millis(ms.unsigned_abs()));
-    if ms <= -1000 { format!("in {duration:#}") } else { format!("{duration:#} ago") }
+    if ms <= -1000 {
+        format!("in {duration:#}")
+    } else {
+        format!("{duration:#} ago")
+    }
 }
 
 impl PartitionStats {
@@ -95,8 +142,17 @@ impl PartitionStats {
     }
 
     pub(super) fn cells(self) -> [TableCell; 4] {
-        let (size, age) = (self.size_bytes.map(format_size), self.age_ms.map(format_age));
-        [or_dash(&self.first_offset), or_dash(&self.end_offset), or_dash(&size), or_dash(&age)].map(TableCell::from)
+        let (size, age) = (
+            self.size_bytes.map(format_size),
+            self.age_ms.map(format_age),
+        );
+        [
+            or_dash(&self.first_offset),
+            or_dash(&self.end_offset),
+            or_dash(&size),
+            or_dash(&age),
+        ]
+        .map(TableCell::from)
     }
 }
 
@@ -109,17 +165,33 @@ impl TopicStats {
             Some(0) => "no records".to_owned(),
             Some(count) => format!("up to {}", pluralize_with_commas(count, "record")),
         }];
-        totals.extend(partitions().map(|it| it.size_bytes).sum::<Option<i64>>().map(format_size));
+        totals.extend(
+            partitions()
+                .map(|it| it.size_bytes)
+                .sum::<Option<i64>>()
+                .map(format_size),
+        );
         // `None` sorts first, so one unknown age makes the result unknown.
-        let newest = partitions().filter(|it| it.records() != Some(0)).map(|it| it.age_ms).min().flatten();
+        let newest = partitions()
+            .filter(|it| it.records() != Some(0))
+            .map(|it| it.age_ms)
+            .min()
+            .flatten();
         totals.extend(newest.map(|ms| format!("last write {}", format_age(ms))));
         let groups = match self.groups.as_deref() {
             None => format!(" unknown; run 'ottla lag -t {topic}'"),
             Some([]) => " none found".to_owned(),
             Some(groups) => {
-                let lines = groups.iter().take(MAX_GROUPS).map(|(name, status)| format!("\n  {}: {}", printable(name), printable(status)));
+                let lines = groups.iter().take(MAX_GROUPS).map(|(name, status)| {
+                    format!("\n  {}: {}", printable(name), printable(status))
+                });
                 let more = groups.len().saturating_sub(MAX_GROUPS);
-                lines.chain((more > 0).then(|| format!("\n  and {more} more; run 'ottla lag -t {topic}'"))).collect()
+                lines
+                    .chain(
+                        (more > 0)
+                            .then(|| format!("\n  and {more} more; run 'ottla lag -t {topic}'")),
+                    )
+                    .collect()
             }
         };
         format!("Total: {}\nConsumer groups:{groups}\n", totals.join(", "))

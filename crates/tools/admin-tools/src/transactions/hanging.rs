@@ -33,7 +33,9 @@ const COLUMNS: [Column; 8] = [
     number("Partition", "partition", "PARTITION"),
     number("ProducerId", "producerId", "PRODUCER"),
     number("ProducerEpoch", "producerEpoch", "EPOCH").optional(),
-    number("CoordinatorEpoch", "coordinatorEpoch", "COORDINATOR-EPOCH").or_minus_one().optional(),
+    number("CoordinatorEpoch", "coordinatorEpoch", "COORDINATOR-EPOCH")
+        .or_minus_one()
+        .optional(),
     number("StartOffset", "startOffset", "START-OFFSET").or_minus_one(),
     time("LastTimestamp", "lastTimestamp", "LAST-WRITE"),
     number("Duration(min)", "durationMinutes", "MINUTES"),
@@ -41,11 +43,24 @@ const COLUMNS: [Column; 8] = [
 
 type OpenTxn = (TopicPartition, ProducerState);
 
-pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) -> anyhow::Result<Exit> {
+pub(super) async fn find(
+    session: &mut Session,
+    admin: &Admin,
+    search: &Search,
+) -> anyhow::Result<Exit> {
     ottla_cli::brokers::require_online(session, admin, search.broker).await?;
     let partitions = partitions(session, admin, search).await?;
-    let candidates = session.with_progress("Reading the open transactions", candidates(session, admin, search, &partitions)).await?;
-    let hanging = if candidates.is_empty() { candidates } else { retain_hanging(session, admin, candidates).await? };
+    let candidates = session
+        .with_progress(
+            "Reading the open transactions",
+            candidates(session, admin, search, &partitions),
+        )
+        .await?;
+    let hanging = if candidates.is_empty() {
+        candidates
+    } else {
+        retain_hanging(session, admin, candidates).await?
+    };
     let now_ms = SystemClock::new().now_ms();
     let row = |(partition, state): &OpenTxn| {
         vec![
@@ -66,13 +81,28 @@ pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) 
     Ok(Exit::SUCCESS)
 }
 
-async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow::Result<Vec<TopicPartition>> {
+async fn partitions(
+    session: &Session,
+    admin: &Admin,
+    search: &Search,
+) -> anyhow::Result<Vec<TopicPartition>> {
     let topics = match (&search.topic, search.partition) {
-        (Some(topic), Some(partition)) => return Ok(vec![TopicPartition::new(topic.clone(), partition)]),
+        (Some(topic), Some(partition)) => {
+            return Ok(vec![TopicPartition::new(topic.clone(), partition)]);
+        }
         (Some(topic), None) => vec![topic.clone()],
         (None, _) => {
-            let listed = session.with_progress("Listing topics", admin.list_topics()).await;
-            let listed = listed.map_err(|error| to_user_error(session, "Failed to list topics", error.clone(), kafkas_message(&error)))?;
+            let listed = session
+                .with_progress("Listing topics", admin.list_topics())
+                .await;
+            let listed = listed.map_err(|error| {
+                to_user_error(
+                    session,
+                    "Failed to list topics",
+                    error.clone(),
+                    kafkas_message(&error),
+                )
+            })?;
             listed.into_iter().map(|topic| topic.name).collect()
         }
     };
@@ -81,10 +111,18 @@ async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow
         for (topic, described) in admin.describe_topics(batch).await {
             let described = described.map_err(|error| {
                 let what = format!("Failed to describe {} topics", batch.len());
-                let what = if session.compat() { what } else { format!("topic '{topic}'") };
+                let what = if session.compat() {
+                    what
+                } else {
+                    format!("topic '{topic}'")
+                };
                 to_user_error(session, what, error.clone(), kafkas_message(&error))
             })?;
-            let kept = described.partitions.iter().filter(|it| search.broker.is_none_or(|broker| it.replicas.contains(&broker)));
+            let kept = described.partitions.iter().filter(|it| {
+                search
+                    .broker
+                    .is_none_or(|broker| it.replicas.contains(&broker))
+            });
             partitions.extend(kept.map(|it| TopicPartition::new(topic.clone(), it.partition)));
         }
     }
@@ -92,39 +130,78 @@ async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow
 }
 
 /// Returns the open transactions that are old enough to be possibly hanging.
-async fn candidates(session: &Session, admin: &Admin, search: &Search, partitions: &[TopicPartition]) -> anyhow::Result<Vec<OpenTxn>> {
+async fn candidates(
+    session: &Session,
+    admin: &Admin,
+    search: &Search,
+    partitions: &[TopicPartition],
+) -> anyhow::Result<Vec<OpenTxn>> {
     let mut candidates = Vec::new();
     for batch in partitions.chunks(MAX_ITEMS_PER_REQUEST) {
         let results = producers(admin, batch, search.broker).await;
         let now_ms = SystemClock::new().now_ms();
         for (partition, states) in results {
             let states = states.map_err(|error| {
-                let broker = search.broker.map_or_else(|| "Optional.empty".to_owned(), |broker| format!("Optional[{broker}]"));
-                let what = format!("Failed to describe producers for {} partitions on broker {broker}", batch.len());
-                let what = if session.compat() { what } else { format!("cannot read the producers of {partition}") };
+                let broker = search.broker.map_or_else(
+                    || "Optional.empty".to_owned(),
+                    |broker| format!("Optional[{broker}]"),
+                );
+                let what = format!(
+                    "Failed to describe producers for {} partitions on broker {broker}",
+                    batch.len()
+                );
+                let what = if session.compat() {
+                    what
+                } else {
+                    format!("cannot read the producers of {partition}")
+                };
                 let words = producers_message(&partition, search.broker, &error);
                 to_user_error(session, what, error, words)
             })?;
             let is_old = |state: &ProducerState| {
-                state.current_transaction_start_offset.is_some() && now_ms - state.last_timestamp > search.older_than_ms
+                state.current_transaction_start_offset.is_some()
+                    && now_ms - state.last_timestamp > search.older_than_ms
             };
-            candidates.extend(states.into_iter().filter(is_old).map(|state| (partition.clone(), state)));
+            candidates.extend(
+                states
+                    .into_iter()
+                    .filter(is_old)
+                    .map(|state| (partition.clone(), state)),
+            );
         }
     }
     Ok(candidates)
 }
 
 /// Filters out transactions that a coordinator still tracks and will therefore complete.
-pub async fn retain_hanging(session: &Session, admin: &Admin, candidates: Vec<OpenTxn>) -> anyhow::Result<Vec<OpenTxn>> {
-    let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
-    let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
-    let what = format!("Failed to list transactions for {} producers", producer_ids.len());
+pub async fn retain_hanging(
+    session: &Session,
+    admin: &Admin,
+    candidates: Vec<OpenTxn>,
+) -> anyhow::Result<Vec<OpenTxn>> {
+    let producer_ids: BTreeSet<i64> = candidates
+        .iter()
+        .map(|(_, state)| state.producer_id)
+        .collect_set();
+    let filter = ListTransactionsFilter {
+        producer_ids: producer_ids.iter().copied().collect(),
+        ..Default::default()
+    };
+    let what = format!(
+        "Failed to list transactions for {} producers",
+        producer_ids.len()
+    );
     let listed = admin.list_transactions(&filter).await;
-    let listed = listed.map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
+    let listed = listed
+        .map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
     let mut ids: BTreeMap<i64, String> = BTreeMap::new();
     for (_, listings) in listed {
-        let listings = listings.map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
-        let asked = listings.into_iter().filter(|listing| producer_ids.contains(&listing.producer_id));
+        let listings = listings.map_err(|error| {
+            to_user_error(session, &what, error.clone(), kafkas_message(&error))
+        })?;
+        let asked = listings
+            .into_iter()
+            .filter(|listing| producer_ids.contains(&listing.producer_id));
         ids.extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
     }
     let names: Vec<String> = ids.values().cloned().collect();
@@ -137,7 +214,12 @@ pub async fn retain_hanging(session: &Session, admin: &Admin, candidates: Vec<Op
             Err(error) if error.is(ErrorCode::TransactionalIdNotFound) => {}
             Err(error) => {
                 let what = format!("Failed to describe {} transactions", names.len());
-                return Err(to_user_error(session, what, error.clone(), kafkas_message(&error)));
+                return Err(to_user_error(
+                    session,
+                    what,
+                    error.clone(),
+                    kafkas_message(&error),
+                ));
             }
         }
     }
@@ -147,5 +229,8 @@ pub async fn retain_hanging(session: &Session, admin: &Admin, candidates: Vec<Op
         let description = ids.get(&state.producer_id).and_then(|id| described.get(id));
         description.is_some_and(|description| description.topic_partitions.contains(partition))
     };
-    Ok(candidates.into_iter().filter(|open| !is_live(open)).collect())
+    Ok(candidates
+        .into_iter()
+        .filter(|open| !is_live(open))
+        .collect())
 }

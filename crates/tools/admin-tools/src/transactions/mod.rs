@@ -21,7 +21,8 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, time};
 use ottla_client::admin::{
-    AbortTransactionSpec, Admin, ListTransactionsFilter, ProducerState, Results, TransactionDescription, TransactionListing,
+    AbortTransactionSpec, Admin, ListTransactionsFilter, ProducerState, Results,
+    TransactionDescription, TransactionListing,
 };
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -32,21 +33,52 @@ use serde_json::{Value, json};
 
 use report::{Column, number, text, time as time_column};
 
-pub const TOOL: Tool = Tool { name: "kafka-transactions", parser: Parser::Argparse4jOrFail, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-transactions",
+    parser: Parser::Argparse4jOrFail,
+    command,
+    run,
+};
 
 const COMMANDS: Commands = Commands {
     shared: &["bootstrap-server", "command-config"],
     commands: &[
-        ToolCommand { name: "list", options: &["duration-filter", "transactional-id-pattern"] },
-        ToolCommand { name: "describe", options: &["transactional-id"] },
-        ToolCommand { name: "describe-producers", options: &["topic", "partition", "broker-id"] },
+        ToolCommand {
+            name: "list",
+            options: &["duration-filter", "transactional-id-pattern"],
+        },
+        ToolCommand {
+            name: "describe",
+            options: &["transactional-id"],
+        },
+        ToolCommand {
+            name: "describe-producers",
+            options: &["topic", "partition", "broker-id"],
+        },
         ToolCommand {
             name: "abort",
-            options: &["topic", "partition", "start-offset", "producer-id", "producer-epoch", "coordinator-epoch", "dry-run"],
+            options: &[
+                "topic",
+                "partition",
+                "start-offset",
+                "producer-id",
+                "producer-epoch",
+                "coordinator-epoch",
+                "dry-run",
+            ],
         },
-        ToolCommand { name: "find-hanging", options: &["broker-id", "max-transaction-timeout", "topic", "partition"] },
-        ToolCommand { name: "forceTerminateTransaction", options: &["transactional-id", "dry-run"] },
-        ToolCommand { name: FORCE_TERMINATE, options: &["transactional-id", "dry-run"] },
+        ToolCommand {
+            name: "find-hanging",
+            options: &["broker-id", "max-transaction-timeout", "topic", "partition"],
+        },
+        ToolCommand {
+            name: "forceTerminateTransaction",
+            options: &["transactional-id", "dry-run"],
+        },
+        ToolCommand {
+            name: FORCE_TERMINATE,
+            options: &["transactional-id", "dry-run"],
+        },
     ],
 };
 
@@ -62,33 +94,80 @@ fn required_flags(command: &str) -> &'static [&'static str] {
 }
 
 fn command() -> Command {
-    let command = args::command("kafka-transactions", "Inspect transactions and abort hanging ones")
-        .args(connection_args())
-        .arg(COMMANDS.arg())
-        .args([
-            value("transactional-id", "ID", "Transactional ID. For describe and force-terminate").alias("transactionalId"),
-            value("topic", "TOPIC", "Topic name. For describe-producers, abort and find-hanging"),
-            value("partition", "N", "Partition number. For describe-producers, abort and find-hanging"),
-            value("broker-id", "ID", "Broker to query. For describe-producers, which defaults to the leader, and find-hanging"),
-            value("start-offset", "OFFSET", "First offset of the transaction to abort"),
-            value("producer-id", "ID", "Producer ID, instead of --start-offset for brokers before Kafka 3.0 (abort)"),
-            value("producer-epoch", "N", "Producer epoch, with --producer-id (abort)"),
-            value("coordinator-epoch", "N", "Coordinator epoch, with --producer-id (abort)"),
-            value("duration-filter", "MS", "List only transactions running longer than this, in milliseconds or with a unit such as 10m"),
-            value("transactional-id-pattern", "REGEX", "List only transactional IDs that match a regular expression"),
-            value(
-                "max-transaction-timeout",
-                "MINUTES",
-                "Minimum age of a hanging transaction, in minutes or with a unit such as 2h (find-hanging) [default: 15]",
-            ),
-            flag("dry-run", "Preview abort or force-terminate"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-transactions --bootstrap-server localhost:9092 list\n  \
-             kafka-transactions --bootstrap-server localhost:9092 find-hanging --topic orders\n  \
-             kafka-transactions --bootstrap-server localhost:9092 abort --topic orders --partition 0 --start-offset 42",
-        );
+    let command = args::command(
+        "kafka-transactions",
+        "Inspect transactions and abort hanging ones",
+    )
+    .args(connection_args())
+    .arg(COMMANDS.arg())
+    .args([
+        value(
+            "transactional-id",
+            "ID",
+            "Transactional ID. For describe and force-terminate",
+        )
+        .alias("transactionalId"),
+        value(
+            "topic",
+            "TOPIC",
+            "Topic name. For describe-producers, abort and find-hanging",
+        ),
+        value(
+            "partition",
+            "N",
+            "Partition number. For describe-producers, abort and find-hanging",
+        ),
+        value(
+            "broker-id",
+            "ID",
+            "Broker to query. For describe-producers, which defaults to the leader, and \
+             find-hanging",
+        ),
+        value(
+            "start-offset",
+            "OFFSET",
+            "First offset of the transaction to abort",
+        ),
+        value(
+            "producer-id",
+            "ID",
+            "Producer ID, instead of --start-offset for brokers before Kafka 3.0 (abort)",
+        ),
+        value(
+            "producer-epoch",
+            "N",
+            "Producer epoch, with --producer-id (abort)",
+        ),
+        value(
+            "coordinator-epoch",
+            "N",
+            "Coordinator epoch, with --producer-id (abort)",
+        ),
+        value(
+            "duration-filter",
+            "MS",
+            "List only transactions running longer than this, in milliseconds or with a unit such \
+             as 10m",
+        ),
+        value(
+            "transactional-id-pattern",
+            "REGEX",
+            "List only transactional IDs that match a regular expression",
+        ),
+        value(
+            "max-transaction-timeout",
+            "MINUTES",
+            "Minimum age of a hanging transaction, in minutes or with a unit such as 2h \
+             (find-hanging) [default: 15]",
+        ),
+        flag("dry-run", "Preview abort or force-terminate"),
+    ])
+    .after_help(
+        "Examples:\n  kafka-transactions --bootstrap-server localhost:9092 \
+         list\n  kafka-transactions --bootstrap-server localhost:9092 find-hanging --topic \
+         orders\n  kafka-transactions --bootstrap-server localhost:9092 abort --topic orders \
+         --partition 0 --start-offset 42",
+    );
     args::with_general_args(command).mut_arg("version", |version| version.alias("v"))
 }
 
@@ -97,8 +176,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if command == FORCE_TERMINATE && session.compat() {
         return Err(Usage(format!("invalid choice: '{command}'")).into());
     }
-    if let Some(missing) = required_flags(command).iter().find(|option| !options.has(option)) {
-        return Err(options.mistake(format!("argument --{missing} is required"), format!("--{missing} is missing")).into());
+    if let Some(missing) = required_flags(command)
+        .iter()
+        .find(|option| !options.has(option))
+    {
+        return Err(options
+            .mistake(
+                format!("argument --{missing} is required"),
+                format!("--{missing} is missing"),
+            )
+            .into());
     }
     if !connect::has_servers(session, options) {
         return Err(Usage::new("argument --bootstrap-server is required").into());
@@ -114,14 +201,20 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         match work {
             Action::List(filter) => list(session, &admin, &filter).await,
             Action::Describe(id) => describe(session, &admin, &id).await,
-            Action::DescribeProducers(partition, broker) => describe_producers(session, &admin, &partition, broker).await,
-            Action::Abort(partition, transaction) => abort(session, options, &admin, partition, transaction).await,
+            Action::DescribeProducers(partition, broker) => {
+                describe_producers(session, &admin, &partition, broker).await
+            }
+            Action::Abort(partition, transaction) => {
+                abort(session, options, &admin, partition, transaction).await
+            }
             Action::FindHanging(search) => hanging::find(session, &admin, &search).await,
             Action::ForceTerminate(id) => force_terminate(session, options, &admin, &id).await,
         }
     });
     match result {
-        Err(error) if session.compat() && connect::is_unresolvable(&error) => Err(client_creation_error(&error)),
+        Err(error) if session.compat() && connect::is_unresolvable(&error) => {
+            Err(client_creation_error(&error))
+        }
         other => other,
     }
 }
@@ -130,17 +223,27 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 fn client_creation_error(error: &anyhow::Error) -> anyhow::Error {
     let message = java_exception::message(error);
     let text = match error.downcast_ref::<ConnectError>() {
-        Some(ConnectError::File { .. }) => format!("Failed to load admin client properties: {message}. {DEBUG_HINT}"),
-        _ => format!("Exception in thread \"main\" org.apache.kafka.common.KafkaException: {message}"),
+        Some(ConnectError::File { .. }) => {
+            format!("Failed to load admin client properties: {message}. {DEBUG_HINT}")
+        }
+        _ => format!(
+            "Exception in thread \"main\" org.apache.kafka.common.KafkaException: {message}"
+        ),
     };
-    Failure::new(text).with_java_exception(java_exception::from_error(error)).into()
+    Failure::new(text)
+        .with_java_exception(java_exception::from_error(error))
+        .into()
 }
 
 const DEBUG_HINT: &str = "Enable debug logging for additional detail.";
 
 enum Transaction {
     StartOffset(i64),
-    Producer { id: i64, epoch: i16, coordinator_epoch: i32 },
+    Producer {
+        id: i64,
+        epoch: i16,
+        coordinator_epoch: i32,
+    },
 }
 
 enum Action {
@@ -154,22 +257,39 @@ enum Action {
 
 /// Returns the last value of an option as a number, as argparse4j does.
 fn parse_number<T: FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage> {
-    options.last(name).map(|value| value.parse().map_err(|_| options.not_a_number(name, value))).transpose()
+    options
+        .last(name)
+        .map(|value| value.parse().map_err(|_| options.not_a_number(name, value)))
+        .transpose()
 }
 
 /// Parses an option as milliseconds. A plain number is multiplied by `unit_ms`.
-fn duration_ms(session: &Session, options: &Options, name: &str, unit_ms: i64) -> Result<Option<i64>, Usage> {
-    let Some(text) = options.last(name) else { return Ok(None) };
+fn duration_ms(
+    session: &Session,
+    options: &Options,
+    name: &str,
+    unit_ms: i64,
+) -> Result<Option<i64>, Usage> {
+    let Some(text) = options.last(name) else {
+        return Ok(None);
+    };
     match text.parse::<i64>() {
         Ok(number) => Ok(Some(number.saturating_mul(unit_ms))),
         Err(_) if session.compat() => Err(options.not_a_number(name, text)),
-        Err(_) => time::duration_ms(text).map(Some).map_err(|error| Usage(format!("--{name}: {error}"))),
+        Err(_) => time::duration_ms(text)
+            .map(Some)
+            .map_err(|error| Usage(format!("--{name}: {error}"))),
     }
 }
 
 impl Action {
     fn read(session: &Session, options: &Options, command: &str) -> anyhow::Result<Action> {
-        let id = || options.last("transactional-id").unwrap_or_default().to_owned();
+        let id = || {
+            options
+                .last("transactional-id")
+                .unwrap_or_default()
+                .to_owned()
+        };
         let partition = parse_number::<i32>(options, "partition")?;
         let topic = options.last("topic").unwrap_or_default();
         let topic_partition = TopicPartition::new(topic, partition.unwrap_or_default());
@@ -177,7 +297,9 @@ impl Action {
         Ok(match command {
             "list" => Action::List(ListTransactionsFilter {
                 longer_than_ms: duration_ms(session, options, "duration-filter", 1)?,
-                transactional_id_pattern: options.last("transactional-id-pattern").map(str::to_owned),
+                transactional_id_pattern: options
+                    .last("transactional-id-pattern")
+                    .map(str::to_owned),
                 ..Default::default()
             }),
             "describe" => Action::Describe(id()),
@@ -186,14 +308,25 @@ impl Action {
             "find-hanging" => {
                 let topic = options.last("topic").map(str::to_owned);
                 if session.compat() && topic.is_none() && broker.is_none() {
-                    let text = "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search";
+                    let text = "The `find-hanging` command requires either --topic or --broker-id \
+                                to limit the scope of the search";
                     return Err(Failure::new(text).into());
                 }
                 if partition.is_some() && topic.is_none() {
-                    return Err(Failure::new("The --partition argument requires --topic to be provided").into());
+                    return Err(Failure::new(
+                        "The --partition argument requires --topic to be provided",
+                    )
+                    .into());
                 }
-                let older_than_ms = duration_ms(session, options, "max-transaction-timeout", 60_000)?.unwrap_or(15 * 60_000);
-                Action::FindHanging(hanging::Search { topic, partition, broker, older_than_ms })
+                let older_than_ms =
+                    duration_ms(session, options, "max-transaction-timeout", 60_000)?
+                        .unwrap_or(15 * 60_000);
+                Action::FindHanging(hanging::Search {
+                    topic,
+                    partition,
+                    broker,
+                    older_than_ms,
+                })
             }
             _ => Action::ForceTerminate(id()),
         })
@@ -202,29 +335,46 @@ impl Action {
 
 impl Transaction {
     fn read(options: &Options) -> anyhow::Result<Transaction> {
-        let (start_offset, id) = (parse_number(options, "start-offset")?, parse_number(options, "producer-id")?);
+        let (start_offset, id) = (
+            parse_number(options, "start-offset")?,
+            parse_number(options, "producer-id")?,
+        );
         if let Some(offset) = start_offset {
             return Ok(Transaction::StartOffset(offset));
         }
         let Some(id) = id else {
-            let text = "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with \
-                        --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)";
+            let text = "The transaction to abort must be identified either with --start-offset \
+                        (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and \
+                        --coordinator-epoch (for older brokers)";
             return Err(Failure::new(text).into());
         };
         let missing = |name: &str| Failure::new(format!("Missing required argument --{name}"));
-        let epoch = parse_number(options, "producer-epoch")?.ok_or_else(|| missing("producer-epoch"))?;
-        let coordinator_epoch: i32 = parse_number(options, "coordinator-epoch")?.ok_or_else(|| missing("coordinator-epoch"))?;
+        let epoch =
+            parse_number(options, "producer-epoch")?.ok_or_else(|| missing("producer-epoch"))?;
+        let coordinator_epoch: i32 = parse_number(options, "coordinator-epoch")?
+            .ok_or_else(|| missing("coordinator-epoch"))?;
         // A producer's first transaction has coordinator epoch -1. Send 0, the lowest valid epoch.
-        Ok(Transaction::Producer { id, epoch, coordinator_epoch: coordinator_epoch.max(0) })
+        Ok(Transaction::Producer {
+            id,
+            epoch,
+            coordinator_epoch: coordinator_epoch.max(0),
+        })
     }
 }
 
 /// Builds the error for the failed operation `what`. `kafkas` is the Java client's message.
-fn to_user_error(session: &Session, what: impl Display, error: ClientError, kafkas: impl Into<String>) -> anyhow::Error {
+fn to_user_error(
+    session: &Session,
+    what: impl Display,
+    error: ClientError,
+    kafkas: impl Into<String>,
+) -> anyhow::Error {
     if !session.compat() {
         return anyhow::Error::new(error).context(what.to_string());
     }
-    Failure::new(format!("{what}: {}. {DEBUG_HINT}", kafkas.into())).caused_by(&error).into()
+    Failure::new(format!("{what}: {}. {DEBUG_HINT}", kafkas.into()))
+        .caused_by(&error)
+        .into()
 }
 
 /// Returns the error message that Kafka's Java client would report.
@@ -242,25 +392,47 @@ const LIST_COLUMNS: [Column; 4] = [
     text("TransactionState", "state", "STATE"),
 ];
 
-async fn list(session: &mut Session, admin: &Admin, filter: &ListTransactionsFilter) -> anyhow::Result<Exit> {
+async fn list(
+    session: &mut Session,
+    admin: &Admin,
+    filter: &ListTransactionsFilter,
+) -> anyhow::Result<Exit> {
     let what = "Failed to list transactions";
-    let listed = session.with_progress("Listing transactions", admin.list_transactions(filter)).await;
-    let listed = listed.map_err(|error| to_user_error(session, what, error.clone(), kafkas_message(&error)))?;
+    let listed = session
+        .with_progress("Listing transactions", admin.list_transactions(filter))
+        .await;
+    let listed = listed
+        .map_err(|error| to_user_error(session, what, error.clone(), kafkas_message(&error)))?;
     let mut exit = Exit::SUCCESS;
     let mut rows = Vec::new();
     for (broker, result) in listed {
         match result {
             Ok(mut listings) => {
                 listings.shared_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-                let row =
-                    |it: TransactionListing| vec![json!(it.transactional_id), json!(broker), json!(it.producer_id), json!(it.state.name())];
+                let row = |it: TransactionListing| {
+                    vec![
+                        json!(it.transactional_id),
+                        json!(broker),
+                        json!(it.producer_id),
+                        json!(it.state.name()),
+                    ]
+                };
                 rows.extend(listings.into_iter().map(row));
             }
             Err(error) if session.compat() => {
-                let words = format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
+                let words = format!(
+                    "ListTransactions request sent to broker {broker} failed with an unexpected \
+                     exception"
+                );
                 return Err(to_user_error(session, what, error, words));
             }
-            Err(error) => exit = session.report(&Failure::new(format!("broker {broker}: {error}")).caused_by(&error).into()),
+            Err(error) => {
+                exit = session.report(
+                    &Failure::new(format!("broker {broker}: {error}"))
+                        .caused_by(&error)
+                        .into(),
+                )
+            }
         }
     }
     report::print(session, &LIST_COLUMNS, rows)?;
@@ -279,9 +451,15 @@ const DESCRIBE_COLUMNS: [Column; 9] = [
     text("TopicPartitions", "partitions", "PARTITIONS"),
 ];
 
-async fn fetch_transaction(session: &Session, admin: &Admin, id: &str) -> anyhow::Result<TransactionDescription> {
+async fn fetch_transaction(
+    session: &Session,
+    admin: &Admin,
+    id: &str,
+) -> anyhow::Result<TransactionDescription> {
     let ids = [id.to_owned()];
-    let mut results = session.with_progress("Asking the coordinator", admin.describe_transactions(&ids)).await;
+    let mut results = session
+        .with_progress("Asking the coordinator", admin.describe_transactions(&ids))
+        .await;
     let missing = || Err(ErrorCode::UnknownServerError.into());
     results.remove(id).unwrap_or_else(missing).map_err(|error| {
         if !session.compat() && error.is(ErrorCode::TransactionalIdNotFound) {
@@ -296,17 +474,30 @@ async fn fetch_transaction(session: &Session, admin: &Admin, id: &str) -> anyhow
             _ => "due to unexpected error",
         };
         let words = match &error {
-            ClientError::Api(_) => format!("DescribeTransactions request for transactionalId `{id}` failed {reason}"),
+            ClientError::Api(_) => {
+                format!("DescribeTransactions request for transactionalId `{id}` failed {reason}")
+            }
             other => other.to_string(),
         };
-        to_user_error(session, format_args!("Failed to describe transaction state of transactional-id `{id}`"), error, words)
+        to_user_error(
+            session,
+            format_args!("Failed to describe transaction state of transactional-id `{id}`"),
+            error,
+            words,
+        )
     })
 }
 
 async fn describe(session: &mut Session, admin: &Admin, id: &str) -> anyhow::Result<Exit> {
     let it = fetch_transaction(session, admin, id).await?;
-    let duration = it.transaction_start_time_ms.map(|start| SystemClock::new().now_ms() - start);
-    let partitions: Vec<String> = it.topic_partitions.iter().map(ToString::to_string).collect();
+    let duration = it
+        .transaction_start_time_ms
+        .map(|start| SystemClock::new().now_ms() - start);
+    let partitions: Vec<String> = it
+        .topic_partitions
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     let row = vec![
         json!(it.coordinator_id),
         json!(id),
@@ -325,43 +516,94 @@ async fn describe(session: &mut Session, admin: &Admin, id: &str) -> anyhow::Res
 const PRODUCER_COLUMNS: [Column; 6] = [
     number("ProducerId", "producerId", "PRODUCER"),
     number("ProducerEpoch", "producerEpoch", "EPOCH"),
-    number("LatestCoordinatorEpoch", "coordinatorEpoch", "COORDINATOR-EPOCH").or_minus_one().optional(),
+    number(
+        "LatestCoordinatorEpoch",
+        "coordinatorEpoch",
+        "COORDINATOR-EPOCH",
+    )
+    .or_minus_one()
+    .optional(),
     number("LastSequence", "lastSequence", "LAST-SEQUENCE").optional(),
     time_column("LastTimestamp", "lastTimestamp", "LAST-WRITE"),
-    number("CurrentTransactionStartOffset", "transactionStartOffset", "TRANSACTION-START"),
+    number(
+        "CurrentTransactionStartOffset",
+        "transactionStartOffset",
+        "TRANSACTION-START",
+    ),
 ];
 
 /// Returns the message of Kafka's client for a partition whose producers cannot be described.
-fn producers_message(partition: &TopicPartition, broker: Option<i32>, error: &ClientError) -> String {
+fn producers_message(
+    partition: &TopicPartition,
+    broker: Option<i32>,
+    error: &ClientError,
+) -> String {
     match (error, broker) {
-        (ClientError::Api(ApiError { code: ErrorCode::NotLeaderOrFollower, .. }), Some(broker)) => {
-            format!("Failed to describe active producers for partition {partition} on brokerId {broker}")
+        (
+            ClientError::Api(ApiError {
+                code: ErrorCode::NotLeaderOrFollower,
+                ..
+            }),
+            Some(broker),
+        ) => {
+            format!(
+                "Failed to describe active producers for partition {partition} on brokerId {broker}"
+            )
         }
-        (ClientError::Api(ApiError { code: ErrorCode::TopicAuthorizationFailed, .. }), _) => {
+        (
+            ClientError::Api(ApiError {
+                code: ErrorCode::TopicAuthorizationFailed,
+                ..
+            }),
+            _,
+        ) => {
             let topic = &partition.topic;
-            format!("Failed to describe active producers for partition {partition} due to authorization failure on topic `{topic}`")
+            format!(
+                "Failed to describe active producers for partition {partition} due to \
+                 authorization failure on topic `{topic}`"
+            )
         }
-        (ClientError::Api(_), _) => format!("Failed to describe active producers for partition {partition} due to unexpected error"),
+        (ClientError::Api(_), _) => format!(
+            "Failed to describe active producers for partition {partition} due to unexpected error"
+        ),
         (other, _) => other.to_string(),
     }
 }
 
-async fn producers(admin: &Admin, partitions: &[TopicPartition], broker: Option<i32>) -> Results<TopicPartition, Vec<ProducerState>> {
+async fn producers(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    broker: Option<i32>,
+) -> Results<TopicPartition, Vec<ProducerState>> {
     match broker {
         Some(broker) => admin.describe_producers_on(broker, partitions).await,
         None => admin.describe_producers(partitions).await,
     }
 }
 
-async fn describe_producers(session: &mut Session, admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> anyhow::Result<Exit> {
+async fn describe_producers(
+    session: &mut Session,
+    admin: &Admin,
+    partition: &TopicPartition,
+    broker: Option<i32>,
+) -> anyhow::Result<Exit> {
     ottla_cli::brokers::require_online(session, admin, broker).await?;
     let asking = producers(admin, std::slice::from_ref(partition), broker);
     let mut results = session.with_progress("Asking the broker", asking).await;
-    let states = results.remove(partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into())).map_err(|error| {
-        let place = broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
-        let words = producers_message(partition, broker, &error);
-        to_user_error(session, format_args!("Failed to describe producers for partition {partition} on {place}"), error, words)
-    })?;
+    let states = results
+        .remove(partition)
+        .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
+        .map_err(|error| {
+            let place =
+                broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
+            let words = producers_message(partition, broker, &error);
+            to_user_error(
+                session,
+                format_args!("Failed to describe producers for partition {partition} on {place}"),
+                error,
+                words,
+            )
+        })?;
     let row = |it: &ProducerState| {
         vec![
             json!(it.producer_id),
@@ -385,19 +627,41 @@ async fn abort(
     transaction: Transaction,
 ) -> anyhow::Result<Exit> {
     let (producer_id, producer_epoch, coordinator_epoch) = match transaction {
-        Transaction::Producer { id, epoch, coordinator_epoch } => (id, epoch, coordinator_epoch),
+        Transaction::Producer {
+            id,
+            epoch,
+            coordinator_epoch,
+        } => (id, epoch, coordinator_epoch),
         Transaction::StartOffset(offset) => {
             let mut results = producers(admin, std::slice::from_ref(&topic_partition), None).await;
-            let states = results.remove(&topic_partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
+            let states = results
+                .remove(&topic_partition)
+                .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
             let states = states.map_err(|error| {
                 let words = producers_message(&topic_partition, None, &error);
-                to_user_error(session, format_args!("Failed to validate producer state for partition {topic_partition}"), error, words)
+                to_user_error(
+                    session,
+                    format_args!(
+                        "Failed to validate producer state for partition {topic_partition}"
+                    ),
+                    error,
+                    words,
+                )
             })?;
-            let Some(found) = states.iter().find(|state| state.current_transaction_start_offset == Some(offset)) else {
-                let text = format!("Could not find any open transactions starting at offset {offset} on partition {topic_partition}");
+            let Some(found) = states
+                .iter()
+                .find(|state| state.current_transaction_start_offset == Some(offset))
+            else {
+                let text = format!(
+                    "Could not find any open transactions starting at offset {offset} on partition \
+                     {topic_partition}"
+                );
                 let failure = Failure::new(text);
-                let open: Vec<String> =
-                    states.iter().filter_map(|state| state.current_transaction_start_offset).map(|offset| offset.to_string()).collect();
+                let open: Vec<String> = states
+                    .iter()
+                    .filter_map(|state| state.current_transaction_start_offset)
+                    .map(|offset| offset.to_string())
+                    .collect();
                 return Err(match &open[..] {
                     _ if session.compat() => failure,
                     [] => failure.advise("the partition has no open transaction"),
@@ -405,17 +669,29 @@ async fn abort(
                 }
                 .into());
             };
-            (found.producer_id, found.producer_epoch as i16, found.coordinator_epoch.unwrap_or(0))
+            (
+                found.producer_id,
+                found.producer_epoch as i16,
+                found.coordinator_epoch.unwrap_or(0),
+            )
         }
     };
     let what = format!("the transaction of producer {producer_id} in {topic_partition}");
     if options.has("dry-run") {
         return print_dry_run(session, &what, "aborted");
     }
-    if !session.confirm(&format!("Abort {what}, regardless of its coordinator's state?"), false)? {
+    if !session.confirm(
+        &format!("Abort {what}, regardless of its coordinator's state?"),
+        false,
+    )? {
         return Ok(Exit::FAILURE);
     }
-    let spec = AbortTransactionSpec { topic_partition, producer_id, producer_epoch, coordinator_epoch };
+    let spec = AbortTransactionSpec {
+        topic_partition,
+        producer_id,
+        producer_epoch,
+        coordinator_epoch,
+    };
     admin.abort_transaction(&spec).await.map_err(|error| {
         let AbortTransactionSpec { topic_partition, producer_id, producer_epoch, coordinator_epoch } = &spec;
         let spec = format!(
@@ -427,7 +703,8 @@ async fn abort(
                 ErrorCode::ClusterAuthorizationFailed => "due to cluster authorization error".to_owned(),
                 ErrorCode::InvalidProducerEpoch => "due an invalid producer epoch".to_owned(),
                 ErrorCode::TransactionCoordinatorFenced => {
-                    format!("since the provided coordinator epoch {coordinator_epoch} has been fenced by the active coordinator")
+                    format!("since the provided coordinator epoch {coordinator_epoch} has been \
+                             fenced by the active coordinator")
                 }
                 _ => format!("due to unexpected error: {}", error.message()),
             },
@@ -440,31 +717,54 @@ async fn abort(
     print_done(session, &what, "aborted")
 }
 
-async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin, id: &str) -> anyhow::Result<Exit> {
+async fn force_terminate(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    id: &str,
+) -> anyhow::Result<Exit> {
     let what = format!("the transaction of '{id}'");
     if !session.compat() {
         // Check that the transactional id exists, because the next request would create it.
         let found = fetch_transaction(session, admin, id).await?;
         if options.has("dry-run") {
-            return print_dry_run(session, &format!("{what}, which is {},", found.state.name()), "ended");
+            return print_dry_run(
+                session,
+                &format!("{what}, which is {},", found.state.name()),
+                "ended",
+            );
         }
     }
     if !session.confirm(&format!("End {what} and fence its producer?"), false)? {
         return Ok(Exit::FAILURE);
     }
     let ending = admin.force_terminate_transaction(id);
-    session.with_progress("Ending the transaction", ending).await.map_err(|error| {
-        let reason = match error.code() {
-            Some(ErrorCode::ClusterAuthorizationFailed) => "due to cluster authorization failure",
-            Some(ErrorCode::TransactionalIdAuthorizationFailed) => "due to transactional ID authorization failure",
-            _ => "due to unexpected error",
-        };
-        let words = match &error {
-            ClientError::Api(_) => format!("InitProducerId request for transactionalId `{id}` failed {reason}"),
-            other => other.to_string(),
-        };
-        to_user_error(session, format_args!("Failed to force terminate transactionalId `{id}`"), error, words)
-    })?;
+    session
+        .with_progress("Ending the transaction", ending)
+        .await
+        .map_err(|error| {
+            let reason = match error.code() {
+                Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    "due to cluster authorization failure"
+                }
+                Some(ErrorCode::TransactionalIdAuthorizationFailed) => {
+                    "due to transactional ID authorization failure"
+                }
+                _ => "due to unexpected error",
+            };
+            let words = match &error {
+                ClientError::Api(_) => {
+                    format!("InitProducerId request for transactionalId `{id}` failed {reason}")
+                }
+                other => other.to_string(),
+            };
+            to_user_error(
+                session,
+                format_args!("Failed to force terminate transactionalId `{id}`"),
+                error,
+                words,
+            )
+        })?;
     print_done(session, &what, "ended")
 }
 
@@ -477,7 +777,12 @@ fn print_done(session: &mut Session, what: &str, change: &str) -> anyhow::Result
     print_change(session, what, change, false)
 }
 
-fn print_change(session: &mut Session, what: &str, change: &str, is_dry_run: bool) -> anyhow::Result<Exit> {
+fn print_change(
+    session: &mut Session,
+    what: &str,
+    change: &str,
+    is_dry_run: bool,
+) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         print_json(session, &json!({"change": change, "dryRun": is_dry_run}))?;
     } else if is_dry_run {
@@ -490,5 +795,8 @@ fn print_change(session: &mut Session, what: &str, change: &str, is_dry_run: boo
 
 fn capitalised(text: &str) -> String {
     let mut characters = text.chars();
-    characters.next().map(|first| first.to_uppercase().chain(characters).collect()).unwrap_or_default()
+    characters
+        .next()
+        .map(|first| first.to_uppercase().chain(characters).collect())
+        .unwrap_or_default()
 }

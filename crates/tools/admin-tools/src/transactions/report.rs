@@ -22,27 +22,49 @@ pub(super) struct Column {
 }
 
 pub(super) const fn text(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
-    Column { kafkas, key, drawn: output::text(heading), absent: "None", is_time: false }
+    Column {
+        kafkas,
+        key,
+        drawn: output::text(heading),
+        absent: "None",
+        is_time: false,
+    }
 }
 
-pub(super) const fn number(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
-    Column { drawn: output::number(heading), ..text(kafkas, key, heading) }
+pub(super) const fn number(
+    kafkas: &'static str,
+    key: &'static str,
+    heading: &'static str,
+) -> Column {
+    Column {
+        drawn: output::number(heading),
+        ..text(kafkas, key, heading)
+    }
 }
 
 /// Creates an epoch-millisecond timestamp column.
 pub(super) const fn time(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
-    Column { is_time: true, ..text(kafkas, key, heading) }
+    Column {
+        is_time: true,
+        ..text(kafkas, key, heading)
+    }
 }
 
 impl Column {
     /// Prints -1 if there is no value, as Kafka does.
     pub(super) const fn or_minus_one(self) -> Column {
-        Column { absent: "-1", ..self }
+        Column {
+            absent: "-1",
+            ..self
+        }
     }
 
     /// Allows the table to leave out this column on a narrow terminal.
     pub(super) const fn optional(self) -> Column {
-        Column { drawn: self.drawn.optional(), ..self }
+        Column {
+            drawn: self.drawn.optional(),
+            ..self
+        }
     }
 }
 
@@ -51,27 +73,56 @@ fn plain(value: &Value, absent: &str) -> String {
     match value {
         Value::Null => absent.to_owned(),
         Value::String(text) => text.clone(),
-        Value::Array(items) => items.iter().map(|item| plain(item, absent)).collect::<Vec<_>>().join(","),
+        Value::Array(items) => items
+            .iter()
+            .map(|item| plain(item, absent))
+            .collect::<Vec<_>>()
+            .join(","),
         other => other.to_string(),
     }
 }
 
-pub(super) fn print(session: &mut Session, columns: &[Column], rows: Vec<Vec<Value>>) -> anyhow::Result<()> {
+pub(super) fn print(
+    session: &mut Session,
+    columns: &[Column],
+    rows: Vec<Vec<Value>>,
+) -> anyhow::Result<()> {
     match session.format() {
         Format::Plain => {
             let headings: Vec<&str> = columns.iter().map(|column| column.kafkas).collect();
-            let text = |row: Vec<Value>| row.iter().zip(columns).map(|(value, column)| plain(value, column.absent)).collect();
+            let text = |row: Vec<Value>| {
+                row.iter()
+                    .zip(columns)
+                    .map(|(value, column)| plain(value, column.absent))
+                    .collect()
+            };
             let rows: Vec<Vec<String>> = rows.into_iter().map(text).collect();
-            session.out.write_all(format_tab_table(&headings, &rows).as_bytes())?;
+            session
+                .out
+                .write_all(format_tab_table(&headings, &rows).as_bytes())?;
         }
         Format::Json => {
-            let named = |row: Vec<Value>| columns.iter().map(|column| column.key.to_owned()).zip(row).collect::<Map<String, Value>>();
+            let named = |row: Vec<Value>| {
+                columns
+                    .iter()
+                    .map(|column| column.key.to_owned())
+                    .zip(row)
+                    .collect::<Map<String, Value>>()
+            };
             print_json(session, &rows.into_iter().map(named).collect::<Vec<_>>())?;
         }
         Format::Table => {
-            let mut table = Table::new(columns.iter().map(|column| column.drawn).collect::<Vec<_>>());
+            let mut table = Table::new(
+                columns
+                    .iter()
+                    .map(|column| column.drawn)
+                    .collect::<Vec<_>>(),
+            );
             for row in rows {
-                let cell = |(value, column): (&Value, &Column)| match value.as_i64().filter(|_| column.is_time) {
+                let cell = |(value, column): (&Value, &Column)| match value
+                    .as_i64()
+                    .filter(|_| column.is_time)
+                {
                     Some(ms) => TableCell::from(time::local_text(ms)),
                     None => plain(value, "-").into(),
                 };

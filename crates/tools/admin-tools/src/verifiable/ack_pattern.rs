@@ -32,32 +32,61 @@ struct PendingAck {
 impl AckPattern {
     pub(super) fn parse(text: &str) -> Result<AckPattern, Usage> {
         let named = |word: &str| {
-            let found = TYPES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
-            found.ok_or_else(|| Usage(format!("--ack-pattern takes accept, release, reject and renew, not '{word}'")))
+            let found = TYPES
+                .into_iter()
+                .find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
+            found.ok_or_else(|| {
+                Usage(format!(
+                    "--ack-pattern takes accept, release, reject and renew, not '{word}'"
+                ))
+            })
         };
-        let types: Vec<NamedType> = text.trim_end_matches(',').split(',').map(named).collect::<Result<_, _>>()?;
-        if types.iter().all(|(_, kind)| *kind == AcknowledgeType::Renew) {
-            return Err(Usage::new("--ack-pattern needs a type besides renew, or records would be renewed forever"));
+        let types: Vec<NamedType> = text
+            .trim_end_matches(',')
+            .split(',')
+            .map(named)
+            .collect::<Result<_, _>>()?;
+        if types
+            .iter()
+            .all(|(_, kind)| *kind == AcknowledgeType::Renew)
+        {
+            return Err(Usage::new(
+                "--ack-pattern needs a type besides renew, or records would be renewed forever",
+            ));
         }
-        Ok(AckPattern { types, open: Mutex::default() })
+        Ok(AckPattern {
+            types,
+            open: Mutex::default(),
+        })
     }
 
     /// Returns the acknowledge type for a newly delivered record.
     pub(super) fn choose(&self, partition: i32, offset: i64) -> AcknowledgeType {
         let mut open = self.open.lock();
         let record = open.entry((partition, offset)).or_default();
-        let (name, kind) = self.types[(usize::try_from(offset).unwrap_or(0) + record.renewals) % self.types.len()];
-        record.renewals = if kind == AcknowledgeType::Renew { record.renewals + 1 } else { 0 };
+        let (name, kind) =
+            self.types[(usize::try_from(offset).unwrap_or(0) + record.renewals) % self.types.len()];
+        record.renewals = if kind == AcknowledgeType::Renew {
+            record.renewals + 1
+        } else {
+            0
+        };
         record.unanswered.push_back(name);
         kind
     }
 
     /// Records the broker's response for these offsets, and returns the count per acknowledge type.
-    pub(super) fn record_response(&self, partition: i32, offsets: &[i64]) -> BTreeMap<&'static str, u64> {
+    pub(super) fn record_response(
+        &self,
+        partition: i32,
+        offsets: &[i64],
+    ) -> BTreeMap<&'static str, u64> {
         let mut open = self.open.lock();
         let mut counts = BTreeMap::new();
         for &offset in offsets {
-            let Some(record) = open.get_mut(&(partition, offset)) else { continue };
+            let Some(record) = open.get_mut(&(partition, offset)) else {
+                continue;
+            };
             if let Some(name) = record.unanswered.pop_front() {
                 *counts.entry(name).or_default() += 1;
             }

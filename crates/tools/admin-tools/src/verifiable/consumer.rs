@@ -14,42 +14,86 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
+use ottla_client::consumer::{
+    Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent,
+};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
 use super::events::{Emitter, Events};
 
-pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-verifiable-consumer",
+    parser: Parser::Argparse4j,
+    command,
+    run,
+};
 
 /// The default close timeout, as in Kafka's consumer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
-    let command = args::command("kafka-verifiable-consumer", "Consume a topic and print consumer events as JSON")
-        .args(connection_args())
-        .args([file("consumer.config", "Deprecated alias for --command-config").hide(true)])
-        .next_help_heading("Source")
-        .args([
-            value("topic", "TOPIC", "Topic name"),
-            value("max-messages", "N", "Exit after this many records. The default, -1, means no limit"),
-            value("reset-policy", "POLICY", "Offset reset policy [default: earliest]. One of earliest, latest or none"),
-            flag("verbose", "Print each record"),
-        ])
-        .next_help_heading("Group")
-        .args([
-            value("group-id", "GROUP", "Consumer group ID"),
-            value("group-instance-id", "ID", "Instance ID for static membership"),
-            value("group-protocol", "PROTOCOL", "Group protocol: classic (default) or consumer"),
-            value("group-remote-assignor", "NAME", "Server-side assignor for the consumer protocol"),
-            value("assignment-strategy", "CLASS", "Assignor for the classic protocol [default: RangeAssignor]"),
-            value("session-timeout", "MS", "Consumer session timeout"),
-            flag("enable-autocommit", "Commit periodically instead of after each fetch"),
-            value("close-timeout", "MS", "Timeout for the final commit and for leaving the group [default: 30000]"),
-        ])
-        .after_help("Example:\n  kafka-verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100");
+    let command = args::command(
+        "kafka-verifiable-consumer",
+        "Consume a topic and print consumer events as JSON",
+    )
+    .args(connection_args())
+    .args([file("consumer.config", "Deprecated alias for --command-config").hide(true)])
+    .next_help_heading("Source")
+    .args([
+        value("topic", "TOPIC", "Topic name"),
+        value(
+            "max-messages",
+            "N",
+            "Exit after this many records. The default, -1, means no limit",
+        ),
+        value(
+            "reset-policy",
+            "POLICY",
+            "Offset reset policy [default: earliest]. One of earliest, latest or none",
+        ),
+        flag("verbose", "Print each record"),
+    ])
+    .next_help_heading("Group")
+    .args([
+        value("group-id", "GROUP", "Consumer group ID"),
+        value(
+            "group-instance-id",
+            "ID",
+            "Instance ID for static membership",
+        ),
+        value(
+            "group-protocol",
+            "PROTOCOL",
+            "Group protocol: classic (default) or consumer",
+        ),
+        value(
+            "group-remote-assignor",
+            "NAME",
+            "Server-side assignor for the consumer protocol",
+        ),
+        value(
+            "assignment-strategy",
+            "CLASS",
+            "Assignor for the classic protocol [default: RangeAssignor]",
+        ),
+        value("session-timeout", "MS", "Consumer session timeout"),
+        flag(
+            "enable-autocommit",
+            "Commit periodically instead of after each fetch",
+        ),
+        value(
+            "close-timeout",
+            "MS",
+            "Timeout for the final commit and for leaving the group [default: 30000]",
+        ),
+    ])
+    .after_help(
+        "Example:\n  kafka-verifiable-consumer --bootstrap-server localhost:9092 --topic test \
+         --group-id g --max-messages 100",
+    );
     args::with_general_args(command)
 }
 
@@ -73,24 +117,54 @@ impl Request {
         let protocol = options.value("group-protocol")?.unwrap_or("classic");
         let by_broker = protocol.eq_ignore_ascii_case("consumer");
         if !by_broker && !protocol.eq_ignore_ascii_case("classic") {
-            return Err(Usage(format!("--group-protocol takes classic or consumer, not '{protocol}'")).into());
+            return Err(Usage(format!(
+                "--group-protocol takes classic or consumer, not '{protocol}'"
+            ))
+            .into());
         }
-        let strategy = options.value("assignment-strategy")?.unwrap_or("org.apache.kafka.clients.consumer.RangeAssignor");
+        let strategy = options
+            .value("assignment-strategy")?
+            .unwrap_or("org.apache.kafka.clients.consumer.RangeAssignor");
         // As in Kafka's tool, even the defaults of these flags override the config file.
         let mut settings = vec![
-            ("group.id", options.value("group-id")?.unwrap_or_default().to_owned()),
+            (
+                "group.id",
+                options.value("group-id")?.unwrap_or_default().to_owned(),
+            ),
             ("group.protocol", protocol.to_ascii_lowercase()),
-            ("enable.auto.commit", options.has("enable-autocommit").to_string()),
-            ("auto.offset.reset", options.value("reset-policy")?.unwrap_or("earliest").to_owned()),
+            (
+                "enable.auto.commit",
+                options.has("enable-autocommit").to_string(),
+            ),
+            (
+                "auto.offset.reset",
+                options
+                    .value("reset-policy")?
+                    .unwrap_or("earliest")
+                    .to_owned(),
+            ),
         ];
         if by_broker {
-            settings.extend(options.value("group-remote-assignor")?.map(|name| ("group.remote.assignor", name.to_owned())));
+            settings.extend(
+                options
+                    .value("group-remote-assignor")?
+                    .map(|name| ("group.remote.assignor", name.to_owned())),
+            );
         } else {
             settings.push(("partition.assignment.strategy", strategy.to_owned()));
         }
         settings.extend(session_timeout.map(|ms| ("session.timeout.ms", ms.to_string())));
-        settings.extend(options.value("group-instance-id")?.map(|id| ("group.instance.id", id.to_owned())));
-        let mut builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config", "consumer.config"])?;
+        settings.extend(
+            options
+                .value("group-instance-id")?
+                .map(|id| ("group.instance.id", id.to_owned())),
+        );
+        let mut builder = connect::client_builder(
+            session,
+            options,
+            ClientKind::Consumer,
+            ["command-config", "consumer.config"],
+        )?;
         for (name, value) in settings {
             builder = builder.flag(name, value);
         }
@@ -101,7 +175,9 @@ impl Request {
             max_messages: usize::try_from(max_messages).ok(),
             verbose: options.has("verbose"),
             commits: !options.has("enable-autocommit"),
-            close_within: options.parsed::<u32>("close-timeout")?.map_or(CLOSE_TIMEOUT, |ms| Duration::from_millis(ms.into())),
+            close_within: options
+                .parsed::<u32>("close-timeout")?
+                .map_or(CLOSE_TIMEOUT, |ms| Duration::from_millis(ms.into())),
             config,
         })
     }
@@ -109,7 +185,11 @@ impl Request {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(consume(session, &request));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -137,7 +217,9 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     };
     let listening = emitter.clone();
     consumer.set_rebalance_listener(Box::new(move |event| match event {
-        RebalanceEvent::Assigned(partitions) => listening.emit("partitions_assigned", partitions_json(partitions)),
+        RebalanceEvent::Assigned(partitions) => {
+            listening.emit("partitions_assigned", partitions_json(partitions))
+        }
         // Report lost partitions as revoked, like Java's default `onPartitionsLost`.
         RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
             listening.emit("partitions_revoked", partitions_json(partitions))
@@ -190,7 +272,12 @@ fn partition_json<const N: usize>(partition: &TopicPartition, more: [(&str, i64)
 }
 
 /// Consumes until the record limit, a closed stdout or a signal. Returns the signal's exit code.
-async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: &mut Signals) -> Result<Option<Exit>, ConsumerError> {
+async fn read(
+    request: &Request,
+    consumer: &Consumer,
+    events: &Events,
+    signals: &mut Signals,
+) -> Result<Option<Exit>, ConsumerError> {
     let emitter = events.emitter();
     consumer.subscribe([request.topic.as_str()])?;
     let mut left = request.max_messages.unwrap_or(usize::MAX);
@@ -211,20 +298,30 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
             let printed = if events.is_broken() { 0 } else { wanted - left };
             for run in records[printed..].chunk_by(same_partition).rev() {
                 // Seek fails only for lost partitions, whose offsets are not committed.
-                let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
+                let _ = consumer.seek(
+                    &TopicPartition::new(&*run[0].topic, run[0].partition),
+                    run[0].offset,
+                );
             }
         } else if !events.is_broken() {
-            let committed = match signals.run_deferring_signal(request.close_within, consumer.commit_sync_offsets(&offsets)).await {
+            let committed = match signals
+                .run_deferring_signal(request.close_within, consumer.commit_sync_offsets(&offsets))
+                .await
+            {
                 Ok(committed) => committed,
                 Err(exit) => return Ok(Some(exit)),
             };
-            let offsets: Vec<Value> =
-                offsets.iter().map(|(partition, next)| partition_json(partition, [("offset", next.offset)])).collect();
+            let offsets: Vec<Value> = offsets
+                .iter()
+                .map(|(partition, next)| partition_json(partition, [("offset", next.offset)]))
+                .collect();
             emitter.emit(
                 "offsets_committed",
                 match committed {
                     Ok(()) => json!({"offsets": offsets, "success": true}),
-                    Err(error) => json!({"offsets": offsets, "error": error.to_string(), "success": false}),
+                    Err(error) => {
+                        json!({"offsets": offsets, "error": error.to_string(), "success": false})
+                    }
                 },
             );
         }
@@ -246,16 +343,25 @@ fn emit_records(
     let mut partitions = Vec::new();
     for run in records.chunk_by(same_partition) {
         let run = &run[..run.len().min(*left)];
-        let (Some(first), Some(last)) = (run.first(), run.last()) else { break };
+        let (Some(first), Some(last)) = (run.first(), run.last()) else {
+            break;
+        };
         *left -= run.len();
         let partition = TopicPartition::new(&*first.topic, first.partition);
-        let summary = [("count", run.len() as i64), ("minOffset", first.offset), ("maxOffset", last.offset)];
+        let summary = [
+            ("count", run.len() as i64),
+            ("minOffset", first.offset),
+            ("maxOffset", last.offset),
+        ];
         partitions.push(partition_json(&partition, summary));
         offsets.insert(partition, OffsetAndMetadata::from(last.offset + 1));
         for record in run.iter().filter(|_| verbose) {
             super::emit_record(emitter, record);
         }
     }
-    emitter.emit("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    emitter.emit(
+        "records_consumed",
+        json!({"count": records.len(), "partitions": partitions}),
+    );
     offsets
 }

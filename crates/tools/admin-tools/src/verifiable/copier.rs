@@ -19,44 +19,81 @@ use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::cluster::AutoCreate;
-use ottla_client::consumer::{CLOSE_TIMEOUT, Consumer, ConsumerGroupMetadata, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
+use ottla_client::consumer::{
+    CLOSE_TIMEOUT, Consumer, ConsumerGroupMetadata, ConsumerRecord, OffsetAndMetadata,
+    RebalanceEvent,
+};
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_client::{ClientConfig, ClientError, ClientKind, TransactionError};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::json;
 
-pub const TOOL: Tool = Tool { name: "kafka-transactional-message-copier", parser: Parser::Argparse4j, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-transactional-message-copier",
+    parser: Parser::Argparse4j,
+    command,
+    run,
+};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 /// High enough to survive a broker restart, while still giving up on permanent errors.
 const MAX_FAILURES_IN_A_ROW: u32 = 20;
 
 fn command() -> Command {
-    let command = args::command(TOOL.name, "Copy a partition in transactions, and print the progress as JSON")
-        .args(connection_args())
-        .mut_arg("bootstrap-server", |arg| arg.visible_alias("broker-list"))
-        .next_help_heading("Records")
-        .args([
-            value("input-topic", "TOPIC", "Topic to read from"),
-            value("input-partition", "N", "Partition to read from"),
-            value("output-topic", "TOPIC", "Topic to write to"),
-            value("max-messages", "N", "Exit after this many records. The default, -1, copies up to the current end of the input"),
-            value("consumer-group", "GROUP", "Group for the committed offsets [default: -1]"),
-            flag("group-mode", "Use the group's assignment instead of --input-partition"),
-        ])
-        .next_help_heading("Transactions")
-        .args([
-            value("transactional-id", "ID", "Transactional ID of the producer"),
-            value("transaction-size", "N", "Maximum records per transaction [default: 200]"),
-            value("transaction-timeout", "MS", "Transaction timeout [default: 60000]"),
-            flag("enable-random-aborts", "Abort and retry a third of the transactions"),
-            flag("use-group-metadata", "Commit offsets with group metadata, which enables fencing"),
-        ])
-        .after_help(
-            "Example:\n  kafka-transactional-message-copier --broker-list localhost:9092 --input-topic a --input-partition 0 \
-             --output-topic b --transactional-id copier",
-        );
+    let command = args::command(
+        TOOL.name,
+        "Copy a partition in transactions, and print the progress as JSON",
+    )
+    .args(connection_args())
+    .mut_arg("bootstrap-server", |arg| arg.visible_alias("broker-list"))
+    .next_help_heading("Records")
+    .args([
+        value("input-topic", "TOPIC", "Topic to read from"),
+        value("input-partition", "N", "Partition to read from"),
+        value("output-topic", "TOPIC", "Topic to write to"),
+        value(
+            "max-messages",
+            "N",
+            "Exit after this many records. The default, -1, copies up to the current end of the \
+             input",
+        ),
+        value(
+            "consumer-group",
+            "GROUP",
+            "Group for the committed offsets [default: -1]",
+        ),
+        flag(
+            "group-mode",
+            "Use the group's assignment instead of --input-partition",
+        ),
+    ])
+    .next_help_heading("Transactions")
+    .args([
+        value("transactional-id", "ID", "Transactional ID of the producer"),
+        value(
+            "transaction-size",
+            "N",
+            "Maximum records per transaction [default: 200]",
+        ),
+        value(
+            "transaction-timeout",
+            "MS",
+            "Transaction timeout [default: 60000]",
+        ),
+        flag(
+            "enable-random-aborts",
+            "Abort and retry a third of the transactions",
+        ),
+        flag(
+            "use-group-metadata",
+            "Commit offsets with group metadata, which enables fencing",
+        ),
+    ])
+    .after_help(
+        "Example:\n  kafka-transactional-message-copier --broker-list localhost:9092 --input-topic \
+         a --input-partition 0 --output-topic b --transactional-id copier",
+    );
     args::with_general_args(command)
 }
 
@@ -75,36 +112,57 @@ struct Request {
 
 impl Request {
     fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
-        super::require(session, options, &["input-topic", "input-partition", "output-topic", "transactional-id"])?;
+        super::require(
+            session,
+            options,
+            &[
+                "input-topic",
+                "input-partition",
+                "output-topic",
+                "transactional-id",
+            ],
+        )?;
         super::require_servers(session, options)?;
-        let required = |name: &str| Ok::<_, Usage>(options.value(name)?.unwrap_or_default().to_owned());
+        let required =
+            |name: &str| Ok::<_, Usage>(options.value(name)?.unwrap_or_default().to_owned());
         let group = options.value("consumer-group")?.unwrap_or("-1").to_owned();
         let transactional_id = required("transactional-id")?;
         let size: i32 = options.parsed("transaction-size")?.unwrap_or(200);
         let timeout_ms: i32 = options.parsed("transaction-timeout")?.unwrap_or(60_000);
-        let producer = connect::client_builder(session, options, ClientKind::Producer, ["command-config"])?
-            .flag("transactional.id", &transactional_id)
-            .flag("transaction.timeout.ms", timeout_ms.to_string())
-            // Use small batches so that each transaction has several requests in flight.
-            .flag("batch.size", "512");
-        let consumer = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?
-            .flag("group.id", &group)
-            .flag("group.protocol", "classic")
-            .flag("isolation.level", "read_committed")
-            .flag("enable.auto.commit", "false")
-            .flag("auto.offset.reset", "earliest")
-            .flag("max.poll.records", size.to_string())
-            .flag("max.poll.interval.ms", "180000")
-            .flag("session.timeout.ms", "10000")
-            // `Copier::rebalances` needs an eager assignor, which reports the full assignment each
-            // time.
-            .flag("partition.assignment.strategy", "org.apache.kafka.clients.consumer.RangeAssignor");
+        let producer =
+            connect::client_builder(session, options, ClientKind::Producer, ["command-config"])?
+                .flag("transactional.id", &transactional_id)
+                .flag("transaction.timeout.ms", timeout_ms.to_string())
+                // Use small batches so that each transaction has several requests in flight.
+                .flag("batch.size", "512");
+        let consumer =
+            connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?
+                .flag("group.id", &group)
+                .flag("group.protocol", "classic")
+                .flag("isolation.level", "read_committed")
+                .flag("enable.auto.commit", "false")
+                .flag("auto.offset.reset", "earliest")
+                .flag("max.poll.records", size.to_string())
+                .flag("max.poll.interval.ms", "180000")
+                .flag("session.timeout.ms", "10000")
+                // `Copier::rebalances` needs an eager assignor, which reports the full assignment
+                // each time.
+                .flag(
+                    "partition.assignment.strategy",
+                    "org.apache.kafka.clients.consumer.RangeAssignor",
+                );
         let producer = producer.build().map_err(ConnectError::from)?;
         session.print_config_warnings(producer.warnings());
         Ok(Request {
-            input: TopicPartition::new(required("input-topic")?, options.parsed("input-partition")?.unwrap_or_default()),
+            input: TopicPartition::new(
+                required("input-topic")?,
+                options.parsed("input-partition")?.unwrap_or_default(),
+            ),
             output_topic: required("output-topic")?,
-            max_messages: options.parsed("max-messages")?.filter(|&count| count != -1).unwrap_or(i64::MAX),
+            max_messages: options
+                .parsed("max-messages")?
+                .filter(|&count| count != -1)
+                .unwrap_or(i64::MAX),
             group,
             transactional_id,
             is_group_mode: options.has("group-mode"),
@@ -118,7 +176,11 @@ impl Request {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(copy(session, &request));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -159,12 +221,20 @@ struct Copier<'a> {
 
 impl<'a> Copier<'a> {
     async fn start(session: &mut Session, request: &'a Request) -> anyhow::Result<Copier<'a>> {
-        let producer =
-            connect::connect_or_defer::<Producer>(session, &request.producer, Some(connect::call_timeout(&request.producer))).await?;
+        let producer = connect::connect_or_defer::<Producer>(
+            session,
+            &request.producer,
+            Some(connect::call_timeout(&request.producer)),
+        )
+        .await?;
         if !session.compat() {
             // Check that the topic exists. Otherwise a typo would auto-create it and copy nothing.
             let topic = &request.input.topic;
-            producer.cluster().topic(topic, AutoCreate::Never).await.with_context(|| format!("cannot read --input-topic {topic}"))?;
+            producer
+                .cluster()
+                .topic(topic, AutoCreate::Never)
+                .await
+                .with_context(|| format!("cannot read --input-topic {topic}"))?;
         }
         // Complete any previous copier's transaction first, so that its offsets are stable.
         producer.init_transactions().await?;
@@ -182,21 +252,29 @@ impl<'a> Copier<'a> {
             random: Random::from_entropy(),
         };
         if request.is_group_mode {
-            copier.consumer.set_rebalance_listener(Box::new(move |event| {
-                if let RebalanceEvent::Assigned(partitions) = event {
-                    let _ = assigned.send(partitions.clone());
-                }
-            }));
+            copier
+                .consumer
+                .set_rebalance_listener(Box::new(move |event| {
+                    if let RebalanceEvent::Assigned(partitions) = event {
+                        let _ = assigned.send(partitions.clone());
+                    }
+                }));
             copier.consumer.subscribe([request.input.topic.as_str()])?;
         } else {
             copier.consumer.assign([request.input.clone()]);
-            copier.fetch_end_offsets(std::slice::from_ref(&request.input)).await?;
+            copier
+                .fetch_end_offsets(std::slice::from_ref(&request.input))
+                .await?;
         }
         Ok(copier)
     }
 
     /// Runs the copy loop. A signal stops it between transactions; a second one interrupts them.
-    async fn copy_all(&mut self, session: &mut Session, signals: &mut Signals) -> anyhow::Result<Exit> {
+    async fn copy_all(
+        &mut self,
+        session: &mut Session,
+        signals: &mut Signals,
+    ) -> anyhow::Result<Exit> {
         while self.remaining > 0 {
             self.print(session, "ProcessLoop")?;
             let records = tokio::select! {
@@ -237,7 +315,11 @@ impl<'a> Copier<'a> {
         Ok(records)
     }
 
-    async fn copy_records(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> anyhow::Result<()> {
+    async fn copy_records(
+        &mut self,
+        session: &mut Session,
+        records: &[ConsumerRecord],
+    ) -> anyhow::Result<()> {
         if records.is_empty() {
             return Ok(());
         }
@@ -254,8 +336,14 @@ impl<'a> Copier<'a> {
                 return self.count_remaining().await;
             }
             Ok(()) => {}
-            Err(error @ ClientError::Transaction(TransactionError::Fenced { .. } | TransactionError::Fatal(_))) => return Err(error.into()),
-            Err(error) if self.failures_in_a_row == MAX_FAILURES_IN_A_ROW => return Err(error.into()),
+            Err(
+                error @ ClientError::Transaction(
+                    TransactionError::Fenced { .. } | TransactionError::Fatal(_),
+                ),
+            ) => return Err(error.into()),
+            Err(error) if self.failures_in_a_row == MAX_FAILURES_IN_A_ROW => {
+                return Err(error.into());
+            }
             Err(error) => {
                 self.failures_in_a_row += 1;
                 session.warn(format_args!("repeating a transaction: {error}"));
@@ -265,7 +353,12 @@ impl<'a> Copier<'a> {
         self.rewind(records)
     }
 
-    async fn write(&self, records: &[ConsumerRecord], group: &ConsumerGroupMetadata, commits: bool) -> Result<(), ClientError> {
+    async fn write(
+        &self,
+        records: &[ConsumerRecord],
+        group: &ConsumerGroupMetadata,
+        commits: bool,
+    ) -> Result<(), ClientError> {
         self.producer.begin_transaction()?;
         let mut offsets = BTreeMap::new();
         for record in records {
@@ -277,10 +370,19 @@ impl<'a> Copier<'a> {
                 ..Default::default()
             };
             self.producer.send(copy).await?;
-            offsets.insert(partition_of(record), OffsetAndMetadata::from(record.offset + 1));
+            offsets.insert(
+                partition_of(record),
+                OffsetAndMetadata::from(record.offset + 1),
+            );
         }
-        self.producer.send_offsets_to_transaction(&offsets, group).await?;
-        if commits { self.producer.commit_transaction().await } else { Ok(()) }
+        self.producer
+            .send_offsets_to_transaction(&offsets, group)
+            .await?;
+        if commits {
+            self.producer.commit_transaction().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Seeks back to these records. Kafka's tool fetches the committed offsets instead, which a
@@ -311,7 +413,9 @@ impl<'a> Copier<'a> {
 
     /// Updates the number of offsets left to copy. During a rebalance it keeps the last count.
     async fn count_remaining(&mut self) -> anyhow::Result<()> {
-        let Some(ends) = &self.ends else { return Ok(()) };
+        let Some(ends) = &self.ends else {
+            return Ok(());
+        };
         let mut remaining = 0;
         for (partition, end) in ends {
             match self.consumer.position(partition).await {

@@ -28,7 +28,10 @@ struct Output {
 impl Emitter {
     /// Writes an event with the current time. The fields of `details` follow the time and name.
     pub(super) fn emit(&self, name: &str, details: Value) {
-        let mut event = Map::from_iter([("timestamp".to_owned(), json!(self.0.clock.now_ms())), ("name".to_owned(), json!(name))]);
+        let mut event = Map::from_iter([
+            ("timestamp".to_owned(), json!(self.0.clock.now_ms())),
+            ("name".to_owned(), json!(name)),
+        ]);
         if let Value::Object(details) = details {
             event.extend(details);
         }
@@ -50,7 +53,11 @@ impl Events {
     /// Takes the session's standard output.
     pub(super) fn start(session: &mut Session) -> Events {
         let out = Mutex::new(std::mem::replace(&mut session.out, Box::new(io::sink())));
-        Events(Emitter(Arc::new(Output { out, failure: OnceLock::new(), clock: SystemClock::new() })))
+        Events(Emitter(Arc::new(Output {
+            out,
+            failure: OnceLock::new(),
+            clock: SystemClock::new(),
+        })))
     }
 
     pub(super) fn emitter(&self) -> &Emitter {
@@ -69,6 +76,8 @@ impl Events {
     /// Returns standard output to the session. Later events are dropped.
     pub(super) fn finish(self, session: &mut Session) -> io::Result<()> {
         session.out = std::mem::replace(&mut *self.emitter().out(), Box::new(io::sink()));
-        self.failure().map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())))
+        self.failure().map_or(Ok(()), |error| {
+            Err(io::Error::new(error.kind(), error.to_string()))
+        })
     }
 }

@@ -30,7 +30,9 @@ pub use share_consumer::TOOL as SHARE_CONSUMER;
 /// Fails with Kafka's error message if a required flag is missing.
 fn require(session: &Session, options: &Options, names: &[&str]) -> Result<(), Usage> {
     match names.iter().find(|name| !options.has(name)) {
-        Some(missing) if session.compat() => Err(Usage(format!("argument --{missing} is required"))),
+        Some(missing) if session.compat() => {
+            Err(Usage(format!("argument --{missing} is required")))
+        }
         Some(missing) => options.require(missing),
         None => Ok(()),
     }
@@ -48,20 +50,29 @@ fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
 }
 
 /// Warns about the deprecated config flag, and rejects combining it with `--command-config`.
-fn check_deprecated_config(session: &mut Session, options: &Options, former: &str) -> anyhow::Result<()> {
+fn check_deprecated_config(
+    session: &mut Session,
+    options: &Options,
+    former: &str,
+) -> anyhow::Result<()> {
     if options.has(former) && options.has("command-config") {
-        return Err(Usage(format!("Options --{former} and --command-config are mutually exclusive.")).into());
+        return Err(Usage(format!(
+            "Options --{former} and --command-config are mutually exclusive."
+        ))
+        .into());
     }
     if options.has(former) {
         session.deprecated(&format!(
-            "Option --{former} has been deprecated and will be removed in a future version. Use --command-config instead."
+            "Option --{former} has been deprecated and will be removed in a future version. Use \
+             --command-config instead."
         ))?;
     }
     Ok(())
 }
 
 fn emit_record(teller: &Emitter, record: &ConsumerRecord) {
-    let text = |bytes: Option<&[u8]>| bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let text =
+        |bytes: Option<&[u8]>| bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let details = json!({
         "key": text(record.key.as_deref()),
         "value": text(record.value.as_deref()),
@@ -74,7 +85,10 @@ fn emit_record(teller: &Emitter, record: &ConsumerRecord) {
 
 /// Returns the connected client. Compatibility mode returns `None` after a failed connection,
 /// because Kafka's tool continues as long as the addresses resolve.
-fn tolerate_connect_error<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
+fn tolerate_connect_error<T>(
+    session: &mut Session,
+    connected: Result<T, impl Into<anyhow::Error>>,
+) -> anyhow::Result<Option<T>> {
     match connected.map_err(Into::into) {
         Ok(client) => Ok(Some(client)),
         Err(error) if session.compat() && !connect::is_unresolvable(&error) => {

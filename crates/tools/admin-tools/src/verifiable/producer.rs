@@ -24,26 +24,53 @@ use tokio::time::Instant;
 
 use super::events::{Emitter, Events};
 
-pub const TOOL: Tool = Tool { name: "kafka-verifiable-producer", parser: Parser::Argparse4j, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-verifiable-producer",
+    parser: Parser::Argparse4j,
+    command,
+    run,
+};
 
 /// The timeout for flushing on close, as in Kafka's tool.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
-    let command = args::command("kafka-verifiable-producer", "Produce increasing integers and print acknowledgements as JSON")
-        .args(connection_args())
-        .args([file("producer.config", "Deprecated alias for --command-config").hide(true)])
-        .next_help_heading("Records")
-        .args([
-            value("topic", "TOPIC", "Topic to write to"),
-            value("max-messages", "N", "Exit after this many records. The default, -1, means no limit"),
-            value("throughput", "RECORDS/S", "Records per second [default: -1, unlimited]"),
-            value("acks", "ACKS", "Required acknowledgements: -1 (default), 0 or 1"),
-            value("message-create-time", "MS", "Timestamp of the first record. In Unix milliseconds [default: now]"),
-            value("value-prefix", "N", "Prefix the values: N.0, N.1 and so on"),
-            value("repeating-keys", "N", "Cycle through the keys 0 to N-1"),
-        ])
-        .after_help("Example:\n  kafka-verifiable-producer --bootstrap-server localhost:9092 --topic test --max-messages 100");
+    let command = args::command(
+        "kafka-verifiable-producer",
+        "Produce increasing integers and print acknowledgements as JSON",
+    )
+    .args(connection_args())
+    .args([file("producer.config", "Deprecated alias for --command-config").hide(true)])
+    .next_help_heading("Records")
+    .args([
+        value("topic", "TOPIC", "Topic to write to"),
+        value(
+            "max-messages",
+            "N",
+            "Exit after this many records. The default, -1, means no limit",
+        ),
+        value(
+            "throughput",
+            "RECORDS/S",
+            "Records per second [default: -1, unlimited]",
+        ),
+        value(
+            "acks",
+            "ACKS",
+            "Required acknowledgements: -1 (default), 0 or 1",
+        ),
+        value(
+            "message-create-time",
+            "MS",
+            "Timestamp of the first record. In Unix milliseconds [default: now]",
+        ),
+        value("value-prefix", "N", "Prefix the values: N.0, N.1 and so on"),
+        value("repeating-keys", "N", "Cycle through the keys 0 to N-1"),
+    ])
+    .after_help(
+        "Example:\n  kafka-verifiable-producer --bootstrap-server localhost:9092 --topic test \
+         --max-messages 100",
+    );
     args::with_general_args(command)
 }
 
@@ -64,7 +91,9 @@ impl Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             max_messages: options.parsed("max-messages")?.unwrap_or(-1),
             throughput: options.parsed("throughput")?.unwrap_or(-1),
-            create_time: options.parsed("message-create-time")?.filter(|time| *time != -1),
+            create_time: options
+                .parsed("message-create-time")?
+                .filter(|time| *time != -1),
             value_prefix: options.parsed("value-prefix")?,
             repeating_keys: options.parsed("repeating-keys")?,
         })
@@ -77,7 +106,9 @@ impl Request {
             // If `--repeating-keys` is not positive, keys never repeat.
             _ => number.to_string(),
         });
-        let value = self.value_prefix.map_or_else(|| number.to_string(), |prefix| format!("{prefix}.{number}"));
+        let value = self
+            .value_prefix
+            .map_or_else(|| number.to_string(), |prefix| format!("{prefix}.{number}"));
         (key, value)
     }
 }
@@ -89,10 +120,17 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let acks = options.parsed::<i32>("acks")?.unwrap_or(-1);
     if !matches!(acks, -1..=1) {
         let kafkas = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
-        return Err(options.mistake(kafkas, format!("--acks takes -1, 0 or 1, not {acks}")).into());
+        return Err(options
+            .mistake(kafkas, format!("--acks takes -1, 0 or 1, not {acks}"))
+            .into());
     }
     super::check_deprecated_config(session, options, "producer.config")?;
-    let mut builder = connect::client_builder(session, options, ClientKind::Producer, ["command-config", "producer.config"])?;
+    let mut builder = connect::client_builder(
+        session,
+        options,
+        ClientKind::Producer,
+        ["command-config", "producer.config"],
+    )?;
     if options.has("acks") {
         // In Kafka's tool the config file overrides the flag.
         builder = if session.compat() {
@@ -102,16 +140,27 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         };
     }
     // Disable retries by default so that tests see every failure. The config file may override it.
-    let config = builder.set(Source::Environment, "retries", "0").build().map_err(ConnectError::from)?;
+    let config = builder
+        .set(Source::Environment, "retries", "0")
+        .build()
+        .map_err(ConnectError::from)?;
     session.print_config_warnings(config.warnings());
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(produce(session, &request, &config));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
-async fn produce(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Exit> {
+async fn produce(
+    session: &mut Session,
+    request: &Request,
+    config: &ClientConfig,
+) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let started = Instant::now();
     let producer = tokio::select! {
@@ -199,7 +248,11 @@ impl SendLoop<'_> {
         let max_block = self.max_block;
         let told = (topic.to_owned(), key.clone(), value.clone());
         let callback = move |outcome: Result<RecordMetadata, ClientError>| match outcome {
-            Ok(RecordMetadata { topic_partition, offset, .. }) => {
+            Ok(RecordMetadata {
+                topic_partition,
+                offset,
+                ..
+            }) => {
                 acked.fetch_add(1, Ordering::Relaxed);
                 let (_, key, value) = told;
                 let place = json!({
@@ -224,22 +277,43 @@ impl SendLoop<'_> {
             }
         };
         if let Err(error) = accepted {
-            emit_send_error(&self.emitter, &(topic.to_owned(), key, value), &error, max_block);
+            emit_send_error(
+                &self.emitter,
+                &(topic.to_owned(), key, value),
+                &error,
+                max_block,
+            );
         }
     }
 }
 
 /// Reports an undelivered record with Kafka's exception class and message.
-fn emit_send_error(emitter: &Emitter, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
+fn emit_send_error(
+    emitter: &Emitter,
+    (topic, key, value): &(String, Option<String>, String),
+    error: &ClientError,
+    max_block: Duration,
+) {
     const TIMEOUT: &str = "TimeoutException";
-    let not_present = format!("Topic {topic} not present in metadata after {} ms.", max_block.as_millis());
+    let not_present = format!(
+        "Topic {topic} not present in metadata after {} ms.",
+        max_block.as_millis()
+    );
     let (exception, message) = match (error.code(), error) {
-        (Some(code @ ErrorCode::InvalidTopicException), _) => (code.exception(), format!("Invalid topics: [{topic}]")),
-        (code, error) if code == Some(ErrorCode::UnknownTopicOrPartition) || error.to_string().starts_with(&not_present) => {
+        (Some(code @ ErrorCode::InvalidTopicException), _) => {
+            (code.exception(), format!("Invalid topics: [{topic}]"))
+        }
+        (code, error)
+            if code == Some(ErrorCode::UnknownTopicOrPartition)
+                || error.to_string().starts_with(&not_present) =>
+        {
             (TIMEOUT, not_present)
         }
         (Some(code), ClientError::Api(error)) => (code.exception(), error.message().to_owned()),
-        (code, error) => (code.map_or(TIMEOUT, |code| code.exception()), error.to_string()),
+        (code, error) => (
+            code.map_or(TIMEOUT, |code| code.exception()),
+            error.to_string(),
+        ),
     };
     let exception = format!("class org.apache.kafka.common.errors.{exception}");
     emitter.emit("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
@@ -259,9 +333,18 @@ mod tests {
         let repeating = request("--topic t --repeating-keys 2 --value-prefix 7");
         let records: Vec<_> = (0..3).map(|number| repeating.record(number)).collect();
         let record = |key: &str, value: &str| (Some(key.to_owned()), value.to_owned());
-        assert_eq!(records, [record("0", "7.0"), record("1", "7.1"), record("0", "7.2")]);
+        assert_eq!(
+            records,
+            [record("0", "7.0"), record("1", "7.1"), record("0", "7.2")]
+        );
         assert_eq!(request("--topic t").record(5), (None, "5".to_owned()));
-        assert_eq!(request("--topic t --repeating-keys 0").record(5), record("5", "5"));
-        assert_eq!(request("--topic t --message-create-time -1").create_time, None);
+        assert_eq!(
+            request("--topic t --repeating-keys 0").record(5),
+            record("5", "5")
+        );
+        assert_eq!(
+            request("--topic t --message-create-time -1").create_time,
+            None
+        );
     }
 }

@@ -18,7 +18,9 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
+};
 use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
 use ottla_client::{ClientConfig, ClientError, ClientKind};
 use ottla_record_tools::console_share_consumer::unwrap_client_error;
@@ -28,32 +30,54 @@ use tokio::sync::Notify;
 use super::ack_pattern::AckPattern;
 use super::events::{Emitter, Events};
 
-pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-verifiable-share-consumer",
+    parser: Parser::Argparse4j,
+    command,
+    run,
+};
 
 /// The close timeout, as in Kafka's consumer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn command() -> Command {
-    let command = args::command("kafka-verifiable-share-consumer", "Consume a topic in a share group and print events as JSON")
-        .args(connection_args())
-        .next_help_heading("Source")
-        .args([
-            value("topic", "TOPIC", "Topic name"),
-            value("group-id", "GROUP", "Share group ID"),
-            value("max-messages", "N", "Exit after this many acknowledgements. The default, -1, means no limit"),
-            value("acknowledgement-mode", "MODE", "One of auto (default), sync or async. auto acknowledges with the next fetch"),
-            value(
-                "ack-pattern",
-                "TYPE,...",
-                "Acknowledgement types to cycle through. A list of accept, release, reject and renew, indexed by offset",
-            ),
-            value("offset-reset-strategy", "STRATEGY", "Where a new group starts: earliest or latest. Sets share.auto.offset.reset"),
-            flag("verbose", "Print each record"),
-        ])
-        .after_help(
-            "Example:\n  kafka-verifiable-share-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100",
-        );
+    let command = args::command(
+        "kafka-verifiable-share-consumer",
+        "Consume a topic in a share group and print events as JSON",
+    )
+    .args(connection_args())
+    .next_help_heading("Source")
+    .args([
+        value("topic", "TOPIC", "Topic name"),
+        value("group-id", "GROUP", "Share group ID"),
+        value(
+            "max-messages",
+            "N",
+            "Exit after this many acknowledgements. The default, -1, means no limit",
+        ),
+        value(
+            "acknowledgement-mode",
+            "MODE",
+            "One of auto (default), sync or async. auto acknowledges with the next fetch",
+        ),
+        value(
+            "ack-pattern",
+            "TYPE,...",
+            "Acknowledgement types to cycle through. A list of accept, release, reject and renew, \
+             indexed by offset",
+        ),
+        value(
+            "offset-reset-strategy",
+            "STRATEGY",
+            "Where a new group starts: earliest or latest. Sets share.auto.offset.reset",
+        ),
+        flag("verbose", "Print each record"),
+    ])
+    .after_help(
+        "Example:\n  kafka-verifiable-share-consumer --bootstrap-server localhost:9092 --topic \
+         test --group-id g --max-messages 100",
+    );
     args::with_general_args(command)
 }
 
@@ -82,22 +106,49 @@ impl Request {
         super::require(session, options, &["topic", "group-id"])?;
         super::require_servers(session, options)?;
         let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
-        let mode = options.value("acknowledgement-mode")?.unwrap_or("auto").to_lowercase();
+        let mode = options
+            .value("acknowledgement-mode")?
+            .unwrap_or("auto")
+            .to_lowercase();
         let mode = match mode.as_str() {
             "auto" => AckMode::Auto,
             "sync" => AckMode::Sync,
             "async" => AckMode::Async,
-            other => return Err(Usage(format!("--acknowledgement-mode takes auto, sync or async, not '{other}'")).into()),
+            other => {
+                return Err(Usage(format!(
+                    "--acknowledgement-mode takes auto, sync or async, not '{other}'"
+                ))
+                .into());
+            }
         };
-        let pattern = options.value("ack-pattern")?.filter(|text| !text.is_empty()).map(AckPattern::parse).transpose()?.map(Arc::new);
+        let pattern = options
+            .value("ack-pattern")?
+            .filter(|text| !text.is_empty())
+            .map(AckPattern::parse)
+            .transpose()?
+            .map(Arc::new);
         if pattern.is_some() && mode == AckMode::Auto {
-            return Err(Usage::new("--ack-pattern needs --acknowledgement-mode sync or async").into());
+            return Err(
+                Usage::new("--ack-pattern needs --acknowledgement-mode sync or async").into(),
+            );
         }
-        let reset = options.value("offset-reset-strategy")?.filter(|reset| !reset.is_empty()).map(str::to_lowercase);
+        let reset = options
+            .value("offset-reset-strategy")?
+            .filter(|reset| !reset.is_empty())
+            .map(str::to_lowercase);
         let group = options.value("group-id")?.unwrap_or_default().to_owned();
-        let builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
-        let builder = if pattern.is_some() { builder.flag("share.acknowledgement.mode", "explicit") } else { builder };
-        let consumer = builder.of_share_group().flag("group.id", &group).build().map_err(ConnectError::from)?;
+        let builder =
+            connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        let builder = if pattern.is_some() {
+            builder.flag("share.acknowledgement.mode", "explicit")
+        } else {
+            builder
+        };
+        let consumer = builder
+            .of_share_group()
+            .flag("group.id", &group)
+            .build()
+            .map_err(ConnectError::from)?;
         session.print_config_warnings(consumer.warnings());
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
@@ -112,7 +163,8 @@ impl Request {
     }
 
     fn limit_reached(&self, acknowledged: &AckCounter) -> bool {
-        self.max_messages.is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
+        self.max_messages
+            .is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
     }
 }
 
@@ -125,7 +177,11 @@ struct AckCounter {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(consume(session, &request));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -202,11 +258,20 @@ async fn read(
 ) -> Result<Option<Exit>, ShareConsumerError> {
     let emitter = events.emitter();
     if let Some(reset) = &request.reset {
-        match signals.run_deferring_signal(Duration::from_secs(1), set_offset_reset(request, consumer, reset)).await {
+        match signals
+            .run_deferring_signal(
+                Duration::from_secs(1),
+                set_offset_reset(request, consumer, reset),
+            )
+            .await
+        {
             Ok(set) => set?,
             Err(exit) => return Ok(Some(exit)),
         }
-        emitter.emit("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
+        emitter.emit(
+            "offset_reset_strategy_set",
+            json!({"offsetResetStrategy": reset}),
+        );
     }
     consumer.subscribe([request.topic.as_str()]);
     loop {
@@ -231,12 +296,21 @@ async fn read(
             _ if events.is_broken() => return Ok(None),
             AckMode::Auto => {}
             AckMode::Sync => {
-                let outcomes = match signals.run_deferring_signal(CLOSE_TIMEOUT, consumer.commit_sync(CLOSE_TIMEOUT)).await {
+                let outcomes = match signals
+                    .run_deferring_signal(CLOSE_TIMEOUT, consumer.commit_sync(CLOSE_TIMEOUT))
+                    .await
+                {
                     Ok(outcomes) => outcomes,
                     Err(exit) => return Ok(Some(exit)),
                 };
-                for partition in outcomes.iter().filter(|(_, outcome)| outcome.is_err()).map(|(partition, _)| partition) {
-                    tracing::error!("Failed to commit offset synchronously for topic partition: {partition}");
+                for partition in outcomes
+                    .iter()
+                    .filter(|(_, outcome)| outcome.is_err())
+                    .map(|(partition, _)| partition)
+                {
+                    tracing::error!(
+                        "Failed to commit offset synchronously for topic partition: {partition}"
+                    );
                 }
             }
             AckMode::Async => consumer.commit_async(),
@@ -244,18 +318,31 @@ async fn read(
     }
 }
 
-async fn set_offset_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {
+async fn set_offset_reset(
+    request: &Request,
+    consumer: &ShareConsumer,
+    reset: &str,
+) -> Result<(), ClientError> {
     let group = ConfigResource::new(ConfigResourceType::Group, request.group.clone());
-    let set = AlterConfigOp { name: "share.auto.offset.reset".to_owned(), type_: AlterConfigOpType::Set, value: Some(reset.to_owned()) };
+    let set = AlterConfigOp {
+        name: "share.auto.offset.reset".to_owned(),
+        type_: AlterConfigOpType::Set,
+        value: Some(reset.to_owned()),
+    };
     let admin = Admin::new(consumer.cluster().clone());
-    let altered = admin.incremental_alter_configs(&BTreeMap::from([(group.clone(), vec![set])]), false).await;
+    let altered = admin
+        .incremental_alter_configs(&BTreeMap::from([(group.clone(), vec![set])]), false)
+        .await;
     altered.into_values().collect()
 }
 
 fn emit_records(emitter: &Emitter, records: &[ShareRecord], verbose: bool) {
     let mut offsets: BTreeMap<(&str, i32), Vec<i64>> = BTreeMap::new();
     for ShareRecord { record, .. } in records {
-        offsets.entry((&*record.topic, record.partition)).or_default().push(record.offset);
+        offsets
+            .entry((&*record.topic, record.partition))
+            .or_default()
+            .push(record.offset);
     }
     let summary = |((topic, partition), mut offsets): ((&str, i32), Vec<i64>)| {
         offsets.sort_unstable();
@@ -265,5 +352,8 @@ fn emit_records(emitter: &Emitter, records: &[ShareRecord], verbose: bool) {
     for ShareRecord { record, .. } in records.iter().filter(|_| verbose) {
         super::emit_record(emitter, record);
     }
-    emitter.emit("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    emitter.emit(
+        "records_consumed",
+        json!({"count": records.len(), "partitions": partitions}),
+    );
 }

@@ -28,7 +28,10 @@ impl Commands {
 
     /// Defines the argument that selects the command.
     pub fn arg(&self) -> Arg {
-        Arg::new("command").value_name("COMMAND").value_parser(PossibleValuesParser::new(self.names())).help("Command to run")
+        Arg::new("command")
+            .value_name("COMMAND")
+            .value_parser(PossibleValuesParser::new(self.names()))
+            .help("Command to run")
     }
 
     /// Returns the subcommand. Fails unless there is exactly one and all options apply to it.
@@ -37,24 +40,43 @@ impl Commands {
     }
 
     /// Like [`Commands::chosen`], but subcommands in `with_verb` accept a positional argument.
-    pub fn chosen_with_verb(&self, options: &Options, with_verb: &[&str]) -> Result<&'static str, Usage> {
+    pub fn chosen_with_verb(
+        &self,
+        options: &Options,
+        with_verb: &[&str],
+    ) -> Result<&'static str, Usage> {
         let choices = || self.names().collect::<Vec<_>>().join(", ");
         let typed = match options.stray() {
-            [] => return Err(options.mistake("too few arguments", format!("COMMAND is missing, one of {}", choices()))),
+            [] => {
+                return Err(options.mistake(
+                    "too few arguments",
+                    format!("COMMAND is missing, one of {}", choices()),
+                ));
+            }
             [typed, ..] => typed,
         };
         let Some(command) = self.commands.iter().find(|command| command.name == typed) else {
             let near = suggest::closest(typed, self.names());
-            let hint = near.map_or_else(|| format!("choose one of {}", choices()), |near| format!("did you mean '{near}'?"));
+            let hint = near.map_or_else(
+                || format!("choose one of {}", choices()),
+                |near| format!("did you mean '{near}'?"),
+            );
             return Err(Usage(format!("invalid choice: '{typed}'; {hint}")));
         };
-        if let Some(words) = options.stray().get(1 + usize::from(with_verb.contains(&command.name))..)
+        if let Some(words) = options
+            .stray()
+            .get(1 + usize::from(with_verb.contains(&command.name))..)
             && !words.is_empty()
         {
-            return Err(Usage(format!("unrecognized arguments: '{}'", words.join(" "))));
+            return Err(Usage(format!(
+                "unrecognized arguments: '{}'",
+                words.join(" ")
+            )));
         }
         let mut others = self.commands.iter().flat_map(|command| command.options);
-        if let Some(option) = others.find(|option| options.has(option) && !command.options.contains(option)) {
+        if let Some(option) =
+            others.find(|option| options.has(option) && !command.options.contains(option))
+        {
             return Err(Usage(format!("{} does not take --{option}", command.name)));
         }
         self.check_positions(options, command)?;
@@ -65,7 +87,11 @@ impl Commands {
     fn check_positions(&self, options: &Options, command: &ToolCommand) -> Result<(), Usage> {
         let leads = |option: &&&str| options.leading.iter().any(|leading| leading == **option);
         let early = command.options.iter().find(leads);
-        let late = self.shared.iter().filter(|option| options.has(option)).find(|option| !leads(option));
+        let late = self
+            .shared
+            .iter()
+            .filter(|option| options.has(option))
+            .find(|option| !leads(option));
         match early.or(late).filter(|_| options.in_kafkas_words) {
             Some(option) => Err(Usage(format!("unrecognized arguments: '--{option}'"))),
             None => Ok(()),
@@ -76,9 +102,14 @@ impl Commands {
 impl Options {
     /// Parses an integer option. `letter` is its short form for the error message, as in `/-i`.
     pub fn integer(&self, name: &str, letter: &str) -> Result<Option<i32>, Usage> {
-        let Some(text) = self.last(name) else { return Ok(None) };
+        let Some(text) = self.last(name) else {
+            return Ok(None);
+        };
         text.parse().map(Some).map_err(|_| {
-            let kafkas = format!("argument --{name}{letter}: could not convert '{text}' to Integer (For input string: \"{text}\")");
+            let kafkas = format!(
+                "argument --{name}{letter}: could not convert '{text}' to Integer (For input \
+                 string: \"{text}\")"
+            );
             self.mistake(kafkas, self.not_a_number(name, text).0)
         })
     }

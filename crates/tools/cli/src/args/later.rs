@@ -18,23 +18,63 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("ottla groups", LAG_CHECK_FLAGS),
     ("ottla lag", LAG_CHECK_FLAGS),
     ("profile", &["schema-*"]),
-    ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
-    ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),
-    ("share-consumer", &["where", "select", "raw-output", "headers-deserializer"]),
-    ("share-groups", &["export", "from-file", "to-current", "to-offset"]),
+    (
+        "-console-",
+        &[
+            "schema-*",
+            "key-s*",
+            "value-s*",
+            "key-message",
+            "value-message",
+            "decode",
+            "bare",
+            "no-register",
+        ],
+    ),
+    (
+        "console-consumer",
+        &[
+            "key",
+            "all-partitions",
+            "where",
+            "select",
+            "raw-output",
+            "headers-deserializer",
+        ],
+    ),
+    (
+        "share-consumer",
+        &["where", "select", "raw-output", "headers-deserializer"],
+    ),
+    (
+        "share-groups",
+        &["export", "from-file", "to-current", "to-offset"],
+    ),
     ("verifiable-share-consumer", &["ack-pattern"]),
     ("profile", &["password-command", "token-command"]),
     ("console-producer", &["ignore-rules", "plain-keys"]),
     ("schemas", &["against-include", "strict"]),
-    ("producer-perf-test", &["record-key-range", "key-distribution", "random-seed"]),
+    (
+        "producer-perf-test",
+        &["record-key-range", "key-distribution", "random-seed"],
+    ),
     ("verifiable-consumer", &["close-timeout"]),
     ("console-consumer", &["remote*", "topic-id"]),
     ("console-consumer", &["verbose", "latest*"]),
     ("ottla consume", &["verbose", "latest*"]),
-    ("console-producer", &["file", "delimiter", "key-field", "header-line"]),
-    ("ottla produce", &["file", "delimiter", "key-field", "header-line"]),
+    (
+        "console-producer",
+        &["file", "delimiter", "key-field", "header-line"],
+    ),
+    (
+        "ottla produce",
+        &["file", "delimiter", "key-field", "header-line"],
+    ),
     ("check", &["remote*", "topic"]),
-    ("cluster", &["leaders-only", "continuous", "heal-after", "even-after"]),
+    (
+        "cluster",
+        &["leaders-only", "continuous", "heal-after", "even-after"],
+    ),
     ("", &["connect-to", "to-connect-to"]),
     ("cluster", &["topic", "name"]),
     ("profile", &["connect-url", "sql-url", "use"]),
@@ -45,8 +85,14 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
 pub(super) fn keep_oldest(command: &Command, flags: &mut Vec<&Arg>) {
     let addition = |arg: &Arg| {
         let id = arg.get_id().as_str();
-        let is_listed = |listed: &&str| listed.strip_suffix('*').map_or(*listed == id, |beginning| id.starts_with(beginning));
-        ADDED_FLAGS.iter().position(|(tools, ids)| command.get_name().contains(*tools) && ids.iter().any(is_listed))
+        let is_listed = |listed: &&str| {
+            listed
+                .strip_suffix('*')
+                .map_or(*listed == id, |beginning| id.starts_with(beginning))
+        };
+        ADDED_FLAGS.iter().position(|(tools, ids)| {
+            command.get_name().contains(*tools) && ids.iter().any(is_listed)
+        })
     };
     let oldest = flags.iter().copied().map(addition).min();
     flags.retain(|arg| Some(addition(arg)) == oldest);

@@ -11,7 +11,10 @@ enum FlagChange {
     /// The flag was renamed, and takes the same values.
     Renamed(&'static str),
     /// The flag is now a no-op; `because` explains why. `had_value` is true if it took a value.
-    NoEffect { had_value: bool, because: &'static str },
+    NoEffect {
+        had_value: bool,
+        because: &'static str,
+    },
     /// The flag was removed. The text says what to type instead.
     Gone(&'static str),
 }
@@ -22,24 +25,92 @@ const LEGACY_FLAGS: &[(&str, FlagChange)] = &[
     ("consumer-timeout-ms", FlagChange::Renamed("timeout-ms")),
     ("message-size", FlagChange::Renamed("record-size")),
     ("messages", FlagChange::Renamed("num-records")),
-    ("new-consumer", FlagChange::NoEffect { had_value: false, because: "the old consumer was removed" }),
-    ("new-producer", FlagChange::NoEffect { had_value: false, because: "the old producer was removed" }),
-    ("force", FlagChange::NoEffect { had_value: false, because: "it is no longer needed" }),
-    ("threads", FlagChange::NoEffect { had_value: true, because: "the test has one consumer; start the tool several times for more" }),
-    ("num-fetch-threads", FlagChange::NoEffect { had_value: true, because: "the consumer manages fetching itself" }),
-    ("queue-size", FlagChange::NoEffect { had_value: true, because: "use --batch-size and --max-memory-bytes to control batching" }),
-    ("queue-enqueuetimeout-ms", FlagChange::NoEffect { had_value: true, because: "use --max-block-ms to limit the wait for buffer space" }),
-    ("old-producer", FlagChange::Gone("Kafka no longer has that producer; remove --old-producer")),
-    ("blacklist", FlagChange::Gone("use --include with a pattern that excludes the topic, such as --include '(?!NAME$).*'")),
+    (
+        "new-consumer",
+        FlagChange::NoEffect {
+            had_value: false,
+            because: "the old consumer was removed",
+        },
+    ),
+    (
+        "new-producer",
+        FlagChange::NoEffect {
+            had_value: false,
+            because: "the old producer was removed",
+        },
+    ),
+    (
+        "force",
+        FlagChange::NoEffect {
+            had_value: false,
+            because: "it is no longer needed",
+        },
+    ),
+    (
+        "threads",
+        FlagChange::NoEffect {
+            had_value: true,
+            because: "the test has one consumer; start the tool several times for more",
+        },
+    ),
+    (
+        "num-fetch-threads",
+        FlagChange::NoEffect {
+            had_value: true,
+            because: "the consumer manages fetching itself",
+        },
+    ),
+    (
+        "queue-size",
+        FlagChange::NoEffect {
+            had_value: true,
+            because: "use --batch-size and --max-memory-bytes to control batching",
+        },
+    ),
+    (
+        "queue-enqueuetimeout-ms",
+        FlagChange::NoEffect {
+            had_value: true,
+            because: "use --max-block-ms to limit the wait for buffer space",
+        },
+    ),
+    (
+        "old-producer",
+        FlagChange::Gone("Kafka no longer has that producer; remove --old-producer"),
+    ),
+    (
+        "blacklist",
+        FlagChange::Gone(
+            "use --include with a pattern that excludes the topic, such as --include '(?!NAME$).*'",
+        ),
+    ),
     (
         "delete-consumer-offsets",
-        FlagChange::Gone("use a new --group, or delete the committed offsets with 'kafka-consumer-groups --delete-offsets'"),
+        FlagChange::Gone(
+            "use a new --group, or delete the committed offsets with 'kafka-consumer-groups \
+             --delete-offsets'",
+        ),
     ),
-    ("authorizer", FlagChange::Gone("ACLs are stored in the cluster; connect with --bootstrap-server")),
-    ("authorizer-properties", FlagChange::Gone("ACLs are stored in the cluster; connect with --bootstrap-server")),
-    ("zk-tls-config-file", FlagChange::Gone("Kafka no longer uses ZooKeeper")),
-    ("key-serializer", FlagChange::Gone("keys are sent as typed; remove --key-serializer")),
-    ("value-serializer", FlagChange::Gone("values are sent as typed; remove --value-serializer")),
+    (
+        "authorizer",
+        FlagChange::Gone("ACLs are stored in the cluster; connect with --bootstrap-server"),
+    ),
+    (
+        "authorizer-properties",
+        FlagChange::Gone("ACLs are stored in the cluster; connect with --bootstrap-server"),
+    ),
+    (
+        "zk-tls-config-file",
+        FlagChange::Gone("Kafka no longer uses ZooKeeper"),
+    ),
+    (
+        "key-serializer",
+        FlagChange::Gone("keys are sent as typed; remove --key-serializer"),
+    ),
+    (
+        "value-serializer",
+        FlagChange::Gone("values are sent as typed; remove --value-serializer"),
+    ),
 ];
 
 /// How the parser handles a legacy flag.
@@ -58,19 +129,37 @@ pub(super) fn read<'a>(
     attached: Option<&str>,
     next: Option<&str>,
 ) -> Result<Option<Handling<'a>>, Usage> {
-    let find = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
+    let find = |name: &str| {
+        command
+            .get_arguments()
+            .find(|arg| arg.get_long() == Some(name))
+    };
     if name == "zookeeper" && find("bootstrap-server").is_some() {
         // Tutorials run ZooKeeper and the broker on one machine, so suggest the same host.
-        let host = attached.or(next).and_then(|address| address.split([':', ',', '/']).next());
-        let host = host.filter(|host| matches!(*host, "localhost" | "127.0.0.1")).unwrap_or("HOST");
-        return Err(Usage(format!("Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server {host}:9092")));
+        let host = attached
+            .or(next)
+            .and_then(|address| address.split([':', ',', '/']).next());
+        let host = host
+            .filter(|host| matches!(*host, "localhost" | "127.0.0.1"))
+            .unwrap_or("HOST");
+        return Err(Usage(format!(
+            "Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server \
+             {host}:9092"
+        )));
     }
-    let Some((_, outcome)) = LEGACY_FLAGS.iter().find(|(former, _)| *former == name) else { return Ok(None) };
+    let Some((_, outcome)) = LEGACY_FLAGS.iter().find(|(former, _)| *former == name) else {
+        return Ok(None);
+    };
     Ok(match *outcome {
         FlagChange::Renamed(successor) => find(successor)
             .filter(|arg| arity(arg) == Arity::Value)
             .map(|arg| Handling::As(arg, format!("--{name} is now called --{successor}"))),
-        FlagChange::NoEffect { had_value, because } => Some(Handling::Skipped(had_value, format!("--{name} has no effect: {because}"))),
-        FlagChange::Gone(advice) => return Err(Usage(format!("--{name} no longer exists: {advice}"))),
+        FlagChange::NoEffect { had_value, because } => Some(Handling::Skipped(
+            had_value,
+            format!("--{name} has no effect: {because}"),
+        )),
+        FlagChange::Gone(advice) => {
+            return Err(Usage(format!("--{name} no longer exists: {advice}")));
+        }
     })
 }

@@ -14,20 +14,42 @@ const MAX_TOOLS_IN_HINT: usize = 3;
 pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: OtherTools) -> String {
     let mut others = other_tools(command.get_name());
     // Prefer tools with similar names, which are the most likely to be confused.
-    let common_words = |other: &Command| other.get_name().split('-').filter(|word| command.get_name().contains(word)).count();
+    let common_words = |other: &Command| {
+        other
+            .get_name()
+            .split('-')
+            .filter(|word| command.get_name().contains(word))
+            .count()
+    };
     others.shared_sort_by_key(|other| Reverse(common_words(other)));
-    let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else { return String::new() };
-    let mut owners: Vec<&str> = others.iter().filter(|other| shown_options(other).any(|it| it == meant)).map(Command::get_name).collect();
+    let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else {
+        return String::new();
+    };
+    let mut owners: Vec<&str> = others
+        .iter()
+        .filter(|other| shown_options(other).any(|it| it == meant))
+        .map(Command::get_name)
+        .collect();
     if owners.len() > MAX_TOOLS_IN_HINT {
         owners.truncate(MAX_TOOLS_IN_HINT - 1);
         owners.push("others");
     }
-    let subject = if meant == name { "it".to_owned() } else { format!("--{meant}") };
-    format!("; {subject} is an option of {}", super::join_names(owners, "and"))
+    let subject = if meant == name {
+        "it".to_owned()
+    } else {
+        format!("--{meant}")
+    };
+    format!(
+        "; {subject} is an option of {}",
+        super::join_names(owners, "and")
+    )
 }
 
 fn shown_options(command: &Command) -> impl Iterator<Item = &str> {
-    command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(Arg::get_long)
+    command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set())
+        .filter_map(Arg::get_long)
 }
 
 /// Returns an error suffix, possibly empty, that suggests e.g. `--list` for `kafka-topics list`.
@@ -38,5 +60,8 @@ pub fn suggest_option(command: &Command, word: &str) -> String {
         "get" | "show" => "describe",
         other => other,
     };
-    shown_options(command).find(|option| *option == meant).map(|option| format!("; did you mean --{option}?")).unwrap_or_default()
+    shown_options(command)
+        .find(|option| *option == meant)
+        .map(|option| format!("; did you mean --{option}?"))
+        .unwrap_or_default()
 }

@@ -26,22 +26,33 @@ pub(super) struct RewrittenArgs {
 }
 
 fn long_names(arg: &Arg) -> impl Iterator<Item = &str> {
-    arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default())
+    arg.get_long()
+        .into_iter()
+        .chain(arg.get_all_aliases().unwrap_or_default())
 }
 
 fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
-    command.get_arguments().find(|arg| long_names(arg).any(|long| long == name))
+    command
+        .get_arguments()
+        .find(|arg| long_names(arg).any(|long| long == name))
 }
 
 /// Returns the argument whose name begins with `name`, if there is exactly one.
-fn find_by_prefix<'a>(command: &'a Command, name: &str, other_tools: OtherTools) -> Result<&'a Arg, Usage> {
+fn find_by_prefix<'a>(
+    command: &'a Command,
+    name: &str,
+    other_tools: OtherTools,
+) -> Result<&'a Arg, Usage> {
     if name.is_empty() {
         return Err(Usage::new("missing option name in '--='"));
     }
     if let Some(servers) = find_exact(command, "bootstrap-server").filter(|_| name == "b") {
         return Ok(servers);
     }
-    let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| long_names(arg).any(|long| long.starts_with(name))).collect();
+    let mut candidates: Vec<&Arg> = command
+        .get_arguments()
+        .filter(|arg| long_names(arg).any(|long| long.starts_with(name)))
+        .collect();
     // `ottla` subcommands hide the underlying tool's flags that do not apply to them.
     if command.get_arguments().any(|arg| arg.get_short().is_some()) {
         candidates.retain(|arg| !arg.is_hide_set());
@@ -51,13 +62,24 @@ fn find_by_prefix<'a>(command: &'a Command, name: &str, other_tools: OtherTools)
         [arg] => Ok(arg),
         // `-h` asks for help even if another flag begins with this letter.
         [.., help] if name == "h" && help.get_id() == "help" => Ok(help),
-        [] => Err(match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
-            Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
-            None => Usage(format!("unknown option --{name}{}", misplaced::other_tools_hint(command, name, other_tools))),
-        }),
+        [] => Err(
+            match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
+                Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
+                None => Usage(format!(
+                    "unknown option --{name}{}",
+                    misplaced::other_tools_hint(command, name, other_tools)
+                )),
+            },
+        ),
         _ => {
-            let names = candidates.iter().filter_map(|arg| arg.get_long()).map(|long| format!("--{long}"));
-            Err(Usage(format!("--{name} is ambiguous; it could be {}", super::join_names(names, "or"))))
+            let names = candidates
+                .iter()
+                .filter_map(|arg| arg.get_long())
+                .map(|long| format!("--{long}"));
+            Err(Usage(format!(
+                "--{name} is ambiguous; it could be {}",
+                super::join_names(names, "or")
+            )))
         }
     }
 }
@@ -66,12 +88,19 @@ fn find_by_prefix<'a>(command: &'a Command, name: &str, other_tools: OtherTools)
 pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
     let mut word = word.to_owned();
     for _ in command.get_arguments() {
-        let Some((long, rest)) = short_flags::expand(command, &word).ok()? else { break };
+        let Some((long, rest)) = short_flags::expand(command, &word).ok()? else {
+            break;
+        };
         word = rest.unwrap_or(long);
     }
     let body = word.trim_start_matches('-');
-    let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
-    Some((find_exact(command, name).or_else(|| find_by_prefix(command, name, |_| Vec::new()).ok())?, value))
+    let (name, value) = body
+        .split_once('=')
+        .map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
+    Some((
+        find_exact(command, name).or_else(|| find_by_prefix(command, name, |_| Vec::new()).ok())?,
+        value,
+    ))
 }
 
 /// Consumes the next argument as a flag's value. `lenient` also accepts `--flag = value`.
@@ -83,7 +112,12 @@ fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
 }
 
 /// Rewrites the arguments after the tool's name. `strict` uses only Kafka's rules and messages.
-pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_tools: OtherTools) -> Result<RewrittenArgs, Usage> {
+pub(super) fn rewrite(
+    command: &Command,
+    args: &[String],
+    strict: bool,
+    other_tools: OtherTools,
+) -> Result<RewrittenArgs, Usage> {
     let mut rewritten = RewrittenArgs::default();
     let mut args: VecDeque<String> = args.iter().cloned().collect();
     while let Some(mut word) = args.pop_front() {
@@ -101,8 +135,18 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             word = plain;
             rest.into_iter().for_each(|rest| args.push_front(rest));
         }
-        let Some(body) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|body| !body.is_empty()) else {
-            rewritten.stray_after.extend(rewritten.words.len().checked_sub(1).map(|at| (at, word.clone())));
+        let Some(body) = word
+            .strip_prefix("--")
+            .or_else(|| word.strip_prefix('-'))
+            .filter(|body| !body.is_empty())
+        else {
+            rewritten.stray_after.extend(
+                rewritten
+                    .words
+                    .len()
+                    .checked_sub(1)
+                    .map(|at| (at, word.clone())),
+            );
             rewritten.stray.push(word);
             continue;
         };
@@ -113,7 +157,12 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
         let arg = match find_exact(command, name) {
             Some(arg) => arg,
             None if strict => return Err(Usage(format!("{name} is not a recognized option"))),
-            None => match legacy_flags::read(command, name, attached.as_deref(), args.front().map(String::as_str))? {
+            None => match legacy_flags::read(
+                command,
+                name,
+                attached.as_deref(),
+                args.front().map(String::as_str),
+            )? {
                 Some(Handling::As(arg, notice)) => {
                     rewritten.notices.push(notice);
                     arg
@@ -133,31 +182,53 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
         let is_attached = attached.is_some();
         let mut value = match takes {
             Arity::Nothing if is_attached && !strict => {
-                return Err(Usage(format!("--{long} takes no value; remove '={}'", attached.unwrap_or_default())));
+                return Err(Usage(format!(
+                    "--{long} takes no value; remove '={}'",
+                    attached.unwrap_or_default()
+                )));
             }
             Arity::Nothing => None,
             Arity::Optional => {
                 // jopt-simple takes a negative number as a value too.
-                let is_value = |next: &&String| next.strip_prefix('-').is_none_or(|rest| rest.parse::<u64>().is_ok());
-                attached.or_else(|| args.front().filter(is_value).is_some().then(|| args.pop_front()).flatten())
+                let is_value = |next: &&String| {
+                    next.strip_prefix('-')
+                        .is_none_or(|rest| rest.parse::<u64>().is_ok())
+                };
+                attached.or_else(|| {
+                    args.front()
+                        .filter(is_value)
+                        .is_some()
+                        .then(|| args.pop_front())
+                        .flatten()
+                })
             }
-            Arity::Value | Arity::Values => match attached.or_else(|| next_value(&mut args, !strict && !pasted::is_free_text(arg))) {
+            Arity::Value | Arity::Values => match attached
+                .or_else(|| next_value(&mut args, !strict && !pasted::is_free_text(arg)))
+            {
                 Some(value) => Some(value),
                 None if strict => return Err(Usage(format!("Option {name} requires an argument"))),
                 None => {
-                    let kind = arg.get_value_names().and_then(|names| names.first()).map_or("VALUE", |name| name.as_str());
+                    let kind = arg
+                        .get_value_names()
+                        .and_then(|names| names.first())
+                        .map_or("VALUE", |name| name.as_str());
                     return Err(Usage(format!("--{long} needs a value: --{long} {kind}")));
                 }
             },
         };
         if !strict && let Some(text) = value {
             let meant = pasted::normalize_value(command, arg, text, is_attached);
-            meant.rest.into_iter().for_each(|rest| args.push_front(rest));
+            meant
+                .rest
+                .into_iter()
+                .for_each(|rest| args.push_front(rest));
             value = Some(meant.text);
         }
         if takes == Arity::Values {
             while let Some(next) = args.pop_front_if(|next| !next.starts_with('-')) {
-                rewritten.words.extend(value.replace(next).map(|value| format!("--{long}={value}")));
+                rewritten
+                    .words
+                    .extend(value.replace(next).map(|value| format!("--{long}={value}")));
             }
         }
         rewritten.words.push(match value {

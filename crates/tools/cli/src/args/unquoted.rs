@@ -22,7 +22,14 @@ const MUTATING_FLAGS: [&str; 11] = [
 ];
 
 /// Connection and output flags, whose values do not select what is changed.
-const NON_MUTATING_FLAGS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color", "command-config", "output", "timeout"];
+const NON_MUTATING_FLAGS: [&str; 6] = [
+    "bootstrap-controller",
+    "bootstrap-server",
+    "color",
+    "command-config",
+    "output",
+    "timeout",
+];
 
 impl Options {
     /// In a command that deletes or moves data, rejects an extra argument after a flag's value.
@@ -32,11 +39,24 @@ impl Options {
             return Ok(());
         }
         for (at, word) in &self.stray_after {
-            let Some((flag, value)) = self.given.get(*at).and_then(|given| given.trim_start_matches('-').split_once('=')) else { continue };
+            let Some((flag, value)) = self
+                .given
+                .get(*at)
+                .and_then(|given| given.trim_start_matches('-').split_once('='))
+            else {
+                continue;
+            };
             if !word.trim().is_empty() && !NON_MUTATING_FLAGS.contains(&flag) {
                 // Do not print the word: it may be the end of a password.
-                let which = if value.contains('=') { "a word".to_owned() } else { format!("'{word}'") };
-                return Err(Usage(format!("{which} after the value of --{flag} belongs to no option; quote values that contain spaces")));
+                let which = if value.contains('=') {
+                    "a word".to_owned()
+                } else {
+                    format!("'{word}'")
+                };
+                return Err(Usage(format!(
+                    "{which} after the value of --{flag} belongs to no option; quote values that \
+                     contain spaces"
+                )));
             }
         }
         Ok(())

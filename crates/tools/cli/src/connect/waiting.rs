@@ -90,7 +90,11 @@ impl Client for Consumer {
     }
 
     fn cause(error: &ConsumerError) -> Option<&ClientError> {
-        if let ConsumerError::Client(error) = error { Some(error) } else { None }
+        if let ConsumerError::Client(error) = error {
+            Some(error)
+        } else {
+            None
+        }
     }
 }
 
@@ -106,34 +110,78 @@ impl Client for ShareConsumer {
     }
 
     fn cause(error: &ShareConsumerError) -> Option<&ClientError> {
-        if let ShareConsumerError::Client(error) = error { Some(error) } else { None }
+        if let ShareConsumerError::Client(error) = error {
+            Some(error)
+        } else {
+            None
+        }
     }
 }
 
 /// Returns the client's API call timeout.
 pub fn call_timeout(config: &ClientConfig) -> Duration {
-    config.millis(if config.kind() == ClientKind::Producer { "max.block.ms" } else { "default.api.timeout.ms" })
+    config.millis(if config.kind() == ClientKind::Producer {
+        "max.block.ms"
+    } else {
+        "default.api.timeout.ms"
+    })
 }
 
 /// Connects a client, retrying for up to its API call timeout.
-pub async fn connect_with_retry<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
+pub async fn connect_with_retry<C: Client>(
+    session: &Session,
+    config: &ClientConfig,
+) -> Result<C, C::Error> {
     connect_within(session, config, Some(call_timeout(config))).await
 }
 
 /// Connects a client, retrying until `--timeout`, else `limit`, else indefinitely. Returns the
 /// error of the last attempt.
-pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+pub async fn connect_within<C: Client>(
+    session: &Session,
+    config: &ClientConfig,
+    limit: Option<Duration>,
+) -> Result<C, C::Error> {
     let config = &with_timeout(session, config);
     // Cap the timeout so that the deadline cannot overflow.
-    let limit = session.wait_limit().or(limit).map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
+    let limit = session
+        .wait_limit()
+        .or(limit)
+        .map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
     let began = Instant::now();
     let first = async {
-        let Some(limit) = limit else { return C::open(config).await };
-        let late = |_| Err(ClientError::TimedOut { call: "connect", timeout: limit, last: None }.into());
-        timeout_at(began + limit.max(FIRST_ATTEMPT_TIMEOUT) + GRACE_PERIOD, C::open(config)).await.unwrap_or_else(late)
+        let Some(limit) = limit else {
+            return C::open(config).await;
+        };
+        let late = |_| {
+            Err(ClientError::TimedOut {
+                call: "connect",
+                timeout: limit,
+                last: None,
+            }
+            .into())
+        };
+        timeout_at(
+            began + limit.max(FIRST_ATTEMPT_TIMEOUT) + GRACE_PERIOD,
+            C::open(config),
+        )
+        .await
+        .unwrap_or_else(late)
     };
-    let mut outcome = match run_credential_command(config, limit.map(|limit| began + limit.max(FIRST_ATTEMPT_TIMEOUT))).await {
-        Ok(()) => session.with_progress(&format!("Connecting to {}", super::describe_servers(config)), first).await,
+    let mut outcome = match run_credential_command(
+        config,
+        limit.map(|limit| began + limit.max(FIRST_ATTEMPT_TIMEOUT)),
+    )
+    .await
+    {
+        Ok(()) => {
+            session
+                .with_progress(
+                    &format!("Connecting to {}", super::describe_servers(config)),
+                    first,
+                )
+                .await
+        }
         Err(error) => Err(error.into()),
     };
     let (mut failures, mut is_told) = (0, session.has_quiet_flag());
@@ -141,15 +189,30 @@ pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig,
         if let Ok(client) = &outcome {
             session.track_reachability(client.cluster_handle(), crate::advertised::FLAG);
         }
-        let Some(cause) = outcome.as_ref().err().and_then(C::cause).filter(|cause| is_transient(session, cause)) else { return outcome };
+        let Some(cause) = outcome
+            .as_ref()
+            .err()
+            .and_then(C::cause)
+            .filter(|cause| is_transient(session, cause))
+        else {
+            return outcome;
+        };
         if limit.is_some_and(|limit| began.elapsed() >= limit) {
             return outcome;
         }
         if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_DELAY) {
             is_told = true;
-            let how_long = limit.map_or_else(|| "until it answers".to_owned(), |limit| format!("for up to {} s", limit.as_secs_f64()));
+            let how_long = limit.map_or_else(
+                || "until it answers".to_owned(),
+                |limit| format!("for up to {} s", limit.as_secs_f64()),
+            );
             // Ignore write errors: stderr may be closed.
-            let _ = writeln!(io::stderr(), "{}: {}; trying again {how_long}", session.program(), printable(&cause.to_string()));
+            let _ = writeln!(
+                io::stderr(),
+                "{}: {}; trying again {how_long}",
+                session.program(),
+                printable(&cause.to_string())
+            );
         }
         let next = async {
             sleep_until(Instant::now() + BACKOFF.exact(failures)).await;
@@ -165,22 +228,33 @@ pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig,
 
 /// Like [`connect_within`], for tools that start without a broker in Kafka. Compatibility mode
 /// returns a lazily connecting client, so that single records fail rather than the whole command.
-pub async fn connect_or_defer<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+pub async fn connect_or_defer<C: Client>(
+    session: &Session,
+    config: &ClientConfig,
+    limit: Option<Duration>,
+) -> Result<C, C::Error> {
     if !session.compat() {
         return connect_within(session, config, limit).await;
     }
     let config = with_timeout(session, config);
     match C::open(&config).await {
-        Err(error) if C::cause(&error).is_some_and(|cause| is_transient(session, cause)) => C::open(&config.with_lazy_connect()).await,
+        Err(error) if C::cause(&error).is_some_and(|cause| is_transient(session, cause)) => {
+            C::open(&config.with_lazy_connect()).await
+        }
         outcome => outcome,
     }
 }
 
 /// Runs the credential command first, so that a spinner cannot overwrite its prompt.
-fn run_credential_command(config: &ClientConfig, deadline: Option<Instant>) -> BoxedFuture<'_, Result<(), ClientError>> {
+fn run_credential_command(
+    config: &ClientConfig,
+    deadline: Option<Instant>,
+) -> BoxedFuture<'_, Result<(), ClientError>> {
     Box::pin(async move {
         let prepared = ottla_client::internal::prepare_login(config);
-        let Some(deadline) = deadline else { return Ok(prepared.await?) };
+        let Some(deadline) = deadline else {
+            return Ok(prepared.await?);
+        };
         Ok(timeout_at(deadline, prepared).await.unwrap_or(Ok(()))?)
     })
 }
@@ -203,9 +277,16 @@ fn is_transient(session: &Session, error: &ClientError) -> bool {
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
             // A permanent error at any of a hostname's IP addresses applies to the whole hostname.
-            let hopeless: BTreeSet<&str> =
-                failures.failures.iter().filter(|it| is_permanent(&it.error)).map(|it| &*it.server).collect_set();
-            failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
+            let hopeless: BTreeSet<&str> = failures
+                .failures
+                .iter()
+                .filter(|it| is_permanent(&it.error))
+                .map(|it| &*it.server)
+                .collect_set();
+            failures
+                .failures
+                .iter()
+                .any(|failure| !hopeless.contains(&*failure.server))
         }
         ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_transient(),
         ClientError::Request(RequestError::TimedOut { .. }) | ClientError::TimedOut { .. } => true,
@@ -219,6 +300,9 @@ fn is_permanent(error: &ConnectError) -> bool {
     match error {
         ConnectError::Disconnected(reason) => !reason.is_transient(),
         ConnectError::Malformed(_) => true,
-        ConnectError::Resolve(_) | ConnectError::Io(_) | ConnectError::TimedOut(_) | ConnectError::Refused(_) => false,
+        ConnectError::Resolve(_)
+        | ConnectError::Io(_)
+        | ConnectError::TimedOut(_)
+        | ConnectError::Refused(_) => false,
     }
 }

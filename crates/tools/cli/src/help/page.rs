@@ -28,10 +28,16 @@ pub struct Page {
 /// Looks up a `pages.txt` entry. `kafka-topics`, `ottla topics` and `topics` share an entry.
 fn entry(name: &str) -> Option<&'static str> {
     fn key(name: &str) -> &str {
-        name.trim_start_matches("kafka-").trim_start_matches("ottla ")
+        name.trim_start_matches("kafka-")
+            .trim_start_matches("ottla ")
     }
-    let mut entries = PAGES.split("\n# ").skip(1).filter_map(|entry| entry.split_once('\n'));
-    entries.find(|(names, _)| names.split(", ").any(|listed| key(listed) == key(name))).map(|(_, entry)| entry)
+    let mut entries = PAGES
+        .split("\n# ")
+        .skip(1)
+        .filter_map(|entry| entry.split_once('\n'));
+    entries
+        .find(|(names, _)| names.split(", ").any(|listed| key(listed) == key(name)))
+        .map(|(_, entry)| entry)
 }
 
 impl Page {
@@ -43,22 +49,37 @@ impl Page {
     /// Builds the page. `program` is the command as users type it, such as `ottla topics create`.
     pub fn new(command: &Command, program: &str) -> Page {
         let mut page = Page {
-            about: command.get_about().map(ToString::to_string).unwrap_or_default(),
-            exit_codes: BTreeMap::from([(0, "Success."), (1, "The command failed, in whole or in part."), (130, "Interrupted by Ctrl-C.")]),
+            about: command
+                .get_about()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            exit_codes: BTreeMap::from([
+                (0, "Success."),
+                (1, "The command failed, in whole or in part."),
+                (130, "Interrupted by Ctrl-C."),
+            ]),
             examples_heading: "Examples:".to_owned(),
             ..Page::default()
         };
         let entry = entry(command.get_name()).unwrap_or_default();
         let mut prose = String::new();
         for line in entry.lines() {
-            match line.strip_prefix('@').map(|field| field.split_once(' ').unwrap_or((field, ""))) {
+            match line
+                .strip_prefix('@')
+                .map(|field| field.split_once(' ').unwrap_or((field, "")))
+            {
                 Some(("usage", usage)) => page.usages.push(format!("{program} {usage}")),
                 Some(("flags", flags)) => page.common_flags.extend(flags.split(' ')),
                 Some(("example", example)) => page.examples.push(example.to_owned()),
                 Some(("server", _)) => {
-                    page.exit_codes.extend([(0, "Success, or a clean shutdown after SIGTERM or Ctrl-C."), (130, "")]);
+                    page.exit_codes.extend([
+                        (0, "Success, or a clean shutdown after SIGTERM or Ctrl-C."),
+                        (130, ""),
+                    ]);
                 }
-                Some((code, meaning)) => page.exit_codes.extend(code.parse().ok().map(|code: u8| (code, meaning))),
+                Some((code, meaning)) => page
+                    .exit_codes
+                    .extend(code.parse().ok().map(|code: u8| (code, meaning))),
                 None => prose.extend([line, "\n"]),
             }
         }
@@ -66,24 +87,48 @@ impl Page {
         if program.starts_with("ottla") {
             page.exit_codes.entry(2).or_insert("Invalid arguments.");
         } else if !entry.contains("@1 ") {
-            page.exit_codes.insert(1, "Invalid arguments, or the command failed in whole or in part.");
+            page.exit_codes.insert(
+                1,
+                "Invalid arguments, or the command failed in whole or in part.",
+            );
         }
         page.exit_codes.retain(|_, meaning| !meaning.is_empty());
         if prose.trim().is_empty() {
-            prose = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+            prose = command
+                .get_long_about()
+                .map(ToString::to_string)
+                .unwrap_or_default();
         }
         page.add_paragraphs(&prose);
-        page.add_paragraphs(&command.get_after_help().map(ToString::to_string).unwrap_or_default());
+        page.add_paragraphs(
+            &command
+                .get_after_help()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+        );
         if page.usages.is_empty() {
-            let usage = command.clone().bin_name(program.to_owned()).render_usage().to_string();
-            page.usages = usage.trim_start_matches("Usage:").lines().map(|line| line.trim().to_owned()).collect();
+            let usage = command
+                .clone()
+                .bin_name(program.to_owned())
+                .render_usage()
+                .to_string();
+            page.usages = usage
+                .trim_start_matches("Usage:")
+                .lines()
+                .map(|line| line.trim().to_owned())
+                .collect();
         }
         page
     }
 
     /// Sorts paragraphs into the examples, the subcommands and the description.
     fn add_paragraphs(&mut self, text: &str) {
-        for paragraph in text.replace("\\\n", "").split("\n\n").map(|it| it.trim_matches('\n')).filter(|it| !it.is_empty()) {
+        for paragraph in text
+            .replace("\\\n", "")
+            .split("\n\n")
+            .map(|it| it.trim_matches('\n'))
+            .filter(|it| !it.is_empty())
+        {
             let (heading, rows) = paragraph.split_once('\n').unwrap_or_default();
             let rows = rows.lines().map(str::trim);
             if heading.starts_with("Example") {
@@ -91,9 +136,14 @@ impl Page {
                 self.examples.extend(rows.map(str::to_owned));
             } else if heading == "Commands:" {
                 let rows = rows.filter_map(|row| row.split_once("  "));
-                self.commands.extend(rows.map(|(name, about)| (name.to_owned(), about.trim().to_owned())));
+                self.commands
+                    .extend(rows.map(|(name, about)| (name.to_owned(), about.trim().to_owned())));
             } else {
-                self.description.push(if paragraph.contains("\n  ") { paragraph.to_owned() } else { paragraph.replace('\n', " ") });
+                self.description.push(if paragraph.contains("\n  ") {
+                    paragraph.to_owned()
+                } else {
+                    paragraph.replace('\n', " ")
+                });
             }
         }
     }

@@ -13,11 +13,20 @@ pub(super) struct Addresses(BTreeSet<(String, String)>);
 
 /// Returns the raw bootstrap address list from client properties.
 pub(super) fn from_properties(properties: &BTreeMap<String, String>) -> Option<&str> {
-    BOOTSTRAP_PROPERTIES.iter().find_map(|key| properties.get(*key)).map(String::as_str)
+    BOOTSTRAP_PROPERTIES
+        .iter()
+        .find_map(|key| properties.get(*key))
+        .map(String::as_str)
 }
 
 pub(super) fn from_registry_urls(urls: &[RegistryUrl]) -> Addresses {
-    Addresses::parse(&urls.iter().map(|url| url.address.as_str()).collect::<Vec<_>>().join(","))
+    Addresses::parse(
+        &urls
+            .iter()
+            .map(|url| url.address.as_str())
+            .collect::<Vec<_>>()
+            .join(","),
+    )
 }
 
 impl Addresses {
@@ -26,15 +35,29 @@ impl Addresses {
         let one = |text: &str| {
             let address = text.split_once("://").map_or(text, |(_, address)| address);
             let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
-            let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_ascii_lowercase();
-            let host = match host.parse::<IpAddr>().map(|ip| ip.to_canonical().to_string()) {
-                Ok(ip) if ["127.0.0.1", "::1", "0.0.0.0"].contains(&ip.as_str()) => "localhost".to_owned(),
+            let host = host
+                .trim_matches(['[', ']'])
+                .trim_end_matches('.')
+                .to_ascii_lowercase();
+            let host = match host
+                .parse::<IpAddr>()
+                .map(|ip| ip.to_canonical().to_string())
+            {
+                Ok(ip) if ["127.0.0.1", "::1", "0.0.0.0"].contains(&ip.as_str()) => {
+                    "localhost".to_owned()
+                }
                 Ok(ip) => ip,
                 Err(_) => host,
             };
             (host, port.trim_start_matches('0').to_owned())
         };
-        Addresses(text.split(',').map(str::trim).filter(|text| !text.is_empty()).map(one).collect())
+        Addresses(
+            text.split(',')
+                .map(str::trim)
+                .filter(|text| !text.is_empty())
+                .map(one)
+                .collect(),
+        )
     }
 
     pub(super) fn contains_all(&self, other: &Addresses) -> bool {
@@ -47,14 +70,26 @@ impl Addresses {
 
     /// Returns whether the two sets have a non-local host in common.
     pub(super) fn shares_remote_host(&self, other: &Addresses) -> bool {
-        self.0.iter().any(|(host, _)| host != "localhost" && other.0.iter().any(|(other, _)| other == host))
+        self.0
+            .iter()
+            .any(|(host, _)| host != "localhost" && other.0.iter().any(|(other, _)| other == host))
     }
 
     /// Returns whether the two sets resolve to a common socket address. May block on DNS.
     pub(super) fn shares_socket_address(&self, other: &Addresses) -> bool {
         let sockets = |addresses: &Addresses, others: &Addresses| -> BTreeSet<SocketAddr> {
-            let comparable = addresses.0.iter().filter(|(_, port)| others.0.iter().any(|(_, other)| other == port));
-            comparable.filter_map(|(host, port)| (host.as_str(), port.parse::<u16>().ok()?).to_socket_addrs().ok()).flatten().collect()
+            let comparable = addresses
+                .0
+                .iter()
+                .filter(|(_, port)| others.0.iter().any(|(_, other)| other == port));
+            comparable
+                .filter_map(|(host, port)| {
+                    (host.as_str(), port.parse::<u16>().ok()?)
+                        .to_socket_addrs()
+                        .ok()
+                })
+                .flatten()
+                .collect()
         };
         !sockets(self, other).is_disjoint(&sockets(other, self))
     }

@@ -55,11 +55,19 @@ struct KnownProfile {
 }
 
 impl KnownProfile {
-    fn new(name: &str, entry: &Entry, mut properties: BTreeMap<String, String>, clusters: &BTreeMap<String, ClusterInfo>) -> KnownProfile {
+    fn new(
+        name: &str,
+        entry: &Entry,
+        mut properties: BTreeMap<String, String>,
+        clusters: &BTreeMap<String, ClusterInfo>,
+    ) -> KnownProfile {
         // Ignore `group.id`: a profile selects a cluster, not a consumer group.
         properties.remove("group.id");
         let own = addresses::from_properties(&properties).unwrap_or_default();
-        let seen = clusters.get(&cluster_cache_key(&properties)).cloned().unwrap_or_default();
+        let seen = clusters
+            .get(&cluster_cache_key(&properties))
+            .cloned()
+            .unwrap_or_default();
         let addresses = Addresses::parse(&format!("{own},{}", seen.nodes.join(",")));
         KnownProfile {
             name: name.to_owned(),
@@ -73,27 +81,46 @@ impl KnownProfile {
 
     /// Returns whether the cluster's id is known and is not a widely shared default.
     fn has_unique_id(&self) -> bool {
-        self.cluster_id.as_deref().is_some_and(|id| !NON_UNIQUE_CLUSTER_IDS.contains(&id))
+        self.cluster_id
+            .as_deref()
+            .is_some_and(|id| !NON_UNIQUE_CLUSTER_IDS.contains(&id))
     }
 
     fn no_address_error(&self) -> String {
-        format!("profile '{}' has no address; add --bootstrap-server", self.name)
+        format!(
+            "profile '{}' has no address; add --bootstrap-server",
+            self.name
+        )
     }
 
     fn allows(&self, api: Api, consent: &Consent) -> Result<(), String> {
-        self.allows_change(format_args!("{} would change the cluster", api.name()), consent)
+        self.allows_change(
+            format_args!("{} would change the cluster", api.name()),
+            consent,
+        )
     }
 
     fn allows_change(&self, change: fmt::Arguments<'_>, consent: &Consent) -> Result<(), String> {
         if self.read_only {
-            return Err(format!("profile '{}' is read-only, and {change}", self.name));
+            return Err(format!(
+                "profile '{}' is read-only, and {change}",
+                self.name
+            ));
         }
-        if self.ask_first { consent.ask(&self.name) } else { Ok(()) }
+        if self.ask_first {
+            consent.ask(&self.name)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether the profile names a schema registry at one of these addresses.
     fn has_registry_at(&self, given: &Addresses) -> bool {
-        let own = self.properties.get(serdes::URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default();
+        let own = self
+            .properties
+            .get(serdes::URL)
+            .and_then(|urls| RegistryUrl::parse_list(urls).ok())
+            .unwrap_or_default();
         let own = addresses::from_registry_urls(&own);
         own.contains_any(given) || own.shares_socket_address(given)
     }
@@ -102,30 +129,41 @@ impl KnownProfile {
     fn matches_cluster(&self, given: &Addresses, met: Option<&ClusterInfo>) -> bool {
         let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
         if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
-            && (self.has_unique_id() || self.addresses.contains_any(&nodes) || self.addresses.shares_remote_host(&nodes))
+            && (self.has_unique_id()
+                || self.addresses.contains_any(&nodes)
+                || self.addresses.shares_remote_host(&nodes))
         {
             return true;
         }
-        let own = Addresses::parse(addresses::from_properties(&self.properties).unwrap_or_default());
-        own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_unique_id() && own.shares_socket_address(given))
+        let own =
+            Addresses::parse(addresses::from_properties(&self.properties).unwrap_or_default());
+        own.contains_any(given)
+            || own.contains_any(&nodes)
+            || (met.is_some() && !self.has_unique_id() && own.shares_socket_address(given))
     }
 
     /// Returns whether advertised addresses could route this profile's client to `other`'s cluster,
     /// with no cluster id mismatch to reveal it.
     fn may_be_misrouted_to(&self, other: &KnownProfile, met: &ClusterInfo) -> bool {
-        let is_checked = self.properties.get("metadata.cluster.check.enable").is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let is_checked = self
+            .properties
+            .get("metadata.cluster.check.enable")
+            .is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let is_undetectable = match (met.id.as_deref(), other.cluster_id.as_deref()) {
             (Some(id), Some(other_id)) if id != other_id => !is_checked,
             (Some(id), _) => NON_UNIQUE_CLUSTER_IDS.contains(&id),
             (None, _) => true,
         };
-        let [own, others] =
-            [self, other].map(|profile| Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default()));
+        let [own, others] = [self, other].map(|profile| {
+            Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default())
+        });
         let nodes = Addresses::parse(&met.nodes.join(","));
         // A profile that bootstraps from an advertised address is for the same cluster.
         is_undetectable
             && others.contains_any(&nodes)
-            && ![&nodes, &others].into_iter().any(|addresses| own.contains_any(addresses) || own.shares_socket_address(addresses))
+            && ![&nodes, &others].into_iter().any(|addresses| {
+                own.contains_any(addresses) || own.shares_socket_address(addresses)
+            })
     }
 }
 
@@ -137,7 +175,10 @@ struct ConnectedCluster(Mutex<Option<(ClusterInfo, OnceLock<Option<KnownProfile>
 impl ConnectedCluster {
     fn set_identity(&self, met: ClusterInfo) {
         let mut state = self.0.lock();
-        if state.as_ref().is_none_or(|(known, _)| met.id.is_some() && met.id != known.id) {
+        if state
+            .as_ref()
+            .is_none_or(|(known, _)| met.id.is_some() && met.id != known.id)
+        {
             *state = Some((met, OnceLock::new()));
         }
     }
@@ -151,7 +192,12 @@ impl ConnectedCluster {
     ) -> Option<Result<(), String>> {
         let state = self.0.lock();
         let (met, profile) = state.as_ref()?;
-        Some(profile.get_or_init(|| find(met)).as_ref().map_or(Ok(()), allows))
+        Some(
+            profile
+                .get_or_init(|| find(met))
+                .as_ref()
+                .map_or(Ok(()), allows),
+        )
     }
 }
 
@@ -181,24 +227,52 @@ impl ProfileSelection {
             profiles => profiles?,
         };
         let clusters = ClusterCache::new(session);
-        let seen = if profiles.profiles.is_empty() { BTreeMap::new() } else { clusters.load() };
-        let variable = session.variable("KAFKA_PROFILE").filter(|name| !name.is_empty());
-        let names = [(asked, ChosenBy::Flag), (variable, ChosenBy::Variable), (profiles.current.as_deref(), ChosenBy::Use)];
-        let lenient =
-            |name: &str, entry: &Entry| KnownProfile::new(name, entry, entry.merged().unwrap_or_else(|_| entry.properties.clone()), &seen);
+        let seen = if profiles.profiles.is_empty() {
+            BTreeMap::new()
+        } else {
+            clusters.load()
+        };
+        let variable = session
+            .variable("KAFKA_PROFILE")
+            .filter(|name| !name.is_empty());
+        let names = [
+            (asked, ChosenBy::Flag),
+            (variable, ChosenBy::Variable),
+            (profiles.current.as_deref(), ChosenBy::Use),
+        ];
+        let lenient = |name: &str, entry: &Entry| {
+            KnownProfile::new(
+                name,
+                entry,
+                entry.merged().unwrap_or_else(|_| entry.properties.clone()),
+                &seen,
+            )
+        };
         let chosen = match names.into_iter().find_map(|(name, by)| Some((name?, by))) {
-            Some((name, by)) if is_as_kafka => profiles.profiles.get(name).map(|entry| (lenient(name, entry), by)),
+            Some((name, by)) if is_as_kafka => profiles
+                .profiles
+                .get(name)
+                .map(|entry| (lenient(name, entry), by)),
             Some((name, by)) => {
                 let entry = profiles.get(name)?;
                 Some((KnownProfile::new(name, entry, entry.merged()?, &seen), by))
             }
             None => None,
         };
-        let guarded = profiles.profiles.iter().filter(|(_, entry)| entry.read_only || entry.ask_first);
-        let mut guarded: Vec<KnownProfile> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
+        let guarded = profiles
+            .profiles
+            .iter()
+            .filter(|(_, entry)| entry.read_only || entry.ask_first);
+        let mut guarded: Vec<KnownProfile> =
+            guarded.map(|(name, entry)| lenient(name, entry)).collect();
         guarded.shared_sort_by_key(|profile| !profile.read_only);
-        let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
-        let has_empty_variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").is_some_and(|servers| servers.trim().is_empty());
+        let (consent, local_broker) = (
+            Arc::clone(session.consent()),
+            session.local_broker().cloned(),
+        );
+        let has_empty_variable = session
+            .variable("KAFKA_BOOTSTRAP_SERVERS")
+            .is_some_and(|servers| servers.trim().is_empty());
         Ok(ProfileSelection {
             chosen,
             guarded,
@@ -212,7 +286,9 @@ impl ProfileSelection {
     }
 
     pub(crate) fn has_address(&self) -> bool {
-        self.chosen.as_ref().is_some_and(|(profile, _)| addresses::from_properties(&profile.properties).is_some())
+        self.chosen
+            .as_ref()
+            .is_some_and(|(profile, _)| addresses::from_properties(&profile.properties).is_some())
     }
 
     /// Returns the profile whose schema registry may be used with these `brokers`. Schema ids in
@@ -224,67 +300,120 @@ impl ProfileSelection {
             (Some(_), None) => *by == ChosenBy::Variable,
             (Some(brokers), Some(_)) => profile.addresses.contains_all(&Addresses::parse(brokers)),
         };
-        let chosen = ChosenProfile { name: &profile.name, properties: &profile.properties, by: *by };
+        let chosen = ChosenProfile {
+            name: &profile.name,
+            properties: &profile.properties,
+            by: *by,
+        };
         (*by == ChosenBy::Flag || (is_own_cluster && !self.is_compat)).then_some(chosen)
     }
 
     /// Returns the change guard for the registry at `urls`, selected like a cluster's guard.
     pub(crate) fn registry_guard(&self, urls: &[RegistryUrl]) -> serdes::ChangeGuard {
         let given = addresses::from_registry_urls(urls);
-        let (chosen, guarded, consent) = (self.chosen.clone(), self.guarded.clone(), Arc::clone(&self.consent));
+        let (chosen, guarded, consent) = (
+            self.chosen.clone(),
+            self.guarded.clone(),
+            Arc::clone(&self.consent),
+        );
         // Deferred until the first change, because the comparison may need DNS lookups.
         let found = OnceLock::new();
         Arc::new(move || {
             let profile = found.get_or_init(|| match &chosen {
                 Some((profile, _)) if profile.has_registry_at(&given) => Some(profile.clone()),
                 _ => {
-                    let named = chosen.as_ref().filter(|(_, by)| *by == ChosenBy::Flag).map(|(profile, _)| &profile.name);
-                    guarded.iter().find(|profile| named == Some(&profile.name) || profile.has_registry_at(&given)).cloned()
+                    let named = chosen
+                        .as_ref()
+                        .filter(|(_, by)| *by == ChosenBy::Flag)
+                        .map(|(profile, _)| &profile.name);
+                    guarded
+                        .iter()
+                        .find(|profile| {
+                            named == Some(&profile.name) || profile.has_registry_at(&given)
+                        })
+                        .cloned()
                 }
             });
-            profile
-                .as_ref()
-                .map_or(Ok(()), |profile| profile.allows_change(format_args!("this would change the schema registry"), &consent))
+            profile.as_ref().map_or(Ok(()), |profile| {
+                profile.allows_change(
+                    format_args!("this would change the schema registry"),
+                    &consent,
+                )
+            })
         })
     }
 
     /// See [`super::allows_service_change`].
-    pub(super) fn allows_service_change(&self, cluster_id: &str, service: &str) -> Result<(), String> {
-        let matches_cluster = |profile: &KnownProfile| profile.cluster_id.as_deref() == Some(cluster_id);
+    pub(super) fn allows_service_change(
+        &self,
+        cluster_id: &str,
+        service: &str,
+    ) -> Result<(), String> {
+        let matches_cluster =
+            |profile: &KnownProfile| profile.cluster_id.as_deref() == Some(cluster_id);
         let profile = match &self.chosen {
             Some((profile, _)) if matches_cluster(profile) => Some(profile),
             // Without a cluster id, assume that the service belongs to this profile's cluster.
             Some((profile, by)) if *by == ChosenBy::Flag || profile.cluster_id.is_none() => {
-                self.guarded.iter().find(|other| other.name == profile.name || (other.has_unique_id() && matches_cluster(other)))
+                self.guarded.iter().find(|other| {
+                    other.name == profile.name || (other.has_unique_id() && matches_cluster(other))
+                })
             }
-            _ => self.guarded.iter().find(|profile| profile.has_unique_id() && matches_cluster(profile)),
+            _ => self
+                .guarded
+                .iter()
+                .find(|profile| profile.has_unique_id() && matches_cluster(profile)),
         };
-        profile.map_or(Ok(()), |profile| profile.allows_change(format_args!("this would change {service}"), &self.consent))
+        profile.map_or(Ok(()), |profile| {
+            profile.allows_change(format_args!("this would change {service}"), &self.consent)
+        })
     }
 
     pub(crate) fn into_chooser(self) -> ProfileChooser {
-        Arc::new(move |named: Option<&str>, variable: Option<&str>| self.choose_or_local(named, variable).map(|it| self.with_mappings(it)))
+        Arc::new(move |named: Option<&str>, variable: Option<&str>| {
+            self.choose_or_local(named, variable)
+                .map(|it| self.with_mappings(it))
+        })
     }
 
     fn with_mappings(&self, mut profile: Profile) -> Profile {
-        profile.properties.extend(self.connect_to.clone().map(|mappings| (CONNECT_TO_OVERRIDES.to_owned(), mappings)));
+        profile.properties.extend(
+            self.connect_to
+                .clone()
+                .map(|mappings| (CONNECT_TO_OVERRIDES.to_owned(), mappings)),
+        );
         profile
     }
 
-    fn choose_or_local(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
+    fn choose_or_local(
+        &self,
+        named: Option<&str>,
+        variable: Option<&str>,
+    ) -> Result<Profile, String> {
         match &self.local_broker {
-            Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_fallback_disabled() => {
+            Some(local)
+                if named.is_none()
+                    && variable.is_none()
+                    && !self.has_address()
+                    && !local.is_fallback_disabled() =>
+            {
                 // In both cases the user tried to select a cluster, so do not fall back to
                 // localhost.
                 if let Some((asked, ChosenBy::Flag)) = &self.chosen {
                     return Err(asked.no_address_error());
                 }
                 if self.has_empty_variable {
-                    return Err("KAFKA_BOOTSTRAP_SERVERS is empty; give it an address, or unset it for the local broker".to_owned());
+                    return Err(
+                        "KAFKA_BOOTSTRAP_SERVERS is empty; give it an address, or unset it for the \
+                         local broker"
+                            .to_owned(),
+                    );
                 }
                 let address = local.take();
                 let mut profile = self.choose(Some(address), None)?;
-                profile.properties.insert("bootstrap.servers".to_owned(), address.to_owned());
+                profile
+                    .properties
+                    .insert("bootstrap.servers".to_owned(), address.to_owned());
                 Ok(profile)
             }
             _ => self.choose(named, variable),
@@ -297,9 +426,14 @@ impl ProfileSelection {
         Arc::new(move |named: Option<&str>, _: Option<&str>| {
             let profile = self.choose(named, None)?;
             match &self.chosen {
-                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => Err(asked.no_address_error()),
+                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => {
+                    Err(asked.no_address_error())
+                }
                 Some((_, ChosenBy::Flag)) => Ok(self.with_mappings(profile)),
-                _ => Ok(self.with_mappings(Profile { properties: BTreeMap::new(), ..profile })),
+                _ => Ok(self.with_mappings(Profile {
+                    properties: BTreeMap::new(),
+                    ..profile
+                })),
             }
         })
     }
@@ -307,11 +441,15 @@ impl ProfileSelection {
     /// Selects a client's profile. `named` holds the command-line addresses, and `variable` the
     /// value of `KAFKA_BOOTSTRAP_SERVERS`.
     fn choose(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
-        let Some((profile, by)) = &self.chosen else { return Ok(self.profile_for_other_address(named.or(variable), None)) };
+        let Some((profile, by)) = &self.chosen else {
+            return Ok(self.profile_for_other_address(named.or(variable), None));
+        };
         let own = addresses::from_properties(&profile.properties);
         let given = named.or(variable.filter(|_| *by != ChosenBy::Flag || own.is_none()));
         let is_named = *by == ChosenBy::Flag || (*by == ChosenBy::Variable && !self.is_compat);
-        let foreign = given.filter(|given| own.is_some() && !profile.addresses.contains_all(&Addresses::parse(given)));
+        let foreign = given.filter(|given| {
+            own.is_some() && !profile.addresses.contains_all(&Addresses::parse(given))
+        });
         let Some(foreign) = foreign else {
             if own.is_none() && !is_named {
                 return Ok(self.profile_for_other_address(given, None));
@@ -320,24 +458,42 @@ impl ProfileSelection {
             // cluster.
             if own.is_none() {
                 let guarded = self.profile_for_other_address(given, Some(profile));
-                return Ok(Profile { name: profile.name.clone(), properties: profile.properties.clone(), ..guarded });
+                return Ok(Profile {
+                    name: profile.name.clone(),
+                    properties: profile.properties.clone(),
+                    ..guarded
+                });
             }
             let gives_properties = is_named || (given.is_none() && !self.is_compat);
-            let properties = if gives_properties { profile.properties.clone() } else { BTreeMap::new() };
-            return Ok(Profile { name: profile.name.clone(), properties, guard: Some(self.own_guard(profile, given)), is_fallback: false });
+            let properties = if gives_properties {
+                profile.properties.clone()
+            } else {
+                BTreeMap::new()
+            };
+            return Ok(Profile {
+                name: profile.name.clone(),
+                properties,
+                guard: Some(self.own_guard(profile, given)),
+                is_fallback: false,
+            });
         };
         let (name, own) = (&profile.name, own.unwrap_or_default());
         match by {
             // Apply an explicit `--profile` to any address, which may be a controller or a tunnel.
-            ChosenBy::Flag => {
-                Ok(Profile { properties: profile.properties.clone(), ..self.profile_for_other_address(given, Some(profile)) })
-            }
+            ChosenBy::Flag => Ok(Profile {
+                properties: profile.properties.clone(),
+                ..self.profile_for_other_address(given, Some(profile))
+            }),
             ChosenBy::Variable if named.is_none() && is_named => Err(format!(
-                "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
+                "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; \
+                 unset one of them, or add --profile {name}"
             )),
             // Without a unique cluster id, assume that the address belongs to this profile's
             // cluster.
-            ChosenBy::Variable => Ok(self.profile_for_other_address(given, Some(profile).filter(|profile| !profile.has_unique_id()))),
+            ChosenBy::Variable => Ok(self.profile_for_other_address(
+                given,
+                Some(profile).filter(|profile| !profile.has_unique_id()),
+            )),
             ChosenBy::Use => Ok(self.profile_for_other_address(given, None)),
         }
     }
@@ -348,33 +504,63 @@ impl ProfileSelection {
             self.consent.expect_prompt();
         }
         // A `--connect-to` flag may redirect the client to a different cluster.
-        let is_redirected = self.connect_to.is_some() && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
+        let is_redirected = self.connect_to.is_some()
+            && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
         // A previously advertised address may belong to another cluster by now.
         let own = addresses::from_properties(&profile.properties)
-            .filter(|own| given.is_none_or(|given| Addresses::parse(own).contains_all(&Addresses::parse(given))))
+            .filter(|own| {
+                given.is_none_or(|given| {
+                    Addresses::parse(own).contains_all(&Addresses::parse(given))
+                })
+            })
             .filter(|_| !is_redirected)
             .map(|_| cluster_cache_key(&profile.properties));
-        let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
-        let others: Vec<KnownProfile> = self.guarded.iter().filter(|other| other.name != profile.name).cloned().collect();
-        let (reached, first_id) = (Arc::new(ConnectedCluster::default()), Arc::new(OnceLock::<Option<String>>::new()));
+        let (profile, consent, clusters) = (
+            profile.clone(),
+            Arc::clone(&self.consent),
+            self.clusters.clone(),
+        );
+        let others: Vec<KnownProfile> = self
+            .guarded
+            .iter()
+            .filter(|other| other.name != profile.name)
+            .cloned()
+            .collect();
+        let (reached, first_id) = (
+            Arc::new(ConnectedCluster::default()),
+            Arc::new(OnceLock::<Option<String>>::new()),
+        );
         let (answer, first_answer) = (Arc::clone(&reached), Arc::clone(&first_id));
         let guard = ChangeGuard::by_api(move |api| {
             profile.allows(api, &consent)?;
             let find = |met: &ClusterInfo| {
                 let was_replaced = first_answer.get() != Some(&met.id);
-                let is_replacement = |other: &KnownProfile| was_replaced && other.has_unique_id() && other.cluster_id == met.id;
+                let is_replacement = |other: &KnownProfile| {
+                    was_replaced && other.has_unique_id() && other.cluster_id == met.id
+                };
                 let is_own = profile.has_unique_id() && profile.cluster_id == met.id;
                 let is_target = |other: &KnownProfile| {
                     is_redirected
                         && !is_own
-                        && cluster_cache_key(&other.properties) != cluster_cache_key(&profile.properties)
+                        && cluster_cache_key(&other.properties)
+                            != cluster_cache_key(&profile.properties)
                         && other.matches_cluster(&Addresses::default(), Some(met))
                 };
-                others.iter().find(|other| is_replacement(other) || is_target(other) || profile.may_be_misrouted_to(other, met)).cloned()
+                others
+                    .iter()
+                    .find(|other| {
+                        is_replacement(other)
+                            || is_target(other)
+                            || profile.may_be_misrouted_to(other, met)
+                    })
+                    .cloned()
             };
             let allows = |other: &KnownProfile| {
-                let advice = "leads to its brokers: check its bootstrap address and that cluster's advertised.listeners";
-                other.allows(api, &consent).map_err(|reason| format!("{reason}; profile '{}' {advice}", profile.name))
+                let advice = "leads to its brokers: check its bootstrap address and that cluster's \
+                              advertised.listeners";
+                other
+                    .allows(api, &consent)
+                    .map_err(|reason| format!("{reason}; profile '{}' {advice}", profile.name))
             };
             answer.check(find, allows).unwrap_or(Ok(()))
         });
@@ -392,23 +578,37 @@ impl ProfileSelection {
 
     /// Returns a profile without properties that enforces the guards of all profiles for the
     /// cluster at `given`. The guard of `also` always applies.
-    fn profile_for_other_address(&self, given: Option<&str>, also: Option<&KnownProfile>) -> Profile {
+    fn profile_for_other_address(
+        &self,
+        given: Option<&str>,
+        also: Option<&KnownProfile>,
+    ) -> Profile {
         if self.guarded.is_empty() {
             return Profile::default();
         }
         let given = Addresses::parse(given.unwrap_or_default());
-        let (guarded, also) = (self.guarded.clone(), also.map(|profile| profile.name.clone()));
+        let (guarded, also) = (
+            self.guarded.clone(),
+            also.map(|profile| profile.name.clone()),
+        );
         let consent = Arc::clone(&self.consent);
         let find = move |met: Option<&ClusterInfo>| {
-            let found =
-                guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, met)).cloned();
+            let found = guarded
+                .iter()
+                .find(|profile| {
+                    also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, met)
+                })
+                .cloned();
             if found.as_ref().is_some_and(|profile| !profile.read_only) {
                 consent.expect_prompt();
             }
             found
         };
         let by_address = find(None);
-        let name = by_address.as_ref().map(|profile| profile.name.clone()).unwrap_or_default();
+        let name = by_address
+            .as_ref()
+            .map(|profile| profile.name.clone())
+            .unwrap_or_default();
         let reached = Arc::new(ConnectedCluster::default());
         let (answer, consent) = (Arc::clone(&reached), Arc::clone(&self.consent));
         let is_unchosen = self.chosen.is_none();
@@ -418,10 +618,17 @@ impl ProfileSelection {
                 return Ok(());
             }
             let allows = |profile: &KnownProfile| profile.allows(api, &consent);
-            answer.check(|met| find(Some(met)), allows).unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
+            answer
+                .check(|met| find(Some(met)), allows)
+                .unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
         });
-        let guard = guard.with_cluster_observer(move |id, nodes| reached.set_identity(cluster_info(id, nodes)));
-        Profile { name, guard: Some(guard), ..Profile::default() }
+        let guard = guard
+            .with_cluster_observer(move |id, nodes| reached.set_identity(cluster_info(id, nodes)));
+        Profile {
+            name,
+            guard: Some(guard),
+            ..Profile::default()
+        }
     }
 }
 
@@ -429,12 +636,18 @@ impl ProfileSelection {
 /// port-forwarded clusters often share an address.
 fn cluster_cache_key(properties: &BTreeMap<String, String>) -> String {
     let own = addresses::from_properties(properties).unwrap_or_default();
-    properties.get(CONNECT_TO).map_or_else(|| own.to_owned(), |mappings| format!("{own} via {mappings}"))
+    properties.get(CONNECT_TO).map_or_else(
+        || own.to_owned(),
+        |mappings| format!("{own} via {mappings}"),
+    )
 }
 
 fn cluster_info(id: Option<&str>, mut nodes: Vec<String>) -> ClusterInfo {
     nodes.shared_sort();
-    ClusterInfo { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
+    ClusterInfo {
+        id: id.filter(|id| !id.is_empty()).map(str::to_owned),
+        nodes,
+    }
 }
 
 #[cfg(test)]
@@ -449,7 +662,12 @@ mod tests {
     }}"#;
 
     /// Returns the resolved bootstrap address or the error message, without connecting.
-    fn address(kind: ClientKind, is_own: bool, variables: &[(&str, &str)], file: &[(&str, &str)]) -> String {
+    fn address(
+        kind: ClientKind,
+        is_own: bool,
+        variables: &[(&str, &str)],
+        file: &[(&str, &str)],
+    ) -> String {
         address_with_profile(None, kind, is_own, variables, file)
     }
 
@@ -462,8 +680,15 @@ mod tests {
     ) -> String {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("profiles.json"), PROFILES).unwrap();
-        let mut environment = BTreeMap::from([("KAFKA_CONFIG_DIR".to_owned(), dir.path().display().to_string())]);
-        environment.extend(variables.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+        let mut environment = BTreeMap::from([(
+            "KAFKA_CONFIG_DIR".to_owned(),
+            dir.path().display().to_string(),
+        )]);
+        environment.extend(
+            variables
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string())),
+        );
         let mut session = Session::for_test(environment);
         if is_own {
             session.default_to_local_broker();
@@ -471,44 +696,101 @@ mod tests {
         if let Some(local) = session.local_broker() {
             file.iter().for_each(|(name, _)| local.check_property(name));
         }
-        let builder = ClientConfig::builder(kind).profile_from(ProfileSelection::read(&session, asked).unwrap().into_chooser());
-        let built = builder.environment(session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)).file(file.iter().copied()).build();
-        built.map_or_else(|error| error.to_string(), |config| config.bootstrap_servers()[0].to_string())
+        let builder = ClientConfig::builder(kind).profile_from(
+            ProfileSelection::read(&session, asked)
+                .unwrap()
+                .into_chooser(),
+        );
+        let built = builder
+            .environment(
+                session
+                    .variable("KAFKA_BOOTSTRAP_SERVERS")
+                    .map(str::to_owned),
+            )
+            .file(file.iter().copied())
+            .build();
+        built.map_or_else(
+            |error| error.to_string(),
+            |config| config.bootstrap_servers()[0].to_string(),
+        )
     }
 
     #[test]
     fn local_broker_has_the_lowest_precedence() {
-        let own = |variables: &[(&str, &str)], file: &[(&str, &str)]| address(ClientKind::Admin, true, variables, file);
+        let own = |variables: &[(&str, &str)], file: &[(&str, &str)]| {
+            address(ClientKind::Admin, true, variables, file)
+        };
         assert_eq!(own(&[], &[]), "localhost:9092");
-        assert_eq!(own(&[("KAFKA_PROFILE", "bare")], &[("client.id", "you")]), "localhost:9092");
+        assert_eq!(
+            own(&[("KAFKA_PROFILE", "bare")], &[("client.id", "you")]),
+            "localhost:9092"
+        );
         assert_eq!(own(&[], &[("bootstrap.servers", "file:1")]), "file:1");
-        assert_eq!(own(&[("KAFKA_BOOTSTRAP_SERVERS", "variable:1"), ("KAFKA_CLI_COMPAT", "4.3")], &[]), "variable:1");
-        assert_eq!(own(&[("KAFKA_PROFILE", "far"), ("KAFKA_CLI_COMPAT", "4.3")], &[]), "far:1");
+        assert_eq!(
+            own(
+                &[
+                    ("KAFKA_BOOTSTRAP_SERVERS", "variable:1"),
+                    ("KAFKA_CLI_COMPAT", "4.3")
+                ],
+                &[]
+            ),
+            "variable:1"
+        );
+        assert_eq!(
+            own(
+                &[("KAFKA_PROFILE", "far"), ("KAFKA_CLI_COMPAT", "4.3")],
+                &[]
+            ),
+            "far:1"
+        );
         assert!(address(ClientKind::Admin, false, &[], &[]).contains("bootstrap.servers"));
     }
 
     #[test]
     fn misnamed_bootstrap_property_disables_the_local_fallback() {
         let with = |name: &str| address(ClientKind::Admin, true, &[], &[(name, "1")]);
-        for name in ["brokers", "bootstrap.server", "spring.kafka.bootstrap-servers", "KAFKA_BOOTSTRAP_SERVERS"] {
+        for name in [
+            "brokers",
+            "bootstrap.server",
+            "spring.kafka.bootstrap-servers",
+            "KAFKA_BOOTSTRAP_SERVERS",
+        ] {
             assert!(with(name).contains("bootstrap.servers"), "{name}");
         }
-        assert_eq!(with("metadata.recovery.rebootstrap.trigger.ms"), "localhost:9092");
+        assert_eq!(
+            with("metadata.recovery.rebootstrap.trigger.ms"),
+            "localhost:9092"
+        );
     }
 
     #[test]
     fn selecting_a_cluster_without_an_address_disables_the_local_fallback() {
-        let with = |asked: Option<&str>, variables: &[(&str, &str)]| address_with_profile(asked, ClientKind::Admin, true, variables, &[]);
-        assert!(with(None, &[("KAFKA_BOOTSTRAP_SERVERS", "")]).contains("KAFKA_BOOTSTRAP_SERVERS is empty"));
+        let with = |asked: Option<&str>, variables: &[(&str, &str)]| {
+            address_with_profile(asked, ClientKind::Admin, true, variables, &[])
+        };
+        assert!(
+            with(None, &[("KAFKA_BOOTSTRAP_SERVERS", "")])
+                .contains("KAFKA_BOOTSTRAP_SERVERS is empty")
+        );
         assert!(with(Some("bare"), &[]).contains("profile 'bare' has no address"));
-        assert_eq!(with(Some("bare"), &[("KAFKA_BOOTSTRAP_SERVERS", "variable:1")]), "variable:1");
-        assert_eq!(with(Some("far"), &[("KAFKA_BOOTSTRAP_SERVERS", "")]), "far:1");
+        assert_eq!(
+            with(Some("bare"), &[("KAFKA_BOOTSTRAP_SERVERS", "variable:1")]),
+            "variable:1"
+        );
+        assert_eq!(
+            with(Some("far"), &[("KAFKA_BOOTSTRAP_SERVERS", "")]),
+            "far:1"
+        );
     }
 
     #[test]
     fn a_guard_protects_the_local_broker() {
         for variables in [&[][..], &[("KAFKA_PROFILE", "bare")]] {
-            assert!(address(ClientKind::Producer, true, variables, &[]).contains("profile 'here' is read-only"), "{variables:?}");
+            assert!(
+                address(ClientKind::Producer, true, variables, &[])
+                    .contains("profile 'here' is read-only"),
+                "{variables:?}"
+            );
         }
     }
 }

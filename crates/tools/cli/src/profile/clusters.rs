@@ -36,13 +36,17 @@ pub(super) struct ClusterCache {
 
 impl ClusterCache {
     pub(super) fn new(session: &Session) -> ClusterCache {
-        ClusterCache { path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")) }
+        ClusterCache {
+            path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")),
+        }
     }
 
     /// Loads the cached clusters, keyed by profile address.
     pub(super) fn load(&self) -> BTreeMap<String, ClusterInfo> {
         let bytes = self.path.as_ref().and_then(|path| std::fs::read(path).ok());
-        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+        bytes
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default()
     }
 
     pub(super) fn remember(&self, addresses: &str, seen: &ClusterInfo) {

@@ -31,25 +31,53 @@ pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileC
 /// Returns the profile chooser for a target cluster. Only the explicitly named profile, `asked`,
 /// supplies properties. All guards still apply, and there is no localhost default.
 pub fn target_chooser(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
-    Ok(ProfileSelection::read(session, asked)?.into_target_chooser(session.target_connect_to.clone()))
+    Ok(ProfileSelection::read(session, asked)?
+        .into_target_chooser(session.target_connect_to.clone()))
 }
 
 /// Fails if a profile forbids changes to this cluster, and thus to its services. May prompt.
-pub fn allows_service_change(session: &Session, cluster_id: &str, service: &str) -> anyhow::Result<()> {
-    ProfileSelection::read(session, session.requested_profile())?.allows_service_change(cluster_id, service).map_err(anyhow::Error::msg)
+pub fn allows_service_change(
+    session: &Session,
+    cluster_id: &str,
+    service: &str,
+) -> anyhow::Result<()> {
+    ProfileSelection::read(session, session.requested_profile())?
+        .allows_service_change(cluster_id, service)
+        .map_err(anyhow::Error::msg)
 }
 
 /// Returns the selected profile's service `name`, unless the command is for another cluster.
-pub fn service(session: &Session, options: &Options, name: &str) -> anyhow::Result<Option<ProfileService>> {
-    let file = options.value_if_defined("command-config")?.map(read_properties).transpose()?.unwrap_or_default();
-    let in_file = BOOTSTRAP_PROPERTIES.iter().find_map(|key| file.get(*key).map(String::as_str));
-    let variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").filter(|servers| !servers.trim().is_empty());
-    let brokers = options.value_if_defined("bootstrap-server")?.or(in_file).or(variable);
+pub fn service(
+    session: &Session,
+    options: &Options,
+    name: &str,
+) -> anyhow::Result<Option<ProfileService>> {
+    let file = options
+        .value_if_defined("command-config")?
+        .map(read_properties)
+        .transpose()?
+        .unwrap_or_default();
+    let in_file = BOOTSTRAP_PROPERTIES
+        .iter()
+        .find_map(|key| file.get(*key).map(String::as_str));
+    let variable = session
+        .variable("KAFKA_BOOTSTRAP_SERVERS")
+        .filter(|servers| !servers.trim().is_empty());
+    let brokers = options
+        .value_if_defined("bootstrap-server")?
+        .or(in_file)
+        .or(variable);
     let selection = ProfileSelection::read(session, session.requested_profile())?;
-    Ok(selection.for_registry(brokers).and_then(|profile| ProfileService::from_properties(profile.properties, name)))
+    Ok(selection
+        .for_registry(brokers)
+        .and_then(|profile| ProfileService::from_properties(profile.properties, name)))
 }
 
 /// Returns the names of all profiles, or none if the file cannot be read.
 pub fn names(session: &Session) -> Vec<String> {
-    Profiles::load(session).unwrap_or_default().profiles.into_keys().collect()
+    Profiles::load(session)
+        .unwrap_or_default()
+        .profiles
+        .into_keys()
+        .collect()
 }

@@ -22,8 +22,16 @@ pub struct ProfileService {
 impl ProfileService {
     /// `name` is the service's name in `ottla serve --with`.
     pub fn from_properties(properties: &Properties, name: &str) -> Option<ProfileService> {
-        let url = properties.get(&service_url_property(name))?.trim().trim_end_matches('/').to_owned();
-        let shared = if url.starts_with("https://") { properties.clone() } else { Properties::new() };
+        let url = properties
+            .get(&service_url_property(name))?
+            .trim()
+            .trim_end_matches('/')
+            .to_owned();
+        let shared = if url.starts_with("https://") {
+            properties.clone()
+        } else {
+            Properties::new()
+        };
         (!url.is_empty()).then_some(ProfileService { url, shared })
     }
 
@@ -41,9 +49,13 @@ impl ProfileService {
         let properties = self.resolved("sasl.")?;
         // A password command needs a runtime, and the caller may already be inside one.
         let lookup = std::thread::spawn(move || {
-            runtime()?.block_on(user_and_password(properties.into_iter().collect())).map_err(anyhow::Error::msg)
+            runtime()?
+                .block_on(user_and_password(properties.into_iter().collect()))
+                .map_err(anyhow::Error::msg)
         });
-        lookup.join().map_err(|_| anyhow!("cannot read the profile's password"))?
+        lookup
+            .join()
+            .map_err(|_| anyhow!("cannot read the profile's password"))?
     }
 
     fn resolved(&self, prefix: &str) -> anyhow::Result<Properties> {

@@ -81,11 +81,15 @@ pub(super) fn replace_json_file(path: &Path, content: &impl Serialize) -> io::Re
 impl Profiles {
     /// Returns the user's profiles, or none if there is no file.
     pub fn load(session: &Session) -> anyhow::Result<Profiles> {
-        let Some(path) = path(session) else { return Ok(Profiles::default()) };
+        let Some(path) = path(session) else {
+            return Ok(Profiles::default());
+        };
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Profiles::default()),
-            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
+            Err(error) => {
+                return Err(error).with_context(|| format!("cannot read {}", path.display()));
+            }
         };
         let text = text::decode(&bytes);
         if text.trim().is_empty() {
@@ -99,7 +103,9 @@ impl Profiles {
 
     pub fn save(&self, session: &Session) -> anyhow::Result<()> {
         let Some(path) = path(session) else {
-            return Err(Failure::new("cannot locate the configuration directory").advise("set HOME or KAFKA_CONFIG_DIR").into());
+            return Err(Failure::new("cannot locate the configuration directory")
+                .advise("set HOME or KAFKA_CONFIG_DIR")
+                .into());
         };
         // Follow a symlink instead of replacing it: users may keep the file with their dotfiles.
         let path = fs::canonicalize(&path).unwrap_or(path);

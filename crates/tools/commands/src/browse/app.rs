@@ -46,7 +46,17 @@ impl App {
     pub(super) fn new(context: Context, cluster: String, topic: Option<String>) -> App {
         let records = topic.map(|topic| Records::new(&context, topic, None));
         let (topics, groups) = (Topics::new(&context), Groups::new(&context));
-        App { context, cluster, topics, groups, is_on_groups: false, records, prompt: None, shows_help: false, message: None }
+        App {
+            context,
+            cluster,
+            topics,
+            groups,
+            is_on_groups: false,
+            records,
+            prompt: None,
+            shows_help: false,
+            message: None,
+        }
     }
 
     pub(super) fn is_exporting(&self) -> bool {
@@ -57,13 +67,19 @@ impl App {
     pub(super) fn update(&mut self) {
         self.topics.update();
         self.groups.update();
-        if let Some(message) = self.records.as_mut().and_then(|records| records.update(&self.context)) {
+        if let Some(message) = self
+            .records
+            .as_mut()
+            .and_then(|records| records.update(&self.context))
+        {
             self.message = Some(message);
         }
     }
 
     pub(super) fn paste(&mut self, text: &str) {
-        self.prompt.iter_mut().for_each(|prompt| prompt.insert(text));
+        self.prompt
+            .iter_mut()
+            .for_each(|prompt| prompt.insert(text));
         self.filter();
     }
 
@@ -77,7 +93,8 @@ impl App {
             key if self.shows_help && key != Some(Key::Letter('q')) => self.shows_help = false,
             Some(Key::Letter('?')) => self.shows_help = true,
             Some(Key::Letter('q') | Key::Tab) if self.is_exporting() => {
-                return self.handle_request(ViewRequest::Say("An export is running; Esc cancels it"));
+                return self
+                    .handle_request(ViewRequest::Say("An export is running; Esc cancels it"));
             }
             Some(Key::Letter('q')) => return Effect::Quit,
             Some(Key::Tab) => (self.records, self.is_on_groups) = (None, !self.is_on_groups),
@@ -100,13 +117,17 @@ impl App {
         match (event.code, &mut self.records) {
             (KeyCode::Esc, _) => return Effect::None,
             (KeyCode::Enter, None) => return self.key_in_view(Key::Open),
-            (KeyCode::Enter, Some(records)) => match records.answer(&self.context, prompt.question, &prompt.text) {
-                Ok(request) => return self.handle_request(request),
-                Err(mistake) => prompt.mistake = Some(mistake),
-            },
+            (KeyCode::Enter, Some(records)) => {
+                match records.answer(&self.context, prompt.question, &prompt.text) {
+                    Ok(request) => return self.handle_request(request),
+                    Err(mistake) => prompt.mistake = Some(mistake),
+                }
+            }
             _ if prompt.edit(event) => {}
             _ => {
-                if let (PromptKind::Filter, Some(key @ Key::Move(_))) = (prompt.question, Key::from_event(event)) {
+                if let (PromptKind::Filter, Some(key @ Key::Move(_))) =
+                    (prompt.question, Key::from_event(event))
+                {
                     self.key_in_view(key);
                 }
             }
@@ -118,7 +139,14 @@ impl App {
 
     /// Applies the filter as the user types.
     fn filter(&mut self) {
-        let Some(Prompt { question: PromptKind::Filter, text, .. }) = &self.prompt else { return };
+        let Some(Prompt {
+            question: PromptKind::Filter,
+            text,
+            ..
+        }) = &self.prompt
+        else {
+            return;
+        };
         match self.is_on_groups {
             true if self.groups.catalog.filter != *text => self.groups.filter(text),
             false if self.topics.catalog.filter != *text => self.topics.filter(text),
@@ -132,7 +160,9 @@ impl App {
             ViewRequest::Leave => self.records = None,
             ViewRequest::Say(text) => self.message = Some(text.into()),
             ViewRequest::Ask(question, text) => self.prompt = Some(Prompt::new(question, text)),
-            ViewRequest::Records(topic, at) => self.records = Some(Records::new(&self.context, topic, at)),
+            ViewRequest::Records(topic, at) => {
+                self.records = Some(Records::new(&self.context, topic, at))
+            }
             ViewRequest::Copy(text) if text.len() > MAX_CLIPBOARD_BYTES => {
                 self.message = Some("The value is too large to copy; e exports it".into())
             }
@@ -153,24 +183,45 @@ impl App {
             None if self.is_on_groups => self.groups.job.trouble.as_ref(),
             None => self.topics.job.trouble.as_ref(),
         };
-        let mistake = self.prompt.as_ref().and_then(|prompt| prompt.mistake.as_ref());
-        let failure = self.message.as_ref().filter(|message| message.tone == Tone::Bad).map(|message| &message.text);
+        let mistake = self
+            .prompt
+            .as_ref()
+            .and_then(|prompt| prompt.mistake.as_ref());
+        let failure = self
+            .message
+            .as_ref()
+            .filter(|message| message.tone == Tone::Bad)
+            .map(|message| &message.text);
         let troubles = [mistake.or(failure), trouble, lost.as_ref()];
-        let mut troubles: Vec<String> = troubles.into_iter().flatten().flat_map(|text| wrap_words(&printable(text), width)).collect();
+        let mut troubles: Vec<String> = troubles
+            .into_iter()
+            .flatten()
+            .flat_map(|text| wrap_words(&printable(text), width))
+            .collect();
         troubles.truncate(height / 4);
-        let body = Rect { y: 1, height: height.saturating_sub(3 + troubles.len()) as u16, ..whole };
+        let body = Rect {
+            y: 1,
+            height: height.saturating_sub(3 + troubles.len()) as u16,
+            ..whole
+        };
         match &mut self.records {
             _ if self.shows_help => draw_help(canvas, body),
             Some(records) => records.draw(canvas, body),
             None if self.is_on_groups => self.groups.draw(canvas, body),
             None => self.topics.draw(canvas, body),
         }
-        self.topics.request(self.records.is_none() && !self.is_on_groups);
-        self.groups.request(self.records.is_none() && self.is_on_groups);
+        self.topics
+            .request(self.records.is_none() && !self.is_on_groups);
+        self.groups
+            .request(self.records.is_none() && self.is_on_groups);
 
         self.draw_title(canvas, line(whole, 0));
         for (number, text) in troubles.iter().enumerate() {
-            canvas.put_elided(line(whole, usize::from(body.bottom()) + number), text, style(Tone::Bad).patch(STRONG_STYLE));
+            canvas.put_elided(
+                line(whole, usize::from(body.bottom()) + number),
+                text,
+                style(Tone::Bad).patch(STRONG_STYLE),
+            );
         }
         let (status, hints) = self.status_and_hints();
         if height > 2 {
@@ -185,32 +236,65 @@ impl App {
 
     fn status_and_hints(&self) -> (TableCell, Hints) {
         let (status, hints): (String, Hints) = match &self.records {
-            _ if self.shows_help => ("ottla browse joins no group, commits nothing and changes nothing.".to_owned(), &[("Esc", "back")]),
+            _ if self.shows_help => (
+                "ottla browse joins no group, commits nothing and changes nothing.".to_owned(),
+                &[("Esc", "back")],
+            ),
             Some(records) => (records.status(), records.hints()),
             None if self.is_on_groups => (self.groups.status(), self.groups.hints()),
             None => (self.topics.status(), topics::HINTS),
         };
         let status = match &self.prompt {
             Some(prompt) => TableCell::with_tone(prompt.question.texts().1, Tone::Quiet),
-            None => self.message.clone().filter(|message| message.tone != Tone::Bad).unwrap_or_else(|| status.into()),
+            None => self
+                .message
+                .clone()
+                .filter(|message| message.tone != Tone::Bad)
+                .unwrap_or_else(|| status.into()),
         };
         (status, hints)
     }
 
     fn draw_title(&self, canvas: &mut Canvas, line: Rect) {
-        let cluster = cut(&printable(&self.cluster), (usize::from(line.width) / 3).max(16), Elide::Middle);
+        let cluster = cut(
+            &printable(&self.cluster),
+            (usize::from(line.width) / 3).max(16),
+            Elide::Middle,
+        );
         let mut rest = canvas.put(line, &format!(" {cluster} "), SELECTED.patch(STRONG_STYLE));
-        let group = self.groups.opened().filter(|_| self.is_on_groups).map(str::to_owned);
-        let path: Vec<String> = group.into_iter().chain(self.records.iter().flat_map(Records::path)).collect();
-        for (name, is_current) in [("  Topics", !self.is_on_groups), ("  Groups", self.is_on_groups)] {
+        let group = self
+            .groups
+            .opened()
+            .filter(|_| self.is_on_groups)
+            .map(str::to_owned);
+        let path: Vec<String> = group
+            .into_iter()
+            .chain(self.records.iter().flat_map(Records::path))
+            .collect();
+        for (name, is_current) in [
+            ("  Topics", !self.is_on_groups),
+            ("  Groups", self.is_on_groups),
+        ] {
             if is_current || path.is_empty() {
-                rest = canvas.put(rest, name, if is_current && path.is_empty() { STRONG_STYLE } else { MUTED_STYLE });
+                rest = canvas.put(
+                    rest,
+                    name,
+                    if is_current && path.is_empty() {
+                        STRONG_STYLE
+                    } else {
+                        MUTED_STYLE
+                    },
+                );
             }
         }
         let path = printable(&path.join(" › "));
         if !path.is_empty() {
             rest = canvas.put(rest, " › ", MUTED_STYLE);
-            canvas.put(rest, &cut(&path, rest.width.into(), Elide::Front), STRONG_STYLE);
+            canvas.put(
+                rest,
+                &cut(&path, rest.width.into(), Elide::Front),
+                STRONG_STYLE,
+            );
         }
     }
 }
@@ -220,7 +304,14 @@ fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
     let mut rest = line;
     for (keys, meaning) in [("q", " quit"), ("?", " help ")] {
         rest = canvas.put_right(rest, meaning, MUTED_STYLE);
-        rest = canvas.put_right(Rect { width: (rest.width + 1).min(line.width), ..rest }, keys, STRONG_STYLE);
+        rest = canvas.put_right(
+            Rect {
+                width: (rest.width + 1).min(line.width),
+                ..rest
+            },
+            keys,
+            STRONG_STYLE,
+        );
     }
     for (keys, meaning) in hints {
         if keys.width() + meaning.width() + 2 > usize::from(rest.width) {
@@ -234,11 +325,22 @@ fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
 fn draw_help(canvas: &mut Canvas, area: Rect) {
     let width = (area.width / 2).min(44);
     for (column, sections) in (0..).zip(HELP) {
-        let (area, mut row) = (Rect { x: column * width, width, ..area }, 1);
+        let (area, mut row) = (
+            Rect {
+                x: column * width,
+                width,
+                ..area
+            },
+            1,
+        );
         for (title, keys) in sections {
             canvas.put(line(area, row), title, STRONG_STYLE);
             for (number, (keys, meaning)) in keys.iter().enumerate() {
-                let keys = if column == 0 { format!("  {keys:11}") } else { format!("  {keys:5}") };
+                let keys = if column == 0 {
+                    format!("  {keys:11}")
+                } else {
+                    format!("  {keys:5}")
+                };
                 let rest = canvas.put(line(area, row + 1 + number), &keys, STRONG_STYLE);
                 canvas.put_elided(rest, meaning, Style::new());
             }

@@ -32,7 +32,15 @@ pub(super) fn style(tone: Tone) -> Style {
 
 /// Returns one row of an area, which is empty if the area has no such row.
 pub(super) fn line(area: Rect, row: usize) -> Rect {
-    if row < usize::from(area.height) { Rect { y: area.y + row as u16, height: 1, ..area } } else { Rect::ZERO }
+    if row < usize::from(area.height) {
+        Rect {
+            y: area.y + row as u16,
+            height: 1,
+            ..area
+        }
+    } else {
+        Rect::ZERO
+    }
 }
 
 /// Formats a count with thousands separators.
@@ -66,16 +74,29 @@ pub(super) struct Column {
 
 impl Column {
     pub(super) const fn text(heading: &'static str, cut: Elide, least: usize) -> Column {
-        Column { heading, cut: Some(cut), least, is_optional: false }
+        Column {
+            heading,
+            cut: Some(cut),
+            least,
+            is_optional: false,
+        }
     }
 
     pub(super) const fn number(heading: &'static str, least: usize) -> Column {
-        Column { heading, cut: None, least, is_optional: false }
+        Column {
+            heading,
+            cut: None,
+            least,
+            is_optional: false,
+        }
     }
 
     /// Allows a narrow table to drop this column. The rightmost optional column is dropped first.
     pub(super) const fn optional(self) -> Column {
-        Column { is_optional: true, ..self }
+        Column {
+            is_optional: true,
+            ..self
+        }
     }
 }
 
@@ -84,20 +105,55 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
     /// Optional columns are dropped before a text column gets narrower than this.
     const MIN_READABLE_WIDTH: usize = 22;
     let natural = |(at, column): (usize, &Column)| {
-        let widest = rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0);
-        (at, widest.max(column.heading.width()).max(column.least).min(room))
+        let widest = rows
+            .iter()
+            .map(|row| row[at].text.width())
+            .max()
+            .unwrap_or(0);
+        (
+            at,
+            widest
+                .max(column.heading.width())
+                .max(column.least)
+                .min(room),
+        )
     };
     let mut shown: Vec<(usize, usize)> = columns.iter().enumerate().map(natural).collect();
     let needed = |shown: &[(usize, usize)], of_text: usize| -> usize {
-        shown.iter().map(|&(at, width)| COLUMN_GAP + if columns[at].cut.is_some() { width.min(of_text) } else { width }).sum()
+        shown
+            .iter()
+            .map(|&(at, width)| {
+                COLUMN_GAP
+                    + if columns[at].cut.is_some() {
+                        width.min(of_text)
+                    } else {
+                        width
+                    }
+            })
+            .sum()
     };
     while needed(&shown, MIN_READABLE_WIDTH) > room + COLUMN_GAP
         && let Some(last) = shown.iter().rposition(|&(at, _)| columns[at].is_optional)
     {
         shown.remove(last);
     }
-    let of_text = (4..=room).rev().find(|&of_text| needed(&shown, of_text) <= room + COLUMN_GAP).unwrap_or(4);
-    shown.into_iter().map(|(at, width)| (at, if columns[at].cut.is_some() { width.min(of_text) } else { width })).collect()
+    let of_text = (4..=room)
+        .rev()
+        .find(|&of_text| needed(&shown, of_text) <= room + COLUMN_GAP)
+        .unwrap_or(4);
+    shown
+        .into_iter()
+        .map(|(at, width)| {
+            (
+                at,
+                if columns[at].cut.is_some() {
+                    width.min(of_text)
+                } else {
+                    width
+                },
+            )
+        })
+        .collect()
 }
 
 pub(super) struct Canvas {
@@ -108,7 +164,10 @@ pub(super) struct Canvas {
 impl Canvas {
     pub(super) fn new((columns, rows): (u16, u16), has_color: bool) -> Canvas {
         // Cap the size reported by the terminal, to bound memory use.
-        Canvas { buffer: Buffer::empty(Rect::new(0, 0, columns.min(1000), rows.min(300))), has_color }
+        Canvas {
+            buffer: Buffer::empty(Rect::new(0, 0, columns.min(1000), rows.min(300))),
+            has_color,
+        }
     }
 
     pub(super) fn area(&self) -> Rect {
@@ -121,60 +180,136 @@ impl Canvas {
         if line.is_empty() {
             return Rect::ZERO;
         }
-        let style = if self.has_color { style } else { Style { fg: None, ..style } };
-        let (x, _) = self.buffer.set_stringn(line.x, line.y, &*escape::escaped(text, &[]), line.width.into(), style);
-        Rect { x, width: line.right() - x, ..line }
+        let style = if self.has_color {
+            style
+        } else {
+            Style { fg: None, ..style }
+        };
+        let (x, _) = self.buffer.set_stringn(
+            line.x,
+            line.y,
+            &*escape::escaped(text, &[]),
+            line.width.into(),
+            style,
+        );
+        Rect {
+            x,
+            width: line.right() - x,
+            ..line
+        }
     }
 
     /// Like [`Canvas::put`], but truncates overlong text with an ellipsis.
     pub(super) fn put_elided(&mut self, line: Rect, text: &str, style: Style) -> Rect {
-        self.put(line, &cut(&printable(text), line.width.into(), Elide::End), style)
+        self.put(
+            line,
+            &cut(&printable(text), line.width.into(), Elide::End),
+            style,
+        )
     }
 
     /// Writes at the end of a line, and returns the part of the line before the text.
     pub(super) fn put_right(&mut self, line: Rect, text: &str, style: Style) -> Rect {
-        let width = line.width.saturating_sub(u16::try_from(text.width()).unwrap_or(u16::MAX));
-        self.put(Rect { x: line.x + width, width: line.width - width, ..line }, text, style);
-        Rect { width: width.saturating_sub(1), ..line }
+        let width = line
+            .width
+            .saturating_sub(u16::try_from(text.width()).unwrap_or(u16::MAX));
+        self.put(
+            Rect {
+                x: line.x + width,
+                width: line.width - width,
+                ..line
+            },
+            text,
+            style,
+        );
+        Rect {
+            width: width.saturating_sub(1),
+            ..line
+        }
     }
 
     /// Restyles `text`, already drawn at the start of the line, and returns the rest of the line.
     pub(super) fn restyle_prefix(&mut self, line: Rect, text: &str, style: Style) -> Rect {
         let width = usize::from(line.width).min(text.width()) as u16;
-        self.buffer.set_style(Rect { width, ..line }, if self.has_color { style } else { Style { fg: None, ..style } });
-        Rect { x: line.x + width, width: line.width - width, ..line }
+        self.buffer.set_style(
+            Rect { width, ..line },
+            if self.has_color {
+                style
+            } else {
+                Style { fg: None, ..style }
+            },
+        );
+        Rect {
+            x: line.x + width,
+            width: line.width - width,
+            ..line
+        }
     }
 
     /// Draws the headings, and the rows below them. Returns the area of the last column.
-    pub(super) fn table(&mut self, area: Rect, columns: &[Column], mut rows: Vec<Vec<TableCell>>, selected: usize) -> Rect {
+    pub(super) fn table(
+        &mut self,
+        area: Rect,
+        columns: &[Column],
+        mut rows: Vec<Vec<TableCell>>,
+        selected: usize,
+    ) -> Rect {
         for cell in rows.iter_mut().flatten() {
             cell.text = printable(&cell.text);
         }
         let shown = layout(columns, &rows, area.width.into());
-        let headings: Vec<TableCell> = columns.iter().map(|column| TableCell::with_tone(column.heading, Tone::Strong)).collect();
+        let headings: Vec<TableCell> = columns
+            .iter()
+            .map(|column| TableCell::with_tone(column.heading, Tone::Strong))
+            .collect();
         for (number, row) in std::iter::once(&headings).chain(&rows).enumerate() {
             let whole = line(area, number);
             let is_selected = number == selected + 1;
             let mut rest = whole;
             for &(at, width) in &shown {
-                let (text, style) = (&row[at].text, if is_selected { SELECTED } else { style(row[at].tone) });
-                let place = Rect { width: rest.width.min(width as u16), ..rest };
+                let (text, style) = (
+                    &row[at].text,
+                    if is_selected {
+                        SELECTED
+                    } else {
+                        style(row[at].tone)
+                    },
+                );
+                let place = Rect {
+                    width: rest.width.min(width as u16),
+                    ..rest
+                };
                 match columns[at].cut {
                     Some(part) => self.put(place, &cut(text, place.width.into(), part), style),
                     // Show an ellipsis rather than a misleading truncated number.
-                    None if text.width() > usize::from(place.width) => self.put_right(place, "…", style),
+                    None if text.width() > usize::from(place.width) => {
+                        self.put_right(place, "…", style)
+                    }
                     None => self.put_right(place, text, style),
                 };
                 let used = rest.width.min((width + COLUMN_GAP) as u16);
-                rest = Rect { x: rest.x + used, width: rest.width - used, ..rest };
+                rest = Rect {
+                    x: rest.x + used,
+                    width: rest.width - used,
+                    ..rest
+                };
             }
             if is_selected {
                 self.buffer.set_style(whole, SELECTED);
             }
         }
-        let before: usize = shown.iter().rev().skip(1).map(|(_, width)| width + COLUMN_GAP).sum();
+        let before: usize = shown
+            .iter()
+            .rev()
+            .skip(1)
+            .map(|(_, width)| width + COLUMN_GAP)
+            .sum();
         let before = before.min(area.width.into()) as u16;
-        Rect { x: area.x + before, width: area.width - before, ..area }
+        Rect {
+            x: area.x + before,
+            width: area.width - before,
+            ..area
+        }
     }
 
     pub(super) fn draw_placeholder(&mut self, area: Rect, text: &str) {
@@ -193,9 +328,18 @@ impl Canvas {
             }
         };
         let width = usize::from(self.area().width).max(1);
-        for (row, (old, new)) in (0_u16..).zip(shown.content.chunks_mut(width).zip(self.buffer.content.chunks(width))) {
+        for (row, (old, new)) in (0_u16..).zip(
+            shown
+                .content
+                .chunks_mut(width)
+                .zip(self.buffer.content.chunks(width)),
+        ) {
             if *old != *new && old.iter().chain(new).any(has_uncertain_width) {
-                queue!(diff_escape_codes, cursor::MoveTo(0, row), terminal::Clear(terminal::ClearType::CurrentLine))?;
+                queue!(
+                    diff_escape_codes,
+                    cursor::MoveTo(0, row),
+                    terminal::Clear(terminal::ClearType::CurrentLine)
+                )?;
                 old.fill(Cell::EMPTY);
             }
         }
@@ -225,9 +369,14 @@ mod tests {
             canvas.put(canvas.area(), text, Style::new());
             canvas
         };
-        let diff_escape_codes = |old: &str, new: &str| String::from_utf8(frame(new).diff_escape_codes(Some(&frame(old))).unwrap()).unwrap();
+        let diff_escape_codes = |old: &str, new: &str| {
+            String::from_utf8(frame(new).diff_escape_codes(Some(&frame(old))).unwrap()).unwrap()
+        };
         let cleared = diff_escape_codes("🇩🇪x", "abx");
-        assert!(cleared.contains("\x1b[2K") && cleared.contains("abx"), "{cleared:?}");
+        assert!(
+            cleared.contains("\x1b[2K") && cleared.contains("abx"),
+            "{cleared:?}"
+        );
         assert!(!diff_escape_codes("é█x", "abx").contains("\x1b[2K"));
         assert_eq!(diff_escape_codes("🇩🇪x", "🇩🇪x"), "");
     }

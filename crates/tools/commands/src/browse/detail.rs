@@ -42,7 +42,8 @@ impl StyledText {
         if self.kinds.last().is_none_or(|(_, last)| *last != kind) {
             self.kinds.push((self.text.len(), kind));
         }
-        self.text.push_str(if kind == TokenKind::Tab { "    " } else { text });
+        self.text
+            .push_str(if kind == TokenKind::Tab { "    " } else { text });
     }
 
     fn push_bytes(&mut self, bytes: &[u8], layout: Layout) {
@@ -50,7 +51,11 @@ impl StyledText {
     }
 
     fn into_body(self, width: usize) -> Body {
-        Body::Text { starts: row_starts(&self.text, width), text: self.text.into(), kinds: self.kinds }
+        Body::Text {
+            starts: row_starts(&self.text, width),
+            text: self.text.into(),
+            kinds: self.kinds,
+        }
     }
 }
 
@@ -63,7 +68,9 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
             '\n' => 0,
             // The emoji variation selector makes the preceding symbol double-width.
             '\u{fe0f}' => 1,
-            _ if escape::is_terminal_control(character) => escape::escaped(character.encode_utf8(&mut [0; 4]), &[]).len(),
+            _ if escape::is_terminal_control(character) => {
+                escape::escaped(character.encode_utf8(&mut [0; 4]), &[]).len()
+            }
             _ => character.width().unwrap_or(0),
         };
         if (used > 0 && used + needed > width) || at - start > MAX_ROW_BYTES {
@@ -82,19 +89,32 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
 /// Rows that are only formatted when they are drawn.
 enum Body {
     Title(&'static str, String),
-    Text { text: Bytes, kinds: Vec<(usize, TokenKind)>, starts: Vec<usize> },
-    Dump { bytes: Bytes, per_row: usize },
+    Text {
+        text: Bytes,
+        kinds: Vec<(usize, TokenKind)>,
+        starts: Vec<usize>,
+    },
+    Dump {
+        bytes: Bytes,
+        per_row: usize,
+    },
 }
 
 impl Body {
     fn new(bytes: &Bytes, is_hex: bool, width: usize) -> Body {
         match readable::as_text(bytes).filter(|_| !is_hex) {
-            None => {
-                Body::Dump { bytes: bytes.clone(), per_row: [16_usize, 8].into_iter().find(|count| 12 + 4 * count <= width).unwrap_or(4) }
-            }
-            Some(text) if text.len() > MAX_PRETTY_BYTES => {
-                Body::Text { starts: row_starts(text, width), text: bytes.clone(), kinds: vec![(0, TokenKind::Plain)] }
-            }
+            None => Body::Dump {
+                bytes: bytes.clone(),
+                per_row: [16_usize, 8]
+                    .into_iter()
+                    .find(|count| 12 + 4 * count <= width)
+                    .unwrap_or(4),
+            },
+            Some(text) if text.len() > MAX_PRETTY_BYTES => Body::Text {
+                starts: row_starts(text, width),
+                text: bytes.clone(),
+                kinds: vec![(0, TokenKind::Plain)],
+            },
             Some(_) => {
                 let mut styled = StyledText::default();
                 styled.push_bytes(bytes, Layout::Indented);
@@ -118,12 +138,30 @@ impl Body {
                 line = canvas.put(line, title, STRONG_STYLE);
                 canvas.put_elided(line, &format!("  {about}"), MUTED_STYLE);
             }
-            Body::Text { text, kinds, starts } => {
-                let (start, end) = (starts[row], starts.get(row + 1).copied().unwrap_or(text.len()));
-                let first = kinds.partition_point(|(at, _)| *at <= start).saturating_sub(1);
-                for (index, &(at, kind)) in kinds.iter().enumerate().skip(first).take_while(|(_, (at, _))| *at < end) {
+            Body::Text {
+                text,
+                kinds,
+                starts,
+            } => {
+                let (start, end) = (
+                    starts[row],
+                    starts.get(row + 1).copied().unwrap_or(text.len()),
+                );
+                let first = kinds
+                    .partition_point(|(at, _)| *at <= start)
+                    .saturating_sub(1);
+                for (index, &(at, kind)) in kinds
+                    .iter()
+                    .enumerate()
+                    .skip(first)
+                    .take_while(|(_, (at, _))| *at < end)
+                {
                     let until = kinds.get(index + 1).map_or(end, |(next, _)| end.min(*next));
-                    line = canvas.put(line, String::from_utf8_lossy(&text[at.max(start)..until]).trim_end_matches('\n'), style_of(kind));
+                    line = canvas.put(
+                        line,
+                        String::from_utf8_lossy(&text[at.max(start)..until]).trim_end_matches('\n'),
+                        style_of(kind),
+                    );
                 }
             }
             Body::Dump { bytes, per_row } => {
@@ -132,9 +170,22 @@ impl Body {
                 for (at, byte) in bytes.iter().enumerate() {
                     let _ = write!(digits, "{}{byte:02x} ", if at == 8 { " " } else { "" });
                 }
-                let letters: String = bytes.iter().map(|&byte| if matches!(byte, b' '..=b'~') { char::from(byte) } else { '.' }).collect();
+                let letters: String = bytes
+                    .iter()
+                    .map(|&byte| {
+                        if matches!(byte, b' '..=b'~') {
+                            char::from(byte)
+                        } else {
+                            '.'
+                        }
+                    })
+                    .collect();
                 line = canvas.put(line, &format!("{:08x}  ", row * per_row), MUTED_STYLE);
-                line = canvas.put(line, &format!("{digits:width$}", width = 3 * per_row + 2), style_of(TokenKind::Hex));
+                line = canvas.put(
+                    line,
+                    &format!("{digits:width$}", width = 3 * per_row + 2),
+                    style_of(TokenKind::Hex),
+                );
                 canvas.put(line, &letters, Style::new());
             }
         }
@@ -157,7 +208,16 @@ pub(super) struct RecordDetail {
 
 impl RecordDetail {
     pub(super) fn new(row: Row, is_hex: bool) -> RecordDetail {
-        RecordDetail { row, job: None, is_deleted: false, is_hex, laid_out: None, top: 0, height: 0, rows: 0 }
+        RecordDetail {
+            row,
+            job: None,
+            is_deleted: false,
+            is_hex,
+            laid_out: None,
+            top: 0,
+            height: 0,
+            rows: 0,
+        }
     }
 
     pub(super) fn is_hex(&self) -> bool {
@@ -176,16 +236,25 @@ impl RecordDetail {
                 self.row = whole;
             }
         } else if self.row.is_truncated && self.job.is_none() && !self.is_deleted {
-            let (topic, Row { partition, offset, .. }) = (topic.to_owned(), &self.row);
+            let (
+                topic,
+                Row {
+                    partition, offset, ..
+                },
+            ) = (topic.to_owned(), &self.row);
             let (partition, offset) = (*partition, *offset);
-            self.job = Some(context.start(move |context, reporter| Box::pin(pages::record(context, topic, partition, offset, reporter))));
+            self.job = Some(context.start(move |context, reporter| {
+                Box::pin(pages::record(context, topic, partition, offset, reporter))
+            }));
         }
     }
 
     pub(super) fn step(&mut self, step: ScrollStep) {
         self.top = match step {
             ScrollStep::Rows(rows) => self.top.saturating_add_signed(rows),
-            ScrollStep::HalfPages(halves) => self.top.saturating_add_signed(halves * self.height.max(2) as isize / 2),
+            ScrollStep::HalfPages(halves) => self
+                .top
+                .saturating_add_signed(halves * self.height.max(2) as isize / 2),
             ScrollStep::First => 0,
             ScrollStep::Last => self.rows,
         };
@@ -193,16 +262,27 @@ impl RecordDetail {
 
     pub(super) fn status(&self) -> String {
         match self.rows {
-            _ if self.is_deleted => "The record has been deleted, so this is only its beginning".to_owned(),
+            _ if self.is_deleted => {
+                "The record has been deleted, so this is only its beginning".to_owned()
+            }
             _ if self.row.is_truncated => "Reading the whole record…".to_owned(),
             rows if rows <= self.height => String::new(),
-            rows => format!("Lines {} to {} of {}", count(self.top as i64 + 1), count((self.top + self.height) as i64), count(rows as i64)),
+            rows => format!(
+                "Lines {} to {} of {}",
+                count(self.top as i64 + 1),
+                count((self.top + self.height) as i64),
+                count(rows as i64)
+            ),
         }
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
         let width = usize::from(area.width).max(1);
-        let bodies = self.laid_out.take().filter(|(wrapped_at, _)| *wrapped_at == width).map_or_else(|| self.bodies(width), |it| it.1);
+        let bodies = self
+            .laid_out
+            .take()
+            .filter(|(wrapped_at, _)| *wrapped_at == width)
+            .map_or_else(|| self.bodies(width), |it| it.1);
         (self.height, self.rows) = (area.height.into(), bodies.iter().map(Body::rows).sum());
         self.top = self.top.min(self.rows.saturating_sub(self.height));
         let mut first = 0;
@@ -222,9 +302,15 @@ impl RecordDetail {
             facts.push(TokenKind::Name, &format!("{name:<11}"));
             facts.push(TokenKind::Plain, &format!("{text}\n"));
         };
-        fact("Offset", &format!("{} of partition {}", row.offset, row.partition));
+        fact(
+            "Offset",
+            &format!("{} of partition {}", row.offset, row.partition),
+        );
         if row.timestamp >= 0 {
-            fact("Timestamp", &format!("{} ({})", row.timestamp, row.timestamp_type.name()));
+            fact(
+                "Timestamp",
+                &format!("{} ({})", row.timestamp, row.timestamp_type.name()),
+            );
             fact("Time", &TimeFormat::Utc.text(row.timestamp));
             let local = TimeFormat::Local.text(row.timestamp);
             if !local.ends_with("+00:00") {
@@ -233,15 +319,29 @@ impl RecordDetail {
         }
         if let Some(problem) = &row.problem {
             fact("Undecoded", &escape::line(problem));
-        } else if row.value.as_ref().is_some_and(|value| value.decoded.is_none() && readable::may_have_schema_id(&value.bytes)) {
-            fact("Undecoded", "it may have a schema, which needs --schema-registry URL");
+        } else if row.value.as_ref().is_some_and(|value| {
+            value.decoded.is_none() && readable::may_have_schema_id(&value.bytes)
+        }) {
+            fact(
+                "Undecoded",
+                "it may have a schema, which needs --schema-registry URL",
+            );
         }
         let mut bodies = vec![facts.into_body(width)];
         if !row.headers.is_empty() {
-            bodies.push(Body::Title("Headers", if row.is_truncated { String::new() } else { row.headers.len().to_string() }));
+            bodies.push(Body::Title(
+                "Headers",
+                if row.is_truncated {
+                    String::new()
+                } else {
+                    row.headers.len().to_string()
+                },
+            ));
             let mut headers = StyledText::default();
             for header in &row.headers {
-                readable::render_tokens(&header.key, Layout::OneLine, &mut |_, text| headers.push(TokenKind::Name, text));
+                readable::render_tokens(&header.key, Layout::OneLine, &mut |_, text| {
+                    headers.push(TokenKind::Name, text)
+                });
                 headers.push(TokenKind::Plain, ": ");
                 match &header.value {
                     Some(value) => headers.push_bytes(value, Layout::OneLine),
@@ -251,18 +351,50 @@ impl RecordDetail {
             }
             bodies.push(headers.into_body(width));
         }
-        for (title, part, absent) in [("Key", &row.key, "null"), ("Value", &row.value, "null, which deletes the key in a compacted topic")]
-        {
-            bodies.push(Body::Title(title, part.as_ref().map_or_else(|| absent.to_owned(), |part| self.about(part))));
-            let bytes = part.as_ref().map(|part| if self.is_hex { &part.bytes } else { part.shown() });
-            bodies.extend(bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Body::new(bytes, self.is_hex, width)));
+        for (title, part, absent) in [
+            ("Key", &row.key, "null"),
+            (
+                "Value",
+                &row.value,
+                "null, which deletes the key in a compacted topic",
+            ),
+        ] {
+            bodies.push(Body::Title(
+                title,
+                part.as_ref()
+                    .map_or_else(|| absent.to_owned(), |part| self.about(part)),
+            ));
+            let bytes = part.as_ref().map(|part| {
+                if self.is_hex {
+                    &part.bytes
+                } else {
+                    part.shown()
+                }
+            });
+            bodies.extend(
+                bytes
+                    .filter(|bytes| !bytes.is_empty())
+                    .map(|bytes| Body::new(bytes, self.is_hex, width)),
+            );
         }
         bodies
     }
 
     fn about(&self, part: &Part) -> String {
-        let schema = part.decoded.as_ref().filter(|_| !self.is_hex).map(|(_, id)| format!(", decoded by schema {id}"));
-        let cut = if part.bytes.len() < part.size_bytes { ", of which this is the beginning" } else { "" };
-        format!("{}{}{cut}", HumanBytes(part.size_bytes as u64), schema.unwrap_or_default())
+        let schema = part
+            .decoded
+            .as_ref()
+            .filter(|_| !self.is_hex)
+            .map(|(_, id)| format!(", decoded by schema {id}"));
+        let cut = if part.bytes.len() < part.size_bytes {
+            ", of which this is the beginning"
+        } else {
+            ""
+        };
+        format!(
+            "{}{}{cut}",
+            HumanBytes(part.size_bytes as u64),
+            schema.unwrap_or_default()
+        )
     }
 }

@@ -70,8 +70,16 @@ pub(super) struct Groups {
 impl Groups {
     pub(super) fn new(context: &Context) -> Groups {
         let (wanted, wants) = watch::channel(None);
-        let job = context.start(|context, reporter| Box::pin(groups::watch(context, wants, reporter)));
-        Groups { catalog: FilteredList::default(), known: HashMap::new(), is_by_lag: false, opened: None, wanted, job }
+        let job =
+            context.start(|context, reporter| Box::pin(groups::watch(context, wants, reporter)));
+        Groups {
+            catalog: FilteredList::default(),
+            known: HashMap::new(),
+            is_by_lag: false,
+            opened: None,
+            wanted,
+            job,
+        }
     }
 
     pub(super) fn update(&mut self) {
@@ -85,8 +93,13 @@ impl Groups {
 
     fn store_statuses(&mut self, groups: Vec<GroupStatus>) {
         let now_ms = groups.first().map_or(0, |group| group.sampled_ms);
-        self.known.retain(|_, group| now_ms - group.0.sampled_ms < FORGET_AFTER_MS);
-        self.known.extend(groups.into_iter().map(|group| (group.name.clone(), Group(group))));
+        self.known
+            .retain(|_, group| now_ms - group.0.sampled_ms < FORGET_AFTER_MS);
+        self.known.extend(
+            groups
+                .into_iter()
+                .map(|group| (group.name.clone(), Group(group))),
+        );
         if self.is_by_lag {
             self.arrange(None);
         }
@@ -95,8 +108,16 @@ impl Groups {
     /// Tells the job which groups are visible. The list keeps refreshing behind an opened group, so
     /// that its charts have no gaps.
     pub(super) fn request(&mut self, is_shown: bool) {
-        let mut names = if is_shown { self.catalog.needed(self.is_by_lag) } else { Vec::new() };
-        if let Some(opened) = self.opened.as_ref().filter(|opened| !names.contains(&opened.name)) {
+        let mut names = if is_shown {
+            self.catalog.needed(self.is_by_lag)
+        } else {
+            Vec::new()
+        };
+        if let Some(opened) = self
+            .opened
+            .as_ref()
+            .filter(|opened| !names.contains(&opened.name))
+        {
             names.push(opened.name.clone());
         }
         set_needed_names(&self.wanted, is_shown.then_some(names));
@@ -104,7 +125,9 @@ impl Groups {
 
     fn arrange(&mut self, names: Option<Vec<String>>) {
         let (known, is_by_lag) = (&self.known, self.is_by_lag);
-        self.catalog.arrange(names, &|name| known.get(name).filter(|_| is_by_lag)?.0.lag().total);
+        self.catalog.arrange(names, &|name| {
+            known.get(name).filter(|_| is_by_lag)?.0.lag().total
+        });
     }
 
     pub(super) fn filter(&mut self, filter: &str) {
@@ -117,17 +140,32 @@ impl Groups {
     }
 
     pub(super) fn key(&mut self, key: Key) -> ViewRequest {
-        let Some(opened) = &mut self.opened else { return self.key_in_list(key) };
+        let Some(opened) = &mut self.opened else {
+            return self.key_in_list(key);
+        };
         let group = self.known.get(&opened.name).map(|group| &group.0);
         match key {
             Key::Move(step) => {
-                let rows = group.map_or(0, |group| if opened.shows_members { group.members().len() } else { group.partitions.len() });
+                let rows = group.map_or(0, |group| {
+                    if opened.shows_members {
+                        group.members().len()
+                    } else {
+                        group.partitions.len()
+                    }
+                });
                 opened.selection.step(step, rows);
             }
-            Key::Letter('m') => (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0),
+            Key::Letter('m') => {
+                (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0)
+            }
             Key::Open if !opened.shows_members => {
-                if let Some((it, row)) = group.and_then(|group| group.partitions.get(opened.selection.at)) {
-                    return ViewRequest::Records(it.topic.clone(), Some((it.partition, row.position.first_unread().unwrap_or(0))));
+                if let Some((it, row)) =
+                    group.and_then(|group| group.partitions.get(opened.selection.at))
+                {
+                    return ViewRequest::Records(
+                        it.topic.clone(),
+                        Some((it.partition, row.position.first_unread().unwrap_or(0))),
+                    );
                 }
             }
             Key::Back => self.opened = None,
@@ -140,14 +178,20 @@ impl Groups {
         match key {
             Key::Move(step) => self.catalog.step(step),
             Key::Open => {
-                let open = |name: &str| OpenedGroup { name: name.to_owned(), shows_members: false, selection: Selection::default() };
+                let open = |name: &str| OpenedGroup {
+                    name: name.to_owned(),
+                    shows_members: false,
+                    selection: Selection::default(),
+                };
                 self.opened = self.catalog.selected().map(open);
             }
             Key::Back if !self.catalog.filter.is_empty() => {
                 self.catalog.filter.clear();
                 self.arrange(None);
             }
-            Key::Letter('/') => return ViewRequest::Ask(PromptKind::Filter, self.catalog.filter.clone()),
+            Key::Letter('/') => {
+                return ViewRequest::Ask(PromptKind::Filter, self.catalog.filter.clone());
+            }
             Key::Letter('s') => {
                 (self.is_by_lag, self.catalog.selection.at) = (!self.is_by_lag, 0);
                 self.arrange(None);
@@ -159,32 +203,68 @@ impl Groups {
 
     pub(super) fn hints(&self) -> Hints {
         match &self.opened {
-            None => &[("Enter", "partitions"), ("/", "filter"), ("s", "sort"), ("Tab", "topics")],
-            Some(OpenedGroup { shows_members: false, .. }) => &[("Enter", "records at the offset"), ("m", "members"), ("Esc", "back")],
+            None => &[
+                ("Enter", "partitions"),
+                ("/", "filter"),
+                ("s", "sort"),
+                ("Tab", "topics"),
+            ],
+            Some(OpenedGroup {
+                shows_members: false,
+                ..
+            }) => &[
+                ("Enter", "records at the offset"),
+                ("m", "members"),
+                ("Esc", "back"),
+            ],
             Some(_) => &[("m", "partitions"), ("Esc", "back")],
         }
     }
 
     pub(super) fn status(&self) -> String {
-        let Some(opened) = &self.opened else { return self.catalog.summary("group") + if self.is_by_lag { ", by lag" } else { "" } };
-        let Some(Group(group)) = self.known.get(&opened.name) else { return "Describing the group…".to_owned() };
+        let Some(opened) = &self.opened else {
+            return self.catalog.summary("group") + if self.is_by_lag { ", by lag" } else { "" };
+        };
+        let Some(Group(group)) = self.known.get(&opened.name) else {
+            return "Describing the group…".to_owned();
+        };
         let (members, partitions) = (group.members().len() as i64, group.partitions.len() as i64);
-        format!("{}, {}, {}", group.label(), pluralize(members, "member"), pluralize(partitions, "partition"))
+        format!(
+            "{}, {}, {}",
+            group.label(),
+            pluralize(members, "member"),
+            pluralize(partitions, "partition")
+        )
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
         if let Some(opened) = &mut self.opened {
-            return self.known.get(&opened.name).map_or((), |group| group.draw(opened, canvas, area));
+            return self
+                .known
+                .get(&opened.name)
+                .map_or((), |group| group.draw(opened, canvas, area));
         }
-        let names = self.catalog.visible(usize::from(area.height).saturating_sub(1));
+        let names = self
+            .catalog
+            .visible(usize::from(area.height).saturating_sub(1));
         let chart = (usize::from(area.width) / 6).clamp(10, 30);
         let row = |name: &String| {
             let mut row = vec![TableCell::from(name)];
-            row.extend(self.known.get(name).map(|group| group.stat_cells(chart)).unwrap_or_default());
+            row.extend(
+                self.known
+                    .get(name)
+                    .map(|group| group.stat_cells(chart))
+                    .unwrap_or_default(),
+            );
             row.resize(GROUP_COLUMNS.len(), TableCell::default());
             row
         };
-        canvas.table(area, &GROUP_COLUMNS, names.iter().map(row).collect(), self.catalog.selection.visible_index());
+        canvas.table(
+            area,
+            &GROUP_COLUMNS,
+            names.iter().map(row).collect(),
+            self.catalog.selection.visible_index(),
+        );
         if let Some(why) = self.catalog.empty_message("consumer group") {
             canvas.draw_placeholder(area, &why);
         }
@@ -192,7 +272,10 @@ impl Groups {
 }
 
 fn lag_text(lag: Lag) -> String {
-    lag.total.map_or_else(|| MISSING.to_owned(), |total| count(total) + if lag.is_partial { "+" } else { "" })
+    lag.total.map_or_else(
+        || MISSING.to_owned(),
+        |total| count(total) + if lag.is_partial { "+" } else { "" },
+    )
 }
 
 impl Group {
@@ -207,12 +290,26 @@ impl Group {
         let graph: String = graph[graph.len().saturating_sub(width)..].iter().collect();
         let eta = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
         vec![
-            TableCell::with_tone(self.0.label(), if self.0.members().is_empty() { Tone::Quiet } else { Tone::Normal }),
+            TableCell::with_tone(
+                self.0.label(),
+                if self.0.members().is_empty() {
+                    Tone::Quiet
+                } else {
+                    Tone::Normal
+                },
+            ),
             lag.clone(),
             TableCell::with_tone(format!("{graph:width$}"), lag.tone),
             or_dash(&self.0.lag_ms().map(duration_text)).into(),
             rate(rates.consumed_per_second),
-            TableCell::with_tone(self.0.eta_text(), if eta.is_none() { Tone::Quiet } else { Tone::Normal }),
+            TableCell::with_tone(
+                self.0.eta_text(),
+                if eta.is_none() {
+                    Tone::Quiet
+                } else {
+                    Tone::Normal
+                },
+            ),
             self.0.members().len().into(),
             rate(rates.produced_per_second),
         ]
@@ -237,40 +334,84 @@ impl Group {
             canvas.put_elided(
                 line(area, row.into()),
                 &note.message,
-                style(if note.severity == "info" { Tone::Quiet } else { Tone::Warning }),
+                style(if note.severity == "info" {
+                    Tone::Quiet
+                } else {
+                    Tone::Warning
+                }),
             );
         }
-        let area = Rect { y: area.y + above, height: area.height - above, ..area };
-        let (partitions, height) = (&self.0.partitions, usize::from(area.height).saturating_sub(1));
+        let area = Rect {
+            y: area.y + above,
+            height: area.height - above,
+            ..area
+        };
+        let (partitions, height) = (
+            &self.0.partitions,
+            usize::from(area.height).saturating_sub(1),
+        );
         if opened.shows_members {
             let row = |member: &Member| -> Vec<TableCell> {
-                let own = partitions.iter().filter(|(partition, _)| member.assignment.contains(partition));
+                let own = partitions
+                    .iter()
+                    .filter(|(partition, _)| member.assignment.contains(partition));
                 let lag = Lag::sum(own.map(|(_, row)| self.0.lag_in(&row.position)));
                 let lag = TableCell::with_tone(lag_text(lag), lag_tone(lag.total));
-                vec![(&member.id).into(), (&member.client_id).into(), (&member.host).into(), member.assignment.len().into(), lag]
+                vec![
+                    (&member.id).into(),
+                    (&member.client_id).into(),
+                    (&member.host).into(),
+                    member.assignment.len().into(),
+                    lag,
+                ]
             };
-            let rows = self.0.members()[opened.selection.visible(self.0.members().len(), height)].iter().map(row).collect();
-            canvas.table(area, &MEMBER_COLUMNS, rows, opened.selection.visible_index());
+            let rows = self.0.members()[opened.selection.visible(self.0.members().len(), height)]
+                .iter()
+                .map(row)
+                .collect();
+            canvas.table(
+                area,
+                &MEMBER_COLUMNS,
+                rows,
+                opened.selection.visible_index(),
+            );
             if self.0.members().is_empty() {
                 canvas.draw_placeholder(area, "The group has no members.");
             }
             return;
         }
-        let most = partitions.iter().filter_map(|(_, row)| self.0.lag_in(&row.position)).max().unwrap_or(0).max(1);
-        let rows = partitions[opened.selection.visible(partitions.len(), height)].iter().map(|(partition, row)| -> Vec<TableCell> {
-            let lag = self.0.lag_in(&row.position);
-            let bar = (lag.unwrap_or(0).max(0) as f64 / most as f64 * LAG_BAR_WIDTH as f64).ceil() as usize;
-            vec![
-                (&partition.topic).into(),
-                partition.partition.into(),
-                or_dash(&row.position.committed).into(),
-                or_dash(&row.position.log.end).into(),
-                TableCell::with_tone(lag.filter(|lag| *lag > 0).map_or_else(|| or_dash(&lag), count), lag_tone(lag)),
-                TableCell::with_tone("▪".repeat(bar), lag_tone(lag)),
-                or_dash(&row.position.lag_ms(self.0.sampled_ms).map(duration_text)).into(),
-                or_dash(&self.0.member_of(row).map(|member| &member.id)).into(),
-            ]
-        });
-        canvas.table(area, &PARTITION_COLUMNS, rows.collect(), opened.selection.visible_index());
+        let most = partitions
+            .iter()
+            .filter_map(|(_, row)| self.0.lag_in(&row.position))
+            .max()
+            .unwrap_or(0)
+            .max(1);
+        let rows = partitions[opened.selection.visible(partitions.len(), height)]
+            .iter()
+            .map(|(partition, row)| -> Vec<TableCell> {
+                let lag = self.0.lag_in(&row.position);
+                let bar = (lag.unwrap_or(0).max(0) as f64 / most as f64 * LAG_BAR_WIDTH as f64)
+                    .ceil() as usize;
+                vec![
+                    (&partition.topic).into(),
+                    partition.partition.into(),
+                    or_dash(&row.position.committed).into(),
+                    or_dash(&row.position.log.end).into(),
+                    TableCell::with_tone(
+                        lag.filter(|lag| *lag > 0)
+                            .map_or_else(|| or_dash(&lag), count),
+                        lag_tone(lag),
+                    ),
+                    TableCell::with_tone("▪".repeat(bar), lag_tone(lag)),
+                    or_dash(&row.position.lag_ms(self.0.sampled_ms).map(duration_text)).into(),
+                    or_dash(&self.0.member_of(row).map(|member| &member.id)).into(),
+                ]
+            });
+        canvas.table(
+            area,
+            &PARTITION_COLUMNS,
+            rows.collect(),
+            opened.selection.visible_index(),
+        );
     }
 }

@@ -34,15 +34,34 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn start<T: Send + 'static>(&self, work: impl FnOnce(Context, Reporter<T>) -> Work + Send + 'static) -> Job<T> {
+    pub(super) fn start<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(Context, Reporter<T>) -> Work + Send + 'static,
+    ) -> Job<T> {
         let (sender, reports) = mpsc::channel();
-        let (context, reporter) = (self.clone(), Reporter { sender, updates: Arc::clone(&self.updates) });
+        let (context, reporter) = (
+            self.clone(),
+            Reporter {
+                sender,
+                updates: Arc::clone(&self.updates),
+            },
+        );
         let (cancel, cancelled) = oneshot::channel();
-        let trouble = self.spawn(Box::new(move || work(context, reporter)), cancelled).err();
-        Job { reports, _cancel: cancel, trouble: trouble.map(|error| format!("cannot start a thread: {error}")) }
+        let trouble = self
+            .spawn(Box::new(move || work(context, reporter)), cancelled)
+            .err();
+        Job {
+            reports,
+            _cancel: cancel,
+            trouble: trouble.map(|error| format!("cannot start a thread: {error}")),
+        }
     }
 
-    fn spawn(&self, work: Box<dyn FnOnce() -> Work + Send>, cancelled: oneshot::Receiver<()>) -> std::io::Result<()> {
+    fn spawn(
+        &self,
+        work: Box<dyn FnOnce() -> Work + Send>,
+        cancelled: oneshot::Receiver<()>,
+    ) -> std::io::Result<()> {
         let runtime = self.runtime.clone();
         let until_cancelled = move || {
             runtime.block_on(async {
@@ -53,7 +72,10 @@ impl Context {
                 }
             });
         };
-        std::thread::Builder::new().name("browse".to_owned()).spawn(until_cancelled).map(drop)
+        std::thread::Builder::new()
+            .name("browse".to_owned())
+            .spawn(until_cancelled)
+            .map(drop)
     }
 }
 
@@ -136,12 +158,19 @@ pub(super) fn set_needed_names(sender: &watch::Sender<NeededNames>, wanted: Need
 }
 
 /// Waits until the list needs other names or `pause` elapses. Blocks while the list is hidden.
-pub(super) async fn wait_for_needed_names(wanted: &mut watch::Receiver<NeededNames>, pause: Duration) -> Vec<String> {
+pub(super) async fn wait_for_needed_names(
+    wanted: &mut watch::Receiver<NeededNames>,
+    pause: Duration,
+) -> Vec<String> {
     /// Debounces scrolling, so that a held key does not send requests for every row.
     const DEBOUNCE: Duration = Duration::from_millis(30);
     if !pause.is_zero() && tokio::time::timeout(pause, wanted.changed()).await.is_ok() {
         tokio::time::sleep(DEBOUNCE).await;
     }
-    let names = wanted.wait_for(Option::is_some).await.ok().and_then(|names| names.clone());
+    let names = wanted
+        .wait_for(Option::is_some)
+        .await
+        .ok()
+        .and_then(|names| names.clone());
     names.unwrap_or_default()
 }

@@ -68,13 +68,31 @@ impl PromptKind {
     /// Returns the prompt's label and the help line shown above it.
     pub(super) fn texts(self) -> (&'static str, &'static str) {
         match self {
-            PromptKind::Filter => ("Filter", "Words in the name. Enter opens the selected row, Esc returns to the list"),
-            PromptKind::Text => ("Search", "Text in a key, value or header. Case matters if you type a capital"),
-            PromptKind::Condition => ("Where", "A condition in jq's language, such as .amount > 100"),
-            PromptKind::Time => ("Time", "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. The default is UTC"),
-            PromptKind::Offset => ("Offset", "OFFSET in the partition of the selected record, or PARTITION:OFFSET"),
+            PromptKind::Filter => (
+                "Filter",
+                "Words in the name. Enter opens the selected row, Esc returns to the list",
+            ),
+            PromptKind::Text => (
+                "Search",
+                "Text in a key, value or header. Case matters if you type a capital",
+            ),
+            PromptKind::Condition => (
+                "Where",
+                "A condition in jq's language, such as .amount > 100",
+            ),
+            PromptKind::Time => (
+                "Time",
+                "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. The default is UTC",
+            ),
+            PromptKind::Offset => (
+                "Offset",
+                "OFFSET in the partition of the selected record, or PARTITION:OFFSET",
+            ),
             PromptKind::Partition => ("Partition", "The number of a partition, or nothing for all"),
-            PromptKind::File => ("Export to", "Writes JSON lines that 'ottla console-producer --input json' reads back"),
+            PromptKind::File => (
+                "Export to",
+                "Writes JSON lines that 'ottla console-producer --input json' reads back",
+            ),
             PromptKind::Replace => ("Replace it? [y/N]", "A file of this name exists"),
         }
     }
@@ -113,8 +131,20 @@ pub(super) const HELP: [&[(&str, Hints)]; 2] = [
                 ("q", "quit"),
             ],
         ),
-        ("Topics and groups", &[("/", "filter as you type"), ("s", "sort by the next column")]),
-        ("One group", &[("m", "members or partitions"), ("Enter", "records at its offset")]),
+        (
+            "Topics and groups",
+            &[
+                ("/", "filter as you type"),
+                ("s", "sort by the next column"),
+            ],
+        ),
+        (
+            "One group",
+            &[
+                ("m", "members or partitions"),
+                ("Enter", "records at its offset"),
+            ],
+        ),
     ],
     &[
         (
@@ -133,7 +163,12 @@ pub(super) const HELP: [&[(&str, Hints)]; 2] = [
         ),
         (
             "One record",
-            &[("J K", "older, newer (also n N)"), ("x", "hex dump or text"), ("e", "export this record"), ("y", "copy the value")],
+            &[
+                ("J K", "older, newer (also n N)"),
+                ("x", "hex dump or text"),
+                ("e", "export this record"),
+                ("y", "copy the value"),
+            ],
         ),
     ],
 ];

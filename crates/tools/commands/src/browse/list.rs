@@ -34,7 +34,11 @@ impl Selection {
     pub(super) fn visible(&mut self, len: usize, height: usize) -> Range<usize> {
         self.height = height;
         self.at = self.at.min(len.saturating_sub(1));
-        self.top = self.top.min(len.saturating_sub(height)).max((self.at + 1).saturating_sub(height)).min(self.at);
+        self.top = self
+            .top
+            .min(len.saturating_sub(height))
+            .max((self.at + 1).saturating_sub(height))
+            .min(self.at);
         self.top..len.min(self.top + height)
     }
 
@@ -77,21 +81,37 @@ impl FilteredList {
     /// Reapplies the filter and sort, optionally with new names. The selection follows the selected
     /// name, unless the first row is selected.
     pub(super) fn arrange(&mut self, names: Option<Vec<String>>, weigh: SortKeyFn<'_>) {
-        let selected = self.selected().filter(|_| self.selection.at > 0).map(str::to_owned);
+        let selected = self
+            .selected()
+            .filter(|_| self.selection.at > 0)
+            .map(str::to_owned);
         self.names = names.or(self.names.take());
         let names = self.names.as_deref().unwrap_or_default();
         let filter = self.filter.to_lowercase();
-        let passes = |at: &usize| filter.split_whitespace().all(|word| names[*at].to_lowercase().contains(word));
-        let mut weighed: Vec<_> = (0..names.len()).filter(passes).map(|at| (Reverse(weigh(&names[at])), at)).collect();
+        let passes = |at: &usize| {
+            filter
+                .split_whitespace()
+                .all(|word| names[*at].to_lowercase().contains(word))
+        };
+        let mut weighed: Vec<_> = (0..names.len())
+            .filter(passes)
+            .map(|at| (Reverse(weigh(&names[at])), at))
+            .collect();
         weighed.sort_unstable();
         self.shown = weighed.into_iter().map(|(_, at)| at).collect();
-        if let Some(row) = selected.and_then(|name| self.shown.iter().position(|&at| names[at] == name)) {
+        if let Some(row) =
+            selected.and_then(|name| self.shown.iter().position(|&at| names[at] == name))
+        {
             self.selection.at = row;
         }
     }
 
     pub(super) fn visible(&mut self, height: usize) -> Vec<String> {
-        self.selection.visible(self.shown.len(), height).filter_map(|row| self.name(row)).map(str::to_owned).collect()
+        self.selection
+            .visible(self.shown.len(), height)
+            .filter_map(|row| self.name(row))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns the names whose statistics are needed: the visible ones, or all matches if sorting.
@@ -101,14 +121,27 @@ impl FilteredList {
         }
         let mut shown = self.shown.clone();
         shown.sort_unstable();
-        shown.into_iter().filter_map(|at| self.names.as_ref()?.get(at).cloned()).collect()
+        shown
+            .into_iter()
+            .filter_map(|at| self.names.as_ref()?.get(at).cloned())
+            .collect()
     }
 
     /// Returns `12 topics`, or how many of them pass the filter.
     pub(super) fn summary(&self, noun: &str) -> String {
-        let Some(names) = &self.names else { return format!("Listing the {noun}s…") };
+        let Some(names) = &self.names else {
+            return format!("Listing the {noun}s…");
+        };
         let all = pluralize(names.len() as i64, noun);
-        if self.filter.is_empty() { all } else { format!("{} of {all} with '{}'", count(self.shown.len() as i64), self.filter) }
+        if self.filter.is_empty() {
+            all
+        } else {
+            format!(
+                "{} of {all} with '{}'",
+                count(self.shown.len() as i64),
+                self.filter
+            )
+        }
     }
 
     /// Returns the placeholder message for an empty list, or `None` while loading.

@@ -50,47 +50,79 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const REJECTED_FLAGS: [&str; 2] = ["output", "yes"];
 
 pub(super) fn command() -> Command {
-    let command = args::command("browse", "Browse topics, records and groups in the terminal")
-        .args([
-            Arg::new("topic").value_name("TOPIC").value_hint(ValueHint::Other).help("Begin with the records of this topic"),
-            value("isolation-level", "LEVEL", "read_committed hides aborted and open transactions [default: read_uncommitted]")
-                .value_parser(["read_committed", "read_uncommitted"]),
-        ])
-        .args(connection_args())
-        .args(schema_registry::args())
-        .arg(args::wait_limit("Timeout for connecting and for each request [default: 10000]").help_heading("Connection"))
-        .after_help(
-            "It joins no group and changes nothing. Press ? for the keys.\n\n\
+    let command = args::command(
+        "browse",
+        "Browse topics, records and groups in the terminal",
+    )
+    .args([
+        Arg::new("topic")
+            .value_name("TOPIC")
+            .value_hint(ValueHint::Other)
+            .help("Begin with the records of this topic"),
+        value(
+            "isolation-level",
+            "LEVEL",
+            "read_committed hides aborted and open transactions [default: read_uncommitted]",
+        )
+        .value_parser(["read_committed", "read_uncommitted"]),
+    ])
+    .args(connection_args())
+    .args(schema_registry::args())
+    .arg(
+        args::wait_limit("Timeout for connecting and for each request [default: 10000]")
+            .help_heading("Connection"),
+    )
+    .after_help(
+        "It joins no group and changes nothing. Press ? for the keys.\n\n\
              Examples:\n  \
              ottla browse\n  \
              ottla browse orders --profile prod",
-        );
-    REJECTED_FLAGS.into_iter().fold(args::with_general_args(command), |command, name| command.mut_arg(name, |arg| arg.hide(true)))
+    );
+    REJECTED_FLAGS
+        .into_iter()
+        .fold(args::with_general_args(command), |command, name| {
+            command.mut_arg(name, |arg| arg.hide(true))
+        })
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
     let topic = check(session, &options)?;
     session.set_wait_limit(options.wait_limit()?);
-    let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
+    let config = connect::admin_config(session, &options, None)?
+        .with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
     let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {
         // Invalid registry properties must not prevent browsing topics without schemas.
         Err(error) if !schema_registry::FLAGS.iter().any(|flag| options.has(flag)) => {
-            session.warn(format_args!("records are not decoded, because the schema registry cannot be used: {}", one_line(&error)));
+            session.warn(format_args!(
+                "records are not decoded, because the schema registry cannot be used: {}",
+                one_line(&error)
+            ));
             None
         }
         found => found?,
     };
     let is_committed = options.value("isolation-level")? == Some("read_committed");
-    let isolation = if is_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted };
+    let isolation = if is_committed {
+        IsolationLevel::ReadCommitted
+    } else {
+        IsolationLevel::ReadUncommitted
+    };
     if !session.terminals.stderr {
         session.log_to_stderr();
-    } else if session.variable("KAFKA_LOG").is_some_and(|filter| !filter.is_empty()) {
-        session.warn("KAFKA_LOG has no effect, because its lines would garble the screen; add 2>FILE");
+    } else if session
+        .variable("KAFKA_LOG")
+        .is_some_and(|filter| !filter.is_empty())
+    {
+        session
+            .warn("KAFKA_LOG has no effect, because its lines would garble the screen; add 2>FILE");
     }
     let runtime = runtime()?;
-    let registry = registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
+    let registry =
+        registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
     let result = runtime.block_on(browse(session, &config, registry, isolation, topic));
     // Leak the runtime: a cancelled job may still use its timers at its next await.
     std::mem::forget(runtime);
@@ -104,13 +136,23 @@ fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<Stri
     }
     session.warn_of_secrets(options);
     if let Some(word) = options.stray().get(1) {
-        return Err(Usage(format!("unexpected argument '{word}'; name one topic, or none for the list")).into());
+        return Err(Usage(format!(
+            "unexpected argument '{word}'; name one topic, or none for the list"
+        ))
+        .into());
     }
     if let Some((flag, _)) = options.occurrences(&REJECTED_FLAGS).first() {
-        return Err(Usage(format!("--{flag} does not apply to a screen; 'ottla consume TOPIC' prints records for scripts")).into());
+        return Err(Usage(format!(
+            "--{flag} does not apply to a screen; 'ottla consume TOPIC' prints records for scripts"
+        ))
+        .into());
     }
-    if !(session.terminals.stdin && session.terminals.stdout) || session.variable("TERM") == Some("dumb") {
-        return Err(Failure::new("this needs a terminal").advise("'ottla consume TOPIC' prints records without one").into());
+    if !(session.terminals.stdin && session.terminals.stdout)
+        || session.variable("TERM") == Some("dumb")
+    {
+        return Err(Failure::new("this needs a terminal")
+            .advise("'ottla consume TOPIC' prints records without one")
+            .into());
     }
     Ok(options.stray().first().cloned())
 }
@@ -129,8 +171,20 @@ async fn browse(
     }
     let mut lost = admin.cluster().lost_brokers();
     let updates = Arc::default();
-    let context = Context { admin, registry, isolation, runtime: tokio::runtime::Handle::current(), updates: Arc::clone(&updates) };
-    let mut app = App::new(context, config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned), topic);
+    let context = Context {
+        admin,
+        registry,
+        isolation,
+        runtime: tokio::runtime::Handle::current(),
+        updates: Arc::clone(&updates),
+    };
+    let mut app = App::new(
+        context,
+        config
+            .profile()
+            .map_or_else(|| connect::describe_servers(config), str::to_owned),
+        topic,
+    );
     // Override crossterm's color detection, because the canvas applies ottla's own rules.
     crossterm::style::force_color_output(true);
     let mut signals = Signals::listen()?;
@@ -139,9 +193,15 @@ async fn browse(
     let exit = loop {
         app.update();
         let mut canvas = Canvas::new(screen.size(), session.color());
-        let gone = lost.borrow_and_update().first_key_value().map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
+        let gone = lost
+            .borrow_and_update()
+            .first_key_value()
+            .map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
         app.draw(&mut canvas, gone);
-        if screen.write(&canvas.diff_escape_codes(shown.as_ref())?).is_err() {
+        if screen
+            .write(&canvas.diff_escape_codes(shown.as_ref())?)
+            .is_err()
+        {
             break EXIT_SIGHUP;
         }
         shown = Some(canvas);
@@ -173,10 +233,16 @@ async fn browse(
 /// Returns an error if a topic does not exist. Other errors are shown in the UI.
 async fn require_topic(admin: &Admin, topic: &str) -> Result<(), Failure> {
     match admin.cluster().topic(topic, AutoCreate::Never).await {
-        Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::InvalidTopicException) => {
+        Err(error)
+            if error.is(ErrorCode::UnknownTopicOrPartition)
+                || error.is(ErrorCode::InvalidTopicException) =>
+        {
             let all = admin.list_topics().await.unwrap_or_default();
             let near = suggest::closest(topic, all.iter().map(|listed| listed.name.as_str()));
-            let advice = near.map_or_else(|| "'ottla browse' lists the topics".to_owned(), |near| format!("did you mean '{near}'?"));
+            let advice = near.map_or_else(
+                || "'ottla browse' lists the topics".to_owned(),
+                |near| format!("did you mean '{near}'?"),
+            );
             Err(Failure::new(format!("topic '{topic}' does not exist")).advise(advice))
         }
         _ => Ok(()),

@@ -23,13 +23,22 @@ pub(super) struct Prompt {
 
 impl Prompt {
     pub(super) fn new(question: PromptKind, text: String) -> Prompt {
-        Prompt { question, at: text.len(), text, mistake: None }
+        Prompt {
+            question,
+            at: text.len(),
+            text,
+            mistake: None,
+        }
     }
 
     pub(super) fn insert(&mut self, text: &str) {
-        let text = text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ");
+        let text = text
+            .trim_end_matches(['\r', '\n'])
+            .replace(['\r', '\n'], " ");
         if self.text.len() + text.len() > MAX_INPUT_BYTES {
-            self.mistake = Some(format!("an input may have {MAX_INPUT_BYTES} bytes, so that was not inserted"));
+            self.mistake = Some(format!(
+                "an input may have {MAX_INPUT_BYTES} bytes, so that was not inserted"
+            ));
             return;
         }
         self.text.insert_str(self.at, &text);
@@ -41,7 +50,10 @@ impl Prompt {
         let (before, after) = self.text.split_at(self.at);
         let left = self.at - before.chars().next_back().map_or(0, char::len_utf8);
         let right = self.at + after.chars().next().map_or(0, char::len_utf8);
-        let word = before.trim_end().trim_end_matches(|letter: char| !letter.is_whitespace()).len();
+        let word = before
+            .trim_end()
+            .trim_end_matches(|letter: char| !letter.is_whitespace())
+            .len();
         let (at, end) = (self.at, self.text.len());
         self.mistake = None;
         let removed = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
@@ -66,11 +78,19 @@ impl Prompt {
     }
 
     pub(super) fn draw(&self, canvas: &mut Canvas, line: Rect) {
-        let rest = canvas.put(line, &format!("{}: ", self.question.texts().0), STRONG_STYLE);
+        let rest = canvas.put(
+            line,
+            &format!("{}: ", self.question.texts().0),
+            STRONG_STYLE,
+        );
         let (before, after) = self.text.split_at(self.at);
         let (under, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
         let room = usize::from(rest.width).saturating_sub(2 + after.width().min(10));
-        let rest = canvas.put(rest, &cut(&printable(before), room, Elide::Front), Style::new());
+        let rest = canvas.put(
+            rest,
+            &cut(&printable(before), room, Elide::Front),
+            Style::new(),
+        );
         let rest = canvas.put(rest, if under.is_empty() { " " } else { under }, SELECTED);
         canvas.put(rest, after, Style::new());
     }

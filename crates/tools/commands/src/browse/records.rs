@@ -43,9 +43,23 @@ pub(super) struct Records {
 
 impl Records {
     pub(super) fn new(context: &Context, topic: String, at: Option<(i32, i64)>) -> Records {
-        let scope = Scope { topic, partition: at.map(|(partition, _)| partition), search: None };
-        let window = Window::open(context, scope, at.map_or(Origin::Newest, |(_, offset)| Origin::Offset(offset)));
-        Records { window, detail: None, is_opened: false, export: None, existing: PathBuf::new() }
+        let scope = Scope {
+            topic,
+            partition: at.map(|(partition, _)| partition),
+            search: None,
+        };
+        let window = Window::open(
+            context,
+            scope,
+            at.map_or(Origin::Newest, |(_, offset)| Origin::Offset(offset)),
+        );
+        Records {
+            window,
+            detail: None,
+            is_opened: false,
+            export: None,
+            existing: PathBuf::new(),
+        }
     }
 
     fn jump_to(&mut self, context: &Context, origin: Origin) {
@@ -67,38 +81,67 @@ impl Records {
         self.window.update(context);
         if self.is_opened {
             self.select_detail();
-            self.detail.iter_mut().for_each(|detail| detail.complete(context, &self.window.scope.topic));
+            self.detail
+                .iter_mut()
+                .for_each(|detail| detail.complete(context, &self.window.scope.topic));
         }
         let ended = self.export.as_mut()?.update()?;
         let Export { path, tally, .. } = &self.export.take()?;
         Some(match ended {
-            Ok(()) => TableCell::with_tone(format!("Exported {} to {}", pluralize(tally.written, "record"), path.display()), Tone::Good),
-            Err(why) => TableCell::with_tone(format!("{} was not written: {why}", path.display()), Tone::Bad),
+            Ok(()) => TableCell::with_tone(
+                format!(
+                    "Exported {} to {}",
+                    pluralize(tally.written, "record"),
+                    path.display()
+                ),
+                Tone::Good,
+            ),
+            Err(why) => TableCell::with_tone(
+                format!("{} was not written: {why}", path.display()),
+                Tone::Bad,
+            ),
         })
     }
 
     fn select_detail(&mut self) {
         let place = |row: &Row| (row.partition, row.offset, row.timestamp);
-        if self.window.selected().map(place) != self.detail.as_ref().map(|detail| place(&detail.row)) {
+        if self.window.selected().map(place)
+            != self.detail.as_ref().map(|detail| place(&detail.row))
+        {
             let is_hex = self.opened().is_some_and(RecordDetail::is_hex);
-            self.detail = self.window.selected().map(|row| RecordDetail::new(row.clone(), is_hex));
+            self.detail = self
+                .window
+                .selected()
+                .map(|row| RecordDetail::new(row.clone(), is_hex));
         }
     }
 
     pub(super) fn key(&mut self, context: &Context, key: Key) -> ViewRequest {
-        let Scope { topic, partition, search } = &self.window.scope;
+        let Scope {
+            topic,
+            partition,
+            search,
+        } = &self.window.scope;
         match (key, self.detail.as_mut().filter(|_| self.is_opened)) {
             (Key::Back, _) if self.export.is_some() => {
                 self.export = None;
                 return ViewRequest::Say("The export was cancelled, and no file was written");
             }
             (Key::Letter('e'), _) if self.export.is_some() => {}
-            (Key::Letter('e'), None) => return ViewRequest::Ask(PromptKind::File, format!("{topic}.jsonl")),
+            (Key::Letter('e'), None) => {
+                return ViewRequest::Ask(PromptKind::File, format!("{topic}.jsonl"));
+            }
             (Key::Letter('e'), Some(RecordDetail { row, .. })) => {
-                return ViewRequest::Ask(PromptKind::File, format!("{topic}-{}-{}.jsonl", row.partition, row.offset));
+                return ViewRequest::Ask(
+                    PromptKind::File,
+                    format!("{topic}-{}-{}.jsonl", row.partition, row.offset),
+                );
             }
             (Key::Letter('y'), detail) => {
-                return detail.map(|detail| &detail.row).or(self.window.selected()).map_or(ViewRequest::Nothing, copy);
+                return detail
+                    .map(|detail| &detail.row)
+                    .or(self.window.selected())
+                    .map_or(ViewRequest::Nothing, copy);
             }
             (Key::Back, Some(_)) => (self.is_opened, self.detail) = (false, None),
             (Key::Move(step), Some(detail)) => detail.step(step),
@@ -107,11 +150,24 @@ impl Records {
             (Key::Letter('K' | 'N'), _) => self.window.step(ScrollStep::Rows(-1)),
             (_, Some(_)) => {}
             (Key::Letter(letter @ ('/' | 'w')), None) => {
-                let last = search.as_ref().filter(|search| search.is_condition() == (letter == 'w')).map_or("", Search::as_str);
-                return ViewRequest::Ask(if letter == 'w' { PromptKind::Condition } else { PromptKind::Text }, last.to_owned());
+                let last = search
+                    .as_ref()
+                    .filter(|search| search.is_condition() == (letter == 'w'))
+                    .map_or("", Search::as_str);
+                return ViewRequest::Ask(
+                    if letter == 'w' {
+                        PromptKind::Condition
+                    } else {
+                        PromptKind::Text
+                    },
+                    last.to_owned(),
+                );
             }
             (Key::Letter('p'), None) => {
-                return ViewRequest::Ask(PromptKind::Partition, partition.map(|it| it.to_string()).unwrap_or_default());
+                return ViewRequest::Ask(
+                    PromptKind::Partition,
+                    partition.map(|it| it.to_string()).unwrap_or_default(),
+                );
             }
             (Key::Letter('t'), None) => return ViewRequest::Ask(PromptKind::Time, String::new()),
             (Key::Letter('o'), None) => return ViewRequest::Ask(PromptKind::Offset, String::new()),
@@ -130,7 +186,9 @@ impl Records {
                 self.jump_to(context, Origin::Newest);
             }
             Key::Move(ScrollStep::First) => self.jump_to(context, Origin::Newest),
-            Key::Move(ScrollStep::Last) if !window.is_complete() => self.jump_to(context, Origin::Oldest),
+            Key::Move(ScrollStep::Last) if !window.is_complete() => {
+                self.jump_to(context, Origin::Oldest)
+            }
             Key::Move(step) => window.step(step),
             Key::Open if window.selected().is_some() => {
                 window.stop_following();
@@ -148,28 +206,54 @@ impl Records {
     }
 
     /// Applies the input of a prompt. Invalid input returns an error and changes nothing.
-    pub(super) fn answer(&mut self, context: &Context, question: PromptKind, typed: &str) -> Result<ViewRequest, String> {
+    pub(super) fn answer(
+        &mut self,
+        context: &Context,
+        question: PromptKind,
+        typed: &str,
+    ) -> Result<ViewRequest, String> {
         let text = typed.trim();
         let origin = match question {
             PromptKind::Text | PromptKind::Condition => {
-                let search = if question == PromptKind::Text { Search::from_text } else { Search::from_condition };
-                self.window.scope.search = if text.is_empty() { None } else { Some(search(typed)?) };
+                let search = if question == PromptKind::Text {
+                    Search::from_text
+                } else {
+                    Search::from_condition
+                };
+                self.window.scope.search = if text.is_empty() {
+                    None
+                } else {
+                    Some(search(typed)?)
+                };
                 Origin::Newest
             }
             PromptKind::Partition => {
-                self.window.scope.partition = if text.is_empty() { None } else { Some(self.partition(text)?) };
+                self.window.scope.partition = if text.is_empty() {
+                    None
+                } else {
+                    Some(self.partition(text)?)
+                };
                 Origin::Newest
             }
             _ if text.is_empty() => return Ok(ViewRequest::Nothing),
             PromptKind::Time => Origin::Time(parse_jump_time(text, SystemClock::new().now_ms())?),
             PromptKind::Offset => {
-                let selected = self.window.scope.partition.or(self.window.selected().map(|row| row.partition));
+                let selected = self
+                    .window
+                    .scope
+                    .partition
+                    .or(self.window.selected().map(|row| row.partition));
                 let (partition, offset) = match text.split_once([':', '@']) {
                     Some((partition, offset)) => (self.partition(partition.trim())?, offset.trim()),
-                    None => (selected.ok_or("no record is selected; write PARTITION:OFFSET")?, text),
+                    None => (
+                        selected.ok_or("no record is selected; write PARTITION:OFFSET")?,
+                        text,
+                    ),
                 };
                 let offset = offset.parse::<i64>().ok().filter(|offset| *offset >= 0);
-                let offset = offset.ok_or_else(|| format!("'{}' is not an offset; try 1500 or 0:1500", excerpt(text)))?;
+                let offset = offset.ok_or_else(|| {
+                    format!("'{}' is not an offset; try 1500 or 0:1500", excerpt(text))
+                })?;
                 self.window.scope.partition = Some(partition);
                 Origin::Offset(offset)
             }
@@ -181,8 +265,12 @@ impl Records {
                         self.existing = path;
                         Ok(ViewRequest::Ask(PromptKind::Replace, String::new()))
                     }
-                    Ok(_) => Err(format!("{text} exists and is not a plain file; choose another name")),
-                    Err(_) if text.ends_with('/') => Err(format!("{text} names a folder; add the name of a file")),
+                    Ok(_) => Err(format!(
+                        "{text} exists and is not a plain file; choose another name"
+                    )),
+                    Err(_) if text.ends_with('/') => {
+                        Err(format!("{text} names a folder; add the name of a file"))
+                    }
                     Err(_) => self.start_export(context, path, false),
                 };
             }
@@ -196,16 +284,33 @@ impl Records {
     }
 
     fn partition(&self, text: &str) -> Result<i32, String> {
-        let number = text.parse::<u32>().ok().and_then(|number| i32::try_from(number).ok());
-        let number = number.ok_or_else(|| format!("'{}' is not the number of a partition", excerpt(text)))?;
-        match self.window.extent.filter(|_| self.window.scope.partition.is_none()) {
-            Some(all) if number as usize >= all.partitions => Err(format!("the last partition is {}", all.partitions - 1)),
+        let number = text
+            .parse::<u32>()
+            .ok()
+            .and_then(|number| i32::try_from(number).ok());
+        let number = number
+            .ok_or_else(|| format!("'{}' is not the number of a partition", excerpt(text)))?;
+        match self
+            .window
+            .extent
+            .filter(|_| self.window.scope.partition.is_none())
+        {
+            Some(all) if number as usize >= all.partitions => {
+                Err(format!("the last partition is {}", all.partitions - 1))
+            }
             _ => Ok(number),
         }
     }
 
-    fn start_export(&mut self, context: &Context, path: PathBuf, may_replace: bool) -> Result<ViewRequest, String> {
-        let only = self.opened().map(|detail| (detail.row.partition, detail.row.offset));
+    fn start_export(
+        &mut self,
+        context: &Context,
+        path: PathBuf,
+        may_replace: bool,
+    ) -> Result<ViewRequest, String> {
+        let only = self
+            .opened()
+            .map(|detail| (detail.row.partition, detail.row.offset));
         let started = Export::start(context, self.window.scope.clone(), only, path, may_replace);
         self.export = Some(started.map_err(|error| format!("cannot write there: {error}"))?);
         Ok(ViewRequest::Nothing)
@@ -213,7 +318,9 @@ impl Records {
 
     /// Returns this view's breadcrumbs for the title bar.
     pub(super) fn path(&self) -> Vec<String> {
-        let Scope { topic, partition, .. } = &self.window.scope;
+        let Scope {
+            topic, partition, ..
+        } = &self.window.scope;
         let below = match self.opened() {
             Some(RecordDetail { row, .. }) => Some(format!("{}:{}", row.partition, row.offset)),
             None => partition.map(|partition| format!("partition {partition}")),
@@ -224,9 +331,25 @@ impl Records {
     pub(super) fn hints(&self) -> Hints {
         match &self.window.scope.search {
             _ if self.export.is_some() => &[("Esc", "cancel the export")],
-            _ if self.is_opened => &[("J K", "older, newer"), ("x", "hex"), ("y", "copy"), ("e", "export"), ("Esc", "back")],
-            Some(_) if self.window.is_reading() => &[("Esc", "stop"), ("Enter", "open"), ("f", "follow"), ("e", "export the matches")],
-            Some(_) => &[("Esc", "end the search"), ("Enter", "open"), ("f", "follow"), ("e", "export the matches")],
+            _ if self.is_opened => &[
+                ("J K", "older, newer"),
+                ("x", "hex"),
+                ("y", "copy"),
+                ("e", "export"),
+                ("Esc", "back"),
+            ],
+            Some(_) if self.window.is_reading() => &[
+                ("Esc", "stop"),
+                ("Enter", "open"),
+                ("f", "follow"),
+                ("e", "export the matches"),
+            ],
+            Some(_) => &[
+                ("Esc", "end the search"),
+                ("Enter", "open"),
+                ("f", "follow"),
+                ("e", "export the matches"),
+            ],
             None => &[
                 ("/", "search"),
                 ("w", "where"),
@@ -241,26 +364,52 @@ impl Records {
     }
 
     pub(super) fn trouble(&self) -> Option<&String> {
-        let of_detail = self.opened().and_then(|detail| detail.job.as_ref()?.trouble.as_ref());
-        self.export.as_ref().and_then(|export| export.job.trouble.as_ref()).or(of_detail).or(self.window.trouble())
+        let of_detail = self
+            .opened()
+            .and_then(|detail| detail.job.as_ref()?.trouble.as_ref());
+        self.export
+            .as_ref()
+            .and_then(|export| export.job.trouble.as_ref())
+            .or(of_detail)
+            .or(self.window.trouble())
     }
 
     pub(super) fn status(&self) -> String {
         if let Some(Export { tally, path, .. }) = &self.export {
-            return format!("{}  {} to {}", progress(tally.read, tally.total), pluralize(tally.written, "record"), path.display());
+            return format!(
+                "{}  {} to {}",
+                progress(tally.read, tally.total),
+                pluralize(tally.written, "record"),
+                path.display()
+            );
         }
         if let Some(detail) = self.opened() {
             return detail.status();
         }
         let window = &self.window;
-        let Some(extent) = window.extent else { return "Reading…".to_owned() };
+        let Some(extent) = window.extent else {
+            return "Reading…".to_owned();
+        };
         let note = match window.missed() {
-            Some(offset) => format!("No {} at offset {offset} · ", if window.scope.search.is_some() { "match" } else { "record" }),
-            None if window.is_following => format!("Following, {}/s · ", rate(window.per_second).text),
+            Some(offset) => format!(
+                "No {} at offset {offset} · ",
+                if window.scope.search.is_some() {
+                    "match"
+                } else {
+                    "record"
+                }
+            ),
+            None if window.is_following => {
+                format!("Following, {}/s · ", rate(window.per_second).text)
+            }
             None => String::new(),
         };
         let Some(search) = &window.scope.search else {
-            let reading = if window.is_reading() && !window.is_following { " · Reading…" } else { "" };
+            let reading = if window.is_reading() && !window.is_following {
+                " · Reading…"
+            } else {
+                ""
+            };
             return format!(
                 "{note}{} in {}{reading}",
                 pluralize(extent.records, "record"),
@@ -271,10 +420,20 @@ impl Records {
         let state = match (window.is_complete(), window.is_reading()) {
             (true, _) => format!("{found} in {}", pluralize(extent.records, "record")),
             (false, true) => format!("{}  {found}", progress(window.scanned(), extent.records)),
-            (false, false) if window.is_stopped => format!("Stopped, {found}; ↓ at the end goes on"),
+            (false, false) if window.is_stopped => {
+                format!("Stopped, {found}; ↓ at the end goes on")
+            }
             (false, false) => format!("{found} so far; more as you scroll"),
         };
-        format!("{note}{state} · {} {}", if search.is_condition() { "where" } else { "with" }, search.as_str())
+        format!(
+            "{note}{state} · {} {}",
+            if search.is_condition() {
+                "where"
+            } else {
+                "with"
+            },
+            search.as_str()
+        )
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
@@ -283,7 +442,18 @@ impl Records {
             list.width = area.width * 3 / 5;
             (beside.x, beside.width) = (list.right() + 3, area.width - list.width - 3);
             for row in 0..usize::from(area.height) {
-                canvas.put(line(Rect { x: list.right() + 1, width: 1, ..area }, row), "│", MUTED_STYLE);
+                canvas.put(
+                    line(
+                        Rect {
+                            x: list.right() + 1,
+                            width: 1,
+                            ..area
+                        },
+                        row,
+                    ),
+                    "│",
+                    MUTED_STYLE,
+                );
             }
         }
         if !self.is_opened {
@@ -291,7 +461,9 @@ impl Records {
         }
         if self.is_opened || area.width >= SPLIT_VIEW_MIN_WIDTH {
             self.select_detail();
-            self.detail.iter_mut().for_each(|detail| detail.draw(canvas, beside));
+            self.detail
+                .iter_mut()
+                .for_each(|detail| detail.draw(canvas, beside));
         }
     }
 
@@ -300,27 +472,62 @@ impl Records {
         if window.is_centred {
             window.selection.top = window.selection.at.saturating_sub(height / 2);
         }
-        let rows: Vec<&Row> = window.rows.range(window.selection.visible(window.rows.len(), height)).collect();
+        let rows: Vec<&Row> = window
+            .rows
+            .range(window.selection.visible(window.rows.len(), height))
+            .collect();
         let today = time::utc_text(SystemClock::new().now_ms());
         let cells = |row: &&Row| -> Vec<TableCell> {
-            let (key, value) = (one_line(row.key.as_ref(), MISSING), one_line(row.value.as_ref(), "null"));
-            let key = TableCell { text: cut(&key.text, usize::from(area.width) / 5, Elide::Middle), ..key };
-            let time = TableCell::with_tone(time_text(row.timestamp, &today, area.width >= 110), Tone::Quiet);
+            let (key, value) = (
+                one_line(row.key.as_ref(), MISSING),
+                one_line(row.value.as_ref(), "null"),
+            );
+            let key = TableCell {
+                text: cut(&key.text, usize::from(area.width) / 5, Elide::Middle),
+                ..key
+            };
+            let time = TableCell::with_tone(
+                time_text(row.timestamp, &today, area.width >= 110),
+                Tone::Quiet,
+            );
             vec![time, row.partition.into(), row.offset.into(), key, value]
         };
         let selected = window.selection.visible_index();
         let values = canvas.table(area, &COLUMNS, rows.iter().map(cells).collect(), selected);
         // Apply syntax highlighting over the drawn rows, keeping the table's trailing ellipsis.
-        for (number, row) in rows.iter().enumerate().filter(|(number, _)| *number != selected) {
+        for (number, row) in rows
+            .iter()
+            .enumerate()
+            .filter(|(number, _)| *number != selected)
+        {
             let mut rest = line(values, number + 1);
-            let bytes = row.value.as_ref().map_or(&[][..], |value| &value.shown()[..]);
-            readable::render_tokens(bytes, Layout::OneLine, &mut |kind, text| rest = canvas.restyle_prefix(rest, text, style_of(kind)));
+            let bytes = row
+                .value
+                .as_ref()
+                .map_or(&[][..], |value| &value.shown()[..]);
+            readable::render_tokens(bytes, Layout::OneLine, &mut |kind, text| {
+                rest = canvas.restyle_prefix(rest, text, style_of(kind))
+            });
         }
         if rows.is_empty() && window.is_complete() {
-            let why = if window.scope.search.is_some() { "Nothing was found." } else { "There are no records. f waits for new ones." };
-            canvas.draw_placeholder(area, if window.is_following { "Waiting for records…" } else { why });
-            for (number, text) in
-                window.remarks.iter().flat_map(|draw_placeholder| wrap_words(draw_placeholder, area.width.into())).enumerate()
+            let why = if window.scope.search.is_some() {
+                "Nothing was found."
+            } else {
+                "There are no records. f waits for new ones."
+            };
+            canvas.draw_placeholder(
+                area,
+                if window.is_following {
+                    "Waiting for records…"
+                } else {
+                    why
+                },
+            );
+            for (number, text) in window
+                .remarks
+                .iter()
+                .flat_map(|draw_placeholder| wrap_words(draw_placeholder, area.width.into()))
+                .enumerate()
             {
                 canvas.put_elided(line(area, 4 + number), &text, MUTED_STYLE);
             }
@@ -329,9 +536,13 @@ impl Records {
 }
 
 fn one_line(part: Option<&Part>, absent: &str) -> TableCell {
-    let Some(part) = part else { return TableCell::with_tone(absent, Tone::Quiet) };
+    let Some(part) = part else {
+        return TableCell::with_tone(absent, Tone::Quiet);
+    };
     let mut cell = TableCell::default();
-    readable::render_tokens(part.shown(), Layout::OneLine, &mut |_, text| cell.text.push_str(text));
+    readable::render_tokens(part.shown(), Layout::OneLine, &mut |_, text| {
+        cell.text.push_str(text)
+    });
     cell
 }
 
@@ -350,7 +561,13 @@ fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
 fn parse_jump_time(text: &str, now_ms: i64) -> Result<i64, String> {
     time::parse_time(text, now_ms).or_else(|mistake| {
         let zero = if text.find(':') == Some(1) { "0" } else { "" };
-        let today = text.contains(':').then(|| time::parse_time(&format!("{:.11}{zero}{text}", time::utc_text(now_ms)), now_ms).ok());
+        let today = text.contains(':').then(|| {
+            time::parse_time(
+                &format!("{:.11}{zero}{text}", time::utc_text(now_ms)),
+                now_ms,
+            )
+            .ok()
+        });
         today.flatten().ok_or(mistake)
     })
 }
@@ -364,7 +581,9 @@ fn copy(row: &Row) -> ViewRequest {
     match &row.value {
         None => ViewRequest::Say("The record has no value"),
         Some(_) if row.is_truncated => ViewRequest::Say("Open the record to copy all of its value"),
-        Some(value) if readable::as_text(value.shown()).is_none() => ViewRequest::Say("The value is not text; e exports it"),
+        Some(value) if readable::as_text(value.shown()).is_none() => {
+            ViewRequest::Say("The value is not text; e exports it")
+        }
         Some(value) => ViewRequest::Copy(value.shown().clone()),
     }
 }

@@ -62,26 +62,43 @@ impl Window {
             scope,
             rows: VecDeque::new(),
             selection: Selection::default(),
-            newer: WindowEdge { left: is_newest.then_some(0), ..WindowEdge::default() },
+            newer: WindowEdge {
+                left: is_newest.then_some(0),
+                ..WindowEdge::default()
+            },
             older: WindowEdge::default(),
             extent: None,
             paging: None,
             is_stopped: false,
             is_centred: !is_newest,
-            sought: if let Origin::Offset(offset) = &origin { Some(*offset) } else { None },
+            sought: if let Origin::Offset(offset) = &origin {
+                Some(*offset)
+            } else {
+                None
+            },
             is_following: false,
             following: None,
             per_second: None,
             incomplete_reason: None,
             remarks: Vec::new(),
         };
-        window.read(context, origin, if is_newest { Direction::Older } else { Direction::Newer });
+        window.read(
+            context,
+            origin,
+            if is_newest {
+                Direction::Older
+            } else {
+                Direction::Newer
+            },
+        );
         window
     }
 
     fn read(&mut self, context: &Context, origin: Origin, direction: Direction) {
         let scope = self.scope.clone();
-        let job = context.start(move |context, reporter| Box::pin(pages::page(context, scope, origin, direction, reporter)));
+        let job = context.start(move |context, reporter| {
+            Box::pin(pages::page(context, scope, origin, direction, reporter))
+        });
         self.paging = Some((direction, job));
     }
 
@@ -91,7 +108,9 @@ impl Window {
 
     /// Returns the requested offset if a jump landed on another record, until the user moves.
     pub(super) fn missed(&self) -> Option<i64> {
-        self.sought.filter(|sought| self.is_centred && self.selected().is_some_and(|row| row.offset != *sought))
+        self.sought.filter(|sought| {
+            self.is_centred && self.selected().is_some_and(|row| row.offset != *sought)
+        })
     }
 
     pub(super) fn is_reading(&self) -> bool {
@@ -109,12 +128,21 @@ impl Window {
 
     /// Returns the number of offsets that the window covers.
     pub(super) fn scanned(&self) -> i64 {
-        self.newer.edge.iter().map(|(partition, edge)| edge - self.older.edge.get(partition).unwrap_or(edge)).sum()
+        self.newer
+            .edge
+            .iter()
+            .map(|(partition, edge)| edge - self.older.edge.get(partition).unwrap_or(edge))
+            .sum()
     }
 
     pub(super) fn trouble(&self) -> Option<&String> {
-        let paging = self.paging.as_ref().and_then(|(_, job)| job.trouble.as_ref());
-        paging.or(self.following.as_ref().and_then(|job| job.trouble.as_ref())).or(self.incomplete_reason.as_ref())
+        let paging = self
+            .paging
+            .as_ref()
+            .and_then(|(_, job)| job.trouble.as_ref());
+        paging
+            .or(self.following.as_ref().and_then(|job| job.trouble.as_ref()))
+            .or(self.incomplete_reason.as_ref())
     }
 
     pub(super) fn stop_reading(&mut self) {
@@ -141,7 +169,11 @@ impl Window {
 
     /// Applies the jobs' results, and starts new jobs as needed.
     pub(super) fn update(&mut self, context: &Context) {
-        while let Some((direction, progress)) = self.paging.as_mut().and_then(|(direction, job)| Some((*direction, job.take()?))) {
+        while let Some((direction, progress)) = self
+            .paging
+            .as_mut()
+            .and_then(|(direction, job)| Some((*direction, job.take()?)))
+        {
             if self.is_topic_recreated(progress.extent.topic_id) {
                 return self.reload_window(context);
             }
@@ -158,30 +190,52 @@ impl Window {
         }
         if self.is_following && self.following.is_none() {
             let (scope, seen) = (self.scope.clone(), self.newer.edge.clone());
-            self.following = Some(context.start(|context, reporter| Box::pin(pages::follow(context, scope, seen, reporter))));
+            self.following = Some(context.start(|context, reporter| {
+                Box::pin(pages::follow(context, scope, seen, reporter))
+            }));
         }
         if self.paging.is_some() || self.is_stopped {
             return;
         }
         let margin = 2 * self.selection.height.max(1);
         if self.newer.has_more() && self.selection.at < margin && !self.is_following {
-            self.read(context, Origin::Edge(self.newer.edge.clone()), Direction::Newer);
+            self.read(
+                context,
+                Origin::Edge(self.newer.edge.clone()),
+                Direction::Newer,
+            );
         } else if self.older.has_more() && self.rows.len() <= self.selection.at + margin {
-            self.read(context, Origin::Edge(self.older.edge.clone()), Direction::Older);
+            self.read(
+                context,
+                Origin::Edge(self.older.edge.clone()),
+                Direction::Older,
+            );
         }
     }
 
     /// Returns whether the topic was recreated, which invalidates the window's offsets.
     fn is_topic_recreated(&self, topic_id: Uuid) -> bool {
-        self.extent.is_some_and(|extent| extent.topic_id != topic_id)
+        self.extent
+            .is_some_and(|extent| extent.topic_id != topic_id)
     }
 
     fn reload_window(&mut self, context: &Context) {
-        *self = Window { is_following: self.is_following, ..Window::open(context, self.scope.clone(), Origin::Newest) };
+        *self = Window {
+            is_following: self.is_following,
+            ..Window::open(context, self.scope.clone(), Origin::Newest)
+        };
     }
 
     fn add_page(&mut self, direction: Direction, progress: Progress) {
-        let Progress { rows, boundary_offsets: edge, extent, left, is_last, incomplete_reason, remarks } = progress;
+        let Progress {
+            rows,
+            boundary_offsets: edge,
+            extent,
+            left,
+            is_last,
+            incomplete_reason,
+            remarks,
+        } = progress;
         self.remarks = remarks;
         if self.extent.replace(extent).is_none() {
             (self.newer.edge, self.older.edge) = (edge.clone(), edge.clone());
@@ -191,14 +245,21 @@ impl Window {
             self.paging = None;
         }
         if direction == Direction::Older {
-            self.older = WindowEdge { edge, left: Some(left) };
+            self.older = WindowEdge {
+                edge,
+                left: Some(left),
+            };
             self.rows.extend(rows);
             return self.drop_newest();
         }
-        self.newer = WindowEdge { edge, left: Some(left) };
+        self.newer = WindowEdge {
+            edge,
+            left: Some(left),
+        };
         // Keep the same record selected, or select the first record after a jump.
         let added = rows.len().saturating_sub(usize::from(self.rows.is_empty()));
-        (self.selection.at, self.selection.top) = (self.selection.at + added, self.selection.top + added);
+        (self.selection.at, self.selection.top) =
+            (self.selection.at + added, self.selection.top + added);
         rows.into_iter().for_each(|row| self.rows.push_front(row));
         self.drop_oldest();
     }
@@ -208,10 +269,17 @@ impl Window {
             self.rows.clear();
             (self.older, self.paging) = (WindowEdge { edge, left: None }, None);
         }
-        self.newer = WindowEdge { edge: fresh.ends, left: Some(0) };
+        self.newer = WindowEdge {
+            edge: fresh.ends,
+            left: Some(0),
+        };
         (self.extent, self.per_second) = (fresh.extent.or(self.extent), fresh.per_second);
         self.incomplete_reason = fresh.incomplete_reason.or(self.incomplete_reason.take());
-        fresh.rows.into_iter().rev().for_each(|row| self.rows.push_front(row));
+        fresh
+            .rows
+            .into_iter()
+            .rev()
+            .for_each(|row| self.rows.push_front(row));
         self.drop_oldest();
     }
 
@@ -222,7 +290,8 @@ impl Window {
             self.older.edge.insert(row.partition, row.offset + 1);
             self.older.left = None;
             // Cancel any in-flight page of older rows, which would no longer be contiguous.
-            self.paging.take_if(|(direction, _)| *direction == Direction::Older);
+            self.paging
+                .take_if(|(direction, _)| *direction == Direction::Older);
         }
     }
 
@@ -235,7 +304,10 @@ impl Window {
         {
             self.newer.edge.insert(row.partition, row.offset);
             self.newer.left = None;
-            (self.selection.at, self.selection.top) = (self.selection.at.saturating_sub(1), self.selection.top.saturating_sub(1));
+            (self.selection.at, self.selection.top) = (
+                self.selection.at.saturating_sub(1),
+                self.selection.top.saturating_sub(1),
+            );
         }
     }
 }

@@ -26,11 +26,20 @@ pub(super) fn check(
     findings: &mut Vec<Finding>,
     tiered: &mut Vec<PathBuf>,
 ) -> Result<(), StorageError> {
-    let mut metadata = MetadataChecker { findings, loader: MetadataLoader::new(Arc::default()), is_whole: true, loaded_to: 0 };
+    let mut metadata = MetadataChecker {
+        findings,
+        loader: MetadataLoader::new(Arc::default()),
+        is_whole: true,
+        loaded_to: 0,
+    };
     let paths = fs::list(dir)?;
     metadata.read_snapshots(&paths)?;
     for path in &paths {
-        match path.file_name().and_then(|name| name.to_str()).unwrap_or_default() {
+        match path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .unwrap_or_default()
+        {
             "quorum-state" => {
                 if let Err(error) = QuorumState::parse(&String::from_utf8_lossy(&fs::read(path)?)) {
                     metadata.found(path, None, error.to_string());
@@ -40,27 +49,51 @@ pub(super) fn check(
             _ => {}
         }
     }
-    tiered.extend(logs.iter().filter(|log| is_tiered(metadata.loader.next(), log)).map(|log| log.dir.clone()));
+    tiered.extend(
+        logs.iter()
+            .filter(|log| is_tiered(metadata.loader.next(), log))
+            .map(|log| log.dir.clone()),
+    );
     if metadata.is_whole && metadata.loader.next().features.metadata_version.is_some() {
         let image = metadata.loader.next().clone();
-        logs.iter().filter(|log| !log.dir.ends_with(CLUSTER_METADATA_DIR)).for_each(|log| metadata.check_log(&image, log));
-        let exists = |partition: &TopicPartition| image.topics.partition(&partition.topic, partition.partition).is_some();
+        logs.iter()
+            .filter(|log| !log.dir.ends_with(CLUSTER_METADATA_DIR))
+            .for_each(|log| metadata.check_log(&image, log));
+        let exists = |partition: &TopicPartition| {
+            image
+                .topics
+                .partition(&partition.topic, partition.partition)
+                .is_some()
+        };
         let missing = missing.iter().filter(|(_, partition)| exists(partition));
-        metadata.findings.extend(missing.map(|(checkpoint, partition)| Finding::without_log(checkpoint, partition)));
-        logs.iter_mut().for_each(|log| log.was_compacted = may_lack_offsets(&image, log));
-        logs.iter().filter(|log| !log.was_compacted).for_each(|log| metadata.report_gap(log));
+        metadata.findings.extend(
+            missing.map(|(checkpoint, partition)| Finding::without_log(checkpoint, partition)),
+        );
+        logs.iter_mut()
+            .for_each(|log| log.was_compacted = may_lack_offsets(&image, log));
+        logs.iter()
+            .filter(|log| !log.was_compacted)
+            .for_each(|log| metadata.report_gap(log));
     }
     Ok(())
 }
 
 fn is_tiered(image: &MetadataImage, log: &CheckedLog) -> bool {
-    let enable = image.configs.value(&ConfigResource::topic(log.topic_partition.topic.clone()), "remote.storage.enable");
+    let enable = image.configs.value(
+        &ConfigResource::topic(log.topic_partition.topic.clone()),
+        "remote.storage.enable",
+    );
     enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Returns whether the log is compacted, or may have been compacted earlier.
 fn may_lack_offsets(image: &MetadataImage, log: &CheckedLog) -> bool {
-    let compacts = |resource, name| image.configs.value(&resource, name).is_some_and(|value| value.contains("compact"));
+    let compacts = |resource, name| {
+        image
+            .configs
+            .value(&resource, name)
+            .is_some_and(|value| value.contains("compact"))
+    };
     let topic = &log.topic_partition.topic;
     let is_known = log.dir.ends_with(CLUSTER_METADATA_DIR) || image.topics.topic(topic).is_some();
     log.was_compacted
@@ -81,7 +114,12 @@ struct MetadataChecker<'a> {
 impl MetadataChecker<'_> {
     fn found(&mut self, path: &Path, position: Option<u64>, problem: String) {
         self.is_whole = false;
-        self.findings.push(Finding { path: path.to_owned(), position, problem, repair: Repair::None });
+        self.findings.push(Finding {
+            path: path.to_owned(),
+            position,
+            problem,
+            repair: Repair::None,
+        });
     }
 
     fn read_snapshots(&mut self, paths: &[PathBuf]) -> Result<(), StorageError> {
@@ -96,17 +134,28 @@ impl MetadataChecker<'_> {
                     continue;
                 }
             };
-            let records: Result<Vec<_>, _> =
-                snapshot.values.into_iter().map(|value| MetadataRecord::from_value(value).map(|(record, _)| record)).collect();
+            let records: Result<Vec<_>, _> = snapshot
+                .values
+                .into_iter()
+                .map(|value| MetadataRecord::from_value(value).map(|(record, _)| record))
+                .collect();
             match records {
-                Ok(records) => newest = newest.filter(|(newest, _)| *newest > id).or(Some((id, records))),
+                Ok(records) => {
+                    newest = newest
+                        .filter(|(newest, _)| *newest > id)
+                        .or(Some((id, records)))
+                }
                 Err(error) => self.found(path, None, error.to_string()),
             }
         }
         // The snapshot at offset 0 holds only bootstrap records, not state.
         if let Some((id, records)) = newest.filter(|(id, _)| id.end_offset > 0) {
             self.loaded_to = id.end_offset;
-            let provenance = Provenance { offset: id.end_offset - 1, epoch: id.epoch, timestamp_ms: 0 };
+            let provenance = Provenance {
+                offset: id.end_offset - 1,
+                epoch: id.epoch,
+                timestamp_ms: 0,
+            };
             self.is_whole &= self.loader.load_snapshot(&records, provenance).is_ok();
         }
         Ok(())
@@ -124,24 +173,43 @@ impl MetadataChecker<'_> {
             if batch.header.is_control() {
                 continue;
             }
-            let Ok(bytes) = batches.bytes(&batch) else { break };
-            let Ok(view) = BatchView::parse(&bytes) else { break };
+            let Ok(bytes) = batches.bytes(&batch) else {
+                break;
+            };
+            let Ok(view) = BatchView::parse(&bytes) else {
+                break;
+            };
             let mut records = Vec::new();
             for record in view.records().map_while(Result::ok) {
                 match record.value.map(MetadataRecord::from_value) {
                     Some(Ok((record, _))) => records.push(record),
                     Some(Err(error)) => {
-                        let problem = format!("the record at offset {} cannot be read: {error}", record.offset);
+                        let problem = format!(
+                            "the record at offset {} cannot be read: {error}",
+                            record.offset
+                        );
                         self.found(path, Some(batch.position), problem);
                     }
                     None => {}
                 }
             }
             if batch.header.base_offset >= self.loaded_to && self.is_whole {
-                let (base_offset, epoch) = (batch.header.base_offset, batch.header.partition_leader_epoch);
-                let batch_of = CommittedBatch { base_offset, epoch, timestamp_ms: batch.header.max_timestamp, records: &records };
+                let (base_offset, epoch) = (
+                    batch.header.base_offset,
+                    batch.header.partition_leader_epoch,
+                );
+                let batch_of = CommittedBatch {
+                    base_offset,
+                    epoch,
+                    timestamp_ms: batch.header.max_timestamp,
+                    records: &records,
+                };
                 if let Err(error) = self.loader.load(&batch_of) {
-                    self.found(path, Some(batch.position), format!("the records from offset {base_offset} on do not fit: {error}"));
+                    self.found(
+                        path,
+                        Some(batch.position),
+                        format!("the records from offset {base_offset} on do not fit: {error}"),
+                    );
                 }
             }
         }
@@ -151,10 +219,21 @@ impl MetadataChecker<'_> {
     /// Reports an offset gap in a log whose offsets must be contiguous.
     fn report_gap(&mut self, log: &CheckedLog) {
         let Some((gap, count)) = &log.gap else { return };
-        let more = if *count > 1 { format!(" (and {} more such places)", count - 1) } else { String::new() };
-        let problem =
-            format!("offsets {} to {} are missing before it{more}, in a log that is not compacted", gap.first_offset, gap.last_offset);
-        self.findings.push(Finding { path: gap.path.clone(), position: Some(gap.position), problem, repair: Repair::None });
+        let more = if *count > 1 {
+            format!(" (and {} more such places)", count - 1)
+        } else {
+            String::new()
+        };
+        let problem = format!(
+            "offsets {} to {} are missing before it{more}, in a log that is not compacted",
+            gap.first_offset, gap.last_offset
+        );
+        self.findings.push(Finding {
+            path: gap.path.clone(),
+            position: Some(gap.position),
+            problem,
+            repair: Repair::None,
+        });
     }
 
     /// Checks that the log belongs to a partition that exists.
@@ -164,13 +243,25 @@ impl MetadataChecker<'_> {
         let problem = match image.topics.topic(topic) {
             None => "the metadata knows no topic of this name".to_owned(),
             Some(known) if id.is_some_and(|id| id != known.id) => {
-                format!("it belongs to a topic of the same name that is gone: the metadata's has the id {}", known.id)
+                format!(
+                    "it belongs to a topic of the same name that is gone: the metadata's has the \
+                     id {}",
+                    known.id
+                )
             }
             Some(known) if known.partition(partition).is_none() => {
-                format!("the metadata's topic has {} partitions only", known.partition_count())
+                format!(
+                    "the metadata's topic has {} partitions only",
+                    known.partition_count()
+                )
             }
             Some(_) => return,
         };
-        self.findings.push(Finding { path: log.dir.clone(), position: None, problem, repair: Repair::SetAside });
+        self.findings.push(Finding {
+            path: log.dir.clone(),
+            position: None,
+            problem,
+            repair: Repair::SetAside,
+        });
     }
 }

@@ -37,7 +37,9 @@ use ottla_cli::args::{self, Options, flag, with_general_args};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_log::internal::accept_loss;
-use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside};
+use ottla_log::storage::check::{
+    CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside,
+};
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use ottla_record_tools::remote_options::{self, RemoteOptions};
@@ -54,34 +56,65 @@ pub(super) fn command() -> Command {
                     .value_name("DIR")
                     .num_args(1..)
                     .value_hint(ValueHint::DirPath)
-                    .help("Log directories of a node. Pass those of all nodes of a stopped cluster to compare replicas"),
-                flag("repair", "Run crash recovery on the logs that need it. Stop the broker first"),
-                args::value("restore", "STRAY_DIR", "Restore committed records that a follower truncated. Stop the broker first")
-                    .value_hint(ValueHint::DirPath),
+                    .help(
+                        "Log directories of a node. Pass those of all nodes of a stopped cluster \
+                         to compare replicas",
+                    ),
+                flag(
+                    "repair",
+                    "Run crash recovery on the logs that need it. Stop the broker first",
+                ),
+                args::value(
+                    "restore",
+                    "STRAY_DIR",
+                    "Restore committed records that a follower truncated. Stop the broker first",
+                )
+                .value_hint(ValueHint::DirPath),
                 args::value(
                     "accept-loss",
                     "TOPIC-PARTITION",
-                    "Remove corrupt data that no replica can repair, and keep the rest of the log. Stop the broker first",
+                    "Remove corrupt data that no replica can repair, and keep the rest of the log. \
+                     Stop the broker first",
                 ),
                 args::value(
                     "uploads-end",
                     "TOPIC-PARTITION:OFFSET",
-                    "Allow --repair or --accept-loss to drop a tiered log's records from this offset, the first missing in remote \
-                 storage. May be repeated",
+                    "Allow --repair or --accept-loss to drop a tiered log's records from this \
+                     offset, the first missing in remote storage. May be repeated",
                 ),
                 args::file(
                     "config",
-                    "Check whether a Kafka node can migrate to ottla. Takes its server.properties; the node may be running",
+                    "Check whether a Kafka node can migrate to ottla. Takes its server.properties; \
+                     the node may be running",
                 ),
-                args::value("override", "NAME=VALUE", "With --config: override a property from the file. May be repeated"),
+                args::value(
+                    "override",
+                    "NAME=VALUE",
+                    "With --config: override a property from the file. May be repeated",
+                ),
             ])
-            .args(remote_options::args("Download and verify the segments in tiered storage"))
-            .arg(args::value("topic", "TOPIC", "With --remote: check only this topic")),
+            .args(remote_options::args(
+                "Download and verify the segments in tiered storage",
+            ))
+            .arg(args::value(
+                "topic",
+                "TOPIC",
+                "With --remote: check only this topic",
+            )),
     )
 }
 
-pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
-    let options = Options::parse_among(super::other_tools, command(), &args::args_to_utf8(words.to_vec())?, false)?;
+pub(super) fn run(
+    session: &mut Session,
+    words: &[OsString],
+    check_start: Option<CheckStart>,
+) -> anyhow::Result<Exit> {
+    let options = Options::parse_among(
+        super::other_tools,
+        command(),
+        &args::args_to_utf8(words.to_vec())?,
+        false,
+    )?;
     session.choose(&options);
     if options.has("help") {
         return ottla_cli::help::help(session, command(), options.typed());
@@ -100,32 +133,59 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     }
     let directories: Vec<PathBuf> = options.stray().iter().map(PathBuf::from).collect();
     if let Some(missing) = directories.iter().find(|directory| !fs::is_dir(directory)) {
-        let problem = if fs::exists(missing) { "is not a directory" } else { "does not exist" };
+        let problem = if fs::exists(missing) {
+            "is not a directory"
+        } else {
+            "does not exist"
+        };
         return Err(Failure::new(format!("{} {problem}", missing.display())).into());
     }
     let nodes = nodes::group_by_node(&directories)?;
     options.conflict("restore", &["repair"])?;
     options.conflict("accept-loss", &["repair", "restore"])?;
     let changes = options.has("repair") || options.has("restore") || options.has("accept-loss");
-    if let Some(option) = ["restore", "accept-loss"].into_iter().find(|option| nodes.len() > 1 && options.has(option)) {
-        return Err(Failure::new(format!("--{option} works on one node at a time, but these directories belong to several")).into());
+    if let Some(option) = ["restore", "accept-loss"]
+        .into_iter()
+        .find(|option| nodes.len() > 1 && options.has(option))
+    {
+        return Err(Failure::new(format!(
+            "--{option} works on one node at a time, but these directories belong to several"
+        ))
+        .into());
     }
     if nodes.len() > 1 && options.has("repair") {
-        let failure = Failure::new("--repair works on one node at a time, but these directories belong to several");
-        return Err(failure.advise("repair one node while the others are running, so that it can fetch the truncated records").into());
+        let failure = Failure::new(
+            "--repair works on one node at a time, but these directories belong to several",
+        );
+        return Err(failure
+            .advise(
+                "repair one node while the others are running, so that it can fetch the truncated \
+                 records",
+            )
+            .into());
     }
-    let directories: Vec<PathBuf> = nodes.iter().flat_map(|node| node.directories.clone()).collect();
+    let directories: Vec<PathBuf> = nodes
+        .iter()
+        .flat_map(|node| node.directories.clone())
+        .collect();
     let (mut locks, mut is_in_use) = (Vec::new(), false);
     for directory in &directories {
         match lock(directory)? {
             Lock::Taken if changes || nodes.len() > 1 => {
-                let advice = if nodes.len() > 1 { "stop all nodes, or check one at a time" } else { "stop the broker first" };
-                return Err(Failure::new(format!("{} is in use", directory.display())).advise(advice).into());
+                let advice = if nodes.len() > 1 {
+                    "stop all nodes, or check one at a time"
+                } else {
+                    "stop the broker first"
+                };
+                return Err(Failure::new(format!("{} is in use", directory.display()))
+                    .advise(advice)
+                    .into());
             }
             Lock::Taken => {
                 is_in_use = true;
                 session.warn(format_args!(
-                    "{} is in use: files that are being written may look torn, and checkpoints may lag",
+                    "{} is in use: files that are being written may look torn, and checkpoints may \
+                     lag",
                     directory.display()
                 ));
             }
@@ -136,8 +196,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     let mut report = check_nodes(session, &nodes)?;
     if let Some(stray) = options.value("restore")? {
         let end_offset = restore(Path::new(stray), &report.logs)?;
-        session
-            .warn(format_args!("restored: the log ends at offset {end_offset}; start the broker, read the records, then delete {stray}"));
+        session.warn(format_args!(
+            "restored: the log ends at offset {end_offset}; start the broker, read the records, \
+             then delete {stray}"
+        ));
         return Ok(Exit::SUCCESS);
     }
     if let Some(name) = options.value("accept-loss")? {
@@ -165,39 +227,74 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         for log in report.logs.iter().filter(|log| log.repairable > 0) {
             repair(log).with_context(|| format!("cannot repair {}", log.dir.display()))?;
         }
-        let is_stray = |log: &CheckedLog| first.iter().any(|it| it.repair == Repair::SetAside && it.path == log.dir);
+        let is_stray = |log: &CheckedLog| {
+            first
+                .iter()
+                .any(|it| it.repair == Repair::SetAside && it.path == log.dir)
+        };
         for log in report.logs.iter().filter(|log| is_stray(log)) {
             let aside = set_aside(log)?;
-            session.warn(format_args!("renamed {} to {}", log.dir.display(), aside.display()));
+            session.warn(format_args!(
+                "renamed {} to {}",
+                log.dir.display(),
+                aside.display()
+            ));
         }
         report = check_nodes(session, &nodes)?;
         report::print(session, &report, Some(&first))?;
     } else {
         report::print(session, &report, None)?;
     }
-    Ok(if report.is_clean() { Exit::SUCCESS } else { Exit::FAILURE })
+    Ok(if report.is_clean() {
+        Exit::SUCCESS
+    } else {
+        Exit::FAILURE
+    })
 }
 
-fn remove_corruption(session: &mut Session, options: &Options, name: &str, report: &Report) -> anyhow::Result<()> {
-    let log = report.logs.iter().find(|log| log.topic_partition.to_string() == name);
-    let log =
-        log.ok_or_else(|| Failure::new(format!("no log for {name} in these directories")).advise("use the format TOPIC-PARTITION"))?;
+fn remove_corruption(
+    session: &mut Session,
+    options: &Options,
+    name: &str,
+    report: &Report,
+) -> anyhow::Result<()> {
+    let log = report
+        .logs
+        .iter()
+        .find(|log| log.topic_partition.to_string() == name);
+    let log = log.ok_or_else(|| {
+        Failure::new(format!("no log for {name} in these directories"))
+            .advise("use the format TOPIC-PARTITION")
+    })?;
     if log.dir.ends_with(CLUSTER_METADATA_DIR) {
-        return Err(Failure::new("records cannot be dropped from the metadata log").advise("replace the node's metadata directory").into());
+        return Err(
+            Failure::new("records cannot be dropped from the metadata log")
+                .advise("replace the node's metadata directory")
+                .into(),
+        );
     }
     // An offset gap may mean that a segment lost its last batches.
     uploads::check_not_uploaded(
         options,
         report,
         log,
-        log.gap.as_ref().filter(|_| !log.was_compacted).map_or(log.end_offset, |(gap, _)| gap.first_offset),
+        log.gap
+            .as_ref()
+            .filter(|_| !log.was_compacted)
+            .map_or(log.end_offset, |(gap, _)| gap.first_offset),
     )?;
-    let lost = accept_loss(log).with_context(|| format!("cannot remove the corrupt data from {}", log.dir.display()))?;
+    let lost = accept_loss(log)
+        .with_context(|| format!("cannot remove the corrupt data from {}", log.dir.display()))?;
     for damage in &lost {
-        session.warn(format_args!("{} {damage}; those bytes are now set aside", damage.path.display()));
+        session.warn(format_args!(
+            "{} {damage}; those bytes are now set aside",
+            damage.path.display()
+        ));
     }
     if lost.is_empty() {
-        session.warn(format_args!("{name} has no corrupt data followed by valid batches; nothing was changed"));
+        session.warn(format_args!(
+            "{name} has no corrupt data followed by valid batches; nothing was changed"
+        ));
     }
     Ok(())
 }
@@ -214,8 +311,14 @@ enum Lock {
 fn lock(directory: &Path) -> anyhow::Result<Lock> {
     let path = directory.join(".lock");
     // Never create the lock file, so that an unused directory stays unchanged.
-    let Ok(file) = OpenOptions::new().read(true).write(true).open(&path) else { return Ok(Lock::None) };
-    Ok(if fs::try_lock(&file, &path)? { Lock::Held { _file: file } } else { Lock::Taken })
+    let Ok(file) = OpenOptions::new().read(true).write(true).open(&path) else {
+        return Ok(Lock::None);
+    };
+    Ok(if fs::try_lock(&file, &path)? {
+        Lock::Held { _file: file }
+    } else {
+        Lock::Taken
+    })
 }
 
 /// Checks each node separately, then compares their replicas.
@@ -223,7 +326,10 @@ fn check_nodes(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let mut logs = Vec::new();
     for node in nodes {
-        logs.push((node.id, check_node(session, &node.directories, &mut report)?));
+        logs.push((
+            node.id,
+            check_node(session, &node.directories, &mut report)?,
+        ));
     }
     if nodes.len() > 1 {
         report.comparison = Some(replicas::compare(&logs)?);
@@ -233,7 +339,11 @@ fn check_nodes(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
 }
 
 /// Adds the findings of one node to the report. Returns its logs.
-fn check_node(session: &Session, directories: &[PathBuf], report: &mut Report) -> anyhow::Result<Vec<CheckedLog>> {
+fn check_node(
+    session: &Session,
+    directories: &[PathBuf],
+    report: &mut Report,
+) -> anyhow::Result<Vec<CheckedLog>> {
     let bar = bytes_bar(session, || size_of_segments(directories));
     let findings = &mut report.findings;
     let mut found = |finding| findings.push(finding);
@@ -243,11 +353,20 @@ fn check_node(session: &Session, directories: &[PathBuf], report: &mut Report) -
         checker.check_dir(directory)?;
     }
     let (counts, mut logs, without_log) = (checker.counts, checker.logs, checker.without_log);
-    let metadata = directories.iter().map(|directory| directory.join(CLUSTER_METADATA_DIR)).find(|directory| fs::is_dir(directory));
+    let metadata = directories
+        .iter()
+        .map(|directory| directory.join(CLUSTER_METADATA_DIR))
+        .find(|directory| fs::is_dir(directory));
     if let Some(metadata) = metadata {
         let of_logs = findings.len();
         let mut attempts = 0;
-        while let Err(error) = metadata::check(&metadata, &mut logs, &without_log, findings, &mut report.tiered) {
+        while let Err(error) = metadata::check(
+            &metadata,
+            &mut logs,
+            &without_log,
+            findings,
+            &mut report.tiered,
+        ) {
             attempts += 1;
             // Retry on NotFound, because a running broker may have just deleted the file.
             if error.reason.kind() != ErrorKind::NotFound || attempts > 10 {
@@ -256,7 +375,11 @@ fn check_node(session: &Session, directories: &[PathBuf], report: &mut Report) -
             findings.truncate(of_logs);
         }
     } else {
-        findings.extend(without_log.iter().map(|(checkpoint, partition)| Finding::without_log(checkpoint, partition)));
+        findings.extend(
+            without_log
+                .iter()
+                .map(|(checkpoint, partition)| Finding::without_log(checkpoint, partition)),
+        );
     }
     bar.finish_and_clear();
     report.count(counts);
@@ -265,10 +388,18 @@ fn check_node(session: &Session, directories: &[PathBuf], report: &mut Report) -
 
 fn size_of_segments(directories: &[PathBuf]) -> u64 {
     let mut total = 0;
-    for log in directories.iter().flat_map(|directory| fs::list(directory).unwrap_or_default()).filter(|path| fs::is_dir(path)) {
+    for log in directories
+        .iter()
+        .flat_map(|directory| fs::list(directory).unwrap_or_default())
+        .filter(|path| fs::is_dir(path))
+    {
         let segments = fs::list(&log).unwrap_or_default();
-        let segments = segments.iter().filter(|path| path.extension().is_some_and(|extension| extension == "log"));
-        total += segments.filter_map(|path| fs::size(path).ok().flatten()).sum::<u64>();
+        let segments = segments
+            .iter()
+            .filter(|path| path.extension().is_some_and(|extension| extension == "log"));
+        total += segments
+            .filter_map(|path| fs::size(path).ok().flatten())
+            .sum::<u64>();
     }
     total
 }
@@ -278,8 +409,10 @@ fn bytes_bar(session: &Session, total: impl FnOnce() -> u64) -> ProgressBar {
     if session.quiet() || !session.terminals.stderr {
         return ProgressBar::hidden();
     }
-    let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
-    let bar = ProgressBar::new(total()).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+    let style =
+        ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
+    let bar = ProgressBar::new(total())
+        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
     bar.enable_steady_tick(Duration::from_millis(200));
     bar
 }

@@ -25,20 +25,33 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
                 unknown.push(directory);
                 continue;
             };
-            let (cluster, first) = of_cluster.get_or_insert_with(|| (properties.cluster_id.clone(), directory.clone()));
+            let (cluster, first) = of_cluster
+                .get_or_insert_with(|| (properties.cluster_id.clone(), directory.clone()));
             if *cluster != properties.cluster_id {
                 let (first, other) = (first.display(), directory.display());
-                let problem = format!("{first} belongs to cluster {cluster}, but {other} belongs to cluster {}", properties.cluster_id);
+                let problem = format!(
+                    "{first} belongs to cluster {cluster}, but {other} belongs to cluster {}",
+                    properties.cluster_id
+                );
                 return Err(Failure::new(problem).into());
             }
             nodes.entry(properties.node_id).or_default().push(directory);
         }
     }
-    let mut nodes: Vec<Node> = nodes.into_iter().map(|(id, directories)| Node { id: Some(id), directories }).collect();
+    let mut nodes: Vec<Node> = nodes
+        .into_iter()
+        .map(|(id, directories)| Node {
+            id: Some(id),
+            directories,
+        })
+        .collect();
     match &mut nodes[..] {
         [node] => node.directories.extend(unknown),
         _ if unknown.is_empty() => {}
-        _ => nodes.push(Node { id: None, directories: unknown }),
+        _ => nodes.push(Node {
+            id: None,
+            directories: unknown,
+        }),
     }
     Ok(nodes)
 }
@@ -48,7 +61,16 @@ fn log_dirs_in(directory: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let is_formatted = |directory: &PathBuf| fs::exists(&directory.join(META_PROPERTIES));
     let mut found = Vec::new();
     if !is_formatted(&directory.to_owned()) {
-        found.extend(fs::list_dirs(directory)?.into_iter().map(|node| node.join("data")).filter(is_formatted));
+        found.extend(
+            fs::list_dirs(directory)?
+                .into_iter()
+                .map(|node| node.join("data"))
+                .filter(is_formatted),
+        );
     }
-    Ok(if found.is_empty() { vec![directory.to_owned()] } else { found })
+    Ok(if found.is_empty() {
+        vec![directory.to_owned()]
+    } else {
+        found
+    })
 }

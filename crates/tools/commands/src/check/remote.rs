@@ -29,28 +29,65 @@ struct PartitionCheck<'a> {
     notes: Vec<String>,
 }
 
-pub(super) fn run(session: &mut Session, options: &Options, remote: &RemoteOptions) -> anyhow::Result<Exit> {
-    options.conflict("remote", &["repair", "restore", "accept-loss", "config", "override"])?;
+pub(super) fn run(
+    session: &mut Session,
+    options: &Options,
+    remote: &RemoteOptions,
+) -> anyhow::Result<Exit> {
+    options.conflict(
+        "remote",
+        &["repair", "restore", "accept-loss", "config", "override"],
+    )?;
     if !options.stray().is_empty() {
         return Err(Usage::new("--remote takes no DIR; to check one topic, add --topic").into());
     }
     runtime()?.block_on(check(session, remote, options.value("topic")?))
 }
 
-async fn check(session: &mut Session, remote: &RemoteOptions, topic: Option<&str>) -> anyhow::Result<Exit> {
+async fn check(
+    session: &mut Session,
+    remote: &RemoteOptions,
+    topic: Option<&str>,
+) -> anyhow::Result<Exit> {
     let storage = remote.open(session).await?;
-    let listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(to_user_error)?;
+    let listed = session
+        .with_progress("Listing the segments", storage.list(topic))
+        .await
+        .map_err(to_user_error)?;
     if listed.is_empty() {
-        return Err(no_segments_error(&storage, &topic.map(|topic| format!(" of the topic '{topic}'")).unwrap_or_default()));
+        return Err(no_segments_error(
+            &storage,
+            &topic
+                .map(|topic| format!(" of the topic '{topic}'"))
+                .unwrap_or_default(),
+        ));
     }
-    let bar = super::bytes_bar(session, || listed.iter().map(|segment| segment.stored_bytes).sum());
+    let bar = super::bytes_bar(session, || {
+        listed.iter().map(|segment| segment.stored_bytes).sum()
+    });
     let mut partitions = Vec::new();
-    for of_partition in listed.chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition)) {
-        partitions.push(check_partition(&storage, of_partition, &bar).await.map_err(to_user_error)?);
+    for of_partition in listed
+        .chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition))
+    {
+        partitions.push(
+            check_partition(&storage, of_partition, &bar)
+                .await
+                .map_err(to_user_error)?,
+        );
     }
     bar.finish_and_clear();
-    print(session, &partitions, listed.iter().filter(|segment| segment.is_whole).count())?;
-    Ok(if partitions.iter().all(|checked| checked.findings.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
+    print(
+        session,
+        &partitions,
+        listed.iter().filter(|segment| segment.is_whole).count(),
+    )?;
+    Ok(
+        if partitions.iter().all(|checked| checked.findings.is_empty()) {
+            Exit::SUCCESS
+        } else {
+            Exit::FAILURE
+        },
+    )
 }
 
 /// Checks a partition's segments. An unresponsive store is an error, not a finding.
@@ -59,14 +96,29 @@ async fn check_partition<'a>(
     listed: &'a [ListedSegment],
     bar: &ProgressBar,
 ) -> Result<PartitionCheck<'a>, RemoteError> {
-    let mut checked = PartitionCheck { listed, history: None, findings: Vec::new(), notes: Vec::new() };
+    let mut checked = PartitionCheck {
+        listed,
+        history: None,
+        findings: Vec::new(),
+        notes: Vec::new(),
+    };
     let (turns, mut tasks) = (Arc::new(Semaphore::new(CONCURRENT_SEGMENTS)), Vec::new());
     for segment in listed {
         if segment.is_whole {
-            tasks.push((segment, tokio::spawn(check_segment(storage.clone(), segment.clone(), Arc::clone(&turns)))));
+            tasks.push((
+                segment,
+                tokio::spawn(check_segment(
+                    storage.clone(),
+                    segment.clone(),
+                    Arc::clone(&turns),
+                )),
+            ));
         } else {
             let (id, offset) = (segment.id, segment.start_offset);
-            checked.notes.push(format!("the segment {id} at offset {offset} lacks objects, as during an upload or a deletion"));
+            checked.notes.push(format!(
+                "the segment {id} at offset {offset} lacks objects, as during an upload or a \
+                 deletion"
+            ));
         }
     }
     let (mut described, mut failures) = (Vec::new(), Vec::new());
@@ -80,16 +132,29 @@ async fn check_partition<'a>(
         }
         bar.inc(segment.stored_bytes);
     }
-    if failures.iter().any(|(_, error)| matches!(error, RemoteError::Missing { .. })) {
-        let now = storage.list_partition(&listed[0].topic, listed[0].topic_id, listed[0].partition).await?;
-        let left: BTreeSet<_> = now.iter().filter(|segment| segment.is_whole).map(|segment| segment.id).collect_set();
+    if failures
+        .iter()
+        .any(|(_, error)| matches!(error, RemoteError::Missing { .. }))
+    {
+        let now = storage
+            .list_partition(&listed[0].topic, listed[0].topic_id, listed[0].partition)
+            .await?;
+        let left: BTreeSet<_> = now
+            .iter()
+            .filter(|segment| segment.is_whole)
+            .map(|segment| segment.id)
+            .collect_set();
         failures.retain(|(id, _)| left.contains(id));
         described.retain(|segment: &SegmentMetadata| left.contains(&segment.id));
     }
-    checked.findings.extend(failures.iter().map(|(_, error)| error.to_string()));
+    checked
+        .findings
+        .extend(failures.iter().map(|(_, error)| error.to_string()));
     match check_history(storage, described, &mut checked).await {
         Err(error @ RemoteError::Unavailable(_)) => return Err(error),
-        Err(error) if !checked.findings.contains(&error.to_string()) => checked.findings.push(error.to_string()),
+        Err(error) if !checked.findings.contains(&error.to_string()) => {
+            checked.findings.push(error.to_string())
+        }
         _ => {}
     }
     Ok(checked)
@@ -117,41 +182,95 @@ async fn check_history(
     checked: &mut PartitionCheck<'_>,
 ) -> Result<(), RemoteError> {
     checked.history = storage.history(segments).await?;
-    let Some(history) = &checked.history else { return Ok(()) };
-    checked.findings.extend(history.holes().iter().map(|hole| format!("no segment has the offsets {} to {}", hole.start, hole.end - 1)));
+    let Some(history) = &checked.history else {
+        return Ok(());
+    };
+    checked.findings.extend(history.holes().iter().map(|hole| {
+        format!(
+            "no segment has the offsets {} to {}",
+            hole.start,
+            hole.end - 1
+        )
+    }));
     if !history.others.is_empty() {
         let others = count(history.others.len(), "segment");
-        checked.notes.push(format!("the log does not need {others} (uploaded twice, expired, or from before an unclean election)"));
+        checked.notes.push(format!(
+            "the log does not need {others} (uploaded twice, expired, or from before an unclean \
+             election)"
+        ));
     }
-    if let Some(txn) = storage.open_txns(history).await?.iter().find(|txn| txn.is_aborted.is_none()) {
-        checked.notes.push(format!("the bucket does not say yet how the transaction at offset {} ended", txn.first_offset));
+    if let Some(txn) = storage
+        .open_txns(history)
+        .await?
+        .iter()
+        .find(|txn| txn.is_aborted.is_none())
+    {
+        checked.notes.push(format!(
+            "the bucket does not say yet how the transaction at offset {} ended",
+            txn.first_offset
+        ));
     }
     Ok(())
 }
 
-fn print(session: &mut Session, partitions: &[PartitionCheck<'_>], segments: usize) -> anyhow::Result<()> {
+fn print(
+    session: &mut Session,
+    partitions: &[PartitionCheck<'_>],
+    segments: usize,
+) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let partitions: Vec<Value> = partitions.iter().map(partition_json).collect();
-        return print_json(session, &json!({"segments": segments, "partitions": partitions}));
+        return print_json(
+            session,
+            &json!({"segments": segments, "partitions": partitions}),
+        );
     }
     for checked in partitions {
-        let ListedSegment { topic, topic_id, partition, .. } = &checked.listed[0];
-        let offsets = checked.history.as_ref().map(|history| format!("{} to {}", history.start_offset(), history.end_offset() - 1));
-        writeln!(session.out, "{topic}-{partition} (topic id {topic_id}): offsets {}", offsets.as_deref().unwrap_or("unknown"))?;
+        let ListedSegment {
+            topic,
+            topic_id,
+            partition,
+            ..
+        } = &checked.listed[0];
+        let offsets = checked
+            .history
+            .as_ref()
+            .map(|history| format!("{} to {}", history.start_offset(), history.end_offset() - 1));
+        writeln!(
+            session.out,
+            "{topic}-{partition} (topic id {topic_id}): offsets {}",
+            offsets.as_deref().unwrap_or("unknown")
+        )?;
         for (kind, lines) in [("problem", &checked.findings), ("note", &checked.notes)] {
             for line in lines {
                 writeln!(session.out, "  {kind}: {}", escape::line(line))?;
             }
         }
     }
-    let findings: usize = partitions.iter().map(|checked| checked.findings.len()).sum();
-    let verdict = if findings == 0 { "nothing is wrong".to_owned() } else { count(findings, "finding") };
-    Ok(writeln!(session.out, "{}, {}: {verdict}", count(partitions.len(), "partition"), count(segments, "segment"))?)
+    let findings: usize = partitions
+        .iter()
+        .map(|checked| checked.findings.len())
+        .sum();
+    let verdict = if findings == 0 {
+        "nothing is wrong".to_owned()
+    } else {
+        count(findings, "finding")
+    };
+    Ok(writeln!(
+        session.out,
+        "{}, {}: {verdict}",
+        count(partitions.len(), "partition"),
+        count(segments, "segment")
+    )?)
 }
 
 fn partition_json(checked: &PartitionCheck<'_>) -> Value {
     let (first, history) = (&checked.listed[0], checked.history.as_ref());
-    let bytes: u64 = checked.listed.iter().map(|segment| segment.stored_bytes).sum();
+    let bytes: u64 = checked
+        .listed
+        .iter()
+        .map(|segment| segment.stored_bytes)
+        .sum();
     json!({
         "topic": first.topic, "topicId": first.topic_id.to_string(), "partition": first.partition, "bytes": bytes,
         "startOffset": history.map(History::start_offset), "endOffset": history.map(History::end_offset),

@@ -20,16 +20,31 @@ pub(super) struct Comparison {
 type SameNameReplicas<'a> = Vec<(Option<Uuid>, Replica<'a>)>;
 
 /// Compares replicas across nodes, skipping nodes without a known id.
-pub(super) fn compare(nodes: &[(Option<i32>, Vec<CheckedLog>)]) -> Result<Comparison, StorageError> {
-    let mut comparison = Comparison { nodes: Vec::new(), partitions: 0, differences: Vec::new() };
+pub(super) fn compare(
+    nodes: &[(Option<i32>, Vec<CheckedLog>)],
+) -> Result<Comparison, StorageError> {
+    let mut comparison = Comparison {
+        nodes: Vec::new(),
+        partitions: 0,
+        differences: Vec::new(),
+    };
     let mut namesakes: BTreeMap<&TopicPartition, SameNameReplicas<'_>> = BTreeMap::new();
-    for (node_id, logs) in nodes.iter().filter_map(|(node_id, logs)| Some(((*node_id)?, logs))) {
+    for (node_id, logs) in nodes
+        .iter()
+        .filter_map(|(node_id, logs)| Some(((*node_id)?, logs)))
+    {
         comparison.nodes.push(node_id);
         for log in logs {
             let replicas = namesakes.entry(&log.topic_partition).or_default();
             // The per-node check already reports a duplicate log of the partition.
-            if replicas.iter().all(|(_, replica)| replica.node_id != node_id) {
-                replicas.push((partition_metadata::read(&log.dir).ok().flatten(), Replica { node_id, log }));
+            if replicas
+                .iter()
+                .all(|(_, replica)| replica.node_id != node_id)
+            {
+                replicas.push((
+                    partition_metadata::read(&log.dir).ok().flatten(),
+                    Replica { node_id, log },
+                ));
             }
         }
     }

@@ -26,7 +26,13 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn count(&mut self, more: Counts) {
-        let Counts { logs, segments, batches, records, bytes } = &mut self.counts;
+        let Counts {
+            logs,
+            segments,
+            batches,
+            records,
+            bytes,
+        } = &mut self.counts;
         *logs += more.logs;
         *segments += more.segments;
         *batches += more.batches;
@@ -40,12 +46,18 @@ impl Report {
 
     /// Returns the differences between replicas that count as errors.
     fn faults(&self) -> impl Iterator<Item = &Difference> {
-        self.comparison.iter().flat_map(|comparison| &comparison.differences).filter(|difference| difference.is_fault)
+        self.comparison
+            .iter()
+            .flat_map(|comparison| &comparison.differences)
+            .filter(|difference| difference.is_fault)
     }
 
     /// Returns the differences between replicas that replication resolves by itself.
     fn notes(&self) -> impl Iterator<Item = &Difference> {
-        self.comparison.iter().flat_map(|comparison| &comparison.differences).filter(|difference| !difference.is_fault)
+        self.comparison
+            .iter()
+            .flat_map(|comparison| &comparison.differences)
+            .filter(|difference| !difference.is_fault)
     }
 }
 
@@ -60,7 +72,11 @@ fn location(finding: &Finding) -> String {
 fn describe_repair(repair: &Repair) -> String {
     match repair {
         Repair::Lossless(what) => format!("recovery: {what}, nothing is lost"),
-        Repair::Cut { first_offset, last_offset, bytes } => {
+        Repair::Cut {
+            first_offset,
+            last_offset,
+            bytes,
+        } => {
             let lost = match last_offset {
                 Some(last) if last > first_offset => format!("offsets {first_offset} to {last}"),
                 Some(_) => format!("offset {first_offset}"),
@@ -68,7 +84,9 @@ fn describe_repair(repair: &Repair) -> String {
             };
             format!("recovery: the log is cut here, {lost} ({bytes} bytes) would be lost")
         }
-        Repair::SetAside => "recovery: the directory is renamed to …-stray, nothing in it is lost".to_owned(),
+        Repair::SetAside => {
+            "recovery: the directory is renamed to …-stray, nothing in it is lost".to_owned()
+        }
         Repair::None => "recovery leaves it as it is".to_owned(),
     }
 }
@@ -76,9 +94,14 @@ fn describe_repair(repair: &Repair) -> String {
 fn finding_json(finding: &Finding) -> Value {
     let (repair, lost) = match &finding.repair {
         Repair::Lossless(what) => (Value::from(*what), Value::Null),
-        Repair::Cut { first_offset, last_offset, bytes } => {
-            ("cut".into(), json!({"firstOffset": first_offset, "lastOffset": last_offset, "bytes": bytes}))
-        }
+        Repair::Cut {
+            first_offset,
+            last_offset,
+            bytes,
+        } => (
+            "cut".into(),
+            json!({"firstOffset": first_offset, "lastOffset": last_offset, "bytes": bytes}),
+        ),
         Repair::SetAside => ("stray".into(), Value::Null),
         Repair::None => (Value::Null, Value::Null),
     };
@@ -87,8 +110,18 @@ fn finding_json(finding: &Finding) -> Value {
 
 /// Converts a replica difference to a finding. Recovery cannot fix it, as it sees only one node.
 fn to_finding(difference: &Difference) -> Finding {
-    let Difference { path, position, problem, .. } = difference.clone();
-    Finding { path, position, problem, repair: Repair::None }
+    let Difference {
+        path,
+        position,
+        problem,
+        ..
+    } = difference.clone();
+    Finding {
+        path,
+        position,
+        problem,
+        repair: Repair::None,
+    }
 }
 
 fn difference_json(difference: &Difference) -> Value {
@@ -102,7 +135,13 @@ fn difference_json(difference: &Difference) -> Value {
 }
 
 fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
-    let Counts { logs, segments, batches, records, bytes } = report.counts;
+    let Counts {
+        logs,
+        segments,
+        batches,
+        records,
+        bytes,
+    } = report.counts;
     let all = |findings: &[Finding]| findings.iter().map(finding_json).collect::<Vec<_>>();
     let mut findings = all(&report.findings);
     findings.extend(report.faults().map(difference_json));
@@ -122,21 +161,44 @@ fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
 }
 
 /// Prints the report. `first` contains the findings from before a repair.
-pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Finding]>) -> anyhow::Result<()> {
+pub(super) fn print(
+    session: &mut Session,
+    report: &Report,
+    first: Option<&[Finding]>,
+) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         return print_json(session, &report_json(report, first));
     }
-    let Counts { logs, segments, batches, records, .. } = report.counts;
+    let Counts {
+        logs,
+        segments,
+        batches,
+        records,
+        ..
+    } = report.counts;
     let out = &mut session.out;
-    let findings = first.unwrap_or(&report.findings).iter().cloned().chain(report.faults().map(to_finding));
+    let findings = first
+        .unwrap_or(&report.findings)
+        .iter()
+        .cloned()
+        .chain(report.faults().map(to_finding));
     for finding in findings {
-        writeln!(out, "{}: {}; {}", location(&finding), finding.problem, describe_repair(&finding.repair))?;
+        writeln!(
+            out,
+            "{}: {}; {}",
+            location(&finding),
+            finding.problem,
+            describe_repair(&finding.repair)
+        )?;
     }
     for note in report.notes().take(MAX_NOTES) {
         writeln!(out, "note: {}", note.problem)?;
     }
     if let more @ 1.. = report.notes().count().saturating_sub(MAX_NOTES) {
-        writeln!(out, "note: {more} more such partitions; --output json has all")?;
+        writeln!(
+            out,
+            "note: {more} more such partitions; --output json has all"
+        )?;
     }
     let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let read = format!(
@@ -147,25 +209,53 @@ pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Find
         count(records, "record")
     );
     match first {
-        Some(_) if report.findings.is_empty() => writeln!(out, "{read}: nothing is wrong after the repair")?,
+        Some(_) if report.findings.is_empty() => {
+            writeln!(out, "{read}: nothing is wrong after the repair")?
+        }
         Some(_) => {
             writeln!(out, "{read}: after the repair there is still")?;
             for finding in &report.findings {
                 writeln!(out, "{}: {}", location(finding), finding.problem)?;
             }
         }
-        None if report.is_clean() => writeln!(out, "{read}: nothing is wrong{}", consistency_summary(report))?,
-        None => writeln!(out, "{read}: {}", count((report.findings.len() + report.faults().count()) as u64, "finding"))?,
+        None if report.is_clean() => writeln!(
+            out,
+            "{read}: nothing is wrong{}",
+            consistency_summary(report)
+        )?,
+        None => writeln!(
+            out,
+            "{read}: {}",
+            count(
+                (report.findings.len() + report.faults().count()) as u64,
+                "finding"
+            )
+        )?,
     }
     Ok(())
 }
 
 /// Returns the summary line's suffix on replica consistency, for a check without findings.
 fn consistency_summary(report: &Report) -> String {
-    let Some(Comparison { nodes, partitions, .. }) = &report.comparison else { return String::new() };
-    let notes = if report.notes().next().is_some() { " but for the notes" } else { "" };
+    let Some(Comparison {
+        nodes, partitions, ..
+    }) = &report.comparison
+    else {
+        return String::new();
+    };
+    let notes = if report.notes().next().is_some() {
+        " but for the notes"
+    } else {
+        ""
+    };
     match partitions {
-        0 => format!(", and the {} nodes have no partition in common", nodes.len()),
-        _ => format!(", and the replicas on {} nodes are equal{notes} ({partitions} partitions)", nodes.len()),
+        0 => format!(
+            ", and the {} nodes have no partition in common",
+            nodes.len()
+        ),
+        _ => format!(
+            ", and the replicas on {} nodes are equal{notes} ({partitions} partitions)",
+            nodes.len()
+        ),
     }
 }

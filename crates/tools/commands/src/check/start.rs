@@ -16,31 +16,72 @@ use serde_json::{Value, json};
 /// Runs a node's startup checks, given its properties file and `--override` values.
 pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;
 
-pub(super) fn run(session: &mut Session, options: &Options, file: &str, check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
+pub(super) fn run(
+    session: &mut Session,
+    options: &Options,
+    file: &str,
+    check_start: Option<CheckStart>,
+) -> anyhow::Result<Exit> {
     options.conflict("config", &["repair", "restore", "accept-loss"])?;
     if !options.stray().is_empty() {
-        return Err(Usage::new("--config reads the directories from its file; remove DIR, or check it separately").into());
+        return Err(Usage::new(
+            "--config reads the directories from its file; remove DIR, or check it separately",
+        )
+        .into());
     }
-    let check_start = check_start
-        .ok_or_else(|| Failure::new("--config is not available, because this program does not include a broker").advise("use ottla"))?;
-    let StartCheck { node_id, is_running, findings } = check_start(file, &options.values("override"));
+    let check_start = check_start.ok_or_else(|| {
+        Failure::new("--config is not available, because this program does not include a broker")
+            .advise("use ottla")
+    })?;
+    let StartCheck {
+        node_id,
+        is_running,
+        findings,
+    } = check_start(file, &options.values("override"));
     let problems = findings.iter().filter(|finding| finding.is_problem).count();
     if session.format() == Format::Json {
-        let findings: Vec<Value> =
-            findings.iter().map(|it| json!({"severity": severity(it), "area": it.area, "message": it.message})).collect();
-        print_json(session, &json!({"nodeId": node_id, "running": is_running, "canChange": problems == 0, "findings": findings}))?;
+        let findings: Vec<Value> = findings
+            .iter()
+            .map(|it| json!({"severity": severity(it), "area": it.area, "message": it.message}))
+            .collect();
+        print_json(
+            session,
+            &json!({"nodeId": node_id, "running": is_running, "canChange": problems == 0, "findings": findings}),
+        )?;
     } else {
         for finding in &findings {
-            writeln!(session.out, "{}: {}: {}", severity(finding), finding.area, escape::line(&finding.message))?;
+            writeln!(
+                session.out,
+                "{}: {}: {}",
+                severity(finding),
+                finding.area,
+                escape::line(&finding.message)
+            )?;
         }
         let node = node_id.map_or_else(|| "the node".to_owned(), |id| format!("node {id}"));
         let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-        let (can, warnings) = (if problems == 0 { "can" } else { "cannot" }, findings.len() - problems);
-        writeln!(session.out, "{node} {can} change to ottla: {}, {}", count(problems, "problem"), count(warnings, "warning"))?;
+        let (can, warnings) = (
+            if problems == 0 { "can" } else { "cannot" },
+            findings.len() - problems,
+        );
+        writeln!(
+            session.out,
+            "{node} {can} change to ottla: {}, {}",
+            count(problems, "problem"),
+            count(warnings, "warning")
+        )?;
     }
-    Ok(if problems == 0 { Exit::SUCCESS } else { Exit::FAILURE })
+    Ok(if problems == 0 {
+        Exit::SUCCESS
+    } else {
+        Exit::FAILURE
+    })
 }
 
 fn severity(finding: &StartFinding) -> &'static str {
-    if finding.is_problem { "problem" } else { "warning" }
+    if finding.is_problem {
+        "problem"
+    } else {
+        "warning"
+    }
 }

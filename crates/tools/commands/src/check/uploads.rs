@@ -9,14 +9,31 @@ use ottla_log::storage::fs;
 use super::report::Report;
 
 /// Fails if `log` is tiered and may have uploaded `offset`, which is about to be dropped.
-pub(super) fn check_not_uploaded(options: &Options, report: &Report, log: &CheckedLog, offset: i64) -> anyhow::Result<()> {
+pub(super) fn check_not_uploaded(
+    options: &Options,
+    report: &Report,
+    log: &CheckedLog,
+    offset: i64,
+) -> anyhow::Result<()> {
     let (name, files) = (log.topic_partition.to_string(), fs::list(&log.dir)?);
-    let bases = files.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".log")?.parse::<i64>().ok());
+    let bases = files.iter().filter_map(|path| {
+        path.file_name()?
+            .to_str()?
+            .strip_suffix(".log")?
+            .parse::<i64>()
+            .ok()
+    });
     // The active segment is not uploaded.
     let mut end = bases.max().unwrap_or(0);
     for given in options.values("uploads-end") {
-        let parsed = given.rsplit_once(':').and_then(|(partition, offset)| Some((partition, offset.parse::<i64>().ok()?)));
-        let (partition, offset) = parsed.ok_or_else(|| Usage::new(format!("--uploads-end takes TOPIC-PARTITION:OFFSET, not '{given}'")))?;
+        let parsed = given
+            .rsplit_once(':')
+            .and_then(|(partition, offset)| Some((partition, offset.parse::<i64>().ok()?)));
+        let (partition, offset) = parsed.ok_or_else(|| {
+            Usage::new(format!(
+                "--uploads-end takes TOPIC-PARTITION:OFFSET, not '{given}'"
+            ))
+        })?;
         if partition == name {
             end = offset;
         }
@@ -25,9 +42,12 @@ pub(super) fn check_not_uploaded(options: &Options, report: &Report, log: &Check
         return Ok(());
     }
     let advice = format!(
-        "start the broker and read that offset, which it then takes from the store; if the store lacks it, add --uploads-end {name}:{offset}"
+        "start the broker and read that offset, which it then takes from the store; if the store \
+         lacks it, add --uploads-end {name}:{offset}"
     );
-    Err(Failure::new(format!("{name} is damaged at offset {offset}, which tiered storage may have; nothing was changed"))
-        .advise(advice)
-        .into())
+    Err(Failure::new(format!(
+        "{name} is damaged at offset {offset}, which tiered storage may have; nothing was changed"
+    ))
+    .advise(advice)
+    .into())
 }

@@ -17,13 +17,27 @@ use ottla_wire::internal::Collect;
 pub(super) type SkippedGroups = BTreeMap<String, String>;
 
 /// Fetches the groups' committed offsets, by topic. Groups without offsets are omitted.
-async fn read(admin: &Admin, groups: &[String], is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
+async fn read(
+    admin: &Admin,
+    groups: &[String],
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
     let mut found: BTreeMap<String, GroupOffsets> = BTreeMap::new();
     for (group, listed) in offsets_of_groups(admin, groups).await {
-        for (partition, committed) in require_all_offsets(&group, listed)?.into_iter().filter(|(partition, _)| is_wanted(&partition.topic))
+        for (partition, committed) in require_all_offsets(&group, listed)?
+            .into_iter()
+            .filter(|(partition, _)| is_wanted(&partition.topic))
         {
-            let offset = GroupOffset { offset: committed.offset, metadata: committed.metadata };
-            found.entry(partition.topic).or_default().entry(group.clone()).or_default().insert(partition.partition, offset);
+            let offset = GroupOffset {
+                offset: committed.offset,
+                metadata: committed.metadata,
+            };
+            found
+                .entry(partition.topic)
+                .or_default()
+                .entry(group.clone())
+                .or_default()
+                .insert(partition.partition, offset);
         }
     }
     Ok(found)
@@ -37,40 +51,83 @@ pub(super) struct SourceGroups {
 
 impl SourceGroups {
     pub(super) fn new(topics: &[String]) -> SourceGroups {
-        SourceGroups { topics: topics.iter().cloned().collect_set(), read: None }
+        SourceGroups {
+            topics: topics.iter().cloned().collect_set(),
+            read: None,
+        }
     }
 
     /// Removes and returns a topic's offsets for the named groups, or for all if none is named.
-    pub(super) async fn take(&mut self, topic: &Topic, named: &[&str]) -> anyhow::Result<GroupOffsets> {
+    pub(super) async fn take(
+        &mut self,
+        topic: &Topic,
+        named: &[&str],
+    ) -> anyhow::Result<GroupOffsets> {
         if self.read.is_none() {
             self.read = Some(self.read_all(&topic.admin, named).await?);
         }
-        let mut found = self.read.as_mut().and_then(|read| read.remove(&topic.name)).unwrap_or_default();
+        let mut found = self
+            .read
+            .as_mut()
+            .and_then(|read| read.remove(&topic.name))
+            .unwrap_or_default();
         // Ignore partitions that were added after the topic was described.
-        found.values_mut().for_each(|offsets| offsets.retain(|partition, _| *partition < topic.partitions));
+        found
+            .values_mut()
+            .for_each(|offsets| offsets.retain(|partition, _| *partition < topic.partitions));
         Ok(found)
     }
 
-    async fn read_all(&self, admin: &Admin, named: &[&str]) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
-        let advised = |text: String| Failure::new(text).advise("add --no-groups to copy without offsets");
+    async fn read_all(
+        &self,
+        admin: &Admin,
+        named: &[&str],
+    ) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
+        let advised =
+            |text: String| Failure::new(text).advise("add --no-groups to copy without offsets");
         let mut groups: Vec<String> = named.iter().map(ToString::to_string).collect();
         if groups.is_empty() {
             let listed = admin.list_groups(&ListGroupsFilter::default()).await?;
             if let Some((broker, error)) = listed.errors.first() {
-                return Err(advised(format!("cannot list the groups of broker {broker}: {error}")).into());
+                return Err(advised(format!(
+                    "cannot list the groups of broker {broker}: {error}"
+                ))
+                .into());
             }
-            groups.extend(listed.groups.into_iter().filter(|group| group.type_ != Some(GroupType::Share)).map(|group| group.group_id));
+            groups.extend(
+                listed
+                    .groups
+                    .into_iter()
+                    .filter(|group| group.type_ != Some(GroupType::Share))
+                    .map(|group| group.group_id),
+            );
         }
-        Ok(read(admin, &groups, &|topic| self.topics.contains(topic)).await.map_err(|error| advised(one_line(&error)))?)
+        Ok(read(admin, &groups, &|topic| self.topics.contains(topic))
+            .await
+            .map_err(|error| advised(one_line(&error)))?)
     }
 }
 
 /// Returns the groups whose offsets cannot be changed because they have members.
 pub(super) async fn find_active(admin: &Admin, groups: &[String]) -> SkippedGroups {
     // Ignore describe errors: the commit will fail with the broker's error.
-    let described = admin.describe_consumer_groups(groups).await.into_values().flatten();
+    let described = admin
+        .describe_consumer_groups(groups)
+        .await
+        .into_values()
+        .flatten();
     let active = described.filter(|group| !group.members.is_empty());
-    active.map(|group| (group.group_id, format!("it is active in the target; {}", stop_members_hint(group.members.len())))).collect_map()
+    active
+        .map(|group| {
+            (
+                group.group_id,
+                format!(
+                    "it is active in the target; {}",
+                    stop_members_hint(group.members.len())
+                ),
+            )
+        })
+        .collect_map()
 }
 
 /// Returns the groups whose offsets for topic `name` must not be copied.
@@ -86,10 +143,24 @@ pub(super) async fn find_skipped(
     if overwrites {
         return Ok(skipped);
     }
-    for (group, offsets) in read(admin, &names, &|topic| topic == name).await?.remove(name).unwrap_or_default() {
-        let ours = |partition| notes.committed.get(&group).and_then(|ours| ours.get(partition));
-        if !offsets.iter().all(|(partition, found)| ours(partition).is_some_and(|ours| ours.contains(&found.offset))) {
-            skipped.entry(group).or_insert_with(|| "it has offsets of its own in the target; --overwrite-offsets replaces them".to_owned());
+    for (group, offsets) in read(admin, &names, &|topic| topic == name)
+        .await?
+        .remove(name)
+        .unwrap_or_default()
+    {
+        let ours = |partition| {
+            notes
+                .committed
+                .get(&group)
+                .and_then(|ours| ours.get(partition))
+        };
+        if !offsets.iter().all(|(partition, found)| {
+            ours(partition).is_some_and(|ours| ours.contains(&found.offset))
+        }) {
+            skipped.entry(group).or_insert_with(|| {
+                "it has offsets of its own in the target; --overwrite-offsets replaces them"
+                    .to_owned()
+            });
         }
     }
     Ok(skipped)
@@ -107,14 +178,26 @@ pub(super) async fn commit(
         return Ok((SkippedGroups::new(), refused));
     }
     // Check again, because a group may have become active since planning.
-    let skipped = find_skipped(&topic.admin, &topic.name, groups, sink.journal.notes(), overwrites).await?;
+    let skipped = find_skipped(
+        &topic.admin,
+        &topic.name,
+        groups,
+        sink.journal.notes(),
+        overwrites,
+    )
+    .await?;
     groups.retain(|group, _| !skipped.contains_key(group));
     sink.journal.translate(groups)?;
     // Journal both the old and new offsets, because a crash may leave either in the target.
     let (mut before, mut after) = (sink.journal.notes().clone(), sink.journal.notes().clone());
     for (group, offsets) in &*groups {
         for (partition, new) in offsets {
-            let known = before.committed.entry(group.clone()).or_default().entry(*partition).or_default();
+            let known = before
+                .committed
+                .entry(group.clone())
+                .or_default()
+                .entry(*partition)
+                .or_default();
             if !known.contains(&new.offset) {
                 known.push(new.offset);
             }
@@ -123,11 +206,28 @@ pub(super) async fn commit(
     sink.journal.write_meta(before.clone())?;
     for (group, offsets) in &*groups {
         let entry = |(partition, new): (&i32, &GroupOffset)| {
-            (topic.partition(*partition), OffsetAndMetadata { offset: new.offset, leader_epoch: None, metadata: new.metadata.clone() })
+            (
+                topic.partition(*partition),
+                OffsetAndMetadata {
+                    offset: new.offset,
+                    leader_epoch: None,
+                    metadata: new.metadata.clone(),
+                },
+            )
         };
         let known = after.committed.entry(group.clone()).or_default();
-        match set_offsets(&topic.admin, group, &offsets.iter().map(entry).collect_map()).await {
-            Ok(()) => known.extend(offsets.iter().map(|(partition, new)| (*partition, vec![new.offset]))),
+        match set_offsets(
+            &topic.admin,
+            group,
+            &offsets.iter().map(entry).collect_map(),
+        )
+        .await
+        {
+            Ok(()) => known.extend(
+                offsets
+                    .iter()
+                    .map(|(partition, new)| (*partition, vec![new.offset])),
+            ),
             Err(reason) => {
                 *known = before.committed.remove(group).unwrap_or_default();
                 refused.insert(group.clone(), reason);
@@ -140,6 +240,14 @@ pub(super) async fn commit(
 }
 
 /// Commits a group's offsets. Returns the broker's error message on failure.
-pub(super) async fn set_offsets(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), String> {
-    admin.alter_group_offsets(group, offsets).await.into_values().try_for_each(|result| result.map_err(|error| error.to_string()))
+pub(super) async fn set_offsets(
+    admin: &Admin,
+    group: &str,
+    offsets: &Offsets,
+) -> Result<(), String> {
+    admin
+        .alter_group_offsets(group, offsets)
+        .await
+        .into_values()
+        .try_for_each(|result| result.map_err(|error| error.to_string()))
 }

@@ -38,30 +38,75 @@ pub(super) fn add_topic_context<T>(topic: &str, result: anyhow::Result<T>) -> an
 }
 
 /// Runs the jobs. `is_list` selects the multi-topic output format, even for one topic.
-pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>, is_list: bool) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    jobs: Vec<Job>,
+    is_list: bool,
+) -> anyhow::Result<Exit> {
     let is_json = session.format() == Format::Json;
     for job in &jobs {
         job.plan.present(session, is_list);
     }
     if options.has("dry-run") {
         match is_json {
-            true => print_json(session, &results_json(jobs.iter().map(|job| job.plan.json(None)).collect(), is_list, true))?,
+            true => print_json(
+                session,
+                &results_json(
+                    jobs.iter().map(|job| job.plan.json(None)).collect(),
+                    is_list,
+                    true,
+                ),
+            )?,
             false => writeln!(session.out, "This was a dry run, and nothing was changed.")?,
         }
         return Ok(Exit::SUCCESS);
     }
     let topics = pluralize(jobs.len(), "topic");
-    if !session.confirm(&if is_list { format!("Copy {topics}?") } else { "Copy?".to_owned() }, false)? {
+    if !session.confirm(
+        &if is_list {
+            format!("Copy {topics}?")
+        } else {
+            "Copy?".to_owned()
+        },
+        false,
+    )? {
         return Ok(Exit::FAILURE);
     }
-    let (mut signals, mut results, mut total, mut exit) = (LazySignals::default(), Vec::new(), CopyProgress::default(), Exit::SUCCESS);
-    for Job { mut origin, mut plan, destination } in jobs {
+    let (mut signals, mut results, mut total, mut exit) = (
+        LazySignals::default(),
+        Vec::new(),
+        CopyProgress::default(),
+        Exit::SUCCESS,
+    );
+    for Job {
+        mut origin,
+        mut plan,
+        destination,
+    } in jobs
+    {
         let outcome = match destination {
-            Destination::File(sink) => to_file::copy(session, &mut origin, &mut plan, *sink, &mut signals).await,
-            Destination::Topic(prepared) => to_topic::copy(session, options, &mut origin, &mut plan, *prepared, &mut signals).await,
+            Destination::File(sink) => {
+                to_file::copy(session, &mut origin, &mut plan, *sink, &mut signals).await
+            }
+            Destination::Topic(prepared) => {
+                to_topic::copy(
+                    session,
+                    options,
+                    &mut origin,
+                    &mut plan,
+                    *prepared,
+                    &mut signals,
+                )
+                .await
+            }
         };
         let topic = &origin.description.topic;
-        let outcome = if is_list { add_topic_context(topic, outcome) } else { outcome };
+        let outcome = if is_list {
+            add_topic_context(topic, outcome)
+        } else {
+            outcome
+        };
         let tally = match outcome? {
             Outcome::Interrupted(exit) => return Ok(exit),
             Outcome::Copied(tally, own) => {
@@ -72,7 +117,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
         (total.records, total.bytes) = (total.records + tally.records, total.bytes + tally.bytes);
         match (is_json, is_list) {
             (true, _) => results.push(plan.json(Some(tally))),
-            (false, true) => print_line(session, &format!("{topic}: copied {}.", plan.result(tally))),
+            (false, true) => {
+                print_line(session, &format!("{topic}: copied {}.", plan.result(tally)))
+            }
             (false, false) => print_line(session, &format!("Copied {}.", plan.result(tally))),
         }
     }
@@ -82,14 +129,22 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
     } else if is_list {
         print_line(
             session,
-            &format!("Copied {} ({}) of {topics}.", pluralize_with_commas(total.records, "record"), HumanBytes(total.bytes)),
+            &format!(
+                "Copied {} ({}) of {topics}.",
+                pluralize_with_commas(total.records, "record"),
+                HumanBytes(total.bytes)
+            ),
         );
     }
     Ok(exit)
 }
 
 fn results_json(mut topics: Vec<Value>, is_list: bool, is_dry: bool) -> Value {
-    if is_list { json!({"dryRun": is_dry, "topics": topics}) } else { topics.pop().unwrap_or_default() }
+    if is_list {
+        json!({"dryRun": is_dry, "topics": topics})
+    } else {
+        topics.pop().unwrap_or_default()
+    }
 }
 
 fn print_line(session: &mut Session, line: &str) {

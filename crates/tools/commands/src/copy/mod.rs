@@ -40,13 +40,18 @@ pub(super) use options::command;
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
     for notice in options.notices() {
         session.warn(notice);
     }
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
-    let (route, period) = (CopyMode::read(&options)?, options::parse_time_range(&options)?);
+    let (route, period) = (
+        CopyMode::read(&options)?,
+        options::parse_time_range(&options)?,
+    );
     session.log_to_stderr();
     let runtime = runtime()?;
     let result = runtime.block_on(copy(session, &options, route, period));
@@ -62,55 +67,106 @@ enum CopyTarget {
     Cluster(ClusterConnection, Option<String>),
 }
 
-async fn copy(session: &mut Session, options: &Options, route: CopyMode, period: Period) -> anyhow::Result<Exit> {
+async fn copy(
+    session: &mut Session,
+    options: &Options,
+    route: CopyMode,
+    period: Period,
+) -> anyhow::Result<Exit> {
     let is_list = route.is_multi_topic();
     if is_list {
         selection::allow_many_open_files();
     }
     let (origins, aim) = match route {
-        CopyMode::Groups { source, target, topic } => {
+        CopyMode::Groups {
+            source,
+            target,
+            topic,
+        } => {
             let side = ClusterConnection::connect_default(session, options).await?;
-            return to_group::copy(session, options, &side, (&source, &target), topic.as_deref()).await;
+            return to_group::copy(
+                session,
+                options,
+                &side,
+                (&source, &target),
+                topic.as_deref(),
+            )
+            .await;
         }
         CopyMode::ToFile { source, path } => {
             let side = ClusterConnection::connect_default(session, options).await?;
-            (open_topics(session, options, &side, &[source], true).await?, CopyTarget::File(path))
+            (
+                open_topics(session, options, &side, &[source], true).await?,
+                CopyTarget::File(path),
+            )
         }
         CopyMode::FromFile { path, target } => {
             let mut origin = CopySource::from_file(options, &path)?;
             let side = connect_target(session, options).await?;
-            let is_renamed = target.as_ref().is_some_and(|name| *name != origin.description.topic);
+            let is_renamed = target
+                .as_ref()
+                .is_some_and(|name| *name != origin.description.topic);
             let is_beside = is_renamed && side.cluster_id() == origin.description.cluster_id;
             origin.choose_groups(options, !is_beside);
             (vec![origin], CopyTarget::Cluster(side, target))
         }
         CopyMode::Topics { source, target } => {
             let first = ClusterConnection::connect_default(session, options).await?;
-            let side = ClusterConnection::connect_target(session, options).await?.unwrap_or_else(|| first.clone());
+            let side = ClusterConnection::connect_target(session, options)
+                .await?
+                .unwrap_or_else(|| first.clone());
             let is_beside = side.cluster_id() == first.cluster_id() && source != target;
-            (open_topics(session, options, &first, &[source], !is_beside).await?, CopyTarget::Cluster(side, Some(target)))
+            (
+                open_topics(session, options, &first, &[source], !is_beside).await?,
+                CopyTarget::Cluster(side, Some(target)),
+            )
         }
         CopyMode::SeveralToCluster(selection) => {
             let first = ClusterConnection::connect_default(session, options).await?;
-            let side = ClusterConnection::connect_target(session, options).await?.unwrap_or_else(|| first.clone());
+            let side = ClusterConnection::connect_target(session, options)
+                .await?
+                .unwrap_or_else(|| first.clone());
             (
-                open_topics(session, options, &first, &selection.select_in_cluster(&first.admin, &first.label).await?, true).await?,
+                open_topics(
+                    session,
+                    options,
+                    &first,
+                    &selection
+                        .select_in_cluster(&first.admin, &first.label)
+                        .await?,
+                    true,
+                )
+                .await?,
                 CopyTarget::Cluster(side, None),
             )
         }
         CopyMode::SeveralToDir(selection, dir) => {
             if !dir.is_dir() {
-                return Err(Failure::new(format!("'{}' is not a folder", dir.display())).advise("create it first").into());
+                return Err(Failure::new(format!("'{}' is not a folder", dir.display()))
+                    .advise("create it first")
+                    .into());
             }
             let side = ClusterConnection::connect_default(session, options).await?;
             (
-                open_topics(session, options, &side, &selection.select_in_cluster(&side.admin, &side.label).await?, true).await?,
+                open_topics(
+                    session,
+                    options,
+                    &side,
+                    &selection
+                        .select_in_cluster(&side.admin, &side.label)
+                        .await?,
+                    true,
+                )
+                .await?,
                 CopyTarget::Dir(dir),
             )
         }
         CopyMode::SeveralFromDir(selection, dir) => {
             let origins = open_files(options, &dir, &selection.select_in_dir(session, &dir)?)?;
-            (origins, CopyTarget::Cluster(connect_target(session, options).await?, None))
+            (
+                origins,
+                CopyTarget::Cluster(connect_target(session, options).await?, None),
+            )
         }
     };
     origin::check_named_groups(options, &origins)?;
@@ -118,36 +174,67 @@ async fn copy(session: &mut Session, options: &Options, route: CopyMode, period:
     for origin in origins {
         let topic = origin.description.topic.clone();
         let job = plan_job(session, options, origin, &aim, period).await;
-        planned.push(if is_list { jobs::add_topic_context(&topic, job.map_err(|error| add_exclude_hint(&topic, error)))? } else { job? });
+        planned.push(if is_list {
+            jobs::add_topic_context(&topic, job.map_err(|error| add_exclude_hint(&topic, error)))?
+        } else {
+            job?
+        });
     }
     jobs::run(session, options, planned, is_list).await
 }
 
 /// Adds an `--exclude` hint to an error whose advice assumes a single-topic copy.
 fn add_exclude_hint(topic: &str, mut error: anyhow::Error) -> anyhow::Error {
-    if let Some(Failure { advice: Some(advice), .. }) = error.downcast_mut::<Failure>() {
+    if let Some(Failure {
+        advice: Some(advice),
+        ..
+    }) = error.downcast_mut::<Failure>()
+    {
         advice.push_str(&format!("; --exclude {topic} copies only the others"));
     }
     error
 }
 
-async fn plan_job(session: &Session, options: &Options, mut origin: CopySource, aim: &CopyTarget, period: Period) -> anyhow::Result<Job> {
+async fn plan_job(
+    session: &Session,
+    options: &Options,
+    mut origin: CopySource,
+    aim: &CopyTarget,
+    period: Period,
+) -> anyhow::Result<Job> {
     origin.narrow(period).await?;
     let topic = &origin.description.topic;
-    let into_file = |path: &Path| to_file::plan_copy(options, &origin, path).map(|(plan, sink)| (plan, Destination::File(Box::new(sink))));
+    let into_file = |path: &Path| {
+        to_file::plan_copy(options, &origin, path)
+            .map(|(plan, sink)| (plan, Destination::File(Box::new(sink))))
+    };
     let (plan, destination) = match aim {
         CopyTarget::File(path) => into_file(path)?,
         CopyTarget::Dir(dir) => into_file(&selection::topic_file_path(dir, topic))?,
         CopyTarget::Cluster(side, name) => {
-            let (plan, prepared) = to_topic::plan_copy(session, options, &origin, side, name.as_ref().unwrap_or(topic)).await?;
+            let (plan, prepared) = to_topic::plan_copy(
+                session,
+                options,
+                &origin,
+                side,
+                name.as_ref().unwrap_or(topic),
+            )
+            .await?;
             (plan, Destination::Topic(Box::new(prepared)))
         }
     };
-    Ok(Job { origin, plan, destination })
+    Ok(Job {
+        origin,
+        plan,
+        destination,
+    })
 }
 
 /// Connects to the target cluster when restoring from files.
-async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<ClusterConnection> {
+async fn connect_target(
+    session: &mut Session,
+    options: &Options,
+) -> anyhow::Result<ClusterConnection> {
     match ClusterConnection::connect_target(session, options).await? {
         Some(other) => Ok(other),
         None => ClusterConnection::connect_default(session, options).await,
@@ -163,7 +250,9 @@ async fn open_topics(
 ) -> anyhow::Result<Vec<CopySource>> {
     let (mut groups, mut origins) = (SourceGroups::new(names), Vec::new());
     for name in names {
-        origins.push(CopySource::from_topic(session, options, side, name, has_groups, &mut groups).await?);
+        origins.push(
+            CopySource::from_topic(session, options, side, name, has_groups, &mut groups).await?,
+        );
     }
     Ok(origins)
 }
@@ -174,8 +263,14 @@ fn open_files(options: &Options, dir: &Path, names: &[String]) -> anyhow::Result
         let path = selection::topic_file_path(dir, name);
         let mut origin = CopySource::from_file(options, &path)?;
         if origin.description.topic != *name {
-            let failure = Failure::new(format!("{} is a copy of topic '{}'", path.display(), origin.description.topic));
-            return Err(failure.advise("rename the file after its topic, or move it elsewhere and use --from-file").into());
+            let failure = Failure::new(format!(
+                "{} is a copy of topic '{}'",
+                path.display(),
+                origin.description.topic
+            ));
+            return Err(failure
+                .advise("rename the file after its topic, or move it elsewhere and use --from-file")
+                .into());
         }
         origin.choose_groups(options, true);
         origins.push(origin);

@@ -15,66 +15,141 @@ use ottla_wire::common::topic_name;
 use super::selection::Selection;
 
 pub(crate) fn command() -> Command {
-    let command = args::command("copy", "Copy a topic to another topic, cluster or file, or a group's offsets")
-        .args([
-            Arg::new("source").value_name("TOPIC").help("Source topic, or a comma-separated list. With --from-file: the target topic"),
-            Arg::new("target").value_name("NEW_TOPIC").help("Target topic [default: the same name, in another cluster]"),
-            file("to-file", "Copy the topic into this file"),
-            file("from-file", "Copy from a file written by --to-file"),
-            flag("dry-run", "Show the plan without copying"),
-        ])
-        .args(connection_args())
-        .next_help_heading("Multiple topics")
-        .args([
-            value("include", "REGEX", "Copy all topics whose full name matches, instead of TOPIC"),
-            value("exclude", "REGEX", "Skip topics whose full name matches"),
-            value("to-dir", "DIR", "Copy each topic to DIR/TOPIC.ottla").value_hint(ValueHint::DirPath),
-            value("from-dir", "DIR", "Copy from a directory written by --to-dir [default: all its topics]").value_hint(ValueHint::DirPath),
-        ])
-        .next_help_heading("Time range")
-        .args([
-            value("from", "TIME", "Start at the first record at or after this time").long_help(
-                "Start each partition at its first record at or after this time. Accepts RFC 3339 (2026-01-31T08:30:00Z), a date \
-                 (UTC), Unix milliseconds, a relative time (-2h, -7d) or now",
-            ),
-            value("to", "TIME", "Stop before the first record at or after this time"),
-        ])
-        .next_help_heading("Target cluster")
-        .args([
-            value("to-profile", "NAME", "Target cluster's profile. See 'ottla profile'"),
-            value("to-bootstrap-server", "HOST:PORT,...", "Brokers of the target cluster").value_hint(ValueHint::Other),
-            file("to-command-config", "Client properties file for the target cluster"),
-            value("to-connect-to", "ADVERTISED=ACTUAL", "Like --connect-to, for the target cluster"),
-        ])
-        .next_help_heading("New topic")
-        .args([
-            value("config", "NAME=VALUE", "Override a topic config. May be repeated"),
-            flag("no-configs", "Do not read or copy the source's configs"),
-            value("replication-factor", "N", "Replicas per partition [default: the source's, or the cluster's default if higher]"),
-        ])
-        .next_help_heading("Groups")
-        .args([
-            value("group", "GROUP", "Translate only this group's offsets; may be repeated"),
-            flag("all-groups", "Translate the offsets of all groups [default, except within a cluster and after --append]"),
-            flag("no-groups", "Do not translate group offsets"),
-            value("from-group", "GROUP", "Copy this group's offsets instead of records. TOPIC limits it to one topic"),
-            value("to-group", "GROUP", "Target group for --from-group"),
-        ])
-        .next_help_heading("Safety overrides")
-        .args([
-            flag("append", "Append to a topic that has other records"),
-            flag("overwrite", "Overwrite an existing file"),
-            flag("overwrite-offsets", "Replace offsets that a group has in the target"),
-            flag("allow-cleanup", "Copy records that the target's retention or compaction will remove"),
-            flag("allow-gaps", "Continue even if the source deleted records before they were copied"),
-        ])
-        .arg(
-            value("journal-dir", "DIR", "Directory for the progress of copies into topics [default: ~/.local/state/ottla/copy]")
-                .value_hint(ValueHint::DirPath)
-                .help_heading("General"),
+    let command = args::command(
+        "copy",
+        "Copy a topic to another topic, cluster or file, or a group's offsets",
+    )
+    .args([
+        Arg::new("source")
+            .value_name("TOPIC")
+            .help("Source topic, or a comma-separated list. With --from-file: the target topic"),
+        Arg::new("target")
+            .value_name("NEW_TOPIC")
+            .help("Target topic [default: the same name, in another cluster]"),
+        file("to-file", "Copy the topic into this file"),
+        file("from-file", "Copy from a file written by --to-file"),
+        flag("dry-run", "Show the plan without copying"),
+    ])
+    .args(connection_args())
+    .next_help_heading("Multiple topics")
+    .args([
+        value(
+            "include",
+            "REGEX",
+            "Copy all topics whose full name matches, instead of TOPIC",
+        ),
+        value("exclude", "REGEX", "Skip topics whose full name matches"),
+        value("to-dir", "DIR", "Copy each topic to DIR/TOPIC.ottla").value_hint(ValueHint::DirPath),
+        value(
+            "from-dir",
+            "DIR",
+            "Copy from a directory written by --to-dir [default: all its topics]",
         )
-        .after_help(
-            "Run the same command again to resume an interrupted copy, or to copy new records.\n\n\
+        .value_hint(ValueHint::DirPath),
+    ])
+    .next_help_heading("Time range")
+    .args([
+        value(
+            "from",
+            "TIME",
+            "Start at the first record at or after this time",
+        )
+        .long_help(
+            "Start each partition at its first record at or after this time. Accepts RFC 3339 \
+             (2026-01-31T08:30:00Z), a date (UTC), Unix milliseconds, a relative time (-2h, -7d) \
+             or now",
+        ),
+        value(
+            "to",
+            "TIME",
+            "Stop before the first record at or after this time",
+        ),
+    ])
+    .next_help_heading("Target cluster")
+    .args([
+        value(
+            "to-profile",
+            "NAME",
+            "Target cluster's profile. See 'ottla profile'",
+        ),
+        value(
+            "to-bootstrap-server",
+            "HOST:PORT,...",
+            "Brokers of the target cluster",
+        )
+        .value_hint(ValueHint::Other),
+        file(
+            "to-command-config",
+            "Client properties file for the target cluster",
+        ),
+        value(
+            "to-connect-to",
+            "ADVERTISED=ACTUAL",
+            "Like --connect-to, for the target cluster",
+        ),
+    ])
+    .next_help_heading("New topic")
+    .args([
+        value(
+            "config",
+            "NAME=VALUE",
+            "Override a topic config. May be repeated",
+        ),
+        flag("no-configs", "Do not read or copy the source's configs"),
+        value(
+            "replication-factor",
+            "N",
+            "Replicas per partition [default: the source's, or the cluster's default if higher]",
+        ),
+    ])
+    .next_help_heading("Groups")
+    .args([
+        value(
+            "group",
+            "GROUP",
+            "Translate only this group's offsets; may be repeated",
+        ),
+        flag(
+            "all-groups",
+            "Translate the offsets of all groups [default, except within a cluster and after \
+             --append]",
+        ),
+        flag("no-groups", "Do not translate group offsets"),
+        value(
+            "from-group",
+            "GROUP",
+            "Copy this group's offsets instead of records. TOPIC limits it to one topic",
+        ),
+        value("to-group", "GROUP", "Target group for --from-group"),
+    ])
+    .next_help_heading("Safety overrides")
+    .args([
+        flag("append", "Append to a topic that has other records"),
+        flag("overwrite", "Overwrite an existing file"),
+        flag(
+            "overwrite-offsets",
+            "Replace offsets that a group has in the target",
+        ),
+        flag(
+            "allow-cleanup",
+            "Copy records that the target's retention or compaction will remove",
+        ),
+        flag(
+            "allow-gaps",
+            "Continue even if the source deleted records before they were copied",
+        ),
+    ])
+    .arg(
+        value(
+            "journal-dir",
+            "DIR",
+            "Directory for the progress of copies into topics [default: ~/.local/state/ottla/copy]",
+        )
+        .value_hint(ValueHint::DirPath)
+        .help_heading("General"),
+    )
+    .after_help(
+        "Run the same command again to resume an interrupted copy, or to copy new records.\n\n\
              Examples:\n  \
              ottla copy orders orders-test\n  \
              ottla copy orders --profile prod --to-profile staging --dry-run\n  \
@@ -83,20 +158,40 @@ pub(crate) fn command() -> Command {
              ottla copy orders,payments --to-profile staging --from -2h\n  \
              ottla copy --include 'shop.*' --to-dir backup\n  \
              ottla copy --from-group billing --to-group billing-v2",
-        );
+    );
     args::with_general_args(command)
 }
 
-pub(super) const TARGET_CLUSTER_FLAGS: [&str; 3] = ["to-profile", "to-bootstrap-server", "to-command-config"];
+pub(super) const TARGET_CLUSTER_FLAGS: [&str; 3] =
+    ["to-profile", "to-bootstrap-server", "to-command-config"];
 /// The flags that apply only when the target is a topic.
-const TARGET_TOPIC_FLAGS: [&str; 5] = ["config", "replication-factor", "append", "allow-cleanup", "journal-dir"];
+const TARGET_TOPIC_FLAGS: [&str; 5] = [
+    "config",
+    "replication-factor",
+    "append",
+    "allow-cleanup",
+    "journal-dir",
+];
 
 /// The kind of source and target of a copy.
 pub(super) enum CopyMode {
-    Topics { source: String, target: String },
-    ToFile { source: String, path: PathBuf },
-    FromFile { path: PathBuf, target: Option<String> },
-    Groups { source: String, target: String, topic: Option<String> },
+    Topics {
+        source: String,
+        target: String,
+    },
+    ToFile {
+        source: String,
+        path: PathBuf,
+    },
+    FromFile {
+        path: PathBuf,
+        target: Option<String>,
+    },
+    Groups {
+        source: String,
+        target: String,
+        topic: Option<String>,
+    },
     SeveralToCluster(Selection),
     SeveralToDir(Selection, PathBuf),
     SeveralFromDir(Selection, PathBuf),
@@ -108,18 +203,29 @@ fn check_name(name: &str) -> Result<(), Usage> {
         _ if name.contains('*') => "; a regular expression needs --include",
         _ => "",
     };
-    topic_name::validate(name).map_err(|why| Usage(format!("{}{hint}", why.trim_end_matches('.'))))?;
+    topic_name::validate(name)
+        .map_err(|why| Usage(format!("{}{hint}", why.trim_end_matches('.'))))?;
     if topic_name::is_internal(name) {
-        return Err(Usage(format!("'{name}' is an internal topic, and cannot be copied from or to")));
+        return Err(Usage(format!(
+            "'{name}' is an internal topic, and cannot be copied from or to"
+        )));
     }
     Ok(())
 }
 
 /// When restoring from files, accepts the standard or the `--to-*` connection flags, but not both.
 fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
-    TARGET_CLUSTER_FLAGS
-        .into_iter()
-        .try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
+    TARGET_CLUSTER_FLAGS.into_iter().try_for_each(|name| {
+        options.conflict(
+            name,
+            &[
+                "bootstrap-server",
+                "command-config",
+                "profile",
+                "connect-to",
+            ],
+        )
+    })
 }
 
 impl CopyMode {
@@ -134,55 +240,108 @@ impl CopyMode {
             options.conflict(mode, &TARGET_TOPIC_FLAGS)?;
         }
         options.conflict("to-file", &["from-file", "overwrite-offsets"])?;
-        options.conflict("from-group", &["to-file", "from-file", "group", "all-groups", "no-groups", "no-configs", "allow-gaps"])?;
-        options.conflict("from-group", &["from", "to", "include", "exclude", "to-dir", "from-dir"])?;
+        options.conflict(
+            "from-group",
+            &[
+                "to-file",
+                "from-file",
+                "group",
+                "all-groups",
+                "no-groups",
+                "no-configs",
+                "allow-gaps",
+            ],
+        )?;
+        options.conflict(
+            "from-group",
+            &["from", "to", "include", "exclude", "to-dir", "from-dir"],
+        )?;
         let names = options.stray();
         if names.first().is_some_and(|name| name.contains(','))
-            || ["include", "exclude", "to-dir", "from-dir"].iter().any(|it| options.has(it))
+            || ["include", "exclude", "to-dir", "from-dir"]
+                .iter()
+                .any(|it| options.has(it))
         {
             return CopyMode::parse_multi_topic(options);
         }
-        let has_one_topic = ["to-file", "from-file", "from-group"].iter().any(|mode| options.has(mode));
+        let has_one_topic = ["to-file", "from-file", "from-group"]
+            .iter()
+            .any(|mode| options.has(mode));
         if let Some(extra) = names.get(if has_one_topic { 1 } else { 2 }) {
             return Err(Usage(format!("unexpected argument '{extra}'")));
         }
         names.iter().try_for_each(|name| check_name(name))?;
         let first = names.first().cloned();
-        if let (Some(source), Some(target)) = (options.value("from-group")?, options.value("to-group")?) {
+        if let (Some(source), Some(target)) =
+            (options.value("from-group")?, options.value("to-group")?)
+        {
             if source == target || target.is_empty() {
                 return Err(Usage::new("--to-group needs the name of another group"));
             }
-            return Ok(CopyMode::Groups { source: source.to_owned(), target: target.to_owned(), topic: first });
+            return Ok(CopyMode::Groups {
+                source: source.to_owned(),
+                target: target.to_owned(),
+                topic: first,
+            });
         }
         options.require_used_with("to-connect-to", &TARGET_CLUSTER_FLAGS)?;
         let has_other_cluster = TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name));
         if let Some(path) = options.value("from-file")? {
             reject_two_clusters(options)?;
-            return Ok(CopyMode::FromFile { path: path.into(), target: first });
+            return Ok(CopyMode::FromFile {
+                path: path.into(),
+                target: first,
+            });
         }
-        let source = first.ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
+        let source = first
+            .ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
         match (options.value("to-file")?, names.get(1)) {
-            (Some("" | "-"), _) => Err(Usage::new("--to-file needs the name of a file, because a pipe cannot be resumed")),
-            (Some(path), _) => Ok(CopyMode::ToFile { source, path: path.into() }),
-            (None, Some(target)) => Ok(CopyMode::Topics { source, target: target.clone() }),
-            (None, None) if has_other_cluster => Ok(CopyMode::Topics { target: source.clone(), source }),
-            (None, None) => Err(Usage::new("the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or --to-file")),
+            (Some("" | "-"), _) => Err(Usage::new(
+                "--to-file needs the name of a file, because a pipe cannot be resumed",
+            )),
+            (Some(path), _) => Ok(CopyMode::ToFile {
+                source,
+                path: path.into(),
+            }),
+            (None, Some(target)) => Ok(CopyMode::Topics {
+                source,
+                target: target.clone(),
+            }),
+            (None, None) if has_other_cluster => Ok(CopyMode::Topics {
+                target: source.clone(),
+                source,
+            }),
+            (None, None) => Err(Usage::new(
+                "the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or \
+                 --to-file",
+            )),
         }
     }
 
     fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
-        for (flag, advice) in [("to-file", "use --to-dir"), ("from-file", "use --from-dir"), ("from-group", "name one, or none for all")] {
+        for (flag, advice) in [
+            ("to-file", "use --to-dir"),
+            ("from-file", "use --from-dir"),
+            ("from-group", "name one, or none for all"),
+        ] {
             if options.has(flag) {
-                return Err(Usage(format!("--{flag} takes one topic; for several, {advice}")));
+                return Err(Usage(format!(
+                    "--{flag} takes one topic; for several, {advice}"
+                )));
             }
         }
         options.conflict("to-dir", &["from-dir", "overwrite-offsets"])?;
         let named: Vec<&str> = match options.stray() {
             [] => Vec::new(),
-            [_] if options.has("include") => return Err(Usage::new("TOPIC and --include cannot be used together")),
+            [_] if options.has("include") => {
+                return Err(Usage::new("TOPIC and --include cannot be used together"));
+            }
             [names] => names.split(',').collect(),
             [_, extra, ..] => {
-                return Err(Usage(format!("unexpected argument '{extra}'; separate multiple topics with commas (they cannot be renamed)")));
+                return Err(Usage(format!(
+                    "unexpected argument '{extra}'; separate multiple topics with commas (they \
+                     cannot be renamed)"
+                )));
             }
         };
         named.iter().try_for_each(|name| check_name(name))?;
@@ -192,31 +351,50 @@ impl CopyMode {
             return Ok(CopyMode::SeveralFromDir(selection, dir.into()));
         }
         if named.is_empty() && !options.has("include") {
-            return Err(Usage::new("TOPIC or --include is missing; --include '.*' selects all topics"));
+            return Err(Usage::new(
+                "TOPIC or --include is missing; --include '.*' selects all topics",
+            ));
         }
         match options.value("to-dir")? {
             Some(dir) => Ok(CopyMode::SeveralToDir(selection, dir.into())),
-            None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => Ok(CopyMode::SeveralToCluster(selection)),
-            None => Err(Usage::new("the target of several topics is missing: --to-profile, --to-bootstrap-server or --to-dir")),
+            None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => {
+                Ok(CopyMode::SeveralToCluster(selection))
+            }
+            None => Err(Usage::new(
+                "the target of several topics is missing: --to-profile, --to-bootstrap-server or \
+                 --to-dir",
+            )),
         }
     }
 
     pub(super) fn is_multi_topic(&self) -> bool {
-        matches!(self, CopyMode::SeveralToCluster(_) | CopyMode::SeveralToDir(..) | CopyMode::SeveralFromDir(..))
+        matches!(
+            self,
+            CopyMode::SeveralToCluster(_)
+                | CopyMode::SeveralToDir(..)
+                | CopyMode::SeveralFromDir(..)
+        )
     }
 }
 
 pub(super) fn parse_time_range(options: &Options) -> Result<Period, Usage> {
     let now_ms = SystemClock::new().now_ms();
     let moment = |flag: &str| {
-        let parsed = options.value(flag)?.map(|text| time::parse_time(text, now_ms)).transpose();
+        let parsed = options
+            .value(flag)?
+            .map(|text| time::parse_time(text, now_ms))
+            .transpose();
         // Clamp to 0, because negative ListOffsets timestamps are sentinels.
-        parsed.map(|ms| ms.map(|ms| ms.max(0))).map_err(|why| Usage(format!("--{flag}: {why}")))
+        parsed
+            .map(|ms| ms.map(|ms| ms.max(0)))
+            .map_err(|why| Usage(format!("--{flag}: {why}")))
     };
     match (moment("from")?, moment("to")?) {
-        (Some(from), Some(to)) if from > to => {
-            Err(Usage(format!("--from {} is after --to {}; swap them", time::utc_text(from), time::utc_text(to))))
-        }
+        (Some(from), Some(to)) if from > to => Err(Usage(format!(
+            "--from {} is after --to {}; swap them",
+            time::utc_text(from),
+            time::utc_text(to)
+        ))),
         (from, to) => Ok(Period { from, to }),
     }
 }
@@ -225,8 +403,13 @@ pub(super) fn parse_time_range(options: &Options) -> Result<Period, Usage> {
 pub(super) fn configs(options: &Options) -> anyhow::Result<BTreeMap<String, String>> {
     let mut configs = BTreeMap::new();
     for pair in options.values("config") {
-        let (name, value) = pair.split_once('=').ok_or_else(|| Usage(format!("--config takes NAME=VALUE, not '{pair}'")))?;
-        configs.insert(name.trim().to_owned(), units::resolve(name.trim(), value.trim())?);
+        let (name, value) = pair
+            .split_once('=')
+            .ok_or_else(|| Usage(format!("--config takes NAME=VALUE, not '{pair}'")))?;
+        configs.insert(
+            name.trim().to_owned(),
+            units::resolve(name.trim(), value.trim())?,
+        );
     }
     Ok(configs)
 }

@@ -44,7 +44,11 @@ pub(super) struct Plan {
 }
 
 fn format_configs(configs: &Configs) -> String {
-    configs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
+    configs
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn records(count: u64) -> String {
@@ -53,38 +57,84 @@ fn records(count: u64) -> String {
 
 impl Plan {
     pub(super) fn new(source: String, for_programs: Value) -> Plan {
-        Plan { source: (source, for_programs), bytes: Some(0), ..Plan::default() }
+        Plan {
+            source: (source, for_programs),
+            bytes: Some(0),
+            ..Plan::default()
+        }
     }
 
     fn times(&self) -> String {
         match (self.period.from.map(utc_text), self.period.to.map(utc_text)) {
             (None, None) => String::new(),
-            (Some(from), None) => format!("each partition from its first record at or after {from}"),
+            (Some(from), None) => {
+                format!("each partition from its first record at or after {from}")
+            }
             (None, Some(to)) => format!("each partition until its first record at or after {to}"),
-            (Some(from), Some(to)) => format!("each partition from its first record at or after {from}, until its first at or after {to}"),
+            (Some(from), Some(to)) => format!(
+                "each partition from its first record at or after {from}, until its first at or \
+                 after {to}"
+            ),
         }
     }
 
     fn rows(&self) -> Vec<(&'static str, String)> {
-        let size = self.bytes.map(|bytes| format!(", about {}", HumanBytes(bytes))).unwrap_or_default();
+        let size = self
+            .bytes
+            .map(|bytes| format!(", about {}", HumanBytes(bytes)))
+            .unwrap_or_default();
         let amount = match (self.offsets, self.resumes) {
             (0, false) => "none".to_owned(),
             (0, true) => "none are new".to_owned(),
-            (offsets, resumes) => format!("up to {}{}{size}", HumanCount(offsets), if resumes { " more" } else { "" }),
+            (offsets, resumes) => format!(
+                "up to {}{}{size}",
+                HumanCount(offsets),
+                if resumes { " more" } else { "" }
+            ),
         };
-        let mut groups: Vec<String> = self.groups.keys().take(MAX_GROUPS_LISTED).cloned().collect();
-        groups.extend((self.groups.len() > MAX_GROUPS_LISTED).then(|| format!("{} more", self.groups.len() - MAX_GROUPS_LISTED)));
+        let mut groups: Vec<String> = self
+            .groups
+            .keys()
+            .take(MAX_GROUPS_LISTED)
+            .cloned()
+            .collect();
+        groups.extend(
+            (self.groups.len() > MAX_GROUPS_LISTED)
+                .then(|| format!("{} more", self.groups.len() - MAX_GROUPS_LISTED)),
+        );
         let groups = if self.awaits_groups {
             "none; within a cluster only with --group or --all-groups".to_owned()
         } else {
             join_names(groups, "and")
         };
-        let mut rows = vec![("From", self.source.0.clone()), ("To", self.target.0.clone()), ("Time", self.times()), ("Records", amount)];
-        rows.extend([("Configs", format_configs(&self.configs)), ("Meanwhile", format_configs(&self.temporary)), ("Groups", groups)]);
-        rows.extend(self.left_out.iter().map(|(name, reason)| ("Left out", format!("{name}: {reason}"))));
-        rows.extend(self.skipped.iter().map(|(group, reason)| ("Left out", format!("group '{group}': {reason}"))));
-        let lost =
-            |(partition, offsets): &(i32, Range<i64>)| format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1);
+        let mut rows = vec![
+            ("From", self.source.0.clone()),
+            ("To", self.target.0.clone()),
+            ("Time", self.times()),
+            ("Records", amount),
+        ];
+        rows.extend([
+            ("Configs", format_configs(&self.configs)),
+            ("Meanwhile", format_configs(&self.temporary)),
+            ("Groups", groups),
+        ]);
+        rows.extend(
+            self.left_out
+                .iter()
+                .map(|(name, reason)| ("Left out", format!("{name}: {reason}"))),
+        );
+        rows.extend(
+            self.skipped
+                .iter()
+                .map(|(group, reason)| ("Left out", format!("group '{group}': {reason}"))),
+        );
+        let lost = |(partition, offsets): &(i32, Range<i64>)| {
+            format!(
+                "offsets {} to {} of partition {partition}",
+                offsets.start,
+                offsets.end - 1
+            )
+        };
         rows.extend(self.gaps.iter().map(|gap| ("Lost", lost(gap))));
         rows.retain(|(_, text)| !text.is_empty());
         rows
@@ -93,8 +143,14 @@ impl Plan {
     /// Prints the plan and its warnings. `has_others` adds a separator and the topic to warnings.
     pub(super) fn present(&self, session: &mut Session, has_others: bool) {
         let mut text = String::new();
-        let width = session.width().map_or(usize::MAX, |width| width.saturating_sub(LABEL_COLUMNS));
-        for (mut label, row) in self.rows().into_iter().filter(|_| session.format() != Format::Json) {
+        let width = session
+            .width()
+            .map_or(usize::MAX, |width| width.saturating_sub(LABEL_COLUMNS));
+        for (mut label, row) in self
+            .rows()
+            .into_iter()
+            .filter(|_| session.format() != Format::Json)
+        {
             for line in wrap_words(&printable(&row), width) {
                 let label = format!("{:<LABEL_COLUMNS$}", std::mem::take(&mut label));
                 text.extend([&paint(&label, Tone::Strong, session.color()), &line, "\n"]);
@@ -104,9 +160,18 @@ impl Plan {
             text.push('\n');
         }
         // Ignore a closed stdout, which would otherwise exit with success before copying.
-        let _ = session.out.write_all(text.as_bytes()).and_then(|()| session.out.flush());
-        let subject = self.source.1["topic"].as_str().filter(|_| has_others).map(|topic| format!("{topic}: ")).unwrap_or_default();
-        self.warnings.iter().for_each(|warning| session.warn(format_args!("{subject}{warning}")));
+        let _ = session
+            .out
+            .write_all(text.as_bytes())
+            .and_then(|()| session.out.flush());
+        let subject = self.source.1["topic"]
+            .as_str()
+            .filter(|_| has_others)
+            .map(|topic| format!("{topic}: "))
+            .unwrap_or_default();
+        self.warnings
+            .iter()
+            .for_each(|warning| session.warn(format_args!("{subject}{warning}")));
     }
 
     /// Returns a phrase describing what was copied, for the summary line.
@@ -115,7 +180,11 @@ impl Plan {
             0 => String::new(),
             groups => format!(" and the offsets of {}", pluralize(groups, "group")),
         };
-        format!("{} ({}){groups}", records(tally.records), HumanBytes(tally.bytes))
+        format!(
+            "{} ({}){groups}",
+            records(tally.records),
+            HumanBytes(tally.bytes)
+        )
     }
 
     pub(super) fn json(&self, copied: Option<CopyProgress>) -> Value {

@@ -45,8 +45,14 @@ pub(super) async fn run(
     signals: &mut Signals,
 ) -> anyhow::Result<Result<CopyProgress, Exit>> {
     let total = plan.offsets;
-    let bar = if session.terminals.stderr && !session.quiet() { ProgressBar::new(total) } else { ProgressBar::hidden() };
-    bar.set_style(ProgressStyle::with_template("{wide_bar} {percent:>3}% {msg}, {eta} left")?);
+    let bar = if session.terminals.stderr && !session.quiet() {
+        ProgressBar::new(total)
+    } else {
+        ProgressBar::hidden()
+    };
+    bar.set_style(ProgressStyle::with_template(
+        "{wide_bar} {percent:>3}% {msg}, {eta} left",
+    )?);
     let (tally, stops) = (Cell::new(CopyProgress::default()), Cell::new(false));
     let show = |now: CopyProgress| {
         tally.set(now);
@@ -72,11 +78,18 @@ pub(super) async fn run(
         if !plan.gaps.contains(&(partition, lost.clone())) {
             plan.gaps.retain(|(other, _)| *other != partition);
             plan.gaps.push((partition, lost.clone()));
-            session.warn(format_args!("the source has deleted offsets {} to {} of partition {partition}", lost.start, lost.end - 1));
+            session.warn(format_args!(
+                "the source has deleted offsets {} to {} of partition {partition}",
+                lost.start,
+                lost.end - 1
+            ));
         }
     }
     if let Ok(Err(_)) = outcome {
-        session.warn(format_args!("stopped after {} records; run the same command to resume", HumanCount(tally.get().records)));
+        session.warn(format_args!(
+            "stopped after {} records; run the same command to resume",
+            HumanCount(tally.get().records)
+        ));
     }
     outcome
 }

@@ -31,7 +31,13 @@ pub(super) fn topic_file_path(dir: &Path, topic: &str) -> PathBuf {
 /// Raises the open file limit if possible, because each topic keeps its journal or file open.
 pub(super) fn allow_many_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    );
 }
 
 /// Compiles a comma-separated list of patterns. A comma in a quantifier like `{1,3}` does not
@@ -54,50 +60,94 @@ impl Selection {
             let pattern = options.value(flag)?.map(compile_patterns).transpose();
             pattern.map_err(|error| Usage(format!("--{flag} is not a regular expression: {error}")))
         };
-        Ok(Selection { named: named.iter().map(ToString::to_string).collect(), include: pattern("include")?, exclude: pattern("exclude")? })
+        Ok(Selection {
+            named: named.iter().map(ToString::to_string).collect(),
+            include: pattern("include")?,
+            exclude: pattern("exclude")?,
+        })
     }
 
     fn has(&self, topic: &str) -> anyhow::Result<bool> {
-        let matches = |pattern: &Option<Pattern>| pattern.as_ref().map(|pattern| pattern.is_match(topic)).transpose();
-        Ok(!topic_name::is_internal(topic) && matches(&self.include)? != Some(false) && matches(&self.exclude)? != Some(true))
+        let matches = |pattern: &Option<Pattern>| {
+            pattern
+                .as_ref()
+                .map(|pattern| pattern.is_match(topic))
+                .transpose()
+        };
+        Ok(!topic_name::is_internal(topic)
+            && matches(&self.include)? != Some(false)
+            && matches(&self.exclude)? != Some(true))
     }
 
     /// Returns the selected topics, sorted. `place` names the cluster or directory for errors.
     fn select_from(&self, all: BTreeSet<String>, place: &str) -> anyhow::Result<Vec<String>> {
         let mut chosen = Vec::new();
-        for topic in if self.named.is_empty() { all } else { self.named.clone() } {
+        for topic in if self.named.is_empty() {
+            all
+        } else {
+            self.named.clone()
+        } {
             if self.has(&topic)? {
                 chosen.push(topic);
             }
         }
         if chosen.is_empty() {
-            let advice =
-                if self.include.is_some() { "--include must match a whole name, as 'orders.*' does" } else { "nothing was changed" };
-            return Err(Failure::new(format!("{place} has no topic to copy")).advise(advice).into());
+            let advice = if self.include.is_some() {
+                "--include must match a whole name, as 'orders.*' does"
+            } else {
+                "nothing was changed"
+            };
+            return Err(Failure::new(format!("{place} has no topic to copy"))
+                .advise(advice)
+                .into());
         }
         Ok(chosen)
     }
 
-    pub(super) async fn select_in_cluster(&self, admin: &Admin, label: &str) -> anyhow::Result<Vec<String>> {
-        let listed = if self.named.is_empty() { admin.list_topics().await? } else { Vec::new() };
+    pub(super) async fn select_in_cluster(
+        &self,
+        admin: &Admin,
+        label: &str,
+    ) -> anyhow::Result<Vec<String>> {
+        let listed = if self.named.is_empty() {
+            admin.list_topics().await?
+        } else {
+            Vec::new()
+        };
         // Skip tiered storage's internal topics, which are valid only in their own cluster.
         self.select_from(
-            listed.into_iter().filter(|topic| !topic.is_internal && !is_tiering_topic(&topic.name)).map(|topic| topic.name).collect(),
+            listed
+                .into_iter()
+                .filter(|topic| !topic.is_internal && !is_tiering_topic(&topic.name))
+                .map(|topic| topic.name)
+                .collect(),
             label,
         )
     }
 
-    pub(super) fn select_in_dir(&self, session: &mut Session, dir: &Path) -> anyhow::Result<Vec<String>> {
+    pub(super) fn select_in_dir(
+        &self,
+        session: &mut Session,
+        dir: &Path,
+    ) -> anyhow::Result<Vec<String>> {
         let (unreadable, mut all) = (|| format!("cannot read {}", dir.display()), BTreeSet::new());
         for entry in fs::read_dir(dir).with_context(unreadable)? {
-            let name = entry.with_context(unreadable)?.file_name().to_string_lossy().into_owned();
+            let name = entry
+                .with_context(unreadable)?
+                .file_name()
+                .to_string_lossy()
+                .into_owned();
             if let Some(topic) = name.strip_suffix(FILE_EXTENSION) {
                 all.insert(topic.to_owned());
-            } else if let Some(topic) = name.strip_suffix(".partial").and_then(|name| name.strip_suffix(FILE_EXTENSION))
+            } else if let Some(topic) = name
+                .strip_suffix(".partial")
+                .and_then(|name| name.strip_suffix(FILE_EXTENSION))
                 && (self.named.is_empty() || self.named.contains(topic))
                 && self.has(topic)?
             {
-                session.warn(format_args!("skipping {name}, because the copy that writes it has not finished"));
+                session.warn(format_args!(
+                    "skipping {name}, because the copy that writes it has not finished"
+                ));
             }
         }
         self.select_from(all, &dir.display().to_string())
@@ -111,7 +161,8 @@ mod tests {
     #[test]
     fn commas_separate_patterns_except_in_quantifiers() {
         let pattern = compile_patterns("shop.a, shop.ab,t[0-9]{1,2},x").unwrap();
-        let matches = ["shop.a", "shop.ab", "t12", "x", "shop.abc", "t123"].map(|topic| pattern.is_match(topic).unwrap());
+        let matches = ["shop.a", "shop.ab", "t12", "x", "shop.abc", "t123"]
+            .map(|topic| pattern.is_match(topic).unwrap());
         assert_eq!(matches, [true, true, true, true, false, false]);
     }
 }

@@ -27,14 +27,20 @@ pub(super) struct ClusterConnection {
 
 impl ClusterConnection {
     /// Connects to the cluster that the standard connection flags select.
-    pub(super) async fn connect_default(session: &mut Session, options: &Options) -> anyhow::Result<ClusterConnection> {
+    pub(super) async fn connect_default(
+        session: &mut Session,
+        options: &Options,
+    ) -> anyhow::Result<ClusterConnection> {
         let config = connect::admin_config(session, options, None)?;
         ClusterConnection::connect(session, &config, false).await
     }
 
     /// Connects to the target cluster if the `--to-*` flags name one. It uses neither the source's
     /// credentials nor an address from the environment.
-    pub(super) async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<Option<ClusterConnection>> {
+    pub(super) async fn connect_target(
+        session: &mut Session,
+        options: &Options,
+    ) -> anyhow::Result<Option<ClusterConnection>> {
         if !TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) {
             return Ok(None);
         }
@@ -42,11 +48,20 @@ impl ClusterConnection {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
         };
-        let (name, servers) = (options.value("to-profile")?, options.value("to-bootstrap-server")?);
+        let (name, servers) = (
+            options.value("to-profile")?,
+            options.value("to-bootstrap-server")?,
+        );
         if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
-            return Err(Usage::new("--to-command-config has no bootstrap.servers; add --to-bootstrap-server or --to-profile").into());
+            return Err(Usage::new(
+                "--to-command-config has no bootstrap.servers; add --to-bootstrap-server or \
+                 --to-profile",
+            )
+            .into());
         }
-        let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile::target_chooser(session, name)?).file(properties);
+        let mut builder = ClientConfig::builder(ClientKind::Admin)
+            .profile_from(profile::target_chooser(session, name)?)
+            .file(properties);
         if let Some(servers) = servers {
             builder = builder.flag("bootstrap.servers", servers);
         }
@@ -58,43 +73,107 @@ impl ClusterConnection {
         let side = ClusterConnection::connect(session, &config, true).await?;
         // Without `--to-profile`, label the target by address: its guard profile may be the
         // source's.
-        Ok(Some(if name.is_some() { side } else { ClusterConnection { label: connect::describe_servers(&config), ..side } }))
+        Ok(Some(if name.is_some() {
+            side
+        } else {
+            ClusterConnection {
+                label: connect::describe_servers(&config),
+                ..side
+            }
+        }))
     }
 
-    async fn connect(session: &Session, config: &ClientConfig, is_target: bool) -> anyhow::Result<ClusterConnection> {
+    async fn connect(
+        session: &Session,
+        config: &ClientConfig,
+        is_target: bool,
+    ) -> anyhow::Result<ClusterConnection> {
         let admin = connect::connect_with_retry::<Admin>(session, config).await?;
-        let label = config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned);
-        let tell = if is_target { Session::report_lost_target_brokers } else { Session::report_lost_brokers };
-        Ok(ClusterConnection { label, _notices: Rc::new(tell(session, admin.cluster())), admin })
+        let label = config
+            .profile()
+            .map_or_else(|| connect::describe_servers(config), str::to_owned);
+        let tell = if is_target {
+            Session::report_lost_target_brokers
+        } else {
+            Session::report_lost_brokers
+        };
+        Ok(ClusterConnection {
+            label,
+            _notices: Rc::new(tell(session, admin.cluster())),
+            admin,
+        })
     }
 
     pub(super) fn cluster_id(&self) -> String {
-        self.admin.cluster().metadata().cluster_id.clone().unwrap_or_default()
+        self.admin
+            .cluster()
+            .metadata()
+            .cluster_id
+            .clone()
+            .unwrap_or_default()
     }
 
     /// Looks up a topic. Returns it with a partial description that identifies it, or `None`.
-    pub(super) async fn find(&self, name: &str) -> Result<Option<(Topic, Description)>, ClientError> {
-        let found = match self.admin.describe_topics(&[name.to_owned()]).await.remove(name).transpose() {
+    pub(super) async fn find(
+        &self,
+        name: &str,
+    ) -> Result<Option<(Topic, Description)>, ClientError> {
+        let found = match self
+            .admin
+            .describe_topics(&[name.to_owned()])
+            .await
+            .remove(name)
+            .transpose()
+        {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => None,
             found => found?,
         };
         Ok(found.map(|found| {
-            let topic =
-                Topic { admin: self.admin.clone(), name: found.name, id: found.topic_id, partitions: found.partitions.len() as i32 };
+            let topic = Topic {
+                admin: self.admin.clone(),
+                name: found.name,
+                id: found.topic_id,
+                partitions: found.partitions.len() as i32,
+            };
             // Use the minimum, because a partition has extra replicas during a reassignment.
-            let replicas = found.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1);
-            let description = Description { replication_factor: replicas as i16, ..self.identify(&topic) };
+            let replicas = found
+                .partitions
+                .iter()
+                .map(|partition| partition.replicas.len())
+                .min()
+                .unwrap_or(1);
+            let description = Description {
+                replication_factor: replicas as i16,
+                ..self.identify(&topic)
+            };
             (topic, description)
         }))
     }
 
     pub(super) fn identify(&self, topic: &Topic) -> Description {
-        let topic_id = if topic.id.is_zero() { String::new() } else { topic.id.to_string() };
-        Description { topic: topic.name.clone(), topic_id, cluster_id: self.cluster_id(), ..Description::default() }
+        let topic_id = if topic.id.is_zero() {
+            String::new()
+        } else {
+            topic.id.to_string()
+        };
+        Description {
+            topic: topic.name.clone(),
+            topic_id,
+            cluster_id: self.cluster_id(),
+            ..Description::default()
+        }
     }
 
     pub(super) async fn configs(&self, topic: &str) -> anyhow::Result<Vec<ConfigEntry>> {
-        let described = self.admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await.into_values().next();
-        Ok(described.transpose().with_context(|| format!("cannot read the configs of topic '{topic}'"))?.unwrap_or_default())
+        let described = self
+            .admin
+            .describe_configs(&[ConfigResource::topic(topic)], None, false, false)
+            .await
+            .into_values()
+            .next();
+        Ok(described
+            .transpose()
+            .with_context(|| format!("cannot read the configs of topic '{topic}'"))?
+            .unwrap_or_default())
     }
 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use ottla_admin_tools::config_values::Configs;
 use ottla_cli::exit::Failure;
-use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
+use ottla_client::admin::{
+    AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic,
+};
 use ottla_client::{ApiError, ClientError};
 use ottla_record_tools::relay::{Description, JournalMeta, RetryBackoff, Topic, TopicSink};
 use ottla_wire::internal::Collect;
@@ -25,9 +27,19 @@ pub(super) struct PlannedTopic {
     pub(super) values: Configs,
 }
 
-async fn request(side: &ClusterConnection, topic: &NewTopic, only_validates: bool) -> Result<CreatedTopic, ClientError> {
-    let results = side.admin.create_topics(std::slice::from_ref(topic), only_validates).await;
-    results.into_values().next().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
+async fn request(
+    side: &ClusterConnection,
+    topic: &NewTopic,
+    only_validates: bool,
+) -> Result<CreatedTopic, ClientError> {
+    let results = side
+        .admin
+        .create_topics(std::slice::from_ref(topic), only_validates)
+        .await;
+    results
+        .into_values()
+        .next()
+        .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
 }
 
 impl PlannedTopic {
@@ -40,39 +52,87 @@ impl PlannedTopic {
     ) -> anyhow::Result<PlannedTopic> {
         let refused = || format!("cannot create topic '{name}'");
         let values = |created: CreatedTopic| {
-            let unknown = Failure::new(format!("the cluster did not return the configs that topic '{name}' would have"));
-            let unknown = unknown.advise("this requires Kafka 2.4, and permission to describe the topic's configs");
-            created.configs.as_deref().map(ottla_admin_tools::config_values::values).filter(|values| !values.is_empty()).ok_or(unknown)
+            let unknown = Failure::new(format!(
+                "the cluster did not return the configs that topic '{name}' would have"
+            ));
+            let unknown = unknown
+                .advise("this requires Kafka 2.4, and permission to describe the topic's configs");
+            created
+                .configs
+                .as_deref()
+                .map(ottla_admin_tools::config_values::values)
+                .filter(|values| !values.is_empty())
+                .ok_or(unknown)
         };
         let num_partitions = Some(source.partitions.len().try_into()?);
-        let mut topic = NewTopic { name: name.to_owned(), num_partitions, replication_factor: replicas, ..NewTopic::default() };
+        let mut topic = NewTopic {
+            name: name.to_owned(),
+            num_partitions,
+            replication_factor: replicas,
+            ..NewTopic::default()
+        };
         let plain = match request(side, &topic, true).await {
             // The cluster's default replication factor exceeds its number of brokers.
             Err(error) if replicas.is_none() && error.is(ErrorCode::InvalidReplicationFactor) => {
-                request(side, &NewTopic { replication_factor: Some(1), ..topic.clone() }, true).await
+                request(
+                    side,
+                    &NewTopic {
+                        replication_factor: Some(1),
+                        ..topic.clone()
+                    },
+                    true,
+                )
+                .await
             }
             plain => plain,
         };
         let plain = plain.with_context(refused)?;
-        let brokers = side.admin.cluster().metadata().brokers.len().try_into().unwrap_or(i16::MAX);
-        let replicas = replicas.unwrap_or_else(|| source.replication_factor.min(brokers).max(plain.replication_factor.unwrap_or(1)));
+        let brokers = side
+            .admin
+            .cluster()
+            .metadata()
+            .brokers
+            .len()
+            .try_into()
+            .unwrap_or(i16::MAX);
+        let replicas = replicas.unwrap_or_else(|| {
+            source
+                .replication_factor
+                .min(brokers)
+                .max(plain.replication_factor.unwrap_or(1))
+        });
         let (set, left_out) = configs::new_topic_configs(source, given, &values(plain)?, replicas);
         (topic.configs, topic.replication_factor) = (set, Some(replicas));
         let values = values(request(side, &topic, true).await.with_context(refused)?)?;
-        Ok(PlannedTopic { topic, left_out, values })
+        Ok(PlannedTopic {
+            topic,
+            left_out,
+            values,
+        })
     }
 
     pub(super) async fn create(&self, side: &ClusterConnection) -> anyhow::Result<Topic> {
         let name = self.topic.name.clone();
         let id = match request(side, &self.topic, false).await {
             Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {
-                return Err(Failure::new(format!("topic '{name}' was created after the copy was planned"))
-                    .advise("run the command again to make a new plan")
-                    .into());
+                return Err(Failure::new(format!(
+                    "topic '{name}' was created after the copy was planned"
+                ))
+                .advise("run the command again to make a new plan")
+                .into());
             }
-            created => created.with_context(|| format!("cannot create topic '{name}'"))?.topic_id,
+            created => {
+                created
+                    .with_context(|| format!("cannot create topic '{name}'"))?
+                    .topic_id
+            }
         };
-        Ok(Topic { admin: side.admin.clone(), name, id, partitions: self.topic.num_partitions.unwrap_or(0) })
+        Ok(Topic {
+            admin: side.admin.clone(),
+            name,
+            id,
+            partitions: self.topic.num_partitions.unwrap_or(0),
+        })
     }
 }
 
@@ -80,7 +140,11 @@ impl PlannedTopic {
 /// profile's guard checks, and the first that needs write permission.
 pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Result<JournalMeta> {
     let cluster = side.admin.cluster();
-    let request = InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
+    let request = InitProducerIdRequest {
+        transactional_id: None,
+        transaction_timeout_ms: i32::MAX,
+        ..Default::default()
+    };
     let mut attempts = cluster.attempts("initProducerId");
     loop {
         let answer = cluster.send_to_any(&request).await;
@@ -97,26 +161,55 @@ pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Resul
     }
 }
 
-async fn alter(topic: &Topic, values: impl Iterator<Item = (String, Option<String>)>) -> anyhow::Result<()> {
+async fn alter(
+    topic: &Topic,
+    values: impl Iterator<Item = (String, Option<String>)>,
+) -> anyhow::Result<()> {
     let operation = |(name, value): (String, Option<String>)| AlterConfigOp {
         name,
-        type_: if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete },
+        type_: if value.is_some() {
+            AlterConfigOpType::Set
+        } else {
+            AlterConfigOpType::Delete
+        },
         value,
     };
-    let changes = BTreeMap::from([(ConfigResource::topic(&topic.name), values.map(operation).collect())]);
-    let mut results = topic.admin.incremental_alter_configs(&changes, false).await.into_values();
-    results.try_for_each(|result| result).with_context(|| format!("cannot change the configs of topic '{}'", topic.name))
+    let changes = BTreeMap::from([(
+        ConfigResource::topic(&topic.name),
+        values.map(operation).collect(),
+    )]);
+    let mut results = topic
+        .admin
+        .incremental_alter_configs(&changes, false)
+        .await
+        .into_values();
+    results
+        .try_for_each(|result| result)
+        .with_context(|| format!("cannot change the configs of topic '{}'", topic.name))
 }
 
 /// Applies temporary config overrides, and waits until every leader has them. `own` holds the
 /// topic's existing overrides, for [`restore_configs`].
-pub(super) async fn override_configs(sink: &mut TopicSink, temporary: &Configs, own: &Configs) -> anyhow::Result<()> {
+pub(super) async fn override_configs(
+    sink: &mut TopicSink,
+    temporary: &Configs,
+    own: &Configs,
+) -> anyhow::Result<()> {
     let mut notes = sink.journal.notes().clone();
     for name in temporary.keys() {
-        notes.changed_configs.entry(name.clone()).or_insert_with(|| own.get(name).cloned());
+        notes
+            .changed_configs
+            .entry(name.clone())
+            .or_insert_with(|| own.get(name).cloned());
     }
     sink.journal.write_meta(notes)?;
-    alter(&sink.topic, temporary.iter().map(|(name, value)| (name.clone(), Some(value.clone())))).await?;
+    alter(
+        &sink.topic,
+        temporary
+            .iter()
+            .map(|(name, value)| (name.clone(), Some(value.clone()))),
+    )
+    .await?;
     let mut backoff = RetryBackoff::new(&sink.topic);
     while let Err(error) = check_leaders(&sink.topic, temporary).await {
         backoff.pause(error).await?;
@@ -126,7 +219,9 @@ pub(super) async fn override_configs(sink: &mut TopicSink, temporary: &Configs, 
 
 async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
     topic.refresh().await?;
-    let leaders: Vec<(i32, i32)> = (0..topic.partitions).map(|partition| topic.leader(partition)).collect::<anyhow::Result<_>>()?;
+    let leaders: Vec<(i32, i32)> = (0..topic.partitions)
+        .map(|partition| topic.leader(partition))
+        .collect::<anyhow::Result<_>>()?;
     let leaders: BTreeSet<i32> = leaders.into_iter().map(|(leader, _)| leader).collect_set();
     let resource = DescribeConfigsResource {
         resource_type: ConfigResourceType::Topic as i8,
@@ -134,12 +229,33 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
         configuration_keys: Some(wanted.keys().cloned().collect()),
         ..Default::default()
     };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let request = DescribeConfigsRequest {
+        resources: vec![resource],
+        ..Default::default()
+    };
     for leader in leaders {
-        let found = topic.admin.cluster().send_to(leader, &request).await?.results.into_iter().flat_map(|result| result.configs);
-        if found.filter(|config| config.value.is_some() && config.value.as_ref() == wanted.get(&config.name)).count() < wanted.len() {
-            let text = format!("broker {leader} does not have the new configs of topic '{}'", topic.name);
-            return Err(ClientError::from(ApiError::new(ErrorCode::RequestTimedOut, Some(text))).into());
+        let found = topic
+            .admin
+            .cluster()
+            .send_to(leader, &request)
+            .await?
+            .results
+            .into_iter()
+            .flat_map(|result| result.configs);
+        if found
+            .filter(|config| {
+                config.value.is_some() && config.value.as_ref() == wanted.get(&config.name)
+            })
+            .count()
+            < wanted.len()
+        {
+            let text = format!(
+                "broker {leader} does not have the new configs of topic '{}'",
+                topic.name
+            );
+            return Err(
+                ClientError::from(ApiError::new(ErrorCode::RequestTimedOut, Some(text))).into(),
+            );
         }
     }
     Ok(())
@@ -151,6 +267,10 @@ pub(super) async fn restore_configs(sink: &mut TopicSink) -> anyhow::Result<()> 
     if notes.changed_configs.is_empty() {
         return Ok(());
     }
-    alter(&sink.topic, std::mem::take(&mut notes.changed_configs).into_iter()).await?;
+    alter(
+        &sink.topic,
+        std::mem::take(&mut notes.changed_configs).into_iter(),
+    )
+    .await?;
     sink.journal.write_meta(notes)
 }

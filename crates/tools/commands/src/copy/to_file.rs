@@ -13,23 +13,50 @@ use super::origin::CopySource;
 use super::plan::Plan;
 use super::running::{self, LazySignals, Outcome};
 
-pub(super) fn plan_copy(options: &Options, origin: &CopySource, path: &Path) -> anyhow::Result<(Plan, FileSink)> {
+pub(super) fn plan_copy(
+    options: &Options,
+    origin: &CopySource,
+    path: &Path,
+) -> anyhow::Result<(Plan, FileSink)> {
     let sink = FileSink::open(path, &origin.description, options.has("overwrite"))?;
-    let mut plan = origin.plan(options, &|partition| sink.position(partition).map(|position| (position, position)))?;
+    let mut plan = origin.plan(options, &|partition| {
+        sink.position(partition)
+            .map(|position| (position, position))
+    })?;
     // A file may start after the topic's log start offset only with `--from`.
-    let begins_later =
-        |(partition, extent): (i32, &PartitionRange)| Some((partition, sink.start(partition).filter(|start| *start > extent.start)?));
-    if let Some((partition, start)) = (0..).zip(&origin.description.partitions).find_map(begins_later) {
-        let text = format!("{} begins partition {partition} at offset {start}, and earlier records cannot be added", path.display());
-        return Err(Failure::new(text).advise("use the --from that created the file, or another file name").into());
+    let begins_later = |(partition, extent): (i32, &PartitionRange)| {
+        Some((
+            partition,
+            sink.start(partition)
+                .filter(|start| *start > extent.start)?,
+        ))
+    };
+    if let Some((partition, start)) = (0..)
+        .zip(&origin.description.partitions)
+        .find_map(begins_later)
+    {
+        let text = format!(
+            "{} begins partition {partition} at offset {start}, and earlier records cannot be \
+             added",
+            path.display()
+        );
+        return Err(Failure::new(text)
+            .advise("use the --from that created the file, or another file name")
+            .into());
     }
     let state = match (path.exists(), options.has("overwrite")) {
         (false, _) => "new",
         (true, false) => "to be extended",
         (true, true) => "to be replaced",
     };
-    plan.target = (format!("file {}, {state}", path.display()), json!({"file": path.to_string_lossy(), "created": !path.exists()}));
-    (plan.configs, plan.groups) = (origin.description.configs.clone(), origin.description.groups.clone());
+    plan.target = (
+        format!("file {}, {state}", path.display()),
+        json!({"file": path.to_string_lossy(), "created": !path.exists()}),
+    );
+    (plan.configs, plan.groups) = (
+        origin.description.configs.clone(),
+        origin.description.groups.clone(),
+    );
     Ok((plan, sink))
 }
 
@@ -41,9 +68,25 @@ pub(super) async fn copy(
     signals: &mut LazySignals,
 ) -> anyhow::Result<Outcome> {
     sink.begin(&origin.description)?;
-    let backoff = RetryBackoff::new(origin.topic.as_ref().context("only a topic can be copied into a file")?);
-    match running::run(session, plan, &mut origin.source, Sink::File(&mut sink), backoff, signals.listen()?).await? {
-        Ok(tally) => sink.finish(&origin.description).map(|()| Outcome::Copied(tally, Exit::SUCCESS)),
+    let backoff = RetryBackoff::new(
+        origin
+            .topic
+            .as_ref()
+            .context("only a topic can be copied into a file")?,
+    );
+    match running::run(
+        session,
+        plan,
+        &mut origin.source,
+        Sink::File(&mut sink),
+        backoff,
+        signals.listen()?,
+    )
+    .await?
+    {
+        Ok(tally) => sink
+            .finish(&origin.description)
+            .map(|()| Outcome::Copied(tally, Exit::SUCCESS)),
         Err(exit) => Ok(Outcome::Interrupted(exit)),
     }
 }

@@ -6,7 +6,9 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::group_tools::other_group::{self, all_offsets};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_dash, print_json, printable, text};
+use ottla_cli::output::{
+    Elide, Format, Table, TableCell, number, or_dash, print_json, printable, text,
+};
 use ottla_cli::session::Session;
 use serde_json::json;
 
@@ -20,24 +22,55 @@ pub(super) async fn copy(
     (source, target): (&str, &str),
     topic: Option<&str>,
 ) -> anyhow::Result<Exit> {
-    let offsets = other_group::offsets(session, options, &side.admin, source, topic.as_slice()).await?;
-    if let Some(reason) = groups::find_active(&side.admin, &[target.to_owned()]).await.remove(target) {
-        return Err(Failure::new(format!("cannot set the offsets of group '{target}': {reason}")).into());
+    let offsets =
+        other_group::offsets(session, options, &side.admin, source, topic.as_slice()).await?;
+    if let Some(reason) = groups::find_active(&side.admin, &[target.to_owned()])
+        .await
+        .remove(target)
+    {
+        return Err(Failure::new(format!(
+            "cannot set the offsets of group '{target}': {reason}"
+        ))
+        .into());
     }
     let before = all_offsets(&side.admin, target).await?;
-    let rows: Vec<_> =
-        offsets.iter().map(|(partition, new)| (partition, before.get(partition).map(|old| old.offset), new.offset)).collect();
+    let rows: Vec<_> = offsets
+        .iter()
+        .map(|(partition, new)| {
+            (
+                partition,
+                before.get(partition).map(|old| old.offset),
+                new.offset,
+            )
+        })
+        .collect();
     let is_dry = options.has("dry-run");
-    if let Some((partition, ..)) = rows.iter().find(|(_, old, new)| old.is_some_and(|old| old != *new))
+    if let Some((partition, ..)) = rows
+        .iter()
+        .find(|(_, old, new)| old.is_some_and(|old| old != *new))
         && !options.has("overwrite-offsets")
     {
-        let failure = Failure::new(format!("group '{target}' already has an offset for {partition}"));
-        return Err(failure.advise("add --overwrite-offsets to replace it, and --dry-run to compare first").into());
+        let failure = Failure::new(format!(
+            "group '{target}' already has an offset for {partition}"
+        ));
+        return Err(failure
+            .advise("add --overwrite-offsets to replace it, and --dry-run to compare first")
+            .into());
     }
     if session.format() != Format::Json {
-        let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION"), number("OLD-OFFSET"), number("NEW-OFFSET")]);
+        let mut table = Table::new([
+            text("TOPIC").cut(Elide::Middle),
+            number("PARTITION"),
+            number("OLD-OFFSET"),
+            number("NEW-OFFSET"),
+        ]);
         for (partition, old, new) in &rows {
-            table.row([TableCell::from(&partition.topic), partition.partition.into(), or_dash(old).into(), new.into()]);
+            table.row([
+                TableCell::from(&partition.topic),
+                partition.partition.into(),
+                or_dash(old).into(),
+                new.into(),
+            ]);
         }
         // Ignore a closed stdout, which would otherwise exit with success before copying.
         let _ = table.print(session).and_then(|()| session.out.flush());
@@ -47,17 +80,29 @@ pub(super) async fn copy(
             return Ok(Exit::FAILURE);
         }
         let set = groups::set_offsets(&side.admin, target, &offsets).await;
-        set.map_err(|reason| Failure::new(format!("cannot set the offsets of group '{target}': {reason}")))?;
+        set.map_err(|reason| {
+            Failure::new(format!(
+                "cannot set the offsets of group '{target}': {reason}"
+            ))
+        })?;
     }
     if session.format() == Format::Json {
         let rows =
             rows.iter().map(|(it, old, new)| json!({"topic": it.topic, "partition": it.partition, "oldOffset": old, "newOffset": new}));
         let offsets: Vec<_> = rows.collect();
-        print_json(session, &json!({"dryRun": is_dry, "source": {"group": source}, "target": {"group": target}, "offsets": offsets}))?;
+        print_json(
+            session,
+            &json!({"dryRun": is_dry, "source": {"group": source}, "target": {"group": target}, "offsets": offsets}),
+        )?;
     } else if is_dry {
         writeln!(session.out, "This was a dry run, and nothing was changed.")?;
     } else {
-        writeln!(session.out, "Copied {} to group '{}'.", pluralize(rows.len(), "offset"), printable(target))?;
+        writeln!(
+            session.out,
+            "Copied {} to group '{}'.",
+            pluralize(rows.len(), "offset"),
+            printable(target)
+        )?;
     }
     Ok(Exit::SUCCESS)
 }

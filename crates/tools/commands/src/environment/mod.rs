@@ -44,7 +44,12 @@ const LISTENER_CONFIGS: [&str; 7] = [
 ];
 
 pub(super) fn command() -> Command {
-    let file = |name: &'static str, id: &'static str| Arg::new(id).value_name(name).required(true).value_hint(ValueHint::FilePath);
+    let file = |name: &'static str, id: &'static str| {
+        Arg::new(id)
+            .value_name(name)
+            .required(true)
+            .value_hint(ValueHint::FilePath)
+    };
     Command::new("environment")
         .about("Convert container environment variables to server.properties")
         .arg(file("DEFAULTS", "defaults").help("Properties file with default values"))
@@ -52,14 +57,25 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
-    let (defaults, file) = (words[0].to_string_lossy().into_owned(), words[1].to_string_lossy().into_owned());
+    let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
+    let (defaults, file) = (
+        words[0].to_string_lossy().into_owned(),
+        words[1].to_string_lossy().into_owned(),
+    );
     let environment = session.variables().clone();
     let variables = ContainerEnv(&environment);
     let mut defaults = connect::properties_file(session, &defaults)?;
     let is_bitnamis = !Path::new(&file).exists();
-    let file = [file, bitnami::properties_file(variables)].into_iter().find(|file| Path::new(file).exists());
-    let mounted = with_newer_names(file.map(|file| connect::properties_file(session, &file)).transpose()?.unwrap_or_default());
+    let file = [file, bitnami::properties_file(variables)]
+        .into_iter()
+        .find(|file| Path::new(file).exists());
+    let mounted = with_newer_names(
+        file.map(|file| connect::properties_file(session, &file))
+            .transpose()?
+            .unwrap_or_default(),
+    );
 
     let mut set = properties_from_env(&property_variables(&environment, &mounted), |path| {
         std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
@@ -67,17 +83,34 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     set.extend(bitnami::run_value_commands(variables)?);
     let mut set = with_newer_names(set);
     volumes::choose(session, &mut defaults, &mounted, is_bitnamis, &mut set);
-    let node = resolve_providers(&merge_properties(defaults.clone(), mounted.clone(), set.clone()));
+    let node = resolve_providers(&merge_properties(
+        defaults.clone(),
+        mounted.clone(),
+        set.clone(),
+    ));
     let mut set = names::restore_listener_names(set, &node)?;
-    bitnami::configure_security(session, variables, &names::listeners(&node), &mounted, &mut set)?;
+    bitnami::configure_security(
+        session,
+        variables,
+        &names::listeners(&node),
+        &mounted,
+        &mut set,
+    )?;
 
     let given = resolve_providers(&mounted.clone().into_iter().chain(set.clone()).collect());
     if cluster::has_other_nodes(&given, variables).map_err(Error::msg)? {
         defaults.retain(|name, _| !cluster::is_for_sole_node(name));
     }
     let all = merge_properties(defaults, mounted, set);
-    cluster::check_zookeeper(session, &given, volumes::is_formatted(&resolve_providers(&all)))?;
-    for (name, value) in all.into_iter().filter(|(name, _)| !name.starts_with("zookeeper.")) {
+    cluster::check_zookeeper(
+        session,
+        &given,
+        volumes::is_formatted(&resolve_providers(&all)),
+    )?;
+    for (name, value) in all
+        .into_iter()
+        .filter(|(name, _)| !name.starts_with("zookeeper."))
+    {
         writeln!(session.out, "{name}={}", escape_value(&value))?;
     }
     Ok(Exit::SUCCESS)
@@ -94,10 +127,14 @@ fn resolve_providers(properties: &Properties) -> Properties {
 fn property_variables(environment: &Properties, mounted: &Properties) -> Properties {
     let is_referred_to = |variable: &str| {
         let end = format!(":{variable}}}");
-        mounted.values().chain(environment.values()).any(|value| value.contains(&end))
+        mounted
+            .values()
+            .chain(environment.values())
+            .any(|value| value.contains(&end))
     };
     let is_property = |variable: &str| {
-        variables::property(variable).is_some_and(|name| variables::is_known(&name) || !is_referred_to(variable))
+        variables::property(variable)
+            .is_some_and(|name| variables::is_known(&name) || !is_referred_to(variable))
             && !bitnami::is_special_variable(variable)
     };
     environment
@@ -118,10 +155,22 @@ fn properties_from_env(
         if let Some(name) = variables::property_from_file(variable) {
             all.insert(name, secret(value)?);
         } else if let Some(name) = variables::property(variable) {
-            let is_about_security =
-                ["ssl.", "sasl.", "authorizer.", "protocol.map", "super.users", ".acl."].iter().any(|it| name.contains(it));
-            let twin = variable.strip_prefix("KAFKA_CFG_").map(|rest| format!("KAFKA_{rest}"));
-            if let Some(twin) = twin.filter(|twin| is_about_security && variables.get(twin).is_some_and(|other| other != value)) {
+            let is_about_security = [
+                "ssl.",
+                "sasl.",
+                "authorizer.",
+                "protocol.map",
+                "super.users",
+                ".acl.",
+            ]
+            .iter()
+            .any(|it| name.contains(it));
+            let twin = variable
+                .strip_prefix("KAFKA_CFG_")
+                .map(|rest| format!("KAFKA_{rest}"));
+            if let Some(twin) = twin.filter(|twin| {
+                is_about_security && variables.get(twin).is_some_and(|other| other != value)
+            }) {
                 bail!("{variable} and {twin} give {name} different values; remove one of them");
             }
             all.entry(name).or_insert_with(|| written_to_a_file(value));
@@ -133,7 +182,10 @@ fn properties_from_env(
         }
         for owner in [store, key] {
             if let Some(name) = all.remove(&format!("{owner}.credentials")) {
-                all.insert(format!("{owner}.password"), secret(&format!("{SECRETS_DIR}/{name}"))?);
+                all.insert(
+                    format!("{owner}.password"),
+                    secret(&format!("{SECRETS_DIR}/{name}"))?,
+                );
             }
         }
     }
@@ -143,8 +195,13 @@ fn properties_from_env(
 /// Emulates Kafka's image, which round-trips values through a properties file: single backslashes
 /// are dropped, and line breaks (common in YAML) become spaces.
 fn written_to_a_file(value: &str) -> String {
-    let line: Vec<&str> = value.lines().map(|line| line.trim().trim_end_matches('\\')).collect();
-    let read = properties::parse(&format!("value={}", line.join(" "))).ok().and_then(|mut all| all.remove("value"));
+    let line: Vec<&str> = value
+        .lines()
+        .map(|line| line.trim().trim_end_matches('\\'))
+        .collect();
+    let read = properties::parse(&format!("value={}", line.join(" ")))
+        .ok()
+        .and_then(|mut all| all.remove("value"));
     read.unwrap_or_else(|| value.to_owned())
 }
 
@@ -173,12 +230,16 @@ fn merge_properties(
         }
     }
     if let Some(node) = all.get("node.id").filter(|_| !says_where)
-        && let Some((_, address)) = all.get("controller.quorum.voters").and_then(|voters| voters.split_once('@'))
+        && let Some((_, address)) = all
+            .get("controller.quorum.voters")
+            .and_then(|voters| voters.split_once('@'))
     {
         let voters = format!("{node}@{address}");
         all.insert("controller.quorum.voters".to_owned(), voters);
     }
-    let is_controller_only = all.get("process.roles").is_some_and(|roles| roles.trim() == "controller");
+    let is_controller_only = all
+        .get("process.roles")
+        .is_some_and(|roles| roles.trim() == "controller");
     if !is_controller_only && !all.contains_key("listeners") {
         let listeners = match all.get("advertised.listeners") {
             Some(advertised) => bind_all_interfaces(advertised),
@@ -195,11 +256,18 @@ fn bind_all_interfaces(advertised: &str) -> String {
         (Some((name, _)), Some((_, port))) => format!("{}://0.0.0.0:{port}", name.trim()),
         _ => text.to_owned(),
     };
-    advertised.split(',').map(listener).collect::<Vec<_>>().join(",")
+    advertised
+        .split(',')
+        .map(listener)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn escape_value(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
+    value
+        .replace('\\', "\\\\")
+        .replace('\n', "\\n")
+        .replace('\r', "\\r")
 }
 
 #[cfg(test)]
@@ -207,14 +275,20 @@ mod tests {
     use super::*;
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     fn defaults() -> BTreeMap<String, String> {
         map(&[
             ("node.id", "1"),
             ("process.roles", "broker,controller"),
-            ("listeners", "PLAINTEXT://0.0.0.0:9092,CONTROLLER://localhost:9093"),
+            (
+                "listeners",
+                "PLAINTEXT://0.0.0.0:9092,CONTROLLER://localhost:9093",
+            ),
             ("advertised.listeners", "PLAINTEXT://localhost:9092"),
             ("controller.listener.names", "CONTROLLER"),
             ("controller.quorum.voters", "1@localhost:9093"),
@@ -224,20 +298,50 @@ mod tests {
 
     #[test]
     fn variables_override_the_file_which_overrides_defaults() {
-        let file = map(&[("num.partitions", "2"), ("log.dir", "/old"), ("background.threads", "3")]);
-        let all = merge_properties(defaults(), file, map(&[("num.partitions", "5"), ("node.id", "7")]));
-        assert_eq!((&*all["num.partitions"], &*all["background.threads"], &*all["log.dirs"]), ("5", "3", "/old"));
+        let file = map(&[
+            ("num.partitions", "2"),
+            ("log.dir", "/old"),
+            ("background.threads", "3"),
+        ]);
+        let all = merge_properties(
+            defaults(),
+            file,
+            map(&[("num.partitions", "5"), ("node.id", "7")]),
+        );
+        assert_eq!(
+            (
+                &*all["num.partitions"],
+                &*all["background.threads"],
+                &*all["log.dirs"]
+            ),
+            ("5", "3", "/old")
+        );
         assert_eq!(all["controller.quorum.voters"], "7@localhost:9093");
     }
 
     #[test]
     fn custom_listeners_disable_the_default_listeners() {
-        let advertised = map(&[("advertised.listeners", "IN://kafka:29092,OUT://localhost:9092"), ("broker.id", "4")]);
+        let advertised = map(&[
+            (
+                "advertised.listeners",
+                "IN://kafka:29092,OUT://localhost:9092",
+            ),
+            ("broker.id", "4"),
+        ]);
         let all = merge_properties(defaults(), BTreeMap::new(), advertised);
         assert_eq!(all["listeners"], "IN://0.0.0.0:29092,OUT://0.0.0.0:9092");
-        assert!(["process.roles", "controller.quorum.voters", "broker.id"].iter().all(|name| !all.contains_key(*name)), "{all:?}");
+        assert!(
+            ["process.roles", "controller.quorum.voters", "broker.id"]
+                .iter()
+                .all(|name| !all.contains_key(*name)),
+            "{all:?}"
+        );
         assert_eq!(all["node.id"], "4");
-        let controller = merge_properties(defaults(), BTreeMap::new(), map(&[("process.roles", "controller")]));
+        let controller = merge_properties(
+            defaults(),
+            BTreeMap::new(),
+            map(&[("process.roles", "controller")]),
+        );
         assert_eq!(controller.get("listeners"), None);
     }
 
@@ -258,12 +362,20 @@ mod tests {
             ("ssl.key.password", "</etc/kafka/secrets/key>"),
             ("ssl.truststore.password", "</run/secrets/trust>"),
         ]);
-        assert_eq!(properties_from_env(&variables, read).expect("readable"), expected);
+        assert_eq!(
+            properties_from_env(&variables, read).expect("readable"),
+            expected
+        );
     }
 
     #[test]
     fn variables_are_unescaped_like_properties_files() {
-        for (value, read) in [("x\\\\d", "x\\d"), ("a=b;\n  c \\\n  d\n", "a=b; c  d"), (" 7 ", "7"), ("", "")] {
+        for (value, read) in [
+            ("x\\\\d", "x\\d"),
+            ("a=b;\n  c \\\n  d\n", "a=b; c  d"),
+            (" 7 ", "7"),
+            ("", ""),
+        ] {
             assert_eq!(written_to_a_file(value), read, "{value:?}");
         }
         assert_eq!(escape_value("x\\d"), "x\\\\d");

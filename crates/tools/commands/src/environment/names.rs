@@ -20,19 +20,40 @@ pub(super) struct Listener {
 
 pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
     let list = |name: &str| -> Vec<String> {
-        let items = properties.get(name).into_iter().flat_map(|list| list.split(','));
-        items.map(|item| item.trim().to_lowercase()).filter(|item| !item.is_empty()).collect()
+        let items = properties
+            .get(name)
+            .into_iter()
+            .flat_map(|list| list.split(','));
+        items
+            .map(|item| item.trim().to_lowercase())
+            .filter(|item| !item.is_empty())
+            .collect()
     };
-    let (controllers, protocols) = (list("controller.listener.names"), list("listener.security.protocol.map"));
-    let inter_broker = [list("inter.broker.listener.name"), list("security.inter.broker.protocol")].concat();
-    let mut names: Vec<String> = list("listeners").iter().filter_map(|listener| Some(listener.split_once("://")?.0.to_owned())).collect();
+    let (controllers, protocols) = (
+        list("controller.listener.names"),
+        list("listener.security.protocol.map"),
+    );
+    let inter_broker = [
+        list("inter.broker.listener.name"),
+        list("security.inter.broker.protocol"),
+    ]
+    .concat();
+    let mut names: Vec<String> = list("listeners")
+        .iter()
+        .filter_map(|listener| Some(listener.split_once("://")?.0.to_owned()))
+        .collect();
     names.extend(controllers.iter().cloned());
     names.shared_sort();
     names.dedup();
     let listener = |name: String| {
-        let mapped = protocols.iter().filter_map(|pair| pair.rsplit_once(':')).find(|(listener, _)| listener.trim() == name);
+        let mapped = protocols
+            .iter()
+            .filter_map(|pair| pair.rsplit_once(':'))
+            .find(|(listener, _)| listener.trim() == name);
         Listener {
-            protocol: mapped.map_or(name.as_str(), |(_, protocol)| protocol.trim()).to_uppercase(),
+            protocol: mapped
+                .map_or(name.as_str(), |(_, protocol)| protocol.trim())
+                .to_uppercase(),
             is_for_controllers: controllers.contains(&name),
             is_for_brokers: inter_broker.first() == Some(&name),
             name,
@@ -43,18 +64,31 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
 
 /// Restores listener and mechanism names in properties derived from variables. `node` has all of
 /// the node's properties. Nodes share variables, so other nodes' listeners count too.
-pub(super) fn restore_listener_names(set: Properties, node: &Properties) -> anyhow::Result<Properties> {
-    let mapped = node.get("listener.security.protocol.map").into_iter().flat_map(|map| map.split(','));
+pub(super) fn restore_listener_names(
+    set: Properties,
+    node: &Properties,
+) -> anyhow::Result<Properties> {
+    let mapped = node
+        .get("listener.security.protocol.map")
+        .into_iter()
+        .flat_map(|map| map.split(','));
     let mapped = mapped.filter_map(|pair| Some(pair.rsplit_once(':')?.0.trim().to_lowercase()));
-    let listeners: Vec<String> = listeners(node).into_iter().map(|listener| listener.name).chain(mapped).collect();
+    let listeners: Vec<String> = listeners(node)
+        .into_iter()
+        .map(|listener| listener.name)
+        .chain(mapped)
+        .collect();
     let mut all = Properties::new();
     for (name, value) in set {
         if let Some(whole) = restore_name(&name, &listeners).filter(|whole| *whole != name) {
             all.entry(whole).or_insert(value);
-        } else if let Some(stem) =
-            name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| restore_name(it, &listeners))
+        } else if let Some(stem) = name
+            .strip_suffix(".file")
+            .filter(|_| !variables::is_known(&name))
+            .and_then(|it| restore_name(it, &listeners))
         {
-            let text = std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
+            let text =
+                std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
             all.insert(stem, text.trim_end_matches(['\r', '\n']).to_owned());
         } else {
             all.insert(name, value);
@@ -65,13 +99,24 @@ pub(super) fn restore_listener_names(set: Properties, node: &Properties) -> anyh
 
 /// Restores the listener name in a property name, choosing the longest listener that matches.
 fn restore_name(name: &str, listeners: &[String]) -> Option<String> {
-    let written = name.strip_prefix("listener.name.")?.replace(".scram.sha.", ".scram-sha-");
-    let is_setting =
-        |whole: &str| variables::is_known(whole) || variables::strip_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file");
+    let written = name
+        .strip_prefix("listener.name.")?
+        .replace(".scram.sha.", ".scram-sha-");
+    let is_setting = |whole: &str| {
+        variables::is_known(whole)
+            || variables::strip_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file")
+    };
     let of = |listener: &String| {
         let spellings = [listener.clone(), listener.replace(['_', '-'], ".")];
-        let rest = spellings.iter().find_map(|spelling| written.strip_prefix(spelling.as_str())?.strip_prefix('.'))?;
-        Some((listener.len(), format!("listener.name.{listener}.{rest}"))).filter(|(_, whole)| is_setting(whole))
+        let rest = spellings
+            .iter()
+            .find_map(|spelling| written.strip_prefix(spelling.as_str())?.strip_prefix('.'))?;
+        Some((listener.len(), format!("listener.name.{listener}.{rest}")))
+            .filter(|(_, whole)| is_setting(whole))
     };
-    listeners.iter().filter_map(of).max().map(|(_, whole)| whole)
+    listeners
+        .iter()
+        .filter_map(of)
+        .max()
+        .map(|(_, whole)| whole)
 }

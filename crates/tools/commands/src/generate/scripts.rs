@@ -6,7 +6,8 @@
 
 use crate::TOOLS;
 
-const SCRIPT_HEADER: &str = "Completions for ottla and for Kafka's tools. Made by `ottla completion`.";
+const SCRIPT_HEADER: &str =
+    "Completions for ottla and for Kafka's tools. Made by `ottla completion`.";
 
 /// The script for bash 3.2 and later. It does not need the bash-completion package.
 const BASH: &str = r#"# @HEAD@
@@ -148,11 +149,20 @@ Register-ArgumentCompleter -Native -CommandName '@PROGRAMS@'.Split(' ') -ScriptB
 "#;
 
 /// Each shell with its file in `completions/`, and the template of its script.
-pub(super) const SHELLS: [(&str, &str, &str); 4] =
-    [("bash", "ottla.bash", BASH), ("zsh", "_ottla", ZSH), ("fish", "ottla.fish", FISH), ("powershell", "_ottla.ps1", POWERSHELL)];
+pub(super) const SHELLS: [(&str, &str, &str); 4] = [
+    ("bash", "ottla.bash", BASH),
+    ("zsh", "_ottla", ZSH),
+    ("fish", "ottla.fish", FISH),
+    ("powershell", "_ottla.ps1", POWERSHELL),
+];
 
 /// Returns the script for one of the templates in [`SHELLS`].
 pub(super) fn script(pattern: &str) -> String {
-    let tools: Vec<String> = TOOLS.iter().map(|tool| format!("{0} {0}.sh", tool.name)).collect();
-    pattern.replace("@HEAD@", SCRIPT_HEADER).replace("@PROGRAMS@", &format!("ottla {}", tools.join(" ")))
+    let tools: Vec<String> = TOOLS
+        .iter()
+        .map(|tool| format!("{0} {0}.sh", tool.name))
+        .collect();
+    pattern
+        .replace("@HEAD@", SCRIPT_HEADER)
+        .replace("@PROGRAMS@", &format!("ottla {}", tools.join(" ")))
 }

@@ -10,8 +10,17 @@ pub fn repeat_flags(options: &Options, names: &[&str]) -> String {
     let mut flags = String::new();
     for (name, value) in options.occurrences(names) {
         // The command may be run in another directory.
-        let path = std::path::absolute(value).ok().filter(|_| name == "command-config");
-        flags += &format!(" --{name} {}", shell_word(path.as_deref().and_then(|path| path.to_str()).unwrap_or(value)));
+        let path = std::path::absolute(value)
+            .ok()
+            .filter(|_| name == "command-config");
+        flags += &format!(
+            " --{name} {}",
+            shell_word(
+                path.as_deref()
+                    .and_then(|path| path.to_str())
+                    .unwrap_or(value)
+            )
+        );
     }
     flags
 }
@@ -23,8 +32,19 @@ pub fn complete_advice(mut advice: &str, connection: &str) -> (String, Vec<Strin
         text.extend([before, "'"]);
         advice = rest;
         // A controller may suggest a kafka-* tool, which need not be installed under that name.
-        if let Some((words, after)) = rest.strip_prefix("ottla ").or(rest.strip_prefix("kafka-")).and_then(|it| it.split_once('\'')) {
-            let command = format!("ottla {words}{}", if words.ends_with("--help") { "" } else { connection });
+        if let Some((words, after)) = rest
+            .strip_prefix("ottla ")
+            .or(rest.strip_prefix("kafka-"))
+            .and_then(|it| it.split_once('\''))
+        {
+            let command = format!(
+                "ottla {words}{}",
+                if words.ends_with("--help") {
+                    ""
+                } else {
+                    connection
+                }
+            );
             text.extend([command.as_str(), "'"]);
             commands.push(command);
             advice = after;

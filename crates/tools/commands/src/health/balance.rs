@@ -5,15 +5,21 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use ottla_admin_tools::moves::disks::clamp_size;
-use ottla_balance::{Cluster, Directory, LoadMetric, Partition, PartitionName, Plan, PlanScope, Reason, StoredReplica};
+use ottla_balance::{
+    Cluster, Directory, LoadMetric, Partition, PartitionName, Plan, PlanScope, Reason,
+    StoredReplica,
+};
 use serde_json::Value;
 
 use super::facts::{Broker, Disk, Snapshot};
 use super::report::{AffectedItems, BALANCE_CHECK, Check, Status};
 
-const REBALANCE_HINT: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
-const BALANCER_HINT: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";
-const LEADERS_ONLY_HINT: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
+const REBALANCE_HINT: &str =
+    "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
+const BALANCER_HINT: &str =
+    "'ottla cluster balancer status' says when the balancer mends that, or why not";
+const LEADERS_ONLY_HINT: &str =
+    "run 'ottla cluster rebalance --leaders-only', which copies nothing";
 /// A smaller imbalance of bytes is not worth an operator's attention.
 const MIN_SKEW_BYTES: u64 = 100 << 20;
 
@@ -26,21 +32,33 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     let mut check = Check::new(BALANCE_CHECK);
     add_balancer(&mut check, &facts.balancer);
     if let Some(reason) = skip_reason(facts) {
-        return Some(Check { applies: false, summary: format!("not checked while {reason}"), ..check });
+        return Some(Check {
+            applies: false,
+            summary: format!("not checked while {reason}"),
+            ..check
+        });
     }
     // Other checks report this missing data too, so it does not change the exit code.
     check.skip(facts.unlisted_topics.as_ref());
     for broker in facts.brokers.values() {
-        if let Broker::Running { disks: Err(gap), .. } = broker {
+        if let Broker::Running {
+            disks: Err(gap), ..
+        } = broker
+        {
             check.skip(Some(gap));
         }
     }
     if check.gaps.is_empty() {
         let known = check.findings.len();
-        add_findings(&mut check, &ottla_balance::plan(&planner_input(facts), &PlanScope::skew_detection_only()));
+        add_findings(
+            &mut check,
+            &ottla_balance::plan(&planner_input(facts), &PlanScope::skew_detection_only()),
+        );
         // Do not suggest `rebalance`, which would move topics that the balancer excludes.
         if facts.balancer["mode"] == "balance" {
-            check.findings[known..].iter_mut().for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
+            check.findings[known..]
+                .iter_mut()
+                .for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
         }
     }
     check.summary = "no move would make it much more even".to_owned();
@@ -50,14 +68,35 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
 /// Warns if the controller's balancer is replacing lost replicas or not working as expected.
 fn add_balancer(check: &mut Check, status: &Value) {
     let mut healing = AffectedItems::new("partition");
-    for one in status["moving"].as_array().into_iter().flatten().filter(|it| it["reason"] == "brokerDown" || it["reason"] == "diskFailed") {
-        healing.add(format_args!("{}-{}", one["topic"].as_str().unwrap_or_default(), one["partition"]));
+    for one in status["moving"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|it| it["reason"] == "brokerDown" || it["reason"] == "diskFailed")
+    {
+        healing.add(format_args!(
+            "{}-{}",
+            one["topic"].as_str().unwrap_or_default(),
+            one["partition"]
+        ));
     }
     let advice = "'ottla cluster balancer status' shows the progress";
-    check.list(Status::Warning, "balancerHealing", healing, "being copied to replace lost replicas", advice);
+    check.list(
+        Status::Warning,
+        "balancerHealing",
+        healing,
+        "being copied to replace lost replicas",
+        advice,
+    );
     // The state names one problem at most, and none while other partitions are moving.
-    for it in status["unmended"].as_array().into_iter().flatten().filter(|it| it["cause"] == "diskLimit" && status["mode"] != "advise") {
-        let [message, advice, shown] = [&it["message"], &it["advice"], &status["message"]].map(|text| text.as_str().unwrap_or_default());
+    for it in status["unmended"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|it| it["cause"] == "diskLimit" && status["mode"] != "advise")
+    {
+        let [message, advice, shown] = [&it["message"], &it["advice"], &status["message"]]
+            .map(|text| text.as_str().unwrap_or_default());
         if !shown.contains(message) {
             check.warn("balancerBlocked", message.to_owned(), advice);
         }
@@ -69,20 +108,48 @@ fn add_balancer(check: &mut Check, status: &Value) {
         Some("paused") => "balancerPaused",
         _ => return,
     };
-    let message = status["message"].as_str().unwrap_or_default().trim_end_matches('.').replacen("The ", "the ", 1);
-    check.warn(kind, message, status["advice"].as_str().unwrap_or("'ottla cluster balancer status' says more"));
+    let message = status["message"]
+        .as_str()
+        .unwrap_or_default()
+        .trim_end_matches('.')
+        .replacen("The ", "the ", 1);
+    check.warn(
+        kind,
+        message,
+        status["advice"]
+            .as_str()
+            .unwrap_or("'ottla cluster balancer status' says more"),
+    );
 }
 
 /// Returns why the current load is not representative. Other checks report these conditions.
 fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
-    let disks = facts.brokers.values().filter_map(|it| if let Broker::Running { disks, .. } = it { disks.as_ref().ok() } else { None });
-    let is_shifting = disks.flatten().flat_map(|disk| &disk.topics).flat_map(|topic| &topic.partitions).any(|it| it.is_future_key);
-    if facts.partitions().any(|(_, partition)| partition.replica_nodes.iter().any(|id| !facts.is_responding(*id))) {
+    let disks = facts.brokers.values().filter_map(|it| {
+        if let Broker::Running { disks, .. } = it {
+            disks.as_ref().ok()
+        } else {
+            None
+        }
+    });
+    let is_shifting = disks
+        .flatten()
+        .flat_map(|disk| &disk.topics)
+        .flat_map(|topic| &topic.partitions)
+        .any(|it| it.is_future_key);
+    if facts.partitions().any(|(_, partition)| {
+        partition
+            .replica_nodes
+            .iter()
+            .any(|id| !facts.is_responding(*id))
+    }) {
         Some("a broker is down")
     } else if is_shifting || facts.adding.as_ref().is_ok_and(|adding| !adding.is_empty()) {
         Some("partitions are being moved")
     } else {
-        facts.partitions().any(|(_, it)| facts.in_sync(it).count() < it.replica_nodes.len()).then_some("replicas are out of sync")
+        facts
+            .partitions()
+            .any(|(_, it)| facts.in_sync(it).count() < it.replica_nodes.len())
+            .then_some("replicas are out of sync")
     }
 }
 
@@ -93,7 +160,10 @@ fn planner_input(facts: &Snapshot) -> Cluster {
     for topic in &facts.topics {
         let name: Arc<str> = topic.name.as_str().into();
         partitions.extend(topic.partitions.iter().map(|it| Partition {
-            name: PartitionName { topic: Arc::clone(&name), partition: it.partition_index },
+            name: PartitionName {
+                topic: Arc::clone(&name),
+                partition: it.partition_index,
+            },
             replicas: it.replica_nodes.clone(),
             leader: Some(it.leader_id).filter(|id| *id >= 0),
             isr: it.isr_nodes.clone(),
@@ -102,38 +172,89 @@ fn planner_input(facts: &Snapshot) -> Cluster {
     }
     let mut cluster = Cluster::new(partitions);
     for (id, broker) in &facts.brokers {
-        let Broker::Running { disks: Ok(disks), .. } = broker else { continue };
+        let Broker::Running {
+            disks: Ok(disks), ..
+        } = broker
+        else {
+            continue;
+        };
         let directories = Some(disks.iter().map(|disk| directory(&cluster, disk)).collect());
-        cluster.add(*id, ottla_balance::Broker { rack: facts.racks.get(id).cloned(), is_running: true, is_cordoned: false, directories });
+        cluster.add(
+            *id,
+            ottla_balance::Broker {
+                rack: facts.racks.get(id).cloned(),
+                is_running: true,
+                is_cordoned: false,
+                directories,
+            },
+        );
     }
     cluster
 }
 
 fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
     let mut replicas = Vec::new();
-    for (topic, it) in disk.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
-        let stored = |partition| StoredReplica { partition, size: clamp_size(it.partition_size), is_future: false };
-        replicas.extend(cluster.position(&topic.name, it.partition_index).map(stored));
+    for (topic, it) in disk
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+    {
+        let stored = |partition| StoredReplica {
+            partition,
+            size: clamp_size(it.partition_size),
+            is_future: false,
+        };
+        replicas.extend(
+            cluster
+                .position(&topic.name, it.partition_index)
+                .map(stored),
+        );
     }
-    let space = u64::try_from(disk.total_bytes).ok().zip(u64::try_from(disk.usable_bytes).ok());
-    Directory { path: disk.path.clone(), space, is_offline: disk.is_offline, is_cordoned: disk.is_cordoned, replicas }
+    let space = u64::try_from(disk.total_bytes)
+        .ok()
+        .zip(u64::try_from(disk.usable_bytes).ok());
+    Directory {
+        path: disk.path.clone(),
+        space,
+        is_offline: disk.is_offline,
+        is_cordoned: disk.is_cordoned,
+        replicas,
+    }
 }
 
 fn add_findings(check: &mut Check, plan: &Plan) {
-    let (mut racks, mut full, mut lopsided) = (AffectedItems::new("partition"), BTreeSet::new(), BTreeMap::<i32, u64>::new());
+    let (mut racks, mut full, mut lopsided) = (
+        AffectedItems::new("partition"),
+        BTreeSet::new(),
+        BTreeMap::<i32, u64>::new(),
+    );
     for one in &plan.moves {
         match one.reason {
             Reason::Racks => racks.add(format_args!("{}", one.name)),
             Reason::VolumeFull(id) => _ = full.insert(id),
-            Reason::Skew(LoadMetric::Directories) => one.copies.iter().for_each(|it| *lopsided.entry(it.broker).or_default() += one.size),
+            Reason::Skew(LoadMetric::Directories) => one
+                .copies
+                .iter()
+                .for_each(|it| *lopsided.entry(it.broker).or_default() += one.size),
             _ => {}
         }
     }
-    check.list(Status::Warning, "rackSkew", racks, "unevenly spread over the racks", REBALANCE_HINT);
+    check.list(
+        Status::Warning,
+        "rackSkew",
+        racks,
+        "unevenly spread over the racks",
+        REBALANCE_HINT,
+    );
     let copies_nothing = plan.moves.iter().all(|it| it.copies.is_empty());
-    for (measure, kind) in [(LoadMetric::Leaders, "leaderSkew"), (LoadMetric::Bytes, "byteSkew"), (LoadMetric::Replicas, "replicaSkew")] {
+    for (measure, kind) in [
+        (LoadMetric::Leaders, "leaderSkew"),
+        (LoadMetric::Bytes, "byteSkew"),
+        (LoadMetric::Replicas, "replicaSkew"),
+    ] {
         // Omit replica skew if byte skew was reported: they usually coincide and have the same fix.
-        if measure == LoadMetric::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew") {
+        if measure == LoadMetric::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew")
+        {
             continue;
         }
         let ((mean, brokers), mut items) = (plan.skewed(measure), AffectedItems::new("broker"));
@@ -145,30 +266,62 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             items.add(format_args!(
                 "{} ({})",
                 share.broker,
-                if measure == LoadMetric::Bytes { HumanBytes(load).to_string() } else { load.to_string() }
+                if measure == LoadMetric::Bytes {
+                    HumanBytes(load).to_string()
+                } else {
+                    load.to_string()
+                }
             ));
         }
         let mean = if measure == LoadMetric::Bytes {
             HumanBytes(mean as u64).to_string()
         } else {
-            let (count, noun) = (((mean * 10.0).round() / 10.0).to_string(), measure.to_string());
-            format!("{count} {}", if count == "1" { noun.trim_end_matches('s') } else { &noun })
+            let (count, noun) = (
+                ((mean * 10.0).round() / 10.0).to_string(),
+                measure.to_string(),
+            );
+            format!(
+                "{count} {}",
+                if count == "1" {
+                    noun.trim_end_matches('s')
+                } else {
+                    &noun
+                }
+            )
         };
         check.list(
             Status::Warning,
             kind,
             items,
             &format!("far from the mean of {mean}"),
-            if copies_nothing { LEADERS_ONLY_HINT } else { REBALANCE_HINT },
+            if copies_nothing {
+                LEADERS_ONLY_HINT
+            } else {
+                REBALANCE_HINT
+            },
         );
     }
-    let lopsided = lopsided.into_iter().filter(|(_, bytes)| *bytes >= MIN_SKEW_BYTES).map(|(id, _)| id).collect();
+    let lopsided = lopsided
+        .into_iter()
+        .filter(|(_, bytes)| *bytes >= MIN_SKEW_BYTES)
+        .map(|(id, _)| id)
+        .collect();
     for (kind, brokers, state) in [
-        ("volumeSkew", full, "with a volume over 80 % full while others have room"),
-        ("directorySkew", lopsided, "with a directory that fills beside an emptier one"),
+        (
+            "volumeSkew",
+            full,
+            "with a volume over 80 % full while others have room",
+        ),
+        (
+            "directorySkew",
+            lopsided,
+            "with a directory that fills beside an emptier one",
+        ),
     ] {
         let mut items = AffectedItems::new("broker");
-        brokers.into_iter().for_each(|id| items.add(format_args!("{id}")));
+        brokers
+            .into_iter()
+            .for_each(|id| items.add(format_args!("{id}")));
         check.list(Status::Warning, kind, items, state, REBALANCE_HINT);
     }
 }

@@ -19,19 +19,53 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     let mut check = Check::new("bucket");
     let mut refusing = AffectedItems::new("broker");
     for (id, report) in facts.tiers.iter().filter(|(_, report)| report.refused > 0) {
-        refusing.add(format_args!("{id} ({})", pluralize_with_commas(report.refused, "partition")));
+        refusing.add(format_args!(
+            "{id} ({})",
+            pluralize_with_commas(report.refused, "partition")
+        ));
     }
-    let advice = "restart each with the other brokers' settings for tiered storage, or move those replicas away";
-    check.list(Status::Problem, "tieredPartitionRefused", refusing, "refusing tiered partitions", advice);
-    let advice = "their consumers wait; bring the store or the object back, or delete its records; see 'ottla delete-records --help'";
-    with_cause(&mut check, facts, |it| it.unreadable.as_ref(), Status::Problem, ["remoteReadFailing", "unreadable", advice]);
+    let advice = "restart each with the other brokers' settings for tiered storage, or move those \
+                  replicas away";
+    check.list(
+        Status::Problem,
+        "tieredPartitionRefused",
+        refusing,
+        "refusing tiered partitions",
+        advice,
+    );
+    let advice = "their consumers wait; bring the store or the object back, or delete its records; \
+                  see 'ottla delete-records --help'";
+    with_cause(
+        &mut check,
+        facts,
+        |it| it.unreadable.as_ref(),
+        Status::Problem,
+        ["remoteReadFailing", "unreadable", advice],
+    );
     let advice = "the disks keep what is not uploaded, and may fill; the broker's log has more";
-    for (id, problem) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.problem.as_ref()?))) {
+    for (id, problem) in facts
+        .tiers
+        .iter()
+        .filter_map(|(id, report)| Some((id, report.problem.as_ref()?)))
+    {
         check.fail("bucketUnusable", format!("broker {id}: {problem}"), advice);
     }
-    with_cause(&mut check, facts, |it| it.problem.as_ref(), Status::Warning, ["tieringFailing", "held up", advice]);
-    let advice = "look for an open transaction, a slow store, or a low remote.log.manager.copy.max.bytes.per.second";
-    check.list(Status::Warning, "uploadsBehind", late_uploads(facts), "behind with uploads", advice);
+    with_cause(
+        &mut check,
+        facts,
+        |it| it.problem.as_ref(),
+        Status::Warning,
+        ["tieringFailing", "held up", advice],
+    );
+    let advice = "look for an open transaction, a slow store, or a low \
+                  remote.log.manager.copy.max.bytes.per.second";
+    check.list(
+        Status::Warning,
+        "uploadsBehind",
+        late_uploads(facts),
+        "behind with uploads",
+        advice,
+    );
     let backup = check_backups(&mut check, facts);
     list_unrestorable_topics(&mut check, facts);
     for broker in facts.brokers.values() {
@@ -41,9 +75,16 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     }
     check.skip(facts.unlisted_topics.as_ref());
     check.skip(facts.unlisted_uploads.as_ref());
-    let pending = facts.uploads.iter().map(|it| it.pending.unsigned_abs()).fold(0, u64::saturating_add);
-    check.summary =
-        format!("{} of {} not uploaded yet{backup}", pluralize_with_commas(pending, "record"), pluralize(facts.uploads.len(), "partition"));
+    let pending = facts
+        .uploads
+        .iter()
+        .map(|it| it.pending.unsigned_abs())
+        .fold(0, u64::saturating_add);
+    check.summary = format!(
+        "{} of {} not uploaded yet{backup}",
+        pluralize_with_commas(pending, "record"),
+        pluralize(facts.uploads.len(), "partition")
+    );
     check
 }
 
@@ -55,12 +96,22 @@ fn with_cause(
     severity: Status,
     texts: [&'static str; 3],
 ) {
-    let ([kind, state, advice], mut items, mut first) = (texts, AffectedItems::new("replica"), None);
+    let ([kind, state, advice], mut items, mut first) =
+        (texts, AffectedItems::new("replica"), None);
     for (id, report) in &facts.tiers {
-        for (name, it) in report.partitions.iter().filter(|(_, it)| cause(it).is_some()) {
-            let pending =
-                it.sizes.filter(|_| it.stalled_ms > 0).map(|sizes| format!(" ({} not uploaded)", HumanBytes(sizes.pending_bytes)));
-            items.add(format_args!("{name} on broker {id}{}", pending.unwrap_or_default()));
+        for (name, it) in report
+            .partitions
+            .iter()
+            .filter(|(_, it)| cause(it).is_some())
+        {
+            let pending = it
+                .sizes
+                .filter(|_| it.stalled_ms > 0)
+                .map(|sizes| format!(" ({} not uploaded)", HumanBytes(sizes.pending_bytes)));
+            items.add(format_args!(
+                "{name} on broker {id}{}",
+                pending.unwrap_or_default()
+            ));
             first = first.or(cause(it));
         }
     }
@@ -72,14 +123,37 @@ fn with_cause(
 
 fn late_uploads(facts: &Snapshot) -> AffectedItems {
     let mut items = AffectedItems::new("partition");
-    for (name, it) in facts.tiers.values().flat_map(|report| &report.partitions).filter(|(_, it)| it.stalled_ms >= MAX_UPLOAD_DELAY_MS) {
-        items.add(format_args!("{name} ({}, for {} min)", HumanBytes(it.sizes.unwrap_or_default().pending_bytes), it.stalled_ms / 60_000));
+    for (name, it) in facts
+        .tiers
+        .values()
+        .flat_map(|report| &report.partitions)
+        .filter(|(_, it)| it.stalled_ms >= MAX_UPLOAD_DELAY_MS)
+    {
+        items.add(format_args!(
+            "{name} ({}, for {} min)",
+            HumanBytes(it.sizes.unwrap_or_default().pending_bytes),
+            it.stalled_ms / 60_000
+        ));
     }
-    for upload in facts.uploads.iter().filter(|it| !facts.tiers.contains_key(&it.leader)) {
-        let Upload { partition, local_bytes, local, pending, segment_bytes, .. } = upload;
+    for upload in facts
+        .uploads
+        .iter()
+        .filter(|it| !facts.tiers.contains_key(&it.leader))
+    {
+        let Upload {
+            partition,
+            local_bytes,
+            local,
+            pending,
+            segment_bytes,
+            ..
+        } = upload;
         let bytes = (*local_bytes as f64 * *pending as f64 / (*local).max(1) as f64) as i64;
         if bytes > segment_bytes.saturating_mul(MAX_PENDING_SEGMENTS) {
-            items.add(format_args!("{partition} (about {})", HumanBytes(bytes.unsigned_abs())));
+            items.add(format_args!(
+                "{partition} (about {})",
+                HumanBytes(bytes.unsigned_abs())
+            ));
         }
     }
     items
@@ -88,47 +162,89 @@ fn late_uploads(facts: &Snapshot) -> AffectedItems {
 /// Adds findings about backups, and returns the suffix for the check's summary.
 fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
     let mut oldest_s = None;
-    for (id, backup) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.backup.as_ref()?))) {
+    for (id, backup) in facts
+        .tiers
+        .iter()
+        .filter_map(|(id, report)| Some((id, report.backup.as_ref()?)))
+    {
         let behind_s = backup.behind_ms / 1000;
         oldest_s = oldest_s.max(Some(behind_s));
-        if backup.problem.is_some() || backup.behind_ms > backup.interval_ms.saturating_add(MAX_UPLOAD_DELAY_MS) {
-            let cause = backup.problem.as_deref().unwrap_or("its round has not ended, or an open transaction holds a partition back");
+        if backup.problem.is_some()
+            || backup.behind_ms > backup.interval_ms.saturating_add(MAX_UPLOAD_DELAY_MS)
+        {
+            let cause = backup.problem.as_deref().unwrap_or(
+                "its round has not ended, or an open transaction holds a partition back",
+            );
             let advice = "a restore would lack the changes since then; the broker's log has more";
-            check.warn("backupBehind", format!("the backup of broker {id} is {behind_s} s behind: {cause}"), advice);
+            check.warn(
+                "backupBehind",
+                format!("the backup of broker {id} is {behind_s} s behind: {cause}"),
+                advice,
+            );
         }
     }
     let mut without = AffectedItems::new("broker");
     for (id, broker) in facts.brokers.iter().filter(|_| oldest_s.is_some()) {
-        if matches!(broker, Broker::Running { disks: Ok(_), .. }) && facts.tiers.get(id).is_none_or(|report| report.backup.is_none()) {
+        if matches!(broker, Broker::Running { disks: Ok(_), .. })
+            && facts
+                .tiers
+                .get(id)
+                .is_none_or(|report| report.backup.is_none())
+        {
             without.add(format_args!("{id}"));
         }
     }
-    let advice = "a restore would lack the groups and compacted partitions that they lead; run ottla there with remote.backup.enable=true";
-    check.list(Status::Warning, "backupMissing", without, "without backups", advice);
-    oldest_s.map(|seconds| format!("; the backup is {seconds} s old")).unwrap_or_default()
+    let advice = "a restore would lack the groups and compacted partitions that they lead; run \
+                  ottla there with remote.backup.enable=true";
+    check.list(
+        Status::Warning,
+        "backupMissing",
+        without,
+        "without backups",
+        advice,
+    );
+    oldest_s
+        .map(|seconds| format!("; the backup is {seconds} s old"))
+        .unwrap_or_default()
 }
 
 /// Names the topics whose records a restore would not bring back.
 fn list_unrestorable_topics(check: &mut Check, facts: &Snapshot) {
     for reason in Unrestorable::ALL {
         let (severity, cause, advice) = match reason {
-            Unrestorable::NotTiered => {
-                (Status::Warning, "neither tiered nor compacted", "set remote.storage.enable=true on each, or false to accept the loss")
-            }
+            Unrestorable::NotTiered => (
+                Status::Warning,
+                "neither tiered nor compacted",
+                "set remote.storage.enable=true on each, or false to accept the loss",
+            ),
             Unrestorable::Secret => (
                 Status::Warning,
                 "treated as secret",
-                "encrypt the bucket (rsm.config.encryption.*), or list only topics with secrets in remote.backup.secret.topics",
+                "encrypt the bucket (rsm.config.encryption.*), or list only topics with secrets in \
+                 remote.backup.secret.topics",
             ),
-            Unrestorable::Draining => {
-                (Status::Warning, "leaving tiered storage", "the backup begins once the leader's disk has the records")
-            }
-            Unrestorable::Excluded => {
-                (Status::Ok, "excluded by topic config", "to include one, set remote.storage.enable=true and remote.log.copy.disable=false")
-            }
+            Unrestorable::Draining => (
+                Status::Warning,
+                "leaving tiered storage",
+                "the backup begins once the leader's disk has the records",
+            ),
+            Unrestorable::Excluded => (
+                Status::Ok,
+                "excluded by topic config",
+                "to include one, set remote.storage.enable=true and remote.log.copy.disable=false",
+            ),
         };
         let reported = facts.tiers.values().flat_map(|report| &report.unrestorable);
-        let topics: BTreeSet<String> = reported.filter(|(_, it)| **it == reason).map(|(topic, _)| topic.clone()).collect();
-        check.advise(severity, reason.name(), Vec::from_iter(topics), &format!("that a restore would not bring back ({cause})"), advice);
+        let topics: BTreeSet<String> = reported
+            .filter(|(_, it)| **it == reason)
+            .map(|(topic, _)| topic.clone())
+            .collect();
+        check.advise(
+            severity,
+            reason.name(),
+            Vec::from_iter(topics),
+            &format!("that a restore would not bring back ({cause})"),
+            advice,
+        );
     }
 }

@@ -9,39 +9,66 @@ use super::facts::{Broker, Quorum, Snapshot};
 use super::report::{AffectedItems, Check, Report, Status};
 
 pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
-    let is_unknown = !facts.brokers.contains_key(&node) && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());
+    let is_unknown = !facts.brokers.contains_key(&node)
+        && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());
     let checks = if is_unknown {
         let mut check = Check::new("nodes");
         let advice = "'ottla metadata-quorum describe --replication' lists the ids";
-        check.fail("unknownNode", format!("the cluster has no node {node}"), advice);
+        check.fail(
+            "unknownNode",
+            format!("the cluster has no node {node}"),
+            advice,
+        );
         check.mark_permanent();
         vec![check]
     } else {
         vec![check_quorum(facts, node), check_partitions(facts, node)]
     };
-    Report { cluster_id: facts.cluster_id.clone(), node: Some(node), checks }
+    Report {
+        cluster_id: facts.cluster_id.clone(),
+        node: Some(node),
+        checks,
+    }
 }
 
 fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("quorum");
     // Even a broker-only node needs the quorum to move its partitions' leadership.
     require_leader(&mut check, &facts.quorum);
-    let Quorum::Led(leader) = &facts.quorum else { return check };
+    let Quorum::Led(leader) = &facts.quorum else {
+        return check;
+    };
     let (voters, majority) = (&leader.log.current_voters, leader.majority());
     let is_unreachable = |id: i32| matches!(facts.brokers.get(&id), Some(Broker::Unreachable(_)));
     let others = voters.iter().filter(|voter| voter.replica_id != node);
-    let left = others.filter(|voter| !leader.is_silent(voter) && !leader.lags(voter) && !is_unreachable(voter.replica_id)).count();
-    let outcome = format!("{left} of {} would be left, and it needs {majority}", pluralize(voters.len(), "voter"));
+    let left = others
+        .filter(|voter| {
+            !leader.is_silent(voter) && !leader.lags(voter) && !is_unreachable(voter.replica_id)
+        })
+        .count();
+    let outcome = format!(
+        "{left} of {} would be left, and it needs {majority}",
+        pluralize(voters.len(), "voter")
+    );
     if left >= majority {
         check.summary = outcome;
     } else {
-        let is_lasting = voters.iter().filter(|voter| voter.replica_id != node).count() < majority;
+        let is_lasting = voters
+            .iter()
+            .filter(|voter| voter.replica_id != node)
+            .count()
+            < majority;
         let advice = if is_lasting {
-            "waiting does not help; add controllers until there are three, or stop the node anyway if the cluster may pause"
+            "waiting does not help; add controllers until there are three, or stop the node anyway \
+             if the cluster may pause"
         } else {
             "start the other voters, and wait until they have caught up"
         };
-        check.fail("wouldLoseMajority", format!("it would lose its majority: {outcome}"), advice);
+        check.fail(
+            "wouldLoseMajority",
+            format!("it would lose its majority: {outcome}"),
+            advice,
+        );
         if is_lasting {
             check.mark_permanent();
         }
@@ -56,19 +83,36 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         return check;
     }
     check.skip(facts.unlisted_topics.as_ref());
-    let [mut offline, mut below, mut offline_anyway, mut below_anyway, mut damaged] = ["partition"; 5].map(AffectedItems::new);
+    let [
+        mut offline,
+        mut below,
+        mut offline_anyway,
+        mut below_anyway,
+        mut damaged,
+    ] = ["partition"; 5].map(AffectedItems::new);
     let mut total = 0;
-    for (topic, partition) in facts.partitions().filter(|(_, partition)| partition.isr_nodes.contains(&node)) {
+    for (topic, partition) in facts
+        .partitions()
+        .filter(|(_, partition)| partition.isr_nodes.contains(&node))
+    {
         total += 1;
         let left = facts.in_sync(partition).filter(|id| *id != node).count();
         for id in facts.in_sync(partition).filter(|id| *id != node) {
             // A broker may accept connections but never respond, for example if its disk hangs.
-            if let Some(Broker::Running { disks: Err(gap), .. }) = facts.brokers.get(&id) {
+            if let Some(Broker::Running {
+                disks: Err(gap), ..
+            }) = facts.brokers.get(&id)
+            {
                 check.skip(gap.may_pass.then_some(gap));
             }
         }
         let name = format!("{}-{}", topic.name, partition.partition_index);
-        if left > 0 && !facts.is_damaged(node, &name) && facts.in_sync(partition).all(|id| id == node || facts.is_damaged(id, &name)) {
+        if left > 0
+            && !facts.is_damaged(node, &name)
+            && facts
+                .in_sync(partition)
+                .all(|id| id == node || facts.is_damaged(id, &name))
+        {
             damaged.add(format_args!("{name}"));
         }
         // If all other replicas are already in sync, waiting will not help.
@@ -86,25 +130,70 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         };
         items.add(format_args!("{name}"));
     }
-    let advice = "waiting does not help; add replicas with kafka-reassign-partitions, or stop the node anyway if they may pause and no \
-                  other line objects";
-    check.list(Status::Problem, "wouldGoOffline", offline_anyway, "with no replica to spare would go offline", advice);
+    let advice = "waiting does not help; add replicas with kafka-reassign-partitions, or stop the \
+                  node anyway if they may pause and no other line objects";
+    check.list(
+        Status::Problem,
+        "wouldGoOffline",
+        offline_anyway,
+        "with no replica to spare would go offline",
+        advice,
+    );
     let state = "with no replica to spare would fall below min.insync.replicas";
-    check.list(Status::Problem, "wouldFallBelowMinIsr", below_anyway, state, advice);
+    check.list(
+        Status::Problem,
+        "wouldFallBelowMinIsr",
+        below_anyway,
+        state,
+        advice,
+    );
     check.mark_permanent();
     let advice = "start the other brokers, and wait until their replicas have caught up";
-    check.list(Status::Problem, "wouldGoOffline", offline, "would go offline", advice);
-    check.list(Status::Problem, "wouldFallBelowMinIsr", below, "would fall below min.insync.replicas", advice);
-    let advice = "wait until the other brokers have repaired them from this one; 'ottla health' says how that goes";
-    check.list(Status::Problem, "wouldLeaveDamagedReplicas", damaged, "would have only damaged replicas", advice);
-    check.summary = format!("{} would keep enough replicas in sync", pluralize(total, "partition"));
+    check.list(
+        Status::Problem,
+        "wouldGoOffline",
+        offline,
+        "would go offline",
+        advice,
+    );
+    check.list(
+        Status::Problem,
+        "wouldFallBelowMinIsr",
+        below,
+        "would fall below min.insync.replicas",
+        advice,
+    );
+    let advice = "wait until the other brokers have repaired them from this one; 'ottla health' \
+                  says how that goes";
+    check.list(
+        Status::Problem,
+        "wouldLeaveDamagedReplicas",
+        damaged,
+        "would have only damaged replicas",
+        advice,
+    );
+    check.summary = format!(
+        "{} would keep enough replicas in sync",
+        pluralize(total, "partition")
+    );
     // A reassignment removes a replica only after its replacement is in sync, so it is safe.
-    let is_moving =
-        |topic: &str, index: &i32| facts.adding.as_ref().is_ok_and(|all| all.get(topic).is_some_and(|it| it.contains_key(index)));
-    let moves =
-        facts.partitions().filter(|(topic, it)| it.replica_nodes.contains(&node) && is_moving(&topic.name, &it.partition_index)).count();
+    let is_moving = |topic: &str, index: &i32| {
+        facts
+            .adding
+            .as_ref()
+            .is_ok_and(|all| all.get(topic).is_some_and(|it| it.contains_key(index)))
+    };
+    let moves = facts
+        .partitions()
+        .filter(|(topic, it)| {
+            it.replica_nodes.contains(&node) && is_moving(&topic.name, &it.partition_index)
+        })
+        .count();
     if moves > 0 {
-        check.summary += &format!("; it takes part in {}, which may be delayed or begun again", pluralize(moves, "move"));
+        check.summary += &format!(
+            "; it takes part in {}, which may be delayed or begun again",
+            pluralize(moves, "move")
+        );
     }
     check
 }

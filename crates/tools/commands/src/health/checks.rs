@@ -28,7 +28,8 @@ const DAY_MS: i64 = 86_400_000;
 /// Kafka's default replication factor for internal topics.
 const INTERNAL_REPLICAS: usize = 3;
 
-const RENEW_HINT: &str = "renew each; for those that ottla generated, see 'ottla certificates --help'";
+const RENEW_HINT: &str =
+    "renew each; for those that ottla generated, see 'ottla certificates --help'";
 
 pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     let mut checks = vec![
@@ -48,20 +49,49 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     checks.extend(super::balance::evaluate(facts));
     checks.extend(check_quarantine(facts));
     checks.extend(check_share_groups(facts));
-    Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
+    Report {
+        cluster_id: facts.cluster_id.clone(),
+        node: None,
+        checks,
+    }
 }
 
 /// Builds the report for a cluster with no reachable broker.
 pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
     let mut nodes = Check::new("nodes");
-    let advice = if cause.has_expired { RENEW_HINT } else { "check the address and advertised.listeners, and start the brokers" };
-    nodes.fail("clusterUnreachable", format!("no broker answers: {}", excerpt(&cause.reason)), cause.advice.as_deref().unwrap_or(advice));
+    let advice = if cause.has_expired {
+        RENEW_HINT
+    } else {
+        "check the address and advertised.listeners, and start the brokers"
+    };
+    nodes.fail(
+        "clusterUnreachable",
+        format!("no broker answers: {}", excerpt(&cause.reason)),
+        cause.advice.as_deref().unwrap_or(advice),
+    );
     let mut checks = vec![nodes];
-    let others = ["quorum", "partitions", "disks", "certificates", "transactions", "internal topics"];
-    for name in others.into_iter().take(if node.is_some() { 2 } else { others.len() }) {
-        checks.push(Check { gaps: vec![DataGap::transient("no broker answers")], ..Check::new(name) });
+    let others = [
+        "quorum",
+        "partitions",
+        "disks",
+        "certificates",
+        "transactions",
+        "internal topics",
+    ];
+    for name in others
+        .into_iter()
+        .take(if node.is_some() { 2 } else { others.len() })
+    {
+        checks.push(Check {
+            gaps: vec![DataGap::transient("no broker answers")],
+            ..Check::new(name)
+        });
     }
-    Report { cluster_id: None, node, checks }
+    Report {
+        cluster_id: None,
+        node,
+        checks,
+    }
 }
 
 fn check_nodes(facts: &Snapshot) -> Check {
@@ -81,45 +111,104 @@ fn check_nodes(facts: &Snapshot) -> Check {
         "unreachable",
         "start each, or check the network and its advertised.listeners",
     );
-    if let Some((id, _)) = facts.brokers.iter().find(|(_, broker)| matches!(broker, Broker::Fenced)) {
-        let advice = format!("start each, or read its log; if broker {id} is gone for good, run 'ottla cluster decommission --id {id}'");
+    if let Some((id, _)) = facts
+        .brokers
+        .iter()
+        .find(|(_, broker)| matches!(broker, Broker::Fenced))
+    {
+        let advice = format!(
+            "start each, or read its log; if broker {id} is gone for good, run 'ottla cluster \
+             decommission --id {id}'"
+        );
         check.list(Status::Problem, "brokerFenced", fenced, "fenced", &advice);
     }
     check.skip(facts.unlisted_brokers.as_ref());
-    check.summary = format!("{} running, none fenced", pluralize(facts.brokers.len(), "broker"));
+    check.summary = format!(
+        "{} running, none fenced",
+        pluralize(facts.brokers.len(), "broker")
+    );
     check
 }
 
 fn check_services(facts: &Snapshot) -> Check {
     let mut check = Check::new("services");
-    for ServiceReport { name, state, ends, last_end } in &facts.services {
-        let (ended_ms, cause) = last_end.as_ref().map_or((0, String::new()), |(at_ms, cause)| (*at_ms, excerpt(cause)));
-        let history = format!("has stopped {}, last at {}: {cause}", pluralize(*ends as usize, "time"), utc_text(ended_ms));
+    for ServiceReport {
+        name,
+        state,
+        ends,
+        last_end,
+    } in &facts.services
+    {
+        let (ended_ms, cause) = last_end
+            .as_ref()
+            .map_or((0, String::new()), |(at_ms, cause)| {
+                (*at_ms, excerpt(cause))
+            });
+        let history = format!(
+            "has stopped {}, last at {}: {cause}",
+            pluralize(*ends as usize, "time"),
+            utc_text(ended_ms)
+        );
         match state {
             State::Restarting => {
-                check.fail("serviceDown", format!("{name} is down; it {history}"), "read the node's log; the node keeps starting it");
+                check.fail(
+                    "serviceDown",
+                    format!("{name} is down; it {history}"),
+                    "read the node's log; the node keeps starting it",
+                );
             }
             State::Silent => {
-                check.fail("serviceSilent", format!("{name} does not answer"), "wait: the node replaces its process within a minute");
+                check.fail(
+                    "serviceSilent",
+                    format!("{name} does not answer"),
+                    "wait: the node replaces its process within a minute",
+                );
             }
             State::Running if *ends > 0 && facts.now_ms - ended_ms < DAY_MS => {
-                check.warn("serviceRestarted", format!("{name} runs again, but {history}"), "read the node's log around that time");
+                check.warn(
+                    "serviceRestarted",
+                    format!("{name} runs again, but {history}"),
+                    "read the node's log around that time",
+                );
             }
             State::Running => {}
         }
     }
-    check.summary = format!("{} running", facts.services.iter().map(|service| &*service.name).collect::<Vec<_>>().join(", "));
+    check.summary = format!(
+        "{} running",
+        facts
+            .services
+            .iter()
+            .map(|service| &*service.name)
+            .collect::<Vec<_>>()
+            .join(", ")
+    );
     check
 }
 
 /// Returns `None` unless a share group cannot write to its dead letter queue.
 fn check_share_groups(facts: &Snapshot) -> Option<Check> {
-    let blocked: BTreeMap<&String, &String> = facts.damage.values().flat_map(|it| &it.blocked_groups).collect();
+    let blocked: BTreeMap<&String, &String> = facts
+        .damage
+        .values()
+        .flat_map(|it| &it.blocked_groups)
+        .collect();
     let (mut check, mut groups) = (Check::new(SHARE_GROUPS_CHECK), AffectedItems::new("group"));
-    blocked.keys().for_each(|group| groups.add(format_args!("{group}")));
+    blocked
+        .keys()
+        .for_each(|group| groups.add(format_args!("{group}")));
     let (group, reason) = blocked.first_key_value()?;
-    let advice = format!("repair each queue, or its group stops consuming; for {}, {reason}", excerpt(group));
-    check.list(Status::Problem, "deadLettersBlocked", groups, "unable to write dead letters", &advice);
+    let advice = format!(
+        "repair each queue, or its group stops consuming; for {}, {reason}",
+        excerpt(group)
+    );
+    check.list(
+        Status::Problem,
+        "deadLettersBlocked",
+        groups,
+        "unable to write dead letters",
+        &advice,
+    );
     Some(check)
 }
 
@@ -128,7 +217,8 @@ pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
     match quorum {
         Quorum::Led(_) => {}
         Quorum::Leaderless(reason) => {
-            let advice = "start controllers until a majority runs; until then no partition gets a new leader";
+            let advice = "start controllers until a majority runs; until then no partition gets a \
+                          new leader";
             check.fail("noQuorumLeader", format!("no leader: {reason}"), advice);
         }
         Quorum::Unknown(gap) => check.skip(Some(gap)),
@@ -138,23 +228,47 @@ pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
 fn check_quorum(facts: &Snapshot) -> Check {
     let mut check = Check::new("quorum");
     require_leader(&mut check, &facts.quorum);
-    let Quorum::Led(leader) = &facts.quorum else { return check };
+    let Quorum::Led(leader) = &facts.quorum else {
+        return check;
+    };
     let (mut silent, mut lagging) = (AffectedItems::new("voter"), AffectedItems::new("voter"));
     for voter in &leader.log.current_voters {
         let id = voter.replica_id;
         if voter.last_fetch_timestamp < 0 {
             silent.add(format_args!("{id} (since the election)"));
         } else if leader.is_silent(voter) {
-            silent.add(format_args!("{id} (for {} s)", (leader.now_ms - voter.last_fetch_timestamp) / 1000));
+            silent.add(format_args!(
+                "{id} (for {} s)",
+                (leader.now_ms - voter.last_fetch_timestamp) / 1000
+            ));
         } else if leader.lags(voter) {
-            lagging.add(format_args!("{id} (by {} records)", leader.log.high_watermark.saturating_sub(voter.log_end_offset.max(0))));
+            lagging.add(format_args!(
+                "{id} (by {} records)",
+                leader
+                    .log
+                    .high_watermark
+                    .saturating_sub(voter.log_end_offset.max(0))
+            ));
         }
     }
     let voters = leader.log.current_voters.len();
-    let advice = format!("start each, and stop no other: the quorum needs {} of {voters}", leader.majority());
+    let advice = format!(
+        "start each, and stop no other: the quorum needs {} of {voters}",
+        leader.majority()
+    );
     check.list(Status::Problem, "voterSilent", silent, "silent", &advice);
-    check.list(Status::Problem, "voterLagging", lagging, "behind", "wait; if the lag stays, check the voter's disk and network");
-    check.summary = format!("node {} leads, {} up to date", leader.log.leader_id, pluralize(voters, "voter"));
+    check.list(
+        Status::Problem,
+        "voterLagging",
+        lagging,
+        "behind",
+        "wait; if the lag stays, check the voter's disk and network",
+    );
+    check.summary = format!(
+        "node {} leads, {} up to date",
+        leader.log.leader_id,
+        pluralize(voters, "voter")
+    );
     check
 }
 
@@ -167,14 +281,23 @@ fn check_partitions(facts: &Snapshot) -> Check {
     let mut missing: [BTreeSet<i32>; 3] = Default::default();
     let (mut total, mut moving) = (0, 0);
     for (topic, partition) in facts.partitions() {
-        let adding = facts.adding.as_ref().ok().and_then(|adding| adding.get(&topic.name)?.get(&partition.partition_index));
-        let is_missing = |id: &i32| !facts.in_sync(partition).any(|it| it == *id) && !adding.is_some_and(|adding| adding.contains(id));
+        let adding = facts
+            .adding
+            .as_ref()
+            .ok()
+            .and_then(|adding| adding.get(&topic.name)?.get(&partition.partition_index));
+        let is_missing = |id: &i32| {
+            !facts.in_sync(partition).any(|it| it == *id)
+                && !adding.is_some_and(|adding| adding.contains(id))
+        };
         let effective_min_isr = topic.effective_min_isr(partition);
         total += 1;
         moving += usize::from(adding.is_some());
         let (items, brokers) = if !facts.is_responding(partition.leader_id) {
             (&mut offline, &mut missing[0])
-        } else if effective_min_isr.is_ok_and(|effective_min_isr| facts.in_sync(partition).count() < effective_min_isr) {
+        } else if effective_min_isr
+            .is_ok_and(|effective_min_isr| facts.in_sync(partition).count() < effective_min_isr)
+        {
             (&mut below, &mut missing[1])
         } else if partition.replica_nodes.iter().any(is_missing) {
             check.skip(effective_min_isr.err());
@@ -190,10 +313,26 @@ fn check_partitions(facts: &Snapshot) -> Check {
     let [_, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
     check.list(Status::Problem, "offline", offline, "offline", &advice);
     let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
-    check.list(Status::Problem, "underMinIsr", below, "below min.insync.replicas", &advice);
+    check.list(
+        Status::Problem,
+        "underMinIsr",
+        below,
+        "below min.insync.replicas",
+        &advice,
+    );
     let advice = format!("stop no other broker until the replicas on {of_under} catch up");
-    check.list(Status::Problem, "underReplicated", under, "under-replicated", &advice);
-    let moves = if moving > 0 { format!(", {moving} being moved") } else { String::new() };
+    check.list(
+        Status::Problem,
+        "underReplicated",
+        under,
+        "under-replicated",
+        &advice,
+    );
+    let moves = if moving > 0 {
+        format!(", {moving} being moved")
+    } else {
+        String::new()
+    };
     check.summary = format!("{} in sync{moves}", pluralize(total, "partition"));
     check
 }
@@ -205,16 +344,30 @@ fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
     down.retain(|&id| !facts.is_responding(id));
     if down.is_empty() && !missing.is_empty() {
         return format!(
-            "nobody can read or write them; check the disks of {}. If those are healthy, no replica is eligible, \
-             and only an unclean election helps, which can lose records: {ELECTION}",
+            "nobody can read or write them; check the disks of {}. If those are healthy, no \
+             replica is eligible, and only an unclean election helps, which can lose records: \
+             {ELECTION}",
             format_brokers(missing)
         );
     }
 
-    let advice = format!("nobody can read or write them; bring back {}", format_brokers(&down));
-    let mut leaderless = facts.partitions().filter(|(_, partition)| partition.leader_id < 0);
-    if leaderless.any(|(_, partition)| partition.replica_nodes.iter().any(|&id| facts.is_responding(id))) {
-        format!("{advice}. If that is impossible, elect running replicas, which loses the records that they lack: {ELECTION}")
+    let advice = format!(
+        "nobody can read or write them; bring back {}",
+        format_brokers(&down)
+    );
+    let mut leaderless = facts
+        .partitions()
+        .filter(|(_, partition)| partition.leader_id < 0);
+    if leaderless.any(|(_, partition)| {
+        partition
+            .replica_nodes
+            .iter()
+            .any(|&id| facts.is_responding(id))
+    }) {
+        format!(
+            "{advice}. If that is impossible, elect running replicas, which loses the records that \
+             they lack: {ELECTION}"
+        )
     } else {
         advice
     }
@@ -236,8 +389,15 @@ fn format_brokers(ids: &BTreeSet<i32>) -> String {
 /// Returns why a check that needs every broker is incomplete, if one did not respond.
 fn missing_broker_gap(facts: &Snapshot) -> Option<DataGap> {
     let mut ids = BTreeSet::new();
-    ids.extend(facts.brokers.keys().copied().filter(|id| !facts.is_responding(*id)));
-    (!ids.is_empty()).then(|| DataGap::transient(format!("{} cannot be asked", format_brokers(&ids))))
+    ids.extend(
+        facts
+            .brokers
+            .keys()
+            .copied()
+            .filter(|id| !facts.is_responding(*id)),
+    );
+    (!ids.is_empty())
+        .then(|| DataGap::transient(format!("{} cannot be asked", format_brokers(&ids))))
 }
 
 fn check_disks(facts: &Snapshot) -> Check {
@@ -245,49 +405,112 @@ fn check_disks(facts: &Snapshot) -> Check {
     let [mut offline, mut stalled, mut full, mut nearly_full] = ["disk"; 4].map(AffectedItems::new);
     let (mut total, mut fullest) = (0, 0);
     for (id, broker) in &facts.brokers {
-        let Broker::Running { disks, .. } = broker else { continue };
+        let Broker::Running { disks, .. } = broker else {
+            continue;
+        };
         check.skip(disks.as_ref().err());
         for disk in disks.iter().flatten() {
             total += 1;
             if disk.is_offline {
                 offline.add(format_args!("{} of broker {id}", disk.path));
-            } else if facts.damage.get(id).is_some_and(|report| report.stalled.contains(&disk.path)) {
+            } else if facts
+                .damage
+                .get(id)
+                .is_some_and(|report| report.stalled.contains(&disk.path))
+            {
                 stalled.add(format_args!("{} of broker {id}", disk.path));
             } else if disk.total_bytes <= 0 || disk.usable_bytes < 0 {
-                check.skip(Some(&DataGap::permanent("a broker does not tell its free space, as in Kafka before 3.3")));
+                check.skip(Some(&DataGap::permanent(
+                    "a broker does not tell its free space, as in Kafka before 3.3",
+                )));
             } else {
-                let percent = i128::from(disk.total_bytes - disk.usable_bytes) * 100 / i128::from(disk.total_bytes);
+                let percent = i128::from(disk.total_bytes - disk.usable_bytes) * 100
+                    / i128::from(disk.total_bytes);
                 fullest = percent.max(fullest);
                 if percent >= NEARLY_FULL_PERCENT {
-                    let items = if disk.usable_bytes < FULL_BELOW_BYTES { &mut full } else { &mut nearly_full };
+                    let items = if disk.usable_bytes < FULL_BELOW_BYTES {
+                        &mut full
+                    } else {
+                        &mut nearly_full
+                    };
                     let free = HumanBytes(disk.usable_bytes.unsigned_abs());
-                    items.add(format_args!("{} of broker {id} ({percent} %, {free} free)", disk.path));
+                    items.add(format_args!(
+                        "{} of broker {id} ({percent} %, {free} free)",
+                        disk.path
+                    ));
                 }
             }
         }
     }
-    check.list(Status::Problem, "diskOffline", offline, "offline", "repair or replace each, and restart its broker");
-    check.list(Status::Problem, "diskStalled", stalled, "not answering", "look at each disk; its replicas resume when it responds");
+    check.list(
+        Status::Problem,
+        "diskOffline",
+        offline,
+        "offline",
+        "repair or replace each, and restart its broker",
+    );
+    check.list(
+        Status::Problem,
+        "diskStalled",
+        stalled,
+        "not answering",
+        "look at each disk; its replicas resume when it responds",
+    );
     for (id, damage) in &facts.damage {
         for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
             let (first, more) = (&of_log[0], of_log.len() - 1);
-            let more = if more > 0 { format!(", and {} more in this log", pluralize(more, "range")) } else { String::new() };
-            let advice = first.advice.as_deref().unwrap_or("wait: the broker is repairing it from another replica");
-            check.fail("logDamaged", format!("{} on broker {id}: {}{more}", first.partition, first.description), advice);
+            let more = if more > 0 {
+                format!(", and {} more in this log", pluralize(more, "range"))
+            } else {
+                String::new()
+            };
+            let advice = first
+                .advice
+                .as_deref()
+                .unwrap_or("wait: the broker is repairing it from another replica");
+            check.fail(
+                "logDamaged",
+                format!(
+                    "{} on broker {id}: {}{more}",
+                    first.partition, first.description
+                ),
+                advice,
+            );
         }
     }
-    for (id, damage) in facts.damage.iter().filter(|(_, damage)| damage.damaged.is_empty()) {
+    for (id, damage) in facts
+        .damage
+        .iter()
+        .filter(|(_, damage)| damage.damaged.is_empty())
+    {
         if let Some(latest) = &damage.latest {
-            let counts = format!("{} found and {} repaired since its start", damage.found, damage.repaired);
+            let counts = format!(
+                "{} found and {} repaired since its start",
+                damage.found, damage.repaired
+            );
             let advice = "test that disk; 'ottla cluster scrub' looks for more damage";
-            check.warn("damageFound", format!("broker {id} has met damage within a day ({counts}): {latest}"), advice);
+            check.warn(
+                "damageFound",
+                format!("broker {id} has met damage within a day ({counts}): {latest}"),
+                advice,
+            );
         }
     }
-    let advice = "add space, lower retention or move replicas; 'ottla log-dirs --describe' shows what takes the space";
+    let advice = "add space, lower retention or move replicas; 'ottla log-dirs --describe' shows \
+                  what takes the space";
     check.list(Status::Problem, "diskFull", full, "full", advice);
-    check.list(Status::Warning, "diskNearlyFull", nearly_full, "nearly full", advice);
+    check.list(
+        Status::Warning,
+        "diskNearlyFull",
+        nearly_full,
+        "nearly full",
+        advice,
+    );
     check.skip(missing_broker_gap(facts).as_ref());
-    check.summary = format!("{} online, the fullest at {fullest} %", pluralize(total, "disk"));
+    check.summary = format!(
+        "{} online, the fullest at {fullest} %",
+        pluralize(total, "disk")
+    );
     check
 }
 
@@ -296,33 +519,72 @@ fn check_disks(facts: &Snapshot) -> Check {
 fn check_quarantine(facts: &Snapshot) -> Option<Check> {
     let (mut check, mut large) = (Check::new("quarantine"), AffectedItems::new("disk"));
     for (id, entries) in &facts.quarantine {
-        let Some(Broker::Running { disks, .. }) = facts.brokers.get(id) else { continue };
-        for disk in disks.iter().flatten().filter(|disk| disk.total_bytes > 0 && disk.usable_bytes >= 0) {
-            let on_disk = entries.iter().filter(|it| Path::new(&it.path).parent() == Some(Path::new(&disk.path)));
+        let Some(Broker::Running { disks, .. }) = facts.brokers.get(id) else {
+            continue;
+        };
+        for disk in disks
+            .iter()
+            .flatten()
+            .filter(|disk| disk.total_bytes > 0 && disk.usable_bytes >= 0)
+        {
+            let on_disk = entries
+                .iter()
+                .filter(|it| Path::new(&it.path).parent() == Some(Path::new(&disk.path)));
             let bytes = on_disk.map(|it| it.bytes).fold(0, u64::saturating_add);
-            let [share, used] =
-                [i128::from(bytes), i128::from(disk.total_bytes - disk.usable_bytes)].map(|it| it * 100 / i128::from(disk.total_bytes));
+            let [share, used] = [
+                i128::from(bytes),
+                i128::from(disk.total_bytes - disk.usable_bytes),
+            ]
+            .map(|it| it * 100 / i128::from(disk.total_bytes));
             if share >= QUARANTINE_PERCENT && used >= QUARANTINE_DISK_PERCENT {
-                large.add(format_args!("{} of broker {id} ({}, {share} % of the disk)", disk.path, HumanBytes(bytes)));
+                large.add(format_args!(
+                    "{} of broker {id} ({}, {share} % of the disk)",
+                    disk.path,
+                    HumanBytes(bytes)
+                ));
             }
         }
     }
 
     let (mut names, mut truncated) = (BTreeSet::new(), AffectedItems::new("partition"));
-    for entry in facts.quarantine.values().flatten().filter(|entry| entry.kind == QuarantineEntry::TRUNCATED) {
+    for entry in facts
+        .quarantine
+        .values()
+        .flatten()
+        .filter(|entry| entry.kind == QuarantineEntry::TRUNCATED)
+    {
         if names.insert((&entry.topic, entry.partition)) {
             truncated.add(format_args!("{}-{}", entry.topic, entry.partition));
         }
     }
-    let advice = "the leaders may lack them; find the saved records with 'ottla cluster quarantine list', and either restore them \
-                  (see 'ottla check --help') or purge them";
-    check.list(Status::Warning, "committedRecordsTruncated", truncated, "had committed records truncated", advice);
+    let advice = "the leaders may lack them; find the saved records with 'ottla cluster quarantine \
+                  list', and either restore them (see 'ottla check --help') or purge them";
+    check.list(
+        Status::Warning,
+        "committedRecordsTruncated",
+        truncated,
+        "had committed records truncated",
+        advice,
+    );
 
-    let advice = "review them with 'ottla cluster quarantine list', and free the space with 'ottla cluster quarantine purge'";
-    check.list(Status::Warning, "quarantineLarge", large, "filling up with quarantined logs", advice);
+    let advice = "review them with 'ottla cluster quarantine list', and free the space with 'ottla \
+                  cluster quarantine purge'";
+    check.list(
+        Status::Warning,
+        "quarantineLarge",
+        large,
+        "filling up with quarantined logs",
+        advice,
+    );
     let sizes = facts.quarantine.values().flatten().map(|it| it.bytes);
-    let (count, bytes) = (sizes.clone().count(), HumanBytes(sizes.fold(0, u64::saturating_add)));
-    check.summary = format!("{bytes} in {}; see 'ottla cluster quarantine'", pluralize(count, "log"));
+    let (count, bytes) = (
+        sizes.clone().count(),
+        HumanBytes(sizes.fold(0, u64::saturating_add)),
+    );
+    check.summary = format!(
+        "{bytes} in {}; see 'ottla cluster quarantine'",
+        pluralize(count, "log")
+    );
     (count > 0).then_some(check)
 }
 
@@ -334,32 +596,66 @@ fn check_certificates(facts: &Snapshot) -> Check {
     let mut has_tls = false;
     for (id, broker) in &facts.brokers {
         match broker {
-            Broker::Unreachable(cause) if cause.has_expired => expired.add(format_args!("at broker {id} ({})", cause.reason)),
-            Broker::Running { certificates: Some(certificates), .. } => {
+            Broker::Unreachable(cause) if cause.has_expired => {
+                expired.add(format_args!("at broker {id} ({})", cause.reason))
+            }
+            Broker::Running {
+                certificates: Some(certificates),
+                ..
+            } => {
                 has_tls = true;
                 check.skip(certificates.as_ref().err());
                 for it in certificates.iter().flatten() {
-                    let owner = if it.store == "peer" { format!("of broker {id}") } else { format!("in this client's {}", it.store) };
-                    owners.entry((it.not_after_ms, it.subject.as_str())).or_insert(owner);
+                    let owner = if it.store == "peer" {
+                        format!("of broker {id}")
+                    } else {
+                        format!("in this client's {}", it.store)
+                    };
+                    owners
+                        .entry((it.not_after_ms, it.subject.as_str()))
+                        .or_insert(owner);
                 }
             }
             _ => {}
         }
     }
     if !has_tls && expired.count == 0 {
-        return Check { applies: false, summary: "not checked, because this listener has no TLS".to_owned(), ..check };
+        return Check {
+            applies: false,
+            summary: "not checked, because this listener has no TLS".to_owned(),
+            ..check
+        };
     }
     for ((end_ms, subject), owner) in &owners {
         if *end_ms < facts.now_ms + EXPIRES_SOON_DAYS * DAY_MS {
-            let items = if *end_ms < facts.now_ms { &mut expired } else { &mut expiring };
+            let items = if *end_ms < facts.now_ms {
+                &mut expired
+            } else {
+                &mut expiring
+            };
             items.add(format_args!("{subject} {owner} ({})", utc_text(*end_ms)));
         }
     }
-    check.list(Status::Problem, "certificateExpired", expired, "expired", RENEW_HINT);
-    check.list(Status::Warning, "certificateExpiring", expiring, &format!("expiring within {EXPIRES_SOON_DAYS} days"), RENEW_HINT);
+    check.list(
+        Status::Problem,
+        "certificateExpired",
+        expired,
+        "expired",
+        RENEW_HINT,
+    );
+    check.list(
+        Status::Warning,
+        "certificateExpiring",
+        expiring,
+        &format!("expiring within {EXPIRES_SOON_DAYS} days"),
+        RENEW_HINT,
+    );
     check.skip(missing_broker_gap(facts).as_ref());
     if let Some((end_ms, _)) = owners.keys().next() {
-        check.summary = format!("the first on this listener expires in {} days", end_ms.saturating_sub(facts.now_ms) / DAY_MS);
+        check.summary = format!(
+            "the first on this listener expires in {} days",
+            end_ms.saturating_sub(facts.now_ms) / DAY_MS
+        );
     }
     check
 }
@@ -370,8 +666,15 @@ fn check_transactions(facts: &Snapshot) -> Check {
     for partition in &facts.hanging {
         hanging.add(format_args!("{partition}"));
     }
-    let advice = "read_committed consumers are stuck there; list them with 'ottla transactions find-hanging', and abort each";
-    check.list(Status::Problem, "transactionHanging", hanging, "hanging", advice);
+    let advice = "read_committed consumers are stuck there; list them with 'ottla transactions \
+                  find-hanging', and abort each";
+    check.list(
+        Status::Problem,
+        "transactionHanging",
+        hanging,
+        "hanging",
+        advice,
+    );
     check.skip(facts.unlisted_topics.as_ref());
     check.skip(facts.unlisted_hanging.as_ref());
     check.summary = "none hangs".to_owned();
@@ -382,23 +685,41 @@ fn check_internal_topics(facts: &Snapshot) -> Check {
     let mut check = Check::new("internal topics");
     let wanted = facts.brokers.len().min(INTERNAL_REPLICAS);
     let (mut total, mut few, mut topics) = (0, AffectedItems::new("topic"), String::new());
-    for topic in facts
-        .topics
-        .iter()
-        .filter(|topic| topic_name::is_internal(&topic.name) || [METADATA_TOPIC, OWNER_TOPIC].contains(&topic.name.as_str()))
-    {
+    for topic in facts.topics.iter().filter(|topic| {
+        topic_name::is_internal(&topic.name)
+            || [METADATA_TOPIC, OWNER_TOPIC].contains(&topic.name.as_str())
+    }) {
         total += 1;
-        if let Some(least) = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().filter(|least| *least < wanted) {
+        if let Some(least) = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.replica_nodes.len())
+            .min()
+            .filter(|least| *least < wanted)
+        {
             few.add(format_args!("{} ({least})", topic.name));
             topics += &format!(" --topic {}", topic.name);
         }
     }
-    let advice = format!("add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} --execute'");
-    check.list(Status::Warning, "tooFewReplicas", few, &format!("with fewer than {wanted} replicas"), &advice);
+    let advice = format!(
+        "add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} \
+         --execute'"
+    );
+    check.list(
+        Status::Warning,
+        "tooFewReplicas",
+        few,
+        &format!("with fewer than {wanted} replicas"),
+        &advice,
+    );
     check.skip(facts.unlisted_topics.as_ref());
     check.summary = match total {
         0 => "none exists yet".to_owned(),
-        _ => format!("{} with at least {}", pluralize(total, "topic"), pluralize(wanted, "replica")),
+        _ => format!(
+            "{} with at least {}",
+            pluralize(total, "topic"),
+            pluralize(wanted, "replica")
+        ),
     };
     check
 }

@@ -66,7 +66,12 @@ pub(super) type AddingReplicas = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
 
 impl Snapshot {
     pub(super) fn partitions(&self) -> impl Iterator<Item = (&Topic, &MetadataResponsePartition)> {
-        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+        self.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(move |partition| (topic, partition))
+        })
     }
 
     pub(super) fn is_responding(&self, broker: i32) -> bool {
@@ -74,13 +79,22 @@ impl Snapshot {
     }
 
     pub(super) fn is_damaged(&self, broker: i32, partition: &str) -> bool {
-        self.damage.get(&broker).is_some_and(|damage| damage.damaged.iter().any(|it| it.partition == partition))
+        self.damage
+            .get(&broker)
+            .is_some_and(|damage| damage.damaged.iter().any(|it| it.partition == partition))
     }
 
     /// Returns the ISR members that are reachable. A dead broker stays in the ISR for several
     /// seconds, or indefinitely if the quorum has no leader.
-    pub(super) fn in_sync<'a>(&'a self, partition: &'a MetadataResponsePartition) -> impl Iterator<Item = i32> {
-        partition.isr_nodes.iter().copied().filter(move |id| self.is_responding(*id) && !partition.offline_replicas.contains(id))
+    pub(super) fn in_sync<'a>(
+        &'a self,
+        partition: &'a MetadataResponsePartition,
+    ) -> impl Iterator<Item = i32> {
+        partition
+            .isr_nodes
+            .iter()
+            .copied()
+            .filter(move |id| self.is_responding(*id) && !partition.offline_replicas.contains(id))
     }
 }
 
@@ -97,11 +111,17 @@ pub(super) type Fetched<T> = Result<T, DataGap>;
 
 impl DataGap {
     pub(super) fn permanent(reason: impl Into<String>) -> DataGap {
-        DataGap { reason: reason.into(), may_pass: false }
+        DataGap {
+            reason: reason.into(),
+            may_pass: false,
+        }
     }
 
     pub(super) fn transient(reason: impl Into<String>) -> DataGap {
-        DataGap { reason: reason.into(), may_pass: true }
+        DataGap {
+            reason: reason.into(),
+            may_pass: true,
+        }
     }
 }
 
@@ -145,8 +165,13 @@ pub(super) struct Topic {
 
 impl Topic {
     /// Returns the effective minimum ISR, which as in Kafka is capped at the number of replicas.
-    pub(super) fn effective_min_isr(&self, partition: &MetadataResponsePartition) -> Result<usize, &DataGap> {
-        self.min_isr.as_ref().map(|min_isr| partition.replica_nodes.len().min(*min_isr))
+    pub(super) fn effective_min_isr(
+        &self,
+        partition: &MetadataResponsePartition,
+    ) -> Result<usize, &DataGap> {
+        self.min_isr
+            .as_ref()
+            .map(|min_isr| partition.replica_nodes.len().min(*min_isr))
     }
 }
 
@@ -167,10 +192,15 @@ pub(super) struct LeaderView {
 impl Quorum {
     pub(super) fn from_response(log: PartitionData) -> Quorum {
         // A non-leader's response may name the leader, but lacks its log end offset.
-        let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
+        let leader = log
+            .current_voters
+            .iter()
+            .find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
         match leader.map(|leader| leader.last_fetch_timestamp) {
             None => Quorum::Leaderless("none is elected".to_owned()),
-            Some(now_ms) if now_ms < 0 => Quorum::Unknown(DataGap::permanent("Kafka before 3.3 does not tell when a voter has fetched")),
+            Some(now_ms) if now_ms < 0 => Quorum::Unknown(DataGap::permanent(
+                "Kafka before 3.3 does not tell when a voter has fetched",
+            )),
             Some(now_ms) => Quorum::Led(LeaderView { now_ms, log }),
         }
     }
@@ -186,12 +216,16 @@ impl LeaderView {
     }
 
     pub(super) fn lags(&self, voter: &ReplicaState) -> bool {
-        voter.log_end_offset < self.log.high_watermark && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > MAX_VOTER_LAG_MS
+        voter.log_end_offset < self.log.high_watermark
+            && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > MAX_VOTER_LAG_MS
     }
 
     /// Returns a node's metadata log end offset, if it is a voter or observer.
     pub(super) fn log_end_offset(&self, node: i32) -> Option<i64> {
         let replicas = self.log.current_voters.iter().chain(&self.log.observers);
-        replicas.filter(|replica| replica.replica_id == node).map(|replica| replica.log_end_offset).max()
+        replicas
+            .filter(|replica| replica.replica_id == node)
+            .map(|replica| replica.log_end_offset)
+            .max()
     }
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use ottla_admin_tools::moves::balancer_status;
 use ottla_cli::advertised;
 use ottla_cli::exit::Failure;
-use ottla_client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
+use ottla_client::conn::{
+    AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError,
+};
 use ottla_client::{ClientConfig, ClientError, Cluster};
 use ottla_log::internal::damage::report::{self, DamageReport};
 use ottla_log::internal::quarantine::report::{self as quarantine, ReportedEntry};
@@ -26,15 +28,19 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::{
-    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-    MetadataResponse,
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::facts::{AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable};
-use super::request::{DENIED_PREFIX, MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once, topic_configs};
+use super::facts::{
+    AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable,
+};
+use super::request::{
+    DENIED_PREFIX, MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once, topic_configs,
+};
 use super::{hanging, uploads};
 
 const CLIENT_ID: &str = "ottla-health";
@@ -51,15 +57,26 @@ pub(super) async fn collect_snapshot(
         Ok(cluster) => cluster,
         Err(error) => {
             let unreachable = unreachable(&error);
-            let is_mistake = error.is_unsupported_version() || (error.authentication().is_some() && !unreachable.has_expired);
-            return if is_mistake { Err(error.into()) } else { Ok(Err(unreachable)) };
+            let is_mistake = error.is_unsupported_version()
+                || (error.authentication().is_some() && !unreachable.has_expired);
+            return if is_mistake {
+                Err(error.into())
+            } else {
+                Ok(Err(unreachable))
+            };
         }
     };
     cluster.close();
     if cluster.is_of_controllers() {
-        return Err(Failure::new("controllers do not describe partitions").advise("specify brokers with --bootstrap-server").into());
+        return Err(Failure::new("controllers do not describe partitions")
+            .advise("specify brokers with --bootstrap-server")
+            .into());
     }
-    let options = ConnectionOptions { setup_timeout: limit, request_timeout: limit, ..ConnectionOptions::new(config, CLIENT_ID) };
+    let options = ConnectionOptions {
+        setup_timeout: limit,
+        request_timeout: limit,
+        ..ConnectionOptions::new(config, CLIENT_ID)
+    };
     let route = |host: &str, port: i32| BrokerConnector {
         cluster: cluster.clone(),
         host: host.to_owned(),
@@ -68,25 +85,47 @@ pub(super) async fn collect_snapshot(
         credentials: config.credentials().clone(),
     };
 
-    let routes: Vec<(i32, BrokerConnector)> = cluster.metadata().brokers.values().map(|it| (it.id, route(&it.host, it.port))).collect();
+    let routes: Vec<(i32, BrokerConnector)> = cluster
+        .metadata()
+        .brokers
+        .values()
+        .map(|it| (it.id, route(&it.host, it.port)))
+        .collect();
     let mut visits = BrokerProbes::default();
     let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
     let (source, metadata) = match visits.newest_metadata(&quorum).await {
         Ok(found) => found,
         Err(unreachable) => {
             let problem = ottla_client::internal::reachability(&cluster).diagnosis();
-            return Ok(Err(Unreachable { advice: problem.map(|it| advertised::explain(&it, advertised::FLAG)), ..unreachable }));
+            return Ok(Err(Unreachable {
+                advice: problem.map(|it| advertised::explain(&it, advertised::FLAG)),
+                ..unreachable
+            }));
         }
     };
     // Recompute the live brokers, because the bootstrap server's metadata may have been stale.
     let running: BTreeSet<i32> = metadata.brokers.iter().map(|it| it.node_id).collect_set();
     visits.brokers.retain(|id, _| running.contains(id));
     visits.connections.retain(|id, _| running.contains(id));
-    let unvisited = metadata.brokers.iter().filter(|it| !visits.brokers.contains_key(&it.node_id));
-    let routes: Vec<(i32, BrokerConnector)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
+    let unvisited = metadata
+        .brokers
+        .iter()
+        .filter(|it| !visits.brokers.contains_key(&it.node_id));
+    let routes: Vec<(i32, BrokerConnector)> = unvisited
+        .map(|it| (it.node_id, route(&it.host, it.port)))
+        .collect();
     visits.add(&routes).await;
 
-    let BrokerProbes { mut brokers, connections, mut stored_topics, damage, quarantine, services, tiers, sizes } = visits;
+    let BrokerProbes {
+        mut brokers,
+        connections,
+        mut stored_topics,
+        damage,
+        quarantine,
+        services,
+        tiers,
+        sizes,
+    } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
     // Find live brokers that are unlisted because they lack this listener. An ISR member is live,
@@ -103,7 +142,11 @@ pub(super) async fn collect_snapshot(
     for topic in metadata.topics {
         let name = topic.name.unwrap_or_default();
         stored_topics.remove(&name);
-        for id in topic.partitions.iter().flat_map(|partition| &partition.replica_nodes) {
+        for id in topic
+            .partitions
+            .iter()
+            .flat_map(|partition| &partition.replica_nodes)
+        {
             brokers.entry(*id).or_insert(Broker::Fenced);
         }
         match check_error_code(topic.error_code, "Describe on some topics") {
@@ -111,19 +154,36 @@ pub(super) async fn collect_snapshot(
             _ => topics.push((name, topic.partitions)),
         }
     }
-    if !brokers.values().all(|broker| matches!(broker, Broker::Running { disks: Ok(_), .. })) {
+    if !brokers
+        .values()
+        .all(|broker| matches!(broker, Broker::Running { disks: Ok(_), .. }))
+    {
         stored_topics.insert(UNUSED_NAME.to_owned());
     }
-    let unlisted_topics = check_topics_visible(&source, stored_topics).await.err().or(unlisted_topics);
+    let unlisted_topics = check_topics_visible(&source, stored_topics)
+        .await
+        .err()
+        .or(unlisted_topics);
     let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
     let min_isrs = largest_min_isrs(&source, &connections, &names).await;
-    let topics = topics.into_iter().zip(min_isrs).map(|((name, partitions), min_isr)| Topic { name, min_isr, partitions });
+    let topics = topics
+        .into_iter()
+        .zip(min_isrs)
+        .map(|((name, partitions), min_isr)| Topic {
+            name,
+            min_isr,
+            partitions,
+        });
 
     let mut facts = Snapshot {
         now_ms: SystemClock::new().now_ms(),
         cluster_id: metadata.cluster_id,
         brokers,
-        racks: metadata.brokers.into_iter().filter_map(|it| Some((it.node_id, it.rack?))).collect_map(),
+        racks: metadata
+            .brokers
+            .into_iter()
+            .filter_map(|it| Some((it.node_id, it.rack?)))
+            .collect_map(),
         unlisted_brokers: fenced.err(),
         damage,
         quarantine,
@@ -142,33 +202,56 @@ pub(super) async fn collect_snapshot(
     if is_whole {
         let (found, gap) = hanging::find(&connections, &facts).await;
         (facts.hanging, facts.unlisted_hanging) = (found, gap);
-        if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
-            (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
+        if !facts.tiers.is_empty()
+            || facts
+                .topics
+                .iter()
+                .any(|topic| topic.name == METADATA_TOPIC)
+        {
+            (facts.uploads, facts.unlisted_uploads) =
+                uploads::find(&source, &connections, &facts, &sizes).await;
         }
     }
     // List reassignments last, because a timeout at the controller closes the connection.
-    if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
+    if facts
+        .partitions()
+        .any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len())
+    {
         facts.adding = match facts.quorum {
-            Quorum::Leaderless(_) => Err(DataGap::transient("only the quorum's leader knows which replicas are being moved")),
+            Quorum::Leaderless(_) => Err(DataGap::transient(
+                "only the quorum's leader knows which replicas are being moved",
+            )),
             Quorum::Led(_) => adding_replicas(&source).await,
             // In ZooKeeper mode, only the controller broker can list reassignments.
-            Quorum::Unknown(_) => adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await,
+            Quorum::Unknown(_) => {
+                adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await
+            }
         };
     }
     if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
-        facts.balancer =
-            send_once(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::extract_status(&it)).into();
+        facts.balancer = send_once(&source, &balancer_status::request())
+            .await
+            .ok()
+            .and_then(|it| balancer_status::extract_status(&it))
+            .into();
     }
     Ok(Ok(facts))
 }
 
 fn unreachable(error: &ClientError) -> Unreachable {
     let has_expired = matches!(error.authentication(), Some(AuthenticationError::Tls(cause)) if cause.contains("expired"));
-    Unreachable { reason: error.to_string(), has_expired, advice: None }
+    Unreachable {
+        reason: error.to_string(),
+        has_expired,
+        advice: None,
+    }
 }
 
 fn broker_without_address() -> Broker {
-    Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), ..Default::default() })
+    Broker::Unreachable(Unreachable {
+        reason: "it has no address on this listener".to_owned(),
+        ..Default::default()
+    })
 }
 
 #[derive(Clone)]
@@ -183,19 +266,45 @@ struct BrokerConnector {
 impl BrokerConnector {
     async fn connect(&self) -> Result<Connection, Unreachable> {
         let Ok(port) = u16::try_from(self.port) else {
-            return Err(Unreachable { reason: format!("it advertises the port {}", self.port), ..Default::default() });
+            return Err(Unreachable {
+                reason: format!("it advertises the port {}", self.port),
+                ..Default::default()
+            });
         };
-        let connected = ottla_client::internal::connect(&self.cluster, (&self.host, port), &self.options, &self.credentials).await;
+        let connected = ottla_client::internal::connect(
+            &self.cluster,
+            (&self.host, port),
+            &self.options,
+            &self.credentials,
+        )
+        .await;
         connected.map_err(|failures| unreachable(&ClientError::Connect(failures)))
     }
 
     /// Reads the broker's certificates with an extra TLS handshake; connections do not retain them.
-    async fn certificates(&self, connection: &Connection, tls: &ClientTls) -> Fetched<Vec<CertificateInfo>> {
-        let handshake = async { TlsStream::connect(TcpStream::connect(connection.peer()).await?, &self.host, tls).await };
+    async fn certificates(
+        &self,
+        connection: &Connection,
+        tls: &ClientTls,
+    ) -> Fetched<Vec<CertificateInfo>> {
+        let handshake = async {
+            TlsStream::connect(
+                TcpStream::connect(connection.peer()).await?,
+                &self.host,
+                tls,
+            )
+            .await
+        };
         match tokio::time::timeout(self.options.setup_timeout, handshake).await {
             Ok(Ok(stream)) => Ok(ottla_security::internal::certificates(&stream, tls)),
-            Ok(Err(error)) => Err(DataGap::transient(format!("a handshake with {} failed: {error}", connection.peer()))),
-            Err(_) => Err(DataGap::transient(format!("{} did not finish a handshake in time", connection.peer()))),
+            Ok(Err(error)) => Err(DataGap::transient(format!(
+                "a handshake with {} failed: {error}",
+                connection.peer()
+            ))),
+            Err(_) => Err(DataGap::transient(format!(
+                "{} did not finish a handshake in time",
+                connection.peer()
+            ))),
         }
     }
 
@@ -208,7 +317,14 @@ impl BrokerConnector {
         };
         let mut stored = DiskContents::default();
         let disks = disks(&connection, &mut stored).await;
-        Ok((connection, Broker::Running { disks, certificates }, stored))
+        Ok((
+            connection,
+            Broker::Running {
+                disks,
+                certificates,
+            },
+            stored,
+        ))
     }
 }
 
@@ -262,51 +378,101 @@ impl BrokerProbes {
 
     /// Fetches all topics from the broker with the highest metadata offset, because a broker
     /// partitioned from the controller would return stale metadata. Also returns its connection.
-    async fn newest_metadata(&mut self, quorum: &Quorum) -> Result<(Connection, MetadataResponse), Unreachable> {
-        let progress = |id: i32| if let Quorum::Led(leader) = quorum { leader.log_end_offset(id) } else { None };
-        let open = self.connections.iter().filter(|(_, connection)| !connection.is_closed());
-        let Some(source) = open.max_by_key(|(id, _)| progress(**id)).map(|(_, connection)| connection.clone()) else {
+    async fn newest_metadata(
+        &mut self,
+        quorum: &Quorum,
+    ) -> Result<(Connection, MetadataResponse), Unreachable> {
+        let progress = |id: i32| {
+            if let Quorum::Led(leader) = quorum {
+                leader.log_end_offset(id)
+            } else {
+                None
+            }
+        };
+        let open = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| !connection.is_closed());
+        let Some(source) = open
+            .max_by_key(|(id, _)| progress(**id))
+            .map(|(_, connection)| connection.clone())
+        else {
             return Err(match self.brokers.pop_first() {
                 Some((_, Broker::Unreachable(unreachable))) => unreachable,
-                _ => {
-                    Unreachable { reason: "the brokers accept connections, but leave requests unanswered".to_owned(), ..Default::default() }
-                }
+                _ => Unreachable {
+                    reason: "the brokers accept connections, but leave requests unanswered"
+                        .to_owned(),
+                    ..Default::default()
+                },
             });
         };
         // In version 0 an empty list means all topics.
         let topics = (source.version_of::<MetadataRequest>() == Ok(0)).then(Vec::new);
-        let request = MetadataRequest { topics, ..Default::default() };
-        let answer = send_once(&source, &request).await.and_then(|it| check_error_code(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
+        let request = MetadataRequest {
+            topics,
+            ..Default::default()
+        };
+        let answer = send_once(&source, &request)
+            .await
+            .and_then(|it| check_error_code(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
         match answer {
             Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
-            Ok(_) => Err(Unreachable { reason: format!("{} knows no broker that serves", source.peer()), ..Default::default() }),
-            Err(gap) => Err(Unreachable { reason: gap.reason, ..Default::default() }),
+            Ok(_) => Err(Unreachable {
+                reason: format!("{} knows no broker that serves", source.peer()),
+                ..Default::default()
+            }),
+            Err(gap) => Err(Unreachable {
+                reason: gap.reason,
+                ..Default::default()
+            }),
         }
     }
 }
 
 /// Describes a broker's log directories, and adds their contents to `stored`.
 async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Vec<Disk>> {
-    let has_tagged_fields = connection.version_of::<DescribeLogDirsRequest>().is_ok_and(|version| version >= 2);
+    let has_tagged_fields = connection
+        .version_of::<DescribeLogDirsRequest>()
+        .is_ok_and(|version| version >= 2);
     let mut unknown_tagged_fields = Default::default();
     if has_tagged_fields {
         unknown_tagged_fields = report::request();
         ottla_tiered_storage::report::add_request_tag(&mut unknown_tagged_fields);
         quarantine::add_field(&mut unknown_tagged_fields, &Value::Null);
     }
-    let response = send_once(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
+    let response = send_once(
+        connection,
+        &DescribeLogDirsRequest {
+            topics: None,
+            unknown_tagged_fields,
+        },
+    )
+    .await?;
     stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
-    stored.quarantine = ReportedEntry::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
+    stored.quarantine =
+        ReportedEntry::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
     // Before version 3, a denied request returns an empty list without an error code.
     let is_refused = response.error_code == 0 && response.results.is_empty();
-    check_error_code(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
+    check_error_code(
+        if is_refused {
+            ErrorCode::ClusterAuthorizationFailed.code()
+        } else {
+            response.error_code
+        },
+        DESCRIBE_CLUSTER,
+    )?;
     let mut disks = Vec::new();
     for it in response.results {
         for topic in &it.topics {
             let current = topic.partitions.iter().filter(|it| !it.is_future_key);
-            stored.sizes.extend(current.map(|it| (TopicPartition::new(topic.name.as_str(), it.partition_index), it.partition_size)));
+            stored.sizes.extend(current.map(|it| {
+                (
+                    TopicPartition::new(topic.name.as_str(), it.partition_index),
+                    it.partition_size,
+                )
+            }));
             stored.topics.push(topic.name.clone());
         }
         disks.push(Disk {
@@ -327,33 +493,66 @@ async fn quorum(routes: &[(i32, BrokerConnector)]) -> Quorum {
     let mut tasks = JoinSet::new();
     for (_, route) in routes {
         let route = route.clone();
-        tasks.spawn(async move { describe_quorum(&route).await.unwrap_or_else(Quorum::Unknown) });
+        tasks.spawn(async move {
+            describe_quorum(&route)
+                .await
+                .unwrap_or_else(Quorum::Unknown)
+        });
     }
-    let best = tasks.join_all().await.into_iter().max_by_key(|quorum| match quorum {
-        Quorum::Led(leader) => (3, leader.log.leader_epoch),
-        Quorum::Unknown(gap) if !gap.may_pass => (2, 0),
-        Quorum::Leaderless(_) => (1, 0),
-        Quorum::Unknown(_) => (0, 0),
-    });
+    let best = tasks
+        .join_all()
+        .await
+        .into_iter()
+        .max_by_key(|quorum| match quorum {
+            Quorum::Led(leader) => (3, leader.log.leader_epoch),
+            Quorum::Unknown(gap) if !gap.may_pass => (2, 0),
+            Quorum::Leaderless(_) => (1, 0),
+            Quorum::Unknown(_) => (0, 0),
+        });
     best.unwrap_or_else(|| Quorum::Unknown(DataGap::transient("no broker answers")))
 }
 
 async fn describe_quorum(route: &BrokerConnector) -> Fetched<Quorum> {
-    let connection = route.connect().await.map_err(|unreachable| DataGap::transient(unreachable.reason))?;
+    let connection = route
+        .connect()
+        .await
+        .map_err(|unreachable| DataGap::transient(unreachable.reason))?;
     let partitions = vec![PartitionData::default()];
-    let topics = vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions, ..Default::default() }];
-    let response = match connection.send(&DescribeQuorumRequest { topics, ..Default::default() }).await {
+    let topics = vec![TopicData {
+        topic_name: CLUSTER_METADATA.to_owned(),
+        partitions,
+        ..Default::default()
+    }];
+    let response = match connection
+        .send(&DescribeQuorumRequest {
+            topics,
+            ..Default::default()
+        })
+        .await
+    {
         Ok(response) => response,
         Err(RequestError::TimedOut { timeout, .. }) => {
-            return Ok(Quorum::Leaderless(format!("none answered within {} ms", timeout.as_millis())));
+            return Ok(Quorum::Leaderless(format!(
+                "none answered within {} ms",
+                timeout.as_millis()
+            )));
         }
         Err(error) if error.is_unsupported_version() => {
-            return Err(DataGap::permanent("the brokers do not serve DescribeQuorum; they may use ZooKeeper"));
+            return Err(DataGap::permanent(
+                "the brokers do not serve DescribeQuorum; they may use ZooKeeper",
+            ));
         }
         Err(error) => return Err(DataGap::transient(error.to_string())),
     };
-    let log = response.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-    match check_error_code(response.error_code, DESCRIBE_CLUSTER).and_then(|()| check_error_code(log.error_code, DESCRIBE_CLUSTER)) {
+    let log = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .next()
+        .unwrap_or_default();
+    match check_error_code(response.error_code, DESCRIBE_CLUSTER)
+        .and_then(|()| check_error_code(log.error_code, DESCRIBE_CLUSTER))
+    {
         Ok(()) => Ok(Quorum::from_response(log)),
         Err(gap) if gap.may_pass => Ok(Quorum::Leaderless(gap.reason)),
         Err(gap) => Err(gap),
@@ -361,12 +560,29 @@ async fn describe_quorum(route: &BrokerConnector) -> Fetched<Quorum> {
 }
 
 async fn fenced_brokers(source: &Connection) -> Fetched<Vec<i32>> {
-    if !source.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= 2) {
-        return Err(DataGap::permanent("Kafka before 4.0 does not list a fenced broker that has no replicas"));
+    if !source
+        .version_of::<DescribeClusterRequest>()
+        .is_ok_and(|version| version >= 2)
+    {
+        return Err(DataGap::permanent(
+            "Kafka before 4.0 does not list a fenced broker that has no replicas",
+        ));
     }
-    let response = send_once(source, &DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() }).await?;
+    let response = send_once(
+        source,
+        &DescribeClusterRequest {
+            include_fenced_brokers: true,
+            ..Default::default()
+        },
+    )
+    .await?;
     check_error_code(response.error_code, DESCRIBE_CLUSTER)?;
-    Ok(response.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id).collect())
+    Ok(response
+        .brokers
+        .iter()
+        .filter(|broker| broker.is_fenced)
+        .map(|broker| broker.broker_id)
+        .collect())
 }
 
 /// Checks by name whether ACLs hide any of these topics. A full listing silently omits topics that
@@ -375,12 +591,29 @@ async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> F
     if names.is_empty() {
         return Ok(());
     }
-    let topics = names.into_iter().take(MAX_ITEMS_PER_REQUEST).map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+    let topics = names
+        .into_iter()
+        .take(MAX_ITEMS_PER_REQUEST)
+        .map(|name| MetadataRequestTopic {
+            name: Some(name),
+            ..Default::default()
+        });
     // Versions that always auto-create topics cannot encode this request, so it is not sent.
-    let request = MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(topics.collect()),
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    if send_once(source, &request).await?.topics.iter().any(|topic| topic.error_code == denied) {
-        return Err(DataGap::permanent(format!("{DENIED_PREFIX} Describe on some topics")));
+    if send_once(source, &request)
+        .await?
+        .topics
+        .iter()
+        .any(|topic| topic.error_code == denied)
+    {
+        return Err(DataGap::permanent(format!(
+            "{DENIED_PREFIX} Describe on some topics"
+        )));
     }
     Ok(())
 }
@@ -395,25 +628,41 @@ struct MinIsr {
 
 /// Returns `min.insync.replicas` of each topic, in the order of `names`. Without ELR the brokers'
 /// values may differ, and any replica may become the leader, so the largest counts.
-async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Connection>, names: &[&str]) -> Vec<Fetched<usize>> {
+async fn largest_min_isrs(
+    source: &Connection,
+    connections: &BTreeMap<i32, Connection>,
+    names: &[&str],
+) -> Vec<Fetched<usize>> {
     let told = min_isrs(source, names).await;
     let mut of_brokers: Fetched<usize> = Ok(0);
     // Querying one topic without an override is enough to learn each broker's default.
-    let heir = told.iter().position(|it| matches!(it, Ok(MinIsr { is_inherited: true, .. })));
+    let heir = told.iter().position(|it| {
+        matches!(
+            it,
+            Ok(MinIsr {
+                is_inherited: true,
+                ..
+            })
+        )
+    });
     if let Some(heir) = heir {
         for connection in connections.values() {
             if connection.is_closed() {
                 continue;
             }
             for other in min_isrs(connection, &names[heir..=heir]).await {
-                of_brokers = of_brokers.and_then(|largest| other.map(|it| largest.max(it.replicas)));
+                of_brokers =
+                    of_brokers.and_then(|largest| other.map(|it| largest.max(it.replicas)));
             }
         }
     }
     let mut values = Vec::new();
     for min_isr in told {
         values.push(match min_isr {
-            Ok(MinIsr { replicas, is_inherited: true }) => of_brokers.clone().map(|largest| largest.max(replicas)),
+            Ok(MinIsr {
+                replicas,
+                is_inherited: true,
+            }) => of_brokers.clone().map(|largest| largest.max(replicas)),
             own => own.map(|it| it.replicas),
         });
     }
@@ -429,9 +678,13 @@ async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Fetched<MinIsr>> {
         values.push(configs.and_then(|configs| {
             let config = configs.iter().find(|config| config.name == MIN_ISR_KEY);
             let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
-            let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
+            let is_inherited =
+                config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
             value
-                .map(|replicas| MinIsr { replicas, is_inherited })
+                .map(|replicas| MinIsr {
+                    replicas,
+                    is_inherited,
+                })
                 .ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {MIN_ISR_KEY}")))
         }));
     }
@@ -440,10 +693,20 @@ async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Fetched<MinIsr>> {
 
 async fn adding_replicas(controller: &Connection) -> Fetched<AddingReplicas> {
     let response = send_once(controller, &ListPartitionReassignmentsRequest::default()).await?;
-    check_error_code(response.error_code, "Describe on the cluster, to see which replicas are being moved")?;
+    check_error_code(
+        response.error_code,
+        "Describe on the cluster, to see which replicas are being moved",
+    )?;
     let mut adding = AddingReplicas::new();
     for topic in response.topics {
-        adding.insert(topic.name, topic.partitions.into_iter().map(|it| (it.partition_index, it.adding_replicas)).collect_map());
+        adding.insert(
+            topic.name,
+            topic
+                .partitions
+                .into_iter()
+                .map(|it| (it.partition_index, it.adding_replicas))
+                .collect_map(),
+        );
     }
     Ok(adding)
 }

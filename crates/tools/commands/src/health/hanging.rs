@@ -11,8 +11,13 @@ use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::{
+    DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest,
+    ListTransactionsRequest,
+};
 use tokio::task::JoinSet;
 
 use super::facts::{Broker, DataGap, Fetched, Snapshot};
@@ -30,20 +35,40 @@ struct OpenTxn {
 }
 
 /// Returns the partition of each hanging transaction, and why the list may be incomplete.
-pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Snapshot) -> (Vec<TopicPartition>, Option<DataGap>) {
-    let all = by_topic(facts.partitions().map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))));
+pub(super) async fn find(
+    connections: &BTreeMap<i32, Connection>,
+    facts: &Snapshot,
+) -> (Vec<TopicPartition>, Option<DataGap>) {
+    let all = by_topic(
+        facts
+            .partitions()
+            .map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))),
+    );
     let (mut suspects, gap) = old_transactions(connections, all, facts.now_ms).await;
     if suspects.is_empty() {
         return (Vec::new(), gap);
     }
     match find_coordinated(connections, facts, &suspects).await {
-        Ok(live) => suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone()))),
+        Ok(live) => {
+            suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone())))
+        }
         Err(gap) => return (Vec::new(), Some(gap)),
     }
     // Check again: a normal transaction with old record timestamps may have just completed.
-    let again = by_topic(suspects.iter().map(|open| (open.leader, (open.partition.topic.as_str(), open.partition.partition))));
+    let again = by_topic(suspects.iter().map(|open| {
+        (
+            open.leader,
+            (open.partition.topic.as_str(), open.partition.partition),
+        )
+    }));
     let (still_open, later_gap) = old_transactions(connections, again, facts.now_ms).await;
-    (suspects.intersection(&still_open).map(|open| open.partition.clone()).collect(), gap.or(later_gap))
+    (
+        suspects
+            .intersection(&still_open)
+            .map(|open| open.partition.clone())
+            .collect(),
+        gap.or(later_gap),
+    )
 }
 
 /// Queries each leader for long-running transactions in these partitions.
@@ -56,14 +81,20 @@ async fn old_transactions(
     let mut tasks = JoinSet::new();
     for (leader, partitions) in by_leader {
         let Some(connection) = connections.get(&leader) else {
-            gap = Some(DataGap::transient("some partitions have no leader that answers"));
+            gap = Some(DataGap::transient(
+                "some partitions have no leader that answers",
+            ));
             continue;
         };
         let mut requests = Vec::new();
         for batch in partitions.chunks(MAX_ITEMS_PER_REQUEST) {
             let mut request = DescribeProducersRequest::default();
             for (name, partition_indexes) in by_topic(batch.iter().copied()) {
-                request.topics.push(TopicRequest { name: name.to_owned(), partition_indexes, ..Default::default() });
+                request.topics.push(TopicRequest {
+                    name: name.to_owned(),
+                    partition_indexes,
+                    ..Default::default()
+                });
             }
             requests.push(request);
         }
@@ -96,12 +127,23 @@ async fn query_leader(
         };
         for topic in response.topics {
             for partition in topic.partitions {
-                gap = gap.or_else(|| check_error_code(partition.error_code, "Read on some topics").err());
+                gap = gap.or_else(|| {
+                    check_error_code(partition.error_code, "Read on some topics").err()
+                });
                 for producer in partition.active_producers {
-                    let (producer_id, start_offset) = (producer.producer_id, producer.current_txn_start_offset);
-                    if start_offset >= 0 && now_ms.saturating_sub(producer.last_timestamp) > MIN_HANGING_AGE_MS {
-                        let partition = TopicPartition::new(topic.name.clone(), partition.partition_index);
-                        found.push(OpenTxn { partition, leader, producer_id, start_offset });
+                    let (producer_id, start_offset) =
+                        (producer.producer_id, producer.current_txn_start_offset);
+                    if start_offset >= 0
+                        && now_ms.saturating_sub(producer.last_timestamp) > MIN_HANGING_AGE_MS
+                    {
+                        let partition =
+                            TopicPartition::new(topic.name.clone(), partition.partition_index);
+                        found.push(OpenTxn {
+                            partition,
+                            leader,
+                            producer_id,
+                            start_offset,
+                        });
                     }
                 }
             }
@@ -118,7 +160,10 @@ async fn retain_unstable(connection: &Connection, topics: &mut Vec<TopicRequest>
     topics.retain_mut(|topic| {
         topic.partition_indexes.retain(|index| {
             let partition = TopicPartition::new(topic.name.clone(), *index);
-            stable.get(&partition).zip(ends.get(&partition)).is_none_or(|(stable, end)| stable < end)
+            stable
+                .get(&partition)
+                .zip(ends.get(&partition))
+                .is_none_or(|(stable, end)| stable < end)
         });
         !topic.partition_indexes.is_empty()
     });
@@ -131,16 +176,35 @@ async fn latest_offsets(
     isolation: IsolationLevel,
 ) -> Fetched<BTreeMap<TopicPartition, i64>> {
     const LATEST: i64 = -1;
-    let mut request = ListOffsetsRequest { replica_id: -1, isolation_level: isolation as i8, ..Default::default() };
+    let mut request = ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level: isolation as i8,
+        ..Default::default()
+    };
     for topic in topics {
-        let latest = |index: &i32| ListOffsetsPartition { partition_index: *index, timestamp: LATEST, ..Default::default() };
+        let latest = |index: &i32| ListOffsetsPartition {
+            partition_index: *index,
+            timestamp: LATEST,
+            ..Default::default()
+        };
         let partitions = topic.partition_indexes.iter().map(latest).collect();
-        request.topics.push(ListOffsetsTopic { name: topic.name.clone(), partitions, ..Default::default() });
+        request.topics.push(ListOffsetsTopic {
+            name: topic.name.clone(),
+            partitions,
+            ..Default::default()
+        });
     }
     let mut offsets = BTreeMap::new();
     for topic in send_once(connection, &request).await?.topics {
-        for partition in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
-            offsets.insert(TopicPartition::new(topic.name.clone(), partition.partition_index), partition.offset);
+        for partition in topic
+            .partitions
+            .iter()
+            .filter(|it| it.error_code == ErrorCode::None.code())
+        {
+            offsets.insert(
+                TopicPartition::new(topic.name.clone(), partition.partition_index),
+                partition.offset,
+            );
         }
     }
     Ok(offsets)
@@ -154,29 +218,54 @@ async fn find_coordinated(
     suspects: &BTreeSet<OpenTxn>,
 ) -> Fetched<BTreeSet<(i64, TopicPartition)>> {
     const PERMISSION: &str = "Describe on all transactional ids";
-    if facts.brokers.values().any(|broker| matches!(broker, Broker::Unreachable(_)))
-        || facts.partitions().any(|(topic, it)| topic.name == TRANSACTION_STATE && !connections.contains_key(&it.leader_id))
+    if facts
+        .brokers
+        .values()
+        .any(|broker| matches!(broker, Broker::Unreachable(_)))
+        || facts.partitions().any(|(topic, it)| {
+            topic.name == TRANSACTION_STATE && !connections.contains_key(&it.leader_id)
+        })
     {
-        return Err(DataGap::transient("a transaction coordinator does not answer"));
+        return Err(DataGap::transient(
+            "a transaction coordinator does not answer",
+        ));
     }
     let producer_ids: BTreeSet<i64> = suspects.iter().map(|open| open.producer_id).collect_set();
-    let list = ListTransactionsRequest { producer_id_filters: producer_ids.into_iter().collect(), ..Default::default() };
+    let list = ListTransactionsRequest {
+        producer_id_filters: producer_ids.into_iter().collect(),
+        ..Default::default()
+    };
     let mut live = BTreeSet::new();
     for connection in connections.values() {
         let listed = send_once(connection, &list).await?;
         check_error_code(listed.error_code, PERMISSION)?;
-        let mut transactional_ids: Vec<String> = listed.transaction_states.into_iter().map(|it| it.transactional_id).collect();
+        let mut transactional_ids: Vec<String> = listed
+            .transaction_states
+            .into_iter()
+            .map(|it| it.transactional_id)
+            .collect();
         transactional_ids.push(UNUSED_NAME.to_owned());
-        let described = send_once(connection, &DescribeTransactionsRequest { transactional_ids, ..Default::default() }).await?;
+        let described = send_once(
+            connection,
+            &DescribeTransactionsRequest {
+                transactional_ids,
+                ..Default::default()
+            },
+        )
+        .await?;
         for state in described.transaction_states {
             match ErrorCode::from_code(state.error_code) {
                 ErrorCode::TransactionalIdNotFound => {}
-                code if state.transactional_id == UNUSED_NAME && code != ErrorCode::TransactionalIdAuthorizationFailed => {}
+                code if state.transactional_id == UNUSED_NAME
+                    && code != ErrorCode::TransactionalIdAuthorizationFailed => {}
                 _ => check_error_code(state.error_code, PERMISSION)?,
             }
             for topic in state.topics {
                 for partition in topic.partitions {
-                    live.insert((state.producer_id, TopicPartition::new(topic.topic.clone(), partition)));
+                    live.insert((
+                        state.producer_id,
+                        TopicPartition::new(topic.topic.clone(), partition),
+                    ));
                 }
             }
         }

@@ -50,12 +50,25 @@ const EXIT_NOT_CHECKED: Exit = Exit(3);
 pub(super) fn command() -> Command {
     let command = args::command("health", "Check cluster health and suggest fixes")
         .args([
-            optional_value("wait", "DURATION", "Retry until healthy, for up to this long [default: 10m]"),
-            value("can-stop", "NODE", "Check only whether this node is safe to stop"),
-            flag("fail-on-warning", "Treat warnings as problems. Does not apply to warnings about balance"),
+            optional_value(
+                "wait",
+                "DURATION",
+                "Retry until healthy, for up to this long [default: 10m]",
+            ),
+            value(
+                "can-stop",
+                "NODE",
+                "Check only whether this node is safe to stop",
+            ),
+            flag(
+                "fail-on-warning",
+                "Treat warnings as problems. Does not apply to warnings about balance",
+            ),
         ])
         .args(connection_args())
-        .arg(args::wait_limit("Request timeout per node [default: 5000]").help_heading("Connection"))
+        .arg(
+            args::wait_limit("Request timeout per node [default: 5000]").help_heading("Connection"),
+        )
         .after_help(
             "Examples:\n  \
              ottla health\n  \
@@ -82,7 +95,11 @@ impl HealthArgs {
         let wait = match options.value("wait")? {
             None => Duration::ZERO,
             Some("") => DEFAULT_WAIT,
-            Some(text) => Duration::from_millis(time::duration_ms(text).map_err(|why| Usage(format!("--wait: {why}")))?.unsigned_abs()),
+            Some(text) => Duration::from_millis(
+                time::duration_ms(text)
+                    .map_err(|why| Usage(format!("--wait: {why}")))?
+                    .unsigned_abs(),
+            ),
         };
         Ok(HealthArgs {
             can_stop: options.parsed("can-stop")?,
@@ -95,19 +112,30 @@ impl HealthArgs {
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
     for notice in options.notices() {
         session.warn(notice);
     }
     let question = HealthArgs::read(&options)?;
-    let config = connect::admin_config(session, &options, None)?.with_call_timeout(question.answer_within);
+    let config =
+        connect::admin_config(session, &options, None)?.with_call_timeout(question.answer_within);
     session.log_to_stderr();
     let runtime = runtime()?;
     let report = runtime.block_on(poll_report(session, &config, &question));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     let mut report = report?;
-    report.complete_advice(&advice::repeat_flags(&options, &["profile", "bootstrap-server", "command-config", "connect-to"]));
+    report.complete_advice(&advice::repeat_flags(
+        &options,
+        &[
+            "profile",
+            "bootstrap-server",
+            "command-config",
+            "connect-to",
+        ],
+    ));
     match print(session, &report) {
         // Other tools exit with 0 on a closed pipe, but here that would mean "healthy".
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
@@ -121,13 +149,21 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 }
 
 /// Polls the cluster until waiting cannot improve the report, or `--wait` expires.
-async fn poll_report(session: &mut Session, config: &ClientConfig, question: &HealthArgs) -> anyhow::Result<Report> {
+async fn poll_report(
+    session: &mut Session,
+    config: &ClientConfig,
+    question: &HealthArgs,
+) -> anyhow::Result<Report> {
     let began = Instant::now();
     let mut told = "";
     loop {
         let look = Instant::now();
-        let gathering = gather::collect_snapshot(config, question.answer_within, question.can_stop.is_none());
-        let mut report = match (session.with_progress("Asking the nodes", gathering).await?, question.can_stop) {
+        let gathering =
+            gather::collect_snapshot(config, question.answer_within, question.can_stop.is_none());
+        let mut report = match (
+            session.with_progress("Asking the nodes", gathering).await?,
+            question.can_stop,
+        ) {
             (Ok(facts), None) => checks::check_cluster(&facts),
             (Ok(facts), Some(node)) => can_stop::evaluate(&facts, node),
             (Err(unreachable), node) => checks::unreachable(&unreachable, node),
@@ -136,7 +172,10 @@ async fn poll_report(session: &mut Session, config: &ClientConfig, question: &He
             report.count_warnings_as_problems();
         }
         let Some((kind, obstacle)) = report.obstacle() else {
-            if question.can_stop.is_some() && report.status() == Status::Ok && look < began + VOTER_SETTLE_TIME {
+            if question.can_stop.is_some()
+                && report.status() == Status::Ok
+                && look < began + VOTER_SETTLE_TIME
+            {
                 sleep_until(began + VOTER_SETTLE_TIME).await;
                 continue;
             }
@@ -151,13 +190,27 @@ async fn poll_report(session: &mut Session, config: &ClientConfig, question: &He
             told = kind;
         }
         // A large cluster responds more slowly, so poll it less often.
-        sleep(look.elapsed().clamp(Duration::from_millis(500), Duration::from_secs(5)).min(left)).await;
+        sleep(
+            look.elapsed()
+                .clamp(Duration::from_millis(500), Duration::from_secs(5))
+                .min(left),
+        )
+        .await;
     }
 }
 
 /// Checks the cluster once, and returns what `--output json` prints.
-pub(crate) async fn check_once(config: &ClientConfig, connection: &str) -> anyhow::Result<serde_json::Value> {
-    let mut report = match gather::collect_snapshot(&config.clone().with_call_timeout(REQUEST_TIMEOUT), REQUEST_TIMEOUT, true).await? {
+pub(crate) async fn check_once(
+    config: &ClientConfig,
+    connection: &str,
+) -> anyhow::Result<serde_json::Value> {
+    let mut report = match gather::collect_snapshot(
+        &config.clone().with_call_timeout(REQUEST_TIMEOUT),
+        REQUEST_TIMEOUT,
+        true,
+    )
+    .await?
+    {
         Ok(facts) => checks::check_cluster(&facts),
         Err(unreachable) => checks::unreachable(&unreachable, None),
     };

@@ -52,11 +52,20 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn status(&self) -> Status {
-        self.checks.iter().map(Check::status).max().unwrap_or(Status::Unknown)
+        self.checks
+            .iter()
+            .map(Check::status)
+            .max()
+            .unwrap_or(Status::Unknown)
     }
 
     pub(super) fn count_warnings_as_problems(&mut self) {
-        for finding in self.checks.iter_mut().filter(|check| check.name != BALANCE_CHECK).flat_map(|check| &mut check.findings) {
+        for finding in self
+            .checks
+            .iter_mut()
+            .filter(|check| check.name != BALANCE_CHECK)
+            .flat_map(|check| &mut check.findings)
+        {
             if !finding.is_advisory {
                 finding.severity = Status::Problem;
             }
@@ -65,7 +74,11 @@ impl Report {
 
     /// Adds the `connection` flags to every suggested command.
     pub(super) fn complete_advice(&mut self, connection: &str) {
-        for check in self.checks.iter_mut().filter(|check| check.name != SHARE_GROUPS_CHECK) {
+        for check in self
+            .checks
+            .iter_mut()
+            .filter(|check| check.name != SHARE_GROUPS_CHECK)
+        {
             check.summary = complete_advice(&check.summary, connection).0;
             for finding in &mut check.findings {
                 (finding.advice, finding.commands) = complete_advice(&finding.advice, connection);
@@ -75,19 +88,33 @@ impl Report {
 
     /// Returns the kind and message of the first issue that `--wait` is waiting on.
     pub(super) fn obstacle(&self) -> Option<(&'static str, &str)> {
-        let problem = self.checks.iter().flat_map(|check| &check.findings).find(|finding| finding.severity == Status::Problem);
-        let gap = self.checks.iter().flat_map(|check| &check.gaps).find(|gap| gap.may_pass);
-        problem.map(|it| (it.kind, it.message.as_str())).or(gap.map(|it| ("notChecked", it.reason.as_str())))
+        let problem = self
+            .checks
+            .iter()
+            .flat_map(|check| &check.findings)
+            .find(|finding| finding.severity == Status::Problem);
+        let gap = self
+            .checks
+            .iter()
+            .flat_map(|check| &check.gaps)
+            .find(|gap| gap.may_pass);
+        problem
+            .map(|it| (it.kind, it.message.as_str()))
+            .or(gap.map(|it| ("notChecked", it.reason.as_str())))
     }
 
     /// Returns whether there is a problem that waiting cannot fix.
     pub(super) fn is_final(&self) -> bool {
-        self.checks.iter().flat_map(|check| &check.findings).any(|finding| finding.is_lasting)
+        self.checks
+            .iter()
+            .flat_map(|check| &check.findings)
+            .any(|finding| finding.is_lasting)
     }
 
     pub(super) fn to_json(&self) -> Value {
         let checks: Vec<Value> = self.checks.iter().map(Check::to_json).collect();
-        let mut report = json!({"status": self.status().name(), "clusterId": self.cluster_id, "checks": checks});
+        let mut report =
+            json!({"status": self.status().name(), "clusterId": self.cluster_id, "checks": checks});
         if let Some(node) = self.node {
             report["nodeId"] = json!(node);
             report["canStop"] = json!(self.status() == Status::Ok);
@@ -125,40 +152,90 @@ pub(super) struct Finding {
 
 impl Check {
     pub(super) fn new(name: &'static str) -> Check {
-        Check { name, summary: String::new(), applies: true, findings: Vec::new(), gaps: Vec::new() }
+        Check {
+            name,
+            summary: String::new(),
+            applies: true,
+            findings: Vec::new(),
+            gaps: Vec::new(),
+        }
     }
 
     pub(super) fn status(&self) -> Status {
         let of_gaps = (!self.gaps.is_empty()).then_some(Status::Unknown);
-        let worst = self.findings.iter().map(|finding| finding.severity).max().max(of_gaps);
-        worst.unwrap_or(if self.applies { Status::Ok } else { Status::NotApplicable })
+        let worst = self
+            .findings
+            .iter()
+            .map(|finding| finding.severity)
+            .max()
+            .max(of_gaps);
+        worst.unwrap_or(if self.applies {
+            Status::Ok
+        } else {
+            Status::NotApplicable
+        })
     }
 
     /// Adds a problem that has no list of affected items.
     pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding::new(Status::Problem, kind, message, advice));
+        self.findings
+            .push(Finding::new(Status::Problem, kind, message, advice));
     }
 
     pub(super) fn warn(&mut self, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding::new(Status::Warning, kind, message, advice));
+        self.findings
+            .push(Finding::new(Status::Warning, kind, message, advice));
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.
-    pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: AffectedItems, state: &str, advice: &str) {
+    pub(super) fn list(
+        &mut self,
+        severity: Status,
+        kind: &'static str,
+        items: AffectedItems,
+        state: &str,
+        advice: &str,
+    ) {
         if items.count > 0 {
             let message = format!("{} {state}: {items}", pluralize(items.count, items.noun));
-            self.findings.push(Finding { items, ..Finding::new(severity, kind, message, advice) });
+            self.findings.push(Finding {
+                items,
+                ..Finding::new(severity, kind, message, advice)
+            });
         }
     }
 
     /// Adds a finding about the configs of `topics`, if there are any. Its items are complete.
-    pub(super) fn advise(&mut self, severity: Status, kind: &'static str, topics: Vec<String>, state: &str, advice: &str) {
+    pub(super) fn advise(
+        &mut self,
+        severity: Status,
+        kind: &'static str,
+        topics: Vec<String>,
+        state: &str,
+        advice: &str,
+    ) {
         let (count, shown) = (topics.len(), topics.len().min(MAX_ITEMS));
         if count > 0 {
-            let more = if count > shown { format!(" and {} more", count - shown) } else { String::new() };
-            let message = format!("{} {state}: {}{more}", pluralize(count, "topic"), topics[..shown].join(", "));
-            let items = AffectedItems { noun: "topic", count, first: topics };
-            self.findings.push(Finding { items, is_advisory: true, ..Finding::new(severity, kind, message, advice) });
+            let more = if count > shown {
+                format!(" and {} more", count - shown)
+            } else {
+                String::new()
+            };
+            let message = format!(
+                "{} {state}: {}{more}",
+                pluralize(count, "topic"),
+                topics[..shown].join(", ")
+            );
+            let items = AffectedItems {
+                noun: "topic",
+                count,
+                first: topics,
+            };
+            self.findings.push(Finding {
+                items,
+                is_advisory: true,
+                ..Finding::new(severity, kind, message, advice)
+            });
         }
     }
 
@@ -187,7 +264,16 @@ impl Check {
 impl Finding {
     fn new(severity: Status, kind: &'static str, message: String, advice: &str) -> Finding {
         let (advice, items) = (advice.to_owned(), AffectedItems::new(""));
-        Finding { severity, kind, message, advice, commands: Vec::new(), items, is_lasting: false, is_advisory: false }
+        Finding {
+            severity,
+            kind,
+            message,
+            advice,
+            commands: Vec::new(),
+            items,
+            is_lasting: false,
+            is_advisory: false,
+        }
     }
 
     fn to_json(&self) -> Value {
@@ -213,7 +299,11 @@ pub(super) struct AffectedItems {
 
 impl AffectedItems {
     pub(super) fn new(noun: &'static str) -> AffectedItems {
-        AffectedItems { noun, count: 0, first: Vec::new() }
+        AffectedItems {
+            noun,
+            count: 0,
+            first: Vec::new(),
+        }
     }
 
     pub(super) fn add(&mut self, name: fmt::Arguments<'_>) {
@@ -227,9 +317,23 @@ impl AffectedItems {
 impl Display for AffectedItems {
     /// Writes the first name, and up to two more if they are short.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = (2..=3).take_while(|count| self.first.iter().take(*count).map(String::len).sum::<usize>() <= 72).last().unwrap_or(1);
+        let shown = (2..=3)
+            .take_while(|count| {
+                self.first
+                    .iter()
+                    .take(*count)
+                    .map(String::len)
+                    .sum::<usize>()
+                    <= 72
+            })
+            .last()
+            .unwrap_or(1);
         let names: Vec<String> = self.first.iter().take(shown).map(excerpt).collect();
         f.write_str(&names.join(", "))?;
-        if self.count > shown { write!(f, " and {} more", self.count - shown) } else { Ok(()) }
+        if self.count > shown {
+            write!(f, " and {} more", self.count - shown)
+        } else {
+            Ok(())
+        }
     }
 }

@@ -21,7 +21,10 @@ pub(super) const UNUSED_NAME: &str = "ottla-health-unused-name";
 /// The prefix of not-checked reasons caused by a missing permission.
 pub(crate) const DENIED_PREFIX: &str = "this user lacks";
 
-pub(super) async fn send_once<R: Request>(connection: &Connection, request: &R) -> Fetched<R::Response> {
+pub(super) async fn send_once<R: Request>(
+    connection: &Connection,
+    request: &R,
+) -> Fetched<R::Response> {
     connection.send(request).await.map_err(|error| {
         if error.is_unsupported_version() {
             DataGap::permanent(format!("the brokers do not serve {}", R::KEY.name()))
@@ -35,16 +38,27 @@ pub(super) async fn send_once<R: Request>(connection: &Connection, request: &R) 
 pub(super) fn check_error_code(code: i16, right: &str) -> Fetched<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
-        ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
+        ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => {
             Err(DataGap::permanent(format!("{DENIED_PREFIX} {right}")))
         }
-        ErrorCode::UnsupportedVersion => Err(DataGap::permanent("the cluster does not serve the request")),
-        other => Err(DataGap::transient(format!("a broker answered {}", other.name()))),
+        ErrorCode::UnsupportedVersion => {
+            Err(DataGap::permanent("the cluster does not serve the request"))
+        }
+        other => Err(DataGap::transient(format!(
+            "a broker answered {}",
+            other.name()
+        ))),
     }
 }
 
 /// Returns these configs of each topic, in the order of `names`.
-pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&str]) -> Vec<Fetched<Vec<DescribeConfigsResourceResult>>> {
+pub(super) async fn topic_configs(
+    source: &Connection,
+    names: &[&str],
+    keys: &[&str],
+) -> Vec<Fetched<Vec<DescribeConfigsResourceResult>>> {
     const TOPIC: i8 = 2;
     let resource = |name: &&str| DescribeConfigsResource {
         resource_type: TOPIC,
@@ -52,11 +66,21 @@ pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&
         configuration_keys: Some(keys.iter().map(|key| (*key).to_owned()).collect()),
         ..Default::default()
     };
-    let (mut values, right) = (Vec::new(), format!("DescribeConfigs on some topics, to read {}", keys[0]));
+    let (mut values, right) = (
+        Vec::new(),
+        format!("DescribeConfigs on some topics, to read {}", keys[0]),
+    );
     for batch in names.chunks(MAX_ITEMS_PER_REQUEST) {
-        let request = DescribeConfigsRequest { resources: batch.iter().map(resource).collect(), ..Default::default() };
+        let request = DescribeConfigsRequest {
+            resources: batch.iter().map(resource).collect(),
+            ..Default::default()
+        };
         let mut results = match send_once(source, &request).await {
-            Ok(response) => response.results.into_iter().map(|it| (it.resource_name, (it.error_code, it.configs))).collect_map(),
+            Ok(response) => response
+                .results
+                .into_iter()
+                .map(|it| (it.resource_name, (it.error_code, it.configs)))
+                .collect_map(),
             Err(gap) => {
                 values.resize(names.len(), Err(gap));
                 break;

@@ -21,20 +21,45 @@ struct DetailLevel {
 }
 
 const UNLIMITED: usize = usize::MAX;
-const FULL_DETAIL: DetailLevel = DetailLevel { entries: UNLIMITED, advised: UNLIMITED, lines: UNLIMITED };
+const FULL_DETAIL: DetailLevel = DetailLevel {
+    entries: UNLIMITED,
+    advised: UNLIMITED,
+    lines: UNLIMITED,
+};
 /// Decreasing levels of detail. The last takes at most two lines per check.
 const REDUCED_DETAIL: [DetailLevel; 4] = [
-    DetailLevel { entries: UNLIMITED, advised: 1, lines: 2 },
-    DetailLevel { entries: UNLIMITED, advised: 1, lines: 1 },
-    DetailLevel { entries: 3, advised: 1, lines: 1 },
-    DetailLevel { entries: 1, advised: 1, lines: 1 },
+    DetailLevel {
+        entries: UNLIMITED,
+        advised: 1,
+        lines: 2,
+    },
+    DetailLevel {
+        entries: UNLIMITED,
+        advised: 1,
+        lines: 1,
+    },
+    DetailLevel {
+        entries: 3,
+        advised: 1,
+        lines: 1,
+    },
+    DetailLevel {
+        entries: 1,
+        advised: 1,
+        lines: 1,
+    },
 ];
 
 /// Returns the lines of the report. Without a `width`, no text is wrapped.
 pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<String> {
-    let room = width.map_or(UNLIMITED, |width| width.saturating_sub(NAME_COLUMNS + STATUS_COLUMNS).max(20));
+    let room = width.map_or(UNLIMITED, |width| {
+        width.saturating_sub(NAME_COLUMNS + STATUS_COLUMNS).max(20)
+    });
     let render = |detail: &DetailLevel| {
-        let mut lines = vec![paint(&summary_line(report), tone(report.status()), color), String::new()];
+        let mut lines = vec![
+            paint(&summary_line(report), tone(report.status()), color),
+            String::new(),
+        ];
         for check in &report.checks {
             add_check(&mut lines, check, detail, room, color);
         }
@@ -54,11 +79,15 @@ pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<S
 fn summary_line(report: &Report) -> String {
     match (report.node, report.status()) {
         (None, Status::Problem) => "The cluster has problems.".to_owned(),
-        (None, Status::Unknown) => "No problem was found, but not everything could be checked.".to_owned(),
+        (None, Status::Unknown) => {
+            "No problem was found, but not everything could be checked.".to_owned()
+        }
         (None, Status::Warning) => "The cluster works, but needs attention.".to_owned(),
         (None, _) => "The cluster is healthy.".to_owned(),
         (Some(node), Status::Ok) => format!("Node {node} can be stopped."),
-        (Some(node), Status::Unknown) => format!("It is not known whether node {node} can be stopped."),
+        (Some(node), Status::Unknown) => {
+            format!("It is not known whether node {node} can be stopped.")
+        }
         (Some(node), _) => format!("Do not stop node {node} now."),
     }
 }
@@ -72,7 +101,13 @@ fn tone(status: Status) -> Tone {
     }
 }
 
-fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room: usize, color: bool) {
+fn add_check(
+    lines: &mut Vec<String>,
+    check: &Check,
+    detail: &DetailLevel,
+    room: usize,
+    color: bool,
+) {
     // The status is `None` for advice lines.
     let mut texts: Vec<(Option<Status>, String)> = Vec::new();
     for (number, finding) in check.findings.iter().enumerate().take(detail.entries) {
@@ -81,8 +116,15 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
             texts.push((None, format!("→ {}", finding.advice)));
         }
     }
-    for gap in check.gaps.iter().take(detail.entries.saturating_sub(check.findings.len())) {
-        texts.push((Some(Status::Unknown), format!("not checked, because {}", gap.reason)));
+    for gap in check
+        .gaps
+        .iter()
+        .take(detail.entries.saturating_sub(check.findings.len()))
+    {
+        texts.push((
+            Some(Status::Unknown),
+            format!("not checked, because {}", gap.reason),
+        ));
     }
     if texts.is_empty() || check.status() == Status::Ok {
         texts.insert(0, (Some(check.status()), check.summary.clone()));
@@ -90,7 +132,12 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
     let mut name = check.name;
     for (mut status, text) in texts {
         let mut text = printable(&text).to_string();
-        for command in check.findings.iter().flat_map(|finding| &finding.commands).filter(|_| detail.lines == UNLIMITED) {
+        for command in check
+            .findings
+            .iter()
+            .flat_map(|finding| &finding.commands)
+            .filter(|_| detail.lines == UNLIMITED)
+        {
             let quoted = format!("'{command}'");
             text = text.replace(&quoted, &quoted.replace(' ', UNBREAKABLE_SPACE));
         }
@@ -100,10 +147,19 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
             parts.push(rest);
         }
         for part in parts {
-            let (label, tone) = status.take().map_or(("", Tone::Normal), |status| (status.name(), tone(status)));
+            let (label, tone) = status
+                .take()
+                .map_or(("", Tone::Normal), |status| (status.name(), tone(status)));
             let label = paint(&format!("{label:<STATUS_COLUMNS$}"), tone, color);
-            let room = if part.contains(UNBREAKABLE_SPACE) { UNLIMITED } else { room };
-            lines.push(format!("{name:<NAME_COLUMNS$}{label}{}", cut(&part.replace(UNBREAKABLE_SPACE, " "), room, Elide::End)));
+            let room = if part.contains(UNBREAKABLE_SPACE) {
+                UNLIMITED
+            } else {
+                room
+            };
+            lines.push(format!(
+                "{name:<NAME_COLUMNS$}{label}{}",
+                cut(&part.replace(UNBREAKABLE_SPACE, " "), room, Elide::End)
+            ));
             name = "";
         }
     }

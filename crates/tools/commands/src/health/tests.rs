@@ -3,11 +3,15 @@ use std::collections::BTreeMap;
 use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
+use ottla_wire::protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsTopic,
+};
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::facts::{AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable, Upload};
+use super::facts::{
+    AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable, Upload,
+};
 use super::report::{Report, Status};
 use super::{can_stop, checks, screen};
 
@@ -16,25 +20,57 @@ const DAY_MS: i64 = 86_400_000;
 const GIB: i64 = 1 << 30;
 
 fn disk(total_bytes: i64, usable_bytes: i64) -> Disk {
-    Disk { path: "/data".to_owned(), is_offline: false, total_bytes, usable_bytes, is_cordoned: false, topics: Vec::new() }
+    Disk {
+        path: "/data".to_owned(),
+        is_offline: false,
+        total_bytes,
+        usable_bytes,
+        is_cordoned: false,
+        topics: Vec::new(),
+    }
 }
 
 fn with_disks(disks: Fetched<Vec<Disk>>) -> Broker {
-    Broker::Running { disks, certificates: None }
+    Broker::Running {
+        disks,
+        certificates: None,
+    }
 }
 
 fn with_certificate(subject: &str, days: i64) -> Broker {
-    let certificate = CertificateInfo { store: "peer", subject: subject.to_owned(), not_after_ms: NOW_MS + days * DAY_MS };
-    Broker::Running { disks: Ok(vec![disk(100, 50)]), certificates: Some(Ok(vec![certificate])) }
+    let certificate = CertificateInfo {
+        store: "peer",
+        subject: subject.to_owned(),
+        not_after_ms: NOW_MS + days * DAY_MS,
+    };
+    Broker::Running {
+        disks: Ok(vec![disk(100, 50)]),
+        certificates: Some(Ok(vec![certificate])),
+    }
 }
 
 fn unreachable_broker() -> Broker {
-    Broker::Unreachable(Unreachable { reason: "connection refused".to_owned(), ..Default::default() })
+    Broker::Unreachable(Unreachable {
+        reason: "connection refused".to_owned(),
+        ..Default::default()
+    })
 }
 
-fn voter(replica_id: i32, log_end_offset: i64, fetched_ago_ms: i64, caught_up_ago_ms: i64) -> ReplicaState {
-    let (last_fetch_timestamp, last_caught_up_timestamp) = (NOW_MS - fetched_ago_ms, NOW_MS - caught_up_ago_ms);
-    ReplicaState { replica_id, log_end_offset, last_fetch_timestamp, last_caught_up_timestamp, ..Default::default() }
+fn voter(
+    replica_id: i32,
+    log_end_offset: i64,
+    fetched_ago_ms: i64,
+    caught_up_ago_ms: i64,
+) -> ReplicaState {
+    let (last_fetch_timestamp, last_caught_up_timestamp) =
+        (NOW_MS - fetched_ago_ms, NOW_MS - caught_up_ago_ms);
+    ReplicaState {
+        replica_id,
+        log_end_offset,
+        last_fetch_timestamp,
+        last_caught_up_timestamp,
+        ..Default::default()
+    }
 }
 
 /// Returns a quorum whose leader is the first voter.
@@ -49,7 +85,11 @@ fn quorum(current_voters: Vec<ReplicaState>) -> Quorum {
 
 /// Returns a topic with these replicas and ISRs. The first in an ISR is the leader.
 fn topic(name: &str, partitions: &[(&[i32], &[i32])]) -> Topic {
-    let mut topic = Topic { name: name.to_owned(), min_isr: Ok(2), partitions: Vec::new() };
+    let mut topic = Topic {
+        name: name.to_owned(),
+        min_isr: Ok(2),
+        partitions: Vec::new(),
+    };
     for (partition_index, (replicas, isr)) in (0..).zip(partitions) {
         topic.partitions.push(MetadataResponsePartition {
             partition_index,
@@ -75,7 +115,11 @@ fn healthy_snapshot() -> Snapshot {
         damage: Default::default(),
         quarantine: Default::default(),
         services: Default::default(),
-        quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 400, 400), voter(3, 99, 400, 900)]),
+        quorum: quorum(vec![
+            voter(1, 100, 0, 0),
+            voter(2, 100, 400, 400),
+            voter(3, 99, 400, 900),
+        ]),
         topics: vec![topic("t", &[(ALL_NODES, ALL_NODES)])],
         unlisted_topics: None,
         adding: Ok(AddingReplicas::new()),
@@ -89,11 +133,21 @@ fn healthy_snapshot() -> Snapshot {
 }
 
 fn messages(report: &Report) -> Vec<&str> {
-    report.checks.iter().flat_map(|check| &check.findings).map(|finding| finding.message.as_str()).collect()
+    report
+        .checks
+        .iter()
+        .flat_map(|check| &check.findings)
+        .map(|finding| finding.message.as_str())
+        .collect()
 }
 
 fn kinds(report: &Report) -> Vec<&'static str> {
-    report.checks.iter().flat_map(|check| &check.findings).map(|finding| finding.kind).collect()
+    report
+        .checks
+        .iter()
+        .flat_map(|check| &check.findings)
+        .map(|finding| finding.kind)
+        .collect()
 }
 
 #[test]
@@ -118,10 +172,23 @@ fn a_healthy_cluster_has_a_line_for_each_check() {
 #[test]
 fn a_partition_counts_once_under_its_worst_state() {
     let mut facts = healthy_snapshot();
-    facts.topics = vec![topic("t", &[(ALL_NODES, &[]), (ALL_NODES, &[1]), (ALL_NODES, &[1, 2]), (ALL_NODES, ALL_NODES), (&[1], &[1])])];
+    facts.topics = vec![topic(
+        "t",
+        &[
+            (ALL_NODES, &[]),
+            (ALL_NODES, &[1]),
+            (ALL_NODES, &[1, 2]),
+            (ALL_NODES, ALL_NODES),
+            (&[1], &[1]),
+        ],
+    )];
     assert_eq!(
         messages(&checks::check_cluster(&facts)),
-        ["1 partition offline: t-0", "1 partition below min.insync.replicas: t-1", "1 partition under-replicated: t-2"]
+        [
+            "1 partition offline: t-0",
+            "1 partition below min.insync.replicas: t-1",
+            "1 partition under-replicated: t-2"
+        ]
     );
 }
 
@@ -130,48 +197,112 @@ fn an_offline_partition_asks_for_brokers_only_if_one_is_down() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![topic("t", &[(&[3], &[])])];
     let advice = |facts: &Snapshot| {
-        let mut findings = checks::check_cluster(facts).checks.into_iter().flat_map(|check| check.findings);
-        findings.find(|finding| finding.kind == "offline").expect("a finding").advice
+        let mut findings = checks::check_cluster(facts)
+            .checks
+            .into_iter()
+            .flat_map(|check| check.findings);
+        findings
+            .find(|finding| finding.kind == "offline")
+            .expect("a finding")
+            .advice
     };
     assert!(advice(&facts).contains("unclean election"));
     facts.brokers.insert(3, unreachable_broker());
-    assert_eq!(advice(&facts), "nobody can read or write them; bring back broker 3");
+    assert_eq!(
+        advice(&facts),
+        "nobody can read or write them; bring back broker 3"
+    );
     facts.topics = vec![topic("t", &[(ALL_NODES, &[])])];
-    assert!(advice(&facts).contains("bring back broker 3. If that is impossible, elect running replicas"));
+    assert!(
+        advice(&facts)
+            .contains("bring back broker 3. If that is impossible, elect running replicas")
+    );
 }
 
 #[test]
 fn a_replica_that_a_move_adds_is_not_missing() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2]), (ALL_NODES, &[1, 3])])];
-    facts.adding = Ok(AddingReplicas::from([("t".to_owned(), BTreeMap::from([(0, vec![3]), (1, vec![3])]))]));
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["1 partition under-replicated: t-1"]);
+    facts.adding = Ok(AddingReplicas::from([(
+        "t".to_owned(),
+        BTreeMap::from([(0, vec![3]), (1, vec![3])]),
+    )]));
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["1 partition under-replicated: t-1"]
+    );
 }
 
 #[test]
 fn dead_isr_members_do_not_count_without_a_quorum() {
     let mut facts = healthy_snapshot();
-    facts.brokers.extend([(2, unreachable_broker()), (3, unreachable_broker())]);
-    facts.quorum = quorum(vec![voter(2, -1, 0, 0), voter(1, -1, 0, 0), voter(3, -1, 0, 0)]);
-    facts.topics = vec![topic("t", &[(ALL_NODES, ALL_NODES), (ALL_NODES, &[2, 3, 1])])];
-    assert_eq!(kinds(&checks::check_cluster(&facts)), ["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]);
+    facts
+        .brokers
+        .extend([(2, unreachable_broker()), (3, unreachable_broker())]);
+    facts.quorum = quorum(vec![
+        voter(2, -1, 0, 0),
+        voter(1, -1, 0, 0),
+        voter(3, -1, 0, 0),
+    ]);
+    facts.topics = vec![topic(
+        "t",
+        &[(ALL_NODES, ALL_NODES), (ALL_NODES, &[2, 3, 1])],
+    )];
+    assert_eq!(
+        kinds(&checks::check_cluster(&facts)),
+        [
+            "brokerUnreachable",
+            "noQuorumLeader",
+            "offline",
+            "underMinIsr"
+        ]
+    );
 }
 
 #[test]
 fn voter_lag_uses_the_leaders_clock() {
     let mut facts = healthy_snapshot();
     facts.now_ms += DAY_MS;
-    facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["1 voter silent: 2 (for 7 s)", "1 voter behind: 3 (by 60 records)"]);
+    facts.quorum = quorum(vec![
+        voter(1, 100, 0, 0),
+        voter(2, 100, 7_000, 7_000),
+        voter(3, 40, 100, 6_000),
+    ]);
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        [
+            "1 voter silent: 2 (for 7 s)",
+            "1 voter behind: 3 (by 60 records)"
+        ]
+    );
 }
 
 #[test]
 fn the_quarantine_is_a_warning_only_if_its_space_is_needed() {
-    for (bytes, usable_bytes, status) in [(60, 31, Status::Ok), (9, 15, Status::Ok), (10, 30, Status::Warning)] {
+    for (bytes, usable_bytes, status) in [
+        (60, 31, Status::Ok),
+        (9, 15, Status::Ok),
+        (10, 30, Status::Warning),
+    ] {
         let mut facts = healthy_snapshot();
-        facts.brokers.insert(2, with_disks(Ok(vec![disk(100, usable_bytes)])));
-        facts.quarantine.insert(2, vec![ReportedEntry { path: "/data/t-0.1-stray".to_owned(), bytes, ..Default::default() }]);
-        assert_eq!(checks::check_cluster(&facts).checks.last().map(|it| (it.name, it.status())), Some(("quarantine", status)));
+        facts
+            .brokers
+            .insert(2, with_disks(Ok(vec![disk(100, usable_bytes)])));
+        facts.quarantine.insert(
+            2,
+            vec![ReportedEntry {
+                path: "/data/t-0.1-stray".to_owned(),
+                bytes,
+                ..Default::default()
+            }],
+        );
+        assert_eq!(
+            checks::check_cluster(&facts)
+                .checks
+                .last()
+                .map(|it| (it.name, it.status())),
+            Some(("quarantine", status))
+        );
     }
 }
 
@@ -179,9 +310,20 @@ fn the_quarantine_is_a_warning_only_if_its_space_is_needed() {
 fn filling_disk_is_a_warning_then_a_problem() {
     for (disk, status, expected) in [
         (disk(100 * GIB, 11 * GIB), Status::Ok, None),
-        (disk(100 * GIB, 10 * GIB), Status::Warning, Some("diskNearlyFull")),
+        (
+            disk(100 * GIB, 10 * GIB),
+            Status::Warning,
+            Some("diskNearlyFull"),
+        ),
         (disk(100 * GIB, GIB - 1), Status::Problem, Some("diskFull")),
-        (Disk { is_offline: true, ..disk(-1, -1) }, Status::Problem, Some("diskOffline")),
+        (
+            Disk {
+                is_offline: true,
+                ..disk(-1, -1)
+            },
+            Status::Problem,
+            Some("diskOffline"),
+        ),
         (disk(-1, -1), Status::Unknown, None),
     ] {
         let mut facts = healthy_snapshot();
@@ -194,22 +336,45 @@ fn filling_disk_is_a_warning_then_a_problem() {
 #[test]
 fn a_certificate_that_brokers_share_is_named_once() {
     let mut facts = healthy_snapshot();
-    facts.brokers.extend([(1, with_certificate("CN=a", 29)), (2, with_certificate("CN=a", 29)), (3, with_certificate("CN=b", 31))]);
+    facts.brokers.extend([
+        (1, with_certificate("CN=a", 29)),
+        (2, with_certificate("CN=a", 29)),
+        (3, with_certificate("CN=b", 31)),
+    ]);
     let mut report = checks::check_cluster(&facts);
-    assert_eq!(messages(&report), ["1 certificate expiring within 30 days: CN=a of broker 1 (2027-02-13T08:00:00Z)"]);
-    assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
+    assert_eq!(
+        messages(&report),
+        ["1 certificate expiring within 30 days: CN=a of broker 1 (2027-02-13T08:00:00Z)"]
+    );
+    assert_eq!(
+        (report.status(), report.obstacle()),
+        (Status::Warning, None)
+    );
     report.count_warnings_as_problems();
     assert_eq!(report.status(), Status::Problem);
 
-    facts.brokers.insert(3, Broker::Unreachable(Unreachable { reason: "expired".to_owned(), has_expired: true, advice: None }));
+    facts.brokers.insert(
+        3,
+        Broker::Unreachable(Unreachable {
+            reason: "expired".to_owned(),
+            has_expired: true,
+            advice: None,
+        }),
+    );
     assert!(kinds(&checks::check_cluster(&facts)).contains(&"certificateExpired"));
 }
 
 #[test]
 fn internal_topics_need_no_more_replicas_than_there_are_brokers() {
     let mut facts = healthy_snapshot();
-    facts.topics = vec![topic("__consumer_offsets", &[(&[1], &[1])]), topic("t", &[(&[1], &[1])])];
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["1 topic with fewer than 3 replicas: __consumer_offsets (1)"]);
+    facts.topics = vec![
+        topic("__consumer_offsets", &[(&[1], &[1])]),
+        topic("t", &[(&[1], &[1])]),
+    ];
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["1 topic with fewer than 3 replicas: __consumer_offsets (1)"]
+    );
     facts.brokers.retain(|id, _| *id == 1);
     assert_eq!(checks::check_cluster(&facts).status(), Status::Ok);
 }
@@ -225,18 +390,39 @@ fn missing_data_is_never_reported_as_ok() {
         |facts| facts.unlisted_hanging = Some(gap()),
         |facts| facts.quorum = Quorum::Unknown(gap()),
         |facts| facts.brokers.extend([(1, with_disks(Err(gap())))]),
-        |facts| facts.brokers.extend([(1, Broker::Running { disks: Ok(Vec::new()), certificates: Some(Err(gap())) })]),
+        |facts| {
+            facts.brokers.extend([(
+                1,
+                Broker::Running {
+                    disks: Ok(Vec::new()),
+                    certificates: Some(Err(gap())),
+                },
+            )])
+        },
     ];
     for change in changes {
         let mut facts = healthy_snapshot();
         change(&mut facts);
         let report = checks::check_cluster(&facts);
-        assert_eq!((report.status(), report.obstacle()), (Status::Unknown, None));
-        assert!(screen::lines(&report, None, false).iter().any(|line| line.ends_with("not checked, because of a reason")));
+        assert_eq!(
+            (report.status(), report.obstacle()),
+            (Status::Unknown, None)
+        );
+        assert!(
+            screen::lines(&report, None, false)
+                .iter()
+                .any(|line| line.ends_with("not checked, because of a reason"))
+        );
     }
-    let transient = checks::check_cluster(&Snapshot { unlisted_hanging: Some(DataGap::transient("loading")), ..healthy_snapshot() });
+    let transient = checks::check_cluster(&Snapshot {
+        unlisted_hanging: Some(DataGap::transient("loading")),
+        ..healthy_snapshot()
+    });
     assert_eq!(transient.obstacle(), Some(("notChecked", "loading")));
-    let old = ReplicaState { last_fetch_timestamp: -1, ..voter(1, 100, 0, 0) };
+    let old = ReplicaState {
+        last_fetch_timestamp: -1,
+        ..voter(1, 100, 0, 0)
+    };
     assert!(matches!(quorum(vec![old]), Quorum::Unknown(_)));
 }
 
@@ -247,8 +433,14 @@ fn a_node_can_stop_unless_that_makes_something_worse() {
     assert_eq!(kinds(&can_stop::evaluate(&facts, 9)), ["unknownNode"]);
 
     facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2]), (&[1], &[1])])];
-    assert_eq!(kinds(&can_stop::evaluate(&facts, 1)), ["wouldGoOffline", "wouldFallBelowMinIsr"]);
-    assert_eq!(messages(&can_stop::evaluate(&facts, 2)), ["1 partition would fall below min.insync.replicas: t-0"]);
+    assert_eq!(
+        kinds(&can_stop::evaluate(&facts, 1)),
+        ["wouldGoOffline", "wouldFallBelowMinIsr"]
+    );
+    assert_eq!(
+        messages(&can_stop::evaluate(&facts, 2)),
+        ["1 partition would fall below min.insync.replicas: t-0"]
+    );
     assert_eq!(can_stop::evaluate(&facts, 3).status(), Status::Ok);
 
     facts.topics[0].min_isr = Err(DataGap::permanent("of a right"));
@@ -258,8 +450,14 @@ fn a_node_can_stop_unless_that_makes_something_worse() {
 #[test]
 fn only_permanent_problems_end_the_wait() {
     let mut facts = healthy_snapshot();
-    facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2]), (&[1], &[1]), (&[1, 3], &[1, 3])])];
-    assert_eq!([1, 2, 3, 9].map(|node| can_stop::evaluate(&facts, node).is_final()), [true, false, true, true]);
+    facts.topics = vec![topic(
+        "t",
+        &[(ALL_NODES, &[1, 2]), (&[1], &[1]), (&[1, 3], &[1, 3])],
+    )];
+    assert_eq!(
+        [1, 2, 3, 9].map(|node| can_stop::evaluate(&facts, node).is_final()),
+        [true, false, true, true]
+    );
     assert_eq!(
         messages(&can_stop::evaluate(&facts, 1)),
         [
@@ -268,58 +466,138 @@ fn only_permanent_problems_end_the_wait() {
             "1 partition would fall below min.insync.replicas: t-0",
         ]
     );
-    let two_voters = Snapshot { quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 0, 0)]), ..healthy_snapshot() };
-    assert_eq!([2, 3].map(|node| can_stop::evaluate(&two_voters, node).is_final()), [true, false]);
+    let two_voters = Snapshot {
+        quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 0, 0)]),
+        ..healthy_snapshot()
+    };
+    assert_eq!(
+        [2, 3].map(|node| can_stop::evaluate(&two_voters, node).is_final()),
+        [true, false]
+    );
 }
 
 #[test]
 fn can_stop_does_not_count_a_node_that_just_died() {
     let mut facts = healthy_snapshot();
     facts.brokers.insert(3, unreachable_broker());
-    assert_eq!(kinds(&can_stop::evaluate(&facts, 2)), ["wouldLoseMajority", "wouldFallBelowMinIsr"]);
+    assert_eq!(
+        kinds(&can_stop::evaluate(&facts, 2)),
+        ["wouldLoseMajority", "wouldFallBelowMinIsr"]
+    );
     assert_eq!(can_stop::evaluate(&facts, 3).status(), Status::Ok);
 }
 
 #[test]
 fn can_stop_does_not_count_a_broker_whose_log_dirs_time_out() {
     let mut facts = healthy_snapshot();
-    facts.brokers.insert(3, with_disks(Err(DataGap::transient("of a timeout"))));
-    assert_eq!([2, 3].map(|node| can_stop::evaluate(&facts, node).status()), [Status::Unknown, Status::Ok]);
-    facts.brokers.insert(3, with_disks(Err(DataGap::permanent("of a right"))));
+    facts
+        .brokers
+        .insert(3, with_disks(Err(DataGap::transient("of a timeout"))));
+    assert_eq!(
+        [2, 3].map(|node| can_stop::evaluate(&facts, node).status()),
+        [Status::Unknown, Status::Ok]
+    );
+    facts
+        .brokers
+        .insert(3, with_disks(Err(DataGap::permanent("of a right"))));
     assert_eq!(can_stop::evaluate(&facts, 2).status(), Status::Ok);
 }
 
 #[test]
 fn a_controller_can_stop_if_a_majority_is_left_up_to_date() {
     for third in [voter(13, 100, 9_000, 9_000), voter(13, 5, 0, 9_000)] {
-        let facts = Snapshot { quorum: quorum(vec![voter(11, 100, 0, 0), voter(12, 100, 0, 0), third]), ..healthy_snapshot() };
+        let facts = Snapshot {
+            quorum: quorum(vec![voter(11, 100, 0, 0), voter(12, 100, 0, 0), third]),
+            ..healthy_snapshot()
+        };
         let statuses = [11, 12, 13, 1].map(|node| can_stop::evaluate(&facts, node).status());
-        assert_eq!(statuses, [Status::Problem, Status::Problem, Status::Ok, Status::Ok]);
+        assert_eq!(
+            statuses,
+            [Status::Problem, Status::Problem, Status::Ok, Status::Ok]
+        );
     }
-    let leaderless = Snapshot { quorum: Quorum::Leaderless(String::new()), ..healthy_snapshot() };
-    assert_eq!(kinds(&can_stop::evaluate(&leaderless, 1)), ["noQuorumLeader"]);
+    let leaderless = Snapshot {
+        quorum: Quorum::Leaderless(String::new()),
+        ..healthy_snapshot()
+    };
+    assert_eq!(
+        kinds(&can_stop::evaluate(&leaderless, 1)),
+        ["noQuorumLeader"]
+    );
 }
 
 #[test]
 fn worst_case_report_for_200_000_partitions_fits_one_screen() {
     let mut facts = healthy_snapshot();
-    let states: [(&[i32], &[i32]); 4] = [(ALL_NODES, &[]), (ALL_NODES, &[1]), (ALL_NODES, &[1, 2]), (ALL_NODES, &[])];
-    facts.topics = vec![topic(&"long\n\u{1b}".repeat(40), &states.repeat(50_000)), topic("__transaction_state", &[(&[1], &[1])])];
-    facts.brokers.extend((10..100).map(|id| (id, if id < 50 { unreachable_broker() } else { Broker::Fenced })));
-    facts.brokers.extend([(4, with_certificate("CN=a", -1)), (5, with_certificate("CN=b", 1))]);
-    facts.brokers.insert(6, with_disks(Ok(vec![disk(100, 0), disk(100 * GIB, 5 * GIB), Disk { is_offline: true, ..disk(1, 1) }])));
-    facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
+    let states: [(&[i32], &[i32]); 4] = [
+        (ALL_NODES, &[]),
+        (ALL_NODES, &[1]),
+        (ALL_NODES, &[1, 2]),
+        (ALL_NODES, &[]),
+    ];
+    facts.topics = vec![
+        topic(&"long\n\u{1b}".repeat(40), &states.repeat(50_000)),
+        topic("__transaction_state", &[(&[1], &[1])]),
+    ];
+    facts.brokers.extend((10..100).map(|id| {
+        (
+            id,
+            if id < 50 {
+                unreachable_broker()
+            } else {
+                Broker::Fenced
+            },
+        )
+    }));
+    facts.brokers.extend([
+        (4, with_certificate("CN=a", -1)),
+        (5, with_certificate("CN=b", 1)),
+    ]);
+    facts.brokers.insert(
+        6,
+        with_disks(Ok(vec![
+            disk(100, 0),
+            disk(100 * GIB, 5 * GIB),
+            Disk {
+                is_offline: true,
+                ..disk(1, 1)
+            },
+        ])),
+    );
+    facts.quorum = quorum(vec![
+        voter(1, 100, 0, 0),
+        voter(2, 100, 7_000, 7_000),
+        voter(3, 40, 100, 6_000),
+    ]);
     facts.hanging = vec![TopicPartition::new("t", 0); 1000];
     let report = checks::check_cluster(&facts);
     assert_eq!(kinds(&report).len(), 14);
     for width in [Some(80), None] {
         let lines = screen::lines(&report, width, false);
-        assert!(lines.len() < 24 && lines.iter().any(|line| line.contains("100000 partitions offline")), "{lines:#?}");
-        assert!(lines.iter().all(|line| line.chars().count() <= width.unwrap_or(1000) && !line.contains(char::is_control)), "{lines:#?}");
+        assert!(
+            lines.len() < 24
+                && lines
+                    .iter()
+                    .any(|line| line.contains("100000 partitions offline")),
+            "{lines:#?}"
+        );
+        assert!(
+            lines
+                .iter()
+                .all(|line| line.chars().count() <= width.unwrap_or(1000)
+                    && !line.contains(char::is_control)),
+            "{lines:#?}"
+        );
     }
     let json = report.to_json();
     let offline = &json["checks"][2]["findings"][0];
-    assert_eq!((offline["count"].as_u64(), offline["items"].as_array().map(Vec::len)), (Some(100_000), Some(100)));
+    assert_eq!(
+        (
+            offline["count"].as_u64(),
+            offline["items"].as_array().map(Vec::len)
+        ),
+        (Some(100_000), Some(100))
+    );
 }
 
 #[test]
@@ -332,15 +610,32 @@ fn offset_only_uploads_are_late_above_three_pending_segments() {
         local: 1000,
         pending,
     };
-    let facts = Snapshot { uploads: vec![upload(0, 300), upload(1, 400)], ..healthy_snapshot() };
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]);
+    let facts = Snapshot {
+        uploads: vec![upload(0, 300), upload(1, 400)],
+        ..healthy_snapshot()
+    };
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]
+    );
 }
 
 /// Returns a volume of 10 GiB plus `extra` bytes, holding these 1 GiB partitions of topic `t`.
 fn disk_with_partitions(extra: i64, partitions: std::ops::Range<i32>) -> Disk {
-    let stored = |partition_index| DescribeLogDirsPartition { partition_index, partition_size: GIB, ..Default::default() };
-    let topic = DescribeLogDirsTopic { name: "t".to_owned(), partitions: partitions.clone().map(stored).collect(), ..Default::default() };
-    Disk { topics: vec![topic], ..disk(10 * GIB + extra, (10 - partitions.len() as i64) * GIB) }
+    let stored = |partition_index| DescribeLogDirsPartition {
+        partition_index,
+        partition_size: GIB,
+        ..Default::default()
+    };
+    let topic = DescribeLogDirsTopic {
+        name: "t".to_owned(),
+        partitions: partitions.clone().map(stored).collect(),
+        ..Default::default()
+    };
+    Disk {
+        topics: vec![topic],
+        ..disk(10 * GIB + extra, (10 - partitions.len() as i64) * GIB)
+    }
 }
 
 #[test]
@@ -348,24 +643,50 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![topic("t", &[(ALL_NODES, ALL_NODES); 6])];
     let mut report = checks::check_cluster(&facts);
-    assert_eq!(messages(&report), ["3 brokers far from the mean of 2 leaders: 1 (6), 2 (0), 3 (0)"]);
+    assert_eq!(
+        messages(&report),
+        ["3 brokers far from the mean of 2 leaders: 1 (6), 2 (0), 3 (0)"]
+    );
     report.complete_advice(" --bootstrap-server kafka:9092");
     let screen = screen::lines(&report, Some(80), false).join("\n");
-    assert!(screen.contains("'ottla cluster rebalance --leaders-only --bootstrap-server kafka:9092'"), "{screen}");
+    assert!(
+        screen.contains("'ottla cluster rebalance --leaders-only --bootstrap-server kafka:9092'"),
+        "{screen}"
+    );
     report.count_warnings_as_problems();
-    assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
+    assert_eq!(
+        (report.status(), report.obstacle()),
+        (Status::Warning, None)
+    );
 
     facts.topics = vec![topic("t", &[(ALL_NODES, ALL_NODES); 3])];
     let unmended = [serde_json::json!({"cause": "diskLimit", "message": "at the limit"})];
     facts.balancer = serde_json::json!({"mode": "heal", "state": "moving", "unmended": unmended});
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["at the limit", "1 broker far from the mean of 1 leader: 1 (3)"]);
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        [
+            "at the limit",
+            "1 broker far from the mean of 1 leader: 1 (3)"
+        ]
+    );
     facts.balancer.take();
 
-    facts.topics = vec![topic("t", &[(&[1, 2], &[1, 2]), (&[2, 3], &[2, 3]), (&[3, 1], &[3, 1])])];
-    facts.racks = [(1, "a"), (2, "a"), (3, "b")].map(|(id, rack)| (id, rack.to_owned())).into();
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["1 partition unevenly spread over the racks: t-0"]);
+    facts.topics = vec![topic(
+        "t",
+        &[(&[1, 2], &[1, 2]), (&[2, 3], &[2, 3]), (&[3, 1], &[3, 1])],
+    )];
+    facts.racks = [(1, "a"), (2, "a"), (3, "b")]
+        .map(|(id, rack)| (id, rack.to_owned()))
+        .into();
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["1 partition unevenly spread over the racks: t-0"]
+    );
     facts.brokers.insert(3, Broker::Fenced);
-    assert_eq!(checks::check_cluster(&facts).checks[7].status(), Status::NotApplicable);
+    assert_eq!(
+        checks::check_cluster(&facts).checks[7].status(),
+        Status::NotApplicable
+    );
 }
 
 #[test]
@@ -373,23 +694,54 @@ fn bytes_and_directories_are_skewed_only_if_a_move_would_help() {
     let mut facts = healthy_snapshot();
     let on_first: (&[i32], &[i32]) = (&[1], &[1]);
     facts.topics = vec![topic("t", &[on_first])];
-    facts.brokers.extend([1, 2, 3].map(|id| (id, with_disks(Ok(vec![disk_with_partitions(0, 0..i32::from(id == 1))])))));
+    facts.brokers.extend([1, 2, 3].map(|id| {
+        (
+            id,
+            with_disks(Ok(vec![disk_with_partitions(0, 0..i32::from(id == 1))])),
+        )
+    }));
     assert_eq!(checks::check_cluster(&facts).status(), Status::Ok);
     facts.topics = vec![topic("t", &[on_first; 6])];
-    facts.brokers.insert(1, with_disks(Ok(vec![disk_with_partitions(0, 0..6)])));
-    assert_eq!(kinds(&checks::check_cluster(&facts)), ["leaderSkew", "byteSkew"]);
+    facts
+        .brokers
+        .insert(1, with_disks(Ok(vec![disk_with_partitions(0, 0..6)])));
+    assert_eq!(
+        kinds(&checks::check_cluster(&facts)),
+        ["leaderSkew", "byteSkew"]
+    );
 
     facts.brokers.retain(|id, _| *id == 1);
-    assert_eq!(checks::check_cluster(&facts).checks.len(), 7, "one directory has nothing to balance");
-    facts.brokers.insert(1, with_disks(Ok(vec![disk_with_partitions(0, 0..6), disk_with_partitions(1, 0..0)])));
-    assert_eq!(messages(&checks::check_cluster(&facts)), ["1 broker with a directory that fills beside an emptier one: 1"]);
+    assert_eq!(
+        checks::check_cluster(&facts).checks.len(),
+        7,
+        "one directory has nothing to balance"
+    );
+    facts.brokers.insert(
+        1,
+        with_disks(Ok(vec![
+            disk_with_partitions(0, 0..6),
+            disk_with_partitions(1, 0..0),
+        ])),
+    );
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["1 broker with a directory that fills beside an emptier one: 1"]
+    );
 }
 
 #[test]
 fn can_stop_reports_the_nodes_reassignments() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2]), (&[1, 2], &[1, 2])])];
-    facts.adding = Ok(AddingReplicas::from([("t".to_owned(), BTreeMap::from([(0, vec![3])]))]));
+    facts.adding = Ok(AddingReplicas::from([(
+        "t".to_owned(),
+        BTreeMap::from([(0, vec![3])]),
+    )]));
     let report = can_stop::evaluate(&facts, 3);
-    assert!(report.status() == Status::Ok && report.checks[1].summary.contains("it takes part in 1 move,"));
+    assert!(
+        report.status() == Status::Ok
+            && report.checks[1]
+                .summary
+                .contains("it takes part in 1 move,")
+    );
 }

@@ -6,7 +6,9 @@ use ottla_client::conn::Connection;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::ListOffsetsRequest;
-use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 use tokio::task::JoinSet;
 
 use super::facts::{DataGap, Fetched, Snapshot, Upload};
@@ -23,39 +25,87 @@ pub(super) async fn find(
     facts: &Snapshot,
     sizes: &BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
 ) -> (Vec<Upload>, Option<DataGap>) {
-    const KEYS: [&str; 3] = ["remote.storage.enable", "remote.log.copy.disable", "segment.bytes"];
-    let names: Vec<&str> = facts.topics.iter().map(|topic| topic.name.as_str()).collect();
+    const KEYS: [&str; 3] = [
+        "remote.storage.enable",
+        "remote.log.copy.disable",
+        "segment.bytes",
+    ];
+    let names: Vec<&str> = facts
+        .topics
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .collect();
     let (mut by_leader, mut gap) = (BTreeMap::<i32, Vec<Upload>>::new(), None);
-    for (topic, configs) in facts.topics.iter().zip(topic_configs(source, &names, &KEYS).await) {
-        let Ok(configs) = configs.map_err(|reason| gap = Some(reason)) else { continue };
-        let [enable, disable, segment_bytes] = KEYS.map(|key| configs.iter().find(|it| it.name == key).and_then(|it| it.value.as_deref()));
+    for (topic, configs) in facts
+        .topics
+        .iter()
+        .zip(topic_configs(source, &names, &KEYS).await)
+    {
+        let Ok(configs) = configs.map_err(|reason| gap = Some(reason)) else {
+            continue;
+        };
+        let [enable, disable, segment_bytes] = KEYS.map(|key| {
+            configs
+                .iter()
+                .find(|it| it.name == key)
+                .and_then(|it| it.value.as_deref())
+        });
         if enable != Some("true") || disable == Some("true") {
             continue;
         }
         for it in &topic.partitions {
-            let (partition, leader) = (TopicPartition::new(topic.name.as_str(), it.partition_index), it.leader_id);
-            let local_bytes = sizes.get(&leader).and_then(|sizes| sizes.get(&partition)).copied().unwrap_or(0);
-            let segment_bytes = segment_bytes.and_then(|text| text.parse().ok()).unwrap_or(i64::MAX);
-            by_leader.entry(leader).or_default().push(Upload { partition, leader, segment_bytes, local_bytes, local: 0, pending: 0 });
+            let (partition, leader) = (
+                TopicPartition::new(topic.name.as_str(), it.partition_index),
+                it.leader_id,
+            );
+            let local_bytes = sizes
+                .get(&leader)
+                .and_then(|sizes| sizes.get(&partition))
+                .copied()
+                .unwrap_or(0);
+            let segment_bytes = segment_bytes
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(i64::MAX);
+            by_leader.entry(leader).or_default().push(Upload {
+                partition,
+                leader,
+                segment_bytes,
+                local_bytes,
+                local: 0,
+                pending: 0,
+            });
         }
     }
     let (mut tasks, mut uploads) = (JoinSet::new(), Vec::new());
     for (leader, led) in by_leader {
         match connections.get(&leader) {
             Some(connection) => _ = tasks.spawn(query_leader(connection.clone(), led)),
-            None => gap = Some(DataGap::transient("some partitions have no leader that answers")),
+            None => {
+                gap = Some(DataGap::transient(
+                    "some partitions have no leader that answers",
+                ))
+            }
         }
     }
     for answer in tasks.join_all().await {
-        uploads.extend(answer.map_err(|reason| gap = Some(reason)).unwrap_or_default());
+        uploads.extend(
+            answer
+                .map_err(|reason| gap = Some(reason))
+                .unwrap_or_default(),
+        );
     }
     uploads.shared_sort_by(|a, b| a.partition.cmp(&b.partition));
     (uploads, gap)
 }
 
 async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<Vec<Upload>> {
-    if !leader.version_of::<ListOffsetsRequest>().is_ok_and(|version| version >= 9) {
-        return Err(DataGap::permanent("Kafka before 3.9 does not tell what it has uploaded"));
+    if !leader
+        .version_of::<ListOffsetsRequest>()
+        .is_ok_and(|version| version >= 9)
+    {
+        return Err(DataGap::permanent(
+            "Kafka before 3.9 does not tell what it has uploaded",
+        ));
     }
     for batch in uploads.chunks_mut(MAX_ITEMS_PER_REQUEST) {
         let mut offsets = BTreeMap::<TopicPartition, [i64; 3]>::new();
@@ -64,22 +114,45 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
             for topic in send_once(&leader, &request).await?.topics {
                 for it in topic.partitions {
                     check_error_code(it.error_code, "Describe on some topics")?;
-                    offsets.entry(TopicPartition::new(topic.name.as_str(), it.partition_index)).or_default()[at] = it.offset;
+                    offsets
+                        .entry(TopicPartition::new(topic.name.as_str(), it.partition_index))
+                        .or_default()[at] = it.offset;
                 }
             }
         }
         for upload in batch {
-            let [local_start, highest_remote, end] = offsets.get(&upload.partition).copied().unwrap_or_default();
+            let [local_start, highest_remote, end] =
+                offsets.get(&upload.partition).copied().unwrap_or_default();
             upload.local = end.saturating_sub(local_start).max(0);
-            upload.pending = end.saturating_sub(highest_remote.saturating_add(1)).clamp(0, upload.local);
+            upload.pending = end
+                .saturating_sub(highest_remote.saturating_add(1))
+                .clamp(0, upload.local);
         }
     }
     Ok(uploads)
 }
 
 fn request(uploads: &[Upload], timestamp: i64) -> ListOffsetsRequest {
-    let wanted = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-    let topics = by_topic(uploads.iter().map(|it| (it.partition.topic.clone(), wanted(it.partition.partition))));
-    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions, ..Default::default() });
-    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+    let wanted = |partition_index| ListOffsetsPartition {
+        partition_index,
+        timestamp,
+        ..Default::default()
+    };
+    let topics = by_topic(
+        uploads
+            .iter()
+            .map(|it| (it.partition.topic.clone(), wanted(it.partition.partition))),
+    );
+    let topics = topics
+        .into_iter()
+        .map(|(name, partitions)| ListOffsetsTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
+    ListOffsetsRequest {
+        replica_id: -1,
+        topics: topics.collect(),
+        ..Default::default()
+    }
 }

@@ -24,15 +24,25 @@ pub(super) struct Candidate {
 
 impl Candidate {
     pub(super) fn new(text: impl Into<String>) -> Candidate {
-        Candidate { text: text.into(), help: String::new(), is_open: false }
+        Candidate {
+            text: text.into(),
+            help: String::new(),
+            is_open: false,
+        }
     }
 
     pub(super) fn open(text: String) -> Candidate {
-        Candidate { is_open: true, ..Candidate::new(text) }
+        Candidate {
+            is_open: true,
+            ..Candidate::new(text)
+        }
     }
 
     pub(super) fn described(self, help: &str) -> Candidate {
-        Candidate { help: escape::line(help.lines().next().unwrap_or_default()).into_owned(), ..self }
+        Candidate {
+            help: escape::line(help.lines().next().unwrap_or_default()).into_owned(),
+            ..self
+        }
     }
 }
 
@@ -50,19 +60,29 @@ pub(super) struct Completion<'a> {
 }
 
 impl Completion<'_> {
-    pub(super) fn write(self, out: &mut dyn Write, shell: Shell, line: &Line, variables: &BTreeMap<String, String>) -> io::Result<()> {
+    pub(super) fn write(
+        self,
+        out: &mut dyn Write,
+        shell: Shell,
+        line: &Line,
+        variables: &BTreeMap<String, String>,
+    ) -> io::Result<()> {
         let typed = self.typed;
         let kept = line.last.strip_suffix(typed).unwrap_or_default();
         // Zsh finds the kept prefix by counting its last character back from the cursor.
         let separator = kept.chars().next_back().filter(|_| shell == Shell::Zsh);
-        let place = separator.map(|last| format!(" {} {last}", 1 + typed.matches(last).count())).unwrap_or_default();
+        let place = separator
+            .map(|last| format!(" {} {last}", 1 + typed.matches(last).count()))
+            .unwrap_or_default();
         let mut offers = match self.offers {
             Candidates::Files => return writeln!(out, "files{place}"),
             Candidates::Folders => return writeln!(out, "folders{place}"),
             Candidates::Names(offers) => offers,
         };
         // Hide internal topics until the user has typed a character.
-        offers.retain(|offer| is_safe_completion(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__")));
+        offers.retain(|offer| {
+            is_safe_completion(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__"))
+        });
         // Zsh and fish filter the candidates by the user's own matching rules.
         if matches!(shell, Shell::Bash | Shell::PowerShell) {
             offers.retain(|offer| offer.text.starts_with(typed));
@@ -74,28 +94,63 @@ impl Completion<'_> {
         let is_described = offers.iter().any(|offer| !offer.help.is_empty());
         let kind = match shell {
             Shell::Bash if offers.iter().any(|offer| offer.is_open) => "open",
-            Shell::Zsh if is_described && offers.iter().all(|offer| offer.text.starts_with('-')) => "options",
+            Shell::Zsh
+                if is_described && offers.iter().all(|offer| offer.text.starts_with('-')) =>
+            {
+                "options"
+            }
             Shell::Zsh if is_described => "described",
             _ => "names",
         };
         writeln!(out, "{kind}{place}")?;
         // Bash and PowerShell use their own word boundaries for the text to replace.
-        let word = variables.get("OTTLA_COMPLETE_WORD").map_or("", String::as_str);
-        let before_word = line.last.strip_suffix(&Line::parse(word, shell, variables).last).unwrap_or_default();
-        let only_lists = variables.get("OTTLA_COMPLETE_TYPE").is_some_and(|kind| kind == BASH_COMP_TYPE_LIST);
-        for Candidate { text, help, is_open } in &offers {
+        let word = variables
+            .get("OTTLA_COMPLETE_WORD")
+            .map_or("", String::as_str);
+        let before_word = line
+            .last
+            .strip_suffix(&Line::parse(word, shell, variables).last)
+            .unwrap_or_default();
+        let only_lists = variables
+            .get("OTTLA_COMPLETE_TYPE")
+            .is_some_and(|kind| kind == BASH_COMP_TYPE_LIST);
+        for Candidate {
+            text,
+            help,
+            is_open,
+        } in &offers
+        {
             match shell {
                 Shell::Bash if only_lists => writeln!(out, "{text}")?,
-                Shell::Bash => writeln!(out, "{}", bash_replacement(word, line, &text[typed.len()..]))?,
+                Shell::Bash => writeln!(
+                    out,
+                    "{}",
+                    bash_replacement(word, line, &text[typed.len()..])
+                )?,
                 Shell::Zsh => {
                     let mark = if *is_open { '+' } else { '.' };
-                    let escaped = |text: &str| if is_described { text.replace('\\', r"\\").replace(':', r"\:") } else { text.to_owned() };
-                    writeln!(out, "{mark}{}{}{help}", escaped(text), if help.is_empty() { "" } else { ":" })?;
+                    let escaped = |text: &str| {
+                        if is_described {
+                            text.replace('\\', r"\\").replace(':', r"\:")
+                        } else {
+                            text.to_owned()
+                        }
+                    };
+                    writeln!(
+                        out,
+                        "{mark}{}{}{help}",
+                        escaped(text),
+                        if help.is_empty() { "" } else { ":" }
+                    )?;
                 }
                 Shell::Fish => writeln!(out, "{}{text}\t{help}", escape::line(kept))?,
                 Shell::PowerShell => {
                     let whole = format!("{}{text}", escape::line(kept));
-                    writeln!(out, "{}\t{text}\t{help}", whole.strip_prefix(before_word).unwrap_or(&whole))?;
+                    writeln!(
+                        out,
+                        "{}\t{text}\t{help}",
+                        whole.strip_prefix(before_word).unwrap_or(&whole)
+                    )?;
                 }
             }
         }
@@ -105,16 +160,26 @@ impl Completion<'_> {
 
 /// Returns bash's replacement text: `word` as typed, plus `rest` escaped for the open quote.
 fn bash_replacement(word: &str, line: &Line, rest: &str) -> String {
-    let mut text = word.strip_suffix('\\').filter(|_| line.end == LastToken::Escape).unwrap_or(word).to_owned();
+    let mut text = word
+        .strip_suffix('\\')
+        .filter(|_| line.end == LastToken::Escape)
+        .unwrap_or(word)
+        .to_owned();
     if line.quote == Some('"') {
         // Bash would treat `!` and the text after it as history expansion.
         text = text.replace('!', r#""\!""#);
     }
     for letter in rest.chars() {
         match (line.quote, letter) {
-            (Some(quote @ '\''), '\'') | (Some(quote @ '"'), '!') => text.extend([quote, '\\', letter, quote]),
+            (Some(quote @ '\''), '\'') | (Some(quote @ '"'), '!') => {
+                text.extend([quote, '\\', letter, quote])
+            }
             (Some('"'), '\\' | '$' | '`' | '"') => text.extend(['\\', letter]),
-            (None, _) if letter.is_ascii() && !letter.is_ascii_alphanumeric() && !"_.,:=/@+-".contains(letter) => {
+            (None, _)
+                if letter.is_ascii()
+                    && !letter.is_ascii_alphanumeric()
+                    && !"_.,:=/@+-".contains(letter) =>
+            {
                 text.extend(['\\', letter]);
             }
             _ => text.push(letter),

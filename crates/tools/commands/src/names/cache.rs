@@ -27,14 +27,23 @@ pub(super) fn is_safe_completion(name: &str) -> bool {
 
 /// Runs `work` on a detached thread, because DNS lookups and file reads cannot be cancelled.
 /// Returns `None` after `limit`.
-pub(super) fn run_with_timeout<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() -> Option<T> + Send>) -> Option<T> {
+pub(super) fn run_with_timeout<T: Send + 'static>(
+    limit: Duration,
+    work: Box<dyn FnOnce() -> Option<T> + Send>,
+) -> Option<T> {
     let (sender, receiver) = mpsc::channel();
-    std::thread::Builder::new().spawn(move || sender.send(work()).is_ok()).ok()?;
+    std::thread::Builder::new()
+        .spawn(move || sender.send(work()).is_ok())
+        .ok()?;
     receiver.recv_timeout(limit).ok().flatten()
 }
 
 /// Returns fresh cached names, else those from `ask`, else stale ones. `question` is the cache key.
-pub(super) fn names(session: &Session, question: &str, ask: Box<dyn FnOnce() -> Option<Vec<String>> + Send>) -> Vec<String> {
+pub(super) fn names(
+    session: &Session,
+    question: &str,
+    ask: Box<dyn FnOnce() -> Option<Vec<String>> + Send>,
+) -> Vec<String> {
     let cache = Cache::new(session, question);
     let limit = match cache.as_ref().and_then(Cache::age_ms) {
         Some(0..CACHE_TTL_MS) => None,
@@ -57,27 +66,48 @@ struct Cache {
 
 impl Cache {
     fn new(session: &Session, question: &str) -> Option<Cache> {
-        let base = match session.variable("XDG_CACHE_HOME").filter(|dir| dir.starts_with('/')) {
+        let base = match session
+            .variable("XDG_CACHE_HOME")
+            .filter(|dir| dir.starts_with('/'))
+        {
             Some(dir) => PathBuf::from(dir),
             None => PathBuf::from(session.variable("HOME")?).join(".cache"),
         };
         let mut hasher = DefaultHasher::new();
         question.hash(&mut hasher);
-        Some(Cache { path: base.join("ottla").join(format!("names-{:016x}", hasher.finish())) })
+        Some(Cache {
+            path: base
+                .join("ottla")
+                .join(format!("names-{:016x}", hasher.finish())),
+        })
     }
 
     fn age_ms(&self) -> Option<i64> {
         let modified = fs::metadata(&self.path).ok()?.modified().ok()?;
-        Some(SystemClock::new().now_ms() - modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis() as i64)
+        Some(
+            SystemClock::new().now_ms()
+                - modified
+                    .duration_since(std::time::UNIX_EPOCH)
+                    .ok()?
+                    .as_millis() as i64,
+        )
     }
 
     fn load(&self) -> Option<Vec<String>> {
-        Some(fs::read_to_string(&self.path).ok()?.lines().map(str::to_owned).collect())
+        Some(
+            fs::read_to_string(&self.path)
+                .ok()?
+                .lines()
+                .map(str::to_owned)
+                .collect(),
+        )
     }
 
     /// Replaces the cache file. It is owner-only, because names may be sensitive.
     fn store(&self, names: &[String]) -> std::io::Result<()> {
-        let Some(dir) = self.path.parent() else { return Ok(()) };
+        let Some(dir) = self.path.parent() else {
+            return Ok(());
+        };
         fs::create_dir_all(dir)?;
         let mut file = BufWriter::new(tempfile::NamedTempFile::new_in(dir)?);
         names.iter().try_for_each(|name| writeln!(file, "{name}"))?;

@@ -40,17 +40,32 @@ pub(super) struct Invocation {
 
 impl Invocation {
     /// Parses the arguments after `ottla`. Returns `None` for an unknown command.
-    pub(super) fn read(session: &Session, own: &[OwnCommand], words: &[String]) -> Option<Invocation> {
+    pub(super) fn read(
+        session: &Session,
+        own: &[OwnCommand],
+        words: &[String],
+    ) -> Option<Invocation> {
         let (noun, words) = words.split_first()?;
         let shorts = short::find_by_noun(noun);
         let noun = shorts.first().map_or(noun.as_str(), |short| short.nouns[0]);
-        let tool = TOOLS.iter().find(|tool| tool.noun() == noun || tool.name == noun);
+        let tool = TOOLS
+            .iter()
+            .find(|tool| tool.noun() == noun || tool.name == noun);
         Some(match (tool, shorts.first()) {
             (Some(tool), Some(_)) => Invocation::from_noun(session, tool, shorts, words),
-            (Some(tool), None) => Invocation { has_local_broker: !session.compat(), ..Invocation::from_tool(session, tool, words) },
-            (None, Some(short)) => Invocation::parse_words(session, short.tool.noun(), short.command(), words).with_short_command(short),
+            (Some(tool), None) => Invocation {
+                has_local_broker: !session.compat(),
+                ..Invocation::from_tool(session, tool, words)
+            },
+            (None, Some(short)) => {
+                Invocation::parse_words(session, short.tool.noun(), short.command(), words)
+                    .with_short_command(short)
+            }
             (None, None) => {
-                let command = own.iter().map(|own| (own.command)()).find(|command| command.get_name() == noun)?;
+                let command = own
+                    .iter()
+                    .map(|own| (own.command)())
+                    .find(|command| command.get_name() == noun)?;
                 Invocation {
                     has_local_broker: LOCAL_BROKER_COMMANDS.contains(&noun),
                     ..Invocation::parse_words(session, noun, command, words)
@@ -62,35 +77,85 @@ impl Invocation {
 
     /// Parses the arguments of a Kafka tool.
     pub(super) fn from_tool(session: &Session, tool: &Tool, words: &[String]) -> Invocation {
-        let tool_of = |word: &String| run_class::CLASSES.iter().find(|(_, class, former)| class == word || former.contains(&word.as_str()));
-        let class =
-            words.iter().enumerate().filter(|_| tool.name == run_class::TOOL.name).find_map(|(at, word)| Some((at, tool_of(word)?.0)));
-        let meant = class.and_then(|(at, name)| Some((TOOLS.iter().find(|tool| tool.name == name)?, &words[at + 1..])));
+        let tool_of = |word: &String| {
+            run_class::CLASSES
+                .iter()
+                .find(|(_, class, former)| class == word || former.contains(&word.as_str()))
+        };
+        let class = words
+            .iter()
+            .enumerate()
+            .filter(|_| tool.name == run_class::TOOL.name)
+            .find_map(|(at, word)| Some((at, tool_of(word)?.0)));
+        let meant = class.and_then(|(at, name)| {
+            Some((
+                TOOLS.iter().find(|tool| tool.name == name)?,
+                &words[at + 1..],
+            ))
+        });
         let (tool, words) = meant.unwrap_or((tool, words));
         Invocation::parse_words(session, tool.noun(), (tool.command)(), words).with_operands()
     }
 
     /// Parses the arguments of a command like `topics`, which has Kafka-style and short forms.
-    fn from_noun(session: &Session, tool: &Tool, shorts: Vec<&'static ShortCommand>, words: &[String]) -> Invocation {
+    fn from_noun(
+        session: &Session,
+        tool: &Tool,
+        shorts: Vec<&'static ShortCommand>,
+        words: &[String],
+    ) -> Invocation {
         let kafkas = Invocation::from_tool(session, tool, words);
-        let is_action = |arg: &Arg| arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str());
+        let is_action = |arg: &Arg| {
+            arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str())
+        };
         if kafkas.command.get_arguments().any(is_action) {
-            return Invocation { has_local_broker: !session.compat(), ..kafkas };
+            return Invocation {
+                has_local_broker: !session.compat(),
+                ..kafkas
+            };
         }
-        for short in shorts.iter().filter(|short| words.iter().any(|word| short.verbs.contains(&word.as_str()))) {
-            let mut call = Invocation::parse_words(session, short.tool.noun(), short.command(), words);
-            if call.operands.first().is_some_and(|verb| short.verbs.contains(&verb.as_str())) {
+        for short in shorts.iter().filter(|short| {
+            words
+                .iter()
+                .any(|word| short.verbs.contains(&word.as_str()))
+        }) {
+            let mut call =
+                Invocation::parse_words(session, short.tool.noun(), short.command(), words);
+            if call
+                .operands
+                .first()
+                .is_some_and(|verb| short.verbs.contains(&verb.as_str()))
+            {
                 call.operands.remove(0);
                 return call.with_short_command(short);
             }
         }
         // Both forms are still possible, unless a one-letter flag implies the short form.
-        let has_letter = words.iter().any(|word| word.len() == 2 && word.starts_with('-'));
-        let call = if has_letter { Invocation::parse_words(session, tool.noun(), shorts[0].command(), words) } else { kafkas };
-        Invocation { verbs: if call.operands.is_empty() { shorts } else { Vec::new() }, has_local_broker: true, ..call }
+        let has_letter = words
+            .iter()
+            .any(|word| word.len() == 2 && word.starts_with('-'));
+        let call = if has_letter {
+            Invocation::parse_words(session, tool.noun(), shorts[0].command(), words)
+        } else {
+            kafkas
+        };
+        Invocation {
+            verbs: if call.operands.is_empty() {
+                shorts
+            } else {
+                Vec::new()
+            },
+            has_local_broker: true,
+            ..call
+        }
     }
 
-    fn parse_words(session: &Session, program: &str, command: Command, words: &[String]) -> Invocation {
+    fn parse_words(
+        session: &Session,
+        program: &str,
+        command: Command,
+        words: &[String],
+    ) -> Invocation {
         let (mut flags, mut operands) = (Vec::new(), Vec::new());
         let (mut pending, mut has_only_operands) = (None::<(&Arg, bool)>, false);
         for word in words {
@@ -99,7 +164,9 @@ impl Invocation {
                 Some((arg, is_required)) if is_required || !is_flag => (arg, Some(word.clone())),
                 _ if is_flag => {
                     has_only_operands = word == "--";
-                    let Some(meant) = args::resolve_flag(&command, word) else { continue };
+                    let Some(meant) = args::resolve_flag(&command, word) else {
+                        continue;
+                    };
                     meant
                 }
                 // An empty argument is most likely an unset shell variable.
@@ -108,7 +175,10 @@ impl Invocation {
                     continue;
                 }
             };
-            let (takes_values, count) = (arg.get_action().takes_values(), arg.get_num_args().unwrap_or_default());
+            let (takes_values, count) = (
+                arg.get_action().takes_values(),
+                arg.get_num_args().unwrap_or_default(),
+            );
             pending = match value {
                 Some(_) => (count.max_values() > 1).then_some((arg, false)),
                 None => takes_values.then_some((arg, count.min_values() > 0)),
@@ -118,7 +188,8 @@ impl Invocation {
             }
         }
         let pending = pending.map(|(arg, is_required)| (arg.clone(), is_required));
-        let (program, variables, verbs) = (program.to_owned(), session.variables().clone(), Vec::new());
+        let (program, variables, verbs) =
+            (program.to_owned(), session.variables().clone(), Vec::new());
         Invocation {
             program,
             command,
@@ -135,30 +206,58 @@ impl Invocation {
 
     fn with_short_command(mut self, short: &ShortCommand) -> Invocation {
         let next_operand = short_operands::read(short, &self.operands, &mut self.flags);
-        Invocation { next_operand, has_local_broker: true, ..self }
+        Invocation {
+            next_operand,
+            has_local_broker: true,
+            ..self
+        }
     }
 
     /// Parses the positional arguments of a command other than a short command.
     fn with_operands(mut self) -> Invocation {
-        let (count, action) = (self.operands.len(), self.operands.first().map(String::as_str));
+        let (count, action) = (
+            self.operands.len(),
+            self.operands.first().map(String::as_str),
+        );
         let next = match (self.program.as_str(), action) {
             ("schemas", Some(action)) => {
-                let operands = schemas::ACTIONS.iter().find(|known| known.name == action).map_or(&[][..], |action| action.operands);
-                self.flags.extend(self.operands.get(1).map(|subject| ("subject".to_owned(), subject.clone())));
-                operands.get(count - 1).and_then(|operand| kinds::kind_by_value_name("schemas", operand.trim_matches(['[', ']'])))
+                let operands = schemas::ACTIONS
+                    .iter()
+                    .find(|known| known.name == action)
+                    .map_or(&[][..], |action| action.operands);
+                self.flags.extend(
+                    self.operands
+                        .get(1)
+                        .map(|subject| ("subject".to_owned(), subject.clone())),
+                );
+                operands.get(count - 1).and_then(|operand| {
+                    kinds::kind_by_value_name("schemas", operand.trim_matches(['[', ']']))
+                })
             }
-            ("connect", Some(action)) => (["create", "apply"].contains(&action) || action.contains(['.', '/'])).then_some(Kind::Files),
+            ("connect", Some(action)) => (["create", "apply"].contains(&action)
+                || action.contains(['.', '/']))
+            .then_some(Kind::Files),
             ("connect-standalone", _) => Some(Kind::Files),
             ("profile", Some("list" | "create")) => None,
             _ => {
-                if let Some(topic) = action.filter(|_| self.command.get_positionals().any(|arg| kinds::value_name(arg) == "TOPIC")) {
+                if let Some(topic) = action.filter(|_| {
+                    self.command
+                        .get_positionals()
+                        .any(|arg| kinds::value_name(arg) == "TOPIC")
+                }) {
                     self.flags.push(("topic".to_owned(), topic.to_owned()));
                 }
-                self.command.get_positionals().nth(count).and_then(|arg| kinds::kind_of_arg(&self.program, arg))
+                self.command
+                    .get_positionals()
+                    .nth(count)
+                    .and_then(|arg| kinds::kind_of_arg(&self.program, arg))
             }
         };
         let is_list = self.program == "copy" && self.operands.is_empty();
-        Invocation { next_operand: next.map(|kind| (kind, is_list)), ..self }
+        Invocation {
+            next_operand: next.map(|kind| (kind, is_list)),
+            ..self
+        }
     }
 
     fn has(&self, id: &str) -> bool {
@@ -167,32 +266,71 @@ impl Invocation {
 
     /// Returns the last value of a flag.
     pub(super) fn value(&self, id: &str) -> Option<&str> {
-        self.flags.iter().rev().find(|(given, _)| given == id).map(|(_, value)| value.as_str())
+        self.flags
+            .iter()
+            .rev()
+            .find(|(given, _)| given == id)
+            .map(|(_, value)| value.as_str())
     }
 
     /// Returns the `--entity-type` value of the last entity on a `kafka-configs` line.
     pub(super) fn entity_type(&self) -> Option<&'static str> {
         let type_of = |(id, value): &(String, String)| {
-            configs::TYPE_FLAGS.into_iter().find(|(flag, type_)| id == flag || (id == "entity-type" && value == type_))
+            configs::TYPE_FLAGS
+                .into_iter()
+                .find(|(flag, type_)| id == flag || (id == "entity-type" && value == type_))
         };
-        self.flags.iter().rev().filter(|_| self.program == "configs").find_map(type_of).map(|(_, type_)| type_)
+        self.flags
+            .iter()
+            .rev()
+            .filter(|_| self.program == "configs")
+            .find_map(type_of)
+            .map(|(_, type_)| type_)
     }
 
     /// Returns the subject given by `flag` (such as `value-subject`), or the topic's default.
     pub(super) fn subject(&self, flag: &str) -> Option<String> {
-        let of_topic = || Some(format!("{}-{}", self.value("topic")?, flag.strip_suffix("-subject")?));
+        let of_topic = || {
+            Some(format!(
+                "{}-{}",
+                self.value("topic")?,
+                flag.strip_suffix("-subject")?
+            ))
+        };
         self.value(flag).map(str::to_owned).or_else(of_topic)
     }
 
     /// Returns the connection settings of the cluster to query for the word at the cursor.
     pub(super) fn address(&self) -> ConnectionArgs {
         // The target of `ottla copy` may be in a different cluster.
-        let is_written = self.program == "copy" && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
+        let is_written = self.program == "copy"
+            && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
         let of_target = |(id, value): &(String, String)| {
-            let id = id.strip_prefix("to-").filter(|id| ["profile", "bootstrap-server", "command-config", "connect-to"].contains(id))?;
+            let id = id.strip_prefix("to-").filter(|id| {
+                [
+                    "profile",
+                    "bootstrap-server",
+                    "command-config",
+                    "connect-to",
+                ]
+                .contains(id)
+            })?;
             Some((id.to_owned(), value.clone()))
         };
-        let target: Vec<(String, String)> = self.flags.iter().filter(|_| is_written).filter_map(of_target).collect();
-        ConnectionArgs::new(if target.is_empty() { &self.flags } else { &target }, self.variables.clone(), self.has_local_broker)
+        let target: Vec<(String, String)> = self
+            .flags
+            .iter()
+            .filter(|_| is_written)
+            .filter_map(of_target)
+            .collect();
+        ConnectionArgs::new(
+            if target.is_empty() {
+                &self.flags
+            } else {
+                &target
+            },
+            self.variables.clone(),
+            self.has_local_broker,
+        )
     }
 }

@@ -13,7 +13,8 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
 use ottla_client::ClientConfig;
 use ottla_client::admin::{
-    AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource, ConfigResourceType, ListTransactionsFilter,
+    AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource,
+    ConfigResourceType, ListTransactionsFilter,
 };
 use ottla_wire::internal::Collect;
 
@@ -53,30 +54,57 @@ pub(super) struct ConnectionArgs {
 
 impl ConnectionArgs {
     /// `flags` are the ids and values of all flags on the line.
-    pub(super) fn new(flags: &[(String, String)], variables: BTreeMap<String, String>, has_local_broker: bool) -> ConnectionArgs {
+    pub(super) fn new(
+        flags: &[(String, String)],
+        variables: BTreeMap<String, String>,
+        has_local_broker: bool,
+    ) -> ConnectionArgs {
         let common_name = |id: &str, value: &str| match id {
             "broker-list" if value.contains(':') => Some("bootstrap-server"),
             FORMER_COMMAND_CONFIG | "consumer.config" | "producer.config" => Some("command-config"),
-            "consumer-property" | "producer-property" | "producer-props" => Some("command-property"),
+            "consumer-property" | "producer-property" | "producer-props" => {
+                Some("command-property")
+            }
             _ => {
-                let own = ["bootstrap-server", "bootstrap-controller", "command-config", "command-property", "connect-to", "profile"];
-                own.into_iter().chain(schema_registry::FLAGS).find(|name| *name == id)
+                let own = [
+                    "bootstrap-server",
+                    "bootstrap-controller",
+                    "command-config",
+                    "command-property",
+                    "connect-to",
+                    "profile",
+                ];
+                own.into_iter()
+                    .chain(schema_registry::FLAGS)
+                    .find(|name| *name == id)
             }
         };
-        let flags = flags.iter().filter_map(|(id, value)| Some((common_name(id, value)?, value.clone()))).collect();
-        ConnectionArgs { flags, variables, has_local_broker }
+        let flags = flags
+            .iter()
+            .filter_map(|(id, value)| Some((common_name(id, value)?, value.clone())))
+            .collect();
+        ConnectionArgs {
+            flags,
+            variables,
+            has_local_broker,
+        }
     }
 
     /// Returns a session that cannot prompt, and the flags as a tool would read them.
     fn read(self) -> Option<(Session, Options)> {
-        let command = args::command("complete", "").args(args::connection_args()).args(schema_registry::args());
-        let command =
-            args::with_general_args(command.args([args::bootstrap_controller(), args::value("command-property", "NAME=VALUE", "")]));
+        let command = args::command("complete", "")
+            .args(args::connection_args())
+            .args(schema_registry::args());
+        let command = args::with_general_args(command.args([
+            args::bootstrap_controller(),
+            args::value("command-property", "NAME=VALUE", ""),
+        ]));
         let mut words = Vec::new();
         for (name, value) in &self.flags {
             let arg = command.get_arguments().find(|arg| arg.get_id() == *name)?;
             // Read only regular files: reading a pipe would consume the real command's input.
-            let is_unreadable = arg.get_value_hint() == ValueHint::FilePath && !Path::new(value).is_file();
+            let is_unreadable =
+                arg.get_value_hint() == ValueHint::FilePath && !Path::new(value).is_file();
             if value.is_empty() || value.contains(UNRESOLVED_CHAR) || is_unreadable {
                 return None;
             }
@@ -93,9 +121,18 @@ impl ConnectionArgs {
 
     fn config(self) -> Option<ClientConfig> {
         let (session, options) = self.read()?;
-        let file = options.last("command-config").map(connect::read_properties).transpose().ok()?;
-        let mut builder = connect::admin_builder(&session, &options, file.unwrap_or_default()).ok()?;
-        for (key, value) in options.values("command-property").iter().filter_map(|pair| pair.split_once('=')) {
+        let file = options
+            .last("command-config")
+            .map(connect::read_properties)
+            .transpose()
+            .ok()?;
+        let mut builder =
+            connect::admin_builder(&session, &options, file.unwrap_or_default()).ok()?;
+        for (key, value) in options
+            .values("command-property")
+            .iter()
+            .filter_map(|pair| pair.split_once('='))
+        {
             builder = builder.property(key, value);
         }
         builder.build().ok()
@@ -104,15 +141,31 @@ impl ConnectionArgs {
 
 /// Fetches names from the cluster, or returns `None` if no cluster is selected. `owner` is the
 /// topic (for partitions) or the broker (for loggers).
-pub(super) fn names(session: &Session, address: ConnectionArgs, names: NameKind, owner: &str) -> Option<Vec<String>> {
+pub(super) fn names(
+    session: &Session,
+    address: ConnectionArgs,
+    names: NameKind,
+    owner: &str,
+) -> Option<Vec<String>> {
     // Add the mappings to the cache key: port-forwarded clusters may share an address.
-    let mappings: String = address.flags.iter().filter(|(name, _)| *name == "connect-to").map(|(_, value)| value.as_str()).collect();
+    let mappings: String = address
+        .flags
+        .iter()
+        .filter(|(name, _)| *name == "connect-to")
+        .map(|(_, value)| value.as_str())
+        .collect();
     let config = run_with_timeout(UNCACHED_TIMEOUT, Box::new(move || address.config()))?;
-    let question = format!("{}{mappings}{} {names:?} {owner}", connect::describe_servers(&config), config.profile().unwrap_or_default());
+    let question = format!(
+        "{}{mappings}{} {names:?} {owner}",
+        connect::describe_servers(&config),
+        config.profile().unwrap_or_default()
+    );
     let owner = owner.to_owned();
     let ask = move || {
         let runtime = runtime().ok()?;
-        let found = runtime.block_on(async { fetch_names(&Admin::connect(&config).await.ok()?, names, owner).await });
+        let found = runtime.block_on(async {
+            fetch_names(&Admin::connect(&config).await.ok()?, names, owner).await
+        });
         runtime.shutdown_background();
         found
     };
@@ -120,21 +173,38 @@ pub(super) fn names(session: &Session, address: ConnectionArgs, names: NameKind,
 }
 
 /// Returns the registry's subjects, or the versions of `subject`.
-pub(super) fn registry_names(session: &Session, address: ConnectionArgs, has_local_registry: bool, subject: Option<&str>) -> Vec<String> {
+pub(super) fn registry_names(
+    session: &Session,
+    address: ConnectionArgs,
+    has_local_registry: bool,
+    subject: Option<&str>,
+) -> Vec<String> {
     let find = move || {
         let (mut session, options) = address.read()?;
         match has_local_registry {
-            true => schemas::find_registry(&mut session, &options).ok().map(|(registry, _)| registry),
+            true => schemas::find_registry(&mut session, &options)
+                .ok()
+                .map(|(registry, _)| registry),
             false => schema_registry::find(&mut session, &options, &BTreeMap::new()).ok()?,
         }
     };
-    let Some(registry) = run_with_timeout(UNCACHED_TIMEOUT, Box::new(find)) else { return Vec::new() };
+    let Some(registry) = run_with_timeout(UNCACHED_TIMEOUT, Box::new(find)) else {
+        return Vec::new();
+    };
     let question = format!("{} {subject:?}", registry.url());
     let subject = subject.map(str::to_owned);
     let ask = move || {
         runtime().ok()?.block_on(async {
             match subject {
-                Some(subject) => Some(registry.versions(&subject, false).await.ok()?.iter().map(i32::to_string).collect()),
+                Some(subject) => Some(
+                    registry
+                        .versions(&subject, false)
+                        .await
+                        .ok()?
+                        .iter()
+                        .map(i32::to_string)
+                        .collect(),
+                ),
                 None => registry.subjects(None, false).await.ok(),
             }
         })
@@ -146,50 +216,136 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
     let found: Vec<String> = match names {
         NameKind::Topics | NameKind::TopicIds => {
             let topics = admin.list_topics().await.ok()?.into_iter();
-            topics.map(|topic| if matches!(names, NameKind::Topics) { topic.name } else { topic.topic_id.to_string() }).collect()
+            topics
+                .map(|topic| {
+                    if matches!(names, NameKind::Topics) {
+                        topic.name
+                    } else {
+                        topic.topic_id.to_string()
+                    }
+                })
+                .collect()
         }
         NameKind::Partitions => {
-            let topic = admin.describe_topics(&[owner]).await.into_values().next()?.ok()?;
-            topic.partitions.iter().map(|partition| partition.partition.to_string()).collect()
+            let topic = admin
+                .describe_topics(&[owner])
+                .await
+                .into_values()
+                .next()?
+                .ok()?;
+            topic
+                .partitions
+                .iter()
+                .map(|partition| partition.partition.to_string())
+                .collect()
         }
         NameKind::Groups(kind) => {
-            let listed = admin.list_groups(&kind.map(group_tools::Kind::filter).unwrap_or_default()).await.ok()?;
-            listed.groups.into_iter().map(|group| group.group_id).collect()
+            let listed = admin
+                .list_groups(&kind.map(group_tools::Kind::filter).unwrap_or_default())
+                .await
+                .ok()?;
+            listed
+                .groups
+                .into_iter()
+                .map(|group| group.group_id)
+                .collect()
         }
-        NameKind::Brokers => admin.describe_cluster(false).await.ok()?.brokers.iter().map(|broker| broker.id.to_string()).collect(),
+        NameKind::Brokers => admin
+            .describe_cluster(false)
+            .await
+            .ok()?
+            .brokers
+            .iter()
+            .map(|broker| broker.id.to_string())
+            .collect(),
         NameKind::Loggers => {
             let broker = [ConfigResource::new(ConfigResourceType::BrokerLogger, owner)];
-            let loggers = admin.describe_configs(&broker, None, false, false).await.into_values().next()?.ok()?;
+            let loggers = admin
+                .describe_configs(&broker, None, false, false)
+                .await
+                .into_values()
+                .next()?
+                .ok()?;
             loggers.into_iter().map(|logger| logger.name).collect()
         }
         NameKind::Voters | NameKind::VoterDirectories => {
-            let voters = admin.describe_metadata_quorum().await.ok()?.voters.into_iter();
+            let voters = admin
+                .describe_metadata_quorum()
+                .await
+                .ok()?
+                .voters
+                .into_iter();
             let is_id = matches!(names, NameKind::Voters);
-            voters.map(|voter| if is_id { voter.replica_id.to_string() } else { voter.replica_directory_id.to_string() }).collect()
+            voters
+                .map(|voter| {
+                    if is_id {
+                        voter.replica_id.to_string()
+                    } else {
+                        voter.replica_directory_id.to_string()
+                    }
+                })
+                .collect()
         }
         // The user may have permission for only some of these requests.
         NameKind::Users | NameKind::Principals | NameKind::AclHosts => {
-            let acls = admin.describe_acls(&AclBindingFilter::ANY).await.unwrap_or_default().into_iter().map(|acl| acl.entry);
+            let acls = admin
+                .describe_acls(&AclBindingFilter::ANY)
+                .await
+                .unwrap_or_default()
+                .into_iter()
+                .map(|acl| acl.entry);
             if matches!(names, NameKind::AclHosts) {
-                return Some(acls.map(|entry| entry.host).collect_set().into_iter().collect());
+                return Some(
+                    acls.map(|entry| entry.host)
+                        .collect_set()
+                        .into_iter()
+                        .collect(),
+                );
             }
             let mut users = quota_entity_names(admin, "user").await.unwrap_or_default();
-            users.extend(admin.describe_user_scram_credentials(&[]).await.unwrap_or_default().into_keys());
-            let principals = users.iter().map(|user| format!("User:{user}")).chain(acls.map(|entry| entry.principal));
+            users.extend(
+                admin
+                    .describe_user_scram_credentials(&[])
+                    .await
+                    .unwrap_or_default()
+                    .into_keys(),
+            );
+            let principals = users
+                .iter()
+                .map(|user| format!("User:{user}"))
+                .chain(acls.map(|entry| entry.principal));
             match names {
-                NameKind::Users => {
-                    principals.filter_map(|name| Some(name.strip_prefix("User:").filter(|user| *user != "*")?.to_owned())).collect()
-                }
+                NameKind::Users => principals
+                    .filter_map(|name| {
+                        Some(
+                            name.strip_prefix("User:")
+                                .filter(|user| *user != "*")?
+                                .to_owned(),
+                        )
+                    })
+                    .collect(),
                 _ => principals.collect(),
             }
         }
         NameKind::WithQuota(type_) => quota_entity_names(admin, type_).await?,
-        NameKind::ClientMetrics => {
-            admin.list_config_resources(ConfigResourceType::ClientMetrics).await.ok()?.into_iter().map(|resource| resource.name).collect()
-        }
+        NameKind::ClientMetrics => admin
+            .list_config_resources(ConfigResourceType::ClientMetrics)
+            .await
+            .ok()?
+            .into_iter()
+            .map(|resource| resource.name)
+            .collect(),
         NameKind::TransactionalIds => {
-            let by_broker = admin.list_transactions(&ListTransactionsFilter::default()).await.ok()?;
-            by_broker.into_values().flatten().flatten().map(|listed| listed.transactional_id).collect()
+            let by_broker = admin
+                .list_transactions(&ListTransactionsFilter::default())
+                .await
+                .ok()?;
+            by_broker
+                .into_values()
+                .flatten()
+                .flatten()
+                .map(|listed| listed.transactional_id)
+                .collect()
         }
     };
     Some(found.into_iter().collect_set().into_iter().collect())
@@ -197,6 +353,17 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
 
 async fn quota_entity_names(admin: &Admin, type_: &str) -> Option<Vec<String>> {
     let components = vec![(type_.to_owned(), ClientQuotaMatch::Any)];
-    let quotas = admin.describe_client_quotas(&ClientQuotaFilter { components, strict: false }).await.ok()?;
-    Some(quotas.into_keys().filter_map(|mut entity| entity.remove(type_).flatten()).collect())
+    let quotas = admin
+        .describe_client_quotas(&ClientQuotaFilter {
+            components,
+            strict: false,
+        })
+        .await
+        .ok()?;
+    Some(
+        quotas
+            .into_keys()
+            .filter_map(|mut entity| entity.remove(type_).flatten())
+            .collect(),
+    )
 }

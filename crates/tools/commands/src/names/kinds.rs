@@ -76,14 +76,21 @@ pub(super) enum PropertyScope {
 }
 
 /// The value names that take free-form input and have no completions.
-const FREE_FORM_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS RECORDS/S REGEX REGEXES SECONDS TEMPLATE TEXT TIME";
+const FREE_FORM_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS \
+                                NAME:REGEX NAME:VALUE PATTERN PORT RECORDS RECORDS/S REGEX REGEXES \
+                                SECONDS TEMPLATE TEXT TIME";
 
 /// Other arguments that take free-form input and have no completions.
-const FREE_FORM_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
-    key-message key-schema-id listen listeners max-messages message-send-max-retries messages metrics nodes num-cluster-nodes \
-    num-headers num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment \
-    replication-factor schema-registry-user shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id \
-    uploads-end warmup-records words";
+const FREE_FORM_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id \
+                                   coordinator-epoch delegation-token group-instance-id \
+                                   initial-controllers key-message key-schema-id listen listeners \
+                                   max-messages message-send-max-retries messages metrics nodes \
+                                   num-cluster-nodes num-headers num-records \
+                                   partition-size-limit-per-response producer-epoch producer-id \
+                                   repeating-keys replica-assignment replication-factor \
+                                   schema-registry-user shift-by start-offset tail threads \
+                                   to-offset value-message value-prefix value-schema-id \
+                                   uploads-end warmup-records words";
 
 /// Returns whether the argument takes a comma-separated list.
 pub(super) fn is_list(program: &str, arg: &Arg) -> bool {
@@ -92,11 +99,15 @@ pub(super) fn is_list(program: &str, arg: &Arg) -> bool {
         "topic" | "partition" => program.ends_with("console-consumer"),
         _ => false,
     };
-    value_name(arg).ends_with(",...") || arg.get_value_delimiter().is_some() || takes_more_than_in_kafka
+    value_name(arg).ends_with(",...")
+        || arg.get_value_delimiter().is_some()
+        || takes_more_than_in_kafka
 }
 
 pub(super) fn value_name(arg: &Arg) -> &str {
-    arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str())
+    arg.get_value_names()
+        .and_then(|names| names.first())
+        .map_or("", |name| name.as_str())
 }
 
 /// Returns the kind of an argument's values. `program` is the word after `ottla`, such as `topics`.
@@ -109,7 +120,10 @@ pub(super) fn kind_of_arg(program: &str, arg: &Arg) -> Option<Kind> {
         ValueHint::DirPath => return Some(Kind::Folders),
         _ => {}
     }
-    let (name, value) = (arg.get_long().unwrap_or(arg.get_id().as_str()), value_name(arg).trim_end_matches(",..."));
+    let (name, value) = (
+        arg.get_long().unwrap_or(arg.get_id().as_str()),
+        value_name(arg).trim_end_matches(",..."),
+    );
     let is_free = FREE_FORM_ARGUMENTS.split(' ').any(|free| free == name);
     kind_by_program(program, name, value)
         .or_else(|| kind_by_name(program, name))
@@ -121,20 +135,32 @@ pub(super) fn kind_of_arg(program: &str, arg: &Arg) -> Option<Kind> {
 fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
     Some(match (program, name) {
         ("certificates", "user" | "revoke") => Kind::CertifiedUsers,
-        ("certificates", "host") | ("topics", "partitions") | ("schemas", "id") | ("server-stop", "node-id") => Kind::Free,
-        ("schema-registry" | "connect" | "mirror-maker", "override") | ("connect", "url" | "user" | "task") => Kind::Free,
+        ("certificates", "host")
+        | ("topics", "partitions")
+        | ("schemas", "id")
+        | ("server-stop", "node-id") => Kind::Free,
+        ("schema-registry" | "connect" | "mirror-maker", "override")
+        | ("connect", "url" | "user" | "task") => Kind::Free,
         ("connect-mirror-maker" | "mirror-maker", "clusters") => Kind::Free,
         ("ui", "connect" | "connect-user" | "sql" | "sql-user" | "origin") => Kind::Free,
         ("connect", "connect-action") => Kind::ConnectActions,
-        ("sql", "override" | "url" | "user" | "define" | "filter" | "query-row-limit") => Kind::Free,
+        ("sql", "override" | "url" | "user" | "define" | "filter" | "query-row-limit") => {
+            Kind::Free
+        }
         ("ksql", "server" | "user" | "define" | "query-row-limit") => Kind::Free,
         ("sql", "sql-action") => Kind::Words(&["server", "test"]),
         ("client-metrics", "name") => Kind::Cluster(NameKind::ClientMetrics),
         ("cluster", "name") => Kind::Free,
         ("cluster", "id") => Kind::Cluster(NameKind::Brokers),
-        ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => Kind::TopicsWithPartitions,
+        ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => {
+            Kind::TopicsWithPartitions
+        }
         (_, "generate") if value == "SOURCE" => Kind::Words(QUICKSTARTS),
-        (_, "count" | "seed" | "generate-key" | "key-field" | "header-line") if program.contains("produce") => Kind::Free,
+        (_, "count" | "seed" | "generate-key" | "key-field" | "header-line")
+            if program.contains("produce") =>
+        {
+            Kind::Free
+        }
         ("get-offsets", "time") => Kind::OffsetSpecs,
         ("metadata-shell", "command") => Kind::Words(&["cat", "find", "ls", "tree"]),
         ("profile", "connect-url" | "sql-url") => Kind::Free,
@@ -151,15 +177,16 @@ fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
 
 fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
     Some(match name {
-        "bootstrap-server" | "to-bootstrap-server" | "broker-list" => Kind::Addresses("bootstrap.servers"),
+        "bootstrap-server" | "to-bootstrap-server" | "broker-list" => {
+            Kind::Addresses("bootstrap.servers")
+        }
         "connect-to" | "to-connect-to" => Kind::Free,
         "bootstrap-controller" => Kind::Addresses("bootstrap.controllers"),
         "schema-registry" => Kind::Addresses("schema.registry.url"),
         "profile" | "to-profile" => Kind::Profiles,
 
-        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker" | "to-brokers" => {
-            Kind::Cluster(NameKind::Brokers)
-        }
+        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker"
+        | "to-brokers" => Kind::Cluster(NameKind::Brokers),
         "controller-id" => Kind::Cluster(NameKind::Voters),
         "controller-directory-id" => Kind::Cluster(NameKind::VoterDirectories),
         "application-id" => Kind::Cluster(NameKind::Groups(None)),
@@ -175,7 +202,9 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
         "entity-name" => Kind::Entities,
 
         "delete-config" => Kind::ConfigNames,
-        "config" | "add-config" | "append-config" | "subtract-config" => Kind::Pairs(PropertyScope::Entity),
+        "config" | "add-config" | "append-config" | "subtract-config" => {
+            Kind::Pairs(PropertyScope::Entity)
+        }
         "override" => Kind::Pairs(PropertyScope::Node),
         "command-property" | "consumer-property" | "producer-property" | "producer-props" => {
             Kind::Pairs(PropertyScope::Client(client(program)))
@@ -199,14 +228,21 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
         "ack-pattern" => Kind::Words(&["accept", "release", "reject", "renew"]),
         "acknowledgement-mode" => Kind::Words(&["auto", "sync", "async"]),
         "acks" => Kind::Words(&["-1", "0", "1"]),
-        "assignment-strategy" => Kind::Words(&["range", "roundrobin", "sticky", "cooperative-sticky"]),
+        "assignment-strategy" => {
+            Kind::Words(&["range", "roundrobin", "sticky", "cooperative-sticky"])
+        }
         "compression-codec" => Kind::Words(&["none", "gzip", "snappy", "lz4", "zstd"]),
         "election-type" => Kind::Words(&["preferred", "unclean"]),
         "group-protocol" | "type" => Kind::Words(&["classic", "consumer"]),
         "group-remote-assignor" => Kind::Words(&["uniform", "range"]),
         "group-type" => Kind::Words(&["classic", "consumer", "share", "streams"]),
         "isolation-level" => Kind::Words(&["read_committed", "read_uncommitted"]),
-        "key-decoder-class" | "value-decoder-class" => Kind::Words(&["StringDecoder", "IntegerDecoder", "LongDecoder", "DefaultDecoder"]),
+        "key-decoder-class" | "value-decoder-class" => Kind::Words(&[
+            "StringDecoder",
+            "IntegerDecoder",
+            "LongDecoder",
+            "DefaultDecoder",
+        ]),
         "line-reader" => Kind::Words(&["org.apache.kafka.tools.LineMessageReader"]),
         "offset" | "offset-reset-strategy" => Kind::Words(&["earliest", "latest"]),
         "process-role" => Kind::Words(&["broker", "controller"]),

@@ -17,16 +17,29 @@ use super::line::{Line, Shell};
 use super::offers::{self, SCHEMA_FILES};
 use crate::OwnCommand;
 
-pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &str) -> anyhow::Result<Exit> {
+pub(super) fn run(
+    session: &mut Session,
+    own: &[OwnCommand],
+    kind: &str,
+    line: &str,
+) -> anyhow::Result<Exit> {
     let line = Line::parse(line, Shell::Bash, session.variables());
-    let (program, words) = line.words.split_first().map_or(("", &[][..]), |(program, words)| (program.as_str(), words));
+    let (program, words) = line
+        .words
+        .split_first()
+        .map_or(("", &[][..]), |(program, words)| (program.as_str(), words));
     let call = match crate::find_tool(&program.into()) {
         Some(tool) => Invocation::from_tool(session, tool, words),
         // The script for zsh leaves out the word `ottla`.
-        None => (Invocation::read(session, own, &line.words).or_else(|| Invocation::read(session, own, words)))
-            .unwrap_or_else(|| Invocation::from_tool(session, &configs::TOOL, words)),
+        None => (Invocation::read(session, own, &line.words)
+            .or_else(|| Invocation::read(session, own, words)))
+        .unwrap_or_else(|| Invocation::from_tool(session, &configs::TOOL, words)),
     };
-    let value = line.last.split_once('=').filter(|(flag, _)| flag.starts_with('-')).map_or(line.last.as_str(), |(_, value)| value);
+    let value = line
+        .last
+        .split_once('=')
+        .filter(|(flag, _)| flag.starts_with('-'))
+        .map_or(line.last.as_str(), |(_, value)| value);
     let mut arg = None;
     let of_values = match kind {
         "profile-operands" | "schemas-operands" => {
@@ -44,8 +57,14 @@ pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &
         other => kinds::entity_name_kind(other).map_or(Kind::Free, Kind::Cluster),
     };
     let is_list = matches!(kind, "topics" | "configs" | "new-configs");
-    let find = if is_list { offers::complete_list_item } else { offers::complete_value };
-    let Some(Completion { typed, offers }) = find(session, &call, of_values, arg, value) else { return Ok(Exit::FAILURE) };
+    let find = if is_list {
+        offers::complete_list_item
+    } else {
+        offers::complete_value
+    };
+    let Some(Completion { typed, offers }) = find(session, &call, of_values, arg, value) else {
+        return Ok(Exit::FAILURE);
+    };
     let names = match offers {
         Candidates::Names(offers) => offers.into_iter().map(|offer| offer.text).collect(),
         Candidates::Files | Candidates::Folders => schema_files(typed),
@@ -59,8 +78,14 @@ pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &
 /// Lists directories and schema files matching the prefix `typed`. Includes directory contents,
 /// because legacy scripts append a space after a unique match.
 fn schema_files(typed: &str) -> Vec<String> {
-    let entries = |typed: &str| offers::paths(typed, SCHEMA_FILES).into_iter().map(|offer| offer.text);
-    let mut paths: Vec<String> = entries(typed).filter(|path| path.starts_with(typed)).collect();
+    let entries = |typed: &str| {
+        offers::paths(typed, SCHEMA_FILES)
+            .into_iter()
+            .map(|offer| offer.text)
+    };
+    let mut paths: Vec<String> = entries(typed)
+        .filter(|path| path.starts_with(typed))
+        .collect();
     if let [folder] = &paths[..]
         && folder.ends_with('/')
     {

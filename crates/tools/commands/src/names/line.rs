@@ -26,8 +26,12 @@ pub(super) enum Shell {
 }
 
 impl Shell {
-    pub(super) const ALL: [(&str, Shell); 4] =
-        [("bash", Shell::Bash), ("zsh", Shell::Zsh), ("fish", Shell::Fish), ("powershell", Shell::PowerShell)];
+    pub(super) const ALL: [(&str, Shell); 4] = [
+        ("bash", Shell::Bash),
+        ("zsh", Shell::Zsh),
+        ("fish", Shell::Fish),
+        ("powershell", Shell::PowerShell),
+    ];
 
     /// Returns whether the shell's escape character escapes `next` in this quoting context.
     fn escapes(self, quote: Option<char>, next: char) -> bool {
@@ -67,13 +71,29 @@ pub(super) enum LastToken {
 impl Line {
     pub(super) fn parse(text: &str, shell: Shell, variables: &BTreeMap<String, String>) -> Line {
         let letters = text.chars().peekable();
-        let mut reader = WordSplitter { shell, variables, letters, line: Line::default(), word: None, is_redirected: false, expanded: 0 };
+        let mut reader = WordSplitter {
+            shell,
+            variables,
+            letters,
+            line: Line::default(),
+            word: None,
+            is_redirected: false,
+            expanded: 0,
+        };
         while let Some(letter) = reader.letters.next() {
             reader.line.end = LastToken::Text;
             reader.read(letter);
         }
-        let end = if reader.is_redirected { LastToken::Redirection } else { reader.line.end };
-        Line { last: reader.word.unwrap_or_default(), end, ..reader.line }
+        let end = if reader.is_redirected {
+            LastToken::Redirection
+        } else {
+            reader.line.end
+        };
+        Line {
+            last: reader.word.unwrap_or_default(),
+            end,
+            ..reader.line
+        }
     }
 }
 
@@ -92,16 +112,26 @@ struct WordSplitter<'a> {
 impl<'a> WordSplitter<'a> {
     fn read(&mut self, letter: char) {
         let (shell, quote) = (self.shell, self.line.quote);
-        let escape = if shell == Shell::PowerShell { '`' } else { '\\' };
+        let escape = if shell == Shell::PowerShell {
+            '`'
+        } else {
+            '\\'
+        };
         match letter {
-            _ if quote == Some(letter) => match self.letters.next_if(|next| shell == Shell::PowerShell && *next == letter) {
+            _ if quote == Some(letter) => match self
+                .letters
+                .next_if(|next| shell == Shell::PowerShell && *next == letter)
+            {
                 Some(doubled) => self.push(doubled),
                 None => self.line.quote = None,
             },
-            _ if letter == escape => match self.letters.next_if(|next| shell.escapes(quote, *next)) {
+            _ if letter == escape => match self.letters.next_if(|next| shell.escapes(quote, *next))
+            {
                 Some('\n') => {}
                 Some(escaped) => self.push(escaped),
-                None if self.letters.peek().is_none() && shell.escapes(quote, escape) => self.line.end = LastToken::Escape,
+                None if self.letters.peek().is_none() && shell.escapes(quote, escape) => {
+                    self.line.end = LastToken::Escape
+                }
                 None => self.push(letter),
             },
             _ if quote == Some('\'') => self.push(letter),
@@ -119,11 +149,14 @@ impl<'a> WordSplitter<'a> {
             '<' | '>' if self.letters.peek() == Some(&'(') => {}
             '<' | '>' => {
                 // Drop the file descriptor before the operator, as in `2>`.
-                self.word.take_if(|word| word == "&" || word.bytes().all(|byte| byte.is_ascii_digit()));
+                self.word
+                    .take_if(|word| word == "&" || word.bytes().all(|byte| byte.is_ascii_digit()));
                 self.end_word();
                 self.is_redirected = true;
             }
-            '~' if self.word.is_none() && self.letters.peek() == Some(&'/') => self.insert(self.variable("HOME"), false),
+            '~' if self.word.is_none() && self.letters.peek() == Some(&'/') => {
+                self.insert(self.variable("HOME"), false)
+            }
             ' ' | '\t' | '\n' => self.end_word(),
             _ => self.push(letter),
         }
@@ -157,7 +190,10 @@ impl<'a> WordSplitter<'a> {
     }
 
     fn variable(&self, name: &str) -> &'a str {
-        self.variables.get(&format!("{EXPORT_PREFIX}{name}")).or_else(|| self.variables.get(name)).map_or("", String::as_str)
+        self.variables
+            .get(&format!("{EXPORT_PREFIX}{name}"))
+            .or_else(|| self.variables.get(name))
+            .map_or("", String::as_str)
     }
 
     /// Reads what follows a `$`: `NAME`, `{NAME}`, `{NAME[@]}`, `{NAME:-DEFAULT}`, or PowerShell's
@@ -171,9 +207,16 @@ impl<'a> WordSplitter<'a> {
         let name = self.take_while(is_of_name);
         let mut value = self.variable(&name);
         if name == "env" && self.letters.next_if_eq(&':').is_some() {
-            value = self.variables.get(&self.take_while(is_of_name)).map_or("", String::as_str);
+            value = self
+                .variables
+                .get(&self.take_while(is_of_name))
+                .map_or("", String::as_str);
         }
-        let rest = if has_braces { self.take_while(|letter| !"}$`{".contains(letter)) } else { String::new() };
+        let rest = if has_braces {
+            self.take_while(|letter| !"}$`{".contains(letter))
+        } else {
+            String::new()
+        };
         if has_braces && self.letters.next_if_eq(&'}').is_none() {
             return self.skip_to('{', '}');
         }
@@ -183,7 +226,10 @@ impl<'a> WordSplitter<'a> {
             None if !["", "[@]"].contains(&rest.as_str()) => return self.push(UNRESOLVED_CHAR),
             _ => {}
         }
-        self.insert(value, self.shell == Shell::Bash && self.line.quote.is_none());
+        self.insert(
+            value,
+            self.shell == Shell::Bash && self.line.quote.is_none(),
+        );
         self.line.end = LastToken::Variable;
     }
 
@@ -194,7 +240,9 @@ impl<'a> WordSplitter<'a> {
         if self.expanded > MAX_EXPANDED_BYTES {
             return self.push(UNRESOLVED_CHAR);
         }
-        let parts = value.split(|letter: char| letter == ITEM_SEPARATOR || (splits_at_blanks && letter.is_ascii_whitespace()));
+        let parts = value.split(|letter: char| {
+            letter == ITEM_SEPARATOR || (splits_at_blanks && letter.is_ascii_whitespace())
+        });
         self.word.get_or_insert_default();
         for (at, part) in parts.filter(|part| !part.is_empty()).enumerate() {
             if at > 0 {

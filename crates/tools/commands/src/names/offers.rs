@@ -27,17 +27,26 @@ pub(super) fn complete_list_item<'a>(
     value: &'a str,
 ) -> Option<Completion<'a>> {
     // Ignore commas inside brackets, as in `cleanup.policy=[compact,delete]`.
-    let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
+    let end = value
+        .rfind("=[")
+        .filter(|at| !value[*at..].contains(']'))
+        .unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
     let mut answer = match kind {
         // Complete paths here, because the shell would treat the whole list as one path.
-        Kind::Files if !earlier.is_empty() => Completion { typed: item, offers: Candidates::Names(paths(item, &[""])) },
+        Kind::Files if !earlier.is_empty() => Completion {
+            typed: item,
+            offers: Candidates::Names(paths(item, &[""])),
+        },
         _ => complete_value(session, call, kind, arg, item)?,
     };
     if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == item
     {
-        let listed = earlier.split_terminator(',').filter_map(|item| item.split('=').next()).collect_set();
+        let listed = earlier
+            .split_terminator(',')
+            .filter_map(|item| item.split('=').next())
+            .collect_set();
         offers.retain(|offer| !listed.contains(offer.text.trim_end_matches('=')));
     }
     Some(answer)
@@ -51,21 +60,59 @@ pub(super) fn complete_value<'a>(
     arg: Option<&Arg>,
     mut typed: &'a str,
 ) -> Option<Completion<'a>> {
-    let of_cluster = |names: NameKind, owner: &str| cluster::names(session, call.address(), names, owner);
-    let of_registry = |subject: Option<&str>| cluster::registry_names(session, call.address(), call.program == "schemas", subject);
-    let versions = |flag: &str| call.subject(flag).map(|subject| of_registry(Some(&subject))).unwrap_or_default();
-    let answer = |typed: &'a str, offers: Vec<Candidate>| Some(Completion { typed, offers: Candidates::Names(offers) });
+    let of_cluster =
+        |names: NameKind, owner: &str| cluster::names(session, call.address(), names, owner);
+    let of_registry = |subject: Option<&str>| {
+        cluster::registry_names(session, call.address(), call.program == "schemas", subject)
+    };
+    let versions = |flag: &str| {
+        call.subject(flag)
+            .map(|subject| of_registry(Some(&subject)))
+            .unwrap_or_default()
+    };
+    let answer = |typed: &'a str, offers: Vec<Candidate>| {
+        Some(Completion {
+            typed,
+            offers: Candidates::Names(offers),
+        })
+    };
     let names: Vec<String> = match kind {
         Kind::Free => Vec::new(),
-        Kind::Files => return Some(Completion { typed, offers: Candidates::Files }),
-        Kind::VersionsOrFiles if typed.contains('/') => return Some(Completion { typed, offers: Candidates::Files }),
-        Kind::VersionsOrFiles => {
-            return answer(typed, versions("subject").into_iter().map(Candidate::new).chain(paths(typed, SCHEMA_FILES)).collect());
+        Kind::Files => {
+            return Some(Completion {
+                typed,
+                offers: Candidates::Files,
+            });
         }
-        Kind::Folders => return Some(Completion { typed, offers: Candidates::Folders }),
+        Kind::VersionsOrFiles if typed.contains('/') => {
+            return Some(Completion {
+                typed,
+                offers: Candidates::Files,
+            });
+        }
+        Kind::VersionsOrFiles => {
+            return answer(
+                typed,
+                versions("subject")
+                    .into_iter()
+                    .map(Candidate::new)
+                    .chain(paths(typed, SCHEMA_FILES))
+                    .collect(),
+            );
+        }
+        Kind::Folders => {
+            return Some(Completion {
+                typed,
+                offers: Candidates::Folders,
+            });
+        }
         Kind::Choices => {
             let choices = arg?.get_possible_values();
-            choices.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name().to_owned()).collect()
+            choices
+                .iter()
+                .filter(|value| !value.is_hide_set())
+                .map(|value| value.get_name().to_owned())
+                .collect()
         }
         Kind::Words(words) => to_strings(words.iter().copied()),
         Kind::Cluster(names) => of_cluster(names, "")?,
@@ -87,51 +134,98 @@ pub(super) fn complete_value<'a>(
         }
         Kind::CertifiedUsers => {
             let users = fs::read_dir(Path::new(call.operands.first()?).join("users")).ok()?;
-            users.flatten().filter_map(|user| user.file_name().into_string().ok()).collect()
+            users
+                .flatten()
+                .filter_map(|user| user.file_name().into_string().ok())
+                .collect()
         }
         Kind::EntityTypes => distinct(to_strings(configs::TYPE_FLAGS.map(|(_, type_)| type_))),
         Kind::EntityFlags => to_strings(configs::TYPE_FLAGS.map(|(flag, _)| flag)),
         Kind::Entities => of_cluster(kinds::entity_name_kind(call.entity_type()?)?, "")?,
-        Kind::ConfigNames => return answer(typed, property_names(session, call, PropertyScope::Entity)),
+        Kind::ConfigNames => {
+            return answer(typed, property_names(session, call, PropertyScope::Entity));
+        }
         Kind::Pairs(pairs) => match typed.split_once('=') {
             Some((name, value)) => {
                 typed = value.rsplit(['[', ',']).next().unwrap_or(value);
-                let offer =
-                    |text: String| if value.starts_with('[') || text.ends_with(':') { Candidate::open(text) } else { Candidate::new(text) };
-                let values = properties::values(pairs, call.entity_type().unwrap_or("topics"), name);
+                let offer = |text: String| {
+                    if value.starts_with('[') || text.ends_with(':') {
+                        Candidate::open(text)
+                    } else {
+                        Candidate::new(text)
+                    }
+                };
+                let values =
+                    properties::values(pairs, call.entity_type().unwrap_or("topics"), name);
                 return answer(typed, values.into_iter().map(offer).collect());
             }
             // `kafka-features disable` takes a feature without a level.
-            None if matches!(pairs, PropertyScope::Features) && call.operands.iter().any(|word| word == "disable") => {
+            None if matches!(pairs, PropertyScope::Features)
+                && call.operands.iter().any(|word| word == "disable") =>
+            {
                 return answer(typed, property_names(session, call, pairs));
             }
             None => {
-                let with_sign = |name: Candidate| Candidate { text: format!("{}=", name.text), is_open: true, ..name };
-                return answer(typed, property_names(session, call, pairs).into_iter().map(with_sign).collect());
+                let with_sign = |name: Candidate| Candidate {
+                    text: format!("{}=", name.text),
+                    is_open: true,
+                    ..name
+                };
+                return answer(
+                    typed,
+                    property_names(session, call, pairs)
+                        .into_iter()
+                        .map(with_sign)
+                        .collect(),
+                );
             }
         },
         Kind::States(groups) => to_strings(groups.states().iter().map(|state| state.name())),
         Kind::Operations => acls::operation_names(),
-        Kind::OperationsAndRoles => {
-            acls::operation_names().iter().map(|name| name.to_lowercase()).chain(to_strings(short::ROLES.map(|(role, _)| role))).collect()
-        }
+        Kind::OperationsAndRoles => acls::operation_names()
+            .iter()
+            .map(|name| name.to_lowercase())
+            .chain(to_strings(short::ROLES.map(|(role, _)| role)))
+            .collect(),
         Kind::AclUsers { .. } if typed.contains(':') => of_cluster(NameKind::Principals, "")?,
         Kind::AclUsers { or_resource_types } => {
-            let types = to_strings(short::RESOURCE_TYPES.into_iter().filter(|_| or_resource_types));
+            let types = to_strings(
+                short::RESOURCE_TYPES
+                    .into_iter()
+                    .filter(|_| or_resource_types),
+            );
             [of_cluster(NameKind::Users, "").unwrap_or_default(), types].concat()
         }
         Kind::Releases => to_strings(MetadataVersion::all().map(|(_, name)| name)),
         Kind::Formatters => properties::parse_help_list(&formatter::names()),
-        Kind::Deserializers if typed.starts_with(char::is_uppercase) => properties::parse_help_list(&deserializer::names()),
-        Kind::Deserializers => properties::parse_help_list(&deserializer::names().replace("Deserializer", "").to_lowercase()),
+        Kind::Deserializers if typed.starts_with(char::is_uppercase) => {
+            properties::parse_help_list(&deserializer::names())
+        }
+        Kind::Deserializers => properties::parse_help_list(
+            &deserializer::names()
+                .replace("Deserializer", "")
+                .to_lowercase(),
+        ),
         Kind::OffsetSpecs => to_strings(get_offsets::TIME_KEYWORDS.iter().map(|(word, ..)| *word)),
         Kind::SchemaActions => to_strings(schemas::ACTIONS.iter().map(|action| action.name)),
         Kind::ConnectActions => {
             // The command is defined in another crate, so read its actions from its usage text.
             let usage = call.command.clone().render_usage().to_string();
-            let words = usage.lines().filter_map(|line| line.trim().strip_prefix("ottla connect ")?.split(' ').next());
-            let actions = words.filter(|word| word.starts_with(typed)).map(Candidate::new);
-            return answer(typed, actions.chain(paths(typed, &[".properties", ".json"])).collect());
+            let words = usage.lines().filter_map(|line| {
+                line.trim()
+                    .strip_prefix("ottla connect ")?
+                    .split(' ')
+                    .next()
+            });
+            let actions = words
+                .filter(|word| word.starts_with(typed))
+                .map(Candidate::new);
+            return answer(
+                typed,
+                actions
+                    .chain(paths(typed, &[".properties", ".json"]))
+                    .collect(),
+            );
         }
         Kind::Classes => to_strings(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
     };
@@ -142,8 +236,14 @@ fn property_names(session: &Session, call: &Invocation, pairs: PropertyScope) ->
     match call.entity_type().unwrap_or("topics") {
         "broker-loggers" => {
             let broker = call.value("broker-logger").or(call.value("entity-name"));
-            let loggers = broker.and_then(|broker| cluster::names(session, call.address(), NameKind::Loggers, broker));
-            loggers.unwrap_or_default().into_iter().map(Candidate::new).collect()
+            let loggers = broker.and_then(|broker| {
+                cluster::names(session, call.address(), NameKind::Loggers, broker)
+            });
+            loggers
+                .unwrap_or_default()
+                .into_iter()
+                .map(Candidate::new)
+                .collect()
         }
         type_ => properties::names(pairs, type_),
     }
@@ -152,13 +252,21 @@ fn property_names(session: &Session, call: &Invocation, pairs: PropertyScope) ->
 /// Returns the profiles' addresses under this property, except those that contain credentials.
 fn addresses(session: &Session, property: &str) -> Vec<String> {
     let profiles = Profiles::load(session).unwrap_or_default().profiles;
-    let lists = profiles.values().filter_map(|entry| entry.properties.get(property)).filter(|list| !list.contains('@'));
+    let lists = profiles
+        .values()
+        .filter_map(|entry| entry.properties.get(property))
+        .filter(|list| !list.contains('@'));
     let local = match property {
         "bootstrap.servers" => Some("localhost:9092"),
         "schema.registry.url" => Some("http://localhost:8081"),
         _ => None,
     };
-    distinct(to_strings(lists.flat_map(|list| list.split(',')).map(str::trim).chain(local)))
+    distinct(to_strings(
+        lists
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+            .chain(local),
+    ))
 }
 
 pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
@@ -166,13 +274,23 @@ pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
 /// Completes the path `typed` with directories, and files that have one of `endings`.
 pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
     let folder = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
-    let entries = fs::read_dir(Path::new(".").join(folder)).into_iter().flatten().flatten();
+    let entries = fs::read_dir(Path::new(".").join(folder))
+        .into_iter()
+        .flatten()
+        .flatten();
     let offered = entries.filter_map(|entry| {
-        let name = entry.file_name().into_string().ok().filter(|name| !name.starts_with('.'))?;
+        let name = entry
+            .file_name()
+            .into_string()
+            .ok()
+            .filter(|name| !name.starts_with('.'))?;
         if entry.path().is_dir() {
             return Some(Candidate::open(format!("{folder}{name}/")));
         }
-        endings.iter().any(|ending| name.ends_with(ending)).then(|| Candidate::new(format!("{folder}{name}")))
+        endings
+            .iter()
+            .any(|ending| name.ends_with(ending))
+            .then(|| Candidate::new(format!("{folder}{name}")))
     });
     offered.collect()
 }

@@ -9,7 +9,11 @@ use crate::short::{self, RESOURCE_TYPES, ShortCommand, resource_type};
 
 /// Returns the kind of the next operand, and whether it is a list. Also adds the flags implied by
 /// earlier operands to `flags`, where later completions need them.
-pub(super) fn read(short: &ShortCommand, words: &[String], flags: &mut Vec<(String, String)>) -> Option<(Kind, bool)> {
+pub(super) fn read(
+    short: &ShortCommand,
+    words: &[String],
+    flags: &mut Vec<(String, String)>,
+) -> Option<(Kind, bool)> {
     let mut words = words.iter().map(String::as_str).peekable();
     // The flag that takes the entity's name, or `None` if no name is expected.
     let mut entity = None;
@@ -19,11 +23,24 @@ pub(super) fn read(short: &ShortCommand, words: &[String], flags: &mut Vec<(Stri
             short::OperandKind::Topic => (Kind::Cluster(NameKind::Topics), Some("topic")),
             short::OperandKind::NewTopic => (Kind::Free, None),
             short::OperandKind::File => (Kind::Files, None),
-            short::OperandKind::Group => (Kind::Cluster(NameKind::Groups(Some(group_tools::Kind::Consumer))), None),
-            short::OperandKind::EntityType if has(&|id| id == "entity-type" || TYPE_FLAGS.iter().any(|(flag, _)| *flag == id)) => continue,
+            short::OperandKind::Group => (
+                Kind::Cluster(NameKind::Groups(Some(group_tools::Kind::Consumer))),
+                None,
+            ),
+            short::OperandKind::EntityType
+                if has(&|id| {
+                    id == "entity-type" || TYPE_FLAGS.iter().any(|(flag, _)| *flag == id)
+                }) =>
+            {
+                continue;
+            }
             short::OperandKind::EntityType => {
-                let Some(word) = words.next() else { return Some((Kind::EntityFlags, false)) };
-                let (flag, type_) = TYPE_FLAGS.into_iter().find(|(flag, type_)| word == *flag || word == *type_)?;
+                let Some(word) = words.next() else {
+                    return Some((Kind::EntityFlags, false));
+                };
+                let (flag, type_) = TYPE_FLAGS
+                    .into_iter()
+                    .find(|(flag, type_)| word == *flag || word == *type_)?;
                 flags.push(("entity-type".to_owned(), type_.to_owned()));
                 entity = Some(flag).filter(|flag| !flag.ends_with("-defaults"));
                 continue;
@@ -33,17 +50,30 @@ pub(super) fn read(short: &ShortCommand, words: &[String], flags: &mut Vec<(Stri
             short::OperandKind::Config => (Kind::ConfigNames, None),
             short::OperandKind::NewConfig => (Kind::Pairs(PropertyScope::Entity), None),
             short::OperandKind::Principal | short::OperandKind::Operations
-                if words.peek().is_some_and(|word| resource_type(word).is_some()) =>
+                if words
+                    .peek()
+                    .is_some_and(|word| resource_type(word).is_some()) =>
             {
                 continue;
             }
-            short::OperandKind::Principal if has(&|id| ["principal", "allow-principal", "deny-principal"].contains(&id)) => continue,
-            short::OperandKind::Principal => (Kind::AclUsers { or_resource_types: operand.usage.starts_with('[') }, None),
+            short::OperandKind::Principal
+                if has(&|id| ["principal", "allow-principal", "deny-principal"].contains(&id)) =>
+            {
+                continue;
+            }
+            short::OperandKind::Principal => (
+                Kind::AclUsers {
+                    or_resource_types: operand.usage.starts_with('['),
+                },
+                None,
+            ),
             short::OperandKind::Operations => (Kind::OperationsAndRoles, None),
             short::OperandKind::Resource => return Some((resource(words), false)),
         };
         loop {
-            let Some(word) = words.next() else { return Some((kind, matches!(kind, Kind::OperationsAndRoles))) };
+            let Some(word) = words.next() else {
+                return Some((kind, matches!(kind, Kind::OperationsAndRoles)));
+            };
             flags.extend(flag.map(|flag| (flag.to_owned(), word.to_owned())));
             if !operand.usage.ends_with("...") {
                 break;

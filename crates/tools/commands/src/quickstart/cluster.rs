@@ -17,13 +17,15 @@ const CREATE: Step = Step {
 };
 
 const DESCRIBE: Step = Step {
-    about: "One replica of each partition leads: it takes the records, and the others copy them. Isr lists the replicas that have everything:",
+    about: "One replica of each partition leads: it takes the records, and the others copy them. \
+            Isr lists the replicas that have everything:",
     words: &["topics", "describe", "flights"],
     input: "",
 };
 
 const PRODUCE: Step = Step {
-    about: "Send 2000 records, 500 a second. Each counts as sent when all replicas in sync have it:",
+    about: "Send 2000 records, 500 a second. Each counts as sent when all replicas in sync have \
+            it:",
     words: &[
         "producer-perf-test",
         "--topic",
@@ -57,28 +59,62 @@ That was the tour. The nodes have stopped and their data is deleted. Next steps:
 pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     let cluster = Broker::start(&["--nodes", &nodes.to_string()])?;
     let dir = cluster.data.clone();
-    writeln!(session.out, "A temporary cluster of {nodes} nodes is ready. Point the tools at it:")?;
-    show(session, &format!("$ export KAFKA_BOOTSTRAP_SERVERS={}", cluster.address))?;
+    writeln!(
+        session.out,
+        "A temporary cluster of {nodes} nodes is ready. Point the tools at it:"
+    )?;
+    show(
+        session,
+        &format!("$ export KAFKA_BOOTSTRAP_SERVERS={}", cluster.address),
+    )?;
     for step in [CREATE, DESCRIBE] {
         explain(session, step.about, &format_command(&step))?;
         run_step(&step, &cluster.address)?;
     }
-    explain(session, PRODUCE.about, &format!("{} &", format_command(&PRODUCE)))?;
+    explain(
+        session,
+        PRODUCE.about,
+        &format!("{} &", format_command(&PRODUCE)),
+    )?;
     let mut producer = start(&PRODUCE, &cluster.address)?;
     std::thread::sleep(std::time::Duration::from_secs(1));
     let id_file = dir.join("node-2/process-id");
-    explain(session, "Meanwhile node 2 dies:", &format!("$ kill -9 $(cat {})", shell_word(&id_file.to_string_lossy())))?;
+    explain(
+        session,
+        "Meanwhile node 2 dies:",
+        &format!(
+            "$ kill -9 $(cat {})",
+            shell_word(&id_file.to_string_lossy())
+        ),
+    )?;
     kill(&id_file)?;
     anyhow::ensure!(producer.wait()?.success(), "the producer failed");
-    for (about, step) in [("Other replicas lead now, and node 2 is no longer in sync:", DESCRIBE), (COUNT.about, COUNT)] {
+    for (about, step) in [
+        (
+            "Other replicas lead now, and node 2 is no longer in sync:",
+            DESCRIBE,
+        ),
+        (COUNT.about, COUNT),
+    ] {
         explain(session, about, &format_command(&step))?;
         run_step(&step, &cluster.address)?;
     }
     let properties = dir.join("node-2/server.properties");
-    explain(session, "Start node 2 again:", &format!("$ ottla serve --config {} &", shell_word(&properties.to_string_lossy())))?;
+    explain(
+        session,
+        "Start node 2 again:",
+        &format!(
+            "$ ottla serve --config {} &",
+            shell_word(&properties.to_string_lossy())
+        ),
+    )?;
     let node = Broker::start(&["--config", &properties.display().to_string()])?;
     wait_for_full_isr(&cluster.address)?;
-    explain(session, "It has copied what it missed and is in sync again:", &format_command(&DESCRIBE))?;
+    explain(
+        session,
+        "It has copied what it missed and is in sync again:",
+        &format_command(&DESCRIBE),
+    )?;
     run_step(&DESCRIBE, &cluster.address)?;
     node.stop()?;
     cluster.stop()?;
@@ -93,14 +129,27 @@ fn explain(session: &mut Session, about: &str, typed: &str) -> anyhow::Result<()
 
 /// Kills the process named in a PID file.
 fn kill(id_file: &Path) -> anyhow::Result<()> {
-    let id = std::fs::read_to_string(id_file).with_context(|| format!("cannot read {}", id_file.display()))?;
-    let id = id.trim().parse().ok().and_then(rustix::process::Pid::from_raw).context("invalid process ID")?;
-    Ok(rustix::process::kill_process(id, rustix::process::Signal::KILL)?)
+    let id = std::fs::read_to_string(id_file)
+        .with_context(|| format!("cannot read {}", id_file.display()))?;
+    let id = id
+        .trim()
+        .parse()
+        .ok()
+        .and_then(rustix::process::Pid::from_raw)
+        .context("invalid process ID")?;
+    Ok(rustix::process::kill_process(
+        id,
+        rustix::process::Signal::KILL,
+    )?)
 }
 
 fn wait_for_full_isr(servers: &str) -> anyhow::Result<()> {
     loop {
-        let output = tool(&["topics", "describe", "--under-replicated-partitions"], servers)?.output()?;
+        let output = tool(
+            &["topics", "describe", "--under-replicated-partitions"],
+            servers,
+        )?
+        .output()?;
         if output.status.success() && output.stdout.is_empty() {
             return Ok(());
         }

@@ -35,7 +35,8 @@ const PRODUCE: &[&str] = &["produce", "flights", "--format", "%k:%s"];
 
 const STEPS: &[Step] = &[
     Step {
-        about: "Records are kept in topics. This one has 3 partitions, so that 3 consumers can share the work:",
+        about: "Records are kept in topics. This one has 3 partitions, so that 3 consumers can \
+                share the work:",
         words: &["topics", "create", "flights", "-p", "3"],
         input: "",
     },
@@ -50,9 +51,16 @@ const STEPS: &[Step] = &[
                 B6:B6507 EWR-FLL, 5 min early\n",
     },
     Step {
-        about: "Read them as the group 'tour', with partition, key and value. Records with the same key are in the same partition, in \
-                the order they were sent:",
-        words: &["consume", "flights", "-g", "tour", "--format", r"%p\t%k\t%s\n"],
+        about: "Read them as the group 'tour', with partition, key and value. Records with the \
+                same key are in the same partition, in the order they were sent:",
+        words: &[
+            "consume",
+            "flights",
+            "-g",
+            "tour",
+            "--format",
+            r"%p\t%k\t%s\n",
+        ],
         input: "",
     },
     Step {
@@ -60,7 +68,11 @@ const STEPS: &[Step] = &[
         words: PRODUCE,
         input: "AA:AA301 LGA-ORD, 2 min early\nUA:UA1187 EWR-LAS, 1 min early\n",
     },
-    Step { about: "The group knows how far it has read. It is 2 records behind now:", words: &["lag"], input: "" },
+    Step {
+        about: "The group knows how far it has read. It is 2 records behind now:",
+        words: &["lag"],
+        input: "",
+    },
     Step {
         about: "Records are often JSON. Send 3 to a new topic:",
         words: &["produce", "delays", "--create"],
@@ -69,28 +81,53 @@ const STEPS: &[Step] = &[
 {"airline":"DL","flight":461,"late":-6}
 "#,
     },
-    Step { about: "Search them with a condition in jq:", words: &["consume", "delays", "--where", ".late > 0"], input: "" },
+    Step {
+        about: "Search them with a condition in jq:",
+        words: &["consume", "delays", "--where", ".late > 0"],
+        input: "",
+    },
     Step {
         about: "Or query the topic in SQL:",
-        words: &["sql", "SELECT airline, SUM(late) AS total FROM delays GROUP BY airline"],
+        words: &[
+            "sql",
+            "SELECT airline, SUM(late) AS total FROM delays GROUP BY airline",
+        ],
         input: "",
     },
     Step {
         about: "For more to play with, generate 1000 made-up stock trades:",
-        words: &["produce", "trades", "--create", "--generate", "stock_trades", "--count", "1000"],
+        words: &[
+            "produce",
+            "trades",
+            "--create",
+            "--generate",
+            "stock_trades",
+            "--count",
+            "1000",
+        ],
         input: "",
     },
-    Step { about: "Count them by side:", words: &["sql", "SELECT side, COUNT(*) AS trades FROM trades GROUP BY side"], input: "" },
+    Step {
+        about: "Count them by side:",
+        words: &[
+            "sql",
+            "SELECT side, COUNT(*) AS trades FROM trades GROUP BY side",
+        ],
+        input: "",
+    },
 ];
 
 /// The variables that would redirect a step away from the demo's own cluster or services.
 const CLUSTER_ENV_VARS: [&str; 3] = ["KAFKA_PROFILE", "KAFKA_SCHEMA_REGISTRY_URL", "KSQL_URL"];
 
-const CONSOLE_MESSAGE: &str = "The web console shows the same topics, records and group. Open this link:";
-const END_MESSAGE: &str = "That was the tour. The broker has stopped and its data is deleted. Next steps:";
+const CONSOLE_MESSAGE: &str =
+    "The web console shows the same topics, records and group. Open this link:";
+const END_MESSAGE: &str =
+    "That was the tour. The broker has stopped and its data is deleted. Next steps:";
 const INSTALL: &str = "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
                             put ottla and Kafka's tools on your PATH";
-const NEXT_STEPS: &str = "  ottla serve --with all    run a broker on localhost:9092, where the commands
+const NEXT_STEPS: &str =
+    "  ottla serve --with all    run a broker on localhost:9092, where the commands
                             above find it, with the web console, the Schema
                             Registry, Connect and SQL
   ottla --help              see the everyday commands";
@@ -98,33 +135,60 @@ const NEXT_STEPS: &str = "  ottla serve --with all    run a broker on localhost:
 pub(super) fn command() -> Command {
     Command::new("quickstart")
         .about("Run a short demo on a temporary broker")
-        .after_help("On a terminal, the demo ends with a link to the web console and waits for Enter.")
-        .arg(Arg::new("nodes").long("nodes").value_name("N").help("Demonstrate failover in a cluster of N nodes (3 to 9)"))
+        .after_help(
+            "On a terminal, the demo ends with a link to the web console and waits for Enter.",
+        )
+        .arg(
+            Arg::new("nodes")
+                .long("nodes")
+                .value_name("N")
+                .help("Demonstrate failover in a cluster of N nodes (3 to 9)"),
+        )
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let count = match words {
         [option, count] if option == "--nodes" => Some(count.to_str()),
-        [word] => word.to_str().and_then(|word| word.strip_prefix("--nodes=")).map(Some),
+        [word] => word
+            .to_str()
+            .and_then(|word| word.strip_prefix("--nodes="))
+            .map(Some),
         _ => None,
     };
     if let Some(count) = count {
-        let nodes = count.and_then(|count| count.parse().ok()).filter(|nodes| (3..=9).contains(nodes));
-        return cluster::run(session, nodes.ok_or_else(|| Usage("--nodes takes a number from 3 to 9".to_owned()))?);
+        let nodes = count
+            .and_then(|count| count.parse().ok())
+            .filter(|nodes| (3..=9).contains(nodes));
+        return cluster::run(
+            session,
+            nodes.ok_or_else(|| Usage("--nodes takes a number from 3 to 9".to_owned()))?,
+        );
     }
     if ottla_cli::help::parse_operands(session, command(), words)?.is_none() {
         return Ok(Exit::SUCCESS);
     }
     let shows_console = is_interactive(session);
-    let mut broker = Broker::start(if shows_console { &["--with", "ui"] } else { &[] })?;
-    writeln!(session.out, "A temporary broker is ready on {}.", broker.address)?;
+    let mut broker = Broker::start(if shows_console {
+        &["--with", "ui"]
+    } else {
+        &[]
+    })?;
+    writeln!(
+        session.out,
+        "A temporary broker is ready on {}.",
+        broker.address
+    )?;
     for step in STEPS {
         writeln!(session.out, "\n{}", wrap_text(step.about))?;
         show(session, &format_command(step))?;
         run_step(step, &broker.address)?;
     }
     if shows_console {
-        write!(session.out, "\n{CONSOLE_MESSAGE}\n  {}\nPress Enter to end the tour. ", broker.console()?)?;
+        write!(
+            session.out,
+            "\n{CONSOLE_MESSAGE}\n  {}\nPress Enter to end the tour. ",
+            broker.console()?
+        )?;
         session.out.flush()?;
         std::io::stdin().lock().read_until(b'\n', &mut Vec::new())?;
     }
@@ -140,13 +204,18 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
 /// Returns whether this is a foreground terminal job. A background job cannot read keys.
 fn is_interactive(session: &Session) -> bool {
-    let is_in_background = || rustix::termios::tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
+    let is_in_background = || {
+        rustix::termios::tcgetpgrp(std::io::stdin())
+            .is_ok_and(|group| group != rustix::process::getpgrp())
+    };
     session.terminals.stdin && session.terminals.stdout && !is_in_background()
 }
 
 fn show(session: &mut Session, typed: &str) -> std::io::Result<()> {
     let color = session.color();
-    typed.lines().try_for_each(|line| writeln!(session.out, "{}", paint(line, Tone::Strong, color)))?;
+    typed
+        .lines()
+        .try_for_each(|line| writeln!(session.out, "{}", paint(line, Tone::Strong, color)))?;
     // Flush before the child process writes to the same stdout.
     session.out.flush()
 }
@@ -163,7 +232,10 @@ fn wrap_text(text: &str) -> String {
 fn format_command(step: &Step) -> String {
     let mut parts = vec!["$ ottla".to_owned()];
     for (at, word) in step.words.iter().enumerate() {
-        match parts.last_mut().filter(|_| at > 0 && !word.starts_with("--")) {
+        match parts
+            .last_mut()
+            .filter(|_| at > 0 && !word.starts_with("--"))
+        {
             Some(option) => option.extend([" ", &quoted(word)]),
             None => parts.push(quoted(word)),
         }
@@ -177,7 +249,11 @@ fn format_command(step: &Step) -> String {
 
 /// Shell-quotes a word for display. Unlike `shell_word`, it does not escape backslashes.
 fn quoted(word: &str) -> String {
-    if shell_word(word) == word { word.to_owned() } else { format!("'{word}'") }
+    if shell_word(word) == word {
+        word.to_owned()
+    } else {
+        format!("'{word}'")
+    }
 }
 
 /// Joins parts with spaces, or with `newline` where a line would become too long.
@@ -209,7 +285,11 @@ fn tool(words: &[&str], servers: &str) -> anyhow::Result<Process> {
 /// Spawns a step and writes its input, without waiting for it to exit.
 fn start(step: &Step, servers: &str) -> anyhow::Result<Child> {
     let mut child = tool(step.words, servers)?
-        .stdin(if step.input.is_empty() { Stdio::null() } else { Stdio::piped() })
+        .stdin(if step.input.is_empty() {
+            Stdio::null()
+        } else {
+            Stdio::piped()
+        })
         .spawn()
         .with_context(|| format!("cannot start ottla {}", step.words[0]))?;
     if let Some(mut stdin) = child.stdin.take() {
@@ -238,27 +318,59 @@ struct Broker {
 impl Broker {
     /// Starts `ottla serve`. Without a properties file, uses free ports and a temp directory.
     fn start(words: &[&str]) -> anyhow::Result<Broker> {
-        const TEMPORARY: &[&str] = &["--ephemeral", "--listen", "127.0.0.1:0", "--override", "group.initial.rebalance.delay.ms=0"];
-        let mut process = Process::new(std::env::current_exe().context("cannot find this executable")?)
-            .args(["serve", "--until-stdin-ends"])
-            .args(if words.contains(&"--config") { &[] } else { TEMPORARY })
-            .args(words)
-            // Log only warnings by default, so that the tools' output stays visible.
-            .env("KAFKA_LOG", std::env::var_os("KAFKA_LOG").unwrap_or_else(|| "warn".into()))
-            // The broker exits when stdin closes, which happens even if this process is killed.
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            // Shield the broker from Ctrl-C, which would count as a second stop request.
-            .process_group(0)
-            .spawn()
-            .context("cannot start ottla serve")?;
-        let stdout = process.stdout.take().context("cannot capture the broker's output")?;
-        let mut broker = Broker { process, output_lines: BufReader::new(stdout), address: String::new(), data: PathBuf::new() };
+        const TEMPORARY: &[&str] = &[
+            "--ephemeral",
+            "--listen",
+            "127.0.0.1:0",
+            "--override",
+            "group.initial.rebalance.delay.ms=0",
+        ];
+        let mut process =
+            Process::new(std::env::current_exe().context("cannot find this executable")?)
+                .args(["serve", "--until-stdin-ends"])
+                .args(if words.contains(&"--config") {
+                    &[]
+                } else {
+                    TEMPORARY
+                })
+                .args(words)
+                // Log only warnings by default, so that the tools' output stays visible.
+                .env(
+                    "KAFKA_LOG",
+                    std::env::var_os("KAFKA_LOG").unwrap_or_else(|| "warn".into()),
+                )
+                // The broker exits when stdin closes, which happens even if this process is killed.
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                // Shield the broker from Ctrl-C, which would count as a second stop request.
+                .process_group(0)
+                .spawn()
+                .context("cannot start ottla serve")?;
+        let stdout = process
+            .stdout
+            .take()
+            .context("cannot capture the broker's output")?;
+        let mut broker = Broker {
+            process,
+            output_lines: BufReader::new(stdout),
+            address: String::new(),
+            data: PathBuf::new(),
+        };
         let mut line = String::new();
         broker.output_lines.read_line(&mut line)?;
         // The line is `ottla ready on HOST:PORT (…, data in DIR)`.
-        broker.address = line.strip_prefix("ottla ready on ").and_then(|rest| rest.split(' ').next()).unwrap_or_default().to_owned();
-        broker.data = line.trim_end().trim_end_matches(')').rsplit(" data in ").next().unwrap_or_default().into();
+        broker.address = line
+            .strip_prefix("ottla ready on ")
+            .and_then(|rest| rest.split(' ').next())
+            .unwrap_or_default()
+            .to_owned();
+        broker.data = line
+            .trim_end()
+            .trim_end_matches(')')
+            .rsplit(" data in ")
+            .next()
+            .unwrap_or_default()
+            .into();
         if broker.address.is_empty() {
             bail!("the broker did not start");
         }
@@ -269,12 +381,19 @@ impl Broker {
     fn console(&mut self) -> anyhow::Result<String> {
         let mut line = String::new();
         self.output_lines.read_line(&mut line)?;
-        Ok(line.strip_prefix("ui ready on ").context("the console did not start")?.trim_end().to_owned())
+        Ok(line
+            .strip_prefix("ui ready on ")
+            .context("the console did not start")?
+            .trim_end()
+            .to_owned())
     }
 
     /// Stops the broker cleanly, so that it removes its data.
     fn stop(mut self) -> anyhow::Result<()> {
-        let id = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw).context("invalid process ID")?;
+        let id = i32::try_from(self.process.id())
+            .ok()
+            .and_then(rustix::process::Pid::from_raw)
+            .context("invalid process ID")?;
         rustix::process::kill_process(id, rustix::process::Signal::TERM)?;
         self.process.wait()?;
         Ok(())
@@ -306,8 +425,15 @@ mod tests {
 
     #[test]
     fn shown_commands_are_valid_shell_input() {
-        let expected = "$ ottla produce flights --format '%k:%s' <<END\nAA:AA301 LGA-ORD, 2 min early\nUA:UA1187 EWR-LAS, 1 min early\nEND";
+        let expected = "$ ottla produce flights --format '%k:%s' <<END\nAA:AA301 LGA-ORD, 2 min \
+                        early\nUA:UA1187 EWR-LAS, 1 min early\nEND";
         assert_eq!(format_command(&STEPS[3]), expected);
-        assert!(STEPS.iter().flat_map(|step| step.words).all(|word| !word.contains('\'')), "`quoted` cannot quote a quote");
+        assert!(
+            STEPS
+                .iter()
+                .flat_map(|step| step.words)
+                .all(|word| !word.contains('\'')),
+            "`quoted` cannot quote a quote"
+        );
     }
 }

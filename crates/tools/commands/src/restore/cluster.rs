@@ -23,10 +23,16 @@ use super::nodes::Target;
 use super::report::Report;
 
 const STALE_BACKUP_AGE_MS: i64 = 24 * 3_600_000;
-const OLD_RELEASE_NOTICE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \
-     settings, or with log.retention.ms=-1";
+const OLD_RELEASE_NOTICE: &str = "this restore was started by an older release, which did not save \
+                                  the retention settings; start the brokers with the original \
+                                  settings, or with log.retention.ms=-1";
 
-pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    store: &Store,
+    target: &Target,
+) -> anyhow::Result<Exit> {
     let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
     let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
     let found = match install::detect_restore_state(&dirs) {
@@ -39,7 +45,10 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     let cluster_id = cluster_id(options, target, &found)?;
     // Seed from the cluster id, so that all voters generate the same SCRAM salts.
     let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
-    let users = options.values("add-scram").into_iter().map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
+    let users = options
+        .values("add-scram")
+        .into_iter()
+        .map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
     let users = users.collect::<Result<Vec<_>, Failure>>()?;
     let request = RestoreRequest {
         cluster_id: cluster_id.to_string(),
@@ -47,14 +56,22 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         brokers: target.brokers.clone(),
         keeps_expired: options.has("keep-expired"),
         has_properties: options.has("config"),
-        added_topics: options.values("add-topic").into_iter().map(parse_added_topic).collect::<Result<_, _>>()?,
+        added_topics: options
+            .values("add-topic")
+            .into_iter()
+            .map(parse_added_topic)
+            .collect::<Result<_, _>>()?,
         now_ms: SystemClock::shared().now_ms(),
     };
     let begun = RestorePlan::load(store, &request.cluster_id).await?;
     let is_new = begun.is_none();
     let mut plan = match begun {
         Some(plan) => plan,
-        None => session.with_progress("Reading the bucket", RestorePlan::build(store, &request)).await?,
+        None => {
+            session
+                .with_progress("Reading the bucket", RestorePlan::build(store, &request))
+                .await?
+        }
     };
     check(store, &plan, &request, target).await?;
     match check_retention(options, &plan, target) {
@@ -64,11 +81,22 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     if plan.retention.is_none() {
         session.warn(OLD_RELEASE_NOTICE);
     }
-    if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > STALE_BACKUP_AGE_MS {
-        session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
+    if is_new
+        && !request.keeps_expired
+        && request.now_ms.saturating_sub(plan.metadata.time_ms) > STALE_BACKUP_AGE_MS
+    {
+        session.warn(
+            "the backup is more than a day old, and the cluster will delete what has expired \
+             since; --keep-expired prevents that",
+        );
     }
     if is_dry {
-        session.with_progress("Reading the backups", check_backups(store, &plan.partitions)).await?;
+        session
+            .with_progress(
+                "Reading the backups",
+                check_backups(store, &plan.partitions),
+            )
+            .await?;
         return Report::from_cluster_plan(&plan, true).print(session);
     }
     if is_new && !is_copy && !session.confirm(&confirmation_prompt(&plan), true)? {
@@ -85,9 +113,19 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
             check_retention(options, &plan, target)?;
         }
         if !is_copy {
-            plan = session.with_progress("Taking the bucket", plan.claim_bucket(store, request.now_ms)).await?;
+            plan = session
+                .with_progress(
+                    "Taking the bucket",
+                    plan.claim_bucket(store, request.now_ms),
+                )
+                .await?;
         }
-        session.with_progress("Restoring the logs", install::restore(store, &target.nodes, &mut plan, &users, is_copy)).await?;
+        session
+            .with_progress(
+                "Restoring the logs",
+                install::restore(store, &target.nodes, &mut plan, &users, is_copy),
+            )
+            .await?;
         claim.finish(&dirs, &plan.cluster_id)?;
     }
     let exit = Report::from_cluster_plan(&plan, false).print(session)?;
@@ -98,8 +136,14 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
 }
 
 fn parse_added_topic(text: &str) -> Result<AddedTopic, Usage> {
-    let (id, name) = text.split_once('=').map_or((text, None), |(id, name)| (id, Some(name.to_owned())));
-    let id = id.parse().map_err(|_| Usage(format!("--add-topic {text}: expected the id of an unknown topic, as a dry run lists it")))?;
+    let (id, name) = text
+        .split_once('=')
+        .map_or((text, None), |(id, name)| (id, Some(name.to_owned())));
+    let id = id.parse().map_err(|_| {
+        Usage(format!(
+            "--add-topic {text}: expected the id of an unknown topic, as a dry run lists it"
+        ))
+    })?;
     Ok(AddedTopic { id, name })
 }
 
@@ -107,54 +151,120 @@ fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Resul
     const HINT: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
     let new = Uuid::random(&mut Random::from_entropy());
     match (options.value("cluster-id")?, found) {
-        (Some(text), _) => text.parse().map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HINT}"))),
-        (None, _) if target.is_part && !options.has("dry-run") => {
-            Err(Usage(format!("the restored cluster needs a new --cluster-id; {HINT}")))
-        }
+        (Some(text), _) => text
+            .parse()
+            .map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HINT}"))),
+        (None, _) if target.is_part && !options.has("dry-run") => Err(Usage(format!(
+            "the restored cluster needs a new --cluster-id; {HINT}"
+        ))),
         // A copy must not reuse the cluster id of a restore that owns the bucket.
         (None, _) if options.has("of-cluster") || options.has("read-only") => Ok(new),
-        (None, RestoreState::Unfinished(id) | RestoreState::Whole(id)) => Ok(id.parse().unwrap_or(new)),
+        (None, RestoreState::Unfinished(id) | RestoreState::Whole(id)) => {
+            Ok(id.parse().unwrap_or(new))
+        }
         (None, _) => Ok(new),
     }
 }
 
 /// Checks that the plan, possibly created by another run, matches this run's options.
-async fn check(store: &Store, plan: &RestorePlan, request: &RestoreRequest, target: &Target) -> anyhow::Result<()> {
+async fn check(
+    store: &Store,
+    plan: &RestorePlan,
+    request: &RestoreRequest,
+    target: &Target,
+) -> anyhow::Result<()> {
     for node in &target.nodes {
         plan.check_is_current(store, node.id).await?;
     }
-    let (old, brokers) = (&plan.old_cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
-    let retention = if plan.keeps_expired { "" } else { " and without --keep-expired" };
-    let has_other_brokers = request.brokers.as_ref().is_some_and(|asked| !asked.iter().eq(&plan.brokers));
-    if has_other_brokers || (request.keeps_expired && !plan.keeps_expired) || request.of_cluster.as_ref().is_some_and(|asked| asked != old)
+    let (old, brokers) = (
+        &plan.old_cluster_id,
+        plan.brokers
+            .iter()
+            .map(i32::to_string)
+            .collect::<Vec<_>>()
+            .join(","),
+    );
+    let retention = if plan.keeps_expired {
+        ""
+    } else {
+        " and without --keep-expired"
+    };
+    let has_other_brokers = request
+        .brokers
+        .as_ref()
+        .is_some_and(|asked| !asked.iter().eq(&plan.brokers));
+    if has_other_brokers
+        || (request.keeps_expired && !plan.keeps_expired)
+        || request
+            .of_cluster
+            .as_ref()
+            .is_some_and(|asked| asked != old)
     {
         let failure = Failure::new(format!(
-            "the restore as {} was started from the cluster {old}, with the brokers {brokers}{retention}",
+            "the restore as {} was started from the cluster {old}, with the brokers \
+             {brokers}{retention}",
             plan.cluster_id
         ));
-        return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
+        return Err(failure
+            .advise(format!(
+                "use the same settings, or start over with a new --cluster-id and --of-cluster \
+                 {old}"
+            ))
+            .into());
     }
-    if let Some(topic) = request.added_topics.iter().find(|topic| !plan.added_topics.contains(topic)) {
-        let failure = Failure::new(format!("the restore as {} was started without that --add-topic {}", plan.cluster_id, topic.id));
-        return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
+    if let Some(topic) = request
+        .added_topics
+        .iter()
+        .find(|topic| !plan.added_topics.contains(topic))
+    {
+        let failure = Failure::new(format!(
+            "the restore as {} was started without that --add-topic {}",
+            plan.cluster_id, topic.id
+        ));
+        return Err(failure
+            .advise(format!(
+                "use the same settings, or start over with a new --cluster-id and --of-cluster \
+                 {old}"
+            ))
+            .into());
     }
-    if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {
-        let role = if node.is_broker { "a broker" } else { "not a broker" };
-        let failure = Failure::new(format!("node {} is {role}, but the brokers are {brokers}", node.id));
-        return Err(failure.advise("specify the new cluster's brokers with --brokers").into());
+    if let Some(node) = target
+        .nodes
+        .iter()
+        .find(|node| node.is_broker != plan.brokers.contains(&node.id))
+    {
+        let role = if node.is_broker {
+            "a broker"
+        } else {
+            "not a broker"
+        };
+        let failure = Failure::new(format!(
+            "node {} is {role}, but the brokers are {brokers}",
+            node.id
+        ));
+        return Err(failure
+            .advise("specify the new cluster's brokers with --brokers")
+            .into());
     }
     Ok(())
 }
 
 /// Rejects broker retention settings that would delete records that the old cluster retained.
 fn check_retention(options: &Options, plan: &RestorePlan, target: &Target) -> anyhow::Result<()> {
-    let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else { return Ok(()) };
+    let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else {
+        return Ok(());
+    };
     let missing = retention.unmet_settings(&target.properties);
     if missing.is_empty() || target.nodes.iter().any(|node| !node.is_broker) {
         return Ok(());
     }
-    let failure = Failure::new(format!("with the retention settings in {file}, the broker would delete what the old cluster has kept"));
-    Err(failure.advise(format!("set {} in that file", missing.join(" and "))).into())
+    let failure = Failure::new(format!(
+        "with the retention settings in {file}, the broker would delete what the old cluster has \
+         kept"
+    ));
+    Err(failure
+        .advise(format!("set {} in that file", missing.join(" and ")))
+        .into())
 }
 
 fn confirmation_prompt(plan: &RestorePlan) -> String {
@@ -162,21 +272,49 @@ fn confirmation_prompt(plan: &RestorePlan) -> String {
     let owner = plan.old_owner.as_ref().unwrap_or(old);
     let without = match plan.unknown_topics.len() {
         0 => String::new(),
-        count => format!(", without the {} that --dry-run lists", pluralize(count, "unknown topic")),
+        count => format!(
+            ", without the {} that --dry-run lists",
+            pluralize(count, "unknown topic")
+        ),
     };
-    let incomplete = match plan.partitions.iter().filter(|it| it.has_missing_objects).count() {
+    let incomplete = match plan
+        .partitions
+        .iter()
+        .filter(|it| it.has_missing_objects)
+        .count()
+    {
         0 => String::new(),
-        count => format!(" The bucket lacks objects of {}, which --dry-run names.", pluralize(count, "partition")),
+        count => format!(
+            " The bucket lacks objects of {}, which --dry-run names.",
+            pluralize(count, "partition")
+        ),
     };
-    format!("Restore the backup of {time}{without}?{incomplete} If the cluster {owner} still runs, it can no longer upload or delete.")
+    format!(
+        "Restore the backup of {time}{without}?{incomplete} If the cluster {owner} still runs, it \
+         can no longer upload or delete."
+    )
 }
 
 fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<String, Usage> {
-    let bucket = options.value("from")?.filter(|_| target.needs_remote_flag());
+    let bucket = options
+        .value("from")?
+        .filter(|_| target.needs_remote_flag());
     if target.is_part {
-        let (id, brokers) = (&plan.cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
-        let flag = bucket.map(|url| format!(", this one with --remote {}", shell_word(url))).unwrap_or_default();
-        return Ok(format!("restore all controllers and the brokers {brokers} with --cluster-id {id}, then start them{flag}"));
+        let (id, brokers) = (
+            &plan.cluster_id,
+            plan.brokers
+                .iter()
+                .map(i32::to_string)
+                .collect::<Vec<_>>()
+                .join(","),
+        );
+        let flag = bucket
+            .map(|url| format!(", this one with --remote {}", shell_word(url)))
+            .unwrap_or_default();
+        return Ok(format!(
+            "restore all controllers and the brokers {brokers} with --cluster-id {id}, then start \
+             them{flag}"
+        ));
     }
     let mut line = "start it with: ottla serve".to_owned();
     for flag in ["data", "nodes", "config"] {
@@ -192,7 +330,9 @@ fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<S
     }
     if !options.has("config") {
         let unlimited = || vec!["log.retention.ms=-1".to_owned()];
-        for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| retention.unmet_settings(&target.properties)) {
+        for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| {
+            retention.unmet_settings(&target.properties)
+        }) {
             line.push_str(&format!(" --override {}", shell_word(&setting)));
         }
     }

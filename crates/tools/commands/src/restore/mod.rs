@@ -35,47 +35,107 @@ const CLUSTER_FLAGS: [&str; 11] = [
 ];
 
 pub(super) fn command() -> Command {
-    let command = args::command("restore", "Restore a cluster or a deleted topic from a backup")
-        .args([
-            value("from", "URL", "Backup location: bucket URL or directory").value_hint(ValueHint::DirPath),
-            file("config", "server.properties of the node to restore"),
-            file("remote-config", "Bucket credentials and encryption keys. A properties file with rsm.config.* [default: --config]"),
-            flag("keep-expired", "Keep records that are past their retention. Sets retention.ms=-1 on the restored topics"),
-            flag("dry-run", "Show what would be restored and what is missing"),
-        ])
-        .next_help_heading("Cluster restore")
-        .args([
-            value("data", "DIR", "Restore into this new directory. Start it with 'ottla serve --data DIR'").value_hint(ValueHint::DirPath),
-            value("nodes", "COUNT", "Number of nodes to restore, for 'ottla serve --nodes COUNT'"),
-            flag("read-only", "Create a copy that never writes to the bucket. The running cluster is not affected"),
-            value("cluster-id", "ID", "New cluster ID, the same on all nodes. See 'ottla storage random-uuid'"),
-            value("brokers", "ID,...", "Broker IDs of the new cluster [default: the original IDs]"),
-            value("of-cluster", "ID", "Cluster to restore [default: the owner of the bucket]"),
-            value("add-topic", "ID[=NAME]", "Also restore a topic that --dry-run lists as unknown. May be repeated"),
-            flag("standalone", "Make this controller the only voter of a dynamic quorum"),
-            value("initial-controllers", "VOTERS", "Initial voters of a dynamic quorum, as ID@HOST:PORT:DIRECTORY,..."),
-            flag("no-initial-controllers", "Join a dynamic quorum later"),
-            value("add-scram", "CREDENTIAL", "Add a SCRAM user, as in 'kafka-storage format'. Use the same value on all voters"),
-        ])
-        .next_help_heading("Topic restore")
-        .args([
-            value("topic", "TOPIC", "Restore a deleted topic into the running cluster"),
-            value("topic-id", "ID", "Topic ID, if several deleted topics have the same name"),
-        ])
-        .args(connection_args())
-        .after_help(
-            "Examples:\n  \
-             ottla restore --from s3://logs/prod --dry-run\n  \
-             ottla restore --from s3://logs/prod --data restored\n  \
-             ottla restore --from s3://logs/prod --config server.properties --cluster-id 4L6g3nShT-eMCtK--X86sw\n  \
-             ottla restore --from s3://logs/prod --topic orders --bootstrap-server kafka:9092",
-        );
+    let command = args::command(
+        "restore",
+        "Restore a cluster or a deleted topic from a backup",
+    )
+    .args([
+        value("from", "URL", "Backup location: bucket URL or directory")
+            .value_hint(ValueHint::DirPath),
+        file("config", "server.properties of the node to restore"),
+        file(
+            "remote-config",
+            "Bucket credentials and encryption keys. A properties file with rsm.config.* [default: \
+             --config]",
+        ),
+        flag(
+            "keep-expired",
+            "Keep records that are past their retention. Sets retention.ms=-1 on the restored \
+             topics",
+        ),
+        flag("dry-run", "Show what would be restored and what is missing"),
+    ])
+    .next_help_heading("Cluster restore")
+    .args([
+        value(
+            "data",
+            "DIR",
+            "Restore into this new directory. Start it with 'ottla serve --data DIR'",
+        )
+        .value_hint(ValueHint::DirPath),
+        value(
+            "nodes",
+            "COUNT",
+            "Number of nodes to restore, for 'ottla serve --nodes COUNT'",
+        ),
+        flag(
+            "read-only",
+            "Create a copy that never writes to the bucket. The running cluster is not affected",
+        ),
+        value(
+            "cluster-id",
+            "ID",
+            "New cluster ID, the same on all nodes. See 'ottla storage random-uuid'",
+        ),
+        value(
+            "brokers",
+            "ID,...",
+            "Broker IDs of the new cluster [default: the original IDs]",
+        ),
+        value(
+            "of-cluster",
+            "ID",
+            "Cluster to restore [default: the owner of the bucket]",
+        ),
+        value(
+            "add-topic",
+            "ID[=NAME]",
+            "Also restore a topic that --dry-run lists as unknown. May be repeated",
+        ),
+        flag(
+            "standalone",
+            "Make this controller the only voter of a dynamic quorum",
+        ),
+        value(
+            "initial-controllers",
+            "VOTERS",
+            "Initial voters of a dynamic quorum, as ID@HOST:PORT:DIRECTORY,...",
+        ),
+        flag("no-initial-controllers", "Join a dynamic quorum later"),
+        value(
+            "add-scram",
+            "CREDENTIAL",
+            "Add a SCRAM user, as in 'kafka-storage format'. Use the same value on all voters",
+        ),
+    ])
+    .next_help_heading("Topic restore")
+    .args([
+        value(
+            "topic",
+            "TOPIC",
+            "Restore a deleted topic into the running cluster",
+        ),
+        value(
+            "topic-id",
+            "ID",
+            "Topic ID, if several deleted topics have the same name",
+        ),
+    ])
+    .args(connection_args())
+    .after_help(
+        "Examples:\n  ottla restore --from s3://logs/prod --dry-run\n  ottla restore --from \
+         s3://logs/prod --data restored\n  ottla restore --from s3://logs/prod --config \
+         server.properties --cluster-id 4L6g3nShT-eMCtK--X86sw\n  ottla restore --from \
+         s3://logs/prod --topic orders --bootstrap-server kafka:9092",
+    );
     args::with_general_args(command)
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
     if let Some(word) = options.stray().first() {
         return Err(Usage(format!("unexpected argument '{word}'")).into());
     }
@@ -86,13 +146,29 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     options.require("from")?;
     options.conflict("topic", &CLUSTER_FLAGS)?;
     options.conflict("read-only", &["cluster-id"])?;
-    ["nodes", "read-only"].iter().try_for_each(|name| options.require_used_with(name, &["data"]))?;
-    ["topic-id", "bootstrap-server", "command-config", "connect-to", "profile"]
+    ["nodes", "read-only"]
         .iter()
-        .try_for_each(|name| options.require_used_with(name, &["topic"]))?;
-    let properties = options.value("config")?.map(|path| read_properties(session, Path::new(path))).transpose()?.unwrap_or_default();
+        .try_for_each(|name| options.require_used_with(name, &["data"]))?;
+    [
+        "topic-id",
+        "bootstrap-server",
+        "command-config",
+        "connect-to",
+        "profile",
+    ]
+    .iter()
+    .try_for_each(|name| options.require_used_with(name, &["topic"]))?;
+    let properties = options
+        .value("config")?
+        .map(|path| read_properties(session, Path::new(path)))
+        .transpose()?
+        .unwrap_or_default();
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
-    let remote = RemoteOptions::from_url(session, options.value("from")?.unwrap_or_default(), remote_config)?;
+    let remote = RemoteOptions::from_url(
+        session,
+        options.value("from")?.unwrap_or_default(),
+        remote_config,
+    )?;
     if let Some(name) = options.value("topic")? {
         let config = connect::admin_config(session, &options, None)?;
         return connect::with_client(session, &config, async |session, admin| {

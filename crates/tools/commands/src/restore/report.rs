@@ -19,8 +19,10 @@ use ottla_wire::common::topic_name;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-const UNKNOWN_TOPICS_NOTICE: &str = "the unknown topics are left out, and stay in the bucket; they were created or tiered after the last backup \
-                                 of the metadata, or deleted long before. To bring one back, restore with --add-topic ID[=NAME]";
+const UNKNOWN_TOPICS_NOTICE: &str = "the unknown topics are left out, and stay in the bucket; they \
+                                     were created or tiered after the last backup of the metadata, \
+                                     or deleted long before. To bring one back, restore with \
+                                     --add-topic ID[=NAME]";
 
 pub(super) struct Report<'a> {
     is_dry: bool,
@@ -41,13 +43,24 @@ pub(super) struct Report<'a> {
 
 impl<'a> Report<'a> {
     pub(super) fn from_cluster_plan(plan: &'a RestorePlan, is_dry: bool) -> Report<'a> {
-        let (internal, partitions): (Vec<_>, Vec<_>) = plan.partitions.iter().partition(|it| topic_name::is_internal(&it.topic));
+        let (internal, partitions): (Vec<_>, Vec<_>) = plan
+            .partitions
+            .iter()
+            .partition(|it| topic_name::is_internal(&it.topic));
         let mut warnings = warnings(&plan.warnings, &plan.partitions);
-        let behind: Vec<String> = internal.iter().filter(|it| it.lost_offsets > 0).map(|it| it.name().to_string()).collect();
+        let behind: Vec<String> = internal
+            .iter()
+            .filter(|it| it.lost_offsets > 0)
+            .map(|it| it.name().to_string())
+            .collect();
         if !behind.is_empty() {
-            warnings.push(format!("the backup lacks the last changes of the groups in {}", behind.join(", ")));
+            warnings.push(format!(
+                "the backup lacks the last changes of the groups in {}",
+                behind.join(", ")
+            ));
         }
-        warnings.extend((!plan.unknown_topics.is_empty()).then(|| UNKNOWN_TOPICS_NOTICE.to_owned()));
+        warnings
+            .extend((!plan.unknown_topics.is_empty()).then(|| UNKNOWN_TOPICS_NOTICE.to_owned()));
         warnings.extend(plan.connectors.iter().flat_map(connector_warnings));
         Report {
             is_dry,
@@ -65,9 +78,20 @@ impl<'a> Report<'a> {
         }
     }
 
-    pub(super) fn from_topic_plan(backup: &'a Backup, plan: &'a TopicPlan, is_dry: bool) -> Report<'a> {
+    pub(super) fn from_topic_plan(
+        backup: &'a Backup,
+        plan: &'a TopicPlan,
+        is_dry: bool,
+    ) -> Report<'a> {
         let groups = plan.offsets.iter().map(|(group, offsets)| {
-            (group.clone(), offsets.iter().filter(|(_, offset)| offset.has_moved).map(|(name, _)| name.to_string()).collect())
+            (
+                group.clone(),
+                offsets
+                    .iter()
+                    .filter(|(_, offset)| offset.has_moved)
+                    .map(|(name, _)| name.to_string())
+                    .collect(),
+            )
         });
         Report {
             is_dry,
@@ -86,7 +110,11 @@ impl<'a> Report<'a> {
     }
 
     fn local_topics(&self) -> BTreeSet<&str> {
-        self.partitions.iter().filter(|it| it.is_only_local).map(|it| it.topic.as_str()).collect_set()
+        self.partitions
+            .iter()
+            .filter(|it| it.is_only_local)
+            .map(|it| it.topic.as_str())
+            .collect_set()
     }
 
     pub(super) fn print(&self, session: &mut Session) -> anyhow::Result<Exit> {
@@ -116,22 +144,63 @@ impl<'a> Report<'a> {
             ]);
         }
         table.print(session)?;
-        let moved =
-            self.groups.iter().filter(|(_, moved)| !moved.is_empty()).map(|(group, moved)| format!("{group}: {}", moved.join(", ")));
-        section(session, "Groups whose offsets move to the end", moved.collect())?;
-        section(session, "Transactions that may be torn", self.torn.iter().map(format_partial_txn).collect())?;
-        let local = self.local_topics().into_iter().map(|topic| format!("the records of {topic}, which is neither tiered nor compacted"));
-        let secrets = self.secrets.iter().map(|secret| format!("{secret}, for lack of an encryption key"));
+        let moved = self
+            .groups
+            .iter()
+            .filter(|(_, moved)| !moved.is_empty())
+            .map(|(group, moved)| format!("{group}: {}", moved.join(", ")));
+        section(
+            session,
+            "Groups whose offsets move to the end",
+            moved.collect(),
+        )?;
+        section(
+            session,
+            "Transactions that may be torn",
+            self.torn.iter().map(format_partial_txn).collect(),
+        )?;
+        let local = self
+            .local_topics()
+            .into_iter()
+            .map(|topic| format!("the records of {topic}, which is neither tiered nor compacted"));
+        let secrets = self
+            .secrets
+            .iter()
+            .map(|secret| format!("{secret}, for lack of an encryption key"));
         section(session, "Not in the bucket", local.chain(secrets).collect())?;
-        section(session, "Unknown topics", self.unknown_topics.iter().map(format_unknown_topic).collect())?;
-        section(session, "Offsets of source connectors", self.connectors.iter().flat_map(offset_lines).collect())?;
+        section(
+            session,
+            "Unknown topics",
+            self.unknown_topics
+                .iter()
+                .map(format_unknown_topic)
+                .collect(),
+        )?;
+        section(
+            session,
+            "Offsets of source connectors",
+            self.connectors.iter().flat_map(offset_lines).collect(),
+        )?;
         section(session, "Warnings", self.warnings.clone())?;
-        let verb = if self.is_dry { "Would restore" } else { "Restored" };
-        let (partitions, groups) = (pluralize(self.partitions.len(), "partition"), pluralize(self.groups.len(), "group"));
+        let verb = if self.is_dry {
+            "Would restore"
+        } else {
+            "Restored"
+        };
+        let (partitions, groups) = (
+            pluralize(self.partitions.len(), "partition"),
+            pluralize(self.groups.len(), "group"),
+        );
         let (cluster, time) = (printable(self.old_cluster_id), utc_text(self.time_ms));
-        writeln!(session.out, "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}.")?;
+        writeln!(
+            session.out,
+            "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}."
+        )?;
         let since = match self.has_stopped {
-            true => "Its brokers stopped cleanly then. If they have run since without reaching the bucket, what they took is lost too.",
+            true => {
+                "Its brokers stopped cleanly then. If they have run since without reaching the \
+                 bucket, what they took is lost too."
+            }
             false => "LOST counts only what it had by then, so more may be lost.",
         };
         writeln!(session.out, "{since}")?;
@@ -151,8 +220,11 @@ impl<'a> Report<'a> {
                 "source": it.source(),
             })
         });
-        let open =
-            |open: &[(String, i64)]| open.iter().map(|(name, offset)| json!({"partition": name, "firstOffset": offset})).collect::<Value>();
+        let open = |open: &[(String, i64)]| {
+            open.iter()
+                .map(|(name, offset)| json!({"partition": name, "firstOffset": offset}))
+                .collect::<Value>()
+        };
         let torn = self.torn.iter().map(|it| {
             json!({
                 "producerId": it.producer_id,
@@ -162,8 +234,7 @@ impl<'a> Report<'a> {
                 "behind": it.behind,
             })
         });
-        let unknown =
-            |it: &UnknownTopic| json!({"topic": it.name, "topicId": it.id.to_string(), "partitions": it.partitions, "source": it.source()});
+        let unknown = |it: &UnknownTopic| json!({"topic": it.name, "topicId": it.id.to_string(), "partitions": it.partitions, "source": it.source()});
         json!({
             "dryRun": self.is_dry,
             "oldClusterId": self.old_cluster_id,
@@ -182,7 +253,11 @@ impl<'a> Report<'a> {
 }
 
 fn warnings(general: &[String], partitions: &[RestoredPartition]) -> Vec<String> {
-    let mut all: Vec<String> = general.iter().chain(partitions.iter().flat_map(|partition| &partition.warnings)).cloned().collect();
+    let mut all: Vec<String> = general
+        .iter()
+        .chain(partitions.iter().flat_map(|partition| &partition.warnings))
+        .cloned()
+        .collect();
     all.dedup();
     all
 }
@@ -191,7 +266,9 @@ fn section(session: &mut Session, heading: &str, lines: Vec<String>) -> io::Resu
     if !lines.is_empty() {
         writeln!(session.out, "\n{heading}:")?;
     }
-    lines.iter().try_for_each(|line| writeln!(session.out, "  {}", printable(line)))
+    lines
+        .iter()
+        .try_for_each(|line| writeln!(session.out, "  {}", printable(line)))
 }
 
 fn format_unknown_topic(topic: &UnknownTopic) -> String {
@@ -200,12 +277,19 @@ fn format_unknown_topic(topic: &UnknownTopic) -> String {
         "backup" => "compacted records",
         _ => "no records",
     };
-    let (name, partitions) = (topic.name.as_deref().unwrap_or("name unknown"), pluralize(topic.partitions as usize, "partition"));
-    format!("{} ({name}): the bucket has {content} of {partitions}", topic.id)
+    let (name, partitions) = (
+        topic.name.as_deref().unwrap_or("name unknown"),
+        pluralize(topic.partitions as usize, "partition"),
+    );
+    format!(
+        "{} ({name}): the bucket has {content} of {partitions}",
+        topic.id
+    )
 }
 
 fn connector_json(connector: &AffectedConnector) -> Value {
-    let parsed = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
+    let parsed =
+        |text: &String| serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
     let offset = |it: &SourceOffset| json!({"partition": parsed(&it.partition), "lastOffset": parsed(&it.last), "restoredOffset": it.restored.as_ref().map(parsed)});
     json!({
         "connector": connector.name,
@@ -217,33 +301,68 @@ fn connector_json(connector: &AffectedConnector) -> Value {
 
 fn offset_lines(connector: &AffectedConnector) -> Vec<String> {
     let line = |it: &SourceOffset| {
-        let change = it.restored.as_ref().map_or("is held back".to_owned(), |offset| format!("goes back to {offset}"));
+        let change = it
+            .restored
+            .as_ref()
+            .map_or("is held back".to_owned(), |offset| {
+                format!("goes back to {offset}")
+            });
         format!("{} {}: {} {change}", connector.name, it.partition, it.last)
     };
     connector.offsets.iter().map(line).collect()
 }
 
 fn connector_warnings(connector: &AffectedConnector) -> Vec<String> {
-    let AffectedConnector { name, offsets_topic, topics, offsets } = connector;
+    let AffectedConnector {
+        name,
+        offsets_topic,
+        topics,
+        offsets,
+    } = connector;
     let named = match topics.len() {
         1..=5 => topics.join(", "),
         _ => "its topics".to_owned(),
     };
-    let cause = format!("{named} may lack records of the connector {name}, so offsets in {offsets_topic}");
-    let set_back = format!("{cause} are set back; it writes some records again, if its source still has them");
+    let cause =
+        format!("{named} may lack records of the connector {name}, so offsets in {offsets_topic}");
+    let set_back =
+        format!("{cause} are set back; it writes some records again, if its source still has them");
     let held = format!(
-        "{cause} are held back; it fails until you stop it and give it offsets with PATCH /connectors/{name}/offsets. A Java worker only \
-         logs an error, and starts as if without them"
+        "{cause} are held back; it fails until you stop it and give it offsets with PATCH \
+         /connectors/{name}/offsets. A Java worker only logs an error, and starts as if without \
+         them"
     );
-    let has = |is_held: bool| offsets.iter().any(|offset| offset.restored.is_none() == is_held);
-    has(false).then_some(set_back).into_iter().chain(has(true).then_some(held)).collect()
+    let has = |is_held: bool| {
+        offsets
+            .iter()
+            .any(|offset| offset.restored.is_none() == is_held)
+    };
+    has(false)
+        .then_some(set_back)
+        .into_iter()
+        .chain(has(true).then_some(held))
+        .collect()
 }
 
 fn format_partial_txn(torn: &PartialTxn) -> String {
-    let cut = torn.cut.iter().map(|(name, offset)| format!("{name} ends inside the committed one from offset {offset}"));
-    let undecided =
-        torn.undecided.iter().map(|(name, offset)| format!("{name} aborts the one from offset {offset}, whose outcome is unknown"));
-    let behind = (!torn.behind.is_empty()).then(|| format!("{} may lack parts of its last ones", torn.behind.join(", ")));
-    let name = torn.transactional_id.clone().unwrap_or_else(|| format!("producer {}", torn.producer_id));
-    format!("{name}: {}", cut.chain(undecided).chain(behind).collect::<Vec<_>>().join("; "))
+    let cut = torn
+        .cut
+        .iter()
+        .map(|(name, offset)| format!("{name} ends inside the committed one from offset {offset}"));
+    let undecided = torn.undecided.iter().map(|(name, offset)| {
+        format!("{name} aborts the one from offset {offset}, whose outcome is unknown")
+    });
+    let behind = (!torn.behind.is_empty())
+        .then(|| format!("{} may lack parts of its last ones", torn.behind.join(", ")));
+    let name = torn
+        .transactional_id
+        .clone()
+        .unwrap_or_else(|| format!("producer {}", torn.producer_id));
+    format!(
+        "{name}: {}",
+        cut.chain(undecided)
+            .chain(behind)
+            .collect::<Vec<_>>()
+            .join("; ")
+    )
 }

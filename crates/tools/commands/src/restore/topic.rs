@@ -13,7 +13,9 @@ use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
 use ottla_tiered_storage::backup::partition::check_backups;
-use ottla_tiered_storage::backup::topic::{CommitRestoreRequest, PrepareLogsRequest, PrepareLogsResponse, TopicPlan};
+use ottla_tiered_storage::backup::topic::{
+    CommitRestoreRequest, PrepareLogsRequest, PrepareLogsResponse, TopicPlan,
+};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
@@ -25,27 +27,78 @@ use super::report::Report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, store: &Store, name: &str) -> anyhow::Result<Exit> {
-    if admin.list_topics().await?.iter().any(|topic| topic.name == name) {
-        let advice = "if a client has created it again, stop that client, save its records with 'ottla copy' and delete it";
-        return Err(Failure::new(format!("topic {name} already exists, and a restore never overwrites a topic")).advise(advice).into());
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    store: &Store,
+    name: &str,
+) -> anyhow::Result<Exit> {
+    if admin
+        .list_topics()
+        .await?
+        .iter()
+        .any(|topic| topic.name == name)
+    {
+        let advice = "if a client has created it again, stop that client, save its records with \
+                      'ottla copy' and delete it";
+        return Err(Failure::new(format!(
+            "topic {name} already exists, and a restore never overwrites a topic"
+        ))
+        .advise(advice)
+        .into());
     }
     let mut cluster = admin.describe_cluster(false).await?;
-    let backup = Backup::load(store, cluster.cluster_id.as_deref().context("the cluster has no id")?).await?;
+    let backup = Backup::load(
+        store,
+        cluster
+            .cluster_id
+            .as_deref()
+            .context("the cluster has no id")?,
+    )
+    .await?;
     let topic = find_deleted_topic(&backup, name, options.value("topic-id")?)?;
-    let plan = session.with_progress("Reading the bucket", TopicPlan::build(store, &backup, topic)).await?;
+    let plan = session
+        .with_progress(
+            "Reading the bucket",
+            TopicPlan::build(store, &backup, topic),
+        )
+        .await?;
     if options.has("dry-run") {
-        session.with_progress("Reading the backups", check_backups(store, &plan.partitions)).await?;
+        session
+            .with_progress(
+                "Reading the backups",
+                check_backups(store, &plan.partitions),
+            )
+            .await?;
     }
-    if plan.partitions.iter().all(|partition| partition.is_only_local) {
-        return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
+    if plan
+        .partitions
+        .iter()
+        .all(|partition| partition.is_only_local)
+    {
+        return Err(Failure::new(format!(
+            "{name} was neither tiered nor compacted, so the bucket has none of its records"
+        ))
+        .into());
     }
     // Sort, so that a rerun picks the same replicas and reuses the logs already built.
     cluster.brokers.shared_sort_by_key(|broker| broker.id);
-    let brokers = cluster.brokers.iter().map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: false });
-    let factor = topic.replication_factor.min(i16::try_from(cluster.brokers.len()).unwrap_or(i16::MAX));
-    let replicas =
-        place(brokers, plan.partitions.len(), factor, &mut Random::new(topic.id.halves().0.cast_unsigned())).map_err(Failure::new)?;
+    let brokers = cluster.brokers.iter().map(|broker| UsableBroker {
+        id: broker.id,
+        rack: broker.rack.clone(),
+        fenced: false,
+    });
+    let factor = topic
+        .replication_factor
+        .min(i16::try_from(cluster.brokers.len()).unwrap_or(i16::MAX));
+    let replicas = place(
+        brokers,
+        plan.partitions.len(),
+        factor,
+        &mut Random::new(topic.id.halves().0.cast_unsigned()),
+    )
+    .map_err(Failure::new)?;
     let mut new = NewTopic {
         name: name.to_owned(),
         num_partitions: None,
@@ -53,78 +106,172 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         replicas_assignments: (0..).zip(replicas).collect(),
         configs: topic.configs.iter().cloned().collect(),
     };
-    new.configs.extend(options.has("keep-expired").then(|| ("retention.ms".to_owned(), "-1".to_owned())));
+    new.configs.extend(
+        options
+            .has("keep-expired")
+            .then(|| ("retention.ms".to_owned(), "-1".to_owned())),
+    );
     let mut report = Report::from_topic_plan(&backup, &plan, options.has("dry-run"));
     if factor < topic.replication_factor {
-        report.warnings.push(format!("the replication factor is lowered to {factor}, the number of running brokers"));
+        report.warnings.push(format!(
+            "the replication factor is lowered to {factor}, the number of running brokers"
+        ));
     }
     create(admin, &new, true).await?;
     if options.has("dry-run") {
         return report.print(session);
     }
-    let commit = session.with_progress("Building the logs", build_leader_logs(admin, topic, &plan, &new)).await?;
-    new.configs.insert(CommitRestoreRequest::CONFIG.to_owned(), commit.to_text());
+    let commit = session
+        .with_progress(
+            "Building the logs",
+            build_leader_logs(admin, topic, &plan, &new),
+        )
+        .await?;
+    new.configs
+        .insert(CommitRestoreRequest::CONFIG.to_owned(), commit.to_text());
     create(admin, &new, false).await?;
     // A coordinator rejects offsets for a topic that it does not know yet.
-    CommittedChanges::of_topic(name, ExpectedTopic::MinPartitions(1)).wait_for_brokers(session, admin).await;
+    CommittedChanges::of_topic(name, ExpectedTopic::MinPartitions(1))
+        .wait_for_brokers(session, admin)
+        .await;
     let failures = commit_offsets(admin, &plan).await;
-    let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
+    let exit = if failures.is_empty() {
+        Exit::SUCCESS
+    } else {
+        Exit::FAILURE
+    };
     report.warnings.extend(failures);
     report.print(session).map(|_| exit)
 }
 
-fn find_deleted_topic<'a>(backup: &'a Backup, name: &str, id: Option<&str>) -> Result<&'a DeletedTopic, Failure> {
+fn find_deleted_topic<'a>(
+    backup: &'a Backup,
+    name: &str,
+    id: Option<&str>,
+) -> Result<&'a DeletedTopic, Failure> {
     let now_ms = SystemClock::shared().now_ms();
-    let kept = || backup.metadata.deleted.iter().filter(|topic| topic.kept_until_ms > now_ms && !topic_name::is_internal(&topic.name));
-    let found: Vec<&DeletedTopic> = kept().filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id.to_string())).collect();
-    let described = |topic: &DeletedTopic| format!("{} ({}, deleted {})", topic.name, topic.id, utc_text(topic.deleted_ms));
+    let kept =
+        || {
+            backup.metadata.deleted.iter().filter(|topic| {
+                topic.kept_until_ms > now_ms && !topic_name::is_internal(&topic.name)
+            })
+        };
+    let found: Vec<&DeletedTopic> = kept()
+        .filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id.to_string()))
+        .collect();
+    let described = |topic: &DeletedTopic| {
+        format!(
+            "{} ({}, deleted {})",
+            topic.name,
+            topic.id,
+            utc_text(topic.deleted_ms)
+        )
+    };
     match found[..] {
         [only] => Ok(only),
         [] => {
             let newest: Vec<String> = kept().rev().take(5).map(described).collect();
-            let others = if newest.is_empty() { String::new() } else { format!(", but {}", newest.join(", ")) };
-            let advice = "a topic is listed from a few seconds after its deletion until remote.log.deleted.topic.retention.ms expires";
-            Err(Failure::new(format!("the backup has no deleted topic {name}{others}")).advise(advice))
+            let others = if newest.is_empty() {
+                String::new()
+            } else {
+                format!(", but {}", newest.join(", "))
+            };
+            let advice = "a topic is listed from a few seconds after its deletion until \
+                          remote.log.deleted.topic.retention.ms expires";
+            Err(
+                Failure::new(format!("the backup has no deleted topic {name}{others}"))
+                    .advise(advice),
+            )
         }
         _ => {
             let all: Vec<String> = found.into_iter().map(described).collect();
-            Err(Failure::new(format!("the backup has {}", all.join(" and "))).advise("choose one with --topic-id"))
+            Err(
+                Failure::new(format!("the backup has {}", all.join(" and ")))
+                    .advise("choose one with --topic-id"),
+            )
         }
     }
 }
 
 async fn create(admin: &Admin, topic: &NewTopic, validate_only: bool) -> anyhow::Result<()> {
-    for result in admin.create_topics(std::slice::from_ref(topic), validate_only).await.into_values() {
+    for result in admin
+        .create_topics(std::slice::from_ref(topic), validate_only)
+        .await
+        .into_values()
+    {
         result.with_context(|| format!("cannot create {}", topic.name))?;
     }
     Ok(())
 }
 
 /// Asks the future leaders to rebuild their logs, and waits for them.
-async fn build_leader_logs(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &NewTopic) -> anyhow::Result<CommitRestoreRequest> {
-    let (topic_id, leader_epoch) = (topic.id, plan.partitions.iter().map(|partition| partition.leader_epoch).max().unwrap_or_default());
+async fn build_leader_logs(
+    admin: &Admin,
+    topic: &DeletedTopic,
+    plan: &TopicPlan,
+    new: &NewTopic,
+) -> anyhow::Result<CommitRestoreRequest> {
+    let (topic_id, leader_epoch) = (
+        topic.id,
+        plan.partitions
+            .iter()
+            .map(|partition| partition.leader_epoch)
+            .max()
+            .unwrap_or_default(),
+    );
     let mut waiting: BTreeMap<i32, PrepareLogsRequest> = BTreeMap::new();
-    for (partition, replicas) in plan.partitions.iter().zip(new.replicas_assignments.values()) {
-        let request = waiting.entry(replicas[0]).or_insert(PrepareLogsRequest { topic_id, leader_epoch, partitions: Vec::new() });
-        request.partitions.push((partition.partition, partition.end_offset));
+    for (partition, replicas) in plan
+        .partitions
+        .iter()
+        .zip(new.replicas_assignments.values())
+    {
+        let request = waiting.entry(replicas[0]).or_insert(PrepareLogsRequest {
+            topic_id,
+            leader_epoch,
+            partitions: Vec::new(),
+        });
+        request
+            .partitions
+            .push((partition.partition, partition.end_offset));
     }
     let mut broker_epochs = BTreeMap::new();
     loop {
         for (&id, request) in &waiting {
-            let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: request.to_fields(), ..Default::default() };
-            let Some(progress) = PrepareLogsResponse::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields)
-            else {
-                let advice = "this requires Alter on the cluster, and all brokers must run ottla with backups enabled";
-                return Err(Failure::new(format!("broker {id} rejected the request to restore the topic")).advise(advice).into());
+            let request = AlterReplicaLogDirsRequest {
+                unknown_tagged_fields: request.to_fields(),
+                ..Default::default()
+            };
+            let Some(progress) = PrepareLogsResponse::from_fields(
+                &admin
+                    .cluster()
+                    .send_to(id, &request)
+                    .await?
+                    .unknown_tagged_fields,
+            ) else {
+                let advice = "this requires Alter on the cluster, and all brokers must run ottla \
+                              with backups enabled";
+                return Err(Failure::new(format!(
+                    "broker {id} rejected the request to restore the topic"
+                ))
+                .advise(advice)
+                .into());
             };
             if let Some(reason) = progress.failure {
-                return Err(Failure::new(format!("broker {id} cannot restore {}: {reason}", topic.name)).into());
+                return Err(Failure::new(format!(
+                    "broker {id} cannot restore {}: {reason}",
+                    topic.name
+                ))
+                .into());
             }
             broker_epochs.extend(progress.ready_in_epoch.map(|epoch| (id, epoch)));
         }
         waiting.retain(|id, _| !broker_epochs.contains_key(id));
         if waiting.is_empty() {
-            return Ok(CommitRestoreRequest { topic_id, leader_epoch, broker_epochs });
+            return Ok(CommitRestoreRequest {
+                topic_id,
+                leader_epoch,
+                broker_epochs,
+            });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -136,14 +283,30 @@ async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
     for (group, offsets) in &plan.offsets {
         let offsets: BTreeMap<_, _> = offsets
             .iter()
-            .map(|(name, old)| (name.clone(), OffsetAndMetadata { offset: old.offset, leader_epoch: None, metadata: old.metadata.clone() }))
+            .map(|(name, old)| {
+                (
+                    name.clone(),
+                    OffsetAndMetadata {
+                        offset: old.offset,
+                        leader_epoch: None,
+                        metadata: old.metadata.clone(),
+                    },
+                )
+            })
             .collect_map();
-        if let Some(error) = admin.alter_group_offsets(group, &offsets).await.into_values().find_map(Result::err) {
-            let lines: Vec<String> =
-                offsets.iter().map(|(name, old)| format!("{},{},{}", name.topic, name.partition, old.offset)).collect();
+        if let Some(error) = admin
+            .alter_group_offsets(group, &offsets)
+            .await
+            .into_values()
+            .find_map(Result::err)
+        {
+            let lines: Vec<String> = offsets
+                .iter()
+                .map(|(name, old)| format!("{},{},{}", name.topic, name.partition, old.offset))
+                .collect();
             failures.push(format!(
-                "cannot restore the offsets of group {group} ({error}); stop its members, and pass these lines to \
-                 kafka-consumer-groups --reset-offsets --from-file: {}",
+                "cannot restore the offsets of group {group} ({error}); stop its members, and pass \
+                 these lines to kafka-consumer-groups --reset-offsets --from-file: {}",
                 lines.join(" ")
             ));
         }

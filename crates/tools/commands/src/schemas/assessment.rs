@@ -4,7 +4,9 @@
 use ottla_cli::exit::Failure;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{self as serdes, LocalSchema, PublishMode, Registry, SchemaText, Version};
+use ottla_serdes::internal::{
+    self as serdes, LocalSchema, PublishMode, Registry, SchemaText, Version,
+};
 
 use super::breaks::{self, BreakingChange, NamedSchema};
 use super::file::{self, InvalidFile};
@@ -40,7 +42,14 @@ pub(super) struct Assessment {
 impl Assessment {
     pub(super) fn new(level: Level) -> Assessment {
         let (breaks, messages, new_imports, warnings) = Default::default();
-        Assessment { verdict: CheckResult::Compatible, level, breaks, messages, new_imports, warnings }
+        Assessment {
+            verdict: CheckResult::Compatible,
+            level,
+            breaks,
+            messages,
+            new_imports,
+            warnings,
+        }
     }
 }
 
@@ -55,17 +64,35 @@ pub(super) struct Candidate<'a> {
 
 impl Candidate<'_> {
     /// Checks the file against `versions`, at the subject's compatibility level and `demanded`.
-    pub(super) async fn assess(&self, versions: &[i32], demanded: Option<Level>) -> anyhow::Result<Assessment> {
-        let Candidate { registry, subject, path, schema, normalize } = *self;
+    pub(super) async fn assess(
+        &self,
+        versions: &[i32],
+        demanded: Option<Level>,
+    ) -> anyhow::Result<Assessment> {
+        let Candidate {
+            registry,
+            subject,
+            path,
+            schema,
+            normalize,
+        } = *self;
         let (own_level, policy) = fetch_level_and_policy(registry, subject).await?;
-        let new = NamedSchema { name: path, schema: &*schema.parsed };
+        let new = NamedSchema {
+            name: path,
+            schema: &*schema.parsed,
+        };
         let mut result = Assessment::new(own_level);
-        let missing = schema.missing_imports(registry, subject, normalize).await.map_err(|error| self.to_user_error(error))?;
+        let missing = schema
+            .missing_imports(registry, subject, normalize)
+            .await
+            .map_err(|error| self.to_user_error(error))?;
         let mut earlier = versions;
         if missing.is_empty() {
-            let text = schema.publish_imports(registry, subject, PublishMode::LookUp, normalize).await?;
-            let registered =
-                ignore_not_found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.to_user_error(error))?;
+            let text = schema
+                .publish_imports(registry, subject, PublishMode::LookUp, normalize)
+                .await?;
+            let registered = ignore_not_found(registry.look_up(subject, &text, normalize).await)
+                .map_err(|error| self.to_user_error(error))?;
             if let Some(number) = registered.and_then(|registered| registered.version) {
                 result.verdict = CheckResult::Registered(number);
                 earlier = &versions[..versions.partition_point(|version| *version < number)];
@@ -75,36 +102,64 @@ impl Candidate<'_> {
                     .await
                     .map_err(|error| self.to_user_error(error))?;
                 if !answer.is_compatible {
-                    result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
+                    result.breaks =
+                        compare(registry, subject, versions, new, (own_level, policy), false)
+                            .await?;
                     if result.breaks.is_empty() {
                         file::check_as_new(schema, path)?;
                     }
-                    return Ok(Assessment { verdict: CheckResult::Incompatible, messages: answer.messages, ..result });
+                    return Ok(Assessment {
+                        verdict: CheckResult::Incompatible,
+                        messages: answer.messages,
+                        ..result
+                    });
                 }
             }
         } else {
             result.verdict = CheckResult::Unconfirmed;
-            result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
+            result.breaks =
+                compare(registry, subject, versions, new, (own_level, policy), false).await?;
             for (import, parsed) in missing {
-                let (versions, rules) =
-                    (version_numbers(registry, &import, false).await?, fetch_level_and_policy(registry, &import).await?);
-                let new = NamedSchema { name: &format!("the new {import}"), schema: &*parsed };
-                result.breaks.extend(compare(registry, &import, &versions, new, rules, true).await?);
+                let (versions, rules) = (
+                    version_numbers(registry, &import, false).await?,
+                    fetch_level_and_policy(registry, &import).await?,
+                );
+                let new = NamedSchema {
+                    name: &format!("the new {import}"),
+                    schema: &*parsed,
+                };
+                result
+                    .breaks
+                    .extend(compare(registry, &import, &versions, new, rules, true).await?);
                 result.new_imports.push(import);
             }
         }
-        if let Some(level) = demanded.filter(|level| *level != own_level && result.breaks.is_empty()) {
+        if let Some(level) =
+            demanded.filter(|level| *level != own_level && result.breaks.is_empty())
+        {
             result.level = level;
-            result.breaks = compare(registry, subject, earlier, new, (level, policy), false).await?;
+            result.breaks =
+                compare(registry, subject, earlier, new, (level, policy), false).await?;
         }
         if !result.breaks.is_empty() {
             result.verdict = CheckResult::Incompatible;
         } else if !matches!(result.verdict, CheckResult::Registered(_)) {
-            if let Some(mode) = ignore_unsupported(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE") {
+            if let Some(mode) = ignore_unsupported(registry.mode(Some(subject), true).await)?
+                .flatten()
+                .filter(|mode| mode != "READWRITE")
+            {
                 result.verdict = CheckResult::Closed(mode);
             }
             result.warnings = Warnings::from_schema(new);
-            if let Err(error) = self.warn(&mut result.warnings, versions, [Some(own_level), demanded], policy).await {
+            if let Err(error) = self
+                .warn(
+                    &mut result.warnings,
+                    versions,
+                    [Some(own_level), demanded],
+                    policy,
+                )
+                .await
+            {
                 result.warnings.add_analysis_failure(error);
             }
         }
@@ -112,18 +167,43 @@ impl Candidate<'_> {
     }
 
     /// Collects warnings against the versions that `levels` cover, and the latest version's rules.
-    async fn warn(&self, warnings: &mut Warnings, versions: &[i32], levels: [Option<Level>; 2], policy: Policy) -> Result<(), SerdesError> {
-        let new = NamedSchema { name: self.path, schema: &*self.schema.parsed };
+    async fn warn(
+        &self,
+        warnings: &mut Warnings,
+        versions: &[i32],
+        levels: [Option<Level>; 2],
+        policy: Policy,
+    ) -> Result<(), SerdesError> {
+        let new = NamedSchema {
+            name: self.path,
+            schema: &*self.schema.parsed,
+        };
         for (age, &number) in versions.iter().rev().enumerate() {
-            let levels: Vec<Level> = levels.iter().copied().flatten().filter(|level| age == 0 || level.is_transitive()).collect();
+            let levels: Vec<Level> = levels
+                .iter()
+                .copied()
+                .flatten()
+                .filter(|level| age == 0 || level.is_transitive())
+                .collect();
             if levels.is_empty() {
                 break;
             }
-            let stored =
-                self.registry.resolve(self.registry.version_in_context(self.subject, Version::Number(number), false).await?).await?;
+            let stored = self
+                .registry
+                .resolve(
+                    self.registry
+                        .version_in_context(self.subject, Version::Number(number), false)
+                        .await?,
+                )
+                .await?;
             let (name, schema) = (format!("version {number}"), stored.parse()?);
-            let old = NamedSchema { name: &name, schema: &*schema };
-            levels.into_iter().for_each(|level| warnings.compare(old, new, level, policy));
+            let old = NamedSchema {
+                name: &name,
+                schema: &*schema,
+            };
+            levels
+                .into_iter()
+                .for_each(|level| warnings.compare(old, new, level, policy));
             if age == 0 {
                 warnings.compare_tags(old, &stored.registered.others, new);
             }
@@ -131,34 +211,77 @@ impl Candidate<'_> {
         Ok(())
     }
 
-    async fn query_compatibility(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::CompatibilityResult, SerdesError> {
-        if let Some(verdict) = ignore_unsupported(self.registry.compatibility(self.subject, None, text, self.normalize).await)? {
+    async fn query_compatibility(
+        &self,
+        text: &SchemaText,
+        compared: &[i32],
+    ) -> Result<serdes::CompatibilityResult, SerdesError> {
+        if let Some(verdict) = ignore_unsupported(
+            self.registry
+                .compatibility(self.subject, None, text, self.normalize)
+                .await,
+        )? {
             return Ok(verdict);
         }
         // Older registries compare only with one version at a time.
         for &number in compared.iter().rev() {
-            let verdict = self.registry.compatibility(self.subject, Some(Version::Number(number)), text, self.normalize).await?;
+            let verdict = self
+                .registry
+                .compatibility(
+                    self.subject,
+                    Some(Version::Number(number)),
+                    text,
+                    self.normalize,
+                )
+                .await?;
             if !verdict.is_compatible {
                 return Ok(verdict);
             }
         }
-        Ok(serdes::CompatibilityResult { is_compatible: true, messages: Vec::new() })
+        Ok(serdes::CompatibilityResult {
+            is_compatible: true,
+            messages: Vec::new(),
+        })
     }
 
     fn to_user_error(&self, error: SerdesError) -> anyhow::Error {
-        if error.error_code() == Some(INVALID_SCHEMA) { InvalidFile(format!("{}: {error}", self.path)).into() } else { error.into() }
+        if error.error_code() == Some(INVALID_SCHEMA) {
+            InvalidFile(format!("{}: {error}", self.path)).into()
+        } else {
+            error.into()
+        }
     }
 }
 
-pub(super) async fn fetch_level_and_policy(registry: &Registry, subject: &str) -> anyhow::Result<(Level, Policy)> {
-    let mut config = registry.config(Some(subject), true).await?.unwrap_or_default();
-    let policy = if config["compatibilityPolicy"] == "LENIENT" { Policy::Lenient } else { Policy::Strict };
+pub(super) async fn fetch_level_and_policy(
+    registry: &Registry,
+    subject: &str,
+) -> anyhow::Result<(Level, Policy)> {
+    let mut config = registry
+        .config(Some(subject), true)
+        .await?
+        .unwrap_or_default();
+    let policy = if config["compatibilityPolicy"] == "LENIENT" {
+        Policy::Lenient
+    } else {
+        Policy::Strict
+    };
     // Older registries omit the inherited level if the subject overrides other settings.
     if config["compatibilityLevel"].is_null() {
         config = registry.config(None, true).await?.unwrap_or_default();
     }
-    let level = config["compatibilityLevel"].as_str().and_then(Level::from_name);
-    Ok((level.ok_or_else(|| Failure::new(format!("{} returned no known compatibility level for '{subject}'", registry.url())))?, policy))
+    let level = config["compatibilityLevel"]
+        .as_str()
+        .and_then(Level::from_name);
+    Ok((
+        level.ok_or_else(|| {
+            Failure::new(format!(
+                "{} returned no known compatibility level for '{subject}'",
+                registry.url()
+            ))
+        })?,
+        policy,
+    ))
 }
 
 /// Compares a schema with the versions that the compatibility level covers, latest first.
@@ -172,9 +295,28 @@ async fn compare(
 ) -> anyhow::Result<Vec<BreakingChange>> {
     let mut all = Vec::new();
     for &number in breaks::versions_to_check(level, versions).iter().rev() {
-        let old = registry.resolve(registry.version_in_context(subject, Version::Number(number), false).await?).await?.parse()?;
-        let name = if names_subject { format!("version {number} of {subject}") } else { format!("version {number}") };
-        all.extend(breaks::find_breaks(NamedSchema { name: &name, schema: &*old }, new, level, policy)?);
+        let old = registry
+            .resolve(
+                registry
+                    .version_in_context(subject, Version::Number(number), false)
+                    .await?,
+            )
+            .await?
+            .parse()?;
+        let name = if names_subject {
+            format!("version {number} of {subject}")
+        } else {
+            format!("version {number}")
+        };
+        all.extend(breaks::find_breaks(
+            NamedSchema {
+                name: &name,
+                schema: &*old,
+            },
+            new,
+            level,
+            policy,
+        )?);
     }
     Ok(all)
 }

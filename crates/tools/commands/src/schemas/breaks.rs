@@ -26,7 +26,11 @@ pub(super) struct BreakingChange {
 
 /// Returns the earlier versions, oldest first, that a compatibility level checks against.
 pub(super) fn versions_to_check<T>(level: Level, earlier: &[T]) -> &[T] {
-    let count = if level.is_transitive() { earlier.len() } else { usize::from(level != Level::None) };
+    let count = if level.is_transitive() {
+        earlier.len()
+    } else {
+        usize::from(level != Level::None)
+    };
     &earlier[earlier.len().saturating_sub(count)..]
 }
 
@@ -38,7 +42,10 @@ pub(super) fn find_breaks(
     policy: Policy,
 ) -> Result<Vec<BreakingChange>, SchemaError> {
     let mut breaks = Vec::new();
-    for (is_protected, is_backward, reader, writer) in [(level.is_backward(), true, new, old), (level.is_forward(), false, old, new)] {
+    for (is_protected, is_backward, reader, writer) in [
+        (level.is_backward(), true, new, old),
+        (level.is_forward(), false, old, new),
+    ] {
         if !is_protected {
             continue;
         }
@@ -47,10 +54,20 @@ pub(super) fn find_breaks(
             reader.schema.incompatibilities(writer.schema, policy)?
         } else {
             let reason = format!("the reader is {read}, and the writer is {written}");
-            vec![Incompatibility { kind: "SCHEMA_TYPE_CHANGED", field: String::new(), reason, message: String::new() }]
+            vec![Incompatibility {
+                kind: "SCHEMA_TYPE_CHANGED",
+                field: String::new(),
+                reason,
+                message: String::new(),
+            }]
         };
         if !causes.is_empty() {
-            breaks.push(BreakingChange { reader: reader.name.to_owned(), writer: writer.name.to_owned(), is_backward, causes });
+            breaks.push(BreakingChange {
+                reader: reader.name.to_owned(),
+                writer: writer.name.to_owned(),
+                is_backward,
+                causes,
+            });
         }
     }
     Ok(breaks)
@@ -64,15 +81,27 @@ impl BreakingChange {
 
 /// Replaces "the reader" and "the writer" in `reason` with the schemas' names.
 pub(super) fn insert_schema_names(reason: &str, reader: &str, writer: &str) -> String {
-    reason.split("the reader").map(|part| part.replace("the writer", writer)).collect::<Vec<_>>().join(reader)
+    reason
+        .split("the reader")
+        .map(|part| part.replace("the writer", writer))
+        .collect::<Vec<_>>()
+        .join(reader)
 }
 
 pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
     let mut sentences = Vec::new();
     for broken @ BreakingChange { reader, writer, .. } in breaks {
         sentences.extend(broken.causes.iter().map(|cause| {
-            let field = if cause.field.is_empty() { "the schema" } else { &cause.field };
-            format!("Consumers that use {reader} cannot read records written with {writer}: {field}: {}.", broken.reason(cause))
+            let field = if cause.field.is_empty() {
+                "the schema"
+            } else {
+                &cause.field
+            };
+            format!(
+                "Consumers that use {reader} cannot read records written with {writer}: {field}: \
+                 {}.",
+                broken.reason(cause)
+            )
         }));
     }
     sentences
@@ -81,10 +110,25 @@ pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
 pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Result<()> {
     for broken in breaks {
         let (reader, writer) = (printable(&broken.reader), printable(&broken.writer));
-        writeln!(session.out, "Consumers that use {reader} cannot read records written with {writer}:")?;
+        writeln!(
+            session.out,
+            "Consumers that use {reader} cannot read records written with {writer}:"
+        )?;
         for cause in &broken.causes {
-            let field = paint(&printable(if cause.field.is_empty() { "the schema" } else { &cause.field }), Tone::Strong, session.color());
-            writeln!(session.out, "  {field}: {}", printable(&broken.reason(cause)))?;
+            let field = paint(
+                &printable(if cause.field.is_empty() {
+                    "the schema"
+                } else {
+                    &cause.field
+                }),
+                Tone::Strong,
+                session.color(),
+            );
+            writeln!(
+                session.out,
+                "  {field}: {}",
+                printable(&broken.reason(cause))
+            )?;
         }
     }
     Ok(())

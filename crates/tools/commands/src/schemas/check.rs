@@ -19,9 +19,17 @@ const EXIT_NOT_CONFIRMED: Exit = Exit(3);
 const INVALID_FILE: Exit = Exit(4);
 const UNKNOWN_SUBJECT: Exit = Exit(5);
 
-pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, path: &str) -> anyhow::Result<Exit> {
-    let subject = options.value("subject")?.filter(|subject| !subject.trim().is_empty());
-    let subject = subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    path: &str,
+) -> anyhow::Result<Exit> {
+    let subject = options
+        .value("subject")?
+        .filter(|subject| !subject.trim().is_empty());
+    let subject =
+        subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
     let (schema, _) = file::load(session, options, registry, subject, path).await?;
     let versions = registry::version_numbers(registry, subject, false).await?;
     // A registry reports any schema as compatible with an unknown subject.
@@ -31,10 +39,35 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
         session.report(&failure.into());
         return Ok(UNKNOWN_SUBJECT);
     }
-    let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
-    let assessment = candidate.assess(&versions, options::level(options)?).await?;
-    let target = format!("{}'{subject}'", if versions.is_empty() { "the new subject " } else { "" });
-    report_result(session, options, NamedSchema { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
+    let candidate = Candidate {
+        registry,
+        subject,
+        path,
+        schema: &schema,
+        normalize: options.has("normalize"),
+    };
+    let assessment = candidate
+        .assess(&versions, options::level(options)?)
+        .await?;
+    let target = format!(
+        "{}'{subject}'",
+        if versions.is_empty() {
+            "the new subject "
+        } else {
+            ""
+        }
+    );
+    report_result(
+        session,
+        options,
+        NamedSchema {
+            name: path,
+            schema: &*schema.parsed,
+        },
+        Some(subject),
+        &target,
+        &assessment,
+    )
 }
 
 /// Prints an error, and returns an exit code distinct from those of compatibility results.
@@ -52,7 +85,9 @@ pub(super) fn fails_strict_mode(options: &Options, assessment: &Assessment) -> b
 
 /// Prints warnings on standard error, so that a pipe gets only the result.
 pub(super) fn print_warnings(session: &mut Session, warnings: &Warnings) {
-    warnings.lines().for_each(|line| session.warn(format_args!("warning: {line}")));
+    warnings
+        .lines()
+        .for_each(|line| session.warn(format_args!("warning: {line}")));
 }
 
 /// Prints an assessment and returns its exit code. `target` names what the file was compared with.
@@ -66,19 +101,40 @@ pub(super) fn report_result(
 ) -> anyhow::Result<Exit> {
     let level = assessment.level.name();
     let (word, exit, sentence) = match &assessment.verdict {
-        _ if fails_strict_mode(options, assessment) => {
-            ("harmful", Exit::FAILURE, format!("{path} is compatible with {target} ({level}), but has warnings, which --strict refuses."))
-        }
-        CheckResult::Compatible => ("compatible", Exit::SUCCESS, format!("{path} is compatible with {target} ({level}).")),
-        CheckResult::Registered(number) => ("registered", Exit::SUCCESS, format!("{path} is version {number} of {target} already.")),
-        CheckResult::Incompatible => ("incompatible", Exit::FAILURE, format!("{path} is incompatible with {target} ({level}).")),
-        CheckResult::Closed(mode) => {
-            ("closed", EXIT_NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}."))
-        }
+        _ if fails_strict_mode(options, assessment) => (
+            "harmful",
+            Exit::FAILURE,
+            format!(
+                "{path} is compatible with {target} ({level}), but has warnings, which --strict \
+                 refuses."
+            ),
+        ),
+        CheckResult::Compatible => (
+            "compatible",
+            Exit::SUCCESS,
+            format!("{path} is compatible with {target} ({level})."),
+        ),
+        CheckResult::Registered(number) => (
+            "registered",
+            Exit::SUCCESS,
+            format!("{path} is version {number} of {target} already."),
+        ),
+        CheckResult::Incompatible => (
+            "incompatible",
+            Exit::FAILURE,
+            format!("{path} is incompatible with {target} ({level})."),
+        ),
+        CheckResult::Closed(mode) => (
+            "closed",
+            EXIT_NOT_CONFIRMED,
+            format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}."),
+        ),
         CheckResult::Unconfirmed => {
             let imports = join_names(assessment.new_imports.iter().map(String::as_str), "and");
-            let sentence =
-                format!("{path} breaks nothing by the local rules ({level}). The registry can confirm that once it has the new {imports}.");
+            let sentence = format!(
+                "{path} breaks nothing by the local rules ({level}). The registry can confirm that \
+                 once it has the new {imports}."
+            );
             ("unconfirmed", EXIT_NOT_CONFIRMED, sentence)
         }
     };
@@ -107,7 +163,12 @@ pub(super) fn report_result(
     Ok(exit)
 }
 
-fn print(session: &mut Session, sentence: &str, exit: Exit, assessment: &Assessment) -> io::Result<()> {
+fn print(
+    session: &mut Session,
+    sentence: &str,
+    exit: Exit,
+    assessment: &Assessment,
+) -> io::Result<()> {
     let tone = match exit {
         Exit::SUCCESS => Tone::Good,
         Exit::FAILURE => Tone::Bad,

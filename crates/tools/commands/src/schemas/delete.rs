@@ -12,7 +12,9 @@ use ottla_serdes::internal::{Registry, Version};
 use serde_json::{Value, json};
 
 use super::options;
-use super::registry::{fetch, format_versions, ignore_unsupported, require_versions, version_numbers};
+use super::registry::{
+    fetch, format_versions, ignore_unsupported, require_versions, version_numbers,
+};
 
 struct VersionToDelete {
     /// The subject's real name, with any alias resolved.
@@ -35,34 +37,62 @@ pub(super) async fn run(
     let chosen = select_versions(registry, subject, version, permanent).await?;
     let mut doomed = Vec::new();
     for &number in &chosen {
-        doomed.push(inspect_version(registry, subject, number, permanent, version.is_none()).await?);
+        doomed
+            .push(inspect_version(registry, subject, number, permanent, version.is_none()).await?);
     }
     let what = format!("{} of '{}'", format_versions(&chosen), doomed[0].subject);
-    let lines: Vec<String> = doomed.iter().map(|version| describe_effect(version, permanent)).collect();
+    let lines: Vec<String> = doomed
+        .iter()
+        .map(|version| describe_effect(version, permanent))
+        .collect();
     if !is_dry {
         let is_agreed = if permanent {
             session.announce("This destroys", &lines)?;
-            confirm_hard_delete(session, options, &format!("Destroy {what}? With its last version a subject loses its config and mode."))?
+            confirm_hard_delete(
+                session,
+                options,
+                &format!(
+                    "Destroy {what}? With its last version a subject loses its config and mode."
+                ),
+            )?
         } else {
-            session.confirm(&format!("Soft delete {what}? Records stay readable, but producers no longer find the schema."), false)?
+            session.confirm(
+                &format!(
+                    "Soft delete {what}? Records stay readable, but producers no longer find the \
+                     schema."
+                ),
+                false,
+            )?
         };
         if !is_agreed {
             return Ok(Exit::FAILURE);
         }
         match version {
-            Some(_) => registry.delete_version(subject, chosen[0], permanent).await?,
+            Some(_) => {
+                registry
+                    .delete_version(subject, chosen[0], permanent)
+                    .await?
+            }
             // Abort if the versions changed while the user was being prompted.
             None if version_numbers(registry, subject, permanent).await? != chosen => {
-                return Err(Failure::new(format!("'{subject}' has changed in the meantime, so nothing was deleted"))
-                    .advise("try again")
-                    .into());
+                return Err(Failure::new(format!(
+                    "'{subject}' has changed in the meantime, so nothing was deleted"
+                ))
+                .advise("try again")
+                .into());
             }
             None => drop(registry.delete_subject(subject, permanent).await?),
         }
     }
     if session.format() == Format::Json {
-        let versions: Value = doomed.iter().map(|it| json!({"version": it.number, "id": it.id, "keptBy": it.kept_by})).collect();
-        print_json(session, &json!({"subject": subject, "versions": versions, "permanent": permanent, "dryRun": is_dry}))?;
+        let versions: Value = doomed
+            .iter()
+            .map(|it| json!({"version": it.number, "id": it.id, "keptBy": it.kept_by}))
+            .collect();
+        print_json(
+            session,
+            &json!({"subject": subject, "versions": versions, "permanent": permanent, "dryRun": is_dry}),
+        )?;
         return Ok(Exit::SUCCESS);
     }
     let verb = match (is_dry, permanent) {
@@ -73,23 +103,36 @@ pub(super) async fn run(
     };
     writeln!(session.out, "{verb} {}.", printable(&what))?;
     if is_dry || !permanent {
-        lines.iter().try_for_each(|line| writeln!(session.out, "  {}", printable(line)))?;
+        lines
+            .iter()
+            .try_for_each(|line| writeln!(session.out, "  {}", printable(line)))?;
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Describes the effect of a soft delete on each version, or fails if it is not allowed.
-pub(super) async fn preview_deletion(registry: &Registry, subject: &str, version: Option<Version>) -> anyhow::Result<Vec<String>> {
+pub(super) async fn preview_deletion(
+    registry: &Registry,
+    subject: &str,
+    version: Option<Version>,
+) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
     for number in select_versions(registry, subject, version, false).await? {
-        lines.push(describe_effect(&inspect_version(registry, subject, number, false, version.is_none()).await?, false));
+        lines.push(describe_effect(
+            &inspect_version(registry, subject, number, false, version.is_none()).await?,
+            false,
+        ));
     }
     Ok(lines)
 }
 
 /// Prompts before a permanent loss. Scripts need `--yes` even in compatibility mode, because Kafka
 /// has no equivalent tool.
-pub(super) fn confirm_hard_delete(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {
+pub(super) fn confirm_hard_delete(
+    session: &mut Session,
+    options: &Options,
+    question: &str,
+) -> anyhow::Result<bool> {
     if session.compat() && !options.has("yes") {
         return Err(Failure::new("confirmation required; add --yes").into());
     }
@@ -97,9 +140,16 @@ pub(super) fn confirm_hard_delete(session: &mut Session, options: &Options, ques
 }
 
 /// Returns the numbers of the versions to delete, at least one.
-async fn select_versions(registry: &Registry, subject: &str, version: Option<Version>, permanent: bool) -> anyhow::Result<Vec<i32>> {
+async fn select_versions(
+    registry: &Registry,
+    subject: &str,
+    version: Option<Version>,
+    permanent: bool,
+) -> anyhow::Result<Vec<i32>> {
     let chosen = match version {
-        Some(Version::Latest) if permanent => return Err(Usage::new("--permanent needs a version number").into()),
+        Some(Version::Latest) if permanent => {
+            return Err(Usage::new("--permanent needs a version number").into());
+        }
         Some(version) => {
             vec![
                 fetch(registry, subject, version, permanent)
@@ -110,13 +160,19 @@ async fn select_versions(registry: &Registry, subject: &str, version: Option<Ver
         }
         None => require_versions(registry, subject, permanent).await?,
     };
-    let mut live = if permanent { version_numbers(registry, subject, false).await? } else { Vec::new() };
+    let mut live = if permanent {
+        version_numbers(registry, subject, false).await?
+    } else {
+        Vec::new()
+    };
     live.retain(|number| chosen.binary_search(number).is_ok());
     if live.is_empty() {
         return Ok(chosen);
     }
-    let failure =
-        Failure::new(format!("--permanent destroys only what is soft deleted, and '{subject}' still has {}", format_versions(&live)));
+    let failure = Failure::new(format!(
+        "--permanent destroys only what is soft deleted, and '{subject}' still has {}",
+        format_versions(&live)
+    ));
     Err(failure.advise("delete without --permanent first").into())
 }
 
@@ -130,28 +186,52 @@ async fn inspect_version(
 ) -> anyhow::Result<VersionToDelete> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
-    let (id, own) = (schema.id, schema.subject.unwrap_or_else(|| subject.to_owned()));
-    for referrer in ignore_unsupported(registry.referenced_by(subject, version).await)?.unwrap_or_default() {
-        let usages = ignore_unsupported(registry.usages(referrer, Some(subject), false).await)?.unwrap_or_default();
-        if let Some((other, its_number)) = usages.iter().find(|(other, _)| !(with_subject && *other == own)) {
-            let failure = Failure::new(format!("version {its_number} of '{other}' refers to version {number} of '{subject}'"));
-            return Err(failure.advise("delete the referencing version first").into());
+    let (id, own) = (
+        schema.id,
+        schema.subject.unwrap_or_else(|| subject.to_owned()),
+    );
+    for referrer in
+        ignore_unsupported(registry.referenced_by(subject, version).await)?.unwrap_or_default()
+    {
+        let usages = ignore_unsupported(registry.usages(referrer, Some(subject), false).await)?
+            .unwrap_or_default();
+        if let Some((other, its_number)) = usages
+            .iter()
+            .find(|(other, _)| !(with_subject && *other == own))
+        {
+            let failure = Failure::new(format!(
+                "version {its_number} of '{other}' refers to version {number} of '{subject}'"
+            ));
+            return Err(failure
+                .advise("delete the referencing version first")
+                .into());
         }
     }
     let usages = match id.filter(|_| permanent) {
-        Some(id) => ignore_unsupported(registry.usages(id, Some(subject), true).await)?.unwrap_or_default(),
+        Some(id) => {
+            ignore_unsupported(registry.usages(id, Some(subject), true).await)?.unwrap_or_default()
+        }
         None => Vec::new(),
     };
-    let keeps = |(other, its_number): &(String, i32)| *other != own || (!with_subject && *its_number != number);
+    let keeps = |(other, its_number): &(String, i32)| {
+        *other != own || (!with_subject && *its_number != number)
+    };
     let kept_by = usages.into_iter().find(keeps).map(|(other, _)| other);
-    Ok(VersionToDelete { subject: own, number, id, kept_by })
+    Ok(VersionToDelete {
+        subject: own,
+        number,
+        id,
+        kept_by,
+    })
 }
 
 fn describe_effect(version: &VersionToDelete, permanent: bool) -> String {
     let (number, id) = (version.number, or_dash(&version.id));
     match &version.kept_by {
         _ if !permanent => format!("version {number}: records with the id {id} stay readable"),
-        Some(other) => format!("version {number}: records with the id {id} stay readable, because '{other}' has it too"),
+        Some(other) => format!(
+            "version {number}: records with the id {id} stay readable, because '{other}' has it too"
+        ),
         None => format!("version {number}: records with the id {id} become unreadable"),
     }
 }

@@ -30,7 +30,10 @@ struct DiffInput {
 
 impl DiffInput {
     fn named(&self) -> NamedSchema<'_> {
-        NamedSchema { name: &self.name, schema: &*self.schema }
+        NamedSchema {
+            name: &self.name,
+            schema: &*self.schema,
+        }
     }
 }
 
@@ -45,13 +48,20 @@ pub(super) async fn run(
         [old, new] => (old.to_owned(), new.to_owned()),
         [word] if is_version(word) => (word.to_owned(), "latest".to_owned()),
         [path] => ("latest".to_owned(), path.to_owned()),
-        _ => match registry::require_versions(registry, subject, options.has("deleted")).await?[..] {
+        _ => match registry::require_versions(registry, subject, options.has("deleted")).await?[..]
+        {
             [.., old, new] => (old.to_string(), new.to_string()),
-            _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("specify a file to compare it with").into()),
+            _ => {
+                return Err(Failure::new(format!("'{subject}' has only one version"))
+                    .advise("specify a file to compare it with")
+                    .into());
+            }
         },
     };
-    let (old, new) =
-        (load_input(session, options, registry, subject, &old).await?, load_input(session, options, registry, subject, &new).await?);
+    let (old, new) = (
+        load_input(session, options, registry, subject, &old).await?,
+        load_input(session, options, registry, subject, &new).await?,
+    );
     let diff = unified_diff(&old, &new);
     let mut found = Vec::new();
     if session.format() != Format::Plain {
@@ -59,13 +69,15 @@ pub(super) async fn run(
         found = breaks::find_breaks(old.named(), new.named(), Level::Full, policy)?;
     }
     if session.format() == Format::Json {
-        let result =
-            json!({"subject": subject, "old": old.name, "new": new.name, "diff": diff, "incompatibilities": breaks::to_json(&found)});
+        let result = json!({"subject": subject, "old": old.name, "new": new.name, "diff": diff, "incompatibilities": breaks::to_json(&found)});
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }
     if diff.is_empty() && !session.quiet() {
-        session.warn(format_args!("{} and {} have the same text", old.name, new.name));
+        session.warn(format_args!(
+            "{} and {} have the same text",
+            old.name, new.name
+        ));
     }
     for line in diff.lines() {
         let tone = match line.chars().next() {
@@ -88,48 +100,109 @@ fn is_version(word: &str) -> bool {
     word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-async fn load_input(session: &mut Session, options: &Options, registry: &Registry, subject: &str, word: &str) -> anyhow::Result<DiffInput> {
+async fn load_input(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    subject: &str,
+    word: &str,
+) -> anyhow::Result<DiffInput> {
     if !is_version(word) {
         let (schema, _) = file::load(session, options, registry, subject, word).await?;
-        return Ok(DiffInput { name: word.to_owned(), schema: schema.parsed, extras: None });
+        return Ok(DiffInput {
+            name: word.to_owned(),
+            schema: schema.parsed,
+            extras: None,
+        });
     }
     load_from_registry(registry, subject, word, options.has("deleted")).await
 }
 
-async fn load_from_registry(registry: &Registry, subject: &str, word: &str, deleted: bool) -> anyhow::Result<DiffInput> {
+async fn load_from_registry(
+    registry: &Registry,
+    subject: &str,
+    word: &str,
+    deleted: bool,
+) -> anyhow::Result<DiffInput> {
     let version = registry::fetch(registry, subject, options::version(word)?, deleted).await?;
     let mut extras = String::new();
-    for Reference { name, subject, version } in &version.schema.references {
-        extras.push_str(&format!("reference: {} is {}, version {version}\n", printable(name), printable(subject)));
+    for Reference {
+        name,
+        subject,
+        version,
+    } in &version.schema.references
+    {
+        extras.push_str(&format!(
+            "reference: {} is {}, version {version}\n",
+            printable(name),
+            printable(subject)
+        ));
     }
     for field in ["metadata", "ruleSet"] {
-        extras.extend(version.others.get(field).filter(|value| !value.is_null()).map(|value| format!("{field}: {value}\n")));
+        extras.extend(
+            version
+                .others
+                .get(field)
+                .filter(|value| !value.is_null())
+                .map(|value| format!("{field}: {value}\n")),
+        );
     }
-    let name = format!("version {}", version.version.map_or_else(|| word.to_owned(), |number| number.to_string()));
-    Ok(DiffInput { name, schema: registry.resolve(version).await?.parse()?, extras: Some(extras) })
+    let name = format!(
+        "version {}",
+        version
+            .version
+            .map_or_else(|| word.to_owned(), |number| number.to_string())
+    );
+    Ok(DiffInput {
+        name,
+        schema: registry.resolve(version).await?.parse()?,
+        extras: Some(extras),
+    })
 }
 
 /// Returns a full line diff of two versions. Each line is marked `-`, `+` or space.
-pub(super) async fn lines(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
+pub(super) async fn lines(
+    registry: &Registry,
+    subject: &str,
+    old: i32,
+    new: i32,
+) -> anyhow::Result<Vec<(char, String)>> {
     let old = load_from_registry(registry, subject, &old.to_string(), false).await?;
-    let (before, after) = texts(&old, &load_from_registry(registry, subject, &new.to_string(), false).await?);
-    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before.as_str(), after.as_str());
+    let (before, after) = texts(
+        &old,
+        &load_from_registry(registry, subject, &new.to_string(), false).await?,
+    );
+    let diff = TextDiff::configure()
+        .timeout(DIFF_TIMEOUT)
+        .diff_lines(before.as_str(), after.as_str());
     let mark = |tag| match tag {
         ChangeTag::Delete => '-',
         ChangeTag::Insert => '+',
         ChangeTag::Equal => ' ',
     };
-    Ok(diff.iter_all_changes().map(|change| (mark(change.tag()), change.value().trim_end().to_owned())).collect())
+    Ok(diff
+        .iter_all_changes()
+        .map(|change| (mark(change.tag()), change.value().trim_end().to_owned()))
+        .collect())
 }
 
 fn texts(old: &DiffInput, new: &DiffInput) -> (String, String) {
-    let (old_extras, new_extras) = old.extras.as_deref().zip(new.extras.as_deref()).unwrap_or_default();
-    let text = |side: &DiffInput, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
+    let (old_extras, new_extras) = old
+        .extras
+        .as_deref()
+        .zip(new.extras.as_deref())
+        .unwrap_or_default();
+    let text =
+        |side: &DiffInput, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
     (text(old, old_extras), text(new, new_extras))
 }
 
 fn unified_diff(old: &DiffInput, new: &DiffInput) -> String {
     let (before, after) = texts(old, new);
-    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before.as_str(), after.as_str());
-    diff.unified_diff().header(&printable(&old.name), &printable(&new.name)).to_string()
+    let diff = TextDiff::configure()
+        .timeout(DIFF_TIMEOUT)
+        .diff_lines(before.as_str(), after.as_str());
+    diff.unified_diff()
+        .header(&printable(&old.name), &printable(&new.name))
+        .to_string()
 }

@@ -5,48 +5,93 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, or_dash, print_json, printable, text};
+use ottla_cli::output::{
+    Elide, Format, Table, TableCell, Tone, number, or_dash, print_json, printable, text,
+};
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use super::registry::{ignore_not_found, ignore_unsupported, require_versions, summary, version_numbers};
+use super::registry::{
+    ignore_not_found, ignore_unsupported, require_versions, summary, version_numbers,
+};
 
 const MAX_IN_FLIGHT: usize = 8;
 
 /// A subject, a version, and whether the version is soft-deleted.
 type Row = (String, Version, bool);
 
-pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, subject: Option<&str>) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    subject: Option<&str>,
+) -> anyhow::Result<Exit> {
     let (deleted, prefix) = (options.has("deleted"), options.value("prefix")?);
     let rows: Vec<Row> = match subject {
-        Some(_) if prefix.is_some() => return Err(Usage::new("specify a subject or --prefix, not both").into()),
+        Some(_) if prefix.is_some() => {
+            return Err(Usage::new("specify a subject or --prefix, not both").into());
+        }
         Some(subject) => {
             let all = require_versions(registry, subject, deleted).await?;
-            let live = if deleted { version_numbers(registry, subject, false).await? } else { all.clone() };
-            all.into_iter().map(|number| (subject.to_owned(), Version::Number(number), live.binary_search(&number).is_err())).collect()
+            let live = if deleted {
+                version_numbers(registry, subject, false).await?
+            } else {
+                all.clone()
+            };
+            all.into_iter()
+                .map(|number| {
+                    (
+                        subject.to_owned(),
+                        Version::Number(number),
+                        live.binary_search(&number).is_err(),
+                    )
+                })
+                .collect()
         }
         None => {
-            let live: BTreeSet<String> = registry.subjects(prefix, false).await?.into_iter().collect_set();
-            let all = if deleted { registry.subjects(prefix, true).await?.into_iter().collect() } else { live.clone() };
-            all.iter().map(|subject| (subject.clone(), Version::Latest, !live.contains(subject))).collect()
+            let live: BTreeSet<String> = registry
+                .subjects(prefix, false)
+                .await?
+                .into_iter()
+                .collect_set();
+            let all = if deleted {
+                registry.subjects(prefix, true).await?.into_iter().collect()
+            } else {
+                live.clone()
+            };
+            all.iter()
+                .map(|subject| (subject.clone(), Version::Latest, !live.contains(subject)))
+                .collect()
         }
     };
     if session.format() == Format::Plain {
         for (name, version, _) in &rows {
-            writeln!(session.out, "{}", if subject.is_some() { version.to_string() } else { printable(name) })?;
+            writeln!(
+                session.out,
+                "{}",
+                if subject.is_some() {
+                    version.to_string()
+                } else {
+                    printable(name)
+                }
+            )?;
         }
         return Ok(Exit::SUCCESS);
     }
-    let entries = session.with_progress("Reading the schemas", describe(registry, rows)).await?;
+    let entries = session
+        .with_progress("Reading the schemas", describe(registry, rows))
+        .await?;
     if session.format() == Format::Json {
         print_json(session, &Value::from(entries))?;
     } else if !entries.is_empty() {
         table(&entries, subject.is_some()).print(session)?;
     } else if !session.quiet() {
-        let scope = prefix.map(|prefix| format!(" that begin with '{prefix}'")).unwrap_or_default();
+        let scope = prefix
+            .map(|prefix| format!(" that begin with '{prefix}'"))
+            .unwrap_or_default();
         session.warn(format_args!("{} has no subjects{scope}", registry.url()));
     }
     Ok(Exit::SUCCESS)
@@ -56,26 +101,45 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
 async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Value>> {
     let (mut rows, mut asked, mut entries) = (rows.into_iter(), VecDeque::new(), Vec::new());
     loop {
-        asked.extend(rows.by_ref().take(MAX_IN_FLIGHT - asked.len()).map(|row| tokio::spawn(entry(registry.clone(), row))));
-        let Some(next) = asked.pop_front() else { return Ok(entries) };
+        asked.extend(
+            rows.by_ref()
+                .take(MAX_IN_FLIGHT - asked.len())
+                .map(|row| tokio::spawn(entry(registry.clone(), row))),
+        );
+        let Some(next) = asked.pop_front() else {
+            return Ok(entries);
+        };
         entries.extend(next.await??);
     }
 }
 
-async fn read(registry: &Registry, subject: &str, mut version: Version, is_deleted: bool) -> Result<Option<RegisteredSchema>, SerdesError> {
+async fn read(
+    registry: &Registry,
+    subject: &str,
+    mut version: Version,
+    is_deleted: bool,
+) -> Result<Option<RegisteredSchema>, SerdesError> {
     // A deleted subject has no latest version.
     if is_deleted && version == Version::Latest {
-        version = version_numbers(registry, subject, true).await?.pop().map_or(version, Version::Number);
+        version = version_numbers(registry, subject, true)
+            .await?
+            .pop()
+            .map_or(version, Version::Number);
     }
     ignore_not_found(registry.version(subject, version, is_deleted).await)
 }
 
-async fn entry(registry: Registry, (subject, version, is_deleted): Row) -> anyhow::Result<Option<Value>> {
+async fn entry(
+    registry: Registry,
+    (subject, version, is_deleted): Row,
+) -> anyhow::Result<Option<Value>> {
     let mut entry = match ignore_unsupported(read(&registry, &subject, version, is_deleted).await) {
         Ok(Some(Some(schema))) => summary(&schema),
         Ok(Some(None)) => return Ok(None),
         // The subject is denied or its name is invalid in a URL path. Still list the others.
-        Ok(None) | Err(SerdesError::Config(_)) => json!({"subject": null, "version": null, "id": null, "guid": null, "schemaType": null}),
+        Ok(None) | Err(SerdesError::Config(_)) => {
+            json!({"subject": null, "version": null, "id": null, "guid": null, "schemaType": null})
+        }
         Err(error) => return Err(error.into()),
     };
     entry["subject"] = subject.into();
@@ -85,14 +149,36 @@ async fn entry(registry: Registry, (subject, version, is_deleted): Row) -> anyho
 
 fn table(entries: &[Value], of_versions: bool) -> Table {
     let version = number(if of_versions { "VERSION" } else { "LATEST" });
-    let mut table = Table::new([text("SUBJECT").cut(Elide::Middle), version, number("ID"), text("FORMAT"), text("")]);
+    let mut table = Table::new([
+        text("SUBJECT").cut(Elide::Middle),
+        version,
+        number("ID"),
+        text("FORMAT"),
+        text(""),
+    ]);
     for entry in entries {
         let is_deleted = entry["deleted"] == true;
-        let tone = if is_deleted { Tone::Quiet } else { Tone::Normal };
-        let cell =
-            |field: &str| TableCell::with_tone(entry[field].as_str().map_or_else(|| or_dash(&entry[field].as_i64()), str::to_owned), tone);
+        let tone = if is_deleted {
+            Tone::Quiet
+        } else {
+            Tone::Normal
+        };
+        let cell = |field: &str| {
+            TableCell::with_tone(
+                entry[field]
+                    .as_str()
+                    .map_or_else(|| or_dash(&entry[field].as_i64()), str::to_owned),
+                tone,
+            )
+        };
         let state = TableCell::with_tone(if is_deleted { "deleted" } else { "" }, tone);
-        table.row([cell("subject"), cell("version"), cell("id"), cell("schemaType"), state]);
+        table.row([
+            cell("subject"),
+            cell("version"),
+            cell("id"),
+            cell("schemaType"),
+            state,
+        ]);
     }
     table
 }

@@ -37,7 +37,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let words = args::args_to_utf8(words.iter().cloned())?;
     session.redact_secrets_in(&words);
     let advised = |mistake: Usage| options::misplaced_setting(&words).unwrap_or(mistake);
-    let options = Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
+    let options =
+        Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
     session.choose(&options);
     if options.has("help") {
         return ottla_cli::help::help(session, command(), options.typed());
@@ -45,7 +46,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if options.has("version") {
         // Users may mistake `--version` for a schema version selector.
         if !options.stray().is_empty() {
-            return Err(Usage::new("pass the version after the subject, without --version: 'ottla schemas show orders-value 2'").into());
+            return Err(Usage::new(
+                "pass the version after the subject, without --version: 'ottla schemas show \
+                 orders-value 2'",
+            )
+            .into());
         }
         return ottla_cli::help::version(session);
     }
@@ -69,15 +74,27 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
 }
 
-fn run_with_registry(session: &mut Session, options: &Options, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
+fn run_with_registry(
+    session: &mut Session,
+    options: &Options,
+    action: &str,
+    operands: &[&str],
+) -> anyhow::Result<Exit> {
     let (registry, is_default) = registry::find(session, options)?;
     session.set_cluster(Some(&registry.url().to_string()));
-    runtime()?.block_on(run_action(session, options, &registry, action, operands)).map_err(|error| {
-        if !(is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)))) {
-            return error;
-        }
-        Failure::new(error.to_string()).advise("specify one with --schema-registry URL, or run 'ottla serve --with schema-registry'").into()
-    })
+    runtime()?
+        .block_on(run_action(session, options, &registry, action, operands))
+        .map_err(|error| {
+            if !(is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)))) {
+                return error;
+            }
+            Failure::new(error.to_string())
+                .advise(
+                    "specify one with --schema-registry URL, or run 'ottla serve --with \
+                     schema-registry'",
+                )
+                .into()
+        })
 }
 
 async fn run_action(

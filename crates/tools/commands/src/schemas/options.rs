@@ -17,19 +17,48 @@ pub(crate) struct Action {
 }
 
 pub(crate) const ACTIONS: &[Action] = &[
-    Action { name: "list", about: "List subjects or versions (the default)", operands: &["[SUBJECT]"], flags: &["prefix", "deleted"] },
-    Action { name: "show", about: "Print a schema", operands: &["[SUBJECT]", "[VERSION]"], flags: &["id", "deleted"] },
+    Action {
+        name: "list",
+        about: "List subjects or versions (the default)",
+        operands: &["[SUBJECT]"],
+        flags: &["prefix", "deleted"],
+    },
+    Action {
+        name: "show",
+        about: "Print a schema",
+        operands: &["[SUBJECT]", "[VERSION]"],
+        flags: &["id", "deleted"],
+    },
     Action {
         name: "register",
         about: "Register a schema",
         operands: &["FILE"],
-        flags: &["subject", "format", "include", "reference", "normalize", "strict", "dry-run"],
+        flags: &[
+            "subject",
+            "format",
+            "include",
+            "reference",
+            "normalize",
+            "strict",
+            "dry-run",
+        ],
     },
     Action {
         name: "check",
         about: "Check a schema for compatibility",
         operands: &["FILE"],
-        flags: &["subject", "format", "include", "reference", "normalize", "against", "against-include", "level", "strict", "allow-new"],
+        flags: &[
+            "subject",
+            "format",
+            "include",
+            "reference",
+            "normalize",
+            "against",
+            "against-include",
+            "level",
+            "strict",
+            "allow-new",
+        ],
     },
     Action {
         name: "diff",
@@ -60,12 +89,34 @@ pub(crate) const ACTIONS: &[Action] = &[
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 pub(crate) fn command() -> Command {
-    let usages: Vec<String> = ACTIONS.iter().map(|action| format!("ottla schemas {} {}", action.name, action.operands.join(" "))).collect();
-    let commands: String =
-        ACTIONS.iter().map(|action| format!("\n  {} {}  {}", action.name, action.operands.join(" "), action.about)).collect();
+    let usages: Vec<String> = ACTIONS
+        .iter()
+        .map(|action| {
+            format!(
+                "ottla schemas {} {}",
+                action.name,
+                action.operands.join(" ")
+            )
+        })
+        .collect();
+    let commands: String = ACTIONS
+        .iter()
+        .map(|action| {
+            format!(
+                "\n  {} {}  {}",
+                action.name,
+                action.operands.join(" "),
+                action.about
+            )
+        })
+        .collect();
     let command = args::command("schemas", "Manage schemas in a Schema Registry")
         .override_usage(usages.join("\n       "))
-        .arg(Arg::new("schemas-action").value_name("ACTION").help("Command to run [default: list]"))
+        .arg(
+            Arg::new("schemas-action")
+                .value_name("ACTION")
+                .help("Command to run [default: list]"),
+        )
         .next_help_heading("List and show")
         .args([
             value("prefix", "TEXT", "List only subjects with this prefix"),
@@ -75,24 +126,55 @@ pub(crate) fn command() -> Command {
         .next_help_heading("Register and check")
         .args([
             value("subject", "SUBJECT", "Subject name, such as orders-value"),
-            value("format", "FORMAT", "Schema format [default: detected from the file]")
-                .value_parser(["avro", "protobuf", "json"])
-                .ignore_case(true),
-            value("include", "DIR", "Additional directory to search for imports. May be repeated").value_hint(ValueHint::DirPath),
-            value("reference", "NAME=SUBJECT[@VERSION]", "Resolve an import from the registry instead of a file. May be repeated"),
+            value(
+                "format",
+                "FORMAT",
+                "Schema format [default: detected from the file]",
+            )
+            .value_parser(["avro", "protobuf", "json"])
+            .ignore_case(true),
+            value(
+                "include",
+                "DIR",
+                "Additional directory to search for imports. May be repeated",
+            )
+            .value_hint(ValueHint::DirPath),
+            value(
+                "reference",
+                "NAME=SUBJECT[@VERSION]",
+                "Resolve an import from the registry instead of a file. May be repeated",
+            ),
             flag("normalize", "Normalize the schema in the registry"),
-            file("against", "Check against a local file instead of the registry. May be repeated, oldest first"),
-            value("against-include", "DIR", "Import directory for the --against file [default: --include, relative to that file's tree]")
-                .value_hint(ValueHint::DirPath),
-            value("level", "LEVEL", "Compatibility level to check or set").value_parser(Level::ALL.map(Level::name)).ignore_case(true),
-            flag("strict", "Fail on warnings about compatible but harmful changes"),
+            file(
+                "against",
+                "Check against a local file instead of the registry. May be repeated, oldest first",
+            ),
+            value(
+                "against-include",
+                "DIR",
+                "Import directory for the --against file [default: --include, relative to that \
+                 file's tree]",
+            )
+            .value_hint(ValueHint::DirPath),
+            value("level", "LEVEL", "Compatibility level to check or set")
+                .value_parser(Level::ALL.map(Level::name))
+                .ignore_case(true),
+            flag(
+                "strict",
+                "Fail on warnings about compatible but harmful changes",
+            ),
             flag("allow-new", "Accept a subject that does not exist yet"),
         ])
         .next_help_heading("Changes")
         .args([
             flag("dry-run", "Preview the changes without applying them"),
-            flag("permanent", "Permanently delete soft-deleted schemas. Records that use them become unreadable"),
-            value("set", "MODE", "Set the mode").value_parser(MODES).ignore_case(true),
+            flag(
+                "permanent",
+                "Permanently delete soft-deleted schemas. Records that use them become unreadable",
+            ),
+            value("set", "MODE", "Set the mode")
+                .value_parser(MODES)
+                .ignore_case(true),
             flag("force", "Set IMPORT mode even if schemas exist"),
             flag("reset", "Remove the subject's config or mode override"),
             flag("global", "Change the config or mode of the whole registry"),
@@ -100,7 +182,10 @@ pub(crate) fn command() -> Command {
         .next_help_heading("Connection")
         .args(schema_registry::args())
         .args([
-            file("command-config", "Properties file with schema.registry.url, credentials and TLS settings"),
+            file(
+                "command-config",
+                "Properties file with schema.registry.url, credentials and TLS settings",
+            ),
             args::wait_limit("Request timeout"),
         ])
         .after_help(format!(
@@ -133,17 +218,32 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
         )));
     };
     let operands: Vec<&str> = words.collect();
-    let subject = if action.flags.contains(&"subject") { " --subject SUBJECT" } else { "" };
-    let usage = format!("ottla schemas {} {}{subject}", action.name, action.operands.join(" "));
+    let subject = if action.flags.contains(&"subject") {
+        " --subject SUBJECT"
+    } else {
+        ""
+    };
+    let usage = format!(
+        "ottla schemas {} {}{subject}",
+        action.name,
+        action.operands.join(" ")
+    );
     if let Some(extra) = operands.get(action.operands.len()) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
-    if let Some(missing) = action.operands.get(operands.len()).filter(|operand| !operand.starts_with('[')) {
+    if let Some(missing) = action
+        .operands
+        .get(operands.len())
+        .filter(|operand| !operand.starts_with('['))
+    {
         return Err(Usage(format!("{missing} is missing: {usage}")));
     }
     let mut flags = ACTIONS.iter().flat_map(|action| action.flags);
     if let Some(flag) = flags.find(|flag| options.has(flag) && !action.flags.contains(flag)) {
-        return Err(Usage(format!("{} does not take --{flag}: {usage}", action.name)));
+        return Err(Usage(format!(
+            "{} does not take --{flag}: {usage}",
+            action.name
+        )));
     }
     Ok((action.name, operands))
 }
@@ -151,16 +251,31 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
 /// Returns a usage hint if a level or mode was passed to `config` or `mode` without its flag.
 pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
     let words: Vec<&str> = words.iter().flat_map(|word| word.splitn(2, '=')).collect();
-    let typed = words.iter().copied().find(|word| ACTIONS.iter().any(|action| action.name == *word));
+    let typed = words
+        .iter()
+        .copied()
+        .find(|word| ACTIONS.iter().any(|action| action.name == *word));
     let typed = typed.filter(|action| matches!(*action, "config" | "mode"))?;
     let (before, (what, action, flag, setting)) = words.windows(2).rev().find_map(|pair| {
-        let level = Level::from_name(pair[1]).map(|level| ("level", "config", "--level", level.name()));
-        let mode = MODES.into_iter().find(|mode| mode.eq_ignore_ascii_case(pair[1])).map(|mode| ("mode", "mode", "--set", mode));
+        let level =
+            Level::from_name(pair[1]).map(|level| ("level", "config", "--level", level.name()));
+        let mode = MODES
+            .into_iter()
+            .find(|mode| mode.eq_ignore_ascii_case(pair[1]))
+            .map(|mode| ("mode", "mode", "--set", mode));
         Some((pair[0], level.or(mode)?))
     })?;
     let is_right = typed == action && before.len() > 2 && flag.starts_with(before);
-    let target = if words.contains(&"--global") { "--global" } else { "SUBJECT" };
-    (!is_right).then(|| Usage(format!("{setting} is a {what}; set it with 'ottla schemas {action} {target} {flag} {setting}'")))
+    let target = if words.contains(&"--global") {
+        "--global"
+    } else {
+        "SUBJECT"
+    };
+    (!is_right).then(|| {
+        Usage(format!(
+            "{setting} is a {what}; set it with 'ottla schemas {action} {target} {flag} {setting}'"
+        ))
+    })
 }
 
 pub(super) fn level(options: &Options) -> Result<Option<Level>, Usage> {
@@ -171,6 +286,8 @@ pub(super) fn version(word: &str) -> Result<Version, Usage> {
     match word.parse() {
         Ok(number @ 1..) => Ok(Version::Number(number)),
         _ if word == "latest" => Ok(Version::Latest),
-        _ => Err(Usage(format!("a version must be a positive number or 'latest', not '{word}'"))),
+        _ => Err(Usage(format!(
+            "a version must be a positive number or 'latest', not '{word}'"
+        ))),
     }
 }

@@ -16,41 +16,87 @@ use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{check, registry};
 
-pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, path: &str) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    path: &str,
+) -> anyhow::Result<Exit> {
     options.require("subject")?;
-    let (subject, is_dry) = (options.value("subject")?.unwrap_or_default(), options.has("dry-run"));
+    let (subject, is_dry) = (
+        options.value("subject")?.unwrap_or_default(),
+        options.has("dry-run"),
+    );
     let (schema, saved) = file::load(session, options, registry, subject, path).await?;
-    saved.check_no_rules().map_err(|error| InvalidFile(error.to_string()))?;
+    saved
+        .check_no_rules()
+        .map_err(|error| InvalidFile(error.to_string()))?;
     if has_metadata(&saved.others) {
-        session.warn(format_args!("the metadata in {path} is not registered; use the REST API for that"));
+        session.warn(format_args!(
+            "the metadata in {path} is not registered; use the REST API for that"
+        ));
     }
-    let new = NamedSchema { name: path, schema: &*schema.parsed };
-    let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
+    let new = NamedSchema {
+        name: path,
+        schema: &*schema.parsed,
+    };
+    let candidate = Candidate {
+        registry,
+        subject,
+        path,
+        schema: &schema,
+        normalize: options.has("normalize"),
+    };
     // Check compatibility first, so that no imports are registered for a rejected file.
     let assessed = match registry::version_numbers(registry, subject, false).await {
-        Ok(versions) => candidate.assess(&versions, None).await.map(|assessment| (versions.is_empty(), assessment)),
+        Ok(versions) => candidate
+            .assess(&versions, None)
+            .await
+            .map(|assessment| (versions.is_empty(), assessment)),
         Err(error) => Err(error.into()),
     };
     let (mut is_new_subject, mut exists, mut imports) = (false, false, Vec::new());
-    let (mut warnings, may_go_unchecked) = (Warnings::from_schema(new), !is_dry && !options.has("strict"));
+    let (mut warnings, may_go_unchecked) = (
+        Warnings::from_schema(new),
+        !is_dry && !options.has("strict"),
+    );
     match assessed {
         // The user may have permission to register schemas but not to read them.
-        Err(error) if may_go_unchecked && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
+        Err(error)
+            if may_go_unchecked
+                && matches!(
+                    error.downcast_ref(),
+                    Some(SerdesError::Registry { status: 403, .. })
+                ) => {}
         Err(error) => return Err(error),
         Ok((is_new, assessment)) => {
-            if matches!(assessment.verdict, CheckResult::Incompatible) || check::fails_strict_mode(options, &assessment) {
-                return check::report_result(session, options, new, Some(subject), &format!("'{subject}'"), &assessment);
+            if matches!(assessment.verdict, CheckResult::Incompatible)
+                || check::fails_strict_mode(options, &assessment)
+            {
+                return check::report_result(
+                    session,
+                    options,
+                    new,
+                    Some(subject),
+                    &format!("'{subject}'"),
+                    &assessment,
+                );
             }
             match &assessment.verdict {
                 CheckResult::Closed(mode) => {
-                    let failure = Failure::new(format!("'{subject}' is in {mode} mode and does not accept new versions"));
+                    let failure = Failure::new(format!(
+                        "'{subject}' is in {mode} mode and does not accept new versions"
+                    ));
                     return Err(failure.advise("change it with 'ottla schemas mode'").into());
                 }
                 CheckResult::Registered(_) => exists = true,
-                CheckResult::Unconfirmed if is_dry => session.warn("the registry lacks imports, so only the local rules were applied"),
+                CheckResult::Unconfirmed if is_dry => {
+                    session.warn("the registry lacks imports, so only the local rules were applied")
+                }
                 CheckResult::Compatible | CheckResult::Unconfirmed | CheckResult::Incompatible => {}
             }
-            (is_new_subject, imports, warnings) = (is_new, assessment.new_imports, assessment.warnings);
+            (is_new_subject, imports, warnings) =
+                (is_new, assessment.new_imports, assessment.warnings);
         }
     }
     if session.format() != Format::Json {
@@ -60,14 +106,31 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
         && !session.quiet()
         && let Some(near) = registry::similar_subject(registry, subject).await
     {
-        session.warn(format_args!("'{subject}' is a new subject; a similar one is '{near}'"));
+        session.warn(format_args!(
+            "'{subject}' is a new subject; a similar one is '{near}'"
+        ));
     }
-    let publication = if exists { PublishMode::LookUp } else { PublishMode::Register };
-    let registered =
-        if is_dry && !exists { None } else { Some(schema.publish(registry, subject, publication, candidate.normalize).await?) };
-    let (version, id) = registered.as_ref().map_or((None, None), |registered| (registered.version, registered.id));
+    let publication = if exists {
+        PublishMode::LookUp
+    } else {
+        PublishMode::Register
+    };
+    let registered = if is_dry && !exists {
+        None
+    } else {
+        Some(
+            schema
+                .publish(registry, subject, publication, candidate.normalize)
+                .await?,
+        )
+    };
+    let (version, id) = registered.as_ref().map_or((None, None), |registered| {
+        (registered.version, registered.id)
+    });
     if session.format() == Format::Json {
-        let guid = registered.and_then(|registered| registered.guid).map(|guid| guid.to_string());
+        let guid = registered
+            .and_then(|registered| registered.guid)
+            .map(|guid| guid.to_string());
         let result = json!({
             "subject": subject,
             "version": version,
@@ -83,9 +146,25 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
         return Ok(Exit::SUCCESS);
     }
     for import in &imports {
-        writeln!(session.out, "{} the import {}.", if is_dry { "Would register" } else { "Registered" }, printable(import))?;
+        writeln!(
+            session.out,
+            "{} the import {}.",
+            if is_dry {
+                "Would register"
+            } else {
+                "Registered"
+            },
+            printable(import)
+        )?;
     }
-    let target = format!("{}'{subject}'", if is_new_subject { "the new subject " } else { "" });
+    let target = format!(
+        "{}'{subject}'",
+        if is_new_subject {
+            "the new subject "
+        } else {
+            ""
+        }
+    );
     let (version, id) = (or_dash(&version), or_dash(&id));
     let sentence = if exists {
         format!("{path} is version {version} of {target} already, with the id {id}.")

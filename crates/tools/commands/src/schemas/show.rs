@@ -23,34 +23,74 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let deleted = options.has("deleted");
     let schema = match (options.value("id")?, subject) {
-        (Some(_), _) if version.is_some() => return Err(Usage::new("specify a version or --id, not both").into()),
+        (Some(_), _) if version.is_some() => {
+            return Err(Usage::new("specify a version or --id, not both").into());
+        }
         (Some(word), _) => {
-            let id = word.parse().ok().map(SchemaId::Id).or_else(|| Guid::parse(word).map(SchemaId::Guid));
-            let id = id.ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;
-            let unknown = || Failure::new(format!("{} has no schema with the id {word}", registry.url()));
+            let id = word
+                .parse()
+                .ok()
+                .map(SchemaId::Id)
+                .or_else(|| Guid::parse(word).map(SchemaId::Guid));
+            let id =
+                id.ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;
+            let unknown = || {
+                Failure::new(format!(
+                    "{} has no schema with the id {word}",
+                    registry.url()
+                ))
+            };
             ignore_not_found(registry.schema(id, subject).await)?.ok_or_else(unknown)?
         }
-        (None, Some(subject)) => fetch(registry, subject, options::version(version.unwrap_or("latest"))?, deleted).await?,
+        (None, Some(subject)) => {
+            fetch(
+                registry,
+                subject,
+                options::version(version.unwrap_or("latest"))?,
+                deleted,
+            )
+            .await?
+        }
         (None, None) => return Err(Usage::new("show needs a SUBJECT or --id").into()),
     };
     if session.format() == Format::Plain {
         // The values stay out of the notice, because metadata can be secret.
-        let mut more: Vec<String> = Rule::all(&schema.others).map(|rule| format!("the rule {rule}")).collect();
+        let mut more: Vec<String> = Rule::all(&schema.others)
+            .map(|rule| format!("the rule {rule}"))
+            .collect();
         more.extend(has_metadata(&schema.others).then(|| "metadata".to_owned()));
         if !more.is_empty() && !session.quiet() {
-            session.warn(format_args!("besides its text, this schema has {}; --output json shows all of it", join_names(more, "and")));
+            session.warn(format_args!(
+                "besides its text, this schema has {}; --output json shows all of it",
+                join_names(more, "and")
+            ));
         }
         writeln!(session.out, "{}", schema.schema.text.trim_end_matches('\n'))?;
         return Ok(Exit::SUCCESS);
     }
     let usages = match (options.has("id"), schema.id) {
-        (true, Some(id)) => ignore_unsupported(registry.usages(id, subject, deleted).await)?.unwrap_or_default(),
-        _ => schema.subject.clone().zip(schema.version).into_iter().collect(),
+        (true, Some(id)) => {
+            ignore_unsupported(registry.usages(id, subject, deleted).await)?.unwrap_or_default()
+        }
+        _ => schema
+            .subject
+            .clone()
+            .zip(schema.version)
+            .into_iter()
+            .collect(),
     };
     if session.format() == Format::Json {
         let mut result = summary(&schema);
-        result["versions"] = usages.iter().map(|(subject, version)| json!({"subject": subject, "version": version})).collect();
-        result["references"] = schema.schema.references.iter().map(Reference::to_json).collect();
+        result["versions"] = usages
+            .iter()
+            .map(|(subject, version)| json!({"subject": subject, "version": version}))
+            .collect();
+        result["references"] = schema
+            .schema
+            .references
+            .iter()
+            .map(Reference::to_json)
+            .collect();
         result["schema"] = Value::from(&*schema.schema.text);
         for (field, value) in schema.others {
             result[field] = value;
@@ -64,21 +104,45 @@ pub(super) async fn run(
     }
     // A schema that cannot be parsed here is shown as it is stored.
     let stored = schema.schema.text.to_string();
-    let text = registry.resolve(schema).await.and_then(|resolved| resolved.parse()).map_or(stored, |parsed| parsed.pretty());
+    let text = registry
+        .resolve(schema)
+        .await
+        .and_then(|resolved| resolved.parse())
+        .map_or(stored, |parsed| parsed.pretty());
     writeln!(session.out, "\n{}", text.trim_end_matches('\n'))?;
     Ok(Exit::SUCCESS)
 }
 
-fn summary_fields(schema: &RegisteredSchema, usages: &[(String, i32)]) -> Vec<(&'static str, String)> {
-    let mut facts: Vec<_> = usages.iter().map(|(subject, version)| ("Subject", format!("{subject}, version {version}"))).collect();
+fn summary_fields(
+    schema: &RegisteredSchema,
+    usages: &[(String, i32)],
+) -> Vec<(&'static str, String)> {
+    let mut facts: Vec<_> = usages
+        .iter()
+        .map(|(subject, version)| ("Subject", format!("{subject}, version {version}")))
+        .collect();
     facts.extend(schema.id.map(|id| ("Id", id.to_string())));
     facts.extend(schema.guid.map(|guid| ("GUID", guid.to_string())));
     facts.push(("Format", schema.schema.schema_type.to_string()));
-    for Reference { name, subject, version } in &schema.schema.references {
-        facts.push(("Reference", format!("{name} is {subject}, version {version}")));
+    for Reference {
+        name,
+        subject,
+        version,
+    } in &schema.schema.references
+    {
+        facts.push((
+            "Reference",
+            format!("{name} is {subject}, version {version}"),
+        ));
     }
     for (label, field) in [("Metadata", "metadata"), ("Rules", "ruleSet")] {
-        facts.extend(schema.others.get(field).filter(|value| !value.is_null()).map(|value| (label, value.to_string())));
+        facts.extend(
+            schema
+                .others
+                .get(field)
+                .filter(|value| !value.is_null())
+                .map(|value| (label, value.to_string())),
+        );
     }
     facts
 }

@@ -34,21 +34,49 @@ impl Warnings {
     }
 
     /// Adds hazards for the directions that the compatibility level requires.
-    pub(super) fn compare(&mut self, old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) {
-        let directions = [(level.is_backward(), Direction::Backward, new, old), (level.is_forward(), Direction::Forward, old, new)];
-        for (_, direction, reader, writer) in directions.into_iter().filter(|(is_protected, ..)| *is_protected) {
+    pub(super) fn compare(
+        &mut self,
+        old: NamedSchema<'_>,
+        new: NamedSchema<'_>,
+        level: Level,
+        policy: Policy,
+    ) {
+        let directions = [
+            (level.is_backward(), Direction::Backward, new, old),
+            (level.is_forward(), Direction::Forward, old, new),
+        ];
+        for (_, direction, reader, writer) in directions
+            .into_iter()
+            .filter(|(is_protected, ..)| *is_protected)
+        {
             let found = hazards::find_in_change(reader.schema, writer.schema, direction, policy);
-            self.add(found, Some((direction, reader.name.to_owned(), writer.name.to_owned())));
+            self.add(
+                found,
+                Some((direction, reader.name.to_owned(), writer.name.to_owned())),
+            );
         }
     }
 
     /// Warns about fields that a rule inherited from the latest version no longer covers. `others`
     /// has that version's `ruleSet` and `metadata`.
-    pub(super) fn compare_tags(&mut self, old: NamedSchema<'_>, others: &Map<String, Value>, new: NamedSchema<'_>) {
-        let rules: Vec<Rule<'_>> = Rule::all(others).filter(|rule| rule.is_enabled() && rule.tags().next().is_some()).collect();
+    pub(super) fn compare_tags(
+        &mut self,
+        old: NamedSchema<'_>,
+        others: &Map<String, Value>,
+        new: NamedSchema<'_>,
+    ) {
+        let rules: Vec<Rule<'_>> = Rule::all(others)
+            .filter(|rule| rule.is_enabled() && rule.tags().next().is_some())
+            .collect();
         if !rules.is_empty() {
-            let tags = |schema: NamedSchema<'_>| hazards::collect_tags(schema.schema).map(|tags| with_metadata(tags, others));
-            self.add(tags(old).and_then(|before| Ok(dropped_tags(&before, &tags(new)?, &rules, old.name))), None);
+            let tags = |schema: NamedSchema<'_>| {
+                hazards::collect_tags(schema.schema).map(|tags| with_metadata(tags, others))
+            };
+            self.add(
+                tags(old)
+                    .and_then(|before| Ok(dropped_tags(&before, &tags(new)?, &rules, old.name))),
+                None,
+            );
         }
     }
 
@@ -60,29 +88,55 @@ impl Warnings {
 
     /// Records that part of the analysis was skipped.
     pub(super) fn add_gap(&mut self, reason: String) {
-        let hazard = Hazard { kind: "NOT_CHECKED", field: String::new(), reason };
-        self.0.push(Warning { hazard, comparison: None });
+        let hazard = Hazard {
+            kind: "NOT_CHECKED",
+            field: String::new(),
+            reason,
+        };
+        self.0.push(Warning {
+            hazard,
+            comparison: None,
+        });
     }
 
     /// Adds hazards, each only once even if found in both directions or against several versions.
-    fn add(&mut self, found: Result<Vec<Hazard>, SchemaError>, comparison: Option<(Direction, String, String)>) {
+    fn add(
+        &mut self,
+        found: Result<Vec<Hazard>, SchemaError>,
+        comparison: Option<(Direction, String, String)>,
+    ) {
         let mut found = match found {
             Ok(found) => found,
             Err(error) => return self.add_analysis_failure(error),
         };
-        let known: HashSet<(&str, &str)> = self.0.iter().map(|known| (known.hazard.kind, known.hazard.field.as_str())).collect();
+        let known: HashSet<(&str, &str)> = self
+            .0
+            .iter()
+            .map(|known| (known.hazard.kind, known.hazard.field.as_str()))
+            .collect();
         found.retain(|hazard| !known.contains(&(hazard.kind, hazard.field.as_str())));
         for mut hazard in found {
             if let Some((_, reader, writer)) = &comparison {
                 hazard.reason = insert_schema_names(&hazard.reason, reader, writer);
             }
-            self.0.push(Warning { hazard, comparison: comparison.clone() });
+            self.0.push(Warning {
+                hazard,
+                comparison: comparison.clone(),
+            });
         }
     }
 
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|Warning { hazard, .. }| {
-            format!("{}: {}", if hazard.field.is_empty() { "the schema" } else { &hazard.field }, hazard.reason)
+            format!(
+                "{}: {}",
+                if hazard.field.is_empty() {
+                    "the schema"
+                } else {
+                    &hazard.field
+                },
+                hazard.reason
+            )
         })
     }
 
@@ -104,10 +158,21 @@ impl Warnings {
 
 /// Adds tags from the schema metadata. Paths like `**.card` match by their last component.
 fn with_metadata(mut tags: Tags, others: &Map<String, Value>) -> Tags {
-    let paths = others.get("metadata").and_then(|metadata| metadata["tags"].as_object());
+    let paths = others
+        .get("metadata")
+        .and_then(|metadata| metadata["tags"].as_object());
     for (path, given) in paths.into_iter().flatten() {
-        let given: Vec<String> = given.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-        for (_, own) in tags.iter_mut().filter(|(field, _)| field.rsplit('.').next() == path.rsplit('.').next()) {
+        let given: Vec<String> = given
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect();
+        for (_, own) in tags
+            .iter_mut()
+            .filter(|(field, _)| field.rsplit('.').next() == path.rsplit('.').next())
+        {
             own.extend(given.iter().cloned());
         }
     }
@@ -115,19 +180,38 @@ fn with_metadata(mut tags: Tags, others: &Map<String, Value>) -> Tags {
 }
 
 fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> Vec<Hazard> {
-    let added: Vec<&BTreeSet<String>> = after.iter().filter(|(field, _)| !before.contains_key(*field)).map(|(_, tags)| tags).collect();
+    let added: Vec<&BTreeSet<String>> = after
+        .iter()
+        .filter(|(field, _)| !before.contains_key(*field))
+        .map(|(_, tags)| tags)
+        .collect();
     let added_tags: HashSet<&String> = added.iter().copied().flatten().collect();
     let mut found = Vec::new();
-    for (field, tag) in before.iter().flat_map(|(field, tags)| tags.iter().map(move |tag| (field, tag))) {
-        let Some(rule) = rules.iter().find(|rule| rule.tags().any(|own| own == tag.as_str())) else { continue };
+    for (field, tag) in before
+        .iter()
+        .flat_map(|(field, tags)| tags.iter().map(move |tag| (field, tag)))
+    {
+        let Some(rule) = rules
+            .iter()
+            .find(|rule| rule.tags().any(|own| own == tag.as_str()))
+        else {
+            continue;
+        };
         let loss = match after.get(field) {
             Some(tags) if !tags.contains(tag) => "has lost it",
             // The field may have been renamed.
-            None if !added.is_empty() && !added_tags.contains(tag) => "is gone, and no new field has it",
+            None if !added.is_empty() && !added_tags.contains(tag) => {
+                "is gone, and no new field has it"
+            }
             _ => continue,
         };
-        let reason = format!("the rule {rule} finds it by the tag {tag} in {old}, but the field {loss}");
-        found.push(Hazard { kind: "RULE_TAG_DROPPED", field: field.clone(), reason });
+        let reason =
+            format!("the rule {rule} finds it by the tag {tag} in {old}, but the field {loss}");
+        found.push(Hazard {
+            kind: "RULE_TAG_DROPPED",
+            field: field.clone(),
+            reason,
+        });
     }
     found
 }
@@ -149,23 +233,42 @@ mod tests {
         });
         let mut warnings = Warnings::default();
         warnings.compare_tags(
-            NamedSchema { name: "old", schema: &*old },
+            NamedSchema {
+                name: "old",
+                schema: &*old,
+            },
             others.as_object().unwrap(),
-            NamedSchema { name: "new", schema: &*new },
+            NamedSchema {
+                name: "new",
+                schema: &*new,
+            },
         );
-        warnings.0.into_iter().map(|warning| warning.hazard.field).collect()
+        warnings
+            .0
+            .into_iter()
+            .map(|warning| warning.hazard.field)
+            .collect()
     }
 
     #[test]
     fn field_that_loses_a_rules_tag_is_reported() {
         let mut others = json!({"ruleSet": {"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]}});
-        assert_eq!(uncovered_fields(&["card!", "iban!"], &["card", "iban!"], &others), ["R.card"]);
+        assert_eq!(
+            uncovered_fields(&["card!", "iban!"], &["card", "iban!"], &others),
+            ["R.card"]
+        );
         assert_eq!(uncovered_fields(&["card!"], &["pan"], &others), ["R.card"]);
         for harmless in [&["card!", "note"][..], &["pan!"], &[]] {
-            assert!(uncovered_fields(&["card!"], harmless, &others).is_empty(), "{harmless:?}");
+            assert!(
+                uncovered_fields(&["card!"], harmless, &others).is_empty(),
+                "{harmless:?}"
+            );
         }
         others["metadata"] = json!({"tags": {"**.iban": ["PII"]}});
-        assert_eq!(uncovered_fields(&["iban"], &["account"], &others), ["R.iban"]);
+        assert_eq!(
+            uncovered_fields(&["iban"], &["account"], &others),
+            ["R.iban"]
+        );
         others["ruleSet"]["domainRules"][0]["disabled"] = true.into();
         assert!(uncovered_fields(&["card!"], &["card"], &others).is_empty());
     }

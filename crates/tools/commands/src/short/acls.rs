@@ -11,13 +11,23 @@ use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
 /// The ACL resource types, which match the `kafka-acls` flag names.
-pub(crate) const RESOURCE_TYPES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];
+pub(crate) const RESOURCE_TYPES: [&str; 6] = [
+    "topic",
+    "group",
+    "cluster",
+    "transactional-id",
+    "delegation-token",
+    "user-principal",
+];
 /// The shorthands for all producer or consumer permissions, each with its `kafka-acls` flag.
 pub(crate) const ROLES: [(&str, &str); 2] = [("produce", "producer"), ("consume", "consumer")];
 
 const HEADING: &str = "Who and what";
-const PRINCIPAL: Operand =
-    Operand { names: OperandKind::Principal, usage: "USER", help: "Username, principal such as User:alice, or '*' for all" };
+const PRINCIPAL: Operand = Operand {
+    names: OperandKind::Principal,
+    usage: "USER",
+    help: "Username, principal such as User:alice, or '*' for all",
+};
 const OPERATIONS: Operand = Operand {
     names: OperandKind::Operations,
     usage: "OPERATIONS",
@@ -26,23 +36,48 @@ const OPERATIONS: Operand = Operand {
 const RESOURCES: Operand = Operand {
     names: OperandKind::Resource,
     usage: "RESOURCE...",
-    help: "Resource, such as 'topic orders', 'group readers' or 'cluster'. Other types are transactional-id, delegation-token and \
-         user-principal. Use '*' for all names",
+    help: "Resource, such as 'topic orders', 'group readers' or 'cluster'. Other types are \
+           transactional-id, delegation-token and user-principal. Use '*' for all names",
 };
 
 pub(super) const LIST: ShortCommand = ShortCommand {
     nouns: &["acls", "acl"],
     verbs: &["list", "ls"],
     about: "List ACLs",
-    operands: &[Operand { usage: "[USER]", ..PRINCIPAL }, Operand { usage: "[RESOURCE]...", ..RESOURCES }],
+    operands: &[
+        Operand {
+            usage: "[USER]",
+            ..PRINCIPAL
+        },
+        Operand {
+            usage: "[RESOURCE]...",
+            ..RESOURCES
+        },
+    ],
     tool: &ottla_admin_tools::acls::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Resources", "principal"]),
-    own_flags: || vec![prefixed_flag(), value("principal", "PRINCIPAL", "Filter by principal. May be repeated").help_heading(HEADING)],
+    own_flags: || {
+        vec![
+            prefixed_flag(),
+            value(
+                "principal",
+                "PRINCIPAL",
+                "Filter by principal. May be repeated",
+            )
+            .help_heading(HEADING),
+        ]
+    },
     letters: &[],
-    examples: &[("alice topic orders", "--list --principal User:alice --topic orders")],
+    examples: &[(
+        "alice topic orders",
+        "--list --principal User:alice --topic orders",
+    )],
     translate: |sentence| {
-        if sentence.peek().is_some_and(|word| resource_type(word).is_none()) {
+        if sentence
+            .peek()
+            .is_some_and(|word| resource_type(word).is_none())
+        {
             principal(sentence, "principal")?;
         }
         resources(sentence)
@@ -54,14 +89,30 @@ pub(super) const ALLOW: ShortCommand = ShortCommand {
     about: "Grant a user access to resources",
     operands: &[PRINCIPAL, OPERATIONS, RESOURCES],
     action: Some("add"),
-    flags: Flags::Only(&["Resources", "allow-principal", "allow-host", "operation", "producer", "consumer", "idempotent", "dry-run"]),
+    flags: Flags::Only(&[
+        "Resources",
+        "allow-principal",
+        "allow-host",
+        "operation",
+        "producer",
+        "consumer",
+        "idempotent",
+        "dry-run",
+    ]),
     own_flags: || vec![prefixed_flag(), host()],
     examples: &[
-        ("alice produce topic orders", "--add --allow-principal User:alice --producer --topic orders"),
-        ("bob consume topic orders group readers", "--add --allow-principal User:bob --consumer --topic orders --group readers"),
+        (
+            "alice produce topic orders",
+            "--add --allow-principal User:alice --producer --topic orders",
+        ),
+        (
+            "bob consume topic orders group readers",
+            "--add --allow-principal User:bob --consumer --topic orders --group readers",
+        ),
         (
             "bob read,describe topic shop- --prefixed",
-            "--add --allow-principal User:bob --operation Read --operation Describe --topic shop- --resource-pattern-type prefixed",
+            "--add --allow-principal User:bob --operation Read --operation Describe --topic shop- \
+             --resource-pattern-type prefixed",
         ),
     ],
     translate: |sentence| translate_rule(sentence, "allow"),
@@ -71,8 +122,17 @@ pub(super) const ALLOW: ShortCommand = ShortCommand {
 pub(super) const DENY: ShortCommand = ShortCommand {
     verbs: &["deny"],
     about: "Deny a user access to resources",
-    flags: Flags::Only(&["Resources", "deny-principal", "deny-host", "operation", "dry-run"]),
-    examples: &[("bob write topic orders", "--add --deny-principal User:bob --operation Write --topic orders")],
+    flags: Flags::Only(&[
+        "Resources",
+        "deny-principal",
+        "deny-host",
+        "operation",
+        "dry-run",
+    ]),
+    examples: &[(
+        "bob write topic orders",
+        "--add --deny-principal User:bob --operation Write --topic orders",
+    )],
     translate: |sentence| translate_rule(sentence, "deny"),
     ..ALLOW
 };
@@ -81,14 +141,38 @@ pub(super) const REMOVE: ShortCommand = ShortCommand {
     verbs: &["remove", "rm", "delete"],
     about: "Remove ACLs",
     action: Some("remove"),
-    flags: Flags::Only(&["Resources", "operation", "producer", "consumer", "idempotent", "force", "dry-run"]),
-    own_flags: || vec![prefixed_flag(), host(), flag("deny", "Remove deny rules instead of allow rules").help_heading(HEADING)],
+    flags: Flags::Only(&[
+        "Resources",
+        "operation",
+        "producer",
+        "consumer",
+        "idempotent",
+        "force",
+        "dry-run",
+    ]),
+    own_flags: || {
+        vec![
+            prefixed_flag(),
+            host(),
+            flag("deny", "Remove deny rules instead of allow rules").help_heading(HEADING),
+        ]
+    },
     examples: &[
-        ("alice produce topic orders --dry-run", "--remove --allow-principal User:alice --producer --topic orders --dry-run"),
-        ("bob write topic orders --deny --yes", "--remove --deny-principal User:bob --operation Write --topic orders --yes"),
+        (
+            "alice produce topic orders --dry-run",
+            "--remove --allow-principal User:alice --producer --topic orders --dry-run",
+        ),
+        (
+            "bob write topic orders --deny --yes",
+            "--remove --deny-principal User:bob --operation Write --topic orders --yes",
+        ),
     ],
     translate: |sentence| {
-        let side = if sentence.take("deny").is_empty() { "allow" } else { "deny" };
+        let side = if sentence.take("deny").is_empty() {
+            "allow"
+        } else {
+            "deny"
+        };
         translate_rule(sentence, side)
     },
     ..ALLOW
@@ -99,7 +183,12 @@ fn prefixed_flag() -> Arg {
 }
 
 fn host() -> Arg {
-    value("host", "ADDRESS", "Client IP address or network [default: *]. May be repeated").help_heading(HEADING)
+    value(
+        "host",
+        "ADDRESS",
+        "Client IP address or network [default: *]. May be repeated",
+    )
+    .help_heading(HEADING)
 }
 
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
@@ -108,11 +197,20 @@ fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
     if !sentence.has(&principals) {
         principal(sentence, &principals)?;
     }
-    if sentence.peek().is_some_and(|word| resource_type(word).is_none()) {
+    if sentence
+        .peek()
+        .is_some_and(|word| resource_type(word).is_none())
+    {
         for operation in sentence.operand("OPERATIONS")?.split(',') {
-            match ROLES.iter().find(|(word, flag)| operation == *word || operation == *flag) {
+            match ROLES
+                .iter()
+                .find(|(word, flag)| operation == *word || operation == *flag)
+            {
                 Some(_) if side == "deny" => {
-                    return Err(Usage(format!("'{operation}' can only be allowed; deny an operation, such as write or read")));
+                    return Err(Usage(format!(
+                        "'{operation}' can only be allowed; deny an operation, such as write or \
+                         read"
+                    )));
                 }
                 Some((_, flag)) => sentence.set(flag),
                 None => sentence.add("operation", operation.replace('-', "")),
@@ -121,14 +219,20 @@ fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
     }
     // Without an operation, `kafka-acls` would default to all.
     if !sentence.has_any(&["operation", "producer", "consumer"]) {
-        return Err(Usage::new("OPERATIONS is missing after the user, such as read, write or all"));
+        return Err(Usage::new(
+            "OPERATIONS is missing after the user, such as read, write or all",
+        ));
     }
     for host in sentence.take("host") {
         // Brokers compare hosts as strings, so a host name or `::1` would match no client.
         let text = match host.parse() {
             Ok(address) => host_text(address),
             Err(_) if host == "*" || Network::parse(&host).is_ok() => host,
-            Err(_) => return Err(Usage(format!("--host takes one IP address or network, not '{host}'; repeat it for each"))),
+            Err(_) => {
+                return Err(Usage(format!(
+                    "--host takes one IP address or network, not '{host}'; repeat it for each"
+                )));
+            }
         };
         sentence.add(&format!("{side}-host"), text);
     }
@@ -140,10 +244,16 @@ fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
 /// Returns an error if the rule would have no effect on one of its resources.
 fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
     // The registry authorizes a subject such as `common/money.proto` as a topic of that name.
-    let is_valid = |name: &str| name == "*" || topic_name::validate(&name.replace('/', "_")).is_ok();
-    if let Some(name) = sentence.values("topic").into_iter().find(|name| !is_valid(name)) {
+    let is_valid =
+        |name: &str| name == "*" || topic_name::validate(&name.replace('/', "_")).is_ok();
+    if let Some(name) = sentence
+        .values("topic")
+        .into_iter()
+        .find(|name| !is_valid(name))
+    {
         return Err(Usage(format!(
-            "'{name}' is not a valid topic name; repeat 'topic NAME' for each topic, or use a prefix with --prefixed"
+            "'{name}' is not a valid topic name; repeat 'topic NAME' for each topic, or use a \
+             prefix with --prefixed"
         )));
     }
     let is_left_out = |type_: &str| match type_ {
@@ -153,8 +263,15 @@ fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
         _ => true,
     };
     let role = ROLES.into_iter().find(|(_, flag)| sentence.has(flag));
-    match (role, RESOURCE_TYPES.into_iter().find(|type_| sentence.has(type_) && is_left_out(type_))) {
-        (Some((role, _)), Some(type_)) => Err(Usage(format!("'{role}' does not apply to a {type_}; use a separate command for it"))),
+    match (
+        role,
+        RESOURCE_TYPES
+            .into_iter()
+            .find(|type_| sentence.has(type_) && is_left_out(type_)),
+    ) {
+        (Some((role, _)), Some(type_)) => Err(Usage(format!(
+            "'{role}' does not apply to a {type_}; use a separate command for it"
+        ))),
         _ => Ok(()),
     }
 }
@@ -164,14 +281,26 @@ fn principal(sentence: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
     // A certificate's distinguished name may contain commas, as in `CN=alice,O=shop`.
     let name = user.strip_prefix("User:").unwrap_or(&user);
     if name != "*" && name.contains([',', '*']) && !name.contains('=') {
-        return Err(Usage(format!("'{user}' would be treated as one username; run the command once per user, or use '*' for all")));
+        return Err(Usage(format!(
+            "'{user}' would be treated as one username; run the command once per user, or use '*' \
+             for all"
+        )));
     }
-    sentence.add(flag, if user.contains(':') { user } else { format!("User:{user}") });
+    sentence.add(
+        flag,
+        if user.contains(':') {
+            user
+        } else {
+            format!("User:{user}")
+        },
+    );
     Ok(())
 }
 
 pub(crate) fn resource_type(word: &str) -> Option<&'static str> {
-    RESOURCE_TYPES.into_iter().find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
+    RESOURCE_TYPES
+        .into_iter()
+        .find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
 }
 
 fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
@@ -180,7 +309,15 @@ fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
         let Some(type_) = resource_type(&word) else {
             let advice = match suggest::closest(&word, RESOURCE_TYPES) {
                 Some(near) => format!("did you mean '{near}'?"),
-                None => format!("each name follows {}", join_names(RESOURCE_TYPES.into_iter().filter(|type_| *type_ != "cluster"), "or")),
+                None => format!(
+                    "each name follows {}",
+                    join_names(
+                        RESOURCE_TYPES
+                            .into_iter()
+                            .filter(|type_| *type_ != "cluster"),
+                        "or"
+                    )
+                ),
             };
             return Err(Usage(format!("'{word}' is not a resource type; {advice}")));
         };
@@ -190,17 +327,28 @@ fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
         }
         let name = sentence.operand(&format!("the name after '{word}'"))?;
         // A trailing `*` is not a wildcard in ACLs, so such a rule would match nothing.
-        if let Some(beginning) = name.strip_suffix('*').filter(|beginning| !beginning.is_empty()) {
-            return Err(Usage(format!("'{name}' is not a pattern here; to match a prefix, use '{beginning}' with --prefixed")));
+        if let Some(beginning) = name
+            .strip_suffix('*')
+            .filter(|beginning| !beginning.is_empty())
+        {
+            return Err(Usage(format!(
+                "'{name}' is not a pattern here; to match a prefix, use '{beginning}' with \
+                 --prefixed"
+            )));
         }
         sentence.add(type_, name);
     }
     if !sentence.take("prefixed").is_empty() {
         // `kafka-acls` ignores the cluster resource with a prefixed pattern.
         if sentence.has_any(&["cluster", "idempotent"]) {
-            return Err(Usage::new("--prefixed does not apply to the cluster; use a separate command for it"));
+            return Err(Usage::new(
+                "--prefixed does not apply to the cluster; use a separate command for it",
+            ));
         }
-        if RESOURCE_TYPES.into_iter().any(|type_| sentence.values(type_).contains(&"*")) {
+        if RESOURCE_TYPES
+            .into_iter()
+            .any(|type_| sentence.values(type_).contains(&"*"))
+        {
             return Err(Usage::new("'*' means all names only without --prefixed"));
         }
         sentence.add("resource-pattern-type", "prefixed");

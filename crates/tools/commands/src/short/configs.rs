@@ -11,22 +11,36 @@ use super::short_args::ShortArgs;
 const TYPE: Operand = Operand {
     names: OperandKind::EntityType,
     usage: "TYPE",
-    help: "topic, broker, group, user, client, ip, broker-logger or client-metrics. The types broker-defaults, user-defaults, \
-         client-defaults and ip-defaults take no name",
+    help: "topic, broker, group, user, client, ip, broker-logger or client-metrics. The types \
+           broker-defaults, user-defaults, client-defaults and ip-defaults take no name",
 };
-const ENTITY: Operand = Operand { names: OperandKind::Entity, usage: "NAME", help: "Entity name, such as a topic name or broker ID" };
+const ENTITY: Operand = Operand {
+    names: OperandKind::Entity,
+    usage: "NAME",
+    help: "Entity name, such as a topic name or broker ID",
+};
 
 pub(super) const GET: ShortCommand = ShortCommand {
     nouns: &["configs", "config"],
     verbs: &["get", "describe", "show", "list", "ls"],
     about: "Show the configs of topics, brokers, groups, users or clients",
-    operands: &[TYPE, Operand { usage: "[NAME]...", help: "Entity names [default: all of the type]", ..ENTITY }],
+    operands: &[
+        TYPE,
+        Operand {
+            usage: "[NAME]...",
+            help: "Entity names [default: all of the type]",
+            ..ENTITY
+        },
+    ],
     tool: &ottla_admin_tools::configs::TOOL,
     action: Some("describe"),
     flags: Flags::Only(&["Entities", "Describe"]),
     own_flags: Vec::new,
     letters: &[],
-    examples: &[("topic orders --all", "--describe --topic orders --all"), ("user", "--describe --entity-type users")],
+    examples: &[
+        ("topic orders --all", "--describe --topic orders --all"),
+        ("user", "--describe --entity-type users"),
+    ],
     translate: |sentence| match entity_type(sentence)? {
         Some((_, type_)) if sentence.peek().is_none() => {
             sentence.add("entity-type", type_);
@@ -43,31 +57,62 @@ pub(super) const SET: ShortCommand = ShortCommand {
     operands: &[
         TYPE,
         ENTITY,
-        Operand { names: OperandKind::NewConfig, usage: "CONFIG=VALUE...", help: "Configs to set, such as retention.ms=7d" },
+        Operand {
+            names: OperandKind::NewConfig,
+            usage: "CONFIG=VALUE...",
+            help: "Configs to set, such as retention.ms=7d",
+        },
     ],
     action: Some("alter"),
-    flags: Flags::Only(&["Entities", "add-config", "add-config-file", "append-config", "subtract-config", "password-file", "dry-run"]),
+    flags: Flags::Only(&[
+        "Entities",
+        "add-config",
+        "add-config-file",
+        "append-config",
+        "subtract-config",
+        "password-file",
+        "dry-run",
+    ]),
     examples: &[
         (
             "topic orders retention.ms=7d cleanup.policy=compact,delete",
             "--alter --topic orders --add-config 'retention.ms=7d,cleanup.policy=[compact,delete]'",
         ),
-        ("client-defaults producer_byte_rate=10m", "--alter --client-defaults --add-config producer_byte_rate=10m"),
+        (
+            "client-defaults producer_byte_rate=10m",
+            "--alter --client-defaults --add-config producer_byte_rate=10m",
+        ),
     ],
     translate: |sentence| {
         take_entity(sentence)?;
         let pairs = sentence.operands("CONFIG=VALUE")?;
         // Fail here: `kafka-configs` would echo the argument, which may be part of a password.
-        if pairs.iter().any(|pair| !pair.contains('=')) && pairs.iter().any(|pair| secret_text::secrets(pair).next().is_some()) {
-            return Err(Usage::new("expected CONFIG=VALUE; quote values that contain spaces"));
+        if pairs.iter().any(|pair| !pair.contains('='))
+            && pairs
+                .iter()
+                .any(|pair| secret_text::secrets(pair).next().is_some())
+        {
+            return Err(Usage::new(
+                "expected CONFIG=VALUE; quote values that contain spaces",
+            ));
         }
         for pair in pairs {
             if let Some(config) = config_in_value(&pair) {
-                return Err(Usage(format!("separate configs with spaces; replace the comma before {config}")));
+                return Err(Usage(format!(
+                    "separate configs with spaces; replace the comma before {config}"
+                )));
             }
             sentence.add("add-config", bracket_list_value(pair));
         }
-        sentence.require(&["add-config", "add-config-file", "append-config", "subtract-config"], "CONFIG=VALUE")
+        sentence.require(
+            &[
+                "add-config",
+                "add-config-file",
+                "append-config",
+                "subtract-config",
+            ],
+            "CONFIG=VALUE",
+        )
     },
     ..GET
 };
@@ -75,9 +120,20 @@ pub(super) const SET: ShortCommand = ShortCommand {
 pub(super) const UNSET: ShortCommand = ShortCommand {
     verbs: &["unset", "delete", "rm"],
     about: "Reset configs to their defaults",
-    operands: &[TYPE, ENTITY, Operand { names: OperandKind::Config, usage: "CONFIG...", help: "Config names" }],
+    operands: &[
+        TYPE,
+        ENTITY,
+        Operand {
+            names: OperandKind::Config,
+            usage: "CONFIG...",
+            help: "Config names",
+        },
+    ],
     flags: Flags::Only(&["Entities", "delete-config", "dry-run"]),
-    examples: &[("topic orders retention.ms", "--alter --topic orders --delete-config retention.ms")],
+    examples: &[(
+        "topic orders retention.ms",
+        "--alter --topic orders --delete-config retention.ms",
+    )],
     translate: |sentence| {
         take_entity(sentence)?;
         sentence.move_operands_to_flag("delete-config", "CONFIG")?;
@@ -91,14 +147,23 @@ pub(super) const UNSET: ShortCommand = ShortCommand {
 fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'static str)>, Usage> {
     let word = sentence.peek().unwrap_or_default();
     // Flags that take a name come first, so `brokers` does not match `broker-defaults`.
-    let Some((flag, type_)) = TYPE_FLAGS.into_iter().find(|(flag, type_)| word == *flag || word == *type_) else {
+    let Some((flag, type_)) = TYPE_FLAGS
+        .into_iter()
+        .find(|(flag, type_)| word == *flag || word == *type_)
+    else {
         let flags = TYPE_FLAGS.map(|(flag, _)| flag);
-        let choices = "topic, broker, group, user or client, as in 'ottla configs get topic orders'";
+        let choices =
+            "topic, broker, group, user or client, as in 'ottla configs get topic orders'";
         return match (sentence.peek(), suggest::closest(word, flags)) {
             _ if sentence.has_any(&flags) || sentence.has("entity-type") => Ok(None),
             (None, _) => Err(Usage(format!("TYPE is missing: {choices}"))),
-            (_, Some(near)) => Err(Usage(format!("unknown type '{word}'; did you mean '{near}'?"))),
-            (_, None) => Err(Usage(format!("unknown type '{}'; expected {choices}", secret_text::redact(word)))),
+            (_, Some(near)) => Err(Usage(format!(
+                "unknown type '{word}'; did you mean '{near}'?"
+            ))),
+            (_, None) => Err(Usage(format!(
+                "unknown type '{}'; expected {choices}",
+                secret_text::redact(word)
+            ))),
         };
     };
     sentence.operand("TYPE")?;
@@ -110,11 +175,19 @@ fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'stati
 }
 
 fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    let Some((flag, type_)) = entity_type(sentence)? else { return Ok(()) };
+    let Some((flag, type_)) = entity_type(sentence)? else {
+        return Ok(());
+    };
     let name = sentence.operand("NAME")?;
     // Detect a missing user or client name, or the first config would be taken as the name.
-    if let Some(config) = name.split('=').next().filter(|config| config_names(type_).contains(config)) {
-        return Err(Usage(format!("the name of the {flag} is missing before {config}")));
+    if let Some(config) = name
+        .split('=')
+        .next()
+        .filter(|config| config_names(type_).contains(config))
+    {
+        return Err(Usage(format!(
+            "the name of the {flag} is missing before {config}"
+        )));
     }
     sentence.add(flag, name);
     Ok(())
@@ -122,15 +195,27 @@ fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
 
 /// Finds a second config after a comma in the value, as in Kafka's `--add-config` syntax.
 fn config_in_value(pair: &str) -> Option<&str> {
-    let (_, value) = pair.split_once('=').filter(|(_, value)| !value.starts_with('['))?;
-    let mut names = value.split(',').skip(1).filter_map(|part| part.split_once('=')).map(|(name, _)| name);
-    names.find(|name| TYPE_FLAGS.into_iter().any(|(_, type_)| config_names(type_).contains(name)))
+    let (_, value) = pair
+        .split_once('=')
+        .filter(|(_, value)| !value.starts_with('['))?;
+    let mut names = value
+        .split(',')
+        .skip(1)
+        .filter_map(|part| part.split_once('='))
+        .map(|(name, _)| name);
+    names.find(|name| {
+        TYPE_FLAGS
+            .into_iter()
+            .any(|(_, type_)| config_names(type_).contains(name))
+    })
 }
 
 /// Brackets a value that contains commas, so that it is not parsed as several configs.
 fn bracket_list_value(pair: String) -> String {
     match pair.split_once('=') {
-        Some((name, value)) if value.contains(',') && !value.starts_with('[') => format!("{name}=[{value}]"),
+        Some((name, value)) if value.contains(',') && !value.starts_with('[') => {
+            format!("{name}=[{value}]")
+        }
         _ => pair,
     }
 }

@@ -48,8 +48,8 @@ pub(crate) enum OperandKind {
     NewTopic,
     File,
     Group,
-    /// A flag of [`ottla_admin_tools::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
-    /// ends in `-defaults`.
+    /// A flag of [`ottla_admin_tools::configs::TYPE_FLAGS`] without its dashes. No entity follows a
+    /// type that ends in `-defaults`.
     EntityType,
     /// An entity name, of the type given by the previous operand.
     Entity,
@@ -87,17 +87,26 @@ const SHORT_FLAGS: [(char, &str); 8] = [
 impl ShortCommand {
     /// Returns the words after `ottla`, such as `topics create`.
     pub(crate) fn name(&self) -> String {
-        self.verbs.first().map_or_else(|| self.nouns[0].to_owned(), |verb| format!("{} {verb}", self.nouns[0]))
+        self.verbs.first().map_or_else(
+            || self.nouns[0].to_owned(),
+            |verb| format!("{} {verb}", self.nouns[0]),
+        )
     }
 
     /// Returns the command with its operands, such as `ottla topics create TOPIC...`.
     pub(super) fn usage(&self) -> String {
-        self.operands.iter().fold(format!("ottla {}", self.name()), |usage, operand| format!("{usage} {}", operand.usage))
+        self.operands
+            .iter()
+            .fold(format!("ottla {}", self.name()), |usage, operand| {
+                format!("{usage} {}", operand.usage)
+            })
     }
 
     /// Returns whether one of the tool's flags applies to this command.
     pub(super) fn takes(&self, arg: &Arg) -> bool {
-        let Flags::Only(names) = self.flags else { return true };
+        let Flags::Only(names) = self.flags else {
+            return true;
+        };
         let is_named = |name: &&str| arg.get_id() == *name || arg.get_help_heading() == Some(*name);
         names.iter().chain(&["Connection", "General"]).any(is_named)
     }
@@ -107,19 +116,43 @@ impl ShortCommand {
         let (tool, own) = ((self.tool.command)(), (self.own_flags)());
         let operands = self.operands.iter().map(|operand| {
             let name = operand.usage.trim_matches(['[', ']', '.']);
-            let arg = Arg::new(format!("{:?}", operand.names)).value_name(name).help(operand.help);
-            if operand.usage.ends_with("...") { arg.num_args(1..) } else { arg }
+            let arg = Arg::new(format!("{:?}", operand.names))
+                .value_name(name)
+                .help(operand.help);
+            if operand.usage.ends_with("...") {
+                arg.num_args(1..)
+            } else {
+                arg
+            }
         });
-        let inherited = tool.get_arguments().filter(|arg| own.iter().all(|own| own.get_id() != arg.get_id()));
-        let mut inherited: Vec<Arg> = inherited.map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg))).collect();
+        let inherited = tool
+            .get_arguments()
+            .filter(|arg| own.iter().all(|own| own.get_id() != arg.get_id()));
+        let mut inherited: Vec<Arg> = inherited
+            .map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg)))
+            .collect();
         // List the command-specific flags first in the help.
-        inherited.shared_sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
+        inherited.shared_sort_by_key(|arg| {
+            matches!(arg.get_help_heading(), Some("Connection" | "General"))
+        });
         let flags = own.iter().cloned().chain(inherited).map(|arg| {
-            let shared = SHORT_FLAGS.iter().filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
-            let letter = self.letters.iter().chain(shared).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);
+            let shared = SHORT_FLAGS
+                .iter()
+                .filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
+            let letter = self
+                .letters
+                .iter()
+                .chain(shared)
+                .find(|(_, id)| arg.get_id() == *id)
+                .map(|(letter, _)| *letter);
             match arg.get_id().as_str() {
-                "bootstrap-server" => arg.short(letter).help(BOOTSTRAP_HELP).long_help(BOOTSTRAP_HELP),
-                "dry-run" => arg.help("Preview the changes without applying them").long_help(None::<&str>),
+                "bootstrap-server" => arg
+                    .short(letter)
+                    .help(BOOTSTRAP_HELP)
+                    .long_help(BOOTSTRAP_HELP),
+                "dry-run" => arg
+                    .help("Preview the changes without applying them")
+                    .long_help(None::<&str>),
                 _ => strip_action_prefix(arg).short(letter),
             }
         });
@@ -136,10 +169,18 @@ impl ShortCommand {
             if long.is_empty() {
                 return format!("\n  ottla {} {short}", self.name());
             }
-            format!("\n  ottla {} {short}\n  {} --bootstrap-server localhost:9092 {long}", self.name(), self.tool.name)
+            format!(
+                "\n  ottla {} {short}\n  {} --bootstrap-server localhost:9092 {long}",
+                self.name(),
+                self.tool.name
+            )
         };
         let has_pairs = self.examples.iter().any(|(_, long)| !long.is_empty());
-        let heading = if has_pairs { "Examples, each followed by the equivalent Kafka command:" } else { "Examples:" };
+        let heading = if has_pairs {
+            "Examples, each followed by the equivalent Kafka command:"
+        } else {
+            "Examples:"
+        };
         heading.to_owned() + &self.examples.iter().map(pair).collect::<String>()
     }
 }
@@ -147,27 +188,61 @@ impl ShortCommand {
 /// Builds the help page that lists a noun's verbs, as in `ottla topics -h`.
 pub(super) fn verbs_overview(shorts: &[&ShortCommand]) -> Command {
     let noun = shorts[0].nouns[0];
-    let verbs: String = shorts.iter().map(|short| format!("\n  {}  {}", short.verbs[0], short.about)).collect();
-    let examples: String =
-        shorts.iter().filter_map(|short| Some(format!("\n  ottla {} {}", short.name(), short.examples.first()?.0))).collect();
+    let verbs: String = shorts
+        .iter()
+        .map(|short| format!("\n  {}  {}", short.verbs[0], short.about))
+        .collect();
+    let examples: String = shorts
+        .iter()
+        .filter_map(|short| {
+            Some(format!(
+                "\n  ottla {} {}",
+                short.name(),
+                short.examples.first()?.0
+            ))
+        })
+        .collect();
     Command::new("verbs")
-        .about(format!("Manage {}. Run 'ottla {noun} COMMAND -h' for help on a command.", noun.replace("acls", "ACLs")))
+        .about(format!(
+            "Manage {}. Run 'ottla {noun} COMMAND -h' for help on a command.",
+            noun.replace("acls", "ACLs")
+        ))
         .override_usage(format!("ottla {noun} COMMAND [OPTIONS]"))
         .after_help(format!("Commands:{verbs}\n\nExamples:{examples}"))
 }
 
-const BOOTSTRAP_HELP: &str =
-    "Brokers to connect to. Defaults to those from --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, or else to localhost:9092";
+const BOOTSTRAP_HELP: &str = "Brokers to connect to. Defaults to those from --command-config, a \
+                              profile or KAFKA_BOOTSTRAP_SERVERS, or else to localhost:9092";
 
 /// Strips a prefix like "With --create: " from a flag's help, because the verb implies it.
 fn strip_action_prefix(arg: Arg) -> Arg {
-    const ACTIONS: [&str; 5] = ["With --alter", "With --create", "With --describe", "With --list", "With --reset-offsets"];
+    const ACTIONS: [&str; 5] = [
+        "With --alter",
+        "With --create",
+        "With --describe",
+        "With --list",
+        "With --reset-offsets",
+    ];
     let shortened = |help: &StyledStr| {
         let text = help.to_string();
-        let Some((_, rest)) = text.split_once(": ").filter(|_| ACTIONS.iter().any(|action| text.starts_with(action))) else { return text };
+        let Some((_, rest)) = text
+            .split_once(": ")
+            .filter(|_| ACTIONS.iter().any(|action| text.starts_with(action)))
+        else {
+            return text;
+        };
         let mut letters = rest.chars();
-        letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
+        letters
+            .next()
+            .map(|first| first.to_ascii_uppercase())
+            .into_iter()
+            .chain(letters)
+            .collect()
     };
-    let (help, long_help) = (arg.get_help().map(shortened).unwrap_or_default(), arg.get_long_help().map(shortened));
-    arg.long_help(long_help.unwrap_or_else(|| help.clone())).help(help)
+    let (help, long_help) = (
+        arg.get_help().map(shortened).unwrap_or_default(),
+        arg.get_long_help().map(shortened),
+    );
+    arg.long_help(long_help.unwrap_or_else(|| help.clone()))
+        .help(help)
 }

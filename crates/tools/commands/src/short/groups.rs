@@ -6,8 +6,16 @@ use ottla_cli::exit::Usage;
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
-const GROUPS: Operand = Operand { names: OperandKind::Group, usage: "GROUP...", help: "The consumer groups" };
-const GROUP: Operand = Operand { names: OperandKind::Group, usage: "GROUP", help: "The consumer group, which must have no members" };
+const GROUPS: Operand = Operand {
+    names: OperandKind::Group,
+    usage: "GROUP...",
+    help: "The consumer groups",
+};
+const GROUP: Operand = Operand {
+    names: OperandKind::Group,
+    usage: "GROUP",
+    help: "The consumer group, which must have no members",
+};
 
 pub(super) const LIST: ShortCommand = ShortCommand {
     nouns: &["groups", "group"],
@@ -29,11 +37,24 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     operands: &[GROUPS],
     tool: &ottla_admin_tools::consumer_groups::TOOL,
     action: Some("describe"),
-    flags: Flags::Only(&["group", "all-groups", "offsets", "members", "verbose", "watch", "status"]),
+    flags: Flags::Only(&[
+        "group",
+        "all-groups",
+        "offsets",
+        "members",
+        "verbose",
+        "watch",
+        "status",
+    ]),
     // Redefine `--state` without a value, so that it does not consume a group name.
-    own_flags: || vec![flag("state", "Show the state of each group").help_heading("List and describe")],
+    own_flags: || {
+        vec![flag("state", "Show the state of each group").help_heading("List and describe")]
+    },
     letters: &[('g', "group"), ('w', "watch"), ('v', "verbose")],
-    examples: &[("readers", "--describe --group readers"), ("readers --state", "--describe --group readers --state")],
+    examples: &[
+        ("readers", "--describe --group readers"),
+        ("readers --state", "--describe --group readers --state"),
+    ],
     translate: |sentence| {
         take_groups(sentence)?;
         sentence.require(&["group", "all-groups"], "GROUP")
@@ -50,8 +71,14 @@ pub(super) const RESET: ShortCommand = ShortCommand {
     own_flags: Vec::new,
     letters: &[('g', "group"), ('t', "topic")],
     examples: &[
-        ("readers --to-earliest", "--reset-offsets --group readers --all-topics --to-earliest"),
-        ("readers -t orders --to-datetime -2h --execute", "--reset-offsets --group readers --topic orders --to-datetime -2h --execute"),
+        (
+            "readers --to-earliest",
+            "--reset-offsets --group readers --all-topics --to-earliest",
+        ),
+        (
+            "readers -t orders --to-datetime -2h --execute",
+            "--reset-offsets --group readers --topic orders --to-datetime -2h --execute",
+        ),
     ],
     translate: |sentence| {
         take_one_group(sentence)?;
@@ -81,10 +108,16 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
 pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
     verbs: &["delete-offsets"],
     about: "Delete a group's offsets for some topics",
-    operands: &[Operand { help: "The consumer group", ..GROUP }],
+    operands: &[Operand {
+        help: "The consumer group",
+        ..GROUP
+    }],
     action: Some("delete-offsets"),
     flags: Flags::Only(&["group", "topic", "dry-run"]),
-    examples: &[("readers -t orders --dry-run", "--delete-offsets --group readers --topic orders --dry-run")],
+    examples: &[(
+        "readers -t orders --dry-run",
+        "--delete-offsets --group readers --topic orders --dry-run",
+    )],
     translate: |sentence| {
         take_one_group(sentence)?;
         sentence.require(&["topic"], "-t TOPIC")
@@ -96,13 +129,30 @@ pub(super) const LAG: ShortCommand = ShortCommand {
     nouns: &["lag"],
     verbs: &[],
     about: "Show or check the lag of consumer groups",
-    operands: &[Operand { usage: "[GROUP]...", help: "The consumer groups [default: all]", ..GROUPS }],
+    operands: &[Operand {
+        usage: "[GROUP]...",
+        help: "The consumer groups [default: all]",
+        ..GROUPS
+    }],
     flags: Flags::Only(&["group", "all-groups", "verbose", "watch", "Check the lag"]),
-    own_flags: || vec![value("topic", "TOPIC", "Show only this topic's groups and lag").help_heading("Groups and topics")],
-    letters: &[('g', "group"), ('t', "topic"), ('w', "watch"), ('v', "verbose")],
+    own_flags: || {
+        vec![
+            value("topic", "TOPIC", "Show only this topic's groups and lag")
+                .help_heading("Groups and topics"),
+        ]
+    },
+    letters: &[
+        ('g', "group"),
+        ('t', "topic"),
+        ('w', "watch"),
+        ('v', "verbose"),
+    ],
     examples: &[
         ("readers", "--describe --group readers"),
-        ("readers --max 1000 --max-age 5m", "--describe --group readers --max 1000 --max-age 5m"),
+        (
+            "readers --max 1000 --max-age 5m",
+            "--describe --group readers --max 1000 --max-age 5m",
+        ),
         ("--watch", "--describe --all-groups --watch"),
     ],
     translate: |sentence| {

@@ -11,23 +11,46 @@ pub(super) const PRODUCE: ShortCommand = ShortCommand {
     nouns: &["produce"],
     verbs: &[],
     about: "Send records to a topic from standard input or files",
-    operands: &[Operand { names: OperandKind::Topic, usage: "TOPIC", help: "Topic to send to" }],
+    operands: &[Operand {
+        names: OperandKind::Topic,
+        usage: "TOPIC",
+        help: "Topic to send to",
+    }],
     tool: &console_producer::TOOL,
     action: None,
     flags: Flags::All,
-    own_flags: || vec![flag("create", "Create a missing topic, if the brokers allow it").help_heading("Records")],
-    letters: &[('t', "topic"), ('k', "key"), ('H', "header"), ('p', "partition"), ('f', "format"), ('z', "compression-codec")],
+    own_flags: || {
+        vec![
+            flag("create", "Create a missing topic, if the brokers allow it")
+                .help_heading("Records"),
+        ]
+    },
+    letters: &[
+        ('t', "topic"),
+        ('k', "key"),
+        ('H', "header"),
+        ('p', "partition"),
+        ('f', "format"),
+        ('z', "compression-codec"),
+    ],
     examples: &[
-        ("orders -k 17 -H source=web", "--topic orders --key 17 --header source:web"),
+        (
+            "orders -k 17 -H source=web",
+            "--topic orders --key 17 --header source:web",
+        ),
         ("orders -f '%k:%s'", "--topic orders --format '%k:%s'"),
-        ("orders --generate users --count 5 --seed 1", "--topic orders --generate users --count 5 --seed 1"),
+        (
+            "orders --generate users --count 5 --seed 1",
+            "--topic orders --generate users --count 5 --seed 1",
+        ),
     ],
     translate: produce,
 };
 
 fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
     // JSON records and templates may name their own topics.
-    let names_topics = sentence.values("input").last() == Some(&"json") || sentence.values("format").iter().any(|it| it.contains("%t"));
+    let names_topics = sentence.values("input").last() == Some(&"json")
+        || sentence.values("format").iter().any(|it| it.contains("%t"));
     if !sentence.has("topic") && (sentence.peek().is_some() || !names_topics) {
         let topic = sentence.operand("TOPIC")?;
         sentence.add("topic", topic);
@@ -37,12 +60,22 @@ fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
         sentence.move_operands_to_flag("file", "FILE")?;
     }
     if sentence.peek().is_some() {
-        return Err(Usage::new("expected one topic; send a file with --file FILE, or a value with: echo VALUE | ottla produce TOPIC"));
+        return Err(Usage::new(
+            "expected one topic; send a file with --file FILE, or a value with: echo VALUE | ottla \
+             produce TOPIC",
+        ));
     }
     // Also accept NAME=VALUE headers, as kcat and rpk do.
     for header in sentence.take("header") {
         let has_equals = header.matches([':', '=']).next() == Some("=");
-        sentence.add("header", if has_equals { header.replacen('=', ":", 1) } else { header });
+        sentence.add(
+            "header",
+            if has_equals {
+                header.replacen('=', ":", 1)
+            } else {
+                header
+            },
+        );
     }
     sentence.check_topics(None)
 }
@@ -51,15 +84,25 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
     nouns: &["consume"],
     verbs: &[],
     about: "Print the existing records of topics",
-    operands: &[Operand { names: OperandKind::Topic, usage: "TOPIC...", help: "Topics to read" }],
+    operands: &[Operand {
+        names: OperandKind::Topic,
+        usage: "TOPIC...",
+        help: "Topics to read",
+    }],
     tool: &console_consumer::TOOL,
     action: None,
     flags: Flags::All,
     own_flags: || {
-        let offset = "Where to start: an offset, 'start', 'end', -10 for the last 10 records, or a range such as 100..200 [default: start]";
+        let offset = "Where to start: an offset, 'start', 'end', -10 for the last 10 records, or a \
+                      range such as 100..200 [default: start]";
         [
             flag("follow", "Wait for new records"),
-            ottla_cli::args::value("offset", "OFFSET", "Offset, start, end, -N, or a range like 100..200").long_help(offset),
+            ottla_cli::args::value(
+                "offset",
+                "OFFSET",
+                "Offset, start, end, -N, or a range like 100..200",
+            )
+            .long_help(offset),
             flag("from-beginning", "The default here").hide(true),
             flag("exit-at-end", "The default here").hide(true),
         ]
@@ -80,8 +123,14 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
         ("orders", "--topic orders --from-beginning --exit-at-end"),
         ("orders --tail 10 -f", "--topic orders --tail 10"),
         ("orders --latest", "--topic orders --latest"),
-        ("orders -p 0 -o 1 -n 5", "--topic orders --partition 0 --offset 1 --max-messages 5 --exit-at-end"),
-        ("orders -g readers", "--topic orders --group readers --from-beginning --exit-at-end"),
+        (
+            "orders -p 0 -o 1 -n 5",
+            "--topic orders --partition 0 --offset 1 --max-messages 5 --exit-at-end",
+        ),
+        (
+            "orders -g readers",
+            "--topic orders --group readers --from-beginning --exit-at-end",
+        ),
     ],
     translate: consume,
 };
@@ -90,23 +139,43 @@ fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
     sentence.move_operands_to_flag("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
     // Detect `-f TEMPLATE`, which is the format flag in kcat and rpk.
-    if sentence.has("follow") && sentence.values("topic").iter().any(|topic| topic.contains('%')) {
-        return Err(Usage::new("-f means --follow here; write a template after --format"));
+    if sentence.has("follow")
+        && sentence
+            .values("topic")
+            .iter()
+            .any(|topic| topic.contains('%'))
+    {
+        return Err(Usage::new(
+            "-f means --follow here; write a template after --format",
+        ));
     }
     sentence.check_topics(Some("ottla consume --include"))?;
     // Reject negative counts: the tool would consume, and a group commit, without limit.
-    if sentence.values("max-messages").iter().any(|count| count.starts_with('-')) {
-        return Err(Usage::new("-n cannot be negative; for the last records use --tail N"));
+    if sentence
+        .values("max-messages")
+        .iter()
+        .any(|count| count.starts_with('-'))
+    {
+        return Err(Usage::new(
+            "-n cannot be negative; for the last records use --tail N",
+        ));
     }
     let follows = !sentence.take("follow").is_empty();
     if follows && sentence.has("exit-at-end") {
-        return Err(Usage::new("--follow and --exit-at-end cannot be used together"));
+        return Err(Usage::new(
+            "--follow and --exit-at-end cannot be used together",
+        ));
     }
     if follows && sentence.has("latest") {
-        return Err(Usage::new("--latest prints the current value of each key and exits; to wait for new records, use -o end --follow"));
+        return Err(Usage::new(
+            "--latest prints the current value of each key and exits; to wait for new records, use \
+             -o end --follow",
+        ));
     }
     if follows && sentence.has("remote") {
-        return Err(Usage::new("--follow needs a broker; --remote reads what the bucket has now"));
+        return Err(Usage::new(
+            "--follow needs a broker; --remote reads what the bucket has now",
+        ));
     }
     // `--to` already sets an end, which may be in the future.
     if !follows && !sentence.has("to") {
@@ -119,9 +188,18 @@ fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
 /// it.
 fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
     // Reuse the alias that the user typed, because the tool rejects mixing the two.
-    let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
-    let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));
-    let other = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other));
+    let properties = if sentence.has("consumer-property") {
+        "consumer-property"
+    } else {
+        "command-property"
+    };
+    let has_reset = sentence
+        .values(properties)
+        .iter()
+        .any(|property| property.starts_with("auto.offset.reset="));
+    let other = ["from-beginning", "from", "tail"]
+        .into_iter()
+        .find(|other| sentence.has(other));
     let mut offsets = sentence.take("offset");
     if offsets.len() > 1 {
         return Err(Usage::new("--offset takes one value"));
@@ -131,7 +209,11 @@ fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
         sentence.add("offset", range);
     }
     let offset = match (offsets.pop(), other) {
-        (Some(_), Some(other)) => return Err(Usage(format!("--offset and --{other} cannot be used together"))),
+        (Some(_), Some(other)) => {
+            return Err(Usage(format!(
+                "--offset and --{other} cannot be used together"
+            )));
+        }
         (Some(offset), None) => offset,
         (None, Some("from" | "tail")) => return Ok(()),
         (None, _) if has_reset => return Ok(()),
@@ -151,7 +233,12 @@ fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
             // Without `--partition`, use a range, which applies to all partitions.
             Ok(first) if !sentence.has("partition") => sentence.add("offset", format!("{first}..")),
             Ok(first) => sentence.add("offset", first.to_string()),
-            Err(_) => return Err(Usage(format!("--offset takes start, end, a number, -N or a range such as 100..200, not '{offset}'"))),
+            Err(_) => {
+                return Err(Usage(format!(
+                    "--offset takes start, end, a number, -N or a range such as 100..200, not \
+                     '{offset}'"
+                )));
+            }
         },
     }
     Ok(())

@@ -17,21 +17,31 @@ impl ShortArgs {
     pub(super) fn new(operands: &[String], flags: &[String]) -> ShortArgs {
         let split = |word: &String| {
             let word = word.trim_start_matches('-');
-            word.split_once('=').map_or((word.to_owned(), None), |(name, value)| (name.to_owned(), Some(value.to_owned())))
+            word.split_once('=')
+                .map_or((word.to_owned(), None), |(name, value)| {
+                    (name.to_owned(), Some(value.to_owned()))
+                })
         };
-        ShortArgs { operands: operands.iter().cloned().collect(), flags: flags.iter().map(split).collect() }
+        ShortArgs {
+            operands: operands.iter().cloned().collect(),
+            flags: flags.iter().map(split).collect(),
+        }
     }
 
     /// Returns the flags as `--name` and `--name=value`, or an error if an operand is left.
     pub(super) fn into_words(self) -> Result<Vec<String>, Usage> {
         self.end("quote values that contain spaces")?;
-        let word = |(name, value): (String, Option<String>)| value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"));
+        let word = |(name, value): (String, Option<String>)| {
+            value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"))
+        };
         Ok(self.flags.into_iter().map(word).collect())
     }
 
     /// Returns an error with this advice if an operand is left.
     pub(super) fn end(&self, advice: &str) -> Result<(), Usage> {
-        let Some(word) = self.operands.front() else { return Ok(()) };
+        let Some(word) = self.operands.front() else {
+            return Ok(());
+        };
         // Redact the argument, which may contain part of a password.
         let word = ottla_cli::secret_text::redact(word);
         Err(Usage(format!("unexpected argument '{word}'; {advice}")))
@@ -44,24 +54,34 @@ impl ShortArgs {
     /// Consumes the next operand. `what` is its placeholder name for errors.
     pub(super) fn operand(&mut self, what: &str) -> Result<String, Usage> {
         match self.operands.pop_front() {
-            Some(word) if word.trim().is_empty() => Err(Usage(format!("{what} is empty; is a variable unset?"))),
+            Some(word) if word.trim().is_empty() => {
+                Err(Usage(format!("{what} is empty; is a variable unset?")))
+            }
             Some(word) => Ok(word),
             None => Err(Usage(format!("{what} is missing"))),
         }
     }
 
     pub(super) fn operands(&mut self, what: &str) -> Result<Vec<String>, Usage> {
-        (0..self.operands.len()).map(|_| self.operand(what)).collect()
+        (0..self.operands.len())
+            .map(|_| self.operand(what))
+            .collect()
     }
 
     pub(super) fn move_operands_to_flag(&mut self, flag: &str, what: &str) -> Result<(), Usage> {
-        self.operands(what)?.into_iter().for_each(|value| self.add(flag, value));
+        self.operands(what)?
+            .into_iter()
+            .for_each(|value| self.add(flag, value));
         Ok(())
     }
 
     /// Reports the operand `what` as missing, unless one of `flags` was given.
     pub(super) fn require(&self, flags: &[&str], what: &str) -> Result<(), Usage> {
-        if self.has_any(flags) { Ok(()) } else { Err(Usage(format!("{what} is missing"))) }
+        if self.has_any(flags) {
+            Ok(())
+        } else {
+            Err(Usage(format!("{what} is missing")))
+        }
     }
 
     pub(super) fn has(&self, flag: &str) -> bool {
@@ -73,12 +93,19 @@ impl ShortArgs {
     }
 
     pub(super) fn values(&self, flag: &str) -> Vec<&str> {
-        self.flags.iter().filter(|(name, _)| name == flag).filter_map(|(_, value)| value.as_deref()).collect()
+        self.flags
+            .iter()
+            .filter(|(name, _)| name == flag)
+            .filter_map(|(_, value)| value.as_deref())
+            .collect()
     }
 
     /// Removes a flag and returns its values. A valueless flag yields an empty string.
     pub(super) fn take(&mut self, flag: &str) -> Vec<String> {
-        self.flags.extract_if(.., |(name, _)| name == flag).map(|(_, value)| value.unwrap_or_default()).collect()
+        self.flags
+            .extract_if(.., |(name, _)| name == flag)
+            .map(|(_, value)| value.unwrap_or_default())
+            .collect()
     }
 
     pub(super) fn add(&mut self, flag: &str, value: impl Into<String>) {
@@ -92,14 +119,29 @@ impl ShortArgs {
 
     /// Rejects invalid topic names. `for_patterns` is the command to suggest for patterns.
     pub(super) fn check_topics(&self, for_patterns: Option<&str>) -> Result<(), Usage> {
-        let Some(topic) = self.values("topic").into_iter().find(|topic| topic_name::validate(topic).is_err()) else { return Ok(()) };
+        let Some(topic) = self
+            .values("topic")
+            .into_iter()
+            .find(|topic| topic_name::validate(topic).is_err())
+        else {
+            return Ok(());
+        };
         let advice = match for_patterns {
-            _ if topic.contains(',') && topic.split(',').all(|part| topic_name::validate(part).is_ok()) => {
+            _ if topic.contains(',')
+                && topic
+                    .split(',')
+                    .all(|part| topic_name::validate(part).is_ok()) =>
+            {
                 "separate names with spaces".to_owned()
             }
-            Some(line) if topic.contains(['*', '+', '?', '|', '[', '\\']) => format!("for a pattern use '{line} REGEX'"),
+            Some(line) if topic.contains(['*', '+', '?', '|', '[', '\\']) => {
+                format!("for a pattern use '{line} REGEX'")
+            }
             _ => "a name has up to 249 letters, digits, '.', '_' and '-'".to_owned(),
         };
-        Err(Usage(format!("'{}' is not a valid topic name; {advice}", ottla_cli::exit::excerpt(topic))))
+        Err(Usage(format!(
+            "'{}' is not a valid topic name; {advice}",
+            ottla_cli::exit::excerpt(topic)
+        )))
     }
 }

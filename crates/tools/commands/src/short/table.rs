@@ -31,5 +31,8 @@ pub(crate) const SHORT_COMMANDS: &[ShortCommand] = &[
 ];
 
 pub(crate) fn find_by_noun(noun: &str) -> Vec<&'static ShortCommand> {
-    SHORT_COMMANDS.iter().filter(|short| short.nouns.contains(&noun)).collect()
+    SHORT_COMMANDS
+        .iter()
+        .filter(|short| short.nouns.contains(&noun))
+        .collect()
 }

@@ -5,29 +5,58 @@ use ottla_wire::common::random::Random;
 use super::*;
 
 fn words(line: &str) -> Vec<String> {
-    line.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect()
+    line.split(' ')
+        .filter(|word| !word.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Translates the arguments after `ottla` to the tool's flags, or `None` for a Kafka-style line.
 fn flags(line: &[String]) -> Result<Option<Vec<String>>, Usage> {
     let (shorts, words) = (find_by_noun(&line[0]), &line[1..]);
-    let CommandStyle::Short(short, has_verb) = form::classify(&shorts, words, false)? else { return Ok(None) };
-    let options = translate(short, &Options::parse(short.command(), words, false)?, has_verb)?;
+    let CommandStyle::Short(short, has_verb) = form::classify(&shorts, words, false)? else {
+        return Ok(None);
+    };
+    let options = translate(
+        short,
+        &Options::parse(short.command(), words, false)?,
+        has_verb,
+    )?;
     Ok(Some(options.given().to_vec()))
 }
 
 fn translate_line(line: &str) -> String {
-    flags(&words(line)).map_or_else(|usage| usage.0, |flags| flags.map_or("Kafka's".to_owned(), |flags| flags.join(" ")))
+    flags(&words(line)).map_or_else(
+        |usage| usage.0,
+        |flags| flags.map_or("Kafka's".to_owned(), |flags| flags.join(" ")),
+    )
 }
 
 #[test]
 fn the_table_names_only_flags_that_exist() {
     for short in SHORT_COMMANDS {
         let command = short.command();
-        let has = |name: &str| command.get_arguments().any(|arg| arg.get_id() == name || arg.get_help_heading() == Some(name));
-        let listed = if let definition::Flags::Only(names) = short.flags { names } else { &[] };
-        let names = listed.iter().copied().chain(short.action).chain(short.letters.iter().map(|(_, name)| *name));
-        assert_eq!(names.filter(|name| !has(name)).collect::<Vec<_>>(), [""; 0], "{}", short.name());
+        let has = |name: &str| {
+            command
+                .get_arguments()
+                .any(|arg| arg.get_id() == name || arg.get_help_heading() == Some(name))
+        };
+        let listed = if let definition::Flags::Only(names) = short.flags {
+            names
+        } else {
+            &[]
+        };
+        let names = listed
+            .iter()
+            .copied()
+            .chain(short.action)
+            .chain(short.letters.iter().map(|(_, name)| *name));
+        assert_eq!(
+            names.filter(|name| !has(name)).collect::<Vec<_>>(),
+            [""; 0],
+            "{}",
+            short.name()
+        );
         command.debug_assert();
     }
 }
@@ -38,25 +67,48 @@ fn short_commands_translate_to_tool_flags() {
         ("topics", "--list"),
         (
             "topic -b create:1 create -p3 a -r=2 -- -b",
-            "--bootstrap-server=create:1 --partitions=3 --replication-factor=2 --topic=a --topic=-b --create",
+            "--bootstrap-server=create:1 --partitions=3 --replication-factor=2 --topic=a \
+             --topic=-b --create",
         ),
         ("topics create 1 2", "--topic=1 --topic=2 --create"),
         ("topics create t --topic 3", "--topic=3 --topic=t --create"),
         ("topics --profile delete ls", "--profile=delete --list"),
-        ("topics rm delete -yq", "--yes --quiet --topic=delete --delete"),
-        ("consume t -fn5 -o -3", "--max-messages=5 --topic=t --tail=3"),
-        ("consume t --from -2h --to now", "--from=-2h --to=now --topic=t"),
-        ("produce t -H a=b:c -H d:e=f", "--topic=t --header=a:b:c --header=d:e=f"),
+        (
+            "topics rm delete -yq",
+            "--yes --quiet --topic=delete --delete",
+        ),
+        (
+            "consume t -fn5 -o -3",
+            "--max-messages=5 --topic=t --tail=3",
+        ),
+        (
+            "consume t --from -2h --to now",
+            "--from=-2h --to=now --topic=t",
+        ),
+        (
+            "produce t -H a=b:c -H d:e=f",
+            "--topic=t --header=a:b:c --header=d:e=f",
+        ),
         ("lag --watch readers", "--watch --group=readers --describe"),
         ("lag -w 5", "--watch=5 --all-groups --describe"),
         ("groups describe g -v", "--verbose --group=g --describe"),
         ("groups -v", "Kafka's"),
-        ("groups describe --state =g", "--state --group==g --describe"),
-        ("configs set users CN=a producer_byte_rate=1", "--user=CN=a --add-config=producer_byte_rate=1 --alter"),
-        ("configs unset --broker 1 a b", "--broker=1 --delete-config=a --delete-config=b --alter"),
+        (
+            "groups describe --state =g",
+            "--state --group==g --describe",
+        ),
+        (
+            "configs set users CN=a producer_byte_rate=1",
+            "--user=CN=a --add-config=producer_byte_rate=1 --alter",
+        ),
+        (
+            "configs unset --broker 1 a b",
+            "--broker=1 --delete-config=a --delete-config=b --alter",
+        ),
         (
             "acls deny * cluster-action cluster --host ::1",
-            "--deny-principal=User:* --operation=clusteraction --deny-host=0:0:0:0:0:0:0:1 --cluster --add",
+            "--deny-principal=User:* --operation=clusteraction --deny-host=0:0:0:0:0:0:0:1 \
+             --cluster --add",
         ),
     ] {
         assert_eq!(translate_line(line), expected, "{line}");
@@ -66,34 +118,81 @@ fn short_commands_translate_to_tool_flags() {
 #[test]
 fn misleading_short_commands_are_rejected() {
     for (line, expected) in [
-        ("configs set client-metrics m metrics=a,interval.ms=1000", "separate configs with spaces; replace the comma"),
-        ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
-        ("topic consume t", "unknown command 'consume'; use 'ottla consume TOPIC'"),
+        (
+            "configs set client-metrics m metrics=a,interval.ms=1000",
+            "separate configs with spaces; replace the comma",
+        ),
+        (
+            "configs set user u SCRAM-SHA-256=password=p,iterations=8192",
+            "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]",
+        ),
+        (
+            "topic consume t",
+            "unknown command 'consume'; use 'ottla consume TOPIC'",
+        ),
         ("topics create t 3", "'3' is ambiguous; use -p 3"),
         ("consume t -g g -n -5", "-n cannot be negative"),
         ("consume t -f %s", "-f means --follow here"),
-        ("topics list t", "unexpected argument 't'; to list only some topics use --topic"),
-        ("groups reset g t --to-earliest", "unexpected argument 't'; name one group, each topic with -t"),
-        ("acls deny bob read topic a,b", "'a,b' is not a valid topic name"),
-        ("acls deny bob read topic *.dlq", "'*.dlq' is not a valid topic name"),
-        ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),
-        ("acls deny alice,bob read topic t", "'alice,bob' would be treated as one username"),
-        ("acls deny bob read topic t --host 10.0.0.0/33", "--host takes one IP address"),
-        ("acls allow bob produce topic t group g", "'produce' does not apply to a group"),
-        ("acls allow CN=a,O=b produce,consume topic * group g", "--allow-principal=User:CN=a,O=b --producer --consumer"),
+        (
+            "topics list t",
+            "unexpected argument 't'; to list only some topics use --topic",
+        ),
+        (
+            "groups reset g t --to-earliest",
+            "unexpected argument 't'; name one group, each topic with -t",
+        ),
+        (
+            "acls deny bob read topic a,b",
+            "'a,b' is not a valid topic name",
+        ),
+        (
+            "acls deny bob read topic *.dlq",
+            "'*.dlq' is not a valid topic name",
+        ),
+        (
+            "acls deny bob read topic * --prefixed",
+            "'*' means all names only without --prefixed",
+        ),
+        (
+            "acls deny alice,bob read topic t",
+            "'alice,bob' would be treated as one username",
+        ),
+        (
+            "acls deny bob read topic t --host 10.0.0.0/33",
+            "--host takes one IP address",
+        ),
+        (
+            "acls allow bob produce topic t group g",
+            "'produce' does not apply to a group",
+        ),
+        (
+            "acls allow CN=a,O=b produce,consume topic * group g",
+            "--allow-principal=User:CN=a,O=b --producer --consumer",
+        ),
     ] {
-        assert!(translate_line(line).starts_with(expected), "{line}: {}", translate_line(line));
+        assert!(
+            translate_line(line).starts_with(expected),
+            "{line}: {}",
+            translate_line(line)
+        );
     }
 }
 
 /// Returns up to five random arguments from `from`.
 fn random_words(random: &mut Random, from: &[&str]) -> Vec<String> {
-    (0..random.below(6)).map(|_| from[random.below(from.len() as u64) as usize].to_owned()).collect()
+    (0..random.below(6))
+        .map(|_| from[random.below(from.len() as u64) as usize].to_owned())
+        .collect()
 }
 
 #[test]
 fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
-    let strays: Vec<&str> = SHORT_COMMANDS.iter().flat_map(|short| short.verbs).copied().chain(["topic", "orders", "", "-"]).collect();
+    let strays: Vec<&str> = SHORT_COMMANDS
+        .iter()
+        .flat_map(|short| short.verbs)
+        .copied()
+        .chain(["topic", "orders", "", "-"])
+        .collect();
     let mut random = Random::new(1);
     for line in [
         "topics --list",
@@ -118,13 +217,20 @@ fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
 
 #[test]
 fn random_arguments_give_the_verbs_action_or_an_error() {
-    let odd = ["-", "--", "", "-p", "-é", "-fé", "-=", "--topic", "--watch", "-o", "-1", "topic", "cluster", "a", "a=b,c", "*", "=", "-y"];
+    let odd = [
+        "-", "--", "", "-p", "-é", "-fé", "-=", "--topic", "--watch", "-o", "-1", "topic",
+        "cluster", "a", "a=b,c", "*", "=", "-y",
+    ];
     let mut random = Random::new(2);
     for short in SHORT_COMMANDS {
         for _ in 0..30 {
             let typed = [words(&short.name()), random_words(&mut random, &odd)].concat();
             if let (Ok(flags), Some(action)) = (flags(&typed), short.action) {
-                assert_eq!(flags.and_then(|flags| flags.last().cloned()), Some(format!("--{action}")), "{typed:?}");
+                assert_eq!(
+                    flags.and_then(|flags| flags.last().cloned()),
+                    Some(format!("--{action}")),
+                    "{typed:?}"
+                );
             }
         }
     }

@@ -5,7 +5,11 @@ use ottla_cli::exit::Usage;
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
-const TOPICS: Operand = Operand { names: OperandKind::Topic, usage: "TOPIC...", help: "Topic names" };
+const TOPICS: Operand = Operand {
+    names: OperandKind::Topic,
+    usage: "TOPIC...",
+    help: "Topic names",
+};
 
 pub(super) const LIST: ShortCommand = ShortCommand {
     nouns: &["topics", "topic"],
@@ -15,7 +19,13 @@ pub(super) const LIST: ShortCommand = ShortCommand {
     tool: &ottla_admin_tools::topics::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["topic", "exclude-internal"]),
-    own_flags: || vec![ottla_cli::args::value("topic", "REGEX", "Filter by full name; can be repeated")],
+    own_flags: || {
+        vec![ottla_cli::args::value(
+            "topic",
+            "REGEX",
+            "Filter by full name; can be repeated",
+        )]
+    },
     letters: &[],
     examples: &[("--exclude-internal", "--list --exclude-internal")],
     translate: |sentence| sentence.end("to list only some topics use --topic REGEX"),
@@ -24,11 +34,27 @@ pub(super) const LIST: ShortCommand = ShortCommand {
 pub(super) const CREATE: ShortCommand = ShortCommand {
     verbs: &["create"],
     about: "Create topics",
-    operands: &[Operand { names: OperandKind::NewTopic, usage: "TOPIC...", help: "Names of the topics to create" }],
+    operands: &[Operand {
+        names: OperandKind::NewTopic,
+        usage: "TOPIC...",
+        help: "Names of the topics to create",
+    }],
     action: Some("create"),
-    flags: Flags::Only(&["topic", "if-not-exists", "partitions", "replication-factor", "replica-assignment", "config", "dry-run"]),
+    flags: Flags::Only(&[
+        "topic",
+        "if-not-exists",
+        "partitions",
+        "replication-factor",
+        "replica-assignment",
+        "config",
+        "dry-run",
+    ]),
     own_flags: topic_flag,
-    letters: &[('p', "partitions"), ('r', "replication-factor"), ('c', "config")],
+    letters: &[
+        ('p', "partitions"),
+        ('r', "replication-factor"),
+        ('c', "config"),
+    ],
     examples: &[(
         "orders -p 3 -r 1 -c retention.ms=7d",
         "--create --topic orders --partitions 3 --replication-factor 1 --config retention.ms=7d",
@@ -40,11 +66,27 @@ pub(super) const CREATE: ShortCommand = ShortCommand {
 pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     verbs: &["describe", "show", "get"],
     about: "Show partitions, configs, offsets and consumer groups",
-    operands: &[Operand { usage: "[TOPIC]...", help: "Topic names [default: all]", ..TOPICS }],
+    operands: &[Operand {
+        usage: "[TOPIC]...",
+        help: "Topic names [default: all]",
+        ..TOPICS
+    }],
     action: Some("describe"),
-    flags: Flags::Only(&["topic", "topic-id", "exclude-internal", "if-exists", "Describe"]),
+    flags: Flags::Only(&[
+        "topic",
+        "topic-id",
+        "exclude-internal",
+        "if-exists",
+        "Describe",
+    ]),
     own_flags: topic_flag,
-    examples: &[("orders", "--describe --topic orders"), ("--under-replicated-partitions", "--describe --under-replicated-partitions")],
+    examples: &[
+        ("orders", "--describe --topic orders"),
+        (
+            "--under-replicated-partitions",
+            "--describe --under-replicated-partitions",
+        ),
+    ],
     translate: |sentence| {
         sentence.move_operands_to_flag("topic", "TOPIC")?;
         sentence.check_topics(Some("ottla topics --describe --topic"))
@@ -57,9 +99,20 @@ pub(super) const ALTER: ShortCommand = ShortCommand {
     about: "Add partitions or change topic configs",
     operands: &[TOPICS],
     action: Some("alter"),
-    flags: Flags::Only(&["topic", "if-exists", "partitions", "replica-assignment", "config", "delete-config", "dry-run"]),
+    flags: Flags::Only(&[
+        "topic",
+        "if-exists",
+        "partitions",
+        "replica-assignment",
+        "config",
+        "delete-config",
+        "dry-run",
+    ]),
     letters: &[('p', "partitions"), ('c', "config")],
-    examples: &[("orders -p 6 -c retention.ms=1d", "--alter --topic orders --partitions 6 --config retention.ms=1d")],
+    examples: &[(
+        "orders -p 6 -c retention.ms=1d",
+        "--alter --topic orders --partitions 6 --config retention.ms=1d",
+    )],
     translate: |sentence| take_topics(sentence, Some("ottla topics --alter --topic")),
     ..CREATE
 };
@@ -82,7 +135,10 @@ pub(super) const PURGE: ShortCommand = ShortCommand {
     action: Some("all"),
     flags: Flags::Only(&["topic", "partitions", "dry-run"]),
     letters: &[('p', "partitions")],
-    examples: &[("orders --dry-run", "--topic orders --all --dry-run"), ("orders --yes", "--topic orders --all --yes")],
+    examples: &[
+        ("orders --dry-run", "--topic orders --all --dry-run"),
+        ("orders --yes", "--topic orders --all --yes"),
+    ],
     translate: |sentence| take_topics(sentence, None),
     ..DELETE
 };
@@ -90,7 +146,11 @@ pub(super) const PURGE: ShortCommand = ShortCommand {
 pub(super) const EXPORT: ShortCommand = ShortCommand {
     verbs: &["export"],
     about: "Print topic definitions as YAML or JSON",
-    operands: &[Operand { usage: "[TOPIC]...", help: "Topic names [default: all but internal topics]", ..TOPICS }],
+    operands: &[Operand {
+        usage: "[TOPIC]...",
+        help: "Topic names [default: all but internal topics]",
+        ..TOPICS
+    }],
     tool: &ottla_admin_tools::topics::declarative::export::TOOL,
     action: None,
     flags: Flags::All,
@@ -106,10 +166,18 @@ pub(super) const EXPORT: ShortCommand = ShortCommand {
 pub(super) const APPLY: ShortCommand = ShortCommand {
     verbs: &["apply"],
     about: "Create and update topics from a YAML or JSON file",
-    operands: &[Operand { names: OperandKind::File, usage: "FILE", help: "Topics file, or - for standard input" }],
+    operands: &[Operand {
+        names: OperandKind::File,
+        usage: "FILE",
+        help: "Topics file, or - for standard input",
+    }],
     tool: &ottla_admin_tools::topics::declarative::apply::TOOL,
     letters: &[('f', "file")],
-    examples: &[("topics.yaml", ""), ("topics.yaml --execute", ""), ("topics.yaml --check", "")],
+    examples: &[
+        ("topics.yaml", ""),
+        ("topics.yaml --execute", ""),
+        ("topics.yaml --check", ""),
+    ],
     translate: |sentence| {
         if !sentence.has("file") {
             let file = sentence.operand("FILE")?;
@@ -122,7 +190,11 @@ pub(super) const APPLY: ShortCommand = ShortCommand {
 
 /// Replaces the tool's `--topic`, whose help mentions patterns.
 fn topic_flag() -> Vec<clap::Arg> {
-    vec![ottla_cli::args::value("topic", "TOPIC", "Topic name, instead of the TOPIC argument")]
+    vec![ottla_cli::args::value(
+        "topic",
+        "TOPIC",
+        "Topic name, instead of the TOPIC argument",
+    )]
 }
 
 /// Consumes the topic names. A number next to a name is probably a misplaced partition count.
@@ -131,9 +203,14 @@ fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());
     let has_name = sentence.has("topic") || topics.iter().any(|topic| !is_number(topic));
     if let Some(number) = topics.iter().find(|topic| has_name && is_number(topic)) {
-        return Err(Usage(format!("'{number}' is ambiguous; use -p {number} for partitions, or --topic {number} for a topic name")));
+        return Err(Usage(format!(
+            "'{number}' is ambiguous; use -p {number} for partitions, or --topic {number} for a \
+             topic name"
+        )));
     }
-    topics.into_iter().for_each(|topic| sentence.add("topic", topic));
+    topics
+        .into_iter()
+        .for_each(|topic| sentence.add("topic", topic));
     take_topics(sentence, None)
 }
 

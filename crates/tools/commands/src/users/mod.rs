@@ -17,7 +17,9 @@ use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::{connect, secret};
 use ottla_client::Admin;
-use ottla_client::admin::{AclBinding, AclBindingFilter, UserScramCredentialAlteration as Alteration};
+use ottla_client::admin::{
+    AclBinding, AclBindingFilter, UserScramCredentialAlteration as Alteration,
+};
 use ottla_security::internal::{PASSWORD_COMMAND, random_password, user_and_password};
 use ottla_wire::common::escape::{escaped, shell_word};
 use ottla_wire::common::scram::Mechanism;
@@ -29,45 +31,97 @@ type Credentials = Vec<(Mechanism, i32)>;
 
 pub(super) fn command() -> Command {
     let command = args::command("users", "Add and remove users, and change passwords").args([
-        Arg::new("action").value_name("ACTION").value_parser(["list", "add", "password", "remove"]).help("Action to run [default: list]"),
+        Arg::new("action")
+            .value_name("ACTION")
+            .value_parser(["list", "add", "password", "remove"])
+            .help("Action to run [default: list]"),
         Arg::new("user").value_name("USER").help("Username"),
-        file("file", "Write the user's client properties to this file [default: standard output]"),
-        file("password-file", "Read the new password from a file [default: generate one]"),
+        file(
+            "file",
+            "Write the user's client properties to this file [default: standard output]",
+        ),
+        file(
+            "password-file",
+            "Read the new password from a file [default: generate one]",
+        ),
         flag("acls", "Remove the user's ACLs too"),
     ]);
-    args::with_general_args(command.args(args::connection_args()).arg(args::wait_limit("Request timeout").help_heading("Connection")))
+    args::with_general_args(
+        command
+            .args(args::connection_args())
+            .arg(args::wait_limit("Request timeout").help_heading("Connection")),
+    )
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
+        return Ok(Exit::SUCCESS);
+    };
     let (action, user) = parse_action(&options)?;
     session.set_wait_limit(options.wait_limit()?);
-    connect::with_admin(session, &options, "describeUserScramCredentials", async |session, admin| {
-        let mut users: BTreeMap<String, Credentials> = BTreeMap::new();
-        for (name, infos) in admin.describe_user_scram_credentials(&[]).await? {
-            users.insert(name, infos?.iter().filter_map(|info| Some((info.mechanism?, info.iterations))).collect());
-        }
-        let default = [(Mechanism::ScramSha512, Mechanism::ScramSha512.min_iterations())];
-        match (action, users.get(user)) {
-            ("list", _) => list(session, &users)?,
-            ("add", Some(_)) => {
-                bail!(Failure::new(format!("user '{user}' already exists")).advise("'ottla users password' sets a new password"))
+    connect::with_admin(
+        session,
+        &options,
+        "describeUserScramCredentials",
+        async |session, admin| {
+            let mut users: BTreeMap<String, Credentials> = BTreeMap::new();
+            for (name, infos) in admin.describe_user_scram_credentials(&[]).await? {
+                users.insert(
+                    name,
+                    infos?
+                        .iter()
+                        .filter_map(|info| Some((info.mechanism?, info.iterations)))
+                        .collect(),
+                );
             }
-            ("add", None) => {
-                set_password(session, &options, admin, user, &default).await?;
-                CommittedChanges { new_user: Some(user.to_owned()), ..Default::default() }.wait_for_brokers(session, admin).await;
-            }
-            ("remove", credentials) => remove(session, &options, admin, user, credentials.map_or(&[], Vec::as_slice)).await?,
-            (_, None) => bail!(unknown_user(user)),
-            (_, Some(credentials)) => {
-                if session.confirm(&format!("Replace the password of '{user}'? Clients with the old one can no longer log in."), false)? {
-                    set_password(session, &options, admin, user, credentials).await?;
+            let default = [(
+                Mechanism::ScramSha512,
+                Mechanism::ScramSha512.min_iterations(),
+            )];
+            match (action, users.get(user)) {
+                ("list", _) => list(session, &users)?,
+                ("add", Some(_)) => {
+                    bail!(
+                        Failure::new(format!("user '{user}' already exists"))
+                            .advise("'ottla users password' sets a new password")
+                    )
+                }
+                ("add", None) => {
+                    set_password(session, &options, admin, user, &default).await?;
+                    CommittedChanges {
+                        new_user: Some(user.to_owned()),
+                        ..Default::default()
+                    }
+                    .wait_for_brokers(session, admin)
+                    .await;
+                }
+                ("remove", credentials) => {
+                    remove(
+                        session,
+                        &options,
+                        admin,
+                        user,
+                        credentials.map_or(&[], Vec::as_slice),
+                    )
+                    .await?
+                }
+                (_, None) => bail!(unknown_user(user)),
+                (_, Some(credentials)) => {
+                    if session.confirm(
+                        &format!(
+                            "Replace the password of '{user}'? Clients with the old one can no \
+                             longer log in."
+                        ),
+                        false,
+                    )? {
+                        set_password(session, &options, admin, user, credentials).await?;
+                    }
                 }
             }
-        }
-        Ok(Exit::SUCCESS)
-    })
+            Ok(Exit::SUCCESS)
+        },
+    )
 }
 
 /// Returns the action and the user, which is empty for `list`.
@@ -75,21 +129,36 @@ fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
     let words: Vec<&str> = options.stray().iter().map(String::as_str).collect();
     let (action, user, flags): (_, _, &[&str]) = match words[..] {
         [] | ["list"] => ("list", "", &[]),
-        ["list", extra, ..] | [_, _, extra, ..] => return Err(Usage(format!("unexpected argument '{extra}'"))),
+        ["list", extra, ..] | [_, _, extra, ..] => {
+            return Err(Usage(format!("unexpected argument '{extra}'")));
+        }
         [action @ ("add" | "password" | "remove")] | [action, ""] => {
             return Err(Usage(format!("USER is missing: ottla users {action} USER")));
         }
         // HTTP Basic authentication ends a name at the first colon, and ACLs treat `*` as everyone.
         ["add", user]
-            if user.contains([':', '*', ',']) || user.contains(char::is_control) || user.trim() != user || user == "ANONYMOUS" =>
+            if user.contains([':', '*', ','])
+                || user.contains(char::is_control)
+                || user.trim() != user
+                || user == "ANONYMOUS" =>
         {
-            return Err(Usage(format!("'{}' is not a valid username; use one such as alice", user.escape_debug())));
+            return Err(Usage(format!(
+                "'{}' is not a valid username; use one such as alice",
+                user.escape_debug()
+            )));
         }
         [action @ ("add" | "password"), user] => (action, user, &["file", "password-file"]),
         ["remove", user] => ("remove", user, &["acls"]),
-        [other, ..] => return Err(Usage(format!("unknown action '{other}'; expected list, add, password or remove"))),
+        [other, ..] => {
+            return Err(Usage(format!(
+                "unknown action '{other}'; expected list, add, password or remove"
+            )));
+        }
     };
-    match ["file", "password-file", "acls"].into_iter().find(|flag| options.has(flag) && !flags.contains(flag)) {
+    match ["file", "password-file", "acls"]
+        .into_iter()
+        .find(|flag| options.has(flag) && !flags.contains(flag))
+    {
         Some(flag) => Err(Usage(format!("{action} does not take --{flag}"))),
         None => Ok((action, user)),
     }
@@ -100,10 +169,24 @@ fn unknown_user(user: &str) -> Failure {
 }
 
 fn list(session: &mut Session, users: &BTreeMap<String, Credentials>) -> anyhow::Result<()> {
-    let rows = users.iter().map(|(name, all)| (name, all.iter().map(|(mechanism, _)| mechanism.name()).collect::<Vec<_>>()));
+    let rows = users.iter().map(|(name, all)| {
+        (
+            name,
+            all.iter()
+                .map(|(mechanism, _)| mechanism.name())
+                .collect::<Vec<_>>(),
+        )
+    });
     match session.format() {
-        Format::Json => print_json(session, &rows.map(|(name, all)| json!({"name": name, "mechanisms": all})).collect::<Value>()),
-        Format::Plain => Ok(users.keys().try_for_each(|name| writeln!(session.out, "{}", escaped(name, &[])))?),
+        Format::Json => print_json(
+            session,
+            &rows
+                .map(|(name, all)| json!({"name": name, "mechanisms": all}))
+                .collect::<Value>(),
+        ),
+        Format::Plain => Ok(users
+            .keys()
+            .try_for_each(|name| writeln!(session.out, "{}", escaped(name, &[])))?),
         Format::Table => {
             let mut table = Table::new([text("USER"), text("MECHANISMS")]);
             for (name, mechanisms) in rows {
@@ -114,16 +197,28 @@ fn list(session: &mut Session, users: &BTreeMap<String, Credentials>) -> anyhow:
     }
 }
 
-async fn alter(session: &mut Session, admin: &Admin, user: &str, alterations: Vec<Alteration>) -> anyhow::Result<()> {
+async fn alter(
+    session: &mut Session,
+    admin: &Admin,
+    user: &str,
+    alterations: Vec<Alteration>,
+) -> anyhow::Result<()> {
     let has_single_store = admin.has_single_user_store().await?;
     // Other brokers accept only one change per user in a request.
     for chunk in alterations.chunks(if has_single_store { usize::MAX } else { 1 }) {
-        for result in admin.alter_user_scram_credentials(&[(user.to_owned(), chunk.to_vec())].into()).await.into_values() {
+        for result in admin
+            .alter_user_scram_credentials(&[(user.to_owned(), chunk.to_vec())].into())
+            .await
+            .into_values()
+        {
             result?;
         }
     }
     if !has_single_store && !session.quiet() {
-        session.warn("this applies only to SCRAM logins, because the cluster does not use the single user store of --secure");
+        session.warn(
+            "this applies only to SCRAM logins, because the cluster does not use the single user \
+             store of --secure",
+        );
     }
     Ok(())
 }
@@ -135,30 +230,69 @@ async fn set_password(
     user: &str,
     credentials: &[(Mechanism, i32)],
 ) -> anyhow::Result<()> {
-    let password = options.value("password-file")?.map_or_else(|| random_password().map_err(anyhow::Error::msg), secret::from_file)?;
-    let (mechanism, _) = credentials.last().context("the user has only unknown SCRAM mechanisms")?;
+    let password = options.value("password-file")?.map_or_else(
+        || random_password().map_err(anyhow::Error::msg),
+        secret::from_file,
+    )?;
+    let (mechanism, _) = credentials
+        .last()
+        .context("the user has only unknown SCRAM mechanisms")?;
     let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
     let (path, content) = (options.value("file")?, client_file::to_text(&properties));
     // Write the file first, so that a wrong path cannot lose a generated password.
-    let staged =
-        path.map(|path| stage_file(session, Path::new(path), &content).with_context(|| format!("cannot write {path}"))).transpose()?;
-    let upsertion =
-        |&(mechanism, iterations): &(Mechanism, i32)| Alteration::Upsertion { mechanism, iterations, password: password.clone() };
-    alter(session, admin, user, credentials.iter().map(upsertion).collect()).await?;
+    let staged = path
+        .map(|path| {
+            stage_file(session, Path::new(path), &content)
+                .with_context(|| format!("cannot write {path}"))
+        })
+        .transpose()?;
+    let upsertion = |&(mechanism, iterations): &(Mechanism, i32)| Alteration::Upsertion {
+        mechanism,
+        iterations,
+        password: password.clone(),
+    };
+    alter(
+        session,
+        admin,
+        user,
+        credentials.iter().map(upsertion).collect(),
+    )
+    .await?;
     if let Some((path, staged)) = path.zip(staged) {
         let (_, kept) = staged.keep()?;
-        std::fs::rename(&kept, path).with_context(|| format!("cannot write {path}, so the new password is in {}", kept.display()))?;
+        std::fs::rename(&kept, path).with_context(|| {
+            format!(
+                "cannot write {path}, so the new password is in {}",
+                kept.display()
+            )
+        })?;
     }
     // Check this last, because the new file may have replaced the caller's.
-    if own_login(session, options).await.is_some_and(|(name, own)| name == user && own != password) {
-        session.warn("your own profile or client file still has the old password; switch to the new properties");
+    if own_login(session, options)
+        .await
+        .is_some_and(|(name, own)| name == user && own != password)
+    {
+        session.warn(
+            "your own profile or client file still has the old password; switch to the new \
+             properties",
+        );
     }
     match (session.format(), path) {
         (Format::Json, Some(path)) => print_json(session, &json!({"name": user, "file": path}))?,
-        (Format::Json, None) => print_json(session, &json!({"name": user, "password": password, "properties": properties}))?,
+        (Format::Json, None) => print_json(
+            session,
+            &json!({"name": user, "password": password, "properties": properties}),
+        )?,
         (_, Some(path)) => {
-            writeln!(session.out, "The password of {user} is in {path}. With that file, {user} runs:")?;
-            writeln!(session.out, "  ottla profile create team --command-config {} --use", shell_word(path))?;
+            writeln!(
+                session.out,
+                "The password of {user} is in {path}. With that file, {user} runs:"
+            )?;
+            writeln!(
+                session.out,
+                "  ottla profile create team --command-config {} --use",
+                shell_word(path)
+            )?;
         }
         (_, None) => write!(session.out, "{content}")?,
     }
@@ -170,7 +304,9 @@ async fn own_login(session: &mut Session, options: &Options) -> Option<(String, 
     let mut properties = connect::resolve_profile(session, options).ok()?.properties;
     // A password command may prompt, so do not run it again.
     properties.remove(PASSWORD_COMMAND);
-    user_and_password(properties.into_iter().collect()).await.ok()?
+    user_and_password(properties.into_iter().collect())
+        .await
+        .ok()?
 }
 
 /// Writes `content` to an owner-only temporary file next to `path`.
@@ -182,7 +318,10 @@ fn stage_file(session: &mut Session, path: &Path, content: &str) -> anyhow::Resu
         if std::fs::read(path)?.starts_with(b"# `ottla certificates`") {
             bail!("the node overwrites it at each start; choose another file");
         }
-        if !session.confirm(&format!("Replace {}?", path.display()), true).context("it exists")? {
+        if !session
+            .confirm(&format!("Replace {}?", path.display()), true)
+            .context("it exists")?
+        {
             bail!("it exists");
         }
     }
@@ -203,7 +342,11 @@ async fn remove(
         acls => acls?,
     };
     acls.retain(|acl| acl.entry.principal.strip_prefix("User:") == Some(user));
-    let removed = if options.has("acls") { std::mem::take(&mut acls) } else { Vec::new() };
+    let removed = if options.has("acls") {
+        std::mem::take(&mut acls)
+    } else {
+        Vec::new()
+    };
     if credentials.is_empty() && removed.is_empty() {
         bail!(unknown_user(user));
     }
@@ -211,7 +354,16 @@ async fn remove(
     if !session.confirm(&format!("Remove {what}?"), false)? {
         return Ok(());
     }
-    alter(session, admin, user, credentials.iter().map(|&(mechanism, _)| Alteration::Deletion { mechanism }).collect()).await?;
+    alter(
+        session,
+        admin,
+        user,
+        credentials
+            .iter()
+            .map(|&(mechanism, _)| Alteration::Deletion { mechanism })
+            .collect(),
+    )
+    .await?;
     let exact = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
         name: Some(pattern.name),
@@ -223,10 +375,16 @@ async fn remove(
         result?;
     }
     if !acls.is_empty() {
-        session.warn("the user's ACLs still apply to open connections and client certificates; to remove them, repeat this with --acls");
+        session.warn(
+            "the user's ACLs still apply to open connections and client certificates; to remove \
+             them, repeat this with --acls",
+        );
     }
     match session.format() {
-        Format::Json => print_json(session, &json!({"name": user, "removedAcls": filters.len()})),
+        Format::Json => print_json(
+            session,
+            &json!({"name": user, "removedAcls": filters.len()}),
+        ),
         _ => Ok(writeln!(session.out, "Removed {what}.")?),
     }
 }

@@ -43,31 +43,76 @@ impl<'a> AssignmentWatcher<'a> {
     pub(super) fn new(consumer: &'a Consumer, group: &'a str) -> AssignmentWatcher<'a> {
         let has_assignment = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&has_assignment);
-        consumer.set_rebalance_listener(Box::new(move |event| flag.store(matches!(event, RebalanceEvent::Assigned(_)), Ordering::SeqCst)));
-        AssignmentWatcher { consumer, group, has_assignment, next_describe: Instant::now(), stable_since: None }
+        consumer.set_rebalance_listener(Box::new(move |event| {
+            flag.store(
+                matches!(event, RebalanceEvent::Assigned(_)),
+                Ordering::SeqCst,
+            )
+        }));
+        AssignmentWatcher {
+            consumer,
+            group,
+            has_assignment,
+            next_describe: Instant::now(),
+            stable_since: None,
+        }
     }
 
     /// Returns whether the member has received an assignment that has none of these partitions.
     pub(super) fn excludes(&self, partitions: &BTreeSet<TopicPartition>) -> bool {
-        self.has_assignment.load(Ordering::SeqCst) && !self.consumer.assignment().iter().any(|partition| partitions.contains(partition))
+        self.has_assignment.load(Ordering::SeqCst)
+            && !self
+                .consumer
+                .assignment()
+                .iter()
+                .any(|partition| partitions.contains(partition))
     }
 
     /// Describes the group. Returns `None` during a rebalance, or if it was just described.
     pub(super) async fn stable_group(&mut self) -> Result<Option<StableGroup>, ClientError> {
-        let is_due = self.has_assignment.load(Ordering::SeqCst) && Instant::now() >= self.next_describe;
-        let Some((member_id, generation)) = self.consumer.group_member().filter(|_| is_due) else { return Ok(None) };
+        let is_due =
+            self.has_assignment.load(Ordering::SeqCst) && Instant::now() >= self.next_describe;
+        let Some((member_id, generation)) = self.consumer.group_member().filter(|_| is_due) else {
+            return Ok(None);
+        };
         let admin = Admin::new(self.consumer.cluster().clone());
-        let described = admin.describe_consumer_groups(&[self.group.to_owned()]).await.remove(self.group);
+        let described = admin
+            .describe_consumer_groups(&[self.group.to_owned()])
+            .await
+            .remove(self.group);
         self.next_describe = Instant::now() + DESCRIBE_INTERVAL;
 
-        let Some(mut group) = described.transpose()?.filter(|group| group.state == GroupState::Stable) else { return Ok(None) };
-        let Some(index) = group.members.iter().position(|member| member.member_id == member_id) else { return Ok(None) };
+        let Some(mut group) = described
+            .transpose()?
+            .filter(|group| group.state == GroupState::Stable)
+        else {
+            return Ok(None);
+        };
+        let Some(index) = group
+            .members
+            .iter()
+            .position(|member| member.member_id == member_id)
+        else {
+            return Ok(None);
+        };
         let members = group.members.len();
         let own = group.members.swap_remove(index).assignment;
-        let of_others = group.members.into_iter().flat_map(|member| member.assignment).collect_set();
+        let of_others = group
+            .members
+            .into_iter()
+            .flat_map(|member| member.assignment)
+            .collect_set();
 
-        self.stable_since.take_if(|(stable_generation, _)| *stable_generation != generation);
-        let (_, since) = self.stable_since.get_or_insert((generation, Instant::now()));
-        Ok(Some(StableGroup { members, own, of_others, age: since.elapsed() }))
+        self.stable_since
+            .take_if(|(stable_generation, _)| *stable_generation != generation);
+        let (_, since) = self
+            .stable_since
+            .get_or_insert((generation, Instant::now()));
+        Ok(Some(StableGroup {
+            members,
+            own,
+            of_others,
+            age: since.elapsed(),
+        }))
     }
 }

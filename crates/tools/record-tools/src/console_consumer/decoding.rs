@@ -72,7 +72,9 @@ impl RecordDecoder {
         self.unknown_fields = 0;
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             self.shown[at] = DataFormat::Bytes;
-            let (Some(decoder), Some(bytes)) = (&self.decoders[at], bytes) else { continue };
+            let (Some(decoder), Some(bytes)) = (&self.decoders[at], bytes) else {
+                continue;
+            };
             self.texts[at].clear();
             let part = PARTS[at].name();
             match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[at]) {
@@ -85,9 +87,14 @@ impl RecordDecoder {
                 }
                 Ok(Decoded::Miss) => return false,
                 Ok(Decoded::NoSchema) if self.tolerance == ErrorPolicy::Mixed => {}
-                Ok(Decoded::NoSchema) => self.problem = Some(format!("its {part} has no schema id")),
+                Ok(Decoded::NoSchema) => {
+                    self.problem = Some(format!("its {part} has no schema id"))
+                }
                 // A small serialized long looks like schema id 0, which registries never assign.
-                Err(error) if self.tolerance == ErrorPolicy::Mixed && error.is_not_found() && bytes.starts_with(&[0; 5]) => {}
+                Err(error)
+                    if self.tolerance == ErrorPolicy::Mixed
+                        && error.is_not_found()
+                        && bytes.starts_with(&[0; 5]) => {}
                 Err(error) => self.problem = Some(format!("its {part} cannot be decoded: {error}")),
             }
         }
@@ -98,14 +105,26 @@ impl RecordDecoder {
     /// a schema registry. Cancel safe.
     pub async fn fetch(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
         for (decoder, bytes) in self.decoders.iter_mut().zip([record.key, record.value]) {
-            let (Some(decoder), Some(bytes)) = (decoder, bytes) else { continue };
-            let Some(id) = decoder.missing(record.topic, record.headers, bytes) else { continue };
+            let (Some(decoder), Some(bytes)) = (decoder, bytes) else {
+                continue;
+            };
+            let Some(id) = decoder.missing(record.topic, record.headers, bytes) else {
+                continue;
+            };
             decoder.fetch(record.topic, id).await;
             if let Err(error) = decoder.decode(record.topic, record.headers, bytes, &mut Vec::new())
                 && is_registry_failure(&error, id)
             {
-                let PrintableRecord { topic, partition, offset, .. } = record;
-                let text = format!("stopped before offset {offset} of {topic}-{partition}: {error}; --decode never prints the bytes");
+                let PrintableRecord {
+                    topic,
+                    partition,
+                    offset,
+                    ..
+                } = record;
+                let text = format!(
+                    "stopped before offset {offset} of {topic}-{partition}: {error}; --decode \
+                     never prints the bytes"
+                );
                 return Err(FormatError::new(text).into());
             }
         }
@@ -115,12 +134,25 @@ impl RecordDecoder {
     /// Checks that the registry is usable. A share consumer calls this before acquiring records,
     /// because releasing a record uses up a delivery attempt.
     pub(crate) async fn check_registry(&self, topic: &str) -> anyhow::Result<()> {
-        let Some(registry) = self.decoders.iter().flatten().find_map(Decoder::required_registry) else { return Ok(()) };
+        let Some(registry) = self
+            .decoders
+            .iter()
+            .flatten()
+            .find_map(Decoder::required_registry)
+        else {
+            return Ok(());
+        };
         // Id 0 is never assigned, so a working registry responds with "not found".
         let id = SchemaId::Id(0);
         match registry.schema(id, Some(&format!("{topic}-value"))).await {
-            Err(error) if is_registry_failure(&error, id) && !matches!(error, SerdesError::Registry { status: 403, .. }) => {
-                Err(FormatError::new(format!("stopped before the first record: {error}; --decode never prints the bytes")).into())
+            Err(error)
+                if is_registry_failure(&error, id)
+                    && !matches!(error, SerdesError::Registry { status: 403, .. }) =>
+            {
+                Err(FormatError::new(format!(
+                    "stopped before the first record: {error}; --decode never prints the bytes"
+                ))
+                .into())
             }
             _ => Ok(()),
         }
@@ -137,7 +169,10 @@ impl RecordDecoder {
     }
 
     pub(crate) fn notices(&self) -> impl Iterator<Item = Notice> {
-        self.decoders.iter().flatten().flat_map(|decoder| decoder.notices().take())
+        self.decoders
+            .iter()
+            .flatten()
+            .flat_map(|decoder| decoder.notices().take())
     }
 
     pub async fn fetch_and_decode(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
@@ -153,7 +188,9 @@ impl RecordDecoder {
         filter: &Filter,
         record: &PrintableRecord<'_>,
     ) -> anyhow::Result<bool> {
-        let Some(decoding) = decoding.filter(|_| filter.reads_key_or_value()) else { return Ok(filter.passes(record).unwrap_or(true)) };
+        let Some(decoding) = decoding.filter(|_| filter.reads_key_or_value()) else {
+            return Ok(filter.passes(record).unwrap_or(true));
+        };
         decoding.fetch_and_decode(record).await?;
         Ok(filter.passes(&decoding.view(record)).unwrap_or(true))
     }
@@ -170,8 +207,16 @@ impl RecordDecoder {
             }
             self.failures += 1;
             if self.failures <= MAX_REPORTED_ERRORS {
-                let PrintableRecord { topic, partition, offset, .. } = record;
-                session.warn(format_args!("the record at offset {offset} of {topic}-{partition} is shown as bytes: {problem}"));
+                let PrintableRecord {
+                    topic,
+                    partition,
+                    offset,
+                    ..
+                } = record;
+                session.warn(format_args!(
+                    "the record at offset {offset} of {topic}-{partition} is shown as bytes: \
+                     {problem}"
+                ));
             } else if self.failures == MAX_REPORTED_ERRORS + 1 {
                 session.warn("further records that cannot be decoded are only counted");
             }
@@ -187,7 +232,9 @@ impl RecordDecoder {
 
     /// Returns whether a value is left undecoded because it may just be a serialized long.
     pub(crate) fn treats_as_long(&self, value: &[u8]) -> bool {
-        self.decoders[1].as_ref().is_some_and(|decoder| decoder.treats_as_long(value))
+        self.decoders[1]
+            .as_ref()
+            .is_some_and(|decoder| decoder.treats_as_long(value))
     }
 
     /// Returns why the current record is shown as bytes, if that is worth reporting.
@@ -197,15 +244,27 @@ impl RecordDecoder {
 
     /// Returns the current record with its decoded parts replaced by JSON.
     pub fn view<'a>(&'a self, record: &PrintableRecord<'a>) -> PrintableRecord<'a> {
-        let text = |at: usize| (self.shown[at] != DataFormat::Bytes).then_some(self.texts[at].as_slice());
-        PrintableRecord { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
+        let text =
+            |at: usize| (self.shown[at] != DataFormat::Bytes).then_some(self.texts[at].as_slice());
+        PrintableRecord {
+            key: text(0).or(record.key),
+            value: text(1).or(record.value),
+            shown: &self.shown,
+            ..*record
+        }
     }
 
     /// Prints the totals of undecodable records (unless each was reported) and of omitted fields.
     pub(crate) fn conclude(&self, session: &mut Session) {
-        self.unprinted.notice("the output leaves out").into_iter().for_each(|notice| session.warn(notice));
+        self.unprinted
+            .notice("the output leaves out")
+            .into_iter()
+            .for_each(|notice| session.warn(notice));
         if self.failures > MAX_REPORTED_ERRORS {
-            session.warn(format_args!("{} records could not be decoded", self.failures));
+            session.warn(format_args!(
+                "{} records could not be decoded",
+                self.failures
+            ));
         }
     }
 }
@@ -215,8 +274,14 @@ fn is_registry_failure(error: &SerdesError, id: SchemaId) -> bool {
     match error {
         SerdesError::Record(_) | SerdesError::Schema(_) => false,
         // An unknown id has its own error code, but old registries return a plain 404 for GUIDs.
-        SerdesError::Registry { status: 404, error_code, .. } => *error_code == 404 && matches!(id, SchemaId::Id(_)),
-        SerdesError::Registry { status: 400 | 422, .. } => false,
+        SerdesError::Registry {
+            status: 404,
+            error_code,
+            ..
+        } => *error_code == 404 && matches!(id, SchemaId::Id(_)),
+        SerdesError::Registry {
+            status: 400 | 422, ..
+        } => false,
         _ => true,
     }
 }

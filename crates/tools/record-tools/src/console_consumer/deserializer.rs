@@ -61,13 +61,19 @@ impl Deserializer {
     /// otherwise `IntegerDeserializer` and `integer` are accepted too.
     pub fn parse(class: &str, strict: bool) -> Option<Deserializer> {
         let class = class.trim();
-        let find = |name: &str| ALL.iter().find(|(known, _)| *known == name).map(|(_, found)| *found);
+        let find = |name: &str| {
+            ALL.iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, found)| *found)
+        };
         match class.strip_prefix(PACKAGE) {
             Some(name) => find(name).filter(|found| !found.is_byte_encoding()),
             None if strict => None,
             None => find(class).or_else(|| {
                 let wanted = format!("{class}Deserializer");
-                ALL.iter().find(|(known, _)| known.eq_ignore_ascii_case(&wanted)).map(|(_, found)| *found)
+                ALL.iter()
+                    .find(|(known, _)| known.eq_ignore_ascii_case(&wanted))
+                    .map(|(_, found)| *found)
             }),
         }
     }
@@ -85,7 +91,10 @@ impl Deserializer {
     /// Serializes `text`: the inverse of this deserializer.
     pub fn bytes_of(self, text: &str) -> Option<Vec<u8>> {
         let byte = |digits: &[u8]| match digits {
-            [high, low] => u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok(),
+            [high, low] => {
+                u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?)
+                    .ok()
+            }
             _ => None,
         };
         Some(match self {
@@ -97,7 +106,13 @@ impl Deserializer {
             Deserializer::Double => text.parse::<f64>().ok()?.to_be_bytes().into(),
             Deserializer::Boolean => vec![text.parse::<bool>().ok()?.into()],
             Deserializer::Uuid => uuid(text.as_bytes())?.into(),
-            Deserializer::Hex => text.strip_prefix("0x").unwrap_or(text).as_bytes().chunks(2).map(byte).collect::<Option<_>>()?,
+            Deserializer::Hex => text
+                .strip_prefix("0x")
+                .unwrap_or(text)
+                .as_bytes()
+                .chunks(2)
+                .map(byte)
+                .collect::<Option<_>>()?,
             Deserializer::Base64 => STANDARD.decode(text).ok()?,
             Deserializer::Bytes => {
                 let mut parts = text.split("\\x").map(str::as_bytes);
@@ -114,12 +129,20 @@ impl Deserializer {
     }
 
     pub(crate) fn name(self) -> &'static str {
-        ALL.iter().find(|(_, deserializer)| *deserializer == self).map_or("", |(name, _)| name)
+        ALL.iter()
+            .find(|(_, deserializer)| *deserializer == self)
+            .map_or("", |(name, _)| name)
     }
 
     /// Deserializes `bytes` and appends the result as text.
     pub(crate) fn write(self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        let wrong_size = |_| FormatError::new(format!("Size of data received by {} is not {}", self.name(), self.size()));
+        let wrong_size = |_| {
+            FormatError::new(format!(
+                "Size of data received by {} is not {}",
+                self.name(),
+                self.size()
+            ))
+        };
         let invalid = |text: String| Err(FormatError::new(text));
         match self {
             Deserializer::ByteArray => out.extend_from_slice(bytes),
@@ -127,9 +150,27 @@ impl Deserializer {
                 Ok(_) => out.extend_from_slice(bytes),
                 Err(_) => out.extend_from_slice(String::from_utf8_lossy(bytes).as_bytes()),
             },
-            Deserializer::Short => append(out, format_args!("{}", i16::from_be_bytes(bytes.try_into().map_err(wrong_size)?))),
-            Deserializer::Integer => append(out, format_args!("{}", i32::from_be_bytes(bytes.try_into().map_err(wrong_size)?))),
-            Deserializer::Long => append(out, format_args!("{}", i64::from_be_bytes(bytes.try_into().map_err(wrong_size)?))),
+            Deserializer::Short => append(
+                out,
+                format_args!(
+                    "{}",
+                    i16::from_be_bytes(bytes.try_into().map_err(wrong_size)?)
+                ),
+            ),
+            Deserializer::Integer => append(
+                out,
+                format_args!(
+                    "{}",
+                    i32::from_be_bytes(bytes.try_into().map_err(wrong_size)?)
+                ),
+            ),
+            Deserializer::Long => append(
+                out,
+                format_args!(
+                    "{}",
+                    i64::from_be_bytes(bytes.try_into().map_err(wrong_size)?)
+                ),
+            ),
             Deserializer::Float => {
                 let number = f32::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
                 out.extend_from_slice(java_number::float(number).as_bytes());
@@ -141,8 +182,16 @@ impl Deserializer {
             Deserializer::Boolean => match bytes {
                 [0] => out.extend_from_slice(b"false"),
                 [1] => out.extend_from_slice(b"true"),
-                [other] => return invalid(format!("Unexpected byte received by BooleanDeserializer: {other}")),
-                _ => return invalid("Size of data received by BooleanDeserializer is not 1".to_owned()),
+                [other] => {
+                    return invalid(format!(
+                        "Unexpected byte received by BooleanDeserializer: {other}"
+                    ));
+                }
+                _ => {
+                    return invalid(
+                        "Size of data received by BooleanDeserializer is not 1".to_owned(),
+                    );
+                }
             },
             Deserializer::Bytes => {
                 for &byte in bytes {
@@ -153,14 +202,27 @@ impl Deserializer {
                     }
                 }
             }
-            Deserializer::ByteBuffer => append(out, format_args!("java.nio.HeapByteBuffer[pos=0 lim={0} cap={0}]", bytes.len())),
+            Deserializer::ByteBuffer => append(
+                out,
+                format_args!(
+                    "java.nio.HeapByteBuffer[pos=0 lim={0} cap={0}]",
+                    bytes.len()
+                ),
+            ),
             Deserializer::Uuid => match uuid(bytes) {
                 Some(text) => out.extend_from_slice(text.as_bytes()),
-                None => return invalid(format!("Error parsing data into UUID: {}", String::from_utf8_lossy(bytes))),
+                None => {
+                    return invalid(format!(
+                        "Error parsing data into UUID: {}",
+                        String::from_utf8_lossy(bytes)
+                    ));
+                }
             },
             Deserializer::Hex => readable::append_hex(bytes, out),
             Deserializer::Base64 => out.extend_from_slice(STANDARD.encode(bytes).as_bytes()),
-            Deserializer::Void => return invalid("Data should be null for a VoidDeserializer.".to_owned()),
+            Deserializer::Void => {
+                return invalid("Data should be null for a VoidDeserializer.".to_owned());
+            }
         }
         Ok(())
     }
@@ -177,7 +239,8 @@ impl Deserializer {
 }
 
 fn append(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a Vec takes all that is written");
+    out.write_fmt(text)
+        .expect("a Vec takes all that is written");
 }
 
 /// Returns the lower-case form of a UUID that was sent as text.
@@ -193,7 +256,8 @@ fn uuid(bytes: &[u8]) -> Option<String> {
         .iter()
         .zip(widths)
         .map(|(part, width)| {
-            let fits = (1..=width).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let fits = (1..=width).contains(&part.len())
+                && part.bytes().all(|byte| byte.is_ascii_hexdigit());
             fits.then(|| format!("{:0>width$}", part.to_ascii_lowercase()))
         })
         .collect();
@@ -207,7 +271,9 @@ mod tests {
     fn text(class: &str, bytes: &[u8]) -> Result<String, String> {
         let mut out = Vec::new();
         let deserializer = Deserializer::parse(class, false).ok_or("unknown")?;
-        deserializer.write(bytes, &mut out).map_err(|error| error.to_string())?;
+        deserializer
+            .write(bytes, &mut out)
+            .map_err(|error| error.to_string())?;
         Ok(String::from_utf8(out).unwrap())
     }
 
@@ -215,7 +281,11 @@ mod tests {
     fn classes_are_known_by_whole_and_by_short_names() {
         let whole = "org.apache.kafka.common.serialization.LongDeserializer";
         for name in [whole, "LongDeserializer", "long"] {
-            assert_eq!(Deserializer::parse(name, false), Some(Deserializer::Long), "{name}");
+            assert_eq!(
+                Deserializer::parse(name, false),
+                Some(Deserializer::Long),
+                "{name}"
+            );
         }
         assert_eq!(Deserializer::parse(whole, true), Some(Deserializer::Long));
         assert_eq!(Deserializer::parse("long", true), None);
@@ -227,7 +297,10 @@ mod tests {
         assert_eq!(text("integer", b"ABCD"), Ok("1094861636".into()));
         assert_eq!(text("long", b"ABCDEFGH"), Ok("4702394921427289928".into()));
         assert_eq!(text("short", &[0xff, 0xfe]), Ok("-2".into()));
-        assert_eq!(text("integer", b"ABCDE"), Err("Size of data received by IntegerDeserializer is not 4".into()));
+        assert_eq!(
+            text("integer", b"ABCDE"),
+            Err("Size of data received by IntegerDeserializer is not 4".into())
+        );
         assert_eq!(text("boolean", &[1]), Ok("true".into()));
     }
 
@@ -255,8 +328,14 @@ mod tests {
 
     #[test]
     fn bytes_and_uuids_print_as_in_java() {
-        assert_eq!(text("bytes", b"a\\\x00\xff~"), Ok("a\\x5C\\x00\\xFF~".into()));
-        assert_eq!(text("uuid", b"1-2-3-4-ABC"), Ok("00000001-0002-0003-0004-000000000abc".into()));
+        assert_eq!(
+            text("bytes", b"a\\\x00\xff~"),
+            Ok("a\\x5C\\x00\\xFF~".into())
+        );
+        assert_eq!(
+            text("uuid", b"1-2-3-4-ABC"),
+            Ok("00000001-0002-0003-0004-000000000abc".into())
+        );
         assert!(text("uuid", b"hello").is_err());
         assert!(text("void", b"x").is_err());
         assert_eq!(text("string", b"\xff"), Ok("\u{fffd}".into()));

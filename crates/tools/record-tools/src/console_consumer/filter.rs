@@ -12,19 +12,45 @@ use crate::to_print::PrintableRecord;
 
 pub(crate) fn args() -> [clap::Arg; 3] {
     [
-        value("filter-key", "REGEX", "Print only records whose key matches").long_help(
-            "Print only records whose key matches. Prefix the expression with ! to invert it. Can be repeated; a record must pass \
-                 all filters. A null key never matches, so '!' alone selects records without a key",
+        value(
+            "filter-key",
+            "REGEX",
+            "Print only records whose key matches",
+        )
+        .long_help(
+            "Print only records whose key matches. Prefix the expression with ! to invert it. Can \
+             be repeated; a record must pass all filters. A null key never matches, so '!' alone \
+             selects records without a key",
         ),
-        value("filter-value", "REGEX", "Print only records whose value matches")
-            .long_help("Print only records whose value matches. Works like --filter-key"),
-        value("filter-header", "NAME:REGEX", "Print only records with a matching header")
-            .long_help("Print only records with a matching header. NAME alone matches any value. Prefix it with ! to invert the match"),
+        value(
+            "filter-value",
+            "REGEX",
+            "Print only records whose value matches",
+        )
+        .long_help("Print only records whose value matches. Works like --filter-key"),
+        value(
+            "filter-header",
+            "NAME:REGEX",
+            "Print only records with a matching header",
+        )
+        .long_help(
+            "Print only records with a matching header. NAME alone matches any value. Prefix it \
+             with ! to invert the match",
+        ),
     ]
 }
 
 pub(crate) fn first_filter_flag(options: &Options) -> Option<&'static str> {
-    ["filter-key", "filter-value", "filter-header", "where", "select", "raw-output"].into_iter().find(|flag| options.has(flag))
+    [
+        "filter-key",
+        "filter-value",
+        "filter-header",
+        "where",
+        "select",
+        "raw-output",
+    ]
+    .into_iter()
+    .find(|flag| options.has(flag))
 }
 
 /// A regular expression that must, or must not, match somewhere in a string.
@@ -35,17 +61,25 @@ struct Condition {
 }
 
 fn strip_negation(text: &str) -> (bool, &str) {
-    text.strip_prefix('!').map_or((false, text), |rest| (true, rest))
+    text.strip_prefix('!')
+        .map_or((false, text), |rest| (true, rest))
 }
 
 fn pattern(option: &str, expression: &str) -> Result<Pattern, Usage> {
-    Pattern::new(expression).map_err(|error| Usage(format!("--{option}: '{expression}' is not a valid regular expression: {error}")))
+    Pattern::new(expression).map_err(|error| {
+        Usage(format!(
+            "--{option}: '{expression}' is not a valid regular expression: {error}"
+        ))
+    })
 }
 
 impl Condition {
     fn parse(option: &str, text: &str) -> Result<Condition, Usage> {
         let (is_negated, expression) = strip_negation(text);
-        Ok(Condition { pattern: pattern(option, expression)?, is_negated })
+        Ok(Condition {
+            pattern: pattern(option, expression)?,
+            is_negated,
+        })
     }
 
     /// Evaluates the condition. A regex never matches null.
@@ -67,16 +101,29 @@ struct HeaderCondition {
 impl HeaderCondition {
     fn parse(text: &str) -> Result<HeaderCondition, Usage> {
         let (is_negated, rest) = strip_negation(text);
-        let (name, value) = rest.split_once(':').map_or((rest, None), |(name, value)| (name, Some(value)));
+        let (name, value) = rest
+            .split_once(':')
+            .map_or((rest, None), |(name, value)| (name, Some(value)));
         if name.is_empty() {
-            return Err(Usage(format!("--filter-header takes NAME or NAME:REGEX, not '{text}'")));
+            return Err(Usage(format!(
+                "--filter-header takes NAME or NAME:REGEX, not '{text}'"
+            )));
         }
         if name.contains('=') && value != Some("") {
             let meant = text.replacen('=', ":", 1);
-            return Err(Usage(format!("--filter-header takes NAME:REGEX; did you mean '{meant}'? A header called {name} is '{name}:'")));
+            return Err(Usage(format!(
+                "--filter-header takes NAME:REGEX; did you mean '{meant}'? A header called {name} \
+                 is '{name}:'"
+            )));
         }
-        let value = value.map(|expression| pattern("filter-header", expression)).transpose()?;
-        Ok(HeaderCondition { name: name.to_owned(), value, is_negated })
+        let value = value
+            .map(|expression| pattern("filter-header", expression))
+            .transpose()?;
+        Ok(HeaderCondition {
+            name: name.to_owned(),
+            value,
+            is_negated,
+        })
     }
 }
 
@@ -93,14 +140,26 @@ pub(crate) struct Filter {
 
 impl Filter {
     /// Parses the filter flags. `deserializers` are those for keys, values and headers.
-    pub(crate) fn read(options: &Options, deserializers: [Option<Deserializer>; 3]) -> Result<Filter, Usage> {
-        let conditions =
-            |option: &str| options.values(option).into_iter().map(|text| Condition::parse(option, text)).collect::<Result<_, _>>();
+    pub(crate) fn read(
+        options: &Options,
+        deserializers: [Option<Deserializer>; 3],
+    ) -> Result<Filter, Usage> {
+        let conditions = |option: &str| {
+            options
+                .values(option)
+                .into_iter()
+                .map(|text| Condition::parse(option, text))
+                .collect::<Result<_, _>>()
+        };
         let [key_deserializer, value_deserializer, headers_deserializer] = deserializers;
         Ok(Filter {
             keys: conditions("filter-key")?,
             values: conditions("filter-value")?,
-            headers: options.values("filter-header").into_iter().map(HeaderCondition::parse).collect::<Result<_, _>>()?,
+            headers: options
+                .values("filter-header")
+                .into_iter()
+                .map(HeaderCondition::parse)
+                .collect::<Result<_, _>>()?,
             key_deserializer,
             value_deserializer,
             headers_deserializer,
@@ -120,13 +179,19 @@ impl Filter {
     fn headers_pass(&self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
         for condition in &self.headers {
             let mut is_there = false;
-            for header in record.headers.iter().filter(|header| header.key == condition.name.as_bytes()) {
+            for header in record
+                .headers
+                .iter()
+                .filter(|header| header.key == condition.name.as_bytes())
+            {
                 is_there |= match (&condition.value, &header.value) {
                     (None, _) => true,
                     (Some(_), None) => false,
                     (Some(pattern), Some(value)) => {
                         let text = deserialize_text(self.headers_deserializer, value)?;
-                        pattern.is_match_in(&text).map_err(|error| FormatError::new(error.to_string()))?
+                        pattern
+                            .is_match_in(&text)
+                            .map_err(|error| FormatError::new(error.to_string()))?
                     }
                 };
             }
@@ -138,18 +203,29 @@ impl Filter {
     }
 }
 
-fn deserialize_text(deserializer: Option<Deserializer>, bytes: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, FormatError> {
-    let Some(deserializer) = deserializer else { return Ok(bytes.into()) };
+fn deserialize_text(
+    deserializer: Option<Deserializer>,
+    bytes: &[u8],
+) -> Result<std::borrow::Cow<'_, [u8]>, FormatError> {
+    let Some(deserializer) = deserializer else {
+        return Ok(bytes.into());
+    };
     let mut text = Vec::new();
     deserializer.write(bytes, &mut text)?;
     Ok(text.into())
 }
 
-fn matches_all(conditions: &[Condition], deserializer: Option<Deserializer>, bytes: Option<&[u8]>) -> Result<bool, FormatError> {
+fn matches_all(
+    conditions: &[Condition],
+    deserializer: Option<Deserializer>,
+    bytes: Option<&[u8]>,
+) -> Result<bool, FormatError> {
     if conditions.is_empty() {
         return Ok(true);
     }
-    let text = bytes.map(|bytes| deserialize_text(deserializer, bytes)).transpose()?;
+    let text = bytes
+        .map(|bytes| deserialize_text(deserializer, bytes))
+        .transpose()?;
     for condition in conditions {
         if !condition.is_satisfied_by(text.as_deref())? {
             return Ok(false);
@@ -163,10 +239,17 @@ mod tests {
     use super::*;
     use ottla_client::consumer::{RecordHeader, TimestampType};
 
-    fn passes(flags: &[&str], deserializers: [Option<Deserializer>; 3], key: Option<&[u8]>) -> bool {
+    fn passes(
+        flags: &[&str],
+        deserializers: [Option<Deserializer>; 3],
+        key: Option<&[u8]>,
+    ) -> bool {
         let words: Vec<String> = flags.iter().map(ToString::to_string).collect();
         let options = Options::parse(super::super::options::command(), &words, false).unwrap();
-        let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };
+        let header = |key: &'static str, value: Option<&'static str>| RecordHeader {
+            key: key.into(),
+            value: value.map(Into::into),
+        };
         let record = PrintableRecord {
             topic: "t",
             partition: 0,
@@ -178,9 +261,16 @@ mod tests {
             value: Some(b"{\"id\":17,\"state\":\"paid\"}"),
             delivery_count: None,
             shown: crate::to_print::AS_BYTES,
-            headers: &[header("trace", Some("ab12")), header("trace", Some("cd34")), header("retry", None)],
+            headers: &[
+                header("trace", Some("ab12")),
+                header("trace", Some("cd34")),
+                header("retry", None),
+            ],
         };
-        Filter::read(&options, deserializers).unwrap().passes(&record).unwrap()
+        Filter::read(&options, deserializers)
+            .unwrap()
+            .passes(&record)
+            .unwrap()
     }
 
     #[test]
@@ -188,8 +278,20 @@ mod tests {
         let text = |flags: &[&str]| passes(flags, [None; 3], Some(b"order-17"));
         assert!(text(&[]));
         assert!(text(&["--filter-key", "17$"]));
-        assert!(text(&["--filter-key", "^order", "--filter-key", "!-18", "--filter-value", "\"state\":\"(paid|sent)\""]));
-        assert!(!text(&["--filter-key", "^order", "--filter-value", "!paid"]));
+        assert!(text(&[
+            "--filter-key",
+            "^order",
+            "--filter-key",
+            "!-18",
+            "--filter-value",
+            "\"state\":\"(paid|sent)\""
+        ]));
+        assert!(!text(&[
+            "--filter-key",
+            "^order",
+            "--filter-value",
+            "!paid"
+        ]));
         assert!(text(&["--filter-key", "!^17"]));
     }
 
@@ -203,7 +305,14 @@ mod tests {
     #[test]
     fn a_header_matches_by_name_and_value() {
         let header = |condition: &str| passes(&["--filter-header", condition], [None; 3], None);
-        for is_satisfied_by in ["trace", "trace:^cd", "retry", "!none", "!trace:x", "!retry:."] {
+        for is_satisfied_by in [
+            "trace",
+            "trace:^cd",
+            "retry",
+            "!none",
+            "!trace:x",
+            "!retry:.",
+        ] {
             assert!(header(is_satisfied_by), "{is_satisfied_by}");
         }
         for fails in ["none", "!trace", "trace:^12", "retry:", "!trace:ab"] {
@@ -214,6 +323,10 @@ mod tests {
     #[test]
     fn filter_matches_the_deserialized_text() {
         let numbers = [Some(Deserializer::Integer), None, None];
-        assert!(passes(&["--filter-key", "^258$"], numbers, Some(&[0, 0, 1, 2])));
+        assert!(passes(
+            &["--filter-key", "^258$"],
+            numbers,
+            Some(&[0, 0, 1, 2])
+        ));
     }
 }

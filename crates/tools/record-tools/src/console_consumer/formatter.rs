@@ -91,7 +91,10 @@ impl Formatter {
         compat: bool,
         warn: &mut dyn FnMut(String),
     ) -> anyhow::Result<Formatter> {
-        let former = class.starts_with("kafka.").then(|| class.rsplit(['.', '$']).next()).flatten();
+        let former = class
+            .starts_with("kafka.")
+            .then(|| class.rsplit(['.', '$']).next())
+            .flatten();
         let name = match class.strip_prefix(PACKAGE) {
             Some(name) => Some(name),
             None if compat => Some(class).filter(|class| *class == NAMES[0]),
@@ -101,8 +104,12 @@ impl Formatter {
         let line_end: &[u8] = if compat { b"" } else { b"\n" };
         let coordinator = |kind| Formatter::Coordinator(kind, line_end);
         Ok(match name.unwrap_or_default() {
-            "DefaultMessageFormatter" => Formatter::Default(Columns::new(properties, compat, warn)?),
-            "LoggingMessageFormatter" => Formatter::Logging(Columns::new(properties, compat, warn)?),
+            "DefaultMessageFormatter" => {
+                Formatter::Default(Columns::new(properties, compat, warn)?)
+            }
+            "LoggingMessageFormatter" => {
+                Formatter::Logging(Columns::new(properties, compat, warn)?)
+            }
             "NoOpMessageFormatter" => Formatter::NoOp,
             "OffsetsMessageFormatter" => coordinator(Kind::Offsets),
             "GroupMetadataMessageFormatter" => coordinator(Kind::GroupMetadata),
@@ -111,7 +118,9 @@ impl Formatter {
             _ if compat => return Err(Usage::new(class).into()),
             _ => {
                 let near = suggest::closest(class.rsplit('.').next().unwrap_or(class), NAMES);
-                let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                let near = near
+                    .map(|near| format!("; did you mean {near}?"))
+                    .unwrap_or_default();
                 return Err(Usage(format!("unknown formatter '{class}'{near}")).into());
             }
         })
@@ -124,40 +133,76 @@ impl Formatter {
         compat: bool,
         warn: &mut dyn FnMut(String),
     ) -> anyhow::Result<Formatter> {
-        let parts = template::parse(template).map_err(|reason| Usage(format!("--format: {reason}")))?;
-        let of_columns = |key: &str| key.starts_with("print.") || matches!(key, "key.separator" | "line.separator");
+        let parts =
+            template::parse(template).map_err(|reason| Usage(format!("--format: {reason}")))?;
+        let of_columns = |key: &str| {
+            key.starts_with("print.") || matches!(key, "key.separator" | "line.separator")
+        };
         if let Some(key) = properties.keys().find(|key| of_columns(key)) {
-            return Err(Usage(format!("{key} cannot be used with --format, which defines the output")).into());
+            return Err(Usage(format!(
+                "{key} cannot be used with --format, which defines the output"
+            ))
+            .into());
         }
-        let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
+        let null_header = properties
+            .get("null.literal")
+            .map_or(template::NULL_HEADER, String::as_str)
+            .as_bytes()
+            .to_vec();
         properties.entry("null.literal".to_owned()).or_default();
         // The template comes from the user, so its colour codes may reach the terminal unescaped.
-        let parts =
-            parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(mark_trusted_bytes(text)) } else { part }).collect();
+        let parts = parts
+            .into_iter()
+            .map(|part| {
+                if let Part::Text(text) = &part {
+                    Part::Text(mark_trusted_bytes(text))
+                } else {
+                    part
+                }
+            })
+            .collect();
         let mut columns = Columns::new(&properties, compat, warn)?;
         columns.null_header = null_header;
         Ok(Formatter::Template(parts, columns))
     }
 
-    pub(super) fn verbose(mut properties: BTreeMap<String, String>, warn: &mut dyn FnMut(String)) -> anyhow::Result<Formatter> {
-        for (name, default) in [("print.key", "true"), ("print.headers", "true"), ("timestamp.format", "local")] {
-            properties.entry(name.to_owned()).or_insert_with(|| default.to_owned());
+    pub(super) fn verbose(
+        mut properties: BTreeMap<String, String>,
+        warn: &mut dyn FnMut(String),
+    ) -> anyhow::Result<Formatter> {
+        for (name, default) in [
+            ("print.key", "true"),
+            ("print.headers", "true"),
+            ("timestamp.format", "local"),
+        ] {
+            properties
+                .entry(name.to_owned())
+                .or_insert_with(|| default.to_owned());
         }
         Ok(Formatter::Verbose(Columns::new(&properties, false, warn)?))
     }
 
     /// Returns whether a tombstone is printed exactly like an empty value.
     pub(super) fn hides_tombstones(&self) -> bool {
-        let Formatter::Template(parts, columns) = self else { return false };
+        let Formatter::Template(parts, columns) = self else {
+            return false;
+        };
         let has = |field| parts.contains(&Part::Field(field));
-        columns.null_literal.is_empty() && has(Field::Value) && !has(Field::ValueLength) && !has(Field::ValueLengthBytes)
+        columns.null_literal.is_empty()
+            && has(Field::Value)
+            && !has(Field::ValueLength)
+            && !has(Field::ValueLengthBytes)
     }
 
     /// Returns whether keys are printed, and whether values are.
     pub(super) fn printed(&self) -> [bool; 2] {
         match self {
-            Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) => [columns.key, columns.value],
-            Formatter::Template(parts, _) => [Field::Key, Field::Value].map(|field| parts.contains(&Part::Field(field))),
+            Formatter::Default(columns)
+            | Formatter::Logging(columns)
+            | Formatter::Verbose(columns) => [columns.key, columns.value],
+            Formatter::Template(parts, _) => {
+                [Field::Key, Field::Value].map(|field| parts.contains(&Part::Field(field)))
+            }
             Formatter::Json => [true; 2],
             Formatter::NoOp | Formatter::Coordinator(..) => [false; 2],
         }
@@ -165,47 +210,76 @@ impl Formatter {
 
     /// Returns whether the output is lossless for arbitrary bytes.
     pub(super) fn is_lossless(&self) -> bool {
-        let Formatter::Template(parts, _) = self else { return matches!(self, Formatter::Json) };
-        [Field::KeyLength, Field::ValueLength, Field::ValueLengthBytes].iter().any(|field| parts.contains(&Part::Field(*field)))
+        let Formatter::Template(parts, _) = self else {
+            return matches!(self, Formatter::Json);
+        };
+        [
+            Field::KeyLength,
+            Field::ValueLength,
+            Field::ValueLengthBytes,
+        ]
+        .iter()
+        .any(|field| parts.contains(&Part::Field(*field)))
     }
 
     /// Enables printing schema ids after `id_separator`. With `hides_header_values`, header values
     /// are printed only if they have a deserializer, as in Confluent's formatters.
     pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
-        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
-            columns.id_separator = id_separator.map(|separator| mark_trusted_bytes(separator.as_bytes()));
-            columns.hides_header_values = hides_header_values && columns.headers_deserializer.is_none();
+        if let Formatter::Default(columns)
+        | Formatter::Logging(columns)
+        | Formatter::Verbose(columns) = self
+        {
+            columns.id_separator =
+                id_separator.map(|separator| mark_trusted_bytes(separator.as_bytes()));
+            columns.hides_header_values =
+                hides_header_values && columns.headers_deserializer.is_none();
         }
     }
 
     /// Enables human-readable keys, values and headers. Templates are not affected.
     pub(super) fn enable_pretty_output(&mut self, has_color: bool) {
-        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
+        if let Formatter::Default(columns)
+        | Formatter::Logging(columns)
+        | Formatter::Verbose(columns) = self
+        {
             columns.look = Some(TerminalStyle::new(has_color));
         }
     }
 
     /// Prepares for `--select` results, which replace the values and need no deserializer.
     pub(super) fn show_selections(&mut self) {
-        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) | Formatter::Template(_, columns) =
-            self
+        if let Formatter::Default(columns)
+        | Formatter::Logging(columns)
+        | Formatter::Verbose(columns)
+        | Formatter::Template(_, columns) = self
         {
-            columns.value_deserializer.take_if(|deserializer| !deserializer.is_byte_encoding());
+            columns
+                .value_deserializer
+                .take_if(|deserializer| !deserializer.is_byte_encoding());
         }
     }
 
     /// Returns the deserializers of keys, values and headers.
     pub(crate) fn deserializers(&self) -> [Option<Deserializer>; 3] {
         match self {
-            Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) | Formatter::Template(_, columns) => {
-                [columns.key_deserializer, columns.value_deserializer, columns.headers_deserializer]
-            }
+            Formatter::Default(columns)
+            | Formatter::Logging(columns)
+            | Formatter::Verbose(columns)
+            | Formatter::Template(_, columns) => [
+                columns.key_deserializer,
+                columns.value_deserializer,
+                columns.headers_deserializer,
+            ],
             Formatter::NoOp | Formatter::Coordinator(..) | Formatter::Json => [None; 3],
         }
     }
 
     /// Appends the formatted record. After an error, `out` may hold a part of it.
-    pub(crate) fn write(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(crate) fn write(
+        &self,
+        record: &PrintableRecord<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         match self {
             Formatter::Default(columns) => columns.write(record, out),
             Formatter::Verbose(columns) => columns.write_verbose(record, out),
@@ -218,7 +292,11 @@ impl Formatter {
             }),
             Formatter::Logging(columns) => {
                 columns.write(record, out)?;
-                let text = |bytes: Option<&[u8]>| bytes.map_or(Cow::from("null"), |it| String::from_utf8_lossy(it).into_owned().into());
+                let text = |bytes: Option<&[u8]>| {
+                    bytes.map_or(Cow::from("null"), |it| {
+                        String::from_utf8_lossy(it).into_owned().into()
+                    })
+                };
                 tracing::info!(
                     "{}:{}, key:{}, value:{}",
                     record.timestamp_type.name(),
@@ -230,7 +308,8 @@ impl Formatter {
             }
             Formatter::NoOp => Ok(()),
             Formatter::Coordinator(kind, line_end) => {
-                let [key, value] = [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
+                let [key, value] =
+                    [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
                 kind.write(record.offset, key.as_ref(), value.as_ref(), line_end, out)
             }
             Formatter::Json => {
@@ -247,7 +326,10 @@ mod tests {
     use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
     fn record() -> ConsumerRecord {
-        let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };
+        let header = |key: &'static str, value: Option<&'static str>| RecordHeader {
+            key: key.into(),
+            value: value.map(Into::into),
+        };
         ConsumerRecord {
             topic: "t".into(),
             partition: 2,
@@ -262,13 +344,25 @@ mod tests {
     }
 
     fn properties(pairs: &[&str]) -> BTreeMap<String, String> {
-        pairs.iter().filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        pairs
+            .iter()
+            .filter_map(|pair| pair.split_once('='))
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
     }
 
     fn text(pairs: &[&str], compat: bool) -> String {
-        let formatter = Formatter::new("DefaultMessageFormatter", &properties(pairs), compat, &mut |_| {}).unwrap();
+        let formatter = Formatter::new(
+            "DefaultMessageFormatter",
+            &properties(pairs),
+            compat,
+            &mut |_| {},
+        )
+        .unwrap();
         let mut out = Vec::new();
-        formatter.write(&PrintableRecord::from(&record()), &mut out).unwrap();
+        formatter
+            .write(&PrintableRecord::from(&record()), &mut out)
+            .unwrap();
         String::from_utf8(out).unwrap()
     }
 
@@ -295,44 +389,97 @@ mod tests {
     #[test]
     fn template_controls_the_output() {
         let text = |template: &str, pairs: &[&str]| {
-            let formatter = Formatter::from_template(template, properties(pairs), false, &mut |_| {}).map_err(|error| error.to_string())?;
+            let formatter =
+                Formatter::from_template(template, properties(pairs), false, &mut |_| {})
+                    .map_err(|error| error.to_string())?;
             let mut out = Vec::new();
-            formatter.write(&PrintableRecord::from(&record()), &mut out).unwrap();
+            formatter
+                .write(&PrintableRecord::from(&record()), &mut out)
+                .unwrap();
             Ok::<_, String>(String::from_utf8(out).unwrap())
         };
-        assert_eq!(text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]), Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=NULL\n".into()));
-        assert_eq!(text("%s %h", &["null.literal=NULL", "headers.separator=;"]), Ok("NULL a=x;b=NULL".into()));
-        assert_eq!(text("%T", &["timestamp.format=utc"]), Ok("2023-11-14T22:13:20.000Z".into()));
-        assert_eq!(text("%s", &["print.key=true"]), Err("print.key cannot be used with --format, which defines the output".into()));
-        assert!(text("%x", &[]).unwrap_err().starts_with("--format: unknown token %x"));
+        assert_eq!(
+            text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]),
+            Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=NULL\n".into())
+        );
+        assert_eq!(
+            text("%s %h", &["null.literal=NULL", "headers.separator=;"]),
+            Ok("NULL a=x;b=NULL".into())
+        );
+        assert_eq!(
+            text("%T", &["timestamp.format=utc"]),
+            Ok("2023-11-14T22:13:20.000Z".into())
+        );
+        assert_eq!(
+            text("%s", &["print.key=true"]),
+            Err("print.key cannot be used with --format, which defines the output".into())
+        );
+        assert!(
+            text("%x", &[])
+                .unwrap_err()
+                .starts_with("--format: unknown token %x")
+        );
     }
 
     #[test]
     fn separators_and_the_null_literal_can_be_chosen() {
-        let chosen =
-            ["print.key=true", "print.headers=true", "key.separator=|", "line.separator=;", "headers.separator=+", "null.literal="];
+        let chosen = [
+            "print.key=true",
+            "print.headers=true",
+            "key.separator=|",
+            "line.separator=;",
+            "headers.separator=+",
+            "null.literal=",
+        ];
         assert_eq!(text(&chosen, false), "a:x+b:|k|;");
         assert_eq!(text(&["print.key=true", "print.value=false"], false), "k\n");
         assert_eq!(text(&["print.value=yes"], false), "");
-        let readable = ["print.timestamp=true", "print.value=false", "timestamp.format=utc"];
-        assert_eq!(text(&readable, false), "CreateTime:2023-11-14T22:13:20.000Z\n");
+        let readable = [
+            "print.timestamp=true",
+            "print.value=false",
+            "timestamp.format=utc",
+        ];
+        assert_eq!(
+            text(&readable, false),
+            "CreateTime:2023-11-14T22:13:20.000Z\n"
+        );
         assert_eq!(text(&readable, true), "CreateTime:1700000000000\n");
     }
 
     #[test]
     fn null_literal_is_deserialized_only_in_compat_mode() {
-        let integer = ["value.deserializer=org.apache.kafka.common.serialization.IntegerDeserializer"];
+        let integer =
+            ["value.deserializer=org.apache.kafka.common.serialization.IntegerDeserializer"];
         assert_eq!(text(&integer, false), "null\n");
         assert_eq!(text(&integer, true), "1853189228\n");
     }
 
     #[test]
     fn names_that_are_not_known_are_refused() {
-        let error = |class: &str, pairs: &[&str]| Formatter::new(class, &properties(pairs), false, &mut |_| {}).unwrap_err().to_string();
-        assert_eq!(error("NoOpMesageFormatter", &[]), "unknown formatter 'NoOpMesageFormatter'; did you mean NoOpMessageFormatter?");
-        assert!(error("DefaultMessageFormatter", &["key.deserializer=x"]).starts_with("unknown deserializer 'x'; use one of Boolean"));
+        let error = |class: &str, pairs: &[&str]| {
+            Formatter::new(class, &properties(pairs), false, &mut |_| {})
+                .unwrap_err()
+                .to_string()
+        };
+        assert_eq!(
+            error("NoOpMesageFormatter", &[]),
+            "unknown formatter 'NoOpMesageFormatter'; did you mean NoOpMessageFormatter?"
+        );
+        assert!(
+            error("DefaultMessageFormatter", &["key.deserializer=x"])
+                .starts_with("unknown deserializer 'x'; use one of Boolean")
+        );
         let mut warnings = Vec::new();
-        Formatter::new("DefaultMessageFormatter", &properties(&["print.keys=true"]), false, &mut |warning| warnings.push(warning)).unwrap();
-        assert_eq!(warnings, ["the formatter has no property 'print.keys'; did you mean print.key?"]);
+        Formatter::new(
+            "DefaultMessageFormatter",
+            &properties(&["print.keys=true"]),
+            false,
+            &mut |warning| warnings.push(warning),
+        )
+        .unwrap();
+        assert_eq!(
+            warnings,
+            ["the formatter has no property 'print.keys'; did you mean print.key?"]
+        );
     }
 }

@@ -25,7 +25,12 @@ impl UnreadOutput {
         }
         self.writes.push_back((bytes, offsets));
         self.bytes += bytes;
-        while let Some(oldest) = self.writes.front().map(|(bytes, _)| *bytes).filter(|oldest| self.bytes - oldest >= MAX_UNREAD_BYTES) {
+        while let Some(oldest) = self
+            .writes
+            .front()
+            .map(|(bytes, _)| *bytes)
+            .filter(|oldest| self.bytes - oldest >= MAX_UNREAD_BYTES)
+        {
             self.writes.pop_front();
             self.bytes -= oldest;
         }

@@ -13,9 +13,11 @@ use crate::to_print::{DataFormat, PrintableRecord};
 /// `--key-deserializer`. Does not apply in compatibility mode or to `ottla consume`.
 pub(super) fn as_deserializer_name(options: &Options, compat: bool) -> Option<&str> {
     let (_, value) = *options.occurrences(&["key"]).last()?;
-    let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_byte_encoding());
+    let is_kafkas = Deserializer::parse(value, false)
+        .is_some_and(|deserializer| !deserializer.is_byte_encoding());
     let is_class = is_kafkas || (value.contains('.') && value.ends_with("Deserializer"));
-    (!options.has("key-deserializer") && !compat && !options.is_short() && is_class).then_some(value)
+    (!options.has("key-deserializer") && !compat && !options.is_short() && is_class)
+        .then_some(value)
 }
 
 /// The key that `--key` searches for, and the state of the search.
@@ -34,11 +36,19 @@ pub(crate) struct KeySearch {
 impl KeySearch {
     pub(crate) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<KeySearch, Usage> {
         let deserializer = deserializer.unwrap_or(Deserializer::String);
-        let wrong = || Usage(format!("--key '{text}' is not a valid value for {}", deserializer.name()));
+        let wrong = || {
+            Usage(format!(
+                "--key '{text}' is not a valid value for {}",
+                deserializer.name()
+            ))
+        };
         Ok(KeySearch {
             text: text.to_owned(),
             bytes: deserializer.bytes_of(text).ok_or_else(wrong)?,
-            decoded: [Value::from(text)].into_iter().chain(serde_json::from_str::<Value>(text).ok()).collect(),
+            decoded: [Value::from(text)]
+                .into_iter()
+                .chain(serde_json::from_str::<Value>(text).ok())
+                .collect(),
             is_text: deserializer == Deserializer::String,
             is_settled: false,
             has_met_binary_keys: false,
@@ -46,13 +56,22 @@ impl KeySearch {
     }
 
     /// Returns whether a record has this key. `decoded` is the same record after decoding.
-    pub(crate) fn matches(&mut self, record: &PrintableRecord<'_>, decoded: &PrintableRecord<'_>) -> bool {
-        let Some((key, json)) = record.key.zip(decoded.key) else { return false };
+    pub(crate) fn matches(
+        &mut self,
+        record: &PrintableRecord<'_>,
+        decoded: &PrintableRecord<'_>,
+    ) -> bool {
+        let Some((key, json)) = record.key.zip(decoded.key) else {
+            return false;
+        };
         let has_schema = decoded.shown[0] != DataFormat::Bytes;
-        let is_match =
-            key == self.bytes || (has_schema && serde_json::from_slice(json).is_ok_and(|key: Value| self.decoded.contains(&key)));
+        let is_match = key == self.bytes
+            || (has_schema
+                && serde_json::from_slice(json)
+                    .is_ok_and(|key: Value| self.decoded.contains(&key)));
         self.is_settled |= is_match;
-        self.has_met_binary_keys = self.has_met_binary_keys || (!has_schema && readable::as_text(key).is_none());
+        self.has_met_binary_keys =
+            self.has_met_binary_keys || (!has_schema && readable::as_text(key).is_none());
         is_match
     }
 
@@ -64,14 +83,15 @@ impl KeySearch {
         let mut notice = format!("found no record with the key {}", shell_word(&self.text));
         if let Some(partitions) = hashed {
             notice += &format!(
-                " in {partitions}, where Java's producer puts it; add --all-partitions if another client wrote it, it has a schema, \
-                 or partitions were added"
+                " in {partitions}, where Java's producer puts it; add --all-partitions if another \
+                 client wrote it, it has a schema, or partitions were added"
             );
         }
         if began_at_end {
             notice += "; only new records were read: add --from-beginning";
         } else if self.is_text && self.has_met_binary_keys {
-            notice += "; some keys are not text: add --key-deserializer long or hex, or name their schema";
+            notice += "; some keys are not text: add --key-deserializer long or hex, or name their \
+                       schema";
         }
         Some(notice)
     }

@@ -26,10 +26,15 @@ pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<u
     options.require_used_with("latest-memory", &["latest"])?;
     options.conflict("latest", &["tail", "remote"])?;
     if options.has("latest") && by_group {
-        return Err(Usage::new("--latest reads the whole topic to find the current value of each key, so it cannot use a group"));
+        return Err(Usage::new(
+            "--latest reads the whole topic to find the current value of each key, so it cannot \
+             use a group",
+        ));
     }
     let megabytes = options.parsed("latest-memory")?.unwrap_or(DEFAULT_LIMIT_MB);
-    Ok(options.has("latest").then_some(megabytes.saturating_mul(1 << 20)))
+    Ok(options
+        .has("latest")
+        .then_some(megabytes.saturating_mul(1 << 20)))
 }
 
 #[derive(Default)]
@@ -44,10 +49,18 @@ pub(super) struct LatestPerKey {
 
 impl LatestPerKey {
     pub(super) fn new(limit_bytes: usize, only_key: Option<Vec<u8>>) -> LatestPerKey {
-        LatestPerKey { limit_bytes, only_key, ..LatestPerKey::default() }
+        LatestPerKey {
+            limit_bytes,
+            only_key,
+            ..LatestPerKey::default()
+        }
     }
 
-    pub(super) fn add(&mut self, partition: &TopicPartition, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
+    pub(super) fn add(
+        &mut self,
+        partition: &TopicPartition,
+        record: &PrintableRecord<'_>,
+    ) -> anyhow::Result<()> {
         if self.only_key.is_some() && self.only_key.as_deref() != record.key {
             return Ok(());
         }
@@ -58,24 +71,41 @@ impl LatestPerKey {
         };
         let keys = self.partitions.entry(partition.clone()).or_default();
         // Remove first, because `insert` would keep the old key's allocation alive.
-        self.size_bytes = self.size_bytes + size(&record) - keys.remove(&key).map_or(0, |old| size(&old));
+        self.size_bytes =
+            self.size_bytes + size(&record) - keys.remove(&key).map_or(0, |old| size(&old));
         keys.insert(key, record);
         if self.size_bytes > self.limit_bytes {
-            let failure = Failure::new(format!("--latest needs more than {} MB of memory", self.limit_bytes >> 20));
-            return Err(failure.advise("raise --latest-memory, or read less with --partition or --key").into());
+            let failure = Failure::new(format!(
+                "--latest needs more than {} MB of memory",
+                self.limit_bytes >> 20
+            ));
+            return Err(failure
+                .advise("raise --latest-memory, or read less with --partition or --key")
+                .into());
         }
         Ok(())
     }
 
     /// Returns the current records, ordered by partition and offset.
-    pub(super) fn finish(self, session: &mut Session) -> impl Iterator<Item = ConsumerRecord> + use<> {
-        let mut records: Vec<_> = self.partitions.into_values().flat_map(HashMap::into_values).collect();
+    pub(super) fn finish(
+        self,
+        session: &mut Session,
+    ) -> impl Iterator<Item = ConsumerRecord> + use<> {
+        let mut records: Vec<_> = self
+            .partitions
+            .into_values()
+            .flat_map(HashMap::into_values)
+            .collect();
         let newest_first = |record: &ConsumerRecord| Reverse((record.timestamp, record.partition));
-        records.sort_unstable_by(|a, b| (&a.key, &a.topic, newest_first(a)).cmp(&(&b.key, &b.topic, newest_first(b))));
+        records.sort_unstable_by(|a, b| {
+            (&a.key, &a.topic, newest_first(a)).cmp(&(&b.key, &b.topic, newest_first(b)))
+        });
         let count = records.len();
         records.dedup_by(|a, b| a.key == b.key && a.topic == b.topic);
         if records.len() < count && !session.quiet() {
-            session.warn("some keys are in several partitions; the record with the newest timestamp counts");
+            session.warn(
+                "some keys are in several partitions; the record with the newest timestamp counts",
+            );
         }
         if self.without_key > 0 && !session.quiet() {
             session.warn(format_args!(
@@ -84,13 +114,19 @@ impl LatestPerKey {
             ));
         }
         records.retain(|record| record.value.is_some());
-        records.sort_unstable_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
+        records.sort_unstable_by(|a, b| {
+            (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset))
+        });
         records.into_iter().map(|record| *record)
     }
 }
 
 fn size(record: &ConsumerRecord) -> usize {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let headers: usize = record.headers.iter().map(|header| HEADER_OVERHEAD + header.key.len() + length(&header.value)).sum();
+    let headers: usize = record
+        .headers
+        .iter()
+        .map(|header| HEADER_OVERHEAD + header.key.len() + length(&header.value))
+        .sum();
     RECORD_OVERHEAD + record.topic.len() + length(&record.key) + length(&record.value) + headers
 }

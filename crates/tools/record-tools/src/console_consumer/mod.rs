@@ -73,15 +73,26 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
-pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
+pub(crate) fn run(
+    session: &mut Session,
+    options: &Options,
+    confluents: Option<SchemaType>,
+) -> anyhow::Result<Exit> {
     let (request, decoding, search) = match ConsumerArgs::read(session, options, confluents) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(exit_if_stuck(session.program().to_owned(), consume(session, &request, decoding, search)));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
+    let result = runtime.block_on(exit_if_stuck(
+        session.program().to_owned(),
+        consume(session, &request, decoding, search),
+    ));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -100,7 +111,9 @@ async fn consume(
         return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
     }
     // A bounded read must not wait for a broker indefinitely.
-    let connect_timeout = request.timeout.or(request.has_fixed_end().then(|| connect::call_timeout(&request.config)));
+    let connect_timeout = request.timeout.or(request
+        .has_fixed_end()
+        .then(|| connect::call_timeout(&request.config)));
     let connected = tokio::select! {
         consumer = connect::connect_within::<Consumer>(session, &request.config, connect_timeout) => consumer,
         ending = stop.wait() => return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending)),
@@ -109,11 +122,17 @@ async fn consume(
         Ok(consumer) => consumer,
         Err(error) => return exit_unreachable(session, request.systest_events, error),
     };
-    let finder = match PartitionFinder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics"))
-    {
+    let finder = match PartitionFinder::new(
+        &request.source,
+        request.partitions.clone(),
+        request.config.boolean("exclude.internal.topics"),
+    ) {
         Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, &request.config)),
         // Kafka's tool detects an invalid topic name only once it starts consuming.
-        Err(error) if session.compat() && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) => {
+        Err(error)
+            if session.compat()
+                && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) =>
+        {
             return report_outcome(session, request.systest_events, 0, EndReason::Failed(error));
         }
         Err(error) => return Err(error),
@@ -140,7 +159,15 @@ async fn consume(
     }
     let _printing = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = ReadLoop::new(session, request, start, (&consumer, &finder), &stop, decoding, search);
+    let mut reading = ReadLoop::new(
+        session,
+        request,
+        start,
+        (&consumer, &finder),
+        &stop,
+        decoding,
+        search,
+    );
     let mut end = reading.run(session, &mut writer, found).await;
     if matches!(end, EndReason::Stopped(StopReason::Signal(130))) && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.
@@ -169,14 +196,21 @@ async fn consume(
         }
     };
     if let (Err(reason), true) = (committed, request.by_group) {
-        session.warn(format_args!("could not commit the offsets, so the group will read the last records again: {reason}"));
+        session.warn(format_args!(
+            "could not commit the offsets, so the group will read the last records again: {reason}"
+        ));
     }
     let end = close_output(session, writer, &stop, end).await;
     report_outcome(session, request.systest_events, count, end)
 }
 
 /// Waits for the writer. Returns why reading ended, or the write error if there was one.
-async fn close_output(session: &mut Session, writer: Writer, stop: &StopSignal, mut end: EndReason) -> EndReason {
+async fn close_output(
+    session: &mut Session,
+    writer: Writer,
+    stop: &StopSignal,
+    mut end: EndReason,
+) -> EndReason {
     tokio::select! {
         (out, result) = writer.finish() => {
             session.out = out;
@@ -192,9 +226,18 @@ async fn close_output(session: &mut Session, writer: Writer, stop: &StopSignal, 
 }
 
 /// Returns a group consumer that starts at the earliest offset, unless `auto.offset.reset` is set.
-async fn consumer_from_earliest(session: &Session, request: &ConsumerArgs) -> anyhow::Result<Consumer> {
-    let config = request.config.clone().or_default("auto.offset.reset", "earliest").map_err(ConnectError::from)?;
-    connect::connect_with_retry::<Consumer>(session, &config).await.map_err(connect::unwrap_client_error)
+async fn consumer_from_earliest(
+    session: &Session,
+    request: &ConsumerArgs,
+) -> anyhow::Result<Consumer> {
+    let config = request
+        .config
+        .clone()
+        .or_default("auto.offset.reset", "earliest")
+        .map_err(ConnectError::from)?;
+    connect::connect_with_retry::<Consumer>(session, &config)
+        .await
+        .map_err(connect::unwrap_client_error)
 }
 
 /// Returns whether consuming may auto-create a topic, as in Kafka. Never true when a profile is in
@@ -204,7 +247,11 @@ pub(crate) fn may_auto_create_topic(session: &Session, config: &ClientConfig) ->
 }
 
 /// Exits after no broker was reachable. Kafka's tool fails only if it cannot create its client.
-pub(crate) fn exit_unreachable(session: &mut Session, systest_events: bool, error: anyhow::Error) -> anyhow::Result<Exit> {
+pub(crate) fn exit_unreachable(
+    session: &mut Session,
+    systest_events: bool,
+    error: anyhow::Error,
+) -> anyhow::Result<Exit> {
     if !session.compat() || connect::is_unresolvable(&error) {
         return Err(error);
     }
@@ -212,12 +259,20 @@ pub(crate) fn exit_unreachable(session: &mut Session, systest_events: bool, erro
 }
 
 /// Prints the closing messages and returns the exit code.
-pub(crate) fn report_outcome(session: &mut Session, systest_events: bool, count: u64, end: EndReason) -> anyhow::Result<Exit> {
+pub(crate) fn report_outcome(
+    session: &mut Session,
+    systest_events: bool,
+    count: u64,
+    end: EndReason,
+) -> anyhow::Result<Exit> {
     let compat = session.compat();
     if compat && matches!(end, EndReason::Idle) {
         // Scripts detect the expiry of --timeout-ms by this exception in the output.
-        session
-            .report(&Failure::new("Error processing message, terminating consumer process").with_code(ErrorCode::RequestTimedOut).into());
+        session.report(
+            &Failure::new("Error processing message, terminating consumer process")
+                .with_code(ErrorCode::RequestTimedOut)
+                .into(),
+        );
     }
     // If nothing was read, the error message is enough.
     let failed_at_once = matches!(end, EndReason::Failed(_)) && count == 0;
@@ -225,11 +280,18 @@ pub(crate) fn report_outcome(session: &mut Session, systest_events: bool, count:
         // Standard error may be closed, so an error here is ignored.
         let _ = writeln!(session.err, "Processed a total of {count} messages");
     }
-    if systest_events && !matches!(end, EndReason::Stopped(StopReason::HangUp | StopReason::SecondSignal)) {
+    if systest_events
+        && !matches!(
+            end,
+            EndReason::Stopped(StopReason::HangUp | StopReason::SecondSignal)
+        )
+    {
         writeln!(session.out, "shutdown_complete")?;
     }
     match end {
-        EndReason::Done | EndReason::Idle | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
+        EndReason::Done
+        | EndReason::Idle
+        | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
         EndReason::Stopped(StopReason::Signal(code)) if compat => Ok(Exit(code)),
         EndReason::Stopped(_) => Ok(Exit::INTERRUPTED),
         // Kafka's tool treats any consumer error as a normal end of input.

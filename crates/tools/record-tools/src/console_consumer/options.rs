@@ -29,91 +29,224 @@ use crate::remote_options::{self, RemoteOptions};
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-console-consumer", "Print records from topics")
-        .long_about("Read records from Kafka topics and print their values. By default, the command starts at the end of each partition \
-                 and waits for new records until you press Ctrl-C. Use --from-beginning to include existing records, and \
-                 --exit-at-end to stop after them.\n\nOffsets are committed only if you name a consumer group. A terminal shows JSON \
-                 indented and binary data as hex, while a pipe gets the stored bytes. Use --verbose to see keys, headers and \
-                 timestamps, and --output json to export complete records.")
+        .long_about(
+            "Read records from Kafka topics and print their values. By default, the command starts \
+             at the end of each partition and waits for new records until you press Ctrl-C. Use \
+             --from-beginning to include existing records, and --exit-at-end to stop after \
+             them.\n\nOffsets are committed only if you name a consumer group. A terminal shows \
+             JSON indented and binary data as hex, while a pipe gets the stored bytes. Use \
+             --verbose to see keys, headers and timestamps, and --output json to export complete \
+             records.",
+        )
         .args(connection_args())
         .args([
-            value("command-property", "NAME=VALUE", "Set a consumer property").long_help("Set a consumer property. Overrides --command-config. Can be repeated"),
-            value("consumer-property", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
-            file("consumer.config", "Deprecated alias for --command-config").alias("consumer-config").hide(true),
+            value("command-property", "NAME=VALUE", "Set a consumer property")
+                .long_help("Set a consumer property. Overrides --command-config. Can be repeated"),
+            value(
+                "consumer-property",
+                "NAME=VALUE",
+                "Deprecated alias for --command-property",
+            )
+            .hide(true),
+            file("consumer.config", "Deprecated alias for --command-config")
+                .alias("consumer-config")
+                .hide(true),
         ])
-        .args(remote_options::args("Read from tiered storage, without a broker"))
+        .args(remote_options::args(
+            "Read from tiered storage, without a broker",
+        ))
         .mut_args(|arg| arg.help_heading("Connection"))
         .next_help_heading("What to read")
         .args([
             value("topic", "TOPIC", "Topics to read, separated by commas"),
-            value("topic-id", "ID", "Topic ID, if --remote finds a name more than once"),
-            value("include", "REGEX", "Read all topics matching a regular expression").long_help("Read all topics matching a regular expression. It must match the whole name. Topics created later are included"),
-            value("partition", "N", "Read only these partitions, such as 0,2,5-7"),
-            value("key", "KEY", "Print only records with this key").long_help("Print only records with this key. Reads only the partition that the Java producer would choose, unless --partition \
-                 or --all-partitions is given. For binary keys, add --key-deserializer, such as long or hex"),
-            flag("all-partitions", "Search all partitions for --key").long_help("Search all partitions for --key. Use this if the producer has a different partitioner"),
-            value("group", "GROUP", "Join a consumer group and commit offsets").long_help("Join a consumer group and commit offsets. Resumes from the group's committed offsets and shares the partitions with \
-                 other members. Without this flag or group.id, all partitions are read and no group is created"),
+            value(
+                "topic-id",
+                "ID",
+                "Topic ID, if --remote finds a name more than once",
+            ),
+            value(
+                "include",
+                "REGEX",
+                "Read all topics matching a regular expression",
+            )
+            .long_help(
+                "Read all topics matching a regular expression. It must match the whole name. \
+                 Topics created later are included",
+            ),
+            value(
+                "partition",
+                "N",
+                "Read only these partitions, such as 0,2,5-7",
+            ),
+            value("key", "KEY", "Print only records with this key").long_help(
+                "Print only records with this key. Reads only the partition that the Java producer \
+                 would choose, unless --partition or --all-partitions is given. For binary keys, \
+                 add --key-deserializer, such as long or hex",
+            ),
+            flag("all-partitions", "Search all partitions for --key").long_help(
+                "Search all partitions for --key. Use this if the producer has a different \
+                 partitioner",
+            ),
+            value("group", "GROUP", "Join a consumer group and commit offsets").long_help(
+                "Join a consumer group and commit offsets. Resumes from the group's committed \
+                 offsets and shares the partitions with other members. Without this flag or \
+                 group.id, all partitions are read and no group is created",
+            ),
             value(
                 "isolation-level",
                 "LEVEL",
-                "read_committed or read_uncommitted").long_help("read_committed or read_uncommitted. read_committed excludes records from open and aborted transactions [default: \
-                 read_uncommitted, or read_committed with --latest]"),
+                "read_committed or read_uncommitted",
+            )
+            .long_help(
+                "read_committed or read_uncommitted. read_committed excludes records from open and \
+                 aborted transactions [default: read_uncommitted, or read_committed with --latest]",
+            ),
         ])
         .next_help_heading("Where to start and to end")
         .args([
-            flag("from-beginning", "Start at the oldest record").long_help("Start at the oldest record. A group with committed offsets resumes from those instead"),
-            value("offset", "OFFSET", "Start offset, earliest, latest, or a range").long_help("Start offset, earliest, latest, or a range. A single offset requires --partition. A range applies to each partition: \
-                 100..200 excludes 200, 100..=200 includes it, and either side can be omitted. The command does not wait for the end \
-                 of a range to be written"),
-            value("from", "TIME", "Start at this time, such as -2h or 2026-01-31").long_help("Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 (2026-01-31T08:30:00Z), a date in UTC, epoch \
-                 milliseconds, a relative time, or now"),
-            value("to", "TIME", "Stop before this time").long_help("Stop before this time. If it is in the future, records are printed until then. Accepts the same formats as --from"),
-            value("tail", "N", "Start with the last N records").long_help("Start with the last N records. They are chosen by timestamp across all partitions. With filters, these are the last \
-                 N matches"),
+            flag("from-beginning", "Start at the oldest record").long_help(
+                "Start at the oldest record. A group with committed offsets resumes from those \
+                 instead",
+            ),
+            value(
+                "offset",
+                "OFFSET",
+                "Start offset, earliest, latest, or a range",
+            )
+            .long_help(
+                "Start offset, earliest, latest, or a range. A single offset requires --partition. \
+                 A range applies to each partition: 100..200 excludes 200, 100..=200 includes it, \
+                 and either side can be omitted. The command does not wait for the end of a range \
+                 to be written",
+            ),
+            value(
+                "from",
+                "TIME",
+                "Start at this time, such as -2h or 2026-01-31",
+            )
+            .long_help(
+                "Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 \
+                 (2026-01-31T08:30:00Z), a date in UTC, epoch milliseconds, a relative time, or \
+                 now",
+            ),
+            value("to", "TIME", "Stop before this time").long_help(
+                "Stop before this time. If it is in the future, records are printed until then. \
+                 Accepts the same formats as --from",
+            ),
+            value("tail", "N", "Start with the last N records").long_help(
+                "Start with the last N records. They are chosen by timestamp across all \
+                 partitions. With filters, these are the last N matches",
+            ),
             flag("exit-at-end", "Exit after the existing records"),
             value("max-messages", "N", "Exit after this many records"),
-            value("timeout-ms", "MS", "Exit if no record arrives for this long"),
+            value(
+                "timeout-ms",
+                "MS",
+                "Exit if no record arrives for this long",
+            ),
         ])
         .next_help_heading("Which records to print")
         .args([
-            flag("latest", "Print the current value of each key and exit").long_help("Print the current value of each key and exit. Reads committed records from the beginning and keeps the last one per \
-                 key in memory. Deleted keys and records without a key are omitted. Filters apply to the result"),
-            value("latest-memory", "MB", "Memory limit for --latest [default: 1024]"),
+            flag("latest", "Print the current value of each key and exit").long_help(
+                "Print the current value of each key and exit. Reads committed records from the \
+                 beginning and keeps the last one per key in memory. Deleted keys and records \
+                 without a key are omitted. Filters apply to the result",
+            ),
+            value(
+                "latest-memory",
+                "MB",
+                "Memory limit for --latest [default: 1024]",
+            ),
         ])
         .args(search::args())
         .args(filter::args())
         .next_help_heading("How to print")
         .args([
-            flag("verbose", "Print metadata above each value").long_help("Print metadata above each value. Shows the topic, partition, offset, timestamp, key and headers"),
-            value("format", "TEMPLATE", "Print records with a template, such as '%k %s\\n'").long_help("Print records with a template, such as '%k %s\\n'. The tokens are those of kcat -f: %t topic, %p partition, %o \
-                 offset, %k key, %s value, %h headers, %T timestamp, %K and %S key and value length (-1 for null), %R value length as \
-                 four bytes, %% a percent sign. Accepts escapes such as \\n, \\t, \\x1f and \\037. No newline is added"),
-            value("formatter-property", "NAME=VALUE", "Set a formatter property, such as print.key=true").long_help("Set a formatter property, such as print.key=true. Can be repeated. These turn on columns, in this order: \
-                 print.timestamp, print.partition, print.offset, print.delivery, print.epoch, print.headers, print.key, print.value \
-                 (on by default). Other properties: timestamp.format (ms, utc, local or a pattern such as %H:%M:%S), key.separator \
-                 [default: tab], line.separator [default: newline], headers.separator [default: comma], null.literal [default: null], \
-                 key.deserializer, value.deserializer, headers.deserializer"),
-            value("property", "NAME=VALUE", "Deprecated alias for --formatter-property").hide(true),
-            file("formatter-config", "Read formatter properties from a file").long_help("Read formatter properties from a file. --formatter-property takes precedence"),
-            value("formatter", "CLASS", "Message formatter class")
-                .long_help(format!("Message formatter class [default: DefaultMessageFormatter]. One of: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "Key deserializer, such as long, hex or base64"),
-            value("value-deserializer", "CLASS", "Value deserializer, such as long, hex or base64")
-                .long_help(format!("Value deserializer. One of: {}", super::deserializer::names())),
-            value("headers-deserializer", "CLASS", "Header value deserializer, such as hex or base64"),
-            flag("skip-message-on-error", "Skip records that cannot be printed"),
-            flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
+            flag("verbose", "Print metadata above each value").long_help(
+                "Print metadata above each value. Shows the topic, partition, offset, timestamp, \
+                 key and headers",
+            ),
+            value(
+                "format",
+                "TEMPLATE",
+                "Print records with a template, such as '%k %s\\n'",
+            )
+            .long_help(
+                "Print records with a template, such as '%k %s\\n'. The tokens are those of kcat \
+                 -f: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T \
+                 timestamp, %K and %S key and value length (-1 for null), %R value length as four \
+                 bytes, %% a percent sign. Accepts escapes such as \\n, \\t, \\x1f and \\037. No \
+                 newline is added",
+            ),
+            value(
+                "formatter-property",
+                "NAME=VALUE",
+                "Set a formatter property, such as print.key=true",
+            )
+            .long_help(
+                "Set a formatter property, such as print.key=true. Can be repeated. These turn on \
+                 columns, in this order: print.timestamp, print.partition, print.offset, \
+                 print.delivery, print.epoch, print.headers, print.key, print.value (on by \
+                 default). Other properties: timestamp.format (ms, utc, local or a pattern such as \
+                 %H:%M:%S), key.separator [default: tab], line.separator [default: newline], \
+                 headers.separator [default: comma], null.literal [default: null], \
+                 key.deserializer, value.deserializer, headers.deserializer",
+            ),
+            value(
+                "property",
+                "NAME=VALUE",
+                "Deprecated alias for --formatter-property",
+            )
+            .hide(true),
+            file("formatter-config", "Read formatter properties from a file").long_help(
+                "Read formatter properties from a file. --formatter-property takes precedence",
+            ),
+            value("formatter", "CLASS", "Message formatter class").long_help(format!(
+                "Message formatter class [default: DefaultMessageFormatter]. One of: {}",
+                formatter::names()
+            )),
+            value(
+                "key-deserializer",
+                "CLASS",
+                "Key deserializer, such as long, hex or base64",
+            ),
+            value(
+                "value-deserializer",
+                "CLASS",
+                "Value deserializer, such as long, hex or base64",
+            )
+            .long_help(format!(
+                "Value deserializer. One of: {}",
+                super::deserializer::names()
+            )),
+            value(
+                "headers-deserializer",
+                "CLASS",
+                "Header value deserializer, such as hex or base64",
+            ),
+            flag(
+                "skip-message-on-error",
+                "Skip records that cannot be printed",
+            ),
+            flag(
+                "enable-systest-events",
+                "Print shutdown_complete at the end",
+            )
+            .hide(true),
         ])
         .next_help_heading("Schemas")
         .args(schemas::args())
         .after_help(
-            "Examples:\n  \
-             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning\n  \
-             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --schema-registry http://localhost:8081\n  \
-             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --tail 10 --exit-at-end --output json\n  \
-             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning --where '.amount > 100' --select '{id, amount}'\n  \
-             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from -2h --formatter-property print.key=true\n  \
-             kafka-console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning --filter-key '^eu-' --format '%k %s\\n'",
+            "Examples:\n  kafka-console-consumer --bootstrap-server localhost:9092 --topic orders \
+             --from-beginning\n  kafka-console-consumer --bootstrap-server localhost:9092 --topic \
+             orders --schema-registry http://localhost:8081\n  kafka-console-consumer \
+             --bootstrap-server localhost:9092 --topic orders --tail 10 --exit-at-end --output \
+             json\n  kafka-console-consumer --bootstrap-server localhost:9092 --topic orders \
+             --from-beginning --where '.amount > 100' --select '{id, \
+             amount}'\n  kafka-console-consumer --bootstrap-server localhost:9092 --topic orders \
+             --from -2h --formatter-property print.key=true\n  kafka-console-consumer \
+             --bootstrap-server localhost:9092 --topic orders --from-beginning --filter-key '^eu-' \
+             --format '%k %s\\n'",
         );
     args::with_general_args(command)
 }
@@ -149,7 +282,8 @@ pub(super) struct ConsumerArgs {
     pub(super) exit_at_end: bool,
     /// With `--latest`, its memory limit in bytes.
     pub(super) latest_limit: Option<usize>,
-    /// `--latest` reads past `--to` and skips newer records, because timestamps can be out of order.
+    /// `--latest` reads past `--to` and skips newer records, because timestamps can be out of
+    /// order.
     pub(super) latest_before: Option<i64>,
     /// Whether to print hints on stderr, which scripts written for Kafka's tool do not expect.
     pub(super) wants_notices: bool,
@@ -170,7 +304,9 @@ pub(super) struct ConsumerArgs {
 impl ConsumerArgs {
     /// Returns whether this is a bounded read, whose end is known at the start.
     pub(super) fn has_fixed_end(&self) -> bool {
-        self.exit_at_end || self.end_offset.is_some() || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
+        self.exit_at_end
+            || self.end_offset.is_some()
+            || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
     }
 
     /// Reads and checks all arguments in the same order as Kafka's tool.
@@ -182,7 +318,8 @@ impl ConsumerArgs {
         let source = parse_topic_source(options, session.compat())?;
         let listed = ranges::parse_partitions(options, session.compat())?;
         let range = ranges::parse_offset_range(options, session.compat())?;
-        let offset_is_start = options.has("offset") && range.is_none_or(|range| range.start.is_some());
+        let offset_is_start =
+            options.has("offset") && range.is_none_or(|range| range.start.is_some());
         if listed.is_some() || range.is_some() {
             if listed.is_some() && matches!(source, Source::Include(_)) {
                 let kafkas = "The topic is required when partition is specified.";
@@ -190,7 +327,12 @@ impl ConsumerArgs {
             }
             if options.has("from-beginning") && offset_is_start {
                 let kafkas = "Options from-beginning and offset cannot be specified together.";
-                return Err(options.mistake(kafkas, "--from-beginning and --offset cannot be used together").into());
+                return Err(options
+                    .mistake(
+                        kafkas,
+                        "--from-beginning and --offset cannot be used together",
+                    )
+                    .into());
             }
         } else if options.has("offset") {
             return Err(Usage::new("The partition is required when offset is specified.").into());
@@ -198,82 +340,133 @@ impl ConsumerArgs {
         options.conflict("remote", &["bootstrap-server", "group", "timeout-ms"])?;
         options.require_used_with("topic-id", &["remote"])?;
         let remote = RemoteOptions::read(session, options)?;
-        let topic_id =
-            options.value("topic-id")?.map(str::parse::<Uuid>).transpose().map_err(|error| Usage(format!("--topic-id: {error}")))?;
+        let topic_id = options
+            .value("topic-id")?
+            .map(str::parse::<Uuid>)
+            .transpose()
+            .map_err(|error| Usage(format!("--topic-id: {error}")))?;
         if session.compat() && remote.is_none() {
             options.require("bootstrap-server")?;
         }
-        for (name, others) in
-            [("from", &["from-beginning", "offset", "tail", "group"][..]), ("tail", &["from-beginning", "offset", "group"])]
-        {
-            others.iter().filter(|other| offset_is_start || **other != "offset").try_for_each(|other| options.conflict(name, &[other]))?;
+        for (name, others) in [
+            ("from", &["from-beginning", "offset", "tail", "group"][..]),
+            ("tail", &["from-beginning", "offset", "group"]),
+        ] {
+            others
+                .iter()
+                .filter(|other| offset_is_start || **other != "offset")
+                .try_for_each(|other| options.conflict(name, &[other]))?;
         }
         let mut search = Search::read(options, session.compat())?;
-        let property_option = resolve_renamed_option(session, options, "consumer-property", "command-property")?;
-        let config_option = resolve_renamed_option(session, options, "consumer.config", "command-config")?;
-        let (config, by_group) = config(session, options, property_option, config_option, listed.is_some())?;
+        let property_option =
+            resolve_renamed_option(session, options, "consumer-property", "command-property")?;
+        let config_option =
+            resolve_renamed_option(session, options, "consumer.config", "command-config")?;
+        let (config, by_group) = config(
+            session,
+            options,
+            property_option,
+            config_option,
+            listed.is_some(),
+        )?;
         let latest_limit = latest::memory_limit(options, by_group)?;
         options.conflict("verbose", &["format", "formatter"])?;
         let leaves_out = search.flag().or_else(|| filter::first_filter_flag(options));
-        if let Some(flag) = leaves_out.filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes")) {
+        if let Some(flag) = leaves_out
+            .filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes"))
+        {
             return Err(Usage(format!(
-                "with --{flag} the group would never get the records that are filtered out; read without a group, or add \
-                 --command-property enable.auto.commit=false to read without committing, or --yes to skip them"
+                "with --{flag} the group would never get the records that are filtered out; read \
+                 without a group, or add --command-property enable.auto.commit=false to read \
+                 without committing, or --yes to skip them"
             ))
             .into());
         }
         if by_group && range.is_some() {
             return Err(Usage::new(
-                "a range of offsets does not work in a group, which resumes from its committed offsets; read without a group",
+                "a range of offsets does not work in a group, which resumes from its committed \
+                 offsets; read without a group",
             )
             .into());
         }
-        let is_one = listed.as_deref().is_some_and(|listed| matches!(listed, [only] if only.start() == only.end()));
+        let is_one = listed
+            .as_deref()
+            .is_some_and(|listed| matches!(listed, [only] if only.start() == only.end()));
         let start = match parse_start_position(session, options, range)? {
             StartPosition::Offset(offset) if !is_one => StartPosition::AtLeast(offset),
             start => start,
         };
-        let start = if remote.is_some() { remote_start_position(options, &config, by_group, start)? } else { start };
+        let start = if remote.is_some() {
+            remote_start_position(options, &config, by_group, start)?
+        } else {
+            start
+        };
         if by_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
-            let text = "--from and --tail do not work in a group, which resumes from its committed offsets; \
-                        move it with kafka-consumer-groups --reset-offsets";
+            let text = "--from and --tail do not work in a group, which resumes from its committed \
+                        offsets; move it with kafka-consumer-groups --reset-offsets";
             return Err(Usage::new(text).into());
         }
         // Groups resume from committed offsets. For whole topics, defer to `auto.offset.reset`.
-        let start = if by_group || (listed.is_none() && start == StartPosition::Latest) { StartPosition::Configured } else { start };
+        let start = if by_group || (listed.is_none() && start == StartPosition::Latest) {
+            StartPosition::Configured
+        } else {
+            start
+        };
         let to = match options.value("to")? {
             Some(text) => Some(parse_timestamp(text)?),
             None => None,
         };
-        let from = if let StartPosition::Time(from) = start { Some(from) } else { None };
+        let from = if let StartPosition::Time(from) = start {
+            Some(from)
+        } else {
+            None
+        };
         if let Some((from, to)) = from.zip(to).filter(|(from, to)| from > to) {
-            return Err(Usage(format!("--from {} is after --to {}; swap them", time::utc_text(from), time::utc_text(to))).into());
+            return Err(Usage(format!(
+                "--from {} is after --to {}; swap them",
+                time::utc_text(from),
+                time::utc_text(to)
+            ))
+            .into());
         }
         for (word, moment) in [("from", from), ("until", to)] {
             if let Some(moment) = moment.filter(|_| !session.quiet()) {
-                session.warn(format_args!("reading {word} {}", time::utc_and_local_text(moment)));
+                session.warn(format_args!(
+                    "reading {word} {}",
+                    time::utc_and_local_text(moment)
+                ));
             }
         }
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         let skip_errors = options.has("skip-message-on-error");
-        let (mut formatter, decoding) = parse_output_options(session, options, confluents, skip_errors, &mut search)?;
+        let (mut formatter, decoding) =
+            parse_output_options(session, options, confluents, skip_errors, &mut search)?;
         let filter = Filter::read(options, formatter.deserializers())?;
         // The filter already has the value deserializer, and `--select` output needs none.
         if search.has_selection() {
             formatter.show_selections();
         }
         // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
-        let has_schema = options.has("key-schema") || (confluents.is_some() && formatter.deserializers()[0].is_none());
+        let has_schema = options.has("key-schema")
+            || (confluents.is_some() && formatter.deserializers()[0].is_none());
         let partitions = match (listed, &search.key) {
             (Some(listed), _) => PartitionChoice::Listed(listed),
-            (None, Some(key)) if !(by_group || has_schema || options.has("all-partitions") || latest_limit.is_some()) => {
+            (None, Some(key))
+                if !(by_group
+                    || has_schema
+                    || options.has("all-partitions")
+                    || latest_limit.is_some()) =>
+            {
                 PartitionChoice::OfKey(key.bytes.clone())
             }
             (None, _) => PartitionChoice::All,
         };
         let is_watched = session.terminals.stdout && !session.compat() && !session.quiet();
-        let is_as_asked = ["decode", "formatter", "select"].iter().any(|flag| options.has(flag)) || formatter.deserializers()[1].is_some();
+        let is_as_asked = ["decode", "formatter", "select"]
+            .iter()
+            .any(|flag| options.has(flag))
+            || formatter.deserializers()[1].is_some();
         let request = ConsumerArgs {
             hints_at_schemas: is_watched && !is_as_asked,
             source,
@@ -288,9 +481,13 @@ impl ConsumerArgs {
             exit_at_end: options.has("exit-at-end") || latest_limit.is_some(),
             latest_before: to,
             latest_limit,
-            wants_notices: (options.is_short() || session.terminals.stderr) && !session.quiet() && !session.compat(),
+            wants_notices: (options.is_short() || session.terminals.stderr)
+                && !session.quiet()
+                && !session.compat(),
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
-            timeout: timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
+            timeout: timeout_ms
+                .and_then(|ms| u64::try_from(ms).ok())
+                .map(Duration::from_millis),
             skip_errors,
             systest_events: options.has("enable-systest-events"),
             filter,
@@ -304,13 +501,23 @@ impl ConsumerArgs {
 fn parse_topic_source(options: &Options, compat: bool) -> Result<Source, Usage> {
     let topics: BTreeSet<&str> = match compat {
         true => options.value("topic")?.into_iter().collect_set(),
-        false => options.values("topic").into_iter().flat_map(|topics| topics.split(',')).collect_set(),
+        false => options
+            .values("topic")
+            .into_iter()
+            .flat_map(|topics| topics.split(','))
+            .collect_set(),
     };
     match (topics.first(), options.value("include")?) {
-        (Some(_), None) => Ok(Source::Topics(topics.iter().map(|topic| (*topic).to_owned()).collect())),
+        (Some(_), None) => Ok(Source::Topics(
+            topics.iter().map(|topic| (*topic).to_owned()).collect(),
+        )),
         (None, Some(pattern)) => Ok(Source::Include(pattern.to_owned())),
-        _ if compat => Err(Usage::new("Exactly one of the following arguments is required: [include], [topic]")),
-        (None, None) => options.require("topic").and_then(|()| Err(Usage::new("--topic is missing"))),
+        _ if compat => Err(Usage::new(
+            "Exactly one of the following arguments is required: [include], [topic]",
+        )),
+        (None, None) => options
+            .require("topic")
+            .and_then(|()| Err(Usage::new("--topic is missing"))),
         (Some(_), Some(_)) => Err(Usage::new("--topic and --include cannot be used together")),
     }
 }
@@ -323,19 +530,25 @@ pub(crate) fn resolve_group_id(
     properties: &BTreeMap<String, String>,
     file_option: &str,
 ) -> Result<Option<String>, Usage> {
-    let groups: BTreeSet<&str> =
-        [options.value("group")?, from_file.get("group.id").map(String::as_str), properties.get("group.id").map(String::as_str)]
-            .into_iter()
-            .flatten()
-            .collect_set();
+    let groups: BTreeSet<&str> = [
+        options.value("group")?,
+        from_file.get("group.id").map(String::as_str),
+        properties.get("group.id").map(String::as_str),
+    ]
+    .into_iter()
+    .flatten()
+    .collect_set();
     if groups.len() > 1 {
         let found: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
         let found = found.join(", ");
         let kafkas = format!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--{file_option}') \
-             do not match. Detected group ids: {found}"
+            "The group ids provided in different places (directly using '--group', via \
+             '--consumer-property', or via '--{file_option}') do not match. Detected group ids: \
+             {found}"
         );
-        let ours = format!("--group, --command-property and --command-config name different groups: {found}");
+        let ours = format!(
+            "--group, --command-property and --command-config name different groups: {found}"
+        );
         return Err(options.mistake(kafkas, ours));
     }
     Ok(groups.first().map(|group| (*group).to_owned()))
@@ -362,11 +575,18 @@ fn config(
     if group.is_some() && one_partition {
         return Err(Usage::new("Options group and partition cannot be specified together.").into());
     }
-    let reset = properties.get("auto.offset.reset").or_else(|| from_file.get("auto.offset.reset"));
+    let reset = properties
+        .get("auto.offset.reset")
+        .or_else(|| from_file.get("auto.offset.reset"));
     match reset {
         Some(reset) if options.has("from-beginning") && reset != "earliest" => {
-            let kafkas = format!("Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please remove one option");
-            let ours = format!("--from-beginning contradicts auto.offset.reset={reset}; remove one of them");
+            let kafkas = format!(
+                "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', \
+                 please remove one option"
+            );
+            let ours = format!(
+                "--from-beginning contradicts auto.offset.reset={reset}; remove one of them"
+            );
             return Err(Failure::new(if session.compat() { kafkas } else { ours }).into());
         }
         None if options.has("from-beginning") => {
@@ -380,7 +600,9 @@ fn config(
             given.remove("enable.auto.commit");
         }
     }
-    let servers = session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned);
+    let servers = session
+        .variable("KAFKA_BOOTSTRAP_SERVERS")
+        .map(str::to_owned);
     let mut builder = ClientConfig::builder(ClientKind::Consumer);
     if options.has("remote") {
         // The config requires an address, but `--remote` never connects to a broker.
@@ -388,7 +610,9 @@ fn config(
         from_file.retain(|name, _| name == "isolation.level");
         from_file.insert("auto.offset.reset".to_owned(), "earliest".to_owned());
     } else {
-        builder = builder.profile_from(connect::profile(session)?).environment(servers);
+        builder = builder
+            .profile_from(connect::profile(session)?)
+            .environment(servers);
     }
     builder = builder.file(from_file);
     for (key, value) in properties {
@@ -404,14 +628,25 @@ fn config(
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    let creates = if super::may_auto_create_topic(session, &config) { "true" } else { "false" };
+    let creates = if super::may_auto_create_topic(session, &config) {
+        "true"
+    } else {
+        "false"
+    };
     // Larger polls make formatting faster.
-    for (key, value) in [("client.id", "console-consumer"), ("allow.auto.create.topics", creates), ("max.poll.records", "2000")] {
+    for (key, value) in [
+        ("client.id", "console-consumer"),
+        ("allow.auto.create.topics", creates),
+        ("max.poll.records", "2000"),
+    ] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
     if options.has("latest") {
         // `--latest` must ignore aborted records, and must not skip to the end after retention.
-        for (key, value) in [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")] {
+        for (key, value) in [
+            ("isolation.level", "read_committed"),
+            ("auto.offset.reset", "earliest"),
+        ] {
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
     }
@@ -420,13 +655,23 @@ fn config(
 }
 
 /// Returns the start position for `--remote`. Defaults to earliest, since it cannot tail.
-fn remote_start_position(options: &Options, config: &ClientConfig, by_group: bool, start: StartPosition) -> Result<StartPosition, Usage> {
+fn remote_start_position(
+    options: &Options,
+    config: &ClientConfig,
+    by_group: bool,
+    start: StartPosition,
+) -> Result<StartPosition, Usage> {
     match start {
-        _ if by_group => Err(Usage::new("a group needs a broker; with --remote, remove group.id")),
+        _ if by_group => Err(Usage::new(
+            "a group needs a broker; with --remote, remove group.id",
+        )),
         StartPosition::Configured | StartPosition::Latest
             if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") =>
         {
-            Err(Usage::new("--remote does not wait for new records; for the last ones use --tail N or --from TIME"))
+            Err(Usage::new(
+                "--remote does not wait for new records; for the last ones use --tail N or --from \
+                 TIME",
+            ))
         }
         StartPosition::Configured | StartPosition::Latest => Ok(StartPosition::Earliest),
         start => Ok(start),
@@ -435,10 +680,16 @@ fn remote_start_position(options: &Options, config: &ClientConfig, by_group: boo
 
 fn parse_timestamp(text: &str) -> Result<i64, Usage> {
     // Clamp to 0, because negative timestamps are ListOffsets sentinels (-1 is latest).
-    time::parse_time(text, SystemClock::new().now_ms()).map(|ms| ms.max(0)).map_err(Usage)
+    time::parse_time(text, SystemClock::new().now_ms())
+        .map(|ms| ms.max(0))
+        .map_err(Usage)
 }
 
-fn parse_start_position(session: &Session, options: &Options, range: Option<OffsetRange>) -> Result<StartPosition, Usage> {
+fn parse_start_position(
+    session: &Session,
+    options: &Options,
+    range: Option<OffsetRange>,
+) -> Result<StartPosition, Usage> {
     if let Some(offset) = range.and_then(|range| range.start) {
         return Ok(StartPosition::AtLeast(offset));
     }
@@ -450,9 +701,13 @@ fn parse_start_position(session: &Session, options: &Options, range: Option<Offs
                 Ok(offset) if offset >= 0 => Ok(StartPosition::Offset(offset)),
                 _ => {
                     let kafkas = format!(
-                        "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long."
+                        "The provided offset value '{text}' is incorrect. Valid values are \
+                         'earliest', 'latest', or a non-negative long."
                     );
-                    Err(options.mistake(kafkas, format!("--offset takes a number from 0, earliest or latest, not '{text}'")))
+                    Err(options.mistake(
+                        kafkas,
+                        format!("--offset takes a number from 0, earliest or latest, not '{text}'"),
+                    ))
                 }
             },
         };
@@ -464,9 +719,14 @@ fn parse_start_position(session: &Session, options: &Options, range: Option<Offs
         return Ok(StartPosition::Tail(i64::from(count)));
     }
     // Kafka's tool starts a single partition at its end, regardless of `auto.offset.reset`.
-    Ok(match (options.has("from-beginning") || options.has("latest") || range.is_some(), session.compat() || options.has("partition")) {
-        (true, _) => StartPosition::Earliest,
-        (false, true) => StartPosition::Latest,
-        (false, false) => StartPosition::Configured,
-    })
+    Ok(
+        match (
+            options.has("from-beginning") || options.has("latest") || range.is_some(),
+            session.compat() || options.has("partition"),
+        ) {
+            (true, _) => StartPosition::Earliest,
+            (false, true) => StartPosition::Latest,
+            (false, false) => StartPosition::Configured,
+        },
+    )
 }

@@ -57,15 +57,22 @@ impl PartitionChoice {
     fn includes_partition(&self, partition: i32, count: usize) -> bool {
         match self {
             PartitionChoice::All => true,
-            PartitionChoice::Listed(listed) => listed.iter().any(|range| range.contains(&partition)),
+            PartitionChoice::Listed(listed) => {
+                listed.iter().any(|range| range.contains(&partition))
+            }
             PartitionChoice::OfKey(key) => partition_for_key(key, count) == partition,
         }
     }
 
     /// Returns a requested partition that does not exist in a topic with `count` partitions.
     fn find_out_of_range(&self, count: usize) -> Option<i32> {
-        let PartitionChoice::Listed(listed) = self else { return None };
-        listed.iter().map(|range| *range.end()).find(|last| usize::try_from(*last).ok().is_none_or(|last| last >= count))
+        let PartitionChoice::Listed(listed) = self else {
+            return None;
+        };
+        listed
+            .iter()
+            .map(|range| *range.end())
+            .find(|last| usize::try_from(*last).ok().is_none_or(|last| last >= count))
     }
 }
 
@@ -79,64 +86,109 @@ pub(super) struct PartitionFinder {
 }
 
 impl PartitionFinder {
-    pub(super) fn new(source: &Source, choice: PartitionChoice, exclude_internal: bool) -> anyhow::Result<PartitionFinder> {
+    pub(super) fn new(
+        source: &Source,
+        choice: PartitionChoice,
+        exclude_internal: bool,
+    ) -> anyhow::Result<PartitionFinder> {
         let (topics, pattern) = match source {
             Source::Topics(topics) => {
                 for topic in topics {
-                    topic_name::validate(topic).map_err(|reason| match topic.split([',', ' ', '|']).collect::<Vec<_>>() {
-                        topics if topics.len() > 1 && topics.iter().all(|topic| topic_name::validate(topic).is_ok()) => {
-                            Failure::new(format!("'{topic}' is not a valid topic name"))
-                                .advise(format!("for several write {}", topics.join(",")))
+                    topic_name::validate(topic).map_err(|reason| {
+                        match topic.split([',', ' ', '|']).collect::<Vec<_>>() {
+                            topics
+                                if topics.len() > 1
+                                    && topics
+                                        .iter()
+                                        .all(|topic| topic_name::validate(topic).is_ok()) =>
+                            {
+                                Failure::new(format!("'{topic}' is not a valid topic name"))
+                                    .advise(format!("for several write {}", topics.join(",")))
+                            }
+                            _ => Failure::new(reason).with_code(ErrorCode::InvalidTopicException),
                         }
-                        _ => Failure::new(reason).with_code(ErrorCode::InvalidTopicException),
                     })?;
                 }
                 (topics.clone(), None)
             }
             Source::Include(pattern) => {
                 let invalid = |error: PatternError| {
-                    let advice = if pattern == "*" { "for all topics write '.*'".to_owned() } else { error.to_string() };
-                    Failure::new(format!("'{pattern}' is not a valid regular expression")).advise(advice)
+                    let advice = if pattern == "*" {
+                        "for all topics write '.*'".to_owned()
+                    } else {
+                        error.to_string()
+                    };
+                    Failure::new(format!("'{pattern}' is not a valid regular expression"))
+                        .advise(advice)
                 };
                 (Vec::new(), Some(Pattern::whole(pattern).map_err(invalid)?))
             }
         };
-        Ok(PartitionFinder { topics, pattern, choice, exclude_internal, auto_create: AutoCreate::Never })
+        Ok(PartitionFinder {
+            topics,
+            pattern,
+            choice,
+            exclude_internal,
+            auto_create: AutoCreate::Never,
+        })
     }
 
     pub(super) fn with_auto_create(self, creates: bool) -> PartitionFinder {
-        PartitionFinder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
+        PartitionFinder {
+            auto_create: if creates {
+                AutoCreate::Allowed
+            } else {
+                AutoCreate::Never
+            },
+            ..self
+        }
     }
 
     /// Returns whether a topic matches the pattern, if there is one.
     pub(super) fn matches(&self, topic: &str) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(topic).unwrap_or(false))
+        self.pattern
+            .as_ref()
+            .is_none_or(|pattern| pattern.is_match(topic).unwrap_or(false))
     }
 
     /// Returns the current partitions, or `None` if a topic does not exist.
-    pub(super) async fn find(&self, consumer: &Consumer) -> Result<Option<FoundPartitions>, ClientError> {
-        let asked = if self.topics.is_empty() { Topics::All } else { Topics::Named(&self.topics) };
+    pub(super) async fn find(
+        &self,
+        consumer: &Consumer,
+    ) -> Result<Option<FoundPartitions>, ClientError> {
+        let asked = if self.topics.is_empty() {
+            Topics::All
+        } else {
+            Topics::Named(&self.topics)
+        };
         let response = consumer.cluster().refresh(asked, self.auto_create).await?;
         let mut found = FoundPartitions::default();
         for topic in response.topics {
             let Some(name) = topic.name else { continue };
             match &self.pattern {
                 Some(pattern) => {
-                    if !pattern.is_match(&name).unwrap_or(false) || (self.exclude_internal && topic.is_internal) {
+                    if !pattern.is_match(&name).unwrap_or(false)
+                        || (self.exclude_internal && topic.is_internal)
+                    {
                         continue;
                     }
                 }
                 None => match ErrorCode::from_code(topic.error_code) {
                     ErrorCode::UnknownTopicOrPartition => return Ok(None),
                     // The topic is being created.
-                    ErrorCode::LeaderNotAvailable if topic.partitions.is_empty() => return Ok(None),
+                    ErrorCode::LeaderNotAvailable if topic.partitions.is_empty() => {
+                        return Ok(None);
+                    }
                     // The partitions are known, and the consumer finds their leaders later.
                     ErrorCode::LeaderNotAvailable => {}
                     _ => ApiError::check(topic.error_code, None)?,
                 },
             }
             let count = topic.partitions.len();
-            found.absent = found.absent.or(self.choice.find_out_of_range(count).map(|number| TopicPartition::new(name.clone(), number)));
+            found.absent = found.absent.or(self
+                .choice
+                .find_out_of_range(count)
+                .map(|number| TopicPartition::new(name.clone(), number)));
             for partition in topic.partitions {
                 let number = partition.partition_index;
                 if !self.choice.includes_partition(number, count) {
@@ -156,13 +208,22 @@ impl PartitionFinder {
     /// Returns the first topic that is missing, and the existing one whose name is most similar.
     pub(super) async fn missing(&self, consumer: &Consumer) -> (&str, Option<String>) {
         let known = consumer.list_topics().await.unwrap_or_default();
-        let topic = self.topics.iter().find(|topic| !known.contains(*topic)).or(self.topics.first()).map_or("", String::as_str);
-        (topic, suggest::closest(topic, known.iter().map(String::as_str)).map(str::to_owned))
+        let topic = self
+            .topics
+            .iter()
+            .find(|topic| !known.contains(*topic))
+            .or(self.topics.first())
+            .map_or("", String::as_str);
+        (
+            topic,
+            suggest::closest(topic, known.iter().map(String::as_str)).map(str::to_owned),
+        )
     }
 
     pub(super) async fn missing_topic_error(&self, consumer: &Consumer) -> anyhow::Error {
         let (topic, near) = self.missing(consumer).await;
-        let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
+        let failure = Failure::new(format!("topic '{topic}' does not exist"))
+            .with_code(ErrorCode::UnknownTopicOrPartition);
         match near {
             Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
             None => failure.into(),
@@ -186,9 +247,16 @@ pub(super) async fn list_offsets<'a>(
 ) -> Result<Offsets, ClientError> {
     let deadline = Instant::now() + consumer.cluster().call_timeout();
     let limit = with_latency_allowance(consumer.cluster(), LEADER_TIMEOUT);
-    let mut offsets = Offsets { known: BTreeMap::new(), unknown: partitions.into_iter().cloned().collect_set() };
+    let mut offsets = Offsets {
+        known: BTreeMap::new(),
+        unknown: partitions.into_iter().cloned().collect_set(),
+    };
     loop {
-        let specs = offsets.unknown.iter().map(|partition| (partition.clone(), place)).collect_map();
+        let specs = offsets
+            .unknown
+            .iter()
+            .map(|partition| (partition.clone(), place))
+            .collect_map();
         let mut timed_out = None;
         for (partition, listed) in consumer.available_offsets(&specs, limit).await {
             match listed {
@@ -203,7 +271,9 @@ pub(super) async fn list_offsets<'a>(
         }
 
         match timed_out {
-            Some(partition) if Instant::now() < deadline && has_responsive_leader(consumer, &partition).await => {}
+            Some(partition)
+                if Instant::now() < deadline
+                    && has_responsive_leader(consumer, &partition).await => {}
             _ => return Ok(offsets),
         }
     }
@@ -213,9 +283,20 @@ async fn has_responsive_leader(consumer: &Consumer, partition: &TopicPartition) 
     let cluster = consumer.cluster();
     let probe = async {
         let (leader, _) = cluster.leader(partition).await?;
-        cluster.send_to(leader, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() }).await
+        cluster
+            .send_to(
+                leader,
+                &MetadataRequest {
+                    topics: Some(Vec::new()),
+                    ..Default::default()
+                },
+            )
+            .await
     };
-    matches!(timeout(with_latency_allowance(cluster, PROBE_TIMEOUT), probe).await, Ok(Ok(_)))
+    matches!(
+        timeout(with_latency_allowance(cluster, PROBE_TIMEOUT), probe).await,
+        Ok(Ok(_))
+    )
 }
 
 /// Fetches the end offsets, capped at `limit`.
@@ -225,7 +306,9 @@ pub(super) async fn fetch_end_offsets(
     limit: Option<i64>,
 ) -> Result<Offsets, ClientError> {
     let mut ends = list_offsets(consumer, partitions, OffsetSpec::Latest).await?;
-    ends.known.values_mut().for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
+    ends.known
+        .values_mut()
+        .for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
     Ok(ends)
 }
 
@@ -237,17 +320,30 @@ pub(super) async fn offsets_known_before_time(
     ends: &BTreeMap<TopicPartition, i64>,
     to: Option<i64>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-    let Some(to) = to else { return Ok(ends.clone()) };
-    let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to)).await?.known;
+    let Some(to) = to else {
+        return Ok(ends.clone());
+    };
+    let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to))
+        .await?
+        .known;
     // ListOffsets returns -1 if no record is at or after the timestamp.
     let bound = |offset: i64, end: i64| if offset < 0 { end } else { end.min(offset) };
-    Ok(ends.iter().filter_map(|(partition, end)| Some((partition.clone(), bound(*found.get(partition)?, *end)))).collect_map())
+    Ok(ends
+        .iter()
+        .filter_map(|(partition, end)| {
+            Some((partition.clone(), bound(*found.get(partition)?, *end)))
+        })
+        .collect_map())
 }
 
 /// Formats a partition list, such as `t-0, t-1 and 14 others`.
 pub(super) fn format_partitions(partitions: &BTreeSet<TopicPartition>) -> String {
     const MAX_NAMES_SHOWN: usize = 5;
-    let names: Vec<String> = partitions.iter().take(MAX_NAMES_SHOWN).map(ToString::to_string).collect();
+    let names: Vec<String> = partitions
+        .iter()
+        .take(MAX_NAMES_SHOWN)
+        .map(ToString::to_string)
+        .collect();
     match partitions.len().saturating_sub(MAX_NAMES_SHOWN) {
         0 => ottla_cli::args::join_names(names, "and"),
         1 => format!("{} and 1 other", names.join(", ")),

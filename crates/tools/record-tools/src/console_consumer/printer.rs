@@ -53,7 +53,11 @@ impl<'a> Printer<'a> {
         decoding: Option<Box<RecordDecoder>>,
         search: Search,
     ) -> Printer<'a> {
-        let from = if let StartPosition::Time(from) = request.start { from } else { i64::MIN };
+        let from = if let StartPosition::Time(from) = request.start {
+            from
+        } else {
+            i64::MIN
+        };
         Printer {
             request,
             compat: session.compat(),
@@ -64,7 +68,11 @@ impl<'a> Printer<'a> {
             count: 0,
             transactions: TransactionTracker::default(),
             times: from..request.to.or(request.latest_before).unwrap_or(i64::MAX),
-            first_offset: if let StartPosition::AtLeast(first) = request.start { first } else { i64::MIN },
+            first_offset: if let StartPosition::AtLeast(first) = request.start {
+                first
+            } else {
+                i64::MIN
+            },
             buffer: Vec::with_capacity(2 * FLUSH_BYTES),
             warned_of_tombstones: session.quiet() || !request.formatter.hides_tombstones(),
             hints_at_schemas: request.hints_at_schemas,
@@ -74,11 +82,16 @@ impl<'a> Printer<'a> {
 
     /// Returns whether to flush the buffer now, even though more records are available.
     pub(super) fn is_due(&self) -> bool {
-        self.buffer.len() >= FLUSH_BYTES || (self.request.is_search && self.handed_over.elapsed() >= FLUSH_INTERVAL)
+        self.buffer.len() >= FLUSH_BYTES
+            || (self.request.is_search && self.handed_over.elapsed() >= FLUSH_INTERVAL)
     }
 
     /// Formats records consumed without a group, fetching their schemas as needed.
-    pub(super) async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
+    pub(super) async fn print_all(
+        &mut self,
+        session: &mut Session,
+        records: &[ConsumerRecord],
+    ) -> Result<(), EndReason> {
         for record in records {
             if self.has_reached_limit() {
                 return Err(EndReason::Done);
@@ -91,9 +104,15 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    pub(super) async fn fetch_schemas(&mut self, record: &PrintableRecord<'_>) -> Result<(), EndReason> {
+    pub(super) async fn fetch_schemas(
+        &mut self,
+        record: &PrintableRecord<'_>,
+    ) -> Result<(), EndReason> {
         let stop = self.stop;
-        for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
+        for decoding in [&mut self.search.decoding, &mut self.decoding]
+            .into_iter()
+            .flatten()
+        {
             tokio::select! {
                 fetched = decoding.fetch(record) => fetched?,
                 ending = stop.wait() => return Err(EndReason::Stopped(ending)),
@@ -103,22 +122,34 @@ impl<'a> Printer<'a> {
     }
 
     pub(super) fn has_reached_limit(&self) -> bool {
-        self.request.max_messages.is_some_and(|max| self.count >= max)
+        self.request
+            .max_messages
+            .is_some_and(|max| self.count >= max)
     }
 
     /// Formats a record if it is in the requested time range and passes the filter. Returns false,
     /// and does nothing, if its schemas have to be fetched first.
-    pub(super) fn print_one(&mut self, session: &mut Session, record: &PrintableRecord<'_>) -> Result<bool, EndReason> {
+    pub(super) fn print_one(
+        &mut self,
+        session: &mut Session,
+        record: &PrintableRecord<'_>,
+    ) -> Result<bool, EndReason> {
         // A record without a timestamp is in every time range.
-        if record.offset < self.first_offset || (record.timestamp >= 0 && !self.times.contains(&record.timestamp)) {
+        if record.offset < self.first_offset
+            || (record.timestamp >= 0 && !self.times.contains(&record.timestamp))
+        {
             return Ok(true);
         }
         let start = self.buffer.len();
-        let Some(is_found) = self.search.passes(record) else { return Ok(false) };
+        let Some(is_found) = self.search.passes(record) else {
+            return Ok(false);
+        };
         let selected = self.search.selected();
         let written = match (is_found, &mut self.decoding) {
             (Ok(false), _) => Ok(false),
-            (Err(_), _) if self.stop.now() != StopReason::No => return Err(EndReason::Stopped(self.stop.now())),
+            (Err(_), _) if self.stop.now() != StopReason::No => {
+                return Err(EndReason::Stopped(self.stop.now()));
+            }
             (Err(error), _) => Err(error),
             (Ok(true), None) => write_if_matching(self.request, record, selected, &mut self.buffer),
             (Ok(true), Some(decoding)) => {
@@ -128,11 +159,16 @@ impl<'a> Printer<'a> {
                 if decoding.problem().is_some() {
                     self.progress.hide();
                 }
-                decoding.current(session, record).and_then(|decoded| write_if_matching(self.request, &decoded, selected, &mut self.buffer))
+                decoding.current(session, record).and_then(|decoded| {
+                    write_if_matching(self.request, &decoded, selected, &mut self.buffer)
+                })
             }
         };
         self.progress.scan();
-        for decoding in [&self.search.decoding, &self.decoding].into_iter().flatten() {
+        for decoding in [&self.search.decoding, &self.decoding]
+            .into_iter()
+            .flatten()
+        {
             decoding.print_warnings(session, || self.progress.hide());
         }
         if matches!(written, Ok(false)) {
@@ -140,10 +176,21 @@ impl<'a> Printer<'a> {
         }
         if record.value.is_none() && !std::mem::replace(&mut self.warned_of_tombstones, true) {
             self.progress.hide();
-            session.warn("a tombstone is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
+            session.warn(
+                "a tombstone is printed like an empty value; --formatter-property \
+                 null.literal=NULL tells them apart",
+            );
         }
-        let stays_bytes = |value| self.decoding.as_ref().is_none_or(|decoding| decoding.treats_as_long(value));
-        if self.hints_at_schemas && record.value.is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value)) {
+        let stays_bytes = |value| {
+            self.decoding
+                .as_ref()
+                .is_none_or(|decoding| decoding.treats_as_long(value))
+        };
+        if self.hints_at_schemas
+            && record
+                .value
+                .is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value))
+        {
             self.hints_at_schemas = false;
             self.progress.hide();
             session.warn("a value seems to have a schema; --schema-registry URL prints it as JSON");
@@ -165,7 +212,10 @@ impl<'a> Printer<'a> {
             return Err(EndReason::Failed(with_record_position(record, error)));
         }
         self.progress.hide();
-        session.warn(format_args!("skipped: {}", ottla_cli::exit::one_line(&with_record_position(record, error))));
+        session.warn(format_args!(
+            "skipped: {}",
+            ottla_cli::exit::one_line(&with_record_position(record, error))
+        ));
         Ok(true)
     }
 
@@ -175,7 +225,11 @@ impl<'a> Printer<'a> {
         let must_wait = self.progress.clear_for_output(&self.buffer);
         let sending = async {
             writer.send(&mut self.buffer).await?;
-            if must_wait { writer.drain().await } else { Ok(()) }
+            if must_wait {
+                writer.drain().await
+            } else {
+                Ok(())
+            }
         };
         tokio::select! {
             sent = sending => sent.map_err(|_| EndReason::Stopped(StopReason::HangUp)),
@@ -193,7 +247,9 @@ impl<'a> Printer<'a> {
         self.progress.hide();
         match (end, self.stop.now()) {
             // A signal has interrupted a filter.
-            (EndReason::Failed(error), signal @ StopReason::Signal(_)) if self.request.is_search && error.is::<FormatError>() => {
+            (EndReason::Failed(error), signal @ StopReason::Signal(_))
+                if self.request.is_search && error.is::<FormatError>() =>
+            {
                 EndReason::Stopped(signal)
             }
             (end, _) => end,
@@ -216,7 +272,14 @@ fn write_if_matching(
         request.formatter.write(record, out)?;
     }
     for text in selected {
-        request.formatter.write(&PrintableRecord { value: Some(text), shown: &[record.shown[0], DataFormat::Bytes], ..*record }, out)?;
+        request.formatter.write(
+            &PrintableRecord {
+                value: Some(text),
+                shown: &[record.shown[0], DataFormat::Bytes],
+                ..*record
+            },
+            out,
+        )?;
     }
     Ok(true)
 }

@@ -18,7 +18,11 @@ const LARGE_INPUT_BYTES: u64 = 64 << 10;
 
 /// Returns "1 record" or "1,200 records".
 pub(crate) fn record_count(count: u64) -> String {
-    format!("{} record{}", HumanCount(count), if count == 1 { "" } else { "s" })
+    format!(
+        "{} record{}",
+        HumanCount(count),
+        if count == 1 { "" } else { "s" }
+    )
 }
 
 pub(crate) struct Progress {
@@ -41,8 +45,15 @@ pub(crate) struct Progress {
 impl Progress {
     /// Visible only if stderr is a terminal, and either stdout is redirected or this is a search.
     pub(crate) fn new(session: &Session, is_search: bool) -> Progress {
-        let is_visible = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
-        Progress { is_search, shares_terminal: is_visible && session.terminals.stdout, ..Progress::from_input_size(is_visible, 0) }
+        let is_visible = session.terminals.stderr
+            && (is_search || !session.terminals.stdout)
+            && !session.quiet()
+            && !session.compat();
+        Progress {
+            is_search,
+            shares_terminal: is_visible && session.terminals.stdout,
+            ..Progress::from_input_size(is_visible, 0)
+        }
     }
 
     /// Creates the producer's progress line. `expected` is the size of its input, or 0 for a pipe.
@@ -91,21 +102,46 @@ impl Progress {
         }
         self.records += records;
         self.bytes += bytes;
-        if self.shown.elapsed() < REDRAW_INTERVAL || self.started.elapsed() < DISPLAY_DELAY || self.is_within_line {
+        if self.shown.elapsed() < REDRAW_INTERVAL
+            || self.started.elapsed() < DISPLAY_DELAY
+            || self.is_within_line
+        {
             return;
         }
         self.shown = Instant::now();
         let per_second = |count: u64| (count as f64 / self.started.elapsed().as_secs_f64()) as u64;
         let message = if self.is_search {
-            format!("{} searched, {} found, {}/s", HumanCount(self.scanned), HumanCount(self.records), HumanCount(per_second(self.scanned)))
+            format!(
+                "{} searched, {} found, {}/s",
+                HumanCount(self.scanned),
+                HumanCount(self.records),
+                HumanCount(per_second(self.scanned))
+            )
         } else {
-            format!("{} records, {}, {}/s", HumanCount(self.records), HumanBytes(self.bytes), HumanBytes(per_second(self.bytes)))
+            format!(
+                "{} records, {}, {}/s",
+                HumanCount(self.records),
+                HumanBytes(self.bytes),
+                HumanBytes(per_second(self.bytes))
+            )
         };
-        let template = if self.scanned < self.expected { "{spinner} {wide_bar} {percent}% {msg}" } else { "{spinner} {wide_msg}" };
-        let Ok(style) = ProgressStyle::with_template(template) else { return };
-        let bar = self.bar.get_or_insert_with(|| ProgressBar::with_draw_target(Some(self.expected), ProgressDrawTarget::stderr()));
+        let template = if self.scanned < self.expected {
+            "{spinner} {wide_bar} {percent}% {msg}"
+        } else {
+            "{spinner} {wide_msg}"
+        };
+        let Ok(style) = ProgressStyle::with_template(template) else {
+            return;
+        };
+        let bar = self.bar.get_or_insert_with(|| {
+            ProgressBar::with_draw_target(Some(self.expected), ProgressDrawTarget::stderr())
+        });
         // The clone shares the bar's state. Unlike the setters, `with_*` draws no partial update.
-        bar.clone().with_style(style).with_position(self.scanned).with_message(message).set_length(self.expected);
+        bar.clone()
+            .with_style(style)
+            .with_position(self.scanned)
+            .with_message(message)
+            .set_length(self.expected);
         bar.tick();
     }
 

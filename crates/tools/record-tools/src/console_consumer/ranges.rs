@@ -6,22 +6,45 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 
 /// Returns the partitions that `--partition` lists, as in `0,2,5-7`. Kafka's tool takes one number.
-pub(super) fn parse_partitions(options: &Options, compat: bool) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
+pub(super) fn parse_partitions(
+    options: &Options,
+    compat: bool,
+) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
     let texts = options.values("partition");
-    let is_list = !compat && (texts.len() > 1 || texts.iter().any(|text| text.trim_start_matches('-').contains([',', '-', '.'])));
+    let is_list = !compat
+        && (texts.len() > 1
+            || texts
+                .iter()
+                .any(|text| text.trim_start_matches('-').contains([',', '-', '.'])));
     if !is_list {
-        return Ok(options.parsed("partition")?.map(|partition| vec![partition..=partition]));
+        return Ok(options
+            .parsed("partition")?
+            .map(|partition| vec![partition..=partition]));
     }
-    texts.iter().flat_map(|text| text.split(',')).map(partition_range).collect::<Result<_, _>>().map(Some)
+    texts
+        .iter()
+        .flat_map(|text| text.split(','))
+        .map(partition_range)
+        .collect::<Result<_, _>>()
+        .map(Some)
 }
 
 fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let number = |text: &str| text.trim().parse::<i32>().ok().filter(|number| *number >= 0);
+    let number = |text: &str| {
+        text.trim()
+            .parse::<i32>()
+            .ok()
+            .filter(|number| *number >= 0)
+    };
     match number(first).zip(number(last)) {
         Some((first, last)) if first <= last => Ok(first..=last),
-        Some((first, last)) => Err(Usage(format!("--partition {text} is backwards; write {last}-{first}"))),
-        None => Err(Usage(format!("--partition takes numbers and ranges, as in 0,2,5-7, not '{text}'"))),
+        Some((first, last)) => Err(Usage(format!(
+            "--partition {text} is backwards; write {last}-{first}"
+        ))),
+        None => Err(Usage(format!(
+            "--partition takes numbers and ranges, as in 0,2,5-7, not '{text}'"
+        ))),
     }
 }
 
@@ -33,12 +56,35 @@ pub(super) struct OffsetRange {
 }
 
 /// Parses an `--offset` range such as `100..200`. Returns `None` if it is not a range.
-pub(super) fn parse_offset_range(options: &Options, compat: bool) -> Result<Option<OffsetRange>, Usage> {
-    let Some((start, end)) = options.value("offset")?.and_then(|text| text.split_once("..")).filter(|_| !compat) else { return Ok(None) };
-    let wrong = || Usage(format!("--offset takes a range as in 100..200, 100..=199, 100.. or ..200, not '{start}..{end}'"));
-    let number = |text: &str| text.trim().parse::<i64>().ok().filter(|number| *number >= 0).ok_or_else(wrong);
+pub(super) fn parse_offset_range(
+    options: &Options,
+    compat: bool,
+) -> Result<Option<OffsetRange>, Usage> {
+    let Some((start, end)) = options
+        .value("offset")?
+        .and_then(|text| text.split_once(".."))
+        .filter(|_| !compat)
+    else {
+        return Ok(None);
+    };
+    let wrong = || {
+        Usage(format!(
+            "--offset takes a range as in 100..200, 100..=199, 100.. or ..200, not '{start}..{end}'"
+        ))
+    };
+    let number = |text: &str| {
+        text.trim()
+            .parse::<i64>()
+            .ok()
+            .filter(|number| *number >= 0)
+            .ok_or_else(wrong)
+    };
     let range = OffsetRange {
-        start: if start.is_empty() { None } else { Some(number(start)?) },
+        start: if start.is_empty() {
+            None
+        } else {
+            Some(number(start)?)
+        },
         end: match end.strip_prefix('=') {
             Some(last) => Some(number(last)?.saturating_add(1)),
             None if end.is_empty() && !start.is_empty() => None,
@@ -47,7 +93,8 @@ pub(super) fn parse_offset_range(options: &Options, compat: bool) -> Result<Opti
     };
     if range.end.is_some_and(|end| end <= range.start.unwrap_or(0)) {
         return Err(Usage(format!(
-            "--offset {start}..{end} is empty; the start comes first, and the end is left out unless you write ..="
+            "--offset {start}..{end} is empty; the start comes first, and the end is left out \
+             unless you write ..="
         )));
     }
     Ok(Some(range))

@@ -115,8 +115,13 @@ impl<'a> ReadLoop<'a> {
         search: Search,
     ) -> ReadLoop<'a> {
         let now = Instant::now();
-        // A key with a schema can only be compared after decoding, which happens when it is printed.
-        let only_key = search.key.as_ref().filter(|_| search.decoding.is_none()).map(|key| key.bytes.clone());
+        // A key with a schema can only be compared after decoding, which happens when it is
+        // printed.
+        let only_key = search
+            .key
+            .as_ref()
+            .filter(|_| search.decoding.is_none())
+            .map(|key| key.bytes.clone());
         ReadLoop {
             request,
             start,
@@ -125,7 +130,9 @@ impl<'a> ReadLoop<'a> {
             finder,
             stop,
             printer: Printer::new(session, request, stop, decoding, search),
-            latest: request.latest_limit.map(|limit| LatestPerKey::new(limit, only_key)),
+            latest: request
+                .latest_limit
+                .map(|limit| LatestPerKey::new(limit, only_key)),
             notices: notices::Notices::default(),
             has_explained: false,
             unwritten: BTreeMap::new(),
@@ -133,7 +140,10 @@ impl<'a> ReadLoop<'a> {
             ends: None,
             unknown_ends: BTreeSet::new(),
             reached: BTreeSet::new(),
-            assignment: AssignmentWatcher::new(consumer, request.config.string("group.id").unwrap_or_default()),
+            assignment: AssignmentWatcher::new(
+                consumer,
+                request.config.string("group.id").unwrap_or_default(),
+            ),
             has_fetched: false,
             began: now,
             asked: now,
@@ -144,20 +154,36 @@ impl<'a> ReadLoop<'a> {
 
     /// Consumes until done, and returns why it stopped. May leave output in the buffer. `found`
     /// holds the partitions to read if the caller has just looked them up.
-    pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer, found: Option<FoundPartitions>) -> EndReason {
+    pub(super) async fn run(
+        &mut self,
+        session: &mut Session,
+        writer: &mut Writer,
+        found: Option<FoundPartitions>,
+    ) -> EndReason {
         let Err(end) = self.try_run(session, writer, found).await;
         // After an incomplete read, any value that `--latest` has collected may be outdated.
         let end = match (end, self.latest.take()) {
-            (EndReason::Done, Some(latest)) => self.print_latest(session, writer, latest).await.err().unwrap_or(EndReason::Done),
-            (EndReason::Idle, Some(_)) => {
-                EndReason::Failed(Failure::new("timed out before the end of the topic").advise("raise --timeout-ms").into())
-            }
+            (EndReason::Done, Some(latest)) => self
+                .print_latest(session, writer, latest)
+                .await
+                .err()
+                .unwrap_or(EndReason::Done),
+            (EndReason::Idle, Some(_)) => EndReason::Failed(
+                Failure::new("timed out before the end of the topic")
+                    .advise("raise --timeout-ms")
+                    .into(),
+            ),
             (end, _) => end,
         };
         self.printer.ended(end)
     }
 
-    async fn print_latest(&mut self, session: &mut Session, writer: &mut Writer, latest: LatestPerKey) -> Result<(), EndReason> {
+    async fn print_latest(
+        &mut self,
+        session: &mut Session,
+        writer: &mut Writer,
+        latest: LatestPerKey,
+    ) -> Result<(), EndReason> {
         self.printer.progress.hide();
         for record in latest.finish(session) {
             self.printer.print_all(session, &[record]).await?;
@@ -175,19 +201,34 @@ impl<'a> ReadLoop<'a> {
         let began_at_end = self.began_at_end();
         if let Some(key) = self.printer.search.key.as_mut().filter(|_| is_complete) {
             let is_hashed = matches!(self.request.partitions, PartitionChoice::OfKey(_));
-            let hashed = is_hashed.then(|| partitions::format_partitions(&self.consumer.assignment().into_iter().collect_set()));
-            key.not_found(hashed.as_deref(), began_at_end).into_iter().for_each(|notice| session.warn(notice));
+            let hashed = is_hashed.then(|| {
+                partitions::format_partitions(&self.consumer.assignment().into_iter().collect_set())
+            });
+            key.not_found(hashed.as_deref(), began_at_end)
+                .into_iter()
+                .for_each(|notice| session.warn(notice));
         }
     }
 
     fn began_at_end(&self) -> bool {
-        !self.request.by_group && matches!(self.start, StartPosition::Configured | StartPosition::Latest)
+        !self.request.by_group
+            && matches!(
+                self.start,
+                StartPosition::Configured | StartPosition::Latest
+            )
     }
 
     /// Returns whether an interactive search of old records is still running without any match.
     fn needs_search_hint(&self) -> bool {
-        let is_watched = self.request.is_search && self.printer.progress.is_visible() && !self.request.by_group && self.latest.is_none();
-        is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
+        let is_watched = self.request.is_search
+            && self.printer.progress.is_visible()
+            && !self.request.by_group
+            && self.latest.is_none();
+        is_watched
+            && !self.has_explained
+            && self.printer.count == 0
+            && self.ends.is_none()
+            && !self.began_at_end()
     }
 
     async fn try_run(
@@ -253,8 +294,20 @@ impl<'a> ReadLoop<'a> {
         let mut lent = PollOutcome::default();
         let visiting = async {
             match self.latest {
-                Some(_) => consumer.poll_visit(wait, |record| self.process_borrowed_record::<true>(session, record, &mut lent)).await,
-                None => consumer.poll_visit(wait, |record| self.process_borrowed_record::<false>(session, record, &mut lent)).await,
+                Some(_) => {
+                    consumer
+                        .poll_visit(wait, |record| {
+                            self.process_borrowed_record::<true>(session, record, &mut lent)
+                        })
+                        .await
+                }
+                None => {
+                    consumer
+                        .poll_visit(wait, |record| {
+                            self.process_borrowed_record::<false>(session, record, &mut lent)
+                        })
+                        .await
+                }
             }
         };
         let found = tokio::select! {
@@ -265,7 +318,10 @@ impl<'a> ReadLoop<'a> {
         if let Err(end) = self.printer.print_all(session, &lent.waiting).await {
             lent.end = Some(end);
         }
-        self.printer.progress.add(self.printer.count - count_before, (self.printer.buffer.len().saturating_sub(bytes_before)) as u64);
+        self.printer.progress.add(
+            self.printer.count - count_before,
+            (self.printer.buffer.len().saturating_sub(bytes_before)) as u64,
+        );
         // Pause the partitions that have reached their end offset.
         if !lent.reached.is_empty() {
             let _ = consumer.pause(&lent.reached);
@@ -278,7 +334,12 @@ impl<'a> ReadLoop<'a> {
     }
 
     /// Formats a record, or with `LATEST` collects it, unless it is after the end of its partition.
-    fn process_borrowed_record<const LATEST: bool>(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut PollOutcome) {
+    fn process_borrowed_record<const LATEST: bool>(
+        &mut self,
+        session: &mut Session,
+        lent: &LentRecord<'_>,
+        outcome: &mut PollOutcome,
+    ) {
         if outcome.end.is_some() {
             return;
         }
@@ -286,12 +347,25 @@ impl<'a> ReadLoop<'a> {
             outcome.end = Some(EndReason::Done);
             return;
         }
-        let LentRecord { topic_partition, record, .. } = lent;
-        if let Some(end) = self.ends.as_mut().and_then(|ends| ends.get_mut(topic_partition)) {
-            if self.request.to.is_some_and(|to| record.timestamp >= to && to <= now_ms()) {
+        let LentRecord {
+            topic_partition,
+            record,
+            ..
+        } = lent;
+        if let Some(end) = self
+            .ends
+            .as_mut()
+            .and_then(|ends| ends.get_mut(topic_partition))
+        {
+            if self
+                .request
+                .to
+                .is_some_and(|to| record.timestamp >= to && to <= now_ms())
+            {
                 *end = record.offset.min(*end);
             }
-            if record.offset >= end.saturating_sub(1) && !outcome.reached.contains(topic_partition) {
+            if record.offset >= end.saturating_sub(1) && !outcome.reached.contains(topic_partition)
+            {
                 outcome.reached.push((*topic_partition).clone());
             }
             if record.offset >= *end {
@@ -299,9 +373,10 @@ impl<'a> ReadLoop<'a> {
             }
         }
         // Without headers this allocates nothing.
-        let headers = record
-            .headers()
-            .map(|(key, value)| RecordHeader { key: Bytes::copy_from_slice(key), value: value.map(Bytes::copy_from_slice) });
+        let headers = record.headers().map(|(key, value)| RecordHeader {
+            key: Bytes::copy_from_slice(key),
+            value: value.map(Bytes::copy_from_slice),
+        });
         let headers: Vec<RecordHeader> = headers.collect();
         let to_print = PrintableRecord {
             topic: &topic_partition.topic,
@@ -318,12 +393,23 @@ impl<'a> ReadLoop<'a> {
         };
         if LATEST {
             self.printer.progress.scan();
-            if let Some(latest) = self.latest.as_mut().filter(|_| self.request.latest_before.is_none_or(|to| record.timestamp < to)) {
-                outcome.end = latest.add(topic_partition, &to_print).err().map(EndReason::Failed);
+            if let Some(latest) = self.latest.as_mut().filter(|_| {
+                self.request
+                    .latest_before
+                    .is_none_or(|to| record.timestamp < to)
+            }) {
+                outcome.end = latest
+                    .add(topic_partition, &to_print)
+                    .err()
+                    .map(EndReason::Failed);
             }
             return;
         }
-        let is_done = if outcome.waiting.is_empty() { self.printer.print_one(session, &to_print) } else { Ok(false) };
+        let is_done = if outcome.waiting.is_empty() {
+            self.printer.print_one(session, &to_print)
+        } else {
+            Ok(false)
+        };
         match is_done {
             Ok(true) => {}
             Ok(false) => outcome.waiting.push(to_print.to_record()),
@@ -349,14 +435,25 @@ impl<'a> ReadLoop<'a> {
         }
         self.print_search_hints(session, !matches!(end, EndReason::Failed(_)));
         // Ctrl-C also kills a pipe's reader, but in that case treat the records as read.
-        let is_signalled = matches!(self.stop.now(), StopReason::Signal(_) | StopReason::SecondSignal);
-        let is_closed = (!printed || matches!(end, EndReason::Stopped(StopReason::HangUp))) && !is_signalled;
+        let is_signalled = matches!(
+            self.stop.now(),
+            StopReason::Signal(_) | StopReason::SecondSignal
+        );
+        let is_closed =
+            (!printed || matches!(end, EndReason::Stopped(StopReason::HangUp))) && !is_signalled;
         let is_unused = is_closed && !session.terminals.stdout && !self.compat;
-        let mut again = if printed && !is_unused { BTreeMap::new() } else { self.unwritten };
+        let mut again = if printed && !is_unused {
+            BTreeMap::new()
+        } else {
+            self.unwritten
+        };
         if is_unused {
             again.extend(self.in_pipe.offsets());
             if !again.is_empty() && !session.quiet() {
-                session.warn("the output was closed, so the group gets the last records again; --max-messages takes an exact number");
+                session.warn(
+                    "the output was closed, so the group gets the last records again; \
+                     --max-messages takes an exact number",
+                );
             }
         }
         for (partition, offset) in &again {
@@ -371,13 +468,28 @@ fn now_ms() -> i64 {
 }
 
 fn leaderless_error(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
-    let (was, it) = if partitions.len() == 1 { ("was", "it has") } else { ("were", "they have") };
-    Failure::new(format!("{} {was} not read: {it} no leader", partitions::format_partitions(partitions))).advise("is a broker down?").into()
+    let (was, it) = if partitions.len() == 1 {
+        ("was", "it has")
+    } else {
+        ("were", "they have")
+    };
+    Failure::new(format!(
+        "{} {was} not read: {it} no leader",
+        partitions::format_partitions(partitions)
+    ))
+    .advise("is a broker down?")
+    .into()
 }
 
-pub(crate) fn with_record_position(record: &PrintableRecord<'_>, error: FormatError) -> anyhow::Error {
-    let place = format!("the record at offset {} of {}-{} cannot be printed", record.offset, record.topic, record.partition);
-    let cause =
-        Failure::new(format!("{place}: {error}")).with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
+pub(crate) fn with_record_position(
+    record: &PrintableRecord<'_>,
+    error: FormatError,
+) -> anyhow::Error {
+    let place = format!(
+        "the record at offset {} of {}-{} cannot be printed",
+        record.offset, record.topic, record.partition
+    );
+    let cause = Failure::new(format!("{place}: {error}"))
+        .with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
     anyhow::Error::from(cause).context(error).context(place)
 }

@@ -56,7 +56,12 @@ pub(super) async fn consume(
         decoding.conclude(session);
     }
     printer.search.conclude(session);
-    if let Some(notice) = printer.search.key.as_mut().filter(|_| matches!(end, EndReason::Done)).and_then(|key| key.not_found(None, false))
+    if let Some(notice) = printer
+        .search
+        .key
+        .as_mut()
+        .filter(|_| matches!(end, EndReason::Done))
+        .and_then(|key| key.not_found(None, false))
     {
         session.warn(notice);
     }
@@ -85,7 +90,9 @@ async fn read(
         let wanted = partition.wanted(&history).await?;
         let covered = if let StartPosition::Tail(count) = request.start {
             let (count, mut last) = (count as usize, VecDeque::new());
-            let start = partition.extend_tail(printer, wanted.clone(), count, &mut last).await?;
+            let start = partition
+                .extend_tail(printer, wanted.clone(), count, &mut last)
+                .await?;
             merge_tail(last, count, &mut newest);
             start..wanted.end
         } else {
@@ -98,21 +105,38 @@ async fn read(
         if printer.has_reached_limit() {
             break;
         }
-        let last = compacted::read(session, request, &Store::new(storage.clone()), backup, printer, writer).await?;
+        let last = compacted::read(
+            session,
+            request,
+            &Store::new(storage.clone()),
+            backup,
+            printer,
+            writer,
+        )
+        .await?;
         if let StartPosition::Tail(count) = request.start {
             merge_tail(last, count as usize, &mut newest);
         }
         holes += usize::from(backup.has_missing_objects);
     }
-    holes += if printer.has_reached_limit() { 0 } else { lagging };
+    holes += if printer.has_reached_limit() {
+        0
+    } else {
+        lagging
+    };
     // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);
     let newest: Vec<ConsumerRecord> = newest.into_iter().map(|(_, record)| record).collect();
     let printed = printer.print_all(session, &newest).await;
     printer.search.restart();
     if holes > 0 {
-        let failure = Failure::new("the output is incomplete, because the bucket lacks some offsets");
-        return Err(EndReason::Failed(failure.advise("'ottla check --remote' lists all damage").into()));
+        let failure =
+            Failure::new("the output is incomplete, because the bucket lacks some offsets");
+        return Err(EndReason::Failed(
+            failure
+                .advise("'ottla check --remote' lists all damage")
+                .into(),
+        ));
     }
     printed
 }
@@ -139,15 +163,38 @@ struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    async fn new(request: &'a ConsumerArgs, storage: &'a RemoteStorage, history: &History) -> Result<Partition<'a>, EndReason> {
-        let only_committed = request.config.string("isolation.level").is_some_and(|level| level.eq_ignore_ascii_case("read_committed"));
+    async fn new(
+        request: &'a ConsumerArgs,
+        storage: &'a RemoteStorage,
+        history: &History,
+    ) -> Result<Partition<'a>, EndReason> {
+        let only_committed = request
+            .config
+            .string("isolation.level")
+            .is_some_and(|level| level.eq_ignore_ascii_case("read_committed"));
         let mut runs = Vec::new();
         for history in history.runs() {
-            let open = if only_committed { storage.open_txns(&history).await? } else { Vec::new() };
-            let (start, undecided) = (history.start_offset(), open.iter().find(|txn| txn.is_aborted.is_none()));
-            runs.push(SegmentRun { offsets: start..undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start)), history });
+            let open = if only_committed {
+                storage.open_txns(&history).await?
+            } else {
+                Vec::new()
+            };
+            let (start, undecided) = (
+                history.start_offset(),
+                open.iter().find(|txn| txn.is_aborted.is_none()),
+            );
+            runs.push(SegmentRun {
+                offsets: start
+                    ..undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start)),
+                history,
+            });
         }
-        Ok(Partition { request, storage, only_committed, runs })
+        Ok(Partition {
+            request,
+            storage,
+            only_committed,
+            runs,
+        })
     }
 
     fn cursor(&self, offsets: Range<i64>) -> Cursor<'_> {
@@ -162,7 +209,9 @@ impl<'a> Partition<'a> {
             _ => history.start_offset(),
         };
         let end = self.request.end_offset.unwrap_or(i64::MAX);
-        let Some(to) = self.request.to else { return Ok(start..end) };
+        let Some(to) = self.request.to else {
+            return Ok(start..end);
+        };
         // As when reading from a broker, stop at the first data record past `--to`.
         let mut cursor = self.cursor(self.offset_for_time(history, to).await?.max(start)..end);
         while let Some(batch) = cursor.next().await? {
@@ -183,10 +232,17 @@ impl<'a> Partition<'a> {
         for segment in &history.segments {
             let usable = history.offsets_of(segment);
             if segment.max_timestamp_ms >= time
-                && let Some(found) = self.storage.find_by_timestamp(segment, time, usable.start.max(end)).await?
+                && let Some(found) = self
+                    .storage
+                    .find_by_timestamp(segment, time, usable.start.max(end))
+                    .await?
                 && found.offset < usable.end
             {
-                return Ok(if found.offset > usable.start { found.offset } else { end });
+                return Ok(if found.offset > usable.start {
+                    found.offset
+                } else {
+                    end
+                });
             }
             end = usable.end;
         }
@@ -206,7 +262,9 @@ impl<'a> Partition<'a> {
             let count_before = printer.count;
             for record in batch.records() {
                 let record = record?;
-                printer.print_all(session, std::slice::from_ref(&record)).await?;
+                printer
+                    .print_all(session, std::slice::from_ref(&record))
+                    .await?;
                 if printer.has_reached_limit() {
                     return Ok(wanted.start..record.offset);
                 }
@@ -221,7 +279,8 @@ impl<'a> Partition<'a> {
         Ok(wanted)
     }
 
-    /// Prepends the last `wanted` records to `last`, up to `count`. Returns the first offset covered.
+    /// Prepends the last `wanted` records to `last`, up to `count`. Returns the first offset
+    /// covered.
     async fn extend_tail(
         &self,
         printer: &mut Printer<'_>,
@@ -229,9 +288,23 @@ impl<'a> Partition<'a> {
         count: usize,
         last: &mut VecDeque<ConsumerRecord>,
     ) -> Result<i64, EndReason> {
-        let (decoding, search, progress) = (printer.decoding.as_deref_mut(), &mut printer.search, &mut printer.progress);
-        let mut sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
-        let mut end = self.runs.last().map_or(0, |run| run.offsets.end).min(wanted.end);
+        let (decoding, search, progress) = (
+            printer.decoding.as_deref_mut(),
+            &mut printer.search,
+            &mut printer.progress,
+        );
+        let mut sieve = TailFilter {
+            filter: &self.request.filter,
+            decoding,
+            search,
+            progress,
+            skips_errors: self.request.skip_errors,
+        };
+        let mut end = self
+            .runs
+            .last()
+            .map_or(0, |run| run.offsets.end)
+            .min(wanted.end);
         let mut window = count as i64;
         while last.len() < count && end > wanted.start {
             let start = end.saturating_sub(window).max(wanted.start);
@@ -251,28 +324,45 @@ impl<'a> Partition<'a> {
             earlier.append(last);
             (*last, end, window) = (earlier, start, window.saturating_mul(GROWTH_FACTOR));
         }
-        Ok(last.front().filter(|_| last.len() == count).map_or(end, |record| record.offset).max(wanted.start))
+        Ok(last
+            .front()
+            .filter(|_| last.len() == count)
+            .map_or(end, |record| record.offset)
+            .max(wanted.start))
     }
 
     /// Reports the offsets in `covered` that were not read, and returns the number of gaps.
     fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>) -> usize {
         let name = format!("{}-{}", history.topic, history.partition);
-        let matters = |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);
+        let matters =
+            |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);
         let (start, end) = (history.start_offset(), history.end_offset());
         if covered.start < start || covered.start > end || (covered.end > end && !session.quiet()) {
-            session.warn(format_args!("the bucket has the offsets {start} to {} of {name}", end - 1));
-        }
-        for withheld in self.runs.iter().map(|run| run.offsets.end..run.history.end_offset()).filter(matters) {
             session.warn(format_args!(
-                "the offsets {} to {} of {name} are left out, because the bucket does not say how a transaction in them ended; \
-                 --isolation-level read_uncommitted prints them",
+                "the bucket has the offsets {start} to {} of {name}",
+                end - 1
+            ));
+        }
+        for withheld in self
+            .runs
+            .iter()
+            .map(|run| run.offsets.end..run.history.end_offset())
+            .filter(matters)
+        {
+            session.warn(format_args!(
+                "the offsets {} to {} of {name} are left out, because the bucket does not say how \
+                 a transaction in them ended; --isolation-level read_uncommitted prints them",
                 withheld.start,
                 withheld.end - 1
             ));
         }
         let holes: Vec<Range<i64>> = history.holes().into_iter().filter(matters).collect();
         for hole in &holes {
-            session.warn(format_args!("the offsets {} to {} of {name} are missing in the bucket", hole.start, hole.end - 1));
+            session.warn(format_args!(
+                "the offsets {} to {} of {name} are missing in the bucket",
+                hole.start,
+                hole.end - 1
+            ));
         }
         holes.len()
     }

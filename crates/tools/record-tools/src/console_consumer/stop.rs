@@ -48,7 +48,8 @@ impl StopSignal {
     }
 
     pub(crate) async fn wait_for_second_signal(&self) {
-        self.until(|ending| *ending == StopReason::SecondSignal).await;
+        self.until(|ending| *ending == StopReason::SecondSignal)
+            .await;
     }
 
     async fn until(&self, reached: impl FnMut(&StopReason) -> bool) -> StopReason {
@@ -70,7 +71,10 @@ struct Signals {
 
 impl Signals {
     fn new(sender: watch::Sender<StopReason>) -> Signals {
-        Signals { sender, first: None }
+        Signals {
+            sender,
+            first: None,
+        }
     }
 
     fn on_signal(&mut self, exit: u8) {
@@ -105,7 +109,10 @@ fn watch_output(sender: watch::Sender<StopReason>) {
     std::thread::spawn(move || {
         let output = std::io::stdout();
         // On macOS `poll` is unreliable for devices and sockets, so the next write detects a close.
-        let is_pipe = || rustix::fs::fstat(&output).is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Fifo);
+        let is_pipe = || {
+            rustix::fs::fstat(&output)
+                .is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Fifo)
+        };
         let gone = match cfg!(target_os = "linux") {
             true => PollFlags::ERR | PollFlags::HUP | PollFlags::NVAL,
             false if is_pipe() => PollFlags::ERR | PollFlags::HUP,
@@ -144,7 +151,9 @@ mod tests {
         signals.on_signal(143);
         signals.on_signal(143);
         assert_eq!(*ending.borrow(), StopReason::Signal(143));
-        signals.first = signals.first.and_then(|first| first.checked_sub(SIGNAL_DEBOUNCE));
+        signals.first = signals
+            .first
+            .and_then(|first| first.checked_sub(SIGNAL_DEBOUNCE));
         signals.on_signal(143);
         assert_eq!(*ending.borrow(), StopReason::SecondSignal);
     }

@@ -53,7 +53,9 @@ impl TailFilter<'_> {
             Err(_) if self.skips_errors => true,
             Err(error) => return Err(with_record_position(record, error)),
         };
-        Ok(is_found && RecordDecoder::matches_filter(self.decoding.as_deref_mut(), self.filter, record).await?)
+        Ok(is_found
+            && RecordDecoder::matches_filter(self.decoding.as_deref_mut(), self.filter, record)
+                .await?)
     }
 }
 
@@ -67,34 +69,63 @@ pub(super) async fn last_records(
 ) -> Result<Vec<ConsumerRecord>, EndReason> {
     let mut window = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
-        let stretches = partitions.iter().map(|(partition, OffsetBounds { beginning, end })| {
-            (partition.clone(), ScanRange::new(end.saturating_sub(window).max(*beginning), *end))
-        });
-        let mut pass = ScanPass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count };
+        let stretches = partitions
+            .iter()
+            .map(|(partition, OffsetBounds { beginning, end })| {
+                (
+                    partition.clone(),
+                    ScanRange::new(end.saturating_sub(window).max(*beginning), *end),
+                )
+            });
+        let mut pass = ScanPass {
+            stretches: stretches.collect_map(),
+            newest: BinaryHeap::new(),
+            count,
+        };
         sieve.search.restart();
         pass.read(consumer, &mut sieve).await?;
         let may_have_more = |(partition, stretch): (&TopicPartition, &ScanRange)| {
-            stretch.records < count && stretch.start > partitions.get(partition).map_or(0, |extent| extent.beginning)
+            stretch.records < count
+                && stretch.start
+                    > partitions
+                        .get(partition)
+                        .map_or(0, |extent| extent.beginning)
         };
         if !pass.stretches.iter().any(may_have_more) {
             let newest = pass.newest.into_sorted_vec();
-            return Ok(newest.into_iter().rev().map(|Reverse(held)| held.record).collect());
+            return Ok(newest
+                .into_iter()
+                .rev()
+                .map(|Reverse(held)| held.record)
+                .collect());
         }
         window = window.saturating_mul(GROWTH_FACTOR);
     }
 }
 
 /// Caps each end offset at the first record whose timestamp is at least `to`.
-pub(super) async fn clamp_ends_to_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), EndReason> {
+pub(super) async fn clamp_ends_to_time(
+    consumer: &Consumer,
+    ends: &mut BTreeMap<TopicPartition, i64>,
+    to: i64,
+) -> Result<(), EndReason> {
     let mut unsure = offsets_known_before_time(consumer, ends, Some(to)).await?;
     // The caller reports the partitions whose end is unknown.
     ends.retain(|partition, _| unsure.contains_key(partition));
     unsure.retain(|partition, offset| *offset < ends[partition]);
     consumer.assign(unsure.keys().cloned());
-    unsure.iter().try_for_each(|(partition, offset)| consumer.seek(partition, *offset))?;
+    unsure
+        .iter()
+        .try_for_each(|(partition, offset)| consumer.seek(partition, *offset))?;
     while !unsure.is_empty() {
-        for record in consumer.poll(END_CHECK_INTERVAL).await?.iter().filter(|record| record.timestamp >= to) {
-            ends.entry(TopicPartition::new(&*record.topic, record.partition)).and_modify(|end| *end = record.offset.min(*end));
+        for record in consumer
+            .poll(END_CHECK_INTERVAL)
+            .await?
+            .iter()
+            .filter(|record| record.timestamp >= to)
+        {
+            ends.entry(TopicPartition::new(&*record.topic, record.partition))
+                .and_modify(|end| *end = record.offset.min(*end));
         }
         for partition in consumer.assignment() {
             if consumer.position(&partition).await? >= ends[&partition] {
@@ -118,7 +149,13 @@ struct ScanRange {
 
 impl ScanRange {
     fn new(start: i64, end: i64) -> ScanRange {
-        ScanRange { start, end, records: 0, time: i64::MIN, is_read: start >= end }
+        ScanRange {
+            start,
+            end,
+            records: 0,
+            time: i64::MIN,
+            is_read: start >= end,
+        }
     }
 }
 
@@ -145,7 +182,9 @@ impl PartialOrd for TailRecord {
 
 impl Ord for TailRecord {
     fn cmp(&self, other: &TailRecord) -> std::cmp::Ordering {
-        self.place.cmp(&other.place).then_with(|| self.record.topic.cmp(&other.record.topic))
+        self.place
+            .cmp(&other.place)
+            .then_with(|| self.record.topic.cmp(&other.record.topic))
     }
 }
 
@@ -158,7 +197,11 @@ struct ScanPass {
 }
 
 impl ScanPass {
-    async fn read(&mut self, consumer: &Consumer, sieve: &mut TailFilter<'_>) -> Result<(), EndReason> {
+    async fn read(
+        &mut self,
+        consumer: &Consumer,
+        sieve: &mut TailFilter<'_>,
+    ) -> Result<(), EndReason> {
         consumer.assign(self.stretches.keys().cloned());
         for (partition, stretch) in &self.stretches {
             consumer.seek(partition, stretch.start)?;
@@ -166,14 +209,23 @@ impl ScanPass {
         while self.stretches.values().any(|stretch| !stretch.is_read) {
             for record in consumer.poll(END_CHECK_INTERVAL).await? {
                 let partition = TopicPartition::new(&*record.topic, record.partition);
-                let is_within = self.stretches.get(&partition).is_some_and(|stretch| record.offset < stretch.end);
+                let is_within = self
+                    .stretches
+                    .get(&partition)
+                    .is_some_and(|stretch| record.offset < stretch.end);
                 let is_wanted = is_within && sieve.passes(&PrintableRecord::from(&record)).await?;
                 self.take(record, is_wanted);
             }
             sieve.progress.add(0, 0);
-            for (partition, stretch) in self.stretches.iter_mut().filter(|(_, stretch)| !stretch.is_read) {
+            for (partition, stretch) in self
+                .stretches
+                .iter_mut()
+                .filter(|(_, stretch)| !stretch.is_read)
+            {
                 // A position that is not known yet is checked again next time.
-                if let Ok(position) = tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await {
+                if let Ok(position) =
+                    tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await
+                {
                     stretch.is_read = position? >= stretch.end;
                 }
             }
@@ -183,13 +235,22 @@ impl ScanPass {
 
     fn take(&mut self, record: ConsumerRecord, is_wanted: bool) {
         let partition = TopicPartition::new(&*record.topic, record.partition);
-        let Some(stretch) = self.stretches.get_mut(&partition).filter(|stretch| record.offset < stretch.end) else { return };
+        let Some(stretch) = self
+            .stretches
+            .get_mut(&partition)
+            .filter(|stretch| record.offset < stretch.end)
+        else {
+            return;
+        };
         stretch.time = stretch.time.max(record.timestamp);
         if !is_wanted {
             return;
         }
         stretch.records += 1;
-        self.newest.push(Reverse(TailRecord { place: (stretch.time, record.partition, record.offset), record }));
+        self.newest.push(Reverse(TailRecord {
+            place: (stretch.time, record.partition, record.offset),
+            record,
+        }));
         if self.newest.len() > self.count {
             self.newest.pop();
         }
@@ -217,15 +278,32 @@ mod tests {
 
     #[test]
     fn tail_keeps_the_newest_records_in_partition_order() {
-        let stretches = [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
-        let mut pass = ScanPass { stretches: BTreeMap::from(stretches), newest: BinaryHeap::new(), count: 4 };
+        let stretches =
+            [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
+        let mut pass = ScanPass {
+            stretches: BTreeMap::from(stretches),
+            newest: BinaryHeap::new(),
+            count: 4,
+        };
         // Partition 0's third record has an old timestamp, but must still sort in offset order.
-        for (partition, offset, timestamp) in
-            [(0, 0, 100), (0, 1, 500), (0, 2, 3), (1, 0, 200), (1, 1, 400), (1, 2, 600), (1, 3, 700), (1, 10, 900)]
-        {
+        for (partition, offset, timestamp) in [
+            (0, 0, 100),
+            (0, 1, 500),
+            (0, 2, 3),
+            (1, 0, 200),
+            (1, 1, 400),
+            (1, 2, 600),
+            (1, 3, 700),
+            (1, 10, 900),
+        ] {
             pass.take(record(partition, offset, timestamp), timestamp != 700);
         }
-        let kept = pass.newest.into_sorted_vec().into_iter().rev().map(|Reverse(held)| (held.record.partition, held.record.offset));
+        let kept = pass
+            .newest
+            .into_sorted_vec()
+            .into_iter()
+            .rev()
+            .map(|Reverse(held)| (held.record.partition, held.record.offset));
         assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (0, 1), (0, 2), (1, 2)]);
     }
 }

@@ -14,10 +14,25 @@ pub(crate) struct TerminalStyle {
 
 impl TerminalStyle {
     pub(super) fn new(has_color: bool) -> TerminalStyle {
-        let code = |kind: TokenKind| mark_trusted_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
-        let kinds = [TokenKind::Name, TokenKind::String, TokenKind::Number, TokenKind::Literal, TokenKind::Hex, TokenKind::Escape];
+        let code = |kind: TokenKind| {
+            mark_trusted_bytes(
+                format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes(),
+            )
+        };
+        let kinds = [
+            TokenKind::Name,
+            TokenKind::String,
+            TokenKind::Number,
+            TokenKind::Literal,
+            TokenKind::Hex,
+            TokenKind::Escape,
+        ];
         TerminalStyle {
-            codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(),
+            codes: kinds
+                .into_iter()
+                .filter(|_| has_color)
+                .map(|kind| (kind, code(kind)))
+                .collect(),
             reset: mark_trusted_bytes(b"\x1b[0m"),
         }
     }
@@ -28,8 +43,14 @@ impl TerminalStyle {
     }
 
     pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {
-        readable::render_tokens(bytes, layout, &mut |kind, text| match self.codes.iter().find(|(colored, _)| *colored == kind) {
-            Some((_, code)) => [&code[..], text.as_bytes(), &self.reset[..]].into_iter().for_each(|part| out.extend_from_slice(part)),
+        readable::render_tokens(bytes, layout, &mut |kind, text| match self
+            .codes
+            .iter()
+            .find(|(colored, _)| *colored == kind)
+        {
+            Some((_, code)) => [&code[..], text.as_bytes(), &self.reset[..]]
+                .into_iter()
+                .for_each(|part| out.extend_from_slice(part)),
             None => out.extend_from_slice(text.as_bytes()),
         });
     }

@@ -53,7 +53,9 @@ impl FetchedBatches {
     }
 
     pub(super) fn add(&self, partition: &TopicPartition, fetch_offset: i64, data: &PartitionData) {
-        let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes()) else { return };
+        let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes()) else {
+            return;
+        };
         let mut partitions = self.partitions();
         let state = partitions.entry(partition.clone()).or_default();
         if fetch_offset > state.next_offset {
@@ -67,7 +69,8 @@ impl FetchedBatches {
             (rest, state.next_offset) = (&rest[batch.bytes().len()..], header.next_offset());
             if header.is_control() {
                 let key = batch.records().next().and_then(|marker| marker.ok()?.key);
-                let is_abort = key.and_then(|key| ControlRecordType::parse(&key)) == Some(ControlRecordType::Abort);
+                let is_abort = key.and_then(|key| ControlRecordType::parse(&key))
+                    == Some(ControlRecordType::Abort);
                 state.end_transaction(header.producer_id, header.base_offset, is_abort);
             } else if header.is_transactional() {
                 self.has_transactions.store(true, Ordering::Relaxed);
@@ -79,8 +82,16 @@ impl FetchedBatches {
 
 impl Partition {
     fn add_batch(&mut self, producer_id: i64, offsets: Range<i64>) {
-        self.batches.entry(offsets.start).or_insert(Batch { end: offsets.end, producer_id, is_aborted: false, printed: 0 });
-        self.unfinished.entry(producer_id).or_default().insert(offsets.start);
+        self.batches.entry(offsets.start).or_insert(Batch {
+            end: offsets.end,
+            producer_id,
+            is_aborted: false,
+            printed: 0,
+        });
+        self.unfinished
+            .entry(producer_id)
+            .or_default()
+            .insert(offsets.start);
         if self.batches.len() > MAX_BATCHES
             && let Some((base, oldest)) = self.batches.pop_first()
             && let Some(bases) = self.unfinished.get_mut(&oldest.producer_id)
@@ -90,22 +101,44 @@ impl Partition {
     }
 
     fn end_transaction(&mut self, producer_id: i64, marker_offset: i64, is_abort: bool) {
-        let Some(mut bases) = self.unfinished.remove(&producer_id) else { return };
+        let Some(mut bases) = self.unfinished.remove(&producer_id) else {
+            return;
+        };
         // Exclude batches after the marker, which may already be known after a backward seek.
         let later = bases.split_off(&marker_offset);
-        self.unfinished.extend((!later.is_empty()).then_some((producer_id, later)));
+        self.unfinished
+            .extend((!later.is_empty()).then_some((producer_id, later)));
         for base in bases {
             if let Some(batch) = self.batches.remove(&base).filter(|_| is_abort) {
                 self.printed_aborted += batch.printed;
-                self.batches.insert(base, Batch { is_aborted: true, printed: 0, ..batch });
+                self.batches.insert(
+                    base,
+                    Batch {
+                        is_aborted: true,
+                        printed: 0,
+                        ..batch
+                    },
+                );
             }
         }
     }
 
     fn add_printed(&mut self, offsets: &Range<i64>) {
-        for (base, batch) in self.batches.range_mut(..offsets.end).rev().take_while(|(_, batch)| batch.end > offsets.start) {
-            let count = if batch.is_aborted { &mut self.printed_aborted } else { &mut batch.printed };
-            *count += offsets.end.min(batch.end).abs_diff(offsets.start.max(*base));
+        for (base, batch) in self
+            .batches
+            .range_mut(..offsets.end)
+            .rev()
+            .take_while(|(_, batch)| batch.end > offsets.start)
+        {
+            let count = if batch.is_aborted {
+                &mut self.printed_aborted
+            } else {
+                &mut batch.printed
+            };
+            *count += offsets
+                .end
+                .min(batch.end)
+                .abs_diff(offsets.start.max(*base));
         }
     }
 }
@@ -133,26 +166,41 @@ impl TransactionTracker {
     pub(super) fn add_printed(&mut self, record: &PrintableRecord<'_>) {
         let end = record.offset.saturating_add(1);
         match &mut self.run {
-            Some((at, offsets)) if offsets.end == record.offset && at.partition == record.partition && at.topic == record.topic => {
+            Some((at, offsets))
+                if offsets.end == record.offset
+                    && at.partition == record.partition
+                    && at.topic == record.topic =>
+            {
                 offsets.end = end
             }
             _ => {
                 self.end_run();
-                self.run = Some((TopicPartition::new(record.topic, record.partition), record.offset..end));
+                self.run = Some((
+                    TopicPartition::new(record.topic, record.partition),
+                    record.offset..end,
+                ));
             }
         }
     }
 
     fn end_run(&mut self) {
         if let Some((partition, offsets)) = self.run.take() {
-            self.fetched.partitions().entry(partition).or_default().add_printed(&offsets);
+            self.fetched
+                .partitions()
+                .entry(partition)
+                .or_default()
+                .add_printed(&offsets);
         }
     }
 
     /// Returns how many printed records are known to be aborted.
     pub(super) fn aborted(&mut self) -> u64 {
         self.end_run();
-        self.fetched.partitions().values().map(|state| state.printed_aborted).sum()
+        self.fetched
+            .partitions()
+            .values()
+            .map(|state| state.printed_aborted)
+            .sum()
     }
 
     /// Computes the final counts, using a `read_committed` fetch to resolve transactions whose
@@ -164,7 +212,12 @@ impl TransactionTracker {
         for (partition, state) in &partitions {
             counts.aborted += state.printed_aborted;
             for bases in state.unfinished.values() {
-                let printed = || bases.iter().filter_map(|base| state.batches.get(base)).filter(|batch| batch.printed > 0);
+                let printed = || {
+                    bases
+                        .iter()
+                        .filter_map(|base| state.batches.get(base))
+                        .filter(|batch| batch.printed > 0)
+                };
                 let count: u64 = printed().map(|batch| batch.printed).sum();
                 match printed().next() {
                     Some(batch) if batch.end > state.last_stable_offset => counts.open += count,
@@ -174,9 +227,15 @@ impl TransactionTracker {
             }
         }
         for (TopicPartition { topic, partition }, offset, count) in unknown {
-            let wanted = [PeekRequest { partition: *partition, offset, max_bytes: 1 }];
+            let wanted = [PeekRequest {
+                partition: *partition,
+                offset,
+                max_bytes: 1,
+            }];
             let peeked = peek(cluster, topic, &wanted, 1, IsolationLevel::ReadCommitted).await;
-            if let Some(Ok(first)) = peeked.ok().and_then(|mut peeked| Some(peeked.pop()?.next_record()))
+            if let Some(Ok(first)) = peeked
+                .ok()
+                .and_then(|mut peeked| Some(peeked.pop()?.next_record()))
                 && first.is_none_or(|record| record.offset > offset)
             {
                 counts.aborted += count;

@@ -18,7 +18,10 @@ impl UnknownFields {
             return;
         }
         if self.records == 0 {
-            self.first = format!("offset {} of {}-{}", record.offset, record.topic, record.partition);
+            self.first = format!(
+                "offset {} of {}-{}",
+                record.offset, record.topic, record.partition
+            );
         }
         self.fields += fields as u64;
         self.records += 1;
@@ -26,10 +29,18 @@ impl UnknownFields {
 
     /// Builds the warning message. `effect` describes what happened to the unknown fields.
     pub(super) fn notice(&self, effect: &str) -> Option<String> {
-        let counted = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        let counted =
+            |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         (self.records > 0).then(|| {
-            let (fields, records, first) = (counted(self.fields, "field"), counted(self.records, "record"), &self.first);
-            format!("the schema lacks {fields} of {records}, first at {first}, which {effect}; check that it is the writer's schema")
+            let (fields, records, first) = (
+                counted(self.fields, "field"),
+                counted(self.records, "record"),
+                &self.first,
+            );
+            format!(
+                "the schema lacks {fields} of {records}, first at {first}, which {effect}; check \
+                 that it is the writer's schema"
+            )
         })
     }
 }

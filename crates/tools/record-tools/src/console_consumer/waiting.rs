@@ -22,7 +22,9 @@ pub(super) async fn wait_for_topic(
     consumer: &Consumer,
     finder: &PartitionFinder,
 ) -> Result<(Option<FoundPartitions>, bool), EndReason> {
-    let Source::Topics(topics) = &request.source else { return Ok((None, false)) };
+    let Source::Topics(topics) = &request.source else {
+        return Ok((None, false));
+    };
     let (began, mut was_missing, mut has_warned) = (Instant::now(), false, false);
     loop {
         match finder.find(consumer).await {
@@ -33,18 +35,26 @@ pub(super) async fn wait_for_topic(
             Err(error) => return Err(error.into()),
         }
         was_missing = true;
-        let is_over = request.timeout.is_some_and(|timeout| began.elapsed() >= timeout);
+        let is_over = request
+            .timeout
+            .is_some_and(|timeout| began.elapsed() >= timeout);
         if session.compat() {
             if is_over {
                 return Err(EndReason::Idle);
             }
         } else if is_over || request.has_fixed_end() || topics.len() > 1 {
-            return Err(EndReason::Failed(finder.missing_topic_error(consumer).await));
+            return Err(EndReason::Failed(
+                finder.missing_topic_error(consumer).await,
+            ));
         } else if !has_warned && (request.timeout.is_none() || began.elapsed() >= NOTICE_DELAY) {
             has_warned = true;
             let (topic, near) = finder.missing(consumer).await;
-            let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
-            session.warn(format_args!("topic '{topic}' does not exist yet, waiting for it{near}"));
+            let near = near
+                .map(|near| format!("; did you mean '{near}'?"))
+                .unwrap_or_default();
+            session.warn(format_args!(
+                "topic '{topic}' does not exist yet, waiting for it{near}"
+            ));
         }
         tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
     }

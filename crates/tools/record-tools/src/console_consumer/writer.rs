@@ -45,7 +45,13 @@ impl Writer {
             drop(progress);
             let _ = end.send((out, result));
         });
-        Writer { buffers, written, sent: 0, empty, done }
+        Writer {
+            buffers,
+            written,
+            sent: 0,
+            empty,
+            done,
+        }
     }
 
     /// Queues `buffer` for writing and replaces it with an empty one. Cancel safe.
@@ -63,7 +69,11 @@ impl Writer {
     /// Waits until everything that was sent is written.
     pub(crate) async fn drain(&mut self) -> Result<(), WriterFailed> {
         let sent = self.sent;
-        self.written.wait_for(|written| *written == sent).await.map(|_| ()).map_err(|_| WriterFailed)
+        self.written
+            .wait_for(|written| *written == sent)
+            .await
+            .map(|_| ())
+            .map_err(|_| WriterFailed)
     }
 
     /// Joins the writer thread. Returns the output handle and any write error.
@@ -71,7 +81,10 @@ impl Writer {
         drop(self.buffers);
         match self.done.await {
             Ok(result) => result,
-            Err(_) => (Box::new(io::sink()), Err(io::Error::other("the output thread exited unexpectedly"))),
+            Err(_) => (
+                Box::new(io::sink()),
+                Err(io::Error::other("the output thread exited unexpectedly")),
+            ),
         }
     }
 }

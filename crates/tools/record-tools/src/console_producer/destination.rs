@@ -54,7 +54,11 @@ pub(super) struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    pub(super) fn new(producer: &'a Producer, max_block: Duration, needs_topic: bool) -> Destination<'a> {
+    pub(super) fn new(
+        producer: &'a Producer,
+        max_block: Duration,
+        needs_topic: bool,
+    ) -> Destination<'a> {
         Destination {
             producer,
             max_block,
@@ -75,25 +79,36 @@ impl<'a> Destination<'a> {
 
     /// Returns whether the record can skip the topic, partition and retention checks.
     pub(super) fn is_known(&self, record: &ProducerRecord<'_>) -> bool {
-        self.known.as_ref().is_some_and(|(name, count)| name == record.topic && record.partition.is_none_or(|it| it < *count))
-            && record.timestamp.is_none_or(|it| it >= self.oldest)
+        self.known.as_ref().is_some_and(|(name, count)| {
+            name == record.topic && record.partition.is_none_or(|it| it < *count)
+        }) && record.timestamp.is_none_or(|it| it >= self.oldest)
     }
 
     /// Checks that the record's topic and partition exist, fetching metadata once per topic.
-    pub(super) async fn check(&mut self, session: &mut Session, asked: &PendingRecord<'_>) -> anyhow::Result<()> {
+    pub(super) async fn check(
+        &mut self,
+        session: &mut Session,
+        asked: &PendingRecord<'_>,
+    ) -> anyhow::Result<()> {
         let topic = asked.record.topic;
         let mut count = match &self.known {
             Some((name, count)) if name == topic => *count,
             _ => self.find(session, asked).await?,
         };
-        if let Some(partition) = asked.record.partition.filter(|partition| *partition >= count) {
+        if let Some(partition) = asked
+            .record
+            .partition
+            .filter(|partition| *partition >= count)
+        {
             if !self.created.contains(topic) || asked.source.is_none() {
                 return Err(too_few_partitions(asked, count, partition + 1, None).into());
             }
             count = partition + 1;
             self.add_partitions(session, topic, count).await?;
             if !session.quiet() {
-                session.warn(format_args!("new topic '{topic}' has {count} partitions now, to match the input records"));
+                session.warn(format_args!(
+                    "new topic '{topic}' has {count} partitions now, to match the input records"
+                ));
             }
         }
         self.known = Some((topic.to_owned(), count));
@@ -108,13 +123,17 @@ impl<'a> Destination<'a> {
         let timestamp = record.timestamp.unwrap_or(now);
         let mut since = match self.kept_since.get(topic) {
             Some(since) => *since,
-            None if timestamp >= now - RETENTION_CHECK_AGE_MS => return now - RETENTION_CHECK_AGE_MS,
-            None => topic_configs::retention_ms(&self.admin(), topic).await.map_or(i64::MIN, |ms| now.saturating_sub(ms)),
+            None if timestamp >= now - RETENTION_CHECK_AGE_MS => {
+                return now - RETENTION_CHECK_AGE_MS;
+            }
+            None => topic_configs::retention_ms(&self.admin(), topic)
+                .await
+                .map_or(i64::MIN, |ms| now.saturating_sub(ms)),
         };
         if timestamp < since {
             session.warn(format_args!(
-                "topic '{topic}' will soon delete the record of {}, which is older than its retention.ms; to keep such records, \
-                 set retention.ms=-1 and send them again",
+                "topic '{topic}' will soon delete the record of {}, which is older than its \
+                 retention.ms; to keep such records, set retention.ms=-1 and send them again",
                 time::utc_text(timestamp)
             ));
             since = i64::MIN;
@@ -129,7 +148,12 @@ impl<'a> Destination<'a> {
 
     /// Returns whether the topic exists, or an error if it is missing and must not be created.
     pub(super) async fn exists(&self, topic: &str) -> anyhow::Result<bool> {
-        match self.producer.cluster().topic(topic, AutoCreate::Never).await {
+        match self
+            .producer
+            .cluster()
+            .topic(topic, AutoCreate::Never)
+            .await
+        {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && self.needs_topic => {
                 let advice = match self.near(topic).await {
                     Some(near) => format!("did you mean '{near}'? If not, add --create"),
@@ -142,88 +166,155 @@ impl<'a> Destination<'a> {
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
             // Fail now, because the next request would auto-create a missing topic.
-            Err(error) if self.needs_topic => Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
+            Err(error) if self.needs_topic => {
+                Err(anyhow::Error::from(error).context(format!("topic '{topic}'")))
+            }
             // The next request reports other errors.
             Ok(_) | Err(_) => Ok(true),
         }
     }
 
     /// Returns how many partitions the topic has. Creates a missing topic if the brokers allow it.
-    async fn find(&mut self, session: &mut Session, asked: &PendingRecord<'_>) -> anyhow::Result<i32> {
+    async fn find(
+        &mut self,
+        session: &mut Session,
+        asked: &PendingRecord<'_>,
+    ) -> anyhow::Result<i32> {
         let topic = asked.record.topic;
         let exists = self.exists(topic).await?;
         let notice = format!("topic '{topic}' does not exist yet");
         retry_notices::ignore(RetryKind::MissingTopic);
         let finding = self.producer.partitions_for(topic);
-        let count = match session.with_notice(&format!("Looking for topic '{topic}'"), &notice, finding).await {
+        let count = match session
+            .with_notice(&format!("Looking for topic '{topic}'"), &notice, finding)
+            .await
+        {
             Ok(found) => i32::try_from(found.partitions.len()).unwrap_or(i32::MAX),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 let limit = self.max_block.as_millis();
-                let message = format!("topic '{topic}' does not exist, and was not created within {limit} ms");
+                let message = format!(
+                    "topic '{topic}' does not exist, and was not created within {limit} ms"
+                );
                 return Err(Failure::new(message)
                     .with_code(ErrorCode::RequestTimedOut)
-                    .advise(format!("create it with kafka-topics --create --topic {topic}"))
+                    .advise(format!(
+                        "create it with kafka-topics --create --topic {topic}"
+                    ))
                     .into());
             }
-            Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
+            Err(error) => {
+                return Err(anyhow::Error::from(error).context(format!("topic '{topic}'")));
+            }
         };
         // Records with explicit partitions need the source topic's partition count.
-        let original = match asked.source.filter(|source| asked.record.partition.is_some() && *source != topic) {
+        let original = match asked
+            .source
+            .filter(|source| asked.record.partition.is_some() && *source != topic)
+        {
             Some(source) => self.partition_count(source).await,
             None => None,
         };
         let needed = original.max(self.needed.filter(|_| asked.source.is_some()));
         if exists {
             return match needed.filter(|needed| *needed > count) {
-                Some(needed) => Err(too_few_partitions(asked, count, needed, original.and(asked.source)).into()),
+                Some(needed) => {
+                    Err(too_few_partitions(asked, count, needed, original.and(asked.source)).into())
+                }
                 None => Ok(count),
             };
         }
         self.created.insert(topic.to_owned());
         if let Some(original) = asked.original.filter(|original| *original != topic) {
-            let copied = topic_configs::copy(session, &self.admin(), original, topic).await.map_err(|error| {
-                Failure::new(format!("failed to copy the configs of '{original}' to new topic '{topic}': {error}"))
+            let copied = topic_configs::copy(session, &self.admin(), original, topic)
+                .await
+                .map_err(|error| {
+                    Failure::new(format!(
+                        "failed to copy the configs of '{original}' to new topic '{topic}': {error}"
+                    ))
                     .advise("set them with kafka-configs, then send the records again")
-            })?;
+                })?;
             if !copied.is_empty() && !session.quiet() {
-                session.warn(format_args!("new topic '{topic}' has the configs of '{original}': {}", copied.join(", ")));
+                session.warn(format_args!(
+                    "new topic '{topic}' has the configs of '{original}': {}",
+                    copied.join(", ")
+                ));
             }
         }
         if let Some(needed) = needed.filter(|needed| *needed > count) {
             self.add_partitions(session, topic, needed).await?;
             if !session.quiet() {
-                session.warn(format_args!("created topic '{topic}' with {needed} partitions, to match the input records"));
+                session.warn(format_args!(
+                    "created topic '{topic}' with {needed} partitions, to match the input records"
+                ));
             }
             return Ok(needed);
         }
         if session.terminals.stderr && !session.quiet() {
-            let near = self.near(topic).await.filter(|near| asked.source != Some(near.as_str()));
-            let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
+            let near = self
+                .near(topic)
+                .await
+                .filter(|near| asked.source != Some(near.as_str()));
+            let near = near
+                .map(|near| format!("; did you mean '{near}'?"))
+                .unwrap_or_default();
             session.warn(format_args!("created topic '{topic}'{near}"));
         }
         Ok(count)
     }
 
     async fn partition_count(&self, topic: &str) -> Option<i32> {
-        let found = self.producer.cluster().topic(topic, AutoCreate::Never).await.ok()?;
+        let found = self
+            .producer
+            .cluster()
+            .topic(topic, AutoCreate::Never)
+            .await
+            .ok()?;
         i32::try_from(found.partitions.len()).ok()
     }
 
     /// Returns the existing topic with the most similar name.
     async fn near(&self, topic: &str) -> Option<String> {
-        let response = self.producer.cluster().refresh(Topics::All, AutoCreate::Never).await.ok()?;
-        let names: Vec<String> = response.topics.into_iter().filter_map(|topic| topic.name).filter(|name| name != topic).collect();
+        let response = self
+            .producer
+            .cluster()
+            .refresh(Topics::All, AutoCreate::Never)
+            .await
+            .ok()?;
+        let names: Vec<String> = response
+            .topics
+            .into_iter()
+            .filter_map(|topic| topic.name)
+            .filter(|name| name != topic)
+            .collect();
         suggest::closest(topic, names.iter().map(String::as_str)).map(str::to_owned)
     }
 
     /// Adds partitions to a topic that was created for these records.
-    async fn add_partitions(&self, session: &mut Session, topic: &str, count: i32) -> anyhow::Result<()> {
-        let new = BTreeMap::from([(topic.to_owned(), NewPartitions { total_count: count, assignments: None })]);
-        let added = self.admin().create_partitions(&new, false).await.remove(topic);
+    async fn add_partitions(
+        &self,
+        session: &mut Session,
+        topic: &str,
+        count: i32,
+    ) -> anyhow::Result<()> {
+        let new = BTreeMap::from([(
+            topic.to_owned(),
+            NewPartitions {
+                total_count: count,
+                assignments: None,
+            },
+        )]);
+        let added = self
+            .admin()
+            .create_partitions(&new, false)
+            .await
+            .remove(topic);
         if let Some(Err(error)) = added {
-            return Err(anyhow::Error::from(error).context(format!("cannot add partitions to topic '{topic}'")));
+            return Err(anyhow::Error::from(error)
+                .context(format!("cannot add partitions to topic '{topic}'")));
         }
-        CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(count)).wait_for_brokers(session, &self.admin()).await;
+        CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(count))
+            .wait_for_brokers(session, &self.admin())
+            .await;
         self.producer.cluster().forget_topic(topic);
         Ok(())
     }
@@ -232,15 +323,26 @@ impl<'a> Destination<'a> {
     pub(super) fn round_robin(&mut self, topic: &str) -> Option<i32> {
         let metadata = self.producer.cluster().metadata();
         let partitions = &metadata.topic(topic)?.partitions;
-        let led: Vec<i32> = partitions.iter().filter(|it| it.leader.is_some()).map(|it| it.partition).collect();
+        let led: Vec<i32> = partitions
+            .iter()
+            .filter(|it| it.leader.is_some())
+            .map(|it| it.partition)
+            .collect();
         let partition = led.get(self.next % led.len().max(1)).copied();
         self.next += 1;
         partition
     }
 }
 
-fn too_few_partitions(asked: &PendingRecord<'_>, count: i32, needed: i32, source: Option<&str>) -> Failure {
-    let PendingRecord { record, line, sent, .. } = asked;
+fn too_few_partitions(
+    asked: &PendingRecord<'_>,
+    count: i32,
+    needed: i32,
+    source: Option<&str>,
+) -> Failure {
+    let PendingRecord {
+        record, line, sent, ..
+    } = asked;
     let (topic, s) = (record.topic, if count == 1 { "" } else { "s" });
     let so_far = match sent {
         0 => "nothing was sent".to_owned(),
@@ -249,10 +351,20 @@ fn too_few_partitions(asked: &PendingRecord<'_>, count: i32, needed: i32, source
     };
     let why = match source {
         Some(source) => format!("its records come from '{source}', which has {needed}"),
-        None if sent == &0 && asked.source.is_some() => format!("its records name partitions up to {}, counted from 0", needed - 1),
+        None if sent == &0 && asked.source.is_some() => format!(
+            "its records name partitions up to {}, counted from 0",
+            needed - 1
+        ),
         None => format!("line {line} names partition {}, counted from 0", needed - 1),
     };
-    let failure = Failure::new(format!("topic '{topic}' has {count} partition{s}, but {why} ({so_far})"));
-    let more = format!("add partitions with kafka-topics --alter --topic {topic} --partitions {needed}");
-    failure.advise(if asked.source.is_some() { format!("{more}, or let keys choose them with --repartition") } else { more })
+    let failure = Failure::new(format!(
+        "topic '{topic}' has {count} partition{s}, but {why} ({so_far})"
+    ));
+    let more =
+        format!("add partitions with kafka-topics --alter --topic {topic} --partitions {needed}");
+    failure.advise(if asked.source.is_some() {
+        format!("{more}, or let keys choose them with --repartition")
+    } else {
+        more
+    })
 }

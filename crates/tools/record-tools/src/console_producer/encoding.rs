@@ -11,8 +11,8 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes::internal::{
-    Encoder, Framed, LocalSchema, NoWriteRules, Part, PublishMode, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
-    subject_name,
+    Encoder, Framed, LocalSchema, NoWriteRules, Part, PublishMode, References, RegisteredSchema,
+    Registry, SchemaId, SchemaText, Version, subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
 use ottla_wire::protocol::batch::RecordHeader;
@@ -51,7 +51,12 @@ pub(super) struct EncodedParts {
 impl EncodedParts {
     pub(super) fn replace<'a>(&'a self, record: ProducerRecord<'a>) -> ProducerRecord<'a> {
         let [key, value] = &self.parts;
-        ProducerRecord { key: key.as_deref().or(record.key), value: value.as_deref().or(record.value), headers: &self.headers, ..record }
+        ProducerRecord {
+            key: key.as_deref().or(record.key),
+            value: value.as_deref().or(record.value),
+            headers: &self.headers,
+            ..record
+        }
     }
 }
 
@@ -71,8 +76,15 @@ impl<'a> RecordEncoder<'a> {
             has_warned_of_stored_key: false,
         };
         for (at, part) in PARTS.into_iter().enumerate() {
-            let Some(choice) = &schemas.choices[at] else { continue };
-            let finder = SchemaResolver { schemas, choice, part, topic };
+            let Some(choice) = &schemas.choices[at] else {
+                continue;
+            };
+            let finder = SchemaResolver {
+                schemas,
+                choice,
+                part,
+                topic,
+            };
             if choice.is_optional && !finder.should_use_default_subject(session).await? {
                 continue;
             }
@@ -80,12 +92,23 @@ impl<'a> RecordEncoder<'a> {
             if let Some(warning) = encoder.warning().filter(|_| !session.quiet()) {
                 session.warn(warning);
             }
-            (encoding.encoders[at], encoding.loaded[at], encoding.unpublished[at]) = (Some(encoder), Some(schema), unpublished);
-            if matches!(choice.naming, SchemaIdMode::Bare) && schemas.registry.is_none() && !session.quiet() {
-                session.warn(format_args!("the {}s are written without a schema id, so their readers need the same file", part.name()));
+            (
+                encoding.encoders[at],
+                encoding.loaded[at],
+                encoding.unpublished[at],
+            ) = (Some(encoder), Some(schema), unpublished);
+            if matches!(choice.naming, SchemaIdMode::Bare)
+                && schemas.registry.is_none()
+                && !session.quiet()
+            {
+                session.warn(format_args!(
+                    "the {}s are written without a schema id, so their readers need the same file",
+                    part.name()
+                ));
             }
         }
-        Ok(Some(encoding).filter(|encoding| encoding.parts() != [false; 2] || schemas.key_size.is_some()))
+        Ok(Some(encoding)
+            .filter(|encoding| encoding.parts() != [false; 2] || schemas.key_size.is_some()))
     }
 
     /// Returns whether the key and the value are JSON to be encoded with a schema.
@@ -99,16 +122,26 @@ impl<'a> RecordEncoder<'a> {
 
     /// Returns whether the key schema was auto-detected rather than specified by the user.
     pub(super) fn has_found_key_schema(&self) -> bool {
-        self.encoders[0].is_some() && self.schemas.choices[0].as_ref().is_some_and(|choice| choice.is_optional)
+        self.encoders[0].is_some()
+            && self.schemas.choices[0]
+                .as_ref()
+                .is_some_and(|choice| choice.is_optional)
     }
 
     /// Warns once if a key is sent without a schema id although the topic has a key subject.
-    pub(super) fn warn_if_key_unencoded(&mut self, session: &mut Session, record: &ProducerRecord<'_>, line: u64) {
+    pub(super) fn warn_if_key_unencoded(
+        &mut self,
+        session: &mut Session,
+        record: &ProducerRecord<'_>,
+        line: u64,
+    ) {
         let lacks_id = |key: &[u8]| Framed::read(Part::Key, record.headers, key).is_none();
-        if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id) {
+        if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id)
+        {
             self.has_warned_of_stored_key = true;
             session.warn(format_args!(
-                "line {line}: keys that were exported without a schema are sent as they are, although the topic has a key schema"
+                "line {line}: keys that were exported without a schema are sent as they are, \
+                 although the topic has a key schema"
             ));
         }
     }
@@ -123,22 +156,47 @@ impl<'a> RecordEncoder<'a> {
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             if encoded.is_ok()
                 && bytes.is_some()
-                && let (Some(unpublished), Some(choice)) = (self.unpublished[at].take(), &self.schemas.choices[at])
+                && let (Some(unpublished), Some(choice)) =
+                    (self.unpublished[at].take(), &self.schemas.choices[at])
             {
-                let UnregisteredSchema { schema, subject, publication, check_contract_rules } = unpublished;
-                let registered = schema.publish(registry(self.schemas)?, &subject, publication, self.schemas.normalize).await?;
-                self.encoders[at] =
-                    Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(check_contract_rules, &registered, choice.place)?);
+                let UnregisteredSchema {
+                    schema,
+                    subject,
+                    publication,
+                    check_contract_rules,
+                } = unpublished;
+                let registered = schema
+                    .publish(
+                        registry(self.schemas)?,
+                        &subject,
+                        publication,
+                        self.schemas.normalize,
+                    )
+                    .await?;
+                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(
+                    check_contract_rules,
+                    &registered,
+                    choice.place,
+                )?);
                 encoded = self.convert(record, place);
             }
         }
         Ok(encoded)
     }
 
-    fn convert(&self, record: &ProducerRecord<'_>, place: &dyn Fn() -> String) -> Result<EncodedParts, Failure> {
-        let mut encoded = EncodedParts { parts: [None, None], headers: record.headers.to_vec() };
+    fn convert(
+        &self,
+        record: &ProducerRecord<'_>,
+        place: &dyn Fn() -> String,
+    ) -> Result<EncodedParts, Failure> {
+        let mut encoded = EncodedParts {
+            parts: [None, None],
+            headers: record.headers.to_vec(),
+        };
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
-            let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else { continue };
+            let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else {
+                continue;
+            };
             let part = PARTS[at];
             let is_found_key = part == Part::Key && self.has_found_key_schema();
             if is_found_key && self.has_stored_key {
@@ -146,23 +204,41 @@ impl<'a> RecordEncoder<'a> {
             }
             let mistake = |reason: String| {
                 let failure = Failure::new(format!("{}: the {} {reason}", place(), part.name()));
-                if is_found_key { failure.advise("the topic has a key schema; --plain-keys sends keys unencoded") } else { failure }
+                if is_found_key {
+                    failure.advise("the topic has a key schema; --plain-keys sends keys unencoded")
+                } else {
+                    failure
+                }
             };
-            let text = std::str::from_utf8(bytes).map_err(|_| match mistake("is not UTF-8".to_owned()) {
-                failure if is_found_key => failure,
-                failure => failure.advise("save the input as UTF-8"),
+            let text = std::str::from_utf8(bytes).map_err(|_| {
+                match mistake("is not UTF-8".to_owned()) {
+                    failure if is_found_key => failure,
+                    failure => failure.advise("save the input as UTF-8"),
+                }
             })?;
             let mut out = Vec::with_capacity(bytes.len());
             let is_typed_key = part == Part::Key && self.schemas.has_typed_keys;
-            let written = if is_typed_key { encoder.encode_key(text, &mut out) } else { encoder.encode(text, &mut out) };
+            let written = if is_typed_key {
+                encoder.encode_key(text, &mut out)
+            } else {
+                encoder.encode(text, &mut out)
+            };
             written.map_err(|error| mistake(format!("does not fit its schema: {error}")))?;
             encoded.parts[at] = Some(out);
             // Consumers prefer the schema id header, so drop a stale one from an exported record.
-            encoded.headers.retain(|header| header.key != part.header().as_bytes());
+            encoded
+                .headers
+                .retain(|header| header.key != part.header().as_bytes());
             encoded.headers.extend(encoder.header().cloned());
         }
         if let (Some(size), Some(key)) = (self.schemas.key_size, record.key) {
-            let mistake = || Failure::new(format!("{}: the key '{}' is not a whole number of {size} bytes", place(), excerpt(key)));
+            let mistake = || {
+                Failure::new(format!(
+                    "{}: the key '{}' is not a whole number of {size} bytes",
+                    place(),
+                    excerpt(key)
+                ))
+            };
             encoded.parts[0] = Some(big_endian(key, size).ok_or_else(mistake)?);
         }
         Ok(encoded)
@@ -175,10 +251,11 @@ fn big_endian(text: &[u8], size: usize) -> Option<Vec<u8>> {
 }
 
 fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
-    schemas
-        .registry
-        .as_ref()
-        .ok_or_else(|| Usage::new("no schema registry is configured; add --schema-registry URL, or specify a schema file"))
+    schemas.registry.as_ref().ok_or_else(|| {
+        Usage::new(
+            "no schema registry is configured; add --schema-registry URL, or specify a schema file",
+        )
+    })
 }
 
 /// Resolves the schema of either the key or the value.
@@ -192,93 +269,179 @@ struct SchemaResolver<'a> {
 impl SchemaResolver<'_> {
     /// Returns whether the topic's default subject exists and should be used implicitly.
     async fn should_use_default_subject(&self, session: &mut Session) -> anyhow::Result<bool> {
-        let (registry, subject, part) = (registry(self.schemas)?, self.subject(None)?, self.part.name());
+        let (registry, subject, part) = (
+            registry(self.schemas)?,
+            self.subject(None)?,
+            self.part.name(),
+        );
         match registry.latest(&subject).await {
             Ok(None) => return Ok(false),
             Ok(Some(_)) => {}
-            Err(error) if self.schemas.only_warns || matches!(error, SerdesError::Registry { status: 403, .. }) => {
-                session.warn(format_args!("the {part}s are sent as they are, because subject {subject} cannot be read: {error}"));
+            Err(error)
+                if self.schemas.only_warns
+                    || matches!(error, SerdesError::Registry { status: 403, .. }) =>
+            {
+                session.warn(format_args!(
+                    "the {part}s are sent as they are, because subject {subject} cannot be read: \
+                     {error}"
+                ));
                 return Ok(false);
             }
             Err(error) => return Err(to_user_error(&error, &format!("subject {subject}")).into()),
         }
         let url = registry.url();
         if self.schemas.only_warns {
-            session.warn(format_args!("the {part}s are sent as they are; --schema-registry {url} encodes them by subject {subject}"));
+            session.warn(format_args!(
+                "the {part}s are sent as they are; --schema-registry {url} encodes them by subject \
+                 {subject}"
+            ));
         } else if registry.is_discovered() && !session.quiet() {
-            session.warn(format_args!("the {part}s are encoded by subject {subject} of the schema registry at {url}"));
+            session.warn(format_args!(
+                "the {part}s are encoded by subject {subject} of the schema registry at {url}"
+            ));
         }
         Ok(!self.schemas.only_warns)
     }
 
     /// Rejects a subject with data contract rules before anything is registered or sent.
-    async fn check_contract_rules(&self, name: Option<&str>, found: Option<&RegisteredSchema>) -> anyhow::Result<NoWriteRules> {
-        let Some(registry) = &self.schemas.registry else { return Ok(NoWriteRules::without_registry()) };
+    async fn check_contract_rules(
+        &self,
+        name: Option<&str>,
+        found: Option<&RegisteredSchema>,
+    ) -> anyhow::Result<NoWriteRules> {
+        let Some(registry) = &self.schemas.registry else {
+            return Ok(NoWriteRules::without_registry());
+        };
         let subject = self.subject(name).ok().or_else(|| found?.subject.clone());
         Ok(NoWriteRules::verify(registry, subject.as_deref(), IGNORE_RULES).await?)
     }
 
     async fn encoder(&self) -> anyhow::Result<(Encoder, LocalSchema, Option<UnregisteredSchema>)> {
         let (mut schema, mut found) = self.load(&self.choice.source, None).await?;
-        let name = self.choice.codec.message.clone().or_else(|| schema.parsed.name());
-        let (check_contract_rules, mut unpublished) = (self.check_contract_rules(name.as_deref(), found.as_ref()).await?, None);
+        let name = self
+            .choice
+            .codec
+            .message
+            .clone()
+            .or_else(|| schema.parsed.name());
+        let (check_contract_rules, mut unpublished) = (
+            self.check_contract_rules(name.as_deref(), found.as_ref())
+                .await?,
+            None,
+        );
         match self.choice.naming {
             SchemaIdMode::Bare | SchemaIdMode::AsFound => {}
-            SchemaIdMode::Latest => (schema, found) = self.load(&Source::Version(Version::Latest), name.as_deref()).await?,
+            SchemaIdMode::Latest => {
+                (schema, found) = self
+                    .load(&Source::Version(Version::Latest), name.as_deref())
+                    .await?
+            }
             SchemaIdMode::Id(id) => found = Some(self.with_id(&*schema.parsed, id).await?),
             SchemaIdMode::Published(publication) => {
                 let (registry, subject) = (registry(self.schemas)?, self.subject(name.as_deref())?);
                 let usages = match found.as_ref().and_then(|found| found.id) {
-                    Some(id) => registry.usages(id, Some(&subject), false).await.unwrap_or_default(),
+                    Some(id) => registry
+                        .usages(id, Some(&subject), false)
+                        .await
+                        .unwrap_or_default(),
                     None => Vec::new(),
                 };
                 if usages.iter().all(|(known, _)| *known != subject) {
-                    (found, unpublished) =
-                        (None, Some(UnregisteredSchema { schema: schema.clone(), subject, publication, check_contract_rules }));
+                    (found, unpublished) = (
+                        None,
+                        Some(UnregisteredSchema {
+                            schema: schema.clone(),
+                            subject,
+                            publication,
+                            check_contract_rules,
+                        }),
+                    );
                 }
             }
         }
         let schema_type = schema.parsed.schema_type();
         if let Some(format) = self.schemas.format.filter(|format| *format != schema_type) {
-            let failure = Failure::new(format!("the {} schema is of type {schema_type}, and not {format}", self.part.name()));
-            return Err(failure.advise("kafka-console-producer supports all schema types").into());
+            let failure = Failure::new(format!(
+                "the {} schema is of type {schema_type}, and not {format}",
+                self.part.name()
+            ));
+            return Err(failure
+                .advise("kafka-console-producer supports all schema types")
+                .into());
         }
         if self.choice.codec.message.is_some() && schema_type != SchemaType::Protobuf {
-            return Err(Usage(format!("the {} schema is of type {schema_type}, which has no message types", self.part.name())).into());
+            return Err(Usage(format!(
+                "the {} schema is of type {schema_type}, which has no message types",
+                self.part.name()
+            ))
+            .into());
         }
         let encoder = Encoder::new(&*schema.parsed, &self.choice.codec)?;
         match found {
-            Some(found) => Ok((encoder.naming(check_contract_rules, &found, self.choice.place)?, schema, None)),
+            Some(found) => Ok((
+                encoder.naming(check_contract_rules, &found, self.choice.place)?,
+                schema,
+                None,
+            )),
             None => Ok((encoder, schema, unpublished)),
         }
     }
 
     /// Loads a schema, with its registry entry if it has one. `name` is the record type name.
-    async fn load(&self, source: &Source, name: Option<&str>) -> anyhow::Result<(LocalSchema, Option<RegisteredSchema>)> {
+    async fn load(
+        &self,
+        source: &Source,
+        name: Option<&str>,
+    ) -> anyhow::Result<(LocalSchema, Option<RegisteredSchema>)> {
         let found = match source {
             Source::File(path) => {
-                return Ok((schema_options::load(path, self.schemas.format, &self.schemas.folders, self.references().await?)?, None));
+                return Ok((
+                    schema_options::load(
+                        path,
+                        self.schemas.format,
+                        &self.schemas.folders,
+                        self.references().await?,
+                    )?,
+                    None,
+                ));
             }
             Source::Text(schema_type, text) => {
                 let schema = LocalSchema::new(*schema_type, text, self.references().await?);
-                return Ok((schema.with_context(|| format!("{}.schema", self.part.name()))?, None));
+                return Ok((
+                    schema.with_context(|| format!("{}.schema", self.part.name()))?,
+                    None,
+                ));
             }
             Source::Model(schema) => return Ok((schema.clone(), None)),
             Source::Id(id) => self.fetch_by_id(*id).await?,
             Source::Version(version) => {
                 let subject = self.subject(name)?;
-                let found = registry(self.schemas)?.version_in_context(&subject, *version, false).await;
-                found.map_err(|error| to_user_error(&error, &format!("version {version} of subject {subject}")))?
+                let found = registry(self.schemas)?
+                    .version_in_context(&subject, *version, false)
+                    .await;
+                found.map_err(|error| {
+                    to_user_error(&error, &format!("version {version} of subject {subject}"))
+                })?
             }
         };
         let subject = found.subject.clone().unwrap_or_else(|| self.context());
-        let references = registry(self.schemas)?.references(&subject, found.schema.references.clone()).await?;
-        Ok((LocalSchema::new(found.schema.schema_type, &found.schema.text, references)?, Some(found)))
+        let references = registry(self.schemas)?
+            .references(&subject, found.schema.references.clone())
+            .await?;
+        Ok((
+            LocalSchema::new(found.schema.schema_type, &found.schema.text, references)?,
+            Some(found),
+        ))
     }
 
     async fn fetch_by_id(&self, id: i32) -> anyhow::Result<RegisteredSchema> {
         let subject = self.context();
-        let found = registry(self.schemas)?.schema(SchemaId::Id(id), Some(subject.as_str()).filter(|subject| !subject.is_empty())).await;
+        let found = registry(self.schemas)?
+            .schema(
+                SchemaId::Id(id),
+                Some(subject.as_str()).filter(|subject| !subject.is_empty()),
+            )
+            .await;
         let found = found.map_err(|error| to_user_error(&error, &format!("schema {id}")))?;
         if subject.is_empty() {
             return Ok(found);
@@ -286,9 +449,16 @@ impl SchemaResolver<'_> {
         let other = found.subject.clone().unwrap_or_default();
         match registry(self.schemas)?.confine(&subject, found).await {
             Err(error) if error.is_not_found() => {
-                let failure =
-                    Failure::new(format!("for subject '{subject}', the registry resolves schema {id} to '{other}' in another context"));
-                Err(failure.advise(format!("use --{}-subject instead, or put that context into the URL", self.part.name())).into())
+                let failure = Failure::new(format!(
+                    "for subject '{subject}', the registry resolves schema {id} to '{other}' in \
+                     another context"
+                ));
+                Err(failure
+                    .advise(format!(
+                        "use --{}-subject instead, or put that context into the URL",
+                        self.part.name()
+                    ))
+                    .into())
             }
             found => Ok(found?),
         }
@@ -298,13 +468,30 @@ impl SchemaResolver<'_> {
     /// since a wrong id would make the records unreadable.
     async fn with_id(&self, schema: &dyn Schema, id: i32) -> anyhow::Result<RegisteredSchema> {
         let Some(registry) = &self.schemas.registry else {
-            let schema = SchemaText { schema_type: schema.schema_type(), text: Arc::from(schema.canonical()), references: Vec::new() };
-            return Ok(RegisteredSchema { subject: None, version: None, id: Some(id), guid: None, schema, others: serde_json::Map::new() });
+            let schema = SchemaText {
+                schema_type: schema.schema_type(),
+                text: Arc::from(schema.canonical()),
+                references: Vec::new(),
+            };
+            return Ok(RegisteredSchema {
+                subject: None,
+                version: None,
+                id: Some(id),
+                guid: None,
+                schema,
+                others: serde_json::Map::new(),
+            });
         };
         let resolved = registry.resolve(self.fetch_by_id(id).await?).await?;
         if resolved.parse()?.normalized()? != schema.normalized()? {
-            let failure = Failure::new(format!("schema {id} in the registry differs from the file"));
-            return Err(failure.advise(format!("leave out --{0}-schema or --{0}-schema-id", self.part.name())).into());
+            let failure =
+                Failure::new(format!("schema {id} in the registry differs from the file"));
+            return Err(failure
+                .advise(format!(
+                    "leave out --{0}-schema or --{0}-schema-id",
+                    self.part.name()
+                ))
+                .into());
         }
         Ok(resolved.registered)
     }
@@ -315,7 +502,9 @@ impl SchemaResolver<'_> {
         }
         let registry = registry(self.schemas)?;
         let home = registry.home(&self.context()).await?;
-        Ok(registry.references(&home, self.choice.references.clone()).await?)
+        Ok(registry
+            .references(&home, self.choice.references.clone())
+            .await?)
     }
 
     /// Returns a subject that selects the registry's schema context, or an empty string.
@@ -324,20 +513,30 @@ impl SchemaResolver<'_> {
     }
 
     fn subject(&self, name: Option<&str>) -> anyhow::Result<String> {
-        let SchemaChoice { subject, strategy, .. } = self.choice;
+        let SchemaChoice {
+            subject, strategy, ..
+        } = self.choice;
         match (subject, self.topic) {
             (Some(subject), _) => Ok(subject.clone()),
-            (None, None) if *strategy != SubjectNameStrategy::RecordName => {
-                Err(Usage(format!("--{}-subject is required without --topic", self.part.name())).into())
-            }
-            (None, topic) => Ok(subject_name(*strategy, topic.unwrap_or_default(), self.part, name)?),
+            (None, None) if *strategy != SubjectNameStrategy::RecordName => Err(Usage(format!(
+                "--{}-subject is required without --topic",
+                self.part.name()
+            ))
+            .into()),
+            (None, topic) => Ok(subject_name(
+                *strategy,
+                topic.unwrap_or_default(),
+                self.part,
+                name,
+            )?),
         }
     }
 }
 
 fn to_user_error(error: &SerdesError, wanted: &str) -> Failure {
     if error.is_not_found() {
-        Failure::new(format!("the schema registry has no {wanted}")).advise("'ottla schemas list' shows its subjects")
+        Failure::new(format!("the schema registry has no {wanted}"))
+            .advise("'ottla schemas list' shows its subjects")
     } else {
         Failure::new(format!("cannot get {wanted}: {error}"))
     }

@@ -30,19 +30,41 @@ const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 pub(super) fn args() -> [Arg; 6] {
     [
-        optional_value("generate", "SOURCE", "Generate test records from a quickstart or schema").long_help(format!(
-            "Generate test records instead of reading standard input. SOURCE is a file with an Avro schema or a JSON Schema, or a \
-                 quickstart. Without it, --sample or the value schema is used. Quickstarts: {}",
+        optional_value(
+            "generate",
+            "SOURCE",
+            "Generate test records from a quickstart or schema",
+        )
+        .long_help(format!(
+            "Generate test records instead of reading standard input. SOURCE is a file with an \
+             Avro schema or a JSON Schema, or a quickstart. Without it, --sample or the value \
+             schema is used. Quickstarts: {}",
             quickstarts::NAMES.join(", ")
         )),
-        value("sample", "FILE", "Generate records like this JSON file or object")
-            .long_help("Generate records like this JSON file or object. Requires --generate"),
-        value("generate-key", "FIELD", "Use this generated field as the key")
-            .long_help("Use this generated field as the key [default: the quickstart's key field]"),
-        value("count", "N", "Number of records to generate [default: unlimited]"),
+        value(
+            "sample",
+            "FILE",
+            "Generate records like this JSON file or object",
+        )
+        .long_help("Generate records like this JSON file or object. Requires --generate"),
+        value(
+            "generate-key",
+            "FIELD",
+            "Use this generated field as the key",
+        )
+        .long_help("Use this generated field as the key [default: the quickstart's key field]"),
+        value(
+            "count",
+            "N",
+            "Number of records to generate [default: unlimited]",
+        ),
         value("rate", "RECORDS/S", "Records to generate per second")
             .long_help("Records to generate per second [default: 10, or unlimited with --count]"),
-        value("seed", "N", "Random seed, to generate the same records again"),
+        value(
+            "seed",
+            "N",
+            "Random seed, to generate the same records again",
+        ),
     ]
 }
 
@@ -72,36 +94,80 @@ impl GenerateOptions {
         for flag in ["sample", "generate-key", "count", "rate", "seed"] {
             options.require_used_with(flag, &["generate"])?;
         }
-        let Some(source) = options.value("generate")? else { return Ok(None) };
-        options.conflict("generate", &["input", "format", "tombstone", "reader-property", "property", "reader-config"])?;
+        let Some(source) = options.value("generate")? else {
+            return Ok(None);
+        };
+        options.conflict(
+            "generate",
+            &[
+                "input",
+                "format",
+                "tombstone",
+                "reader-property",
+                "property",
+                "reader-config",
+            ],
+        )?;
         options.conflict("generate-key", &["key"])?;
         let quickstart = quickstarts::find(source);
         let model = match (source, options.value("sample")?) {
             ("", None) => GeneratorSource::Encoding,
             ("", Some(sample)) => GeneratorSource::Samples(samples(sample)?),
             (_, None) => GeneratorSource::Schema(schema(source, &quickstart)?),
-            (_, Some(_)) => return Err(Usage::new("--sample takes the place of the source; write --generate --sample FILE").into()),
+            (_, Some(_)) => {
+                return Err(Usage::new(
+                    "--sample takes the place of the source; write --generate --sample FILE",
+                )
+                .into());
+            }
         };
-        let usual_key = quickstart.ok().map(|quickstart| quickstart.key_field).filter(|_| !options.has("key"));
+        let usual_key = quickstart
+            .ok()
+            .map(|quickstart| quickstart.key_field)
+            .filter(|_| !options.has("key"));
         let count = options.parsed("count")?;
-        let rate = options.parsed::<f64>("rate")?.or(count.is_none().then_some(DEFAULT_RATE));
+        let rate = options
+            .parsed::<f64>("rate")?
+            .or(count.is_none().then_some(DEFAULT_RATE));
         if rate.is_some_and(|rate| !(MIN_RATE..f64::INFINITY).contains(&rate)) {
             return Err(Usage::new("--rate takes a number above 0, such as 100 or 0.5").into());
         }
-        let key_field = options.value("generate-key")?.or(usual_key).map(str::to_owned);
-        Ok(Some(GenerateOptions { model, key_field, has_fixed_key: options.has("key"), count, rate, seed: options.parsed("seed")? }))
+        let key_field = options
+            .value("generate-key")?
+            .or(usual_key)
+            .map(str::to_owned);
+        Ok(Some(GenerateOptions {
+            model,
+            key_field,
+            has_fixed_key: options.has("key"),
+            count,
+            rate,
+            seed: options.parsed("seed")?,
+        }))
     }
 }
 
 fn schema(source: &str, quickstart: &Result<&Quickstart, String>) -> anyhow::Result<LocalSchema> {
     match quickstart {
-        Ok(quickstart) => Ok(LocalSchema::new(SchemaType::Avro, quickstart.schema, References::default())?),
-        Err(_) if source.starts_with('{') => Err(Usage::new("for a sample record, write --generate --sample JSON").into()),
-        Err(advice) if !Path::new(source).exists() => {
-            Err(Failure::new(format!("'{}' is neither a quickstart nor a file", excerpt(source))).advise(advice).into())
+        Ok(quickstart) => Ok(LocalSchema::new(
+            SchemaType::Avro,
+            quickstart.schema,
+            References::default(),
+        )?),
+        Err(_) if source.starts_with('{') => {
+            Err(Usage::new("for a sample record, write --generate --sample JSON").into())
         }
-        Err(_) => schema_options::load(source, None, &[], References::default())
-            .map_err(|error| Failure::new(format!("{error:#}")).advise("for sample records, write --generate --sample FILE").into()),
+        Err(advice) if !Path::new(source).exists() => Err(Failure::new(format!(
+            "'{}' is neither a quickstart nor a file",
+            excerpt(source)
+        ))
+        .advise(advice)
+        .into()),
+        Err(_) => schema_options::load(source, None, &[], References::default()).map_err(|error| {
+            Failure::new(format!("{error:#}"))
+                .advise("for sample records, write --generate --sample FILE")
+                .into()
+        }),
     }
 }
 
@@ -110,9 +176,14 @@ fn samples(argument: &str) -> anyhow::Result<String> {
         return Ok(argument.to_owned());
     }
     let mut bytes = Vec::new();
-    let read = File::open(argument).and_then(|file| file.take(TEXT_BYTES as u64 + 1).read_to_end(&mut bytes));
+    let read = File::open(argument)
+        .and_then(|file| file.take(TEXT_BYTES as u64 + 1).read_to_end(&mut bytes));
     if read.with_context(|| format!("cannot read {argument}"))? > TEXT_BYTES {
-        return Err(Failure::new(format!("{argument} has more than {} MiB", TEXT_BYTES >> 20)).advise("take fewer samples").into());
+        return Err(
+            Failure::new(format!("{argument} has more than {} MiB", TEXT_BYTES >> 20))
+                .advise("take fewer samples")
+                .into(),
+        );
     }
     Ok(text::decode(&bytes).into_owned())
 }
@@ -149,23 +220,43 @@ impl RecordGenerator {
         let [of_keys, of_values] = encodings;
         let values = match &generation.model {
             GeneratorSource::Samples(text) => {
-                let made =
-                    of_values.map_or_else(|| Generator::from_samples(text), |it| Generator::from_samples_and_schema(text, &*it.parsed));
+                let made = of_values.map_or_else(
+                    || Generator::from_samples(text),
+                    |it| Generator::from_samples_and_schema(text, &*it.parsed),
+                );
                 made.map_err(|reason| Failure::new(format!("--sample: {reason}")))?
             }
             GeneratorSource::Schema(schema) => {
-                let is_avro = of_values.is_some_and(|encoding| encoding.parsed.schema_type() == SchemaType::Avro);
-                generator(session, schema, if is_avro { UnionEncoding::Named } else { UnionEncoding::Bare })?
+                let is_avro = of_values
+                    .is_some_and(|encoding| encoding.parsed.schema_type() == SchemaType::Avro);
+                generator(
+                    session,
+                    schema,
+                    if is_avro {
+                        UnionEncoding::Named
+                    } else {
+                        UnionEncoding::Bare
+                    },
+                )?
             }
-            GeneratorSource::Encoding => {
-                generator(session, of_values.context("--generate needs a source or the values' schema")?, UnionEncoding::Named)?
-            }
+            GeneratorSource::Encoding => generator(
+                session,
+                of_values.context("--generate needs a source or the values' schema")?,
+                UnionEncoding::Named,
+            )?,
         };
         let keys = match (&generation.key_field, of_keys) {
             (Some(name), _) if !values.has_field(name) => {
-                return Err(Usage(format!("--generate-key: the records have no top-level field '{}'", excerpt(name))).into());
+                return Err(Usage(format!(
+                    "--generate-key: the records have no top-level field '{}'",
+                    excerpt(name)
+                ))
+                .into());
             }
-            (Some(name), _) => KeySource::Field { name: name.clone(), as_json: of_keys.is_some() },
+            (Some(name), _) => KeySource::Field {
+                name: name.clone(),
+                as_json: of_keys.is_some(),
+            },
             (None, Some(schema)) if !generation.has_fixed_key => {
                 KeySource::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?))
             }
@@ -175,11 +266,24 @@ impl RecordGenerator {
             && session.terminals.stderr
             && !session.quiet()
         {
-            session.warn(format_args!("generating {rate} records per second; press Ctrl-C to stop"));
+            session.warn(format_args!(
+                "generating {rate} records per second; press Ctrl-C to stop"
+            ));
         }
-        let random = generation.seed.map_or_else(Random::from_entropy, |seed| Random::new(seed.cast_unsigned()));
-        let pause = generation.rate.map(|rate| Duration::from_secs_f64(1.0 / rate));
-        Ok(RecordGenerator { values, keys, random, left: generation.count, pause, due: None })
+        let random = generation.seed.map_or_else(Random::from_entropy, |seed| {
+            Random::new(seed.cast_unsigned())
+        });
+        let pause = generation
+            .rate
+            .map(|rate| Duration::from_secs_f64(1.0 / rate));
+        Ok(RecordGenerator {
+            values,
+            keys,
+            random,
+            left: generation.count,
+            pause,
+            due: None,
+        })
     }
 
     /// Waits until the next record is due, and returns its key and value, or `None` after the last.
@@ -190,32 +294,57 @@ impl RecordGenerator {
         self.left = self.left.map(|left| left - 1);
         if let Some(pause) = self.pause {
             let now = Instant::now();
-            let due = self.due.filter(|due| *due + MAX_CATCH_UP_TIME >= now).unwrap_or(now);
+            let due = self
+                .due
+                .filter(|due| *due + MAX_CATCH_UP_TIME >= now)
+                .unwrap_or(now);
             if due > now {
                 tokio::time::sleep_until(due).await;
             }
             self.due = Some(due + pause);
         }
-        let value = self.values.record(&mut self.random).map_err(generation_error)?;
+        let value = self
+            .values
+            .record(&mut self.random)
+            .map_err(generation_error)?;
         let key = match &mut self.keys {
             KeySource::None => None,
             KeySource::Field { name, as_json } => {
-                let field = ottla_generator::extract_field(&value, name).filter(|field| !field.is_null());
-                field.map(|field| field.as_str().filter(|_| !*as_json).map_or_else(|| field.to_string(), str::to_owned))
+                let field =
+                    ottla_generator::extract_field(&value, name).filter(|field| !field.is_null());
+                field.map(|field| {
+                    field
+                        .as_str()
+                        .filter(|_| !*as_json)
+                        .map_or_else(|| field.to_string(), str::to_owned)
+                })
             }
-            KeySource::Generated(keys) => Some(keys.record(&mut self.random).map_err(generation_error)?),
+            KeySource::Generated(keys) => {
+                Some(keys.record(&mut self.random).map_err(generation_error)?)
+            }
         };
         Ok(Some((key, value)))
     }
 }
 
-fn generator(session: &mut Session, schema: &LocalSchema, unions: UnionEncoding) -> Result<Generator, Failure> {
+fn generator(
+    session: &mut Session,
+    schema: &LocalSchema,
+    unions: UnionEncoding,
+) -> Result<Generator, Failure> {
     if schema.parsed.schema_type() == SchemaType::Protobuf {
-        let advice = "provide a sample value with --generate --sample FILE --value-schema FILE, and the key with --generate-key FIELD";
-        return Err(Failure::new("cannot generate records from a Protobuf schema alone").advise(advice));
+        let advice = "provide a sample value with --generate --sample FILE --value-schema FILE, \
+                      and the key with --generate-key FIELD";
+        return Err(
+            Failure::new("cannot generate records from a Protobuf schema alone").advise(advice),
+        );
     }
-    let generator = Generator::from_schema(&*schema.parsed, &schema.dependencies(), unions).map_err(generation_error)?;
-    generator.warnings().iter().for_each(|warning| session.warn(warning));
+    let generator = Generator::from_schema(&*schema.parsed, &schema.dependencies(), unions)
+        .map_err(generation_error)?;
+    generator
+        .warnings()
+        .iter()
+        .for_each(|warning| session.warn(warning));
     Ok(generator)
 }
 

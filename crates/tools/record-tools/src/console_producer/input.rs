@@ -23,10 +23,15 @@ pub(super) struct BlockReader {
 
 impl BlockReader {
     /// Spawns the reader thread. To bound memory, lines over `longest` bytes may be split.
-    pub(super) fn spawn(input: impl Read + Send + 'static, longest: usize) -> io::Result<BlockReader> {
+    pub(super) fn spawn(
+        input: impl Read + Send + 'static,
+        longest: usize,
+    ) -> io::Result<BlockReader> {
         let (sender, blocks) = mpsc::channel(QUEUE_CAPACITY);
         let (used, reusable) = std::sync::mpsc::channel();
-        std::thread::Builder::new().name("stdin".to_owned()).spawn(move || read_blocks(input, &sender, &reusable, longest))?;
+        std::thread::Builder::new()
+            .name("stdin".to_owned())
+            .spawn(move || read_blocks(input, &sender, &reusable, longest))?;
         Ok(BlockReader { blocks, used })
     }
 
@@ -75,10 +80,17 @@ fn read_blocks(
             next.clear();
             next.extend_from_slice(&block[start + last + 1..]);
             block.truncate(start + last + 1);
-            if blocks.blocking_send(Ok(std::mem::replace(&mut block, next))).is_err() {
+            if blocks
+                .blocking_send(Ok(std::mem::replace(&mut block, next)))
+                .is_err()
+            {
                 return;
             }
-        } else if block.len() > longest && blocks.blocking_send(Ok(std::mem::take(&mut block))).is_err() {
+        } else if block.len() > longest
+            && blocks
+                .blocking_send(Ok(std::mem::take(&mut block)))
+                .is_err()
+        {
             return;
         }
     }
@@ -104,7 +116,9 @@ impl LineSplitter {
         if rest.is_empty() {
             return None;
         }
-        let Some(end) = memchr2(b'\n', b'\r', rest) else { return Some(std::mem::take(rest)) };
+        let Some(end) = memchr2(b'\n', b'\r', rest) else {
+            return Some(std::mem::take(rest));
+        };
         let (line, after) = rest.split_at(end);
         self.after_return = after[0] == b'\r';
         *rest = &after[1..];
@@ -114,12 +128,28 @@ impl LineSplitter {
 
 /// Returns a notice if the first block suggests that the input is not one record per line.
 pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
-    let mut rest = block.strip_prefix("\u{feff}".as_bytes()).unwrap_or(block).trim_ascii_start();
+    let mut rest = block
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(block)
+        .trim_ascii_start();
     let first = LineSplitter::default().next(&mut rest)?.trim_ascii();
-    if matches!(first, [b'{' | b'['] | b"[{" | b"[ {" | [b'{', b'"', .., b',' | b'{' | b'['] | [b'[', b'{', .., b',']) {
-        Some("the input looks like multi-line JSON, but each line is sent as a record; use --input values to send whole documents")
+    if matches!(
+        first,
+        [b'{' | b'[']
+            | b"[{"
+            | b"[ {"
+            | [b'{', b'"', .., b',' | b'{' | b'[']
+            | [b'[', b'{', .., b',']
+    ) {
+        Some(
+            "the input looks like multi-line JSON, but each line is sent as a record; use --input \
+             values to send whole documents",
+        )
     } else if !rest.is_empty() && block.contains(&0) {
-        Some("the input looks binary, but each line is sent as a record; use --file to send it as one record")
+        Some(
+            "the input looks binary, but each line is sent as a record; use --file to send it as \
+             one record",
+        )
     } else {
         None
     }
@@ -147,7 +177,8 @@ mod tests {
     }
 
     async fn lines(pieces: &[&'static [u8]]) -> Vec<String> {
-        let mut blocks = BlockReader::spawn(ChunkedReader(pieces.to_vec()), READ_SIZE_BYTES).unwrap();
+        let mut blocks =
+            BlockReader::spawn(ChunkedReader(pieces.to_vec()), READ_SIZE_BYTES).unwrap();
         let mut lines = LineSplitter::default();
         let mut found = Vec::new();
         while let Some(block) = blocks.next().await.unwrap() {
@@ -162,7 +193,10 @@ mod tests {
 
     #[tokio::test]
     async fn lines_end_as_in_java() {
-        assert_eq!(lines(&[b"a\nb\r\nc\rd\n\n\re"]).await, ["a", "b", "c", "d", "", "", "e"]);
+        assert_eq!(
+            lines(&[b"a\nb\r\nc\rd\n\n\re"]).await,
+            ["a", "b", "c", "d", "", "", "e"]
+        );
         assert_eq!(lines(&[b"a\n"]).await, ["a"]);
         assert_eq!(lines(&[b"\n"]).await, [""]);
         assert_eq!(lines(&[b"\r\n"]).await, [""]);
@@ -171,14 +205,24 @@ mod tests {
 
     #[tokio::test]
     async fn a_line_may_come_in_pieces() {
-        assert_eq!(lines(&[b"on", b"e\ntw", b"o", b"", b"\r", b"\nthree\r", b"four"]).await, ["one", "two", "three", "four"]);
+        assert_eq!(
+            lines(&[b"on", b"e\ntw", b"o", b"", b"\r", b"\nthree\r", b"four"]).await,
+            ["one", "two", "three", "four"]
+        );
     }
 
     #[tokio::test]
     async fn input_without_line_ends_comes_in_pieces() {
         let (sender, mut receiver) = mpsc::channel(4);
         let (_used, reusable) = std::sync::mpsc::channel();
-        std::thread::spawn(move || read_blocks(ChunkedReader(vec![b"short\n", b"0123456789", b"0"]), &sender, &reusable, 10));
+        std::thread::spawn(move || {
+            read_blocks(
+                ChunkedReader(vec![b"short\n", b"0123456789", b"0"]),
+                &sender,
+                &reusable,
+                10,
+            )
+        });
         assert_eq!(receiver.recv().await.unwrap().unwrap(), b"short\n");
         assert_eq!(receiver.recv().await.unwrap().unwrap(), b"01234567890");
         assert!(receiver.recv().await.is_none());

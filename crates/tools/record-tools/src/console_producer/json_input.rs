@@ -10,22 +10,38 @@ use crate::record_json::{self, ParsedRecord};
 ///
 /// `has_schema` says whether keys and values have a schema. The flags returned with each record say
 /// whether its key and value are JSON to encode, rather than exported bytes.
-pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(ParsedRecord, [bool; 2])>, Failure> {
+pub fn read_all(
+    text: &str,
+    most: usize,
+    has_schema: [bool; 2],
+) -> Result<Vec<(ParsedRecord, [bool; 2])>, Failure> {
     let (mut open, mut records) = (JsonRecordSplitter::default(), Vec::new());
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
-        let stray =
-            || Failure::new(format!("line {number} is not a record")).advise("expected records like {\"key\":\"k\",\"value\":\"v\"}");
+        let stray = || {
+            Failure::new(format!("line {number} is not a record"))
+                .advise("expected records like {\"key\":\"k\",\"value\":\"v\"}")
+        };
         for (number, record) in open.take(line.as_bytes(), number).ok_or_else(stray)? {
             if records.len() == most {
-                return Err(Failure::new(format!("there are more than {most} records")).advise("send them with 'ottla produce'"));
+                return Err(Failure::new(format!("there are more than {most} records"))
+                    .advise("send them with 'ottla produce'"));
             }
-            let read = |by_schema| record_json::read(&record, number, by_schema).map(|record| (record, by_schema));
-            let mut fewer = [[false, has_schema[1]], [has_schema[0], false], [false; 2]].into_iter();
-            let read = read(has_schema).or_else(|error| fewer.find_map(|by_schema| read(by_schema).ok()).ok_or(error));
+            let read = |by_schema| {
+                record_json::read(&record, number, by_schema).map(|record| (record, by_schema))
+            };
+            let mut fewer =
+                [[false, has_schema[1]], [has_schema[0], false], [false; 2]].into_iter();
+            let read = read(has_schema).or_else(|error| {
+                fewer
+                    .find_map(|by_schema| read(by_schema).ok())
+                    .ok_or(error)
+            });
             records.push(read.map_err(|error| Failure::new(error.to_string()))?);
         }
     }
-    open.finish().map_err(|failure| Failure::new(failure.message).advise("check that the file is complete"))?;
+    open.finish().map_err(|failure| {
+        Failure::new(failure.message).advise("check that the file is complete")
+    })?;
     Ok(records)
 }
 
@@ -73,7 +89,11 @@ impl JsonRecordSplitter {
 
     /// Feeds a full or partial line. Returns the completed records with their starting line
     /// numbers, or `None` on input that cannot start a record. Oversized records come back empty.
-    pub(super) fn feed_fragment(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
+    pub(super) fn feed_fragment(
+        &mut self,
+        line: &[u8],
+        number: u64,
+    ) -> Option<Vec<(u64, Vec<u8>)>> {
         let mut ended = Vec::new();
         for &byte in line {
             if self.depth == 0 {
@@ -120,14 +140,19 @@ impl JsonRecordSplitter {
         if self.has_open_record() {
             Err(self.incomplete_record_error())
         } else if self.in_list {
-            Err(Failure::new("the list of records has no ] at its end").advise("its records were sent; is the file complete?"))
+            Err(Failure::new("the list of records has no ] at its end")
+                .advise("its records were sent; is the file complete?"))
         } else {
             Ok(())
         }
     }
 
     pub(super) fn incomplete_record_error(&self) -> Failure {
-        Failure::new(format!("the record that begins on line {} does not end", self.line)).advise("is a } or a quote missing?")
+        Failure::new(format!(
+            "the record that begins on line {} does not end",
+            self.line
+        ))
+        .advise("is a } or a quote missing?")
     }
 }
 
@@ -142,14 +167,24 @@ mod tests {
             all.extend(records.take(line.as_bytes(), at as u64 + 1)?);
         }
         records.finish().ok()?;
-        Some(all.into_iter().map(|(line, text)| (line, String::from_utf8(text).unwrap())).collect())
+        Some(
+            all.into_iter()
+                .map(|(line, text)| (line, String::from_utf8(text).unwrap()))
+                .collect(),
+        )
     }
 
     #[test]
     fn records_may_be_a_list_or_spread_over_lines() {
         let of = |line, text: &str| (line, text.to_owned());
-        assert_eq!(records("[{\"a\":1},\n{\"b\":[2]}]"), Some(vec![of(1, "{\"a\":1}"), of(2, "{\"b\":[2]}")]));
-        assert_eq!(records("{\n  \"a\": \"}\\\"{\"\n}\n{}"), Some(vec![of(1, "{\n  \"a\": \"}\\\"{\"\n}"), of(4, "{}")]));
+        assert_eq!(
+            records("[{\"a\":1},\n{\"b\":[2]}]"),
+            Some(vec![of(1, "{\"a\":1}"), of(2, "{\"b\":[2]}")])
+        );
+        assert_eq!(
+            records("{\n  \"a\": \"}\\\"{\"\n}\n{}"),
+            Some(vec![of(1, "{\n  \"a\": \"}\\\"{\"\n}"), of(4, "{}")])
+        );
         assert_eq!(records("[\n]"), Some(Vec::new()));
         assert_eq!(records("{\"a\":1} x"), None);
         assert_eq!(records("{\"a\":"), None, "it does not end");

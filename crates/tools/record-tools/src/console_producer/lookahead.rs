@@ -34,10 +34,21 @@ pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
 fn scan_file(mut file: File) -> Option<i32> {
     let start = file.stream_position().ok()?;
     // Lines that are not records are skipped here and reported later, when they are sent.
-    let partition = |line: &[u8]| exported::partition(line).or_else(|| serde_json::from_slice::<PartitionField>(line).ok()?.partition);
+    let partition = |line: &[u8]| {
+        exported::partition(line).or_else(|| {
+            serde_json::from_slice::<PartitionField>(line)
+                .ok()?
+                .partition
+        })
+    };
     let mut input = BufReader::with_capacity(128 << 10, Utf8Reader::new(&file));
     let (mut line, mut largest) = (Vec::new(), None);
-    while input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+    while input
+        .by_ref()
+        .take(MAX_LINE_BYTES)
+        .read_until(b'\n', &mut line)
+        .is_ok_and(|count| count > 0)
+    {
         largest = largest.max(partition(&line));
         line.clear();
     }
@@ -54,8 +65,7 @@ mod tests {
     #[test]
     fn scan_restores_the_file_position() {
         let mut file = tempfile::tempfile().unwrap();
-        let text =
-            "skipped\n{\"partition\":1,\"value\":null}\nnot JSON\n{\"value\":{\"partition\":9},\"partition\":4}\n{\"value\":\"x\"}\n";
+        let text = "skipped\n{\"partition\":1,\"value\":null}\nnot JSON\n{\"value\":{\"partition\":9},\"partition\":4}\n{\"value\":\"x\"}\n";
         file.write_all(text.as_bytes()).unwrap();
         file.seek(SeekFrom::Start(8)).unwrap();
         assert_eq!(scan_file(file.try_clone().unwrap()), Some(5));

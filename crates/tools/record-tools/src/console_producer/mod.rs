@@ -89,19 +89,34 @@ const MAX_JSON_ESCAPE_BYTES: usize = 6;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Runs the tool. With `confluents`, the default line reader is Confluent's for that format.
-pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
+pub(crate) fn run(
+    session: &mut Session,
+    options: &Options,
+    confluents: Option<SchemaType>,
+) -> anyhow::Result<Exit> {
     options::check_flag_conflicts(session, options)?;
     let request = ProducerArgs::read(session, options, confluents)?;
     let config = options::producer_config(session, options)?;
     // The main thread reads the records; the runtime's thread compresses and sends the batches.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(exit_if_stuck(session.program().to_owned(), produce(session, &request, &config)));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
+    let result = runtime.block_on(exit_if_stuck(
+        session.program().to_owned(),
+        produce(session, &request, &config),
+    ));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
-async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientConfig) -> anyhow::Result<Exit> {
+async fn produce(
+    session: &mut Session,
+    request: &ProducerArgs,
+    config: &ClientConfig,
+) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let encoding = match &request.schemas {
         Some(schemas) => tokio::select! {
@@ -111,20 +126,31 @@ async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientC
         None => None,
     };
     let generated = match &request.input {
-        Input::Generated(generation) => {
-            Some(RecordGenerator::new(session, generation, encoding.as_ref().map_or([None; 2], RecordEncoder::loaded))?)
-        }
+        Input::Generated(generation) => Some(RecordGenerator::new(
+            session,
+            generation,
+            encoding.as_ref().map_or([None; 2], RecordEncoder::loaded),
+        )?),
         _ => None,
     };
-    let has_schema = encoding.as_ref().is_some_and(|encoding| encoding.parts()[1]);
-    let input_bytes = files::check(request, (!has_schema).then(|| config.size("max.request.size")))?;
-    let connecting = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config)));
+    let has_schema = encoding
+        .as_ref()
+        .is_some_and(|encoding| encoding.parts()[1]);
+    let input_bytes = files::check(
+        request,
+        (!has_schema).then(|| config.size("max.request.size")),
+    )?;
+    let connecting =
+        connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config)));
     let producer = tokio::select! {
         producer = connecting => producer?,
         exit = signals.next() => return Ok(exit),
     };
-    let is_typed =
-        session.terminals.stdin && session.terminals.stdout && !session.compat() && generated.is_none() && request.reads_stdin_lines();
+    let is_typed = session.terminals.stdin
+        && session.terminals.stdout
+        && !session.compat()
+        && generated.is_none()
+        && request.reads_stdin_lines();
     let _printing = (!is_typed).then(|| session.report_lost_brokers(producer.cluster()));
     let is_watched = session.terminals.stderr && !session.quiet() && !session.compat() && !is_typed;
     let reads_terminal = session.terminals.stdin && request.paths == [source::STDIN];
@@ -142,9 +168,13 @@ async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientC
         let flushing = async {
             if is_typed {
                 let notice = "the last records are not delivered yet; press Ctrl-C to discard them";
-                session.with_notice("Sending the last records", notice, producer.flush()).await;
+                session
+                    .with_notice("Sending the last records", notice, producer.flush())
+                    .await;
             } else {
-                session.with_progress("Sending the last records", producer.flush()).await;
+                session
+                    .with_progress("Sending the last records", producer.flush())
+                    .await;
             }
         };
         tokio::select! {
@@ -152,7 +182,12 @@ async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientC
             exit = signals.next() => ended = Ok(Some(exit)),
         }
     }
-    let SendLoop { outcomes, accepted, has_sync_failure, .. } = sending;
+    let SendLoop {
+        outcomes,
+        accepted,
+        has_sync_failure,
+        ..
+    } = sending;
     let is_interrupted = matches!(ended, Ok(Some(_)));
     let is_closed = tokio::select! {
         _ = producer.close(if is_interrupted { INTERRUPT_TIMEOUT } else { CLOSE_TIMEOUT }) => true,
@@ -163,16 +198,38 @@ async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientC
     let sent = accepted.saturating_sub(outcomes.failed() + u64::from(has_sync_failure));
     // Stay silent when lines are piped in, for compatibility with scripts for Kafka's tool.
     let reports_partial = is_watched || request.is_short || !request.reads_stdin_lines();
-    if is_closed && if ended.is_err() { reports_partial && sent > 0 } else { is_watched && session.format() != Format::Json } {
-        let topic = request.topic.as_ref().map(|topic| format!(" to {topic}")).unwrap_or_default();
-        let _ = writeln!(session.err, "Sent {}{topic}{}.", record_count(sent), if ended.is_err() { " before the error" } else { "" });
+    if is_closed
+        && if ended.is_err() {
+            reports_partial && sent > 0
+        } else {
+            is_watched && session.format() != Format::Json
+        }
+    {
+        let topic = request
+            .topic
+            .as_ref()
+            .map(|topic| format!(" to {topic}"))
+            .unwrap_or_default();
+        let _ = writeln!(
+            session.err,
+            "Sent {}{topic}{}.",
+            record_count(sent),
+            if ended.is_err() {
+                " before the error"
+            } else {
+                ""
+            }
+        );
     }
     let failed = outcomes.summary(accepted, request);
     if let Some(failure) = &failed {
         session.report(failure);
     }
     if session.format() == Format::Json {
-        print_json(session, &serde_json::json!({"records": accepted, "failed": outcomes.failed()}))?;
+        print_json(
+            session,
+            &serde_json::json!({"records": accepted, "failed": outcomes.failed()}),
+        )?;
     }
     match ended? {
         Some(interrupted) => Ok(interrupted),
@@ -220,7 +277,9 @@ impl DeliveryFailures {
         let place = request.place(*line);
         let summary = match self.failed() {
             1 => format!("{place} was not delivered: {why}"),
-            failed => format!("{failed} of {offered} records were not delivered, beginning with {place}: {why}"),
+            failed => format!(
+                "{failed} of {offered} records were not delivered, beginning with {place}: {why}"
+            ),
         };
         Some(Failure::new(summary).caused_by(error).into())
     }
@@ -279,7 +338,11 @@ impl<'a> SendLoop<'a> {
             is_typed,
             is_round_robin: is_typed && !config.is_set("partitioner.class"),
             outcomes,
-            destination: Destination::new(producer, config.millis("max.block.ms"), request.needs_topic),
+            destination: Destination::new(
+                producer,
+                config.millis("max.block.ms"),
+                request.needs_topic,
+            ),
             by_schema: encoding.as_ref().map_or([false; 2], RecordEncoder::parts),
             encoding,
             accepted: 0,
@@ -299,36 +362,76 @@ impl<'a> SendLoop<'a> {
 
     /// Sends all input, stopping at the first invalid line or, with `--sync`, the first failed
     /// send. Returns an exit code if interrupted.
-    async fn all(&mut self, session: &mut Session, generated: Option<RecordGenerator>) -> anyhow::Result<Option<Exit>> {
+    async fn all(
+        &mut self,
+        session: &mut Session,
+        generated: Option<RecordGenerator>,
+    ) -> anyhow::Result<Option<Exit>> {
         // Report a misspelt topic before the user types a record.
-        if let Some(topic) = self.request.topic.as_deref().filter(|_| self.request.needs_topic) {
+        if let Some(topic) = self
+            .request
+            .topic
+            .as_deref()
+            .filter(|_| self.request.needs_topic)
+        {
             self.destination.exists(topic).await?;
         }
         if let Some(generated) = generated {
-            return Box::pin(self.generate(session, generated)).await.map(|()| None);
+            return Box::pin(self.generate(session, generated))
+                .await
+                .map(|()| None);
         }
         if matches!(self.request.input, Input::OneTombstone) {
             self.line(session, &[]).await?;
             return Ok(None);
         }
         if let Some(split) = &self.request.split {
-            return Box::pin(self.send_split(session, split)).await.map(|()| None);
+            return Box::pin(self.send_split(session, split))
+                .await
+                .map(|()| None);
         }
-        let exit = if self.is_typed { self.send_interactive_input(session).await? } else { self.piped(session).await.map(|()| None)? };
+        let exit = if self.is_typed {
+            self.send_interactive_input(session).await?
+        } else {
+            self.piped(session).await.map(|()| None)?
+        };
         self.records.finish()?;
         Ok(exit)
     }
 
     /// Sends generated records until the count is reached or a delivery fails.
-    async fn generate(&mut self, session: &mut Session, mut generated: RecordGenerator) -> anyhow::Result<()> {
+    async fn generate(
+        &mut self,
+        session: &mut Session,
+        mut generated: RecordGenerator,
+    ) -> anyhow::Result<()> {
         let request = self.request;
-        let (topic, ProducerArgs { partition, timestamp, .. }) = (request.topic.as_deref().unwrap_or_default(), request);
+        let (
+            topic,
+            ProducerArgs {
+                partition,
+                timestamp,
+                ..
+            },
+        ) = (request.topic.as_deref().unwrap_or_default(), request);
         while self.outcomes.failed() == 0
             && let Some((key, value)) = generated.next().await?
         {
             self.line += 1;
-            let (key, value) = (key.as_ref().map(String::as_bytes).or(request.key.as_deref()), Some(value.as_bytes()));
-            let record = ProducerRecord { topic, partition: *partition, timestamp: *timestamp, key, value, headers: &request.headers };
+            let (key, value) = (
+                key.as_ref()
+                    .map(String::as_bytes)
+                    .or(request.key.as_deref()),
+                Some(value.as_bytes()),
+            );
+            let record = ProducerRecord {
+                topic,
+                partition: *partition,
+                timestamp: *timestamp,
+                key,
+                value,
+                headers: &request.headers,
+            };
             self.send_record(session, record, None).await?;
             if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
                 // This loop may never block, so yield to let the runtime handle signals.
@@ -338,8 +441,12 @@ impl<'a> SendLoop<'a> {
         Ok(())
     }
 
-    async fn send_interactive_input(&mut self, session: &mut Session) -> anyhow::Result<Option<Exit>> {
-        let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes()).context("cannot read from the terminal")?;
+    async fn send_interactive_input(
+        &mut self,
+        session: &mut Session,
+    ) -> anyhow::Result<Option<Exit>> {
+        let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes())
+            .context("cannot read from the terminal")?;
         let mut notices = OutageNotices::new(self.producer.cluster());
         loop {
             let outcomes = Arc::clone(&self.outcomes);
@@ -380,9 +487,13 @@ impl<'a> SendLoop<'a> {
         let path = &self.request.paths[0];
         let unreadable = || format!("cannot read {}", source::name(path));
         let prompts = session.has_console() && self.request.reads_stdin_lines();
-        let keeps_partitions = matches!(self.request.input, Input::Json) && self.request.partition.is_none() && !self.request.repartition;
+        let keeps_partitions = matches!(self.request.input, Input::Json)
+            && self.request.partition.is_none()
+            && !self.request.repartition;
         if keeps_partitions && self.request.topic.is_some() && !session.compat() {
-            let needed = session.with_progress("Scanning the input", lookahead::partitions_needed(path)).await;
+            let needed = session
+                .with_progress("Scanning the input", lookahead::partitions_needed(path))
+                .await;
             self.destination.expect(needed);
         }
         let source = Source::new(path, &self.bytes_read);
@@ -407,9 +518,13 @@ impl<'a> SendLoop<'a> {
                 }
             };
             let Some(block) = block else { return Ok(()) };
-            if self.line == 0 && !session.compat() && (block.starts_with(b"\xff\xfe") || block.starts_with(b"\xfe\xff")) {
+            if self.line == 0
+                && !session.compat()
+                && (block.starts_with(b"\xff\xfe") || block.starts_with(b"\xfe\xff"))
+            {
                 session.warn(format_args!(
-                    "{} is UTF-16, and its bytes are sent as they are; save it as UTF-8 to send text",
+                    "{} is UTF-16, and its bytes are sent as they are; save it as UTF-8 to send \
+                     text",
                     source::name(path)
                 ));
             } else if self.line == 0
@@ -426,11 +541,13 @@ impl<'a> SendLoop<'a> {
             let is_piece = || memchr::memchr2(b'\n', b'\r', &block).is_none();
             if is_in_long_line || (block.len() > self.max_line_bytes() && is_piece()) {
                 let is_first = !std::mem::replace(&mut is_in_long_line, is_piece());
-                self.piece(session, lines.next(&mut rest).unwrap_or_default(), is_first).await?;
+                self.piece(session, lines.next(&mut rest).unwrap_or_default(), is_first)
+                    .await?;
             }
             while let Some(line) = lines.next(&mut rest) {
                 if session.compat() && std::str::from_utf8(line).is_err() {
-                    self.line(session, String::from_utf8_lossy(line).as_bytes()).await?;
+                    self.line(session, String::from_utf8_lossy(line).as_bytes())
+                        .await?;
                 } else {
                     self.line(session, line).await?;
                 }
@@ -446,7 +563,8 @@ impl<'a> SendLoop<'a> {
     }
 
     fn show_progress(&mut self) {
-        self.progress.set_input(self.accepted, self.bytes_read.load(Ordering::Relaxed));
+        self.progress
+            .set_input(self.accepted, self.bytes_read.load(Ordering::Relaxed));
     }
 
     fn reads_json(&self) -> bool {
@@ -455,29 +573,52 @@ impl<'a> SendLoop<'a> {
 
     /// Returns the maximum length of a line that could still fit in one record.
     fn max_line_bytes(&self) -> usize {
-        let factor = if self.reads_json() { MAX_JSON_ESCAPE_BYTES } else { 1 };
-        self.max_size.saturating_mul(factor).saturating_add(LINE_OVERHEAD_BYTES)
+        let factor = if self.reads_json() {
+            MAX_JSON_ESCAPE_BYTES
+        } else {
+            1
+        };
+        self.max_size
+            .saturating_mul(factor)
+            .saturating_add(LINE_OVERHEAD_BYTES)
     }
 
     /// Handles a fragment of an oversized line, which in JSON may be an array of records.
-    async fn piece(&mut self, session: &mut Session, piece: &[u8], is_first: bool) -> anyhow::Result<()> {
+    async fn piece(
+        &mut self,
+        session: &mut Session,
+        piece: &[u8],
+        is_first: bool,
+    ) -> anyhow::Result<()> {
         self.line += u64::from(is_first);
         if !matches!(self.request.input, Input::Json) {
-            return if is_first { self.reject_oversized_record(self.line) } else { Ok(()) };
+            return if is_first {
+                self.reject_oversized_record(self.line)
+            } else {
+                Ok(())
+            };
         }
-        let ended =
-            self.records.feed_fragment(piece, self.line).ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
+        let ended = self
+            .records
+            .feed_fragment(piece, self.line)
+            .ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
         self.send_json_records(session, ended).await?
     }
 
     /// Counts an oversized record as failed, as the producer would if it got the whole record.
     fn reject_oversized_record(&mut self, line: u64) -> anyhow::Result<()> {
-        let reason = format!("the record is larger than max.request.size, which is {} bytes", self.max_size);
+        let reason = format!(
+            "the record is larger than max.request.size, which is {} bytes",
+            self.max_size
+        );
         if self.request.sync {
             return Err(Failure::new(format!("line {line} was not delivered: {reason}")).into());
         }
         self.accepted += 1;
-        self.outcomes.fail(line, ApiError::new(ErrorCode::MessageTooLarge, Some(reason)).into());
+        self.outcomes.fail(
+            line,
+            ApiError::new(ErrorCode::MessageTooLarge, Some(reason)).into(),
+        );
         Ok(())
     }
 
@@ -488,35 +629,66 @@ impl<'a> SendLoop<'a> {
         headers.clear();
         let topic = request.topic.as_deref().unwrap_or_default();
         let key = request.key.as_deref();
-        let ProducerArgs { partition, timestamp, .. } = *request;
+        let ProducerArgs {
+            partition,
+            timestamp,
+            ..
+        } = *request;
         if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
             self.read_ms = None;
         }
         // Editors leave empty lines, and skipping one that does not parse loses no data.
         let is_blank = line.is_empty() && !session.compat();
         match &request.input {
-            Input::Lines(_) | Input::Template(_) if self.by_schema[1] && line.trim_ascii().is_empty() => {}
+            Input::Lines(_) | Input::Template(_)
+                if self.by_schema[1] && line.trim_ascii().is_empty() => {}
             Input::Lines(reader) => {
-                let timestamp = timestamp.or_else(|| Some(*self.read_ms.get_or_insert_with(|| self.clock.now_ms())));
+                let timestamp = timestamp
+                    .or_else(|| Some(*self.read_ms.get_or_insert_with(|| self.clock.now_ms())));
                 match reader.parse(line, self.line, &mut headers) {
                     Ok(parsed) => {
                         headers.extend_from_slice(&request.headers);
                         let key = parsed.key.or(key);
-                        let record = ProducerRecord { topic, partition, timestamp, key, value: parsed.value, headers: &headers };
+                        let record = ProducerRecord {
+                            topic,
+                            partition,
+                            timestamp,
+                            key,
+                            value: parsed.value,
+                            headers: &headers,
+                        };
                         self.send_record(session, record, None).await?;
                     }
                     Err(_) if is_blank => {}
-                    Err(failure) => {
-                        self.handle_invalid_line(session, reader.explained(failure, line, self.line, session.compat()).into())?
-                    }
+                    Err(failure) => self.handle_invalid_line(
+                        session,
+                        reader
+                            .explained(failure, line, self.line, session.compat())
+                            .into(),
+                    )?,
                 }
             }
             Input::Template(reader) => {
-                let mut record = ProducerRecord { topic, partition, timestamp, key, value: None, headers: &[] };
+                let mut record = ProducerRecord {
+                    topic,
+                    partition,
+                    timestamp,
+                    key,
+                    value: None,
+                    headers: &[],
+                };
                 match reader.parse(line, self.line, &mut record, &mut headers) {
                     Ok(()) => {
                         headers.extend_from_slice(&request.headers);
-                        self.send_record(session, ProducerRecord { headers: &headers, ..record }, None).await?;
+                        self.send_record(
+                            session,
+                            ProducerRecord {
+                                headers: &headers,
+                                ..record
+                            },
+                            None,
+                        )
+                        .await?;
                     }
                     Err(_) if is_blank => {}
                     Err(failure) => self.handle_invalid_line(session, failure.into())?,
@@ -525,7 +697,14 @@ impl<'a> SendLoop<'a> {
             Input::Keys if is_blank => {}
             Input::Keys | Input::OneTombstone => {
                 headers.extend_from_slice(&request.headers);
-                let record = ProducerRecord { topic, partition, timestamp, key: key.or(Some(line)), value: None, headers: &headers };
+                let record = ProducerRecord {
+                    topic,
+                    partition,
+                    timestamp,
+                    key: key.or(Some(line)),
+                    value: None,
+                    headers: &headers,
+                };
                 self.send_record(session, record, None).await?;
             }
             Input::Generated(_) => unreachable!("generated records have no lines"),
@@ -538,7 +717,13 @@ impl<'a> SendLoop<'a> {
                     headers.extend_from_slice(&request.headers);
                     self.send_record(
                         session,
-                        import::with_overrides(request, ProducerRecord { headers: &headers, ..record }),
+                        import::with_overrides(
+                            request,
+                            ProducerRecord {
+                                headers: &headers,
+                                ..record
+                            },
+                        ),
                         Some(record.topic),
                     )
                     .await?;
@@ -553,7 +738,11 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Handles an invalid line: fatal for a pipe, while an interactive user can retype it.
-    fn handle_invalid_line(&mut self, session: &mut Session, error: anyhow::Error) -> anyhow::Result<()> {
+    fn handle_invalid_line(
+        &mut self,
+        session: &mut Session,
+        error: anyhow::Error,
+    ) -> anyhow::Result<()> {
         if !self.is_typed {
             return Err(error);
         }
@@ -562,17 +751,30 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Passes a record to the producer. `original` is the source topic of an exported record.
-    async fn send_record(&mut self, session: &mut Session, record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
+    async fn send_record(
+        &mut self,
+        session: &mut Session,
+        record: ProducerRecord<'_>,
+        original: Option<&str>,
+    ) -> anyhow::Result<()> {
         // In compatibility mode the producer waits for the topic instead, as in Kafka's tool.
         if !session.compat() && !self.destination.is_known(&record) {
             let source = original.filter(|_| self.request.partition.is_none());
-            let asked = PendingRecord { record, line: self.line, source, original, sent: self.accepted };
+            let asked = PendingRecord {
+                record,
+                line: self.line,
+                source,
+                original,
+                sent: self.accepted,
+            };
             self.progress.hide();
             // Box this rare call to keep the per-record future small.
             Box::pin(self.destination.check(session, &asked)).await?;
         }
         let encoded = match &mut self.encoding {
-            Some(encoding) => Some(Box::pin(encoding.encode(&record, &|| self.request.place(self.line))).await?),
+            Some(encoding) => {
+                Some(Box::pin(encoding.encode(&record, &|| self.request.place(self.line))).await?)
+            }
             None => None,
         };
         let mut record = match &encoded {
@@ -591,7 +793,13 @@ impl<'a> SendLoop<'a> {
                 Err(error) => Err(error),
             };
             self.has_sync_failure = sent.is_err();
-            sent.map_err(|error| Failure::new(format!("{} was not delivered: {error}", self.request.place(line))).caused_by(&error))?;
+            sent.map_err(|error| {
+                Failure::new(format!(
+                    "{} was not delivered: {error}",
+                    self.request.place(line)
+                ))
+                .caused_by(&error)
+            })?;
             return Ok(());
         }
         match self.producer.send_tagged(record, line).await {
@@ -599,7 +807,9 @@ impl<'a> SendLoop<'a> {
             Err(error @ ClientError::Transaction(TransactionError::InvalidState(_))) => {
                 self.accepted -= 1;
                 let failure = Failure::new(error.to_string());
-                return Err(failure.advise("this tool does not support transactions; remove transactional.id").into());
+                return Err(failure
+                    .advise("this tool does not support transactions; remove transactional.id")
+                    .into());
             }
             Err(error) => self.outcomes.fail(line, error),
         }

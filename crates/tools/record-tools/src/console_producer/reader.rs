@@ -33,8 +33,15 @@ pub(super) struct ParsedLine<'a> {
 impl LineReader {
     /// Creates the reader, ignoring unknown properties. With `compat`, even a one-character
     /// `headers.separator` such as `|` or `.` is treated as a regex.
-    pub(super) fn new(properties: &BTreeMap<String, String>, compat: bool) -> Result<LineReader, Failure> {
-        let is_true = |name: &str| properties.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    pub(super) fn new(
+        properties: &BTreeMap<String, String>,
+        compat: bool,
+    ) -> Result<LineReader, Failure> {
+        let is_true = |name: &str| {
+            properties
+                .get(name)
+                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        };
         let text = |name: &str, default| properties.get(name).map_or(default, String::as_str);
         let key_separator = text("key.separator", "\t");
         let headers_delimiter = text("headers.delimiter", "\t");
@@ -42,21 +49,60 @@ impl LineReader {
         let headers_key_separator = text("headers.key.separator", ":");
         let null_marker = properties.get("null.marker").map(String::as_str);
         let is_one = headers_separator.chars().count() == 1 && !compat;
-        let expression = if is_one { regex::escape(headers_separator) } else { headers_separator.to_owned() };
+        let expression = if is_one {
+            regex::escape(headers_separator)
+        } else {
+            headers_separator.to_owned()
+        };
         let pattern = Pattern::new(&expression).map_err(|_| {
-            Failure::new(format!("headers.separator={headers_separator} is not a valid regular expression"))
-                .advise("escape special characters with a backslash")
+            Failure::new(format!(
+                "headers.separator={headers_separator} is not a valid regular expression"
+            ))
+            .advise("escape special characters with a backslash")
         })?;
         let distinct = [
-            ("headers.delimiter", headers_delimiter, "headers.separator", Some(headers_separator)),
-            ("headers.delimiter", headers_delimiter, "headers.key.separator", Some(headers_key_separator)),
-            ("headers.separator", headers_separator, "headers.key.separator", Some(headers_key_separator)),
+            (
+                "headers.delimiter",
+                headers_delimiter,
+                "headers.separator",
+                Some(headers_separator),
+            ),
+            (
+                "headers.delimiter",
+                headers_delimiter,
+                "headers.key.separator",
+                Some(headers_key_separator),
+            ),
+            (
+                "headers.separator",
+                headers_separator,
+                "headers.key.separator",
+                Some(headers_key_separator),
+            ),
             ("null.marker", key_separator, "key.separator", null_marker),
-            ("null.marker", headers_separator, "headers.separator", null_marker),
-            ("null.marker", headers_delimiter, "headers.delimiter", null_marker),
-            ("null.marker", headers_key_separator, "headers.key.separator", null_marker),
+            (
+                "null.marker",
+                headers_separator,
+                "headers.separator",
+                null_marker,
+            ),
+            (
+                "null.marker",
+                headers_delimiter,
+                "headers.delimiter",
+                null_marker,
+            ),
+            (
+                "null.marker",
+                headers_key_separator,
+                "headers.key.separator",
+                null_marker,
+            ),
         ];
-        if let Some((one, _, other, _)) = distinct.into_iter().find(|(_, one, _, other)| Some(*one) == *other) {
+        if let Some((one, _, other, _)) = distinct
+            .into_iter()
+            .find(|(_, one, _, other)| Some(*one) == *other)
+        {
             return Err(Failure::new(format!("{one} and {other} may not be equal")));
         }
         let finder = |text: &str| Finder::new(text).into_owned();
@@ -79,14 +125,23 @@ impl LineReader {
     }
 
     /// Parses line `number` (counted from 1), and adds its headers to `headers`.
-    pub(super) fn parse<'a>(&self, line: &'a [u8], number: u64, headers: &mut Vec<RecordHeader>) -> Result<ParsedLine<'a>, Failure> {
+    pub(super) fn parse<'a>(
+        &self,
+        line: &'a [u8],
+        number: u64,
+        headers: &mut Vec<RecordHeader>,
+    ) -> Result<ParsedLine<'a>, Failure> {
         let mut rest = line;
         let listed = match &self.headers_delimiter {
-            Some(delimiter) => self.take_until_separator(line, &mut rest, delimiter, "headers delimiter", number)?,
+            Some(delimiter) => {
+                self.take_until_separator(line, &mut rest, delimiter, "headers delimiter", number)?
+            }
             None => None,
         };
         let key = match &self.key_separator {
-            Some(separator) => self.take_until_separator(line, &mut rest, separator, "key separator", number)?,
+            Some(separator) => {
+                self.take_until_separator(line, &mut rest, separator, "key separator", number)?
+            }
             None => None,
         };
         if let Some(listed) = listed.filter(|listed| !self.is_null(listed)) {
@@ -94,18 +149,35 @@ impl LineReader {
                 headers.push(self.header(pair, number)?);
             }
         }
-        Ok(ParsedLine { key: key.filter(|key| !self.is_null(key)), value: Some(rest).filter(|value| !self.is_null(value)) })
+        Ok(ParsedLine {
+            key: key.filter(|key| !self.is_null(key)),
+            value: Some(rest).filter(|value| !self.is_null(value)),
+        })
     }
 
     /// Rewords an error of [`LineReader::parse`], unless `compat` requires Kafka's message.
-    pub(super) fn explained(&self, failure: Failure, line: &[u8], number: u64, compat: bool) -> Failure {
+    pub(super) fn explained(
+        &self,
+        failure: Failure,
+        line: &[u8],
+        number: u64,
+        compat: bool,
+    ) -> Failure {
         if compat || !failure.message.starts_with("No ") {
             return failure;
         }
         let part = |name: &str, separator: &Option<Finder<'static>>| {
-            separator.as_ref().map_or_else(String::new, |separator| format!("{name}{}", escape_separator(separator.needle())))
+            separator.as_ref().map_or_else(String::new, |separator| {
+                format!("{name}{}", escape_separator(separator.needle()))
+            })
         };
-        let headers = part(&format!("NAME{}VALUE", escape_separator(self.headers_key_separator.needle())), &self.headers_delimiter);
+        let headers = part(
+            &format!(
+                "NAME{}VALUE",
+                escape_separator(self.headers_key_separator.needle())
+            ),
+            &self.headers_delimiter,
+        );
         let form = format!("{headers}{}VALUE", part("KEY", &self.key_separator));
         Failure::new(format!("line {number} is not {form}: '{}'", excerpt(line)))
             .advise("for another separator, add for example --reader-property key.separator=:")
@@ -131,7 +203,10 @@ impl LineReader {
                 Ok(Some(field))
             }
             None if self.ignore_error => Ok(None),
-            None => Err(Failure::new(format!("No {name} found on line number {number}: '{}'", excerpt(line)))),
+            None => Err(Failure::new(format!(
+                "No {name} found on line number {number}: '{}'",
+                excerpt(line)
+            ))),
         }
     }
 
@@ -160,19 +235,31 @@ impl LineReader {
     fn header(&self, pair: &[u8], number: u64) -> Result<RecordHeader, Failure> {
         let Some(at) = self.headers_key_separator.find(pair) else {
             if self.ignore_error {
-                return Ok(RecordHeader { key: Bytes::copy_from_slice(pair), value: None });
+                return Ok(RecordHeader {
+                    key: Bytes::copy_from_slice(pair),
+                    value: None,
+                });
             }
             let pair = excerpt(pair);
-            return Err(Failure::new(format!("No header key separator found in pair '{pair}' on line number {number}")));
+            return Err(Failure::new(format!(
+                "No header key separator found in pair '{pair}' on line number {number}"
+            )));
         };
         let key = &pair[..at];
         if self.is_null(key) {
             let marker = String::from_utf8_lossy(key);
-            let message = format!("Header keys should not be equal to the null marker '{marker}' as they can't be null");
+            let message = format!(
+                "Header keys should not be equal to the null marker '{marker}' as they can't be \
+                 null"
+            );
             return Err(Failure::new(message));
         }
-        let value = Some(&pair[at + self.headers_key_separator.needle().len()..]).filter(|value| !self.is_null(value));
-        Ok(RecordHeader { key: Bytes::copy_from_slice(key), value: value.map(Bytes::copy_from_slice) })
+        let value = Some(&pair[at + self.headers_key_separator.needle().len()..])
+            .filter(|value| !self.is_null(value));
+        Ok(RecordHeader {
+            key: Bytes::copy_from_slice(key),
+            value: value.map(Bytes::copy_from_slice),
+        })
     }
 }
 
@@ -189,18 +276,40 @@ mod tests {
     use super::*;
 
     fn reader(properties: &[(&str, &str)]) -> Result<LineReader, String> {
-        let properties = properties.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let properties = properties
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
         LineReader::new(&properties, false).map_err(|failure| failure.to_string())
     }
 
     /// Formats a parsed line as `headers | key | value`, with `-` for null.
     fn parsed(properties: &[(&str, &str)], line: &str) -> Result<String, String> {
         let mut headers = Vec::new();
-        let parsed = reader(properties)?.parse(line.as_bytes(), 4, &mut headers).map_err(|failure| failure.to_string())?;
-        let text = |bytes: Option<&[u8]>| bytes.map_or("-".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned());
-        let headers: Vec<String> =
-            headers.iter().map(|header| format!("{}={}", text(Some(&header.key)), text(header.value.as_deref()))).collect();
-        Ok(format!("{} | {} | {}", headers.join(" "), text(parsed.key), text(parsed.value)))
+        let parsed = reader(properties)?
+            .parse(line.as_bytes(), 4, &mut headers)
+            .map_err(|failure| failure.to_string())?;
+        let text = |bytes: Option<&[u8]>| {
+            bytes.map_or("-".to_owned(), |bytes| {
+                String::from_utf8_lossy(bytes).into_owned()
+            })
+        };
+        let headers: Vec<String> = headers
+            .iter()
+            .map(|header| {
+                format!(
+                    "{}={}",
+                    text(Some(&header.key)),
+                    text(header.value.as_deref())
+                )
+            })
+            .collect();
+        Ok(format!(
+            "{} | {} | {}",
+            headers.join(" "),
+            text(parsed.key),
+            text(parsed.value)
+        ))
     }
 
     fn ok(text: &str) -> Result<String, String> {
@@ -214,66 +323,152 @@ mod tests {
     fn whole_line_is_the_value_by_default() {
         assert_eq!(parsed(&[], "a\tb:c"), ok(" | - | a\tb:c"));
         assert_eq!(parsed(&[], ""), ok(" | - | "));
-        assert_eq!(parsed(&[("key.separator", ":"), ("parse.key", "yes")], "a:b"), ok(" | - | a:b"));
+        assert_eq!(
+            parsed(&[("key.separator", ":"), ("parse.key", "yes")], "a:b"),
+            ok(" | - | a:b")
+        );
     }
 
     #[test]
     fn key_ends_at_the_first_separator() {
         assert_eq!(parsed(&[KEY], "k\tv\tw"), ok(" | k | v\tw"));
         assert_eq!(parsed(&[KEY], "\tv"), ok(" |  | v"));
-        assert_eq!(parsed(&[KEY, ("key.separator", "=>")], "k=>"), ok(" | k | "));
+        assert_eq!(
+            parsed(&[KEY, ("key.separator", "=>")], "k=>"),
+            ok(" | k | ")
+        );
         assert_eq!(parsed(&[KEY, ("key.separator", "")], "kv"), ok(" |  | kv"));
-        assert_eq!(parsed(&[KEY], "none"), Err("No key separator found on line number 4: 'none'".to_owned()));
-        assert_eq!(parsed(&[KEY, ("ignore.error", "true")], "none"), ok(" | - | none"));
+        assert_eq!(
+            parsed(&[KEY], "none"),
+            Err("No key separator found on line number 4: 'none'".to_owned())
+        );
+        assert_eq!(
+            parsed(&[KEY, ("ignore.error", "true")], "none"),
+            ok(" | - | none")
+        );
     }
 
     #[test]
     fn headers_precede_key_and_value() {
-        assert_eq!(parsed(&[HEADERS, KEY], "a:1,a:2\tk\tv"), ok("a=1 a=2 | k | v"));
+        assert_eq!(
+            parsed(&[HEADERS, KEY], "a:1,a:2\tk\tv"),
+            ok("a=1 a=2 | k | v")
+        );
         assert_eq!(parsed(&[HEADERS], "a:b:c,:\tv"), ok("a=b:c = | - | v"));
         assert_eq!(parsed(&[HEADERS], "a:1,,\tv"), ok("a=1 | - | v"));
         assert_eq!(parsed(&[HEADERS], ",\tv"), ok(" | - | v"));
-        assert_eq!(parsed(&[HEADERS], "v"), Err("No headers delimiter found on line number 4: 'v'".to_owned()));
-        assert_eq!(parsed(&[HEADERS], "\tv"), Err("No header key separator found in pair '' on line number 4".to_owned()));
-        assert_eq!(parsed(&[HEADERS, KEY], "a:1\tk"), Err("No key separator found on line number 4: 'a:1\tk'".to_owned()));
+        assert_eq!(
+            parsed(&[HEADERS], "v"),
+            Err("No headers delimiter found on line number 4: 'v'".to_owned())
+        );
+        assert_eq!(
+            parsed(&[HEADERS], "\tv"),
+            Err("No header key separator found in pair '' on line number 4".to_owned())
+        );
+        assert_eq!(
+            parsed(&[HEADERS, KEY], "a:1\tk"),
+            Err("No key separator found on line number 4: 'a:1\tk'".to_owned())
+        );
         let forgiving = ("ignore.error", "true");
-        assert_eq!(parsed(&[HEADERS, forgiving], "a,b:1\tv"), ok("a=- b=1 | - | v"));
-        assert_eq!(parsed(&[HEADERS, KEY, forgiving], "a:1\tk"), ok("a=1 | - | k"));
-        assert_eq!(parsed(&[HEADERS, ("headers.separator", "[;|]")], "a:1;b:2|c:3\tv"), ok("a=1 b=2 c=3 | - | v"));
-        assert_eq!(parsed(&[HEADERS, ("headers.separator", "|")], "a:1|b:2\tv"), ok("a=1 b=2 | - | v"));
-        assert_eq!(parsed(&[HEADERS, ("headers.separator", ""), forgiving], "ab\tv"), ok("a=- b=- | - | v"));
+        assert_eq!(
+            parsed(&[HEADERS, forgiving], "a,b:1\tv"),
+            ok("a=- b=1 | - | v")
+        );
+        assert_eq!(
+            parsed(&[HEADERS, KEY, forgiving], "a:1\tk"),
+            ok("a=1 | - | k")
+        );
+        assert_eq!(
+            parsed(&[HEADERS, ("headers.separator", "[;|]")], "a:1;b:2|c:3\tv"),
+            ok("a=1 b=2 c=3 | - | v")
+        );
+        assert_eq!(
+            parsed(&[HEADERS, ("headers.separator", "|")], "a:1|b:2\tv"),
+            ok("a=1 b=2 | - | v")
+        );
+        assert_eq!(
+            parsed(&[HEADERS, ("headers.separator", ""), forgiving], "ab\tv"),
+            ok("a=- b=- | - | v")
+        );
     }
 
     #[test]
     fn null_marker_is_parsed_as_null() {
         let marker = ("null.marker", "NULL");
-        assert_eq!(parsed(&[HEADERS, KEY, marker], "NULL\tNULL\tNULL"), ok(" | - | -"));
-        assert_eq!(parsed(&[HEADERS, KEY, marker], "a:NULL\tk\tNULL?"), ok("a=- | k | NULL?"));
+        assert_eq!(
+            parsed(&[HEADERS, KEY, marker], "NULL\tNULL\tNULL"),
+            ok(" | - | -")
+        );
+        assert_eq!(
+            parsed(&[HEADERS, KEY, marker], "a:NULL\tk\tNULL?"),
+            ok("a=- | k | NULL?")
+        );
         assert_eq!(
             parsed(&[HEADERS, marker], "NULL:1\tv"),
-            Err("Header keys should not be equal to the null marker 'NULL' as they can't be null".to_owned())
+            Err(
+                "Header keys should not be equal to the null marker 'NULL' as they can't be null"
+                    .to_owned()
+            )
         );
     }
 
     #[test]
     fn separators_may_not_be_equal() {
         let refused = |properties: &[(&str, &str)]| reader(properties).unwrap_err();
-        assert_eq!(refused(&[("headers.delimiter", ",")]), "headers.delimiter and headers.separator may not be equal");
-        assert_eq!(refused(&[("headers.delimiter", ":")]), "headers.delimiter and headers.key.separator may not be equal");
-        assert_eq!(refused(&[("headers.separator", ":")]), "headers.separator and headers.key.separator may not be equal");
-        assert_eq!(refused(&[("null.marker", "\t")]), "null.marker and key.separator may not be equal");
-        assert_eq!(refused(&[("null.marker", ",")]), "null.marker and headers.separator may not be equal");
-        assert_eq!(refused(&[("null.marker", "\t"), ("key.separator", ";")]), "null.marker and headers.delimiter may not be equal");
-        assert_eq!(refused(&[("null.marker", ":")]), "null.marker and headers.key.separator may not be equal");
-        assert!(refused(&[("headers.separator", "[a")]).starts_with("headers.separator=[a is not a valid regular expression"));
+        assert_eq!(
+            refused(&[("headers.delimiter", ",")]),
+            "headers.delimiter and headers.separator may not be equal"
+        );
+        assert_eq!(
+            refused(&[("headers.delimiter", ":")]),
+            "headers.delimiter and headers.key.separator may not be equal"
+        );
+        assert_eq!(
+            refused(&[("headers.separator", ":")]),
+            "headers.separator and headers.key.separator may not be equal"
+        );
+        assert_eq!(
+            refused(&[("null.marker", "\t")]),
+            "null.marker and key.separator may not be equal"
+        );
+        assert_eq!(
+            refused(&[("null.marker", ",")]),
+            "null.marker and headers.separator may not be equal"
+        );
+        assert_eq!(
+            refused(&[("null.marker", "\t"), ("key.separator", ";")]),
+            "null.marker and headers.delimiter may not be equal"
+        );
+        assert_eq!(
+            refused(&[("null.marker", ":")]),
+            "null.marker and headers.key.separator may not be equal"
+        );
+        assert!(
+            refused(&[("headers.separator", "[a")])
+                .starts_with("headers.separator=[a is not a valid regular expression")
+        );
     }
 
     #[test]
     fn bytes_that_are_not_utf8_pass() {
         let mut headers = Vec::new();
         let reader = reader(&[KEY, HEADERS]).unwrap();
-        let parsed = reader.parse(b"\xff:\xfe\t\xfd\t\xfc", 1, &mut headers).unwrap();
-        assert_eq!(parsed, ParsedLine { key: Some(b"\xfd"), value: Some(b"\xfc") });
-        assert_eq!(headers, [RecordHeader { key: Bytes::from_static(b"\xff"), value: Some(Bytes::from_static(b"\xfe")) }]);
+        let parsed = reader
+            .parse(b"\xff:\xfe\t\xfd\t\xfc", 1, &mut headers)
+            .unwrap();
+        assert_eq!(
+            parsed,
+            ParsedLine {
+                key: Some(b"\xfd"),
+                value: Some(b"\xfc")
+            }
+        );
+        assert_eq!(
+            headers,
+            [RecordHeader {
+                key: Bytes::from_static(b"\xff"),
+                value: Some(Bytes::from_static(b"\xfe"))
+            }]
+        );
     }
 }

@@ -14,33 +14,64 @@ use ottla_schema::names::qualify_reference;
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::{
-    IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
+    IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry, Version,
+    is_registry_property, strategy_of_class,
 };
 
 use super::generate::GeneratorSource;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The suffixes of the flags that have both a `key-` and a `value-` variant.
-const KEY_VALUE_FLAGS: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
+const KEY_VALUE_FLAGS: [&str; 5] = [
+    "schema",
+    "subject",
+    "schema-version",
+    "schema-id",
+    "message",
+];
 
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
-        value("value-subject", "SUBJECT", "Subject of the value schema [default: TOPIC-value]"),
+        value(
+            "value-subject",
+            "SUBJECT",
+            "Subject of the value schema [default: TOPIC-value]",
+        ),
         value("key-subject", "SUBJECT", "Subject of the key schema")
             .long_help("Subject of the key schema [default: TOPIC-key, if it exists]"),
-        value("value-schema-version", "N", "Version of the value schema [default: latest]"),
-        value("key-schema-version", "N", "Version of the key schema [default: latest]"),
-        value("value-schema-id", "ID", "ID of the value schema")
-            .long_help("ID of the value schema. Together with --value-schema, no registry is needed"),
+        value(
+            "value-schema-version",
+            "N",
+            "Version of the value schema [default: latest]",
+        ),
+        value(
+            "key-schema-version",
+            "N",
+            "Version of the key schema [default: latest]",
+        ),
+        value("value-schema-id", "ID", "ID of the value schema").long_help(
+            "ID of the value schema. Together with --value-schema, no registry is needed",
+        ),
         value("key-schema-id", "ID", "ID of the key schema"),
     ];
-    let of_files = [flag("no-register", "Fail instead of registering a new schema"), flag("bare", "Omit the schema ID from records")];
+    let of_files = [
+        flag("no-register", "Fail instead of registering a new schema"),
+        flag("bare", "Omit the schema ID from records"),
+    ];
     let overrides = [
         flag("plain-keys", "Do not encode keys with the TOPIC-key schema"),
-        flag("ignore-rules", "Send records even if the schema has rules")
-            .long_help("Send records even if the schema has rules. Rules, such as field encryption, are never applied"),
+        flag("ignore-rules", "Send records even if the schema has rules").long_help(
+            "Send records even if the schema has rules. Rules, such as field encryption, are never \
+             applied",
+        ),
     ];
-    schema_registry::args().into_iter().chain(registered).chain(schema_options::file_args()).chain(of_files).chain(overrides).collect()
+    schema_registry::args()
+        .into_iter()
+        .chain(registered)
+        .chain(schema_options::file_args())
+        .chain(of_files)
+        .chain(overrides)
+        .collect()
 }
 
 /// Where a schema comes from.
@@ -121,36 +152,84 @@ impl Schemas {
         model: Option<&GeneratorSource>,
     ) -> anyhow::Result<Option<Schemas>> {
         let folders = schema_options::schema_search_paths(options)?;
-        let mut has_flags = PARTS.map(|part| KEY_VALUE_FLAGS.iter().any(|name| options.has(&flag_name(part, name))));
+        let mut has_flags = PARTS.map(|part| {
+            KEY_VALUE_FLAGS
+                .iter()
+                .any(|name| options.has(&flag_name(part, name)))
+        });
         let follows_subject = matches!(model, Some(GeneratorSource::Encoding)) && !has_flags[1];
         has_flags[1] |= follows_subject;
         let has_file = options.has("key-schema") || options.has("value-schema");
-        options.conflict("bare", &["no-register", "key-subject", "value-subject", "key-schema-id", "value-schema-id"])?;
-        if let Some(flag) = ["bare", "no-register"].into_iter().find(|flag| options.has(flag) && !has_file && format.is_none()) {
-            return Err(Usage(format!("--{flag} needs --value-schema FILE or --key-schema FILE")).into());
+        options.conflict(
+            "bare",
+            &[
+                "no-register",
+                "key-subject",
+                "value-subject",
+                "key-schema-id",
+                "value-schema-id",
+            ],
+        )?;
+        if let Some(flag) = ["bare", "no-register"]
+            .into_iter()
+            .find(|flag| options.has(flag) && !has_file && format.is_none())
+        {
+            return Err(Usage(format!(
+                "--{flag} needs --value-schema FILE or --key-schema FILE"
+            ))
+            .into());
         }
-        options.conflict("plain-keys", &KEY_VALUE_FLAGS.map(|name| flag_name(Part::Key, name)).each_ref().map(String::as_str))?;
+        options.conflict(
+            "plain-keys",
+            &KEY_VALUE_FLAGS
+                .map(|name| flag_name(Part::Key, name))
+                .each_ref()
+                .map(String::as_str),
+        )?;
         let is_json = options.last("input") == Some("json");
-        let is_unasked = format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options);
+        let is_unasked = format.is_none()
+            && has_flags == [false; 2]
+            && !schema_options::has_registry_flag(options);
         let registry = if is_unasked {
             // Exported records already have their final bytes, so do not look for a schema.
-            let may_look =
-                session.terminals.stdout && !is_json && options.has("topic") && !properties.keys().any(|key| is_registry_property(key));
-            let Some(local) = may_look.then(|| find_local_registry(session, options)).transpose()?.flatten() else { return Ok(None) };
+            let may_look = session.terminals.stdout
+                && !is_json
+                && options.has("topic")
+                && !properties.keys().any(|key| is_registry_property(key));
+            let Some(local) = may_look
+                .then(|| find_local_registry(session, options))
+                .transpose()?
+                .flatten()
+            else {
+                return Ok(None);
+            };
             Some(local)
         } else {
-            find_registry(session, options, &schema_options::take_registry_properties(properties), format, follows_subject)?
+            find_registry(
+                session,
+                options,
+                &schema_options::take_registry_properties(properties),
+                format,
+                follows_subject,
+            )?
         };
         if follows_subject && registry.is_none() {
-            let advice = "name a quickstart as in --generate users, a schema file, --sample FILE or --schema-registry URL";
+            let advice = "name a quickstart as in --generate users, a schema file, --sample FILE \
+                          or --schema-registry URL";
             return Err(Usage(format!("--generate needs a source; {advice}")).into());
         }
-        let registry = registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
+        let registry =
+            registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
         // No schema was requested, so schema properties are still reported as unknown.
         let mut of_lines = properties.clone();
         of_lines.retain(|key, _| key == "topic" || key == "parse.key");
-        let properties = if is_unasked { &mut of_lines } else { properties };
-        let registers = take_boolean(properties, "auto.register")?.or(take_boolean(properties, "auto.register.schemas")?);
+        let properties = if is_unasked {
+            &mut of_lines
+        } else {
+            properties
+        };
+        let registers = take_boolean(properties, "auto.register")?
+            .or(take_boolean(properties, "auto.register.schemas")?);
         let shared = CommonProperties {
             format,
             registers: registers.unwrap_or(true) && !options.has("no-register"),
@@ -167,50 +246,106 @@ impl Schemas {
         take_boolean(properties, "id.compatibility.strict")?;
         let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
         let serializer = properties.remove("key.serializer");
-        let key_size = serializer.as_deref().map(serialized_key_size).transpose()?.flatten();
+        let key_size = serializer
+            .as_deref()
+            .map(serialized_key_size)
+            .transpose()?
+            .flatten();
         if serializer.is_some() && has_flags[0] {
-            return Err(Usage::new("key.serializer cannot be used with a schema for the keys").into());
+            return Err(
+                Usage::new("key.serializer cannot be used with a schema for the keys").into(),
+            );
         }
-        let parses_keys = properties.get("parse.key").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+        let parses_keys = properties
+            .get("parse.key")
+            .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
         let deletes = options.has("tombstone");
-        let is_needed = [format.is_some() && parses_keys, !deletes && (format.is_some() || !has_flags[0])];
+        let is_needed = [
+            format.is_some() && parses_keys,
+            !deletes && (format.is_some() || !has_flags[0]),
+        ];
         let has_keys = parses_keys
             || deletes
             || is_json
             || options.has("key")
             || options.has("key-field")
             || options.values("format").iter().any(|it| it.contains("%k"));
-        let seeks_key_schema = (has_keys || model.is_some()) && registry.is_some() && serializer.is_none() && !options.has("plain-keys");
+        let seeks_key_schema = (has_keys || model.is_some())
+            && registry.is_some()
+            && serializer.is_none()
+            && !options.has("plain-keys");
         let mut choices = [None, None];
         for (at, part) in PARTS.into_iter().enumerate() {
             let is_serialized = part == Part::Key && serializer.is_some();
             let is_wanted = has_flags[at] || (is_needed[at] && !is_serialized);
             let choice = match model {
                 // With an explicit registry, register the schema as if it came from --value-schema.
-                Some(GeneratorSource::Schema(schema)) if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked => {
+                Some(GeneratorSource::Schema(schema))
+                    if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked =>
+                {
                     Some(SchemaChoice::from_generator_schema(schema, shared))
                 }
-                _ => choose_schema(options, properties, part, shared, registry.is_some(), is_wanted)?,
+                _ => choose_schema(
+                    options,
+                    properties,
+                    part,
+                    shared,
+                    registry.is_some(),
+                    is_wanted,
+                )?,
             };
-            choices[at] = choice.filter(|_| !is_serialized).map(|choice| SchemaChoice { is_optional: is_unasked, ..choice });
+            choices[at] = choice
+                .filter(|_| !is_serialized)
+                .map(|choice| SchemaChoice {
+                    is_optional: is_unasked,
+                    ..choice
+                });
         }
         if choices[0].is_none() && seeks_key_schema {
             match properties.get("topic") {
-                Some(topic) => choices[0] = Some(SchemaChoice::from_key_subject(topic, choices[1].as_ref(), shared)),
+                Some(topic) => {
+                    choices[0] = Some(SchemaChoice::from_key_subject(
+                        topic,
+                        choices[1].as_ref(),
+                        shared,
+                    ))
+                }
                 None if session.quiet() => {}
-                None => session.warn("without --topic, keys are sent as they are; set their schema with --key-subject"),
+                None => session.warn(
+                    "without --topic, keys are sent as they are; set their schema with \
+                     --key-subject",
+                ),
             }
         }
         // The generator and the CSV reader write plain JSON, also in Confluent's tools.
-        choices.iter_mut().flatten().for_each(|choice| choice.codec.plain_json |= model.is_some() || options.last("input") == Some("csv"));
+        choices.iter_mut().flatten().for_each(|choice| {
+            choice.codec.plain_json |= model.is_some() || options.last("input") == Some("csv")
+        });
         schema_options::refuse_unsupported(properties)?;
-        if choices[1].is_none() && !deletes && schema_options::has_registry_flag(options) && !session.quiet() {
-            session.warn("only the keys have a schema, so the values are sent as they are; set their schema with --value-subject");
+        if choices[1].is_none()
+            && !deletes
+            && schema_options::has_registry_flag(options)
+            && !session.quiet()
+        {
+            session.warn(
+                "only the keys have a schema, so the values are sent as they are; set their schema \
+                 with --value-subject",
+            );
         }
         let is_text = format.is_none() && (!is_json || options.has("key"));
-        let has_typed_keys = is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
+        let has_typed_keys =
+            is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
         let only_warns = is_unasked && (!session.terminals.stdin || options.has("file"));
-        Ok(Some(Schemas { choices, key_size, format, registry, folders, normalize, has_typed_keys, only_warns }))
+        Ok(Some(Schemas {
+            choices,
+            key_size,
+            format,
+            registry,
+            folders,
+            normalize,
+            has_typed_keys,
+            only_warns,
+        }))
     }
 }
 
@@ -223,14 +358,23 @@ impl SchemaChoice {
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
             place: IdLocation::Prefix,
-            codec: CodecOptions { validate: shared.validates, ..CodecOptions::default() },
+            codec: CodecOptions {
+                validate: shared.validates,
+                ..CodecOptions::default()
+            },
             is_optional: false,
         }
     }
 
     /// Selects the `TOPIC-key` subject, in the same schema context as the value subject.
-    fn from_key_subject(topic: &str, values: Option<&SchemaChoice>, shared: CommonProperties) -> SchemaChoice {
-        let of_values = values.and_then(|values| values.subject.as_deref()).unwrap_or_default();
+    fn from_key_subject(
+        topic: &str,
+        values: Option<&SchemaChoice>,
+        shared: CommonProperties,
+    ) -> SchemaChoice {
+        let of_values = values
+            .and_then(|values| values.subject.as_deref())
+            .unwrap_or_default();
         SchemaChoice {
             source: Source::Version(Version::Latest),
             naming: SchemaIdMode::AsFound,
@@ -238,7 +382,11 @@ impl SchemaChoice {
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
             place: IdLocation::Prefix,
-            codec: CodecOptions { plain_json: shared.format.is_none(), validate: shared.validates, ..CodecOptions::default() },
+            codec: CodecOptions {
+                plain_json: shared.format.is_none(),
+                validate: shared.validates,
+                ..CodecOptions::default()
+            },
             is_optional: true,
         }
     }
@@ -262,7 +410,10 @@ fn find_registry(
         let has = |name: &str| options.has(&flag_name(part, name));
         has("subject") || (!has("schema") && KEY_VALUE_FLAGS.into_iter().any(has))
     };
-    let may_look = session.terminals.stdout || follows_subject || options.has("no-register") || PARTS.into_iter().any(needs_registry);
+    let may_look = session.terminals.stdout
+        || follows_subject
+        || options.has("no-register")
+        || PARTS.into_iter().any(needs_registry);
     if named.is_some() || !may_look || own.keys().any(|key| key != RULES_DISABLED) {
         return Ok(named);
     }
@@ -270,7 +421,10 @@ fn find_registry(
     Ok(find_local_registry(session, options)?.map(|local| local.ignoring_rules(ignores_rules)))
 }
 
-fn find_local_registry(session: &mut Session, options: &Options) -> anyhow::Result<Option<Registry>> {
+fn find_local_registry(
+    session: &mut Session,
+    options: &Options,
+) -> anyhow::Result<Option<Registry>> {
     Ok(runtime()?.block_on(local_registry::find(session, options)))
 }
 
@@ -284,27 +438,46 @@ fn choose_schema(
     is_needed: bool,
 ) -> Result<Option<SchemaChoice>, Usage> {
     let name = part.name();
-    let [file_flag, subject_flag, version_flag, id_flag, message_flag] = KEY_VALUE_FLAGS.map(|flag| flag_name(part, flag));
+    let [file_flag, subject_flag, version_flag, id_flag, message_flag] =
+        KEY_VALUE_FLAGS.map(|flag| flag_name(part, flag));
     options.conflict(&version_flag, &[file_flag.as_str(), id_flag.as_str()])?;
     options.conflict(&subject_flag, &[id_flag.as_str()])?;
     let mut take = |key: &str| properties.remove(&format!("{name}.{key}"));
-    let by_id = take("schema.id").map(|id| number(&format!("{name}.schema.id"), &id).map(Source::Id)).transpose()?;
+    let by_id = take("schema.id")
+        .map(|id| number(&format!("{name}.schema.id"), &id).map(Source::Id))
+        .transpose()?;
     let by_text = take("schema").map(|text| Source::Text(shared.format.unwrap_or_default(), text));
     let by_property = by_id.or(by_text).or(take("schema.file").map(Source::File));
-    let message = options.value(&message_flag)?.map(str::to_owned).or(take("schema.full.name").map(|text| text.trim().to_owned()));
-    let references = take("refs").map(|text| references(name, &text)).transpose()?.unwrap_or_default();
-    let unsupported = |key: &str, class: &str| Usage(format!("{name}.{key}: {class} is not supported"));
+    let message = options
+        .value(&message_flag)?
+        .map(str::to_owned)
+        .or(take("schema.full.name").map(|text| text.trim().to_owned()));
+    let references = take("refs")
+        .map(|text| references(name, &text))
+        .transpose()?
+        .unwrap_or_default();
+    let unsupported =
+        |key: &str, class: &str| Usage(format!("{name}.{key}: {class} is not supported"));
     let strategy = match take("subject.name.strategy") {
-        Some(class) => strategy_of_class(&class).ok_or_else(|| unsupported("subject.name.strategy", &class))?,
+        Some(class) => {
+            strategy_of_class(&class).ok_or_else(|| unsupported("subject.name.strategy", &class))?
+        }
         None => SubjectNameStrategy::TopicName,
     };
     let place = match take("schema.id.serializer").as_deref().map(str::trim) {
-        None | Some("io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer") => IdLocation::Prefix,
-        Some("io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer") => IdLocation::Header(part),
+        None | Some("io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer") => {
+            IdLocation::Prefix
+        }
+        Some("io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer") => {
+            IdLocation::Header(part)
+        }
         Some(class) => return Err(unsupported("schema.id.serializer", class)),
     };
     let subject = options.value(&subject_flag)?.map(str::to_owned);
-    let id = options.value(&id_flag)?.map(|id| number(&format!("--{id_flag}"), id)).transpose()?;
+    let id = options
+        .value(&id_flag)?
+        .map(|id| number(&format!("--{id_flag}"), id))
+        .transpose()?;
     let version = match options.value(&version_flag)? {
         None | Some("latest") => Version::Latest,
         Some(text) => Version::Number(number(&format!("--{version_flag}"), text)?),
@@ -318,18 +491,32 @@ fn choose_schema(
         None => SchemaIdMode::Published(PublishMode::LookUp),
     };
     let (source, naming) = match (options.value(&file_flag)?, id, by_property) {
-        (Some(path), id, _) => (Source::File(path.to_owned()), id.map_or(of_local, SchemaIdMode::Id)),
+        (Some(path), id, _) => (
+            Source::File(path.to_owned()),
+            id.map_or(of_local, SchemaIdMode::Id),
+        ),
         (None, Some(id), _) => (Source::Id(id), SchemaIdMode::AsFound),
         (None, None, Some(source)) if !options.has(&version_flag) => (source, of_local),
         _ if !is_needed => return Ok(None),
         _ => match shared.used_id {
             Some(id) => (Source::Id(id), SchemaIdMode::AsFound),
-            None if shared.format.is_none() || shared.uses_latest || subject.is_some() || options.has(&version_flag) => {
+            None if shared.format.is_none()
+                || shared.uses_latest
+                || subject.is_some()
+                || options.has(&version_flag) =>
+            {
                 (Source::Version(version), SchemaIdMode::AsFound)
             }
             None => {
-                let or = if part == Part::Key { ", or key.serializer" } else { "" };
-                return Err(Usage(format!("the {name} schema is missing; set {name}.schema, {name}.schema.id or {name}.schema.file{or}")));
+                let or = if part == Part::Key {
+                    ", or key.serializer"
+                } else {
+                    ""
+                };
+                return Err(Usage(format!(
+                    "the {name} schema is missing; set {name}.schema, {name}.schema.id or \
+                     {name}.schema.file{or}"
+                )));
             }
         },
     };
@@ -338,29 +525,56 @@ fn choose_schema(
         SchemaIdMode::Id(used) if id.is_none() => (Source::Id(used), SchemaIdMode::AsFound),
         _ => (source, naming),
     };
-    let codec = CodecOptions { plain_json: shared.format.is_none(), message, validate: shared.validates, ..CodecOptions::default() };
-    Ok(Some(SchemaChoice { source, naming, subject, strategy, references, place, codec, is_optional: false }))
+    let codec = CodecOptions {
+        plain_json: shared.format.is_none(),
+        message,
+        validate: shared.validates,
+        ..CodecOptions::default()
+    };
+    Ok(Some(SchemaChoice {
+        source,
+        naming,
+        subject,
+        strategy,
+        references,
+        place,
+        codec,
+        is_optional: false,
+    }))
 }
 
 fn number(name: &str, text: &str) -> Result<i32, Usage> {
-    text.trim().parse().ok().filter(|number| *number >= 0).ok_or_else(|| Usage(format!("{name} takes a number from 0, not '{text}'")))
+    text.trim()
+        .parse()
+        .ok()
+        .filter(|number| *number >= 0)
+        .ok_or_else(|| Usage(format!("{name} takes a number from 0, not '{text}'")))
 }
 
 fn references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
     let list: Option<Vec<serde_json::Value>> = serde_json::from_str(text).ok();
     list.and_then(|list| list.iter().map(Reference::from_exact_json).collect())
-        .ok_or_else(|| Usage(format!("{part}.refs takes a list as in [{{\"name\":\"a\",\"subject\":\"a\",\"version\":1}}]")))
+        .ok_or_else(|| {
+            Usage(format!(
+                "{part}.refs takes a list as in \
+                 [{{\"name\":\"a\",\"subject\":\"a\",\"version\":1}}]"
+            ))
+        })
 }
 
 /// Returns a numeric serializer's output size, or `None` for a text serializer.
 fn serialized_key_size(class: &str) -> Result<Option<usize>, Usage> {
-    match class.trim().trim_start_matches("org.apache.kafka.common.serialization.") {
+    match class
+        .trim()
+        .trim_start_matches("org.apache.kafka.common.serialization.")
+    {
         "StringSerializer" => Ok(None),
         "ShortSerializer" => Ok(Some(2)),
         "IntegerSerializer" => Ok(Some(4)),
         "LongSerializer" => Ok(Some(8)),
         _ => Err(Usage(format!(
-            "key.serializer: {class} is not supported; use StringSerializer, ShortSerializer, IntegerSerializer or LongSerializer"
+            "key.serializer: {class} is not supported; use StringSerializer, ShortSerializer, \
+             IntegerSerializer or LongSerializer"
         ))),
     }
 }

@@ -12,21 +12,38 @@ use ottla_cli::exit::Failure;
 pub(super) const STDIN: &str = "-";
 
 pub(super) fn name(path: &str) -> &str {
-    if path == STDIN { "standard input" } else { path }
+    if path == STDIN {
+        "standard input"
+    } else {
+        path
+    }
 }
 
 pub(super) fn open(path: &str) -> io::Result<File> {
-    if path == STDIN { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) }
+    if path == STDIN {
+        io::stdin().as_fd().try_clone_to_owned().map(File::from)
+    } else {
+        File::open(path)
+    }
 }
 
 /// Checks that a path can be read. Returns its size, or `None` for a pipe or a device.
 pub(super) fn size(path: &str) -> Result<Option<u64>, Failure> {
-    let unreadable = |error: io::Error| Failure::new(format!("cannot read {}: {error}", name(path)));
-    let metadata = if path == STDIN { open(path).and_then(|file| file.metadata()) } else { std::fs::metadata(path) }.map_err(unreadable)?;
+    let unreadable =
+        |error: io::Error| Failure::new(format!("cannot read {}: {error}", name(path)));
+    let metadata = if path == STDIN {
+        open(path).and_then(|file| file.metadata())
+    } else {
+        std::fs::metadata(path)
+    }
+    .map_err(unreadable)?;
     if metadata.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
     }
-    metadata.is_file().then(|| open(path).map(|_| metadata.len()).map_err(unreadable)).transpose()
+    metadata
+        .is_file()
+        .then(|| open(path).map(|_| metadata.len()).map_err(unreadable))
+        .transpose()
 }
 
 /// An input that is opened lazily, because opening a named pipe blocks.
@@ -38,7 +55,11 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(path: &str, bytes_read: &Arc<AtomicU64>) -> Source {
-        Source { path: path.to_owned(), file: None, bytes_read: Arc::clone(bytes_read) }
+        Source {
+            path: path.to_owned(),
+            file: None,
+            bytes_read: Arc::clone(bytes_read),
+        }
     }
 }
 

@@ -36,26 +36,42 @@ impl TemplateReader {
             text.pop();
         }
         parts.retain(|part| *part != Part::Text(Vec::new()));
-        let mut reader = TemplateReader { template: template.to_owned(), prefix: Vec::new(), steps: Vec::new(), null_marker: None };
+        let mut reader = TemplateReader {
+            template: template.to_owned(),
+            prefix: Vec::new(),
+            steps: Vec::new(),
+            null_marker: None,
+        };
         for part in parts {
             match part {
                 Part::Text(text) if text.contains(&b'\n') => {
-                    return Err(mistake("each line is a record, so \\n can only be at the end".to_owned()));
+                    return Err(mistake(
+                        "each line is a record, so \\n can only be at the end".to_owned(),
+                    ));
                 }
                 Part::Text(text) => match reader.steps.last_mut() {
                     Some(step) => step.until = Some(Finder::new(&text).into_owned()),
                     None => reader.prefix = text,
                 },
-                Part::Field(field @ (Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes)) => {
+                Part::Field(
+                    field @ (Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes),
+                ) => {
                     return Err(mistake(format!(
-                        "{} can only be printed, not parsed; input fields end at the next separator",
+                        "{} can only be printed, not parsed; input fields end at the next \
+                         separator",
                         field.token()
                     )));
                 }
                 Part::Field(field) => {
-                    if let Some(DelimitedField { field: before, until: None }) = reader.steps.last() {
+                    if let Some(DelimitedField {
+                        field: before,
+                        until: None,
+                    }) = reader.steps.last()
+                    {
                         let (before, after) = (before.token(), field.token());
-                        return Err(mistake(format!("{before}{after} needs a separator after {before}")));
+                        return Err(mistake(format!(
+                            "{before}{after} needs a separator after {before}"
+                        )));
                     }
                     if reader.steps.iter().any(|step| step.field == field) {
                         return Err(mistake(format!("{} appears twice", field.token())));
@@ -64,11 +80,18 @@ impl TemplateReader {
                 }
             }
         }
-        if reader.reads(Field::Value) { Ok(reader) } else { Err(mistake("%s, the value, is missing".to_owned())) }
+        if reader.reads(Field::Value) {
+            Ok(reader)
+        } else {
+            Err(mistake("%s, the value, is missing".to_owned()))
+        }
     }
 
     pub(super) fn with_null_marker(self, marker: Option<&str>) -> TemplateReader {
-        TemplateReader { null_marker: marker.map(|marker| marker.as_bytes().to_vec()), ..self }
+        TemplateReader {
+            null_marker: marker.map(|marker| marker.as_bytes().to_vec()),
+            ..self
+        }
     }
 
     pub(super) fn reads(&self, field: Field) -> bool {
@@ -85,14 +108,19 @@ impl TemplateReader {
     ) -> Result<(), Failure> {
         let differs = || {
             let text = excerpt(line);
-            Failure::new(format!("line {number} is not {}: '{text}'", self.template.trim_end_matches("\\n")))
+            Failure::new(format!(
+                "line {number} is not {}: '{text}'",
+                self.template.trim_end_matches("\\n")
+            ))
         };
         let mut rest = line.strip_prefix(&self.prefix[..]).ok_or_else(differs)?;
         for (at, step) in self.steps.iter().enumerate() {
             let field = match &step.until {
                 None => std::mem::take(&mut rest),
                 // Match the final literal as a suffix, because the value may contain it too.
-                Some(until) if at + 1 == self.steps.len() => std::mem::take(&mut rest).strip_suffix(until.needle()).ok_or_else(differs)?,
+                Some(until) if at + 1 == self.steps.len() => std::mem::take(&mut rest)
+                    .strip_suffix(until.needle())
+                    .ok_or_else(differs)?,
                 Some(until) => {
                     let end = until.find(rest).ok_or_else(differs)?;
                     let field = &rest[..end];
@@ -101,21 +129,53 @@ impl TemplateReader {
                 }
             };
             let text = || std::str::from_utf8(field).map_err(|_| differs());
-            let not_a_number = || Failure::new(format!("line {number}: {} is '{}', not a number", step.field.token(), excerpt(field)));
+            let not_a_number = || {
+                Failure::new(format!(
+                    "line {number}: {} is '{}', not a number",
+                    step.field.token(),
+                    excerpt(field)
+                ))
+            };
             match step.field {
-                Field::Key => record.key = Some(field).filter(|key| self.null_marker.as_deref() != Some(*key)),
-                Field::Value => record.value = Some(field).filter(|value| self.null_marker.as_deref() != Some(*value)),
+                Field::Key => {
+                    record.key = Some(field).filter(|key| self.null_marker.as_deref() != Some(*key))
+                }
+                Field::Value => {
+                    record.value =
+                        Some(field).filter(|value| self.null_marker.as_deref() != Some(*value))
+                }
                 Field::Topic => record.topic = text()?,
-                Field::Partition => record.partition = Some(text()?.parse().ok().filter(|it| *it >= 0).ok_or_else(not_a_number)?),
+                Field::Partition => {
+                    record.partition = Some(
+                        text()?
+                            .parse()
+                            .ok()
+                            .filter(|it| *it >= 0)
+                            .ok_or_else(not_a_number)?,
+                    )
+                }
                 // -1 means no timestamp. Offsets are ignored, because the log assigns them.
-                Field::Timestamp => match text()?.parse::<i64>().ok().filter(|it| *it >= -1).ok_or_else(not_a_number)? {
+                Field::Timestamp => match text()?
+                    .parse::<i64>()
+                    .ok()
+                    .filter(|it| *it >= -1)
+                    .ok_or_else(not_a_number)?
+                {
                     -1 => {}
                     ms => record.timestamp = Some(ms),
                 },
                 Field::Offset => _ = text()?.parse::<i64>().map_err(|_| not_a_number())?,
                 Field::Headers => {
-                    let null = self.null_marker.as_deref().unwrap_or(template::NULL_HEADER.as_bytes());
-                    headers.extend(field.split(|byte| *byte == b',').filter(|pair| !pair.is_empty()).map(|pair| header(pair, null)));
+                    let null = self
+                        .null_marker
+                        .as_deref()
+                        .unwrap_or(template::NULL_HEADER.as_bytes());
+                    headers.extend(
+                        field
+                            .split(|byte| *byte == b',')
+                            .filter(|pair| !pair.is_empty())
+                            .map(|pair| header(pair, null)),
+                    );
                 }
                 Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes => {}
             }
@@ -129,9 +189,14 @@ fn header(pair: &[u8], null: &[u8]) -> RecordHeader {
     match memchr::memchr(b'=', pair) {
         Some(at) => RecordHeader {
             key: Bytes::copy_from_slice(&pair[..at]),
-            value: Some(&pair[at + 1..]).filter(|value| *value != null).map(Bytes::copy_from_slice),
+            value: Some(&pair[at + 1..])
+                .filter(|value| *value != null)
+                .map(Bytes::copy_from_slice),
         },
-        None => RecordHeader { key: Bytes::copy_from_slice(pair), value: None },
+        None => RecordHeader {
+            key: Bytes::copy_from_slice(pair),
+            value: None,
+        },
     }
 }
 
@@ -142,38 +207,97 @@ mod tests {
     /// Returns topic, partition, timestamp, key, value and headers, with `-` for missing ones.
     fn parsed(template: &str, line: &str) -> Result<String, String> {
         let reader = TemplateReader::new(template).map_err(|error| error.0)?;
-        let mut record = ProducerRecord { topic: "-", partition: None, timestamp: None, key: None, value: None, headers: &[] };
+        let mut record = ProducerRecord {
+            topic: "-",
+            partition: None,
+            timestamp: None,
+            key: None,
+            value: None,
+            headers: &[],
+        };
         let mut headers = Vec::new();
-        reader.parse(line.as_bytes(), 3, &mut record, &mut headers).map_err(|error| error.to_string())?;
-        let text = |bytes: Option<&[u8]>| bytes.map_or("-".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned());
-        let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
-        let headers: Vec<String> = headers.iter().map(|it| format!("{}={}", text(Some(&it.key)), text(it.value.as_deref()))).collect();
-        let (partition, timestamp) = (number(record.partition.map(i64::from)), number(record.timestamp));
-        Ok([record.topic, &partition, &timestamp, &text(record.key), &text(record.value), &headers.join(" ")].join("|"))
+        reader
+            .parse(line.as_bytes(), 3, &mut record, &mut headers)
+            .map_err(|error| error.to_string())?;
+        let text = |bytes: Option<&[u8]>| {
+            bytes.map_or("-".to_owned(), |bytes| {
+                String::from_utf8_lossy(bytes).into_owned()
+            })
+        };
+        let number =
+            |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
+        let headers: Vec<String> = headers
+            .iter()
+            .map(|it| format!("{}={}", text(Some(&it.key)), text(it.value.as_deref())))
+            .collect();
+        let (partition, timestamp) = (
+            number(record.partition.map(i64::from)),
+            number(record.timestamp),
+        );
+        Ok([
+            record.topic,
+            &partition,
+            &timestamp,
+            &text(record.key),
+            &text(record.value),
+            &headers.join(" "),
+        ]
+        .join("|"))
     }
 
     #[test]
     fn line_is_parsed_by_the_template_that_printed_it() {
         assert_eq!(parsed("%k:%s\\n", "a:b:c"), Ok("-|-|-|a|b:c|".into()));
-        assert_eq!(parsed("%t [%p] %o %T %h: %k = %s", "t [3] 17 1700000000000 a=1,b: k = v"), Ok("t|3|1700000000000|k|v|a=1 b=-".into()));
+        assert_eq!(
+            parsed(
+                "%t [%p] %o %T %h: %k = %s",
+                "t [3] 17 1700000000000 a=1,b: k = v"
+            ),
+            Ok("t|3|1700000000000|k|v|a=1 b=-".into())
+        );
         assert_eq!(parsed("<%k|%s>\\n", "<|a>b>"), Ok("-|-|-||a>b|".into()));
         assert_eq!(parsed("%T %s", "-1 v"), Ok("-|-|-|-|v|".into()));
     }
 
     #[test]
     fn lines_not_matching_the_template_are_rejected() {
-        assert_eq!(parsed("%k:%s\\n", "none"), Err("line 3 is not %k:%s: 'none'".into()));
+        assert_eq!(
+            parsed("%k:%s\\n", "none"),
+            Err("line 3 is not %k:%s: 'none'".into())
+        );
         assert_eq!(parsed("<%s>", "a>"), Err("line 3 is not <%s>: 'a>'".into()));
-        assert_eq!(parsed("%p %s", "x v"), Err("line 3: %p is 'x', not a number".into()));
-        assert_eq!(parsed("%p %s", "-1 v"), Err("line 3: %p is '-1', not a number".into()));
+        assert_eq!(
+            parsed("%p %s", "x v"),
+            Err("line 3: %p is 'x', not a number".into())
+        );
+        assert_eq!(
+            parsed("%p %s", "-1 v"),
+            Err("line 3: %p is '-1', not a number".into())
+        );
     }
 
     #[test]
     fn template_needs_separators_between_fields() {
-        assert_eq!(parsed("%k%s", ""), Err("--format: %k%s needs a separator after %k".into()));
-        assert_eq!(parsed("%k\\n%s", ""), Err("--format: each line is a record, so \\n can only be at the end".into()));
-        assert_eq!(parsed("%k\\n", ""), Err("--format: %s, the value, is missing".into()));
-        assert_eq!(parsed("%s %s", ""), Err("--format: %s appears twice".into()));
-        assert!(parsed("%K %s", "").unwrap_err().starts_with("--format: %K can only be printed"));
+        assert_eq!(
+            parsed("%k%s", ""),
+            Err("--format: %k%s needs a separator after %k".into())
+        );
+        assert_eq!(
+            parsed("%k\\n%s", ""),
+            Err("--format: each line is a record, so \\n can only be at the end".into())
+        );
+        assert_eq!(
+            parsed("%k\\n", ""),
+            Err("--format: %s, the value, is missing".into())
+        );
+        assert_eq!(
+            parsed("%s %s", ""),
+            Err("--format: %s appears twice".into())
+        );
+        assert!(
+            parsed("%K %s", "")
+                .unwrap_err()
+                .starts_with("--format: %K can only be printed")
+        );
     }
 }

@@ -5,12 +5,19 @@ use std::collections::BTreeMap;
 use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource,
+};
 use ottla_wire::internal::validation_configs;
 
 /// Returns a topic's configs, or `None` if it does not exist or access is denied.
 async fn describe(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
-    admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await.into_values().next()?.ok()
+    admin
+        .describe_configs(&[ConfigResource::topic(topic)], None, false, false)
+        .await
+        .into_values()
+        .next()?
+        .ok()
 }
 
 /// Returns whether to copy this config to a new topic. Throttles and schema validation are specific
@@ -23,14 +30,38 @@ fn should_copy(entry: &ConfigEntry) -> bool {
 }
 
 /// Copies the config overrides of topic `original` to `topic`. Returns their names.
-pub(super) async fn copy(session: &mut Session, admin: &Admin, original: &str, topic: &str) -> Result<Vec<String>, ClientError> {
-    let set = |entry: ConfigEntry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Set, value: entry.value };
-    let changes: Vec<AlterConfigOp> = describe(admin, original).await.into_iter().flatten().filter(should_copy).map(set).collect();
+pub(super) async fn copy(
+    session: &mut Session,
+    admin: &Admin,
+    original: &str,
+    topic: &str,
+) -> Result<Vec<String>, ClientError> {
+    let set = |entry: ConfigEntry| AlterConfigOp {
+        name: entry.name,
+        type_: AlterConfigOpType::Set,
+        value: entry.value,
+    };
+    let changes: Vec<AlterConfigOp> = describe(admin, original)
+        .await
+        .into_iter()
+        .flatten()
+        .filter(should_copy)
+        .map(set)
+        .collect();
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     if !names.is_empty() {
         let changes = BTreeMap::from([(ConfigResource::topic(topic), changes)]);
-        admin.incremental_alter_configs(&changes, false).await.into_values().collect::<Result<(), _>>()?;
-        CommittedChanges { topic_configs: changes, ..Default::default() }.wait_for_brokers(session, admin).await;
+        admin
+            .incremental_alter_configs(&changes, false)
+            .await
+            .into_values()
+            .collect::<Result<(), _>>()?;
+        CommittedChanges {
+            topic_configs: changes,
+            ..Default::default()
+        }
+        .wait_for_brokers(session, admin)
+        .await;
     }
     Ok(names)
 }
@@ -38,7 +69,17 @@ pub(super) async fn copy(session: &mut Session, admin: &Admin, original: &str, t
 /// Returns the retention time, if the topic deletes records by their producers' timestamps.
 pub(super) async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
     let entries = describe(admin, topic).await?;
-    let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
-    let deletes = value("cleanup.policy")?.contains("delete") && value("message.timestamp.type") != Some("LogAppendTime");
-    value("retention.ms")?.parse().ok().filter(|ms| deletes && *ms >= 0)
+    let value = |name: &str| {
+        entries
+            .iter()
+            .find(|entry| entry.name == name)?
+            .value
+            .as_deref()
+    };
+    let deletes = value("cleanup.policy")?.contains("delete")
+        && value("message.timestamp.type") != Some("LogAppendTime");
+    value("retention.ms")?
+        .parse()
+        .ok()
+        .filter(|ms| deletes && *ms >= 0)
 }

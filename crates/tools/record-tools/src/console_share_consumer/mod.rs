@@ -24,7 +24,9 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::internal::with_latency_allowance;
-use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
+use ottla_client::share_consumer::{
+    AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord,
+};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -40,7 +42,12 @@ use super::console_consumer::{CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, report_outcome
 use crate::to_print::PrintableRecord;
 use options::ShareConsumerArgs;
 
-pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-console-share-consumer",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 /// The poll timeout when no time limit is set.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
@@ -54,9 +61,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let decoding = request.decoding.take();
-    let result = runtime.block_on(exit_if_stuck(session.program().to_owned(), consume(session, &request, decoding)));
+    let result = runtime.block_on(exit_if_stuck(
+        session.program().to_owned(),
+        consume(session, &request, decoding),
+    ));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -70,7 +84,11 @@ pub fn unwrap_client_error(error: ShareConsumerError) -> anyhow::Error {
     }
 }
 
-async fn consume(session: &mut Session, request: &ShareConsumerArgs, decoding: Option<Box<RecordDecoder>>) -> anyhow::Result<Exit> {
+async fn consume(
+    session: &mut Session,
+    request: &ShareConsumerArgs,
+    decoding: Option<Box<RecordDecoder>>,
+) -> anyhow::Result<Exit> {
     let stop = StopSignal::listen()?;
     let connected = tokio::select! {
         consumer = connect::connect_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
@@ -78,12 +96,25 @@ async fn consume(session: &mut Session, request: &ShareConsumerArgs, decoding: O
     };
     let consumer = match connected.map_err(unwrap_client_error) {
         Ok(consumer) => consumer,
-        Err(error) => return crate::console_consumer::exit_unreachable(session, request.systest_events, error),
+        Err(error) => {
+            return crate::console_consumer::exit_unreachable(
+                session,
+                request.systest_events,
+                error,
+            );
+        }
     };
     let _printing = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading =
-        ReadLoop { request, consumer: &consumer, stop: &stop, decoding, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
+    let mut reading = ReadLoop {
+        request,
+        consumer: &consumer,
+        stop: &stop,
+        decoding,
+        count: 0,
+        buffer: Vec::new(),
+        released: BTreeSet::new(),
+    };
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
     let hurry = async {
@@ -92,7 +123,8 @@ async fn consume(session: &mut Session, request: &ShareConsumerArgs, decoding: O
     };
     tokio::select! {
         () = consumer.close(CLOSE_TIMEOUT) => {}
-        () = hurry => session.warn("the broker did not respond, so the last records may be delivered again"),
+        () = hurry => session.warn("the broker did not respond, so the last records may be \
+                                    delivered again"),
         () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
     tokio::select! {
@@ -133,7 +165,12 @@ impl ReadLoop<'_> {
         end
     }
 
-    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer, progress: &mut Progress) -> Result<Infallible, EndReason> {
+    async fn try_run(
+        &mut self,
+        session: &mut Session,
+        writer: &mut Writer,
+        progress: &mut Progress,
+    ) -> Result<Infallible, EndReason> {
         let stop = self.stop;
         let is_missing = tokio::select! {
             missing = self.topic_is_missing(session) => missing?,
@@ -147,7 +184,8 @@ impl ReadLoop<'_> {
         }
         self.consumer.subscribe([self.request.topic.as_str()]);
         let mut idle_since = Instant::now();
-        let mut is_told = session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
+        let mut is_told =
+            session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
         loop {
             if self.has_reached_limit() {
                 return Err(EndReason::Done);
@@ -155,9 +193,12 @@ impl ReadLoop<'_> {
             let mut timeout = self.request.timeout;
             // The round trips before the first fetch do not show that the topic is idle.
             if self.count == 0 && !session.compat() {
-                timeout = timeout.map(|timeout| with_latency_allowance(self.consumer.cluster(), timeout));
+                timeout =
+                    timeout.map(|timeout| with_latency_allowance(self.consumer.cluster(), timeout));
             }
-            let left = timeout.map_or(MAX_POLL_WAIT, |timeout| timeout.saturating_sub(idle_since.elapsed()));
+            let left = timeout.map_or(MAX_POLL_WAIT, |timeout| {
+                timeout.saturating_sub(idle_since.elapsed())
+            });
             if left.is_zero() {
                 return Err(EndReason::Idle);
             }
@@ -169,11 +210,14 @@ impl ReadLoop<'_> {
             if records.is_empty() {
                 if !is_told && self.count == 0 {
                     is_told = true;
-                    let (group, topic) = (shell_word(&self.request.group), shell_word(&self.request.topic));
+                    let (group, topic) = (
+                        shell_word(&self.request.group),
+                        shell_word(&self.request.topic),
+                    );
                     session.warn(format_args!(
-                        "nothing to read yet; a new share group starts at the end of a topic: to read existing records, stop this \
-                         consumer and run kafka-share-groups --reset-offsets --group {group} --topic {topic} --to-earliest \
-                         --execute"
+                        "nothing to read yet; a new share group starts at the end of a topic: to \
+                         read existing records, stop this consumer and run kafka-share-groups \
+                         --reset-offsets --group {group} --topic {topic} --to-earliest --execute"
                     ));
                 }
                 continue;
@@ -184,7 +228,9 @@ impl ReadLoop<'_> {
     }
 
     fn has_reached_limit(&self) -> bool {
-        self.request.max_messages.is_some_and(|max| self.count >= max)
+        self.request
+            .max_messages
+            .is_some_and(|max| self.count >= max)
     }
 
     /// Checks for a missing topic and warns the user. The group picks it up once created.
@@ -195,21 +241,39 @@ impl ReadLoop<'_> {
             return Ok(false);
         }
         // Other errors are ignored here, because reading will report them.
-        let found = cluster.refresh(Topics::Named(std::slice::from_ref(topic)), AutoCreate::Never).await;
-        let is_missing =
-            |response: MetadataResponse| response.topics.iter().any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code());
+        let found = cluster
+            .refresh(
+                Topics::Named(std::slice::from_ref(topic)),
+                AutoCreate::Never,
+            )
+            .await;
+        let is_missing = |response: MetadataResponse| {
+            response
+                .topics
+                .iter()
+                .any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code())
+        };
         if !found.is_ok_and(is_missing) {
             return Ok(false);
         }
-        let known = Admin::new(cluster.clone()).list_topics().await.unwrap_or_default();
+        let known = Admin::new(cluster.clone())
+            .list_topics()
+            .await
+            .unwrap_or_default();
         let near = suggest::closest(topic, known.iter().map(|listing| listing.name.as_str()));
         let near = near.map(|near| format!("did you mean '{near}'?"));
         if self.request.timeout.is_some() {
-            let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
-            return Err(EndReason::Failed(near.map_or(failure.clone(), |near| failure.advise(near)).into()));
+            let failure = Failure::new(format!("topic '{topic}' does not exist"))
+                .with_code(ErrorCode::UnknownTopicOrPartition);
+            return Err(EndReason::Failed(
+                near.map_or(failure.clone(), |near| failure.advise(near))
+                    .into(),
+            ));
         }
         let near = near.map(|near| format!("; {near}")).unwrap_or_default();
-        session.warn(format_args!("topic '{topic}' does not exist yet, waiting for it{near}"));
+        session.warn(format_args!(
+            "topic '{topic}' does not exist yet, waiting for it{near}"
+        ));
         Ok(true)
     }
 
@@ -231,8 +295,12 @@ impl ReadLoop<'_> {
             if self.has_reached_limit() {
                 break;
             }
-            let to_print = PrintableRecord { delivery_count: Some(record.delivery_count), ..PrintableRecord::from(&record.record) };
-            let releases = self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
+            let to_print = PrintableRecord {
+                delivery_count: Some(record.delivery_count),
+                ..PrintableRecord::from(&record.record)
+            };
+            let releases =
+                self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
             if releases && !self.released.insert((to_print.partition, to_print.offset)) {
                 has_come_again = true;
                 continue;
@@ -273,7 +341,8 @@ impl ReadLoop<'_> {
             }
             bytes += self.buffer.len().saturating_sub(start) as u64;
         }
-        let writing = async { writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok() };
+        let writing =
+            async { writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok() };
         tokio::select! {
             written = writing => if !written {
                 return Err(EndReason::Stopped(StopReason::HangUp));
@@ -282,10 +351,15 @@ impl ReadLoop<'_> {
         }
         progress.add(self.count - already_printed, bytes);
         for (record, acknowledge_type) in decided {
-            self.consumer.acknowledge(record, acknowledge_type).map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
+            self.consumer
+                .acknowledge(record, acknowledge_type)
+                .map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
         }
         if has_come_again && failed.is_none() {
-            session.warn("released records are being redelivered; stopping before they reach the delivery limit");
+            session.warn(
+                "released records are being redelivered; stopping before they reach the delivery \
+                 limit",
+            );
             return Err(EndReason::Done);
         }
         failed.map_or(Ok(()), Err)

@@ -16,67 +16,145 @@ use ottla_client::{ClientConfig, ClientKind};
 use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::formatter::{self, Formatter};
 use crate::console_consumer::options::resolve_group_id;
-use crate::console_consumer::printing::{parse_output_options, parse_properties, resolve_renamed_option};
+use crate::console_consumer::printing::{
+    parse_output_options, parse_properties, resolve_renamed_option,
+};
 use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
 
 const DEFAULT_GROUP: &str = "console-share-consumer";
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-console-share-consumer", "Read records from a topic in a share group")
-        .args(connection_args())
-        .args([
-            value("command-property", "NAME=VALUE", "Set a consumer property. Overrides --command-config; may be repeated"),
-            value("consumer-property", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
-            file("consumer-config", "Deprecated alias for --command-config").hide(true),
-        ])
-        .mut_args(|arg| arg.help_heading("Connection"))
-        .next_help_heading("Source")
-        .args([
-            value("topic", "TOPIC", "Topic name"),
-            value("group", "GROUP", "Share group ID [default: console-share-consumer]").long_help(
-                "Share group ID [default: console-share-consumer]. Each record is delivered to one member. A new group starts at \
-                 the end of the topic unless its share.auto.offset.reset config is earliest",
-            ),
-        ])
-        .next_help_heading("Acknowledgement")
-        .args([
-            flag("reject", "Reject records instead of accepting them. They are not delivered again"),
-            flag("release", "Release records for redelivery. This counts as a delivery attempt"),
-            flag("reject-message-on-error", "Reject records that cannot be formatted, and continue"),
-        ])
-        .next_help_heading("Limits")
-        .args([
-            value("max-messages", "N", "Exit after this many records"),
-            value("timeout-ms", "MS", "Exit if no record arrives for this long"),
-        ])
-        .args(filter::args().into_iter().chain(search::args()).map(|arg| arg.hide(true)))
-        .next_help_heading("Formatting")
-        .args([
-            value("format", "TEMPLATE", "Output template. Works as in kafka-console-consumer: '%t [%p] %o: %k = %s\\n'"),
-            value("formatter-property", "NAME=VALUE", "Set a formatter property").long_help(
-                "Set a formatter property, as in kafka-console-consumer. May be repeated. Use print.delivery=true to print the \
-                 delivery count",
-            ),
-            value("property", "NAME=VALUE", "Deprecated alias for --formatter-property").hide(true),
-            file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
-            value("formatter", "CLASS", "Formatter class [default: DefaultMessageFormatter]")
-                .long_help(format!("Formatter class [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "Key deserializer, such as long, string, hex or base64"),
-            value("value-deserializer", "CLASS", "Value deserializer, such as long, string, hex or base64")
-                .long_help(format!("Value deserializer: {}", deserializer::names())),
-            value("headers-deserializer", "CLASS", "Header value deserializer, such as hex or base64"),
-            flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
-        ])
-        .next_help_heading("Schemas")
-        .args(schemas::args())
-        .after_help(
-            "Examples:\n  \
-             kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers\n  \
-             kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --max-messages 1 --release\n  \
-             kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --format '%k %s\\n'\n\n\
-             To read records without affecting the group, use kafka-console-consumer.",
-        );
+    let command = args::command(
+        "kafka-console-share-consumer",
+        "Read records from a topic in a share group",
+    )
+    .args(connection_args())
+    .args([
+        value(
+            "command-property",
+            "NAME=VALUE",
+            "Set a consumer property. Overrides --command-config; may be repeated",
+        ),
+        value(
+            "consumer-property",
+            "NAME=VALUE",
+            "Deprecated alias for --command-property",
+        )
+        .hide(true),
+        file("consumer-config", "Deprecated alias for --command-config").hide(true),
+    ])
+    .mut_args(|arg| arg.help_heading("Connection"))
+    .next_help_heading("Source")
+    .args([
+        value("topic", "TOPIC", "Topic name"),
+        value(
+            "group",
+            "GROUP",
+            "Share group ID [default: console-share-consumer]",
+        )
+        .long_help(
+            "Share group ID [default: console-share-consumer]. Each record is delivered to one \
+             member. A new group starts at the end of the topic unless its share.auto.offset.reset \
+             config is earliest",
+        ),
+    ])
+    .next_help_heading("Acknowledgement")
+    .args([
+        flag(
+            "reject",
+            "Reject records instead of accepting them. They are not delivered again",
+        ),
+        flag(
+            "release",
+            "Release records for redelivery. This counts as a delivery attempt",
+        ),
+        flag(
+            "reject-message-on-error",
+            "Reject records that cannot be formatted, and continue",
+        ),
+    ])
+    .next_help_heading("Limits")
+    .args([
+        value("max-messages", "N", "Exit after this many records"),
+        value(
+            "timeout-ms",
+            "MS",
+            "Exit if no record arrives for this long",
+        ),
+    ])
+    .args(
+        filter::args()
+            .into_iter()
+            .chain(search::args())
+            .map(|arg| arg.hide(true)),
+    )
+    .next_help_heading("Formatting")
+    .args([
+        value(
+            "format",
+            "TEMPLATE",
+            "Output template. Works as in kafka-console-consumer: '%t [%p] %o: %k = %s\\n'",
+        ),
+        value(
+            "formatter-property",
+            "NAME=VALUE",
+            "Set a formatter property",
+        )
+        .long_help(
+            "Set a formatter property, as in kafka-console-consumer. May be repeated. Use \
+             print.delivery=true to print the delivery count",
+        ),
+        value(
+            "property",
+            "NAME=VALUE",
+            "Deprecated alias for --formatter-property",
+        )
+        .hide(true),
+        file(
+            "formatter-config",
+            "Properties file for the formatter; --formatter-property overrides it",
+        ),
+        value(
+            "formatter",
+            "CLASS",
+            "Formatter class [default: DefaultMessageFormatter]",
+        )
+        .long_help(format!(
+            "Formatter class [default: DefaultMessageFormatter]. Others: {}",
+            formatter::names()
+        )),
+        value(
+            "key-deserializer",
+            "CLASS",
+            "Key deserializer, such as long, string, hex or base64",
+        ),
+        value(
+            "value-deserializer",
+            "CLASS",
+            "Value deserializer, such as long, string, hex or base64",
+        )
+        .long_help(format!("Value deserializer: {}", deserializer::names())),
+        value(
+            "headers-deserializer",
+            "CLASS",
+            "Header value deserializer, such as hex or base64",
+        ),
+        flag(
+            "enable-systest-events",
+            "Print shutdown_complete at the end",
+        )
+        .hide(true),
+    ])
+    .next_help_heading("Schemas")
+    .args(schemas::args())
+    .after_help(
+        "Examples:\n  kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs \
+         --group workers\n  kafka-console-share-consumer --bootstrap-server localhost:9092 --topic \
+         jobs --group workers --max-messages 1 --release\n  kafka-console-share-consumer \
+         --bootstrap-server localhost:9092 --topic jobs --group workers --format '%k %s\\n'\n\n\
+         To read records without affecting the group, use kafka-console-consumer.",
+    );
     args::with_general_args(command)
 }
 
@@ -98,15 +176,19 @@ pub(super) struct ShareConsumerArgs {
 
 impl ShareConsumerArgs {
     /// Reads and checks all arguments in the same order as Kafka's tool.
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<ShareConsumerArgs> {
+    pub(super) fn read(
+        session: &mut Session,
+        options: &Options,
+    ) -> anyhow::Result<ShareConsumerArgs> {
         if !options.has("topic") && session.compat() {
             return Err(Usage::new("--topic is a required argument").into());
         }
         options.require("topic")?;
         if let Some(flag) = filter::first_filter_flag(options) {
             return Err(Usage(format!(
-                "--{flag} would use up the delivery attempts of the records it skips, and the group would lose them; use \
-                 kafka-console-consumer to filter without affecting the group"
+                "--{flag} would use up the delivery attempts of the records it skips, and the \
+                 group would lose them; use kafka-console-consumer to filter without affecting the \
+                 group"
             ))
             .into());
         }
@@ -114,26 +196,43 @@ impl ShareConsumerArgs {
             options.require("bootstrap-server")?;
         }
         if options.has("reject") && options.has("release") {
-            return Err(Usage::new("At most one of --reject and --release may be specified.").into());
+            return Err(
+                Usage::new("At most one of --reject and --release may be specified.").into(),
+            );
         }
         // Report conflicting flags before printing deprecation notices.
-        for (old, new) in [("consumer-property", "command-property"), ("consumer-config", "command-config")] {
+        for (old, new) in [
+            ("consumer-property", "command-property"),
+            ("consumer-config", "command-config"),
+        ] {
             if options.has(old) && options.has(new) {
-                return Err(Usage(format!("Options --{old} and --{new} cannot be specified together.")).into());
+                return Err(Usage(format!(
+                    "Options --{old} and --{new} cannot be specified together."
+                ))
+                .into());
             }
         }
-        let property_option = resolve_renamed_option(session, options, "consumer-property", "command-property")?;
-        let config_option = resolve_renamed_option(session, options, "consumer-config", "command-config")?;
+        let property_option =
+            resolve_renamed_option(session, options, "consumer-property", "command-property")?;
+        let config_option =
+            resolve_renamed_option(session, options, "consumer-config", "command-config")?;
         let (config, group) = config(session, options, property_option, config_option)?;
-        let (formatter, decoding) =
-            parse_output_options(session, options, None, options.has("reject-message-on-error"), &mut Search::default())?;
+        let (formatter, decoding) = parse_output_options(
+            session,
+            options,
+            None,
+            options.has("reject-message-on-error"),
+            &mut Search::default(),
+        )?;
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(ShareConsumerArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             group,
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
-            timeout: timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
+            timeout: timeout_ms
+                .and_then(|ms| u64::try_from(ms).ok())
+                .map(Duration::from_millis),
             acknowledge_type: match (options.has("reject"), options.has("release")) {
                 (true, _) => AcknowledgeType::Reject,
                 (_, true) => AcknowledgeType::Release,
@@ -149,13 +248,19 @@ impl ShareConsumerArgs {
 }
 
 /// Returns the client's configuration and the name of its group.
-fn config(session: &mut Session, options: &Options, property_option: &str, config_option: &str) -> anyhow::Result<(ClientConfig, String)> {
+fn config(
+    session: &mut Session,
+    options: &Options,
+    property_option: &str,
+    config_option: &str,
+) -> anyhow::Result<(ClientConfig, String)> {
     let from_file: BTreeMap<String, String> = match options.value(config_option)? {
         Some(path) => connect::properties_file(session, path)?,
         None => BTreeMap::new(),
     };
     let properties = parse_properties(&options.values(property_option));
-    let group = resolve_group_id(options, &from_file, &properties, "consumer-config")?.unwrap_or_else(|| DEFAULT_GROUP.to_owned());
+    let group = resolve_group_id(options, &from_file, &properties, "consumer-config")?
+        .unwrap_or_else(|| DEFAULT_GROUP.to_owned());
     let mut builder = ClientConfig::builder(ClientKind::Consumer)
         .of_share_group()
         .profile_from(connect::profile(session)?)
@@ -171,18 +276,36 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    let creates = if crate::console_consumer::may_auto_create_topic(session, &config) { "true" } else { "false" };
-    for (key, value) in [("client.id", "console-share-consumer"), ("allow.auto.create.topics", creates)] {
+    let creates = if crate::console_consumer::may_auto_create_topic(session, &config) {
+        "true"
+    } else {
+        "false"
+    };
+    for (key, value) in [
+        ("client.id", "console-share-consumer"),
+        ("allow.auto.create.topics", creates),
+    ] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
-    if let Some(max) = options.parsed::<i32>("max-messages")?.filter(|max| *max > 0 && !session.compat()) {
+    if let Some(max) = options
+        .parsed::<i32>("max-messages")?
+        .filter(|max| *max > 0 && !session.compat())
+    {
         // A fetched but unprinted record uses up a delivery attempt, so small counts are fetched
         // singly. With `--release` they are fetched together, or the first would be redelivered.
         let usual = config.int("max.poll.records");
-        let at_once = if max >= usual || options.has("release") { max.min(usual) } else { 1 };
+        let at_once = if max >= usual || options.has("release") {
+            max.min(usual)
+        } else {
+            1
+        };
         let at_once = at_once.to_string();
         // In this mode brokers are polled one at a time, so an empty one must respond quickly.
-        for (key, value) in [("share.acquire.mode", "record_limit"), ("max.poll.records", at_once.as_str()), ("fetch.max.wait.ms", "50")] {
+        for (key, value) in [
+            ("share.acquire.mode", "record_limit"),
+            ("max.poll.records", at_once.as_str()),
+            ("fetch.max.wait.ms", "50"),
+        ] {
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
     }
@@ -197,28 +320,44 @@ mod tests {
     fn read(line: &str) -> Result<ShareConsumerArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        ShareConsumerArgs::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        ShareConsumerArgs::read(&mut Session::for_test(BTreeMap::new()), &options)
+            .map_err(|error| error.to_string())
     }
 
     #[test]
     fn group_ids_from_flags_and_properties_must_agree() {
         let base = "--bootstrap-server h:1 --topic t";
-        assert_eq!(read(base).map(|request| request.group), Ok("console-share-consumer".to_owned()));
+        assert_eq!(
+            read(base).map(|request| request.group),
+            Ok("console-share-consumer".to_owned())
+        );
         let both = format!("{base} --group g --command-property group.id=g");
         assert_eq!(read(&both).map(|request| request.group), Ok("g".to_owned()));
         let other = format!("{base} --group g --command-property group.id=h");
-        assert!(read(&other).map(|request| request.group).unwrap_err().ends_with("name different groups: 'g', 'h'"));
+        assert!(
+            read(&other)
+                .map(|request| request.group)
+                .unwrap_err()
+                .ends_with("name different groups: 'g', 'h'")
+        );
     }
 
     #[test]
     fn reject_and_release_are_mutually_exclusive() {
         let base = "--bootstrap-server h:1 --topic t";
-        let asked = |flags: &str| read(&format!("{base}{flags}")).map(|request| request.acknowledge_type);
+        let asked =
+            |flags: &str| read(&format!("{base}{flags}")).map(|request| request.acknowledge_type);
         assert_eq!(asked(""), Ok(AcknowledgeType::Accept));
         assert_eq!(asked(" --reject"), Ok(AcknowledgeType::Reject));
         assert_eq!(asked(" --release"), Ok(AcknowledgeType::Release));
-        assert_eq!(asked(" --release --reject"), Err("At most one of --reject and --release may be specified.".to_owned()));
+        assert_eq!(
+            asked(" --release --reject"),
+            Err("At most one of --reject and --release may be specified.".to_owned())
+        );
         let isolation = asked(" --command-property isolation.level=read_committed");
-        assert_eq!(isolation, Err("isolation.level cannot be set when using a share group.".to_owned()));
+        assert_eq!(
+            isolation,
+            Err("isolation.level cannot be set when using a share group.".to_owned())
+        );
     }
 }

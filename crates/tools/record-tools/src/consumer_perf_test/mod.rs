@@ -34,7 +34,12 @@ use super::latencies::rounded;
 use super::metrics::{self, Metric};
 use options::{PerfArgs, Topics};
 
-pub const TOOL: Tool = Tool { name: "kafka-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-consumer-perf-test",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
@@ -47,7 +52,11 @@ const MIB: f64 = 1_048_576.0;
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = PerfArgs::read(session, options)?;
     // The second thread fetches while this one counts records.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         run_benchmark(session, &request, &mut signals).await
@@ -78,7 +87,9 @@ impl RebalanceTimer {
                 self.assigned.extend(partitions.iter().cloned());
             }
             RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
-                partitions.iter().for_each(|partition| _ = self.assigned.remove(partition));
+                partitions
+                    .iter()
+                    .for_each(|partition| _ = self.assigned.remove(partition));
                 if self.assigned.is_empty() {
                     self.since = Instant::now();
                 }
@@ -111,7 +122,10 @@ impl PeriodStats {
     /// Returns mebibytes and records per second.
     fn rates(&self, of: Duration) -> (f64, f64) {
         let seconds = of.as_secs_f64();
-        (self.count.bytes as f64 / MIB / seconds, self.count.records as f64 / seconds)
+        (
+            self.count.bytes as f64 / MIB / seconds,
+            self.count.records as f64 / seconds,
+        )
     }
 
     /// Formats the columns after the start and end times: amounts (taken from `all`) with their
@@ -153,11 +167,19 @@ impl PeriodStats {
     }
 }
 
-async fn run_benchmark(session: &mut Session, request: &PerfArgs, signals: &mut Signals) -> anyhow::Result<Exit> {
+async fn run_benchmark(
+    session: &mut Session,
+    request: &PerfArgs,
+    signals: &mut Signals,
+) -> anyhow::Result<Exit> {
     if request.header && session.format() != Format::Json {
-        let moments = if request.detailed { "time, threadId" } else { "start.time, end.time" };
-        let columns =
-            "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
+        let moments = if request.detailed {
+            "time, threadId"
+        } else {
+            "start.time, end.time"
+        };
+        let columns = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
+                       rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
         writeln!(session.out, "{moments}, {columns}")?;
         session.out.flush()?;
     }
@@ -167,7 +189,12 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, signals: &mut 
     };
     let _printing = session.report_lost_brokers(consumer.cluster());
     let (started, started_at) = (Instant::now(), Zoned::now());
-    let joining = RebalanceTimer { assigned: HashSet::new(), since: started, total: Duration::ZERO, window: Duration::ZERO };
+    let joining = RebalanceTimer {
+        assigned: HashSet::new(),
+        since: started,
+        total: Duration::ZERO,
+        window: Duration::ZERO,
+    };
     let joining = Arc::new(Mutex::new(joining));
     let listening = Arc::clone(&joining);
     consumer.set_rebalance_listener(Box::new(move |event| listening.lock().on_rebalance(event)));
@@ -176,7 +203,12 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, signals: &mut 
         Topics::Matching(pattern) => consumer.subscribe_pattern(pattern),
     }
     .map_err(connect::unwrap_client_error)?;
-    let mut reading = ConsumeLoop { request, consumer: &consumer, joining: &joining, count: Count::default() };
+    let mut reading = ConsumeLoop {
+        request,
+        consumer: &consumer,
+        joining: &joining,
+        count: Count::default(),
+    };
     let progress = progress(session, request.records);
     let ended = tokio::select! {
         outcome = reading.run(session, progress.as_ref()) => outcome.map(|()| None),
@@ -188,7 +220,11 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, signals: &mut 
     }
     let interrupted = ended?;
     let timed_out = count.records < request.records && interrupted.is_none();
-    let all = PeriodStats { count, elapsed, joining: joining.lock().total };
+    let all = PeriodStats {
+        count,
+        elapsed,
+        joining: joining.lock().total,
+    };
     print_results(session, request, all, &started_at, timed_out)?;
     tokio::select! {
         closed = consumer.close(if interrupted.is_some() { QUICK_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }) => match closed.map_err(connect::unwrap_client_error) {
@@ -204,7 +240,13 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, signals: &mut 
     }
 }
 
-fn print_results(session: &mut Session, request: &PerfArgs, all: PeriodStats, started_at: &Zoned, timed_out: bool) -> anyhow::Result<()> {
+fn print_results(
+    session: &mut Session,
+    request: &PerfArgs,
+    all: PeriodStats,
+    started_at: &Zoned,
+    timed_out: bool,
+) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let mut result = all.to_json("total");
         result["startTime"] = json!(started_at.timestamp().to_string());
@@ -216,19 +258,26 @@ fn print_results(session: &mut Session, request: &PerfArgs, all: PeriodStats, st
             let rule = "You can use the --timeout option to increase the timeout.";
             writeln!(
                 session.out,
-                "WARNING: Exiting before consuming the expected number of records: timeout ({limit} ms) exceeded. {rule}"
+                "WARNING: Exiting before consuming the expected number of records: timeout \
+                 ({limit} ms) exceeded. {rule}"
             )?;
         }
         if !request.detailed {
             let ended_at = started_at.checked_add(all.elapsed)?;
-            let [from, to] = [started_at, &ended_at].map(|moment| request.date_format.format_zoned(moment));
+            let [from, to] =
+                [started_at, &ended_at].map(|moment| request.date_format.format_zoned(moment));
             writeln!(session.out, "{from}, {to}, {}", all.columns(all.count))?;
         }
         if request.print_metrics {
             let client_id = request.config.client_id(options::CLIENT_ID);
             let read = all.count.records as f64;
             let tags = [("client-id", client_id.as_str())];
-            let metrics = vec![Metric::new("consumer-fetch-manager-metrics", "records-consumed-total", &tags, read)];
+            let metrics = vec![Metric::new(
+                "consumer-fetch-manager-metrics",
+                "records-consumed-total",
+                &tags,
+                read,
+            )];
             metrics::print(&mut session.out, metrics)?;
         }
     }
@@ -237,14 +286,27 @@ fn print_results(session: &mut Session, request: &PerfArgs, all: PeriodStats, st
 
 /// Connects, and checks that the topic exists.
 async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Consumer> {
-    let consumer = connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout))
-        .await
-        .map_err(connect::unwrap_client_error)?;
+    let consumer =
+        connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout))
+            .await
+            .map_err(connect::unwrap_client_error)?;
     if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
-        match consumer.partitions_for(topic).await.map_err(connect::unwrap_client_error) {
+        match consumer
+            .partitions_for(topic)
+            .await
+            .map_err(connect::unwrap_client_error)
+        {
             Ok(_) => {}
-            Err(error) if error.downcast_ref().is_some_and(|it: &ottla_client::ClientError| it.is(ErrorCode::UnknownTopicOrPartition)) => {
-                return Err(Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition).into());
+            Err(error)
+                if error
+                    .downcast_ref()
+                    .is_some_and(|it: &ottla_client::ClientError| {
+                        it.is(ErrorCode::UnknownTopicOrPartition)
+                    }) =>
+            {
+                return Err(Failure::new(format!("topic '{topic}' does not exist"))
+                    .with_code(ErrorCode::UnknownTopicOrPartition)
+                    .into());
             }
             Err(error) => return Err(error.context(format!("topic '{topic}'"))),
         }
@@ -255,7 +317,9 @@ async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Co
 fn progress(session: &Session, records: u64) -> Option<ProgressBar> {
     let wanted = session.terminals.stderr && !session.quiet() && !session.compat();
     let style = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}").ok();
-    style.filter(|_| wanted).map(|style| ProgressBar::new(records).with_style(style))
+    style
+        .filter(|_| wanted)
+        .map(|style| ProgressBar::new(records).with_style(style))
 }
 
 struct ConsumeLoop<'a> {
@@ -267,16 +331,23 @@ struct ConsumeLoop<'a> {
 
 impl ConsumeLoop<'_> {
     /// Consumes until the record count is reached or the idle timeout expires.
-    async fn run(&mut self, session: &mut Session, progress: Option<&ProgressBar>) -> anyhow::Result<()> {
+    async fn run(
+        &mut self,
+        session: &mut Session,
+        progress: Option<&ProgressBar>,
+    ) -> anyhow::Result<()> {
         let began = Instant::now();
         let (mut reported, mut last_read, mut shown) = (began, began, began);
         let mut before = Count::default();
-        while self.count.records < self.request.records && last_read.elapsed() <= self.request.timeout {
+        while self.count.records < self.request.records
+            && last_read.elapsed() <= self.request.timeout
+        {
             let count = &mut self.count;
             let read = self.consumer.poll_visit(POLL_TIMEOUT, |lent| {
                 let record = &lent.record;
                 count.records += 1;
-                count.bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
+                count.bytes += (record.key.map_or(0, <[u8]>::len)
+                    + record.value.map_or(0, <[u8]>::len)) as u64;
             });
             if read.await.map_err(connect::unwrap_client_error)? == 0 {
                 continue;
@@ -287,8 +358,15 @@ impl ConsumeLoop<'_> {
             if elapsed >= self.request.reporting_interval {
                 let joining = std::mem::take(&mut self.joining.lock().window);
                 if self.request.detailed {
-                    let count = Count { records: self.count.records - before.records, bytes: self.count.bytes - before.bytes };
-                    let stretch = PeriodStats { count, elapsed, joining };
+                    let count = Count {
+                        records: self.count.records - before.records,
+                        bytes: self.count.bytes - before.bytes,
+                    };
+                    let stretch = PeriodStats {
+                        count,
+                        elapsed,
+                        joining,
+                    };
                     // `suspend` prints above the progress bar without leaving a stale copy of it.
                     match progress {
                         Some(bar) => bar.suspend(|| self.window(session, &stretch))?,
@@ -300,10 +378,18 @@ impl ConsumeLoop<'_> {
             if let Some(bar) = progress
                 && now - shown >= REDRAW_INTERVAL
             {
-                let all = PeriodStats { count: self.count, elapsed: began.elapsed(), joining: Duration::ZERO };
+                let all = PeriodStats {
+                    count: self.count,
+                    elapsed: began.elapsed(),
+                    joining: Duration::ZERO,
+                };
                 let (mib, records) = all.rates(all.elapsed);
                 bar.set_position(self.count.records);
-                bar.set_message(format!("{} records/s, {} MB/s", fixed(records, 0), fixed(mib, 1)));
+                bar.set_message(format!(
+                    "{} records/s, {} MB/s",
+                    fixed(records, 0),
+                    fixed(mib, 1)
+                ));
                 bar.tick();
                 shown = now;
             }
@@ -328,23 +414,59 @@ mod tests {
 
     #[test]
     fn columns_match_kafka() {
-        let count = Count { records: 300, bytes: 3 << 20 };
-        let stretch = PeriodStats { count, elapsed: Duration::from_secs(2), joining: Duration::from_millis(500) };
-        assert_eq!(stretch.columns(count), "3.0000, 1.5000, 300, 150.0000, 500, 1500, 2.0000, 200.0000");
-        let all = Count { records: 900, bytes: 9 << 20 };
-        assert_eq!(stretch.columns(all), "9.0000, 1.5000, 900, 150.0000, 500, 1500, 2.0000, 200.0000");
-        let joining_only = PeriodStats { joining: Duration::from_secs(3), ..stretch };
-        assert!(joining_only.columns(count).ends_with(", 3000, 0, 0.0000, 0.0000"));
+        let count = Count {
+            records: 300,
+            bytes: 3 << 20,
+        };
+        let stretch = PeriodStats {
+            count,
+            elapsed: Duration::from_secs(2),
+            joining: Duration::from_millis(500),
+        };
+        assert_eq!(
+            stretch.columns(count),
+            "3.0000, 1.5000, 300, 150.0000, 500, 1500, 2.0000, 200.0000"
+        );
+        let all = Count {
+            records: 900,
+            bytes: 9 << 20,
+        };
+        assert_eq!(
+            stretch.columns(all),
+            "9.0000, 1.5000, 900, 150.0000, 500, 1500, 2.0000, 200.0000"
+        );
+        let joining_only = PeriodStats {
+            joining: Duration::from_secs(3),
+            ..stretch
+        };
+        assert!(
+            joining_only
+                .columns(count)
+                .ends_with(", 3000, 0, 0.0000, 0.0000")
+        );
         let json = stretch.to_json("window");
-        assert_eq!((&json["fetchSeconds"], &json["fetchRecordsPerSecond"]), (&json!(1.5), &json!(200.0)));
-        assert_eq!(joining_only.to_json("total")["fetchRecordsPerSecond"], Value::Null);
+        assert_eq!(
+            (&json["fetchSeconds"], &json["fetchRecordsPerSecond"]),
+            (&json!(1.5), &json!(200.0))
+        );
+        assert_eq!(
+            joining_only.to_json("total")["fetchRecordsPerSecond"],
+            Value::Null
+        );
     }
 
     #[test]
     fn rebalance_time_counts_until_a_partition_is_assigned() {
         let partition = |number| TopicPartition::new("t", number);
-        let since = Instant::now().checked_sub(Duration::from_secs(5)).expect("the machine runs for longer");
-        let mut joining = RebalanceTimer { assigned: HashSet::new(), since, total: Duration::ZERO, window: Duration::ZERO };
+        let since = Instant::now()
+            .checked_sub(Duration::from_secs(5))
+            .expect("the machine runs for longer");
+        let mut joining = RebalanceTimer {
+            assigned: HashSet::new(),
+            since,
+            total: Duration::ZERO,
+            window: Duration::ZERO,
+        };
         joining.on_rebalance(&RebalanceEvent::Assigned(vec![partition(0)]));
         assert!(joining.total >= Duration::from_secs(5));
         let total = joining.total;

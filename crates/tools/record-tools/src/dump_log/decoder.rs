@@ -54,7 +54,9 @@ pub(super) enum BytesDecoder {
 impl BytesDecoder {
     /// Looks up a decoder by Kafka class name. The package and the suffix are optional.
     fn from_class_name(name: &str) -> Result<BytesDecoder, Usage> {
-        let short = ["org.apache.kafka.tools.api.", "kafka.serializer."].iter().find_map(|package| name.strip_prefix(package));
+        let short = ["org.apache.kafka.tools.api.", "kafka.serializer."]
+            .iter()
+            .find_map(|package| name.strip_prefix(package));
         match short.unwrap_or(name) {
             // The name is empty if the flag was given without a value.
             "" | "StringDecoder" | "string" => Ok(BytesDecoder::Text),
@@ -62,8 +64,8 @@ impl BytesDecoder {
             "LongDecoder" | "long" => Ok(BytesDecoder::Long),
             "DefaultDecoder" => Ok(BytesDecoder::Default),
             _ => Err(Usage(format!(
-                "decoder {name} is not built in; use StringDecoder, IntegerDecoder, LongDecoder or DefaultDecoder from \
-                 org.apache.kafka.tools.api"
+                "decoder {name} is not built in; use StringDecoder, IntegerDecoder, LongDecoder or \
+                 DefaultDecoder from org.apache.kafka.tools.api"
             ))),
         }
     }
@@ -87,7 +89,10 @@ impl BytesDecoder {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decoder {
-    Bytes { key: BytesDecoder, value: BytesDecoder },
+    Bytes {
+        key: BytesDecoder,
+        value: BytesDecoder,
+    },
     Coordinator(Coordinator),
     ClusterMetadata,
     RemoteLogMetadata,
@@ -107,55 +112,92 @@ pub(super) const DECODERS: [&str; 7] = [
 impl Decoder {
     /// Returns the decoder that the flags select. Of several, the first in [`DECODERS`] wins.
     pub(super) fn from_options(options: &Options) -> Result<Decoder, Usage> {
-        Ok(match DECODERS.iter().find(|name| options.has(name)).copied() {
-            Some("offsets-decoder") => Decoder::Coordinator(Coordinator::Group),
-            Some("transaction-log-decoder") => Decoder::Coordinator(Coordinator::Transaction),
-            Some("cluster-metadata-decoder") => Decoder::ClusterMetadata,
-            Some("remote-log-metadata-decoder") => Decoder::RemoteLogMetadata,
-            Some("share-group-state-decoder") => Decoder::Coordinator(Coordinator::Share),
-            _ => Decoder::Bytes {
-                key: BytesDecoder::from_class_name(options.value("key-decoder-class")?.unwrap_or_default())?,
-                value: BytesDecoder::from_class_name(options.value("value-decoder-class")?.unwrap_or_default())?,
+        Ok(
+            match DECODERS.iter().find(|name| options.has(name)).copied() {
+                Some("offsets-decoder") => Decoder::Coordinator(Coordinator::Group),
+                Some("transaction-log-decoder") => Decoder::Coordinator(Coordinator::Transaction),
+                Some("cluster-metadata-decoder") => Decoder::ClusterMetadata,
+                Some("remote-log-metadata-decoder") => Decoder::RemoteLogMetadata,
+                Some("share-group-state-decoder") => Decoder::Coordinator(Coordinator::Share),
+                _ => Decoder::Bytes {
+                    key: BytesDecoder::from_class_name(
+                        options.value("key-decoder-class")?.unwrap_or_default(),
+                    )?,
+                    value: BytesDecoder::from_class_name(
+                        options.value("value-decoder-class")?.unwrap_or_default(),
+                    )?,
+                },
             },
-        })
+        )
     }
 
     /// Decodes a record's key and value. Malformed internal-topic records are reported in the
     /// result, while other errors abort the dump.
-    pub(super) fn decode(self, record: &Record) -> Result<(Option<DecodedValue>, Option<DecodedValue>), Failure> {
+    pub(super) fn decode(
+        self,
+        record: &Record,
+    ) -> Result<(Option<DecodedValue>, Option<DecodedValue>), Failure> {
         let offset = record.offset;
         match self {
             Decoder::Bytes { key, value } => {
                 let decode = |what, decoder: BytesDecoder, bytes: &Option<Bytes>| {
-                    let decoded = bytes.as_ref().map(|bytes| decoder.decode(bytes)).transpose();
-                    decoded.map_err(|reason| Failure::new(format!("cannot decode the {what} of the record at offset {offset}: {reason}")))
+                    let decoded = bytes
+                        .as_ref()
+                        .map(|bytes| decoder.decode(bytes))
+                        .transpose();
+                    decoded.map_err(|reason| {
+                        Failure::new(format!(
+                            "cannot decode the {what} of the record at offset {offset}: {reason}"
+                        ))
+                    })
                 };
-                Ok((decode("key", key, &record.key)?, decode("value", value, &record.value)?))
+                Ok((
+                    decode("key", key, &record.key)?,
+                    decode("value", value, &record.value)?,
+                ))
             }
             Decoder::Coordinator(coordinator) => {
                 let Some(key) = &record.key else {
                     return Err(Failure::new(format!(
-                        "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"
+                        "Failed to decode message at offset {offset} using the specified decoder \
+                         (message had a missing key)"
                     )));
                 };
-                Ok(coordinator_record(coordinator, offset, key, record.value.as_ref()))
+                Ok(coordinator_record(
+                    coordinator,
+                    offset,
+                    key,
+                    record.value.as_ref(),
+                ))
             }
             Decoder::ClusterMetadata => {
-                let value = record.value.clone().ok_or_else(|| "it has no value".to_owned());
-                let read = value.and_then(|value| MetadataRecord::from_value(value).map_err(|error| parse_error(&error)));
+                let value = record
+                    .value
+                    .clone()
+                    .ok_or_else(|| "it has no value".to_owned());
+                let read = value.and_then(|value| {
+                    MetadataRecord::from_value(value).map_err(|error| parse_error(&error))
+                });
                 let decoded = match read {
-                    Ok((record, version)) => {
-                        DecodedValue::Json(json!({"type": record.type_name(), "version": version, "data": record.to_json(version)}))
+                    Ok((record, version)) => DecodedValue::Json(
+                        json!({"type": record.type_name(), "version": version, "data": record.to_json(version)}),
+                    ),
+                    Err(reason) => {
+                        DecodedValue::Text(format!("Error at {offset}, skipping. {reason}"))
                     }
-                    Err(reason) => DecodedValue::Text(format!("Error at {offset}, skipping. {reason}")),
                 };
                 Ok((None, Some(decoded)))
             }
             Decoder::RemoteLogMetadata => {
-                let value = record.value.clone().ok_or_else(|| "it has no value".to_owned());
+                let value = record
+                    .value
+                    .clone()
+                    .ok_or_else(|| "it has no value".to_owned());
                 let text = value
                     .and_then(remote_log::format_record)
-                    .unwrap_or_else(|reason| format!("Error at offset {offset}, skipping. {reason}"));
+                    .unwrap_or_else(|reason| {
+                        format!("Error at offset {offset}, skipping. {reason}")
+                    });
                 Ok((None, Some(DecodedValue::Text(text))))
             }
         }
@@ -165,14 +207,22 @@ impl Decoder {
 /// Describes an unreadable metadata record, like Kafka's `MetadataParseException` if possible.
 fn parse_error(error: &RecordError) -> String {
     match error {
-        RecordError::UnknownFrameVersion(0) => "Could not deserialize metadata record with frame version 0. Note that upgrades from the \
-                                                preview release of KRaft in 2.8 to newer versions are not supported."
-            .to_owned(),
+        RecordError::UnknownFrameVersion(0) => {
+            "Could not deserialize metadata record with frame version 0. Note that upgrades from \
+             the preview release of KRaft in 2.8 to newer versions are not supported."
+                .to_owned()
+        }
         RecordError::UnknownFrameVersion(version) => {
-            format!("Could not deserialize metadata record due to unknown frame version {version}(only frame version 1 is supported)")
+            format!(
+                "Could not deserialize metadata record due to unknown frame version {version}(only \
+                 frame version 1 is supported)"
+            )
         }
         RecordError::UnknownType(number) => {
-            format!("org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id {number}")
+            format!(
+                "org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id \
+                 {number}"
+            )
         }
         RecordError::UnknownVersion { .. } | RecordError::Malformed { .. } => error.to_string(),
     }
@@ -186,11 +236,19 @@ fn coordinator_record(
 ) -> (Option<DecodedValue>, Option<DecodedValue>) {
     let key_only = |text: String| (Some(DecodedValue::Text(text)), None);
     match try_coordinator_record(coordinator, key, value) {
-        Ok((key, value)) => {
-            (Some(DecodedValue::Json(key)), Some(value.map_or_else(|| DecodedValue::Text("<DELETE>".to_owned()), DecodedValue::Json)))
+        Ok((key, value)) => (
+            Some(DecodedValue::Json(key)),
+            Some(value.map_or_else(
+                || DecodedValue::Text("<DELETE>".to_owned()),
+                DecodedValue::Json,
+            )),
+        ),
+        Err(RecordDecodeError::Type(number)) => key_only(format!(
+            "Unknown record type {number} at offset {offset}, skipping."
+        )),
+        Err(RecordDecodeError::Other(reason)) => {
+            key_only(format!("Error at offset {offset}, skipping. {reason}"))
         }
-        Err(RecordDecodeError::Type(number)) => key_only(format!("Unknown record type {number} at offset {offset}, skipping.")),
-        Err(RecordDecodeError::Other(reason)) => key_only(format!("Error at offset {offset}, skipping. {reason}")),
     }
 }
 
@@ -204,25 +262,39 @@ fn try_coordinator_record(
     key: &Bytes,
     value: Option<&Bytes>,
 ) -> Result<(Value, Option<Value>), RecordDecodeError> {
-    let no_version = |name: &str| RecordDecodeError::Other(format!("Could not read version from {name}'s buffer."));
+    let no_version = |name: &str| {
+        RecordDecodeError::Other(format!("Could not read version from {name}'s buffer."))
+    };
     let unreadable = |version: i16, name: &str, reason: &dyn std::fmt::Display| {
-        RecordDecodeError::Other(format!("Could not read record with version {version} from {name}'s buffer due to: {reason}."))
+        RecordDecodeError::Other(format!(
+            "Could not read record with version {version} from {name}'s buffer due to: {reason}."
+        ))
     };
     let (number, key) = split_i16_prefix(key).ok_or_else(|| no_version("key"))?;
-    let record_type = coordinator.record_type(number).ok_or(RecordDecodeError::Type(number))?;
+    let record_type = coordinator
+        .record_type(number)
+        .ok_or(RecordDecodeError::Type(number))?;
     let key = (record_type.key)(key).map_err(|error| unreadable(number, "key", &error))?;
     // Kafka prints the type and the version as strings.
     let key = json!({"type": number.to_string(), "data": key});
-    let Some(value) = value else { return Ok((key, None)) };
+    let Some(value) = value else {
+        return Ok((key, None));
+    };
     let (version, value) = split_i16_prefix(value).ok_or_else(|| no_version("value"))?;
     if !record_type.value_versions.contains(version) {
-        return Err(RecordDecodeError::Other(format!("Found an unknown record version {version} for {number} type")));
+        return Err(RecordDecodeError::Other(format!(
+            "Found an unknown record version {version} for {number} type"
+        )));
     }
-    let mut value = (record_type.value)(value, version).map_err(|error| unreadable(version, "value", &error))?;
+    let mut value = (record_type.value)(value, version)
+        .map_err(|error| unreadable(version, "value", &error))?;
     if (coordinator, number) == (Coordinator::Group, 2) {
         decode_member_metadata(&mut value);
     }
-    Ok((key, Some(json!({"version": version.to_string(), "data": value}))))
+    Ok((
+        key,
+        Some(json!({"version": version.to_string(), "data": value})),
+    ))
 }
 
 /// Decodes the opaque subscription and assignment bytes of a classic group's members.
@@ -230,7 +302,12 @@ fn decode_member_metadata(group: &mut Value) {
     if group.get("protocolType").and_then(Value::as_str) != Some("consumer") {
         return;
     }
-    for member in group.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten() {
+    for member in group
+        .get_mut("members")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
         decode_field::<ConsumerProtocolSubscription>(member, "subscription");
         decode_field::<ConsumerProtocolAssignment>(member, "assignment");
     }
@@ -238,13 +315,26 @@ fn decode_member_metadata(group: &mut Value) {
 
 /// Replaces a field's bytes with their decoded form, unless decoding fails.
 fn decode_field<M: Message>(member: &mut Value, field: &str) {
-    let Some(shown) = member.get_mut(field) else { return };
-    let bytes = shown.as_str().and_then(|text| STANDARD.decode(text).ok()).map(Bytes::from);
-    let message = bytes.as_ref().and_then(split_i16_prefix).and_then(|(version, bytes)| {
-        // Decode newer versions as the latest known one, since they only append fields.
-        let version = Some(version.min(M::VERSIONS.max)).filter(|version| *version >= M::VERSIONS.min)?;
-        Some(M::decode(&mut Reader::new(bytes), version).ok()?.to_json(version))
-    });
+    let Some(shown) = member.get_mut(field) else {
+        return;
+    };
+    let bytes = shown
+        .as_str()
+        .and_then(|text| STANDARD.decode(text).ok())
+        .map(Bytes::from);
+    let message = bytes
+        .as_ref()
+        .and_then(split_i16_prefix)
+        .and_then(|(version, bytes)| {
+            // Decode newer versions as the latest known one, since they only append fields.
+            let version =
+                Some(version.min(M::VERSIONS.max)).filter(|version| *version >= M::VERSIONS.min)?;
+            Some(
+                M::decode(&mut Reader::new(bytes), version)
+                    .ok()?
+                    .to_json(version),
+            )
+        });
     if let Some(message) = message {
         *shown = message;
     }
@@ -256,11 +346,25 @@ mod tests {
     use ottla_wire::protocol::messages::{OffsetCommitKey, OffsetCommitValue, ShareUpdateKey};
 
     fn versioned<M: Message>(number: i16, version: i16, message: &M) -> Bytes {
-        [&number.to_be_bytes()[..], &message.to_bytes(version).expect("encodes")].concat().into()
+        [
+            &number.to_be_bytes()[..],
+            &message.to_bytes(version).expect("encodes"),
+        ]
+        .concat()
+        .into()
     }
 
-    fn plain(decoder: Decoder, key: Option<Bytes>, value: Option<Bytes>) -> (Option<String>, Option<String>) {
-        let record = Record { offset: 7, key, value, ..Record::default() };
+    fn plain(
+        decoder: Decoder,
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+    ) -> (Option<String>, Option<String>) {
+        let record = Record {
+            offset: 7,
+            key,
+            value,
+            ..Record::default()
+        };
         let (key, value) = decoder.decode(&record).expect("decoded");
         (key.map(|key| key.plain()), value.map(|value| value.plain()))
     }
@@ -268,30 +372,76 @@ mod tests {
     #[test]
     fn undecodable_record_is_shown_as_its_error() {
         let offsets = Decoder::Coordinator(Coordinator::Group);
-        let key = OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 2, ..Default::default() };
+        let key = OffsetCommitKey {
+            group: "g".into(),
+            topic: "t".into(),
+            partition: 2,
+            ..Default::default()
+        };
         let shown = "{\"type\":\"1\",\"data\":{\"group\":\"g\",\"topic\":\"t\",\"partition\":2}}";
         let key = versioned(1, 0, &key);
-        assert_eq!(plain(offsets, Some(key.clone()), None), (Some(shown.to_owned()), Some("<DELETE>".to_owned())));
+        assert_eq!(
+            plain(offsets, Some(key.clone()), None),
+            (Some(shown.to_owned()), Some("<DELETE>".to_owned()))
+        );
         let later = versioned(9, 3, &OffsetCommitValue::default());
         let unknown = "Error at offset 7, skipping. Found an unknown record version 9 for 1 type";
-        assert_eq!(plain(offsets, Some(key.clone()), Some(later)), (Some(unknown.to_owned()), None));
+        assert_eq!(
+            plain(offsets, Some(key.clone()), Some(later)),
+            (Some(unknown.to_owned()), None)
+        );
         let torn = "Error at offset 7, skipping. Could not read version from value's buffer.";
-        assert_eq!(plain(offsets, Some(key), Some(Bytes::from_static(b"\0"))), (Some(torn.to_owned()), None));
+        assert_eq!(
+            plain(offsets, Some(key), Some(Bytes::from_static(b"\0"))),
+            (Some(torn.to_owned()), None)
+        );
         let share = versioned(99, 0, &ShareUpdateKey::default());
         let skipped = "Unknown record type 99 at offset 7, skipping.";
-        assert_eq!(plain(Decoder::Coordinator(Coordinator::Share), Some(share), None), (Some(skipped.to_owned()), None));
-        let error = offsets.decode(&Record { offset: 7, ..Record::default() }).expect_err("no key");
+        assert_eq!(
+            plain(Decoder::Coordinator(Coordinator::Share), Some(share), None),
+            (Some(skipped.to_owned()), None)
+        );
+        let error = offsets
+            .decode(&Record {
+                offset: 7,
+                ..Record::default()
+            })
+            .expect_err("no key");
         assert!(error.to_string().ends_with("(message had a missing key)"));
     }
 
     #[test]
     fn numeric_decoders_check_the_length() {
-        let numbers = Decoder::Bytes { key: BytesDecoder::Integer, value: BytesDecoder::Long };
+        let numbers = Decoder::Bytes {
+            key: BytesDecoder::Integer,
+            value: BytesDecoder::Long,
+        };
         let long = Bytes::copy_from_slice(&(-3i64).to_be_bytes());
-        assert_eq!(plain(numbers, Some(Bytes::from_static(&[0, 0, 1, 0, 9])), Some(long)), (Some("256".into()), Some("-3".into())));
-        let error = numbers.decode(&Record { offset: 5, key: Some("abc".into()), ..Record::default() }).expect_err("too short");
-        assert_eq!(error.to_string(), "cannot decode the key of the record at offset 5: 3 bytes where 4 are needed");
-        let unknown = BytesDecoder::from_class_name("com.example.AvroDecoder").expect_err("unknown");
-        assert!(unknown.to_string().starts_with("decoder com.example.AvroDecoder is not built in"));
+        assert_eq!(
+            plain(
+                numbers,
+                Some(Bytes::from_static(&[0, 0, 1, 0, 9])),
+                Some(long)
+            ),
+            (Some("256".into()), Some("-3".into()))
+        );
+        let error = numbers
+            .decode(&Record {
+                offset: 5,
+                key: Some("abc".into()),
+                ..Record::default()
+            })
+            .expect_err("too short");
+        assert_eq!(
+            error.to_string(),
+            "cannot decode the key of the record at offset 5: 3 bytes where 4 are needed"
+        );
+        let unknown =
+            BytesDecoder::from_class_name("com.example.AvroDecoder").expect_err("unknown");
+        assert!(
+            unknown
+                .to_string()
+                .starts_with("decoder com.example.AvroDecoder is not built in")
+        );
     }
 }

@@ -20,7 +20,11 @@ impl Dump<'_> {
     fn print_sanity_check_passed(&mut self) -> anyhow::Result<()> {
         match self.json() {
             true => self.line("passedSanityCheck", true.into()),
-            false => Ok(writeln!(self.session.out, "{} passed sanity check.", self.file)?),
+            false => Ok(writeln!(
+                self.session.out,
+                "{} passed sanity check.",
+                self.file
+            )?),
         }
     }
 
@@ -33,7 +37,10 @@ impl Dump<'_> {
                 self.sibling(".log").display(),
                 log.size_bytes()
             ))),
-            Err(_) => Err(Failure::new(format!("Invalid position: {position} in read from {}", self.sibling(".log").display()))),
+            Err(_) => Err(Failure::new(format!(
+                "Invalid position: {position} in read from {}",
+                self.sibling(".log").display()
+            ))),
         }
     }
 
@@ -58,7 +65,8 @@ impl Dump<'_> {
                 return Ok(());
             }
             let position = self.validate_position(&log, entry.position)?;
-            let end = position.saturating_add(u64::try_from(self.request.max_message_size).unwrap_or(0));
+            let end =
+                position.saturating_add(u64::try_from(self.request.max_message_size).unwrap_or(0));
             let batch = log.batches(position, end).next_batch()?.ok_or_else(|| {
                 Failure::new(format!(
                     "an index entry points to position {position} of {}, but no batch starts there",
@@ -70,14 +78,27 @@ impl Dump<'_> {
             if last_offset != entry.offset {
                 self.is_bad = true;
                 let heading = format!("Mismatches in :{}", self.absolute());
-                self.problem(heading, format!("  Index offset: {}, log offset: {last_offset}", entry.offset));
+                self.problem(
+                    heading,
+                    format!(
+                        "  Index offset: {}, log offset: {last_offset}",
+                        entry.offset
+                    ),
+                );
             }
             if self.request.verify_only {
                 continue;
             }
             match self.json() {
-                true => self.line("entry", json!({"offset": entry.offset, "position": entry.position}))?,
-                false => writeln!(self.session.out, "offset: {} position: {}", entry.offset, entry.position)?,
+                true => self.line(
+                    "entry",
+                    json!({"offset": entry.offset, "position": entry.position}),
+                )?,
+                false => writeln!(
+                    self.session.out,
+                    "offset: {} position: {}",
+                    entry.offset, entry.position
+                )?,
             }
         }
         Ok(())
@@ -100,20 +121,42 @@ impl Dump<'_> {
             }
             let position = self.validate_position(&log, index.lookup(entry.offset)?.position)?;
             let found = find_batch_for_offset(&log, position, entry.offset)?;
-            let not_found = format!("The following indexed offsets are not found in :{}", self.absolute());
+            let not_found = format!(
+                "The following indexed offsets are not found in :{}",
+                self.absolute()
+            );
             match found {
-                None => self.problem(not_found, format!("Indexed offset: {}, found log offset: -1", entry.offset)),
+                None => self.problem(
+                    not_found,
+                    format!("Indexed offset: {}, found log offset: -1", entry.offset),
+                ),
                 Some((last_offset, _)) if last_offset != entry.offset => {
-                    self.problem(not_found, format!("Indexed offset: {}, found log offset: {last_offset}", entry.offset));
+                    self.problem(
+                        not_found,
+                        format!(
+                            "Indexed offset: {}, found log offset: {last_offset}",
+                            entry.offset
+                        ),
+                    );
                 }
                 Some((_, timestamp)) => {
                     if timestamp != entry.timestamp {
                         let heading = format!("Found timestamp mismatch in :{}", self.absolute());
-                        self.problem(heading, format!("  Index timestamp: {}, log timestamp: {timestamp}", entry.timestamp));
+                        self.problem(
+                            heading,
+                            format!(
+                                "  Index timestamp: {}, log timestamp: {timestamp}",
+                                entry.timestamp
+                            ),
+                        );
                     }
                     if previous >= entry.timestamp {
-                        let heading = format!("Found out of order timestamp in :{}", self.absolute());
-                        let line = format!("  Index timestamp: {}, Previously indexed timestamp: {previous}", entry.timestamp);
+                        let heading =
+                            format!("Found out of order timestamp in :{}", self.absolute());
+                        let line = format!(
+                            "  Index timestamp: {}, Previously indexed timestamp: {previous}",
+                            entry.timestamp
+                        );
                         self.problem(heading, line);
                     }
                     if timestamp == entry.timestamp && previous < entry.timestamp {
@@ -136,14 +179,21 @@ impl Dump<'_> {
         }
         match self.json() {
             true => self.line("entry", json!({"timestamp": timestamp, "offset": offset})),
-            false => Ok(writeln!(self.session.out, "timestamp: {timestamp} offset: {offset}")?),
+            false => Ok(writeln!(
+                self.session.out,
+                "timestamp: {timestamp} offset: {offset}"
+            )?),
         }
     }
 }
 
 /// Finds the first batch from `position` on whose last offset is `offset` or higher. Returns that
 /// last offset, and if it equals `offset` also the largest timestamp of the batch's records.
-fn find_batch_for_offset(log: &LogFile, position: u64, offset: i64) -> Result<Option<(i64, i64)>, InspectError> {
+fn find_batch_for_offset(
+    log: &LogFile,
+    position: u64,
+    offset: i64,
+) -> Result<Option<(i64, i64)>, InspectError> {
     let mut batches = log.batches(position, u64::MAX);
     while let Some(batch) = batches.next_batch()? {
         let last_offset = batch.header.last_offset();
@@ -154,9 +204,17 @@ fn find_batch_for_offset(log: &LogFile, position: u64, offset: i64) -> Result<Op
             return Ok(Some((last_offset, NO_TIMESTAMP)));
         }
         let bytes = batches.bytes(&batch)?;
-        let corrupt = |error| InspectError::Corrupt(format!("the batch at position {} cannot be read: {error}", batch.position));
+        let corrupt = |error| {
+            InspectError::Corrupt(format!(
+                "the batch at position {} cannot be read: {error}",
+                batch.position
+            ))
+        };
         let mut largest = NO_TIMESTAMP;
-        for record in BatchView::parse(&bytes).map_err(corrupt)?.summaries(Default::default()) {
+        for record in BatchView::parse(&bytes)
+            .map_err(corrupt)?
+            .summaries(Default::default())
+        {
             largest = largest.max(record.map_err(corrupt)?.timestamp);
         }
         return Ok(Some((last_offset, largest)));

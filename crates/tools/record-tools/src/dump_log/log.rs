@@ -8,7 +8,8 @@ use ottla_cli::java_json;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::storage::inspect::{LogBatch, LogBatches, LogEntry, LogFile, OldMessage};
 use ottla_wire::protocol::batch::{
-    BatchHeader, BatchView, ControlRecord, ControlRecordType, NO_SEQUENCE, Record, RecordHeader, increment_sequence,
+    BatchHeader, BatchView, ControlRecord, ControlRecordType, NO_SEQUENCE, Record, RecordHeader,
+    increment_sequence,
 };
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::compression::Compression;
@@ -30,9 +31,17 @@ impl Dump<'_> {
                 .into());
         }
         let log = LogFile::open(self.path)?;
-        let limit = u64::try_from(self.request.max_bytes)
-            .map_err(|_| Failure::new(format!("Invalid size: {} in read from {}", self.request.max_bytes, self.file)))?;
-        let end = if self.request.max_bytes == i32::MAX { log.size_bytes() } else { log.size_bytes().min(limit) };
+        let limit = u64::try_from(self.request.max_bytes).map_err(|_| {
+            Failure::new(format!(
+                "Invalid size: {} in read from {}",
+                self.request.max_bytes, self.file
+            ))
+        })?;
+        let end = if self.request.max_bytes == i32::MAX {
+            log.size_bytes()
+        } else {
+            log.size_bytes().min(limit)
+        };
         let mut batches = log.batches(0, end);
         let mut last_offset = -1;
         loop {
@@ -49,14 +58,20 @@ impl Dump<'_> {
                         self.print_records(&mut batches, &batch, &mut last_offset)?;
                     }
                 }
-                Some(LogEntry::Message(message)) => self.print_old_message(&message, position, &mut last_offset)?,
+                Some(LogEntry::Message(message)) => {
+                    self.print_old_message(&message, position, &mut last_offset)?
+                }
             }
         }
         let trailing = end - batches.position();
         if trailing > 0 && self.request.max_bytes == i32::MAX {
             match self.json() {
                 true => self.line("invalidBytesAtEnd", trailing.into())?,
-                false => writeln!(self.session.out, "Found {trailing} invalid bytes at the end of {}", self.name().to_owned())?,
+                false => writeln!(
+                    self.session.out,
+                    "Found {trailing} invalid bytes at the end of {}",
+                    self.name().to_owned()
+                )?,
             }
         }
         Ok(())
@@ -70,11 +85,19 @@ impl Dump<'_> {
             };
         }
         if self.name().ends_with(".checkpoint") {
-            let id = SnapshotId::from_file_name(self.name())
-                .ok_or_else(|| Failure::new(format!("{}: not a valid snapshot file name", self.file)))?;
+            let id = SnapshotId::from_file_name(self.name()).ok_or_else(|| {
+                Failure::new(format!("{}: not a valid snapshot file name", self.file))
+            })?;
             return match self.json() {
-                true => self.line("snapshot", json!({"endOffset": id.end_offset, "epoch": id.epoch})),
-                false => Ok(writeln!(self.session.out, "Snapshot end offset: {}, epoch: {}", id.end_offset, id.epoch)?),
+                true => self.line(
+                    "snapshot",
+                    json!({"endOffset": id.end_offset, "epoch": id.epoch}),
+                ),
+                false => Ok(writeln!(
+                    self.session.out,
+                    "Snapshot end offset: {}, epoch: {}",
+                    id.end_offset, id.epoch
+                )?),
             };
         }
         let start = self.base_offset()?;
@@ -84,14 +107,19 @@ impl Dump<'_> {
         }
     }
 
-    fn print_batch(&mut self, batches: &mut LogBatches<'_>, batch: &LogBatch) -> anyhow::Result<()> {
+    fn print_batch(
+        &mut self,
+        batches: &mut LogBatches<'_>,
+        batch: &LogBatch,
+    ) -> anyhow::Result<()> {
         let header = &batch.header;
         if !self.json() {
             let out = &mut self.session.out;
             write!(
                 out,
-                "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
-                 partitionLeaderEpoch: {} isTransactional: {} isControl: {} deleteHorizonMs: {}",
+                "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} \
+                 producerId: {} producerEpoch: {} partitionLeaderEpoch: {} isTransactional: {} \
+                 isControl: {} deleteHorizonMs: {}",
                 header.base_offset,
                 header.last_offset(),
                 header.record_count,
@@ -105,7 +133,10 @@ impl Dump<'_> {
                 optional_long(header.delete_horizon_ms()),
             )?;
         }
-        let compression = header.compression().map_err(|error| Failure::new(error.to_string()))?.name();
+        let compression = header
+            .compression()
+            .map_err(|error| Failure::new(error.to_string()))?
+            .name();
         let is_valid = batches.is_valid(batch)?;
         self.is_bad |= !is_valid;
         if self.json() {
@@ -124,7 +155,8 @@ impl Dump<'_> {
         }
         writeln!(
             self.session.out,
-            " position: {} {}: {} size: {} magic: {} compresscodec: {compression} crc: {} isvalid: {is_valid}",
+            " position: {} {}: {} size: {} magic: {} compresscodec: {compression} crc: {} isvalid: \
+             {is_valid}",
             batch.position,
             header.timestamp_type().name(),
             header.max_timestamp,
@@ -135,10 +167,20 @@ impl Dump<'_> {
         Ok(())
     }
 
-    fn print_records(&mut self, batches: &mut LogBatches<'_>, batch: &LogBatch, last_offset: &mut i64) -> anyhow::Result<()> {
+    fn print_records(
+        &mut self,
+        batches: &mut LogBatches<'_>,
+        batch: &LogBatch,
+        last_offset: &mut i64,
+    ) -> anyhow::Result<()> {
         let header = batch.header;
         let bytes = Bytes::from(batches.bytes(batch)?);
-        let unreadable = |error| Failure::new(format!("the batch at position {} of {} cannot be read: {error}", batch.position, self.file));
+        let unreadable = |error| {
+            Failure::new(format!(
+                "the batch at position {} of {} cannot be read: {error}",
+                batch.position, self.file
+            ))
+        };
         let view = BatchView::parse(&bytes).map_err(unreadable)?;
         // Kafka decompresses a whole batch first, so it prints no records of a corrupt one.
         if header.compression() != Ok(Compression::None) && view.verify_crc().is_err() {
@@ -148,7 +190,10 @@ impl Dump<'_> {
         }
         for record in view.records_shared(&bytes) {
             let record = record.map_err(|error| {
-                Failure::new(format!("the batch at position {} of {} cannot be read: {error}", batch.position, self.file))
+                Failure::new(format!(
+                    "the batch at position {} of {} cannot be read: {error}",
+                    batch.position, self.file
+                ))
             })?;
             self.check_consecutive_offset(record.offset, last_offset);
             if self.json() {
@@ -169,8 +214,16 @@ impl Dump<'_> {
     }
 
     /// Prints a pre-0.11 message, and the messages compressed inside it.
-    fn print_old_message(&mut self, message: &OldMessage, position: u64, last_offset: &mut i64) -> anyhow::Result<()> {
-        let compression = message.compression().map_err(|id| Failure::new(format!("Unknown compression type id: {id}")))?.name();
+    fn print_old_message(
+        &mut self,
+        message: &OldMessage,
+        position: u64,
+        last_offset: &mut i64,
+    ) -> anyhow::Result<()> {
+        let compression = message
+            .compression()
+            .map_err(|id| Failure::new(format!("Unknown compression type id: {id}")))?
+            .name();
         self.is_bad |= !message.is_valid;
         if self.json() {
             self.line(
@@ -184,7 +237,8 @@ impl Dump<'_> {
         } else {
             writeln!(
                 self.session.out,
-                "offset: {} position: {position} {}: {} size: {} magic: {} compresscodec: {compression} crc: {} isvalid: {}",
+                "offset: {} position: {position} {}: {} size: {} magic: {} compresscodec: \
+                 {compression} crc: {} isvalid: {}",
                 message.offset,
                 message.timestamp_type(),
                 message.timestamp,
@@ -198,12 +252,22 @@ impl Dump<'_> {
             return Ok(());
         }
         let file = self.file.to_owned();
-        let unreadable = |reason| Failure::new(format!("the message at position {position} of {file} cannot be read: {reason}"));
+        let unreadable = |reason| {
+            Failure::new(format!(
+                "the message at position {position} of {file} cannot be read: {reason}"
+            ))
+        };
         for inner in message.messages().map_err(unreadable)? {
             let inner = inner.map_err(unreadable)?;
             self.check_consecutive_offset(inner.offset, last_offset);
             let (key, value) = (inner.key.clone(), inner.value.clone());
-            let record = Record { offset: inner.offset, timestamp: inner.timestamp, key, value, headers: Vec::new() };
+            let record = Record {
+                offset: inner.offset,
+                timestamp: inner.timestamp,
+                key,
+                value,
+                headers: Vec::new(),
+            };
             if self.json() {
                 let mut shown = json!({
                     "offset": record.offset, "timestamp": record.timestamp, "keySize": size(record.key.as_ref()),
@@ -237,7 +301,11 @@ impl Dump<'_> {
         if !self.request.contents {
             return Ok(());
         }
-        let mut prefix = if self.request.skip_metadata { "| " } else { " " };
+        let mut prefix = if self.request.skip_metadata {
+            "| "
+        } else {
+            " "
+        };
         let (key, value) = self.request.decoder.decode(record)?;
         if let Some(key) = key {
             write!(self.session.out, "{prefix}key: {}", key.plain())?;
@@ -260,7 +328,11 @@ impl Dump<'_> {
 
     fn print_record(&mut self, header: &BatchHeader, record: &Record) -> anyhow::Result<()> {
         if !self.request.skip_metadata {
-            let keys: Vec<_> = record.headers.iter().map(|header| String::from_utf8_lossy(&header.key)).collect();
+            let keys: Vec<_> = record
+                .headers
+                .iter()
+                .map(|header| String::from_utf8_lossy(&header.key))
+                .collect();
             write!(
                 self.session.out,
                 "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]",
@@ -313,32 +385,60 @@ fn sequence(header: &BatchHeader, record: &Record) -> i32 {
     if header.base_sequence < 0 {
         return NO_SEQUENCE;
     }
-    increment_sequence(header.base_sequence, record.offset.wrapping_sub(header.base_offset) as i32)
+    increment_sequence(
+        header.base_sequence,
+        record.offset.wrapping_sub(header.base_offset) as i32,
+    )
 }
 
 /// Returns the name of a control record's type in Kafka, and the record's content.
 fn decode_control_record(record: &Record) -> Result<(String, Value), Failure> {
-    let failed = |reason: String| Failure::new(format!("the control record at offset {} cannot be read: {reason}", record.offset));
-    let key = record.key.as_ref().ok_or_else(|| failed("the record has no key".to_owned()))?;
-    let id = ControlRecordType::parse_id(key).ok_or_else(|| failed("its key is too short, or of an unknown version".to_owned()))?;
-    let Some(control_type) = ControlRecordType::from_id(id) else { return Ok(("UNKNOWN".to_owned(), id.into())) };
-    let value = record.value.clone().ok_or_else(|| failed("the record has no value".to_owned()))?;
+    let failed = |reason: String| {
+        Failure::new(format!(
+            "the control record at offset {} cannot be read: {reason}",
+            record.offset
+        ))
+    };
+    let key = record
+        .key
+        .as_ref()
+        .ok_or_else(|| failed("the record has no key".to_owned()))?;
+    let id = ControlRecordType::parse_id(key)
+        .ok_or_else(|| failed("its key is too short, or of an unknown version".to_owned()))?;
+    let Some(control_type) = ControlRecordType::from_id(id) else {
+        return Ok(("UNKNOWN".to_owned(), id.into()));
+    };
+    let value = record
+        .value
+        .clone()
+        .ok_or_else(|| failed("the record has no value".to_owned()))?;
     let data = match control_type {
         ControlRecordType::Abort | ControlRecordType::Commit => {
-            let epoch = ControlRecord::coordinator_epoch(&value).ok_or_else(|| failed("the record value is too short".to_owned()))?;
+            let epoch = ControlRecord::coordinator_epoch(&value)
+                .ok_or_else(|| failed("the record value is too short".to_owned()))?;
             json!({"coordinatorEpoch": epoch})
         }
-        ControlRecordType::LeaderChange => decode_to_json::<LeaderChangeMessage>(value).map_err(failed)?,
-        ControlRecordType::SnapshotHeader => decode_to_json::<SnapshotHeaderRecord>(value).map_err(failed)?,
-        ControlRecordType::SnapshotFooter => decode_to_json::<SnapshotFooterRecord>(value).map_err(failed)?,
-        ControlRecordType::KRaftVersion => decode_to_json::<KRaftVersionRecord>(value).map_err(failed)?,
+        ControlRecordType::LeaderChange => {
+            decode_to_json::<LeaderChangeMessage>(value).map_err(failed)?
+        }
+        ControlRecordType::SnapshotHeader => {
+            decode_to_json::<SnapshotHeaderRecord>(value).map_err(failed)?
+        }
+        ControlRecordType::SnapshotFooter => {
+            decode_to_json::<SnapshotFooterRecord>(value).map_err(failed)?
+        }
+        ControlRecordType::KRaftVersion => {
+            decode_to_json::<KRaftVersionRecord>(value).map_err(failed)?
+        }
         ControlRecordType::KRaftVoters => decode_to_json::<VotersRecord>(value).map_err(failed)?,
     };
     Ok((control_type.name().to_owned(), data))
 }
 
 fn decode_to_json<M: Message>(value: Bytes) -> Result<Value, String> {
-    M::decode(&mut Reader::new(value), 0).map(|message| message.to_json(0)).map_err(|error| error.to_string())
+    M::decode(&mut Reader::new(value), 0)
+        .map(|message| message.to_json(0))
+        .map_err(|error| error.to_string())
 }
 
 /// Formats a control record as Kafka's tool prints it.
@@ -346,7 +446,10 @@ fn control_text(record: &Record) -> Result<String, Failure> {
     let (name, data) = decode_control_record(record)?;
     let labelled = |label: &str| format!(" {label} {}", java_json::text(&data));
     Ok(match name.as_str() {
-        "COMMIT" | "ABORT" => format!(" endTxnMarker: {name} coordinatorEpoch: {}", data["coordinatorEpoch"]),
+        "COMMIT" | "ABORT" => format!(
+            " endTxnMarker: {name} coordinatorEpoch: {}",
+            data["coordinatorEpoch"]
+        ),
         "LEADER_CHANGE" => labelled("LeaderChange:"),
         "SNAPSHOT_HEADER" => labelled("SnapshotHeader"),
         "SNAPSHOT_FOOTER" => labelled("SnapshotFooter"),

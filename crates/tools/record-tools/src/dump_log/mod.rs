@@ -27,34 +27,90 @@ use serde_json::{Value, json};
 
 use self::decoder::{DECODERS, Decoder};
 
-pub const TOOL: Tool = Tool { name: "kafka-dump-log", parser: Parser::Jopt, command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-dump-log",
+    parser: Parser::Jopt,
+    command,
+    run,
+};
 
 const MAX_MESSAGE_SIZE: i32 = 5 * 1024 * 1024;
 
 fn command() -> Command {
     with_general_args(
-        args::command("dump-log", "Print the contents of log segments, indexes and snapshots").args([
-            value("files", "FILE,...", "Files to dump. Supports .log, .index, .timeindex, .txnindex, .snapshot and .checkpoint")
-                .value_hint(clap::ValueHint::FilePath),
-            flag("print-data-log", "Print keys and values. Implied by any decoder option"),
-            flag("deep-iteration", "List the records in each batch. Implied by --print-data-log"),
-            flag("skip-record-metadata", "Omit record metadata and control records"),
-            value("max-bytes", "BYTES", "Maximum bytes to read from each .log file"),
+        args::command(
+            "dump-log",
+            "Print the contents of log segments, indexes and snapshots",
+        )
+        .args([
+            value(
+                "files",
+                "FILE,...",
+                "Files to dump. Supports .log, .index, .timeindex, .txnindex, .snapshot and \
+                 .checkpoint",
+            )
+            .value_hint(clap::ValueHint::FilePath),
+            flag(
+                "print-data-log",
+                "Print keys and values. Implied by any decoder option",
+            ),
+            flag(
+                "deep-iteration",
+                "List the records in each batch. Implied by --print-data-log",
+            ),
+            flag(
+                "skip-record-metadata",
+                "Omit record metadata and control records",
+            ),
+            value(
+                "max-bytes",
+                "BYTES",
+                "Maximum bytes to read from each .log file",
+            ),
             flag("verify-index-only", "Verify an index without printing it"),
-            flag("index-sanity-check", "Run the broker's startup check on an index without printing it"),
-            value("max-message-size", "BYTES", "Maximum batch size when verifying an index [default: 5242880]"),
+            flag(
+                "index-sanity-check",
+                "Run the broker's startup check on an index without printing it",
+            ),
+            value(
+                "max-message-size",
+                "BYTES",
+                "Maximum batch size when verifying an index [default: 5242880]",
+            ),
             optional_value(
                 "key-decoder-class",
                 "CLASS",
-                "Key decoder: StringDecoder (the default), IntegerDecoder, LongDecoder or DefaultDecoder",
+                "Key decoder: StringDecoder (the default), IntegerDecoder, LongDecoder or \
+                 DefaultDecoder",
             )
             .help_heading("Decoders"),
-            optional_value("value-decoder-class", "CLASS", "Value decoder; see --key-decoder-class").help_heading("Decoders"),
+            optional_value(
+                "value-decoder-class",
+                "CLASS",
+                "Value decoder; see --key-decoder-class",
+            )
+            .help_heading("Decoders"),
             flag("offsets-decoder", "Decode __consumer_offsets records").help_heading("Decoders"),
-            flag("transaction-log-decoder", "Decode __transaction_state records").help_heading("Decoders"),
-            flag("share-group-state-decoder", "Decode __share_group_state records").help_heading("Decoders"),
-            flag("cluster-metadata-decoder", "Decode __cluster_metadata records or snapshots").help_heading("Decoders"),
-            flag("remote-log-metadata-decoder", "Decode __remote_log_metadata records").help_heading("Decoders"),
+            flag(
+                "transaction-log-decoder",
+                "Decode __transaction_state records",
+            )
+            .help_heading("Decoders"),
+            flag(
+                "share-group-state-decoder",
+                "Decode __share_group_state records",
+            )
+            .help_heading("Decoders"),
+            flag(
+                "cluster-metadata-decoder",
+                "Decode __cluster_metadata records or snapshots",
+            )
+            .help_heading("Decoders"),
+            flag(
+                "remote-log-metadata-decoder",
+                "Decode __remote_log_metadata records",
+            )
+            .help_heading("Decoders"),
         ]),
     )
 }
@@ -76,8 +132,13 @@ impl DumpArgs {
         options.require("files")?;
         let files = options.value("files")?.unwrap_or_default();
         // Java's `split` ignores empty parts at the end too.
-        let files: Vec<String> = files.trim_end_matches(',').split(',').map(java_path).collect();
-        let contents = options.has("print-data-log") || DECODERS.iter().any(|name| options.has(name));
+        let files: Vec<String> = files
+            .trim_end_matches(',')
+            .split(',')
+            .map(java_path)
+            .collect();
+        let contents =
+            options.has("print-data-log") || DECODERS.iter().any(|name| options.has(name));
         Ok(DumpArgs {
             files,
             contents,
@@ -86,7 +147,9 @@ impl DumpArgs {
             verify_only: options.has("verify-index-only"),
             sanity_only: options.has("index-sanity-check"),
             max_bytes: options.parsed("max-bytes")?.unwrap_or(i32::MAX),
-            max_message_size: options.parsed("max-message-size")?.unwrap_or(MAX_MESSAGE_SIZE),
+            max_message_size: options
+                .parsed("max-message-size")?
+                .unwrap_or(MAX_MESSAGE_SIZE),
             decoder: Decoder::from_options(options)?,
         })
     }
@@ -134,7 +197,12 @@ impl Dump<'_> {
     /// Parses the base offset from the file name.
     fn base_offset(&self) -> Result<i64, Failure> {
         let word = self.name().split('.').next().unwrap_or_default();
-        word.parse().map_err(|_| Failure::new(format!("{}: the file name does not start with an offset", self.file)))
+        word.parse().map_err(|_| {
+            Failure::new(format!(
+                "{}: the file name does not start with an offset",
+                self.file
+            ))
+        })
     }
 
     fn name(&self) -> &str {
@@ -142,14 +210,21 @@ impl Dump<'_> {
     }
 
     fn absolute(&self) -> String {
-        std::path::absolute(self.path).unwrap_or_else(|_| self.path.to_owned()).display().to_string()
+        std::path::absolute(self.path)
+            .unwrap_or_else(|_| self.path.to_owned())
+            .display()
+            .to_string()
     }
 
     /// Records a problem, which is printed after all files.
     fn problem(&mut self, heading: String, line: String) {
         // Without a limit, a log with many gaps would use all memory.
         const MAX_PROBLEMS: usize = 10_000;
-        match self.problems.iter_mut().find(|(known, _)| *known == heading) {
+        match self
+            .problems
+            .iter_mut()
+            .find(|(known, _)| *known == heading)
+        {
             Some((_, lines)) if lines.len() == MAX_PROBLEMS => lines.push("  and more".to_owned()),
             Some((_, lines)) if lines.len() > MAX_PROBLEMS => {}
             Some((_, lines)) => lines.push(line),
@@ -161,7 +236,10 @@ impl Dump<'_> {
         if !self.json() {
             writeln!(self.session.out, "Dumping {}", self.file)?;
         }
-        let suffix = self.name().rfind('.').map(|dot| self.name()[dot..].to_owned());
+        let suffix = self
+            .name()
+            .rfind('.')
+            .map(|dot| self.name()[dot..].to_owned());
         match suffix.as_deref() {
             Some(".log" | ".checkpoint") => self.dump_log(),
             Some(".index") => self.dump_index(),
@@ -170,7 +248,11 @@ impl Dump<'_> {
             Some(".snapshot") => self.dump_producer_snapshot(),
             _ if self.path.is_dir() && !self.session.compat() => {
                 let example = self.path.join("00000000000000000000.log");
-                self.session.warn(format_args!("{} is a directory; specify files, such as {}", self.file, example.display()));
+                self.session.warn(format_args!(
+                    "{} is a directory; specify files, such as {}",
+                    self.file,
+                    example.display()
+                ));
                 self.is_bad = true;
                 Ok(())
             }
@@ -201,8 +283,13 @@ impl Dump<'_> {
             } else {
                 writeln!(
                     self.session.out,
-                    "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
-                    txn.version, txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset
+                    "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: \
+                     {}",
+                    txn.version,
+                    txn.producer_id,
+                    txn.first_offset,
+                    txn.last_offset,
+                    txn.last_stable_offset
                 )?;
             }
         }
@@ -240,18 +327,21 @@ impl Dump<'_> {
             let out = &mut self.session.out;
             write!(
                 out,
-                "producerId: {} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} lastTimestamp: {}",
+                "producerId: {} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} \
+                 lastTimestamp: {}",
                 producer.producer_id,
                 producer.producer_epoch,
                 producer.coordinator_epoch,
                 optional_long(first_offset),
                 producer.last_timestamp
             )?;
-            if let Some((first_sequence, last_sequence, last_offset, offset_delta)) = producer.last_batch {
+            if let Some((first_sequence, last_sequence, last_offset, offset_delta)) =
+                producer.last_batch
+            {
                 write!(
                     out,
-                    " firstSequence: {first_sequence} lastSequence: {last_sequence} lastOffset: {last_offset} offsetDelta: {offset_delta} \
-                     timestamp: {}",
+                    " firstSequence: {first_sequence} lastSequence: {last_sequence} lastOffset: \
+                     {last_offset} offsetDelta: {offset_delta} timestamp: {}",
                     producer.last_timestamp
                 )?;
             }
@@ -263,7 +353,10 @@ impl Dump<'_> {
 
 /// Formats an optional number as Java does.
 fn optional_long(value: Option<i64>) -> String {
-    value.map_or_else(|| "OptionalLong.empty".to_owned(), |value| format!("OptionalLong[{value}]"))
+    value.map_or_else(
+        || "OptionalLong.empty".to_owned(),
+        |value| format!("OptionalLong[{value}]"),
+    )
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -271,7 +364,14 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let mut problems = Vec::new();
     let mut is_bad = false;
     for file in &request.files {
-        let mut dump = Dump { session, request: &request, file, path: Path::new(file), problems, is_bad };
+        let mut dump = Dump {
+            session,
+            request: &request,
+            file,
+            path: Path::new(file),
+            problems,
+            is_bad,
+        };
         dump.dump()?;
         (problems, is_bad) = (dump.problems, dump.is_bad);
     }
@@ -282,7 +382,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             writeln!(session.err, "{line}")?;
         }
     }
-    Ok(if is_bad && !session.compat() { Exit::FAILURE } else { Exit::SUCCESS })
+    Ok(if is_bad && !session.compat() {
+        Exit::FAILURE
+    } else {
+        Exit::SUCCESS
+    })
 }
 
 #[cfg(test)]

@@ -16,7 +16,8 @@ pub(super) fn format_record(value: Bytes) -> Result<String, String> {
     let frame = reader.uvarint().map_err(malformed)?;
     if frame != 1 {
         return Err(format!(
-            "Could not deserialize metadata record due to unknown frame version {frame}(only frame version 1 is supported)"
+            "Could not deserialize metadata record due to unknown frame version {frame}(only frame \
+             version 1 is supported)"
         ));
     }
     let number = reader.uvarint().map_err(malformed)?;
@@ -32,16 +33,23 @@ pub(super) fn format_record(value: Bytes) -> Result<String, String> {
 }
 
 fn read<M: Message>(number: u32, body: Bytes, version: i16) -> Result<M, String> {
-    M::from_bytes(body, version).map_err(|error| format!("Failed to deserialize record with type {number}: {error}"))
+    M::from_bytes(body, version)
+        .map_err(|error| format!("Failed to deserialize record with type {number}: {error}"))
 }
 
 fn format_segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
     let id = &record.remote_log_segment_id;
     let partition = &id.topic_id_partition;
-    let epochs = format_epochs(record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)));
+    let epochs = format_epochs(
+        record
+            .segment_leader_epochs
+            .iter()
+            .map(|entry| (entry.leader_epoch, entry.offset)),
+    );
     Ok(format!(
-        "RemoteLogSegmentMetadata{{remoteLogSegmentId={}, startOffset={}, endOffset={}, brokerId={}, maxTimestampMs={}, \
-         eventTimestampMs={}, segmentLeaderEpochs={epochs}, segmentSizeInBytes={}, customMetadata={}, state={}, txnIdxEmpty={}}}",
+        "RemoteLogSegmentMetadata{{remoteLogSegmentId={}, startOffset={}, endOffset={}, \
+         brokerId={}, maxTimestampMs={}, eventTimestampMs={}, segmentLeaderEpochs={epochs}, \
+         segmentSizeInBytes={}, customMetadata={}, state={}, txnIdxEmpty={}}}",
         segment_id(partition.id, &partition.name, partition.partition, id.id),
         record.start_offset,
         record.end_offset,
@@ -59,7 +67,8 @@ fn format_update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String
     let id = &record.remote_log_segment_id;
     let partition = &id.topic_id_partition;
     Ok(format!(
-        "RemoteLogSegmentMetadataUpdate{{remoteLogSegmentId={}, customMetadata={}, state={}, eventTimestampMs={}, brokerId={}}}",
+        "RemoteLogSegmentMetadataUpdate{{remoteLogSegmentId={}, customMetadata={}, state={}, \
+         eventTimestampMs={}, brokerId={}}}",
         segment_id(partition.id, &partition.name, partition.partition, id.id),
         format_custom_metadata(record.custom_metadata.as_ref()),
         segment_state(record.remote_log_segment_state)?,
@@ -78,15 +87,25 @@ fn format_deletion(record: &RemotePartitionDeleteMetadataRecord) -> Result<Strin
     };
     Ok(format!(
         "RemotePartitionDeleteMetadata{{topicPartition={}:{}-{}, state={state}, eventTimestampMs={}, brokerId={}}}",
-        partition.id, partition.name, partition.partition, record.event_timestamp_ms, record.broker_id,
+        partition.id,
+        partition.name,
+        partition.partition,
+        record.event_timestamp_ms,
+        record.broker_id,
     ))
 }
 
 fn format_snapshot(record: &RemoteLogSegmentMetadataSnapshotRecord) -> Result<String, String> {
-    let epochs = format_epochs(record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)));
+    let epochs = format_epochs(
+        record
+            .segment_leader_epochs
+            .iter()
+            .map(|entry| (entry.leader_epoch, entry.offset)),
+    );
     Ok(format!(
-        "RemoteLogSegmentMetadataSnapshot{{segmentId={}, startOffset={}, endOffset={}, maxTimestampMs={}, segmentLeaderEpochs={epochs}, \
-         segmentSizeInBytes={}, customMetadata={}, state={}, txnIdxEmpty={}}}",
+        "RemoteLogSegmentMetadataSnapshot{{segmentId={}, startOffset={}, endOffset={}, \
+         maxTimestampMs={}, segmentLeaderEpochs={epochs}, segmentSizeInBytes={}, \
+         customMetadata={}, state={}, txnIdxEmpty={}}}",
         record.segment_id,
         record.start_offset,
         record.end_offset,
@@ -103,19 +122,33 @@ fn segment_id(topic_id: Uuid, topic: &str, partition: i32, id: Uuid) -> String {
 }
 
 fn format_custom_metadata(metadata: Option<&Bytes>) -> String {
-    metadata.map_or_else(|| "Optional.empty".to_owned(), |bytes| format!("Optional[CustomMetadata{{{} bytes}}]", bytes.len()))
+    metadata.map_or_else(
+        || "Optional.empty".to_owned(),
+        |bytes| format!("Optional[CustomMetadata{{{} bytes}}]", bytes.len()),
+    )
 }
 
 fn segment_state(number: i8) -> Result<&'static str, String> {
-    const STATES: [&str; 4] = ["COPY_SEGMENT_STARTED", "COPY_SEGMENT_FINISHED", "DELETE_SEGMENT_STARTED", "DELETE_SEGMENT_FINISHED"];
-    let state = usize::try_from(number).ok().and_then(|number| STATES.get(number)).copied();
+    const STATES: [&str; 4] = [
+        "COPY_SEGMENT_STARTED",
+        "COPY_SEGMENT_FINISHED",
+        "DELETE_SEGMENT_STARTED",
+        "DELETE_SEGMENT_FINISHED",
+    ];
+    let state = usize::try_from(number)
+        .ok()
+        .and_then(|number| STATES.get(number))
+        .copied();
     state.ok_or_else(|| format!("unknown state {number} of a segment"))
 }
 
 /// Formats the leader epochs with their offsets as Java prints a map.
 fn format_epochs(entries: impl Iterator<Item = (i32, i64)>) -> String {
     let sorted: BTreeMap<i32, i64> = entries.collect_map();
-    let entries: Vec<String> = sorted.iter().map(|(epoch, offset)| format!("{epoch}={offset}")).collect();
+    let entries: Vec<String> = sorted
+        .iter()
+        .map(|(epoch, offset)| format!("{epoch}={offset}"))
+        .collect();
     format!("{{{}}}", entries.join(", "))
 }
 
@@ -145,7 +178,13 @@ mod tests {
                 eventTimestampMs=5, brokerId=1}"
                 .to_owned())
         );
-        assert_eq!(format_record(Bytes::from_static(&[1, 9, 0])), Err("Unknown metadata id 9".to_owned()));
-        assert!(format_record(Bytes::from_static(&[2, 0, 0])).is_err_and(|reason| reason.contains("unknown frame version 2")));
+        assert_eq!(
+            format_record(Bytes::from_static(&[1, 9, 0])),
+            Err("Unknown metadata id 9".to_owned())
+        );
+        assert!(
+            format_record(Bytes::from_static(&[2, 0, 0]))
+                .is_err_and(|reason| reason.contains("unknown frame version 2"))
+        );
     }
 }

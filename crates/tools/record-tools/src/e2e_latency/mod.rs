@@ -34,7 +34,12 @@ use super::latencies::{Latencies, milliseconds};
 use super::payload::JavaRandom;
 use options::LatencyArgs;
 
-pub const TOOL: Tool = Tool { name: "kafka-e2e-latency", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-e2e-latency",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of records between progress lines.
@@ -44,7 +49,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = LatencyArgs::read(session, options)?;
     // Each client's tasks need their own thread, so that they do not wait for each other.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         tokio::select! {
@@ -58,15 +67,29 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::Result<Exit> {
     // Both clients read the same file, so most of their warnings are the same.
-    let warnings: BTreeSet<&String> = request.producer.warnings().iter().chain(request.consumer.warnings()).collect_set();
+    let warnings: BTreeSet<&String> = request
+        .producer
+        .warnings()
+        .iter()
+        .chain(request.consumer.warnings())
+        .collect_set();
     session.print_config_warnings(warnings);
-    let consumer = connect::connect_with_retry::<Consumer>(session, &request.consumer).await.map_err(connect::unwrap_client_error)?;
+    let consumer = connect::connect_with_retry::<Consumer>(session, &request.consumer)
+        .await
+        .map_err(connect::unwrap_client_error)?;
     let producer = connect::connect_with_retry::<Producer>(session, &request.producer).await?;
     let _printing = session.report_lost_brokers(producer.cluster());
-    if !consumer.list_topics().await.map_err(connect::unwrap_client_error)?.contains(&request.topic) {
+    if !consumer
+        .list_topics()
+        .await
+        .map_err(connect::unwrap_client_error)?
+        .contains(&request.topic)
+    {
         create_topic(session, request).await?;
     }
-    start_at_the_end(&consumer, &request.topic).await.map_err(connect::unwrap_client_error)?;
+    start_at_the_end(&consumer, &request.topic)
+        .await
+        .map_err(connect::unwrap_client_error)?;
 
     let mut random = JavaRandom::new(0);
     let mut latencies = Latencies::new();
@@ -76,14 +99,24 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         let headers: Vec<RecordHeader> = (0..request.headers)
             .map(|_| RecordHeader {
                 key: random.repeat_random_letter(request.header_key_size).into(),
-                value: request.header_value_size.map(|size| random.repeat_random_letter(size).into()),
+                value: request
+                    .header_value_size
+                    .map(|size| random.repeat_random_letter(size).into()),
             })
             .collect();
-        let record =
-            ProducerRecord { topic: &request.topic, key: Some(&key), value: Some(&value), headers: &headers, ..Default::default() };
+        let record = ProducerRecord {
+            topic: &request.topic,
+            key: Some(&key),
+            value: Some(&value),
+            headers: &headers,
+            ..Default::default()
+        };
         let began = Instant::now();
         producer.send(record).await?.wait().await?;
-        let received = consumer.poll(POLL_TIMEOUT).await.map_err(connect::unwrap_client_error)?;
+        let received = consumer
+            .poll(POLL_TIMEOUT)
+            .await
+            .map_err(connect::unwrap_client_error)?;
         let elapsed = began.elapsed();
         if let Err(error) = check_received_record(&received, &key, &value, &headers) {
             // Commit anyway, as Kafka's tool does.
@@ -93,25 +126,44 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         let us = elapsed.as_micros() as u64;
         latencies.record(us);
         if number % PROGRESS_INTERVAL_RECORDS == 0 && session.format() != Format::Json {
-            writeln!(session.out, "{number}\t{}", double(elapsed.as_nanos() as f64 / 1000.0 / 1000.0))?;
+            writeln!(
+                session.out,
+                "{number}\t{}",
+                double(elapsed.as_nanos() as f64 / 1000.0 / 1000.0)
+            )?;
             session.out.flush()?;
         }
     }
     print(session, request, &latencies)?;
-    consumer.commit_sync().await.map_err(connect::unwrap_client_error)?;
+    consumer
+        .commit_sync()
+        .await
+        .map_err(connect::unwrap_client_error)?;
     producer.close(CLOSE_TIMEOUT).await;
-    consumer.close(CLOSE_TIMEOUT).await.map_err(connect::unwrap_client_error)?;
+    consumer
+        .close(CLOSE_TIMEOUT)
+        .await
+        .map_err(connect::unwrap_client_error)?;
     Ok(Exit::SUCCESS)
 }
 
 async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::Result<()> {
     let topic = &request.topic;
     if session.format() != Format::Json {
-        writeln!(session.out, "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1")?;
+        writeln!(
+            session.out,
+            "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and \
+             replication factor = 1"
+        )?;
         session.out.flush()?;
     }
     let admin = connect::connect_with_retry::<Admin>(session, &request.admin).await?;
-    let new = NewTopic { name: topic.clone(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
+    let new = NewTopic {
+        name: topic.clone(),
+        num_partitions: Some(1),
+        replication_factor: Some(1),
+        ..Default::default()
+    };
     let created = admin.create_topics(&[new], false).await.remove(topic);
     if let Some(Err(error)) = created {
         if session.compat() {
@@ -119,14 +171,18 @@ async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::R
         }
         return Err(anyhow::Error::from(error).context(format!("topic '{topic}' was not created")));
     }
-    CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(1)).wait_for_brokers(session, &admin).await;
+    CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(1))
+        .wait_for_brokers(session, &admin)
+        .await;
     Ok(())
 }
 
 /// Assigns all partitions and seeks to their end.
 async fn start_at_the_end(consumer: &Consumer, topic: &str) -> Result<(), ConsumerError> {
     let count = consumer.partitions_for(topic).await?.partitions.len();
-    let partitions: Vec<TopicPartition> = (0..count).map(|partition| TopicPartition::new(topic, partition as i32)).collect();
+    let partitions: Vec<TopicPartition> = (0..count)
+        .map(|partition| TopicPartition::new(topic, partition as i32))
+        .collect();
     consumer.assign(partitions.iter().cloned());
     consumer.seek_to_end(&partitions)?;
     for partition in &partitions {
@@ -136,48 +192,75 @@ async fn start_at_the_end(consumer: &Consumer, topic: &str) -> Result<(), Consum
 }
 
 /// Checks that exactly the record that was sent has arrived.
-fn check_received_record(received: &[ConsumerRecord], key: &[u8], value: &[u8], headers: &[RecordHeader]) -> Result<(), Failure> {
+fn check_received_record(
+    received: &[ConsumerRecord],
+    key: &[u8],
+    value: &[u8],
+    headers: &[RecordHeader],
+) -> Result<(), Failure> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let record = match received {
         [] => {
             let limit = POLL_TIMEOUT.as_millis();
-            return Err(Failure::new(format!("poll() timed out before finding a result (timeout:[{limit}ms])")));
+            return Err(Failure::new(format!(
+                "poll() timed out before finding a result (timeout:[{limit}ms])"
+            )));
         }
         [record, ..] => record,
     };
     let differs = |what: &str, read: &Option<Bytes>, sent: &[u8]| match read {
         Some(read) if read == sent => Ok(()),
-        Some(read) => {
-            Err(Failure::new(format!("The message {what} read [{}] did not match the message {what} sent [{}]", text(read), text(sent))))
-        }
-        None => Err(Failure::new(format!("Expected message {what} but received null"))),
+        Some(read) => Err(Failure::new(format!(
+            "The message {what} read [{}] did not match the message {what} sent [{}]",
+            text(read),
+            text(sent)
+        ))),
+        None => Err(Failure::new(format!(
+            "Expected message {what} but received null"
+        ))),
     };
     differs("value", &record.value, value)?;
     differs("key", &record.key, key)?;
     if !headers.is_empty() && record.headers != headers {
         let message = match record.headers.len() {
             0 => "Expected message headers but received none",
-            count if count != headers.len() => "Header count mismatch between sent and received messages",
+            count if count != headers.len() => {
+                "Header count mismatch between sent and received messages"
+            }
             _ => "The message headers read did not match the message headers sent",
         };
         return Err(Failure::new(message));
     }
     match received.len() {
         1 => Ok(()),
-        count => Err(Failure::new(format!("Only one result was expected during this test. We found [{count}]"))
-            .advise("make sure that no other client writes to the topic during the test")),
+        count => Err(Failure::new(format!(
+            "Only one result was expected during this test. We found [{count}]"
+        ))
+        .advise("make sure that no other client writes to the topic during the test")),
     }
 }
 
-fn print(session: &mut Session, request: &LatencyArgs, latencies: &Latencies) -> anyhow::Result<()> {
+fn print(
+    session: &mut Session,
+    request: &LatencyArgs,
+    latencies: &Latencies,
+) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let result = json!({ "type": "total", "records": request.records, "latencyMs": latencies.to_json() });
         return print_json(session, &result);
     }
     let whole = session.format() == Format::Plain;
-    let [p50, p99, p999] = [50.0, 99.0, 99.9].map(|percent| milliseconds(latencies.percentile_us(percent), whole));
-    writeln!(session.out, "Avg latency: {} ms", fixed(latencies.mean_ms(), 4))?;
-    writeln!(session.out, "Percentiles: 50th = {p50}, 99th = {p99}, 99.9th = {p999}")?;
+    let [p50, p99, p999] =
+        [50.0, 99.0, 99.9].map(|percent| milliseconds(latencies.percentile_us(percent), whole));
+    writeln!(
+        session.out,
+        "Avg latency: {} ms",
+        fixed(latencies.mean_ms(), 4)
+    )?;
+    writeln!(
+        session.out,
+        "Percentiles: 50th = {p50}, 99th = {p99}, 99.9th = {p999}"
+    )?;
     Ok(())
 }
 
@@ -186,7 +269,11 @@ mod tests {
     use super::*;
     use ottla_client::consumer::TimestampType;
 
-    fn record(key: Option<&'static str>, value: &'static str, headers: &[RecordHeader]) -> ConsumerRecord {
+    fn record(
+        key: Option<&'static str>,
+        value: &'static str,
+        headers: &[RecordHeader],
+    ) -> ConsumerRecord {
         ConsumerRecord {
             topic: "t".into(),
             partition: 0,
@@ -202,18 +289,41 @@ mod tests {
 
     #[test]
     fn received_record_must_match_the_sent_one() {
-        let header = RecordHeader { key: "h".into(), value: None };
+        let header = RecordHeader {
+            key: "h".into(),
+            value: None,
+        };
         let checked = |received: &[ConsumerRecord], headers: &[RecordHeader]| {
             check_received_record(received, b"k", b"v", headers).map_err(|failure| failure.message)
         };
         let sent = record(Some("k"), "v", std::slice::from_ref(&header));
-        assert_eq!(checked(std::slice::from_ref(&sent), std::slice::from_ref(&header)), Ok(()));
+        assert_eq!(
+            checked(std::slice::from_ref(&sent), std::slice::from_ref(&header)),
+            Ok(())
+        );
         assert_eq!(checked(std::slice::from_ref(&sent), &[]), Ok(()));
-        let refused = |received: &[ConsumerRecord]| checked(received, std::slice::from_ref(&header)).unwrap_err();
-        assert_eq!(refused(&[]), "poll() timed out before finding a result (timeout:[60000ms])");
-        assert_eq!(refused(&[record(Some("k"), "w", &[])]), "The message value read [w] did not match the message value sent [v]");
-        assert_eq!(refused(&[record(None, "v", &[])]), "Expected message key but received null");
-        assert_eq!(refused(&[record(Some("k"), "v", &[])]), "Expected message headers but received none");
-        assert_eq!(refused(&[sent.clone(), sent]), "Only one result was expected during this test. We found [2]");
+        let refused = |received: &[ConsumerRecord]| {
+            checked(received, std::slice::from_ref(&header)).unwrap_err()
+        };
+        assert_eq!(
+            refused(&[]),
+            "poll() timed out before finding a result (timeout:[60000ms])"
+        );
+        assert_eq!(
+            refused(&[record(Some("k"), "w", &[])]),
+            "The message value read [w] did not match the message value sent [v]"
+        );
+        assert_eq!(
+            refused(&[record(None, "v", &[])]),
+            "Expected message key but received null"
+        );
+        assert_eq!(
+            refused(&[record(Some("k"), "v", &[])]),
+            "Expected message headers but received none"
+        );
+        assert_eq!(
+            refused(&[sent.clone(), sent]),
+            "Only one result was expected during this test. We found [2]"
+        );
     }
 }

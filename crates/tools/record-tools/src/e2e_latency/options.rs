@@ -13,30 +13,56 @@ use ottla_cli::session::Session;
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
-const REQUIRED: [&str; 5] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
+const REQUIRED: [&str; 5] = [
+    "bootstrap-server",
+    "topic",
+    "num-records",
+    "producer-acks",
+    "record-size",
+];
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-e2e-latency", "Measure end-to-end latency from producer to consumer")
-        .arg(Arg::new("words").hide(true).num_args(0..).help("Deprecated form: servers, topic, records, acks, size, config file"))
-        .args(connection_args())
-        .next_help_heading("Test")
-        .args([
-            value("topic", "TOPIC", "Topic to use, created if missing"),
-            value("num-records", "N", "Number of records to send"),
-            value("producer-acks", "ACKS", "Required acknowledgements: 1 or all"),
-        ])
-        .next_help_heading("Records")
-        .args([
-            value("record-size", "BYTES", "Value size"),
-            optional_value("record-key-size", "BYTES", "Key size [default: 0]"),
-            optional_value("num-headers", "N", "Headers per record [default: 0]"),
-            optional_value("record-header-key-size", "BYTES", "Header key size [default: 0]"),
-            optional_value("record-header-size", "BYTES", "Header value size [default: 0]. Use -1 for null"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-e2e-latency --bootstrap-server localhost:9092 --topic test --num-records 10000 --producer-acks all --record-size 100",
-        );
+    let command = args::command(
+        "kafka-e2e-latency",
+        "Measure end-to-end latency from producer to consumer",
+    )
+    .arg(
+        Arg::new("words")
+            .hide(true)
+            .num_args(0..)
+            .help("Deprecated form: servers, topic, records, acks, size, config file"),
+    )
+    .args(connection_args())
+    .next_help_heading("Test")
+    .args([
+        value("topic", "TOPIC", "Topic to use, created if missing"),
+        value("num-records", "N", "Number of records to send"),
+        value(
+            "producer-acks",
+            "ACKS",
+            "Required acknowledgements: 1 or all",
+        ),
+    ])
+    .next_help_heading("Records")
+    .args([
+        value("record-size", "BYTES", "Value size"),
+        optional_value("record-key-size", "BYTES", "Key size [default: 0]"),
+        optional_value("num-headers", "N", "Headers per record [default: 0]"),
+        optional_value(
+            "record-header-key-size",
+            "BYTES",
+            "Header key size [default: 0]",
+        ),
+        optional_value(
+            "record-header-size",
+            "BYTES",
+            "Header value size [default: 0]. Use -1 for null",
+        ),
+    ])
+    .after_help(
+        "Examples:\n  kafka-e2e-latency --bootstrap-server localhost:9092 --topic test \
+         --num-records 10000 --producer-acks all --record-size 100",
+    );
     args::with_general_args(command)
 }
 
@@ -63,7 +89,10 @@ struct ArgValues<'a> {
 
 impl<'a> ArgValues<'a> {
     fn get(&self, name: &str) -> Result<Option<&'a str>, Usage> {
-        let place = REQUIRED.iter().chain(&["command-config"]).position(|other| *other == name);
+        let place = REQUIRED
+            .iter()
+            .chain(&["command-config"])
+            .position(|other| *other == name);
         match (self.words, place) {
             (Some(words), Some(place)) => Ok(words.get(place).map(String::as_str)),
             (Some(_), None) => Ok(None),
@@ -72,7 +101,13 @@ impl<'a> ArgValues<'a> {
     }
 
     fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Usage> {
-        self.get(name)?.map(|value| value.parse().map_err(|_| self.options.not_a_number(name, value))).transpose()
+        self.get(name)?
+            .map(|value| {
+                value
+                    .parse()
+                    .map_err(|_| self.options.not_a_number(name, value))
+            })
+            .transpose()
     }
 
     /// Returns a size or count, or 0 if it was not given.
@@ -81,7 +116,9 @@ impl<'a> ArgValues<'a> {
             size @ 0.. => Ok(size.unsigned_abs() as usize),
             size => {
                 let kafkas = format!("Value for --{name} must be a non-negative integer.");
-                Err(self.options.mistake(kafkas, format!("--{name} must be at least 0, not {size}")))
+                Err(self
+                    .options
+                    .mistake(kafkas, format!("--{name} must be at least 0, not {size}")))
             }
         }
     }
@@ -92,48 +129,77 @@ impl LatencyArgs {
         let words = options.stray();
         let by_name = REQUIRED.iter().any(|name| options.has(name));
         if !by_name && !matches!(words.len(), 5 | 6) && (session.compat() || !words.is_empty()) {
-            let usage = "Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config";
+            let usage = "Usage: bootstrap-server topic num-records producer-acks record-size \
+                         [optional] command-config";
             let count = words.len();
             if !session.compat() {
                 let message = format!("expected 5 or 6 positional arguments, got {count}");
                 return Err(Failure::new(message)
-                    .advise("use named options: --topic, --num-records, --producer-acks, --record-size")
+                    .advise(
+                        "use named options: --topic, --num-records, --producer-acks, --record-size",
+                    )
                     .into());
             }
-            let rule = format!("Invalid number of arguments. Expected 5 or 6 positional arguments, but got {count}. {usage}");
+            let rule = format!(
+                "Invalid number of arguments. Expected 5 or 6 positional arguments, but got \
+                 {count}. {usage}"
+            );
             return Err(Failure::new(rule).into());
         }
-        let values = ArgValues { options, words: (!by_name && !words.is_empty()).then_some(words) };
+        let values = ArgValues {
+            options,
+            words: (!by_name && !words.is_empty()).then_some(words),
+        };
         if values.words.is_some() {
             session.deprecated(
-                "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments \
-                 instead: --bootstrap-server, --topic, --num-records, --producer-acks, --record-size, --command-config",
+                "WARNING: Positional argument usage is deprecated and will be removed in Apache \
+                 Kafka 5.0. Please use named arguments instead: --bootstrap-server, --topic, \
+                 --num-records, --producer-acks, --record-size, --command-config",
             )?;
         }
         for name in REQUIRED {
             let known = name == "bootstrap-server" && connect::has_servers(session, options);
             if values.get(name)?.is_none() && !known {
-                return Err(options.mistake(format!("Missing required argument \"[{name}]\""), format!("--{name} is missing")).into());
+                return Err(options
+                    .mistake(
+                        format!("Missing required argument \"[{name}]\""),
+                        format!("--{name} is missing"),
+                    )
+                    .into());
             }
         }
         let acks = values.get("producer-acks")?.unwrap_or_default();
         if !["1", "all"].contains(&acks) {
-            let kafkas =
-                "Invalid value for --producer-acks. Latency testing requires synchronous acknowledgement. Please use '1' or 'all'.";
-            let ours = format!("--producer-acks takes 1 or all, not '{acks}': the test waits until a record has arrived");
+            let kafkas = "Invalid value for --producer-acks. Latency testing requires synchronous \
+                          acknowledgement. Please use '1' or 'all'.";
+            let ours = format!(
+                "--producer-acks takes 1 or all, not '{acks}': the test waits until a record has \
+                 arrived"
+            );
             return Err(options.mistake(kafkas, ours).into());
         }
         let records = values.number::<i32>("num-records")?.unwrap_or_default();
         if records <= 0 {
             let kafkas = "Value for --num-records must be a positive integer.";
-            return Err(options.mistake(kafkas, format!("--num-records must be at least 1, not {records}")).into());
+            return Err(options
+                .mistake(
+                    kafkas,
+                    format!("--num-records must be at least 1, not {records}"),
+                )
+                .into());
         }
-        let header_value_size = match values.number::<i32>("record-header-size")?.unwrap_or_default() {
+        let header_value_size = match values
+            .number::<i32>("record-header-size")?
+            .unwrap_or_default()
+        {
             -1 => None,
             size @ 0.. => Some(size.unsigned_abs() as usize),
             size => {
-                let kafkas = "Value for --record-header-size must be a non-negative integer or -1 for null header value.";
-                let ours = format!("--record-header-size must be at least 0, or -1 for a null value, not {size}");
+                let kafkas = "Value for --record-header-size must be a non-negative integer or -1 \
+                              for null header value.";
+                let ours = format!(
+                    "--record-header-size must be at least 0, or -1 for a null value, not {size}"
+                );
                 return Err(options.mistake(kafkas, ours).into());
             }
         };
@@ -145,8 +211,15 @@ impl LatencyArgs {
         let environment = connect::env_servers_unless_compat(session);
         let profile = connect::profile(session)?;
         let config = |kind, fixed: &[(&str, &str)]| {
-            let mut builder = ClientConfig::builder(kind).profile_from(profile.clone()).environment(environment.clone()).file(file.clone());
-            for (name, value) in fixed.iter().copied().chain(servers.map(|servers| ("bootstrap.servers", servers))) {
+            let mut builder = ClientConfig::builder(kind)
+                .profile_from(profile.clone())
+                .environment(environment.clone())
+                .file(file.clone());
+            for (name, value) in fixed
+                .iter()
+                .copied()
+                .chain(servers.map(|servers| ("bootstrap.servers", servers)))
+            {
                 builder = builder.flag(name, value);
             }
             builder.build().map_err(ConnectError::from)
@@ -161,10 +234,22 @@ impl LatencyArgs {
             header_key_size: values.size("record-header-key-size")?,
             header_value_size,
             // These settings disable batching, so each record is sent and fetched at once.
-            producer: config(ClientKind::Producer, &[("linger.ms", "0"), ("max.block.ms", &i64::MAX.to_string()), ("acks", acks)])?,
+            producer: config(
+                ClientKind::Producer,
+                &[
+                    ("linger.ms", "0"),
+                    ("max.block.ms", &i64::MAX.to_string()),
+                    ("acks", acks),
+                ],
+            )?,
             consumer: config(
                 ClientKind::Consumer,
-                &[("group.id", &group), ("enable.auto.commit", "false"), ("auto.offset.reset", "latest"), ("fetch.max.wait.ms", "0")],
+                &[
+                    ("group.id", &group),
+                    ("enable.auto.commit", "false"),
+                    ("auto.offset.reset", "latest"),
+                    ("fetch.max.wait.ms", "0"),
+                ],
             )?,
             admin: config(ClientKind::Admin, &[])?,
         })
@@ -180,10 +265,12 @@ mod tests {
     fn read(line: &str) -> Result<LatencyArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        LatencyArgs::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        LatencyArgs::read(&mut Session::for_test(BTreeMap::new()), &options)
+            .map_err(|error| error.to_string())
     }
 
-    const NAMED: &str = "--bootstrap-server h:1 --topic t --num-records 5 --producer-acks all --record-size 7";
+    const NAMED: &str =
+        "--bootstrap-server h:1 --topic t --num-records 5 --producer-acks all --record-size 7";
 
     fn parse_error(line: &str) -> String {
         read(line).map(|_| ()).unwrap_err()
@@ -193,23 +280,50 @@ mod tests {
     fn legacy_positional_arguments_match_named_flags() {
         for line in [NAMED, "h:1 t 5 all 7"] {
             let request = read(line).unwrap();
-            assert_eq!((request.topic.as_str(), request.records, request.record_size), ("t", 5, 7));
+            assert_eq!(
+                (request.topic.as_str(), request.records, request.record_size),
+                ("t", 5, 7)
+            );
             assert_eq!(request.producer.string("acks"), Some("all"));
             assert_eq!(request.consumer.bootstrap_servers()[0].to_string(), "h:1");
         }
-        assert!(parse_error("h:1 t 5 all").starts_with("expected 5 or 6 positional arguments, got 4; use named options: "));
+        assert!(
+            parse_error("h:1 t 5 all")
+                .starts_with("expected 5 or 6 positional arguments, got 4; use named options: ")
+        );
         assert!(parse_error("h:1 t 5 all 7 /no/such/file").contains("/no/such/file"));
     }
 
     #[test]
     fn numbers_are_checked_as_by_kafka() {
         assert_eq!(parse_error("--topic t"), "--bootstrap-server is missing");
-        assert!(parse_error(&NAMED.replace("all", "0")).starts_with("--producer-acks takes 1 or all, not '0'"));
-        assert_eq!(parse_error(&NAMED.replace('5', "0")), "--num-records must be at least 1, not 0");
-        assert_eq!(parse_error(&NAMED.replace('5', "five")), "--num-records takes a number, not 'five'");
-        assert_eq!(parse_error(&NAMED.replace('7', "-1")), "--record-size must be at least 0, not -1");
-        let request = read(&format!("{NAMED} --num-headers 2 --record-header-size=-1 --record-key-size")).unwrap();
-        assert_eq!((request.headers, request.header_value_size, request.key_size), (2, None, 0));
-        assert!(parse_error(&format!("{NAMED} --record-header-size=-2")).contains("or -1 for a null value"));
+        assert!(
+            parse_error(&NAMED.replace("all", "0"))
+                .starts_with("--producer-acks takes 1 or all, not '0'")
+        );
+        assert_eq!(
+            parse_error(&NAMED.replace('5', "0")),
+            "--num-records must be at least 1, not 0"
+        );
+        assert_eq!(
+            parse_error(&NAMED.replace('5', "five")),
+            "--num-records takes a number, not 'five'"
+        );
+        assert_eq!(
+            parse_error(&NAMED.replace('7', "-1")),
+            "--record-size must be at least 0, not -1"
+        );
+        let request = read(&format!(
+            "{NAMED} --num-headers 2 --record-header-size=-1 --record-key-size"
+        ))
+        .unwrap();
+        assert_eq!(
+            (request.headers, request.header_value_size, request.key_size),
+            (2, None, 0)
+        );
+        assert!(
+            parse_error(&format!("{NAMED} --record-header-size=-2"))
+                .contains("or -1 for a null value")
+        );
     }
 }

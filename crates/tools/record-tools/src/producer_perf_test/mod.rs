@@ -37,7 +37,12 @@ use super::payload::{RandomPayloads, SplittableRandom};
 use options::{KeyContent, PayloadSource, PerfArgs};
 use report::{RecordTag, Report, Summary};
 
-pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::Argparse4j, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-producer-perf-test",
+    parser: Parser::Argparse4j,
+    command: options::command,
+    run,
+};
 
 /// How often to check whether the reporting window has ended.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -52,7 +57,11 @@ const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let (request, config) = PerfArgs::read(session, options)?;
     // The main thread creates the records; the runtime's thread compresses and sends the batches.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(run_benchmark(session, &request, &config));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -87,7 +96,11 @@ impl Deliveries {
     }
 }
 
-async fn run_benchmark(session: &mut Session, request: &PerfArgs, config: &ClientConfig) -> anyhow::Result<Exit> {
+async fn run_benchmark(
+    session: &mut Session,
+    request: &PerfArgs,
+    config: &ClientConfig,
+) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let producer = tokio::select! {
         producer = start(session, request, config) => producer?,
@@ -101,23 +114,41 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, config: &Clien
     }
     let mut source = Source::new(request, config, session.compat());
     let started = Instant::now();
-    let deliveries = Arc::new(Deliveries { report: Mutex::new(Report::new(started, source.sizes())), failures: Mutex::default() });
+    let deliveries = Arc::new(Deliveries {
+        report: Mutex::new(Report::new(started, source.sizes())),
+        failures: Mutex::default(),
+    });
     let listening = Arc::clone(&deliveries);
-    producer.set_delivery_listener(Arc::new(move |tags| listening.report().delivered(Instant::now(), tags)));
+    producer.set_delivery_listener(Arc::new(move |tags| {
+        listening.report().delivered(Instant::now(), tags)
+    }));
     let listening = Arc::clone(&deliveries);
     producer.set_failure_listener(Arc::new(move |_, error| listening.fail(error)));
 
     let progress = Progress::new(session, request.records);
     let mut offered = 0;
     let ended = {
-        let pace = RateLimiter { started, rate: request.rate, from_due: !session.compat() };
+        let pace = RateLimiter {
+            started,
+            rate: request.rate,
+            from_due: !session.compat(),
+        };
         let sending = async {
-            let outcome = send(&producer, request, &mut source, &deliveries, &pace, &mut offered).await;
+            let outcome = send(
+                &producer,
+                request,
+                &mut source,
+                &deliveries,
+                &pace,
+                &mut offered,
+            )
+            .await;
             producer.flush().await;
             outcome
         };
         let mut sending = std::pin::pin!(sending);
-        let mut ticks = tokio::time::interval(WINDOW_CHECK_INTERVAL.min(request.reporting_interval));
+        let mut ticks =
+            tokio::time::interval(WINDOW_CHECK_INTERVAL.min(request.reporting_interval));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             // Poll the send loop first. It yields regularly, so the other branches are not starved.
@@ -155,35 +186,61 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, config: &Clien
     }
     let now = Instant::now();
     // After an interrupt, in-flight records count as not delivered.
-    producer.close(if is_interrupted { Duration::ZERO } else { CLOSE_TIMEOUT }).await;
+    producer
+        .close(if is_interrupted {
+            Duration::ZERO
+        } else {
+            CLOSE_TIMEOUT
+        })
+        .await;
     drop(producer);
     progress.finish();
     print_results(session, request, config, &deliveries, (now, offered), ended)
 }
 
 /// Connects, and checks that the topic exists.
-async fn start(session: &mut Session, request: &PerfArgs, config: &ClientConfig) -> anyhow::Result<Producer> {
-    let producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config))).await?;
+async fn start(
+    session: &mut Session,
+    request: &PerfArgs,
+    config: &ClientConfig,
+) -> anyhow::Result<Producer> {
+    let producer =
+        connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config)))
+            .await?;
     if request.transaction.is_some() {
-        producer.init_transactions().await.context("cannot initialize transactions")?;
+        producer
+            .init_transactions()
+            .await
+            .context("cannot initialize transactions")?;
     }
     // In Kafka's tool each record waits for its topic separately.
     if !session.compat() {
         let topic = &request.topic;
-        let (message, notice) = (format!("Looking for topic '{topic}'"), format!("topic '{topic}' does not exist yet"));
+        let (message, notice) = (
+            format!("Looking for topic '{topic}'"),
+            format!("topic '{topic}' does not exist yet"),
+        );
         retry_notices::ignore(RetryKind::MissingTopic);
-        let found = session.with_notice(&message, &notice, producer.partitions_for(topic)).await;
+        let found = session
+            .with_notice(&message, &notice, producer.partitions_for(topic))
+            .await;
         match found {
             Ok(_) => {}
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 let limit = config.millis("max.block.ms").as_millis();
-                let message = format!("topic '{topic}' does not exist, and was not created within {limit} ms");
+                let message = format!(
+                    "topic '{topic}' does not exist, and was not created within {limit} ms"
+                );
                 return Err(Failure::new(message)
                     .with_code(ErrorCode::RequestTimedOut)
-                    .advise(format!("create it with kafka-topics --create --topic {topic}"))
+                    .advise(format!(
+                        "create it with kafka-topics --create --topic {topic}"
+                    ))
                     .into());
             }
-            Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
+            Err(error) => {
+                return Err(anyhow::Error::from(error).context(format!("topic '{topic}'")));
+            }
         }
     }
     Ok(producer)
@@ -211,8 +268,16 @@ impl Keys {
         match self {
             Keys::None => None,
             Keys::Letters(letters) => Some(letters.next()),
-            Keys::Numbers { range, random, text } => {
-                let key = random.as_mut().map_or(number % u64::from(*range), |random| u64::from(random.below(*range)));
+            Keys::Numbers {
+                range,
+                random,
+                text,
+            } => {
+                let key = random
+                    .as_mut()
+                    .map_or(number % u64::from(*range), |random| {
+                        u64::from(random.below(*range))
+                    });
                 Some(decimal(key, text))
             }
         }
@@ -251,12 +316,20 @@ impl<'a> Source<'a> {
     fn new(request: &'a PerfArgs, config: &ClientConfig, fresh: bool) -> Source<'a> {
         let batch_size = config.size("batch.size");
         let values = match &request.content {
-            PayloadSource::Letters(size) => Values::Letters(RandomPayloads::new(request.seed, *size, batch_size, fresh), *size),
+            PayloadSource::Letters(size) => Values::Letters(
+                RandomPayloads::new(request.seed, *size, batch_size, fresh),
+                *size,
+            ),
             PayloadSource::Chosen(payloads) => {
-                let mut sizes: Vec<u64> = payloads.iter().map(|payload| payload.len() as u64).collect();
+                let mut sizes: Vec<u64> = payloads
+                    .iter()
+                    .map(|payload| payload.len() as u64)
+                    .collect();
                 sizes.sort_unstable();
                 sizes.dedup();
-                let size_of = |payload: &bytes::Bytes| sizes.partition_point(|size| *size < payload.len() as u64) as u32;
+                let size_of = |payload: &bytes::Bytes| {
+                    sizes.partition_point(|size| *size < payload.len() as u64) as u32
+                };
                 Values::Chosen {
                     payloads,
                     size_of: payloads.iter().map(size_of).collect(),
@@ -270,9 +343,19 @@ impl<'a> Source<'a> {
         let seed = request.seed.wrapping_add(1);
         let keys = match request.keys {
             KeyContent::None => Keys::None,
-            KeyContent::Letters(size) => Keys::Letters(RandomPayloads::new(seed, size, batch_size, fresh)),
-            KeyContent::Range(range) => Keys::Numbers { range, random: None, text: String::new() },
-            KeyContent::Random(range) => Keys::Numbers { range, random: Some(SplittableRandom::new(seed)), text: String::new() },
+            KeyContent::Letters(size) => {
+                Keys::Letters(RandomPayloads::new(seed, size, batch_size, fresh))
+            }
+            KeyContent::Range(range) => Keys::Numbers {
+                range,
+                random: None,
+                text: String::new(),
+            },
+            KeyContent::Random(range) => Keys::Numbers {
+                range,
+                random: Some(SplittableRandom::new(seed)),
+                text: String::new(),
+            },
         };
         Source { values, keys }
     }
@@ -290,14 +373,31 @@ impl<'a> Source<'a> {
     fn payload(&mut self, number: u64) -> Payload<'_> {
         let key = self.keys.key_for_record(number);
         match &mut self.values {
-            Values::Letters(letters, _) => Payload { key, value: letters.next(), size: 0 },
-            Values::Chosen { payloads, size_of, random, .. } => {
+            Values::Letters(letters, _) => Payload {
+                key,
+                value: letters.next(),
+                size: 0,
+            },
+            Values::Chosen {
+                payloads,
+                size_of,
+                random,
+                ..
+            } => {
                 let chosen = random.below(payloads.len() as u32) as usize;
-                Payload { key, value: &payloads[chosen], size: size_of[chosen] }
+                Payload {
+                    key,
+                    value: &payloads[chosen],
+                    size: size_of[chosen],
+                }
             }
             Values::Monotonic(text) => {
                 let value = decimal(number, text);
-                Payload { key, value, size: value.len() as u32 }
+                Payload {
+                    key,
+                    value,
+                    size: value.len() as u32,
+                }
             }
         }
     }
@@ -321,7 +421,9 @@ impl RateLimiter {
     ///
     /// Blocks the otherwise idle thread, because tokio timers have only millisecond precision.
     async fn due(&self, number: u64) -> u64 {
-        let Some(rate) = self.rate else { return self.now_us() };
+        let Some(rate) = self.rate else {
+            return self.now_us();
+        };
         let due_us = (number as f64 / rate * 1e6) as u64;
         loop {
             let now_us = self.now_us();
@@ -356,7 +458,11 @@ async fn send(
     let start_ms = SystemClock::new().now_ms() - pace.started.elapsed().as_millis() as i64;
     for number in 0..request.records {
         let since_us = pace.due(number).await;
-        let now_us = if pace.rate.is_some() { pace.now_us() } else { since_us };
+        let now_us = if pace.rate.is_some() {
+            pace.now_us()
+        } else {
+            since_us
+        };
         if let (Some(_), None) = (request.transaction, transaction) {
             producer.begin_transaction()?;
             transaction = Some(Instant::now());
@@ -367,8 +473,13 @@ async fn send(
         }
         let payload = source.payload(number);
         let timestamp = Some(start_ms + (now_us / 1000) as i64);
-        let record =
-            ProducerRecord { topic: &request.topic, key: payload.key, value: Some(payload.value), timestamp, ..Default::default() };
+        let record = ProducerRecord {
+            topic: &request.topic,
+            key: payload.key,
+            value: Some(payload.value),
+            timestamp,
+            ..Default::default()
+        };
         let tag = RecordTag::new(steady, payload.size, since_us);
         *offered += 1;
         if let Err(error) = producer.send_tagged(record, tag.0).await {
@@ -381,16 +492,23 @@ async fn send(
         if let (Some(duration), Some(began)) = (request.transaction, transaction)
             && began.elapsed() >= duration
         {
-            producer.commit_transaction().await.context("a transaction was not committed")?;
+            producer
+                .commit_transaction()
+                .await
+                .context("a transaction was not committed")?;
             transaction = None;
         }
-        if number % RECORDS_PER_YIELD == 0 || now_us - turn_us >= YIELD_INTERVAL.as_micros() as u64 {
+        if number % RECORDS_PER_YIELD == 0 || now_us - turn_us >= YIELD_INTERVAL.as_micros() as u64
+        {
             turn_us = now_us;
             tokio::task::yield_now().await;
         }
     }
     if transaction.is_some() {
-        producer.commit_transaction().await.context("a transaction was not committed")?;
+        producer
+            .commit_transaction()
+            .await
+            .context("a transaction was not committed")?;
     }
     Ok(())
 }
@@ -401,14 +519,22 @@ fn reduce_timer_slack() {
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
 }
 
-fn print_window_if_due(session: &mut Session, deliveries: &Deliveries, interval: Duration) -> anyhow::Result<()> {
-    deliveries.report().end_window(Instant::now(), interval, |summary, first_of_steady_state| {
-        if first_of_steady_state && session.format() != Format::Json {
-            writeln!(session.out, "In steady state.")?;
-        }
-        print(session, summary, 0)?;
-        Ok(session.out.flush()?)
-    })
+fn print_window_if_due(
+    session: &mut Session,
+    deliveries: &Deliveries,
+    interval: Duration,
+) -> anyhow::Result<()> {
+    deliveries.report().end_window(
+        Instant::now(),
+        interval,
+        |summary, first_of_steady_state| {
+            if first_of_steady_state && session.format() != Format::Json {
+                writeln!(session.out, "In steady state.")?;
+            }
+            print(session, summary, 0)?;
+            Ok(session.out.flush()?)
+        },
+    )
 }
 
 fn print(session: &mut Session, summary: &Summary<'_>, failed: u64) -> anyhow::Result<()> {
@@ -437,13 +563,19 @@ fn print_results(
             print(session, &summary, failures.count)?;
         }
         if request.print_metrics && session.format() != Format::Json {
-            metrics::print(&mut session.out, collect_metrics(request, config, report.records(), failures.count))?;
+            metrics::print(
+                &mut session.out,
+                collect_metrics(request, config, report.records(), failures.count),
+            )?;
         }
     }
     session.out.flush()?;
     if let Some(error) = &failures.first {
         let were = if failures.count == 1 { "was" } else { "were" };
-        let message = format!("{} of {offered} records {were} not delivered; first error: {error}", failures.count);
+        let message = format!(
+            "{} of {offered} records {were} not delivered; first error: {error}",
+            failures.count
+        );
         session.report(&Failure::new(message).caused_by(error).into());
     }
     match ended? {
@@ -453,13 +585,34 @@ fn print_results(
     }
 }
 
-fn collect_metrics(request: &PerfArgs, config: &ClientConfig, sent: u64, failed: u64) -> Vec<Metric> {
+fn collect_metrics(
+    request: &PerfArgs,
+    config: &ClientConfig,
+    sent: u64,
+    failed: u64,
+) -> Vec<Metric> {
     let client_id = config.client_id(options::CLIENT_ID);
-    let tags = [("client-id", client_id.as_str()), ("topic", request.topic.as_str())];
+    let tags = [
+        ("client-id", client_id.as_str()),
+        ("topic", request.topic.as_str()),
+    ];
     let mut counted = Vec::new();
-    for (name, count) in [("record-send-total", sent + failed), ("record-error-total", failed)] {
-        counted.push(Metric::new("producer-metrics", name, &tags[..1], count as f64));
-        counted.push(Metric::new("producer-topic-metrics", name, &tags, count as f64));
+    for (name, count) in [
+        ("record-send-total", sent + failed),
+        ("record-error-total", failed),
+    ] {
+        counted.push(Metric::new(
+            "producer-metrics",
+            name,
+            &tags[..1],
+            count as f64,
+        ));
+        counted.push(Metric::new(
+            "producer-topic-metrics",
+            name,
+            &tags,
+            count as f64,
+        ));
     }
     counted
 }
@@ -471,7 +624,12 @@ impl Progress {
     fn new(session: &Session, records: u64) -> Progress {
         let wanted = session.terminals.stderr && !session.quiet() && !session.compat();
         let style = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}");
-        Progress(style.ok().filter(|_| wanted).map(|style| ProgressBar::new(records).with_style(style)))
+        Progress(
+            style
+                .ok()
+                .filter(|_| wanted)
+                .map(|style| ProgressBar::new(records).with_style(style)),
+        )
     }
 
     fn show(&self, deliveries: &Deliveries) {

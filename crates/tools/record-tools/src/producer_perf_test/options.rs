@@ -28,47 +28,104 @@ const REPORTING_INTERVAL_MS: i64 = 5000;
 const PAYLOADS: [&str; 3] = ["record-size", "payload-file", "payload-monotonic"];
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-producer-perf-test", "Measure producer throughput and latency")
-        .args(connection_args())
-        .next_help_heading("Test")
-        .args([
-            value("topic", "TOPIC", "Topic to write to"),
-            value("num-records", "N", "Number of records to send"),
-            value("throughput", "RECORDS/S", "Records per second [default: -1, unlimited]").long_help(
-                "Records per second [default: -1, unlimited]. At a fixed rate, latency is measured from the scheduled send time to \
-                 avoid coordinated omission. With KAFKA_CLI_COMPAT=4.3, it is measured from the actual send time, as in Apache \
-                 Kafka",
-            ),
-            value("warmup-records", "N", "Number of warmup records [default: 0]. They are excluded from the steady-state summary"),
-            value("reporting-interval", "MS", "Interval between reports [default: 5000]"),
-            flag("print-metrics", "Print client metrics at the end"),
-        ])
-        .next_help_heading("Records")
-        .args([
-            value("record-size", "BYTES", "Send random values of this size"),
-            file("payload-file", "Pick values at random from a file"),
-            value("payload-delimiter", "REGEX", "Record delimiter in the payload file [default: newline]"),
-            flag("payload-monotonic", "Send increasing integers, starting at 0"),
-            value("record-key-size", "BYTES", "Add random keys of this size [default: no key]"),
-            value("key-distribution", "KIND", "Use sequential or random integer keys below --record-key-range [default: none]")
-                .value_parser(["none", "range", "random"]),
-            value("record-key-range", "N", "Number of distinct keys for --key-distribution"),
-            value("random-seed", "N", "Seed for random keys and values [default: 0]"),
-        ])
-        .next_help_heading("Producer")
-        .args([
-            values("command-property", "NAME=VALUE", "Set producer properties, such as acks=1. Overrides --command-config"),
-            value("transactional-id", "ID", "Use transactions with this transactional ID"),
-            value("transaction-duration-ms", "MS", "Use transactions and commit at this interval [default: 3000]"),
-            values("producer-props", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
-            file("producer.config", "Deprecated alias for --command-config").hide(true),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-producer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000 --record-size 100 --throughput -1\n  \
-             kafka-producer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 50000 --record-size 1024 \
-             --throughput 5000 --command-property acks=all linger.ms=0 --output json",
-        );
+    let command = args::command(
+        "kafka-producer-perf-test",
+        "Measure producer throughput and latency",
+    )
+    .args(connection_args())
+    .next_help_heading("Test")
+    .args([
+        value("topic", "TOPIC", "Topic to write to"),
+        value("num-records", "N", "Number of records to send"),
+        value(
+            "throughput",
+            "RECORDS/S",
+            "Records per second [default: -1, unlimited]",
+        )
+        .long_help(
+            "Records per second [default: -1, unlimited]. At a fixed rate, latency is measured \
+             from the scheduled send time to avoid coordinated omission. With \
+             KAFKA_CLI_COMPAT=4.3, it is measured from the actual send time, as in Apache Kafka",
+        ),
+        value(
+            "warmup-records",
+            "N",
+            "Number of warmup records [default: 0]. They are excluded from the steady-state \
+             summary",
+        ),
+        value(
+            "reporting-interval",
+            "MS",
+            "Interval between reports [default: 5000]",
+        ),
+        flag("print-metrics", "Print client metrics at the end"),
+    ])
+    .next_help_heading("Records")
+    .args([
+        value("record-size", "BYTES", "Send random values of this size"),
+        file("payload-file", "Pick values at random from a file"),
+        value(
+            "payload-delimiter",
+            "REGEX",
+            "Record delimiter in the payload file [default: newline]",
+        ),
+        flag(
+            "payload-monotonic",
+            "Send increasing integers, starting at 0",
+        ),
+        value(
+            "record-key-size",
+            "BYTES",
+            "Add random keys of this size [default: no key]",
+        ),
+        value(
+            "key-distribution",
+            "KIND",
+            "Use sequential or random integer keys below --record-key-range [default: none]",
+        )
+        .value_parser(["none", "range", "random"]),
+        value(
+            "record-key-range",
+            "N",
+            "Number of distinct keys for --key-distribution",
+        ),
+        value(
+            "random-seed",
+            "N",
+            "Seed for random keys and values [default: 0]",
+        ),
+    ])
+    .next_help_heading("Producer")
+    .args([
+        values(
+            "command-property",
+            "NAME=VALUE",
+            "Set producer properties, such as acks=1. Overrides --command-config",
+        ),
+        value(
+            "transactional-id",
+            "ID",
+            "Use transactions with this transactional ID",
+        ),
+        value(
+            "transaction-duration-ms",
+            "MS",
+            "Use transactions and commit at this interval [default: 3000]",
+        ),
+        values(
+            "producer-props",
+            "NAME=VALUE",
+            "Deprecated alias for --command-property",
+        )
+        .hide(true),
+        file("producer.config", "Deprecated alias for --command-config").hide(true),
+    ])
+    .after_help(
+        "Examples:\n  kafka-producer-perf-test --bootstrap-server localhost:9092 --topic test \
+         --num-records 1000000 --record-size 100 --throughput -1\n  kafka-producer-perf-test \
+         --bootstrap-server localhost:9092 --topic test --num-records 50000 --record-size 1024 \
+         --throughput 5000 --command-property acks=all linger.ms=0 --output json",
+    );
     args::with_general_args(command)
 }
 
@@ -96,17 +153,21 @@ pub(super) enum KeyContent {
 impl KeyContent {
     fn read(options: &Options) -> Result<KeyContent, Usage> {
         options.conflict("record-key-size", &["record-key-range"])?;
-        let size = parse_positive::<i32>(options, "record-key-size")?.map(|size| size.unsigned_abs() as usize);
+        let size = parse_positive::<i32>(options, "record-key-size")?
+            .map(|size| size.unsigned_abs() as usize);
         let range = parse_positive::<i32>(options, "record-key-range")?.map(i32::unsigned_abs);
         match (options.last("key-distribution").unwrap_or("none"), range) {
             ("none", None) => Ok(size.map_or(KeyContent::None, KeyContent::Letters)),
             ("none", Some(_)) => Err(options.mistake(
-                "--key-distribution must be 'range' or 'random' when --record-key-range is specified.",
+                "--key-distribution must be 'range' or 'random' when --record-key-range is \
+                 specified.",
                 "--record-key-range needs --key-distribution range or random",
             )),
             (kind, None) => Err(options.mistake(
                 "--record-key-range is required when --key-distribution is 'range' or 'random'.",
-                format!("--key-distribution {kind} needs the number of keys; add --record-key-range N"),
+                format!(
+                    "--key-distribution {kind} needs the number of keys; add --record-key-range N"
+                ),
             )),
             ("range", Some(range)) => Ok(KeyContent::Range(range)),
             (_, Some(range)) => Ok(KeyContent::Random(range)),
@@ -130,11 +191,17 @@ pub(super) struct PerfArgs {
     pub(super) reporting_interval: Duration,
 }
 
-fn parse_positive<T: PartialOrd + Default + Display + FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage> {
+fn parse_positive<T: PartialOrd + Default + Display + FromStr>(
+    options: &Options,
+    name: &str,
+) -> Result<Option<T>, Usage> {
     match options.parsed::<T>(name)? {
         Some(number) if number <= T::default() => {
             let kafkas = format!("--{name} should be greater than zero.");
-            Err(options.mistake(kafkas, format!("--{name} must be greater than 0, not {number}")))
+            Err(options.mistake(
+                kafkas,
+                format!("--{name} must be greater than 0, not {number}"),
+            ))
         }
         number => Ok(number),
     }
@@ -142,81 +209,143 @@ fn parse_positive<T: PartialOrd + Default + Display + FromStr>(options: &Options
 
 impl PerfArgs {
     /// Reads the arguments and the configuration together, because each influences the other.
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<(PerfArgs, ClientConfig)> {
+    pub(super) fn read(
+        session: &mut Session,
+        options: &Options,
+    ) -> anyhow::Result<(PerfArgs, ClientConfig)> {
         let compat = session.compat();
         // In Kafka, some of these messages come from argparse4j and some from the tool.
         let mistake = |kafkas: &str, ours: &str| Err(options.mistake(kafkas, ours).into());
         for name in ["topic", "num-records", "throughput"] {
             if !options.has(name) && (compat || name != "throughput") {
-                return mistake(&format!("argument --{name} is required"), &format!("--{name} is missing"));
+                return mistake(
+                    &format!("argument --{name} is required"),
+                    &format!("--{name} is missing"),
+                );
             }
         }
         // Kafka's tool supports only numeric keys.
         if compat && options.has("record-key-size") {
             return Err(Usage::new("unrecognized arguments: '--record-key-size'").into());
         }
-        let content: Vec<&str> = PAYLOADS.into_iter().filter(|name| options.has(name)).collect();
+        let content: Vec<&str> = PAYLOADS
+            .into_iter()
+            .filter(|name| options.has(name))
+            .collect();
         match content[..] {
             [_] => {}
             [] => {
-                let kafkas = "one of the arguments --record-size --payload-file --payload-monotonic is required";
-                return mistake(kafkas, "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic");
+                let kafkas = "one of the arguments --record-size --payload-file \
+                              --payload-monotonic is required";
+                return mistake(
+                    kafkas,
+                    "no payload specified; add --record-size BYTES, --payload-file FILE or \
+                     --payload-monotonic",
+                );
             }
             [first, second, ..] => {
                 let kafkas = format!("argument --{second}: not allowed with argument --{first}");
-                return mistake(&kafkas, &format!("--{first} and --{second} cannot be used together"));
+                return mistake(
+                    &kafkas,
+                    &format!("--{first} and --{second} cannot be used together"),
+                );
             }
         }
-        let records = parse_positive::<i64>(options, "num-records")?.unwrap_or_default().unsigned_abs();
-        let warmup = options.parsed::<i64>("warmup-records")?.unwrap_or_default().max(0).unsigned_abs();
+        let records = parse_positive::<i64>(options, "num-records")?
+            .unwrap_or_default()
+            .unsigned_abs();
+        let warmup = options
+            .parsed::<i64>("warmup-records")?
+            .unwrap_or_default()
+            .max(0)
+            .unsigned_abs();
         if warmup >= records {
-            let kafkas = "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.";
+            let kafkas = "The value for --warmup-records must be strictly fewer than the number of \
+                          records in the test, --num-records.";
             return mistake(
                 kafkas,
-                &format!("--warmup-records {warmup} leaves none of the {records} records to measure; raise --num-records"),
+                &format!(
+                    "--warmup-records {warmup} leaves none of the {records} records to measure; \
+                     raise --num-records"
+                ),
             );
         }
         let size = parse_positive::<i32>(options, "record-size")?;
-        let sources = ["bootstrap-server", "command-property", "producer-props", "producer.config", "command-config"];
+        let sources = [
+            "bootstrap-server",
+            "command-property",
+            "producer-props",
+            "producer.config",
+            "command-config",
+        ];
         if compat && !sources.iter().any(|name| options.has(name)) {
-            let all = "--bootstrap-server, --command-property, --producer-props, --producer.config or --command-config";
+            let all = "--bootstrap-server, --command-property, --producer-props, --producer.config \
+                       or --command-config";
             return Err(Usage(format!("At least one of {all} must be specified.")).into());
         }
-        for (new, old) in [("command-property", "producer-props"), ("command-config", "producer.config")] {
+        for (new, old) in [
+            ("command-property", "producer-props"),
+            ("command-config", "producer.config"),
+        ] {
             if options.has(new) && options.has(old) {
                 let kafkas = format!("--{new} and --{old} cannot be specified together.");
-                return mistake(&kafkas, &format!("--{old} is a deprecated alias for --{new}; use only --{new}"));
+                return mistake(
+                    &kafkas,
+                    &format!("--{old} is a deprecated alias for --{new}; use only --{new}"),
+                );
             }
         }
         let duration_ms = parse_positive::<i64>(options, "transaction-duration-ms")?;
-        let interval_ms = parse_positive::<i64>(options, "reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
+        let interval_ms =
+            parse_positive::<i64>(options, "reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
         let rate = match options.parsed::<f64>("throughput")? {
-            Some(0.0) => return Err(Usage::new("--throughput 0 would send nothing; use -1 for no limit").into()),
-            Some(rate) if rate.is_nan() => return Err(options.not_a_number("throughput", "NaN").into()),
+            Some(0.0) => {
+                return Err(
+                    Usage::new("--throughput 0 would send nothing; use -1 for no limit").into(),
+                );
+            }
+            Some(rate) if rate.is_nan() => {
+                return Err(options.not_a_number("throughput", "NaN").into());
+            }
             rate => rate.filter(|rate| *rate > 0.0 && rate.is_finite()),
         };
         let content = match (size, options.value("payload-file")?) {
             (Some(size), _) => PayloadSource::Letters(size.unsigned_abs() as usize),
-            (None, Some(path)) => PayloadSource::Chosen(payloads(session, path, options.value("payload-delimiter")?)?),
+            (None, Some(path)) => PayloadSource::Chosen(payloads(
+                session,
+                path,
+                options.value("payload-delimiter")?,
+            )?),
             (None, None) => PayloadSource::Monotonic,
         };
-        for (new, old) in [("command-property", "producer-props"), ("command-config", "producer.config")] {
+        for (new, old) in [
+            ("command-property", "producer-props"),
+            ("command-config", "producer.config"),
+        ] {
             if options.has(old) {
-                let notice = format!("Option --{old} has been deprecated and will be removed in a future version. Use --{new} instead.");
+                let notice = format!(
+                    "Option --{old} has been deprecated and will be removed in a future version. \
+                     Use --{new} instead."
+                );
                 session.deprecated(&notice)?;
             }
         }
         let wants_transactions = duration_ms.is_some() || options.has("transactional-id");
         let config = config(session, options, wants_transactions)?;
         let transactional = config.string("transactional.id").is_some();
-        let duration_ms = duration_ms.unwrap_or(TRANSACTION_DURATION_MS).unsigned_abs();
+        let duration_ms = duration_ms
+            .unwrap_or(TRANSACTION_DURATION_MS)
+            .unsigned_abs();
         let request = PerfArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records,
             warmup,
             content,
             keys: KeyContent::read(options)?,
-            seed: options.parsed::<i64>("random-seed")?.unwrap_or_default().cast_unsigned(),
+            seed: options
+                .parsed::<i64>("random-seed")?
+                .unwrap_or_default()
+                .cast_unsigned(),
             rate,
             transaction: transactional.then(|| Duration::from_millis(duration_ms)),
             print_metrics: options.has("print-metrics"),
@@ -227,7 +356,11 @@ impl PerfArgs {
 }
 
 /// Splits a payload file. Like Java's `Scanner`, ignores a leading or trailing delimiter.
-fn payloads(session: &mut Session, path: &str, delimiter: Option<&str>) -> anyhow::Result<Vec<Bytes>> {
+fn payloads(
+    session: &mut Session,
+    path: &str,
+    delimiter: Option<&str>,
+) -> anyhow::Result<Vec<Bytes>> {
     let tells = session.compat() || session.format() != Format::Json;
     let absolute = std::path::absolute(path).unwrap_or_else(|_| Path::new(path).to_owned());
     if tells {
@@ -237,11 +370,16 @@ fn payloads(session: &mut Session, path: &str, delimiter: Option<&str>) -> anyho
         None | Some("\\n") => "\n",
         Some(delimiter) => delimiter,
     };
-    let pattern = Pattern::new(delimiter)
-        .map_err(|error| Failure::new(format!("--payload-delimiter '{delimiter}' is not a valid regular expression: {error}")))?;
+    let pattern = Pattern::new(delimiter).map_err(|error| {
+        Failure::new(format!(
+            "--payload-delimiter '{delimiter}' is not a valid regular expression: {error}"
+        ))
+    })?;
     let content = match std::fs::read(path) {
         Ok(content) if !content.is_empty() => Bytes::from(content),
-        _ if session.compat() => return Err(Failure::new("File does not exist or empty file provided.").into()),
+        _ if session.compat() => {
+            return Err(Failure::new("File does not exist or empty file provided.").into());
+        }
         Ok(_) => return Err(Failure::new(format!("{path} is empty")).into()),
         Err(error) => return Err(Failure::new(format!("cannot read {path}: {error}")).into()),
     };
@@ -267,26 +405,55 @@ fn payloads(session: &mut Session, path: &str, delimiter: Option<&str>) -> anyho
     Ok(payloads)
 }
 
-fn config(session: &mut Session, options: &Options, wants_transactions: bool) -> anyhow::Result<ClientConfig> {
+fn config(
+    session: &mut Session,
+    options: &Options,
+    wants_transactions: bool,
+) -> anyhow::Result<ClientConfig> {
     let compat = session.compat();
-    let mut builder = connect::client_builder(session, options, ClientKind::Producer, ["command-config", "producer.config"])?;
-    for property in options.values("command-property").into_iter().chain(options.values("producer-props")) {
+    let mut builder = connect::client_builder(
+        session,
+        options,
+        ClientKind::Producer,
+        ["command-config", "producer.config"],
+    )?;
+    for property in options
+        .values("command-property")
+        .into_iter()
+        .chain(options.values("producer-props"))
+    {
         match property.split_once('=') {
             // Kafka's tool does not accept values that contain `=`, such as a JAAS configuration.
-            Some((name, value)) if !name.is_empty() && !(compat && (value.is_empty() || value.contains('='))) => {
+            Some((name, value))
+                if !name.is_empty() && !(compat && (value.is_empty() || value.contains('='))) =>
+            {
                 builder = builder.property(name, value);
             }
             _ if compat => return Err(Failure::new(format!("Invalid property: {property}")).into()),
-            _ => return Err(Failure::new(format!("invalid property '{property}'; use NAME=VALUE, such as acks=all")).into()),
+            _ => {
+                return Err(Failure::new(format!(
+                    "invalid property '{property}'; use NAME=VALUE, such as acks=all"
+                ))
+                .into());
+            }
         }
     }
     if let Some(id) = options.value("transactional-id")? {
         builder = builder.flag("transactional.id", id);
     }
-    let mut config = builder.build().map_err(ConnectError::from)?.or_default("client.id", CLIENT_ID).map_err(ConnectError::from)?;
+    let mut config = builder
+        .build()
+        .map_err(ConnectError::from)?
+        .or_default("client.id", CLIENT_ID)
+        .map_err(ConnectError::from)?;
     if wants_transactions {
-        let id = format!("{TRANSACTIONAL_ID_PREFIX}{}", Uuid::random(&mut Random::from_entropy()));
-        config = config.or_default("transactional.id", &id).map_err(ConnectError::from)?;
+        let id = format!(
+            "{TRANSACTIONAL_ID_PREFIX}{}",
+            Uuid::random(&mut Random::from_entropy())
+        );
+        config = config
+            .or_default("transactional.id", &id)
+            .map_err(ConnectError::from)?;
     }
     session.print_config_warnings(config.warnings());
     Ok(config)
@@ -299,13 +466,19 @@ mod tests {
     use super::*;
 
     fn session(compat: bool) -> Session {
-        let variables = if compat { BTreeMap::from([("KAFKA_CLI_COMPAT".to_owned(), "4.3".to_owned())]) } else { BTreeMap::new() };
+        let variables = if compat {
+            BTreeMap::from([("KAFKA_CLI_COMPAT".to_owned(), "4.3".to_owned())])
+        } else {
+            BTreeMap::new()
+        };
         Session::for_test(variables)
     }
 
     fn read_as(compat: bool, line: &str) -> Result<(PerfArgs, ClientConfig), String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let options = Options::parse(command(), &words, false).map_err(|error| error.0)?.with_kafka_errors(compat);
+        let options = Options::parse(command(), &words, false)
+            .map_err(|error| error.0)?
+            .with_kafka_errors(compat);
         PerfArgs::read(&mut session(compat), &options).map_err(|error| error.to_string())
     }
 
@@ -317,42 +490,96 @@ mod tests {
 
     #[test]
     fn exactly_one_payload_option_is_required() {
-        let needed = "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic";
-        assert_eq!(read(&format!("{TARGET_ARGS} --num-records 1")).unwrap_err(), needed);
-        let both = read(&format!("{TARGET_ARGS} --num-records 1 --payload-monotonic --record-size 5")).unwrap_err();
-        assert_eq!(both, "--record-size and --payload-monotonic cannot be used together");
-        let (request, config) = read(&format!("{TARGET_ARGS} --num-records 3 --record-size 5 --throughput -1")).unwrap();
-        assert_eq!((request.content, request.records, request.rate), (PayloadSource::Letters(5), 3, None));
+        let needed = "no payload specified; add --record-size BYTES, --payload-file FILE or \
+                      --payload-monotonic";
+        assert_eq!(
+            read(&format!("{TARGET_ARGS} --num-records 1")).unwrap_err(),
+            needed
+        );
+        let both = read(&format!(
+            "{TARGET_ARGS} --num-records 1 --payload-monotonic --record-size 5"
+        ))
+        .unwrap_err();
+        assert_eq!(
+            both,
+            "--record-size and --payload-monotonic cannot be used together"
+        );
+        let (request, config) = read(&format!(
+            "{TARGET_ARGS} --num-records 3 --record-size 5 --throughput -1"
+        ))
+        .unwrap();
+        assert_eq!(
+            (request.content, request.records, request.rate),
+            (PayloadSource::Letters(5), 3, None)
+        );
         assert_eq!(config.string("client.id"), Some(CLIENT_ID));
         assert_eq!(request.transaction, None);
     }
 
     #[test]
     fn numbers_are_checked_as_by_kafka() {
-        let refused = |more: &str| read(&format!("{TARGET_ARGS} --payload-monotonic {more}")).unwrap_err();
-        assert_eq!(refused("--num-records 0"), "--num-records must be greater than 0, not 0");
-        assert_eq!(refused("--num-records x"), "--num-records takes a number, not 'x'");
-        assert!(refused("--num-records 5 --warmup-records 5").starts_with("--warmup-records 5 leaves none of the"));
-        assert_eq!(refused("--num-records 5 --reporting-interval 0"), "--reporting-interval must be greater than 0, not 0");
-        assert_eq!(refused("--num-records 5 --transaction-duration-ms 0"), "--transaction-duration-ms must be greater than 0, not 0");
-        assert!(refused("--num-records 5 --throughput 0").starts_with("--throughput 0 would send nothing"));
-        let refused = |more: &str| read_as(true, &format!("--topic t --payload-monotonic {more}")).unwrap_err();
-        assert_eq!(refused("--num-records 5"), "argument --throughput is required");
-        assert!(refused("--num-records 5 --throughput -1").starts_with("At least one of --bootstrap-server, --command-property, "));
+        let refused =
+            |more: &str| read(&format!("{TARGET_ARGS} --payload-monotonic {more}")).unwrap_err();
+        assert_eq!(
+            refused("--num-records 0"),
+            "--num-records must be greater than 0, not 0"
+        );
+        assert_eq!(
+            refused("--num-records x"),
+            "--num-records takes a number, not 'x'"
+        );
+        assert!(
+            refused("--num-records 5 --warmup-records 5")
+                .starts_with("--warmup-records 5 leaves none of the")
+        );
+        assert_eq!(
+            refused("--num-records 5 --reporting-interval 0"),
+            "--reporting-interval must be greater than 0, not 0"
+        );
+        assert_eq!(
+            refused("--num-records 5 --transaction-duration-ms 0"),
+            "--transaction-duration-ms must be greater than 0, not 0"
+        );
+        assert!(
+            refused("--num-records 5 --throughput 0")
+                .starts_with("--throughput 0 would send nothing")
+        );
+        let refused = |more: &str| {
+            read_as(true, &format!("--topic t --payload-monotonic {more}")).unwrap_err()
+        };
+        assert_eq!(
+            refused("--num-records 5"),
+            "argument --throughput is required"
+        );
+        assert!(
+            refused("--num-records 5 --throughput -1")
+                .starts_with("At least one of --bootstrap-server, --command-property, ")
+        );
     }
 
     #[test]
     fn property_list_ends_at_the_next_flag() {
-        let words = "--num-records 1 --payload-monotonic --topic t --producer-props bootstrap.servers=h:1 acks=1 --throughput 5.5";
+        let words = "--num-records 1 --payload-monotonic --topic t --producer-props \
+                     bootstrap.servers=h:1 acks=1 --throughput 5.5";
         let (request, config) = read(words).unwrap();
-        assert_eq!((config.string("acks"), request.rate), (Some("1"), Some(5.5)));
+        assert_eq!(
+            (config.string("acks"), request.rate),
+            (Some("1"), Some(5.5))
+        );
         assert_eq!(config.bootstrap_servers()[0].to_string(), "h:1");
         assert_eq!(
-            read(&format!("{TARGET_ARGS} --num-records 1 --payload-monotonic --command-property x")).unwrap_err(),
+            read(&format!(
+                "{TARGET_ARGS} --num-records 1 --payload-monotonic --command-property x"
+            ))
+            .unwrap_err(),
             "invalid property 'x'; use NAME=VALUE, such as acks=all"
         );
         let both = read(&format!("{words} --command-property acks=0")).unwrap_err();
-        assert_eq!(both, "--producer-props is a deprecated alias for --command-property; use only --command-property");
+        assert_eq!(
+            both,
+            "--producer-props is a deprecated alias for --command-property; use only \
+             --command-property"
+        );
     }
 
     #[test]
@@ -360,9 +587,19 @@ mod tests {
         let base = format!("{TARGET_ARGS} --num-records 1 --payload-monotonic");
         let (request, config) = read(&format!("{base} --transaction-duration-ms 7")).unwrap();
         assert_eq!(request.transaction, Some(Duration::from_millis(7)));
-        assert!(config.string("transactional.id").is_some_and(|id| id.starts_with(TRANSACTIONAL_ID_PREFIX)));
-        let (request, config) = read(&format!("{base} --transactional-id a --command-property transactional.id=b")).unwrap();
-        assert_eq!((request.transaction, config.string("transactional.id")), (Some(Duration::from_secs(3)), Some("a")));
+        assert!(
+            config
+                .string("transactional.id")
+                .is_some_and(|id| id.starts_with(TRANSACTIONAL_ID_PREFIX))
+        );
+        let (request, config) = read(&format!(
+            "{base} --transactional-id a --command-property transactional.id=b"
+        ))
+        .unwrap();
+        assert_eq!(
+            (request.transaction, config.string("transactional.id")),
+            (Some(Duration::from_secs(3)), Some("a"))
+        );
         let (request, _) = read(&format!("{base} --command-property transactional.id=b")).unwrap();
         assert!(request.transaction.is_some());
     }

@@ -24,7 +24,11 @@ impl RecordTag {
     const SIZE: u64 = (1 << 23) - 1;
 
     pub(super) fn new(steady: bool, size: u32, due_us: u64) -> RecordTag {
-        RecordTag(u64::from(steady) << 63 | (u64::from(size) & RecordTag::SIZE) << RecordTag::TIME_BITS | due_us & RecordTag::TIME_MASK)
+        RecordTag(
+            u64::from(steady) << 63
+                | (u64::from(size) & RecordTag::SIZE) << RecordTag::TIME_BITS
+                | due_us & RecordTag::TIME_MASK,
+        )
     }
 
     fn is_steady(self) -> bool {
@@ -50,7 +54,12 @@ struct PeriodStats {
 
 impl PeriodStats {
     fn new(since: Instant) -> PeriodStats {
-        PeriodStats { since, records: 0, bytes: 0, latencies: Latencies::new() }
+        PeriodStats {
+            since,
+            records: 0,
+            bytes: 0,
+            latencies: Latencies::new(),
+        }
     }
 
     fn record(&mut self, bytes: u64, latency_us: u64) {
@@ -88,14 +97,24 @@ enum SummaryKind {
 
 impl Report {
     pub(super) fn new(started: Instant, sizes: Vec<u64>) -> Report {
-        Report { started, sizes, total: PeriodStats::new(started), steady: None, window: PeriodStats::new(started), steady_windows: 0 }
+        Report {
+            started,
+            sizes,
+            total: PeriodStats::new(started),
+            steady: None,
+            window: PeriodStats::new(started),
+            steady_windows: 0,
+        }
     }
 
     /// Counts the records of a batch that was delivered at `now`.
     pub(super) fn delivered(&mut self, now: Instant, tags: &mut dyn Iterator<Item = u64>) {
         let now_us = now.duration_since(self.started).as_micros() as u64;
         for tag in tags.map(RecordTag) {
-            let (bytes, latency_us) = (self.sizes.get(tag.size()).copied().unwrap_or_default(), tag.latency_us(now_us));
+            let (bytes, latency_us) = (
+                self.sizes.get(tag.size()).copied().unwrap_or_default(),
+                tag.latency_us(now_us),
+            );
             self.total.record(bytes, latency_us);
             match &mut self.steady {
                 Some(steady) if tag.is_steady() => {
@@ -126,8 +145,16 @@ impl Report {
     /// Returns how many records were delivered, and the speed in the current window.
     pub(super) fn speed(&self, now: Instant) -> (u64, String) {
         let elapsed = now.saturating_duration_since(self.window.since);
-        let (per_second, mib) = Summary { kind: SummaryKind::Total, tally: &self.window, elapsed }.rates();
-        (self.total.records, format!("{} records/s, {} MB/s", fixed(per_second, 0), fixed(mib, 1)))
+        let (per_second, mib) = Summary {
+            kind: SummaryKind::Total,
+            tally: &self.window,
+            elapsed,
+        }
+        .rates();
+        (
+            self.total.records,
+            format!("{} records/s, {} MB/s", fixed(per_second, 0), fixed(mib, 1)),
+        )
     }
 
     /// Prints and resets a non-empty reporting window once `interval` has elapsed. `print` also
@@ -145,7 +172,14 @@ impl Report {
         let steady = self.steady.is_some();
         let first = steady && self.steady_windows == 0;
         self.steady_windows += u64::from(steady);
-        let outcome = print(&Summary { kind: SummaryKind::Window { steady }, tally: &self.window, elapsed }, first);
+        let outcome = print(
+            &Summary {
+                kind: SummaryKind::Window { steady },
+                tally: &self.window,
+                elapsed,
+            },
+            first,
+        );
         self.new_window(now);
         outcome
     }
@@ -153,11 +187,21 @@ impl Report {
     /// Returns the final summaries: overall, and steady state only.
     pub(super) fn summaries(&self, now: Instant) -> impl Iterator<Item = Summary<'_>> {
         let total = (SummaryKind::Total, &self.total);
-        let steady = self.steady.as_ref().map(|steady| (SummaryKind::Steady, steady));
-        [Some(total), steady].into_iter().flatten().map(move |(kind, tally)| {
-            let elapsed = now.saturating_duration_since(tally.since);
-            Summary { kind, tally, elapsed }
-        })
+        let steady = self
+            .steady
+            .as_ref()
+            .map(|steady| (SummaryKind::Steady, steady));
+        [Some(total), steady]
+            .into_iter()
+            .flatten()
+            .map(move |(kind, tally)| {
+                let elapsed = now.saturating_duration_since(tally.since);
+                Summary {
+                    kind,
+                    tally,
+                    elapsed,
+                }
+            })
     }
 }
 
@@ -166,29 +210,39 @@ impl Summary<'_> {
     /// difference only for extremely short times.
     fn rates(&self) -> (f64, f64) {
         let seconds = self.elapsed.as_secs_f64();
-        (self.tally.records as f64 / seconds, self.tally.bytes as f64 / seconds / f64::from(1 << 20))
+        (
+            self.tally.records as f64 / seconds,
+            self.tally.bytes as f64 / seconds / f64::from(1 << 20),
+        )
     }
 
     /// Formats the summary as Kafka's line, in which percentiles are whole milliseconds.
     pub(super) fn line(&self, whole_milliseconds: bool) -> String {
-        let PeriodStats { records, latencies, .. } = self.tally;
+        let PeriodStats {
+            records, latencies, ..
+        } = self.tally;
         let (per_second, mib) = self.rates();
         let (mean, max) = (latencies.mean_ms(), latencies.max_ms());
         if let SummaryKind::Window { .. } = self.kind {
             return format!(
-                "{records} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency.",
+                "{records} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max \
+                 latency.",
                 fixed(per_second, 1),
                 fixed(mib, 2),
                 fixed(mean, 1),
                 fixed(max, 1)
             );
         }
-        let steady = if self.kind == SummaryKind::Steady { " steady state" } else { "" };
-        let [p50, p95, p99, p999] =
-            [50.0, 95.0, 99.0, 99.9].map(|percent| milliseconds(latencies.percentile_us(percent), whole_milliseconds));
+        let steady = if self.kind == SummaryKind::Steady {
+            " steady state"
+        } else {
+            ""
+        };
+        let [p50, p95, p99, p999] = [50.0, 95.0, 99.0, 99.9]
+            .map(|percent| milliseconds(latencies.percentile_us(percent), whole_milliseconds));
         format!(
-            "{records}{steady} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency, \
-             {p50} ms 50th, {p95} ms 95th, {p99} ms 99th, {p999} ms 99.9th.",
+            "{records}{steady} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms \
+             max latency, {p50} ms 50th, {p95} ms 95th, {p99} ms 99th, {p999} ms 99.9th.",
             fixed(per_second, 6),
             fixed(mib, 2),
             fixed(mean, 2),
@@ -198,7 +252,12 @@ impl Summary<'_> {
 
     /// Returns the summary as JSON. `failed` is the number of records that were not delivered.
     pub(super) fn to_json(&self, failed: u64) -> Value {
-        let PeriodStats { records, bytes, latencies, .. } = self.tally;
+        let PeriodStats {
+            records,
+            bytes,
+            latencies,
+            ..
+        } = self.tally;
         let (per_second, mib) = self.rates();
         let (kind, steady) = match self.kind {
             SummaryKind::Window { steady } => ("window", steady),
@@ -227,7 +286,10 @@ mod tests {
     use super::*;
 
     fn lines(report: &Report, now: Instant) -> Vec<String> {
-        report.summaries(now).map(|summary| summary.line(true)).collect()
+        report
+            .summaries(now)
+            .map(|summary| summary.line(true))
+            .collect()
     }
 
     #[test]
@@ -235,23 +297,40 @@ mod tests {
         let started = Instant::now();
         let at = |ms| started + Duration::from_millis(ms);
         let mut report = Report::new(started, vec![1 << 20, 0]);
-        let tags = [RecordTag::new(false, 0, 0), RecordTag::new(false, 0, 1_000_000), RecordTag::new(false, 1, 1_987_500)];
+        let tags = [
+            RecordTag::new(false, 0, 0),
+            RecordTag::new(false, 0, 1_000_000),
+            RecordTag::new(false, 1, 1_987_500),
+        ];
         report.delivered(at(2000), &mut tags.iter().map(|tag| tag.0));
         let mut window = String::new();
-        report.end_window(at(2000), Duration::from_secs(5), |_, _| Err("too early")).unwrap();
+        report
+            .end_window(at(2000), Duration::from_secs(5), |_, _| Err("too early"))
+            .unwrap();
         let print = |summary: &Summary<'_>, first: bool| {
             window = format!("{} {first}", summary.line(true));
             Ok::<_, &str>(())
         };
-        report.end_window(at(6000), Duration::from_secs(5), print).unwrap();
-        assert_eq!(window, "3 records sent, 0.5 records/sec (0.33 MB/sec), 1004.2 ms avg latency, 2000.0 ms max latency. false");
-        report.end_window(at(20_000), Duration::from_secs(5), |_, _| Err("without a record")).unwrap();
-        let total = "3 records sent, 0.300000 records/sec (0.20 MB/sec), 1004.17 ms avg latency, 2000.00 ms max latency, \
-                     1000 ms 50th, 2000 ms 95th, 2000 ms 99th, 2000 ms 99.9th.";
+        report
+            .end_window(at(6000), Duration::from_secs(5), print)
+            .unwrap();
+        assert_eq!(
+            window,
+            "3 records sent, 0.5 records/sec (0.33 MB/sec), 1004.2 ms avg latency, 2000.0 ms max \
+             latency. false"
+        );
+        report
+            .end_window(at(20_000), Duration::from_secs(5), |_, _| {
+                Err("without a record")
+            })
+            .unwrap();
+        let total = "3 records sent, 0.300000 records/sec (0.20 MB/sec), 1004.17 ms avg latency, \
+                     2000.00 ms max latency, 1000 ms 50th, 2000 ms 95th, 2000 ms 99th, 2000 ms \
+                     99.9th.";
         assert_eq!(lines(&report, at(10_000)), [total]);
         let empty = Report::new(started, Vec::new());
-        let nothing = "0 records sent, 0.000000 records/sec (0.00 MB/sec), NaN ms avg latency, 0.00 ms max latency, \
-                       0 ms 50th, 0 ms 95th, 0 ms 99th, 0 ms 99.9th.";
+        let nothing = "0 records sent, 0.000000 records/sec (0.00 MB/sec), NaN ms avg latency, \
+                       0.00 ms max latency, 0 ms 50th, 0 ms 95th, 0 ms 99th, 0 ms 99.9th.";
         assert_eq!(lines(&empty, at(10)), [nothing]);
     }
 
@@ -262,24 +341,61 @@ mod tests {
         let mut report = Report::new(started, vec![10]);
         report.delivered(at(100), &mut [RecordTag::new(false, 0, 0).0].into_iter());
         report.begin_steady_state(at(200));
-        report.delivered(at(300), &mut [RecordTag::new(false, 0, 0).0, RecordTag::new(true, 0, 290_000).0].into_iter());
+        report.delivered(
+            at(300),
+            &mut [
+                RecordTag::new(false, 0, 0).0,
+                RecordTag::new(true, 0, 290_000).0,
+            ]
+            .into_iter(),
+        );
         let printed = |report: &mut Report, ms| {
             let mut printed = String::new();
             let print = |summary: &Summary<'_>, first: bool| {
                 printed = format!("{} {first}", summary.to_json(0));
                 Ok::<_, ()>(())
             };
-            report.end_window(at(ms), Duration::from_millis(500), print).unwrap();
+            report
+                .end_window(at(ms), Duration::from_millis(500), print)
+                .unwrap();
             printed
         };
         let first = printed(&mut report, 700);
-        assert!(first.starts_with(r#"{"type":"window","steadyState":true,"records":1,"bytes":10,"seconds":0.5,"#), "{first}");
+        assert!(
+            first.starts_with(
+                r#"{"type":"window","steadyState":true,"records":1,"bytes":10,"seconds":0.5,"#
+            ),
+            "{first}"
+        );
         assert!(first.ends_with(r#""max":10.0}} true"#), "{first}");
-        report.delivered(at(800), &mut [RecordTag::new(true, 0, 790_000).0].into_iter());
+        report.delivered(
+            at(800),
+            &mut [RecordTag::new(true, 0, 790_000).0].into_iter(),
+        );
         assert!(printed(&mut report, 1200).ends_with(" false"));
-        let totals: Vec<Value> = report.summaries(at(1200)).map(|summary| summary.to_json(7)).collect();
-        assert_eq!((&totals[0]["records"], &totals[0]["failedRecords"]), (&json!(4), &json!(7)));
-        assert_eq!((&totals[1]["records"], &totals[1]["seconds"], &totals[1]["latencyMs"]["p50"]), (&json!(2), &json!(1.0), &json!(10.0)));
-        assert!(report.summaries(at(1200)).nth(1).unwrap().line(false).starts_with("2 steady state records sent, 2.000000 records/sec"));
+        let totals: Vec<Value> = report
+            .summaries(at(1200))
+            .map(|summary| summary.to_json(7))
+            .collect();
+        assert_eq!(
+            (&totals[0]["records"], &totals[0]["failedRecords"]),
+            (&json!(4), &json!(7))
+        );
+        assert_eq!(
+            (
+                &totals[1]["records"],
+                &totals[1]["seconds"],
+                &totals[1]["latencyMs"]["p50"]
+            ),
+            (&json!(2), &json!(1.0), &json!(10.0))
+        );
+        assert!(
+            report
+                .summaries(at(1200))
+                .nth(1)
+                .unwrap()
+                .line(false)
+                .starts_with("2 steady state records sent, 2.000000 records/sec")
+        );
     }
 }

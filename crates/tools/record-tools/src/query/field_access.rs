@@ -27,19 +27,35 @@ impl FieldAccess {
     /// Records the fields accessed by a term whose input is the record's value.
     fn add(&mut self, term: &JqTerm<'_>) {
         match term {
-            Term::Num(_) | Term::Var(_) | Term::Str(..) | Term::Arr(_) | Term::Neg(_) | Term::IfThenElse(_, Some(_)) => {
-                self.add_subterms(term)
-            }
+            Term::Num(_)
+            | Term::Var(_)
+            | Term::Str(..)
+            | Term::Arr(_)
+            | Term::Neg(_)
+            | Term::IfThenElse(_, Some(_)) => self.add_subterms(term),
             // Only the first term sees the record: the second gets its output or its error.
-            Term::BinOp(first, BinaryOp::Pipe(None), _) | Term::TryCatch(first, _) => self.add(first),
+            Term::BinOp(first, BinaryOp::Pipe(None), _) | Term::TryCatch(first, _) => {
+                self.add(first)
+            }
             Term::BinOp(_, BinaryOp::Pipe(Some(Pattern::Var(_))), _) => self.add_subterms(term),
-            Term::BinOp(_, BinaryOp::Comma | BinaryOp::Alt | BinaryOp::Or | BinaryOp::And | BinaryOp::Math(_) | BinaryOp::Cmp(_), _) => {
+            Term::BinOp(
+                _,
+                BinaryOp::Comma
+                | BinaryOp::Alt
+                | BinaryOp::Or
+                | BinaryOp::And
+                | BinaryOp::Math(_)
+                | BinaryOp::Cmp(_),
+                _,
+            ) => {
                 self.add_subterms(term);
             }
             Term::Obj(members) => {
                 for (name, member) in members {
                     match (name, member) {
-                        (_, Some(member)) => [name, member].into_iter().for_each(|term| self.add(term)),
+                        (_, Some(member)) => {
+                            [name, member].into_iter().for_each(|term| self.add(term))
+                        }
                         (Term::Var(_), None) => {}
                         (_, None) => self.add_path(string_literal(name).into_iter().collect()),
                     }
@@ -47,19 +63,30 @@ impl FieldAccess {
             }
             Term::Path(start, path) => {
                 if matches!(**start, Term::Id) {
-                    let names = path.0.iter().map_while(|(part, _)| if let Part::Index(name) = part { string_literal(name) } else { None });
+                    let names = path.0.iter().map_while(|(part, _)| {
+                        if let Part::Index(name) = part {
+                            string_literal(name)
+                        } else {
+                            None
+                        }
+                    });
                     self.add_path(names.collect());
                 } else {
                     self.add(start);
                 }
                 // Index expressions in brackets are evaluated on the input of the whole path.
-                subterms(term).into_iter().skip(1).for_each(|index| self.add(index));
+                subterms(term)
+                    .into_iter()
+                    .skip(1)
+                    .for_each(|index| self.add(index));
             }
             // These names cannot be shadowed, since terms after a `def` are never visited.
             Term::Call(name, arguments) => match (*name, &arguments[..]) {
                 ("true" | "false" | "null" | "empty" | "now", []) => {}
                 ("has", [name]) => self.add_path(string_literal(name).into_iter().collect()),
-                ("any" | "all", [source, _]) | ("first" | "last" | "isempty", [source]) => self.add(source),
+                ("any" | "all", [source, _]) | ("first" | "last" | "isempty", [source]) => {
+                    self.add(source)
+                }
                 ("select", [condition]) => {
                     self.is_whole = true;
                     self.add(condition);
@@ -85,7 +112,9 @@ impl FieldAccess {
 
 /// Returns the text of a string in which nothing is interpolated.
 fn string_literal(term: &JqTerm<'_>) -> Option<String> {
-    let Term::Str(None, parts) = term else { return None };
+    let Term::Str(None, parts) = term else {
+        return None;
+    };
     let text = |part: &StrPart<&str, JqTerm<'_>>| match part {
         StrPart::Str(text) => Some((*text).to_owned()),
         StrPart::Char(character) => Some(character.to_string()),
@@ -108,9 +137,17 @@ fn subterms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
     let mut found: Vec<&JqTerm<'s>> = Vec::new();
     match term {
         Term::Id | Term::Recurse | Term::Num(_) | Term::Break(_) | Term::Var(_) => {}
-        Term::Str(_, parts) => found.extend(parts.iter().filter_map(|part| if let StrPart::Term(term) = part { Some(term) } else { None })),
+        Term::Str(_, parts) => found.extend(parts.iter().filter_map(|part| {
+            if let StrPart::Term(term) = part {
+                Some(term)
+            } else {
+                None
+            }
+        })),
         Term::Arr(items) => found.extend(items.as_deref()),
-        Term::Obj(members) => members.iter().for_each(|(name, member)| found.extend([name].into_iter().chain(member))),
+        Term::Obj(members) => members
+            .iter()
+            .for_each(|(name, member)| found.extend([name].into_iter().chain(member))),
         Term::Neg(inner) | Term::Label(_, inner) => found.push(inner),
         Term::BinOp(left, operator, right) => {
             found.extend([&**left, &**right]);
@@ -122,11 +159,23 @@ fn subterms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
             found.extend([&**source].into_iter().chain(arguments));
             add_names(pattern, &mut found);
         }
-        Term::TryCatch(tried, handler) => found.extend([&**tried].into_iter().chain(handler.as_deref())),
-        Term::IfThenElse(branches, otherwise) => {
-            found.extend(branches.iter().flat_map(|(condition, then)| [condition, then]).chain(otherwise.as_deref()));
+        Term::TryCatch(tried, handler) => {
+            found.extend([&**tried].into_iter().chain(handler.as_deref()))
         }
-        Term::Def(definitions, rest) => found.extend(definitions.iter().map(|definition| &definition.body).chain([&**rest])),
+        Term::IfThenElse(branches, otherwise) => {
+            found.extend(
+                branches
+                    .iter()
+                    .flat_map(|(condition, then)| [condition, then])
+                    .chain(otherwise.as_deref()),
+            );
+        }
+        Term::Def(definitions, rest) => found.extend(
+            definitions
+                .iter()
+                .map(|definition| &definition.body)
+                .chain([&**rest]),
+        ),
         Term::Call(_, arguments) => found.extend(arguments),
         Term::Path(start, path) => {
             found.push(start);

@@ -33,7 +33,11 @@ pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, JsonE
             return object.ok_or(JsonError::TooDeep);
         }
     }
-    if is_json(text) { parse_value(&mut Tokens::new(text), MAX_DEPTH).ok_or(JsonError::TooDeep) } else { Err(JsonError::NotJson) }
+    if is_json(text) {
+        parse_value(&mut Tokens::new(text), MAX_DEPTH).ok_or(JsonError::TooDeep)
+    } else {
+        Err(JsonError::NotJson)
+    }
 }
 
 /// Deserializes only the listed fields of an object. Fails on escaped field names.
@@ -53,7 +57,10 @@ impl<'de> Visitor<'de> for FieldFilter<'_> {
                 members.next_value::<IgnoredAny>()?;
                 continue;
             }
-            match parse_value(&mut Tokens::new(members.next_value::<&RawValue>()?.get()), MAX_DEPTH - 1) {
+            match parse_value(
+                &mut Tokens::new(members.next_value::<&RawValue>()?.get()),
+                MAX_DEPTH - 1,
+            ) {
                 Some(value) => drop(object.insert(string(name), value)),
                 None => is_too_deep = true,
             }
@@ -86,9 +93,16 @@ fn parse_value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
         b'f' => Val::Bool(false),
         b'n' => Val::Null,
         _ => {
-            let is_integer =
-                token.len() <= MAX_INTEGER_DIGITS && token != "-0" && token.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
-            let integer = if is_integer { Num::from_str_radix(token, 10) } else { None };
+            let is_integer = token.len() <= MAX_INTEGER_DIGITS
+                && token != "-0"
+                && token
+                    .bytes()
+                    .all(|byte| byte == b'-' || byte.is_ascii_digit());
+            let integer = if is_integer {
+                Num::from_str_radix(token, 10)
+            } else {
+                None
+            };
             Val::Num(integer.unwrap_or_else(|| Num::Dec(Rc::new(token.to_owned()))))
         }
     })
@@ -120,10 +134,16 @@ pub(super) fn string(text: &str) -> Val {
 pub(super) fn write(value: &Val, out: &mut Vec<u8>) {
     // Writing to a `Vec` cannot fail.
     match value {
-        Val::TStr(bytes) | Val::BStr(bytes) => _ = serde_json::to_writer(out, &String::from_utf8_lossy(bytes)),
+        Val::TStr(bytes) | Val::BStr(bytes) => {
+            _ = serde_json::to_writer(out, &String::from_utf8_lossy(bytes))
+        }
         Val::Num(Num::Float(number)) if number.is_nan() => out.extend_from_slice(b"null"),
-        Val::Num(Num::Float(number)) if number.is_infinite() => _ = write!(out, "{:e}", f64::MAX.copysign(*number)),
-        Val::Num(Num::Float(number)) if number.fract() == 0.0 && number.abs() < 1e16 => _ = write!(out, "{number}"),
+        Val::Num(Num::Float(number)) if number.is_infinite() => {
+            _ = write!(out, "{:e}", f64::MAX.copysign(*number))
+        }
+        Val::Num(Num::Float(number)) if number.fract() == 0.0 && number.abs() < 1e16 => {
+            _ = write!(out, "{number}")
+        }
         Val::Null | Val::Bool(_) | Val::Num(_) => _ = write!(out, "{value}"),
         Val::Arr(items) => {
             out.push(b'[');

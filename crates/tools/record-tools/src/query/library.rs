@@ -12,7 +12,15 @@ use super::value::{Value, size};
 use super::{json, meter};
 
 /// The built-ins that would read the environment, write to the log or exit the process.
-const EXCLUDED_FUNCTIONS: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty", "stderr", "stderr_empty"];
+const EXCLUDED_FUNCTIONS: [&str; 7] = [
+    "env",
+    "halt",
+    "halt_error",
+    "debug",
+    "debug_empty",
+    "stderr",
+    "stderr_empty",
+];
 
 const DEFINITIONS: &str = r#"
 def IN(values): . as $wanted | any(values; . == $wanted);
@@ -62,11 +70,18 @@ def @tsv:
 "#;
 
 pub(super) fn definitions() -> Vec<Def> {
-    let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs()).expect("the definitions above are valid");
-    let all = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
+    let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs())
+        .expect("the definitions above are valid");
+    let all = jaq_core::defs()
+        .chain(jaq_std::defs())
+        .chain(jaq_json::defs())
+        .chain(own);
     // Drop jaq definitions that would shadow our native function of the same name.
-    all.filter(|definition| !EXCLUDED_FUNCTIONS.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2))
-        .collect()
+    all.filter(|definition| {
+        !EXCLUDED_FUNCTIONS.contains(&definition.name)
+            && (definition.name, definition.args.len()) != ("test", 2)
+    })
+    .collect()
 }
 
 pub(super) fn functions() -> Vec<Fun<Metered>> {
@@ -76,24 +91,41 @@ pub(super) fn functions() -> Vec<Fun<Metered>> {
         ("fromjson", v(0), |call| bome(from_json(call.1))),
         ("length", v(0), |call| bome(length(call.1))),
         ("has", v(1), |call| unary(call, has)),
-        ("contains", v(1), |call| unary(call, |whole, part| Ok(contains(&whole.0, &part.0).into()))),
+        ("contains", v(1), |call| {
+            unary(call, |whole, part| Ok(contains(&whole.0, &part.0).into()))
+        }),
         ("indices", v(1), |call| unary(call, indices)),
-        ("test", v(2), |call| bome(patterns::apply(call, RegexOutput::Test))),
-        ("matches", v(2), |call| bome(patterns::apply(call, RegexOutput::Matches))),
-        ("split_", v(2), |call| bome(patterns::apply(call, RegexOutput::Rest))),
-        ("split_matches", v(2), |call| bome(patterns::apply(call, RegexOutput::Both))),
+        ("test", v(2), |call| {
+            bome(patterns::apply(call, RegexOutput::Test))
+        }),
+        ("matches", v(2), |call| {
+            bome(patterns::apply(call, RegexOutput::Matches))
+        }),
+        ("split_", v(2), |call| {
+            bome(patterns::apply(call, RegexOutput::Rest))
+        }),
+        ("split_matches", v(2), |call| {
+            bome(patterns::apply(call, RegexOutput::Both))
+        }),
     ];
     let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>());
-    let mut functions: Vec<Fun<Metered>> =
-        all.filter(|(name, ..)| !EXCLUDED_FUNCTIONS.contains(name) && own.iter().all(|replacement| replacement.0 != *name)).collect();
+    let mut functions: Vec<Fun<Metered>> = all
+        .filter(|(name, ..)| {
+            !EXCLUDED_FUNCTIONS.contains(name)
+                && own.iter().all(|replacement| replacement.0 != *name)
+        })
+        .collect();
     functions.extend(own.map(native::run::<Metered>));
     functions
 }
 
 fn from_json(text: Value) -> ValR<Value> {
-    let Val::TStr(bytes) = &text.0 else { return Err(Error::typ(text, "string")) };
+    let Val::TStr(bytes) = &text.0 else {
+        return Err(Error::typ(text, "string"));
+    };
     meter::charge_allocation(bytes.len());
-    let value = json::read(bytes, None).map_err(|_| Error::<Value>::str(format_args!("cannot parse {text} as JSON")))?;
+    let value = json::read(bytes, None)
+        .map_err(|_| Error::<Value>::str(format_args!("cannot parse {text} as JSON")))?;
     meter::charge_allocation(size(&value));
     Ok(Value(value))
 }
@@ -114,7 +146,9 @@ fn length(value: Value) -> ValR<Value> {
 }
 
 fn char_count(text: &[u8]) -> usize {
-    text.iter().filter(|byte| !matches!(byte, 0x80..0xc0)).count()
+    text.iter()
+        .filter(|byte| !matches!(byte, 0x80..0xc0))
+        .count()
 }
 
 fn has(value: Value, key: Value) -> ValR<Value> {
@@ -122,7 +156,9 @@ fn has(value: Value, key: Value) -> ValR<Value> {
     match (&value.0, &key.0) {
         (Val::Null, _) => Ok(false.into()),
         (Val::Obj(members), name) => Ok(members.contains_key(name).into()),
-        (Val::Arr(items), at @ Val::Num(_)) => Ok((Val::from(0usize)..Val::from(items.len())).contains(at).into()),
+        (Val::Arr(items), at @ Val::Num(_)) => Ok((Val::from(0usize)..Val::from(items.len()))
+            .contains(at)
+            .into()),
         _ => Err(Error::index(value, key)),
     }
 }
@@ -134,8 +170,12 @@ fn contains(whole: &Val, part: &Val) -> bool {
             meter::charge_read(whole.len());
             memchr::memmem::find(whole, part).is_some()
         }
-        (Val::Arr(whole), Val::Arr(parts)) => parts.iter().all(|part| whole.iter().any(|item| contains(item, part))),
-        (Val::Obj(whole), Val::Obj(parts)) => parts.iter().all(|(name, part)| whole.get(name).is_some_and(|member| contains(member, part))),
+        (Val::Arr(whole), Val::Arr(parts)) => parts
+            .iter()
+            .all(|part| whole.iter().any(|item| contains(item, part))),
+        (Val::Obj(whole), Val::Obj(parts)) => parts
+            .iter()
+            .all(|(name, part)| whole.get(name).is_some_and(|member| contains(member, part))),
         _ => whole == part,
     }
 }
@@ -146,7 +186,9 @@ fn indices(whole: Value, part: Value) -> ValR<Value> {
         (Val::Arr(_), _) => whole.index(&Value::from_iter([part])),
         (Val::TStr(text), Val::TStr(wanted)) => {
             meter::charge_read(text.len().saturating_mul(wanted.len().div_ceil(16)));
-            let starts = (0..text.len()).filter(|at| char_count(&text[*at..=*at]) == 1).enumerate();
+            let starts = (0..text.len())
+                .filter(|at| char_count(&text[*at..=*at]) == 1)
+                .enumerate();
             Ok(starts
                 .filter(|(_, at)| !wanted.is_empty() && text[*at..].starts_with(wanted))
                 .map(|(index, _)| Value::from(index))

@@ -41,15 +41,20 @@ thread_local! {
     static METER: Meter = const { Meter { steps: Cell::new(0), bytes: Cell::new(0), longest_string: Cell::new(0), stack: Cell::new(0) } };
 }
 
-pub(super) fn run_with_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, AbortReason> {
-    let allowed = |base: usize, per_byte: usize| base.saturating_add(record_bytes.saturating_mul(per_byte));
+pub(super) fn run_with_limits<T>(
+    record_bytes: usize,
+    work: impl FnOnce() -> T,
+) -> Result<T, AbortReason> {
+    let allowed =
+        |base: usize, per_byte: usize| base.saturating_add(record_bytes.saturating_mul(per_byte));
     METER.with(|meter| {
         meter.steps.set(allowed(1_000_000, 20).min(20_000_000));
         meter.bytes.set(allowed(64 << 20, 64));
         meter.longest_string.set(allowed(1 << 20, 8));
         meter.stack.set(stack_address());
     });
-    catch_unwind(AssertUnwindSafe(work)).map_err(|cause| cause.downcast_ref().copied().unwrap_or(AbortReason::Fault))
+    catch_unwind(AssertUnwindSafe(work))
+        .map_err(|cause| cause.downcast_ref().copied().unwrap_or(AbortReason::Fault))
 }
 
 #[cold]
@@ -63,7 +68,11 @@ fn stack_address() -> usize {
 }
 
 fn charge_budget(left: &Cell<usize>, amount: usize, excess: AbortReason) {
-    left.set(left.get().checked_sub(amount).unwrap_or_else(|| stop(excess)));
+    left.set(
+        left.get()
+            .checked_sub(amount)
+            .unwrap_or_else(|| stop(excess)),
+    );
 }
 
 /// Charges the step budget for evaluating one term.

@@ -55,8 +55,14 @@ impl Query {
 
     fn new(compiled: CompiledFilter) -> Query {
         let reach = &compiled.reach;
-        let fields = (!reach.is_whole).then(|| reach.paths.iter().map(|path| path[0].clone()).collect());
-        Query { fields, is_interrupted: Arc::default(), tally: QueryDiagnostics::new(&reach.paths), compiled }
+        let fields =
+            (!reach.is_whole).then(|| reach.paths.iter().map(|path| path[0].clone()).collect());
+        Query {
+            fields,
+            is_interrupted: Arc::default(),
+            tally: QueryDiagnostics::new(&reach.paths),
+            compiled,
+        }
     }
 
     /// Registers a flag that aborts the filter with [`AbortReason::Interrupted`] when set.
@@ -66,7 +72,10 @@ impl Query {
 
     /// Returns whether the filter reads the key, and whether it reads the value.
     pub fn reads(&self) -> [bool; 2] {
-        [self.compiled.variables.contains(&"$key"), self.fields.as_ref().is_none_or(|fields| !fields.is_empty())]
+        [
+            self.compiled.variables.contains(&"$key"),
+            self.fields.as_ref().is_none_or(|fields| !fields.is_empty()),
+        ]
     }
 
     /// Returns whether any output is neither `false` nor `null`. Non-JSON records and filter errors
@@ -82,7 +91,11 @@ impl Query {
 
     /// Returns each filter output as one-line JSON, with strings unquoted if `raw` is set. Non-JSON
     /// records and filter errors produce no output and are counted as skipped.
-    pub fn select(&mut self, record: &PrintableRecord<'_>, raw: bool) -> Result<Vec<Vec<u8>>, AbortReason> {
+    pub fn select(
+        &mut self,
+        record: &PrintableRecord<'_>,
+        raw: bool,
+    ) -> Result<Vec<Vec<u8>>, AbortReason> {
         let mut outputs = Vec::new();
         let has_succeeded = self.run(record, &mut |Value(output)| {
             meter::charge_allocation(value::size(&output));
@@ -108,18 +121,39 @@ impl Query {
     }
 
     /// Passes outputs to `wants_more` until it returns false. Returns whether there was no error.
-    fn run(&mut self, record: &PrintableRecord<'_>, wants_more: &mut dyn FnMut(Value) -> bool) -> Result<bool, AbortReason> {
-        let Some(input) = self.input(record) else { return Ok(false) };
-        let CompiledFilter { filter, variables, .. } = &self.compiled;
-        let context = Context { terms: &filter.lut, is_interrupted: &self.is_interrupted };
+    fn run(
+        &mut self,
+        record: &PrintableRecord<'_>,
+        wants_more: &mut dyn FnMut(Value) -> bool,
+    ) -> Result<bool, AbortReason> {
+        let Some(input) = self.input(record) else {
+            return Ok(false);
+        };
+        let CompiledFilter {
+            filter, variables, ..
+        } = &self.compiled;
+        let context = Context {
+            terms: &filter.lut,
+            is_interrupted: &self.is_interrupted,
+        };
         let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
         let failure = meter::run_with_limits(size, || {
             let variables = Vars::new(variables.iter().map(|name| Value(variable(name, record))));
-            for output in filter.id.run((Ctx::<Metered>::new(context, variables), Value(input))) {
+            for output in filter
+                .id
+                .run((Ctx::<Metered>::new(context, variables), Value(input)))
+            {
                 match output.map(&mut *wants_more) {
                     Ok(true) => {}
                     Ok(false) => break,
-                    Err(exception) => return Some(exception.get_err().map(|error| message(&error)).unwrap_or_default()),
+                    Err(exception) => {
+                        return Some(
+                            exception
+                                .get_err()
+                                .map(|error| message(&error))
+                                .unwrap_or_default(),
+                        );
+                    }
                 }
             }
             None
@@ -127,21 +161,31 @@ impl Query {
         if value::take_mixed_types() {
             self.tally.mixed_types.add(record, "");
         }
-        let Some(reason) = failure? else { return Ok(true) };
+        let Some(reason) = failure? else {
+            return Ok(true);
+        };
         self.tally.failed.add(record, &format!(": {reason}"));
         Ok(false)
     }
 
     fn input(&mut self, record: &PrintableRecord<'_>) -> Option<Val> {
-        let Some(text) = record.value.filter(|_| self.reads()[1]) else { return Some(Val::Null) };
+        let Some(text) = record.value.filter(|_| self.reads()[1]) else {
+            return Some(Val::Null);
+        };
         match json::read(text, self.fields.as_deref()) {
             Ok(value) => {
                 self.tally.record_seen_fields(&value, text);
                 return Some(value);
             }
-            Err(JsonError::TooDeep) => self.tally.failed.add(record, &format!(": the value has more than {} levels", meter::MAX_DEPTH)),
+            Err(JsonError::TooDeep) => self.tally.failed.add(
+                record,
+                &format!(": the value has more than {} levels", meter::MAX_DEPTH),
+            ),
             Err(JsonError::NotJson) if text.len() >= 5 && text[0] == 0 => {
-                self.tally.not_json.add(record, "; it may have a schema, which needs --schema-registry or --value-schema");
+                self.tally.not_json.add(
+                    record,
+                    "; it may have a schema, which needs --schema-registry or --value-schema",
+                );
             }
             Err(JsonError::NotJson) => self.tally.not_json.add(record, ""),
         }
@@ -158,12 +202,24 @@ fn variable(name: &str, record: &PrintableRecord<'_>) -> Val {
     let integer = |number: i64| Val::Num(Num::from_integral(number));
     match name {
         "$key" => {
-            let decoded = record.key.filter(|_| record.shown[0] != DataFormat::Bytes).and_then(|text| json::read(text, None).ok());
+            let decoded = record
+                .key
+                .filter(|_| record.shown[0] != DataFormat::Bytes)
+                .and_then(|text| json::read(text, None).ok());
             decoded.unwrap_or_else(|| text_or_bytes(record.key))
         }
         "$headers" => {
             let headers = record.headers.iter();
-            Val::obj(headers.map(|it| (json::string(&String::from_utf8_lossy(&it.key)), text_or_bytes(it.value.as_deref()))).collect())
+            Val::obj(
+                headers
+                    .map(|it| {
+                        (
+                            json::string(&String::from_utf8_lossy(&it.key)),
+                            text_or_bytes(it.value.as_deref()),
+                        )
+                    })
+                    .collect(),
+            )
         }
         "$topic" => json::string(record.topic),
         "$partition" => integer(record.partition.into()),
@@ -177,6 +233,13 @@ fn text_or_bytes(bytes: Option<&[u8]>) -> Val {
     let Some(bytes) = bytes else { return Val::Null };
     match str::from_utf8(bytes) {
         Ok(text) => json::string(text),
-        Err(_) => Val::obj([(json::string("base64"), json::string(&STANDARD.encode(bytes)))].into_iter().collect()),
+        Err(_) => Val::obj(
+            [(
+                json::string("base64"),
+                json::string(&STANDARD.encode(bytes)),
+            )]
+            .into_iter()
+            .collect(),
+        ),
     }
 }

@@ -44,12 +44,19 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) 
     let regex = get_or_compile(&text_of(&expression)?, &flags)?;
     let skips_empty = flags.contains('n');
     if wanted == RegexOutput::Test {
-        return Ok(regex.find_iter(&text).any(|found| !(skips_empty && found.is_empty())).into());
+        return Ok(regex
+            .find_iter(&text)
+            .any(|found| !(skips_empty && found.is_empty()))
+            .into());
     }
-    let matches = regex.captures_iter(&text).filter(|captures| !(skips_empty && captures[0].is_empty()));
+    let matches = regex
+        .captures_iter(&text)
+        .filter(|captures| !(skips_empty && captures[0].is_empty()));
     let (mut parts, mut done, mut characters) = (Vec::new(), 0, 0);
     for captures in matches.take(if flags.contains('g') { usize::MAX } else { 1 }) {
-        let Some(whole) = captures.get(0) else { continue };
+        let Some(whole) = captures.get(0) else {
+            continue;
+        };
         meter::charge_read(0);
         let before = &text[done..whole.start()];
         characters += before.chars().count();
@@ -73,16 +80,30 @@ fn text_of(value: &Value) -> ValR<Cow<'_, str>, Value> {
 }
 
 /// Builds the capture objects for a match at the given byte and character offsets.
-fn groups(regex: &Regex, captures: &Captures<'_>, text: &str, byte: usize, character: usize) -> ValR<Value> {
+fn groups(
+    regex: &Regex,
+    captures: &Captures<'_>,
+    text: &str,
+    byte: usize,
+    character: usize,
+) -> ValR<Value> {
     let string = |text: &str| Value::from(text.to_owned());
     let mut groups = Vec::new();
     for (group, name) in captures.iter().zip(regex.capture_names()) {
         // As in jq, an unmatched group is included with offset -1.
-        let offset = group.map_or(Value::from(-1isize), |group| Value::from(character + text[byte..group.start()].chars().count()));
+        let offset = group.map_or(Value::from(-1isize), |group| {
+            Value::from(character + text[byte..group.start()].chars().count())
+        });
         let mut members = vec![
             (string("offset"), offset),
-            (string("length"), Value::from(group.map_or(0usize, |group| group.as_str().chars().count()))),
-            (string("string"), group.map_or(Value(Val::Null), |group| string(group.as_str()))),
+            (
+                string("length"),
+                Value::from(group.map_or(0usize, |group| group.as_str().chars().count())),
+            ),
+            (
+                string("string"),
+                group.map_or(Value(Val::Null), |group| string(group.as_str())),
+            ),
         ];
         members.extend(name.map(|name| (string("name"), string(name))));
         groups.push(Value::from_map(members)?);
@@ -92,23 +113,40 @@ fn groups(regex: &Regex, captures: &Captures<'_>, text: &str, byte: usize, chara
 
 fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
     let name = format!("{flags}/{expression}");
-    if let Some(regex) = REGEX_CACHE.with_borrow(|kept| kept.iter().find(|(known, _)| *known == name).map(|(_, regex)| Rc::clone(regex))) {
+    if let Some(regex) = REGEX_CACHE.with_borrow(|kept| {
+        kept.iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, regex)| Rc::clone(regex))
+    }) {
         return Ok(regex);
     }
     if let Some(flag) = flags.chars().find(|flag| !"gnimslpx".contains(*flag)) {
-        return Err(Error::str(format_args!("unknown regular expression flag {flag}")));
+        return Err(Error::str(format_args!(
+            "unknown regular expression flag {flag}"
+        )));
     }
     meter::charge_read(COMPILE_COST);
     let mut builder = RegexBuilder::new(expression);
-    builder.case_insensitive(flags.contains('i')).swap_greed(flags.contains('l')).ignore_whitespace(flags.contains('x'));
-    builder.multi_line(flags.contains(['m', 'p'])).dot_matches_new_line(flags.contains(['s', 'p']));
+    builder
+        .case_insensitive(flags.contains('i'))
+        .swap_greed(flags.contains('l'))
+        .ignore_whitespace(flags.contains('x'));
+    builder
+        .multi_line(flags.contains(['m', 'p']))
+        .dot_matches_new_line(flags.contains(['s', 'p']));
     let regex = match builder.build() {
         Ok(regex) => Rc::new(regex),
         Err(error) => {
             // Keep only the error's last line. The others draw a caret under the position.
             let error = error.to_string();
-            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            return Err(Error::str(format_args!("invalid regular expression: {reason}")));
+            let reason = error
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .trim_start_matches("error: ");
+            return Err(Error::str(format_args!(
+                "invalid regular expression: {reason}"
+            )));
         }
     };
     REGEX_CACHE.with_borrow_mut(|kept| {

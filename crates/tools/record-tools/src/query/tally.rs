@@ -17,7 +17,10 @@ pub(super) struct Problem {
 impl Problem {
     pub(super) fn add(&mut self, record: &PrintableRecord<'_>, more: &str) {
         if self.count == 0 {
-            self.first = format!("offset {} of {}-{}{more}", record.offset, record.topic, record.partition);
+            self.first = format!(
+                "offset {} of {}-{}{more}",
+                record.offset, record.topic, record.partition
+            );
         }
         self.count += 1;
     }
@@ -27,7 +30,11 @@ impl Problem {
         match self.count {
             0 => None,
             1 => Some(format!("1 record, at {}", self.first)),
-            count => Some(format!("{} records, first at {}", HumanCount(count), self.first)),
+            count => Some(format!(
+                "{} records, first at {}",
+                HumanCount(count),
+                self.first
+            )),
         }
     }
 }
@@ -45,41 +52,76 @@ pub(super) struct QueryDiagnostics {
 
 impl QueryDiagnostics {
     pub(super) fn new(paths: &[Vec<String>]) -> QueryDiagnostics {
-        QueryDiagnostics { unseen: paths.to_vec(), ..QueryDiagnostics::default() }
+        QueryDiagnostics {
+            unseen: paths.to_vec(),
+            ..QueryDiagnostics::default()
+        }
     }
 
     pub(super) fn record_seen_fields(&mut self, value: &Val, text: &[u8]) {
         if !self.unseen.is_empty() && matches!(value, Val::Obj(_)) {
-            self.unseen.retain(|path| resolve_path(value, path).0 < path.len());
+            self.unseen
+                .retain(|path| resolve_path(value, path).0 < path.len());
             self.sample.get_or_insert_with(|| text.to_vec());
         }
     }
 
     pub(super) fn notices(&self, name: &str) -> Vec<String> {
         let mut notices = Vec::new();
-        notices.extend(self.not_json.records().map(|records| format!("{name} skipped values that are not JSON: {records}")));
-        notices.extend(self.failed.records().map(|records| format!("{name} failed on and skipped {records}")));
+        notices.extend(
+            self.not_json
+                .records()
+                .map(|records| format!("{name} skipped values that are not JSON: {records}")),
+        );
+        notices.extend(
+            self.failed
+                .records()
+                .map(|records| format!("{name} failed on and skipped {records}")),
+        );
         notices.extend(self.mixed_types.records().map(|records| {
-            format!("{name} compared a string with a number in {records}; jq sorts strings after numbers, so convert it with tonumber")
+            format!(
+                "{name} compared a string with a number in {records}; jq sorts strings after \
+                 numbers, so convert it with tonumber"
+            )
         }));
-        let Some(sample) = self.sample.as_ref().and_then(|text| json::read(text, None).ok()) else { return notices };
+        let Some(sample) = self
+            .sample
+            .as_ref()
+            .and_then(|text| json::read(text, None).ok())
+        else {
+            return notices;
+        };
         for path in &self.unseen {
             let (found, parent) = resolve_path(&sample, path);
             let names = members(parent).filter_map(|(name, _)| str::from_utf8(name).ok());
-            let near = path.get(found).and_then(|missing| suggest::closest(missing, names)).map(|near| {
-                let mut meant = path.clone();
-                near.clone_into(&mut meant[found]);
-                format!("; did you mean {}?", format_path(&meant))
-            });
-            notices.push(format!("{name}: no record had the field {}{}", format_path(path), near.unwrap_or_default()));
+            let near = path
+                .get(found)
+                .and_then(|missing| suggest::closest(missing, names))
+                .map(|near| {
+                    let mut meant = path.clone();
+                    near.clone_into(&mut meant[found]);
+                    format!("; did you mean {}?", format_path(&meant))
+                });
+            notices.push(format!(
+                "{name}: no record had the field {}{}",
+                format_path(path),
+                near.unwrap_or_default()
+            ));
         }
         notices
     }
 }
 
 fn members(value: &Val) -> impl Iterator<Item = (&[u8], &Val)> {
-    let members = if let Val::Obj(members) = value { Some(members.iter()) } else { None };
-    members.into_iter().flatten().filter_map(|(name, member)| Some((jaq_std::ValT::as_bytes(name)?, member)))
+    let members = if let Val::Obj(members) = value {
+        Some(members.iter())
+    } else {
+        None
+    };
+    members
+        .into_iter()
+        .flatten()
+        .filter_map(|(name, member)| Some((jaq_std::ValT::as_bytes(name)?, member)))
 }
 
 /// Follows `path` as far as possible. Returns the depth reached and the value there.
@@ -95,7 +137,18 @@ fn resolve_path<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
 
 fn format_path(path: &[String]) -> String {
     let is_word = |name: &str| {
-        name.starts_with(|first: char| !first.is_ascii_digit()) && name.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
+        name.starts_with(|first: char| !first.is_ascii_digit())
+            && name
+                .bytes()
+                .all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
     };
-    path.iter().map(|name| if is_word(name) { format!(".{name}") } else { format!(".{}", json::string(name)) }).collect()
+    path.iter()
+        .map(|name| {
+            if is_word(name) {
+                format!(".{name}")
+            } else {
+                format!(".{}", json::string(name))
+            }
+        })
+        .collect()
 }

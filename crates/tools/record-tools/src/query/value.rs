@@ -35,7 +35,11 @@ pub(super) struct Value(pub(super) Val);
 
 /// Returns the deep size of a value, which may be nested at most `levels` deep.
 fn deep_size(value: &Val, levels: usize) -> usize {
-    let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(AbortReason::Depth));
+    let below = || {
+        levels
+            .checked_sub(1)
+            .unwrap_or_else(|| meter::stop(AbortReason::Depth))
+    };
     VALUE_OVERHEAD_BYTES
         + match value {
             Val::Arr(items) => {
@@ -44,7 +48,10 @@ fn deep_size(value: &Val, levels: usize) -> usize {
             }
             Val::Obj(members) => {
                 let levels = below();
-                members.iter().map(|(name, member)| deep_size(name, levels) + deep_size(member, levels)).sum()
+                members
+                    .iter()
+                    .map(|(name, member)| deep_size(name, levels) + deep_size(member, levels))
+                    .sum()
             }
             scalar => shallow_size(scalar),
         }
@@ -108,11 +115,20 @@ impl Value {
     fn count_comparison(&self, other: &Value, is_order: bool) {
         match (&self.0, &other.0) {
             (Val::TStr(text), Val::Num(_)) | (Val::Num(_), Val::TStr(text)) => {
-                if text.first().is_some_and(|first| is_order || first.is_ascii_digit() || *first == b'-') {
+                if text
+                    .first()
+                    .is_some_and(|first| is_order || first.is_ascii_digit() || *first == b'-')
+                {
                     HAS_MIXED_TYPES.set(true);
                 }
             }
-            (left, right) => meter::charge_read(size(if shallow_size(left) < shallow_size(right) { left } else { right })),
+            (left, right) => {
+                meter::charge_read(size(if shallow_size(left) < shallow_size(right) {
+                    left
+                } else {
+                    right
+                }))
+            }
         }
     }
 }
@@ -130,8 +146,16 @@ impl<'a> ExceptionSlot<'a> {
     }
 
     fn restore_exception(&self, result: ValX<'a, Val>) -> ValX<'a, Value> {
-        let own = |exception: Exn<'a, Val>| Exn::from(wrap_error(exception.get_err().unwrap_or_else(|_| meter::stop(AbortReason::Fault))));
-        result.map(Value).map_err(|exception| self.0.take().unwrap_or_else(|| own(exception)))
+        let own = |exception: Exn<'a, Val>| {
+            Exn::from(wrap_error(
+                exception
+                    .get_err()
+                    .unwrap_or_else(|_| meter::stop(AbortReason::Fault)),
+            ))
+        };
+        result
+            .map(Value)
+            .map_err(|exception| self.0.take().unwrap_or_else(|| own(exception)))
     }
 }
 
@@ -146,12 +170,20 @@ impl ValT for Value {
     }
 
     fn from_map<I: IntoIterator<Item = (Value, Value)>>(members: I) -> ValR<Value> {
-        wrap_result(Val::from_map(members.into_iter().map(|(name, member)| (name.into_member(), member.into_member()))))
+        wrap_result(Val::from_map(
+            members
+                .into_iter()
+                .map(|(name, member)| (name.into_member(), member.into_member())),
+        ))
     }
 
     fn key_values(self) -> Box<dyn Iterator<Item = ValR<(Value, Value), Value>>> {
         meter::charge_read(shallow_size(&self.0));
-        Box::new(self.0.key_values().map(|member| member.map(|(name, member)| (Value(name), Value(member))).map_err(wrap_error)))
+        Box::new(self.0.key_values().map(|member| {
+            member
+                .map(|(name, member)| (Value(name), Value(member)))
+                .map_err(wrap_error)
+        }))
     }
 
     fn values(self) -> Box<dyn Iterator<Item = ValR<Value>>> {
@@ -162,8 +194,12 @@ impl ValT for Value {
     fn index(self, index: &Value) -> ValR<Value> {
         match (&self.0, &index.0) {
             // Indexing by an array is a subarray search. The next arm handles slicing.
-            (Val::Arr(items), Val::Arr(_)) => meter::charge_read(items.len().saturating_mul(size(&index.0))),
-            (Val::Arr(_) | Val::TStr(_), Val::Obj(_)) => meter::charge_allocation(shallow_size(&self.0)),
+            (Val::Arr(items), Val::Arr(_)) => {
+                meter::charge_read(items.len().saturating_mul(size(&index.0)))
+            }
+            (Val::Arr(_) | Val::TStr(_), Val::Obj(_)) => {
+                meter::charge_allocation(shallow_size(&self.0))
+            }
             _ => meter::charge_read(size(&index.0)),
         }
         wrap_result(self.0.index(&index.0))
@@ -176,22 +212,37 @@ impl ValT for Value {
         if matches!(self.0, Val::TStr(_)) {
             meter::charge_read(shallow_size(&self.0));
         }
-        wrap_result(self.0.range(unwrap_range(&range))).inspect(|slice| meter::charge_allocation(shallow_size(&slice.0)))
+        wrap_result(self.0.range(unwrap_range(&range)))
+            .inspect(|slice| meter::charge_allocation(shallow_size(&slice.0)))
     }
 
-    fn map_values<'a, I: Iterator<Item = ValX<'a, Value>>>(self, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
+    fn map_values<'a, I: Iterator<Item = ValX<'a, Value>>>(
+        self,
+        opt: Opt,
+        f: impl Fn(Value) -> I,
+    ) -> ValX<'a, Value> {
         let carried = &ExceptionSlot::default();
-        carried.restore_exception(self.0.map_values(opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))))
+        carried.restore_exception(self.0.map_values(opt, |old| {
+            f(Value(old)).map(move |new| carried.stash_exception(new))
+        }))
     }
 
-    fn map_index<'a, I: Iterator<Item = ValX<'a, Value>>>(self, index: &Value, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
+    fn map_index<'a, I: Iterator<Item = ValX<'a, Value>>>(
+        self,
+        index: &Value,
+        opt: Opt,
+        f: impl Fn(Value) -> I,
+    ) -> ValX<'a, Value> {
         let (mut changed, index) = (self.into_mutable(), index.clone().into_member());
         // Preserve key order on deletion, since jaq would swap in the last member.
         if let Val::Obj(members) = &mut changed
             && let Some(at) = members.get_index_of(&index)
         {
             let members = Rc::make_mut(members);
-            match f(Value(std::mem::take(&mut members[at]))).next().transpose()? {
+            match f(Value(std::mem::take(&mut members[at])))
+                .next()
+                .transpose()?
+            {
                 Some(new) => members[at] = new.into_member(),
                 None => {
                     meter::charge_read(members.len() * VALUE_OVERHEAD_BYTES);
@@ -201,15 +252,22 @@ impl ValT for Value {
             return Ok(Value(changed));
         }
         let carried = &ExceptionSlot::default();
-        carried.restore_exception(changed.map_index(&index, opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))))
+        carried.restore_exception(changed.map_index(&index, opt, |old| {
+            f(Value(old)).map(move |new| carried.stash_exception(new))
+        }))
     }
 
-    fn map_range<'a, I: Iterator<Item = ValX<'a, Value>>>(self, range: Range<&Value>, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
+    fn map_range<'a, I: Iterator<Item = ValX<'a, Value>>>(
+        self,
+        range: Range<&Value>,
+        opt: Opt,
+        f: impl Fn(Value) -> I,
+    ) -> ValX<'a, Value> {
         meter::charge_allocation(shallow_size(&self.0));
         let carried = &ExceptionSlot::default();
-        carried.restore_exception(
-            self.0.map_range(unwrap_range(&range), opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))),
-        )
+        carried.restore_exception(self.0.map_range(unwrap_range(&range), opt, |old| {
+            f(Value(old)).map(move |new| carried.stash_exception(new))
+        }))
     }
 
     fn as_bool(&self) -> bool {
@@ -217,7 +275,11 @@ impl ValT for Value {
     }
 
     fn into_string(self) -> Value {
-        if matches!(self.0, Val::TStr(_)) { self } else { self.to_json() }
+        if matches!(self.0, Val::TStr(_)) {
+            self
+        } else {
+            self.to_json()
+        }
     }
 }
 
@@ -231,7 +293,9 @@ impl Value {
 
 impl jaq_std::ValT for Value {
     fn into_seq<S: FromIterator<Value>>(self) -> Result<S, Value> {
-        let Val::Arr(items) = &self.0 else { return Err(self) };
+        let Val::Arr(items) = &self.0 else {
+            return Err(self);
+        };
         meter::charge_read(shallow_size(&self.0));
         Ok(items.iter().cloned().map(Value).collect())
     }
@@ -253,7 +317,9 @@ impl jaq_std::ValT for Value {
     }
 
     fn as_bytes(&self) -> Option<&[u8]> {
-        self.0.as_bytes().inspect(|bytes| meter::charge_read(bytes.len()))
+        self.0
+            .as_bytes()
+            .inspect(|bytes| meter::charge_read(bytes.len()))
     }
 
     fn as_sub_str(&self, part: &[u8]) -> Value {
@@ -269,7 +335,10 @@ impl Add for Value {
     type Output = ValR<Value>;
 
     fn add(self, other: Value) -> ValR<Value> {
-        if !matches!((&self.0, &other.0), (Val::Num(_), Val::Num(Num::Int(_) | Num::Float(_)))) {
+        if !matches!(
+            (&self.0, &other.0),
+            (Val::Num(_), Val::Num(Num::Int(_) | Num::Float(_)))
+        ) {
             meter::charge_allocation(size(&other.0));
         }
         if let (Val::TStr(left), Val::TStr(right)) = (&self.0, &other.0) {
@@ -298,10 +367,14 @@ impl Mul for Value {
                 meter::check_string_length(text.len().max(1).saturating_mul(times));
                 meter::charge_allocation(text.len().saturating_mul(times));
             }
-            (Val::Num(_), Val::Num(_)) if shallow_size(&self.0) + shallow_size(&other.0) > MAX_PRODUCT_BYTES => {
+            (Val::Num(_), Val::Num(_))
+                if shallow_size(&self.0) + shallow_size(&other.0) > MAX_PRODUCT_BYTES =>
+            {
                 meter::stop(AbortReason::Memory)
             }
-            (Val::Num(_), Val::Num(_)) => meter::charge_allocation(shallow_size(&self.0) + shallow_size(&other.0)),
+            (Val::Num(_), Val::Num(_)) => {
+                meter::charge_allocation(shallow_size(&self.0) + shallow_size(&other.0))
+            }
             _ => meter::charge_allocation(size(&self.0) + size(&other.0)),
         }
         wrap_result(self.0 * other.0)
@@ -313,7 +386,11 @@ impl Div for Value {
 
     fn div(self, other: Value) -> ValR<Value> {
         if let (Val::TStr(text), Val::TStr(separator)) = (&self.0, &other.0) {
-            meter::charge_allocation(text.len() + VALUE_OVERHEAD_BYTES * memchr::memmem::find_iter(text, &separator[..]).count());
+            meter::charge_allocation(
+                text.len()
+                    + VALUE_OVERHEAD_BYTES
+                        * memchr::memmem::find_iter(text, &separator[..]).count(),
+            );
         }
         wrap_result(self.0 / other.0)
     }
@@ -377,7 +454,9 @@ impl From<String> for Value {
 
 impl From<Range<Value>> for Value {
     fn from(range: Range<Value>) -> Value {
-        Value(Val::from(range.start.map(Value::into_member)..range.end.map(Value::into_member)))
+        Value(Val::from(
+            range.start.map(Value::into_member)..range.end.map(Value::into_member),
+        ))
     }
 }
 

@@ -19,7 +19,11 @@ pub(crate) struct Parser {
 
 impl Parser {
     /// Returns the record of a line, and appends its headers to `headers`.
-    pub(crate) fn parse<'a>(&'a mut self, line: &'a [u8], headers: &mut Vec<RecordHeader>) -> Option<ProducerRecord<'a>> {
+    pub(crate) fn parse<'a>(
+        &'a mut self,
+        line: &'a [u8],
+        headers: &mut Vec<RecordHeader>,
+    ) -> Option<ProducerRecord<'a>> {
         str::from_utf8(line).ok()?;
         let mut rest = Cursor(line);
         let (topic, partition) = rest.topic_and_partition()?;
@@ -33,7 +37,10 @@ impl Parser {
         let mut has_more = rest.skip(b"]").is_none();
         while has_more {
             let key = Bytes::copy_from_slice(rest.skip(b"{\"key\":")?.bytes(&mut self.key)??);
-            let value = rest.skip(b",\"value\":")?.bytes(&mut self.value)?.map(Bytes::copy_from_slice);
+            let value = rest
+                .skip(b",\"value\":")?
+                .bytes(&mut self.value)?
+                .map(Bytes::copy_from_slice);
             headers.push(RecordHeader { key, value });
             has_more = rest.skip(b"},").is_some();
             if !has_more {
@@ -56,7 +63,9 @@ impl Parser {
 
 /// Returns the partition of an exported line without reading the rest of it.
 pub(crate) fn partition(line: &[u8]) -> Option<i32> {
-    Cursor(line).topic_and_partition().map(|(_, partition)| partition)
+    Cursor(line)
+        .topic_and_partition()
+        .map(|(_, partition)| partition)
 }
 
 /// The unread part of a line.
@@ -64,24 +73,44 @@ struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
     fn skip<const N: usize>(&mut self, expected: &[u8; N]) -> Option<&mut Self> {
-        self.0 = self.0.split_first_chunk::<N>().filter(|(first, _)| *first == expected)?.1;
+        self.0 = self
+            .0
+            .split_first_chunk::<N>()
+            .filter(|(first, _)| *first == expected)?
+            .1;
         Some(self)
     }
 
     fn topic_and_partition(&mut self) -> Option<(&'a [u8], i32)> {
         let topic = self.skip(b"{\"topic\":\"")?.name()?;
-        Some((topic, self.skip(b",\"partition\":")?.number()?.try_into().ok()?))
+        Some((
+            topic,
+            self.skip(b",\"partition\":")?.number()?.try_into().ok()?,
+        ))
     }
 
     /// Reads up to 18 digits, which cannot overflow.
     fn number(&mut self) -> Option<i64> {
-        let digits = self.0.split_off(..self.0.iter().take(18).take_while(|byte| byte.is_ascii_digit()).count())?;
-        (!matches!(digits, [] | [b'0', _, ..])).then(|| digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
+        let digits = self.0.split_off(
+            ..self
+                .0
+                .iter()
+                .take(18)
+                .take_while(|byte| byte.is_ascii_digit())
+                .count(),
+        )?;
+        (!matches!(digits, [] | [b'0', _, ..])).then(|| {
+            digits
+                .iter()
+                .fold(0, |number, digit| number * 10 + i64::from(digit - b'0'))
+        })
     }
 
     /// Reads the rest of a short string without escapes.
     fn name(&mut self) -> Option<&'a [u8]> {
-        let name = self.0.split_off(..self.0.iter().position(|byte| is_special(*byte))?)?;
+        let name = self
+            .0
+            .split_off(..self.0.iter().position(|byte| is_special(*byte))?)?;
         self.skip(b"\"").map(|_| name)
     }
 
@@ -91,7 +120,9 @@ impl<'a> Cursor<'a> {
         if self.skip(b"\"").is_some() {
             self.string(out)?;
         } else if self.skip(b"{\"base64\":\"").is_some() {
-            STANDARD.decode_vec(self.0.split_off(..memchr::memchr(b'"', self.0)?)?, out).ok()?;
+            STANDARD
+                .decode_vec(self.0.split_off(..memchr::memchr(b'"', self.0)?)?, out)
+                .ok()?;
             self.skip(b"\"}")?;
         } else {
             return self.skip(b"null").map(|_| None);
@@ -125,7 +156,9 @@ impl<'a> Cursor<'a> {
                     b'b' => 0x08,
                     b'f' => 0x0c,
                     b'u' => {
-                        let code = (0..4).try_fold(0, |code, _| Some(code * 16 + char::from(*rest.next()?).to_digit(16)?))?;
+                        let code = (0..4).try_fold(0, |code, _| {
+                            Some(code * 16 + char::from(*rest.next()?).to_digit(16)?)
+                        })?;
                         u8::try_from(code).ok().filter(u8::is_ascii)?
                     }
                     _ => return None,
@@ -144,8 +177,12 @@ fn is_special(byte: u8) -> bool {
 
 /// Counts the bytes before the first special one, testing all eight at once.
 fn plain_prefix(word: [u8; 8]) -> usize {
-    let (word, each) = (u64::from_le_bytes(word), |byte| u64::from_le_bytes([byte; 8]));
+    let (word, each) = (u64::from_le_bytes(word), |byte| {
+        u64::from_le_bytes([byte; 8])
+    });
     // Sets the top bit of the first byte below `limit`, and of no earlier byte.
     let below = |word: u64, limit| word.wrapping_sub(each(limit)) & !word & each(0x80);
-    (below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1) | below(word, b' ')).trailing_zeros() as usize / 8
+    (below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1) | below(word, b' '))
+        .trailing_zeros() as usize
+        / 8
 }

@@ -76,25 +76,42 @@ pub(super) struct ArchiveScan {
 
 impl ArchiveScan {
     /// Scans and verifies an archive. Also returns its topic description if it is complete.
-    pub(super) fn from_reader(file: &mut dyn Read) -> io::Result<(ArchiveScan, Result<Description, ArchiveError>)> {
+    pub(super) fn from_reader(
+        file: &mut dyn Read,
+    ) -> io::Result<(ArchiveScan, Result<Description, ArchiveError>)> {
         let (mut scan, mut magic) = (ArchiveScan::default(), Vec::new());
         let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
         if magic != MAGIC {
-            return Ok((scan, Err(if MAGIC.starts_with(&magic) { ArchiveError::Truncated(0) } else { ArchiveError::Foreign })));
+            return Ok((
+                scan,
+                Err(if MAGIC.starts_with(&magic) {
+                    ArchiveError::Truncated(0)
+                } else {
+                    ArchiveError::Foreign
+                }),
+            ));
         }
         let flaw = loop {
             let start = position;
             let taken = match (frames::read(file, &mut position)?, &scan.head) {
-                (FrameRead::Frame(HEADER_FRAME, content), None) => match serde_json::from_slice::<ArchiveHeader>(&content) {
-                    Ok(head) if head.version != VERSION => break ArchiveError::NewerVersion(head.version),
-                    head => head.ok().map(|head| scan.head = Some(head)),
-                },
-                (FrameRead::Frame(RECORDS_FRAME, content), Some(_)) => scan.add_records(&content, start),
+                (FrameRead::Frame(HEADER_FRAME, content), None) => {
+                    match serde_json::from_slice::<ArchiveHeader>(&content) {
+                        Ok(head) if head.version != VERSION => {
+                            break ArchiveError::NewerVersion(head.version);
+                        }
+                        head => head.ok().map(|head| scan.head = Some(head)),
+                    }
+                }
+                (FrameRead::Frame(RECORDS_FRAME, content), Some(_)) => {
+                    scan.add_records(&content, start)
+                }
                 (FrameRead::Frame(GAP_FRAME, content), Some(_)) => scan.add_gap(&content, start),
-                (FrameRead::Frame(TRAILER_FRAME, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
-                    (Some(description), 0) => return Ok((scan, Ok(description))),
-                    _ => None,
-                },
+                (FrameRead::Frame(TRAILER_FRAME, content), Some(_)) => {
+                    match (scan.check_trailer(&content), file.read(&mut [0])?) {
+                        (Some(description), 0) => return Ok((scan, Ok(description))),
+                        _ => None,
+                    }
+                }
                 (FrameRead::End | FrameRead::Truncated, _) => break ArchiveError::Truncated(start),
                 _ => None,
             };
@@ -112,24 +129,48 @@ impl ArchiveScan {
         let (next, batches) = rest.split_first_chunk()?;
         let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(*next));
         // A partition's first frame has no batches and only records its start offset.
-        let mut extent = self.partitions.get(&partition).copied().unwrap_or(PartitionRange { start: next, end: next, bytes: None });
+        let mut extent = self
+            .partitions
+            .get(&partition)
+            .copied()
+            .unwrap_or(PartitionRange {
+                start: next,
+                end: next,
+                bytes: None,
+            });
         let mut times = self.times;
         for batch in Batches::new(batches) {
             let header = *batch.ok()?.header();
-            if header.base_offset < extent.end || header.next_offset() <= header.base_offset || header.is_control() {
+            if header.base_offset < extent.end
+                || header.next_offset() <= header.base_offset
+                || header.is_control()
+            {
                 return None;
             }
             extent.end = header.next_offset();
             if let time @ 0.. = header.max_timestamp {
-                times = Some(times.map_or((time, time), |(oldest, newest)| (oldest.min(time), newest.max(time))));
+                times = Some(times.map_or((time, time), |(oldest, newest)| {
+                    (oldest.min(time), newest.max(time))
+                }));
             }
         }
         if partition < 0 || next < extent.end.max(0) {
             return None;
         }
-        self.index.push(Entry { partition, next, position, is_gap: !self.partitions.contains_key(&partition) });
-        self.partitions
-            .insert(partition, PartitionRange { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
+        self.index.push(Entry {
+            partition,
+            next,
+            position,
+            is_gap: !self.partitions.contains_key(&partition),
+        });
+        self.partitions.insert(
+            partition,
+            PartitionRange {
+                end: next,
+                bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64),
+                ..extent
+            },
+        );
         self.times = times;
         Some(())
     }
@@ -137,11 +178,25 @@ impl ArchiveScan {
     /// Indexes a gap frame, which marks deleted offsets. Returns `None` if it is invalid.
     fn add_gap(&mut self, content: &[u8], position: u64) -> Option<()> {
         let (partition, next) = content.split_first_chunk()?;
-        let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(next.try_into().ok()?));
-        let extent = self.partitions.get_mut(&partition).filter(|extent| extent.end < next)?;
-        self.gaps.entry(partition).or_default().push(extent.end..next);
+        let (partition, next) = (
+            i32::from_be_bytes(*partition),
+            i64::from_be_bytes(next.try_into().ok()?),
+        );
+        let extent = self
+            .partitions
+            .get_mut(&partition)
+            .filter(|extent| extent.end < next)?;
+        self.gaps
+            .entry(partition)
+            .or_default()
+            .push(extent.end..next);
         extent.end = next;
-        self.index.push(Entry { partition, next, position, is_gap: true });
+        self.index.push(Entry {
+            partition,
+            next,
+            position,
+            is_gap: true,
+        });
         Some(())
     }
 
@@ -149,13 +204,22 @@ impl ArchiveScan {
     pub(super) fn check_trailer(&self, content: &[u8]) -> Option<Description> {
         let mut description: Description = serde_json::from_slice(content).ok()?;
         for (partition, stated) in (0..).zip(&mut description.partitions) {
-            *stated = *self.partitions.get(&partition).filter(|found| (found.start, found.end) == (stated.start, stated.end))?;
+            *stated = *self
+                .partitions
+                .get(&partition)
+                .filter(|found| (found.start, found.end) == (stated.start, stated.end))?;
         }
         (description.oldest_ms, description.newest_ms) = self.times.unzip();
         description.gaps.clone_from(&self.gaps);
         let is_known = |partition: &i32| self.partitions.contains_key(partition);
-        let is_whole = !self.partitions.is_empty() && description.partitions.len() == self.partitions.len();
-        (is_whole && description.groups.values().all(|offsets| offsets.keys().all(is_known))).then_some(description)
+        let is_whole =
+            !self.partitions.is_empty() && description.partitions.len() == self.partitions.len();
+        (is_whole
+            && description
+                .groups
+                .values()
+                .all(|offsets| offsets.keys().all(is_known)))
+        .then_some(description)
     }
 }
 
@@ -172,7 +236,9 @@ impl Archive {
     pub fn open(path: &Path) -> anyhow::Result<(Archive, Description)> {
         let unreadable = || format!("cannot read {}", path.display());
         if path.is_dir() {
-            return Err(Failure::new(format!("{} is a folder", path.display())).advise("use --from-dir").into());
+            return Err(Failure::new(format!("{} is a folder", path.display()))
+                .advise("use --from-dir")
+                .into());
         }
         if !path.metadata().with_context(unreadable)?.is_file() {
             return Err(Failure::new(format!("{} is not a file", path.display()))
@@ -185,10 +251,20 @@ impl Archive {
             Failure::new(format!("{} {flaw}", path.display())).advise(match flaw {
                 ArchiveError::Foreign => "create one with 'ottla copy TOPIC --to-file FILE'",
                 ArchiveError::NewerVersion(_) => "use the release that wrote it",
-                ArchiveError::Truncated(_) | ArchiveError::Damaged(_) => "nothing was changed; download or export it again",
+                ArchiveError::Truncated(_) | ArchiveError::Damaged(_) => {
+                    "nothing was changed; download or export it again"
+                }
             })
         })?;
-        Ok((Archive { path: path.to_owned(), file, index: scan.index, done: 0 }, description))
+        Ok((
+            Archive {
+                path: path.to_owned(),
+                file,
+                index: scan.index,
+                done: 0,
+            },
+            description,
+        ))
     }
 
     pub(super) fn rewind(&mut self) {
@@ -196,15 +272,37 @@ impl Archive {
     }
 
     /// Reads the next round of batches from the `unread` ranges, and advances them.
-    pub(super) fn next(&mut self, unread: &mut [Range<i64>]) -> anyhow::Result<Vec<PartitionChunk>> {
+    pub(super) fn next(
+        &mut self,
+        unread: &mut [Range<i64>],
+    ) -> anyhow::Result<Vec<PartitionChunk>> {
         let (mut pieces, mut size) = (BTreeMap::<i32, PartitionChunk>::new(), 0);
-        while let Some(&Entry { partition, next, mut position, is_gap }) = self.index.get(self.done).filter(|_| size < READ_ROUND_BYTES) {
+        while let Some(&Entry {
+            partition,
+            next,
+            mut position,
+            is_gap,
+        }) = self
+            .index
+            .get(self.done)
+            .filter(|_| size < READ_ROUND_BYTES)
+        {
             self.done += 1;
-            let Some(unread) = unread.get_mut(partition as usize).filter(|unread| unread.start < next.min(unread.end)) else { continue };
+            let Some(unread) = unread
+                .get_mut(partition as usize)
+                .filter(|unread| unread.start < next.min(unread.end))
+            else {
+                continue;
+            };
             let (path, start) = (self.path.display(), position);
-            let found = self.file.seek(SeekFrom::Start(position)).and_then(|_| frames::read(&mut self.file, &mut position));
+            let found = self
+                .file
+                .seek(SeekFrom::Start(position))
+                .and_then(|_| frames::read(&mut self.file, &mut position));
             let content = match found.with_context(|| format!("cannot read {path}"))? {
-                FrameRead::Frame(RECORDS_FRAME | GAP_FRAME, content) if content.get(4..POSITION_BYTES) == Some(&next.to_be_bytes()[..]) => {
+                FrameRead::Frame(RECORDS_FRAME | GAP_FRAME, content)
+                    if content.get(4..POSITION_BYTES) == Some(&next.to_be_bytes()[..]) =>
+                {
                     Bytes::from(content)
                 }
                 _ => bail!("{path} has changed during the copy"),
@@ -212,9 +310,16 @@ impl Archive {
             size += content.len();
             // A time range may end in the middle of a frame.
             let next = next.min(unread.end);
-            let selected = select_committed(partition, &content.slice(POSITION_BYTES..), Vec::new(), unread.start..next)
-                .with_context(|| format!("{path} {}", ArchiveError::Damaged(start)))?;
-            let piece = pieces.entry(partition).or_insert_with(|| PartitionChunk::empty(partition, next));
+            let selected = select_committed(
+                partition,
+                &content.slice(POSITION_BYTES..),
+                Vec::new(),
+                unread.start..next,
+            )
+            .with_context(|| format!("{path} {}", ArchiveError::Damaged(start)))?;
+            let piece = pieces
+                .entry(partition)
+                .or_insert_with(|| PartitionChunk::empty(partition, next));
             piece.lost.extend(is_gap.then_some(unread.start..next));
             piece.batches.extend(selected.batches);
             (piece.next, unread.start) = (next, next);

@@ -53,15 +53,25 @@ impl Description {
     /// Returns a unique, file-name-safe id of the topic. A recreated topic gets a new one, unless
     /// the brokers do not support topic ids.
     pub fn key(&self) -> String {
-        let is_plain = self.topic_id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        let is_plain = self
+            .topic_id
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if is_plain && self.topic_id.len() == 22 {
             return self.topic_id.clone();
         }
-        format!("{:08x}{:08x}", crc32c::crc32c(self.cluster_id.as_bytes()), crc32c::crc32c(self.topic.as_bytes()))
+        format!(
+            "{:08x}{:08x}",
+            crc32c::crc32c(self.cluster_id.as_bytes()),
+            crc32c::crc32c(self.topic.as_bytes())
+        )
     }
 
     /// Returns a config's effective value, whether set on the topic or inherited.
     pub fn config(&self, name: &str) -> Option<&str> {
-        self.configs.get(name).or_else(|| self.inherited_configs.get(name)).map(String::as_str)
+        self.configs
+            .get(name)
+            .or_else(|| self.inherited_configs.get(name))
+            .map(String::as_str)
     }
 }

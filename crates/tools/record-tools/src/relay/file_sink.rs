@@ -16,7 +16,10 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchHeader;
 use rustix::fs::{Access, access};
 
-use super::archive::{ArchiveError, ArchiveHeader, ArchiveScan, GAP_FRAME, HEADER_FRAME, MAGIC, RECORDS_FRAME, TRAILER_FRAME, VERSION};
+use super::archive::{
+    ArchiveError, ArchiveHeader, ArchiveScan, GAP_FRAME, HEADER_FRAME, MAGIC, RECORDS_FRAME,
+    TRAILER_FRAME, VERSION,
+};
 use super::description::{Description, PartitionRange};
 use super::frames;
 use super::select::PartitionChunk;
@@ -42,7 +45,11 @@ impl FileSink {
         let partial_path = PathBuf::from(partial_path);
         for path in [path, &partial_path] {
             if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-                return Err(Failure::new(format!("{} is not a regular file", path.display())).advise("choose another name").into());
+                return Err(
+                    Failure::new(format!("{} is not a regular file", path.display()))
+                        .advise("choose another name")
+                        .into(),
+                );
             }
         }
         let directory = frames::directory_of(&partial_path);
@@ -50,11 +57,19 @@ impl FileSink {
             .map_err(io::Error::from)
             .with_context(|| format!("cannot write into {}", directory.display()))?;
         let refused = |path: &Path, why: &dyn std::fmt::Display| {
-            Err(Failure::new(format!("{} {why}", path.display())).advise("choose another name, or add --overwrite").into())
+            Err(Failure::new(format!("{} {why}", path.display()))
+                .advise("choose another name, or add --overwrite")
+                .into())
         };
-        let scan =
-            |path: &Path, mut file: &File| ArchiveScan::from_reader(&mut file).with_context(|| format!("cannot read {}", path.display()));
-        let is_ours = |scan: &ArchiveScan| scan.head.as_ref().is_some_and(|head| head.source == source.key());
+        let scan = |path: &Path, mut file: &File| {
+            ArchiveScan::from_reader(&mut file)
+                .with_context(|| format!("cannot read {}", path.display()))
+        };
+        let is_ours = |scan: &ArchiveScan| {
+            scan.head
+                .as_ref()
+                .is_some_and(|head| head.source == source.key())
+        };
         let partial = frames::open_locked(&partial_path, false)?;
         let mut kept = ArchiveScan::default();
         if let Some(file) = &partial {
@@ -65,26 +80,49 @@ impl FileSink {
                 (ArchiveScan { head: Some(_), .. }, _) if overwrites => {}
                 _ => {
                     // Do not suggest `--overwrite`, which would also discard the records in `FILE`.
-                    let failure = Failure::new(format!("{} is not an unfinished copy of this topic", partial_path.display()));
-                    return Err(failure.advise("move it away, or choose another name").into());
+                    let failure = Failure::new(format!(
+                        "{} is not an unfinished copy of this topic",
+                        partial_path.display()
+                    ));
+                    return Err(failure
+                        .advise("move it away, or choose another name")
+                        .into());
                 }
             }
         }
         let mut earlier = None;
         if !overwrites && path.exists() {
-            let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+            let file =
+                File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
             match scan(path, &file)? {
                 (_, Err(flaw)) => return refused(path, &format_args!("exists and {flaw}")),
                 (scan, Ok(other)) if !is_ours(&scan) => {
-                    let which = if other.topic == source.topic { "another topic named" } else { "topic" };
-                    return refused(path, &format_args!("is a copy of {which} '{}'", other.topic));
+                    let which = if other.topic == source.topic {
+                        "another topic named"
+                    } else {
+                        "topic"
+                    };
+                    return refused(
+                        path,
+                        &format_args!("is a copy of {which} '{}'", other.topic),
+                    );
                 }
-                (scan, Ok(_)) if scan.head != kept.head || scan.length > kept.length => (kept, earlier) = (scan, Some(file)),
+                (scan, Ok(_)) if scan.head != kept.head || scan.length > kept.length => {
+                    (kept, earlier) = (scan, Some(file))
+                }
                 _ => {}
             }
         }
         let replaces = overwrites || path.exists();
-        Ok(FileSink { path: path.to_owned(), partial_path, partial, earlier, replaces, partitions: kept.partitions, length: kept.length })
+        Ok(FileSink {
+            path: path.to_owned(),
+            partial_path,
+            partial,
+            earlier,
+            replaces,
+            partitions: kept.partitions,
+            length: kept.length,
+        })
     }
 
     /// Returns the source offset to resume from, or `None` if the partition was not started.
@@ -112,15 +150,24 @@ impl FileSink {
             }
         }
         self.check_not_renamed()?;
-        self.write_header(source).map_err(|error| self.write_error(error))?;
-        let new = (0..).zip(&source.partitions).filter(|(partition, _)| !self.partitions.contains_key(partition));
-        let starts = new.map(|(partition, extent)| PartitionChunk::empty(partition, extent.start)).collect();
+        self.write_header(source)
+            .map_err(|error| self.write_error(error))?;
+        let new = (0..)
+            .zip(&source.partitions)
+            .filter(|(partition, _)| !self.partitions.contains_key(partition));
+        let starts = new
+            .map(|(partition, extent)| PartitionChunk::empty(partition, extent.start))
+            .collect();
         self.write(starts).map(drop)
     }
 
     /// Fails if the previous lock holder renamed or removed the partial file.
     fn check_not_renamed(&self) -> anyhow::Result<()> {
-        if fs::metadata(&self.partial_path).map(|named| named.ino()).ok() != Some(self.file()?.metadata()?.ino()) {
+        if fs::metadata(&self.partial_path)
+            .map(|named| named.ino())
+            .ok()
+            != Some(self.file()?.metadata()?.ino())
+        {
             return Err(frames::already_running_error().into());
         }
         Ok(())
@@ -138,14 +185,20 @@ impl FileSink {
         if self.length == 0 {
             self.file()?.write_all_at(MAGIC, 0)?;
             self.length = MAGIC.len() as u64;
-            let head = ArchiveHeader { version: VERSION, id: Uuid::random(&mut Random::from_entropy()).to_string(), source: source.key() };
+            let head = ArchiveHeader {
+                version: VERSION,
+                id: Uuid::random(&mut Random::from_entropy()).to_string(),
+                source: source.key(),
+            };
             self.append(HEADER_FRAME, &serde_json::to_vec(&head)?)?;
         }
         Ok(())
     }
 
     fn file(&self) -> io::Result<&File> {
-        self.partial.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.partial
+            .as_ref()
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn append(&mut self, kind: u8, content: &[u8]) -> io::Result<()> {
@@ -156,11 +209,14 @@ impl FileSink {
     }
 
     fn write_error(&self, error: io::Error) -> anyhow::Error {
-        let failure = Failure::new(format!("cannot write {}: {error}", self.partial_path.display()));
+        let failure = Failure::new(format!(
+            "cannot write {}: {error}",
+            self.partial_path.display()
+        ));
         match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                failure.advise("free up disk space, and run this again to resume").into()
-            }
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => failure
+                .advise("free up disk space, and run this again to resume")
+                .into(),
             _ => failure.into(),
         }
     }
@@ -168,7 +224,13 @@ impl FileSink {
     /// Writes one round of batches. Returns the number of records and bytes.
     pub(super) fn write(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<(u64, u64)> {
         let (mut records, mut bytes) = (0, 0);
-        for PartitionChunk { partition, batches, next, lost } in pieces {
+        for PartitionChunk {
+            partition,
+            batches,
+            next,
+            lost,
+        } in pieces
+        {
             let place = (partition.to_be_bytes(), next.to_be_bytes());
             let mut parts: Vec<&[u8]> = vec![&place.0, &place.1];
             for batch in &batches {
@@ -177,22 +239,43 @@ impl FileSink {
                 parts.push(batch);
             }
             // A topic source returns each gap as a separate chunk.
-            let kind = if lost.is_empty() { RECORDS_FRAME } else { GAP_FRAME };
-            self.append(kind, &parts.concat()).map_err(|error| self.write_error(error))?;
-            self.partitions.entry(partition).or_insert(PartitionRange { start: next, end: next, bytes: None }).end = next;
+            let kind = if lost.is_empty() {
+                RECORDS_FRAME
+            } else {
+                GAP_FRAME
+            };
+            self.append(kind, &parts.concat())
+                .map_err(|error| self.write_error(error))?;
+            self.partitions
+                .entry(partition)
+                .or_insert(PartitionRange {
+                    start: next,
+                    end: next,
+                    bytes: None,
+                })
+                .end = next;
         }
         Ok((records, bytes))
     }
 
     /// Writes the trailer, and renames the partial file to its final name.
     pub fn finish(&mut self, source: &Description) -> anyhow::Result<()> {
-        let trailer = serde_json::to_vec(&Description { partitions: self.partitions.values().copied().collect(), ..source.clone() })?;
-        self.append(TRAILER_FRAME, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.write_error(error))?;
+        let trailer = serde_json::to_vec(&Description {
+            partitions: self.partitions.values().copied().collect(),
+            ..source.clone()
+        })?;
+        self.append(TRAILER_FRAME, &trailer)
+            .and_then(|()| self.file()?.sync_all())
+            .map_err(|error| self.write_error(error))?;
         if !self.replaces && fs::symlink_metadata(&self.path).is_ok() {
-            let failure = Failure::new(format!("another process created {} during the copy", self.path.display()));
+            let failure = Failure::new(format!(
+                "another process created {} during the copy",
+                self.path.display()
+            ));
             return Err(failure.advise("move it away, and run this again").into());
         }
-        let named = fs::rename(&self.partial_path, &self.path).and_then(|()| frames::sync_parent_dir(&self.path));
+        let named = fs::rename(&self.partial_path, &self.path)
+            .and_then(|()| frames::sync_parent_dir(&self.path));
         named.with_context(|| format!("cannot write {}", self.path.display()))
     }
 }

@@ -3,8 +3,8 @@
 //! ```text
 //!   kind u8 | length u32 | CRC of the content u32 | CRC of the header u32 | content
 //! ```
-//! Numbers are big-endian, and CRCs are CRC-32C. The header's CRC covers the frame's position in the
-//! file and the nine bytes before it, so a frame that is missing, repeated or moved is noticed.
+//! Numbers are big-endian, and CRCs are CRC-32C. The header's CRC covers the frame's position in
+//! the file and the nine bytes before it, so a frame that is missing, repeated or moved is noticed.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read};
@@ -64,7 +64,10 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<FrameR
 /// Writes a frame at `position`, and advances the position.
 pub(super) fn write(file: &File, position: &mut u64, kind: u8, content: &[u8]) -> io::Result<()> {
     if content.len() > MAX_BYTES {
-        return Err(io::Error::other(format!("a frame would have {} bytes, and the limit is {MAX_BYTES}", content.len())));
+        return Err(io::Error::other(format!(
+            "a frame would have {} bytes, and the limit is {MAX_BYTES}",
+            content.len()
+        )));
     }
     let length = content.len() as u32;
     let mut header = vec![kind];
@@ -79,14 +82,23 @@ pub(super) fn write(file: &File, position: &mut u64, kind: u8, content: &[u8]) -
 
 /// Opens and exclusively locks a file. Returns `None` if it is missing and `creates` is false.
 pub(super) fn open_locked(path: &Path, creates: bool) -> anyhow::Result<Option<File>> {
-    let file = match OpenOptions::new().read(true).write(true).create(creates).truncate(false).mode(0o600).open(path) {
+    let file = match OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(creates)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)
+    {
         Err(error) if !creates && error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.with_context(|| format!("cannot open {}", path.display()))?,
     };
     match file.try_lock() {
         Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Err(already_running_error().into()),
-        Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", path.display())),
+        Err(TryLockError::Error(error)) => {
+            Err(error).with_context(|| format!("cannot lock {}", path.display()))
+        }
     }
 }
 
@@ -95,7 +107,9 @@ pub(super) fn already_running_error() -> Failure {
 }
 
 pub(super) fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 /// Syncs the parent directory, so that the file's name survives a power loss.

@@ -4,7 +4,8 @@
 //! (the last one wins) or steps. A step is four LEB128 numbers: kind, partition, offsets to skip
 //! and record count. A gap in the source costs about four bytes on disk and no memory.
 //!
-//! Invariant: only [`PartitionState::take`] changes a partition's state, so replay is deterministic.
+//! Invariant: only [`PartitionState::take`] changes a partition's state, so replay is
+//! deterministic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -74,7 +75,10 @@ impl PartitionState {
     }
 
     pub(super) fn unconfirmed_count(&self) -> i64 {
-        self.in_doubt.iter().map(|range| range.end - range.start).sum()
+        self.in_doubt
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum()
     }
 
     /// Returns the sequence number `ahead` records after the first unconfirmed one.
@@ -86,11 +90,14 @@ impl PartitionState {
     /// offset. Returns `None` if the step is invalid in this state.
     fn take(&mut self, step: JournalStep, arrived: &mut dyn FnMut(Range<i64>, i64)) -> Option<()> {
         match step {
-            JournalStep::Send { skip: ..0, .. } | JournalStep::Arrive { skip: ..0, .. } => return None,
+            JournalStep::Send { skip: ..0, .. } | JournalStep::Arrive { skip: ..0, .. } => {
+                return None;
+            }
             JournalStep::Send { skip, count } => {
                 let start = self.read.checked_add(skip)?;
                 self.read = start.checked_add(count)?;
-                self.in_doubt.extend((count > 0).then_some(start..self.read));
+                self.in_doubt
+                    .extend((count > 0).then_some(start..self.read));
             }
             JournalStep::Arrive { skip, mut count } => {
                 self.target_end = self.target_end.checked_add(skip)?;
@@ -103,12 +110,16 @@ impl PartitionState {
                     if first.is_empty() {
                         self.in_doubt.pop_front();
                     }
-                    (self.target_end, self.arrived, count) = (end, self.arrived + taken, count - taken);
+                    (self.target_end, self.arrived, count) =
+                        (end, self.arrived + taken, count - taken);
                 }
             }
-            JournalStep::Miss { start, count } => self.missed.extend((count > 0).then_some(start..start.checked_add(count)?)),
+            JournalStep::Miss { start, count } => self
+                .missed
+                .extend((count > 0).then_some(start..start.checked_add(count)?)),
             JournalStep::Abandon => {
-                (self.read, self.epochs, self.arrived) = (self.position(), self.epochs.checked_add(1)?, 0);
+                (self.read, self.epochs, self.arrived) =
+                    (self.position(), self.epochs.checked_add(1)?, 0);
                 self.in_doubt.clear();
                 self.missed.retain(|offsets| offsets.start < self.read);
             }
@@ -132,24 +143,40 @@ pub struct Journal {
 impl Journal {
     /// Opens an earlier run's journal, if any, without modifying it.
     pub fn open(path: &Path) -> anyhow::Result<Option<Journal>> {
-        let Some(file) = frames::open_locked(path, false)? else { return Ok(None) };
+        let Some(file) = frames::open_locked(path, false)? else {
+            return Ok(None);
+        };
         Ok(Some(Journal::read(path, file)?).filter(|journal| journal.length > 0))
     }
 
     /// Creates a journal. `partitions` holds (source start offset, target end offset) pairs.
-    pub fn create(path: &Path, notes: JournalMeta, partitions: &[(i64, i64)]) -> anyhow::Result<Journal> {
+    pub fn create(
+        path: &Path,
+        notes: JournalMeta,
+        partitions: &[(i64, i64)],
+    ) -> anyhow::Result<Journal> {
         let file = frames::open_locked(path, true)?.context("the journal is missing")?;
         let mut journal = Journal::read(path, file)?;
         if journal.length > 0 {
             return Err(frames::already_running_error().into());
         }
-        journal.write_meta(JournalMeta { version: VERSION, ..notes })?;
+        journal.write_meta(JournalMeta {
+            version: VERSION,
+            ..notes
+        })?;
         for (partition, &(start, target_end)) in (0..).zip(partitions) {
             journal.begin(partition, start)?;
-            journal.take(partition, JournalStep::Arrive { skip: target_end, count: 0 })?;
+            journal.take(
+                partition,
+                JournalStep::Arrive {
+                    skip: target_end,
+                    count: 0,
+                },
+            )?;
         }
         journal.sync()?;
-        frames::sync_parent_dir(path).with_context(|| format!("cannot write {}", path.display()))?;
+        frames::sync_parent_dir(path)
+            .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(journal)
     }
 
@@ -157,7 +184,11 @@ impl Journal {
         Journal::read_with(path, file, &mut |_, _, _| {})
     }
 
-    fn read_with(path: &Path, file: File, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<Journal> {
+    fn read_with(
+        path: &Path,
+        file: File,
+        arrived: &mut dyn FnMut(i32, Range<i64>, i64),
+    ) -> anyhow::Result<Journal> {
         let mut journal = Journal {
             path: path.to_owned(),
             file,
@@ -174,7 +205,10 @@ impl Journal {
     fn replay(&mut self, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<()> {
         let path = self.path.display();
         let unreadable = || format!("cannot read {path}");
-        let damaged = || Failure::new(format!("the journal {path} is damaged")).advise("delete it and the target, and copy again");
+        let damaged = || {
+            Failure::new(format!("the journal {path} is damaged"))
+                .advise("delete it and the target, and copy again")
+        };
         let mut file = BufReader::new(&self.file);
         file.rewind().with_context(unreadable)?;
         (self.length, self.lanes) = (0, BTreeMap::new());
@@ -183,9 +217,11 @@ impl Journal {
                 FrameRead::Frame(METADATA_FRAME, content) => {
                     self.notes = serde_json::from_slice(&content).map_err(|_| damaged())?;
                     if self.notes.version != VERSION {
-                        return Err(Failure::new(format!("{path} was written by a newer release"))
-                            .advise("use that release to resume")
-                            .into());
+                        return Err(
+                            Failure::new(format!("{path} was written by a newer release"))
+                                .advise("use that release to resume")
+                                .into(),
+                        );
                     }
                 }
                 FrameRead::Frame(STEPS_FRAME, content) => {
@@ -193,13 +229,19 @@ impl Journal {
                     while !rest.is_empty() {
                         let (partition, step) = decode(&mut rest).ok_or_else(damaged)?;
                         let partition_state = self.lanes.entry(partition).or_default();
-                        partition_state.take(step, &mut |offsets, target| arrived(partition, offsets, target)).ok_or_else(damaged)?;
+                        partition_state
+                            .take(step, &mut |offsets, target| {
+                                arrived(partition, offsets, target)
+                            })
+                            .ok_or_else(damaged)?;
                     }
                 }
                 // Records are sent only after their frame is synced, so ignore a torn frame.
                 FrameRead::End | FrameRead::Truncated => return Ok(()),
                 // After a power loss, a torn frame may also have holes and be followed by zeros.
-                FrameRead::Damaged if is_all_zeros(&mut file).with_context(unreadable)? => return Ok(()),
+                FrameRead::Damaged if is_all_zeros(&mut file).with_context(unreadable)? => {
+                    return Ok(());
+                }
                 FrameRead::Damaged | FrameRead::Frame(..) => return Err(damaged().into()),
             }
         }
@@ -220,21 +262,41 @@ impl Journal {
     }
 
     pub(super) fn partition_state(&self, partition: i32) -> &PartitionState {
-        static UNUSED: PartitionState =
-            PartitionState { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
+        static UNUSED: PartitionState = PartitionState {
+            read: 0,
+            in_doubt: VecDeque::new(),
+            target_end: 0,
+            epochs: 0,
+            arrived: 0,
+            missed: Vec::new(),
+        };
         self.lanes.get(&partition).unwrap_or(&UNUSED)
     }
 
     /// Starts copying a partition from source offset `start`.
     pub(super) fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
-        self.take(partition, JournalStep::Miss { start: 0, count: start })?;
-        self.take(partition, JournalStep::Send { skip: start, count: 0 })
+        self.take(
+            partition,
+            JournalStep::Miss {
+                start: 0,
+                count: start,
+            },
+        )?;
+        self.take(
+            partition,
+            JournalStep::Send {
+                skip: start,
+                count: 0,
+            },
+        )
     }
 
     /// Applies a step in memory. [`Journal::sync`] stores it.
     pub(super) fn take(&mut self, partition: i32, step: JournalStep) -> anyhow::Result<()> {
         let partition_state = self.lanes.entry(partition).or_default();
-        partition_state.take(step, &mut |_, _| {}).with_context(|| format!("partition {partition} does not match the journal"))?;
+        partition_state
+            .take(step, &mut |_, _| {})
+            .with_context(|| format!("partition {partition} does not match the journal"))?;
         let (kind, skip, count) = match step {
             JournalStep::Send { skip, count } => (0, skip, count),
             JournalStep::Arrive { skip, count } => (1, skip, count),
@@ -263,8 +325,13 @@ impl Journal {
     fn append(&mut self, kind: u8, content: &[u8]) -> anyhow::Result<()> {
         let mut end = self.length;
         // Truncate first, to remove the remains of an interrupted write.
-        let written = self.file.set_len(end).and_then(|()| frames::write(&self.file, &mut end, kind, content));
-        written.and_then(|()| self.file.sync_data()).with_context(|| format!("cannot write {}", self.path.display()))?;
+        let written = self
+            .file
+            .set_len(end)
+            .and_then(|()| frames::write(&self.file, &mut end, kind, content));
+        written
+            .and_then(|()| self.file.sync_data())
+            .with_context(|| format!("cannot write {}", self.path.display()))?;
         self.length = end;
         Ok(())
     }
@@ -273,11 +340,20 @@ impl Journal {
     /// holds each partition's log start offset in both. Considers only persisted steps.
     pub(super) fn count_deleted(&self, starts: &[(i64, i64)]) -> anyhow::Result<i64> {
         let mut deleted = 0_i64;
-        Journal::read_with(&self.path, self.file.try_clone()?, &mut |partition, source, target| {
-            let Some(&(source_start, target_start)) = starts.get(partition as usize) else { return };
-            let end = source.end.min(source.start.saturating_add(target_start - target));
-            deleted = deleted.saturating_add(end.saturating_sub(source.start.max(source_start)).max(0));
-        })?;
+        Journal::read_with(
+            &self.path,
+            self.file.try_clone()?,
+            &mut |partition, source, target| {
+                let Some(&(source_start, target_start)) = starts.get(partition as usize) else {
+                    return;
+                };
+                let end = source
+                    .end
+                    .min(source.start.saturating_add(target_start - target));
+                deleted = deleted
+                    .saturating_add(end.saturating_sub(source.start.max(source_start)).max(0));
+            },
+        )?;
         Ok(deleted)
     }
 
@@ -286,19 +362,28 @@ impl Journal {
     pub fn translate(&mut self, groups: &mut GroupOffsets) -> anyhow::Result<()> {
         let mut waiting: BTreeMap<i32, Vec<&mut i64>> = BTreeMap::new();
         for (partition, committed) in groups.values_mut().flatten() {
-            waiting.entry(*partition).or_default().push(&mut committed.offset);
+            waiting
+                .entry(*partition)
+                .or_default()
+                .push(&mut committed.offset);
         }
         // Sort in descending order, so that the lowest offset can be popped.
-        waiting.values_mut().for_each(|offsets| offsets.sort_unstable_by(|a, b| b.cmp(a)));
+        waiting
+            .values_mut()
+            .for_each(|offsets| offsets.sort_unstable_by(|a, b| b.cmp(a)));
         self.sync()?;
         self.replay(&mut |partition, source, target| {
-            let Some(offsets) = waiting.get_mut(&partition) else { return };
+            let Some(offsets) = waiting.get_mut(&partition) else {
+                return;
+            };
             while let Some(offset) = offsets.pop_if(|offset| **offset < source.end) {
                 *offset = target + ((*offset).max(source.start) - source.start);
             }
         })?;
         for (partition, offsets) in waiting {
-            offsets.into_iter().for_each(|offset| *offset = self.partition_state(partition).target_end);
+            offsets
+                .into_iter()
+                .for_each(|offset| *offset = self.partition_state(partition).target_end);
         }
         Ok(())
     }
@@ -307,7 +392,12 @@ impl Journal {
 fn decode(rest: &mut &[u8]) -> Option<(i32, JournalStep)> {
     let mut number = || {
         let length = rest.iter().take(9).position(|byte| *byte < 0x80)? + 1;
-        Some(rest.split_off(..length)?.iter().rev().fold(0, |number, byte| number << 7 | i64::from(byte & 0x7f)))
+        Some(
+            rest.split_off(..length)?
+                .iter()
+                .rev()
+                .fold(0, |number, byte| number << 7 | i64::from(byte & 0x7f)),
+        )
     };
     let (kind, partition, skip, count) = (number()?, number()?, number()?, number()?);
     let step = match kind {

@@ -41,7 +41,12 @@ pub fn fuzz_archive(file: &[u8]) {
     // Fuzzed bytes rarely pass a checksum, so also feed them to the inner parsers directly.
     let _ = archive::ArchiveScan::default().add_records(file, 0);
     let _ = archive::ArchiveScan::default().check_trailer(file);
-    if let Ok(piece) = select::select_committed(0, &bytes::Bytes::copy_from_slice(file), Vec::new(), 1..i64::MAX) {
+    if let Ok(piece) = select::select_committed(
+        0,
+        &bytes::Bytes::copy_from_slice(file),
+        Vec::new(),
+        1..i64::MAX,
+    ) {
         let _ = pack::pack(&piece, 1 << 20);
     }
 }

@@ -39,12 +39,20 @@ pub(super) fn push_range(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
     }
 }
 
-pub(super) fn pack(piece: &PartitionChunk, max_batch_bytes: usize) -> anyhow::Result<PackedBatches> {
+pub(super) fn pack(
+    piece: &PartitionChunk,
+    max_batch_bytes: usize,
+) -> anyhow::Result<PackedBatches> {
     // Retry unmerged: brokers accept records that the builder rejects, such as pre-1970 ones.
-    build(piece, max_batch_bytes, piece.batches.len() > 1).or_else(|_| build(piece, max_batch_bytes, false))
+    build(piece, max_batch_bytes, piece.batches.len() > 1)
+        .or_else(|_| build(piece, max_batch_bytes, false))
 }
 
-fn build(piece: &PartitionChunk, max_batch_bytes: usize, merges: bool) -> anyhow::Result<PackedBatches> {
+fn build(
+    piece: &PartitionChunk,
+    max_batch_bytes: usize,
+    merges: bool,
+) -> anyhow::Result<PackedBatches> {
     // Leave headroom, since compression can make data larger.
     let room = MAX_REBUILT_BATCH_BYTES.min(max_batch_bytes - max_batch_bytes / 4);
     let expected_bytes = room.min(piece.batches.iter().map(|bytes| bytes.len()).sum());
@@ -56,7 +64,11 @@ fn build(piece: &PartitionChunk, max_batch_bytes: usize, merges: bool) -> anyhow
             && header.timestamp_type() == TimestampType::CreateTime
             && header.delete_horizon_ms().is_none();
         let compression = header.compression()?;
-        let small = if compression == Compression::None { MERGE_PLAIN_BELOW_BYTES } else { MERGE_COMPRESSED_BELOW_BYTES };
+        let small = if compression == Compression::None {
+            MERGE_PLAIN_BELOW_BYTES
+        } else {
+            MERGE_COMPRESSED_BELOW_BYTES
+        };
         let is_merged = merges && bytes.len() < small.min(room / 2);
         if is_as_produced && bytes.len() <= max_batch_bytes && !is_merged {
             packed.close(piece.partition, max_batch_bytes)?;
@@ -66,12 +78,15 @@ fn build(piece: &PartitionChunk, max_batch_bytes: usize, merges: bool) -> anyhow
         }
         batch.visit_records(DecompressionLimits::default(), |mut record| {
             let needed = record.size_bytes + MAX_RECORD_GROWTH_BYTES;
-            if packed.open.as_ref().is_some_and(|open| open.compression() != compression || open.uncompressed_size_bytes() + needed > room)
-            {
+            if packed.open.as_ref().is_some_and(|open| {
+                open.compression() != compression || open.uncompressed_size_bytes() + needed > room
+            }) {
                 packed.close(piece.partition, max_batch_bytes)?;
             }
             packed.note(record.offset..record.offset.saturating_add(1), piece.next)?;
-            let open = packed.open.get_or_insert_with(|| BatchBuilder::new(compression).reserve(expected_bytes));
+            let open = packed
+                .open
+                .get_or_insert_with(|| BatchBuilder::new(compression).reserve(expected_bytes));
             record.offset = open.next_offset();
             anyhow::Ok(open.append_record_ref(&record)?)
         })?;
@@ -86,20 +101,29 @@ impl PackedBatches {
     }
 
     fn note(&mut self, offsets: Range<i64>, next: i64) -> anyhow::Result<()> {
-        ensure!(offsets.start >= self.end() && !offsets.is_empty() && offsets.end <= next, "offset {} is out of order", offsets.start);
+        ensure!(
+            offsets.start >= self.end() && !offsets.is_empty() && offsets.end <= next,
+            "offset {} is out of order",
+            offsets.start
+        );
         push_range(&mut self.offsets, offsets);
         Ok(())
     }
 
     fn close(&mut self, partition: i32, max_batch_bytes: usize) -> anyhow::Result<()> {
-        let Some(open) = self.open.take() else { return Ok(()) };
+        let Some(open) = self.open.take() else {
+            return Ok(());
+        };
         let batch = open.finish_vec()?;
         if batch.len() > max_batch_bytes {
             let (offset, size) = (self.end() - 1, batch.len());
             let text = format!(
-                "the record at offset {offset} of partition {partition} needs {size} bytes, but the target's limit is {max_batch_bytes}"
+                "the record at offset {offset} of partition {partition} needs {size} bytes, but \
+                 the target's limit is {max_batch_bytes}"
             );
-            return Err(Failure::new(text).advise("raise the target's max.message.bytes, and run this again").into());
+            return Err(Failure::new(text)
+                .advise("raise the target's max.message.bytes, and run this again")
+                .into());
         }
         self.batches.push(batch);
         Ok(())

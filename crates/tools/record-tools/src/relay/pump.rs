@@ -32,7 +32,11 @@ impl Sink<'_> {
     }
 
     /// Writes one round of batches. Adds confirmed records to `tally`, even on failure.
-    async fn write(&mut self, pieces: Vec<PartitionChunk>, tally: &mut CopyProgress) -> anyhow::Result<()> {
+    async fn write(
+        &mut self,
+        pieces: Vec<PartitionChunk>,
+        tally: &mut CopyProgress,
+    ) -> anyhow::Result<()> {
         // Yield so that the next fetch is sent before this round is processed.
         tokio::task::yield_now().await;
         let (result, (records, bytes)) = match self {
@@ -53,7 +57,10 @@ pub async fn run_copy(
     stops: &Cell<bool>,
     show: &dyn Fn(CopyProgress),
 ) -> anyhow::Result<()> {
-    let mut tally = CopyProgress { left: source.count_remaining(&sink.positions()), ..CopyProgress::default() };
+    let mut tally = CopyProgress {
+        left: source.count_remaining(&sink.positions()),
+        ..CopyProgress::default()
+    };
     if let Sink::Topic(sink) = &mut sink {
         // Do not count the records that planning found in the target: an earlier run wrote them.
         sink.take_confirmed_counts();
@@ -87,5 +94,9 @@ pub async fn run_copy(
             }
         }
     }
-    if let Sink::Topic(sink) = sink { sink.journal.sync() } else { Ok(()) }
+    if let Sink::Topic(sink) = sink {
+        sink.journal.sync()
+    } else {
+        Ok(())
+    }
 }

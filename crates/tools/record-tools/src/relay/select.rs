@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage};
+use ottla_wire::protocol::batch::{
+    BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage,
+};
 use ottla_wire::protocol::compression::Compression;
 
 /// A consecutive range of batches from one partition.
@@ -23,7 +25,12 @@ pub(super) struct PartitionChunk {
 
 impl PartitionChunk {
     pub(super) fn empty(partition: i32, next: i64) -> PartitionChunk {
-        PartitionChunk { partition, batches: Vec::new(), next, lost: Vec::new() }
+        PartitionChunk {
+            partition,
+            batches: Vec::new(),
+            next,
+            lost: Vec::new(),
+        }
     }
 }
 
@@ -57,18 +64,27 @@ pub(super) fn select_committed(
         batch.verify_crc()?;
         let (header, whole) = (batch.header(), bytes.slice(at..at + batch.bytes().len()));
         at += whole.len();
-        while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset()) {
+        while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset())
+        {
             aborting.insert(producer);
         }
         let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
         if header.is_control() {
-            let marker = batch.records().next().transpose()?.and_then(|record| ControlRecordType::parse(&record.key?));
+            let marker = batch
+                .records()
+                .next()
+                .transpose()?
+                .and_then(|record| ControlRecordType::parse(&record.key?));
             if marker == Some(ControlRecordType::Abort) {
                 aborting.remove(&header.producer_id);
             }
         } else if !is_aborted && header.record_count > 0 && header.next_offset() > piece.next {
             let is_within = header.base_offset >= piece.next && header.next_offset() <= wanted.end;
-            piece.batches.extend(if is_within { Some(whole) } else { trim_batch(&batch, piece.next..wanted.end)? });
+            piece.batches.extend(if is_within {
+                Some(whole)
+            } else {
+                trim_batch(&batch, piece.next..wanted.end)?
+            });
         }
         piece.next = header.next_offset().clamp(piece.next, wanted.end);
     }
@@ -91,7 +107,11 @@ fn trim_batch(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>
 }
 
 /// Converts a pre-0.11 message to a v2 batch and adds it to the chunk.
-fn add_legacy_message(piece: &mut PartitionChunk, message: &OldMessage, end: i64) -> Result<(), BatchError> {
+fn add_legacy_message(
+    piece: &mut PartitionChunk,
+    message: &OldMessage,
+    end: i64,
+) -> Result<(), BatchError> {
     message.verify_crc()?;
     let compression = message.compression().unwrap_or(Compression::None);
     let mut builder = None;
@@ -104,6 +124,8 @@ fn add_legacy_message(piece: &mut PartitionChunk, message: &OldMessage, end: i64
         }
         piece.next = inner.offset.saturating_add(1).clamp(piece.next, end);
     }
-    piece.batches.extend(builder.map(BatchBuilder::finish).transpose()?);
+    piece
+        .batches
+        .extend(builder.map(BatchBuilder::finish).transpose()?);
     Ok(())
 }

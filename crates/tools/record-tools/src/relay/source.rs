@@ -31,8 +31,11 @@ pub struct Source {
 
 pub fn deleted_offsets_error(partition: i32, offsets: &Range<i64>) -> Failure {
     let (first, last) = (offsets.start, offsets.end - 1);
-    Failure::new(format!("the source no longer has offsets {first} to {last} of partition {partition}, which were not copied yet"))
-        .advise("add --allow-gaps to continue without them")
+    Failure::new(format!(
+        "the source no longer has offsets {first} to {last} of partition {partition}, which were \
+         not copied yet"
+    ))
+    .advise("add --allow-gaps to continue without them")
 }
 
 impl Source {
@@ -45,13 +48,27 @@ impl Source {
     }
 
     fn new(origin: Origin, description: &Description, allows_gaps: bool) -> Source {
-        let unread = description.partitions.iter().map(|extent| extent.start..extent.end).collect();
-        Source { origin, unread, order: FetchOrder::default(), allows_gaps, gaps: BTreeMap::new() }
+        let unread = description
+            .partitions
+            .iter()
+            .map(|extent| extent.start..extent.end)
+            .collect();
+        Source {
+            origin,
+            unread,
+            order: FetchOrder::default(),
+            allows_gaps,
+            gaps: BTreeMap::new(),
+        }
     }
 
     /// Returns the topic, unless the source is a file.
     pub(super) fn topic(&self) -> Option<&Topic> {
-        if let Origin::Topic(topic) = &self.origin { Some(topic) } else { None }
+        if let Origin::Topic(topic) = &self.origin {
+            Some(topic)
+        } else {
+            None
+        }
     }
 
     /// Sets the offset range left to read for each partition.
@@ -74,11 +91,18 @@ impl Source {
 
     /// Returns the number of offsets between `positions` and the end offsets.
     pub(super) fn count_remaining(&self, positions: &[i64]) -> u64 {
-        self.unread.iter().zip(positions).map(|(unread, position)| (unread.end - position).max(0) as u64).fold(0, u64::saturating_add)
+        self.unread
+            .iter()
+            .zip(positions)
+            .map(|(unread, position)| (unread.end - position).max(0) as u64)
+            .fold(0, u64::saturating_add)
     }
 
     pub(super) async fn seek(&mut self, positions: &[i64]) -> anyhow::Result<()> {
-        self.unread.iter_mut().zip(positions).for_each(|(unread, position)| unread.start = *position);
+        self.unread
+            .iter_mut()
+            .zip(positions)
+            .for_each(|(unread, position)| unread.start = *position);
         match &mut self.origin {
             Origin::Topic(topic) => topic.refresh().await,
             Origin::File(archive) => {
@@ -94,31 +118,65 @@ impl Source {
             Origin::Topic(topic) => &*topic,
             Origin::File(archive) => return archive.next(&mut self.unread),
         };
-        let mut wanted: Vec<(i32, i64)> = (0..).zip(&self.unread).filter(|(_, it)| !it.is_empty()).map(|(at, it)| (at, it.start)).collect();
+        let mut wanted: Vec<(i32, i64)> = (0..)
+            .zip(&self.unread)
+            .filter(|(_, it)| !it.is_empty())
+            .map(|(at, it)| (at, it.start))
+            .collect();
         self.order.arrange(&mut wanted, |(partition, _)| partition);
-        let Some(&(first, offset)) = wanted.first() else { return Ok(Vec::new()) };
+        let Some(&(first, offset)) = wanted.first() else {
+            return Ok(Vec::new());
+        };
         let (mut pieces, mut starts) = (Vec::new(), Vec::new());
         for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
             let partition = data.partition_index;
-            let unread = self.unread.get_mut(partition as usize).context("a broker returned a partition that was not requested")?;
+            let unread = self
+                .unread
+                .get_mut(partition as usize)
+                .context("a broker returned a partition that was not requested")?;
             let piece = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 if starts.is_empty() {
-                    starts = topic.list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?;
+                    starts = topic
+                        .list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted)
+                        .await?;
                 }
-                let lost = unread.start..starts.get(partition as usize).map_or(0, |start| start.offset).min(unread.end);
+                let lost = unread.start
+                    ..starts
+                        .get(partition as usize)
+                        .map_or(0, |start| start.offset)
+                        .min(unread.end);
                 if lost.is_empty() {
-                    return Err(RetriableError(format!("{} ends before offset {}", topic.partition(partition), unread.start)).into());
+                    return Err(RetriableError(format!(
+                        "{} ends before offset {}",
+                        topic.partition(partition),
+                        unread.start
+                    ))
+                    .into());
                 } else if !self.allows_gaps {
                     return Err(deleted_offsets_error(partition, &lost).into());
                 }
-                self.gaps.entry(partition).or_insert_with(|| lost.clone()).end = lost.end;
+                self.gaps
+                    .entry(partition)
+                    .or_insert_with(|| lost.clone())
+                    .end = lost.end;
                 let mut piece = PartitionChunk::empty(partition, lost.end);
                 piece.lost.push(lost);
                 piece
             } else {
-                let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id)).collect();
+                let aborted = data
+                    .aborted_transactions
+                    .iter()
+                    .flatten()
+                    .map(|it| (it.first_offset, it.producer_id))
+                    .collect();
                 select_committed(partition, &topic.bytes_of(&data)?, aborted, unread.clone())
-                    .with_context(|| format!("{} is damaged after offset {}", topic.partition(partition), unread.start))?
+                    .with_context(|| {
+                        format!(
+                            "{} is damaged after offset {}",
+                            topic.partition(partition),
+                            unread.start
+                        )
+                    })?
             };
             if piece.next > unread.start {
                 unread.start = piece.next;
@@ -128,7 +186,11 @@ impl Source {
         }
         if pieces.is_empty() {
             // An empty fetch is not the end: quotas, remote storage or a new leader can cause it.
-            return Err(RetriableError(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
+            return Err(RetriableError(format!(
+                "{} returns no records at offset {offset}",
+                topic.partition(first)
+            ))
+            .into());
         }
         Ok(pieces)
     }

@@ -41,7 +41,10 @@ pub struct RetryBackoff {
 
 impl RetryBackoff {
     pub fn new(topic: &Topic) -> RetryBackoff {
-        RetryBackoff { admin: topic.admin.clone(), failing: None }
+        RetryBackoff {
+            admin: topic.admin.clone(),
+            failing: None,
+        }
     }
 
     pub(super) fn succeeded(&mut self) {
@@ -50,8 +53,10 @@ impl RetryBackoff {
 
     /// Waits before the next attempt, or returns the error if it should not be retried.
     pub async fn pause(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
-        let may_pass =
-            error.is::<RetriableError>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
+        let may_pass = error.is::<RetriableError>()
+            || error
+                .downcast_ref::<ClientError>()
+                .is_some_and(|error| error.recovery().is_retriable());
         let (since, failures) = self.failing.get_or_insert_with(|| (Instant::now(), 0));
         if !may_pass || (*failures > 0 && since.elapsed() >= self.admin.cluster().call_timeout()) {
             return Err(error);
@@ -79,12 +84,23 @@ impl Topic {
     /// Refreshes the partition leaders, and checks that the topic was not recreated.
     pub async fn refresh(&self) -> anyhow::Result<()> {
         let cluster = self.admin.cluster();
-        let response = cluster.refresh(Topics::Named(std::slice::from_ref(&self.name)), AutoCreate::Never).await?;
+        let response = cluster
+            .refresh(
+                Topics::Named(std::slice::from_ref(&self.name)),
+                AutoCreate::Never,
+            )
+            .await?;
         for topic in response.topics {
-            ApiError::check(topic.error_code, None).with_context(|| format!("topic '{}'", self.name))?;
+            ApiError::check(topic.error_code, None)
+                .with_context(|| format!("topic '{}'", self.name))?;
             if !self.id.is_zero() && !topic.topic_id.is_zero() && topic.topic_id != self.id {
-                let failure = Failure::new(format!("topic '{}' was deleted and created again during the copy", self.name));
-                return Err(failure.advise("rerun the command to plan a new copy").into());
+                let failure = Failure::new(format!(
+                    "topic '{}' was deleted and created again during the copy",
+                    self.name
+                ));
+                return Err(failure
+                    .advise("rerun the command to plan a new copy")
+                    .into());
             }
         }
         Ok(())
@@ -94,51 +110,108 @@ impl Topic {
     pub fn leader(&self, partition: i32) -> anyhow::Result<(i32, i32)> {
         let partition = self.partition(partition);
         let leader = self.admin.cluster().metadata().leader(&partition);
-        leader.ok_or(ClientError::from(ErrorCode::LeaderNotAvailable)).with_context(|| partition.to_string())
+        leader
+            .ok_or(ClientError::from(ErrorCode::LeaderNotAvailable))
+            .with_context(|| partition.to_string())
     }
 
     /// Returns the highest usable Fetch or Produce version, which depends on topic id support.
     pub(super) fn highest_version(&self) -> i16 {
-        if self.id.is_zero() { LAST_VERSION_WITH_TOPIC_NAME } else { i16::MAX }
+        if self.id.is_zero() {
+            LAST_VERSION_WITH_TOPIC_NAME
+        } else {
+            i16::MAX
+        }
     }
 
     /// Runs ListOffsets for all partitions.
-    pub async fn list(&self, spec: OffsetSpec, isolation: IsolationLevel) -> anyhow::Result<Vec<ListedOffset>> {
-        let specs = (0..self.partitions).map(|partition| (self.partition(partition), spec)).collect_map();
+    pub async fn list(
+        &self,
+        spec: OffsetSpec,
+        isolation: IsolationLevel,
+    ) -> anyhow::Result<Vec<ListedOffset>> {
+        let specs = (0..self.partitions)
+            .map(|partition| (self.partition(partition), spec))
+            .collect_map();
         let listed = self.admin.list_offsets(&specs, isolation).await;
-        listed.into_iter().map(|(partition, listed)| listed.with_context(|| format!("cannot find the offsets of {partition}"))).collect()
+        listed
+            .into_iter()
+            .map(|(partition, listed)| {
+                listed.with_context(|| format!("cannot find the offsets of {partition}"))
+            })
+            .collect()
     }
 
     /// Returns each partition's start and end offsets.
     pub async fn ranges(&self, isolation: IsolationLevel) -> anyhow::Result<Vec<Range<i64>>> {
-        let (starts, ends) = (self.list(OffsetSpec::Earliest, isolation).await?, self.list(OffsetSpec::Latest, isolation).await?);
-        Ok(starts.iter().zip(ends).map(|(start, end)| start.offset..end.offset.max(start.offset)).collect())
+        let (starts, ends) = (
+            self.list(OffsetSpec::Earliest, isolation).await?,
+            self.list(OffsetSpec::Latest, isolation).await?,
+        );
+        Ok(starts
+            .iter()
+            .zip(ends)
+            .map(|(start, end)| start.offset..end.offset.max(start.offset))
+            .collect())
     }
 
     /// Fetches about one round of data at the given offsets, from all leaders concurrently.
-    pub(super) async fn fetch(&self, wanted: &[(i32, i64)], isolation: IsolationLevel) -> anyhow::Result<Vec<PartitionData>> {
-        let partition_max_bytes = (READ_ROUND_BYTES / wanted.len().max(1)).max(MIN_FETCH_BYTES) as i32;
+    pub(super) async fn fetch(
+        &self,
+        wanted: &[(i32, i64)],
+        isolation: IsolationLevel,
+    ) -> anyhow::Result<Vec<PartitionData>> {
+        let partition_max_bytes =
+            (READ_ROUND_BYTES / wanted.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for &(partition, fetch_offset) in wanted {
             let (leader, current_leader_epoch) = self.leader(partition)?;
-            let asked = FetchPartition { partition, current_leader_epoch, fetch_offset, partition_max_bytes, ..Default::default() };
+            let asked = FetchPartition {
+                partition,
+                current_leader_epoch,
+                fetch_offset,
+                partition_max_bytes,
+                ..Default::default()
+            };
             by_leader.entry(leader).or_default().push(asked);
         }
         let max_bytes = (READ_ROUND_BYTES / by_leader.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut pending = Vec::new();
         for (leader, partitions) in by_leader {
             let connection = self.admin.cluster().connection(leader, Use::Fetch).await?;
-            let topics = vec![FetchTopic { topic: self.name.clone(), topic_id: self.id, partitions, ..Default::default() }];
-            let request =
-                FetchRequest { max_wait_ms: 500, min_bytes: 1, max_bytes, isolation_level: isolation as i8, topics, ..Default::default() };
-            let version = connection.version_up_to::<FetchRequest>(self.highest_version()).map_err(ClientError::from)?;
-            pending.push(connection.start_at(&request, version, self.response_timeout(), true).map_err(ClientError::from)?);
+            let topics = vec![FetchTopic {
+                topic: self.name.clone(),
+                topic_id: self.id,
+                partitions,
+                ..Default::default()
+            }];
+            let request = FetchRequest {
+                max_wait_ms: 500,
+                min_bytes: 1,
+                max_bytes,
+                isolation_level: isolation as i8,
+                topics,
+                ..Default::default()
+            };
+            let version = connection
+                .version_up_to::<FetchRequest>(self.highest_version())
+                .map_err(ClientError::from)?;
+            pending.push(
+                connection
+                    .start_at(&request, version, self.response_timeout(), true)
+                    .map_err(ClientError::from)?,
+            );
         }
         let mut fetched = Vec::new();
         for pending in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
             ApiError::check(response.error_code, None)?;
-            fetched.extend(response.responses.into_iter().flat_map(|topic| topic.partitions));
+            fetched.extend(
+                response
+                    .responses
+                    .into_iter()
+                    .flat_map(|topic| topic.partitions),
+            );
         }
         Ok(fetched)
     }
@@ -150,7 +223,13 @@ impl Topic {
 
     /// Returns the batches of a partition, or its error.
     pub(super) fn bytes_of(&self, data: &PartitionData) -> anyhow::Result<Bytes> {
-        ApiError::check(data.error_code, None).with_context(|| format!("cannot read {}", self.partition(data.partition_index)))?;
-        Ok(data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default())
+        ApiError::check(data.error_code, None)
+            .with_context(|| format!("cannot read {}", self.partition(data.partition_index)))?;
+        Ok(data
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .cloned()
+            .unwrap_or_default())
     }
 }

@@ -26,7 +26,10 @@ use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientError};
 use ottla_serdes::internal::validation;
 use ottla_wire::internal::Collect;
-use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP, TimestampType};
+use ottla_wire::protocol::batch::{
+    BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP,
+    TimestampType,
+};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::ProduceRequest;
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -73,9 +76,17 @@ type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
 type RequestBatches = (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>);
 
 /// Returns the parts of the ranges that lie within `limits`.
-fn clamp_ranges<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i64>) -> Vec<Range<i64>> {
+fn clamp_ranges<'a>(
+    ranges: impl IntoIterator<Item = &'a Range<i64>>,
+    limits: Range<i64>,
+) -> Vec<Range<i64>> {
     let mut parts = Vec::new();
-    ranges.into_iter().for_each(|range| push_range(&mut parts, range.start.max(limits.start)..range.end.min(limits.end)));
+    ranges.into_iter().for_each(|range| {
+        push_range(
+            &mut parts,
+            range.start.max(limits.start)..range.end.min(limits.end),
+        )
+    });
     parts
 }
 
@@ -95,7 +106,9 @@ impl TopicSink {
 
     /// Returns the source offset to resume from, or `None` if the partition was not started.
     pub fn position(&self, partition: i32) -> Option<i64> {
-        self.journal.has_partition(partition).then(|| self.journal.partition_state(partition).position())
+        self.journal
+            .has_partition(partition)
+            .then(|| self.journal.partition_state(partition).position())
     }
 
     /// Returns the source offset following the last record sent to `partition`.
@@ -110,24 +123,47 @@ impl TopicSink {
 
     /// Adds a new partition to the journal, starting at source offset `start`.
     pub fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
-        if self.journal.has_partition(partition) { Ok(()) } else { self.journal.begin(partition, start) }
+        if self.journal.has_partition(partition) {
+            Ok(())
+        } else {
+            self.journal.begin(partition, start)
+        }
     }
 
     /// Returns the first partition and offsets that `source` has but an earlier run skipped.
     pub fn find_skipped_range(&self, source: &Description) -> Option<(i32, Range<i64>)> {
-        (0..).zip(&source.partitions).find_map(|(partition, extent)| {
-            let gaps = source.gaps.get(&partition).map(Vec::as_slice).unwrap_or_default();
-            let starts = std::iter::once(extent.start).chain(gaps.iter().map(|gap| gap.end));
-            let ends = gaps.iter().map(|gap| gap.start).chain([extent.end]);
-            let missed = &self.journal.partition_state(partition).missed;
-            Some((partition, starts.zip(ends).find_map(|(start, end)| clamp_ranges(missed, start..end).into_iter().next())?))
-        })
+        (0..)
+            .zip(&source.partitions)
+            .find_map(|(partition, extent)| {
+                let gaps = source
+                    .gaps
+                    .get(&partition)
+                    .map(Vec::as_slice)
+                    .unwrap_or_default();
+                let starts = std::iter::once(extent.start).chain(gaps.iter().map(|gap| gap.end));
+                let ends = gaps.iter().map(|gap| gap.start).chain([extent.end]);
+                let missed = &self.journal.partition_state(partition).missed;
+                Some((
+                    partition,
+                    starts.zip(ends).find_map(|(start, end)| {
+                        clamp_ranges(missed, start..end).into_iter().next()
+                    })?,
+                ))
+            })
     }
 
     /// Returns the number of copied records that the target has deleted, and `source` has not.
     pub async fn deleted(&self, source: &Description) -> anyhow::Result<i64> {
-        let first = self.topic.list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?;
-        let starts: Vec<(i64, i64)> = source.partitions.iter().zip(first).map(|(extent, first)| (extent.start, first.offset)).collect();
+        let first = self
+            .topic
+            .list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted)
+            .await?;
+        let starts: Vec<(i64, i64)> = source
+            .partitions
+            .iter()
+            .zip(first)
+            .map(|(extent, first)| (extent.start, first.offset))
+            .collect();
         self.journal.count_deleted(&starts)
     }
 
@@ -138,9 +174,14 @@ impl TopicSink {
 
     /// Fails if another producer has written to the target, unless the user allowed that.
     pub fn check_sole_writer(&self) -> Result<(), Failure> {
-        let Some(partition) = self.shared.filter(|_| !self.writing.appends) else { return Ok(()) };
-        Err(Failure::new(format!("{} has records that this copy has not written", self.topic.partition(partition)))
-            .advise("add --append to continue after them"))
+        let Some(partition) = self.shared.filter(|_| !self.writing.appends) else {
+            return Ok(());
+        };
+        Err(Failure::new(format!(
+            "{} has records that this copy has not written",
+            self.topic.partition(partition)
+        ))
+        .advise("add --append to continue after them"))
     }
 
     pub(super) fn take_confirmed_counts(&mut self) -> (u64, u64) {
@@ -151,17 +192,25 @@ impl TopicSink {
     pub async fn settle(&mut self) -> anyhow::Result<()> {
         self.acknowledged.clear();
         self.topic.refresh().await?;
-        for (partition, range) in (0..).zip(self.topic.ranges(IsolationLevel::ReadUncommitted).await?) {
+        for (partition, range) in
+            (0..).zip(self.topic.ranges(IsolationLevel::ReadUncommitted).await?)
+        {
             let known = self.journal.partition_state(partition).target_end;
             if range.end < known {
-                let text = format!("{} ends at offset {}, but had acknowledged {known}", self.topic.partition(partition), range.end);
+                let text = format!(
+                    "{} ends at offset {}, but had acknowledged {known}",
+                    self.topic.partition(partition),
+                    range.end
+                );
                 return Err(Failure::new(text).advise(RESTART_ADVICE).into());
             }
             self.search(partition, &range).await?;
             if self.journal.partition_state(partition).target_end < range.end {
                 self.shared = Some(partition);
             }
-            if self.diverged.remove(&partition) == Some(self.journal.partition_state(partition).position()) {
+            if self.diverged.remove(&partition)
+                == Some(self.journal.partition_state(partition).position())
+            {
                 self.journal.take(partition, JournalStep::Abandon)?;
             }
         }
@@ -172,20 +221,31 @@ impl TopicSink {
     /// Always reads one round, since a journal restored from backup may be behind the target.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
-        let (mut seen, mut unconfirmed_count) =
-            (self.journal.partition_state(partition).target_end, self.journal.partition_state(partition).unconfirmed_count());
+        let (mut seen, mut unconfirmed_count) = (
+            self.journal.partition_state(partition).target_end,
+            self.journal.partition_state(partition).unconfirmed_count(),
+        );
         // Counts the offsets removed by retention or compaction since this copy's last batch.
         let mut removed = 0;
         while seen.max(range.start) < range.end {
             let before = seen;
-            for data in self.topic.fetch(&[(partition, seen.max(range.start))], IsolationLevel::ReadUncommitted).await? {
+            for data in self
+                .topic
+                .fetch(
+                    &[(partition, seen.max(range.start))],
+                    IsolationLevel::ReadUncommitted,
+                )
+                .await?
+            {
                 if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                     break;
                 }
                 for batch in Batches::new(&self.topic.bytes_of(&data)?) {
                     let header = match batch {
                         Err(BatchError::Truncated { .. }) => break,
-                        batch => *batch.with_context(|| format!("cannot read {name}"))?.header(),
+                        batch => *batch
+                            .with_context(|| format!("cannot read {name}"))?
+                            .header(),
                     };
                     if header.next_offset() <= seen {
                         continue;
@@ -193,15 +253,23 @@ impl TopicSink {
                     removed += (header.base_offset - seen).max(0);
                     seen = header.next_offset();
                     if header.producer_id == self.journal.notes().producer_id {
-                        unconfirmed_count -= self.found(partition, &header, std::mem::take(&mut removed), unconfirmed_count)?;
+                        unconfirmed_count -= self.found(
+                            partition,
+                            &header,
+                            std::mem::take(&mut removed),
+                            unconfirmed_count,
+                        )?;
                     } else {
                         self.shared = Some(partition);
                     }
                 }
             }
-            // A throttled or stalled broker returns no records, which says nothing about the target.
+            // A throttled or stalled broker returns no records, which says nothing about the
+            // target.
             if seen == before {
-                return Err(RetriableError(format!("{name} returns no records at offset {seen}")).into());
+                return Err(
+                    RetriableError(format!("{name} returns no records at offset {seen}")).into(),
+                );
             } else if unconfirmed_count == 0 {
                 break;
             }
@@ -209,22 +277,50 @@ impl TopicSink {
         let unknown = (removed + (range.end - seen).max(0)).min(unconfirmed_count);
         if unknown > 0 && !self.writing.allows_gaps {
             let text = format!("{name} has already removed records that show how far the copy got");
-            return Err(Failure::new(text).advise("add --allow-gaps to count them as copied").into());
+            return Err(Failure::new(text)
+                .advise("add --allow-gaps to count them as copied")
+                .into());
         }
         self.assumed += unknown;
-        if unknown > 0 { self.confirm_records(partition, 0, unknown, 0) } else { Ok(()) }
+        if unknown > 0 {
+            self.confirm_records(partition, 0, unknown, 0)
+        } else {
+            Ok(())
+        }
     }
 
     /// Records one of this copy's batches found in the target, preceded by `removed` deleted
     /// offsets. Returns the number of records that it confirms.
-    fn found(&mut self, partition: i32, header: &BatchHeader, removed: i64, unconfirmed_count: i64) -> anyhow::Result<i64> {
+    fn found(
+        &mut self,
+        partition: i32,
+        header: &BatchHeader,
+        removed: i64,
+        unconfirmed_count: i64,
+    ) -> anyhow::Result<i64> {
         let partition_state = self.journal.partition_state(partition);
-        let ahead = i64::from(header.base_sequence.wrapping_sub(partition_state.sequence(0)) & i32::MAX);
-        let (skip, count) = (header.base_offset - partition_state.target_end - ahead, header.count_from_offsets());
-        if header.producer_epoch != self.epoch(partition) || ahead > removed || ahead + count > unconfirmed_count {
+        let ahead = i64::from(
+            header
+                .base_sequence
+                .wrapping_sub(partition_state.sequence(0))
+                & i32::MAX,
+        );
+        let (skip, count) = (
+            header.base_offset - partition_state.target_end - ahead,
+            header.count_from_offsets(),
+        );
+        if header.producer_epoch != self.epoch(partition)
+            || ahead > removed
+            || ahead + count > unconfirmed_count
+        {
             let name = self.topic.partition(partition);
-            let text = format!("{name} has records of this copy at offset {} that its journal does not expect", header.base_offset);
-            return Err(Failure::new(text).advise(format!("use the latest journal, or {RESTART_ADVICE}")).into());
+            let text = format!(
+                "{name} has records of this copy at offset {} that its journal does not expect",
+                header.base_offset
+            );
+            return Err(Failure::new(text)
+                .advise(format!("use the latest journal, or {RESTART_ADVICE}"))
+                .into());
         }
         if header.timestamp_type() == TimestampType::LogAppendTime {
             return Err(self.log_append_time_error(partition).into());
@@ -235,17 +331,30 @@ impl TopicSink {
     }
 
     fn log_append_time_error(&self, partition: i32) -> Failure {
-        Failure::new(format!("{} overwrote record timestamps, because it now uses LogAppendTime", self.topic.partition(partition)))
-            .advise(RESTART_ADVICE)
+        Failure::new(format!(
+            "{} overwrote record timestamps, because it now uses LogAppendTime",
+            self.topic.partition(partition)
+        ))
+        .advise(RESTART_ADVICE)
     }
 
     fn epoch(&self, partition: i32) -> i16 {
-        self.journal.notes().producer_epoch.saturating_add(self.journal.partition_state(partition).epochs)
+        self.journal
+            .notes()
+            .producer_epoch
+            .saturating_add(self.journal.partition_state(partition).epochs)
     }
 
-    fn confirm_records(&mut self, partition: i32, skip: i64, count: i64, bytes: usize) -> anyhow::Result<()> {
+    fn confirm_records(
+        &mut self,
+        partition: i32,
+        skip: i64,
+        count: i64,
+        bytes: usize,
+    ) -> anyhow::Result<()> {
         self.arrived = (self.arrived.0 + count as u64, self.arrived.1 + bytes as u64);
-        self.journal.take(partition, JournalStep::Arrive { skip, count })
+        self.journal
+            .take(partition, JournalStep::Arrive { skip, count })
     }
 
     /// Writes one round of chunks, each starting at its partition's current position.
@@ -263,22 +372,38 @@ impl TopicSink {
     fn prepare(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<Queues> {
         let mut queues = Queues::new();
         for piece in pieces {
-            let (partition, packed) = (piece.partition, pack(&piece, self.writing.max_batch_bytes)?);
+            let (partition, packed) =
+                (piece.partition, pack(&piece, self.writing.max_batch_bytes)?);
             let partition_state = self.journal.partition_state(partition);
-            if clamp_ranges(&packed.offsets, 0..partition_state.read) != clamp_ranges(&partition_state.in_doubt, 0..piece.next) {
+            if clamp_ranges(&packed.offsets, 0..partition_state.read)
+                != clamp_ranges(&partition_state.in_doubt, 0..piece.next)
+            {
                 self.diverged.insert(partition, partition_state.position());
                 continue;
             }
             let unsent = partition_state.read..piece.next;
             for lost in clamp_ranges(&piece.lost, unsent.clone()) {
-                self.journal.take(partition, JournalStep::Miss { start: lost.start, count: lost.end - lost.start })?;
+                self.journal.take(
+                    partition,
+                    JournalStep::Miss {
+                        start: lost.start,
+                        count: lost.end - lost.start,
+                    },
+                )?;
             }
             for offsets in clamp_ranges(&packed.offsets, unsent) {
                 let skip = offsets.start - self.journal.partition_state(partition).read;
-                self.journal.take(partition, JournalStep::Send { skip, count: offsets.end - offsets.start })?;
+                self.journal.take(
+                    partition,
+                    JournalStep::Send {
+                        skip,
+                        count: offsets.end - offsets.start,
+                    },
+                )?;
             }
             if let skip @ 1.. = piece.next - self.journal.partition_state(partition).read {
-                self.journal.take(partition, JournalStep::Send { skip, count: 0 })?;
+                self.journal
+                    .take(partition, JournalStep::Send { skip, count: 0 })?;
             }
             let mut ahead = 0;
             for mut bytes in packed.batches {
@@ -286,13 +411,25 @@ impl TopicSink {
                 batch.set_base_offset(0);
                 batch.set_partition_leader_epoch(NO_PARTITION_LEADER_EPOCH);
                 let sequence = self.journal.partition_state(partition).sequence(ahead);
-                batch.set_producer_state(self.journal.notes().producer_id, self.epoch(partition), sequence, false);
+                batch.set_producer_state(
+                    self.journal.notes().producer_id,
+                    self.epoch(partition),
+                    sequence,
+                    false,
+                );
                 let header = batch.header();
                 ahead += i64::from(header.record_count);
-                queues.entry(partition).or_default().push_back((header, bytes.into()));
+                queues
+                    .entry(partition)
+                    .or_default()
+                    .push_back((header, bytes.into()));
             }
         }
-        if self.diverged.is_empty() { Ok(queues) } else { Err(RetriableError("the source has changed".to_owned()).into()) }
+        if self.diverged.is_empty() {
+            Ok(queues)
+        } else {
+            Err(RetriableError("the source has changed".to_owned()).into())
+        }
     }
 
     /// Sends the first batches of each queue, and waits for all responses.
@@ -301,10 +438,18 @@ impl TopicSink {
         let mut requests: BTreeMap<(i32, usize), RequestBatches> = BTreeMap::new();
         for (&index, queue) in queues {
             let (leader, _) = self.topic.leader(index)?;
-            let count = if self.acknowledged.contains(&index) { MAX_IN_FLIGHT_REQUESTS.min(queue.len()) } else { 1 };
+            let count = if self.acknowledged.contains(&index) {
+                MAX_IN_FLIGHT_REQUESTS.min(queue.len())
+            } else {
+                1
+            };
             for (turn, (header, bytes)) in queue.drain(..count).enumerate() {
                 let (data, headers) = requests.entry((leader, turn)).or_default();
-                data.push(PartitionProduceData { index, records: Some(bytes.into()), ..Default::default() });
+                data.push(PartitionProduceData {
+                    index,
+                    records: Some(bytes.into()),
+                    ..Default::default()
+                });
                 headers.push((index, header));
             }
         }
@@ -316,32 +461,75 @@ impl TopicSink {
             if turn == 0 {
                 connections.insert(leader, cluster.connection(leader, Use::General).await?);
             }
-            let topic = TopicProduceData { name: self.topic.name.clone(), topic_id: self.topic.id, partition_data, ..Default::default() };
-            let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data: vec![topic], ..Default::default() };
+            let topic = TopicProduceData {
+                name: self.topic.name.clone(),
+                topic_id: self.topic.id,
+                partition_data,
+                ..Default::default()
+            };
+            let request = ProduceRequest {
+                transactional_id: None,
+                acks: -1,
+                timeout_ms,
+                topic_data: vec![topic],
+                ..Default::default()
+            };
             let connection = &connections[&leader];
-            let version = connection.version_up_to::<ProduceRequest>(self.topic.highest_version()).map_err(ClientError::from)?;
-            pending
-                .push((connection.start_at(&request, version, self.topic.response_timeout(), true).map_err(ClientError::from)?, headers));
+            let version = connection
+                .version_up_to::<ProduceRequest>(self.topic.highest_version())
+                .map_err(ClientError::from)?;
+            pending.push((
+                connection
+                    .start_at(&request, version, self.topic.response_timeout(), true)
+                    .map_err(ClientError::from)?,
+                headers,
+            ));
         }
         for (pending, headers) in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
-            let mut answers =
-                response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|it| (it.index, it)).collect_map();
+            let mut answers = response
+                .responses
+                .into_iter()
+                .flat_map(|topic| topic.partition_responses)
+                .map(|it| (it.index, it))
+                .collect_map();
             for (partition, header) in headers {
-                self.handle_response(answers.remove(&partition).context("a broker's response is missing a partition")?, &header)?;
+                self.handle_response(
+                    answers
+                        .remove(&partition)
+                        .context("a broker's response is missing a partition")?,
+                    &header,
+                )?;
             }
         }
         Ok(())
     }
 
-    fn handle_response(&mut self, answer: PartitionProduceResponse, sent: &BatchHeader) -> anyhow::Result<()> {
+    fn handle_response(
+        &mut self,
+        answer: PartitionProduceResponse,
+        sent: &BatchHeader,
+    ) -> anyhow::Result<()> {
         let (partition, code) = (answer.index, ErrorCode::from_code(answer.error_code));
         let partition_state = self.journal.partition_state(partition);
         if code != ErrorCode::None {
-            let reason = answer.record_errors.into_iter().find_map(|it| it.batch_index_error_message).or(answer.error_message);
-            let is_of_schema = reason.as_deref().is_some_and(validation::is_validation_error);
-            let (error, place) = (ApiError::new(code, reason), format!("cannot write to {}", self.topic.partition(partition)));
-            let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
+            let reason = answer
+                .record_errors
+                .into_iter()
+                .find_map(|it| it.batch_index_error_message)
+                .or(answer.error_message);
+            let is_of_schema = reason
+                .as_deref()
+                .is_some_and(validation::is_validation_error);
+            let (error, place) = (
+                ApiError::new(code, reason),
+                format!("cannot write to {}", self.topic.partition(partition)),
+            );
+            let advised = |advice: &str| {
+                Failure::new(format!("{place}: {error}"))
+                    .advise(format!("{advice}, and run this again"))
+                    .into()
+            };
             return Err(match code {
                 // A batch that was not visible during recovery already has this sequence number.
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => {
@@ -352,12 +540,17 @@ impl TopicSink {
                     self.diverged.insert(partition, partition_state.position());
                     RetriableError(format!("{place}: {error}")).into()
                 }
-                ErrorCode::InvalidTimestamp => {
-                    advised("raise the target's message.timestamp.before.max.ms or message.timestamp.after.max.ms")
-                }
+                ErrorCode::InvalidTimestamp => advised(
+                    "raise the target's message.timestamp.before.max.ms or \
+                     message.timestamp.after.max.ms",
+                ),
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
-                ErrorCode::InvalidRecord if is_of_schema => advised("disable the target's schema validation for the copy"),
-                ErrorCode::InvalidRecord => advised("if these records have no key, set its cleanup.policy to delete"),
+                ErrorCode::InvalidRecord if is_of_schema => {
+                    advised("disable the target's schema validation for the copy")
+                }
+                ErrorCode::InvalidRecord => {
+                    advised("if these records have no key, set its cleanup.policy to delete")
+                }
                 _ => anyhow::Error::new(ClientError::from(error)).context(place),
             });
         }
@@ -369,7 +562,11 @@ impl TopicSink {
         let begins_epoch = partition_state.epochs > 0 && partition_state.arrived == 0;
         if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
             // Recovery will determine which producer wrote the records before this batch.
-            return Err(RetriableError(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
+            return Err(RetriableError(format!(
+                "{} has stored a batch at an unexpected offset",
+                self.topic.partition(partition)
+            ))
+            .into());
         }
         self.acknowledged.insert(partition);
         self.confirm_records(partition, skip, sent.record_count.into(), sent.size_bytes())

@@ -34,7 +34,12 @@ use super::latencies::rounded;
 use super::metrics::{self, Metric};
 use options::PerfArgs;
 
-pub const TOOL: Tool = Tool { name: "kafka-share-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
+pub const TOOL: Tool = Tool {
+    name: "kafka-share-consumer-perf-test",
+    parser: Parser::Jopt,
+    command: options::command,
+    run,
+};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The time limit for committing the last records.
@@ -46,7 +51,11 @@ const MIB: f64 = 1_048_576.0;
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = PerfArgs::read(session, options)?;
     // With several threads, fetching continues while records are counted.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         run_benchmark(session, request, &mut signals).await
@@ -74,7 +83,10 @@ impl PeriodStats {
     /// Returns mebibytes and records per second.
     fn rates(&self) -> (f64, f64) {
         let seconds = self.elapsed.as_secs_f64();
-        (self.count.bytes as f64 / MIB / seconds, self.count.records as f64 / seconds)
+        (
+            self.count.bytes as f64 / MIB / seconds,
+            self.count.records as f64 / seconds,
+        )
     }
 
     /// Formats Kafka's output columns, taking the totals from `all`.
@@ -84,7 +96,12 @@ impl PeriodStats {
         let (mib, records) = self.rates();
         let amount = fixed(all.bytes as f64 / MIB, 4);
         let millis = self.elapsed.as_millis();
-        Ok(format!("{from}, {to}, {amount}, {}, {}, {}, {millis}", fixed(mib, 4), fixed(records, 4), all.records))
+        Ok(format!(
+            "{from}, {to}, {amount}, {}, {}, {}, {millis}",
+            fixed(mib, 4),
+            fixed(records, 4),
+            all.records
+        ))
     }
 
     fn to_json(&self, kind: &str) -> Value {
@@ -109,10 +126,15 @@ struct Window {
     all: Count,
 }
 
-async fn run_benchmark(session: &mut Session, request: PerfArgs, signals: &mut Signals) -> anyhow::Result<Exit> {
+async fn run_benchmark(
+    session: &mut Session,
+    request: PerfArgs,
+    signals: &mut Signals,
+) -> anyhow::Result<Exit> {
     let request = Arc::new(request);
     if request.header && session.format() != Format::Json {
-        let columns = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, data.consumed.in.nMsg, fetch.time.ms";
+        let columns = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, \
+                       data.consumed.in.nMsg, fetch.time.ms";
         writeln!(session.out, "{columns}")?;
         session.out.flush()?;
     }
@@ -126,7 +148,12 @@ async fn run_benchmark(session: &mut Session, request: PerfArgs, signals: &mut S
     let (windows, mut reports) = mpsc::unbounded_channel();
     let mut reading = JoinSet::new();
     for (number, consumer) in consumers.iter().enumerate() {
-        let reader = Reader { number, consumer: Arc::clone(consumer), request: Arc::clone(&request), total: Arc::clone(&total) };
+        let reader = Reader {
+            number,
+            consumer: Arc::clone(consumer),
+            request: Arc::clone(&request),
+            total: Arc::clone(&total),
+        };
         reading.spawn(reader.run(windows.clone()));
     }
     drop(windows);
@@ -166,14 +193,29 @@ async fn run_benchmark(session: &mut Session, request: PerfArgs, signals: &mut S
     if interrupted.is_none() {
         for consumer in &consumers {
             for (partition, outcome) in consumer.commit_sync(COMMIT_TIMEOUT).await {
-                outcome.with_context(|| format!("the last records of {partition} were not accepted"))?;
+                outcome.with_context(|| {
+                    format!("the last records of {partition} were not accepted")
+                })?;
             }
         }
     } else {
-        consumers.iter().for_each(|consumer| consumer.commit_async());
+        consumers
+            .iter()
+            .for_each(|consumer| consumer.commit_async());
     }
-    let timed_out = interrupted.is_none() && counts.iter().map(|count| count.records).sum::<u64>() < request.records;
-    print_results(session, &request, &counts, &PeriodStats { from: started_at, elapsed, count: Count::default() }, timed_out)?;
+    let timed_out = interrupted.is_none()
+        && counts.iter().map(|count| count.records).sum::<u64>() < request.records;
+    print_results(
+        session,
+        &request,
+        &counts,
+        &PeriodStats {
+            from: started_at,
+            elapsed,
+            count: Count::default(),
+        },
+        timed_out,
+    )?;
     let mut closing = JoinSet::new();
     for consumer in consumers {
         closing.spawn(async move { consumer.close(CLOSE_TIMEOUT).await });
@@ -187,10 +229,22 @@ async fn run_benchmark(session: &mut Session, request: PerfArgs, signals: &mut S
 }
 
 /// Prints the results. `time` is the duration of the whole test.
-fn print_results(session: &mut Session, request: &PerfArgs, counts: &[Count], time: &PeriodStats, timed_out: bool) -> anyhow::Result<()> {
-    let of = |count: Count| PeriodStats { count, ..time.clone() };
+fn print_results(
+    session: &mut Session,
+    request: &PerfArgs,
+    counts: &[Count],
+    time: &PeriodStats,
+    timed_out: bool,
+) -> anyhow::Result<()> {
+    let of = |count: Count| PeriodStats {
+        count,
+        ..time.clone()
+    };
     let sum = |count: fn(&Count) -> u64| counts.iter().map(count).sum();
-    let all = Count { records: sum(|count| count.records), bytes: sum(|count| count.bytes) };
+    let all = Count {
+        records: sum(|count| count.records),
+        bytes: sum(|count| count.bytes),
+    };
     let client_id = |number: usize| request.configs[number].client_id("");
     if session.format() == Format::Json {
         let mut result = of(all).to_json("total");
@@ -206,20 +260,33 @@ fn print_results(session: &mut Session, request: &PerfArgs, counts: &[Count], ti
     if request.by_consumer {
         for (number, count) in counts.iter().enumerate() {
             let (id, columns) = (client_id(number), of(*count).columns(request, *count)?);
-            writeln!(session.out, "Share consumer {} having client id {id} consumption metrics- {columns}", number + 1)?;
+            writeln!(
+                session.out,
+                "Share consumer {} having client id {id} consumption metrics- {columns}",
+                number + 1
+            )?;
         }
     }
     if timed_out {
         let limit = request.timeout.as_millis();
         let rule = "You can use the --timeout option to increase the timeout.";
-        writeln!(session.out, "WARNING: Exiting before consuming the expected number of records: timeout ({limit} ms) exceeded. {rule}")?;
+        writeln!(
+            session.out,
+            "WARNING: Exiting before consuming the expected number of records: timeout ({limit} \
+             ms) exceeded. {rule}"
+        )?;
     }
     writeln!(session.out, "{}", of(all).columns(request, all)?)?;
     if request.print_metrics {
         for (number, count) in counts.iter().enumerate() {
             let id = client_id(number);
             let tags = [("client-id", id.as_str())];
-            let read = Metric::new("consumer-share-fetch-manager-metrics", "records-consumed-total", &tags, count.records as f64);
+            let read = Metric::new(
+                "consumer-share-fetch-manager-metrics",
+                "records-consumed-total",
+                &tags,
+                count.records as f64,
+            );
             metrics::print(&mut session.out, vec![read])?;
         }
     }
@@ -227,22 +294,37 @@ fn print_results(session: &mut Session, request: &PerfArgs, counts: &[Count], ti
 }
 
 /// Connects all consumers, and checks that the topic exists.
-async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
+async fn connect(
+    session: &mut Session,
+    request: &PerfArgs,
+) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
     let mut consumers = Vec::new();
     for config in &request.configs {
         let consumer =
-            connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrap_client_error)?;
+            connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout))
+                .await
+                .map_err(unwrap_client_error)?;
         consumers.push(Arc::new(consumer));
     }
     if !session.compat() {
-        match consumers[0].cluster().topic(&request.topic, AutoCreate::Never).await {
+        match consumers[0]
+            .cluster()
+            .topic(&request.topic, AutoCreate::Never)
+            .await
+        {
             Ok(_) => {}
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                return Err(Failure::new(format!("topic '{}' does not exist", request.topic))
-                    .with_code(ErrorCode::UnknownTopicOrPartition)
-                    .into());
+                return Err(
+                    Failure::new(format!("topic '{}' does not exist", request.topic))
+                        .with_code(ErrorCode::UnknownTopicOrPartition)
+                        .into(),
+                );
             }
-            Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{}'", request.topic))),
+            Err(error) => {
+                return Err(
+                    anyhow::Error::from(error).context(format!("topic '{}'", request.topic))
+                );
+            }
         }
     }
     for consumer in &consumers {
@@ -262,25 +344,48 @@ struct Reader {
 impl Reader {
     /// Reads until there are enough records or the idle timeout expires. Returns its counts.
     async fn run(self, windows: mpsc::UnboundedSender<Window>) -> anyhow::Result<(usize, Count)> {
-        let (mut last_read, mut reported, mut reported_at) = (Instant::now(), Instant::now(), Zoned::now());
+        let (mut last_read, mut reported, mut reported_at) =
+            (Instant::now(), Instant::now(), Zoned::now());
         let (mut count, mut before) = (Count::default(), Count::default());
-        while self.total.load(Ordering::Relaxed) < self.request.records && last_read.elapsed() <= self.request.timeout {
-            let records = self.consumer.poll(POLL_TIMEOUT).await.map_err(unwrap_client_error)?;
+        while self.total.load(Ordering::Relaxed) < self.request.records
+            && last_read.elapsed() <= self.request.timeout
+        {
+            let records = self
+                .consumer
+                .poll(POLL_TIMEOUT)
+                .await
+                .map_err(unwrap_client_error)?;
             if records.is_empty() {
                 continue;
             }
             last_read = Instant::now();
-            let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
+            let size =
+                |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
             count.records += records.len() as u64;
-            count.bytes += records.iter().map(|it| size(&it.record.key) + size(&it.record.value)).sum::<u64>();
-            self.total.fetch_add(records.len() as u64, Ordering::Relaxed);
+            count.bytes += records
+                .iter()
+                .map(|it| size(&it.record.key) + size(&it.record.value))
+                .sum::<u64>();
+            self.total
+                .fetch_add(records.len() as u64, Ordering::Relaxed);
             let elapsed = last_read - reported;
             if elapsed >= self.request.reporting_interval {
-                let read = Count { records: count.records - before.records, bytes: count.bytes - before.bytes };
+                let read = Count {
+                    records: count.records - before.records,
+                    bytes: count.bytes - before.bytes,
+                };
                 let now = Zoned::now();
-                let stretch = PeriodStats { from: std::mem::replace(&mut reported_at, now), elapsed, count: read };
+                let stretch = PeriodStats {
+                    from: std::mem::replace(&mut reported_at, now),
+                    elapsed,
+                    count: read,
+                };
                 // Ignore errors: the receiver is dropped if another reader fails.
-                let _ = windows.send(Window { consumer: self.number, stretch, all: count });
+                let _ = windows.send(Window {
+                    consumer: self.number,
+                    stretch,
+                    all: count,
+                });
                 (reported, before) = (last_read, count);
             }
         }
@@ -294,9 +399,23 @@ mod tests {
 
     #[test]
     fn rates_cover_only_the_reporting_period() {
-        let stretch = PeriodStats { from: Zoned::now(), elapsed: Duration::from_secs(2), count: Count { records: 300, bytes: 3 << 20 } };
+        let stretch = PeriodStats {
+            from: Zoned::now(),
+            elapsed: Duration::from_secs(2),
+            count: Count {
+                records: 300,
+                bytes: 3 << 20,
+            },
+        };
         assert_eq!(stretch.rates(), (1.5, 150.0));
         let json = stretch.to_json("total");
-        assert_eq!((&json["records"], &json["recordsPerSecond"], &json["mebibytesPerSecond"]), (&json!(300), &json!(150.0), &json!(1.5)));
+        assert_eq!(
+            (
+                &json["records"],
+                &json["recordsPerSecond"],
+                &json["mebibytesPerSecond"]
+            ),
+            (&json!(300), &json!(150.0), &json!(1.5))
+        );
     }
 }

@@ -33,14 +33,29 @@ pub(in crate::oauth) struct Rules {
 }
 
 impl Rules {
-    pub(in crate::oauth) async fn new(settings: &Settings, module: &LoginModule) -> Result<Rules, SettingError> {
+    pub(in crate::oauth) async fn new(
+        settings: &Settings,
+        module: &LoginModule,
+    ) -> Result<Rules, SettingError> {
         LOGIN.read(settings)?;
         if !client::is_named(settings) {
             LOGIN_HANDLER.read(settings)?;
         }
-        let options = Options::read(settings, module, &[BROKER_OPTIONS, UNSUPPORTED], EnvPrecedence::Wins)?;
-        if let Some(name) = UNSUPPORTED.split(' ').find(|name| options.text(name).is_some()) {
-            return Err(options.error(name, "is not supported: ottla checks a token by its signature, issuer, audience and type"));
+        let options = Options::read(
+            settings,
+            module,
+            &[BROKER_OPTIONS, UNSUPPORTED],
+            EnvPrecedence::Wins,
+        )?;
+        if let Some(name) = UNSUPPORTED
+            .split(' ')
+            .find(|name| options.text(name).is_some())
+        {
+            return Err(options.error(
+                name,
+                "is not supported: ottla checks a token by its signature, issuer, audience and \
+                 type",
+            ));
         }
         let defaults = [
             ("access.token.is.jwt", true),
@@ -49,30 +64,59 @@ impl Rules {
             ("jwks.ignore.key.use", false),
             ("force.jsonpath.username.extraction", false),
         ];
-        defaults.into_iter().try_for_each(|(name, default)| options.require(name, default))?;
-        let required = |name, why| options.text(name).map(str::to_owned).ok_or_else(|| options.error(name, &format!("is missing: {why}")));
-        let url = required("jwks.endpoint.uri", "set it to the URL of the issuer's keys")?;
+        defaults
+            .into_iter()
+            .try_for_each(|(name, default)| options.require(name, default))?;
+        let required = |name, why| {
+            options
+                .text(name)
+                .map(str::to_owned)
+                .ok_or_else(|| options.error(name, &format!("is missing: {why}")))
+        };
+        let url = required(
+            "jwks.endpoint.uri",
+            "set it to the URL of the issuer's keys",
+        )?;
         let issuer = match options.flag("check.issuer", true)? {
-            true => Some(required("valid.issuer.uri", "set it, or oauth.check.issuer=false")?),
+            true => Some(required(
+                "valid.issuer.uri",
+                "set it, or oauth.check.issuer=false",
+            )?),
             false => options.text("valid.issuer.uri").map(str::to_owned),
         };
-        let audience =
-            options.flag("check.audience", false)?.then(|| required("client.id", "oauth.check.audience needs it")).transpose()?;
-        let (checks_type, names, timing) =
-            (options.flag("check.access.token.type", true)?, username_claims(&options)?, refresh_timing(&options)?);
+        let audience = options
+            .flag("check.audience", false)?
+            .then(|| required("client.id", "oauth.check.audience needs it"))
+            .transpose()?;
+        let (checks_type, names, timing) = (
+            options.flag("check.access.token.type", true)?,
+            username_claims(&options)?,
+            refresh_timing(&options)?,
+        );
         let (mut settings, module) = options.to_kafka_settings(settings, module)?;
         settings.set(JWKS_URL, url);
         let mut location = JwksLocation::new(&settings, &module)?;
         if let JwksLocation::Http(endpoint) = &mut location {
             options.configure_endpoint(endpoint)?;
         }
-        let keys =
-            KeySource::load(location, timing).await.map_err(|problem| options.error("jwks.endpoint.uri", &format!("fails: {problem}")))?;
-        Ok(Rules { keys, issuer, audience, checks_type, names })
+        let keys = KeySource::load(location, timing)
+            .await
+            .map_err(|problem| options.error("jwks.endpoint.uri", &format!("fails: {problem}")))?;
+        Ok(Rules {
+            keys,
+            issuer,
+            audience,
+            checks_type,
+            names,
+        })
     }
 
     /// Validates the claims, and returns the user name and expiry time.
-    pub(in crate::oauth) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<(String, i64), String> {
+    pub(in crate::oauth) fn check(
+        &self,
+        jwt: &Jwt<'_>,
+        now_ms: i64,
+    ) -> Result<(String, i64), String> {
         let lacks = |claim: &str| format!("the token lacks the claim {claim}");
         let text = |claim: &str| jwt.claim(claim).and_then(Value::as_str);
         if !jwt.header.get("kid").is_some_and(Value::is_string) {
@@ -81,47 +125,90 @@ impl Rules {
         self.keys.verify(jwt)?;
         let expires_at_ms = jwt.time_ms("exp")?.ok_or_else(|| lacks("exp"))?;
         if now_ms >= expires_at_ms {
-            return Err(format!("the token expired {} s ago", (now_ms - expires_at_ms) / 1000));
+            return Err(format!(
+                "the token expired {} s ago",
+                (now_ms - expires_at_ms) / 1000
+            ));
         }
-        if let Some(expected) = self.issuer.as_deref().filter(|expected| text("iss") != Some(expected)) {
+        if let Some(expected) = self
+            .issuer
+            .as_deref()
+            .filter(|expected| text("iss") != Some(expected))
+        {
             return Err(format!(
                 "the token's issuer is {}, but oauth.valid.issuer.uri is {expected:?}",
                 quote(text("iss").unwrap_or_default())
             ));
         }
-        if self.checks_type && !jwt.claim("typ").or(jwt.claim("token_type")).is_some_and(|kind| kind == "Bearer") {
-            return Err("the token's claim typ is not Bearer; if the issuer sets none, use oauth.check.access.token.type=false".to_owned());
+        if self.checks_type
+            && !jwt
+                .claim("typ")
+                .or(jwt.claim("token_type"))
+                .is_some_and(|kind| kind == "Bearer")
+        {
+            return Err(
+                "the token's claim typ is not Bearer; if the issuer sets none, use \
+                 oauth.check.access.token.type=false"
+                    .to_owned(),
+            );
         }
         if let Some(expected) = &self.audience
             && !jwt.strings("aud").contains(&expected.as_str())
         {
-            return Err(format!("the token's audience does not include {expected:?}, which is oauth.client.id"));
+            return Err(format!(
+                "the token's audience does not include {expected:?}, which is oauth.client.id"
+            ));
         }
         for (claim, prefix) in &self.names {
             match jwt.claim(claim) {
-                Some(Value::String(name)) if !name.is_empty() => return Ok((format!("{prefix}{name}"), expires_at_ms)),
+                Some(Value::String(name)) if !name.is_empty() => {
+                    return Ok((format!("{prefix}{name}"), expires_at_ms));
+                }
                 Some(Value::Number(name)) => return Ok((format!("{prefix}{name}"), expires_at_ms)),
                 _ => {}
             }
         }
-        Err(lacks(&self.names.iter().map(|(claim, _)| claim.as_str()).collect::<Vec<_>>().join(" or ")))
+        Err(lacks(
+            &self
+                .names
+                .iter()
+                .map(|(claim, _)| claim.as_str())
+                .collect::<Vec<_>>()
+                .join(" or "),
+        ))
     }
 }
 
 fn username_claims(options: &Options) -> Result<Vec<(String, String)>, SettingError> {
     let mut names = Vec::new();
-    for (claim, prefix) in [("username.claim", "username.prefix"), ("fallback.username.claim", "fallback.username.prefix")] {
+    for (claim, prefix) in [
+        ("username.claim", "username.prefix"),
+        ("fallback.username.claim", "fallback.username.prefix"),
+    ] {
         match options.text(claim) {
             Some(name) if name.starts_with('[') => {
-                return Err(options.error(claim, "is not supported with a path: use a top-level claim"));
+                return Err(
+                    options.error(claim, "is not supported with a path: use a top-level claim")
+                );
             }
-            Some(_) if names.is_empty() && claim != "username.claim" => return Err(options.error(claim, "needs oauth.username.claim")),
-            Some(name) => names.push((name.to_owned(), options.raw(prefix).unwrap_or_default().to_owned())),
-            None if options.text(prefix).is_some() => return Err(options.error(prefix, &format!("needs oauth.{claim}"))),
+            Some(_) if names.is_empty() && claim != "username.claim" => {
+                return Err(options.error(claim, "needs oauth.username.claim"));
+            }
+            Some(name) => names.push((
+                name.to_owned(),
+                options.raw(prefix).unwrap_or_default().to_owned(),
+            )),
+            None if options.text(prefix).is_some() => {
+                return Err(options.error(prefix, &format!("needs oauth.{claim}")));
+            }
             None => {}
         }
     }
-    Ok(if names.is_empty() { vec![("sub".to_owned(), String::new())] } else { names })
+    Ok(if names.is_empty() {
+        vec![("sub".to_owned(), String::new())]
+    } else {
+        names
+    })
 }
 
 fn refresh_timing(options: &Options) -> Result<RefreshTiming, SettingError> {
@@ -129,9 +216,19 @@ fn refresh_timing(options: &Options) -> Result<RefreshTiming, SettingError> {
         0 => Err(options.error(name, "must be at least 1")),
         seconds => Ok(Duration::from_secs(seconds.into())),
     };
-    let (interval, max_age) = (seconds("jwks.refresh.seconds", 300)?, seconds("jwks.expiry.seconds", 360)?);
+    let (interval, max_age) = (
+        seconds("jwks.refresh.seconds", 300)?,
+        seconds("jwks.expiry.seconds", 360)?,
+    );
     if max_age < interval + Duration::from_secs(60) {
-        return Err(options.error("jwks.expiry.seconds", "must be at least 60 more than oauth.jwks.refresh.seconds"));
+        return Err(options.error(
+            "jwks.expiry.seconds",
+            "must be at least 60 more than oauth.jwks.refresh.seconds",
+        ));
     }
-    Ok(RefreshTiming { interval, pause: seconds("jwks.refresh.min.pause.seconds", 1)?, max_age })
+    Ok(RefreshTiming {
+        interval,
+        pause: seconds("jwks.refresh.min.pause.seconds", 1)?,
+        max_age,
+    })
 }

@@ -37,39 +37,87 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
 }
 
 /// Returns the token source, and the login module with SASL extensions renamed to Kafka's form.
-pub(crate) fn build_token_source(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
+pub(crate) fn build_token_source(
+    settings: &Settings,
+    module: &LoginModule,
+) -> Result<(TokenSource, LoginModule), SettingError> {
     // Ignore the environment if Kafka's own properties are set, so it cannot redirect the secret.
-    let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
-    let options =
-        Options::read(settings, module, &[CLIENT_OPTIONS], if has_kafkas_names { EnvPrecedence::Ignored } else { EnvPrecedence::Yields })?;
-    let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());
-    let credential = written.or_else(|| CREDENTIALS.into_iter().find(|name| options.text(name).is_some()));
+    let has_kafkas_names = settings
+        .text(TOKEN_URL)
+        .or(retriever::client_id(settings, module))
+        .is_some();
+    let options = Options::read(
+        settings,
+        module,
+        &[CLIENT_OPTIONS],
+        if has_kafkas_names {
+            EnvPrecedence::Ignored
+        } else {
+            EnvPrecedence::Yields
+        },
+    )?;
+    let written = CREDENTIALS
+        .into_iter()
+        .find(|name| module.text(&format!("oauth.{name}")).is_some());
+    let credential = written.or_else(|| {
+        CREDENTIALS
+            .into_iter()
+            .find(|name| options.text(name).is_some())
+    });
     let (mut settings, mut module) = options.to_kafka_settings(settings, module)?;
     settings.set(LOGIN_HANDLER.key, "");
-    for (name, kafkas) in [("client.id", "clientId"), ("client.secret", "clientSecret"), ("scope", "scope"), ("audience", "oauth.audience")]
-    {
-        module.options.extend(options.text(name).map(|value| (kafkas.to_owned(), Secret::new(value))));
+    for (name, kafkas) in [
+        ("client.id", "clientId"),
+        ("client.secret", "clientSecret"),
+        ("scope", "scope"),
+        ("audience", "oauth.audience"),
+    ] {
+        module.options.extend(
+            options
+                .text(name)
+                .map(|value| (kafkas.to_owned(), Secret::new(value))),
+        );
     }
     match credential.and_then(|name| Some((name, options.text(name)?))) {
-        Some(("access.token", token)) => return Ok((TokenSource::fixed(Secret::new(token)), module)),
-        Some(("access.token.location", path)) => settings.set(TOKEN_URL, format!("file:{}", path.replace('%', "%25"))),
+        Some(("access.token", token)) => {
+            return Ok((TokenSource::fixed(Secret::new(token)), module));
+        }
+        Some(("access.token.location", path)) => {
+            settings.set(TOKEN_URL, format!("file:{}", path.replace('%', "%25")))
+        }
         _ => match options.text("token.endpoint.uri") {
             Some(url) => settings.set(TOKEN_URL, url),
             None if settings.text(TOKEN_URL).is_some() => {}
-            None => return Err(options.error("token.endpoint.uri", "is missing: set it, or oauth.access.token")),
+            None => {
+                return Err(options.error(
+                    "token.endpoint.uri",
+                    "is missing: set it, or oauth.access.token",
+                ));
+            }
         },
     }
-    let tokens = TokenSource::with_retriever(&settings, &module, &|| retriever(&settings, &module, &options, credential))?;
+    let tokens = TokenSource::with_retriever(&settings, &module, &|| {
+        retriever(&settings, &module, &options, credential)
+    })?;
     Ok((tokens, module))
 }
 
-fn retriever(settings: &Settings, module: &LoginModule, options: &Options, credential: Option<&str>) -> Result<Retriever, SettingError> {
+fn retriever(
+    settings: &Settings,
+    module: &LoginModule,
+    options: &Options,
+    credential: Option<&str>,
+) -> Result<Retriever, SettingError> {
     let mut retriever = match credential.filter(|name| *name != "client.secret") {
         Some(name) => retriever_for_grant(settings, module, options, name)?,
         None => Retriever::new(settings, module)?,
     };
     for (name, value) in &mut retriever.form.fields {
-        if let ("grant_type", "client_credentials", Some(grant)) = (*name, value.as_str(), options.text("client.credentials.grant.type")) {
+        if let ("grant_type", "client_credentials", Some(grant)) = (
+            *name,
+            value.as_str(),
+            options.text("client.credentials.grant.type"),
+        ) {
             *value = form_encode(grant);
         }
     }
@@ -87,31 +135,79 @@ fn retriever(settings: &Settings, module: &LoginModule, options: &Options, crede
 }
 
 /// Returns the retriever for a refresh token, a user's password or an assertion.
-fn retriever_for_grant(settings: &Settings, module: &LoginModule, options: &Options, credential: &str) -> Result<Retriever, SettingError> {
-    let required = |name| options.raw(name).ok_or_else(|| options.error(name, &format!("is missing, and oauth.{credential} needs it")));
+fn retriever_for_grant(
+    settings: &Settings,
+    module: &LoginModule,
+    options: &Options,
+    credential: &str,
+) -> Result<Retriever, SettingError> {
+    let required = |name| {
+        options.raw(name).ok_or_else(|| {
+            options.error(
+                name,
+                &format!("is missing, and oauth.{credential} needs it"),
+            )
+        })
+    };
     let (id, secret) = (required("client.id")?.trim(), options.text("client.secret"));
     let (grant, field, secret, mut fields) = match credential.trim_end_matches(".location") {
-        "refresh.token" => ("refresh_token", "refresh_token", secret, vec![("client_id", id)]),
-        "password.grant.username" => {
-            ("password", "username", secret.or(Some("")), vec![("password", required("password.grant.password")?)])
-        }
+        "refresh.token" => (
+            "refresh_token",
+            "refresh_token",
+            secret,
+            vec![("client_id", id)],
+        ),
+        "password.grant.username" => (
+            "password",
+            "username",
+            secret.or(Some("")),
+            vec![("password", required("password.grant.password")?)],
+        ),
         _ => {
-            let kind = options.text("client.assertion.type").unwrap_or(JWT_BEARER_ASSERTION);
-            ("client_credentials", "client_assertion", None, vec![("client_id", id), ("client_assertion_type", kind)])
+            let kind = options
+                .text("client.assertion.type")
+                .unwrap_or(JWT_BEARER_ASSERTION);
+            (
+                "client_credentials",
+                "client_assertion",
+                None,
+                vec![("client_id", id), ("client_assertion_type", kind)],
+            )
         }
     };
     fields.insert(0, ("grant_type", grant));
-    fields.extend(["scope", "audience"].into_iter().filter_map(|name| Some((name, options.text(name)?))));
+    fields.extend(
+        ["scope", "audience"]
+            .into_iter()
+            .filter_map(|name| Some((name, options.text(name)?))),
+    );
     let value = required(credential)?.trim();
-    let file = credential.ends_with(".location").then(|| (field, PathBuf::from(value)));
+    let file = credential
+        .ends_with(".location")
+        .then(|| (field, PathBuf::from(value)));
     match &file {
-        Some((_, path)) => drop(text_file::read(path).map_err(|problem| options.error(credential, &format!("is wrong: {problem}")))?),
+        Some((_, path)) => drop(
+            text_file::read(path)
+                .map_err(|problem| options.error(credential, &format!("is wrong: {problem}")))?,
+        ),
         None => fields.push((field, value)),
     }
     let form = Form {
-        headers: secret.map(|secret| retriever::basic_auth_header(&form_encode(id), &form_encode(secret))).into_iter().collect(),
-        fields: fields.into_iter().map(|(name, value)| (name, form_encode(value))).collect(),
+        headers: secret
+            .map(|secret| retriever::basic_auth_header(&form_encode(id), &form_encode(secret)))
+            .into_iter()
+            .collect(),
+        fields: fields
+            .into_iter()
+            .map(|(name, value)| (name, form_encode(value)))
+            .collect(),
     };
     let endpoint = issuer::endpoint(settings, module, TOKEN_URL, "sasl.login")?;
-    Ok(Retriever { endpoint, form, assertion: None, file, max_lifetime_ms: i64::MAX })
+    Ok(Retriever {
+        endpoint,
+        form,
+        assertion: None,
+        file,
+        max_lifetime_ms: i64::MAX,
+    })
 }

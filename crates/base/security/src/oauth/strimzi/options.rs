@@ -11,21 +11,32 @@ use crate::settings::{SettingError, Settings};
 use crate::{environment, java_properties};
 
 /// The options common to the client and the broker handler.
-const COMMON_OPTIONS: &str = "client.id username.claim username.prefix fallback.username.claim fallback.username.prefix access.token.is.jwt \
-    ssl.truststore.location ssl.truststore.certificates ssl.truststore.password ssl.truststore.type \
-    ssl.endpoint.identification.algorithm connect.timeout.seconds read.timeout.seconds http.retries http.retry.pause.millis \
-    include.accept.header config.id enable.metrics";
+const COMMON_OPTIONS: &str = "client.id username.claim username.prefix fallback.username.claim \
+                              fallback.username.prefix access.token.is.jwt ssl.truststore.location \
+                              ssl.truststore.certificates ssl.truststore.password \
+                              ssl.truststore.type ssl.endpoint.identification.algorithm \
+                              connect.timeout.seconds read.timeout.seconds http.retries \
+                              http.retry.pause.millis include.accept.header config.id \
+                              enable.metrics";
 /// The client options. A broker's JAAS config has them too, for connecting to other nodes.
-pub(super) const CLIENT_OPTIONS: &str = "token.endpoint.uri client.secret client.credentials.grant.type access.token access.token.location \
-    refresh.token refresh.token.location password.grant.username password.grant.password client.assertion client.assertion.location \
-    client.assertion.type scope audience max.token.expiry.seconds";
-pub(super) const BROKER_OPTIONS: &str = "jwks.endpoint.uri jwks.refresh.seconds jwks.expiry.seconds jwks.refresh.min.pause.seconds \
-    valid.issuer.uri check.issuer check.audience check.access.token.type fail.fast jwks.ignore.key.use \
-    force.jsonpath.username.extraction";
+pub(super) const CLIENT_OPTIONS: &str = "token.endpoint.uri client.secret \
+                                         client.credentials.grant.type access.token \
+                                         access.token.location refresh.token \
+                                         refresh.token.location password.grant.username \
+                                         password.grant.password client.assertion \
+                                         client.assertion.location client.assertion.type scope \
+                                         audience max.token.expiry.seconds";
+pub(super) const BROKER_OPTIONS: &str = "jwks.endpoint.uri jwks.refresh.seconds \
+                                         jwks.expiry.seconds jwks.refresh.min.pause.seconds \
+                                         valid.issuer.uri check.issuer check.audience \
+                                         check.access.token.type fail.fast jwks.ignore.key.use \
+                                         force.jsonpath.username.extraction";
 /// Unsupported validator options, listed so that their environment variables are detected.
-pub(super) const UNSUPPORTED: &str = "introspection.endpoint.uri introspection.token.param.name userinfo.endpoint.uri valid.token.type \
-    custom.claim.check groups.claim groups.claim.delimiter server.bearer.token server.bearer.token.location \
-    validation.skip.type.check tokens.not.jwt";
+pub(super) const UNSUPPORTED: &str = "introspection.endpoint.uri introspection.token.param.name \
+                                      userinfo.endpoint.uri valid.token.type custom.claim.check \
+                                      groups.claim groups.claim.delimiter server.bearer.token \
+                                      server.bearer.token.location validation.skip.type.check \
+                                      tokens.not.jwt";
 
 pub(super) const EXTENSION: &str = "sasl.extension.";
 
@@ -45,13 +56,24 @@ pub(super) struct Options {
 
 impl Options {
     /// Reads the JAAS options, plus external values of the common options and those in `lists`.
-    pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: EnvPrecedence) -> Result<Options, SettingError> {
-        let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
+    pub(super) fn read(
+        settings: &Settings,
+        module: &LoginModule,
+        lists: &[&str],
+        outside: EnvPrecedence,
+    ) -> Result<Options, SettingError> {
+        let mut options = Options {
+            values: BTreeMap::new(),
+            property: settings.name(jaas::PROPERTY),
+        };
         for (name, value) in module.below("oauth.") {
-            let is_known =
-                [COMMON_OPTIONS, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED].iter().any(|list| list.split(' ').any(|known| known == name));
+            let is_known = [COMMON_OPTIONS, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED]
+                .iter()
+                .any(|list| list.split(' ').any(|known| known == name));
             if !is_known && !name.starts_with(EXTENSION) && !name.starts_with("ssl.truststore.") {
-                return Err(options.error(name, "is not supported: check its spelling, or remove it"));
+                return Err(
+                    options.error(name, "is not supported: check its spelling, or remove it")
+                );
             }
             options.values.insert(name.to_owned(), value.to_owned());
         }
@@ -62,12 +84,19 @@ impl Options {
             return Ok(options);
         }
         let java = java_properties::all()?;
-        for name in lists.iter().chain(&[COMMON_OPTIONS]).flat_map(|list| list.split(' ')) {
+        for name in lists
+            .iter()
+            .chain(&[COMMON_OPTIONS])
+            .flat_map(|list| list.split(' '))
+        {
             let key = format!("oauth.{name}");
             let value = java.get(&key).map(|option| option.value.clone());
-            let value =
-                value.or_else(|| environment::variable(&key.to_uppercase().replace('.', "_"))).or_else(|| environment::variable(&key));
-            if let Some(value) = value.filter(|_| outside == EnvPrecedence::Wins || !options.values.contains_key(name)) {
+            let value = value
+                .or_else(|| environment::variable(&key.to_uppercase().replace('.', "_")))
+                .or_else(|| environment::variable(&key));
+            if let Some(value) = value
+                .filter(|_| outside == EnvPrecedence::Wins || !options.values.contains_key(name))
+            {
                 options.values.insert(name.to_owned(), value);
             }
         }
@@ -75,12 +104,19 @@ impl Options {
     }
 
     pub(super) fn error(&self, name: &str, problem: &str) -> SettingError {
-        SettingError(format!("{}: Strimzi's option oauth.{} {problem}", self.property, name.escape_debug()))
+        SettingError(format!(
+            "{}: Strimzi's option oauth.{} {problem}",
+            self.property,
+            name.escape_debug()
+        ))
     }
 
     /// Returns an option's trimmed value, or `None` if it is unset or empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
+        self.values
+            .get(name)
+            .map(|value| value.trim())
+            .filter(|value| !value.is_empty())
     }
 
     /// Returns an option's untrimmed value, as needed for passwords and prefixes.
@@ -89,7 +125,12 @@ impl Options {
     }
 
     pub(super) fn number(&self, name: &str) -> Result<Option<u32>, SettingError> {
-        self.text(name).map(|text| text.parse().map_err(|_| self.error(name, "is not a number"))).transpose()
+        self.text(name)
+            .map(|text| {
+                text.parse()
+                    .map_err(|_| self.error(name, "is not a number"))
+            })
+            .transpose()
     }
 
     pub(super) fn flag(&self, name: &str, default: bool) -> Result<bool, SettingError> {
@@ -110,19 +151,31 @@ impl Options {
     }
 
     /// Translates Strimzi's timeout and TLS options to their Kafka equivalents.
-    pub(super) fn to_kafka_settings(&self, settings: &Settings, module: &LoginModule) -> Result<(Settings, LoginModule), SettingError> {
+    pub(super) fn to_kafka_settings(
+        &self,
+        settings: &Settings,
+        module: &LoginModule,
+    ) -> Result<(Settings, LoginModule), SettingError> {
         let (mut settings, mut module) = (settings.clone(), module.clone());
         for kind in ["connect", "read"] {
             if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
                 // In Strimzi zero means the default timeout, while in Kafka it means no timeout.
                 let seconds = if seconds == 0 { 60 } else { seconds };
-                settings.set(&format!("sasl.login.{kind}.timeout.ms"), format!("{seconds}000"));
+                settings.set(
+                    &format!("sasl.login.{kind}.timeout.ms"),
+                    format!("{seconds}000"),
+                );
             }
         }
-        module.options.retain(|name, _| !name.starts_with("unsecuredLogin"));
+        module
+            .options
+            .retain(|name, _| !name.starts_with("unsecuredLogin"));
         for (name, value) in &self.values {
-            let extension = name.strip_prefix(EXTENSION).map(|extension| format!("extension_{extension}"));
-            if let Some(name) = extension.or_else(|| name.starts_with("ssl.").then(|| name.clone())) {
+            let extension = name
+                .strip_prefix(EXTENSION)
+                .map(|extension| format!("extension_{extension}"));
+            if let Some(name) = extension.or_else(|| name.starts_with("ssl.").then(|| name.clone()))
+            {
                 module.options.insert(name, Secret::new(value));
             }
         }
@@ -134,11 +187,18 @@ impl Options {
         if !self.flag("include.accept.header", true)? {
             endpoint.accept = None;
         }
-        let (retries, pause) = (self.number("http.retries")?, self.number("http.retry.pause.millis")?);
+        let (retries, pause) = (
+            self.number("http.retries")?,
+            self.number("http.retry.pause.millis")?,
+        );
         if retries.or(pause).is_some() {
-            let (retry_policy, pause) = (&mut endpoint.retry_policy, Duration::from_millis(pause.unwrap_or(0).into()));
+            let (retry_policy, pause) = (
+                &mut endpoint.retry_policy,
+                Duration::from_millis(pause.unwrap_or(0).into()),
+            );
             (retry_policy.first_backoff, retry_policy.max_backoff) = (pause, pause);
-            (retry_policy.max_retries, retry_policy.retry_for) = (retries.unwrap_or(0), Duration::MAX);
+            (retry_policy.max_retries, retry_policy.retry_for) =
+                (retries.unwrap_or(0), Duration::MAX);
         }
         Ok(())
     }
@@ -150,12 +210,23 @@ mod tests {
 
     #[test]
     fn zero_timeout_defaults_to_one_minute() {
-        let text = format!("{} required oauth.connect.timeout.seconds=\"0\" oauth.read.timeout.seconds=\"7\";", jaas::OAUTH_MODULE);
+        let text = format!(
+            "{} required oauth.connect.timeout.seconds=\"0\" oauth.read.timeout.seconds=\"7\";",
+            jaas::OAUTH_MODULE
+        );
         let settings: Settings = [(jaas::PROPERTY, text)].into_iter().collect();
-        let module = jaas::JaasContext::load_for_client(&settings).expect("valid").module(jaas::OAUTH_MODULE);
-        let options = Options::read(&settings, &module, &[], EnvPrecedence::Ignored).expect("valid");
-        let (settings, _) = options.to_kafka_settings(&settings, &module).expect("valid");
-        assert_eq!(settings.text("sasl.login.connect.timeout.ms"), Some("60000"));
+        let module = jaas::JaasContext::load_for_client(&settings)
+            .expect("valid")
+            .module(jaas::OAUTH_MODULE);
+        let options =
+            Options::read(&settings, &module, &[], EnvPrecedence::Ignored).expect("valid");
+        let (settings, _) = options
+            .to_kafka_settings(&settings, &module)
+            .expect("valid");
+        assert_eq!(
+            settings.text("sasl.login.connect.timeout.ms"),
+            Some("60000")
+        );
         assert_eq!(settings.text("sasl.login.read.timeout.ms"), Some("7000"));
     }
 }

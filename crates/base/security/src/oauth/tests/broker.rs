@@ -22,23 +22,47 @@ use crate::sasl::tests::{send, server};
 const TOKENS: &str = include_str!("../../../../../../tests/golden/oauth/tokens.txt");
 
 async fn broker(url: &str, more: &[(&str, &str)]) -> Result<SaslServer, String> {
-    server(&[&[("sasl.enabled.mechanisms", "OAUTHBEARER"), (JWKS_URL, url)], more].concat()).await
+    server(
+        &[
+            &[("sasl.enabled.mechanisms", "OAUTHBEARER"), (JWKS_URL, url)],
+            more,
+        ]
+        .concat(),
+    )
+    .await
 }
 
 async fn broker_with_file(more: &[(&str, &str)]) -> SaslServer {
-    broker(&format!("file://{DATA}/jwks%2Ejson"), more).await.unwrap()
+    broker(&format!("file://{DATA}/jwks%2Ejson"), more)
+        .await
+        .unwrap()
 }
 
 /// Returns the principal, or the reason for the refusal.
 fn authenticate(broker: &SaslServer, token: &str) -> String {
-    send(broker, "OAUTHBEARER", &format!("n,,\x01auth=Bearer {token}\x01\x01"))
-        .map_or_else(|refusal| refusal.reason, |login| login.principal.to_string())
+    send(
+        broker,
+        "OAUTHBEARER",
+        &format!("n,,\x01auth=Bearer {token}\x01\x01"),
+    )
+    .map_or_else(
+        |refusal| refusal.reason,
+        |login| login.principal.to_string(),
+    )
 }
 
 fn token(header: &Value, changes: &Value) -> String {
     let mut claims = json!({"sub": "alice", "iat": 1000, "exp": 2000});
-    claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-    SigningKey::read(format!("{DATA}/p256.pem").as_ref(), None, "ES256").unwrap().sign(header, &claims).unwrap().expose().to_owned()
+    claims
+        .as_object_mut()
+        .unwrap()
+        .extend(changes.as_object().unwrap().clone());
+    SigningKey::read(format!("{DATA}/p256.pem").as_ref(), None, "ES256")
+        .unwrap()
+        .sign(header, &claims)
+        .unwrap()
+        .expose()
+        .to_owned()
 }
 
 fn token_with_key_id(id: &str) -> String {
@@ -51,24 +75,42 @@ async fn wait_until(condition: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(60), wait)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn every_algorithm_works() {
     let broker = broker_with_file(&[]).await;
-    assert_eq!(TOKENS.lines().map(|token| authenticate(&broker, token)).collect::<Vec<_>>(), ["User:alice"; 9]);
+    assert_eq!(
+        TOKENS
+            .lines()
+            .map(|token| authenticate(&broker, token))
+            .collect::<Vec<_>>(),
+        ["User:alice"; 9]
+    );
 }
 
 #[test]
 fn the_example_in_rfc_7515_is_valid_unless_its_key_has_another_purpose() {
     let token = "eyJhbGciOiJFUzI1NiJ9.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.\
                  DtEhU3ljbEg8L38VWAfUAqOyKAM6-Xx-F4GawxaepmXFCgfTjDxw5djxLa8ISlSApmWQxfKTUJqPP3-Kg6NU1Q";
-    let key =
-        r#""kty":"EC","crv":"P-256","x":"f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU","y":"x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0""#;
-    let is_valid = |more| Jwks::parse(&format!(r#"{{"keys":[7,{{{key},{more}}}]}}"#)).unwrap().verify(&Jwt::parse(token).unwrap()).is_ok();
+    let key = r#""kty":"EC","crv":"P-256","x":"f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU","y":"x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0""#;
+    let is_valid = |more| {
+        Jwks::parse(&format!(r#"{{"keys":[7,{{{key},{more}}}]}}"#))
+            .unwrap()
+            .verify(&Jwt::parse(token).unwrap())
+            .is_ok()
+    };
     assert_eq!(
-        [r#""use":"sig""#, r#""use":"enc""#, r#""alg":"ES384""#, r#""key_ops":["encrypt"]"#].map(is_valid),
+        [
+            r#""use":"sig""#,
+            r#""use":"enc""#,
+            r#""alg":"ES384""#,
+            r#""key_ops":["encrypt"]"#
+        ]
+        .map(is_valid),
         [true, false, false, false]
     );
 }
@@ -76,16 +118,25 @@ fn the_example_in_rfc_7515_is_valid_unless_its_key_has_another_purpose() {
 #[tokio::test]
 async fn jwt_header_cannot_bypass_signature_verification() {
     let broker = broker_with_file(&[]).await;
-    let unsigned = jwt::signed_part(&json!({"alg": "none"}), &json!({"sub": "alice", "iat": 1000, "exp": 2000})) + ".";
+    let unsigned = jwt::signed_part(
+        &json!({"alg": "none"}),
+        &json!({"sub": "alice", "iat": 1000, "exp": 2000}),
+    ) + ".";
     assert!(authenticate(&broker, &unsigned).starts_with("the token's algorithm is \"none\""));
     for (header, expected) in [
         (json!({"alg": "HS256"}), "algorithm is \"HS256\""),
         (json!({"alg": "RS256", "kid": "P-256"}), "matches no key"),
         (json!({"alg": "ES256", "kid": "rsa"}), "matches no key"),
         (json!({"alg": "ES256", "crit": ["b64"]}), "critical header"),
-        (json!({"alg": "ES256", "pad": "x".repeat(100_000)}), "larger than 128 KiB"),
+        (
+            json!({"alg": "ES256", "pad": "x".repeat(100_000)}),
+            "larger than 128 KiB",
+        ),
     ] {
-        assert!(authenticate(&broker, &token(&header, &json!({}))).contains(expected), "{expected}");
+        assert!(
+            authenticate(&broker, &token(&header, &json!({}))).contains(expected),
+            "{expected}"
+        );
     }
 }
 
@@ -103,14 +154,22 @@ async fn claims_are_checked() {
         (&lax, json!({"exp": 1470}), "expired 30 s ago"),
         (&lax, json!({"exp": 1e300, "nbf": 1530}), "User:alice"),
         (&lax, json!({"nbf": 1531}), "not valid for another 31 s"),
-        (&lax, json!({"iat": 2001}), "expires before it becomes valid"),
+        (
+            &lax,
+            json!({"iat": 2001}),
+            "expires before it becomes valid",
+        ),
         (&lax, json!({"exp": "2000"}), "exp is not a time"),
         (&lax, json!({"exp": null}), "lacks the claim exp"),
         (&lax, json!({"iat": null}), "lacks the claim iat"),
         (&lax, json!({"sub": " "}), "lacks the claim sub"),
         (&lax, json!({"aud": "a"}), "audience is \"a\""),
         (&strict, json!({"aud": ["c", "b"], "iss": "i"}), "User:i"),
-        (&strict, json!({"aud": "c", "iss": "i"}), "audience is \"c\""),
+        (
+            &strict,
+            json!({"aud": "c", "iss": "i"}),
+            "audience is \"c\"",
+        ),
         (&strict, json!({"aud": "a", "iss": "j"}), "issuer is \"j\""),
         (&strict, json!({"iss": "i"}), "lacks the claim aud"),
         (&strict, json!({"aud": "a"}), "lacks the claim iss"),
@@ -123,36 +182,72 @@ async fn claims_are_checked() {
 #[tokio::test]
 async fn unset_audience_or_issuer_warns_unless_required() {
     for claim in ["audience", "issuer"] {
-        let (expected, allowance) = (format!("sasl.oauthbearer.expected.{claim}"), format!("sasl.oauthbearer.allow.unverified.{claim}"));
+        let (expected, allowance) = (
+            format!("sasl.oauthbearer.expected.{claim}"),
+            format!("sasl.oauthbearer.allow.unverified.{claim}"),
+        );
         let is_warned = |broker: SaslServer| broker.warnings().concat().contains(&expected);
         let forbidden = (allowance.as_str(), "false");
         assert!(is_warned(broker_with_file(&[]).await));
-        assert!(!is_warned(broker_with_file(&[forbidden, (expected.as_str(), "x")]).await));
-        assert!(broker(&format!("file://{DATA}/jwks.json"), &[forbidden]).await.is_err_and(|error| error.contains(&allowance)));
+        assert!(!is_warned(
+            broker_with_file(&[forbidden, (expected.as_str(), "x")]).await
+        ));
+        assert!(
+            broker(&format!("file://{DATA}/jwks.json"), &[forbidden])
+                .await
+                .is_err_and(|error| error.contains(&allowance))
+        );
     }
 }
 
 #[tokio::test]
 async fn an_unknown_key_reloads_the_keys() {
-    let issuer = Issuer::start(&[(503, ""), (200, JWKS), (200, &JWKS.replace(r#""kid": "P-256""#, r#""kid": "new""#))], None).await;
+    let issuer = Issuer::start(
+        &[
+            (503, ""),
+            (200, JWKS),
+            (200, &JWKS.replace(r#""kid": "P-256""#, r#""kid": "new""#)),
+        ],
+        None,
+    )
+    .await;
     let broker = broker(&issuer.url, &[]).await.unwrap();
     wait_until(|| authenticate(&broker, &token_with_key_id("new")) == "User:alice").await;
-    assert!(authenticate(&broker, &token_with_key_id("P-256")).ends_with("which the JWKS does not have"));
+    assert!(
+        authenticate(&broker, &token_with_key_id("P-256"))
+            .ends_with("which the JWKS does not have")
+    );
 }
 
 #[tokio::test]
 async fn keys_survive_a_failed_reload_but_not_removal_from_the_jwks() {
-    for (later, is_accepted) in [((404, ""), true), ((200, "<html>"), true), ((200, r#"{"keys":[]}"#), false)] {
+    for (later, is_accepted) in [
+        ((404, ""), true),
+        ((200, "<html>"), true),
+        ((200, r#"{"keys":[]}"#), false),
+    ] {
         let issuer = Issuer::start(&[(200, JWKS), later], None).await;
-        let broker = broker(&issuer.url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "1")]).await.unwrap();
+        let broker = broker(
+            &issuer.url,
+            &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "1")],
+        )
+        .await
+        .unwrap();
         wait_until(|| issuer.requests().len() > 2).await;
-        assert_eq!(authenticate(&broker, &token_with_key_id("P-256")) == "User:alice", is_accepted);
+        assert_eq!(
+            authenticate(&broker, &token_with_key_id("P-256")) == "User:alice",
+            is_accepted
+        );
     }
 }
 
 #[tokio::test]
 async fn key_refresh_task_stops_with_the_server() {
-    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let tasks = || {
+        tokio::runtime::Handle::current()
+            .metrics()
+            .num_alive_tasks()
+    };
     let broker = broker_with_file(&[]).await;
     assert_eq!(tasks(), 1);
     drop(broker);
@@ -164,32 +259,76 @@ async fn a_broker_does_not_start_without_keys() {
     let huge = " ".repeat(2 << 20);
     for (response, expected) in [
         ((302, ""), "302 Found: use the URL that it redirects to"),
-        ((200, r#"{"jwks_uri":""}"#), "use the URL in its field jwks_uri"),
-        ((200, r#"{"keys":[{"kty":"oct","k":"AA"}]}"#), "the JWKS has no key"),
+        (
+            (200, r#"{"jwks_uri":""}"#),
+            "use the URL in its field jwks_uri",
+        ),
+        (
+            (200, r#"{"keys":[{"kty":"oct","k":"AA"}]}"#),
+            "the JWKS has no key",
+        ),
         ((200, &huge), "larger than 1 MiB"),
     ] {
-        let error = broker(&format!("{}?secret", Issuer::start(&[response], None).await.url), &[]).await.unwrap_err();
-        assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        let error = broker(
+            &format!("{}?secret", Issuer::start(&[response], None).await.url),
+            &[],
+        )
+        .await
+        .unwrap_err();
+        assert!(
+            error.contains(expected) && !error.contains("secret"),
+            "{error}"
+        );
     }
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
-    let limits = [("sasl.login.read.timeout.ms", "20"), ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "0")];
-    assert!(broker(&format!("http://{address}"), &limits).await.unwrap_err().ends_with("no response within 20 ms"));
-    assert!(broker(&format!("http://a:secret@{address}"), &limits).await.unwrap_err().ends_with("or file:/PATH"));
+    let limits = [
+        ("sasl.login.read.timeout.ms", "20"),
+        ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "0"),
+    ];
+    assert!(
+        broker(&format!("http://{address}"), &limits)
+            .await
+            .unwrap_err()
+            .ends_with("no response within 20 ms")
+    );
+    assert!(
+        broker(&format!("http://a:secret@{address}"), &limits)
+            .await
+            .unwrap_err()
+            .ends_with("or file:/PATH")
+    );
 }
 
 #[tokio::test]
 async fn https_uses_the_truststore_from_jaas_options() {
-    let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
+    let [own, other] =
+        [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(PROVIDER.clone())).with_safe_default_protocol_versions().unwrap();
-    let config = builder.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(PROVIDER.clone()))
+        .with_safe_default_protocol_versions()
+        .unwrap();
+    let config = builder
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], key)
+        .unwrap();
     let issuer = Issuer::start(&[(200, JWKS)], Some(Arc::new(config).into())).await;
     let trusting = async |pem: String| {
-        let text = format!("{OAUTH_MODULE} required ssl.truststore.type=PEM ssl.truststore.certificates={pem:?};");
-        broker(&issuer.url, &[("listener.name.x.oauthbearer.sasl.jaas.config", &text)]).await
+        let text = format!(
+            "{OAUTH_MODULE} required ssl.truststore.type=PEM ssl.truststore.certificates={pem:?};"
+        );
+        broker(
+            &issuer.url,
+            &[("listener.name.x.oauthbearer.sasl.jaas.config", &text)],
+        )
+        .await
     };
-    assert!(trusting(other.cert.pem()).await.unwrap_err().ends_with("go into sasl.jaas.config)"));
+    assert!(
+        trusting(other.cert.pem())
+            .await
+            .unwrap_err()
+            .ends_with("go into sasl.jaas.config)")
+    );
     trusting(own.cert.pem()).await.unwrap();
     assert_eq!(issuer.requests(), ["GET - "]);
 }

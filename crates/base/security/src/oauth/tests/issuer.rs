@@ -24,9 +24,22 @@ pub(super) struct Issuer {
 impl Issuer {
     pub(super) async fn start(responses: &[(u16, &str)], tls: Option<TlsAcceptor>) -> Arc<Issuer> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("{}://{}/path", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
-        let responses = Mutex::new(responses.iter().map(|(status, body)| (*status, body.to_string())).collect());
-        let issuer = Arc::new(Issuer { url, responses, requests: Mutex::default() });
+        let url = format!(
+            "{}://{}/path",
+            if tls.is_some() { "https" } else { "http" },
+            listener.local_addr().unwrap()
+        );
+        let responses = Mutex::new(
+            responses
+                .iter()
+                .map(|(status, body)| (*status, body.to_string()))
+                .collect(),
+        );
+        let issuer = Arc::new(Issuer {
+            url,
+            responses,
+            requests: Mutex::default(),
+        });
         tokio::spawn(issuer.clone().accept(listener, tls));
         issuer
     }
@@ -49,16 +62,32 @@ impl Issuer {
     }
 
     async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request))).await;
+        let _ = http1::Builder::new()
+            .serve_connection(
+                TokioIo::new(stream),
+                service_fn(|request| self.answer(request)),
+            )
+            .await;
     }
 
     async fn answer(&self, request: Request<Incoming>) -> hyper::http::Result<Response<String>> {
         let (head, body) = request.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
-        let authorization = head.headers.get("authorization").map_or("-", |value| value.to_str().unwrap());
-        self.requests.lock().push(format!("{} {authorization} {}", head.method, String::from_utf8_lossy(&body)));
+        let authorization = head
+            .headers
+            .get("authorization")
+            .map_or("-", |value| value.to_str().unwrap());
+        self.requests.lock().push(format!(
+            "{} {authorization} {}",
+            head.method,
+            String::from_utf8_lossy(&body)
+        ));
         let mut responses = self.responses.lock();
-        let (status, body) = if responses.len() > 1 { responses.pop_front().unwrap() } else { responses[0].clone() };
+        let (status, body) = if responses.len() > 1 {
+            responses.pop_front().unwrap()
+        } else {
+            responses[0].clone()
+        };
         Response::builder().status(status).body(body)
     }
 }

@@ -14,7 +14,8 @@ use crate::x509::mapping_rules::case_converter;
 pub(super) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
 /// Capture groups: component count, format, filter, pattern, replacement, `g` flag, case flag.
-const RULE_REGEX: &str = r"\ARULE:\[([0-9]*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?";
+const RULE_REGEX: &str =
+    r"\ARULE:\[([0-9]*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?";
 
 /// An ordered list of principal-to-local rules. The first matching rule wins.
 #[derive(Debug)]
@@ -52,23 +53,33 @@ impl ShortNamer {
                 Err(problem) => Err(format!("{}: {problem}", quote(rule))),
             },
         };
-        Ok(ShortNamer { default_realm: default_realm.map(str::to_owned), rules: rules.iter().map(parse).collect::<Result<_, _>>()? })
+        Ok(ShortNamer {
+            default_realm: default_realm.map(str::to_owned),
+            rules: rules.iter().map(parse).collect::<Result<_, _>>()?,
+        })
     }
 
     /// Maps `principal` to a user name, or explains why it cannot be mapped.
     pub fn short_name(&self, principal: &Principal) -> Result<String, String> {
-        let refusal = |problem: &str| format!("{RULES} {problem} {}", quote(&principal.to_string()));
-        let parts: Vec<&str> = std::iter::once(principal.realm()).chain(principal.components().iter().map(String::as_str)).collect();
+        let refusal =
+            |problem: &str| format!("{RULES} {problem} {}", quote(&principal.to_string()));
+        let parts: Vec<&str> = std::iter::once(principal.realm())
+            .chain(principal.components().iter().map(String::as_str))
+            .collect();
         if !(2..=3).contains(&parts.len()) || !parts.iter().all(|part| is_simple_name(part)) {
             return Err(refusal("takes only NAME@REALM and NAME/HOST@REALM, not"));
         }
         let found = self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => (self.default_realm.as_deref() == Some(parts[0])).then(|| Ok(parts[1].to_owned())),
+            Rule::Default => {
+                (self.default_realm.as_deref() == Some(parts[0])).then(|| Ok(parts[1].to_owned()))
+            }
             Rule::Translate(translation) => translation.apply(&parts).transpose(),
         });
         match found {
             Some(Ok(name)) if name.is_empty() => Err(refusal("gives an empty name to")),
-            Some(Ok(name)) if !is_simple_name(&name) => Err(refusal("leaves a / or an @ in the name of")),
+            Some(Ok(name)) if !is_simple_name(&name) => {
+                Err(refusal("leaves a / or an @ in the name of"))
+            }
             Some(Ok(name)) => Ok(name),
             Some(Err(TooSlow)) => Err(refusal("takes too long to match")),
             None => Err(refusal("has no rule for")),
@@ -77,7 +88,9 @@ impl ShortNamer {
 
     /// Returns whether any rule could ever match a principal.
     pub(super) fn has_applicable_rule(&self) -> bool {
-        self.rules.iter().any(|rule| self.default_realm.is_some() || matches!(rule, Rule::Translate(_)))
+        self.rules
+            .iter()
+            .any(|rule| self.default_realm.is_some() || matches!(rule, Rule::Translate(_)))
     }
 }
 
@@ -87,11 +100,21 @@ fn is_simple_name(name: &str) -> bool {
 
 impl TranslationRule {
     fn parse(rule: &str, grammar: &Regex) -> Result<TranslationRule, String> {
-        const EXPECTED: &str = "expected DEFAULT or RULE:[N:FORMAT](PATTERN)s/FROM/TO/[g][/L|/U], with commas between the rules";
-        let groups = grammar.find_all(rule).next().and_then(Result::ok).ok_or(EXPECTED)?.groups;
+        const EXPECTED: &str = "expected DEFAULT or RULE:[N:FORMAT](PATTERN)s/FROM/TO/[g][/L|/U], \
+                                with commas between the rules";
+        let groups = grammar
+            .find_all(rule)
+            .next()
+            .and_then(Result::ok)
+            .ok_or(EXPECTED)?
+            .groups;
         let group = |number: usize| groups[number];
-        let parts = group(1).and_then(|digits| digits.parse().ok()).filter(|_| group(0) == Some(rule)).ok_or(EXPECTED)?;
-        let compile = |pattern: &str| Regex::new(pattern).map_err(|problem| quote(&problem.to_string()));
+        let parts = group(1)
+            .and_then(|digits| digits.parse().ok())
+            .filter(|_| group(0) == Some(rule))
+            .ok_or(EXPECTED)?;
+        let compile =
+            |pattern: &str| Regex::new(pattern).map_err(|problem| quote(&problem.to_string()));
         let substitution = match group(4).zip(group(5)) {
             Some((from, to)) => {
                 let from = compile(from)?;
@@ -102,8 +125,9 @@ impl TranslationRule {
         };
         Ok(TranslationRule {
             parts,
-            format: parse_format(group(2).unwrap_or_default(), parts)
-                .ok_or(format!("each $ in the format needs a number from 0 to {parts}"))?,
+            format: parse_format(group(2).unwrap_or_default(), parts).ok_or(format!(
+                "each $ in the format needs a number from 0 to {parts}"
+            ))?,
             filter: group(3).map(compile).transpose()?,
             substitution,
             replaces_all: group(6).is_some(),
@@ -136,7 +160,10 @@ fn parse_format(mut text: &str, parts: usize) -> Option<Vec<(String, Option<usiz
     let mut format = Vec::new();
     while let Some((before, rest)) = text.split_once('$') {
         text = rest.trim_start_matches(|character: char| character.is_ascii_digit());
-        let number = rest[..rest.len() - text.len()].parse().ok().filter(|number| *number <= parts)?;
+        let number = rest[..rest.len() - text.len()]
+            .parse()
+            .ok()
+            .filter(|number| *number <= parts)?;
         format.push((before.to_owned(), Some(number)));
     }
     format.push((text.to_owned(), None));

@@ -23,13 +23,16 @@ pub(super) struct ClientFirst {
 
 impl ClientFirst {
     pub(super) fn parse(message: &[u8]) -> Option<ClientFirst> {
-        let (authorization_id, bare) = gs2::split_header(message).filter(|_| message.len() <= MAX_CLIENT_FIRST_BYTES)?;
+        let (authorization_id, bare) =
+            gs2::split_header(message).filter(|_| message.len() <= MAX_CLIENT_FIRST_BYTES)?;
         let [user, nonce] = parse_attributes(bare, ["n=", "r="])?;
         if nonce.is_empty() || !nonce.bytes().all(|byte| byte.is_ascii_graphic()) {
             return None;
         }
-        let is_token =
-            bare.rsplit(',').find_map(|part| part.strip_prefix("tokenauth=")).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let is_token = bare
+            .rsplit(',')
+            .find_map(|part| part.strip_prefix("tokenauth="))
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let binding = BASE64_STANDARD.encode(&message[..message.len() - bare.len()]);
         Some(ClientFirst {
             authorization_id,
@@ -51,7 +54,11 @@ pub(super) struct ServerFirst<'a> {
 impl ServerFirst<'_> {
     pub(super) fn parse(message: &str) -> Option<ServerFirst<'_>> {
         let [nonce, salt, iterations] = parse_attributes(message, ["r=", "s=", "i="])?;
-        Some(ServerFirst { nonce, salt: BASE64_STANDARD.decode(salt).ok()?, iterations: iterations.parse().ok()? })
+        Some(ServerFirst {
+            nonce,
+            salt: BASE64_STANDARD.decode(salt).ok()?,
+            iterations: iterations.parse().ok()?,
+        })
     }
 }
 
@@ -66,7 +73,12 @@ impl ClientFinal<'_> {
     pub(super) fn parse(message: &[u8]) -> Option<ClientFinal<'_>> {
         let (without_proof, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
         let [binding, nonce] = parse_attributes(without_proof, ["c=", "r="])?;
-        Some(ClientFinal { without_proof, binding, nonce, proof: BASE64_STANDARD.decode(proof).ok()? })
+        Some(ClientFinal {
+            without_proof,
+            binding,
+            nonce,
+            proof: BASE64_STANDARD.decode(proof).ok()?,
+        })
     }
 }
 
@@ -76,11 +88,16 @@ pub(super) fn server_signature(message: &str) -> Option<Vec<u8>> {
 }
 
 /// Parses the required leading attributes of `message`, ignoring trailing extensions.
-fn parse_attributes<'a, const N: usize>(message: &'a str, prefixes: [&str; N]) -> Option<[&'a str; N]> {
+fn parse_attributes<'a, const N: usize>(
+    message: &'a str,
+    prefixes: [&str; N],
+) -> Option<[&'a str; N]> {
     let mut parts = message.split(',');
     let mut values = [""; N];
     for (value, prefix) in values.iter_mut().zip(prefixes) {
         *value = parts.next()?.strip_prefix(prefix)?;
     }
-    parts.all(|extension| gs2::attribute(extension).is_some()).then_some(values)
+    parts
+        .all(|extension| gs2::attribute(extension).is_some())
+        .then_some(values)
 }

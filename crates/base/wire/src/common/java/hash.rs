@@ -10,7 +10,9 @@ pub const DEFAULT_CAPACITY: usize = 16;
 /// Computes `String.hashCode`, over UTF-16 units in wrapping 32-bit arithmetic.
 #[inline]
 pub fn hash_code(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+    text.encode_utf16().fold(0i32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
+    })
 }
 
 /// Java's `hashCode` of a key.
@@ -26,7 +28,9 @@ impl JavaHash for str {
 
 impl JavaHash for TopicPartition {
     fn java_hash(&self) -> i32 {
-        (31 + self.partition).wrapping_mul(31).wrapping_add(self.topic.java_hash())
+        (31 + self.partition)
+            .wrapping_mul(31)
+            .wrapping_add(self.topic.java_hash())
     }
 }
 
@@ -60,7 +64,10 @@ pub fn sort_as_map<T, K: JavaHash + ?Sized>(items: &mut [T], key: impl Fn(&T) ->
 /// Returns the keys' indexes in the iteration order of a map with this initial `capacity`.
 pub fn map_order<'a>(keys: impl ExactSizeIterator<Item = &'a str>, capacity: usize) -> Vec<usize> {
     let capacity = grown_capacity(capacity, keys.len());
-    let mut order: Vec<(usize, usize)> = keys.enumerate().map(|(index, key)| (bucket(key, capacity), index)).collect();
+    let mut order: Vec<(usize, usize)> = keys
+        .enumerate()
+        .map(|(index, key)| (bucket(key, capacity), index))
+        .collect();
     order.sort_unstable();
     order.into_iter().map(|(_, index)| index).collect()
 }
@@ -71,7 +78,12 @@ mod tests {
 
     #[test]
     fn hash_codes_match_java() {
-        for (text, hash) in [("", 0), ("hello", 99_162_322), ("é😀", 1_996_812), ("polygenelubricants", i32::MIN)] {
+        for (text, hash) in [
+            ("", 0),
+            ("hello", 99_162_322),
+            ("é😀", 1_996_812),
+            ("polygenelubricants", i32::MIN),
+        ] {
             assert_eq!(hash_code(text), hash, "{text}");
         }
     }
@@ -86,13 +98,28 @@ mod tests {
     /// The expected orders are what Java prints.
     #[test]
     fn a_map_grows_only_when_it_is_more_than_three_quarters_full() {
-        let full = [5, 12, 23, 6, 13, 7, 10, 21, 8, 11, 22, 9, 20, 18, 19, 16, 17, 14, 15, 0, 1, 2, 3, 4];
-        let doubled = [5, 23, 6, 24, 7, 21, 8, 22, 9, 20, 12, 13, 10, 11, 18, 19, 16, 17, 14, 15, 0, 1, 2, 3, 4];
+        let full = [
+            5, 12, 23, 6, 13, 7, 10, 21, 8, 11, 22, 9, 20, 18, 19, 16, 17, 14, 15, 0, 1, 2, 3, 4,
+        ];
+        let doubled = [
+            5, 23, 6, 24, 7, 21, 8, 22, 9, 20, 12, 13, 10, 11, 18, 19, 16, 17, 14, 15, 0, 1, 2, 3,
+            4,
+        ];
         for order in [&full[..], &doubled[..]] {
-            let mut keys: Vec<String> = (0..order.len()).map(|index| format!("/d{index}")).collect();
-            assert_eq!(map_order(keys.iter().map(String::as_str), DEFAULT_CAPACITY), order);
+            let mut keys: Vec<String> =
+                (0..order.len()).map(|index| format!("/d{index}")).collect();
+            assert_eq!(
+                map_order(keys.iter().map(String::as_str), DEFAULT_CAPACITY),
+                order
+            );
             sort_as_map(&mut keys, String::as_str);
-            assert_eq!(keys, order.iter().map(|index| format!("/d{index}")).collect::<Vec<_>>());
+            assert_eq!(
+                keys,
+                order
+                    .iter()
+                    .map(|index| format!("/d{index}"))
+                    .collect::<Vec<_>>()
+            );
         }
     }
 }

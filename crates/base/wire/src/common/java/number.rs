@@ -12,10 +12,22 @@ pub fn fixed(value: f64, places: usize) -> String {
     }
     let shortest = format!("{}", value.abs());
     let (whole, fraction) = shortest.split_once('.').unwrap_or((&shortest, ""));
-    let kept: String = fraction.chars().chain(std::iter::repeat('0')).take(places).collect();
+    let kept: String = fraction
+        .chars()
+        .chain(std::iter::repeat('0'))
+        .take(places)
+        .collect();
     let mut digits: Vec<u8> = whole.bytes().chain(kept.bytes()).collect();
-    if fraction.as_bytes().get(places).is_some_and(|digit| *digit >= b'5') {
-        let nines = digits.iter().rev().take_while(|digit| **digit == b'9').count();
+    if fraction
+        .as_bytes()
+        .get(places)
+        .is_some_and(|digit| *digit >= b'5')
+    {
+        let nines = digits
+            .iter()
+            .rev()
+            .take_while(|digit| **digit == b'9')
+            .count();
         let at = digits.len() - nines;
         digits[at..].fill(b'0');
         match at.checked_sub(1) {
@@ -26,7 +38,11 @@ pub fn fixed(value: f64, places: usize) -> String {
     let (whole, fraction) = digits.split_at(digits.len() - places);
     let sign = if value.is_sign_negative() { "-" } else { "" };
     let point = if places == 0 { "" } else { "." };
-    format!("{sign}{}{point}{}", String::from_utf8_lossy(whole), String::from_utf8_lossy(fraction))
+    format!(
+        "{sign}{}{point}{}",
+        String::from_utf8_lossy(whole),
+        String::from_utf8_lossy(fraction)
+    )
 }
 
 /// Formats a number like `Double.toString`: always with a fraction, and in scientific notation if
@@ -49,8 +65,16 @@ fn format_shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String 
         return name.to_owned();
     }
     let size = wide.abs();
-    let text = if size == 0.0 || (1e-3..1e7).contains(&size) { format!("{value}") } else { format!("{value:E}") };
-    let (digits, exponent) = text.split_once('E').map_or((text.as_str(), None), |(digits, exponent)| (digits, Some(exponent)));
+    let text = if size == 0.0 || (1e-3..1e7).contains(&size) {
+        format!("{value}")
+    } else {
+        format!("{value:E}")
+    };
+    let (digits, exponent) = text
+        .split_once('E')
+        .map_or((text.as_str(), None), |(digits, exponent)| {
+            (digits, Some(exponent))
+        });
     let point = if digits.contains('.') { "" } else { ".0" };
     match exponent {
         Some(exponent) => format!("{digits}{point}E{exponent}"),
@@ -67,7 +91,9 @@ pub fn parse_double(text: &str) -> Option<f64> {
     }
     // Java accepts a `d` or `f` suffix, and no words other than `NaN` and `Infinity`.
     let number = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
-    let is_number = number.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
+    let is_number = number
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
     if is_number { number.parse().ok() } else { None }
 }
 
@@ -86,13 +112,37 @@ mod tests {
 
     #[test]
     fn a_double_is_read_as_java_does() {
-        for (text, number) in [("1024", 1024.0), (" 25.5 ", 25.5), ("1e3", 1000.0), ("7d", 7.0), (".5", 0.5), ("5.", 5.0), ("+1", 1.0)] {
+        for (text, number) in [
+            ("1024", 1024.0),
+            (" 25.5 ", 25.5),
+            ("1e3", 1000.0),
+            ("7d", 7.0),
+            (".5", 0.5),
+            ("5.", 5.0),
+            ("+1", 1.0),
+        ] {
             assert_eq!(parse_double(text), Some(number), "{text}");
         }
         assert_eq!(parse_double("-Infinity"), Some(f64::NEG_INFINITY));
         assert_eq!(parse_double("\u{1}1e+2f\0"), Some(100.0));
         assert!(parse_double("-NaN").is_some_and(f64::is_nan));
-        for text in ["", "inf", "infinity", "nan", "NaNd", "ten", "1,5", "1m", "d", "1.5dd", "1 d", "1e", ".", "+-1", "\u{a0}1.5"] {
+        for text in [
+            "",
+            "inf",
+            "infinity",
+            "nan",
+            "NaNd",
+            "ten",
+            "1,5",
+            "1m",
+            "d",
+            "1.5dd",
+            "1 d",
+            "1e",
+            ".",
+            "+-1",
+            "\u{a0}1.5",
+        ] {
             assert_eq!(parse_double(text), None, "{text}");
         }
     }
@@ -141,7 +191,13 @@ mod tests {
 
     #[test]
     fn float_is_printed_with_f32_precision() {
-        for (value, text) in [(0.1, "0.1"), (0.001, "0.001"), (9.999999e-4, "9.999999E-4"), (1e7, "1.0E7"), (f32::MAX, "3.4028235E38")] {
+        for (value, text) in [
+            (0.1, "0.1"),
+            (0.001, "0.001"),
+            (9.999999e-4, "9.999999E-4"),
+            (1e7, "1.0E7"),
+            (f32::MAX, "3.4028235E38"),
+        ] {
             assert_eq!(float(value), text);
         }
     }

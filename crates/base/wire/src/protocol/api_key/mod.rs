@@ -135,7 +135,11 @@ impl Api {
 
     /// Returns the version of a request's header.
     pub fn request_header_version(self, version: i16) -> i16 {
-        if version >= self.facts().request_flexible { 2 } else { 1 }
+        if version >= self.facts().request_flexible {
+            2
+        } else {
+            1
+        }
     }
 
     /// Returns the version of a response's header. For ApiVersions it is always 0, so that a client
@@ -206,8 +210,16 @@ mod tests {
     fn every_key_gives_the_headers_of_its_api() {
         for api in Api::all() {
             for version in api.all_versions().min..=api.all_versions().max {
-                assert_eq!(api.key().request_header_version(version), api.request_header_version(version), "{api:?}");
-                assert_eq!(api.key().response_header_version(version), api.response_header_version(version), "{api:?}");
+                assert_eq!(
+                    api.key().request_header_version(version),
+                    api.request_header_version(version),
+                    "{api:?}"
+                );
+                assert_eq!(
+                    api.key().response_header_version(version),
+                    api.response_header_version(version),
+                    "{api:?}"
+                );
             }
         }
     }
@@ -215,7 +227,16 @@ mod tests {
     #[test]
     fn the_keys_end_with_kafka_4_3() {
         assert_eq!(ApiKey::all().last(), Some(ApiKey::DeleteShareGroupOffsets));
-        assert_eq!((ApiKey::from_code(94), Api::from_code(94)), (None, Some(Api::UnregisterController)));
-        assert_eq!((ApiKey::TxnOffsetCommit.versions().max, Api::TxnOffsetCommit.versions().max), (5, 6));
+        assert_eq!(
+            (ApiKey::from_code(94), Api::from_code(94)),
+            (None, Some(Api::UnregisterController))
+        );
+        assert_eq!(
+            (
+                ApiKey::TxnOffsetCommit.versions().max,
+                Api::TxnOffsetCommit.versions().max
+            ),
+            (5, 6)
+        );
     }
 }

@@ -8,8 +8,8 @@
 
 use super::control::{ControlRecord, ControlRecordType};
 use super::header::{
-    BATCH_OVERHEAD, BatchHeader, LOG_OVERHEAD, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
-    TimestampType, encode_attributes,
+    BATCH_OVERHEAD, BatchHeader, LOG_OVERHEAD, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH,
+    NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, TimestampType, encode_attributes,
 };
 use super::record::{Record, RecordHeader, put_varint, put_varlong, varint_size, varlong_size};
 use super::{BatchError, RecordRef};
@@ -69,7 +69,8 @@ impl BatchBuilder {
     /// state, flags, timestamp type and delete horizon. The cleaner rewrites batches with it; see
     /// [`BatchBuilder::override_last_offset`].
     pub fn like(header: &BatchHeader, compression: Compression) -> Self {
-        let log_append_time = (header.timestamp_type() == TimestampType::LogAppendTime).then_some(header.max_timestamp);
+        let log_append_time = (header.timestamp_type() == TimestampType::LogAppendTime)
+            .then_some(header.max_timestamp);
         BatchBuilder {
             base_offset: header.base_offset,
             partition_leader_epoch: header.partition_leader_epoch,
@@ -135,7 +136,8 @@ impl BatchBuilder {
     /// As [`BatchBuilder::producer`], for a batch that is being filled. Sequence numbers are
     /// assigned just before sending.
     pub fn set_producer(&mut self, producer_id: i64, producer_epoch: i16, base_sequence: i32) {
-        (self.producer_id, self.producer_epoch, self.base_sequence) = (producer_id, producer_epoch, base_sequence);
+        (self.producer_id, self.producer_epoch, self.base_sequence) =
+            (producer_id, producer_epoch, base_sequence);
     }
 
     pub fn transactional(mut self, transactional: bool) -> Self {
@@ -177,33 +179,70 @@ impl BatchBuilder {
         headers: &[RecordHeader],
     ) -> Result<(), BatchError> {
         if self.control {
-            return Err(BatchError::Unwritable("a control batch takes control records only"));
+            return Err(BatchError::Unwritable(
+                "a control batch takes control records only",
+            ));
         }
-        self.write(offset, timestamp, key, value, headers.iter().map(|header| (&header.key[..], header.value.as_deref())))
+        self.write(
+            offset,
+            timestamp,
+            key,
+            value,
+            headers
+                .iter()
+                .map(|header| (&header.key[..], header.value.as_deref())),
+        )
     }
 
     /// Appends a record with its own offset. In a control batch it must be a control record.
     pub fn append_record(&mut self, record: &Record) -> Result<(), BatchError> {
-        let headers = record.headers.iter().map(|header| (&header.key[..], header.value.as_deref()));
-        self.write(record.offset, record.timestamp, record.key.as_deref(), record.value.as_deref(), headers)
+        let headers = record
+            .headers
+            .iter()
+            .map(|header| (&header.key[..], header.value.as_deref()));
+        self.write(
+            record.offset,
+            record.timestamp,
+            record.key.as_deref(),
+            record.value.as_deref(),
+            headers,
+        )
     }
 
     /// As [`BatchBuilder::append_record`], for a borrowed record.
     pub fn append_record_ref(&mut self, record: &RecordRef<'_>) -> Result<(), BatchError> {
-        self.write(record.offset, record.timestamp, record.key, record.value, record.headers())
+        self.write(
+            record.offset,
+            record.timestamp,
+            record.key,
+            record.value,
+            record.headers(),
+        )
     }
 
     /// Appends a control record at the next offset, which it returns. Fails if this is not a
     /// control batch, or if Kafka does not know the type.
-    pub fn append_control(&mut self, timestamp: i64, record: &ControlRecord) -> Result<i64, BatchError> {
+    pub fn append_control(
+        &mut self,
+        timestamp: i64,
+        record: &ControlRecord,
+    ) -> Result<i64, BatchError> {
         if !self.control {
-            return Err(BatchError::Unwritable("control records can only be appended to control batches"));
+            return Err(BatchError::Unwritable(
+                "control records can only be appended to control batches",
+            ));
         }
         if ControlRecordType::parse(&record.key).is_none() {
             return Err(BatchError::Unwritable("unknown control record type"));
         }
         let offset = self.next_offset();
-        self.write(offset, timestamp, Some(&record.key), Some(&record.value), std::iter::empty())?;
+        self.write(
+            offset,
+            timestamp,
+            Some(&record.key),
+            Some(&record.value),
+            std::iter::empty(),
+        )?;
         Ok(offset)
     }
 
@@ -228,14 +267,31 @@ impl BatchBuilder {
         if self.last_offset.is_some_and(|last| offset <= last) {
             return Err(BatchError::Unwritable("offsets must increase"));
         }
-        let offset_delta = offset.checked_sub(self.base_offset).and_then(|delta| i32::try_from(delta).ok()).filter(|delta| *delta >= 0);
-        let offset_delta = offset_delta.ok_or(BatchError::Unwritable("the offset is too far from the base offset"))?;
-        let base_timestamp = self.base_timestamp.or(self.delete_horizon_ms).unwrap_or(timestamp);
+        let offset_delta = offset
+            .checked_sub(self.base_offset)
+            .and_then(|delta| i32::try_from(delta).ok())
+            .filter(|delta| *delta >= 0);
+        let offset_delta = offset_delta.ok_or(BatchError::Unwritable(
+            "the offset is too far from the base offset",
+        ))?;
+        let base_timestamp = self
+            .base_timestamp
+            .or(self.delete_horizon_ms)
+            .unwrap_or(timestamp);
         let timestamp_delta = timestamp.wrapping_sub(base_timestamp);
-        let (body, header_count) = body_size(offset_delta, timestamp_delta, key, value, headers.clone());
+        let (body, header_count) =
+            body_size(offset_delta, timestamp_delta, key, value, headers.clone());
         let (body_len, header_count) = match (i32::try_from(body), i32::try_from(header_count)) {
-            (Ok(len), Ok(count)) if self.batch.len() + body + 5 - LOG_OVERHEAD <= i32::MAX as usize => (len, count),
-            _ => return Err(BatchError::Unwritable("the batch would be larger than 2147483647 bytes")),
+            (Ok(len), Ok(count))
+                if self.batch.len() + body + 5 - LOG_OVERHEAD <= i32::MAX as usize =>
+            {
+                (len, count)
+            }
+            _ => {
+                return Err(BatchError::Unwritable(
+                    "the batch would be larger than 2147483647 bytes",
+                ));
+            }
         };
 
         let out = &mut self.batch;
@@ -281,7 +337,8 @@ impl BatchBuilder {
     /// Returns the offset of the next [`BatchBuilder::append`].
     #[inline]
     pub fn next_offset(&self) -> i64 {
-        self.last_offset.map_or(self.base_offset, |last| last.saturating_add(1))
+        self.last_offset
+            .map_or(self.base_offset, |last| last.saturating_add(1))
     }
 
     /// Returns the largest timestamp of any record, or -1 if there is none.
@@ -325,7 +382,9 @@ impl BatchBuilder {
         }
         let offset_delta = self.next_offset().wrapping_sub(self.base_offset) as i32;
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp.unwrap_or(timestamp));
-        self.estimated_size_bytes() + record_size(offset_delta, timestamp_delta, key, value, headers) <= limit_bytes
+        self.estimated_size_bytes()
+            + record_size(offset_delta, timestamp_delta, key, value, headers)
+            <= limit_bytes
     }
 
     /// Returns whether the batch has reached `limit_bytes`. An empty batch is never full.
@@ -347,7 +406,9 @@ impl BatchBuilder {
     /// ([`super::BatchViewMut`]).
     pub fn finish_vec(mut self) -> Result<Vec<u8>, BatchError> {
         if self.transactional && self.producer_id == NO_PRODUCER_ID {
-            return Err(BatchError::Unwritable("cannot write transactional messages without a valid producer id"));
+            return Err(BatchError::Unwritable(
+                "cannot write transactional messages without a valid producer id",
+            ));
         }
         if self.producer_id != NO_PRODUCER_ID {
             if self.producer_epoch < 0 {
@@ -357,9 +418,13 @@ impl BatchBuilder {
                 return Err(BatchError::Unwritable("invalid negative sequence number"));
             }
         }
-        let Some(last_offset) = self.last_offset.filter(|_| self.record_count > 0) else { return Ok(Vec::new()) };
-        let last_offset_delta = i32::try_from(last_offset.wrapping_sub(self.base_offset))
-            .map_err(|_| BatchError::Unwritable("the last offset is too far from the base offset"))?;
+        let Some(last_offset) = self.last_offset.filter(|_| self.record_count > 0) else {
+            return Ok(Vec::new());
+        };
+        let last_offset_delta =
+            i32::try_from(last_offset.wrapping_sub(self.base_offset)).map_err(|_| {
+                BatchError::Unwritable("the last offset is too far from the base offset")
+            })?;
 
         let mut batch = match self.compression {
             Compression::None => std::mem::take(&mut self.batch),
@@ -372,8 +437,8 @@ impl BatchBuilder {
                 compressed
             }
         };
-        let length =
-            i32::try_from(batch.len() - LOG_OVERHEAD).map_err(|_| BatchError::Unwritable("the batch is larger than 2147483647 bytes"))?;
+        let length = i32::try_from(batch.len() - LOG_OVERHEAD)
+            .map_err(|_| BatchError::Unwritable("the batch is larger than 2147483647 bytes"))?;
         let header = BatchHeader {
             base_offset: self.base_offset,
             length,
@@ -381,7 +446,11 @@ impl BatchBuilder {
             crc: 0,
             attributes: encode_attributes(
                 self.compression,
-                if self.log_append_time.is_some() { TimestampType::LogAppendTime } else { TimestampType::CreateTime },
+                if self.log_append_time.is_some() {
+                    TimestampType::LogAppendTime
+                } else {
+                    TimestampType::CreateTime
+                },
                 self.transactional,
                 self.control,
                 self.delete_horizon_ms.is_some(),
@@ -402,18 +471,39 @@ impl BatchBuilder {
 /// Returns a batch without records. Compaction writes it if all records were removed but the
 /// producer's sequence number must be remembered.
 pub fn empty_batch(header: &BatchHeader) -> Bytes {
-    let attributes = encode_attributes(Compression::None, header.timestamp_type(), header.is_transactional(), header.is_control(), false);
+    let attributes = encode_attributes(
+        Compression::None,
+        header.timestamp_type(),
+        header.is_transactional(),
+        header.is_control(),
+        false,
+    );
     let mut batch = vec![0; BATCH_OVERHEAD];
     let length = (BATCH_OVERHEAD - LOG_OVERHEAD) as i32;
-    BatchHeader { length, attributes, base_timestamp: NO_TIMESTAMP, record_count: 0, ..*header }.write(&mut batch);
+    BatchHeader {
+        length,
+        attributes,
+        base_timestamp: NO_TIMESTAMP,
+        record_count: 0,
+        ..*header
+    }
+    .write(&mut batch);
     Bytes::from(batch)
 }
 
 /// Returns the size of a record in a batch, including its own length field. The deltas are relative
 /// to the batch's base offset and timestamp.
 #[inline]
-pub fn record_size(offset_delta: i32, timestamp_delta: i64, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> usize {
-    let headers = headers.iter().map(|header| (&header.key[..], header.value.as_deref()));
+pub fn record_size(
+    offset_delta: i32,
+    timestamp_delta: i64,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[RecordHeader],
+) -> usize {
+    let headers = headers
+        .iter()
+        .map(|header| (&header.key[..], header.value.as_deref()));
     let (body, _) = body_size(offset_delta, timestamp_delta, key, value, headers);
     body + varint_size(i32::try_from(body).unwrap_or(i32::MAX))
 }
@@ -432,12 +522,21 @@ fn body_size<'h>(
         size += nullable_size(Some(key)) + nullable_size(value);
         count += 1;
     }
-    size += 1 + varlong_size(timestamp_delta) + varint_size(offset_delta) + nullable_size(key) + nullable_size(value);
-    (size + varint_size(i32::try_from(count).unwrap_or(i32::MAX)), count)
+    size += 1
+        + varlong_size(timestamp_delta)
+        + varint_size(offset_delta)
+        + nullable_size(key)
+        + nullable_size(value);
+    (
+        size + varint_size(i32::try_from(count).unwrap_or(i32::MAX)),
+        count,
+    )
 }
 
 fn nullable_size(bytes: Option<&[u8]>) -> usize {
-    bytes.map_or(1, |bytes| varint_size(i32::try_from(bytes.len()).unwrap_or(i32::MAX)) + bytes.len())
+    bytes.map_or(1, |bytes| {
+        varint_size(i32::try_from(bytes.len()).unwrap_or(i32::MAX)) + bytes.len()
+    })
 }
 
 /// The caller must have checked that the whole record is smaller than 2^31 bytes.
@@ -475,8 +574,10 @@ impl CompressionRatio {
     pub fn observe(&mut self, compressed_bytes: usize, uncompressed_bytes: usize) {
         const IMPROVING_STEP: f32 = 0.005;
         const DETERIORATE_STEP: f32 = 0.05;
-        let (compressed, uncompressed) =
-            (compressed_bytes.saturating_sub(BATCH_OVERHEAD), uncompressed_bytes.saturating_sub(BATCH_OVERHEAD));
+        let (compressed, uncompressed) = (
+            compressed_bytes.saturating_sub(BATCH_OVERHEAD),
+            uncompressed_bytes.saturating_sub(BATCH_OVERHEAD),
+        );
         if uncompressed == 0 {
             return;
         }

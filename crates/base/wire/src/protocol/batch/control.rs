@@ -50,7 +50,9 @@ impl ControlRecordType {
     /// or has a negative version. Newer key versions start with the same fields.
     pub fn parse_id(key: &[u8]) -> Option<i16> {
         match key {
-            [v0, v1, t0, t1, ..] if i16::from_be_bytes([*v0, *v1]) >= 0 => Some(i16::from_be_bytes([*t0, *t1])),
+            [v0, v1, t0, t1, ..] if i16::from_be_bytes([*v0, *v1]) >= 0 => {
+                Some(i16::from_be_bytes([*t0, *t1]))
+            }
             _ => None,
         }
     }
@@ -92,7 +94,10 @@ pub struct ControlRecord {
 impl ControlRecord {
     /// Creates a control record. Whether a KRaft value has a version prefix depends on its writer.
     pub fn new(control_type: ControlRecordType, value: Bytes) -> ControlRecord {
-        ControlRecord { key: control_type.key(), value }
+        ControlRecord {
+            key: control_type.key(),
+            value,
+        }
     }
 
     /// Returns the marker that ends a transaction in one partition.
@@ -100,7 +105,11 @@ impl ControlRecord {
         let mut value = BytesMut::with_capacity(6);
         value.put_i16(0);
         value.put_i32(coordinator_epoch);
-        let control_type = if committed { ControlRecordType::Commit } else { ControlRecordType::Abort };
+        let control_type = if committed {
+            ControlRecordType::Commit
+        } else {
+            ControlRecordType::Abort
+        };
         ControlRecord::new(control_type, value.freeze())
     }
 
@@ -108,7 +117,9 @@ impl ControlRecord {
     /// value is too short or its version is negative.
     pub fn coordinator_epoch(value: &[u8]) -> Option<i32> {
         match value {
-            [v0, v1, e0, e1, e2, e3, ..] if i16::from_be_bytes([*v0, *v1]) >= 0 => Some(i32::from_be_bytes([*e0, *e1, *e2, *e3])),
+            [v0, v1, e0, e1, e2, e3, ..] if i16::from_be_bytes([*v0, *v1]) >= 0 => {
+                Some(i32::from_be_bytes([*e0, *e1, *e2, *e3]))
+            }
             _ => None,
         }
     }
@@ -123,7 +134,10 @@ mod tests {
         for id in 0..7 {
             let control_type = ControlRecordType::from_id(id).unwrap();
             assert_eq!(control_type.id(), id);
-            assert_eq!(ControlRecordType::parse(&control_type.key()), Some(control_type));
+            assert_eq!(
+                ControlRecordType::parse(&control_type.key()),
+                Some(control_type)
+            );
         }
         assert_eq!(ControlRecordType::from_id(7), None);
         assert_eq!(ControlRecordType::parse_id(&[0, 0, 0, 7]), Some(7));

@@ -100,13 +100,20 @@ impl BatchHeader {
     /// [`BatchError::InvalidLength`] or [`BatchError::InvalidMagic`]. All positions in errors are
     /// 0.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
-        let truncated = |needed| BatchError::Truncated { position: 0, needed, available: bytes.len() };
+        let truncated = |needed| BatchError::Truncated {
+            position: 0,
+            needed,
+            available: bytes.len(),
+        };
         if bytes.len() < LOG_OVERHEAD {
             return Err(truncated(LOG_OVERHEAD));
         }
         let length = i32_at(bytes, LENGTH_POS);
         if length < SMALLEST_LENGTH {
-            return Err(BatchError::InvalidLength { position: 0, length });
+            return Err(BatchError::InvalidLength {
+                position: 0,
+                length,
+            });
         }
         if bytes.len() < HEADER_SIZE_UP_TO_MAGIC {
             return Err(truncated(HEADER_SIZE_UP_TO_MAGIC));
@@ -117,7 +124,10 @@ impl BatchHeader {
             magic => return Err(BatchError::InvalidMagic { position: 0, magic }),
         }
         if (length as usize) < BATCH_OVERHEAD - LOG_OVERHEAD {
-            return Err(BatchError::InvalidLength { position: 0, length });
+            return Err(BatchError::InvalidLength {
+                position: 0,
+                length,
+            });
         }
         if bytes.len() < BATCH_OVERHEAD {
             return Err(truncated(BATCH_OVERHEAD));
@@ -145,7 +155,8 @@ impl BatchHeader {
 
     /// Returns the batch's last offset, which compaction does not change.
     pub fn last_offset(&self) -> i64 {
-        self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
+        self.base_offset
+            .wrapping_add(i64::from(self.last_offset_delta))
     }
 
     /// Returns the offset after the batch.
@@ -155,7 +166,11 @@ impl BatchHeader {
 
     /// Returns the batch's last sequence number before any compaction, or [`NO_SEQUENCE`].
     pub fn last_sequence(&self) -> i32 {
-        if self.base_sequence == NO_SEQUENCE { NO_SEQUENCE } else { increment_sequence(self.base_sequence, self.last_offset_delta) }
+        if self.base_sequence == NO_SEQUENCE {
+            NO_SEQUENCE
+        } else {
+            increment_sequence(self.base_sequence, self.last_offset_delta)
+        }
     }
 
     /// Returns the codec of the records, or [`BatchError::UnknownCompression`].
@@ -165,7 +180,11 @@ impl BatchHeader {
     }
 
     pub fn timestamp_type(&self) -> TimestampType {
-        if self.attributes & TIMESTAMP_TYPE_MASK == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
+        if self.attributes & TIMESTAMP_TYPE_MASK == 0 {
+            TimestampType::CreateTime
+        } else {
+            TimestampType::LogAppendTime
+        }
     }
 
     pub fn is_transactional(&self) -> bool {
@@ -204,11 +223,16 @@ impl BatchHeader {
         } else if count <= 0 {
             format!("Invalid reported count for record batch: {count}")
         } else if self.count_from_offsets() != i64::from(count) {
-            format!("Inconsistent batch offset range [{first}, {last}] and count of records {count}")
+            format!(
+                "Inconsistent batch offset range [{first}, {last}] and count of records {count}"
+            )
         } else if self.is_control() {
             "Clients are not allowed to write control records".to_string()
         } else if self.has_producer_id() && self.base_sequence < 0 {
-            format!("Invalid sequence number {} in record batch with producerId {}", self.base_sequence, self.producer_id)
+            format!(
+                "Invalid sequence number {} in record batch with producerId {}",
+                self.base_sequence, self.producer_id
+            )
         } else {
             return Ok(());
         };
@@ -243,7 +267,10 @@ pub(super) fn encode_attributes(
 ) -> i16 {
     let bit = |set: bool, mask: i16| if set { mask } else { 0 };
     i16::from(compression.id())
-        | bit(timestamp_type == TimestampType::LogAppendTime, TIMESTAMP_TYPE_MASK)
+        | bit(
+            timestamp_type == TimestampType::LogAppendTime,
+            TIMESTAMP_TYPE_MASK,
+        )
         | bit(transactional, TRANSACTIONAL_MASK)
         | bit(control, CONTROL_MASK)
         | bit(delete_horizon, DELETE_HORIZON_MASK)
@@ -257,7 +284,9 @@ pub(super) fn compute_crc(batch: &[u8]) -> u32 {
 /// Returns `sequence + increment`, where `i32::MAX` is followed by 0.
 pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     if sequence > i32::MAX.wrapping_sub(increment) {
-        increment.wrapping_sub(i32::MAX.wrapping_sub(sequence)).wrapping_sub(1)
+        increment
+            .wrapping_sub(i32::MAX.wrapping_sub(sequence))
+            .wrapping_sub(1)
     } else {
         sequence.wrapping_add(increment)
     }
@@ -266,7 +295,9 @@ pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
 /// Returns `sequence - decrement`, where 0 is preceded by `i32::MAX`.
 pub fn decrement_sequence(sequence: i32, decrement: i32) -> i32 {
     if sequence < decrement {
-        i32::MAX.wrapping_sub(decrement.wrapping_sub(sequence)).wrapping_add(1)
+        i32::MAX
+            .wrapping_sub(decrement.wrapping_sub(sequence))
+            .wrapping_add(1)
     } else {
         sequence.wrapping_sub(decrement)
     }
@@ -283,7 +314,9 @@ impl<'a> BatchViewMut<'a> {
     /// [`super::BatchView::parse`] does.
     pub fn parse(bytes: &'a mut [u8]) -> Result<BatchViewMut<'a>, BatchError> {
         let size = super::BatchView::parse(bytes)?.header().size_bytes();
-        Ok(BatchViewMut { batch: &mut bytes[..size] })
+        Ok(BatchViewMut {
+            batch: &mut bytes[..size],
+        })
     }
 
     /// Returns the current header.
@@ -330,9 +363,19 @@ impl<'a> BatchViewMut<'a> {
 
     /// Sets the producer id, epoch and first sequence number of a finished batch, which may have
     /// been sent before, and recomputes the CRC.
-    pub fn set_producer_state(&mut self, producer_id: i64, producer_epoch: i16, base_sequence: i32, transactional: bool) {
+    pub fn set_producer_state(
+        &mut self,
+        producer_id: i64,
+        producer_epoch: i16,
+        base_sequence: i32,
+        transactional: bool,
+    ) {
         let attributes = i16_at(self.batch, ATTRIBUTES_POS);
-        let attributes = if transactional { attributes | TRANSACTIONAL_MASK } else { attributes & !TRANSACTIONAL_MASK };
+        let attributes = if transactional {
+            attributes | TRANSACTIONAL_MASK
+        } else {
+            attributes & !TRANSACTIONAL_MASK
+        };
         self.batch[ATTRIBUTES_POS..][..2].copy_from_slice(&attributes.to_be_bytes());
         self.batch[PRODUCER_ID_POS..][..8].copy_from_slice(&producer_id.to_be_bytes());
         self.batch[PRODUCER_EPOCH_POS..][..2].copy_from_slice(&producer_epoch.to_be_bytes());
@@ -347,7 +390,9 @@ impl<'a> BatchViewMut<'a> {
 }
 
 fn array_at<const N: usize>(bytes: &[u8], position: usize) -> [u8; N] {
-    bytes[position..position + N].try_into().expect("a slice of N bytes is an array of N")
+    bytes[position..position + N]
+        .try_into()
+        .expect("a slice of N bytes is an array of N")
 }
 
 fn i16_at(bytes: &[u8], position: usize) -> i16 {
@@ -380,9 +425,22 @@ mod tests {
     fn a_length_below_the_smallest_message_is_invalid_before_more_bytes_arrive() {
         let mut bytes = [0u8; 12];
         bytes[11] = 13;
-        assert_eq!(BatchHeader::parse(&bytes), Err(BatchError::InvalidLength { position: 0, length: 13 }));
+        assert_eq!(
+            BatchHeader::parse(&bytes),
+            Err(BatchError::InvalidLength {
+                position: 0,
+                length: 13
+            })
+        );
         bytes[11] = 14;
-        assert_eq!(BatchHeader::parse(&bytes), Err(BatchError::Truncated { position: 0, needed: 17, available: 12 }));
+        assert_eq!(
+            BatchHeader::parse(&bytes),
+            Err(BatchError::Truncated {
+                position: 0,
+                needed: 17,
+                available: 12
+            })
+        );
     }
 
     #[test]
@@ -391,15 +449,33 @@ mod tests {
         bytes[11] = 49;
         for magic in [0, 1] {
             bytes[16] = magic;
-            assert_eq!(BatchHeader::parse(&bytes), Err(BatchError::OldMagic { position: 0, magic: magic as i8 }));
+            assert_eq!(
+                BatchHeader::parse(&bytes),
+                Err(BatchError::OldMagic {
+                    position: 0,
+                    magic: magic as i8
+                })
+            );
         }
         for magic in [3, 0x80] {
             bytes[16] = magic;
-            assert_eq!(BatchHeader::parse(&bytes), Err(BatchError::InvalidMagic { position: 0, magic: magic as i8 }));
+            assert_eq!(
+                BatchHeader::parse(&bytes),
+                Err(BatchError::InvalidMagic {
+                    position: 0,
+                    magic: magic as i8
+                })
+            );
         }
         bytes[16] = 2;
         assert!(BatchHeader::parse(&bytes).is_ok());
         bytes[11] = 48;
-        assert_eq!(BatchHeader::parse(&bytes), Err(BatchError::InvalidLength { position: 0, length: 48 }));
+        assert_eq!(
+            BatchHeader::parse(&bytes),
+            Err(BatchError::InvalidLength {
+                position: 0,
+                length: 48
+            })
+        );
     }
 }

@@ -32,8 +32,9 @@ mod view;
 pub use builder::{BatchBuilder, CompressionRatio, empty_batch, record_size};
 pub use control::{ControlRecord, ControlRecordType};
 pub use header::{
-    BATCH_OVERHEAD, BatchHeader, BatchViewMut, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH,
-    NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, TimestampType, decrement_sequence, increment_sequence,
+    BATCH_OVERHEAD, BatchHeader, BatchViewMut, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD,
+    NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
+    TimestampType, decrement_sequence, increment_sequence,
 };
 pub use old_message::{OldMessage, OldMessages};
 pub use record::{HeaderRefs, Record, RecordHeader, RecordRef, RecordSummary};
@@ -56,7 +57,10 @@ impl Default for DecompressionLimits {
     /// Defaults to 256 MiB per record and 1 GiB per batch: far above normal batches, and far below
     /// the output of a 1 MB zstd decompression bomb.
     fn default() -> Self {
-        DecompressionLimits { max_record_bytes: 256 << 20, max_batch_bytes: 1 << 30 }
+        DecompressionLimits {
+            max_record_bytes: 256 << 20,
+            max_batch_bytes: 1 << 30,
+        }
     }
 }
 
@@ -65,8 +69,14 @@ impl Default for DecompressionLimits {
 pub enum BatchError {
     /// The batch is incomplete: the normal tail of a fetch response, a torn write at the end of a
     /// log, or a short request (CORRUPT_MESSAGE).
-    #[error("the batch at position {position} needs {needed} bytes, but only {available} are there")]
-    Truncated { position: usize, needed: usize, available: usize },
+    #[error(
+        "the batch at position {position} needs {needed} bytes, but only {available} are there"
+    )]
+    Truncated {
+        position: usize,
+        needed: usize,
+        available: usize,
+    },
     /// The length field is invalid: CORRUPT_MESSAGE.
     #[error("the batch at position {position} declares an impossible length of {length}")]
     InvalidLength { position: usize, length: i32 },
@@ -112,7 +122,9 @@ impl BatchError {
             | BatchError::Decompression { .. } => ErrorCode::CorruptMessage,
             BatchError::OldMagic { .. } => ErrorCode::UnsupportedForMessageFormat,
             BatchError::UnknownCompression { .. } => ErrorCode::UnsupportedCompressionType,
-            BatchError::InvalidBatch(_) | BatchError::InvalidRecord { .. } => ErrorCode::InvalidRecord,
+            BatchError::InvalidBatch(_) | BatchError::InvalidRecord { .. } => {
+                ErrorCode::InvalidRecord
+            }
             BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
             BatchError::Unwritable(_) => ErrorCode::UnknownServerError,
         }
@@ -121,12 +133,27 @@ impl BatchError {
     /// Returns the same error for a batch that starts `offset` bytes later.
     pub(crate) fn at(self, offset: usize) -> BatchError {
         match self {
-            BatchError::Truncated { position, needed, available } => {
-                BatchError::Truncated { position: position + offset, needed, available }
-            }
-            BatchError::InvalidLength { position, length } => BatchError::InvalidLength { position: position + offset, length },
-            BatchError::OldMagic { position, magic } => BatchError::OldMagic { position: position + offset, magic },
-            BatchError::InvalidMagic { position, magic } => BatchError::InvalidMagic { position: position + offset, magic },
+            BatchError::Truncated {
+                position,
+                needed,
+                available,
+            } => BatchError::Truncated {
+                position: position + offset,
+                needed,
+                available,
+            },
+            BatchError::InvalidLength { position, length } => BatchError::InvalidLength {
+                position: position + offset,
+                length,
+            },
+            BatchError::OldMagic { position, magic } => BatchError::OldMagic {
+                position: position + offset,
+                magic,
+            },
+            BatchError::InvalidMagic { position, magic } => BatchError::InvalidMagic {
+                position: position + offset,
+                magic,
+            },
             other => other,
         }
     }

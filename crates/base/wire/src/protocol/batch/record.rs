@@ -48,12 +48,24 @@ impl<'a> RecordRef<'a> {
         key: Option<&'a [u8]>,
         value: Option<&'a [u8]>,
     ) -> RecordRef<'a> {
-        RecordRef { offset, timestamp, size_bytes, attributes: 0, key, value, headers: &[], header_count: 0 }
+        RecordRef {
+            offset,
+            timestamp,
+            size_bytes,
+            attributes: 0,
+            key,
+            value,
+            headers: &[],
+            header_count: 0,
+        }
     }
 
     /// Returns the headers in their order, including duplicates.
     pub fn headers(&self) -> HeaderRefs<'a> {
-        HeaderRefs { cursor: Cursor::new(self.headers), remaining: self.header_count }
+        HeaderRefs {
+            cursor: Cursor::new(self.headers),
+            remaining: self.header_count,
+        }
     }
 
     pub fn header_count(&self) -> usize {
@@ -74,8 +86,13 @@ impl<'a> RecordRef<'a> {
         let headers = (0..self.header_count)
             .map_while(|_| {
                 let (key, value) = cursor.header().ok()?;
-                let slice = |range: std::ops::Range<usize>| all.slice(headers_start + range.start..headers_start + range.end);
-                Some(RecordHeader { key: slice(key), value: value.map(slice) })
+                let slice = |range: std::ops::Range<usize>| {
+                    all.slice(headers_start + range.start..headers_start + range.end)
+                };
+                Some(RecordHeader {
+                    key: slice(key),
+                    value: value.map(slice),
+                })
             })
             .collect();
         Record {
@@ -95,7 +112,13 @@ impl<'a> RecordRef<'a> {
             timestamp: self.timestamp,
             key: self.key.map(slice),
             value: self.value.map(slice),
-            headers: self.headers().map(|(key, value)| RecordHeader { key: slice(key), value: value.map(slice) }).collect(),
+            headers: self
+                .headers()
+                .map(|(key, value)| RecordHeader {
+                    key: slice(key),
+                    value: value.map(slice),
+                })
+                .collect(),
         }
     }
 }
@@ -145,7 +168,8 @@ impl DeltaBase {
         DeltaBase {
             offset: header.base_offset,
             timestamp: header.base_timestamp,
-            log_append_time: (header.timestamp_type() == TimestampType::LogAppendTime).then_some(header.max_timestamp),
+            log_append_time: (header.timestamp_type() == TimestampType::LogAppendTime)
+                .then_some(header.max_timestamp),
         }
     }
 
@@ -156,7 +180,8 @@ impl DeltaBase {
 
     #[inline]
     pub(super) fn timestamp(&self, delta: i64) -> i64 {
-        self.log_append_time.unwrap_or_else(|| self.timestamp.wrapping_add(delta))
+        self.log_append_time
+            .unwrap_or_else(|| self.timestamp.wrapping_add(delta))
     }
 }
 
@@ -190,11 +215,17 @@ pub(super) fn parse_body(body: &[u8], base: DeltaBase) -> Result<RecordRef<'_>, 
 }
 
 /// Parses the record at the cursor like [`parse_body`], but returns only its summary.
-pub(super) fn summarize(cursor: &mut Cursor<'_>, base: DeltaBase) -> Result<RecordSummary, &'static str> {
+pub(super) fn summarize(
+    cursor: &mut Cursor<'_>,
+    base: DeltaBase,
+) -> Result<RecordSummary, &'static str> {
     let begin = cursor.position;
     let len = usize::try_from(cursor.varint()?).map_err(|_| NEGATIVE_LENGTH)?;
     let end = cursor.take(len)?.end;
-    let mut body = Cursor { bytes: &cursor.bytes[..end], position: end - len };
+    let mut body = Cursor {
+        bytes: &cursor.bytes[..end],
+        position: end - len,
+    };
     let attributes = body.byte()? as i8;
     let timestamp = base.timestamp(body.varlong()?);
     let offset = base.offset(body.varint()?);
@@ -206,14 +237,25 @@ pub(super) fn summarize(cursor: &mut Cursor<'_>, base: DeltaBase) -> Result<Reco
     if body.remaining() != 0 {
         return Err(LONGER_THAN_CONTENT);
     }
-    Ok(RecordSummary { offset, timestamp, size_bytes: end - begin, attributes, key_len, value_len })
+    Ok(RecordSummary {
+        offset,
+        timestamp,
+        size_bytes: end - begin,
+        attributes,
+        key_len,
+        value_len,
+    })
 }
 
 /// Validates a header count against the remaining bytes; each header takes at least one byte.
 #[inline]
 pub(super) fn header_count(count: i32, remaining: usize) -> Result<usize, &'static str> {
     let count = usize::try_from(count).map_err(|_| "negative number of headers")?;
-    if count > remaining { Err("header count exceeds the remaining bytes") } else { Ok(count) }
+    if count > remaining {
+        Err("header count exceeds the remaining bytes")
+    } else {
+        Ok(count)
+    }
 }
 
 pub(super) const TRUNCATED_ERROR: &str = "the record ends before its declared length";
@@ -305,7 +347,9 @@ impl<'a> Cursor<'a> {
 
     #[inline]
     fn skip_nullable(&mut self) -> Result<Option<usize>, &'static str> {
-        let Ok(len) = usize::try_from(self.varint()?) else { return Ok(None) };
+        let Ok(len) = usize::try_from(self.varint()?) else {
+            return Ok(None);
+        };
         if len > self.remaining() {
             return Err(TRUNCATED_ERROR);
         }
@@ -354,7 +398,11 @@ mod tests {
     #[test]
     fn varints_round_trip_and_know_their_size() {
         for shift in 0..64 {
-            for value in [1i64 << shift, -(1i64 << shift.min(62)), (1i64 << shift).wrapping_sub(1)] {
+            for value in [
+                1i64 << shift,
+                -(1i64 << shift.min(62)),
+                (1i64 << shift).wrapping_sub(1),
+            ] {
                 let mut out = Vec::new();
                 put_varlong(&mut out, value);
                 assert_eq!(out.len(), varlong_size(value), "{value}");

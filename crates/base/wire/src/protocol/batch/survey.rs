@@ -50,7 +50,12 @@ pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
     }
     let min_timestamp = header.base_timestamp.checked_add(i64::from(min_delta))?;
     let max_timestamp = header.base_timestamp.checked_add(i64::from(max_delta))?;
-    (at == records.len()).then_some(Survey { min_timestamp, max_timestamp, offsets_are_dense, has_null_key })
+    (at == records.len()).then_some(Survey {
+        min_timestamp,
+        max_timestamp,
+        offsets_are_dense,
+        has_null_key,
+    })
 }
 
 /// An encoded varint: twice the number, or the complement of that for a negative one.
@@ -102,12 +107,18 @@ mod tests {
 
     /// Computes the expected survey from the record summaries; `None` if one is an error.
     fn expected_survey(batch: &BatchView<'_>) -> Option<Survey> {
-        let summaries: Vec<_> = batch.summaries(DecompressionLimits::default()).collect::<Result<_, _>>().ok()?;
+        let summaries: Vec<_> = batch
+            .summaries(DecompressionLimits::default())
+            .collect::<Result<_, _>>()
+            .ok()?;
         let first_offset = batch.header().base_offset;
         Some(Survey {
             min_timestamp: summaries.iter().map(|record| record.timestamp).min()?,
             max_timestamp: summaries.iter().map(|record| record.timestamp).max()?,
-            offsets_are_dense: summaries.iter().zip(first_offset..).all(|(record, offset)| record.offset == offset),
+            offsets_are_dense: summaries
+                .iter()
+                .zip(first_offset..)
+                .all(|(record, offset)| record.offset == offset),
             has_null_key: summaries.iter().any(|record| record.key_len.is_none()),
         })
     }
@@ -116,13 +127,26 @@ mod tests {
     fn record(random: &mut Random, index: i32) -> Vec<u8> {
         let mut body = vec![0];
         let huge = random.below(20) == 0;
-        put_varlong(&mut body, random.next_u64() as i64 >> if huge { random.below(64) } else { 50 });
-        put_varint(&mut body, if random.below(20) == 0 { random.below(200) as i32 } else { index });
+        put_varlong(
+            &mut body,
+            random.next_u64() as i64 >> if huge { random.below(64) } else { 50 },
+        );
+        put_varint(
+            &mut body,
+            if random.below(20) == 0 {
+                random.below(200) as i32
+            } else {
+                index
+            },
+        );
         let field = |body: &mut Vec<u8>, len: i64| {
             put_varlong(body, len);
             body.resize(body.len() + len.max(0) as usize, b'x');
         };
-        field(&mut body, random.below(300) as i64 - i64::from(random.below(10) == 0));
+        field(
+            &mut body,
+            random.below(300) as i64 - i64::from(random.below(10) == 0),
+        );
         field(&mut body, random.below(300) as i64 - 1);
         let headers = random.below(3);
         put_varlong(&mut body, headers as i64);
@@ -152,8 +176,13 @@ mod tests {
             // Change some bytes, remove some, or add some.
             let payload = bytes.len() - BATCH_OVERHEAD;
             match random.below(8) {
-                0 if payload > 0 => bytes[BATCH_OVERHEAD + random.below(payload as u64) as usize] = random.next_u64() as u8,
-                1 if payload > 0 => bytes.truncate(BATCH_OVERHEAD + random.below(payload as u64) as usize),
+                0 if payload > 0 => {
+                    bytes[BATCH_OVERHEAD + random.below(payload as u64) as usize] =
+                        random.next_u64() as u8
+                }
+                1 if payload > 0 => {
+                    bytes.truncate(BATCH_OVERHEAD + random.below(payload as u64) as usize)
+                }
                 2 => bytes.push(random.next_u64() as u8),
                 _ => {}
             }
@@ -169,6 +198,9 @@ mod tests {
             sound += u32::from(expected.is_some());
             broken += u32::from(expected.is_none());
         }
-        assert!(surveyed > 8_000 && sound > surveyed && broken > 2_000, "{surveyed} {sound} {broken}");
+        assert!(
+            surveyed > 8_000 && sound > surveyed && broken > 2_000,
+            "{surveyed} {sound} {broken}"
+        );
     }
 }

@@ -3,13 +3,24 @@ use crate::protocol::compression::Compression;
 use bytes::Bytes;
 
 fn header(key: &'static [u8], value: Option<&'static [u8]>) -> RecordHeader {
-    RecordHeader { key: Bytes::from_static(key), value: value.map(Bytes::from_static) }
+    RecordHeader {
+        key: Bytes::from_static(key),
+        value: value.map(Bytes::from_static),
+    }
 }
 
 /// Returns edge cases: nulls, empty bytes, repeated headers, binary keys, decreasing timestamps.
 fn sample() -> Vec<Record> {
-    let headers = vec![header(b"h", Some(b"1")), header(b"h", None), header(b"\xff\xfe", Some(b"")), header(b"", Some(b"x"))];
-    let record = |i: i64, key: Option<&'static [u8]>, value: Option<&'static [u8]>, headers: Vec<RecordHeader>| Record {
+    let headers = vec![
+        header(b"h", Some(b"1")),
+        header(b"h", None),
+        header(b"\xff\xfe", Some(b"")),
+        header(b"", Some(b"x")),
+    ];
+    let record = |i: i64,
+                  key: Option<&'static [u8]>,
+                  value: Option<&'static [u8]>,
+                  headers: Vec<RecordHeader>| Record {
         offset: 100 + i,
         timestamp: 1_700_000_000_000 + [0, 5, -3, 70_000][i as usize],
         key: key.map(Bytes::from_static),
@@ -46,8 +57,20 @@ fn records_round_trip_through_every_reader() {
         assert_eq!(batch.header().size_bytes(), bytes.len());
         assert_eq!(batch.header().compression(), Ok(compression));
         assert_eq!(collect(&batch), sample());
-        assert_eq!(batch.records_shared(&bytes).collect::<Result<Vec<_>, _>>().unwrap(), sample());
-        assert_eq!(batch.records_shared(&Bytes::from_static(b"another")).collect::<Result<Vec<_>, _>>().unwrap(), sample());
+        assert_eq!(
+            batch
+                .records_shared(&bytes)
+                .collect::<Result<Vec<_>, _>>()
+                .unwrap(),
+            sample()
+        );
+        assert_eq!(
+            batch
+                .records_shared(&Bytes::from_static(b"another"))
+                .collect::<Result<Vec<_>, _>>()
+                .unwrap(),
+            sample()
+        );
 
         let mut visited = Vec::new();
         batch
@@ -60,7 +83,11 @@ fn records_round_trip_through_every_reader() {
         assert_eq!(visited, sample());
 
         let mut buffer = b"used before".to_vec();
-        let unpacked = Bytes::copy_from_slice(batch.unpack(DecompressionLimits::default(), &mut buffer).unwrap());
+        let unpacked = Bytes::copy_from_slice(
+            batch
+                .unpack(DecompressionLimits::default(), &mut buffer)
+                .unwrap(),
+        );
         let mut visited = Vec::new();
         batch
             .visit_unpacked(&unpacked, |record| {
@@ -70,14 +97,23 @@ fn records_round_trip_through_every_reader() {
             .unwrap();
         assert_eq!(visited, sample());
 
-        let summaries: Vec<_> = batch.summaries(DecompressionLimits::default()).map(Result::unwrap).collect();
+        let summaries: Vec<_> = batch
+            .summaries(DecompressionLimits::default())
+            .map(Result::unwrap)
+            .collect();
         assert_eq!(summaries.len(), 4);
         for (summary, record) in summaries.iter().zip(sample()) {
-            assert_eq!((summary.offset, summary.timestamp), (record.offset, record.timestamp));
+            assert_eq!(
+                (summary.offset, summary.timestamp),
+                (record.offset, record.timestamp)
+            );
             assert_eq!(summary.key_len, record.key.map(|key| key.len()));
             assert_eq!(summary.value_len, record.value.map(|value| value.len()));
         }
         let records_size: usize = summaries.iter().map(|summary| summary.size_bytes).sum();
-        assert_eq!(records_size + BATCH_OVERHEAD, build_batch(Compression::None).len());
+        assert_eq!(
+            records_size + BATCH_OVERHEAD,
+            build_batch(Compression::None).len()
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use super::header::{BatchHeader, compute_crc};
 use super::record::{
-    Cursor, DeltaBase, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, TRUNCATED_ERROR, VarintReader, header_count, parse_body,
-    summarize, varint_size,
+    Cursor, DeltaBase, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, TRUNCATED_ERROR,
+    VarintReader, header_count, parse_body, summarize, varint_size,
 };
 use super::survey::{Survey, survey};
 use super::{BATCH_OVERHEAD, BatchError, DecompressionLimits, Record, RecordRef, RecordSummary};
@@ -24,7 +24,11 @@ pub struct Batches<'a> {
 
 impl<'a> Batches<'a> {
     pub fn new(bytes: &'a [u8]) -> Self {
-        Batches { bytes, position: 0, failed: false }
+        Batches {
+            bytes,
+            position: 0,
+            failed: false,
+        }
     }
 
     /// Returns the byte position of the next batch, or of the invalid one.
@@ -67,7 +71,11 @@ impl<'a> BatchView<'a> {
         let header = BatchHeader::parse(bytes)?;
         match bytes.get(..header.size_bytes()) {
             Some(bytes) => Ok(BatchView { bytes, header }),
-            None => Err(BatchError::Truncated { position: 0, needed: header.size_bytes(), available: bytes.len() }),
+            None => Err(BatchError::Truncated {
+                position: 0,
+                needed: header.size_bytes(),
+                available: bytes.len(),
+            }),
         }
     }
 
@@ -88,7 +96,14 @@ impl<'a> BatchView<'a> {
     /// Compares the stored CRC-32C with that of the bytes. Fails with [`BatchError::CrcMismatch`].
     pub fn verify_crc(&self) -> Result<(), BatchError> {
         let computed = compute_crc(self.bytes);
-        if computed == self.header.crc { Ok(()) } else { Err(BatchError::CrcMismatch { stored: self.header.crc, computed }) }
+        if computed == self.header.crc {
+            Ok(())
+        } else {
+            Err(BatchError::CrcMismatch {
+                stored: self.header.crc,
+                computed,
+            })
+        }
     }
 
     /// Returns the records as separate copies, with the default [`DecompressionLimits`]. Ends after
@@ -99,7 +114,10 @@ impl<'a> BatchView<'a> {
 
     /// As [`BatchView::records`], with other limits.
     pub fn records_within(&self, limits: DecompressionLimits) -> RecordIter<'a> {
-        RecordIter { owner: None, walk: RecordCursor::new(self, limits) }
+        RecordIter {
+            owner: None,
+            walk: RecordCursor::new(self, limits),
+        }
     }
 
     /// As [`BatchView::records`], but the records of an uncompressed batch are slices of `owner`,
@@ -109,13 +127,20 @@ impl<'a> BatchView<'a> {
         let outer = owner.as_ptr_range();
         let inner = self.bytes.as_ptr_range();
         let within = outer.start <= inner.start && inner.end <= outer.end;
-        RecordIter { owner: within.then(|| owner.clone()), walk: RecordCursor::new(self, DecompressionLimits::default()) }
+        RecordIter {
+            owner: within.then(|| owner.clone()),
+            walk: RecordCursor::new(self, DecompressionLimits::default()),
+        }
     }
 
     /// Returns all uncompressed records at once: the batch's own bytes, or `buffer` after
     /// decompressing into it. This is faster than streaming the records, but needs memory for all
     /// of them.
-    pub fn unpack<'b>(&self, limits: DecompressionLimits, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], BatchError>
+    pub fn unpack<'b>(
+        &self,
+        limits: DecompressionLimits,
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<&'b [u8], BatchError>
     where
         'a: 'b,
     {
@@ -131,8 +156,13 @@ impl<'a> BatchView<'a> {
         let limit = usize::try_from(limits.max_batch_bytes).unwrap_or(usize::MAX - 1);
         match compression.decompress_into(self.payload(), limit, buffer) {
             Ok(()) => Ok(buffer),
-            Err(_) if buffer.len() > limit => Err(BatchError::TooLarge { limit: limits.max_batch_bytes }),
-            Err(error) => Err(BatchError::Decompression { index: 0, reason: error.to_string() }),
+            Err(_) if buffer.len() > limit => Err(BatchError::TooLarge {
+                limit: limits.max_batch_bytes,
+            }),
+            Err(error) => Err(BatchError::Decompression {
+                index: 0,
+                reason: error.to_string(),
+            }),
         }
     }
 
@@ -169,14 +199,20 @@ impl<'a> BatchView<'a> {
     /// [`BatchView::summaries`]. Returns `None` if the records must be checked one by one, because
     /// they are compressed or something about them is wrong or unusual.
     pub fn survey(&self) -> Option<Survey> {
-        if self.header.compression() == Ok(Compression::None) { survey(&self.header, self.payload()) } else { None }
+        if self.header.compression() == Ok(Compression::None) {
+            survey(&self.header, self.payload())
+        } else {
+            None
+        }
     }
 
     /// Returns the sizes, offsets and timestamps of the records. A compressed batch is streamed
     /// through a small buffer. The structure is checked as strictly as in the other methods. Ends
     /// after the first error.
     pub fn summaries(&self, limits: DecompressionLimits) -> Summaries<'a> {
-        Summaries { walk: RecordCursor::new(self, limits) }
+        Summaries {
+            walk: RecordCursor::new(self, limits),
+        }
     }
 }
 
@@ -203,7 +239,11 @@ impl Iterator for RecordIter<'_> {
             }));
         }
         let body = Bytes::from(buffer);
-        Some(self.walk.parse(&body).map(|record| record.to_record_in(&body)))
+        Some(
+            self.walk
+                .parse(&body)
+                .map(|record| record.to_record_in(&body)),
+        )
     }
 }
 
@@ -244,7 +284,13 @@ impl<'a> RecordCursor<'a> {
         let plain = Source::Plain(Cursor::new(unpacked));
         let source = Self::end_if_empty(header).map_or(plain, Source::Ended);
         let count = usize::try_from(header.record_count).unwrap_or(0);
-        RecordCursor { base: DeltaBase::from_header(header), limits: DecompressionLimits::default(), count, read: 0, source }
+        RecordCursor {
+            base: DeltaBase::from_header(header),
+            limits: DecompressionLimits::default(),
+            count,
+            read: 0,
+            source,
+        }
     }
 
     /// For a batch without records, returns the error (if any) that ends iteration. Else `None`.
@@ -252,7 +298,10 @@ impl<'a> RecordCursor<'a> {
         match header.record_count {
             0 => Some(None),
             ..0 => {
-                let text = format!("Found invalid record count {} in magic v2 batch", header.record_count);
+                let text = format!(
+                    "Found invalid record count {} in magic v2 batch",
+                    header.record_count
+                );
                 Some(Some(BatchError::InvalidBatch(text)))
             }
             _ => None,
@@ -282,7 +331,10 @@ impl<'a> RecordCursor<'a> {
                     reader: BufReader::with_capacity(STREAM_BUFFER_BYTES, decompressor),
                     remaining: limits.max_batch_bytes,
                 })),
-                Err(error) => Source::Ended(Some(BatchError::Decompression { index: 0, reason: error.to_string() })),
+                Err(error) => Source::Ended(Some(BatchError::Decompression {
+                    index: 0,
+                    reason: error.to_string(),
+                })),
             },
         };
         RecordCursor {
@@ -314,7 +366,10 @@ impl<'a> RecordCursor<'a> {
     #[inline]
     fn next_summary(&mut self) -> Option<Result<RecordSummary, BatchError>> {
         let base = self.base;
-        self.step(|cursor| summarize(cursor, base), |stream| stream.summary(base))
+        self.step(
+            |cursor| summarize(cursor, base),
+            |stream| stream.summary(base),
+        )
     }
 
     /// Reads one record from either kind of source. Bytes after the last record are an error.
@@ -333,7 +388,9 @@ impl<'a> RecordCursor<'a> {
         let result = match &mut self.source {
             Source::Ended(error) => return error.take().map(Err),
             Source::Plain(cursor) => match plain(cursor) {
-                Ok(_) if last && cursor.remaining() > 0 => Err(StreamError::Invalid(TRAILING_BYTES_ERROR)),
+                Ok(_) if last && cursor.remaining() > 0 => {
+                    Err(StreamError::Invalid(TRAILING_BYTES_ERROR))
+                }
                 result => result.map_err(StreamError::Invalid),
             },
             Source::Stream(stream) => match streamed(stream) {
@@ -346,8 +403,12 @@ impl<'a> RecordCursor<'a> {
             match error {
                 StreamError::Invalid(reason) => BatchError::InvalidRecord { index, reason },
                 StreamError::Broken(reason) => BatchError::Decompression { index, reason },
-                StreamError::TooLarge => BatchError::TooLarge { limit: self.limits.max_batch_bytes },
-                StreamError::RecordTooLarge => BatchError::TooLarge { limit: self.limits.max_record_bytes as u64 },
+                StreamError::TooLarge => BatchError::TooLarge {
+                    limit: self.limits.max_batch_bytes,
+                },
+                StreamError::RecordTooLarge => BatchError::TooLarge {
+                    limit: self.limits.max_record_bytes as u64,
+                },
             }
         }))
     }
@@ -356,7 +417,10 @@ impl<'a> RecordCursor<'a> {
     fn parse<'b>(&mut self, body: &'b [u8]) -> Result<RecordRef<'b>, BatchError> {
         parse_body(body, self.base).map_err(|reason| {
             self.source = Source::Ended(None);
-            BatchError::InvalidRecord { index: self.read - 1, reason }
+            BatchError::InvalidRecord {
+                index: self.read - 1,
+                reason,
+            }
         })
     }
 }
@@ -387,12 +451,17 @@ impl From<&'static str> for StreamError {
 impl Stream<'_> {
     /// Returns at least one decompressed byte, or none at the end of the stream.
     fn fill(&mut self) -> Result<&[u8], StreamError> {
-        self.reader.fill_buf().map_err(|error| StreamError::Broken(error.to_string()))
+        self.reader
+            .fill_buf()
+            .map_err(|error| StreamError::Broken(error.to_string()))
     }
 
     fn consume(&mut self, len: usize) -> Result<(), StreamError> {
         self.reader.consume(len);
-        self.remaining = self.remaining.checked_sub(len as u64).ok_or(StreamError::TooLarge)?;
+        self.remaining = self
+            .remaining
+            .checked_sub(len as u64)
+            .ok_or(StreamError::TooLarge)?;
         Ok(())
     }
 
@@ -422,7 +491,10 @@ impl Stream<'_> {
 
     fn summary(&mut self, base: DeltaBase) -> Result<RecordSummary, StreamError> {
         let len = self.length()?;
-        let mut body = StreamedBody { stream: self, remaining: len };
+        let mut body = StreamedBody {
+            stream: self,
+            remaining: len,
+        };
         let attributes = body.byte()? as i8;
         let timestamp = base.timestamp(body.varlong()?);
         let offset = base.offset(body.varint()?);
@@ -436,11 +508,22 @@ impl Stream<'_> {
         if body.remaining > 0 {
             return Err(LONGER_THAN_CONTENT.into());
         }
-        Ok(RecordSummary { offset, timestamp, size_bytes: varint_size(len as i32) + len, attributes, key_len, value_len })
+        Ok(RecordSummary {
+            offset,
+            timestamp,
+            size_bytes: varint_size(len as i32) + len,
+            attributes,
+            key_len,
+            value_len,
+        })
     }
 
     fn ensure_end(&mut self) -> Result<(), StreamError> {
-        if self.fill()?.is_empty() { Ok(()) } else { Err(TRAILING_BYTES_ERROR.into()) }
+        if self.fill()?.is_empty() {
+            Ok(())
+        } else {
+            Err(TRAILING_BYTES_ERROR.into())
+        }
     }
 }
 
@@ -472,7 +555,9 @@ impl VarintReader for StreamedBody<'_, '_> {
 impl StreamedBody<'_, '_> {
     /// Skips a key, a value or a part of a header. Returns its length, or `None` for null.
     fn skip_nullable(&mut self) -> Result<Option<usize>, StreamError> {
-        let Ok(len) = usize::try_from(self.varint()?) else { return Ok(None) };
+        let Ok(len) = usize::try_from(self.varint()?) else {
+            return Ok(None);
+        };
         self.remaining = self.remaining.checked_sub(len).ok_or(TRUNCATED_ERROR)?;
         let mut left = len;
         while left > 0 {

@@ -33,11 +33,17 @@ fn with_cached<C, T>(
 
 /// Appends `input` to `out` as one gzip member. `level` is 1 to 9.
 pub(super) fn gzip_into(level: i32, input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    let make = || Ok(libdeflater::Compressor::new(CompressionLvl::new(level).map_err(|_| io::ErrorKind::InvalidInput)?));
+    let make = || {
+        Ok(libdeflater::Compressor::new(
+            CompressionLvl::new(level).map_err(|_| io::ErrorKind::InvalidInput)?,
+        ))
+    };
     with_cached(&GZIP, level, make, |compressor| {
         let start = out.len();
         out.resize(start + compressor.gzip_compress_bound(input.len()), 0);
-        let size = compressor.gzip_compress(input, &mut out[start..]).map_err(io::Error::other)?;
+        let size = compressor
+            .gzip_compress(input, &mut out[start..])
+            .map_err(io::Error::other)?;
         out.truncate(start + size);
         Ok(())
     })

@@ -34,8 +34,12 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     for block in input.chunks(BLOCK_SIZE) {
         let length_at = out.len();
         let start = length_at + 4;
-        out.resize(start + lz4_flex::block::get_maximum_output_size(block.len()), 0);
-        let len = lz4_flex::block::compress_into(block, &mut out[start..]).map_err(|error| invalid_data(error.to_string()))?;
+        out.resize(
+            start + lz4_flex::block::get_maximum_output_size(block.len()),
+            0,
+        );
+        let len = lz4_flex::block::compress_into(block, &mut out[start..])
+            .map_err(|error| invalid_data(error.to_string()))?;
         let stored = if len < block.len() {
             out.truncate(start + len);
             len as u32
@@ -83,7 +87,9 @@ impl<'a> Decoder<'a> {
             return Err(invalid_data("unsupported lz4 frame version or flags"));
         }
         if flags & FLAG_INDEPENDENT == 0 {
-            return Err(invalid_data("linked blocks of an lz4 frame are not supported"));
+            return Err(invalid_data(
+                "linked blocks of an lz4 frame are not supported",
+            ));
         }
         if block_descriptor & 0x8f != 0 || block_descriptor >> 4 < 4 {
             return Err(invalid_data("invalid block size of an lz4 frame"));
@@ -122,14 +128,19 @@ impl<'a> Decoder<'a> {
         let len = (word & !UNCOMPRESSED) as usize;
         if len == 0 {
             self.finished = true;
-            take(&mut self.input, if self.has_content_checksum { 4 } else { 0 })?;
+            take(
+                &mut self.input,
+                if self.has_content_checksum { 4 } else { 0 },
+            )?;
             return Ok(false);
         }
         if len > self.max_block_size {
             return Err(invalid_data("a block of an lz4 frame is too large"));
         }
         let stored = take(&mut self.input, len)?;
-        if self.block_checksums && u32::from_le_bytes(take_array(&mut self.input)?) != XxHash32::oneshot(0, stored) {
+        if self.block_checksums
+            && u32::from_le_bytes(take_array(&mut self.input)?) != XxHash32::oneshot(0, stored)
+        {
             return Err(invalid_data("lz4 block checksum mismatch"));
         }
         if word & UNCOMPRESSED != 0 {
@@ -138,8 +149,12 @@ impl<'a> Decoder<'a> {
         }
         // Each length byte adds at most 255 bytes to a match, which bounds the output.
         let start = out.len();
-        out.resize(start + self.max_block_size.min(len.saturating_mul(255) + 64), 0);
-        let written = lz4_flex::block::decompress_into(stored, &mut out[start..]).map_err(|error| invalid_data(error.to_string()))?;
+        out.resize(
+            start + self.max_block_size.min(len.saturating_mul(255) + 64),
+            0,
+        );
+        let written = lz4_flex::block::decompress_into(stored, &mut out[start..])
+            .map_err(|error| invalid_data(error.to_string()))?;
         out.truncate(start + written);
         Ok(true)
     }

@@ -34,7 +34,13 @@ pub enum Compression {
 }
 
 impl Compression {
-    pub const ALL: [Compression; 5] = [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+    pub const ALL: [Compression; 5] = [
+        Compression::None,
+        Compression::Gzip,
+        Compression::Snappy,
+        Compression::Lz4,
+        Compression::Zstd,
+    ];
 
     /// Returns the codec's number in a batch's attributes.
     pub fn id(self) -> u8 {
@@ -78,7 +84,8 @@ impl Compression {
 
     /// Returns whether Kafka's configs accept this level for the codec.
     pub fn is_valid_level(self, level: i32) -> bool {
-        self.level_range().is_some_and(|range| range.contains(&level) || self.default_level() == Some(level))
+        self.level_range()
+            .is_some_and(|range| range.contains(&level) || self.default_level() == Some(level))
     }
 
     /// Compresses `input` and appends it to `out`. `None` stands for the default level. Codecs
@@ -87,15 +94,25 @@ impl Compression {
     /// Fails with `InvalidInput` if the level is out of range.
     ///
     /// Differs: lz4 always compresses with the strength of Kafka's default level.
-    pub fn compress_into(self, level: Option<i32>, input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+    pub fn compress_into(
+        self,
+        level: Option<i32>,
+        input: &[u8],
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let level = level.or(self.default_level()).unwrap_or(0);
         if self.level_range().is_some() && !self.is_valid_level(level) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{} doesn't support compression level {level}", self.name())));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                format!("{} doesn't support compression level {level}", self.name()),
+            ));
         }
         match self {
             Compression::None => out.extend_from_slice(input),
             // In zlib, as in Kafka, -1 stands for 6.
-            Compression::Gzip => compressors::gzip_into(if level == -1 { 6 } else { level }, input, out)?,
+            Compression::Gzip => {
+                compressors::gzip_into(if level == -1 { 6 } else { level }, input, out)?
+            }
             Compression::Snappy => snappy::compress_into(input, out)?,
             Compression::Lz4 => lz4::compress_into(input, out)?,
             Compression::Zstd => compressors::zstd_into(level, input, out)?,
@@ -116,13 +133,23 @@ impl Compression {
     pub fn decompress_into(self, input: &[u8], limit: usize, out: &mut Vec<u8>) -> io::Result<()> {
         let start = out.len();
         match Decompressor::new(self, input)?.0 {
-            Codec::Lz4(mut decoder) => while out.len() - start <= limit && decoder.append_block(out)? {},
-            Codec::Snappy(mut decoder) => while out.len() - start <= limit && decoder.append_block(out)? {},
+            Codec::Lz4(mut decoder) => {
+                while out.len() - start <= limit && decoder.append_block(out)? {}
+            }
+            Codec::Snappy(mut decoder) => {
+                while out.len() - start <= limit && decoder.append_block(out)? {}
+            }
             codec => {
-                Decompressor(codec).take((limit as u64).saturating_add(1)).read_to_end(out)?;
+                Decompressor(codec)
+                    .take((limit as u64).saturating_add(1))
+                    .read_to_end(out)?;
             }
         }
-        if out.len() - start > limit { Err(invalid_data(format!("more than {limit} bytes"))) } else { Ok(()) }
+        if out.len() - start > limit {
+            Err(invalid_data(format!("more than {limit} bytes")))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -132,7 +159,11 @@ impl Compression {
         let mut out = Vec::new();
         let mut decoder = lz4::Decoder::without_checksum(input)?;
         while out.len() <= limit && decoder.append_block(&mut out)? {}
-        if out.len() > limit { Err(invalid_data(format!("more than {limit} bytes"))) } else { Ok(out) }
+        if out.len() > limit {
+            Err(invalid_data(format!("more than {limit} bytes")))
+        } else {
+            Ok(out)
+        }
     }
 }
 
@@ -147,7 +178,9 @@ impl FromStr for Compression {
 
     /// Accepts Kafka's names, in lower case.
     fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|compression| compression.name() == name);
+        let found = Self::ALL
+            .into_iter()
+            .find(|compression| compression.name() == name);
         found.ok_or_else(|| format!("Unknown compression name: {name}"))
     }
 }
@@ -215,7 +248,9 @@ impl Block {
 }
 
 fn take<'a>(input: &mut &'a [u8], len: usize) -> io::Result<&'a [u8]> {
-    let (taken, rest) = input.split_at_checked(len).ok_or_else(|| invalid_data("the compressed stream ends early"))?;
+    let (taken, rest) = input
+        .split_at_checked(len)
+        .ok_or_else(|| invalid_data("the compressed stream ends early"))?;
     *input = rest;
     Ok(taken)
 }

@@ -23,7 +23,9 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         let length_at = out.len();
         let start = length_at + 4;
         out.resize(start + snap::raw::max_compress_len(block.len()), 0);
-        let len = encoder.compress(block, &mut out[start..]).map_err(|error| invalid_data(error.to_string()))?;
+        let len = encoder
+            .compress(block, &mut out[start..])
+            .map_err(|error| invalid_data(error.to_string()))?;
         out.truncate(start + len);
         out[length_at..start].copy_from_slice(&(len as u32).to_be_bytes());
     }
@@ -43,7 +45,11 @@ impl<'a> Decoder<'a> {
         if !raw {
             skip_header(&mut input)?;
         }
-        Ok(Decoder { input, raw, block: Block::default() })
+        Ok(Decoder {
+            input,
+            raw,
+            block: Block::default(),
+        })
     }
 
     pub(super) fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
@@ -70,11 +76,15 @@ impl<'a> Decoder<'a> {
         let broken = |error: snap::Error| invalid_data(error.to_string());
         let len = snap::raw::decompress_len(compressed).map_err(broken)?;
         if len > compressed.len().saturating_mul(MAX_EXPANSION) {
-            return Err(invalid_data("a snappy block declares an impossible uncompressed size"));
+            return Err(invalid_data(
+                "a snappy block declares an impossible uncompressed size",
+            ));
         }
         let start = out.len();
         out.resize(start + len, 0);
-        let written = snap::raw::Decoder::new().decompress(compressed, &mut out[start..]).map_err(broken)?;
+        let written = snap::raw::Decoder::new()
+            .decompress(compressed, &mut out[start..])
+            .map_err(broken)?;
         out.truncate(start + written);
         Ok(true)
     }

@@ -17,7 +17,10 @@ impl Message for AbortTransactionRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
@@ -32,7 +35,10 @@ impl Message for AbortTransactionRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut fields = Vec::new();
         if !(self.reason.is_none()) {
@@ -49,7 +55,12 @@ impl Message for AbortTransactionRecord {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         if !(self.reason.is_none()) {
-            map.insert("reason".to_owned(), self.reason.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "reason".to_owned(),
+                self.reason
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }

@@ -20,7 +20,10 @@ impl Message for AbortedTxn {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.producer_id = reader.i64()?;
@@ -32,7 +35,10 @@ impl Message for AbortedTxn {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i64(self.producer_id);
         writer.i64(self.first_offset);
@@ -47,7 +53,10 @@ impl Message for AbortedTxn {
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));
         map.insert("lastOffset".to_owned(), Value::from(self.last_offset));
-        map.insert("lastStableOffset".to_owned(), Value::from(self.last_stable_offset));
+        map.insert(
+            "lastStableOffset".to_owned(),
+            Value::from(self.last_stable_offset),
+        );
         Value::Object(map)
     }
 }

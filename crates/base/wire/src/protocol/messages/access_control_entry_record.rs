@@ -25,7 +25,10 @@ impl Message for AccessControlEntryRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -43,7 +46,10 @@ impl Message for AccessControlEntryRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.uuid(self.id);
@@ -63,12 +69,21 @@ impl Message for AccessControlEntryRecord {
         let mut map = Map::new();
         map.insert("id".to_owned(), Value::String(self.id.to_string()));
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         map.insert("patternType".to_owned(), Value::from(self.pattern_type));
-        map.insert("principal".to_owned(), Value::String(self.principal.clone()));
+        map.insert(
+            "principal".to_owned(),
+            Value::String(self.principal.clone()),
+        );
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("operation".to_owned(), Value::from(self.operation));
-        map.insert("permissionType".to_owned(), Value::from(self.permission_type));
+        map.insert(
+            "permissionType".to_owned(),
+            Value::from(self.permission_type),
+        );
         Value::Object(map)
     }
 }

@@ -21,15 +21,21 @@ impl Message for AddPartitionsToTxnRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
         if version >= 4 {
-            this.transactions = reader.array(flexible, "transactions", |reader| AddPartitionsToTxnTransaction::decode(reader, version))?;
+            this.transactions = reader.array(flexible, "transactions", |reader| {
+                AddPartitionsToTxnTransaction::decode(reader, version)
+            })?;
         }
         if version <= 3 {
-            this.v3_and_below_transactional_id = reader.string(flexible, "v3_and_below_transactional_id")?;
+            this.v3_and_below_transactional_id =
+                reader.string(flexible, "v3_and_below_transactional_id")?;
         }
         if version <= 3 {
             this.v3_and_below_producer_id = reader.i64()?;
@@ -38,8 +44,9 @@ impl Message for AddPartitionsToTxnRequest {
             this.v3_and_below_producer_epoch = reader.i16()?;
         }
         if version <= 3 {
-            this.v3_and_below_topics =
-                reader.array(flexible, "v3_and_below_topics", |reader| AddPartitionsToTxnTopic::decode(reader, version))?;
+            this.v3_and_below_topics = reader.array(flexible, "v3_and_below_topics", |reader| {
+                AddPartitionsToTxnTopic::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -49,38 +56,60 @@ impl Message for AddPartitionsToTxnRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         if version >= 4 {
-            writer.array(flexible, &self.transactions, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.transactions, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 4) && !(self.transactions.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "transactions", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "transactions",
+                version,
+            });
         }
         if version <= 3 {
             writer.string(flexible, &self.v3_and_below_transactional_id)?;
         }
         if !(version <= 3) && !(self.v3_and_below_transactional_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "v3_and_below_transactional_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "v3_and_below_transactional_id",
+                version,
+            });
         }
         if version <= 3 {
             writer.i64(self.v3_and_below_producer_id);
         }
         if !(version <= 3) && !(self.v3_and_below_producer_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "v3_and_below_producer_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "v3_and_below_producer_id",
+                version,
+            });
         }
         if version <= 3 {
             writer.i16(self.v3_and_below_producer_epoch);
         }
         if !(version <= 3) && !(self.v3_and_below_producer_epoch == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "v3_and_below_producer_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "v3_and_below_producer_epoch",
+                version,
+            });
         }
         if version <= 3 {
-            writer.array(flexible, &self.v3_and_below_topics, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.v3_and_below_topics, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version <= 3) && !(self.v3_and_below_topics.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "v3_and_below_topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "v3_and_below_topics",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -92,19 +121,36 @@ impl Message for AddPartitionsToTxnRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {
-            map.insert("transactions".to_owned(), json::array(&self.transactions, |element| element.to_json(version)));
+            map.insert(
+                "transactions".to_owned(),
+                json::array(&self.transactions, |element| element.to_json(version)),
+            );
         }
         if version <= 3 {
-            map.insert("v3AndBelowTransactionalId".to_owned(), Value::String(self.v3_and_below_transactional_id.clone()));
+            map.insert(
+                "v3AndBelowTransactionalId".to_owned(),
+                Value::String(self.v3_and_below_transactional_id.clone()),
+            );
         }
         if version <= 3 {
-            map.insert("v3AndBelowProducerId".to_owned(), Value::from(self.v3_and_below_producer_id));
+            map.insert(
+                "v3AndBelowProducerId".to_owned(),
+                Value::from(self.v3_and_below_producer_id),
+            );
         }
         if version <= 3 {
-            map.insert("v3AndBelowProducerEpoch".to_owned(), Value::from(self.v3_and_below_producer_epoch));
+            map.insert(
+                "v3AndBelowProducerEpoch".to_owned(),
+                Value::from(self.v3_and_below_producer_epoch),
+            );
         }
         if version <= 3 {
-            map.insert("v3AndBelowTopics".to_owned(), json::array(&self.v3_and_below_topics, |element| element.to_json(version)));
+            map.insert(
+                "v3AndBelowTopics".to_owned(),
+                json::array(&self.v3_and_below_topics, |element| {
+                    element.to_json(version)
+                }),
+            );
         }
         Value::Object(map)
     }
@@ -147,7 +193,10 @@ impl AddPartitionsToTxnTopic {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -180,7 +229,9 @@ impl AddPartitionsToTxnTransaction {
             this.verify_only = reader.bool()?;
         }
         if version >= 4 {
-            this.topics = reader.array(flexible, "topics", |reader| AddPartitionsToTxnTopic::decode(reader, version))?;
+            this.topics = reader.array(flexible, "topics", |reader| {
+                AddPartitionsToTxnTopic::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -194,31 +245,48 @@ impl AddPartitionsToTxnTransaction {
             writer.string(flexible, &self.transactional_id)?;
         }
         if !(version >= 4) && !(self.transactional_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "transactional_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "transactional_id",
+                version,
+            });
         }
         if version >= 4 {
             writer.i64(self.producer_id);
         }
         if !(version >= 4) && !(self.producer_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "producer_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "producer_id",
+                version,
+            });
         }
         if version >= 4 {
             writer.i16(self.producer_epoch);
         }
         if !(version >= 4) && !(self.producer_epoch == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "producer_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "producer_epoch",
+                version,
+            });
         }
         if version >= 4 {
             writer.bool(self.verify_only);
         }
         if !(version >= 4) && !(!self.verify_only) {
-            return Err(EncodeError::FieldNotInVersion { field: "verify_only", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "verify_only",
+                version,
+            });
         }
         if version >= 4 {
-            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.topics, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 4) && !(self.topics.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topics",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -230,7 +298,10 @@ impl AddPartitionsToTxnTransaction {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {
-            map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
+            map.insert(
+                "transactionalId".to_owned(),
+                Value::String(self.transactional_id.clone()),
+            );
         }
         if version >= 4 {
             map.insert("producerId".to_owned(), Value::from(self.producer_id));
@@ -242,13 +313,17 @@ impl AddPartitionsToTxnTransaction {
             map.insert("verifyOnly".to_owned(), Value::from(self.verify_only));
         }
         if version >= 4 {
-            map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+            map.insert(
+                "topics".to_owned(),
+                json::array(&self.topics, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
 }
 
 impl Request for AddPartitionsToTxnRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AddPartitionsToTxn;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AddPartitionsToTxn;
     type Response = super::AddPartitionsToTxnResponse;
 }

@@ -20,7 +20,10 @@ impl Message for AddPartitionsToTxnResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -30,11 +33,15 @@ impl Message for AddPartitionsToTxnResponse {
         }
         if version >= 4 {
             this.results_by_transaction =
-                reader.array(flexible, "results_by_transaction", |reader| AddPartitionsToTxnResult::decode(reader, version))?;
+                reader.array(flexible, "results_by_transaction", |reader| {
+                    AddPartitionsToTxnResult::decode(reader, version)
+                })?;
         }
         if version <= 3 {
             this.results_by_topic_v3_and_below =
-                reader.array(flexible, "results_by_topic_v3_and_below", |reader| AddPartitionsToTxnTopicResult::decode(reader, version))?;
+                reader.array(flexible, "results_by_topic_v3_and_below", |reader| {
+                    AddPartitionsToTxnTopicResult::decode(reader, version)
+                })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -44,7 +51,10 @@ impl Message for AddPartitionsToTxnResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         writer.i32(self.throttle_time_ms);
@@ -52,16 +62,28 @@ impl Message for AddPartitionsToTxnResponse {
             writer.i16(self.error_code);
         }
         if version >= 4 {
-            writer.array(flexible, &self.results_by_transaction, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.results_by_transaction, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 4) && !(self.results_by_transaction.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "results_by_transaction", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "results_by_transaction",
+                version,
+            });
         }
         if version <= 3 {
-            writer.array(flexible, &self.results_by_topic_v3_and_below, |writer, element| element.encode(writer, version))?;
+            writer.array(
+                flexible,
+                &self.results_by_topic_v3_and_below,
+                |writer, element| element.encode(writer, version),
+            )?;
         }
         if !(version <= 3) && !(self.results_by_topic_v3_and_below.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "results_by_topic_v3_and_below", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "results_by_topic_v3_and_below",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -72,17 +94,27 @@ impl Message for AddPartitionsToTxnResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         if version >= 4 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
         if version >= 4 {
-            map.insert("resultsByTransaction".to_owned(), json::array(&self.results_by_transaction, |element| element.to_json(version)));
+            map.insert(
+                "resultsByTransaction".to_owned(),
+                json::array(&self.results_by_transaction, |element| {
+                    element.to_json(version)
+                }),
+            );
         }
         if version <= 3 {
             map.insert(
                 "resultsByTopicV3AndBelow".to_owned(),
-                json::array(&self.results_by_topic_v3_and_below, |element| element.to_json(version)),
+                json::array(&self.results_by_topic_v3_and_below, |element| {
+                    element.to_json(version)
+                }),
             );
         }
         Value::Object(map)
@@ -140,8 +172,14 @@ impl AddPartitionsToTxnPartitionResult {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
-        map.insert("partitionErrorCode".to_owned(), Value::from(self.partition_error_code));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
+        map.insert(
+            "partitionErrorCode".to_owned(),
+            Value::from(self.partition_error_code),
+        );
         Value::Object(map)
     }
 
@@ -166,8 +204,9 @@ impl AddPartitionsToTxnResult {
             this.transactional_id = reader.string(flexible, "transactional_id")?;
         }
         if version >= 4 {
-            this.topic_results =
-                reader.array(flexible, "topic_results", |reader| AddPartitionsToTxnTopicResult::decode(reader, version))?;
+            this.topic_results = reader.array(flexible, "topic_results", |reader| {
+                AddPartitionsToTxnTopicResult::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -181,13 +220,21 @@ impl AddPartitionsToTxnResult {
             writer.string(flexible, &self.transactional_id)?;
         }
         if !(version >= 4) && !(self.transactional_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "transactional_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "transactional_id",
+                version,
+            });
         }
         if version >= 4 {
-            writer.array(flexible, &self.topic_results, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.topic_results, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 4) && !(self.topic_results.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topic_results", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topic_results",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -199,10 +246,16 @@ impl AddPartitionsToTxnResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {
-            map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
+            map.insert(
+                "transactionalId".to_owned(),
+                Value::String(self.transactional_id.clone()),
+            );
         }
         if version >= 4 {
-            map.insert("topicResults".to_owned(), json::array(&self.topic_results, |element| element.to_json(version)));
+            map.insert(
+                "topicResults".to_owned(),
+                json::array(&self.topic_results, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -227,8 +280,9 @@ impl AddPartitionsToTxnTopicResult {
         let flexible = version >= 3;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.results_by_partition =
-            reader.array(flexible, "results_by_partition", |reader| AddPartitionsToTxnPartitionResult::decode(reader, version))?;
+        this.results_by_partition = reader.array(flexible, "results_by_partition", |reader| {
+            AddPartitionsToTxnPartitionResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -238,7 +292,9 @@ impl AddPartitionsToTxnTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.results_by_partition, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.results_by_partition, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -249,7 +305,12 @@ impl AddPartitionsToTxnTopicResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("resultsByPartition".to_owned(), json::array(&self.results_by_partition, |element| element.to_json(version)));
+        map.insert(
+            "resultsByPartition".to_owned(),
+            json::array(&self.results_by_partition, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 

@@ -37,7 +37,10 @@ impl Message for AddRaftVoterRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -45,7 +48,9 @@ impl Message for AddRaftVoterRequest {
         this.timeout_ms = reader.i32()?;
         this.voter_id = reader.i32()?;
         this.voter_directory_id = reader.uuid()?;
-        this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
+        this.listeners = reader.array(flexible, "listeners", |reader| {
+            Listener::decode(reader, version)
+        })?;
         if version >= 1 {
             this.ack_when_committed = reader.bool()?;
         }
@@ -55,19 +60,27 @@ impl Message for AddRaftVoterRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         writer.i32(self.timeout_ms);
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.listeners, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 1 {
             writer.bool(self.ack_when_committed);
         }
         if !(version >= 1) && !(self.ack_when_committed) {
-            return Err(EncodeError::FieldNotInVersion { field: "ack_when_committed", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "ack_when_committed",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -76,13 +89,27 @@ impl Message for AddRaftVoterRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "clusterId".to_owned(),
+            self.cluster_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         map.insert("voterId".to_owned(), Value::from(self.voter_id));
-        map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
-        map.insert("listeners".to_owned(), json::array(&self.listeners, |element| element.to_json(version)));
+        map.insert(
+            "voterDirectoryId".to_owned(),
+            Value::String(self.voter_directory_id.to_string()),
+        );
+        map.insert(
+            "listeners".to_owned(),
+            json::array(&self.listeners, |element| element.to_json(version)),
+        );
         if version >= 1 {
-            map.insert("ackWhenCommitted".to_owned(), Value::from(self.ack_when_committed));
+            map.insert(
+                "ackWhenCommitted".to_owned(),
+                Value::from(self.ack_when_committed),
+            );
         }
         Value::Object(map)
     }

@@ -13,7 +13,11 @@ pub struct AllocateProducerIdsRequest {
 
 impl Default for AllocateProducerIdsRequest {
     fn default() -> AllocateProducerIdsRequest {
-        AllocateProducerIdsRequest { broker_id: 0, broker_epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        AllocateProducerIdsRequest {
+            broker_id: 0,
+            broker_epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -24,7 +28,10 @@ impl Message for AllocateProducerIdsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
@@ -35,7 +42,10 @@ impl Message for AllocateProducerIdsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
@@ -53,6 +63,7 @@ impl Message for AllocateProducerIdsRequest {
 }
 
 impl Request for AllocateProducerIdsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AllocateProducerIds;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AllocateProducerIds;
     type Response = super::AllocateProducerIdsResponse;
 }

@@ -20,7 +20,10 @@ impl Message for AllocateProducerIdsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
@@ -33,7 +36,10 @@ impl Message for AllocateProducerIdsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
@@ -46,10 +52,19 @@ impl Message for AllocateProducerIdsResponse {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("producerIdStart".to_owned(), Value::from(self.producer_id_start));
-        map.insert("producerIdLen".to_owned(), Value::from(self.producer_id_len));
+        map.insert(
+            "producerIdStart".to_owned(),
+            Value::from(self.producer_id_start),
+        );
+        map.insert(
+            "producerIdLen".to_owned(),
+            Value::from(self.producer_id_len),
+        );
         Value::Object(map)
     }
 

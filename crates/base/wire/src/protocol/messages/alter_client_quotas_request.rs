@@ -18,11 +18,16 @@ impl Message for AlterClientQuotasRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
-        this.entries = reader.array(flexible, "entries", |reader| EntryData::decode(reader, version))?;
+        this.entries = reader.array(flexible, "entries", |reader| {
+            EntryData::decode(reader, version)
+        })?;
         this.validate_only = reader.bool()?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -32,10 +37,15 @@ impl Message for AlterClientQuotasRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
-        writer.array(flexible, &self.entries, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.entries, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.bool(self.validate_only);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -46,7 +56,10 @@ impl Message for AlterClientQuotasRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entries".to_owned(), json::array(&self.entries, |element| element.to_json(version)));
+        map.insert(
+            "entries".to_owned(),
+            json::array(&self.entries, |element| element.to_json(version)),
+        );
         map.insert("validateOnly".to_owned(), Value::from(self.validate_only));
         Value::Object(map)
     }
@@ -62,7 +75,11 @@ pub struct EntityData {
 
 impl Default for EntityData {
     fn default() -> EntityData {
-        EntityData { entity_type: String::default(), entity_name: Some(String::default()), unknown_tagged_fields: TaggedFields::default() }
+        EntityData {
+            entity_type: String::default(),
+            entity_name: Some(String::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -91,8 +108,16 @@ impl EntityData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
-        map.insert("entityName".to_owned(), self.entity_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "entityType".to_owned(),
+            Value::String(self.entity_type.clone()),
+        );
+        map.insert(
+            "entityName".to_owned(),
+            self.entity_name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -109,7 +134,9 @@ impl EntryData {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let mut this = Self::default();
-        this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
+        this.entity = reader.array(flexible, "entity", |reader| {
+            EntityData::decode(reader, version)
+        })?;
         this.ops = reader.array(flexible, "ops", |reader| OpData::decode(reader, version))?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -119,8 +146,12 @@ impl EntryData {
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.ops, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.entity, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.ops, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -130,8 +161,14 @@ impl EntryData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
-        map.insert("ops".to_owned(), json::array(&self.ops, |element| element.to_json(version)));
+        map.insert(
+            "entity".to_owned(),
+            json::array(&self.entity, |element| element.to_json(version)),
+        );
+        map.insert(
+            "ops".to_owned(),
+            json::array(&self.ops, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -180,6 +217,7 @@ impl OpData {
 }
 
 impl Request for AlterClientQuotasRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AlterClientQuotas;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AlterClientQuotas;
     type Response = super::AlterClientQuotasResponse;
 }

@@ -18,12 +18,17 @@ impl Message for AlterClientQuotasResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.entries = reader.array(flexible, "entries", |reader| EntryData::decode(reader, version))?;
+        this.entries = reader.array(flexible, "entries", |reader| {
+            EntryData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for AlterClientQuotasResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.entries, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.entries, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for AlterClientQuotasResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("entries".to_owned(), json::array(&self.entries, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "entries".to_owned(),
+            json::array(&self.entries, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -76,7 +92,11 @@ pub struct EntityData {
 
 impl Default for EntityData {
     fn default() -> EntityData {
-        EntityData { entity_type: String::default(), entity_name: Some(String::default()), unknown_tagged_fields: TaggedFields::default() }
+        EntityData {
+            entity_type: String::default(),
+            entity_name: Some(String::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -105,8 +125,16 @@ impl EntityData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
-        map.insert("entityName".to_owned(), self.entity_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "entityType".to_owned(),
+            Value::String(self.entity_type.clone()),
+        );
+        map.insert(
+            "entityName".to_owned(),
+            self.entity_name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -137,7 +165,9 @@ impl EntryData {
         let mut this = Self::default();
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
+        this.entity = reader.array(flexible, "entity", |reader| {
+            EntityData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -148,7 +178,9 @@ impl EntryData {
         let flexible = version >= 1;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.entity, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -159,8 +191,16 @@ impl EntryData {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "entity".to_owned(),
+            json::array(&self.entity, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

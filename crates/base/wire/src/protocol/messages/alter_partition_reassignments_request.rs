@@ -30,7 +30,10 @@ impl Message for AlterPartitionReassignmentsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -38,14 +41,19 @@ impl Message for AlterPartitionReassignmentsRequest {
         if version >= 1 {
             this.allow_replication_factor_change = reader.bool()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| ReassignableTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            ReassignableTopic::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.timeout_ms);
@@ -53,9 +61,14 @@ impl Message for AlterPartitionReassignmentsRequest {
             writer.bool(self.allow_replication_factor_change);
         }
         if !(version >= 1) && !(self.allow_replication_factor_change) {
-            return Err(EncodeError::FieldNotInVersion { field: "allow_replication_factor_change", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "allow_replication_factor_change",
+                version,
+            });
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -65,9 +78,15 @@ impl Message for AlterPartitionReassignmentsRequest {
         let mut map = Map::new();
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         if version >= 1 {
-            map.insert("allowReplicationFactorChange".to_owned(), Value::from(self.allow_replication_factor_change));
+            map.insert(
+                "allowReplicationFactorChange".to_owned(),
+                Value::from(self.allow_replication_factor_change),
+            );
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -104,10 +123,15 @@ impl ReassignablePartition {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert(
             "replicas".to_owned(),
-            self.replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+            self.replicas.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| Value::from(*element))
+            }),
         );
         Value::Object(map)
     }
@@ -126,7 +150,9 @@ impl ReassignableTopic {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| ReassignablePartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            ReassignablePartition::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -134,7 +160,9 @@ impl ReassignableTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -143,12 +171,16 @@ impl ReassignableTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for AlterPartitionReassignmentsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AlterPartitionReassignments;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AlterPartitionReassignments;
     type Response = super::AlterPartitionReassignmentsResponse;
 }

@@ -31,25 +31,35 @@ impl Message for AlterPartitionRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -59,7 +69,10 @@ impl Message for AlterPartitionRequest {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
         map.insert("brokerEpoch".to_owned(), Value::from(self.broker_epoch));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -74,7 +87,11 @@ pub struct BrokerState {
 
 impl Default for BrokerState {
     fn default() -> BrokerState {
-        BrokerState { broker_id: 0, broker_epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        BrokerState {
+            broker_id: 0,
+            broker_epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -96,13 +113,19 @@ impl BrokerState {
             writer.i32(self.broker_id);
         }
         if !(version >= 3) && !(self.broker_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "broker_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "broker_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.i64(self.broker_epoch);
         }
         if !(version >= 3) && !(self.broker_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "broker_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "broker_epoch",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -143,7 +166,9 @@ impl PartitionData {
             this.new_isr = reader.array(flexible, "new_isr", |reader| reader.i32())?;
         }
         if version >= 3 {
-            this.new_isr_with_epochs = reader.array(flexible, "new_isr_with_epochs", |reader| BrokerState::decode(reader, version))?;
+            this.new_isr_with_epochs = reader.array(flexible, "new_isr_with_epochs", |reader| {
+                BrokerState::decode(reader, version)
+            })?;
         }
         this.leader_recovery_state = reader.i8()?;
         this.partition_epoch = reader.i32()?;
@@ -162,13 +187,21 @@ impl PartitionData {
             })?;
         }
         if !(version <= 2) && !(self.new_isr.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "new_isr", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "new_isr",
+                version,
+            });
         }
         if version >= 3 {
-            writer.array(flexible, &self.new_isr_with_epochs, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.new_isr_with_epochs, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 3) && !(self.new_isr_with_epochs.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "new_isr_with_epochs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "new_isr_with_epochs",
+                version,
+            });
         }
         writer.i8(self.leader_recovery_state);
         writer.i32(self.partition_epoch);
@@ -179,16 +212,33 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         if version <= 2 {
-            map.insert("newIsr".to_owned(), json::array(&self.new_isr, |element| Value::from(*element)));
+            map.insert(
+                "newIsr".to_owned(),
+                json::array(&self.new_isr, |element| Value::from(*element)),
+            );
         }
         if version >= 3 {
-            map.insert("newIsrWithEpochs".to_owned(), json::array(&self.new_isr_with_epochs, |element| element.to_json(version)));
+            map.insert(
+                "newIsrWithEpochs".to_owned(),
+                json::array(&self.new_isr_with_epochs, |element| {
+                    element.to_json(version)
+                }),
+            );
         }
-        map.insert("leaderRecoveryState".to_owned(), Value::from(self.leader_recovery_state));
-        map.insert("partitionEpoch".to_owned(), Value::from(self.partition_epoch));
+        map.insert(
+            "leaderRecoveryState".to_owned(),
+            Value::from(self.leader_recovery_state),
+        );
+        map.insert(
+            "partitionEpoch".to_owned(),
+            Value::from(self.partition_epoch),
+        );
         Value::Object(map)
     }
 }
@@ -206,7 +256,9 @@ impl TopicData {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -214,7 +266,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -222,8 +276,14 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

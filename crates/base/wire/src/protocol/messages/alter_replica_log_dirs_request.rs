@@ -17,11 +17,16 @@ impl Message for AlterReplicaLogDirsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.dirs = reader.array(flexible, "dirs", |reader| AlterReplicaLogDir::decode(reader, version))?;
+        this.dirs = reader.array(flexible, "dirs", |reader| {
+            AlterReplicaLogDir::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -30,10 +35,15 @@ impl Message for AlterReplicaLogDirsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.dirs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.dirs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -43,7 +53,10 @@ impl Message for AlterReplicaLogDirsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("dirs".to_owned(), json::array(&self.dirs, |element| element.to_json(version)));
+        map.insert(
+            "dirs".to_owned(),
+            json::array(&self.dirs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -61,7 +74,9 @@ impl AlterReplicaLogDir {
         let flexible = version >= 2;
         let mut this = Self::default();
         this.path = reader.string(flexible, "path")?;
-        this.topics = reader.array(flexible, "topics", |reader| AlterReplicaLogDirTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            AlterReplicaLogDirTopic::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -71,7 +86,9 @@ impl AlterReplicaLogDir {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.path)?;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -82,7 +99,10 @@ impl AlterReplicaLogDir {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("path".to_owned(), Value::String(self.path.clone()));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -124,12 +144,16 @@ impl AlterReplicaLogDirTopic {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for AlterReplicaLogDirsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AlterReplicaLogDirs;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AlterReplicaLogDirs;
     type Response = super::AlterReplicaLogDirsResponse;
 }

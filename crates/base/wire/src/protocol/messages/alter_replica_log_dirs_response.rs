@@ -18,12 +18,17 @@ impl Message for AlterReplicaLogDirsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.results = reader.array(flexible, "results", |reader| AlterReplicaLogDirTopicResult::decode(reader, version))?;
+        this.results = reader.array(flexible, "results", |reader| {
+            AlterReplicaLogDirTopicResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for AlterReplicaLogDirsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.results, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for AlterReplicaLogDirsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "results".to_owned(),
+            json::array(&self.results, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -99,7 +115,10 @@ impl AlterReplicaLogDirPartitionResult {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         Value::Object(map)
     }
@@ -122,7 +141,9 @@ impl AlterReplicaLogDirTopicResult {
         let flexible = version >= 2;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| AlterReplicaLogDirPartitionResult::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            AlterReplicaLogDirPartitionResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -132,7 +153,9 @@ impl AlterReplicaLogDirTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -142,8 +165,14 @@ impl AlterReplicaLogDirTopicResult {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

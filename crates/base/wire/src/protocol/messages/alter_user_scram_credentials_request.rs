@@ -19,23 +19,37 @@ impl Message for AlterUserScramCredentialsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.deletions = reader.array(flexible, "deletions", |reader| ScramCredentialDeletion::decode(reader, version))?;
-        this.upsertions = reader.array(flexible, "upsertions", |reader| ScramCredentialUpsertion::decode(reader, version))?;
+        this.deletions = reader.array(flexible, "deletions", |reader| {
+            ScramCredentialDeletion::decode(reader, version)
+        })?;
+        this.upsertions = reader.array(flexible, "upsertions", |reader| {
+            ScramCredentialUpsertion::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.deletions, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.upsertions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.deletions, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.upsertions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -43,8 +57,14 @@ impl Message for AlterUserScramCredentialsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("deletions".to_owned(), json::array(&self.deletions, |element| element.to_json(version)));
-        map.insert("upsertions".to_owned(), json::array(&self.upsertions, |element| element.to_json(version)));
+        map.insert(
+            "deletions".to_owned(),
+            json::array(&self.deletions, |element| element.to_json(version)),
+        );
+        map.insert(
+            "upsertions".to_owned(),
+            json::array(&self.upsertions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -126,12 +146,16 @@ impl ScramCredentialUpsertion {
         map.insert("mechanism".to_owned(), Value::from(self.mechanism));
         map.insert("iterations".to_owned(), Value::from(self.iterations));
         map.insert("salt".to_owned(), json::bytes(&self.salt));
-        map.insert("saltedPassword".to_owned(), json::bytes(&self.salted_password));
+        map.insert(
+            "saltedPassword".to_owned(),
+            json::bytes(&self.salted_password),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for AlterUserScramCredentialsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AlterUserScramCredentials;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AlterUserScramCredentials;
     type Response = super::AlterUserScramCredentialsResponse;
 }

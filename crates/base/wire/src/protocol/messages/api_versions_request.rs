@@ -32,7 +32,10 @@ impl Message for ApiVersionsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -56,7 +59,10 @@ impl Message for ApiVersionsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         if version >= 3 {
@@ -81,13 +87,24 @@ impl Message for ApiVersionsRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {
-            map.insert("clientSoftwareName".to_owned(), Value::String(self.client_software_name.clone()));
+            map.insert(
+                "clientSoftwareName".to_owned(),
+                Value::String(self.client_software_name.clone()),
+            );
         }
         if version >= 3 {
-            map.insert("clientSoftwareVersion".to_owned(), Value::String(self.client_software_version.clone()));
+            map.insert(
+                "clientSoftwareVersion".to_owned(),
+                Value::String(self.client_software_version.clone()),
+            );
         }
         if version >= 5 {
-            map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "clusterId".to_owned(),
+                self.cluster_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 5 {
             map.insert("nodeId".to_owned(), Value::from(self.node_id));

@@ -38,12 +38,17 @@ impl Message for ApiVersionsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
         this.error_code = reader.i16()?;
-        this.api_keys = reader.array(flexible, "api_keys", |reader| ApiVersion::decode(reader, version))?;
+        this.api_keys = reader.array(flexible, "api_keys", |reader| {
+            ApiVersion::decode(reader, version)
+        })?;
         if version >= 1 {
             this.throttle_time_ms = reader.i32()?;
         }
@@ -52,12 +57,16 @@ impl Message for ApiVersionsResponse {
                 match tag {
                     0 if version >= 3 => {
                         this.supported_features =
-                            reader.array(true, "supported_features", |reader| SupportedFeatureKey::decode(reader, version))?
+                            reader.array(true, "supported_features", |reader| {
+                                SupportedFeatureKey::decode(reader, version)
+                            })?
                     }
                     1 if version >= 3 => this.finalized_features_epoch = reader.i64()?,
                     2 if version >= 3 => {
                         this.finalized_features =
-                            reader.array(true, "finalized_features", |reader| FinalizedFeatureKey::decode(reader, version))?
+                            reader.array(true, "finalized_features", |reader| {
+                                FinalizedFeatureKey::decode(reader, version)
+                            })?
                     }
                     3 if version >= 3 => this.zk_migration_ready = reader.bool()?,
                     _ => return Ok(false),
@@ -70,11 +79,16 @@ impl Message for ApiVersionsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.api_keys, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.api_keys, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 1 {
             writer.i32(self.throttle_time_ms);
         }
@@ -82,7 +96,9 @@ impl Message for ApiVersionsResponse {
             let mut fields = Vec::new();
             if version >= 3 && !(self.supported_features.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.supported_features, |writer, element| element.encode(writer, version))?;
+                    writer.array(true, &self.supported_features, |writer, element| {
+                        element.encode(writer, version)
+                    })?;
                     Ok(())
                 })?);
             }
@@ -94,7 +110,9 @@ impl Message for ApiVersionsResponse {
             }
             if version >= 3 && !(self.finalized_features.is_empty()) {
                 fields.push(tagged(2, |writer| {
-                    writer.array(true, &self.finalized_features, |writer, element| element.encode(writer, version))?;
+                    writer.array(true, &self.finalized_features, |writer, element| {
+                        element.encode(writer, version)
+                    })?;
                     Ok(())
                 })?);
             }
@@ -113,21 +131,39 @@ impl Message for ApiVersionsResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("apiKeys".to_owned(), json::array(&self.api_keys, |element| element.to_json(version)));
+        map.insert(
+            "apiKeys".to_owned(),
+            json::array(&self.api_keys, |element| element.to_json(version)),
+        );
         if version >= 1 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         if version >= 3 && !(self.supported_features.is_empty()) {
-            map.insert("supportedFeatures".to_owned(), json::array(&self.supported_features, |element| element.to_json(version)));
+            map.insert(
+                "supportedFeatures".to_owned(),
+                json::array(&self.supported_features, |element| element.to_json(version)),
+            );
         }
         if version >= 3 && !(self.finalized_features_epoch == -1) {
-            map.insert("finalizedFeaturesEpoch".to_owned(), Value::from(self.finalized_features_epoch));
+            map.insert(
+                "finalizedFeaturesEpoch".to_owned(),
+                Value::from(self.finalized_features_epoch),
+            );
         }
         if version >= 3 && !(self.finalized_features.is_empty()) {
-            map.insert("finalizedFeatures".to_owned(), json::array(&self.finalized_features, |element| element.to_json(version)));
+            map.insert(
+                "finalizedFeatures".to_owned(),
+                json::array(&self.finalized_features, |element| element.to_json(version)),
+            );
         }
         if version >= 3 && !(!self.zk_migration_ready) {
-            map.insert("zkMigrationReady".to_owned(), Value::from(self.zk_migration_ready));
+            map.insert(
+                "zkMigrationReady".to_owned(),
+                Value::from(self.zk_migration_ready),
+            );
         }
         Value::Object(map)
     }
@@ -222,19 +258,28 @@ impl FinalizedFeatureKey {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 3) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 3 {
             writer.i16(self.max_version_level);
         }
         if !(version >= 3) && !(self.max_version_level == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "max_version_level", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "max_version_level",
+                version,
+            });
         }
         if version >= 3 {
             writer.i16(self.min_version_level);
         }
         if !(version >= 3) && !(self.min_version_level == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "min_version_level", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "min_version_level",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -249,10 +294,16 @@ impl FinalizedFeatureKey {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 3 {
-            map.insert("maxVersionLevel".to_owned(), Value::from(self.max_version_level));
+            map.insert(
+                "maxVersionLevel".to_owned(),
+                Value::from(self.max_version_level),
+            );
         }
         if version >= 3 {
-            map.insert("minVersionLevel".to_owned(), Value::from(self.min_version_level));
+            map.insert(
+                "minVersionLevel".to_owned(),
+                Value::from(self.min_version_level),
+            );
         }
         Value::Object(map)
     }
@@ -292,19 +343,28 @@ impl SupportedFeatureKey {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 3) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 3 {
             writer.i16(self.min_version);
         }
         if !(version >= 3) && !(self.min_version == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "min_version", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "min_version",
+                version,
+            });
         }
         if version >= 3 {
             writer.i16(self.max_version);
         }
         if !(version >= 3) && !(self.max_version == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "max_version", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "max_version",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);

@@ -31,25 +31,35 @@ impl Message for AssignReplicasToDirsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.broker_epoch = reader.i64()?;
-        this.directories = reader.array(flexible, "directories", |reader| DirectoryData::decode(reader, version))?;
+        this.directories = reader.array(flexible, "directories", |reader| {
+            DirectoryData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
-        writer.array(flexible, &self.directories, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.directories, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -59,7 +69,10 @@ impl Message for AssignReplicasToDirsRequest {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
         map.insert("brokerEpoch".to_owned(), Value::from(self.broker_epoch));
-        map.insert("directories".to_owned(), json::array(&self.directories, |element| element.to_json(version)));
+        map.insert(
+            "directories".to_owned(),
+            json::array(&self.directories, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -77,7 +90,9 @@ impl DirectoryData {
         let flexible = true;
         let mut this = Self::default();
         this.id = reader.uuid()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -85,7 +100,9 @@ impl DirectoryData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.id);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -94,7 +111,10 @@ impl DirectoryData {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("id".to_owned(), Value::String(self.id.to_string()));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -123,7 +143,10 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         Value::Object(map)
     }
 }
@@ -141,7 +164,9 @@ impl TopicData {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -149,7 +174,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -157,13 +184,20 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for AssignReplicasToDirsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::AssignReplicasToDirs;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::AssignReplicasToDirs;
     type Response = super::AssignReplicasToDirsResponse;
 }

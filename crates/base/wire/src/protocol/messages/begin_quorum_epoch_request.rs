@@ -33,7 +33,10 @@ impl Message for BeginQuorumEpochRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
@@ -41,9 +44,13 @@ impl Message for BeginQuorumEpochRequest {
         if version >= 1 {
             this.voter_id = reader.i32()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         if version >= 1 {
-            this.leader_endpoints = reader.array(flexible, "leader_endpoints", |reader| LeaderEndpoint::decode(reader, version))?;
+            this.leader_endpoints = reader.array(flexible, "leader_endpoints", |reader| {
+                LeaderEndpoint::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -53,16 +60,23 @@ impl Message for BeginQuorumEpochRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         if version >= 1 {
             writer.i32(self.voter_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 1 {
-            writer.array(flexible, &self.leader_endpoints, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.leader_endpoints, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -73,13 +87,24 @@ impl Message for BeginQuorumEpochRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "clusterId".to_owned(),
+            self.cluster_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 1 {
             map.insert("voterId".to_owned(), Value::from(self.voter_id));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 1 {
-            map.insert("leaderEndpoints".to_owned(), json::array(&self.leader_endpoints, |element| element.to_json(version)));
+            map.insert(
+                "leaderEndpoints".to_owned(),
+                json::array(&self.leader_endpoints, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -119,19 +144,28 @@ impl LeaderEndpoint {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 1) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 1 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 1) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 1 {
             writer.u16(self.port);
         }
         if !(version >= 1) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -198,9 +232,15 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         if version >= 1 {
-            map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
+            map.insert(
+                "voterDirectoryId".to_owned(),
+                Value::String(self.voter_directory_id.to_string()),
+            );
         }
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
@@ -221,7 +261,9 @@ impl TopicData {
         let flexible = version >= 1;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -231,7 +273,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -241,13 +285,20 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for BeginQuorumEpochRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::BeginQuorumEpoch;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::BeginQuorumEpoch;
     type Response = super::BeginQuorumEpochResponse;
 }

@@ -39,7 +39,10 @@ impl Message for BrokerHeartbeatRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
@@ -49,8 +52,13 @@ impl Message for BrokerHeartbeatRequest {
         this.want_shut_down = reader.bool()?;
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
-                0 if version >= 1 => this.offline_log_dirs = reader.array(true, "offline_log_dirs", |reader| reader.uuid())?,
-                1 if version >= 2 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
+                0 if version >= 1 => {
+                    this.offline_log_dirs =
+                        reader.array(true, "offline_log_dirs", |reader| reader.uuid())?
+                }
+                1 if version >= 2 => {
+                    this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?
+                }
                 _ => return Ok(false),
             }
             Ok(true)
@@ -60,7 +68,10 @@ impl Message for BrokerHeartbeatRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
@@ -68,10 +79,16 @@ impl Message for BrokerHeartbeatRequest {
         writer.bool(self.want_fence);
         writer.bool(self.want_shut_down);
         if !(version >= 1) && !(self.offline_log_dirs.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "offline_log_dirs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "offline_log_dirs",
+                version,
+            });
         }
         if !(version >= 2) && !(self.cordoned_log_dirs.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "cordoned_log_dirs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "cordoned_log_dirs",
+                version,
+            });
         }
         let mut fields = Vec::new();
         if version >= 1 && !(self.offline_log_dirs.is_empty()) {
@@ -85,10 +102,14 @@ impl Message for BrokerHeartbeatRequest {
         }
         if version >= 2 && !(self.cordoned_log_dirs.is_none()) {
             fields.push(tagged(1, |writer| {
-                writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
-                    writer.uuid(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.cordoned_log_dirs.as_deref(),
+                    |writer, element| {
+                        writer.uuid(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -101,18 +122,28 @@ impl Message for BrokerHeartbeatRequest {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
         map.insert("brokerEpoch".to_owned(), Value::from(self.broker_epoch));
-        map.insert("currentMetadataOffset".to_owned(), Value::from(self.current_metadata_offset));
+        map.insert(
+            "currentMetadataOffset".to_owned(),
+            Value::from(self.current_metadata_offset),
+        );
         map.insert("wantFence".to_owned(), Value::from(self.want_fence));
         map.insert("wantShutDown".to_owned(), Value::from(self.want_shut_down));
         if version >= 1 && !(self.offline_log_dirs.is_empty()) {
-            map.insert("offlineLogDirs".to_owned(), json::array(&self.offline_log_dirs, |element| Value::String(element.to_string())));
+            map.insert(
+                "offlineLogDirs".to_owned(),
+                json::array(&self.offline_log_dirs, |element| {
+                    Value::String(element.to_string())
+                }),
+            );
         }
         if version >= 2 && !(self.cordoned_log_dirs.is_none()) {
             map.insert(
                 "cordonedLogDirs".to_owned(),
                 self.cordoned_log_dirs
                     .as_ref()
-                    .map_or(Value::Null, |value| json::array(value, |element| Value::String(element.to_string()))),
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::String(element.to_string()))
+                    }),
             );
         }
         Value::Object(map)

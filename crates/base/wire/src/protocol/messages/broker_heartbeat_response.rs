@@ -34,7 +34,10 @@ impl Message for BrokerHeartbeatResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
@@ -48,7 +51,10 @@ impl Message for BrokerHeartbeatResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
@@ -62,11 +68,17 @@ impl Message for BrokerHeartbeatResponse {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("isCaughtUp".to_owned(), Value::from(self.is_caught_up));
         map.insert("isFenced".to_owned(), Value::from(self.is_fenced));
-        map.insert("shouldShutDown".to_owned(), Value::from(self.should_shut_down));
+        map.insert(
+            "shouldShutDown".to_owned(),
+            Value::from(self.should_shut_down),
+        );
         Value::Object(map)
     }
 

@@ -23,7 +23,10 @@ impl Message for BrokerRegistrationChangeRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
@@ -32,8 +35,12 @@ impl Message for BrokerRegistrationChangeRecord {
             match tag {
                 0 => this.fenced = reader.i8()?,
                 1 if version >= 1 => this.in_controlled_shutdown = reader.i8()?,
-                2 if version >= 2 => this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?,
-                3 if version >= 3 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
+                2 if version >= 2 => {
+                    this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?
+                }
+                3 if version >= 3 => {
+                    this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?
+                }
                 _ => return Ok(false),
             }
             Ok(true)
@@ -43,18 +50,30 @@ impl Message for BrokerRegistrationChangeRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
         if !(version >= 1) && !(self.in_controlled_shutdown == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "in_controlled_shutdown", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "in_controlled_shutdown",
+                version,
+            });
         }
         if !(version >= 2) && !(self.log_dirs.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "log_dirs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "log_dirs",
+                version,
+            });
         }
         if !(version >= 3) && !(self.cordoned_log_dirs.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "cordoned_log_dirs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "cordoned_log_dirs",
+                version,
+            });
         }
         let mut fields = Vec::new();
         if !(self.fenced == 0) {
@@ -80,10 +99,14 @@ impl Message for BrokerRegistrationChangeRecord {
         }
         if version >= 3 && !(self.cordoned_log_dirs.is_none()) {
             fields.push(tagged(3, |writer| {
-                writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
-                    writer.uuid(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.cordoned_log_dirs.as_deref(),
+                    |writer, element| {
+                        writer.uuid(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -100,17 +123,25 @@ impl Message for BrokerRegistrationChangeRecord {
             map.insert("fenced".to_owned(), Value::from(self.fenced));
         }
         if version >= 1 && !(self.in_controlled_shutdown == 0) {
-            map.insert("inControlledShutdown".to_owned(), Value::from(self.in_controlled_shutdown));
+            map.insert(
+                "inControlledShutdown".to_owned(),
+                Value::from(self.in_controlled_shutdown),
+            );
         }
         if version >= 2 && !(self.log_dirs.is_empty()) {
-            map.insert("logDirs".to_owned(), json::array(&self.log_dirs, |element| Value::String(element.to_string())));
+            map.insert(
+                "logDirs".to_owned(),
+                json::array(&self.log_dirs, |element| Value::String(element.to_string())),
+            );
         }
         if version >= 3 && !(self.cordoned_log_dirs.is_none()) {
             map.insert(
                 "cordonedLogDirs".to_owned(),
                 self.cordoned_log_dirs
                     .as_ref()
-                    .map_or(Value::Null, |value| json::array(value, |element| Value::String(element.to_string()))),
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::String(element.to_string()))
+                    }),
             );
         }
         Value::Object(map)

@@ -43,15 +43,22 @@ impl Message for BrokerRegistrationRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
         this.cluster_id = reader.string(flexible, "cluster_id")?;
         this.incarnation_id = reader.uuid()?;
-        this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
-        this.features = reader.array(flexible, "features", |reader| Feature::decode(reader, version))?;
+        this.listeners = reader.array(flexible, "listeners", |reader| {
+            Listener::decode(reader, version)
+        })?;
+        this.features = reader.array(flexible, "features", |reader| {
+            Feature::decode(reader, version)
+        })?;
         this.rack = reader.nullable_string(flexible)?;
         if version >= 1 {
             this.is_migrating_zk_broker = reader.bool()?;
@@ -68,20 +75,30 @@ impl Message for BrokerRegistrationRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.broker_id);
         writer.string(flexible, &self.cluster_id)?;
         writer.uuid(self.incarnation_id);
-        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.listeners, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.features, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.nullable_string(flexible, self.rack.as_deref())?;
         if version >= 1 {
             writer.bool(self.is_migrating_zk_broker);
         }
         if !(version >= 1) && !(!self.is_migrating_zk_broker) {
-            return Err(EncodeError::FieldNotInVersion { field: "is_migrating_zk_broker", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "is_migrating_zk_broker",
+                version,
+            });
         }
         if version >= 2 {
             writer.array(flexible, &self.log_dirs, |writer, element| {
@@ -100,19 +117,45 @@ impl Message for BrokerRegistrationRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
-        map.insert("clusterId".to_owned(), Value::String(self.cluster_id.clone()));
-        map.insert("incarnationId".to_owned(), Value::String(self.incarnation_id.to_string()));
-        map.insert("listeners".to_owned(), json::array(&self.listeners, |element| element.to_json(version)));
-        map.insert("features".to_owned(), json::array(&self.features, |element| element.to_json(version)));
-        map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "clusterId".to_owned(),
+            Value::String(self.cluster_id.clone()),
+        );
+        map.insert(
+            "incarnationId".to_owned(),
+            Value::String(self.incarnation_id.to_string()),
+        );
+        map.insert(
+            "listeners".to_owned(),
+            json::array(&self.listeners, |element| element.to_json(version)),
+        );
+        map.insert(
+            "features".to_owned(),
+            json::array(&self.features, |element| element.to_json(version)),
+        );
+        map.insert(
+            "rack".to_owned(),
+            self.rack
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 1 {
-            map.insert("isMigratingZkBroker".to_owned(), Value::from(self.is_migrating_zk_broker));
+            map.insert(
+                "isMigratingZkBroker".to_owned(),
+                Value::from(self.is_migrating_zk_broker),
+            );
         }
         if version >= 2 {
-            map.insert("logDirs".to_owned(), json::array(&self.log_dirs, |element| Value::String(element.to_string())));
+            map.insert(
+                "logDirs".to_owned(),
+                json::array(&self.log_dirs, |element| Value::String(element.to_string())),
+            );
         }
         if version >= 3 {
-            map.insert("previousBrokerEpoch".to_owned(), Value::from(self.previous_broker_epoch));
+            map.insert(
+                "previousBrokerEpoch".to_owned(),
+                Value::from(self.previous_broker_epoch),
+            );
         }
         Value::Object(map)
     }
@@ -151,8 +194,14 @@ impl Feature {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
-        map.insert("maxSupportedVersion".to_owned(), Value::from(self.max_supported_version));
+        map.insert(
+            "minSupportedVersion".to_owned(),
+            Value::from(self.min_supported_version),
+        );
+        map.insert(
+            "maxSupportedVersion".to_owned(),
+            Value::from(self.max_supported_version),
+        );
         Value::Object(map)
     }
 }
@@ -195,12 +244,16 @@ impl Listener {
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("securityProtocol".to_owned(), Value::from(self.security_protocol));
+        map.insert(
+            "securityProtocol".to_owned(),
+            Value::from(self.security_protocol),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for BrokerRegistrationRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::BrokerRegistration;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::BrokerRegistration;
     type Response = super::BrokerRegistrationResponse;
 }

@@ -14,7 +14,12 @@ pub struct BrokerRegistrationResponse {
 
 impl Default for BrokerRegistrationResponse {
     fn default() -> BrokerRegistrationResponse {
-        BrokerRegistrationResponse { throttle_time_ms: 0, error_code: 0, broker_epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        BrokerRegistrationResponse {
+            throttle_time_ms: 0,
+            error_code: 0,
+            broker_epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -25,7 +30,10 @@ impl Message for BrokerRegistrationResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
@@ -37,7 +45,10 @@ impl Message for BrokerRegistrationResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
@@ -49,7 +60,10 @@ impl Message for BrokerRegistrationResponse {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("brokerEpoch".to_owned(), Value::from(self.broker_epoch));
         Value::Object(map)

@@ -20,11 +20,16 @@ impl Message for ClientQuotaRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
+        this.entity = reader.array(flexible, "entity", |reader| {
+            EntityData::decode(reader, version)
+        })?;
         this.key = reader.string(flexible, "key")?;
         this.value = reader.f64()?;
         this.remove = reader.bool()?;
@@ -34,10 +39,15 @@ impl Message for ClientQuotaRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.entity, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.string(flexible, &self.key)?;
         writer.f64(self.value);
         writer.bool(self.remove);
@@ -48,7 +58,10 @@ impl Message for ClientQuotaRecord {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
+        map.insert(
+            "entity".to_owned(),
+            json::array(&self.entity, |element| element.to_json(version)),
+        );
         map.insert("key".to_owned(), Value::String(self.key.clone()));
         map.insert("value".to_owned(), Value::from(self.value));
         map.insert("remove".to_owned(), Value::from(self.remove));
@@ -66,7 +79,11 @@ pub struct EntityData {
 
 impl Default for EntityData {
     fn default() -> EntityData {
-        EntityData { entity_type: String::default(), entity_name: Some(String::default()), unknown_tagged_fields: TaggedFields::default() }
+        EntityData {
+            entity_type: String::default(),
+            entity_name: Some(String::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -91,8 +108,16 @@ impl EntityData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
-        map.insert("entityName".to_owned(), self.entity_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "entityType".to_owned(),
+            Value::String(self.entity_type.clone()),
+        );
+        map.insert(
+            "entityName".to_owned(),
+            self.entity_name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }

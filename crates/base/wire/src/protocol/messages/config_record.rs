@@ -32,7 +32,10 @@ impl Message for ConfigRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -46,7 +49,10 @@ impl Message for ConfigRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i8(self.resource_type);
@@ -61,9 +67,17 @@ impl Message for ConfigRecord {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("value".to_owned(), self.value.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "value".to_owned(),
+            self.value
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }

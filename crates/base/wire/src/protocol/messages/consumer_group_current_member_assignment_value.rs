@@ -22,30 +22,46 @@ impl Message for ConsumerGroupCurrentMemberAssignmentValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.member_epoch = reader.i32()?;
         this.previous_member_epoch = reader.i32()?;
         this.state = reader.i8()?;
-        this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| TopicPartitions::decode(reader, version))?;
+        this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| {
+            TopicPartitions::decode(reader, version)
+        })?;
         this.partitions_pending_revocation =
-            reader.array(flexible, "partitions_pending_revocation", |reader| TopicPartitions::decode(reader, version))?;
+            reader.array(flexible, "partitions_pending_revocation", |reader| {
+                TopicPartitions::decode(reader, version)
+            })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.member_epoch);
         writer.i32(self.previous_member_epoch);
         writer.i8(self.state);
-        writer.array(flexible, &self.assigned_partitions, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.partitions_pending_revocation, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.assigned_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(
+            flexible,
+            &self.partitions_pending_revocation,
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -54,12 +70,22 @@ impl Message for ConsumerGroupCurrentMemberAssignmentValue {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("previousMemberEpoch".to_owned(), Value::from(self.previous_member_epoch));
+        map.insert(
+            "previousMemberEpoch".to_owned(),
+            Value::from(self.previous_member_epoch),
+        );
         map.insert("state".to_owned(), Value::from(self.state));
-        map.insert("assignedPartitions".to_owned(), json::array(&self.assigned_partitions, |element| element.to_json(version)));
+        map.insert(
+            "assignedPartitions".to_owned(),
+            json::array(&self.assigned_partitions, |element| {
+                element.to_json(version)
+            }),
+        );
         map.insert(
             "partitionsPendingRevocation".to_owned(),
-            json::array(&self.partitions_pending_revocation, |element| element.to_json(version)),
+            json::array(&self.partitions_pending_revocation, |element| {
+                element.to_json(version)
+            }),
         );
         Value::Object(map)
     }
@@ -109,12 +135,20 @@ impl TopicPartitions {
             Ok(())
         })?;
         let mut fields = Vec::new();
-        if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
+        if !(self
+            .assignment_epochs
+            .as_ref()
+            .is_some_and(|value| value.is_empty()))
+        {
             fields.push(tagged(0, |writer| {
-                writer.nullable_array(true, self.assignment_epochs.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.assignment_epochs.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -125,12 +159,26 @@ impl TopicPartitions {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
-        if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
+        if !(self
+            .assignment_epochs
+            .as_ref()
+            .is_some_and(|value| value.is_empty()))
+        {
             map.insert(
                 "assignmentEpochs".to_owned(),
-                self.assignment_epochs.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.assignment_epochs
+                    .as_ref()
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::from(*element))
+                    }),
             );
         }
         Value::Object(map)

@@ -45,7 +45,10 @@ impl Message for ConsumerGroupHeartbeatRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -55,19 +58,24 @@ impl Message for ConsumerGroupHeartbeatRequest {
         this.instance_id = reader.nullable_string(flexible)?;
         this.rack_id = reader.nullable_string(flexible)?;
         this.rebalance_timeout_ms = reader.i32()?;
-        this.subscribed_topic_names = reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
+        this.subscribed_topic_names =
+            reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
         if version >= 1 {
             this.subscribed_topic_regex = reader.nullable_string(flexible)?;
         }
         this.server_assignor = reader.nullable_string(flexible)?;
-        this.topic_partitions = reader.nullable_array(flexible, |reader| TopicPartitions::decode(reader, version))?;
+        this.topic_partitions =
+            reader.nullable_array(flexible, |reader| TopicPartitions::decode(reader, version))?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
@@ -76,15 +84,26 @@ impl Message for ConsumerGroupHeartbeatRequest {
         writer.nullable_string(flexible, self.instance_id.as_deref())?;
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
         writer.i32(self.rebalance_timeout_ms);
-        writer.nullable_array(flexible, self.subscribed_topic_names.as_deref(), |writer, element| writer.string(flexible, element))?;
+        writer.nullable_array(
+            flexible,
+            self.subscribed_topic_names.as_deref(),
+            |writer, element| writer.string(flexible, element),
+        )?;
         if version >= 1 {
             writer.nullable_string(flexible, self.subscribed_topic_regex.as_deref())?;
         }
         if !(version >= 1) && !(self.subscribed_topic_regex.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "subscribed_topic_regex", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "subscribed_topic_regex",
+                version,
+            });
         }
         writer.nullable_string(flexible, self.server_assignor.as_deref())?;
-        writer.nullable_array(flexible, self.topic_partitions.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(
+            flexible,
+            self.topic_partitions.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -95,23 +114,49 @@ impl Message for ConsumerGroupHeartbeatRequest {
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rebalanceTimeoutMs".to_owned(), Value::from(self.rebalance_timeout_ms));
+        map.insert(
+            "instanceId".to_owned(),
+            self.instance_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rebalanceTimeoutMs".to_owned(),
+            Value::from(self.rebalance_timeout_ms),
+        );
         map.insert(
             "subscribedTopicNames".to_owned(),
-            self.subscribed_topic_names.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::String(element.clone()))),
+            self.subscribed_topic_names
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::String(element.clone()))
+                }),
         );
         if version >= 1 {
             map.insert(
                 "subscribedTopicRegex".to_owned(),
-                self.subscribed_topic_regex.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.subscribed_topic_regex
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
-        map.insert("serverAssignor".to_owned(), self.server_assignor.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "serverAssignor".to_owned(),
+            self.server_assignor
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert(
             "topicPartitions".to_owned(),
-            self.topic_partitions.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.topic_partitions.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -149,13 +194,20 @@ impl TopicPartitions {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for ConsumerGroupHeartbeatRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ConsumerGroupHeartbeat;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ConsumerGroupHeartbeat;
     type Response = super::ConsumerGroupHeartbeatResponse;
 }

@@ -43,7 +43,10 @@ impl Message for ConsumerGroupMemberMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -51,15 +54,21 @@ impl Message for ConsumerGroupMemberMetadataValue {
         this.rack_id = reader.nullable_string(flexible)?;
         this.client_id = reader.string(flexible, "client_id")?;
         this.client_host = reader.string(flexible, "client_host")?;
-        this.subscribed_topic_names = reader.array(flexible, "subscribed_topic_names", |reader| reader.string(flexible, "element"))?;
+        this.subscribed_topic_names =
+            reader.array(flexible, "subscribed_topic_names", |reader| {
+                reader.string(flexible, "element")
+            })?;
         this.subscribed_topic_regex = reader.nullable_string(flexible)?;
         this.rebalance_timeout_ms = reader.i32()?;
         this.server_assignor = reader.nullable_string(flexible)?;
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
                 0 => {
-                    this.classic_member_metadata =
-                        if reader.uvarint()? == 0 { None } else { Some(ClassicMemberMetadata::decode(reader, version)?) }
+                    this.classic_member_metadata = if reader.uvarint()? == 0 {
+                        None
+                    } else {
+                        Some(ClassicMemberMetadata::decode(reader, version)?)
+                    }
                 }
                 _ => return Ok(false),
             }
@@ -70,14 +79,19 @@ impl Message for ConsumerGroupMemberMetadataValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.instance_id.as_deref())?;
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
         writer.string(flexible, &self.client_id)?;
         writer.string(flexible, &self.client_host)?;
-        writer.array(flexible, &self.subscribed_topic_names, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.subscribed_topic_names, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.nullable_string(flexible, self.subscribed_topic_regex.as_deref())?;
         writer.i32(self.rebalance_timeout_ms);
         writer.nullable_string(flexible, self.server_assignor.as_deref())?;
@@ -101,21 +115,51 @@ impl Message for ConsumerGroupMemberMetadataValue {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "instanceId".to_owned(),
+            self.instance_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
-        map.insert("subscribedTopicNames".to_owned(), json::array(&self.subscribed_topic_names, |element| Value::String(element.clone())));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
+        map.insert(
+            "subscribedTopicNames".to_owned(),
+            json::array(&self.subscribed_topic_names, |element| {
+                Value::String(element.clone())
+            }),
+        );
         map.insert(
             "subscribedTopicRegex".to_owned(),
-            self.subscribed_topic_regex.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+            self.subscribed_topic_regex
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
         );
-        map.insert("rebalanceTimeoutMs".to_owned(), Value::from(self.rebalance_timeout_ms));
-        map.insert("serverAssignor".to_owned(), self.server_assignor.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rebalanceTimeoutMs".to_owned(),
+            Value::from(self.rebalance_timeout_ms),
+        );
+        map.insert(
+            "serverAssignor".to_owned(),
+            self.server_assignor
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if !(self.classic_member_metadata == Some(ClassicMemberMetadata::default())) {
             map.insert(
                 "classicMemberMetadata".to_owned(),
-                self.classic_member_metadata.as_ref().map_or(Value::Null, |value| value.to_json(version)),
+                self.classic_member_metadata
+                    .as_ref()
+                    .map_or(Value::Null, |value| value.to_json(version)),
             );
         }
         Value::Object(map)
@@ -135,7 +179,9 @@ impl ClassicMemberMetadata {
         let flexible = true;
         let mut this = Self::default();
         this.session_timeout_ms = reader.i32()?;
-        this.supported_protocols = reader.array(flexible, "supported_protocols", |reader| ClassicProtocol::decode(reader, version))?;
+        this.supported_protocols = reader.array(flexible, "supported_protocols", |reader| {
+            ClassicProtocol::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -143,7 +189,9 @@ impl ClassicMemberMetadata {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.session_timeout_ms);
-        writer.array(flexible, &self.supported_protocols, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.supported_protocols, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -151,8 +199,16 @@ impl ClassicMemberMetadata {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("sessionTimeoutMs".to_owned(), Value::from(self.session_timeout_ms));
-        map.insert("supportedProtocols".to_owned(), json::array(&self.supported_protocols, |element| element.to_json(version)));
+        map.insert(
+            "sessionTimeoutMs".to_owned(),
+            Value::from(self.session_timeout_ms),
+        );
+        map.insert(
+            "supportedProtocols".to_owned(),
+            json::array(&self.supported_protocols, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 }

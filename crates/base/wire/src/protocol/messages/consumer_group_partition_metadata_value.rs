@@ -18,21 +18,31 @@ impl Message for ConsumerGroupPartitionMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| TopicMetadata::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicMetadata::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -40,7 +50,10 @@ impl Message for ConsumerGroupPartitionMetadataValue {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -58,7 +71,9 @@ impl PartitionMetadata {
         let flexible = true;
         let mut this = Self::default();
         this.partition = reader.i32()?;
-        this.racks = reader.array(flexible, "racks", |reader| reader.string(flexible, "element"))?;
+        this.racks = reader.array(flexible, "racks", |reader| {
+            reader.string(flexible, "element")
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -66,7 +81,9 @@ impl PartitionMetadata {
     pub(crate) fn encode(&self, writer: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.partition);
-        writer.array(flexible, &self.racks, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.racks, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -75,7 +92,10 @@ impl PartitionMetadata {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
-        map.insert("racks".to_owned(), json::array(&self.racks, |element| Value::String(element.clone())));
+        map.insert(
+            "racks".to_owned(),
+            json::array(&self.racks, |element| Value::String(element.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -97,7 +117,9 @@ impl TopicMetadata {
         this.topic_id = reader.uuid()?;
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.num_partitions = reader.i32()?;
-        this.partition_metadata = reader.array(flexible, "partition_metadata", |reader| PartitionMetadata::decode(reader, version))?;
+        this.partition_metadata = reader.array(flexible, "partition_metadata", |reader| {
+            PartitionMetadata::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -107,7 +129,9 @@ impl TopicMetadata {
         writer.uuid(self.topic_id);
         writer.string(flexible, &self.topic_name)?;
         writer.i32(self.num_partitions);
-        writer.array(flexible, &self.partition_metadata, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partition_metadata, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -115,10 +139,19 @@ impl TopicMetadata {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
         map.insert("numPartitions".to_owned(), Value::from(self.num_partitions));
-        map.insert("partitionMetadata".to_owned(), json::array(&self.partition_metadata, |element| element.to_json(version)));
+        map.insert(
+            "partitionMetadata".to_owned(),
+            json::array(&self.partition_metadata, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

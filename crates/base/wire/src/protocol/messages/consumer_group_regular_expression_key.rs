@@ -18,7 +18,10 @@ impl Message for ConsumerGroupRegularExpressionKey {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
@@ -29,7 +32,10 @@ impl Message for ConsumerGroupRegularExpressionKey {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.string(flexible, &self.group_id)?;
@@ -41,7 +47,10 @@ impl Message for ConsumerGroupRegularExpressionKey {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("regularExpression".to_owned(), Value::String(self.regular_expression.clone()));
+        map.insert(
+            "regularExpression".to_owned(),
+            Value::String(self.regular_expression.clone()),
+        );
         Value::Object(map)
     }
 }

@@ -19,11 +19,16 @@ impl Message for ConsumerGroupRegularExpressionValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| reader.string(flexible, "element"))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            reader.string(flexible, "element")
+        })?;
         this.version = reader.i64()?;
         this.timestamp = reader.i64()?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -32,10 +37,15 @@ impl Message for ConsumerGroupRegularExpressionValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.i64(self.version);
         writer.i64(self.timestamp);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -45,7 +55,10 @@ impl Message for ConsumerGroupRegularExpressionValue {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| Value::String(element.clone())));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| Value::String(element.clone())),
+        );
         map.insert("version".to_owned(), Value::from(self.version));
         map.insert("timestamp".to_owned(), Value::from(self.timestamp));
         Value::Object(map)

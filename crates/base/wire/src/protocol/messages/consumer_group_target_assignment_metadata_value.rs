@@ -18,7 +18,10 @@ impl Message for ConsumerGroupTargetAssignmentMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.assignment_epoch = reader.i32()?;
@@ -34,7 +37,10 @@ impl Message for ConsumerGroupTargetAssignmentMetadataValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.assignment_epoch);
         let mut fields = Vec::new();
@@ -51,9 +57,15 @@ impl Message for ConsumerGroupTargetAssignmentMetadataValue {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("assignmentEpoch".to_owned(), Value::from(self.assignment_epoch));
+        map.insert(
+            "assignmentEpoch".to_owned(),
+            Value::from(self.assignment_epoch),
+        );
         if !(self.assignment_timestamp == 0) {
-            map.insert("assignmentTimestamp".to_owned(), Value::from(self.assignment_timestamp));
+            map.insert(
+                "assignmentTimestamp".to_owned(),
+                Value::from(self.assignment_timestamp),
+            );
         }
         Value::Object(map)
     }

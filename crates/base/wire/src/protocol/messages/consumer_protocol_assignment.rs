@@ -19,21 +19,31 @@ impl Message for ConsumerProtocolAssignment {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
-        this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| TopicPartition::decode(reader, version))?;
+        this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| {
+            TopicPartition::decode(reader, version)
+        })?;
         this.user_data = reader.nullable_bytes(flexible)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
-        writer.array(flexible, &self.assigned_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.assigned_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.nullable_bytes(flexible, self.user_data.as_ref())?;
         Ok(())
     }
@@ -41,8 +51,18 @@ impl Message for ConsumerProtocolAssignment {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("assignedPartitions".to_owned(), json::array(&self.assigned_partitions, |element| element.to_json(version)));
-        map.insert("userData".to_owned(), self.user_data.as_ref().map_or(Value::Null, |value| json::bytes(value)));
+        map.insert(
+            "assignedPartitions".to_owned(),
+            json::array(&self.assigned_partitions, |element| {
+                element.to_json(version)
+            }),
+        );
+        map.insert(
+            "userData".to_owned(),
+            self.user_data
+                .as_ref()
+                .map_or(Value::Null, |value| json::bytes(value)),
+        );
         Value::Object(map)
     }
 }
@@ -78,7 +98,10 @@ impl TopicPartition {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -35,14 +35,21 @@ impl Message for ConsumerProtocolSubscription {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| reader.string(flexible, "element"))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            reader.string(flexible, "element")
+        })?;
         this.user_data = reader.nullable_bytes(flexible)?;
         if version >= 1 {
-            this.owned_partitions = reader.array(flexible, "owned_partitions", |reader| TopicPartition::decode(reader, version))?;
+            this.owned_partitions = reader.array(flexible, "owned_partitions", |reader| {
+                TopicPartition::decode(reader, version)
+            })?;
         }
         if version >= 2 {
             this.generation_id = reader.i32()?;
@@ -55,13 +62,20 @@ impl Message for ConsumerProtocolSubscription {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
-        writer.array(flexible, &self.topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.nullable_bytes(flexible, self.user_data.as_ref())?;
         if version >= 1 {
-            writer.array(flexible, &self.owned_partitions, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.owned_partitions, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if version >= 2 {
             writer.i32(self.generation_id);
@@ -75,16 +89,32 @@ impl Message for ConsumerProtocolSubscription {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| Value::String(element.clone())));
-        map.insert("userData".to_owned(), self.user_data.as_ref().map_or(Value::Null, |value| json::bytes(value)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| Value::String(element.clone())),
+        );
+        map.insert(
+            "userData".to_owned(),
+            self.user_data
+                .as_ref()
+                .map_or(Value::Null, |value| json::bytes(value)),
+        );
         if version >= 1 {
-            map.insert("ownedPartitions".to_owned(), json::array(&self.owned_partitions, |element| element.to_json(version)));
+            map.insert(
+                "ownedPartitions".to_owned(),
+                json::array(&self.owned_partitions, |element| element.to_json(version)),
+            );
         }
         if version >= 2 {
             map.insert("generationId".to_owned(), Value::from(self.generation_id));
         }
         if version >= 3 {
-            map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "rackId".to_owned(),
+                self.rack_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -117,7 +147,10 @@ impl TopicPartition {
             writer.string(flexible, &self.topic)?;
         }
         if !(version >= 1) && !(self.topic.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topic", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topic",
+                version,
+            });
         }
         if version >= 1 {
             writer.array(flexible, &self.partitions, |writer, element| {
@@ -126,7 +159,10 @@ impl TopicPartition {
             })?;
         }
         if !(version >= 1) && !(self.partitions.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "partitions", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partitions",
+                version,
+            });
         }
         Ok(())
     }
@@ -138,7 +174,10 @@ impl TopicPartition {
             map.insert("topic".to_owned(), Value::String(self.topic.clone()));
         }
         if version >= 1 {
-            map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+            map.insert(
+                "partitions".to_owned(),
+                json::array(&self.partitions, |element| Value::from(*element)),
+            );
         }
         Value::Object(map)
     }

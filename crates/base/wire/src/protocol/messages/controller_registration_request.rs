@@ -22,29 +22,43 @@ impl Message for ControllerRegistrationRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.controller_id = reader.i32()?;
         this.incarnation_id = reader.uuid()?;
         this.zk_migration_ready = reader.bool()?;
-        this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
-        this.features = reader.array(flexible, "features", |reader| Feature::decode(reader, version))?;
+        this.listeners = reader.array(flexible, "listeners", |reader| {
+            Listener::decode(reader, version)
+        })?;
+        this.features = reader.array(flexible, "features", |reader| {
+            Feature::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.controller_id);
         writer.uuid(self.incarnation_id);
         writer.bool(self.zk_migration_ready);
-        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.listeners, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.features, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -53,10 +67,22 @@ impl Message for ControllerRegistrationRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("controllerId".to_owned(), Value::from(self.controller_id));
-        map.insert("incarnationId".to_owned(), Value::String(self.incarnation_id.to_string()));
-        map.insert("zkMigrationReady".to_owned(), Value::from(self.zk_migration_ready));
-        map.insert("listeners".to_owned(), json::array(&self.listeners, |element| element.to_json(version)));
-        map.insert("features".to_owned(), json::array(&self.features, |element| element.to_json(version)));
+        map.insert(
+            "incarnationId".to_owned(),
+            Value::String(self.incarnation_id.to_string()),
+        );
+        map.insert(
+            "zkMigrationReady".to_owned(),
+            Value::from(self.zk_migration_ready),
+        );
+        map.insert(
+            "listeners".to_owned(),
+            json::array(&self.listeners, |element| element.to_json(version)),
+        );
+        map.insert(
+            "features".to_owned(),
+            json::array(&self.features, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -94,8 +120,14 @@ impl Feature {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
-        map.insert("maxSupportedVersion".to_owned(), Value::from(self.max_supported_version));
+        map.insert(
+            "minSupportedVersion".to_owned(),
+            Value::from(self.min_supported_version),
+        );
+        map.insert(
+            "maxSupportedVersion".to_owned(),
+            Value::from(self.max_supported_version),
+        );
         Value::Object(map)
     }
 }
@@ -138,12 +170,16 @@ impl Listener {
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("securityProtocol".to_owned(), Value::from(self.security_protocol));
+        map.insert(
+            "securityProtocol".to_owned(),
+            Value::from(self.security_protocol),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for ControllerRegistrationRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ControllerRegistration;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ControllerRegistration;
     type Response = super::ControllerRegistrationResponse;
 }

@@ -17,11 +17,16 @@ impl Message for CreateAclsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.creations = reader.array(flexible, "creations", |reader| AclCreation::decode(reader, version))?;
+        this.creations = reader.array(flexible, "creations", |reader| {
+            AclCreation::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -30,10 +35,15 @@ impl Message for CreateAclsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.creations, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.creations, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -43,7 +53,10 @@ impl Message for CreateAclsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("creations".to_owned(), json::array(&self.creations, |element| element.to_json(version)));
+        map.insert(
+            "creations".to_owned(),
+            json::array(&self.creations, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -112,12 +125,24 @@ impl AclCreation {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
-        map.insert("resourcePatternType".to_owned(), Value::from(self.resource_pattern_type));
-        map.insert("principal".to_owned(), Value::String(self.principal.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
+        map.insert(
+            "resourcePatternType".to_owned(),
+            Value::from(self.resource_pattern_type),
+        );
+        map.insert(
+            "principal".to_owned(),
+            Value::String(self.principal.clone()),
+        );
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("operation".to_owned(), Value::from(self.operation));
-        map.insert("permissionType".to_owned(), Value::from(self.permission_type));
+        map.insert(
+            "permissionType".to_owned(),
+            Value::from(self.permission_type),
+        );
         Value::Object(map)
     }
 }

@@ -32,7 +32,10 @@ impl Message for CreateDelegationTokenRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -42,7 +45,9 @@ impl Message for CreateDelegationTokenRequest {
         if version >= 3 {
             this.owner_principal_name = reader.nullable_string(flexible)?;
         }
-        this.renewers = reader.array(flexible, "renewers", |reader| CreatableRenewers::decode(reader, version))?;
+        this.renewers = reader.array(flexible, "renewers", |reader| {
+            CreatableRenewers::decode(reader, version)
+        })?;
         this.max_lifetime_ms = reader.i64()?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -52,22 +57,43 @@ impl Message for CreateDelegationTokenRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         if version >= 3 {
             writer.nullable_string(flexible, self.owner_principal_type.as_deref())?;
         }
-        if !(version >= 3) && !(self.owner_principal_type.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "owner_principal_type", version });
+        if !(version >= 3)
+            && !(self
+                .owner_principal_type
+                .as_ref()
+                .is_some_and(|value| value.is_empty()))
+        {
+            return Err(EncodeError::FieldNotInVersion {
+                field: "owner_principal_type",
+                version,
+            });
         }
         if version >= 3 {
             writer.nullable_string(flexible, self.owner_principal_name.as_deref())?;
         }
-        if !(version >= 3) && !(self.owner_principal_name.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "owner_principal_name", version });
+        if !(version >= 3)
+            && !(self
+                .owner_principal_name
+                .as_ref()
+                .is_some_and(|value| value.is_empty()))
+        {
+            return Err(EncodeError::FieldNotInVersion {
+                field: "owner_principal_name",
+                version,
+            });
         }
-        writer.array(flexible, &self.renewers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.renewers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i64(self.max_lifetime_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -81,17 +107,27 @@ impl Message for CreateDelegationTokenRequest {
         if version >= 3 {
             map.insert(
                 "ownerPrincipalType".to_owned(),
-                self.owner_principal_type.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.owner_principal_type
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         if version >= 3 {
             map.insert(
                 "ownerPrincipalName".to_owned(),
-                self.owner_principal_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.owner_principal_name
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
-        map.insert("renewers".to_owned(), json::array(&self.renewers, |element| element.to_json(version)));
-        map.insert("maxLifetimeMs".to_owned(), Value::from(self.max_lifetime_ms));
+        map.insert(
+            "renewers".to_owned(),
+            json::array(&self.renewers, |element| element.to_json(version)),
+        );
+        map.insert(
+            "maxLifetimeMs".to_owned(),
+            Value::from(self.max_lifetime_ms),
+        );
         Value::Object(map)
     }
 }
@@ -129,13 +165,20 @@ impl CreatableRenewers {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));
-        map.insert("principalName".to_owned(), Value::String(self.principal_name.clone()));
+        map.insert(
+            "principalType".to_owned(),
+            Value::String(self.principal_type.clone()),
+        );
+        map.insert(
+            "principalName".to_owned(),
+            Value::String(self.principal_name.clone()),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for CreateDelegationTokenRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::CreateDelegationToken;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::CreateDelegationToken;
     type Response = super::CreateDelegationTokenResponse;
 }

@@ -28,7 +28,10 @@ impl Message for CreateDelegationTokenResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -36,10 +39,12 @@ impl Message for CreateDelegationTokenResponse {
         this.principal_type = reader.string(flexible, "principal_type")?;
         this.principal_name = reader.string(flexible, "principal_name")?;
         if version >= 3 {
-            this.token_requester_principal_type = reader.string(flexible, "token_requester_principal_type")?;
+            this.token_requester_principal_type =
+                reader.string(flexible, "token_requester_principal_type")?;
         }
         if version >= 3 {
-            this.token_requester_principal_name = reader.string(flexible, "token_requester_principal_name")?;
+            this.token_requester_principal_name =
+                reader.string(flexible, "token_requester_principal_name")?;
         }
         this.issue_timestamp_ms = reader.i64()?;
         this.expiry_timestamp_ms = reader.i64()?;
@@ -55,7 +60,10 @@ impl Message for CreateDelegationTokenResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i16(self.error_code);
@@ -65,13 +73,19 @@ impl Message for CreateDelegationTokenResponse {
             writer.string(flexible, &self.token_requester_principal_type)?;
         }
         if !(version >= 3) && !(self.token_requester_principal_type.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "token_requester_principal_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "token_requester_principal_type",
+                version,
+            });
         }
         if version >= 3 {
             writer.string(flexible, &self.token_requester_principal_name)?;
         }
         if !(version >= 3) && !(self.token_requester_principal_name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "token_requester_principal_name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "token_requester_principal_name",
+                version,
+            });
         }
         writer.i64(self.issue_timestamp_ms);
         writer.i64(self.expiry_timestamp_ms);
@@ -89,20 +103,44 @@ impl Message for CreateDelegationTokenResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));
-        map.insert("principalName".to_owned(), Value::String(self.principal_name.clone()));
+        map.insert(
+            "principalType".to_owned(),
+            Value::String(self.principal_type.clone()),
+        );
+        map.insert(
+            "principalName".to_owned(),
+            Value::String(self.principal_name.clone()),
+        );
         if version >= 3 {
-            map.insert("tokenRequesterPrincipalType".to_owned(), Value::String(self.token_requester_principal_type.clone()));
+            map.insert(
+                "tokenRequesterPrincipalType".to_owned(),
+                Value::String(self.token_requester_principal_type.clone()),
+            );
         }
         if version >= 3 {
-            map.insert("tokenRequesterPrincipalName".to_owned(), Value::String(self.token_requester_principal_name.clone()));
+            map.insert(
+                "tokenRequesterPrincipalName".to_owned(),
+                Value::String(self.token_requester_principal_name.clone()),
+            );
         }
-        map.insert("issueTimestampMs".to_owned(), Value::from(self.issue_timestamp_ms));
-        map.insert("expiryTimestampMs".to_owned(), Value::from(self.expiry_timestamp_ms));
-        map.insert("maxTimestampMs".to_owned(), Value::from(self.max_timestamp_ms));
+        map.insert(
+            "issueTimestampMs".to_owned(),
+            Value::from(self.issue_timestamp_ms),
+        );
+        map.insert(
+            "expiryTimestampMs".to_owned(),
+            Value::from(self.expiry_timestamp_ms),
+        );
+        map.insert(
+            "maxTimestampMs".to_owned(),
+            Value::from(self.max_timestamp_ms),
+        );
         map.insert("tokenId".to_owned(), Value::String(self.token_id.clone()));
         map.insert("hmac".to_owned(), json::bytes(&self.hmac));
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         Value::Object(map)
     }
 

@@ -19,11 +19,16 @@ impl Message for CreatePartitionsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| CreatePartitionsTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            CreatePartitionsTopic::decode(reader, version)
+        })?;
         this.timeout_ms = reader.i32()?;
         this.validate_only = reader.bool()?;
         if flexible {
@@ -34,10 +39,15 @@ impl Message for CreatePartitionsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.timeout_ms);
         writer.bool(self.validate_only);
         if flexible {
@@ -49,7 +59,10 @@ impl Message for CreatePartitionsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         map.insert("validateOnly".to_owned(), Value::from(self.validate_only));
         Value::Object(map)
@@ -89,7 +102,10 @@ impl CreatePartitionsAssignment {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("brokerIds".to_owned(), json::array(&self.broker_ids, |element| Value::from(*element)));
+        map.insert(
+            "brokerIds".to_owned(),
+            json::array(&self.broker_ids, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -120,7 +136,9 @@ impl CreatePartitionsTopic {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.count = reader.i32()?;
-        this.assignments = reader.nullable_array(flexible, |reader| CreatePartitionsAssignment::decode(reader, version))?;
+        this.assignments = reader.nullable_array(flexible, |reader| {
+            CreatePartitionsAssignment::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -131,7 +149,9 @@ impl CreatePartitionsTopic {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
         writer.i32(self.count);
-        writer.nullable_array(flexible, self.assignments.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.assignments.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -145,13 +165,16 @@ impl CreatePartitionsTopic {
         map.insert("count".to_owned(), Value::from(self.count));
         map.insert(
             "assignments".to_owned(),
-            self.assignments.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.assignments.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
 }
 
 impl Request for CreatePartitionsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::CreatePartitions;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::CreatePartitions;
     type Response = super::CreatePartitionsResponse;
 }

@@ -30,11 +30,16 @@ impl Message for CreateTopicsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| CreatableTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            CreatableTopic::decode(reader, version)
+        })?;
         this.timeout_ms = reader.i32()?;
         this.validate_only = reader.bool()?;
         if flexible {
@@ -45,10 +50,15 @@ impl Message for CreateTopicsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.timeout_ms);
         writer.bool(self.validate_only);
         if flexible {
@@ -60,7 +70,10 @@ impl Message for CreateTopicsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         map.insert("validateOnly".to_owned(), Value::from(self.validate_only));
         Value::Object(map)
@@ -103,8 +116,14 @@ impl CreatableReplicaAssignment {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
-        map.insert("brokerIds".to_owned(), json::array(&self.broker_ids, |element| Value::from(*element)));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
+        map.insert(
+            "brokerIds".to_owned(),
+            json::array(&self.broker_ids, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -127,8 +146,12 @@ impl CreatableTopic {
         this.name = reader.string(flexible, "name")?;
         this.num_partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
-        this.assignments = reader.array(flexible, "assignments", |reader| CreatableReplicaAssignment::decode(reader, version))?;
-        this.configs = reader.array(flexible, "configs", |reader| CreatableTopicConfig::decode(reader, version))?;
+        this.assignments = reader.array(flexible, "assignments", |reader| {
+            CreatableReplicaAssignment::decode(reader, version)
+        })?;
+        this.configs = reader.array(flexible, "configs", |reader| {
+            CreatableTopicConfig::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -140,8 +163,12 @@ impl CreatableTopic {
         writer.string(flexible, &self.name)?;
         writer.i32(self.num_partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.assignments, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.configs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.assignments, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.configs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -153,9 +180,18 @@ impl CreatableTopic {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("numPartitions".to_owned(), Value::from(self.num_partitions));
-        map.insert("replicationFactor".to_owned(), Value::from(self.replication_factor));
-        map.insert("assignments".to_owned(), json::array(&self.assignments, |element| element.to_json(version)));
-        map.insert("configs".to_owned(), json::array(&self.configs, |element| element.to_json(version)));
+        map.insert(
+            "replicationFactor".to_owned(),
+            Value::from(self.replication_factor),
+        );
+        map.insert(
+            "assignments".to_owned(),
+            json::array(&self.assignments, |element| element.to_json(version)),
+        );
+        map.insert(
+            "configs".to_owned(),
+            json::array(&self.configs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -170,7 +206,11 @@ pub struct CreatableTopicConfig {
 
 impl Default for CreatableTopicConfig {
     fn default() -> CreatableTopicConfig {
-        CreatableTopicConfig { name: String::default(), value: Some(String::default()), unknown_tagged_fields: TaggedFields::default() }
+        CreatableTopicConfig {
+            name: String::default(),
+            value: Some(String::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -200,7 +240,12 @@ impl CreatableTopicConfig {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("value".to_owned(), self.value.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "value".to_owned(),
+            self.value
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }

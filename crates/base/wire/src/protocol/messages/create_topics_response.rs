@@ -19,12 +19,17 @@ impl Message for CreateTopicsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| CreatableTopicResult::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            CreatableTopicResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -33,11 +38,16 @@ impl Message for CreateTopicsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -47,8 +57,14 @@ impl Message for CreateTopicsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -122,19 +138,28 @@ impl CreatableTopicConfigs {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 5) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 5 {
             writer.nullable_string(flexible, self.value.as_deref())?;
         }
         if !(version >= 5) && !(self.value.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "value", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "value",
+                version,
+            });
         }
         if version >= 5 {
             writer.bool(self.read_only);
         }
         if !(version >= 5) && !(!self.read_only) {
-            return Err(EncodeError::FieldNotInVersion { field: "read_only", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "read_only",
+                version,
+            });
         }
         if version >= 5 {
             writer.i8(self.config_source);
@@ -143,7 +168,10 @@ impl CreatableTopicConfigs {
             writer.bool(self.is_sensitive);
         }
         if !(version >= 5) && !(!self.is_sensitive) {
-            return Err(EncodeError::FieldNotInVersion { field: "is_sensitive", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "is_sensitive",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -158,7 +186,12 @@ impl CreatableTopicConfigs {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 5 {
-            map.insert("value".to_owned(), self.value.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "value".to_owned(),
+                self.value
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 5 {
             map.insert("readOnly".to_owned(), Value::from(self.read_only));
@@ -220,7 +253,9 @@ impl CreatableTopicResult {
             this.replication_factor = reader.i16()?;
         }
         if version >= 5 {
-            this.configs = reader.nullable_array(flexible, |reader| CreatableTopicConfigs::decode(reader, version))?;
+            this.configs = reader.nullable_array(flexible, |reader| {
+                CreatableTopicConfigs::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
@@ -249,7 +284,9 @@ impl CreatableTopicResult {
             writer.i16(self.replication_factor);
         }
         if version >= 5 {
-            writer.nullable_array(flexible, self.configs.as_deref(), |writer, element| element.encode(writer, version))?;
+            writer.nullable_array(flexible, self.configs.as_deref(), |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if flexible {
             let mut fields = Vec::new();
@@ -269,23 +306,39 @@ impl CreatableTopicResult {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         if version >= 7 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 5 && !(self.topic_config_error_code == 0) {
-            map.insert("topicConfigErrorCode".to_owned(), Value::from(self.topic_config_error_code));
+            map.insert(
+                "topicConfigErrorCode".to_owned(),
+                Value::from(self.topic_config_error_code),
+            );
         }
         if version >= 5 {
             map.insert("numPartitions".to_owned(), Value::from(self.num_partitions));
         }
         if version >= 5 {
-            map.insert("replicationFactor".to_owned(), Value::from(self.replication_factor));
+            map.insert(
+                "replicationFactor".to_owned(),
+                Value::from(self.replication_factor),
+            );
         }
         if version >= 5 {
             map.insert(
                 "configs".to_owned(),
-                self.configs.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+                self.configs.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
             );
         }
         Value::Object(map)

@@ -19,7 +19,10 @@ impl Message for DefaultPrincipalData {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -32,7 +35,10 @@ impl Message for DefaultPrincipalData {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.type_)?;
@@ -47,7 +53,10 @@ impl Message for DefaultPrincipalData {
         let mut map = Map::new();
         map.insert("type".to_owned(), Value::String(self.type_.clone()));
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("tokenAuthenticated".to_owned(), Value::from(self.token_authenticated));
+        map.insert(
+            "tokenAuthenticated".to_owned(),
+            Value::from(self.token_authenticated),
+        );
         Value::Object(map)
     }
 }

@@ -23,13 +23,18 @@ impl Message for DelegationTokenRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.owner = reader.string(flexible, "owner")?;
         this.requester = reader.string(flexible, "requester")?;
-        this.renewers = reader.array(flexible, "renewers", |reader| reader.string(flexible, "element"))?;
+        this.renewers = reader.array(flexible, "renewers", |reader| {
+            reader.string(flexible, "element")
+        })?;
         this.issue_timestamp = reader.i64()?;
         this.max_timestamp = reader.i64()?;
         this.expiration_timestamp = reader.i64()?;
@@ -40,12 +45,17 @@ impl Message for DelegationTokenRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.owner)?;
         writer.string(flexible, &self.requester)?;
-        writer.array(flexible, &self.renewers, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.renewers, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.i64(self.issue_timestamp);
         writer.i64(self.max_timestamp);
         writer.i64(self.expiration_timestamp);
@@ -58,11 +68,23 @@ impl Message for DelegationTokenRecord {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("owner".to_owned(), Value::String(self.owner.clone()));
-        map.insert("requester".to_owned(), Value::String(self.requester.clone()));
-        map.insert("renewers".to_owned(), json::array(&self.renewers, |element| Value::String(element.clone())));
-        map.insert("issueTimestamp".to_owned(), Value::from(self.issue_timestamp));
+        map.insert(
+            "requester".to_owned(),
+            Value::String(self.requester.clone()),
+        );
+        map.insert(
+            "renewers".to_owned(),
+            json::array(&self.renewers, |element| Value::String(element.clone())),
+        );
+        map.insert(
+            "issueTimestamp".to_owned(),
+            Value::from(self.issue_timestamp),
+        );
         map.insert("maxTimestamp".to_owned(), Value::from(self.max_timestamp));
-        map.insert("expirationTimestamp".to_owned(), Value::from(self.expiration_timestamp));
+        map.insert(
+            "expirationTimestamp".to_owned(),
+            Value::from(self.expiration_timestamp),
+        );
         map.insert("tokenId".to_owned(), Value::String(self.token_id.clone()));
         Value::Object(map)
     }

@@ -17,11 +17,16 @@ impl Message for DeleteAclsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.filters = reader.array(flexible, "filters", |reader| DeleteAclsFilter::decode(reader, version))?;
+        this.filters = reader.array(flexible, "filters", |reader| {
+            DeleteAclsFilter::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -30,10 +35,15 @@ impl Message for DeleteAclsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.filters, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.filters, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -43,7 +53,10 @@ impl Message for DeleteAclsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("filters".to_owned(), json::array(&self.filters, |element| element.to_json(version)));
+        map.insert(
+            "filters".to_owned(),
+            json::array(&self.filters, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -111,16 +124,37 @@ impl DeleteAclsFilter {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("resourceTypeFilter".to_owned(), Value::from(self.resource_type_filter));
+        map.insert(
+            "resourceTypeFilter".to_owned(),
+            Value::from(self.resource_type_filter),
+        );
         map.insert(
             "resourceNameFilter".to_owned(),
-            self.resource_name_filter.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+            self.resource_name_filter
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
         );
-        map.insert("patternTypeFilter".to_owned(), Value::from(self.pattern_type_filter));
-        map.insert("principalFilter".to_owned(), self.principal_filter.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("hostFilter".to_owned(), self.host_filter.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "patternTypeFilter".to_owned(),
+            Value::from(self.pattern_type_filter),
+        );
+        map.insert(
+            "principalFilter".to_owned(),
+            self.principal_filter
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "hostFilter".to_owned(),
+            self.host_filter
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("operation".to_owned(), Value::from(self.operation));
-        map.insert("permissionType".to_owned(), Value::from(self.permission_type));
+        map.insert(
+            "permissionType".to_owned(),
+            Value::from(self.permission_type),
+        );
         Value::Object(map)
     }
 }

@@ -18,12 +18,17 @@ impl Message for DeleteAclsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.filter_results = reader.array(flexible, "filter_results", |reader| DeleteAclsFilterResult::decode(reader, version))?;
+        this.filter_results = reader.array(flexible, "filter_results", |reader| {
+            DeleteAclsFilterResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for DeleteAclsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.filter_results, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.filter_results, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for DeleteAclsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("filterResults".to_owned(), json::array(&self.filter_results, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "filterResults".to_owned(),
+            json::array(&self.filter_results, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -92,7 +108,9 @@ impl DeleteAclsFilterResult {
         let mut this = Self::default();
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.matching_acls = reader.array(flexible, "matching_acls", |reader| DeleteAclsMatchingAcl::decode(reader, version))?;
+        this.matching_acls = reader.array(flexible, "matching_acls", |reader| {
+            DeleteAclsMatchingAcl::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -103,7 +121,9 @@ impl DeleteAclsFilterResult {
         let flexible = version >= 2;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.matching_acls, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.matching_acls, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -114,8 +134,16 @@ impl DeleteAclsFilterResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("matchingAcls".to_owned(), json::array(&self.matching_acls, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "matchingAcls".to_owned(),
+            json::array(&self.matching_acls, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -199,14 +227,28 @@ impl DeleteAclsMatchingAcl {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         map.insert("patternType".to_owned(), Value::from(self.pattern_type));
-        map.insert("principal".to_owned(), Value::String(self.principal.clone()));
+        map.insert(
+            "principal".to_owned(),
+            Value::String(self.principal.clone()),
+        );
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("operation".to_owned(), Value::from(self.operation));
-        map.insert("permissionType".to_owned(), Value::from(self.permission_type));
+        map.insert(
+            "permissionType".to_owned(),
+            Value::from(self.permission_type),
+        );
         Value::Object(map)
     }
 

@@ -17,11 +17,16 @@ impl Message for DeleteGroupsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.groups_names = reader.array(flexible, "groups_names", |reader| reader.string(flexible, "element"))?;
+        this.groups_names = reader.array(flexible, "groups_names", |reader| {
+            reader.string(flexible, "element")
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -30,10 +35,15 @@ impl Message for DeleteGroupsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.array(flexible, &self.groups_names, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.groups_names, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -43,7 +53,10 @@ impl Message for DeleteGroupsRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groupsNames".to_owned(), json::array(&self.groups_names, |element| Value::String(element.clone())));
+        map.insert(
+            "groupsNames".to_owned(),
+            json::array(&self.groups_names, |element| Value::String(element.clone())),
+        );
         Value::Object(map)
     }
 }

@@ -18,12 +18,17 @@ impl Message for DeleteRecordsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| DeleteRecordsTopicResult::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            DeleteRecordsTopicResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for DeleteRecordsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for DeleteRecordsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -102,7 +118,10 @@ impl DeleteRecordsPartitionResult {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("lowWatermark".to_owned(), Value::from(self.low_watermark));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         Value::Object(map)
@@ -126,7 +145,9 @@ impl DeleteRecordsTopicResult {
         let flexible = version >= 2;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| DeleteRecordsPartitionResult::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            DeleteRecordsPartitionResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -136,7 +157,9 @@ impl DeleteRecordsTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -147,7 +170,10 @@ impl DeleteRecordsTopicResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

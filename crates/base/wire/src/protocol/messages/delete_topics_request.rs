@@ -20,15 +20,22 @@ impl Message for DeleteTopicsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
         if version >= 6 {
-            this.topics = reader.array(flexible, "topics", |reader| DeleteTopicState::decode(reader, version))?;
+            this.topics = reader.array(flexible, "topics", |reader| {
+                DeleteTopicState::decode(reader, version)
+            })?;
         }
         if version <= 5 {
-            this.topic_names = reader.array(flexible, "topic_names", |reader| reader.string(flexible, "element"))?;
+            this.topic_names = reader.array(flexible, "topic_names", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         this.timeout_ms = reader.i32()?;
         if flexible {
@@ -39,17 +46,27 @@ impl Message for DeleteTopicsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         if version >= 6 {
-            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.topics, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 6) && !(self.topics.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topics",
+                version,
+            });
         }
         if version <= 5 {
-            writer.array(flexible, &self.topic_names, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.topic_names, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         writer.i32(self.timeout_ms);
         if flexible {
@@ -62,10 +79,16 @@ impl Message for DeleteTopicsRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 6 {
-            map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+            map.insert(
+                "topics".to_owned(),
+                json::array(&self.topics, |element| element.to_json(version)),
+            );
         }
         if version <= 5 {
-            map.insert("topicNames".to_owned(), json::array(&self.topic_names, |element| Value::String(element.clone())));
+            map.insert(
+                "topicNames".to_owned(),
+                json::array(&self.topic_names, |element| Value::String(element.clone())),
+            );
         }
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         Value::Object(map)
@@ -102,13 +125,19 @@ impl DeleteTopicState {
             writer.nullable_string(flexible, self.name.as_deref())?;
         }
         if !(version >= 6) && !(self.name.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 6 {
             writer.uuid(self.topic_id);
         }
         if !(version >= 6) && !(self.topic_id == Uuid::ZERO) {
-            return Err(EncodeError::FieldNotInVersion { field: "topic_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topic_id",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -120,10 +149,18 @@ impl DeleteTopicState {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 6 {
-            map.insert("name".to_owned(), self.name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "name".to_owned(),
+                self.name
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 6 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         Value::Object(map)
     }

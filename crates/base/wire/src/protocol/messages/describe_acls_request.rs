@@ -38,7 +38,10 @@ impl Message for DescribeAclsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -57,7 +60,10 @@ impl Message for DescribeAclsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i8(self.resource_type_filter);
@@ -76,16 +82,37 @@ impl Message for DescribeAclsRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("resourceTypeFilter".to_owned(), Value::from(self.resource_type_filter));
+        map.insert(
+            "resourceTypeFilter".to_owned(),
+            Value::from(self.resource_type_filter),
+        );
         map.insert(
             "resourceNameFilter".to_owned(),
-            self.resource_name_filter.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+            self.resource_name_filter
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
         );
-        map.insert("patternTypeFilter".to_owned(), Value::from(self.pattern_type_filter));
-        map.insert("principalFilter".to_owned(), self.principal_filter.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("hostFilter".to_owned(), self.host_filter.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "patternTypeFilter".to_owned(),
+            Value::from(self.pattern_type_filter),
+        );
+        map.insert(
+            "principalFilter".to_owned(),
+            self.principal_filter
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "hostFilter".to_owned(),
+            self.host_filter
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("operation".to_owned(), Value::from(self.operation));
-        map.insert("permissionType".to_owned(), Value::from(self.permission_type));
+        map.insert(
+            "permissionType".to_owned(),
+            Value::from(self.permission_type),
+        );
         Value::Object(map)
     }
 }

@@ -32,14 +32,19 @@ impl Message for DescribeAclsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.resources = reader.array(flexible, "resources", |reader| DescribeAclsResource::decode(reader, version))?;
+        this.resources = reader.array(flexible, "resources", |reader| {
+            DescribeAclsResource::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -48,13 +53,18 @@ impl Message for DescribeAclsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.resources, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.resources, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -64,10 +74,21 @@ impl Message for DescribeAclsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("resources".to_owned(), json::array(&self.resources, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "resources".to_owned(),
+            json::array(&self.resources, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -123,10 +144,16 @@ impl AclDescription {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("principal".to_owned(), Value::String(self.principal.clone()));
+        map.insert(
+            "principal".to_owned(),
+            Value::String(self.principal.clone()),
+        );
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("operation".to_owned(), Value::from(self.operation));
-        map.insert("permissionType".to_owned(), Value::from(self.permission_type));
+        map.insert(
+            "permissionType".to_owned(),
+            Value::from(self.permission_type),
+        );
         Value::Object(map)
     }
 }
@@ -160,7 +187,9 @@ impl DescribeAclsResource {
         this.resource_type = reader.i8()?;
         this.resource_name = reader.string(flexible, "resource_name")?;
         this.pattern_type = reader.i8()?;
-        this.acls = reader.array(flexible, "acls", |reader| AclDescription::decode(reader, version))?;
+        this.acls = reader.array(flexible, "acls", |reader| {
+            AclDescription::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -172,7 +201,9 @@ impl DescribeAclsResource {
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
         writer.i8(self.pattern_type);
-        writer.array(flexible, &self.acls, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.acls, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -183,9 +214,15 @@ impl DescribeAclsResource {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         map.insert("patternType".to_owned(), Value::from(self.pattern_type));
-        map.insert("acls".to_owned(), json::array(&self.acls, |element| element.to_json(version)));
+        map.insert(
+            "acls".to_owned(),
+            json::array(&self.acls, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

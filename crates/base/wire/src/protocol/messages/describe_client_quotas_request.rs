@@ -18,11 +18,16 @@ impl Message for DescribeClientQuotasRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
-        this.components = reader.array(flexible, "components", |reader| ComponentData::decode(reader, version))?;
+        this.components = reader.array(flexible, "components", |reader| {
+            ComponentData::decode(reader, version)
+        })?;
         this.strict = reader.bool()?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -32,10 +37,15 @@ impl Message for DescribeClientQuotasRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
-        writer.array(flexible, &self.components, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.components, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.bool(self.strict);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -46,7 +56,10 @@ impl Message for DescribeClientQuotasRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("components".to_owned(), json::array(&self.components, |element| element.to_json(version)));
+        map.insert(
+            "components".to_owned(),
+            json::array(&self.components, |element| element.to_json(version)),
+        );
         map.insert("strict".to_owned(), Value::from(self.strict));
         Value::Object(map)
     }
@@ -99,14 +112,23 @@ impl ComponentData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
+        map.insert(
+            "entityType".to_owned(),
+            Value::String(self.entity_type.clone()),
+        );
         map.insert("matchType".to_owned(), Value::from(self.match_type));
-        map.insert("match".to_owned(), self.match_.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "match".to_owned(),
+            self.match_
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for DescribeClientQuotasRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeClientQuotas;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeClientQuotas;
     type Response = super::DescribeClientQuotasResponse;
 }

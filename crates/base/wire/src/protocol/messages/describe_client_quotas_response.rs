@@ -32,14 +32,18 @@ impl Message for DescribeClientQuotasResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.entries = reader.nullable_array(flexible, |reader| EntryData::decode(reader, version))?;
+        this.entries =
+            reader.nullable_array(flexible, |reader| EntryData::decode(reader, version))?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -48,13 +52,18 @@ impl Message for DescribeClientQuotasResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.nullable_array(flexible, self.entries.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.entries.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -64,12 +73,22 @@ impl Message for DescribeClientQuotasResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert(
             "entries".to_owned(),
-            self.entries.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.entries.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -97,7 +116,11 @@ pub struct EntityData {
 
 impl Default for EntityData {
     fn default() -> EntityData {
-        EntityData { entity_type: String::default(), entity_name: Some(String::default()), unknown_tagged_fields: TaggedFields::default() }
+        EntityData {
+            entity_type: String::default(),
+            entity_name: Some(String::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -126,8 +149,16 @@ impl EntityData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entityType".to_owned(), Value::String(self.entity_type.clone()));
-        map.insert("entityName".to_owned(), self.entity_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "entityType".to_owned(),
+            Value::String(self.entity_type.clone()),
+        );
+        map.insert(
+            "entityName".to_owned(),
+            self.entity_name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -144,8 +175,12 @@ impl EntryData {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = version >= 1;
         let mut this = Self::default();
-        this.entity = reader.array(flexible, "entity", |reader| EntityData::decode(reader, version))?;
-        this.values = reader.array(flexible, "values", |reader| ValueData::decode(reader, version))?;
+        this.entity = reader.array(flexible, "entity", |reader| {
+            EntityData::decode(reader, version)
+        })?;
+        this.values = reader.array(flexible, "values", |reader| {
+            ValueData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -154,8 +189,12 @@ impl EntryData {
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        writer.array(flexible, &self.entity, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.values, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.entity, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.values, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -165,8 +204,14 @@ impl EntryData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("entity".to_owned(), json::array(&self.entity, |element| element.to_json(version)));
-        map.insert("values".to_owned(), json::array(&self.values, |element| element.to_json(version)));
+        map.insert(
+            "entity".to_owned(),
+            json::array(&self.entity, |element| element.to_json(version)),
+        );
+        map.insert(
+            "values".to_owned(),
+            json::array(&self.values, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -30,7 +30,10 @@ impl Message for DescribeClusterRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.include_cluster_authorized_operations = reader.bool()?;
@@ -46,20 +49,29 @@ impl Message for DescribeClusterRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.bool(self.include_cluster_authorized_operations);
         if version >= 1 {
             writer.i8(self.endpoint_type);
         }
         if !(version >= 1) && !(self.endpoint_type == 1) {
-            return Err(EncodeError::FieldNotInVersion { field: "endpoint_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "endpoint_type",
+                version,
+            });
         }
         if version >= 2 {
             writer.bool(self.include_fenced_brokers);
         }
         if !(version >= 2) && !(!self.include_fenced_brokers) {
-            return Err(EncodeError::FieldNotInVersion { field: "include_fenced_brokers", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "include_fenced_brokers",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -68,12 +80,18 @@ impl Message for DescribeClusterRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("includeClusterAuthorizedOperations".to_owned(), Value::from(self.include_cluster_authorized_operations));
+        map.insert(
+            "includeClusterAuthorizedOperations".to_owned(),
+            Value::from(self.include_cluster_authorized_operations),
+        );
         if version >= 1 {
             map.insert("endpointType".to_owned(), Value::from(self.endpoint_type));
         }
         if version >= 2 {
-            map.insert("includeFencedBrokers".to_owned(), Value::from(self.include_fenced_brokers));
+            map.insert(
+                "includeFencedBrokers".to_owned(),
+                Value::from(self.include_fenced_brokers),
+            );
         }
         Value::Object(map)
     }

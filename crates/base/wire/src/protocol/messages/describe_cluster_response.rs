@@ -40,7 +40,10 @@ impl Message for DescribeClusterResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -52,7 +55,9 @@ impl Message for DescribeClusterResponse {
         }
         this.cluster_id = reader.string(flexible, "cluster_id")?;
         this.controller_id = reader.i32()?;
-        this.brokers = reader.array(flexible, "brokers", |reader| DescribeClusterBroker::decode(reader, version))?;
+        this.brokers = reader.array(flexible, "brokers", |reader| {
+            DescribeClusterBroker::decode(reader, version)
+        })?;
         this.cluster_authorized_operations = reader.i32()?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -60,7 +65,10 @@ impl Message for DescribeClusterResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
@@ -70,11 +78,16 @@ impl Message for DescribeClusterResponse {
             writer.i8(self.endpoint_type);
         }
         if !(version >= 1) && !(self.endpoint_type == 1) {
-            return Err(EncodeError::FieldNotInVersion { field: "endpoint_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "endpoint_type",
+                version,
+            });
         }
         writer.string(flexible, &self.cluster_id)?;
         writer.i32(self.controller_id);
-        writer.array(flexible, &self.brokers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.brokers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.cluster_authorized_operations);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -83,16 +96,33 @@ impl Message for DescribeClusterResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 1 {
             map.insert("endpointType".to_owned(), Value::from(self.endpoint_type));
         }
-        map.insert("clusterId".to_owned(), Value::String(self.cluster_id.clone()));
+        map.insert(
+            "clusterId".to_owned(),
+            Value::String(self.cluster_id.clone()),
+        );
         map.insert("controllerId".to_owned(), Value::from(self.controller_id));
-        map.insert("brokers".to_owned(), json::array(&self.brokers, |element| element.to_json(version)));
-        map.insert("clusterAuthorizedOperations".to_owned(), Value::from(self.cluster_authorized_operations));
+        map.insert(
+            "brokers".to_owned(),
+            json::array(&self.brokers, |element| element.to_json(version)),
+        );
+        map.insert(
+            "clusterAuthorizedOperations".to_owned(),
+            Value::from(self.cluster_authorized_operations),
+        );
         Value::Object(map)
     }
 
@@ -145,7 +175,10 @@ impl DescribeClusterBroker {
             writer.bool(self.is_fenced);
         }
         if !(version >= 2) && !(!self.is_fenced) {
-            return Err(EncodeError::FieldNotInVersion { field: "is_fenced", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "is_fenced",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -157,7 +190,12 @@ impl DescribeClusterBroker {
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rack".to_owned(),
+            self.rack
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 2 {
             map.insert("isFenced".to_owned(), Value::from(self.is_fenced));
         }

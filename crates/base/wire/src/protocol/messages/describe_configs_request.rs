@@ -19,11 +19,16 @@ impl Message for DescribeConfigsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
-        this.resources = reader.array(flexible, "resources", |reader| DescribeConfigsResource::decode(reader, version))?;
+        this.resources = reader.array(flexible, "resources", |reader| {
+            DescribeConfigsResource::decode(reader, version)
+        })?;
         this.include_synonyms = reader.bool()?;
         if version >= 3 {
             this.include_documentation = reader.bool()?;
@@ -36,16 +41,24 @@ impl Message for DescribeConfigsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
-        writer.array(flexible, &self.resources, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.resources, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.bool(self.include_synonyms);
         if version >= 3 {
             writer.bool(self.include_documentation);
         }
         if !(version >= 3) && !(!self.include_documentation) {
-            return Err(EncodeError::FieldNotInVersion { field: "include_documentation", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "include_documentation",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -56,10 +69,19 @@ impl Message for DescribeConfigsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("resources".to_owned(), json::array(&self.resources, |element| element.to_json(version)));
-        map.insert("includeSynonyms".to_owned(), Value::from(self.include_synonyms));
+        map.insert(
+            "resources".to_owned(),
+            json::array(&self.resources, |element| element.to_json(version)),
+        );
+        map.insert(
+            "includeSynonyms".to_owned(),
+            Value::from(self.include_synonyms),
+        );
         if version >= 3 {
-            map.insert("includeDocumentation".to_owned(), Value::from(self.include_documentation));
+            map.insert(
+                "includeDocumentation".to_owned(),
+                Value::from(self.include_documentation),
+            );
         }
         Value::Object(map)
     }
@@ -91,7 +113,8 @@ impl DescribeConfigsResource {
         let mut this = Self::default();
         this.resource_type = reader.i8()?;
         this.resource_name = reader.string(flexible, "resource_name")?;
-        this.configuration_keys = reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
+        this.configuration_keys =
+            reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -102,7 +125,11 @@ impl DescribeConfigsResource {
         let flexible = version >= 4;
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
-        writer.nullable_array(flexible, self.configuration_keys.as_deref(), |writer, element| writer.string(flexible, element))?;
+        writer.nullable_array(
+            flexible,
+            self.configuration_keys.as_deref(),
+            |writer, element| writer.string(flexible, element),
+        )?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -113,10 +140,17 @@ impl DescribeConfigsResource {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         map.insert(
             "configurationKeys".to_owned(),
-            self.configuration_keys.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::String(element.clone()))),
+            self.configuration_keys
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::String(element.clone()))
+                }),
         );
         Value::Object(map)
     }

@@ -18,12 +18,17 @@ impl Message for DescribeConfigsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.results = reader.array(flexible, "results", |reader| DescribeConfigsResult::decode(reader, version))?;
+        this.results = reader.array(flexible, "results", |reader| {
+            DescribeConfigsResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for DescribeConfigsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.results, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for DescribeConfigsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "results".to_owned(),
+            json::array(&self.results, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -105,7 +121,9 @@ impl DescribeConfigsResourceResult {
         this.read_only = reader.bool()?;
         this.config_source = reader.i8()?;
         this.is_sensitive = reader.bool()?;
-        this.synonyms = reader.array(flexible, "synonyms", |reader| DescribeConfigsSynonym::decode(reader, version))?;
+        this.synonyms = reader.array(flexible, "synonyms", |reader| {
+            DescribeConfigsSynonym::decode(reader, version)
+        })?;
         if version >= 3 {
             this.config_type = reader.i8()?;
         }
@@ -125,7 +143,9 @@ impl DescribeConfigsResourceResult {
         writer.bool(self.read_only);
         writer.i8(self.config_source);
         writer.bool(self.is_sensitive);
-        writer.array(flexible, &self.synonyms, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.synonyms, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 3 {
             writer.i8(self.config_type);
         }
@@ -142,16 +162,29 @@ impl DescribeConfigsResourceResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("value".to_owned(), self.value.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "value".to_owned(),
+            self.value
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("readOnly".to_owned(), Value::from(self.read_only));
         map.insert("configSource".to_owned(), Value::from(self.config_source));
         map.insert("isSensitive".to_owned(), Value::from(self.is_sensitive));
-        map.insert("synonyms".to_owned(), json::array(&self.synonyms, |element| element.to_json(version)));
+        map.insert(
+            "synonyms".to_owned(),
+            json::array(&self.synonyms, |element| element.to_json(version)),
+        );
         if version >= 3 {
             map.insert("configType".to_owned(), Value::from(self.config_type));
         }
         if version >= 3 {
-            map.insert("documentation".to_owned(), self.documentation.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "documentation".to_owned(),
+                self.documentation
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -189,7 +222,9 @@ impl DescribeConfigsResult {
         this.error_message = reader.nullable_string(flexible)?;
         this.resource_type = reader.i8()?;
         this.resource_name = reader.string(flexible, "resource_name")?;
-        this.configs = reader.array(flexible, "configs", |reader| DescribeConfigsResourceResult::decode(reader, version))?;
+        this.configs = reader.array(flexible, "configs", |reader| {
+            DescribeConfigsResourceResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -202,7 +237,9 @@ impl DescribeConfigsResult {
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
-        writer.array(flexible, &self.configs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.configs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -213,10 +250,21 @@ impl DescribeConfigsResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
-        map.insert("configs".to_owned(), json::array(&self.configs, |element| element.to_json(version)));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
+        map.insert(
+            "configs".to_owned(),
+            json::array(&self.configs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -273,7 +321,12 @@ impl DescribeConfigsSynonym {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("value".to_owned(), self.value.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "value".to_owned(),
+            self.value
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("source".to_owned(), Value::from(self.source));
         Value::Object(map)
     }

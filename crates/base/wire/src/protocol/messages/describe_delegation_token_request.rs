@@ -26,11 +26,16 @@ impl Message for DescribeDelegationTokenRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.owners = reader.nullable_array(flexible, |reader| DescribeDelegationTokenOwner::decode(reader, version))?;
+        this.owners = reader.nullable_array(flexible, |reader| {
+            DescribeDelegationTokenOwner::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -39,10 +44,15 @@ impl Message for DescribeDelegationTokenRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.nullable_array(flexible, self.owners.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.owners.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -54,7 +64,9 @@ impl Message for DescribeDelegationTokenRequest {
         let mut map = Map::new();
         map.insert(
             "owners".to_owned(),
-            self.owners.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.owners.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -93,13 +105,20 @@ impl DescribeDelegationTokenOwner {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));
-        map.insert("principalName".to_owned(), Value::String(self.principal_name.clone()));
+        map.insert(
+            "principalType".to_owned(),
+            Value::String(self.principal_type.clone()),
+        );
+        map.insert(
+            "principalName".to_owned(),
+            Value::String(self.principal_name.clone()),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for DescribeDelegationTokenRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeDelegationToken;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeDelegationToken;
     type Response = super::DescribeDelegationTokenResponse;
 }

@@ -20,12 +20,17 @@ impl Message for DescribeDelegationTokenResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
         this.error_code = reader.i16()?;
-        this.tokens = reader.array(flexible, "tokens", |reader| DescribedDelegationToken::decode(reader, version))?;
+        this.tokens = reader.array(flexible, "tokens", |reader| {
+            DescribedDelegationToken::decode(reader, version)
+        })?;
         this.throttle_time_ms = reader.i32()?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -35,11 +40,16 @@ impl Message for DescribeDelegationTokenResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.tokens, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.tokens, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.throttle_time_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -51,8 +61,14 @@ impl Message for DescribeDelegationTokenResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("tokens".to_owned(), json::array(&self.tokens, |element| element.to_json(version)));
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "tokens".to_owned(),
+            json::array(&self.tokens, |element| element.to_json(version)),
+        );
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         Value::Object(map)
     }
 
@@ -92,17 +108,21 @@ impl DescribedDelegationToken {
         this.principal_type = reader.string(flexible, "principal_type")?;
         this.principal_name = reader.string(flexible, "principal_name")?;
         if version >= 3 {
-            this.token_requester_principal_type = reader.string(flexible, "token_requester_principal_type")?;
+            this.token_requester_principal_type =
+                reader.string(flexible, "token_requester_principal_type")?;
         }
         if version >= 3 {
-            this.token_requester_principal_name = reader.string(flexible, "token_requester_principal_name")?;
+            this.token_requester_principal_name =
+                reader.string(flexible, "token_requester_principal_name")?;
         }
         this.issue_timestamp = reader.i64()?;
         this.expiry_timestamp = reader.i64()?;
         this.max_timestamp = reader.i64()?;
         this.token_id = reader.string(flexible, "token_id")?;
         this.hmac = reader.bytes(flexible, "hmac")?;
-        this.renewers = reader.array(flexible, "renewers", |reader| DescribedDelegationTokenRenewer::decode(reader, version))?;
+        this.renewers = reader.array(flexible, "renewers", |reader| {
+            DescribedDelegationTokenRenewer::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -117,20 +137,28 @@ impl DescribedDelegationToken {
             writer.string(flexible, &self.token_requester_principal_type)?;
         }
         if !(version >= 3) && !(self.token_requester_principal_type.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "token_requester_principal_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "token_requester_principal_type",
+                version,
+            });
         }
         if version >= 3 {
             writer.string(flexible, &self.token_requester_principal_name)?;
         }
         if !(version >= 3) && !(self.token_requester_principal_name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "token_requester_principal_name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "token_requester_principal_name",
+                version,
+            });
         }
         writer.i64(self.issue_timestamp);
         writer.i64(self.expiry_timestamp);
         writer.i64(self.max_timestamp);
         writer.string(flexible, &self.token_id)?;
         writer.bytes(flexible, &self.hmac)?;
-        writer.array(flexible, &self.renewers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.renewers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -140,20 +168,41 @@ impl DescribedDelegationToken {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));
-        map.insert("principalName".to_owned(), Value::String(self.principal_name.clone()));
+        map.insert(
+            "principalType".to_owned(),
+            Value::String(self.principal_type.clone()),
+        );
+        map.insert(
+            "principalName".to_owned(),
+            Value::String(self.principal_name.clone()),
+        );
         if version >= 3 {
-            map.insert("tokenRequesterPrincipalType".to_owned(), Value::String(self.token_requester_principal_type.clone()));
+            map.insert(
+                "tokenRequesterPrincipalType".to_owned(),
+                Value::String(self.token_requester_principal_type.clone()),
+            );
         }
         if version >= 3 {
-            map.insert("tokenRequesterPrincipalName".to_owned(), Value::String(self.token_requester_principal_name.clone()));
+            map.insert(
+                "tokenRequesterPrincipalName".to_owned(),
+                Value::String(self.token_requester_principal_name.clone()),
+            );
         }
-        map.insert("issueTimestamp".to_owned(), Value::from(self.issue_timestamp));
-        map.insert("expiryTimestamp".to_owned(), Value::from(self.expiry_timestamp));
+        map.insert(
+            "issueTimestamp".to_owned(),
+            Value::from(self.issue_timestamp),
+        );
+        map.insert(
+            "expiryTimestamp".to_owned(),
+            Value::from(self.expiry_timestamp),
+        );
         map.insert("maxTimestamp".to_owned(), Value::from(self.max_timestamp));
         map.insert("tokenId".to_owned(), Value::String(self.token_id.clone()));
         map.insert("hmac".to_owned(), json::bytes(&self.hmac));
-        map.insert("renewers".to_owned(), json::array(&self.renewers, |element| element.to_json(version)));
+        map.insert(
+            "renewers".to_owned(),
+            json::array(&self.renewers, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -191,8 +240,14 @@ impl DescribedDelegationTokenRenewer {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("principalType".to_owned(), Value::String(self.principal_type.clone()));
-        map.insert("principalName".to_owned(), Value::String(self.principal_name.clone()));
+        map.insert(
+            "principalType".to_owned(),
+            Value::String(self.principal_type.clone()),
+        );
+        map.insert(
+            "principalName".to_owned(),
+            Value::String(self.principal_name.clone()),
+        );
         Value::Object(map)
     }
 }

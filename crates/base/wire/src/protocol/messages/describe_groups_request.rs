@@ -18,11 +18,16 @@ impl Message for DescribeGroupsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
         let mut this = Self::default();
-        this.groups = reader.array(flexible, "groups", |reader| reader.string(flexible, "element"))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            reader.string(flexible, "element")
+        })?;
         if version >= 3 {
             this.include_authorized_operations = reader.bool()?;
         }
@@ -34,15 +39,23 @@ impl Message for DescribeGroupsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
-        writer.array(flexible, &self.groups, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         if version >= 3 {
             writer.bool(self.include_authorized_operations);
         }
         if !(version >= 3) && !(!self.include_authorized_operations) {
-            return Err(EncodeError::FieldNotInVersion { field: "include_authorized_operations", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "include_authorized_operations",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -53,9 +66,15 @@ impl Message for DescribeGroupsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| Value::String(element.clone())));
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| Value::String(element.clone())),
+        );
         if version >= 3 {
-            map.insert("includeAuthorizedOperations".to_owned(), Value::from(self.include_authorized_operations));
+            map.insert(
+                "includeAuthorizedOperations".to_owned(),
+                Value::from(self.include_authorized_operations),
+            );
         }
         Value::Object(map)
     }

@@ -19,14 +19,19 @@ impl Message for DescribeGroupsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
         let mut this = Self::default();
         if version >= 1 {
             this.throttle_time_ms = reader.i32()?;
         }
-        this.groups = reader.array(flexible, "groups", |reader| DescribedGroup::decode(reader, version))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            DescribedGroup::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -35,13 +40,18 @@ impl Message for DescribeGroupsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 5;
         if version >= 1 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -52,9 +62,15 @@ impl Message for DescribeGroupsResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -115,7 +131,9 @@ impl DescribedGroup {
         this.group_state = reader.string(flexible, "group_state")?;
         this.protocol_type = reader.string(flexible, "protocol_type")?;
         this.protocol_data = reader.string(flexible, "protocol_data")?;
-        this.members = reader.array(flexible, "members", |reader| DescribedGroupMember::decode(reader, version))?;
+        this.members = reader.array(flexible, "members", |reader| {
+            DescribedGroupMember::decode(reader, version)
+        })?;
         if version >= 3 {
             this.authorized_operations = reader.i32()?;
         }
@@ -132,18 +150,26 @@ impl DescribedGroup {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
         }
         if !(version >= 6) && !(self.error_message.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_message", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_message",
+                version,
+            });
         }
         writer.string(flexible, &self.group_id)?;
         writer.string(flexible, &self.group_state)?;
         writer.string(flexible, &self.protocol_type)?;
         writer.string(flexible, &self.protocol_data)?;
-        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.members, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 3 {
             writer.i32(self.authorized_operations);
         }
         if !(version >= 3) && !(self.authorized_operations == -2147483648) {
-            return Err(EncodeError::FieldNotInVersion { field: "authorized_operations", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "authorized_operations",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -156,15 +182,35 @@ impl DescribedGroup {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         if version >= 6 {
-            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "errorMessage".to_owned(),
+                self.error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("groupState".to_owned(), Value::String(self.group_state.clone()));
-        map.insert("protocolType".to_owned(), Value::String(self.protocol_type.clone()));
-        map.insert("protocolData".to_owned(), Value::String(self.protocol_data.clone()));
-        map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
+        map.insert(
+            "groupState".to_owned(),
+            Value::String(self.group_state.clone()),
+        );
+        map.insert(
+            "protocolType".to_owned(),
+            Value::String(self.protocol_type.clone()),
+        );
+        map.insert(
+            "protocolData".to_owned(),
+            Value::String(self.protocol_data.clone()),
+        );
+        map.insert(
+            "members".to_owned(),
+            json::array(&self.members, |element| element.to_json(version)),
+        );
         if version >= 3 {
-            map.insert("authorizedOperations".to_owned(), Value::from(self.authorized_operations));
+            map.insert(
+                "authorizedOperations".to_owned(),
+                Value::from(self.authorized_operations),
+            );
         }
         Value::Object(map)
     }
@@ -227,13 +273,24 @@ impl DescribedGroupMember {
         if version >= 4 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
-        map.insert("memberMetadata".to_owned(), json::bytes(&self.member_metadata));
-        map.insert("memberAssignment".to_owned(), json::bytes(&self.member_assignment));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
+        map.insert(
+            "memberMetadata".to_owned(),
+            json::bytes(&self.member_metadata),
+        );
+        map.insert(
+            "memberAssignment".to_owned(),
+            json::bytes(&self.member_assignment),
+        );
         Value::Object(map)
     }
 }

@@ -12,7 +12,10 @@ pub struct DescribeLogDirsRequest {
 
 impl Default for DescribeLogDirsRequest {
     fn default() -> DescribeLogDirsRequest {
-        DescribeLogDirsRequest { topics: Some(Vec::<DescribableLogDirTopic>::default()), unknown_tagged_fields: TaggedFields::default() }
+        DescribeLogDirsRequest {
+            topics: Some(Vec::<DescribableLogDirTopic>::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -23,11 +26,16 @@ impl Message for DescribeLogDirsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
-        this.topics = reader.nullable_array(flexible, |reader| DescribableLogDirTopic::decode(reader, version))?;
+        this.topics = reader.nullable_array(flexible, |reader| {
+            DescribableLogDirTopic::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -36,10 +44,15 @@ impl Message for DescribeLogDirsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -51,7 +64,9 @@ impl Message for DescribeLogDirsRequest {
         let mut map = Map::new();
         map.insert(
             "topics".to_owned(),
-            self.topics.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.topics.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -94,7 +109,10 @@ impl DescribableLogDirTopic {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -19,7 +19,10 @@ impl Message for DescribeLogDirsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -27,7 +30,9 @@ impl Message for DescribeLogDirsResponse {
         if version >= 3 {
             this.error_code = reader.i16()?;
         }
-        this.results = reader.array(flexible, "results", |reader| DescribeLogDirsResult::decode(reader, version))?;
+        this.results = reader.array(flexible, "results", |reader| {
+            DescribeLogDirsResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -36,14 +41,19 @@ impl Message for DescribeLogDirsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
         if version >= 3 {
             writer.i16(self.error_code);
         }
-        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.results, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -53,11 +63,17 @@ impl Message for DescribeLogDirsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         if version >= 3 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
-        map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
+        map.insert(
+            "results".to_owned(),
+            json::array(&self.results, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -116,7 +132,10 @@ impl DescribeLogDirsPartition {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("partitionSize".to_owned(), Value::from(self.partition_size));
         map.insert("offsetLag".to_owned(), Value::from(self.offset_lag));
         map.insert("isFutureKey".to_owned(), Value::from(self.is_future_key));
@@ -156,7 +175,9 @@ impl DescribeLogDirsResult {
         let mut this = Self::default();
         this.error_code = reader.i16()?;
         this.log_dir = reader.string(flexible, "log_dir")?;
-        this.topics = reader.array(flexible, "topics", |reader| DescribeLogDirsTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            DescribeLogDirsTopic::decode(reader, version)
+        })?;
         if version >= 4 {
             this.total_bytes = reader.i64()?;
         }
@@ -176,7 +197,9 @@ impl DescribeLogDirsResult {
         let flexible = version >= 2;
         writer.i16(self.error_code);
         writer.string(flexible, &self.log_dir)?;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 4 {
             writer.i64(self.total_bytes);
         }
@@ -197,7 +220,10 @@ impl DescribeLogDirsResult {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("logDir".to_owned(), Value::String(self.log_dir.clone()));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 4 {
             map.insert("totalBytes".to_owned(), Value::from(self.total_bytes));
         }
@@ -228,7 +254,9 @@ impl DescribeLogDirsTopic {
         let flexible = version >= 2;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| DescribeLogDirsPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            DescribeLogDirsPartition::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -238,7 +266,9 @@ impl DescribeLogDirsTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -249,7 +279,10 @@ impl DescribeLogDirsTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

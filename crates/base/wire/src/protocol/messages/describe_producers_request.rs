@@ -17,21 +17,31 @@ impl Message for DescribeProducersRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| TopicRequest::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicRequest::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -39,7 +49,10 @@ impl Message for DescribeProducersRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -57,7 +70,8 @@ impl TopicRequest {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
+        this.partition_indexes =
+            reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -77,12 +91,16 @@ impl TopicRequest {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitionIndexes".to_owned(), json::array(&self.partition_indexes, |element| Value::from(*element)));
+        map.insert(
+            "partitionIndexes".to_owned(),
+            json::array(&self.partition_indexes, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for DescribeProducersRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeProducers;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeProducers;
     type Response = super::DescribeProducersResponse;
 }

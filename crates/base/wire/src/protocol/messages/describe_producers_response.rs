@@ -18,23 +18,33 @@ impl Message for DescribeProducersResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicResponse::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicResponse::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -42,8 +52,14 @@ impl Message for DescribeProducersResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -79,7 +95,9 @@ impl PartitionResponse {
         this.partition_index = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.active_producers = reader.array(flexible, "active_producers", |reader| ProducerState::decode(reader, version))?;
+        this.active_producers = reader.array(flexible, "active_producers", |reader| {
+            ProducerState::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -89,7 +107,9 @@ impl PartitionResponse {
         writer.i32(self.partition_index);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.active_producers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.active_producers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -97,10 +117,21 @@ impl PartitionResponse {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("activeProducers".to_owned(), json::array(&self.active_producers, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "activeProducers".to_owned(),
+            json::array(&self.active_producers, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -166,8 +197,14 @@ impl ProducerState {
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
         map.insert("lastSequence".to_owned(), Value::from(self.last_sequence));
         map.insert("lastTimestamp".to_owned(), Value::from(self.last_timestamp));
-        map.insert("coordinatorEpoch".to_owned(), Value::from(self.coordinator_epoch));
-        map.insert("currentTxnStartOffset".to_owned(), Value::from(self.current_txn_start_offset));
+        map.insert(
+            "coordinatorEpoch".to_owned(),
+            Value::from(self.coordinator_epoch),
+        );
+        map.insert(
+            "currentTxnStartOffset".to_owned(),
+            Value::from(self.current_txn_start_offset),
+        );
         Value::Object(map)
     }
 }
@@ -185,7 +222,9 @@ impl TopicResponse {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionResponse::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionResponse::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -193,7 +232,9 @@ impl TopicResponse {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -202,7 +243,10 @@ impl TopicResponse {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -17,21 +17,31 @@ impl Message for DescribeQuorumRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -39,7 +49,10 @@ impl Message for DescribeQuorumRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -68,7 +81,10 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         Value::Object(map)
     }
 }
@@ -86,7 +102,9 @@ impl TopicData {
         let flexible = true;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -94,7 +112,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -102,8 +122,14 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

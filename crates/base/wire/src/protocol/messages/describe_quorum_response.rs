@@ -33,7 +33,10 @@ impl Message for DescribeQuorumResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -41,7 +44,9 @@ impl Message for DescribeQuorumResponse {
         if version >= 2 {
             this.error_message = reader.nullable_string(flexible)?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         if version >= 2 {
             this.nodes = reader.array(flexible, "nodes", |reader| Node::decode(reader, version))?;
         }
@@ -51,19 +56,29 @@ impl Message for DescribeQuorumResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i16(self.error_code);
         if version >= 2 {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 2 {
-            writer.array(flexible, &self.nodes, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.nodes, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 2) && !(self.nodes.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "nodes", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "nodes",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -74,11 +89,22 @@ impl Message for DescribeQuorumResponse {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         if version >= 2 {
-            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "errorMessage".to_owned(),
+                self.error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 2 {
-            map.insert("nodes".to_owned(), json::array(&self.nodes, |element| element.to_json(version)));
+            map.insert(
+                "nodes".to_owned(),
+                json::array(&self.nodes, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -123,19 +149,28 @@ impl Listener {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 2) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 2 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 2) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 2 {
             writer.u16(self.port);
         }
         if !(version >= 2) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -173,7 +208,9 @@ impl Node {
             this.node_id = reader.i32()?;
         }
         if version >= 2 {
-            this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
+            this.listeners = reader.array(flexible, "listeners", |reader| {
+                Listener::decode(reader, version)
+            })?;
         }
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -185,13 +222,21 @@ impl Node {
             writer.i32(self.node_id);
         }
         if !(version >= 2) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version >= 2 {
-            writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.listeners, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 2) && !(self.listeners.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "listeners", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "listeners",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -204,7 +249,10 @@ impl Node {
             map.insert("nodeId".to_owned(), Value::from(self.node_id));
         }
         if version >= 2 {
-            map.insert("listeners".to_owned(), json::array(&self.listeners, |element| element.to_json(version)));
+            map.insert(
+                "listeners".to_owned(),
+                json::array(&self.listeners, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -252,8 +300,12 @@ impl PartitionData {
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
         this.high_watermark = reader.i64()?;
-        this.current_voters = reader.array(flexible, "current_voters", |reader| ReplicaState::decode(reader, version))?;
-        this.observers = reader.array(flexible, "observers", |reader| ReplicaState::decode(reader, version))?;
+        this.current_voters = reader.array(flexible, "current_voters", |reader| {
+            ReplicaState::decode(reader, version)
+        })?;
+        this.observers = reader.array(flexible, "observers", |reader| {
+            ReplicaState::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -268,8 +320,12 @@ impl PartitionData {
         writer.i32(self.leader_id);
         writer.i32(self.leader_epoch);
         writer.i64(self.high_watermark);
-        writer.array(flexible, &self.current_voters, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.observers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.current_voters, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.observers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -277,16 +333,30 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         if version >= 2 {
-            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "errorMessage".to_owned(),
+                self.error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         map.insert("highWatermark".to_owned(), Value::from(self.high_watermark));
-        map.insert("currentVoters".to_owned(), json::array(&self.current_voters, |element| element.to_json(version)));
-        map.insert("observers".to_owned(), json::array(&self.observers, |element| element.to_json(version)));
+        map.insert(
+            "currentVoters".to_owned(),
+            json::array(&self.current_voters, |element| element.to_json(version)),
+        );
+        map.insert(
+            "observers".to_owned(),
+            json::array(&self.observers, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -343,7 +413,10 @@ impl ReplicaState {
             writer.uuid(self.replica_directory_id);
         }
         if !(version >= 2) && !(self.replica_directory_id == Uuid::ZERO) {
-            return Err(EncodeError::FieldNotInVersion { field: "replica_directory_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "replica_directory_id",
+                version,
+            });
         }
         writer.i64(self.log_end_offset);
         if version >= 1 {
@@ -361,14 +434,23 @@ impl ReplicaState {
         let mut map = Map::new();
         map.insert("replicaId".to_owned(), Value::from(self.replica_id));
         if version >= 2 {
-            map.insert("replicaDirectoryId".to_owned(), Value::String(self.replica_directory_id.to_string()));
+            map.insert(
+                "replicaDirectoryId".to_owned(),
+                Value::String(self.replica_directory_id.to_string()),
+            );
         }
         map.insert("logEndOffset".to_owned(), Value::from(self.log_end_offset));
         if version >= 1 {
-            map.insert("lastFetchTimestamp".to_owned(), Value::from(self.last_fetch_timestamp));
+            map.insert(
+                "lastFetchTimestamp".to_owned(),
+                Value::from(self.last_fetch_timestamp),
+            );
         }
         if version >= 1 {
-            map.insert("lastCaughtUpTimestamp".to_owned(), Value::from(self.last_caught_up_timestamp));
+            map.insert(
+                "lastCaughtUpTimestamp".to_owned(),
+                Value::from(self.last_caught_up_timestamp),
+            );
         }
         Value::Object(map)
     }
@@ -387,7 +469,9 @@ impl TopicData {
         let flexible = true;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -395,7 +479,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -403,8 +489,14 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -17,21 +17,31 @@ impl Message for DescribeShareGroupOffsetsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.groups = reader.array(flexible, "groups", |reader| DescribeShareGroupOffsetsRequestGroup::decode(reader, version))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            DescribeShareGroupOffsetsRequestGroup::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -39,7 +49,10 @@ impl Message for DescribeShareGroupOffsetsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -67,7 +80,9 @@ impl DescribeShareGroupOffsetsRequestGroup {
         let flexible = true;
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
-        this.topics = reader.nullable_array(flexible, |reader| DescribeShareGroupOffsetsRequestTopic::decode(reader, version))?;
+        this.topics = reader.nullable_array(flexible, |reader| {
+            DescribeShareGroupOffsetsRequestTopic::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -75,7 +90,9 @@ impl DescribeShareGroupOffsetsRequestGroup {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -86,7 +103,9 @@ impl DescribeShareGroupOffsetsRequestGroup {
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert(
             "topics".to_owned(),
-            self.topics.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.topics.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -124,13 +143,20 @@ impl DescribeShareGroupOffsetsRequestTopic {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for DescribeShareGroupOffsetsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeShareGroupOffsets;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeShareGroupOffsets;
     type Response = super::DescribeShareGroupOffsetsResponse;
 }

@@ -19,23 +19,33 @@ impl Message for DescribeShareGroupOffsetsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.groups = reader.array(flexible, "groups", |reader| DescribeShareGroupOffsetsResponseGroup::decode(reader, version))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            DescribeShareGroupOffsetsResponseGroup::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -43,8 +53,14 @@ impl Message for DescribeShareGroupOffsetsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -78,7 +94,9 @@ impl DescribeShareGroupOffsetsResponseGroup {
         let flexible = true;
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
-        this.topics = reader.array(flexible, "topics", |reader| DescribeShareGroupOffsetsResponseTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            DescribeShareGroupOffsetsResponseTopic::decode(reader, version)
+        })?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -88,7 +106,9 @@ impl DescribeShareGroupOffsetsResponseGroup {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -99,9 +119,17 @@ impl DescribeShareGroupOffsetsResponseGroup {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 
@@ -172,14 +200,22 @@ impl DescribeShareGroupOffsetsResponsePartition {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("startOffset".to_owned(), Value::from(self.start_offset));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         if version >= 1 {
             map.insert("lag".to_owned(), Value::from(self.lag));
         }
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 
@@ -203,8 +239,9 @@ impl DescribeShareGroupOffsetsResponseTopic {
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
         this.topic_id = reader.uuid()?;
-        this.partitions =
-            reader.array(flexible, "partitions", |reader| DescribeShareGroupOffsetsResponsePartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            DescribeShareGroupOffsetsResponsePartition::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -213,7 +250,9 @@ impl DescribeShareGroupOffsetsResponseTopic {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -221,9 +260,18 @@ impl DescribeShareGroupOffsetsResponseTopic {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

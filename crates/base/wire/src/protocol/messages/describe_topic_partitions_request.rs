@@ -30,23 +30,37 @@ impl Message for DescribeTopicPartitionsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.topics = reader.array(flexible, "topics", |reader| TopicRequest::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicRequest::decode(reader, version)
+        })?;
         this.response_partition_limit = reader.i32()?;
-        this.cursor = if reader.i8()? < 0 { None } else { Some(Cursor::decode(reader, version)?) };
+        this.cursor = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Cursor::decode(reader, version)?)
+        };
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.response_partition_limit);
         match &self.cursor {
             None => writer.i8(-1),
@@ -62,9 +76,20 @@ impl Message for DescribeTopicPartitionsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
-        map.insert("responsePartitionLimit".to_owned(), Value::from(self.response_partition_limit));
-        map.insert("cursor".to_owned(), self.cursor.as_ref().map_or(Value::Null, |value| value.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
+        map.insert(
+            "responsePartitionLimit".to_owned(),
+            Value::from(self.response_partition_limit),
+        );
+        map.insert(
+            "cursor".to_owned(),
+            self.cursor
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -98,8 +123,14 @@ impl Cursor {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         Value::Object(map)
     }
 }
@@ -136,6 +167,7 @@ impl TopicRequest {
 }
 
 impl Request for DescribeTopicPartitionsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeTopicPartitions;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeTopicPartitions;
     type Response = super::DescribeTopicPartitionsResponse;
 }

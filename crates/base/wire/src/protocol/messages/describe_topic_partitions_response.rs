@@ -20,24 +20,38 @@ impl Message for DescribeTopicPartitionsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| DescribeTopicPartitionsResponseTopic::decode(reader, version))?;
-        this.next_cursor = if reader.i8()? < 0 { None } else { Some(Cursor::decode(reader, version)?) };
+        this.topics = reader.array(flexible, "topics", |reader| {
+            DescribeTopicPartitionsResponseTopic::decode(reader, version)
+        })?;
+        this.next_cursor = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Cursor::decode(reader, version)?)
+        };
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         match &self.next_cursor {
             None => writer.i8(-1),
             Some(value) => {
@@ -52,9 +66,20 @@ impl Message for DescribeTopicPartitionsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
-        map.insert("nextCursor".to_owned(), self.next_cursor.as_ref().map_or(Value::Null, |value| value.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
+        map.insert(
+            "nextCursor".to_owned(),
+            self.next_cursor
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -102,8 +127,14 @@ impl Cursor {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         Value::Object(map)
     }
 }
@@ -152,7 +183,8 @@ impl DescribeTopicPartitionsResponsePartition {
         this.isr_nodes = reader.array(flexible, "isr_nodes", |reader| reader.i32())?;
         this.eligible_leader_replicas = reader.nullable_array(flexible, |reader| reader.i32())?;
         this.last_known_elr = reader.nullable_array(flexible, |reader| reader.i32())?;
-        this.offline_replicas = reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
+        this.offline_replicas =
+            reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -171,14 +203,22 @@ impl DescribeTopicPartitionsResponsePartition {
             writer.i32(*element);
             Ok(())
         })?;
-        writer.nullable_array(flexible, self.eligible_leader_replicas.as_deref(), |writer, element| {
-            writer.i32(*element);
-            Ok(())
-        })?;
-        writer.nullable_array(flexible, self.last_known_elr.as_deref(), |writer, element| {
-            writer.i32(*element);
-            Ok(())
-        })?;
+        writer.nullable_array(
+            flexible,
+            self.eligible_leader_replicas.as_deref(),
+            |writer, element| {
+                writer.i32(*element);
+                Ok(())
+            },
+        )?;
+        writer.nullable_array(
+            flexible,
+            self.last_known_elr.as_deref(),
+            |writer, element| {
+                writer.i32(*element);
+                Ok(())
+            },
+        )?;
         writer.array(flexible, &self.offline_replicas, |writer, element| {
             writer.i32(*element);
             Ok(())
@@ -191,20 +231,38 @@ impl DescribeTopicPartitionsResponsePartition {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
-        map.insert("replicaNodes".to_owned(), json::array(&self.replica_nodes, |element| Value::from(*element)));
-        map.insert("isrNodes".to_owned(), json::array(&self.isr_nodes, |element| Value::from(*element)));
+        map.insert(
+            "replicaNodes".to_owned(),
+            json::array(&self.replica_nodes, |element| Value::from(*element)),
+        );
+        map.insert(
+            "isrNodes".to_owned(),
+            json::array(&self.isr_nodes, |element| Value::from(*element)),
+        );
         map.insert(
             "eligibleLeaderReplicas".to_owned(),
-            self.eligible_leader_replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+            self.eligible_leader_replicas
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::from(*element))
+                }),
         );
         map.insert(
             "lastKnownElr".to_owned(),
-            self.last_known_elr.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+            self.last_known_elr.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| Value::from(*element))
+            }),
         );
-        map.insert("offlineReplicas".to_owned(), json::array(&self.offline_replicas, |element| Value::from(*element)));
+        map.insert(
+            "offlineReplicas".to_owned(),
+            json::array(&self.offline_replicas, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 
@@ -247,8 +305,9 @@ impl DescribeTopicPartitionsResponseTopic {
         this.name = reader.nullable_string(flexible)?;
         this.topic_id = reader.uuid()?;
         this.is_internal = reader.bool()?;
-        this.partitions =
-            reader.array(flexible, "partitions", |reader| DescribeTopicPartitionsResponsePartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            DescribeTopicPartitionsResponsePartition::decode(reader, version)
+        })?;
         this.topic_authorized_operations = reader.i32()?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -260,7 +319,9 @@ impl DescribeTopicPartitionsResponseTopic {
         writer.nullable_string(flexible, self.name.as_deref())?;
         writer.uuid(self.topic_id);
         writer.bool(self.is_internal);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.topic_authorized_operations);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -270,11 +331,25 @@ impl DescribeTopicPartitionsResponseTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("name".to_owned(), self.name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+        map.insert(
+            "name".to_owned(),
+            self.name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
         map.insert("isInternal".to_owned(), Value::from(self.is_internal));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
-        map.insert("topicAuthorizedOperations".to_owned(), Value::from(self.topic_authorized_operations));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
+        map.insert(
+            "topicAuthorizedOperations".to_owned(),
+            Value::from(self.topic_authorized_operations),
+        );
         Value::Object(map)
     }
 

@@ -17,21 +17,31 @@ impl Message for DescribeTransactionsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.transactional_ids = reader.array(flexible, "transactional_ids", |reader| reader.string(flexible, "element"))?;
+        this.transactional_ids = reader.array(flexible, "transactional_ids", |reader| {
+            reader.string(flexible, "element")
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.transactional_ids, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.transactional_ids, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -39,12 +49,18 @@ impl Message for DescribeTransactionsRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalIds".to_owned(), json::array(&self.transactional_ids, |element| Value::String(element.clone())));
+        map.insert(
+            "transactionalIds".to_owned(),
+            json::array(&self.transactional_ids, |element| {
+                Value::String(element.clone())
+            }),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for DescribeTransactionsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeTransactions;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeTransactions;
     type Response = super::DescribeTransactionsResponse;
 }

@@ -18,23 +18,33 @@ impl Message for DescribeTransactionsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.transaction_states = reader.array(flexible, "transaction_states", |reader| TransactionState::decode(reader, version))?;
+        this.transaction_states = reader.array(flexible, "transaction_states", |reader| {
+            TransactionState::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.transaction_states, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.transaction_states, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -42,8 +52,14 @@ impl Message for DescribeTransactionsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("transactionStates".to_owned(), json::array(&self.transaction_states, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "transactionStates".to_owned(),
+            json::array(&self.transaction_states, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -95,7 +111,10 @@ impl TopicData {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -125,7 +144,9 @@ impl TransactionState {
         this.transaction_start_time_ms = reader.i64()?;
         this.producer_id = reader.i64()?;
         this.producer_epoch = reader.i16()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -139,7 +160,9 @@ impl TransactionState {
         writer.i64(self.transaction_start_time_ms);
         writer.i64(self.producer_id);
         writer.i16(self.producer_epoch);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -148,13 +171,28 @@ impl TransactionState {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
-        map.insert("transactionState".to_owned(), Value::String(self.transaction_state.clone()));
-        map.insert("transactionTimeoutMs".to_owned(), Value::from(self.transaction_timeout_ms));
-        map.insert("transactionStartTimeMs".to_owned(), Value::from(self.transaction_start_time_ms));
+        map.insert(
+            "transactionalId".to_owned(),
+            Value::String(self.transactional_id.clone()),
+        );
+        map.insert(
+            "transactionState".to_owned(),
+            Value::String(self.transaction_state.clone()),
+        );
+        map.insert(
+            "transactionTimeoutMs".to_owned(),
+            Value::from(self.transaction_timeout_ms),
+        );
+        map.insert(
+            "transactionStartTimeMs".to_owned(),
+            Value::from(self.transaction_start_time_ms),
+        );
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

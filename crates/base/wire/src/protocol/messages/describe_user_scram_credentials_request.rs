@@ -12,7 +12,10 @@ pub struct DescribeUserScramCredentialsRequest {
 
 impl Default for DescribeUserScramCredentialsRequest {
     fn default() -> DescribeUserScramCredentialsRequest {
-        DescribeUserScramCredentialsRequest { users: Some(Vec::<UserName>::default()), unknown_tagged_fields: TaggedFields::default() }
+        DescribeUserScramCredentialsRequest {
+            users: Some(Vec::<UserName>::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -23,7 +26,10 @@ impl Message for DescribeUserScramCredentialsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -34,10 +40,15 @@ impl Message for DescribeUserScramCredentialsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.nullable_array(flexible, self.users.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.users.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -47,7 +58,9 @@ impl Message for DescribeUserScramCredentialsRequest {
         let mut map = Map::new();
         map.insert(
             "users".to_owned(),
-            self.users.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.users.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -85,6 +98,7 @@ impl UserName {
 }
 
 impl Request for DescribeUserScramCredentialsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::DescribeUserScramCredentials;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::DescribeUserScramCredentials;
     type Response = super::DescribeUserScramCredentialsResponse;
 }

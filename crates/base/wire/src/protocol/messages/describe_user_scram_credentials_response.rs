@@ -32,27 +32,37 @@ impl Message for DescribeUserScramCredentialsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.results = reader.array(flexible, "results", |reader| DescribeUserScramCredentialsResult::decode(reader, version))?;
+        this.results = reader.array(flexible, "results", |reader| {
+            DescribeUserScramCredentialsResult::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.results, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -60,10 +70,21 @@ impl Message for DescribeUserScramCredentialsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "results".to_owned(),
+            json::array(&self.results, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -145,7 +166,9 @@ impl DescribeUserScramCredentialsResult {
         this.user = reader.string(flexible, "user")?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.credential_infos = reader.array(flexible, "credential_infos", |reader| CredentialInfo::decode(reader, version))?;
+        this.credential_infos = reader.array(flexible, "credential_infos", |reader| {
+            CredentialInfo::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -155,7 +178,9 @@ impl DescribeUserScramCredentialsResult {
         writer.string(flexible, &self.user)?;
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.credential_infos, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.credential_infos, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -165,8 +190,16 @@ impl DescribeUserScramCredentialsResult {
         let mut map = Map::new();
         map.insert("user".to_owned(), Value::String(self.user.clone()));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("credentialInfos".to_owned(), json::array(&self.credential_infos, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "credentialInfos".to_owned(),
+            json::array(&self.credential_infos, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -30,14 +30,18 @@ impl Message for ElectLeadersRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
         if version >= 1 {
             this.election_type = reader.i8()?;
         }
-        this.topic_partitions = reader.nullable_array(flexible, |reader| TopicPartitions::decode(reader, version))?;
+        this.topic_partitions =
+            reader.nullable_array(flexible, |reader| TopicPartitions::decode(reader, version))?;
         this.timeout_ms = reader.i32()?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -47,16 +51,26 @@ impl Message for ElectLeadersRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         if version >= 1 {
             writer.i8(self.election_type);
         }
         if !(version >= 1) && !(self.election_type == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "election_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "election_type",
+                version,
+            });
         }
-        writer.nullable_array(flexible, self.topic_partitions.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(
+            flexible,
+            self.topic_partitions.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.i32(self.timeout_ms);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -72,7 +86,9 @@ impl Message for ElectLeadersRequest {
         }
         map.insert(
             "topicPartitions".to_owned(),
-            self.topic_partitions.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.topic_partitions.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         Value::Object(map)
@@ -116,7 +132,10 @@ impl TopicPartitions {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -19,7 +19,10 @@ impl Message for ElectLeadersResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -28,7 +31,9 @@ impl Message for ElectLeadersResponse {
             this.error_code = reader.i16()?;
         }
         this.replica_election_results =
-            reader.array(flexible, "replica_election_results", |reader| ReplicaElectionResult::decode(reader, version))?;
+            reader.array(flexible, "replica_election_results", |reader| {
+                ReplicaElectionResult::decode(reader, version)
+            })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -37,7 +42,10 @@ impl Message for ElectLeadersResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
@@ -45,9 +53,16 @@ impl Message for ElectLeadersResponse {
             writer.i16(self.error_code);
         }
         if !(version >= 1) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
-        writer.array(flexible, &self.replica_election_results, |writer, element| element.encode(writer, version))?;
+        writer.array(
+            flexible,
+            &self.replica_election_results,
+            |writer, element| element.encode(writer, version),
+        )?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -57,11 +72,19 @@ impl Message for ElectLeadersResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         if version >= 1 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
-        map.insert("replicaElectionResults".to_owned(), json::array(&self.replica_election_results, |element| element.to_json(version)));
+        map.insert(
+            "replicaElectionResults".to_owned(),
+            json::array(&self.replica_election_results, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 
@@ -130,7 +153,12 @@ impl PartitionResult {
         let mut map = Map::new();
         map.insert("partitionId".to_owned(), Value::from(self.partition_id));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 
@@ -152,7 +180,9 @@ impl ReplicaElectionResult {
         let flexible = version >= 2;
         let mut this = Self::default();
         this.topic = reader.string(flexible, "topic")?;
-        this.partition_result = reader.array(flexible, "partition_result", |reader| PartitionResult::decode(reader, version))?;
+        this.partition_result = reader.array(flexible, "partition_result", |reader| {
+            PartitionResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -162,7 +192,9 @@ impl ReplicaElectionResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         writer.string(flexible, &self.topic)?;
-        writer.array(flexible, &self.partition_result, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partition_result, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -173,7 +205,10 @@ impl ReplicaElectionResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitionResult".to_owned(), json::array(&self.partition_result, |element| element.to_json(version)));
+        map.insert(
+            "partitionResult".to_owned(),
+            json::array(&self.partition_result, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

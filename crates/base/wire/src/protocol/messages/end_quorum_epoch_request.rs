@@ -20,14 +20,21 @@ impl Message for EndQuorumEpochRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
         this.cluster_id = reader.nullable_string(flexible)?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         if version >= 1 {
-            this.leader_endpoints = reader.array(flexible, "leader_endpoints", |reader| LeaderEndpoint::decode(reader, version))?;
+            this.leader_endpoints = reader.array(flexible, "leader_endpoints", |reader| {
+                LeaderEndpoint::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -37,13 +44,20 @@ impl Message for EndQuorumEpochRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 1 {
-            writer.array(flexible, &self.leader_endpoints, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.leader_endpoints, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -54,10 +68,21 @@ impl Message for EndQuorumEpochRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "clusterId".to_owned(),
+            self.cluster_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 1 {
-            map.insert("leaderEndpoints".to_owned(), json::array(&self.leader_endpoints, |element| element.to_json(version)));
+            map.insert(
+                "leaderEndpoints".to_owned(),
+                json::array(&self.leader_endpoints, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -97,19 +122,28 @@ impl LeaderEndpoint {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 1) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 1 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 1) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 1 {
             writer.u16(self.port);
         }
         if !(version >= 1) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -152,10 +186,14 @@ impl PartitionData {
         this.leader_id = reader.i32()?;
         this.leader_epoch = reader.i32()?;
         if version <= 0 {
-            this.preferred_successors = reader.array(flexible, "preferred_successors", |reader| reader.i32())?;
+            this.preferred_successors =
+                reader.array(flexible, "preferred_successors", |reader| reader.i32())?;
         }
         if version >= 1 {
-            this.preferred_candidates = reader.array(flexible, "preferred_candidates", |reader| ReplicaInfo::decode(reader, version))?;
+            this.preferred_candidates =
+                reader.array(flexible, "preferred_candidates", |reader| {
+                    ReplicaInfo::decode(reader, version)
+                })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -175,7 +213,9 @@ impl PartitionData {
             })?;
         }
         if version >= 1 {
-            writer.array(flexible, &self.preferred_candidates, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.preferred_candidates, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -186,14 +226,25 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         if version <= 0 {
-            map.insert("preferredSuccessors".to_owned(), json::array(&self.preferred_successors, |element| Value::from(*element)));
+            map.insert(
+                "preferredSuccessors".to_owned(),
+                json::array(&self.preferred_successors, |element| Value::from(*element)),
+            );
         }
         if version >= 1 {
-            map.insert("preferredCandidates".to_owned(), json::array(&self.preferred_candidates, |element| element.to_json(version)));
+            map.insert(
+                "preferredCandidates".to_owned(),
+                json::array(&self.preferred_candidates, |element| {
+                    element.to_json(version)
+                }),
+            );
         }
         Value::Object(map)
     }
@@ -229,13 +280,19 @@ impl ReplicaInfo {
             writer.i32(self.candidate_id);
         }
         if !(version >= 1) && !(self.candidate_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "candidate_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "candidate_id",
+                version,
+            });
         }
         if version >= 1 {
             writer.uuid(self.candidate_directory_id);
         }
         if !(version >= 1) && !(self.candidate_directory_id == Uuid::ZERO) {
-            return Err(EncodeError::FieldNotInVersion { field: "candidate_directory_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "candidate_directory_id",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -250,7 +307,10 @@ impl ReplicaInfo {
             map.insert("candidateId".to_owned(), Value::from(self.candidate_id));
         }
         if version >= 1 {
-            map.insert("candidateDirectoryId".to_owned(), Value::String(self.candidate_directory_id.to_string()));
+            map.insert(
+                "candidateDirectoryId".to_owned(),
+                Value::String(self.candidate_directory_id.to_string()),
+            );
         }
         Value::Object(map)
     }
@@ -269,7 +329,9 @@ impl TopicData {
         let flexible = version >= 1;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -279,7 +341,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -289,8 +353,14 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -19,17 +19,24 @@ impl Message for EndQuorumEpochResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
         this.error_code = reader.i16()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         if flexible {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
                 match tag {
                     0 if version >= 1 => {
-                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?
+                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| {
+                            NodeEndpoint::decode(reader, version)
+                        })?
                     }
                     _ => return Ok(false),
                 }
@@ -41,19 +48,29 @@ impl Message for EndQuorumEpochResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if !(version >= 1) && !(self.node_endpoints.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_endpoints",
+                version,
+            });
         }
         if flexible {
             let mut fields = Vec::new();
             if version >= 1 && !(self.node_endpoints.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+                    writer.array(true, &self.node_endpoints, |writer, element| {
+                        element.encode(writer, version)
+                    })?;
                     Ok(())
                 })?);
             }
@@ -66,9 +83,15 @@ impl Message for EndQuorumEpochResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 1 && !(self.node_endpoints.is_empty()) {
-            map.insert("nodeEndpoints".to_owned(), json::array(&self.node_endpoints, |element| element.to_json(version)));
+            map.insert(
+                "nodeEndpoints".to_owned(),
+                json::array(&self.node_endpoints, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -115,19 +138,28 @@ impl NodeEndpoint {
             writer.i32(self.node_id);
         }
         if !(version >= 1) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version >= 1 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 1) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 1 {
             writer.u16(self.port);
         }
         if !(version >= 1) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -190,7 +222,10 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
@@ -215,7 +250,9 @@ impl TopicData {
         let flexible = version >= 1;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -225,7 +262,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -235,8 +274,14 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

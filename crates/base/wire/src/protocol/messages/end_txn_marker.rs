@@ -17,7 +17,10 @@ impl Message for EndTxnMarker {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.coordinator_epoch = reader.i32()?;
@@ -26,7 +29,10 @@ impl Message for EndTxnMarker {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.coordinator_epoch);
         Ok(())
@@ -35,7 +41,10 @@ impl Message for EndTxnMarker {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("coordinatorEpoch".to_owned(), Value::from(self.coordinator_epoch));
+        map.insert(
+            "coordinatorEpoch".to_owned(),
+            Value::from(self.coordinator_epoch),
+        );
         Value::Object(map)
     }
 }

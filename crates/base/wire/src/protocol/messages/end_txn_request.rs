@@ -20,7 +20,10 @@ impl Message for EndTxnRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -36,7 +39,10 @@ impl Message for EndTxnRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         writer.string(flexible, &self.transactional_id)?;
@@ -52,7 +58,10 @@ impl Message for EndTxnRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
+        map.insert(
+            "transactionalId".to_owned(),
+            Value::String(self.transactional_id.clone()),
+        );
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
         map.insert("committed".to_owned(), Value::from(self.committed));

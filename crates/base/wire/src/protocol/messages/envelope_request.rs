@@ -31,7 +31,10 @@ impl Message for EnvelopeRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -44,7 +47,10 @@ impl Message for EnvelopeRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.bytes(flexible, &self.request_data)?;
@@ -58,8 +64,16 @@ impl Message for EnvelopeRequest {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("requestData".to_owned(), json::bytes(&self.request_data));
-        map.insert("requestPrincipal".to_owned(), self.request_principal.as_ref().map_or(Value::Null, |value| json::bytes(value)));
-        map.insert("clientHostAddress".to_owned(), json::bytes(&self.client_host_address));
+        map.insert(
+            "requestPrincipal".to_owned(),
+            self.request_principal
+                .as_ref()
+                .map_or(Value::Null, |value| json::bytes(value)),
+        );
+        map.insert(
+            "clientHostAddress".to_owned(),
+            json::bytes(&self.client_host_address),
+        );
         Value::Object(map)
     }
 }

@@ -19,7 +19,10 @@ impl Message for EnvelopeResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -31,7 +34,10 @@ impl Message for EnvelopeResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_bytes(flexible, self.response_data.as_ref())?;
@@ -43,7 +49,12 @@ impl Message for EnvelopeResponse {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("responseData".to_owned(), self.response_data.as_ref().map_or(Value::Null, |value| json::bytes(value)));
+        map.insert(
+            "responseData".to_owned(),
+            self.response_data
+                .as_ref()
+                .map_or(Value::Null, |value| json::bytes(value)),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         Value::Object(map)
     }

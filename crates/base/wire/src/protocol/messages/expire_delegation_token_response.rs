@@ -19,7 +19,10 @@ impl Message for ExpireDelegationTokenResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -34,7 +37,10 @@ impl Message for ExpireDelegationTokenResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i16(self.error_code);
@@ -50,8 +56,14 @@ impl Message for ExpireDelegationTokenResponse {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("expiryTimestampMs".to_owned(), Value::from(self.expiry_timestamp_ms));
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "expiryTimestampMs".to_owned(),
+            Value::from(self.expiry_timestamp_ms),
+        );
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         Value::Object(map)
     }
 

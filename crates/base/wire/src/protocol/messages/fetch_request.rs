@@ -49,7 +49,10 @@ impl Message for FetchRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 12;
         let mut this = Self::default();
@@ -66,10 +69,14 @@ impl Message for FetchRequest {
         if version >= 7 {
             this.session_epoch = reader.i32()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| FetchTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            FetchTopic::decode(reader, version)
+        })?;
         if version >= 7 {
             this.forgotten_topics_data =
-                reader.array(flexible, "forgotten_topics_data", |reader| ForgottenTopic::decode(reader, version))?;
+                reader.array(flexible, "forgotten_topics_data", |reader| {
+                    ForgottenTopic::decode(reader, version)
+                })?;
         }
         if version >= 11 {
             this.rack_id = reader.string(flexible, "rack_id")?;
@@ -78,7 +85,9 @@ impl Message for FetchRequest {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
                 match tag {
                     0 if version >= 12 => this.cluster_id = reader.nullable_string(true)?,
-                    1 if version >= 15 => this.replica_state = ReplicaState::decode(reader, version)?,
+                    1 if version >= 15 => {
+                        this.replica_state = ReplicaState::decode(reader, version)?
+                    }
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -89,17 +98,26 @@ impl Message for FetchRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 12;
         if version <= 14 {
             writer.i32(self.replica_id);
         }
         if !(version <= 14) && !(self.replica_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "replica_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "replica_id",
+                version,
+            });
         }
         if !(version >= 15) && !(self.replica_state == ReplicaState::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "replica_state", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "replica_state",
+                version,
+            });
         }
         writer.i32(self.max_wait_ms);
         writer.i32(self.min_bytes);
@@ -111,12 +129,19 @@ impl Message for FetchRequest {
         if version >= 7 {
             writer.i32(self.session_epoch);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 7 {
-            writer.array(flexible, &self.forgotten_topics_data, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.forgotten_topics_data, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 7) && !(self.forgotten_topics_data.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "forgotten_topics_data", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "forgotten_topics_data",
+                version,
+            });
         }
         if version >= 11 {
             writer.string(flexible, &self.rack_id)?;
@@ -144,27 +169,46 @@ impl Message for FetchRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 12 && !(self.cluster_id.is_none()) {
-            map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "clusterId".to_owned(),
+                self.cluster_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version <= 14 {
             map.insert("replicaId".to_owned(), Value::from(self.replica_id));
         }
         if version >= 15 && !(self.replica_state == ReplicaState::default()) {
-            map.insert("replicaState".to_owned(), self.replica_state.to_json(version));
+            map.insert(
+                "replicaState".to_owned(),
+                self.replica_state.to_json(version),
+            );
         }
         map.insert("maxWaitMs".to_owned(), Value::from(self.max_wait_ms));
         map.insert("minBytes".to_owned(), Value::from(self.min_bytes));
         map.insert("maxBytes".to_owned(), Value::from(self.max_bytes));
-        map.insert("isolationLevel".to_owned(), Value::from(self.isolation_level));
+        map.insert(
+            "isolationLevel".to_owned(),
+            Value::from(self.isolation_level),
+        );
         if version >= 7 {
             map.insert("sessionId".to_owned(), Value::from(self.session_id));
         }
         if version >= 7 {
             map.insert("sessionEpoch".to_owned(), Value::from(self.session_epoch));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 7 {
-            map.insert("forgottenTopicsData".to_owned(), json::array(&self.forgotten_topics_data, |element| element.to_json(version)));
+            map.insert(
+                "forgottenTopicsData".to_owned(),
+                json::array(&self.forgotten_topics_data, |element| {
+                    element.to_json(version)
+                }),
+            );
         }
         if version >= 11 {
             map.insert("rackId".to_owned(), Value::String(self.rack_id.clone()));
@@ -243,7 +287,10 @@ impl FetchPartition {
             writer.i32(self.last_fetched_epoch);
         }
         if !(version >= 12) && !(self.last_fetched_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "last_fetched_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "last_fetched_epoch",
+                version,
+            });
         }
         if version >= 5 {
             writer.i64(self.log_start_offset);
@@ -273,18 +320,33 @@ impl FetchPartition {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
         if version >= 9 {
-            map.insert("currentLeaderEpoch".to_owned(), Value::from(self.current_leader_epoch));
+            map.insert(
+                "currentLeaderEpoch".to_owned(),
+                Value::from(self.current_leader_epoch),
+            );
         }
         map.insert("fetchOffset".to_owned(), Value::from(self.fetch_offset));
         if version >= 12 {
-            map.insert("lastFetchedEpoch".to_owned(), Value::from(self.last_fetched_epoch));
+            map.insert(
+                "lastFetchedEpoch".to_owned(),
+                Value::from(self.last_fetched_epoch),
+            );
         }
         if version >= 5 {
-            map.insert("logStartOffset".to_owned(), Value::from(self.log_start_offset));
+            map.insert(
+                "logStartOffset".to_owned(),
+                Value::from(self.log_start_offset),
+            );
         }
-        map.insert("partitionMaxBytes".to_owned(), Value::from(self.partition_max_bytes));
+        map.insert(
+            "partitionMaxBytes".to_owned(),
+            Value::from(self.partition_max_bytes),
+        );
         if version >= 17 && !(self.replica_directory_id == Uuid::ZERO) {
-            map.insert("replicaDirectoryId".to_owned(), Value::String(self.replica_directory_id.to_string()));
+            map.insert(
+                "replicaDirectoryId".to_owned(),
+                Value::String(self.replica_directory_id.to_string()),
+            );
         }
         if version >= 18 && !(self.high_watermark == 9223372036854775807) {
             map.insert("highWatermark".to_owned(), Value::from(self.high_watermark));
@@ -312,7 +374,9 @@ impl FetchTopic {
         if version >= 13 {
             this.topic_id = reader.uuid()?;
         }
-        this.partitions = reader.array(flexible, "partitions", |reader| FetchPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            FetchPartition::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -327,7 +391,9 @@ impl FetchTopic {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -341,9 +407,15 @@ impl FetchTopic {
             map.insert("topic".to_owned(), Value::String(self.topic.clone()));
         }
         if version >= 13 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -391,7 +463,10 @@ impl ForgottenTopic {
             })?;
         }
         if !(version >= 7) && !(self.partitions.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "partitions", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partitions",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -406,10 +481,16 @@ impl ForgottenTopic {
             map.insert("topic".to_owned(), Value::String(self.topic.clone()));
         }
         if version >= 13 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         if version >= 7 {
-            map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+            map.insert(
+                "partitions".to_owned(),
+                json::array(&self.partitions, |element| Value::from(*element)),
+            );
         }
         Value::Object(map)
     }
@@ -425,7 +506,11 @@ pub struct ReplicaState {
 
 impl Default for ReplicaState {
     fn default() -> ReplicaState {
-        ReplicaState { replica_id: -1, replica_epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        ReplicaState {
+            replica_id: -1,
+            replica_epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -451,13 +536,19 @@ impl ReplicaState {
             writer.i32(self.replica_id);
         }
         if !(version >= 15) && !(self.replica_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "replica_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "replica_id",
+                version,
+            });
         }
         if version >= 15 {
             writer.i64(self.replica_epoch);
         }
         if !(version >= 15) && !(self.replica_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "replica_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "replica_epoch",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);

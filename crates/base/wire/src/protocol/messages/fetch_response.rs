@@ -23,7 +23,10 @@ impl Message for FetchResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 12;
         let mut this = Self::default();
@@ -34,12 +37,16 @@ impl Message for FetchResponse {
         if version >= 7 {
             this.session_id = reader.i32()?;
         }
-        this.responses = reader.array(flexible, "responses", |reader| FetchableTopicResponse::decode(reader, version))?;
+        this.responses = reader.array(flexible, "responses", |reader| {
+            FetchableTopicResponse::decode(reader, version)
+        })?;
         if flexible {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
                 match tag {
                     0 if version >= 16 => {
-                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?
+                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| {
+                            NodeEndpoint::decode(reader, version)
+                        })?
                     }
                     _ => return Ok(false),
                 }
@@ -51,7 +58,10 @@ impl Message for FetchResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 12;
         writer.i32(self.throttle_time_ms);
@@ -62,17 +72,27 @@ impl Message for FetchResponse {
             writer.i32(self.session_id);
         }
         if !(version >= 7) && !(self.session_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "session_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "session_id",
+                version,
+            });
         }
-        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.responses, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if !(version >= 16) && !(self.node_endpoints.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_endpoints",
+                version,
+            });
         }
         if flexible {
             let mut fields = Vec::new();
             if version >= 16 && !(self.node_endpoints.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+                    writer.array(true, &self.node_endpoints, |writer, element| {
+                        element.encode(writer, version)
+                    })?;
                     Ok(())
                 })?);
             }
@@ -84,16 +104,25 @@ impl Message for FetchResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         if version >= 7 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
         if version >= 7 {
             map.insert("sessionId".to_owned(), Value::from(self.session_id));
         }
-        map.insert("responses".to_owned(), json::array(&self.responses, |element| element.to_json(version)));
+        map.insert(
+            "responses".to_owned(),
+            json::array(&self.responses, |element| element.to_json(version)),
+        );
         if version >= 16 && !(self.node_endpoints.is_empty()) {
-            map.insert("nodeEndpoints".to_owned(), json::array(&self.node_endpoints, |element| element.to_json(version)));
+            map.insert(
+                "nodeEndpoints".to_owned(),
+                json::array(&self.node_endpoints, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -163,7 +192,11 @@ pub struct EpochEndOffset {
 
 impl Default for EpochEndOffset {
     fn default() -> EpochEndOffset {
-        EpochEndOffset { epoch: -1, end_offset: -1, unknown_tagged_fields: TaggedFields::default() }
+        EpochEndOffset {
+            epoch: -1,
+            end_offset: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -189,13 +222,19 @@ impl EpochEndOffset {
             writer.i32(self.epoch);
         }
         if !(version >= 12) && !(self.epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "epoch",
+                version,
+            });
         }
         if version >= 12 {
             writer.i64(self.end_offset);
         }
         if !(version >= 12) && !(self.end_offset == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "end_offset", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "end_offset",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -235,7 +274,9 @@ impl FetchableTopicResponse {
         if version >= 13 {
             this.topic_id = reader.uuid()?;
         }
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -250,7 +291,9 @@ impl FetchableTopicResponse {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -264,9 +307,15 @@ impl FetchableTopicResponse {
             map.insert("topic".to_owned(), Value::String(self.topic.clone()));
         }
         if version >= 13 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -287,7 +336,11 @@ pub struct LeaderIdAndEpoch {
 
 impl Default for LeaderIdAndEpoch {
     fn default() -> LeaderIdAndEpoch {
-        LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        LeaderIdAndEpoch {
+            leader_id: -1,
+            leader_epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -313,13 +366,19 @@ impl LeaderIdAndEpoch {
             writer.i32(self.leader_id);
         }
         if !(version >= 12) && !(self.leader_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "leader_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "leader_id",
+                version,
+            });
         }
         if version >= 12 {
             writer.i32(self.leader_epoch);
         }
         if !(version >= 12) && !(self.leader_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "leader_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "leader_epoch",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -378,25 +437,37 @@ impl NodeEndpoint {
             writer.i32(self.node_id);
         }
         if !(version >= 16) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version >= 16 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 16) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 16 {
             writer.i32(self.port);
         }
         if !(version >= 16) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if version >= 16 {
             writer.nullable_string(flexible, self.rack.as_deref())?;
         }
         if !(version >= 16) && !(self.rack.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "rack", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "rack",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -417,7 +488,12 @@ impl NodeEndpoint {
             map.insert("port".to_owned(), Value::from(self.port));
         }
         if version >= 16 {
-            map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "rack".to_owned(),
+                self.rack
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -470,7 +546,9 @@ impl PartitionData {
         if version >= 5 {
             this.log_start_offset = reader.i64()?;
         }
-        this.aborted_transactions = reader.nullable_array(flexible, |reader| AbortedTransaction::decode(reader, version))?;
+        this.aborted_transactions = reader.nullable_array(flexible, |reader| {
+            AbortedTransaction::decode(reader, version)
+        })?;
         if version >= 11 {
             this.preferred_read_replica = reader.i32()?;
         }
@@ -478,8 +556,12 @@ impl PartitionData {
         if flexible {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
                 match tag {
-                    0 if version >= 12 => this.diverging_epoch = EpochEndOffset::decode(reader, version)?,
-                    1 if version >= 12 => this.current_leader = LeaderIdAndEpoch::decode(reader, version)?,
+                    0 if version >= 12 => {
+                        this.diverging_epoch = EpochEndOffset::decode(reader, version)?
+                    }
+                    1 if version >= 12 => {
+                        this.current_leader = LeaderIdAndEpoch::decode(reader, version)?
+                    }
                     2 if version >= 12 => this.snapshot_id = SnapshotId::decode(reader, version)?,
                     _ => return Ok(false),
                 }
@@ -499,20 +581,36 @@ impl PartitionData {
             writer.i64(self.log_start_offset);
         }
         if !(version >= 12) && !(self.diverging_epoch == EpochEndOffset::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "diverging_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "diverging_epoch",
+                version,
+            });
         }
         if !(version >= 12) && !(self.current_leader == LeaderIdAndEpoch::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "current_leader", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "current_leader",
+                version,
+            });
         }
         if !(version >= 12) && !(self.snapshot_id == SnapshotId::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "snapshot_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "snapshot_id",
+                version,
+            });
         }
-        writer.nullable_array(flexible, self.aborted_transactions.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(
+            flexible,
+            self.aborted_transactions.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         if version >= 11 {
             writer.i32(self.preferred_read_replica);
         }
         if !(version >= 11) && !(self.preferred_read_replica == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "preferred_read_replica", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "preferred_read_replica",
+                version,
+            });
         }
         writer.nullable_records(flexible, self.records.as_ref())?;
         if flexible {
@@ -543,30 +641,57 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("highWatermark".to_owned(), Value::from(self.high_watermark));
-        map.insert("lastStableOffset".to_owned(), Value::from(self.last_stable_offset));
+        map.insert(
+            "lastStableOffset".to_owned(),
+            Value::from(self.last_stable_offset),
+        );
         if version >= 5 {
-            map.insert("logStartOffset".to_owned(), Value::from(self.log_start_offset));
+            map.insert(
+                "logStartOffset".to_owned(),
+                Value::from(self.log_start_offset),
+            );
         }
         if version >= 12 && !(self.diverging_epoch == EpochEndOffset::default()) {
-            map.insert("divergingEpoch".to_owned(), self.diverging_epoch.to_json(version));
+            map.insert(
+                "divergingEpoch".to_owned(),
+                self.diverging_epoch.to_json(version),
+            );
         }
         if version >= 12 && !(self.current_leader == LeaderIdAndEpoch::default()) {
-            map.insert("currentLeader".to_owned(), self.current_leader.to_json(version));
+            map.insert(
+                "currentLeader".to_owned(),
+                self.current_leader.to_json(version),
+            );
         }
         if version >= 12 && !(self.snapshot_id == SnapshotId::default()) {
             map.insert("snapshotId".to_owned(), self.snapshot_id.to_json(version));
         }
         map.insert(
             "abortedTransactions".to_owned(),
-            self.aborted_transactions.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.aborted_transactions
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
         );
         if version >= 11 {
-            map.insert("preferredReadReplica".to_owned(), Value::from(self.preferred_read_replica));
+            map.insert(
+                "preferredReadReplica".to_owned(),
+                Value::from(self.preferred_read_replica),
+            );
         }
-        map.insert("records".to_owned(), self.records.as_ref().map_or(Value::Null, |value| json::records(value)));
+        map.insert(
+            "records".to_owned(),
+            self.records
+                .as_ref()
+                .map_or(Value::Null, |value| json::records(value)),
+        );
         Value::Object(map)
     }
 
@@ -585,7 +710,11 @@ pub struct SnapshotId {
 
 impl Default for SnapshotId {
     fn default() -> SnapshotId {
-        SnapshotId { end_offset: -1, epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        SnapshotId {
+            end_offset: -1,
+            epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 

@@ -33,13 +33,18 @@ impl Message for FetchSnapshotRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.replica_id = reader.i32()?;
         this.max_bytes = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicSnapshot::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicSnapshot::decode(reader, version)
+        })?;
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
                 0 => this.cluster_id = reader.nullable_string(true)?,
@@ -52,12 +57,17 @@ impl Message for FetchSnapshotRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.replica_id);
         writer.i32(self.max_bytes);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         let mut fields = Vec::new();
         if !(self.cluster_id.is_none()) {
             fields.push(tagged(0, |writer| {
@@ -73,11 +83,19 @@ impl Message for FetchSnapshotRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if !(self.cluster_id.is_none()) {
-            map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "clusterId".to_owned(),
+                self.cluster_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         map.insert("replicaId".to_owned(), Value::from(self.replica_id));
         map.insert("maxBytes".to_owned(), Value::from(self.max_bytes));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -130,11 +148,17 @@ impl PartitionSnapshot {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
-        map.insert("currentLeaderEpoch".to_owned(), Value::from(self.current_leader_epoch));
+        map.insert(
+            "currentLeaderEpoch".to_owned(),
+            Value::from(self.current_leader_epoch),
+        );
         map.insert("snapshotId".to_owned(), self.snapshot_id.to_json(version));
         map.insert("position".to_owned(), Value::from(self.position));
         if version >= 1 && !(self.replica_directory_id == Uuid::ZERO) {
-            map.insert("replicaDirectoryId".to_owned(), Value::String(self.replica_directory_id.to_string()));
+            map.insert(
+                "replicaDirectoryId".to_owned(),
+                Value::String(self.replica_directory_id.to_string()),
+            );
         }
         Value::Object(map)
     }
@@ -186,7 +210,9 @@ impl TopicSnapshot {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionSnapshot::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionSnapshot::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -194,7 +220,9 @@ impl TopicSnapshot {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -203,7 +231,10 @@ impl TopicSnapshot {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -21,17 +21,24 @@ impl Message for FetchSnapshotResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
-        this.topics = reader.array(flexible, "topics", |reader| TopicSnapshot::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicSnapshot::decode(reader, version)
+        })?;
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
                 0 if version >= 1 => {
-                    this.node_endpoints = reader.array(true, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?
+                    this.node_endpoints = reader.array(true, "node_endpoints", |reader| {
+                        NodeEndpoint::decode(reader, version)
+                    })?
                 }
                 _ => return Ok(false),
             }
@@ -42,19 +49,29 @@ impl Message for FetchSnapshotResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if !(version >= 1) && !(self.node_endpoints.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_endpoints",
+                version,
+            });
         }
         let mut fields = Vec::new();
         if version >= 1 && !(self.node_endpoints.is_empty()) {
             fields.push(tagged(0, |writer| {
-                writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+                writer.array(true, &self.node_endpoints, |writer, element| {
+                    element.encode(writer, version)
+                })?;
                 Ok(())
             })?);
         }
@@ -65,11 +82,20 @@ impl Message for FetchSnapshotResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 1 && !(self.node_endpoints.is_empty()) {
-            map.insert("nodeEndpoints".to_owned(), json::array(&self.node_endpoints, |element| element.to_json(version)));
+            map.insert(
+                "nodeEndpoints".to_owned(),
+                json::array(&self.node_endpoints, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -155,19 +181,28 @@ impl NodeEndpoint {
             writer.i32(self.node_id);
         }
         if !(version >= 1) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version >= 1 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 1) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 1 {
             writer.u16(self.port);
         }
         if !(version >= 1) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -248,11 +283,17 @@ impl PartitionSnapshot {
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("snapshotId".to_owned(), self.snapshot_id.to_json(version));
         if !(self.current_leader == LeaderIdAndEpoch::default()) {
-            map.insert("currentLeader".to_owned(), self.current_leader.to_json(version));
+            map.insert(
+                "currentLeader".to_owned(),
+                self.current_leader.to_json(version),
+            );
         }
         map.insert("size".to_owned(), Value::from(self.size));
         map.insert("position".to_owned(), Value::from(self.position));
-        map.insert("unalignedRecords".to_owned(), json::records(&self.unaligned_records));
+        map.insert(
+            "unalignedRecords".to_owned(),
+            json::records(&self.unaligned_records),
+        );
         Value::Object(map)
     }
 
@@ -307,7 +348,9 @@ impl TopicSnapshot {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionSnapshot::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionSnapshot::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -315,7 +358,9 @@ impl TopicSnapshot {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -324,7 +369,10 @@ impl TopicSnapshot {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

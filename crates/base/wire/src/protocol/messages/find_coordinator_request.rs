@@ -19,7 +19,10 @@ impl Message for FindCoordinatorRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -30,7 +33,9 @@ impl Message for FindCoordinatorRequest {
             this.key_type = reader.i8()?;
         }
         if version >= 4 {
-            this.coordinator_keys = reader.array(flexible, "coordinator_keys", |reader| reader.string(flexible, "element"))?;
+            this.coordinator_keys = reader.array(flexible, "coordinator_keys", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -40,26 +45,40 @@ impl Message for FindCoordinatorRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         if version <= 3 {
             writer.string(flexible, &self.key)?;
         }
         if !(version <= 3) && !(self.key.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "key", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "key",
+                version,
+            });
         }
         if version >= 1 {
             writer.i8(self.key_type);
         }
         if !(version >= 1) && !(self.key_type == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "key_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "key_type",
+                version,
+            });
         }
         if version >= 4 {
-            writer.array(flexible, &self.coordinator_keys, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.coordinator_keys, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         if !(version >= 4) && !(self.coordinator_keys.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "coordinator_keys", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "coordinator_keys",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -77,7 +96,12 @@ impl Message for FindCoordinatorRequest {
             map.insert("keyType".to_owned(), Value::from(self.key_type));
         }
         if version >= 4 {
-            map.insert("coordinatorKeys".to_owned(), json::array(&self.coordinator_keys, |element| Value::String(element.clone())));
+            map.insert(
+                "coordinatorKeys".to_owned(),
+                json::array(&self.coordinator_keys, |element| {
+                    Value::String(element.clone())
+                }),
+            );
         }
         Value::Object(map)
     }

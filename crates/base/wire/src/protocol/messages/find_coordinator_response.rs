@@ -38,7 +38,10 @@ impl Message for FindCoordinatorResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -61,7 +64,9 @@ impl Message for FindCoordinatorResponse {
             this.port = reader.i32()?;
         }
         if version >= 4 {
-            this.coordinators = reader.array(flexible, "coordinators", |reader| Coordinator::decode(reader, version))?;
+            this.coordinators = reader.array(flexible, "coordinators", |reader| {
+                Coordinator::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -71,7 +76,10 @@ impl Message for FindCoordinatorResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         if version >= 1 {
@@ -81,7 +89,10 @@ impl Message for FindCoordinatorResponse {
             writer.i16(self.error_code);
         }
         if !(version <= 3) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
         if (1..=3).contains(&version) {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
@@ -90,25 +101,39 @@ impl Message for FindCoordinatorResponse {
             writer.i32(self.node_id);
         }
         if !(version <= 3) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version <= 3 {
             writer.string(flexible, &self.host)?;
         }
         if !(version <= 3) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version <= 3 {
             writer.i32(self.port);
         }
         if !(version <= 3) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if version >= 4 {
-            writer.array(flexible, &self.coordinators, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.coordinators, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 4) && !(self.coordinators.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "coordinators", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "coordinators",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -120,13 +145,21 @@ impl Message for FindCoordinatorResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         if version <= 3 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
         if (1..=3).contains(&version) {
-            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "errorMessage".to_owned(),
+                self.error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version <= 3 {
             map.insert("nodeId".to_owned(), Value::from(self.node_id));
@@ -138,7 +171,10 @@ impl Message for FindCoordinatorResponse {
             map.insert("port".to_owned(), Value::from(self.port));
         }
         if version >= 4 {
-            map.insert("coordinators".to_owned(), json::array(&self.coordinators, |element| element.to_json(version)));
+            map.insert(
+                "coordinators".to_owned(),
+                json::array(&self.coordinators, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -219,31 +255,46 @@ impl Coordinator {
             writer.string(flexible, &self.key)?;
         }
         if !(version >= 4) && !(self.key.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "key", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "key",
+                version,
+            });
         }
         if version >= 4 {
             writer.i32(self.node_id);
         }
         if !(version >= 4) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version >= 4 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 4) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 4 {
             writer.i32(self.port);
         }
         if !(version >= 4) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if version >= 4 {
             writer.i16(self.error_code);
         }
         if !(version >= 4) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
         if version >= 4 {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
@@ -273,7 +324,12 @@ impl Coordinator {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
         if version >= 4 {
-            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "errorMessage".to_owned(),
+                self.error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }

@@ -18,7 +18,10 @@ impl Message for GetTelemetrySubscriptionsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.client_instance_id = reader.uuid()?;
@@ -28,7 +31,10 @@ impl Message for GetTelemetrySubscriptionsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.uuid(self.client_instance_id);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -38,12 +44,16 @@ impl Message for GetTelemetrySubscriptionsRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clientInstanceId".to_owned(), Value::String(self.client_instance_id.to_string()));
+        map.insert(
+            "clientInstanceId".to_owned(),
+            Value::String(self.client_instance_id.to_string()),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for GetTelemetrySubscriptionsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::GetTelemetrySubscriptions;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::GetTelemetrySubscriptions;
     type Response = super::GetTelemetrySubscriptionsResponse;
 }

@@ -26,7 +26,10 @@ impl Message for GetTelemetrySubscriptionsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -34,32 +37,44 @@ impl Message for GetTelemetrySubscriptionsResponse {
         this.error_code = reader.i16()?;
         this.client_instance_id = reader.uuid()?;
         this.subscription_id = reader.i32()?;
-        this.accepted_compression_types = reader.array(flexible, "accepted_compression_types", |reader| reader.i8())?;
+        this.accepted_compression_types =
+            reader.array(flexible, "accepted_compression_types", |reader| reader.i8())?;
         this.push_interval_ms = reader.i32()?;
         this.telemetry_max_bytes = reader.i32()?;
         this.delta_temporality = reader.bool()?;
-        this.requested_metrics = reader.array(flexible, "requested_metrics", |reader| reader.string(flexible, "element"))?;
+        this.requested_metrics = reader.array(flexible, "requested_metrics", |reader| {
+            reader.string(flexible, "element")
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.uuid(self.client_instance_id);
         writer.i32(self.subscription_id);
-        writer.array(flexible, &self.accepted_compression_types, |writer, element| {
-            writer.i8(*element);
-            Ok(())
-        })?;
+        writer.array(
+            flexible,
+            &self.accepted_compression_types,
+            |writer, element| {
+                writer.i8(*element);
+                Ok(())
+            },
+        )?;
         writer.i32(self.push_interval_ms);
         writer.i32(self.telemetry_max_bytes);
         writer.bool(self.delta_temporality);
-        writer.array(flexible, &self.requested_metrics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.requested_metrics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -67,15 +82,43 @@ impl Message for GetTelemetrySubscriptionsResponse {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("clientInstanceId".to_owned(), Value::String(self.client_instance_id.to_string()));
-        map.insert("subscriptionId".to_owned(), Value::from(self.subscription_id));
-        map.insert("acceptedCompressionTypes".to_owned(), json::array(&self.accepted_compression_types, |element| Value::from(*element)));
-        map.insert("pushIntervalMs".to_owned(), Value::from(self.push_interval_ms));
-        map.insert("telemetryMaxBytes".to_owned(), Value::from(self.telemetry_max_bytes));
-        map.insert("deltaTemporality".to_owned(), Value::from(self.delta_temporality));
-        map.insert("requestedMetrics".to_owned(), json::array(&self.requested_metrics, |element| Value::String(element.clone())));
+        map.insert(
+            "clientInstanceId".to_owned(),
+            Value::String(self.client_instance_id.to_string()),
+        );
+        map.insert(
+            "subscriptionId".to_owned(),
+            Value::from(self.subscription_id),
+        );
+        map.insert(
+            "acceptedCompressionTypes".to_owned(),
+            json::array(&self.accepted_compression_types, |element| {
+                Value::from(*element)
+            }),
+        );
+        map.insert(
+            "pushIntervalMs".to_owned(),
+            Value::from(self.push_interval_ms),
+        );
+        map.insert(
+            "telemetryMaxBytes".to_owned(),
+            Value::from(self.telemetry_max_bytes),
+        );
+        map.insert(
+            "deltaTemporality".to_owned(),
+            Value::from(self.delta_temporality),
+        );
+        map.insert(
+            "requestedMetrics".to_owned(),
+            json::array(&self.requested_metrics, |element| {
+                Value::String(element.clone())
+            }),
+        );
         Value::Object(map)
     }
 

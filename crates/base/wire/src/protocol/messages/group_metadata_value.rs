@@ -37,7 +37,10 @@ impl Message for GroupMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -48,7 +51,9 @@ impl Message for GroupMetadataValue {
         if version >= 2 {
             this.current_state_timestamp = reader.i64()?;
         }
-        this.members = reader.array(flexible, "members", |reader| MemberMetadata::decode(reader, version))?;
+        this.members = reader.array(flexible, "members", |reader| {
+            MemberMetadata::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -57,7 +62,10 @@ impl Message for GroupMetadataValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.string(flexible, &self.protocol_type)?;
@@ -67,7 +75,9 @@ impl Message for GroupMetadataValue {
         if version >= 2 {
             writer.i64(self.current_state_timestamp);
         }
-        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.members, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -77,14 +87,33 @@ impl Message for GroupMetadataValue {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("protocolType".to_owned(), Value::String(self.protocol_type.clone()));
+        map.insert(
+            "protocolType".to_owned(),
+            Value::String(self.protocol_type.clone()),
+        );
         map.insert("generation".to_owned(), Value::from(self.generation));
-        map.insert("protocol".to_owned(), self.protocol.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("leader".to_owned(), self.leader.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "protocol".to_owned(),
+            self.protocol
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "leader".to_owned(),
+            self.leader
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 2 {
-            map.insert("currentStateTimestamp".to_owned(), Value::from(self.current_state_timestamp));
+            map.insert(
+                "currentStateTimestamp".to_owned(),
+                Value::from(self.current_state_timestamp),
+            );
         }
-        map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
+        map.insert(
+            "members".to_owned(),
+            json::array(&self.members, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -168,15 +197,26 @@ impl MemberMetadata {
         if version >= 3 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
         if version >= 1 {
-            map.insert("rebalanceTimeout".to_owned(), Value::from(self.rebalance_timeout));
+            map.insert(
+                "rebalanceTimeout".to_owned(),
+                Value::from(self.rebalance_timeout),
+            );
         }
-        map.insert("sessionTimeout".to_owned(), Value::from(self.session_timeout));
+        map.insert(
+            "sessionTimeout".to_owned(),
+            Value::from(self.session_timeout),
+        );
         map.insert("subscription".to_owned(), json::bytes(&self.subscription));
         map.insert("assignment".to_owned(), json::bytes(&self.assignment));
         Value::Object(map)

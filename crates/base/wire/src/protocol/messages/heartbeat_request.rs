@@ -20,7 +20,10 @@ impl Message for HeartbeatRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -38,7 +41,10 @@ impl Message for HeartbeatRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.string(flexible, &self.group_id)?;
@@ -48,7 +54,10 @@ impl Message for HeartbeatRequest {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
         if !(version >= 3) && !(self.group_instance_id.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -65,7 +74,9 @@ impl Message for HeartbeatRequest {
         if version >= 3 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         Value::Object(map)

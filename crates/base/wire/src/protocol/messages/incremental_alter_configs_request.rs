@@ -18,11 +18,16 @@ impl Message for IncrementalAlterConfigsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
-        this.resources = reader.array(flexible, "resources", |reader| AlterConfigsResource::decode(reader, version))?;
+        this.resources = reader.array(flexible, "resources", |reader| {
+            AlterConfigsResource::decode(reader, version)
+        })?;
         this.validate_only = reader.bool()?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -32,10 +37,15 @@ impl Message for IncrementalAlterConfigsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
-        writer.array(flexible, &self.resources, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.resources, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.bool(self.validate_only);
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -46,7 +56,10 @@ impl Message for IncrementalAlterConfigsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("resources".to_owned(), json::array(&self.resources, |element| element.to_json(version)));
+        map.insert(
+            "resources".to_owned(),
+            json::array(&self.resources, |element| element.to_json(version)),
+        );
         map.insert("validateOnly".to_owned(), Value::from(self.validate_only));
         Value::Object(map)
     }
@@ -67,7 +80,9 @@ impl AlterConfigsResource {
         let mut this = Self::default();
         this.resource_type = reader.i8()?;
         this.resource_name = reader.string(flexible, "resource_name")?;
-        this.configs = reader.array(flexible, "configs", |reader| AlterableConfig::decode(reader, version))?;
+        this.configs = reader.array(flexible, "configs", |reader| {
+            AlterableConfig::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -78,7 +93,9 @@ impl AlterConfigsResource {
         let flexible = version >= 1;
         writer.i8(self.resource_type);
         writer.string(flexible, &self.resource_name)?;
-        writer.array(flexible, &self.configs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.configs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -89,8 +106,14 @@ impl AlterConfigsResource {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
-        map.insert("configs".to_owned(), json::array(&self.configs, |element| element.to_json(version)));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
+        map.insert(
+            "configs".to_owned(),
+            json::array(&self.configs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -143,13 +166,22 @@ impl AlterableConfig {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("configOperation".to_owned(), Value::from(self.config_operation));
-        map.insert("value".to_owned(), self.value.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "configOperation".to_owned(),
+            Value::from(self.config_operation),
+        );
+        map.insert(
+            "value".to_owned(),
+            self.value
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for IncrementalAlterConfigsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::IncrementalAlterConfigs;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::IncrementalAlterConfigs;
     type Response = super::IncrementalAlterConfigsResponse;
 }

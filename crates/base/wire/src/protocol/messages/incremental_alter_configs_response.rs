@@ -18,12 +18,17 @@ impl Message for IncrementalAlterConfigsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.responses = reader.array(flexible, "responses", |reader| AlterConfigsResourceResponse::decode(reader, version))?;
+        this.responses = reader.array(flexible, "responses", |reader| {
+            AlterConfigsResourceResponse::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for IncrementalAlterConfigsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.responses, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for IncrementalAlterConfigsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("responses".to_owned(), json::array(&self.responses, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "responses".to_owned(),
+            json::array(&self.responses, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -118,9 +134,17 @@ impl AlterConfigsResourceResponse {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("resourceType".to_owned(), Value::from(self.resource_type));
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         Value::Object(map)
     }
 

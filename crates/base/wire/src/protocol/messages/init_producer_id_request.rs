@@ -36,7 +36,10 @@ impl Message for InitProducerIdRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -62,7 +65,10 @@ impl Message for InitProducerIdRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.nullable_string(flexible, self.transactional_id.as_deref())?;
@@ -71,25 +77,37 @@ impl Message for InitProducerIdRequest {
             writer.i64(self.producer_id);
         }
         if !(version >= 3) && !(self.producer_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "producer_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "producer_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.i16(self.producer_epoch);
         }
         if !(version >= 3) && !(self.producer_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "producer_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "producer_epoch",
+                version,
+            });
         }
         if version >= 6 {
             writer.bool(self.enable2_pc);
         }
         if !(version >= 6) && !(!self.enable2_pc) {
-            return Err(EncodeError::FieldNotInVersion { field: "enable2_pc", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "enable2_pc",
+                version,
+            });
         }
         if version >= 6 {
             writer.bool(self.keep_prepared_txn);
         }
         if !(version >= 6) && !(!self.keep_prepared_txn) {
-            return Err(EncodeError::FieldNotInVersion { field: "keep_prepared_txn", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "keep_prepared_txn",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -100,8 +118,16 @@ impl Message for InitProducerIdRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalId".to_owned(), self.transactional_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("transactionTimeoutMs".to_owned(), Value::from(self.transaction_timeout_ms));
+        map.insert(
+            "transactionalId".to_owned(),
+            self.transactional_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "transactionTimeoutMs".to_owned(),
+            Value::from(self.transaction_timeout_ms),
+        );
         if version >= 3 {
             map.insert("producerId".to_owned(), Value::from(self.producer_id));
         }
@@ -112,7 +138,10 @@ impl Message for InitProducerIdRequest {
             map.insert("enable2Pc".to_owned(), Value::from(self.enable2_pc));
         }
         if version >= 6 {
-            map.insert("keepPreparedTxn".to_owned(), Value::from(self.keep_prepared_txn));
+            map.insert(
+                "keepPreparedTxn".to_owned(),
+                Value::from(self.keep_prepared_txn),
+            );
         }
         Value::Object(map)
     }

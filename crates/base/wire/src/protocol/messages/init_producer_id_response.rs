@@ -36,7 +36,10 @@ impl Message for InitProducerIdResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -58,7 +61,10 @@ impl Message for InitProducerIdResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i32(self.throttle_time_ms);
@@ -69,13 +75,19 @@ impl Message for InitProducerIdResponse {
             writer.i64(self.ongoing_txn_producer_id);
         }
         if !(version >= 6) && !(self.ongoing_txn_producer_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "ongoing_txn_producer_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "ongoing_txn_producer_id",
+                version,
+            });
         }
         if version >= 6 {
             writer.i16(self.ongoing_txn_producer_epoch);
         }
         if !(version >= 6) && !(self.ongoing_txn_producer_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "ongoing_txn_producer_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "ongoing_txn_producer_epoch",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -86,15 +98,24 @@ impl Message for InitProducerIdResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
         if version >= 6 {
-            map.insert("ongoingTxnProducerId".to_owned(), Value::from(self.ongoing_txn_producer_id));
+            map.insert(
+                "ongoingTxnProducerId".to_owned(),
+                Value::from(self.ongoing_txn_producer_id),
+            );
         }
         if version >= 6 {
-            map.insert("ongoingTxnProducerEpoch".to_owned(), Value::from(self.ongoing_txn_producer_epoch));
+            map.insert(
+                "ongoingTxnProducerEpoch".to_owned(),
+                Value::from(self.ongoing_txn_producer_epoch),
+            );
         }
         Value::Object(map)
     }

@@ -41,7 +41,10 @@ impl Message for JoinGroupRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         let mut this = Self::default();
@@ -55,7 +58,9 @@ impl Message for JoinGroupRequest {
             this.group_instance_id = reader.nullable_string(flexible)?;
         }
         this.protocol_type = reader.string(flexible, "protocol_type")?;
-        this.protocols = reader.array(flexible, "protocols", |reader| JoinGroupRequestProtocol::decode(reader, version))?;
+        this.protocols = reader.array(flexible, "protocols", |reader| {
+            JoinGroupRequestProtocol::decode(reader, version)
+        })?;
         if version >= 8 {
             this.reason = reader.nullable_string(flexible)?;
         }
@@ -67,7 +72,10 @@ impl Message for JoinGroupRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         writer.string(flexible, &self.group_id)?;
@@ -80,10 +88,15 @@ impl Message for JoinGroupRequest {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
         if !(version >= 5) && !(self.group_instance_id.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
         writer.string(flexible, &self.protocol_type)?;
-        writer.array(flexible, &self.protocols, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.protocols, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 8 {
             writer.nullable_string(flexible, self.reason.as_deref())?;
         }
@@ -97,21 +110,40 @@ impl Message for JoinGroupRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("sessionTimeoutMs".to_owned(), Value::from(self.session_timeout_ms));
+        map.insert(
+            "sessionTimeoutMs".to_owned(),
+            Value::from(self.session_timeout_ms),
+        );
         if version >= 1 {
-            map.insert("rebalanceTimeoutMs".to_owned(), Value::from(self.rebalance_timeout_ms));
+            map.insert(
+                "rebalanceTimeoutMs".to_owned(),
+                Value::from(self.rebalance_timeout_ms),
+            );
         }
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         if version >= 5 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
-        map.insert("protocolType".to_owned(), Value::String(self.protocol_type.clone()));
-        map.insert("protocols".to_owned(), json::array(&self.protocols, |element| element.to_json(version)));
+        map.insert(
+            "protocolType".to_owned(),
+            Value::String(self.protocol_type.clone()),
+        );
+        map.insert(
+            "protocols".to_owned(),
+            json::array(&self.protocols, |element| element.to_json(version)),
+        );
         if version >= 8 {
-            map.insert("reason".to_owned(), self.reason.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "reason".to_owned(),
+                self.reason
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }

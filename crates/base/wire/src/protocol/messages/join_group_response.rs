@@ -43,7 +43,10 @@ impl Message for JoinGroupResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         let mut this = Self::default();
@@ -64,7 +67,9 @@ impl Message for JoinGroupResponse {
             this.skip_assignment = reader.bool()?;
         }
         this.member_id = reader.string(flexible, "member_id")?;
-        this.members = reader.array(flexible, "members", |reader| JoinGroupResponseMember::decode(reader, version))?;
+        this.members = reader.array(flexible, "members", |reader| {
+            JoinGroupResponseMember::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -73,7 +78,10 @@ impl Message for JoinGroupResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         if version >= 2 {
@@ -93,10 +101,15 @@ impl Message for JoinGroupResponse {
             writer.bool(self.skip_assignment);
         }
         if !(version >= 9) && !(!self.skip_assignment) {
-            return Err(EncodeError::FieldNotInVersion { field: "skip_assignment", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "skip_assignment",
+                version,
+            });
         }
         writer.string(flexible, &self.member_id)?;
-        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.members, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -107,20 +120,39 @@ impl Message for JoinGroupResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 2 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("generationId".to_owned(), Value::from(self.generation_id));
         if version >= 7 {
-            map.insert("protocolType".to_owned(), self.protocol_type.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "protocolType".to_owned(),
+                self.protocol_type
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
-        map.insert("protocolName".to_owned(), self.protocol_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "protocolName".to_owned(),
+            self.protocol_name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("leader".to_owned(), Value::String(self.leader.clone()));
         if version >= 9 {
-            map.insert("skipAssignment".to_owned(), Value::from(self.skip_assignment));
+            map.insert(
+                "skipAssignment".to_owned(),
+                Value::from(self.skip_assignment),
+            );
         }
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
-        map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
+        map.insert(
+            "members".to_owned(),
+            json::array(&self.members, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -181,7 +213,9 @@ impl JoinGroupResponseMember {
         if version >= 5 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         map.insert("metadata".to_owned(), json::bytes(&self.metadata));

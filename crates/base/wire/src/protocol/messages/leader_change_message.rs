@@ -21,27 +21,39 @@ impl Message for LeaderChangeMessage {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.version = reader.i16()?;
         this.leader_id = reader.i32()?;
         this.voters = reader.array(flexible, "voters", |reader| Voter::decode(reader, version))?;
-        this.granting_voters = reader.array(flexible, "granting_voters", |reader| Voter::decode(reader, version))?;
+        this.granting_voters = reader.array(flexible, "granting_voters", |reader| {
+            Voter::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i16(self.version);
         writer.i32(self.leader_id);
-        writer.array(flexible, &self.voters, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.granting_voters, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.voters, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.granting_voters, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -51,8 +63,14 @@ impl Message for LeaderChangeMessage {
         let mut map = Map::new();
         map.insert("version".to_owned(), Value::from(self.version));
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
-        map.insert("voters".to_owned(), json::array(&self.voters, |element| element.to_json(version)));
-        map.insert("grantingVoters".to_owned(), json::array(&self.granting_voters, |element| element.to_json(version)));
+        map.insert(
+            "voters".to_owned(),
+            json::array(&self.voters, |element| element.to_json(version)),
+        );
+        map.insert(
+            "grantingVoters".to_owned(),
+            json::array(&self.granting_voters, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -82,7 +100,10 @@ impl Voter {
             writer.uuid(self.voter_directory_id);
         }
         if !(version >= 1) && !(self.voter_directory_id == Uuid::ZERO) {
-            return Err(EncodeError::FieldNotInVersion { field: "voter_directory_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "voter_directory_id",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -93,7 +114,10 @@ impl Voter {
         let mut map = Map::new();
         map.insert("voterId".to_owned(), Value::from(self.voter_id));
         if version >= 1 {
-            map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
+            map.insert(
+                "voterDirectoryId".to_owned(),
+                Value::String(self.voter_directory_id.to_string()),
+            );
         }
         Value::Object(map)
     }

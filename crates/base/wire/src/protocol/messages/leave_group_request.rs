@@ -19,7 +19,10 @@ impl Message for LeaveGroupRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -28,7 +31,9 @@ impl Message for LeaveGroupRequest {
             this.member_id = reader.string(flexible, "member_id")?;
         }
         if version >= 3 {
-            this.members = reader.array(flexible, "members", |reader| MemberIdentity::decode(reader, version))?;
+            this.members = reader.array(flexible, "members", |reader| {
+                MemberIdentity::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -38,7 +43,10 @@ impl Message for LeaveGroupRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.string(flexible, &self.group_id)?;
@@ -46,13 +54,21 @@ impl Message for LeaveGroupRequest {
             writer.string(flexible, &self.member_id)?;
         }
         if !(version <= 2) && !(self.member_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "member_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "member_id",
+                version,
+            });
         }
         if version >= 3 {
-            writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.members, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 3) && !(self.members.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "members", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "members",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -68,7 +84,10 @@ impl Message for LeaveGroupRequest {
             map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         }
         if version >= 3 {
-            map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
+            map.insert(
+                "members".to_owned(),
+                json::array(&self.members, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -108,13 +127,19 @@ impl MemberIdentity {
             writer.string(flexible, &self.member_id)?;
         }
         if !(version >= 3) && !(self.member_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "member_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "member_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
         if !(version >= 3) && !(self.group_instance_id.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
         if version >= 5 {
             writer.nullable_string(flexible, self.reason.as_deref())?;
@@ -134,11 +159,18 @@ impl MemberIdentity {
         if version >= 3 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         if version >= 5 {
-            map.insert("reason".to_owned(), self.reason.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "reason".to_owned(),
+                self.reason
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }

@@ -19,7 +19,10 @@ impl Message for LeaveGroupResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -28,7 +31,9 @@ impl Message for LeaveGroupResponse {
         }
         this.error_code = reader.i16()?;
         if version >= 3 {
-            this.members = reader.array(flexible, "members", |reader| MemberResponse::decode(reader, version))?;
+            this.members = reader.array(flexible, "members", |reader| {
+                MemberResponse::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -38,7 +43,10 @@ impl Message for LeaveGroupResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         if version >= 1 {
@@ -46,10 +54,15 @@ impl Message for LeaveGroupResponse {
         }
         writer.i16(self.error_code);
         if version >= 3 {
-            writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.members, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 3) && !(self.members.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "members", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "members",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -61,11 +74,17 @@ impl Message for LeaveGroupResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         if version >= 3 {
-            map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
+            map.insert(
+                "members".to_owned(),
+                json::array(&self.members, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -131,19 +150,33 @@ impl MemberResponse {
             writer.string(flexible, &self.member_id)?;
         }
         if !(version >= 3) && !(self.member_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "member_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "member_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
-        if !(version >= 3) && !(self.group_instance_id.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+        if !(version >= 3)
+            && !(self
+                .group_instance_id
+                .as_ref()
+                .is_some_and(|value| value.is_empty()))
+        {
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.i16(self.error_code);
         }
         if !(version >= 3) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -160,7 +193,9 @@ impl MemberResponse {
         if version >= 3 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         if version >= 3 {

@@ -19,7 +19,10 @@ impl Message for LegacyOffsetCommitValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
@@ -31,7 +34,10 @@ impl Message for LegacyOffsetCommitValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.i64(self.offset);
@@ -45,7 +51,10 @@ impl Message for LegacyOffsetCommitValue {
         let mut map = Map::new();
         map.insert("offset".to_owned(), Value::from(self.offset));
         map.insert("metadata".to_owned(), Value::String(self.metadata.clone()));
-        map.insert("commitTimestamp".to_owned(), Value::from(self.commit_timestamp));
+        map.insert(
+            "commitTimestamp".to_owned(),
+            Value::from(self.commit_timestamp),
+        );
         Value::Object(map)
     }
 }

@@ -17,7 +17,10 @@ impl Message for ListConfigResourcesRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -30,7 +33,10 @@ impl Message for ListConfigResourcesRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         if version >= 1 {
@@ -40,7 +46,10 @@ impl Message for ListConfigResourcesRequest {
             })?;
         }
         if !(version >= 1) && !(self.resource_types.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "resource_types", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "resource_types",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -50,13 +59,17 @@ impl Message for ListConfigResourcesRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("resourceTypes".to_owned(), json::array(&self.resource_types, |element| Value::from(*element)));
+            map.insert(
+                "resourceTypes".to_owned(),
+                json::array(&self.resource_types, |element| Value::from(*element)),
+            );
         }
         Value::Object(map)
     }
 }
 
 impl Request for ListConfigResourcesRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ListConfigResources;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ListConfigResources;
     type Response = super::ListConfigResourcesResponse;
 }

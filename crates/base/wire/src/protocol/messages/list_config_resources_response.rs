@@ -19,25 +19,35 @@ impl Message for ListConfigResourcesResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
-        this.config_resources = reader.array(flexible, "config_resources", |reader| ConfigResource::decode(reader, version))?;
+        this.config_resources = reader.array(flexible, "config_resources", |reader| {
+            ConfigResource::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.config_resources, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.config_resources, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -45,9 +55,15 @@ impl Message for ListConfigResourcesResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("configResources".to_owned(), json::array(&self.config_resources, |element| element.to_json(version)));
+        map.insert(
+            "configResources".to_owned(),
+            json::array(&self.config_resources, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -74,7 +90,11 @@ pub struct ConfigResource {
 
 impl Default for ConfigResource {
     fn default() -> ConfigResource {
-        ConfigResource { resource_name: String::default(), resource_type: 16, unknown_tagged_fields: TaggedFields::default() }
+        ConfigResource {
+            resource_name: String::default(),
+            resource_type: 16,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -103,7 +123,10 @@ impl ConfigResource {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("resourceName".to_owned(), Value::String(self.resource_name.clone()));
+        map.insert(
+            "resourceName".to_owned(),
+            Value::String(self.resource_name.clone()),
+        );
         if version >= 1 {
             map.insert("resourceType".to_owned(), Value::from(self.resource_type));
         }

@@ -18,15 +18,22 @@ impl Message for ListGroupsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
         if version >= 4 {
-            this.states_filter = reader.array(flexible, "states_filter", |reader| reader.string(flexible, "element"))?;
+            this.states_filter = reader.array(flexible, "states_filter", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         if version >= 5 {
-            this.types_filter = reader.array(flexible, "types_filter", |reader| reader.string(flexible, "element"))?;
+            this.types_filter = reader.array(flexible, "types_filter", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -36,20 +43,33 @@ impl Message for ListGroupsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         if version >= 4 {
-            writer.array(flexible, &self.states_filter, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.states_filter, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         if !(version >= 4) && !(self.states_filter.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "states_filter", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "states_filter",
+                version,
+            });
         }
         if version >= 5 {
-            writer.array(flexible, &self.types_filter, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.types_filter, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         if !(version >= 5) && !(self.types_filter.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "types_filter", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "types_filter",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -61,10 +81,18 @@ impl Message for ListGroupsRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 4 {
-            map.insert("statesFilter".to_owned(), json::array(&self.states_filter, |element| Value::String(element.clone())));
+            map.insert(
+                "statesFilter".to_owned(),
+                json::array(&self.states_filter, |element| {
+                    Value::String(element.clone())
+                }),
+            );
         }
         if version >= 5 {
-            map.insert("typesFilter".to_owned(), json::array(&self.types_filter, |element| Value::String(element.clone())));
+            map.insert(
+                "typesFilter".to_owned(),
+                json::array(&self.types_filter, |element| Value::String(element.clone())),
+            );
         }
         Value::Object(map)
     }

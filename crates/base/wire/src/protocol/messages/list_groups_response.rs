@@ -19,7 +19,10 @@ impl Message for ListGroupsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -27,7 +30,9 @@ impl Message for ListGroupsResponse {
             this.throttle_time_ms = reader.i32()?;
         }
         this.error_code = reader.i16()?;
-        this.groups = reader.array(flexible, "groups", |reader| ListedGroup::decode(reader, version))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            ListedGroup::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -36,14 +41,19 @@ impl Message for ListGroupsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         if version >= 1 {
             writer.i32(self.throttle_time_ms);
         }
         writer.i16(self.error_code);
-        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -54,10 +64,16 @@ impl Message for ListGroupsResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -122,12 +138,21 @@ impl ListedGroup {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("protocolType".to_owned(), Value::String(self.protocol_type.clone()));
+        map.insert(
+            "protocolType".to_owned(),
+            Value::String(self.protocol_type.clone()),
+        );
         if version >= 4 {
-            map.insert("groupState".to_owned(), Value::String(self.group_state.clone()));
+            map.insert(
+                "groupState".to_owned(),
+                Value::String(self.group_state.clone()),
+            );
         }
         if version >= 5 {
-            map.insert("groupType".to_owned(), Value::String(self.group_type.clone()));
+            map.insert(
+                "groupType".to_owned(),
+                Value::String(self.group_type.clone()),
+            );
         }
         Value::Object(map)
     }

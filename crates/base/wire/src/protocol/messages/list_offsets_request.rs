@@ -20,7 +20,10 @@ impl Message for ListOffsetsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         let mut this = Self::default();
@@ -28,7 +31,9 @@ impl Message for ListOffsetsRequest {
         if version >= 2 {
             this.isolation_level = reader.i8()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| ListOffsetsTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            ListOffsetsTopic::decode(reader, version)
+        })?;
         if version >= 10 {
             this.timeout_ms = reader.i32()?;
         }
@@ -40,7 +45,10 @@ impl Message for ListOffsetsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         writer.i32(self.replica_id);
@@ -48,9 +56,14 @@ impl Message for ListOffsetsRequest {
             writer.i8(self.isolation_level);
         }
         if !(version >= 2) && !(self.isolation_level == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "isolation_level", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "isolation_level",
+                version,
+            });
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 10 {
             writer.i32(self.timeout_ms);
         }
@@ -65,9 +78,15 @@ impl Message for ListOffsetsRequest {
         let mut map = Map::new();
         map.insert("replicaId".to_owned(), Value::from(self.replica_id));
         if version >= 2 {
-            map.insert("isolationLevel".to_owned(), Value::from(self.isolation_level));
+            map.insert(
+                "isolationLevel".to_owned(),
+                Value::from(self.isolation_level),
+            );
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if version >= 10 {
             map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         }
@@ -86,7 +105,12 @@ pub struct ListOffsetsPartition {
 
 impl Default for ListOffsetsPartition {
     fn default() -> ListOffsetsPartition {
-        ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: 0, unknown_tagged_fields: TaggedFields::default() }
+        ListOffsetsPartition {
+            partition_index: 0,
+            current_leader_epoch: -1,
+            timestamp: 0,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -121,9 +145,15 @@ impl ListOffsetsPartition {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         if version >= 4 {
-            map.insert("currentLeaderEpoch".to_owned(), Value::from(self.current_leader_epoch));
+            map.insert(
+                "currentLeaderEpoch".to_owned(),
+                Value::from(self.current_leader_epoch),
+            );
         }
         map.insert("timestamp".to_owned(), Value::from(self.timestamp));
         Value::Object(map)
@@ -143,7 +173,9 @@ impl ListOffsetsTopic {
         let flexible = version >= 6;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| ListOffsetsPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            ListOffsetsPartition::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -153,7 +185,9 @@ impl ListOffsetsTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -164,7 +198,10 @@ impl ListOffsetsTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -18,14 +18,19 @@ impl Message for ListOffsetsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         let mut this = Self::default();
         if version >= 2 {
             this.throttle_time_ms = reader.i32()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| ListOffsetsTopicResponse::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            ListOffsetsTopicResponse::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -34,13 +39,18 @@ impl Message for ListOffsetsResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         if version >= 2 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -51,9 +61,15 @@ impl Message for ListOffsetsResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 2 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -123,7 +139,10 @@ impl ListOffsetsPartitionResponse {
             writer.i32(self.leader_epoch);
         }
         if !(version >= 4) && !(self.leader_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "leader_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "leader_epoch",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -134,7 +153,10 @@ impl ListOffsetsPartitionResponse {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("timestamp".to_owned(), Value::from(self.timestamp));
         map.insert("offset".to_owned(), Value::from(self.offset));
@@ -162,7 +184,9 @@ impl ListOffsetsTopicResponse {
         let flexible = version >= 6;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| ListOffsetsPartitionResponse::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            ListOffsetsPartitionResponse::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -172,7 +196,9 @@ impl ListOffsetsTopicResponse {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -183,7 +209,10 @@ impl ListOffsetsTopicResponse {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -13,7 +13,11 @@ pub struct ListPartitionReassignmentsRequest {
 
 impl Default for ListPartitionReassignmentsRequest {
     fn default() -> ListPartitionReassignmentsRequest {
-        ListPartitionReassignmentsRequest { timeout_ms: 60000, topics: None, unknown_tagged_fields: TaggedFields::default() }
+        ListPartitionReassignmentsRequest {
+            timeout_ms: 60000,
+            topics: None,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -24,23 +28,33 @@ impl Message for ListPartitionReassignmentsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.timeout_ms = reader.i32()?;
-        this.topics = reader.nullable_array(flexible, |reader| ListPartitionReassignmentsTopics::decode(reader, version))?;
+        this.topics = reader.nullable_array(flexible, |reader| {
+            ListPartitionReassignmentsTopics::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.timeout_ms);
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -51,7 +65,9 @@ impl Message for ListPartitionReassignmentsRequest {
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
         map.insert(
             "topics".to_owned(),
-            self.topics.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.topics.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -70,7 +86,8 @@ impl ListPartitionReassignmentsTopics {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
+        this.partition_indexes =
+            reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -90,12 +107,16 @@ impl ListPartitionReassignmentsTopics {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitionIndexes".to_owned(), json::array(&self.partition_indexes, |element| Value::from(*element)));
+        map.insert(
+            "partitionIndexes".to_owned(),
+            json::array(&self.partition_indexes, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for ListPartitionReassignmentsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ListPartitionReassignments;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ListPartitionReassignments;
     type Response = super::ListPartitionReassignmentsResponse;
 }

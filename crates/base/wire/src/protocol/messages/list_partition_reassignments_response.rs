@@ -32,27 +32,37 @@ impl Message for ListPartitionReassignmentsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
-        this.topics = reader.array(flexible, "topics", |reader| OngoingTopicReassignment::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            OngoingTopicReassignment::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -60,10 +70,21 @@ impl Message for ListPartitionReassignmentsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -97,7 +118,8 @@ impl OngoingPartitionReassignment {
         this.partition_index = reader.i32()?;
         this.replicas = reader.array(flexible, "replicas", |reader| reader.i32())?;
         this.adding_replicas = reader.array(flexible, "adding_replicas", |reader| reader.i32())?;
-        this.removing_replicas = reader.array(flexible, "removing_replicas", |reader| reader.i32())?;
+        this.removing_replicas =
+            reader.array(flexible, "removing_replicas", |reader| reader.i32())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -124,10 +146,22 @@ impl OngoingPartitionReassignment {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
-        map.insert("replicas".to_owned(), json::array(&self.replicas, |element| Value::from(*element)));
-        map.insert("addingReplicas".to_owned(), json::array(&self.adding_replicas, |element| Value::from(*element)));
-        map.insert("removingReplicas".to_owned(), json::array(&self.removing_replicas, |element| Value::from(*element)));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
+        map.insert(
+            "replicas".to_owned(),
+            json::array(&self.replicas, |element| Value::from(*element)),
+        );
+        map.insert(
+            "addingReplicas".to_owned(),
+            json::array(&self.adding_replicas, |element| Value::from(*element)),
+        );
+        map.insert(
+            "removingReplicas".to_owned(),
+            json::array(&self.removing_replicas, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -145,7 +179,9 @@ impl OngoingTopicReassignment {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| OngoingPartitionReassignment::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            OngoingPartitionReassignment::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -153,7 +189,9 @@ impl OngoingTopicReassignment {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -162,7 +200,10 @@ impl OngoingTopicReassignment {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -32,12 +32,18 @@ impl Message for ListTransactionsRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.state_filters = reader.array(flexible, "state_filters", |reader| reader.string(flexible, "element"))?;
-        this.producer_id_filters = reader.array(flexible, "producer_id_filters", |reader| reader.i64())?;
+        this.state_filters = reader.array(flexible, "state_filters", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.producer_id_filters =
+            reader.array(flexible, "producer_id_filters", |reader| reader.i64())?;
         if version >= 1 {
             this.duration_filter = reader.i64()?;
         }
@@ -50,10 +56,15 @@ impl Message for ListTransactionsRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.state_filters, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.state_filters, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.array(flexible, &self.producer_id_filters, |writer, element| {
             writer.i64(*element);
             Ok(())
@@ -62,13 +73,19 @@ impl Message for ListTransactionsRequest {
             writer.i64(self.duration_filter);
         }
         if !(version >= 1) && !(self.duration_filter == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "duration_filter", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "duration_filter",
+                version,
+            });
         }
         if version >= 2 {
             writer.nullable_string(flexible, self.transactional_id_pattern.as_deref())?;
         }
         if !(version >= 2) && !(self.transactional_id_pattern.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "transactional_id_pattern", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "transactional_id_pattern",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -77,15 +94,28 @@ impl Message for ListTransactionsRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("stateFilters".to_owned(), json::array(&self.state_filters, |element| Value::String(element.clone())));
-        map.insert("producerIdFilters".to_owned(), json::array(&self.producer_id_filters, |element| Value::from(*element)));
+        map.insert(
+            "stateFilters".to_owned(),
+            json::array(&self.state_filters, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "producerIdFilters".to_owned(),
+            json::array(&self.producer_id_filters, |element| Value::from(*element)),
+        );
         if version >= 1 {
-            map.insert("durationFilter".to_owned(), Value::from(self.duration_filter));
+            map.insert(
+                "durationFilter".to_owned(),
+                Value::from(self.duration_filter),
+            );
         }
         if version >= 2 {
             map.insert(
                 "transactionalIdPattern".to_owned(),
-                self.transactional_id_pattern.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.transactional_id_pattern
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         Value::Object(map)
@@ -93,6 +123,7 @@ impl Message for ListTransactionsRequest {
 }
 
 impl Request for ListTransactionsRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ListTransactions;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ListTransactions;
     type Response = super::ListTransactionsResponse;
 }

@@ -20,27 +20,41 @@ impl Message for ListTransactionsResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
         this.error_code = reader.i16()?;
-        this.unknown_state_filters = reader.array(flexible, "unknown_state_filters", |reader| reader.string(flexible, "element"))?;
-        this.transaction_states = reader.array(flexible, "transaction_states", |reader| TransactionState::decode(reader, version))?;
+        this.unknown_state_filters = reader.array(flexible, "unknown_state_filters", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.transaction_states = reader.array(flexible, "transaction_states", |reader| {
+            TransactionState::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
-        writer.array(flexible, &self.unknown_state_filters, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.transaction_states, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.unknown_state_filters, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(flexible, &self.transaction_states, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -48,10 +62,21 @@ impl Message for ListTransactionsResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("unknownStateFilters".to_owned(), json::array(&self.unknown_state_filters, |element| Value::String(element.clone())));
-        map.insert("transactionStates".to_owned(), json::array(&self.transaction_states, |element| element.to_json(version)));
+        map.insert(
+            "unknownStateFilters".to_owned(),
+            json::array(&self.unknown_state_filters, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "transactionStates".to_owned(),
+            json::array(&self.transaction_states, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -100,9 +125,15 @@ impl TransactionState {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
+        map.insert(
+            "transactionalId".to_owned(),
+            Value::String(self.transactional_id.clone()),
+        );
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
-        map.insert("transactionState".to_owned(), Value::String(self.transaction_state.clone()));
+        map.insert(
+            "transactionState".to_owned(),
+            Value::String(self.transaction_state.clone()),
+        );
         Value::Object(map)
     }
 }

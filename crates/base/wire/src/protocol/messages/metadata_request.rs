@@ -33,11 +33,16 @@ impl Message for MetadataRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         let mut this = Self::default();
-        this.topics = match reader.nullable_array(flexible, |reader| MetadataRequestTopic::decode(reader, version))? {
+        this.topics = match reader.nullable_array(flexible, |reader| {
+            MetadataRequestTopic::decode(reader, version)
+        })? {
             None if !(version >= 1) => return Err(DecodeError::Null("topics")),
             value => value,
         };
@@ -58,30 +63,44 @@ impl Message for MetadataRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         if self.topics.is_none() && !(version >= 1) {
             return Err(EncodeError::Null("topics"));
         }
-        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 4 {
             writer.bool(self.allow_auto_topic_creation);
         }
         if !(version >= 4) && !(self.allow_auto_topic_creation) {
-            return Err(EncodeError::FieldNotInVersion { field: "allow_auto_topic_creation", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "allow_auto_topic_creation",
+                version,
+            });
         }
         if (8..=10).contains(&version) {
             writer.bool(self.include_cluster_authorized_operations);
         }
         if !((8..=10).contains(&version)) && !(!self.include_cluster_authorized_operations) {
-            return Err(EncodeError::FieldNotInVersion { field: "include_cluster_authorized_operations", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "include_cluster_authorized_operations",
+                version,
+            });
         }
         if version >= 8 {
             writer.bool(self.include_topic_authorized_operations);
         }
         if !(version >= 8) && !(!self.include_topic_authorized_operations) {
-            return Err(EncodeError::FieldNotInVersion { field: "include_topic_authorized_operations", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "include_topic_authorized_operations",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -94,16 +113,27 @@ impl Message for MetadataRequest {
         let mut map = Map::new();
         map.insert(
             "topics".to_owned(),
-            self.topics.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.topics.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         if version >= 4 {
-            map.insert("allowAutoTopicCreation".to_owned(), Value::from(self.allow_auto_topic_creation));
+            map.insert(
+                "allowAutoTopicCreation".to_owned(),
+                Value::from(self.allow_auto_topic_creation),
+            );
         }
         if (8..=10).contains(&version) {
-            map.insert("includeClusterAuthorizedOperations".to_owned(), Value::from(self.include_cluster_authorized_operations));
+            map.insert(
+                "includeClusterAuthorizedOperations".to_owned(),
+                Value::from(self.include_cluster_authorized_operations),
+            );
         }
         if version >= 8 {
-            map.insert("includeTopicAuthorizedOperations".to_owned(), Value::from(self.include_topic_authorized_operations));
+            map.insert(
+                "includeTopicAuthorizedOperations".to_owned(),
+                Value::from(self.include_topic_authorized_operations),
+            );
         }
         Value::Object(map)
     }
@@ -119,7 +149,11 @@ pub struct MetadataRequestTopic {
 
 impl Default for MetadataRequestTopic {
     fn default() -> MetadataRequestTopic {
-        MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(String::default()), unknown_tagged_fields: TaggedFields::default() }
+        MetadataRequestTopic {
+            topic_id: Uuid::ZERO,
+            name: Some(String::default()),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -159,9 +193,17 @@ impl MetadataRequestTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 10 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("name".to_owned(), self.name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "name".to_owned(),
+            self.name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }

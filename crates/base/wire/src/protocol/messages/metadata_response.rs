@@ -39,21 +39,28 @@ impl Message for MetadataResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         let mut this = Self::default();
         if version >= 3 {
             this.throttle_time_ms = reader.i32()?;
         }
-        this.brokers = reader.array(flexible, "brokers", |reader| MetadataResponseBroker::decode(reader, version))?;
+        this.brokers = reader.array(flexible, "brokers", |reader| {
+            MetadataResponseBroker::decode(reader, version)
+        })?;
         if version >= 2 {
             this.cluster_id = reader.nullable_string(flexible)?;
         }
         if version >= 1 {
             this.controller_id = reader.i32()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| MetadataResponseTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            MetadataResponseTopic::decode(reader, version)
+        })?;
         if (8..=10).contains(&version) {
             this.cluster_authorized_operations = reader.i32()?;
         }
@@ -68,25 +75,35 @@ impl Message for MetadataResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         if version >= 3 {
             writer.i32(self.throttle_time_ms);
         }
-        writer.array(flexible, &self.brokers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.brokers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 2 {
             writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         }
         if version >= 1 {
             writer.i32(self.controller_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if (8..=10).contains(&version) {
             writer.i32(self.cluster_authorized_operations);
         }
         if !((8..=10).contains(&version)) && !(self.cluster_authorized_operations == -2147483648) {
-            return Err(EncodeError::FieldNotInVersion { field: "cluster_authorized_operations", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "cluster_authorized_operations",
+                version,
+            });
         }
         if version >= 13 {
             writer.i16(self.error_code);
@@ -101,18 +118,35 @@ impl Message for MetadataResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
-        map.insert("brokers".to_owned(), json::array(&self.brokers, |element| element.to_json(version)));
+        map.insert(
+            "brokers".to_owned(),
+            json::array(&self.brokers, |element| element.to_json(version)),
+        );
         if version >= 2 {
-            map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "clusterId".to_owned(),
+                self.cluster_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 1 {
             map.insert("controllerId".to_owned(), Value::from(self.controller_id));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         if (8..=10).contains(&version) {
-            map.insert("clusterAuthorizedOperations".to_owned(), Value::from(self.cluster_authorized_operations));
+            map.insert(
+                "clusterAuthorizedOperations".to_owned(),
+                Value::from(self.cluster_authorized_operations),
+            );
         }
         if version >= 13 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -183,7 +217,12 @@ impl MetadataResponseBroker {
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
         if version >= 1 {
-            map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "rack".to_owned(),
+                self.rack
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -230,7 +269,8 @@ impl MetadataResponsePartition {
         this.replica_nodes = reader.array(flexible, "replica_nodes", |reader| reader.i32())?;
         this.isr_nodes = reader.array(flexible, "isr_nodes", |reader| reader.i32())?;
         if version >= 5 {
-            this.offline_replicas = reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
+            this.offline_replicas =
+                reader.array(flexible, "offline_replicas", |reader| reader.i32())?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -270,15 +310,27 @@ impl MetadataResponsePartition {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         if version >= 7 {
             map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         }
-        map.insert("replicaNodes".to_owned(), json::array(&self.replica_nodes, |element| Value::from(*element)));
-        map.insert("isrNodes".to_owned(), json::array(&self.isr_nodes, |element| Value::from(*element)));
+        map.insert(
+            "replicaNodes".to_owned(),
+            json::array(&self.replica_nodes, |element| Value::from(*element)),
+        );
+        map.insert(
+            "isrNodes".to_owned(),
+            json::array(&self.isr_nodes, |element| Value::from(*element)),
+        );
         if version >= 5 {
-            map.insert("offlineReplicas".to_owned(), json::array(&self.offline_replicas, |element| Value::from(*element)));
+            map.insert(
+                "offlineReplicas".to_owned(),
+                json::array(&self.offline_replicas, |element| Value::from(*element)),
+            );
         }
         Value::Object(map)
     }
@@ -329,7 +381,9 @@ impl MetadataResponseTopic {
         if version >= 1 {
             this.is_internal = reader.bool()?;
         }
-        this.partitions = reader.array(flexible, "partitions", |reader| MetadataResponsePartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            MetadataResponsePartition::decode(reader, version)
+        })?;
         if version >= 8 {
             this.topic_authorized_operations = reader.i32()?;
         }
@@ -352,12 +406,17 @@ impl MetadataResponseTopic {
         if version >= 1 {
             writer.bool(self.is_internal);
         }
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 8 {
             writer.i32(self.topic_authorized_operations);
         }
         if !(version >= 8) && !(self.topic_authorized_operations == -2147483648) {
-            return Err(EncodeError::FieldNotInVersion { field: "topic_authorized_operations", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topic_authorized_operations",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -369,16 +428,30 @@ impl MetadataResponseTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("name".to_owned(), self.name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "name".to_owned(),
+            self.name
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 10 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         if version >= 1 {
             map.insert("isInternal".to_owned(), Value::from(self.is_internal));
         }
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         if version >= 8 {
-            map.insert("topicAuthorizedOperations".to_owned(), Value::from(self.topic_authorized_operations));
+            map.insert(
+                "topicAuthorizedOperations".to_owned(),
+                Value::from(self.topic_authorized_operations),
+            );
         }
         Value::Object(map)
     }

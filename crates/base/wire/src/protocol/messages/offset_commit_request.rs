@@ -37,7 +37,10 @@ impl Message for OffsetCommitRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 8;
         let mut this = Self::default();
@@ -50,7 +53,9 @@ impl Message for OffsetCommitRequest {
         if version <= 4 {
             this.retention_time_ms = reader.i64()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| OffsetCommitRequestTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            OffsetCommitRequestTopic::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -59,7 +64,10 @@ impl Message for OffsetCommitRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 8;
         writer.string(flexible, &self.group_id)?;
@@ -69,12 +77,17 @@ impl Message for OffsetCommitRequest {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
         if !(version >= 7) && !(self.group_instance_id.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
         if version <= 4 {
             writer.i64(self.retention_time_ms);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -85,18 +98,29 @@ impl Message for OffsetCommitRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("generationIdOrMemberEpoch".to_owned(), Value::from(self.generation_id_or_member_epoch));
+        map.insert(
+            "generationIdOrMemberEpoch".to_owned(),
+            Value::from(self.generation_id_or_member_epoch),
+        );
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         if version >= 7 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         if version <= 4 {
-            map.insert("retentionTimeMs".to_owned(), Value::from(self.retention_time_ms));
+            map.insert(
+                "retentionTimeMs".to_owned(),
+                Value::from(self.retention_time_ms),
+            );
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -156,14 +180,25 @@ impl OffsetCommitRequestPartition {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
-        map.insert("committedOffset".to_owned(), Value::from(self.committed_offset));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
+        map.insert(
+            "committedOffset".to_owned(),
+            Value::from(self.committed_offset),
+        );
         if version >= 6 {
-            map.insert("committedLeaderEpoch".to_owned(), Value::from(self.committed_leader_epoch));
+            map.insert(
+                "committedLeaderEpoch".to_owned(),
+                Value::from(self.committed_leader_epoch),
+            );
         }
         map.insert(
             "committedMetadata".to_owned(),
-            self.committed_metadata.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+            self.committed_metadata
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
         );
         Value::Object(map)
     }
@@ -188,7 +223,9 @@ impl OffsetCommitRequestTopic {
         if version >= 10 {
             this.topic_id = reader.uuid()?;
         }
-        this.partitions = reader.array(flexible, "partitions", |reader| OffsetCommitRequestPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            OffsetCommitRequestPartition::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -203,7 +240,9 @@ impl OffsetCommitRequestTopic {
         if version >= 10 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -217,9 +256,15 @@ impl OffsetCommitRequestTopic {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 10 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -37,7 +37,10 @@ impl Message for OffsetCommitValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -64,7 +67,10 @@ impl Message for OffsetCommitValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.i64(self.offset);
@@ -97,12 +103,21 @@ impl Message for OffsetCommitValue {
             map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         }
         map.insert("metadata".to_owned(), Value::String(self.metadata.clone()));
-        map.insert("commitTimestamp".to_owned(), Value::from(self.commit_timestamp));
+        map.insert(
+            "commitTimestamp".to_owned(),
+            Value::from(self.commit_timestamp),
+        );
         if version == 1 {
-            map.insert("expireTimestamp".to_owned(), Value::from(self.expire_timestamp));
+            map.insert(
+                "expireTimestamp".to_owned(),
+                Value::from(self.expire_timestamp),
+            );
         }
         if version >= 4 && !(self.topic_id == Uuid::ZERO) {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         Value::Object(map)
     }

@@ -19,24 +19,34 @@ impl Message for OffsetDeleteResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
         this.error_code = reader.i16()?;
         this.throttle_time_ms = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| OffsetDeleteResponseTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            OffsetDeleteResponseTopic::decode(reader, version)
+        })?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.i16(self.error_code);
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         Ok(())
     }
 
@@ -44,8 +54,14 @@ impl Message for OffsetDeleteResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -90,7 +106,10 @@ impl OffsetDeleteResponsePartition {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         Value::Object(map)
     }
@@ -113,14 +132,18 @@ impl OffsetDeleteResponseTopic {
         let flexible = false;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| OffsetDeleteResponsePartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            OffsetDeleteResponsePartition::decode(reader, version)
+        })?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = false;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         Ok(())
     }
 
@@ -128,7 +151,10 @@ impl OffsetDeleteResponseTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

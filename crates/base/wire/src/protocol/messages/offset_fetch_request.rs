@@ -33,7 +33,10 @@ impl Message for OffsetFetchRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         let mut this = Self::default();
@@ -41,13 +44,17 @@ impl Message for OffsetFetchRequest {
             this.group_id = reader.string(flexible, "group_id")?;
         }
         if version <= 7 {
-            this.topics = match reader.nullable_array(flexible, |reader| OffsetFetchRequestTopic::decode(reader, version))? {
+            this.topics = match reader.nullable_array(flexible, |reader| {
+                OffsetFetchRequestTopic::decode(reader, version)
+            })? {
                 None if !((2..=7).contains(&version)) => return Err(DecodeError::Null("topics")),
                 value => value,
             };
         }
         if version >= 8 {
-            this.groups = reader.array(flexible, "groups", |reader| OffsetFetchRequestGroup::decode(reader, version))?;
+            this.groups = reader.array(flexible, "groups", |reader| {
+                OffsetFetchRequestGroup::decode(reader, version)
+            })?;
         }
         if version >= 7 {
             this.require_stable = reader.bool()?;
@@ -60,35 +67,54 @@ impl Message for OffsetFetchRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         if version <= 7 {
             writer.string(flexible, &self.group_id)?;
         }
         if !(version <= 7) && !(self.group_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_id",
+                version,
+            });
         }
         if version <= 7 {
             if self.topics.is_none() && !((2..=7).contains(&version)) {
                 return Err(EncodeError::Null("topics"));
             }
-            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version <= 7) && !(self.topics.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topics",
+                version,
+            });
         }
         if version >= 8 {
-            writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.groups, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 8) && !(self.groups.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "groups", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "groups",
+                version,
+            });
         }
         if version >= 7 {
             writer.bool(self.require_stable);
         }
         if !(version >= 7) && !(!self.require_stable) {
-            return Err(EncodeError::FieldNotInVersion { field: "require_stable", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "require_stable",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -105,11 +131,16 @@ impl Message for OffsetFetchRequest {
         if version <= 7 {
             map.insert(
                 "topics".to_owned(),
-                self.topics.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+                self.topics.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
             );
         }
         if version >= 8 {
-            map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+            map.insert(
+                "groups".to_owned(),
+                json::array(&self.groups, |element| element.to_json(version)),
+            );
         }
         if version >= 7 {
             map.insert("requireStable".to_owned(), Value::from(self.require_stable));
@@ -154,7 +185,9 @@ impl OffsetFetchRequestGroup {
             this.member_epoch = reader.i32()?;
         }
         if version >= 8 {
-            this.topics = reader.nullable_array(flexible, |reader| OffsetFetchRequestTopics::decode(reader, version))?;
+            this.topics = reader.nullable_array(flexible, |reader| {
+                OffsetFetchRequestTopics::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -168,7 +201,10 @@ impl OffsetFetchRequestGroup {
             writer.string(flexible, &self.group_id)?;
         }
         if !(version >= 8) && !(self.group_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_id",
+                version,
+            });
         }
         if version >= 9 {
             writer.nullable_string(flexible, self.member_id.as_deref())?;
@@ -177,10 +213,15 @@ impl OffsetFetchRequestGroup {
             writer.i32(self.member_epoch);
         }
         if version >= 8 {
-            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| element.encode(writer, version))?;
+            writer.nullable_array(flexible, self.topics.as_deref(), |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 8) && !(self.topics.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topics",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -195,7 +236,12 @@ impl OffsetFetchRequestGroup {
             map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         }
         if version >= 9 {
-            map.insert("memberId".to_owned(), self.member_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "memberId".to_owned(),
+                self.member_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 9 {
             map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
@@ -203,7 +249,9 @@ impl OffsetFetchRequestGroup {
         if version >= 8 {
             map.insert(
                 "topics".to_owned(),
-                self.topics.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+                self.topics.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
             );
         }
         Value::Object(map)
@@ -226,7 +274,8 @@ impl OffsetFetchRequestTopic {
             this.name = reader.string(flexible, "name")?;
         }
         if version <= 7 {
-            this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
+            this.partition_indexes =
+                reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -240,7 +289,10 @@ impl OffsetFetchRequestTopic {
             writer.string(flexible, &self.name)?;
         }
         if !(version <= 7) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version <= 7 {
             writer.array(flexible, &self.partition_indexes, |writer, element| {
@@ -249,7 +301,10 @@ impl OffsetFetchRequestTopic {
             })?;
         }
         if !(version <= 7) && !(self.partition_indexes.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "partition_indexes", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partition_indexes",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -264,7 +319,10 @@ impl OffsetFetchRequestTopic {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version <= 7 {
-            map.insert("partitionIndexes".to_owned(), json::array(&self.partition_indexes, |element| Value::from(*element)));
+            map.insert(
+                "partitionIndexes".to_owned(),
+                json::array(&self.partition_indexes, |element| Value::from(*element)),
+            );
         }
         Value::Object(map)
     }
@@ -290,7 +348,8 @@ impl OffsetFetchRequestTopics {
             this.topic_id = reader.uuid()?;
         }
         if version >= 8 {
-            this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
+            this.partition_indexes =
+                reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -313,7 +372,10 @@ impl OffsetFetchRequestTopics {
             })?;
         }
         if !(version >= 8) && !(self.partition_indexes.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "partition_indexes", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partition_indexes",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -328,10 +390,16 @@ impl OffsetFetchRequestTopics {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 10 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         if version >= 8 {
-            map.insert("partitionIndexes".to_owned(), json::array(&self.partition_indexes, |element| Value::from(*element)));
+            map.insert(
+                "partitionIndexes".to_owned(),
+                json::array(&self.partition_indexes, |element| Value::from(*element)),
+            );
         }
         Value::Object(map)
     }

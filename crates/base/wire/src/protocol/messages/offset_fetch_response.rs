@@ -21,7 +21,10 @@ impl Message for OffsetFetchResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         let mut this = Self::default();
@@ -29,13 +32,17 @@ impl Message for OffsetFetchResponse {
             this.throttle_time_ms = reader.i32()?;
         }
         if version <= 7 {
-            this.topics = reader.array(flexible, "topics", |reader| OffsetFetchResponseTopic::decode(reader, version))?;
+            this.topics = reader.array(flexible, "topics", |reader| {
+                OffsetFetchResponseTopic::decode(reader, version)
+            })?;
         }
         if (2..=7).contains(&version) {
             this.error_code = reader.i16()?;
         }
         if version >= 8 {
-            this.groups = reader.array(flexible, "groups", |reader| OffsetFetchResponseGroup::decode(reader, version))?;
+            this.groups = reader.array(flexible, "groups", |reader| {
+                OffsetFetchResponseGroup::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -45,26 +52,39 @@ impl Message for OffsetFetchResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 6;
         if version >= 3 {
             writer.i32(self.throttle_time_ms);
         }
         if version <= 7 {
-            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.topics, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version <= 7) && !(self.topics.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topics",
+                version,
+            });
         }
         if (2..=7).contains(&version) {
             writer.i16(self.error_code);
         }
         if version >= 8 {
-            writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.groups, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 8) && !(self.groups.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "groups", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "groups",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -76,16 +96,25 @@ impl Message for OffsetFetchResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 3 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         if version <= 7 {
-            map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+            map.insert(
+                "topics".to_owned(),
+                json::array(&self.topics, |element| element.to_json(version)),
+            );
         }
         if (2..=7).contains(&version) {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
         }
         if version >= 8 {
-            map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+            map.insert(
+                "groups".to_owned(),
+                json::array(&self.groups, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -126,7 +155,9 @@ impl OffsetFetchResponseGroup {
             this.group_id = reader.string(flexible, "group_id")?;
         }
         if version >= 8 {
-            this.topics = reader.array(flexible, "topics", |reader| OffsetFetchResponseTopics::decode(reader, version))?;
+            this.topics = reader.array(flexible, "topics", |reader| {
+                OffsetFetchResponseTopics::decode(reader, version)
+            })?;
         }
         if version >= 8 {
             this.error_code = reader.i16()?;
@@ -143,19 +174,30 @@ impl OffsetFetchResponseGroup {
             writer.string(flexible, &self.group_id)?;
         }
         if !(version >= 8) && !(self.group_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_id",
+                version,
+            });
         }
         if version >= 8 {
-            writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.topics, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 8) && !(self.topics.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topics",
+                version,
+            });
         }
         if version >= 8 {
             writer.i16(self.error_code);
         }
         if !(version >= 8) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -170,7 +212,10 @@ impl OffsetFetchResponseGroup {
             map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         }
         if version >= 8 {
-            map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+            map.insert(
+                "topics".to_owned(),
+                json::array(&self.topics, |element| element.to_json(version)),
+            );
         }
         if version >= 8 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -241,13 +286,19 @@ impl OffsetFetchResponsePartition {
             writer.i32(self.partition_index);
         }
         if !(version <= 7) && !(self.partition_index == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "partition_index", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partition_index",
+                version,
+            });
         }
         if version <= 7 {
             writer.i64(self.committed_offset);
         }
         if !(version <= 7) && !(self.committed_offset == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "committed_offset", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "committed_offset",
+                version,
+            });
         }
         if (5..=7).contains(&version) {
             writer.i32(self.committed_leader_epoch);
@@ -256,13 +307,19 @@ impl OffsetFetchResponsePartition {
             writer.nullable_string(flexible, self.metadata.as_deref())?;
         }
         if !(version <= 7) && !(self.metadata.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "metadata", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "metadata",
+                version,
+            });
         }
         if version <= 7 {
             writer.i16(self.error_code);
         }
         if !(version <= 7) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -274,16 +331,30 @@ impl OffsetFetchResponsePartition {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 7 {
-            map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+            map.insert(
+                "partitionIndex".to_owned(),
+                Value::from(self.partition_index),
+            );
         }
         if version <= 7 {
-            map.insert("committedOffset".to_owned(), Value::from(self.committed_offset));
+            map.insert(
+                "committedOffset".to_owned(),
+                Value::from(self.committed_offset),
+            );
         }
         if (5..=7).contains(&version) {
-            map.insert("committedLeaderEpoch".to_owned(), Value::from(self.committed_leader_epoch));
+            map.insert(
+                "committedLeaderEpoch".to_owned(),
+                Value::from(self.committed_leader_epoch),
+            );
         }
         if version <= 7 {
-            map.insert("metadata".to_owned(), self.metadata.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "metadata".to_owned(),
+                self.metadata
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version <= 7 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -351,13 +422,19 @@ impl OffsetFetchResponsePartitions {
             writer.i32(self.partition_index);
         }
         if !(version >= 8) && !(self.partition_index == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "partition_index", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partition_index",
+                version,
+            });
         }
         if version >= 8 {
             writer.i64(self.committed_offset);
         }
         if !(version >= 8) && !(self.committed_offset == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "committed_offset", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "committed_offset",
+                version,
+            });
         }
         if version >= 8 {
             writer.i32(self.committed_leader_epoch);
@@ -366,13 +443,19 @@ impl OffsetFetchResponsePartitions {
             writer.nullable_string(flexible, self.metadata.as_deref())?;
         }
         if !(version >= 8) && !(self.metadata.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "metadata", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "metadata",
+                version,
+            });
         }
         if version >= 8 {
             writer.i16(self.error_code);
         }
         if !(version >= 8) && !(self.error_code == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "error_code", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "error_code",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -384,16 +467,30 @@ impl OffsetFetchResponsePartitions {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 8 {
-            map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+            map.insert(
+                "partitionIndex".to_owned(),
+                Value::from(self.partition_index),
+            );
         }
         if version >= 8 {
-            map.insert("committedOffset".to_owned(), Value::from(self.committed_offset));
+            map.insert(
+                "committedOffset".to_owned(),
+                Value::from(self.committed_offset),
+            );
         }
         if version >= 8 {
-            map.insert("committedLeaderEpoch".to_owned(), Value::from(self.committed_leader_epoch));
+            map.insert(
+                "committedLeaderEpoch".to_owned(),
+                Value::from(self.committed_leader_epoch),
+            );
         }
         if version >= 8 {
-            map.insert("metadata".to_owned(), self.metadata.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "metadata".to_owned(),
+                self.metadata
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 8 {
             map.insert("errorCode".to_owned(), Value::from(self.error_code));
@@ -422,7 +519,9 @@ impl OffsetFetchResponseTopic {
             this.name = reader.string(flexible, "name")?;
         }
         if version <= 7 {
-            this.partitions = reader.array(flexible, "partitions", |reader| OffsetFetchResponsePartition::decode(reader, version))?;
+            this.partitions = reader.array(flexible, "partitions", |reader| {
+                OffsetFetchResponsePartition::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -436,13 +535,21 @@ impl OffsetFetchResponseTopic {
             writer.string(flexible, &self.name)?;
         }
         if !(version <= 7) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version <= 7 {
-            writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.partitions, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version <= 7) && !(self.partitions.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "partitions", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partitions",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -457,7 +564,10 @@ impl OffsetFetchResponseTopic {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version <= 7 {
-            map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+            map.insert(
+                "partitions".to_owned(),
+                json::array(&self.partitions, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -489,7 +599,9 @@ impl OffsetFetchResponseTopics {
             this.topic_id = reader.uuid()?;
         }
         if version >= 8 {
-            this.partitions = reader.array(flexible, "partitions", |reader| OffsetFetchResponsePartitions::decode(reader, version))?;
+            this.partitions = reader.array(flexible, "partitions", |reader| {
+                OffsetFetchResponsePartitions::decode(reader, version)
+            })?;
         }
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
@@ -506,10 +618,15 @@ impl OffsetFetchResponseTopics {
             writer.uuid(self.topic_id);
         }
         if version >= 8 {
-            writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.partitions, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 8) && !(self.partitions.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "partitions", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partitions",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -524,10 +641,16 @@ impl OffsetFetchResponseTopics {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 10 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
         if version >= 8 {
-            map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+            map.insert(
+                "partitions".to_owned(),
+                json::array(&self.partitions, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }

@@ -28,14 +28,19 @@ impl Message for OffsetForLeaderEpochRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
         if version >= 3 {
             this.replica_id = reader.i32()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| OffsetForLeaderTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            OffsetForLeaderTopic::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -44,13 +49,18 @@ impl Message for OffsetForLeaderEpochRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         if version >= 3 {
             writer.i32(self.replica_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -63,7 +73,10 @@ impl Message for OffsetForLeaderEpochRequest {
         if version >= 3 {
             map.insert("replicaId".to_owned(), Value::from(self.replica_id));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -79,7 +92,12 @@ pub struct OffsetForLeaderPartition {
 
 impl Default for OffsetForLeaderPartition {
     fn default() -> OffsetForLeaderPartition {
-        OffsetForLeaderPartition { partition: 0, current_leader_epoch: -1, leader_epoch: 0, unknown_tagged_fields: TaggedFields::default() }
+        OffsetForLeaderPartition {
+            partition: 0,
+            current_leader_epoch: -1,
+            leader_epoch: 0,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -111,7 +129,10 @@ impl OffsetForLeaderPartition {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
-        map.insert("currentLeaderEpoch".to_owned(), Value::from(self.current_leader_epoch));
+        map.insert(
+            "currentLeaderEpoch".to_owned(),
+            Value::from(self.current_leader_epoch),
+        );
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         Value::Object(map)
     }
@@ -130,7 +151,9 @@ impl OffsetForLeaderTopic {
         let flexible = version >= 4;
         let mut this = Self::default();
         this.topic = reader.string(flexible, "topic")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| OffsetForLeaderPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            OffsetForLeaderPartition::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -140,7 +163,9 @@ impl OffsetForLeaderTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         writer.string(flexible, &self.topic)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -151,12 +176,16 @@ impl OffsetForLeaderTopic {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for OffsetForLeaderEpochRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::OffsetForLeaderEpoch;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::OffsetForLeaderEpoch;
     type Response = super::OffsetForLeaderEpochResponse;
 }

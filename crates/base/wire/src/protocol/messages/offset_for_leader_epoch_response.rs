@@ -18,12 +18,17 @@ impl Message for OffsetForLeaderEpochResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.topics = reader.array(flexible, "topics", |reader| OffsetForLeaderTopicResult::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            OffsetForLeaderTopicResult::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -32,11 +37,16 @@ impl Message for OffsetForLeaderEpochResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -46,8 +56,14 @@ impl Message for OffsetForLeaderEpochResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -78,7 +94,13 @@ pub struct EpochEndOffset {
 
 impl Default for EpochEndOffset {
     fn default() -> EpochEndOffset {
-        EpochEndOffset { error_code: 0, partition: 0, leader_epoch: -1, end_offset: -1, unknown_tagged_fields: TaggedFields::default() }
+        EpochEndOffset {
+            error_code: 0,
+            partition: 0,
+            leader_epoch: -1,
+            end_offset: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -136,7 +158,9 @@ impl OffsetForLeaderTopicResult {
         let flexible = version >= 4;
         let mut this = Self::default();
         this.topic = reader.string(flexible, "topic")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| EpochEndOffset::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            EpochEndOffset::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -146,7 +170,9 @@ impl OffsetForLeaderTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         writer.string(flexible, &self.topic)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -157,7 +183,10 @@ impl OffsetForLeaderTopicResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

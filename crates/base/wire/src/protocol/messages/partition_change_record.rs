@@ -47,7 +47,10 @@ impl Message for PartitionChangeRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.partition_id = reader.i32()?;
@@ -60,9 +63,16 @@ impl Message for PartitionChangeRecord {
                 3 => this.removing_replicas = reader.nullable_array(true, |reader| reader.i32())?,
                 4 => this.adding_replicas = reader.nullable_array(true, |reader| reader.i32())?,
                 5 => this.leader_recovery_state = reader.i8()?,
-                8 if version >= 1 => this.directories = reader.nullable_array(true, |reader| reader.uuid())?,
-                6 if version >= 2 => this.eligible_leader_replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                7 if version >= 2 => this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?,
+                8 if version >= 1 => {
+                    this.directories = reader.nullable_array(true, |reader| reader.uuid())?
+                }
+                6 if version >= 2 => {
+                    this.eligible_leader_replicas =
+                        reader.nullable_array(true, |reader| reader.i32())?
+                }
+                7 if version >= 2 => {
+                    this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?
+                }
                 _ => return Ok(false),
             }
             Ok(true)
@@ -72,18 +82,30 @@ impl Message for PartitionChangeRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.partition_id);
         writer.uuid(self.topic_id);
         if !(version >= 1) && !(self.directories.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "directories", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "directories",
+                version,
+            });
         }
         if !(version >= 2) && !(self.eligible_leader_replicas.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "eligible_leader_replicas", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "eligible_leader_replicas",
+                version,
+            });
         }
         if !(version >= 2) && !(self.last_known_elr.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "last_known_elr", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "last_known_elr",
+                version,
+            });
         }
         let mut fields = Vec::new();
         if !(self.isr.is_none()) {
@@ -112,19 +134,27 @@ impl Message for PartitionChangeRecord {
         }
         if !(self.removing_replicas.is_none()) {
             fields.push(tagged(3, |writer| {
-                writer.nullable_array(true, self.removing_replicas.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.removing_replicas.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
         if !(self.adding_replicas.is_none()) {
             fields.push(tagged(4, |writer| {
-                writer.nullable_array(true, self.adding_replicas.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.adding_replicas.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -136,19 +166,27 @@ impl Message for PartitionChangeRecord {
         }
         if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
             fields.push(tagged(6, |writer| {
-                writer.nullable_array(true, self.eligible_leader_replicas.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.eligible_leader_replicas.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
         if version >= 2 && !(self.last_known_elr.is_none()) {
             fields.push(tagged(7, |writer| {
-                writer.nullable_array(true, self.last_known_elr.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.last_known_elr.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -169,11 +207,16 @@ impl Message for PartitionChangeRecord {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionId".to_owned(), Value::from(self.partition_id));
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
         if !(self.isr.is_none()) {
             map.insert(
                 "isr".to_owned(),
-                self.isr.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.isr.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::from(*element))
+                }),
             );
         }
         if !(self.leader == -2) {
@@ -182,40 +225,59 @@ impl Message for PartitionChangeRecord {
         if !(self.replicas.is_none()) {
             map.insert(
                 "replicas".to_owned(),
-                self.replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.replicas.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::from(*element))
+                }),
             );
         }
         if !(self.removing_replicas.is_none()) {
             map.insert(
                 "removingReplicas".to_owned(),
-                self.removing_replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.removing_replicas
+                    .as_ref()
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::from(*element))
+                    }),
             );
         }
         if !(self.adding_replicas.is_none()) {
             map.insert(
                 "addingReplicas".to_owned(),
-                self.adding_replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.adding_replicas.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::from(*element))
+                }),
             );
         }
         if !(self.leader_recovery_state == -1) {
-            map.insert("leaderRecoveryState".to_owned(), Value::from(self.leader_recovery_state));
+            map.insert(
+                "leaderRecoveryState".to_owned(),
+                Value::from(self.leader_recovery_state),
+            );
         }
         if version >= 1 && !(self.directories.is_none()) {
             map.insert(
                 "directories".to_owned(),
-                self.directories.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::String(element.to_string()))),
+                self.directories.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::String(element.to_string()))
+                }),
             );
         }
         if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
             map.insert(
                 "eligibleLeaderReplicas".to_owned(),
-                self.eligible_leader_replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.eligible_leader_replicas
+                    .as_ref()
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::from(*element))
+                    }),
             );
         }
         if version >= 2 && !(self.last_known_elr.is_none()) {
             map.insert(
                 "lastKnownElr".to_owned(),
-                self.last_known_elr.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.last_known_elr.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::from(*element))
+                }),
             );
         }
         Value::Object(map)

@@ -51,7 +51,10 @@ impl Message for PartitionRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -59,7 +62,8 @@ impl Message for PartitionRecord {
         this.topic_id = reader.uuid()?;
         this.replicas = reader.array(flexible, "replicas", |reader| reader.i32())?;
         this.isr = reader.array(flexible, "isr", |reader| reader.i32())?;
-        this.removing_replicas = reader.array(flexible, "removing_replicas", |reader| reader.i32())?;
+        this.removing_replicas =
+            reader.array(flexible, "removing_replicas", |reader| reader.i32())?;
         this.adding_replicas = reader.array(flexible, "adding_replicas", |reader| reader.i32())?;
         this.leader = reader.i32()?;
         this.leader_epoch = reader.i32()?;
@@ -70,8 +74,13 @@ impl Message for PartitionRecord {
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
                 0 => this.leader_recovery_state = reader.i8()?,
-                1 if version >= 2 => this.eligible_leader_replicas = reader.nullable_array(true, |reader| reader.i32())?,
-                2 if version >= 2 => this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?,
+                1 if version >= 2 => {
+                    this.eligible_leader_replicas =
+                        reader.nullable_array(true, |reader| reader.i32())?
+                }
+                2 if version >= 2 => {
+                    this.last_known_elr = reader.nullable_array(true, |reader| reader.i32())?
+                }
                 _ => return Ok(false),
             }
             Ok(true)
@@ -81,7 +90,10 @@ impl Message for PartitionRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.partition_id);
@@ -112,13 +124,22 @@ impl Message for PartitionRecord {
             })?;
         }
         if !(version >= 1) && !(self.directories.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "directories", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "directories",
+                version,
+            });
         }
         if !(version >= 2) && !(self.eligible_leader_replicas.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "eligible_leader_replicas", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "eligible_leader_replicas",
+                version,
+            });
         }
         if !(version >= 2) && !(self.last_known_elr.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "last_known_elr", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "last_known_elr",
+                version,
+            });
         }
         let mut fields = Vec::new();
         if !(self.leader_recovery_state == 0) {
@@ -129,19 +150,27 @@ impl Message for PartitionRecord {
         }
         if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
             fields.push(tagged(1, |writer| {
-                writer.nullable_array(true, self.eligible_leader_replicas.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.eligible_leader_replicas.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
         if version >= 2 && !(self.last_known_elr.is_none()) {
             fields.push(tagged(2, |writer| {
-                writer.nullable_array(true, self.last_known_elr.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.last_known_elr.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -153,30 +182,62 @@ impl Message for PartitionRecord {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("partitionId".to_owned(), Value::from(self.partition_id));
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("replicas".to_owned(), json::array(&self.replicas, |element| Value::from(*element)));
-        map.insert("isr".to_owned(), json::array(&self.isr, |element| Value::from(*element)));
-        map.insert("removingReplicas".to_owned(), json::array(&self.removing_replicas, |element| Value::from(*element)));
-        map.insert("addingReplicas".to_owned(), json::array(&self.adding_replicas, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "replicas".to_owned(),
+            json::array(&self.replicas, |element| Value::from(*element)),
+        );
+        map.insert(
+            "isr".to_owned(),
+            json::array(&self.isr, |element| Value::from(*element)),
+        );
+        map.insert(
+            "removingReplicas".to_owned(),
+            json::array(&self.removing_replicas, |element| Value::from(*element)),
+        );
+        map.insert(
+            "addingReplicas".to_owned(),
+            json::array(&self.adding_replicas, |element| Value::from(*element)),
+        );
         map.insert("leader".to_owned(), Value::from(self.leader));
         if !(self.leader_recovery_state == 0) {
-            map.insert("leaderRecoveryState".to_owned(), Value::from(self.leader_recovery_state));
+            map.insert(
+                "leaderRecoveryState".to_owned(),
+                Value::from(self.leader_recovery_state),
+            );
         }
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
-        map.insert("partitionEpoch".to_owned(), Value::from(self.partition_epoch));
+        map.insert(
+            "partitionEpoch".to_owned(),
+            Value::from(self.partition_epoch),
+        );
         if version >= 1 {
-            map.insert("directories".to_owned(), json::array(&self.directories, |element| Value::String(element.to_string())));
+            map.insert(
+                "directories".to_owned(),
+                json::array(&self.directories, |element| {
+                    Value::String(element.to_string())
+                }),
+            );
         }
         if version >= 2 && !(self.eligible_leader_replicas.is_none()) {
             map.insert(
                 "eligibleLeaderReplicas".to_owned(),
-                self.eligible_leader_replicas.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.eligible_leader_replicas
+                    .as_ref()
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::from(*element))
+                    }),
             );
         }
         if version >= 2 && !(self.last_known_elr.is_none()) {
             map.insert(
                 "lastKnownElr".to_owned(),
-                self.last_known_elr.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.last_known_elr.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::from(*element))
+                }),
             );
         }
         Value::Object(map)

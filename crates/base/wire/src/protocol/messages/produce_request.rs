@@ -22,14 +22,19 @@ impl Message for ProduceRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         let mut this = Self::default();
         this.transactional_id = reader.nullable_string(flexible)?;
         this.acks = reader.i16()?;
         this.timeout_ms = reader.i32()?;
-        this.topic_data = reader.array(flexible, "topic_data", |reader| TopicProduceData::decode(reader, version))?;
+        this.topic_data = reader.array(flexible, "topic_data", |reader| {
+            TopicProduceData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -38,13 +43,18 @@ impl Message for ProduceRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         writer.nullable_string(flexible, self.transactional_id.as_deref())?;
         writer.i16(self.acks);
         writer.i32(self.timeout_ms);
-        writer.array(flexible, &self.topic_data, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topic_data, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -54,10 +64,18 @@ impl Message for ProduceRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalId".to_owned(), self.transactional_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "transactionalId".to_owned(),
+            self.transactional_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("acks".to_owned(), Value::from(self.acks));
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
-        map.insert("topicData".to_owned(), json::array(&self.topic_data, |element| element.to_json(version)));
+        map.insert(
+            "topicData".to_owned(),
+            json::array(&self.topic_data, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -96,7 +114,12 @@ impl PartitionProduceData {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("index".to_owned(), Value::from(self.index));
-        map.insert("records".to_owned(), self.records.as_ref().map_or(Value::Null, |value| json::records(value)));
+        map.insert(
+            "records".to_owned(),
+            self.records
+                .as_ref()
+                .map_or(Value::Null, |value| json::records(value)),
+        );
         Value::Object(map)
     }
 }
@@ -120,7 +143,9 @@ impl TopicProduceData {
         if version >= 13 {
             this.topic_id = reader.uuid()?;
         }
-        this.partition_data = reader.array(flexible, "partition_data", |reader| PartitionProduceData::decode(reader, version))?;
+        this.partition_data = reader.array(flexible, "partition_data", |reader| {
+            PartitionProduceData::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -135,7 +160,9 @@ impl TopicProduceData {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partition_data, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partition_data, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -149,9 +176,15 @@ impl TopicProduceData {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 13 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("partitionData".to_owned(), json::array(&self.partition_data, |element| element.to_json(version)));
+        map.insert(
+            "partitionData".to_owned(),
+            json::array(&self.partition_data, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -20,17 +20,24 @@ impl Message for ProduceResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
         let mut this = Self::default();
-        this.responses = reader.array(flexible, "responses", |reader| TopicProduceResponse::decode(reader, version))?;
+        this.responses = reader.array(flexible, "responses", |reader| {
+            TopicProduceResponse::decode(reader, version)
+        })?;
         this.throttle_time_ms = reader.i32()?;
         if flexible {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
                 match tag {
                     0 if version >= 10 => {
-                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?
+                        this.node_endpoints = reader.array(true, "node_endpoints", |reader| {
+                            NodeEndpoint::decode(reader, version)
+                        })?
                     }
                     _ => return Ok(false),
                 }
@@ -42,19 +49,29 @@ impl Message for ProduceResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 9;
-        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.responses, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.throttle_time_ms);
         if !(version >= 10) && !(self.node_endpoints.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_endpoints", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_endpoints",
+                version,
+            });
         }
         if flexible {
             let mut fields = Vec::new();
             if version >= 10 && !(self.node_endpoints.is_empty()) {
                 fields.push(tagged(0, |writer| {
-                    writer.array(true, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+                    writer.array(true, &self.node_endpoints, |writer, element| {
+                        element.encode(writer, version)
+                    })?;
                     Ok(())
                 })?);
             }
@@ -66,10 +83,19 @@ impl Message for ProduceResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("responses".to_owned(), json::array(&self.responses, |element| element.to_json(version)));
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "responses".to_owned(),
+            json::array(&self.responses, |element| element.to_json(version)),
+        );
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         if version >= 10 && !(self.node_endpoints.is_empty()) {
-            map.insert("nodeEndpoints".to_owned(), json::array(&self.node_endpoints, |element| element.to_json(version)));
+            map.insert(
+                "nodeEndpoints".to_owned(),
+                json::array(&self.node_endpoints, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -119,13 +145,19 @@ impl BatchIndexAndErrorMessage {
             writer.i32(self.batch_index);
         }
         if !(version >= 8) && !(self.batch_index == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "batch_index", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "batch_index",
+                version,
+            });
         }
         if version >= 8 {
             writer.nullable_string(flexible, self.batch_index_error_message.as_deref())?;
         }
         if !(version >= 8) && !(self.batch_index_error_message.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "batch_index_error_message", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "batch_index_error_message",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -142,7 +174,9 @@ impl BatchIndexAndErrorMessage {
         if version >= 8 {
             map.insert(
                 "batchIndexErrorMessage".to_owned(),
-                self.batch_index_error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.batch_index_error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         Value::Object(map)
@@ -159,7 +193,11 @@ pub struct LeaderIdAndEpoch {
 
 impl Default for LeaderIdAndEpoch {
     fn default() -> LeaderIdAndEpoch {
-        LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1, unknown_tagged_fields: TaggedFields::default() }
+        LeaderIdAndEpoch {
+            leader_id: -1,
+            leader_epoch: -1,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -185,13 +223,19 @@ impl LeaderIdAndEpoch {
             writer.i32(self.leader_id);
         }
         if !(version >= 10) && !(self.leader_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "leader_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "leader_id",
+                version,
+            });
         }
         if version >= 10 {
             writer.i32(self.leader_epoch);
         }
         if !(version >= 10) && !(self.leader_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "leader_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "leader_epoch",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -250,25 +294,37 @@ impl NodeEndpoint {
             writer.i32(self.node_id);
         }
         if !(version >= 10) && !(self.node_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_id",
+                version,
+            });
         }
         if version >= 10 {
             writer.string(flexible, &self.host)?;
         }
         if !(version >= 10) && !(self.host.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "host", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "host",
+                version,
+            });
         }
         if version >= 10 {
             writer.i32(self.port);
         }
         if !(version >= 10) && !(self.port == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "port", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "port",
+                version,
+            });
         }
         if version >= 10 {
             writer.nullable_string(flexible, self.rack.as_deref())?;
         }
         if !(version >= 10) && !(self.rack.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "rack", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "rack",
+                version,
+            });
         }
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -289,7 +345,12 @@ impl NodeEndpoint {
             map.insert("port".to_owned(), Value::from(self.port));
         }
         if version >= 10 {
-            map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "rack".to_owned(),
+                self.rack
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -337,7 +398,9 @@ impl PartitionProduceResponse {
             this.log_start_offset = reader.i64()?;
         }
         if version >= 8 {
-            this.record_errors = reader.array(flexible, "record_errors", |reader| BatchIndexAndErrorMessage::decode(reader, version))?;
+            this.record_errors = reader.array(flexible, "record_errors", |reader| {
+                BatchIndexAndErrorMessage::decode(reader, version)
+            })?;
         }
         if version >= 8 {
             this.error_message = reader.nullable_string(flexible)?;
@@ -345,7 +408,9 @@ impl PartitionProduceResponse {
         if flexible {
             reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
                 match tag {
-                    0 if version >= 10 => this.current_leader = LeaderIdAndEpoch::decode(reader, version)?,
+                    0 if version >= 10 => {
+                        this.current_leader = LeaderIdAndEpoch::decode(reader, version)?
+                    }
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -364,13 +429,18 @@ impl PartitionProduceResponse {
             writer.i64(self.log_start_offset);
         }
         if version >= 8 {
-            writer.array(flexible, &self.record_errors, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.record_errors, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if version >= 8 {
             writer.nullable_string(flexible, self.error_message.as_deref())?;
         }
         if !(version >= 10) && !(self.current_leader == LeaderIdAndEpoch::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "current_leader", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "current_leader",
+                version,
+            });
         }
         if flexible {
             let mut fields = Vec::new();
@@ -391,18 +461,35 @@ impl PartitionProduceResponse {
         map.insert("index".to_owned(), Value::from(self.index));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         map.insert("baseOffset".to_owned(), Value::from(self.base_offset));
-        map.insert("logAppendTimeMs".to_owned(), Value::from(self.log_append_time_ms));
+        map.insert(
+            "logAppendTimeMs".to_owned(),
+            Value::from(self.log_append_time_ms),
+        );
         if version >= 5 {
-            map.insert("logStartOffset".to_owned(), Value::from(self.log_start_offset));
+            map.insert(
+                "logStartOffset".to_owned(),
+                Value::from(self.log_start_offset),
+            );
         }
         if version >= 8 {
-            map.insert("recordErrors".to_owned(), json::array(&self.record_errors, |element| element.to_json(version)));
+            map.insert(
+                "recordErrors".to_owned(),
+                json::array(&self.record_errors, |element| element.to_json(version)),
+            );
         }
         if version >= 8 {
-            map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "errorMessage".to_owned(),
+                self.error_message
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 10 && !(self.current_leader == LeaderIdAndEpoch::default()) {
-            map.insert("currentLeader".to_owned(), self.current_leader.to_json(version));
+            map.insert(
+                "currentLeader".to_owned(),
+                self.current_leader.to_json(version),
+            );
         }
         Value::Object(map)
     }
@@ -431,8 +518,9 @@ impl TopicProduceResponse {
         if version >= 13 {
             this.topic_id = reader.uuid()?;
         }
-        this.partition_responses =
-            reader.array(flexible, "partition_responses", |reader| PartitionProduceResponse::decode(reader, version))?;
+        this.partition_responses = reader.array(flexible, "partition_responses", |reader| {
+            PartitionProduceResponse::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -447,7 +535,9 @@ impl TopicProduceResponse {
         if version >= 13 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partition_responses, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partition_responses, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -461,9 +551,17 @@ impl TopicProduceResponse {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 13 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("partitionResponses".to_owned(), json::array(&self.partition_responses, |element| element.to_json(version)));
+        map.insert(
+            "partitionResponses".to_owned(),
+            json::array(&self.partition_responses, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 

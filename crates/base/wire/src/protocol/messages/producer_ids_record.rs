@@ -14,7 +14,12 @@ pub struct ProducerIdsRecord {
 
 impl Default for ProducerIdsRecord {
     fn default() -> ProducerIdsRecord {
-        ProducerIdsRecord { broker_id: 0, broker_epoch: -1, next_producer_id: 0, unknown_tagged_fields: TaggedFields::default() }
+        ProducerIdsRecord {
+            broker_id: 0,
+            broker_epoch: -1,
+            next_producer_id: 0,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -25,7 +30,10 @@ impl Message for ProducerIdsRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
@@ -37,7 +45,10 @@ impl Message for ProducerIdsRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.broker_id);
         writer.i64(self.broker_epoch);
@@ -51,7 +62,10 @@ impl Message for ProducerIdsRecord {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
         map.insert("brokerEpoch".to_owned(), Value::from(self.broker_epoch));
-        map.insert("nextProducerId".to_owned(), Value::from(self.next_producer_id));
+        map.insert(
+            "nextProducerId".to_owned(),
+            Value::from(self.next_producer_id),
+        );
         Value::Object(map)
     }
 }

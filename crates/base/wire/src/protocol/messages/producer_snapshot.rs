@@ -18,22 +18,32 @@ impl Message for ProducerSnapshot {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
         this.crc = reader.u32()?;
-        this.producer_entries = reader.array(flexible, "producer_entries", |reader| ProducerEntry::decode(reader, version))?;
+        this.producer_entries = reader.array(flexible, "producer_entries", |reader| {
+            ProducerEntry::decode(reader, version)
+        })?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.u32(self.crc);
-        writer.array(flexible, &self.producer_entries, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.producer_entries, |writer, element| {
+            element.encode(writer, version)
+        })?;
         Ok(())
     }
 
@@ -41,7 +51,10 @@ impl Message for ProducerSnapshot {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("crc".to_owned(), Value::from(self.crc));
-        map.insert("producerEntries".to_owned(), json::array(&self.producer_entries, |element| element.to_json(version)));
+        map.insert(
+            "producerEntries".to_owned(),
+            json::array(&self.producer_entries, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -95,8 +108,14 @@ impl ProducerEntry {
         map.insert("lastOffset".to_owned(), Value::from(self.last_offset));
         map.insert("offsetDelta".to_owned(), Value::from(self.offset_delta));
         map.insert("timestamp".to_owned(), Value::from(self.timestamp));
-        map.insert("coordinatorEpoch".to_owned(), Value::from(self.coordinator_epoch));
-        map.insert("currentTxnFirstOffset".to_owned(), Value::from(self.current_txn_first_offset));
+        map.insert(
+            "coordinatorEpoch".to_owned(),
+            Value::from(self.coordinator_epoch),
+        );
+        map.insert(
+            "currentTxnFirstOffset".to_owned(),
+            Value::from(self.current_txn_first_offset),
+        );
         Value::Object(map)
     }
 }

@@ -23,7 +23,10 @@ impl Message for PushTelemetryRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -38,7 +41,10 @@ impl Message for PushTelemetryRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.uuid(self.client_instance_id);
@@ -53,10 +59,19 @@ impl Message for PushTelemetryRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clientInstanceId".to_owned(), Value::String(self.client_instance_id.to_string()));
-        map.insert("subscriptionId".to_owned(), Value::from(self.subscription_id));
+        map.insert(
+            "clientInstanceId".to_owned(),
+            Value::String(self.client_instance_id.to_string()),
+        );
+        map.insert(
+            "subscriptionId".to_owned(),
+            Value::from(self.subscription_id),
+        );
         map.insert("terminating".to_owned(), Value::from(self.terminating));
-        map.insert("compressionType".to_owned(), Value::from(self.compression_type));
+        map.insert(
+            "compressionType".to_owned(),
+            Value::from(self.compression_type),
+        );
         map.insert("metrics".to_owned(), json::bytes(&self.metrics));
         Value::Object(map)
     }

@@ -39,7 +39,10 @@ impl Message for QuorumStateData {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -56,7 +59,8 @@ impl Message for QuorumStateData {
             this.applied_offset = reader.i64()?;
         }
         if version <= 0 {
-            this.current_voters = reader.nullable_array(flexible, |reader| Voter::decode(reader, version))?;
+            this.current_voters =
+                reader.nullable_array(flexible, |reader| Voter::decode(reader, version))?;
         }
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -64,14 +68,20 @@ impl Message for QuorumStateData {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         if version <= 0 {
             writer.string(flexible, &self.cluster_id)?;
         }
         if !(version <= 0) && !(self.cluster_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "cluster_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "cluster_id",
+                version,
+            });
         }
         writer.i32(self.leader_id);
         writer.i32(self.leader_epoch);
@@ -80,19 +90,37 @@ impl Message for QuorumStateData {
             writer.uuid(self.voted_directory_id);
         }
         if !(version >= 1) && !(self.voted_directory_id == Uuid::ZERO) {
-            return Err(EncodeError::FieldNotInVersion { field: "voted_directory_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "voted_directory_id",
+                version,
+            });
         }
         if version <= 0 {
             writer.i64(self.applied_offset);
         }
         if !(version <= 0) && !(self.applied_offset == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "applied_offset", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "applied_offset",
+                version,
+            });
         }
         if version <= 0 {
-            writer.nullable_array(flexible, self.current_voters.as_deref(), |writer, element| element.encode(writer, version))?;
+            writer.nullable_array(
+                flexible,
+                self.current_voters.as_deref(),
+                |writer, element| element.encode(writer, version),
+            )?;
         }
-        if !(version <= 0) && !(self.current_voters.as_ref().is_some_and(|value| value.is_empty())) {
-            return Err(EncodeError::FieldNotInVersion { field: "current_voters", version });
+        if !(version <= 0)
+            && !(self
+                .current_voters
+                .as_ref()
+                .is_some_and(|value| value.is_empty()))
+        {
+            return Err(EncodeError::FieldNotInVersion {
+                field: "current_voters",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -102,13 +130,19 @@ impl Message for QuorumStateData {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version <= 0 {
-            map.insert("clusterId".to_owned(), Value::String(self.cluster_id.clone()));
+            map.insert(
+                "clusterId".to_owned(),
+                Value::String(self.cluster_id.clone()),
+            );
         }
         map.insert("leaderId".to_owned(), Value::from(self.leader_id));
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         map.insert("votedId".to_owned(), Value::from(self.voted_id));
         if version >= 1 {
-            map.insert("votedDirectoryId".to_owned(), Value::String(self.voted_directory_id.to_string()));
+            map.insert(
+                "votedDirectoryId".to_owned(),
+                Value::String(self.voted_directory_id.to_string()),
+            );
         }
         if version <= 0 {
             map.insert("appliedOffset".to_owned(), Value::from(self.applied_offset));
@@ -116,7 +150,9 @@ impl Message for QuorumStateData {
         if version <= 0 {
             map.insert(
                 "currentVoters".to_owned(),
-                self.current_voters.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+                self.current_voters.as_ref().map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
             );
         }
         Value::Object(map)
@@ -145,7 +181,10 @@ impl Voter {
             writer.i32(self.voter_id);
         }
         if !(version <= 0) && !(self.voter_id == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "voter_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "voter_id",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())

@@ -18,21 +18,31 @@ impl Message for ReadShareGroupStateResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.results = reader.array(flexible, "results", |reader| ReadStateResult::decode(reader, version))?;
+        this.results = reader.array(flexible, "results", |reader| {
+            ReadStateResult::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.results, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -40,7 +50,10 @@ impl Message for ReadShareGroupStateResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
+        map.insert(
+            "results".to_owned(),
+            json::array(&self.results, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -72,7 +85,9 @@ impl PartitionResult {
         this.error_message = reader.nullable_string(flexible)?;
         this.state_epoch = reader.i32()?;
         this.start_offset = reader.i64()?;
-        this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
+        this.state_batches = reader.array(flexible, "state_batches", |reader| {
+            StateBatch::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -84,7 +99,9 @@ impl PartitionResult {
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.i32(self.state_epoch);
         writer.i64(self.start_offset);
-        writer.array(flexible, &self.state_batches, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.state_batches, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -94,10 +111,18 @@ impl PartitionResult {
         let mut map = Map::new();
         map.insert("partition".to_owned(), Value::from(self.partition));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("stateEpoch".to_owned(), Value::from(self.state_epoch));
         map.insert("startOffset".to_owned(), Value::from(self.start_offset));
-        map.insert("stateBatches".to_owned(), json::array(&self.state_batches, |element| element.to_json(version)));
+        map.insert(
+            "stateBatches".to_owned(),
+            json::array(&self.state_batches, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -119,7 +144,9 @@ impl ReadStateResult {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionResult::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionResult::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -127,7 +154,9 @@ impl ReadStateResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -135,8 +164,14 @@ impl ReadStateResult {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -47,7 +47,10 @@ impl Message for RegisterBrokerRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -57,8 +60,12 @@ impl Message for RegisterBrokerRecord {
         }
         this.incarnation_id = reader.uuid()?;
         this.broker_epoch = reader.i64()?;
-        this.end_points = reader.array(flexible, "end_points", |reader| BrokerEndpoint::decode(reader, version))?;
-        this.features = reader.array(flexible, "features", |reader| BrokerFeature::decode(reader, version))?;
+        this.end_points = reader.array(flexible, "end_points", |reader| {
+            BrokerEndpoint::decode(reader, version)
+        })?;
+        this.features = reader.array(flexible, "features", |reader| {
+            BrokerFeature::decode(reader, version)
+        })?;
         this.rack = reader.nullable_string(flexible)?;
         this.fenced = reader.bool()?;
         if version >= 1 {
@@ -66,8 +73,12 @@ impl Message for RegisterBrokerRecord {
         }
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
-                0 if version >= 3 => this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?,
-                1 if version >= 4 => this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?,
+                0 if version >= 3 => {
+                    this.log_dirs = reader.array(true, "log_dirs", |reader| reader.uuid())?
+                }
+                1 if version >= 4 => {
+                    this.cordoned_log_dirs = reader.nullable_array(true, |reader| reader.uuid())?
+                }
                 _ => return Ok(false),
             }
             Ok(true)
@@ -77,7 +88,10 @@ impl Message for RegisterBrokerRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.broker_id);
@@ -85,25 +99,41 @@ impl Message for RegisterBrokerRecord {
             writer.bool(self.is_migrating_zk_broker);
         }
         if !(version >= 2) && !(!self.is_migrating_zk_broker) {
-            return Err(EncodeError::FieldNotInVersion { field: "is_migrating_zk_broker", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "is_migrating_zk_broker",
+                version,
+            });
         }
         writer.uuid(self.incarnation_id);
         writer.i64(self.broker_epoch);
-        writer.array(flexible, &self.end_points, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.end_points, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.features, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.nullable_string(flexible, self.rack.as_deref())?;
         writer.bool(self.fenced);
         if version >= 1 {
             writer.bool(self.in_controlled_shutdown);
         }
         if !(version >= 1) && !(!self.in_controlled_shutdown) {
-            return Err(EncodeError::FieldNotInVersion { field: "in_controlled_shutdown", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "in_controlled_shutdown",
+                version,
+            });
         }
         if !(version >= 3) && !(self.log_dirs.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "log_dirs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "log_dirs",
+                version,
+            });
         }
         if !(version >= 4) && !(self.cordoned_log_dirs.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "cordoned_log_dirs", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "cordoned_log_dirs",
+                version,
+            });
         }
         let mut fields = Vec::new();
         if version >= 3 && !(self.log_dirs.is_empty()) {
@@ -117,10 +147,14 @@ impl Message for RegisterBrokerRecord {
         }
         if version >= 4 && !(self.cordoned_log_dirs.is_none()) {
             fields.push(tagged(1, |writer| {
-                writer.nullable_array(true, self.cordoned_log_dirs.as_deref(), |writer, element| {
-                    writer.uuid(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.cordoned_log_dirs.as_deref(),
+                    |writer, element| {
+                        writer.uuid(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -133,26 +167,51 @@ impl Message for RegisterBrokerRecord {
         let mut map = Map::new();
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
         if version >= 2 {
-            map.insert("isMigratingZkBroker".to_owned(), Value::from(self.is_migrating_zk_broker));
+            map.insert(
+                "isMigratingZkBroker".to_owned(),
+                Value::from(self.is_migrating_zk_broker),
+            );
         }
-        map.insert("incarnationId".to_owned(), Value::String(self.incarnation_id.to_string()));
+        map.insert(
+            "incarnationId".to_owned(),
+            Value::String(self.incarnation_id.to_string()),
+        );
         map.insert("brokerEpoch".to_owned(), Value::from(self.broker_epoch));
-        map.insert("endPoints".to_owned(), json::array(&self.end_points, |element| element.to_json(version)));
-        map.insert("features".to_owned(), json::array(&self.features, |element| element.to_json(version)));
-        map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "endPoints".to_owned(),
+            json::array(&self.end_points, |element| element.to_json(version)),
+        );
+        map.insert(
+            "features".to_owned(),
+            json::array(&self.features, |element| element.to_json(version)),
+        );
+        map.insert(
+            "rack".to_owned(),
+            self.rack
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("fenced".to_owned(), Value::from(self.fenced));
         if version >= 1 {
-            map.insert("inControlledShutdown".to_owned(), Value::from(self.in_controlled_shutdown));
+            map.insert(
+                "inControlledShutdown".to_owned(),
+                Value::from(self.in_controlled_shutdown),
+            );
         }
         if version >= 3 && !(self.log_dirs.is_empty()) {
-            map.insert("logDirs".to_owned(), json::array(&self.log_dirs, |element| Value::String(element.to_string())));
+            map.insert(
+                "logDirs".to_owned(),
+                json::array(&self.log_dirs, |element| Value::String(element.to_string())),
+            );
         }
         if version >= 4 && !(self.cordoned_log_dirs.is_none()) {
             map.insert(
                 "cordonedLogDirs".to_owned(),
                 self.cordoned_log_dirs
                     .as_ref()
-                    .map_or(Value::Null, |value| json::array(value, |element| Value::String(element.to_string()))),
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::String(element.to_string()))
+                    }),
             );
         }
         Value::Object(map)
@@ -197,7 +256,10 @@ impl BrokerEndpoint {
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("securityProtocol".to_owned(), Value::from(self.security_protocol));
+        map.insert(
+            "securityProtocol".to_owned(),
+            Value::from(self.security_protocol),
+        );
         Value::Object(map)
     }
 }
@@ -235,8 +297,14 @@ impl BrokerFeature {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
-        map.insert("maxSupportedVersion".to_owned(), Value::from(self.max_supported_version));
+        map.insert(
+            "minSupportedVersion".to_owned(),
+            Value::from(self.min_supported_version),
+        );
+        map.insert(
+            "maxSupportedVersion".to_owned(),
+            Value::from(self.max_supported_version),
+        );
         Value::Object(map)
     }
 }

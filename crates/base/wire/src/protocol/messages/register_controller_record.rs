@@ -22,29 +22,43 @@ impl Message for RegisterControllerRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.controller_id = reader.i32()?;
         this.incarnation_id = reader.uuid()?;
         this.zk_migration_ready = reader.bool()?;
-        this.end_points = reader.array(flexible, "end_points", |reader| ControllerEndpoint::decode(reader, version))?;
-        this.features = reader.array(flexible, "features", |reader| ControllerFeature::decode(reader, version))?;
+        this.end_points = reader.array(flexible, "end_points", |reader| {
+            ControllerEndpoint::decode(reader, version)
+        })?;
+        this.features = reader.array(flexible, "features", |reader| {
+            ControllerFeature::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.controller_id);
         writer.uuid(self.incarnation_id);
         writer.bool(self.zk_migration_ready);
-        writer.array(flexible, &self.end_points, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.features, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.end_points, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.features, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -53,10 +67,22 @@ impl Message for RegisterControllerRecord {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("controllerId".to_owned(), Value::from(self.controller_id));
-        map.insert("incarnationId".to_owned(), Value::String(self.incarnation_id.to_string()));
-        map.insert("zkMigrationReady".to_owned(), Value::from(self.zk_migration_ready));
-        map.insert("endPoints".to_owned(), json::array(&self.end_points, |element| element.to_json(version)));
-        map.insert("features".to_owned(), json::array(&self.features, |element| element.to_json(version)));
+        map.insert(
+            "incarnationId".to_owned(),
+            Value::String(self.incarnation_id.to_string()),
+        );
+        map.insert(
+            "zkMigrationReady".to_owned(),
+            Value::from(self.zk_migration_ready),
+        );
+        map.insert(
+            "endPoints".to_owned(),
+            json::array(&self.end_points, |element| element.to_json(version)),
+        );
+        map.insert(
+            "features".to_owned(),
+            json::array(&self.features, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -99,7 +125,10 @@ impl ControllerEndpoint {
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("securityProtocol".to_owned(), Value::from(self.security_protocol));
+        map.insert(
+            "securityProtocol".to_owned(),
+            Value::from(self.security_protocol),
+        );
         Value::Object(map)
     }
 }
@@ -137,8 +166,14 @@ impl ControllerFeature {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
-        map.insert("maxSupportedVersion".to_owned(), Value::from(self.max_supported_version));
+        map.insert(
+            "minSupportedVersion".to_owned(),
+            Value::from(self.min_supported_version),
+        );
+        map.insert(
+            "maxSupportedVersion".to_owned(),
+            Value::from(self.max_supported_version),
+        );
         Value::Object(map)
     }
 }

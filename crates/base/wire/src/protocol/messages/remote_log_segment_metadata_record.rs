@@ -29,7 +29,10 @@ impl Message for RemoteLogSegmentMetadataRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -39,8 +42,9 @@ impl Message for RemoteLogSegmentMetadataRecord {
         this.broker_id = reader.i32()?;
         this.max_timestamp_ms = reader.i64()?;
         this.event_timestamp_ms = reader.i64()?;
-        this.segment_leader_epochs =
-            reader.array(flexible, "segment_leader_epochs", |reader| SegmentLeaderEpochEntry::decode(reader, version))?;
+        this.segment_leader_epochs = reader.array(flexible, "segment_leader_epochs", |reader| {
+            SegmentLeaderEpochEntry::decode(reader, version)
+        })?;
         this.segment_size_in_bytes = reader.i32()?;
         this.custom_metadata = reader.nullable_bytes(flexible)?;
         this.remote_log_segment_state = reader.i8()?;
@@ -56,7 +60,10 @@ impl Message for RemoteLogSegmentMetadataRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         self.remote_log_segment_id.encode(writer, version)?;
@@ -65,7 +72,9 @@ impl Message for RemoteLogSegmentMetadataRecord {
         writer.i32(self.broker_id);
         writer.i64(self.max_timestamp_ms);
         writer.i64(self.event_timestamp_ms);
-        writer.array(flexible, &self.segment_leader_epochs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.segment_leader_epochs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.segment_size_in_bytes);
         writer.nullable_bytes(flexible, self.custom_metadata.as_ref())?;
         writer.i8(self.remote_log_segment_state);
@@ -83,18 +92,46 @@ impl Message for RemoteLogSegmentMetadataRecord {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("remoteLogSegmentId".to_owned(), self.remote_log_segment_id.to_json(version));
+        map.insert(
+            "remoteLogSegmentId".to_owned(),
+            self.remote_log_segment_id.to_json(version),
+        );
         map.insert("startOffset".to_owned(), Value::from(self.start_offset));
         map.insert("endOffset".to_owned(), Value::from(self.end_offset));
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
-        map.insert("maxTimestampMs".to_owned(), Value::from(self.max_timestamp_ms));
-        map.insert("eventTimestampMs".to_owned(), Value::from(self.event_timestamp_ms));
-        map.insert("segmentLeaderEpochs".to_owned(), json::array(&self.segment_leader_epochs, |element| element.to_json(version)));
-        map.insert("segmentSizeInBytes".to_owned(), Value::from(self.segment_size_in_bytes));
-        map.insert("customMetadata".to_owned(), self.custom_metadata.as_ref().map_or(Value::Null, |value| json::bytes(value)));
-        map.insert("remoteLogSegmentState".to_owned(), Value::from(self.remote_log_segment_state));
+        map.insert(
+            "maxTimestampMs".to_owned(),
+            Value::from(self.max_timestamp_ms),
+        );
+        map.insert(
+            "eventTimestampMs".to_owned(),
+            Value::from(self.event_timestamp_ms),
+        );
+        map.insert(
+            "segmentLeaderEpochs".to_owned(),
+            json::array(&self.segment_leader_epochs, |element| {
+                element.to_json(version)
+            }),
+        );
+        map.insert(
+            "segmentSizeInBytes".to_owned(),
+            Value::from(self.segment_size_in_bytes),
+        );
+        map.insert(
+            "customMetadata".to_owned(),
+            self.custom_metadata
+                .as_ref()
+                .map_or(Value::Null, |value| json::bytes(value)),
+        );
+        map.insert(
+            "remoteLogSegmentState".to_owned(),
+            Value::from(self.remote_log_segment_state),
+        );
         if !(!self.txn_index_empty) {
-            map.insert("txnIndexEmpty".to_owned(), Value::from(self.txn_index_empty));
+            map.insert(
+                "txnIndexEmpty".to_owned(),
+                Value::from(self.txn_index_empty),
+            );
         }
         Value::Object(map)
     }
@@ -127,7 +164,10 @@ impl RemoteLogSegmentIdEntry {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicIdPartition".to_owned(), self.topic_id_partition.to_json(version));
+        map.insert(
+            "topicIdPartition".to_owned(),
+            self.topic_id_partition.to_json(version),
+        );
         map.insert("id".to_owned(), Value::String(self.id.to_string()));
         Value::Object(map)
     }

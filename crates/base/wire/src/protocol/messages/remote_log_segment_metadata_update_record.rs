@@ -23,7 +23,10 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -38,7 +41,10 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         self.remote_log_segment_id.encode(writer, version)?;
@@ -53,11 +59,25 @@ impl Message for RemoteLogSegmentMetadataUpdateRecord {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("remoteLogSegmentId".to_owned(), self.remote_log_segment_id.to_json(version));
+        map.insert(
+            "remoteLogSegmentId".to_owned(),
+            self.remote_log_segment_id.to_json(version),
+        );
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
-        map.insert("eventTimestampMs".to_owned(), Value::from(self.event_timestamp_ms));
-        map.insert("customMetadata".to_owned(), self.custom_metadata.as_ref().map_or(Value::Null, |value| json::bytes(value)));
-        map.insert("remoteLogSegmentState".to_owned(), Value::from(self.remote_log_segment_state));
+        map.insert(
+            "eventTimestampMs".to_owned(),
+            Value::from(self.event_timestamp_ms),
+        );
+        map.insert(
+            "customMetadata".to_owned(),
+            self.custom_metadata
+                .as_ref()
+                .map_or(Value::Null, |value| json::bytes(value)),
+        );
+        map.insert(
+            "remoteLogSegmentState".to_owned(),
+            Value::from(self.remote_log_segment_state),
+        );
         Value::Object(map)
     }
 }
@@ -89,7 +109,10 @@ impl RemoteLogSegmentIdEntry {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicIdPartition".to_owned(), self.topic_id_partition.to_json(version));
+        map.insert(
+            "topicIdPartition".to_owned(),
+            self.topic_id_partition.to_json(version),
+        );
         map.insert("id".to_owned(), Value::String(self.id.to_string()));
         Value::Object(map)
     }

@@ -21,7 +21,10 @@ impl Message for RemotePartitionDeleteMetadataRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.topic_id_partition = TopicIdPartitionEntry::decode(reader, version)?;
@@ -34,7 +37,10 @@ impl Message for RemotePartitionDeleteMetadataRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         self.topic_id_partition.encode(writer, version)?;
         writer.i32(self.broker_id);
@@ -47,10 +53,19 @@ impl Message for RemotePartitionDeleteMetadataRecord {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicIdPartition".to_owned(), self.topic_id_partition.to_json(version));
+        map.insert(
+            "topicIdPartition".to_owned(),
+            self.topic_id_partition.to_json(version),
+        );
         map.insert("brokerId".to_owned(), Value::from(self.broker_id));
-        map.insert("eventTimestampMs".to_owned(), Value::from(self.event_timestamp_ms));
-        map.insert("remotePartitionDeleteState".to_owned(), Value::from(self.remote_partition_delete_state));
+        map.insert(
+            "eventTimestampMs".to_owned(),
+            Value::from(self.event_timestamp_ms),
+        );
+        map.insert(
+            "remotePartitionDeleteState".to_owned(),
+            Value::from(self.remote_partition_delete_state),
+        );
         Value::Object(map)
     }
 }

@@ -31,7 +31,10 @@ impl Message for RemoveRaftVoterRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -44,7 +47,10 @@ impl Message for RemoveRaftVoterRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
@@ -57,9 +63,17 @@ impl Message for RemoveRaftVoterRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "clusterId".to_owned(),
+            self.cluster_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("voterId".to_owned(), Value::from(self.voter_id));
-        map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
+        map.insert(
+            "voterDirectoryId".to_owned(),
+            Value::String(self.voter_directory_id.to_string()),
+        );
         Value::Object(map)
     }
 }

@@ -19,7 +19,10 @@ impl Message for RenewDelegationTokenRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -33,7 +36,10 @@ impl Message for RenewDelegationTokenRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.bytes(flexible, &self.hmac)?;
@@ -48,12 +54,16 @@ impl Message for RenewDelegationTokenRequest {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("hmac".to_owned(), json::bytes(&self.hmac));
-        map.insert("renewPeriodMs".to_owned(), Value::from(self.renew_period_ms));
+        map.insert(
+            "renewPeriodMs".to_owned(),
+            Value::from(self.renew_period_ms),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for RenewDelegationTokenRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::RenewDelegationToken;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::RenewDelegationToken;
     type Response = super::RenewDelegationTokenResponse;
 }

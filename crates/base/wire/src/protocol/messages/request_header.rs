@@ -32,7 +32,10 @@ impl Message for RequestHeader {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -48,7 +51,10 @@ impl Message for RequestHeader {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i16(self.request_api_key);
@@ -64,10 +70,21 @@ impl Message for RequestHeader {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("requestApiKey".to_owned(), Value::from(self.request_api_key));
-        map.insert("requestApiVersion".to_owned(), Value::from(self.request_api_version));
+        map.insert(
+            "requestApiKey".to_owned(),
+            Value::from(self.request_api_key),
+        );
+        map.insert(
+            "requestApiVersion".to_owned(),
+            Value::from(self.request_api_version),
+        );
         map.insert("correlationId".to_owned(), Value::from(self.correlation_id));
-        map.insert("clientId".to_owned(), self.client_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "clientId".to_owned(),
+            self.client_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }

@@ -33,7 +33,10 @@ impl Message for SaslAuthenticateResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         let mut this = Self::default();
@@ -51,7 +54,10 @@ impl Message for SaslAuthenticateResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 2;
         writer.i16(self.error_code);
@@ -70,10 +76,18 @@ impl Message for SaslAuthenticateResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("authBytes".to_owned(), json::bytes(&self.auth_bytes));
         if version >= 1 {
-            map.insert("sessionLifetimeMs".to_owned(), Value::from(self.session_lifetime_ms));
+            map.insert(
+                "sessionLifetimeMs".to_owned(),
+                Value::from(self.session_lifetime_ms),
+            );
         }
         Value::Object(map)
     }

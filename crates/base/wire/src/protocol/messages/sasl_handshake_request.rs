@@ -17,7 +17,10 @@ impl Message for SaslHandshakeRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
@@ -27,7 +30,10 @@ impl Message for SaslHandshakeRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.string(flexible, &self.mechanism)?;
@@ -37,7 +43,10 @@ impl Message for SaslHandshakeRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("mechanism".to_owned(), Value::String(self.mechanism.clone()));
+        map.insert(
+            "mechanism".to_owned(),
+            Value::String(self.mechanism.clone()),
+        );
         Value::Object(map)
     }
 }

@@ -18,22 +18,32 @@ impl Message for SaslHandshakeResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
         this.error_code = reader.i16()?;
-        this.mechanisms = reader.array(flexible, "mechanisms", |reader| reader.string(flexible, "element"))?;
+        this.mechanisms = reader.array(flexible, "mechanisms", |reader| {
+            reader.string(flexible, "element")
+        })?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.i16(self.error_code);
-        writer.array(flexible, &self.mechanisms, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.mechanisms, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         Ok(())
     }
 
@@ -41,7 +51,10 @@ impl Message for SaslHandshakeResponse {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("mechanisms".to_owned(), json::array(&self.mechanisms, |element| Value::String(element.clone())));
+        map.insert(
+            "mechanisms".to_owned(),
+            json::array(&self.mechanisms, |element| Value::String(element.clone())),
+        );
         Value::Object(map)
     }
 

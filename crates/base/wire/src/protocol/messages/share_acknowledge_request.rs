@@ -35,7 +35,10 @@ impl Message for ShareAcknowledgeRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -45,14 +48,19 @@ impl Message for ShareAcknowledgeRequest {
         if version >= 2 {
             this.is_renew_ack = reader.bool()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| AcknowledgeTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            AcknowledgeTopic::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.group_id.as_deref())?;
@@ -62,9 +70,14 @@ impl Message for ShareAcknowledgeRequest {
             writer.bool(self.is_renew_ack);
         }
         if !(version >= 2) && !(!self.is_renew_ack) {
-            return Err(EncodeError::FieldNotInVersion { field: "is_renew_ack", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "is_renew_ack",
+                version,
+            });
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -72,13 +85,29 @@ impl Message for ShareAcknowledgeRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groupId".to_owned(), self.group_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("memberId".to_owned(), self.member_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("shareSessionEpoch".to_owned(), Value::from(self.share_session_epoch));
+        map.insert(
+            "groupId".to_owned(),
+            self.group_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "memberId".to_owned(),
+            self.member_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "shareSessionEpoch".to_owned(),
+            Value::from(self.share_session_epoch),
+        );
         if version >= 2 {
             map.insert("isRenewAck".to_owned(), Value::from(self.is_renew_ack));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -97,7 +126,9 @@ impl AcknowledgePartition {
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
         this.acknowledgement_batches =
-            reader.array(flexible, "acknowledgement_batches", |reader| AcknowledgementBatch::decode(reader, version))?;
+            reader.array(flexible, "acknowledgement_batches", |reader| {
+                AcknowledgementBatch::decode(reader, version)
+            })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -105,7 +136,11 @@ impl AcknowledgePartition {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.partition_index);
-        writer.array(flexible, &self.acknowledgement_batches, |writer, element| element.encode(writer, version))?;
+        writer.array(
+            flexible,
+            &self.acknowledgement_batches,
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -113,8 +148,16 @@ impl AcknowledgePartition {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
-        map.insert("acknowledgementBatches".to_owned(), json::array(&self.acknowledgement_batches, |element| element.to_json(version)));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
+        map.insert(
+            "acknowledgementBatches".to_owned(),
+            json::array(&self.acknowledgement_batches, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -132,7 +175,9 @@ impl AcknowledgeTopic {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| AcknowledgePartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            AcknowledgePartition::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -140,7 +185,9 @@ impl AcknowledgeTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -148,8 +195,14 @@ impl AcknowledgeTopic {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -169,7 +222,8 @@ impl AcknowledgementBatch {
         let mut this = Self::default();
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
-        this.acknowledge_types = reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
+        this.acknowledge_types =
+            reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -191,12 +245,16 @@ impl AcknowledgementBatch {
         let mut map = Map::new();
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));
         map.insert("lastOffset".to_owned(), Value::from(self.last_offset));
-        map.insert("acknowledgeTypes".to_owned(), json::array(&self.acknowledge_types, |element| Value::from(*element)));
+        map.insert(
+            "acknowledgeTypes".to_owned(),
+            json::array(&self.acknowledge_types, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for ShareAcknowledgeRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ShareAcknowledge;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ShareAcknowledge;
     type Response = super::ShareAcknowledgeResponse;
 }

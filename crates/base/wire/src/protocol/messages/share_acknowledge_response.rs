@@ -23,7 +23,10 @@ impl Message for ShareAcknowledgeResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -33,15 +36,22 @@ impl Message for ShareAcknowledgeResponse {
         if version >= 2 {
             this.acquisition_lock_timeout_ms = reader.i32()?;
         }
-        this.responses = reader.array(flexible, "responses", |reader| ShareAcknowledgeTopicResponse::decode(reader, version))?;
-        this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?;
+        this.responses = reader.array(flexible, "responses", |reader| {
+            ShareAcknowledgeTopicResponse::decode(reader, version)
+        })?;
+        this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| {
+            NodeEndpoint::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
@@ -50,8 +60,12 @@ impl Message for ShareAcknowledgeResponse {
         if version >= 2 {
             writer.i32(self.acquisition_lock_timeout_ms);
         }
-        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.responses, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.node_endpoints, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -59,14 +73,31 @@ impl Message for ShareAcknowledgeResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 2 {
-            map.insert("acquisitionLockTimeoutMs".to_owned(), Value::from(self.acquisition_lock_timeout_ms));
+            map.insert(
+                "acquisitionLockTimeoutMs".to_owned(),
+                Value::from(self.acquisition_lock_timeout_ms),
+            );
         }
-        map.insert("responses".to_owned(), json::array(&self.responses, |element| element.to_json(version)));
-        map.insert("nodeEndpoints".to_owned(), json::array(&self.node_endpoints, |element| element.to_json(version)));
+        map.insert(
+            "responses".to_owned(),
+            json::array(&self.responses, |element| element.to_json(version)),
+        );
+        map.insert(
+            "nodeEndpoints".to_owned(),
+            json::array(&self.node_endpoints, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -157,7 +188,12 @@ impl NodeEndpoint {
         map.insert("nodeId".to_owned(), Value::from(self.node_id));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rack".to_owned(),
+            self.rack
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -197,10 +233,21 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("currentLeader".to_owned(), self.current_leader.to_json(version));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "currentLeader".to_owned(),
+            self.current_leader.to_json(version),
+        );
         Value::Object(map)
     }
 
@@ -222,7 +269,9 @@ impl ShareAcknowledgeTopicResponse {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -230,7 +279,9 @@ impl ShareAcknowledgeTopicResponse {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -238,8 +289,14 @@ impl ShareAcknowledgeTopicResponse {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -49,7 +49,10 @@ impl Message for ShareFetchRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -67,15 +70,22 @@ impl Message for ShareFetchRequest {
         if version >= 2 {
             this.is_renew_ack = reader.bool()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| FetchTopic::decode(reader, version))?;
-        this.forgotten_topics_data = reader.array(flexible, "forgotten_topics_data", |reader| ForgottenTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            FetchTopic::decode(reader, version)
+        })?;
+        this.forgotten_topics_data = reader.array(flexible, "forgotten_topics_data", |reader| {
+            ForgottenTopic::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.group_id.as_deref())?;
@@ -93,10 +103,17 @@ impl Message for ShareFetchRequest {
             writer.bool(self.is_renew_ack);
         }
         if !(version >= 2) && !(!self.is_renew_ack) {
-            return Err(EncodeError::FieldNotInVersion { field: "is_renew_ack", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "is_renew_ack",
+                version,
+            });
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.forgotten_topics_data, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.forgotten_topics_data, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -104,22 +121,46 @@ impl Message for ShareFetchRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groupId".to_owned(), self.group_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("memberId".to_owned(), self.member_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("shareSessionEpoch".to_owned(), Value::from(self.share_session_epoch));
+        map.insert(
+            "groupId".to_owned(),
+            self.group_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "memberId".to_owned(),
+            self.member_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "shareSessionEpoch".to_owned(),
+            Value::from(self.share_session_epoch),
+        );
         map.insert("maxWaitMs".to_owned(), Value::from(self.max_wait_ms));
         map.insert("minBytes".to_owned(), Value::from(self.min_bytes));
         map.insert("maxBytes".to_owned(), Value::from(self.max_bytes));
         map.insert("maxRecords".to_owned(), Value::from(self.max_records));
         map.insert("batchSize".to_owned(), Value::from(self.batch_size));
         if version >= 2 {
-            map.insert("shareAcquireMode".to_owned(), Value::from(self.share_acquire_mode));
+            map.insert(
+                "shareAcquireMode".to_owned(),
+                Value::from(self.share_acquire_mode),
+            );
         }
         if version >= 2 {
             map.insert("isRenewAck".to_owned(), Value::from(self.is_renew_ack));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
-        map.insert("forgottenTopicsData".to_owned(), json::array(&self.forgotten_topics_data, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
+        map.insert(
+            "forgottenTopicsData".to_owned(),
+            json::array(&self.forgotten_topics_data, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -139,7 +180,8 @@ impl AcknowledgementBatch {
         let mut this = Self::default();
         this.first_offset = reader.i64()?;
         this.last_offset = reader.i64()?;
-        this.acknowledge_types = reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
+        this.acknowledge_types =
+            reader.array(flexible, "acknowledge_types", |reader| reader.i8())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -161,7 +203,10 @@ impl AcknowledgementBatch {
         let mut map = Map::new();
         map.insert("firstOffset".to_owned(), Value::from(self.first_offset));
         map.insert("lastOffset".to_owned(), Value::from(self.last_offset));
-        map.insert("acknowledgeTypes".to_owned(), json::array(&self.acknowledge_types, |element| Value::from(*element)));
+        map.insert(
+            "acknowledgeTypes".to_owned(),
+            json::array(&self.acknowledge_types, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -181,7 +226,9 @@ impl FetchPartition {
         let mut this = Self::default();
         this.partition_index = reader.i32()?;
         this.acknowledgement_batches =
-            reader.array(flexible, "acknowledgement_batches", |reader| AcknowledgementBatch::decode(reader, version))?;
+            reader.array(flexible, "acknowledgement_batches", |reader| {
+                AcknowledgementBatch::decode(reader, version)
+            })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -190,9 +237,16 @@ impl FetchPartition {
         let flexible = true;
         writer.i32(self.partition_index);
         if !(false) && !(self.partition_max_bytes == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "partition_max_bytes", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "partition_max_bytes",
+                version,
+            });
         }
-        writer.array(flexible, &self.acknowledgement_batches, |writer, element| element.encode(writer, version))?;
+        writer.array(
+            flexible,
+            &self.acknowledgement_batches,
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -200,11 +254,22 @@ impl FetchPartition {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         if false {
-            map.insert("partitionMaxBytes".to_owned(), Value::from(self.partition_max_bytes));
+            map.insert(
+                "partitionMaxBytes".to_owned(),
+                Value::from(self.partition_max_bytes),
+            );
         }
-        map.insert("acknowledgementBatches".to_owned(), json::array(&self.acknowledgement_batches, |element| element.to_json(version)));
+        map.insert(
+            "acknowledgementBatches".to_owned(),
+            json::array(&self.acknowledgement_batches, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -222,7 +287,9 @@ impl FetchTopic {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| FetchPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            FetchPartition::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -230,7 +297,9 @@ impl FetchTopic {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -238,8 +307,14 @@ impl FetchTopic {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -276,8 +351,14 @@ impl ForgottenTopic {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

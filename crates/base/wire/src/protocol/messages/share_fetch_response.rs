@@ -24,7 +24,10 @@ impl Message for ShareFetchResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -32,23 +35,34 @@ impl Message for ShareFetchResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         this.acquisition_lock_timeout_ms = reader.i32()?;
-        this.responses = reader.array(flexible, "responses", |reader| ShareFetchableTopicResponse::decode(reader, version))?;
-        this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| NodeEndpoint::decode(reader, version))?;
+        this.responses = reader.array(flexible, "responses", |reader| {
+            ShareFetchableTopicResponse::decode(reader, version)
+        })?;
+        this.node_endpoints = reader.array(flexible, "node_endpoints", |reader| {
+            NodeEndpoint::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         writer.i32(self.acquisition_lock_timeout_ms);
-        writer.array(flexible, &self.responses, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.node_endpoints, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.responses, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.node_endpoints, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -56,12 +70,29 @@ impl Message for ShareFetchResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("acquisitionLockTimeoutMs".to_owned(), Value::from(self.acquisition_lock_timeout_ms));
-        map.insert("responses".to_owned(), json::array(&self.responses, |element| element.to_json(version)));
-        map.insert("nodeEndpoints".to_owned(), json::array(&self.node_endpoints, |element| element.to_json(version)));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "acquisitionLockTimeoutMs".to_owned(),
+            Value::from(self.acquisition_lock_timeout_ms),
+        );
+        map.insert(
+            "responses".to_owned(),
+            json::array(&self.responses, |element| element.to_json(version)),
+        );
+        map.insert(
+            "nodeEndpoints".to_owned(),
+            json::array(&self.node_endpoints, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -189,7 +220,12 @@ impl NodeEndpoint {
         map.insert("nodeId".to_owned(), Value::from(self.node_id));
         map.insert("host".to_owned(), Value::String(self.host.clone()));
         map.insert("port".to_owned(), Value::from(self.port));
-        map.insert("rack".to_owned(), self.rack.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rack".to_owned(),
+            self.rack
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -222,7 +258,9 @@ impl PartitionData {
             None if !(false) => return Err(DecodeError::Null("records")),
             value => value,
         };
-        this.acquired_records = reader.array(flexible, "acquired_records", |reader| AcquiredRecords::decode(reader, version))?;
+        this.acquired_records = reader.array(flexible, "acquired_records", |reader| {
+            AcquiredRecords::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -239,7 +277,9 @@ impl PartitionData {
             return Err(EncodeError::Null("records"));
         }
         writer.nullable_records(flexible, self.records.as_ref())?;
-        writer.array(flexible, &self.acquired_records, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.acquired_records, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -247,17 +287,41 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("acknowledgeErrorCode".to_owned(), Value::from(self.acknowledge_error_code));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "acknowledgeErrorCode".to_owned(),
+            Value::from(self.acknowledge_error_code),
+        );
         map.insert(
             "acknowledgeErrorMessage".to_owned(),
-            self.acknowledge_error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+            self.acknowledge_error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
         );
-        map.insert("currentLeader".to_owned(), self.current_leader.to_json(version));
-        map.insert("records".to_owned(), self.records.as_ref().map_or(Value::Null, |value| json::records(value)));
-        map.insert("acquiredRecords".to_owned(), json::array(&self.acquired_records, |element| element.to_json(version)));
+        map.insert(
+            "currentLeader".to_owned(),
+            self.current_leader.to_json(version),
+        );
+        map.insert(
+            "records".to_owned(),
+            self.records
+                .as_ref()
+                .map_or(Value::Null, |value| json::records(value)),
+        );
+        map.insert(
+            "acquiredRecords".to_owned(),
+            json::array(&self.acquired_records, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -280,7 +344,9 @@ impl ShareFetchableTopicResponse {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -288,7 +354,9 @@ impl ShareFetchableTopicResponse {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -296,8 +364,14 @@ impl ShareFetchableTopicResponse {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

@@ -21,27 +21,37 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.member_epoch = reader.i32()?;
         this.previous_member_epoch = reader.i32()?;
         this.state = reader.i8()?;
-        this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| TopicPartitions::decode(reader, version))?;
+        this.assigned_partitions = reader.array(flexible, "assigned_partitions", |reader| {
+            TopicPartitions::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.member_epoch);
         writer.i32(self.previous_member_epoch);
         writer.i8(self.state);
-        writer.array(flexible, &self.assigned_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.assigned_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -50,9 +60,17 @@ impl Message for ShareGroupCurrentMemberAssignmentValue {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("previousMemberEpoch".to_owned(), Value::from(self.previous_member_epoch));
+        map.insert(
+            "previousMemberEpoch".to_owned(),
+            Value::from(self.previous_member_epoch),
+        );
         map.insert("state".to_owned(), Value::from(self.state));
-        map.insert("assignedPartitions".to_owned(), json::array(&self.assigned_partitions, |element| element.to_json(version)));
+        map.insert(
+            "assignedPartitions".to_owned(),
+            json::array(&self.assigned_partitions, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -89,8 +107,14 @@ impl TopicPartitions {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

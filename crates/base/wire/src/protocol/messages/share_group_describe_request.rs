@@ -18,11 +18,16 @@ impl Message for ShareGroupDescribeRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.group_ids = reader.array(flexible, "group_ids", |reader| reader.string(flexible, "element"))?;
+        this.group_ids = reader.array(flexible, "group_ids", |reader| {
+            reader.string(flexible, "element")
+        })?;
         this.include_authorized_operations = reader.bool()?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -30,10 +35,15 @@ impl Message for ShareGroupDescribeRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.group_ids, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.group_ids, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.bool(self.include_authorized_operations);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -42,13 +52,20 @@ impl Message for ShareGroupDescribeRequest {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groupIds".to_owned(), json::array(&self.group_ids, |element| Value::String(element.clone())));
-        map.insert("includeAuthorizedOperations".to_owned(), Value::from(self.include_authorized_operations));
+        map.insert(
+            "groupIds".to_owned(),
+            json::array(&self.group_ids, |element| Value::String(element.clone())),
+        );
+        map.insert(
+            "includeAuthorizedOperations".to_owned(),
+            Value::from(self.include_authorized_operations),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for ShareGroupDescribeRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ShareGroupDescribe;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ShareGroupDescribe;
     type Response = super::ShareGroupDescribeResponse;
 }

@@ -19,23 +19,33 @@ impl Message for ShareGroupDescribeResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.groups = reader.array(flexible, "groups", |reader| DescribedGroup::decode(reader, version))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            DescribedGroup::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -43,8 +53,14 @@ impl Message for ShareGroupDescribeResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -74,14 +90,18 @@ impl Assignment {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let mut this = Self::default();
-        this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| TopicPartitions::decode(reader, version))?;
+        this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| {
+            TopicPartitions::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.topic_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topic_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -89,7 +109,10 @@ impl Assignment {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicPartitions".to_owned(), json::array(&self.topic_partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicPartitions".to_owned(),
+            json::array(&self.topic_partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -137,7 +160,9 @@ impl DescribedGroup {
         this.group_epoch = reader.i32()?;
         this.assignment_epoch = reader.i32()?;
         this.assignor_name = reader.string(flexible, "assignor_name")?;
-        this.members = reader.array(flexible, "members", |reader| Member::decode(reader, version))?;
+        this.members = reader.array(flexible, "members", |reader| {
+            Member::decode(reader, version)
+        })?;
         this.authorized_operations = reader.i32()?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -152,7 +177,9 @@ impl DescribedGroup {
         writer.i32(self.group_epoch);
         writer.i32(self.assignment_epoch);
         writer.string(flexible, &self.assignor_name)?;
-        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.members, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.authorized_operations);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -162,14 +189,34 @@ impl DescribedGroup {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("groupState".to_owned(), Value::String(self.group_state.clone()));
+        map.insert(
+            "groupState".to_owned(),
+            Value::String(self.group_state.clone()),
+        );
         map.insert("groupEpoch".to_owned(), Value::from(self.group_epoch));
-        map.insert("assignmentEpoch".to_owned(), Value::from(self.assignment_epoch));
-        map.insert("assignorName".to_owned(), Value::String(self.assignor_name.clone()));
-        map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
-        map.insert("authorizedOperations".to_owned(), Value::from(self.authorized_operations));
+        map.insert(
+            "assignmentEpoch".to_owned(),
+            Value::from(self.assignment_epoch),
+        );
+        map.insert(
+            "assignorName".to_owned(),
+            Value::String(self.assignor_name.clone()),
+        );
+        map.insert(
+            "members".to_owned(),
+            json::array(&self.members, |element| element.to_json(version)),
+        );
+        map.insert(
+            "authorizedOperations".to_owned(),
+            Value::from(self.authorized_operations),
+        );
         Value::Object(map)
     }
 
@@ -200,7 +247,10 @@ impl Member {
         this.member_epoch = reader.i32()?;
         this.client_id = reader.string(flexible, "client_id")?;
         this.client_host = reader.string(flexible, "client_host")?;
-        this.subscribed_topic_names = reader.array(flexible, "subscribed_topic_names", |reader| reader.string(flexible, "element"))?;
+        this.subscribed_topic_names =
+            reader.array(flexible, "subscribed_topic_names", |reader| {
+                reader.string(flexible, "element")
+            })?;
         this.assignment = Assignment::decode(reader, version)?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -213,7 +263,9 @@ impl Member {
         writer.i32(self.member_epoch);
         writer.string(flexible, &self.client_id)?;
         writer.string(flexible, &self.client_host)?;
-        writer.array(flexible, &self.subscribed_topic_names, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.subscribed_topic_names, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         self.assignment.encode(writer, version)?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -223,11 +275,24 @@ impl Member {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
-        map.insert("subscribedTopicNames".to_owned(), json::array(&self.subscribed_topic_names, |element| Value::String(element.clone())));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
+        map.insert(
+            "subscribedTopicNames".to_owned(),
+            json::array(&self.subscribed_topic_names, |element| {
+                Value::String(element.clone())
+            }),
+        );
         map.insert("assignment".to_owned(), self.assignment.to_json(version));
         Value::Object(map)
     }
@@ -268,9 +333,18 @@ impl TopicPartitions {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -21,7 +21,10 @@ impl Message for ShareGroupHeartbeatRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -29,21 +32,29 @@ impl Message for ShareGroupHeartbeatRequest {
         this.member_id = reader.string(flexible, "member_id")?;
         this.member_epoch = reader.i32()?;
         this.rack_id = reader.nullable_string(flexible)?;
-        this.subscribed_topic_names = reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
+        this.subscribed_topic_names =
+            reader.nullable_array(flexible, |reader| reader.string(flexible, "element"))?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
         writer.string(flexible, &self.member_id)?;
         writer.i32(self.member_epoch);
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
-        writer.nullable_array(flexible, self.subscribed_topic_names.as_deref(), |writer, element| writer.string(flexible, element))?;
+        writer.nullable_array(
+            flexible,
+            self.subscribed_topic_names.as_deref(),
+            |writer, element| writer.string(flexible, element),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -54,16 +65,26 @@ impl Message for ShareGroupHeartbeatRequest {
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert(
             "subscribedTopicNames".to_owned(),
-            self.subscribed_topic_names.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::String(element.clone()))),
+            self.subscribed_topic_names
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| Value::String(element.clone()))
+                }),
         );
         Value::Object(map)
     }
 }
 
 impl Request for ShareGroupHeartbeatRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::ShareGroupHeartbeat;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::ShareGroupHeartbeat;
     type Response = super::ShareGroupHeartbeatResponse;
 }

@@ -24,7 +24,10 @@ impl Message for ShareGroupHeartbeatResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -34,14 +37,21 @@ impl Message for ShareGroupHeartbeatResponse {
         this.member_id = reader.nullable_string(flexible)?;
         this.member_epoch = reader.i32()?;
         this.heartbeat_interval_ms = reader.i32()?;
-        this.assignment = if reader.i8()? < 0 { None } else { Some(Assignment::decode(reader, version)?) };
+        this.assignment = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Assignment::decode(reader, version)?)
+        };
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
@@ -64,13 +74,34 @@ impl Message for ShareGroupHeartbeatResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("memberId".to_owned(), self.member_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "memberId".to_owned(),
+            self.member_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("heartbeatIntervalMs".to_owned(), Value::from(self.heartbeat_interval_ms));
-        map.insert("assignment".to_owned(), self.assignment.as_ref().map_or(Value::Null, |value| value.to_json(version)));
+        map.insert(
+            "heartbeatIntervalMs".to_owned(),
+            Value::from(self.heartbeat_interval_ms),
+        );
+        map.insert(
+            "assignment".to_owned(),
+            self.assignment
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -98,14 +129,18 @@ impl Assignment {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let mut this = Self::default();
-        this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| TopicPartitions::decode(reader, version))?;
+        this.topic_partitions = reader.array(flexible, "topic_partitions", |reader| {
+            TopicPartitions::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.topic_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topic_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -113,7 +148,10 @@ impl Assignment {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicPartitions".to_owned(), json::array(&self.topic_partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicPartitions".to_owned(),
+            json::array(&self.topic_partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -150,8 +188,14 @@ impl TopicPartitions {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

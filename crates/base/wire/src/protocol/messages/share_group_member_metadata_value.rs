@@ -32,27 +32,38 @@ impl Message for ShareGroupMemberMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.rack_id = reader.nullable_string(flexible)?;
         this.client_id = reader.string(flexible, "client_id")?;
         this.client_host = reader.string(flexible, "client_host")?;
-        this.subscribed_topic_names = reader.array(flexible, "subscribed_topic_names", |reader| reader.string(flexible, "element"))?;
+        this.subscribed_topic_names =
+            reader.array(flexible, "subscribed_topic_names", |reader| {
+                reader.string(flexible, "element")
+            })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.rack_id.as_deref())?;
         writer.string(flexible, &self.client_id)?;
         writer.string(flexible, &self.client_host)?;
-        writer.array(flexible, &self.subscribed_topic_names, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.subscribed_topic_names, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -60,10 +71,23 @@ impl Message for ShareGroupMemberMetadataValue {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
-        map.insert("subscribedTopicNames".to_owned(), json::array(&self.subscribed_topic_names, |element| Value::String(element.clone())));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
+        map.insert(
+            "subscribedTopicNames".to_owned(),
+            json::array(&self.subscribed_topic_names, |element| {
+                Value::String(element.clone())
+            }),
+        );
         Value::Object(map)
     }
 }

@@ -20,25 +20,43 @@ impl Message for ShareGroupStatePartitionMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.initializing_topics = reader.array(flexible, "initializing_topics", |reader| TopicPartitionsInfo::decode(reader, version))?;
-        this.initialized_topics = reader.array(flexible, "initialized_topics", |reader| TopicPartitionsInfo::decode(reader, version))?;
-        this.deleting_topics = reader.array(flexible, "deleting_topics", |reader| TopicInfo::decode(reader, version))?;
+        this.initializing_topics = reader.array(flexible, "initializing_topics", |reader| {
+            TopicPartitionsInfo::decode(reader, version)
+        })?;
+        this.initialized_topics = reader.array(flexible, "initialized_topics", |reader| {
+            TopicPartitionsInfo::decode(reader, version)
+        })?;
+        this.deleting_topics = reader.array(flexible, "deleting_topics", |reader| {
+            TopicInfo::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.initializing_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.initialized_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.deleting_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.initializing_topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.initialized_topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.deleting_topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -46,9 +64,20 @@ impl Message for ShareGroupStatePartitionMetadataValue {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("initializingTopics".to_owned(), json::array(&self.initializing_topics, |element| element.to_json(version)));
-        map.insert("initializedTopics".to_owned(), json::array(&self.initialized_topics, |element| element.to_json(version)));
-        map.insert("deletingTopics".to_owned(), json::array(&self.deleting_topics, |element| element.to_json(version)));
+        map.insert(
+            "initializingTopics".to_owned(),
+            json::array(&self.initializing_topics, |element| {
+                element.to_json(version)
+            }),
+        );
+        map.insert(
+            "initializedTopics".to_owned(),
+            json::array(&self.initialized_topics, |element| element.to_json(version)),
+        );
+        map.insert(
+            "deletingTopics".to_owned(),
+            json::array(&self.deleting_topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -82,8 +111,14 @@ impl TopicInfo {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
         Value::Object(map)
     }
 }
@@ -123,9 +158,18 @@ impl TopicPartitionsInfo {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -20,7 +20,10 @@ impl Message for ShareSnapshotKey {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
@@ -32,7 +35,10 @@ impl Message for ShareSnapshotKey {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.string(flexible, &self.group_id)?;
@@ -45,7 +51,10 @@ impl Message for ShareSnapshotKey {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
         map.insert("partition".to_owned(), Value::from(self.partition));
         Value::Object(map)
     }

@@ -34,14 +34,19 @@ impl Message for ShareUpdateValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.snapshot_epoch = reader.i32()?;
         this.leader_epoch = reader.i32()?;
         this.start_offset = reader.i64()?;
-        this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
+        this.state_batches = reader.array(flexible, "state_batches", |reader| {
+            StateBatch::decode(reader, version)
+        })?;
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
                 0 => this.delivery_complete_count = reader.i32()?,
@@ -54,13 +59,18 @@ impl Message for ShareUpdateValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.snapshot_epoch);
         writer.i32(self.leader_epoch);
         writer.i64(self.start_offset);
-        writer.array(flexible, &self.state_batches, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.state_batches, |writer, element| {
+            element.encode(writer, version)
+        })?;
         let mut fields = Vec::new();
         if !(self.delivery_complete_count == -1) {
             fields.push(tagged(0, |writer| {
@@ -79,9 +89,15 @@ impl Message for ShareUpdateValue {
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         map.insert("startOffset".to_owned(), Value::from(self.start_offset));
         if !(self.delivery_complete_count == -1) {
-            map.insert("deliveryCompleteCount".to_owned(), Value::from(self.delivery_complete_count));
+            map.insert(
+                "deliveryCompleteCount".to_owned(),
+                Value::from(self.delivery_complete_count),
+            );
         }
-        map.insert("stateBatches".to_owned(), json::array(&self.state_batches, |element| element.to_json(version)));
+        map.insert(
+            "stateBatches".to_owned(),
+            json::array(&self.state_batches, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -18,7 +18,10 @@ impl Message for SnapshotHeaderRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.version = reader.i16()?;
@@ -29,7 +32,10 @@ impl Message for SnapshotHeaderRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i16(self.version);
         writer.i64(self.last_contained_log_timestamp);
@@ -41,7 +47,10 @@ impl Message for SnapshotHeaderRecord {
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("version".to_owned(), Value::from(self.version));
-        map.insert("lastContainedLogTimestamp".to_owned(), Value::from(self.last_contained_log_timestamp));
+        map.insert(
+            "lastContainedLogTimestamp".to_owned(),
+            Value::from(self.last_contained_log_timestamp),
+        );
         Value::Object(map)
     }
 }

@@ -25,40 +25,76 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.member_epoch = reader.i32()?;
         this.previous_member_epoch = reader.i32()?;
         this.state = reader.i8()?;
-        this.active_tasks = reader.array(flexible, "active_tasks", |reader| TaskIds::decode(reader, version))?;
-        this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| TaskIds::decode(reader, version))?;
-        this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| TaskIds::decode(reader, version))?;
+        this.active_tasks = reader.array(flexible, "active_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
+        this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
+        this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
         this.active_tasks_pending_revocation =
-            reader.array(flexible, "active_tasks_pending_revocation", |reader| TaskIds::decode(reader, version))?;
+            reader.array(flexible, "active_tasks_pending_revocation", |reader| {
+                TaskIds::decode(reader, version)
+            })?;
         this.standby_tasks_pending_revocation =
-            reader.array(flexible, "standby_tasks_pending_revocation", |reader| TaskIds::decode(reader, version))?;
+            reader.array(flexible, "standby_tasks_pending_revocation", |reader| {
+                TaskIds::decode(reader, version)
+            })?;
         this.warmup_tasks_pending_revocation =
-            reader.array(flexible, "warmup_tasks_pending_revocation", |reader| TaskIds::decode(reader, version))?;
+            reader.array(flexible, "warmup_tasks_pending_revocation", |reader| {
+                TaskIds::decode(reader, version)
+            })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.member_epoch);
         writer.i32(self.previous_member_epoch);
         writer.i8(self.state);
-        writer.array(flexible, &self.active_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.standby_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.warmup_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.active_tasks_pending_revocation, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.standby_tasks_pending_revocation, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.warmup_tasks_pending_revocation, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.active_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.standby_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.warmup_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(
+            flexible,
+            &self.active_tasks_pending_revocation,
+            |writer, element| element.encode(writer, version),
+        )?;
+        writer.array(
+            flexible,
+            &self.standby_tasks_pending_revocation,
+            |writer, element| element.encode(writer, version),
+        )?;
+        writer.array(
+            flexible,
+            &self.warmup_tasks_pending_revocation,
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -67,22 +103,40 @@ impl Message for StreamsGroupCurrentMemberAssignmentValue {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("previousMemberEpoch".to_owned(), Value::from(self.previous_member_epoch));
+        map.insert(
+            "previousMemberEpoch".to_owned(),
+            Value::from(self.previous_member_epoch),
+        );
         map.insert("state".to_owned(), Value::from(self.state));
-        map.insert("activeTasks".to_owned(), json::array(&self.active_tasks, |element| element.to_json(version)));
-        map.insert("standbyTasks".to_owned(), json::array(&self.standby_tasks, |element| element.to_json(version)));
-        map.insert("warmupTasks".to_owned(), json::array(&self.warmup_tasks, |element| element.to_json(version)));
+        map.insert(
+            "activeTasks".to_owned(),
+            json::array(&self.active_tasks, |element| element.to_json(version)),
+        );
+        map.insert(
+            "standbyTasks".to_owned(),
+            json::array(&self.standby_tasks, |element| element.to_json(version)),
+        );
+        map.insert(
+            "warmupTasks".to_owned(),
+            json::array(&self.warmup_tasks, |element| element.to_json(version)),
+        );
         map.insert(
             "activeTasksPendingRevocation".to_owned(),
-            json::array(&self.active_tasks_pending_revocation, |element| element.to_json(version)),
+            json::array(&self.active_tasks_pending_revocation, |element| {
+                element.to_json(version)
+            }),
         );
         map.insert(
             "standbyTasksPendingRevocation".to_owned(),
-            json::array(&self.standby_tasks_pending_revocation, |element| element.to_json(version)),
+            json::array(&self.standby_tasks_pending_revocation, |element| {
+                element.to_json(version)
+            }),
         );
         map.insert(
             "warmupTasksPendingRevocation".to_owned(),
-            json::array(&self.warmup_tasks_pending_revocation, |element| element.to_json(version)),
+            json::array(&self.warmup_tasks_pending_revocation, |element| {
+                element.to_json(version)
+            }),
         );
         Value::Object(map)
     }
@@ -132,12 +186,20 @@ impl TaskIds {
             Ok(())
         })?;
         let mut fields = Vec::new();
-        if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
+        if !(self
+            .assignment_epochs
+            .as_ref()
+            .is_some_and(|value| value.is_empty()))
+        {
             fields.push(tagged(0, |writer| {
-                writer.nullable_array(true, self.assignment_epochs.as_deref(), |writer, element| {
-                    writer.i32(*element);
-                    Ok(())
-                })?;
+                writer.nullable_array(
+                    true,
+                    self.assignment_epochs.as_deref(),
+                    |writer, element| {
+                        writer.i32(*element);
+                        Ok(())
+                    },
+                )?;
                 Ok(())
             })?);
         }
@@ -148,12 +210,26 @@ impl TaskIds {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
-        if !(self.assignment_epochs.as_ref().is_some_and(|value| value.is_empty())) {
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
+        if !(self
+            .assignment_epochs
+            .as_ref()
+            .is_some_and(|value| value.is_empty()))
+        {
             map.insert(
                 "assignmentEpochs".to_owned(),
-                self.assignment_epochs.as_ref().map_or(Value::Null, |value| json::array(value, |element| Value::from(*element))),
+                self.assignment_epochs
+                    .as_ref()
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| Value::from(*element))
+                    }),
             );
         }
         Value::Object(map)

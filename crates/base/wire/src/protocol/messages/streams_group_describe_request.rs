@@ -19,11 +19,16 @@ impl Message for StreamsGroupDescribeRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.group_ids = reader.array(flexible, "group_ids", |reader| reader.string(flexible, "element"))?;
+        this.group_ids = reader.array(flexible, "group_ids", |reader| {
+            reader.string(flexible, "element")
+        })?;
         this.include_authorized_operations = reader.bool()?;
         if version >= 1 {
             this.include_topology_description = reader.bool()?;
@@ -34,16 +39,24 @@ impl Message for StreamsGroupDescribeRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.group_ids, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.group_ids, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.bool(self.include_authorized_operations);
         if version >= 1 {
             writer.bool(self.include_topology_description);
         }
         if !(version >= 1) && !(!self.include_topology_description) {
-            return Err(EncodeError::FieldNotInVersion { field: "include_topology_description", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "include_topology_description",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -52,16 +65,26 @@ impl Message for StreamsGroupDescribeRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("groupIds".to_owned(), json::array(&self.group_ids, |element| Value::String(element.clone())));
-        map.insert("includeAuthorizedOperations".to_owned(), Value::from(self.include_authorized_operations));
+        map.insert(
+            "groupIds".to_owned(),
+            json::array(&self.group_ids, |element| Value::String(element.clone())),
+        );
+        map.insert(
+            "includeAuthorizedOperations".to_owned(),
+            Value::from(self.include_authorized_operations),
+        );
         if version >= 1 {
-            map.insert("includeTopologyDescription".to_owned(), Value::from(self.include_topology_description));
+            map.insert(
+                "includeTopologyDescription".to_owned(),
+                Value::from(self.include_topology_description),
+            );
         }
         Value::Object(map)
     }
 }
 
 impl Request for StreamsGroupDescribeRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::StreamsGroupDescribe;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::StreamsGroupDescribe;
     type Response = super::StreamsGroupDescribeResponse;
 }

@@ -18,23 +18,33 @@ impl Message for StreamsGroupDescribeResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
-        this.groups = reader.array(flexible, "groups", |reader| DescribedGroup::decode(reader, version))?;
+        this.groups = reader.array(flexible, "groups", |reader| {
+            DescribedGroup::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
-        writer.array(flexible, &self.groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -42,8 +52,14 @@ impl Message for StreamsGroupDescribeResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
-        map.insert("groups".to_owned(), json::array(&self.groups, |element| element.to_json(version)));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
+        map.insert(
+            "groups".to_owned(),
+            json::array(&self.groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -75,18 +91,30 @@ impl Assignment {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let mut this = Self::default();
-        this.active_tasks = reader.array(flexible, "active_tasks", |reader| TaskIds::decode(reader, version))?;
-        this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| TaskIds::decode(reader, version))?;
-        this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| TaskIds::decode(reader, version))?;
+        this.active_tasks = reader.array(flexible, "active_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
+        this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
+        this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.active_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.standby_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.warmup_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.active_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.standby_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.warmup_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -94,9 +122,18 @@ impl Assignment {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("activeTasks".to_owned(), json::array(&self.active_tasks, |element| element.to_json(version)));
-        map.insert("standbyTasks".to_owned(), json::array(&self.standby_tasks, |element| element.to_json(version)));
-        map.insert("warmupTasks".to_owned(), json::array(&self.warmup_tasks, |element| element.to_json(version)));
+        map.insert(
+            "activeTasks".to_owned(),
+            json::array(&self.active_tasks, |element| element.to_json(version)),
+        );
+        map.insert(
+            "standbyTasks".to_owned(),
+            json::array(&self.standby_tasks, |element| element.to_json(version)),
+        );
+        map.insert(
+            "warmupTasks".to_owned(),
+            json::array(&self.warmup_tasks, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -149,11 +186,21 @@ impl DescribedGroup {
         this.group_state = reader.string(flexible, "group_state")?;
         this.group_epoch = reader.i32()?;
         this.assignment_epoch = reader.i32()?;
-        this.topology = if reader.i8()? < 0 { None } else { Some(Topology::decode(reader, version)?) };
-        this.members = reader.array(flexible, "members", |reader| Member::decode(reader, version))?;
+        this.topology = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Topology::decode(reader, version)?)
+        };
+        this.members = reader.array(flexible, "members", |reader| {
+            Member::decode(reader, version)
+        })?;
         this.authorized_operations = reader.i32()?;
         if version >= 1 {
-            this.topology_description = if reader.i8()? < 0 { None } else { Some(TopologyDescription::decode(reader, version)?) };
+            this.topology_description = if reader.i8()? < 0 {
+                None
+            } else {
+                Some(TopologyDescription::decode(reader, version)?)
+            };
         }
         if version >= 1 {
             this.topology_description_status = reader.i8()?;
@@ -180,7 +227,9 @@ impl DescribedGroup {
                 value.encode(writer, version)?;
             }
         }
-        writer.array(flexible, &self.members, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.members, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.authorized_operations);
         if version >= 1 {
             match &self.topology_description {
@@ -192,13 +241,19 @@ impl DescribedGroup {
             }
         }
         if !(version >= 1) && !(self.topology_description.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "topology_description", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topology_description",
+                version,
+            });
         }
         if version >= 1 {
             writer.i8(self.topology_description_status);
         }
         if !(version >= 1) && !(self.topology_description_status == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "topology_description_status", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topology_description_status",
+                version,
+            });
         }
         if version >= 1 {
             writer.nullable_string(flexible, self.assignor_name.as_deref())?;
@@ -211,25 +266,57 @@ impl DescribedGroup {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("groupState".to_owned(), Value::String(self.group_state.clone()));
+        map.insert(
+            "groupState".to_owned(),
+            Value::String(self.group_state.clone()),
+        );
         map.insert("groupEpoch".to_owned(), Value::from(self.group_epoch));
-        map.insert("assignmentEpoch".to_owned(), Value::from(self.assignment_epoch));
-        map.insert("topology".to_owned(), self.topology.as_ref().map_or(Value::Null, |value| value.to_json(version)));
-        map.insert("members".to_owned(), json::array(&self.members, |element| element.to_json(version)));
-        map.insert("authorizedOperations".to_owned(), Value::from(self.authorized_operations));
+        map.insert(
+            "assignmentEpoch".to_owned(),
+            Value::from(self.assignment_epoch),
+        );
+        map.insert(
+            "topology".to_owned(),
+            self.topology
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
+        map.insert(
+            "members".to_owned(),
+            json::array(&self.members, |element| element.to_json(version)),
+        );
+        map.insert(
+            "authorizedOperations".to_owned(),
+            Value::from(self.authorized_operations),
+        );
         if version >= 1 {
             map.insert(
                 "topologyDescription".to_owned(),
-                self.topology_description.as_ref().map_or(Value::Null, |value| value.to_json(version)),
+                self.topology_description
+                    .as_ref()
+                    .map_or(Value::Null, |value| value.to_json(version)),
             );
         }
         if version >= 1 {
-            map.insert("topologyDescriptionStatus".to_owned(), Value::from(self.topology_description_status));
+            map.insert(
+                "topologyDescriptionStatus".to_owned(),
+                Value::from(self.topology_description_status),
+            );
         }
         if version >= 1 {
-            map.insert("assignorName".to_owned(), self.assignor_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "assignorName".to_owned(),
+                self.assignor_name
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -342,10 +429,20 @@ impl Member {
         this.client_host = reader.string(flexible, "client_host")?;
         this.topology_epoch = reader.i32()?;
         this.process_id = reader.string(flexible, "process_id")?;
-        this.user_endpoint = if reader.i8()? < 0 { None } else { Some(Endpoint::decode(reader, version)?) };
-        this.client_tags = reader.array(flexible, "client_tags", |reader| KeyValue::decode(reader, version))?;
-        this.task_offsets = reader.array(flexible, "task_offsets", |reader| TaskOffset::decode(reader, version))?;
-        this.task_end_offsets = reader.array(flexible, "task_end_offsets", |reader| TaskOffset::decode(reader, version))?;
+        this.user_endpoint = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Endpoint::decode(reader, version)?)
+        };
+        this.client_tags = reader.array(flexible, "client_tags", |reader| {
+            KeyValue::decode(reader, version)
+        })?;
+        this.task_offsets = reader.array(flexible, "task_offsets", |reader| {
+            TaskOffset::decode(reader, version)
+        })?;
+        this.task_end_offsets = reader.array(flexible, "task_end_offsets", |reader| {
+            TaskOffset::decode(reader, version)
+        })?;
         this.assignment = Assignment::decode(reader, version)?;
         this.target_assignment = Assignment::decode(reader, version)?;
         this.is_classic = reader.bool()?;
@@ -370,9 +467,15 @@ impl Member {
                 value.encode(writer, version)?;
             }
         }
-        writer.array(flexible, &self.client_tags, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.task_offsets, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.task_end_offsets, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.client_tags, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.task_offsets, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.task_end_offsets, |writer, element| {
+            element.encode(writer, version)
+        })?;
         self.assignment.encode(writer, version)?;
         self.target_assignment.encode(writer, version)?;
         writer.bool(self.is_classic);
@@ -385,18 +488,51 @@ impl Member {
         let mut map = Map::new();
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "instanceId".to_owned(),
+            self.instance_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
         map.insert("topologyEpoch".to_owned(), Value::from(self.topology_epoch));
-        map.insert("processId".to_owned(), Value::String(self.process_id.clone()));
-        map.insert("userEndpoint".to_owned(), self.user_endpoint.as_ref().map_or(Value::Null, |value| value.to_json(version)));
-        map.insert("clientTags".to_owned(), json::array(&self.client_tags, |element| element.to_json(version)));
-        map.insert("taskOffsets".to_owned(), json::array(&self.task_offsets, |element| element.to_json(version)));
-        map.insert("taskEndOffsets".to_owned(), json::array(&self.task_end_offsets, |element| element.to_json(version)));
+        map.insert(
+            "processId".to_owned(),
+            Value::String(self.process_id.clone()),
+        );
+        map.insert(
+            "userEndpoint".to_owned(),
+            self.user_endpoint
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
+        map.insert(
+            "clientTags".to_owned(),
+            json::array(&self.client_tags, |element| element.to_json(version)),
+        );
+        map.insert(
+            "taskOffsets".to_owned(),
+            json::array(&self.task_offsets, |element| element.to_json(version)),
+        );
+        map.insert(
+            "taskEndOffsets".to_owned(),
+            json::array(&self.task_end_offsets, |element| element.to_json(version)),
+        );
         map.insert("assignment".to_owned(), self.assignment.to_json(version));
-        map.insert("targetAssignment".to_owned(), self.target_assignment.to_json(version));
+        map.insert(
+            "targetAssignment".to_owned(),
+            self.target_assignment.to_json(version),
+        );
         map.insert("isClassic".to_owned(), Value::from(self.is_classic));
         Value::Object(map)
     }
@@ -418,11 +554,21 @@ impl Subtopology {
         let flexible = true;
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
-        this.source_topics = reader.array(flexible, "source_topics", |reader| reader.string(flexible, "element"))?;
-        this.repartition_sink_topics = reader.array(flexible, "repartition_sink_topics", |reader| reader.string(flexible, "element"))?;
-        this.state_changelog_topics = reader.array(flexible, "state_changelog_topics", |reader| TopicInfo::decode(reader, version))?;
+        this.source_topics = reader.array(flexible, "source_topics", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.repartition_sink_topics =
+            reader.array(flexible, "repartition_sink_topics", |reader| {
+                reader.string(flexible, "element")
+            })?;
+        this.state_changelog_topics =
+            reader.array(flexible, "state_changelog_topics", |reader| {
+                TopicInfo::decode(reader, version)
+            })?;
         this.repartition_source_topics =
-            reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
+            reader.array(flexible, "repartition_source_topics", |reader| {
+                TopicInfo::decode(reader, version)
+            })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -430,10 +576,22 @@ impl Subtopology {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.repartition_sink_topics, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.state_changelog_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.source_topics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(
+            flexible,
+            &self.repartition_sink_topics,
+            |writer, element| writer.string(flexible, element),
+        )?;
+        writer.array(flexible, &self.state_changelog_topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(
+            flexible,
+            &self.repartition_source_topics,
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -441,14 +599,34 @@ impl Subtopology {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::String(element.clone())));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "sourceTopics".to_owned(),
+            json::array(&self.source_topics, |element| {
+                Value::String(element.clone())
+            }),
+        );
         map.insert(
             "repartitionSinkTopics".to_owned(),
-            json::array(&self.repartition_sink_topics, |element| Value::String(element.clone())),
+            json::array(&self.repartition_sink_topics, |element| {
+                Value::String(element.clone())
+            }),
         );
-        map.insert("stateChangelogTopics".to_owned(), json::array(&self.state_changelog_topics, |element| element.to_json(version)));
-        map.insert("repartitionSourceTopics".to_owned(), json::array(&self.repartition_source_topics, |element| element.to_json(version)));
+        map.insert(
+            "stateChangelogTopics".to_owned(),
+            json::array(&self.state_changelog_topics, |element| {
+                element.to_json(version)
+            }),
+        );
+        map.insert(
+            "repartitionSourceTopics".to_owned(),
+            json::array(&self.repartition_source_topics, |element| {
+                element.to_json(version)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -485,8 +663,14 @@ impl TaskIds {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -523,7 +707,10 @@ impl TaskOffset {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
         map.insert("partition".to_owned(), Value::from(self.partition));
         map.insert("offset".to_owned(), Value::from(self.offset));
         Value::Object(map)
@@ -547,7 +734,9 @@ impl TopicInfo {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
-        this.topic_configs = reader.array(flexible, "topic_configs", |reader| KeyValue::decode(reader, version))?;
+        this.topic_configs = reader.array(flexible, "topic_configs", |reader| {
+            KeyValue::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -557,7 +746,9 @@ impl TopicInfo {
         writer.string(flexible, &self.name)?;
         writer.i32(self.partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.topic_configs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topic_configs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -567,8 +758,14 @@ impl TopicInfo {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("partitions".to_owned(), Value::from(self.partitions));
-        map.insert("replicationFactor".to_owned(), Value::from(self.replication_factor));
-        map.insert("topicConfigs".to_owned(), json::array(&self.topic_configs, |element| element.to_json(version)));
+        map.insert(
+            "replicationFactor".to_owned(),
+            Value::from(self.replication_factor),
+        );
+        map.insert(
+            "topicConfigs".to_owned(),
+            json::array(&self.topic_configs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -586,7 +783,8 @@ impl Topology {
         let flexible = true;
         let mut this = Self::default();
         this.epoch = reader.i32()?;
-        this.subtopologies = reader.nullable_array(flexible, |reader| Subtopology::decode(reader, version))?;
+        this.subtopologies =
+            reader.nullable_array(flexible, |reader| Subtopology::decode(reader, version))?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -594,7 +792,11 @@ impl Topology {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.epoch);
-        writer.nullable_array(flexible, self.subtopologies.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(
+            flexible,
+            self.subtopologies.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -605,7 +807,9 @@ impl Topology {
         map.insert("epoch".to_owned(), Value::from(self.epoch));
         map.insert(
             "subtopologies".to_owned(),
-            self.subtopologies.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.subtopologies.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         Value::Object(map)
     }
@@ -624,12 +828,14 @@ impl TopologyDescription {
         let flexible = true;
         let mut this = Self::default();
         if version >= 1 {
-            this.subtopologies =
-                reader.array(flexible, "subtopologies", |reader| TopologyDescriptionSubtopology::decode(reader, version))?;
+            this.subtopologies = reader.array(flexible, "subtopologies", |reader| {
+                TopologyDescriptionSubtopology::decode(reader, version)
+            })?;
         }
         if version >= 1 {
-            this.global_stores =
-                reader.array(flexible, "global_stores", |reader| TopologyDescriptionGlobalStore::decode(reader, version))?;
+            this.global_stores = reader.array(flexible, "global_stores", |reader| {
+                TopologyDescriptionGlobalStore::decode(reader, version)
+            })?;
         }
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -638,16 +844,26 @@ impl TopologyDescription {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         if version >= 1 {
-            writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.subtopologies, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 1) && !(self.subtopologies.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "subtopologies", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "subtopologies",
+                version,
+            });
         }
         if version >= 1 {
-            writer.array(flexible, &self.global_stores, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.global_stores, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 1) && !(self.global_stores.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "global_stores", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "global_stores",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -657,10 +873,16 @@ impl TopologyDescription {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("subtopologies".to_owned(), json::array(&self.subtopologies, |element| element.to_json(version)));
+            map.insert(
+                "subtopologies".to_owned(),
+                json::array(&self.subtopologies, |element| element.to_json(version)),
+            );
         }
         if version >= 1 {
-            map.insert("globalStores".to_owned(), json::array(&self.global_stores, |element| element.to_json(version)));
+            map.insert(
+                "globalStores".to_owned(),
+                json::array(&self.global_stores, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -692,13 +914,19 @@ impl TopologyDescriptionGlobalStore {
             self.source.encode(writer, version)?;
         }
         if !(version >= 1) && !(self.source == TopologyDescriptionNode::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "source", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "source",
+                version,
+            });
         }
         if version >= 1 {
             self.processor.encode(writer, version)?;
         }
         if !(version >= 1) && !(self.processor == TopologyDescriptionNode::default()) {
-            return Err(EncodeError::FieldNotInVersion { field: "processor", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "processor",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -740,16 +968,22 @@ impl TopologyDescriptionNode {
             this.node_type = reader.i8()?;
         }
         if version >= 1 {
-            this.source_topics = reader.array(flexible, "source_topics", |reader| reader.string(flexible, "element"))?;
+            this.source_topics = reader.array(flexible, "source_topics", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         if version >= 1 {
             this.sink_topic = reader.nullable_string(flexible)?;
         }
         if version >= 1 {
-            this.stores = reader.array(flexible, "stores", |reader| reader.string(flexible, "element"))?;
+            this.stores = reader.array(flexible, "stores", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         if version >= 1 {
-            this.successors = reader.array(flexible, "successors", |reader| reader.string(flexible, "element"))?;
+            this.successors = reader.array(flexible, "successors", |reader| {
+                reader.string(flexible, "element")
+            })?;
         }
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -761,37 +995,61 @@ impl TopologyDescriptionNode {
             writer.string(flexible, &self.name)?;
         }
         if !(version >= 1) && !(self.name.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "name", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "name",
+                version,
+            });
         }
         if version >= 1 {
             writer.i8(self.node_type);
         }
         if !(version >= 1) && !(self.node_type == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "node_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "node_type",
+                version,
+            });
         }
         if version >= 1 {
-            writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.source_topics, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         if !(version >= 1) && !(self.source_topics.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "source_topics", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "source_topics",
+                version,
+            });
         }
         if version >= 1 {
             writer.nullable_string(flexible, self.sink_topic.as_deref())?;
         }
         if !(version >= 1) && !(self.sink_topic.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "sink_topic", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "sink_topic",
+                version,
+            });
         }
         if version >= 1 {
-            writer.array(flexible, &self.stores, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.stores, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         if !(version >= 1) && !(self.stores.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "stores", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "stores",
+                version,
+            });
         }
         if version >= 1 {
-            writer.array(flexible, &self.successors, |writer, element| writer.string(flexible, element))?;
+            writer.array(flexible, &self.successors, |writer, element| {
+                writer.string(flexible, element)
+            })?;
         }
         if !(version >= 1) && !(self.successors.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "successors", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "successors",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -807,16 +1065,32 @@ impl TopologyDescriptionNode {
             map.insert("nodeType".to_owned(), Value::from(self.node_type));
         }
         if version >= 1 {
-            map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::String(element.clone())));
+            map.insert(
+                "sourceTopics".to_owned(),
+                json::array(&self.source_topics, |element| {
+                    Value::String(element.clone())
+                }),
+            );
         }
         if version >= 1 {
-            map.insert("sinkTopic".to_owned(), self.sink_topic.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "sinkTopic".to_owned(),
+                self.sink_topic
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 1 {
-            map.insert("stores".to_owned(), json::array(&self.stores, |element| Value::String(element.clone())));
+            map.insert(
+                "stores".to_owned(),
+                json::array(&self.stores, |element| Value::String(element.clone())),
+            );
         }
         if version >= 1 {
-            map.insert("successors".to_owned(), json::array(&self.successors, |element| Value::String(element.clone())));
+            map.insert(
+                "successors".to_owned(),
+                json::array(&self.successors, |element| Value::String(element.clone())),
+            );
         }
         Value::Object(map)
     }
@@ -838,7 +1112,9 @@ impl TopologyDescriptionSubtopology {
             this.subtopology_id = reader.string(flexible, "subtopology_id")?;
         }
         if version >= 1 {
-            this.nodes = reader.array(flexible, "nodes", |reader| TopologyDescriptionNode::decode(reader, version))?;
+            this.nodes = reader.array(flexible, "nodes", |reader| {
+                TopologyDescriptionNode::decode(reader, version)
+            })?;
         }
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -850,13 +1126,21 @@ impl TopologyDescriptionSubtopology {
             writer.string(flexible, &self.subtopology_id)?;
         }
         if !(version >= 1) && !(self.subtopology_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "subtopology_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "subtopology_id",
+                version,
+            });
         }
         if version >= 1 {
-            writer.array(flexible, &self.nodes, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.nodes, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         if !(version >= 1) && !(self.nodes.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "nodes", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "nodes",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -866,10 +1150,16 @@ impl TopologyDescriptionSubtopology {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
+            map.insert(
+                "subtopologyId".to_owned(),
+                Value::String(self.subtopology_id.clone()),
+            );
         }
         if version >= 1 {
-            map.insert("nodes".to_owned(), json::array(&self.nodes, |element| element.to_json(version)));
+            map.insert(
+                "nodes".to_owned(),
+                json::array(&self.nodes, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }

@@ -58,7 +58,10 @@ impl Message for StreamsGroupHeartbeatRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -69,15 +72,29 @@ impl Message for StreamsGroupHeartbeatRequest {
         this.instance_id = reader.nullable_string(flexible)?;
         this.rack_id = reader.nullable_string(flexible)?;
         this.rebalance_timeout_ms = reader.i32()?;
-        this.topology = if reader.i8()? < 0 { None } else { Some(Topology::decode(reader, version)?) };
-        this.active_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
-        this.standby_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
-        this.warmup_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        this.topology = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Topology::decode(reader, version)?)
+        };
+        this.active_tasks =
+            reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        this.standby_tasks =
+            reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        this.warmup_tasks =
+            reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
         this.process_id = reader.nullable_string(flexible)?;
-        this.user_endpoint = if reader.i8()? < 0 { None } else { Some(Endpoint::decode(reader, version)?) };
-        this.client_tags = reader.nullable_array(flexible, |reader| KeyValue::decode(reader, version))?;
-        this.task_offsets = reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
-        this.task_end_offsets = reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
+        this.user_endpoint = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Endpoint::decode(reader, version)?)
+        };
+        this.client_tags =
+            reader.nullable_array(flexible, |reader| KeyValue::decode(reader, version))?;
+        this.task_offsets =
+            reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
+        this.task_end_offsets =
+            reader.nullable_array(flexible, |reader| TaskOffset::decode(reader, version))?;
         this.shutdown_application = reader.bool()?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -85,7 +102,10 @@ impl Message for StreamsGroupHeartbeatRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
@@ -102,9 +122,17 @@ impl Message for StreamsGroupHeartbeatRequest {
                 value.encode(writer, version)?;
             }
         }
-        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.standby_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.nullable_array(
+            flexible,
+            self.standby_tasks.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
+        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.nullable_string(flexible, self.process_id.as_deref())?;
         match &self.user_endpoint {
             None => writer.i8(-1),
@@ -113,9 +141,17 @@ impl Message for StreamsGroupHeartbeatRequest {
                 value.encode(writer, version)?;
             }
         }
-        writer.nullable_array(flexible, self.client_tags.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.task_offsets.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.task_end_offsets.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.client_tags.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.nullable_array(flexible, self.task_offsets.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.nullable_array(
+            flexible,
+            self.task_end_offsets.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.bool(self.shutdown_application);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -127,38 +163,84 @@ impl Message for StreamsGroupHeartbeatRequest {
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("endpointInformationEpoch".to_owned(), Value::from(self.endpoint_information_epoch));
-        map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rebalanceTimeoutMs".to_owned(), Value::from(self.rebalance_timeout_ms));
-        map.insert("topology".to_owned(), self.topology.as_ref().map_or(Value::Null, |value| value.to_json(version)));
+        map.insert(
+            "endpointInformationEpoch".to_owned(),
+            Value::from(self.endpoint_information_epoch),
+        );
+        map.insert(
+            "instanceId".to_owned(),
+            self.instance_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rebalanceTimeoutMs".to_owned(),
+            Value::from(self.rebalance_timeout_ms),
+        );
+        map.insert(
+            "topology".to_owned(),
+            self.topology
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
         map.insert(
             "activeTasks".to_owned(),
-            self.active_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.active_tasks.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "standbyTasks".to_owned(),
-            self.standby_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.standby_tasks.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "warmupTasks".to_owned(),
-            self.warmup_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.warmup_tasks.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
-        map.insert("processId".to_owned(), self.process_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("userEndpoint".to_owned(), self.user_endpoint.as_ref().map_or(Value::Null, |value| value.to_json(version)));
+        map.insert(
+            "processId".to_owned(),
+            self.process_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "userEndpoint".to_owned(),
+            self.user_endpoint
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
         map.insert(
             "clientTags".to_owned(),
-            self.client_tags.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.client_tags.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "taskOffsets".to_owned(),
-            self.task_offsets.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.task_offsets.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "taskEndOffsets".to_owned(),
-            self.task_end_offsets.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.task_end_offsets.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
-        map.insert("shutdownApplication".to_owned(), Value::from(self.shutdown_application));
+        map.insert(
+            "shutdownApplication".to_owned(),
+            Value::from(self.shutdown_application),
+        );
         Value::Object(map)
     }
 }
@@ -177,8 +259,10 @@ impl CopartitionGroup {
         let flexible = true;
         let mut this = Self::default();
         this.source_topics = reader.array(flexible, "source_topics", |reader| reader.i16())?;
-        this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
-        this.repartition_source_topics = reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
+        this.source_topic_regex =
+            reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
+        this.repartition_source_topics =
+            reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -193,10 +277,14 @@ impl CopartitionGroup {
             writer.i16(*element);
             Ok(())
         })?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| {
-            writer.i16(*element);
-            Ok(())
-        })?;
+        writer.array(
+            flexible,
+            &self.repartition_source_topics,
+            |writer, element| {
+                writer.i16(*element);
+                Ok(())
+            },
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -204,9 +292,20 @@ impl CopartitionGroup {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::from(*element)));
-        map.insert("sourceTopicRegex".to_owned(), json::array(&self.source_topic_regex, |element| Value::from(*element)));
-        map.insert("repartitionSourceTopics".to_owned(), json::array(&self.repartition_source_topics, |element| Value::from(*element)));
+        map.insert(
+            "sourceTopics".to_owned(),
+            json::array(&self.source_topics, |element| Value::from(*element)),
+        );
+        map.insert(
+            "sourceTopicRegex".to_owned(),
+            json::array(&self.source_topic_regex, |element| Value::from(*element)),
+        );
+        map.insert(
+            "repartitionSourceTopics".to_owned(),
+            json::array(&self.repartition_source_topics, |element| {
+                Value::from(*element)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -299,13 +398,27 @@ impl Subtopology {
         let flexible = true;
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
-        this.source_topics = reader.array(flexible, "source_topics", |reader| reader.string(flexible, "element"))?;
-        this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.string(flexible, "element"))?;
-        this.state_changelog_topics = reader.array(flexible, "state_changelog_topics", |reader| TopicInfo::decode(reader, version))?;
-        this.repartition_sink_topics = reader.array(flexible, "repartition_sink_topics", |reader| reader.string(flexible, "element"))?;
+        this.source_topics = reader.array(flexible, "source_topics", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.state_changelog_topics =
+            reader.array(flexible, "state_changelog_topics", |reader| {
+                TopicInfo::decode(reader, version)
+            })?;
+        this.repartition_sink_topics =
+            reader.array(flexible, "repartition_sink_topics", |reader| {
+                reader.string(flexible, "element")
+            })?;
         this.repartition_source_topics =
-            reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
-        this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| CopartitionGroup::decode(reader, version))?;
+            reader.array(flexible, "repartition_source_topics", |reader| {
+                TopicInfo::decode(reader, version)
+            })?;
+        this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| {
+            CopartitionGroup::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -313,12 +426,28 @@ impl Subtopology {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.source_topic_regex, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.state_changelog_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.repartition_sink_topics, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.copartition_groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.source_topics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(flexible, &self.source_topic_regex, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(flexible, &self.state_changelog_topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(
+            flexible,
+            &self.repartition_sink_topics,
+            |writer, element| writer.string(flexible, element),
+        )?;
+        writer.array(
+            flexible,
+            &self.repartition_source_topics,
+            |writer, element| element.encode(writer, version),
+        )?;
+        writer.array(flexible, &self.copartition_groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -326,16 +455,44 @@ impl Subtopology {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::String(element.clone())));
-        map.insert("sourceTopicRegex".to_owned(), json::array(&self.source_topic_regex, |element| Value::String(element.clone())));
-        map.insert("stateChangelogTopics".to_owned(), json::array(&self.state_changelog_topics, |element| element.to_json(version)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "sourceTopics".to_owned(),
+            json::array(&self.source_topics, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "sourceTopicRegex".to_owned(),
+            json::array(&self.source_topic_regex, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "stateChangelogTopics".to_owned(),
+            json::array(&self.state_changelog_topics, |element| {
+                element.to_json(version)
+            }),
+        );
         map.insert(
             "repartitionSinkTopics".to_owned(),
-            json::array(&self.repartition_sink_topics, |element| Value::String(element.clone())),
+            json::array(&self.repartition_sink_topics, |element| {
+                Value::String(element.clone())
+            }),
         );
-        map.insert("repartitionSourceTopics".to_owned(), json::array(&self.repartition_source_topics, |element| element.to_json(version)));
-        map.insert("copartitionGroups".to_owned(), json::array(&self.copartition_groups, |element| element.to_json(version)));
+        map.insert(
+            "repartitionSourceTopics".to_owned(),
+            json::array(&self.repartition_source_topics, |element| {
+                element.to_json(version)
+            }),
+        );
+        map.insert(
+            "copartitionGroups".to_owned(),
+            json::array(&self.copartition_groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -372,8 +529,14 @@ impl TaskIds {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -410,7 +573,10 @@ impl TaskOffset {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
         map.insert("partition".to_owned(), Value::from(self.partition));
         map.insert("offset".to_owned(), Value::from(self.offset));
         Value::Object(map)
@@ -434,7 +600,9 @@ impl TopicInfo {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
-        this.topic_configs = reader.array(flexible, "topic_configs", |reader| KeyValue::decode(reader, version))?;
+        this.topic_configs = reader.array(flexible, "topic_configs", |reader| {
+            KeyValue::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -444,7 +612,9 @@ impl TopicInfo {
         writer.string(flexible, &self.name)?;
         writer.i32(self.partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.topic_configs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topic_configs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -454,8 +624,14 @@ impl TopicInfo {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("partitions".to_owned(), Value::from(self.partitions));
-        map.insert("replicationFactor".to_owned(), Value::from(self.replication_factor));
-        map.insert("topicConfigs".to_owned(), json::array(&self.topic_configs, |element| element.to_json(version)));
+        map.insert(
+            "replicationFactor".to_owned(),
+            Value::from(self.replication_factor),
+        );
+        map.insert(
+            "topicConfigs".to_owned(),
+            json::array(&self.topic_configs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -473,7 +649,9 @@ impl Topology {
         let flexible = true;
         let mut this = Self::default();
         this.epoch = reader.i32()?;
-        this.subtopologies = reader.array(flexible, "subtopologies", |reader| Subtopology::decode(reader, version))?;
+        this.subtopologies = reader.array(flexible, "subtopologies", |reader| {
+            Subtopology::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -481,7 +659,9 @@ impl Topology {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i32(self.epoch);
-        writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.subtopologies, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -490,12 +670,16 @@ impl Topology {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("epoch".to_owned(), Value::from(self.epoch));
-        map.insert("subtopologies".to_owned(), json::array(&self.subtopologies, |element| element.to_json(version)));
+        map.insert(
+            "subtopologies".to_owned(),
+            json::array(&self.subtopologies, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for StreamsGroupHeartbeatRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::StreamsGroupHeartbeat;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::StreamsGroupHeartbeat;
     type Response = super::StreamsGroupHeartbeatResponse;
 }

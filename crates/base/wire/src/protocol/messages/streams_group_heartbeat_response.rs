@@ -56,7 +56,10 @@ impl Message for StreamsGroupHeartbeatResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -74,21 +77,29 @@ impl Message for StreamsGroupHeartbeatResponse {
             this.acceptable_recovery_lag_v1 = reader.i64()?;
         }
         this.status = reader.nullable_array(flexible, |reader| Status::decode(reader, version))?;
-        this.active_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
-        this.standby_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
-        this.warmup_tasks = reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        this.active_tasks =
+            reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        this.standby_tasks =
+            reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
+        this.warmup_tasks =
+            reader.nullable_array(flexible, |reader| TaskIds::decode(reader, version))?;
         if version >= 1 {
             this.topology_description_required = reader.bool()?;
         }
         this.endpoint_information_epoch = reader.i32()?;
-        this.partitions_by_user_endpoint = reader.nullable_array(flexible, |reader| EndpointToPartitions::decode(reader, version))?;
+        this.partitions_by_user_endpoint = reader.nullable_array(flexible, |reader| {
+            EndpointToPartitions::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
@@ -101,24 +112,44 @@ impl Message for StreamsGroupHeartbeatResponse {
             writer.i32(self.acceptable_recovery_lag);
         }
         if !(version <= 0) && !(self.acceptable_recovery_lag == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "acceptable_recovery_lag", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "acceptable_recovery_lag",
+                version,
+            });
         }
         writer.i32(self.task_offset_interval_ms);
         if version >= 1 {
             writer.i64(self.acceptable_recovery_lag_v1);
         }
-        writer.nullable_array(flexible, self.status.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.standby_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
-        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(flexible, self.status.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.nullable_array(flexible, self.active_tasks.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.nullable_array(
+            flexible,
+            self.standby_tasks.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
+        writer.nullable_array(flexible, self.warmup_tasks.as_deref(), |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 1 {
             writer.bool(self.topology_description_required);
         }
         if !(version >= 1) && !(!self.topology_description_required) {
-            return Err(EncodeError::FieldNotInVersion { field: "topology_description_required", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "topology_description_required",
+                version,
+            });
         }
         writer.i32(self.endpoint_information_epoch);
-        writer.nullable_array(flexible, self.partitions_by_user_endpoint.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(
+            flexible,
+            self.partitions_by_user_endpoint.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -126,42 +157,80 @@ impl Message for StreamsGroupHeartbeatResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("memberEpoch".to_owned(), Value::from(self.member_epoch));
-        map.insert("heartbeatIntervalMs".to_owned(), Value::from(self.heartbeat_interval_ms));
+        map.insert(
+            "heartbeatIntervalMs".to_owned(),
+            Value::from(self.heartbeat_interval_ms),
+        );
         if version <= 0 {
-            map.insert("acceptableRecoveryLag".to_owned(), Value::from(self.acceptable_recovery_lag));
+            map.insert(
+                "acceptableRecoveryLag".to_owned(),
+                Value::from(self.acceptable_recovery_lag),
+            );
         }
-        map.insert("taskOffsetIntervalMs".to_owned(), Value::from(self.task_offset_interval_ms));
+        map.insert(
+            "taskOffsetIntervalMs".to_owned(),
+            Value::from(self.task_offset_interval_ms),
+        );
         if version >= 1 {
-            map.insert("acceptableRecoveryLagV1".to_owned(), Value::from(self.acceptable_recovery_lag_v1));
+            map.insert(
+                "acceptableRecoveryLagV1".to_owned(),
+                Value::from(self.acceptable_recovery_lag_v1),
+            );
         }
         map.insert(
             "status".to_owned(),
-            self.status.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.status.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "activeTasks".to_owned(),
-            self.active_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.active_tasks.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "standbyTasks".to_owned(),
-            self.standby_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.standby_tasks.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         map.insert(
             "warmupTasks".to_owned(),
-            self.warmup_tasks.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.warmup_tasks.as_ref().map_or(Value::Null, |value| {
+                json::array(value, |element| element.to_json(version))
+            }),
         );
         if version >= 1 {
-            map.insert("topologyDescriptionRequired".to_owned(), Value::from(self.topology_description_required));
+            map.insert(
+                "topologyDescriptionRequired".to_owned(),
+                Value::from(self.topology_description_required),
+            );
         }
-        map.insert("endpointInformationEpoch".to_owned(), Value::from(self.endpoint_information_epoch));
+        map.insert(
+            "endpointInformationEpoch".to_owned(),
+            Value::from(self.endpoint_information_epoch),
+        );
         map.insert(
             "partitionsByUserEndpoint".to_owned(),
-            self.partitions_by_user_endpoint.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.partitions_by_user_endpoint
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
         );
         Value::Object(map)
     }
@@ -228,8 +297,12 @@ impl EndpointToPartitions {
         let flexible = true;
         let mut this = Self::default();
         this.user_endpoint = Endpoint::decode(reader, version)?;
-        this.active_partitions = reader.array(flexible, "active_partitions", |reader| TopicPartition::decode(reader, version))?;
-        this.standby_partitions = reader.array(flexible, "standby_partitions", |reader| TopicPartition::decode(reader, version))?;
+        this.active_partitions = reader.array(flexible, "active_partitions", |reader| {
+            TopicPartition::decode(reader, version)
+        })?;
+        this.standby_partitions = reader.array(flexible, "standby_partitions", |reader| {
+            TopicPartition::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -237,8 +310,12 @@ impl EndpointToPartitions {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         self.user_endpoint.encode(writer, version)?;
-        writer.array(flexible, &self.active_partitions, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.standby_partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.active_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.standby_partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -246,9 +323,18 @@ impl EndpointToPartitions {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("userEndpoint".to_owned(), self.user_endpoint.to_json(version));
-        map.insert("activePartitions".to_owned(), json::array(&self.active_partitions, |element| element.to_json(version)));
-        map.insert("standbyPartitions".to_owned(), json::array(&self.standby_partitions, |element| element.to_json(version)));
+        map.insert(
+            "userEndpoint".to_owned(),
+            self.user_endpoint.to_json(version),
+        );
+        map.insert(
+            "activePartitions".to_owned(),
+            json::array(&self.active_partitions, |element| element.to_json(version)),
+        );
+        map.insert(
+            "standbyPartitions".to_owned(),
+            json::array(&self.standby_partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -283,7 +369,10 @@ impl Status {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("statusCode".to_owned(), Value::from(self.status_code));
-        map.insert("statusDetail".to_owned(), Value::String(self.status_detail.clone()));
+        map.insert(
+            "statusDetail".to_owned(),
+            Value::String(self.status_detail.clone()),
+        );
         Value::Object(map)
     }
 }
@@ -320,8 +409,14 @@ impl TaskIds {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }
@@ -359,7 +454,10 @@ impl TopicPartition {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

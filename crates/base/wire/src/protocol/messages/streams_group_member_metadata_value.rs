@@ -42,7 +42,10 @@ impl Message for StreamsGroupMemberMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -53,15 +56,24 @@ impl Message for StreamsGroupMemberMetadataValue {
         this.rebalance_timeout_ms = reader.i32()?;
         this.topology_epoch = reader.i32()?;
         this.process_id = reader.string(flexible, "process_id")?;
-        this.user_endpoint = if reader.i8()? < 0 { None } else { Some(Endpoint::decode(reader, version)?) };
-        this.client_tags = reader.array(flexible, "client_tags", |reader| KeyValue::decode(reader, version))?;
+        this.user_endpoint = if reader.i8()? < 0 {
+            None
+        } else {
+            Some(Endpoint::decode(reader, version)?)
+        };
+        this.client_tags = reader.array(flexible, "client_tags", |reader| {
+            KeyValue::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.instance_id.as_deref())?;
@@ -78,7 +90,9 @@ impl Message for StreamsGroupMemberMetadataValue {
                 value.encode(writer, version)?;
             }
         }
-        writer.array(flexible, &self.client_tags, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.client_tags, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -86,15 +100,42 @@ impl Message for StreamsGroupMemberMetadataValue {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("instanceId".to_owned(), self.instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("rackId".to_owned(), self.rack_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "instanceId".to_owned(),
+            self.instance_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "rackId".to_owned(),
+            self.rack_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         map.insert("clientId".to_owned(), Value::String(self.client_id.clone()));
-        map.insert("clientHost".to_owned(), Value::String(self.client_host.clone()));
-        map.insert("rebalanceTimeoutMs".to_owned(), Value::from(self.rebalance_timeout_ms));
+        map.insert(
+            "clientHost".to_owned(),
+            Value::String(self.client_host.clone()),
+        );
+        map.insert(
+            "rebalanceTimeoutMs".to_owned(),
+            Value::from(self.rebalance_timeout_ms),
+        );
         map.insert("topologyEpoch".to_owned(), Value::from(self.topology_epoch));
-        map.insert("processId".to_owned(), Value::String(self.process_id.clone()));
-        map.insert("userEndpoint".to_owned(), self.user_endpoint.as_ref().map_or(Value::Null, |value| value.to_json(version)));
-        map.insert("clientTags".to_owned(), json::array(&self.client_tags, |element| element.to_json(version)));
+        map.insert(
+            "processId".to_owned(),
+            Value::String(self.process_id.clone()),
+        );
+        map.insert(
+            "userEndpoint".to_owned(),
+            self.user_endpoint
+                .as_ref()
+                .map_or(Value::Null, |value| value.to_json(version)),
+        );
+        map.insert(
+            "clientTags".to_owned(),
+            json::array(&self.client_tags, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -36,7 +36,10 @@ impl Message for StreamsGroupMetadataValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.epoch = reader.i32()?;
@@ -44,7 +47,11 @@ impl Message for StreamsGroupMetadataValue {
         reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {
             match tag {
                 0 => this.validated_topology_epoch = reader.i32()?,
-                1 => this.last_assignment_configs = reader.nullable_array(true, |reader| LastAssignmentConfig::decode(reader, version))?,
+                1 => {
+                    this.last_assignment_configs = reader.nullable_array(true, |reader| {
+                        LastAssignmentConfig::decode(reader, version)
+                    })?
+                }
                 2 => this.stored_description_topology_epoch = reader.i32()?,
                 3 => this.failed_description_topology_epoch = reader.i32()?,
                 _ => return Ok(false),
@@ -56,7 +63,10 @@ impl Message for StreamsGroupMetadataValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.epoch);
         writer.i64(self.metadata_hash);
@@ -67,9 +77,17 @@ impl Message for StreamsGroupMetadataValue {
                 Ok(())
             })?);
         }
-        if !(self.last_assignment_configs.as_ref().is_some_and(|value| value.is_empty())) {
+        if !(self
+            .last_assignment_configs
+            .as_ref()
+            .is_some_and(|value| value.is_empty()))
+        {
             fields.push(tagged(1, |writer| {
-                writer.nullable_array(true, self.last_assignment_configs.as_deref(), |writer, element| element.encode(writer, version))?;
+                writer.nullable_array(
+                    true,
+                    self.last_assignment_configs.as_deref(),
+                    |writer, element| element.encode(writer, version),
+                )?;
                 Ok(())
             })?);
         }
@@ -95,19 +113,36 @@ impl Message for StreamsGroupMetadataValue {
         map.insert("epoch".to_owned(), Value::from(self.epoch));
         map.insert("metadataHash".to_owned(), Value::from(self.metadata_hash));
         if !(self.validated_topology_epoch == -1) {
-            map.insert("validatedTopologyEpoch".to_owned(), Value::from(self.validated_topology_epoch));
+            map.insert(
+                "validatedTopologyEpoch".to_owned(),
+                Value::from(self.validated_topology_epoch),
+            );
         }
-        if !(self.last_assignment_configs.as_ref().is_some_and(|value| value.is_empty())) {
+        if !(self
+            .last_assignment_configs
+            .as_ref()
+            .is_some_and(|value| value.is_empty()))
+        {
             map.insert(
                 "lastAssignmentConfigs".to_owned(),
-                self.last_assignment_configs.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+                self.last_assignment_configs
+                    .as_ref()
+                    .map_or(Value::Null, |value| {
+                        json::array(value, |element| element.to_json(version))
+                    }),
             );
         }
         if !(self.stored_description_topology_epoch == -1) {
-            map.insert("storedDescriptionTopologyEpoch".to_owned(), Value::from(self.stored_description_topology_epoch));
+            map.insert(
+                "storedDescriptionTopologyEpoch".to_owned(),
+                Value::from(self.stored_description_topology_epoch),
+            );
         }
         if !(self.failed_description_topology_epoch == -1) {
-            map.insert("failedDescriptionTopologyEpoch".to_owned(), Value::from(self.failed_description_topology_epoch));
+            map.insert(
+                "failedDescriptionTopologyEpoch".to_owned(),
+                Value::from(self.failed_description_topology_epoch),
+            );
         }
         Value::Object(map)
     }

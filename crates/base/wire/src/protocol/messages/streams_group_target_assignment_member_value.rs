@@ -19,25 +19,43 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.active_tasks = reader.array(flexible, "active_tasks", |reader| TaskIds::decode(reader, version))?;
-        this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| TaskIds::decode(reader, version))?;
-        this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| TaskIds::decode(reader, version))?;
+        this.active_tasks = reader.array(flexible, "active_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
+        this.standby_tasks = reader.array(flexible, "standby_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
+        this.warmup_tasks = reader.array(flexible, "warmup_tasks", |reader| {
+            TaskIds::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.active_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.standby_tasks, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.warmup_tasks, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.active_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.standby_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.warmup_tasks, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -45,9 +63,18 @@ impl Message for StreamsGroupTargetAssignmentMemberValue {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("activeTasks".to_owned(), json::array(&self.active_tasks, |element| element.to_json(version)));
-        map.insert("standbyTasks".to_owned(), json::array(&self.standby_tasks, |element| element.to_json(version)));
-        map.insert("warmupTasks".to_owned(), json::array(&self.warmup_tasks, |element| element.to_json(version)));
+        map.insert(
+            "activeTasks".to_owned(),
+            json::array(&self.active_tasks, |element| element.to_json(version)),
+        );
+        map.insert(
+            "standbyTasks".to_owned(),
+            json::array(&self.standby_tasks, |element| element.to_json(version)),
+        );
+        map.insert(
+            "warmupTasks".to_owned(),
+            json::array(&self.warmup_tasks, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -84,8 +111,14 @@ impl TaskIds {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| Value::from(*element)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -20,7 +20,10 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -34,7 +37,10 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
@@ -51,7 +57,10 @@ impl Message for StreamsGroupTopologyDescriptionUpdateRequest {
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert("memberId".to_owned(), Value::String(self.member_id.clone()));
         map.insert("topologyEpoch".to_owned(), Value::from(self.topology_epoch));
-        map.insert("topologyDescription".to_owned(), self.topology_description.to_json(version));
+        map.insert(
+            "topologyDescription".to_owned(),
+            self.topology_description.to_json(version),
+        );
         Value::Object(map)
     }
 }
@@ -68,16 +77,24 @@ impl TopologyDescription {
     pub(crate) fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let flexible = true;
         let mut this = Self::default();
-        this.subtopologies = reader.array(flexible, "subtopologies", |reader| TopologyDescriptionSubtopology::decode(reader, version))?;
-        this.global_stores = reader.array(flexible, "global_stores", |reader| TopologyDescriptionGlobalStore::decode(reader, version))?;
+        this.subtopologies = reader.array(flexible, "subtopologies", |reader| {
+            TopologyDescriptionSubtopology::decode(reader, version)
+        })?;
+        this.global_stores = reader.array(flexible, "global_stores", |reader| {
+            TopologyDescriptionGlobalStore::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
-        writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.global_stores, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.subtopologies, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(flexible, &self.global_stores, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -85,8 +102,14 @@ impl TopologyDescription {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologies".to_owned(), json::array(&self.subtopologies, |element| element.to_json(version)));
-        map.insert("globalStores".to_owned(), json::array(&self.global_stores, |element| element.to_json(version)));
+        map.insert(
+            "subtopologies".to_owned(),
+            json::array(&self.subtopologies, |element| element.to_json(version)),
+        );
+        map.insert(
+            "globalStores".to_owned(),
+            json::array(&self.global_stores, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -142,10 +165,16 @@ impl TopologyDescriptionNode {
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
         this.node_type = reader.i8()?;
-        this.source_topics = reader.array(flexible, "source_topics", |reader| reader.string(flexible, "element"))?;
+        this.source_topics = reader.array(flexible, "source_topics", |reader| {
+            reader.string(flexible, "element")
+        })?;
         this.sink_topic = reader.nullable_string(flexible)?;
-        this.stores = reader.array(flexible, "stores", |reader| reader.string(flexible, "element"))?;
-        this.successors = reader.array(flexible, "successors", |reader| reader.string(flexible, "element"))?;
+        this.stores = reader.array(flexible, "stores", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.successors = reader.array(flexible, "successors", |reader| {
+            reader.string(flexible, "element")
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -154,10 +183,16 @@ impl TopologyDescriptionNode {
         let flexible = true;
         writer.string(flexible, &self.name)?;
         writer.i8(self.node_type);
-        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.source_topics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.nullable_string(flexible, self.sink_topic.as_deref())?;
-        writer.array(flexible, &self.stores, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.successors, |writer, element| writer.string(flexible, element))?;
+        writer.array(flexible, &self.stores, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(flexible, &self.successors, |writer, element| {
+            writer.string(flexible, element)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -167,10 +202,26 @@ impl TopologyDescriptionNode {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("nodeType".to_owned(), Value::from(self.node_type));
-        map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::String(element.clone())));
-        map.insert("sinkTopic".to_owned(), self.sink_topic.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("stores".to_owned(), json::array(&self.stores, |element| Value::String(element.clone())));
-        map.insert("successors".to_owned(), json::array(&self.successors, |element| Value::String(element.clone())));
+        map.insert(
+            "sourceTopics".to_owned(),
+            json::array(&self.source_topics, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "sinkTopic".to_owned(),
+            self.sink_topic
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "stores".to_owned(),
+            json::array(&self.stores, |element| Value::String(element.clone())),
+        );
+        map.insert(
+            "successors".to_owned(),
+            json::array(&self.successors, |element| Value::String(element.clone())),
+        );
         Value::Object(map)
     }
 }
@@ -188,7 +239,9 @@ impl TopologyDescriptionSubtopology {
         let flexible = true;
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
-        this.nodes = reader.array(flexible, "nodes", |reader| TopologyDescriptionNode::decode(reader, version))?;
+        this.nodes = reader.array(flexible, "nodes", |reader| {
+            TopologyDescriptionNode::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -196,7 +249,9 @@ impl TopologyDescriptionSubtopology {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.nodes, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.nodes, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -204,14 +259,21 @@ impl TopologyDescriptionSubtopology {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("nodes".to_owned(), json::array(&self.nodes, |element| element.to_json(version)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "nodes".to_owned(),
+            json::array(&self.nodes, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for StreamsGroupTopologyDescriptionUpdateRequest {
     const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::LATER;
-    const API: crate::protocol::api_key::Api = crate::protocol::api_key::Api::StreamsGroupTopologyDescriptionUpdate;
+    const API: crate::protocol::api_key::Api =
+        crate::protocol::api_key::Api::StreamsGroupTopologyDescriptionUpdate;
     type Response = super::StreamsGroupTopologyDescriptionUpdateResponse;
 }

@@ -18,23 +18,33 @@ impl Message for StreamsGroupTopologyValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.epoch = reader.i32()?;
-        this.subtopologies = reader.array(flexible, "subtopologies", |reader| Subtopology::decode(reader, version))?;
+        this.subtopologies = reader.array(flexible, "subtopologies", |reader| {
+            Subtopology::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.epoch);
-        writer.array(flexible, &self.subtopologies, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.subtopologies, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -43,7 +53,10 @@ impl Message for StreamsGroupTopologyValue {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("epoch".to_owned(), Value::from(self.epoch));
-        map.insert("subtopologies".to_owned(), json::array(&self.subtopologies, |element| element.to_json(version)));
+        map.insert(
+            "subtopologies".to_owned(),
+            json::array(&self.subtopologies, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -62,8 +75,10 @@ impl CopartitionGroup {
         let flexible = true;
         let mut this = Self::default();
         this.source_topics = reader.array(flexible, "source_topics", |reader| reader.i16())?;
-        this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
-        this.repartition_source_topics = reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
+        this.source_topic_regex =
+            reader.array(flexible, "source_topic_regex", |reader| reader.i16())?;
+        this.repartition_source_topics =
+            reader.array(flexible, "repartition_source_topics", |reader| reader.i16())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -78,10 +93,14 @@ impl CopartitionGroup {
             writer.i16(*element);
             Ok(())
         })?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| {
-            writer.i16(*element);
-            Ok(())
-        })?;
+        writer.array(
+            flexible,
+            &self.repartition_source_topics,
+            |writer, element| {
+                writer.i16(*element);
+                Ok(())
+            },
+        )?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -89,9 +108,20 @@ impl CopartitionGroup {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::from(*element)));
-        map.insert("sourceTopicRegex".to_owned(), json::array(&self.source_topic_regex, |element| Value::from(*element)));
-        map.insert("repartitionSourceTopics".to_owned(), json::array(&self.repartition_source_topics, |element| Value::from(*element)));
+        map.insert(
+            "sourceTopics".to_owned(),
+            json::array(&self.source_topics, |element| Value::from(*element)),
+        );
+        map.insert(
+            "sourceTopicRegex".to_owned(),
+            json::array(&self.source_topic_regex, |element| Value::from(*element)),
+        );
+        map.insert(
+            "repartitionSourceTopics".to_owned(),
+            json::array(&self.repartition_source_topics, |element| {
+                Value::from(*element)
+            }),
+        );
         Value::Object(map)
     }
 }
@@ -114,13 +144,27 @@ impl Subtopology {
         let flexible = true;
         let mut this = Self::default();
         this.subtopology_id = reader.string(flexible, "subtopology_id")?;
-        this.source_topics = reader.array(flexible, "source_topics", |reader| reader.string(flexible, "element"))?;
-        this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| reader.string(flexible, "element"))?;
-        this.state_changelog_topics = reader.array(flexible, "state_changelog_topics", |reader| TopicInfo::decode(reader, version))?;
-        this.repartition_sink_topics = reader.array(flexible, "repartition_sink_topics", |reader| reader.string(flexible, "element"))?;
+        this.source_topics = reader.array(flexible, "source_topics", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.source_topic_regex = reader.array(flexible, "source_topic_regex", |reader| {
+            reader.string(flexible, "element")
+        })?;
+        this.state_changelog_topics =
+            reader.array(flexible, "state_changelog_topics", |reader| {
+                TopicInfo::decode(reader, version)
+            })?;
+        this.repartition_sink_topics =
+            reader.array(flexible, "repartition_sink_topics", |reader| {
+                reader.string(flexible, "element")
+            })?;
         this.repartition_source_topics =
-            reader.array(flexible, "repartition_source_topics", |reader| TopicInfo::decode(reader, version))?;
-        this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| CopartitionGroup::decode(reader, version))?;
+            reader.array(flexible, "repartition_source_topics", |reader| {
+                TopicInfo::decode(reader, version)
+            })?;
+        this.copartition_groups = reader.array(flexible, "copartition_groups", |reader| {
+            CopartitionGroup::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -128,12 +172,28 @@ impl Subtopology {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.subtopology_id)?;
-        writer.array(flexible, &self.source_topics, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.source_topic_regex, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.state_changelog_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.repartition_sink_topics, |writer, element| writer.string(flexible, element))?;
-        writer.array(flexible, &self.repartition_source_topics, |writer, element| element.encode(writer, version))?;
-        writer.array(flexible, &self.copartition_groups, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.source_topics, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(flexible, &self.source_topic_regex, |writer, element| {
+            writer.string(flexible, element)
+        })?;
+        writer.array(flexible, &self.state_changelog_topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
+        writer.array(
+            flexible,
+            &self.repartition_sink_topics,
+            |writer, element| writer.string(flexible, element),
+        )?;
+        writer.array(
+            flexible,
+            &self.repartition_source_topics,
+            |writer, element| element.encode(writer, version),
+        )?;
+        writer.array(flexible, &self.copartition_groups, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -141,16 +201,44 @@ impl Subtopology {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("subtopologyId".to_owned(), Value::String(self.subtopology_id.clone()));
-        map.insert("sourceTopics".to_owned(), json::array(&self.source_topics, |element| Value::String(element.clone())));
-        map.insert("sourceTopicRegex".to_owned(), json::array(&self.source_topic_regex, |element| Value::String(element.clone())));
-        map.insert("stateChangelogTopics".to_owned(), json::array(&self.state_changelog_topics, |element| element.to_json(version)));
+        map.insert(
+            "subtopologyId".to_owned(),
+            Value::String(self.subtopology_id.clone()),
+        );
+        map.insert(
+            "sourceTopics".to_owned(),
+            json::array(&self.source_topics, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "sourceTopicRegex".to_owned(),
+            json::array(&self.source_topic_regex, |element| {
+                Value::String(element.clone())
+            }),
+        );
+        map.insert(
+            "stateChangelogTopics".to_owned(),
+            json::array(&self.state_changelog_topics, |element| {
+                element.to_json(version)
+            }),
+        );
         map.insert(
             "repartitionSinkTopics".to_owned(),
-            json::array(&self.repartition_sink_topics, |element| Value::String(element.clone())),
+            json::array(&self.repartition_sink_topics, |element| {
+                Value::String(element.clone())
+            }),
         );
-        map.insert("repartitionSourceTopics".to_owned(), json::array(&self.repartition_source_topics, |element| element.to_json(version)));
-        map.insert("copartitionGroups".to_owned(), json::array(&self.copartition_groups, |element| element.to_json(version)));
+        map.insert(
+            "repartitionSourceTopics".to_owned(),
+            json::array(&self.repartition_source_topics, |element| {
+                element.to_json(version)
+            }),
+        );
+        map.insert(
+            "copartitionGroups".to_owned(),
+            json::array(&self.copartition_groups, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -207,7 +295,9 @@ impl TopicInfo {
         this.name = reader.string(flexible, "name")?;
         this.partitions = reader.i32()?;
         this.replication_factor = reader.i16()?;
-        this.topic_configs = reader.array(flexible, "topic_configs", |reader| TopicConfig::decode(reader, version))?;
+        this.topic_configs = reader.array(flexible, "topic_configs", |reader| {
+            TopicConfig::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -217,7 +307,9 @@ impl TopicInfo {
         writer.string(flexible, &self.name)?;
         writer.i32(self.partitions);
         writer.i16(self.replication_factor);
-        writer.array(flexible, &self.topic_configs, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topic_configs, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -227,8 +319,14 @@ impl TopicInfo {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
         map.insert("partitions".to_owned(), Value::from(self.partitions));
-        map.insert("replicationFactor".to_owned(), Value::from(self.replication_factor));
-        map.insert("topicConfigs".to_owned(), json::array(&self.topic_configs, |element| element.to_json(version)));
+        map.insert(
+            "replicationFactor".to_owned(),
+            Value::from(self.replication_factor),
+        );
+        map.insert(
+            "topicConfigs".to_owned(),
+            json::array(&self.topic_configs, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

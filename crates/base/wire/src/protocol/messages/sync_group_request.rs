@@ -24,7 +24,10 @@ impl Message for SyncGroupRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -40,7 +43,9 @@ impl Message for SyncGroupRequest {
         if version >= 5 {
             this.protocol_name = reader.nullable_string(flexible)?;
         }
-        this.assignments = reader.array(flexible, "assignments", |reader| SyncGroupRequestAssignment::decode(reader, version))?;
+        this.assignments = reader.array(flexible, "assignments", |reader| {
+            SyncGroupRequestAssignment::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -49,7 +54,10 @@ impl Message for SyncGroupRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         writer.string(flexible, &self.group_id)?;
@@ -59,7 +67,10 @@ impl Message for SyncGroupRequest {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
         if !(version >= 3) && !(self.group_instance_id.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
         if version >= 5 {
             writer.nullable_string(flexible, self.protocol_type.as_deref())?;
@@ -67,7 +78,9 @@ impl Message for SyncGroupRequest {
         if version >= 5 {
             writer.nullable_string(flexible, self.protocol_name.as_deref())?;
         }
-        writer.array(flexible, &self.assignments, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.assignments, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -83,16 +96,31 @@ impl Message for SyncGroupRequest {
         if version >= 3 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
         if version >= 5 {
-            map.insert("protocolType".to_owned(), self.protocol_type.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "protocolType".to_owned(),
+                self.protocol_type
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 5 {
-            map.insert("protocolName".to_owned(), self.protocol_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "protocolName".to_owned(),
+                self.protocol_name
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
-        map.insert("assignments".to_owned(), json::array(&self.assignments, |element| element.to_json(version)));
+        map.insert(
+            "assignments".to_owned(),
+            json::array(&self.assignments, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -22,7 +22,10 @@ impl Message for SyncGroupResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         let mut this = Self::default();
@@ -45,7 +48,10 @@ impl Message for SyncGroupResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 4;
         if version >= 1 {
@@ -69,14 +75,27 @@ impl Message for SyncGroupResponse {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         if version >= 1 {
-            map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+            map.insert(
+                "throttleTimeMs".to_owned(),
+                Value::from(self.throttle_time_ms),
+            );
         }
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         if version >= 5 {
-            map.insert("protocolType".to_owned(), self.protocol_type.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "protocolType".to_owned(),
+                self.protocol_type
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         if version >= 5 {
-            map.insert("protocolName".to_owned(), self.protocol_name.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+            map.insert(
+                "protocolName".to_owned(),
+                self.protocol_name
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
+            );
         }
         map.insert("assignment".to_owned(), json::bytes(&self.assignment));
         Value::Object(map)

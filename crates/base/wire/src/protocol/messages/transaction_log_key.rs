@@ -17,7 +17,10 @@ impl Message for TransactionLogKey {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         let mut this = Self::default();
@@ -27,7 +30,10 @@ impl Message for TransactionLogKey {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = false;
         writer.string(flexible, &self.transactional_id)?;
@@ -37,7 +43,10 @@ impl Message for TransactionLogKey {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
+        map.insert(
+            "transactionalId".to_owned(),
+            Value::String(self.transactional_id.clone()),
+        );
         Value::Object(map)
     }
 }

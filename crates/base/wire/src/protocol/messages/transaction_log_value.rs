@@ -46,7 +46,10 @@ impl Message for TransactionLogValue {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         let mut this = Self::default();
@@ -54,7 +57,8 @@ impl Message for TransactionLogValue {
         this.producer_epoch = reader.i16()?;
         this.transaction_timeout_ms = reader.i32()?;
         this.transaction_status = reader.i8()?;
-        this.transaction_partitions = reader.nullable_array(flexible, |reader| PartitionsSchema::decode(reader, version))?;
+        this.transaction_partitions =
+            reader.nullable_array(flexible, |reader| PartitionsSchema::decode(reader, version))?;
         this.transaction_last_update_timestamp_ms = reader.i64()?;
         this.transaction_start_timestamp_ms = reader.i64()?;
         if flexible {
@@ -74,27 +78,46 @@ impl Message for TransactionLogValue {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 1;
         writer.i64(self.producer_id);
         if !(version >= 1) && !(self.previous_producer_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "previous_producer_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "previous_producer_id",
+                version,
+            });
         }
         if !(version >= 1) && !(self.next_producer_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "next_producer_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "next_producer_id",
+                version,
+            });
         }
         writer.i16(self.producer_epoch);
         if !(version >= 1) && !(self.next_producer_epoch == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "next_producer_epoch", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "next_producer_epoch",
+                version,
+            });
         }
         writer.i32(self.transaction_timeout_ms);
         writer.i8(self.transaction_status);
-        writer.nullable_array(flexible, self.transaction_partitions.as_deref(), |writer, element| element.encode(writer, version))?;
+        writer.nullable_array(
+            flexible,
+            self.transaction_partitions.as_deref(),
+            |writer, element| element.encode(writer, version),
+        )?;
         writer.i64(self.transaction_last_update_timestamp_ms);
         writer.i64(self.transaction_start_timestamp_ms);
         if !(version >= 1) && !(self.client_transaction_version == 0) {
-            return Err(EncodeError::FieldNotInVersion { field: "client_transaction_version", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "client_transaction_version",
+                version,
+            });
         }
         if flexible {
             let mut fields = Vec::new();
@@ -132,25 +155,53 @@ impl Message for TransactionLogValue {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         if version >= 1 && !(self.previous_producer_id == -1) {
-            map.insert("previousProducerId".to_owned(), Value::from(self.previous_producer_id));
+            map.insert(
+                "previousProducerId".to_owned(),
+                Value::from(self.previous_producer_id),
+            );
         }
         if version >= 1 && !(self.next_producer_id == -1) {
-            map.insert("nextProducerId".to_owned(), Value::from(self.next_producer_id));
+            map.insert(
+                "nextProducerId".to_owned(),
+                Value::from(self.next_producer_id),
+            );
         }
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
         if version >= 1 && !(self.next_producer_epoch == -1) {
-            map.insert("nextProducerEpoch".to_owned(), Value::from(self.next_producer_epoch));
+            map.insert(
+                "nextProducerEpoch".to_owned(),
+                Value::from(self.next_producer_epoch),
+            );
         }
-        map.insert("transactionTimeoutMs".to_owned(), Value::from(self.transaction_timeout_ms));
-        map.insert("transactionStatus".to_owned(), Value::from(self.transaction_status));
+        map.insert(
+            "transactionTimeoutMs".to_owned(),
+            Value::from(self.transaction_timeout_ms),
+        );
+        map.insert(
+            "transactionStatus".to_owned(),
+            Value::from(self.transaction_status),
+        );
         map.insert(
             "transactionPartitions".to_owned(),
-            self.transaction_partitions.as_ref().map_or(Value::Null, |value| json::array(value, |element| element.to_json(version))),
+            self.transaction_partitions
+                .as_ref()
+                .map_or(Value::Null, |value| {
+                    json::array(value, |element| element.to_json(version))
+                }),
         );
-        map.insert("transactionLastUpdateTimestampMs".to_owned(), Value::from(self.transaction_last_update_timestamp_ms));
-        map.insert("transactionStartTimestampMs".to_owned(), Value::from(self.transaction_start_timestamp_ms));
+        map.insert(
+            "transactionLastUpdateTimestampMs".to_owned(),
+            Value::from(self.transaction_last_update_timestamp_ms),
+        );
+        map.insert(
+            "transactionStartTimestampMs".to_owned(),
+            Value::from(self.transaction_start_timestamp_ms),
+        );
         if version >= 1 && !(self.client_transaction_version == 0) {
-            map.insert("clientTransactionVersion".to_owned(), Value::from(self.client_transaction_version));
+            map.insert(
+                "clientTransactionVersion".to_owned(),
+                Value::from(self.client_transaction_version),
+            );
         }
         Value::Object(map)
     }
@@ -193,7 +244,10 @@ impl PartitionsSchema {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("topic".to_owned(), Value::String(self.topic.clone()));
-        map.insert("partitionIds".to_owned(), json::array(&self.partition_ids, |element| Value::from(*element)));
+        map.insert(
+            "partitionIds".to_owned(),
+            json::array(&self.partition_ids, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

@@ -41,7 +41,10 @@ impl Message for TxnOffsetCommitRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         let mut this = Self::default();
@@ -58,7 +61,9 @@ impl Message for TxnOffsetCommitRequest {
         if version >= 3 {
             this.group_instance_id = reader.nullable_string(flexible)?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| TxnOffsetCommitRequestTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TxnOffsetCommitRequestTopic::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -67,7 +72,10 @@ impl Message for TxnOffsetCommitRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = version >= 3;
         writer.string(flexible, &self.transactional_id)?;
@@ -78,21 +86,32 @@ impl Message for TxnOffsetCommitRequest {
             writer.i32(self.generation_id);
         }
         if !(version >= 3) && !(self.generation_id == -1) {
-            return Err(EncodeError::FieldNotInVersion { field: "generation_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "generation_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.string(flexible, &self.member_id)?;
         }
         if !(version >= 3) && !(self.member_id.is_empty()) {
-            return Err(EncodeError::FieldNotInVersion { field: "member_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "member_id",
+                version,
+            });
         }
         if version >= 3 {
             writer.nullable_string(flexible, self.group_instance_id.as_deref())?;
         }
         if !(version >= 3) && !(self.group_instance_id.is_none()) {
-            return Err(EncodeError::FieldNotInVersion { field: "group_instance_id", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "group_instance_id",
+                version,
+            });
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -102,7 +121,10 @@ impl Message for TxnOffsetCommitRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("transactionalId".to_owned(), Value::String(self.transactional_id.clone()));
+        map.insert(
+            "transactionalId".to_owned(),
+            Value::String(self.transactional_id.clone()),
+        );
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
@@ -115,10 +137,15 @@ impl Message for TxnOffsetCommitRequest {
         if version >= 3 {
             map.insert(
                 "groupInstanceId".to_owned(),
-                self.group_instance_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+                self.group_instance_id
+                    .as_ref()
+                    .map_or(Value::Null, |value| Value::String(value.clone())),
             );
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -178,14 +205,25 @@ impl TxnOffsetCommitRequestPartition {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
-        map.insert("committedOffset".to_owned(), Value::from(self.committed_offset));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
+        map.insert(
+            "committedOffset".to_owned(),
+            Value::from(self.committed_offset),
+        );
         if version >= 2 {
-            map.insert("committedLeaderEpoch".to_owned(), Value::from(self.committed_leader_epoch));
+            map.insert(
+                "committedLeaderEpoch".to_owned(),
+                Value::from(self.committed_leader_epoch),
+            );
         }
         map.insert(
             "committedMetadata".to_owned(),
-            self.committed_metadata.as_ref().map_or(Value::Null, |value| Value::String(value.clone())),
+            self.committed_metadata
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
         );
         Value::Object(map)
     }
@@ -210,7 +248,9 @@ impl TxnOffsetCommitRequestTopic {
         if version >= 6 {
             this.topic_id = reader.uuid()?;
         }
-        this.partitions = reader.array(flexible, "partitions", |reader| TxnOffsetCommitRequestPartition::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            TxnOffsetCommitRequestPartition::decode(reader, version)
+        })?;
         if flexible {
             reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         }
@@ -225,7 +265,9 @@ impl TxnOffsetCommitRequestTopic {
         if version >= 6 {
             writer.uuid(self.topic_id);
         }
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if flexible {
             writer.tagged_fields(&[], &self.unknown_tagged_fields);
         }
@@ -239,9 +281,15 @@ impl TxnOffsetCommitRequestTopic {
             map.insert("name".to_owned(), Value::String(self.name.clone()));
         }
         if version >= 6 {
-            map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
+            map.insert(
+                "topicId".to_owned(),
+                Value::String(self.topic_id.to_string()),
+            );
         }
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

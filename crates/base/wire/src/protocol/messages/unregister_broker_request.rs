@@ -17,7 +17,10 @@ impl Message for UnregisterBrokerRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.broker_id = reader.i32()?;
@@ -27,7 +30,10 @@ impl Message for UnregisterBrokerRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.broker_id);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -43,6 +49,7 @@ impl Message for UnregisterBrokerRequest {
 }
 
 impl Request for UnregisterBrokerRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::UnregisterBroker;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::UnregisterBroker;
     type Response = super::UnregisterBrokerResponse;
 }

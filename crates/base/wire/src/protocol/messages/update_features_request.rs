@@ -30,12 +30,17 @@ impl Message for UpdateFeaturesRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.timeout_ms = reader.i32()?;
-        this.feature_updates = reader.array(flexible, "feature_updates", |reader| FeatureUpdateKey::decode(reader, version))?;
+        this.feature_updates = reader.array(flexible, "feature_updates", |reader| {
+            FeatureUpdateKey::decode(reader, version)
+        })?;
         if version >= 1 {
             this.validate_only = reader.bool()?;
         }
@@ -45,16 +50,24 @@ impl Message for UpdateFeaturesRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.timeout_ms);
-        writer.array(flexible, &self.feature_updates, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.feature_updates, |writer, element| {
+            element.encode(writer, version)
+        })?;
         if version >= 1 {
             writer.bool(self.validate_only);
         }
         if !(version >= 1) && !(!self.validate_only) {
-            return Err(EncodeError::FieldNotInVersion { field: "validate_only", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "validate_only",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -64,7 +77,10 @@ impl Message for UpdateFeaturesRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("timeoutMs".to_owned(), Value::from(self.timeout_ms));
-        map.insert("featureUpdates".to_owned(), json::array(&self.feature_updates, |element| element.to_json(version)));
+        map.insert(
+            "featureUpdates".to_owned(),
+            json::array(&self.feature_updates, |element| element.to_json(version)),
+        );
         if version >= 1 {
             map.insert("validateOnly".to_owned(), Value::from(self.validate_only));
         }
@@ -118,13 +134,19 @@ impl FeatureUpdateKey {
             writer.bool(self.allow_downgrade);
         }
         if !(version <= 0) && !(!self.allow_downgrade) {
-            return Err(EncodeError::FieldNotInVersion { field: "allow_downgrade", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "allow_downgrade",
+                version,
+            });
         }
         if version >= 1 {
             writer.i8(self.upgrade_type);
         }
         if !(version >= 1) && !(self.upgrade_type == 1) {
-            return Err(EncodeError::FieldNotInVersion { field: "upgrade_type", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "upgrade_type",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -134,9 +156,15 @@ impl FeatureUpdateKey {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("feature".to_owned(), Value::String(self.feature.clone()));
-        map.insert("maxVersionLevel".to_owned(), Value::from(self.max_version_level));
+        map.insert(
+            "maxVersionLevel".to_owned(),
+            Value::from(self.max_version_level),
+        );
         if version <= 0 {
-            map.insert("allowDowngrade".to_owned(), Value::from(self.allow_downgrade));
+            map.insert(
+                "allowDowngrade".to_owned(),
+                Value::from(self.allow_downgrade),
+            );
         }
         if version >= 1 {
             map.insert("upgradeType".to_owned(), Value::from(self.upgrade_type));

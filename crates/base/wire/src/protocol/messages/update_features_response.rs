@@ -32,7 +32,10 @@ impl Message for UpdateFeaturesResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -40,7 +43,9 @@ impl Message for UpdateFeaturesResponse {
         this.error_code = reader.i16()?;
         this.error_message = reader.nullable_string(flexible)?;
         if version <= 1 {
-            this.results = reader.array(flexible, "results", |reader| UpdatableFeatureResult::decode(reader, version))?;
+            this.results = reader.array(flexible, "results", |reader| {
+                UpdatableFeatureResult::decode(reader, version)
+            })?;
         }
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -48,14 +53,19 @@ impl Message for UpdateFeaturesResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
         writer.nullable_string(flexible, self.error_message.as_deref())?;
         if version <= 1 {
-            writer.array(flexible, &self.results, |writer, element| element.encode(writer, version))?;
+            writer.array(flexible, &self.results, |writer, element| {
+                element.encode(writer, version)
+            })?;
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -64,11 +74,22 @@ impl Message for UpdateFeaturesResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version <= 1 {
-            map.insert("results".to_owned(), json::array(&self.results, |element| element.to_json(version)));
+            map.insert(
+                "results".to_owned(),
+                json::array(&self.results, |element| element.to_json(version)),
+            );
         }
         Value::Object(map)
     }
@@ -134,7 +155,12 @@ impl UpdatableFeatureResult {
         let mut map = Map::new();
         map.insert("feature".to_owned(), Value::String(self.feature.clone()));
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
-        map.insert("errorMessage".to_owned(), self.error_message.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "errorMessage".to_owned(),
+            self.error_message
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         Value::Object(map)
     }
 

@@ -37,7 +37,10 @@ impl Message for UpdateRaftVoterRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -45,7 +48,9 @@ impl Message for UpdateRaftVoterRequest {
         this.current_leader_epoch = reader.i32()?;
         this.voter_id = reader.i32()?;
         this.voter_directory_id = reader.uuid()?;
-        this.listeners = reader.array(flexible, "listeners", |reader| Listener::decode(reader, version))?;
+        this.listeners = reader.array(flexible, "listeners", |reader| {
+            Listener::decode(reader, version)
+        })?;
         this.kraft_version_feature = KRaftVersionFeature::decode(reader, version)?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -53,14 +58,19 @@ impl Message for UpdateRaftVoterRequest {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         writer.i32(self.current_leader_epoch);
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        writer.array(flexible, &self.listeners, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.listeners, |writer, element| {
+            element.encode(writer, version)
+        })?;
         self.kraft_version_feature.encode(writer, version)?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -69,12 +79,29 @@ impl Message for UpdateRaftVoterRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
-        map.insert("currentLeaderEpoch".to_owned(), Value::from(self.current_leader_epoch));
+        map.insert(
+            "clusterId".to_owned(),
+            self.cluster_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
+        map.insert(
+            "currentLeaderEpoch".to_owned(),
+            Value::from(self.current_leader_epoch),
+        );
         map.insert("voterId".to_owned(), Value::from(self.voter_id));
-        map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
-        map.insert("listeners".to_owned(), json::array(&self.listeners, |element| element.to_json(version)));
-        map.insert("kRaftVersionFeature".to_owned(), self.kraft_version_feature.to_json(version));
+        map.insert(
+            "voterDirectoryId".to_owned(),
+            Value::String(self.voter_directory_id.to_string()),
+        );
+        map.insert(
+            "listeners".to_owned(),
+            json::array(&self.listeners, |element| element.to_json(version)),
+        );
+        map.insert(
+            "kRaftVersionFeature".to_owned(),
+            self.kraft_version_feature.to_json(version),
+        );
         Value::Object(map)
     }
 }
@@ -106,8 +133,14 @@ impl KRaftVersionFeature {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
-        map.insert("maxSupportedVersion".to_owned(), Value::from(self.max_supported_version));
+        map.insert(
+            "minSupportedVersion".to_owned(),
+            Value::from(self.min_supported_version),
+        );
+        map.insert(
+            "maxSupportedVersion".to_owned(),
+            Value::from(self.max_supported_version),
+        );
         Value::Object(map)
     }
 }

@@ -19,7 +19,10 @@ impl Message for UpdateRaftVoterResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.throttle_time_ms = reader.i32()?;
@@ -36,7 +39,10 @@ impl Message for UpdateRaftVoterResponse {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i32(self.throttle_time_ms);
         writer.i16(self.error_code);
@@ -54,10 +60,16 @@ impl Message for UpdateRaftVoterResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("throttleTimeMs".to_owned(), Value::from(self.throttle_time_ms));
+        map.insert(
+            "throttleTimeMs".to_owned(),
+            Value::from(self.throttle_time_ms),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         if !(self.current_leader == CurrentLeader::default()) {
-            map.insert("currentLeader".to_owned(), self.current_leader.to_json(version));
+            map.insert(
+                "currentLeader".to_owned(),
+                self.current_leader.to_json(version),
+            );
         }
         Value::Object(map)
     }
@@ -87,7 +99,13 @@ pub struct CurrentLeader {
 
 impl Default for CurrentLeader {
     fn default() -> CurrentLeader {
-        CurrentLeader { leader_id: -1, leader_epoch: -1, host: String::default(), port: 0, unknown_tagged_fields: TaggedFields::default() }
+        CurrentLeader {
+            leader_id: -1,
+            leader_epoch: -1,
+            host: String::default(),
+            port: 0,
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 

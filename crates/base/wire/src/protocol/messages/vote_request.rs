@@ -15,7 +15,12 @@ pub struct VoteRequest {
 
 impl Default for VoteRequest {
     fn default() -> VoteRequest {
-        VoteRequest { cluster_id: None, voter_id: -1, topics: Vec::<TopicData>::default(), unknown_tagged_fields: TaggedFields::default() }
+        VoteRequest {
+            cluster_id: None,
+            voter_id: -1,
+            topics: Vec::<TopicData>::default(),
+            unknown_tagged_fields: TaggedFields::default(),
+        }
     }
 }
 
@@ -26,7 +31,10 @@ impl Message for VoteRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -34,21 +42,28 @@ impl Message for VoteRequest {
         if version >= 1 {
             this.voter_id = reader.i32()?;
         }
-        this.topics = reader.array(flexible, "topics", |reader| TopicData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            TopicData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.nullable_string(flexible, self.cluster_id.as_deref())?;
         if version >= 1 {
             writer.i32(self.voter_id);
         }
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -56,11 +71,19 @@ impl Message for VoteRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("clusterId".to_owned(), self.cluster_id.as_ref().map_or(Value::Null, |value| Value::String(value.clone())));
+        map.insert(
+            "clusterId".to_owned(),
+            self.cluster_id
+                .as_ref()
+                .map_or(Value::Null, |value| Value::String(value.clone())),
+        );
         if version >= 1 {
             map.insert("voterId".to_owned(), Value::from(self.voter_id));
         }
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -116,7 +139,10 @@ impl PartitionData {
             writer.bool(self.pre_vote);
         }
         if !(version >= 2) && !(!self.pre_vote) {
-            return Err(EncodeError::FieldNotInVersion { field: "pre_vote", version });
+            return Err(EncodeError::FieldNotInVersion {
+                field: "pre_vote",
+                version,
+            });
         }
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -125,16 +151,28 @@ impl PartitionData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("replicaEpoch".to_owned(), Value::from(self.replica_epoch));
         map.insert("replicaId".to_owned(), Value::from(self.replica_id));
         if version >= 1 {
-            map.insert("replicaDirectoryId".to_owned(), Value::String(self.replica_directory_id.to_string()));
+            map.insert(
+                "replicaDirectoryId".to_owned(),
+                Value::String(self.replica_directory_id.to_string()),
+            );
         }
         if version >= 1 {
-            map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
+            map.insert(
+                "voterDirectoryId".to_owned(),
+                Value::String(self.voter_directory_id.to_string()),
+            );
         }
-        map.insert("lastOffsetEpoch".to_owned(), Value::from(self.last_offset_epoch));
+        map.insert(
+            "lastOffsetEpoch".to_owned(),
+            Value::from(self.last_offset_epoch),
+        );
         map.insert("lastOffset".to_owned(), Value::from(self.last_offset));
         if version >= 2 {
             map.insert("preVote".to_owned(), Value::from(self.pre_vote));
@@ -156,7 +194,9 @@ impl TopicData {
         let flexible = true;
         let mut this = Self::default();
         this.topic_name = reader.string(flexible, "topic_name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -164,7 +204,9 @@ impl TopicData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.topic_name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -172,8 +214,14 @@ impl TopicData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicName".to_owned(), Value::String(self.topic_name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicName".to_owned(),
+            Value::String(self.topic_name.clone()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }

@@ -19,7 +19,10 @@ impl Message for VotersRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
@@ -31,11 +34,16 @@ impl Message for VotersRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.i16(self.version);
-        writer.array(flexible, &self.voters, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.voters, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -44,7 +52,10 @@ impl Message for VotersRecord {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("version".to_owned(), Value::from(self.version));
-        map.insert("voters".to_owned(), json::array(&self.voters, |element| element.to_json(version)));
+        map.insert(
+            "voters".to_owned(),
+            json::array(&self.voters, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -115,8 +126,14 @@ impl KRaftVersionFeature {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("minSupportedVersion".to_owned(), Value::from(self.min_supported_version));
-        map.insert("maxSupportedVersion".to_owned(), Value::from(self.max_supported_version));
+        map.insert(
+            "minSupportedVersion".to_owned(),
+            Value::from(self.min_supported_version),
+        );
+        map.insert(
+            "maxSupportedVersion".to_owned(),
+            Value::from(self.max_supported_version),
+        );
         Value::Object(map)
     }
 }
@@ -137,7 +154,9 @@ impl Voter {
         let mut this = Self::default();
         this.voter_id = reader.i32()?;
         this.voter_directory_id = reader.uuid()?;
-        this.endpoints = reader.array(flexible, "endpoints", |reader| Endpoint::decode(reader, version))?;
+        this.endpoints = reader.array(flexible, "endpoints", |reader| {
+            Endpoint::decode(reader, version)
+        })?;
         this.kraft_version_feature = KRaftVersionFeature::decode(reader, version)?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
@@ -147,7 +166,9 @@ impl Voter {
         let flexible = true;
         writer.i32(self.voter_id);
         writer.uuid(self.voter_directory_id);
-        writer.array(flexible, &self.endpoints, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.endpoints, |writer, element| {
+            element.encode(writer, version)
+        })?;
         self.kraft_version_feature.encode(writer, version)?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
@@ -157,9 +178,18 @@ impl Voter {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("voterId".to_owned(), Value::from(self.voter_id));
-        map.insert("voterDirectoryId".to_owned(), Value::String(self.voter_directory_id.to_string()));
-        map.insert("endpoints".to_owned(), json::array(&self.endpoints, |element| element.to_json(version)));
-        map.insert("kRaftVersionFeature".to_owned(), self.kraft_version_feature.to_json(version));
+        map.insert(
+            "voterDirectoryId".to_owned(),
+            Value::String(self.voter_directory_id.to_string()),
+        );
+        map.insert(
+            "endpoints".to_owned(),
+            json::array(&self.endpoints, |element| element.to_json(version)),
+        );
+        map.insert(
+            "kRaftVersionFeature".to_owned(),
+            self.kraft_version_feature.to_json(version),
+        );
         Value::Object(map)
     }
 }

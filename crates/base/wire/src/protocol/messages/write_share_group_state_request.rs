@@ -19,23 +19,33 @@ impl Message for WriteShareGroupStateRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
         this.group_id = reader.string(flexible, "group_id")?;
-        this.topics = reader.array(flexible, "topics", |reader| WriteStateData::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            WriteStateData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         writer.string(flexible, &self.group_id)?;
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -44,7 +54,10 @@ impl Message for WriteShareGroupStateRequest {
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("groupId".to_owned(), Value::String(self.group_id.clone()));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -86,7 +99,9 @@ impl PartitionData {
         if version >= 1 {
             this.delivery_complete_count = reader.i32()?;
         }
-        this.state_batches = reader.array(flexible, "state_batches", |reader| StateBatch::decode(reader, version))?;
+        this.state_batches = reader.array(flexible, "state_batches", |reader| {
+            StateBatch::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -100,7 +115,9 @@ impl PartitionData {
         if version >= 1 {
             writer.i32(self.delivery_complete_count);
         }
-        writer.array(flexible, &self.state_batches, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.state_batches, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -113,9 +130,15 @@ impl PartitionData {
         map.insert("leaderEpoch".to_owned(), Value::from(self.leader_epoch));
         map.insert("startOffset".to_owned(), Value::from(self.start_offset));
         if version >= 1 {
-            map.insert("deliveryCompleteCount".to_owned(), Value::from(self.delivery_complete_count));
+            map.insert(
+                "deliveryCompleteCount".to_owned(),
+                Value::from(self.delivery_complete_count),
+            );
         }
-        map.insert("stateBatches".to_owned(), json::array(&self.state_batches, |element| element.to_json(version)));
+        map.insert(
+            "stateBatches".to_owned(),
+            json::array(&self.state_batches, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -174,7 +197,9 @@ impl WriteStateData {
         let flexible = true;
         let mut this = Self::default();
         this.topic_id = reader.uuid()?;
-        this.partitions = reader.array(flexible, "partitions", |reader| PartitionData::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            PartitionData::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -182,7 +207,9 @@ impl WriteStateData {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.uuid(self.topic_id);
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -190,13 +217,20 @@ impl WriteStateData {
     #[inline]
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("topicId".to_owned(), Value::String(self.topic_id.to_string()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "topicId".to_owned(),
+            Value::String(self.topic_id.to_string()),
+        );
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
 
 impl Request for WriteShareGroupStateRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::WriteShareGroupState;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::WriteShareGroupState;
     type Response = super::WriteShareGroupStateResponse;
 }

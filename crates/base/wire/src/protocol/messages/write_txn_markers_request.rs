@@ -17,21 +17,31 @@ impl Message for WriteTxnMarkersRequest {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.markers = reader.array(flexible, "markers", |reader| WritableTxnMarker::decode(reader, version))?;
+        this.markers = reader.array(flexible, "markers", |reader| {
+            WritableTxnMarker::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.markers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.markers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -39,7 +49,10 @@ impl Message for WriteTxnMarkersRequest {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("markers".to_owned(), json::array(&self.markers, |element| element.to_json(version)));
+        map.insert(
+            "markers".to_owned(),
+            json::array(&self.markers, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 }
@@ -63,7 +76,9 @@ impl WritableTxnMarker {
         this.producer_id = reader.i64()?;
         this.producer_epoch = reader.i16()?;
         this.transaction_result = reader.bool()?;
-        this.topics = reader.array(flexible, "topics", |reader| WritableTxnMarkerTopic::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            WritableTxnMarkerTopic::decode(reader, version)
+        })?;
         this.coordinator_epoch = reader.i32()?;
         if version >= 2 {
             this.transaction_version = reader.i8()?;
@@ -77,7 +92,9 @@ impl WritableTxnMarker {
         writer.i64(self.producer_id);
         writer.i16(self.producer_epoch);
         writer.bool(self.transaction_result);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.i32(self.coordinator_epoch);
         if version >= 2 {
             writer.i8(self.transaction_version);
@@ -91,11 +108,23 @@ impl WritableTxnMarker {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
         map.insert("producerEpoch".to_owned(), Value::from(self.producer_epoch));
-        map.insert("transactionResult".to_owned(), Value::from(self.transaction_result));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
-        map.insert("coordinatorEpoch".to_owned(), Value::from(self.coordinator_epoch));
+        map.insert(
+            "transactionResult".to_owned(),
+            Value::from(self.transaction_result),
+        );
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
+        map.insert(
+            "coordinatorEpoch".to_owned(),
+            Value::from(self.coordinator_epoch),
+        );
         if version >= 2 {
-            map.insert("transactionVersion".to_owned(), Value::from(self.transaction_version));
+            map.insert(
+                "transactionVersion".to_owned(),
+                Value::from(self.transaction_version),
+            );
         }
         Value::Object(map)
     }
@@ -114,7 +143,8 @@ impl WritableTxnMarkerTopic {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partition_indexes = reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
+        this.partition_indexes =
+            reader.array(flexible, "partition_indexes", |reader| reader.i32())?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -134,7 +164,10 @@ impl WritableTxnMarkerTopic {
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitionIndexes".to_owned(), json::array(&self.partition_indexes, |element| Value::from(*element)));
+        map.insert(
+            "partitionIndexes".to_owned(),
+            json::array(&self.partition_indexes, |element| Value::from(*element)),
+        );
         Value::Object(map)
     }
 }

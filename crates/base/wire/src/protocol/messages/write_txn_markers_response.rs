@@ -17,21 +17,31 @@ impl Message for WriteTxnMarkersResponse {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
         let mut this = Self::default();
-        this.markers = reader.array(flexible, "markers", |reader| WritableTxnMarkerResult::decode(reader, version))?;
+        this.markers = reader.array(flexible, "markers", |reader| {
+            WritableTxnMarkerResult::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let flexible = true;
-        writer.array(flexible, &self.markers, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.markers, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -39,7 +49,10 @@ impl Message for WriteTxnMarkersResponse {
     #[inline]
     fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("markers".to_owned(), json::array(&self.markers, |element| element.to_json(version)));
+        map.insert(
+            "markers".to_owned(),
+            json::array(&self.markers, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -77,7 +90,10 @@ impl WritableTxnMarkerPartitionResult {
     #[inline]
     pub(crate) fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("partitionIndex".to_owned(), Value::from(self.partition_index));
+        map.insert(
+            "partitionIndex".to_owned(),
+            Value::from(self.partition_index),
+        );
         map.insert("errorCode".to_owned(), Value::from(self.error_code));
         Value::Object(map)
     }
@@ -100,7 +116,9 @@ impl WritableTxnMarkerResult {
         let flexible = true;
         let mut this = Self::default();
         this.producer_id = reader.i64()?;
-        this.topics = reader.array(flexible, "topics", |reader| WritableTxnMarkerTopicResult::decode(reader, version))?;
+        this.topics = reader.array(flexible, "topics", |reader| {
+            WritableTxnMarkerTopicResult::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -108,7 +126,9 @@ impl WritableTxnMarkerResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.i64(self.producer_id);
-        writer.array(flexible, &self.topics, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.topics, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -117,7 +137,10 @@ impl WritableTxnMarkerResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("producerId".to_owned(), Value::from(self.producer_id));
-        map.insert("topics".to_owned(), json::array(&self.topics, |element| element.to_json(version)));
+        map.insert(
+            "topics".to_owned(),
+            json::array(&self.topics, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 
@@ -141,7 +164,9 @@ impl WritableTxnMarkerTopicResult {
         let flexible = true;
         let mut this = Self::default();
         this.name = reader.string(flexible, "name")?;
-        this.partitions = reader.array(flexible, "partitions", |reader| WritableTxnMarkerPartitionResult::decode(reader, version))?;
+        this.partitions = reader.array(flexible, "partitions", |reader| {
+            WritableTxnMarkerPartitionResult::decode(reader, version)
+        })?;
         reader.unknown_tagged_fields(&mut this.unknown_tagged_fields)?;
         Ok(this)
     }
@@ -149,7 +174,9 @@ impl WritableTxnMarkerTopicResult {
     pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let flexible = true;
         writer.string(flexible, &self.name)?;
-        writer.array(flexible, &self.partitions, |writer, element| element.encode(writer, version))?;
+        writer.array(flexible, &self.partitions, |writer, element| {
+            element.encode(writer, version)
+        })?;
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
         Ok(())
     }
@@ -158,7 +185,10 @@ impl WritableTxnMarkerTopicResult {
     pub(crate) fn to_json(&self, version: i16) -> Value {
         let mut map = Map::new();
         map.insert("name".to_owned(), Value::String(self.name.clone()));
-        map.insert("partitions".to_owned(), json::array(&self.partitions, |element| element.to_json(version)));
+        map.insert(
+            "partitions".to_owned(),
+            json::array(&self.partitions, |element| element.to_json(version)),
+        );
         Value::Object(map)
     }
 

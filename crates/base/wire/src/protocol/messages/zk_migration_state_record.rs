@@ -17,7 +17,10 @@ impl Message for ZkMigrationStateRecord {
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(DecodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         let mut this = Self::default();
         this.zk_migration_state = reader.i8()?;
@@ -27,7 +30,10 @@ impl Message for ZkMigrationStateRecord {
 
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
-            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
+            return Err(EncodeError::UnsupportedVersion {
+                message: Self::NAME,
+                version,
+            });
         }
         writer.i8(self.zk_migration_state);
         writer.tagged_fields(&[], &self.unknown_tagged_fields);
@@ -37,7 +43,10 @@ impl Message for ZkMigrationStateRecord {
     #[inline]
     fn to_json(&self, _version: i16) -> Value {
         let mut map = Map::new();
-        map.insert("zkMigrationState".to_owned(), Value::from(self.zk_migration_state));
+        map.insert(
+            "zkMigrationState".to_owned(),
+            Value::from(self.zk_migration_state),
+        );
         Value::Object(map)
     }
 }

@@ -43,7 +43,11 @@ pub(super) fn assign(
         max: total.div_ceil(count),
         expected_over: total % count,
         over: 0,
-        assignment: claims.owned.iter().map(|(member, _)| ((*member).to_owned(), Vec::new())).collect_map(),
+        assignment: claims
+            .owned
+            .iter()
+            .map(|(member, _)| ((*member).to_owned(), Vec::new()))
+            .collect_map(),
         moving: BTreeMap::new(),
     };
     let mut assigned = BTreeSet::new();
@@ -52,12 +56,14 @@ pub(super) fn assign(
     }
     let mut unassigned: Vec<TopicPartition> = Vec::with_capacity(total - assigned.len().min(total));
     for (topic, partitions) in topics {
-        let all = (0..partitions.len()).map(|partition| TopicPartition::new(topic.as_str(), partition as i32));
+        let all = (0..partitions.len())
+            .map(|partition| TopicPartition::new(topic.as_str(), partition as i32));
         unassigned.extend(all.filter(|partition| !assigned.contains(partition)));
     }
     builder.under_min.sort_unstable();
     builder.at_min.sort_unstable();
-    unassigned.shared_sort_by_key(|partition| racks.members_in_rack.get(partition).copied().unwrap_or(0));
+    unassigned
+        .shared_sort_by_key(|partition| racks.members_in_rack.get(partition).copied().unwrap_or(0));
     if racks.matter() {
         let mut next = 0;
         unassigned.retain(|partition| !builder.assign_in_rack(partition, &mut next));
@@ -67,9 +73,17 @@ pub(super) fn assign(
 }
 
 impl<'a> Builder<'a> {
-    fn keep_owned(&mut self, member: &'a str, owned: Vec<TopicPartition>, assigned: &mut BTreeSet<TopicPartition>) {
-        let (far, mut kept): (Vec<_>, Vec<_>) = owned.into_iter().partition(|partition| self.racks.is_off_rack(member, partition));
-        self.maybe_revoked.extend(far.into_iter().map(|partition| (partition, member)));
+    fn keep_owned(
+        &mut self,
+        member: &'a str,
+        owned: Vec<TopicPartition>,
+        assigned: &mut BTreeSet<TopicPartition>,
+    ) {
+        let (far, mut kept): (Vec<_>, Vec<_>) = owned
+            .into_iter()
+            .partition(|partition| self.racks.is_off_rack(member, partition));
+        self.maybe_revoked
+            .extend(far.into_iter().map(|partition| (partition, member)));
         kept.shared_sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
         kept.retain(|partition| !self.disputed.contains(partition));
         let quota = if kept.len() < self.min {
@@ -137,7 +151,9 @@ impl Builder<'_> {
             self.add(partition, member);
             return true;
         }
-        let Some(at) = self.near(partition, &self.at_min, 0) else { return false };
+        let Some(at) = self.near(partition, &self.at_min, 0) else {
+            return false;
+        };
         let member = self.at_min[at];
         if self.count(member) + 1 == self.max {
             self.at_min.remove(at);

@@ -41,14 +41,21 @@ struct JavaOrderedSet {
 impl JavaOrderedSet {
     fn first(&self) -> Option<&TopicPartition> {
         let capacity = capacity(self.most);
-        self.partitions.iter().min_by_key(|partition| bucket(*partition, capacity))
+        self.partitions
+            .iter()
+            .min_by_key(|partition| bucket(*partition, capacity))
     }
 }
 
 impl<'a> Movements<'a> {
     fn record(&mut self, partition: &TopicPartition, pair: (&'a str, &'a str)) {
         self.of_partition.insert(partition.clone(), pair);
-        let set = self.by_topic.entry(partition.topic.clone()).or_default().entry(pair).or_default();
+        let set = self
+            .by_topic
+            .entry(partition.topic.clone())
+            .or_default()
+            .entry(pair)
+            .or_default();
         set.partitions.push(partition.clone());
         set.most = set.most.max(set.partitions.len());
     }
@@ -79,10 +86,24 @@ impl<'a> Movements<'a> {
     }
 
     /// Picks the partition to move, preferring to undo an opposite move within the same topic.
-    fn partition_to_move(&self, partition: &TopicPartition, from: &'a str, to: &'a str) -> TopicPartition {
-        let Some(pairs) = self.by_topic.get(&partition.topic) else { return partition.clone() };
-        let from = self.of_partition.get(partition).map_or(from, |(source, _)| source);
-        pairs.get(&(to, from)).and_then(JavaOrderedSet::first).unwrap_or(partition).clone()
+    fn partition_to_move(
+        &self,
+        partition: &TopicPartition,
+        from: &'a str,
+        to: &'a str,
+    ) -> TopicPartition {
+        let Some(pairs) = self.by_topic.get(&partition.topic) else {
+            return partition.clone();
+        };
+        let from = self
+            .of_partition
+            .get(partition)
+            .map_or(from, |(source, _)| source);
+        pairs
+            .get(&(to, from))
+            .and_then(JavaOrderedSet::first)
+            .unwrap_or(partition)
+            .clone()
     }
 }
 
@@ -101,13 +122,18 @@ pub(super) fn assign(
             _ => continue,
         };
         for partition in &previous.partitions {
-            let newest = before.entry(partition.clone()).or_insert((&member.id, generation));
+            let newest = before
+                .entry(partition.clone())
+                .or_insert((&member.id, generation));
             if generation > newest.1 {
                 *newest = (&member.id, generation);
             }
         }
     }
-    let mut members_of: BTreeMap<&str, Vec<&str>> = topics.keys().map(|topic| (topic.as_str(), Vec::new())).collect_map();
+    let mut members_of: BTreeMap<&str, Vec<&str>> = topics
+        .keys()
+        .map(|topic| (topic.as_str(), Vec::new()))
+        .collect_map();
     let mut topics_of: HashMap<&str, Vec<&str>> = HashMap::new();
     for member in members {
         let list = topics_of.entry(&member.id).or_default();
@@ -118,7 +144,11 @@ pub(super) fn assign(
             }
         }
     }
-    let owner = claims.owned.iter().flat_map(|(member, owned)| owned.iter().map(|partition| (partition.clone(), *member))).collect();
+    let owner = claims
+        .owned
+        .iter()
+        .flat_map(|(member, owned)| owned.iter().map(|partition| (partition.clone(), *member)))
+        .collect();
     let mut builder = Builder {
         topics,
         racks,
@@ -131,23 +161,42 @@ pub(super) fn assign(
         movements: Movements::default(),
     };
     let mut by_demand: Vec<&str> = topics.keys().map(String::as_str).collect();
-    by_demand.shared_sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
-    let all: Vec<TopicPartition> = by_demand.into_iter().flat_map(|topic| builder.partitions(topic)).collect();
+    by_demand
+        .shared_sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
+    let all: Vec<TopicPartition> = by_demand
+        .into_iter()
+        .flat_map(|topic| builder.partitions(topic))
+        .collect();
     let mut kept = BTreeSet::new();
     let mut revoked = false;
     for member in members {
-        let Some(list) = builder.current.get_mut(member.id.as_str()) else { continue };
+        let Some(list) = builder.current.get_mut(member.id.as_str()) else {
+            continue;
+        };
         list.retain(|partition| {
-            let keep = member.topics.contains(&partition.topic) && !racks.is_off_rack(&member.id, partition);
+            let keep = member.topics.contains(&partition.topic)
+                && !racks.is_off_rack(&member.id, partition);
             revoked |= !keep;
             keep
         });
         kept.extend(list.iter().cloned());
     }
-    let unassigned: Vec<TopicPartition> = all.iter().filter(|partition| !kept.contains(partition)).cloned().collect();
-    builder.order = builder.current.iter().map(|(member, list)| (list.len(), *member)).collect();
+    let unassigned: Vec<TopicPartition> = all
+        .iter()
+        .filter(|partition| !kept.contains(partition))
+        .cloned()
+        .collect();
+    builder.order = builder
+        .current
+        .iter()
+        .map(|(member, list)| (list.len(), *member))
+        .collect();
     builder.balance(&before, all, unassigned, revoked);
-    builder.current.into_iter().map(|(member, list)| (member.to_owned(), list)).collect_map()
+    builder
+        .current
+        .into_iter()
+        .map(|(member, list)| (member.to_owned(), list))
+        .collect_map()
 }
 
 impl<'a> Builder<'a> {
@@ -161,35 +210,54 @@ impl<'a> Builder<'a> {
     }
 
     fn wants(&self, member: &str, topic: &str) -> bool {
-        self.topics_of.get(member).is_some_and(|topics| topics.contains(&topic))
+        self.topics_of
+            .get(member)
+            .is_some_and(|topics| topics.contains(&topic))
     }
 
     /// Returns the largest number of partitions that a member could have.
     fn most(&self, member: &str) -> usize {
-        let Some(topics) = self.topics_of.get(member) else { return 0 };
+        let Some(topics) = self.topics_of.get(member) else {
+            return 0;
+        };
         if topics.len() == self.topics.len() {
             return self.total;
         }
-        topics.iter().map(|topic| self.topics.get(*topic).map_or(0, Vec::len)).sum()
+        topics
+            .iter()
+            .map(|topic| self.topics.get(*topic).map_or(0, Vec::len))
+            .sum()
     }
 
     fn can_move(&self, topic: &str) -> bool {
-        self.members_of.get(topic).is_some_and(|members| members.len() >= 2)
+        self.members_of
+            .get(topic)
+            .is_some_and(|members| members.len() >= 2)
     }
 
     fn can_change(&self, member: &str) -> bool {
         let current = self.current.get(member).map_or(&[][..], Vec::as_slice);
-        current.len() < self.most(member) || current.iter().any(|partition| self.can_move(&partition.topic))
+        current.len() < self.most(member)
+            || current
+                .iter()
+                .any(|partition| self.can_move(&partition.topic))
     }
 
     /// Assigns a partition to the subscribed member with the fewest partitions. `near` restricts
     /// this to members in the partition's racks.
     fn place(&mut self, partition: &TopicPartition, near: bool) -> bool {
-        let fits =
-            |(_, member): &&(usize, &'a str)| self.wants(member, &partition.topic) && (!near || !self.racks.is_off_rack(member, partition));
-        let Some(&(count, member)) = self.order.iter().find(fits) else { return false };
+        let fits = |(_, member): &&(usize, &'a str)| {
+            self.wants(member, &partition.topic)
+                && (!near || !self.racks.is_off_rack(member, partition))
+        };
+        let Some(&(count, member)) = self.order.iter().find(fits) else {
+            return false;
+        };
         self.order.remove(&(count, member));
-        self.current.entry(member).or_default().push(partition.clone());
+        self.current
+            .entry(member)
+            .or_default()
+            .push(partition.clone());
         self.owner.insert(partition.clone(), member);
         self.order.insert((count + 1, member));
         true
@@ -213,7 +281,12 @@ impl<'a> Builder<'a> {
         // Skip single-subscriber partitions, and members whose assignment cannot change.
         all.retain(|partition| self.can_move(&partition.topic));
         unassigned.retain(|partition| self.can_move(&partition.topic));
-        let fixed: Vec<&str> = self.current.keys().copied().filter(|member| !self.can_change(member)).collect();
+        let fixed: Vec<&str> = self
+            .current
+            .keys()
+            .copied()
+            .filter(|member| !self.can_change(member))
+            .collect();
         let mut aside = Vec::new();
         for member in fixed {
             self.order.remove(&(self.count(member), member));
@@ -232,12 +305,17 @@ impl<'a> Builder<'a> {
     }
 
     fn is_balanced(&self) -> bool {
-        let (Some((least, _)), Some((most, _))) = (self.order.first(), self.order.last()) else { return true };
+        let (Some((least, _)), Some((most, _))) = (self.order.first(), self.order.last()) else {
+            return true;
+        };
         if least + 1 >= *most {
             return true;
         }
-        let owners: HashMap<&TopicPartition, &str> =
-            self.current.iter().flat_map(|(member, list)| list.iter().map(|partition| (partition, *member))).collect();
+        let owners: HashMap<&TopicPartition, &str> = self
+            .current
+            .iter()
+            .flat_map(|(member, list)| list.iter().map(|partition| (partition, *member)))
+            .collect();
         for (count, member) in &self.order {
             if *count == self.most(member) {
                 continue;
@@ -255,7 +333,11 @@ impl<'a> Builder<'a> {
         true
     }
 
-    fn reassign(&mut self, partitions: &[TopicPartition], before: &HashMap<TopicPartition, (&'a str, i32)>) -> bool {
+    fn reassign(
+        &mut self,
+        partitions: &[TopicPartition],
+        before: &HashMap<TopicPartition, (&'a str, i32)>,
+    ) -> bool {
         let mut any = false;
         loop {
             let mut modified = false;
@@ -263,7 +345,9 @@ impl<'a> Builder<'a> {
                 if self.is_balanced() {
                     break;
                 }
-                let Some(&member) = self.owner.get(partition) else { continue };
+                let Some(&member) = self.owner.get(partition) else {
+                    continue;
+                };
                 let count = self.count(member);
                 if let Some((previous, _)) = before.get(partition)
                     && self.current.contains_key(previous)
@@ -273,8 +357,15 @@ impl<'a> Builder<'a> {
                     modified = true;
                     continue;
                 }
-                let others = self.members_of.get(partition.topic.as_str()).into_iter().flatten();
-                if others.into_iter().any(|other| self.current.contains_key(other) && count > self.count(other) + 1) {
+                let others = self
+                    .members_of
+                    .get(partition.topic.as_str())
+                    .into_iter()
+                    .flatten();
+                if others
+                    .into_iter()
+                    .any(|other| self.current.contains_key(other) && count > self.count(other) + 1)
+                {
                     self.move_to_least_loaded(partition);
                     modified = true;
                 }
@@ -287,7 +378,10 @@ impl<'a> Builder<'a> {
     }
 
     fn move_to_least_loaded(&mut self, partition: &TopicPartition) {
-        let least = self.order.iter().find(|(_, member)| self.wants(member, &partition.topic));
+        let least = self
+            .order
+            .iter()
+            .find(|(_, member)| self.wants(member, &partition.topic));
         if let Some(&(_, member)) = least {
             self.give(partition, member);
         }
@@ -295,9 +389,13 @@ impl<'a> Builder<'a> {
 
     /// Moves `partition` to member `to`, or instead undoes an opposite move within its topic.
     fn give(&mut self, partition: &TopicPartition, to: &'a str) {
-        let Some(&from) = self.owner.get(partition) else { return };
+        let Some(&from) = self.owner.get(partition) else {
+            return;
+        };
         let partition = self.movements.partition_to_move(partition, from, to);
-        let Some(&from) = self.owner.get(&partition) else { return };
+        let Some(&from) = self.owner.get(&partition) else {
+            return;
+        };
         self.order.remove(&(self.count(from), from));
         self.order.remove(&(self.count(to), to));
         self.movements.moved(&partition, from, to);
@@ -314,6 +412,10 @@ impl<'a> Builder<'a> {
 /// Returns how uneven an assignment is: the sum of the differences between all pairs.
 fn imbalance_score(assignment: &BTreeMap<&str, Vec<TopicPartition>>) -> usize {
     let counts: Vec<usize> = assignment.values().map(Vec::len).collect();
-    let pairs = counts.iter().enumerate().flat_map(|(at, one)| counts[at + 1..].iter().map(move |other| one.abs_diff(*other)));
+    let pairs = counts.iter().enumerate().flat_map(|(at, one)| {
+        counts[at + 1..]
+            .iter()
+            .map(move |other| one.abs_diff(*other))
+    });
     pairs.sum()
 }

@@ -45,15 +45,20 @@ struct Racks<'a> {
 
 impl<'a> Racks<'a> {
     fn new(topics: &'a TopicRacks, members: &'a [Member]) -> Racks<'a> {
-        let of_members: HashMap<&str, &str> =
-            members.iter().filter_map(|member| Some((member.id.as_str(), member.rack.as_deref()?))).collect();
+        let of_members: HashMap<&str, &str> = members
+            .iter()
+            .filter_map(|member| Some((member.id.as_str(), member.rack.as_deref()?)))
+            .collect();
         if of_members.is_empty() {
             return Racks::default();
         }
         let mut racks = Racks::default();
         for (topic, partitions) in topics {
             for (partition, near) in partitions.iter().enumerate() {
-                let count = of_members.values().filter(|rack| near.contains(**rack)).count();
+                let count = of_members
+                    .values()
+                    .filter(|rack| near.contains(**rack))
+                    .count();
                 let partition = TopicPartition::new(topic.as_str(), partition as i32);
                 racks.members_in_rack.insert(partition.clone(), count);
                 racks.of_partitions.insert(partition, near);
@@ -73,8 +78,13 @@ impl<'a> Racks<'a> {
     }
 
     fn is_off_rack(&self, member: &str, partition: &TopicPartition) -> bool {
-        let Some(rack) = self.of_members.get(member) else { return false };
-        !self.of_partitions.get(partition).is_some_and(|racks| racks.contains(*rack))
+        let Some(rack) = self.of_members.get(member) else {
+            return false;
+        };
+        !self
+            .of_partitions
+            .get(partition)
+            .is_some_and(|racks| racks.contains(*rack))
     }
 
     fn is_in_rack(&self, member: &str, partition: &TopicPartition) -> bool {
@@ -93,14 +103,21 @@ struct OwnershipClaims<'a> {
 }
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Assignment {
-    let previous: Vec<PreviousAssignment> = members.iter().map(|member| previous_assignment(member, kind)).collect();
+    let previous: Vec<PreviousAssignment> = members
+        .iter()
+        .map(|member| previous_assignment(member, kind))
+        .collect();
     let racks = Racks::new(topics, members);
     let claims = claims(topics, members, &previous);
     let (mut assignment, moving) = if claims.same_subscriptions {
         constrained::assign(topics, &racks, claims)
     } else {
         let assignment = general::assign(topics, members, &previous, &racks, claims);
-        let moving = if kind == Kind::Cooperative { transferring_partitions(members, &assignment) } else { BTreeMap::new() };
+        let moving = if kind == Kind::Cooperative {
+            transferring_partitions(members, &assignment)
+        } else {
+            BTreeMap::new()
+        };
         (assignment, moving)
     };
     if kind == Kind::Cooperative {
@@ -113,21 +130,38 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
     assignment
 }
 
-fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAssignment]) -> OwnershipClaims<'a> {
-    let mut claims =
-        OwnershipClaims { owned: Vec::new(), disputed: BTreeSet::new(), same_subscriptions: true, max_generation: NO_GENERATION };
+fn claims<'a>(
+    topics: &TopicRacks,
+    members: &'a [Member],
+    previous: &[PreviousAssignment],
+) -> OwnershipClaims<'a> {
+    let mut claims = OwnershipClaims {
+        owned: Vec::new(),
+        disputed: BTreeSet::new(),
+        same_subscriptions: true,
+        max_generation: NO_GENERATION,
+    };
     let mut wanted: HashSet<&str> = HashSet::new();
     let mut owners: HashMap<TopicPartition, usize> = HashMap::new();
     for (at, (member, before)) in members.iter().zip(previous).enumerate() {
         if wanted.is_empty() {
             wanted.extend(member.topics.iter().map(String::as_str));
-        } else if member.topics.len() != wanted.len() || !member.topics.iter().all(|topic| wanted.contains(topic.as_str())) {
+        } else if member.topics.len() != wanted.len()
+            || !member
+                .topics
+                .iter()
+                .all(|topic| wanted.contains(topic.as_str()))
+        {
             claims.same_subscriptions = false;
         }
         let generation = before.generation.unwrap_or(NO_GENERATION);
         claims.max_generation = claims.max_generation.max(generation);
         claims.owned.push((&member.id, Vec::new()));
-        for partition in before.partitions.iter().filter(|partition| topics.contains_key(&partition.topic)) {
+        for partition in before
+            .partitions
+            .iter()
+            .filter(|partition| topics.contains_key(&partition.topic))
+        {
             let Some(&other) = owners.get(partition) else {
                 claims.owned[at].1.push(partition.clone());
                 owners.insert(partition.clone(), at);
@@ -156,14 +190,29 @@ fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAs
 }
 
 /// Returns the reassigned partitions that their previous owner has not revoked yet.
-fn transferring_partitions(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartition, String> {
+fn transferring_partitions(
+    members: &[Member],
+    assignment: &Assignment,
+) -> BTreeMap<TopicPartition, String> {
     let mut added = BTreeMap::new();
     let mut revoked = BTreeSet::new();
     for member in members {
         let owned: BTreeSet<&TopicPartition> = member.owned_partitions.iter().collect_set();
-        let assigned: BTreeSet<&TopicPartition> = assignment.get(&member.id).into_iter().flatten().collect_set();
-        added.extend(assigned.difference(&owned).map(|partition| ((*partition).clone(), member.id.clone())));
-        revoked.extend(owned.difference(&assigned).map(|partition| (*partition).clone()));
+        let assigned: BTreeSet<&TopicPartition> = assignment
+            .get(&member.id)
+            .into_iter()
+            .flatten()
+            .collect_set();
+        added.extend(
+            assigned
+                .difference(&owned)
+                .map(|partition| ((*partition).clone(), member.id.clone())),
+        );
+        revoked.extend(
+            owned
+                .difference(&assigned)
+                .map(|partition| (*partition).clone()),
+        );
     }
     added.retain(|partition, _| revoked.contains(partition));
     added
@@ -176,13 +225,22 @@ fn previous_assignment(member: &Member, kind: Kind) -> PreviousAssignment {
                 let bytes = member.user_data.clone()?;
                 Some(Reader::new(bytes).i32().unwrap_or(NO_GENERATION))
             });
-            PreviousAssignment { partitions: member.owned_partitions.clone(), generation }
+            PreviousAssignment {
+                partitions: member.owned_partitions.clone(),
+                generation,
+            }
         }
         Kind::Eager => match member.user_data.clone().filter(|bytes| !bytes.is_empty()) {
-            None => PreviousAssignment { partitions: Vec::new(), generation: None },
+            None => PreviousAssignment {
+                partitions: Vec::new(),
+                generation: None,
+            },
             Some(bytes) => match read_user_data(bytes) {
                 Ok(previous) => previous,
-                Err(_) => PreviousAssignment { partitions: Vec::new(), generation: Some(NO_GENERATION) },
+                Err(_) => PreviousAssignment {
+                    partitions: Vec::new(),
+                    generation: Some(NO_GENERATION),
+                },
             },
         },
     }
@@ -193,7 +251,10 @@ fn previous_assignment(member: &Member, kind: Kind) -> PreviousAssignment {
 pub(super) fn write_user_data(partitions: &[TopicPartition], generation: i32) -> Bytes {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
+        topics
+            .entry(&partition.topic)
+            .or_default()
+            .push(partition.partition);
     }
     let mut bytes = BytesMut::new();
     bytes.put_i32(topics.len() as i32);
@@ -202,7 +263,9 @@ pub(super) fn write_user_data(partitions: &[TopicPartition], generation: i32) ->
         bytes.put_i16(topic.len() as i16);
         bytes.put_slice(topic.as_bytes());
         bytes.put_i32(partitions.len() as i32);
-        partitions.into_iter().for_each(|partition| bytes.put_i32(partition));
+        partitions
+            .into_iter()
+            .for_each(|partition| bytes.put_i32(partition));
     }
     bytes.put_i32(generation);
     bytes.freeze()
@@ -216,7 +279,13 @@ fn read_user_data(bytes: Bytes) -> Result<PreviousAssignment, DecodeError> {
         Ok((topic, partitions))
     })?;
     let generation = reader.i32().ok();
-    let partitions =
-        topics.into_iter().flat_map(|(topic, partitions)| partitions.into_iter().map(move |it| TopicPartition::new(topic.clone(), it)));
-    Ok(PreviousAssignment { partitions: partitions.collect(), generation })
+    let partitions = topics.into_iter().flat_map(|(topic, partitions)| {
+        partitions
+            .into_iter()
+            .map(move |it| TopicPartition::new(topic.clone(), it))
+    });
+    Ok(PreviousAssignment {
+        partitions: partitions.collect(),
+        generation,
+    })
 }

@@ -59,28 +59,55 @@ const fn rename_rule(old: &'static str, name: &'static str) -> Rule {
     conversion_rule(old, name, &[])
 }
 
-const fn conversion_rule(old: &'static str, name: &'static str, values: &'static [(&'static str, &'static str)]) -> Rule {
-    (old, KeyPolicy::Renamed(ReplacementKey { name, values, old_key_wins: false }))
+const fn conversion_rule(
+    old: &'static str,
+    name: &'static str,
+    values: &'static [(&'static str, &'static str)],
+) -> Rule {
+    (
+        old,
+        KeyPolicy::Renamed(ReplacementKey {
+            name,
+            values,
+            old_key_wins: false,
+        }),
+    )
 }
 
 const JAVA_TUNING: KeyPolicy = KeyPolicy::NoEffect("it only tunes the Java original");
-const JDBC_DRIVER_RULES: &[Rule] = &[("connection.url", KeyPolicy::Url), ("connection.*", KeyPolicy::DriverPrefix)];
+const JDBC_DRIVER_RULES: &[Rule] = &[
+    ("connection.url", KeyPolicy::Url),
+    ("connection.*", KeyPolicy::DriverPrefix),
+];
 const NO_JMX: KeyPolicy = KeyPolicy::NoEffect("ottla has no JMX, and its worker has /metrics");
 
 /// A class name prefix and its rules. The first rule that matches a key wins.
 type JavaPluginRules = (&'static str, &'static [&'static [Rule]]);
 
-const COMPLETE_RULES: [&[JavaPluginRules]; 4] =
-    [kafka::PLUGIN_RULES, debezium::PLUGIN_RULES, confluent::PLUGIN_RULES, community::PLUGIN_RULES];
+const COMPLETE_RULES: [&[JavaPluginRules]; 4] = [
+    kafka::PLUGIN_RULES,
+    debezium::PLUGIN_RULES,
+    confluent::PLUGIN_RULES,
+    community::PLUGIN_RULES,
+];
 
 fn rules_of(class: &str) -> Option<&'static [&'static [Rule]]> {
-    let mut originals = COMPLETE_RULES.into_iter().flatten().chain(confluent::COMMERCIAL_PLUGINS).chain(debezium::INCOMPLETE_RULES);
-    originals.find(|(beginning, _)| class.starts_with(beginning)).map(|(_, rules)| *rules)
+    let mut originals = COMPLETE_RULES
+        .into_iter()
+        .flatten()
+        .chain(confluent::COMMERCIAL_PLUGINS)
+        .chain(debezium::INCOMPLETE_RULES);
+    originals
+        .find(|(beginning, _)| class.starts_with(beginning))
+        .map(|(_, rules)| *rules)
 }
 
 /// Returns whether the rules list every key of the Java plugin.
 pub(super) fn has_complete_rules(class: &str) -> bool {
-    COMPLETE_RULES.into_iter().flatten().any(|(beginning, _)| class.starts_with(beginning))
+    COMPLETE_RULES
+        .into_iter()
+        .flatten()
+        .any(|(beginning, _)| class.starts_with(beginning))
 }
 
 #[derive(Clone, Copy)]
@@ -95,44 +122,80 @@ pub(super) struct RuleKey {
 impl RuleKey {
     fn new(word: &'static str, policy: KeyPolicy) -> RuleKey {
         let (name, values) = word.split_once('=').unwrap_or((word, ""));
-        RuleKey { name: name.trim_end_matches('*'), is_prefix: name.ends_with('*'), values, policy }
+        RuleKey {
+            name: name.trim_end_matches('*'),
+            is_prefix: name.ends_with('*'),
+            values,
+            policy,
+        }
     }
 
     /// If `key` matches this entry, returns the part after the entry's name.
     pub(super) fn match_suffix<'a>(&self, key: &'a str) -> Option<&'a str> {
-        key.strip_prefix(self.name).filter(|rest| self.is_prefix || rest.is_empty())
+        key.strip_prefix(self.name)
+            .filter(|rest| self.is_prefix || rest.is_empty())
     }
 
     pub(super) fn lists(&self, value: &str) -> bool {
-        self.values.split('|').any(|listed| listed.eq_ignore_ascii_case(value.trim()))
+        self.values
+            .split('|')
+            .any(|listed| listed.eq_ignore_ascii_case(value.trim()))
     }
 }
 
 fn entries(rules: &'static [Rule]) -> impl Iterator<Item = RuleKey> {
-    rules.iter().flat_map(|(words, policy)| words.split_whitespace().map(|word| RuleKey::new(word, *policy)))
+    rules.iter().flat_map(|(words, policy)| {
+        words
+            .split_whitespace()
+            .map(|word| RuleKey::new(word, *policy))
+    })
 }
 
 /// Returns a class's rule keys. For a connector, includes the rules for common connector keys.
 pub(super) fn rule_keys_for_class(class: &str, is_connector: bool) -> Vec<RuleKey> {
     let common = is_connector.then_some(kafka::CONNECTOR_RULES);
-    common.into_iter().chain(rules_of(class).unwrap_or_default().iter().copied()).flat_map(entries).collect()
+    common
+        .into_iter()
+        .chain(rules_of(class).unwrap_or_default().iter().copied())
+        .flat_map(entries)
+        .collect()
 }
 
 /// Returns (old name, new name) for each renamed key of a class.
 pub fn renamed_keys(class: &str) -> Vec<(&'static str, &'static str)> {
-    let names = |entry: RuleKey| if let KeyPolicy::Renamed(successor) = entry.policy { Some((entry.name, successor.name)) } else { None };
-    rule_keys_for_class(class, false).into_iter().filter_map(names).collect()
+    let names = |entry: RuleKey| {
+        if let KeyPolicy::Renamed(successor) = entry.policy {
+            Some((entry.name, successor.name))
+        } else {
+            None
+        }
+    };
+    rule_keys_for_class(class, false)
+        .into_iter()
+        .filter_map(names)
+        .collect()
 }
 
 /// Returns a key and a value for each entry of a class, so that a test can try them all.
 pub fn samples_of_original_keys(class: &str) -> Vec<(String, &'static str)> {
     let sample = |entry: RuleKey| {
-        let key = format!("{}{}", entry.name, if entry.is_prefix { "kafka.topic" } else { "" });
+        let key = format!(
+            "{}{}",
+            entry.name,
+            if entry.is_prefix { "kafka.topic" } else { "" }
+        );
         match entry.policy {
-            KeyPolicy::Renamed(successor) => (key, successor.values.first().map_or("7", |(old, _)| *old)),
-            KeyPolicy::OldValue(_) | KeyPolicy::Fallback(..) => (key, entry.values.split('|').next().unwrap_or_default()),
+            KeyPolicy::Renamed(successor) => {
+                (key, successor.values.first().map_or("7", |(old, _)| *old))
+            }
+            KeyPolicy::OldValue(_) | KeyPolicy::Fallback(..) => {
+                (key, entry.values.split('|').next().unwrap_or_default())
+            }
             _ => (key, "7"),
         }
     };
-    rule_keys_for_class(class, false).into_iter().map(sample).collect()
+    rule_keys_for_class(class, false)
+        .into_iter()
+        .map(sample)
+        .collect()
 }

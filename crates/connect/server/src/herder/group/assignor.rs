@@ -57,13 +57,21 @@ impl<'a> WorkerLoad<'a> {
     }
 
     fn count(&self, of_tasks: bool) -> usize {
-        self.kept.iter().filter(|job| job.task.is_some() == of_tasks).count()
+        self.kept
+            .iter()
+            .filter(|job| job.task.is_some() == of_tasks)
+            .count()
     }
 }
 
 impl Assignor {
     pub(crate) fn new(max_delay: Duration) -> Assignor {
-        Assignor { max_delay, members: BTreeSet::new(), owners: BTreeMap::new(), deadline: None }
+        Assignor {
+            max_delay,
+            members: BTreeSet::new(),
+            owners: BTreeMap::new(),
+            deadline: None,
+        }
     }
 
     /// Like [`Assignor::assign`], but the reserved jobs go to their designated member.
@@ -75,16 +83,29 @@ impl Assignor {
         members: &Members,
         now: Duration,
     ) -> BTreeMap<String, Assignment> {
-        let split = |jobs: &Jobs| -> (Jobs, Jobs) { jobs.iter().cloned().partition(|job| (reserved.jobs)(job)) };
+        let split = |jobs: &Jobs| -> (Jobs, Jobs) {
+            jobs.iter().cloned().partition(|job| (reserved.jobs)(job))
+        };
         let (mut sharing, mut held) = (members.clone(), BTreeMap::new());
         for (member, state) in &mut sharing {
             let (own, shared) = split(&state.held);
             state.held = shared;
-            held.insert(member.clone(), if protocol == Protocol::Eager { Jobs::new() } else { own });
+            held.insert(
+                member.clone(),
+                if protocol == Protocol::Eager {
+                    Jobs::new()
+                } else {
+                    own
+                },
+            );
         }
         let (wanted, shared) = split(configured);
         let mut assignments = self.assign(protocol, &shared, &sharing, now);
-        let of_others: Jobs = held.iter().filter(|(member, _)| *member != reserved.member).flat_map(|(_, jobs)| jobs.clone()).collect();
+        let of_others: Jobs = held
+            .iter()
+            .filter(|(member, _)| *member != reserved.member)
+            .flat_map(|(_, jobs)| jobs.clone())
+            .collect();
         let allowed = &wanted - &of_others;
         for (member, assignment) in &mut assignments {
             if member == reserved.member {
@@ -107,13 +128,26 @@ impl Assignor {
     ) -> BTreeMap<String, Assignment> {
         let mut loads: Vec<WorkerLoad<'_>> = members
             .iter()
-            .map(|(member, state)| WorkerLoad { member, url: &state.url, kept: Vec::new(), result: Assignment::default() })
+            .map(|(member, state)| WorkerLoad {
+                member,
+                url: &state.url,
+                kept: Vec::new(),
+                result: Assignment::default(),
+            })
             .collect();
         let mut holders: BTreeMap<&Job, usize> = BTreeMap::new();
-        for job in members.values().filter(|_| protocol != Protocol::Eager).flat_map(|state| &state.held) {
+        for job in members
+            .values()
+            .filter(|_| protocol != Protocol::Eager)
+            .flat_map(|state| &state.held)
+        {
             *holders.entry(job).or_default() += 1;
         }
-        for (load, state) in loads.iter_mut().zip(members.values()).filter(|_| protocol != Protocol::Eager) {
+        for (load, state) in loads
+            .iter_mut()
+            .zip(members.values())
+            .filter(|_| protocol != Protocol::Eager)
+        {
             for job in &state.held {
                 // Duplicate instances of a task may have fenced each other, so both are revoked.
                 match configured.contains(job) && holders[job] == 1 {
@@ -127,9 +161,16 @@ impl Assignor {
         let may_wait = protocol != Protocol::Eager && now < deadline;
         let (mut free, mut waiting) = (Vec::new(), BTreeMap::new());
         for job in configured.iter().filter(|job| !holders.contains_key(job)) {
-            match self.owners.get(job).filter(|owner| may_wait && !members.contains_key(&owner.member)) {
+            match self
+                .owners
+                .get(job)
+                .filter(|owner| may_wait && !members.contains_key(&owner.member))
+            {
                 None => free.push(job),
-                Some(owner) => match loads.iter_mut().find(|load| load.url == owner.url && !self.members.contains(load.member)) {
+                Some(owner) => match loads
+                    .iter_mut()
+                    .find(|load| load.url == owner.url && !self.members.contains(load.member))
+                {
                     Some(returned) => returned.assign(job),
                     None => drop(waiting.insert(job.clone(), owner.clone())),
                 },
@@ -140,11 +181,20 @@ impl Assignor {
         for of_tasks in [false, true] {
             let is_of_kind = |job: &&Job| job.task.is_some() == of_tasks;
             if waiting.is_empty() {
-                revoke_excess(&mut loads, of_tasks, configured.iter().filter(is_of_kind).count(), &mut free);
+                revoke_excess(
+                    &mut loads,
+                    of_tasks,
+                    configured.iter().filter(is_of_kind).count(),
+                    &mut free,
+                );
             }
             let mut counts: Vec<usize> = loads.iter().map(|load| load.count(of_tasks)).collect();
             for job in free.iter().copied().filter(is_of_kind) {
-                if let Some((count, load)) = counts.iter_mut().zip(&mut loads).min_by_key(|(count, _)| **count) {
+                if let Some((count, load)) = counts
+                    .iter_mut()
+                    .zip(&mut loads)
+                    .min_by_key(|(count, _)| **count)
+                {
                     *count += 1;
                     load.assign(job);
                 }
@@ -154,25 +204,48 @@ impl Assignor {
         self.members = members.keys().cloned().collect_set();
         self.owners = waiting;
         for load in &loads {
-            let owner = Owner { member: load.member.to_owned(), url: load.url.to_owned() };
-            self.owners.extend(load.kept.iter().map(|job| ((*job).clone(), owner.clone())));
+            let owner = Owner {
+                member: load.member.to_owned(),
+                url: load.url.to_owned(),
+            };
+            self.owners
+                .extend(load.kept.iter().map(|job| ((*job).clone(), owner.clone())));
         }
         // The protocol carries whole milliseconds, and zero would mean no delay.
-        let delay = self.deadline.map_or(Duration::ZERO, |deadline| (deadline - now).max(Duration::from_millis(1)));
-        loads.into_iter().map(|load| (load.member.to_owned(), Assignment { delay, ..load.result })).collect_map()
+        let delay = self.deadline.map_or(Duration::ZERO, |deadline| {
+            (deadline - now).max(Duration::from_millis(1))
+        });
+        loads
+            .into_iter()
+            .map(|load| {
+                (
+                    load.member.to_owned(),
+                    Assignment {
+                        delay,
+                        ..load.result
+                    },
+                )
+            })
+            .collect_map()
     }
 }
 
 /// Revokes each member's jobs in excess of its share of `total`. Jobs assigned in this round have
 /// not started, so they can be reassigned immediately.
-fn revoke_excess<'a>(loads: &mut [WorkerLoad<'a>], of_tasks: bool, total: usize, free: &mut Vec<&'a Job>) {
+fn revoke_excess<'a>(
+    loads: &mut [WorkerLoad<'a>],
+    of_tasks: bool,
+    total: usize,
+    free: &mut Vec<&'a Job>,
+) {
     let members = loads.len();
     loads.shared_sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
     for (rank, load) in loads.iter_mut().enumerate() {
         let share = total / members + usize::from(rank < total % members);
         let excess = load.count(of_tasks).saturating_sub(share);
         // Revoke the highest task ids first, which spreads each connector's tasks across workers.
-        load.kept.shared_sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
+        load.kept
+            .shared_sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
         for job in load.kept.split_off(load.kept.len() - excess) {
             match load.result.assigned.remove(job) {
                 true => free.push(job),
@@ -191,16 +264,31 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn configured_jobs(tasks: &[u32]) -> Jobs {
-        let of_connector =
-            |(name, count): (usize, &u32)| (0..*count).map(Some).chain([None]).map(move |task| Job { connector: name.to_string(), task });
+        let of_connector = |(name, count): (usize, &u32)| {
+            (0..*count).map(Some).chain([None]).map(move |task| Job {
+                connector: name.to_string(),
+                task,
+            })
+        };
         tasks.iter().enumerate().flat_map(of_connector).collect()
     }
 
     fn member(id: &str, url: &str) -> (String, WorkerState) {
-        (id.to_owned(), WorkerState { url: url.to_owned(), ..WorkerState::default() })
+        (
+            id.to_owned(),
+            WorkerState {
+                url: url.to_owned(),
+                ..WorkerState::default()
+            },
+        )
     }
 
-    fn simulate_rebalance(assignor: &mut Assignor, jobs: &Jobs, members: &mut Members, now: Duration) -> BTreeMap<String, Assignment> {
+    fn simulate_rebalance(
+        assignor: &mut Assignor,
+        jobs: &Jobs,
+        members: &mut Members,
+        now: Duration,
+    ) -> BTreeMap<String, Assignment> {
         let assignments = assignor.assign(Protocol::Sessioned, jobs, members, now);
         for (id, state) in members {
             state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
@@ -217,14 +305,27 @@ mod tests {
             let lost = members.remove("b1").unwrap().held;
             assert_eq!(
                 simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["a1"],
-                Assignment { delay: 10 * SECOND, ..Assignment::default() }
+                Assignment {
+                    delay: 10 * SECOND,
+                    ..Assignment::default()
+                }
             );
-            assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay, 7 * SECOND);
+            assert_eq!(
+                simulate_rebalance(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay,
+                7 * SECOND
+            );
             members.extend(returns.then(|| member("b2", "b")));
-            let (now, heir) = if returns { (5 * SECOND, "b2") } else { (11 * SECOND, "a1") };
+            let (now, heir) = if returns {
+                (5 * SECOND, "b2")
+            } else {
+                (11 * SECOND, "a1")
+            };
             assert_eq!(
                 simulate_rebalance(&mut assignor, &jobs, &mut members, now)[heir],
-                Assignment { assigned: lost, ..Assignment::default() }
+                Assignment {
+                    assigned: lost,
+                    ..Assignment::default()
+                }
             );
         }
     }
@@ -235,9 +336,17 @@ mod tests {
         let mut members: Members = [member("a", "a")].into();
         simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
         members.extend([member("b", "b")]);
-        assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned.is_empty());
-        let assigned = &simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned;
-        assert_eq!(*assigned, [Job::task("0", 1), Job::connector("1"), Job::task("1", 1)].into());
+        assert!(
+            simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["b"]
+                .assigned
+                .is_empty()
+        );
+        let assigned =
+            &simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned;
+        assert_eq!(
+            *assigned,
+            [Job::task("0", 1), Job::connector("1"), Job::task("1", 1)].into()
+        );
     }
 
     #[test]
@@ -245,18 +354,35 @@ mod tests {
         let (mut assignor, jobs) = (Assignor::new(SECOND), configured_jobs(&[2, 2]));
         let mut members: Members = [member("a", "u"), member("b", "u")].into();
         simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
-        let reserved = ReservedJobs { member: "b", jobs: &|job| job.task.is_none() };
-        let connectors = |state: &WorkerState| state.held.iter().filter(|job| job.task.is_none()).count();
+        let reserved = ReservedJobs {
+            member: "b",
+            jobs: &|job| job.task.is_none(),
+        };
+        let connectors =
+            |state: &WorkerState| state.held.iter().filter(|job| job.task.is_none()).count();
         for expected in [[0, 1], [0, 2], [0, 2]] {
-            let assignments = assignor.assign_with_reserved(&reserved, Protocol::Sessioned, &jobs, &members, SECOND);
+            let assignments = assignor.assign_with_reserved(
+                &reserved,
+                Protocol::Sessioned,
+                &jobs,
+                &members,
+                SECOND,
+            );
             for (id, state) in &mut members {
                 state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
             }
-            assert_eq!([connectors(&members["a"]), connectors(&members["b"])], expected);
+            assert_eq!(
+                [connectors(&members["a"]), connectors(&members["b"])],
+                expected
+            );
             assert_eq!(members["a"].held.len(), 2);
         }
-        let eager = assignor.assign_with_reserved(&reserved, Protocol::Eager, &jobs, &members, SECOND);
-        assert_eq!([eager["a"].assigned.len(), eager["b"].assigned.len()], [2, 4]);
+        let eager =
+            assignor.assign_with_reserved(&reserved, Protocol::Eager, &jobs, &members, SECOND);
+        assert_eq!(
+            [eager["a"].assigned.len(), eager["b"].assigned.len()],
+            [2, 4]
+        );
     }
 
     proptest! {

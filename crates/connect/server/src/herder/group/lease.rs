@@ -35,8 +35,18 @@ pub(in crate::herder) struct Lease<'a> {
 }
 
 impl<'a> Lease<'a> {
-    pub(in crate::herder) fn new(core: &'a Arc<Core>, cluster: Cluster, group: &'a GroupSettings) -> Lease<'a> {
-        Lease { core, cluster, group, must_rejoin: AtomicBool::new(false), wake: Arc::default() }
+    pub(in crate::herder) fn new(
+        core: &'a Arc<Core>,
+        cluster: Cluster,
+        group: &'a GroupSettings,
+    ) -> Lease<'a> {
+        Lease {
+            core,
+            cluster,
+            group,
+            must_rejoin: AtomicBool::new(false),
+            wake: Arc::default(),
+        }
     }
 
     /// Extends the lease, because the coordinator has accepted a request that was sent at `sent`.
@@ -66,14 +76,21 @@ impl<'a> Lease<'a> {
 
     /// Revokes all jobs when the lease expires, and wakes the member on config changes.
     async fn watch(&self) {
-        let (mut membership, mut configs) = (self.core.membership.subscribe(), self.core.configs.subscribe());
+        let (mut membership, mut configs) = (
+            self.core.membership.subscribe(),
+            self.core.configs.subscribe(),
+        );
         loop {
             let end = {
                 let group = membership.borrow_and_update();
-                group.lease.filter(|_| !matches!(group.leader, Leader::Unknown(_)))
+                group
+                    .lease
+                    .filter(|_| !matches!(group.leader, Leader::Unknown(_)))
             };
             if end.is_some_and(|end| end <= Instant::now()) {
-                self.give_up("this worker has not reached its group's coordinator within session.timeout.ms");
+                self.give_up(
+                    "this worker has not reached its group's coordinator within session.timeout.ms",
+                );
                 continue;
             }
             tokio::select! {
@@ -88,28 +105,54 @@ impl<'a> Lease<'a> {
         let mut pause = self.group.heartbeat_interval;
         loop {
             sleep(pause).await;
-            let ((member_id, generation_id), sent) = (self.core.membership.borrow().member.clone(), Instant::now());
+            let ((member_id, generation_id), sent) =
+                (self.core.membership.borrow().member.clone(), Instant::now());
             pause = self.group.heartbeat_interval;
             if generation_id < 0 {
                 continue;
             }
-            let request = HeartbeatRequest { group_id: self.group.group_id.clone(), generation_id, member_id, ..Default::default() };
+            let request = HeartbeatRequest {
+                group_id: self.group.group_id.clone(),
+                generation_id,
+                member_id,
+                ..Default::default()
+            };
             // If the coordinator hangs, there must be time left to find its successor.
-            match self.heartbeat(&self.cluster.until(sent + self.group.session_timeout / 2), &request).await {
-                Err(error) if error.is(ErrorCode::IllegalGeneration) || error.is(ErrorCode::UnknownMemberId) => {}
+            match self
+                .heartbeat(
+                    &self.cluster.until(sent + self.group.session_timeout / 2),
+                    &request,
+                )
+                .await
+            {
+                Err(error)
+                    if error.is(ErrorCode::IllegalGeneration)
+                        || error.is(ErrorCode::UnknownMemberId) => {}
                 Err(error) if !error.is(ErrorCode::RebalanceInProgress) => {
                     pause = pause.min(RETRY_PAUSE);
                     let coordinator = Some((CoordinatorKind::Group, request.group_id.as_str()));
-                    self.cluster.until(Instant::now() + self.group.heartbeat_interval).recover(&error, None, coordinator).await;
+                    self.cluster
+                        .until(Instant::now() + self.group.heartbeat_interval)
+                        .recover(&error, None, coordinator)
+                        .await;
                 }
                 _ => self.renew(sent),
             }
         }
     }
 
-    async fn heartbeat(&self, cluster: &Cluster, request: &HeartbeatRequest) -> Result<(), ClientError> {
-        let coordinator = cluster.coordinator(CoordinatorKind::Group, &request.group_id).await?;
-        ApiError::check(cluster.send_to(coordinator, request).await?.error_code, None)
+    async fn heartbeat(
+        &self,
+        cluster: &Cluster,
+        request: &HeartbeatRequest,
+    ) -> Result<(), ClientError> {
+        let coordinator = cluster
+            .coordinator(CoordinatorKind::Group, &request.group_id)
+            .await?;
+        ApiError::check(
+            cluster.send_to(coordinator, request).await?.error_code,
+            None,
+        )
     }
 
     /// Removes this worker's stale member after a crash, so joining need not await its session.
@@ -117,20 +160,49 @@ impl<'a> Lease<'a> {
     /// The client id must contain this process's listen address, so another member with the same id
     /// and host must be dead. If it is alive after all, it loses its jobs and rejoins.
     pub(in crate::herder) async fn remove_predecessor(&self) {
-        let (admin, groups) = (Admin::new(self.cluster.clone()), [self.group.group_id.clone()]);
+        let (admin, groups) = (
+            Admin::new(self.cluster.clone()),
+            [self.group.group_id.clone()],
+        );
         loop {
             sleep(RETRY_PAUSE).await;
             let (own_id, generation) = self.core.membership.borrow().member.clone();
             if generation >= 0 {
                 return;
             }
-            let Some(Ok(group)) = admin.describe_classic_groups(&groups).await.remove(&groups[0]) else { continue };
-            let Some(own) = group.members.iter().find(|member| member.member_id == own_id) else { continue };
-            let earlier =
-                group.members.iter().filter(|it| it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host));
-            let earlier: Vec<_> = earlier.map(|it| MemberToRemove { member_id: it.member_id.clone(), group_instance_id: None }).collect();
-            if !earlier.is_empty() && admin.remove_members_from_group(&groups[0], &earlier).await.is_ok() {
-                info!("replaced this worker's previous member in the group {}", groups[0]);
+            let Some(Ok(group)) = admin
+                .describe_classic_groups(&groups)
+                .await
+                .remove(&groups[0])
+            else {
+                continue;
+            };
+            let Some(own) = group
+                .members
+                .iter()
+                .find(|member| member.member_id == own_id)
+            else {
+                continue;
+            };
+            let earlier = group.members.iter().filter(|it| {
+                it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host)
+            });
+            let earlier: Vec<_> = earlier
+                .map(|it| MemberToRemove {
+                    member_id: it.member_id.clone(),
+                    group_instance_id: None,
+                })
+                .collect();
+            if !earlier.is_empty()
+                && admin
+                    .remove_members_from_group(&groups[0], &earlier)
+                    .await
+                    .is_ok()
+            {
+                info!(
+                    "replaced this worker's previous member in the group {}",
+                    groups[0]
+                );
             }
             return;
         }

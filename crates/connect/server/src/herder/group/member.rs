@@ -51,7 +51,11 @@ pub(in crate::herder) struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    pub(in crate::herder) fn new(core: &'a Arc<Core>, settings: &'a ClusterSettings, lease: &'a Lease<'a>) -> Member<'a> {
+    pub(in crate::herder) fn new(
+        core: &'a Arc<Core>,
+        settings: &'a ClusterSettings,
+        lease: &'a Lease<'a>,
+    ) -> Member<'a> {
         Member {
             core,
             settings,
@@ -75,66 +79,138 @@ impl<'a> Member<'a> {
         if self.core.configs.snapshot().revision >= revision {
             return true;
         }
-        let Ok(configs) = self.core.latest_configs(self.settings.sync_timeout).await else { return false };
+        let Ok(configs) = self.core.latest_configs(self.settings.sync_timeout).await else {
+            return false;
+        };
         if configs.revision < revision {
             warn!(
-                "another worker of the group {} has read configs beyond the end of this worker's config topic; if their \
-                 config.storage.topic differs, some connectors will not run, so give them the same one, or each its own group.id",
+                "another worker of the group {} has read configs beyond the end of this worker's \
+                 config topic; if their config.storage.topic differs, some connectors will not \
+                 run, so give them the same one, or each its own group.id",
                 self.settings.group.group_id
             );
         }
         true
     }
 
-    async fn assign(&mut self, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, EncodeError> {
+    async fn assign(
+        &mut self,
+        response: &JoinGroupResponse,
+    ) -> Result<Vec<(String, Bytes)>, EncodeError> {
         let protocol = Protocol::from_name(response.protocol_name.as_deref().unwrap_or_default());
         let mut members = Members::new();
         for member in &response.members {
             match WorkerState::decode(member.metadata.clone()) {
                 Ok(state) => drop(members.insert(member.member_id.clone(), state)),
-                Err(error) => warn!("the member {} gets no work, because its metadata cannot be read: {error}", member.member_id),
+                Err(error) => warn!(
+                    "the member {} gets no work, because its metadata cannot be read: {error}",
+                    member.member_id
+                ),
             }
         }
-        let urls: BTreeSet<&str> = members.values().map(|state| state.url.as_str()).collect_set();
+        let urls: BTreeSet<&str> = members
+            .values()
+            .map(|state| state.url.as_str())
+            .collect_set();
         if urls.len() < members.len() && self.core.context.leader_client.is_some() {
             warn!(
-                "two workers advertise the same URL, so they cannot reach each other; give each its own listeners or rest.advertised.host.name"
+                "two workers advertise the same URL, so they cannot reach each other; give each \
+                 its own listeners or rest.advertised.host.name"
             );
         }
-        let furthest = members.values().map(|state| state.revision).max().unwrap_or(0);
+        let furthest = members
+            .values()
+            .map(|state| state.revision)
+            .max()
+            .unwrap_or(0);
         let is_failed = !self.catch_up(furthest).await;
         let configs = self.core.configs.snapshot();
         // Only the leader stores task configs and fences tasks, and followers need REST for that.
-        let (lacks_ports, exactly_once) = (urls.contains(NO_URL), self.core.worker.config().exactly_once());
+        let (lacks_ports, exactly_once) = (
+            urls.contains(NO_URL),
+            self.core.worker.config().exactly_once(),
+        );
         let is_reserved = |job: &Job| lacks_ports && (job.task.is_none() || exactly_once);
-        let reserved = ReservedJobs { member: &response.leader, jobs: &is_reserved };
+        let reserved = ReservedJobs {
+            member: &response.leader,
+            jobs: &is_reserved,
+        };
         let mut assignments = match is_failed {
             true => BTreeMap::new(),
-            false => self.assignor.assign_with_reserved(&reserved, protocol, &configs.jobs(), &members, self.began.elapsed()),
+            false => self.assignor.assign_with_reserved(
+                &reserved,
+                protocol,
+                &configs.jobs(),
+                &members,
+                self.began.elapsed(),
+            ),
         };
         self.owners.clear();
         for (id, state) in &members {
-            let assigned = assignments.get(id).into_iter().flat_map(|assignment| &assignment.assigned);
-            self.owners.extend(state.held.iter().chain(assigned).map(|job| (job.clone(), state.url.clone())));
+            let assigned = assignments
+                .get(id)
+                .into_iter()
+                .flat_map(|assignment| &assignment.assigned);
+            self.owners.extend(
+                state
+                    .held
+                    .iter()
+                    .chain(assigned)
+                    .map(|job| (job.clone(), state.url.clone())),
+            );
         }
-        let (leader, leader_url, revision) = (&response.leader, &self.core.context.url, configs.revision.max(furthest));
+        let (leader, leader_url, revision) = (
+            &response.leader,
+            &self.core.context.url,
+            configs.revision.max(furthest),
+        );
         let encode = |id: &String| {
             let jobs = assignments.remove(id).unwrap_or_default();
-            let assignment = Assignment { is_failed, leader: leader.clone(), leader_url: leader_url.clone(), revision, ..jobs };
+            let assignment = Assignment {
+                is_failed,
+                leader: leader.clone(),
+                leader_url: leader_url.clone(),
+                revision,
+                ..jobs
+            };
             Ok((id.clone(), assignment.encode(protocol)?))
         };
-        response.members.iter().map(|member| &member.member_id).map(encode).collect()
+        response
+            .members
+            .iter()
+            .map(|member| &member.member_id)
+            .map(encode)
+            .collect()
     }
 
-    async fn accept(&mut self, generation: i32, protocol: Protocol, assignment: Assignment) -> Result<(), JoinInterruption> {
-        let Assignment { is_failed, leader, leader_url, revision, assigned, revoked, delay } = assignment;
+    async fn accept(
+        &mut self,
+        generation: i32,
+        protocol: Protocol,
+        assignment: Assignment,
+    ) -> Result<(), JoinInterruption> {
+        let Assignment {
+            is_failed,
+            leader,
+            leader_url,
+            revision,
+            assigned,
+            revoked,
+            delay,
+        } = assignment;
         self.lease.renew(self.joined_at);
         // The group may just have switched to the eager protocol, while members still held jobs.
-        let revoked = if protocol == Protocol::Eager { &self.state.held - &assigned } else { revoked };
-        self.core.reschedule(&mut |schedule| schedule.revoke(&revoked));
+        let revoked = if protocol == Protocol::Eager {
+            &self.state.held - &assigned
+        } else {
+            revoked
+        };
+        self.core
+            .reschedule(&mut |schedule| schedule.revoke(&revoked));
         if !self.catch_up(revision).await {
             self.is_behind = true;
-            self.lease.give_up("this worker cannot read the config topic within worker.sync.timeout.ms");
+            self.lease
+                .give_up("this worker cannot read the config topic within worker.sync.timeout.ms");
             return Err(NextStep::Leave("taking too long to read the log").into());
         }
         if is_failed {
@@ -149,10 +225,15 @@ impl<'a> Member<'a> {
             } else {
                 self.assignor = Assignor::new(self.settings.max_delay);
                 self.owners.clear();
-                Leader::Other { url: leader_url.clone() }
+                Leader::Other {
+                    url: leader_url.clone(),
+                }
             };
             if std::mem::replace(&mut group.leader, leader) != group.leader {
-                info!("the leader of the group {} is {leader_url}", self.settings.group.group_id);
+                info!(
+                    "the leader of the group {} is {leader_url}",
+                    self.settings.group.group_id
+                );
             }
             (group.is_rebalancing, group.generation) = (false, generation);
             group.owners = std::mem::take(&mut self.owners);
@@ -162,16 +243,25 @@ impl<'a> Member<'a> {
             return Err(NextStep::Join.into());
         }
         if !(assigned.is_empty() && revoked.is_empty()) {
-            info!("generation {generation}: {} connectors and tasks assigned to this worker, {} revoked", assigned.len(), revoked.len());
+            info!(
+                "generation {generation}: {} connectors and tasks assigned to this worker, {} \
+                 revoked",
+                assigned.len(),
+                revoked.len()
+            );
         }
         // Startup scripts wait for these Kafka log lines.
         info!("Joined group at generation {generation}");
         info!("Starting connectors and tasks using config offset {revision}");
-        self.core.reschedule(&mut |schedule| schedule.assign(assigned.clone(), revision));
+        self.core
+            .reschedule(&mut |schedule| schedule.assign(assigned.clone(), revision));
         info!("Finished starting connectors and tasks");
         self.rejoin_at = (!delay.is_zero()).then(|| Instant::now() + delay);
         if self.rejoin_at.is_some() {
-            info!("a worker has left; delaying reassignment of its connectors and tasks by {} ms", delay.as_millis());
+            info!(
+                "a worker has left; delaying reassignment of its connectors and tasks by {} ms",
+                delay.as_millis()
+            );
             let wake = Arc::clone(&self.lease.wake);
             tokio::spawn(async move {
                 sleep(delay).await;
@@ -179,12 +269,19 @@ impl<'a> Member<'a> {
             });
         }
         // Rejoin after a revocation, so that the leader can reassign the stopped jobs.
-        if revoked.is_empty() { Ok(()) } else { Err(NextStep::Join.into()) }
+        if revoked.is_empty() {
+            Ok(())
+        } else {
+            Err(NextStep::Join.into())
+        }
     }
 }
 
 fn to_client_error(error: EncodeError) -> ClientError {
-    ClientError::Api(ottla_client::ApiError::new(ErrorCode::InvalidRequest, Some(error.to_string())))
+    ClientError::Api(ottla_client::ApiError::new(
+        ErrorCode::InvalidRequest,
+        Some(error.to_string()),
+    ))
 }
 
 impl GroupProtocol for Member<'_> {
@@ -211,23 +308,44 @@ impl GroupProtocol for Member<'_> {
         })
     }
 
-    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
+    fn on_join_prepare<'a>(
+        &'a mut self,
+        _group: &'a mut Group,
+    ) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async move {
-            self.core.membership.send_modify(|group| group.is_rebalancing = true);
+            self.core
+                .membership
+                .send_modify(|group| group.is_rebalancing = true);
             if self.protocol == Some(Protocol::Eager) {
                 self.core.reschedule(&mut Schedule::revoke_all);
             }
             self.lease.must_rejoin.store(false, Ordering::Release);
-            let (revision, held) = (self.core.configs.snapshot().revision, self.core.schedule.borrow().held());
-            self.state = WorkerState { url: self.core.context.url.clone(), revision, held };
+            let (revision, held) = (
+                self.core.configs.snapshot().revision,
+                self.core.schedule.borrow().held(),
+            );
+            self.state = WorkerState {
+                url: self.core.context.url.clone(),
+                revision,
+                held,
+            };
             self.core.settle(&|_| true).await;
             Ok(())
         })
     }
 
     fn metadata(&self, _group: &Group) -> Result<Vec<(String, Bytes)>, ClientError> {
-        let offered = Protocol::ALL.into_iter().filter(|protocol| *protocol <= self.settings.protocol);
-        offered.map(|protocol| Ok((protocol.name().to_owned(), self.state.encode(protocol).map_err(to_client_error)?))).collect()
+        let offered = Protocol::ALL
+            .into_iter()
+            .filter(|protocol| *protocol <= self.settings.protocol);
+        offered
+            .map(|protocol| {
+                Ok((
+                    protocol.name().to_owned(),
+                    self.state.encode(protocol).map_err(to_client_error)?,
+                ))
+            })
+            .collect()
     }
 
     fn on_joined(&mut self) {
@@ -250,7 +368,10 @@ impl GroupProtocol for Member<'_> {
     ) -> BoxFuture<'a, Result<(), JoinInterruption>> {
         Box::pin(async move {
             match Assignment::decode(assignment) {
-                Ok(assignment) => self.accept(group.generation(), Protocol::from_name(name), assignment).await,
+                Ok(assignment) => {
+                    self.accept(group.generation(), Protocol::from_name(name), assignment)
+                        .await
+                }
                 Err(error) => {
                     warn!("the leader's assignment cannot be read: {error}");
                     sleep(REJOIN_BACKOFF).await;
@@ -262,7 +383,8 @@ impl GroupProtocol for Member<'_> {
 
     fn check(&mut self, _group: &mut Group) -> Option<NextStep> {
         let configs = self.core.configs.snapshot();
-        let is_due = self.rejoin_at.is_some_and(|due| due <= Instant::now()) || self.lease.must_rejoin.load(Ordering::Acquire);
+        let is_due = self.rejoin_at.is_some_and(|due| due <= Instant::now())
+            || self.lease.must_rejoin.load(Ordering::Acquire);
         (is_due || self.core.schedule.borrow().needs_rebalance(&configs)).then_some(NextStep::Join)
     }
 
@@ -276,18 +398,25 @@ impl GroupProtocol for Member<'_> {
     }
 
     fn on_member_changed(&mut self, member_id: &str, generation: i32) {
-        self.core.membership.send_modify(|group| group.member = (member_id.to_owned(), generation));
+        self.core
+            .membership
+            .send_modify(|group| group.member = (member_id.to_owned(), generation));
     }
 
     fn on_error(&mut self, error: ClientError) {
         let advice = match error.code() {
             Some(ErrorCode::GroupAuthorizationFailed) => "; allow this user Read on the group",
-            Some(ErrorCode::InconsistentGroupProtocol) => "; other programs use the group, so choose another group.id",
+            Some(ErrorCode::InconsistentGroupProtocol) => {
+                "; other programs use the group, so choose another group.id"
+            }
             Some(ErrorCode::InvalidSessionTimeout) => "; change session.timeout.ms",
             _ => "",
         };
-        let refusal =
-            format!("cannot join the group {}: {}{advice}", self.settings.group.group_id, error.to_string().trim_end_matches('.'));
+        let refusal = format!(
+            "cannot join the group {}: {}{advice}",
+            self.settings.group.group_id,
+            error.to_string().trim_end_matches('.')
+        );
         if self.protocol.is_some() && self.refusal.as_ref() != Some(&refusal) {
             error!("{refusal}");
         }

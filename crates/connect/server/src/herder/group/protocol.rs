@@ -26,7 +26,8 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     /// In order of preference.
-    pub(crate) const ALL: [Protocol; 3] = [Protocol::Sessioned, Protocol::Compatible, Protocol::Eager];
+    pub(crate) const ALL: [Protocol; 3] =
+        [Protocol::Sessioned, Protocol::Compatible, Protocol::Eager];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -38,7 +39,10 @@ impl Protocol {
 
     /// Parses a group protocol name or a `connect.protocol` value, such as `eager`.
     pub(crate) fn from_name(name: &str) -> Protocol {
-        Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name)).unwrap_or(Protocol::Eager)
+        Protocol::ALL
+            .into_iter()
+            .find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+            .unwrap_or(Protocol::Eager)
     }
 }
 
@@ -93,7 +97,11 @@ impl Assignment {
             revision: reader.i64()?.max(0),
             assigned: read_jobs(&mut reader)?,
             revoked: read_jobs(&mut reader)?,
-            delay: Duration::from_millis(if reader.remaining() == 0 { 0 } else { reader.i32()?.try_into().unwrap_or(0) }),
+            delay: Duration::from_millis(if reader.remaining() == 0 {
+                0
+            } else {
+                reader.i32()?.try_into().unwrap_or(0)
+            }),
         })
     }
 }
@@ -106,8 +114,13 @@ impl WorkerState {
         write_revision(&mut writer, self.revision);
         if protocol != Protocol::Eager {
             // A leader reads only the jobs of this assignment.
-            let held =
-                (!self.held.is_empty()).then(|| Assignment { assigned: self.held.clone(), ..Assignment::default() }.encode(protocol));
+            let held = (!self.held.is_empty()).then(|| {
+                Assignment {
+                    assigned: self.held.clone(),
+                    ..Assignment::default()
+                }
+                .encode(protocol)
+            });
             writer.nullable_bytes(false, held.transpose()?.as_ref())?;
         }
         Ok(writer.into_bytes())
@@ -117,8 +130,20 @@ impl WorkerState {
         let mut reader = Reader::new(bytes);
         reader.i16()?;
         let (url, revision) = (reader.string(false, "url")?, reader.i64()?.max(0));
-        let held = if reader.remaining() == 0 { None } else { reader.nullable_bytes(false)? };
-        Ok(WorkerState { url, revision, held: held.map(Assignment::decode).transpose()?.unwrap_or_default().assigned })
+        let held = if reader.remaining() == 0 {
+            None
+        } else {
+            reader.nullable_bytes(false)?
+        };
+        Ok(WorkerState {
+            url,
+            revision,
+            held: held
+                .map(Assignment::decode)
+                .transpose()?
+                .unwrap_or_default()
+                .assigned,
+        })
     }
 }
 
@@ -129,7 +154,9 @@ fn write_revision(writer: &mut Writer, revision: Revision) {
 
 fn write_jobs(writer: &mut Writer, jobs: &Jobs) -> Result<(), EncodeError> {
     let jobs: Vec<&Job> = jobs.iter().collect();
-    let connectors: Vec<&[&Job]> = jobs.chunk_by(|one, other| one.connector == other.connector).collect();
+    let connectors: Vec<&[&Job]> = jobs
+        .chunk_by(|one, other| one.connector == other.connector)
+        .collect();
     writer.array(false, &connectors, |writer, jobs| {
         writer.string(false, &jobs[0].connector)?;
         writer.array(false, jobs, |writer, job| {
@@ -149,7 +176,10 @@ fn read_jobs(reader: &mut Reader) -> Result<Jobs, DecodeError> {
             if name_bytes > MAX_NAME_BYTES {
                 return Err(DecodeError::InvalidLength(tasks.len() as i64));
             }
-            jobs.extend(tasks.into_iter().map(|task| Job { connector: connector.clone(), task: task.try_into().ok() }));
+            jobs.extend(tasks.into_iter().map(|task| Job {
+                connector: connector.clone(),
+                task: task.try_into().ok(),
+            }));
             Ok(())
         })?;
     }
@@ -164,9 +194,19 @@ mod tests {
 
     #[test]
     fn the_fields_are_in_the_order_of_javas_schemas() {
-        let state = WorkerState { url: "u".to_owned(), revision: 0, held: Jobs::new() };
-        assert_eq!(state.encode(Protocol::Eager).unwrap(), [&b"\0\0\0\x01u"[..], &[0xff; 8]].concat());
-        assert_eq!(state.encode(Protocol::Sessioned).unwrap(), [&b"\0\x02\0\x01u"[..], &[0xff; 12]].concat());
+        let state = WorkerState {
+            url: "u".to_owned(),
+            revision: 0,
+            held: Jobs::new(),
+        };
+        assert_eq!(
+            state.encode(Protocol::Eager).unwrap(),
+            [&b"\0\0\0\x01u"[..], &[0xff; 8]].concat()
+        );
+        assert_eq!(
+            state.encode(Protocol::Sessioned).unwrap(),
+            [&b"\0\x02\0\x01u"[..], &[0xff; 12]].concat()
+        );
         let assignment = Assignment {
             leader: "l".to_owned(),
             leader_url: "u".to_owned(),
@@ -176,12 +216,22 @@ mod tests {
             ..Assignment::default()
         };
         let common = b"\0\0\0\x01l\0\x01u\0\0\0\0\0\0\0\x07\0\0\0\x01\0\x01a\0\0\0\x02\xff\xff\xff\xff\0\0\0\x01";
-        assert_eq!(assignment.encode(Protocol::Eager).unwrap(), [&b"\0\0"[..], common].concat());
-        assert_eq!(assignment.encode(Protocol::Compatible).unwrap(), [&b"\0\x01"[..], common, b"\0\0\0\0\0\0\0\x09"].concat());
+        assert_eq!(
+            assignment.encode(Protocol::Eager).unwrap(),
+            [&b"\0\0"[..], common].concat()
+        );
+        assert_eq!(
+            assignment.encode(Protocol::Compatible).unwrap(),
+            [&b"\0\x01"[..], common, b"\0\0\0\0\0\0\0\x09"].concat()
+        );
     }
 
     fn jobs() -> impl Strategy<Value = Jobs> {
-        prop::collection::btree_set(("[ab]|.{0,3}", prop::option::of(0..9_u32)).prop_map(|(connector, task)| Job { connector, task }), 0..6)
+        prop::collection::btree_set(
+            ("[ab]|.{0,3}", prop::option::of(0..9_u32))
+                .prop_map(|(connector, task)| Job { connector, task }),
+            0..6,
+        )
     }
 
     proptest! {

@@ -33,7 +33,12 @@ impl From<Unavailable> for RestError {
 
 impl HybridRequest<'_> {
     pub(super) fn native(&self) -> Connectors<'_> {
-        Connectors { herder: self.herder, worker: self.worker, plugins: self.plugins, call: self.call }
+        Connectors {
+            herder: self.herder,
+            worker: self.worker,
+            plugins: self.plugins,
+            call: self.call,
+        }
     }
 
     pub(super) async fn native_connector(&self, name: &str) -> Result<Option<ConnectorInfo>> {
@@ -45,17 +50,24 @@ impl HybridRequest<'_> {
 
     /// Returns the leader's URL if another worker is the leader and hosts the child JVM.
     pub(super) fn host(&self) -> Option<String> {
-        self.herder.remote_leader_url().filter(|_| self.java.is_child())
+        self.herder
+            .remote_leader_url()
+            .filter(|_| self.java.is_child())
     }
 
     /// Returns a forward error unless this worker can reach the Java worker.
     pub(super) fn require_java_host(&self) -> Result<()> {
-        self.host().map_or(Ok(()), |url| Err(RestError::Forward(url)))
+        self.host()
+            .map_or(Ok(()), |url| Err(RestError::Forward(url)))
     }
 
     /// Re-encodes the request path for Java, because Jetty treats `;` as the end of a name.
     pub(super) fn path(&self) -> String {
-        self.call.path.iter().map(|segment| format!("/{}", encode_segment(segment))).collect()
+        self.call
+            .path
+            .iter()
+            .map(|segment| format!("/{}", encode_segment(segment)))
+            .collect()
     }
 }
 
@@ -68,5 +80,9 @@ pub(super) fn parse_json_body(response: &Response<Bytes>) -> Value {
 }
 
 pub(super) fn response(status: StatusCode, body: &Value) -> Response<Bytes> {
-    if body.is_null() { empty(status) } else { json_response(status, body) }
+    if body.is_null() {
+        empty(status)
+    } else {
+        json_response(status, body)
+    }
 }

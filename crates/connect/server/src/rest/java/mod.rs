@@ -31,7 +31,9 @@ impl HybridRequest<'_> {
             Route::List => self.list().await.map(Some),
             Route::Create => self.create().await.map(Some),
             Route::Connector(ConnectorRoute::Move) => self.move_connector().await.map(Some),
-            Route::Connector(route) if self.call.request.method().is_safe() => self.read(route).await.map(Some),
+            Route::Connector(route) if self.call.request.method().is_safe() => {
+                self.read(route).await.map(Some)
+            }
             Route::Connector(route) => self.change(route).await.map(Some),
             Route::Plugins => self.list_plugins().await.map(Some),
             Route::PluginConfig => self.describe_plugin().await,

@@ -62,30 +62,56 @@ impl HybridRequest<'_> {
         let (from, to) = match body["to"].as_str() {
             Some("native") => (WorkerRuntime::Java, WorkerRuntime::Native),
             Some("java") => (WorkerRuntime::Native, WorkerRuntime::Java),
-            _ => return Err(RestError::bad_request(r#"The body must be {"to":"native"} or {"to":"java"}"#)),
+            _ => {
+                return Err(RestError::bad_request(
+                    r#"The body must be {"to":"native"} or {"to":"java"}"#,
+                ));
+            }
         };
         let _turn = self.java.turn(name).await;
         self.herder.require_leader().await?;
-        let mut moving = ConnectorMove { both: self, name, from, to, config: Properties::new() };
+        let mut moving = ConnectorMove {
+            both: self,
+            name,
+            from,
+            to,
+            config: Properties::new(),
+        };
         let answer = |is_moved: bool, state: TargetState| {
-            ok(&json!({"name": name, "runtime": body["to"], "moved": is_moved, "state": state.name()}))
+            ok(
+                &json!({"name": name, "runtime": body["to"], "moved": is_moved, "state": state.name()}),
+            )
         };
         let (old, new) = match (moving.find(from).await?, moving.find(to).await?) {
             (Some(old), new) => (old, new),
             (None, Some(new)) => return Ok(answer(false, new.state)),
-            (None, None) => return Err(RestError::not_found(format!("Connector {name} not found"))),
+            (None, None) => {
+                return Err(RestError::not_found(format!("Connector {name} not found")));
+            }
         };
         moving.config = without_runtime(&old.config);
         self.keep_out_of_log(&moving.config).await?;
         moving.check(&old, new.as_ref()).await?;
-        let late = || RestError::bad_request("The old tasks did not stop in time, or the sink's group has other members.");
-        match timeout_at(deadline, moving.run(&old, new.as_ref())).await.unwrap_or_else(|_| Err(late())) {
+        let late = || {
+            RestError::bad_request(
+                "The old tasks did not stop in time, or the sink's group has other members.",
+            )
+        };
+        match timeout_at(deadline, moving.run(&old, new.as_ref()))
+            .await
+            .unwrap_or_else(|_| Err(late()))
+        {
             Ok(state) => Ok(answer(true, state)),
             // Clients silently retry a 409, which would leave the connector stopped.
-            Err(RestError::Status(_, reason) | RestError::Forward(reason)) => Err(RestError::Status(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                format!("The move was interrupted, and {name} may be stopped; move it again, and then resume it. {reason}"),
-            )),
+            Err(RestError::Status(_, reason) | RestError::Forward(reason)) => {
+                Err(RestError::Status(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    format!(
+                        "The move was interrupted, and {name} may be stopped; move it again, and \
+                         then resume it. {reason}"
+                    ),
+                ))
+            }
         }
     }
 }
@@ -107,38 +133,63 @@ impl ConnectorMove<'_> {
             self.both.sanitize(&self.config, &mut answer).await?;
             let message = answer["message"].as_str().unwrap_or_default();
             if status != StatusCode::CONFLICT || message.contains("already exists") {
-                return Err(RestError::Status(status, format!("Java's worker says: {message}")));
+                return Err(RestError::Status(
+                    status,
+                    format!("Java's worker says: {message}"),
+                ));
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn call_java_no_body(&self, method: Method, below: &str) -> Result<Value> {
-        self.call_java(method, &connector_path(self.name, below), &Value::Null).await
+        self.call_java(method, &connector_path(self.name, below), &Value::Null)
+            .await
     }
 
     /// Returns `Null` before the connector has a status.
     async fn status_in_java(&self) -> Result<Value> {
-        let (status, body) = self.both.java.send(&Method::GET, &connector_path(self.name, "/status"), &Value::Null).await?;
-        Ok(if status.is_success() { body } else { Value::Null })
+        let (status, body) = self
+            .both
+            .java
+            .send(
+                &Method::GET,
+                &connector_path(self.name, "/status"),
+                &Value::Null,
+            )
+            .await?;
+        Ok(if status.is_success() {
+            body
+        } else {
+            Value::Null
+        })
     }
 
     async fn find(&self, side: WorkerRuntime) -> Result<Option<ExistingConnector>> {
         let (both, name) = (self.both, self.name);
         if side == WorkerRuntime::Native {
             let state = both.herder.target_state(name).await?;
-            return Ok(both.native_connector(name).await?.map(|it| ExistingConnector {
-                config: it.config,
-                task_count: it.task_count,
-                state,
-            }));
+            return Ok(both
+                .native_connector(name)
+                .await?
+                .map(|it| ExistingConnector {
+                    config: it.config,
+                    task_count: it.task_count,
+                    state,
+                }));
         }
-        let Some(found) = both.java.find(name).await? else { return Ok(None) };
+        let Some(found) = both.java.find(name).await? else {
+            return Ok(None);
+        };
         let state = match found.target_state {
             Some(state) => state,
             None => self.settled_state_in_java().await?,
         };
-        Ok(Some(ExistingConnector { config: found.config, task_count: found.task_count, state }))
+        Ok(Some(ExistingConnector {
+            config: found.config,
+            task_count: found.task_count,
+            state,
+        }))
     }
 
     /// Waits for a stable state: a restarting or unassigned connector hides its target state.
@@ -152,20 +203,34 @@ impl ConnectorMove<'_> {
                 _ => sleep(POLL_INTERVAL).await,
             }
         }
-        let reason = "The connector is unassigned in Java, so its state is unknown; retry once it is assigned.";
-        Err(RestError::bad_request(format!("{} stays where it is. {reason}", self.name)))
+        let reason = "The connector is unassigned in Java, so its state is unknown; retry once it \
+                      is assigned.";
+        Err(RestError::bad_request(format!(
+            "{} stays where it is. {reason}",
+            self.name
+        )))
     }
 
     /// Rejects a move that cannot work, before anything has changed.
     async fn check(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<()> {
         let (both, name) = (self.both, self.name);
-        let refuse = |reason: String| Err(RestError::bad_request(format!("{name} stays where it is. {reason}")));
+        let refuse = |reason: String| {
+            Err(RestError::bad_request(format!(
+                "{name} stays where it is. {reason}"
+            )))
+        };
         if new.is_some_and(|new| without_runtime(&new.config) != self.config) {
-            return refuse("Both groups have a connector of this name, with different configs; delete one of them.".to_owned());
+            return refuse(
+                "Both groups have a connector of this name, with different configs; delete one of \
+                 them."
+                    .to_owned(),
+            );
         }
         if new.is_some() && both.java.group().is_none() {
             return refuse(
-                "Both runtimes list the connector and may share a group, so deleting one would delete both; set java.group.id.".to_owned(),
+                "Both runtimes list the connector and may share a group, so deleting one would \
+                 delete both; set java.group.id."
+                    .to_owned(),
             );
         }
         // A connector that cannot run here has never used this worker's converters.
@@ -175,29 +240,47 @@ impl ConnectorMove<'_> {
         if !unset.is_empty() {
             let keys = unset.join(" and ");
             return refuse(format!(
-                "Java's workers may have other converters than this one; set {keys} and their properties in the connector config."
+                "Java's workers may have other converters than this one; set {keys} and their \
+                 properties in the connector config."
             ));
         }
         let is_sink = both.plugins.connector_type(&self.config) == Some(PluginType::Sink);
         if self.old_group().is_none() && both.worker.exactly_once() && !is_sink {
-            return refuse("The Java tasks cannot be fenced without their group id; set java.group.id in this worker.".to_owned());
+            return refuse(
+                "The Java tasks cannot be fenced without their group id; set java.group.id in this \
+                 worker."
+                    .to_owned(),
+            );
         }
-        if self.call_java(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str() != both.cluster_id.as_deref() {
+        if self.call_java(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str()
+            != both.cluster_id.as_deref()
+        {
             return refuse("Java's workers use another Kafka cluster.".to_owned());
         }
         if self.to == WorkerRuntime::Native && both.uses_java_provider(&self.config) {
-            return refuse("The config uses a config provider that only Java's worker has.".to_owned());
+            return refuse(
+                "The config uses a config provider that only Java's worker has.".to_owned(),
+            );
         }
-        both.check_name(name, self.to == WorkerRuntime::Java).await?;
+        both.check_name(name, self.to == WorkerRuntime::Java)
+            .await?;
         if self.has_conflicting_offsets(old, new).await? {
             return refuse(format!(
-                "Both sides have it stopped, at different offsets, as after an interrupted move to Java. Resume the one whose offsets \
-                 count, and move it again; 'ottla connect resume {}' on this worker resumes ottla's.",
+                "Both sides have it stopped, at different offsets, as after an interrupted move to \
+                 Java. Resume the one whose offsets count, and move it again; 'ottla connect \
+                 resume {}' on this worker resumes ottla's.",
                 shell_word(name)
             ));
         }
-        let mut errors = if self.to == WorkerRuntime::Java { self.errors_in_java().await? } else { self.native_errors().await };
-        errors.extend(both.ignored_key_errors(&self.config, &Properties::new()).await?);
+        let mut errors = if self.to == WorkerRuntime::Java {
+            self.errors_in_java().await?
+        } else {
+            self.native_errors().await
+        };
+        errors.extend(
+            both.ignored_key_errors(&self.config, &Properties::new())
+                .await?,
+        );
         if errors.is_empty() {
             return Ok(());
         }
@@ -208,55 +291,102 @@ impl ConnectorMove<'_> {
 
     /// An interrupted move to Java can leave a copy without offsets, which must not overwrite the
     /// real offsets.
-    async fn has_conflicting_offsets(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<bool> {
-        let are_stopped = old.state == TargetState::Stopped && new.is_some_and(|new| new.state == TargetState::Stopped);
-        Ok(are_stopped && self.to == WorkerRuntime::Native && !self.offset_changes_from_java().await?.is_empty())
+    async fn has_conflicting_offsets(
+        &self,
+        old: &ExistingConnector,
+        new: Option<&ExistingConnector>,
+    ) -> Result<bool> {
+        let are_stopped = old.state == TargetState::Stopped
+            && new.is_some_and(|new| new.state == TargetState::Stopped);
+        Ok(are_stopped
+            && self.to == WorkerRuntime::Native
+            && !self.offset_changes_from_java().await?.is_empty())
     }
 
     async fn native_errors(&self) -> Vec<String> {
         let lacking = missing_plugins(self.both.plugins, &self.config);
         if !lacking.is_empty() {
-            return lacking.into_iter().map(|(_, class)| format!("ottla lacks the class {class}.")).collect();
+            return lacking
+                .into_iter()
+                .map(|(_, class)| format!("ottla lacks the class {class}."))
+                .collect();
         }
         let mut errors = match validate(self.both.worker, self.both.plugins, &self.config).await {
             Ok(infos) => infos.errors().into_iter().map(str::to_owned).collect(),
             Err(error) => vec![error.to_string()],
         };
         // Correcting the typo would change the connector's behavior.
-        if errors.iter().any(|error| error.starts_with("Unknown configuration")) {
+        if errors
+            .iter()
+            .any(|error| error.starts_with("Unknown configuration"))
+        {
             errors.push("To keep the current behavior, remove unknown keys.".to_owned());
         }
         errors
     }
 
     async fn errors_in_java(&self) -> Result<Vec<String>> {
-        let class = self.config.get("connector.class").map_or("", |class| class.trim());
+        let class = self
+            .config
+            .get("connector.class")
+            .map_or("", |class| class.trim());
         if !self.both.java.has_plugin(class).await? {
-            return Ok(vec![format!("Java's worker lacks the class {class}; add its jar to plugin.path.")]);
+            return Ok(vec![format!(
+                "Java's worker lacks the class {class}; add its jar to plugin.path."
+            )]);
         }
-        let path = format!("/connector-plugins/{}/config/validate", encode_segment(class));
-        let infos = self.call_java(Method::PUT, &path, &json!(self.config)).await?;
-        let errors = infos["configs"].as_array().into_iter().flatten().filter_map(|key| key["value"]["errors"].as_array()).flatten();
-        Ok(errors.filter_map(Value::as_str).map(str::to_owned).collect())
+        let path = format!(
+            "/connector-plugins/{}/config/validate",
+            encode_segment(class)
+        );
+        let infos = self
+            .call_java(Method::PUT, &path, &json!(self.config))
+            .await?;
+        let errors = infos["configs"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|key| key["value"]["errors"].as_array())
+            .flatten();
+        Ok(errors
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Returns the group id that prefixes the old tasks' transactional ids.
     fn old_group(&self) -> Option<&str> {
         match self.from {
             WorkerRuntime::Java => self.both.java.group(),
-            WorkerRuntime::Native => self.both.worker.values().originals().get("group.id").map(|group| group.trim()),
+            WorkerRuntime::Native => self
+                .both
+                .worker
+                .values()
+                .originals()
+                .get("group.id")
+                .map(|group| group.trim()),
         }
     }
 
     /// Performs the move, and returns the connector's resulting state.
-    async fn run(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<TargetState> {
+    async fn run(
+        &self,
+        old: &ExistingConnector,
+        new: Option<&ExistingConnector>,
+    ) -> Result<TargetState> {
         let both = self.both;
         self.stop_old_connector().await?;
         // A resumed copy is ahead of the old connector, and keeps a sink's group non-empty.
         if let Some(new) = new.filter(|new| new.state != TargetState::Stopped) {
             return self.delete_old_connector().await.map(|()| new.state);
         }
-        let excluded = exclude_old_tasks(both.worker, both.plugins, &self.config, self.old_group().unwrap_or_default(), old.task_count);
+        let excluded = exclude_old_tasks(
+            both.worker,
+            both.plugins,
+            &self.config,
+            self.old_group().unwrap_or_default(),
+            old.task_count,
+        );
         excluded.await.map_err(HerderError::from)?;
         match self.to {
             WorkerRuntime::Native => self.create_native(new.is_some()).await?,
@@ -265,11 +395,25 @@ impl ConnectorMove<'_> {
         self.delete_old_connector().await?;
         match (self.to, old.state) {
             (_, TargetState::Stopped) => {}
-            (WorkerRuntime::Native, state) => both.herder.set_target_state(self.name, state).await?,
-            (WorkerRuntime::Java, TargetState::Paused) => _ = self.call_java_no_body(Method::PUT, "/pause").await?,
-            (WorkerRuntime::Java, TargetState::Started) => _ = self.call_java_no_body(Method::PUT, "/resume").await?,
+            (WorkerRuntime::Native, state) => {
+                both.herder.set_target_state(self.name, state).await?
+            }
+            (WorkerRuntime::Java, TargetState::Paused) => {
+                _ = self.call_java_no_body(Method::PUT, "/pause").await?
+            }
+            (WorkerRuntime::Java, TargetState::Started) => {
+                _ = self.call_java_no_body(Method::PUT, "/resume").await?
+            }
         }
-        info!("moved the connector {} {} Java's workers", self.name, if self.to == WorkerRuntime::Java { "to" } else { "from" });
+        info!(
+            "moved the connector {} {} Java's workers",
+            self.name,
+            if self.to == WorkerRuntime::Java {
+                "to"
+            } else {
+                "from"
+            }
+        );
         Ok(old.state)
     }
 
@@ -286,7 +430,12 @@ impl ConnectorMove<'_> {
                 next_stop = Instant::now() + STOP_PAUSE;
             }
             let status = self.status_in_java().await?;
-            if status["tasks"] == json!([]) && matches!(status["connector"]["state"].as_str(), Some("STOPPED" | "FAILED")) {
+            if status["tasks"] == json!([])
+                && matches!(
+                    status["connector"]["state"].as_str(),
+                    Some("STOPPED" | "FAILED")
+                )
+            {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
@@ -311,7 +460,9 @@ impl ConnectorMove<'_> {
             herder.set_offsets_for(name, &self.config, changes).await?;
         }
         if !exists {
-            herder.put_connector_config(name, self.config.clone(), Some(TargetState::Stopped), false).await?;
+            herder
+                .put_connector_config(name, self.config.clone(), Some(TargetState::Stopped), false)
+                .await?;
         }
         Ok(())
     }
@@ -319,12 +470,28 @@ impl ConnectorMove<'_> {
     async fn create_in_java(&self, exists: bool) -> Result<()> {
         let (java, name) = (self.both.java, self.name);
         if !exists {
-            let new = NewConnector { name: name.to_owned(), config: self.config.clone(), initial_state: Some(TargetState::Stopped) };
-            java.remember(name, Some(&self.call_java(Method::POST, "/connectors", &new.to_json()).await?));
+            let new = NewConnector {
+                name: name.to_owned(),
+                config: self.config.clone(),
+                initial_state: Some(TargetState::Stopped),
+            };
+            java.remember(
+                name,
+                Some(
+                    &self
+                        .call_java(Method::POST, "/connectors", &new.to_json())
+                        .await?,
+                ),
+            );
         }
         let changes = self.offset_changes_for_java().await?;
         if !changes.is_empty() {
-            self.call_java(Method::PATCH, &connector_path(name, "/offsets"), &offsets_body(changes)).await?;
+            self.call_java(
+                Method::PATCH,
+                &connector_path(name, "/offsets"),
+                &offsets_body(changes),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -334,7 +501,13 @@ impl ConnectorMove<'_> {
         if self.both.java.is_child() {
             return Ok(Vec::new());
         }
-        Ok(diff_offsets(self.offsets_in_java().await?, self.both.herder.offsets_for(self.name, &self.config).await?))
+        Ok(diff_offsets(
+            self.offsets_in_java().await?,
+            self.both
+                .herder
+                .offsets_for(self.name, &self.config)
+                .await?,
+        ))
     }
 
     async fn offset_changes_for_java(&self) -> Result<OffsetChanges> {
@@ -343,31 +516,65 @@ impl ConnectorMove<'_> {
         }
         let (herder, present) = (self.both.herder, self.offsets_in_java().await?);
         if herder.can_load_config(&self.config).await? {
-            return Ok(diff_offsets(herder.offsets_for(self.name, &self.config).await?, present));
+            return Ok(diff_offsets(
+                herder.offsets_for(self.name, &self.config).await?,
+                present,
+            ));
         }
         // The connector was moved here from Java. Sink offsets are in the consumer group, and a
         // source's own offsets topic takes precedence, so Java already has those.
         let stored = herder.offsets_by_name(self.name).await?;
         let has_own = stored.is_empty() || self.config.contains_key("offsets.storage.topic");
         let mut changes = diff_offsets(stored, present.clone());
-        changes.retain(|(partition, _)| !(has_own && present.iter().any(|(other, _)| other == partition)));
+        changes.retain(|(partition, _)| {
+            !(has_own && present.iter().any(|(other, _)| other == partition))
+        });
         Ok(changes)
     }
 
     async fn offsets_in_java(&self) -> Result<Offsets> {
         let answer = self.call_java_no_body(Method::GET, "/offsets").await?;
-        let entry = |it: &Value| Some((it["partition"].as_object()?.clone(), it["offset"].as_object()?.clone()));
-        let offsets = answer["offsets"].as_array().and_then(|all| all.iter().filter(|it| !it["offset"].is_null()).map(entry).collect());
-        offsets.ok_or_else(|| RestError::bad_request("Java's worker has offsets without a partition, which cannot be copied."))
+        let entry = |it: &Value| {
+            Some((
+                it["partition"].as_object()?.clone(),
+                it["offset"].as_object()?.clone(),
+            ))
+        };
+        let offsets = answer["offsets"].as_array().and_then(|all| {
+            all.iter()
+                .filter(|it| !it["offset"].is_null())
+                .map(entry)
+                .collect()
+        });
+        offsets.ok_or_else(|| {
+            RestError::bad_request(
+                "Java's worker has offsets without a partition, which cannot be copied.",
+            )
+        })
     }
 }
 
 fn diff_offsets(wanted: Offsets, present: Offsets) -> OffsetChanges {
     let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
-    let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect_map();
-    let is_changed = |(partition, offset): &(JsonMap, JsonMap)| present.remove(&key(partition)).is_none_or(|(_, other)| other != *offset);
-    let mut changes: OffsetChanges = wanted.into_iter().filter(is_changed).map(|(partition, offset)| (partition, Some(offset))).collect();
-    changes.extend(present.into_values().map(|(partition, _)| (partition, None)));
+    let mut present: BTreeMap<String, _> = present
+        .into_iter()
+        .map(|entry| (key(&entry.0), entry))
+        .collect_map();
+    let is_changed = |(partition, offset): &(JsonMap, JsonMap)| {
+        present
+            .remove(&key(partition))
+            .is_none_or(|(_, other)| other != *offset)
+    };
+    let mut changes: OffsetChanges = wanted
+        .into_iter()
+        .filter(is_changed)
+        .map(|(partition, offset)| (partition, Some(offset)))
+        .collect();
+    changes.extend(
+        present
+            .into_values()
+            .map(|(partition, _)| (partition, None)),
+    );
     changes
 }
 
@@ -379,10 +586,25 @@ mod tests {
     fn offsets_that_differ_are_set_and_stale_ones_removed() {
         let map = |json: Value| json.as_object().cloned().expect("an object");
         let entry = |partition: Value, at: i64| (map(partition), map(json!({"at": at})));
-        let wanted = vec![entry(json!({"a": 1, "b": 1}), 1), entry(json!({"a": 2}), 5), entry(json!({"a": 3}), 7)];
-        let present = vec![entry(json!({"b": 1, "a": 1}), 1), entry(json!({"a": 2}), 4), entry(json!({"a": 9}), 9)];
+        let wanted = vec![
+            entry(json!({"a": 1, "b": 1}), 1),
+            entry(json!({"a": 2}), 5),
+            entry(json!({"a": 3}), 7),
+        ];
+        let present = vec![
+            entry(json!({"b": 1, "a": 1}), 1),
+            entry(json!({"a": 2}), 4),
+            entry(json!({"a": 9}), 9),
+        ];
         let changes = offsets_body(diff_offsets(wanted, present));
-        let expected = [(2, json!({"at": 5})), (3, json!({"at": 7})), (9, Value::Null)];
-        assert_eq!(changes["offsets"], json!(expected.map(|(a, offset)| json!({"partition": {"a": a}, "offset": offset}))));
+        let expected = [
+            (2, json!({"at": 5})),
+            (3, json!({"at": 7})),
+            (9, Value::Null),
+        ];
+        assert_eq!(
+            changes["offsets"],
+            json!(expected.map(|(a, offset)| json!({"partition": {"a": a}, "offset": offset})))
+        );
     }
 }

@@ -25,9 +25,16 @@ const NO_STATUS_MESSAGE: &str = "No Java worker has reported a status";
 
 impl HybridRequest<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
-        let (mut all, connectors) = (parse_json_body(&self.native().list().await?), self.java.connectors().await?);
+        let (mut all, connectors) = (
+            parse_json_body(&self.native().list().await?),
+            self.java.connectors().await?,
+        );
         if let Some(native) = all.as_array() {
-            let names: BTreeSet<&str> = native.iter().filter_map(Value::as_str).chain(connectors.keys().map(String::as_str)).collect_set();
+            let names: BTreeSet<&str> = native
+                .iter()
+                .filter_map(Value::as_str)
+                .chain(connectors.keys().map(String::as_str))
+                .collect_set();
             return Ok(ok(&json!(names)));
         }
         if connectors.is_empty() {
@@ -35,27 +42,46 @@ impl HybridRequest<'_> {
         }
         let native = self.native();
         let wanted = native.expansions();
-        let wanted: Vec<&str> = ["status", "info"].into_iter().filter(|part| wanted.contains(part)).collect();
+        let wanted: Vec<&str> = ["status", "info"]
+            .into_iter()
+            .filter(|part| wanted.contains(part))
+            .collect();
         let host = self.host();
         let mut live = match &host {
             Some(url) => self.ask_leader(url).await,
-            None => self.java.read("/connectors?expand=status&expand=info").await.map(|(_, all)| all),
+            None => self
+                .java
+                .read("/connectors?expand=status&expand=info")
+                .await
+                .map(|(_, all)| all),
         };
         for (name, connector) in &connectors {
             if let Some(native) = all.get_mut(name) {
-                native.get_mut("status").into_iter().for_each(|status| self.warn_of_duplicate(name, status));
+                native
+                    .get_mut("status")
+                    .into_iter()
+                    .for_each(|status| self.warn_of_duplicate(name, status));
                 continue;
             }
             let mut expanded = json!({});
             for &part in &wanted {
-                expanded[part] = match live.as_mut().ok().and_then(|all| all.get_mut(name)?.get_mut(part)).map(Value::take) {
+                expanded[part] = match live
+                    .as_mut()
+                    .ok()
+                    .and_then(|all| all.get_mut(name)?.get_mut(part))
+                    .map(Value::take)
+                {
                     Some(answer) if host.is_some() => answer,
-                    Some(mut answer) => self.sanitize(&connector.config, &mut answer).await.map(|()| answer)?,
+                    Some(mut answer) => self
+                        .sanitize(&connector.config, &mut answer)
+                        .await
+                        .map(|()| answer)?,
                     None if part == "info" => self.last_info(name, connector),
                     None => self.unassigned_status(
                         name,
                         connector,
-                        live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS_MESSAGE),
+                        live.as_ref()
+                            .map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS_MESSAGE),
                     ),
                 };
             }
@@ -71,7 +97,10 @@ impl HybridRequest<'_> {
             Ok(Err(RestError::Status(_, message) | RestError::Forward(message))) => message,
             Err(_) => format!("no answer within {} seconds", LEADER_TIMEOUT.as_secs()),
         };
-        Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, did not report its state: {reason}")))
+        Err(Unavailable(format!(
+            "The leader at {url}, which has to run Java's worker, did not report its state: \
+             {reason}"
+        )))
     }
 
     pub(super) async fn read(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
@@ -86,31 +115,56 @@ impl HybridRequest<'_> {
             self.warn_of_duplicate(name, &mut status);
             return Ok(ok(&status));
         }
-        let found = if known.is_some() { known } else { self.java.find(name).await? };
-        let Some(connector) = found else { return self.native().one(route).await };
+        let found = if known.is_some() {
+            known
+        } else {
+            self.java.find(name).await?
+        };
+        let Some(connector) = found else {
+            return self.native().one(route).await;
+        };
         let answer = match (self.host(), route) {
-            (Some(url), ConnectorRoute::Info | ConnectorRoute::Status) => self.ask_leader(&url).await.map(|it| ok(&it)),
+            (Some(url), ConnectorRoute::Info | ConnectorRoute::Status) => {
+                self.ask_leader(&url).await.map(|it| ok(&it))
+            }
             (Some(url), _) => return Err(RestError::Forward(url)),
             (None, _) => self.read_from_java(route, &connector).await?,
         };
         match (answer, route) {
             (Ok(answer), _) => Ok(answer),
-            (Err(reason), _) if self.is_deleted(name).await => Err(RestError::not_found(format!("Connector {name} not found: {reason}"))),
+            (Err(reason), _) if self.is_deleted(name).await => Err(RestError::not_found(format!(
+                "Connector {name} not found: {reason}"
+            ))),
             (Err(_), ConnectorRoute::Info) => Ok(ok(&self.last_info(name, &connector))),
-            (Err(reason), ConnectorRoute::Status) => Ok(ok(&self.unassigned_status(name, &connector, &reason.0))),
+            (Err(reason), ConnectorRoute::Status) => {
+                Ok(ok(&self.unassigned_status(name, &connector, &reason.0)))
+            }
             (Err(reason), _) => Err(reason.into()),
         }
     }
 
     /// Checks for a recent deletion, which followers see slightly later than the leader.
     async fn is_deleted(&self, name: &str) -> bool {
-        self.host().is_some() && self.java.connectors().await.is_ok_and(|all| !all.contains_key(name))
+        self.host().is_some()
+            && self
+                .java
+                .connectors()
+                .await
+                .is_ok_and(|all| !all.contains_key(name))
     }
 
-    async fn read_from_java(&self, route: ConnectorRoute, of: &JavaConnector) -> Result<std::result::Result<Response<Bytes>, Unavailable>> {
+    async fn read_from_java(
+        &self,
+        route: ConnectorRoute,
+        of: &JavaConnector,
+    ) -> Result<std::result::Result<Response<Bytes>, Unavailable>> {
         let answer = match route {
             // Use the longer timeout, because reading offsets waits for open transactions.
-            ConnectorRoute::Offsets => self.java.send(&Method::GET, &self.path(), &Value::Null).await,
+            ConnectorRoute::Offsets => {
+                self.java
+                    .send(&Method::GET, &self.path(), &Value::Null)
+                    .await
+            }
             _ => self.java.read(&self.path()).await,
         };
         let (status, mut body) = match answer {
@@ -119,7 +173,9 @@ impl HybridRequest<'_> {
         };
         match (status, route) {
             (StatusCode::OK, ConnectorRoute::Config) => self.sanitize_config(&mut body).await,
-            (StatusCode::OK, ConnectorRoute::Tasks) => self.sanitize_tasks(&of.config, &mut body).await?,
+            (StatusCode::OK, ConnectorRoute::Tasks) => {
+                self.sanitize_tasks(&of.config, &mut body).await?
+            }
             (StatusCode::OK, ConnectorRoute::Topics | ConnectorRoute::Offsets) => {}
             _ => self.sanitize(&of.config, &mut body).await?,
         }
@@ -127,8 +183,14 @@ impl HybridRequest<'_> {
     }
 
     fn last_info(&self, name: &str, connector: &JavaConnector) -> Value {
-        let config = JavaSecrets { plugins: self.plugins, passwords: None }.hide(&connector.config);
-        let tasks: Vec<Value> = (0..connector.task_count as usize).map(|task| entities::task_id(name, task)).collect();
+        let config = JavaSecrets {
+            plugins: self.plugins,
+            passwords: None,
+        }
+        .hide(&connector.config);
+        let tasks: Vec<Value> = (0..connector.task_count as usize)
+            .map(|task| entities::task_id(name, task))
+            .collect();
         json!({"name": name, "config": config, "tasks": tasks, "type": connector.kind})
     }
 
@@ -145,20 +207,35 @@ impl HybridRequest<'_> {
     /// Warns of a name in both groups, after an interrupted move or direct use of Java's API.
     fn warn_of_duplicate(&self, name: &str, status: &mut Value) {
         if status["connector"].is_object() && status["connector"]["trace"].is_null() {
-            status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' leaves one"));
+            status["connector"]["trace"] = json!(format!(
+                "Java's workers have a connector {name} too; 'ottla connect move' leaves one"
+            ));
         }
     }
 
     pub(super) async fn list_plugins(&self) -> Result<Response<Bytes>> {
         self.require_java_host()?;
         let has_all = self.call.flag("connectorsOnly")? == Some(false);
-        let (mut all, of_java) = (parse_json_body(&plugins::list(self.plugins, self.call)?), self.java.plugins().await?);
+        let (mut all, of_java) = (
+            parse_json_body(&plugins::list(self.plugins, self.call)?),
+            self.java.plugins().await?,
+        );
         let is_wanted = |plugin: &&Value| {
-            let is_native = self.plugins.any(plugin["class"].as_str().unwrap_or_default()).is_some();
+            let is_native = self
+                .plugins
+                .any(plugin["class"].as_str().unwrap_or_default())
+                .is_some();
             !is_native && (has_all || plugin["type"] == "source" || plugin["type"] == "sink")
         };
         if let Some(all) = all.as_array_mut() {
-            all.extend(of_java.as_array().into_iter().flatten().filter(is_wanted).cloned());
+            all.extend(
+                of_java
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter(is_wanted)
+                    .cloned(),
+            );
         }
         Ok(ok(&all))
     }
@@ -168,8 +245,15 @@ impl HybridRequest<'_> {
             return Ok(None);
         }
         self.require_java_host()?;
-        let version = self.call.parameter("version").map(|it| format!("?version={}", encode_segment(it))).unwrap_or_default();
-        let (status, keys) = self.java.send(&Method::GET, &(self.path() + &version), &Value::Null).await?;
+        let version = self
+            .call
+            .parameter("version")
+            .map(|it| format!("?version={}", encode_segment(it)))
+            .unwrap_or_default();
+        let (status, keys) = self
+            .java
+            .send(&Method::GET, &(self.path() + &version), &Value::Null)
+            .await?;
         Ok(Some(response(status, &keys)))
     }
 }

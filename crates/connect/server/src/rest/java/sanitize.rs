@@ -16,14 +16,23 @@ impl HybridRequest<'_> {
     }
 
     pub(super) async fn keep_out_of_log(&self, config: &Properties) -> Result<()> {
-        Ok(self.java.keep_out_of_log(self.worker, self.plugins, config).await.map_err(HerderError::from)?)
+        Ok(self
+            .java
+            .keep_out_of_log(self.worker, self.plugins, config)
+            .await
+            .map_err(HerderError::from)?)
     }
 
     async fn redact(&self, config: &Properties, texts: Vec<&mut Value>) -> Result<()> {
         if texts.is_empty() {
             return Ok(());
         }
-        let redactor = self.secrets(config).await.redactor(self.worker, config).await.map_err(HerderError::from)?;
+        let redactor = self
+            .secrets(config)
+            .await
+            .redactor(self.worker, config)
+            .await
+            .map_err(HerderError::from)?;
         for text in texts {
             if let Value::String(text) = text {
                 *text = redactor.redact(text);
@@ -48,7 +57,11 @@ impl HybridRequest<'_> {
                 part["worker_id"] = json!(self.worker_id);
             }
             let fields = part.as_object_mut().into_iter().flatten();
-            texts.extend(fields.filter(|(name, _)| ["trace", "message"].contains(&name.as_str())).map(|(_, text)| text));
+            texts.extend(
+                fields
+                    .filter(|(name, _)| ["trace", "message"].contains(&name.as_str()))
+                    .map(|(_, text)| text),
+            );
         }
         self.redact(config, texts).await
     }
@@ -61,28 +74,56 @@ impl HybridRequest<'_> {
     }
 
     /// Masks secrets in task configs, including passwords copied to a different key.
-    pub(super) async fn sanitize_tasks(&self, config: &Properties, tasks: &mut Value) -> Result<()> {
+    pub(super) async fn sanitize_tasks(
+        &self,
+        config: &Properties,
+        tasks: &mut Value,
+    ) -> Result<()> {
         if !self.worker.hides_passwords() {
             return Ok(());
         }
         let (secrets, mut values) = (self.secrets(config).await, Vec::new());
-        for shown in tasks.as_array_mut().into_iter().flatten().filter_map(|task| task.get_mut("config")) {
+        for shown in tasks
+            .as_array_mut()
+            .into_iter()
+            .flatten()
+            .filter_map(|task| task.get_mut("config"))
+        {
             *shown = json!(secrets.hide(&properties(shown).unwrap_or_default()));
-            values.extend(shown.as_object_mut().into_iter().flat_map(|all| all.values_mut()));
+            values.extend(
+                shown
+                    .as_object_mut()
+                    .into_iter()
+                    .flat_map(|all| all.values_mut()),
+            );
         }
         self.redact(config, values).await
     }
 
     /// Java's validation response includes resolved values, even from secret providers.
-    pub(super) async fn sanitize_validation(&self, config: &Properties, infos: &mut Value) -> Result<()> {
+    pub(super) async fn sanitize_validation(
+        &self,
+        config: &Properties,
+        infos: &mut Value,
+    ) -> Result<()> {
         self.sanitize(config, infos).await?;
         let (shown, mut errors) = (self.secrets(config).await.hide(config), Vec::new());
-        let keys = infos.get_mut("configs").and_then(Value::as_array_mut).into_iter().flatten();
+        let keys = infos
+            .get_mut("configs")
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten();
         for value in keys.filter_map(|key| key.get_mut("value")?.as_object_mut()) {
             if let Some(own) = value.get("name").and_then(|name| shown.get(name.as_str()?)) {
                 value.insert("value".to_owned(), json!(own));
             }
-            errors.extend(value.get_mut("errors").and_then(Value::as_array_mut).into_iter().flatten());
+            errors.extend(
+                value
+                    .get_mut("errors")
+                    .and_then(Value::as_array_mut)
+                    .into_iter()
+                    .flatten(),
+            );
         }
         self.redact(config, errors).await
     }
@@ -106,7 +147,10 @@ pub(super) fn status_objects(answer: &mut Value) -> Vec<&mut Value> {
 
 /// The status topic keeps a killed child's last state until the next child takes the job.
 pub(super) fn fix_stale_state(java: &JavaWorkers, part: &mut Value) {
-    if java.is_child() && part["state"] == "RUNNING" && part["worker_id"].as_str() != java.child_id().as_deref() {
+    if java.is_child()
+        && part["state"] == "RUNNING"
+        && part["worker_id"].as_str() != java.child_id().as_deref()
+    {
         part["state"] = json!("UNASSIGNED");
     }
 }

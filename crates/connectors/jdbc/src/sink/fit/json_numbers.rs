@@ -5,14 +5,19 @@ use ottla_connector_datum::Datum;
 use super::{ConvertError, nearest_float, to_exact_decimal};
 use crate::sink::loss::Loss;
 
-const NUMBER_ROUNDED: ConvertError = ConvertError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
+const NUMBER_ROUNDED: ConvertError =
+    ConvertError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
 
 /// Rejects numbers that no float can represent. Numbers that MySQL merely parses imprecisely are
 /// common, so they are only reported as a loss.
 pub(super) fn check(json: &str) -> Result<Option<Loss>, ConvertError> {
     let mut loss = None;
-    for text in numbers(json).filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err()) {
-        let float = to_exact_decimal(&Datum::Text(text)).and_then(|number| nearest_float(&number, false)).map_err(|_| NUMBER_ROUNDED)?;
+    for text in
+        numbers(json).filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err())
+    {
+        let float = to_exact_decimal(&Datum::Text(text))
+            .and_then(|number| nearest_float(&number, false))
+            .map_err(|_| NUMBER_ROUNDED)?;
         if parse_like_mysql(text) != Some(float.abs()) {
             loss = Some(Loss::JsonFraction);
         }
@@ -26,7 +31,10 @@ fn numbers(json: &str) -> impl Iterator<Item = &str> {
         loop {
             rest = &rest[rest.find(|it: char| it == '"' || it == '-' || it.is_ascii_digit())?..];
             let Some(string) = rest.strip_prefix('"') else {
-                let (number, after) = rest.split_at(rest.find(|it: char| !"+-.eE0123456789".contains(it)).unwrap_or(rest.len()));
+                let (number, after) = rest.split_at(
+                    rest.find(|it: char| !"+-.eE0123456789".contains(it))
+                        .unwrap_or(rest.len()),
+                );
                 rest = after;
                 return Some(number);
             };
@@ -44,15 +52,27 @@ fn numbers(json: &str) -> impl Iterator<Item = &str> {
 /// Emulates MySQL's parser, which converts the digits to a float and then scales it, rounding at
 /// each step. Returns the magnitude, or `None` if there are too many digits.
 fn parse_like_mysql(text: &str) -> Option<f64> {
-    let (digits, exponent) = text.trim_start_matches('-').split_once(['e', 'E']).unwrap_or((text.trim_start_matches('-'), "0"));
+    let (digits, exponent) = text
+        .trim_start_matches('-')
+        .split_once(['e', 'E'])
+        .unwrap_or((text.trim_start_matches('-'), "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let (mut significand, mut exponent) = (whole.parse::<u64>().ok()?, exponent.parse::<i16>().map(i32::from).ok()?);
+    let (mut significand, mut exponent) = (
+        whole.parse::<u64>().ok()?,
+        exponent.parse::<i16>().map(i32::from).ok()?,
+    );
     for digit in fraction.bytes() {
-        significand = significand.checked_mul(10)?.checked_add(u64::from(digit.wrapping_sub(b'0')))?;
+        significand = significand
+            .checked_mul(10)?
+            .checked_add(u64::from(digit.wrapping_sub(b'0')))?;
         exponent -= 1;
     }
     let power: f64 = format!("1e{}", exponent.abs()).parse().ok()?;
-    Some(if exponent < 0 { significand as f64 / power } else { significand as f64 * power })
+    Some(if exponent < 0 {
+        significand as f64 / power
+    } else {
+        significand as f64 * power
+    })
 }
 
 #[cfg(test)]
@@ -63,8 +83,16 @@ mod tests {
 
     #[test]
     fn only_numbers_that_change_are_reported() {
-        assert_eq!(check(r#"{"1.00000000000000000001\"":[18446744073709551615,-0.1,1.50,1.0E20,true],"\\":0.0}"#), Ok(None));
-        assert_eq!(check(r#"{"\\": 123456789012345678901}"#), Err(NUMBER_ROUNDED));
+        assert_eq!(
+            check(
+                r#"{"1.00000000000000000001\"":[18446744073709551615,-0.1,1.50,1.0E20,true],"\\":0.0}"#
+            ),
+            Ok(None)
+        );
+        assert_eq!(
+            check(r#"{"\\": 123456789012345678901}"#),
+            Err(NUMBER_ROUNDED)
+        );
         assert_eq!(check("[0.9999999999999999]"), Ok(Some(Loss::JsonFraction)));
     }
 

@@ -13,10 +13,13 @@ impl Task {
     pub(super) fn hold(&mut self, mut refused: &[usize], pause: Duration) -> Vec<JsonMap> {
         let (mut firsts, mut start) = (BTreeMap::new(), 0);
         for span in self.in_flight.iter().flatten() {
-            let (inside, later) = refused.split_at(refused.partition_point(|place| *place < start + span.count));
+            let (inside, later) =
+                refused.split_at(refused.partition_point(|place| *place < start + span.count));
             if let Some(place) = inside.first() {
                 let offset = span.upstream + (place - start) as i64;
-                firsts.entry(span.index).or_insert((offset, if *place == start { span.from } else { offset }));
+                firsts
+                    .entry(span.index)
+                    .or_insert((offset, if *place == start { span.from } else { offset }));
             }
             (refused, start) = (later, start + span.count);
         }
@@ -24,17 +27,23 @@ impl Task {
             let partition = &mut self.partitions[index];
             // An offset without records would tell the worker that the partition has been released.
             (partition.next, partition.passed) = (from, offset);
-            // Both calls fail only for a partition that is not assigned, and the assignment is fixed.
+            // Both calls fail only for a partition that is not assigned, and the assignment is
+            // fixed.
             let _ = self.consumer.pause(std::slice::from_ref(&partition.id));
             let _ = self.consumer.seek(&partition.id, offset);
             self.held.push((index, Instant::now() + pause));
         }
-        firsts.keys().map(|index| self.source_partition(*index)).collect()
+        firsts
+            .keys()
+            .map(|index| self.source_partition(*index))
+            .collect()
     }
 
     pub(super) fn release_due(&mut self) {
         for (index, _) in self.held.extract_if(.., |(_, due)| *due <= Instant::now()) {
-            let _ = self.consumer.resume(std::slice::from_ref(&self.partitions[index].id));
+            let _ = self
+                .consumer
+                .resume(std::slice::from_ref(&self.partitions[index].id));
         }
     }
 }

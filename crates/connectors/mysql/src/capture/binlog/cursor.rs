@@ -22,11 +22,18 @@ impl<'a> Cursor<'a> {
     }
 
     pub(super) fn uint_le(&mut self, length: usize) -> Decoded<u64> {
-        Ok(self.take(length)?.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Ok(self
+            .take(length)?
+            .iter()
+            .rev()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     pub(super) fn uint_be(&mut self, length: usize) -> Decoded<u64> {
-        Ok(self.take(length)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Ok(self
+            .take(length)?
+            .iter()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     /// Reads a signed little-endian integer of 1 to 8 bytes.
@@ -59,15 +66,27 @@ impl<'a> Cursor<'a> {
     pub(super) fn inflate(mut self) -> Decoded<Vec<u8>> {
         const RAW_DEFLATE_FLAG: u8 = 8;
         let (header, mut bytes) = (self.byte()?, Vec::new());
-        let length = self.uint_be(usize::from(header & 7))?.min(MAX_INFLATED_BYTES);
+        let length = self
+            .uint_be(usize::from(header & 7))?
+            .min(MAX_INFLATED_BYTES);
         let read = match header & RAW_DEFLATE_FLAG {
-            0 => flate2::bufread::ZlibDecoder::new(self.0).take(length).read_to_end(&mut bytes),
-            _ => flate2::bufread::DeflateDecoder::new(self.0).take(length).read_to_end(&mut bytes),
+            0 => flate2::bufread::ZlibDecoder::new(self.0)
+                .take(length)
+                .read_to_end(&mut bytes),
+            _ => flate2::bufread::DeflateDecoder::new(self.0)
+                .take(length)
+                .read_to_end(&mut bytes),
         };
-        if read.is_ok_and(|read| read as u64 == length) { Ok(bytes) } else { Err("cannot be decompressed") }
+        if read.is_ok_and(|read| read as u64 == length) {
+            Ok(bytes)
+        } else {
+            Err("cannot be decompressed")
+        }
     }
 }
 
 pub(super) fn has_bit(bitmap: &[u8], place: usize) -> bool {
-    bitmap.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1)
+    bitmap
+        .get(place / 8)
+        .is_some_and(|byte| byte >> (place % 8) & 1 == 1)
 }

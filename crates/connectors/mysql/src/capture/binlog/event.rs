@@ -62,15 +62,22 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
     let (header, mut cursor) = (event.header(), Cursor(event.data()));
     Ok(match header.event_type_raw() {
         code if operation(code).is_some() => Content::Rows,
-        code @ (2 | 18 | 165) => {
-            Content::Query(Query { is_thread_specific: header.flags_raw() & THREAD_SPECIFIC != 0, ..query(code, cursor)? })
-        }
+        code @ (2 | 18 | 165) => Content::Query(Query {
+            is_thread_specific: header.flags_raw() & THREAD_SPECIFIC != 0,
+            ..query(code, cursor)?
+        }),
         4 => {
             let (position, name) = (cursor.uint_le(8)?, cursor.0);
             // The first rotate event arrives before the driver knows whether there are checksums.
-            let is_whole = name.rsplit(|byte| *byte == b'.').next().is_some_and(|it| it.len() >= 6 && it.iter().all(u8::is_ascii_digit));
+            let is_whole = name
+                .rsplit(|byte| *byte == b'.')
+                .next()
+                .is_some_and(|it| it.len() >= 6 && it.iter().all(u8::is_ascii_digit));
             Content::Rotate(
-                String::from_utf8_lossy(&name[..name.len().saturating_sub(if is_whole { 0 } else { 4 })]).into_owned(),
+                String::from_utf8_lossy(
+                    &name[..name.len().saturating_sub(if is_whole { 0 } else { 4 })],
+                )
+                .into_owned(),
                 position,
             )
         }
@@ -79,12 +86,26 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
         19 => Content::TableMap,
         26 => Content::Incident,
         27 | 40 | 41 => Content::Uncounted,
-        29 => Content::RowsQuery(String::from_utf8_lossy(cursor.0.get(1..).unwrap_or_default()).into_owned()),
+        29 => Content::RowsQuery(
+            String::from_utf8_lossy(cursor.0.get(1..).unwrap_or_default()).into_owned(),
+        ),
         33 | 42 => {
-            let read = event.read_event::<GtidEvent>().map_err(|_| "has a GTID that cannot be read")?;
-            let source = read.tag().into_iter().fold(uuid(&read.sid()), |uuid, tag| format!("{uuid}:{tag}"));
+            let read = event
+                .read_event::<GtidEvent>()
+                .map_err(|_| "has a GTID that cannot be read")?;
+            let source = read
+                .tag()
+                .into_iter()
+                .fold(uuid(&read.sid()), |uuid, tag| format!("{uuid}:{tag}"));
             let micros = Some(read.original_commit_timestamp() as i64).filter(|micros| *micros > 0);
-            Content::Opening(GroupStart { gtid: Some(Gtid::MySql { source, number: read.gno() }), micros, ..GroupStart::default() })
+            Content::Opening(GroupStart {
+                gtid: Some(Gtid::MySql {
+                    source,
+                    number: read.gno(),
+                }),
+                micros,
+                ..GroupStart::default()
+            })
         }
         34 => Content::Opening(GroupStart::default()),
         38 => Content::XaPrepare(cursor.byte()? != 0),
@@ -98,7 +119,14 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
 
 pub(in crate::capture) fn uuid(bytes: &[u8; 16]) -> String {
     let digits = format!("{:032x}", u128::from_be_bytes(*bytes));
-    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+    [
+        &digits[..8],
+        &digits[8..12],
+        &digits[12..16],
+        &digits[16..20],
+        &digits[20..],
+    ]
+    .join("-")
 }
 
 fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStart> {
@@ -107,29 +135,57 @@ fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStar
     const PREPARED_XA: u8 = 64;
     const COMPLETED_XA: u8 = 128;
     const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
-    let (sequence, domain, flags) = (cursor.uint_le(8)?, cursor.uint_le(4)? as u32, cursor.byte()?);
+    let (sequence, domain, flags) = (
+        cursor.uint_le(8)?,
+        cursor.uint_le(4)? as u32,
+        cursor.byte()?,
+    );
     cursor.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
     Ok(GroupStart {
-        gtid: Some(Gtid::MariaDb { domain, server, sequence }),
+        gtid: Some(Gtid::MariaDb {
+            domain,
+            server,
+            sequence,
+        }),
         micros: None,
         begins: flags & (STANDALONE | COMPLETED_XA) == 0,
         is_xa: flags & PREPARED_XA != 0,
-        is_void: flags & (PREPARED_XA | COMPLETED_XA) == 0 && cursor.byte().is_ok_and(|extra| extra & START_OR_ROLLBACK_OF_ALTER != 0),
+        is_void: flags & (PREPARED_XA | COMPLETED_XA) == 0
+            && cursor
+                .byte()
+                .is_ok_and(|extra| extra & START_OR_ROLLBACK_OF_ALTER != 0),
     })
 }
 
 fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     const LOAD_DATA: u8 = 18;
     const COMPRESSED: u8 = 165;
-    let (thread, _seconds, name_length, _error) = (cursor.uint_le(4)? as u32, cursor.take(4)?, cursor.byte()?, cursor.take(2)?);
+    let (thread, _seconds, name_length, _error) = (
+        cursor.uint_le(4)? as u32,
+        cursor.take(4)?,
+        cursor.byte()?,
+        cursor.take(2)?,
+    );
     let status_length = cursor.uint_le(2)? as usize;
     cursor.take(if code == LOAD_DATA { 13 } else { 0 })?;
     let mut status = Cursor(cursor.take(status_length)?);
     let database = String::from_utf8_lossy(cursor.take(name_length.into())?).into_owned();
     cursor.byte()?;
-    let text = if code == COMPRESSED { cursor.inflate()? } else { cursor.0.to_vec() };
-    let mut query =
-        Query { text, database, thread, is_thread_specific: false, sql_mode: 0, collations: None, time_zone: None, has_xid: false };
+    let text = if code == COMPRESSED {
+        cursor.inflate()?
+    } else {
+        cursor.0.to_vec()
+    };
+    let mut query = Query {
+        text,
+        database,
+        thread,
+        is_thread_specific: false,
+        sql_mode: 0,
+        collations: None,
+        time_zone: None,
+        has_xid: false,
+    };
     // The relevant status variables come first, and each type has its own length.
     loop {
         match status.byte() {
@@ -142,15 +198,27 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
             Ok(11) => _ = (status.length_prefixed(1)?, status.length_prefixed(1)?),
             // The names of the updated databases, omitted if there are too many.
             Ok(12) => {
-                for _ in 0..Some(status.byte()?).filter(|count| *count <= 16).unwrap_or(0) {
+                for _ in 0..Some(status.byte()?)
+                    .filter(|count| *count <= 16)
+                    .unwrap_or(0)
+                {
                     while status.byte()? != 0 {}
                 }
             }
-            Ok(17) => return Ok(Query { has_xid: true, ..query }),
-            Ok(5) => query.time_zone = Some(String::from_utf8_lossy(status.length_prefixed(1)?).into_owned()),
+            Ok(17) => {
+                return Ok(Query {
+                    has_xid: true,
+                    ..query
+                });
+            }
+            Ok(5) => {
+                query.time_zone =
+                    Some(String::from_utf8_lossy(status.length_prefixed(1)?).into_owned())
+            }
             Ok(1) => query.sql_mode = status.uint_le(8)?,
             Ok(4) => {
-                let (client, _connection, server) = (status.uint_le(2)?, status.take(2)?, status.uint_le(2)?);
+                let (client, _connection, server) =
+                    (status.uint_le(2)?, status.take(2)?, status.uint_le(2)?);
                 query.collations = Some([client as usize, server as usize]);
             }
             _ => return Ok(query),

@@ -30,8 +30,13 @@ fn quoted(text: &str) -> String {
 impl Json {
     pub(super) fn parse(bytes: &[u8]) -> Decoded<Json> {
         // The server reads an empty value as null.
-        let Some((kind, rest)) = bytes.split_first() else { return Ok(Json::Scalar("null".to_owned())) };
-        Reader { budget: bytes.len() }.value(*kind, rest, 0)
+        let Some((kind, rest)) = bytes.split_first() else {
+            return Ok(Json::Scalar("null".to_owned()));
+        };
+        Reader {
+            budget: bytes.len(),
+        }
+        .value(*kind, rest, 0)
     }
 
     pub(super) fn write(&self, out: &mut String) {
@@ -62,8 +67,10 @@ impl Json {
         const REMOVE: u8 = 2;
         while !changes.0.is_empty() {
             let operation = changes.byte()?;
-            let mut legs =
-                parse_json_path(str::from_utf8(changes.packed_bytes()?).map_err(|_| CORRUPT_EVENT)?).ok_or(BAD_PARTIAL_UPDATE)?;
+            let mut legs = parse_json_path(
+                str::from_utf8(changes.packed_bytes()?).map_err(|_| CORRUPT_EVENT)?,
+            )
+            .ok_or(BAD_PARTIAL_UPDATE)?;
             let value = match operation {
                 REMOVE => None,
                 _ => Some(Reader::nested(changes.packed_bytes()?, legs.len())?),
@@ -72,20 +79,37 @@ impl Json {
                 *self = value.ok_or(BAD_PARTIAL_UPDATE)?;
                 continue;
             };
-            match (legs.iter().try_fold(&mut *self, Json::child).ok_or(BAD_PARTIAL_UPDATE)?, last, value) {
-                (Json::Array(items), PathSegment::Index(index), Some(value)) if operation == INSERT => {
+            match (
+                legs.iter()
+                    .try_fold(&mut *self, Json::child)
+                    .ok_or(BAD_PARTIAL_UPDATE)?,
+                last,
+                value,
+            ) {
+                (Json::Array(items), PathSegment::Index(index), Some(value))
+                    if operation == INSERT =>
+                {
                     items.insert(index.min(items.len()), value)
                 }
-                (Json::Array(items), PathSegment::Index(index), None) if index < items.len() => drop(items.remove(index)),
+                (Json::Array(items), PathSegment::Index(index), None) if index < items.len() => {
+                    drop(items.remove(index))
+                }
                 (Json::Object(members), PathSegment::Key(key), value) => {
-                    match (members.binary_search_by(|(other, _)| (other.len(), other).cmp(&(key.len(), &key))), value) {
+                    match (
+                        members.binary_search_by(|(other, _)| {
+                            (other.len(), other).cmp(&(key.len(), &key))
+                        }),
+                        value,
+                    ) {
                         (Ok(place), Some(value)) => members[place].1 = value,
                         (Ok(place), None) => drop(members.remove(place)),
                         (Err(place), Some(value)) => members.insert(place, (key, value)),
                         (Err(_), None) => return Err(BAD_PARTIAL_UPDATE),
                     }
                 }
-                (parent, last, Some(value)) if operation != INSERT => *parent.child(&last).ok_or(BAD_PARTIAL_UPDATE)? = value,
+                (parent, last, Some(value)) if operation != INSERT => {
+                    *parent.child(&last).ok_or(BAD_PARTIAL_UPDATE)? = value
+                }
                 _ => return Err(BAD_PARTIAL_UPDATE),
             }
         }
@@ -96,7 +120,10 @@ impl Json {
         match (self, leg) {
             (Json::Array(items), PathSegment::Index(index)) => items.get_mut(*index),
             (Json::Array(items), PathSegment::FromEnd(back)) => items.iter_mut().nth_back(*back),
-            (Json::Object(members), PathSegment::Key(key)) => members.iter_mut().find(|(other, _)| other == key).map(|(_, value)| value),
+            (Json::Object(members), PathSegment::Key(key)) => members
+                .iter_mut()
+                .find(|(other, _)| other == key)
+                .map(|(_, value)| value),
             // In a JSON path, a non-array value acts as a one-element array.
             (other, PathSegment::Index(0) | PathSegment::FromEnd(0)) => Some(other),
             _ => None,
@@ -146,7 +173,10 @@ struct Reader {
 impl Reader {
     fn nested(bytes: &[u8], depth: usize) -> Decoded<Json> {
         let (kind, rest) = bytes.split_first().ok_or(CORRUPT_EVENT)?;
-        Reader { budget: bytes.len() }.value(*kind, rest, depth)
+        Reader {
+            budget: bytes.len(),
+        }
+        .value(*kind, rest, depth)
     }
 
     fn charge_budget<'a>(&mut self, bytes: &'a [u8]) -> Decoded<&'a [u8]> {
@@ -171,7 +201,10 @@ impl Reader {
         let mut cursor = Cursor(bytes);
         Ok(Json::Scalar(match kind {
             0..=3 if depth < MAX_DEPTH => return self.container(kind, bytes, depth),
-            4 => (*["null", "true", "false"].get(usize::from(cursor.byte()?)).ok_or(CORRUPT_EVENT)?).to_owned(),
+            4 => (*["null", "true", "false"]
+                .get(usize::from(cursor.byte()?))
+                .ok_or(CORRUPT_EVENT)?)
+            .to_owned(),
             5 | 7 | 9 => cursor.signed(1 << ((kind - 3) / 2))?.to_string(),
             6 | 8 | 10 => cursor.uint_le(1 << ((kind - 4) / 2))?.to_string(),
             11 => format_double(f64::from_bits(cursor.uint_le(8)?)),
@@ -182,7 +215,8 @@ impl Reader {
     }
 
     fn container(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
-        let (is_object, width, mut entries) = (kind < 2, if kind & 1 == 1 { 4 } else { 2 }, Cursor(bytes));
+        let (is_object, width, mut entries) =
+            (kind < 2, if kind & 1 == 1 { 4 } else { 2 }, Cursor(bytes));
         let at = |offset: u64| bytes.get(offset as usize..).ok_or(CORRUPT_EVENT);
         let (count, _size) = (entries.uint_le(width)?, entries.take(width)?);
         let (mut keys, mut values) = (Vec::new(), Vec::new());
@@ -193,9 +227,21 @@ impl Reader {
         for _ in 0..count {
             let (kind, entry) = (entries.byte()?, self.charge_budget(entries.take(width)?)?);
             let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
-            values.push(self.value(kind, if is_inline { entry } else { at(Cursor(entry).uint_le(width)?)? }, depth + 1)?);
+            values.push(self.value(
+                kind,
+                if is_inline {
+                    entry
+                } else {
+                    at(Cursor(entry).uint_le(width)?)?
+                },
+                depth + 1,
+            )?);
         }
-        Ok(if is_object { Json::Object(keys.into_iter().zip(values).collect()) } else { Json::Array(values) })
+        Ok(if is_object {
+            Json::Object(keys.into_iter().zip(values).collect())
+        } else {
+            Json::Array(values)
+        })
     }
 }
 
@@ -215,7 +261,12 @@ fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
     let clock = |micros: i64| {
         let (seconds, fraction) = (micros.abs() / 1_000_000, micros.abs() % 1_000_000);
         let sign = if micros < 0 { "-" } else { "" };
-        format!("{sign}{:02}:{:02}:{:02}.{fraction:06}", seconds / 3600, seconds / 60 % 60, seconds % 60)
+        format!(
+            "{sign}{:02}:{:02}:{:02}.{fraction:06}",
+            seconds / 3600,
+            seconds / 60 % 60,
+            seconds % 60
+        )
     };
     Ok(quoted(&match column_type {
         246 => {
@@ -226,11 +277,19 @@ fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
         7 | 10 | 12 => {
             let moment = numbers::unpack_datetime(bytes.signed(8)?);
             let date = format!("{:04}-{:02}-{:02}", moment.year, moment.month, moment.day);
-            if column_type == 10 { date } else { format!("{date} {}", clock(moment.micros)) }
+            if column_type == 10 {
+                date
+            } else {
+                format!("{date} {}", clock(moment.micros))
+            }
         }
         253 => String::from_utf8_lossy(bytes.0).into_owned(),
         _ => {
-            let lines: Vec<_> = bytes.0.chunks(57).map(|line| STANDARD.encode(line)).collect();
+            let lines: Vec<_> = bytes
+                .0
+                .chunks(57)
+                .map(|line| STANDARD.encode(line))
+                .collect();
             format!("base64:type{column_type}:{}", lines.join("\n"))
         }
     }))
@@ -246,10 +305,22 @@ mod tests {
     fn decoded_values_match_query_results() {
         assert_eq!(
             [12_345_678.9, 1e20, 1e23, 1e-7, 1e-4].map(format_double),
-            ["12345678.9", "100000000000000000000", "1E23", "1E-7", "0.0001"]
+            [
+                "12345678.9",
+                "100000000000000000000",
+                "1E23",
+                "1E-7",
+                "0.0001"
+            ]
         );
-        assert_eq!(format_opaque(15, Cursor(&[0, 0xff])).unwrap(), r#""base64:type15:AP8=""#);
-        assert_eq!(format_opaque(11, Cursor(&(1_i64 << 24 | 500_000).to_le_bytes())).unwrap(), r#""00:00:01.500000""#);
+        assert_eq!(
+            format_opaque(15, Cursor(&[0, 0xff])).unwrap(),
+            r#""base64:type15:AP8=""#
+        );
+        assert_eq!(
+            format_opaque(11, Cursor(&(1_i64 << 24 | 500_000).to_le_bytes())).unwrap(),
+            r#""00:00:01.500000""#
+        );
     }
 
     proptest! {

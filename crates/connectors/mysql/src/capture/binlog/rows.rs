@@ -46,24 +46,42 @@ pub(in crate::capture) fn operation(event_type: u8) -> Option<Operation> {
 /// Returns whether a row event was written with `foreign_key_checks` enabled.
 pub(in crate::capture) fn checks_foreign_keys(event: &[u8]) -> bool {
     const NO_FOREIGN_KEY_CHECKS: u8 = 2;
-    event.get(6).is_none_or(|flags| flags & NO_FOREIGN_KEY_CHECKS == 0)
+    event
+        .get(6)
+        .is_none_or(|flags| flags & NO_FOREIGN_KEY_CHECKS == 0)
 }
 
-pub(in crate::capture) fn row_bytes<'a>(event_type: u8, event: &'a [u8], map: &TableMap) -> Decoded<Cow<'a, [u8]>> {
+pub(in crate::capture) fn row_bytes<'a>(
+    event_type: u8,
+    event: &'a [u8],
+    map: &TableMap,
+) -> Decoded<Cow<'a, [u8]>> {
     let mut cursor = Cursor(event);
     cursor.take(8)?;
     if matches!(event_type, 30..=39 | 169..=171) {
         let extra = cursor.uint_le(2)? as usize;
         cursor.take(extra.saturating_sub(2))?;
     }
-    let count = Some(cursor.packed()?).filter(|count| *count == map.columns.len()).ok_or(CORRUPT_EVENT)?;
-    for _ in 0..if operation(event_type) == Some(Operation::Update) { 2 } else { 1 } {
+    let count = Some(cursor.packed()?)
+        .filter(|count| *count == map.columns.len())
+        .ok_or(CORRUPT_EVENT)?;
+    for _ in 0..if operation(event_type) == Some(Operation::Update) {
+        2
+    } else {
+        1
+    } {
         let present = cursor.take(count.div_ceil(8))?;
         if !(0..count).all(|place| has_bit(present, place)) {
-            return Err("lacks some columns, because its session did not have binlog_row_image=FULL");
+            return Err(
+                "lacks some columns, because its session did not have binlog_row_image=FULL",
+            );
         }
     }
-    if event_type >= 166 { cursor.inflate().map(Cow::Owned) } else { Ok(Cow::Borrowed(cursor.0)) }
+    if event_type >= 166 {
+        cursor.inflate().map(Cow::Owned)
+    } else {
+        Ok(Cow::Borrowed(cursor.0))
+    }
 }
 
 /// Reads row images. An update has a before and an after image per row.
@@ -77,8 +95,18 @@ pub(in crate::capture) struct Images<'a> {
 }
 
 impl<'a> Images<'a> {
-    pub(in crate::capture) fn new(event_type: u8, bytes: &'a [u8], map: &'a TableMap) -> Images<'a> {
-        Images { cursor: Cursor(bytes), map, is_partial_update: event_type == PARTIAL_UPDATE, is_second: false, old_json: Vec::new() }
+    pub(in crate::capture) fn new(
+        event_type: u8,
+        bytes: &'a [u8],
+        map: &'a TableMap,
+    ) -> Images<'a> {
+        Images {
+            cursor: Cursor(bytes),
+            map,
+            is_partial_update: event_type == PARTIAL_UPDATE,
+            is_second: false,
+            old_json: Vec::new(),
+        }
     }
 
     pub(in crate::capture) fn is_at_end(&self) -> bool {
@@ -97,10 +125,21 @@ impl<'a> Images<'a> {
         for (place, column) in columns.iter().enumerate() {
             let is_null = has_bit(nulls, place);
             let StorageType::Json(width) = column.stored else {
-                cells.push(if is_null { Cell::Null } else { decode_cell(&mut self.cursor, column)? });
+                cells.push(if is_null {
+                    Cell::Null
+                } else {
+                    decode_cell(&mut self.cursor, column)?
+                });
                 continue;
             };
-            let (bytes, mut text) = (if is_null { &[] } else { self.cursor.length_prefixed(width.into())? }, String::new());
+            let (bytes, mut text) = (
+                if is_null {
+                    &[]
+                } else {
+                    self.cursor.length_prefixed(width.into())?
+                },
+                String::new(),
+            );
             if has_bit(partial, json.len()) {
                 let mut value = Json::parse(self.old_json.get(json.len()).ok_or(CORRUPT_EVENT)?)?;
                 value.update(Cursor(bytes))?;
@@ -109,7 +148,11 @@ impl<'a> Images<'a> {
                 Json::parse(bytes)?.write(&mut text);
             }
             json.push(bytes);
-            cells.push(if is_null { Cell::Null } else { Cell::Text(text) });
+            cells.push(if is_null {
+                Cell::Null
+            } else {
+                Cell::Text(text)
+            });
         }
         self.old_json = json;
         Ok(cells)
@@ -121,31 +164,62 @@ fn decode_cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<
         StorageType::Integer(length) => Cell::Integer(cursor.signed(length.into())?),
         StorageType::Float => Cell::Float(f32::from_bits(cursor.uint_le(4)? as u32)),
         StorageType::Double => Cell::Double(f64::from_bits(cursor.uint_le(8)?)),
-        StorageType::Decimal(precision, scale) => Cell::Text(numbers::decimal(cursor, precision.into(), scale.into())?),
-        StorageType::Bit(bits) => Cell::Integer(cursor.uint_be(usize::from(bits).div_ceil(8))? as i64),
-        StorageType::Enum(length) | StorageType::Set(length) => Cell::Integer(cursor.uint_le(length.into())? as i64),
-        StorageType::Year => Cell::Integer(cursor.byte().map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?),
+        StorageType::Decimal(precision, scale) => {
+            Cell::Text(numbers::decimal(cursor, precision.into(), scale.into())?)
+        }
+        StorageType::Bit(bits) => {
+            Cell::Integer(cursor.uint_be(usize::from(bits).div_ceil(8))? as i64)
+        }
+        StorageType::Enum(length) | StorageType::Set(length) => {
+            Cell::Integer(cursor.uint_le(length.into())? as i64)
+        }
+        StorageType::Year => Cell::Integer(
+            cursor
+                .byte()
+                .map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?,
+        ),
         StorageType::Date => {
             let date = cursor.uint_le(3)?;
-            Cell::Moment(Moment { year: (date >> 9) as u16, month: (date >> 5 & 15) as u8, day: (date & 31) as u8, micros: 0 })
+            Cell::Moment(Moment {
+                year: (date >> 9) as u16,
+                month: (date >> 5 & 15) as u8,
+                day: (date & 31) as u8,
+                micros: 0,
+            })
         }
-        StorageType::Time(Some(digits)) => Cell::Micros(numbers::unpack_time(read_packed_time(cursor, 3, digits)?)),
-        StorageType::DateTime(Some(digits)) => Cell::Moment(numbers::unpack_datetime(read_packed_time(cursor, 5, digits)?)),
+        StorageType::Time(Some(digits)) => {
+            Cell::Micros(numbers::unpack_time(read_packed_time(cursor, 3, digits)?))
+        }
+        StorageType::DateTime(Some(digits)) => Cell::Moment(numbers::unpack_datetime(
+            read_packed_time(cursor, 5, digits)?,
+        )),
         StorageType::Timestamp(Some(digits)) => {
             let (seconds, length) = (cursor.uint_be(4)? as i64, digits.div_ceil(2));
-            Cell::Micros(seconds * 1_000_000 + cursor.uint_be(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)))
+            Cell::Micros(
+                seconds * 1_000_000
+                    + cursor.uint_be(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)),
+            )
         }
         StorageType::Time(None) => Cell::Micros(decode_hhmmss(cursor.signed(3)?)),
         StorageType::DateTime(None) => {
             let digits = cursor.signed(8)?;
             let (date, micros) = (digits / 1_000_000, decode_hhmmss(digits % 1_000_000));
-            Cell::Moment(Moment { year: (date / 10_000) as u16, month: (date / 100 % 100) as u8, day: (date % 100) as u8, micros })
+            Cell::Moment(Moment {
+                year: (date / 10_000) as u16,
+                month: (date / 100 % 100) as u8,
+                day: (date % 100) as u8,
+                micros,
+            })
         }
         StorageType::Timestamp(None) => Cell::Micros(cursor.uint_le(4)? as i64 * 1_000_000),
-        StorageType::Char(most) | StorageType::VarChar(most) => bytes(cursor.length_prefixed(if most > 255 { 2 } else { 1 })?, column)?,
-        StorageType::Blob(width) | StorageType::Json(width) | StorageType::Geometry(width) | StorageType::Vector(width) => {
-            bytes(cursor.length_prefixed(width.into())?, column)?
-        }
+        StorageType::Char(most) | StorageType::VarChar(most) => bytes(
+            cursor.length_prefixed(if most > 255 { 2 } else { 1 })?,
+            column,
+        )?,
+        StorageType::Blob(width)
+        | StorageType::Json(width)
+        | StorageType::Geometry(width)
+        | StorageType::Vector(width) => bytes(cursor.length_prefixed(width.into())?, column)?,
     })
 }
 
@@ -160,9 +234,17 @@ fn bytes<'a>(bytes: &'a [u8], column: &MapColumn) -> Decoded<Cell<'a>> {
 /// Reads the whole seconds and their fraction as one number, which is stored with a bias.
 fn read_packed_time(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> Decoded<i64> {
     let (fraction_length, length) = (digits.div_ceil(2), whole_length + digits.div_ceil(2));
-    let number = cursor.uint_be(length.into())?.wrapping_sub(1 << (8 * length - 1)) as i64;
-    let (whole, fraction) = (number.unsigned_abs() >> (8 * fraction_length), number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1));
-    Ok((((whole << 24) | (fraction * 100_u64.pow(3 - u32::from(fraction_length)))) as i64).wrapping_mul(number.signum()))
+    let number = cursor
+        .uint_be(length.into())?
+        .wrapping_sub(1 << (8 * length - 1)) as i64;
+    let (whole, fraction) = (
+        number.unsigned_abs() >> (8 * fraction_length),
+        number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1),
+    );
+    Ok(
+        (((whole << 24) | (fraction * 100_u64.pow(3 - u32::from(fraction_length)))) as i64)
+            .wrapping_mul(number.signum()),
+    )
 }
 
 fn decode_hhmmss(digits: i64) -> i64 {
@@ -177,13 +259,29 @@ mod tests {
 
     fn map(types: &[u8], details: &[u8]) -> Decoded<TableMap> {
         let head = [0, 0, 0, 0, 0, 0, 0, 0, 1, b'd', 0, 1, b't', 0];
-        TableMap::parse(&[&head[..], &[types.len() as u8], types, &[details.len() as u8], details, &[0]].concat(), false)
+        TableMap::parse(
+            &[
+                &head[..],
+                &[types.len() as u8],
+                types,
+                &[details.len() as u8],
+                details,
+                &[0],
+            ]
+            .concat(),
+            false,
+        )
     }
 
     #[test]
     fn a_negative_time_keeps_its_fraction() {
         let map = map(&[19], &[2]).unwrap();
-        assert_eq!(Images::new(30, &[0, 0x7f, 0xff, 0xfe, 0xf6], &map).read().unwrap(), [Cell::Micros(-1_100_000)]);
+        assert_eq!(
+            Images::new(30, &[0, 0x7f, 0xff, 0xfe, 0xf6], &map)
+                .read()
+                .unwrap(),
+            [Cell::Micros(-1_100_000)]
+        );
     }
 
     proptest! {

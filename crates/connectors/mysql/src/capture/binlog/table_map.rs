@@ -76,7 +76,11 @@ impl TableMap {
         read_qualified_name(&mut cursor)?;
         let (types, mut details) = (cursor.packed_bytes()?, Cursor(cursor.packed_bytes()?));
         let nullable = cursor.take(types.len().div_ceil(8))?;
-        let mut map = TableMap { columns: Vec::new(), has_text_fields: false, primary_key: Vec::new() };
+        let mut map = TableMap {
+            columns: Vec::new(),
+            has_text_fields: false,
+            primary_key: Vec::new(),
+        };
         for (place, code) in types.iter().enumerate() {
             map.columns.push(MapColumn {
                 stored: decode_storage_type(*code, &mut details)?,
@@ -92,15 +96,26 @@ impl TableMap {
         while !cursor.0.is_empty() {
             map.add_metadata(cursor.byte()?, Cursor(cursor.packed_bytes()?), is_mariadb)?;
         }
-        if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) { Err(CORRUPT_EVENT) } else { Ok(map) }
+        if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) {
+            Err(CORRUPT_EVENT)
+        } else {
+            Ok(map)
+        }
     }
 
     /// Applies one optional metadata field. Each field covers only columns of certain types.
     fn add_metadata(&mut self, field: u8, mut values: Cursor<'_>, is_mariadb: bool) -> Decoded<()> {
         let is_listed = |column: &&mut MapColumn| match column.stored {
             _ if field == 4 => true,
-            StorageType::Integer(_) | StorageType::Float | StorageType::Double | StorageType::Decimal(..) | StorageType::Year => field == 1,
-            StorageType::Char(_) | StorageType::VarChar(_) | StorageType::Blob(_) | StorageType::Vector(_) => matches!(field, 2 | 3),
+            StorageType::Integer(_)
+            | StorageType::Float
+            | StorageType::Double
+            | StorageType::Decimal(..)
+            | StorageType::Year => field == 1,
+            StorageType::Char(_)
+            | StorageType::VarChar(_)
+            | StorageType::Blob(_)
+            | StorageType::Vector(_) => matches!(field, 2 | 3),
             StorageType::Geometry(_) => field == 7 || is_mariadb && matches!(field, 2 | 3),
             StorageType::Set(_) => matches!(field, 5 | 10 | 11),
             StorageType::Enum(_) => matches!(field, 6 | 10 | 11),
@@ -112,7 +127,9 @@ impl TableMap {
             // A default collation, followed by the columns that use a different one.
             2 | 10 => {
                 let default = values.packed()?;
-                listed.iter_mut().for_each(|column| column.collation = Some(default));
+                listed
+                    .iter_mut()
+                    .for_each(|column| column.collation = Some(default));
                 while !values.0.is_empty() {
                     let column = listed.get_mut(values.packed()?).ok_or(CORRUPT_EVENT)?;
                     column.collation = Some(values.packed()?);
@@ -132,9 +149,14 @@ impl TableMap {
                         // This bitmap begins with the highest bit of each byte.
                         1 => column.is_unsigned = has_bit(values.0, place ^ 7),
                         3 | 11 => column.collation = Some(values.packed()?),
-                        4 => column.name = String::from_utf8_lossy(values.packed_bytes()?).into_owned(),
+                        4 => {
+                            column.name =
+                                String::from_utf8_lossy(values.packed_bytes()?).into_owned()
+                        }
                         5 | 6 => {
-                            column.labels = (0..values.packed()?).map(|_| values.packed_bytes().map(Vec::from)).collect::<Decoded<_>>()?
+                            column.labels = (0..values.packed()?)
+                                .map(|_| values.packed_bytes().map(Vec::from))
+                                .collect::<Decoded<_>>()?
                         }
                         _ => column.is_point = values.packed()? == 1,
                     }
@@ -146,7 +168,15 @@ impl TableMap {
 }
 
 fn decode_storage_type(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageType> {
-    let mut up_to = |limit: u8| details.byte().and_then(|byte| if byte <= limit { Ok(byte) } else { Err(CORRUPT_EVENT) });
+    let mut up_to = |limit: u8| {
+        details.byte().and_then(|byte| {
+            if byte <= limit {
+                Ok(byte)
+            } else {
+                Err(CORRUPT_EVENT)
+            }
+        })
+    };
     Ok(match code {
         1 => StorageType::Integer(1),
         2 => StorageType::Integer(2),

@@ -23,18 +23,37 @@ const TYPES: &[(Kind, &str)] = &[
     (Kind::Time, "TIME"),
     (Kind::DateTime, "DATETIME"),
     (Kind::Timestamp, "TIMESTAMP"),
-    (Kind::VarChar, "VARCHAR,VARCHARACTER,CHAR VARYING,CHARACTER VARYING,NVARCHAR,NCHAR VARCHAR,NCHAR VARYING"),
-    (Kind::VarChar, "NATIONAL VARCHAR,NATIONAL CHAR VARYING,NATIONAL CHARACTER VARYING"),
-    (Kind::Char, "CHAR,CHARACTER,NCHAR,NATIONAL CHAR,NATIONAL CHARACTER"),
-    (Kind::Blob, "BLOB,TINYBLOB,MEDIUMBLOB,LONGBLOB,LONG VARBINARY"),
-    (Kind::Text, "TEXT,TINYTEXT,MEDIUMTEXT,LONGTEXT,LONG VARCHAR,LONG VARCHARACTER,LONG CHAR VARYING,LONG CHARACTER VARYING,LONG"),
+    (
+        Kind::VarChar,
+        "VARCHAR,VARCHARACTER,CHAR VARYING,CHARACTER VARYING,NVARCHAR,NCHAR VARCHAR,NCHAR VARYING",
+    ),
+    (
+        Kind::VarChar,
+        "NATIONAL VARCHAR,NATIONAL CHAR VARYING,NATIONAL CHARACTER VARYING",
+    ),
+    (
+        Kind::Char,
+        "CHAR,CHARACTER,NCHAR,NATIONAL CHAR,NATIONAL CHARACTER",
+    ),
+    (
+        Kind::Blob,
+        "BLOB,TINYBLOB,MEDIUMBLOB,LONGBLOB,LONG VARBINARY",
+    ),
+    (
+        Kind::Text,
+        "TEXT,TINYTEXT,MEDIUMTEXT,LONGTEXT,LONG VARCHAR,LONG VARCHARACTER,LONG CHAR VARYING,LONG \
+         CHARACTER VARYING,LONG",
+    ),
     (Kind::Binary, "BINARY"),
     (Kind::VarBinary, "VARBINARY"),
     (Kind::Enum, "ENUM"),
     (Kind::Set, "SET"),
     (Kind::Json, "JSON"),
     (Kind::Point, "POINT"),
-    (Kind::Geometry, "GEOMETRY,LINESTRING,POLYGON,MULTIPOINT,MULTILINESTRING,MULTIPOLYGON,GEOMETRYCOLLECTION,GEOMCOLLECTION"),
+    (
+        Kind::Geometry,
+        "GEOMETRY,LINESTRING,POLYGON,MULTIPOINT,MULTILINESTRING,MULTIPOLYGON,GEOMETRYCOLLECTION,GEOMCOLLECTION",
+    ),
     (Kind::Vector, "VECTOR"),
     (Kind::Uuid, "UUID"),
     (Kind::Inet4, "INET4"),
@@ -53,10 +72,16 @@ pub(super) struct ColumnDecl {
 /// Parses a column definition, up to the end of the list item or a trailing ALTER TABLE clause.
 pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
     let column = parse_column_type(tokens.unqualified_name()?, tokens)?;
-    let mut declared = ColumnDecl { column, index: None, foreign_key: None, is_versioned: false };
+    let mut declared = ColumnDecl {
+        column,
+        index: None,
+        foreign_key: None,
+        is_versioned: false,
+    };
     let mut is_serial = declared.column.type_name == "SERIAL";
     if is_serial {
-        (declared.column.type_name, declared.column.is_unsigned) = ("BIGINT UNSIGNED".to_owned(), true);
+        (declared.column.type_name, declared.column.is_unsigned) =
+            ("BIGINT UNSIGNED".to_owned(), true);
     }
     while !tokens.is_at_end_of_item() && !tokens.is_any("FIRST AFTER PARTITION REMOVE") {
         if tokens.eat("SERIAL DEFAULT VALUE") {
@@ -67,7 +92,11 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
     }
     if is_serial {
         let column = &mut declared.column;
-        (column.is_optional, column.is_automatic, column.is_auto_increment) = (false, true, true);
+        (
+            column.is_optional,
+            column.is_automatic,
+            column.is_auto_increment,
+        ) = (false, true, true);
         declared.index = declared.index.or(Some(""));
     }
     Ok(declared)
@@ -106,10 +135,17 @@ impl ColumnDecl {
             self.is_versioned = true;
         } else if tokens.is_any("CONSTRAINT REFERENCES") {
             let has_name = tokens.eat("CONSTRAINT") && !tokens.is_any("CHECK REFERENCES");
-            let name = if has_name { tokens.unqualified_name()? } else { String::new() };
+            let name = if has_name {
+                tokens.unqualified_name()?
+            } else {
+                String::new()
+            };
             if tokens.eat("REFERENCES") {
                 let key = parse_references(tokens, name, vec![column.name.clone()])?;
-                self.foreign_key = Some(ForeignKey { may_be_ignored: !tokens.is_mariadb, ..key });
+                self.foreign_key = Some(ForeignKey {
+                    may_be_ignored: !tokens.is_mariadb,
+                    ..key
+                });
             }
         } else {
             return tokens.eat_charset(&mut column.charset);
@@ -123,17 +159,25 @@ fn skip_attribute(tokens: &mut Tokens<'_>) -> bool {
     if tokens.eat_assignment() {
         return true;
     }
-    if tokens.eat_any("COMMENT COLUMN_FORMAT STORAGE SRID CHECK ENGINE_ATTRIBUTE SECONDARY_ENGINE_ATTRIBUTE") {
+    if tokens.eat_any(
+        "COMMENT COLUMN_FORMAT STORAGE SRID CHECK ENGINE_ATTRIBUTE SECONDARY_ENGINE_ATTRIBUTE",
+    ) {
         tokens.skip();
         return true;
     }
     tokens.eat_any("BINARY VISIBLE INVISIBLE VIRTUAL STORED PERSISTENT COMPRESSED ENFORCED ENABLE")
-        || ["NOT ENFORCED", "NOT SECONDARY", "WITHOUT SYSTEM VERSIONING"].iter().any(|phrase| tokens.eat(phrase))
+        || ["NOT ENFORCED", "NOT SECONDARY", "WITHOUT SYSTEM VERSIONING"]
+            .iter()
+            .any(|phrase| tokens.eat(phrase))
 }
 
 fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
-    let mut spellings = TYPES.iter().flat_map(|(kind, spellings)| spellings.split(',').map(|spelling| (*kind, spelling)));
-    let (kind, spelling) = spellings.find(|(_, spelling)| tokens.eat(spelling)).ok_or_else(|| format!("the type of {name} is unknown"))?;
+    let mut spellings = TYPES
+        .iter()
+        .flat_map(|(kind, spellings)| spellings.split(',').map(|spelling| (*kind, spelling)));
+    let (kind, spelling) = spellings
+        .find(|(_, spelling)| tokens.eat(spelling))
+        .ok_or_else(|| format!("the type of {name} is unknown"))?;
     let (kind, spelling) = match kind {
         Kind::Real if tokens.has_mode(REAL_AS_FLOAT) => (Kind::Float, spelling),
         Kind::Date if tokens.is_mariadb && tokens.has_mode(ORACLE) => (Kind::DateTime, "DATETIME"),
@@ -154,10 +198,18 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
                 };
                 column.labels.push(label);
             }
-            column.length = Some(if kind == Kind::Set { column.labels.len() as u32 * 2 - 1 } else { 1 });
+            column.length = Some(if kind == Kind::Set {
+                column.labels.len() as u32 * 2 - 1
+            } else {
+                1
+            });
         } else {
             column.length = tokens.name()?.parse().ok();
-            column.scale = if tokens.eat_symbol(',') { tokens.name()?.parse().ok() } else { None };
+            column.scale = if tokens.eat_symbol(',') {
+                tokens.name()?.parse().ok()
+            } else {
+                None
+            };
         }
         tokens.expect_symbol(')')?;
     }
@@ -173,10 +225,19 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
     column.type_name.push_str(suffix);
     column.is_unsigned = !suffix.is_empty();
     match kind {
-        Kind::Decimal => (column.length, column.scale) = (column.length.filter(|it| *it > 0).or(Some(10)), column.scale.or(Some(0))),
+        Kind::Decimal => {
+            (column.length, column.scale) = (
+                column.length.filter(|it| *it > 0).or(Some(10)),
+                column.scale.or(Some(0)),
+            )
+        }
         Kind::Bit => column.length = column.length.or(Some(1)),
-        Kind::Float if column.scale.is_none() && column.length > Some(24) => column.kind = Kind::Double,
-        Kind::Char | Kind::VarChar if spelling.starts_with('N') => column.charset = Some("utf8".to_owned()),
+        Kind::Float if column.scale.is_none() && column.length > Some(24) => {
+            column.kind = Kind::Double
+        }
+        Kind::Char | Kind::VarChar if spelling.starts_with('N') => {
+            column.charset = Some("utf8".to_owned())
+        }
         _ => {}
     }
     Ok(column)

@@ -23,13 +23,21 @@ pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<F
 }
 
 /// Parses the clause after REFERENCES. An unqualified parent table gets an empty database name.
-pub(super) fn parse_references(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<String>) -> Parsed<ForeignKey> {
+pub(super) fn parse_references(
+    tokens: &mut Tokens<'_>,
+    name: String,
+    own_columns: Vec<String>,
+) -> Parsed<ForeignKey> {
     let (database, table) = tokens.qualified()?;
     let mut key = ForeignKey {
         name,
         columns: own_columns,
         parent: TableId::new(database.unwrap_or_default(), table),
-        parent_columns: if tokens.is_symbol('(') { columns(tokens)? } else { Vec::new() },
+        parent_columns: if tokens.is_symbol('(') {
+            columns(tokens)?
+        } else {
+            Vec::new()
+        },
         on_delete: FkAction::Nothing,
         on_update: FkAction::Nothing,
         may_be_ignored: false,

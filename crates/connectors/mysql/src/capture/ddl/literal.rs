@@ -57,7 +57,9 @@ fn apply_charset_introducer(string: Literal, charset: &str) -> Literal {
         (string, _) if charset == "binary" => string,
         (Literal::Bytes(bytes), Some(known)) => Literal::Text(known.decode(&bytes)),
         (Literal::Text(text), Some(Charset::Utf8)) => Literal::Text(text),
-        (Literal::Text(text), Some(known)) if text.is_ascii() => Literal::Text(known.decode(text.as_bytes())),
+        (Literal::Text(text), Some(known)) if text.is_ascii() => {
+            Literal::Text(known.decode(text.as_bytes()))
+        }
         // The server uses the client's original bytes, which are not available here.
         _ => Literal::Expression,
     }
@@ -65,18 +67,26 @@ fn apply_charset_introducer(string: Literal, charset: &str) -> Literal {
 
 fn string(tokens: &mut Tokens<'_>) -> Option<Literal> {
     if let Token::Word(word) = *tokens.peek()?
-        && let Some((digits, bits)) = word.strip_prefix("0x").zip(Some(4)).or(word.strip_prefix("0b").zip(Some(1)))
+        && let Some((digits, bits)) = word
+            .strip_prefix("0x")
+            .zip(Some(4))
+            .or(word.strip_prefix("0b").zip(Some(1)))
     {
         tokens.skip();
         return bytes(digits, bits).map(Literal::Bytes);
     }
-    let bits_per_digit = [("B", 1), ("X", 4)].into_iter().find(|(letter, _)| tokens.eat(letter)).map(|(_, bits)| bits);
+    let bits_per_digit = [("B", 1), ("X", 4)]
+        .into_iter()
+        .find(|(letter, _)| tokens.eat(letter))
+        .map(|(_, bits)| bits);
     let mut text = None::<String>;
     while let Some(Token::Text(part)) = tokens.peek() {
         text.get_or_insert_default().push_str(part);
         tokens.skip();
     }
-    let Some(bits) = bits_per_digit else { return text.map(Literal::Text) };
+    let Some(bits) = bits_per_digit else {
+        return text.map(Literal::Text);
+    };
     let bytes = bytes(&text?, bits)?;
     // MariaDB treats this form as a string even in a numeric context.
     if tokens.is_mariadb && bits == 4 && !bytes.is_empty() && bytes.iter().all(u8::is_ascii_digit) {
@@ -88,11 +98,18 @@ fn string(tokens: &mut Tokens<'_>) -> Option<Literal> {
 /// Joins the tokens of a number such as `1.5e-3`.
 fn number(tokens: &mut Tokens<'_>, sign: &str) -> Option<Literal> {
     let mut text = sign.to_owned();
-    let is_exponent = |word: &str| word.strip_prefix(['e', 'E']).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()));
+    let is_exponent = |word: &str| {
+        word.strip_prefix(['e', 'E'])
+            .is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
+    };
     loop {
         match tokens.peek() {
-            Some(Token::Word(word)) if word.starts_with(|it: char| it.is_ascii_digit()) => text.push_str(word),
-            Some(Token::Word(word)) if text.ends_with('.') && is_exponent(word) => text.push_str(word),
+            Some(Token::Word(word)) if word.starts_with(|it: char| it.is_ascii_digit()) => {
+                text.push_str(word)
+            }
+            Some(Token::Word(word)) if text.ends_with('.') && is_exponent(word) => {
+                text.push_str(word)
+            }
             Some(Token::Sign('.')) => text.push('.'),
             Some(Token::Sign(sign @ ('-' | '+'))) if text.ends_with(['e', 'E']) => text.push(*sign),
             _ => return text.parse::<f64>().is_ok().then_some(Literal::Number(text)),
@@ -103,7 +120,9 @@ fn number(tokens: &mut Tokens<'_>, sign: &str) -> Option<Literal> {
 
 fn bytes(digits: &str, bits_per_digit: u32) -> Option<Vec<u8>> {
     let groups = digits.as_bytes().rchunks(8 / bits_per_digit as usize).rev();
-    groups.map(|group| u8::from_str_radix(str::from_utf8(group).ok()?, 1 << bits_per_digit).ok()).collect()
+    groups
+        .map(|group| u8::from_str_radix(str::from_utf8(group).ok()?, 1 << bits_per_digit).ok())
+        .collect()
 }
 
 /// MySQL parenthesizes every default expression, and MariaDB only those with an operator.
@@ -112,7 +131,8 @@ fn skip_expression(tokens: &mut Tokens<'_>) {
     if tokens.is_any("CASE") || tokens.is_symbol('{') {
         let mut depth = 0;
         while !tokens.is_at_end_of_item() {
-            depth += i32::from(tokens.is_any("CASE") || tokens.is_symbol('{')) - i32::from(tokens.is_any("END") || tokens.is_symbol('}'));
+            depth += i32::from(tokens.is_any("CASE") || tokens.is_symbol('{'))
+                - i32::from(tokens.is_any("END") || tokens.is_symbol('}'));
             tokens.skip();
             if depth == 0 {
                 return;

@@ -57,7 +57,11 @@ pub(super) enum PartitionMove {
 
 impl Sql {
     pub(super) fn new(database: &str, text: impl Into<String>) -> Sql {
-        Sql { text: text.into(), database: database.to_owned(), ..Sql::default() }
+        Sql {
+            text: text.into(),
+            database: database.to_owned(),
+            ..Sql::default()
+        }
     }
 }
 
@@ -114,10 +118,19 @@ impl Statement {
     pub(super) fn tables(&self) -> Vec<&TableId> {
         match self {
             Statement::CreateTable { table, .. } => vec![table],
-            Statement::AlterTable { table, new_name, partner, .. } => {
-                [table].into_iter().chain(new_name).chain(partner.iter().map(|(_, partner)| partner)).collect()
+            Statement::AlterTable {
+                table,
+                new_name,
+                partner,
+                ..
+            } => [table]
+                .into_iter()
+                .chain(new_name)
+                .chain(partner.iter().map(|(_, partner)| partner))
+                .collect(),
+            Statement::RenameTables(pairs) => {
+                pairs.iter().flat_map(|(old, new)| [old, new]).collect()
             }
-            Statement::RenameTables(pairs) => pairs.iter().flat_map(|(old, new)| [old, new]).collect(),
             Statement::DropTables(tables) => tables.iter().collect(),
             _ => Vec::new(),
         }
@@ -131,7 +144,9 @@ impl Statement {
     /// Returns the database whose definition this statement changes.
     pub(super) fn database(&self) -> Option<&str> {
         match self {
-            Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } | Statement::DropDatabase(name) => Some(name),
+            Statement::CreateDatabase { name, .. }
+            | Statement::AlterDatabase { name, .. }
+            | Statement::DropDatabase(name) => Some(name),
             _ => None,
         }
     }
@@ -139,18 +154,38 @@ impl Statement {
 
 /// Normalizes a table or database name. `folds` is `lower_case_table_names`.
 pub(super) fn fold_case(name: &str, folds: bool) -> String {
-    if folds { name.to_lowercase() } else { name.to_owned() }
+    if folds {
+        name.to_lowercase()
+    } else {
+        name.to_owned()
+    }
 }
 
 /// Fails only if the statement may change a table that cannot be identified.
 pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statement> {
     let mut tokens = Tokens::new(&sql.text, sql.sql_mode, is_mariadb);
     tokens.is_shown = sql.is_shown;
-    let mut statement = Parser { tokens, sql, folds, is_strict: sql.sql_mode & STRICT != 0 }.statement()?;
-    if let Statement::CreateTable { body: CreateTableBody::Changes(changes), .. } = &mut statement {
-        let lacks_charset = |new: &NewColumn| new.column.kind.has_charset() && new.column.charset.is_none();
-        if sql.may_copy_temporary && changes.as_ref().is_ok_and(|it| it.charset.is_none() && it.columns.iter().any(lacks_charset)) {
-            *changes = Err("it copies a temporary table, whose character set it leaves out".to_owned());
+    let mut statement = Parser {
+        tokens,
+        sql,
+        folds,
+        is_strict: sql.sql_mode & STRICT != 0,
+    }
+    .statement()?;
+    if let Statement::CreateTable {
+        body: CreateTableBody::Changes(changes),
+        ..
+    } = &mut statement
+    {
+        let lacks_charset =
+            |new: &NewColumn| new.column.kind.has_charset() && new.column.charset.is_none();
+        if sql.may_copy_temporary
+            && changes
+                .as_ref()
+                .is_ok_and(|it| it.charset.is_none() && it.columns.iter().any(lacks_charset))
+        {
+            *changes =
+                Err("it copies a temporary table, whose character set it leaves out".to_owned());
         }
     }
     Ok(statement)
@@ -159,8 +194,13 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
 /// Returns the UTC offset in seconds of a zone such as `+05:30`, or `None` for a named one.
 fn zone_offset_seconds(zone: &str) -> Option<i64> {
     let (hours, minutes) = zone.strip_prefix(['+', '-'])?.split_once(':')?;
-    let seconds = i64::from(hours.parse::<u8>().ok()?) * 3600 + i64::from(minutes.parse::<u8>().ok()?) * 60;
-    Some(if zone.starts_with('-') { -seconds } else { seconds })
+    let seconds =
+        i64::from(hours.parse::<u8>().ok()?) * 3600 + i64::from(minutes.parse::<u8>().ok()?) * 60;
+    Some(if zone.starts_with('-') {
+        -seconds
+    } else {
+        seconds
+    })
 }
 
 struct Parser<'a> {
@@ -172,7 +212,13 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn id(&self, (database, name): (Option<String>, String)) -> TableId {
-        TableId::new(fold_case(database.as_deref().unwrap_or(&self.sql.database), self.folds), fold_case(&name, self.folds))
+        TableId::new(
+            fold_case(
+                database.as_deref().unwrap_or(&self.sql.database),
+                self.folds,
+            ),
+            fold_case(&name, self.folds),
+        )
     }
 
     fn table(&mut self) -> Parsed<TableId> {
@@ -189,9 +235,17 @@ impl Parser<'_> {
     }
 
     fn apply_session_state(&self, table: &TableId, mut changes: Changes) -> Box<Changes> {
-        (changes.zone, changes.is_strict) = (self.sql.time_zone.as_deref().map_or(Some(0), zone_offset_seconds), self.is_strict);
+        (changes.zone, changes.is_strict) = (
+            self.sql
+                .time_zone
+                .as_deref()
+                .map_or(Some(0), zone_offset_seconds),
+            self.is_strict,
+        );
         for key in &mut changes.foreign_keys {
-            let database = Some(&key.parent.namespace).filter(|name| !name.is_empty()).unwrap_or(&table.namespace);
+            let database = Some(&key.parent.namespace)
+                .filter(|name| !name.is_empty())
+                .unwrap_or(&table.namespace);
             key.parent = self.id((Some(database.clone()), key.parent.name.clone()));
         }
         Box::new(changes)
@@ -209,7 +263,9 @@ impl Parser<'_> {
             self.is_strict = false;
             self.skip_to("FOR");
         }
-        let Some(Token::Word(verb)) = self.tokens.take() else { return Ok(Statement::Other) };
+        let Some(Token::Word(verb)) = self.tokens.take() else {
+            return Ok(Statement::Other);
+        };
         Ok(match verb.to_ascii_uppercase().as_str() {
             "CREATE" => self.create()?,
             "ALTER" => self.alter()?,
@@ -228,12 +284,19 @@ impl Parser<'_> {
                 self.tokens.eat("TABLE");
                 Statement::Truncate(self.table()?)
             }
-            "SET" if self.tokens.eat("character_set_server") && self.tokens.eat_symbol('=') => Statement::SetCharset(self.tokens.name()?),
+            "SET" if self.tokens.eat("character_set_server") && self.tokens.eat_symbol('=') => {
+                Statement::SetCharset(self.tokens.name()?)
+            }
             "USE" => Statement::Remark,
             "SAVEPOINT" => Statement::Savepoint(self.tokens.name()?.to_lowercase()),
-            "ROLLBACK" if self.tokens.eat("TO") => Statement::RollbackTo(self.tokens.name()?.to_lowercase()),
+            "ROLLBACK" if self.tokens.eat("TO") => {
+                Statement::RollbackTo(self.tokens.name()?.to_lowercase())
+            }
             "INSERT" | "REPLACE" => {
-                while self.tokens.eat_any("LOW_PRIORITY DELAYED HIGH_PRIORITY IGNORE INTO") {}
+                while self
+                    .tokens
+                    .eat_any("LOW_PRIORITY DELAYED HIGH_PRIORITY IGNORE INTO")
+                {}
                 Statement::Write(vec![self.table()?])
             }
             "LOAD" => {
@@ -276,14 +339,23 @@ impl Parser<'_> {
 
     /// Detects view statements, which the binlog writes with the ALGORITHM clause first.
     fn view_or_other(&self) -> Statement {
-        if self.tokens.is_any("VIEW ALGORITHM") { Statement::Remark } else { Statement::Other }
+        if self.tokens.is_any("VIEW ALGORITHM") {
+            Statement::Remark
+        } else {
+            Statement::Other
+        }
     }
 
     fn create(&mut self) -> Parsed<Statement> {
         let replaces = self.tokens.eat("OR REPLACE");
         if self.tokens.eat_any("DATABASE SCHEMA") {
             let condition = self.condition();
-            return Ok(Statement::CreateDatabase { name: self.database_name()?, charset: self.database_charset()?, condition, replaces });
+            return Ok(Statement::CreateDatabase {
+                name: self.database_name()?,
+                charset: self.database_charset()?,
+                condition,
+                replaces,
+            });
         }
         let is_sequence = self.tokens.is_any("SEQUENCE");
         if self.tokens.eat_any("TABLE SEQUENCE") {
@@ -297,28 +369,52 @@ impl Parser<'_> {
             } else if has_query(ahead) {
                 CreateTableBody::Query
             } else {
-                CreateTableBody::Changes(Changes::parse_create(&mut self.tokens).map(|changes| self.apply_session_state(&table, changes)))
+                CreateTableBody::Changes(
+                    Changes::parse_create(&mut self.tokens)
+                        .map(|changes| self.apply_session_state(&table, changes)),
+                )
             };
-            return Ok(Statement::CreateTable { table, body, condition });
+            return Ok(Statement::CreateTable {
+                table,
+                body,
+                condition,
+            });
         }
         let is_unique = self.tokens.eat("UNIQUE");
         self.tokens.eat_any("FULLTEXT SPATIAL VECTOR");
         if !self.tokens.eat("INDEX") {
             return Ok(self.view_or_other());
         }
-        let mut changes = Box::new(Changes { has_conditional_index: self.tokens.eat("IF NOT EXISTS"), ..Changes::default() });
+        let mut changes = Box::new(Changes {
+            has_conditional_index: self.tokens.eat("IF NOT EXISTS"),
+            ..Changes::default()
+        });
         let name = self.tokens.unqualified_name()?;
         self.skip_to("ON");
         let table = self.table()?;
-        changes.dropped_indexes.extend(replaces.then(|| name.clone()));
-        Ok(index_statement(table, changes.index(&mut self.tokens, name, is_unique).map(|()| changes)))
+        changes
+            .dropped_indexes
+            .extend(replaces.then(|| name.clone()));
+        Ok(index_statement(
+            table,
+            changes
+                .index(&mut self.tokens, name, is_unique)
+                .map(|()| changes),
+        ))
     }
 
     fn alter(&mut self) -> Parsed<Statement> {
         if self.tokens.eat_any("DATABASE SCHEMA") {
             let has_no_name = self.tokens.is_any("DEFAULT CHARACTER CHARSET CHAR COLLATE");
-            let name = if has_no_name { fold_case(&self.sql.database, self.folds) } else { self.database_name()? };
-            return Ok(Statement::AlterDatabase { name, charset: self.database_charset()? });
+            let name = if has_no_name {
+                fold_case(&self.sql.database, self.folds)
+            } else {
+                self.database_name()?
+            };
+            return Ok(Statement::AlterDatabase {
+                name,
+                charset: self.database_charset()?,
+            });
         }
         while self.tokens.eat_any("ONLINE OFFLINE") {}
         let ignores = self.tokens.eat("IGNORE");
@@ -331,25 +427,42 @@ impl Parser<'_> {
         let changes = Changes::parse_alter(&mut self.tokens.clone()).map(|changes| {
             // With IGNORE, MariaDB drops each row that breaks a new key or check.
             let moves_rows = changes.moves_rows.or(ignores.then_some("ALTER IGNORE"));
-            self.apply_session_state(&table, Changes { moves_rows, ..changes })
+            self.apply_session_state(
+                &table,
+                Changes {
+                    moves_rows,
+                    ..changes
+                },
+            )
         });
         // Find the other affected tables even if an earlier clause cannot be parsed.
         let (mut new_name, mut partner) = (None, None);
-        let trades =
-            [("WITH TABLE", PartitionMove::Exchanged), ("TO TABLE", PartitionMove::Made), ("CONVERT TABLE", PartitionMove::Absorbed)];
+        let trades = [
+            ("WITH TABLE", PartitionMove::Exchanged),
+            ("TO TABLE", PartitionMove::Made),
+            ("CONVERT TABLE", PartitionMove::Absorbed),
+        ];
         while self.tokens.peek().is_some() {
             if self.tokens.eat_symbol('.') {
                 self.tokens.skip();
             } else if self.tokens.eat("RENAME") && !self.tokens.is_any("COLUMN INDEX KEY") {
                 let name = table::new_name(&mut self.tokens)?;
                 new_name = Some(self.id(name));
-            } else if let Some((_, trade)) = trades.iter().find(|(phrase, _)| self.tokens.eat(phrase)) {
+            } else if let Some((_, trade)) =
+                trades.iter().find(|(phrase, _)| self.tokens.eat(phrase))
+            {
                 partner = Some((*trade, self.table()?));
             } else {
                 self.tokens.skip();
             }
         }
-        Ok(Statement::AlterTable { table, changes, new_name, partner, is_conditional })
+        Ok(Statement::AlterTable {
+            table,
+            changes,
+            new_name,
+            partner,
+            is_conditional,
+        })
     }
 
     fn drop(&mut self) -> Parsed<Statement> {
@@ -369,14 +482,23 @@ impl Parser<'_> {
             return Ok(self.view_or_other());
         }
         self.tokens.eat("IF EXISTS");
-        let changes = Changes { dropped_indexes: vec![self.tokens.unqualified_name()?], ..Changes::default() };
+        let changes = Changes {
+            dropped_indexes: vec![self.tokens.unqualified_name()?],
+            ..Changes::default()
+        };
         self.tokens.eat("ON");
         Ok(index_statement(self.table()?, Ok(Box::new(changes))))
     }
 }
 
 fn index_statement(table: TableId, changes: Parsed<Box<Changes>>) -> Statement {
-    Statement::AlterTable { table, changes, new_name: None, partner: None, is_conditional: false }
+    Statement::AlterTable {
+        table,
+        changes,
+        new_name: None,
+        partner: None,
+        is_conditional: false,
+    }
 }
 
 /// Looks for reserved query keywords, which no column or partition definition contains.

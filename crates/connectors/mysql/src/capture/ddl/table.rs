@@ -7,10 +7,12 @@ use super::tokens::{Parsed, Tokens};
 use crate::capture::definition::{ColumnDefinition, ForeignKey, Index, Literal, PRIMARY};
 
 /// Table options for which the `=` is optional.
-const OPTIONS: &str = "ALGORITHM LOCK ENGINE SECONDARY_ENGINE ENGINE_ATTRIBUTE SECONDARY_ENGINE_ATTRIBUTE COMMENT PASSWORD CONNECTION \
-    AUTO_INCREMENT AUTOEXTEND_SIZE AVG_ROW_LENGTH MAX_ROWS MIN_ROWS CHECKSUM TABLE_CHECKSUM PAGE_CHECKSUM COMPRESSION ENCRYPTION \
-    DELAY_KEY_WRITE INSERT_METHOD KEY_BLOCK_SIZE PACK_KEYS ROW_FORMAT STATS_AUTO_RECALC STATS_PERSISTENT STATS_SAMPLE_PAGES \
-    TABLESPACE STORAGE UNION TRANSACTIONAL SEQUENCE";
+const OPTIONS: &str = "ALGORITHM LOCK ENGINE SECONDARY_ENGINE ENGINE_ATTRIBUTE \
+                       SECONDARY_ENGINE_ATTRIBUTE COMMENT PASSWORD CONNECTION AUTO_INCREMENT \
+                       AUTOEXTEND_SIZE AVG_ROW_LENGTH MAX_ROWS MIN_ROWS CHECKSUM TABLE_CHECKSUM \
+                       PAGE_CHECKSUM COMPRESSION ENCRYPTION DELAY_KEY_WRITE INSERT_METHOD \
+                       KEY_BLOCK_SIZE PACK_KEYS ROW_FORMAT STATS_AUTO_RECALC STATS_PERSISTENT \
+                       STATS_SAMPLE_PAGES TABLESPACE STORAGE UNION TRANSACTIONAL SEQUENCE";
 /// The clauses that add or remove rows.
 const ROW_MOVING_CLAUSES: &[&str] = &[
     "DROP PARTITION",
@@ -117,9 +119,23 @@ impl Changes {
         Err("it is too long".to_owned())
     }
 
-    fn column(&mut self, tokens: &mut Tokens<'_>, old: Option<String>, is_conditional: bool) -> Parsed<()> {
-        let ColumnDecl { column, index, foreign_key, is_versioned } = column(tokens)?;
-        self.indexes.extend(index.map(|name| Index { name: name.to_owned(), columns: vec![column.name.clone()], is_unique: true }));
+    fn column(
+        &mut self,
+        tokens: &mut Tokens<'_>,
+        old: Option<String>,
+        is_conditional: bool,
+    ) -> Parsed<()> {
+        let ColumnDecl {
+            column,
+            index,
+            foreign_key,
+            is_versioned,
+        } = column(tokens)?;
+        self.indexes.extend(index.map(|name| Index {
+            name: name.to_owned(),
+            columns: vec![column.name.clone()],
+            is_unique: true,
+        }));
         self.foreign_keys.extend(foreign_key);
         if is_versioned {
             self.is_versioned = Some(true);
@@ -129,7 +145,12 @@ impl Changes {
             (_, true) => Place::After(tokens.name()?),
             _ => Place::Unchanged,
         };
-        self.columns.push(NewColumn { old, column, place, is_conditional });
+        self.columns.push(NewColumn {
+            old,
+            column,
+            place,
+            is_conditional,
+        });
         Ok(())
     }
 
@@ -162,9 +183,17 @@ impl Changes {
             } else if is_conditional && name.is_empty() {
                 // MariaDB then checks for an index named after the first column.
                 let mut ahead = tokens.clone();
-                name = if ahead.eat_symbol('(') { ahead.name()? } else { name };
+                name = if ahead.eat_symbol('(') {
+                    ahead.name()?
+                } else {
+                    name
+                };
             }
-            self.index(tokens, if is_primary { PRIMARY.to_owned() } else { name }, is_unique)?;
+            self.index(
+                tokens,
+                if is_primary { PRIMARY.to_owned() } else { name },
+                is_unique,
+            )?;
         } else if !(tokens.is_any("CHECK") || tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF")) {
             return Ok(false);
         }
@@ -174,17 +203,35 @@ impl Changes {
     }
 
     /// Parses an index's columns. Expression indexes are omitted, because they cannot be keys.
-    pub(super) fn index(&mut self, tokens: &mut Tokens<'_>, name: String, is_unique: bool) -> Parsed<()> {
+    pub(super) fn index(
+        &mut self,
+        tokens: &mut Tokens<'_>,
+        name: String,
+        is_unique: bool,
+    ) -> Parsed<()> {
         while !tokens.is_symbol('(') && !tokens.is_at_end_of_item() {
             tokens.skip();
         }
         tokens.expect_symbol('(')?;
         let mut columns = Vec::new();
         while columns.is_empty() || tokens.eat_symbol(',') {
-            columns.push(if tokens.is_symbol('(') { None } else { Some(tokens.name()?) });
+            columns.push(if tokens.is_symbol('(') {
+                None
+            } else {
+                Some(tokens.name()?)
+            });
             tokens.skip_item();
         }
-        self.indexes.extend(columns.into_iter().collect::<Option<_>>().map(|columns| Index { name, columns, is_unique }));
+        self.indexes.extend(
+            columns
+                .into_iter()
+                .collect::<Option<_>>()
+                .map(|columns| Index {
+                    name,
+                    columns,
+                    is_unique,
+                }),
+        );
         tokens.expect_symbol(')')
     }
 
@@ -198,13 +245,24 @@ impl Changes {
             tokens.eat_symbol('=');
             let engine = tokens.name()?;
             self.has_other_engine = !engine.eq_ignore_ascii_case("InnoDB");
-            self.moves_rows = self.moves_rows.or(engine.eq_ignore_ascii_case("BLACKHOLE").then_some("ENGINE=BLACKHOLE"));
-        } else if tokens.eat_any(OPTIONS) || tokens.eat("DATA DIRECTORY") || tokens.eat("INDEX DIRECTORY") {
+            self.moves_rows = self.moves_rows.or(engine
+                .eq_ignore_ascii_case("BLACKHOLE")
+                .then_some("ENGINE=BLACKHOLE"));
+        } else if tokens.eat_any(OPTIONS)
+            || tokens.eat("DATA DIRECTORY")
+            || tokens.eat("INDEX DIRECTORY")
+        {
             tokens.eat_symbol('=');
             tokens.skip();
         } else {
-            let phrases =
-                ["REMOVE PARTITIONING", "START TRANSACTION", "WITH VALIDATION", "WITHOUT VALIDATION", "ENABLE KEYS", "DISABLE KEYS"];
+            let phrases = [
+                "REMOVE PARTITIONING",
+                "START TRANSACTION",
+                "WITH VALIDATION",
+                "WITHOUT VALIDATION",
+                "ENABLE KEYS",
+                "DISABLE KEYS",
+            ];
             let is_known = tokens.eat_charset(&mut self.charset)?
                 || tokens.eat_any("DEFAULT FORCE SECONDARY_LOAD SECONDARY_UNLOAD")
                 || phrases.iter().any(|phrase| tokens.eat(phrase))
@@ -248,14 +306,22 @@ impl Changes {
             if !self.constraint(tokens)? {
                 tokens.eat("COLUMN");
                 let is_conditional = tokens.eat("IF NOT EXISTS");
-                if tokens.eat_symbol('(') { self.items(tokens, is_conditional)? } else { self.column(tokens, None, is_conditional)? }
+                if tokens.eat_symbol('(') {
+                    self.items(tokens, is_conditional)?
+                } else {
+                    self.column(tokens, None, is_conditional)?
+                }
             }
         } else if tokens.is_any("CHANGE MODIFY") {
             let has_two_names = tokens.is_any("CHANGE");
             tokens.skip();
             tokens.eat("COLUMN");
             let is_conditional = tokens.eat("IF EXISTS");
-            let old = if has_two_names { tokens.unqualified_name()? } else { tokens.clone().unqualified_name()? };
+            let old = if has_two_names {
+                tokens.unqualified_name()?
+            } else {
+                tokens.clone().unqualified_name()?
+            };
             self.column(tokens, Some(old), is_conditional)?;
         } else if tokens.eat("DROP") {
             self.drop(tokens)?;
@@ -291,20 +357,26 @@ impl Changes {
         if tokens.eat("PRIMARY KEY") {
             self.dropped_indexes.push(PRIMARY.to_owned());
         } else if tokens.is_any("INDEX KEY CONSTRAINT FOREIGN CHECK") {
-            let (may_be_index, may_be_foreign) = (tokens.is_any("INDEX KEY CONSTRAINT"), tokens.is_any("CONSTRAINT FOREIGN"));
+            let (may_be_index, may_be_foreign) = (
+                tokens.is_any("INDEX KEY CONSTRAINT"),
+                tokens.is_any("CONSTRAINT FOREIGN"),
+            );
             if !tokens.eat("FOREIGN KEY") {
                 tokens.skip();
             }
             tokens.eat("IF EXISTS");
             let name = tokens.unqualified_name()?;
-            self.dropped_indexes.extend(may_be_index.then(|| name.clone()));
-            self.dropped_foreign_keys.extend(may_be_foreign.then_some(name));
+            self.dropped_indexes
+                .extend(may_be_index.then(|| name.clone()));
+            self.dropped_foreign_keys
+                .extend(may_be_foreign.then_some(name));
         } else if tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF") {
             tokens.skip_item();
         } else {
             tokens.eat("COLUMN");
             let is_conditional = tokens.eat("IF EXISTS");
-            self.dropped.push((tokens.unqualified_name()?, is_conditional));
+            self.dropped
+                .push((tokens.unqualified_name()?, is_conditional));
             tokens.eat_any("RESTRICT CASCADE");
         }
         Ok(())
@@ -314,7 +386,11 @@ impl Changes {
         if !tokens.is_any("COLUMN INDEX KEY") {
             return new_name(tokens).map(drop);
         }
-        let list = if tokens.is_any("COLUMN") { &mut self.renamed } else { &mut self.renamed_indexes };
+        let list = if tokens.is_any("COLUMN") {
+            &mut self.renamed
+        } else {
+            &mut self.renamed_indexes
+        };
         tokens.skip();
         tokens.eat("IF EXISTS");
         let old = tokens.unqualified_name()?;

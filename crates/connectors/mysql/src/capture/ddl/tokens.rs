@@ -41,7 +41,14 @@ fn is_word_character(character: char) -> bool {
 
 impl<'a> Tokens<'a> {
     pub(super) fn new(sql: &'a str, sql_mode: u64, is_mariadb: bool) -> Tokens<'a> {
-        let mut tokens = Tokens { rest: sql, sql_mode, is_mariadb, is_shown: false, is_in_code_comment: false, next: None };
+        let mut tokens = Tokens {
+            rest: sql,
+            sql_mode,
+            is_mariadb,
+            is_shown: false,
+            is_in_code_comment: false,
+            next: None,
+        };
         tokens.take();
         tokens
     }
@@ -64,34 +71,55 @@ impl<'a> Tokens<'a> {
         self.skip_comments();
         let first = self.rest.chars().next()?;
         if is_word_character(first) {
-            let (word, rest) = self.rest.split_at(self.rest.find(|it| !is_word_character(it)).unwrap_or(self.rest.len()));
+            let (word, rest) = self.rest.split_at(
+                self.rest
+                    .find(|it| !is_word_character(it))
+                    .unwrap_or(self.rest.len()),
+            );
             self.rest = rest;
             // As on the server, a keyword used as a qualifier is an identifier.
-            let qualifies = !first.is_ascii_digit() && rest.strip_prefix('.').is_some_and(|after| after.starts_with(is_word_character));
-            return Some(if qualifies { Token::Name(word.to_owned()) } else { Token::Word(word) });
+            let qualifies = !first.is_ascii_digit()
+                && rest
+                    .strip_prefix('.')
+                    .is_some_and(|after| after.starts_with(is_word_character));
+            return Some(if qualifies {
+                Token::Name(word.to_owned())
+            } else {
+                Token::Word(word)
+            });
         }
         self.rest = &self.rest[1..];
         Some(match first {
             '`' => Token::Name(self.quoted('`', false)),
             '[' if self.is_mariadb && self.has_mode(MSSQL) => Token::Name(self.quoted(']', false)),
             '"' if self.sql_mode & ANSI_QUOTES != 0 => Token::Name(self.quoted('"', false)),
-            '"' | '\'' => Token::Text(self.quoted(first, self.sql_mode & NO_BACKSLASH_ESCAPES == 0)),
+            '"' | '\'' => {
+                Token::Text(self.quoted(first, self.sql_mode & NO_BACKSLASH_ESCAPES == 0))
+            }
             sign => Token::Sign(sign),
         })
     }
 
     fn skip_comments(&mut self) {
         loop {
-            let rest = self.rest.trim_start_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
-            let is_dashes = rest.strip_prefix("--").is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
+            let rest = self
+                .rest
+                .trim_start_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
+            let is_dashes = rest
+                .strip_prefix("--")
+                .is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
             // The binlog replaces the `!` with a space in versioned comments that were not
             // executed.
-            self.rest = if let Some(code) = rest.strip_prefix("/*!").or_else(|| rest.strip_prefix("/*M!").filter(|_| self.is_mariadb)) {
+            self.rest = if let Some(code) = rest
+                .strip_prefix("/*!")
+                .or_else(|| rest.strip_prefix("/*M!").filter(|_| self.is_mariadb))
+            {
                 self.is_in_code_comment = true;
                 code.trim_start_matches(|it: char| it.is_ascii_digit())
             } else if let Some(comment) = rest.strip_prefix("/*") {
                 comment.split_once("*/").map_or("", |(_, after)| after)
-            } else if let Some(after) = rest.strip_prefix("*/").filter(|_| self.is_in_code_comment) {
+            } else if let Some(after) = rest.strip_prefix("*/").filter(|_| self.is_in_code_comment)
+            {
                 self.is_in_code_comment = false;
                 after
             } else if is_dashes || rest.starts_with('#') {
@@ -157,7 +185,11 @@ impl<'a> Tokens<'a> {
     }
 
     pub(super) fn expect_symbol(&mut self, sign: char) -> Parsed<()> {
-        if self.eat_symbol(sign) { Ok(()) } else { Err(format!("{sign} is missing")) }
+        if self.eat_symbol(sign) {
+            Ok(())
+        } else {
+            Err(format!("{sign} is missing"))
+        }
     }
 
     /// Also accepts a string: charset names may be quoted, and Debezium stores no `sql_mode`.
@@ -173,13 +205,21 @@ impl<'a> Tokens<'a> {
     pub(super) fn qualified(&mut self) -> Parsed<(Option<String>, String)> {
         self.eat_symbol('.');
         let first = self.name()?;
-        Ok(if self.eat_symbol('.') { (Some(first), self.name()?) } else { (None, first) })
+        Ok(if self.eat_symbol('.') {
+            (Some(first), self.name()?)
+        } else {
+            (None, first)
+        })
     }
 
     /// Parses a column, index or constraint name, which MariaDB and MySQL 5 let be qualified.
     pub(super) fn unqualified_name(&mut self) -> Parsed<String> {
         let (_, name) = self.qualified()?;
-        if self.eat_symbol('.') { self.name() } else { Ok(name) }
+        if self.eat_symbol('.') {
+            self.name()
+        } else {
+            Ok(name)
+        }
     }
 
     pub(super) fn skip_group(&mut self) {
@@ -206,7 +246,10 @@ impl<'a> Tokens<'a> {
             return Ok(());
         }
         Err(match &self.next {
-            Some(Token::Word(word)) => format!("{} has no known meaning there", word.chars().take(64).collect::<String>()),
+            Some(Token::Word(word)) => format!(
+                "{} has no known meaning there",
+                word.chars().take(64).collect::<String>()
+            ),
             _ => "a clause has an unknown form".to_owned(),
         })
     }
@@ -239,7 +282,11 @@ impl<'a> Tokens<'a> {
     /// Reads `CHARACTER SET name` or `COLLATE name`, if one is next, into `charset`.
     pub(super) fn eat_charset(&mut self, charset: &mut Option<String>) -> Parsed<bool> {
         let is_collation = self.eat("COLLATE");
-        if !is_collation && !self.eat("CHARSET") && !self.eat("CHARACTER SET") && !self.eat("CHAR SET") {
+        if !is_collation
+            && !self.eat("CHARSET")
+            && !self.eat("CHARACTER SET")
+            && !self.eat("CHAR SET")
+        {
             return Ok(false);
         }
         self.eat_symbol('=');

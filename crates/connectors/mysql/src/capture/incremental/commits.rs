@@ -31,16 +31,30 @@ pub(super) enum Visibility {
 }
 
 /// `sent` are the GTIDs that the stream has sent.
-pub(super) async fn wait(server: &mut Server, facts: &ServerInfo, sent: Option<GtidSet>) -> Result<Visibility> {
+pub(super) async fn wait(
+    server: &mut Server,
+    facts: &ServerInfo,
+    sent: Option<GtidSet>,
+) -> Result<Visibility> {
     let (began, sent) = (Instant::now(), sent.filter(|_| facts.has_gtids));
-    let end = if facts.is_mariadb { Some(server.end(facts).await?.place()) } else { None };
+    let end = if facts.is_mariadb {
+        Some(server.end(facts).await?.place())
+    } else {
+        None
+    };
     // Before MySQL 8 there is no NOWAIT, so a locking query could deadlock.
-    let may_lock = end.is_none() && sent.is_none() && server.connection().server_version() >= (8, 0, 1);
+    let may_lock =
+        end.is_none() && sent.is_none() && server.connection().server_version() >= (8, 0, 1);
     loop {
         let is_visible = match (end, &sent) {
             (Some(end), _) => committed_position(server).await? >= end,
-            (None, Some(sent)) => executed_gtids(server).await?.is_some_and(|executed| sent.is_within(&executed)),
-            (None, None) => matches!(facts.variable("gtid_mode"), "OFF" | "") && has_no_pending_commits(server).await?,
+            (None, Some(sent)) => executed_gtids(server)
+                .await?
+                .is_some_and(|executed| sent.is_within(&executed)),
+            (None, None) => {
+                matches!(facts.variable("gtid_mode"), "OFF" | "")
+                    && has_no_pending_commits(server).await?
+            }
         };
         if is_visible {
             return Ok(Visibility::Visible);
@@ -49,7 +63,10 @@ pub(super) async fn wait(server: &mut Server, facts: &ServerInfo, sent: Option<G
             return Ok(Visibility::NeedsLocks);
         }
         if began.elapsed() >= TIMEOUT {
-            return Err(ConnectError::retriable("queries do not see all commits in the binlog yet: check the semi-synchronous replicas"));
+            return Err(ConnectError::retriable(
+                "queries do not see all commits in the binlog yet: check the semi-synchronous \
+                 replicas",
+            ));
         }
         tokio::time::sleep((began.elapsed() / 8).min(Duration::from_millis(100))).await;
     }
@@ -57,14 +74,31 @@ pub(super) async fn wait(server: &mut Server, facts: &ServerInfo, sent: Option<G
 
 async fn committed_position(server: &mut Server) -> Result<(u64, u64)> {
     let status = server.pairs("SHOW STATUS LIKE 'binlog_snapshot_%'").await?;
-    let value = |suffix: &str| status.iter().find(|(name, _)| name.ends_with(suffix)).map_or("", |(_, value)| value.as_str());
-    Ok((file_number(value("file")), value("position").parse().unwrap_or(0)))
+    let value = |suffix: &str| {
+        status
+            .iter()
+            .find(|(name, _)| name.ends_with(suffix))
+            .map_or("", |(_, value)| value.as_str())
+    };
+    Ok((
+        file_number(value("file")),
+        value("position").parse().unwrap_or(0),
+    ))
 }
 
 async fn executed_gtids(server: &mut Server) -> Result<Option<GtidSet>> {
-    Ok(server.query("SELECT @@global.gtid_executed").await?.concat().pop().and_then(|text| GtidSet::parse(&text)))
+    Ok(server
+        .query("SELECT @@global.gtid_executed")
+        .await?
+        .concat()
+        .pop()
+        .and_then(|text| GtidSet::parse(&text)))
 }
 
 async fn has_no_pending_commits(server: &mut Server) -> Result<bool> {
-    Ok(server.pairs("SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'").await?.pop().is_some_and(|(_, count)| count == "0"))
+    Ok(server
+        .pairs("SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'")
+        .await?
+        .pop()
+        .is_some_and(|(_, count)| count == "0"))
 }

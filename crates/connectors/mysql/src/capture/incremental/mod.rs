@@ -44,14 +44,27 @@ pub(super) struct StreamPosition<'a> {
 impl StreamPosition<'_> {
     /// The server reports no position while it skips transactions that the reader already has.
     fn has_passed(&self, mark: &Offset) -> bool {
-        let has_gtids = || mark.gtids.as_ref().zip(self.offset.gtids.as_ref()).is_some_and(|(all, read)| all.is_within(read));
+        let has_gtids = || {
+            mark.gtids
+                .as_ref()
+                .zip(self.offset.gtids.as_ref())
+                .is_some_and(|(all, read)| all.is_within(read))
+        };
         self.place.is_some_and(|place| place >= mark.place()) || self.is_seeking && has_gtids()
     }
 }
 
 impl Incremental {
-    pub(super) fn new(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, output: &Output) -> Incremental {
-        Incremental { chunks: Chunks::new(output.snapshots.clone()), settings: settings.clone(), facts: facts.clone() }
+    pub(super) fn new(
+        settings: &Arc<Settings>,
+        facts: &Arc<ServerInfo>,
+        output: &Output,
+    ) -> Incremental {
+        Incremental {
+            chunks: Chunks::new(output.snapshots.clone()),
+            settings: settings.clone(),
+            facts: facts.clone(),
+        }
     }
 
     /// Returns the next binlog step, using a short timeout while a chunk query is running.
@@ -59,27 +72,56 @@ impl Incremental {
         let waits = output.records.is_empty();
         let next = match dump.next(false).await? {
             NextEvent::Idle if waits => match self.chunks.longest_wait(Instant::now()) {
-                Some(limit) => tokio::time::timeout(limit, dump.next(true)).await.unwrap_or(Ok(NextEvent::Idle))?,
+                Some(limit) => tokio::time::timeout(limit, dump.next(true))
+                    .await
+                    .unwrap_or(Ok(NextEvent::Idle))?,
                 None => dump.next(true).await?,
             },
             next => next,
         };
-        if let NextEvent::Step(Step { action: Action::Statement(statement), .. }) = &next {
-            statement.1.iter().flat_map(|statement| statement.tables()).for_each(|table| output.events.redefine(table));
+        if let NextEvent::Step(Step {
+            action: Action::Statement(statement),
+            ..
+        }) = &next
+        {
+            statement
+                .1
+                .iter()
+                .flat_map(|statement| statement.tables())
+                .for_each(|table| output.events.redefine(table));
         }
         Ok(next)
     }
 
     /// Emits a chunk, if one is ready and the stream is between transactions.
-    pub(super) async fn step(&mut self, progress: StreamPosition<'_>, catalog: &Catalog, output: &mut Output) -> Result<()> {
-        if progress.place.is_none() || !self.chunks.is_due(Instant::now(), |mark| progress.has_passed(mark)) {
+    pub(super) async fn step(
+        &mut self,
+        progress: StreamPosition<'_>,
+        catalog: &Catalog,
+        output: &mut Output,
+    ) -> Result<()> {
+        if progress.place.is_none()
+            || !self
+                .chunks
+                .is_due(Instant::now(), |mark| progress.has_passed(mark))
+        {
             return Ok(());
         }
         let mut records = std::mem::take(&mut output.records);
-        let mut stream = Stream { settings: &self.settings, facts: &self.facts, progress, catalog, output };
+        let mut stream = Stream {
+            settings: &self.settings,
+            facts: &self.facts,
+            progress,
+            catalog,
+            output,
+        };
         self.chunks.step(&mut stream, Instant::now(), &mut records);
         output.records = records;
-        if output.snapshots.is_dirty() { output.send(Some(progress.offset)).await } else { Ok(()) }
+        if output.snapshots.is_dirty() {
+            output.send(Some(progress.offset)).await
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -110,13 +152,28 @@ impl Log for Stream<'_> {
         &mut self.output.events
     }
 
-    fn convert(&mut self, id: &TableId, present: Arc<TableDefinition>, columns: &[usize], rows: Vec<Vec<Raw>>) -> Result<ConvertedRows> {
+    fn convert(
+        &mut self,
+        id: &TableId,
+        present: Arc<TableDefinition>,
+        columns: &[usize],
+        rows: Vec<Vec<Raw>>,
+    ) -> Result<ConvertedRows> {
         // Prefer the history, as the stream does: it keeps details such as BOOLEAN.
         let known = self.catalog.table(id).ok().filter(|known| {
             known.columns.len() == present.columns.len()
-                && known.columns.iter().zip(&present.columns).all(|(one, other)| columns_match(one, other))
+                && known
+                    .columns
+                    .iter()
+                    .zip(&present.columns)
+                    .all(|(one, other)| columns_match(one, other))
         });
-        let layout = Layout::new(id, known.as_ref().unwrap_or(&present), self.output.forms, &mut self.output.events)?;
+        let layout = Layout::new(
+            id,
+            known.as_ref().unwrap_or(&present),
+            self.output.forms,
+            &mut self.output.events,
+        )?;
         let mut converted = Vec::with_capacity(rows.len());
         for row in rows {
             let mut cells: Vec<Cell<'_>> = present.columns.iter().map(|_| Cell::Null).collect();
@@ -125,9 +182,27 @@ impl Log for Stream<'_> {
             }
             converted.push(layout.row(cells, &mut self.output.events)?);
         }
-        let (Offset { file, pos, .. }, micros, snapshot) = (self.progress.offset, now_nanos() / 1000, Snapshot::Incremental);
-        let at = Provenance { micros, snapshot, server_id: 0, gtid: None, file, pos: *pos, row: 0, thread: None, query: None };
-        Ok(ConvertedRows { table: layout.table, rows: converted, source: self.output.source(&id.namespace, Some(&id.name), at) })
+        let (Offset { file, pos, .. }, micros, snapshot) = (
+            self.progress.offset,
+            now_nanos() / 1000,
+            Snapshot::Incremental,
+        );
+        let at = Provenance {
+            micros,
+            snapshot,
+            server_id: 0,
+            gtid: None,
+            file,
+            pos: *pos,
+            row: 0,
+            thread: None,
+            query: None,
+        };
+        Ok(ConvertedRows {
+            table: layout.table,
+            rows: converted,
+            source: self.output.source(&id.namespace, Some(&id.name), at),
+        })
     }
 }
 
@@ -135,9 +210,18 @@ impl Log for Stream<'_> {
 fn columns_match(known: &ColumnDefinition, shown: &ColumnDefinition) -> bool {
     let is_alias = matches!(
         (known.kind, shown.kind),
-        (Kind::Boolean, Kind::TinyInt) | (Kind::Real, Kind::Double | Kind::Float) | (Kind::Json, Kind::Text)
+        (Kind::Boolean, Kind::TinyInt)
+            | (Kind::Real, Kind::Double | Kind::Float)
+            | (Kind::Json, Kind::Text)
     );
-    let encoding = |column: &ColumnDefinition| column.charset.as_deref().map(|name| name.trim_end_matches("mb3").to_owned());
-    let is_same = known.kind == shown.kind && known.is_unsigned == shown.is_unsigned && encoding(known) == encoding(shown);
+    let encoding = |column: &ColumnDefinition| {
+        column
+            .charset
+            .as_deref()
+            .map(|name| name.trim_end_matches("mb3").to_owned())
+    };
+    let is_same = known.kind == shown.kind
+        && known.is_unsigned == shown.is_unsigned
+        && encoding(known) == encoding(shown);
     same_name(&known.name, &shown.name) && (is_alias || is_same)
 }

@@ -15,7 +15,9 @@ use super::{Schemas, parse_show_create, replay};
 use crate::capture::cascades::Cascades;
 use crate::capture::catalog::{Catalog, NOOP_CREATE_REASON};
 use crate::capture::ddl::{CreateOutcome, CreateTableBody, Sql, Statement};
-use crate::capture::definition::{ColumnDefinition, Kind, TableDefinition, same_encoding, same_name};
+use crate::capture::definition::{
+    ColumnDefinition, Kind, TableDefinition, same_encoding, same_name,
+};
 use crate::capture::dump::{DdlChanges, StartPosition};
 use crate::capture::offset::Offset;
 use crate::capture::server::Server;
@@ -41,7 +43,13 @@ pub(super) struct LookupState {
 impl LookupState {
     pub(super) fn new() -> LookupState {
         let (settled, numbers, suspects) = Default::default();
-        LookupState { complete_from: (0, 0), settled, numbers, suspects, paid_at: Instant::now() }
+        LookupState {
+            complete_from: (0, 0),
+            settled,
+            numbers,
+            suspects,
+            paid_at: Instant::now(),
+        }
     }
 
     pub(super) fn forget(&mut self, table: &TableId) {
@@ -59,13 +67,21 @@ enum ReplaceReason {
 }
 
 fn start_position(place: &Offset) -> StartPosition {
-    StartPosition { offset: place.clone(), by_gtids: false }
+    StartPosition {
+        offset: place.clone(),
+        by_gtids: false,
+    }
 }
 
 impl Schemas {
     /// Verifies all captured tables against the server before streaming from `start`. With
     /// `snapshot.mode=recovery`, the server's definition replaces any that differs.
-    pub(in crate::capture) async fn complete(&mut self, server: &mut Server, start: &StartPosition, events: &Events) -> Result<()> {
+    pub(in crate::capture) async fn complete(
+        &mut self,
+        server: &mut Server,
+        start: &StartPosition,
+        events: &Events,
+    ) -> Result<()> {
         let (settings, facts) = (self.settings.clone(), self.facts.clone());
         let mut databases = Vec::new();
         for (name, sql) in server.databases(&facts).await? {
@@ -77,36 +93,76 @@ impl Schemas {
         if !(self.has_snapshot && settings.tracks_all_tables()) {
             self.lookups.complete_from = server.end(&facts).await?.place();
         }
-        self.compare(server, start, databases, tables, settings.snapshot_mode() == "recovery", events).await
+        self.compare(
+            server,
+            start,
+            databases,
+            tables,
+            settings.snapshot_mode() == "recovery",
+            events,
+        )
+        .await
     }
 
     /// Fetches the definitions of those tables that are not `settled`.
-    pub(in crate::capture) async fn ask(&mut self, mut tables: Vec<TableId>, place: &Offset, events: &Events) -> Result<()> {
+    pub(in crate::capture) async fn ask(
+        &mut self,
+        mut tables: Vec<TableId>,
+        place: &Offset,
+        events: &Events,
+    ) -> Result<()> {
         tables.retain(|table| !self.lookups.settled.contains(table));
         if tables.is_empty() {
             return Ok(());
         }
         let mut server = Server::connect(&self.settings).await?;
-        self.compare(&mut server, &start_position(place), Vec::new(), tables, false, events).await?;
+        self.compare(
+            &mut server,
+            &start_position(place),
+            Vec::new(),
+            tables,
+            false,
+            events,
+        )
+        .await?;
         server.close().await;
         Ok(())
     }
 
     /// Returns the foreign keys that reach captured tables, after fetching unknown definitions.
-    pub(in crate::capture) async fn cascades(&mut self, place: &Offset, events: &Events) -> Result<Cascades> {
-        let (settings, has_all_keys) = (self.settings.clone(), self.facts.is_mariadb || self.facts.is_at_least(9));
+    pub(in crate::capture) async fn cascades(
+        &mut self,
+        place: &Offset,
+        events: &Events,
+    ) -> Result<Cascades> {
+        let (settings, has_all_keys) = (
+            self.settings.clone(),
+            self.facts.is_mariadb || self.facts.is_at_least(9),
+        );
         loop {
-            let cascades = Cascades::new(&self.catalog, |table| settings.captures(table), |key| has_all_keys || !key.may_be_ignored)?;
-            let mut unknown: BTreeSet<_> = cascades.parents().filter(|table| self.catalog.table(table).is_err()).cloned().collect_set();
+            let cascades = Cascades::new(
+                &self.catalog,
+                |table| settings.captures(table),
+                |key| has_all_keys || !key.may_be_ignored,
+            )?;
+            let mut unknown: BTreeSet<_> = cascades
+                .parents()
+                .filter(|table| self.catalog.table(table).is_err())
+                .cloned()
+                .collect_set();
             for (table, known) in self.catalog.tables() {
                 if known.is_err() && settings.captures(table)? {
                     unknown.insert(table.clone());
                 }
             }
-            if unknown.iter().all(|table| self.lookups.settled.contains(table)) {
+            if unknown
+                .iter()
+                .all(|table| self.lookups.settled.contains(table))
+            {
                 return Ok(cascades);
             }
-            self.ask(unknown.into_iter().collect(), place, events).await?;
+            self.ask(unknown.into_iter().collect(), place, events)
+                .await?;
         }
     }
 
@@ -122,8 +178,14 @@ impl Schemas {
     }
 
     /// Rechecks the tables whose ids changed, if the budget allows. Returns whether it did.
-    pub(in crate::capture) async fn recheck_suspect_tables(&mut self, place: &Offset, events: &Events) -> Result<bool> {
-        if self.lookups.suspects.is_empty() || self.lookups.paid_at > Instant::now() + RECHECK_BUDGET * 10 {
+    pub(in crate::capture) async fn recheck_suspect_tables(
+        &mut self,
+        place: &Offset,
+        events: &Events,
+    ) -> Result<bool> {
+        if self.lookups.suspects.is_empty()
+            || self.lookups.paid_at > Instant::now() + RECHECK_BUDGET * 10
+        {
             return Ok(false);
         }
         let (began, mut suspects) = (Instant::now(), std::mem::take(&mut self.lookups.suspects));
@@ -135,12 +197,25 @@ impl Schemas {
             Ok(server) => server,
             // Do not fail: a server out of connections keeps streaming, but accepts no new reader.
             Err(error) => {
-                self.settings.context.warn(&format!("the check of table definitions is postponed: {error}"));
-                (self.lookups.suspects, self.lookups.paid_at) = (suspects, Instant::now() + RECHECK_BUDGET * 10 + RECHECK_BACKOFF);
+                self.settings.context.warn(&format!(
+                    "the check of table definitions is postponed: {error}"
+                ));
+                (self.lookups.suspects, self.lookups.paid_at) = (
+                    suspects,
+                    Instant::now() + RECHECK_BUDGET * 10 + RECHECK_BACKOFF,
+                );
                 return Ok(false);
             }
         };
-        self.compare(&mut server, &start_position(place), Vec::new(), suspects.into_iter().collect(), false, events).await?;
+        self.compare(
+            &mut server,
+            &start_position(place),
+            Vec::new(),
+            suspects.into_iter().collect(),
+            false,
+            events,
+        )
+        .await?;
         server.close().await;
         self.lookups.paid_at = self.lookups.paid_at.max(began) + began.elapsed() * 10;
         Ok(true)
@@ -159,22 +234,45 @@ impl Schemas {
         // MySQL 8 assigns an XID to every statement that creates a database or an InnoDB table.
         let would_prove = !self.facts.is_mariadb && self.facts.is_at_least(8);
         let may_have_made = match statement {
-            Statement::CreateDatabase { name, .. } if !self.catalog.has_database(name) && self.settings.tracks_database(name)? => {
+            Statement::CreateDatabase { name, .. }
+                if !self.catalog.has_database(name) && self.settings.tracks_database(name)? =>
+            {
                 let mut server = Server::connect(&self.settings).await?;
-                let databases = server.databases(&self.facts).await?.into_iter().filter(|(other, _)| other == name).collect();
-                self.compare(&mut server, &start_position(place), databases, Vec::new(), false, events).await?;
+                let databases = server
+                    .databases(&self.facts)
+                    .await?
+                    .into_iter()
+                    .filter(|(other, _)| other == name)
+                    .collect();
+                self.compare(
+                    &mut server,
+                    &start_position(place),
+                    databases,
+                    Vec::new(),
+                    false,
+                    events,
+                )
+                .await?;
                 server.close().await;
                 !self.catalog.has_database(name) && !would_prove
             }
-            Statement::CreateTable { table, body, .. } if !self.catalog.has_table(table) && self.settings.follows(table)? => {
+            Statement::CreateTable { table, body, .. }
+                if !self.catalog.has_table(table) && self.settings.follows(table)? =>
+            {
                 self.ask(vec![table.clone()], place, events).await?;
                 let may_have_other_engine = !matches!(body, CreateTableBody::Changes(Ok(changes)) if !changes.has_other_engine);
                 let has_other_default = self.facts.variable("default_storage_engine") != "InnoDB";
-                !self.catalog.has_table(table) && (!would_prove || may_have_other_engine || has_other_default)
+                !self.catalog.has_table(table)
+                    && (!would_prove || may_have_other_engine || has_other_default)
             }
             _ => false,
         };
-        Ok((may_have_made && place.place() >= self.lookups.complete_from).then(|| Sql { outcome: CreateOutcome::Made, ..sql.clone() }))
+        Ok(
+            (may_have_made && place.place() >= self.lookups.complete_from).then(|| Sql {
+                outcome: CreateOutcome::Made,
+                ..sql.clone()
+            }),
+        )
     }
 
     /// Replaces unknown or incorrect catalog definitions at `start` with the server's.
@@ -191,13 +289,20 @@ impl Schemas {
         databases.retain(|(name, sql)| {
             let mut present = Catalog::default();
             replay(&mut present, sql, &facts);
-            !self.catalog.database_charset(name).zip(present.database_charset(name)).is_some_and(|(one, other)| same_encoding(one, other))
+            !self
+                .catalog
+                .database_charset(name)
+                .zip(present.database_charset(name))
+                .is_some_and(|(one, other)| same_encoding(one, other))
         });
         let mut differing = Vec::new();
         for table in tables {
             let sql = server.definition(&table).await?;
             match sql.and_then(|sql| Some((parse_show_create(&table, &sql, &facts).ok()?, sql))) {
-                Some((present, sql)) => differing.extend(self.reason(&table, &present, recovers).map(|reason| (table, sql, reason))),
+                Some((present, sql)) => differing.extend(
+                    self.reason(&table, &present, recovers)
+                        .map(|reason| (table, sql, reason)),
+                ),
                 None => drop(self.lookups.settled.insert(table)),
             }
         }
@@ -205,8 +310,11 @@ impl Schemas {
             return Ok(());
         }
         let changed = DdlChanges::since(&settings, &facts, server, start).await?;
-        let mut statements: Vec<_> =
-            databases.into_iter().filter(|(name, _)| !changed.databases.contains(name)).map(|(_, sql)| sql).collect();
+        let mut statements: Vec<_> = databases
+            .into_iter()
+            .filter(|(name, _)| !changed.databases.contains(name))
+            .map(|(_, sql)| sql)
+            .collect();
         for (table, sql, reason) in differing {
             match reason {
                 _ if changed.has(&table) => {
@@ -216,27 +324,49 @@ impl Schemas {
                 ReplaceReason::Unknown => {}
                 ReplaceReason::OtherNames => {
                     return Err(ConnectError::failed(escape::line(&format!(
-                        "the columns of {table} have other names than the schema history has at {}, and no binlog statement explains \
-                         it. If the current names were valid at that position, start once with snapshot.mode=recovery",
+                        "the columns of {table} have other names than the schema history has at \
+                         {}, and no binlog statement explains it. If the current names were valid \
+                         at that position, start once with snapshot.mode=recovery",
                         start.offset
                     ))));
                 }
                 ReplaceReason::Misread(columns) => {
-                    let problem = "the schema history did not have the server's definition, so events may have wrong values";
-                    let discrepancy = Discrepancy::new("wrong-definition", &table, problem, events.read_again(&table));
-                    columns.into_iter().for_each(|column| events.note(&Discrepancy { column, ..discrepancy.clone() }));
+                    let problem = "the schema history did not have the server's definition, so \
+                                   events may have wrong values";
+                    let discrepancy = Discrepancy::new(
+                        "wrong-definition",
+                        &table,
+                        problem,
+                        events.read_again(&table),
+                    );
+                    columns.into_iter().for_each(|column| {
+                        events.note(&Discrepancy {
+                            column,
+                            ..discrepancy.clone()
+                        })
+                    });
                 }
             }
-            tracing::info!("took the definition of {} from the server", escape::line(&table.to_string()));
+            tracing::info!(
+                "took the definition of {} from the server",
+                escape::line(&table.to_string())
+            );
             statements.push(sql);
         }
         self.define(&start.offset, &statements).await
     }
 
-    fn reason(&self, table: &TableId, present: &TableDefinition, recovers: bool) -> Option<ReplaceReason> {
+    fn reason(
+        &self,
+        table: &TableId,
+        present: &TableDefinition,
+        recovers: bool,
+    ) -> Option<ReplaceReason> {
         let has_names = self.facts.variable("binlog_row_metadata") == "FULL";
         let known = match self.catalog.table(table) {
-            Err(reason) if reason == NOOP_CREATE_REASON && !has_names => return Some(ReplaceReason::Misread(vec![None])),
+            Err(reason) if reason == NOOP_CREATE_REASON && !has_names => {
+                return Some(ReplaceReason::Misread(vec![None]));
+            }
             Err(_) => return Some(ReplaceReason::Unknown),
             Ok(known) if recovers => return (*known != *present).then_some(ReplaceReason::Unknown),
             // A different column count or type is detected when rows arrive.
@@ -247,21 +377,31 @@ impl Schemas {
         if pairs().any(|(one, other)| !same_name(&one.name, &other.name)) {
             return Some(ReplaceReason::OtherNames);
         }
-        let misread = pairs().filter(|(one, other)| decodes_differently(one, other, self.facts.is_mariadb));
-        Some(misread.map(|(_, column)| Some(column.name.clone())).collect::<Vec<_>>())
-            .filter(|it| !it.is_empty())
-            .map(ReplaceReason::Misread)
+        let misread =
+            pairs().filter(|(one, other)| decodes_differently(one, other, self.facts.is_mariadb));
+        Some(
+            misread
+                .map(|(_, column)| Some(column.name.clone()))
+                .collect::<Vec<_>>(),
+        )
+        .filter(|it| !it.is_empty())
+        .map(ReplaceReason::Misread)
     }
 }
 
 /// Returns whether two column definitions decode the same binlog bytes differently.
-fn decodes_differently(known: &ColumnDefinition, present: &ColumnDefinition, is_mariadb: bool) -> bool {
+fn decodes_differently(
+    known: &ColumnDefinition,
+    present: &ColumnDefinition,
+    is_mariadb: bool,
+) -> bool {
     // MariaDB reports JSON columns as text. MySQL's row metadata includes the charset.
     let other_charset = match (known.charset.as_deref(), present.charset.as_deref()) {
         (Some(one), Some(other)) => is_mariadb && !same_encoding(one, other),
         (one, other) => known.kind != Kind::Json && one != other,
     };
-    let shows_labels = !present.may_have_lost_labels() && present.charset.as_deref() != Some("binary");
+    let shows_labels =
+        !present.may_have_lost_labels() && present.charset.as_deref() != Some("binary");
     other_charset
         || shows_labels && known.labels != present.labels
         || known.kind.integer_bits().is_some() && known.is_unsigned != present.is_unsigned

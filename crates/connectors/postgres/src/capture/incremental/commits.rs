@@ -46,34 +46,57 @@ struct XidSnapshot {
 
 impl XidSnapshot {
     fn parse(text: &str) -> Option<XidSnapshot> {
-        let ids = text.split([':', ',']).filter(|id| !id.is_empty()).map(|id| id.parse::<u64>().ok().map(|id| id as u32));
+        let ids = text
+            .split([':', ','])
+            .filter(|id| !id.is_empty())
+            .map(|id| id.parse::<u64>().ok().map(|id| id as u32));
         let ids = ids.collect::<Option<Vec<_>>>()?;
-        let [xmin, xmax, running @ ..] = &ids[..] else { return None };
-        Some(XidSnapshot { xmin: *xmin, xmax: *xmax, running: running.to_vec() })
+        let [xmin, xmax, running @ ..] = &ids[..] else {
+            return None;
+        };
+        Some(XidSnapshot {
+            xmin: *xmin,
+            xmax: *xmax,
+            running: running.to_vec(),
+        })
     }
 
     async fn now(session: &mut Session) -> Result<XidSnapshot> {
-        XidSnapshot::parse(session.query_one("SELECT txid_current_snapshot()").await?.text(0)).ok_or_else(malformed)
+        XidSnapshot::parse(
+            session
+                .query_one("SELECT txid_current_snapshot()")
+                .await?
+                .text(0),
+        )
+        .ok_or_else(malformed)
     }
 
     fn is_invisible(&self, xid: u32) -> bool {
-        xid.wrapping_sub(self.xmax) < MAX_XID_LEAD || !precedes(xid, self.xmin) && self.running.contains(&xid)
+        xid.wrapping_sub(self.xmax) < MAX_XID_LEAD
+            || !precedes(xid, self.xmin) && self.running.contains(&xid)
     }
 }
 
 impl Commits {
     pub(super) async fn new(session: &mut Session) -> Result<Commits> {
         // `age` counts from the next transaction id. Requesting that id would be a write.
-        let query = "SELECT low + age(low::text::xid) FROM mod(txid_snapshot_xmax(txid_current_snapshot()), 4294967296) low";
+        let query = "SELECT low + age(low::text::xid) FROM \
+                     mod(txid_snapshot_xmax(txid_current_snapshot()), 4294967296) low";
         let horizon = session.query_one(query).await?.number(0) as u32;
-        Ok(Commits(Mutex::new(SentXids { recent: VecDeque::new(), horizon })))
+        Ok(Commits(Mutex::new(SentXids {
+            recent: VecDeque::new(),
+            horizon,
+        })))
     }
 
     pub(super) fn add(&self, xid: u32) {
         let mut sent = self.0.lock();
         sent.recent.push_back(xid);
         if sent.recent.len() > MAX_TRACKED_XIDS
-            && let Some(oldest) = sent.recent.pop_front().filter(|oldest| !precedes(*oldest, sent.horizon))
+            && let Some(oldest) = sent
+                .recent
+                .pop_front()
+                .filter(|oldest| !precedes(*oldest, sent.horizon))
         {
             sent.horizon = oldest.wrapping_add(1);
         }
@@ -92,11 +115,21 @@ impl Commits {
         let (mut hidden, horizon) = self.not_yet_visible(&visible);
         loop {
             let problem = match hidden.first() {
-                Some(xid) => format!("queries do not see the transaction {xid} yet: check the standbys of synchronous_standby_names"),
+                Some(xid) => format!(
+                    "queries do not see the transaction {xid} yet: check the standbys of \
+                     synchronous_standby_names"
+                ),
                 None if !precedes(visible.xmin, horizon) => return Ok(()),
-                None => match writer_xids(session, tables).await?.into_iter().find(|xid| precedes(*xid, horizon)) {
+                None => match writer_xids(session, tables)
+                    .await?
+                    .into_iter()
+                    .find(|xid| precedes(*xid, horizon))
+                {
                     Some(xid) => {
-                        format!("it waits for the end of the transaction {xid}, which has changed the table: see pg_stat_activity")
+                        format!(
+                            "it waits for the end of the transaction {xid}, which has changed the \
+                             table: see pg_stat_activity"
+                        )
                     }
                     None => return Ok(()),
                 },
@@ -119,7 +152,12 @@ async fn writer_xids(session: &mut Session, tables: &str) -> Result<Vec<u32>> {
            AND held.mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock', 'SIReadLock')
            AND held.database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND held.relation IN ({tables})"
     );
-    Ok(session.query(&query).await?.iter().map(|row| row.number(0) as u32).collect())
+    Ok(session
+        .query(&query)
+        .await?
+        .iter()
+        .map(|row| row.number(0) as u32)
+        .collect())
 }
 
 #[cfg(test)]
@@ -128,11 +166,22 @@ mod tests {
 
     #[test]
     fn sent_transactions_are_tracked_until_visible_across_wraparound() {
-        let commits = Commits(Mutex::new(SentXids { recent: VecDeque::new(), horizon: u32::MAX - 9 }));
-        [u32::MAX - 5, u32::MAX - 1, u32::MAX, 3, 5].into_iter().for_each(|xid| commits.add(xid));
+        let commits = Commits(Mutex::new(SentXids {
+            recent: VecDeque::new(),
+            horizon: u32::MAX - 9,
+        }));
+        [u32::MAX - 5, u32::MAX - 1, u32::MAX, 3, 5]
+            .into_iter()
+            .for_each(|xid| commits.add(xid));
         let visible = XidSnapshot::parse("4294967294:4294967300:4294967294").unwrap();
-        assert_eq!(commits.not_yet_visible(&visible), (vec![u32::MAX - 1, 5], u32::MAX - 9));
+        assert_eq!(
+            commits.not_yet_visible(&visible),
+            (vec![u32::MAX - 1, 5], u32::MAX - 9)
+        );
         (6..6 + MAX_TRACKED_XIDS as u32).for_each(|xid| commits.add(xid));
-        assert_eq!(commits.not_yet_visible(&XidSnapshot::parse("4295967296:4295967296:").unwrap()), (Vec::new(), 6));
+        assert_eq!(
+            commits.not_yet_visible(&XidSnapshot::parse("4295967296:4295967296:").unwrap()),
+            (Vec::new(), 6)
+        );
     }
 }

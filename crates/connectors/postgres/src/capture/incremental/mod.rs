@@ -36,9 +36,18 @@ pub(super) struct Incremental {
 
 impl Incremental {
     /// Call this after opening the slot, when no earlier task can be reading it.
-    pub(super) async fn new(snapshots: Option<Snapshots>, settings: &Settings, session: &mut Session) -> Result<Incremental> {
+    pub(super) async fn new(
+        snapshots: Option<Snapshots>,
+        settings: &Settings,
+        session: &mut Session,
+    ) -> Result<Incremental> {
         let commits = Arc::new(Commits::new(session).await?);
-        Ok(Incremental { chunks: snapshots.map(Chunks::new), settings: Arc::new(settings.clone()), commits, last_xid: None })
+        Ok(Incremental {
+            chunks: snapshots.map(Chunks::new),
+            settings: Arc::new(settings.clone()),
+            commits,
+            last_xid: None,
+        })
     }
 
     /// Called after each message. Returns whether to pause reading for [`Incremental::step`].
@@ -49,18 +58,31 @@ impl Incremental {
             }
             return false;
         }
-        let is_due = |chunks: &Chunks<ChunkReader>| chunks.is_due(Instant::now(), |mark| changes.position.commit >= *mark);
+        let is_due = |chunks: &Chunks<ChunkReader>| {
+            chunks.is_due(Instant::now(), |mark| changes.position.commit >= *mark)
+        };
         self.chunks.as_ref().is_some_and(is_due)
     }
 
     pub(super) fn step(&mut self, changes: &mut Changes, out: &mut Vec<Record>) {
         if let (true, Some(chunks)) = (self.should_step(changes), &mut self.chunks) {
-            chunks.step(&mut Stream { settings: &self.settings, commits: &self.commits, changes }, Instant::now(), out);
+            chunks.step(
+                &mut Stream {
+                    settings: &self.settings,
+                    commits: &self.commits,
+                    changes,
+                },
+                Instant::now(),
+                out,
+            );
         }
     }
 
     pub(super) fn longest_wait(&self) -> Duration {
-        self.chunks.as_ref().and_then(|chunks| chunks.longest_wait(Instant::now())).unwrap_or(IDLE_WAIT)
+        self.chunks
+            .as_ref()
+            .and_then(|chunks| chunks.longest_wait(Instant::now()))
+            .unwrap_or(IDLE_WAIT)
     }
 }
 
@@ -95,7 +117,12 @@ impl Log for Stream<'_> {
         columns: &[usize],
         rows: Vec<BytesMut>,
     ) -> Result<ConvertedRows> {
-        let Changes { events, forms, position, .. } = &mut *self.changes;
+        let Changes {
+            events,
+            forms,
+            position,
+            ..
+        } = &mut *self.changes;
         let mut captured = TableVersion::new(id.clone(), described.0, described.1, forms, events)?;
         let mut tuples = Vec::with_capacity(rows.len());
         for row in &rows {
@@ -103,20 +130,38 @@ impl Log for Stream<'_> {
             for (column, text) in columns.iter().zip(Reader::new(row).data_row()?) {
                 cells[*column] = text.map_or(Cell::Null, Cell::Text);
             }
-            let tuple = Tuple { cells, is_partial: false };
+            let tuple = Tuple {
+                cells,
+                is_partial: false,
+            };
             if let Some(relaxed) = captured.with_optional_columns(&tuple, forms, events)? {
                 captured = relaxed;
             }
             tuples.push(tuple);
         }
-        let rows = tuples.iter().map(|tuple| captured.values(&tuple.cells, forms, events)).collect::<Result<_>>()?;
+        let rows = tuples
+            .iter()
+            .map(|tuple| captured.values(&tuple.cells, forms, events))
+            .collect::<Result<_>>()?;
         let (database, micros) = (self.settings.database().to_owned(), now_nanos() / 1000);
-        let provenance = Provenance { database, micros, last_commit: Some(position.commit), ..Provenance::default() };
-        let mut source = provenance.source(events, Some(id), position.commit, Snapshot::Incremental);
+        let provenance = Provenance {
+            database,
+            micros,
+            last_commit: Some(position.commit),
+            ..Provenance::default()
+        };
+        let mut source =
+            provenance.source(events, Some(id), position.commit, Snapshot::Incremental);
         // As in Debezium, only `sequence` has the LSN.
-        if let (Some(place), Value::Struct(fields)) = (events.source_schema().index_of("lsn"), &mut source) {
+        if let (Some(place), Value::Struct(fields)) =
+            (events.source_schema().index_of("lsn"), &mut source)
+        {
             fields.values_mut()[place] = Value::Null;
         }
-        Ok(ConvertedRows { table: captured.table, rows, source })
+        Ok(ConvertedRows {
+            table: captured.table,
+            rows,
+            source,
+        })
     }
 }

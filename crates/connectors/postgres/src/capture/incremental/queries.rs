@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use ottla_connect_api::{ConnectError, Result, async_trait};
 use ottla_connector_capture::TableId;
-use ottla_connector_capture::incremental::{CapturedTable, ChunkRows, Definition, Key, Reader, Scan, SortColumn};
+use ottla_connector_capture::incremental::{
+    CapturedTable, ChunkRows, Definition, Key, Reader, Scan, SortColumn,
+};
 use ottla_wire::internal::SharedSort;
 use postgres_protocol::message::frontend;
 use tokio::time::{Instant, sleep};
@@ -60,8 +62,15 @@ impl ChunkReader {
         let session = match self.session.take() {
             Some(session) => session,
             None => {
-                let (mut session, limit) = (self.settings.connect().await?, self.settings.config.integer("snapshot.lock.timeout.ms"));
-                session.query(&format!("SET lock_timeout = {limit}; SET default_transaction_read_only = on")).await?;
+                let (mut session, limit) = (
+                    self.settings.connect().await?,
+                    self.settings.config.integer("snapshot.lock.timeout.ms"),
+                );
+                session
+                    .query(&format!(
+                        "SET lock_timeout = {limit}; SET default_transaction_read_only = on"
+                    ))
+                    .await?;
                 session
             }
         };
@@ -70,13 +79,24 @@ impl ChunkReader {
 
     /// Returns the columns with `suffix` after each.
     fn list(&self, columns: &[usize], suffix: &str) -> String {
-        columns.iter().map(|&column| format!("{}{suffix}", self.columns[column].0)).collect::<Vec<_>>().join(", ")
+        columns
+            .iter()
+            .map(|&column| format!("{}{suffix}", self.columns[column].0))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     fn comparison(&self, order: &[usize], operator: &str, key: &Key) -> String {
-        let values: Vec<_> =
-            order.iter().zip(key).map(|(&column, text)| format!("{}::{}", literal(text), self.columns[column].1)).collect();
-        format!("({}) {operator} ({})", self.list(order, ""), values.join(", "))
+        let values: Vec<_> = order
+            .iter()
+            .zip(key)
+            .map(|(&column, text)| format!("{}::{}", literal(text), self.columns[column].1))
+            .collect();
+        format!(
+            "({}) {operator} ({})",
+            self.list(order, ""),
+            values.join(", ")
+        )
     }
 
     fn select(&self, scan: &Scan<'_>) -> String {
@@ -85,9 +105,18 @@ impl ChunkReader {
         conditions.extend(scan.last.map(|key| self.comparison(scan.order, "<=", key)));
         // The newline terminates any comment in the condition.
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
-        let order = if scan.order.is_empty() { String::new() } else { format!("ORDER BY {}", self.list(scan.order, "")) };
+        let order = if scan.order.is_empty() {
+            String::new()
+        } else {
+            format!("ORDER BY {}", self.list(scan.order, ""))
+        };
         let columns = self.list(&selected_columns(scan), "");
-        format!("SELECT {columns} FROM {} WHERE {} {order} LIMIT {}", self.from, conditions.join(" AND "), scan.limit)
+        format!(
+            "SELECT {columns} FROM {} WHERE {} {order} LIMIT {}",
+            self.from,
+            conditions.join(" AND "),
+            scan.limit
+        )
     }
 
     async fn has_row(&mut self, clause: &str) -> Result<bool> {
@@ -99,10 +128,20 @@ impl ChunkReader {
     /// after the last commit may never be flushed. Asynchronous commits are visible before their
     /// flush, which happens within 3 × `wal_writer_delay`.
     async fn flushed(&mut self, seen: &Row) -> Result<Lsn> {
-        let (end, began, limit) = (Lsn::parse(seen.text(1))?, Instant::now(), Duration::from_millis(3 * seen.number(2) as u64));
+        let (end, began, limit) = (
+            Lsn::parse(seen.text(1))?,
+            Instant::now(),
+            Duration::from_millis(3 * seen.number(2) as u64),
+        );
         loop {
             let is_late = began.elapsed() >= limit;
-            let flushed = Lsn::parse(self.session().await?.query_one("SELECT pg_current_wal_flush_lsn()").await?.text(0))?;
+            let flushed = Lsn::parse(
+                self.session()
+                    .await?
+                    .query_one("SELECT pg_current_wal_flush_lsn()")
+                    .await?
+                    .text(0),
+            )?;
             if flushed >= end || is_late {
                 return Ok(flushed.min(end));
             }
@@ -113,7 +152,15 @@ impl ChunkReader {
 
 /// Returns the columns to select: the event columns, then any remaining sort columns.
 fn selected_columns(scan: &Scan<'_>) -> Vec<usize> {
-    scan.columns.iter().chain(scan.order.iter().filter(|column| !scan.columns.contains(column))).copied().collect()
+    scan.columns
+        .iter()
+        .chain(
+            scan.order
+                .iter()
+                .filter(|column| !scan.columns.contains(column)),
+        )
+        .copied()
+        .collect()
 }
 
 /// Uses the extended protocol, so that the user's condition cannot add a second statement.
@@ -148,25 +195,48 @@ impl Reader for ChunkReader {
             literal(settings.publication())
         );
         let published = session.query(&query).await?;
-        let tables: Vec<_> = catalog::tables(session, &settings).await?.into_iter().filter(|table| table.is_captured).collect();
-        let names: HashMap<i64, &TableId> = tables.iter().map(|table| (table.oid, &table.id)).collect();
+        let tables: Vec<_> = catalog::tables(session, &settings)
+            .await?
+            .into_iter()
+            .filter(|table| table.is_captured)
+            .collect();
+        let names: HashMap<i64, &TableId> =
+            tables.iter().map(|table| (table.oid, &table.id)).collect();
         let streamed: HashSet<i64> = published.iter().map(|row| row.number(0)).collect();
         let mut partitions: HashMap<i64, Vec<TableId>> = HashMap::new();
         for row in &published {
-            partitions.entry(row.number(1)).or_default().extend(names.get(&row.number(0)).map(|id| TableId::clone(id)));
+            partitions
+                .entry(row.number(1))
+                .or_default()
+                .extend(names.get(&row.number(0)).map(|id| TableId::clone(id)));
         }
         let readable = |table: &catalog::PgTable| {
-            let root = names.get(&table.root).filter(|_| streamed.contains(&table.root)).map(|root| vec![TableId::clone(root)]);
-            let parts = root.or_else(|| partitions.get(&table.oid).filter(|parts| !parts.is_empty()).cloned());
-            CapturedTable { id: table.id.clone(), is_streamed: parts.is_some(), parts: parts.unwrap_or_else(|| vec![table.id.clone()]) }
+            let root = names
+                .get(&table.root)
+                .filter(|_| streamed.contains(&table.root))
+                .map(|root| vec![TableId::clone(root)]);
+            let parts = root.or_else(|| {
+                partitions
+                    .get(&table.oid)
+                    .filter(|parts| !parts.is_empty())
+                    .cloned()
+            });
+            CapturedTable {
+                id: table.id.clone(),
+                is_streamed: parts.is_some(),
+                parts: parts.unwrap_or_else(|| vec![table.id.clone()]),
+            }
         };
         Ok(tables.iter().map(readable).collect())
     }
 
     async fn open(&mut self, table: &TableId, (): ()) -> Result<(Definition, Self::Described)> {
-        let (name, commits, settings) = (sql_name(table), self.commits.clone(), self.settings.clone());
+        let (name, commits, settings) =
+            (sql_name(table), self.commits.clone(), self.settings.clone());
         if !catalog::is_captured(&settings, table)? {
-            return Err(ConnectError::failed(format!("{table} is no longer captured")));
+            return Err(ConnectError::failed(format!(
+                "{table} is no longer captured"
+            )));
         }
         let session = self.session().await?;
         let oid = format!("{}::regclass::oid", literal(&name));
@@ -191,46 +261,103 @@ impl Reader for ChunkReader {
         let details = session.query(&query).await?;
         let narrowing = PublicationFilter::read(session, &settings, facts.number(0)).await?;
         narrowing.choose_key(&mut attributes);
-        let has_index = attributes.iter().zip(&details).all(|(attribute, detail)| narrowing.keeps(attribute) || !detail.flag(3));
-        let (attributes, details): (Vec<_>, Vec<_>) = attributes.into_iter().zip(details).filter(|(it, _)| narrowing.keeps(it)).unzip();
+        let has_index = attributes
+            .iter()
+            .zip(&details)
+            .all(|(attribute, detail)| narrowing.keeps(attribute) || !detail.flag(3));
+        let (attributes, details): (Vec<_>, Vec<_>) = attributes
+            .into_iter()
+            .zip(details)
+            .filter(|(it, _)| narrowing.keeps(it))
+            .unzip();
         let column = |(attribute, detail): (&Attribute, &Row)| SortColumn {
             name: attribute.name.clone(),
             // Include the OID, so that a replaced table is read from the start.
-            sorting: format!("{} (collation {}, table {})", detail.text(0), detail.text(1), facts.text(0)),
+            sorting: format!(
+                "{} (collation {}, table {})",
+                detail.text(0),
+                detail.text(1),
+                facts.text(0)
+            ),
             is_required: attribute.is_required,
             is_unique: detail.flag(2),
         };
-        let mut key: Vec<usize> = (0..attributes.len()).filter(|&place| attributes[place].key_position.is_some()).collect();
+        let mut key: Vec<usize> = (0..attributes.len())
+            .filter(|&place| attributes[place].key_position.is_some())
+            .collect();
         key.shared_sort_by_key(|&place| attributes[place].key_position);
-        let index: Vec<usize> = (0..details.len()).filter(|&place| has_index && details[place].flag(3)).collect();
+        let index: Vec<usize> = (0..details.len())
+            .filter(|&place| has_index && details[place].flag(3))
+            .collect();
         let identity = if index.is_empty() { key.clone() } else { index };
         let columns = attributes.iter().zip(&details).map(column).collect();
         // Exclude inheriting tables, whose changes are streamed under their own names.
-        self.from = if facts.text(1) == "p" { name } else { format!("ONLY {name}") };
-        self.columns = attributes.iter().zip(&details).map(|(it, detail)| (quoted(&it.name), detail.text(0).to_owned())).collect();
+        self.from = if facts.text(1) == "p" {
+            name
+        } else {
+            format!("ONLY {name}")
+        };
+        self.columns = attributes
+            .iter()
+            .zip(&details)
+            .map(|(it, detail)| (quoted(&it.name), detail.text(0).to_owned()))
+            .collect();
         self.filter = narrowing.filter.unwrap_or_else(|| "true".to_owned());
-        Ok((Definition { columns, key, identity, stamp: facts.text(2).to_owned() }, (attributes, types)))
+        Ok((
+            Definition {
+                columns,
+                key,
+                identity,
+                stamp: facts.text(2).to_owned(),
+            },
+            (attributes, types),
+        ))
     }
 
     async fn has_nulls(&mut self, columns: &[usize]) -> Result<bool> {
-        self.has_row(&format!("WHERE NOT ROW({}) IS NOT NULL", self.list(columns, ""))).await
+        self.has_row(&format!(
+            "WHERE NOT ROW({}) IS NOT NULL",
+            self.list(columns, "")
+        ))
+        .await
     }
 
     async fn has_duplicates(&mut self, columns: &[usize]) -> Result<bool> {
-        self.has_row(&format!("GROUP BY {} HAVING count(*) > 1", self.list(columns, ""))).await
+        self.has_row(&format!(
+            "GROUP BY {} HAVING count(*) > 1",
+            self.list(columns, "")
+        ))
+        .await
     }
 
     async fn last_key(&mut self, order: &[usize]) -> Result<Option<Key>> {
-        let query = format!("SELECT {} FROM {} ORDER BY {} LIMIT 1", self.list(order, ""), self.from, self.list(order, " DESC"));
+        let query = format!(
+            "SELECT {} FROM {} ORDER BY {} LIMIT 1",
+            self.list(order, ""),
+            self.from,
+            self.list(order, " DESC")
+        );
         let row = self.session().await?.query(&query).await?.pop();
-        Ok(row.map(|row| (0..order.len()).map(|place| row.text(place).to_owned()).collect()))
+        Ok(row.map(|row| {
+            (0..order.len())
+                .map(|place| row.text(place).to_owned())
+                .collect()
+        }))
     }
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<BytesMut>> {
-        let (select, columns, mut piece) = (self.select(scan), selected_columns(scan), ChunkRows::<BytesMut>::default());
+        let (select, columns, mut piece) = (
+            self.select(scan),
+            selected_columns(scan),
+            ChunkRows::<BytesMut>::default(),
+        );
         let session = self.session().await?;
         // A cursor takes its snapshot before reading, which may itself write unflushed WAL.
-        run_single_statement(session, &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}")).await?;
+        run_single_statement(
+            session,
+            &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}"),
+        )
+        .await?;
         let seen = session.query_one(VISIBILITY_SQL).await?;
         session.begin("FETCH ALL FROM chunk").await?;
         loop {
@@ -239,7 +366,13 @@ impl Reader for ChunkReader {
                 break;
             }
             // A copy, because the frame would keep the session's whole buffer alive.
-            if frame.tag == b'D' && !piece.push(BytesMut::from(&frame.body[..]), columns.len(), frame.body.len()) {
+            if frame.tag == b'D'
+                && !piece.push(
+                    BytesMut::from(&frame.body[..]),
+                    columns.len(),
+                    frame.body.len(),
+                )
+            {
                 self.session = None;
                 break;
             }
@@ -247,9 +380,20 @@ impl Reader for ChunkReader {
         self.seen = Some(seen);
         if let Some(row) = piece.rows.last() {
             let cells = Fields::new(row).data_row()?;
-            let text =
-                |column: &usize| Some(String::from_utf8_lossy((*cells.get(columns.iter().position(|it| it == column)?)?)?).into_owned());
-            piece.key = scan.order.iter().map(text).collect::<Option<_>>().ok_or_else(malformed)?;
+            let text = |column: &usize| {
+                Some(
+                    String::from_utf8_lossy(
+                        (*cells.get(columns.iter().position(|it| it == column)?)?)?,
+                    )
+                    .into_owned(),
+                )
+            };
+            piece.key = scan
+                .order
+                .iter()
+                .map(text)
+                .collect::<Option<_>>()
+                .ok_or_else(malformed)?;
         }
         Ok(piece)
     }
@@ -263,7 +407,13 @@ impl Reader for ChunkReader {
             session.query("COMMIT").await?;
         }
         if seen.text(1).is_empty() {
-            return Lsn::parse(self.session().await?.query_one("SELECT pg_last_wal_replay_lsn()").await?.text(0));
+            return Lsn::parse(
+                self.session()
+                    .await?
+                    .query_one("SELECT pg_last_wal_replay_lsn()")
+                    .await?
+                    .text(0),
+            );
         }
         let mark = match &self.marked {
             Some((commits, mark)) if commits == seen.text(0) => *mark,

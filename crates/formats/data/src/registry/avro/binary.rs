@@ -7,7 +7,8 @@ use ottla_schema::limits;
 use super::SCHEMALESS_FIELDS;
 use super::node::{Node, NodeKind};
 use crate::registry::model::{
-    align_fields, from_bytes, from_integer, increment_depth, map_from_entries, to_bytes, to_double, to_integer, type_mismatch, union_member,
+    align_fields, from_bytes, from_integer, increment_depth, map_from_entries, to_bytes, to_double,
+    to_integer, type_mismatch, union_member,
 };
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Type, Value};
@@ -24,16 +25,39 @@ fn to_connect_error(fault: Fault) -> ConnectError {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(record: &'a Bytes) -> Reader<'a> {
-        Reader { record, input: Input::new(record, limits::max_avro_values(record.len())) }
+        Reader {
+            record,
+            input: Input::new(record, limits::max_avro_values(record.len())),
+        }
     }
 
     fn read_primitive(&mut self, schema: &Schema) -> Result<Value> {
         match schema.ty {
-            Type::Boolean => self.input.boolean().map(Value::Boolean).map_err(to_connect_error),
-            Type::Float32 => self.input.float().map(Value::Float32).map_err(to_connect_error),
-            Type::Float64 => self.input.double().map(Value::Float64).map_err(to_connect_error),
-            Type::String => self.input.string().map(Value::from).map_err(to_connect_error),
-            Type::Bytes => from_bytes(self.record.slice_ref(self.input.bytes().map_err(to_connect_error)?), schema),
+            Type::Boolean => self
+                .input
+                .boolean()
+                .map(Value::Boolean)
+                .map_err(to_connect_error),
+            Type::Float32 => self
+                .input
+                .float()
+                .map(Value::Float32)
+                .map_err(to_connect_error),
+            Type::Float64 => self
+                .input
+                .double()
+                .map(Value::Float64)
+                .map_err(to_connect_error),
+            Type::String => self
+                .input
+                .string()
+                .map(Value::from)
+                .map_err(to_connect_error),
+            Type::Bytes => from_bytes(
+                self.record
+                    .slice_ref(self.input.bytes().map_err(to_connect_error)?),
+                schema,
+            ),
             _ => from_integer(self.input.long().map_err(to_connect_error)?, schema),
         }
     }
@@ -51,19 +75,28 @@ impl<'a> Reader<'a> {
     pub(super) fn value(&mut self, node: &Node) -> Result<Value> {
         match &node.shape {
             NodeKind::Primitive | NodeKind::FineTime => self.read_primitive(&node.schema),
-            NodeKind::Fixed(size) => from_bytes(self.record.slice_ref(self.input.fixed(*size).map_err(to_connect_error)?), &node.schema),
+            NodeKind::Fixed(size) => from_bytes(
+                self.record
+                    .slice_ref(self.input.fixed(*size).map_err(to_connect_error)?),
+                &node.schema,
+            ),
             NodeKind::Enum(symbols) => {
-                let symbol = &symbols[self.input.symbol(symbols.len()).map_err(to_connect_error)?];
-                self.input.spend(symbol.len() / 64).map(|()| symbol.as_str().into()).map_err(to_connect_error)
+                let symbol =
+                    &symbols[self.input.symbol(symbols.len()).map_err(to_connect_error)?];
+                self.input
+                    .spend(symbol.len() / 64)
+                    .map(|()| symbol.as_str().into())
+                    .map_err(to_connect_error)
             }
             NodeKind::Array(items) => self.blocks(|reader| reader.value(items)).map(Value::Array),
             NodeKind::Map(values) => {
                 let key = Schema::new(Type::String);
-                self.blocks(|reader| Ok((reader.read_primitive(&key)?, reader.value(values)?))).map(map_from_entries)
+                self.blocks(|reader| Ok((reader.read_primitive(&key)?, reader.value(values)?)))
+                    .map(map_from_entries)
             }
-            NodeKind::Entries(entry) => {
-                self.blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?))).map(map_from_entries)
-            }
+            NodeKind::Entries(entry) => self
+                .blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?)))
+                .map(map_from_entries),
             NodeKind::Record(fields) => {
                 self.input.spend(fields.len()).map_err(to_connect_error)?;
                 let mut values = Vec::with_capacity(fields.len());
@@ -72,12 +105,20 @@ impl<'a> Reader<'a> {
                 }
                 Ok(Struct::new(node.schema.clone(), values).into())
             }
-            NodeKind::Nullable(branches) => {
-                branches[self.input.branch(branches.len()).map_err(to_connect_error)?].as_ref().map_or(Ok(Value::Null), |it| self.value(it))
-            }
+            NodeKind::Nullable(branches) => branches[self
+                .input
+                .branch(branches.len())
+                .map_err(to_connect_error)?]
+            .as_ref()
+            .map_or(Ok(Value::Null), |it| self.value(it)),
             NodeKind::Union(branches) => {
-                let index = self.input.branch(branches.len()).map_err(to_connect_error)?;
-                let Some(branch) = &branches[index] else { return Ok(Value::Null) };
+                let index = self
+                    .input
+                    .branch(branches.len())
+                    .map_err(to_connect_error)?;
+                let Some(branch) = &branches[index] else {
+                    return Ok(Value::Null);
+                };
                 self.input.spend(branches.len()).map_err(to_connect_error)?;
                 let mut values = vec![Value::Null; branches[..index].iter().flatten().count()];
                 values.push(self.value(branch)?);
@@ -94,7 +135,12 @@ impl<'a> Reader<'a> {
             }
             found = match field {
                 "array" => Value::Array(self.blocks(|reader| reader.read_schemaless(depth))?),
-                "map" => map_from_entries(self.blocks(|reader| Ok((reader.read_schemaless(depth)?, reader.read_schemaless(depth)?)))?),
+                "map" => map_from_entries(self.blocks(|reader| {
+                    Ok((
+                        reader.read_schemaless(depth)?,
+                        reader.read_schemaless(depth)?,
+                    ))
+                })?),
                 "boolean" => self.read_primitive(&Schema::new(Type::Boolean))?,
                 "bytes" => self.read_primitive(&Schema::new(Type::Bytes))?,
                 "double" => self.read_primitive(&Schema::new(Type::Float64))?,
@@ -108,7 +154,11 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn write_block<T>(items: &[T], out: &mut Vec<u8>, mut write: impl FnMut(&T, &mut Vec<u8>) -> Result<()>) -> Result<()> {
+fn write_block<T>(
+    items: &[T],
+    out: &mut Vec<u8>,
+    mut write: impl FnMut(&T, &mut Vec<u8>) -> Result<()>,
+) -> Result<()> {
     write_long(out, items.len() as i64);
     items.iter().try_for_each(|item| write(item, out))?;
     end_block(out, items.len());
@@ -132,67 +182,124 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
     let unfit = || type_mismatch(value, &node.schema);
     match (&node.shape, value) {
         (NodeKind::FineTime, Value::Date(_) | Value::Time(_) | Value::Timestamp(_)) => {
-            Err(ConnectError::data("the registered type has a finer unit than this time; convert the time to an integer of that unit"))
+            Err(ConnectError::data(
+                "the registered type has a finer unit than this time; convert the time to an \
+                 integer of that unit",
+            ))
         }
         (NodeKind::Primitive | NodeKind::FineTime, _) => write_primitive(&node.schema, value, out),
         (NodeKind::Fixed(size), _) => {
             let bytes = to_bytes(value, &node.schema)?;
-            let padding =
-                size.checked_sub(bytes.len()).filter(|it| *it == 0 || (*it < 1024 && node.schema.logical() == Some(Logical::Decimal)));
-            out.resize(out.len() + padding.ok_or_else(unfit)?, if bytes.first() >= Some(&0x80) { 0xff } else { 0 });
+            let padding = size.checked_sub(bytes.len()).filter(|it| {
+                *it == 0 || (*it < 1024 && node.schema.logical() == Some(Logical::Decimal))
+            });
+            out.resize(
+                out.len() + padding.ok_or_else(unfit)?,
+                if bytes.first() >= Some(&0x80) {
+                    0xff
+                } else {
+                    0
+                },
+            );
             out.extend_from_slice(&bytes);
             Ok(())
         }
-        (NodeKind::Enum(symbols), Value::String(text)) => {
-            symbols.iter().position(|symbol| symbol == text).map(|index| write_long(out, index as i64)).ok_or_else(unfit)
+        (NodeKind::Enum(symbols), Value::String(text)) => symbols
+            .iter()
+            .position(|symbol| symbol == text)
+            .map(|index| write_long(out, index as i64))
+            .ok_or_else(unfit),
+        (NodeKind::Array(items), Value::Array(values)) => {
+            write_block(values, out, |value, out| write(items, value, options, out))
         }
-        (NodeKind::Array(items), Value::Array(values)) => write_block(values, out, |value, out| write(items, value, options, out)),
-        (NodeKind::Map(values), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
-            write_bytes(out, key.as_str().ok_or_else(unfit)?.as_bytes());
-            write(values, value, options, out)
-        }),
-        (NodeKind::Entries(entry), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
-            write(&entry[0], key, options, out).and_then(|()| write(&entry[1], value, options, out))
-        }),
+        (NodeKind::Map(values), Value::Map(entries)) => {
+            write_block(entries, out, |(key, value), out| {
+                write_bytes(out, key.as_str().ok_or_else(unfit)?.as_bytes());
+                write(values, value, options, out)
+            })
+        }
+        (NodeKind::Entries(entry), Value::Map(entries)) => {
+            write_block(entries, out, |(key, value), out| {
+                write(&entry[0], key, options, out)
+                    .and_then(|()| write(&entry[1], value, options, out))
+            })
+        }
         (NodeKind::Record(fields), _) => {
-            for ((name, (field, default)), member) in fields.iter().zip(align_fields(value, &node.schema, fields, options)?) {
-                write(field, member.or(default.as_ref()).unwrap_or(&Value::Null), options, out).map_err(|error| error.context(name))?;
+            for ((name, (field, default)), member) in
+                fields
+                    .iter()
+                    .zip(align_fields(value, &node.schema, fields, options)?)
+            {
+                write(
+                    field,
+                    member.or(default.as_ref()).unwrap_or(&Value::Null),
+                    options,
+                    out,
+                )
+                .map_err(|error| error.context(name))?;
             }
             Ok(())
         }
-        (NodeKind::Nullable(branches) | NodeKind::Union(branches), _) => write_branch(node, branches, value, options, out),
+        (NodeKind::Nullable(branches) | NodeKind::Union(branches), _) => {
+            write_branch(node, branches, value, options, out)
+        }
         _ => Err(unfit()),
     }
 }
 
 /// Writes a union, selecting the branch by name or index, or else the first matching branch.
-fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
+fn write_branch(
+    node: &Node,
+    branches: &[Option<Node>],
+    value: &Value,
+    options: Options,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     let member = union_member(value).filter(|_| matches!(node.shape, NodeKind::Union(_)));
     let field = member.and_then(|(name, _)| match value {
-        Value::Struct(own) if own.schema().fields().len() == node.schema.fields().len() => {
-            node.schema.index_of(name).or_else(|| own.schema().index_of(name))
-        }
+        Value::Struct(own) if own.schema().fields().len() == node.schema.fields().len() => node
+            .schema
+            .index_of(name)
+            .or_else(|| own.schema().index_of(name)),
         _ => node.schema.index_of(name),
     });
     let type_name = match (member, value) {
-        (Some((name, _)), Value::Struct(own)) => own.schema().index_of(name).and_then(|at| own.schema().fields()[at].schema.name.as_ref()),
+        (Some((name, _)), Value::Struct(own)) => own
+            .schema()
+            .index_of(name)
+            .and_then(|at| own.schema().fields()[at].schema.name.as_ref()),
         _ => None,
     };
     let value = member.map_or(value, |(_, value)| value);
-    let mut typed = branches.iter().enumerate().filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
+    let mut typed = branches
+        .iter()
+        .enumerate()
+        .filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
     if value.is_null() {
-        let index = branches.iter().position(Option::is_none).ok_or_else(|| type_mismatch(value, &node.schema))?;
+        let index = branches
+            .iter()
+            .position(Option::is_none)
+            .ok_or_else(|| type_mismatch(value, &node.schema))?;
         write_long(out, index as i64);
         return Ok(());
     }
-    // A member's name may lack its namespace, so `U` can be `a.U` in one union and `b.U` in another.
-    let has_type_name = |(_, branch): &(usize, &Node)| type_name.is_some() && branch.schema.name.as_ref() == type_name;
+    // A member's name may lack its namespace, so `U` can be `a.U` in one union and `b.U` in
+    // another.
+    let has_type_name = |(_, branch): &(usize, &Node)| {
+        type_name.is_some() && branch.schema.name.as_ref() == type_name
+    };
     let by_field = field.and_then(|field| typed.clone().nth(field));
-    let named = by_field.filter(has_type_name).or_else(|| typed.clone().find(has_type_name)).or(by_field);
+    let named = by_field
+        .filter(has_type_name)
+        .or_else(|| typed.clone().find(has_type_name))
+        .or(by_field);
     let same_name = |(_, branch): &(usize, &Node)| matches!(value, Value::Struct(own) if own.schema().name == branch.schema.name);
     let (start, mut failure) = (out.len(), None);
     let chosen = named.or_else(|| typed.clone().find(same_name));
-    for (index, branch) in chosen.into_iter().chain(typed.by_ref().filter(|_| chosen.is_none())) {
+    for (index, branch) in chosen
+        .into_iter()
+        .chain(typed.by_ref().filter(|_| chosen.is_none()))
+    {
         write_long(out, index as i64);
         match write(branch, value, options, out) {
             Ok(()) => return Ok(()),
@@ -216,16 +323,23 @@ pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -
         Value::Bytes(_) => ("bytes", Type::Bytes),
         Value::Array(_) => ("array", Type::Bytes),
         Value::Map(_) => ("map", Type::Bytes),
-        _ => return Err(ConnectError::data("a struct, a decimal or a time needs a schema")),
+        _ => {
+            return Err(ConnectError::data(
+                "a struct, a decimal or a time needs a schema",
+            ));
+        }
     };
     for field in SCHEMALESS_FIELDS {
         write_long(out, (field == own).into());
         match value {
             _ if field != own => {}
-            Value::Array(items) => write_block(items, out, |item, out| write_schemaless(item, depth, out))?,
+            Value::Array(items) => {
+                write_block(items, out, |item, out| write_schemaless(item, depth, out))?
+            }
             Value::Map(entries) => {
                 write_block(entries, out, |(key, value), out| {
-                    write_schemaless(key, depth, out).and_then(|()| write_schemaless(value, depth, out))
+                    write_schemaless(key, depth, out)
+                        .and_then(|()| write_schemaless(value, depth, out))
                 })?;
             }
             _ => write_primitive(&Schema::new(ty.clone()), value, out)?,

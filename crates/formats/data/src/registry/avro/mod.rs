@@ -22,4 +22,6 @@ const FIXED_SIZE: &str = "connect.fixed.size";
 const PRECISION: &str = "connect.decimal.precision";
 const DEFAULT_PRECISION: i64 = 64;
 /// The field names of the Avro record that wraps a schemaless value.
-const SCHEMALESS_FIELDS: [&str; 9] = ["boolean", "bytes", "double", "float", "int", "long", "string", "array", "map"];
+const SCHEMALESS_FIELDS: [&str; 9] = [
+    "boolean", "bytes", "double", "float", "int", "long", "string", "array", "map",
+];

@@ -7,9 +7,16 @@ use crate::registry::model::{ValueCodec, WarnFn, from_bytes, to_bytes};
 use crate::registry::options::Options;
 use crate::{Bytes, Data, Result, SchemaRef, Value};
 
-pub(crate) fn build_codec(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn ValueCodec>> {
+pub(crate) fn build_codec(
+    parsed: &dyn ottla_schema::Schema,
+    options: Options,
+) -> Result<Box<dyn ValueCodec>> {
     let types = types::avro_types(parsed)?;
-    Ok(Box::new(AvroValueCodec { root: types::map_root_type(types, options)?, is_bare: types.is_bare(), options }))
+    Ok(Box::new(AvroValueCodec {
+        root: types::map_root_type(types, options)?,
+        is_bare: types.is_bare(),
+        options,
+    }))
 }
 
 struct AvroValueCodec {
@@ -26,7 +33,10 @@ impl ValueCodec for AvroValueCodec {
     fn read(&self, bytes: Bytes, _: WarnFn<'_>) -> Result<Data> {
         let mut reader = Reader::new(&bytes);
         Ok(match &self.root {
-            Some(root) if self.is_bare => Data::new(root.schema.clone(), from_bytes(bytes.clone(), &root.schema)?),
+            Some(root) if self.is_bare => Data::new(
+                root.schema.clone(),
+                from_bytes(bytes.clone(), &root.schema)?,
+            ),
             Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
             None => Data::schemaless(reader.read_schemaless(0)?),
         })
@@ -34,7 +44,9 @@ impl ValueCodec for AvroValueCodec {
 
     fn write(&self, value: &Value, out: &mut Vec<u8>, _: WarnFn<'_>) -> Result<()> {
         match &self.root {
-            Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
+            Some(root) if self.is_bare => {
+                to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes))
+            }
             Some(root) => write(root, value, self.options, out),
             None => write_schemaless(value, 0, out),
         }

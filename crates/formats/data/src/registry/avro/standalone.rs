@@ -16,11 +16,25 @@ pub struct AvroWriter {
 
 impl AvroWriter {
     /// The flags correspond to `enhanced.avro.schema.support` and `connect.meta.data`.
-    pub fn new(schema: Option<&Schema>, is_enhanced: bool, keeps_meta_data: bool) -> Result<AvroWriter> {
-        let options = Options { keeps_nulls: true, is_enhanced, drops_meta_data: !keeps_meta_data, ..Options::default() };
+    pub fn new(
+        schema: Option<&Schema>,
+        is_enhanced: bool,
+        keeps_meta_data: bool,
+    ) -> Result<AvroWriter> {
+        let options = Options {
+            keeps_nulls: true,
+            is_enhanced,
+            drops_meta_data: !keeps_meta_data,
+            ..Options::default()
+        };
         let text = text::generate_schema(schema, options)?;
-        let parsed = ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).map_err(ConnectError::failed)?;
-        Ok(AvroWriter { root: types::map_root_type(types::avro_types(&*parsed)?, options)?, text, options })
+        let parsed = ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored)
+            .map_err(ConnectError::failed)?;
+        Ok(AvroWriter {
+            root: types::map_root_type(types::avro_types(&*parsed)?, options)?,
+            text,
+            options,
+        })
     }
 
     pub fn text(&self) -> &str {

@@ -17,10 +17,23 @@ const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 /// The placeholder for null in an enum's symbol list.
 const NULL_SYMBOL: &str = "<NULL>";
 
-pub(super) fn build_codec(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn ValueCodec>> {
-    let validator = options.validates.then(|| parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }));
+pub(super) fn build_codec(
+    parsed: &dyn ottla_schema::Schema,
+    dependencies: &[Dependency],
+    options: Options,
+) -> Result<Box<dyn ValueCodec>> {
+    let validator = options.validates.then(|| {
+        parsed.codec(&CodecOptions {
+            validate: true,
+            ..CodecOptions::default()
+        })
+    });
     let validator = validator.transpose().map_err(ConnectError::data)?;
-    Ok(Box::new(JsonValueCodec { schema: types::to_connect_schema(parsed.canonical(), dependencies, options)?, validator, options }))
+    Ok(Box::new(JsonValueCodec {
+        schema: types::to_connect_schema(parsed.canonical(), dependencies, options)?,
+        validator,
+        options,
+    }))
 }
 
 struct JsonValueCodec {
@@ -32,7 +45,10 @@ struct JsonValueCodec {
 
 impl JsonValueCodec {
     fn validate(&self, json: &[u8]) -> Result<()> {
-        self.validator.iter().try_for_each(|validator| validator.decode(&[], json, &mut Vec::new())).map_err(ConnectError::data)
+        self.validator
+            .iter()
+            .try_for_each(|validator| validator.decode(&[], json, &mut Vec::new()))
+            .map_err(ConnectError::data)
     }
 }
 
@@ -43,9 +59,14 @@ impl ValueCodec for JsonValueCodec {
 
     fn read(&self, bytes: Bytes, _tell: WarnFn<'_>) -> Result<Data> {
         self.validate(&bytes)?;
-        let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
-        let mut reader = values::Reader::new(self.options, ExpansionBudget::from_record_size(bytes.len()));
-        Ok(Data { value: reader.value(self.schema.as_ref(), json, 0)?, schema: self.schema.clone() })
+        let json = serde_json::from_slice(&bytes)
+            .map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
+        let mut reader =
+            values::Reader::new(self.options, ExpansionBudget::from_record_size(bytes.len()));
+        Ok(Data {
+            value: reader.value(self.schema.as_ref(), json, 0)?,
+            schema: self.schema.clone(),
+        })
     }
 
     fn write(&self, value: &Value, out: &mut Vec<u8>, _tell: WarnFn<'_>) -> Result<()> {

@@ -2,7 +2,8 @@
 
 use jiff::civil::Date;
 use ottla_schema::protobuf::codec::{
-    EnumType, Kind, Member, MessageType, OccurrenceRange, Occurrences, Scalar, ScalarValue, Types, WireValue,
+    EnumType, Kind, Member, MessageType, OccurrenceRange, Occurrences, Scalar, ScalarValue, Types,
+    WireValue,
 };
 
 use super::EPOCH;
@@ -11,8 +12,19 @@ use crate::registry::model::{ExpansionBudget, WarnFn, from_bytes, from_integer, 
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Value};
 
 /// Returns the record's value, and whether unknown fields were dropped.
-pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: WarnFn<'_>) -> Result<(Value, bool)> {
-    let mut reader = Reader { types, record, found: Occurrences::default(), budget: ExpansionBudget::from_record_size(record.len()), tell };
+pub(super) fn read(
+    types: &Types,
+    root: &Node,
+    record: &Bytes,
+    tell: WarnFn<'_>,
+) -> Result<(Value, bool)> {
+    let mut reader = Reader {
+        types,
+        record,
+        found: Occurrences::default(),
+        budget: ExpansionBudget::from_record_size(record.len()),
+        tell,
+    };
     let whole = reader.found.push(record);
     let value = reader.message(root, &types.messages[0], whole)?;
     Ok((value, reader.found.unknown > 0))
@@ -28,12 +40,29 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn message(&mut self, node: &Node, declared: &'a MessageType, parts: OccurrenceRange) -> Result<Value> {
+    fn message(
+        &mut self,
+        node: &Node,
+        declared: &'a MessageType,
+        parts: OccurrenceRange,
+    ) -> Result<Value> {
         self.budget.spend(1)?;
-        let fields = self.found.open(declared, parts).map_err(ConnectError::data)?;
+        let fields = self
+            .found
+            .open(declared, parts)
+            .map_err(ConnectError::data)?;
         let value = match &node.shape {
-            NodeKind::Message(message) => Struct::new(node.schema.clone(), self.slots(node, message, declared, fields.clone())?).into(),
-            NodeKind::Wrapper(scalar) => self.plain(node, self.found.part(declared, &fields, 1, *scalar).map_err(ConnectError::data)?)?,
+            NodeKind::Message(message) => Struct::new(
+                node.schema.clone(),
+                self.slots(node, message, declared, fields.clone())?,
+            )
+            .into(),
+            NodeKind::Wrapper(scalar) => self.plain(
+                node,
+                self.found
+                    .part(declared, &fields, 1, *scalar)
+                    .map_err(ConnectError::data)?,
+            )?,
             NodeKind::Plain => self.logical(node, declared, &fields)?,
         };
         self.found.close(fields);
@@ -41,16 +70,27 @@ impl<'a> Reader<'a> {
     }
 
     /// Decodes a message into the field values of a Connect struct.
-    fn slots(&mut self, node: &Node, message: &Message, declared: &'a MessageType, mut fields: OccurrenceRange) -> Result<Vec<Value>> {
+    fn slots(
+        &mut self,
+        node: &Node,
+        message: &Message,
+        declared: &'a MessageType,
+        mut fields: OccurrenceRange,
+    ) -> Result<Vec<Value>> {
         self.budget.spend(declared.members.len())?;
-        self.found.check_required(declared, &fields).map_err(ConnectError::data)?;
+        self.found
+            .check_required(declared, &fields)
+            .map_err(ConnectError::data)?;
         let mut values = vec![Value::Null; message.slots.len()];
-        for (index, (member, mapping)) in declared.members.iter().zip(&message.mappings).enumerate() {
+        for (index, (member, mapping)) in declared.members.iter().zip(&message.mappings).enumerate()
+        {
             let own = self.found.take_field(&mut fields, index);
             if own.is_empty() && mapping.is_nullable {
                 continue;
             }
-            let mut value = self.field(member, mapping, own).map_err(|error| error.context(&member.name))?;
+            let mut value = self
+                .field(member, mapping, own)
+                .map_err(|error| error.context(&member.name))?;
             if member.oneof.is_some() {
                 let union = &node.schema.fields()[mapping.slot].schema;
                 let mut choices = vec![Value::Null; union.fields().len()];
@@ -62,16 +102,25 @@ impl<'a> Reader<'a> {
         Ok(values)
     }
 
-    fn field(&mut self, member: &'a Member, mapping: &FieldMapping, own: OccurrenceRange) -> Result<Value> {
+    fn field(
+        &mut self,
+        member: &'a Member,
+        mapping: &FieldMapping,
+        own: OccurrenceRange,
+    ) -> Result<Value> {
         let (types, node) = (self.types, &mapping.node);
         match member.kind {
             Kind::Message(index) if mapping.is_map => {
-                let entries = own.map(|at| self.message(node, &types.messages[index], at..at + 1).map(key_and_value));
+                let entries = own.map(|at| {
+                    self.message(node, &types.messages[index], at..at + 1)
+                        .map(key_and_value)
+                });
                 entries.collect::<Result<_>>().map(map_from_entries)
             }
-            Kind::Message(index) if member.is_list => {
-                own.map(|at| self.message(node, &types.messages[index], at..at + 1)).collect::<Result<_>>().map(Value::Array)
-            }
+            Kind::Message(index) if member.is_list => own
+                .map(|at| self.message(node, &types.messages[index], at..at + 1))
+                .collect::<Result<_>>()
+                .map(Value::Array),
             Kind::Message(index) => self.message(node, &types.messages[index], own),
             kind if member.is_list => {
                 let mut items = Vec::with_capacity(own.len());
@@ -82,35 +131,55 @@ impl<'a> Reader<'a> {
                 }
                 Ok(Value::Array(items))
             }
-            kind => self.scalar(node, kind, self.found.last(member, own).map_err(ConnectError::data)?),
+            kind => self.scalar(
+                node,
+                kind,
+                self.found.last(member, own).map_err(ConnectError::data)?,
+            ),
         }
     }
 
     fn scalar(&mut self, node: &Node, kind: Kind, raw: WireValue<'_>) -> Result<Value> {
         self.budget.spend(1)?;
         let types = self.types;
-        let scalar = if let Kind::Scalar(scalar) = kind { scalar } else { Scalar::Int32 };
+        let scalar = if let Kind::Scalar(scalar) = kind {
+            scalar
+        } else {
+            Scalar::Int32
+        };
         match (kind, scalar.read(raw).map_err(ConnectError::data)?) {
-            (Kind::Enum(index), ScalarValue::Int(number)) => self.read_enum_value(&types.enums[index], number as i32),
+            (Kind::Enum(index), ScalarValue::Int(number)) => {
+                self.read_enum_value(&types.enums[index], number as i32)
+            }
             (_, plain) => self.plain(node, plain),
         }
     }
 
     fn read_enum_value(&mut self, enumeration: &EnumType, number: i32) -> Result<Value> {
-        let name = enumeration.name_of(number).map_or_else(|| format!("{}{number}", unknown_enum_prefix(enumeration)), str::to_owned);
+        let name = enumeration.name_of(number).map_or_else(
+            || format!("{}{number}", unknown_enum_prefix(enumeration)),
+            str::to_owned,
+        );
         self.budget.spend(name.len() / 64).map(|()| name.into())
     }
 
     fn plain(&self, node: &Node, plain: ScalarValue<'_>) -> Result<Value> {
         Ok(match plain {
             ScalarValue::Bool(value) => Value::Boolean(value),
-            ScalarValue::Int(number) | ScalarValue::Long(number) => from_integer(number, &node.schema)?,
+            ScalarValue::Int(number) | ScalarValue::Long(number) => {
+                from_integer(number, &node.schema)?
+            }
             ScalarValue::UnsignedLong(number) => {
                 // Connect has no uint64. The cast keeps all 64 bits, so the value round-trips.
                 let signed = number.cast_signed();
                 if signed < 0 {
-                    let text =
-                        || format!("{} has a value of 2^63 or more, which is read as a negative number; add 2^64 to those", node.field);
+                    let text = || {
+                        format!(
+                            "{} has a value of 2^63 or more, which is read as a negative number; \
+                             add 2^64 to those",
+                            node.field
+                        )
+                    };
                     node.changed_on_read.call_once(|| (self.tell)(&text()));
                 }
                 Value::Int64(signed)
@@ -122,18 +191,37 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn logical(&self, node: &Node, declared: &'a MessageType, fields: &OccurrenceRange) -> Result<Value> {
+    fn logical(
+        &self,
+        node: &Node,
+        declared: &'a MessageType,
+        fields: &OccurrenceRange,
+    ) -> Result<Value> {
         let schema = &node.schema;
-        let part = |number: u32, scalar: Scalar| self.found.part(declared, fields, number, scalar).map_err(ConnectError::data);
+        let part = |number: u32, scalar: Scalar| {
+            self.found
+                .part(declared, fields, number, scalar)
+                .map_err(ConnectError::data)
+        };
         let integer = |number: u32, scalar: Scalar| {
-            part(number, scalar).map(|plain| if let ScalarValue::Int(it) | ScalarValue::Long(it) = plain { it } else { 0 })
+            part(number, scalar).map(|plain| {
+                if let ScalarValue::Int(it) | ScalarValue::Long(it) = plain {
+                    it
+                } else {
+                    0
+                }
+            })
         };
         let int = |number: u32| integer(number, Scalar::Int32);
         let milliseconds = |number: u32| {
             let nanos = int(number)?;
             if nanos % 1_000_000 != 0 {
                 node.changed_on_read.call_once(|| {
-                    (self.tell)(&format!("{} has a time with microseconds or nanoseconds; it is truncated to milliseconds", node.field))
+                    (self.tell)(&format!(
+                        "{} has a time with microseconds or nanoseconds; it is truncated to \
+                         milliseconds",
+                        node.field
+                    ))
                 });
             }
             Result::<i64>::Ok(nanos / 1_000_000)
@@ -147,22 +235,38 @@ impl<'a> Reader<'a> {
                 return from_bytes(unscaled, &Schema::decimal(int(3)? as i32));
             }
             Some(Logical::Date) => to_epoch_day(int(1)?, int(2)?, int(3)?),
-            Some(Logical::Time) => Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + milliseconds(4)?),
+            Some(Logical::Time) => {
+                Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + milliseconds(4)?)
+            }
             _ => {
                 let (seconds, rest) = (integer(1, Scalar::Int64)?, milliseconds(2)?);
-                seconds.checked_mul(1000).and_then(|ms| ms.checked_add(rest))
+                seconds
+                    .checked_mul(1000)
+                    .and_then(|ms| ms.checked_add(rest))
             }
         };
-        from_integer(number.ok_or_else(|| ConnectError::data("the date or time does not exist"))?, schema)
+        from_integer(
+            number.ok_or_else(|| ConnectError::data("the date or time does not exist"))?,
+            schema,
+        )
     }
 }
 
 fn to_epoch_day(year: i64, month: i64, day: i64) -> Option<i64> {
-    let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    let date = Date::new(
+        year.try_into().ok()?,
+        month.try_into().ok()?,
+        day.try_into().ok()?,
+    )
+    .ok()?;
     Some((date - EPOCH).get_days().into())
 }
 
 fn key_and_value(entry: Value) -> (Value, Value) {
-    let Value::Struct(entry) = entry else { unreachable!("the node of a map is a message") };
-    <[Value; 2]>::try_from(entry.into_values()).expect("an entry has two fields").into()
+    let Value::Struct(entry) = entry else {
+        unreachable!("the node of a map is a message")
+    };
+    <[Value; 2]>::try_from(entry.into_values())
+        .expect("an entry has two fields")
+        .into()
 }

@@ -12,34 +12,69 @@ use crate::registry::options::Options;
 use crate::{ConnectError, Field, Logical, Result, Schema, Type};
 
 pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Result<String> {
-    let schema = schema.ok_or_else(|| ConnectError::data("Protobuf needs records with a schema, or use.latest.version"))?;
-    let mut file = ProtoFileBuilder { options, imports: IndexSet::new(), nameless: 0 };
+    let schema = schema.ok_or_else(|| {
+        ConnectError::data("Protobuf needs records with a schema, or use.latest.version")
+    })?;
+    let mut file = ProtoFileBuilder {
+        options,
+        imports: IndexSet::new(),
+        nameless: 0,
+    };
     let (package, body) = match &schema.ty {
         Type::Struct(fields) => {
-            let package = schema.name.as_deref().and_then(|name| name.rsplit_once('.'));
-            let parts = package.into_iter().flat_map(|(package, _)| package.split('.')).map(|part| file.identifier(part));
+            let package = schema
+                .name
+                .as_deref()
+                .and_then(|name| name.rsplit_once('.'));
+            let parts = package
+                .into_iter()
+                .flat_map(|(package, _)| package.split('.'))
+                .map(|part| file.identifier(part));
             let package = parts.collect::<Result<Vec<_>>>()?.join(".");
             let name = file.simple_name(schema)?;
-            (package, format!("message {name} {{\n{}}}\n", file.message(fields, 0)?))
+            (
+                package,
+                format!("message {name} {{\n{}}}\n", file.message(fields, 0)?),
+            )
         }
         _ => {
             let scalar = scalar_type_name(schema).filter(|_| schema.logical().is_none());
             let wrapper = WRAPPERS.iter().find(|wrapper| Some(wrapper.0) == scalar);
-            let (scalar, name) = wrapper.ok_or_else(|| ConnectError::data("Protobuf needs a struct, a string, a number or bytes"))?;
-            ("google.protobuf".to_owned(), format!("message {name} {{ {scalar} value = 1; }}\n"))
+            let (scalar, name) = wrapper.ok_or_else(|| {
+                ConnectError::data("Protobuf needs a struct, a string, a number or bytes")
+            })?;
+            (
+                "google.protobuf".to_owned(),
+                format!("message {name} {{ {scalar} value = 1; }}\n"),
+            )
         }
     };
-    let package = if package.is_empty() { package } else { format!("package {package};\n") };
-    let imports: String = file.imports.iter().map(|path| format!("import \"{path}.proto\";\n")).collect();
+    let package = if package.is_empty() {
+        package
+    } else {
+        format!("package {package};\n")
+    };
+    let imports: String = file
+        .imports
+        .iter()
+        .map(|path| format!("import \"{path}.proto\";\n"))
+        .collect();
     Ok(format!("syntax = \"proto3\";\n{package}{imports}{body}"))
 }
 
 fn scalar_type_name(schema: &Schema) -> Option<&'static str> {
-    let kept = |own: &[&'static str]| own.iter().copied().find(|name| schema.parameters.get(TYPE).is_some_and(|kept| kept == name));
+    let kept = |own: &[&'static str]| {
+        own.iter()
+            .copied()
+            .find(|name| schema.parameters.get(TYPE).is_some_and(|kept| kept == name))
+    };
     Some(match schema.ty {
         Type::Int8 | Type::Int16 => "int32",
         Type::Int32 => kept(&["sint32", "sfixed32"]).unwrap_or("int32"),
-        Type::Int64 => kept(&["uint32", "fixed32", "uint64", "sint64", "fixed64", "sfixed64"]).unwrap_or("int64"),
+        Type::Int64 => kept(&[
+            "uint32", "fixed32", "uint64", "sint64", "fixed64", "sfixed64",
+        ])
+        .unwrap_or("int64"),
         Type::Float32 => "float",
         Type::Float64 => "double",
         Type::Boolean => "bool",
@@ -82,7 +117,11 @@ impl MessageBuilder {
     /// Declares a nested type and returns its name, which is changed if it is already taken.
     fn declare(&mut self, mut name: String, keyword: &'static str, body: String) -> String {
         let declaration = (keyword, body);
-        while self.nested.get(&name).is_some_and(|known| *known != declaration) {
+        while self
+            .nested
+            .get(&name)
+            .is_some_and(|known| *known != declaration)
+        {
             name.insert(0, 'X');
         }
         self.nested.insert(name.clone(), declaration);
@@ -93,11 +132,19 @@ impl MessageBuilder {
 impl ProtoFileBuilder {
     fn identifier(&self, name: &str) -> Result<String> {
         let valid = to_identifier(name, self.options)?;
-        Ok(if self.options.scrubs_names && valid.starts_with('_') { format!("x{valid}") } else { valid })
+        Ok(if self.options.scrubs_names && valid.starts_with('_') {
+            format!("x{valid}")
+        } else {
+            valid
+        })
     }
 
     fn simple_name(&mut self, schema: &Schema) -> Result<String> {
-        match schema.name.as_deref().and_then(|name| name.rsplit('.').next()) {
+        match schema
+            .name
+            .as_deref()
+            .and_then(|name| name.rsplit('.').next())
+        {
             Some(name) => self.identifier(name),
             None => {
                 self.nameless += 1;
@@ -109,11 +156,25 @@ impl ProtoFileBuilder {
     /// Generates a message body. An Avro or JSON Schema union becomes a nested message, because
     /// different unions may use the same member names.
     fn message(&mut self, fields: &[Field], depth: usize) -> Result<String> {
-        let members =
-            fields.iter().flat_map(|field| if is_oneof(&field.schema) { field.schema.fields() } else { std::slice::from_ref(field) });
-        let taken = members.filter_map(|field| field_tag(&field.schema)).collect();
-        let (mut message, mut body) =
-            (MessageBuilder { taken, last: 0, nested: IndexMap::new(), depth: increment_depth(depth)? }, String::new());
+        let members = fields.iter().flat_map(|field| {
+            if is_oneof(&field.schema) {
+                field.schema.fields()
+            } else {
+                std::slice::from_ref(field)
+            }
+        });
+        let taken = members
+            .filter_map(|field| field_tag(&field.schema))
+            .collect();
+        let (mut message, mut body) = (
+            MessageBuilder {
+                taken,
+                last: 0,
+                nested: IndexMap::new(),
+                depth: increment_depth(depth)?,
+            },
+            String::new(),
+        );
         for field in fields {
             if is_oneof(&field.schema) {
                 body += &format!("oneof {} {{\n", self.simple_name(&field.schema)?);
@@ -125,29 +186,60 @@ impl ProtoFileBuilder {
                 body += &self.field(&mut message, field, false)?;
             }
         }
-        body.extend(message.nested.iter().map(|(name, (keyword, body))| format!("{keyword} {name} {{\n{body}}}\n")));
+        body.extend(
+            message
+                .nested
+                .iter()
+                .map(|(name, (keyword, body))| format!("{keyword} {name} {{\n{body}}}\n")),
+        );
         Ok(body)
     }
 
-    fn field(&mut self, message: &mut MessageBuilder, field: &Field, is_member: bool) -> Result<String> {
+    fn field(
+        &mut self,
+        message: &mut MessageBuilder,
+        field: &Field,
+        is_member: bool,
+    ) -> Result<String> {
         let (name, number) = (self.identifier(&field.name)?, message.number(&field.schema));
         let (label, schema) = match &field.schema.ty {
             Type::Array(items) if matches!(items.ty, Type::Array(_) | Type::Map(..)) => {
-                return Err(ConnectError::failed(format!("the field {name} is an array of arrays or maps, which Protobuf lacks")));
+                return Err(ConnectError::failed(format!(
+                    "the field {name} is an array of arrays or maps, which Protobuf lacks"
+                )));
             }
             Type::Array(items) => ("repeated ", items),
             Type::Map(..) => ("repeated ", &field.schema),
-            _ if self.options.optional_for_nullables && field.schema.optional && !is_member => ("optional ", &field.schema),
+            _ if self.options.optional_for_nullables && field.schema.optional && !is_member => {
+                ("optional ", &field.schema)
+            }
             _ => ("", &field.schema),
         };
         let ty = self.type_of(message, &name, schema, is_member)?;
-        let number_of = |key: &str| schema.parameters.get(key)?.parse::<i32>().ok().map(|number| number.to_string());
+        let number_of = |key: &str| {
+            schema
+                .parameters
+                .get(key)?
+                .parse::<i32>()
+                .ok()
+                .map(|number| number.to_string())
+        };
         let params = match schema.ty {
-            Type::Int8 | Type::Int16 => vec![("connect.type", Some(schema.ty.name().to_lowercase()))],
-            _ if schema.logical() == Some(Logical::Decimal) => vec![("precision", number_of(PRECISION)), ("scale", number_of("scale"))],
+            Type::Int8 | Type::Int16 => {
+                vec![("connect.type", Some(schema.ty.name().to_lowercase()))]
+            }
+            _ if schema.logical() == Some(Logical::Decimal) => vec![
+                ("precision", number_of(PRECISION)),
+                ("scale", number_of("scale")),
+            ],
             _ => Vec::new(),
         };
-        let params = params.iter().filter_map(|(key, value)| Some(format!("{{ key: \"{key}\", value: \"{}\" }}", value.as_ref()?)));
+        let params = params.iter().filter_map(|(key, value)| {
+            Some(format!(
+                "{{ key: \"{key}\", value: \"{}\" }}",
+                value.as_ref()?
+            ))
+        });
         let meta = match params.collect::<Vec<_>>().join(", ") {
             params if params.is_empty() => params,
             params => format!(" [(confluent.field_meta) = {{ params: [{params}] }}]"),
@@ -155,7 +247,13 @@ impl ProtoFileBuilder {
         Ok(format!("{label}{ty} {name} = {number}{meta};\n"))
     }
 
-    fn type_of(&mut self, message: &mut MessageBuilder, field: &str, schema: &Schema, is_member: bool) -> Result<String> {
+    fn type_of(
+        &mut self,
+        message: &mut MessageBuilder,
+        field: &str,
+        schema: &Schema,
+        is_member: bool,
+    ) -> Result<String> {
         let imported = match (schema.logical(), scalar_type_name(schema)) {
             (Some(Logical::Decimal), _) => ("confluent/type/decimal", DECIMAL.to_owned()),
             (Some(Logical::Date), _) => ("google/type/date", DATE.to_owned()),
@@ -163,15 +261,32 @@ impl ProtoFileBuilder {
             (Some(Logical::Timestamp), _) => ("google/protobuf/timestamp", TIMESTAMP.to_owned()),
             (None, Some("string")) if schema.parameters.contains_key(ENUM) => {
                 let constant = |(name, number): (&str, &str)| {
-                    Ok(format!("{} = {};\n", to_identifier(name, self.options)?, number.parse::<i32>().map_err(ConnectError::data)?))
+                    Ok(format!(
+                        "{} = {};\n",
+                        to_identifier(name, self.options)?,
+                        number.parse::<i32>().map_err(ConnectError::data)?
+                    ))
                 };
-                let body = enum_symbols(schema, ENUM).map(constant).collect::<Result<_>>()?;
+                let body = enum_symbols(schema, ENUM)
+                    .map(constant)
+                    .collect::<Result<_>>()?;
                 return Ok(message.declare(self.simple_name(schema)?, "enum", body));
             }
-            (None, Some(scalar)) if self.options.wrapper_for_nullables && schema.optional && !is_member => {
-                let plain = scalar.replace("sfixed", "int").replace("fixed", "uint").replace("sint", "int");
-                let wrapper = WRAPPERS.iter().find(|wrapper| wrapper.0 == plain).map_or("", |wrapper| wrapper.1);
-                ("google/protobuf/wrappers", format!("google.protobuf.{wrapper}"))
+            (None, Some(scalar))
+                if self.options.wrapper_for_nullables && schema.optional && !is_member =>
+            {
+                let plain = scalar
+                    .replace("sfixed", "int")
+                    .replace("fixed", "uint")
+                    .replace("sint", "int");
+                let wrapper = WRAPPERS
+                    .iter()
+                    .find(|wrapper| wrapper.0 == plain)
+                    .map_or("", |wrapper| wrapper.1);
+                (
+                    "google/protobuf/wrappers",
+                    format!("google.protobuf.{wrapper}"),
+                )
             }
             (None, Some(scalar)) => return Ok(scalar.to_owned()),
             (None, None) => return self.nested(message, field, schema),
@@ -180,16 +295,42 @@ impl ProtoFileBuilder {
         Ok(imported.1)
     }
 
-    fn nested(&mut self, message: &mut MessageBuilder, field: &str, schema: &Schema) -> Result<String> {
+    fn nested(
+        &mut self,
+        message: &mut MessageBuilder,
+        field: &str,
+        schema: &Schema,
+    ) -> Result<String> {
         let mut name = self.simple_name(schema)?;
         let body = match &schema.ty {
             Type::Map(key, value) => {
-                name = name.split('_').flat_map(|word| word.get(..1).map(str::to_uppercase).map(|first| first + &word[1..])).collect();
+                name = name
+                    .split('_')
+                    .flat_map(|word| {
+                        word.get(..1)
+                            .map(str::to_uppercase)
+                            .map(|first| first + &word[1..])
+                    })
+                    .collect();
                 name += "Entry";
-                self.message(&[Field::new("key", key.clone()), Field::new("value", value.clone())], message.depth)?
+                self.message(
+                    &[
+                        Field::new("key", key.clone()),
+                        Field::new("value", value.clone()),
+                    ],
+                    message.depth,
+                )?
             }
             _ => self.message(schema.fields(), message.depth)?,
         };
-        Ok(message.declare(if name == field { name + "Message" } else { name }, "message", body))
+        Ok(message.declare(
+            if name == field {
+                name + "Message"
+            } else {
+                name
+            },
+            "message",
+            body,
+        ))
     }
 }

@@ -25,7 +25,14 @@ pub(super) struct Node {
 impl Node {
     fn new(schema: SchemaRef, shape: NodeKind, field: &str) -> Node {
         let field = field.escape_debug().to_string();
-        Node { schema, shape, field, changed_on_read: Once::new(), negative_written: Once::new(), group_written: Once::new() }
+        Node {
+            schema,
+            shape,
+            field,
+            changed_on_read: Once::new(),
+            negative_written: Once::new(),
+            group_written: Once::new(),
+        }
     }
 }
 
@@ -68,14 +75,23 @@ pub(super) struct FieldMapping {
 pub(super) fn map_root_message(types: &Types, options: Options) -> Result<Node> {
     let (schema, shape) = match wrapped_scalar(&types.messages[0]) {
         Some(scalar) => (scalar_schema(scalar, None), NodeKind::Wrapper(scalar)),
-        None => TypeMapper { types, options, open: Vec::new(), budget: ExpansionBudget::new_for_protobuf() }.structure(0)?,
+        None => TypeMapper {
+            types,
+            options,
+            open: Vec::new(),
+            budget: ExpansionBudget::new_for_protobuf(),
+        }
+        .structure(0)?,
     };
     Ok(Node::new(schema.into(), shape, types.messages[0].name()))
 }
 
 /// Returns the prefix of the name that Java gives to an unknown enum constant.
 pub(super) fn unknown_enum_prefix(enumeration: &EnumType) -> String {
-    format!("UNKNOWN_ENUM_VALUE_{}_", name_of(&enumeration.full_name, Options::default()))
+    format!(
+        "UNKNOWN_ENUM_VALUE_{}_",
+        name_of(&enumeration.full_name, Options::default())
+    )
 }
 
 struct TypeMapper<'a> {
@@ -90,24 +106,38 @@ impl TypeMapper<'_> {
     fn structure(&mut self, index: usize) -> Result<(Schema, NodeKind)> {
         let message = &self.types.messages[index];
         if self.open.contains(&index) {
-            return Err(ConnectError::data(format!("the message {} contains itself", message.full_name)));
+            return Err(ConnectError::data(format!(
+                "the message {} contains itself",
+                message.full_name
+            )));
         }
         if self.open.len() >= DEPTH / 2 {
-            return Err(ConnectError::data(format!("messages nest deeper than {}", DEPTH / 2)));
+            return Err(ConnectError::data(format!(
+                "messages nest deeper than {}",
+                DEPTH / 2
+            )));
         }
         self.budget.spend(message.full_name.len() / 64)?;
         self.open.push(index);
         let (fields, mapped) = self.slots(message)?;
         self.open.pop();
-        Ok((Schema::structure(fields).with_name(name_of(&message.full_name, self.options)), NodeKind::Message(mapped)))
+        Ok((
+            Schema::structure(fields).with_name(name_of(&message.full_name, self.options)),
+            NodeKind::Message(mapped),
+        ))
     }
 
     fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
         // Oneofs come before the other fields in the Connect struct.
         let mut members: Vec<(usize, &Member)> = message.members.iter().enumerate().collect();
-        members.shared_sort_by_key(|(_, member)| (member.oneof.unwrap_or(usize::MAX), member.position));
+        members.shared_sort_by_key(|(_, member)| {
+            (member.oneof.unwrap_or(usize::MAX), member.position)
+        });
         let (mut mappings, mut slots, mut fields) = (Vec::new(), IndexMap::new(), Vec::new());
-        for (slot, group) in members.chunk_by(|(_, one), (_, next)| one.oneof.is_some() && one.oneof == next.oneof).enumerate() {
+        for (slot, group) in members
+            .chunk_by(|(_, one), (_, next)| one.oneof.is_some() && one.oneof == next.oneof)
+            .enumerate()
+        {
             let (mut own, mut indexes) = (Vec::new(), IndexMap::new());
             for (choice, &(index, member)) in group.iter().enumerate() {
                 let (schema, mapping) = self.field(message, member, slot, choice)?;
@@ -118,70 +148,158 @@ impl TypeMapper<'_> {
             let has_namesakes = indexes.len() < own.len();
             let (field, filled) = match group[0].1.oneof.map(|oneof| &message.oneofs[oneof]) {
                 Some(name) => {
-                    let union = format!("{UNION}{}", name_of(&format!("{}.{name}", message.full_name), self.options));
+                    let union = format!(
+                        "{UNION}{}",
+                        name_of(&format!("{}.{name}", message.full_name), self.options)
+                    );
                     self.budget.spend(union.len() / 64)?;
                     let schema = Schema::structure(own).with_name(union).with_optional(true);
-                    (Field::new(format!("{name}_{slot}"), schema), StructSlot::Oneof(indexes))
+                    (
+                        Field::new(format!("{name}_{slot}"), schema),
+                        StructSlot::Oneof(indexes),
+                    )
                 }
                 None => (own.swap_remove(0), StructSlot::Member(group[0].0)),
             };
             if slots.insert(field.name.clone(), filled).is_some() || has_namesakes {
-                return Err(ConnectError::data(format!("the message {} has two fields named {}", message.full_name, field.name)));
+                return Err(ConnectError::data(format!(
+                    "the message {} has two fields named {}",
+                    message.full_name, field.name
+                )));
             }
             fields.push(field);
         }
         mappings.shared_sort_by_key(|(index, _)| *index);
-        Ok((fields, Message { mappings: mappings.into_iter().map(|(_, mapping)| mapping).collect(), slots }))
+        Ok((
+            fields,
+            Message {
+                mappings: mappings.into_iter().map(|(_, mapping)| mapping).collect(),
+                slots,
+            },
+        ))
     }
 
     /// Returns the Connect schema of a singular field, or of a repeated field's items.
     fn item(&mut self, member: &Member) -> Result<(Schema, NodeKind)> {
-        let param = |key: &str| member.params.iter().find(|param| param.0 == key).map(|param| param.1.as_str());
+        let param = |key: &str| {
+            member
+                .params
+                .iter()
+                .find(|param| param.0 == key)
+                .map(|param| param.1.as_str())
+        };
         let (types, options) = (self.types, self.options);
         let index = match member.kind {
-            Kind::Scalar(scalar) => return Ok((scalar_schema(scalar, param("connect.type")), NodeKind::Plain)),
-            Kind::Enum(index) => return Ok((self.enum_schema(&types.enums[index])?, NodeKind::Plain)),
+            Kind::Scalar(scalar) => {
+                return Ok((
+                    scalar_schema(scalar, param("connect.type")),
+                    NodeKind::Plain,
+                ));
+            }
+            Kind::Enum(index) => {
+                return Ok((self.enum_schema(&types.enums[index])?, NodeKind::Plain));
+            }
             Kind::Message(index) => index,
         };
         let message = &types.messages[index];
-        Ok(match (message.full_name.as_str(), wrapped_scalar(message)) {
-            (DECIMAL, _) => {
-                let mut schema = Schema::decimal(param("scale").and_then(|scale| scale.parse().ok()).unwrap_or(0));
-                schema.parameters.extend(param("precision").map(|precision| (PRECISION.to_owned(), precision.to_owned())));
-                (schema, NodeKind::Plain)
-            }
-            (DATE, _) => (Schema::date(), NodeKind::Plain),
-            (TIME, _) => (Schema::time(), NodeKind::Plain),
-            (TIMESTAMP, _) => (Schema::timestamp(), NodeKind::Plain),
-            (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => {
-                (scalar_schema(scalar, param("connect.type")), NodeKind::Wrapper(scalar))
-            }
-            _ => self.structure(index)?,
-        })
+        Ok(
+            match (message.full_name.as_str(), wrapped_scalar(message)) {
+                (DECIMAL, _) => {
+                    let mut schema = Schema::decimal(
+                        param("scale")
+                            .and_then(|scale| scale.parse().ok())
+                            .unwrap_or(0),
+                    );
+                    schema.parameters.extend(
+                        param("precision")
+                            .map(|precision| (PRECISION.to_owned(), precision.to_owned())),
+                    );
+                    (schema, NodeKind::Plain)
+                }
+                (DATE, _) => (Schema::date(), NodeKind::Plain),
+                (TIME, _) => (Schema::time(), NodeKind::Plain),
+                (TIMESTAMP, _) => (Schema::timestamp(), NodeKind::Plain),
+                (_, Some(scalar))
+                    if options.wrapper_for_nullables || options.unwraps_primitives =>
+                {
+                    (
+                        scalar_schema(scalar, param("connect.type")),
+                        NodeKind::Wrapper(scalar),
+                    )
+                }
+                _ => self.structure(index)?,
+            },
+        )
     }
 
-    fn enum_schema(&mut self, EnumType { full_name, numbers, .. }: &EnumType) -> Result<Schema> {
-        self.budget.spend(numbers.keys().chain([full_name]).map(|name| 1 + name.len() / 64).sum())?;
+    fn enum_schema(
+        &mut self,
+        EnumType {
+            full_name, numbers, ..
+        }: &EnumType,
+    ) -> Result<Schema> {
+        self.budget.spend(
+            numbers
+                .keys()
+                .chain([full_name])
+                .map(|name| 1 + name.len() / 64)
+                .sum(),
+        )?;
         let schema = Schema::new(Type::String).with_name(name_of(full_name, self.options));
         let schema = schema.with_parameter(ENUM, name_of(full_name, Options::default()));
-        Ok(numbers.iter().fold(schema, |schema, (name, number)| schema.with_parameter(format!("{ENUM}.{name}"), number.to_string())))
+        Ok(numbers.iter().fold(schema, |schema, (name, number)| {
+            schema.with_parameter(format!("{ENUM}.{name}"), number.to_string())
+        }))
     }
 
-    fn field(&mut self, owner: &MessageType, member: &Member, slot: usize, choice: usize) -> Result<(SchemaRef, FieldMapping)> {
+    fn field(
+        &mut self,
+        owner: &MessageType,
+        member: &Member,
+        slot: usize,
+        choice: usize,
+    ) -> Result<(SchemaRef, FieldMapping)> {
         let name = format!("{}.{}", owner.name(), member.name);
-        self.budget.spend(member.params.iter().flat_map(|(key, value)| [key, value]).chain([&name]).map(|it| 1 + it.len() / 64).sum())?;
+        self.budget.spend(
+            member
+                .params
+                .iter()
+                .flat_map(|(key, value)| [key, value])
+                .chain([&name])
+                .map(|it| 1 + it.len() / 64)
+                .sum(),
+        )?;
         let (schema, shape) = self.item(member)?;
-        let is_map = member.is_list && matches!(member.kind, Kind::Message(index) if is_map_entry(&self.types.messages[index]));
+        let is_map = member.is_list
+            && matches!(member.kind, Kind::Message(index) if is_map_entry(&self.types.messages[index]));
         let is_scalar = !matches!(member.kind, Kind::Message(_));
         // A missing map key or value reads as zero. Only proto3 omits zeros when writing.
-        let presence = if owner.is_map_entry && member.presence == Presence::Explicit { Presence::Required } else { member.presence };
+        let presence = if owner.is_map_entry && member.presence == Presence::Explicit {
+            Presence::Required
+        } else {
+            member.presence
+        };
         let is_nullable = !member.is_list && (!is_scalar || presence == Presence::Explicit);
         let marks_nulls = self.options.optional_for_nullables || self.options.wrapper_for_nullables;
-        let optional = is_nullable || member.is_list || !marks_nulls || matches!(member.kind, Kind::Enum(_));
-        let tagged = |schema: Schema| SchemaRef::new(schema.with_optional(optional).with_parameter(TAG, member.number.to_string()));
+        let optional =
+            is_nullable || member.is_list || !marks_nulls || matches!(member.kind, Kind::Enum(_));
+        let tagged = |schema: Schema| {
+            SchemaRef::new(
+                schema
+                    .with_optional(optional)
+                    .with_parameter(TAG, member.number.to_string()),
+            )
+        };
         let (own, of_node) = if is_map {
-            let name = schema.name.as_deref().and_then(|name| name.strip_suffix("Entry")).filter(|name| !name.is_empty());
-            let mut map = Schema::new(Type::Map(schema.fields()[0].schema.clone(), schema.fields()[1].schema.clone()));
+            let name = schema
+                .name
+                .as_deref()
+                .and_then(|name| name.strip_suffix("Entry"))
+                .filter(|name| !name.is_empty());
+            let mut map = Schema::new(Type::Map(
+                schema.fields()[0].schema.clone(),
+                schema.fields()[1].schema.clone(),
+            ));
             map.name = name.map(snake_case);
             (tagged(map), schema.into())
         } else if member.is_list {
@@ -192,17 +310,34 @@ impl TypeMapper<'_> {
             (schema.clone(), schema)
         };
         let node = Node::new(of_node, shape, &name);
-        Ok((own, FieldMapping { node, is_map, is_nullable, is_required: presence == Presence::Required, slot, choice }))
+        Ok((
+            own,
+            FieldMapping {
+                node,
+                is_map,
+                is_nullable,
+                is_required: presence == Presence::Required,
+                slot,
+                choice,
+            },
+        ))
     }
 }
 
 fn wrapped_scalar(message: &MessageType) -> Option<Scalar> {
     let name = message.full_name.strip_prefix("google.protobuf.")?;
-    WRAPPERS.iter().find(|wrapper| wrapper.1 == name).and_then(|wrapper| Scalar::from_name(wrapper.0))
+    WRAPPERS
+        .iter()
+        .find(|wrapper| wrapper.1 == name)
+        .and_then(|wrapper| Scalar::from_name(wrapper.0))
 }
 
 fn name_of(full_name: &str, options: Options) -> &str {
-    full_name.rsplit('.').next().filter(|_| !options.is_enhanced).unwrap_or(full_name)
+    full_name
+        .rsplit('.')
+        .next()
+        .filter(|_| !options.is_enhanced)
+        .unwrap_or(full_name)
 }
 
 fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
@@ -217,14 +352,25 @@ fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
         (Scalar::Bytes, _) => Type::Bytes,
         _ => Type::Int64,
     };
-    let is_other = matches!(ty, Type::Int32 | Type::Int64) && !matches!(scalar, Scalar::Int32 | Scalar::Int64);
-    if is_other { Schema::new(ty).with_parameter(TYPE, scalar.name()) } else { Schema::new(ty) }
+    let is_other =
+        matches!(ty, Type::Int32 | Type::Int64) && !matches!(scalar, Scalar::Int32 | Scalar::Int64);
+    if is_other {
+        Schema::new(ty).with_parameter(TYPE, scalar.name())
+    } else {
+        Schema::new(ty)
+    }
 }
 
 /// Returns whether this is a map entry. A map of arrays or maps has a repeated value.
 fn is_map_entry(message: &MessageType) -> bool {
-    let [first, second] = &message.members[..] else { return false };
-    let (key, value) = if first.position < second.position { (first, second) } else { (second, first) };
+    let [first, second] = &message.members[..] else {
+        return false;
+    };
+    let (key, value) = if first.position < second.position {
+        (first, second)
+    } else {
+        (second, first)
+    };
     let is_plain = key.oneof.is_none() && value.oneof.is_none() && !key.is_list;
     message.full_name.ends_with("Entry") && key.name == "key" && value.name == "value" && is_plain
 }
@@ -232,7 +378,10 @@ fn is_map_entry(message: &MessageType) -> bool {
 fn snake_case(name: &str) -> String {
     let mut snake = String::new();
     for letter in name.chars() {
-        snake.extend((letter.is_ascii_uppercase() && !snake.is_empty() && !snake.ends_with('.')).then_some('_'));
+        snake.extend(
+            (letter.is_ascii_uppercase() && !snake.is_empty() && !snake.ends_with('.'))
+                .then_some('_'),
+        );
         snake.push(letter.to_ascii_lowercase());
     }
     snake

@@ -23,7 +23,12 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
         ('z', _) => return Ok(Part::ZoneName { is_long: count > 3 }),
         ('Z', 1 | 2) => return compile_zone_letter('x', count + 1),
         ('Z', _) => return Ok(Part::ZoneId),
-        ('X', ..=3) => return Ok(Part::Offset { form: ISO_8601[count - 1], zero: "Z" }),
+        ('X', ..=3) => {
+            return Ok(Part::Offset {
+                form: ISO_8601[count - 1],
+                zero: "Z",
+            });
+        }
         ('Y' | 'y', 2) => return Ok(Part::from_field(Field::Year, 2, NumberStyle::ShortYear)),
         ('S', ..=9) => return Ok(Part::from_field(Field::Nano, count, NumberStyle::Fraction)),
         ('Y', _) => Some(Field::YearOfEra),

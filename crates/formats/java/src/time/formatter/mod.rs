@@ -19,7 +19,9 @@ pub struct DateTimeFormatter(Vec<Part>);
 impl DateTimeFormatter {
     pub fn from_pattern(pattern: &str) -> Result<DateTimeFormatter, String> {
         if pattern.len() > MAX_PATTERN_BYTES {
-            return Err(format!("The pattern is longer than {MAX_PATTERN_BYTES} bytes"));
+            return Err(format!(
+                "The pattern is longer than {MAX_PATTERN_BYTES} bytes"
+            ));
         }
         compile_section(&mut tokenize(pattern), 0).map(DateTimeFormatter)
     }
@@ -29,7 +31,10 @@ impl DateTimeFormatter {
     }
 }
 
-fn compile_section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<Part>, String> {
+fn compile_section(
+    tokens: &mut dyn Iterator<Item = Token>,
+    depth: usize,
+) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     while let Some(token) = tokens.next() {
         match token {
@@ -38,18 +43,31 @@ fn compile_section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Res
                 let is_enclosed = text.len() > 1 && text.bytes().all(|byte| byte == b'\'');
                 parts.extend(text.chars().skip(is_enclosed.into()).map(Part::Literal));
             }
-            Token::Unterminated => return Err("Pattern ends with an incomplete string literal".to_owned()),
-            Token::Other('[') if depth == MAX_NESTING => return Err(format!("Optional sections are nested more than {MAX_NESTING} deep")),
+            Token::Unterminated => {
+                return Err("Pattern ends with an incomplete string literal".to_owned());
+            }
+            Token::Other('[') if depth == MAX_NESTING => {
+                return Err(format!(
+                    "Optional sections are nested more than {MAX_NESTING} deep"
+                ));
+            }
             Token::Other('[') => parts.push(Part::Optional(compile_section(tokens, depth + 1)?)),
-            Token::Other(']') if depth == 0 => return Err("Pattern invalid as it contains ] without previous [".to_owned()),
+            Token::Other(']') if depth == 0 => {
+                return Err("Pattern invalid as it contains ] without previous [".to_owned());
+            }
             Token::Other(']') => break,
-            Token::Other(reserved @ ('{' | '}' | '#')) => return Err(format!("Pattern includes reserved character: '{reserved}'")),
+            Token::Other(reserved @ ('{' | '}' | '#')) => {
+                return Err(format!("Pattern includes reserved character: '{reserved}'"));
+            }
             Token::Other(character) => parts.push(Part::Literal(character)),
             Token::Letter('p', width) => {
                 let Some(Token::Letter(letter, count)) = tokens.next() else {
                     return Err("Pad letter 'p' must be followed by valid pad pattern".to_owned());
                 };
-                parts.push(Part::Padded(width, Box::new(compile_letter(letter, count)?)));
+                parts.push(Part::Padded(
+                    width,
+                    Box::new(compile_letter(letter, count)?),
+                ));
             }
             Token::Letter(letter, count) => parts.push(compile_letter(letter, count)?),
         }
@@ -69,10 +87,22 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
         'A' => Field::MilliOfDay,
         'N' => Field::NanoOfDay,
         'V' | 'z' | 'O' | 'X' | 'x' | 'Z' => return compile_zone_letter(letter, count),
-        _ => Field::from_letter(letter).ok_or_else(|| format!("Unknown pattern letter: {letter}"))?,
+        _ => {
+            Field::from_letter(letter).ok_or_else(|| format!("Unknown pattern letter: {letter}"))?
+        }
     };
-    let number = |least, most, form| Part::Number(NumberField { field, least, most, form });
-    let name = Part::Name(field, [NameStyle::Short, NameStyle::Long, NameStyle::Narrow][count.clamp(3, 5) - 3]);
+    let number = |least, most, form| {
+        Part::Number(NumberField {
+            field,
+            least,
+            most,
+            form,
+        })
+    };
+    let name = Part::Name(
+        field,
+        [NameStyle::Short, NameStyle::Long, NameStyle::Narrow][count.clamp(3, 5) - 3],
+    );
     Ok(match (letter, count) {
         ('u' | 'y' | 'Y', 2) => number(2, 2, NumberStyle::ShortYear),
         ('u' | 'y' | 'Y', 1 | 3) | ('g', ..=19) => number(count, 19, NumberStyle::Signed),
@@ -92,15 +122,26 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
 fn compile_zone_letter(letter: char, count: usize) -> Result<Part, String> {
     Ok(match (letter, count) {
         ('V', 2) => Part::ZoneId,
-        ('z', ..=4) => Part::ZoneName { is_long: count == 4 },
+        ('z', ..=4) => Part::ZoneName {
+            is_long: count == 4,
+        },
         ('O', 1) => Part::GmtOffset(OffsetFormat::new(":", 1, 3).unpadded()),
         ('O' | 'Z', 4) => Part::GmtOffset(OffsetFormat::ID),
         ('Z', ..=3) => compile_zone_letter('x', 2)?,
         ('Z', 5) => compile_zone_letter('X', 5)?,
         ('X' | 'x', ..=5) => {
-            let (separator, zero) = [("", "+00"), ("", "+0000"), (":", "+00:00"), ("", "+0000"), (":", "+00:00")][count - 1];
+            let (separator, zero) = [
+                ("", "+00"),
+                ("", "+0000"),
+                (":", "+00:00"),
+                ("", "+0000"),
+                (":", "+00:00"),
+            ][count - 1];
             let form = OffsetFormat::new(separator, count.min(2), if count > 3 { 3 } else { 2 });
-            Part::Offset { form, zero: if letter == 'X' { "Z" } else { zero } }
+            Part::Offset {
+                form,
+                zero: if letter == 'X' { "Z" } else { zero },
+            }
         }
         _ => return Err(format!("Wrong number of pattern letters: {letter}")),
     })

@@ -15,7 +15,11 @@ use super::zone::ZoneId;
 
 const RFC_822: OffsetFormat = OffsetFormat::new("", 2, 2);
 /// The offset formats for the patterns `X`, `XX` and `XXX`.
-pub(super) const ISO_8601: [OffsetFormat; 3] = [OffsetFormat::new("", 1, 1), RFC_822, OffsetFormat::new(":", 2, 2)];
+pub(super) const ISO_8601: [OffsetFormat; 3] = [
+    OffsetFormat::new("", 1, 1),
+    RFC_822,
+    OffsetFormat::new(":", 2, 2),
+];
 
 #[derive(Clone, Debug)]
 pub struct SimpleDateFormat(Vec<Part>);
@@ -32,7 +36,10 @@ impl SimpleDateFormat {
     }
 
     pub fn format_zoned(&self, moment: &Zoned) -> String {
-        self.format_in_zone(moment.timestamp().as_millisecond(), &moment.time_zone().clone().into())
+        self.format_in_zone(
+            moment.timestamp().as_millisecond(),
+            &moment.time_zone().clone().into(),
+        )
     }
 
     pub(super) fn format_in_zone(&self, ms: i64, zone: &ZoneId) -> String {
@@ -45,14 +52,33 @@ impl SimpleDateFormat {
 fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
     let field = match letter {
         'z' => return Ok(Part::ZoneName { is_long: count > 3 }),
-        'Z' => return Ok(Part::Offset { form: RFC_822, zero: "+0000" }),
+        'Z' => {
+            return Ok(Part::Offset {
+                form: RFC_822,
+                zero: "+0000",
+            });
+        }
         'X' if count > 3 => return Err(format!("invalid ISO 8601 format: length={count}")),
-        'X' => return Ok(Part::Offset { form: ISO_8601[count - 1], zero: "Z" }),
+        'X' => {
+            return Ok(Part::Offset {
+                form: ISO_8601[count - 1],
+                zero: "Z",
+            });
+        }
         'F' => Field::AlignedWeek,
         'u' => Field::IsoWeekday,
         'S' => Field::Milli,
-        _ => Field::from_letter(letter).ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
+        _ => Field::from_letter(letter)
+            .ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
     };
     let is_short_year = matches!((letter, count), ('y' | 'Y', 2));
-    Ok(Part::from_field(field, count, if is_short_year { NumberStyle::SignedShortYear } else { NumberStyle::Signed }))
+    Ok(Part::from_field(
+        field,
+        count,
+        if is_short_year {
+            NumberStyle::SignedShortYear
+        } else {
+            NumberStyle::Signed
+        },
+    ))
 }

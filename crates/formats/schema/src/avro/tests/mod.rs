@@ -28,6 +28,12 @@ fn record(name: &str, fields: &str) -> String {
 /// Returns a record schema with 2^`levels` copies of `leaf`. `extra` is appended to each field.
 fn exponential_schema(levels: usize, leaf: &str, extra: &str) -> String {
     (1..=levels).fold(record("T0", leaf), |inner, level| {
-        record(&format!("T{level}"), &format!("{{'name':'a','type':{inner}{extra}}},{{'name':'b','type':'T{}'{extra}}}", level - 1))
+        record(
+            &format!("T{level}"),
+            &format!(
+                "{{'name':'a','type':{inner}{extra}}},{{'name':'b','type':'T{}'{extra}}}",
+                level - 1
+            ),
+        )
     })
 }

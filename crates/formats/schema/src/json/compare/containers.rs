@@ -53,7 +53,12 @@ macro_rules! content {
         }
     };
     ($a:literal, $b:literal) => {
-        [concat!($a, $b, "_ADDED"), concat!($a, $b, "_REMOVED"), concat!($a, $b, "_NARROWED"), concat!($a, $b, "_EXTENDED")]
+        [
+            concat!($a, $b, "_ADDED"),
+            concat!($a, $b, "_REMOVED"),
+            concat!($a, $b, "_NARROWED"),
+            concat!($a, $b, "_EXTENDED"),
+        ]
     };
 }
 
@@ -68,10 +73,14 @@ impl<'a> Comparison<'a> {
         new: &'a Constraints,
     ) -> Result<(), SchemaError> {
         for name in self.names(&old.properties, None)? {
-            let Some(&property) = new.properties.get(name) else { continue };
+            let Some(&property) = new.properties.get(name) else {
+                continue;
+            };
             let (kind, harm) = match (old.required.contains(name), new.required.contains(name)) {
                 (true, false) => ("REQUIRED_ATTRIBUTE_REMOVED", Breakage::None),
-                (false, true) if self.new.nodes[property].default.is_some() => ("REQUIRED_ATTRIBUTE_WITH_DEFAULT_ADDED", Breakage::None),
+                (false, true) if self.new.nodes[property].default.is_some() => {
+                    ("REQUIRED_ATTRIBUTE_WITH_DEFAULT_ADDED", Breakage::None)
+                }
                 (false, true) => ("REQUIRED_ATTRIBUTE_ADDED", Breakage::KeywordAdded),
                 _ => continue,
             };
@@ -82,12 +91,17 @@ impl<'a> Comparison<'a> {
             match (old.properties.get(name), new.properties.get(name)) {
                 (Some(&old), Some(&new)) => _ = self.compare_children(out, step, old, new)?,
                 (Some(&property), None) => self.removed(out, step, property, new, &PROPERTIES)?,
-                (None, Some(&property)) => self.added(out, step, property, old, new, &PROPERTIES)?,
+                (None, Some(&property)) => {
+                    self.added(out, step, property, old, new, &PROPERTIES)?
+                }
                 (None, None) => {}
             }
         }
         for name in self.names(&old.dependent_required, Some(&new.dependent_required))? {
-            let (old, new) = (old.dependent_required.get(name), new.dependent_required.get(name));
+            let (old, new) = (
+                old.dependent_required.get(name),
+                new.dependent_required.get(name),
+            );
             self.spend(old.map_or(0, |names| names.len() / 16))?;
             if let Some(Change(kind, harm)) = assertions::dependency_change(old, new) {
                 self.record_change(out, PathStep::Name("dependencies", name), kind, harm);
@@ -95,18 +109,32 @@ impl<'a> Comparison<'a> {
         }
         for name in self.names(&old.dependent_schemas, Some(&new.dependent_schemas))? {
             let step = PathStep::Name("dependencies", name);
-            match (old.dependent_schemas.get(name), new.dependent_schemas.get(name)) {
+            match (
+                old.dependent_schemas.get(name),
+                new.dependent_schemas.get(name),
+            ) {
                 (Some(&old), Some(&new)) => _ = self.compare_children(out, step, old, new)?,
-                (Some(_), None) => self.record_change(out, step, "DEPENDENCY_SCHEMA_REMOVED", Breakage::None),
-                (None, _) => self.record_change(out, step, "DEPENDENCY_SCHEMA_ADDED", Breakage::KeywordAdded),
+                (Some(_), None) => {
+                    self.record_change(out, step, "DEPENDENCY_SCHEMA_REMOVED", Breakage::None)
+                }
+                (None, _) => {
+                    self.record_change(out, step, "DEPENDENCY_SCHEMA_ADDED", Breakage::KeywordAdded)
+                }
             }
         }
         self.compare_unlisted(out, old, new, &PROPERTIES)
     }
 
     /// Returns the keys of both maps in Java `HashSet` order, as in the registry's messages.
-    fn names<T>(&mut self, old: &'a IndexMap<String, T>, new: Option<&'a IndexMap<String, T>>) -> Result<Vec<&'a str>, SchemaError> {
-        let added = new.into_iter().flat_map(IndexMap::keys).filter(|name| !old.contains_key(*name));
+    fn names<T>(
+        &mut self,
+        old: &'a IndexMap<String, T>,
+        new: Option<&'a IndexMap<String, T>>,
+    ) -> Result<Vec<&'a str>, SchemaError> {
+        let added = new
+            .into_iter()
+            .flat_map(IndexMap::keys)
+            .filter(|name| !old.contains_key(*name));
         let mut names: Vec<&str> = old.keys().chain(added).map(String::as_str).collect();
         self.spend(names.iter().map(|name| 32 + name.len()).sum::<usize>() / 128)?;
         sort_as_map(&mut names, |name| *name);
@@ -123,7 +151,9 @@ impl<'a> Comparison<'a> {
         match (old.items, new.items) {
             (Some(old), Some(new)) => _ = self.compare_children(out, step, old, new)?,
             (Some(_), None) => self.record_change(out, step, "SCHEMA_REMOVED", Breakage::None),
-            (None, Some(_)) => self.record_change(out, step, "SCHEMA_ADDED", Breakage::ItemsConstrained),
+            (None, Some(_)) => {
+                self.record_change(out, step, "SCHEMA_ADDED", Breakage::ItemsConstrained)
+            }
             (None, None) => {}
         }
         for index in 0..old.tuple.len().max(new.tuple.len()) {
@@ -139,7 +169,12 @@ impl<'a> Comparison<'a> {
 
     /// Returns the rule for the undeclared property or item at `step`. If `patternProperties` is
     /// present, the registry treats non-matching names as forbidden.
-    fn additional_rule(&mut self, graph: &Graph, rules: &'a Constraints, step: PathStep<'_>) -> Result<AdditionalRule, SchemaError> {
+    fn additional_rule(
+        &mut self,
+        graph: &Graph,
+        rules: &'a Constraints,
+        step: PathStep<'_>,
+    ) -> Result<AdditionalRule, SchemaError> {
         for (pattern, schema) in &rules.pattern_properties {
             if let PathStep::Name(_, name) = step
                 && self.matches(pattern, name)?
@@ -147,24 +182,44 @@ impl<'a> Comparison<'a> {
                 return Ok(AdditionalRule::Matching(*schema));
             }
         }
-        Ok(match if rules.additional == AdditionalRule::Allowed { unevaluated_rule(graph, rules) } else { rules.additional } {
-            AdditionalRule::Allowed if !rules.pattern_properties.is_empty() => AdditionalRule::Forbidden,
-            rule => rule,
-        })
+        Ok(
+            match if rules.additional == AdditionalRule::Allowed {
+                unevaluated_rule(graph, rules)
+            } else {
+                rules.additional
+            } {
+                AdditionalRule::Allowed if !rules.pattern_properties.is_empty() => {
+                    AdditionalRule::Forbidden
+                }
+                rule => rule,
+            },
+        )
     }
 
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, SchemaError> {
         let refusal = |error: fancy_regex::Error| {
             let error = excerpt(&error.to_string());
-            SchemaError::TooLarge(format!("cannot match the property '{}' with the pattern '{}': {error}", excerpt(name), excerpt(pattern)))
+            SchemaError::TooLarge(format!(
+                "cannot match the property '{}' with the pattern '{}': {error}",
+                excerpt(name),
+                excerpt(pattern)
+            ))
         };
         self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
             let spelled = make_classes_ascii(&expand_posix_classes(pattern));
             self.spend(
-                COMPILE_STEPS + estimate_states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr).min(limits::JSON_COMPARE_STEPS),
+                COMPILE_STEPS
+                    + estimate_states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr)
+                        .min(limits::JSON_COMPARE_STEPS),
             )?;
-            self.patterns.insert(pattern, RegexBuilder::new(&spelled).backtrack_limit(limits::JSON_BACKTRACKS).build().map_err(refusal)?);
+            self.patterns.insert(
+                pattern,
+                RegexBuilder::new(&spelled)
+                    .backtrack_limit(limits::JSON_BACKTRACKS)
+                    .build()
+                    .map_err(refusal)?,
+            );
         }
         self.patterns[pattern].is_match(name).map_err(refusal)
     }
@@ -180,9 +235,13 @@ impl<'a> Comparison<'a> {
         let [from_open, covered, uncovered, impossible, from_closed] = content.removed;
         let (kind, harm) = match self.additional_rule(self.new, new, step)? {
             AdditionalRule::Allowed => (from_open, Breakage::None),
-            AdditionalRule::Matching(rule) if self.compare_children(out, step, old, rule)? => (covered, Breakage::None),
+            AdditionalRule::Matching(rule) if self.compare_children(out, step, old, rule)? => {
+                (covered, Breakage::None)
+            }
             AdditionalRule::Matching(_) => (uncovered, Breakage::RemovedUncovered),
-            AdditionalRule::Forbidden if matches!(self.old.nodes[old].shape, NodeKind::Nothing) => (impossible, Breakage::None),
+            AdditionalRule::Forbidden if matches!(self.old.nodes[old].shape, NodeKind::Nothing) => {
+                (impossible, Breakage::None)
+            }
             AdditionalRule::Forbidden => (from_closed, Breakage::RemovedFromClosed),
         };
         self.record_change(out, step, kind, harm);
@@ -201,25 +260,54 @@ impl<'a> Comparison<'a> {
         let [empty, covered, uncovered] = content.added;
         let rule = self.additional_rule(self.old, old, step)?;
         if let AdditionalRule::Matching(rule) = rule {
-            let (kind, harm) =
-                if self.compare_children(out, step, rule, id)? { (covered, Breakage::None) } else { (uncovered, Breakage::AddedUncovered) };
+            let (kind, harm) = if self.compare_children(out, step, rule, id)? {
+                (covered, Breakage::None)
+            } else {
+                (uncovered, Breakage::AddedUncovered)
+            };
             self.record_change(out, step, kind, harm);
         }
         let node = &self.new.nodes[id];
-        let is_required = if let PathStep::Name(_, name) = step { Some(new.required.contains(name)) } else { None };
+        let is_required = if let PathStep::Name(_, name) = step {
+            Some(new.required.contains(name))
+        } else {
+            None
+        };
         let (kind, harm) = match (rule, is_required, node.default.is_some()) {
-            (AdditionalRule::Allowed, ..) if matches!(node.shape, NodeKind::Anything) => (empty, Breakage::None),
-            (AdditionalRule::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (AdditionalRule::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (AdditionalRule::Allowed, Some(true), true) => {
-                ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen)
+            (AdditionalRule::Allowed, ..) if matches!(node.shape, NodeKind::Anything) => {
+                (empty, Breakage::None)
             }
-            (AdditionalRule::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (AdditionalRule::Allowed, None, _) => {
+                ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen)
+            }
+            (AdditionalRule::Allowed, Some(false), _) => (
+                "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                Breakage::AddedToOpen,
+            ),
+            (AdditionalRule::Allowed, Some(true), true) => (
+                "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
+                Breakage::AddedToOpen,
+            ),
+            (AdditionalRule::Allowed, Some(true), false) => (
+                "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                Breakage::AddedToOpen,
+            ),
             (AdditionalRule::Matching(_), None, _) => return Ok(()),
-            (AdditionalRule::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Breakage::None),
-            (_, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::None),
-            (_, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::None),
-            (_, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::RequiredAdded),
+            (AdditionalRule::Forbidden, None, _) => {
+                ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Breakage::None)
+            }
+            (_, Some(false), _) => (
+                "OPTIONAL_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL",
+                Breakage::None,
+            ),
+            (_, Some(true), true) => (
+                "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_UNOPEN_CONTENT_MODEL",
+                Breakage::None,
+            ),
+            (_, Some(true), false) => (
+                "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL",
+                Breakage::RequiredAdded,
+            ),
         };
         self.record_change(out, step, kind, harm);
         Ok(())
@@ -233,14 +321,36 @@ impl<'a> Comparison<'a> {
         new: &Constraints,
         content: &ContentModel,
     ) -> Result<(), SchemaError> {
-        self.additional(out, content.additional, old.additional, new.additional, content.additional_kinds)?;
-        let (old_rule, new_rule) = (unevaluated_rule(self.old, old), unevaluated_rule(self.new, new));
-        let (step, [_, _, narrowed, extended]) = (PathStep::Keyword(content.unevaluated), content.unevaluated_kinds);
+        self.additional(
+            out,
+            content.additional,
+            old.additional,
+            new.additional,
+            content.additional_kinds,
+        )?;
+        let (old_rule, new_rule) = (
+            unevaluated_rule(self.old, old),
+            unevaluated_rule(self.new, new),
+        );
+        let (step, [_, _, narrowed, extended]) = (
+            PathStep::Keyword(content.unevaluated),
+            content.unevaluated_kinds,
+        );
         match (old.unevaluated, new.unevaluated) {
             // The registry treats an explicit `true` differently from a missing keyword.
-            (None, Some(_)) if new_rule == AdditionalRule::Allowed => self.record_change(out, step, narrowed, Breakage::Fewer),
-            (Some(_), None) if old_rule == AdditionalRule::Allowed => self.record_change(out, step, extended, Breakage::None),
-            _ => self.additional(out, content.unevaluated, old_rule, new_rule, content.unevaluated_kinds)?,
+            (None, Some(_)) if new_rule == AdditionalRule::Allowed => {
+                self.record_change(out, step, narrowed, Breakage::Fewer)
+            }
+            (Some(_), None) if old_rule == AdditionalRule::Allowed => {
+                self.record_change(out, step, extended, Breakage::None)
+            }
+            _ => self.additional(
+                out,
+                content.unevaluated,
+                old_rule,
+                new_rule,
+                content.unevaluated_kinds,
+            )?,
         }
         Ok(())
     }
@@ -255,12 +365,22 @@ impl<'a> Comparison<'a> {
     ) -> Result<(), SchemaError> {
         let (step, [allowed, forbidden, narrowed, extended]) = (PathStep::Keyword(keyword), kinds);
         match (old, new) {
-            (AdditionalRule::Matching(old), AdditionalRule::Matching(new)) => _ = self.compare_children(out, step, old, new)?,
+            (AdditionalRule::Matching(old), AdditionalRule::Matching(new)) => {
+                _ = self.compare_children(out, step, old, new)?
+            }
             _ if old == new => {}
-            (AdditionalRule::Forbidden, _) => self.record_change(out, step, allowed, Breakage::None),
-            (_, AdditionalRule::Forbidden) => self.record_change(out, step, forbidden, Breakage::KeywordAdded),
-            (AdditionalRule::Allowed, _) => self.record_change(out, step, narrowed, Breakage::Fewer),
-            (AdditionalRule::Matching(_), _) => self.record_change(out, step, extended, Breakage::None),
+            (AdditionalRule::Forbidden, _) => {
+                self.record_change(out, step, allowed, Breakage::None)
+            }
+            (_, AdditionalRule::Forbidden) => {
+                self.record_change(out, step, forbidden, Breakage::KeywordAdded)
+            }
+            (AdditionalRule::Allowed, _) => {
+                self.record_change(out, step, narrowed, Breakage::Fewer)
+            }
+            (AdditionalRule::Matching(_), _) => {
+                self.record_change(out, step, extended, Breakage::None)
+            }
         }
         Ok(())
     }

@@ -21,7 +21,11 @@ use crate::model::SchemaError;
 type OutcomeId = usize;
 const NO_DIFFERENCE: OutcomeId = 0;
 
-pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Result<Report<'a>, SchemaError> {
+pub(super) fn compare<'a>(
+    old: &'a Graph,
+    new: &'a Graph,
+    policy: Policy,
+) -> Result<Report<'a>, SchemaError> {
     let mut run = Comparison {
         old,
         new,
@@ -44,9 +48,16 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
             run.reverse_if(is_reversed);
         }
         let before = run.broken.len();
-        run.broken.extend(run.known.drain().filter_map(|(pair, id)| Some((pair, id.filter(|id| run.outcomes[*id].breaks)?))));
+        run.broken.extend(
+            run.known
+                .drain()
+                .filter_map(|(pair, id)| Some((pair, id.filter(|id| run.outcomes[*id].breaks)?))),
+        );
         if !std::mem::take(&mut run.has_assumed) || run.broken.len() == before {
-            return Ok(Report { outcomes: run.outcomes, root });
+            return Ok(Report {
+                outcomes: run.outcomes,
+                root,
+            });
         }
     }
 }
@@ -90,9 +101,16 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn record_change(&self, out: &mut SubschemaDiff<'a>, step: PathStep<'a>, kind: &'static str, harm: Breakage) {
+    fn record_change(
+        &self,
+        out: &mut SubschemaDiff<'a>,
+        step: PathStep<'a>,
+        kind: &'static str,
+        harm: Breakage,
+    ) {
         out.breaks |= Change(kind, harm).breaks(self.policy);
-        out.findings.push((step, Finding::Change(Change(kind, harm))));
+        out.findings
+            .push((step, Finding::Change(Change(kind, harm))));
     }
 
     fn include(&self, out: &mut SubschemaDiff<'a>, step: PathStep<'a>, id: OutcomeId) {
@@ -103,7 +121,13 @@ impl<'a> Comparison<'a> {
     }
 
     /// Adds the differences of two children, and returns whether they are compatible.
-    fn compare_children(&mut self, out: &mut SubschemaDiff<'a>, step: PathStep<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
+    fn compare_children(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        step: PathStep<'a>,
+        old: NodeId,
+        new: NodeId,
+    ) -> Result<bool, SchemaError> {
         let id = self.pair(old, new)?;
         self.include(out, step, id);
         Ok(!self.outcomes[id].breaks)
@@ -117,10 +141,18 @@ impl<'a> Comparison<'a> {
     fn pair(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         self.spend(1)?;
         // Like the registry, follow only one level of `$ref`.
-        let target = |graph: &Graph, id: NodeId| if let NodeKind::Reference(target) = graph.nodes[id].shape { Some(target) } else { None };
+        let target = |graph: &Graph, id: NodeId| {
+            if let NodeKind::Reference(target) = graph.nodes[id].shape {
+                Some(target)
+            } else {
+                None
+            }
+        };
         match (target(self.old, old), target(self.new, new)) {
             (None, None) if self.depth < limits::DEPTH => self.outcome(old, new),
-            (old_target, new_target) => self.compare_memoized(old_target.unwrap_or(old), new_target.unwrap_or(new)),
+            (old_target, new_target) => {
+                self.compare_memoized(old_target.unwrap_or(old), new_target.unwrap_or(new))
+            }
         }
     }
 
@@ -160,13 +192,27 @@ impl<'a> Comparison<'a> {
 
     /// Handles the case where only one side is a combination. Returns whether that settled the
     /// result.
-    fn compare_with_member(&mut self, out: &mut SubschemaDiff<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
-        let (combination, is_new, kind) = match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
-            (NodeKind::Combined(_), NodeKind::Combined(_)) => return Ok(false),
-            (_, NodeKind::Combined(sum)) if sum.is_single || sum.criterion != Combinator::All => (sum, true, "SUM_TYPE_EXTENDED"),
-            (NodeKind::Combined(all), _) if all.is_single || all.criterion == Combinator::All => (all, false, "PRODUCT_TYPE_NARROWED"),
-            _ => return Ok(false),
-        };
+    fn compare_with_member(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        old: NodeId,
+        new: NodeId,
+    ) -> Result<bool, SchemaError> {
+        let (combination, is_new, kind) =
+            match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
+                (NodeKind::Combined(_), NodeKind::Combined(_)) => return Ok(false),
+                (_, NodeKind::Combined(sum))
+                    if sum.is_single || sum.criterion != Combinator::All =>
+                {
+                    (sum, true, "SUM_TYPE_EXTENDED")
+                }
+                (NodeKind::Combined(all), _)
+                    if all.is_single || all.criterion == Combinator::All =>
+                {
+                    (all, false, "PRODUCT_TYPE_NARROWED")
+                }
+                _ => return Ok(false),
+            };
         for &member in combination.members.values() {
             let (old, new) = if is_new { (old, member) } else { (member, new) };
             if let Some(id) = self.try_match(old, new)? {
@@ -180,7 +226,12 @@ impl<'a> Comparison<'a> {
         Ok(false)
     }
 
-    fn nodes(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Node, new: &'a Node) -> Result<(), SchemaError> {
+    fn nodes(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        old: &'a Node,
+        new: &'a Node,
+    ) -> Result<(), SchemaError> {
         let is_alike = match (&old.shape, &new.shape) {
             (NodeKind::Typed(old, _), NodeKind::Typed(new, _)) => old == new,
             (old, new) => discriminant(old) == discriminant(new),
@@ -188,7 +239,10 @@ impl<'a> Comparison<'a> {
         if !is_alike {
             // Kafka Connect decimals may be typed as either strings or numbers.
             let are_bytes = old.is_connect_bytes && new.is_connect_bytes;
-            if !(matches!(old.shape, NodeKind::Nothing) || matches!(new.shape, NodeKind::Anything) || are_bytes) {
+            if !(matches!(old.shape, NodeKind::Nothing)
+                || matches!(new.shape, NodeKind::Anything)
+                || are_bytes)
+            {
                 self.record_change(out, PathStep::Here, "TYPE_CHANGED", Breakage::TypeChanged);
             }
             return Ok(());
@@ -210,12 +264,17 @@ impl<'a> Comparison<'a> {
                     Type::Array => self.compare_arrays(out, old, new)?,
                     _ => self.spend(if old.multiple_of.is_some() { 8 } else { 0 })?,
                 }
-                assertions::diff_assertions(old, new)
-                    .into_iter()
-                    .for_each(|(step, Change(kind, harm))| self.record_change(out, step, kind, harm));
+                assertions::diff_assertions(old, new).into_iter().for_each(
+                    |(step, Change(kind, harm))| self.record_change(out, step, kind, harm),
+                );
             }
             (NodeKind::Const(old), NodeKind::Const(new)) if old != new => {
-                self.record_change(out, PathStep::Keyword("const"), "ENUM_ARRAY_CHANGED", Breakage::TypeChanged);
+                self.record_change(
+                    out,
+                    PathStep::Keyword("const"),
+                    "ENUM_ARRAY_CHANGED",
+                    Breakage::TypeChanged,
+                );
             }
             (NodeKind::Enum(old), NodeKind::Enum(new)) => {
                 self.spend((old.len() + new.len()) / 32)?;
@@ -227,26 +286,46 @@ impl<'a> Comparison<'a> {
                 self.reverse_if(true);
                 let excludes_less = self.try_match(*new, *old)?.is_some();
                 self.reverse_if(true);
-                let (kind, harm) =
-                    if excludes_less { ("NOT_TYPE_NARROWED", Breakage::None) } else { ("NOT_TYPE_EXTENDED", Breakage::More) };
+                let (kind, harm) = if excludes_less {
+                    ("NOT_TYPE_NARROWED", Breakage::None)
+                } else {
+                    ("NOT_TYPE_EXTENDED", Breakage::More)
+                };
                 self.record_change(out, PathStep::Keyword("not"), kind, harm);
             }
-            (NodeKind::Combined(old), NodeKind::Combined(new)) => self.compare_combinations(out, old, new)?,
+            (NodeKind::Combined(old), NodeKind::Combined(new)) => {
+                self.compare_combinations(out, old, new)?
+            }
             _ => {}
         }
         Ok(())
     }
 
-    fn compare_combinations(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Combination, new: &'a Combination) -> Result<(), SchemaError> {
+    fn compare_combinations(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        old: &'a Combination,
+        new: &'a Combination,
+    ) -> Result<(), SchemaError> {
         if old.criterion != new.criterion {
             let is_wider = new.criterion == Combinator::Any
                 || (old.is_single && (new.is_single || new.criterion == Combinator::One))
                 || (new.is_single && old.criterion == Combinator::All);
             if !is_wider {
-                self.record_change(out, PathStep::Here, "COMBINED_TYPE_CHANGED", Breakage::TypeChanged);
+                self.record_change(
+                    out,
+                    PathStep::Here,
+                    "COMBINED_TYPE_CHANGED",
+                    Breakage::TypeChanged,
+                );
                 return Ok(());
             }
-            self.record_change(out, PathStep::Here, "COMBINED_TYPE_EXTENDED", Breakage::None);
+            self.record_change(
+                out,
+                PathStep::Here,
+                "COMBINED_TYPE_EXTENDED",
+                Breakage::None,
+            );
         }
         let (old_count, new_count) = (old.members.len(), new.members.len());
         match (old.criterion, new.criterion) {
@@ -254,27 +333,46 @@ impl<'a> Comparison<'a> {
             (_, Combinator::All) if old_count < new_count => {
                 self.record_change(out, PathStep::Here, "PRODUCT_TYPE_EXTENDED", Breakage::More)
             }
-            _ if old_count < new_count => self.record_change(out, PathStep::Here, "SUM_TYPE_EXTENDED", Breakage::None),
-            (Combinator::All, _) => self.record_change(out, PathStep::Here, "PRODUCT_TYPE_NARROWED", Breakage::None),
+            _ if old_count < new_count => {
+                self.record_change(out, PathStep::Here, "SUM_TYPE_EXTENDED", Breakage::None)
+            }
+            (Combinator::All, _) => {
+                self.record_change(out, PathStep::Here, "PRODUCT_TYPE_NARROWED", Breakage::None)
+            }
             _ => self.record_change(out, PathStep::Here, "SUM_TYPE_NARROWED", Breakage::Fewer),
         }
         let matched = self.match_members(old, new)?;
-        matched.iter().for_each(|(index, id)| self.include(out, PathStep::Index(old.criterion.keyword(), *index), *id));
+        matched.iter().for_each(|(index, id)| {
+            self.include(out, PathStep::Index(old.criterion.keyword(), *index), *id)
+        });
         if matched.len() < old_count.min(new_count) {
-            self.record_change(out, PathStep::Here, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", Breakage::TypeChanged);
+            self.record_change(
+                out,
+                PathStep::Here,
+                "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+                Breakage::TypeChanged,
+            );
         }
         Ok(())
     }
 
     /// Finds a maximum bipartite matching of old members to compatible new ones, with differences.
     /// It compares lazily and tries unchanged members first, so the usual cost is linear.
-    fn match_members(&mut self, old: &'a Combination, new: &'a Combination) -> Result<Vec<(usize, OutcomeId)>, SchemaError> {
+    fn match_members(
+        &mut self,
+        old: &'a Combination,
+        new: &'a Combination,
+    ) -> Result<Vec<(usize, OutcomeId)>, SchemaError> {
         let count = new.members.len();
         self.spend((old.members.len() + count) / 32)?;
         let mut edges = HashMap::new();
         let mut owners: Vec<Option<usize>> = vec![None; count];
         let mut partners: Vec<Option<(usize, OutcomeId)>> = vec![None; old.members.len()];
-        let unchanged: Vec<Option<usize>> = old.members.keys().map(|key| new.members.get_index_of(key)).collect();
+        let unchanged: Vec<Option<usize>> = old
+            .members
+            .keys()
+            .map(|key| new.members.get_index_of(key))
+            .collect();
         let mut order: Vec<usize> = (0..old.members.len()).collect();
         order.shared_sort_by_key(|row| unchanged[*row].is_none());
         for start in order {
@@ -302,12 +400,18 @@ impl<'a> Comparison<'a> {
                     while let Some(column) = free {
                         let (row, id) = reached[&column];
                         owners[column] = Some(row);
-                        free = partners[row].replace((column, id)).map(|(former, _)| former);
+                        free = partners[row]
+                            .replace((column, id))
+                            .map(|(former, _)| former);
                     }
                     break 'search;
                 }
             }
         }
-        Ok(partners.into_iter().enumerate().filter_map(|(row, partner)| Some((row, partner?.1))).collect())
+        Ok(partners
+            .into_iter()
+            .enumerate()
+            .filter_map(|(row, partner)| Some((row, partner?.1)))
+            .collect())
     }
 }

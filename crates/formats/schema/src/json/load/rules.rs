@@ -12,8 +12,15 @@ use crate::json::text::{Json, fingerprint};
 use crate::model::SchemaError;
 
 impl<'a> Loader<'a> {
-    pub(super) fn typed(&mut self, typed: &TypedKeywords<'a>, schema: &'a Json) -> Result<NodeKind, SchemaError> {
-        let mut rules = Box::new(Constraints { is_integer: typed.is_integer, ..Constraints::default() });
+    pub(super) fn typed(
+        &mut self,
+        typed: &TypedKeywords<'a>,
+        schema: &'a Json,
+    ) -> Result<NodeKind, SchemaError> {
+        let mut rules = Box::new(Constraints {
+            is_integer: typed.is_integer,
+            ..Constraints::default()
+        });
         for &(keyword, value) in &typed.keywords {
             self.place.push(keyword);
             if !self.subschemas(&mut rules, keyword, value, schema)? {
@@ -25,19 +32,32 @@ impl<'a> Loader<'a> {
     }
 
     /// Loads a keyword that contains subschemas. Returns `false` for other keywords.
-    fn subschemas(&mut self, rules: &mut Constraints, keyword: &str, value: &'a Json, schema: &'a Json) -> Result<bool, SchemaError> {
+    fn subschemas(
+        &mut self,
+        rules: &mut Constraints,
+        keyword: &str,
+        value: &'a Json,
+        schema: &'a Json,
+    ) -> Result<bool, SchemaError> {
         let draft = self.documents.draft(schema);
         let is_modern = draft == Draft::Modern;
-        let follows_tuple = is_modern && matches!(schema.get("prefixItems"), Some(Json::Array(tuple)) if !tuple.is_empty());
+        let follows_tuple = is_modern
+            && matches!(schema.get("prefixItems"), Some(Json::Array(tuple)) if !tuple.is_empty());
         match (keyword, value) {
-            ("items", Json::Bool(_)) if draft == Draft::Four => return Err(self.expected("an object or an array", value)),
-            ("items", Json::Array(_)) if is_modern => return Err(self.invalid("expected one schema; a list belongs under prefixItems")),
+            ("items", Json::Bool(_)) if draft == Draft::Four => {
+                return Err(self.expected("an object or an array", value));
+            }
+            ("items", Json::Array(_)) if is_modern => {
+                return Err(self.invalid("expected one schema; a list belongs under prefixItems"));
+            }
             ("items", Json::Array(_)) | ("prefixItems", _) => {
                 for item in self.array(value)? {
                     rules.tuple.push(self.child("", item)?);
                 }
             }
-            ("items", _) if !is_modern || (!follows_tuple && value.members().is_some()) => rules.items = Some(self.schema(value)?),
+            ("items", _) if !is_modern || (!follows_tuple && value.members().is_some()) => {
+                rules.items = Some(self.schema(value)?)
+            }
             ("items" | "additionalItems" | "additionalProperties", _) => {
                 rules.additional = match value {
                     Json::Bool(true) => AdditionalRule::Allowed,
@@ -45,25 +65,40 @@ impl<'a> Loader<'a> {
                     _ => AdditionalRule::Matching(self.schema(value)?),
                 };
             }
-            ("unevaluatedItems" | "unevaluatedProperties", _) => rules.unevaluated = Some(self.schema(value)?),
+            ("unevaluatedItems" | "unevaluatedProperties", _) => {
+                rules.unevaluated = Some(self.schema(value)?)
+            }
             ("contains" | "propertyNames", _) => {
                 self.schema(value)?;
                 if keyword == "contains" && is_modern {
                     let count = |name| schema.get(name).and_then(|count| count.to_value().as_f64());
-                    rules.bounds.push(("minContains", count("minContains").unwrap_or(1.0)));
-                    rules.bounds.extend(count("maxContains").map(|count| ("maxContains", count)));
+                    rules
+                        .bounds
+                        .push(("minContains", count("minContains").unwrap_or(1.0)));
+                    rules
+                        .bounds
+                        .extend(count("maxContains").map(|count| ("maxContains", count)));
                 }
             }
-            ("properties" | "patternProperties" | "dependencies" | "dependentRequired" | "dependentSchemas", _) => {
+            (
+                "properties" | "patternProperties" | "dependencies" | "dependentRequired"
+                | "dependentSchemas",
+                _,
+            ) => {
                 for (name, member) in self.object(value)? {
-                    if matches!((keyword, member), ("dependentRequired", _) | ("dependencies", Json::Array(_))) {
+                    if matches!(
+                        (keyword, member),
+                        ("dependentRequired", _) | ("dependencies", Json::Array(_))
+                    ) {
                         self.dependent_required(rules, name, member)?;
                         continue;
                     }
                     let id = self.child(name, member)?;
                     match keyword {
                         "properties" => _ = rules.properties.insert(name.to_string(), id),
-                        "patternProperties" => self.pattern(name).map(|()| rules.pattern_properties.push((name.to_string(), id)))?,
+                        "patternProperties" => self
+                            .pattern(name)
+                            .map(|()| rules.pattern_properties.push((name.to_string(), id)))?,
                         _ => _ = rules.dependent_schemas.insert(name.to_string(), id),
                     }
                 }
@@ -73,14 +108,29 @@ impl<'a> Loader<'a> {
         Ok(true)
     }
 
-    fn dependent_required(&self, rules: &mut Constraints, name: &str, others: &'a Json) -> Result<(), SchemaError> {
+    fn dependent_required(
+        &self,
+        rules: &mut Constraints,
+        name: &str,
+        others: &'a Json,
+    ) -> Result<(), SchemaError> {
         for other in self.array(others)? {
-            rules.dependent_required.entry(name.to_owned()).or_default().insert(fingerprint(self.string(other)?));
+            rules
+                .dependent_required
+                .entry(name.to_owned())
+                .or_default()
+                .insert(fingerprint(self.string(other)?));
         }
         Ok(())
     }
 
-    fn assertion(&self, rules: &mut Constraints, keyword: &'static str, value: &'a Json, draft: Draft) -> Result<(), SchemaError> {
+    fn assertion(
+        &self,
+        rules: &mut Constraints,
+        keyword: &'static str,
+        value: &'a Json,
+        draft: Draft,
+    ) -> Result<(), SchemaError> {
         match keyword {
             "format" => _ = self.string(value)?,
             "uniqueItems" => rules.has_unique_items = self.boolean(value)?,
@@ -95,11 +145,15 @@ impl<'a> Loader<'a> {
             }
             "multipleOf" => {
                 rules.multiple_of = MultipleOf::parse(self.number(value)?);
-                if draft != Draft::Modern && rules.multiple_of.as_ref().is_some_and(MultipleOf::is_zero) {
+                if draft != Draft::Modern
+                    && rules.multiple_of.as_ref().is_some_and(MultipleOf::is_zero)
+                {
                     return Err(self.expected("a number other than zero", value));
                 }
             }
-            "exclusiveMinimum" | "exclusiveMaximum" if draft == Draft::Four => _ = self.boolean(value)?,
+            "exclusiveMinimum" | "exclusiveMaximum" if draft == Draft::Four => {
+                _ = self.boolean(value)?
+            }
             _ => {
                 let text = self.number(value)?;
                 let is_count = !keyword.ends_with("imum");
@@ -107,7 +161,9 @@ impl<'a> Loader<'a> {
                     return Err(self.expected("a whole number of 32 bits", value));
                 }
                 let number: f64 = text.parse().unwrap_or_default();
-                rules.bounds.push((keyword, if is_count { number.trunc() } else { number }));
+                rules
+                    .bounds
+                    .push((keyword, if is_count { number.trunc() } else { number }));
             }
         }
         Ok(())
@@ -116,14 +172,26 @@ impl<'a> Loader<'a> {
     /// Checks the syntax of a pattern without the cost of compiling it.
     fn pattern(&self, pattern: &str) -> Result<(), SchemaError> {
         match Expr::parse_tree(pattern) {
-            Ok(tree) if has_subroutine_call(&tree.expr) => {
-                Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern))))
-            }
+            Ok(tree) if has_subroutine_call(&tree.expr) => Err(self.invalid(&format!(
+                "invalid pattern '{}': it calls a group (subroutine calls are not supported)",
+                excerpt(pattern)
+            ))),
             Ok(_) => Ok(()),
             // Tolerate syntax that Java accepts: `\Q`, lone surrogates and repeated lookaheads.
-            Err(Error::ParseError(_, ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue)) => Ok(()),
-            Err(Error::ParseError(at, ParseError::TargetNotRepeatable)) if pattern.get(..at).is_some_and(|s| s.ends_with(')')) => Ok(()),
-            Err(error) => Err(self.invalid(&format!("invalid pattern '{}': {}", excerpt(pattern), excerpt(&error.to_string())))),
+            Err(Error::ParseError(
+                _,
+                ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue,
+            )) => Ok(()),
+            Err(Error::ParseError(at, ParseError::TargetNotRepeatable))
+                if pattern.get(..at).is_some_and(|s| s.ends_with(')')) =>
+            {
+                Ok(())
+            }
+            Err(error) => Err(self.invalid(&format!(
+                "invalid pattern '{}': {}",
+                excerpt(pattern),
+                excerpt(&error.to_string())
+            ))),
         }
     }
 }

@@ -16,7 +16,9 @@ use super::JsonSchema;
 use super::documents::{self, Documents};
 use super::text::Json;
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TAGS_PROPERTY, TagCollector, downcast_schema, parse_tag_list, replace};
+use crate::tags::{
+    Edit, Entity, TAGS_PROPERTY, TagCollector, downcast_schema, parse_tag_list, replace,
+};
 
 const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
 
@@ -32,7 +34,13 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> TagResult {
         viewer: &ViewBuilder::new(&documents),
         path: String::new(),
         enters: &|_, json| holders.contains(&json.address()),
-        meets: &mut |entity, path, json| found.add(entity, || path.to_owned(), parse_tag_list(json.get(TAGS_PROPERTY)).unwrap_or_default()),
+        meets: &mut |entity, path, json| {
+            found.add(
+                entity,
+                || path.to_owned(),
+                parse_tag_list(json.get(TAGS_PROPERTY)).unwrap_or_default(),
+            )
+        },
     }
     .subschema(&root, false)
 }
@@ -40,8 +48,14 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> TagResult {
 /// Collects the addresses of the values that contain tags. Returns whether `json` does.
 fn collect_tagged(json: &Json, holders: &mut HashSet<usize>) -> bool {
     let holding = match json {
-        Json::Array(items) => items.iter().filter(|item| collect_tagged(item, holders)).count(),
-        Json::Object(members) => members.iter().filter(|(name, member)| collect_tagged(member, holders) || *name == TAGS_PROPERTY).count(),
+        Json::Array(items) => items
+            .iter()
+            .filter(|item| collect_tagged(item, holders))
+            .count(),
+        Json::Object(members) => members
+            .iter()
+            .filter(|(name, member)| collect_tagged(member, holders) || *name == TAGS_PROPERTY)
+            .count(),
         _ => 0,
     };
     holding > 0 && holders.insert(json.address())
@@ -56,19 +70,33 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> TagResult<String>
 }
 
 /// Returns the new tags of each edited subschema, keyed by the subschema's address.
-fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> TagResult<HashMap<usize, IndexSet<String>>> {
+fn new_tags<'a>(
+    documents: &'a Documents<'a>,
+    edits: &[Edit<'_>],
+) -> TagResult<HashMap<usize, IndexSet<String>>> {
     let viewer = ViewBuilder::new(documents);
     let mut wanted: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-    edits.iter().enumerate().for_each(|(index, edit)| wanted.entry(edit.path).or_default().push(index));
+    edits
+        .iter()
+        .enumerate()
+        .for_each(|(index, edit)| wanted.entry(edit.path).or_default().push(index));
     let mut targets: Vec<Option<&Json>> = vec![None; edits.len()];
     TagVisitor {
         viewer: &viewer,
         path: String::new(),
         enters: &|start, _| {
-            wanted.range::<str, _>((Bound::Included(start), Bound::Unbounded)).next().is_some_and(|(path, _)| path.starts_with(start))
+            wanted
+                .range::<str, _>((Bound::Included(start), Bound::Unbounded))
+                .next()
+                .is_some_and(|(path, _)| path.starts_with(start))
         },
         meets: &mut |entity, path, json| {
-            for &index in wanted.get(path).into_iter().flatten().filter(|index| edits[**index].entity == entity) {
+            for &index in wanted
+                .get(path)
+                .into_iter()
+                .flatten()
+                .filter(|index| edits[**index].entity == entity)
+            {
                 targets[index].get_or_insert(json);
             }
             Ok(())
@@ -78,9 +106,14 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> TagResult<H
 
     let mut changed = HashMap::new();
     for (edit, target) in edits.iter().zip(targets) {
-        let target = if target.is_some() { target } else { resolve_source_path(&viewer, documents.root, edit)? };
-        let target =
-            target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched_path_error("'object.lines.array.object.id'"))?;
+        let target = if target.is_some() {
+            target
+        } else {
+            resolve_source_path(&viewer, documents.root, edit)?
+        };
+        let target = target
+            .filter(|json| json.members().is_some())
+            .ok_or_else(|| edit.unmatched_path_error("'object.lines.array.object.id'"))?;
         let mut tags = changed
             .remove(&target.address())
             .or_else(|| parse_tag_list(target.get(TAGS_PROPERTY)))
@@ -122,11 +155,24 @@ impl<'a> TagVisitor<'a, '_> {
             return Ok(());
         }
         let mut has_definitions_left = true;
-        self.view(self.viewer.whole(json)?, is_field, &mut has_definitions_left)?;
-        if has_definitions_left { self.below("object", |walk| walk.definitions(json)) } else { Ok(()) }
+        self.view(
+            self.viewer.whole(json)?,
+            is_field,
+            &mut has_definitions_left,
+        )?;
+        if has_definitions_left {
+            self.below("object", |walk| walk.definitions(json))
+        } else {
+            Ok(())
+        }
     }
 
-    fn view(&mut self, view: SubschemaView<'a>, is_field: bool, has_definitions_left: &mut bool) -> TagResult {
+    fn view(
+        &mut self,
+        view: SubschemaView<'a>,
+        is_field: bool,
+        has_definitions_left: &mut bool,
+    ) -> TagResult {
         let json = view.json;
         match self.viewer.shape(view)? {
             ViewKind::Combined(criterion, members) => self.below(criterion, |walk| {
@@ -143,15 +189,28 @@ impl<'a> TagVisitor<'a, '_> {
                     walk.visit_entity(Entity::Record, json)?;
                 }
                 for (name, property) in properties.into_iter().flatten() {
-                    walk.below(name, |walk| walk.visit_entity(Entity::Field, property).and_then(|()| walk.subschema(property, true)))?;
+                    walk.below(name, |walk| {
+                        walk.visit_entity(Entity::Field, property)
+                            .and_then(|()| walk.subschema(property, true))
+                    })?;
                 }
-                if std::mem::take(has_definitions_left) { walk.definitions(json) } else { Ok(()) }
+                if std::mem::take(has_definitions_left) {
+                    walk.definitions(json)
+                } else {
+                    Ok(())
+                }
             }),
-            ViewKind::Array(Some(items)) => self.below("array", |walk| walk.subschema(items, false)),
+            ViewKind::Array(Some(items)) => {
+                self.below("array", |walk| walk.subschema(items, false))
+            }
             ViewKind::Not(inner) => self.below("not", |walk| walk.subschema(inner, false)),
             ViewKind::Conditional => self.below("conditional", |walk| {
-                let mut branches = view::BRANCHES.into_iter().filter_map(|keyword| Some((keyword, json.get(keyword)?)));
-                branches.try_for_each(|(keyword, branch)| walk.below(keyword, |walk| walk.subschema(branch, false)))
+                let mut branches = view::BRANCHES
+                    .into_iter()
+                    .filter_map(|keyword| Some((keyword, json.get(keyword)?)));
+                branches.try_for_each(|(keyword, branch)| {
+                    walk.below(keyword, |walk| walk.subschema(branch, false))
+                })
             }),
             _ => Ok(()),
         }
@@ -159,8 +218,15 @@ impl<'a> TagVisitor<'a, '_> {
 
     fn definitions(&mut self, json: &'a Json) -> TagResult {
         for keyword in DEFINITIONS {
-            for (name, definition) in json.get(keyword).and_then(Json::members).into_iter().flatten() {
-                self.below(&format!("{keyword}.{name}"), |walk| walk.subschema(definition, false))?;
+            for (name, definition) in json
+                .get(keyword)
+                .and_then(Json::members)
+                .into_iter()
+                .flatten()
+            {
+                self.below(&format!("{keyword}.{name}"), |walk| {
+                    walk.subschema(definition, false)
+                })?;
             }
         }
         Ok(())
@@ -168,13 +234,23 @@ impl<'a> TagVisitor<'a, '_> {
 }
 
 /// Resolves a source path. Segments for implicit combinations may be omitted or use any index.
-fn resolve_source_path<'a>(viewer: &ViewBuilder<'a>, mut json: &'a Json, edit: &Edit<'_>) -> TagResult<Option<&'a Json>> {
+fn resolve_source_path<'a>(
+    viewer: &ViewBuilder<'a>,
+    mut json: &'a Json,
+    edit: &Edit<'_>,
+) -> TagResult<Option<&'a Json>> {
     let mut words = edit.path.split('.').peekable();
     while let Some(word) = words.next() {
         let next = match word {
-            "object" if words.peek().is_none() => return Ok(Some(json).filter(|_| edit.entity == Entity::Record)),
+            "object" if words.peek().is_none() => {
+                return Ok(Some(json).filter(|_| edit.entity == Entity::Record));
+            }
             "object" => {
-                let members = json.get(words.next_if(|word| DEFINITIONS.contains(word)).unwrap_or("properties"));
+                let members = json.get(
+                    words
+                        .next_if(|word| DEFINITIONS.contains(word))
+                        .unwrap_or("properties"),
+                );
                 let member = named_member(viewer, members.unwrap_or(&Json::Null), &mut words)?;
                 if words.peek().is_none() {
                     return Ok(member);
@@ -183,11 +259,18 @@ fn resolve_source_path<'a>(viewer: &ViewBuilder<'a>, mut json: &'a Json, edit: &
             }
             "array" => json.get("items"),
             "not" => json.get("not"),
-            "conditional" => words.next_if(|word| view::BRANCHES.contains(word)).and_then(|branch| json.get(branch)),
+            "conditional" => words
+                .next_if(|word| view::BRANCHES.contains(word))
+                .and_then(|branch| json.get(branch)),
             "allof" | "anyof" | "oneof" => {
-                let Some(index) = words.next().and_then(|index| index.parse::<usize>().ok()) else { break };
+                let Some(index) = words.next().and_then(|index| index.parse::<usize>().ok()) else {
+                    break;
+                };
                 match json.get(&word.replace("of", "Of")) {
-                    Some(Json::Array(members)) => viewer.sorted(viewer.full_views(members)?)?.get(index).map(|member| member.json),
+                    Some(Json::Array(members)) => viewer
+                        .sorted(viewer.full_views(members)?)?
+                        .get(index)
+                        .map(|member| member.json),
                     _ => Some(json).filter(|_| word != "oneof"),
                 }
             }
@@ -200,7 +283,11 @@ fn resolve_source_path<'a>(viewer: &ViewBuilder<'a>, mut json: &'a Json, edit: &
 }
 
 /// Names may contain dots, so this finds the shortest run of segments that names a member.
-fn named_member<'a, 'p>(viewer: &ViewBuilder<'a>, members: &'a Json, words: impl Iterator<Item = &'p str>) -> TagResult<Option<&'a Json>> {
+fn named_member<'a, 'p>(
+    viewer: &ViewBuilder<'a>,
+    members: &'a Json,
+    words: impl Iterator<Item = &'p str>,
+) -> TagResult<Option<&'a Json>> {
     let mut name = String::new();
     for word in words {
         name.push_str(word);

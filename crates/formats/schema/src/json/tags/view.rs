@@ -68,7 +68,10 @@ pub(super) struct ViewBuilder<'a> {
 
 impl<'a> ViewBuilder<'a> {
     pub(super) fn new(documents: &'a Documents<'a>) -> ViewBuilder<'a> {
-        ViewBuilder { documents, steps: Cell::new(0) }
+        ViewBuilder {
+            documents,
+            steps: Cell::new(0),
+        }
     }
 
     pub(super) fn charge_for_string(&self, text: &str) -> ViewResult<()> {
@@ -79,30 +82,57 @@ impl<'a> ViewBuilder<'a> {
         self.steps.set(self.steps.get() + steps);
         if self.steps.get() > JSON_COMPARE_STEPS {
             return Err(SchemaError::TooLarge(format!(
-                "following the paths of the tags takes more than the limit of {JSON_COMPARE_STEPS} steps"
+                "following the paths of the tags takes more than the limit of {JSON_COMPARE_STEPS} \
+                 steps"
             )));
         }
         Ok(())
     }
 
     pub(super) fn whole(&self, json: &'a Json) -> ViewResult<SubschemaView<'a>> {
-        self.spend(1 + json.members().map_or(0, |members| members.len()) / 8 + json.get("type").map_or(0, |types| items(types).len()) / 8)?;
-        Ok(SubschemaView { json, is_whole: true, parts: load::split_constraints(self.documents, json)? })
+        self.spend(
+            1 + json.members().map_or(0, |members| members.len()) / 8
+                + json.get("type").map_or(0, |types| items(types).len()) / 8,
+        )?;
+        Ok(SubschemaView {
+            json,
+            is_whole: true,
+            parts: load::split_constraints(self.documents, json)?,
+        })
     }
 
     pub(super) fn full_views(&self, members: &'a [Json]) -> ViewResult<Vec<SubschemaView<'a>>> {
         members.iter().map(|member| self.whole(member)).collect()
     }
 
-    pub(super) fn shape(&self, SubschemaView { json, mut parts, .. }: SubschemaView<'a>) -> ViewResult<ViewKind<'a>> {
-        let alone = |part| SubschemaView { json, is_whole: false, parts: vec![part] };
+    pub(super) fn shape(
+        &self,
+        SubschemaView {
+            json, mut parts, ..
+        }: SubschemaView<'a>,
+    ) -> ViewResult<ViewKind<'a>> {
+        let alone = |part| SubschemaView {
+            json,
+            is_whole: false,
+            parts: vec![part],
+        };
         if parts.len() > 1 {
-            return Ok(ViewKind::Combined("allof", parts.into_iter().map(alone).collect()));
+            return Ok(ViewKind::Combined(
+                "allof",
+                parts.into_iter().map(alone).collect(),
+            ));
         }
         Ok(match parts.pop() {
-            None => ViewKind::Plain(if let Json::Bool(allows) = json { if *allows { "true" } else { "false" } } else { "empty" }),
+            None => ViewKind::Plain(if let Json::Bool(allows) = json {
+                if *allows { "true" } else { "false" }
+            } else {
+                "empty"
+            }),
             Some(Part::Typed(typed)) => typed_shape(&typed),
-            Some(Part::Types(types)) => ViewKind::Combined("anyof", types.into_iter().map(Part::Typed).map(alone).collect()),
+            Some(Part::Types(types)) => ViewKind::Combined(
+                "anyof",
+                types.into_iter().map(Part::Typed).map(alone).collect(),
+            ),
             Some(Part::Keyword(keyword, value)) => match keyword {
                 "allOf" => ViewKind::Combined("allof", self.full_views(items(value))?),
                 "anyOf" => ViewKind::Combined("anyof", self.full_views(items(value))?),
@@ -117,17 +147,30 @@ impl<'a> ViewBuilder<'a> {
     }
 
     /// Sorts a combination's members in the order in which Confluent numbers them.
-    pub(super) fn sorted(&self, members: Vec<SubschemaView<'a>>) -> ViewResult<Vec<SubschemaView<'a>>> {
-        let mut ranked =
-            members.into_iter().map(|member| Ok((self.rank(member.clone(), MAX_REF_DEPTH)?, member))).collect::<ViewResult<Vec<_>>>()?;
+    pub(super) fn sorted(
+        &self,
+        members: Vec<SubschemaView<'a>>,
+    ) -> ViewResult<Vec<SubschemaView<'a>>> {
+        let mut ranked = members
+            .into_iter()
+            .map(|member| Ok((self.rank(member.clone(), MAX_REF_DEPTH)?, member)))
+            .collect::<ViewResult<Vec<_>>>()?;
         ranked.shared_sort_by(|one, other| one.0.cmp(&other.0));
         Ok(ranked.into_iter().map(|(_, member)| member).collect())
     }
 
     fn rank(&self, view: SubschemaView<'a>, references: usize) -> ViewResult<SortKey<'a>> {
         let (json, mut rank) = (view.json, SortKey::default());
-        for (annotation, keyword) in rank.annotations.iter_mut().zip(["title", "description", "default"]).filter(|_| view.is_whole) {
-            *annotation = json.get(keyword).map(|value| self.text(value)).transpose()?;
+        for (annotation, keyword) in rank
+            .annotations
+            .iter_mut()
+            .zip(["title", "description", "default"])
+            .filter(|_| view.is_whole)
+        {
+            *annotation = json
+                .get(keyword)
+                .map(|value| self.text(value))
+                .transpose()?;
         }
         let mut inner = Vec::new();
         rank.kind = match self.shape(view)? {
@@ -158,15 +201,27 @@ impl<'a> ViewBuilder<'a> {
                 inner.push(self.whole(negated)?);
                 "not"
             }
-            ViewKind::Object { properties, required } => {
-                let names = properties.into_iter().flatten().map(|(name, _)| self.charge_for_string(name).map(|()| Cow::Borrowed(&**name)));
-                rank.sets = vec![sorted_set(names.collect::<ViewResult<_>>()?), self.set(required)?];
+            ViewKind::Object {
+                properties,
+                required,
+            } => {
+                let names = properties.into_iter().flatten().map(|(name, _)| {
+                    self.charge_for_string(name)
+                        .map(|()| Cow::Borrowed(&**name))
+                });
+                rank.sets = vec![
+                    sorted_set(names.collect::<ViewResult<_>>()?),
+                    self.set(required)?,
+                ];
                 "object"
             }
             ViewKind::Reference(reference) => {
                 self.charge_for_string(reference)?;
-                if let (Ok(RefTarget::Schema(target)), 1..) = (self.documents.resolve(json, reference), references) {
-                    rank.inner.push(self.rank(self.whole(target)?, references - 1)?);
+                if let (Ok(RefTarget::Schema(target)), 1..) =
+                    (self.documents.resolve(json, reference), references)
+                {
+                    rank.inner
+                        .push(self.rank(self.whole(target)?, references - 1)?);
                 }
                 "reference"
             }
@@ -182,24 +237,43 @@ impl<'a> ViewBuilder<'a> {
     }
 
     fn set(&self, values: &'a [Json]) -> ViewResult<(usize, Vec<Cow<'a, str>>)> {
-        values.iter().map(|value| self.text(value)).collect::<ViewResult<_>>().map(sorted_set)
+        values
+            .iter()
+            .map(|value| self.text(value))
+            .collect::<ViewResult<_>>()
+            .map(sorted_set)
     }
 
     fn text(&self, value: &'a Json) -> ViewResult<Cow<'a, str>> {
-        let text = value.as_str().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed);
+        let text = value
+            .as_str()
+            .map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed);
         // Charge extra for values that had to be formatted, which costs time and memory.
-        self.spend(if matches!(text, Cow::Owned(_)) { text.len() / 16 } else { 0 })?;
+        self.spend(if matches!(text, Cow::Owned(_)) {
+            text.len() / 16
+        } else {
+            0
+        })?;
         self.charge_for_string(&text).map(|()| text)
     }
 }
 
 fn typed_shape<'a>(typed: &TypedKeywords<'a>) -> ViewKind<'a> {
-    let keyword = |wanted: &str| typed.keywords.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
+    let keyword = |wanted: &str| {
+        typed
+            .keywords
+            .iter()
+            .find(|(name, _)| *name == wanted)
+            .map(|(_, value)| *value)
+    };
     match typed.of {
-        Type::Array => ViewKind::Array(keyword("items").filter(|items| !matches!(items, Json::Array(_)))),
-        Type::Object => {
-            ViewKind::Object { properties: keyword("properties").and_then(Json::members), required: keyword("required").map_or(&[], items) }
+        Type::Array => {
+            ViewKind::Array(keyword("items").filter(|items| !matches!(items, Json::Array(_))))
         }
+        Type::Object => ViewKind::Object {
+            properties: keyword("properties").and_then(Json::members),
+            required: keyword("required").map_or(&[], items),
+        },
         Type::Boolean => ViewKind::Plain("boolean"),
         Type::Null => ViewKind::Plain("null"),
         Type::Number => ViewKind::Plain("number"),
@@ -208,7 +282,11 @@ fn typed_shape<'a>(typed: &TypedKeywords<'a>) -> ViewKind<'a> {
 }
 
 fn items(json: &Json) -> &[Json] {
-    if let Json::Array(items) = json { items } else { &[] }
+    if let Json::Array(items) = json {
+        items
+    } else {
+        &[]
+    }
 }
 
 fn sorted_set(mut texts: Vec<Cow<'_, str>>) -> (usize, Vec<Cow<'_, str>>) {

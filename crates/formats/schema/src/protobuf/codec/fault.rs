@@ -14,7 +14,9 @@ impl Fault {
 
     pub(super) fn into_error(self, message: &str) -> CodecError {
         let place: String = self.0.steps.into_iter().rev().collect();
-        CodecError(format!("{message}{place}: {}", self.0.reason).replace(char::is_control, "\u{fffd}"))
+        CodecError(
+            format!("{message}{place}: {}", self.0.reason).replace(char::is_control, "\u{fffd}"),
+        )
     }
 }
 
@@ -25,5 +27,11 @@ impl From<Malformed> for Fault {
 }
 
 pub(super) fn check_depth(depth: usize) -> CodecResult {
-    if depth > DEPTH { Err(Fault::new(format!("the record nests more than {DEPTH} messages deep"))) } else { Ok(()) }
+    if depth > DEPTH {
+        Err(Fault::new(format!(
+            "the record nests more than {DEPTH} messages deep"
+        )))
+    } else {
+        Ok(())
+    }
 }

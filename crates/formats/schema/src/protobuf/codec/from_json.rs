@@ -12,12 +12,20 @@ use super::fault::{CodecResult, check_depth};
 use super::groups;
 use super::json::{DIALECT, Json, Members, normalize_quotes, parse_integer};
 use super::scalar::Scalar;
-use super::types::{ANY_BYTES_KEY, GroupLikelihood, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
+use super::types::{
+    ANY_BYTES_KEY, GroupLikelihood, Kind, Member, MessageType, Types, WellKnown, check_duration,
+    check_timestamp,
+};
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
 use crate::protobuf::wire::WireValue;
 
-pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> CodecResult {
+pub(super) fn write(
+    types: &Types,
+    message: &MessageType,
+    json: &str,
+    out: &mut Vec<u8>,
+) -> CodecResult {
     let quoted;
     let json = match read(json, DIALECT) {
         Ok(json) => json,
@@ -61,21 +69,35 @@ impl Writer<'_> {
         let present_fields = self.present_fields(message, members)?;
         for &(index, json) in &present_fields {
             let member = &message.members[index];
-            self.field(member, json, depth).map_err(|fault| fault.in_field(&member.name))?;
+            self.field(member, json, depth)
+                .map_err(|fault| fault.in_field(&member.name))?;
         }
-        match message.required.iter().find(|&index| present_fields.binary_search_by_key(index, |present_fields| present_fields.0).is_err())
-        {
+        match message.required.iter().find(|&index| {
+            present_fields
+                .binary_search_by_key(index, |present_fields| present_fields.0)
+                .is_err()
+        }) {
             Some(&missing) => Err(Fault::missing(&message.members[missing].name)),
             None => Ok(()),
         }
     }
 
     /// Returns the (field index, value) pairs set in a JSON object, in field order.
-    fn present_fields<'j>(&self, message: &MessageType, members: Members<'j>) -> CodecResult<Vec<(usize, Json<'j>)>> {
+    fn present_fields<'j>(
+        &self,
+        message: &MessageType,
+        members: Members<'j>,
+    ) -> CodecResult<Vec<(usize, Json<'j>)>> {
         let mut present_fields = Vec::with_capacity(members.len());
         let mut oneofs = HashMap::new();
         for (key, json) in members {
-            let unknown = || Fault::new(format!("{} has no field {:?}", message.full_name, excerpt(key)));
+            let unknown = || {
+                Fault::new(format!(
+                    "{} has no field {:?}",
+                    message.full_name,
+                    excerpt(key)
+                ))
+            };
             let index = *message.by_key.get(key).ok_or_else(unknown)?;
             let member = &message.members[index];
             if json.0.is_null() && (member.is_list || !self.accepts_null(member.kind)) {
@@ -85,13 +107,22 @@ impl Writer<'_> {
                 && let Some(other) = oneofs.insert(oneof, index).filter(|other| *other != index)
             {
                 let (other, oneof) = (&message.members[other].name, &message.oneofs[oneof]);
-                return Err(Fault::new(format!("{other} and {} are both in the oneof {oneof}", member.name)));
+                return Err(Fault::new(format!(
+                    "{other} and {} are both in the oneof {oneof}",
+                    member.name
+                )));
             }
             present_fields.push((index, json));
         }
         present_fields.sort_by_key(|present_fields| present_fields.0);
-        match present_fields.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(twice) => Err(Fault::new("the field is set by both its proto and JSON names").in_field(&message.members[twice[0].0].name)),
+        match present_fields
+            .windows(2)
+            .find(|pair| pair[0].0 == pair[1].0)
+        {
+            Some(twice) => Err(
+                Fault::new("the field is set by both its proto and JSON names")
+                    .in_field(&message.members[twice[0].0].name),
+            ),
             None => Ok(present_fields),
         }
     }
@@ -109,25 +140,39 @@ impl Writer<'_> {
         let types = self.types;
         if let Some(entry) = types.map_entry(member) {
             for (key, json) in json.members()? {
-                let written = member.write(self.out, |out| Writer { types, out }.entry(entry, key, json, depth));
+                let written = member.write(self.out, |out| {
+                    Writer { types, out }.entry(entry, key, json, depth)
+                });
                 written.map_err(|fault| fault.in_field(&excerpt(key)))?;
             }
             return Ok(());
         }
         if !member.is_list {
-            return member.write(self.out, |out| Writer { types, out }.value(member, json, depth));
+            return member.write(self.out, |out| {
+                Writer { types, out }.value(member, json, depth)
+            });
         }
         let items = json.items()?;
         let numbered = items.iter().map(Json).enumerate();
         member.write_list(numbered, self.out, |(index, item), out| {
-            Writer { types, out }.value(member, item, depth).map_err(|fault| fault.in_item(index))
+            Writer { types, out }
+                .value(member, item, depth)
+                .map_err(|fault| fault.in_item(index))
         })
     }
 
-    fn entry(&mut self, entry: &MessageType, key: &str, json: Json<'_>, depth: usize) -> CodecResult {
+    fn entry(
+        &mut self,
+        entry: &MessageType,
+        key: &str,
+        json: Json<'_>,
+        depth: usize,
+    ) -> CodecResult {
         let (key_kind, value) = (entry.standard(1)?.kind, entry.standard(2)?);
         encode_key(1, key_kind.wire_type(), self.out);
-        self.text(key_kind, key).ok_or_else(|| Fault::new(format!("expected {} as the key", self.expected(key_kind))))?;
+        self.text(key_kind, key).ok_or_else(|| {
+            Fault::new(format!("expected {} as the key", self.expected(key_kind)))
+        })?;
         // Count a repeated value as a nesting level, because map entry types can be recursive.
         let depth = depth + usize::from(value.is_list);
         check_depth(depth)?;
@@ -148,8 +193,13 @@ impl Writer<'_> {
 
     /// Writes a scalar or enum value without a field tag.
     fn scalar(&mut self, kind: Kind, json: Json<'_>) -> CodecResult {
-        let text = if json.0.is_null() && self.accepts_null(kind) { Some("0") } else { json.text() };
-        text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.type_error(&self.expected(kind)))
+        let text = if json.0.is_null() && self.accepts_null(kind) {
+            Some("0")
+        } else {
+            json.text()
+        };
+        text.and_then(|text| self.text(kind, text))
+            .ok_or_else(|| json.type_error(&self.expected(kind)))
     }
 
     /// Parses a string as this type and writes it. Returns `None` if it is invalid.
@@ -157,12 +207,18 @@ impl Writer<'_> {
         let is_named = matches!(text, "NaN" | "Infinity" | "-Infinity");
         let bytes;
         let raw = match kind {
-            Kind::Scalar(Scalar::Float) => {
-                WireValue::Four(text.parse::<f32>().ok().filter(|number| number.is_finite() || is_named)?.to_bits())
-            }
-            Kind::Scalar(Scalar::Double) => {
-                WireValue::Eight(text.parse::<f64>().ok().filter(|number| number.is_finite() || is_named)?.to_bits())
-            }
+            Kind::Scalar(Scalar::Float) => WireValue::Four(
+                text.parse::<f32>()
+                    .ok()
+                    .filter(|number| number.is_finite() || is_named)?
+                    .to_bits(),
+            ),
+            Kind::Scalar(Scalar::Double) => WireValue::Eight(
+                text.parse::<f64>()
+                    .ok()
+                    .filter(|number| number.is_finite() || is_named)?
+                    .to_bits(),
+            ),
             Kind::Scalar(Scalar::Bool) => WireValue::Varint(text.parse::<bool>().ok()?.into()),
             Kind::Scalar(Scalar::String) => WireValue::Sized(text.as_bytes()),
             Kind::Scalar(Scalar::Bytes) => {
@@ -172,8 +228,13 @@ impl Writer<'_> {
             Kind::Scalar(scalar) => scalar.integer(parse_integer(text)?)?,
             Kind::Enum(index) => {
                 let enumeration = &self.types.enums[index];
-                let is_allowed = |number: &i32| enumeration.is_open || enumeration.name_of(*number).is_some();
-                let number = enumeration.numbers.get(text).copied().or_else(|| parse_integer(text)?.try_into().ok().filter(is_allowed))?;
+                let is_allowed =
+                    |number: &i32| enumeration.is_open || enumeration.name_of(*number).is_some();
+                let number = enumeration
+                    .numbers
+                    .get(text)
+                    .copied()
+                    .or_else(|| parse_integer(text)?.try_into().ok().filter(is_allowed))?;
                 WireValue::int32(number)
             }
             Kind::Message(_) => return None,
@@ -187,31 +248,54 @@ impl Writer<'_> {
             Kind::Scalar(Scalar::Bytes) => "bytes in base64".to_owned(),
             Kind::Scalar(scalar) => format!("a value of the type {}", scalar.name()),
             Kind::Enum(index) => {
-                let names: Vec<&str> = self.types.enums[index].numbers.keys().take(20).map(String::as_str).collect();
+                let names: Vec<&str> = self.types.enums[index]
+                    .numbers
+                    .keys()
+                    .take(20)
+                    .map(String::as_str)
+                    .collect();
                 format!("one of {}", excerpt(&names.join(", ")))
             }
-            Kind::Message(index) => format!("a value of the type {}", self.types.messages[index].full_name),
+            Kind::Message(index) => format!(
+                "a value of the type {}",
+                self.types.messages[index].full_name
+            ),
         }
     }
 
     /// Writes a singular field of a well-known type.
-    fn part(&mut self, message: &MessageType, number: u32, scalar: Scalar, raw: WireValue<'_>) -> CodecResult {
-        message.well_known_scalar(number, scalar, false)?.write(self.out, |out| {
-            raw.write(out);
-            Ok(())
-        })
+    fn part(
+        &mut self,
+        message: &MessageType,
+        number: u32,
+        scalar: Scalar,
+        raw: WireValue<'_>,
+    ) -> CodecResult {
+        message
+            .well_known_scalar(number, scalar, false)?
+            .write(self.out, |out| {
+                raw.write(out);
+                Ok(())
+            })
     }
 
     fn time(&mut self, message: &MessageType, json: Json<'_>) -> CodecResult {
         let text = json.text().ok_or_else(|| json.type_error("a string"))?;
         let (seconds, nanos) = if message.well_known == Some(WellKnown::Timestamp) {
             // Without a UTC offset, the time is ambiguous.
-            let has_offset = text.split_once('T').is_some_and(|(_, clock)| clock.contains(['Z', '+', '-']));
+            let has_offset = text
+                .split_once('T')
+                .is_some_and(|(_, clock)| clock.contains(['Z', '+', '-']));
             let time = text.parse::<Timestamp>().ok().filter(|_| has_offset);
-            let time = check_timestamp(time.ok_or_else(|| json.type_error("a time such as \"2024-05-01T12:00:00Z\""))?)?;
+            let time = check_timestamp(
+                time.ok_or_else(|| json.type_error("a time such as \"2024-05-01T12:00:00Z\""))?,
+            )?;
             (time.seconds, time.nanos)
         } else {
-            let span = check_duration(text.parse::<Duration>().map_err(|_| json.type_error("a duration such as \"1.5s\""))?)?;
+            let span = check_duration(
+                text.parse::<Duration>()
+                    .map_err(|_| json.type_error("a duration such as \"1.5s\""))?,
+            )?;
             (span.seconds, span.nanos)
         };
         self.part(message, 1, Scalar::Int64, WireValue::Varint(seconds as u64))?;
@@ -231,15 +315,29 @@ impl Writer<'_> {
         if members.is_empty() {
             return Ok(());
         }
-        let url = members.iter().position(|(key, _)| *key == "@type").and_then(|place| members.remove(place).1.text());
+        let url = members
+            .iter()
+            .position(|(key, _)| *key == "@type")
+            .and_then(|place| members.remove(place).1.text());
         let url = url.ok_or_else(|| Fault::new("an Any needs \"@type\""))?;
         let mut content = Vec::new();
         match members.iter().find(|(key, _)| *key == ANY_BYTES_KEY) {
             Some((_, json)) if members.len() == 1 => {
-                content = json.text().and_then(decode_base64).ok_or_else(|| json.type_error("bytes in base64"))?;
+                content = json
+                    .text()
+                    .and_then(decode_base64)
+                    .ok_or_else(|| json.type_error("bytes in base64"))?;
             }
-            Some(_) => return Err(Fault::new(format!("an Any with {ANY_BYTES_KEY:?} has nothing else but \"@type\""))),
-            None => Writer { types: self.types, out: &mut content }.write_any_content(url, members, depth)?,
+            Some(_) => {
+                return Err(Fault::new(format!(
+                    "an Any with {ANY_BYTES_KEY:?} has nothing else but \"@type\""
+                )));
+            }
+            None => Writer {
+                types: self.types,
+                out: &mut content,
+            }
+            .write_any_content(url, members, depth)?,
         }
         self.part(any, 1, Scalar::String, WireValue::Sized(url.as_bytes()))?;
         self.part(any, 2, Scalar::Bytes, WireValue::Sized(&content))
@@ -251,15 +349,29 @@ impl Writer<'_> {
         match (message.well_known, &members[..]) {
             (None, _) => self.fields(message, members, depth),
             (Some(_), &[("value", json)]) => self.message(message, json, depth + 1),
-            (Some(_), _) => Err(Fault::new(format!("an Any with a {} must have only \"@type\" and \"value\"", message.full_name))),
+            (Some(_), _) => Err(Fault::new(format!(
+                "an Any with a {} must have only \"@type\" and \"value\"",
+                message.full_name
+            ))),
         }
     }
 }
 
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    STANDARD_PAD_INDIFFERENT.decode(text).or_else(|_| URL_SAFE_PAD_INDIFFERENT.decode(text)).ok()
+    STANDARD_PAD_INDIFFERENT
+        .decode(text)
+        .or_else(|_| URL_SAFE_PAD_INDIFFERENT.decode(text))
+        .ok()
 }
 
 fn snake_case(name: &str) -> String {
-    name.chars().flat_map(|letter| letter.is_ascii_uppercase().then_some('_').into_iter().chain([letter.to_ascii_lowercase()])).collect()
+    name.chars()
+        .flat_map(|letter| {
+            letter
+                .is_ascii_uppercase()
+                .then_some('_')
+                .into_iter()
+                .chain([letter.to_ascii_lowercase()])
+        })
+        .collect()
 }

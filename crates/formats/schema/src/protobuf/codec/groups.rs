@@ -12,29 +12,46 @@ use crate::excerpt::excerpt;
 use crate::protobuf::names::{Scope, SymbolTable};
 use crate::protobuf::tree::Field;
 
-pub(super) const CLI_HINT: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
+pub(super) const CLI_HINT: &str =
+    "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
 
 impl GroupLikelihood {
     /// Estimates whether a proto2 message field declared in `scope` was originally a group.
     pub(super) fn of(field: &Field, scope: Scope, names: &SymbolTable<'_>) -> GroupLikelihood {
         // Compiled descriptors use fully qualified type names, so anything else is hand-written.
-        let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else { return GroupLikelihood::No };
+        let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else {
+            return GroupLikelihood::No;
+        };
         let name = full_name.rsplit('.').next().unwrap_or_default();
-        let has_name_of_group = name.starts_with(|first: char| first.is_ascii_uppercase()) && field.name == name.to_ascii_lowercase();
+        let has_name_of_group = name.starts_with(|first: char| first.is_ascii_uppercase())
+            && field.name == name.to_ascii_lowercase();
         if !has_name_of_group || names.below(scope, name) != names.find_type(scope, full_name) {
             return GroupLikelihood::No;
         }
-        let has_several_words = name.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
-        if has_several_words { GroupLikelihood::Probably } else { GroupLikelihood::Possibly }
+        let has_several_words = name
+            .as_bytes()
+            .windows(2)
+            .any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+        if has_several_words {
+            GroupLikelihood::Probably
+        } else {
+            GroupLikelihood::Possibly
+        }
     }
 }
 
 pub fn rejection_message(advice: &str) -> String {
-    format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {advice}")
+    format!(
+        "the field looks like a group, which a registry's text does not mark, so readers would \
+         lose it; {advice}"
+    )
 }
 
 pub fn warning(fields: &str, advice: &str) -> String {
-    format!("a registry's text does not mark groups; if the source declares {fields} with 'group', readers lose that, so {advice}")
+    format!(
+        "a registry's text does not mark groups; if the source declares {fields} with 'group', \
+         readers lose that, so {advice}"
+    )
 }
 
 /// Lists the possible group fields reachable from a message, or `None` if there are none.
@@ -53,6 +70,10 @@ pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<Stri
         }
     }
     let more = if fields.len() > 5 { " and more" } else { "" };
-    let named = fields.chunks(5).next()?.join(", ").replace(char::is_control, "\u{fffd}");
+    let named = fields
+        .chunks(5)
+        .next()?
+        .join(", ")
+        .replace(char::is_control, "\u{fffd}");
     Some(named + more)
 }

@@ -8,7 +8,10 @@ use crate::excerpt::excerpt;
 use crate::fault::Fault;
 
 /// The JSON input dialect. Like Gson, which Java uses here, it allows numbers of any length.
-pub(super) const DIALECT: Dialect = Dialect { max_digits: usize::MAX, ..Dialect::STANDARD };
+pub(super) const DIALECT: Dialect = Dialect {
+    max_digits: usize::MAX,
+    ..Dialect::STANDARD
+};
 
 /// Converts lenient input that Java accepts, such as `{id: 'a', state: NEW}`, to standard JSON.
 pub(super) fn normalize_quotes(text: &str) -> String {
@@ -31,9 +34,15 @@ pub(super) fn normalize_quotes(text: &str) -> String {
             }
         } else if first.is_alphanumeric() || first == '_' || first == '-' {
             let mut word = String::from(first);
-            word.extend(std::iter::from_fn(|| letters.next_if(|&letter| letter.is_alphanumeric() || "_-+.".contains(letter))));
+            word.extend(std::iter::from_fn(|| {
+                letters.next_if(|&letter| letter.is_alphanumeric() || "_-+.".contains(letter))
+            }));
             let is_value = letters.peek() != Some(&':') && json::read(&word, DIALECT).is_ok();
-            json.extend(if is_value { ["", &word, ""] } else { ["\"", &word, "\""] });
+            json.extend(if is_value {
+                ["", &word, ""]
+            } else {
+                ["\"", &word, "\""]
+            });
         } else {
             json.push(first);
         }
@@ -48,16 +57,26 @@ pub(super) type Members<'a> = Vec<(&'a str, Json<'a>)>;
 
 impl<'a> Json<'a> {
     pub(super) fn type_error(self, expected: &str) -> Fault {
-        Fault::new(format!("expected {expected} but found {}", excerpt(&self.0.to_string())))
+        Fault::new(format!(
+            "expected {expected} but found {}",
+            excerpt(&self.0.to_string())
+        ))
     }
 
     pub(super) fn members(self) -> CodecResult<Members<'a>> {
-        let members = self.0.members().ok_or_else(|| self.type_error("an object"))?;
+        let members = self
+            .0
+            .members()
+            .ok_or_else(|| self.type_error("an object"))?;
         Ok(members.keys().zip(members.values().map(Json)).collect())
     }
 
     pub(super) fn items(self) -> CodecResult<&'a [json::Json<'a>]> {
-        if let json::Json::Array(items) = self.0 { Ok(items) } else { Err(self.type_error("an array")) }
+        if let json::Json::Array(items) = self.0 {
+            Ok(items)
+        } else {
+            Err(self.type_error("an array"))
+        }
     }
 
     /// Returns the content of a string, or the text of a number or a boolean.
@@ -75,5 +94,9 @@ pub(super) fn parse_integer(text: &str) -> Option<i128> {
     if let Ok(plain) = text.parse() {
         return Some(plain);
     }
-    decimal::set_scale(&decimal::parse(text)?, 0)?.into_bigint_and_scale().0.try_into().ok()
+    decimal::set_scale(&decimal::parse(text)?, 0)?
+        .into_bigint_and_scale()
+        .0
+        .try_into()
+        .ok()
 }

@@ -51,7 +51,11 @@ struct MessageNode {
 }
 
 impl ProtobufCodec {
-    pub(super) fn new(file: &File, names: &SymbolTable<'_>, options: &CodecOptions) -> Result<ProtobufCodec, SchemaError> {
+    pub(super) fn new(
+        file: &File,
+        names: &SymbolTable<'_>,
+        options: &CodecOptions,
+    ) -> Result<ProtobufCodec, SchemaError> {
         let style = to_json::Style {
             // JSON with both names is used to compare records, so it must not add defaults.
             as_java: !options.plain_json && !options.both_field_names,
@@ -62,21 +66,49 @@ impl ProtobufCodec {
             is_for_sql: options.for_sql,
         };
         let mut types = builder::build(names, style.as_java)?;
-        for member in types.messages.iter_mut().flat_map(|message| &mut message.members) {
+        for member in types
+            .messages
+            .iter_mut()
+            .flat_map(|message| &mut message.members)
+        {
             member.key = to_json::field_prefix(member, style);
         }
         let messages = build_message_tree(&types, &file.qualify(""), &file.messages)?;
         let name_of = |indexed: &MessageNode| types.messages[indexed.message].full_name.as_str();
-        let first = messages.first().ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
-        let wanted = options.message.as_deref().map_or(name_of(first), |name| name.trim_start_matches('.'));
-        let with_path =
-            |name: &str| types.by_name.get(name).and_then(|&message| Some((message, find_message_indexes(&messages, message)?)));
-        let (chosen, chosen_path) = with_path(wanted).or_else(|| with_path(&file.qualify(wanted))).ok_or_else(|| {
-            let known: Vec<&str> = messages.iter().take(10).map(name_of).collect();
-            let more = if messages.len() > known.len() { " and more" } else { "" };
-            SchemaError::Invalid(format!("the schema has no message {wanted:?}; it has {}{more}", known.join(", ")))
-        })?;
-        Ok(ProtobufCodec { types, messages, chosen, chosen_path, style })
+        let first = messages
+            .first()
+            .ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
+        let wanted = options
+            .message
+            .as_deref()
+            .map_or(name_of(first), |name| name.trim_start_matches('.'));
+        let with_path = |name: &str| {
+            types
+                .by_name
+                .get(name)
+                .and_then(|&message| Some((message, find_message_indexes(&messages, message)?)))
+        };
+        let (chosen, chosen_path) = with_path(wanted)
+            .or_else(|| with_path(&file.qualify(wanted)))
+            .ok_or_else(|| {
+                let known: Vec<&str> = messages.iter().take(10).map(name_of).collect();
+                let more = if messages.len() > known.len() {
+                    " and more"
+                } else {
+                    ""
+                };
+                SchemaError::Invalid(format!(
+                    "the schema has no message {wanted:?}; it has {}{more}",
+                    known.join(", ")
+                ))
+            })?;
+        Ok(ProtobufCodec {
+            types,
+            messages,
+            chosen,
+            chosen_path,
+            style,
+        })
     }
 
     fn message_at(&self, path: &[i32]) -> Option<&MessageType> {
@@ -90,16 +122,35 @@ impl ProtobufCodec {
 }
 
 impl Codec for ProtobufCodec {
-    fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+    fn decode(
+        &self,
+        message_path: &[i32],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
         self.decode_counting(message_path, bytes, out).map(drop)
     }
 
-    fn decode_counting(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, CodecError> {
-        let missing = || CodecError(format!("the schema has no message at the indexes {:?}", &message_path[..message_path.len().min(20)]));
+    fn decode_counting(
+        &self,
+        message_path: &[i32],
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<usize, CodecError> {
+        let missing = || {
+            CodecError(format!(
+                "the schema has no message at the indexes {:?}",
+                &message_path[..message_path.len().min(20)]
+            ))
+        };
         let message = self.message_at(message_path).ok_or_else(missing)?;
-        let unknown_fields =
-            to_json::write(&self.types, message, bytes, self.style, out).map_err(|fault| fault.into_error(message.name()))?;
-        Ok(if self.style.as_java { 0 } else { unknown_fields })
+        let unknown_fields = to_json::write(&self.types, message, bytes, self.style, out)
+            .map_err(|fault| fault.into_error(message.name()))?;
+        Ok(if self.style.as_java {
+            0
+        } else {
+            unknown_fields
+        })
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
@@ -110,17 +161,27 @@ impl Codec for ProtobufCodec {
         })
     }
 
-    fn validate(&self, message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
-        let message = self.message_at(message_path).ok_or_else(|| CodecError("the schema has no message at these indexes".to_owned()))?;
-        validate::validate(&self.types, message, bytes).map_err(|fault| fault.into_error(message.name()))
+    fn validate(
+        &self,
+        message_path: &[i32],
+        bytes: &[u8],
+        _scratch: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
+        let message = self
+            .message_at(message_path)
+            .ok_or_else(|| CodecError("the schema has no message at these indexes".to_owned()))?;
+        validate::validate(&self.types, message, bytes)
+            .map_err(|fault| fault.into_error(message.name()))
     }
 
     fn message_name(&self, message_path: &[i32]) -> Option<&str> {
-        self.message_at(message_path).map(|message| message.full_name.as_str())
+        self.message_at(message_path)
+            .map(|message| message.full_name.as_str())
     }
 
     fn write_warning(&self) -> Option<String> {
-        groups::list_possible_groups(&self.types, self.chosen).map(|fields| groups::warning(&fields, groups::CLI_HINT))
+        groups::list_possible_groups(&self.types, self.chosen)
+            .map(|fields| groups::warning(&fields, groups::CLI_HINT))
     }
 
     fn message_path(&self) -> &[i32] {
@@ -128,19 +189,38 @@ impl Codec for ProtobufCodec {
     }
 }
 
-fn build_message_tree(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<MessageNode>, SchemaError> {
+fn build_message_tree(
+    types: &Types,
+    prefix: &str,
+    messages: &[Message],
+) -> Result<Vec<MessageNode>, SchemaError> {
     let mut indexed = Vec::new();
-    for Message { name, messages: nested, .. } in messages {
+    for Message {
+        name,
+        messages: nested,
+        ..
+    } in messages
+    {
         let name = format!("{prefix}{name}");
-        let message = *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
-        indexed.push(MessageNode { message, nested: build_message_tree(types, &format!("{name}."), nested)? });
+        let message = *types
+            .by_name
+            .get(&name)
+            .ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
+        indexed.push(MessageNode {
+            message,
+            nested: build_message_tree(types, &format!("{name}."), nested)?,
+        });
     }
     Ok(indexed)
 }
 
 fn find_message_indexes(messages: &[MessageNode], message: usize) -> Option<Vec<i32>> {
     (0..).zip(messages).find_map(|(index, indexed)| {
-        let mut path = if indexed.message == message { Vec::new() } else { find_message_indexes(&indexed.nested, message)? };
+        let mut path = if indexed.message == message {
+            Vec::new()
+        } else {
+            find_message_indexes(&indexed.nested, message)?
+        };
         path.insert(0, index);
         Some(path)
     })

@@ -26,7 +26,11 @@ pub struct Occurrences<'a> {
 
 impl Default for Occurrences<'_> {
     fn default() -> Self {
-        Occurrences { stack: Vec::with_capacity(24), unknown: 0, keeps_replaced: false }
+        Occurrences {
+            stack: Vec::with_capacity(24),
+            unknown: 0,
+            keeps_replaced: false,
+        }
     }
 }
 
@@ -39,13 +43,20 @@ impl<'a> Occurrences<'a> {
     }
 
     /// Pushes a message's fields in field number order, merging its repeated occurrences `parts`.
-    pub fn open(&mut self, message: &MessageType, parts: OccurrenceRange) -> CodecResult<OccurrenceRange> {
+    pub fn open(
+        &mut self,
+        message: &MessageType,
+        parts: OccurrenceRange,
+    ) -> CodecResult<OccurrenceRange> {
         let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
         for part in parts {
             let mut bytes = self.raw(part).message().unwrap_or_default();
             while !bytes.is_empty() {
                 let (number, raw) = WireValue::read_field(&mut bytes)?;
-                let Some(index) = message.index_of(number).filter(|&index| !message.members[index].is_hidden) else {
+                let Some(index) = message
+                    .index_of(number)
+                    .filter(|&index| !message.members[index].is_hidden)
+                else {
                     self.unknown += 1;
                     continue;
                 };
@@ -69,7 +80,9 @@ impl<'a> Occurrences<'a> {
         let mut fields = self.stack.split_off(start);
         fields.reverse();
         fields.retain(|&(index, _)| {
-            let Some(oneof) = message.members[index].oneof else { return true };
+            let Some(oneof) = message.members[index].oneof else {
+                return true;
+            };
             let winner = winners.entry(oneof).or_insert(Some(index));
             // Also drop the winning field's values from before another oneof member was set.
             *winner = winner.filter(|winner| *winner == index);
@@ -80,8 +93,13 @@ impl<'a> Occurrences<'a> {
 
     #[inline]
     pub fn check_required(&self, message: &MessageType, fields: &OccurrenceRange) -> CodecResult {
-        let mut required = message.required.iter().map(|index| &message.members[*index]);
-        match required.find(|member| !member.is_hidden && self.of(message, fields, member).is_empty()) {
+        let mut required = message
+            .required
+            .iter()
+            .map(|index| &message.members[*index]);
+        match required
+            .find(|member| !member.is_hidden && self.of(message, fields, member).is_empty())
+        {
             Some(missing) => Err(Fault::missing(&missing.name)),
             None => Ok(()),
         }
@@ -99,7 +117,10 @@ impl<'a> Occurrences<'a> {
     }
 
     /// Removes the first field from `fields`, and returns its index and occurrences.
-    pub(super) fn next_field(&self, fields: &mut OccurrenceRange) -> Option<(usize, OccurrenceRange)> {
+    pub(super) fn next_field(
+        &self,
+        fields: &mut OccurrenceRange,
+    ) -> Option<(usize, OccurrenceRange)> {
         let index = self.stack[fields.clone()].first()?.0;
         Some((index, self.take_field(fields, index)))
     }
@@ -108,14 +129,24 @@ impl<'a> Occurrences<'a> {
     #[inline]
     pub fn take_field(&self, fields: &mut OccurrenceRange, index: usize) -> OccurrenceRange {
         let start = fields.start;
-        fields.start += self.stack[fields.clone()].iter().take_while(|(other, _)| *other == index).count();
+        fields.start += self.stack[fields.clone()]
+            .iter()
+            .take_while(|(other, _)| *other == index)
+            .count();
         start..fields.start
     }
 
     /// Returns the occurrences of `member` within a message's `fields`.
-    pub(super) fn of(&self, message: &MessageType, fields: &OccurrenceRange, member: &Member) -> OccurrenceRange {
+    pub(super) fn of(
+        &self,
+        message: &MessageType,
+        fields: &OccurrenceRange,
+        member: &Member,
+    ) -> OccurrenceRange {
         let all = &self.stack[fields.clone()];
-        let before = |number: u32| fields.start + all.partition_point(|(index, _)| message.members[*index].number < number);
+        let before = |number: u32| {
+            fields.start + all.partition_point(|(index, _)| message.members[*index].number < number)
+        };
         before(member.number)..before(member.number + 1)
     }
 
@@ -124,12 +155,21 @@ impl<'a> Occurrences<'a> {
     pub fn last(&self, member: &'a Member, mut own: OccurrenceRange) -> CodecResult<WireValue<'a>> {
         match own.next_back() {
             Some(at) => Ok(self.raw(at)),
-            None => Ok(WireValue::read(member.kind.wire_type(), &mut &member.default[..])?),
+            None => Ok(WireValue::read(
+                member.kind.wire_type(),
+                &mut &member.default[..],
+            )?),
         }
     }
 
     /// Returns the value of a singular field of a well-known type.
-    pub fn part(&self, message: &'a MessageType, fields: &OccurrenceRange, number: u32, scalar: Scalar) -> CodecResult<ScalarValue<'a>> {
+    pub fn part(
+        &self,
+        message: &'a MessageType,
+        fields: &OccurrenceRange,
+        number: u32,
+        scalar: Scalar,
+    ) -> CodecResult<ScalarValue<'a>> {
         let member = message.well_known_scalar(number, scalar, false)?;
         scalar.read(self.last(member, self.of(message, fields, member))?)
     }

@@ -14,7 +14,11 @@ pub fn sample(types: &Types) -> Vec<u8> {
 fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> Vec<u8> {
     let (message, path) = (&types.messages[index], [parents, &[index]].concat());
     let (mut bytes, mut oneofs) = (Vec::new(), Vec::new());
-    for member in message.members.iter().filter(|_| message.full_name != "google.protobuf.Any") {
+    for member in message
+        .members
+        .iter()
+        .filter(|_| message.full_name != "google.protobuf.Any")
+    {
         if *count >= MAX_FIELDS || member.oneof.is_some_and(|oneof| oneofs.contains(&oneof)) {
             continue;
         }
@@ -27,7 +31,15 @@ fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> 
                 WireValue::Sized(&nested)
             }
             // The first constant is the default, which JSON omits.
-            Kind::Enum(at) => WireValue::int32(types.enums[at].numbers.values().take(2).next_back().copied().unwrap_or(0)),
+            Kind::Enum(at) => WireValue::int32(
+                types.enums[at]
+                    .numbers
+                    .values()
+                    .take(2)
+                    .next_back()
+                    .copied()
+                    .unwrap_or(0),
+            ),
             Kind::Scalar(Scalar::String | Scalar::Bytes) => WireValue::Sized(b"text"),
             Kind::Scalar(Scalar::Double) => WireValue::Eight(1.5_f64.to_bits()),
             Kind::Scalar(Scalar::Float) => WireValue::Four(1.5_f32.to_bits()),

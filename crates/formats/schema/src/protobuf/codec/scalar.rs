@@ -44,7 +44,10 @@ pub enum ScalarValue<'a> {
 impl Scalar {
     pub fn from_name(name: &str) -> Option<Scalar> {
         use Scalar::*;
-        let all = [Double, Float, Int64, Uint64, Int32, Fixed64, Fixed32, Bool, String, Bytes, Uint32, Sfixed32, Sfixed64, Sint32, Sint64];
+        let all = [
+            Double, Float, Int64, Uint64, Int32, Fixed64, Fixed32, Bool, String, Bytes, Uint32,
+            Sfixed32, Sfixed64, Sint32, Sint64,
+        ];
         all.into_iter().find(|scalar| scalar.name() == name)
     }
 
@@ -69,17 +72,21 @@ impl Scalar {
             (Scalar::Bool, WireValue::Varint(bits)) => ScalarValue::Bool(bits != 0),
             (Scalar::Int32, WireValue::Varint(bits)) => ScalarValue::Int((bits as i32).into()),
             (Scalar::Uint32, WireValue::Varint(bits)) => ScalarValue::Int((bits as u32).into()),
-            (Scalar::Sint32, WireValue::Varint(bits)) => ScalarValue::Int(unzigzag((bits as u32).into())),
+            (Scalar::Sint32, WireValue::Varint(bits)) => {
+                ScalarValue::Int(unzigzag((bits as u32).into()))
+            }
             (Scalar::Fixed32, WireValue::Four(bits)) => ScalarValue::Int(bits.into()),
             (Scalar::Sfixed32, WireValue::Four(bits)) => ScalarValue::Int((bits as i32).into()),
-            (Scalar::Int64, WireValue::Varint(bits)) | (Scalar::Sfixed64, WireValue::Eight(bits)) => ScalarValue::Long(bits as i64),
+            (Scalar::Int64, WireValue::Varint(bits))
+            | (Scalar::Sfixed64, WireValue::Eight(bits)) => ScalarValue::Long(bits as i64),
             (Scalar::Sint64, WireValue::Varint(bits)) => ScalarValue::Long(unzigzag(bits)),
-            (Scalar::Uint64, WireValue::Varint(bits)) | (Scalar::Fixed64, WireValue::Eight(bits)) => ScalarValue::UnsignedLong(bits),
+            (Scalar::Uint64, WireValue::Varint(bits))
+            | (Scalar::Fixed64, WireValue::Eight(bits)) => ScalarValue::UnsignedLong(bits),
             (Scalar::Float, WireValue::Four(bits)) => ScalarValue::Float(f32::from_bits(bits)),
             (Scalar::Double, WireValue::Eight(bits)) => ScalarValue::Double(f64::from_bits(bits)),
-            (Scalar::String, WireValue::Sized(bytes)) => {
-                ScalarValue::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?)
-            }
+            (Scalar::String, WireValue::Sized(bytes)) => ScalarValue::Text(
+                str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?,
+            ),
             (Scalar::Bytes, WireValue::Sized(bytes)) => ScalarValue::Bytes(bytes),
             _ => return Err(wire_type_error(raw)),
         })
@@ -101,7 +108,9 @@ impl Scalar {
             Scalar::Fixed64 => WireValue::Eight(value.try_into().ok()?),
             Scalar::Sfixed32 => WireValue::Four(i32::try_from(value).ok()? as u32),
             Scalar::Sfixed64 => WireValue::Eight(i64::try_from(value).ok()? as u64),
-            Scalar::Double | Scalar::Float | Scalar::Bool | Scalar::String | Scalar::Bytes => return None,
+            Scalar::Double | Scalar::Float | Scalar::Bool | Scalar::String | Scalar::Bytes => {
+                return None;
+            }
         })
     }
 
@@ -113,7 +122,9 @@ impl Scalar {
             Scalar::Bool => WireValue::Varint(text.parse::<bool>().ok()?.into()).write(out),
             Scalar::String => WireValue::Sized(text.as_bytes()).write(out),
             Scalar::Bytes => WireValue::Sized(&unescape_c(text)?).write(out),
-            _ => self.integer(number::parse_integer(text).or_else(|| text.parse().ok())?)?.write(out),
+            _ => self
+                .integer(number::parse_integer(text).or_else(|| text.parse().ok())?)?
+                .write(out),
         }
         Some(())
     }
@@ -127,7 +138,9 @@ pub(super) fn wire_type_error(raw: WireValue<'_>) -> Fault {
         WireType::LengthDelimited => "bytes with a length",
         WireType::StartGroup | WireType::EndGroup => "a group",
     };
-    Fault::new(format!("the record has {found} here, which is not the wire type of the field"))
+    Fault::new(format!(
+        "the record has {found} here, which is not the wire type of the field"
+    ))
 }
 
 /// Decodes the C-style escapes that descriptors use in `bytes` defaults.
@@ -135,11 +148,21 @@ fn unescape_c(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text;
     while let Some((plain, escape)) = rest.split_once('\\') {
-        let (radix, most, code) = escape.strip_prefix(['x', 'X']).map_or((8, 3, escape), |digits| (16, 2, digits));
-        let (digits, after) = code.split_at(code.chars().take(most).take_while(|digit| digit.is_digit(radix)).count());
+        let (radix, most, code) = escape
+            .strip_prefix(['x', 'X'])
+            .map_or((8, 3, escape), |digits| (16, 2, digits));
+        let (digits, after) = code.split_at(
+            code.chars()
+                .take(most)
+                .take_while(|digit| digit.is_digit(radix))
+                .count(),
+        );
         bytes.extend(plain.bytes());
         if digits.is_empty() {
-            let named = ESCAPES.iter().chain(&[('?', '?')]).find(|named| escape.starts_with(named.0))?;
+            let named = ESCAPES
+                .iter()
+                .chain(&[('?', '?')])
+                .find(|named| escape.starts_with(named.0))?;
             bytes.push(named.1 as u8);
             rest = &escape[1..];
         } else {

@@ -6,7 +6,9 @@ use prost_reflect::prost_types::{Duration, Timestamp};
 use super::fault::{CodecResult, check_depth};
 use super::occurrences::{OccurrenceRange, Occurrences};
 use super::scalar::{Scalar, ScalarValue, wire_type_error};
-use super::types::{ANY_BYTES_KEY, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
+use super::types::{
+    ANY_BYTES_KEY, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp,
+};
 use crate::fault::Fault;
 use crate::model::FIELD_NAME_SEPARATOR;
 use crate::protobuf::features::Presence;
@@ -31,12 +33,28 @@ pub(super) struct Style {
 }
 
 /// Prints a record, and returns the number of unknown fields that were skipped.
-pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> CodecResult<usize> {
+pub(super) fn write(
+    types: &Types,
+    message: &MessageType,
+    bytes: &[u8],
+    style: Style,
+    out: &mut Vec<u8>,
+) -> CodecResult<usize> {
     let start = out.len();
     let print = |out: &mut Vec<u8>, kept_bytes: usize| {
-        let mut printer = Printer { types, style, found: Occurrences::default(), out, start, kept_bytes, discarded_bytes: 0 };
+        let mut printer = Printer {
+            types,
+            style,
+            found: Occurrences::default(),
+            out,
+            start,
+            kept_bytes,
+            discarded_bytes: 0,
+        };
         let record = printer.found.push(bytes);
-        printer.message(message, record, 1).map(|()| (printer.found.unknown, printer.discarded_bytes))
+        printer
+            .message(message, record, 1)
+            .map(|()| (printer.found.unknown, printer.discarded_bytes))
     };
     let (unknown_fields, discarded_bytes) = print(out, UNMEASURED_BYTES)?;
     if discarded_bytes > 0 {
@@ -53,9 +71,21 @@ pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: S
 pub(super) fn field_prefix(member: &Member, style: Style) -> Vec<u8> {
     let mut key = Vec::new();
     if style.both_field_names {
-        write_string(&format!("{}{FIELD_NAME_SEPARATOR}{}", member.json_name, member.name), style, &mut key);
+        write_string(
+            &format!("{}{FIELD_NAME_SEPARATOR}{}", member.json_name, member.name),
+            style,
+            &mut key,
+        );
     } else {
-        write_string(if style.preserve_field_names { &member.name } else { &member.json_name }, style, &mut key);
+        write_string(
+            if style.preserve_field_names {
+                &member.name
+            } else {
+                &member.json_name
+            },
+            style,
+            &mut key,
+        );
     }
     key.push(b':');
     key
@@ -63,7 +93,12 @@ pub(super) fn field_prefix(member: &Member, style: Style) -> Vec<u8> {
 
 fn write_string(text: &str, style: Style, out: &mut Vec<u8>) {
     let is_escaped = |letter: char| {
-        matches!(letter, ..' ' | '"' | '\\') || style.as_java && matches!(letter, '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}')
+        matches!(letter, ..' ' | '"' | '\\')
+            || style.as_java
+                && matches!(
+                    letter,
+                    '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}'
+                )
     };
     out.push(b'"');
     let mut done = 0;
@@ -71,7 +106,9 @@ fn write_string(text: &str, style: Style, out: &mut Vec<u8>) {
         out.extend_from_slice(&text.as_bytes()[done..at]);
         done = at + found.len();
         let start = out.len();
-        found.encode_utf16().for_each(|unit| ottla_java::json::escape(out, unit));
+        found
+            .encode_utf16()
+            .for_each(|unit| ottla_java::json::escape(out, unit));
         // Gson uses lowercase hex digits, unlike Jackson.
         out[start..].make_ascii_lowercase();
     }
@@ -80,7 +117,13 @@ fn write_string(text: &str, style: Style, out: &mut Vec<u8>) {
 }
 
 fn check_length(len: usize) -> CodecResult {
-    if len > MAX_JSON_BYTES { Err(Fault::new(format!("the record's JSON has more than {MAX_JSON_BYTES} bytes"))) } else { Ok(()) }
+    if len > MAX_JSON_BYTES {
+        Err(Fault::new(format!(
+            "the record's JSON has more than {MAX_JSON_BYTES} bytes"
+        )))
+    } else {
+        Ok(())
+    }
 }
 
 struct Printer<'a, 'o> {
@@ -117,11 +160,18 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn message(&mut self, message: &'a MessageType, parts: OccurrenceRange, depth: usize) -> CodecResult {
+    fn message(
+        &mut self,
+        message: &'a MessageType,
+        parts: OccurrenceRange,
+        depth: usize,
+    ) -> CodecResult {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
         let is_for_sql = self.style.is_for_sql;
-        match message.well_known.filter(|kind| !(is_for_sql && matches!(kind, WellKnown::Duration | WellKnown::FieldMask))) {
+        match message.well_known.filter(|kind| {
+            !(is_for_sql && matches!(kind, WellKnown::Duration | WellKnown::FieldMask))
+        }) {
             Some(WellKnown::Any) if is_for_sql => {
                 self.put("{");
                 self.fields(message, fields.clone(), depth)?;
@@ -129,7 +179,9 @@ impl<'a> Printer<'a, '_> {
                 self.any(message, &fields, depth)?;
                 self.put("}");
             }
-            Some(WellKnown::Transparent) => self.print_well_known_field(message, &fields, 1, depth)?,
+            Some(WellKnown::Transparent) => {
+                self.print_well_known_field(message, &fields, 1, depth)?
+            }
             Some(WellKnown::Value) => self.dynamic_value(message, fields.clone(), depth)?,
             Some(WellKnown::Any) => self.any(message, &fields, depth)?,
             Some(WellKnown::FieldMask) => self.field_mask(message, &fields)?,
@@ -144,7 +196,12 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn fields(&mut self, message: &'a MessageType, mut fields: OccurrenceRange, depth: usize) -> CodecResult {
+    fn fields(
+        &mut self,
+        message: &'a MessageType,
+        mut fields: OccurrenceRange,
+        depth: usize,
+    ) -> CodecResult {
         let mut shown = message.shown.iter().copied().peekable();
         while let Some((index, own)) = self.found.next_field(&mut fields) {
             while let Some(earlier) = shown.next_if(|other| *other < index) {
@@ -162,10 +219,17 @@ impl<'a> Printer<'a, '_> {
         }
         self.write_comma()?;
         self.out.extend_from_slice(&member.key);
-        self.field(member, own, depth).map_err(|fault| fault.in_field(&member.name))
+        self.field(member, own, depth)
+            .map_err(|fault| fault.in_field(&member.name))
     }
 
-    fn print_well_known_field(&mut self, message: &'a MessageType, fields: &OccurrenceRange, number: u32, depth: usize) -> CodecResult {
+    fn print_well_known_field(
+        &mut self,
+        message: &'a MessageType,
+        fields: &OccurrenceRange,
+        number: u32,
+        depth: usize,
+    ) -> CodecResult {
         let member = message.standard(number)?;
         self.field(member, self.found.of(message, fields, member), depth)
     }
@@ -185,8 +249,12 @@ impl<'a> Printer<'a, '_> {
         self.put("[");
         for (index, at) in own.enumerate() {
             let printed = match kind {
-                Kind::Message(message) => self.write_comma().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
-                _ => kind.items(self.found.raw(at)).try_for_each(|item| self.write_comma().and_then(|()| self.scalar(kind, item?))),
+                Kind::Message(message) => self
+                    .write_comma()
+                    .and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
+                _ => kind.items(self.found.raw(at)).try_for_each(|item| {
+                    self.write_comma().and_then(|()| self.scalar(kind, item?))
+                }),
             };
             printed.map_err(|fault| fault.in_item(index))?;
         }
@@ -200,7 +268,8 @@ impl<'a> Printer<'a, '_> {
         self.put("{");
         for (index, at) in own.enumerate() {
             self.write_comma()?;
-            self.entry(entry, at, depth).map_err(|fault| fault.in_item(index))?;
+            self.entry(entry, at, depth)
+                .map_err(|fault| fault.in_item(index))?;
         }
         self.end("}")
     }
@@ -208,7 +277,9 @@ impl<'a> Printer<'a, '_> {
     fn entry(&mut self, entry: &'a MessageType, at: usize, depth: usize) -> CodecResult {
         let (fields, key) = (self.found.open(entry, at..at + 1)?, entry.standard(1)?);
         let key = match key.kind {
-            Kind::Scalar(scalar) if !key.is_list => Some(scalar.read(self.found.last(key, self.found.of(entry, &fields, key))?)?),
+            Kind::Scalar(scalar) if !key.is_list => {
+                Some(scalar.read(self.found.last(key, self.found.of(entry, &fields, key))?)?)
+            }
             _ => None,
         };
         match key {
@@ -216,7 +287,11 @@ impl<'a> Printer<'a, '_> {
             Some(ScalarValue::Bool(key)) => self.string(if key { "true" } else { "false" }),
             Some(ScalarValue::Int(key) | ScalarValue::Long(key)) => self.integer(key, true),
             Some(ScalarValue::UnsignedLong(key)) => self.integer(key, true),
-            _ => return Err(Fault::new("the key of a map is an integer, a bool or a string")),
+            _ => {
+                return Err(Fault::new(
+                    "the key of a map is an integer, a bool or a string",
+                ));
+            }
         }
         self.put(":");
         self.print_well_known_field(entry, &fields, 2, depth)?;
@@ -229,10 +304,12 @@ impl<'a> Printer<'a, '_> {
         match (kind, raw) {
             (Kind::Scalar(scalar), _) => self.plain(scalar.read(raw)?),
             (Kind::Enum(index), _) if types.enums[index].is_null => self.put("null"),
-            (Kind::Enum(index), WireValue::Varint(bits)) => match types.enums[index].name_of(bits as i32) {
-                Some(name) => self.string(name),
-                None => self.integer(bits as i32, false),
-            },
+            (Kind::Enum(index), WireValue::Varint(bits)) => {
+                match types.enums[index].name_of(bits as i32) {
+                    Some(name) => self.string(name),
+                    None => self.integer(bits as i32, false),
+                }
+            }
             _ => return Err(wire_type_error(raw)),
         }
         Ok(())
@@ -247,7 +324,9 @@ impl<'a> Printer<'a, '_> {
             ScalarValue::Float(value) => self.number(&number::float(value), !value.is_finite()),
             ScalarValue::Double(value) => self.number(&number::double(value), !value.is_finite()),
             ScalarValue::Text(text) => self.string(text),
-            ScalarValue::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::to_marked_string(bytes)),
+            ScalarValue::Bytes(bytes) if self.style.marks_bytes => {
+                self.string(&crate::model::to_marked_string(bytes))
+            }
             ScalarValue::Bytes(bytes) => ottla_java::json::base64(self.out, bytes),
         }
     }
@@ -258,7 +337,9 @@ impl<'a> Printer<'a, '_> {
 
     fn number(&mut self, text: &str, is_quoted: bool) {
         let quote = if is_quoted { "\"" } else { "" };
-        [quote, text, quote].into_iter().for_each(|part| self.put(part));
+        [quote, text, quote]
+            .into_iter()
+            .for_each(|part| self.put(part));
     }
 
     fn string(&mut self, text: &str) {
@@ -266,23 +347,47 @@ impl<'a> Printer<'a, '_> {
     }
 
     /// Prints a `google.protobuf.Value`.
-    fn dynamic_value(&mut self, message: &'a MessageType, mut fields: OccurrenceRange, depth: usize) -> CodecResult {
-        let Some((index, own)) = self.found.next_field(&mut fields) else { return self.end("null") };
+    fn dynamic_value(
+        &mut self,
+        message: &'a MessageType,
+        mut fields: OccurrenceRange,
+        depth: usize,
+    ) -> CodecResult {
+        let Some((index, own)) = self.found.next_field(&mut fields) else {
+            return self.end("null");
+        };
         let member = &message.members[index];
-        if let (Kind::Scalar(Scalar::Double), WireValue::Eight(bits)) = (member.kind, self.found.raw(own.end - 1))
+        if let (Kind::Scalar(Scalar::Double), WireValue::Eight(bits)) =
+            (member.kind, self.found.raw(own.end - 1))
             && !f64::from_bits(bits).is_finite()
         {
-            return Err(Fault::new(format!("a Value cannot be {} in JSON", f64::from_bits(bits))));
+            return Err(Fault::new(format!(
+                "a Value cannot be {} in JSON",
+                f64::from_bits(bits)
+            )));
         }
         self.field(member, own, depth)
     }
 
     fn time(&mut self, message: &'a MessageType, fields: &OccurrenceRange) -> CodecResult {
-        let parts = (self.found.part(message, fields, 1, Scalar::Int64)?, self.found.part(message, fields, 2, Scalar::Int32)?);
-        let (ScalarValue::Long(seconds), ScalarValue::Int(nanos)) = parts else { return Err(message.redefinition_error()) };
+        let parts = (
+            self.found.part(message, fields, 1, Scalar::Int64)?,
+            self.found.part(message, fields, 2, Scalar::Int32)?,
+        );
+        let (ScalarValue::Long(seconds), ScalarValue::Int(nanos)) = parts else {
+            return Err(message.redefinition_error());
+        };
         let text = match message.well_known {
-            Some(WellKnown::Timestamp) => check_timestamp(Timestamp { seconds, nanos: nanos as i32 })?.to_string(),
-            _ => check_duration(Duration { seconds, nanos: nanos as i32 })?.to_string(),
+            Some(WellKnown::Timestamp) => check_timestamp(Timestamp {
+                seconds,
+                nanos: nanos as i32,
+            })?
+            .to_string(),
+            _ => check_duration(Duration {
+                seconds,
+                nanos: nanos as i32,
+            })?
+            .to_string(),
         };
         self.string(&text);
         Ok(())
@@ -290,7 +395,11 @@ impl<'a> Printer<'a, '_> {
 
     fn field_mask(&mut self, message: &'a MessageType, fields: &OccurrenceRange) -> CodecResult {
         let mut paths = Vec::new();
-        for at in self.found.of(message, fields, message.well_known_scalar(1, Scalar::String, true)?) {
+        for at in self.found.of(
+            message,
+            fields,
+            message.well_known_scalar(1, Scalar::String, true)?,
+        ) {
             match Scalar::String.read(self.found.raw(at))? {
                 ScalarValue::Text(path) if !path.is_empty() => paths.push(camel_case(path)),
                 _ => {}
@@ -301,8 +410,13 @@ impl<'a> Printer<'a, '_> {
     }
 
     fn any(&mut self, any: &'a MessageType, fields: &OccurrenceRange, depth: usize) -> CodecResult {
-        let parts = (self.found.part(any, fields, 1, Scalar::String)?, self.found.part(any, fields, 2, Scalar::Bytes)?);
-        let (ScalarValue::Text(url), ScalarValue::Bytes(bytes)) = parts else { return Err(any.redefinition_error()) };
+        let parts = (
+            self.found.part(any, fields, 1, Scalar::String)?,
+            self.found.part(any, fields, 2, Scalar::Bytes)?,
+        );
+        let (ScalarValue::Text(url), ScalarValue::Bytes(bytes)) = parts else {
+            return Err(any.redefinition_error());
+        };
         if url.is_empty() && bytes.is_empty() {
             return self.end("{}");
         }

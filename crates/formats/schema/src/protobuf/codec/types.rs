@@ -26,15 +26,30 @@ pub struct Types {
 impl Types {
     /// Looks up the message type for the type URL of an `Any`.
     pub(super) fn resolve_type_url(&self, url: &str) -> CodecResult<&MessageType> {
-        let index = url.rsplit_once('/').and_then(|(_, name)| self.by_name.get(name));
-        let unknown = || Fault::new(format!("neither the schema nor its references define the type {:?}", excerpt(url)));
-        index.map(|index| &self.messages[*index]).ok_or_else(unknown)
+        let index = url
+            .rsplit_once('/')
+            .and_then(|(_, name)| self.by_name.get(name));
+        let unknown = || {
+            Fault::new(format!(
+                "neither the schema nor its references define the type {:?}",
+                excerpt(url)
+            ))
+        };
+        index
+            .map(|index| &self.messages[*index])
+            .ok_or_else(unknown)
     }
 
     pub(super) fn map_entry(&self, member: &Member) -> Option<&MessageType> {
-        let Kind::Message(index) = member.kind else { return None };
-        let is_entry = |entry: &&MessageType| entry.is_map_entry && entry.index_of(1).and(entry.index_of(2)).is_some();
-        Some(&self.messages[index]).filter(|_| member.is_list).filter(is_entry)
+        let Kind::Message(index) = member.kind else {
+            return None;
+        };
+        let is_entry = |entry: &&MessageType| {
+            entry.is_map_entry && entry.index_of(1).and(entry.index_of(2)).is_some()
+        };
+        Some(&self.messages[index])
+            .filter(|_| member.is_list)
+            .filter(is_entry)
     }
 }
 
@@ -60,23 +75,39 @@ impl MessageType {
     }
 
     pub fn index_of(&self, number: u32) -> Option<usize> {
-        self.members.binary_search_by_key(&number, |member| member.number).ok()
+        self.members
+            .binary_search_by_key(&number, |member| member.number)
+            .ok()
     }
 
     /// Looks up a field of a well-known type or map entry. Can fail if the schema redefines the
     /// type.
     pub(super) fn standard(&self, number: u32) -> CodecResult<&Member> {
-        self.index_of(number).map(|index| &self.members[index]).ok_or_else(|| self.redefinition_error())
+        self.index_of(number)
+            .map(|index| &self.members[index])
+            .ok_or_else(|| self.redefinition_error())
     }
 
     /// Like `standard`, but also checks the field's type.
-    pub fn well_known_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> CodecResult<&Member> {
+    pub fn well_known_scalar(
+        &self,
+        number: u32,
+        scalar: Scalar,
+        is_list: bool,
+    ) -> CodecResult<&Member> {
         let member = self.standard(number)?;
-        if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefinition_error()) }
+        if member.kind == Kind::Scalar(scalar) && member.is_list == is_list {
+            Ok(member)
+        } else {
+            Err(self.redefinition_error())
+        }
     }
 
     pub(super) fn redefinition_error(&self) -> Fault {
-        Fault::new(format!("the schema's definition of {} differs from the standard Protobuf one", self.full_name))
+        Fault::new(format!(
+            "the schema's definition of {} differs from the standard Protobuf one",
+            self.full_name
+        ))
     }
 }
 
@@ -114,7 +145,10 @@ impl Member {
     pub(super) fn accepts_wire_type(&self, raw: WireValue<'_>) -> bool {
         match self.kind {
             Kind::Message(_) => raw.message().is_some(),
-            kind => raw.wire_type() == kind.wire_type() || self.is_list && matches!(raw, WireValue::Sized(_)),
+            kind => {
+                raw.wire_type() == kind.wire_type()
+                    || self.is_list && matches!(raw, WireValue::Sized(_))
+            }
         }
     }
 }
@@ -154,13 +188,18 @@ impl Kind {
     /// Iterates over the items in one occurrence of a repeated field. Accepts packed and unpacked
     /// encodings regardless of the schema. The caller must stop at the first error.
     #[inline]
-    pub fn items(self, raw: WireValue<'_>) -> impl Iterator<Item = Result<WireValue<'_>, Malformed>> {
+    pub fn items(
+        self,
+        raw: WireValue<'_>,
+    ) -> impl Iterator<Item = Result<WireValue<'_>, Malformed>> {
         let (single, mut packed) = match raw {
             WireValue::Sized(items) if self.is_packable() => (None, items),
             _ => (Some(Ok(raw)), &[][..]),
         };
         let wire_type = self.wire_type();
-        single.into_iter().chain(std::iter::from_fn(move || (!packed.is_empty()).then(|| WireValue::read(wire_type, &mut packed))))
+        single.into_iter().chain(std::iter::from_fn(move || {
+            (!packed.is_empty()).then(|| WireValue::read(wire_type, &mut packed))
+        }))
     }
 }
 
@@ -178,7 +217,9 @@ pub struct EnumType {
 
 impl EnumType {
     pub fn name_of(&self, number: i32) -> Option<&str> {
-        self.numbers.get_index(*self.first_names.get(&number)?).map(|(name, _)| name.as_str())
+        self.numbers
+            .get_index(*self.first_names.get(&number)?)
+            .map(|(name, _)| name.as_str())
     }
 }
 
@@ -202,20 +243,36 @@ impl WellKnown {
             "FieldMask" => WellKnown::FieldMask,
             "Timestamp" => WellKnown::Timestamp,
             "Value" => WellKnown::Value,
-            "Struct" | "ListValue" | "BoolValue" | "BytesValue" | "StringValue" | "DoubleValue" | "FloatValue" | "Int32Value"
-            | "Int64Value" | "UInt32Value" | "UInt64Value" => WellKnown::Transparent,
+            "Struct" | "ListValue" | "BoolValue" | "BytesValue" | "StringValue" | "DoubleValue"
+            | "FloatValue" | "Int32Value" | "Int64Value" | "UInt32Value" | "UInt64Value" => {
+                WellKnown::Transparent
+            }
             _ => return None,
         })
     }
 }
 
 pub(super) fn check_timestamp(time: Timestamp) -> CodecResult<Timestamp> {
-    let fits = (-62_135_596_800..=253_402_300_799).contains(&time.seconds) && (0..1_000_000_000).contains(&time.nanos);
-    if fits { Ok(time) } else { Err(Fault::new("the timestamp is not a time in the years 1 to 9999")) }
+    let fits = (-62_135_596_800..=253_402_300_799).contains(&time.seconds)
+        && (0..1_000_000_000).contains(&time.nanos);
+    if fits {
+        Ok(time)
+    } else {
+        Err(Fault::new(
+            "the timestamp is not a time in the years 1 to 9999",
+        ))
+    }
 }
 
 pub(super) fn check_duration(span: Duration) -> CodecResult<Duration> {
-    let fits = span.seconds.unsigned_abs() <= 315_576_000_000 && span.nanos.unsigned_abs() < 1_000_000_000;
+    let fits =
+        span.seconds.unsigned_abs() <= 315_576_000_000 && span.nanos.unsigned_abs() < 1_000_000_000;
     let one_sign = span.seconds.signum() * i64::from(span.nanos.signum()) >= 0;
-    if fits && one_sign { Ok(span) } else { Err(Fault::new("the duration must be valid and at most 10,000 years")) }
+    if fits && one_sign {
+        Ok(span)
+    } else {
+        Err(Fault::new(
+            "the duration must be valid and at most 10,000 years",
+        ))
+    }
 }

@@ -8,7 +8,11 @@ use super::types::{Kind, Member};
 impl Member {
     /// Writes a singular field, or one item of a list that is not packed.
     #[inline]
-    pub fn write<E>(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<(), E> {
+    pub fn write<E>(
+        &self,
+        out: &mut Vec<u8>,
+        content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+    ) -> Result<(), E> {
         match self.kind {
             Kind::Message(_) if self.is_delimited => {
                 encode_key(self.number, WireType::StartGroup, out);
@@ -37,13 +41,18 @@ impl Member {
         mut content: impl FnMut(T, &mut Vec<u8>) -> Result<(), E>,
     ) -> Result<(), E> {
         if self.is_packed && items.len() > 0 {
-            return self.write_length_prefixed(out, |out| items.try_for_each(|item| content(item, out)));
+            return self
+                .write_length_prefixed(out, |out| items.try_for_each(|item| content(item, out)));
         }
         items.try_for_each(|item| self.write(out, |out| content(item, out)))
     }
 
     /// Writes length-prefixed content. The length is filled in afterwards.
-    fn write_length_prefixed<E>(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<(), E> {
+    fn write_length_prefixed<E>(
+        &self,
+        out: &mut Vec<u8>,
+        content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+    ) -> Result<(), E> {
         encode_key(self.number, WireType::LengthDelimited, out);
         let start = out.len();
         content(out)?;

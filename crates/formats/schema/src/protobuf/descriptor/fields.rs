@@ -5,7 +5,9 @@ use crate::protobuf::tree::{ElementBudget, MAX_NAME_BYTES};
 use crate::protobuf::wire::WireValue;
 
 pub(super) fn malformed_error(reason: &str) -> SchemaError {
-    SchemaError::Invalid(format!("the base64 text is not a FileDescriptorProto: {reason}"))
+    SchemaError::Invalid(format!(
+        "the base64 text is not a FileDescriptorProto: {reason}"
+    ))
 }
 
 #[derive(Default)]
@@ -15,15 +17,24 @@ pub(super) struct RawFields<'a> {
 }
 
 impl<'a> RawFields<'a> {
-    pub(super) fn parse(bytes: &'a [u8], budget: &mut ElementBudget) -> Result<RawFields<'a>, SchemaError> {
+    pub(super) fn parse(
+        bytes: &'a [u8],
+        budget: &mut ElementBudget,
+    ) -> Result<RawFields<'a>, SchemaError> {
         let mut fields = RawFields::default();
         fields.merge(bytes, budget)?;
         Ok(fields)
     }
 
-    fn merge(&mut self, mut bytes: &'a [u8], budget: &mut ElementBudget) -> Result<(), SchemaError> {
+    fn merge(
+        &mut self,
+        mut bytes: &'a [u8],
+        budget: &mut ElementBudget,
+    ) -> Result<(), SchemaError> {
         while !bytes.is_empty() {
-            match WireValue::read_field(&mut bytes).map_err(|reason| malformed_error(&reason.to_string()))? {
+            match WireValue::read_field(&mut bytes)
+                .map_err(|reason| malformed_error(&reason.to_string()))?
+            {
                 (number, WireValue::Varint(value)) => self.integers.push((number, value)),
                 (number, WireValue::Sized(content)) => {
                     budget.spend(1)?;
@@ -36,11 +47,18 @@ impl<'a> RawFields<'a> {
     }
 
     pub(super) fn integers(&self, number: u32) -> Vec<i32> {
-        self.integers.iter().filter(|field| field.0 == number).map(|field| field.1 as i32).collect()
+        self.integers
+            .iter()
+            .filter(|field| field.0 == number)
+            .map(|field| field.1 as i32)
+            .collect()
     }
 
     pub(super) fn integer(&self, number: u32) -> Option<i32> {
-        self.integers.iter().rfind(|field| field.0 == number).map(|field| field.1 as i32)
+        self.integers
+            .iter()
+            .rfind(|field| field.0 == number)
+            .map(|field| field.1 as i32)
     }
 
     pub(super) fn flag(&self, number: u32) -> bool {
@@ -48,11 +66,18 @@ impl<'a> RawFields<'a> {
     }
 
     pub(super) fn all(&self, number: u32) -> Vec<&'a [u8]> {
-        self.delimited.iter().filter(|field| field.0 == number).map(|field| field.1).collect()
+        self.delimited
+            .iter()
+            .filter(|field| field.0 == number)
+            .map(|field| field.1)
+            .collect()
     }
 
     pub(super) fn texts(&self, number: u32) -> Vec<String> {
-        self.all(number).into_iter().map(|bytes| String::from_utf8_lossy(bytes).into_owned()).collect()
+        self.all(number)
+            .into_iter()
+            .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+            .collect()
     }
 
     pub(super) fn text(&self, number: u32) -> Option<String> {
@@ -70,14 +95,27 @@ impl<'a> RawFields<'a> {
         }
     }
 
-    pub(super) fn children(&self, number: u32, budget: &mut ElementBudget) -> Result<Vec<RawFields<'a>>, SchemaError> {
-        self.all(number).into_iter().map(|bytes| RawFields::parse(bytes, budget)).collect()
+    pub(super) fn children(
+        &self,
+        number: u32,
+        budget: &mut ElementBudget,
+    ) -> Result<Vec<RawFields<'a>>, SchemaError> {
+        self.all(number)
+            .into_iter()
+            .map(|bytes| RawFields::parse(bytes, budget))
+            .collect()
     }
 
     /// Returns a singular message field, merging repeated occurrences.
-    pub(super) fn child(&self, number: u32, budget: &mut ElementBudget) -> Result<RawFields<'a>, SchemaError> {
+    pub(super) fn child(
+        &self,
+        number: u32,
+        budget: &mut ElementBudget,
+    ) -> Result<RawFields<'a>, SchemaError> {
         let mut child = RawFields::default();
-        self.all(number).into_iter().try_for_each(|bytes| child.merge(bytes, budget))?;
+        self.all(number)
+            .into_iter()
+            .try_for_each(|bytes| child.merge(bytes, budget))?;
         Ok(child)
     }
 }

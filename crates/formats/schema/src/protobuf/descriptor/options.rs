@@ -32,7 +32,11 @@ pub(super) const FILE: &[OptionDef] = &[
     OptionDef("java_multiple_files", 10, Bool),
     OptionDef("java_generate_equals_and_hash", 20, Bool),
     OptionDef("java_string_check_utf8", 27, Bool),
-    OptionDef("optimize_for", 9, OptionType::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")])),
+    OptionDef(
+        "optimize_for",
+        9,
+        OptionType::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")]),
+    ),
     OptionDef("go_package", 11, Text),
     OptionDef("cc_generic_services", 16, Bool),
     OptionDef("java_generic_services", 17, Bool),
@@ -59,14 +63,37 @@ pub(super) const MESSAGE: &[OptionDef] = &[
 ];
 
 pub(super) const FIELD: &[OptionDef] = &[
-    OptionDef("ctype", 1, OptionType::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")])),
+    OptionDef(
+        "ctype",
+        1,
+        OptionType::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")]),
+    ),
     OptionDef("packed", 2, Bool),
-    OptionDef("jstype", 6, OptionType::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")])),
+    OptionDef(
+        "jstype",
+        6,
+        OptionType::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")]),
+    ),
     OptionDef("deprecated", 3, Bool),
     OptionDef("debug_redact", 16, Bool),
-    OptionDef("retention", 17, OptionType::Enum(&[(0, "RETENTION_UNKNOWN"), (1, "RETENTION_RUNTIME"), (2, "RETENTION_SOURCE")])),
+    OptionDef(
+        "retention",
+        17,
+        OptionType::Enum(&[
+            (0, "RETENTION_UNKNOWN"),
+            (1, "RETENTION_RUNTIME"),
+            (2, "RETENTION_SOURCE"),
+        ]),
+    ),
     OptionDef("targets", 19, Repeated(&TARGET)),
-    OptionDef("edition_defaults", 20, Repeated(&OptionType::Message(&[OptionDef("edition", 3, EDITION), OptionDef("value", 2, Text)]))),
+    OptionDef(
+        "edition_defaults",
+        20,
+        Repeated(&OptionType::Message(&[
+            OptionDef("edition", 3, EDITION),
+            OptionDef("value", 2, Text),
+        ])),
+    ),
     OptionDef("features", 21, FEATURES),
     OptionDef("feature_support", 22, FEATURE_SUPPORT),
     OptionDef("confluent.field_meta", 1088, Meta),
@@ -77,7 +104,11 @@ pub(super) const ONEOF: &[OptionDef] = &[OptionDef("features", 1, FEATURES)];
 pub(super) const EXTENSIONS: &[OptionDef] = &[
     OptionDef("declaration", 2, Repeated(&DECLARATION)),
     OptionDef("features", 50, FEATURES),
-    OptionDef("verification", 3, OptionType::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")])),
+    OptionDef(
+        "verification",
+        3,
+        OptionType::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")]),
+    ),
 ];
 
 pub(super) const ENUM: &[OptionDef] = &[
@@ -95,11 +126,22 @@ pub(super) const CONSTANT: &[OptionDef] = &[
     OptionDef("confluent.enum_value_meta", 1088, Meta),
 ];
 
-pub(super) const SERVICE: &[OptionDef] = &[OptionDef("deprecated", 33, Bool), OptionDef("features", 34, FEATURES)];
+pub(super) const SERVICE: &[OptionDef] = &[
+    OptionDef("deprecated", 33, Bool),
+    OptionDef("features", 34, FEATURES),
+];
 
 pub(super) const METHOD: &[OptionDef] = &[
     OptionDef("deprecated", 33, Bool),
-    OptionDef("idempotency_level", 34, OptionType::Enum(&[(0, "IDEMPOTENCY_UNKNOWN"), (1, "NO_SIDE_EFFECTS"), (2, "IDEMPOTENT")])),
+    OptionDef(
+        "idempotency_level",
+        34,
+        OptionType::Enum(&[
+            (0, "IDEMPOTENCY_UNKNOWN"),
+            (1, "NO_SIDE_EFFECTS"),
+            (2, "IDEMPOTENT"),
+        ]),
+    ),
     OptionDef("features", 35, FEATURES),
 ];
 
@@ -115,13 +157,50 @@ const FEATURES: OptionType = OptionType::Message(&[
     OptionDef(
         "field_presence",
         1,
-        OptionType::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")]),
+        OptionType::Enum(&[
+            (0, "FIELD_PRESENCE_UNKNOWN"),
+            (1, "EXPLICIT"),
+            (2, "IMPLICIT"),
+            (3, "LEGACY_REQUIRED"),
+        ]),
     ),
-    OptionDef("enum_type", 2, OptionType::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
-    OptionDef("repeated_field_encoding", 3, OptionType::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
-    OptionDef("utf8_validation", 4, OptionType::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
-    OptionDef("message_encoding", 5, OptionType::Enum(&[(0, "MESSAGE_ENCODING_UNKNOWN"), (1, "LENGTH_PREFIXED"), (2, "DELIMITED")])),
-    OptionDef("json_format", 6, OptionType::Enum(&[(0, "JSON_FORMAT_UNKNOWN"), (1, "ALLOW"), (2, "LEGACY_BEST_EFFORT")])),
+    OptionDef(
+        "enum_type",
+        2,
+        OptionType::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")]),
+    ),
+    OptionDef(
+        "repeated_field_encoding",
+        3,
+        OptionType::Enum(&[
+            (0, "REPEATED_FIELD_ENCODING_UNKNOWN"),
+            (1, "PACKED"),
+            (2, "EXPANDED"),
+        ]),
+    ),
+    OptionDef(
+        "utf8_validation",
+        4,
+        OptionType::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")]),
+    ),
+    OptionDef(
+        "message_encoding",
+        5,
+        OptionType::Enum(&[
+            (0, "MESSAGE_ENCODING_UNKNOWN"),
+            (1, "LENGTH_PREFIXED"),
+            (2, "DELIMITED"),
+        ]),
+    ),
+    OptionDef(
+        "json_format",
+        6,
+        OptionType::Enum(&[
+            (0, "JSON_FORMAT_UNKNOWN"),
+            (1, "ALLOW"),
+            (2, "LEGACY_BEST_EFFORT"),
+        ]),
+    ),
 ]);
 
 const FEATURE_SUPPORT: OptionType = OptionType::Message(&[
@@ -169,7 +248,11 @@ pub(super) fn read(
     read_option_values(&owner.child(number, budget)?, table, budget)
 }
 
-fn read_option_values(fields: &RawFields<'_>, table: &[OptionDef], budget: &mut ElementBudget) -> Result<Vec<ProtoOption>, SchemaError> {
+fn read_option_values(
+    fields: &RawFields<'_>,
+    table: &[OptionDef],
+    budget: &mut ElementBudget,
+) -> Result<Vec<ProtoOption>, SchemaError> {
     let mut settings = Vec::new();
     for OptionDef(name, number, kind) in table {
         let mut values = read_field_values(fields, *number, kind, budget)?;
@@ -177,7 +260,11 @@ fn read_option_values(fields: &RawFields<'_>, table: &[OptionDef], budget: &mut 
         if !matches!(kind, Repeated(_)) {
             values = values.pop().into_iter().collect();
         }
-        settings.extend(values.into_iter().map(|value| ProtoOption { name: (*name).to_owned(), custom: matches!(kind, Meta), value }));
+        settings.extend(values.into_iter().map(|value| ProtoOption {
+            name: (*name).to_owned(),
+            custom: matches!(kind, Meta),
+            value,
+        }));
     }
     Ok(settings)
 }
@@ -190,53 +277,89 @@ fn read_field_values(
 ) -> Result<Vec<Value>, SchemaError> {
     let integers = fields.integers(number).into_iter();
     Ok(match kind {
-        Bool => integers.map(|value| Value::Word((value != 0).to_string())).collect(),
-        Integer => integers.map(|value| Value::Number(value.to_string())).collect(),
+        Bool => integers
+            .map(|value| Value::Word((value != 0).to_string()))
+            .collect(),
+        Integer => integers
+            .map(|value| Value::Number(value.to_string()))
+            .collect(),
         Text => fields.texts(number).into_iter().map(Value::Text).collect(),
         OptionType::Enum(constants) => {
-            let known = integers.filter_map(|value| constants.iter().find(|constant| constant.0 == value));
-            known.map(|constant| Value::Word(constant.1.to_owned())).collect()
+            let known =
+                integers.filter_map(|value| constants.iter().find(|constant| constant.0 == value));
+            known
+                .map(|constant| Value::Word(constant.1.to_owned()))
+                .collect()
         }
         OptionType::Message(table) => {
             let mut messages = Vec::new();
             for child in fields.children(number, budget)? {
                 messages.push(Value::Map(
-                    read_option_values(&child, table, budget)?.into_iter().map(|field| (field.name, field.value)).collect(),
+                    read_option_values(&child, table, budget)?
+                        .into_iter()
+                        .map(|field| (field.name, field.value))
+                        .collect(),
                 ));
             }
             messages
         }
         Repeated(item) => read_field_values(fields, number, item, budget)?,
-        Meta => read_meta(&fields.child(number, budget)?, budget)?.into_iter().collect(),
+        Meta => read_meta(&fields.child(number, budget)?, budget)?
+            .into_iter()
+            .collect(),
     })
 }
 
 /// Builds a message from the non-empty entries, if there are any.
 fn nonempty_message(entries: Vec<(&str, Value)>) -> Option<Value> {
-    let is_empty = |value: &Value| value.literal() == Some("") || matches!(value, Value::List(items) if items.is_empty());
-    let map: IndexMap<_, _> = entries.into_iter().filter(|entry| !is_empty(&entry.1)).map(|(key, value)| (key.to_owned(), value)).collect();
+    let is_empty = |value: &Value| {
+        value.literal() == Some("") || matches!(value, Value::List(items) if items.is_empty())
+    };
+    let map: IndexMap<_, _> = entries
+        .into_iter()
+        .filter(|entry| !is_empty(&entry.1))
+        .map(|(key, value)| (key.to_owned(), value))
+        .collect();
     (!map.is_empty()).then_some(Value::Map(map))
 }
 
-fn read_meta(meta: &RawFields<'_>, budget: &mut ElementBudget) -> Result<Option<Value>, SchemaError> {
+fn read_meta(
+    meta: &RawFields<'_>,
+    budget: &mut ElementBudget,
+) -> Result<Option<Value>, SchemaError> {
     let text = |fields: &RawFields<'_>, number| fields.text(number).unwrap_or_default();
-    let params: IndexMap<String, String> = meta.children(2, budget)?.iter().map(|entry| (text(entry, 1), text(entry, 2))).collect();
+    let params: IndexMap<String, String> = meta
+        .children(2, budget)?
+        .iter()
+        .map(|entry| (text(entry, 1), text(entry, 2)))
+        .collect();
     let params = params.into_iter().map(|(key, value)| {
         let value_first = key == "precision" || key == "scale";
-        let mut entry = IndexMap::from([("key".to_owned(), Value::Text(key)), ("value".to_owned(), Value::Text(value))]);
+        let mut entry = IndexMap::from([
+            ("key".to_owned(), Value::Text(key)),
+            ("value".to_owned(), Value::Text(value)),
+        ]);
         if value_first {
             entry.reverse();
         }
         Value::Map(entry)
     });
     let rules = meta.children(4, budget)?;
-    let rules = rules
-        .iter()
-        .filter_map(|rule| nonempty_message((1..).zip(RULE_FIELDS).map(|(number, key)| (key, Value::Text(text(rule, number)))).collect()));
+    let rules = rules.iter().filter_map(|rule| {
+        nonempty_message(
+            (1..)
+                .zip(RULE_FIELDS)
+                .map(|(number, key)| (key, Value::Text(text(rule, number))))
+                .collect(),
+        )
+    });
     Ok(nonempty_message(vec![
         ("doc", Value::Text(text(meta, 1))),
         ("params", Value::List(params.collect())),
-        ("tags", Value::List(meta.texts(3).into_iter().map(Value::Text).collect())),
+        (
+            "tags",
+            Value::List(meta.texts(3).into_iter().map(Value::Text).collect()),
+        ),
         ("rules", Value::List(rules.collect())),
     ]))
 }
@@ -246,8 +369,15 @@ pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> EncodedMess
     let mut by_name: IndexMap<String, Vec<Value>> = IndexMap::new();
     for option in options {
         let value = option.value.clone().into_aggregate();
-        let (name, value) = match option.name.strip_prefix("features.").filter(|_| !option.custom) {
-            Some(feature) => ("features", Value::Map(IndexMap::from([(feature.to_owned(), value)]))),
+        let (name, value) = match option
+            .name
+            .strip_prefix("features.")
+            .filter(|_| !option.custom)
+        {
+            Some(feature) => (
+                "features",
+                Value::Map(IndexMap::from([(feature.to_owned(), value)])),
+            ),
             None => (option.name.trim_start_matches('.'), value),
         };
         by_name.entry(name.to_owned()).or_default().push(value);
@@ -256,10 +386,15 @@ pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> EncodedMess
 }
 
 fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[OptionDef]) -> EncodedMessage {
-    let mut present: Vec<_> = table.iter().filter_map(|known| Some((known, by_name.swap_remove(known.0)?))).collect();
+    let mut present: Vec<_> = table
+        .iter()
+        .filter_map(|known| Some((known, by_name.swap_remove(known.0)?)))
+        .collect();
     present.shared_sort_by_key(|(known, _)| known.1);
     let mut out = EncodedMessage::default();
-    present.into_iter().for_each(|(known, values)| write_field(&mut out, known.1, &known.2, values));
+    present
+        .into_iter()
+        .for_each(|(known, values)| write_field(&mut out, known.1, &known.2, values));
     out
 }
 
@@ -269,9 +404,20 @@ fn write_field(out: &mut EncodedMessage, number: u32, kind: &OptionType, values:
         Bool => out.integer(number, values.last().is_some_and(Value::is_true).into()),
         Integer => out.integer(number, number::parse_integer(last).unwrap_or(0) as i32),
         Text => out.text(number, last),
-        OptionType::Enum(constants) => out.integer(number, constants.iter().find(|constant| constant.1 == last).unwrap_or(&constants[0]).0),
-        OptionType::Message(table) => out.child(number, &write_message(group_by_key(values), table)),
-        Repeated(item) => values.into_iter().for_each(|value| write_field(out, number, item, vec![value])),
+        OptionType::Enum(constants) => out.integer(
+            number,
+            constants
+                .iter()
+                .find(|constant| constant.1 == last)
+                .unwrap_or(&constants[0])
+                .0,
+        ),
+        OptionType::Message(table) => {
+            out.child(number, &write_message(group_by_key(values), table))
+        }
+        Repeated(item) => values
+            .into_iter()
+            .for_each(|value| write_field(out, number, item, vec![value])),
         Meta => out.write_child_if_nonempty(number, &write_meta(group_by_key(values))),
     }
 }
@@ -288,20 +434,33 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
         values => distinct_items(values),
     };
     let mut meta = EncodedMessage::default();
-    if let Some(doc) = items("doc").last().and_then(Value::literal).filter(|doc| !doc.is_empty()) {
+    if let Some(doc) = items("doc")
+        .last()
+        .and_then(Value::literal)
+        .filter(|doc| !doc.is_empty())
+    {
         meta.text(1, doc);
     }
-    for (key, value) in items("params").iter().map(|entry| (text(entry, "key"), text(entry, "value"))).collect::<IndexMap<_, _>>() {
+    for (key, value) in items("params")
+        .iter()
+        .map(|entry| (text(entry, "key"), text(entry, "value")))
+        .collect::<IndexMap<_, _>>()
+    {
         let mut entry = EncodedMessage::default();
         entry.text(1, key);
         entry.text(2, value);
         meta.child(2, &entry);
     }
-    items("tags").iter().filter_map(Value::literal).for_each(|tag| meta.text(3, tag));
+    items("tags")
+        .iter()
+        .filter_map(Value::literal)
+        .for_each(|tag| meta.text(3, tag));
     for item in items("rules") {
         let mut rule = EncodedMessage::default();
         let texts = (1..).zip(RULE_FIELDS.map(|key| text(&item, key)));
-        texts.filter(|(_, text)| !text.is_empty()).for_each(|(number, text)| rule.text(number, text));
+        texts
+            .filter(|(_, text)| !text.is_empty())
+            .for_each(|(number, text)| rule.text(number, text));
         meta.write_child_if_nonempty(4, &rule);
     }
     meta

@@ -10,27 +10,56 @@ use super::options::{self, OptionDef};
 use super::{TYPE_ENUM, TYPE_MESSAGE};
 use crate::protobuf::names::{Scope, SymbolTable};
 use crate::protobuf::tree::{
-    Enum, Extend, Field, File, Label, Message, ProtoOption, Service, Span, Syntax, Type, Value, camel_case, scalar_number,
+    Enum, Extend, Field, File, Label, Message, ProtoOption, Service, Span, Syntax, Type, Value,
+    camel_case, scalar_number,
 };
 
 /// Returns the serialized descriptor. Imports that are not in `known` are omitted.
-pub(in crate::protobuf) fn write(file: &File, names: &SymbolTable<'_>, known: &HashSet<&str>) -> Vec<u8> {
-    let writer = Writer { names, proto3: file.is_proto3() };
+pub(in crate::protobuf) fn write(
+    file: &File,
+    names: &SymbolTable<'_>,
+    known: &HashSet<&str>,
+) -> Vec<u8> {
+    let writer = Writer {
+        names,
+        proto3: file.is_proto3(),
+    };
     let scope = names.package(file);
-    let imports: IndexSet<&String> = file.imports.iter().chain(&file.public_imports).filter(|path| known.contains(path.as_str())).collect();
+    let imports: IndexSet<&String> = file
+        .imports
+        .iter()
+        .chain(&file.public_imports)
+        .filter(|path| known.contains(path.as_str()))
+        .collect();
     let mut out = encode_name("default");
     file.package.iter().for_each(|package| out.text(2, package));
     imports.iter().for_each(|path| out.text(3, path));
-    file.messages.iter().for_each(|message| out.child(4, &writer.message(scope, message)));
-    file.enums.iter().for_each(|item| out.child(5, &encode_enum(item)));
-    file.services.iter().for_each(|item| out.child(6, &encode_service(item)));
+    file.messages
+        .iter()
+        .for_each(|message| out.child(4, &writer.message(scope, message)));
+    file.enums
+        .iter()
+        .for_each(|item| out.child(5, &encode_enum(item)));
+    file.services
+        .iter()
+        .for_each(|item| out.child(6, &encode_service(item)));
     writer.extends(&mut out, 7, scope, &file.extends);
     add_options(&mut out, 8, &file.options, options::FILE);
-    file.public_imports.iter().filter_map(|path| imports.get_index_of(path)).for_each(|index| out.integer(10, index as i32));
+    file.public_imports
+        .iter()
+        .filter_map(|path| imports.get_index_of(path))
+        .for_each(|index| out.integer(10, index as i32));
     match file.syntax {
         Some(edition @ (Syntax::Edition2023 | Syntax::Edition2024)) => {
             out.text(12, "editions");
-            out.integer(14, if edition == Syntax::Edition2023 { 1000 } else { 1001 });
+            out.integer(
+                14,
+                if edition == Syntax::Edition2023 {
+                    1000
+                } else {
+                    1001
+                },
+            );
         }
         syntax => syntax.iter().for_each(|syntax| out.text(12, syntax.name())),
     }
@@ -58,17 +87,32 @@ impl Writer<'_> {
         let mut oneofs = Vec::new();
         let mut entries = Vec::new();
         for oneof in &message.oneofs {
-            oneof.fields.iter().for_each(|field| out.child(2, &self.field(scope, field, FieldOwner::Oneof(oneofs.len() as i32))));
-            oneofs.push((oneof.name.clone(), options::write(&oneof.options, options::ONEOF)));
+            oneof.fields.iter().for_each(|field| {
+                out.child(
+                    2,
+                    &self.field(scope, field, FieldOwner::Oneof(oneofs.len() as i32)),
+                )
+            });
+            oneofs.push((
+                oneof.name.clone(),
+                options::write(&oneof.options, options::ONEOF),
+            ));
         }
         for field in &message.fields {
             if let Type::Map(key, value) = &field.kind {
                 let entry = map_entry(&field.name, key, value);
-                let field = Field { label: Some(Label::Repeated), kind: Type::Named(entry.name.clone()), ..field.clone() };
+                let field = Field {
+                    label: Some(Label::Repeated),
+                    kind: Type::Named(entry.name.clone()),
+                    ..field.clone()
+                };
                 out.child(2, &self.field(scope, &field, FieldOwner::Message));
                 entries.push(entry);
             } else if self.proto3 && field.label == Some(Label::Optional) {
-                out.child(2, &self.field(scope, field, FieldOwner::OwnOneof(oneofs.len() as i32)));
+                out.child(
+                    2,
+                    &self.field(scope, field, FieldOwner::OwnOneof(oneofs.len() as i32)),
+                );
                 oneofs.push((format!("_{}", field.name), EncodedMessage::default()));
             } else {
                 out.child(2, &self.field(scope, field, FieldOwner::Message));
@@ -78,7 +122,10 @@ impl Writer<'_> {
         for nested in message.messages.iter().chain(&entries) {
             out.child(3, &self.message(scope, nested));
         }
-        message.enums.iter().for_each(|item| out.child(4, &encode_enum(item)));
+        message
+            .enums
+            .iter()
+            .for_each(|item| out.child(4, &encode_enum(item)));
         for extensions in &message.extensions {
             for bounds in extensions.spans.iter().filter_map(Span::bounds) {
                 let mut range = encode_range(bounds, 1);
@@ -94,13 +141,21 @@ impl Writer<'_> {
             out.child(8, &oneof);
         }
         add_reserved(&mut out, 9, &message.reserved, 1);
-        message.visibility.into_iter().for_each(|visibility| out.integer(11, visibility as i32));
+        message
+            .visibility
+            .into_iter()
+            .for_each(|visibility| out.integer(11, visibility as i32));
         out
     }
 
     fn extends(&self, out: &mut EncodedMessage, number: u32, scope: Scope, extends: &[Extend]) {
         for extend in extends {
-            extend.fields.iter().for_each(|field| out.child(number, &self.field(scope, field, FieldOwner::Extend(&extend.name))));
+            extend.fields.iter().for_each(|field| {
+                out.child(
+                    number,
+                    &self.field(scope, field, FieldOwner::Extend(&extend.name)),
+                )
+            });
         }
     }
 
@@ -110,7 +165,11 @@ impl Writer<'_> {
             out.text(2, message);
         }
         out.integer(3, field.number);
-        if let Some(label) = if matches!(place, FieldOwner::Oneof(_)) { Some(Label::Optional) } else { field.label } {
+        if let Some(label) = if matches!(place, FieldOwner::Oneof(_)) {
+            Some(Label::Optional)
+        } else {
+            field.label
+        } {
             out.integer(4, label as i32);
         }
         let kind = field.kind.to_string();
@@ -118,11 +177,21 @@ impl Writer<'_> {
             out.integer(5, scalar);
         } else {
             if let Some(found) = self.names.find_type(scope, &kind) {
-                out.integer(5, if self.names.message(found).is_some() { TYPE_MESSAGE } else { TYPE_ENUM });
+                out.integer(
+                    5,
+                    if self.names.message(found).is_some() {
+                        TYPE_MESSAGE
+                    } else {
+                        TYPE_ENUM
+                    },
+                );
             }
             out.text(6, &kind);
         }
-        field.default.iter().for_each(|default| out.text(7, default));
+        field
+            .default
+            .iter()
+            .for_each(|default| out.text(7, default));
         add_options(&mut out, 8, &field.options, options::FIELD);
         if let FieldOwner::Oneof(index) | FieldOwner::OwnOneof(index) = place {
             out.integer(9, index);
@@ -137,10 +206,17 @@ impl Writer<'_> {
 
 /// Builds a map entry. Unlike `protoc`, a registry capitalizes its name only if `field` has a `_`.
 fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
-    let stem = if field.contains('_') { camel_case(&format!("_{}", field.to_ascii_lowercase())) } else { field.to_owned() };
+    let stem = if field.contains('_') {
+        camel_case(&format!("_{}", field.to_ascii_lowercase()))
+    } else {
+        field.to_owned()
+    };
     Message {
         name: format!("{stem}Entry"),
-        options: vec![ProtoOption::standard("map_entry", Value::Word("true".to_owned()))],
+        options: vec![ProtoOption::standard(
+            "map_entry",
+            Value::Word("true".to_owned()),
+        )],
         fields: Field::map_entry_fields(key, value).into(),
         ..Message::default()
     }
@@ -156,7 +232,10 @@ fn encode_enum(enumeration: &Enum) -> EncodedMessage {
     }
     add_options(&mut out, 3, &enumeration.options, options::ENUM);
     add_reserved(&mut out, 4, &enumeration.reserved, 0);
-    enumeration.visibility.into_iter().for_each(|visibility| out.integer(6, visibility as i32));
+    enumeration
+        .visibility
+        .into_iter()
+        .for_each(|visibility| out.integer(6, visibility as i32));
     out
 }
 
@@ -181,13 +260,22 @@ fn encode_name(name: &str) -> EncodedMessage {
     out
 }
 
-fn add_options(out: &mut EncodedMessage, number: u32, settings: &[ProtoOption], table: &[OptionDef]) {
+fn add_options(
+    out: &mut EncodedMessage,
+    number: u32,
+    settings: &[ProtoOption],
+    table: &[OptionDef],
+) {
     out.write_child_if_nonempty(number, &options::write(settings, table));
 }
 
 /// Writes the reserved ranges as field `number` and the reserved names as `number + 1`.
 fn add_reserved(out: &mut EncodedMessage, number: u32, statements: &[Vec<Span>], overshoot: i32) {
-    statements.iter().flatten().filter_map(Span::bounds).for_each(|bounds| out.child(number, &encode_range(bounds, overshoot)));
+    statements
+        .iter()
+        .flatten()
+        .filter_map(Span::bounds)
+        .for_each(|bounds| out.child(number, &encode_range(bounds, overshoot)));
     for span in statements.iter().flatten() {
         if let Span::Name(name) = span {
             out.text(number + 1, name);

@@ -16,7 +16,13 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use crate::{Codec, CodecOptions, Dependency, Schema, SchemaError, SchemaType, Strictness};
 
 fn try_parse(text: &str, dependencies: &[(&str, &str)]) -> Result<Arc<dyn Schema>, SchemaError> {
-    let dependencies: Vec<_> = dependencies.iter().map(|&(name, text)| Dependency { name: name.to_owned(), text: text.into() }).collect();
+    let dependencies: Vec<_> = dependencies
+        .iter()
+        .map(|&(name, text)| Dependency {
+            name: name.to_owned(),
+            text: text.into(),
+        })
+        .collect();
     crate::parse(SchemaType::Protobuf, text, &dependencies, Strictness::New)
 }
 
@@ -35,17 +41,28 @@ fn compiled_file(descriptor_set: &[u8]) -> FileDescriptor {
 }
 
 fn plain_json_codec(schema: &dyn Schema) -> Box<dyn Codec> {
-    schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
+    schema
+        .codec(&CodecOptions {
+            plain_json: true,
+            ..CodecOptions::default()
+        })
+        .unwrap()
 }
 
 fn encode_json(codec: &dyn Codec, json: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    codec.encode(json, &mut bytes).map(|()| bytes).map_err(|error| error.0)
+    codec
+        .encode(json, &mut bytes)
+        .map(|()| bytes)
+        .map_err(|error| error.0)
 }
 
 fn decode_to_json(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
     let mut text = Vec::new();
-    codec.decode(&[], bytes, &mut text).map(|()| String::from_utf8(text).unwrap()).map_err(|error| error.0)
+    codec
+        .decode(&[], bytes, &mut text)
+        .map(|()| String::from_utf8(text).unwrap())
+        .map_err(|error| error.0)
 }
 
 /// Encodes JSON and decodes it again, as Confluent's tools do.

@@ -14,7 +14,8 @@ use crate::compatibility::Policy;
 const MEMBERS: [&str; 10] = [
     "optional string f# = # [default = 'a\\n\\'\"', json_name = 'j#'];",
     "repeated sint64 f# = # [packed = true, (custom).a.b = -1.50];",
-    "required .google.protobuf.Duration f# = # [(confluent.field_meta) = { tags: ['b', 'a'] params { key: 'k' value: 'v' } }];",
+    "required .google.protobuf.Duration f# = # [(confluent.field_meta) = { tags: ['b', 'a'] params \
+     { key: 'k' value: 'v' } }];",
     "map<int32, Root> f_# = #;",
     "oneof o# { Root f# = #; }",
     "reserved 10#, 20# to 20#, 'gone#';",
@@ -26,10 +27,16 @@ const MEMBERS: [&str; 10] = [
 
 fn schema_text() -> impl Strategy<Value = String> {
     let member = select(&MEMBERS[..]).prop_map(str::to_owned);
-    let member =
-        member.prop_recursive(3, 20, 5, |inner| vec(inner, 0..5).prop_map(|body| format!("message M# {{\n{}\n}}", body.join("\n"))));
+    let member = member.prop_recursive(3, 20, 5, |inner| {
+        vec(inner, 0..5).prop_map(|body| format!("message M# {{\n{}\n}}", body.join("\n")))
+    });
     vec(member, 0..8).prop_map(|body| {
-        let lines: String = body.join("\n").lines().zip(1..).map(|(line, number)| line.replace('#', &number.to_string())).collect();
+        let lines: String = body
+            .join("\n")
+            .lines()
+            .zip(1..)
+            .map(|(line, number)| line.replace('#', &number.to_string()))
+            .collect();
         format!("package p; message Root {{ {lines} }}")
     })
 }
@@ -66,7 +73,8 @@ proptest! {
 
     #[test]
     fn values_survive_json(signed: i64, unsigned: u64, double: f64, text: String, noise in vec(vec(0..48_u8, 0..12), 20)) {
-        let fields = "sint64 a = 1; fixed64 b = 2; double c = 3; string d = 4; map<bool, google.protobuf.Value> e = 5;";
+        let fields = "sint64 a = 1; fixed64 b = 2; double c = 3; string d = 4; map<bool, \
+                      google.protobuf.Value> e = 5;";
         let schema = proto3(&format!("message M {{ {fields} }}"));
         let given = format!("{{\"a\":{signed},\"b\":{unsigned},\"c\":{double:e},\"d\":{}}}", serde_json::Value::from(text.as_str()));
         let printed = round_trip(&*schema, &given).unwrap();

@@ -32,7 +32,10 @@ macro_rules! leader {
     ($id:expr, $endpoints:expr) => {
         optional_node_id($id).and_then(|id| {
             let endpoint = $endpoints.iter().find(|endpoint| endpoint.node_id == id)?;
-            Some((id, (endpoint.host.clone(), u16::try_from(endpoint.port).ok()?)))
+            Some((
+                id,
+                (endpoint.host.clone(), u16::try_from(endpoint.port).ok()?),
+            ))
         })
     };
 }
@@ -45,7 +48,13 @@ macro_rules! partition {
             tracing::debug!(error = error.name(), "a quorum peer rejected a request");
             return None;
         }
-        $response.$topics.into_iter().next()?.partitions.into_iter().next()?
+        $response
+            .$topics
+            .into_iter()
+            .next()?
+            .partitions
+            .into_iter()
+            .next()?
     }};
 }
 
@@ -54,8 +63,15 @@ macro_rules! leader_answer {
     ($response:expr) => {{
         let endpoints = $response.node_endpoints;
         let partition = partition!($response, topics);
-        let (error, epoch) = (ErrorCode::from_code(partition.error_code), partition.leader_epoch);
-        let answer = LeaderResponse { error, epoch, leader_id: optional_node_id(partition.leader_id) };
+        let (error, epoch) = (
+            ErrorCode::from_code(partition.error_code),
+            partition.leader_epoch,
+        );
+        let answer = LeaderResponse {
+            error,
+            epoch,
+            leader_id: optional_node_id(partition.leader_id),
+        };
         Some((leader!(partition.leader_id, endpoints), answer))
     }};
 }
@@ -64,11 +80,20 @@ macro_rules! leader_answer {
 macro_rules! own_endpoint {
     ($request:ident::$endpoint:ident, $options:expr) => {{
         let VoterEndpoint { name, host, port } = $options.endpoint.clone();
-        $request::$endpoint { name, host, port, ..Default::default() }
+        $request::$endpoint {
+            name,
+            host,
+            port,
+            ..Default::default()
+        }
     }};
 }
 
-pub(super) fn vote_request(options: &PeerOptions, to: ReplicaKey, asked: &VoteAsked) -> VoteRequest {
+pub(super) fn vote_request(
+    options: &PeerOptions,
+    to: ReplicaKey,
+    asked: &VoteAsked,
+) -> VoteRequest {
     let partition = vote_request::PartitionData {
         replica_epoch: asked.epoch,
         replica_id: asked.candidate.id,
@@ -79,7 +104,11 @@ pub(super) fn vote_request(options: &PeerOptions, to: ReplicaKey, asked: &VoteAs
         pre_vote: asked.pre_vote,
         ..Default::default()
     };
-    let topic = vote_request::TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() };
+    let topic = vote_request::TopicData {
+        topic_name: CLUSTER_METADATA.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
     VoteRequest {
         cluster_id: Some(options.cluster_id.clone()),
         voter_id: to.id,
@@ -100,7 +129,11 @@ pub(super) fn parse_vote_response(response: VoteResponse) -> Option<(Leader, Vot
     Some((leader!(partition.leader_id, endpoints), answer))
 }
 
-pub(super) fn begin_quorum_epoch_request(options: &PeerOptions, to: ReplicaKey, epoch: i32) -> BeginQuorumEpochRequest {
+pub(super) fn begin_quorum_epoch_request(
+    options: &PeerOptions,
+    to: ReplicaKey,
+    epoch: i32,
+) -> BeginQuorumEpochRequest {
     let partition = begin_quorum_epoch_request::PartitionData {
         voter_directory_id: to.directory_id,
         leader_id: options.local.id,
@@ -122,16 +155,24 @@ pub(super) fn begin_quorum_epoch_request(options: &PeerOptions, to: ReplicaKey, 
     }
 }
 
-pub(super) fn parse_begin_epoch_response(response: BeginQuorumEpochResponse) -> Option<(Leader, LeaderResponse)> {
+pub(super) fn parse_begin_epoch_response(
+    response: BeginQuorumEpochResponse,
+) -> Option<(Leader, LeaderResponse)> {
     leader_answer!(response)
 }
 
-pub(super) fn end_quorum_epoch_request(options: &PeerOptions, epoch: i32, successors: &[ReplicaKey]) -> EndQuorumEpochRequest {
-    let candidates = successors.iter().map(|successor| end_quorum_epoch_request::ReplicaInfo {
-        candidate_id: successor.id,
-        candidate_directory_id: successor.directory_id,
-        ..Default::default()
-    });
+pub(super) fn end_quorum_epoch_request(
+    options: &PeerOptions,
+    epoch: i32,
+    successors: &[ReplicaKey],
+) -> EndQuorumEpochRequest {
+    let candidates = successors
+        .iter()
+        .map(|successor| end_quorum_epoch_request::ReplicaInfo {
+            candidate_id: successor.id,
+            candidate_directory_id: successor.directory_id,
+            ..Default::default()
+        });
     let partition = end_quorum_epoch_request::PartitionData {
         leader_id: options.local.id,
         leader_epoch: epoch,
@@ -139,8 +180,11 @@ pub(super) fn end_quorum_epoch_request(options: &PeerOptions, epoch: i32, succes
         preferred_candidates: candidates.collect(),
         ..Default::default()
     };
-    let topic =
-        end_quorum_epoch_request::TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() };
+    let topic = end_quorum_epoch_request::TopicData {
+        topic_name: CLUSTER_METADATA.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
     let endpoint = own_endpoint!(end_quorum_epoch_request::LeaderEndpoint, options);
     EndQuorumEpochRequest {
         cluster_id: Some(options.cluster_id.clone()),
@@ -150,11 +194,17 @@ pub(super) fn end_quorum_epoch_request(options: &PeerOptions, epoch: i32, succes
     }
 }
 
-pub(super) fn parse_end_epoch_response(response: EndQuorumEpochResponse) -> Option<(Leader, LeaderResponse)> {
+pub(super) fn parse_end_epoch_response(
+    response: EndQuorumEpochResponse,
+) -> Option<(Leader, LeaderResponse)> {
     leader_answer!(response)
 }
 
-pub(super) fn fetch_request(options: &PeerOptions, asked: &FetchAsked, high_watermark: Option<i64>) -> FetchRequest {
+pub(super) fn fetch_request(
+    options: &PeerOptions,
+    asked: &FetchAsked,
+    high_watermark: Option<i64>,
+) -> FetchRequest {
     let partition = fetch_request::FetchPartition {
         current_leader_epoch: asked.epoch,
         fetch_offset: asked.fetch_offset,
@@ -171,7 +221,10 @@ pub(super) fn fetch_request(options: &PeerOptions, asked: &FetchAsked, high_wate
     };
     FetchRequest {
         cluster_id: Some(options.cluster_id.clone()),
-        replica_state: fetch_request::ReplicaState { replica_id: asked.from.id, ..Default::default() },
+        replica_state: fetch_request::ReplicaState {
+            replica_id: asked.from.id,
+            ..Default::default()
+        },
         max_wait_ms: FETCH_MAX_WAIT_MS,
         max_bytes: options.fetch_max_bytes,
         topics: vec![topic],
@@ -185,16 +238,35 @@ pub(super) fn parse_fetch_response(response: FetchResponse) -> Option<(Leader, F
     let error = ErrorCode::from_code(response.error_code);
     if error.is_error() {
         let content = FetchedContent::Records(Default::default());
-        return Some((None, FetchAnswer { error, epoch: -1, leader_id: None, high_watermark: None, content }));
+        return Some((
+            None,
+            FetchAnswer {
+                error,
+                epoch: -1,
+                leader_id: None,
+                high_watermark: None,
+                content,
+            },
+        ));
     }
     let partition = partition!(response, responses);
     let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
     let content = if snapshot.epoch >= 0 && snapshot.end_offset >= 0 {
-        FetchedContent::Snapshot(SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch })
+        FetchedContent::Snapshot(SnapshotId {
+            end_offset: snapshot.end_offset,
+            epoch: snapshot.epoch,
+        })
     } else if diverging.epoch >= 0 && diverging.end_offset >= 0 {
-        FetchedContent::Diverging(LogEnd { last_epoch: diverging.epoch, end_offset: diverging.end_offset })
+        FetchedContent::Diverging(LogEnd {
+            last_epoch: diverging.epoch,
+            end_offset: diverging.end_offset,
+        })
     } else {
-        let records = partition.records.as_ref().and_then(Records::as_bytes).cloned();
+        let records = partition
+            .records
+            .as_ref()
+            .and_then(Records::as_bytes)
+            .cloned();
         FetchedContent::Records(records.unwrap_or_default())
     };
     let current = &partition.current_leader;
@@ -208,16 +280,28 @@ pub(super) fn parse_fetch_response(response: FetchResponse) -> Option<(Leader, F
     Some((leader!(current.leader_id, endpoints), answer))
 }
 
-pub(super) fn fetch_snapshot_request(options: &PeerOptions, epoch: i32, id: SnapshotId, position: u64) -> FetchSnapshotRequest {
+pub(super) fn fetch_snapshot_request(
+    options: &PeerOptions,
+    epoch: i32,
+    id: SnapshotId,
+    position: u64,
+) -> FetchSnapshotRequest {
     let partition = fetch_snapshot_request::PartitionSnapshot {
         current_leader_epoch: epoch,
-        snapshot_id: fetch_snapshot_request::SnapshotId { end_offset: id.end_offset, epoch: id.epoch, ..Default::default() },
+        snapshot_id: fetch_snapshot_request::SnapshotId {
+            end_offset: id.end_offset,
+            epoch: id.epoch,
+            ..Default::default()
+        },
         position: i64::try_from(position).unwrap_or(i64::MAX),
         replica_directory_id: options.local.directory_id,
         ..Default::default()
     };
-    let topic =
-        fetch_snapshot_request::TopicSnapshot { name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() };
+    let topic = fetch_snapshot_request::TopicSnapshot {
+        name: CLUSTER_METADATA.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
     FetchSnapshotRequest {
         cluster_id: Some(options.cluster_id.clone()),
         replica_id: options.local.id,
@@ -227,7 +311,9 @@ pub(super) fn fetch_snapshot_request(options: &PeerOptions, epoch: i32, id: Snap
     }
 }
 
-pub(super) fn parse_snapshot_response(response: FetchSnapshotResponse) -> Option<(Leader, SnapshotChunk)> {
+pub(super) fn parse_snapshot_response(
+    response: FetchSnapshotResponse,
+) -> Option<(Leader, SnapshotChunk)> {
     let endpoints = response.node_endpoints;
     let partition = partition!(response, topics);
     let current = &partition.current_leader;
@@ -237,10 +323,17 @@ pub(super) fn parse_snapshot_response(response: FetchSnapshotResponse) -> Option
             epoch: current.leader_epoch,
             leader_id: optional_node_id(current.leader_id),
         },
-        id: SnapshotId { end_offset: partition.snapshot_id.end_offset, epoch: partition.snapshot_id.epoch },
+        id: SnapshotId {
+            end_offset: partition.snapshot_id.end_offset,
+            epoch: partition.snapshot_id.epoch,
+        },
         size_bytes: u64::try_from(partition.size).ok()?,
         position: u64::try_from(partition.position).ok()?,
-        content: partition.unaligned_records.as_bytes().cloned().unwrap_or_default(),
+        content: partition
+            .unaligned_records
+            .as_bytes()
+            .cloned()
+            .unwrap_or_default(),
     };
     Some((leader!(current.leader_id, endpoints), part))
 }
@@ -277,7 +370,15 @@ pub(super) fn add_voter_request(options: &PeerOptions) -> AddRaftVoterRequest {
     }
 }
 
-pub(super) fn remove_voter_request(options: &PeerOptions, voter: ReplicaKey) -> RemoveRaftVoterRequest {
+pub(super) fn remove_voter_request(
+    options: &PeerOptions,
+    voter: ReplicaKey,
+) -> RemoveRaftVoterRequest {
     let (voter_id, voter_directory_id) = (voter.id, voter.directory_id);
-    RemoveRaftVoterRequest { cluster_id: Some(options.cluster_id.clone()), voter_id, voter_directory_id, ..Default::default() }
+    RemoveRaftVoterRequest {
+        cluster_id: Some(options.cluster_id.clone()),
+        voter_id,
+        voter_directory_id,
+        ..Default::default()
+    }
 }

@@ -7,7 +7,9 @@ use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::QuorumThread;
-use crate::quorum::messages::{Address, LeaderResponse, PeerRequest, QuorumEpochRequest, Reply, ResponseWithLeader};
+use crate::quorum::messages::{
+    Address, LeaderResponse, PeerRequest, QuorumEpochRequest, Reply, ResponseWithLeader,
+};
 use crate::quorum::{QuorumError, sole_node};
 
 /// The upper limit for a fetch's requested wait time.
@@ -41,59 +43,99 @@ impl QuorumThread {
                 }
                 self.reply(reply, answer.leader_id, answer);
             }
-            PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply } => {
+            PeerRequest::Fetch {
+                asked,
+                high_watermark,
+                max_wait_ms,
+                reply,
+            } => {
                 self.note_peer_log(asked.from.id, asked.fetch_offset == 0);
                 let answer = self.read_for_fetch(asked)?;
                 if has_updates(&answer, high_watermark) || max_wait_ms == 0 {
                     self.reply(reply, answer.leader_id, answer);
                 } else {
-                    let deadline_ms = self.clock.monotonic_ms() + max_wait_ms.min(MAX_FETCH_WAIT_MS);
-                    self.waiting_fetches.push(WaitingFetch { asked, high_watermark, deadline_ms, answer, reply });
+                    let deadline_ms =
+                        self.clock.monotonic_ms() + max_wait_ms.min(MAX_FETCH_WAIT_MS);
+                    self.waiting_fetches.push(WaitingFetch {
+                        asked,
+                        high_watermark,
+                        deadline_ms,
+                        answer,
+                        reply,
+                    });
                 }
             }
             PeerRequest::FetchSnapshot { from, epoch, reply } => {
-                let error = self.engine.answer_snapshot_fetch(epoch, from, self.clock.monotonic_ms());
+                let error =
+                    self.engine
+                        .answer_snapshot_fetch(epoch, from, self.clock.monotonic_ms());
                 self.reply_with_leader(reply, error);
             }
-            PeerRequest::LeaderAnnounced { announcement, reply } => {
+            PeerRequest::LeaderAnnounced {
+                announcement,
+                reply,
+            } => {
                 if self.engine.is_from_other_quorum(announcement.voter) {
                     return self.handle_foreign_quorum(&announcement, reply);
                 }
-                let event = Event::LeaderAnnounced { leader_id: announcement.leader_id, epoch: announcement.epoch };
+                let event = Event::LeaderAnnounced {
+                    leader_id: announcement.leader_id,
+                    epoch: announcement.epoch,
+                };
                 let error = self.on_leader_announced(&announcement, event)?;
                 self.reply_with_leader(reply, error);
             }
-            PeerRequest::LeaderResigned { announcement, successors, reply } => {
-                if self.engine.is_from_other_quorum(successors.iter().copied().find(|voter| voter.id == self.node_id)) {
+            PeerRequest::LeaderResigned {
+                announcement,
+                successors,
+                reply,
+            } => {
+                if self.engine.is_from_other_quorum(
+                    successors
+                        .iter()
+                        .copied()
+                        .find(|voter| voter.id == self.node_id),
+                ) {
                     return self.handle_foreign_quorum(&announcement, reply);
                 }
-                let event = Event::LeaderResigned { leader_id: announcement.leader_id, epoch: announcement.epoch, successors };
+                let event = Event::LeaderResigned {
+                    leader_id: announcement.leader_id,
+                    epoch: announcement.epoch,
+                    successors,
+                };
                 let error = self.on_leader_announced(&announcement, event)?;
                 self.reply_with_leader(reply, error);
             }
-            PeerRequest::ChangeVoters { change: VoterChange::Update(voter), reply, .. } if self.engine.voters().kraft_version() == 0 => {
+            PeerRequest::ChangeVoters {
+                change: VoterChange::Update(voter),
+                reply,
+                ..
+            } if self.engine.voters().kraft_version() == 0 => {
                 let _ = reply.send(self.engine.note_reported_voter(voter));
             }
-            PeerRequest::ChangeVoters { change, waits_for_commit, reply } => {
-                match self.engine.change_voters(change, self.clock.monotonic_ms()) {
-                    Ok((offset, commands)) => {
-                        if waits_for_commit {
-                            self.voter_change = Some((offset, reply));
-                        } else {
-                            let _ = reply.send(Ok(()));
-                        }
-                        self.execute_commands(commands)?;
+            PeerRequest::ChangeVoters {
+                change,
+                waits_for_commit,
+                reply,
+            } => match self.engine.change_voters(change, self.clock.monotonic_ms()) {
+                Ok((offset, commands)) => {
+                    if waits_for_commit {
+                        self.voter_change = Some((offset, reply));
+                    } else {
+                        let _ = reply.send(Ok(()));
                     }
-                    Err(refusal) => drop(reply.send(Err(refusal))),
+                    self.execute_commands(commands)?;
                 }
-            }
+                Err(refusal) => drop(reply.send(Err(refusal))),
+            },
         }
         Ok(())
     }
 
     /// Responds to a voter change once it is committed or the leadership is lost.
     pub(super) fn answer_voter_change(&mut self) {
-        let is_committed = |offset: i64| self.engine.high_watermark().is_some_and(|end| end > offset);
+        let is_committed =
+            |offset: i64| self.engine.high_watermark().is_some_and(|end| end > offset);
         let result = match &self.voter_change {
             Some((offset, _)) if is_committed(*offset) => Ok(()),
             Some(_) if !self.engine.is_leader() => Err(VoterChangeRefusal::NotLeader),
@@ -106,16 +148,36 @@ impl QuorumThread {
 
     /// Responds to the leader of another quorum with the same cluster id, revealing nothing. If it
     /// lists this node as a voter, this node was bootstrapped by mistake, and stops.
-    fn handle_foreign_quorum(&self, announcement: &QuorumEpochRequest, reply: Reply<LeaderResponse>) -> Result<(), QuorumError> {
-        self.reply(reply, None, LeaderResponse { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None });
-        let is_meant = announcement.voter.is_some_and(|voter| voter.id == self.node_id);
+    fn handle_foreign_quorum(
+        &self,
+        announcement: &QuorumEpochRequest,
+        reply: Reply<LeaderResponse>,
+    ) -> Result<(), QuorumError> {
+        self.reply(
+            reply,
+            None,
+            LeaderResponse {
+                error: ErrorCode::InvalidVoterKey,
+                epoch: 0,
+                leader_id: None,
+            },
+        );
+        let is_meant = announcement
+            .voter
+            .is_some_and(|voter| voter.id == self.node_id);
         match is_meant && announcement.leader_id >= 0 && announcement.leader_id != self.node_id {
-            true => Err(sole_node::write_other_quorum_marker(&self.dir, announcement.leader_id).into()),
+            true => {
+                Err(sole_node::write_other_quorum_marker(&self.dir, announcement.leader_id).into())
+            }
             false => Ok(()),
         }
     }
 
-    fn on_leader_announced(&mut self, announcement: &QuorumEpochRequest, event: Event) -> Result<ErrorCode, QuorumError> {
+    fn on_leader_announced(
+        &mut self,
+        announcement: &QuorumEpochRequest,
+        event: Event,
+    ) -> Result<ErrorCode, QuorumError> {
         if announcement.leader_id < 0 {
             return Ok(ErrorCode::InvalidRequest);
         }
@@ -126,12 +188,21 @@ impl QuorumThread {
             self.named_leader = Some((announcement.leader_id, address.clone()));
         }
         self.handle(event)?;
-        let is_meant = announcement.voter.is_none_or(|voter| voter.matches(self.engine.local()));
-        Ok(if is_meant { ErrorCode::None } else { ErrorCode::InvalidVoterKey })
+        let is_meant = announcement
+            .voter
+            .is_none_or(|voter| voter.matches(self.engine.local()));
+        Ok(if is_meant {
+            ErrorCode::None
+        } else {
+            ErrorCode::InvalidVoterKey
+        })
     }
 
     fn read_for_fetch(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
-        match self.engine.answer_fetch(asked, &self.log, self.clock.monotonic_ms()) {
+        match self
+            .engine
+            .answer_fetch(asked, &self.log, self.clock.monotonic_ms())
+        {
             Ok((answer, commands)) => {
                 self.execute_commands(commands)?;
                 Ok(answer)
@@ -140,7 +211,13 @@ impl QuorumThread {
                 tracing::error!(%error, ?asked, "the metadata log cannot be read for another replica");
                 let (epoch, leader_id) = (self.engine.epoch(), self.engine.leader_id());
                 let content = FetchedContent::Records(Default::default());
-                Ok(FetchAnswer { error: ErrorCode::UnknownServerError, epoch, leader_id, high_watermark: None, content })
+                Ok(FetchAnswer {
+                    error: ErrorCode::UnknownServerError,
+                    epoch,
+                    leader_id,
+                    high_watermark: None,
+                    content,
+                })
             }
         }
     }
@@ -154,7 +231,10 @@ impl QuorumThread {
             let has_changes = !self.engine.is_leader()
                 || self.engine.epoch() != waiting.asked.epoch
                 || self.log.end_offset() > waiting.asked.fetch_offset
-                || self.engine.high_watermark().is_some_and(|offset| offset > waiting.high_watermark);
+                || self
+                    .engine
+                    .high_watermark()
+                    .is_some_and(|offset| offset > waiting.high_watermark);
             if has_changes {
                 let answer = self.read_for_fetch(waiting.asked)?;
                 self.reply(waiting.reply, answer.leader_id, answer);
@@ -168,23 +248,39 @@ impl QuorumThread {
     }
 
     fn reply_with_leader(&self, reply: Reply<LeaderResponse>, error: ErrorCode) {
-        let answer = LeaderResponse { error, epoch: self.engine.epoch(), leader_id: self.engine.leader_id() };
+        let answer = LeaderResponse {
+            error,
+            epoch: self.engine.epoch(),
+            leader_id: self.engine.leader_id(),
+        };
         self.reply(reply, answer.leader_id, answer);
     }
 
     fn reply<T>(&self, reply: Reply<T>, leader_id: Option<i32>, answer: T) {
         let leader_address = leader_id.and_then(|id| self.advertised_address_of(id));
         // The send fails harmlessly if the peer has disconnected.
-        let _ = reply.send(ResponseWithLeader { answer, leader_address });
+        let _ = reply.send(ResponseWithLeader {
+            answer,
+            leader_address,
+        });
     }
 
     fn advertised_address_of(&self, id: i32) -> Option<Address> {
-        if id == self.node_id { Some((self.endpoint.host.clone(), self.endpoint.port)) } else { self.address_of(id) }
+        if id == self.node_id {
+            Some((self.endpoint.host.clone(), self.endpoint.port))
+        } else {
+            self.address_of(id)
+        }
     }
 }
 
 /// Returns whether a fetch response should be sent immediately.
 fn has_updates(answer: &FetchAnswer, high_watermark: i64) -> bool {
-    let is_empty = matches!(&answer.content, FetchedContent::Records(records) if records.is_empty());
-    answer.error.is_error() || !is_empty || answer.high_watermark.is_some_and(|offset| offset > high_watermark)
+    let is_empty =
+        matches!(&answer.content, FetchedContent::Records(records) if records.is_empty());
+    answer.error.is_error()
+        || !is_empty
+        || answer
+            .high_watermark
+            .is_some_and(|offset| offset > high_watermark)
 }

@@ -1,9 +1,9 @@
 //! Keeps an empty voter from starting a new cluster before all other voters have said that they are
 //! empty too. A node that formats itself cannot tell a first start from a lost disk. Not in Kafka.
 //!
-//! The voter asks with pre-votes, which change no state, and which Kafka and ottla grant to an empty
-//! log only if their own is empty. Meanwhile it follows any leader. It votes only for the most
-//! complete log of all voters, because its lost disk may have been part of the last majority.
+//! The voter asks with pre-votes, which change no state, and which Kafka and ottla grant to an
+//! empty log only if their own is empty. Meanwhile it follows any leader. It votes only for the
+//! most complete log of all voters, because its lost disk may have been part of the last majority.
 //! Nothing is stored, so the wait begins again after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,11 @@ pub(super) struct BootstrapWait {
 impl QuorumThread {
     /// Begins the wait if this node is an empty voter among several.
     pub(in crate::quorum) fn begin_bootstrap_wait(&mut self, timeout_ms: u64) {
-        if timeout_ms == 0 || self.engine.log_end().end_offset > 0 || !self.engine.is_voter() || self.engine.is_only_voter() {
+        if timeout_ms == 0
+            || self.engine.log_end().end_offset > 0
+            || !self.engine.is_voter()
+            || self.engine.is_only_voter()
+        {
             return;
         }
         let now = self.clock.monotonic_ms();
@@ -65,15 +69,28 @@ impl QuorumThread {
     pub(super) fn withholds_vote(&mut self, asked: &VoteAsked) -> bool {
         let is_empty = asked.log_end.end_offset == 0;
         self.note_peer_log(asked.candidate.id, is_empty);
-        let Some(wait) = &mut self.bootstrap_wait else { return false };
+        let Some(wait) = &mut self.bootstrap_wait else {
+            return false;
+        };
         wait.log_ends.insert(asked.candidate.id, asked.log_end);
         if is_empty {
             // The pre-vote of an empty node is its question whether this one is empty too.
             return !asked.pre_vote;
         }
 
-        let may_have_more = |id| wait.is_empty.get(&id) != Some(&true) && wait.log_ends.get(&id).is_none_or(|end| *end > asked.log_end);
-        self.clock.monotonic_ms() < wait.deadline_ms && self.engine.other_voters().iter().any(|voter| may_have_more(voter.id))
+        let may_have_more = |id| {
+            wait.is_empty.get(&id) != Some(&true)
+                && wait
+                    .log_ends
+                    .get(&id)
+                    .is_none_or(|end| *end > asked.log_end)
+        };
+        self.clock.monotonic_ms() < wait.deadline_ms
+            && self
+                .engine
+                .other_voters()
+                .iter()
+                .any(|voter| may_have_more(voter.id))
     }
 
     /// Returns whether the engine may get ticks, which start its elections.
@@ -85,15 +102,29 @@ impl QuorumThread {
     pub(super) fn next_election_deadline_ms(&self) -> u64 {
         match &self.bootstrap_wait {
             Some(wait) => wait.next_request_ms,
-            None => self.engine.next_deadline_ms().unwrap_or(u64::MAX).max(self.first_candidacy_ms),
+            None => self
+                .engine
+                .next_deadline_ms()
+                .unwrap_or(u64::MAX)
+                .max(self.first_candidacy_ms),
         }
     }
 
     /// Ends the wait if it may end, and otherwise asks the voters again when that is due.
     pub(super) fn advance_bootstrap_wait(&mut self) {
-        let Some(wait) = &mut self.bootstrap_wait else { return };
-        let (now, voters, log_end) = (self.clock.monotonic_ms(), self.engine.other_voters(), self.engine.log_end());
-        let awaited: BTreeSet<i32> = voters.iter().map(|voter| voter.id).filter(|id| wait.is_empty.get(id) != Some(&true)).collect_set();
+        let Some(wait) = &mut self.bootstrap_wait else {
+            return;
+        };
+        let (now, voters, log_end) = (
+            self.clock.monotonic_ms(),
+            self.engine.other_voters(),
+            self.engine.log_end(),
+        );
+        let awaited: BTreeSet<i32> = voters
+            .iter()
+            .map(|voter| voter.id)
+            .filter(|id| wait.is_empty.get(id) != Some(&true))
+            .collect_set();
         if log_end.end_offset > 0 || awaited.is_empty() {
             return self.end_bootstrap_wait();
         }
@@ -103,8 +134,9 @@ impl QuorumThread {
         let nodes = format_nodes(&awaited);
         if now >= wait.deadline_ms && !cluster_exists {
             tracing::warn!(
-                "no answer from {nodes}, so this empty node may now start a new cluster, which a node with earlier data cannot join; set \
-                 {BOOTSTRAP_TIMEOUT}=-1 to wait for all voters"
+                "no answer from {nodes}, so this empty node may now start a new cluster, which a \
+                 node with earlier data cannot join; set {BOOTSTRAP_TIMEOUT}=-1 to wait for all \
+                 voters"
             );
             return self.end_bootstrap_wait();
         }
@@ -112,23 +144,40 @@ impl QuorumThread {
             wait.next_notice_ms = now + NOTICE_INTERVAL_MS;
             let known = if cluster_exists { "has" } else { "may have" };
             tracing::warn!(
-                "this node is empty and waits for {nodes}, because another voter {known} the cluster's metadata; start all voters, or set \
-                 {BOOTSTRAP_TIMEOUT}=0 to go ahead without them"
+                "this node is empty and waits for {nodes}, because another voter {known} the \
+                 cluster's metadata; start all voters, or set {BOOTSTRAP_TIMEOUT}=0 to go ahead \
+                 without them"
             );
         }
 
         if now >= wait.next_request_ms {
-            wait.next_request_ms = now + (self.election_timeout.as_millis() as u64).max(self.retry_backoff_ms);
+            wait.next_request_ms =
+                now + (self.election_timeout.as_millis() as u64).max(self.retry_backoff_ms);
             let (epoch, candidate) = (self.engine.epoch(), self.engine.local());
             for voter in voters {
-                self.notify(voter, ElectionRequest::Vote(VoteAsked { epoch, candidate, voter: Some(voter), log_end, pre_vote: true }));
+                self.notify(
+                    voter,
+                    ElectionRequest::Vote(VoteAsked {
+                        epoch,
+                        candidate,
+                        voter: Some(voter),
+                        log_end,
+                        pre_vote: true,
+                    }),
+                );
             }
         }
     }
 
     fn end_bootstrap_wait(&mut self) {
-        let earlier_voters = self.engine.other_voters().iter().filter(|voter| voter.id < self.node_id).count();
-        self.first_candidacy_ms = self.clock.monotonic_ms() + earlier_voters as u64 * CANDIDACY_STEP_MS;
+        let earlier_voters = self
+            .engine
+            .other_voters()
+            .iter()
+            .filter(|voter| voter.id < self.node_id)
+            .count();
+        self.first_candidacy_ms =
+            self.clock.monotonic_ms() + earlier_voters as u64 * CANDIDACY_STEP_MS;
         self.bootstrap_wait = None;
         self.awaits_voters.store(false, Ordering::Relaxed);
     }

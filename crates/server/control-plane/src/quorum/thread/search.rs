@@ -21,11 +21,18 @@ pub(super) struct LeaderDiscovery {
 impl LeaderDiscovery {
     /// Resets discovery for a new leader or epoch, but keeps the round-robin position.
     pub(super) fn restart_search(self) -> LeaderDiscovery {
-        LeaderDiscovery { turn: self.turn, ..LeaderDiscovery::default() }
+        LeaderDiscovery {
+            turn: self.turn,
+            ..LeaderDiscovery::default()
+        }
     }
 
     /// Returns the next server to fetch from, and whether it is `leader`.
-    pub(super) fn next(&mut self, leader: Option<FetchTarget>, servers: impl Iterator<Item = FetchTarget>) -> Option<(FetchTarget, bool)> {
+    pub(super) fn next(
+        &mut self,
+        leader: Option<FetchTarget>,
+        servers: impl Iterator<Item = FetchTarget>,
+    ) -> Option<(FetchTarget, bool)> {
         self.has_asked_leader = leader.is_some();
         if self.unanswered == 0 && self.has_asked_leader {
             return leader.map(|leader| (leader, true));
@@ -33,7 +40,11 @@ impl LeaderDiscovery {
         let is_same = |a: &FetchTarget, b: &FetchTarget| a.1 == b.1 || a.0.is_some() && a.0 == b.0;
         let mut others: Vec<FetchTarget> = Vec::new();
         for server in servers {
-            if !leader.iter().chain(&others).any(|known| is_same(known, &server)) {
+            if !leader
+                .iter()
+                .chain(&others)
+                .any(|known| is_same(known, &server))
+            {
                 others.push(server);
             }
         }
@@ -65,10 +76,16 @@ mod tests {
     /// voters.
     fn contacted_ports(answering: &[u16], count: usize) -> Vec<u16> {
         let server = |id: Option<i32>, port: u16| (id, ("host".to_owned(), port));
-        let servers = || (1..=3).map(|port| server(Some(port.into()), port)).chain((1..=3).map(|port| server(None, port)));
+        let servers = || {
+            (1..=3)
+                .map(|port| server(Some(port.into()), port))
+                .chain((1..=3).map(|port| server(None, port)))
+        };
         let mut search = LeaderDiscovery::default();
         let ask = |_| {
-            let ((_, (_, port)), is_leader) = search.next(Some(server(Some(1), 1)), servers()).expect("a server");
+            let ((_, (_, port)), is_leader) = search
+                .next(Some(server(Some(1), 1)), servers())
+                .expect("a server");
             if answering.contains(&port) {
                 search.record_response(!is_leader)
             } else {

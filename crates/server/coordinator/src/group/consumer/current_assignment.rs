@@ -30,20 +30,38 @@ pub(super) struct Reconciliation<'a> {
 
 impl Reconciliation<'_> {
     /// Performs one reconciliation step and returns the member's resulting state.
-    pub(super) fn next(&self, member: &ConsumerGroupMember) -> Result<ConsumerGroupMember, GroupError> {
+    pub(super) fn next(
+        &self,
+        member: &ConsumerGroupMember,
+    ) -> Result<ConsumerGroupMember, GroupError> {
         match member.state {
-            MemberState::Stable if member.member_epoch != self.target_epoch => Ok(self.advance(member, member.member_epoch)),
-            MemberState::Stable if self.has_subscription_changed => Ok(self.drop_unsubscribed(member)),
-            MemberState::Stable => Ok(member.clone()),
-            MemberState::UnrevokedPartitions if self.owns_any(&member.partitions_pending_revocation) => {
-                Ok(if self.has_subscription_changed { self.drop_unsubscribed(member) } else { member.clone() })
+            MemberState::Stable if member.member_epoch != self.target_epoch => {
+                Ok(self.advance(member, member.member_epoch))
             }
-            MemberState::UnrevokedPartitions | MemberState::UnreleasedPartitions => Ok(self.advance(member, member.member_epoch)),
+            MemberState::Stable if self.has_subscription_changed => {
+                Ok(self.drop_unsubscribed(member))
+            }
+            MemberState::Stable => Ok(member.clone()),
+            MemberState::UnrevokedPartitions
+                if self.owns_any(&member.partitions_pending_revocation) =>
+            {
+                Ok(if self.has_subscription_changed {
+                    self.drop_unsubscribed(member)
+                } else {
+                    member.clone()
+                })
+            }
+            MemberState::UnrevokedPartitions | MemberState::UnreleasedPartitions => {
+                Ok(self.advance(member, member.member_epoch))
+            }
             // A member in an unknown state can only continue if it owns nothing.
-            MemberState::Unknown if self.owned.is_some_and(BTreeMap::is_empty) => Ok(self.advance(member, self.target_epoch)),
+            MemberState::Unknown if self.owned.is_some_and(BTreeMap::is_empty) => {
+                Ok(self.advance(member, self.target_epoch))
+            }
             MemberState::Unknown => Err(GroupError::new(
                 ErrorCode::FencedMemberEpoch,
-                "The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.",
+                "The consumer group member is in a unknown state. The member must abandon all its \
+                 partitions and rejoin.",
             )),
         }
     }
@@ -52,19 +70,28 @@ impl Reconciliation<'_> {
     fn owns_any(&self, partitions: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, owned)| {
-            partitions.get(topic).is_some_and(|pending| owned.iter().any(|partition| pending.contains_key(partition)))
+            partitions.get(topic).is_some_and(|pending| {
+                owned
+                    .iter()
+                    .any(|partition| pending.contains_key(partition))
+            })
         })
     }
 
     /// Removes unsubscribed topics from the assignment without waiting for a new target.
     fn drop_unsubscribed(&self, member: &ConsumerGroupMember) -> ConsumerGroupMember {
         let mut next = member.clone();
-        next.assigned_partitions.retain(|topic, _| self.subscribed_topics.contains(topic));
+        next.assigned_partitions
+            .retain(|topic, _| self.subscribed_topics.contains(topic));
         if next.assigned_partitions.len() == member.assigned_partitions.len() {
             return next;
         }
         let mut pending = member.partitions_pending_revocation.clone();
-        for (topic, epochs) in member.assigned_partitions.iter().filter(|(topic, _)| !self.subscribed_topics.contains(topic)) {
+        for (topic, epochs) in member
+            .assigned_partitions
+            .iter()
+            .filter(|(topic, _)| !self.subscribed_topics.contains(topic))
+        {
             pending.entry(*topic).or_default().extend(epochs);
         }
         next.set_epoch(member.member_epoch);
@@ -81,9 +108,17 @@ impl Reconciliation<'_> {
         let mut to_revoke = PartitionEpochs::new();
         let mut to_assign = TopicPartitions::new();
         let mut waits = false;
-        let topics: BTreeSet<Uuid> = self.target.keys().chain(member.assigned_partitions.keys()).copied().collect_set();
+        let topics: BTreeSet<Uuid> = self
+            .target
+            .keys()
+            .chain(member.assigned_partitions.keys())
+            .copied()
+            .collect_set();
         for topic in topics {
-            let target = self.target.get(&topic).filter(|_| self.subscribed_topics.contains(&topic));
+            let target = self
+                .target
+                .get(&topic)
+                .filter(|_| self.subscribed_topics.contains(&topic));
             let current = member.assigned_partitions.get(&topic);
             for (&partition, &epoch) in current.into_iter().flatten() {
                 let kept = target.is_some_and(|target| target.contains(&partition));
@@ -94,7 +129,10 @@ impl Reconciliation<'_> {
                 if current.is_some_and(|current| current.contains_key(&partition)) {
                     continue;
                 }
-                let is_own = member.partitions_pending_revocation.get(&topic).is_some_and(|own| own.contains_key(&partition));
+                let is_own = member
+                    .partitions_pending_revocation
+                    .get(&topic)
+                    .is_some_and(|own| own.contains_key(&partition));
                 if is_own || self.group.partition_epoch(topic, partition).is_none() {
                     to_assign.entry(topic).or_default().insert(partition);
                 } else {
@@ -111,9 +149,17 @@ impl Reconciliation<'_> {
             return next;
         }
         for (topic, partitions) in to_assign {
-            assigned.entry(topic).or_default().extend(partitions.into_iter().map(|partition| (partition, self.target_epoch)));
+            assigned.entry(topic).or_default().extend(
+                partitions
+                    .into_iter()
+                    .map(|partition| (partition, self.target_epoch)),
+            );
         }
-        next.state = if waits { MemberState::UnreleasedPartitions } else { MemberState::Stable };
+        next.state = if waits {
+            MemberState::UnreleasedPartitions
+        } else {
+            MemberState::Stable
+        };
         next.set_epoch(self.target_epoch);
         next.assigned_partitions = assigned;
         next.partitions_pending_revocation = PartitionEpochs::new();

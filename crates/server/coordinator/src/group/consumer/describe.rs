@@ -21,7 +21,12 @@ impl GroupShard {
     pub fn describe_consumer_group(&self, group_id: &str) -> DescribedGroup {
         match self.consumer_group(group_id) {
             Ok(group) => {
-                let default_assignor = self.config.consumer_assignors.first().cloned().unwrap_or_default();
+                let default_assignor = self
+                    .config
+                    .consumer_assignors
+                    .first()
+                    .cloned()
+                    .unwrap_or_default();
                 describe(group, default_assignor, &self.topics)
             }
             Err(error) => DescribedGroup {
@@ -41,7 +46,10 @@ fn describe(group: &ConsumerGroup, default_assignor: String, topics: &Topics) ->
         group_epoch: group.common.group_epoch(),
         assignment_epoch: group.common.assignment_epoch(),
         assignor_name: group.preferred_assignor().unwrap_or(default_assignor),
-        members: group.members().map(|member| describe_member(group, member, topics)).collect(),
+        members: group
+            .members()
+            .map(|member| describe_member(group, member, topics))
+            .collect(),
         ..DescribedGroup::default()
     }
 }
@@ -61,8 +69,19 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
         subscribed_topic_names: member.subscribed_topic_names.iter().cloned().collect(),
         subscribed_topic_regex: member.subscribed_topic_regex.clone(),
         assignment: describe_assignment(&partitions, topics),
-        target_assignment: describe_assignment(group.common.target().get(&member.member_id).unwrap_or(&BTreeMap::new()), topics),
-        member_type: if member.uses_classic_protocol() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
+        target_assignment: describe_assignment(
+            group
+                .common
+                .target()
+                .get(&member.member_id)
+                .unwrap_or(&BTreeMap::new()),
+            topics,
+        ),
+        member_type: if member.uses_classic_protocol() {
+            CLASSIC_MEMBER
+        } else {
+            CONSUMER_MEMBER
+        },
         ..Member::default()
     }
 }
@@ -77,5 +96,8 @@ fn describe_assignment(partitions: &TopicPartitions, topics: &Topics) -> Assignm
             ..ResponseTopicPartitions::default()
         })
     };
-    Assignment { topic_partitions: partitions.iter().filter_map(topic).collect(), ..Assignment::default() }
+    Assignment {
+        topic_partitions: partitions.iter().filter_map(topic).collect(),
+        ..Assignment::default()
+    }
 }

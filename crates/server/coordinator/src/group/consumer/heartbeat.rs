@@ -7,16 +7,26 @@ use std::collections::BTreeSet;
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions as ResponseTopicPartitions};
-use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_wire::protocol::messages::consumer_group_heartbeat_response::{
+    Assignment, TopicPartitions as ResponseTopicPartitions,
+};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 
 use super::current_assignment::Reconciliation;
 use super::member::without_epochs;
 use super::regex::RegexUpdate;
-use super::{ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, consumer_subscription_type, records};
+use super::{
+    ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs,
+    consumer_subscription_type, records,
+};
 use crate::group::config::GroupCoordinatorConfig;
 use crate::group::modern::target_assignment::TargetAssignment;
-use crate::group::modern::{LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions, assignor};
+use crate::group::modern::{
+    LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions,
+    assignor,
+};
 use crate::group::records::GroupRecord;
 use crate::group::{ClientContext, Effects, Group, GroupError, GroupShard, TimerAction, TimerKey};
 use crate::timers::Now;
@@ -48,21 +58,42 @@ pub fn validate_consumer_group_heartbeat(
         return invalid("RackId can't be empty.");
     }
     match request.member_epoch {
-        0 if request.rebalance_timeout_ms == -1 => return invalid("RebalanceTimeoutMs must be provided in first request."),
-        0 if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) => {
+        0 if request.rebalance_timeout_ms == -1 => {
+            return invalid("RebalanceTimeoutMs must be provided in first request.");
+        }
+        0 if request
+            .topic_partitions
+            .as_ref()
+            .is_none_or(|owned| !owned.is_empty()) =>
+        {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
-        0 if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
-            return invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.");
+        0 if request.subscribed_topic_names.is_none()
+            && request.subscribed_topic_regex.is_none() =>
+        {
+            return invalid(
+                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
+                 (re-)joining.",
+            );
         }
-        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
-        epoch if epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH => return invalid("MemberEpoch is invalid."),
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => {
+            return invalid("InstanceId can't be null.");
+        }
+        epoch if epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
+            return invalid("MemberEpoch is invalid.");
+        }
         _ => {}
     }
     if let Some(name) = &request.server_assignor
-        && !config.consumer_assignors.iter().any(|assignor| assignor == name)
+        && !config
+            .consumer_assignors
+            .iter()
+            .any(|assignor| assignor == name)
     {
-        let message = format!("ServerAssignor {name} is not supported. Supported assignors: {}.", config.consumer_assignors.join(", "));
+        let message = format!(
+            "ServerAssignor {name} is not supported. Supported assignors: {}.",
+            config.consumer_assignors.join(", ")
+        );
         return Err(GroupError::new(ErrorCode::UnsupportedAssignor, message));
     }
     Ok(())
@@ -97,7 +128,9 @@ impl GroupShard {
         request: ConsumerGroupHeartbeatRequest,
     ) -> (ConsumerGroupHeartbeatResponse, Effects) {
         let answer = match request.member_epoch {
-            LEAVE_GROUP_MEMBER_EPOCH | LEAVE_GROUP_STATIC_MEMBER_EPOCH => self.consumer_group_leave(now, &request),
+            LEAVE_GROUP_MEMBER_EPOCH | LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
+                self.consumer_group_leave(now, &request)
+            }
             _ => self.consumer_group_member_heartbeat(now, client, request),
         };
         answer.unwrap_or_else(|error| {
@@ -116,9 +149,16 @@ impl GroupShard {
         client: &ClientContext,
         request: ConsumerGroupHeartbeatRequest,
     ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), GroupError> {
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         let group_id = request.group_id.clone();
-        let mut held = self.detach_or_create_group(&group_id, request.member_epoch == 0, &mut effects.records)?;
+        let mut held = self.detach_or_create_group(
+            &group_id,
+            request.member_epoch == 0,
+            &mut effects.records,
+        )?;
         let result = self.apply_heartbeat(now, client, request, &mut held.group, &mut effects);
         self.release(now, held, result.is_ok(), &mut effects);
         Ok((result?, effects))
@@ -138,13 +178,29 @@ impl GroupShard {
             true => Uuid::random(&mut self.random).to_string(),
             false => request.member_id,
         };
-        let owned: Option<TopicPartitions> =
-            request.topic_partitions.map(|topics| topics.into_iter().map(|t| (t.topic_id, t.partitions.into_iter().collect())).collect());
+        let owned: Option<TopicPartitions> = request.topic_partitions.map(|topics| {
+            topics
+                .into_iter()
+                .map(|t| (t.topic_id, t.partitions.into_iter().collect()))
+                .collect()
+        });
         let member = match request.instance_id.as_deref() {
-            None => resolve_dynamic_member(group, &member_id, Some((request.member_epoch, owned.as_ref())), is_joining)?,
+            None => resolve_dynamic_member(
+                group,
+                &member_id,
+                Some((request.member_epoch, owned.as_ref())),
+                is_joining,
+            )?,
             Some(instance) => {
                 let epoch = Some((request.member_epoch, owned.as_ref()));
-                resolve_static_member(group, &member_id, epoch, instance, is_joining, &mut effects.records)?
+                resolve_static_member(
+                    group,
+                    &member_id,
+                    epoch,
+                    instance,
+                    is_joining,
+                    &mut effects.records,
+                )?
             }
         };
         let mut updated = member.clone();
@@ -155,29 +211,54 @@ impl GroupShard {
         }
         updated.server_assignor = request.server_assignor.or(updated.server_assignor);
         let is_full = request.rebalance_timeout_ms != -1
-            && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
+            && (request.subscribed_topic_names.is_some()
+                || request.subscribed_topic_regex.is_some())
             && owned.is_some();
         if let Some(names) = request.subscribed_topic_names {
             updated.subscribed_topic_names = names.into_iter().collect();
         }
-        updated.subscribed_topic_regex = request.subscribed_topic_regex.or(updated.subscribed_topic_regex);
+        updated.subscribed_topic_regex = request
+            .subscribed_topic_regex
+            .or(updated.subscribed_topic_regex);
         updated.client_id.clone_from(&client.client_id);
         updated.client_host.clone_from(&client.client_host);
         updated.classic = None;
 
-        let mut update = MemberUpdate { now, old: &member, new: updated, owned, is_classic: false };
+        let mut update = MemberUpdate {
+            now,
+            old: &member,
+            new: updated,
+            owned,
+            is_classic: false,
+        };
         let group_update = self.update_group(group, &update, effects)?;
         if group_update.is_refreshed {
-            group.common.metadata_refreshed(now.wall_ms, group_update.group_epoch);
+            group
+                .common
+                .metadata_refreshed(now.wall_ms, group_update.group_epoch);
         }
-        let (target_epoch, target) = self.update_target_assignment(group, &update, &group_update, effects)?;
-        update.new = self.reconcile(group, &update, &group_update, target_epoch, &target, effects)?;
+        let (target_epoch, target) =
+            self.update_target_assignment(group, &update, &group_update, effects)?;
+        update.new = self.reconcile(
+            group,
+            &update,
+            &group_update,
+            target_epoch,
+            &target,
+            effects,
+        )?;
         let updated = update.new;
 
-        self.schedule_session(now, &request.group_id, &updated.member_id, self.consumer_session_timeout_ms(&request.group_id));
+        self.schedule_session(
+            now,
+            &request.group_id,
+            &updated.member_id,
+            self.consumer_session_timeout_ms(&request.group_id),
+        );
         let has_changed = member.assigned_partitions != updated.assigned_partitions;
         Ok(ConsumerGroupHeartbeatResponse {
-            assignment: (is_joining || is_full || has_changed).then(|| response_assignment(&updated.assigned_partitions)),
+            assignment: (is_joining || is_full || has_changed)
+                .then(|| response_assignment(&updated.assigned_partitions)),
             member_id: Some(updated.member_id),
             member_epoch: updated.member_epoch,
             heartbeat_interval_ms: self.consumer_heartbeat_interval_ms(&request.group_id),
@@ -185,12 +266,19 @@ impl GroupShard {
         })
     }
 
-    pub(super) fn check_consumer_group_size(&self, group: &ConsumerGroup, member_id: &str) -> Result<(), GroupError> {
+    pub(super) fn check_consumer_group_size(
+        &self,
+        group: &ConsumerGroup,
+        member_id: &str,
+    ) -> Result<(), GroupError> {
         let max_size = self.config.consumer_max_size;
-        if group.common.members().len() < max_size || (!member_id.is_empty() && group.member(member_id).is_some()) {
+        if group.common.members().len() < max_size
+            || (!member_id.is_empty() && group.member(member_id).is_some())
+        {
             return Ok(());
         }
-        let message = format!("The consumer group has reached its maximum capacity of {max_size} members.");
+        let message =
+            format!("The consumer group has reached its maximum capacity of {max_size} members.");
         Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
@@ -205,7 +293,9 @@ impl GroupShard {
         let (group_id, old, new) = (group.group_id(), update.old, &update.new);
         let names_changed = old != new && old.subscribed_topic_names != new.subscribed_topic_names;
         if old != new {
-            effects.records.push(records::member_metadata(group_id, new));
+            effects
+                .records
+                .push(records::member_metadata(group_id, new));
         }
         let regex = self.update_regexes(update.now, group, old, new, &mut effects.records)?;
         let regex_bumps = match regex {
@@ -214,9 +304,14 @@ impl GroupShard {
             RegexUpdate::Updated => update.is_classic,
             RegexUpdate::UpdatedAndResolved => true,
         };
-        let mut bump = names_changed || regex_bumps || (!update.is_classic && self.changes_assignor(group, old, new));
+        let mut bump = names_changed
+            || regex_bumps
+            || (!update.is_classic && self.changes_assignor(group, old, new));
         let is_known = group.member(&new.member_id).is_some()
-            || new.instance_id.as_ref().is_some_and(|instance| group.static_members.contains_key(instance));
+            || new
+                .instance_id
+                .as_ref()
+                .is_some_and(|instance| group.static_members.contains_key(instance));
         let members = group.common.members().len() + usize::from(!is_known);
         // Differs: Kafka ignores a member that joins without a subscription, or with one that is
         // not resolved yet, because it does not increase the epoch. If a new target assignment is
@@ -224,7 +319,11 @@ impl GroupShard {
         let regexes = group.subscribed_regexes_after(old, new);
         let mut group_update = GroupUpdate {
             group_epoch: group.common.group_epoch(),
-            subscription_type: consumer_subscription_type(&regexes, group.common.subscribed_topics(), members),
+            subscription_type: consumer_subscription_type(
+                &regexes,
+                group.common.subscribed_topics(),
+                members,
+            ),
             has_subscription_changed: names_changed || regex != RegexUpdate::Unchanged,
             is_refreshed: false,
         };
@@ -237,21 +336,39 @@ impl GroupShard {
         bump |= hash != group.common.metadata_hash();
         if bump {
             group_update.group_epoch += 1;
-            effects.records.push(records::group_epoch(group_id, group_update.group_epoch, hash));
-            tracing::info!(group = group_id, epoch = group_update.group_epoch, hash, "group epoch raised");
+            effects.records.push(records::group_epoch(
+                group_id,
+                group_update.group_epoch,
+                hash,
+            ));
+            tracing::info!(
+                group = group_id,
+                epoch = group_update.group_epoch,
+                hash,
+                "group epoch raised"
+            );
         }
         group_update.is_refreshed = true;
         if group.has_subscription_metadata_record {
-            effects.records.push(records::partition_metadata_tombstone(group_id));
+            effects
+                .records
+                .push(records::partition_metadata_tombstone(group_id));
         }
         Ok(group_update)
     }
 
     /// Returns whether updating a member from `old` to `new` changes the group's assignor.
-    fn changes_assignor(&self, group: &ConsumerGroup, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> bool {
-        let or_default = |name: Option<String>| name.or_else(|| self.config.consumer_assignors.first().cloned());
+    fn changes_assignor(
+        &self,
+        group: &ConsumerGroup,
+        old: &ConsumerGroupMember,
+        new: &ConsumerGroupMember,
+    ) -> bool {
+        let or_default =
+            |name: Option<String>| name.or_else(|| self.config.consumer_assignors.first().cloned());
         old.server_assignor != new.server_assignor
-            && or_default(group.preferred_assignor()) != or_default(group.preferred_assignor_after(old, new))
+            && or_default(group.preferred_assignor())
+                != or_default(group.preferred_assignor_after(old, new))
     }
 
     /// Returns the member's target assignment and its epoch, recomputing it if due.
@@ -264,34 +381,70 @@ impl GroupShard {
     ) -> Result<(i32, TopicPartitions), GroupError> {
         let (group_id, new) = (group.group_id(), &update.new);
         let interval_ms = self.consumer_assignment_interval_ms(group_id);
-        if !group.common.is_target_assignment_due(group_update.group_epoch, interval_ms, update.now) {
-            return Ok((group.common.assignment_epoch(), member_target_assignment(group, new)));
+        if !group
+            .common
+            .is_target_assignment_due(group_update.group_epoch, interval_ms, update.now)
+        {
+            return Ok((
+                group.common.assignment_epoch(),
+                member_target_assignment(group, new),
+            ));
         }
         let name = group.preferred_assignor_after(update.old, new);
-        let name = name.as_deref().or_else(|| self.config.consumer_assignors.first().map(String::as_str)).unwrap_or("uniform");
+        let name = name
+            .as_deref()
+            .or_else(|| self.config.consumer_assignors.first().map(String::as_str))
+            .unwrap_or("uniform");
         let failed = |message: String| {
-            let message = format!("Failed to compute a new target assignment for epoch {}: {message}", group_update.group_epoch);
+            let message = format!(
+                "Failed to compute a new target assignment for epoch {}: {message}",
+                group_update.group_epoch
+            );
             tracing::error!(group = group_id, message);
             GroupError::new(ErrorCode::UnknownServerError, message)
         };
-        let assignor = assignor::consumer_assignor(name).ok_or_else(|| failed(format!("no assignor {name}")))?;
-        let replaced = new.instance_id.as_deref().and_then(|instance| group.static_members.get(instance));
+        let assignor = assignor::consumer_assignor(name)
+            .ok_or_else(|| failed(format!("no assignor {name}")))?;
+        let replaced = new
+            .instance_id
+            .as_deref()
+            .and_then(|instance| group.static_members.get(instance));
         let computed = TargetAssignment {
             group: &group.common,
             assignor,
             subscription_type: group_update.subscription_type,
             image: self.topics.image(),
             updated: Some(new),
-            replaced: replaced.filter(|&id| *id != new.member_id).map(String::as_str),
+            replaced: replaced
+                .filter(|&id| *id != new.member_id)
+                .map(String::as_str),
             assignable: None,
         };
-        let computed =
-            computed.compute(|member| Cow::Owned(group.topics_of(member).into_owned())).map_err(|error| failed(error.to_string()))?;
-        tracing::info!(group = group_id, epoch = group_update.group_epoch, assignor = name, "new target assignment");
-        effects.records.extend(computed.changed.iter().map(|(id, partitions)| records::target_assignment(group_id, id, partitions)));
-        effects.records.push(records::target_assignment_metadata(group_id, group_update.group_epoch, update.now.wall_ms));
+        let computed = computed
+            .compute(|member| Cow::Owned(group.topics_of(member).into_owned()))
+            .map_err(|error| failed(error.to_string()))?;
+        tracing::info!(
+            group = group_id,
+            epoch = group_update.group_epoch,
+            assignor = name,
+            "new target assignment"
+        );
+        effects.records.extend(
+            computed
+                .changed
+                .iter()
+                .map(|(id, partitions)| records::target_assignment(group_id, id, partitions)),
+        );
+        effects.records.push(records::target_assignment_metadata(
+            group_id,
+            group_update.group_epoch,
+            update.now.wall_ms,
+        ));
         let mut all = computed.all;
-        Ok((group_update.group_epoch, all.remove(&new.member_id).unwrap_or_default()))
+        Ok((
+            group_update.group_epoch,
+            all.remove(&new.member_id).unwrap_or_default(),
+        ))
     }
 
     /// Moves the member one step closer to its target assignment.
@@ -318,12 +471,24 @@ impl GroupShard {
         }
         .next(member)?;
         if next != *member {
-            effects.records.push(records::current_assignment(group.group_id(), &next));
+            effects
+                .records
+                .push(records::current_assignment(group.group_id(), &next));
             if !next.uses_classic_protocol() {
-                let key = TimerKey::Rebalance { group_id: group.group_id().to_owned(), member_id: next.member_id.clone() };
+                let key = TimerKey::Rebalance {
+                    group_id: group.group_id().to_owned(),
+                    member_id: next.member_id.clone(),
+                };
                 if next.state == MemberState::UnrevokedPartitions {
-                    let action = TimerAction::FenceIfInEpoch { member_epoch: next.member_epoch };
-                    self.timers.schedule(update.now, key, i64::from(next.rebalance_timeout_ms), action);
+                    let action = TimerAction::FenceIfInEpoch {
+                        member_epoch: next.member_epoch,
+                    };
+                    self.timers.schedule(
+                        update.now,
+                        key,
+                        i64::from(next.rebalance_timeout_ms),
+                        action,
+                    );
                 } else {
                     self.timers.cancel(&key);
                 }
@@ -348,53 +513,100 @@ impl GroupShard {
             Some(instance) => known_static_member(group, &request.member_id, instance)?,
         };
         let member_id = member.member_id.clone();
-        tracing::info!(group = request.group_id, member = member_id, epoch = request.member_epoch, "member left");
-        if request.instance_id.is_some() && request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
+        tracing::info!(
+            group = request.group_id,
+            member = member_id,
+            epoch = request.member_epoch,
+            "member left"
+        );
+        if request.instance_id.is_some() && request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH
+        {
             // A static member keeps its partitions until it rejoins or its session expires.
             let mut leaving = member.clone();
             leaving.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
             leaving.partitions_pending_revocation = PartitionEpochs::new();
-            leaving.assigned_partitions.values_mut().flat_map(|epochs| epochs.values_mut()).for_each(|epoch| *epoch = 0);
+            leaving
+                .assigned_partitions
+                .values_mut()
+                .flat_map(|epochs| epochs.values_mut())
+                .for_each(|epoch| *epoch = 0);
             let records = vec![records::current_assignment(&request.group_id, &leaving)];
-            return Ok((response, Effects { records, replay: true, ..Effects::default() }));
+            return Ok((
+                response,
+                Effects {
+                    records,
+                    replay: true,
+                    ..Effects::default()
+                },
+            ));
         }
         let effects = self.fence_consumer_members(now, &request.group_id, &[member_id])?;
         Ok((response, effects))
     }
 
     /// Removes members from a group. If only classic members remain, it becomes a classic group.
-    pub(super) fn fence_consumer_members(&mut self, now: Now, group_id: &str, member_ids: &[String]) -> Result<Effects, GroupError> {
-        let mut effects = Effects { replay: true, ..Effects::default() };
+    pub(super) fn fence_consumer_members(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_ids: &[String],
+    ) -> Result<Effects, GroupError> {
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         let held = self.detach_group(group_id)?;
         let result = self.fence_members(now, &held.group, member_ids, &mut effects);
         self.release(now, held, true, &mut effects);
         result.map(|()| effects)
     }
 
-    fn fence_members(&mut self, now: Now, group: &ConsumerGroup, member_ids: &[String], effects: &mut Effects) -> Result<(), GroupError> {
+    fn fence_members(
+        &mut self,
+        now: Now,
+        group: &ConsumerGroup,
+        member_ids: &[String],
+        effects: &mut Effects,
+    ) -> Result<(), GroupError> {
         let group_id = group.group_id();
-        let members: Vec<&ConsumerGroupMember> = member_ids.iter().filter_map(|id| group.member(id)).collect();
+        let members: Vec<&ConsumerGroupMember> = member_ids
+            .iter()
+            .filter_map(|id| group.member(id))
+            .collect();
         if members.is_empty() {
             return Ok(());
         }
         if self.may_downgrade_without(group, &members) {
             self.downgrade(now, group, &members, None, true, effects)?;
         } else {
-            members.iter().for_each(|member| records::remove_member(group_id, &member.member_id, &mut effects.records));
+            members.iter().for_each(|member| {
+                records::remove_member(group_id, &member.member_id, &mut effects.records)
+            });
             let mut gone_regexes = BTreeSet::new();
             for regex in members.iter().filter_map(|member| member.regex()) {
-                let leaving = members.iter().filter(|member| member.regex() == Some(regex)).count();
-                if group.regex_subscribers(regex) == leaving && gone_regexes.insert(regex.to_owned()) {
-                    effects.records.push(records::regular_expression_tombstone(group_id, regex));
+                let leaving = members
+                    .iter()
+                    .filter(|member| member.regex() == Some(regex))
+                    .count();
+                if group.regex_subscribers(regex) == leaving
+                    && gone_regexes.insert(regex.to_owned())
+                {
+                    effects
+                        .records
+                        .push(records::regular_expression_tombstone(group_id, regex));
                 }
             }
             let topics = group.subscribed_topics_without(&members, &gone_regexes);
             let hash = self.topics.group_hash(topics.names());
             let epoch = group.common.group_epoch() + 1;
-            effects.records.push(records::group_epoch(group_id, epoch, hash));
+            effects
+                .records
+                .push(records::group_epoch(group_id, epoch, hash));
             if members.len() == group.common.members().len() {
                 // Timestamp 0 lets the next member to join skip the assignment interval.
-                effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
+                effects
+                    .records
+                    .push(records::target_assignment_metadata(group_id, epoch, 0));
             }
         }
         // The members' timers stay scheduled. If the write fails, the members still exist;
@@ -403,19 +615,47 @@ impl GroupShard {
     }
 
     /// Fences a member whose session has expired, or which missed another deadline.
-    pub(in crate::group) fn fence_consumer_member(&mut self, now: Now, group_id: &str, member_id: &str, reason: &str) -> Effects {
-        if self.consumer_group(group_id).is_ok_and(|group| group.member(member_id).is_some()) {
-            tracing::info!(group = group_id, member = member_id, reason, "member is fenced");
+    pub(in crate::group) fn fence_consumer_member(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_id: &str,
+        reason: &str,
+    ) -> Effects {
+        if self
+            .consumer_group(group_id)
+            .is_ok_and(|group| group.member(member_id).is_some())
+        {
+            tracing::info!(
+                group = group_id,
+                member = member_id,
+                reason,
+                "member is fenced"
+            );
         }
-        self.fence_consumer_members(now, group_id, &[member_id.to_owned()]).unwrap_or_default()
+        self.fence_consumer_members(now, group_id, &[member_id.to_owned()])
+            .unwrap_or_default()
     }
 
     /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
-    pub(in crate::group) fn end_consumer_rebalance(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
-        match self.consumer_group(group_id).ok().and_then(|group| group.member(member_id)) {
-            Some(member) if member.member_epoch == member_epoch => {
-                self.fence_consumer_member(now, group_id, member_id, "it did not revoke its partitions within the rebalance timeout")
-            }
+    pub(in crate::group) fn end_consumer_rebalance(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_id: &str,
+        member_epoch: i32,
+    ) -> Effects {
+        match self
+            .consumer_group(group_id)
+            .ok()
+            .and_then(|group| group.member(member_id))
+        {
+            Some(member) if member.member_epoch == member_epoch => self.fence_consumer_member(
+                now,
+                group_id,
+                member_id,
+                "it did not revoke its partitions within the rebalance timeout",
+            ),
             _ => Effects::default(),
         }
     }
@@ -423,24 +663,43 @@ impl GroupShard {
     /// Schedules the timeouts of the members that were loaded from the log.
     pub(in crate::group) fn on_consumer_group_loaded(&mut self, now: Now, group_id: &str) {
         let session_timeout_ms = self.consumer_session_timeout_ms(group_id);
-        let Some(Group::Consumer(group)) = self.groups.get(group_id) else { return };
+        let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
+            return;
+        };
         for member in group.members() {
-            let key = TimerKey::Session { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
-            self.timers.schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
+            let key = TimerKey::Session {
+                group_id: group_id.to_owned(),
+                member_id: member.member_id.clone(),
+            };
+            self.timers
+                .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
             if member.state == MemberState::UnrevokedPartitions {
-                let key = TimerKey::Rebalance { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
-                let action = TimerAction::FenceIfInEpoch { member_epoch: member.member_epoch };
-                self.timers.schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
+                let key = TimerKey::Rebalance {
+                    group_id: group_id.to_owned(),
+                    member_id: member.member_id.clone(),
+                };
+                let action = TimerAction::FenceIfInEpoch {
+                    member_epoch: member.member_epoch,
+                };
+                self.timers
+                    .schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
             }
         }
     }
 }
 
 /// Returns the current target assignment of the member, or of the static member that it replaces.
-fn member_target_assignment(group: &ConsumerGroup, member: &ConsumerGroupMember) -> TopicPartitions {
+fn member_target_assignment(
+    group: &ConsumerGroup,
+    member: &ConsumerGroupMember,
+) -> TopicPartitions {
     match member.instance_id.as_deref() {
         None => group.common.target_assignment(&member.member_id),
-        Some(instance) => group.static_members.get(instance).map(|id| group.common.target_assignment(id)).unwrap_or_default(),
+        Some(instance) => group
+            .static_members
+            .get(instance)
+            .map(|id| group.common.target_assignment(id))
+            .unwrap_or_default(),
     }
 }
 
@@ -477,12 +736,16 @@ pub(super) fn resolve_static_member(
         return Ok(member.clone());
     }
     let Some(existing) = group.static_member(instance) else {
-        return Ok(group.member(member_id).cloned().unwrap_or_else(|| ConsumerGroupMember::new(member_id)));
+        return Ok(group
+            .member(member_id)
+            .cloned()
+            .unwrap_or_else(|| ConsumerGroupMember::new(member_id)));
     };
     let has_left = existing.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     if !uses_classic_protocol && !existing.uses_classic_protocol() && !has_left {
         let message = format!(
-            "Static member {member_id} with instance id {instance} cannot join the group because the instance id is owned by {} member.",
+            "Static member {member_id} with instance id {instance} cannot join the group because \
+             the instance id is owned by {} member.",
             existing.member_id
         );
         return Err(GroupError::new(ErrorCode::UnreleasedInstanceId, message));
@@ -494,9 +757,19 @@ pub(super) fn resolve_static_member(
     let group_id = group.group_id();
     records::remove_member(group_id, &existing.member_id, effects);
     effects.push(records::member_metadata(group_id, &member));
-    effects.push(records::target_assignment(group_id, member_id, &group.common.target_assignment(&existing.member_id)));
+    effects.push(records::target_assignment(
+        group_id,
+        member_id,
+        &group.common.target_assignment(&existing.member_id),
+    ));
     effects.push(records::current_assignment(group_id, &member));
-    tracing::info!(group = group_id, instance, old = existing.member_id, new = member_id, "static member rejoined");
+    tracing::info!(
+        group = group_id,
+        instance,
+        old = existing.member_id,
+        new = member_id,
+        "static member rejoined"
+    );
     Ok(member)
 }
 
@@ -506,10 +779,18 @@ pub(super) fn known_static_member<'a>(
     member_id: &str,
     instance: &str,
 ) -> Result<&'a ConsumerGroupMember, GroupError> {
-    let unknown = || GroupError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."));
+    let unknown = || {
+        GroupError::new(
+            ErrorCode::UnknownMemberId,
+            format!("Instance id {instance} is unknown."),
+        )
+    };
     let member = group.static_member(instance).ok_or_else(unknown)?;
     if member.member_id != member_id {
-        let message = format!("Static member {member_id} with instance id {instance} was fenced by member {}.", member.member_id);
+        let message = format!(
+            "Static member {member_id} with instance id {instance} was fenced by member {}.",
+            member.member_id
+        );
         return Err(GroupError::new(ErrorCode::FencedInstanceId, message));
     }
     Ok(member)
@@ -518,11 +799,17 @@ pub(super) fn known_static_member<'a>(
 /// Validates a member epoch. To tolerate a lost response, the previous epoch is also accepted if
 /// the member owns only partitions in its current assignment.
 fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result<(), GroupError> {
-    let Some((epoch, owned)) = epoch else { return Ok(()) };
+    let Some((epoch, owned)) = epoch else {
+        return Ok(());
+    };
     let owns_only_assigned = || {
         owned.is_some_and(|owned| {
             let assigned = without_epochs(&member.assigned_partitions);
-            owned.iter().all(|(topic, partitions)| assigned.get(topic).is_some_and(|assigned| partitions.is_subset(assigned)))
+            owned.iter().all(|(topic, partitions)| {
+                assigned
+                    .get(topic)
+                    .is_some_and(|assigned| partitions.is_subset(assigned))
+            })
         })
     };
     let comparison = match epoch {
@@ -533,18 +820,23 @@ fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result
         _ => "smaller",
     };
     let message = format!(
-        "The consumer group member has a {comparison} member epoch ({epoch}) than the one known by the group coordinator ({}). The member \
-         must abandon all its partitions and rejoin.",
+        "The consumer group member has a {comparison} member epoch ({epoch}) than the one known by \
+         the group coordinator ({}). The member must abandon all its partitions and rejoin.",
         member.member_epoch
     );
     Err(GroupError::new(ErrorCode::FencedMemberEpoch, message))
 }
 
 fn response_assignment(partitions: &PartitionEpochs) -> Assignment {
-    let topic = |(&topic_id, epochs): (&Uuid, &std::collections::BTreeMap<i32, i32>)| ResponseTopicPartitions {
-        topic_id,
-        partitions: epochs.keys().copied().collect(),
-        ..ResponseTopicPartitions::default()
+    let topic = |(&topic_id, epochs): (&Uuid, &std::collections::BTreeMap<i32, i32>)| {
+        ResponseTopicPartitions {
+            topic_id,
+            partitions: epochs.keys().copied().collect(),
+            ..ResponseTopicPartitions::default()
+        }
     };
-    Assignment { topic_partitions: partitions.iter().map(topic).collect(), ..Assignment::default() }
+    Assignment {
+        topic_partitions: partitions.iter().map(topic).collect(),
+        ..Assignment::default()
+    }
 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::consumer_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
 use ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
-use ottla_wire::protocol::messages::{ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue,
+};
 
 use crate::group::modern::{MemberState, ModernMember, TopicPartitions};
 
@@ -62,13 +64,17 @@ impl ConsumerGroupMember {
     }
 
     pub fn regex(&self) -> Option<&str> {
-        self.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty())
+        self.subscribed_topic_regex
+            .as_deref()
+            .filter(|regex| !regex.is_empty())
     }
 
     /// Returns the protocol name for a classic member, which is the first one that it supports.
     pub(super) fn classic_protocol(
         &self,
-    ) -> Option<&ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol> {
+    ) -> Option<
+        &ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol,
+    > {
         self.classic.as_ref()?.supported_protocols.first()
     }
 
@@ -100,7 +106,8 @@ impl ConsumerGroupMember {
         self.previous_member_epoch = value.previous_member_epoch;
         self.state = MemberState::from_code(value.state);
         self.assigned_partitions = from_record(value.assigned_partitions, value.member_epoch);
-        self.partitions_pending_revocation = from_record(value.partitions_pending_revocation, value.member_epoch);
+        self.partitions_pending_revocation =
+            from_record(value.partitions_pending_revocation, value.member_epoch);
     }
 }
 
@@ -130,9 +137,14 @@ impl ModernMember for ConsumerGroupMember {
 fn from_record(topics: Vec<RecordTopicPartitions>, member_epoch: i32) -> PartitionEpochs {
     let default_epoch = member_epoch.max(0);
     let topic = |topic: RecordTopicPartitions| {
-        let epochs = topic.assignment_epochs.filter(|epochs| epochs.len() == topic.partitions.len());
+        let epochs = topic
+            .assignment_epochs
+            .filter(|epochs| epochs.len() == topic.partitions.len());
         let epochs = epochs.unwrap_or_else(|| vec![default_epoch; topic.partitions.len()]);
-        (topic.topic_id, topic.partitions.into_iter().zip(epochs).collect())
+        (
+            topic.topic_id,
+            topic.partitions.into_iter().zip(epochs).collect(),
+        )
     };
     topics.into_iter().map(topic).collect()
 }
@@ -149,9 +161,23 @@ pub(super) fn to_record(partitions: &PartitionEpochs) -> Vec<RecordTopicPartitio
 
 /// Tags every partition with the assignment epoch `epoch`.
 pub(super) fn with_epoch(partitions: &TopicPartitions, epoch: i32) -> PartitionEpochs {
-    partitions.iter().map(|(&topic, partitions)| (topic, partitions.iter().map(|&partition| (partition, epoch)).collect())).collect()
+    partitions
+        .iter()
+        .map(|(&topic, partitions)| {
+            (
+                topic,
+                partitions
+                    .iter()
+                    .map(|&partition| (partition, epoch))
+                    .collect(),
+            )
+        })
+        .collect()
 }
 
 pub(super) fn without_epochs(partitions: &PartitionEpochs) -> TopicPartitions {
-    partitions.iter().map(|(&topic, epochs)| (topic, epochs.keys().copied().collect())).collect()
+    partitions
+        .iter()
+        .map(|(&topic, epochs)| (topic, epochs.keys().copied().collect()))
+        .collect()
 }

@@ -11,7 +11,9 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
+use ottla_wire::protocol::messages::consumer_group_member_metadata_value::{
+    ClassicMemberMetadata, ClassicProtocol,
+};
 use ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition;
 use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, SyncGroupResponse};
 
@@ -20,8 +22,9 @@ use super::{ConsumerGroup, ConsumerGroupMember, records};
 use crate::group::modern::{MemberState, TopicPartitions};
 use crate::group::records::{GroupRecord, group_metadata_record, group_metadata_tombstone};
 use crate::group::{
-    AfterCommit, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupMember, ClassicGroupState, ConversionToClassic, Effects, Group,
-    GroupError, GroupShard, MemberProtocol, TimerAction, TimerKey, classic_group, subscription,
+    AfterCommit, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupMember, ClassicGroupState,
+    ConversionToClassic, Effects, Group, GroupError, GroupShard, MemberProtocol, TimerAction,
+    TimerKey, classic_group, subscription,
 };
 use crate::timers::Now;
 
@@ -45,9 +48,14 @@ impl GroupShard {
     pub(super) fn detach_group(&mut self, group_id: &str) -> Result<DetachedGroup, GroupError> {
         self.consumer_group(group_id)?;
         match self.groups.remove(group_id) {
-            Some(Group::Consumer(group)) => Ok(DetachedGroup { group, origin: GroupOrigin::Shard }),
+            Some(Group::Consumer(group)) => Ok(DetachedGroup {
+                group,
+                origin: GroupOrigin::Shard,
+            }),
             // Unreachable: the group type was checked above.
-            _ => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
+            _ => Err(GroupError::not_found(format!(
+                "Group {group_id} is not a consumer group."
+            ))),
         }
     }
 
@@ -59,40 +67,67 @@ impl GroupShard {
         create: bool,
         records: &mut Vec<GroupRecord>,
     ) -> Result<DetachedGroup, GroupError> {
-        let new = |origin| DetachedGroup { group: Box::new(ConsumerGroup::new(group_id)), origin };
+        let new = |origin| DetachedGroup {
+            group: Box::new(ConsumerGroup::new(group_id)),
+            origin,
+        };
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.detach_group(group_id),
             None if create => Ok(new(GroupOrigin::New)),
-            None => Err(GroupError::not_found(format!("Consumer group {group_id} not found."))),
+            None => Err(GroupError::not_found(format!(
+                "Consumer group {group_id} not found."
+            ))),
             Some(Group::Classic(group)) if create && group.is_in(ClassicGroupState::Empty) => {
                 records.push(group_metadata_tombstone(group_id));
                 Ok(new(GroupOrigin::New))
             }
             Some(Group::Classic(group)) if create => {
                 self.check_upgrade(group)?;
-                let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(new(GroupOrigin::New)) };
+                let Some(Group::Classic(group)) = self.groups.get(group_id) else {
+                    return Ok(new(GroupOrigin::New));
+                };
                 let mut upgraded = to_consumer_group(group, &self.topics)?;
-                upgraded.common.metadata_hash = self.topics.group_hash(upgraded.common.subscribed_topics().names());
+                upgraded.common.metadata_hash = self
+                    .topics
+                    .group_hash(upgraded.common.subscribed_topics().names());
                 records.push(group_metadata_tombstone(group_id));
                 records::add_group_records(&upgraded, records);
-                Ok(DetachedGroup { group: Box::new(upgraded), origin: GroupOrigin::ClassicGroup })
+                Ok(DetachedGroup {
+                    group: Box::new(upgraded),
+                    origin: GroupOrigin::ClassicGroup,
+                })
             }
-            Some(_) => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
+            Some(_) => Err(GroupError::not_found(format!(
+                "Group {group_id} is not a consumer group."
+            ))),
         }
     }
 
-    /// Releases a group from [`GroupShard::detach_group`]. `done` means its records will be written.
-    pub(super) fn release(&mut self, now: Now, held: DetachedGroup, done: bool, effects: &mut Effects) {
+    /// Releases a group from [`GroupShard::detach_group`]. `done` means its records will be
+    /// written.
+    pub(super) fn release(
+        &mut self,
+        now: Now,
+        held: DetachedGroup,
+        done: bool,
+        effects: &mut Effects,
+    ) {
         let group_id = held.group.group_id().to_owned();
         match held.origin {
             GroupOrigin::Shard => {
                 self.groups.insert(group_id, Group::Consumer(held.group));
             }
             GroupOrigin::ClassicGroup if done => {
-                tracing::info!(group = group_id, "upgrading classic group to a consumer group");
+                tracing::info!(
+                    group = group_id,
+                    "upgrading classic group to a consumer group"
+                );
                 self.fail_parked_requests(&group_id, ErrorCode::RebalanceInProgress, effects);
                 for member in held.group.members() {
-                    let session_timeout_ms = member.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
+                    let session_timeout_ms = member
+                        .classic
+                        .as_ref()
+                        .map_or(0, |classic| classic.session_timeout_ms);
                     self.schedule_session(now, &group_id, &member.member_id, session_timeout_ms);
                 }
             }
@@ -102,10 +137,19 @@ impl GroupShard {
 
     /// Fails all parked JoinGroup and SyncGroup requests, so that their members rejoin.
     fn fail_parked_requests(&mut self, group_id: &str, error: ErrorCode, effects: &mut Effects) {
-        let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return };
+        let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else {
+            return;
+        };
         for member_id in group.member_ids() {
-            group.complete_join(&member_id, classic_group::join_error(&member_id, error), effects);
-            let response = SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
+            group.complete_join(
+                &member_id,
+                classic_group::join_error(&member_id, error),
+                effects,
+            );
+            let response = SyncGroupResponse {
+                error_code: error.code(),
+                ..SyncGroupResponse::default()
+            };
             group.complete_sync(&member_id, response, effects);
         }
     }
@@ -113,8 +157,14 @@ impl GroupShard {
     fn check_upgrade(&self, group: &ClassicGroup) -> Result<(), GroupError> {
         let group_id = group.group_id();
         let refused = |why: &str| {
-            tracing::info!(group = group_id, why, "cannot upgrade classic group to a consumer group");
-            Err(GroupError::not_found(format!("Cannot upgrade classic group {group_id} to consumer group because {why}.")))
+            tracing::info!(
+                group = group_id,
+                why,
+                "cannot upgrade classic group to a consumer group"
+            );
+            Err(GroupError::not_found(format!(
+                "Cannot upgrade classic group {group_id} to consumer group because {why}."
+            )))
         };
         if !self.config.consumer_migration_policy.allows_upgrade() {
             refused("online upgrade is disabled")
@@ -127,21 +177,38 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn may_downgrade_without(&self, group: &ConsumerGroup, gone: &[&ConsumerGroupMember]) -> bool {
+    pub(super) fn may_downgrade_without(
+        &self,
+        group: &ConsumerGroup,
+        gone: &[&ConsumerGroupMember],
+    ) -> bool {
         let remaining = group.common.members().len() - gone.len();
-        group.are_all_classic_except(gone) && remaining > 0 && self.may_downgrade_to(group, remaining)
+        group.are_all_classic_except(gone)
+            && remaining > 0
+            && self.may_downgrade_to(group, remaining)
     }
 
     /// Returns whether the group may downgrade once a classic member replaces `replaced`.
-    pub(super) fn may_downgrade_replacing(&self, group: &ConsumerGroup, replaced: &ConsumerGroupMember) -> bool {
+    pub(super) fn may_downgrade_replacing(
+        &self,
+        group: &ConsumerGroup,
+        replaced: &ConsumerGroupMember,
+    ) -> bool {
         let members = group.common.members().len();
-        !replaced.uses_classic_protocol() && group.classic_members == members - 1 && self.may_downgrade_to(group, members)
+        !replaced.uses_classic_protocol()
+            && group.classic_members == members - 1
+            && self.may_downgrade_to(group, members)
     }
 
     fn may_downgrade_to(&self, group: &ConsumerGroup, members: usize) -> bool {
-        let may = self.config.consumer_migration_policy.allows_downgrade() && members <= self.config.max_size;
+        let may = self.config.consumer_migration_policy.allows_downgrade()
+            && members <= self.config.max_size;
         if !may {
-            tracing::info!(group = group.group_id(), members, "cannot downgrade consumer group to a classic group");
+            tracing::info!(
+                group = group.group_id(),
+                members,
+                "cannot downgrade consumer group to a classic group"
+            );
         }
         may
     }
@@ -158,16 +225,27 @@ impl GroupShard {
         effects: &mut Effects,
     ) -> Result<ConversionToClassic, GroupError> {
         let group_id = group.group_id();
-        let replaced = joining.and_then(|joining| group.static_member(joining.instance_id.as_deref()?));
-        let names = joining.zip(replaced).map(|(joining, replaced)| (replaced.member_id.as_str(), joining.member_id.as_str()));
+        let replaced =
+            joining.and_then(|joining| group.static_member(joining.instance_id.as_deref()?));
+        let names = joining
+            .zip(replaced)
+            .map(|(joining, replaced)| (replaced.member_id.as_str(), joining.member_id.as_str()));
         records::group_tombstones(group, names, &mut effects.records);
 
         let mut classic = ClassicGroup::empty(group_id, Some(now.wall_ms));
         classic.state = ClassicGroupState::Stable;
         classic.generation_id = group.common.group_epoch();
         classic.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.to_owned());
-        let is_gone = |member: &ConsumerGroupMember| gone.iter().chain(&replaced).any(|gone| gone.member_id == member.member_id);
-        for member in group.members().filter(|member| !is_gone(member)).chain(joining) {
+        let is_gone = |member: &ConsumerGroupMember| {
+            gone.iter()
+                .chain(&replaced)
+                .any(|gone| gone.member_id == member.member_id)
+        };
+        for member in group
+            .members()
+            .filter(|member| !is_gone(member))
+            .chain(joining)
+        {
             classic.add(to_classic_member(member));
         }
         classic.protocol_name = classic.select_protocol();
@@ -178,25 +256,60 @@ impl GroupShard {
                 Some((old, new)) if new == member.member_id => group.common.target_assignment(old),
                 _ => group.common.target_assignment(&member.member_id),
             };
-            let version = member.metadata(&protocol).and_then(subscription::version).ok_or_else(|| {
-                GroupError::not_found(format!(
-                    "Cannot downgrade the classic group {group_id}: the embedded consumer protocol is malformed."
-                ))
-            })?;
-            assignments.insert(member.member_id.clone(), subscription::encode_assignment(&self.protocol_assignment(&target), version));
+            let version = member
+                .metadata(&protocol)
+                .and_then(subscription::version)
+                .ok_or_else(|| {
+                    GroupError::not_found(format!(
+                        "Cannot downgrade the classic group {group_id}: the embedded consumer \
+                         protocol is malformed."
+                    ))
+                })?;
+            assignments.insert(
+                member.member_id.clone(),
+                subscription::encode_assignment(&self.protocol_assignment(&target), version),
+            );
         }
-        effects.records.push(group_metadata_record(&classic, |member| assignments.get(&member.member_id).cloned().unwrap_or_default()));
-        tracing::info!(group = group_id, generation = classic.generation_id, "downgrading consumer group to a classic group");
-        let protocols = classic.members().map(|member| (member.member_id.clone(), member.protocols.clone())).collect();
-        let conversion = ConversionToClassic { group_id: group_id.to_owned(), protocols, rebalance };
-        effects.after_commit = Some(AfterCommit::ConvertedToClassic(Box::new(conversion.clone())));
+        effects
+            .records
+            .push(group_metadata_record(&classic, |member| {
+                assignments
+                    .get(&member.member_id)
+                    .cloned()
+                    .unwrap_or_default()
+            }));
+        tracing::info!(
+            group = group_id,
+            generation = classic.generation_id,
+            "downgrading consumer group to a classic group"
+        );
+        let protocols = classic
+            .members()
+            .map(|member| (member.member_id.clone(), member.protocols.clone()))
+            .collect();
+        let conversion = ConversionToClassic {
+            group_id: group_id.to_owned(),
+            protocols,
+            rebalance,
+        };
+        effects.after_commit = Some(AfterCommit::ConvertedToClassic(Box::new(
+            conversion.clone(),
+        )));
         Ok(conversion)
     }
 
     /// Completes a committed downgrade: starts the members' sessions and restores the state that
     /// the group's record lacks.
-    pub(in crate::group) fn converted_to_classic(&mut self, now: Now, conversion: ConversionToClassic) -> Effects {
-        let ConversionToClassic { group_id, protocols, rebalance } = conversion;
+    pub(in crate::group) fn converted_to_classic(
+        &mut self,
+        now: Now,
+        conversion: ConversionToClassic,
+    ) -> Effects {
+        let ConversionToClassic {
+            group_id,
+            protocols,
+            rebalance,
+        } = conversion;
         if self.classic_group(&group_id).is_none() {
             return Effects::default();
         }
@@ -205,9 +318,22 @@ impl GroupShard {
         }
         self.with_group(now, &group_id, |group, step| {
             for (member_id, protocols) in protocols {
-                let Some(member) = group.member(&member_id).filter(|member| member.protocols.len() == 1).cloned() else { continue };
-                let (rebalance_timeout_ms, session_timeout_ms) = (member.rebalance_timeout_ms, member.session_timeout_ms);
-                group.update_member(&member_id, protocols, rebalance_timeout_ms, session_timeout_ms, member.awaiting_join);
+                let Some(member) = group
+                    .member(&member_id)
+                    .filter(|member| member.protocols.len() == 1)
+                    .cloned()
+                else {
+                    continue;
+                };
+                let (rebalance_timeout_ms, session_timeout_ms) =
+                    (member.rebalance_timeout_ms, member.session_timeout_ms);
+                group.update_member(
+                    &member_id,
+                    protocols,
+                    rebalance_timeout_ms,
+                    session_timeout_ms,
+                    member.awaiting_join,
+                );
             }
             for member_id in group.member_ids() {
                 group.renew_session(&member_id, step);
@@ -219,26 +345,48 @@ impl GroupShard {
     }
 
     /// Converts an assignment to the name-based classic format, omitting deleted topics.
-    pub(super) fn protocol_assignment(&self, partitions: &TopicPartitions) -> ConsumerProtocolAssignment {
-        let topic = |(&id, partitions): (&ottla_wire::common::uuid::Uuid, &std::collections::BTreeSet<i32>)| {
+    pub(super) fn protocol_assignment(
+        &self,
+        partitions: &TopicPartitions,
+    ) -> ConsumerProtocolAssignment {
+        let topic = |(&id, partitions): (
+            &ottla_wire::common::uuid::Uuid,
+            &std::collections::BTreeSet<i32>,
+        )| {
             Some(TopicPartition {
                 topic: self.topics.topic_by_id(id)?.name.clone(),
                 partitions: partitions.iter().copied().collect(),
                 ..TopicPartition::default()
             })
         };
-        ConsumerProtocolAssignment { assigned_partitions: partitions.iter().filter_map(topic).collect(), ..Default::default() }
+        ConsumerProtocolAssignment {
+            assigned_partitions: partitions.iter().filter_map(topic).collect(),
+            ..Default::default()
+        }
     }
 
-    pub(super) fn schedule_session(&mut self, now: Now, group_id: &str, member_id: &str, session_timeout_ms: i32) {
-        let key = TimerKey::Session { group_id: group_id.to_owned(), member_id: member_id.to_owned() };
-        self.timers.schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
+    pub(super) fn schedule_session(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_id: &str,
+        session_timeout_ms: i32,
+    ) {
+        let key = TimerKey::Session {
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
+        };
+        self.timers
+            .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
     }
 }
 
 fn to_classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
     let classic = member.classic.clone().unwrap_or_default();
-    let protocol = |protocol: ClassicProtocol| MemberProtocol { name: protocol.name, metadata: protocol.metadata };
+    let protocol = |protocol: ClassicProtocol| MemberProtocol {
+        name: protocol.name,
+        metadata: protocol.metadata,
+    };
     ClassicGroupMember {
         member_id: member.member_id.clone(),
         group_instance_id: member.instance_id.clone(),
@@ -247,7 +395,11 @@ fn to_classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         session_timeout_ms: classic.session_timeout_ms,
         protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
-        protocols: classic.supported_protocols.into_iter().map(protocol).collect(),
+        protocols: classic
+            .supported_protocols
+            .into_iter()
+            .map(protocol)
+            .collect(),
         assignment: bytes::Bytes::new(),
         is_new: false,
         awaiting_join: None,
@@ -257,11 +409,15 @@ fn to_classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
 
 /// Converts a classic group to a consumer group. The members keep their partitions, and their
 /// generation becomes the epoch.
-fn to_consumer_group(classic: &ClassicGroup, topics: &crate::group::modern::topics::Topics) -> Result<ConsumerGroup, GroupError> {
+fn to_consumer_group(
+    classic: &ClassicGroup,
+    topics: &crate::group::modern::topics::Topics,
+) -> Result<ConsumerGroup, GroupError> {
     let group_id = classic.group_id();
     let malformed = || {
         GroupError::not_found(format!(
-            "Cannot upgrade classic group {group_id} to consumer group because the embedded consumer protocol is malformed."
+            "Cannot upgrade classic group {group_id} to consumer group because the embedded \
+             consumer protocol is malformed."
         ))
     };
     let generation_id = classic.generation_id();
@@ -271,11 +427,13 @@ fn to_consumer_group(classic: &ClassicGroup, topics: &crate::group::modern::topi
     for member in classic.members() {
         let mut assigned = TopicPartitions::new();
         if !member.assignment.is_empty() {
-            let assignment = subscription::decode_assignment(&member.assignment).ok_or_else(malformed)?;
+            let assignment =
+                subscription::decode_assignment(&member.assignment).ok_or_else(malformed)?;
             if assignment.user_data.is_some_and(|data| !data.is_empty()) {
                 return Err(GroupError::not_found(format!(
-                    "Cannot upgrade classic group {group_id} to consumer group because an unsupported custom assignor is in use. Please \
-                     refer to the documentation or switch to a default assignor before re-attempting the upgrade."
+                    "Cannot upgrade classic group {group_id} to consumer group because an \
+                     unsupported custom assignor is in use. Please refer to the documentation or \
+                     switch to a default assignor before re-attempting the upgrade."
                 )));
             }
             for topic in assignment.assigned_partitions {
@@ -285,7 +443,10 @@ fn to_consumer_group(classic: &ClassicGroup, topics: &crate::group::modern::topi
             }
         }
         let protocol = classic.protocol_name().unwrap_or("");
-        let subscription = member.metadata(protocol).and_then(subscription::subscription).ok_or_else(malformed)?;
+        let subscription = member
+            .metadata(protocol)
+            .and_then(subscription::subscription)
+            .ok_or_else(malformed)?;
         let mut new = ConsumerGroupMember::new(&member.member_id);
         new.member_epoch = generation_id;
         new.previous_member_epoch = generation_id;
@@ -302,12 +463,18 @@ fn to_consumer_group(classic: &ClassicGroup, topics: &crate::group::modern::topi
             supported_protocols: member.protocols.iter().map(to_classic_protocol).collect(),
             ..ClassicMemberMetadata::default()
         });
-        group.common.put_target_assignment(&member.member_id, assigned);
+        group
+            .common
+            .put_target_assignment(&member.member_id, assigned);
         group.put_member(new);
     }
     Ok(group)
 }
 
 pub(super) fn to_classic_protocol(protocol: &MemberProtocol) -> ClassicProtocol {
-    ClassicProtocol { name: protocol.name.clone(), metadata: protocol.metadata.clone(), ..ClassicProtocol::default() }
+    ClassicProtocol {
+        name: protocol.name.clone(),
+        metadata: protocol.metadata.clone(),
+        ..ClassicProtocol::default()
+    }
 }

@@ -40,7 +40,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::modern::{
-    LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernGroup, ModernMember, SubscribedTopics, SubscriptionType, subscription_type,
+    LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernGroup, ModernMember, SubscribedTopics,
+    SubscriptionType, subscription_type,
 };
 use super::{CONSUMER_PROTOCOL_TYPE, GroupError};
 
@@ -124,7 +125,13 @@ impl ConsumerGroup {
 
     pub(super) fn known_member(&self, member_id: &str) -> Result<&ConsumerGroupMember, GroupError> {
         self.member(member_id).ok_or_else(|| {
-            GroupError::new(ErrorCode::UnknownMemberId, format!("Member {member_id} is not a member of group {}.", self.group_id()))
+            GroupError::new(
+                ErrorCode::UnknownMemberId,
+                format!(
+                    "Member {member_id} is not a member of group {}.",
+                    self.group_id()
+                ),
+            )
         })
     }
 
@@ -142,7 +149,10 @@ impl ConsumerGroup {
             ConsumerGroupState::Empty
         } else if self.common.group_epoch() > assignment_epoch {
             ConsumerGroupState::Assigning
-        } else if self.members().all(|member| member.is_reconciled_to(assignment_epoch)) {
+        } else if self
+            .members()
+            .all(|member| member.is_reconciled_to(assignment_epoch))
+        {
             ConsumerGroupState::Stable
         } else {
             ConsumerGroupState::Reconciling
@@ -170,11 +180,22 @@ impl ConsumerGroup {
 
     fn count(&mut self, member: &ConsumerGroupMember) {
         if let Some(instance) = &member.instance_id {
-            self.static_members.insert(instance.clone(), member.member_id.clone());
+            self.static_members
+                .insert(instance.clone(), member.member_id.clone());
         }
-        member.server_assignor.iter().for_each(|assignor| increment(&mut self.server_assignors, assignor));
-        member.regex().into_iter().for_each(|regex| increment(&mut self.subscribed_regexes, regex));
-        for (&topic, partitions) in member.assigned_partitions.iter().chain(&member.partitions_pending_revocation) {
+        member
+            .server_assignor
+            .iter()
+            .for_each(|assignor| increment(&mut self.server_assignors, assignor));
+        member
+            .regex()
+            .into_iter()
+            .for_each(|regex| increment(&mut self.subscribed_regexes, regex));
+        for (&topic, partitions) in member
+            .assigned_partitions
+            .iter()
+            .chain(&member.partitions_pending_revocation)
+        {
             let epochs = self.partition_epochs.entry(topic).or_default();
             for &partition in partitions.keys() {
                 let epoch = epochs.entry(partition).or_insert(member.member_epoch);
@@ -183,7 +204,10 @@ impl ConsumerGroup {
         }
         if let Some(classic) = &member.classic {
             self.classic_members += 1;
-            classic.supported_protocols.iter().for_each(|protocol| increment(&mut self.classic_protocols, &protocol.name));
+            classic
+                .supported_protocols
+                .iter()
+                .for_each(|protocol| increment(&mut self.classic_protocols, &protocol.name));
         }
     }
 
@@ -193,10 +217,22 @@ impl ConsumerGroup {
         {
             self.static_members.remove(instance);
         }
-        member.server_assignor.iter().for_each(|assignor| decrement(&mut self.server_assignors, assignor));
-        member.regex().into_iter().for_each(|regex| decrement(&mut self.subscribed_regexes, regex));
-        for (topic, partitions) in member.assigned_partitions.iter().chain(&member.partitions_pending_revocation) {
-            let Some(epochs) = self.partition_epochs.get_mut(topic) else { continue };
+        member
+            .server_assignor
+            .iter()
+            .for_each(|assignor| decrement(&mut self.server_assignors, assignor));
+        member
+            .regex()
+            .into_iter()
+            .for_each(|regex| decrement(&mut self.subscribed_regexes, regex));
+        for (topic, partitions) in member
+            .assigned_partitions
+            .iter()
+            .chain(&member.partitions_pending_revocation)
+        {
+            let Some(epochs) = self.partition_epochs.get_mut(topic) else {
+                continue;
+            };
             for partition in partitions.keys() {
                 // Another member may already own the partition, because compaction can reorder the
                 // records of different members.
@@ -210,19 +246,26 @@ impl ConsumerGroup {
         }
         if let Some(classic) = &member.classic {
             self.classic_members -= 1;
-            classic.supported_protocols.iter().for_each(|protocol| decrement(&mut self.classic_protocols, &protocol.name));
+            classic
+                .supported_protocols
+                .iter()
+                .for_each(|protocol| decrement(&mut self.classic_protocols, &protocol.name));
         }
     }
 
     fn put_resolved_regex(&mut self, regex: &str, resolved: ResolvedRegex) {
         self.remove_resolved_regex(regex);
-        self.common.subscribed_topics_mut().add_regex(&resolved.topics);
+        self.common
+            .subscribed_topics_mut()
+            .add_regex(&resolved.topics);
         self.resolved_regexes.insert(regex.to_owned(), resolved);
     }
 
     fn remove_resolved_regex(&mut self, regex: &str) {
         if let Some(old) = self.resolved_regexes.remove(regex) {
-            self.common.subscribed_topics_mut().remove_regex(&old.topics);
+            self.common
+                .subscribed_topics_mut()
+                .remove_regex(&old.topics);
         }
     }
 
@@ -231,17 +274,33 @@ impl ConsumerGroup {
     }
 
     /// Returns the member's subscribed topics, both by name and by resolved regex.
-    pub(super) fn topics_of<'a>(&'a self, member: &'a ConsumerGroupMember) -> Cow<'a, BTreeSet<String>> {
-        let resolved = member.regex().and_then(|regex| self.resolved_regexes.get(regex)).map(|resolved| &resolved.topics);
+    pub(super) fn topics_of<'a>(
+        &'a self,
+        member: &'a ConsumerGroupMember,
+    ) -> Cow<'a, BTreeSet<String>> {
+        let resolved = member
+            .regex()
+            .and_then(|regex| self.resolved_regexes.get(regex))
+            .map(|resolved| &resolved.topics);
         match resolved {
             Some(topics) if member.subscribed_topic_names.is_empty() => Cow::Borrowed(topics),
-            Some(topics) if !topics.is_empty() => Cow::Owned(member.subscribed_topic_names.union(topics).cloned().collect()),
+            Some(topics) if !topics.is_empty() => Cow::Owned(
+                member
+                    .subscribed_topic_names
+                    .union(topics)
+                    .cloned()
+                    .collect(),
+            ),
             _ => Cow::Borrowed(&member.subscribed_topic_names),
         }
     }
 
     /// Returns the subscriptions after `new` replaces `old`, which is empty for a new member.
-    fn subscribed_topics_after(&self, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> SubscribedTopics {
+    fn subscribed_topics_after(
+        &self,
+        old: &ConsumerGroupMember,
+        new: &ConsumerGroupMember,
+    ) -> SubscribedTopics {
         let mut topics = self.common.subscribed_topics_after(Some(old), Some(new));
         if let Some(regex) = old.regex()
             && new.regex() != Some(regex)
@@ -254,9 +313,14 @@ impl ConsumerGroup {
     }
 
     /// Returns the subscribed topics that remain after removing the given members and regexes.
-    fn subscribed_topics_without(&self, gone: &[&ConsumerGroupMember], gone_regexes: &BTreeSet<String>) -> SubscribedTopics {
+    fn subscribed_topics_without(
+        &self,
+        gone: &[&ConsumerGroupMember],
+        gone_regexes: &BTreeSet<String>,
+    ) -> SubscribedTopics {
         let mut topics = self.common.subscribed_topics().clone();
-        gone.iter().for_each(|member| topics.remove_names(&member.subscribed_topic_names));
+        gone.iter()
+            .for_each(|member| topics.remove_names(&member.subscribed_topic_names));
         for regex in gone_regexes {
             if let Some(resolved) = self.resolved_regexes.get(regex) {
                 topics.remove_regex(&resolved.topics);
@@ -266,18 +330,34 @@ impl ConsumerGroup {
     }
 
     /// Returns each regex's subscriber count after updating a member from `old` to `new`.
-    fn subscribed_regexes_after(&self, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> BTreeMap<String, usize> {
+    fn subscribed_regexes_after(
+        &self,
+        old: &ConsumerGroupMember,
+        new: &ConsumerGroupMember,
+    ) -> BTreeMap<String, usize> {
         let mut regexes = self.subscribed_regexes.clone();
-        old.regex().into_iter().for_each(|regex| decrement(&mut regexes, regex));
-        new.regex().into_iter().for_each(|regex| increment(&mut regexes, regex));
+        old.regex()
+            .into_iter()
+            .for_each(|regex| decrement(&mut regexes, regex));
+        new.regex()
+            .into_iter()
+            .for_each(|regex| increment(&mut regexes, regex));
         regexes
     }
 
     /// Returns the most requested assignor after updating a member from `old` to `new`.
-    fn preferred_assignor_after(&self, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> Option<String> {
+    fn preferred_assignor_after(
+        &self,
+        old: &ConsumerGroupMember,
+        new: &ConsumerGroupMember,
+    ) -> Option<String> {
         let mut assignors = self.server_assignors.clone();
-        old.server_assignor.iter().for_each(|assignor| decrement(&mut assignors, assignor));
-        new.server_assignor.iter().for_each(|assignor| increment(&mut assignors, assignor));
+        old.server_assignor
+            .iter()
+            .for_each(|assignor| decrement(&mut assignors, assignor));
+        new.server_assignor
+            .iter()
+            .for_each(|assignor| increment(&mut assignors, assignor));
         most_requested_assignor(&assignors)
     }
 
@@ -286,12 +366,19 @@ impl ConsumerGroup {
     }
 
     fn are_all_classic_except(&self, members: &[&ConsumerGroupMember]) -> bool {
-        let classic = members.iter().filter(|member| member.uses_classic_protocol()).count();
+        let classic = members
+            .iter()
+            .filter(|member| member.uses_classic_protocol())
+            .count();
         self.classic_members - classic == self.common.members().len() - members.len()
     }
 
     /// Returns whether a classic member with these protocols may join.
-    fn supports_classic_protocols<'a>(&self, protocol_type: &str, protocols: impl IntoIterator<Item = &'a str>) -> bool {
+    fn supports_classic_protocols<'a>(
+        &self,
+        protocol_type: &str,
+        protocols: impl IntoIterator<Item = &'a str>,
+    ) -> bool {
         if protocol_type != CONSUMER_PROTOCOL_TYPE {
             return false;
         }
@@ -299,23 +386,34 @@ impl ConsumerGroup {
         if self.is_empty() {
             return protocols.next().is_some();
         }
-        protocols.any(|name| self.classic_protocols.get(name).copied().unwrap_or(0) == self.classic_members)
+        protocols.any(|name| {
+            self.classic_protocols.get(name).copied().unwrap_or(0) == self.classic_members
+        })
     }
 
     fn waits_for_unreleased_partition(&self, member: &ConsumerGroupMember) -> bool {
-        let has =
-            |topic: &Uuid, partition: &i32| member.assigned_partitions.get(topic).is_some_and(|epochs| epochs.contains_key(partition));
+        let has = |topic: &Uuid, partition: &i32| {
+            member
+                .assigned_partitions
+                .get(topic)
+                .is_some_and(|epochs| epochs.contains_key(partition))
+        };
         let target = self.common.target().get(&member.member_id);
         member.state == MemberState::UnreleasedPartitions
             && target.into_iter().flatten().any(|(topic, partitions)| {
-                partitions.iter().any(|partition| !has(topic, partition) && self.partition_epoch(*topic, *partition).is_some())
+                partitions.iter().any(|partition| {
+                    !has(topic, partition) && self.partition_epoch(*topic, *partition).is_some()
+                })
             })
     }
 }
 
 fn most_requested_assignor(assignors: &BTreeMap<String, usize>) -> Option<String> {
     let most = assignors.values().max()?;
-    assignors.iter().find(|&(_, count)| count == most).map(|(name, _)| name.clone())
+    assignors
+        .iter()
+        .find(|&(_, count)| count == most)
+        .map(|(name, _)| name.clone())
 }
 
 fn increment(counts: &mut BTreeMap<String, usize>, key: &str) {
@@ -332,8 +430,21 @@ fn decrement(counts: &mut BTreeMap<String, usize>, key: &str) {
 }
 
 /// Returns whether the members' subscriptions are homogeneous or heterogeneous.
-fn consumer_subscription_type(regexes: &BTreeMap<String, usize>, topics: &SubscribedTopics, members: usize) -> SubscriptionType {
-    let Some(&subscribers) = regexes.values().next() else { return subscription_type(topics, members) };
-    let same = subscribers == members && topics.counts().all(|count| count.by_regex == 1 && count.by_name == 0);
-    if same { SubscriptionType::Homogeneous } else { SubscriptionType::Heterogeneous }
+fn consumer_subscription_type(
+    regexes: &BTreeMap<String, usize>,
+    topics: &SubscribedTopics,
+    members: usize,
+) -> SubscriptionType {
+    let Some(&subscribers) = regexes.values().next() else {
+        return subscription_type(topics, members);
+    };
+    let same = subscribers == members
+        && topics
+            .counts()
+            .all(|count| count.by_regex == 1 && count.by_name == 0);
+    if same {
+        SubscriptionType::Homogeneous
+    } else {
+        SubscriptionType::Heterogeneous
+    }
 }

@@ -29,21 +29,40 @@ impl CommitPermission {
     pub fn check(&self, topic: &str, topic_id: Uuid, partition: i32) -> Result<(), ErrorCode> {
         let (since, member_epoch, error) = match self {
             CommitPermission::Everything => return Ok(()),
-            CommitPermission::SinceEpoch { member, member_epoch } => {
-                (member.partition_epoch(topic_id, partition), member_epoch, stale_epoch_error(member))
-            }
-            CommitPermission::SinceTaskEpoch { since, member_epoch } => {
-                let since = since.get(topic).and_then(|partitions| partitions.get(&partition)).copied();
+            CommitPermission::SinceEpoch {
+                member,
+                member_epoch,
+            } => (
+                member.partition_epoch(topic_id, partition),
+                member_epoch,
+                stale_epoch_error(member),
+            ),
+            CommitPermission::SinceTaskEpoch {
+                since,
+                member_epoch,
+            } => {
+                let since = since
+                    .get(topic)
+                    .and_then(|partitions| partitions.get(&partition))
+                    .copied();
                 (since, member_epoch, ErrorCode::StaleMemberEpoch)
             }
         };
-        if since.is_some_and(|since| *member_epoch >= since) { Ok(()) } else { Err(error) }
+        if since.is_some_and(|since| *member_epoch >= since) {
+            Ok(())
+        } else {
+            Err(error)
+        }
     }
 }
 
 /// Returns the error code for an epoch mismatch, which depends on the member's protocol.
 fn stale_epoch_error(member: &ConsumerGroupMember) -> ErrorCode {
-    if member.uses_classic_protocol() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
+    if member.uses_classic_protocol() {
+        ErrorCode::IllegalGeneration
+    } else {
+        ErrorCode::StaleMemberEpoch
+    }
 }
 
 impl ConsumerGroup {
@@ -61,7 +80,11 @@ impl ConsumerGroup {
             return Ok(CommitPermission::Everything);
         }
         // Producers that send no group metadata are fenced by their producer epoch.
-        if is_transactional && member_epoch == -1 && member_id.is_empty() && group_instance_id.is_none() {
+        if is_transactional
+            && member_epoch == -1
+            && member_id.is_empty()
+            && group_instance_id.is_none()
+        {
             return Ok(CommitPermission::Everything);
         }
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
@@ -71,16 +94,27 @@ impl ConsumerGroup {
         match member_epoch.cmp(&member.member_epoch) {
             std::cmp::Ordering::Equal => Ok(CommitPermission::Everything),
             std::cmp::Ordering::Greater => Err(stale_epoch_error(member)),
-            std::cmp::Ordering::Less => Ok(CommitPermission::SinceEpoch { member: Box::new(member.clone()), member_epoch }),
+            std::cmp::Ordering::Less => Ok(CommitPermission::SinceEpoch {
+                member: Box::new(member.clone()),
+                member_epoch,
+            }),
         }
     }
 
-    pub(in crate::group) fn validate_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
+    pub(in crate::group) fn validate_offset_fetch(
+        &self,
+        member_id: Option<&str>,
+        member_epoch: i32,
+    ) -> Result<(), ErrorCode> {
         let member_id = match member_id {
             None if member_epoch < 0 => return Ok(()),
             other => other.unwrap_or(""),
         };
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if member.member_epoch == member_epoch { Ok(()) } else { Err(stale_epoch_error(member)) }
+        if member.member_epoch == member_epoch {
+            Ok(())
+        } else {
+            Err(stale_epoch_error(member))
+        }
     }
 }

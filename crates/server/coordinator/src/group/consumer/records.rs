@@ -3,10 +3,12 @@
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::consumer_group_target_assignment_member_value::TopicPartition;
 use ottla_wire::protocol::messages::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey,
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
+    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue,
+    ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey,
+    ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
+    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
+    ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue,
+    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
 };
 
 use super::member::to_record;
@@ -27,7 +29,10 @@ pub(super) fn member_metadata(group_id: &str, member: &ConsumerGroupMember) -> G
         classic_member_metadata: member.classic.clone(),
         ..Default::default()
     };
-    GroupRecord::ConsumerGroupMemberMetadata(member_metadata_key(group_id, &member.member_id), Some(value))
+    GroupRecord::ConsumerGroupMemberMetadata(
+        member_metadata_key(group_id, &member.member_id),
+        Some(value),
+    )
 }
 
 pub(super) fn member_metadata_tombstone(group_id: &str, member_id: &str) -> GroupRecord {
@@ -35,17 +40,28 @@ pub(super) fn member_metadata_tombstone(group_id: &str, member_id: &str) -> Grou
 }
 
 fn member_metadata_key(group_id: &str, member_id: &str) -> ConsumerGroupMemberMetadataKey {
-    ConsumerGroupMemberMetadataKey { group_id: group_id.to_owned(), member_id: member_id.to_owned(), ..Default::default() }
+    ConsumerGroupMemberMetadataKey {
+        group_id: group_id.to_owned(),
+        member_id: member_id.to_owned(),
+        ..Default::default()
+    }
 }
 
 /// Returns the tombstone for the legacy partition metadata record, written only before Kafka 4.1.
 pub(super) fn partition_metadata_tombstone(group_id: &str) -> GroupRecord {
-    let key = ConsumerGroupPartitionMetadataKey { group_id: group_id.to_owned(), ..Default::default() };
+    let key = ConsumerGroupPartitionMetadataKey {
+        group_id: group_id.to_owned(),
+        ..Default::default()
+    };
     GroupRecord::ConsumerGroupPartitionMetadata(key, None)
 }
 
 pub(super) fn group_epoch(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
-    let value = ConsumerGroupMetadataValue { epoch, metadata_hash, ..Default::default() };
+    let value = ConsumerGroupMetadataValue {
+        epoch,
+        metadata_hash,
+        ..Default::default()
+    };
     GroupRecord::ConsumerGroupMetadata(group_epoch_key(group_id), Some(value))
 }
 
@@ -54,38 +70,79 @@ pub(super) fn group_epoch_tombstone(group_id: &str) -> GroupRecord {
 }
 
 fn group_epoch_key(group_id: &str) -> ConsumerGroupMetadataKey {
-    ConsumerGroupMetadataKey { group_id: group_id.to_owned(), ..Default::default() }
+    ConsumerGroupMetadataKey {
+        group_id: group_id.to_owned(),
+        ..Default::default()
+    }
 }
 
-pub(super) fn target_assignment(group_id: &str, member_id: &str, partitions: &TopicPartitions) -> GroupRecord {
-    let topic = |(&topic_id, partitions): (&Uuid, &std::collections::BTreeSet<i32>)| TopicPartition {
-        topic_id,
-        partitions: partitions.iter().copied().collect(),
+pub(super) fn target_assignment(
+    group_id: &str,
+    member_id: &str,
+    partitions: &TopicPartitions,
+) -> GroupRecord {
+    let topic =
+        |(&topic_id, partitions): (&Uuid, &std::collections::BTreeSet<i32>)| TopicPartition {
+            topic_id,
+            partitions: partitions.iter().copied().collect(),
+            ..Default::default()
+        };
+    let value = ConsumerGroupTargetAssignmentMemberValue {
+        topic_partitions: partitions.iter().map(topic).collect(),
         ..Default::default()
     };
-    let value = ConsumerGroupTargetAssignmentMemberValue { topic_partitions: partitions.iter().map(topic).collect(), ..Default::default() };
-    GroupRecord::ConsumerGroupTargetAssignmentMember(target_assignment_key(group_id, member_id), Some(value))
+    GroupRecord::ConsumerGroupTargetAssignmentMember(
+        target_assignment_key(group_id, member_id),
+        Some(value),
+    )
 }
 
 pub(super) fn target_assignment_tombstone(group_id: &str, member_id: &str) -> GroupRecord {
-    GroupRecord::ConsumerGroupTargetAssignmentMember(target_assignment_key(group_id, member_id), None)
+    GroupRecord::ConsumerGroupTargetAssignmentMember(
+        target_assignment_key(group_id, member_id),
+        None,
+    )
 }
 
-fn target_assignment_key(group_id: &str, member_id: &str) -> ConsumerGroupTargetAssignmentMemberKey {
-    ConsumerGroupTargetAssignmentMemberKey { group_id: group_id.to_owned(), member_id: member_id.to_owned(), ..Default::default() }
+fn target_assignment_key(
+    group_id: &str,
+    member_id: &str,
+) -> ConsumerGroupTargetAssignmentMemberKey {
+    ConsumerGroupTargetAssignmentMemberKey {
+        group_id: group_id.to_owned(),
+        member_id: member_id.to_owned(),
+        ..Default::default()
+    }
 }
 
-pub(super) fn target_assignment_metadata(group_id: &str, assignment_epoch: i32, assignment_timestamp: i64) -> GroupRecord {
-    let value = ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp, ..Default::default() };
-    GroupRecord::ConsumerGroupTargetAssignmentMetadata(target_assignment_metadata_key(group_id), Some(value))
+pub(super) fn target_assignment_metadata(
+    group_id: &str,
+    assignment_epoch: i32,
+    assignment_timestamp: i64,
+) -> GroupRecord {
+    let value = ConsumerGroupTargetAssignmentMetadataValue {
+        assignment_epoch,
+        assignment_timestamp,
+        ..Default::default()
+    };
+    GroupRecord::ConsumerGroupTargetAssignmentMetadata(
+        target_assignment_metadata_key(group_id),
+        Some(value),
+    )
 }
 
 pub(super) fn target_assignment_metadata_tombstone(group_id: &str) -> GroupRecord {
-    GroupRecord::ConsumerGroupTargetAssignmentMetadata(target_assignment_metadata_key(group_id), None)
+    GroupRecord::ConsumerGroupTargetAssignmentMetadata(
+        target_assignment_metadata_key(group_id),
+        None,
+    )
 }
 
 fn target_assignment_metadata_key(group_id: &str) -> ConsumerGroupTargetAssignmentMetadataKey {
-    ConsumerGroupTargetAssignmentMetadataKey { group_id: group_id.to_owned(), ..Default::default() }
+    ConsumerGroupTargetAssignmentMetadataKey {
+        group_id: group_id.to_owned(),
+        ..Default::default()
+    }
 }
 
 pub(super) fn current_assignment(group_id: &str, member: &ConsumerGroupMember) -> GroupRecord {
@@ -97,25 +154,45 @@ pub(super) fn current_assignment(group_id: &str, member: &ConsumerGroupMember) -
         partitions_pending_revocation: to_record(&member.partitions_pending_revocation),
         ..Default::default()
     };
-    GroupRecord::ConsumerGroupCurrentMemberAssignment(current_assignment_key(group_id, &member.member_id), Some(value))
+    GroupRecord::ConsumerGroupCurrentMemberAssignment(
+        current_assignment_key(group_id, &member.member_id),
+        Some(value),
+    )
 }
 
 pub(super) fn current_assignment_tombstone(group_id: &str, member_id: &str) -> GroupRecord {
-    GroupRecord::ConsumerGroupCurrentMemberAssignment(current_assignment_key(group_id, member_id), None)
+    GroupRecord::ConsumerGroupCurrentMemberAssignment(
+        current_assignment_key(group_id, member_id),
+        None,
+    )
 }
 
-fn current_assignment_key(group_id: &str, member_id: &str) -> ConsumerGroupCurrentMemberAssignmentKey {
-    ConsumerGroupCurrentMemberAssignmentKey { group_id: group_id.to_owned(), member_id: member_id.to_owned(), ..Default::default() }
+fn current_assignment_key(
+    group_id: &str,
+    member_id: &str,
+) -> ConsumerGroupCurrentMemberAssignmentKey {
+    ConsumerGroupCurrentMemberAssignmentKey {
+        group_id: group_id.to_owned(),
+        member_id: member_id.to_owned(),
+        ..Default::default()
+    }
 }
 
-pub(super) fn regular_expression(group_id: &str, regex: &str, resolved: &ResolvedRegex) -> GroupRecord {
+pub(super) fn regular_expression(
+    group_id: &str,
+    regex: &str,
+    resolved: &ResolvedRegex,
+) -> GroupRecord {
     let value = ConsumerGroupRegularExpressionValue {
         topics: resolved.topics.iter().cloned().collect(),
         version: resolved.version,
         timestamp: resolved.timestamp_ms,
         ..Default::default()
     };
-    GroupRecord::ConsumerGroupRegularExpression(regular_expression_key(group_id, regex), Some(value))
+    GroupRecord::ConsumerGroupRegularExpression(
+        regular_expression_key(group_id, regex),
+        Some(value),
+    )
 }
 
 pub(super) fn regular_expression_tombstone(group_id: &str, regex: &str) -> GroupRecord {
@@ -123,7 +200,11 @@ pub(super) fn regular_expression_tombstone(group_id: &str, regex: &str) -> Group
 }
 
 fn regular_expression_key(group_id: &str, regex: &str) -> ConsumerGroupRegularExpressionKey {
-    ConsumerGroupRegularExpressionKey { group_id: group_id.to_owned(), regular_expression: regex.to_owned(), ..Default::default() }
+    ConsumerGroupRegularExpressionKey {
+        group_id: group_id.to_owned(),
+        regular_expression: regex.to_owned(),
+        ..Default::default()
+    }
 }
 
 pub(super) fn remove_member(group_id: &str, member_id: &str, records: &mut Vec<GroupRecord>) {
@@ -134,18 +215,42 @@ pub(super) fn remove_member(group_id: &str, member_id: &str, records: &mut Vec<G
 
 /// Adds tombstones for the whole group. `replaced` holds the old and new ids of a member that was
 /// replaced earlier in the same batch.
-pub(in crate::group) fn group_tombstones(group: &ConsumerGroup, replaced: Option<(&str, &str)>, records: &mut Vec<GroupRecord>) {
+pub(in crate::group) fn group_tombstones(
+    group: &ConsumerGroup,
+    replaced: Option<(&str, &str)>,
+    records: &mut Vec<GroupRecord>,
+) {
     let group_id = group.group_id();
     let now_called = |id: &'_ str| match replaced {
         Some((old, new)) if old == id => new.to_owned(),
         _ => id.to_owned(),
     };
-    let members: Vec<String> = group.members().map(|member| now_called(&member.member_id)).collect();
-    records.extend(members.iter().map(|id| current_assignment_tombstone(group_id, id)));
-    records.extend(members.iter().map(|id| target_assignment_tombstone(group_id, id)));
+    let members: Vec<String> = group
+        .members()
+        .map(|member| now_called(&member.member_id))
+        .collect();
+    records.extend(
+        members
+            .iter()
+            .map(|id| current_assignment_tombstone(group_id, id)),
+    );
+    records.extend(
+        members
+            .iter()
+            .map(|id| target_assignment_tombstone(group_id, id)),
+    );
     records.push(target_assignment_metadata_tombstone(group_id));
-    records.extend(members.iter().map(|id| member_metadata_tombstone(group_id, id)));
-    records.extend(group.resolved_regexes.keys().map(|regex| regular_expression_tombstone(group_id, regex)));
+    records.extend(
+        members
+            .iter()
+            .map(|id| member_metadata_tombstone(group_id, id)),
+    );
+    records.extend(
+        group
+            .resolved_regexes
+            .keys()
+            .map(|regex| regular_expression_tombstone(group_id, regex)),
+    );
     records.push(partition_metadata_tombstone(group_id));
     records.push(group_epoch_tombstone(group_id));
 }
@@ -154,10 +259,31 @@ pub(in crate::group) fn group_tombstones(group: &ConsumerGroup, replaced: Option
 pub(super) fn add_group_records(group: &ConsumerGroup, records: &mut Vec<GroupRecord>) {
     let group_id = group.group_id();
     let common = group.common();
-    records.extend(group.members().map(|member| member_metadata(group_id, member)));
-    records.push(group_epoch(group_id, common.group_epoch(), common.metadata_hash()));
-    records
-        .extend(group.members().map(|member| target_assignment(group_id, &member.member_id, &common.target_assignment(&member.member_id))));
-    records.push(target_assignment_metadata(group_id, common.assignment_epoch(), common.assignment_timestamp_ms));
-    records.extend(group.members().map(|member| current_assignment(group_id, member)));
+    records.extend(
+        group
+            .members()
+            .map(|member| member_metadata(group_id, member)),
+    );
+    records.push(group_epoch(
+        group_id,
+        common.group_epoch(),
+        common.metadata_hash(),
+    ));
+    records.extend(group.members().map(|member| {
+        target_assignment(
+            group_id,
+            &member.member_id,
+            &common.target_assignment(&member.member_id),
+        )
+    }));
+    records.push(target_assignment_metadata(
+        group_id,
+        common.assignment_epoch(),
+        common.assignment_timestamp_ms,
+    ));
+    records.extend(
+        group
+            .members()
+            .map(|member| current_assignment(group_id, member)),
+    );
 }

@@ -59,36 +59,61 @@ pub(super) enum RegexUpdate {
 
 fn compile(regex: &str) -> Result<regex::Regex, regex::Error> {
     // Anchor the regex so that it must match the whole topic name.
-    regex::RegexBuilder::new(&format!("^(?:{regex})$")).size_limit(SIZE_LIMIT_BYTES).dfa_size_limit(SIZE_LIMIT_BYTES).build()
+    regex::RegexBuilder::new(&format!("^(?:{regex})$"))
+        .size_limit(SIZE_LIMIT_BYTES)
+        .dfa_size_limit(SIZE_LIMIT_BYTES)
+        .build()
 }
 
 fn validate_regex(regex: &str) -> Result<(), GroupError> {
     // Compile the bare regex first: the parentheses that `compile` adds could hide a syntax error.
-    let alone = regex::RegexBuilder::new(regex).size_limit(SIZE_LIMIT_BYTES).build();
-    alone.and_then(|_| compile(regex)).map(drop).map_err(|error| {
-        let reason = match &error {
-            regex::Error::Syntax(text) => text.lines().last().unwrap_or("").trim_start_matches("error: ").to_owned(),
-            other => other.to_string(),
-        };
-        GroupError::new(
-            ErrorCode::InvalidRegularExpression,
-            format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}."),
-        )
-    })
+    let alone = regex::RegexBuilder::new(regex)
+        .size_limit(SIZE_LIMIT_BYTES)
+        .build();
+    alone
+        .and_then(|_| compile(regex))
+        .map(drop)
+        .map_err(|error| {
+            let reason = match &error {
+                regex::Error::Syntax(text) => text
+                    .lines()
+                    .last()
+                    .unwrap_or("")
+                    .trim_start_matches("error: ")
+                    .to_owned(),
+                other => other.to_string(),
+            };
+            GroupError::new(
+                ErrorCode::InvalidRegularExpression,
+                format!(
+                    "SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}."
+                ),
+            )
+        })
 }
 
 /// Matches the regexes against all topic names. Can be slow.
 pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, ResolvedRegex> {
     let resolved = |regex: &String| {
         let topics = match compile(regex) {
-            Ok(compiled) => resolution.image.topics.iter().filter(|t| compiled.is_match(&t.name)).map(|t| t.name.clone()).collect(),
+            Ok(compiled) => resolution
+                .image
+                .topics
+                .iter()
+                .filter(|t| compiled.is_match(&t.name))
+                .map(|t| t.name.clone())
+                .collect(),
             // Another broker version may have accepted and stored this regex.
             Err(error) => {
                 tracing::error!(group = resolution.group_id, regex, %error, "cannot compile the subscription regex; it matches no topics");
                 BTreeSet::new()
             }
         };
-        let resolved = ResolvedRegex { topics, version: resolution.image.provenance.offset, timestamp_ms: resolution.now_ms };
+        let resolved = ResolvedRegex {
+            topics,
+            version: resolution.image.provenance.offset,
+            timestamp_ms: resolution.now_ms,
+        };
         (regex.clone(), resolved)
     };
     resolution.regexes.iter().map(resolved).collect_map()
@@ -114,7 +139,10 @@ impl GroupShard {
         let mut due = false;
         if old.subscribed_topic_regex != new.subscribed_topic_regex {
             update = RegexUpdate::Updated;
-            if let Some(regex) = old.regex().filter(|regex| group.regex_subscribers(regex) == 1) {
+            if let Some(regex) = old
+                .regex()
+                .filter(|regex| group.regex_subscribers(regex) == 1)
+            {
                 effects.push(records::regular_expression_tombstone(group_id, regex));
             }
             match new.regex() {
@@ -122,7 +150,9 @@ impl GroupShard {
                     validate_regex(regex)?;
                     due = true;
                 }
-                Some(regex) if group.resolved_regexes.contains_key(regex) => update = RegexUpdate::UpdatedAndResolved,
+                Some(regex) if group.resolved_regexes.contains_key(regex) => {
+                    update = RegexUpdate::UpdatedAndResolved
+                }
                 Some(_) => {}
                 None if old.regex().is_some() => update = RegexUpdate::UpdatedAndResolved,
                 None => {}
@@ -136,11 +166,16 @@ impl GroupShard {
         if last.is_some_and(|last| !now.is_past(last.timestamp_ms, MIN_REFRESH_INTERVAL_MS + 1)) {
             return Ok(update);
         }
-        let regexes: BTreeSet<String> = group.subscribed_regexes_after(old, new).into_keys().collect_set();
+        let regexes: BTreeSet<String> = group
+            .subscribed_regexes_after(old, new)
+            .into_keys()
+            .collect_set();
         let refresh_interval_ms = self.config.consumer_regex_refresh_interval_ms;
         due |= regexes.len() != group.resolved_regexes.len()
             || last.map_or(0, |last| last.version) < self.topics.last_version_with_new_topics()
-            || last.is_none_or(|last| now.is_past(last.timestamp_ms, refresh_interval_ms.saturating_add(1)));
+            || last.is_none_or(|last| {
+                now.is_past(last.timestamp_ms, refresh_interval_ms.saturating_add(1))
+            });
         if due && !regexes.is_empty() {
             self.resolving.insert(group_id.to_owned());
             self.requested_resolutions.push(RegexResolution {
@@ -154,11 +189,23 @@ impl GroupShard {
     }
 
     /// Handles the result of a resolution, which is `None` if it failed.
-    pub fn regexes_resolved(&mut self, now: Now, group_id: &str, resolved: Option<BTreeMap<String, ResolvedRegex>>) -> Effects {
+    pub fn regexes_resolved(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        resolved: Option<BTreeMap<String, ResolvedRegex>>,
+    ) -> Effects {
         self.resolving.remove(group_id);
-        let mut effects = Effects { replay: true, ..Effects::default() };
-        let Some(resolved) = resolved else { return effects };
-        let Ok(mut held) = self.detach_group(group_id) else { return effects };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
+        let Some(resolved) = resolved else {
+            return effects;
+        };
+        let Ok(mut held) = self.detach_group(group_id) else {
+            return effects;
+        };
         let group = &mut held.group;
         let mut topics: SubscribedTopics = group.common.subscribed_topics().clone();
         let mut changed = false;
@@ -172,12 +219,17 @@ impl GroupShard {
                 topics.add_regex(&resolved.topics);
                 topics.remove_regex(old.into_iter().flatten());
             }
-            effects.records.push(records::regular_expression(group_id, regex, resolved));
+            effects
+                .records
+                .push(records::regular_expression(group_id, regex, resolved));
         }
-        let (old_hash, group_epoch) = (group.common.metadata_hash(), group.common.group_epoch() + 1);
+        let (old_hash, group_epoch) =
+            (group.common.metadata_hash(), group.common.group_epoch() + 1);
         let hash = self.topics.group_hash(topics.names());
         if changed || hash != old_hash {
-            effects.records.push(records::group_epoch(group_id, group_epoch, hash));
+            effects
+                .records
+                .push(records::group_epoch(group_id, group_epoch, hash));
             group.common.metadata_refreshed(now.wall_ms, group_epoch);
         }
         self.release(now, held, true, &mut effects);

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 
 use ottla_wire::internal::Collect;
 
-use super::{ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, ResolvedRegex};
+use super::{
+    ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, ResolvedRegex,
+};
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType};
@@ -17,26 +19,51 @@ impl GroupShard {
     /// Applies a record of a consumer group, and ignores other records.
     pub(in crate::group) fn replay_consumer_group(&mut self, record: GroupRecord) {
         let (group_id, creates) = match &record {
-            GroupRecord::ConsumerGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ConsumerGroupPartitionMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ConsumerGroupMemberMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ConsumerGroupTargetAssignmentMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ConsumerGroupTargetAssignmentMember(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ConsumerGroupCurrentMemberAssignment(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ConsumerGroupRegularExpression(key, value) => (key.group_id.clone(), value.is_some()),
+            GroupRecord::ConsumerGroupMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ConsumerGroupPartitionMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ConsumerGroupMemberMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ConsumerGroupTargetAssignmentMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ConsumerGroupTargetAssignmentMember(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ConsumerGroupCurrentMemberAssignment(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ConsumerGroupRegularExpression(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
             _ => return,
         };
         let new = |id: &str| Group::Consumer(Box::new(ConsumerGroup::new(id)));
-        let Some(Group::Consumer(group)) = self.persisted_group(&group_id, GroupType::Consumer, creates, new) else { return };
+        let Some(Group::Consumer(group)) =
+            self.persisted_group(&group_id, GroupType::Consumer, creates, new)
+        else {
+            return;
+        };
         if matches!(record, GroupRecord::ConsumerGroupMetadata(_, None)) {
             let old = topic_names(group);
             self.groups.remove(&group_id);
             self.subscriptions_changed(&group_id, &old, &BTreeSet::new());
             return;
         }
-        let changes_topics =
-            matches!(record, GroupRecord::ConsumerGroupMemberMetadata(..) | GroupRecord::ConsumerGroupRegularExpression(..));
-        let old = if changes_topics { topic_names(group) } else { BTreeSet::new() };
+        let changes_topics = matches!(
+            record,
+            GroupRecord::ConsumerGroupMemberMetadata(..)
+                | GroupRecord::ConsumerGroupRegularExpression(..)
+        );
+        let old = if changes_topics {
+            topic_names(group)
+        } else {
+            BTreeSet::new()
+        };
         group.replay(record);
         if changes_topics {
             let new = topic_names(group);
@@ -46,7 +73,12 @@ impl GroupShard {
 }
 
 fn topic_names(group: &ConsumerGroup) -> BTreeSet<String> {
-    group.common.subscribed_topics().names().map(str::to_owned).collect_set()
+    group
+        .common
+        .subscribed_topics()
+        .names()
+        .map(str::to_owned)
+        .collect_set()
 }
 
 impl ConsumerGroup {
@@ -56,13 +88,20 @@ impl ConsumerGroup {
                 self.common.group_epoch = value.epoch;
                 self.common.metadata_hash = value.metadata_hash;
             }
-            GroupRecord::ConsumerGroupPartitionMetadata(_, value) => self.has_subscription_metadata_record = value.is_some(),
+            GroupRecord::ConsumerGroupPartitionMetadata(_, value) => {
+                self.has_subscription_metadata_record = value.is_some()
+            }
             GroupRecord::ConsumerGroupMemberMetadata(key, Some(value)) => {
-                let mut member = self.member(&key.member_id).cloned().unwrap_or_else(|| ConsumerGroupMember::new(&key.member_id));
+                let mut member = self
+                    .member(&key.member_id)
+                    .cloned()
+                    .unwrap_or_else(|| ConsumerGroupMember::new(&key.member_id));
                 member.update_metadata(value);
                 self.put_member(member);
             }
-            GroupRecord::ConsumerGroupMemberMetadata(key, None) => self.remove_member(&key.member_id),
+            GroupRecord::ConsumerGroupMemberMetadata(key, None) => {
+                self.remove_member(&key.member_id)
+            }
             GroupRecord::ConsumerGroupTargetAssignmentMetadata(_, Some(value)) => {
                 self.common.assignment_epoch = value.assignment_epoch;
                 self.common.assignment_timestamp_ms = value.assignment_timestamp;
@@ -72,17 +111,28 @@ impl ConsumerGroup {
                 self.common.assignment_timestamp_ms = 0;
             }
             GroupRecord::ConsumerGroupTargetAssignmentMember(key, Some(value)) => {
-                let topics = value.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()));
-                self.common.put_target_assignment(&key.member_id, topics.collect::<TopicPartitions>());
+                let topics = value
+                    .topic_partitions
+                    .into_iter()
+                    .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()));
+                self.common
+                    .put_target_assignment(&key.member_id, topics.collect::<TopicPartitions>());
             }
-            GroupRecord::ConsumerGroupTargetAssignmentMember(key, None) => self.common.remove_target_assignment(&key.member_id),
+            GroupRecord::ConsumerGroupTargetAssignmentMember(key, None) => {
+                self.common.remove_target_assignment(&key.member_id)
+            }
             GroupRecord::ConsumerGroupCurrentMemberAssignment(key, Some(value)) => {
-                let mut member = self.member(&key.member_id).cloned().unwrap_or_else(|| ConsumerGroupMember::new(&key.member_id));
+                let mut member = self
+                    .member(&key.member_id)
+                    .cloned()
+                    .unwrap_or_else(|| ConsumerGroupMember::new(&key.member_id));
                 member.update_assignment(value);
                 self.put_member(member);
             }
             GroupRecord::ConsumerGroupCurrentMemberAssignment(key, None) => {
-                let Some(mut member) = self.member(&key.member_id).cloned() else { return };
+                let Some(mut member) = self.member(&key.member_id).cloned() else {
+                    return;
+                };
                 member.member_epoch = LEAVE_GROUP_MEMBER_EPOCH;
                 member.previous_member_epoch = LEAVE_GROUP_MEMBER_EPOCH;
                 member.assigned_partitions = PartitionEpochs::new();
@@ -90,11 +140,16 @@ impl ConsumerGroup {
                 self.put_member(member);
             }
             GroupRecord::ConsumerGroupRegularExpression(key, Some(value)) => {
-                let resolved =
-                    ResolvedRegex { topics: value.topics.into_iter().collect(), version: value.version, timestamp_ms: value.timestamp };
+                let resolved = ResolvedRegex {
+                    topics: value.topics.into_iter().collect(),
+                    version: value.version,
+                    timestamp_ms: value.timestamp,
+                };
                 self.put_resolved_regex(&key.regular_expression, resolved);
             }
-            GroupRecord::ConsumerGroupRegularExpression(key, None) => self.remove_resolved_regex(&key.regular_expression),
+            GroupRecord::ConsumerGroupRegularExpression(key, None) => {
+                self.remove_resolved_regex(&key.regular_expression)
+            }
             _ => {}
         }
     }

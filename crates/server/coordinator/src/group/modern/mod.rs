@@ -126,7 +126,9 @@ impl SubscribedTopics {
     }
 
     pub fn remove_names<'a>(&mut self, topics: impl IntoIterator<Item = &'a String>) {
-        self.change(topics, |count| count.by_name = count.by_name.saturating_sub(1));
+        self.change(topics, |count| {
+            count.by_name = count.by_name.saturating_sub(1)
+        });
     }
 
     pub fn add_regex<'a>(&mut self, topics: impl IntoIterator<Item = &'a String>) {
@@ -134,10 +136,16 @@ impl SubscribedTopics {
     }
 
     pub fn remove_regex<'a>(&mut self, topics: impl IntoIterator<Item = &'a String>) {
-        self.change(topics, |count| count.by_regex = count.by_regex.saturating_sub(1));
+        self.change(topics, |count| {
+            count.by_regex = count.by_regex.saturating_sub(1)
+        });
     }
 
-    fn change<'a>(&mut self, topics: impl IntoIterator<Item = &'a String>, change: impl Fn(&mut SubscriptionCount)) {
+    fn change<'a>(
+        &mut self,
+        topics: impl IntoIterator<Item = &'a String>,
+        change: impl Fn(&mut SubscriptionCount),
+    ) {
         for topic in topics {
             let count = self.0.entry(topic.clone()).or_default();
             change(count);
@@ -249,17 +257,20 @@ impl<M: ModernMember> ModernGroup<M> {
 
     /// Adds a member, or replaces the one with the same id. Returns the replaced one.
     pub(super) fn put_member(&mut self, member: M) -> Option<M> {
-        self.subscribed_topics.add_names(member.subscribed_topic_names());
+        self.subscribed_topics
+            .add_names(member.subscribed_topic_names());
         let old = self.members.insert(member.member_id().to_owned(), member);
         if let Some(old) = &old {
-            self.subscribed_topics.remove_names(old.subscribed_topic_names());
+            self.subscribed_topics
+                .remove_names(old.subscribed_topic_names());
         }
         old
     }
 
     pub(super) fn remove_member(&mut self, member_id: &str) -> Option<M> {
         let old = self.members.remove(member_id)?;
-        self.subscribed_topics.remove_names(old.subscribed_topic_names());
+        self.subscribed_topics
+            .remove_names(old.subscribed_topic_names());
         Some(old)
     }
 
@@ -297,9 +308,14 @@ impl<M: ModernMember> ModernGroup<M> {
     /// Removes the member's partitions from `inverted`, unless they were already reassigned.
     fn clear_inverted(&mut self, member_id: &str) {
         for (topic, partitions) in self.target.get(member_id).into_iter().flatten() {
-            let Some(owners) = self.inverted.get_mut(topic) else { continue };
+            let Some(owners) = self.inverted.get_mut(topic) else {
+                continue;
+            };
             for partition in partitions {
-                if owners.get(partition).is_some_and(|owner| owner == member_id) {
+                if owners
+                    .get(partition)
+                    .is_some_and(|owner| owner == member_id)
+                {
                     owners.remove(partition);
                 }
             }
@@ -316,23 +332,37 @@ impl<M: ModernMember> ModernGroup<M> {
 
     /// Records a topic metadata refresh at `group_epoch`.
     pub(super) fn metadata_refreshed(&mut self, now_ms: i64, group_epoch: i32) {
-        self.metadata_refresh = MetadataRefresh { deadline_ms: now_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS), group_epoch };
+        self.metadata_refresh = MetadataRefresh {
+            deadline_ms: now_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS),
+            group_epoch,
+        };
     }
 
     pub(super) fn has_metadata_expired(&self, now_ms: i64) -> bool {
-        now_ms >= self.metadata_refresh.deadline_ms || self.group_epoch < self.metadata_refresh.group_epoch
+        now_ms >= self.metadata_refresh.deadline_ms
+            || self.group_epoch < self.metadata_refresh.group_epoch
     }
 
     /// Returns whether the target assignment is for an older epoch and at least `interval_ms` old.
     ///
     /// Differs: if the wall clock jumps back, Kafka delays assignments until the clock catches up.
-    pub(super) fn is_target_assignment_due(&self, group_epoch: i32, interval_ms: i64, now: Now) -> bool {
-        let may_compute = self.assignment_timestamp_ms == 0 || now.is_past(self.assignment_timestamp_ms, interval_ms);
+    pub(super) fn is_target_assignment_due(
+        &self,
+        group_epoch: i32,
+        interval_ms: i64,
+        now: Now,
+    ) -> bool {
+        let may_compute = self.assignment_timestamp_ms == 0
+            || now.is_past(self.assignment_timestamp_ms, interval_ms);
         self.assignment_epoch < group_epoch && may_compute
     }
 
     /// Returns the subscribed topics after updating a member from `old` to `new`.
-    pub(super) fn subscribed_topics_after(&self, old: Option<&M>, new: Option<&M>) -> SubscribedTopics {
+    pub(super) fn subscribed_topics_after(
+        &self,
+        old: Option<&M>,
+        new: Option<&M>,
+    ) -> SubscribedTopics {
         let mut topics = self.subscribed_topics.clone();
         if let Some(new) = new {
             topics.add_names(new.subscribed_topic_names());

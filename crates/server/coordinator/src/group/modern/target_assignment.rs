@@ -34,10 +34,18 @@ pub struct ComputedAssignment {
 
 impl<M: ModernMember> TargetAssignment<'_, M> {
     /// Computes the assignment. `topics_of` returns a member's topics, including regex matches.
-    pub fn compute(&self, topics_of: impl Fn(&M) -> Cow<'_, BTreeSet<String>>) -> Result<ComputedAssignment, PartitionAssignorError> {
+    pub fn compute(
+        &self,
+        topics_of: impl Fn(&M) -> Cow<'_, BTreeSet<String>>,
+    ) -> Result<ComputedAssignment, PartitionAssignorError> {
         let mut resolved: BTreeMap<BTreeSet<String>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
         let mut spec = |member: &M, assignment: TopicPartitions| {
-            let ids = |names: &BTreeSet<String>| names.iter().filter_map(|name| Some(self.image.topics.topic(name)?.id)).collect();
+            let ids = |names: &BTreeSet<String>| {
+                names
+                    .iter()
+                    .filter_map(|name| Some(self.image.topics.topic(name)?.id))
+                    .collect()
+            };
             let names = topics_of(member);
             let subscribed_topics = match resolved.get(names.as_ref()) {
                 Some(ids) => Arc::clone(ids),
@@ -56,7 +64,9 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
         };
         let mut members = BTreeMap::new();
         for (id, member) in self.group.members() {
-            if self.replaced != Some(id) && self.updated.is_none_or(|updated| updated.member_id() != id) {
+            if self.replaced != Some(id)
+                && self.updated.is_none_or(|updated| updated.member_id() != id)
+            {
                 members.insert(id.clone(), spec(member, self.group.target_assignment(id)));
             }
         }

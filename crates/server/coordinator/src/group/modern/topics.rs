@@ -37,7 +37,12 @@ pub struct Topics {
 impl Topics {
     pub fn new(image: Arc<MetadataImage>) -> Topics {
         let last_version_with_new_topics = image.provenance.offset;
-        Topics { image, hashes: HashMap::new(), groups_by_topic: HashMap::new(), last_version_with_new_topics }
+        Topics {
+            image,
+            hashes: HashMap::new(),
+            groups_by_topic: HashMap::new(),
+            last_version_with_new_topics,
+        }
     }
 
     pub fn image(&self) -> &Arc<MetadataImage> {
@@ -49,7 +54,11 @@ impl Topics {
     }
 
     /// Applies a newer image. Returns the groups that read a changed topic.
-    pub(in crate::group) fn update(&mut self, image: Arc<MetadataImage>, delta: &TopicsDelta) -> BTreeSet<String> {
+    pub(in crate::group) fn update(
+        &mut self,
+        image: Arc<MetadataImage>,
+        delta: &TopicsDelta,
+    ) -> BTreeSet<String> {
         if delta.created || self.last_version_with_new_topics == -1 {
             self.last_version_with_new_topics = image.provenance.offset;
         }
@@ -57,13 +66,24 @@ impl Topics {
         let mut groups = BTreeSet::new();
         for topic in &delta.changed {
             self.hashes.remove(topic);
-            groups.extend(self.groups_by_topic.get(topic).into_iter().flatten().cloned());
+            groups.extend(
+                self.groups_by_topic
+                    .get(topic)
+                    .into_iter()
+                    .flatten()
+                    .cloned(),
+            );
         }
         groups
     }
 
     /// Updates the index after a group's subscriptions have changed.
-    pub(in crate::group) fn subscriptions_changed(&mut self, group_id: &str, old: &BTreeSet<String>, new: &BTreeSet<String>) {
+    pub(in crate::group) fn subscriptions_changed(
+        &mut self,
+        group_id: &str,
+        old: &BTreeSet<String>,
+        new: &BTreeSet<String>,
+    ) {
         for topic in old.difference(new) {
             if let Some(groups) = self.groups_by_topic.get_mut(topic) {
                 groups.remove(group_id);
@@ -74,7 +94,10 @@ impl Topics {
             }
         }
         for topic in new.difference(old) {
-            self.groups_by_topic.entry(topic.clone()).or_default().insert(group_id.to_owned());
+            self.groups_by_topic
+                .entry(topic.clone())
+                .or_default()
+                .insert(group_id.to_owned());
         }
     }
 
@@ -88,7 +111,10 @@ impl Topics {
 
     /// Returns the ids of the topics that exist.
     pub fn ids<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> BTreeSet<Uuid> {
-        names.into_iter().filter_map(|name| Some(self.image.topics.topic(name)?.id)).collect_set()
+        names
+            .into_iter()
+            .filter_map(|name| Some(self.image.topics.topic(name)?.id))
+            .collect_set()
     }
 
     /// Returns the metadata hash of a group that reads these topics, or 0 if none of them exists.
@@ -97,7 +123,9 @@ impl Topics {
         let names: BTreeSet<&str> = names.into_iter().collect_set();
         let mut bytes = Vec::with_capacity(names.len() * 8);
         for name in names {
-            let Some(topic) = self.image.topics.topic(name) else { continue };
+            let Some(topic) = self.image.topics.topic(name) else {
+                continue;
+            };
             let hash = match self.hashes.get(name) {
                 Some(&hash) => hash,
                 None => {
@@ -110,7 +138,11 @@ impl Topics {
             };
             bytes.extend_from_slice(&hash.to_le_bytes());
         }
-        if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes) as i64 }
+        if bytes.is_empty() {
+            0
+        } else {
+            XxHash3_64::oneshot(&bytes) as i64
+        }
     }
 }
 
@@ -136,9 +168,19 @@ pub fn topic_hash(topic: &TopicImage, image: &MetadataImage) -> i64 {
 }
 
 /// Returns the racks of the partition's replicas.
-pub fn partition_racks<'a>(topic: &TopicImage, partition: i32, image: &'a MetadataImage) -> Vec<&'a str> {
-    let replicas = topic.partition(partition).map(|p| p.replicas.as_slice()).unwrap_or_default();
-    replicas.iter().filter_map(|&id| image.cluster.brokers.get(&id)?.rack.as_deref()).collect()
+pub fn partition_racks<'a>(
+    topic: &TopicImage,
+    partition: i32,
+    image: &'a MetadataImage,
+) -> Vec<&'a str> {
+    let replicas = topic
+        .partition(partition)
+        .map(|p| p.replicas.as_slice())
+        .unwrap_or_default();
+    replicas
+        .iter()
+        .filter_map(|&id| image.cluster.brokers.get(&id)?.rack.as_deref())
+        .collect()
 }
 
 /// Appends a string as hash4j encodes it: the UTF-16 code units, then the length.
@@ -152,8 +194,13 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
 }
 
 /// Returns names by id for responses, without deleted topics.
-pub fn names_by_id<'a>(image: &'a MetadataImage, ids: impl IntoIterator<Item = &'a Uuid>) -> BTreeMap<Uuid, String> {
-    ids.into_iter().filter_map(|&id| Some((id, image.topics.topic_by_id(id)?.name.clone()))).collect_map()
+pub fn names_by_id<'a>(
+    image: &'a MetadataImage,
+    ids: impl IntoIterator<Item = &'a Uuid>,
+) -> BTreeMap<Uuid, String> {
+    ids.into_iter()
+        .filter_map(|&id| Some((id, image.topics.topic_by_id(id)?.name.clone())))
+        .collect_map()
 }
 
 #[cfg(test)]
@@ -165,22 +212,45 @@ mod tests {
     fn group_topics_hash_matches_kafka() {
         // Kafka 4.3 wrote this hash, and a second Kafka broker loaded it as unchanged.
         let id: Uuid = "NHfjVp5ERsG6-u9JbR2mbQ".parse().expect("an identifier");
-        let mut topics = Topics::new(image_with_topics(1, &[("foo", id, 6), ("foobar", Uuid::from_u128(7), 2)]));
+        let mut topics = Topics::new(image_with_topics(
+            1,
+            &[("foo", id, 6), ("foobar", Uuid::from_u128(7), 2)],
+        ));
         assert_eq!(topics.group_hash(["foo"]), 7_391_232_523_803_044_995);
-        assert_eq!(topics.group_hash(["foo", "not there"]), 7_391_232_523_803_044_995);
-        assert_ne!(topics.group_hash(["foo", "foobar"]), 7_391_232_523_803_044_995);
+        assert_eq!(
+            topics.group_hash(["foo", "not there"]),
+            7_391_232_523_803_044_995
+        );
+        assert_ne!(
+            topics.group_hash(["foo", "foobar"]),
+            7_391_232_523_803_044_995
+        );
         assert_eq!(topics.group_hash(["not there"]), 0);
     }
 
     #[test]
     fn groups_are_found_by_the_topics_they_read() {
         let mut topics = Topics::new(Arc::default());
-        let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<BTreeSet<_>>();
+        let names = |names: &[&str]| {
+            names
+                .iter()
+                .map(|&name| name.to_owned())
+                .collect::<BTreeSet<_>>()
+        };
         topics.subscriptions_changed("g", &names(&[]), &names(&["a", "b"]));
         topics.subscriptions_changed("h", &names(&[]), &names(&["b"]));
         topics.subscriptions_changed("g", &names(&["a", "b"]), &names(&["a"]));
-        let changed = |names: BTreeSet<String>| TopicsDelta { changed: names, created: false };
-        assert_eq!(topics.update(Arc::default(), &changed(names(&["a"]))), names(&["g"]));
-        assert_eq!(topics.update(Arc::default(), &changed(names(&["b", "c"]))), names(&["h"]));
+        let changed = |names: BTreeSet<String>| TopicsDelta {
+            changed: names,
+            created: false,
+        };
+        assert_eq!(
+            topics.update(Arc::default(), &changed(names(&["a"]))),
+            names(&["g"])
+        );
+        assert_eq!(
+            topics.update(Arc::default(), &changed(names(&["b", "c"]))),
+            names(&["h"])
+        );
     }
 }

@@ -5,18 +5,25 @@
 use std::borrow::Cow;
 
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions as ResponseTopicPartitions};
+use ottla_wire::protocol::messages::share_group_heartbeat_response::{
+    Assignment, TopicPartitions as ResponseTopicPartitions,
+};
 use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::{ShareGroup, ShareGroupMember, StateInitialization, records};
 use crate::group::modern::assignor::SimpleAssignor;
 use crate::group::modern::target_assignment::TargetAssignment;
-use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions, subscription_type};
+use crate::group::modern::{
+    LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions,
+    subscription_type,
+};
 use crate::group::{ClientContext, Effects, Group, GroupError, GroupShard, TimerAction, TimerKey};
 use crate::timers::Now;
 
 /// Performs the request validation that does not depend on group state.
-pub fn validate_share_group_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
+pub fn validate_share_group_heartbeat(
+    request: &ShareGroupHeartbeatRequest,
+) -> Result<(), GroupError> {
     let invalid = |message: &str| Err(GroupError::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim().is_empty();
     if is_blank(&request.member_id) {
@@ -29,7 +36,11 @@ pub fn validate_share_group_heartbeat(request: &ShareGroupHeartbeatRequest) -> R
         return invalid("RackId can't be empty.");
     }
     match request.member_epoch {
-        0 if request.subscribed_topic_names.as_ref().is_none_or(Vec::is_empty) => {
+        0 if request
+            .subscribed_topic_names
+            .as_ref()
+            .is_none_or(Vec::is_empty) =>
+        {
             invalid("SubscribedTopicNames must be set in first request.")
         }
         epoch if epoch < LEAVE_GROUP_MEMBER_EPOCH => invalid("MemberEpoch is invalid."),
@@ -49,7 +60,9 @@ impl GroupShard {
         request: ShareGroupHeartbeatRequest,
     ) -> (HeartbeatResult, Effects) {
         let result = match request.member_epoch {
-            LEAVE_GROUP_MEMBER_EPOCH => self.share_group_leave(&request).map(|(response, effects)| ((response, None), effects)),
+            LEAVE_GROUP_MEMBER_EPOCH => self
+                .share_group_leave(&request)
+                .map(|(response, effects)| ((response, None), effects)),
             _ => self.share_member_heartbeat(now, client, request),
         };
         result.unwrap_or_else(|error| {
@@ -72,16 +85,26 @@ impl GroupShard {
         let is_joining = request.member_epoch == 0;
         match self.groups.get(&group_id) {
             Some(Group::Share(_)) => {}
-            Some(_) => return Err(GroupError::not_found(format!("Group {group_id} is not a share group."))),
+            Some(_) => {
+                return Err(GroupError::not_found(format!(
+                    "Group {group_id} is not a share group."
+                )));
+            }
             None if is_joining => {
                 let mut group = ShareGroup::new(&group_id);
                 return self.apply_share_heartbeat(now, client, request, &mut group);
             }
-            None => return Err(GroupError::not_found(format!("Share group {group_id} not found."))),
+            None => {
+                return Err(GroupError::not_found(format!(
+                    "Share group {group_id} not found."
+                )));
+            }
         }
         // Temporarily remove the group from the shard so that both can be borrowed.
         let Some(Group::Share(mut group)) = self.groups.remove(&group_id) else {
-            return Err(GroupError::not_found(format!("Share group {group_id} not found.")));
+            return Err(GroupError::not_found(format!(
+                "Share group {group_id} not found."
+            )));
         };
         let result = self.apply_share_heartbeat(now, client, request, &mut group);
         self.groups.insert(group_id, Group::Share(group));
@@ -95,12 +118,16 @@ impl GroupShard {
         request: ShareGroupHeartbeatRequest,
         group: &mut ShareGroup,
     ) -> Result<(HeartbeatResult, Effects), GroupError> {
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         let is_joining = request.member_epoch == 0;
         let group_id = request.group_id;
         let max_size = self.config.share_max_size;
         if group.common.members().len() >= max_size && group.member(&request.member_id).is_none() {
-            let message = format!("The share group has reached its maximum capacity of {max_size} members.");
+            let message =
+                format!("The share group has reached its maximum capacity of {max_size} members.");
             return Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message));
         }
         let old = match group.member(&request.member_id) {
@@ -119,7 +146,9 @@ impl GroupShard {
         updated.client_id.clone_from(&client.client_id);
         updated.client_host.clone_from(&client.client_host);
         if updated != old {
-            effects.records.push(records::member_metadata(&group_id, &updated));
+            effects
+                .records
+                .push(records::member_metadata(&group_id, &updated));
         }
         let mut bump = updated.subscribed_topic_names != old.subscribed_topic_names;
 
@@ -133,14 +162,25 @@ impl GroupShard {
         let mut kind = subscription_type(&topics, members);
         let refresh = bump || group.common.has_metadata_expired(now.wall_ms);
         if refresh {
-            topics = Cow::Owned(group.common.subscribed_topics_after(Some(&old), Some(&updated)));
+            topics = Cow::Owned(
+                group
+                    .common
+                    .subscribed_topics_after(Some(&old), Some(&updated)),
+            );
             let hash = self.topics.group_hash(topics.names());
             kind = subscription_type(&topics, members);
             bump |= hash != group.common.metadata_hash();
             if bump {
                 group_epoch += 1;
-                effects.records.push(records::group_epoch(&group_id, group_epoch, hash));
-                tracing::info!(group = group_id, epoch = group_epoch, hash, "group epoch raised");
+                effects
+                    .records
+                    .push(records::group_epoch(&group_id, group_epoch, hash));
+                tracing::info!(
+                    group = group_id,
+                    epoch = group_epoch,
+                    hash,
+                    "group epoch raised"
+                );
             }
         }
         let topics: Vec<String> = topics.names().map(str::to_owned).collect();
@@ -148,20 +188,34 @@ impl GroupShard {
             group.common.metadata_refreshed(now.wall_ms, group_epoch);
         }
 
-        let (target_epoch, target) = self.update_share_target(now, group, group_epoch, &updated, kind, &mut effects)?;
+        let (target_epoch, target) =
+            self.update_share_target(now, group, group_epoch, &updated, kind, &mut effects)?;
         let reconciled = self.reconcile_share_member(&updated, target_epoch, &target, bump);
         if reconciled != updated {
-            effects.records.push(records::current_assignment(&group_id, &reconciled));
+            effects
+                .records
+                .push(records::current_assignment(&group_id, &reconciled));
         }
 
         let session_timeout_ms = self.share_session_timeout_ms(&group_id);
-        let key = TimerKey::Session { group_id: group_id.clone(), member_id: reconciled.member_id.clone() };
-        self.timers.schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
+        let key = TimerKey::Session {
+            group_id: group_id.clone(),
+            member_id: reconciled.member_id.clone(),
+        };
+        self.timers
+            .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
 
-        let initialization = self.initialize_subscribed(now, group, group_epoch, topics.iter().map(String::as_str), &mut effects);
+        let initialization = self.initialize_subscribed(
+            now,
+            group,
+            group_epoch,
+            topics.iter().map(String::as_str),
+            &mut effects,
+        );
         let has_changed = reconciled.assigned_partitions != old.assigned_partitions;
         let response = ShareGroupHeartbeatResponse {
-            assignment: (is_joining || is_full || has_changed).then(|| response_assignment(&reconciled.assigned_partitions)),
+            assignment: (is_joining || is_full || has_changed)
+                .then(|| response_assignment(&reconciled.assigned_partitions)),
             member_id: Some(reconciled.member_id),
             member_epoch: reconciled.member_epoch,
             heartbeat_interval_ms: self.share_heartbeat_interval_ms(&group_id),
@@ -182,10 +236,19 @@ impl GroupShard {
     ) -> Result<(i32, TopicPartitions), GroupError> {
         let group_id = group.group_id();
         let interval_ms = self.share_assignment_interval_ms(group_id);
-        if !group.common.is_target_assignment_due(group_epoch, interval_ms, now) {
-            return Ok((group.common.assignment_epoch(), group.common.target_assignment(&updated.member_id)));
+        if !group
+            .common
+            .is_target_assignment_due(group_epoch, interval_ms, now)
+        {
+            return Ok((
+                group.common.assignment_epoch(),
+                group.common.target_assignment(&updated.member_id),
+            ));
         }
-        let assignable = group.state_partitions().map(super::StatePartitions::initialized_partitions).unwrap_or_default();
+        let assignable = group
+            .state_partitions()
+            .map(super::StatePartitions::initialized_partitions)
+            .unwrap_or_default();
         let computed = TargetAssignment {
             group: &group.common,
             assignor: &SimpleAssignor,
@@ -195,16 +258,36 @@ impl GroupShard {
             replaced: None,
             assignable: Some(&assignable),
         };
-        let computed = computed.compute(|member| Cow::Borrowed(member.subscribed_topic_names())).map_err(|error| {
-            let message = format!("Failed to compute a new target assignment for epoch {group_epoch}: {error}");
-            tracing::error!(group = group_id, message);
-            GroupError::new(ErrorCode::UnknownServerError, message)
-        })?;
-        tracing::info!(group = group_id, epoch = group_epoch, "new target assignment");
-        effects.records.extend(computed.changed.iter().map(|(id, partitions)| records::target_assignment(group_id, id, partitions)));
-        effects.records.push(records::target_assignment_metadata(group_id, group_epoch, now.wall_ms));
+        let computed = computed
+            .compute(|member| Cow::Borrowed(member.subscribed_topic_names()))
+            .map_err(|error| {
+                let message = format!(
+                    "Failed to compute a new target assignment for epoch {group_epoch}: {error}"
+                );
+                tracing::error!(group = group_id, message);
+                GroupError::new(ErrorCode::UnknownServerError, message)
+            })?;
+        tracing::info!(
+            group = group_id,
+            epoch = group_epoch,
+            "new target assignment"
+        );
+        effects.records.extend(
+            computed
+                .changed
+                .iter()
+                .map(|(id, partitions)| records::target_assignment(group_id, id, partitions)),
+        );
+        effects.records.push(records::target_assignment_metadata(
+            group_id,
+            group_epoch,
+            now.wall_ms,
+        ));
         let mut all = computed.all;
-        Ok((group_epoch, all.remove(&updated.member_id).unwrap_or_default()))
+        Ok((
+            group_epoch,
+            all.remove(&updated.member_id).unwrap_or_default(),
+        ))
     }
 
     fn reconcile_share_member(
@@ -226,41 +309,80 @@ impl GroupShard {
             return next;
         }
         let read = self.topics.ids(&member.subscribed_topic_names);
-        next.assigned_partitions = target.iter().filter(|(id, _)| read.contains(id)).map(|(&id, it)| (id, it.clone())).collect();
+        next.assigned_partitions = target
+            .iter()
+            .filter(|(id, _)| read.contains(id))
+            .map(|(&id, it)| (id, it.clone()))
+            .collect();
         next
     }
 
-    fn share_group_leave(&mut self, request: &ShareGroupHeartbeatRequest) -> Result<(ShareGroupHeartbeatResponse, Effects), GroupError> {
-        self.share_group(&request.group_id)?.known_member(&request.member_id)?;
-        tracing::info!(group = request.group_id, member = request.member_id, "member left");
+    fn share_group_leave(
+        &mut self,
+        request: &ShareGroupHeartbeatRequest,
+    ) -> Result<(ShareGroupHeartbeatResponse, Effects), GroupError> {
+        self.share_group(&request.group_id)?
+            .known_member(&request.member_id)?;
+        tracing::info!(
+            group = request.group_id,
+            member = request.member_id,
+            "member left"
+        );
         let response = ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
             ..ShareGroupHeartbeatResponse::default()
         };
-        Ok((response, self.remove_share_member(&request.group_id, &request.member_id)))
+        Ok((
+            response,
+            self.remove_share_member(&request.group_id, &request.member_id),
+        ))
     }
 
-    pub(in crate::group) fn fence_share_member(&mut self, group_id: &str, member_id: &str, reason: &str) -> Effects {
-        if self.share_group(group_id).is_ok_and(|group| group.member(member_id).is_some()) {
-            tracing::info!(group = group_id, member = member_id, reason, "member is fenced");
+    pub(in crate::group) fn fence_share_member(
+        &mut self,
+        group_id: &str,
+        member_id: &str,
+        reason: &str,
+    ) -> Effects {
+        if self
+            .share_group(group_id)
+            .is_ok_and(|group| group.member(member_id).is_some())
+        {
+            tracing::info!(
+                group = group_id,
+                member = member_id,
+                reason,
+                "member is fenced"
+            );
             return self.remove_share_member(group_id, member_id);
         }
         Effects::default()
     }
 
     fn remove_share_member(&mut self, group_id: &str, member_id: &str) -> Effects {
-        let Ok(group) = self.share_group(group_id) else { return Effects::default() };
-        let topics = group.common.subscribed_topics_after(group.member(member_id), None);
+        let Ok(group) = self.share_group(group_id) else {
+            return Effects::default();
+        };
+        let topics = group
+            .common
+            .subscribed_topics_after(group.member(member_id), None);
         let epoch = group.common.group_epoch() + 1;
         let is_last = group.common.members().len() == 1;
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         records::remove_member(group_id, member_id, &mut effects.records);
         let hash = self.topics.group_hash(topics.names());
-        effects.records.push(records::group_epoch(group_id, epoch, hash));
+        effects
+            .records
+            .push(records::group_epoch(group_id, epoch, hash));
         if is_last {
             // Timestamp 0 lets the next member to join skip the assignment interval.
-            effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
+            effects
+                .records
+                .push(records::target_assignment_metadata(group_id, epoch, 0));
         }
         effects
     }
@@ -268,23 +390,41 @@ impl GroupShard {
     /// Starts the members' session timers after the group is loaded from the log.
     pub(in crate::group) fn on_share_group_loaded(&mut self, now: Now, group_id: &str) {
         let timeout_ms = i64::from(self.share_session_timeout_ms(group_id));
-        let Some(Group::Share(group)) = self.groups.get(group_id) else { return };
+        let Some(Group::Share(group)) = self.groups.get(group_id) else {
+            return;
+        };
         for member in group.members() {
-            let key = TimerKey::Session { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
-            self.timers.schedule(now, key, timeout_ms, TimerAction::Fence);
+            let key = TimerKey::Session {
+                group_id: group_id.to_owned(),
+                member_id: member.member_id.clone(),
+            };
+            self.timers
+                .schedule(now, key, timeout_ms, TimerAction::Fence);
         }
     }
 
     fn share_session_timeout_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "share.session.timeout.ms", self.config.share_session_timeout_ms)
+        self.group_setting(
+            group_id,
+            "share.session.timeout.ms",
+            self.config.share_session_timeout_ms,
+        )
     }
 
     fn share_heartbeat_interval_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "share.heartbeat.interval.ms", self.config.share_heartbeat_interval_ms)
+        self.group_setting(
+            group_id,
+            "share.heartbeat.interval.ms",
+            self.config.share_heartbeat_interval_ms,
+        )
     }
 
     fn share_assignment_interval_ms(&self, group_id: &str) -> i64 {
-        i64::from(self.group_setting(group_id, "share.assignment.interval.ms", self.config.share_assignment_interval_ms))
+        i64::from(self.group_setting(
+            group_id,
+            "share.assignment.interval.ms",
+            self.config.share_assignment_interval_ms,
+        ))
     }
 }
 
@@ -297,14 +437,16 @@ fn check_epoch(member: &ShareGroupMember, received: i32) -> Result<(), GroupErro
     }
     if received > known {
         return fenced(format!(
-            "The share group member has a greater member epoch ({received}) than the one known by the group coordinator ({known}). The \
-             member must abandon all its partitions and rejoin."
+            "The share group member has a greater member epoch ({received}) than the one known by \
+             the group coordinator ({known}). The member must abandon all its partitions and \
+             rejoin."
         ));
     }
     if received < known && received != previous {
         return fenced(format!(
-            "The share group member has a smaller member epoch ({received}) than the one known by the group coordinator ({known}), and it \
-             does not match the previous member epoch ({previous}). The member must abandon all its partitions and rejoin."
+            "The share group member has a smaller member epoch ({received}) than the one known by \
+             the group coordinator ({known}), and it does not match the previous member epoch \
+             ({previous}). The member must abandon all its partitions and rejoin."
         ));
     }
     Ok(())
@@ -319,5 +461,8 @@ fn response_assignment(partitions: &TopicPartitions) -> Assignment {
             ..ResponseTopicPartitions::default()
         })
         .collect();
-    Assignment { topic_partitions, ..Assignment::default() }
+    Assignment {
+        topic_partitions,
+        ..Assignment::default()
+    }
 }

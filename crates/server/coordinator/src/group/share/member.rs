@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use ottla_wire::protocol::messages::share_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
-use ottla_wire::protocol::messages::{ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue};
+use ottla_wire::protocol::messages::{
+    ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue,
+};
 
 use crate::group::modern::{MemberState, ModernMember, TopicPartitions};
 
@@ -48,7 +50,8 @@ impl ShareGroupMember {
         self.member_epoch = value.member_epoch;
         self.previous_member_epoch = value.previous_member_epoch;
         self.state = MemberState::from_code(value.state);
-        let topic = |topic: RecordTopicPartitions| (topic.topic_id, topic.partitions.into_iter().collect());
+        let topic =
+            |topic: RecordTopicPartitions| (topic.topic_id, topic.partitions.into_iter().collect());
         self.assigned_partitions = value.assigned_partitions.into_iter().map(topic).collect();
     }
 }

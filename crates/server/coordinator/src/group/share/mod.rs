@@ -50,7 +50,10 @@ pub struct ShareGroup {
 
 impl ShareGroup {
     pub(super) fn new(group_id: &str) -> ShareGroup {
-        ShareGroup { common: ModernGroup::new(group_id), state_partitions: None }
+        ShareGroup {
+            common: ModernGroup::new(group_id),
+            state_partitions: None,
+        }
     }
 
     pub fn group_id(&self) -> &str {
@@ -76,7 +79,13 @@ impl ShareGroup {
 
     fn known_member(&self, member_id: &str) -> Result<&ShareGroupMember, GroupError> {
         self.member(member_id).ok_or_else(|| {
-            GroupError::new(ErrorCode::UnknownMemberId, format!("Member {member_id} is not a member of group {}.", self.group_id()))
+            GroupError::new(
+                ErrorCode::UnknownMemberId,
+                format!(
+                    "Member {member_id} is not a member of group {}.",
+                    self.group_id()
+                ),
+            )
         })
     }
 
@@ -94,8 +103,12 @@ impl GroupShard {
     pub fn share_group(&self, group_id: &str) -> Result<&ShareGroup, GroupError> {
         match self.group(group_id) {
             Some(Group::Share(group)) => Ok(group),
-            Some(_) => Err(GroupError::not_found(format!("Group {group_id} is not a share group."))),
-            None => Err(GroupError::not_found(format!("Group {group_id} not found."))),
+            Some(_) => Err(GroupError::not_found(format!(
+                "Group {group_id} is not a share group."
+            ))),
+            None => Err(GroupError::not_found(format!(
+                "Group {group_id} not found."
+            ))),
         }
     }
 }

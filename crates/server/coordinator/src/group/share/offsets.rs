@@ -11,7 +11,9 @@ use ottla_wire::protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
 use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
-use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
+use ottla_wire::protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+};
 
 use super::state_partitions::single_record_effects;
 use super::{InitTopic, ShareGroup, StateDeletion, StateInitialization, StatePartitions};
@@ -42,47 +44,85 @@ impl GroupShard {
         &mut self,
         now: Now,
         request: &AlterShareGroupOffsetsRequest,
-    ) -> Result<((Vec<AlterShareGroupOffsetsResponseTopic>, StateInitialization), Effects), GroupError> {
+    ) -> Result<
+        (
+            (
+                Vec<AlterShareGroupOffsetsResponseTopic>,
+                StateInitialization,
+            ),
+            Effects,
+        ),
+        GroupError,
+    > {
         let group_id = &request.group_id;
         let group = match self.groups.get(group_id) {
             Some(Group::Share(group)) => (**group).clone(),
-            Some(_) => return Err(GroupError::not_found(format!("Group {group_id} is not a share group."))),
+            Some(_) => {
+                return Err(GroupError::not_found(format!(
+                    "Group {group_id} is not a share group."
+                )));
+            }
             None => ShareGroup::new(group_id),
         };
         if !group.is_empty() {
-            return Err(GroupError::new(ErrorCode::NonEmptyGroup, ErrorCode::NonEmptyGroup.message()));
+            return Err(GroupError::new(
+                ErrorCode::NonEmptyGroup,
+                ErrorCode::NonEmptyGroup.message(),
+            ));
         }
         let mut initializing: BTreeMap<Uuid, InitTopic> = BTreeMap::new();
         let mut offsets: BTreeMap<(Uuid, i32), i64> = BTreeMap::new();
         let mut responses = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            let mut response = AlterShareGroupOffsetsResponseTopic { topic_name: topic.topic_name.clone(), ..Default::default() };
+            let mut response = AlterShareGroupOffsetsResponseTopic {
+                topic_name: topic.topic_name.clone(),
+                ..Default::default()
+            };
             let Some(image) = self.topics.topic(&topic.topic_name) else {
-                response.partitions =
-                    topic.partitions.iter().map(|partition| unknown_partition_response(partition.partition_index)).collect();
+                response.partitions = topic
+                    .partitions
+                    .iter()
+                    .map(|partition| unknown_partition_response(partition.partition_index))
+                    .collect();
                 responses.push(response);
                 continue;
             };
             response.topic_id = image.id;
-            let known = initializing.entry(image.id).or_insert_with(|| InitTopic { name: image.name.clone(), partitions: BTreeSet::new() });
+            let known = initializing.entry(image.id).or_insert_with(|| InitTopic {
+                name: image.name.clone(),
+                partitions: BTreeSet::new(),
+            });
             for partition in &topic.partitions {
                 let partition_index = partition.partition_index;
                 if image.partition(partition_index).is_none() {
-                    response.partitions.push(unknown_partition_response(partition_index));
+                    response
+                        .partitions
+                        .push(unknown_partition_response(partition_index));
                     continue;
                 }
                 known.partitions.insert(partition_index);
                 offsets.insert((image.id, partition_index), partition.start_offset);
-                response.partitions.push(AlterShareGroupOffsetsResponsePartition { partition_index, ..Default::default() });
+                response
+                    .partitions
+                    .push(AlterShareGroupOffsetsResponsePartition {
+                        partition_index,
+                        ..Default::default()
+                    });
             }
             responses.push(response);
         }
-        let mut effects = Effects { replay: true, ..Effects::default() };
+        let mut effects = Effects {
+            replay: true,
+            ..Effects::default()
+        };
         self.add_initializing(now, &group, &initializing, &mut effects);
         let initialization = StateInitialization {
             group_id: group_id.clone(),
             state_epoch: group.common.group_epoch(),
-            partitions: offsets.into_iter().map(|((topic, partition), offset)| (topic, partition, offset)).collect(),
+            partitions: offsets
+                .into_iter()
+                .map(|((topic, partition), offset)| (topic, partition, offset))
+                .collect(),
         };
         Ok(((responses, initialization), effects))
     }
@@ -94,10 +134,19 @@ impl GroupShard {
     ) -> Result<(OffsetDeletion, Effects), GroupError> {
         let group = self.share_group(&request.group_id)?;
         if !group.is_empty() {
-            return Err(GroupError::new(ErrorCode::NonEmptyGroup, ErrorCode::NonEmptyGroup.message()));
+            return Err(GroupError::new(
+                ErrorCode::NonEmptyGroup,
+                ErrorCode::NonEmptyGroup.message(),
+            ));
         }
-        let Some(state) = group.state_partitions.clone() else { return Ok((OffsetDeletion::default(), Effects::default())) };
-        let StatePartitions { initializing, mut initialized, mut deleting } = state;
+        let Some(state) = group.state_partitions.clone() else {
+            return Ok((OffsetDeletion::default(), Effects::default()));
+        };
+        let StatePartitions {
+            initializing,
+            mut initialized,
+            mut deleting,
+        } = state;
         let mut partitions = TopicPartitions::new();
         let mut errors = Vec::new();
         for topic in &request.topics {
@@ -122,16 +171,33 @@ impl GroupShard {
                 failed("There is no offset information to delete.");
             }
         }
-        let state = StatePartitions { initializing, initialized, deleting };
-        let effects = single_record_effects(self.state_partitions_record(&request.group_id, &state));
-        let deletion = (!partitions.is_empty()).then(|| StateDeletion { group_id: request.group_id.clone(), partitions });
+        let state = StatePartitions {
+            initializing,
+            initialized,
+            deleting,
+        };
+        let effects =
+            single_record_effects(self.state_partitions_record(&request.group_id, &state));
+        let deletion = (!partitions.is_empty()).then(|| StateDeletion {
+            group_id: request.group_id.clone(),
+            partitions,
+        });
         Ok((OffsetDeletion { deletion, errors }, effects))
     }
 
     /// Records that the share coordinator has deleted the share state of `topics`.
-    pub fn complete_share_offset_deletion(&mut self, group_id: &str, topics: &BTreeSet<Uuid>) -> Effects {
-        let state = self.share_group(group_id).ok().and_then(|group| group.state_partitions.clone());
-        let Some(mut state) = state else { return Effects::default() };
+    pub fn complete_share_offset_deletion(
+        &mut self,
+        group_id: &str,
+        topics: &BTreeSet<Uuid>,
+    ) -> Effects {
+        let state = self
+            .share_group(group_id)
+            .ok()
+            .and_then(|group| group.state_partitions.clone());
+        let Some(mut state) = state else {
+            return Effects::default();
+        };
         state.deleting.retain(|id| !topics.contains(id));
         single_record_effects(self.state_partitions_record(group_id, &state))
     }

@@ -17,15 +17,29 @@ impl GroupShard {
     pub(in crate::group) fn replay_share_group(&mut self, record: GroupRecord) {
         let (group_id, creates) = match &record {
             GroupRecord::ShareGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ShareGroupMemberMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ShareGroupTargetAssignmentMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ShareGroupTargetAssignmentMember(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ShareGroupCurrentMemberAssignment(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::ShareGroupStatePartitionMetadata(key, value) => (key.group_id.clone(), value.is_some()),
+            GroupRecord::ShareGroupMemberMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ShareGroupTargetAssignmentMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ShareGroupTargetAssignmentMember(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ShareGroupCurrentMemberAssignment(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::ShareGroupStatePartitionMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
             _ => return,
         };
         let new = |id: &str| Group::Share(Box::new(ShareGroup::new(id)));
-        let Some(Group::Share(group)) = self.persisted_group(&group_id, GroupType::Share, creates, new) else { return };
+        let Some(Group::Share(group)) =
+            self.persisted_group(&group_id, GroupType::Share, creates, new)
+        else {
+            return;
+        };
         if matches!(record, GroupRecord::ShareGroupMetadata(_, None)) {
             let old = topic_names(group);
             self.groups.remove(&group_id);
@@ -34,7 +48,11 @@ impl GroupShard {
             return;
         }
         let changes_topics = matches!(record, GroupRecord::ShareGroupMemberMetadata(..));
-        let old = if changes_topics { topic_names(group) } else { BTreeSet::new() };
+        let old = if changes_topics {
+            topic_names(group)
+        } else {
+            BTreeSet::new()
+        };
         group.replay(record);
         if changes_topics {
             let new = topic_names(group);
@@ -44,7 +62,12 @@ impl GroupShard {
 }
 
 fn topic_names(group: &ShareGroup) -> BTreeSet<String> {
-    group.common.subscribed_topics().names().map(str::to_owned).collect_set()
+    group
+        .common
+        .subscribed_topics()
+        .names()
+        .map(str::to_owned)
+        .collect_set()
 }
 
 impl ShareGroup {
@@ -55,7 +78,10 @@ impl ShareGroup {
                 self.common.metadata_hash = value.metadata_hash;
             }
             GroupRecord::ShareGroupMemberMetadata(key, Some(value)) => {
-                let mut member = self.member(&key.member_id).cloned().unwrap_or_else(|| ShareGroupMember::new(&key.member_id));
+                let mut member = self
+                    .member(&key.member_id)
+                    .cloned()
+                    .unwrap_or_else(|| ShareGroupMember::new(&key.member_id));
                 member.update_metadata(value);
                 self.common.put_member(member);
             }
@@ -71,17 +97,28 @@ impl ShareGroup {
                 self.common.assignment_timestamp_ms = 0;
             }
             GroupRecord::ShareGroupTargetAssignmentMember(key, Some(value)) => {
-                let topics = value.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()));
-                self.common.put_target_assignment(&key.member_id, topics.collect::<TopicPartitions>());
+                let topics = value
+                    .topic_partitions
+                    .into_iter()
+                    .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()));
+                self.common
+                    .put_target_assignment(&key.member_id, topics.collect::<TopicPartitions>());
             }
-            GroupRecord::ShareGroupTargetAssignmentMember(key, None) => self.common.remove_target_assignment(&key.member_id),
+            GroupRecord::ShareGroupTargetAssignmentMember(key, None) => {
+                self.common.remove_target_assignment(&key.member_id)
+            }
             GroupRecord::ShareGroupCurrentMemberAssignment(key, Some(value)) => {
-                let mut member = self.member(&key.member_id).cloned().unwrap_or_else(|| ShareGroupMember::new(&key.member_id));
+                let mut member = self
+                    .member(&key.member_id)
+                    .cloned()
+                    .unwrap_or_else(|| ShareGroupMember::new(&key.member_id));
                 member.update_assignment(value);
                 self.common.put_member(member);
             }
             GroupRecord::ShareGroupCurrentMemberAssignment(key, None) => {
-                let Some(mut member) = self.member(&key.member_id).cloned() else { return };
+                let Some(mut member) = self.member(&key.member_id).cloned() else {
+                    return;
+                };
                 member.member_epoch = LEAVE_GROUP_MEMBER_EPOCH;
                 member.previous_member_epoch = LEAVE_GROUP_MEMBER_EPOCH;
                 member.assigned_partitions = TopicPartitions::new();
@@ -90,14 +127,24 @@ impl ShareGroup {
             GroupRecord::ShareGroupStatePartitionMetadata(_, value) => {
                 let topics = |topics: Vec<TopicPartitionsInfo>| {
                     let topic = |topic: TopicPartitionsInfo| {
-                        (topic.topic_id, InitTopic { name: topic.topic_name, partitions: topic.partitions.into_iter().collect() })
+                        (
+                            topic.topic_id,
+                            InitTopic {
+                                name: topic.topic_name,
+                                partitions: topic.partitions.into_iter().collect(),
+                            },
+                        )
                     };
                     topics.into_iter().map(topic).collect()
                 };
                 self.state_partitions = value.map(|value| StatePartitions {
                     initializing: topics(value.initializing_topics),
                     initialized: topics(value.initialized_topics),
-                    deleting: value.deleting_topics.into_iter().map(|topic| topic.topic_id).collect(),
+                    deleting: value
+                        .deleting_topics
+                        .into_iter()
+                        .map(|topic| topic.topic_id)
+                        .collect(),
                 });
             }
             _ => {}

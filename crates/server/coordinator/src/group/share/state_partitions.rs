@@ -39,7 +39,10 @@ pub struct StatePartitions {
 impl StatePartitions {
     /// Returns the partitions whose share state is initialized.
     pub fn initialized_partitions(&self) -> TopicPartitions {
-        self.initialized.iter().map(|(&id, topic)| (id, topic.partitions.clone())).collect()
+        self.initialized
+            .iter()
+            .map(|(&id, topic)| (id, topic.partitions.clone()))
+            .collect()
     }
 }
 
@@ -57,7 +60,9 @@ fn subtract_partitions(topics: &PartitionsByTopic, removed: &TopicPartitions) ->
     let mut left = topics.clone();
     left.retain(|id, topic| match removed.get(id) {
         Some(removed) => {
-            topic.partitions.retain(|partition| !removed.contains(partition));
+            topic
+                .partitions
+                .retain(|partition| !removed.contains(partition));
             !topic.partitions.is_empty()
         }
         None => true,
@@ -100,27 +105,53 @@ impl ShareGroup {
     fn first_start_offset(&self, topic_id: Uuid, partition: i32) -> i64 {
         let is_added = self.state_partitions.as_ref().is_some_and(|state| {
             state.initialized.contains_key(&topic_id)
-                || state.initializing.get(&topic_id).is_some_and(|topic| !topic.partitions.contains(&partition))
+                || state
+                    .initializing
+                    .get(&topic_id)
+                    .is_some_and(|topic| !topic.partitions.contains(&partition))
         });
-        if is_added { 0 } else { UNINITIALIZED_START_OFFSET }
+        if is_added {
+            0
+        } else {
+            UNINITIALIZED_START_OFFSET
+        }
     }
 
     /// Returns whether the target assignment lacks initialized partitions of subscribed topics.
     pub(super) fn is_initialized_assignment_pending(&self) -> bool {
-        let Some(state) = &self.state_partitions else { return false };
-        let assigned =
-            |id: &Uuid| -> BTreeSet<i32> { self.common.target().values().filter_map(|target| target.get(id)).flatten().copied().collect() };
-        let read = state.initialized.iter().filter(|(_, topic)| self.common.subscribed_topics().contains(&topic.name));
-        read.into_iter().any(|(id, topic)| assigned(id) != topic.partitions)
+        let Some(state) = &self.state_partitions else {
+            return false;
+        };
+        let assigned = |id: &Uuid| -> BTreeSet<i32> {
+            self.common
+                .target()
+                .values()
+                .filter_map(|target| target.get(id))
+                .flatten()
+                .copied()
+                .collect()
+        };
+        let read = state
+            .initialized
+            .iter()
+            .filter(|(_, topic)| self.common.subscribed_topics().contains(&topic.name));
+        read.into_iter()
+            .any(|(id, topic)| assigned(id) != topic.partitions)
     }
 }
 
 impl GroupShard {
     fn topic_name(&self, id: Uuid) -> String {
-        self.topics.topic_by_id(id).map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.clone())
+        self.topics
+            .topic_by_id(id)
+            .map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.clone())
     }
 
-    pub(super) fn state_partitions_record(&self, group_id: &str, state: &StatePartitions) -> GroupRecord {
+    pub(super) fn state_partitions_record(
+        &self,
+        group_id: &str,
+        state: &StatePartitions,
+    ) -> GroupRecord {
         records::state_partition_metadata(group_id, state, |id| self.topic_name(id))
     }
 
@@ -134,21 +165,47 @@ impl GroupShard {
         effects: &mut Effects,
     ) -> Option<StateInitialization> {
         let group_id = group.group_id();
-        let retry_ms = self.config.share_initialize_retry_interval_ms.max(0).cast_unsigned();
+        let retry_ms = self
+            .config
+            .share_initialize_retry_interval_ms
+            .max(0)
+            .cast_unsigned();
         let since = self.share_initializing.get(group_id);
-        let is_recent =
-            |id: &Uuid| since.and_then(|since| since.get(id)).is_some_and(|&since_ms| now.monotonic_ms.saturating_sub(since_ms) < retry_ms);
+        let is_recent = |id: &Uuid| {
+            since
+                .and_then(|since| since.get(id))
+                .is_some_and(|&since_ms| now.monotonic_ms.saturating_sub(since_ms) < retry_ms)
+        };
         let mut added = PartitionsByTopic::new();
         for name in topics {
-            let Some(topic) = self.topics.topic(name) else { continue };
+            let Some(topic) = self.topics.topic(name) else {
+                continue;
+            };
             let state = group.state_partitions.as_ref();
             let initialized = state.and_then(|state| state.initialized.get(&topic.id));
-            let initializing = state.and_then(|state| state.initializing.get(&topic.id)).filter(|_| is_recent(&topic.id));
-            let is_known =
-                |partition: &i32| [initialized, initializing].into_iter().flatten().any(|topic| topic.partitions.contains(partition));
-            let partitions: BTreeSet<i32> = topic.partitions.keys().copied().filter(|partition| !is_known(partition)).collect_set();
+            let initializing = state
+                .and_then(|state| state.initializing.get(&topic.id))
+                .filter(|_| is_recent(&topic.id));
+            let is_known = |partition: &i32| {
+                [initialized, initializing]
+                    .into_iter()
+                    .flatten()
+                    .any(|topic| topic.partitions.contains(partition))
+            };
+            let partitions: BTreeSet<i32> = topic
+                .partitions
+                .keys()
+                .copied()
+                .filter(|partition| !is_known(partition))
+                .collect_set();
             if !partitions.is_empty() {
-                added.insert(topic.id, InitTopic { name: topic.name.clone(), partitions });
+                added.insert(
+                    topic.id,
+                    InitTopic {
+                        name: topic.name.clone(),
+                        partitions,
+                    },
+                );
             }
         }
         if added.is_empty() {
@@ -158,35 +215,69 @@ impl GroupShard {
         let partitions = added
             .iter()
             .flat_map(|(&id, topic)| {
-                topic.partitions.iter().map(move |&partition| (id, partition, group.first_start_offset(id, partition)))
+                topic
+                    .partitions
+                    .iter()
+                    .map(move |&partition| (id, partition, group.first_start_offset(id, partition)))
             })
             .collect();
-        Some(StateInitialization { group_id: group_id.to_owned(), state_epoch: group_epoch, partitions })
+        Some(StateInitialization {
+            group_id: group_id.to_owned(),
+            state_epoch: group_epoch,
+            partitions,
+        })
     }
 
     /// Adds a record that marks the partitions in `added` as initializing.
-    pub(super) fn add_initializing(&mut self, now: Now, group: &ShareGroup, added: &PartitionsByTopic, effects: &mut Effects) {
+    pub(super) fn add_initializing(
+        &mut self,
+        now: Now,
+        group: &ShareGroup,
+        added: &PartitionsByTopic,
+        effects: &mut Effects,
+    ) {
         if added.is_empty() {
             return;
         }
         let group_id = group.group_id();
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initializing = merge_partitions(state.initializing, added);
-        state.deleting.retain(|id| !state.initializing.contains_key(id));
-        effects.records.push(self.state_partitions_record(group_id, &state));
-        let since = self.share_initializing.entry(group_id.to_owned()).or_default();
+        state
+            .deleting
+            .retain(|id| !state.initializing.contains_key(id));
+        effects
+            .records
+            .push(self.state_partitions_record(group_id, &state));
+        let since = self
+            .share_initializing
+            .entry(group_id.to_owned())
+            .or_default();
         since.extend(added.keys().map(|&id| (id, now.monotonic_ms)));
     }
 
     /// Notes that the share coordinator has initialized these partitions.
-    pub fn share_state_initialized(&mut self, group_id: &str, partitions: &TopicPartitions) -> Effects {
-        let Ok(group) = self.share_group(group_id) else { return Effects::default() };
+    pub fn share_state_initialized(
+        &mut self,
+        group_id: &str,
+        partitions: &TopicPartitions,
+    ) -> Effects {
+        let Ok(group) = self.share_group(group_id) else {
+            return Effects::default();
+        };
         if partitions.is_empty() {
             return Effects::default();
         }
         let added: PartitionsByTopic = partitions
             .iter()
-            .map(|(&id, partitions)| (id, InitTopic { name: self.topic_name(id), partitions: partitions.clone() }))
+            .map(|(&id, partitions)| {
+                (
+                    id,
+                    InitTopic {
+                        name: self.topic_name(id),
+                        partitions: partitions.clone(),
+                    },
+                )
+            })
             .collect_map();
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initialized = merge_partitions(state.initialized, &added);
@@ -195,41 +286,75 @@ impl GroupShard {
     }
 
     /// Records that initializing these share partitions failed. The next heartbeat retries.
-    pub fn share_state_not_initialized(&mut self, group_id: &str, partitions: &TopicPartitions) -> Effects {
-        let Some(state) = self.share_group(group_id).ok().and_then(|group| group.state_partitions.as_ref()) else {
+    pub fn share_state_not_initialized(
+        &mut self,
+        group_id: &str,
+        partitions: &TopicPartitions,
+    ) -> Effects {
+        let Some(state) = self
+            .share_group(group_id)
+            .ok()
+            .and_then(|group| group.state_partitions.as_ref())
+        else {
             return Effects::default();
         };
         if state.initializing.is_empty() || partitions.is_empty() {
             return Effects::default();
         }
-        let state = StatePartitions { initializing: subtract_partitions(&state.initializing, partitions), ..state.clone() };
+        let state = StatePartitions {
+            initializing: subtract_partitions(&state.initializing, partitions),
+            ..state.clone()
+        };
         single_record_effects(self.state_partitions_record(group_id, &state))
     }
 
     /// Returns the share state to delete before deleting the group, or `None` if the group has no
     /// share state or is not a share group.
-    pub fn begin_share_group_deletion(&mut self, group_id: &str) -> Result<(Option<StateDeletion>, Effects), ErrorCode> {
-        let Ok(group) = self.share_group(group_id) else { return Ok((None, Effects::default())) };
+    pub fn begin_share_group_deletion(
+        &mut self,
+        group_id: &str,
+    ) -> Result<(Option<StateDeletion>, Effects), ErrorCode> {
+        let Ok(group) = self.share_group(group_id) else {
+            return Ok((None, Effects::default()));
+        };
         if !group.is_empty() {
             return Err(ErrorCode::NonEmptyGroup);
         }
-        let Some(state) = &group.state_partitions else { return Ok((None, Effects::default())) };
+        let Some(state) = &group.state_partitions else {
+            return Ok((None, Effects::default()));
+        };
         let mut partitions = TopicPartitions::new();
         for (&id, topic) in state.initialized.iter().chain(&state.initializing) {
             partitions.entry(id).or_default().extend(&topic.partitions);
         }
         // Resume interrupted deletions. The share coordinator cleans up deleted topics itself.
-        for (&id, topic) in state.deleting.iter().filter_map(|id| Some((id, self.topics.topic_by_id(*id)?))) {
-            partitions.entry(id).or_default().extend(topic.partitions.keys());
+        for (&id, topic) in state
+            .deleting
+            .iter()
+            .filter_map(|id| Some((id, self.topics.topic_by_id(*id)?)))
+        {
+            partitions
+                .entry(id)
+                .or_default()
+                .extend(topic.partitions.keys());
         }
-        let state = StatePartitions { deleting: partitions.keys().copied().collect(), ..StatePartitions::default() };
+        let state = StatePartitions {
+            deleting: partitions.keys().copied().collect(),
+            ..StatePartitions::default()
+        };
         let effects = single_record_effects(self.state_partitions_record(group_id, &state));
-        let deletion = (!partitions.is_empty()).then(|| StateDeletion { group_id: group_id.to_owned(), partitions });
+        let deletion = (!partitions.is_empty()).then(|| StateDeletion {
+            group_id: group_id.to_owned(),
+            partitions,
+        });
         Ok((deletion, effects))
     }
 
     /// Returns records that remove the share partitions of deleted topics from all groups.
-    pub(in crate::group) fn forget_share_partitions(&self, deleted: &BTreeSet<Uuid>) -> Vec<GroupRecord> {
+    pub(in crate::group) fn forget_share_partitions(
+        &self,
+        deleted: &BTreeSet<Uuid>,
+    ) -> Vec<GroupRecord> {
         let groups = self.groups().filter_map(|group| match group {
             Group::Share(group) => Some((group.group_id(), group.state_partitions.as_ref()?)),
             _ => None,
@@ -246,5 +371,9 @@ impl GroupShard {
 }
 
 pub(super) fn single_record_effects(record: GroupRecord) -> Effects {
-    Effects { records: vec![record], replay: true, ..Effects::default() }
+    Effects {
+        records: vec![record],
+        replay: true,
+        ..Effects::default()
+    }
 }

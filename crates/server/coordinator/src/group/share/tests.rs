@@ -10,8 +10,8 @@ use ottla_wire::protocol::messages::alter_share_group_offsets_request::{
 };
 use ottla_wire::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use ottla_wire::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, TopicRecord,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicRecord,
 };
 
 use super::*;
@@ -29,9 +29,27 @@ const U: Uuid = Uuid::from_u128(2);
 fn image(topics: &[(&str, Uuid, i32)]) -> Arc<MetadataImage> {
     let mut delta = MetadataDelta::new(Arc::default());
     for &(name, topic_id, partitions) in topics {
-        delta.replay(&TopicRecord { name: name.to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
+        delta
+            .replay(
+                &TopicRecord {
+                    name: name.to_owned(),
+                    topic_id,
+                    ..Default::default()
+                }
+                .into(),
+            )
+            .expect("a topic");
         for partition_id in 0..partitions {
-            delta.replay(&PartitionRecord { partition_id, topic_id, ..Default::default() }.into()).expect("a partition");
+            delta
+                .replay(
+                    &PartitionRecord {
+                        partition_id,
+                        topic_id,
+                        ..Default::default()
+                    }
+                    .into(),
+                )
+                .expect("a partition");
         }
     }
     Arc::new(delta.apply(Provenance::default()))
@@ -46,7 +64,11 @@ struct Fixture {
 
 fn new_shard(image: Arc<MetadataImage>) -> GroupShard {
     let config = GroupCoordinatorConfig {
-        share_assignment_interval_ms: crate::group::config::Bounded { default: 0, min: 0, max: 0 },
+        share_assignment_interval_ms: crate::group::config::Bounded {
+            default: 0,
+            min: 0,
+            max: 0,
+        },
         share_max_size: 2,
         ..GroupCoordinatorConfig::default()
     };
@@ -55,11 +77,18 @@ fn new_shard(image: Arc<MetadataImage>) -> GroupShard {
 
 impl Fixture {
     fn new() -> Fixture {
-        Fixture { shard: new_shard(image(&[("t", T, 2), ("u", U, 1)])), log: Vec::new(), now_ms: 1_000_000 }
+        Fixture {
+            shard: new_shard(image(&[("t", T, 2), ("u", U, 1)])),
+            log: Vec::new(),
+            now_ms: 1_000_000,
+        }
     }
 
     fn now(&self) -> Now {
-        Now { wall_ms: self.now_ms, monotonic_ms: self.now_ms as u64 }
+        Now {
+            wall_ms: self.now_ms,
+            monotonic_ms: self.now_ms as u64,
+        }
     }
 
     fn apply(&mut self, effects: Effects) -> Vec<GroupRecord> {
@@ -67,7 +96,12 @@ impl Fixture {
             let (key, value) = record.encode().expect("encoded");
             let offset = self.log.len() as i64;
             self.log.push((key.clone(), value.clone()));
-            self.shard.load(LogEntry::Record { offset, producer_id: None, key, value });
+            self.shard.load(LogEntry::Record {
+                offset,
+                producer_id: None,
+                key,
+                value,
+            });
         }
         effects.records
     }
@@ -86,15 +120,22 @@ impl Fixture {
         epoch: i32,
         topics: Option<&[&str]>,
     ) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
-        let client = ClientContext { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: 1 };
+        let client = ClientContext {
+            client_id: "c".to_owned(),
+            client_host: "/127.0.0.1".to_owned(),
+            api_version: 1,
+        };
         let request = ShareGroupHeartbeatRequest {
             group_id: "g".to_owned(),
             member_id: member.to_owned(),
             member_epoch: epoch,
-            subscribed_topic_names: topics.map(|topics| topics.iter().map(|topic| (*topic).to_owned()).collect()),
+            subscribed_topic_names: topics
+                .map(|topics| topics.iter().map(|topic| (*topic).to_owned()).collect()),
             ..Default::default()
         };
-        let (answer, effects) = self.shard.share_group_heartbeat(self.now(), &client, request);
+        let (answer, effects) = self
+            .shard
+            .share_group_heartbeat(self.now(), &client, request);
         self.apply(effects);
         answer
     }
@@ -105,7 +146,9 @@ impl Fixture {
         let mut assigned = assignment(&response);
         for _ in 0..3 {
             if let Some(initialization) = initialization.take() {
-                let effects = self.shard.share_state_initialized("g", &initialization.topic_partitions());
+                let effects = self
+                    .shard
+                    .share_state_initialized("g", &initialization.topic_partitions());
                 self.apply(effects);
             }
             self.now_ms += 10;
@@ -121,7 +164,12 @@ impl Fixture {
     fn restarted(&self) -> GroupShard {
         let mut shard = new_shard(Arc::clone(self.shard.topics().image()));
         for (offset, (key, value)) in self.log.iter().enumerate() {
-            shard.load(LogEntry::Record { offset: offset as i64, producer_id: None, key: key.clone(), value: value.clone() });
+            shard.load(LogEntry::Record {
+                offset: offset as i64,
+                producer_id: None,
+                key: key.clone(),
+                value: value.clone(),
+            });
         }
         shard
     }
@@ -132,8 +180,15 @@ impl Fixture {
 }
 
 fn assignment(response: &ShareGroupHeartbeatResponse) -> TopicPartitions {
-    let topics = response.assignment.as_ref().map(|it| it.topic_partitions.as_slice()).unwrap_or_default();
-    topics.iter().map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect())).collect()
+    let topics = response
+        .assignment
+        .as_ref()
+        .map(|it| it.topic_partitions.as_slice())
+        .unwrap_or_default();
+    topics
+        .iter()
+        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+        .collect()
 }
 
 fn partitions(topic: Uuid, partitions: &[i32]) -> TopicPartitions {
@@ -148,25 +203,35 @@ fn code(response: &ShareGroupHeartbeatResponse) -> ErrorCode {
 fn partitions_are_assigned_once_their_states_are_initialized() {
     let mut it = Fixture::new();
     let (response, initialization) = it.send_heartbeat("a", 0, Some(&["t"]));
-    assert_eq!((response.error_code, assignment(&response)), (0, TopicPartitions::new()));
+    assert_eq!(
+        (response.error_code, assignment(&response)),
+        (0, TopicPartitions::new())
+    );
     let initialization = initialization.expect("an initialization");
     assert_eq!(initialization.partitions, [(T, 0, -1), (T, 1, -1)]);
     let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(again, None, "it is on its way");
 
-    let effects = it.shard.share_state_initialized("g", &partitions(T, &[0, 1]));
+    let effects = it
+        .shard
+        .share_state_initialized("g", &partitions(T, &[0, 1]));
     it.apply(effects);
     let (response, _) = it.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(assignment(&response), partitions(T, &[0, 1]));
     let state = it.group().state_partitions().expect("states");
-    assert_eq!((state.initializing.len(), state.initialized_partitions()), (0, partitions(T, &[0, 1])));
+    assert_eq!(
+        (state.initializing.len(), state.initialized_partitions()),
+        (0, partitions(T, &[0, 1]))
+    );
 }
 
 #[test]
 fn failed_or_lost_initialization_is_retried() {
     let mut it = Fixture::new();
     let (response, initialization) = it.send_heartbeat("a", 0, Some(&["t"]));
-    let effects = it.shard.share_state_not_initialized("g", &initialization.expect("one").topic_partitions());
+    let effects = it
+        .shard
+        .share_state_not_initialized("g", &initialization.expect("one").topic_partitions());
     it.apply(effects);
     let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
     assert!(again.is_some(), "it failed");
@@ -200,8 +265,14 @@ fn group_state_survives_restart() {
     it.settle("b", &["t", "u"]);
     let restarted = it.restarted();
     let (before, after) = (it.group(), restarted.share_group("g").expect("the group"));
-    assert_eq!(before.members().collect::<Vec<_>>(), after.members().collect::<Vec<_>>());
-    assert_eq!((before.common.group_epoch(), before.common.target()), (after.common.group_epoch(), after.common.target()));
+    assert_eq!(
+        before.members().collect::<Vec<_>>(),
+        after.members().collect::<Vec<_>>()
+    );
+    assert_eq!(
+        (before.common.group_epoch(), before.common.target()),
+        (after.common.group_epoch(), after.common.target())
+    );
     assert_eq!(before.state_partitions(), after.state_partitions());
 }
 
@@ -228,15 +299,27 @@ fn a_member_leaves_or_is_fenced_when_it_is_silent() {
     it.advance(60_000);
     assert_eq!(it.group().state_name(), "Empty");
     let effects = it.shard.expire_offsets(it.now());
-    assert!(effects.records.is_empty(), "a share group stays until it is deleted");
+    assert!(
+        effects.records.is_empty(),
+        "a share group stays until it is deleted"
+    );
 }
 
 #[test]
 fn a_member_whose_leave_cannot_be_written_still_expires() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
-    let client = ClientContext { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: 1 };
-    let leave = ShareGroupHeartbeatRequest { group_id: "g".to_owned(), member_id: "a".to_owned(), member_epoch: -1, ..Default::default() };
+    let client = ClientContext {
+        client_id: "c".to_owned(),
+        client_host: "/127.0.0.1".to_owned(),
+        api_version: 1,
+    };
+    let leave = ShareGroupHeartbeatRequest {
+        group_id: "g".to_owned(),
+        member_id: "a".to_owned(),
+        member_epoch: -1,
+        ..Default::default()
+    };
     let (_, unwritten) = it.shard.share_group_heartbeat(it.now(), &client, leave);
     assert!(!unwritten.records.is_empty());
     it.advance(60_000);
@@ -245,51 +328,92 @@ fn a_member_whose_leave_cannot_be_written_still_expires() {
 
 #[test]
 fn invalid_requests_are_rejected() {
-    let request = |member: &str, epoch: i32, topics: Option<Vec<String>>| ShareGroupHeartbeatRequest {
-        group_id: "g".to_owned(),
-        member_id: member.to_owned(),
-        member_epoch: epoch,
-        subscribed_topic_names: topics,
-        ..Default::default()
-    };
+    let request =
+        |member: &str, epoch: i32, topics: Option<Vec<String>>| ShareGroupHeartbeatRequest {
+            group_id: "g".to_owned(),
+            member_id: member.to_owned(),
+            member_epoch: epoch,
+            subscribed_topic_names: topics,
+            ..Default::default()
+        };
     assert!(validate_share_group_heartbeat(&request("m", 0, Some(vec!["t".to_owned()]))).is_ok());
-    for wrong in [request(" ", 1, None), request("m", 0, None), request("m", 0, Some(vec![])), request("m", -2, None)] {
+    for wrong in [
+        request(" ", 1, None),
+        request("m", 0, None),
+        request("m", 0, Some(vec![])),
+        request("m", -2, None),
+    ] {
         assert!(validate_share_group_heartbeat(&wrong).is_err(), "{wrong:?}");
     }
 }
 
-fn alter_offsets_request(topic: &str, partition_index: i32, start_offset: i64) -> AlterShareGroupOffsetsRequest {
-    let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index, start_offset, ..Default::default() }];
-    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: topic.to_owned(), partitions, ..Default::default() }];
-    AlterShareGroupOffsetsRequest { group_id: "g".to_owned(), topics, ..Default::default() }
+fn alter_offsets_request(
+    topic: &str,
+    partition_index: i32,
+    start_offset: i64,
+) -> AlterShareGroupOffsetsRequest {
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition {
+        partition_index,
+        start_offset,
+        ..Default::default()
+    }];
+    let topics = vec![AlterShareGroupOffsetsRequestTopic {
+        topic_name: topic.to_owned(),
+        partitions,
+        ..Default::default()
+    }];
+    AlterShareGroupOffsetsRequest {
+        group_id: "g".to_owned(),
+        topics,
+        ..Default::default()
+    }
 }
 
 #[test]
 fn offsets_can_be_altered_only_in_an_empty_group() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
-    let refused = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect_err("a member");
+    let refused = it
+        .shard
+        .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5))
+        .expect_err("a member");
     assert_eq!(refused.error, ErrorCode::NonEmptyGroup);
     it.send_heartbeat("a", -1, None);
-    let ((responses, initialization), effects) =
-        it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect("altered");
+    let ((responses, initialization), effects) = it
+        .shard
+        .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5))
+        .expect("altered");
     it.apply(effects);
     assert_eq!(responses[0].partitions[0].error_code, 0);
     assert_eq!(initialization.partitions, [(T, 0, 5)]);
     assert_eq!(initialization.state_epoch, it.group().common.group_epoch());
-    let ((responses, initialization), _) =
-        it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5)).expect("answered");
-    assert_eq!(responses[0].partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    let ((responses, initialization), _) = it
+        .shard
+        .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5))
+        .expect("answered");
+    assert_eq!(
+        responses[0].partitions[0].error_code,
+        ErrorCode::UnknownTopicOrPartition.code()
+    );
     assert!(initialization.partitions.is_empty());
 }
 
 #[test]
 fn setting_offsets_creates_the_group() {
     let mut it = Fixture::new();
-    let (_, effects) = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("u", 0, 7)).expect("altered");
+    let (_, effects) = it
+        .shard
+        .alter_share_group_offsets(it.now(), &alter_offsets_request("u", 0, 7))
+        .expect("altered");
     it.apply(effects);
     assert_eq!(it.group().state_name(), "Empty");
-    assert!(it.group().state_partitions().expect("states").initializing.contains_key(&U));
+    assert!(
+        it.group()
+            .state_partitions()
+            .expect("states")
+            .initializing
+            .contains_key(&U)
+    );
 }
 
 #[test]
@@ -297,33 +421,70 @@ fn offsets_are_deleted_in_two_steps() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     it.send_heartbeat("a", -1, None);
-    let topics = ["t", "u", "gone"].map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.to_owned(), ..Default::default() });
-    let request = DeleteShareGroupOffsetsRequest { group_id: "g".to_owned(), topics: topics.to_vec(), ..Default::default() };
-    let (begun, effects) = it.shard.begin_share_offset_deletion(&request).expect("begun");
+    let topics = ["t", "u", "gone"].map(|name| DeleteShareGroupOffsetsRequestTopic {
+        topic_name: name.to_owned(),
+        ..Default::default()
+    });
+    let request = DeleteShareGroupOffsetsRequest {
+        group_id: "g".to_owned(),
+        topics: topics.to_vec(),
+        ..Default::default()
+    };
+    let (begun, effects) = it
+        .shard
+        .begin_share_offset_deletion(&request)
+        .expect("begun");
     it.apply(effects);
-    assert_eq!(begun.deletion.expect("something to forget").partitions, partitions(T, &[0, 1]));
-    assert_eq!(begun.errors.iter().map(|topic| topic.topic_name.as_str()).collect::<Vec<_>>(), ["u", "gone"]);
-    assert_eq!(it.group().state_partitions().expect("states").deleting, BTreeSet::from([T]));
-    let effects = it.shard.complete_share_offset_deletion("g", &BTreeSet::from([T]));
+    assert_eq!(
+        begun.deletion.expect("something to forget").partitions,
+        partitions(T, &[0, 1])
+    );
+    assert_eq!(
+        begun
+            .errors
+            .iter()
+            .map(|topic| topic.topic_name.as_str())
+            .collect::<Vec<_>>(),
+        ["u", "gone"]
+    );
+    assert_eq!(
+        it.group().state_partitions().expect("states").deleting,
+        BTreeSet::from([T])
+    );
+    let effects = it
+        .shard
+        .complete_share_offset_deletion("g", &BTreeSet::from([T]));
     it.apply(effects);
-    assert_eq!(*it.group().state_partitions().expect("states"), StatePartitions::default());
+    assert_eq!(
+        *it.group().state_partitions().expect("states"),
+        StatePartitions::default()
+    );
 }
 
 #[test]
 fn a_group_is_deleted_with_its_states() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
-    assert_eq!(it.shard.begin_share_group_deletion("g").err(), Some(ErrorCode::NonEmptyGroup));
+    assert_eq!(
+        it.shard.begin_share_group_deletion("g").err(),
+        Some(ErrorCode::NonEmptyGroup)
+    );
     it.send_heartbeat("a", -1, None);
     let (deletion, effects) = it.shard.begin_share_group_deletion("g").expect("begun");
     it.apply(effects);
-    assert_eq!(deletion.expect("something to forget").partitions, partitions(T, &[0, 1]));
+    assert_eq!(
+        deletion.expect("something to forget").partitions,
+        partitions(T, &[0, 1])
+    );
     let (results, effects) = it.shard.delete_groups(&["g".to_owned()]);
     it.apply(effects);
     assert_eq!(results[0].error_code, 0);
     assert!(it.shard.group("g").is_none());
     assert!(it.restarted().group("g").is_none());
-    let (deletion, effects) = it.shard.begin_share_group_deletion("other").expect("nothing to do");
+    let (deletion, effects) = it
+        .shard
+        .begin_share_group_deletion("other")
+        .expect("nothing to do");
     assert!(deletion.is_none() && effects.records.is_empty());
 }
 
@@ -333,7 +494,13 @@ fn deleted_topics_are_forgotten() {
     it.settle("a", &["t", "u"]);
     let effects = it.shard.on_topics_deleted(&[("t".to_owned(), T)]);
     it.apply(effects);
-    assert_eq!(it.group().state_partitions().expect("states").initialized_partitions(), partitions(U, &[0]));
+    assert_eq!(
+        it.group()
+            .state_partitions()
+            .expect("states")
+            .initialized_partitions(),
+        partitions(U, &[0])
+    );
 }
 
 #[test]
@@ -341,10 +508,21 @@ fn added_partitions_are_initialized_and_assigned() {
     let mut it = Fixture::new();
     let (epoch, _) = it.settle("a", &["u"]);
     let image = image(&[("t", T, 2), ("u", U, 3)]);
-    it.shard.on_new_metadata_image(image, &TopicsDelta { changed: BTreeSet::from(["u".to_owned()]), created: false });
+    it.shard.on_new_metadata_image(
+        image,
+        &TopicsDelta {
+            changed: BTreeSet::from(["u".to_owned()]),
+            created: false,
+        },
+    );
     let (response, initialization) = it.send_heartbeat("a", epoch, None);
-    assert_eq!(initialization.map(|it| it.partitions), Some(vec![(U, 1, 0), (U, 2, 0)]));
-    let effects = it.shard.share_state_initialized("g", &partitions(U, &[1, 2]));
+    assert_eq!(
+        initialization.map(|it| it.partitions),
+        Some(vec![(U, 1, 0), (U, 2, 0)])
+    );
+    let effects = it
+        .shard
+        .share_state_initialized("g", &partitions(U, &[1, 2]));
     it.apply(effects);
     let (response, _) = it.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(assignment(&response), partitions(U, &[0, 1, 2]));
@@ -355,7 +533,19 @@ fn describe_omits_deleted_topics() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     let described = it.shard.describe_share_group("g");
-    assert_eq!((described.group_state.as_str(), described.assignor_name.as_str()), ("Stable", "simple"));
-    assert_eq!(described.members[0].assignment.topic_partitions[0].topic_name, "t");
-    assert_eq!(it.shard.describe_share_group("x").error_code, ErrorCode::GroupIdNotFound.code());
+    assert_eq!(
+        (
+            described.group_state.as_str(),
+            described.assignor_name.as_str()
+        ),
+        ("Stable", "simple")
+    );
+    assert_eq!(
+        described.members[0].assignment.topic_partitions[0].topic_name,
+        "t"
+    );
+    assert_eq!(
+        it.shard.describe_share_group("x").error_code,
+        ErrorCode::GroupIdNotFound.code()
+    );
 }

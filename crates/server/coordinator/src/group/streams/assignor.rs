@@ -57,14 +57,27 @@ pub(super) fn assign_with_hints(
 ) -> Option<(BTreeMap<String, Tasks>, usize)> {
     let mut assignor = Assignor::new(members, hints, subtopologies, standby_replicas);
     assignor.assign_active(task_ids(subtopologies, false))?;
-    let unplaced = if standby_replicas > 0 { assignor.assign_standby(task_ids(subtopologies, true)) } else { 0 };
+    let unplaced = if standby_replicas > 0 {
+        assignor.assign_standby(task_ids(subtopologies, true))
+    } else {
+        0
+    };
     Some((assignor.assignments(), unplaced))
 }
 
-fn task_ids(subtopologies: &BTreeMap<String, ConfiguredSubtopology>, stateful_only: bool) -> Vec<TaskId> {
-    let chosen = subtopologies.iter().filter(|(_, subtopology)| !stateful_only || subtopology.is_stateful());
-    let ids = chosen
-        .flat_map(|(id, subtopology)| (0..subtopology.number_of_tasks).map(|partition| TaskId { subtopology_id: id.clone(), partition }));
+fn task_ids(
+    subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
+    stateful_only: bool,
+) -> Vec<TaskId> {
+    let chosen = subtopologies
+        .iter()
+        .filter(|(_, subtopology)| !stateful_only || subtopology.is_stateful());
+    let ids = chosen.flat_map(|(id, subtopology)| {
+        (0..subtopology.number_of_tasks).map(|partition| TaskId {
+            subtopology_id: id.clone(),
+            partition,
+        })
+    });
     ids.collect()
 }
 
@@ -111,7 +124,10 @@ struct Process {
 
 impl Process {
     fn load(&self) -> Load {
-        Load { tasks: self.task_count, capacity: self.members.len() as u64 }
+        Load {
+            tasks: self.task_count,
+            capacity: self.members.len() as u64,
+        }
     }
 }
 
@@ -134,13 +150,21 @@ struct TaskQuota {
 
 impl TaskQuota {
     fn new(tasks: usize, members: usize) -> TaskQuota {
-        let mut quota = TaskQuota { tasks, members, per_member: 0 };
+        let mut quota = TaskQuota {
+            tasks,
+            members,
+            per_member: 0,
+        };
         quota.recompute();
         quota
     }
 
     fn recompute(&mut self) {
-        self.per_member = if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) };
+        self.per_member = if self.members == 0 {
+            0
+        } else {
+            self.tasks.div_ceil(self.members)
+        };
     }
 
     /// Updates the quota after a member's task count reaches `count`.
@@ -187,9 +211,15 @@ impl Assignor {
         subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
         standby_replicas: usize,
     ) -> Assignor {
-        let count = |subtopology: &ConfiguredSubtopology| usize::try_from(subtopology.number_of_tasks).unwrap_or(0);
+        let count = |subtopology: &ConfiguredSubtopology| {
+            usize::try_from(subtopology.number_of_tasks).unwrap_or(0)
+        };
         let active: usize = subtopologies.values().map(count).sum();
-        let stateful: usize = subtopologies.values().filter(|subtopology| subtopology.is_stateful()).map(count).sum();
+        let stateful: usize = subtopologies
+            .values()
+            .filter(|subtopology| subtopology.is_stateful())
+            .map(count)
+            .sum();
         let mut assignor = Assignor {
             members: Vec::with_capacity(specs.len()),
             processes: Vec::new(),
@@ -205,31 +235,67 @@ impl Assignor {
             let hints = hints.get(id.as_str());
             let place = assignor.members.len();
             let process = *process_of.entry(&spec.process_id).or_insert_with(|| {
-                assignor
-                    .processes
-                    .push(Process { racks: hints.map(|hints| hints.racks.clone()).unwrap_or_default(), ..Process::default() });
+                assignor.processes.push(Process {
+                    racks: hints.map(|hints| hints.racks.clone()).unwrap_or_default(),
+                    ..Process::default()
+                });
                 assignor.processes.len() - 1
             });
             assignor.processes[process].members.push(place);
-            assignor.members.push(Member { id: id.clone(), process, task_count: 0, active: TaskSets::new(), standby: TaskSets::new() });
+            assignor.members.push(Member {
+                id: id.clone(),
+                process,
+                task_count: 0,
+                active: TaskSets::new(),
+                standby: TaskSets::new(),
+            });
             for task in ids(&spec.previous.active) {
                 assignor.previous_active.insert(task, place);
             }
-            assignor.record_local_states(place, &spec.previous.standby, hints.and_then(|hints| hints.offsets));
+            assignor.record_local_states(
+                place,
+                &spec.previous.standby,
+                hints.and_then(|hints| hints.offsets),
+            );
         }
-        assignor.copies.values_mut().for_each(|copies| copies.shared_sort());
+        assignor
+            .copies
+            .values_mut()
+            .for_each(|copies| copies.shared_sort());
         assignor
     }
 
-    fn record_local_states(&mut self, member: usize, standby: &TaskSets, offsets: Option<&OffsetSums>) {
+    fn record_local_states(
+        &mut self,
+        member: usize,
+        standby: &TaskSets,
+        offsets: Option<&OffsetSums>,
+    ) {
         for task in ids(standby) {
-            let offset = offsets.and_then(|sums| sums.get(&task.subtopology_id)?.get(&task.partition)).copied().unwrap_or(0);
-            self.copies.entry(task).or_default().push(LocalTaskState { is_idle: false, offset: Reverse(offset), member });
+            let offset = offsets
+                .and_then(|sums| sums.get(&task.subtopology_id)?.get(&task.partition))
+                .copied()
+                .unwrap_or(0);
+            self.copies.entry(task).or_default().push(LocalTaskState {
+                is_idle: false,
+                offset: Reverse(offset),
+                member,
+            });
         }
         for (id, sums) in offsets.into_iter().flatten() {
-            for (&partition, &offset) in sums.iter().filter(|(partition, _)| !contains(standby, id, **partition)) {
-                let task = TaskId { subtopology_id: id.clone(), partition };
-                self.copies.entry(task).or_default().push(LocalTaskState { is_idle: true, offset: Reverse(offset), member });
+            for (&partition, &offset) in sums
+                .iter()
+                .filter(|(partition, _)| !contains(standby, id, **partition))
+            {
+                let task = TaskId {
+                    subtopology_id: id.clone(),
+                    partition,
+                };
+                self.copies.entry(task).or_default().push(LocalTaskState {
+                    is_idle: true,
+                    offset: Reverse(offset),
+                    member,
+                });
             }
         }
     }
@@ -237,11 +303,24 @@ impl Assignor {
     /// Returns a predicate for the processes eligible for a task's next standby: those without a
     /// copy of it that add the most rack diversity.
     fn standby_filter<'a>(&'a self, task: &'a TaskId) -> impl Fn(&Process) -> bool + 'a {
-        let compared = if self.has_racks { self.processes.as_slice() } else { &[] };
-        let (holders, free): (Vec<&Process>, Vec<&Process>) = compared.iter().partition(|process| process.assigned.contains(task));
+        let compared = if self.has_racks {
+            self.processes.as_slice()
+        } else {
+            &[]
+        };
+        let (holders, free): (Vec<&Process>, Vec<&Process>) = compared
+            .iter()
+            .partition(|process| process.assigned.contains(task));
         let new_racks = move |process: &Process| {
             let racks = process.racks.iter().enumerate();
-            racks.filter(|&(tag, rack)| rack.is_some() && holders.iter().all(|holder| holder.racks.get(tag) != Some(rack))).count()
+            racks
+                .filter(|&(tag, rack)| {
+                    rack.is_some()
+                        && holders
+                            .iter()
+                            .all(|holder| holder.racks.get(tag) != Some(rack))
+                })
+                .count()
         };
         let most = free.into_iter().map(&new_racks).max().unwrap_or(0);
         move |process| !process.assigned.contains(task) && new_racks(process) == most
@@ -250,13 +329,23 @@ impl Assignor {
     /// Returns a member that has the task's state and may keep it as a standby.
     fn sticky_standby(&self, task: &TaskId) -> Option<usize> {
         let allowed = self.standby_filter(task);
-        let fits = |&member: &usize| allowed(self.process_of(member)) && self.is_below_quota(member, &self.total_quota);
-        self.previous_active.get(task).copied().filter(fits).or_else(|| self.least_loaded_with_state(task, &allowed).filter(fits))
+        let fits = |&member: &usize| {
+            allowed(self.process_of(member)) && self.is_below_quota(member, &self.total_quota)
+        };
+        self.previous_active
+            .get(task)
+            .copied()
+            .filter(fits)
+            .or_else(|| self.least_loaded_with_state(task, &allowed).filter(fits))
     }
 
     fn least_loaded_for_standby(&self, queue: &LoadQueue, task: &TaskId) -> Option<usize> {
         let allowed = self.standby_filter(task);
-        queue.processes.iter().map(|&(_, process)| process).find(|&process| allowed(&self.processes[process]))
+        queue
+            .processes
+            .iter()
+            .map(|&(_, process)| process)
+            .find(|&process| allowed(&self.processes[process]))
     }
 
     fn process_of(&self, member: usize) -> &Process {
@@ -264,9 +353,18 @@ impl Assignor {
     }
 
     fn assign_task(&mut self, member: usize, task: &TaskId, active: bool) {
-        let Member { process, task_count, active: active_tasks, standby, .. } = &mut self.members[member];
+        let Member {
+            process,
+            task_count,
+            active: active_tasks,
+            standby,
+            ..
+        } = &mut self.members[member];
         let tasks = if active { active_tasks } else { standby };
-        tasks.entry(task.subtopology_id.clone()).or_default().insert(task.partition);
+        tasks
+            .entry(task.subtopology_id.clone())
+            .or_default()
+            .insert(task.partition);
         *task_count += 1;
         let count = *task_count;
         let process = &mut self.processes[*process];
@@ -286,12 +384,22 @@ impl Assignor {
         // Sort by partition so that each member keeps part of its previously assigned range.
         tasks.shared_sort_by_cached_key(partition_sort_key);
         tasks.retain(|task| {
-            let previous = self.previous_active.get(task).copied().filter(|&member| self.is_below_quota(member, &self.active_quota));
-            previous.inspect(|&member| self.assign_task(member, task, true)).is_none()
+            let previous = self
+                .previous_active
+                .get(task)
+                .copied()
+                .filter(|&member| self.is_below_quota(member, &self.active_quota));
+            previous
+                .inspect(|&member| self.assign_task(member, task, true))
+                .is_none()
         });
         tasks.retain(|task| {
-            let previous = self.least_loaded_with_state(task, &|_| true).filter(|&member| self.is_below_quota(member, &self.active_quota));
-            previous.inspect(|&member| self.assign_task(member, task, true)).is_none()
+            let previous = self
+                .least_loaded_with_state(task, &|_| true)
+                .filter(|&member| self.is_below_quota(member, &self.active_quota));
+            previous
+                .inspect(|&member| self.assign_task(member, task, true))
+                .is_none()
         });
         tasks.shared_sort();
         let mut queue = self.queue();
@@ -331,35 +439,77 @@ impl Assignor {
     }
 
     /// Returns the least loaded member that has the task's state, among the allowed processes.
-    fn least_loaded_with_state(&self, task: &TaskId, allowed: &dyn Fn(&Process) -> bool) -> Option<usize> {
-        let members = self.copies.get(task)?.iter().map(|copy| copy.member).filter(|&member| allowed(self.process_of(member)));
+    fn least_loaded_with_state(
+        &self,
+        task: &TaskId,
+        allowed: &dyn Fn(&Process) -> bool,
+    ) -> Option<usize> {
+        let members = self
+            .copies
+            .get(task)?
+            .iter()
+            .map(|copy| copy.member)
+            .filter(|&member| allowed(self.process_of(member)));
         members.reduce(|best, member| {
             let is_lower = self.process_of(member).load() < self.process_of(best).load();
-            if is_lower && self.members[member].task_count < self.members[best].task_count { member } else { best }
+            if is_lower && self.members[member].task_count < self.members[best].task_count {
+                member
+            } else {
+                best
+            }
         })
     }
 
     fn queue(&self) -> LoadQueue {
-        let processes = self.processes.iter().enumerate().map(|(place, process)| (process.load(), place)).collect();
-        LoadQueue { processes, members: HashMap::new() }
+        let processes = self
+            .processes
+            .iter()
+            .enumerate()
+            .map(|(place, process)| (process.load(), place))
+            .collect();
+        LoadQueue {
+            processes,
+            members: HashMap::new(),
+        }
     }
 
-    fn assign_to_least_loaded(&mut self, queue: &mut LoadQueue, process: usize, task: &TaskId, active: bool) {
-        queue.processes.remove(&(self.processes[process].load(), process));
+    fn assign_to_least_loaded(
+        &mut self,
+        queue: &mut LoadQueue,
+        process: usize,
+        task: &TaskId,
+        active: bool,
+    ) {
+        queue
+            .processes
+            .remove(&(self.processes[process].load(), process));
         let members = queue.members.entry(process).or_insert_with(|| {
             let members = self.processes[process].members.iter();
-            members.map(|&member| (self.members[member].task_count, member)).collect()
+            members
+                .map(|&member| (self.members[member].task_count, member))
+                .collect()
         });
         // Every process has at least one member.
         if let Some((count, member)) = members.pop_first() {
             members.insert((count + 1, member));
             self.assign_task(member, task, active);
         }
-        queue.processes.insert((self.processes[process].load(), process));
+        queue
+            .processes
+            .insert((self.processes[process].load(), process));
     }
 
     fn assignments(self) -> BTreeMap<String, Tasks> {
-        let tasks = |member: Member| (member.id, Tasks { active: member.active, standby: member.standby, warmup: TaskSets::new() });
+        let tasks = |member: Member| {
+            (
+                member.id,
+                Tasks {
+                    active: member.active,
+                    standby: member.standby,
+                    warmup: TaskSets::new(),
+                },
+            )
+        };
         self.members.into_iter().map(tasks).collect_map()
     }
 }
@@ -383,7 +533,10 @@ mod tests {
                 source_topics: BTreeSet::new(),
                 repartition_source_topics: BTreeMap::new(),
                 repartition_sink_topics: BTreeSet::new(),
-                state_changelog_topics: stateful.then_some((changelog.name.clone(), changelog)).into_iter().collect(),
+                state_changelog_topics: stateful
+                    .then_some((changelog.name.clone(), changelog))
+                    .into_iter()
+                    .collect(),
             };
             (id.to_owned(), subtopology)
         };
@@ -392,13 +545,27 @@ mod tests {
 
     fn members(processes: &[(&str, &str)]) -> BTreeMap<String, AssignmentMember> {
         let member = |&(id, process): &(&str, &str)| {
-            (id.to_owned(), AssignmentMember { process_id: process.to_owned(), previous: Tasks::default() })
+            (
+                id.to_owned(),
+                AssignmentMember {
+                    process_id: process.to_owned(),
+                    previous: Tasks::default(),
+                },
+            )
         };
         processes.iter().map(member).collect()
     }
 
     fn sets(tasks: &[(&str, &[i32])]) -> TaskSets {
-        tasks.iter().map(|(subtopology, partitions)| ((*subtopology).to_owned(), partitions.iter().copied().collect())).collect()
+        tasks
+            .iter()
+            .map(|(subtopology, partitions)| {
+                (
+                    (*subtopology).to_owned(),
+                    partitions.iter().copied().collect(),
+                )
+            })
+            .collect()
     }
 
     /// Returns the members with the tasks from `assignment` as their previous ones.
@@ -407,7 +574,13 @@ mod tests {
         assignment: &BTreeMap<String, Tasks>,
     ) -> BTreeMap<String, AssignmentMember> {
         let after = |(id, member): (&String, &AssignmentMember)| {
-            (id.clone(), AssignmentMember { previous: assignment.get(id).cloned().unwrap_or_default(), ..member.clone() })
+            (
+                id.clone(),
+                AssignmentMember {
+                    previous: assignment.get(id).cloned().unwrap_or_default(),
+                    ..member.clone()
+                },
+            )
         };
         members.iter().map(after).collect()
     }
@@ -418,8 +591,12 @@ mod tests {
 
     #[test]
     fn initial_assignment_uses_contiguous_ranges() {
-        let (assignment, _) =
-            assign(&members(&[("a", "p"), ("b", "q")]), &subtopologies(&[("0", 2, false), ("1", 2, false)]), 0).expect("members");
+        let (assignment, _) = assign(
+            &members(&[("a", "p"), ("b", "q")]),
+            &subtopologies(&[("0", 2, false), ("1", 2, false)]),
+            0,
+        )
+        .expect("members");
         assert_eq!(assignment["a"].active, sets(&[("0", &[0]), ("1", &[0])]));
         assert_eq!(assignment["b"].active, sets(&[("0", &[1]), ("1", &[1])]));
     }
@@ -427,8 +604,12 @@ mod tests {
     #[test]
     fn a_process_with_twice_the_members_gets_twice_the_tasks() {
         let members = members(&[("a", "p"), ("b", "p"), ("c", "q")]);
-        let (assignment, _) = assign(&members, &subtopologies(&[("0", 9, false)]), 0).expect("members");
-        assert_eq!(assignment.values().map(active_count).collect::<Vec<_>>(), [3, 3, 3]);
+        let (assignment, _) =
+            assign(&members, &subtopologies(&[("0", 9, false)]), 0).expect("members");
+        assert_eq!(
+            assignment.values().map(active_count).collect::<Vec<_>>(),
+            [3, 3, 3]
+        );
     }
 
     #[test]
@@ -440,9 +621,15 @@ mod tests {
         three.extend(members(&[("c", "r")]));
         let (after, _) = assign(&three, &topology, 0).expect("members");
         for id in ["a", "b"] {
-            assert!(after[id].active["0"].is_subset(&before[id].active["0"]), "{id} got a task it did not have");
+            assert!(
+                after[id].active["0"].is_subset(&before[id].active["0"]),
+                "{id} got a task it did not have"
+            );
         }
-        assert_eq!(after.values().map(active_count).collect::<Vec<_>>(), [2, 2, 2]);
+        assert_eq!(
+            after.values().map(active_count).collect::<Vec<_>>(),
+            [2, 2, 2]
+        );
     }
 
     #[test]
@@ -454,32 +641,59 @@ mod tests {
         let mut left = with_previous_tasks(&two, &before);
         left.remove("b");
         let (after, unplaced) = assign(&left, &topology, 1).expect("members");
-        assert_eq!((after["a"].active.clone(), after["a"].standby.is_empty(), unplaced), (sets(&[("0", &[0, 1])]), true, 2));
+        assert_eq!(
+            (
+                after["a"].active.clone(),
+                after["a"].standby.is_empty(),
+                unplaced
+            ),
+            (sets(&[("0", &[0, 1])]), true, 2)
+        );
     }
 
     #[test]
     fn stateless_tasks_have_no_standbys() {
-        let (assignment, unplaced) = assign(&members(&[("a", "p"), ("b", "q")]), &subtopologies(&[("0", 4, false)]), 2).expect("members");
+        let (assignment, unplaced) = assign(
+            &members(&[("a", "p"), ("b", "q")]),
+            &subtopologies(&[("0", 4, false)]),
+            2,
+        )
+        .expect("members");
         assert!(unplaced == 0 && assignment.values().all(|tasks| tasks.standby.is_empty()));
     }
 
     #[test]
     fn assignment_fails_without_members() {
-        assert_eq!(assign(&BTreeMap::new(), &subtopologies(&[("0", 1, false)]), 0), None);
+        assert_eq!(
+            assign(&BTreeMap::new(), &subtopologies(&[("0", 1, false)]), 0),
+            None
+        );
     }
 
-    fn each_active_task_has_one_owner(topology: &BTreeMap<String, ConfiguredSubtopology>, assignment: &BTreeMap<String, Tasks>) {
-        let mut record_task_count: Vec<TaskId> = assignment.values().flat_map(|tasks| ids(&tasks.active)).collect();
+    fn each_active_task_has_one_owner(
+        topology: &BTreeMap<String, ConfiguredSubtopology>,
+        assignment: &BTreeMap<String, Tasks>,
+    ) {
+        let mut record_task_count: Vec<TaskId> = assignment
+            .values()
+            .flat_map(|tasks| ids(&tasks.active))
+            .collect();
         record_task_count.shared_sort();
         assert_eq!(record_task_count, task_ids(topology, false));
     }
 
-    fn no_process_has_a_task_twice(members: &BTreeMap<String, AssignmentMember>, assignment: &BTreeMap<String, Tasks>) {
+    fn no_process_has_a_task_twice(
+        members: &BTreeMap<String, AssignmentMember>,
+        assignment: &BTreeMap<String, Tasks>,
+    ) {
         let mut seen = HashSet::new();
         for (id, tasks) in assignment {
             for task in ids(&tasks.active).chain(ids(&tasks.standby)) {
                 let process = members[id].process_id.clone();
-                assert!(seen.insert((process.clone(), task.clone())), "two copies of {task:?} in {process}");
+                assert!(
+                    seen.insert((process.clone(), task.clone())),
+                    "two copies of {task:?} in {process}"
+                );
             }
         }
     }
@@ -495,39 +709,66 @@ mod tests {
     fn random_groups_keep_assignment_invariants() {
         for seed in 0..300 {
             let mut random = Random::new(seed);
-            let topology = subtopologies(&[("0", 1 + random.below(12) as i32, true), ("1", 1 + random.below(12) as i32, false)]);
+            let topology = subtopologies(&[
+                ("0", 1 + random.below(12) as i32, true),
+                ("1", 1 + random.below(12) as i32, false),
+            ]);
             let replicas = random.below(3) as usize;
             let threads = 1 + random.below(3);
             let mut current: BTreeMap<String, AssignmentMember> = BTreeMap::new();
             for _ in 0..8 {
                 // A process starts or stops with all its threads.
                 let process = format!("p{}", random.below(5));
-                let ids: Vec<String> = (0..threads).map(|thread| format!("{process}-{thread}")).collect();
+                let ids: Vec<String> = (0..threads)
+                    .map(|thread| format!("{process}-{thread}"))
+                    .collect();
                 if current.contains_key(&ids[0]) && current.len() > ids.len() {
                     ids.iter().for_each(|id| drop(current.remove(id)));
                 } else {
                     for id in ids {
-                        let joined = AssignmentMember { process_id: process.clone(), previous: Tasks::default() };
+                        let joined = AssignmentMember {
+                            process_id: process.clone(),
+                            previous: Tasks::default(),
+                        };
                         current.entry(id).or_insert(joined);
                     }
                 }
-                let (assignment, unplaced) = assign(&current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}"));
+                let (assignment, unplaced) =
+                    assign(&current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}"));
                 each_active_task_has_one_owner(&topology, &assignment);
                 no_process_has_a_task_twice(&current, &assignment);
                 active_tasks_are_shared(&assignment);
-                let processes = current.values().map(|member| &member.process_id).collect::<BTreeSet<_>>().len();
+                let processes = current
+                    .values()
+                    .map(|member| &member.process_id)
+                    .collect::<BTreeSet<_>>()
+                    .len();
                 let stateful = task_ids(&topology, true).len();
-                assert_eq!(unplaced, stateful * replicas.saturating_sub(processes - 1), "seed {seed}");
+                assert_eq!(
+                    unplaced,
+                    stateful * replicas.saturating_sub(processes - 1),
+                    "seed {seed}"
+                );
                 current = with_previous_tasks(&current, &assignment);
                 // A reassignment may still move tasks within a process, but must be stable after
                 // that.
                 let settled = |current: &BTreeMap<String, AssignmentMember>| {
-                    let next = assign(current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}")).0;
-                    (next.values().map(|tasks| tasks.active.clone()).collect::<Vec<_>>(), with_previous_tasks(current, &next))
+                    let next = assign(current, &topology, replicas)
+                        .unwrap_or_else(|| panic!("seed {seed}"))
+                        .0;
+                    (
+                        next.values()
+                            .map(|tasks| tasks.active.clone())
+                            .collect::<Vec<_>>(),
+                        with_previous_tasks(current, &next),
+                    )
                 };
                 let (first, once) = settled(&current);
                 let (second, twice) = settled(&once);
-                assert!(first == second || second == settled(&twice).0, "seed {seed}: active tasks move for no reason");
+                assert!(
+                    first == second || second == settled(&twice).0,
+                    "seed {seed}: active tasks move for no reason"
+                );
             }
         }
     }

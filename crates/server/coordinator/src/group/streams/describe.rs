@@ -22,15 +22,29 @@ impl GroupShard {
 }
 
 /// Describes a group's committed state, plus the in-memory state that its members have reported.
-pub fn describe_streams_group(view: &View<'_, GroupShard>, group_id: &str, with_description: bool) -> DescribedGroup {
+pub fn describe_streams_group(
+    view: &View<'_, GroupShard>,
+    group_id: &str,
+    with_description: bool,
+) -> DescribedGroup {
     describe_by_id(view.committed, view.latest, group_id, with_description)
 }
 
-pub(super) fn describe_by_id(committed: &GroupShard, latest: &GroupShard, group_id: &str, with_description: bool) -> DescribedGroup {
+pub(super) fn describe_by_id(
+    committed: &GroupShard,
+    latest: &GroupShard,
+    group_id: &str,
+    with_description: bool,
+) -> DescribedGroup {
     let mut described = match committed.streams_group(group_id).and_then(describe) {
         Ok(described) => described,
         Err(StreamsError { code, message }) => {
-            return DescribedGroup { group_id: group_id.to_owned(), error_code: code.code(), error_message: message, ..Default::default() };
+            return DescribedGroup {
+                group_id: group_id.to_owned(),
+                error_code: code.code(),
+                error_message: message,
+                ..Default::default()
+            };
         }
     };
     let latest = latest.streams_group(group_id).ok();
@@ -41,8 +55,11 @@ pub(super) fn describe_by_id(committed: &GroupShard, latest: &GroupShard, group_
     }
     if with_description {
         described.topology_description = latest.and_then(|group| group.description.stored.clone());
-        described.topology_description_status =
-            if described.topology_description.is_some() { DESCRIPTION_AVAILABLE } else { DESCRIPTION_NOT_STORED };
+        described.topology_description_status = if described.topology_description.is_some() {
+            DESCRIPTION_AVAILABLE
+        } else {
+            DESCRIPTION_NOT_STORED
+        };
     }
     described
 }
@@ -54,9 +71,14 @@ pub fn update_topology_description(
 ) -> Result<(), StreamsError> {
     let group = shard.streams_group_mut(&request.group_id)?;
     group.member(&request.member_id)?;
-    let (sent, current) = (request.topology_epoch, group.topology().map_or(-1, |topology| topology.epoch));
+    let (sent, current) = (
+        request.topology_epoch,
+        group.topology().map_or(-1, |topology| topology.epoch),
+    );
     if sent != current {
-        let message = format!("Topology epoch {sent} does not match the group's current topology epoch {current}.");
+        let message = format!(
+            "Topology epoch {sent} does not match the group's current topology epoch {current}."
+        );
         return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
     }
     group.description.store(request.topology_description)
@@ -64,7 +86,11 @@ pub fn update_topology_description(
 
 /// Describes the group. As in Kafka, fails with UNKNOWN_SERVER_ERROR if it has no topology yet.
 fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
-    let configured = group.configured.as_ref().filter(|configured| configured.ready().is_some()).map(ConfiguredTopology::describe);
+    let configured = group
+        .configured
+        .as_ref()
+        .filter(|configured| configured.ready().is_some())
+        .map(ConfiguredTopology::describe);
     let topology = configured.or_else(|| group.topology().map(StreamsTopology::describe));
     Ok(DescribedGroup {
         group_id: group.group_id.clone(),
@@ -72,8 +98,14 @@ fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
         group_epoch: group.group_epoch,
         assignment_epoch: group.assignment_epoch,
         assignor_name: Some(assignor::NAME.to_owned()),
-        topology: Some(topology.ok_or_else(|| StreamsError::unknown("the streams group has no topology"))?),
-        members: group.members().values().map(|member| member.describe(group.target_assignment.get(&member.member_id))).collect(),
+        topology: Some(
+            topology.ok_or_else(|| StreamsError::unknown("the streams group has no topology"))?,
+        ),
+        members: group
+            .members()
+            .values()
+            .map(|member| member.describe(group.target_assignment.get(&member.member_id)))
+            .collect(),
         ..Default::default()
     })
 }

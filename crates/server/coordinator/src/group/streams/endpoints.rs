@@ -5,7 +5,9 @@
 //! If the topics of a subtopology have different numbers of partitions, Kafka lists partitions that
 //! do not exist; here only existing ones are listed.
 
-use ottla_wire::protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+use ottla_wire::protocol::messages::streams_group_heartbeat_response::{
+    Endpoint, EndpointToPartitions, TopicPartition,
+};
 
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
@@ -24,24 +26,57 @@ pub(super) fn partitions_by_endpoint(
         let mut copies = member.assigned.standby.clone();
         ids(&member.assigned.warmup).for_each(|task| insert(&mut copies, task));
         Some(EndpointToPartitions {
-            user_endpoint: Endpoint { host: endpoint.host.clone(), port: endpoint.port, ..Default::default() },
+            user_endpoint: Endpoint {
+                host: endpoint.host.clone(),
+                port: endpoint.port,
+                ..Default::default()
+            },
             active_partitions: topic_partitions(group, &member.assigned.active_sets(), partitions),
             standby_partitions: topic_partitions(group, &copies, partitions),
             ..Default::default()
         })
     };
-    group.members_after_update(Some(updated)).filter_map(endpoint).collect()
+    group
+        .members_after_update(Some(updated))
+        .filter_map(endpoint)
+        .collect()
 }
 
-fn topic_partitions(group: &StreamsGroup, tasks: &TaskSets, partitions: &dyn Fn(&str) -> Option<i32>) -> Vec<TopicPartition> {
-    let Some(subtopologies) = group.configured.as_ref().and_then(|configured| configured.subtopologies.as_ref()) else { return Vec::new() };
+fn topic_partitions(
+    group: &StreamsGroup,
+    tasks: &TaskSets,
+    partitions: &dyn Fn(&str) -> Option<i32>,
+) -> Vec<TopicPartition> {
+    let Some(subtopologies) = group
+        .configured
+        .as_ref()
+        .and_then(|configured| configured.subtopologies.as_ref())
+    else {
+        return Vec::new();
+    };
     let mut listed = Vec::new();
     for (id, tasks) in tasks {
-        let Some(subtopology) = subtopologies.get(id) else { continue };
-        for topic in subtopology.source_topics.iter().chain(subtopology.repartition_source_topics.keys()) {
-            let Some(count) = partitions(topic) else { continue };
-            let partitions = tasks.iter().copied().filter(|&partition| partition < count).collect();
-            listed.push(TopicPartition { topic: topic.clone(), partitions, ..Default::default() });
+        let Some(subtopology) = subtopologies.get(id) else {
+            continue;
+        };
+        for topic in subtopology
+            .source_topics
+            .iter()
+            .chain(subtopology.repartition_source_topics.keys())
+        {
+            let Some(count) = partitions(topic) else {
+                continue;
+            };
+            let partitions = tasks
+                .iter()
+                .copied()
+                .filter(|&partition| partition < count)
+                .collect();
+            listed.push(TopicPartition {
+                topic: topic.clone(),
+                partitions,
+                ..Default::default()
+            });
         }
     }
     listed

@@ -123,11 +123,19 @@ impl StreamsGroup {
     pub fn state(&self) -> StreamsGroupState {
         if self.members.is_empty() {
             StreamsGroupState::Empty
-        } else if self.topology.as_ref().is_none_or(|topology| topology.epoch != self.validated_topology_epoch) {
+        } else if self
+            .topology
+            .as_ref()
+            .is_none_or(|topology| topology.epoch != self.validated_topology_epoch)
+        {
             StreamsGroupState::NotReady
         } else if self.group_epoch > self.assignment_epoch {
             StreamsGroupState::Assigning
-        } else if self.members.values().any(|member| !member.is_reconciled_to(self.assignment_epoch)) {
+        } else if self
+            .members
+            .values()
+            .any(|member| !member.is_reconciled_to(self.assignment_epoch))
+        {
             StreamsGroupState::Reconciling
         } else {
             StreamsGroupState::Stable
@@ -145,12 +153,20 @@ impl StreamsGroup {
     /// Returns the member, or UNKNOWN_MEMBER_ID.
     pub fn member(&self, member_id: &str) -> Result<&StreamsGroupMember, StreamsError> {
         self.members.get(member_id).ok_or_else(|| {
-            StreamsError::new(ErrorCode::UnknownMemberId, &format!("Member {member_id} is not a member of group {}.", self.group_id))
+            StreamsError::new(
+                ErrorCode::UnknownMemberId,
+                &format!(
+                    "Member {member_id} is not a member of group {}.",
+                    self.group_id
+                ),
+            )
         })
     }
 
     pub(super) fn static_member(&self, instance_id: &str) -> Option<&StreamsGroupMember> {
-        self.members.values().find(|member| member.instance_id.as_deref() == Some(instance_id))
+        self.members
+            .values()
+            .find(|member| member.instance_id.as_deref() == Some(instance_id))
     }
 
     /// Iterates over the members, substituting `updated` by member id or instance id.
@@ -158,13 +174,24 @@ impl StreamsGroup {
         &'a self,
         updated: Option<&'a StreamsGroupMember>,
     ) -> impl Iterator<Item = &'a StreamsGroupMember> {
-        self.members.values().filter(move |old| updated.is_none_or(|new| !new.replaces(old))).chain(updated)
+        self.members
+            .values()
+            .filter(move |old| updated.is_none_or(|new| !new.replaces(old)))
+            .chain(updated)
     }
 
     /// Returns a member's target assignment, or that of the static member which it replaces.
     pub(super) fn target_of(&self, member: &StreamsGroupMember) -> Option<&Tasks> {
-        let inherited = || self.target_assignment.get(&self.static_member(member.instance_id.as_deref()?)?.member_id);
-        self.target_assignment.get(&member.member_id).or_else(inherited)
+        let inherited = || {
+            self.target_assignment.get(
+                &self
+                    .static_member(member.instance_id.as_deref()?)?
+                    .member_id,
+            )
+        };
+        self.target_assignment
+            .get(&member.member_id)
+            .or_else(inherited)
     }
 
     pub fn topology(&self) -> Option<&StreamsTopology> {
@@ -172,16 +199,24 @@ impl StreamsGroup {
     }
 
     pub fn target(&self, member_id: &str) -> Tasks {
-        self.target_assignment.get(member_id).cloned().unwrap_or_default()
+        self.target_assignment
+            .get(member_id)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Returns whether the offsets of `topic` are in use.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        !self.is_empty() && self.topology.as_ref().is_some_and(|topology| topology.subtopology_of(topic).is_some())
+        !self.is_empty()
+            && self
+                .topology
+                .as_ref()
+                .is_some_and(|topology| topology.subtopology_of(topic).is_some())
     }
 
     pub(super) fn has_metadata_expired(&self, now_ms: i64) -> bool {
-        now_ms >= self.metadata_deadline.at_ms || self.group_epoch < self.metadata_deadline.group_epoch
+        now_ms >= self.metadata_deadline.at_ms
+            || self.group_epoch < self.metadata_deadline.group_epoch
     }
 
     /// Forces a topic metadata refresh on the next heartbeat.
@@ -201,7 +236,10 @@ impl StreamsGroup {
         self.stored_description_epoch = value.stored_description_topology_epoch;
         self.failed_description_epoch = value.failed_description_topology_epoch;
         let configs = value.last_assignment_configs.unwrap_or_default();
-        self.last_assignment_configs = configs.into_iter().map(|config| (config.key, config.value)).collect_map();
+        self.last_assignment_configs = configs
+            .into_iter()
+            .map(|config| (config.key, config.value))
+            .collect_map();
     }
 
     pub(super) fn update_member(&mut self, member: StreamsGroupMember) {
@@ -210,7 +248,9 @@ impl StreamsGroup {
         if let Some(old) = self.members.insert(member.member_id.clone(), member) {
             self.owners.remove_all(&old);
         }
-        tasks.iter().for_each(|tasks| self.owners.add(tasks, &process_id));
+        tasks
+            .iter()
+            .for_each(|tasks| self.owners.add(tasks, &process_id));
     }
 
     pub(super) fn remove_member(&mut self, member_id: &str) {
@@ -225,13 +265,18 @@ impl StreamsGroup {
 
     /// Drops the task offsets of non-members, whose join records never reached the log.
     pub(super) fn drop_non_member_offsets(&mut self) {
-        self.task_offsets.retain(|member_id, _| self.members.contains_key(member_id));
+        self.task_offsets
+            .retain(|member_id, _| self.members.contains_key(member_id));
     }
 
     /// Asks all members to shut down, and remembers the first member that requested it.
     pub(super) fn request_shutdown(&mut self, member_id: &str) {
         self.shutdown_requested_by.get_or_insert_with(|| {
-            tracing::info!(group = self.group_id, member_id, "a member requested the shutdown of the streams application");
+            tracing::info!(
+                group = self.group_id,
+                member_id,
+                "a member requested the shutdown of the streams application"
+            );
             member_id.to_owned()
         });
     }
@@ -249,53 +294,101 @@ impl StreamsGroup {
         if member_epoch < 0 && self.members.is_empty() {
             return Ok(CommitPermission::Everything);
         }
-        if is_transactional && member_epoch == -1 && member_id.is_empty() && group_instance_id.is_none() {
+        if is_transactional
+            && member_epoch == -1
+            && member_id.is_empty()
+            && group_instance_id.is_none()
+        {
             return Ok(CommitPermission::Everything);
         }
-        let member = self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
+        let member = self
+            .members
+            .get(member_id)
+            .ok_or(ErrorCode::UnknownMemberId)?;
         if !is_transactional && api_version < 9 {
             return Err(ErrorCode::UnsupportedVersion);
         }
         match member_epoch.cmp(&member.member_epoch) {
             Ordering::Equal => Ok(CommitPermission::Everything),
             Ordering::Greater => Err(ErrorCode::StaleMemberEpoch),
-            Ordering::Less => Ok(CommitPermission::SinceTaskEpoch { since: self.topic_epochs(member), member_epoch }),
+            Ordering::Less => Ok(CommitPermission::SinceTaskEpoch {
+                since: self.topic_epochs(member),
+                member_epoch,
+            }),
         }
     }
 
     /// Returns the assignment epoch of each partition that the member's tasks read.
     fn topic_epochs(&self, member: &StreamsGroupMember) -> BTreeMap<String, BTreeMap<i32, i32>> {
-        let tasks = member.pending_revocation.clone().merged(member.assigned.clone()).active;
-        let topics = self.topology.iter().flat_map(StreamsTopology::topics_and_subtopologies);
-        topics.filter_map(|(topic, subtopology)| Some((topic.to_owned(), tasks.get(subtopology)?.clone()))).collect_map()
+        let tasks = member
+            .pending_revocation
+            .clone()
+            .merged(member.assigned.clone())
+            .active;
+        let topics = self
+            .topology
+            .iter()
+            .flat_map(StreamsTopology::topics_and_subtopologies);
+        topics
+            .filter_map(|(topic, subtopology)| {
+                Some((topic.to_owned(), tasks.get(subtopology)?.clone()))
+            })
+            .collect_map()
     }
 
     /// Validates the member id and epoch of an OffsetFetch. Admin clients send neither and pass.
-    pub(in crate::group) fn validate_offset_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+    pub(in crate::group) fn validate_offset_fetch(
+        &self,
+        member_id: Option<&str>,
+        epoch: i32,
+    ) -> Result<(), ErrorCode> {
         let Some(member_id) = member_id else {
-            return if epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
+            return if epoch < 0 {
+                Ok(())
+            } else {
+                Err(ErrorCode::UnknownMemberId)
+            };
         };
-        let member = self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if member.member_epoch == epoch { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
+        let member = self
+            .members
+            .get(member_id)
+            .ok_or(ErrorCode::UnknownMemberId)?;
+        if member.member_epoch == epoch {
+            Ok(())
+        } else {
+            Err(ErrorCode::StaleMemberEpoch)
+        }
     }
 }
 
 impl CurrentTasks for StreamsGroup {
     fn active_process(&self, subtopology_id: &str, partition: i32) -> Option<&str> {
-        self.owners.active.get(&task_id(subtopology_id, partition)).map(String::as_str)
+        self.owners
+            .active
+            .get(&task_id(subtopology_id, partition))
+            .map(String::as_str)
     }
 
     fn is_standby_in(&self, subtopology_id: &str, partition: i32, process_id: &str) -> bool {
-        self.owners.standby.get(&task_id(subtopology_id, partition)).is_some_and(|processes| processes.contains(process_id))
+        self.owners
+            .standby
+            .get(&task_id(subtopology_id, partition))
+            .is_some_and(|processes| processes.contains(process_id))
     }
 
     fn is_warmup_in(&self, subtopology_id: &str, partition: i32, process_id: &str) -> bool {
-        self.owners.warmup.get(&task_id(subtopology_id, partition)).is_some_and(|processes| processes.contains(process_id))
+        self.owners
+            .warmup
+            .get(&task_id(subtopology_id, partition))
+            .is_some_and(|processes| processes.contains(process_id))
     }
 }
 
 fn task_id(subtopology_id: &str, partition: i32) -> TaskId {
-    TaskId { subtopology_id: subtopology_id.to_owned(), partition }
+    TaskId {
+        subtopology_id: subtopology_id.to_owned(),
+        partition,
+    }
 }
 
 impl TaskOwners {
@@ -303,9 +396,15 @@ impl TaskOwners {
         for task in active_ids(tasks) {
             self.active.insert(task, process_id.to_owned());
         }
-        for (owners, tasks) in [(&mut self.standby, &tasks.standby), (&mut self.warmup, &tasks.warmup)] {
+        for (owners, tasks) in [
+            (&mut self.standby, &tasks.standby),
+            (&mut self.warmup, &tasks.warmup),
+        ] {
             for task in super::tasks::ids(tasks) {
-                owners.entry(task).or_default().insert(process_id.to_owned());
+                owners
+                    .entry(task)
+                    .or_default()
+                    .insert(process_id.to_owned());
             }
         }
     }
@@ -318,11 +417,18 @@ impl TaskOwners {
     fn remove(&mut self, tasks: &AssignedTasks, process_id: &str) {
         for task in active_ids(tasks) {
             // The task may already belong to another process.
-            if self.active.get(&task).is_some_and(|owner| owner == process_id) {
+            if self
+                .active
+                .get(&task)
+                .is_some_and(|owner| owner == process_id)
+            {
                 self.active.remove(&task);
             }
         }
-        for (owners, tasks) in [(&mut self.standby, &tasks.standby), (&mut self.warmup, &tasks.warmup)] {
+        for (owners, tasks) in [
+            (&mut self.standby, &tasks.standby),
+            (&mut self.warmup, &tasks.warmup),
+        ] {
             for task in super::tasks::ids(tasks) {
                 if let Some(processes) = owners.get_mut(&task) {
                     processes.remove(process_id);
@@ -338,7 +444,10 @@ impl TaskOwners {
 fn active_ids(tasks: &AssignedTasks) -> impl Iterator<Item = TaskId> {
     let ids = |(subtopology, partitions): (_, &BTreeMap<i32, i32>)| {
         let subtopology: &String = subtopology;
-        partitions.keys().map(|&partition| task_id(subtopology, partition)).collect::<Vec<_>>()
+        partitions
+            .keys()
+            .map(|&partition| task_id(subtopology, partition))
+            .collect::<Vec<_>>()
     };
     tasks.active.iter().flat_map(ids)
 }

@@ -22,7 +22,9 @@ use super::task_offsets::TaskOffsets;
 use super::tasks::{Tasks, to_response};
 use super::topology::{StreamsTopology, topology_value};
 use super::{StreamsError, StreamsGroup, endpoints, identity, reconcile, records};
-use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, METADATA_REFRESH_INTERVAL_MS};
+use crate::group::modern::{
+    LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, METADATA_REFRESH_INTERVAL_MS,
+};
 use crate::group::records::{GroupRecord, group_tombstones};
 use crate::group::{ClientContext, Effects, Group, GroupShard, TimerAction, TimerKey};
 use crate::timers::Now;
@@ -37,25 +39,45 @@ pub struct StreamsHeartbeatAnswer {
 
 impl From<StreamsError> for StreamsHeartbeatAnswer {
     fn from(error: StreamsError) -> StreamsHeartbeatAnswer {
-        let response = StreamsGroupHeartbeatResponse { error_code: error.code.code(), error_message: error.message, ..Default::default() };
-        StreamsHeartbeatAnswer { response, topics_to_create: Vec::new() }
+        let response = StreamsGroupHeartbeatResponse {
+            error_code: error.code.code(),
+            error_message: error.message,
+            ..Default::default()
+        };
+        StreamsHeartbeatAnswer {
+            response,
+            topics_to_create: Vec::new(),
+        }
     }
 }
 
 impl From<ErrorCode> for StreamsHeartbeatAnswer {
     fn from(code: ErrorCode) -> StreamsHeartbeatAnswer {
-        StreamsError { code, message: Some(code.message().to_owned()) }.into()
+        StreamsError {
+            code,
+            message: Some(code.message().to_owned()),
+        }
+        .into()
     }
 }
 
 /// Performs the request validation that does not depend on group state.
-pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) -> Result<(), StreamsError> {
+pub fn validate_streams_group_heartbeat(
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), StreamsError> {
     let invalid = |message: &str| Err(StreamsError::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim().is_empty();
-    let is_not_empty = |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_none_or(|tasks| !tasks.is_empty());
+    let is_not_empty =
+        |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_none_or(|tasks| !tasks.is_empty());
 
-    let subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
-    if subtopologies.clone().any(|subtopology| !subtopology.source_topic_regex.is_empty()) {
+    let subtopologies = request
+        .topology
+        .iter()
+        .flat_map(|topology| &topology.subtopologies);
+    if subtopologies
+        .clone()
+        .any(|subtopology| !subtopology.source_topic_regex.is_empty())
+    {
         return invalid("Regular expressions for source topics are not supported yet.");
     }
     if is_blank(&request.member_id) {
@@ -71,27 +93,50 @@ pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) 
         return invalid("RackId can't be empty.");
     }
     match request.member_epoch {
-        0 if request.rebalance_timeout_ms == -1 => return invalid("RebalanceTimeoutMs must be provided in first request."),
-        0 if is_not_empty(&request.active_tasks) => return invalid("ActiveTasks must be empty when (re-)joining."),
-        0 if is_not_empty(&request.standby_tasks) => return invalid("StandbyTasks must be empty when (re-)joining."),
-        0 if is_not_empty(&request.warmup_tasks) => return invalid("WarmupTasks must be empty when (re-)joining."),
-        0 if request.topology.is_none() => return invalid("Topology must be non-null when (re-)joining."),
+        0 if request.rebalance_timeout_ms == -1 => {
+            return invalid("RebalanceTimeoutMs must be provided in first request.");
+        }
+        0 if is_not_empty(&request.active_tasks) => {
+            return invalid("ActiveTasks must be empty when (re-)joining.");
+        }
+        0 if is_not_empty(&request.standby_tasks) => {
+            return invalid("StandbyTasks must be empty when (re-)joining.");
+        }
+        0 if is_not_empty(&request.warmup_tasks) => {
+            return invalid("WarmupTasks must be empty when (re-)joining.");
+        }
+        0 if request.topology.is_none() => {
+            return invalid("Topology must be non-null when (re-)joining.");
+        }
         0 => {
-            let mut changelogs = subtopologies.flat_map(|subtopology| &subtopology.state_changelog_topics);
+            let mut changelogs =
+                subtopologies.flat_map(|subtopology| &subtopology.state_changelog_topics);
             if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
                 return Err(StreamsError::invalid_topology(&format!(
-                    "Changelog topic {} must have an undefined partition count, but it is set to {}.",
+                    "Changelog topic {} must have an undefined partition count, but it is set to \
+                     {}.",
                     topic.name, topic.partitions
                 )));
             }
         }
-        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => {
+            return invalid("InstanceId can't be null.");
+        }
         epoch if epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
-            return invalid(&format!("MemberEpoch is {epoch}, but must be greater than or equal to -2."));
+            return invalid(&format!(
+                "MemberEpoch is {epoch}, but must be greater than or equal to -2."
+            ));
         }
         _ => {}
     }
-    let given = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].into_iter().filter(|tasks| tasks.is_some()).count();
+    let given = [
+        &request.active_tasks,
+        &request.standby_tasks,
+        &request.warmup_tasks,
+    ]
+    .into_iter()
+    .filter(|tasks| tasks.is_some())
+    .count();
     if given != 0 && given != 3 {
         return invalid("If one task-type is non-null, all must be non-null.");
     }
@@ -123,7 +168,9 @@ impl GroupShard {
         request: StreamsGroupHeartbeatRequest,
     ) -> (StreamsHeartbeatAnswer, Effects) {
         let answer = match request.member_epoch {
-            LEAVE_GROUP_MEMBER_EPOCH | LEAVE_GROUP_STATIC_MEMBER_EPOCH => self.streams_group_leave(&request),
+            LEAVE_GROUP_MEMBER_EPOCH | LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
+                self.streams_group_leave(&request)
+            }
             _ => self.streams_group_member_heartbeat(now, client, request),
         };
         match answer {
@@ -139,7 +186,10 @@ impl GroupShard {
         request: StreamsGroupHeartbeatRequest,
     ) -> Result<(StreamsHeartbeatAnswer, Vec<GroupRecord>), StreamsError> {
         let mut records = Vec::new();
-        let mut held = self.detach_streams_group(&request.group_id, (request.member_epoch == 0).then_some(&mut records))?;
+        let mut held = self.detach_streams_group(
+            &request.group_id,
+            (request.member_epoch == 0).then_some(&mut records),
+        )?;
         let answer = self.heartbeat_in_streams_group(now, client, request, &mut held, &mut records);
         self.reattach_streams_group(held);
         Ok((answer?, records))
@@ -147,19 +197,33 @@ impl GroupShard {
 
     /// Takes the group out of the shard. With `create` a missing group is created; the records then
     /// also remove an empty classic group of the same name.
-    fn detach_streams_group(&mut self, group_id: &str, create: Option<&mut Vec<GroupRecord>>) -> Result<DetachedGroup, StreamsError> {
-        let new = || DetachedGroup { group: Box::new(StreamsGroup::new(group_id)), is_persisted: false };
-        let not_found = |message: String| Err(StreamsError::new(ErrorCode::GroupIdNotFound, &message));
+    fn detach_streams_group(
+        &mut self,
+        group_id: &str,
+        create: Option<&mut Vec<GroupRecord>>,
+    ) -> Result<DetachedGroup, StreamsError> {
+        let new = || DetachedGroup {
+            group: Box::new(StreamsGroup::new(group_id)),
+            is_persisted: false,
+        };
+        let not_found =
+            |message: String| Err(StreamsError::new(ErrorCode::GroupIdNotFound, &message));
         match (self.groups.get(group_id), create) {
             (None, Some(_)) => Ok(new()),
             (None, None) => not_found(format!("Streams group {group_id} not found.")),
             (Some(empty @ Group::Classic(_)), Some(records)) if empty.is_empty() => {
-                tracing::info!(group = group_id, "replacing an empty classic group with a streams group");
+                tracing::info!(
+                    group = group_id,
+                    "replacing an empty classic group with a streams group"
+                );
                 group_tombstones(empty, records);
                 Ok(new())
             }
             (Some(Group::Streams(_)), _) => match self.groups.remove(group_id) {
-                Some(Group::Streams(group)) => Ok(DetachedGroup { group, is_persisted: true }),
+                Some(Group::Streams(group)) => Ok(DetachedGroup {
+                    group,
+                    is_persisted: true,
+                }),
                 _ => not_found(format!("Streams group {group_id} not found.")),
             },
             (Some(_), _) => not_found(format!("Group {group_id} is not a streams group.")),
@@ -168,7 +232,8 @@ impl GroupShard {
 
     fn reattach_streams_group(&mut self, held: DetachedGroup) {
         if held.is_persisted {
-            self.groups.insert(held.group.group_id.clone(), Group::Streams(held.group));
+            self.groups
+                .insert(held.group.group_id.clone(), Group::Streams(held.group));
         }
     }
 
@@ -202,7 +267,10 @@ impl GroupShard {
         // Check the topology.
         let mut status = Vec::new();
         let topology = get_or_init_topology(group, request.topology.as_ref(), records)?;
-        if let Some(known) = group.topology().filter(|known| updated.topology_epoch < known.epoch) {
+        if let Some(known) = group
+            .topology()
+            .filter(|known| updated.topology_epoch < known.epoch)
+        {
             status.push(StatusCode::StaleTopology.with(format!(
                 "The member's topology epoch {} is behind the group's topology epoch {}.",
                 updated.topology_epoch, known.epoch
@@ -221,18 +289,31 @@ impl GroupShard {
         let configured = match &group.configured {
             Some(configured) if !configure => configured.clone(),
             _ => {
-                let configured = internal_topics::configure(&topology, &|topic| self.partition_count(topic))?;
+                let configured =
+                    internal_topics::configure(&topology, &|topic| self.partition_count(topic))?;
                 match &configured.problem {
                     None => {
-                        tracing::info!(group = group_id, epoch = topology.epoch, "all topics required by the streams topology are ready")
+                        tracing::info!(
+                            group = group_id,
+                            epoch = topology.epoch,
+                            "all topics required by the streams topology are ready"
+                        )
                     }
-                    Some(problem) => tracing::info!(group = group_id, epoch = topology.epoch, problem = problem.status_detail),
+                    Some(problem) => tracing::info!(
+                        group = group_id,
+                        epoch = topology.epoch,
+                        problem = problem.status_detail
+                    ),
                 }
                 group.configured = Some(configured.clone());
                 configured
             }
         };
-        let validated_topology_epoch = if configured.ready().is_some() { topology.epoch } else { -1 };
+        let validated_topology_epoch = if configured.ready().is_some() {
+            topology.epoch
+        } else {
+            -1
+        };
         check_tasks(&configured, &request)?;
         record_task_offsets(group, &request, &topology)?;
         bump |= validated_topology_epoch != group.validated_topology_epoch;
@@ -243,7 +324,13 @@ impl GroupShard {
         let mut group_epoch = group.group_epoch;
         if bump {
             group_epoch += 1;
-            records.push(records::group_metadata(group, group_epoch, metadata_hash, validated_topology_epoch, &assignment_configs));
+            records.push(records::group_metadata(
+                group,
+                group_epoch,
+                metadata_hash,
+                validated_topology_epoch,
+                &assignment_configs,
+            ));
             tracing::info!(
                 group = group_id,
                 epoch = group_epoch,
@@ -251,21 +338,48 @@ impl GroupShard {
                 validated_topology_epoch,
                 "bumped the streams group epoch"
             );
-            group.metadata_deadline = MetadataDeadline { at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS), group_epoch };
+            group.metadata_deadline = MetadataDeadline {
+                at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS),
+                group_epoch,
+            };
         }
-        let initial_delay = TimerKey::InitialRebalance { group_id: group_id.to_owned() };
+        let initial_delay = TimerKey::InitialRebalance {
+            group_id: group_id.to_owned(),
+        };
         let delay_ms = self.streams_initial_rebalance_delay_ms(group_id);
         if group.is_empty() && delay_ms > 0 && !self.timers.is_set(&initial_delay) {
-            self.timers.schedule(now, initial_delay, i64::from(delay_ms), TimerAction::InitialRebalance);
+            self.timers.schedule(
+                now,
+                initial_delay,
+                i64::from(delay_ms),
+                TimerAction::InitialRebalance,
+            );
         }
 
         // Update the group's assignment, then the member's.
-        let target =
-            self.update_streams_target(now, group, group_epoch, Some(&updated), &configured, &assignment_configs, records, &mut status)?;
-        updated = self.reconcile_streams_member(now, group, updated, &target, owned.as_ref(), records)?;
+        let target = self.update_streams_target(
+            now,
+            group,
+            group_epoch,
+            Some(&updated),
+            &configured,
+            &assignment_configs,
+            records,
+            &mut status,
+        )?;
+        updated =
+            self.reconcile_streams_member(now, group, updated, &target, owned.as_ref(), records)?;
         let session_timeout_ms = self.streams_session_timeout_ms(group_id);
-        let session = TimerKey::Session { group_id: group_id.to_owned(), member_id: updated.member_id.clone() };
-        self.timers.schedule(now, session, i64::from(session_timeout_ms), TimerAction::Fence);
+        let session = TimerKey::Session {
+            group_id: group_id.to_owned(),
+            member_id: updated.member_id.clone(),
+        };
+        self.timers.schedule(
+            now,
+            session,
+            i64::from(session_timeout_ms),
+            TimerAction::Fence,
+        );
         if request.shutdown_application {
             group.request_shutdown(&request.member_id);
         }
@@ -285,11 +399,15 @@ impl GroupShard {
             response.standby_tasks = Some(to_response(&updated.assigned.standby));
             response.warmup_tasks = Some(to_response(&updated.assigned.warmup));
         }
-        if member.user_endpoint != updated.user_endpoint || (has_changed && updated.user_endpoint.is_some()) {
+        if member.user_endpoint != updated.user_endpoint
+            || (has_changed && updated.user_endpoint.is_some())
+        {
             group.endpoint_information_epoch = group.endpoint_information_epoch.wrapping_add(1);
         }
         if group.endpoint_information_epoch != request.endpoint_information_epoch {
-            let by_endpoint = endpoints::partitions_by_endpoint(group, &updated, &|topic| self.partition_count(topic));
+            let by_endpoint = endpoints::partitions_by_endpoint(group, &updated, &|topic| {
+                self.partition_count(topic)
+            });
             response.partitions_by_user_endpoint = Some(by_endpoint);
         }
         if held.is_persisted {
@@ -298,23 +416,32 @@ impl GroupShard {
         status.extend(configured.problem.clone());
         if let Some(requester) = &held.group.shutdown_requested_by {
             status.push(StatusCode::ShutdownApplication.with(format!(
-                "Streams group member {requester} encountered a fatal error and requested a shutdown for the entire application."
+                "Streams group member {requester} encountered a fatal error and requested a \
+                 shutdown for the entire application."
             )));
         }
         // Java clients that send version 0 fail on an unknown status code.
         if client.api_version >= 1 {
             status.extend(missing_tags(&updated, &assignment_configs));
             response.acceptable_recovery_lag_v1 = self.streams_acceptable_recovery_lag(group_id);
-            let can_describe = self.streams_settings.keeps_descriptions && updated.topology_epoch >= topology.epoch;
-            response.topology_description_required = can_describe && held.group.description.should_request(now);
+            let can_describe = self.streams_settings.keeps_descriptions
+                && updated.topology_epoch >= topology.epoch;
+            response.topology_description_required =
+                can_describe && held.group.description.should_request(now);
         }
         response.status = Some(status);
-        Ok(StreamsHeartbeatAnswer { response, topics_to_create: configured.topics_to_create })
+        Ok(StreamsHeartbeatAnswer {
+            response,
+            topics_to_create: configured.topics_to_create,
+        })
     }
 
     /// Returns the settings that an assignment depends on.
     fn streams_assignment_configs(&self, group_id: &str) -> BTreeMap<String, String> {
-        let mut configs = BTreeMap::from([(NUM_STANDBY_REPLICAS.to_owned(), self.streams_num_standby_replicas(group_id).to_string())]);
+        let mut configs = BTreeMap::from([(
+            NUM_STANDBY_REPLICAS.to_owned(),
+            self.streams_num_standby_replicas(group_id).to_string(),
+        )]);
         let tags = self.streams_rack_tags(group_id);
         if !tags.is_empty() {
             configs.insert(RACK_TAGS.to_owned(), tags);
@@ -323,11 +450,16 @@ impl GroupShard {
     }
 
     fn partition_count(&self, topic: &str) -> Option<i32> {
-        self.topics.topic(topic).map(|topic| i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))
+        self.topics
+            .topic(topic)
+            .map(|topic| i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))
     }
 
     /// Returns the target assignment, recomputed if the group changed and no delay applies.
-    #[allow(clippy::too_many_arguments, reason = "the assignment needs the group, its next epoch and all assignor inputs")]
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "the assignment needs the group, its next epoch and all assignor inputs"
+    )]
     fn update_streams_target(
         &self,
         now: Now,
@@ -340,26 +472,43 @@ impl GroupShard {
         status: &mut Vec<Status>,
     ) -> Result<MemberTargetAssignment, StreamsError> {
         let group_id = group.group_id.as_str();
-        if self.timers.is_set(&TimerKey::InitialRebalance { group_id: group_id.to_owned() }) {
-            let detail = "Assignment delayed due to the configured initial rebalance delay.".to_owned();
+        if self.timers.is_set(&TimerKey::InitialRebalance {
+            group_id: group_id.to_owned(),
+        }) {
+            let detail =
+                "Assignment delayed due to the configured initial rebalance delay.".to_owned();
             status.push(StatusCode::AssignmentDelayed.with(detail));
-            return Ok(MemberTargetAssignment { epoch: group.assignment_epoch, tasks: Tasks::default() });
+            return Ok(MemberTargetAssignment {
+                epoch: group.assignment_epoch,
+                tasks: Tasks::default(),
+            });
         }
         let last = || MemberTargetAssignment {
             epoch: group.assignment_epoch,
-            tasks: updated.and_then(|member| group.target_of(member)).cloned().unwrap_or_default(),
+            tasks: updated
+                .and_then(|member| group.target_of(member))
+                .cloned()
+                .unwrap_or_default(),
         };
         if group.assignment_epoch >= group_epoch {
             return Ok(last());
         }
         let interval_ms = i64::from(self.streams_assignment_interval_ms(group_id));
-        if group.assignment_timestamp_ms != 0 && !now.is_past(group.assignment_timestamp_ms, interval_ms) {
-            status.push(StatusCode::AssignmentDelayed.with("Assignment delayed due to the configured assignment interval.".to_owned()));
+        if group.assignment_timestamp_ms != 0
+            && !now.is_past(group.assignment_timestamp_ms, interval_ms)
+        {
+            status.push(
+                StatusCode::AssignmentDelayed.with(
+                    "Assignment delayed due to the configured assignment interval.".to_owned(),
+                ),
+            );
             return Ok(last());
         }
         self.warn_of_unused_streams_configs(group_id);
-        let mut all = compute_target(group, updated, configured, assignment_configs)
-            .ok_or_else(|| StreamsError::unknown("cannot assign tasks: the group has no members"))?;
+        let mut all =
+            compute_target(group, updated, configured, assignment_configs).ok_or_else(|| {
+                StreamsError::unknown("cannot assign tasks: the group has no members")
+            })?;
         tracing::info!(
             group = group_id,
             epoch = group_epoch,
@@ -375,21 +524,47 @@ impl GroupShard {
                 records.push(records::target_assignment(group_id, member_id, tasks));
             }
         }
-        records.push(records::target_assignment_metadata(group_id, group_epoch, now.wall_ms));
-        let tasks = updated.and_then(|member| all.remove(&member.member_id)).unwrap_or_default();
-        Ok(MemberTargetAssignment { epoch: group_epoch, tasks })
+        records.push(records::target_assignment_metadata(
+            group_id,
+            group_epoch,
+            now.wall_ms,
+        ));
+        let tasks = updated
+            .and_then(|member| all.remove(&member.member_id))
+            .unwrap_or_default();
+        Ok(MemberTargetAssignment {
+            epoch: group_epoch,
+            tasks,
+        })
     }
 
     /// Runs a group's first rebalance when the initial rebalance delay expires.
-    pub(in crate::group) fn initial_streams_rebalance(&mut self, now: Now, group_id: &str) -> Effects {
-        let Some(Group::Streams(group)) = self.groups.get(group_id) else { return Effects::default() };
-        let Some(configured) = &group.configured else { return Effects::default() };
+    pub(in crate::group) fn initial_streams_rebalance(
+        &mut self,
+        now: Now,
+        group_id: &str,
+    ) -> Effects {
+        let Some(Group::Streams(group)) = self.groups.get(group_id) else {
+            return Effects::default();
+        };
+        let Some(configured) = &group.configured else {
+            return Effects::default();
+        };
         if group.is_empty() || group.group_epoch <= group.assignment_epoch {
             return Effects::default();
         }
         let mut records = Vec::new();
         let configs = &group.last_assignment_configs;
-        match self.update_streams_target(now, group, group.group_epoch, None, configured, configs, &mut records, &mut Vec::new()) {
+        match self.update_streams_target(
+            now,
+            group,
+            group.group_epoch,
+            None,
+            configured,
+            configs,
+            &mut records,
+            &mut Vec::new(),
+        ) {
             Ok(_) => effects(records),
             Err(error) => {
                 tracing::error!(group = group_id, %error, "the first assignment of a streams group failed");
@@ -419,11 +594,22 @@ impl GroupShard {
     }
 
     /// Sets the rebalance timeout of a member that must revoke tasks.
-    fn schedule_streams_rebalance_timeout(&mut self, now: Now, group_id: &str, member: &StreamsGroupMember) {
-        let key = TimerKey::Rebalance { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
+    fn schedule_streams_rebalance_timeout(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member: &StreamsGroupMember,
+    ) {
+        let key = TimerKey::Rebalance {
+            group_id: group_id.to_owned(),
+            member_id: member.member_id.clone(),
+        };
         if member.state == MemberState::UnrevokedTasks {
-            let action = TimerAction::FenceIfInEpoch { member_epoch: member.member_epoch };
-            self.timers.schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
+            let action = TimerAction::FenceIfInEpoch {
+                member_epoch: member.member_epoch,
+            };
+            self.timers
+                .schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
         } else {
             self.timers.cancel(&key);
         }
@@ -438,7 +624,11 @@ impl GroupShard {
             group.request_shutdown(&request.member_id);
         }
         let member = identity::existing_member(group, request)?;
-        tracing::info!(group = request.group_id, member = request.member_id, "member left the streams group");
+        tracing::info!(
+            group = request.group_id,
+            member = request.member_id,
+            "member left the streams group"
+        );
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: request.member_epoch,
@@ -446,21 +636,36 @@ impl GroupShard {
             ..Default::default()
         };
         let records = if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-            vec![records::current_assignment(&request.group_id, &identity::mark_temporarily_left(member))]
+            vec![records::current_assignment(
+                &request.group_id,
+                &identity::mark_temporarily_left(member),
+            )]
         } else {
             self.remove_streams_member(&request.group_id, &request.member_id)
         };
-        Ok((StreamsHeartbeatAnswer { response, topics_to_create: Vec::new() }, records))
+        Ok((
+            StreamsHeartbeatAnswer {
+                response,
+                topics_to_create: Vec::new(),
+            },
+            records,
+        ))
     }
 
-    pub(in crate::group) fn streams_group(&self, group_id: &str) -> Result<&StreamsGroup, StreamsError> {
+    pub(in crate::group) fn streams_group(
+        &self,
+        group_id: &str,
+    ) -> Result<&StreamsGroup, StreamsError> {
         match self.groups.get(group_id) {
             Some(Group::Streams(group)) => Ok(group),
             other => Err(not_a_streams_group(group_id, other.is_some())),
         }
     }
 
-    pub(super) fn streams_group_mut(&mut self, group_id: &str) -> Result<&mut StreamsGroup, StreamsError> {
+    pub(super) fn streams_group_mut(
+        &mut self,
+        group_id: &str,
+    ) -> Result<&mut StreamsGroup, StreamsError> {
         match self.groups.get_mut(group_id) {
             Some(Group::Streams(group)) => Ok(group),
             other => Err(not_a_streams_group(group_id, other.is_some())),
@@ -469,7 +674,9 @@ impl GroupShard {
 
     /// Returns the records that remove a member, or none if there is no such member.
     fn remove_streams_member(&mut self, group_id: &str, member_id: &str) -> Vec<GroupRecord> {
-        let Ok(group) = self.streams_group(group_id) else { return Vec::new() };
+        let Ok(group) = self.streams_group(group_id) else {
+            return Vec::new();
+        };
         if group.member(member_id).is_err() {
             return Vec::new();
         }
@@ -483,27 +690,52 @@ impl GroupShard {
         ));
         if group.members().len() == 1 {
             // Timestamp 0 lets the next member to join skip the assignment interval.
-            records.push(records::target_assignment_metadata(group_id, group.group_epoch + 1, 0));
+            records.push(records::target_assignment_metadata(
+                group_id,
+                group.group_epoch + 1,
+                0,
+            ));
         }
         records
     }
 
     /// Fences a member whose session has expired, or which missed another deadline.
-    pub(in crate::group) fn fence_streams_member(&mut self, group_id: &str, member_id: &str, reason: &str) -> Effects {
+    pub(in crate::group) fn fence_streams_member(
+        &mut self,
+        group_id: &str,
+        member_id: &str,
+        reason: &str,
+    ) -> Effects {
         let records = self.remove_streams_member(group_id, member_id);
         if !records.is_empty() {
-            tracing::info!(group = group_id, member = member_id, reason, "streams group member is fenced");
+            tracing::info!(
+                group = group_id,
+                member = member_id,
+                reason,
+                "streams group member is fenced"
+            );
         }
         effects(records)
     }
 
     /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
-    pub(in crate::group) fn end_streams_rebalance(&mut self, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
-        let epoch = self.streams_group(group_id).ok().and_then(|group| group.members().get(member_id)).map(|member| member.member_epoch);
+    pub(in crate::group) fn end_streams_rebalance(
+        &mut self,
+        group_id: &str,
+        member_id: &str,
+        member_epoch: i32,
+    ) -> Effects {
+        let epoch = self
+            .streams_group(group_id)
+            .ok()
+            .and_then(|group| group.members().get(member_id))
+            .map(|member| member.member_epoch);
         match epoch {
-            Some(epoch) if epoch == member_epoch => {
-                self.fence_streams_member(group_id, member_id, "it did not revoke its tasks within the rebalance timeout")
-            }
+            Some(epoch) if epoch == member_epoch => self.fence_streams_member(
+                group_id,
+                member_id,
+                "it did not revoke its tasks within the rebalance timeout",
+            ),
             _ => Effects::default(),
         }
     }
@@ -511,10 +743,16 @@ impl GroupShard {
     /// Schedules the timeouts of the members that were loaded from the log.
     pub(in crate::group) fn on_streams_group_loaded(&mut self, now: Now, group_id: &str) {
         let session_timeout_ms = i64::from(self.streams_session_timeout_ms(group_id));
-        let Ok(group) = self.streams_group(group_id) else { return };
+        let Ok(group) = self.streams_group(group_id) else {
+            return;
+        };
         for member in group.members().values().cloned().collect::<Vec<_>>() {
-            let session = TimerKey::Session { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
-            self.timers.schedule(now, session, session_timeout_ms, TimerAction::Fence);
+            let session = TimerKey::Session {
+                group_id: group_id.to_owned(),
+                member_id: member.member_id.clone(),
+            };
+            self.timers
+                .schedule(now, session, session_timeout_ms, TimerAction::Fence);
             if member.state == MemberState::UnrevokedTasks {
                 self.schedule_streams_rebalance_timeout(now, group_id, &member);
             }
@@ -523,32 +761,52 @@ impl GroupShard {
 }
 
 fn effects(records: Vec<GroupRecord>) -> Effects {
-    Effects { records, replay: true, ..Effects::default() }
+    Effects {
+        records,
+        replay: true,
+        ..Effects::default()
+    }
 }
 
 fn not_a_streams_group(group_id: &str, exists: bool) -> StreamsError {
-    let message = if exists { format!("Group {group_id} is not a streams group.") } else { format!("Group {group_id} not found.") };
+    let message = if exists {
+        format!("Group {group_id} is not a streams group.")
+    } else {
+        format!("Group {group_id} not found.")
+    };
     StreamsError::new(ErrorCode::GroupIdNotFound, &message)
 }
 
 /// Validates a member epoch. To tolerate a lost response, the previous epoch is also accepted if
 /// the member owns only tasks in its current assignment.
-fn check_epoch(member: &StreamsGroupMember, epoch: i32, owned: Option<&Tasks>) -> Result<(), StreamsError> {
+fn check_epoch(
+    member: &StreamsGroupMember,
+    epoch: i32,
+    owned: Option<&Tasks>,
+) -> Result<(), StreamsError> {
     let comparison = match epoch {
         0 => return Ok(()),
         _ if epoch == member.member_epoch => return Ok(()),
         _ if epoch > member.member_epoch => "greater",
-        _ if epoch == member.previous_member_epoch && owned.is_some_and(|owned| member.assigned.contains_all(owned)) => return Ok(()),
+        _ if epoch == member.previous_member_epoch
+            && owned.is_some_and(|owned| member.assigned.contains_all(owned)) =>
+        {
+            return Ok(());
+        }
         _ => "smaller",
     };
     Err(StreamsError::fenced(&format!(
-        "The streams group member has a {comparison} member epoch ({epoch}) than the one known by the group coordinator ({}). The member \
-         must abandon all its partitions and rejoin.",
+        "The streams group member has a {comparison} member epoch ({epoch}) than the one known by \
+         the group coordinator ({}). The member must abandon all its partitions and rejoin.",
         member.member_epoch
     )))
 }
 
-fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: &StreamsGroupHeartbeatRequest) -> StreamsGroupMember {
+fn updated_member(
+    member: &StreamsGroupMember,
+    client: &ClientContext,
+    request: &StreamsGroupHeartbeatRequest,
+) -> StreamsGroupMember {
     let mut updated = member.clone();
     updated.instance_id = request.instance_id.clone().or(updated.instance_id);
     updated.rack_id = request.rack_id.clone().or(updated.rack_id);
@@ -564,11 +822,16 @@ fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: 
         updated.process_id.clone_from(process_id);
     }
     if let Some(tags) = &request.client_tags {
-        updated.client_tags = tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect_map();
+        updated.client_tags = tags
+            .iter()
+            .map(|tag| (tag.key.clone(), tag.value.clone()))
+            .collect_map();
     }
     if request.member_epoch == 0 || request.user_endpoint.is_some() {
-        updated.user_endpoint =
-            request.user_endpoint.as_ref().map(|endpoint| UserEndpoint { host: endpoint.host.clone(), port: endpoint.port });
+        updated.user_endpoint = request.user_endpoint.as_ref().map(|endpoint| UserEndpoint {
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+        });
     }
     updated
 }
@@ -579,31 +842,49 @@ fn record_task_offsets(
     topology: &StreamsTopology,
 ) -> Result<(), StreamsError> {
     if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
-        let offsets = group.task_offsets.get(&request.member_id).unwrap_or(&TaskOffsets::default()).after(request, topology)?;
+        let offsets = group
+            .task_offsets
+            .get(&request.member_id)
+            .unwrap_or(&TaskOffsets::default())
+            .after(request, topology)?;
         if request.member_epoch == 0 {
             group.drop_non_member_offsets();
         }
-        group.task_offsets.insert(request.member_id.clone(), offsets);
+        group
+            .task_offsets
+            .insert(request.member_id.clone(), offsets);
     }
     Ok(())
 }
 
 fn rack_tags(assignment_configs: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
-    assignment_configs.get(RACK_TAGS).into_iter().flat_map(|tags| tags.split(','))
+    assignment_configs
+        .get(RACK_TAGS)
+        .into_iter()
+        .flat_map(|tags| tags.split(','))
 }
 
 /// Returns the status for a member that lacks some of the group's rack tags.
-fn missing_tags(member: &StreamsGroupMember, assignment_configs: &BTreeMap<String, String>) -> Option<Status> {
-    let missing: Vec<&str> = rack_tags(assignment_configs).filter(|tag| !member.client_tags.contains_key(*tag)).collect();
+fn missing_tags(
+    member: &StreamsGroupMember,
+    assignment_configs: &BTreeMap<String, String>,
+) -> Option<Status> {
+    let missing: Vec<&str> = rack_tags(assignment_configs)
+        .filter(|tag| !member.client_tags.contains_key(*tag))
+        .collect();
     if missing.is_empty() {
         return None;
     }
     let status_detail = format!(
-        "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>' in your Streams \
-         config.",
+        "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+         'client.tag.<tagKey>' in your Streams config.",
         missing.join(", ")
     );
-    Some(Status { status_code: MISSING_CLIENT_TAGS, status_detail, ..Default::default() })
+    Some(Status {
+        status_code: MISSING_CLIENT_TAGS,
+        status_detail,
+        ..Default::default()
+    })
 }
 
 /// Returns the group's topology. The first member sets it, and it cannot be changed. An older
@@ -613,32 +894,71 @@ fn get_or_init_topology(
     brought: Option<&Topology>,
     records: &mut Vec<GroupRecord>,
 ) -> Result<StreamsTopology, StreamsError> {
-    let brought =
-        brought.map(|topology| Ok((topology_value(topology), StreamsTopology::from_record(topology_value(topology))?))).transpose()?;
+    let brought = brought
+        .map(|topology| {
+            Ok((
+                topology_value(topology),
+                StreamsTopology::from_record(topology_value(topology))?,
+            ))
+        })
+        .transpose()?;
     match (group.topology(), brought) {
-        (None, None) => Err(StreamsError::unknown("neither the group nor the request has a topology")),
+        (None, None) => Err(StreamsError::unknown(
+            "neither the group nor the request has a topology",
+        )),
         (None, Some((value, topology))) => {
-            tracing::info!(group = group.group_id, epoch = topology.epoch, "initialized the topology of a streams group");
+            tracing::info!(
+                group = group.group_id,
+                epoch = topology.epoch,
+                "initialized the topology of a streams group"
+            );
             records.push(records::topology(&group.group_id, value));
             Ok(topology)
         }
-        (Some(known), Some((_, topology))) if known.epoch <= topology.epoch && *known != topology => {
-            Err(StreamsError::new(ErrorCode::InvalidRequest, "Topology updates are not supported yet."))
+        (Some(known), Some((_, topology)))
+            if known.epoch <= topology.epoch && *known != topology =>
+        {
+            Err(StreamsError::new(
+                ErrorCode::InvalidRequest,
+                "Topology updates are not supported yet.",
+            ))
         }
         (Some(known), _) => Ok(known.clone()),
     }
 }
 
 /// Checks that a member reports only existing tasks.
-fn check_tasks(configured: &ConfiguredTopology, request: &StreamsGroupHeartbeatRequest) -> Result<(), StreamsError> {
-    let Some(subtopologies) = configured.ready() else { return Ok(()) };
+fn check_tasks(
+    configured: &ConfiguredTopology,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), StreamsError> {
+    let Some(subtopologies) = configured.ready() else {
+        return Ok(());
+    };
     let invalid = |message: String| Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
-    for task in [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].into_iter().flatten().flatten() {
+    for task in [
+        &request.active_tasks,
+        &request.standby_tasks,
+        &request.warmup_tasks,
+    ]
+    .into_iter()
+    .flatten()
+    .flatten()
+    {
         let id = &task.subtopology_id;
-        let Some(subtopology) = subtopologies.get(id) else { return invalid(format!("Subtopology {id} does not exist in the topology.")) };
+        let Some(subtopology) = subtopologies.get(id) else {
+            return invalid(format!("Subtopology {id} does not exist in the topology."));
+        };
         let tasks = subtopology.number_of_tasks;
-        if let Some(partition) = task.partitions.iter().find(|partition| !(0..tasks).contains(*partition)) {
-            return invalid(format!("Task {partition} for subtopology {id} is invalid. Number of tasks for this subtopology: {tasks}"));
+        if let Some(partition) = task
+            .partitions
+            .iter()
+            .find(|partition| !(0..tasks).contains(*partition))
+        {
+            return invalid(format!(
+                "Task {partition} for subtopology {id} is invalid. Number of tasks for this \
+                 subtopology: {tasks}"
+            ));
         }
     }
     Ok(())
@@ -654,15 +974,44 @@ fn compute_target(
     let (mut members, mut hints) = (BTreeMap::new(), BTreeMap::new());
     for member in group.members_after_update(updated) {
         let id = &member.member_id;
-        members.insert(id.clone(), AssignmentMember { process_id: member.process_id.clone(), previous: member.assigned.without_epochs() });
-        let racks = rack_tags(assignment_configs).map(|tag| member.client_tags.get(tag).cloned()).collect();
-        hints.insert(id.as_str(), PlacementHints { offsets: group.task_offsets.get(id).map(|reported| &reported.offsets), racks });
+        members.insert(
+            id.clone(),
+            AssignmentMember {
+                process_id: member.process_id.clone(),
+                previous: member.assigned.without_epochs(),
+            },
+        );
+        let racks = rack_tags(assignment_configs)
+            .map(|tag| member.client_tags.get(tag).cloned())
+            .collect();
+        hints.insert(
+            id.as_str(),
+            PlacementHints {
+                offsets: group.task_offsets.get(id).map(|reported| &reported.offsets),
+                racks,
+            },
+        );
     }
-    let Some(subtopologies) = configured.ready() else { return Some(members.into_keys().map(|id| (id, Tasks::default())).collect_map()) };
-    let standby_replicas = assignment_configs.get(NUM_STANDBY_REPLICAS).and_then(|count| count.parse().ok()).unwrap_or(0);
-    let (assignment, unplaced) = assignor::assign_with_hints(&members, &hints, subtopologies, standby_replicas)?;
+    let Some(subtopologies) = configured.ready() else {
+        return Some(
+            members
+                .into_keys()
+                .map(|id| (id, Tasks::default()))
+                .collect_map(),
+        );
+    };
+    let standby_replicas = assignment_configs
+        .get(NUM_STANDBY_REPLICAS)
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(0);
+    let (assignment, unplaced) =
+        assignor::assign_with_hints(&members, &hints, subtopologies, standby_replicas)?;
     if unplaced > 0 {
-        tracing::warn!(group = group.group_id, unplaced, "too few application instances for all standby replicas");
+        tracing::warn!(
+            group = group.group_id,
+            unplaced,
+            "too few application instances for all standby replicas"
+        );
     }
     Some(assignment)
 }

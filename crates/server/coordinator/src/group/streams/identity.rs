@@ -17,14 +17,26 @@ pub(super) fn existing_member<'a>(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<&'a StreamsGroupMember, StreamsError> {
     let member_id = &request.member_id;
-    let Some(instance) = &request.instance_id else { return group.member(member_id) };
-    if let Some(member) = group.members().get(member_id).filter(|member| member.instance_id == request.instance_id) {
+    let Some(instance) = &request.instance_id else {
+        return group.member(member_id);
+    };
+    if let Some(member) = group
+        .members()
+        .get(member_id)
+        .filter(|member| member.instance_id == request.instance_id)
+    {
         return Ok(member);
     }
     Err(match group.static_member(instance) {
-        None => StreamsError::new(ErrorCode::UnknownMemberId, &format!("Instance id {instance} is unknown.")),
+        None => StreamsError::new(
+            ErrorCode::UnknownMemberId,
+            &format!("Instance id {instance} is unknown."),
+        ),
         Some(other) => {
-            let message = format!("Static member {member_id} with instance id {instance} was fenced by member {}.", other.member_id);
+            let message = format!(
+                "Static member {member_id} with instance id {instance} was fenced by member {}.",
+                other.member_id
+            );
             StreamsError::new(ErrorCode::FencedInstanceId, &message)
         }
     })
@@ -38,32 +50,56 @@ pub(super) fn joining_member(
     records: &mut Vec<GroupRecord>,
 ) -> Result<StreamsGroupMember, StreamsError> {
     let (group_id, member_id) = (&group.group_id, &request.member_id);
-    let Some((instance, old)) = request.instance_id.as_ref().and_then(|instance| Some((instance, group.static_member(instance)?))) else {
+    let Some((instance, old)) = request
+        .instance_id
+        .as_ref()
+        .and_then(|instance| Some((instance, group.static_member(instance)?)))
+    else {
         if group.members().len() >= max_size && !group.members().contains_key(member_id) {
-            let message = format!("The streams group has reached its maximum capacity of {max_size} members.");
+            let message = format!(
+                "The streams group has reached its maximum capacity of {max_size} members."
+            );
             return Err(StreamsError::new(ErrorCode::GroupMaxSizeReached, &message));
         }
         return Ok(group.member_or_new(member_id));
     };
     if old.member_epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH {
         let message = format!(
-            "Static member {member_id} with instance id {instance} cannot join the group because the instance id is owned by {} member.",
+            "Static member {member_id} with instance id {instance} cannot join the group because \
+             the instance id is owned by {} member.",
             old.member_id
         );
         return Err(StreamsError::new(ErrorCode::UnreleasedInstanceId, &message));
     }
     // Differs: Kafka overwrites the other member, whose tasks then have no owner.
     if old.member_id != *member_id && group.members().contains_key(member_id) {
-        let message = format!("Instance {instance} cannot join as {member_id}, because another member has that id.");
+        let message = format!(
+            "Instance {instance} cannot join as {member_id}, because another member has that id."
+        );
         return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
     }
-    let member = StreamsGroupMember { member_id: member_id.clone(), member_epoch: 0, previous_member_epoch: 0, ..old.clone() };
+    let member = StreamsGroupMember {
+        member_id: member_id.clone(),
+        member_epoch: 0,
+        previous_member_epoch: 0,
+        ..old.clone()
+    };
     // Keep the old member's timers in case this write fails.
     records.extend(records::remove_member(group_id, &old.member_id));
     records.push(records::member_metadata(group_id, &member));
-    records.push(records::target_assignment(group_id, member_id, &group.target(&old.member_id)));
+    records.push(records::target_assignment(
+        group_id,
+        member_id,
+        &group.target(&old.member_id),
+    ));
     records.push(records::current_assignment(group_id, &member));
-    tracing::info!(group = group_id, instance, old = old.member_id, new = member_id, "static member rejoined");
+    tracing::info!(
+        group = group_id,
+        instance,
+        old = old.member_id,
+        new = member_id,
+        "static member rejoined"
+    );
     Ok(member)
 }
 
@@ -72,6 +108,10 @@ pub(super) fn mark_temporarily_left(member: &StreamsGroupMember) -> StreamsGroup
     let mut away = member.clone();
     away.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     away.pending_revocation = AssignedTasks::default();
-    away.assigned.active.values_mut().flat_map(|epochs| epochs.values_mut()).for_each(|epoch| *epoch = 0);
+    away.assigned
+        .active
+        .values_mut()
+        .flat_map(|epochs| epochs.values_mut())
+        .for_each(|epoch| *epoch = 0);
     away
 }

@@ -29,7 +29,11 @@ pub enum StatusCode {
 
 impl StatusCode {
     pub(super) fn with(self, detail: String) -> Status {
-        Status { status_code: self as i8, status_detail: detail, ..Default::default() }
+        Status {
+            status_code: self as i8,
+            status_detail: detail,
+            ..Default::default()
+        }
     }
 }
 
@@ -74,25 +78,50 @@ pub struct ConfiguredTopology {
 impl ConfiguredTopology {
     /// Returns the subtopologies if tasks can run.
     pub fn ready(&self) -> Option<&BTreeMap<String, ConfiguredSubtopology>> {
-        self.subtopologies.as_ref().filter(|_| self.problem.is_none())
+        self.subtopologies
+            .as_ref()
+            .filter(|_| self.problem.is_none())
     }
 
     pub(super) fn describe(&self) -> describe_response::Topology {
-        let subtopologies = self.subtopologies.iter().flatten().map(|(id, subtopology)| describe_response::Subtopology {
-            subtopology_id: id.clone(),
-            source_topics: subtopology.source_topics.iter().cloned().collect(),
-            repartition_sink_topics: subtopology.repartition_sink_topics.iter().cloned().collect(),
-            state_changelog_topics: subtopology.state_changelog_topics.values().map(describe_topic).collect(),
-            repartition_source_topics: subtopology.repartition_source_topics.values().map(describe_topic).collect(),
+        let subtopologies = self
+            .subtopologies
+            .iter()
+            .flatten()
+            .map(|(id, subtopology)| describe_response::Subtopology {
+                subtopology_id: id.clone(),
+                source_topics: subtopology.source_topics.iter().cloned().collect(),
+                repartition_sink_topics: subtopology
+                    .repartition_sink_topics
+                    .iter()
+                    .cloned()
+                    .collect(),
+                state_changelog_topics: subtopology
+                    .state_changelog_topics
+                    .values()
+                    .map(describe_topic)
+                    .collect(),
+                repartition_source_topics: subtopology
+                    .repartition_source_topics
+                    .values()
+                    .map(describe_topic)
+                    .collect(),
+                ..Default::default()
+            });
+        describe_response::Topology {
+            epoch: self.epoch,
+            subtopologies: Some(subtopologies.collect()),
             ..Default::default()
-        });
-        describe_response::Topology { epoch: self.epoch, subtopologies: Some(subtopologies.collect()), ..Default::default() }
+        }
     }
 }
 
 fn describe_topic(topic: &ConfiguredInternalTopic) -> describe_response::TopicInfo {
-    let config =
-        |(key, value): (&String, &String)| describe_response::KeyValue { key: key.clone(), value: value.clone(), ..Default::default() };
+    let config = |(key, value): (&String, &String)| describe_response::KeyValue {
+        key: key.clone(),
+        value: value.clone(),
+        ..Default::default()
+    };
     describe_response::TopicInfo {
         name: topic.name.clone(),
         partitions: topic.partitions,
@@ -118,18 +147,31 @@ impl From<StreamsError> for ConfigureError {
 
 /// Resolves `topology` against the cluster's topics, whose partition counts come from `partitions`.
 /// Fails only if the topology itself is invalid.
-pub fn configure(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option<i32>) -> Result<ConfiguredTopology, StreamsError> {
+pub fn configure(
+    topology: &StreamsTopology,
+    partitions: &dyn Fn(&str) -> Option<i32>,
+) -> Result<ConfiguredTopology, StreamsError> {
     let copartition_groups = copartition_groups(topology)?;
     match subtopologies_and_missing_topics(topology, partitions, &copartition_groups) {
         Ok((subtopologies, topics_to_create)) => {
             let missing = summarize_names(topics_to_create.iter().map(|topic| topic.name.as_str()));
-            let problem = (!topics_to_create.is_empty())
-                .then(|| StatusCode::MissingInternalTopics.with(format!("Internal topics are missing: {missing}")));
-            Ok(ConfiguredTopology { epoch: topology.epoch, subtopologies: Some(subtopologies), topics_to_create, problem })
+            let problem = (!topics_to_create.is_empty()).then(|| {
+                StatusCode::MissingInternalTopics
+                    .with(format!("Internal topics are missing: {missing}"))
+            });
+            Ok(ConfiguredTopology {
+                epoch: topology.epoch,
+                subtopologies: Some(subtopologies),
+                topics_to_create,
+                problem,
+            })
         }
-        Err(ConfigureError::Topics(problem)) => {
-            Ok(ConfiguredTopology { epoch: topology.epoch, subtopologies: None, topics_to_create: Vec::new(), problem: Some(problem) })
-        }
+        Err(ConfigureError::Topics(problem)) => Ok(ConfiguredTopology {
+            epoch: topology.epoch,
+            subtopologies: None,
+            topics_to_create: Vec::new(),
+            problem: Some(problem),
+        }),
         Err(ConfigureError::Topology(error)) => Err(error),
     }
 }
@@ -141,13 +183,27 @@ fn subtopologies_and_missing_topics(
     partitions: &dyn Fn(&str) -> Option<i32>,
     copartition_groups: &[BTreeSet<&str>],
 ) -> Result<Configured, ConfigureError> {
-    let external = topology.subtopologies.values().flat_map(|subtopology| &subtopology.source_topics);
-    let missing: BTreeSet<&str> = external.map(String::as_str).filter(|topic| partitions(topic).is_none()).collect_set();
+    let external = topology
+        .subtopologies
+        .values()
+        .flat_map(|subtopology| &subtopology.source_topics);
+    let missing: BTreeSet<&str> = external
+        .map(String::as_str)
+        .filter(|topic| partitions(topic).is_none())
+        .collect_set();
     if !missing.is_empty() {
-        let detail = format!("Source topics {} are missing.", summarize_names(missing.into_iter()));
-        return Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with(detail)));
+        let detail = format!(
+            "Source topics {} are missing.",
+            summarize_names(missing.into_iter())
+        );
+        return Err(ConfigureError::Topics(
+            StatusCode::MissingSourceTopics.with(detail),
+        ));
     }
-    let mut counts = PartitionCounts { existing: partitions, decided: repartition_counts(topology, partitions)? };
+    let mut counts = PartitionCounts {
+        existing: partitions,
+        decided: repartition_counts(topology, partitions)?,
+    };
     enforce_copartitioning(topology, copartition_groups, &mut counts)?;
     decide_changelog_counts(topology, &mut counts)?;
     let mut subtopologies = BTreeMap::new();
@@ -170,7 +226,8 @@ impl PartitionCounts<'_> {
     }
 
     fn expect(&self, topic: &str) -> Result<i32, StreamsError> {
-        self.get(topic).ok_or_else(|| StreamsError::unknown("the partition count of a topic is unknown"))
+        self.get(topic)
+            .ok_or_else(|| StreamsError::unknown("the partition count of a topic is unknown"))
     }
 }
 
@@ -183,11 +240,15 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
         for group in &subtopology.copartition_groups {
             let mut topics = BTreeSet::new();
             for &place in &group.source_topics {
-                let topic = usize::try_from(place).ok().and_then(|place| subtopology.source_topics.get(place));
+                let topic = usize::try_from(place)
+                    .ok()
+                    .and_then(|place| subtopology.source_topics.get(place));
                 topics.insert(topic.ok_or_else(out_of_range)?.as_str());
             }
             for &place in &group.repartition_source_topics {
-                let topic = usize::try_from(place).ok().and_then(|place| subtopology.repartition_source_topics.get(place));
+                let topic = usize::try_from(place)
+                    .ok()
+                    .and_then(|place| subtopology.repartition_source_topics.get(place));
                 topics.insert(topic.ok_or_else(out_of_range)?.name.as_str());
             }
             groups.push(topics);
@@ -197,10 +258,20 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
 }
 
 /// Propagates partition counts through the subtopologies to every repartition topic.
-fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option<i32>) -> Result<BTreeMap<String, i32>, StreamsError> {
-    let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
-    let mut counts: BTreeMap<String, i32> =
-        sources().filter(|topic| topic.partitions != 0).map(|topic| (topic.name.clone(), topic.partitions)).collect_map();
+fn repartition_counts(
+    topology: &StreamsTopology,
+    partitions: &dyn Fn(&str) -> Option<i32>,
+) -> Result<BTreeMap<String, i32>, StreamsError> {
+    let sources = || {
+        topology
+            .subtopologies
+            .values()
+            .flat_map(|subtopology| &subtopology.repartition_source_topics)
+    };
+    let mut counts: BTreeMap<String, i32> = sources()
+        .filter(|topic| topic.partitions != 0)
+        .map(|topic| (topic.name.clone(), topic.partitions))
+        .collect_map();
     loop {
         let (mut progress, mut open) = (false, false);
         for subtopology in topology.subtopologies.values() {
@@ -208,8 +279,14 @@ fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> O
                 if counts.contains_key(sink) {
                     continue;
                 }
-                let repartitioned = subtopology.repartition_source_topics.iter().filter_map(|topic| counts.get(&topic.name).copied());
-                let external = subtopology.source_topics.iter().filter_map(|topic| partitions(topic));
+                let repartitioned = subtopology
+                    .repartition_source_topics
+                    .iter()
+                    .filter_map(|topic| counts.get(&topic.name).copied());
+                let external = subtopology
+                    .source_topics
+                    .iter()
+                    .filter_map(|topic| partitions(topic));
                 match repartitioned.chain(external).max() {
                     Some(count) => {
                         counts.insert(sink.clone(), count);
@@ -224,13 +301,15 @@ fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> O
         }
         if !progress {
             return Err(StreamsError::invalid_topology(
-                "Failed to compute number of partitions for all repartition topics. There may be loops in the topology that cannot be resolved.",
+                "Failed to compute number of partitions for all repartition topics. There may be \
+                 loops in the topology that cannot be resolved.",
             ));
         }
     }
     if sources().any(|topic| !counts.contains_key(&topic.name)) {
         return Err(StreamsError::invalid_topology(
-            "Failed to compute number of partitions for all repartition topics, because a repartition source topic is never used as a sink topic.",
+            "Failed to compute number of partitions for all repartition topics, because a \
+             repartition source topic is never used as a sink topic.",
         ));
     }
     Ok(counts)
@@ -241,15 +320,28 @@ fn enforce_copartitioning(
     groups: &[BTreeSet<&str>],
     counts: &mut PartitionCounts<'_>,
 ) -> Result<(), ConfigureError> {
-    let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
-    let named = |fixed: bool| sources().filter(move |topic| (topic.partitions != 0) == fixed).map(|topic| topic.name.as_str());
+    let sources = || {
+        topology
+            .subtopologies
+            .values()
+            .flat_map(|subtopology| &subtopology.repartition_source_topics)
+    };
+    let named = |fixed: bool| {
+        sources()
+            .filter(move |topic| (topic.partitions != 0) == fixed)
+            .map(|topic| topic.name.as_str())
+    };
     let fixed: BTreeSet<&str> = named(true).collect_set();
     let repartition: BTreeSet<&str> = fixed.iter().copied().chain(named(false)).collect_set();
     for group in groups.iter().filter(|group| !group.is_empty()) {
         let mut internal = BTreeMap::new();
         let mut external = BTreeMap::new();
         for &topic in group {
-            let counted = if repartition.contains(topic) { &mut internal } else { &mut external };
+            let counted = if repartition.contains(topic) {
+                &mut internal
+            } else {
+                &mut external
+            };
             counted.insert(topic, counts.expect(topic)?);
         }
         let count = if let Some(&count) = external.values().next() {
@@ -273,7 +365,8 @@ fn enforce_copartitioning(
         for (topic, own) in internal {
             if fixed.contains(topic) && own != count {
                 return Err(incorrectly_partitioned(format!(
-                    "Number of partitions [{own}] of repartition topic [{topic}] doesn't match number of partitions [{count}] of the source topic."
+                    "Number of partitions [{own}] of repartition topic [{topic}] doesn't match \
+                     number of partitions [{count}] of the source topic."
                 )));
             }
             counts.decided.insert(topic.to_owned(), count);
@@ -287,12 +380,21 @@ fn incorrectly_partitioned(detail: String) -> ConfigureError {
 }
 
 fn count_mismatch_message(counts: &BTreeMap<&str, i32>) -> String {
-    let counts: Vec<String> = counts.iter().map(|(topic, count)| format!("{topic}={count}")).collect();
-    format!("Following topics do not have the same number of partitions: [{{{}}}]", counts.join(", "))
+    let counts: Vec<String> = counts
+        .iter()
+        .map(|(topic, count)| format!("{topic}={count}"))
+        .collect();
+    format!(
+        "Following topics do not have the same number of partitions: [{{{}}}]",
+        counts.join(", ")
+    )
 }
 
 /// Returns a subtopology's task count: the maximum partition count of its input topics.
-fn number_of_tasks(subtopology: &Subtopology, counts: &PartitionCounts<'_>) -> Result<Option<i32>, StreamsError> {
+fn number_of_tasks(
+    subtopology: &Subtopology,
+    counts: &PartitionCounts<'_>,
+) -> Result<Option<i32>, StreamsError> {
     let mut most = None;
     for topic in source_topics(subtopology) {
         most = most.max(Some(counts.expect(topic)?));
@@ -300,40 +402,77 @@ fn number_of_tasks(subtopology: &Subtopology, counts: &PartitionCounts<'_>) -> R
     Ok(most)
 }
 
-fn decide_changelog_counts(topology: &StreamsTopology, counts: &mut PartitionCounts<'_>) -> Result<(), StreamsError> {
+fn decide_changelog_counts(
+    topology: &StreamsTopology,
+    counts: &mut PartitionCounts<'_>,
+) -> Result<(), StreamsError> {
     let mut changelogs = Vec::new();
     for (id, subtopology) in &topology.subtopologies {
-        let tasks = number_of_tasks(subtopology, counts)?
-            .ok_or_else(|| StreamsError::invalid_topology(&format!("No source topics found for subtopology {id}")))?;
-        changelogs.extend(subtopology.state_changelog_topics.iter().map(|topic| (topic.name.clone(), tasks)));
+        let tasks = number_of_tasks(subtopology, counts)?.ok_or_else(|| {
+            StreamsError::invalid_topology(&format!("No source topics found for subtopology {id}"))
+        })?;
+        changelogs.extend(
+            subtopology
+                .state_changelog_topics
+                .iter()
+                .map(|topic| (topic.name.clone(), tasks)),
+        );
     }
     counts.decided.extend(changelogs);
     Ok(())
 }
 
-fn configured_subtopology(subtopology: &Subtopology, counts: &PartitionCounts<'_>) -> Result<ConfiguredSubtopology, StreamsError> {
-    let topics = |topics: &[TopicInfo]| -> Result<BTreeMap<String, ConfiguredInternalTopic>, StreamsError> {
-        topics.iter().map(|topic| Ok((topic.name.clone(), configured_topic(topic, &counts.decided)?))).try_collect_map()
-    };
+fn configured_subtopology(
+    subtopology: &Subtopology,
+    counts: &PartitionCounts<'_>,
+) -> Result<ConfiguredSubtopology, StreamsError> {
+    let topics =
+        |topics: &[TopicInfo]| -> Result<BTreeMap<String, ConfiguredInternalTopic>, StreamsError> {
+            topics
+                .iter()
+                .map(|topic| {
+                    Ok((
+                        topic.name.clone(),
+                        configured_topic(topic, &counts.decided)?,
+                    ))
+                })
+                .try_collect_map()
+        };
     let number_of_tasks = number_of_tasks(subtopology, counts)?.filter(|&tasks| tasks > 0);
     Ok(ConfiguredSubtopology {
-        number_of_tasks: number_of_tasks.ok_or_else(|| StreamsError::unknown("a subtopology without tasks"))?,
+        number_of_tasks: number_of_tasks
+            .ok_or_else(|| StreamsError::unknown("a subtopology without tasks"))?,
         source_topics: subtopology.source_topics.iter().cloned().collect(),
         repartition_source_topics: topics(&subtopology.repartition_source_topics)?,
-        repartition_sink_topics: subtopology.repartition_sink_topics.iter().cloned().collect(),
+        repartition_sink_topics: subtopology
+            .repartition_sink_topics
+            .iter()
+            .cloned()
+            .collect(),
         state_changelog_topics: topics(&subtopology.state_changelog_topics)?,
     })
 }
 
-fn configured_topic(topic: &TopicInfo, decided: &BTreeMap<String, i32>) -> Result<ConfiguredInternalTopic, StreamsError> {
-    let partitions = if topic.partitions == 0 { decided.get(&topic.name).copied() } else { Some(topic.partitions) };
+fn configured_topic(
+    topic: &TopicInfo,
+    decided: &BTreeMap<String, i32>,
+) -> Result<ConfiguredInternalTopic, StreamsError> {
+    let partitions = if topic.partitions == 0 {
+        decided.get(&topic.name).copied()
+    } else {
+        Some(topic.partitions)
+    };
     Ok(ConfiguredInternalTopic {
         name: topic.name.clone(),
         partitions: partitions
             .filter(|&partitions| partitions > 0)
             .ok_or_else(|| StreamsError::unknown("an internal topic has no partition count"))?,
         replication_factor: (topic.replication_factor != 0).then_some(topic.replication_factor),
-        configs: topic.topic_configs.iter().map(|config| (config.key.clone(), config.value.clone())).collect_map(),
+        configs: topic
+            .topic_configs
+            .iter()
+            .map(|config| (config.key.clone(), config.value.clone()))
+            .collect_map(),
     })
 }
 
@@ -342,17 +481,23 @@ fn missing_topics(
     subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
     partitions: &dyn Fn(&str) -> Option<i32>,
 ) -> Result<Vec<CreatableTopic>, ConfigureError> {
-    let internal = subtopologies
-        .values()
-        .flat_map(|subtopology| subtopology.repartition_source_topics.values().chain(subtopology.state_changelog_topics.values()));
-    let internal: BTreeMap<&str, &ConfiguredInternalTopic> = internal.map(|topic| (topic.name.as_str(), topic)).collect_map();
+    let internal = subtopologies.values().flat_map(|subtopology| {
+        subtopology
+            .repartition_source_topics
+            .values()
+            .chain(subtopology.state_changelog_topics.values())
+    });
+    let internal: BTreeMap<&str, &ConfiguredInternalTopic> = internal
+        .map(|topic| (topic.name.as_str(), topic))
+        .collect_map();
     let mut missing = Vec::new();
     for topic in internal.into_values() {
         match partitions(&topic.name) {
             None => missing.push(to_creatable_topic(topic)),
             Some(found) if found != topic.partitions => {
                 return Err(incorrectly_partitioned(format!(
-                    "Existing topic {} has different number of partitions: expected {}, found {found}",
+                    "Existing topic {} has different number of partitions: expected {}, found \
+                     {found}",
                     topic.name, topic.partitions
                 )));
             }
@@ -363,8 +508,11 @@ fn missing_topics(
 }
 
 fn to_creatable_topic(topic: &ConfiguredInternalTopic) -> CreatableTopic {
-    let config =
-        |(name, value): (&String, &String)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()), ..Default::default() };
+    let config = |(name, value): (&String, &String)| CreatableTopicConfig {
+        name: name.clone(),
+        value: Some(value.clone()),
+        ..Default::default()
+    };
     CreatableTopic {
         name: topic.name.clone(),
         num_partitions: topic.partitions,
@@ -378,7 +526,12 @@ fn to_creatable_topic(topic: &ConfiguredInternalTopic) -> CreatableTopic {
 fn summarize_names<'a>(names: impl Iterator<Item = &'a str>) -> String {
     const MAX_NAMES_SHOWN: usize = 3;
     let names: Vec<&str> = names.collect();
-    let shown = names.iter().take(MAX_NAMES_SHOWN).copied().collect::<Vec<_>>().join(", ");
+    let shown = names
+        .iter()
+        .take(MAX_NAMES_SHOWN)
+        .copied()
+        .collect::<Vec<_>>()
+        .join(", ");
     match names.len().saturating_sub(MAX_NAMES_SHOWN) {
         0 => shown,
         more => format!("{shown} and {more} additional topics"),
@@ -390,10 +543,16 @@ mod tests {
     use super::*;
     use ottla_wire::protocol::error_code::ErrorCode;
     use ottla_wire::protocol::messages::StreamsGroupTopologyValue;
-    use ottla_wire::protocol::messages::streams_group_topology_value::{CopartitionGroup, TopicConfig};
+    use ottla_wire::protocol::messages::streams_group_topology_value::{
+        CopartitionGroup, TopicConfig,
+    };
 
     fn topic(name: &str, partitions: i32) -> TopicInfo {
-        TopicInfo { name: name.to_owned(), partitions, ..Default::default() }
+        TopicInfo {
+            name: name.to_owned(),
+            partitions,
+            ..Default::default()
+        }
     }
 
     fn names(names: &[&str]) -> Vec<String> {
@@ -404,11 +563,18 @@ mod tests {
 
     impl SubBuilder {
         fn new(id: &str, sources: &[&str]) -> SubBuilder {
-            SubBuilder(Subtopology { subtopology_id: id.to_owned(), source_topics: names(sources), ..Default::default() })
+            SubBuilder(Subtopology {
+                subtopology_id: id.to_owned(),
+                source_topics: names(sources),
+                ..Default::default()
+            })
         }
 
         fn repartition_sources(mut self, topics: &[(&str, i32)]) -> SubBuilder {
-            self.0.repartition_source_topics = topics.iter().map(|(name, partitions)| topic(name, *partitions)).collect();
+            self.0.repartition_source_topics = topics
+                .iter()
+                .map(|(name, partitions)| topic(name, *partitions))
+                .collect();
             self
         }
 
@@ -433,8 +599,16 @@ mod tests {
     }
 
     fn topology(subtopologies: Vec<SubBuilder>) -> StreamsTopology {
-        let subtopologies = subtopologies.into_iter().map(|SubBuilder(subtopology)| subtopology).collect();
-        StreamsTopology::from_record(StreamsGroupTopologyValue { epoch: 3, subtopologies, ..Default::default() }).expect("valid")
+        let subtopologies = subtopologies
+            .into_iter()
+            .map(|SubBuilder(subtopology)| subtopology)
+            .collect();
+        StreamsTopology::from_record(StreamsGroupTopologyValue {
+            epoch: 3,
+            subtopologies,
+            ..Default::default()
+        })
+        .expect("valid")
     }
 
     fn configured(subtopologies: Vec<SubBuilder>, topics: &[(&str, i32)]) -> ConfiguredTopology {
@@ -442,7 +616,10 @@ mod tests {
     }
 
     fn lookup(topics: &[(&str, i32)]) -> impl Fn(&str) -> Option<i32> {
-        let topics: BTreeMap<String, i32> = topics.iter().map(|(name, partitions)| ((*name).to_owned(), *partitions)).collect();
+        let topics: BTreeMap<String, i32> = topics
+            .iter()
+            .map(|(name, partitions)| ((*name).to_owned(), *partitions))
+            .collect();
         move |name: &str| topics.get(name).copied()
     }
 
@@ -452,7 +629,11 @@ mod tests {
     }
 
     fn to_create(configured: &ConfiguredTopology) -> Vec<(&str, i32)> {
-        configured.topics_to_create.iter().map(|topic| (topic.name.as_str(), topic.num_partitions)).collect()
+        configured
+            .topics_to_create
+            .iter()
+            .map(|topic| (topic.name.as_str(), topic.num_partitions))
+            .collect()
     }
 
     #[test]
@@ -460,30 +641,73 @@ mod tests {
         let subtopologies = || {
             vec![
                 // List the downstream subtopology first, to require more than one propagation pass.
-                SubBuilder::new("0", &[]).repartition_sources(&[("r2", 0)]).changelogs(&["c0"]),
-                SubBuilder::new("1", &[]).repartition_sources(&[("r1", 0)]).sinks(&["r2"]).changelogs(&["c1"]),
+                SubBuilder::new("0", &[])
+                    .repartition_sources(&[("r2", 0)])
+                    .changelogs(&["c0"]),
+                SubBuilder::new("1", &[])
+                    .repartition_sources(&[("r1", 0)])
+                    .sinks(&["r2"])
+                    .changelogs(&["c1"]),
                 SubBuilder::new("2", &["a", "b"]).sinks(&["r1"]),
             ]
         };
         let before = configured(subtopologies(), &[("a", 2), ("b", 5)]);
-        assert_eq!(to_create(&before), [("c0", 5), ("c1", 5), ("r1", 5), ("r2", 5)]);
-        assert_eq!(problem(&before), (3, "Internal topics are missing: c0, c1, r1 and 1 additional topics"));
+        assert_eq!(
+            to_create(&before),
+            [("c0", 5), ("c1", 5), ("r1", 5), ("r2", 5)]
+        );
+        assert_eq!(
+            problem(&before),
+            (
+                3,
+                "Internal topics are missing: c0, c1, r1 and 1 additional topics"
+            )
+        );
         assert!(before.ready().is_none());
-        let after = configured(subtopologies(), &[("a", 2), ("b", 5), ("c0", 5), ("c1", 5), ("r1", 5), ("r2", 5)]);
-        let tasks: Vec<i32> = after.ready().expect("ready").values().map(|subtopology| subtopology.number_of_tasks).collect();
+        let after = configured(
+            subtopologies(),
+            &[
+                ("a", 2),
+                ("b", 5),
+                ("c0", 5),
+                ("c1", 5),
+                ("r1", 5),
+                ("r2", 5),
+            ],
+        );
+        let tasks: Vec<i32> = after
+            .ready()
+            .expect("ready")
+            .values()
+            .map(|subtopology| subtopology.number_of_tasks)
+            .collect();
         assert_eq!(tasks, [5, 5, 5]);
     }
 
     #[test]
     fn missing_source_topics_are_named() {
-        let configured = configured(vec![SubBuilder::new("0", &["d", "c", "b", "a", "x"])], &[("x", 1)]);
-        assert_eq!(problem(&configured), (1, "Source topics a, b, c and 1 additional topics are missing."));
+        let configured = configured(
+            vec![SubBuilder::new("0", &["d", "c", "b", "a", "x"])],
+            &[("x", 1)],
+        );
+        assert_eq!(
+            problem(&configured),
+            (
+                1,
+                "Source topics a, b, c and 1 additional topics are missing."
+            )
+        );
         assert_eq!(configured.subtopologies, None);
     }
 
     #[test]
     fn topics_that_are_joined_must_have_equally_many_partitions() {
-        let join = |topics: &[(&str, i32)]| configured(vec![SubBuilder::new("0", &["a", "b"]).copartition(&[0, 1], &[])], topics);
+        let join = |topics: &[(&str, i32)]| {
+            configured(
+                vec![SubBuilder::new("0", &["a", "b"]).copartition(&[0, 1], &[])],
+                topics,
+            )
+        };
         assert_eq!(join(&[("a", 2), ("b", 2)]).problem, None);
         let text = "Following topics do not have the same number of partitions: [{a=2, b=3}]";
         assert_eq!(problem(&join(&[("a", 2), ("b", 3)])), (2, text));
@@ -494,13 +718,22 @@ mod tests {
         let subtopologies = |count| {
             vec![
                 SubBuilder::new("0", &["big"]).sinks(&["r"]),
-                SubBuilder::new("1", &["a"]).repartition_sources(&[("r", count)]).copartition(&[0], &[0]),
+                SubBuilder::new("1", &["a"])
+                    .repartition_sources(&[("r", count)])
+                    .copartition(&[0], &[0]),
             ]
         };
-        assert_eq!(to_create(&configured(subtopologies(0), &[("a", 2), ("big", 9)])), [("r", 2)]);
+        assert_eq!(
+            to_create(&configured(subtopologies(0), &[("a", 2), ("big", 9)])),
+            [("r", 2)]
+        );
         assert_eq!(
             problem(&configured(subtopologies(4), &[("a", 2), ("big", 9)])),
-            (2, "Number of partitions [4] of repartition topic [r] doesn't match number of partitions [2] of the source topic.")
+            (
+                2,
+                "Number of partitions [4] of repartition topic [r] doesn't match number of \
+                 partitions [2] of the source topic."
+            )
         );
     }
 
@@ -510,43 +743,97 @@ mod tests {
             vec![
                 SubBuilder::new("0", &["a"]).sinks(&["r1"]),
                 SubBuilder::new("1", &["b"]).sinks(&["r2"]),
-                SubBuilder::new("2", &[]).repartition_sources(&[("r1", first), ("r2", second)]).copartition(&[], &[0, 1]),
+                SubBuilder::new("2", &[])
+                    .repartition_sources(&[("r1", first), ("r2", second)])
+                    .copartition(&[], &[0, 1]),
             ]
         };
         let topics = [("a", 2), ("b", 6)];
-        assert_eq!(to_create(&configured(subtopologies(0, 0), &topics)), [("r1", 6), ("r2", 6)]);
-        assert_eq!(to_create(&configured(subtopologies(3, 0), &topics)), [("r1", 3), ("r2", 3)]);
+        assert_eq!(
+            to_create(&configured(subtopologies(0, 0), &topics)),
+            [("r1", 6), ("r2", 6)]
+        );
+        assert_eq!(
+            to_create(&configured(subtopologies(3, 0), &topics)),
+            [("r1", 3), ("r2", 3)]
+        );
         let text = "Following topics do not have the same number of partitions: [{r1=3, r2=4}]";
-        assert_eq!(problem(&configured(subtopologies(3, 4), &topics)), (2, text));
+        assert_eq!(
+            problem(&configured(subtopologies(3, 4), &topics)),
+            (2, text)
+        );
     }
 
     #[test]
     fn an_internal_topic_that_exists_must_have_the_right_count() {
-        let configured = configured(vec![SubBuilder::new("0", &["a"]).changelogs(&["c"])], &[("a", 2), ("c", 1)]);
-        assert_eq!(problem(&configured), (2, "Existing topic c has different number of partitions: expected 2, found 1"));
+        let configured = configured(
+            vec![SubBuilder::new("0", &["a"]).changelogs(&["c"])],
+            &[("a", 2), ("c", 1)],
+        );
+        assert_eq!(
+            problem(&configured),
+            (
+                2,
+                "Existing topic c has different number of partitions: expected 2, found 1"
+            )
+        );
     }
 
     #[test]
     fn invalid_topology_fails_the_request() {
-        let code = |subtopologies| configure(&topology(subtopologies), &lookup(&[("a", 1)])).expect_err("a fault").code;
-        let looping = SubBuilder::new("0", &[]).repartition_sources(&[("r", 0)]).sinks(&["r"]);
+        let code = |subtopologies| {
+            configure(&topology(subtopologies), &lookup(&[("a", 1)]))
+                .expect_err("a fault")
+                .code
+        };
+        let looping = SubBuilder::new("0", &[])
+            .repartition_sources(&[("r", 0)])
+            .sinks(&["r"]);
         assert_eq!(code(vec![looping]), ErrorCode::StreamsInvalidTopology);
-        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).repartition_sources(&[("r", 0)])]), ErrorCode::StreamsInvalidTopology);
-        assert_eq!(code(vec![SubBuilder::new("0", &[])]), ErrorCode::StreamsInvalidTopology);
-        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).copartition(&[1], &[])]), ErrorCode::UnknownServerError);
-        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).copartition(&[-1], &[])]), ErrorCode::UnknownServerError);
-        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).repartition_sources(&[("r", -1)])]), ErrorCode::UnknownServerError);
+        assert_eq!(
+            code(vec![
+                SubBuilder::new("0", &["a"]).repartition_sources(&[("r", 0)])
+            ]),
+            ErrorCode::StreamsInvalidTopology
+        );
+        assert_eq!(
+            code(vec![SubBuilder::new("0", &[])]),
+            ErrorCode::StreamsInvalidTopology
+        );
+        assert_eq!(
+            code(vec![SubBuilder::new("0", &["a"]).copartition(&[1], &[])]),
+            ErrorCode::UnknownServerError
+        );
+        assert_eq!(
+            code(vec![SubBuilder::new("0", &["a"]).copartition(&[-1], &[])]),
+            ErrorCode::UnknownServerError
+        );
+        assert_eq!(
+            code(vec![
+                SubBuilder::new("0", &["a"]).repartition_sources(&[("r", -1)])
+            ]),
+            ErrorCode::UnknownServerError
+        );
     }
 
     #[test]
     fn internal_topic_is_created_with_requested_settings() {
         let mut subtopology = SubBuilder::new("0", &["a"]).changelogs(&["c", "d"]);
         subtopology.0.state_changelog_topics[0].replication_factor = 3;
-        let config = TopicConfig { key: "cleanup.policy".to_owned(), value: "compact".to_owned(), ..Default::default() };
+        let config = TopicConfig {
+            key: "cleanup.policy".to_owned(),
+            value: "compact".to_owned(),
+            ..Default::default()
+        };
         subtopology.0.state_changelog_topics[0].topic_configs = vec![config];
         let configured = configured(vec![subtopology], &[("a", 2)]);
-        let [c, d] = configured.topics_to_create.as_slice() else { panic!("two topics") };
+        let [c, d] = configured.topics_to_create.as_slice() else {
+            panic!("two topics")
+        };
         assert_eq!((c.replication_factor, d.replication_factor), (3, -1));
-        assert_eq!((c.configs[0].name.as_str(), c.configs[0].value.as_deref()), ("cleanup.policy", Some("compact")));
+        assert_eq!(
+            (c.configs[0].name.as_str(), c.configs[0].value.as_deref()),
+            ("cleanup.policy", Some("compact"))
+        );
     }
 }

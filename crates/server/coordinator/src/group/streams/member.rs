@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
 use ottla_wire::protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
-use ottla_wire::protocol::messages::{StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue};
+use ottla_wire::protocol::messages::{
+    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
+};
 
 use super::tasks::{AssignedTasks, Tasks};
 
@@ -98,13 +100,23 @@ impl StreamsGroupMember {
     }
 
     pub(super) fn replaces(&self, old: &StreamsGroupMember) -> bool {
-        self.member_id == old.member_id || (self.instance_id.is_some() && self.instance_id == old.instance_id)
+        self.member_id == old.member_id
+            || (self.instance_id.is_some() && self.instance_id == old.instance_id)
     }
 
     /// Returns whether both members are equal in every field that an assignor may use.
     pub(super) fn has_same_placement(&self, other: &StreamsGroupMember) -> bool {
-        (self.topology_epoch, &self.rack_id, &self.client_tags, &self.process_id)
-            == (other.topology_epoch, &other.rack_id, &other.client_tags, &other.process_id)
+        (
+            self.topology_epoch,
+            &self.rack_id,
+            &self.client_tags,
+            &self.process_id,
+        ) == (
+            other.topology_epoch,
+            &other.rack_id,
+            &other.client_tags,
+            &other.process_id,
+        )
     }
 
     pub(super) fn with_new_assignment(
@@ -114,7 +126,14 @@ impl StreamsGroupMember {
         assigned: AssignedTasks,
         pending_revocation: AssignedTasks,
     ) -> StreamsGroupMember {
-        StreamsGroupMember { state, member_epoch, previous_member_epoch: self.member_epoch, assigned, pending_revocation, ..self.clone() }
+        StreamsGroupMember {
+            state,
+            member_epoch,
+            previous_member_epoch: self.member_epoch,
+            assigned,
+            pending_revocation,
+            ..self.clone()
+        }
     }
 
     /// Returns the member without its current assignment, the first step of its removal.
@@ -128,7 +147,10 @@ impl StreamsGroupMember {
         }
     }
 
-    pub(super) fn with_metadata(self, value: StreamsGroupMemberMetadataValue) -> StreamsGroupMember {
+    pub(super) fn with_metadata(
+        self,
+        value: StreamsGroupMemberMetadataValue,
+    ) -> StreamsGroupMember {
         StreamsGroupMember {
             instance_id: value.instance_id,
             rack_id: value.rack_id,
@@ -137,15 +159,30 @@ impl StreamsGroupMember {
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             topology_epoch: value.topology_epoch,
             process_id: value.process_id,
-            user_endpoint: value.user_endpoint.map(|endpoint| UserEndpoint { host: endpoint.host, port: endpoint.port }),
-            client_tags: value.client_tags.into_iter().map(|tag| (tag.key, tag.value)).collect_map(),
+            user_endpoint: value.user_endpoint.map(|endpoint| UserEndpoint {
+                host: endpoint.host,
+                port: endpoint.port,
+            }),
+            client_tags: value
+                .client_tags
+                .into_iter()
+                .map(|tag| (tag.key, tag.value))
+                .collect_map(),
             ..self
         }
     }
 
     pub(super) fn metadata_value(&self) -> StreamsGroupMemberMetadataValue {
-        let tag = |(key, value): (&String, &String)| KeyValue { key: key.clone(), value: value.clone(), ..Default::default() };
-        let endpoint = |endpoint: &UserEndpoint| Endpoint { host: endpoint.host.clone(), port: endpoint.port, ..Default::default() };
+        let tag = |(key, value): (&String, &String)| KeyValue {
+            key: key.clone(),
+            value: value.clone(),
+            ..Default::default()
+        };
+        let endpoint = |endpoint: &UserEndpoint| Endpoint {
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            ..Default::default()
+        };
         StreamsGroupMemberMetadataValue {
             instance_id: self.instance_id.clone(),
             rack_id: self.rack_id.clone(),
@@ -160,13 +197,21 @@ impl StreamsGroupMember {
         }
     }
 
-    pub(super) fn with_current_assignment(self, value: &StreamsGroupCurrentMemberAssignmentValue) -> StreamsGroupMember {
+    pub(super) fn with_current_assignment(
+        self,
+        value: &StreamsGroupCurrentMemberAssignmentValue,
+    ) -> StreamsGroupMember {
         let epoch = value.member_epoch;
         StreamsGroupMember {
             member_epoch: epoch,
             previous_member_epoch: value.previous_member_epoch,
             state: MemberState::from_code(value.state),
-            assigned: AssignedTasks::from_record(&value.active_tasks, &value.standby_tasks, &value.warmup_tasks, epoch),
+            assigned: AssignedTasks::from_record(
+                &value.active_tasks,
+                &value.standby_tasks,
+                &value.warmup_tasks,
+                epoch,
+            ),
             pending_revocation: AssignedTasks::from_record(
                 &value.active_tasks_pending_revocation,
                 &value.standby_tasks_pending_revocation,
@@ -179,8 +224,11 @@ impl StreamsGroupMember {
 
     pub(super) fn current_assignment_value(&self) -> StreamsGroupCurrentMemberAssignmentValue {
         let [active_tasks, standby_tasks, warmup_tasks] = self.assigned.to_record();
-        let [active_tasks_pending_revocation, standby_tasks_pending_revocation, warmup_tasks_pending_revocation] =
-            self.pending_revocation.to_record();
+        let [
+            active_tasks_pending_revocation,
+            standby_tasks_pending_revocation,
+            warmup_tasks_pending_revocation,
+        ] = self.pending_revocation.to_record();
         StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: self.member_epoch,
             previous_member_epoch: self.previous_member_epoch,
@@ -196,8 +244,11 @@ impl StreamsGroupMember {
     }
 
     pub(super) fn describe(&self, target: Option<&Tasks>) -> describe_response::Member {
-        let tag =
-            |(key, value): (&String, &String)| describe_response::KeyValue { key: key.clone(), value: value.clone(), ..Default::default() };
+        let tag = |(key, value): (&String, &String)| describe_response::KeyValue {
+            key: key.clone(),
+            value: value.clone(),
+            ..Default::default()
+        };
         let endpoint = |endpoint: &UserEndpoint| describe_response::Endpoint {
             host: endpoint.host.clone(),
             port: endpoint.port,

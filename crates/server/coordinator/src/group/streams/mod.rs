@@ -9,8 +9,8 @@
 //! As in Kafka 4.4, topology updates, source topic regexes and warm-up tasks are not supported.
 //!
 //! Invariant: only replay changes the durable state of a group. The configured topology, the
-//! endpoints' epoch, the metadata deadline, task offsets, the topology's description and a requested
-//! shutdown are soft state, which a new coordinator determines again.
+//! endpoints' epoch, the metadata deadline, task offsets, the topology's description and a
+//! requested shutdown are soft state, which a new coordinator determines again.
 
 pub mod assignor;
 pub(crate) mod describe;
@@ -52,7 +52,10 @@ pub struct StreamsError {
 
 impl StreamsError {
     fn new(code: ErrorCode, message: &str) -> StreamsError {
-        StreamsError { code, message: Some(message.to_owned()) }
+        StreamsError {
+            code,
+            message: Some(message.to_owned()),
+        }
     }
 
     fn invalid_topology(message: &str) -> StreamsError {
@@ -66,6 +69,9 @@ impl StreamsError {
     /// Logs `reason` and returns UNKNOWN_SERVER_ERROR, for cases without a specific Kafka error.
     fn unknown(reason: &str) -> StreamsError {
         tracing::debug!(reason, "refusing an invalid request of a streams group");
-        StreamsError { code: ErrorCode::UnknownServerError, message: None }
+        StreamsError {
+            code: ErrorCode::UnknownServerError,
+            message: None,
+        }
     }
 }

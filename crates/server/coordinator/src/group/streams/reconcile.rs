@@ -32,17 +32,23 @@ pub fn reconcile(
     owned: Option<&Tasks>,
     current: &dyn CurrentTasks,
 ) -> Result<StreamsGroupMember, StreamsError> {
-    let next = |member_epoch| next_assignment(member, member_epoch, target_epoch, target, owned, current);
+    let next =
+        |member_epoch| next_assignment(member, member_epoch, target_epoch, target, owned, current);
     Ok(match member.state {
         MemberState::Stable if member.member_epoch == target_epoch => member.clone(),
         MemberState::Stable | MemberState::UnreleasedTasks => next(member.member_epoch),
         // A task counts as revoked once a heartbeat includes a task list without it.
-        MemberState::UnrevokedTasks if may_own_revoked_tasks(owned, &member.pending_revocation, &member.assigned) => member.clone(),
+        MemberState::UnrevokedTasks
+            if may_own_revoked_tasks(owned, &member.pending_revocation, &member.assigned) =>
+        {
+            member.clone()
+        }
         MemberState::UnrevokedTasks => next(member.member_epoch.saturating_add(1)),
         // A newer Kafka wrote this state. Only a member without tasks can recover from it.
         MemberState::Unknown if owned.is_none_or(|owned| !owned.is_empty()) => {
             return Err(StreamsError::fenced(
-                "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.",
+                "The streams group member is in a unknown state. The member must abandon all its \
+                 tasks and rejoin.",
             ));
         }
         MemberState::Unknown => next(target_epoch),
@@ -53,10 +59,17 @@ pub fn reconcile(
 ///
 /// Differs: a member that has missed a promotion still reports the standby. Kafka counts that task
 /// as revoked, and may give it to another thread with the same state directory.
-fn may_own_revoked_tasks(owned: Option<&Tasks>, revoked: &AssignedTasks, kept: &AssignedTasks) -> bool {
+fn may_own_revoked_tasks(
+    owned: Option<&Tasks>,
+    revoked: &AssignedTasks,
+    kept: &AssignedTasks,
+) -> bool {
     let Some(owned) = owned else { return true };
-    let must_go = |id: &str, partition| revoked.active_epoch(id, partition).is_some() && !contains(&kept.standby, id, partition);
-    owned.contains_any(revoked) || ids(&owned.standby).any(|task| must_go(&task.subtopology_id, task.partition))
+    let must_go = |id: &str, partition| {
+        revoked.active_epoch(id, partition).is_some() && !contains(&kept.standby, id, partition)
+    };
+    owned.contains_any(revoked)
+        || ids(&owned.standby).any(|task| must_go(&task.subtopology_id, task.partition))
 }
 
 fn next_assignment(
@@ -71,13 +84,19 @@ fn next_assignment(
     let (has, has_active) = (&member.assigned, member.assigned.active_sets());
     let neighbour_has_copy = |id: &str, partition: i32| {
         (current.is_standby_in(id, partition, process) && !contains(&has.standby, id, partition))
-            || (current.is_warmup_in(id, partition, process) && !contains(&has.warmup, id, partition))
+            || (current.is_warmup_in(id, partition, process)
+                && !contains(&has.warmup, id, partition))
     };
     let runs_here = |id: &str, partition| current.active_process(id, partition) == Some(process);
-    let active_is_taken = |id: &str, partition| current.active_process(id, partition).is_some() || neighbour_has_copy(id, partition);
-    let standby_is_taken =
-        |id: &str, partition| (runs_here(id, partition) && !contains(&has_active, id, partition)) || neighbour_has_copy(id, partition);
-    let warmup_is_taken = |id: &str, partition| runs_here(id, partition) || neighbour_has_copy(id, partition);
+    let active_is_taken = |id: &str, partition| {
+        current.active_process(id, partition).is_some() || neighbour_has_copy(id, partition)
+    };
+    let standby_is_taken = |id: &str, partition| {
+        (runs_here(id, partition) && !contains(&has_active, id, partition))
+            || neighbour_has_copy(id, partition)
+    };
+    let warmup_is_taken =
+        |id: &str, partition| runs_here(id, partition) || neighbour_has_copy(id, partition);
 
     let active = difference(&has_active, &target.active, &active_is_taken);
     let mut standby = difference(&has.standby, &target.standby, &standby_is_taken);
@@ -87,8 +106,14 @@ fn next_assignment(
     // A demoted task is also pending revocation, since its next owner must wait for the last
     // commit.
     standby.assign_role_changes(&has_active);
-    take(&mut warmup.revoked, &standby.assign_role_changes(&has.warmup));
-    take(&mut standby.revoked, &warmup.assign_role_changes(&has.standby));
+    take(
+        &mut warmup.revoked,
+        &standby.assign_role_changes(&has.warmup),
+    );
+    take(
+        &mut standby.revoked,
+        &warmup.assign_role_changes(&has.standby),
+    );
     for copies in [&mut standby, &mut warmup] {
         let promoted = take(&mut copies.revoked, &target.active);
         ids(&promoted).for_each(|task| insert(&mut copies.kept, task));
@@ -97,28 +122,64 @@ fn next_assignment(
     // Tasks that stay keep the epoch in which they were assigned.
     let with_epochs = |tasks: TaskSets, new: bool| -> BTreeMap<String, BTreeMap<i32, i32>> {
         let epoch = |subtopology: &str, partition| {
-            if new { target_epoch } else { member.assigned.active_epoch(subtopology, partition).unwrap_or(target_epoch) }
+            if new {
+                target_epoch
+            } else {
+                member
+                    .assigned
+                    .active_epoch(subtopology, partition)
+                    .unwrap_or(target_epoch)
+            }
         };
         tasks
             .into_iter()
             .map(|(subtopology, partitions)| {
-                let partitions = partitions.into_iter().map(|partition| (partition, epoch(&subtopology, partition))).collect();
+                let partitions = partitions
+                    .into_iter()
+                    .map(|partition| (partition, epoch(&subtopology, partition)))
+                    .collect();
                 (subtopology, partitions)
             })
             .collect()
     };
-    let mut kept = AssignedTasks { active: with_epochs(active.kept, false), standby: standby.kept, warmup: warmup.kept };
-    let revoked = AssignedTasks { active: with_epochs(active.revoked, false), standby: standby.revoked, warmup: warmup.revoked };
-    let given = AssignedTasks { active: with_epochs(active.given, true), standby: standby.given, warmup: warmup.given };
+    let mut kept = AssignedTasks {
+        active: with_epochs(active.kept, false),
+        standby: standby.kept,
+        warmup: warmup.kept,
+    };
+    let revoked = AssignedTasks {
+        active: with_epochs(active.revoked, false),
+        standby: standby.revoked,
+        warmup: warmup.revoked,
+    };
+    let given = AssignedTasks {
+        active: with_epochs(active.given, true),
+        standby: standby.given,
+        warmup: warmup.given,
+    };
 
     if !revoked.is_empty() && may_own_revoked_tasks(owned, &revoked, &kept) {
-        return member.with_new_assignment(MemberState::UnrevokedTasks, member_epoch, kept, revoked);
+        return member.with_new_assignment(
+            MemberState::UnrevokedTasks,
+            member_epoch,
+            kept,
+            revoked,
+        );
     }
     let promoted = given.active_sets();
     take(&mut kept.standby, &promoted);
     take(&mut kept.warmup, &promoted);
-    let state = if has_unreleased { MemberState::UnreleasedTasks } else { MemberState::Stable };
-    member.with_new_assignment(state, target_epoch, kept.merged(given), AssignedTasks::default())
+    let state = if has_unreleased {
+        MemberState::UnreleasedTasks
+    } else {
+        MemberState::Stable
+    };
+    member.with_new_assignment(
+        state,
+        target_epoch,
+        kept.merged(given),
+        AssignedTasks::default(),
+    )
 }
 
 /// The changes to the tasks of one role.
@@ -140,22 +201,34 @@ impl TaskDiff {
     }
 }
 
-fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32) -> bool) -> TaskDiff {
+fn difference(
+    current: &TaskSets,
+    target: &TaskSets,
+    is_taken: &dyn Fn(&str, i32) -> bool,
+) -> TaskDiff {
     let mut difference = TaskDiff::default();
     let nothing = BTreeSet::new();
     let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect_set();
     for subtopology in subtopologies {
         let has = current.get(subtopology).unwrap_or(&nothing);
         let wants = target.get(subtopology).unwrap_or(&nothing);
-        let (taken, given) = wants.difference(has).partition::<BTreeSet<i32>, _>(|&&partition| is_taken(subtopology, partition));
+        let (taken, given) = wants
+            .difference(has)
+            .partition::<BTreeSet<i32>, _>(|&&partition| is_taken(subtopology, partition));
         difference.unreleased |= !taken.is_empty();
         let put = |into: &mut TaskSets, partitions: BTreeSet<i32>| {
             if !partitions.is_empty() {
                 into.insert(subtopology.clone(), partitions);
             }
         };
-        put(&mut difference.kept, has.intersection(wants).copied().collect());
-        put(&mut difference.revoked, has.difference(wants).copied().collect());
+        put(
+            &mut difference.kept,
+            has.intersection(wants).copied().collect(),
+        );
+        put(
+            &mut difference.revoked,
+            has.difference(wants).copied().collect(),
+        );
         put(&mut difference.given, given);
     }
     difference
@@ -179,7 +252,9 @@ mod tests {
         }
 
         fn is_standby_in(&self, _: &str, partition: i32, process_id: &str) -> bool {
-            self.standby.iter().any(|&(held, process)| held == partition && process == process_id)
+            self.standby
+                .iter()
+                .any(|&(held, process)| held == partition && process == process_id)
         }
 
         fn is_warmup_in(&self, _: &str, _: i32, _: &str) -> bool {
@@ -188,16 +263,32 @@ mod tests {
     }
 
     fn active(partitions: &[i32]) -> Tasks {
-        Tasks { active: sets(partitions), ..Tasks::default() }
+        Tasks {
+            active: sets(partitions),
+            ..Tasks::default()
+        }
     }
 
     fn sets(partitions: &[i32]) -> TaskSets {
-        if partitions.is_empty() { TaskSets::new() } else { TaskSets::from([("0".to_owned(), partitions.iter().copied().collect())]) }
+        if partitions.is_empty() {
+            TaskSets::new()
+        } else {
+            TaskSets::from([("0".to_owned(), partitions.iter().copied().collect())])
+        }
     }
 
-    fn member(state: MemberState, epoch: i32, assigned: &[(i32, i32)], pending: &[(i32, i32)]) -> StreamsGroupMember {
+    fn member(
+        state: MemberState,
+        epoch: i32,
+        assigned: &[(i32, i32)],
+        pending: &[(i32, i32)],
+    ) -> StreamsGroupMember {
         let tasks = |tasks: &[(i32, i32)]| AssignedTasks {
-            active: if tasks.is_empty() { BTreeMap::new() } else { BTreeMap::from([("0".to_owned(), tasks.iter().copied().collect())]) },
+            active: if tasks.is_empty() {
+                BTreeMap::new()
+            } else {
+                BTreeMap::from([("0".to_owned(), tasks.iter().copied().collect())])
+            },
             ..AssignedTasks::default()
         };
         StreamsGroupMember {
@@ -224,57 +315,157 @@ mod tests {
     type PartitionEpochs = Vec<(i32, i32)>;
 
     fn shows(member: &StreamsGroupMember) -> (MemberState, i32, PartitionEpochs, PartitionEpochs) {
-        let tasks =
-            |tasks: &AssignedTasks| tasks.active.get("0").into_iter().flatten().map(|(&partition, &epoch)| (partition, epoch)).collect();
-        (member.state, member.member_epoch, tasks(&member.assigned), tasks(&member.pending_revocation))
+        let tasks = |tasks: &AssignedTasks| {
+            tasks
+                .active
+                .get("0")
+                .into_iter()
+                .flatten()
+                .map(|(&partition, &epoch)| (partition, epoch))
+                .collect()
+        };
+        (
+            member.state,
+            member.member_epoch,
+            tasks(&member.assigned),
+            tasks(&member.pending_revocation),
+        )
     }
 
     #[test]
     fn free_tasks_are_given_in_the_epoch_of_the_target() {
-        let after = step(&member(MemberState::Stable, 1, &[(0, 1)], &[]), 2, &active(&[0, 1]), None, &TestOwners::default());
-        assert_eq!(shows(&after), (MemberState::Stable, 2, vec![(0, 1), (1, 2)], vec![]));
+        let after = step(
+            &member(MemberState::Stable, 1, &[(0, 1)], &[]),
+            2,
+            &active(&[0, 1]),
+            None,
+            &TestOwners::default(),
+        );
+        assert_eq!(
+            shows(&after),
+            (MemberState::Stable, 2, vec![(0, 1), (1, 2)], vec![])
+        );
         assert_eq!(after.previous_member_epoch, 1);
     }
 
     #[test]
     fn a_member_keeps_its_epoch_until_it_has_given_its_tasks_back() {
         let held = TestOwners::default();
-        let first = step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), None, &held);
-        assert_eq!(shows(&first), (MemberState::UnrevokedTasks, 1, vec![(0, 1)], vec![(1, 1)]));
+        let first = step(
+            &member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]),
+            2,
+            &active(&[0]),
+            None,
+            &held,
+        );
+        assert_eq!(
+            shows(&first),
+            (MemberState::UnrevokedTasks, 1, vec![(0, 1)], vec![(1, 1)])
+        );
         assert_eq!(step(&first, 2, &active(&[0]), None, &held), first);
-        assert_eq!(step(&first, 2, &active(&[0]), Some(&active(&[0, 1])), &held), first);
+        assert_eq!(
+            step(&first, 2, &active(&[0]), Some(&active(&[0, 1])), &held),
+            first
+        );
         let done = step(&first, 2, &active(&[0]), Some(&active(&[0])), &held);
         assert_eq!(shows(&done), (MemberState::Stable, 2, vec![(0, 1)], vec![]));
     }
 
     #[test]
     fn already_revoked_tasks_need_no_extra_heartbeat() {
-        let after =
-            step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), Some(&active(&[0])), &TestOwners::default());
-        assert_eq!(shows(&after), (MemberState::Stable, 2, vec![(0, 1)], vec![]));
+        let after = step(
+            &member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]),
+            2,
+            &active(&[0]),
+            Some(&active(&[0])),
+            &TestOwners::default(),
+        );
+        assert_eq!(
+            shows(&after),
+            (MemberState::Stable, 2, vec![(0, 1)], vec![])
+        );
     }
 
     #[test]
     fn member_waits_for_unreleased_task() {
-        let held = TestOwners { active: BTreeMap::from([(1, "q")]), ..TestOwners::default() };
-        let waiting = step(&member(MemberState::Stable, 1, &[], &[]), 2, &active(&[0, 1]), None, &held);
-        assert_eq!(shows(&waiting), (MemberState::UnreleasedTasks, 2, vec![(0, 2)], vec![]));
+        let held = TestOwners {
+            active: BTreeMap::from([(1, "q")]),
+            ..TestOwners::default()
+        };
+        let waiting = step(
+            &member(MemberState::Stable, 1, &[], &[]),
+            2,
+            &active(&[0, 1]),
+            None,
+            &held,
+        );
+        assert_eq!(
+            shows(&waiting),
+            (MemberState::UnreleasedTasks, 2, vec![(0, 2)], vec![])
+        );
         let done = step(&waiting, 2, &active(&[0, 1]), None, &TestOwners::default());
-        assert_eq!(shows(&done), (MemberState::Stable, 2, vec![(0, 2), (1, 2)], vec![]));
+        assert_eq!(
+            shows(&done),
+            (MemberState::Stable, 2, vec![(0, 2), (1, 2)], vec![])
+        );
     }
 
     #[test]
     fn a_process_never_has_two_copies_of_a_task() {
-        let held = TestOwners { standby: BTreeSet::from([(0, "p")]), ..TestOwners::default() };
-        let waiting = step(&member(MemberState::Stable, 1, &[], &[]), 2, &active(&[0]), None, &held);
+        let held = TestOwners {
+            standby: BTreeSet::from([(0, "p")]),
+            ..TestOwners::default()
+        };
+        let waiting = step(
+            &member(MemberState::Stable, 1, &[], &[]),
+            2,
+            &active(&[0]),
+            None,
+            &held,
+        );
         assert_eq!(waiting.state, MemberState::UnreleasedTasks);
-        let elsewhere = TestOwners { standby: BTreeSet::from([(0, "q")]), ..TestOwners::default() };
-        assert_eq!(step(&waiting, 2, &active(&[0]), None, &elsewhere).state, MemberState::Stable);
-        let copy = Tasks { standby: sets(&[0]), ..Tasks::default() };
-        let active_here = TestOwners { active: BTreeMap::from([(0, "p")]), ..TestOwners::default() };
-        assert_eq!(step(&member(MemberState::Stable, 1, &[], &[]), 2, &copy, None, &active_here).state, MemberState::UnreleasedTasks);
-        let active_elsewhere = TestOwners { active: BTreeMap::from([(0, "q")]), ..TestOwners::default() };
-        assert_eq!(step(&member(MemberState::Stable, 1, &[], &[]), 2, &copy, None, &active_elsewhere).state, MemberState::Stable);
+        let elsewhere = TestOwners {
+            standby: BTreeSet::from([(0, "q")]),
+            ..TestOwners::default()
+        };
+        assert_eq!(
+            step(&waiting, 2, &active(&[0]), None, &elsewhere).state,
+            MemberState::Stable
+        );
+        let copy = Tasks {
+            standby: sets(&[0]),
+            ..Tasks::default()
+        };
+        let active_here = TestOwners {
+            active: BTreeMap::from([(0, "p")]),
+            ..TestOwners::default()
+        };
+        assert_eq!(
+            step(
+                &member(MemberState::Stable, 1, &[], &[]),
+                2,
+                &copy,
+                None,
+                &active_here
+            )
+            .state,
+            MemberState::UnreleasedTasks
+        );
+        let active_elsewhere = TestOwners {
+            active: BTreeMap::from([(0, "q")]),
+            ..TestOwners::default()
+        };
+        assert_eq!(
+            step(
+                &member(MemberState::Stable, 1, &[], &[]),
+                2,
+                &copy,
+                None,
+                &active_elsewhere
+            )
+            .state,
+            MemberState::Stable
+        );
     }
 
     #[test]
@@ -282,23 +473,56 @@ mod tests {
         let mut copy = member(MemberState::Stable, 1, &[], &[]);
         copy.assigned.standby = sets(&[0]);
         let owned = copy.assigned.without_epochs();
-        let mut held = TestOwners { active: BTreeMap::from([(0, "q")]), standby: BTreeSet::from([(0, "p")]) };
+        let mut held = TestOwners {
+            active: BTreeMap::from([(0, "q")]),
+            standby: BTreeSet::from([(0, "p")]),
+        };
         let waiting = step(&copy, 2, &active(&[0]), Some(&owned), &held);
-        assert_eq!((waiting.state, &waiting.assigned), (MemberState::UnreleasedTasks, &copy.assigned));
+        assert_eq!(
+            (waiting.state, &waiting.assigned),
+            (MemberState::UnreleasedTasks, &copy.assigned)
+        );
         held.active.clear();
         let promoted = step(&waiting, 2, &active(&[0]), Some(&owned), &held);
         assert_eq!(promoted.assigned.without_epochs(), active(&[0]));
         // The member has missed its promotion, and loses the task.
-        assert_eq!(step(&promoted, 3, &active(&[]), Some(&owned), &TestOwners::default()).state, MemberState::UnrevokedTasks);
+        assert_eq!(
+            step(
+                &promoted,
+                3,
+                &active(&[]),
+                Some(&owned),
+                &TestOwners::default()
+            )
+            .state,
+            MemberState::UnrevokedTasks
+        );
     }
 
     #[test]
     fn member_in_unknown_state_starts_over() {
         let strange = member(MemberState::Unknown, 3, &[(0, 1)], &[]);
         for owned in [None, Some(active(&[0]))] {
-            let error = reconcile(&strange, 4, &active(&[0]), owned.as_ref(), &TestOwners::default()).expect_err("fenced");
+            let error = reconcile(
+                &strange,
+                4,
+                &active(&[0]),
+                owned.as_ref(),
+                &TestOwners::default(),
+            )
+            .expect_err("fenced");
             assert_eq!(error.code, ErrorCode::FencedMemberEpoch);
         }
-        assert_eq!(step(&strange, 4, &active(&[0]), Some(&Tasks::default()), &TestOwners::default()).state, MemberState::Stable);
+        assert_eq!(
+            step(
+                &strange,
+                4,
+                &active(&[0]),
+                Some(&Tasks::default()),
+                &TestOwners::default()
+            )
+            .state,
+            MemberState::Stable
+        );
     }
 }

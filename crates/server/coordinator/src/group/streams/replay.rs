@@ -18,24 +18,45 @@ use crate::group::{Group, GroupShard, GroupType};
 impl GroupShard {
     pub(in crate::group) fn replay_streams_group(&mut self, record: GroupRecord) {
         let (group_id, creates) = match &record {
-            GroupRecord::StreamsGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::StreamsGroupTopology(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::StreamsGroupMemberMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::StreamsGroupTargetAssignmentMetadata(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::StreamsGroupTargetAssignmentMember(key, value) => (key.group_id.clone(), value.is_some()),
-            GroupRecord::StreamsGroupCurrentMemberAssignment(key, value) => (key.group_id.clone(), value.is_some()),
+            GroupRecord::StreamsGroupMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::StreamsGroupTopology(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::StreamsGroupMemberMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::StreamsGroupTargetAssignmentMetadata(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::StreamsGroupTargetAssignmentMember(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
+            GroupRecord::StreamsGroupCurrentMemberAssignment(key, value) => {
+                (key.group_id.clone(), value.is_some())
+            }
             _ => return,
         };
         let new = |id: &str| Group::Streams(Box::new(StreamsGroup::new(id)));
-        let Some(Group::Streams(group)) = self.persisted_group(&group_id, GroupType::Streams, creates, new) else { return };
+        let Some(Group::Streams(group)) =
+            self.persisted_group(&group_id, GroupType::Streams, creates, new)
+        else {
+            return;
+        };
         let is_group_tombstone = matches!(record, GroupRecord::StreamsGroupMetadata(_, None));
         let old = required_topics(group);
-        let changes_topics = is_group_tombstone || matches!(record, GroupRecord::StreamsGroupTopology(..));
+        let changes_topics =
+            is_group_tombstone || matches!(record, GroupRecord::StreamsGroupTopology(..));
         group.replay(record);
         if !changes_topics {
             return;
         }
-        let new = if is_group_tombstone { BTreeSet::new() } else { required_topics(group) };
+        let new = if is_group_tombstone {
+            BTreeSet::new()
+        } else {
+            required_topics(group)
+        };
         if is_group_tombstone {
             self.groups.remove(&group_id);
         }
@@ -44,7 +65,12 @@ impl GroupShard {
 }
 
 fn required_topics(group: &StreamsGroup) -> BTreeSet<String> {
-    group.topology().into_iter().flat_map(StreamsTopology::required_topics).map(str::to_owned).collect_set()
+    group
+        .topology()
+        .into_iter()
+        .flat_map(StreamsTopology::required_topics)
+        .map(str::to_owned)
+        .collect_set()
 }
 
 impl StreamsGroup {
@@ -55,26 +81,35 @@ impl StreamsGroup {
                 let topology = value.map(StreamsTopology::from_record).transpose();
                 match topology {
                     Ok(topology) => self.set_topology(topology),
-                    Err(error) => tracing::error!(group = self.group_id, %error, "skipping an invalid topology"),
+                    Err(error) => {
+                        tracing::error!(group = self.group_id, %error, "skipping an invalid topology")
+                    }
                 }
             }
             GroupRecord::StreamsGroupMemberMetadata(key, Some(value)) => {
                 let member = self.member_or_new(&key.member_id).with_metadata(value);
                 self.update_member(member);
             }
-            GroupRecord::StreamsGroupMemberMetadata(key, None) => self.remove_member(&key.member_id),
+            GroupRecord::StreamsGroupMemberMetadata(key, None) => {
+                self.remove_member(&key.member_id)
+            }
             GroupRecord::StreamsGroupTargetAssignmentMetadata(_, value) => {
-                (self.assignment_epoch, self.assignment_timestamp_ms) =
-                    value.map_or((-1, 0), |value| (value.assignment_epoch, value.assignment_timestamp));
+                (self.assignment_epoch, self.assignment_timestamp_ms) = value
+                    .map_or((-1, 0), |value| {
+                        (value.assignment_epoch, value.assignment_timestamp)
+                    });
             }
             GroupRecord::StreamsGroupTargetAssignmentMember(key, Some(value)) => {
-                self.target_assignment.insert(key.member_id, Tasks::from_record(&value));
+                self.target_assignment
+                    .insert(key.member_id, Tasks::from_record(&value));
             }
             GroupRecord::StreamsGroupTargetAssignmentMember(key, None) => {
                 self.target_assignment.remove(&key.member_id);
             }
             GroupRecord::StreamsGroupCurrentMemberAssignment(key, Some(value)) => {
-                let member = self.member_or_new(&key.member_id).with_current_assignment(&value);
+                let member = self
+                    .member_or_new(&key.member_id)
+                    .with_current_assignment(&value);
                 self.update_member(member);
             }
             GroupRecord::StreamsGroupCurrentMemberAssignment(key, None) => {
@@ -88,6 +123,9 @@ impl StreamsGroup {
     }
 
     pub(super) fn member_or_new(&self, member_id: &str) -> StreamsGroupMember {
-        self.members().get(member_id).cloned().unwrap_or_else(|| StreamsGroupMember::new(member_id))
+        self.members()
+            .get(member_id)
+            .cloned()
+            .unwrap_or_else(|| StreamsGroupMember::new(member_id))
     }
 }

@@ -23,7 +23,11 @@ pub struct StreamsSettings {
 impl Default for StreamsSettings {
     fn default() -> StreamsSettings {
         StreamsSettings {
-            task_offset_interval_ms: Bounded { default: 60_000, min: 15_000, max: i32::MAX },
+            task_offset_interval_ms: Bounded {
+                default: 60_000,
+                min: 15_000,
+                max: i32::MAX,
+            },
             acceptable_recovery_lag: 10_000,
             rack_tags: Vec::new(),
             keeps_descriptions: false,
@@ -39,28 +43,49 @@ impl StreamsSettings {
 
 impl GroupShard {
     pub(super) fn streams_task_offset_interval_ms(&self, group_id: &str) -> i32 {
-        self.group_setting(group_id, "streams.task.offset.interval.ms", self.streams_settings.task_offset_interval_ms)
+        self.group_setting(
+            group_id,
+            "streams.task.offset.interval.ms",
+            self.streams_settings.task_offset_interval_ms,
+        )
     }
 
     pub(super) fn streams_acceptable_recovery_lag(&self, group_id: &str) -> i64 {
-        let own = self.topics.image().configs.value(&ConfigResource::group(group_id), "streams.acceptable.recovery.lag");
-        own.and_then(|lag| lag.trim().parse().ok()).unwrap_or(self.streams_settings.acceptable_recovery_lag)
+        let own = self.topics.image().configs.value(
+            &ConfigResource::group(group_id),
+            "streams.acceptable.recovery.lag",
+        );
+        own.and_then(|lag| lag.trim().parse().ok())
+            .unwrap_or(self.streams_settings.acceptable_recovery_lag)
     }
 
     /// Warns about group configs that the assignor ignores. An Apache Kafka controller may have
     /// accepted an assignor that only Kafka brokers have.
     pub(super) fn warn_of_unused_streams_configs(&self, group_id: &str) {
-        for (name, in_effect) in [("streams.assignor.name", assignor::NAME), ("streams.num.warmup.replicas", "0")] {
-            let own = self.topics.image().configs.value(&ConfigResource::group(group_id), name);
+        for (name, in_effect) in [
+            ("streams.assignor.name", assignor::NAME),
+            ("streams.num.warmup.replicas", "0"),
+        ] {
+            let own = self
+                .topics
+                .image()
+                .configs
+                .value(&ConfigResource::group(group_id), name);
             if let Some(own) = own.filter(|own| own.trim() != in_effect) {
-                tracing::warn!(group = group_id, "{name}={own} has no effect: the group uses {in_effect}");
+                tracing::warn!(
+                    group = group_id,
+                    "{name}={own} has no effect: the group uses {in_effect}"
+                );
             }
         }
     }
 
     /// Returns the comma-separated client tag keys for rack-aware assignment.
     pub(super) fn streams_rack_tags(&self, group_id: &str) -> String {
-        match self.topics.image().configs.value(&ConfigResource::group(group_id), "streams.rack.aware.assignment.tags") {
+        match self.topics.image().configs.value(
+            &ConfigResource::group(group_id),
+            "streams.rack.aware.assignment.tags",
+        ) {
             Some(own) => own.split(',').map(str::trim).collect::<Vec<_>>().join(","),
             None => self.streams_settings.rack_tags.join(","),
         }

@@ -11,7 +11,9 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::tasks::{AssignedTasks, TaskId, ids, take};
-use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, group, send, set_topics, without_soft_state};
+use super::tests::{
+    CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, group, send, set_topics, without_soft_state,
+};
 use super::*;
 use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
@@ -37,20 +39,44 @@ impl Sim {
     fn new(seed: u64) -> Sim {
         let mut random = Random::new(seed);
         let config = GroupCoordinatorConfig {
-            streams_initial_rebalance_delay_ms: Bounded { default: random.below(3_000) as i32, min: 0, max: i32::MAX },
-            streams_assignment_interval_ms: Bounded { default: random.below(1_500) as i32, min: 0, max: i32::MAX },
-            streams_num_standby_replicas: Bounded { default: random.below(3) as i32, min: 0, max: 2 },
+            streams_initial_rebalance_delay_ms: Bounded {
+                default: random.below(3_000) as i32,
+                min: 0,
+                max: i32::MAX,
+            },
+            streams_assignment_interval_ms: Bounded {
+                default: random.below(1_500) as i32,
+                min: 0,
+                max: i32::MAX,
+            },
+            streams_num_standby_replicas: Bounded {
+                default: random.below(3) as i32,
+                min: 0,
+                max: 2,
+            },
             ..GroupCoordinatorConfig::default()
         };
         let topics = BTreeMap::from([("in", TASKS)]);
-        let mut sim =
-            Sim { seed, random, h: Harness::with_config(config), clients: Vec::new(), topics, group_epoch: 0, started: 0, checks: 0 };
+        let mut sim = Sim {
+            seed,
+            random,
+            h: Harness::with_config(config),
+            clients: Vec::new(),
+            topics,
+            group_epoch: 0,
+            started: 0,
+            checks: 0,
+        };
         sim.publish_topics();
         sim
     }
 
     fn publish_topics(&mut self) {
-        let topics: Vec<(&str, i32)> = self.topics.iter().map(|(name, partitions)| (*name, *partitions)).collect();
+        let topics: Vec<(&str, i32)> = self
+            .topics
+            .iter()
+            .map(|(name, partitions)| (*name, *partitions))
+            .collect();
         set_topics(&mut self.h, &topics);
     }
 
@@ -61,7 +87,10 @@ impl Sim {
                 self.topics.remove(CHANGELOG);
                 self.publish_topics();
             }
-            2 => self.h.shard.config.streams_num_standby_replicas.default = self.random.below(3) as i32,
+            2 => {
+                self.h.shard.config.streams_num_standby_replicas.default =
+                    self.random.below(3) as i32
+            }
             3..=5 if self.clients.len() < 8 => self.start_thread(),
             6 => {
                 let ms = self.random.below(2 * SESSION_TIMEOUT_MS);
@@ -106,7 +135,11 @@ impl Sim {
         let process = self.random.below(4) as usize;
         let instance = (self.random.below(3) == 0).then(|| format!("i{}", self.started));
         let zone = [Some("x"), Some("x"), Some("y"), None][process];
-        self.clients.push(Client { instance, zone, ..Client::new(&format!("m{}", self.started), &format!("p{process}")) });
+        self.clients.push(Client {
+            instance,
+            zone,
+            ..Client::new(&format!("m{}", self.started), &format!("p{process}"))
+        });
     }
 
     /// Stops a static member, and starts it again under another member id.
@@ -114,18 +147,32 @@ impl Sim {
         self.started += 1;
         let client = &mut self.clients[at];
         send(&mut self.h, client.leaving(-2));
-        (client.id, client.epoch, client.owned) = (format!("m{}", self.started), 0, Default::default());
+        (client.id, client.epoch, client.owned) =
+            (format!("m{}", self.started), 0, Default::default());
     }
 
     fn beat(&mut self, at: usize) -> ottla_wire::protocol::messages::StreamsGroupHeartbeatResponse {
         let mut request = self.clients[at].request();
         // Sometimes report leftover state for a task that no longer exists.
-        let (partition, offset) = (self.random.below(TASKS as u64 + 1) as i32, self.random.below(100) as i64);
-        request.task_offsets = Some(vec![TaskOffset { subtopology_id: "0".to_owned(), partition, offset, ..Default::default() }]);
+        let (partition, offset) = (
+            self.random.below(TASKS as u64 + 1) as i32,
+            self.random.below(100) as i64,
+        );
+        request.task_offsets = Some(vec![TaskOffset {
+            subtopology_id: "0".to_owned(),
+            partition,
+            offset,
+            ..Default::default()
+        }]);
         let answer = send(&mut self.h, request);
         // The controller creates the requested topics.
         for topic in answer.topics_to_create {
-            assert_eq!((topic.name.as_str(), topic.num_partitions), (CHANGELOG, TASKS), "seed {}", self.seed);
+            assert_eq!(
+                (topic.name.as_str(), topic.num_partitions),
+                (CHANGELOG, TASKS),
+                "seed {}",
+                self.seed
+            );
             self.topics.insert(CHANGELOG, TASKS);
             self.publish_topics();
         }
@@ -164,22 +211,38 @@ impl Sim {
 
     fn the_group_epoch_never_goes_back(&mut self) {
         let epoch = self.group().map_or(0, |group| group.group_epoch);
-        assert!(epoch >= self.group_epoch, "seed {}: group epoch decreased from {} to {epoch}", self.seed, self.group_epoch);
+        assert!(
+            epoch >= self.group_epoch,
+            "seed {}: group epoch decreased from {} to {epoch}",
+            self.seed,
+            self.group_epoch
+        );
         self.group_epoch = epoch;
     }
 
     /// Invariant: a member with an accepted epoch runs only tasks that the coordinator assigned it.
     fn members_of_the_group_own_only_what_they_were_given(&self, group: &StreamsGroup) {
         for client in &self.clients {
-            let Some(member) = group.members().get(&client.id) else { continue };
+            let Some(member) = group.members().get(&client.id) else {
+                continue;
+            };
             if client.epoch == 0 || client.epoch != member.member_epoch {
                 continue;
             }
-            let has = member.assigned.clone().merged(member.pending_revocation.clone());
+            let has = member
+                .assigned
+                .clone()
+                .merged(member.pending_revocation.clone());
             // The member may not have heard yet that a standby was promoted.
             let mut owned = client.owned.clone();
             take(&mut owned.standby, &has.active_sets());
-            assert!(has.contains_all(&owned), "seed {}: {} owns {:?} but was assigned {has:?}", self.seed, client.id, client.owned);
+            assert!(
+                has.contains_all(&owned),
+                "seed {}: {} owns {:?} but was assigned {has:?}",
+                self.seed,
+                client.id,
+                client.owned
+            );
         }
     }
 
@@ -189,23 +252,36 @@ impl Sim {
             // A fenced member finds out at its next heartbeat. Its commits fail meanwhile.
             let is_current = group.members().get(&client.id).is_some_and(|member| {
                 client.epoch == member.member_epoch
-                    || (client.epoch == member.previous_member_epoch && member.assigned.contains_all(&client.owned))
+                    || (client.epoch == member.previous_member_epoch
+                        && member.assigned.contains_all(&client.owned))
             });
             for task in ids(&client.owned.active).filter(|_| is_current && client.epoch != 0) {
                 let other = working.insert(task.clone(), &client.id);
-                assert_eq!(other, None, "seed {}: {task:?} is also active on {}", self.seed, client.id);
+                assert_eq!(
+                    other, None,
+                    "seed {}: {task:?} is also active on {}",
+                    self.seed, client.id
+                );
             }
         }
     }
 
     fn replay_equals_live(&self, live: &StreamsGroup) {
         let again = self.h.restarted();
-        assert_eq!(without_soft_state(group(&again.shard)), without_soft_state(live), "seed {}", self.seed);
+        assert_eq!(
+            without_soft_state(group(&again.shard)),
+            without_soft_state(live),
+            "seed {}",
+            self.seed
+        );
     }
 }
 
 fn owned_tasks(member: &member::StreamsGroupMember) -> AssignedTasks {
-    member.assigned.clone().merged(member.pending_revocation.clone())
+    member
+        .assigned
+        .clone()
+        .merged(member.pending_revocation.clone())
 }
 
 /// Invariant: an active task has one owner and assignment epoch, even while pending revocation.
@@ -214,7 +290,11 @@ fn each_active_task_has_one_owner(group: &StreamsGroup, seed: u64) {
     for member in group.members().values() {
         for task in ids(&owned_tasks(member).active_sets()) {
             let other = owners.insert(task.clone(), &member.member_id);
-            assert_eq!(other, None, "seed {seed}: {task:?} is {}'s too", member.member_id);
+            assert_eq!(
+                other, None,
+                "seed {seed}: {task:?} is {}'s too",
+                member.member_id
+            );
         }
     }
 }
@@ -238,14 +318,31 @@ fn no_process_has_a_task_twice(group: &StreamsGroup, seed: u64) {
 
 fn replaced_members_leave_nothing_behind(group: &StreamsGroup, seed: u64) {
     let mut seen = BTreeSet::new();
-    assert!(group.members().values().filter_map(|member| member.instance_id.as_ref()).all(|id| seen.insert(id)), "seed {seed}");
-    assert!(group.target_assignment.keys().chain(group.task_offsets.keys()).all(|id| group.members().contains_key(id)), "seed {seed}");
+    assert!(
+        group
+            .members()
+            .values()
+            .filter_map(|member| member.instance_id.as_ref())
+            .all(|id| seen.insert(id)),
+        "seed {seed}"
+    );
+    assert!(
+        group
+            .target_assignment
+            .keys()
+            .chain(group.task_offsets.keys())
+            .all(|id| group.members().contains_key(id)),
+        "seed {seed}"
+    );
 }
 
 fn no_member_is_ahead_of_its_group(group: &StreamsGroup, seed: u64) {
     assert!(group.assignment_epoch <= group.group_epoch, "seed {seed}");
     for member in group.members().values() {
-        assert!(member.member_epoch <= group.assignment_epoch, "seed {seed}: {member:?}");
+        assert!(
+            member.member_epoch <= group.assignment_epoch,
+            "seed {seed}: {member:?}"
+        );
     }
 }
 
@@ -266,13 +363,33 @@ fn assert_converges(sim: &mut Sim) {
     }
     let group = group(&sim.h.shard);
     assert_eq!(group.state(), StreamsGroupState::Stable, "seed {seed}");
-    let mut active: Vec<TaskId> = sim.clients.iter().flat_map(|client| ids(&client.owned.active)).collect();
+    let mut active: Vec<TaskId> = sim
+        .clients
+        .iter()
+        .flat_map(|client| ids(&client.owned.active))
+        .collect();
     active.shared_sort();
-    let all: Vec<TaskId> = (0..TASKS).map(|partition| TaskId { subtopology_id: "0".to_owned(), partition }).collect();
+    let all: Vec<TaskId> = (0..TASKS)
+        .map(|partition| TaskId {
+            subtopology_id: "0".to_owned(),
+            partition,
+        })
+        .collect();
     assert_eq!(active, all, "seed {seed}");
-    let processes = sim.clients.iter().map(|client| &client.process).collect::<BTreeSet<_>>().len();
-    let copies = usize::try_from(sim.h.shard.config.streams_num_standby_replicas.default).unwrap_or(0).min(processes - 1);
-    let standby: usize = sim.clients.iter().map(|client| ids(&client.owned.standby).count()).sum();
+    let processes = sim
+        .clients
+        .iter()
+        .map(|client| &client.process)
+        .collect::<BTreeSet<_>>()
+        .len();
+    let copies = usize::try_from(sim.h.shard.config.streams_num_standby_replicas.default)
+        .unwrap_or(0)
+        .min(processes - 1);
+    let standby: usize = sim
+        .clients
+        .iter()
+        .map(|client| ids(&client.owned.standby).count())
+        .sum();
     assert_eq!(standby, all.len() * copies, "seed {seed}");
 }
 

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
-use ottla_wire::protocol::messages::{StreamsGroupHeartbeatRequest, streams_group_describe_response as describe_response};
+use ottla_wire::protocol::messages::{
+    StreamsGroupHeartbeatRequest, streams_group_describe_response as describe_response,
+};
 
 use super::StreamsError;
 use super::topology::StreamsTopology;
@@ -26,7 +28,11 @@ pub(super) struct TaskOffsets {
 
 impl TaskOffsets {
     /// Returns the offsets updated from a heartbeat. An omitted list means no change.
-    pub(super) fn after(&self, request: &StreamsGroupHeartbeatRequest, topology: &StreamsTopology) -> Result<TaskOffsets, StreamsError> {
+    pub(super) fn after(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+        topology: &StreamsTopology,
+    ) -> Result<TaskOffsets, StreamsError> {
         let newest = |reported: Option<&[TaskOffset]>, known: &OffsetSums| match reported {
             Some(reported) => to_offset_sums(reported, topology),
             None => Ok(known.clone()),
@@ -38,21 +44,46 @@ impl TaskOffsets {
     }
 
     pub(super) fn describe(&self, member: &mut describe_response::Member) {
-        for (sums, described) in [(&self.offsets, &mut member.task_offsets), (&self.end_offsets, &mut member.task_end_offsets)] {
+        for (sums, described) in [
+            (&self.offsets, &mut member.task_offsets),
+            (&self.end_offsets, &mut member.task_end_offsets),
+        ] {
             for (id, partitions) in sums {
                 for (&partition, &offset) in partitions {
-                    described.push(describe_response::TaskOffset { subtopology_id: id.clone(), partition, offset, ..Default::default() });
+                    described.push(describe_response::TaskOffset {
+                        subtopology_id: id.clone(),
+                        partition,
+                        offset,
+                        ..Default::default()
+                    });
                 }
             }
         }
     }
 }
 
-fn to_offset_sums(reported: &[TaskOffset], topology: &StreamsTopology) -> Result<OffsetSums, StreamsError> {
+fn to_offset_sums(
+    reported: &[TaskOffset],
+    topology: &StreamsTopology,
+) -> Result<OffsetSums, StreamsError> {
     let mut sums = OffsetSums::new();
-    for TaskOffset { subtopology_id, partition, offset, .. } in reported.iter().take(MAX_TASKS) {
-        if sums.entry(subtopology_id.clone()).or_default().insert(*partition, *offset).is_some() {
-            let message = format!("Task offsets contain a duplicate entry for subtopology {subtopology_id} and partition {partition}.");
+    for TaskOffset {
+        subtopology_id,
+        partition,
+        offset,
+        ..
+    } in reported.iter().take(MAX_TASKS)
+    {
+        if sums
+            .entry(subtopology_id.clone())
+            .or_default()
+            .insert(*partition, *offset)
+            .is_some()
+        {
+            let message = format!(
+                "Task offsets contain a duplicate entry for subtopology {subtopology_id} and \
+                 partition {partition}."
+            );
             return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
         }
     }

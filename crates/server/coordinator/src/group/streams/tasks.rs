@@ -7,8 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::protocol::messages::{
-    streams_group_current_member_assignment_value as current_value, streams_group_describe_response as describe_response,
-    streams_group_heartbeat_request as heartbeat_request, streams_group_heartbeat_response as heartbeat_response,
+    streams_group_current_member_assignment_value as current_value,
+    streams_group_describe_response as describe_response,
+    streams_group_heartbeat_request as heartbeat_request,
+    streams_group_heartbeat_response as heartbeat_response,
     streams_group_target_assignment_member_value as target_value,
 };
 
@@ -25,24 +27,39 @@ pub struct TaskId {
 }
 
 pub(super) fn ids(tasks: &TaskSets) -> impl Iterator<Item = TaskId> {
-    tasks
-        .iter()
-        .flat_map(|(subtopology, partitions)| partitions.iter().map(|&partition| TaskId { subtopology_id: subtopology.clone(), partition }))
+    tasks.iter().flat_map(|(subtopology, partitions)| {
+        partitions.iter().map(|&partition| TaskId {
+            subtopology_id: subtopology.clone(),
+            partition,
+        })
+    })
 }
 
 pub(super) fn contains(tasks: &TaskSets, subtopology_id: &str, partition: i32) -> bool {
-    tasks.get(subtopology_id).is_some_and(|partitions| partitions.contains(&partition))
+    tasks
+        .get(subtopology_id)
+        .is_some_and(|partitions| partitions.contains(&partition))
 }
 
 pub(super) fn insert(tasks: &mut TaskSets, task: TaskId) {
-    tasks.entry(task.subtopology_id).or_default().insert(task.partition);
+    tasks
+        .entry(task.subtopology_id)
+        .or_default()
+        .insert(task.partition);
 }
 
 /// Removes the tasks that are also in `wanted`, and returns them.
 pub(super) fn take(tasks: &mut TaskSets, wanted: &TaskSets) -> TaskSets {
     let mut taken = TaskSets::new();
     for task in ids(&std::mem::take(tasks)) {
-        insert(if contains(wanted, &task.subtopology_id, task.partition) { &mut taken } else { &mut *tasks }, task);
+        insert(
+            if contains(wanted, &task.subtopology_id, task.partition) {
+                &mut taken
+            } else {
+                &mut *tasks
+            },
+            task,
+        );
     }
     taken
 }
@@ -63,27 +80,59 @@ impl Tasks {
     /// Returns whether `self` and `other` share a task in the same role.
     pub fn contains_any(&self, other: &AssignedTasks) -> bool {
         let active = self.active.iter().any(|(subtopology, partitions)| {
-            other.active.get(subtopology).is_some_and(|others| others.keys().any(|partition| partitions.contains(partition)))
+            other.active.get(subtopology).is_some_and(|others| {
+                others
+                    .keys()
+                    .any(|partition| partitions.contains(partition))
+            })
         });
         active || overlaps(&self.standby, &other.standby) || overlaps(&self.warmup, &other.warmup)
     }
 
     /// Returns the tasks that a heartbeat reports, or `None` if it reports none.
-    pub(super) fn from_request(request: &ottla_wire::protocol::messages::StreamsGroupHeartbeatRequest) -> Option<Tasks> {
+    pub(super) fn from_request(
+        request: &ottla_wire::protocol::messages::StreamsGroupHeartbeatRequest,
+    ) -> Option<Tasks> {
         let sets = |tasks: &Option<Vec<heartbeat_request::TaskIds>>| {
-            tasks.as_ref().map(|tasks| task_sets(tasks.iter().map(|task| (&task.subtopology_id, &task.partitions))))
+            tasks.as_ref().map(|tasks| {
+                task_sets(
+                    tasks
+                        .iter()
+                        .map(|task| (&task.subtopology_id, &task.partitions)),
+                )
+            })
         };
-        Some(Tasks { active: sets(&request.active_tasks)?, standby: sets(&request.standby_tasks)?, warmup: sets(&request.warmup_tasks)? })
+        Some(Tasks {
+            active: sets(&request.active_tasks)?,
+            standby: sets(&request.standby_tasks)?,
+            warmup: sets(&request.warmup_tasks)?,
+        })
     }
 
-    pub(super) fn from_record(value: &target_value::StreamsGroupTargetAssignmentMemberValue) -> Tasks {
-        let sets = |tasks: &[target_value::TaskIds]| task_sets(tasks.iter().map(|task| (&task.subtopology_id, &task.partitions)));
-        Tasks { active: sets(&value.active_tasks), standby: sets(&value.standby_tasks), warmup: sets(&value.warmup_tasks) }
+    pub(super) fn from_record(
+        value: &target_value::StreamsGroupTargetAssignmentMemberValue,
+    ) -> Tasks {
+        let sets = |tasks: &[target_value::TaskIds]| {
+            task_sets(
+                tasks
+                    .iter()
+                    .map(|task| (&task.subtopology_id, &task.partitions)),
+            )
+        };
+        Tasks {
+            active: sets(&value.active_tasks),
+            standby: sets(&value.standby_tasks),
+            warmup: sets(&value.warmup_tasks),
+        }
     }
 
     pub(super) fn to_record(&self) -> target_value::StreamsGroupTargetAssignmentMemberValue {
         let ids = |tasks: &TaskSets| {
-            let id = |(subtopology_id, partitions)| target_value::TaskIds { subtopology_id, partitions, ..Default::default() };
+            let id = |(subtopology_id, partitions)| target_value::TaskIds {
+                subtopology_id,
+                partitions,
+                ..Default::default()
+            };
             to_partition_lists(tasks).map(id).collect()
         };
         target_value::StreamsGroupTargetAssignmentMemberValue {
@@ -120,9 +169,15 @@ impl AssignedTasks {
     /// Combines the tasks. The epochs of `other` take precedence.
     pub fn merged(mut self, other: AssignedTasks) -> AssignedTasks {
         for (subtopology, partitions) in other.active {
-            self.active.entry(subtopology).or_default().extend(partitions);
+            self.active
+                .entry(subtopology)
+                .or_default()
+                .extend(partitions);
         }
-        for (mine, others) in [(&mut self.standby, other.standby), (&mut self.warmup, other.warmup)] {
+        for (mine, others) in [
+            (&mut self.standby, other.standby),
+            (&mut self.warmup, other.warmup),
+        ] {
             for (subtopology, partitions) in others {
                 mine.entry(subtopology).or_default().extend(partitions);
             }
@@ -133,22 +188,38 @@ impl AssignedTasks {
     /// Returns whether `self` contains all of `tasks` in the same roles.
     pub fn contains_all(&self, tasks: &Tasks) -> bool {
         let active = tasks.active.iter().all(|(subtopology, partitions)| {
-            self.active.get(subtopology).is_some_and(|mine| partitions.iter().all(|partition| mine.contains_key(partition)))
+            self.active.get(subtopology).is_some_and(|mine| {
+                partitions
+                    .iter()
+                    .all(|partition| mine.contains_key(partition))
+            })
         });
         let within = |tasks: &TaskSets, mine: &TaskSets| {
-            tasks.iter().all(|(subtopology, partitions)| mine.get(subtopology).is_some_and(|mine| partitions.is_subset(mine)))
+            tasks.iter().all(|(subtopology, partitions)| {
+                mine.get(subtopology)
+                    .is_some_and(|mine| partitions.is_subset(mine))
+            })
         };
         active && within(&tasks.standby, &self.standby) && within(&tasks.warmup, &self.warmup)
     }
 
     /// Returns the active tasks without their epochs.
     pub fn active_sets(&self) -> TaskSets {
-        self.active.iter().map(|(subtopology, partitions)| (subtopology.clone(), partitions.keys().copied().collect())).collect()
+        self.active
+            .iter()
+            .map(|(subtopology, partitions)| {
+                (subtopology.clone(), partitions.keys().copied().collect())
+            })
+            .collect()
     }
 
     /// Returns all tasks in the form in which a member reports them.
     pub fn without_epochs(&self) -> Tasks {
-        Tasks { active: self.active_sets(), standby: self.standby.clone(), warmup: self.warmup.clone() }
+        Tasks {
+            active: self.active_sets(),
+            standby: self.standby.clone(),
+            warmup: self.warmup.clone(),
+        }
     }
 
     /// Returns the assignment epoch of an active task.
@@ -164,23 +235,49 @@ impl AssignedTasks {
         member_epoch: i32,
     ) -> AssignedTasks {
         let with_epochs = |task: &current_value::TaskIds| {
-            let epochs = task.assignment_epochs.as_ref().filter(|epochs| epochs.len() == task.partitions.len());
-            let epoch = |place: usize| epochs.and_then(|epochs| epochs.get(place)).copied().unwrap_or(member_epoch);
-            let partitions = task.partitions.iter().enumerate().map(|(place, &partition)| (partition, epoch(place))).collect();
+            let epochs = task
+                .assignment_epochs
+                .as_ref()
+                .filter(|epochs| epochs.len() == task.partitions.len());
+            let epoch = |place: usize| {
+                epochs
+                    .and_then(|epochs| epochs.get(place))
+                    .copied()
+                    .unwrap_or(member_epoch)
+            };
+            let partitions = task
+                .partitions
+                .iter()
+                .enumerate()
+                .map(|(place, &partition)| (partition, epoch(place)))
+                .collect();
             (task.subtopology_id.clone(), partitions)
         };
-        let sets = |tasks: &[current_value::TaskIds]| task_sets(tasks.iter().map(|task| (&task.subtopology_id, &task.partitions)));
-        AssignedTasks { active: active.iter().map(with_epochs).collect(), standby: sets(standby), warmup: sets(warmup) }
+        let sets = |tasks: &[current_value::TaskIds]| {
+            task_sets(
+                tasks
+                    .iter()
+                    .map(|task| (&task.subtopology_id, &task.partitions)),
+            )
+        };
+        AssignedTasks {
+            active: active.iter().map(with_epochs).collect(),
+            standby: sets(standby),
+            warmup: sets(warmup),
+        }
     }
 
     /// Returns the active, standby and warm-up tasks for a record.
     pub(super) fn to_record(&self) -> [Vec<current_value::TaskIds>; 3] {
-        let active = self.active.iter().map(|(subtopology, partitions)| current_value::TaskIds {
-            subtopology_id: subtopology.clone(),
-            partitions: partitions.keys().copied().collect(),
-            assignment_epochs: Some(partitions.values().copied().collect()),
-            ..Default::default()
-        });
+        let active = self
+            .active
+            .iter()
+            .map(|(subtopology, partitions)| current_value::TaskIds {
+                subtopology_id: subtopology.clone(),
+                partitions: partitions.keys().copied().collect(),
+                assignment_epochs: Some(partitions.values().copied().collect()),
+                ..Default::default()
+            });
         let ids = |tasks: &TaskSets| {
             let id = |(subtopology_id, partitions)| current_value::TaskIds {
                 subtopology_id,
@@ -204,25 +301,43 @@ impl AssignedTasks {
 }
 
 pub(super) fn to_response(tasks: &TaskSets) -> Vec<heartbeat_response::TaskIds> {
-    let id = |(subtopology_id, partitions)| heartbeat_response::TaskIds { subtopology_id, partitions, ..Default::default() };
+    let id = |(subtopology_id, partitions)| heartbeat_response::TaskIds {
+        subtopology_id,
+        partitions,
+        ..Default::default()
+    };
     to_partition_lists(tasks).map(id).collect()
 }
 
 fn describe_tasks(tasks: &TaskSets) -> Vec<describe_response::TaskIds> {
-    let id = |(subtopology_id, partitions)| describe_response::TaskIds { subtopology_id, partitions, ..Default::default() };
+    let id = |(subtopology_id, partitions)| describe_response::TaskIds {
+        subtopology_id,
+        partitions,
+        ..Default::default()
+    };
     to_partition_lists(tasks).map(id).collect()
 }
 
 fn to_partition_lists(tasks: &TaskSets) -> impl Iterator<Item = (String, Vec<i32>)> {
-    tasks.iter().map(|(subtopology, partitions)| (subtopology.clone(), partitions.iter().copied().collect()))
+    tasks.iter().map(|(subtopology, partitions)| {
+        (subtopology.clone(), partitions.iter().copied().collect())
+    })
 }
 
 fn task_sets<'a>(tasks: impl Iterator<Item = (&'a String, &'a Vec<i32>)>) -> TaskSets {
-    tasks.map(|(subtopology, partitions)| (subtopology.clone(), partitions.iter().copied().collect())).collect()
+    tasks
+        .map(|(subtopology, partitions)| {
+            (subtopology.clone(), partitions.iter().copied().collect())
+        })
+        .collect()
 }
 
 fn overlaps(left: &TaskSets, right: &TaskSets) -> bool {
-    left.iter().any(|(subtopology, partitions)| right.get(subtopology).is_some_and(|others| !partitions.is_disjoint(others)))
+    left.iter().any(|(subtopology, partitions)| {
+        right
+            .get(subtopology)
+            .is_some_and(|others| !partitions.is_disjoint(others))
+    })
 }
 
 #[cfg(test)]
@@ -230,15 +345,34 @@ mod tests {
     use super::*;
 
     fn sets(tasks: &[(&str, &[i32])]) -> TaskSets {
-        tasks.iter().map(|(subtopology, partitions)| ((*subtopology).to_owned(), partitions.iter().copied().collect())).collect()
+        tasks
+            .iter()
+            .map(|(subtopology, partitions)| {
+                (
+                    (*subtopology).to_owned(),
+                    partitions.iter().copied().collect(),
+                )
+            })
+            .collect()
     }
 
-    fn assigned(epoch: i32, active: &[(&str, &[i32])], standby: &[(&str, &[i32])]) -> AssignedTasks {
+    fn assigned(
+        epoch: i32,
+        active: &[(&str, &[i32])],
+        standby: &[(&str, &[i32])],
+    ) -> AssignedTasks {
         let active = sets(active).into_iter().map(|(subtopology, partitions)| {
-            let partitions = partitions.into_iter().map(|partition| (partition, epoch)).collect();
+            let partitions = partitions
+                .into_iter()
+                .map(|partition| (partition, epoch))
+                .collect();
             (subtopology, partitions)
         });
-        AssignedTasks { active: active.collect(), standby: sets(standby), warmup: TaskSets::new() }
+        AssignedTasks {
+            active: active.collect(),
+            standby: sets(standby),
+            warmup: TaskSets::new(),
+        }
     }
 
     #[test]
@@ -254,19 +388,33 @@ mod tests {
             assert_eq!(tasks, assigned(7, &[("0", &[1, 2])], &[]));
         }
         let tasks = AssignedTasks::from_record(&[task(Some(vec![4, 5]))], &[], &[], 7);
-        assert_eq!((tasks.active_epoch("0", 1), tasks.active_epoch("0", 2), tasks.active_epoch("0", 3)), (Some(4), Some(5), None));
+        assert_eq!(
+            (
+                tasks.active_epoch("0", 1),
+                tasks.active_epoch("0", 2),
+                tasks.active_epoch("0", 3)
+            ),
+            (Some(4), Some(5), None)
+        );
     }
 
     #[test]
     fn merging_keeps_what_both_have_and_the_newer_epochs() {
-        let merged = assigned(1, &[("0", &[0, 1])], &[("1", &[0])]).merged(assigned(2, &[("0", &[1, 2])], &[("1", &[1])]));
+        let merged = assigned(1, &[("0", &[0, 1])], &[("1", &[0])]).merged(assigned(
+            2,
+            &[("0", &[1, 2])],
+            &[("1", &[1])],
+        ));
         assert_eq!(merged.active["0"], BTreeMap::from([(0, 1), (1, 2), (2, 2)]));
         assert_eq!(merged.standby, sets(&[("1", &[0, 1])]));
     }
 
     #[test]
     fn task_ownership_is_per_role() {
-        let owned = Tasks { standby: sets(&[("0", &[0])]), ..Tasks::default() };
+        let owned = Tasks {
+            standby: sets(&[("0", &[0])]),
+            ..Tasks::default()
+        };
         assert!(!owned.contains_any(&assigned(1, &[("0", &[0])], &[])));
         assert!(owned.contains_any(&assigned(1, &[], &[("0", &[0, 1])])));
         assert!(!assigned(1, &[("0", &[0])], &[]).contains_all(&owned));

@@ -41,15 +41,18 @@ impl StreamsTopology {
                 return Err(StreamsError::unknown("duplicate subtopology id"));
             }
         }
-        Ok(StreamsTopology { epoch: value.epoch, subtopologies, subtopology_of })
+        Ok(StreamsTopology {
+            epoch: value.epoch,
+            subtopologies,
+            subtopology_of,
+        })
     }
 
     /// Returns all topics that must exist before tasks can run.
     pub fn required_topics(&self) -> BTreeSet<&str> {
-        let topics = self
-            .subtopologies
-            .values()
-            .flat_map(|subtopology| source_topics(subtopology).chain(names(&subtopology.state_changelog_topics)));
+        let topics = self.subtopologies.values().flat_map(|subtopology| {
+            source_topics(subtopology).chain(names(&subtopology.state_changelog_topics))
+        });
         topics.collect_set()
     }
 
@@ -60,25 +63,40 @@ impl StreamsTopology {
 
     /// Returns all topics that are read, with the subtopologies that read them.
     pub(super) fn topics_and_subtopologies(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.subtopology_of.iter().map(|(topic, subtopology)| (topic.as_str(), subtopology.as_str()))
+        self.subtopology_of
+            .iter()
+            .map(|(topic, subtopology)| (topic.as_str(), subtopology.as_str()))
     }
 
     pub(super) fn describe(&self) -> describe_response::Topology {
-        let subtopologies = self.subtopologies.values().map(|subtopology| describe_response::Subtopology {
-            subtopology_id: subtopology.subtopology_id.clone(),
-            source_topics: sorted(&subtopology.source_topics),
-            repartition_sink_topics: sorted(&subtopology.repartition_sink_topics),
-            state_changelog_topics: described_topics(&subtopology.state_changelog_topics),
-            repartition_source_topics: described_topics(&subtopology.repartition_source_topics),
+        let subtopologies =
+            self.subtopologies
+                .values()
+                .map(|subtopology| describe_response::Subtopology {
+                    subtopology_id: subtopology.subtopology_id.clone(),
+                    source_topics: sorted(&subtopology.source_topics),
+                    repartition_sink_topics: sorted(&subtopology.repartition_sink_topics),
+                    state_changelog_topics: described_topics(&subtopology.state_changelog_topics),
+                    repartition_source_topics: described_topics(
+                        &subtopology.repartition_source_topics,
+                    ),
+                    ..Default::default()
+                });
+        describe_response::Topology {
+            epoch: self.epoch,
+            subtopologies: Some(subtopologies.collect()),
             ..Default::default()
-        });
-        describe_response::Topology { epoch: self.epoch, subtopologies: Some(subtopologies.collect()), ..Default::default() }
+        }
     }
 }
 
 /// Returns the topics that a subtopology reads: external topics and its repartition topics.
 pub(super) fn source_topics(subtopology: &Subtopology) -> impl Iterator<Item = &str> {
-    subtopology.source_topics.iter().map(String::as_str).chain(names(&subtopology.repartition_source_topics))
+    subtopology
+        .source_topics
+        .iter()
+        .map(String::as_str)
+        .chain(names(&subtopology.repartition_source_topics))
 }
 
 fn names(topics: &[TopicInfo]) -> impl Iterator<Item = &str> {
@@ -101,7 +119,11 @@ fn described_topics(topics: &[TopicInfo]) -> Vec<describe_response::TopicInfo> {
             topic_configs: topic
                 .topic_configs
                 .iter()
-                .map(|config| describe_response::KeyValue { key: config.key.clone(), value: config.value.clone(), ..Default::default() })
+                .map(|config| describe_response::KeyValue {
+                    key: config.key.clone(),
+                    value: config.value.clone(),
+                    ..Default::default()
+                })
                 .collect(),
             ..Default::default()
         })
@@ -113,31 +135,41 @@ fn described_topics(topics: &[TopicInfo]) -> Vec<describe_response::TopicInfo> {
 /// Converts a member's topology to the form in which it is stored.
 pub(super) fn topology_value(topology: &heartbeat_request::Topology) -> StreamsGroupTopologyValue {
     let topics = |topics: &[heartbeat_request::TopicInfo]| topics.iter().map(topic_info).collect();
-    let subtopologies = topology.subtopologies.iter().map(|subtopology| Subtopology {
-        subtopology_id: subtopology.subtopology_id.clone(),
-        source_topics: subtopology.source_topics.clone(),
-        source_topic_regex: subtopology.source_topic_regex.clone(),
-        state_changelog_topics: topics(&subtopology.state_changelog_topics),
-        repartition_sink_topics: subtopology.repartition_sink_topics.clone(),
-        repartition_source_topics: topics(&subtopology.repartition_source_topics),
-        copartition_groups: subtopology
-            .copartition_groups
-            .iter()
-            .map(|group| CopartitionGroup {
-                source_topics: group.source_topics.clone(),
-                source_topic_regex: group.source_topic_regex.clone(),
-                repartition_source_topics: group.repartition_source_topics.clone(),
-                ..Default::default()
-            })
-            .collect(),
+    let subtopologies = topology
+        .subtopologies
+        .iter()
+        .map(|subtopology| Subtopology {
+            subtopology_id: subtopology.subtopology_id.clone(),
+            source_topics: subtopology.source_topics.clone(),
+            source_topic_regex: subtopology.source_topic_regex.clone(),
+            state_changelog_topics: topics(&subtopology.state_changelog_topics),
+            repartition_sink_topics: subtopology.repartition_sink_topics.clone(),
+            repartition_source_topics: topics(&subtopology.repartition_source_topics),
+            copartition_groups: subtopology
+                .copartition_groups
+                .iter()
+                .map(|group| CopartitionGroup {
+                    source_topics: group.source_topics.clone(),
+                    source_topic_regex: group.source_topic_regex.clone(),
+                    repartition_source_topics: group.repartition_source_topics.clone(),
+                    ..Default::default()
+                })
+                .collect(),
+            ..Default::default()
+        });
+    StreamsGroupTopologyValue {
+        epoch: topology.epoch,
+        subtopologies: subtopologies.collect(),
         ..Default::default()
-    });
-    StreamsGroupTopologyValue { epoch: topology.epoch, subtopologies: subtopologies.collect(), ..Default::default() }
+    }
 }
 
 fn topic_info(topic: &heartbeat_request::TopicInfo) -> TopicInfo {
-    let config =
-        |config: &heartbeat_request::KeyValue| TopicConfig { key: config.key.clone(), value: config.value.clone(), ..Default::default() };
+    let config = |config: &heartbeat_request::KeyValue| TopicConfig {
+        key: config.key.clone(),
+        value: config.value.clone(),
+        ..Default::default()
+    };
     TopicInfo {
         name: topic.name.clone(),
         partitions: topic.partitions,

@@ -10,7 +10,8 @@ use std::collections::HashSet;
 
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::streams_group_describe_response::{
-    TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
+    TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode,
+    TopologyDescriptionSubtopology,
 };
 use ottla_wire::protocol::messages::streams_group_topology_description_update_request as sent;
 
@@ -45,21 +46,43 @@ impl Description {
         is_due
     }
 
-    pub(super) fn store(&mut self, description: sent::TopologyDescription) -> Result<(), StreamsError> {
+    pub(super) fn store(
+        &mut self,
+        description: sent::TopologyDescription,
+    ) -> Result<(), StreamsError> {
         if size_bytes(&description) > MAX_BYTES {
-            return Err(invalid(&format!("The topology description needs more than {MAX_BYTES} bytes.")));
+            return Err(invalid(&format!(
+                "The topology description needs more than {MAX_BYTES} bytes."
+            )));
         }
         let mut stored = TopologyDescription::default();
         for part in description.subtopologies {
-            let nodes = part.nodes.into_iter().map(normalize_node).collect::<Result<_, _>>()?;
-            stored.subtopologies.push(TopologyDescriptionSubtopology { subtopology_id: part.subtopology_id, nodes, ..Default::default() });
+            let nodes = part
+                .nodes
+                .into_iter()
+                .map(normalize_node)
+                .collect::<Result<_, _>>()?;
+            stored.subtopologies.push(TopologyDescriptionSubtopology {
+                subtopology_id: part.subtopology_id,
+                nodes,
+                ..Default::default()
+            });
         }
         for store in description.global_stores {
-            let (source, processor) = (normalize_node(store.source)?, normalize_node(store.processor)?);
+            let (source, processor) = (
+                normalize_node(store.source)?,
+                normalize_node(store.processor)?,
+            );
             if (source.node_type, processor.node_type) != (SOURCE, PROCESSOR) {
-                return Err(invalid("Global store must be composed of a source and a processor node."));
+                return Err(invalid(
+                    "Global store must be composed of a source and a processor node.",
+                ));
             }
-            stored.global_stores.push(TopologyDescriptionGlobalStore { source, processor, ..Default::default() });
+            stored.global_stores.push(TopologyDescriptionGlobalStore {
+                source,
+                processor,
+                ..Default::default()
+            });
         }
         self.stored = Some(stored);
         Ok(())
@@ -71,9 +94,16 @@ fn invalid(message: &str) -> StreamsError {
 }
 
 /// Converts a topology node, dropping fields that do not apply to its type.
-fn normalize_node(sent: sent::TopologyDescriptionNode) -> Result<TopologyDescriptionNode, StreamsError> {
+fn normalize_node(
+    sent: sent::TopologyDescriptionNode,
+) -> Result<TopologyDescriptionNode, StreamsError> {
     let successors = distinct(&sent.successors);
-    let mut node = TopologyDescriptionNode { name: sent.name, node_type: sent.node_type, successors, ..Default::default() };
+    let mut node = TopologyDescriptionNode {
+        name: sent.name,
+        node_type: sent.node_type,
+        successors,
+        ..Default::default()
+    };
     match sent.node_type {
         SOURCE => node.source_topics = distinct(&sent.source_topics),
         PROCESSOR => node.stores = distinct(&sent.stores),
@@ -85,15 +115,39 @@ fn normalize_node(sent: sent::TopologyDescriptionNode) -> Result<TopologyDescrip
 
 fn distinct(names: &[String]) -> Vec<String> {
     let mut seen = HashSet::new();
-    names.iter().filter(|name| seen.insert(name.as_str())).cloned().collect()
+    names
+        .iter()
+        .filter(|name| seen.insert(name.as_str()))
+        .cloned()
+        .collect()
 }
 
 fn size_bytes(description: &sent::TopologyDescription) -> usize {
     let of_node = |node: &sent::TopologyDescriptionNode| {
-        let names = node.source_topics.iter().chain(&node.stores).chain(&node.successors).chain(&node.sink_topic);
-        size_of_val(node) + node.name.len() + names.map(|name| size_of::<String>() + name.len()).sum::<usize>()
+        let names = node
+            .source_topics
+            .iter()
+            .chain(&node.stores)
+            .chain(&node.successors)
+            .chain(&node.sink_topic);
+        size_of_val(node)
+            + node.name.len()
+            + names
+                .map(|name| size_of::<String>() + name.len())
+                .sum::<usize>()
     };
     let parts = description.subtopologies.iter();
-    let parts = parts.map(|part| size_of_val(part) + part.subtopology_id.len() + part.nodes.iter().map(of_node).sum::<usize>());
-    parts.chain(description.global_stores.iter().map(|store| of_node(&store.source) + of_node(&store.processor))).sum()
+    let parts = parts.map(|part| {
+        size_of_val(part)
+            + part.subtopology_id.len()
+            + part.nodes.iter().map(of_node).sum::<usize>()
+    });
+    parts
+        .chain(
+            description
+                .global_stores
+                .iter()
+                .map(|store| of_node(&store.source) + of_node(&store.processor)),
+        )
+        .sum()
 }

@@ -17,7 +17,8 @@ struct Committer {
 
 impl Committer {
     fn is(&self, other: &Committer) -> bool {
-        self.member_id == other.member_id || (self.instance.is_some() && self.instance == other.instance)
+        self.member_id == other.member_id
+            || (self.instance.is_some() && self.instance == other.instance)
     }
 }
 
@@ -47,11 +48,23 @@ impl Acknowledged {
     }
 
     pub(in crate::group) fn unheard(&mut self, topic: &str, partition: i32, offset: i64) {
-        self.unheard.entry((topic.to_owned(), partition)).or_default().insert(offset);
+        self.unheard
+            .entry((topic.to_owned(), partition))
+            .or_default()
+            .insert(offset);
     }
 
-    pub(in crate::group) fn in_transaction(&mut self, producer_id: i64, topic: &str, partition: i32, offset: i64) {
-        self.in_transactions.entry(producer_id).or_default().push(((topic.to_owned(), partition), offset));
+    pub(in crate::group) fn in_transaction(
+        &mut self,
+        producer_id: i64,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+    ) {
+        self.in_transactions
+            .entry(producer_id)
+            .or_default()
+            .push(((topic.to_owned(), partition), offset));
     }
 
     /// Returns the producers whose transaction contains commits.
@@ -61,8 +74,14 @@ impl Acknowledged {
 
     /// Commits or discards all pending offsets of the producer's transaction.
     pub(in crate::group) fn transaction_ended(&mut self, producer_id: i64, commit: bool) {
-        let commits = self.in_transactions.remove(&producer_id).unwrap_or_default();
-        commits.into_iter().filter(|_| commit).for_each(|(partition, offset)| self.counts(partition, offset));
+        let commits = self
+            .in_transactions
+            .remove(&producer_id)
+            .unwrap_or_default();
+        commits
+            .into_iter()
+            .filter(|_| commit)
+            .for_each(|(partition, offset)| self.counts(partition, offset));
     }
 
     /// Takes the committed offsets of `shard` as the new expected state.
@@ -78,7 +97,9 @@ impl Acknowledged {
         self.offsets.retain(|(name, _), _| name != topic);
         self.unheard.retain(|(name, _), _| name != topic);
         self.committers.retain(|(name, _), _| name != topic);
-        self.in_transactions.values_mut().for_each(|commits| commits.retain(|((name, _), _)| name != topic));
+        self.in_transactions
+            .values_mut()
+            .for_each(|commits| commits.retain(|((name, _), _)| name != topic));
     }
 
     /// Resets epoch tracking, since an empty group can be recreated with another type.
@@ -93,33 +114,66 @@ impl Acknowledged {
         generation: i32,
         (topic, partition): (&str, i32),
     ) {
-        let who = Committer { member_id: member_id.to_owned(), instance: instance.map(str::to_owned) };
-        let committers = self.committers.entry((topic.to_owned(), partition)).or_default();
+        let who = Committer {
+            member_id: member_id.to_owned(),
+            instance: instance.map(str::to_owned),
+        };
+        let committers = self
+            .committers
+            .entry((topic.to_owned(), partition))
+            .or_default();
         one_owner_per_partition_and_generation(seed, committers.get(&generation), &who, generation);
-        former_owner_cannot_commit(seed, committers.range(generation + 1..).next_back(), &who, generation);
+        former_owner_cannot_commit(
+            seed,
+            committers.range(generation + 1..).next_back(),
+            &who,
+            generation,
+        );
         committers.insert(generation, who);
     }
 
     /// Invariant: only a later commit changes an offset, and open transactions have no effect.
     pub(in crate::group) fn committed_offsets_never_go_back(&self, shard: &GroupShard, seed: u64) {
         for ((topic, partition), offset) in &self.offsets {
-            let found = shard.offsets().get("g", topic, *partition).map(|found| found.committed_offset);
+            let found = shard
+                .offsets()
+                .get("g", topic, *partition)
+                .map(|found| found.committed_offset);
             let may_be = |found| {
                 let unheard = self.unheard.get(&(topic.clone(), *partition));
                 found > *offset && unheard.is_some_and(|unheard| unheard.contains(&found))
             };
-            assert!(found == Some(*offset) || found.is_some_and(may_be), "seed {seed}: {topic}-{partition} at {found:?}, not {offset}");
+            assert!(
+                found == Some(*offset) || found.is_some_and(may_be),
+                "seed {seed}: {topic}-{partition} at {found:?}, not {offset}"
+            );
         }
     }
 }
 
 /// Invariant: only one member per epoch or generation can commit for a partition.
-fn one_owner_per_partition_and_generation(seed: u64, other: Option<&Committer>, who: &Committer, generation: i32) {
-    assert!(other.is_none_or(|other| other.is(who)), "seed {seed}: {who:?} and {other:?} own a partition in generation {generation}");
+fn one_owner_per_partition_and_generation(
+    seed: u64,
+    other: Option<&Committer>,
+    who: &Committer,
+    generation: i32,
+) {
+    assert!(
+        other.is_none_or(|other| other.is(who)),
+        "seed {seed}: {who:?} and {other:?} own a partition in generation {generation}"
+    );
 }
 
 /// Invariant: a member cannot commit once another has committed in a later generation.
-fn former_owner_cannot_commit(seed: u64, later: Option<(&i32, &Committer)>, who: &Committer, generation: i32) {
+fn former_owner_cannot_commit(
+    seed: u64,
+    later: Option<(&i32, &Committer)>,
+    who: &Committer,
+    generation: i32,
+) {
     let is_owner = later.is_none_or(|(_, other)| other.is(who));
-    assert!(is_owner, "seed {seed}: {who:?} commits in generation {generation} after {later:?}");
+    assert!(
+        is_owner,
+        "seed {seed}: {who:?} commits in generation {generation} after {later:?}"
+    );
 }

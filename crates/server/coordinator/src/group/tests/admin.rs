@@ -12,26 +12,56 @@ fn groups_are_described_by_state() {
     assert_eq!(dead.error_message.as_deref(), Some("Group g not found."));
     let ids = h.stable_group(1);
     let stable = h.shard.describe_group("g", 6);
-    assert_eq!((stable.group_state.as_str(), stable.protocol_data.as_str()), ("Stable", "range"));
+    assert_eq!(
+        (stable.group_state.as_str(), stable.protocol_data.as_str()),
+        ("Stable", "range")
+    );
     let member = &stable.members[0];
-    assert_eq!((member.client_id.as_str(), member.client_host.as_str()), ("client", "/127.0.0.1"));
-    assert_eq!((member.member_metadata.clone(), member.member_assignment.clone()), (subscription(&["t"]), format!("of {}", ids[0]).into()));
+    assert_eq!(
+        (member.client_id.as_str(), member.client_host.as_str()),
+        ("client", "/127.0.0.1")
+    );
+    assert_eq!(
+        (
+            member.member_metadata.clone(),
+            member.member_assignment.clone()
+        ),
+        (subscription(&["t"]), format!("of {}", ids[0]).into())
+    );
     let pending = h.member_id();
     h.send_join(h.join_request(&pending));
     let rebalancing = h.shard.describe_group("g", 6);
-    assert_eq!((rebalancing.group_state.as_str(), rebalancing.protocol_data.as_str()), ("PreparingRebalance", ""));
-    assert!(rebalancing.members.iter().all(|m| m.member_metadata.is_empty()));
+    assert_eq!(
+        (
+            rebalancing.group_state.as_str(),
+            rebalancing.protocol_data.as_str()
+        ),
+        ("PreparingRebalance", "")
+    );
+    assert!(
+        rebalancing
+            .members
+            .iter()
+            .all(|m| m.member_metadata.is_empty())
+    );
 }
 
 #[test]
 fn groups_are_listed_by_state_and_type() {
     let mut h = Harness::new();
     h.stable_group(1);
-    let request = OffsetCommitRequest { group_id: "simple".to_owned(), ..h.commit_request("", -1, "t", 0, 1) };
+    let request = OffsetCommitRequest {
+        group_id: "simple".to_owned(),
+        ..h.commit_request("", -1, "t", 0, 1)
+    };
     h.commit(&request).expect("accepted");
     let list = |states: &[&str], types: &[&str]| -> Vec<String> {
         let owned = |list: &[&str]| list.iter().map(|&s| s.to_owned()).collect::<Vec<_>>();
-        h.shard.list_groups(&owned(states), &owned(types)).into_iter().map(|g| g.group_id).collect()
+        h.shard
+            .list_groups(&owned(states), &owned(types))
+            .into_iter()
+            .map(|g| g.group_id)
+            .collect()
     };
     assert_eq!(list(&[], &[]), ["g", "simple"]);
     assert_eq!(list(&["STABLE"], &[]), ["g"]);
@@ -67,14 +97,20 @@ fn a_stable_group_survives_a_restart() {
     let mut h = Harness::new();
     let ids = h.stable_group(3);
     let mut restarted = h.restarted();
-    assert_eq!((restarted.state(), restarted.generation()), (ClassicGroupState::Stable, 1));
+    assert_eq!(
+        (restarted.state(), restarted.generation()),
+        (ClassicGroupState::Stable, 1)
+    );
     assert!(restarted.group().is_leader(&ids[0]));
     assert!(restarted.group().is_subscribed_to_topic("t"));
     assert!(!restarted.group().is_subscribed_to_topic("u"));
     for id in &ids {
         assert_eq!(restarted.heartbeat(id, 1), Ok(()));
         let sync = restarted.send_sync(id, 1, &[]);
-        assert_eq!(restarted.synced(sync).assignment, format!("of {id}").as_bytes());
+        assert_eq!(
+            restarted.synced(sync).assignment,
+            format!("of {id}").as_bytes()
+        );
     }
     // The members' sessions expire unless they send heartbeats.
     restarted.advance(10_000);

@@ -18,13 +18,19 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::codec::{Message, Writer};
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
-use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla_wire::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_wire::protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_wire::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_wire::protocol::messages::{
-    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    SyncGroupRequest,
+    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, SyncGroupRequest,
 };
 use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
 
@@ -40,7 +46,9 @@ pub(super) fn subscription(topics: &[&str]) -> Bytes {
         topics: topics.iter().map(|&topic| topic.to_owned()).collect(),
         ..ConsumerProtocolSubscription::default()
     };
-    message.encode(&mut writer, 0).expect("a subscription of version 0");
+    message
+        .encode(&mut writer, 0)
+        .expect("a subscription of version 0");
     writer.into_bytes()
 }
 
@@ -49,7 +57,11 @@ pub(super) fn image_with_topics(version: i64, topics: &[(&str, Uuid, i32)]) -> A
     let mut delta = MetadataDelta::new(Arc::default());
     let mut replay = |record: MetadataRecord| delta.replay(&record).expect("a record that fits");
     for &(name, topic_id, partitions) in topics {
-        replay(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id, ..TopicRecord::default() }));
+        replay(MetadataRecord::Topic(TopicRecord {
+            name: name.to_owned(),
+            topic_id,
+            ..TopicRecord::default()
+        }));
         for partition_id in 0..partitions {
             replay(MetadataRecord::Partition(PartitionRecord {
                 topic_id,
@@ -61,7 +73,10 @@ pub(super) fn image_with_topics(version: i64, topics: &[(&str, Uuid, i32)]) -> A
             }));
         }
     }
-    Arc::new(delta.apply(Provenance { offset: version, ..Provenance::default() }))
+    Arc::new(delta.apply(Provenance {
+        offset: version,
+        ..Provenance::default()
+    }))
 }
 
 /// A shard with its log and its clients.
@@ -92,7 +107,10 @@ impl Harness {
     pub(super) fn with_image(config: GroupCoordinatorConfig, image: Arc<MetadataImage>) -> Harness {
         Harness {
             shard: GroupShard::new(config, image, Random::new(1)),
-            now: Now { wall_ms: 1_000_000, monotonic_ms: 0 },
+            now: Now {
+                wall_ms: 1_000_000,
+                monotonic_ms: 0,
+            },
             log: Vec::new(),
             batch_ends: Vec::new(),
             producers: BTreeMap::new(),
@@ -105,7 +123,11 @@ impl Harness {
     }
 
     pub(super) fn client(&self) -> ClientContext {
-        ClientContext { client_id: "client".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: self.api_version }
+        ClientContext {
+            client_id: "client".to_owned(),
+            client_host: "/127.0.0.1".to_owned(),
+            api_version: self.api_version,
+        }
     }
 
     pub(super) fn set_topics(&mut self, version: i64, topics: &[(&str, Uuid, i32)]) {
@@ -119,7 +141,10 @@ impl Harness {
                 delta.changed.insert(topic.name.clone());
             }
         }
-        let gone = old.topics.iter().filter(|topic| new.topics.topic(&topic.name).is_none());
+        let gone = old
+            .topics
+            .iter()
+            .filter(|topic| new.topics.topic(&topic.name).is_none());
         delta.changed.extend(gone.map(|topic| topic.name.clone()));
         self.shard.on_new_metadata_image(new, &delta);
     }
@@ -137,8 +162,13 @@ impl Harness {
         }
         for record in effects.records {
             let (key, value) = record.encode().expect("a record that can be written");
-            let mut read = GroupRecord::decode(key.clone(), value.clone()).expect("readable").expect("of a known type");
-            if let (GroupRecord::OffsetCommit(_, Some(read)), GroupRecord::OffsetCommit(_, Some(written))) = (&mut read, &record)
+            let mut read = GroupRecord::decode(key.clone(), value.clone())
+                .expect("readable")
+                .expect("of a known type");
+            if let (
+                GroupRecord::OffsetCommit(_, Some(read)),
+                GroupRecord::OffsetCommit(_, Some(written)),
+            ) = (&mut read, &record)
                 && written.expire_timestamp != -1
             {
                 // The record version with an expiry time has no topic id.
@@ -170,7 +200,8 @@ impl Harness {
     }
 
     pub(super) fn end_transaction(&mut self, producer_id: i64, commit: bool) {
-        self.transaction_ends.push((self.log.len(), producer_id, commit));
+        self.transaction_ends
+            .push((self.log.len(), producer_id, commit));
         self.shard.replay_end_transaction(producer_id, commit);
     }
 
@@ -195,7 +226,10 @@ impl Harness {
             match self.shard.next_deadline() {
                 Some(deadline) if deadline <= end => {
                     let step = deadline.saturating_sub(self.now.monotonic_ms);
-                    self.now = Now { wall_ms: self.now.wall_ms + step as i64, monotonic_ms: self.now.monotonic_ms + step };
+                    self.now = Now {
+                        wall_ms: self.now.wall_ms + step as i64,
+                        monotonic_ms: self.now.monotonic_ms + step,
+                    };
                     if let Some(effects) = self.shard.poll(self.now) {
                         self.apply(effects);
                     }
@@ -204,7 +238,10 @@ impl Harness {
             }
         }
         let step = end - self.now.monotonic_ms;
-        self.now = Now { wall_ms: self.now.wall_ms + step as i64, monotonic_ms: end };
+        self.now = Now {
+            wall_ms: self.now.wall_ms + step as i64,
+            monotonic_ms: end,
+        };
     }
 
     pub(super) fn waiter(&mut self) -> WaiterId {
@@ -230,12 +267,19 @@ impl Harness {
 
     pub(super) fn send_join(&mut self, request: JoinGroupRequest) -> WaiterId {
         let waiter = self.waiter();
-        let effects = self.shard.join_group(self.now, &self.client(), request, waiter);
+        let effects = self
+            .shard
+            .join_group(self.now, &self.client(), request, waiter);
         self.apply(effects);
         waiter
     }
 
-    pub(super) fn send_sync(&mut self, member_id: &str, generation_id: i32, assignments: &[(&str, &str)]) -> WaiterId {
+    pub(super) fn send_sync(
+        &mut self,
+        member_id: &str,
+        generation_id: i32,
+        assignments: &[(&str, &str)],
+    ) -> WaiterId {
         self.send_sync_request(SyncGroupRequest {
             group_id: "g".to_owned(),
             member_id: member_id.to_owned(),
@@ -288,7 +332,10 @@ impl Harness {
     /// Creates a stable group of dynamic members. Returns their ids, the leader's first.
     fn stable_group(&mut self, size: usize) -> Vec<String> {
         let ids: Vec<String> = (0..size).map(|_| self.member_id()).collect();
-        let waiters: Vec<WaiterId> = ids.iter().map(|id| self.send_join(self.join_request(id))).collect();
+        let waiters: Vec<WaiterId> = ids
+            .iter()
+            .map(|id| self.send_join(self.join_request(id)))
+            .collect();
         self.advance(60_000.min(3_000 * (size as u64 + 1)));
         let responses: Vec<JoinGroupResponse> = waiters.iter().map(|&w| self.joined(w)).collect();
         self.sync_all(&responses)
@@ -299,11 +346,20 @@ impl Harness {
         let generation = responses[0].generation_id;
         let mut ids: Vec<String> = responses.iter().map(|r| r.member_id.clone()).collect();
         ids.shared_sort_by_key(|id| *id != leader);
-        let assignments: Vec<(String, String)> = ids.iter().map(|id| (id.clone(), format!("of {id}"))).collect();
-        let borrowed: Vec<(&str, &str)> = assignments.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
+        let assignments: Vec<(String, String)> = ids
+            .iter()
+            .map(|id| (id.clone(), format!("of {id}")))
+            .collect();
+        let borrowed: Vec<(&str, &str)> = assignments
+            .iter()
+            .map(|(a, b)| (a.as_str(), b.as_str()))
+            .collect();
         let mut waiters = Vec::new();
         for id in ids.iter().rev() {
-            waiters.push((id.clone(), self.send_sync(id, generation, if *id == leader { &borrowed } else { &[] })));
+            waiters.push((
+                id.clone(),
+                self.send_sync(id, generation, if *id == leader { &borrowed } else { &[] }),
+            ));
         }
         for (id, waiter) in waiters {
             let response = self.synced(waiter);
@@ -326,9 +382,17 @@ impl Harness {
         self.group().generation_id()
     }
 
-    pub(super) fn heartbeat(&mut self, member_id: &str, generation_id: i32) -> Result<(), ErrorCode> {
-        let request =
-            HeartbeatRequest { group_id: "g".to_owned(), member_id: member_id.to_owned(), generation_id, ..HeartbeatRequest::default() };
+    pub(super) fn heartbeat(
+        &mut self,
+        member_id: &str,
+        generation_id: i32,
+    ) -> Result<(), ErrorCode> {
+        let request = HeartbeatRequest {
+            group_id: "g".to_owned(),
+            member_id: member_id.to_owned(),
+            generation_id,
+            ..HeartbeatRequest::default()
+        };
         self.shard.heartbeat(self.now, &request)
     }
 
@@ -378,7 +442,9 @@ impl Harness {
     }
 
     pub(super) fn commit(&mut self, request: &OffsetCommitRequest) -> Result<i16, ErrorCode> {
-        let (response, effects) = self.shard.commit_offsets(self.now, &self.client(), request)?;
+        let (response, effects) = self
+            .shard
+            .commit_offsets(self.now, &self.client(), request)?;
         self.apply(effects);
         Ok(response.topics[0].partitions[0].error_code)
     }
@@ -406,7 +472,10 @@ impl Harness {
             group_id: "g".to_owned(),
             topics: vec![OffsetDeleteRequestTopic {
                 name: topic.to_owned(),
-                partitions: vec![OffsetDeleteRequestPartition { partition_index: 0, ..OffsetDeleteRequestPartition::default() }],
+                partitions: vec![OffsetDeleteRequestPartition {
+                    partition_index: 0,
+                    ..OffsetDeleteRequestPartition::default()
+                }],
                 ..OffsetDeleteRequestTopic::default()
             }],
             ..OffsetDeleteRequest::default()
@@ -417,16 +486,27 @@ impl Harness {
     }
 
     pub(super) fn restarted(&self) -> Harness {
-        let mut next = Harness::with_image(self.shard.config().clone(), Arc::clone(self.shard.topics().image()));
+        let mut next = Harness::with_image(
+            self.shard.config().clone(),
+            Arc::clone(self.shard.topics().image()),
+        );
         next.now = self.now;
         let mut ends = self.transaction_ends.iter().peekable();
         for at in 0..=self.log.len() {
             while let Some((_, producer_id, commit)) = ends.next_if(|(place, ..)| *place == at) {
-                next.shard.load(LogEntry::EndTransaction { producer_id: *producer_id, commit: *commit });
+                next.shard.load(LogEntry::EndTransaction {
+                    producer_id: *producer_id,
+                    commit: *commit,
+                });
             }
             if let Some((key, value)) = self.log.get(at) {
                 let producer_id = self.producers.get(&at).copied();
-                next.shard.load(LogEntry::Record { offset: at as i64, producer_id, key: key.clone(), value: value.clone() });
+                next.shard.load(LogEntry::Record {
+                    offset: at as i64,
+                    producer_id,
+                    key: key.clone(),
+                    value: value.clone(),
+                });
             }
         }
         next.log.clone_from(&self.log);
@@ -440,7 +520,10 @@ impl Harness {
 }
 
 fn with_instance_id(request: JoinGroupRequest, instance: &str) -> JoinGroupRequest {
-    JoinGroupRequest { group_instance_id: Some(instance.to_owned()), ..request }
+    JoinGroupRequest {
+        group_instance_id: Some(instance.to_owned()),
+        ..request
+    }
 }
 
 fn with_protocols(request: JoinGroupRequest, names: &[&str]) -> JoinGroupRequest {
@@ -452,5 +535,8 @@ fn with_protocols(request: JoinGroupRequest, names: &[&str]) -> JoinGroupRequest
             ..JoinGroupRequestProtocol::default()
         })
         .collect();
-    JoinGroupRequest { protocols, ..request }
+    JoinGroupRequest {
+        protocols,
+        ..request
+    }
 }

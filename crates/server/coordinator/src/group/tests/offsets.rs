@@ -38,7 +38,11 @@ fn commit_error_precedence_matches_kafka() {
     let request = h.commit_request(&ids[0], 3, "t", 0, 1);
     assert_eq!(h.commit(&request), Err(ErrorCode::IllegalGeneration));
     let request = h.commit_request("", -1, "t", 0, 1);
-    assert_eq!(h.commit(&request), Err(ErrorCode::UnknownMemberId), "an outsider, while there are members");
+    assert_eq!(
+        h.commit(&request),
+        Err(ErrorCode::UnknownMemberId),
+        "an outsider, while there are members"
+    );
     // Members may still commit offsets during a rebalance.
     let join = h.send_join(h.join_request(&ids[0]));
     let request = h.commit_request(&ids[1], 1, "t", 0, 1);
@@ -83,9 +87,16 @@ fn metadata_that_is_too_long_is_refused_for_its_partition_only() {
     second.partition_index = 1;
     second.committed_metadata = Some("x".repeat(4097));
     request.topics[0].partitions.push(second);
-    let (response, effects) = h.shard.commit_offsets(h.now, &h.client(), &request).expect("accepted");
+    let (response, effects) = h
+        .shard
+        .commit_offsets(h.now, &h.client(), &request)
+        .expect("accepted");
     h.apply(effects);
-    let codes: Vec<i16> = response.topics[0].partitions.iter().map(|p| p.error_code).collect();
+    let codes: Vec<i16> = response.topics[0]
+        .partitions
+        .iter()
+        .map(|p| p.error_code)
+        .collect();
     assert_eq!(codes, [0, ErrorCode::OffsetMetadataTooLarge.code()]);
     assert_eq!((h.fetch("t", 0), h.fetch("t", 1)), (5, -1));
 }
@@ -97,7 +108,9 @@ fn recreated_topic_has_no_offsets() {
     h.commit(&request).expect("accepted");
     assert_eq!(h.fetch_by_id("t", Uuid::from_u128(78), 0), -1);
     assert_eq!(h.fetch_by_id("t", Uuid::ZERO, 0), 5);
-    let effects = h.shard.on_topics_deleted(&[("t".to_owned(), Uuid::from_u128(78))]);
+    let effects = h
+        .shard
+        .on_topics_deleted(&[("t".to_owned(), Uuid::from_u128(78))]);
     assert!(effects.records.is_empty());
     let effects = h.shard.on_topics_deleted(&[("t".to_owned(), TOPIC_ID)]);
     h.apply(effects);
@@ -111,11 +124,22 @@ fn all_offsets_of_a_group_are_fetched_without_naming_topics() {
         let request = h.commit_request("", -1, topic, partition, 5);
         h.commit(&request).expect("accepted");
     }
-    let all = OffsetFetchRequestGroup { group_id: "g".to_owned(), topics: None, ..OffsetFetchRequestGroup::default() };
+    let all = OffsetFetchRequestGroup {
+        group_id: "g".to_owned(),
+        topics: None,
+        ..OffsetFetchRequestGroup::default()
+    };
     let response = h.shard.fetch_offsets(&all, false);
-    let found: Vec<(&str, usize)> = response.topics.iter().map(|t| (t.name.as_str(), t.partitions.len())).collect();
+    let found: Vec<(&str, usize)> = response
+        .topics
+        .iter()
+        .map(|t| (t.name.as_str(), t.partitions.len()))
+        .collect();
     assert_eq!(found, [("a", 1), ("b", 2)]);
-    let none = OffsetFetchRequestGroup { group_id: "other".to_owned(), ..all };
+    let none = OffsetFetchRequestGroup {
+        group_id: "other".to_owned(),
+        ..all
+    };
     assert!(h.shard.fetch_offsets(&none, false).topics.is_empty());
 }
 
@@ -133,7 +157,11 @@ fn offsets_of_an_open_transaction_are_unstable_until_it_ends() {
         };
         super::super::records::offset_commit_record("g", "t", 0, &offset)
     };
-    let request = OffsetFetchRequestGroup { group_id: "g".to_owned(), topics: None, ..OffsetFetchRequestGroup::default() };
+    let request = OffsetFetchRequestGroup {
+        group_id: "g".to_owned(),
+        topics: None,
+        ..OffsetFetchRequestGroup::default()
+    };
     let fetched = |h: &Harness, stable: bool| {
         let partition = h.shard.fetch_offsets(&request, stable).topics[0].partitions[0].clone();
         (partition.error_code, partition.committed_offset)
@@ -142,7 +170,10 @@ fn offsets_of_an_open_transaction_are_unstable_until_it_ends() {
     h.shard.replay_record(0, None, commit(1));
     h.shard.replay_record(1, Some(7), commit(2));
     assert_eq!(fetched(&h, false), (0, 1));
-    assert_eq!(fetched(&h, true), (ErrorCode::UnstableOffsetCommit.code(), -1));
+    assert_eq!(
+        fetched(&h, true),
+        (ErrorCode::UnstableOffsetCommit.code(), -1)
+    );
     h.shard.replay_end_transaction(7, true);
     assert_eq!(fetched(&h, true), (0, 2));
     // An aborted commit, and one that is followed by a later record.
@@ -155,7 +186,11 @@ fn offsets_of_an_open_transaction_are_unstable_until_it_ends() {
     assert_eq!(fetched(&h, true), (0, 5), "the later record wins");
     // A tombstone also removes pending commits.
     h.shard.replay_record(5, Some(9), commit(6));
-    h.shard.replay_record(6, None, super::super::records::offset_commit_tombstone("g", "t", 0));
+    h.shard.replay_record(
+        6,
+        None,
+        super::super::records::offset_commit_tombstone("g", "t", 0),
+    );
     h.shard.replay_end_transaction(9, true);
     assert!(!h.shard.offsets().has_any("g"));
     assert_eq!(*h.shard.offsets(), Offsets::default());
@@ -170,7 +205,10 @@ fn offsets_of_subscribed_topics_are_not_deleted() {
     let request = h.commit_request("", -1, "u", 0, 5);
     h.commit(&request).expect("accepted");
     let ids = h.stable_group(1);
-    assert_eq!(h.delete_offset("t"), Ok(ErrorCode::GroupSubscribedToTopic.code()));
+    assert_eq!(
+        h.delete_offset("t"),
+        Ok(ErrorCode::GroupSubscribedToTopic.code())
+    );
     assert_eq!(h.delete_offset("u"), Ok(0));
     assert_eq!((h.fetch("t", 0), h.fetch("u", 0)), (5, -1));
     h.leave(&[(&ids[0], None)]);
@@ -183,7 +221,10 @@ fn offsets_of_subscribed_topics_are_not_deleted() {
 fn offsets_of_a_live_group_of_another_kind_are_not_deleted() {
     let mut h = Harness::new();
     h.api_version = 3;
-    let waiter = h.send_join(JoinGroupRequest { protocol_type: "connect".to_owned(), ..h.join_request("") });
+    let waiter = h.send_join(JoinGroupRequest {
+        protocol_type: "connect".to_owned(),
+        ..h.join_request("")
+    });
     h.advance(3_000);
     h.joined(waiter);
     assert_eq!(h.delete_offset("t"), Err(ErrorCode::NonEmptyGroup));
@@ -202,7 +243,10 @@ fn offsets_of_a_simple_group_expire_a_week_after_their_commit() {
     h.advance(WEEK_MS / 2 + 600_000);
     assert_eq!((h.fetch("t", 0), h.fetch("u", 0)), (-1, 5));
     h.advance(WEEK_MS / 2 + 600_000);
-    assert!(h.shard.group("g").is_none(), "a group without offsets or members goes");
+    assert!(
+        h.shard.group("g").is_none(),
+        "a group without offsets or members goes"
+    );
     assert!(h.restarted().shard.group("g").is_none());
 }
 
@@ -243,7 +287,11 @@ fn per_commit_retention_time_is_honored() {
     let mut request = h.commit_request("", -1, "t", 0, 5);
     request.retention_time_ms = 1_000;
     h.commit(&request).expect("accepted");
-    assert_eq!(&h.log[0].1.as_ref().expect("a value")[..2], b"\x00\x01", "only version 1 has a time of expiry");
+    assert_eq!(
+        &h.log[0].1.as_ref().expect("a value")[..2],
+        b"\x00\x01",
+        "only version 1 has a time of expiry"
+    );
     h.advance(600_000);
     assert_eq!(h.fetch("t", 0), -1);
 }

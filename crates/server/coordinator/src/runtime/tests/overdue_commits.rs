@@ -4,29 +4,60 @@ use super::*;
 use crate::group::committed::{describe_group, list_groups};
 
 fn offset_of(shard: &GroupShard, group_id: &str) -> Option<i64> {
-    shard.offsets().get(group_id, "t", 0).map(|it| it.committed_offset)
+    shard
+        .offsets()
+        .get(group_id, "t", 0)
+        .map(|it| it.committed_offset)
 }
 
 impl Fixture {
     /// Appends an offset commit without waiting for the response.
     async fn append(&self, group_id: &str, offset: i64) {
-        let (count, request) = (self.log.batches().len(), OffsetCommitRequest { group_id: group_id.to_owned(), ..commit_request(offset) });
-        self.runtime.tell_all(move |shard, now| shard.commit_offsets(now, &client(), &request).expect("allowed").1);
+        let (count, request) = (
+            self.log.batches().len(),
+            OffsetCommitRequest {
+                group_id: group_id.to_owned(),
+                ..commit_request(offset)
+            },
+        );
+        self.runtime.tell_all(move |shard, now| {
+            shard
+                .commit_offsets(now, &client(), &request)
+                .expect("allowed")
+                .1
+        });
         while self.log.batches().len() == count {
             tokio::task::yield_now().await;
         }
     }
 
     async fn acknowledged(&self, group_id: &'static str) -> Result<Option<i64>, ErrorCode> {
-        self.runtime.read_committed(0, move |view| view.acknowledged(|shard| offset_of(shard, group_id))).await
+        self.runtime
+            .read_committed(0, move |view| {
+                view.acknowledged(|shard| offset_of(shard, group_id))
+            })
+            .await
     }
 
     async fn stable(&self, group_id: &'static str) -> Result<Option<i64>, ErrorCode> {
-        self.runtime.read_committed(0, move |view| view.stable(|shard| offset_of(shard, group_id))).await
+        self.runtime
+            .read_committed(0, move |view| {
+                view.stable(|shard| offset_of(shard, group_id))
+            })
+            .await
     }
 
     async fn listed(&self) -> Result<Vec<String>, ErrorCode> {
-        self.runtime.read_committed(0, |view| Some(list_groups(view, &[], &[]).into_iter().map(|it| it.group_id).collect())).await
+        self.runtime
+            .read_committed(0, |view| {
+                Some(
+                    list_groups(view, &[], &[])
+                        .into_iter()
+                        .map(|it| it.group_id)
+                        .collect(),
+                )
+            })
+            .await
     }
 }
 
@@ -44,12 +75,27 @@ async fn stalled_fixture() -> Fixture {
 #[tokio::test]
 async fn reads_follow_the_high_watermark() {
     let fixture = stalled_fixture().await;
-    assert_eq!((fixture.acknowledged("g").await, fixture.acknowledged("new").await), (Ok(Some(1)), Ok(None)));
+    assert_eq!(
+        (
+            fixture.acknowledged("g").await,
+            fixture.acknowledged("new").await
+        ),
+        (Ok(Some(1)), Ok(None))
+    );
     assert_eq!(fixture.listed().await.expect("listed"), ["g", "idle"]);
     fixture.log.committed.send_replace(3);
-    assert_eq!((fixture.acknowledged("g").await, fixture.acknowledged("new").await), (Ok(Some(2)), Ok(None)));
+    assert_eq!(
+        (
+            fixture.acknowledged("g").await,
+            fixture.acknowledged("new").await
+        ),
+        (Ok(Some(2)), Ok(None))
+    );
     fixture.log.commit_everything();
-    assert_eq!(fixture.listed().await.expect("listed"), ["g", "idle", "new"]);
+    assert_eq!(
+        fixture.listed().await.expect("listed"),
+        ["g", "idle", "new"]
+    );
 }
 
 #[tokio::test]
@@ -81,10 +127,22 @@ async fn reads_after_failover_never_miss_acknowledged_writes() {
 #[tokio::test]
 async fn a_classic_group_is_shown_with_the_members_that_it_has_now() {
     let fixture = stalled_fixture().await;
-    let joined = fixture.runtime.park(0, |shard, now, waiter| shard.join_group(now, &client(), join_request(), waiter)).await;
+    let joined = fixture
+        .runtime
+        .park(0, |shard, now, waiter| {
+            shard.join_group(now, &client(), join_request(), waiter)
+        })
+        .await;
     assert!(joined.is_ok());
-    let described = fixture.runtime.read_committed(0, |view| Some(describe_group(view, "g", 5))).await.expect("described");
-    assert_eq!((described.group_state.as_str(), described.members.len()), ("CompletingRebalance", 1));
+    let described = fixture
+        .runtime
+        .read_committed(0, |view| Some(describe_group(view, "g", 5)))
+        .await
+        .expect("described");
+    assert_eq!(
+        (described.group_state.as_str(), described.members.len()),
+        ("CompletingRebalance", 1)
+    );
 }
 
 #[tokio::test]
@@ -93,7 +151,10 @@ async fn pending_read_fails_on_timeout_or_leader_change() {
     fixture.runtime.load(0, 5);
     fixture.finish_load().await;
     fixture.append("g", 1).await;
-    assert_eq!(fixture.stable("g").await, Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(
+        fixture.stable("g").await,
+        Err(ErrorCode::CoordinatorNotAvailable)
+    );
     let (read, ()) = tokio::join!(biased; fixture.stable("g"), async { fixture.runtime.unload(0) });
     assert_eq!(read, Err(ErrorCode::NotCoordinator));
 }

@@ -11,7 +11,10 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 use tokio::time::{Instant, timeout_at};
 
-use super::{FetchLimits, PartitionLookup, ReadPass, fetch_params, look_up_partitions, read_partitions, to_partition_data};
+use super::{
+    FetchLimits, PartitionLookup, ReadPass, fetch_params, look_up_partitions, read_partitions,
+    to_partition_data,
+};
 use crate::context::Broker;
 use crate::fetch_session::FetchContext;
 use crate::remote_reads::RequestReads;
@@ -34,7 +37,11 @@ pub(super) async fn complete_fetch(
     pass: &mut ReadPass,
     partitions: &mut Vec<PartitionLookup>,
 ) {
-    let Some(reads) = broker.remote_reads.as_ref().filter(|_| limits.follower.is_none()) else {
+    let Some(reads) = broker
+        .remote_reads
+        .as_ref()
+        .filter(|_| limits.follower.is_none())
+    else {
         add_offsets(pass, partitions);
         return;
     };
@@ -42,13 +49,20 @@ pub(super) async fn complete_fetch(
     let mut round = RequestReads::new(reads, &waiter, limits.max_bytes);
     round.skips_cache = limits.is_peer;
     let deadline = Instant::now() + round.max_wait;
-    if add_remote_records(&mut round, context, partitions, limits, pass) && round.wait_deadline().is_none() {
+    if add_remote_records(&mut round, context, partitions, limits, pass)
+        && round.wait_deadline().is_none()
+    {
         return yield_to_other_requests(&round, ctx).await;
     }
     context.wake_on_change(&waiter);
     let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
     loop {
-        registrations.extend(partitions[registered..].iter().flatten().map(|partition| partition.register(&waiter)));
+        registrations.extend(
+            partitions[registered..]
+                .iter()
+                .flatten()
+                .map(|partition| partition.register(&waiter)),
+        );
         registered = partitions.len();
         *pass = read_partitions(broker, context, partitions, limits, false);
         let is_due = add_remote_records(&mut round, context, partitions, limits, pass);
@@ -57,10 +71,21 @@ pub(super) async fn complete_fetch(
             return yield_to_other_requests(&round, ctx).await;
         }
         let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
-        is_over = timeout_at(wait_deadline.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
+        is_over = timeout_at(
+            wait_deadline.unwrap_or(deadline).min(deadline),
+            waiter.woken(),
+        )
+        .await
+        .is_err()
+            || Instant::now() >= deadline;
         ctx.waited.add(asleep.elapsed());
         context.take_changed();
-        partitions.extend(look_up_partitions(broker, broker.access(ctx), &context.wanted[registered..], limits));
+        partitions.extend(look_up_partitions(
+            broker,
+            broker.access(ctx),
+            &context.wanted[registered..],
+            limits,
+        ));
     }
 }
 
@@ -72,15 +97,21 @@ async fn yield_to_other_requests(round: &RequestReads, ctx: &RequestContext) {
 
 /// Adds the log start offset and high watermark, which a follower needs to rebuild its log.
 fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
-    for ((_, data), partition) in pass.results.iter_mut().zip(partitions).filter(|((_, data), _)| is_remote(data)) {
+    for ((_, data), partition) in pass
+        .results
+        .iter_mut()
+        .zip(partitions)
+        .filter(|((_, data), _)| is_remote(data))
+    {
         if let Ok(log) = partition.clone().and_then(|partition| partition.log()) {
-            (data.high_watermark, data.log_start_offset) = (log.high_watermark(), log.log_start_offset());
+            (data.high_watermark, data.log_start_offset) =
+                (log.high_watermark(), log.log_start_offset());
         }
     }
 }
 
-/// Adds the remote records that have arrived, and returns whether to respond now. Both tiers share the
-/// limit in the order of the request, so neither starves the other.
+/// Adds the remote records that have arrived, and returns whether to respond now. Both tiers share
+/// the limit in the order of the request, so neither starves the other.
 ///
 /// A failed remote read does not complete the fetch, because the consumer would retry in a loop.
 fn add_remote_records(
@@ -96,18 +127,26 @@ fn add_remote_records(
         let size = |data: &PartitionData| data.records.as_ref().map_or(0, Records::len);
         match &partitions[at] {
             Ok(partition) if is_remote(data) => {
-                match round.fetch(at, partition, &fetch_params(&context.wanted[at], limits, bytes)) {
+                match round.fetch(
+                    at,
+                    partition,
+                    &fetch_params(&context.wanted[at], limits, bytes),
+                ) {
                     Ok(info) => *data = to_partition_data(data.partition_index, info, &mut bytes),
                     Err(error) => data.error_code = error.code(),
                 }
                 has_remote_records |= size(data) > 0;
             }
-            _ if has_remote_records && size(data) > fetch_params(&context.wanted[at], limits, bytes).max_bytes => {
+            _ if has_remote_records
+                && size(data) > fetch_params(&context.wanted[at], limits, bytes).max_bytes =>
+            {
                 data.records = Some(Records::default());
             }
             _ => {
                 bytes += size(data);
-                is_due |= data.error_code != 0 || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
+                is_due |= data.error_code != 0
+                    || data.preferred_read_replica >= 0
+                    || data.diverging_epoch.epoch >= 0;
             }
         }
     }

@@ -52,7 +52,9 @@ pub(super) async fn serve<'a>(
     let (mut reads_ahead, mut is_admitted, mut throttle_ms) = (true, true, 0);
     loop {
         let has_room = waiting.len() < MAX_PIPELINED_REQUESTS;
-        let Some((oldest, arrived)) = waiting.front_mut() else { return is_admitted.then_some(throttle_ms) };
+        let Some((oldest, arrived)) = waiting.front_mut() else {
+            return is_admitted.then_some(throttle_ms);
+        };
         let frame = tokio::select! {
             biased;
             outcome = oldest => {
@@ -68,7 +70,9 @@ pub(super) async fn serve<'a>(
         };
         if let Some(session) = &mut session {
             let admitted = session.admit(role, socket, peer, frame).await;
-            let Ok(Some(admitted)) = admitted.map_err(|failure| reject_connection(role.node(), peer, failure)) else {
+            let Ok(Some(admitted)) =
+                admitted.map_err(|failure| reject_connection(role.node(), peer, failure))
+            else {
                 // Stop reading, but still respond to the appended requests, or the client would
                 // resend them.
                 (reads_ahead, is_admitted) = (false, false);
@@ -85,7 +89,9 @@ pub(super) async fn serve<'a>(
         if let Some(outcome) = outcome {
             // Stop pipelining if this request closes the connection, so that no later request is
             // appended.
-            reads_ahead = outcome.as_ref().is_ok_and(ThrottledReply::allows_pipelining);
+            reads_ahead = outcome
+                .as_ref()
+                .is_ok_and(ThrottledReply::allows_pipelining);
             work = Box::pin(std::future::ready(outcome));
         }
         waiting.push_back((work, arrived));

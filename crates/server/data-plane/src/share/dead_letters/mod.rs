@@ -32,11 +32,18 @@ pub(super) fn is_enabled(image: &MetadataImage, group: &ConfigResource) -> bool 
 }
 
 fn queue_name<'a>(image: &'a MetadataImage, group: &ConfigResource) -> Option<&'a str> {
-    image.configs.value(group, "errors.deadletterqueue.topic.name").map(str::trim).filter(|name| !name.is_empty())
+    image
+        .configs
+        .value(group, "errors.deadletterqueue.topic.name")
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
 }
 
 fn is_config_true(image: &MetadataImage, resource: &ConfigResource, name: &str) -> bool {
-    image.configs.value(resource, name).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    image
+        .configs
+        .value(resource, name)
+        .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
 /// A group's dead-letter write permits and counters on this broker.
@@ -60,7 +67,13 @@ impl GroupDlqStates {
     fn of(&self, group_id: &str) -> Arc<GroupDlqState> {
         Arc::clone(self.lock().entry(group_id.to_owned()).or_insert_with(|| {
             let [records, uncopied_records, requests, failed_requests] = [0; 4].map(AtomicU64::new);
-            Arc::new(GroupDlqState { permits: Semaphore::new(MAX_WRITES_PER_GROUP), records, uncopied_records, requests, failed_requests })
+            Arc::new(GroupDlqState {
+                permits: Semaphore::new(MAX_WRITES_PER_GROUP),
+                records,
+                uncopied_records,
+                requests,
+                failed_requests,
+            })
         }))
     }
 
@@ -72,8 +85,9 @@ impl GroupDlqStates {
             None => drop(self.lock().remove(&group.name)),
             Some(_) if is_enabled(image, group) => {}
             Some(queue) => tracing::error!(
-                "share group {} discards the records that it cannot deliver, because its dead letter queue {queue} needs \
-                 share.version 2; run kafka-features upgrade --feature share.version=2",
+                "share group {} discards the records that it cannot deliver, because its dead \
+                 letter queue {queue} needs share.version 2; run kafka-features upgrade --feature \
+                 share.version=2",
                 group.name
             ),
         };
@@ -81,7 +95,13 @@ impl GroupDlqStates {
         let changed = delta.changed_configs();
         changed.iter().filter(is_group).for_each(check);
         if delta.features_changed() {
-            image.configs.iter().map(|(resource, _)| resource).filter(is_group).filter(|group| !changed.contains(*group)).for_each(check);
+            image
+                .configs
+                .iter()
+                .map(|(resource, _)| resource)
+                .filter(is_group)
+                .filter(|group| !changed.contains(*group))
+                .for_each(check);
         }
     }
 
@@ -92,17 +112,47 @@ impl GroupDlqStates {
             return;
         }
         let each = |counter: fn(&GroupDlqState) -> &AtomicU64| {
-            groups.iter().map(move |(id, group)| (Labels::one("group", id), counter(group).load(Ordering::Relaxed) as f64))
+            groups.iter().map(move |(id, group)| {
+                (
+                    Labels::one("group", id),
+                    counter(group).load(Ordering::Relaxed) as f64,
+                )
+            })
         };
         let help = "Records that were written to a share group's dead letter queue.";
-        out.counter("kafka_server_sharegroupmetrics_deadletterqueuerecordcount", help, each(|group| &group.records));
+        out.counter(
+            "kafka_server_sharegroupmetrics_deadletterqueuerecordcount",
+            help,
+            each(|group| &group.records),
+        );
         let help = "Batches that were sent to a share group's dead letter queue.";
-        out.counter("kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests", help, each(|group| &group.requests));
+        out.counter(
+            "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests",
+            help,
+            each(|group| &group.requests),
+        );
         let help = "Batches that a share group's dead letter queue did not acknowledge.";
-        out.counter("kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests", help, each(|group| &group.failed_requests));
+        out.counter(
+            "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests",
+            help,
+            each(|group| &group.failed_requests),
+        );
         let help = "Dead letters that lack the copy of their record.";
-        out.counter("ottla_share_dead_letters_uncopied", help, each(|group| &group.uncopied_records));
-        let waiting = groups.keys().map(|id| (Labels::one("group", id), waiting.get(id).copied().unwrap_or(0) as f64));
-        out.gauge("ottla_share_dead_letters_waiting", "Records that wait for a share group's dead letter queue.", waiting);
+        out.counter(
+            "ottla_share_dead_letters_uncopied",
+            help,
+            each(|group| &group.uncopied_records),
+        );
+        let waiting = groups.keys().map(|id| {
+            (
+                Labels::one("group", id),
+                waiting.get(id).copied().unwrap_or(0) as f64,
+            )
+        });
+        out.gauge(
+            "ottla_share_dead_letters_waiting",
+            "Records that wait for a share group's dead letter queue.",
+            waiting,
+        );
     }
 }

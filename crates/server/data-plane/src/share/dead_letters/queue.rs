@@ -44,33 +44,64 @@ pub(super) struct Queue<'a> {
 }
 
 impl<'a> Queue<'a> {
-    pub(super) async fn open(broker: &Arc<Broker>, name: &'a str, source_partition: i32) -> Result<Queue<'a>, String> {
+    pub(super) async fn open(
+        broker: &Arc<Broker>,
+        name: &'a str,
+        source_partition: i32,
+    ) -> Result<Queue<'a>, String> {
         let config = broker.config();
-        let prefix = config.value(NAME_PREFIX_CONFIG).as_str().unwrap_or_default();
+        let prefix = config
+            .value(NAME_PREFIX_CONFIG)
+            .as_str()
+            .unwrap_or_default();
         if name.starts_with("__") || !name.starts_with(prefix) {
-            return Err(format!("the name of queue {name} must begin with '{prefix}' ({NAME_PREFIX_CONFIG}), and not with '__'"));
+            return Err(format!(
+                "the name of queue {name} must begin with '{prefix}' ({NAME_PREFIX_CONFIG}), and \
+                 not with '__'"
+            ));
         }
-        if broker.image().topics.topic(name).is_none() && config.value(AUTO_CREATE).as_bool() == Some(true) {
-            let configs = [(DLQ_ENABLE_CONFIG, "true"), ("message.timestamp.type", "CreateTime")];
+        if broker.image().topics.topic(name).is_none()
+            && config.value(AUTO_CREATE).as_bool() == Some(true)
+        {
+            let configs = [
+                (DLQ_ENABLE_CONFIG, "true"),
+                ("message.timestamp.type", "CreateTime"),
+            ];
             auto_topic_creation::create_with_configs(broker, None, &[name], &configs).await;
         }
         let image = broker.image();
-        let topic =
-            image.topics.topic(name).ok_or_else(|| format!("topic {name} does not exist; create it with {DLQ_ENABLE_CONFIG}=true"))?;
+        let topic = image.topics.topic(name).ok_or_else(|| {
+            format!("topic {name} does not exist; create it with {DLQ_ENABLE_CONFIG}=true")
+        })?;
         if !is_config_true(&image, &ConfigResource::topic(name), DLQ_ENABLE_CONFIG) {
-            return Err(format!("topic {name} is not a dead letter queue; set {DLQ_ENABLE_CONFIG}=true on it"));
+            return Err(format!(
+                "topic {name} is not a dead letter queue; set {DLQ_ENABLE_CONFIG}=true on it"
+            ));
         }
         Ok(Queue {
             name,
             topic_id: topic.id,
-            partition: source_partition % i32::try_from(topic.partition_count()).unwrap_or(i32::MAX).max(1),
-            max_message_bytes: usize::try_from(broker.dynamic_config.log_config(&image, name).max_message_bytes).unwrap_or(0),
+            partition: source_partition
+                % i32::try_from(topic.partition_count())
+                    .unwrap_or(i32::MAX)
+                    .max(1),
+            max_message_bytes: usize::try_from(
+                broker
+                    .dynamic_config
+                    .log_config(&image, name)
+                    .max_message_bytes,
+            )
+            .unwrap_or(0),
         })
     }
 
     /// Appends a batch, and waits until the ISR has replicated it.
     pub(super) async fn append(&self, broker: &Broker, batch: Bytes) -> Result<(), ShareError> {
-        match broker.inter_broker.leader(self.name, self.partition).ok_or(ErrorCode::LeaderNotAvailable)? {
+        match broker
+            .inter_broker
+            .leader(self.name, self.partition)
+            .ok_or(ErrorCode::LeaderNotAvailable)?
+        {
             LeaderLocation::ThisBroker => self.append_local(broker, &batch).await,
             LeaderLocation::Other(leader) => self.produce(broker, leader, batch).await,
         }
@@ -82,34 +113,66 @@ impl<'a> Queue<'a> {
             return Err(ErrorCode::UnknownTopicId.into());
         }
         if partition.is_stalled() {
-            crate::disk_wait::DiskWait::default().wait(&partition).await?;
+            crate::disk_wait::DiskWait::default()
+                .wait(&partition)
+                .await?;
         }
         if let Some(validated) = broker.schema_validation.of(self.name) {
             let batch = &BatchView::parse(bytes).map_err(|_| ErrorCode::CorruptMessage)?;
             let (waited, leader_wait) = (&Waited::default(), &LeaderWaitBudget::default());
-            let produced =
-                ProducedBatch { client: &"a share group", waited, leader_wait, queue: &broker.append_queue, partition: &partition, batch };
-            validated.check(produced).await.map_err(|rejection| match rejection {
-                Rejection::Records(error) => PartitionAppendError::Log(error).error_code().into(),
-                Rejection::Batch(code, message) => ShareError { code, message },
-            })?;
+            let produced = ProducedBatch {
+                client: &"a share group",
+                waited,
+                leader_wait,
+                queue: &broker.append_queue,
+                partition: &partition,
+                batch,
+            };
+            validated
+                .check(produced)
+                .await
+                .map_err(|rejection| match rejection {
+                    Rejection::Records(error) => {
+                        PartitionAppendError::Log(error).error_code().into()
+                    }
+                    Rejection::Batch(code, message) => ShareError { code, message },
+                })?;
         }
-        let append = LeaderAppend { origin: AppendOrigin::Client, transaction: AppendTransaction::default() };
-        let info = partition.append_inspected(bytes, BatchInspection::Unknown, append, -1).map_err(|error| error.error_code())?;
-        broker.metrics.topics.of(self.name).produced(bytes.len(), usize::try_from(info.record_count).ok());
+        let append = LeaderAppend {
+            origin: AppendOrigin::Client,
+            transaction: AppendTransaction::default(),
+        };
+        let info = partition
+            .append_inspected(bytes, BatchInspection::Unknown, append, -1)
+            .map_err(|error| error.error_code())?;
+        broker
+            .metrics
+            .topics
+            .of(self.name)
+            .produced(bytes.len(), usize::try_from(info.record_count).ok());
         let waiter = Waiter::new();
         let _registration = partition.register(&waiter);
         let deadline = tokio::time::Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
         while !partition.is_replicated(info.last_offset, info.last_leader_epoch)? {
-            tokio::time::timeout_at(deadline, waiter.woken()).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+            tokio::time::timeout_at(deadline, waiter.woken())
+                .await
+                .map_err(|_| ErrorCode::RequestTimedOut)?;
         }
         Ok(())
     }
 
     async fn produce(&self, broker: &Broker, leader: i32, batch: Bytes) -> Result<(), ShareError> {
-        let partition_data =
-            vec![PartitionProduceData { index: self.partition, records: Some(Records::Bytes(batch)), ..Default::default() }];
-        let topic = TopicProduceData { name: self.name.to_owned(), topic_id: self.topic_id, partition_data, ..Default::default() };
+        let partition_data = vec![PartitionProduceData {
+            index: self.partition,
+            records: Some(Records::Bytes(batch)),
+            ..Default::default()
+        }];
+        let topic = TopicProduceData {
+            name: self.name.to_owned(),
+            topic_id: self.topic_id,
+            partition_data,
+            ..Default::default()
+        };
         let request = ProduceRequest {
             transactional_id: None,
             acks: -1,
@@ -118,14 +181,22 @@ impl<'a> Queue<'a> {
             ..Default::default()
         };
         let response = broker.inter_broker.call(leader, &request).await?;
-        let result =
-            response.responses.into_iter().flat_map(|topic| topic.partition_responses).next().ok_or(ErrorCode::UnknownServerError)?;
+        let result = response
+            .responses
+            .into_iter()
+            .flat_map(|topic| topic.partition_responses)
+            .next()
+            .ok_or(ErrorCode::UnknownServerError)?;
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None => Ok(()),
-            code @ ErrorCode::TopicAuthorizationFailed => {
-                Err(ShareError { code, message: Some("allow the brokers' own user to write to it".to_owned()) })
-            }
-            code => Err(ShareError { code, message: result.error_message }),
+            code @ ErrorCode::TopicAuthorizationFailed => Err(ShareError {
+                code,
+                message: Some("allow the brokers' own user to write to it".to_owned()),
+            }),
+            code => Err(ShareError {
+                code,
+                message: result.error_message,
+            }),
         }
     }
 }

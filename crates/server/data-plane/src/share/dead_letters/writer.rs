@@ -47,7 +47,11 @@ struct Writer {
 
 /// Spawns a dead-letter task per share partition on demand. Dropping this future cancels them.
 pub async fn run(broker: Arc<Broker>) {
-    let writer = Arc::new(Writer { broker, permits: Semaphore::new(MAX_CONCURRENT_WRITES), uncopied: WarningLimiter::default() });
+    let writer = Arc::new(Writer {
+        broker,
+        permits: Semaphore::new(MAX_CONCURRENT_WRITES),
+        uncopied: WarningLimiter::default(),
+    });
     let mut requests = writer.broker.shares.archiving_requests.lock().await;
     let mut tasks = JoinSet::new();
     while let Some(loaded) = requests.recv().await {
@@ -65,7 +69,9 @@ impl Writer {
         while has_more_work(&loaded) {
             let Err(reason) = self.archive_next(&loaded, failures > 0).await else {
                 if told.take().is_some() {
-                    tracing::info!("dead letters of share group {group_id} from {source} are no longer blocked");
+                    tracing::info!(
+                        "dead letters of share group {group_id} from {source} are no longer blocked"
+                    );
                 }
                 (failures, progress_ms) = (0, self.broker.clock.monotonic_ms());
                 loaded.lock().dead_letter_failure = None;
@@ -75,11 +81,17 @@ impl Writer {
                 return;
             }
             let now_ms = self.broker.clock.monotonic_ms();
-            loaded.lock().dead_letter_failure = (now_ms >= progress_ms + REPORT_AFTER_MS).then(|| reason.clone());
+            loaded.lock().dead_letter_failure =
+                (now_ms >= progress_ms + REPORT_AFTER_MS).then(|| reason.clone());
             if failures >= MAX_UNLOGGED_FAILURES
-                && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS)
+                && told.as_ref().is_none_or(|(last, at_ms)| {
+                    *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS
+                })
             {
-                tracing::error!("dead letters of share group {group_id} from {source} cannot be written, which blocks the group: {reason}");
+                tracing::error!(
+                    "dead letters of share group {group_id} from {source} cannot be written, which \
+                     blocks the group: {reason}"
+                );
                 told = Some((reason, now_ms));
             }
             tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await;
@@ -90,12 +102,22 @@ impl Writer {
     /// Fails and unloads the share partition if its state was reset at the coordinator.
     async fn check_not_reset(&self, loaded: &Arc<LoadedShare>) -> Result<(), String> {
         let was_reset = self.was_reset(loaded).await.map_err(ShareError::from);
-        if !was_reset.map_err(|error| format!("failed to read the share partition state: {error}"))? {
+        if !was_reset
+            .map_err(|error| format!("failed to read the share partition state: {error}"))?
+        {
             return Ok(());
         }
-        let (group_id, source, reason) = (&loaded.key.group_id, loaded.partition.topic_partition(), "its offsets were reset or deleted");
-        tracing::warn!("dead letters of share group {group_id} from {source} are dropped, because {reason}");
-        self.broker.shares.drop_loaded(loaded, ErrorCode::NotLeaderOrFollower.into());
+        let (group_id, source, reason) = (
+            &loaded.key.group_id,
+            loaded.partition.topic_partition(),
+            "its offsets were reset or deleted",
+        );
+        tracing::warn!(
+            "dead letters of share group {group_id} from {source} are dropped, because {reason}"
+        );
+        self.broker
+            .shares
+            .drop_loaded(loaded, ErrorCode::NotLeaderOrFollower.into());
         Err(reason.to_owned())
     }
 
@@ -112,12 +134,24 @@ impl Writer {
         if differs || !is_abandoned {
             return Ok(differs);
         }
-        let stored = self.broker.share_persister.read(&loaded.key, own.leader_epoch).await?;
-        Ok(loaded.lock().dead_record_count() > 0 && stored.state_batches.iter().all(|batch| batch.delivery_state != ARCHIVING))
+        let stored = self
+            .broker
+            .share_persister
+            .read(&loaded.key, own.leader_epoch)
+            .await?;
+        Ok(loaded.lock().dead_record_count() > 0
+            && stored
+                .state_batches
+                .iter()
+                .all(|batch| batch.delivery_state != ARCHIVING))
     }
 
     /// Archives the next chunk of records, or returns the reason to retry later.
-    async fn archive_next(&self, loaded: &Arc<LoadedShare>, has_waited: bool) -> Result<(), String> {
+    async fn archive_next(
+        &self,
+        loaded: &Arc<LoadedShare>,
+        has_waited: bool,
+    ) -> Result<(), String> {
         if has_waited {
             self.check_not_reset(loaded).await?;
         }
@@ -128,49 +162,99 @@ impl Writer {
         let Some(name) = queue_name(&image, &resource) else {
             let records = self.dead_records(loaded);
             let (count, source) = (records.len(), loaded.partition.topic_partition());
-            tracing::warn!("{count} dead letters of share group {group_id} from {source} are dropped, because it no longer names a queue");
+            tracing::warn!(
+                "{count} dead letters of share group {group_id} from {source} are dropped, because \
+                 it no longer names a queue"
+            );
             return self.archive(loaded, &records).await;
         };
         let group = broker.shares.dead_letter_groups.of(group_id);
         let queue = Queue::open(broker, name, loaded.key.partition).await?;
         let _turns = (group.permits.acquire().await, self.permits.acquire().await);
         let mut records = self.dead_records(loaded);
-        let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
+        let log = loaded
+            .partition
+            .leader_log(-1)
+            .map_err(|code| format!("the records cannot be read: {}", code.name()))?;
         let remote = self.read_remote(loaded, &log, &mut records).await?;
-        let mut letters = if is_config_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
-            broker.append_queue.run_heavy(|| letter::copy_records(&log, remote.as_ref(), &records, queue.max_message_bytes)).await?
+        let mut letters = if is_config_true(
+            &image,
+            &resource,
+            "errors.deadletterqueue.copy.record.enable",
+        ) {
+            broker
+                .append_queue
+                .run_heavy(|| {
+                    letter::copy_records(&log, remote.as_ref(), &records, queue.max_message_bytes)
+                })
+                .await?
         } else {
-            records.into_iter().map(|record| DeadLetter { record, content: CopiedContent::HeadersOnly }).collect()
+            records
+                .into_iter()
+                .map(|record| DeadLetter {
+                    record,
+                    content: CopiedContent::HeadersOnly,
+                })
+                .collect()
         };
         // Find transaction markers: members acquire their offsets too, and may crash before
         // reporting gaps.
         let markers = broker.append_queue.run_heavy(|| {
             let is_marker = |offset| match &remote {
-                Some(bytes) => {
-                    Batches::new(bytes).map_while(Result::ok).any(|it| it.header().is_control() && it.header().base_offset == offset)
-                }
+                Some(bytes) => Batches::new(bytes)
+                    .map_while(Result::ok)
+                    .any(|it| it.header().is_control() && it.header().base_offset == offset),
                 None => log_batches::is_marker(&log, offset),
             };
-            let uncopied = letters.iter().filter(|it| !matches!(it.content, CopiedContent::Copied { .. }));
-            uncopied.map(|it| it.record).filter(|it| is_marker(it.offset)).collect::<Vec<_>>()
+            let uncopied = letters
+                .iter()
+                .filter(|it| !matches!(it.content, CopiedContent::Copied { .. }));
+            uncopied
+                .map(|it| it.record)
+                .filter(|it| is_marker(it.offset))
+                .collect::<Vec<_>>()
         });
         let markers = markers.await;
         drop(remote);
         if !markers.is_empty() {
-            letters.retain(|it| markers.binary_search_by_key(&it.record.offset, |marker| marker.offset).is_err());
+            letters.retain(|it| {
+                markers
+                    .binary_search_by_key(&it.record.offset, |marker| marker.offset)
+                    .is_err()
+            });
             self.archive(loaded, &markers).await?;
         }
         self.send(loaded, &group, &queue, &mut letters).await
     }
 
     /// Reads the first records from remote storage if they are not local, and defers the rest.
-    async fn read_remote(&self, loaded: &LoadedShare, log: &Log, records: &mut Vec<DeadRecord>) -> Result<Option<Bytes>, String> {
+    async fn read_remote(
+        &self,
+        loaded: &LoadedShare,
+        log: &Log,
+        records: &mut Vec<DeadRecord>,
+    ) -> Result<Option<Bytes>, String> {
         let remote = log.log_start_offset()..log.local_log_start_offset();
-        let first = records.iter().map(|record| record.offset).find(|offset| remote.contains(offset));
-        let (Some(reads), Some(first)) = (&self.broker.remote_reads, first) else { return Ok(None) };
-        let read = reads.read_verified(&loaded.partition, first, letter::CHUNK_BYTES).await;
-        let bytes = read.map_err(|code| format!("offset {first} cannot be read from the bucket: {}", code.name()))?;
-        let last = Batches::new(&bytes).map_while(Result::ok).last().map_or(first, |batch| batch.header().last_offset());
+        let first = records
+            .iter()
+            .map(|record| record.offset)
+            .find(|offset| remote.contains(offset));
+        let (Some(reads), Some(first)) = (&self.broker.remote_reads, first) else {
+            return Ok(None);
+        };
+        let read = reads
+            .read_verified(&loaded.partition, first, letter::CHUNK_BYTES)
+            .await;
+        let bytes = read.map_err(|code| {
+            format!(
+                "offset {first} cannot be read from the bucket: {}",
+                code.name()
+            )
+        })?;
+        let last = Batches::new(&bytes)
+            .map_while(Result::ok)
+            .last()
+            .map_or(first, |batch| batch.header().last_offset());
         records.retain(|record| record.offset <= last);
         Ok(Some(bytes))
     }
@@ -187,9 +271,13 @@ impl Writer {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let mut at_once = letters.len();
         while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
-            let (first, now_ms) = (&letters[..at_once.min(letters.len())], self.broker.clock.now_ms());
+            let (first, now_ms) = (
+                &letters[..at_once.min(letters.len())],
+                self.broker.clock.now_ms(),
+            );
             let (batch, count) =
-                letter::build_batch(first, group_id, source, now_ms, queue.max_message_bytes).map_err(|error| error.to_string())?;
+                letter::build_batch(first, group_id, source, now_ms, queue.max_message_bytes)
+                    .map_err(|error| error.to_string())?;
             group.requests.fetch_add(1, Ordering::Relaxed);
             let Err(error) = queue.append(&self.broker, batch).await else {
                 self.written(loaded, group, &letters[..count]).await?;
@@ -198,12 +286,26 @@ impl Writer {
                 continue;
             };
             group.failed_requests.fetch_add(1, Ordering::Relaxed);
-            let is_refusal = matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord);
-            if !is_refusal || (count == 1 && !matches!(letters[0].content, CopiedContent::Copied { .. })) {
-                return Err(format!("writing to topic {} fails with {}: {error}", queue.name, error.code.name()));
+            let is_refusal = matches!(
+                error.code,
+                ErrorCode::MessageTooLarge
+                    | ErrorCode::RecordListTooLarge
+                    | ErrorCode::InvalidRecord
+            );
+            if !is_refusal
+                || (count == 1 && !matches!(letters[0].content, CopiedContent::Copied { .. }))
+            {
+                return Err(format!(
+                    "writing to topic {} fails with {}: {error}",
+                    queue.name,
+                    error.code.name()
+                ));
             }
             if count == 1 {
-                letters[0].content = CopiedContent::Uncopied(format!("the queue refused the copy with {}", error.code.name()));
+                letters[0].content = CopiedContent::Uncopied(format!(
+                    "the queue refused the copy with {}",
+                    error.code.name()
+                ));
             }
             at_once = count.div_ceil(2);
         }
@@ -211,14 +313,34 @@ impl Writer {
     }
 
     /// Counts the written dead-letter records, and archives the originals.
-    async fn written(&self, loaded: &Arc<LoadedShare>, group: &GroupDlqState, letters: &[DeadLetter]) -> Result<(), String> {
-        group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
+    async fn written(
+        &self,
+        loaded: &Arc<LoadedShare>,
+        group: &GroupDlqState,
+        letters: &[DeadLetter],
+    ) -> Result<(), String> {
+        group
+            .records
+            .fetch_add(letters.len() as u64, Ordering::Relaxed);
         for letter in letters {
-            let CopiedContent::Uncopied(reason) = &letter.content else { continue };
+            let CopiedContent::Uncopied(reason) = &letter.content else {
+                continue;
+            };
             group.uncopied_records.fetch_add(1, Ordering::Relaxed);
-            if self.uncopied.admit(self.broker.clock.monotonic_ms()).is_some() {
-                let (group_id, source, offset) = (&loaded.key.group_id, loaded.partition.topic_partition(), letter.record.offset);
-                tracing::warn!("the dead letter of share group {group_id} for offset {offset} of {source} has no copy: {reason}");
+            if self
+                .uncopied
+                .admit(self.broker.clock.monotonic_ms())
+                .is_some()
+            {
+                let (group_id, source, offset) = (
+                    &loaded.key.group_id,
+                    loaded.partition.topic_partition(),
+                    letter.record.offset,
+                );
+                tracing::warn!(
+                    "the dead letter of share group {group_id} for offset {offset} of {source} has \
+                     no copy: {reason}"
+                );
             }
         }
         let records: Vec<DeadRecord> = letters.iter().map(|letter| letter.record).collect();
@@ -233,15 +355,29 @@ impl Writer {
         }
     }
 
-    async fn archive(&self, loaded: &Arc<LoadedShare>, records: &[DeadRecord]) -> Result<(), String> {
+    async fn archive(
+        &self,
+        loaded: &Arc<LoadedShare>,
+        records: &[DeadRecord],
+    ) -> Result<(), String> {
         if loaded.is_abandoned() {
             // The write carries the cached start offset, which would undo an offset reset.
             self.check_not_reset(loaded).await?;
         }
         let mut inner = loaded.lock();
-        let State::Active(partition) = &mut inner.state else { return Ok(()) };
+        let State::Active(partition) = &mut inner.state else {
+            return Ok(());
+        };
         let state_batches = partition.archive_dead(records);
-        self.broker.shares.queue(loaded, &mut inner, StateWrite { transition: None, state_batches, answer: None });
+        self.broker.shares.queue(
+            loaded,
+            &mut inner,
+            StateWrite {
+                transition: None,
+                state_batches,
+                answer: None,
+            },
+        );
         Ok(())
     }
 }

@@ -14,20 +14,34 @@ pub(crate) struct DeadRecord {
 
 impl SharePartition {
     pub(crate) fn dead_record_count(&self) -> i64 {
-        self.in_flight.runs().filter(|(_, run)| run.is_dead()).map(|(first, run)| run.last_offset - first + 1).sum()
+        self.in_flight
+            .runs()
+            .filter(|(_, run)| run.is_dead())
+            .map(|(first, run)| run.last_offset - first + 1)
+            .sum()
     }
 
     /// Returns up to `limit` records that must be written to the dead letter queue.
     pub(crate) fn dead_records(&self, settings: &ShareSettings, limit: usize) -> Vec<DeadRecord> {
-        let records = self.in_flight.runs().filter(|(_, run)| run.is_dead()).flat_map(|(first, run)| {
-            let delivery_count = run.delivery_count;
-            let cause = match run.state {
-                RecordState::Archiving(Some(cause)) => cause,
-                _ if delivery_count >= settings.max_delivery_count => DeadLetterCause::DeliveryCountExceeded,
-                _ => DeadLetterCause::Rejected,
-            };
-            (first..=run.last_offset).map(move |offset| DeadRecord { offset, delivery_count, cause })
-        });
+        let records = self
+            .in_flight
+            .runs()
+            .filter(|(_, run)| run.is_dead())
+            .flat_map(|(first, run)| {
+                let delivery_count = run.delivery_count;
+                let cause = match run.state {
+                    RecordState::Archiving(Some(cause)) => cause,
+                    _ if delivery_count >= settings.max_delivery_count => {
+                        DeadLetterCause::DeliveryCountExceeded
+                    }
+                    _ => DeadLetterCause::Rejected,
+                };
+                (first..=run.last_offset).map(move |offset| DeadRecord {
+                    offset,
+                    delivery_count,
+                    cause,
+                })
+            });
         records.take(limit).collect()
     }
 
@@ -35,10 +49,14 @@ impl SharePartition {
     pub(crate) fn archive_dead(&mut self, records: &[DeadRecord]) -> Vec<StateBatch> {
         let mut state_batches = Vec::new();
         for adjacent in records.chunk_by(|left, right| left.offset + 1 == right.offset) {
-            self.in_flight.update(adjacent[0].offset, adjacent[adjacent.len() - 1].offset, |begin, run| {
-                archive(run);
-                state_batches.push(state_batch(begin, run));
-            });
+            self.in_flight.update(
+                adjacent[0].offset,
+                adjacent[adjacent.len() - 1].offset,
+                |begin, run| {
+                    archive(run);
+                    state_batches.push(state_batch(begin, run));
+                },
+            );
         }
         self.advance_start_offset();
         state_batches
@@ -47,13 +65,20 @@ impl SharePartition {
     /// Archives records below the log start offset, except any that may still be dead-lettered.
     pub(super) fn archive_before(&mut self, log_start_offset: i64) {
         let last_offset = log_start_offset - 1;
-        self.in_flight.update(self.start_offset, last_offset, |_, run| {
-            if run.is_available() {
-                archive(run);
-            }
-        });
+        self.in_flight
+            .update(self.start_offset, last_offset, |_, run| {
+                if run.is_available() {
+                    archive(run);
+                }
+            });
         if self.end_offset < last_offset {
-            let deleted = RecordRange { last_offset, state: RecordState::Archived, delivery_count: 0, lock: None, transition: None };
+            let deleted = RecordRange {
+                last_offset,
+                state: RecordState::Archived,
+                delivery_count: 0,
+                lock: None,
+                transition: None,
+            };
             self.in_flight.insert(self.end_offset + 1, deleted);
             self.end_offset = last_offset;
         }

@@ -5,8 +5,9 @@
 use super::ConfigType::{Boolean, Class, Double, Int, List, Long, Password, Short, String};
 use super::Importance::{High, Low, Medium};
 use super::Validator::{
-    Any, AnyDistinct, AnyDistinctOrNull, AtLeast, Between, BetweenDoubles, BootstrapServers, GzipLevel, NonEmptyDistinct,
-    NonEmptyDistinctOrNull, NonEmptyString, NonEmptySubsetOf, NonNull, OneOf, OneOfIgnoreCase, QuorumVoters, SubsetOf,
+    Any, AnyDistinct, AnyDistinctOrNull, AtLeast, Between, BetweenDoubles, BootstrapServers,
+    GzipLevel, NonEmptyDistinct, NonEmptyDistinctOrNull, NonEmptyString, NonEmptySubsetOf, NonNull,
+    OneOf, OneOfIgnoreCase, QuorumVoters, SubsetOf,
 };
 use super::{Definition, define, no_default, required};
 
@@ -16,13 +17,17 @@ pub(super) const REASON_LZ4_LEVEL: &str = "ottla supports only the fastest lz4 l
 pub(super) const REASON_PREALLOCATE: &str = "files grow as they are written";
 const REASON_THREADS: &str = "all work is shared by as many threads as there are processors";
 const REASON_LINGER: &str = "concurrent records are written together, without lingering";
-const REASON_METRICS: &str = "metrics are cumulative since startup, and the monitoring system chooses the window";
-const REASON_REPORTERS: &str =
-    "ottla loads no Java classes, so it sends metrics nowhere; metrics.listener=HOST:PORT serves them to Prometheus";
-const REASON_ASSIGNORS: &str = "no group could use this assignor, since ottla loads no Java classes";
-pub(super) const REASON_WARMUP: &str = "as in Kafka 4.4, no warm-up tasks are assigned; standby replicas shorten a restore";
-const REASON_TOPOLOGY_PLUGIN: &str =
-    "ottla loads no Java classes; org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin is built in";
+const REASON_METRICS: &str =
+    "metrics are cumulative since startup, and the monitoring system chooses the window";
+const REASON_REPORTERS: &str = "ottla loads no Java classes, so it sends metrics nowhere; \
+                                metrics.listener=HOST:PORT serves them to Prometheus";
+const REASON_ASSIGNORS: &str =
+    "no group could use this assignor, since ottla loads no Java classes";
+pub(super) const REASON_WARMUP: &str =
+    "as in Kafka 4.4, no warm-up tasks are assigned; standby replicas shorten a restore";
+const REASON_TOPOLOGY_PLUGIN: &str = "ottla loads no Java classes; \
+                                      org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin \
+                                      is built in";
 const REASON_TEST_ONLY: &str = "it is for Kafka's own tests";
 
 #[rustfmt::skip]

@@ -27,12 +27,15 @@ pub const ACCOUNT_ENV_VARS: [&str; 6] = [
 pub struct ContainerEnv<'a>(pub &'a BTreeMap<String, String>);
 
 impl ContainerEnv<'_> {
-    /// Returns the contents of the file that `NAME_FILE` names, or else the value of `NAME`. An empty
-    /// variable counts as not set.
+    /// Returns the contents of the file that `NAME_FILE` names, or else the value of `NAME`. An
+    /// empty variable counts as not set.
     pub fn get(self, name: &str) -> Result<Option<String>, String> {
         let set = |name: &str| self.0.get(name).filter(|value| !value.trim().is_empty());
-        let Some(path) = set(&format!("{name}_FILE")) else { return Ok(set(name).cloned()) };
-        let bytes = fs::read_if_exists(Path::new(path)).map_err(|error| format!("{name}_FILE: {error}"))?;
+        let Some(path) = set(&format!("{name}_FILE")) else {
+            return Ok(set(name).cloned());
+        };
+        let bytes =
+            fs::read_if_exists(Path::new(path)).map_err(|error| format!("{name}_FILE: {error}"))?;
         let bytes = bytes.ok_or_else(|| format!("{name}_FILE: {path} does not exist"))?;
         match String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']) {
             "" => Err(format!("{name}_FILE: {path} is empty")),
@@ -42,7 +45,12 @@ impl ContainerEnv<'_> {
 
     /// Parses a boolean (yes or no) variable.
     pub fn flag(self, name: &str) -> Result<Option<bool>, String> {
-        let parse = |text: String| match text.trim().trim_matches(['"', '\'']).to_lowercase().as_str() {
+        let parse = |text: String| match text
+            .trim()
+            .trim_matches(['"', '\''])
+            .to_lowercase()
+            .as_str()
+        {
             "yes" | "true" | "1" => Ok(true),
             "no" | "false" | "0" => Ok(false),
             _ => Err(format!("{name}={text}: expected yes or no")),
@@ -55,7 +63,8 @@ impl ContainerEnv<'_> {
 pub fn requested_broker_count(properties: &BTreeMap<String, String>) -> Option<usize> {
     let number = |name: &str| properties.get(name)?.trim().parse::<usize>().ok();
     // A default replication factor of 1 is Kafka's default, so it implies no cluster size.
-    number("offsets.topic.replication.factor").or_else(|| number("default.replication.factor").filter(|&replicas| replicas > 1))
+    number("offsets.topic.replication.factor")
+        .or_else(|| number("default.replication.factor").filter(|&replicas| replicas > 1))
 }
 
 /// A user with a password.
@@ -74,22 +83,44 @@ pub struct Accounts {
 
 impl Accounts {
     pub fn read(variables: ContainerEnv<'_>) -> Result<Accounts, String> {
-        let [users, passwords, inter_broker_user, inter_broker_password, controller_user, controller_password] = ACCOUNT_ENV_VARS;
+        let [
+            users,
+            passwords,
+            inter_broker_user,
+            inter_broker_password,
+            controller_user,
+            controller_password,
+        ] = ACCOUNT_ENV_VARS;
         let list = |name: &str| -> Result<Vec<String>, String> {
             let text = variables.get(name)?.unwrap_or_default();
-            Ok(text.split([',', ';', ' ', '\n']).filter(|item| !item.is_empty()).map(str::to_owned).collect())
+            Ok(text
+                .split([',', ';', ' ', '\n'])
+                .filter(|item| !item.is_empty())
+                .map(str::to_owned)
+                .collect())
         };
         let (mut names, secrets) = (list(users)?, list(passwords)?);
         if names.is_empty() && secrets.len() == 1 {
             names.push("user".to_owned());
         }
         if names.len() != secrets.len() {
-            return Err(format!("{users} has {} entries and {passwords} has {}; give each user a password", names.len(), secrets.len()));
+            return Err(format!(
+                "{users} has {} entries and {passwords} has {}; give each user a password",
+                names.len(),
+                secrets.len()
+            ));
         }
-        let single = |user: &str, password: &str, default: &str| match (variables.get(user)?, variables.get(password)?) {
+        let single = |user: &str, password: &str, default: &str| match (
+            variables.get(user)?,
+            variables.get(password)?,
+        ) {
             (None, None) => Ok(None),
-            (Some(_), None) => Err(format!("{user} is set, and {password} is not; this image has no default password")),
-            (name, Some(password)) => parse_account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some),
+            (Some(_), None) => Err(format!(
+                "{user} is set, and {password} is not; this image has no default password"
+            )),
+            (name, Some(password)) => {
+                parse_account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some)
+            }
         };
         Ok(Accounts {
             clients: names
@@ -108,8 +139,13 @@ impl Accounts {
 }
 
 fn parse_account(variable: &str, name: String, password: String) -> Result<Account, String> {
-    if !name.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) {
-        return Err(format!("{variable}: the name {name:?} may have only letters, digits and the characters -_.@"));
+    if !name
+        .chars()
+        .all(|c| c.is_alphanumeric() || "-_.@".contains(c))
+    {
+        return Err(format!(
+            "{variable}: the name {name:?} may have only letters, digits and the characters -_.@"
+        ));
     }
     Ok(Account { name, password })
 }

@@ -16,25 +16,38 @@ pub enum Effect {
     Ignored(&'static str),
     /// Only the default and the `accepted` values are allowed. `reason` describes the unsupported
     /// feature that other values need.
-    Refused { accepted: &'static [&'static str], reason: &'static str },
+    Refused {
+        accepted: &'static [&'static str],
+        reason: &'static str,
+    },
 }
 
 impl Definition {
     /// Rejects a value that needs an unsupported feature.
     pub fn check_effect(&self, text: &str) -> Result<(), ConfigError> {
-        let Effect::Refused { accepted, reason } = self.effect else { return Ok(()) };
+        let Effect::Refused { accepted, reason } = self.effect else {
+            return Ok(());
+        };
         if self.is_default(text)
-            || split_list_items(text).all(|item| accepted.contains(&item) || self.default_items().any(|known| known == item))
+            || split_list_items(text).all(|item| {
+                accepted.contains(&item) || self.default_items().any(|known| known == item)
+            })
         {
             return Ok(());
         }
-        Err(ConfigError::Config(format!("{}={}: {reason}; remove the setting to go on without it", self.name, text.trim())))
+        Err(ConfigError::Config(format!(
+            "{}={}: {reason}; remove the setting to go on without it",
+            self.name,
+            text.trim()
+        )))
     }
 
     /// Returns why setting this value has no effect, if a user may rely on it.
     pub fn no_effect(&self, text: &str) -> Option<&'static str> {
         match self.effect {
-            Effect::Ignored(reason) if !text.trim().is_empty() && !self.is_default(text) => Some(reason),
+            Effect::Ignored(reason) if !text.trim().is_empty() && !self.is_default(text) => {
+                Some(reason)
+            }
             _ => None,
         }
     }
@@ -55,16 +68,29 @@ impl Definition {
 }
 
 fn split_list_items(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+    text.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 /// Returns the config of `known` that the user probably meant by `name`: its counterpart for
 /// another kind of resource, or one with a similar name.
 pub fn suggestion(name: &str, known: &ConfigDef) -> Option<&'static str> {
-    let of_topic = known.iter().find(|definition| definition.synonym == Some(name)).map(|definition| definition.name);
-    let of_broker = super::topic().get(name).and_then(|definition| definition.synonym).filter(|synonym| known.get(synonym).is_some());
-    let names = known.iter().filter(|definition| !definition.internal).map(|definition| definition.name);
-    of_topic.or(of_broker).or_else(|| suggest::closest(name, names))
+    let of_topic = known
+        .iter()
+        .find(|definition| definition.synonym == Some(name))
+        .map(|definition| definition.name);
+    let of_broker = super::topic()
+        .get(name)
+        .and_then(|definition| definition.synonym)
+        .filter(|synonym| known.get(synonym).is_some());
+    let names = known
+        .iter()
+        .filter(|definition| !definition.internal)
+        .map(|definition| definition.name);
+    of_topic
+        .or(of_broker)
+        .or_else(|| suggest::closest(name, names))
 }
 
 #[cfg(test)]
@@ -77,7 +103,12 @@ mod tests {
     use super::*;
 
     fn rejection_message(name: &str, text: &str) -> Option<String> {
-        broker().get(name).expect(name).check_effect(text).err().map(|error| error.to_string())
+        broker()
+            .get(name)
+            .expect(name)
+            .check_effect(text)
+            .err()
+            .map(|error| error.to_string())
     }
 
     #[test]
@@ -85,16 +116,23 @@ mod tests {
         assert_eq!(
             rejection_message("create.topic.policy.class.name", "com.example.Policy").as_deref(),
             Some(
-                "create.topic.policy.class.name=com.example.Policy: topics would be created without asking it, since ottla loads no Java \
-                 classes (its topic.policy.* settings have the usual rules); remove the setting to go on without it"
+                "create.topic.policy.class.name=com.example.Policy: topics would be created \
+                 without asking it, since ottla loads no Java classes (its topic.policy.* settings \
+                 have the usual rules); remove the setting to go on without it"
             )
         );
-        for name in ["alter.config.policy.class.name", "client.quota.callback.class"] {
+        for name in [
+            "alter.config.policy.class.name",
+            "client.quota.callback.class",
+        ] {
             assert!(rejection_message(name, "com.example.X").is_some(), "{name}");
             assert_eq!(rejection_message(name, ""), None, "{name}");
         }
         for (name, value) in [
-            ("group.consumer.assignors", "range, org.apache.kafka.coordinator.group.assignor.UniformAssignor"),
+            (
+                "group.consumer.assignors",
+                "range, org.apache.kafka.coordinator.group.assignor.UniformAssignor",
+            ),
             ("remote.log.storage.system.enable", "FALSE"),
         ] {
             assert_eq!(rejection_message(name, value), None, "{name}");
@@ -108,11 +146,18 @@ mod tests {
             assert_eq!(rejection_message(name, text), None, "{name}={text}");
             broker().get(name).expect(name).no_effect(text).is_some()
         };
-        for name in ["metric.reporters", "kafka.metrics.reporters", "principal.builder.class"] {
+        for name in [
+            "metric.reporters",
+            "kafka.metrics.reporters",
+            "principal.builder.class",
+        ] {
             assert!(no_effect(name, "com.example.X"), "{name}");
             assert!(!no_effect(name, ""), "{name}");
         }
-        assert!(no_effect("metric.reporters", "org.apache.kafka.common.metrics.JmxReporter,com.example.X"));
+        assert!(no_effect(
+            "metric.reporters",
+            "org.apache.kafka.common.metrics.JmxReporter,com.example.X"
+        ));
         for name in ["replica.selector.class", "security.providers"] {
             assert!(!no_effect(name, "com.example.X"), "{name}");
         }
@@ -123,18 +168,41 @@ mod tests {
         let level = broker().get("compression.lz4.level").expect("defined");
         assert_eq!(level.no_effect("9"), None);
         assert!(level.no_effect("3").is_some());
-        for definition in [broker(), topic(), group(), client_metrics(), dynamic_broker()].iter().flat_map(|def| def.iter()) {
+        for definition in [
+            broker(),
+            topic(),
+            group(),
+            client_metrics(),
+            dynamic_broker(),
+        ]
+        .iter()
+        .flat_map(|def| def.iter())
+        {
             if let DefaultValue::Text(text) = definition.default {
-                assert_eq!((definition.check_effect(text), definition.no_effect(text)), (Ok(()), None), "{}", definition.name);
+                assert_eq!(
+                    (definition.check_effect(text), definition.no_effect(text)),
+                    (Ok(()), None),
+                    "{}",
+                    definition.name
+                );
             }
         }
     }
 
     #[test]
     fn a_misspelt_or_misplaced_name_gets_a_suggestion() {
-        assert_eq!(suggestion("log.retention.hour", broker()), Some("log.retention.hours"));
-        assert_eq!(suggestion("retention.ms", broker()), Some("log.retention.ms"));
-        assert_eq!(suggestion("message.max.bytes", topic()), Some("max.message.bytes"));
+        assert_eq!(
+            suggestion("log.retention.hour", broker()),
+            Some("log.retention.hours")
+        );
+        assert_eq!(
+            suggestion("retention.ms", broker()),
+            Some("log.retention.ms")
+        );
+        assert_eq!(
+            suggestion("message.max.bytes", topic()),
+            Some("max.message.bytes")
+        );
         assert_eq!(suggestion("zookeeper.connect", broker()), None);
     }
 
@@ -146,7 +214,11 @@ mod tests {
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).expect("a readable file");
                 // Exclude test modules from the search.
-                let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned();
+                let text = text
+                    .split("#[cfg(test)]\nmod tests {")
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned();
                 found.push((path, text));
             }
         }
@@ -171,28 +243,66 @@ mod tests {
     fn every_config_that_counts_as_applied_is_read_somewhere() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut files = Vec::new();
-        let other_crates = ["../base/wire/src/common", "log/src/metadata", "../base/security/src", "coordinator/src"];
-        for module in other_crates.into_iter().chain(["control-plane", "controller", "data-plane", "node", "replication", "tiering"]) {
+        let other_crates = [
+            "../base/wire/src/common",
+            "log/src/metadata",
+            "../base/security/src",
+            "coordinator/src",
+        ];
+        for module in other_crates.into_iter().chain([
+            "control-plane",
+            "controller",
+            "data-plane",
+            "node",
+            "replication",
+            "tiering",
+        ]) {
             collect_source_files(&root.join(module), &mut files);
         }
-        files.retain(|(path, _)| !DEFINITION_FILES.iter().any(|defining| path.ends_with(defining)));
+        files.retain(|(path, _)| {
+            !DEFINITION_FILES
+                .iter()
+                .any(|defining| path.ends_with(defining))
+        });
         let code: String = files.iter().map(|(_, text)| text.as_str()).collect();
         let quoted: std::collections::HashSet<&str> = code.split('"').collect();
         let is_quoted = |text: &str| quoted.contains(text);
         let made_of_parts = composed_name_patterns(&code);
         let is_read = |name: &str| {
             let is_made = |parts: &Regex| {
-                parts.captures(name).is_some_and(|found| found.iter().skip(1).flatten().all(|part| is_quoted(part.as_str())))
+                parts.captures(name).is_some_and(|found| {
+                    found
+                        .iter()
+                        .skip(1)
+                        .flatten()
+                        .all(|part| is_quoted(part.as_str()))
+                })
             };
-            let field = || Regex::new(&format!(r"(?-u)(config|config\(\)|current)\s*\.{}\b", name.replace('.', "_"))).expect("a pattern");
+            let field = || {
+                Regex::new(&format!(
+                    r"(?-u)(config|config\(\)|current)\s*\.{}\b",
+                    name.replace('.', "_")
+                ))
+                .expect("a pattern")
+            };
             is_quoted(name) || made_of_parts.iter().any(is_made) || field().is_match(&code)
         };
         // Synonyms are read implicitly: a topic config's broker defaults and node.id's old name.
-        let applied = topic().iter().filter(|definition| definition.effect == Effect::Applied);
-        let mut with_others: Vec<&str> =
-            applied.flat_map(|definition| synonyms::of_topic_config(definition.name)).map(|(name, _)| name).collect();
+        let applied = topic()
+            .iter()
+            .filter(|definition| definition.effect == Effect::Applied);
+        let mut with_others: Vec<&str> = applied
+            .flat_map(|definition| synonyms::of_topic_config(definition.name))
+            .map(|(name, _)| name)
+            .collect();
         with_others.push("broker.id");
-        let all = [broker(), topic(), group(), client_metrics(), dynamic_broker()];
+        let all = [
+            broker(),
+            topic(),
+            group(),
+            client_metrics(),
+            dynamic_broker(),
+        ];
         let unread: Vec<&str> = all
             .iter()
             .flat_map(|def| def.iter())
@@ -200,20 +310,30 @@ mod tests {
             .map(|definition| definition.name)
             .filter(|name| !is_read(name) && !with_others.contains(name))
             .collect();
-        assert!(unread.is_empty(), "nothing reads these, so what does setting them do? {unread:?}");
+        assert!(
+            unread.is_empty(),
+            "nothing reads these, so what does setting them do? {unread:?}"
+        );
     }
 
     #[test]
     fn every_quota_that_can_be_set_is_enforced() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let definitions = std::fs::read_to_string(root.join("controller/src/quotas.rs")).expect("the names of quotas");
+        let definitions = std::fs::read_to_string(root.join("controller/src/quotas.rs"))
+            .expect("the names of quotas");
         let mut enforcing = Vec::new();
         collect_source_files(&root.join("data-plane/src/quota"), &mut enforcing);
         let quota = Regex::new(r#"pub const (\w+): &str = "[a-z]+_\w+";"#).expect("a pattern");
-        let quotas: Vec<String> = quota.captures_iter(&definitions).map(|found| found[1].to_owned()).collect();
+        let quotas: Vec<String> = quota
+            .captures_iter(&definitions)
+            .map(|found| found[1].to_owned())
+            .collect();
         assert_eq!(quotas.len(), 5, "{quotas:?}");
         for quota in quotas {
-            assert!(enforcing.iter().any(|(_, text)| text.contains(&quota)), "{quota}");
+            assert!(
+                enforcing.iter().any(|(_, text)| text.contains(&quota)),
+                "{quota}"
+            );
         }
     }
 
@@ -222,10 +342,18 @@ mod tests {
     fn composed_name_patterns(code: &str) -> Vec<Regex> {
         let template = Regex::new(r#""((?:[a-z]+\.|\{\w*\}\.?)+[a-z.]*)""#).expect("a pattern");
         let part = Regex::new(r"\\\{\w*\\\}").expect("a pattern");
-        let templates =
-            template.captures_iter(code).map(|found| found[1].to_owned()).filter(|text| text.contains('{') && text.contains('.'));
+        let templates = template
+            .captures_iter(code)
+            .map(|found| found[1].to_owned())
+            .filter(|text| text.contains('{') && text.contains('.'));
         templates
-            .map(|text| Regex::new(&format!("^{}$", part.replace_all(&regex::escape(&text), "([a-z.]*?)"))).expect("a pattern"))
+            .map(|text| {
+                Regex::new(&format!(
+                    "^{}$",
+                    part.replace_all(&regex::escape(&text), "([a-z.]*?)")
+                ))
+                .expect("a pattern")
+            })
             .collect()
     }
 }

@@ -103,9 +103,10 @@ impl Definition {
     /// Returns the default value, or an error for a required config.
     pub fn default_value(&self) -> Result<ConfigValue, ConfigError> {
         match self.default {
-            DefaultValue::Required => {
-                Err(ConfigError::Config(format!("Missing required configuration \"{}\" which has no default value.", self.name)))
-            }
+            DefaultValue::Required => Err(ConfigError::Config(format!(
+                "Missing required configuration \"{}\" which has no default value.",
+                self.name
+            ))),
             DefaultValue::Null => Ok(ConfigValue::Null),
             DefaultValue::Text(text) => self.parse(text),
         }
@@ -166,15 +167,37 @@ const fn define(
     validator: Validator,
     importance: Importance,
 ) -> Definition {
-    definition(name, config_type, DefaultValue::Text(default), validator, importance)
+    definition(
+        name,
+        config_type,
+        DefaultValue::Text(default),
+        validator,
+        importance,
+    )
 }
 
-const fn no_default(name: &'static str, config_type: ConfigType, validator: Validator, importance: Importance) -> Definition {
+const fn no_default(
+    name: &'static str,
+    config_type: ConfigType,
+    validator: Validator,
+    importance: Importance,
+) -> Definition {
     definition(name, config_type, DefaultValue::Null, validator, importance)
 }
 
-const fn required(name: &'static str, config_type: ConfigType, validator: Validator, importance: Importance) -> Definition {
-    definition(name, config_type, DefaultValue::Required, validator, importance)
+const fn required(
+    name: &'static str,
+    config_type: ConfigType,
+    validator: Validator,
+    importance: Importance,
+) -> Definition {
+    definition(
+        name,
+        config_type,
+        DefaultValue::Required,
+        validator,
+        importance,
+    )
 }
 
 const fn definition(
@@ -185,7 +208,17 @@ const fn definition(
     importance: Importance,
 ) -> Definition {
     let (update_mode, effect) = (UpdateMode::ReadOnly, Effect::Applied);
-    Definition { name, config_type, default, validator, importance, internal: false, update_mode, synonym: None, effect }
+    Definition {
+        name,
+        config_type,
+        default,
+        validator,
+        importance,
+        internal: false,
+        update_mode,
+        synonym: None,
+        effect,
+    }
 }
 
 /// A config validation error with Kafka's message. The variants are Kafka's exception classes,
@@ -214,18 +247,25 @@ impl From<ConfigError> for InvalidConfig {
     /// Returns the error code that the controller uses for each of Kafka's exceptions.
     fn from(error: ConfigError) -> InvalidConfig {
         let code = match &error {
-            ConfigError::Config(_) | ConfigError::InvalidConfiguration(_) | ConfigError::Requirement(_) => ErrorCode::InvalidConfig,
+            ConfigError::Config(_)
+            | ConfigError::InvalidConfiguration(_)
+            | ConfigError::Requirement(_) => ErrorCode::InvalidConfig,
             ConfigError::InvalidRequest(_) => ErrorCode::InvalidRequest,
             ConfigError::InvalidTopic(_) => ErrorCode::InvalidTopicException,
         };
-        InvalidConfig { code, message: error.to_string() }
+        InvalidConfig {
+            code,
+            message: error.to_string(),
+        }
     }
 }
 
 impl ConfigError {
     /// Returns the error for an invalid value. `value` is printed as in Java.
     pub fn invalid_value(name: &str, value: impl std::fmt::Display, reason: &str) -> ConfigError {
-        ConfigError::Config(format!("Invalid value {value} for configuration {name}: {reason}"))
+        ConfigError::Config(format!(
+            "Invalid value {value} for configuration {name}: {reason}"
+        ))
     }
 }
 
@@ -243,12 +283,23 @@ pub type ConfigValues = HashMap<&'static str, ConfigValue>;
 impl ConfigDef {
     fn new(definitions: impl IntoIterator<Item = &'static Definition>) -> ConfigDef {
         let definitions: Vec<_> = definitions.into_iter().collect();
-        let by_name = definitions.iter().map(|definition| (definition.name, *definition)).collect();
+        let by_name = definitions
+            .iter()
+            .map(|definition| (definition.name, *definition))
+            .collect();
         // Exclude internal configs as Kafka does, since map capacity affects iteration order.
-        let public: Vec<&'static Definition> = definitions.iter().copied().filter(|definition| !definition.internal).collect();
+        let public: Vec<&'static Definition> = definitions
+            .iter()
+            .copied()
+            .filter(|definition| !definition.internal)
+            .collect();
         let order = java_hash::map_order(public.iter().map(|definition| definition.name), 16);
         let described = order.into_iter().map(|index| public[index]).collect();
-        ConfigDef { definitions, by_name, described }
+        ConfigDef {
+            definitions,
+            by_name,
+            described,
+        }
     }
 
     /// Returns the definition of a config, or None if there is no such config.
@@ -273,7 +324,9 @@ impl ConfigDef {
             Some(text) => definition.parse(text),
             None => definition.default_value(),
         };
-        self.iter().map(|definition| Ok((definition.name, value_of(definition)?))).collect()
+        self.iter()
+            .map(|definition| Ok((definition.name, value_of(definition)?)))
+            .collect()
     }
 }
 
@@ -297,14 +350,17 @@ pub fn group() -> &'static ConfigDef {
 
 /// Returns the configs of a client metrics subscription.
 pub fn client_metrics() -> &'static ConfigDef {
-    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(client_metrics::CLIENT_METRICS));
+    static DEF: LazyLock<ConfigDef> =
+        LazyLock::new(|| ConfigDef::new(client_metrics::CLIENT_METRICS));
     &DEF
 }
 
 /// Returns the dynamically updatable broker configs, including the replication quotas.
 pub fn dynamic_broker() -> &'static ConfigDef {
     static DEF: LazyLock<ConfigDef> = LazyLock::new(|| {
-        let dynamic = broker::BROKER_CONFIGS.iter().filter(|definition| definition.update_mode != UpdateMode::ReadOnly);
+        let dynamic = broker::BROKER_CONFIGS
+            .iter()
+            .filter(|definition| definition.update_mode != UpdateMode::ReadOnly);
         ConfigDef::new(broker::REPLICATION_QUOTAS.iter().chain(dynamic))
     });
     &DEF
@@ -316,16 +372,33 @@ mod tests {
 
     #[test]
     fn every_default_is_valid() {
-        for def in [broker(), topic(), group(), client_metrics(), dynamic_broker()] {
-            for definition in def.iter().filter(|definition| definition.default != DefaultValue::Required) {
-                definition.default_value().unwrap_or_else(|error| panic!("{}: {error}", definition.name));
+        for def in [
+            broker(),
+            topic(),
+            group(),
+            client_metrics(),
+            dynamic_broker(),
+        ] {
+            for definition in def
+                .iter()
+                .filter(|definition| definition.default != DefaultValue::Required)
+            {
+                definition
+                    .default_value()
+                    .unwrap_or_else(|error| panic!("{}: {error}", definition.name));
             }
         }
     }
 
     #[test]
     fn no_config_is_defined_twice() {
-        for def in [broker(), topic(), group(), client_metrics(), dynamic_broker()] {
+        for def in [
+            broker(),
+            topic(),
+            group(),
+            client_metrics(),
+            dynamic_broker(),
+        ] {
             assert_eq!(def.definitions.len(), def.by_name.len());
         }
     }
@@ -336,7 +409,11 @@ mod tests {
             if let Some(synonym) = definition.synonym {
                 let broker = broker().get(synonym).unwrap_or_else(|| panic!("{synonym}"));
                 // As in Kafka, a group chooses one assignor from the broker's list.
-                let expected = if definition.name == "streams.assignor.name" { ConfigType::List } else { definition.config_type };
+                let expected = if definition.name == "streams.assignor.name" {
+                    ConfigType::List
+                } else {
+                    definition.config_type
+                };
                 assert_eq!(broker.config_type, expected, "{synonym}");
             }
         }
@@ -344,8 +421,13 @@ mod tests {
 
     #[test]
     fn a_missing_required_config_is_named() {
-        let error = broker().parse(&BTreeMap::new()).expect_err("process.roles has no default");
-        assert_eq!(error.to_string(), "Missing required configuration \"process.roles\" which has no default value.");
+        let error = broker()
+            .parse(&BTreeMap::new())
+            .expect_err("process.roles has no default");
+        assert_eq!(
+            error.to_string(),
+            "Missing required configuration \"process.roles\" which has no default value."
+        );
     }
 
     #[test]
@@ -353,8 +435,19 @@ mod tests {
         // Each line has a kind of resource and a config's name, in the order in which Kafka 4.4
         // lists them.
         let recorded = include_str!("../../../../../../tests/golden/configs/order.txt");
-        let kinds = [("broker", broker()), ("topic", topic()), ("group", group()), ("client-metrics", client_metrics())];
-        let ours = kinds.iter().flat_map(|(kind, def)| def.described().map(move |definition| format!("{kind} {}", definition.name)));
-        assert_eq!(ours.collect::<Vec<_>>(), recorded.lines().collect::<Vec<_>>());
+        let kinds = [
+            ("broker", broker()),
+            ("topic", topic()),
+            ("group", group()),
+            ("client-metrics", client_metrics()),
+        ];
+        let ours = kinds.iter().flat_map(|(kind, def)| {
+            def.described()
+                .map(move |definition| format!("{kind} {}", definition.name))
+        });
+        assert_eq!(
+            ours.collect::<Vec<_>>(),
+            recorded.lines().collect::<Vec<_>>()
+        );
     }
 }

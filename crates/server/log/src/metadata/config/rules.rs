@@ -23,22 +23,41 @@ pub fn validate_topic(
     remote_storage_system: bool,
 ) -> Result<ConfigValues, ConfigError> {
     if let Some(unknown) = configs.keys().find(|name| topic().get(name).is_none()) {
-        return Err(ConfigError::InvalidConfiguration(format!("Unknown topic config name: {unknown}")));
+        return Err(ConfigError::InvalidConfiguration(format!(
+            "Unknown topic config name: {unknown}"
+        )));
     }
     let mut combined = broker_defaults.clone();
-    combined.extend(configs.iter().map(|(name, value)| (name.clone(), value.clone())));
+    combined.extend(
+        configs
+            .iter()
+            .map(|(name, value)| (name.clone(), value.clone())),
+    );
     let values = topic().parse(&combined)?;
     compaction_lags(&values)?;
-    let flag = |name: &str| values.get(name).and_then(|value| value.as_bool()).unwrap_or(false);
+    let flag = |name: &str| {
+        values
+            .get(name)
+            .and_then(|value| value.as_bool())
+            .unwrap_or(false)
+    };
     if flag("remote.storage.enable") {
-        validate_remote_storage(&values, remote_storage_system, flag("remote.log.copy.disable"))?;
+        validate_remote_storage(
+            &values,
+            remote_storage_system,
+            flag("remote.log.copy.disable"),
+        )?;
     } else {
-        let was_enabled = existing.get("remote.storage.enable").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+        let was_enabled = existing
+            .get("remote.storage.enable")
+            .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
         if was_enabled && !flag("remote.log.delete.on.disable") {
             return Err(ConfigError::InvalidConfiguration(
-                "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn to \
-                 read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote storage \
-                 and delete all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`."
+                "It is invalid to disable remote storage without deleting remote data. If you want \
+                 to keep the remote data and turn to read only, please set \
+                 `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
+                 remote storage and delete all remote data, please set \
+                 `remote.storage.enable=false,remote.log.delete.on.disable=true`."
                     .to_owned(),
             ));
         }
@@ -48,10 +67,14 @@ pub fn validate_topic(
 
 /// Checks that `min.compaction.lag.ms` does not exceed `max.compaction.lag.ms`.
 pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
-    let (min, max) = (get_long(values, "min.compaction.lag.ms"), get_long(values, "max.compaction.lag.ms"));
+    let (min, max) = (
+        get_long(values, "min.compaction.lag.ms"),
+        get_long(values, "max.compaction.lag.ms"),
+    );
     if min > max {
         return Err(ConfigError::InvalidConfiguration(format!(
-            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
+            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms \
+             ({max})"
         )));
     }
     Ok(())
@@ -59,29 +82,60 @@ pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
 
 /// Checks that a segment is due for remote storage before local retention would delete it.
 ///
-/// `prefix` is `log.` for a broker's configs, `unit` is `ms` or `bytes`, and `value` reads a config.
-pub(crate) fn validate_remote_copy_lag(prefix: &str, unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
-    let (lag, local) = (format!("{prefix}remote.copy.lag.{unit}"), format!("{prefix}local.retention.{unit}"));
-    let kept = if value(&local) == -2 { retention } else { value(&local) };
+/// `prefix` is `log.` for a broker's configs, `unit` is `ms` or `bytes`, and `value` reads a
+/// config.
+pub(crate) fn validate_remote_copy_lag(
+    prefix: &str,
+    unit: &str,
+    retention: i64,
+    value: &dyn Fn(&str) -> i64,
+) -> Result<(), ConfigError> {
+    let (lag, local) = (
+        format!("{prefix}remote.copy.lag.{unit}"),
+        format!("{prefix}local.retention.{unit}"),
+    );
+    let kept = if value(&local) == -2 {
+        retention
+    } else {
+        value(&local)
+    };
     if kept >= 0 && value(&lag) > kept {
-        return Err(ConfigError::invalid_value(&lag, value(&lag), &format!("Value must not exceed {local} (effective value: {kept})")));
+        return Err(ConfigError::invalid_value(
+            &lag,
+            value(&lag),
+            &format!("Value must not exceed {local} (effective value: {kept})"),
+        ));
     }
     Ok(())
 }
 
-fn validate_remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disabled: bool) -> Result<(), ConfigError> {
+fn validate_remote_storage(
+    values: &ConfigValues,
+    remote_storage_system: bool,
+    copy_disabled: bool,
+) -> Result<(), ConfigError> {
     if !remote_storage_system {
         return Err(ConfigError::Config(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.".to_owned(),
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
+             with remote log storage."
+                .to_owned(),
         ));
     }
-    let policies = values.get("cleanup.policy").and_then(|value| value.as_list()).unwrap_or_default();
+    let policies = values
+        .get("cleanup.policy")
+        .and_then(|value| value.as_list())
+        .unwrap_or_default();
     if policies.iter().any(|policy| policy != "delete") {
         return Err(ConfigError::Config(
-            "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.".to_owned(),
+            "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
+             being an empty list."
+                .to_owned(),
         ));
     }
-    for (whole, local) in [("retention.bytes", "local.retention.bytes"), ("retention.ms", "local.retention.ms")] {
+    for (whole, local) in [
+        ("retention.bytes", "local.retention.bytes"),
+        ("retention.ms", "local.retention.ms"),
+    ] {
         let (retention, local_retention) = (get_long(values, whole), get_long(values, local));
         if retention > -1 && local_retention == -1 {
             return Err(ConfigError::invalid_value(
@@ -99,13 +153,25 @@ fn validate_remote_storage(values: &ConfigValues, remote_storage_system: bool, c
         }
     }
     for unit in ["bytes", "ms"] {
-        validate_remote_copy_lag("", unit, get_long(values, &format!("retention.{unit}")), &|name| get_long(values, name))?;
+        validate_remote_copy_lag(
+            "",
+            unit,
+            get_long(values, &format!("retention.{unit}")),
+            &|name| get_long(values, name),
+        )?;
     }
-    for (whole, local) in [("retention.bytes", "local.retention.bytes"), ("retention.ms", "local.retention.ms")] {
-        if copy_disabled && get_long(values, local) != -2 && get_long(values, local) != get_long(values, whole) {
+    for (whole, local) in [
+        ("retention.bytes", "local.retention.bytes"),
+        ("retention.ms", "local.retention.ms"),
+    ] {
+        if copy_disabled
+            && get_long(values, local) != -2
+            && get_long(values, local) != get_long(values, whole)
+        {
             return Err(ConfigError::InvalidConfiguration(format!(
-                "When `remote.log.copy.disable` is set to true, the `{local}` and `{whole}` must be set to the identical value because \
-                 there will be no more logs copied to the remote storage."
+                "When `remote.log.copy.disable` is set to true, the `{local}` and `{whole}` must \
+                 be set to the identical value because there will be no more logs copied to the \
+                 remote storage."
             )));
         }
     }
@@ -115,28 +181,101 @@ fn validate_remote_storage(values: &ConfigValues, remote_storage_system: bool, c
 /// The limits that a broker sets for group configs: the group config, the brokers' minimum and
 /// maximum configs, and whether the limits apply only if the group sets the config itself.
 const GROUP_BOUNDS: [(&str, &str, &str, bool); 12] = [
-    ("consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms", false),
-    ("consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms", false),
-    ("consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms", true),
-    ("share.heartbeat.interval.ms", "group.share.min.heartbeat.interval.ms", "group.share.max.heartbeat.interval.ms", false),
-    ("share.session.timeout.ms", "group.share.min.session.timeout.ms", "group.share.max.session.timeout.ms", false),
-    ("share.record.lock.duration.ms", "group.share.min.record.lock.duration.ms", "group.share.max.record.lock.duration.ms", false),
-    ("share.delivery.count.limit", "group.share.min.delivery.count.limit", "group.share.max.delivery.count.limit", false),
-    ("share.partition.max.record.locks", "group.share.min.partition.max.record.locks", "group.share.max.partition.max.record.locks", false),
-    ("share.assignment.interval.ms", "group.share.min.assignment.interval.ms", "group.share.max.assignment.interval.ms", true),
-    ("streams.heartbeat.interval.ms", "group.streams.min.heartbeat.interval.ms", "group.streams.max.heartbeat.interval.ms", false),
-    ("streams.session.timeout.ms", "group.streams.min.session.timeout.ms", "group.streams.max.session.timeout.ms", false),
-    ("streams.assignment.interval.ms", "group.streams.min.assignment.interval.ms", "group.streams.max.assignment.interval.ms", true),
+    (
+        "consumer.heartbeat.interval.ms",
+        "group.consumer.min.heartbeat.interval.ms",
+        "group.consumer.max.heartbeat.interval.ms",
+        false,
+    ),
+    (
+        "consumer.session.timeout.ms",
+        "group.consumer.min.session.timeout.ms",
+        "group.consumer.max.session.timeout.ms",
+        false,
+    ),
+    (
+        "consumer.assignment.interval.ms",
+        "group.consumer.min.assignment.interval.ms",
+        "group.consumer.max.assignment.interval.ms",
+        true,
+    ),
+    (
+        "share.heartbeat.interval.ms",
+        "group.share.min.heartbeat.interval.ms",
+        "group.share.max.heartbeat.interval.ms",
+        false,
+    ),
+    (
+        "share.session.timeout.ms",
+        "group.share.min.session.timeout.ms",
+        "group.share.max.session.timeout.ms",
+        false,
+    ),
+    (
+        "share.record.lock.duration.ms",
+        "group.share.min.record.lock.duration.ms",
+        "group.share.max.record.lock.duration.ms",
+        false,
+    ),
+    (
+        "share.delivery.count.limit",
+        "group.share.min.delivery.count.limit",
+        "group.share.max.delivery.count.limit",
+        false,
+    ),
+    (
+        "share.partition.max.record.locks",
+        "group.share.min.partition.max.record.locks",
+        "group.share.max.partition.max.record.locks",
+        false,
+    ),
+    (
+        "share.assignment.interval.ms",
+        "group.share.min.assignment.interval.ms",
+        "group.share.max.assignment.interval.ms",
+        true,
+    ),
+    (
+        "streams.heartbeat.interval.ms",
+        "group.streams.min.heartbeat.interval.ms",
+        "group.streams.max.heartbeat.interval.ms",
+        false,
+    ),
+    (
+        "streams.session.timeout.ms",
+        "group.streams.min.session.timeout.ms",
+        "group.streams.max.session.timeout.ms",
+        false,
+    ),
+    (
+        "streams.assignment.interval.ms",
+        "group.streams.min.assignment.interval.ms",
+        "group.streams.max.assignment.interval.ms",
+        true,
+    ),
 ];
 
 /// Validates a group's proposed configs against the broker's config values.
 pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(), ConfigError> {
     if let Some(unknown) = configs.keys().find(|name| group().get(name).is_none()) {
-        return Err(ConfigError::InvalidConfiguration(format!("Unknown group config name: {unknown}")));
+        return Err(ConfigError::InvalidConfiguration(format!(
+            "Unknown group config name: {unknown}"
+        )));
     }
-    let mut combined: Properties =
-        group().iter().filter_map(|definition| Some((definition.name.to_owned(), broker.get(definition.synonym?)?.to_text()?))).collect();
-    combined.extend(configs.iter().map(|(name, value)| (name.clone(), value.clone())));
+    let mut combined: Properties = group()
+        .iter()
+        .filter_map(|definition| {
+            Some((
+                definition.name.to_owned(),
+                broker.get(definition.synonym?)?.to_text()?,
+            ))
+        })
+        .collect();
+    combined.extend(
+        configs
+            .iter()
+            .map(|(name, value)| (name.clone(), value.clone())),
+    );
     let values = group().parse(&combined)?;
     let refuse = |text: String| Err(ConfigError::InvalidConfiguration(text));
     for (name, min, max, only_if_set) in GROUP_BOUNDS {
@@ -150,77 +289,144 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             return refuse(format!("{name} must be less than or equal to {max}"));
         }
     }
-    if get_long(&values, "streams.num.standby.replicas") > get_long(broker, "group.streams.max.standby.replicas") {
-        return refuse("streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas".to_owned());
+    if get_long(&values, "streams.num.standby.replicas")
+        > get_long(broker, "group.streams.max.standby.replicas")
+    {
+        return refuse(
+            "streams.num.standby.replicas must be less than or equal to \
+             group.streams.max.standby.replicas"
+                .to_owned(),
+        );
     }
     validate_streams_group(configs, &values, broker).map_err(ConfigError::InvalidConfiguration)?;
     for kind in ["consumer", "share", "streams"] {
-        let (session, heartbeat) = (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
+        let (session, heartbeat) = (
+            format!("{kind}.session.timeout.ms"),
+            format!("{kind}.heartbeat.interval.ms"),
+        );
         if get_long(&values, &session) <= get_long(&values, &heartbeat) {
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
-    if configs.get("errors.deadletterqueue.topic.name").is_some_and(|name| name.trim().starts_with("__")) {
-        return refuse("errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned());
+    if configs
+        .get("errors.deadletterqueue.topic.name")
+        .is_some_and(|name| name.trim().starts_with("__"))
+    {
+        return refuse(
+            "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned(),
+        );
     }
     Ok(())
 }
 
-fn validate_streams_group(configs: &Properties, values: &ConfigValues, broker: &ConfigValues) -> Result<(), String> {
-    let (min, max) = (get_long(broker, "group.streams.min.task.offset.interval.ms"), get_long(broker, "group.streams.max.warmup.replicas"));
+fn validate_streams_group(
+    configs: &Properties,
+    values: &ConfigValues,
+    broker: &ConfigValues,
+) -> Result<(), String> {
+    let (min, max) = (
+        get_long(broker, "group.streams.min.task.offset.interval.ms"),
+        get_long(broker, "group.streams.max.warmup.replicas"),
+    );
     if get_long(values, "streams.task.offset.interval.ms") < min {
-        return Err(format!("streams.task.offset.interval.ms must be greater than or equal to {min}"));
+        return Err(format!(
+            "streams.task.offset.interval.ms must be greater than or equal to {min}"
+        ));
     }
     if get_long(values, "streams.num.warmup.replicas") > max {
-        return Err(format!("streams.num.warmup.replicas must be less than or equal to {max}"));
+        return Err(format!(
+            "streams.num.warmup.replicas must be less than or equal to {max}"
+        ));
     }
-    if let Some(name) = configs.get("streams.assignor.name").map(|name| name.trim()).filter(|name| *name != "sticky") {
-        return Err(format!("streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [sticky]."));
+    if let Some(name) = configs
+        .get("streams.assignor.name")
+        .map(|name| name.trim())
+        .filter(|name| *name != "sticky")
+    {
+        return Err(format!(
+            "streams.assignor.name '{name}' is not a registered task assignor. Registered \
+             assignors are: [sticky]."
+        ));
     }
     let tags = "streams.rack.aware.assignment.tags";
     // Parsing has removed the duplicates.
-    let distinct = values.get(tags).and_then(|value| value.as_list()).unwrap_or_default().len();
-    if configs.get(tags).is_some_and(|text| text.split(',').count() > distinct.max(1)) {
+    let distinct = values
+        .get(tags)
+        .and_then(|value| value.as_list())
+        .unwrap_or_default()
+        .len();
+    if configs
+        .get(tags)
+        .is_some_and(|text| text.split(',').count() > distinct.max(1))
+    {
         return Err(format!("{tags} must not contain duplicate tag keys."));
     }
     Ok(())
 }
 
 /// The parameters by which a client metrics subscription can match clients.
-const MATCH_PARAMETERS: [&str; 6] =
-    ["client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
+const MATCH_PARAMETERS: [&str; 6] = [
+    "client_id",
+    "client_instance_id",
+    "client_software_name",
+    "client_software_version",
+    "client_source_address",
+    "client_source_port",
+];
 
 /// Validates the proposed configs of a client metrics subscription.
-pub fn validate_client_metrics(subscription: &str, configs: &Properties) -> Result<(), ConfigError> {
+pub fn validate_client_metrics(
+    subscription: &str,
+    configs: &Properties,
+) -> Result<(), ConfigError> {
     if subscription.is_empty() {
-        return Err(ConfigError::InvalidRequest("Subscription name can't be empty".to_owned()));
+        return Err(ConfigError::InvalidRequest(
+            "Subscription name can't be empty".to_owned(),
+        ));
     }
-    if let Some(unknown) = configs.keys().find(|name| client_metrics().get(name).is_none()) {
-        return Err(ConfigError::InvalidRequest(format!("Unknown client metrics configuration: {unknown}")));
+    if let Some(unknown) = configs
+        .keys()
+        .find(|name| client_metrics().get(name).is_none())
+    {
+        return Err(ConfigError::InvalidRequest(format!(
+            "Unknown client metrics configuration: {unknown}"
+        )));
     }
     let values = client_metrics().parse(configs)?;
     let interval_ms = get_long(&values, "interval.ms");
     if configs.contains_key("interval.ms") && !(100..=3_600_000).contains(&interval_ms) {
         return Err(ConfigError::InvalidRequest(format!(
-            "Invalid value {interval_ms} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
+            "Invalid value {interval_ms} for interval.ms, interval must be between 100 and 3600000 \
+             (1 hour)"
         )));
     }
-    for pattern in values.get("match").and_then(|value| value.as_list()).unwrap_or_default() {
-        let valid = pattern.split_once('=').is_some_and(|(parameter, expression)| {
-            MATCH_PARAMETERS.contains(&parameter.trim())
-                && !expression.is_empty()
-                && !expression.contains('=')
-                && Regex::new(expression.trim()).is_ok()
-        });
+    for pattern in values
+        .get("match")
+        .and_then(|value| value.as_list())
+        .unwrap_or_default()
+    {
+        let valid = pattern
+            .split_once('=')
+            .is_some_and(|(parameter, expression)| {
+                MATCH_PARAMETERS.contains(&parameter.trim())
+                    && !expression.is_empty()
+                    && !expression.contains('=')
+                    && Regex::new(expression.trim()).is_ok()
+            });
         if !valid {
-            return Err(ConfigError::InvalidConfiguration(format!("Illegal client matching pattern: {pattern}")));
+            return Err(ConfigError::InvalidConfiguration(format!(
+                "Illegal client matching pattern: {pattern}"
+            )));
         }
     }
     Ok(())
 }
 
 fn get_long(values: &ConfigValues, name: &str) -> i64 {
-    values.get(name).and_then(|value| value.as_i64()).unwrap_or_default()
+    values
+        .get(name)
+        .and_then(|value| value.as_i64())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -229,24 +435,43 @@ mod tests {
     use super::*;
 
     fn properties(pairs: &[(&str, &str)]) -> Properties {
-        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     fn topic_error(pairs: &[(&str, &str)]) -> String {
-        validate_topic(&Properties::new(), &properties(pairs), &Properties::new(), false).expect_err("invalid").to_string()
+        validate_topic(
+            &Properties::new(),
+            &properties(pairs),
+            &Properties::new(),
+            false,
+        )
+        .expect_err("invalid")
+        .to_string()
     }
 
     #[test]
     fn unknown_names_are_refused() {
-        assert_eq!(topic_error(&[("nope", "1")]), "Unknown topic config name: nope");
+        assert_eq!(
+            topic_error(&[("nope", "1")]),
+            "Unknown topic config name: nope"
+        );
         let error = validate_client_metrics("s", &properties(&[("x", "1")])).expect_err("unknown");
-        assert_eq!(error, ConfigError::InvalidRequest("Unknown client metrics configuration: x".to_owned()));
+        assert_eq!(
+            error,
+            ConfigError::InvalidRequest("Unknown client metrics configuration: x".to_owned())
+        );
     }
 
     #[test]
     fn min_compaction_lag_must_not_exceed_max() {
         assert_eq!(
-            topic_error(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")]),
+            topic_error(&[
+                ("min.compaction.lag.ms", "10"),
+                ("max.compaction.lag.ms", "5")
+            ]),
             "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)"
         );
     }
@@ -255,10 +480,12 @@ mod tests {
     fn tiered_topics_need_a_tiered_broker() {
         assert_eq!(
             topic_error(&[("remote.storage.enable", "true")]),
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
+             with remote log storage."
         );
         let existing = properties(&[("remote.storage.enable", "true")]);
-        validate_topic(&existing, &Properties::new(), &Properties::new(), true).expect_err("the remote data would be orphaned");
+        validate_topic(&existing, &Properties::new(), &Properties::new(), true)
+            .expect_err("the remote data would be orphaned");
     }
 
     #[test]
@@ -270,20 +497,42 @@ mod tests {
             false,
         )
         .expect("valid");
-        assert_eq!((get_long(&values, "retention.ms"), get_long(&values, "segment.ms")), (5, 9));
+        assert_eq!(
+            (
+                get_long(&values, "retention.ms"),
+                get_long(&values, "segment.ms")
+            ),
+            (5, 9)
+        );
     }
 
     #[test]
     fn group_configs_must_be_within_broker_limits() {
-        let node = properties(&[("process.roles", "broker"), ("node.id", "1"), ("controller.listener.names", "C")]);
+        let node = properties(&[
+            ("process.roles", "broker"),
+            ("node.id", "1"),
+            ("controller.listener.names", "C"),
+        ]);
         let node = broker().parse(&node).expect("valid");
-        validate_group(&properties(&[("consumer.session.timeout.ms", "50000")]), &node).expect("in bounds");
+        validate_group(
+            &properties(&[("consumer.session.timeout.ms", "50000")]),
+            &node,
+        )
+        .expect("in bounds");
         assert_eq!(
-            validate_group(&properties(&[("consumer.session.timeout.ms", "60001")]), &node).expect_err("too long").to_string(),
-            "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms"
+            validate_group(
+                &properties(&[("consumer.session.timeout.ms", "60001")]),
+                &node
+            )
+            .expect_err("too long")
+            .to_string(),
+            "consumer.session.timeout.ms must be less than or equal to \
+             group.consumer.max.session.timeout.ms"
         );
         assert_eq!(
-            validate_group(&properties(&[("session.timeout.ms", "1")]), &node).expect_err("unknown").to_string(),
+            validate_group(&properties(&[("session.timeout.ms", "1")]), &node)
+                .expect_err("unknown")
+                .to_string(),
             "Unknown group config name: session.timeout.ms"
         );
     }
@@ -292,11 +541,15 @@ mod tests {
     fn client_metrics_have_an_interval_and_patterns() {
         validate_client_metrics("s", &properties(&[("match", "client_id=app.*")])).expect("valid");
         assert_eq!(
-            validate_client_metrics("s", &properties(&[("interval.ms", "10")])).expect_err("too short").to_string(),
+            validate_client_metrics("s", &properties(&[("interval.ms", "10")]))
+                .expect_err("too short")
+                .to_string(),
             "Invalid value 10 for interval.ms, interval must be between 100 and 3600000 (1 hour)"
         );
         assert_eq!(
-            validate_client_metrics("s", &properties(&[("match", "host=x")])).expect_err("unknown parameter").to_string(),
+            validate_client_metrics("s", &properties(&[("match", "host=x")]))
+                .expect_err("unknown parameter")
+                .to_string(),
             "Illegal client matching pattern: host=x"
         );
     }

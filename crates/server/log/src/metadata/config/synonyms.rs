@@ -6,7 +6,11 @@
 const TIME_UNIT_SYNONYMS: [&[&str]; 3] = [
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
-    &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
+    &[
+        "log.retention.ms",
+        "log.retention.minutes",
+        "log.retention.hours",
+    ],
 ];
 
 /// Configs of a SASL mechanism. Their full name contains the mechanism after the listener's prefix.
@@ -28,7 +32,9 @@ pub fn of_broker_config(name: &str) -> Vec<&str> {
     }
     match without_listener_prefix(name) {
         Some(base) => {
-            let mechanism = PER_MECHANISM_CONFIGS.iter().find(|mechanism| base.ends_with(**mechanism));
+            let mechanism = PER_MECHANISM_CONFIGS
+                .iter()
+                .find(|mechanism| base.ends_with(**mechanism));
             vec![name, mechanism.copied().unwrap_or(base)]
         }
         None => vec![name],
@@ -38,7 +44,9 @@ pub fn of_broker_config(name: &str) -> Vec<&str> {
 /// Returns `ssl.keystore.location` for `listener.name.external.ssl.keystore.location`, or None
 /// without such a prefix.
 pub fn without_listener_prefix(name: &str) -> Option<&str> {
-    name.strip_prefix("listener.name.")?.split_once('.').map(|(_, base)| base)
+    name.strip_prefix("listener.name.")?
+        .split_once('.')
+        .map(|(_, base)| base)
 }
 
 /// A broker config that supplies the default of a topic config, and the factor that converts its
@@ -49,10 +57,25 @@ pub type TopicSynonym = (&'static str, i64);
 pub fn of_topic_config(name: &str) -> Vec<TopicSynonym> {
     match name {
         "segment.ms" => vec![("log.roll.ms", 1), ("log.roll.hours", 3_600_000)],
-        "segment.jitter.ms" => vec![("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", 3_600_000)],
-        "flush.ms" => vec![("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)],
-        "retention.ms" => vec![("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)],
-        _ => super::topic().get(name).and_then(|definition| definition.synonym).map(|synonym| (synonym, 1)).into_iter().collect(),
+        "segment.jitter.ms" => vec![
+            ("log.roll.jitter.ms", 1),
+            ("log.roll.jitter.hours", 3_600_000),
+        ],
+        "flush.ms" => vec![
+            ("log.flush.interval.ms", 1),
+            ("log.flush.scheduler.interval.ms", 1),
+        ],
+        "retention.ms" => vec![
+            ("log.retention.ms", 1),
+            ("log.retention.minutes", 60_000),
+            ("log.retention.hours", 3_600_000),
+        ],
+        _ => super::topic()
+            .get(name)
+            .and_then(|definition| definition.synonym)
+            .map(|synonym| (synonym, 1))
+            .into_iter()
+            .collect(),
     }
 }
 
@@ -62,12 +85,28 @@ mod tests {
 
     #[test]
     fn units_and_listener_overrides_are_synonyms() {
-        assert_eq!(of_broker_config("log.retention.ms"), ["log.retention.ms", "log.retention.minutes", "log.retention.hours"]);
-        assert_eq!(of_broker_config("log.flush.scheduler.interval.ms"), ["log.flush.scheduler.interval.ms"]);
-        assert_eq!(of_broker_config("listener.name.ext.ssl.keystore.type"), ["listener.name.ext.ssl.keystore.type", "ssl.keystore.type"]);
+        assert_eq!(
+            of_broker_config("log.retention.ms"),
+            [
+                "log.retention.ms",
+                "log.retention.minutes",
+                "log.retention.hours"
+            ]
+        );
+        assert_eq!(
+            of_broker_config("log.flush.scheduler.interval.ms"),
+            ["log.flush.scheduler.interval.ms"]
+        );
+        assert_eq!(
+            of_broker_config("listener.name.ext.ssl.keystore.type"),
+            ["listener.name.ext.ssl.keystore.type", "ssl.keystore.type"]
+        );
         assert_eq!(
             of_broker_config("listener.name.ext.plain.sasl.jaas.config"),
-            ["listener.name.ext.plain.sasl.jaas.config", "sasl.jaas.config"]
+            [
+                "listener.name.ext.plain.sasl.jaas.config",
+                "sasl.jaas.config"
+            ]
         );
         assert_eq!(of_broker_config("num.partitions"), ["num.partitions"]);
     }
@@ -75,7 +114,12 @@ mod tests {
     #[test]
     fn the_first_synonym_of_a_topic_config_is_the_defined_one() {
         for definition in super::super::topic().iter() {
-            assert_eq!(of_topic_config(definition.name).first().map(|synonym| synonym.0), definition.synonym);
+            assert_eq!(
+                of_topic_config(definition.name)
+                    .first()
+                    .map(|synonym| synonym.0),
+                definition.synonym
+            );
         }
     }
 }

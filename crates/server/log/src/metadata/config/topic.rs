@@ -7,7 +7,9 @@
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
 use super::Importance::Medium;
-use super::Validator::{Any, AtLeast, Between, BetweenDoubles, GzipLevel, OneOf, SubsetOf, ThrottledReplicas};
+use super::Validator::{
+    Any, AtLeast, Between, BetweenDoubles, GzipLevel, OneOf, SubsetOf, ThrottledReplicas,
+};
 use super::broker::{REASON_LZ4_LEVEL, REASON_PREALLOCATE};
 use super::{Definition, define, no_default};
 

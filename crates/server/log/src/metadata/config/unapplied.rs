@@ -11,7 +11,8 @@ use super::lookup::broker_definition;
 pub const PROVIDERS: &str = "config.providers";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-pub const DROPPED_CONFIGS_WARNING: &str = "and then drop other dynamic configs too, such as a retention";
+pub const DROPPED_CONFIGS_WARNING: &str =
+    "and then drop other dynamic configs too, such as a retention";
 
 /// Returns whether a value is a reference like `${env:NAME}`. Not for free-form string configs.
 pub fn is_provider_reference(text: &str) -> bool {
@@ -20,41 +21,65 @@ pub fn is_provider_reference(text: &str) -> bool {
 
 /// Parses a config resource name as a broker id. A non-canonical form like `01` matches no broker.
 pub fn target_broker_id(name: &str) -> Option<i32> {
-    name.parse().ok().filter(|id: &i32| *id >= 0 && id.to_string() == name)
+    name.parse()
+        .ok()
+        .filter(|id: &i32| *id >= 0 && id.to_string() == name)
 }
 
 /// Returns the warnings for a dynamic config. An empty `broker` means the cluster-wide default.
 pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
-    if let Some(id) = broker.parse::<i32>().ok().filter(|id| *id >= 0 && target_broker_id(broker).is_none()) {
-        return vec![format!("{name} has no effect, because no broker reads the configs of '{broker}'; set it for broker {id}")];
+    if let Some(id) = broker
+        .parse::<i32>()
+        .ok()
+        .filter(|id| *id >= 0 && target_broker_id(broker).is_none())
+    {
+        return vec![format!(
+            "{name} has no effect, because no broker reads the configs of '{broker}'; set it for \
+             broker {id}"
+        )];
     }
-    controller_warning(broker, name, text).into_iter().chain(kafka_compatibility_warning(name, text)).collect()
+    controller_warning(broker, name, text)
+        .into_iter()
+        .chain(kafka_compatibility_warning(name, text))
+        .collect()
 }
 
 /// Returns a warning if a free-form value, such as a password, references a config provider from
 /// `properties`. This is common and usually works, so only the node logs the warning.
-pub fn secret_reference_warning(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+pub fn secret_reference_warning(
+    name: &str,
+    text: &str,
+    properties: &BTreeMap<String, String>,
+) -> Option<String> {
     let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
-    (properties.get(PROVIDERS)?.split(',').any(is_used) && kafka_compatibility_warning(name, text).is_none()).then(|| {
+    (properties.get(PROVIDERS)?.split(',').any(is_used)
+        && kafka_compatibility_warning(name, text).is_none())
+    .then(|| {
         format!(
-            "Apache Kafka's brokers may fail on the reference in {name}, {DROPPED_CONFIGS_WARNING}; before one of them runs, move it to the nodes' \
-             files, with the configs that belong to it such as a keystore's location"
+            "Apache Kafka's brokers may fail on the reference in {name}, \
+             {DROPPED_CONFIGS_WARNING}; before one of them runs, move it to the nodes' files, with \
+             the configs that belong to it such as a keystore's location"
         )
     })
 }
 
 fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
-    // A reference can have another value on each node, and can change without a record, so an election
-    // that relied on it could lose records.
-    let unresolved = |effect: &str| Some(format!("the controller resolves no reference, so it {effect}; set {name} to a plain value"));
+    // A reference can have another value on each node, and can change without a record, so an
+    // election that relied on it could lose records.
+    let unresolved = |effect: &str| {
+        Some(format!(
+            "the controller resolves no reference, so it {effect}; set {name} to a plain value"
+        ))
+    };
     match name {
-        UNCLEAN_ELECTION if !broker.is_empty() => {
-            Some(format!("{name} counts only while node {broker} is the active controller; set it for all brokers, or on the topics"))
-        }
+        UNCLEAN_ELECTION if !broker.is_empty() => Some(format!(
+            "{name} counts only while node {broker} is the active controller; set it for all \
+             brokers, or on the topics"
+        )),
         UNCLEAN_ELECTION if is_provider_reference(text) => unresolved("takes this one for false"),
-        MIN_ISR if is_provider_reference(text) => {
-            unresolved("keeps no eligible leader replicas, and Apache Kafka's replaces no dead leader")
-        }
+        MIN_ISR if is_provider_reference(text) => unresolved(
+            "keeps no eligible leader replicas, and Apache Kafka's replaces no dead leader",
+        ),
         _ => None,
     }
 }
@@ -63,12 +88,15 @@ fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
 fn kafka_compatibility_warning(name: &str, text: &str) -> Option<String> {
     if name.starts_with(PROVIDERS) {
         return Some(format!(
-            "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {DROPPED_CONFIGS_WARNING}; before one of them runs, move the providers to the \
-             nodes' files"
+            "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {DROPPED_CONFIGS_WARNING}; \
+             before one of them runs, move the providers to the nodes' files"
         ));
     }
     let definition = broker_definition(name)?;
     (is_provider_reference(text) && definition.parse(text).is_err()).then(|| {
-        format!("Apache Kafka's brokers may fail on the reference in {name}, {DROPPED_CONFIGS_WARNING}; before one of them runs, set a plain value")
+        format!(
+            "Apache Kafka's brokers may fail on the reference in {name}, \
+             {DROPPED_CONFIGS_WARNING}; before one of them runs, set a plain value"
+        )
     })
 }

@@ -71,7 +71,11 @@ impl Validator {
     /// Returns an error if the value does not meet the condition.
     pub fn ensure_valid(self, name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
         let invalid = |reason: &str| Err(ConfigError::invalid_value(name, value, reason));
-        let shared = |validator: Shared| validator.check(value.as_scalar()).or_else(|reason| invalid(&reason));
+        let shared = |validator: Shared| {
+            validator
+                .check(value.as_scalar())
+                .or_else(|reason| invalid(&reason))
+        };
         match self {
             Validator::Any => Ok(()),
             Validator::AtLeast(min) => shared(Shared::AtLeast(min)),
@@ -84,10 +88,16 @@ impl Validator {
             Validator::NonNull if value.is_null() => invalid("entry must be non null"),
             Validator::NonNull => Ok(()),
             Validator::ThrottledReplicas => validate_throttled_replicas(name, value),
-            Validator::QuorumVoters => value.as_list().unwrap_or_default().iter().try_for_each(|voter| validate_quorum_voter(name, voter)),
-            Validator::BootstrapServers => {
-                value.as_list().unwrap_or_default().iter().try_for_each(|server| validate_bootstrap_server(name, server))
-            }
+            Validator::QuorumVoters => value
+                .as_list()
+                .unwrap_or_default()
+                .iter()
+                .try_for_each(|voter| validate_quorum_voter(name, voter)),
+            Validator::BootstrapServers => value
+                .as_list()
+                .unwrap_or_default()
+                .iter()
+                .try_for_each(|server| validate_bootstrap_server(name, server)),
             Validator::ShareOffsetReset => validate_share_offset_reset(name, value),
             Validator::SubsetOf(_)
             | Validator::NonEmptySubsetOf(_)
@@ -99,20 +109,38 @@ impl Validator {
     }
 
     fn list(self, name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
-        let Some((may_be_empty, may_be_null, allowed)) = self.list_rules() else { return Ok(()) };
+        let Some((may_be_empty, may_be_null, allowed)) = self.list_rules() else {
+            return Ok(());
+        };
         let Some(values) = value.as_list() else {
-            return if may_be_null { Ok(()) } else { Err(ConfigError::Config(format!("Configuration '{name}' values must not be null."))) };
+            return if may_be_null {
+                Ok(())
+            } else {
+                Err(ConfigError::Config(format!(
+                    "Configuration '{name}' values must not be null."
+                )))
+            };
         };
         if !may_be_empty && values.is_empty() {
-            let valid = if allowed.is_empty() { "any non-empty value".to_owned() } else { format!("[{}]", allowed.join(", ")) };
-            return Err(ConfigError::Config(format!("Configuration '{name}' must not be empty. Valid values include: {valid}")));
+            let valid = if allowed.is_empty() {
+                "any non-empty value".to_owned()
+            } else {
+                format!("[{}]", allowed.join(", "))
+            };
+            return Err(ConfigError::Config(format!(
+                "Configuration '{name}' must not be empty. Valid values include: {valid}"
+            )));
         }
         for value in values {
             if value.is_empty() {
-                return Err(ConfigError::Config(format!("Configuration '{name}' values must not be empty.")));
+                return Err(ConfigError::Config(format!(
+                    "Configuration '{name}' values must not be empty."
+                )));
             }
             if !allowed.is_empty() {
-                Shared::OneOf(allowed).check(Scalar::Text(value)).map_err(|reason| ConfigError::invalid_value(name, value, &reason))?;
+                Shared::OneOf(allowed)
+                    .check(Scalar::Text(value))
+                    .map_err(|reason| ConfigError::invalid_value(name, value, &reason))?;
             }
         }
         Ok(())
@@ -122,8 +150,12 @@ impl Validator {
 fn validate_throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
     let values = value.as_list().unwrap_or_default();
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let is_replica =
-        |text: &str| text.is_empty() || text.split_once(':').is_some_and(|(partition, broker)| digits(partition) && digits(broker));
+    let is_replica = |text: &str| {
+        text.is_empty()
+            || text
+                .split_once(':')
+                .is_some_and(|(partition, broker)| digits(partition) && digits(broker))
+    };
     let joined: String = values.iter().map(|value| value.trim()).collect();
     if values.iter().all(|value| is_replica(value.trim())) || joined == "*" {
         return Ok(());
@@ -140,30 +172,44 @@ fn validate_throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), Co
 
 fn validate_quorum_voter(name: &str, voter: &str) -> Result<(), ConfigError> {
     let form = "Each entry should be in the form `{id}@{host}:{port}`.";
-    let Some((id, address)) = voter.split_once('@').filter(|(_, address)| !address.is_empty() && !address.contains('@')) else {
-        return Err(ConfigError::Config(format!("Invalid configuration value for {name}. {form}")));
+    let Some((id, address)) = voter
+        .split_once('@')
+        .filter(|(_, address)| !address.is_empty() && !address.contains('@'))
+    else {
+        return Err(ConfigError::Config(format!(
+            "Invalid configuration value for {name}. {form}"
+        )));
     };
     if id.parse::<i32>().is_err() {
-        return Err(ConfigError::Config(format!("Failed to parse voter ID as an integer from {id}")));
+        return Err(ConfigError::Config(format!(
+            "Failed to parse voter ID as an integer from {id}"
+        )));
     }
     match split_host_and_port(address) {
-        Some((host, _)) if !is_host(host) => {
-            Err(ConfigError::Config(format!("Failed to parse host name from entry {voter} for the configuration {name}. {form}")))
-        }
+        Some((host, _)) if !is_host(host) => Err(ConfigError::Config(format!(
+            "Failed to parse host name from entry {voter} for the configuration {name}. {form}"
+        ))),
         Some((_, port)) if port.parse::<u16>().is_ok() => Ok(()),
-        Some(_) => Err(ConfigError::Config(format!("Failed to parse host port from entry {voter} for the configuration {name}. {form}"))),
-        None => Err(ConfigError::Config(format!("Failed to parse host name from entry {voter} for the configuration {name}. {form}"))),
+        Some(_) => Err(ConfigError::Config(format!(
+            "Failed to parse host port from entry {voter} for the configuration {name}. {form}"
+        ))),
+        None => Err(ConfigError::Config(format!(
+            "Failed to parse host name from entry {voter} for the configuration {name}. {form}"
+        ))),
     }
 }
 
 fn validate_bootstrap_server(name: &str, server: &str) -> Result<(), ConfigError> {
     let error = |part: &str| {
         Err(ConfigError::Config(format!(
-            "Failed to parse host {part} from {server} for the configuration {name}. Each entry should be in the form \"{{host}}:{{port}}\""
+            "Failed to parse host {part} from {server} for the configuration {name}. Each entry \
+             should be in the form \"{{host}}:{{port}}\""
         )))
     };
     match split_host_and_port(server) {
-        Some((host, port)) if is_host(host) => port.parse::<u16>().map_or_else(|_| error("port"), |_| Ok(())),
+        Some((host, port)) if is_host(host) => port
+            .parse::<u16>()
+            .map_or_else(|_| error("port"), |_| Ok(())),
         _ => error("name"),
     }
 }
@@ -188,8 +234,8 @@ fn validate_share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), Co
         return Ok(());
     }
     let reason = format!(
-        "Invalid value `{text}` for configuration {name}. The value must be either 'earliest', 'latest' or of the format \
-         'by_duration:<PnDTnHnMn.nS>'."
+        "Invalid value `{text}` for configuration {name}. The value must be either 'earliest', \
+         'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
     );
     Err(ConfigError::invalid_value(name, value, &reason))
 }
@@ -198,12 +244,15 @@ fn validate_share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), Co
 /// and seconds.
 fn is_iso_duration(text: &str) -> bool {
     let upper = text.to_ascii_uppercase();
-    let Some(rest) = upper.strip_prefix('P') else { return false };
+    let Some(rest) = upper.strip_prefix('P') else {
+        return false;
+    };
     let (days, time) = match rest.split_once('T') {
         Some((days, time)) => (days, Some(time)),
         None => (rest, None),
     };
-    let is_count = |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let is_count =
+        |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     let days_fit = days.is_empty() || days.strip_suffix('D').is_some_and(is_count);
     let time_fits = time.is_none_or(|time| {
         let mut rest = time;
@@ -216,7 +265,9 @@ fn is_iso_duration(text: &str) -> bool {
             }
         }
         let is_seconds = |text: &str| match text.split_once('.') {
-            Some((whole, fraction)) => is_count(whole) && fraction.bytes().all(|byte| byte.is_ascii_digit()),
+            Some((whole, fraction)) => {
+                is_count(whole) && fraction.bytes().all(|byte| byte.is_ascii_digit())
+            }
             None => is_count(text),
         };
         !time.is_empty() && (rest.is_empty() || rest.strip_suffix('S').is_some_and(is_seconds))
@@ -229,28 +280,47 @@ mod tests {
     use super::super::{broker, group, topic};
 
     fn topic_error(name: &str, text: &str) -> String {
-        topic().get(name).expect("a topic config").parse(text).expect_err(text).to_string()
+        topic()
+            .get(name)
+            .expect("a topic config")
+            .parse(text)
+            .expect_err(text)
+            .to_string()
     }
 
     fn broker_error(name: &str, text: &str) -> String {
-        broker().get(name).expect("a broker config").parse(text).expect_err(text).to_string()
+        broker()
+            .get(name)
+            .expect("a broker config")
+            .parse(text)
+            .expect_err(text)
+            .to_string()
     }
 
     #[test]
     fn numbers_out_of_bounds_are_refused() {
-        assert_eq!(topic_error("segment.ms", "0"), "Invalid value 0 for configuration segment.ms: Value must be at least 1");
-        assert_eq!(topic_error("retention.ms", "-2"), "Invalid value -2 for configuration retention.ms: Value must be at least -1");
+        assert_eq!(
+            topic_error("segment.ms", "0"),
+            "Invalid value 0 for configuration segment.ms: Value must be at least 1"
+        );
+        assert_eq!(
+            topic_error("retention.ms", "-2"),
+            "Invalid value -2 for configuration retention.ms: Value must be at least -1"
+        );
         assert_eq!(
             topic_error("compression.lz4.level", "18"),
-            "Invalid value 18 for configuration compression.lz4.level: Value must be no more than 17"
+            "Invalid value 18 for configuration compression.lz4.level: Value must be no more than \
+             17"
         );
         assert_eq!(
             topic_error("compression.gzip.level", "0"),
-            "Invalid value 0 for configuration compression.gzip.level: Value must be between 1 and 9 or equal to -1"
+            "Invalid value 0 for configuration compression.gzip.level: Value must be between 1 and \
+             9 or equal to -1"
         );
         assert_eq!(
             topic_error("min.cleanable.dirty.ratio", "1.5"),
-            "Invalid value 1.5 for configuration min.cleanable.dirty.ratio: Value must be no more than 1"
+            "Invalid value 1.5 for configuration min.cleanable.dirty.ratio: Value must be no more \
+             than 1"
         );
     }
 
@@ -258,61 +328,92 @@ mod tests {
     fn strings_and_lists_accept_only_allowed_values() {
         assert_eq!(
             topic_error("message.timestamp.type", "Now"),
-            "Invalid value Now for configuration message.timestamp.type: String must be one of: CreateTime, LogAppendTime"
+            "Invalid value Now for configuration message.timestamp.type: String must be one of: \
+             CreateTime, LogAppendTime"
         );
         assert_eq!(
             topic_error("cleanup.policy", "delete,shrink"),
-            "Invalid value shrink for configuration cleanup.policy: String must be one of: compact, delete"
+            "Invalid value shrink for configuration cleanup.policy: String must be one of: \
+             compact, delete"
         );
-        assert_eq!(topic_error("cleanup.policy", "delete,"), "Configuration 'cleanup.policy' values must not be empty.");
+        assert_eq!(
+            topic_error("cleanup.policy", "delete,"),
+            "Configuration 'cleanup.policy' values must not be empty."
+        );
         assert_eq!(
             broker_error("process.roles", ""),
-            "Configuration 'process.roles' must not be empty. Valid values include: [broker, controller]"
+            "Configuration 'process.roles' must not be empty. Valid values include: [broker, \
+             controller]"
         );
-        assert_eq!(broker_error("log.dirs", ""), "Configuration 'log.dirs' must not be empty. Valid values include: any non-empty value");
+        assert_eq!(
+            broker_error("log.dirs", ""),
+            "Configuration 'log.dirs' must not be empty. Valid values include: any non-empty value"
+        );
     }
 
     #[test]
     fn repeated_values_of_a_list_count_once() {
-        let value = topic().get("cleanup.policy").expect("defined").parse("delete,delete").expect("valid");
+        let value = topic()
+            .get("cleanup.policy")
+            .expect("defined")
+            .parse("delete,delete")
+            .expect("valid");
         assert_eq!(value.as_list(), Some(&["delete".to_owned()][..]));
     }
 
     #[test]
     fn throttled_replicas_are_pairs_or_a_star() {
-        let definition = topic().get("leader.replication.throttled.replicas").expect("defined");
+        let definition = topic()
+            .get("leader.replication.throttled.replicas")
+            .expect("defined");
         for text in ["*", "0:1,2:3", ""] {
             definition.parse(text).expect(text);
         }
         assert_eq!(
             topic_error("leader.replication.throttled.replicas", "0:1,x"),
-            "Invalid value [0:1, x] for configuration leader.replication.throttled.replicas: leader.replication.throttled.replicas \
-             must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],..."
+            "Invalid value [0:1, x] for configuration leader.replication.throttled.replicas: \
+             leader.replication.throttled.replicas must be the literal '*' or a list of replicas \
+             in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],..."
         );
     }
 
     #[test]
     fn voters_and_bootstrap_servers_are_addresses() {
         let voters = broker().get("controller.quorum.voters").expect("defined");
-        voters.parse("1@localhost:9093,2@[::1]:9093").expect("valid");
+        voters
+            .parse("1@localhost:9093,2@[::1]:9093")
+            .expect("valid");
         assert_eq!(
             broker_error("controller.quorum.voters", "localhost:9093"),
-            "Invalid configuration value for controller.quorum.voters. Each entry should be in the form `{id}@{host}:{port}`."
+            "Invalid configuration value for controller.quorum.voters. Each entry should be in the \
+             form `{id}@{host}:{port}`."
         );
         assert_eq!(
             broker_error("controller.quorum.bootstrap.servers", "localhost"),
-            "Failed to parse host name from localhost for the configuration controller.quorum.bootstrap.servers. \
-             Each entry should be in the form \"{host}:{port}\""
+            "Failed to parse host name from localhost for the configuration \
+             controller.quorum.bootstrap.servers. Each entry should be in the form \
+             \"{host}:{port}\""
         );
     }
 
     #[test]
     fn share_offset_reset_takes_durations() {
         let definition = group().get("share.auto.offset.reset").expect("defined");
-        for text in ["earliest", "latest", "by_duration:P1DT2H3M4.5S", "by_duration:PT1H"] {
+        for text in [
+            "earliest",
+            "latest",
+            "by_duration:P1DT2H3M4.5S",
+            "by_duration:PT1H",
+        ] {
             definition.parse(text).expect(text);
         }
-        for text in ["none", "by_duration:", "by_duration:PT", "by_duration:1H", "later:P1D"] {
+        for text in [
+            "none",
+            "by_duration:",
+            "by_duration:PT",
+            "by_duration:1H",
+            "later:P1D",
+        ] {
             definition.parse(text).expect_err(text);
         }
     }

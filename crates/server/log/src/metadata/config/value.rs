@@ -26,8 +26,13 @@ pub enum ConfigValue {
 
 impl ConfigValue {
     /// Parses `text` as a value of `config_type`. Errors have Kafka's text and name the config.
-    pub fn parse(name: &str, config_type: ConfigType, text: &str) -> Result<ConfigValue, ConfigError> {
-        let value = Value::parse(config_type, java::trim(text)).map_err(|reason| ConfigError::invalid_value(name, text, &reason))?;
+    pub fn parse(
+        name: &str,
+        config_type: ConfigType,
+        text: &str,
+    ) -> Result<ConfigValue, ConfigError> {
+        let value = Value::parse(config_type, java::trim(text))
+            .map_err(|reason| ConfigError::invalid_value(name, text, &reason))?;
         // The casts lose nothing, because the parser has checked the bounds of the type.
         Ok(match (value, config_type) {
             (Value::Null, _) => ConfigValue::Null,
@@ -52,7 +57,9 @@ impl ConfigValue {
             ConfigValue::Int(value) => value.to_string(),
             ConfigValue::Long(value) => value.to_string(),
             ConfigValue::Double(value) => double_text(*value),
-            ConfigValue::String(value) | ConfigValue::Class(value) | ConfigValue::Password(value) => value.clone(),
+            ConfigValue::String(value)
+            | ConfigValue::Class(value)
+            | ConfigValue::Password(value) => value.clone(),
             ConfigValue::List(values) => values.join(","),
         })
     }
@@ -102,7 +109,9 @@ impl ConfigValue {
     /// Returns the text of a string, class or password.
     pub fn as_str(&self) -> Option<&str> {
         match self {
-            ConfigValue::String(value) | ConfigValue::Class(value) | ConfigValue::Password(value) => Some(value),
+            ConfigValue::String(value)
+            | ConfigValue::Class(value)
+            | ConfigValue::Password(value) => Some(value),
             _ => None,
         }
     }
@@ -122,7 +131,9 @@ impl ConfigValue {
             ConfigValue::Int(value) => Scalar::Number(f64::from(*value)),
             ConfigValue::Long(value) => Scalar::Number(*value as f64),
             ConfigValue::Double(value) => Scalar::Number(*value),
-            ConfigValue::String(value) | ConfigValue::Class(value) | ConfigValue::Password(value) => Scalar::Text(value),
+            ConfigValue::String(value)
+            | ConfigValue::Class(value)
+            | ConfigValue::Password(value) => Scalar::Text(value),
             ConfigValue::Boolean(_) | ConfigValue::List(_) => Scalar::Other,
         }
     }
@@ -157,23 +168,50 @@ mod tests {
 
     #[test]
     fn texts_parse_as_their_type() {
-        assert_eq!(parse(ConfigType::Boolean, " True "), Ok(ConfigValue::Boolean(true)));
+        assert_eq!(
+            parse(ConfigType::Boolean, " True "),
+            Ok(ConfigValue::Boolean(true))
+        );
         assert_eq!(parse(ConfigType::Int, "+7"), Ok(ConfigValue::Int(7)));
         assert_eq!(parse(ConfigType::Long, "-1 "), Ok(ConfigValue::Long(-1)));
-        assert_eq!(parse(ConfigType::Double, "5e-1"), Ok(ConfigValue::Double(0.5)));
-        assert_eq!(parse(ConfigType::Double, "1d"), Ok(ConfigValue::Double(1.0)));
+        assert_eq!(
+            parse(ConfigType::Double, "5e-1"),
+            Ok(ConfigValue::Double(0.5))
+        );
+        assert_eq!(
+            parse(ConfigType::Double, "1d"),
+            Ok(ConfigValue::Double(1.0))
+        );
         assert_eq!(parse(ConfigType::Short, "300"), Ok(ConfigValue::Short(300)));
-        assert_eq!(parse(ConfigType::String, " a b "), Ok(ConfigValue::String("a b".into())));
+        assert_eq!(
+            parse(ConfigType::String, " a b "),
+            Ok(ConfigValue::String("a b".into()))
+        );
     }
 
     #[test]
     fn a_text_that_does_not_parse_has_kafkas_error() {
         let error = |config_type, text| parse(config_type, text).expect_err(text);
-        assert_eq!(error(ConfigType::Int, "ten"), "Invalid value ten for configuration x.y: Not a number of type INT");
-        assert_eq!(error(ConfigType::Long, ""), "Invalid value  for configuration x.y: Not a number of type LONG");
-        assert_eq!(error(ConfigType::Int, "2147483648"), "Invalid value 2147483648 for configuration x.y: Not a number of type INT");
-        assert_eq!(error(ConfigType::Double, "inf"), "Invalid value inf for configuration x.y: Not a number of type DOUBLE");
-        assert_eq!(error(ConfigType::Boolean, "yes"), "Invalid value yes for configuration x.y: Expected value to be either true or false");
+        assert_eq!(
+            error(ConfigType::Int, "ten"),
+            "Invalid value ten for configuration x.y: Not a number of type INT"
+        );
+        assert_eq!(
+            error(ConfigType::Long, ""),
+            "Invalid value  for configuration x.y: Not a number of type LONG"
+        );
+        assert_eq!(
+            error(ConfigType::Int, "2147483648"),
+            "Invalid value 2147483648 for configuration x.y: Not a number of type INT"
+        );
+        assert_eq!(
+            error(ConfigType::Double, "inf"),
+            "Invalid value inf for configuration x.y: Not a number of type DOUBLE"
+        );
+        assert_eq!(
+            error(ConfigType::Boolean, "yes"),
+            "Invalid value yes for configuration x.y: Expected value to be either true or false"
+        );
     }
 
     #[test]

@@ -38,7 +38,13 @@ const NON_PROPERTY_VARIABLES: [&str; 25] = [
 ];
 
 /// The SASL mechanisms, as they are written in the name of a property.
-const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
+const MECHANISMS: [&str; 5] = [
+    "gssapi",
+    "oauthbearer",
+    "plain",
+    "scram-sha-256",
+    "scram-sha-512",
+];
 
 /// The environment variables that set the cluster id, in order of precedence.
 pub const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
@@ -48,9 +54,16 @@ pub fn property(variable: &str) -> Option<String> {
     if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;
     }
-    let name = variable.strip_prefix("KAFKA_CFG_").or_else(|| variable.strip_prefix("KAFKA_"))?;
+    let name = variable
+        .strip_prefix("KAFKA_CFG_")
+        .or_else(|| variable.strip_prefix("KAFKA_"))?;
     // Three underscores are a dash, two are an underscore, one is a dot.
-    let name = name.to_lowercase().replace("___", "-").replace("__", "\0").replace('_', ".").replace('\0', "_");
+    let name = name
+        .to_lowercase()
+        .replace("___", "-")
+        .replace("__", "\0")
+        .replace('_', ".")
+        .replace('\0', "_");
     (!name.is_empty()).then_some(name)
 }
 
@@ -65,22 +78,35 @@ pub fn property_from_file(variable: &str) -> Option<String> {
 
 /// Returns whether a property configures authentication or TLS for the metrics endpoint.
 fn is_metrics_security_config(property: &str) -> bool {
-    let Some(name) = property.strip_prefix("metrics.") else { return false };
+    let Some(name) = property.strip_prefix("metrics.") else {
+        return false;
+    };
     matches!(name, "username" | "password") || (name.starts_with("ssl.") && is_known(name))
 }
 
 /// Returns whether this is a property of a node or of one of its listeners.
 pub fn is_known(property: &str) -> bool {
     let name = strip_prefixes(property);
-    broker().get(name).or_else(|| dynamic_broker().get(name)).is_some() || EXTRA_SECURITY_PROPERTIES.iter().any(|(known, _)| *known == name)
+    broker()
+        .get(name)
+        .or_else(|| dynamic_broker().get(name))
+        .is_some()
+        || EXTRA_SECURITY_PROPERTIES
+            .iter()
+            .any(|(known, _)| *known == name)
 }
 
 /// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.
 #[doc(hidden)]
 pub fn strip_prefixes(property: &str) -> &str {
-    let Some(name) = synonyms::without_listener_prefix(property) else { return property };
-    let is_of_mechanism = |rest: &str| rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
-    name.split_once('.').filter(|(mechanism, rest)| MECHANISMS.contains(mechanism) && is_of_mechanism(rest)).map_or(name, |(_, rest)| rest)
+    let Some(name) = synonyms::without_listener_prefix(property) else {
+        return property;
+    };
+    let is_of_mechanism =
+        |rest: &str| rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
+    name.split_once('.')
+        .filter(|(mechanism, rest)| MECHANISMS.contains(mechanism) && is_of_mechanism(rest))
+        .map_or(name, |(_, rest)| rest)
 }
 
 #[cfg(test)]
@@ -104,11 +130,23 @@ mod tests {
 
     #[test]
     fn a_secret_can_be_read_from_a_file() {
-        assert_eq!(property_from_file("KAFKA_SSL_KEY_PASSWORD_FILE").as_deref(), Some("ssl.key.password"));
+        assert_eq!(
+            property_from_file("KAFKA_SSL_KEY_PASSWORD_FILE").as_deref(),
+            Some("ssl.key.password")
+        );
         let of_a_listener = "KAFKA_LISTENER_NAME_CLIENT_SSL_KEY_PASSWORD_FILE";
-        assert_eq!(property_from_file(of_a_listener).as_deref(), Some("listener.name.client.ssl.key.password"));
-        assert_eq!(property_from_file("KAFKA_METRICS_PASSWORD_FILE").as_deref(), Some("metrics.password"));
-        assert_eq!(property_from_file("KAFKA_METRICS_SSL_KEY_PASSWORD_FILE").as_deref(), Some("metrics.ssl.key.password"));
+        assert_eq!(
+            property_from_file(of_a_listener).as_deref(),
+            Some("listener.name.client.ssl.key.password")
+        );
+        assert_eq!(
+            property_from_file("KAFKA_METRICS_PASSWORD_FILE").as_deref(),
+            Some("metrics.password")
+        );
+        assert_eq!(
+            property_from_file("KAFKA_METRICS_SSL_KEY_PASSWORD_FILE").as_deref(),
+            Some("metrics.ssl.key.password")
+        );
         for other in ["KAFKA_LOG_DIRS", "KAFKA_NO_SUCH_FILE"] {
             assert_eq!(property_from_file(other), None, "{other}");
         }

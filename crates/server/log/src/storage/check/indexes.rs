@@ -5,7 +5,9 @@ use std::path::Path;
 use super::{AbortMarker, AbortMarkers, LogScan};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::inspect::{IndexEntry, IndexFile, InspectError, LogBatch, OffsetIndexFile, TimeIndexFile, TxnIndexFile};
+use crate::storage::inspect::{
+    IndexEntry, IndexFile, InspectError, LogBatch, OffsetIndexFile, TimeIndexFile, TxnIndexFile,
+};
 use crate::storage::segment::{INDEX_SUFFIX, TIME_INDEX_SUFFIX, segment_path};
 
 /// Validates an offset index during a scan of its segment's batches.
@@ -20,7 +22,12 @@ pub(super) struct IndexChecker {
 impl IndexChecker {
     pub(super) fn open(dir: &Path, base: i64) -> IndexChecker {
         let index = open_index(&segment_path(dir, base, INDEX_SUFFIX, ""), base);
-        IndexChecker { index, next: 0, wrong: None, wrong_entries: 0 }
+        IndexChecker {
+            index,
+            next: 0,
+            wrong: None,
+            wrong_entries: 0,
+        }
     }
 
     fn record_problem(&mut self, entry: u64, problem: String) {
@@ -29,7 +36,9 @@ impl IndexChecker {
     }
 
     pub(super) fn check_against_batch(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
-        let Ok(index) = &mut self.index else { return Ok(()) };
+        let Ok(index) = &mut self.index else {
+            return Ok(());
+        };
         let mut problems = Vec::new();
         while self.next < index.len() {
             let entry = match index.entry(self.next) {
@@ -46,7 +55,8 @@ impl IndexChecker {
             self.next += 1;
             if position != batch.position || entry.offset != batch.header.last_offset() {
                 let problem = format!(
-                    "entry {} says that offset {} is at byte {position}, where offset {} is at byte {}",
+                    "entry {} says that offset {} is at byte {position}, where offset {} is at \
+                     byte {}",
                     self.next - 1,
                     entry.offset,
                     batch.header.last_offset(),
@@ -55,7 +65,9 @@ impl IndexChecker {
                 problems.push((self.next - 1, problem));
             }
         }
-        problems.into_iter().for_each(|(entry, problem)| self.record_problem(entry, problem));
+        problems
+            .into_iter()
+            .for_each(|(entry, problem)| self.record_problem(entry, problem));
         Ok(())
     }
 
@@ -67,7 +79,13 @@ impl IndexChecker {
             Ok(_) => None,
         };
         if let Some(entry) = left {
-            self.record_problem(self.next, format!("entry {} points to byte {} of {size}", self.next, entry.position));
+            self.record_problem(
+                self.next,
+                format!(
+                    "entry {} points to byte {} of {size}",
+                    self.next, entry.position
+                ),
+            );
         }
         summarize_problems(self.wrong, self.wrong_entries, 8)
     }
@@ -86,11 +104,19 @@ pub(super) struct TimeIndexChecker {
 impl TimeIndexChecker {
     pub(super) fn open(dir: &Path, base: i64) -> TimeIndexChecker {
         let index = open_index(&segment_path(dir, base, TIME_INDEX_SUFFIX, ""), base);
-        TimeIndexChecker { index, next: 0, last_timestamp: i64::MIN, wrong: None, wrong_entries: 0 }
+        TimeIndexChecker {
+            index,
+            next: 0,
+            last_timestamp: i64::MIN,
+            wrong: None,
+            wrong_entries: 0,
+        }
     }
 
     pub(super) fn check_against_batch(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
-        let Ok(index) = &mut self.index else { return Ok(()) };
+        let Ok(index) = &mut self.index else {
+            return Ok(());
+        };
         while self.next < index.len() {
             let entry = match index.entry(self.next) {
                 Err(error) if error.is_unreadable() => {
@@ -104,10 +130,16 @@ impl TimeIndexChecker {
             }
             self.next += 1;
             let problem = if entry.timestamp <= self.last_timestamp {
-                format!("entry {} has timestamp {}, which is not after {}", self.next - 1, entry.timestamp, self.last_timestamp)
+                format!(
+                    "entry {} has timestamp {}, which is not after {}",
+                    self.next - 1,
+                    entry.timestamp,
+                    self.last_timestamp
+                )
             } else if entry.timestamp != batch.header.max_timestamp {
                 format!(
-                    "entry {} says that offset {} has timestamp {}, where {} is the largest of its batch",
+                    "entry {} says that offset {} has timestamp {}, where {} is the largest of its \
+                     batch",
                     self.next - 1,
                     entry.offset,
                     entry.timestamp,
@@ -131,7 +163,10 @@ impl TimeIndexChecker {
         };
         if let Some(entry) = left {
             self.wrong_entries += 1;
-            let problem = format!("entry {} is of offset {}, which the segment does not hold", self.next, entry.offset);
+            let problem = format!(
+                "entry {} is of offset {}, which the segment does not hold",
+                self.next, entry.offset
+            );
             self.wrong.get_or_insert((self.next, problem));
         }
         summarize_problems(self.wrong, self.wrong_entries, 12)
@@ -139,7 +174,10 @@ impl TimeIndexChecker {
 }
 
 /// Opens an index and checks it as a broker does. Returns the problem if that fails.
-fn open_index<E: IndexEntry<SIZE>, const SIZE: usize>(path: &Path, base: i64) -> Result<IndexFile<E, SIZE>, String> {
+fn open_index<E: IndexEntry<SIZE>, const SIZE: usize>(
+    path: &Path,
+    base: i64,
+) -> Result<IndexFile<E, SIZE>, String> {
     let missing = |error: StorageError| match error.reason.kind() {
         std::io::ErrorKind::NotFound => "the file is missing".to_owned(),
         _ => error.reason.to_string(),
@@ -151,9 +189,17 @@ fn open_index<E: IndexEntry<SIZE>, const SIZE: usize>(path: &Path, base: i64) ->
 }
 
 /// Returns the first of `count` wrong entries, with its position in the file.
-fn summarize_problems(first: Option<(u64, String)>, count: u64, entry_size: u64) -> Option<(Option<u64>, String)> {
+fn summarize_problems(
+    first: Option<(u64, String)>,
+    count: u64,
+    entry_size: u64,
+) -> Option<(Option<u64>, String)> {
     first.map(|(entry, problem)| {
-        let problem = if count > 1 { format!("{problem} (and {} more entries are wrong)", count - 1) } else { problem };
+        let problem = if count > 1 {
+            format!("{problem} (and {} more entries are wrong)", count - 1)
+        } else {
+            problem
+        };
         (Some(entry * entry_size), problem)
     })
 }
@@ -167,12 +213,20 @@ pub(super) fn txn_index_problem(
     mut markers: AbortMarkers,
     walk: &LogScan,
 ) -> Result<Option<(Option<u64>, String)>, StorageError> {
-    let LogScan { first_base, log_start_offset, is_compacted, .. } = *walk;
+    let LogScan {
+        first_base,
+        log_start_offset,
+        is_compacted,
+        ..
+    } = *walk;
     const ENTRY_SIZE: u64 = 34;
     if fs::exists(path) {
         let mut index = TxnIndexFile::open(path)?;
         if index.trailing_bytes() > 0 {
-            let problem = format!("{} bytes at its end are not a whole entry", index.trailing_bytes());
+            let problem = format!(
+                "{} bytes at its end are not a whole entry",
+                index.trailing_bytes()
+            );
             return Ok(Some((Some(index.len() * ENTRY_SIZE), problem)));
         }
         for n in 0..index.len() {
@@ -184,18 +238,30 @@ pub(super) fn txn_index_problem(
             };
             let marker = markers.remove(&entry.last_offset);
             let fits = marker.as_ref().is_some_and(|marker| {
-                let begins = |first_offset| first_offset == entry.first_offset || (0..first_base).contains(&entry.first_offset);
+                let begins = |first_offset| {
+                    first_offset == entry.first_offset
+                        || (0..first_base).contains(&entry.first_offset)
+                };
                 marker.producer_id == entry.producer_id && marker.first_offset.is_none_or(begins)
             });
-            if entry.version < 0 || entry.last_offset < base || entry.last_offset >= end || !(fits || is_compacted) {
+            if entry.version < 0
+                || entry.last_offset < base
+                || entry.last_offset >= end
+                || !(fits || is_compacted)
+            {
                 let problem = format!(
-                    "entry {n} is of a transaction of producer {} from offset {} to {}, of which the log knows nothing",
+                    "entry {n} is of a transaction of producer {} from offset {} to {}, of which \
+                     the log knows nothing",
                     entry.producer_id, entry.first_offset, entry.last_offset
                 );
                 return Ok(Some((at, problem)));
             }
             // Entries that may depend on transactions from before the log start cannot be verified.
-            let is_known = |marker: &AbortMarker| entry.last_stable_offset >= first_base && !is_compacted && marker.first_offset.is_some();
+            let is_known = |marker: &AbortMarker| {
+                entry.last_stable_offset >= first_base
+                    && !is_compacted
+                    && marker.first_offset.is_some()
+            };
             if let Some(marker) = marker.filter(is_known)
                 && marker.last_stable_offset != entry.last_stable_offset
             {
@@ -209,12 +275,21 @@ pub(super) fn txn_index_problem(
     }
     // A transaction that began before the log start does not need an index entry.
     let missing = markers.into_iter().find_map(|(offset, marker)| {
-        Some((offset, marker.producer_id, marker.first_offset.filter(|first_offset| *first_offset >= log_start_offset)?))
+        Some((
+            offset,
+            marker.producer_id,
+            marker
+                .first_offset
+                .filter(|first_offset| *first_offset >= log_start_offset)?,
+        ))
     });
-    Ok(missing.filter(|_| !is_compacted).map(|(offset, producer_id, first_offset)| {
-        let problem = format!(
-            "the aborted transaction of producer {producer_id} from offset {first_offset} to {offset} is missing: its records would be read"
-        );
-        (None, problem)
-    }))
+    Ok(missing
+        .filter(|_| !is_compacted)
+        .map(|(offset, producer_id, first_offset)| {
+            let problem = format!(
+                "the aborted transaction of producer {producer_id} from offset {first_offset} to \
+                 {offset} is missing: its records would be read"
+            );
+            (None, problem)
+        }))
 }

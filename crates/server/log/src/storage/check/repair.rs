@@ -20,15 +20,23 @@ use crate::storage::{checkpoint, fs};
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
     let epochs = log.dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
     if !log.remote_epochs.is_empty() {
-        fs::write_atomically(&epochs, checkpoint::epochs_text(&log.remote_epochs).as_bytes())?;
+        fs::write_atomically(
+            &epochs,
+            checkpoint::epochs_text(&log.remote_epochs).as_bytes(),
+        )?;
     } else if log.bad_epochs {
-        if let Some(dir) =
-            log.dir.parent().filter(|_| log.checkpointed_start < log.log_start_offset && !log.dir.ends_with(CLUSTER_METADATA_DIR))
-        {
+        if let Some(dir) = log.dir.parent().filter(|_| {
+            log.checkpointed_start < log.log_start_offset
+                && !log.dir.ends_with(CLUSTER_METADATA_DIR)
+        }) {
             // The rebuilt epochs begin at the first segment, which is not a tiered log's start.
             let checkpoints = DirCheckpoints::default();
             checkpoints.attach(dir);
-            checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &log.topic_partition, log.checkpointed_start)?;
+            checkpoints.ensure(
+                checkpoint::LOG_START_OFFSET_CHECKPOINT,
+                &log.topic_partition,
+                log.checkpointed_start,
+            )?;
         }
         fs::remove_file(&epochs)?;
     }
@@ -36,7 +44,12 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
         log_start_offset: log.checkpointed_start,
         // Suppress gap warnings, which the check has already reported.
         was_compacted: true,
-        ..LogOptions::new(&log.dir, log.topic_partition.clone(), Arc::new(LogConfig::default()), Arc::new(SystemClock::new()))
+        ..LogOptions::new(
+            &log.dir,
+            log.topic_partition.clone(),
+            Arc::new(LogConfig::default()),
+            Arc::new(SystemClock::new()),
+        )
     };
     let log = Log::open(options)?;
     log.flush()?;

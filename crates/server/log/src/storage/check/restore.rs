@@ -8,7 +8,8 @@ use ottla_wire::common::clock::SystemClock;
 
 use super::CheckedLog;
 use crate::storage::checkpoint::{
-    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
+    self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT,
 };
 use crate::storage::errors::StorageError;
 use crate::storage::inspect::LogFile;
@@ -23,41 +24,65 @@ use crate::storage::{fs, log_dirs, partition_metadata};
 #[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
-    let named = TruncatedRecords::partition_of(stray)
-        .ok_or_else(|| refusal("the directory contains no records truncated by a follower".to_owned()))?;
+    let named = TruncatedRecords::partition_of(stray).ok_or_else(|| {
+        refusal("the directory contains no records truncated by a follower".to_owned())
+    })?;
     let cut = TruncatedRecords::read(stray)?;
     // The topic name in the directory name may be truncated.
     let is_its = |log: &&CheckedLog| {
         log.topic_partition.partition == named.partition
             && partition_metadata::read(&log.dir).is_ok_and(|id| id.is_some() && id == cut.topic_id)
     };
-    let missing =
-        || refusal(format!("the directories have no log of {named} with the same topic id; assign the partition to this broker first"));
+    let missing = || {
+        refusal(format!(
+            "the directories have no log of {named} with the same topic id; assign the partition \
+             to this broker first"
+        ))
+    };
     let checked = logs.iter().find(is_its).ok_or_else(missing)?;
     if checked.is_damaged {
         // Opening the log recovers all of it, which would destroy every record after the damage.
         let (dir, offset) = (checked.dir.display(), checked.end_offset);
-        return Err(refusal(format!("{dir} is damaged at offset {offset}; check without --restore to see what --repair would lose")));
+        return Err(refusal(format!(
+            "{dir} is damaged at offset {offset}; check without --restore to see what --repair \
+             would lose"
+        )));
     }
     for_each_batch(stray, &mut |_| Ok(()))?;
 
     let (topic_partition, first_offset) = (&checked.topic_partition, cut.first_offset);
-    let options = LogOptions::new(&checked.dir, topic_partition.clone(), Arc::default(), SystemClock::shared());
-    let log = Log::open(LogOptions { log_start_offset: checked.checkpointed_start, was_compacted: true, ..options })?;
+    let options = LogOptions::new(
+        &checked.dir,
+        topic_partition.clone(),
+        Arc::default(),
+        SystemClock::shared(),
+    );
+    let log = Log::open(LogOptions {
+        log_start_offset: checked.checkpointed_start,
+        was_compacted: true,
+        ..options
+    })?;
     let local_start = log.local_log_start_offset();
-    if log.earliest_start() < first_offset.min(local_start) && log.epoch_of(local_start - 1).is_some() {
+    if log.earliest_start() < first_offset.min(local_start)
+        && log.epoch_of(local_start - 1).is_some()
+    {
         if first_offset < local_start {
             let reason = format!(
-                "offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can still print the truncated records"
+                "offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can \
+                 still print the truncated records"
             );
             return Err(refusal(reason));
         }
         log.set_tier_config(Some(TierConfig::default()))?;
     }
-    let follows =
-        first_offset <= log.log_start_offset() || cut.previous_epoch < 0 || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
+    let follows = first_offset <= log.log_start_offset()
+        || cut.previous_epoch < 0
+        || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
     if first_offset > log.log_end_offset() || !follows {
-        return Err(refusal(format!("the log lacks the records before offset {first_offset}; restore the earlier truncation first")));
+        return Err(refusal(format!(
+            "the log lacks the records before offset {first_offset}; restore the earlier \
+             truncation first"
+        )));
     }
 
     // No checkpoint may cover the offsets that are about to change.
@@ -67,28 +92,53 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         let mut offsets = checkpoint::read_offsets(&log_dir.join(name))?;
         let offset = new(offsets.remove(topic_partition));
         offsets.extend(offset.map(|offset| (topic_partition.clone(), offset)));
-        fs::write_atomically(&log_dir.join(name), checkpoint::offsets_text(offsets.iter().map(|(name, &offset)| (name, offset))).as_bytes())
+        fs::write_atomically(
+            &log_dir.join(name),
+            checkpoint::offsets_text(offsets.iter().map(|(name, &offset)| (name, offset)))
+                .as_bytes(),
+        )
     };
-    for name in [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT] {
+    for name in [
+        RECOVERY_POINT_CHECKPOINT,
+        LOG_START_OFFSET_CHECKPOINT,
+        CLEANER_OFFSET_CHECKPOINT,
+    ] {
         change(name, &|known| known.map(|offset| offset.min(first_offset)))?;
     }
     log.update_high_watermark(log.log_end_offset());
     log.quarantine_and_truncate(first_offset)?;
-    for_each_batch(stray, &mut |batch| log.append_as_follower(batch).map(drop).map_err(|error| refusal(error.to_string())))?;
+    for_each_batch(stray, &mut |batch| {
+        log.append_as_follower(batch)
+            .map(drop)
+            .map_err(|error| refusal(error.to_string()))
+    })?;
     log.flush()?;
     log.close()?;
-    change(HIGH_WATERMARK_CHECKPOINT, &|_| Some(cut.high_watermark.min(log.log_end_offset())))?;
+    change(HIGH_WATERMARK_CHECKPOINT, &|_| {
+        Some(cut.high_watermark.min(log.log_end_offset()))
+    })?;
     Ok(log.log_end_offset())
 }
 
 /// Passes the truncated batches to `visit` in order. Fails at a corrupt one.
-fn for_each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>) -> Result<(), StorageError> {
-    for path in fs::list(&TruncatedRecords::segments_dir(stray))?.iter().filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX)) {
+fn for_each_batch(
+    stray: &Path,
+    visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    for path in fs::list(&TruncatedRecords::segments_dir(stray))?
+        .iter()
+        .filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX))
+    {
         let file = LogFile::open(path)?;
         let mut batches = file.batches(0, u64::MAX);
         while batches.position() < file.size_bytes() && !batches.is_at_padding()? {
             let position = batches.position();
-            let damaged = || StorageError::new(path, io::Error::other(format!("the batch at byte {position} is damaged")));
+            let damaged = || {
+                StorageError::new(
+                    path,
+                    io::Error::other(format!("the batch at byte {position} is damaged")),
+                )
+            };
             let batch = batches.next_batch().ok().flatten().ok_or_else(damaged)?;
             if !batches.is_valid(&batch)? {
                 return Err(damaged());
@@ -113,8 +163,17 @@ mod tests {
     use crate::storage::log::{AppendOrigin, FetchIsolation};
 
     fn open(dir: &Path) -> Log {
-        let options = LogOptions::new(dir.join("t-0"), TopicPartition::new("t", 0), Arc::default(), SystemClock::shared());
-        Log::open(LogOptions { topic_id: Some(Uuid::from_u128(5)), ..options }).expect("opened")
+        let options = LogOptions::new(
+            dir.join("t-0"),
+            TopicPartition::new("t", 0),
+            Arc::default(),
+            SystemClock::shared(),
+        );
+        Log::open(LogOptions {
+            topic_id: Some(Uuid::from_u128(5)),
+            ..options
+        })
+        .expect("opened")
     }
 
     /// Appends and commits one record per character. A space rolls the segment instead.
@@ -123,7 +182,12 @@ mod tests {
             match letter {
                 ' ' => log.roll().expect("rolled"),
                 _ => drop(
-                    log.append_as_leader(&plain_batch(START_MS, &[&letter.to_string()]), epoch, AppendOrigin::Client).expect("appended"),
+                    log.append_as_leader(
+                        &plain_batch(START_MS, &[&letter.to_string()]),
+                        epoch,
+                        AppendOrigin::Client,
+                    )
+                    .expect("appended"),
                 ),
             }
         }
@@ -132,18 +196,28 @@ mod tests {
 
     fn read_record_values(dir: &Path) -> String {
         let records = records_from(&open(dir), 0, 1000, FetchIsolation::LogEnd);
-        records.iter().map(|record| char::from(record.value.as_ref().expect("a value")[0])).collect()
+        records
+            .iter()
+            .map(|record| char::from(record.value.as_ref().expect("a value")[0]))
+            .collect()
     }
 
     /// Runs a check. Returns the logs and the truncated-record directories, ordered by offset.
     fn check(dir: &Path) -> (Vec<CheckedLog>, Vec<PathBuf>) {
         let mut strays = Vec::new();
-        let mut found =
-            |finding: crate::storage::check::Finding| strays.extend(finding.problem.contains("--restore").then_some(finding.path));
+        let mut found = |finding: crate::storage::check::Finding| {
+            strays.extend(
+                finding
+                    .problem
+                    .contains("--restore")
+                    .then_some(finding.path),
+            )
+        };
         let mut checker = Checker::new(&mut found, &|_| {});
         checker.check_dir(dir).expect("checked");
         let logs = checker.logs;
-        strays.shared_sort_by_key(|stray| TruncatedRecords::read(stray).expect("read").first_offset);
+        strays
+            .shared_sort_by_key(|stray| TruncatedRecords::read(stray).expect("read").first_offset);
         (logs, strays)
     }
 
@@ -158,13 +232,28 @@ mod tests {
         append(&log, 2, "VWXYZ");
         drop(log);
         let (logs, strays) = check(dir.path());
-        assert!(restore(&strays[1], &logs).is_err_and(|error| error.to_string().contains("before offset 4")));
+        assert!(
+            restore(&strays[1], &logs)
+                .is_err_and(|error| error.to_string().contains("before offset 4"))
+        );
         assert_eq!(read_record_values(dir.path()), "aVWXYZ");
-        assert_eq!(strays.iter().map(|stray| restore(stray, &logs).expect("restored")).collect::<Vec<_>>(), [4, 10]);
+        assert_eq!(
+            strays
+                .iter()
+                .map(|stray| restore(stray, &logs).expect("restored"))
+                .collect::<Vec<_>>(),
+            [4, 10]
+        );
         assert_eq!(read_record_values(dir.path()), "abcdefghij");
         // The replaced records are kept too.
         let (logs, all) = check(dir.path());
-        restore(all.iter().find(|stray| !strays.contains(stray)).expect("a third"), &logs).expect("restored");
+        restore(
+            all.iter()
+                .find(|stray| !strays.contains(stray))
+                .expect("a third"),
+            &logs,
+        )
+        .expect("restored");
         assert_eq!(read_record_values(dir.path()), "aVWXYZ");
     }
 
@@ -179,7 +268,12 @@ mod tests {
         let mut first = fs::read(&paths[0]).expect("read");
         *first.last_mut().expect("a batch") ^= 1;
         fs::write(&paths[0], &first).expect("written");
-        let contents = || paths.iter().map(|path| fs::read_if_exists(path).expect("read")).collect::<Vec<_>>();
+        let contents = || {
+            paths
+                .iter()
+                .map(|path| fs::read_if_exists(path).expect("read"))
+                .collect::<Vec<_>>()
+        };
         let (before, (logs, strays)) = (contents(), check(dir.path()));
         let restored = restore(&strays[0], &logs);
         assert_eq!(contents(), before);
@@ -195,7 +289,10 @@ mod tests {
         log.quarantine_and_truncate(2).expect("cut");
         log.delete_records_before(2).expect("deleted");
         log.quarantine_and_truncate(0).expect("cut");
-        assert_eq!(fs::list_dirs(dir.path()).expect("listed"), [dir.path().join("t-0")]);
+        assert_eq!(
+            fs::list_dirs(dir.path()).expect("listed"),
+            [dir.path().join("t-0")]
+        );
     }
 
     #[test]
@@ -212,7 +309,11 @@ mod tests {
             if let Some(stray) = strays.first() {
                 restore(stray, &logs).expect("restored");
             }
-            assert_eq!(read_record_values(dir.path()), "abcdef", "after {operations} operations");
+            assert_eq!(
+                read_record_values(dir.path()),
+                "abcdef",
+                "after {operations} operations"
+            );
             if cut.is_ok() {
                 return;
             }

@@ -48,7 +48,11 @@ impl Shard {
         let now = self.slots.len();
         let half_more = (now + now / 2).max(MIN_SHARD_SLOTS);
         // A shard exceeds its share of keys only by chance, so it then grows in small steps.
-        let wanted = if half_more <= limit { half_more } else { limit.max(now + now / 8 + 1) };
+        let wanted = if half_more <= limit {
+            half_more
+        } else {
+            limit.max(now + now / 8 + 1)
+        };
         let old = std::mem::replace(&mut self.slots, vec![[0; 3]; wanted]);
         for slot in old.into_iter().filter(|slot| slot[2] != 0) {
             let place = self.place((slot[0], slot[1]));
@@ -96,7 +100,8 @@ impl OffsetMap {
 
     pub(super) fn put(&mut self, key: &[u8], offset: i64) {
         let hash = self.hash(key);
-        self.len += usize::from(self.parts[(hash.0 >> 56) as usize].put(hash, offset, self.part_limit));
+        self.len +=
+            usize::from(self.parts[(hash.0 >> 56) as usize].put(hash, offset, self.part_limit));
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<i64> {
@@ -128,7 +133,10 @@ impl OffsetMap {
 
     #[cfg(test)]
     fn memory_bytes(&self) -> u64 {
-        self.parts.iter().map(|part| part.slots.len() as u64 * ENTRY_BYTES).sum()
+        self.parts
+            .iter()
+            .map(|part| part.slots.len() as u64 * ENTRY_BYTES)
+            .sum()
     }
 }
 
@@ -165,8 +173,15 @@ mod tests {
                 map.put(&n.to_be_bytes(), n);
                 n += 1;
             }
-            assert!(n as u64 >= budget / ENTRY_BYTES * 8 / 10, "{n} keys in {budget} bytes");
-            assert!(map.memory_bytes() <= budget * 5 / 4 + 50_000, "{} of {budget}", map.memory_bytes());
+            assert!(
+                n as u64 >= budget / ENTRY_BYTES * 8 / 10,
+                "{n} keys in {budget} bytes"
+            );
+            assert!(
+                map.memory_bytes() <= budget * 5 / 4 + 50_000,
+                "{} of {budget}",
+                map.memory_bytes()
+            );
         }
     }
 

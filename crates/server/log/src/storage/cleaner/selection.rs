@@ -25,7 +25,8 @@ impl Cleanable {
 
     /// Returns whether the log is due for compaction.
     pub(in crate::storage) fn is_wanted(&self, min_cleanable_dirty_ratio: f64) -> bool {
-        self.dirty_bytes > 0 && (self.overdue_ms > 0 || self.dirty_ratio() > min_cleanable_dirty_ratio)
+        self.dirty_bytes > 0
+            && (self.overdue_ms > 0 || self.dirty_ratio() > min_cleanable_dirty_ratio)
     }
 }
 
@@ -39,33 +40,53 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
     };
     let checkpointed = log.cleaning().cleaned_to();
     // Ignore a checkpoint outside the log, which predates a truncation or deletion.
-    let valid = checkpointed.filter(|offset| (log_start_offset..=log.log_end_offset()).contains(offset));
+    let valid =
+        checkpointed.filter(|offset| (log_start_offset..=log.log_end_offset()).contains(offset));
     let first_dirty_offset = valid.unwrap_or(log_start_offset);
 
     let mut uncleanable_from = active_base_offset.min(log.last_stable_offset());
     let mut oldest_dirty_ms = i64::MAX;
     for (n, segment) in inactive.iter().enumerate() {
-        let next = inactive.get(n + 1).map_or(active_base_offset, |next| next.base_offset());
+        let next = inactive
+            .get(n + 1)
+            .map_or(active_base_offset, |next| next.base_offset());
         if next <= first_dirty_offset {
             continue;
         }
         if let Some(first) = segment.first_batch_timestamp()?.filter(|first| *first > 0) {
             oldest_dirty_ms = oldest_dirty_ms.min(first);
         }
-        if config.min_compaction_lag_ms > 0 && segment.largest_timestamp()? > now_ms.saturating_sub(config.min_compaction_lag_ms) {
+        if config.min_compaction_lag_ms > 0
+            && segment.largest_timestamp()? > now_ms.saturating_sub(config.min_compaction_lag_ms)
+        {
             uncleanable_from = uncleanable_from.min(segment.base_offset());
             break;
         }
     }
     // Segments are compacted as a whole.
-    let containing = segments.iter().rev().map(|segment| segment.base_offset()).find(|base| *base <= uncleanable_from);
+    let containing = segments
+        .iter()
+        .rev()
+        .map(|segment| segment.base_offset())
+        .find(|base| *base <= uncleanable_from);
     let end_offset = containing.unwrap_or(uncleanable_from);
-    let bytes = |wanted: &dyn Fn(i64) -> bool| segments.iter().filter(|s| wanted(s.base_offset())).map(|s| s.size_bytes()).sum::<u64>();
+    let bytes = |wanted: &dyn Fn(i64) -> bool| {
+        segments
+            .iter()
+            .filter(|s| wanted(s.base_offset()))
+            .map(|s| s.size_bytes())
+            .sum::<u64>()
+    };
     // As in Kafka, a segment that contains the first dirty offset counts as both clean and dirty.
     let clean_bytes = bytes(&|base| base < first_dirty_offset);
-    let first_dirty_segment =
-        segments.iter().rev().map(|s| s.base_offset()).find(|base| *base <= first_dirty_offset).unwrap_or(first_dirty_offset);
-    let dirty_bytes = bytes(&|base| base >= first_dirty_segment.min(end_offset) && base < end_offset);
+    let first_dirty_segment = segments
+        .iter()
+        .rev()
+        .map(|s| s.base_offset())
+        .find(|base| *base <= first_dirty_offset)
+        .unwrap_or(first_dirty_offset);
+    let dirty_bytes =
+        bytes(&|base| base >= first_dirty_segment.min(end_offset) && base < end_offset);
     let clean_until_ms = now_ms.saturating_sub(config.max_compaction_lag_ms.max(0));
     Ok(Cleanable {
         first_dirty_offset,

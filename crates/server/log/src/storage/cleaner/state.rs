@@ -74,7 +74,10 @@ impl Cleaning {
     /// Sleeps for `duration`, or until the cleaning is aborted.
     pub(in crate::storage) fn sleep(&self, duration: Duration) {
         let state = self.state();
-        drop(self.changed.wait_timeout_while(state, duration, |state| !state.abort));
+        drop(
+            self.changed
+                .wait_timeout_while(state, duration, |state| !state.abort),
+        );
     }
 
     /// Stops the running cleaning, waits for its end, and prevents others. The caller must not hold
@@ -84,7 +87,11 @@ impl Cleaning {
         state.pauses += 1;
         state.abort = true;
         self.changed.notify_all();
-        drop(self.changed.wait_while(state, |state| state.is_running).unwrap_or_else(PoisonError::into_inner));
+        drop(
+            self.changed
+                .wait_while(state, |state| state.is_running)
+                .unwrap_or_else(PoisonError::into_inner),
+        );
         Paused(self)
     }
 

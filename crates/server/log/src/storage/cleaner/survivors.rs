@@ -13,7 +13,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchHeader, BatchView, DecompressionLimits, RecordRef, empty_batch};
+use ottla_wire::protocol::batch::{
+    BatchBuilder, BatchError, BatchHeader, BatchView, DecompressionLimits, RecordRef, empty_batch,
+};
 
 use super::offset_map::OffsetMap;
 use super::transactions::AbortedTxnTracker;
@@ -60,7 +62,11 @@ struct RetainedRecords {
 impl CompactionFilter<'_> {
     /// Appends the remaining part of a batch to `out`. Batches must come in the order of the log.
     /// Fails if the batch is unreadable, in which case nothing may be removed from it.
-    pub(super) fn filter(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) -> Result<(), BatchError> {
+    pub(super) fn filter(
+        &mut self,
+        batch: &BatchView<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BatchError> {
         let before = out.len();
         self.counts.bytes_read += batch.bytes().len() as u64;
         self.counts.records_read += u64::try_from(batch.header().record_count).unwrap_or(0);
@@ -73,8 +79,11 @@ impl CompactionFilter<'_> {
         let header = batch.header();
         // A rewritten batch gets a new checksum, which must not make damaged data look valid.
         batch.verify_crc()?;
-        let is_useless =
-            if header.is_control() { self.transactions.is_discardable_marker(batch) } else { self.transactions.is_aborted(header) };
+        let is_useless = if header.is_control() {
+            self.transactions.is_discardable_marker(batch)
+        } else {
+            self.transactions.is_aborted(header)
+        };
         if header.base_offset > self.map.latest_offset() {
             // The batch is beyond the range that this round compacts.
             self.retain_whole_batch(batch, out);
@@ -100,11 +109,18 @@ impl CompactionFilter<'_> {
         Ok(())
     }
 
-    fn filter_control(&mut self, batch: &BatchView<'_>, is_useless: bool, out: &mut Vec<u8>) -> Result<(), BatchError> {
+    fn filter_control(
+        &mut self,
+        batch: &BatchView<'_>,
+        is_useless: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BatchError> {
         let header = batch.header();
         match header.delete_horizon_ms() {
             _ if header.record_count == 0 => self.keep_header_if_needed(header, out),
-            Some(horizon) if is_useless && horizon <= self.now_ms => self.keep_header_if_needed(header, out),
+            Some(horizon) if is_useless && horizon <= self.now_ms => {
+                self.keep_header_if_needed(header, out)
+            }
             None if is_useless => {
                 self.counts.records_kept += header.record_count as u64;
                 self.rebuild(batch, &vec![true; header.record_count as usize], true, out)?;
@@ -129,16 +145,22 @@ impl CompactionFilter<'_> {
         if !header.has_producer_id() {
             return false;
         }
-        self.last_records.get(&header.producer_id).is_some_and(|last| match last.data_offset {
-            Some(offset) => header.last_offset() == offset,
-            // Keep the marker with the producer's latest epoch, which fences older epochs.
-            None => header.is_control() && header.producer_epoch == last.producer_epoch,
-        })
+        self.last_records
+            .get(&header.producer_id)
+            .is_some_and(|last| match last.data_offset {
+                Some(offset) => header.last_offset() == offset,
+                // Keep the marker with the producer's latest epoch, which fences older epochs.
+                None => header.is_control() && header.producer_epoch == last.producer_epoch,
+            })
     }
 
     fn select_retained(&mut self, batch: &BatchView<'_>) -> Result<RetainedRecords, BatchError> {
         let horizon = batch.header().delete_horizon_ms();
-        let mut verdict = RetainedRecords { kept: Vec::new(), kept_count: 0, has_tombstones: false };
+        let mut verdict = RetainedRecords {
+            kept: Vec::new(),
+            kept_count: 0,
+            has_tombstones: false,
+        };
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
             let kept = self.should_retain_record(&record, horizon);
             verdict.kept.push(kept);
@@ -149,7 +171,11 @@ impl CompactionFilter<'_> {
         Ok(verdict)
     }
 
-    fn should_retain_record(&mut self, record: &RecordRef<'_>, delete_horizon_ms: Option<i64>) -> bool {
+    fn should_retain_record(
+        &mut self,
+        record: &RecordRef<'_>,
+        delete_horizon_ms: Option<i64>,
+    ) -> bool {
         if record.offset > self.map.latest_offset() {
             return true;
         }
@@ -158,19 +184,35 @@ impl CompactionFilter<'_> {
             self.counts.without_key += 1;
             return false;
         };
-        let is_latest = self.map.get(key).is_none_or(|latest| record.offset >= latest);
-        is_latest && (record.value.is_some() || delete_horizon_ms.is_none_or(|horizon| self.now_ms < horizon))
+        let is_latest = self
+            .map
+            .get(key)
+            .is_none_or(|latest| record.offset >= latest);
+        is_latest
+            && (record.value.is_some()
+                || delete_horizon_ms.is_none_or(|horizon| self.now_ms < horizon))
     }
 
-    fn rebuild(&self, batch: &BatchView<'_>, kept: &[bool], needs_horizon: bool, out: &mut Vec<u8>) -> Result<(), BatchError> {
+    fn rebuild(
+        &self,
+        batch: &BatchView<'_>,
+        kept: &[bool],
+        needs_horizon: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BatchError> {
         let header = batch.header();
         let mut builder = BatchBuilder::like(header, header.compression()?);
         if needs_horizon {
-            builder = builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
+            builder =
+                builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
         }
         let mut kept = kept.iter();
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
-            if kept.next().copied().unwrap_or(true) { builder.append_record_ref(&record) } else { Ok(()) }
+            if kept.next().copied().unwrap_or(true) {
+                builder.append_record_ref(&record)
+            } else {
+                Ok(())
+            }
         })?;
         builder.override_last_offset(header.last_offset());
         out.extend_from_slice(&builder.finish_vec()?);

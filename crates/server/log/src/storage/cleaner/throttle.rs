@@ -13,11 +13,18 @@ pub(in crate::storage) struct Throttle {
 
 impl Throttle {
     pub(in crate::storage) fn new() -> Throttle {
-        Throttle { paid_until_ms: Mutex::new(0.0) }
+        Throttle {
+            paid_until_ms: Mutex::new(0.0),
+        }
     }
 
     /// Records `bytes` of I/O, and returns the delay (ms) needed to stay at `bytes_per_second`.
-    pub(in crate::storage) fn observe(&self, bytes: u64, bytes_per_second: f64, now_ms: u64) -> u64 {
+    pub(in crate::storage) fn observe(
+        &self,
+        bytes: u64,
+        bytes_per_second: f64,
+        now_ms: u64,
+    ) -> u64 {
         let cost_ms = bytes as f64 / bytes_per_second * 1000.0;
         if cost_ms.is_nan() || cost_ms <= 0.0 {
             return 0;
@@ -25,7 +32,11 @@ impl Throttle {
         let mut paid_until_ms = self.paid_until_ms.lock();
         *paid_until_ms = paid_until_ms.max(now_ms as f64) + cost_ms;
         let wait_ms = *paid_until_ms - now_ms as f64;
-        if wait_ms < SHORTEST_WAIT_MS { 0 } else { wait_ms as u64 }
+        if wait_ms < SHORTEST_WAIT_MS {
+            0
+        } else {
+            wait_ms as u64
+        }
     }
 }
 
@@ -54,6 +65,11 @@ mod tests {
     #[test]
     fn the_default_is_no_limit() {
         let throttle = Throttle::new();
-        assert_eq!((0..1000).map(|n| throttle.observe(1 << 30, f64::MAX, n)).sum::<u64>(), 0);
+        assert_eq!(
+            (0..1000)
+                .map(|n| throttle.observe(1 << 30, f64::MAX, n))
+                .sum::<u64>(),
+            0
+        );
     }
 }

@@ -33,15 +33,31 @@ pub(super) struct AbortedTxnTracker {
 impl AbortedTxnTracker {
     /// Creates a tracker. `aborted` must list every aborted transaction in the range to clean.
     pub(super) fn new(aborted: Vec<AbortedTxn>) -> AbortedTxnTracker {
-        let upcoming = aborted.into_iter().map(|txn| ((txn.first_offset, txn.producer_id), txn)).collect();
-        AbortedTxnTracker { upcoming, ..AbortedTxnTracker::default() }
+        let upcoming = aborted
+            .into_iter()
+            .map(|txn| ((txn.first_offset, txn.producer_id), txn))
+            .collect();
+        AbortedTxnTracker {
+            upcoming,
+            ..AbortedTxnTracker::default()
+        }
     }
 
     fn open_txns_up_to(&mut self, offset: i64) {
-        while let Some(entry) = self.upcoming.first_entry().filter(|entry| entry.key().0 <= offset) {
+        while let Some(entry) = self
+            .upcoming
+            .first_entry()
+            .filter(|entry| entry.key().0 <= offset)
+        {
             let txn = entry.remove();
             // An existing entry is stale: earlier rounds removed its data and its marker.
-            self.aborted.insert(txn.producer_id, OngoingAbortedTxn { txn, has_data: false });
+            self.aborted.insert(
+                txn.producer_id,
+                OngoingAbortedTxn {
+                    txn,
+                    has_data: false,
+                },
+            );
         }
     }
 
@@ -68,10 +84,15 @@ impl AbortedTxnTracker {
     pub(super) fn is_discardable_marker(&mut self, batch: &BatchView<'_>) -> bool {
         let header = batch.header();
         self.open_txns_up_to(header.last_offset());
-        let Some(Ok(record)) = batch.records().next() else { return true };
+        let Some(Ok(record)) = batch.records().next() else {
+            return true;
+        };
         match record.key.as_deref().and_then(ControlRecordType::parse) {
             Some(ControlRecordType::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(OngoingAbortedTxn { txn, has_data: true }) => {
+                Some(OngoingAbortedTxn {
+                    txn,
+                    has_data: true,
+                }) => {
                     self.retained.push(txn);
                     false
                 }
@@ -96,15 +117,25 @@ mod tests {
     use ottla_wire::protocol::compression::Compression;
 
     fn data_batch(producer_id: i64, base_offset: i64) -> Vec<u8> {
-        let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).producer(producer_id, 0, 0).transactional(true);
-        builder.append(0, Some(b"k"), Some(b"v"), &[]).expect("appended");
+        let mut builder = BatchBuilder::new(Compression::None)
+            .base_offset(base_offset)
+            .producer(producer_id, 0, 0)
+            .transactional(true);
+        builder
+            .append(0, Some(b"k"), Some(b"v"), &[])
+            .expect("appended");
         builder.finish_vec().expect("finished")
     }
 
     fn marker(producer_id: i64, base_offset: i64, commit: bool) -> Vec<u8> {
         let builder = BatchBuilder::new(Compression::None).base_offset(base_offset);
-        let mut builder = builder.producer(producer_id, 0, -1).transactional(true).control(true);
-        builder.append_control(0, &ControlRecord::end_transaction(commit, 0)).expect("appended");
+        let mut builder = builder
+            .producer(producer_id, 0, -1)
+            .transactional(true)
+            .control(true);
+        builder
+            .append_control(0, &ControlRecord::end_transaction(commit, 0))
+            .expect("appended");
         builder.finish_vec().expect("finished")
     }
 
@@ -113,7 +144,12 @@ mod tests {
     }
 
     fn aborted(producer_id: i64, first_offset: i64, last_offset: i64) -> AbortedTxn {
-        AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset: last_offset + 1 }
+        AbortedTxn {
+            producer_id,
+            first_offset,
+            last_offset,
+            last_stable_offset: last_offset + 1,
+        }
     }
 
     #[test]

@@ -55,12 +55,19 @@ pub fn is_requested(fields: &TaggedFields) -> bool {
 
 fn to_tagged_fields(data: Bytes) -> TaggedFields {
     let mut fields = TaggedFields::default();
-    fields.push(TaggedField { tag: REPORT_TAG, data });
+    fields.push(TaggedField {
+        tag: REPORT_TAG,
+        data,
+    });
     fields
 }
 
 fn find_report_bytes(fields: &TaggedFields) -> Option<&Bytes> {
-    fields.as_slice().iter().find(|field| field.tag == REPORT_TAG).map(|field| &field.data)
+    fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == REPORT_TAG)
+        .map(|field| &field.data)
 }
 
 impl DamageReport {
@@ -85,19 +92,34 @@ impl DamageReport {
         let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
         let text = |of: &Value, name| of.get(name)?.as_str().map(str::to_owned);
         let range = |it: &Value| {
-            Some(DamagedRange { partition: text(it, "partition")?, description: text(it, "description")?, advice: text(it, "advice") })
+            Some(DamagedRange {
+                partition: text(it, "partition")?,
+                description: text(it, "description")?,
+                advice: text(it, "advice"),
+            })
         };
         let count = |name| report.get(name)?.as_u64();
         Some(DamageReport {
-            damaged: report.get("damaged")?.as_array()?.iter().map(range).collect::<Option<_>>()?,
+            damaged: report
+                .get("damaged")?
+                .as_array()?
+                .iter()
+                .map(range)
+                .collect::<Option<_>>()?,
             found: count("found")?,
             latest: text(&report, "latest"),
             repaired: count("repaired")?,
-            stalled: report.get("stalled")?.as_array()?.iter().filter_map(|path| path.as_str().map(str::to_owned)).collect(),
+            stalled: report
+                .get("stalled")?
+                .as_array()?
+                .iter()
+                .filter_map(|path| path.as_str().map(str::to_owned))
+                .collect(),
             scrubs_requested: count("scrubsRequested")?,
             scrubs_answered: count("scrubsAnswered")?,
             scrubbed_bytes: count("scrubbedBytes")?,
-            blocked_groups: serde_json::from_value(report["blockedGroups"].clone()).unwrap_or_default(),
+            blocked_groups: serde_json::from_value(report["blockedGroups"].clone())
+                .unwrap_or_default(),
         })
     }
 }

@@ -25,20 +25,40 @@ pub(in crate::storage) struct SpaceBudget(AtomicI64);
 
 impl SpaceBudget {
     /// Returns whether `bytes` may be appended to `topic`. `space` gives the total and free bytes.
-    /// A disk that `is_full` stays so until it has room, or small batches would overtake large ones.
+    /// A disk that `is_full` stays so until it has room, or small batches would overtake large
+    /// ones.
     #[inline]
-    pub(in crate::storage) fn claim(&self, topic: &str, bytes: u64, is_full: bool, space: impl FnOnce() -> Option<(u64, u64)>) -> bool {
+    pub(in crate::storage) fn claim(
+        &self,
+        topic: &str,
+        bytes: u64,
+        is_full: bool,
+        space: impl FnOnce() -> Option<(u64, u64)>,
+    ) -> bool {
         if self.0.fetch_sub(bytes.cast_signed(), Ordering::Relaxed) > bytes.cast_signed() {
             return true;
         }
         // Some file systems report no size.
-        let (total, free) = space().filter(|&(total, _)| total > 0).unwrap_or((0, u64::MAX));
+        let (total, free) = space()
+            .filter(|&(total, _)| total > 0)
+            .unwrap_or((0, u64::MAX));
         let (reserved, left) = (reserved_bytes(total), free.saturating_sub(bytes));
-        let floor = if is_full && !has_room((total, free)) { u64::MAX } else { reserved };
+        let floor = if is_full && !has_room((total, free)) {
+            u64::MAX
+        } else {
+            reserved
+        };
         // Other writers may share the disk, so only a part of its space is taken for granted.
-        self.0.store(MAX_UNCHECKED_BYTES.min(left.saturating_sub(floor) / 4).cast_signed(), Ordering::Relaxed);
+        self.0.store(
+            MAX_UNCHECKED_BYTES
+                .min(left.saturating_sub(floor) / 4)
+                .cast_signed(),
+            Ordering::Relaxed,
+        );
         // Consumers need the internal topics to go on reading.
-        left >= floor || (topic.starts_with("__") && left >= reserved / 2) || topic == CLUSTER_METADATA
+        left >= floor
+            || (topic.starts_with("__") && left >= reserved / 2)
+            || topic == CLUSTER_METADATA
     }
 
     #[inline]
@@ -71,7 +91,15 @@ mod tests {
     #[test]
     fn a_full_disk_rejects_even_small_batches_until_it_has_room() {
         let budget = SpaceBudget::default();
-        let claims = [("t", 2999), ("__consumer_offsets", 2999), ("t", 2989), ("t", 3000)];
-        assert_eq!(claims.map(|(topic, free)| budget.claim(topic, 10, true, || Some((32_000, free)))), [false, true, false, true]);
+        let claims = [
+            ("t", 2999),
+            ("__consumer_offsets", 2999),
+            ("t", 2989),
+            ("t", 3000),
+        ];
+        assert_eq!(
+            claims.map(|(topic, free)| budget.claim(topic, 10, true, || Some((32_000, free)))),
+            [false, true, false, true]
+        );
     }
 }

@@ -48,13 +48,15 @@ struct CallTarget {
 }
 
 impl Thread {
-    /// Returns the file of the call with this number, and whether that is a bulk call. Returns `None`
-    /// if the call has ended.
+    /// Returns the file of the call with this number, and whether that is a bulk call. Returns
+    /// `None` if the call has ended.
     pub(in crate::storage) fn target(&self, call: u64) -> Option<(PathBuf, bool)> {
         let target = self.target.lock();
         let path = match target.descriptor {
             // Resolving the path through `/proc` does not touch the disk.
-            Some(descriptor) => std::fs::read_link(format!("/proc/self/fd/{descriptor}")).unwrap_or_default(),
+            Some(descriptor) => {
+                std::fs::read_link(format!("/proc/self/fd/{descriptor}")).unwrap_or_default()
+            }
             None => OsStr::from_bytes(&target.path).into(),
         };
         (self.calls.current() == Some(call)).then_some((path, target.is_bulk))
@@ -76,12 +78,14 @@ impl Counter {
 
     #[inline]
     fn begin(&self) {
-        self.0.store((self.0.load(Ordering::Relaxed) + 1) | 1, Ordering::Release);
+        self.0
+            .store((self.0.load(Ordering::Relaxed) + 1) | 1, Ordering::Release);
     }
 
     #[inline]
     fn end(&self) {
-        self.0.store((self.0.load(Ordering::Relaxed) + 1) & !1, Ordering::Release);
+        self.0
+            .store((self.0.load(Ordering::Relaxed) + 1) & !1, Ordering::Release);
     }
 }
 
@@ -137,12 +141,17 @@ impl Call {
         if let Ok(path) = rustix::fs::getpath(file) {
             return Call::track_path(Path::new(OsStr::from_bytes(path.as_bytes())), false);
         }
-        Call::track_target(|target| (target.descriptor, target.is_bulk) = (Some(file.as_raw_fd()), false))
+        Call::track_target(|target| {
+            (target.descriptor, target.is_bulk) = (Some(file.as_raw_fd()), false)
+        })
     }
 
     fn begin(path: &Path, is_bulk: bool) -> Result<Call, StorageError> {
         if IS_ANY_BLOCKED.load(Ordering::Acquire)
-            && let Some(barred) = BLOCKED_DIRS.lock().iter().find(|barred| barred.covers(path))
+            && let Some(barred) = BLOCKED_DIRS
+                .lock()
+                .iter()
+                .find(|barred| barred.covers(path))
         {
             return Err(barred.error.clone());
         }

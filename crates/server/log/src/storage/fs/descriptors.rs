@@ -14,8 +14,11 @@ use rustix::io::Errno;
 static CLOSE_IDLE_FILES_HOOK: OnceLock<fn() -> bool> = OnceLock::new();
 
 pub(in crate::storage) fn limit() -> u64 {
-    static LIMIT: LazyLock<u64> =
-        LazyLock::new(|| rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX));
+    static LIMIT: LazyLock<u64> = LazyLock::new(|| {
+        rustix::process::getrlimit(rustix::process::Resource::Nofile)
+            .current
+            .unwrap_or(u64::MAX)
+    });
     *LIMIT
 }
 
@@ -23,7 +26,8 @@ pub(in crate::storage) fn limit() -> u64 {
 #[doc(hidden)]
 pub fn is_reserved(descriptor: &impl AsRawFd) -> bool {
     let limit = limit();
-    u64::from(descriptor.as_raw_fd().unsigned_abs()) >= limit.saturating_sub((limit / 8).clamp(16, 256))
+    u64::from(descriptor.as_raw_fd().unsigned_abs())
+        >= limit.saturating_sub((limit / 8).clamp(16, 256))
 }
 
 pub(in crate::storage) fn set_close_idle(close_idle: fn() -> bool) {
@@ -33,16 +37,25 @@ pub(in crate::storage) fn set_close_idle(close_idle: fn() -> bool) {
 /// Closes the files of logs that are not in use. Returns whether there were any.
 #[doc(hidden)]
 pub fn close_idle_files() -> bool {
-    CLOSE_IDLE_FILES_HOOK.get().is_some_and(|close_idle| close_idle())
+    CLOSE_IDLE_FILES_HOOK
+        .get()
+        .is_some_and(|close_idle| close_idle())
 }
 
-pub(super) fn retry_on_fd_exhaustion<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub(super) fn retry_on_fd_exhaustion<T>(
+    mut operation: impl FnMut() -> io::Result<T>,
+) -> io::Result<T> {
     /// Retries must outlast an fsync, during which other threads may hold the last descriptors.
     const MAX_RETRY_PAUSES: u32 = 100;
     let mut pauses = 0;
     loop {
         match operation() {
-            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) && pauses < MAX_RETRY_PAUSES => {
+            Err(error)
+                if matches!(
+                    Errno::from_io_error(&error),
+                    Some(Errno::MFILE | Errno::NFILE)
+                ) && pauses < MAX_RETRY_PAUSES =>
+            {
                 if !close_idle_files() {
                     pauses += 1;
                     std::thread::sleep(std::time::Duration::from_millis(50));

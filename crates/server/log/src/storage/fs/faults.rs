@@ -1,11 +1,11 @@
 //! A failing disk for tests: operations that return an error, a disk that fills up during a write,
 //! short reads, flipped bits, bad sectors, and a power cut that loses unsynced data.
 //!
-//! The files are real. For each file with unsynced changes [`SimulatedDisk`] remembers its content at the
-//! last sync, and for each directory the names that were created, renamed and removed since its
-//! last sync. [`SimulatedDisk::cut_power`] keeps a random part of both. Of a file's changes it keeps all,
-//! none, the part before some position, or some sectors. It may keep names out of order, but never
-//! one that depends on a lost one.
+//! The files are real. For each file with unsynced changes [`SimulatedDisk`] remembers its content
+//! at the last sync, and for each directory the names that were created, renamed and removed since
+//! its last sync. [`SimulatedDisk::cut_power`] keeps a random part of both. Of a file's changes it
+//! keeps all, none, the part before some position, or some sectors. It may keep names out of order,
+//! but never one that depends on a lost one.
 //!
 //! Invariant: content that was synced in a file whose name was synced survives a power cut.
 //! Invariant: the result depends only on the thread's operations and the seed.
@@ -49,8 +49,15 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 7] =
-        [Fault::IoError, Fault::NoSpace, Fault::ShortRead, Fault::LostWrite, Fault::TornWrite, Fault::Reordered, Fault::FlippedBit];
+    pub(crate) const ALL: [Fault; 7] = [
+        Fault::IoError,
+        Fault::NoSpace,
+        Fault::ShortRead,
+        Fault::LostWrite,
+        Fault::TornWrite,
+        Fault::Reordered,
+        Fault::FlippedBit,
+    ];
 }
 
 thread_local! {
@@ -121,7 +128,11 @@ pub(crate) fn flip_bit(path: &Path, byte: usize, bit: u32) {
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     match FAILURE_COUNTDOWN.get() {
         Some((0, error)) => {
-            inject(if error == ErrorKind::StorageFull { Fault::NoSpace } else { Fault::IoError });
+            inject(if error == ErrorKind::StorageFull {
+                Fault::NoSpace
+            } else {
+                Fault::IoError
+            });
             Err(StorageError::new(path, error.into()))
         }
         Some((left, error)) => {
@@ -132,8 +143,8 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// A sector of a file whose reads fail with EIO on every thread, until this is dropped. It follows the
-/// file through renames. Writing to it does not help, but truncating the file before it does.
+/// A sector of a file whose reads fail with EIO on every thread, until this is dropped. It follows
+/// the file through renames. Writing to it does not help, but truncating the file before it does.
 pub(crate) struct BadSector(Arc<Sector>);
 
 struct Sector {
@@ -163,7 +174,11 @@ impl BadSector {
 
     /// Returns a sector that fails only the first `reads` reads.
     pub(crate) fn failing(path: &Path, position: u64, reads: usize) -> BadSector {
-        let sector = Arc::new(Sector { file: File::open(path).expect("opened"), position, failures_left: reads.into() });
+        let sector = Arc::new(Sector {
+            file: File::open(path).expect("opened"),
+            position,
+            failures_left: reads.into(),
+        });
         bad_sectors().push(Arc::clone(&sector));
         BadSector(sector)
     }
@@ -178,14 +193,28 @@ impl Drop for BadSector {
 /// Fails a read that touches the block of a bad sector.
 pub(super) fn check_read(path: &Path, position: u64, len: usize) -> Result<(), StorageError> {
     let fails = |sector: &Arc<Sector>| {
-        ranges_overlap(&block_at(sector.position), &(position..position.saturating_add(len as u64)))
-            && sector.failures_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+        ranges_overlap(
+            &block_at(sector.position),
+            &(position..position.saturating_add(len as u64)),
+        ) && sector
+            .failures_left
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+                left.checked_sub(1)
+            })
+            .is_ok()
     };
-    if bad_sectors_of(path).iter().any(fails) { Err(StorageError::new(path, rustix::io::Errno::IO.into())) } else { Ok(()) }
+    if bad_sectors_of(path).iter().any(fails) {
+        Err(StorageError::new(path, rustix::io::Errno::IO.into()))
+    } else {
+        Ok(())
+    }
 }
 
 pub(super) fn will_truncate(path: &Path, len: u64) {
-    for sector in bad_sectors_of(path).iter().filter(|sector| len <= block_at(sector.position).start) {
+    for sector in bad_sectors_of(path)
+        .iter()
+        .filter(|sector| len <= block_at(sector.position).start)
+    {
         sector.failures_left.store(0, Ordering::Relaxed);
     }
 }
@@ -250,12 +279,17 @@ fn disk_of(path: &Path) -> Option<DiskHandle> {
     if DISK_COUNT.load(Ordering::Acquire) == 0 {
         return None;
     }
-    disks().iter().find(|(root, _)| path.starts_with(root)).map(|(_, disk)| DiskHandle(Arc::clone(disk)))
+    disks()
+        .iter()
+        .find(|(root, _)| path.starts_with(root))
+        .map(|(_, disk)| DiskHandle(Arc::clone(disk)))
 }
 
 /// Returns a temporary directory, in memory if the system supports it.
 pub(crate) fn dir_in_memory() -> tempfile::TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("temporary directory")
+    tempfile::tempdir_in("/dev/shm")
+        .or_else(|_| tempfile::tempdir())
+        .expect("temporary directory")
 }
 
 /// A directory in which power failures can be simulated.
@@ -268,7 +302,10 @@ impl SimulatedDisk {
     /// Creates a simulated disk, backed by memory if possible so that syncs are fast.
     pub(crate) fn new() -> SimulatedDisk {
         let root = dir_in_memory();
-        let unsynced = UnsyncedChanges { aside: root.path().join("aside"), ..UnsyncedChanges::default() };
+        let unsynced = UnsyncedChanges {
+            aside: root.path().join("aside"),
+            ..UnsyncedChanges::default()
+        };
         fs::create_dir(&unsynced.aside).expect("created");
         let unsynced = Arc::new(Mutex::new(unsynced));
         let disk = SimulatedDisk { root, unsynced };
@@ -292,7 +329,9 @@ impl SimulatedDisk {
 
     /// Loses a random part of the unsynced changes. No file here may stay open across this call.
     pub(crate) fn cut_power(&self, random: &mut Random) {
-        DiskHandle(Arc::clone(&self.unsynced)).lock().apply_power_cut(random);
+        DiskHandle(Arc::clone(&self.unsynced))
+            .lock()
+            .apply_power_cut(random);
     }
 }
 
@@ -353,7 +392,13 @@ struct UnsyncedChanges {
 
 impl UnsyncedChanges {
     fn record_create(&mut self, path: &Path) {
-        if let Ok(file) = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path) {
+        if let Ok(file) = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)
+        {
             self.changes.push(DirChange::Created(path.to_owned()));
             self.save_synced_content(file, Vec::new());
             self.known.insert(path.to_owned());
@@ -364,7 +409,9 @@ impl UnsyncedChanges {
         if self.known.contains(path) {
             return;
         }
-        let Ok(file) = OpenOptions::new().read(true).write(true).open(path) else { return self.record_create(path) };
+        let Ok(file) = OpenOptions::new().read(true).write(true).open(path) else {
+            return self.record_create(path);
+        };
         if self.files.iter().all(|(known, ..)| *known != inode(&file)) {
             self.save_synced_content(file, fs::read(path).expect("read"));
         }
@@ -389,18 +436,26 @@ impl UnsyncedChanges {
             self.known.insert(to.to_owned());
         } else {
             // The files of a directory move with it.
-            self.known.retain(|known| !known.starts_with(from) && known != to);
+            self.known
+                .retain(|known| !known.starts_with(from) && known != to);
         }
         let replaced = to.is_file().then(|| self.next_stash_path());
         if let Some(aside) = &replaced {
             fs::hard_link(to, aside).expect("linked");
         }
         // Unsynced changes inside a directory move with it.
-        let mut inside: Vec<DirChange> = self.changes.extract_if(.., |change| change.is_inside(from)).collect();
+        let mut inside: Vec<DirChange> = self
+            .changes
+            .extract_if(.., |change| change.is_inside(from))
+            .collect();
         for name in inside.iter_mut().flat_map(DirChange::names_mut) {
             *name = to.join(name.strip_prefix(from).expect("inside"));
         }
-        self.changes.push(DirChange::Renamed { from: from.to_owned(), to: to.to_owned(), replaced });
+        self.changes.push(DirChange::Renamed {
+            from: from.to_owned(),
+            to: to.to_owned(),
+            replaced,
+        });
         self.changes.append(&mut inside);
     }
 
@@ -411,14 +466,24 @@ impl UnsyncedChanges {
             self.changes.retain(|change| !change.is_inside(path));
             let aside = self.next_stash_path();
             fs::rename(path, &aside).expect("renamed");
-            self.changes.push(DirChange::Removed { path: path.to_owned(), aside });
+            self.changes.push(DirChange::Removed {
+                path: path.to_owned(),
+                aside,
+            });
         }
     }
 
     fn synced(&mut self, path: &Path) {
-        let Ok(metadata) = fs::metadata(path) else { return };
+        let Ok(metadata) = fs::metadata(path) else {
+            return;
+        };
         if metadata.is_dir() {
-            self.changes.retain(|change| change.names().iter().all(|name| name.parent() != Some(path)));
+            self.changes.retain(|change| {
+                change
+                    .names()
+                    .iter()
+                    .all(|name| name.parent() != Some(path))
+            });
         } else {
             self.known.remove(path);
             self.files.retain(|(known, ..)| *known != metadata.ino());
@@ -430,7 +495,10 @@ impl UnsyncedChanges {
         let mut kept: BTreeSet<PathBuf> = BTreeSet::new();
         for change in std::mem::take(&mut self.changes).into_iter().rev() {
             let names: Vec<PathBuf> = change.names().into_iter().map(Path::to_owned).collect();
-            let is_stood_on = names.iter().any(|name| kept.iter().any(|kept| kept.starts_with(name) || name.starts_with(kept)));
+            let is_stood_on = names.iter().any(|name| {
+                kept.iter()
+                    .any(|kept| kept.starts_with(name) || name.starts_with(kept))
+            });
             if is_stood_on || (!nothing_survives_unsynced && random.one_in(2)) {
                 kept.extend(names);
             } else {
@@ -442,9 +510,20 @@ impl UnsyncedChanges {
         }
         self.known.clear();
         for (_, file, synced) in self.files.drain(..) {
-            simulate_torn_write(&file, &synced, if nothing_survives_unsynced { 0 } else { random.below(4) }, random);
+            simulate_torn_write(
+                &file,
+                &synced,
+                if nothing_survives_unsynced {
+                    0
+                } else {
+                    random.below(4)
+                },
+                random,
+            );
         }
-        fs::remove_dir_all(&self.aside).and_then(|()| fs::create_dir(&self.aside)).expect("emptied");
+        fs::remove_dir_all(&self.aside)
+            .and_then(|()| fs::create_dir(&self.aside))
+            .expect("emptied");
     }
 }
 
@@ -455,9 +534,8 @@ fn inode(file: &File) -> u64 {
 fn undo(change: DirChange) {
     match change {
         DirChange::Created(path) => fs::remove_file(path),
-        DirChange::Renamed { from, to, replaced } => {
-            fs::rename(&to, from).and_then(|()| replaced.map_or(Ok(()), |aside| fs::rename(aside, to)))
-        }
+        DirChange::Renamed { from, to, replaced } => fs::rename(&to, from)
+            .and_then(|()| replaced.map_or(Ok(()), |aside| fs::rename(aside, to))),
         DirChange::Removed { path, aside } => fs::rename(aside, path),
     }
     .expect("undone");
@@ -493,9 +571,15 @@ fn simulate_torn_write(file: &File, synced: &[u8], how: u64, random: &mut Random
         }
     };
     if left != now {
-        inject(if left == synced { Fault::LostWrite } else { Fault::TornWrite });
+        inject(if left == synced {
+            Fault::LostWrite
+        } else {
+            Fault::TornWrite
+        });
     }
-    file.set_len(left.len() as u64).and_then(|()| file.write_all_at(&left, 0)).expect("written");
+    file.set_len(left.len() as u64)
+        .and_then(|()| file.write_all_at(&left, 0))
+        .expect("written");
 }
 
 #[cfg(test)]
@@ -517,7 +601,11 @@ mod tests {
     }
 
     fn content(dir: &Path) -> String {
-        read_if_exists(&dir.join("file")).expect("read").map_or("none".to_owned(), |it| String::from_utf8_lossy(&it).into_owned())
+        read_if_exists(&dir.join("file"))
+            .expect("read")
+            .map_or("none".to_owned(), |it| {
+                String::from_utf8_lossy(&it).into_owned()
+            })
     }
 
     #[test]
@@ -526,7 +614,10 @@ mod tests {
             write_synced(&dir.join("file"), b"synced").expect("written");
             sync_dir(dir).expect("synced");
         };
-        assert_eq!(power_cut_outcomes(run, content), ["synced".to_owned()].into());
+        assert_eq!(
+            power_cut_outcomes(run, content),
+            ["synced".to_owned()].into()
+        );
     }
 
     #[test]
@@ -538,7 +629,12 @@ mod tests {
             write_at(&file, &dir.join("file"), b"cd", 2).expect("written");
         };
         let found = power_cut_outcomes(run, content);
-        assert!(["ab", "abc", "abcd", "ab\0\0"].iter().all(|text| found.contains(*text)), "{found:?}");
+        assert!(
+            ["ab", "abc", "abcd", "ab\0\0"]
+                .iter()
+                .all(|text| found.contains(*text)),
+            "{found:?}"
+        );
     }
 
     #[test]
@@ -548,7 +644,10 @@ mod tests {
             write_synced(&dir.join("file.tmp"), b"new").expect("written");
             rename_unsynced(&dir.join("file.tmp"), &dir.join("file")).expect("renamed");
         };
-        assert_eq!(power_cut_outcomes(run, content), ["old".to_owned(), "new".to_owned()].into());
+        assert_eq!(
+            power_cut_outcomes(run, content),
+            ["old".to_owned(), "new".to_owned()].into()
+        );
     }
 
     #[test]
@@ -558,7 +657,8 @@ mod tests {
             remove_file(&dir.join("old")).expect("removed");
             write_synced(&dir.join("new"), b"").expect("written");
         };
-        let look = |dir: &Path| format!("{} {}", exists(&dir.join("old")), exists(&dir.join("new")));
+        let look =
+            |dir: &Path| format!("{} {}", exists(&dir.join("old")), exists(&dir.join("new")));
         assert_eq!(power_cut_outcomes(run, look).len(), 4);
     }
 
@@ -575,7 +675,13 @@ mod tests {
         open_or_create(&disk.dir().join("new")).expect_err("full");
         assert_eq!(read(&path).expect("read"), b"oldonet");
         clear();
-        assert_eq!((injection_count(Fault::NoSpace), injection_count(Fault::IoError)), (3, 0));
+        assert_eq!(
+            (
+                injection_count(Fault::NoSpace),
+                injection_count(Fault::IoError)
+            ),
+            (3, 0)
+        );
     }
 
     #[test]

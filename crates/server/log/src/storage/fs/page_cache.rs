@@ -1,4 +1,5 @@
-//! Reads that fail instead of waiting for the disk (`RWF_NOWAIT`), and loading of the missing pages.
+//! Reads that fail instead of waiting for the disk (`RWF_NOWAIT`), and loading of the missing
+//! pages.
 //!
 //! The mode is per thread, so that the same lookup code runs on request threads and in the read
 //! pool. macOS and some file systems, such as ZFS, NFS and tmpfs, cannot tell what is cached.
@@ -64,7 +65,10 @@ pub(in crate::storage) fn with_mode<T>(mode: MayWait, read: impl FnOnce() -> T) 
 
 /// Returns the result of `read`, or the cache miss that made it fail.
 #[inline]
-pub(in crate::storage) fn attempt<T, E>(mode: MayWait, read: impl FnOnce() -> Result<T, E>) -> Result<Result<T, E>, CacheMiss> {
+pub(in crate::storage) fn attempt<T, E>(
+    mode: MayWait,
+    read: impl FnOnce() -> Result<T, E>,
+) -> Result<Result<T, E>, CacheMiss> {
     match with_mode(mode, read) {
         Err(error) => LAST_MISS.take().map_or(Ok(Err(error)), Err),
         found => Ok(found),
@@ -86,8 +90,17 @@ pub(super) fn fail_with(miss: CacheMiss) -> StorageError {
 #[cfg(target_os = "linux")]
 #[inline]
 pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> Result<(), Errno> {
-    let read = rustix::io::preadv2(file, &mut [std::io::IoSliceMut::new(buffer)], position, rustix::io::ReadWriteFlags::NOWAIT)?;
-    if read == buffer.len() { Ok(()) } else { Err(Errno::AGAIN) }
+    let read = rustix::io::preadv2(
+        file,
+        &mut [std::io::IoSliceMut::new(buffer)],
+        position,
+        rustix::io::ReadWriteFlags::NOWAIT,
+    )?;
+    if read == buffer.len() {
+        Ok(())
+    } else {
+        Err(Errno::AGAIN)
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -97,14 +110,24 @@ pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> Result<(), Errno> {
 
 #[cold]
 pub(super) fn to_miss(errno: Errno, path: &Path, bytes: Range<u64>) -> StorageError {
-    fail_with(if errno == Errno::AGAIN { CacheMiss::Bytes(path.to_owned(), bytes) } else { CacheMiss::Unsupported })
+    fail_with(if errno == Errno::AGAIN {
+        CacheMiss::Bytes(path.to_owned(), bytes)
+    } else {
+        CacheMiss::Unsupported
+    })
 }
 
 /// Fails with a cache miss unless `bytes` seem to be cached. It samples the last page, and one per
 /// MiB before it, because the kernel loads and evicts the pages of a log in order.
-pub(in crate::storage) fn check_cached(file: &File, path: &Path, bytes: Range<u64>) -> Result<(), StorageError> {
+pub(in crate::storage) fn check_cached(
+    file: &File,
+    path: &Path,
+    bytes: Range<u64>,
+) -> Result<(), StorageError> {
     let mut samples = bytes.clone().rev().step_by(PROBE_INTERVAL_BYTES);
-    samples.try_for_each(|position| read_cached(file, &mut [0], position)).map_err(|errno| to_miss(errno, path, bytes))
+    samples
+        .try_for_each(|position| read_cached(file, &mut [0], position))
+        .map_err(|errno| to_miss(errno, path, bytes))
 }
 
 /// Reads `bytes` into the page cache. An error is left for the read that needs them.

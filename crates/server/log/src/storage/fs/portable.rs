@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
-use super::{Call, LOCK_FILE, StorageError, faults, retry_on_fd_exhaustion, sync_dir, to_storage_error, to_sync_error};
+use super::{
+    Call, LOCK_FILE, StorageError, faults, retry_on_fd_exhaustion, sync_dir, to_storage_error,
+    to_sync_error,
+};
 
 /// Syncs a directory and all files and directories below it.
 ///
@@ -30,7 +33,8 @@ fn fsync_entries(dir: &Path) -> Result<(), StorageError> {
 }
 
 fn fsync_path(path: &Path) -> Result<(), StorageError> {
-    let found = Call::begin_fast(path).and_then(|_call| fs::metadata(path).map_err(to_storage_error(path)))?;
+    let found = Call::begin_fast(path)
+        .and_then(|_call| fs::metadata(path).map_err(to_storage_error(path)))?;
     if found.is_dir() {
         fsync_entries(path)?;
     } else if !found.is_file() {
@@ -49,7 +53,10 @@ pub(super) fn sync_file_range(file: &File, _bytes: std::ops::Range<u64>) -> io::
     Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?)
 }
 
-pub(super) fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
+pub(super) fn list_with(
+    dir: &Path,
+    wanted: impl Fn(&Path, FileType) -> bool,
+) -> Result<Vec<PathBuf>, StorageError> {
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
     let mut paths = Vec::new();
@@ -89,8 +96,19 @@ mod tests {
         symlink(&folder, &link).expect("linked");
         write(&file, b"").expect("written");
         let of_type = |wanted| list_with(dir.path(), |_, found| found == wanted).expect("listed");
-        assert_eq!([FileType::RegularFile, FileType::Directory, FileType::Unknown].map(of_type), [[file], [folder], [link]]);
-        assert_eq!(list_with(dir.path(), |_, _| true).expect("listed"), list(dir.path()).expect("listed"));
+        assert_eq!(
+            [
+                FileType::RegularFile,
+                FileType::Directory,
+                FileType::Unknown
+            ]
+            .map(of_type),
+            [[file], [folder], [link]]
+        );
+        assert_eq!(
+            list_with(dir.path(), |_, _| true).expect("listed"),
+            list(dir.path()).expect("listed")
+        );
         list_with(&dir.path().join("none"), |_, _| true).expect_err("it is missing, not empty");
     }
 
@@ -101,13 +119,19 @@ mod tests {
             let (folder, lock) = (disk.dir().join("t-0"), disk.dir().join(LOCK_FILE));
             create_dir(&folder).expect("created");
             let files = [disk.dir().join("checkpoint"), folder.join("segment")];
-            files.iter().for_each(|file| write(file, b"content").expect("written"));
+            files
+                .iter()
+                .for_each(|file| write(file, b"content").expect("written"));
             // The dangling symlink simulates a concurrently deleted file. The symlink loop makes
             // any attempt to open the lock file fail.
-            symlink("none", folder.join("deleted")).and_then(|()| symlink(&lock, &lock)).expect("linked");
+            symlink("none", folder.join("deleted"))
+                .and_then(|()| symlink(&lock, &lock))
+                .expect("linked");
             sync_below(&disk.dir()).expect("synced");
             disk.cut_power(&mut Random::new(seed));
-            files.iter().for_each(|file| assert_eq!(read(file).expect("read"), b"content"));
+            files
+                .iter()
+                .for_each(|file| assert_eq!(read(file).expect("read"), b"content"));
         }
     }
 }

@@ -21,7 +21,10 @@ pub(in crate::storage) fn open(path: &Path) -> Result<Option<File>, StorageError
 #[cfg(not(target_os = "macos"))]
 fn open_uncached(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;
-    File::options().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(path)
+    File::options()
+        .read(true)
+        .custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed())
+        .open(path)
 }
 
 /// On macOS, uncached reads do not fill the page cache but may still be served from it.
@@ -34,7 +37,12 @@ fn open_uncached(path: &Path) -> io::Result<File> {
 
 /// As [`super::read_at`]. The memory, the position and the length must be multiples of the disk's
 /// block, or it fails with `InvalidInput`.
-pub(in crate::storage) fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
+pub(in crate::storage) fn read_at(
+    file: &File,
+    path: &Path,
+    buffer: &mut [u8],
+    position: u64,
+) -> Result<usize, StorageError> {
     faults::check(path)?;
     faults::check_read(path, position, buffer.len())?;
     let _call = Call::begin_fast(path)?;

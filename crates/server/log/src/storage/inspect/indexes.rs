@@ -21,7 +21,13 @@ struct EntryReader<const SIZE: usize> {
 impl<const SIZE: usize> EntryReader<SIZE> {
     fn open(path: &Path) -> Result<EntryReader<SIZE>, StorageError> {
         let LogFile { path, file, size } = LogFile::open(path)?;
-        Ok(EntryReader { path, file, size, first: 0, buffer: Vec::new() })
+        Ok(EntryReader {
+            path,
+            file,
+            size,
+            first: 0,
+            buffer: Vec::new(),
+        })
     }
 
     fn len(&self) -> u64 {
@@ -32,7 +38,8 @@ impl<const SIZE: usize> EntryReader<SIZE> {
     fn entry(&mut self, n: u64) -> Result<[u8; SIZE], StorageError> {
         let held = (self.buffer.len() / SIZE) as u64;
         if n < self.first || n >= self.first + held {
-            let left = usize::try_from(self.size.saturating_sub(n * SIZE as u64)).unwrap_or(usize::MAX);
+            let left =
+                usize::try_from(self.size.saturating_sub(n * SIZE as u64)).unwrap_or(usize::MAX);
             self.buffer.resize((SIZE * 1024).min(left).max(SIZE), 0);
             let read = fs::read_at(&self.file, &self.path, &mut self.buffer, n * SIZE as u64)?;
             self.buffer.truncate((read - read % SIZE).max(SIZE));
@@ -42,7 +49,9 @@ impl<const SIZE: usize> EntryReader<SIZE> {
             self.first = n;
         }
         let at = (n - self.first) as usize * SIZE;
-        Ok(self.buffer[at..at + SIZE].try_into().expect("a whole entry"))
+        Ok(self.buffer[at..at + SIZE]
+            .try_into()
+            .expect("a whole entry"))
     }
 
     fn trim_padding(&mut self) -> Result<(), StorageError> {
@@ -60,7 +69,11 @@ impl<const SIZE: usize> EntryReader<SIZE> {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low + (high - low) / 2;
-            if pred(&self.entry(middle)?) { low = middle + 1 } else { high = middle }
+            if pred(&self.entry(middle)?) {
+                low = middle + 1
+            } else {
+                high = middle
+            }
         }
         Ok(low)
     }
@@ -75,7 +88,10 @@ fn i64_at(bytes: &[u8], at: usize) -> i64 {
 }
 
 fn absolute_path(path: &Path) -> String {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+    std::path::absolute(path)
+        .unwrap_or_else(|_| path.to_owned())
+        .display()
+        .to_string()
 }
 
 /// An `.index` file.
@@ -104,7 +120,11 @@ pub trait IndexEntry<const SIZE: usize>: Sized {
 
 impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
     pub fn open(path: &Path, base_offset: i64) -> Result<IndexFile<E, SIZE>, StorageError> {
-        Ok(IndexFile { base_offset, entries: EntryReader::open(path)?, entry: PhantomData })
+        Ok(IndexFile {
+            base_offset,
+            entries: EntryReader::open(path)?,
+            entry: PhantomData,
+        })
     }
 
     /// Ignores the trailing zeroes of a preallocated index, which remain if Kafka is killed.
@@ -129,7 +149,8 @@ impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
     pub fn sanity_check(&mut self) -> Result<(), InspectError> {
         let path = absolute_path(&self.entries.path);
         if let Some(last) = self.len().checked_sub(1) {
-            E::check(&self.entry(0)?, &self.entry(last)?, self.base_offset, &path).map_err(InspectError::Corrupt)?;
+            E::check(&self.entry(0)?, &self.entry(last)?, self.base_offset, &path)
+                .map_err(InspectError::Corrupt)?;
         }
         let size = self.entries.size;
         if size.is_multiple_of(SIZE as u64) {
@@ -137,7 +158,8 @@ impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
         }
         let name = E::INDEX_NAME;
         Err(InspectError::Corrupt(format!(
-            "{name} {path} is corrupt, found {size} bytes which is neither positive nor a multiple of {SIZE}"
+            "{name} {path} is corrupt, found {size} bytes which is neither positive nor a multiple \
+             of {SIZE}"
         )))
     }
 }
@@ -155,16 +177,24 @@ impl IndexEntry<8> for OffsetPosition {
     const INDEX_NAME: &'static str = "Index file";
 
     fn parse(bytes: &[u8; 8], base_offset: i64) -> OffsetPosition {
-        OffsetPosition { offset: base_offset.wrapping_add(i64::from(i32_at(bytes, 0))), position: i32_at(bytes, 4) }
+        OffsetPosition {
+            offset: base_offset.wrapping_add(i64::from(i32_at(bytes, 0))),
+            position: i32_at(bytes, 4),
+        }
     }
 
-    fn check(_first: &OffsetPosition, last: &OffsetPosition, base_offset: i64, path: &str) -> Result<(), String> {
+    fn check(
+        _first: &OffsetPosition,
+        last: &OffsetPosition,
+        base_offset: i64,
+        path: &str,
+    ) -> Result<(), String> {
         if last.offset >= base_offset {
             return Ok(());
         }
         Err(format!(
-            "Corrupt index found, index file {path} has non-zero size but the last offset is {} which is less than the base offset \
-             {base_offset}",
+            "Corrupt index found, index file {path} has non-zero size but the last offset is {} \
+             which is less than the base offset {base_offset}",
             last.offset
         ))
     }
@@ -175,8 +205,14 @@ impl OffsetIndexFile {
     /// none.
     pub fn lookup(&mut self, offset: i64) -> Result<OffsetPosition, StorageError> {
         let base = self.base_offset;
-        match self.entries.partition_point(|entry| base.wrapping_add(i64::from(i32_at(entry, 0))) <= offset)? {
-            0 => Ok(OffsetPosition { offset: base, position: 0 }),
+        match self
+            .entries
+            .partition_point(|entry| base.wrapping_add(i64::from(i32_at(entry, 0))) <= offset)?
+        {
+            0 => Ok(OffsetPosition {
+                offset: base,
+                position: 0,
+            }),
             n => self.entry(n - 1),
         }
     }
@@ -195,18 +231,35 @@ impl IndexEntry<12> for TimestampOffset {
     const INDEX_NAME: &'static str = "Time index file";
 
     fn parse(bytes: &[u8; 12], base_offset: i64) -> TimestampOffset {
-        TimestampOffset { timestamp: i64_at(bytes, 0), offset: base_offset.wrapping_add(i64::from(i32_at(bytes, 8))) }
+        TimestampOffset {
+            timestamp: i64_at(bytes, 0),
+            offset: base_offset.wrapping_add(i64::from(i32_at(bytes, 8))),
+        }
     }
 
-    fn check(first: &TimestampOffset, last: &TimestampOffset, base_offset: i64, path: &str) -> Result<(), String> {
+    fn check(
+        first: &TimestampOffset,
+        last: &TimestampOffset,
+        base_offset: i64,
+        path: &str,
+    ) -> Result<(), String> {
         let problem = if last.timestamp < first.timestamp {
-            format!("timestamp is {} which is less than the first timestamp {}", last.timestamp, first.timestamp)
+            format!(
+                "timestamp is {} which is less than the first timestamp {}",
+                last.timestamp, first.timestamp
+            )
         } else if last.offset < base_offset {
-            format!("offset is {} which is less than the first offset {base_offset}", last.offset)
+            format!(
+                "offset is {} which is less than the first offset {base_offset}",
+                last.offset
+            )
         } else {
             return Ok(());
         };
-        Err(format!("Corrupt time index found, time index file ({path}) has non-zero size but the last {problem}"))
+        Err(format!(
+            "Corrupt time index found, time index file ({path}) has non-zero size but the last \
+             {problem}"
+        ))
     }
 }
 
@@ -229,7 +282,9 @@ pub struct AbortedTransaction {
 
 impl TxnIndexFile {
     pub fn open(path: &Path) -> Result<TxnIndexFile, StorageError> {
-        Ok(TxnIndexFile { entries: EntryReader::open(path)? })
+        Ok(TxnIndexFile {
+            entries: EntryReader::open(path)?,
+        })
     }
 
     pub fn len(&self) -> u64 {
@@ -251,7 +306,8 @@ impl TxnIndexFile {
         let version = i16::from_be_bytes([bytes[0], bytes[1]]);
         if version > 0 {
             return Err(InspectError::Corrupt(format!(
-                "Unexpected aborted transaction version {version} in transaction index {}, current version is 0",
+                "Unexpected aborted transaction version {version} in transaction index {}, current \
+                 version is 0",
                 absolute_path(&self.entries.path)
             )));
         }

@@ -17,7 +17,9 @@ use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::inflate::BatchInspection;
 use crate::storage::producer_state::{BatchKind, BatchMetadata, CompletedTxn, ProducerAppend};
-use crate::storage::segment::{RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch};
+use crate::storage::segment::{
+    RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch,
+};
 use crate::storage::validator::{Validator, check_replicated_batches};
 pub use crate::storage::verification::VerificationGuard;
 
@@ -57,7 +59,10 @@ pub struct LeaderAppend {
 
 impl From<AppendOrigin> for LeaderAppend {
     fn from(origin: AppendOrigin) -> LeaderAppend {
-        LeaderAppend { origin, transaction: AppendTransaction::default() }
+        LeaderAppend {
+            origin,
+            transaction: AppendTransaction::default(),
+        }
     }
 }
 
@@ -82,12 +87,24 @@ pub struct AppendInfo {
 impl AppendInfo {
     fn with_duplicate_metadata(self, known: BatchMetadata) -> AppendInfo {
         let (first_offset, last_offset) = (known.first_offset(), known.last_offset);
-        AppendInfo { first_offset, last_offset, log_append_time_ms: known.timestamp, duplicate: true, ..self }
+        AppendInfo {
+            first_offset,
+            last_offset,
+            log_append_time_ms: known.timestamp,
+            duplicate: true,
+            ..self
+        }
     }
 }
 
 impl Log {
-    fn validator<'a>(&'a self, config: &'a LogConfig, origin: AppendOrigin, leader_epoch: i32, content: BatchInspection) -> Validator<'a> {
+    fn validator<'a>(
+        &'a self,
+        config: &'a LogConfig,
+        origin: AppendOrigin,
+        leader_epoch: i32,
+        content: BatchInspection,
+    ) -> Validator<'a> {
         Validator {
             topic_partition: &self.topic_partition,
             config,
@@ -102,19 +119,38 @@ impl Log {
     /// Returns whether an append of a client's batch with this header decompresses it, which may
     /// take long even for a small batch.
     pub fn inflates(&self, header: &BatchHeader) -> bool {
-        header.compression().is_ok_and(|codec| codec != Compression::None)
+        header
+            .compression()
+            .is_ok_and(|codec| codec != Compression::None)
     }
 
     /// Returns whether [`BatchInspection::Trusted`] saves decompressing a batch with this header.
     #[doc(hidden)]
     pub fn can_skip_decompression(&self, header: &BatchHeader) -> bool {
-        self.validator(&self.config(), AppendOrigin::Client, -1, BatchInspection::Trusted).can_skip_decompression(header)
+        self.validator(
+            &self.config(),
+            AppendOrigin::Client,
+            -1,
+            BatchInspection::Trusted,
+        )
+        .can_skip_decompression(header)
     }
 
     /// Validates `records` (magic 2 batches), assigns offsets and `leader_epoch`, and appends.
     /// `records` itself does not change and is copied only if it must be rewritten (recompression).
-    pub fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: impl Into<LeaderAppend>) -> Result<AppendInfo, AppendError> {
-        self.append_inspected(records, BatchInspection::Unknown, None, leader_epoch, append.into())
+    pub fn append_as_leader(
+        &self,
+        records: &[u8],
+        leader_epoch: i32,
+        append: impl Into<LeaderAppend>,
+    ) -> Result<AppendInfo, AppendError> {
+        self.append_inspected(
+            records,
+            BatchInspection::Unknown,
+            None,
+            leader_epoch,
+            append.into(),
+        )
     }
 
     /// Like [`Log::append_as_leader`], for a client batch that was already inspected.
@@ -127,9 +163,15 @@ impl Log {
         leader_epoch: i32,
         append: LeaderAppend,
     ) -> Result<AppendInfo, AppendError> {
-        let LeaderAppend { origin, transaction } = append;
+        let LeaderAppend {
+            origin,
+            transaction,
+        } = append;
         let config = self.config();
-        let validator = Validator { max_decompressed_message_bytes, ..self.validator(&config, origin, leader_epoch, content) };
+        let validator = Validator {
+            max_decompressed_message_bytes,
+            ..self.validator(&config, origin, leader_epoch, content)
+        };
         let mut validated = validator.validate(records)?;
         let mut writer = self.lock_writer_if_open()?;
         let mut next_offset = self.log_end_offset();
@@ -137,7 +179,14 @@ impl Log {
             batch.set_offset_and_epoch(next_offset, leader_epoch);
             next_offset = batch.header.next_offset();
         }
-        self.append(&mut writer, &config, &validated.batches, origin, transaction, validated.log_append_time_ms)
+        self.append(
+            &mut writer,
+            &config,
+            &validated.batches,
+            origin,
+            transaction,
+            validated.log_append_time_ms,
+        )
     }
 
     #[doc(hidden)]
@@ -149,7 +198,14 @@ impl Log {
         origin: AppendOrigin,
         transaction: AppendTransaction,
     ) -> Result<AppendInfo, AppendError> {
-        self.append_as_leader(records, leader_epoch, LeaderAppend { origin, transaction })
+        self.append_as_leader(
+            records,
+            leader_epoch,
+            LeaderAppend {
+                origin,
+                transaction,
+            },
+        )
     }
 
     /// Begins to verify that the producer's transaction includes this partition. Returns the guard
@@ -164,11 +220,20 @@ impl Log {
     ) -> Result<Option<VerificationGuard>, AppendError> {
         let mut writer = self.lock_writer_if_open()?;
         check_epoch_is_current(&writer, producer_id, producer_epoch)?;
-        if writer.producers.has_ongoing_transaction(producer_id, producer_epoch) {
+        if writer
+            .producers
+            .has_ongoing_transaction(producer_id, producer_epoch)
+        {
             return Ok(None);
         }
         let now_ms = self.clock.now_ms();
-        Ok(Some(writer.producers.verifications.begin(producer_id, producer_epoch, sequence, supports_epoch_bump, now_ms)))
+        Ok(Some(writer.producers.verifications.begin(
+            producer_id,
+            producer_epoch,
+            sequence,
+            supports_epoch_bump,
+            now_ms,
+        )))
     }
 
     /// Appends batches that already carry their offsets and epochs.
@@ -186,18 +251,21 @@ impl Log {
             });
         };
         let (base_offset, last_offset) = (first.header.base_offset, first.header.last_offset());
-        let end = batches.last().map_or(last_offset, |last| last.header.last_offset());
+        let end = batches
+            .last()
+            .map_or(last_offset, |last| last.header.last_offset());
         if !Segment::can_hold_offset(base_offset, end) {
             return Err(AppendError::UnexpectedAppendOffset(format!(
-                "Unexpected offsets in append to {}. One segment cannot hold the offsets from {base_offset} to {end}.",
+                "Unexpected offsets in append to {}. One segment cannot hold the offsets from \
+                 {base_offset} to {end}.",
                 self.topic_partition
             )));
         }
         if base_offset < log_end_offset {
             if self.log_start_offset() < log_end_offset || last_offset < log_end_offset {
                 return Err(AppendError::UnexpectedAppendOffset(format!(
-                    "Unexpected offset in append to {}. First offset {base_offset} is less than the next offset {log_end_offset}. \
-                     Log start offset = {}",
+                    "Unexpected offset in append to {}. First offset {base_offset} is less than \
+                     the next offset {log_end_offset}. Log start offset = {}",
                     self.topic_partition,
                     self.log_start_offset()
                 )));
@@ -208,7 +276,14 @@ impl Log {
             let emptied = self.start_at(&mut writer, base_offset);
             self.note(emptied)?;
         }
-        self.append(&mut writer, &self.config(), &batches, AppendOrigin::Replication, AppendTransaction::default(), -1)
+        self.append(
+            &mut writer,
+            &self.config(),
+            &batches,
+            AppendOrigin::Replication,
+            AppendTransaction::default(),
+            -1,
+        )
     }
 
     pub(super) fn append(
@@ -221,29 +296,44 @@ impl Log {
         log_append_time_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
         let size_bytes: usize = batches.iter().map(StampedBatch::size_bytes).sum();
-        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(AppendInfo::default()) };
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
+            return Ok(AppendInfo::default());
+        };
         let info = AppendInfo {
             first_offset: first.header.base_offset,
             last_offset: last.header.last_offset(),
             last_leader_epoch: last.header.partition_leader_epoch,
             log_append_time_ms,
             log_start_offset: self.log_start_offset(),
-            max_timestamp: batches.iter().map(|batch| batch.header.max_timestamp).max().unwrap_or(-1),
-            record_count: batches.iter().map(|batch| i64::from(batch.header.record_count)).sum(),
+            max_timestamp: batches
+                .iter()
+                .map(|batch| batch.header.max_timestamp)
+                .max()
+                .unwrap_or(-1),
+            record_count: batches
+                .iter()
+                .map(|batch| i64::from(batch.header.record_count))
+                .sum(),
             size_bytes,
             duplicate: false,
         };
         // Differs: a Kafka follower stalls on oversized segments, which a restore can create.
-        if size_bytes as u64 > config.segment_bytes.max(0) as u64 && origin != AppendOrigin::Replication {
+        if size_bytes as u64 > config.segment_bytes.max(0) as u64
+            && origin != AppendOrigin::Replication
+        {
             return Err(AppendError::RecordListTooLarge(format!(
-                "Message batch size is {size_bytes} bytes in append to partition {}, which exceeds the maximum configured segment size of {}.",
+                "Message batch size is {size_bytes} bytes in append to partition {}, which exceeds \
+                 the maximum configured segment size of {}.",
                 self.topic_partition, config.segment_bytes
             )));
         }
         let mut updates: BTreeMap<i64, ProducerAppend> = BTreeMap::new();
         let mut completed_txns: Vec<CompletedTxn> = Vec::new();
         for batch in batches {
-            let Some(producer_batch) = producer_batch(&batch.header, || end_txn_marker_of(batch)) else { continue };
+            let Some(producer_batch) = producer_batch(&batch.header, || end_txn_marker_of(batch))
+            else {
+                continue;
+            };
             if origin == AppendOrigin::Client
                 && let Some(known) = writer.producers.find_duplicate(&producer_batch)
             {
@@ -256,24 +346,47 @@ impl Log {
             {
                 check_epoch_is_current(writer, producer_id, producer_batch.producer_epoch)?;
                 let is_data = matches!(producer_batch.kind, BatchKind::Data);
-                if is_data && transaction.verify && !producers.verifications.matches(producer_id, transaction.guard) {
-                    return Err(AppendError::InvalidTxnState("Record was not part of an ongoing transaction".to_owned()));
+                if is_data
+                    && transaction.verify
+                    && !producers
+                        .verifications
+                        .matches(producer_id, transaction.guard)
+                {
+                    return Err(AppendError::InvalidTxnState(
+                        "Record was not part of an ongoing transaction".to_owned(),
+                    ));
                 }
             }
             let update = updates.entry(producer_id).or_insert_with(|| {
-                producers.prepare_update(producer_id).with_txn_rules(transaction.version, producers.verifications.get(producer_id))
+                producers.prepare_update(producer_id).with_txn_rules(
+                    transaction.version,
+                    producers.verifications.get(producer_id),
+                )
             });
             match update.append(&producer_batch, origin, &self.topic_partition) {
                 Ok(completed) => completed_txns.extend(completed),
-                Err(error @ AppendError::OutOfOrderSequence(_)) if origin == AppendOrigin::Client => {
-                    return self.search_duplicate(writer, &producer_batch)?.map(|known| info.with_duplicate_metadata(known)).ok_or(error);
+                Err(error @ AppendError::OutOfOrderSequence(_))
+                    if origin == AppendOrigin::Client =>
+                {
+                    return self
+                        .search_duplicate(writer, &producer_batch)?
+                        .map(|known| info.with_duplicate_metadata(known))
+                        .ok_or(error);
                 }
                 Err(error) => return Err(error),
             }
         }
         let space = || crate::storage::fs::space(&self.dir()).ok();
-        if !self.dir_health.space.claim(&self.topic_partition.topic, size_bytes as u64, self.dir_health.is_full(), space) {
-            self.note_unless_full::<()>(Err(StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into())))?;
+        if !self.dir_health.space.claim(
+            &self.topic_partition.topic,
+            size_bytes as u64,
+            self.dir_health.is_full(),
+            space,
+        ) {
+            self.note_unless_full::<()>(Err(StorageError::new(
+                self.dir(),
+                std::io::ErrorKind::StorageFull.into(),
+            )))?;
         }
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
         self.note_unless_full(written)?;
@@ -295,7 +408,10 @@ impl Log {
         {
             let mut epochs = self.epochs();
             for batch in batches {
-                epochs.assign(batch.header.partition_leader_epoch, batch.header.base_offset);
+                epochs.assign(
+                    batch.header.partition_leader_epoch,
+                    batch.header.base_offset,
+                );
             }
         }
         if !self.records_count_when_flushed {
@@ -323,11 +439,22 @@ impl Log {
         for update in updates.into_values() {
             writer.producers.update(update);
         }
-        for header in batches.iter().map(|batch| &batch.header).filter(|header| header.is_transactional()) {
-            writer.producers.verifications.on_append(header.producer_id, header.producer_epoch, header.is_control());
+        for header in batches
+            .iter()
+            .map(|batch| &batch.header)
+            .filter(|header| header.is_transactional())
+        {
+            writer.producers.verifications.on_append(
+                header.producer_id,
+                header.producer_epoch,
+                header.is_control(),
+            );
         }
         for completed in completed_txns {
-            segment.append_completed_txn(completed, writer.producers.last_stable_offset_after(completed))?;
+            segment.append_completed_txn(
+                completed,
+                writer.producers.last_stable_offset_after(completed),
+            )?;
             writer.producers.complete_txn(completed);
         }
         // Advance only now, or a flush could move the recovery point past an unindexed abort.
@@ -349,10 +476,15 @@ impl Log {
 }
 
 /// Rejects a producer that a newer epoch has fenced.
-fn check_epoch_is_current(writer: &WriterState, producer_id: i64, producer_epoch: i16) -> Result<(), AppendError> {
+fn check_epoch_is_current(
+    writer: &WriterState,
+    producer_id: i64,
+    producer_epoch: i16,
+) -> Result<(), AppendError> {
     match writer.producers.producer_epoch(producer_id) {
         Some(known) if producer_epoch < known => Err(AppendError::InvalidProducerEpoch(format!(
-            "Epoch of producer {producer_id} is {producer_epoch}, which is smaller than the last seen epoch {known}"
+            "Epoch of producer {producer_id} is {producer_epoch}, which is smaller than the last \
+             seen epoch {known}"
         ))),
         _ => Ok(()),
     }

@@ -100,7 +100,9 @@ fn read_in_pool<T, E>(read: impl Fn() -> Result<T, E>) -> Result<T, E> {
             Err(miss) if previous.as_ref() == Some(&miss) => break,
             Err(miss) => previous.insert(miss),
         };
-        let CacheMiss::Bytes(path, bytes) = miss else { break };
+        let CacheMiss::Bytes(path, bytes) = miss else {
+            break;
+        };
         let Ok(file) = fs::open(path) else { break };
         page_cache::load(&file, bytes.clone());
     }
@@ -110,32 +112,58 @@ fn read_in_pool<T, E>(read: impl Fn() -> Result<T, E>) -> Result<T, E> {
 impl Log {
     /// Reads as usual, except within [`defer_cold_read`].
     #[inline]
-    pub(super) fn read_or_defer(&self, params: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
-        let (read, cold) = (|params| self.read_with_params(params, isolation), ColdRead { params, isolation });
+    pub(super) fn read_or_defer(
+        &self,
+        params: ReadParams,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
+        let (read, cold) = (
+            |params| self.read_with_params(params, isolation),
+            ColdRead { params, isolation },
+        );
         if !IS_DEFERRING.get() || params.is_empty() {
             return read(params);
         }
-        if let Some(load) = self.loads.0.get().and_then(|loads| self.find_load(&mut loads.lock(), &cold)) {
+        if let Some(load) = self
+            .loads
+            .0
+            .get()
+            .and_then(|loads| self.find_load(&mut loads.lock(), &cold))
+        {
             if let Some((_, verified_bytes)) = load.outcome() {
                 load.is_used.store(true, Ordering::Relaxed);
-                return read(ReadParams { verified_bytes, ..params });
+                return read(ReadParams {
+                    verified_bytes,
+                    ..params
+                });
             }
         } else {
             match page_cache::attempt(MayWait::Never, || read(params)) {
                 Ok(result) => return result,
                 // Where the system cannot tell, assume that only the active segment is cached.
-                Err(CacheMiss::Unsupported) if params.fetch_offset >= self.active().base_offset() => return read(params),
+                Err(CacheMiss::Unsupported)
+                    if params.fetch_offset >= self.active().base_offset() =>
+                {
+                    return read(params);
+                }
                 Err(_) => {}
             }
         }
-        read(ReadParams { max_bytes: 0, min_one_message: false, ..params }).inspect(|_| DEFERRED.set(Some(cold)))
+        read(ReadParams {
+            max_bytes: 0,
+            min_one_message: false,
+            ..params
+        })
+        .inspect(|_| DEFERRED.set(Some(cold)))
     }
 
     fn find_load(&self, loads: &mut Vec<Arc<Load>>, read: &ColdRead) -> Option<Arc<Load>> {
         loads.retain(|load| {
             load.outcome().is_none_or(|(finished_ms, _)| {
                 let is_awaited = Arc::strong_count(load) > 1;
-                is_awaited || (!load.is_used.load(Ordering::Relaxed) && self.clock.monotonic_ms() < finished_ms + UNUSED_LOAD_TIMEOUT_MS)
+                is_awaited
+                    || (!load.is_used.load(Ordering::Relaxed)
+                        && self.clock.monotonic_ms() < finished_ms + UNUSED_LOAD_TIMEOUT_MS)
             })
         });
         loads.iter().find(|load| load.read.covers(read)).cloned()
@@ -151,19 +179,28 @@ impl Log {
         // This partition may be the first of the next response. Bytes from the disk are verified.
         (read.params.min_one_message, read.params.trusts_fresh) = (true, false);
         let (sender, result) = watch::channel(None);
-        let load = Arc::new(Load { read, result, is_used: AtomicBool::new(false) });
+        let load = Arc::new(Load {
+            read,
+            result,
+            is_used: AtomicBool::new(false),
+        });
         loads.push(Arc::clone(&load));
         drop(loads);
         self.dir_health.read_pool.clone().submit(Box::new(move || {
             // The repeated read reports any error.
-            let records = read_in_pool(|| self.read_with_params(read.params, read.isolation)).map(|info| info.records).unwrap_or_default();
+            let records = read_in_pool(|| self.read_with_params(read.params, read.isolation))
+                .map(|info| info.records)
+                .unwrap_or_default();
             sender.send_replace(Some((self.clock.monotonic_ms(), records.len())));
             // Read ahead while the response is sent, unless other reads keep the disk busy.
             if let Records::File(slice) = records
                 && !self.dir_health.read_pool.has_backlog()
             {
                 let end = slice.position + slice.len as u64;
-                page_cache::load(&slice.file, end..end + slice.len.min(MAX_READ_AHEAD_BYTES) as u64);
+                page_cache::load(
+                    &slice.file,
+                    end..end + slice.len.min(MAX_READ_AHEAD_BYTES) as u64,
+                );
             }
         }));
         load
@@ -179,7 +216,10 @@ impl Log {
             return result;
         }
         let log = Arc::clone(self);
-        self.dir_health.read_pool.run(move || read_in_pool(|| lookup(&log))).await
+        self.dir_health
+            .read_pool
+            .run(move || read_in_pool(|| lookup(&log)))
+            .await
     }
 }
 
@@ -193,19 +233,28 @@ mod tests {
     fn cold_log(fixture: &Fixture) -> Arc<Log> {
         let log = fixture.open();
         (0..20).for_each(|n| _ = produce(&log, &plain_batch(START_MS + n, &["a value"])));
-        log.all_segments().iter().for_each(|segment| segment.release_files().expect("closed"));
+        log.all_segments()
+            .iter()
+            .for_each(|segment| segment.release_files().expect("closed"));
         Arc::new(log)
     }
 
     fn fixture() -> Fixture {
-        Fixture::new(LogConfig { segment_bytes: 300, index_interval_bytes: 0, ..LogConfig::default() })
+        Fixture::new(LogConfig {
+            segment_bytes: 300,
+            index_interval_bytes: 0,
+            ..LogConfig::default()
+        })
     }
 
     #[tokio::test]
     async fn a_cold_read_returns_its_records_after_one_shared_load() {
         let fixture = fixture();
         let log = cold_log(&fixture);
-        let read = || log.read(1, 1000, true, FetchIsolation::HighWatermark).expect("read");
+        let read = || {
+            log.read(1, 1000, true, FetchIsolation::HighWatermark)
+                .expect("read")
+        };
         let (info, cold) = defer_cold_read(read);
         assert!(info.records.is_empty() && info.high_watermark == 20 && log.is_online());
         let loads = [(); 2].map(|()| Arc::clone(&log).start_load(cold.expect("deferred")));
@@ -224,7 +273,10 @@ mod tests {
         let log = cold_log(&fixture);
         fs::faults::flip_bit(log.all_segments()[0].path(), 70, 0);
         let read = || defer_cold_read(|| log.read(0, 1000, true, FetchIsolation::HighWatermark));
-        Arc::clone(&log).start_load(read().1.expect("deferred")).finished().await;
+        Arc::clone(&log)
+            .start_load(read().1.expect("deferred"))
+            .finished()
+            .await;
         assert!(matches!(read().0, Err(ReadError::Storage(error)) if error.is_damage()));
     }
 
@@ -232,8 +284,16 @@ mod tests {
     async fn a_cold_lookup_runs_in_the_pool() {
         let fixture = fixture();
         let log = cold_log(&fixture);
-        let found = log.look_up(|log| log.offset_for_timestamp(START_MS + 5).map(|found| (found, std::thread::current()))).await;
+        let found = log
+            .look_up(|log| {
+                log.offset_for_timestamp(START_MS + 5)
+                    .map(|found| (found, std::thread::current()))
+            })
+            .await;
         let (found, thread) = found.expect("read");
-        assert_eq!((found.map(|found| found.offset), thread.name()), (Some(5), Some("disk-io")));
+        assert_eq!(
+            (found.map(|found| found.offset), thread.name()),
+            (Some(5), Some("disk-io"))
+        );
     }
 }

@@ -28,11 +28,21 @@ pub struct RemoteEndState {
 impl RemoteEndState {
     /// Validates the epoch checkpoint and producer snapshot. Returns the non-empty epochs.
     pub fn epochs(&self) -> Result<Vec<(i32, i64)>, String> {
-        let wrong = |file: &str, problem: &str| format!("the remote {file} for offset {} is unusable: {problem}", self.next_offset);
-        snapshot_producers(&self.producer_snapshot).map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
-        let mut epochs = parse_remote_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
+        let wrong = |file: &str, problem: &str| {
+            format!(
+                "the remote {file} for offset {} is unusable: {problem}",
+                self.next_offset
+            )
+        };
+        snapshot_producers(&self.producer_snapshot)
+            .map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
+        let mut epochs = parse_remote_epochs(&self.leader_epoch_checkpoint)
+            .map_err(|problem| wrong("epoch file", &problem))?;
         epochs.retain(|&(_, start)| start < self.next_offset);
-        if epochs.first().is_none_or(|&(epoch, start)| epoch < 0 || start < 0) {
+        if epochs
+            .first()
+            .is_none_or(|&(epoch, start)| epoch < 0 || start < 0)
+        {
             return Err(wrong("epoch file", "leader epochs are missing or negative"));
         }
         epochs.reverse();
@@ -48,24 +58,45 @@ pub fn parse_remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     if !content.ends_with(b"\n") || content.split_inclusive(|byte| *byte == b'\n').count() < 2 {
         return Err("it is truncated".to_owned());
     }
-    if epochs_ascend(&epochs) { Ok(epochs) } else { Err("leader epochs are out of order".to_owned()) }
+    if epochs_ascend(&epochs) {
+        Ok(epochs)
+    } else {
+        Err("leader epochs are out of order".to_owned())
+    }
 }
 
 /// Returns whether epochs strictly increase and start offsets never decrease.
 pub fn epochs_ascend(epochs: &[(i32, i64)]) -> bool {
-    epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1)
+    epochs
+        .windows(2)
+        .all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1)
 }
 
 impl Log {
     /// Empties the log, which then starts at `log_start_offset` and continues after `end`, durably.
     /// Changes nothing if the files in `end` are unusable.
     #[doc(hidden)]
-    pub fn continue_after(&self, log_start_offset: i64, end: &RemoteEndState) -> Result<(), StorageError> {
-        let epochs = end.epochs().map_err(|problem| StorageError::new(self.dir(), io::Error::new(io::ErrorKind::InvalidData, problem)))?;
+    pub fn continue_after(
+        &self,
+        log_start_offset: i64,
+        end: &RemoteEndState,
+    ) -> Result<(), StorageError> {
+        let epochs = end.epochs().map_err(|problem| {
+            StorageError::new(
+                self.dir(),
+                io::Error::new(io::ErrorKind::InvalidData, problem),
+            )
+        })?;
         self.check_not_negative(log_start_offset)?;
         let mut writer = self.lock_writer_if_open()?;
         self.check_space_for_reset()?;
-        self.note(self.reset_with_remote_state(&mut writer, log_start_offset, end.next_offset, &epochs, &end.producer_snapshot))
+        self.note(self.reset_with_remote_state(
+            &mut writer,
+            log_start_offset,
+            end.next_offset,
+            &epochs,
+            &end.producer_snapshot,
+        ))
     }
 
     /// Empties this copy and restarts it at the local log start offset of `source`.
@@ -73,8 +104,17 @@ impl Log {
         let (start, local_start, epochs, snapshot) = {
             let mut writer = source.lock_writer_if_open()?;
             let (start, local_start) = (source.log_start_offset(), source.local_log_start_offset());
-            let snapshot = if start < local_start { source.note(source.snapshot_at(&mut writer, local_start))? } else { Vec::new() };
-            (start, local_start, source.epochs().before(local_start), snapshot)
+            let snapshot = if start < local_start {
+                source.note(source.snapshot_at(&mut writer, local_start))?
+            } else {
+                Vec::new()
+            };
+            (
+                start,
+                local_start,
+                source.epochs().before(local_start),
+                snapshot,
+            )
         };
         let mut writer = self.lock_writer_if_open()?;
         self.check_space_for_reset()?;
@@ -97,7 +137,11 @@ impl Log {
         // Clear the epochs, so that readers do not use stale epochs for remote lookups.
         self.epochs().replace(&[]);
         let (segment, old) = self.reset_segments_in_memory(start, offset);
-        checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, start)?;
+        checkpoints.lower_offsets(
+            &dir_checkpoints::CHECKPOINT_FILES,
+            &self.topic_partition,
+            start,
+        )?;
         self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
@@ -114,7 +158,10 @@ impl Log {
         segment.create_files()?;
         self.list_txn_indexes()?;
         self.wake_tier();
-        dir.ancestors().take(2).filter(|dir| !dir.as_os_str().is_empty()).try_for_each(fs::sync_dir)
+        dir.ancestors()
+            .take(2)
+            .filter(|dir| !dir.as_os_str().is_empty())
+            .try_for_each(fs::sync_dir)
     }
 
     /// Restores lost epoch entries for remote records. `earlier` is a remote segment's epoch
@@ -130,6 +177,10 @@ impl Log {
         let mut older = epochs.without_entries();
         older.replace(earlier);
         epochs.prepend(older);
-        self.note(epochs.truncate_from_start(start).and_then(|()| epochs.write_if_dirty()))
+        self.note(
+            epochs
+                .truncate_from_start(start)
+                .and_then(|()| epochs.write_if_dirty()),
+        )
     }
 }

@@ -57,10 +57,21 @@ impl Log {
     ) -> Result<(), StorageError> {
         let (base_offset, mut paths) = (segment.base_offset(), Vec::new());
         // This segment's files overwrite those of an earlier deleted one at the same offset.
-        for earlier in writer.deleted.extract_if(.., |earlier| earlier.base_offset == base_offset) {
-            earlier.segment.upgrade().map_or(Ok(()), |segment| segment.pin_files())?;
+        for earlier in writer
+            .deleted
+            .extract_if(.., |earlier| earlier.base_offset == base_offset)
+        {
+            earlier
+                .segment
+                .upgrade()
+                .map_or(Ok(()), |segment| segment.pin_files())?;
             // The loader uses this file to detect a pending index deletion.
-            fs::remove_file(&segment_path(&self.dir(), base_offset, INDEX_SUFFIX, DELETED_SUFFIX))?;
+            fs::remove_file(&segment_path(
+                &self.dir(),
+                base_offset,
+                INDEX_SUFFIX,
+                DELETED_SUFFIX,
+            ))?;
             paths.extend(earlier.paths);
         }
         paths.extend(segment.mark_records_deleted()?);
@@ -73,33 +84,67 @@ impl Log {
     }
 
     /// Renames the producer snapshot at `offset`, if there is one, and schedules it for unlinking.
-    pub(super) fn delete_snapshot(&self, writer: &mut WriterState, offset: i64) -> Result<(), StorageError> {
+    pub(super) fn delete_snapshot(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<(), StorageError> {
         if let Some(path) = writer.producers.mark_snapshot_deleted(offset)? {
             self.schedule_unlink(writer, offset, Weak::new(), vec![path]);
         }
         Ok(())
     }
 
-    fn schedule_unlink(&self, writer: &mut WriterState, base_offset: i64, segment: Weak<Segment>, paths: Vec<PathBuf>) {
-        let due_ms = self.clock.monotonic_ms().saturating_add_signed(self.config().file_delete_delay_ms.max(0));
-        writer.deleted.push(DeletedFiles { due_ms, base_offset, segment, paths });
+    fn schedule_unlink(
+        &self,
+        writer: &mut WriterState,
+        base_offset: i64,
+        segment: Weak<Segment>,
+        paths: Vec<PathBuf>,
+    ) {
+        let due_ms = self
+            .clock
+            .monotonic_ms()
+            .saturating_add_signed(self.config().file_delete_delay_ms.max(0));
+        writer.deleted.push(DeletedFiles {
+            due_ms,
+            base_offset,
+            segment,
+            paths,
+        });
         self.chores.schedule_file_deletion(due_ms);
     }
 
     /// Unlinks deleted files whose `file.delete.delay.ms` has passed, unless they are still read.
     pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
         let now_ms = self.clock.monotonic_ms();
-        if self.writer().deleted.iter().any(|deleted| deleted.due_ms <= now_ms) {
+        if self
+            .writer()
+            .deleted
+            .iter()
+            .any(|deleted| deleted.due_ms <= now_ms)
+        {
             // After a crash, an index without its `.log` file would look like a lost segment.
-            fs::sync_path(&self.dir()).inspect_err(|_| self.chores.schedule_file_deletion(now_ms))?;
+            fs::sync_path(&self.dir())
+                .inspect_err(|_| self.chores.schedule_file_deletion(now_ms))?;
         }
         loop {
             let mut writer = self.writer();
-            let is_due = |deleted: &DeletedFiles| deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0;
-            if let Some(due_ms) = writer.deleted.iter().filter(|deleted| !is_due(deleted)).map(|deleted| deleted.due_ms).min() {
+            let is_due = |deleted: &DeletedFiles| {
+                deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0
+            };
+            if let Some(due_ms) = writer
+                .deleted
+                .iter()
+                .filter(|deleted| !is_due(deleted))
+                .map(|deleted| deleted.due_ms)
+                .min()
+            {
                 self.chores.schedule_file_deletion(due_ms);
             }
-            let Some(at) = writer.deleted.iter().position(is_due) else { return Ok(()) };
+            let Some(at) = writer.deleted.iter().position(is_due) else {
+                return Ok(());
+            };
             let paths = writer.deleted.swap_remove(at).paths;
             // Unlink under the lock, so that no new segment can reuse the names. Holding the files
             // open defers the slow block deallocation until the lock is released.

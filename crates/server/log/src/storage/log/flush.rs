@@ -35,7 +35,11 @@ impl Log {
     /// Returns whether `partition.metadata`, or an epoch with records, is not durable yet.
     pub(super) fn has_unsynced_id_or_epochs(&self) -> bool {
         let epochs = self.epochs();
-        let has_records = || epochs.latest().is_some_and(|(_, start_offset)| start_offset < self.log_end_offset());
+        let has_records = || {
+            epochs
+                .latest()
+                .is_some_and(|(_, start_offset)| start_offset < self.log_end_offset())
+        };
         *self.topic_id_is_unsynced() || (epochs.pending_checkpoint().is_some() && has_records())
     }
 
@@ -73,13 +77,23 @@ impl Log {
 
     /// Waits for the writeback of the segments that begin below `end`.
     pub(in crate::storage) fn write_back(&self, end: i64) -> Result<(), StorageError> {
-        self.note(self.segments_between(self.recovery_point().min(end), end).iter().try_for_each(|segment| segment.write_back()))
+        self.note(
+            self.segments_between(self.recovery_point().min(end), end)
+                .iter()
+                .try_for_each(|segment| segment.write_back()),
+        )
     }
 
     fn segments_between(&self, start: i64, end: i64) -> Vec<Arc<Segment>> {
         let segments = self.segments();
-        let from = segments.range(..=start).next_back().map_or(i64::MIN, |(base, _)| *base);
-        segments.range(from..end).map(|(_, segment)| segment.clone()).collect()
+        let from = segments
+            .range(..=start)
+            .next_back()
+            .map_or(i64::MIN, |(base, _)| *base);
+        segments
+            .range(from..end)
+            .map(|(_, segment)| segment.clone())
+            .collect()
     }
 
     /// Syncs without holding the writer lock, so that appends continue.
@@ -102,10 +116,13 @@ impl Log {
             return self.sync_segments(limit, has_new_names);
         }
         std::thread::scope(|scope| {
-            let identity = std::thread::Builder::new().spawn_scoped(scope, || self.sync_topic_id_and_epochs());
+            let identity =
+                std::thread::Builder::new().spawn_scoped(scope, || self.sync_topic_id_and_epochs());
             let synced = self.sync_segments(limit, has_new_names);
             let written = match identity {
-                Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                Ok(thread) => thread
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
                 Err(_) => self.sync_topic_id_and_epochs(),
             };
             written.and(synced)
@@ -113,18 +130,33 @@ impl Log {
     }
 
     /// Syncs the segments below `limit`. `has_new_names` forces a directory sync.
-    pub(super) fn sync_segments(&self, limit: i64, mut has_new_names: bool) -> Result<(), StorageError> {
+    pub(super) fn sync_segments(
+        &self,
+        limit: i64,
+        mut has_new_names: bool,
+    ) -> Result<(), StorageError> {
         let before = *self.offsets();
         let end = before.log_end.offset.min(limit);
         if end <= before.recovery_point {
-            return if has_new_names { fs::sync_dir(&self.dir()) } else { Ok(()) };
+            return if has_new_names {
+                fs::sync_dir(&self.dir())
+            } else {
+                Ok(())
+            };
         }
         let unflushed = self.segments_between(before.recovery_point, end);
         let mut indexes_are_complete = true;
         for segment in &unflushed {
             // The transaction index is created late, with the first aborted transaction.
-            has_new_names |= segment.base_offset() >= before.recovery_point || segment.take_needs_dir_sync();
-            let flush = || if self.records_count_when_flushed { segment.flush_records() } else { segment.flush() };
+            has_new_names |=
+                segment.base_offset() >= before.recovery_point || segment.take_needs_dir_sync();
+            let flush = || {
+                if self.records_count_when_flushed {
+                    segment.flush_records()
+                } else {
+                    segment.flush()
+                }
+            };
             let flushed = self.dir_health.flushes.time(flush);
             match flushed {
                 // The records are durable, which is all that recovery needs. The recovery point
@@ -136,7 +168,12 @@ impl Log {
         if has_new_names {
             fs::sync_dir(&self.dir())?;
         }
-        if let (0, Some(parent)) = (before.recovery_point, self.dir().parent().filter(|parent| !parent.as_os_str().is_empty())) {
+        if let (0, Some(parent)) = (
+            before.recovery_point,
+            self.dir()
+                .parent()
+                .filter(|parent| !parent.as_os_str().is_empty()),
+        ) {
             // The log directory's own entry in its parent has not been synced yet.
             fs::sync_dir(parent)?;
         }
@@ -144,7 +181,9 @@ impl Log {
         {
             let mut offsets = self.offsets();
             offsets.last_flush_time_ms = now_ms;
-            if limit > end && offsets.log_end.segment_base_offset != before.log_end.segment_base_offset {
+            if limit > end
+                && offsets.log_end.segment_base_offset != before.log_end.segment_base_offset
+            {
                 // The last segment was rolled concurrently, possibly after it was synced.
                 drop(offsets);
                 return self.sync_segments(end, has_new_names);
@@ -160,12 +199,20 @@ impl Log {
         if has_new_names {
             self.list_txn_indexes()?;
         }
-        self.floor_segment(self.recovery_point()).map_or(Ok(()), |segment| tail.advance(&self.dir(), segment.base_offset()))
+        self.floor_segment(self.recovery_point())
+            .map_or(Ok(()), |segment| {
+                tail.advance(&self.dir(), segment.base_offset())
+            })
     }
 
     pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
         let mut list = self.txn_indexes.lock();
-        list.update(&self.dir(), self.all_segments().iter().map(|segment| (segment.base_offset(), segment.aborted_count_to_list())))
+        list.update(
+            &self.dir(),
+            self.all_segments()
+                .iter()
+                .map(|segment| (segment.base_offset(), segment.aborted_count_to_list())),
+        )
     }
 
     /// Returns the monotonic time of the last flush, ms.
@@ -207,7 +254,11 @@ impl Log {
                 active.flush()?;
                 fs::sync_dir(&self.dir())?;
             }
-            self.all_segments().iter().try_for_each(|segment| segment.write_indexes().and_then(|()| segment.release_files()))
+            self.all_segments().iter().try_for_each(|segment| {
+                segment
+                    .write_indexes()
+                    .and_then(|()| segment.release_files())
+            })
         });
         self.dir_health.note(closed.map(|_| ()))
     }

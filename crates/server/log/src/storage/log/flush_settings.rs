@@ -55,8 +55,16 @@ struct SyncState {
 
 impl SyncTracker {
     pub(super) fn new(config: &LogConfig, recovery_point: i64) -> SyncTracker {
-        let state = SyncState { syncer: None, truncations: 0, end_offset: recovery_point, named_to: None };
-        SyncTracker { flush_messages: AtomicI64::new(config.flush_messages), state: Mutex::new(state) }
+        let state = SyncState {
+            syncer: None,
+            truncations: 0,
+            end_offset: recovery_point,
+            named_to: None,
+        };
+        SyncTracker {
+            flush_messages: AtomicI64::new(config.flush_messages),
+            state: Mutex::new(state),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, SyncState> {
@@ -90,17 +98,25 @@ impl Log {
 
     /// Applies changed flush settings, including to already appended records.
     pub(super) fn update_flush_settings(&self, config: &LogConfig) {
-        self.syncs.flush_messages.store(config.flush_messages, Ordering::Release);
+        self.syncs
+            .flush_messages
+            .store(config.flush_messages, Ordering::Release);
         if let Some(syncer) = self.syncs.syncer() {
             self.request_sync(&*syncer, config);
         }
     }
 
     /// Called at the end of an append to a log with flush settings.
-    pub(super) fn apply_flush_settings(&self, writer: &mut WriterState, config: &LogConfig) -> Result<(), StorageError> {
+    pub(super) fn apply_flush_settings(
+        &self,
+        writer: &mut WriterState,
+        config: &LogConfig,
+    ) -> Result<(), StorageError> {
         match self.syncs.syncer() {
             Some(syncer) => self.request_sync(&*syncer, config),
-            None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => self.flush_segments(writer)?,
+            None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => {
+                self.flush_segments(writer)?
+            }
             None => {}
         }
         Ok(())
@@ -124,8 +140,13 @@ impl Log {
         let offsets = *self.offsets();
         let state = self.syncs.state();
         // A truncation invalidates the synced offset, because offsets are reused.
-        let end_offset = if state.truncations == offsets.truncations { state.end_offset } else { 0 };
-        (offsets.log_end.offset - end_offset >= self.syncs.flush_messages.load(Ordering::Acquire)).then_some(end_offset)
+        let end_offset = if state.truncations == offsets.truncations {
+            state.end_offset
+        } else {
+            0
+        };
+        (offsets.log_end.offset - end_offset >= self.syncs.flush_messages.load(Ordering::Acquire))
+            .then_some(end_offset)
     }
 
     /// Returns the offset below which `flush.messages` lets the leader acknowledge records.
@@ -141,7 +162,11 @@ impl Log {
     #[inline]
     pub fn maybe_commit(&self, offset: i64) -> bool {
         let waits = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH;
-        self.maybe_increment_high_watermark(if waits { self.committable_offset(offset) } else { offset })
+        self.maybe_increment_high_watermark(if waits {
+            self.committable_offset(offset)
+        } else {
+            offset
+        })
     }
 
     fn committable_offset(&self, offset: i64) -> i64 {
@@ -159,7 +184,11 @@ impl Log {
     /// error the log is closed or its directory is offline.
     #[doc(hidden)]
     pub fn sync_if_due(&self) -> Result<(), StorageError> {
-        if self.is_sync_due() { self.sync_records() } else { Ok(()) }
+        if self.is_sync_due() {
+            self.sync_records()
+        } else {
+            Ok(())
+        }
     }
 
     /// Syncs the records and everything that startup needs to find them.
@@ -170,25 +199,43 @@ impl Log {
             let offsets = *self.offsets();
             let mut known = self.syncs.state().clone();
             if known.truncations != offsets.truncations {
-                (known.truncations, known.end_offset, known.named_to) = (offsets.truncations, offsets.recovery_point, None);
+                (known.truncations, known.end_offset, known.named_to) =
+                    (offsets.truncations, offsets.recovery_point, None);
             }
             let segments = self.segments();
             let from = known.end_offset.max(offsets.recovery_point);
-            let from = segments.range(..=from).next_back().map_or(i64::MIN, |(base, _)| *base);
-            let filled = segments.range(from..).map(|(_, segment)| segment).filter(|segment| segment.size_bytes() > 0);
-            (known, filled.cloned().collect::<Vec<_>>(), offsets.log_end.offset)
+            let from = segments
+                .range(..=from)
+                .next_back()
+                .map_or(i64::MIN, |(base, _)| *base);
+            let filled = segments
+                .range(from..)
+                .map(|(_, segment)| segment)
+                .filter(|segment| segment.size_bytes() > 0);
+            (
+                known,
+                filled.cloned().collect::<Vec<_>>(),
+                offsets.log_end.offset,
+            )
         };
         let named_to = self.note(self.sync_files(&segments, known.named_to))?;
         // Another thread may have hit a disk error in the meantime.
         self.dir_health.check()?;
         let mut state = self.syncs.state();
-        (state.truncations, state.end_offset, state.named_to) = (known.truncations, end_offset, Some(named_to));
+        (state.truncations, state.end_offset, state.named_to) =
+            (known.truncations, end_offset, Some(named_to));
         Ok(())
     }
 
     /// Syncs the segments. Returns the base offset up to which directory entries are durable.
-    fn sync_files(&self, segments: &[Arc<Segment>], named_to: Option<i64>) -> Result<i64, StorageError> {
-        segments.iter().try_for_each(|segment| self.dir_health.flushes.time(|| segment.flush_records()))?;
+    fn sync_files(
+        &self,
+        segments: &[Arc<Segment>],
+        named_to: Option<i64>,
+    ) -> Result<i64, StorageError> {
+        segments
+            .iter()
+            .try_for_each(|segment| self.dir_health.flushes.time(|| segment.flush_records()))?;
         let newest = segments.last().map_or(-1, |segment| segment.base_offset());
         match named_to {
             Some(named_to) if newest <= named_to => return Ok(named_to),
@@ -198,7 +245,9 @@ impl Log {
                 // Apache Kafka treats a partition without a topic id as stray.
                 fs::sync_path(&dir.join(PARTITION_METADATA))?;
                 fs::sync_dir(&dir)?;
-                dir.parent().filter(|parent| !parent.as_os_str().is_empty()).map_or(Ok(()), fs::sync_dir)?;
+                dir.parent()
+                    .filter(|parent| !parent.as_os_str().is_empty())
+                    .map_or(Ok(()), fs::sync_dir)?;
             }
         }
         Ok(newest)

@@ -19,8 +19,15 @@ impl Log {
     /// work for compacted logs, whose gaps differ between replicas.
     #[doc(hidden)]
     pub fn gap_before_last_batch(&self) -> Option<Range<i64>> {
-        let gap = self.all_segments().iter().rfind(|segment| segment.size_bytes() > 0)?.gap_before_last()?;
-        (!self.may_be_compacted() && gap.end > self.log_start_offset() && gap.end < self.log_end_offset()).then_some(gap)
+        let gap = self
+            .all_segments()
+            .iter()
+            .rfind(|segment| segment.size_bytes() > 0)?
+            .gap_before_last()?;
+        (!self.may_be_compacted()
+            && gap.end > self.log_start_offset()
+            && gap.end < self.log_end_offset())
+        .then_some(gap)
     }
 
     /// Returns whether a read from `offset` would skip a gap that remote storage may cover.
@@ -29,12 +36,19 @@ impl Log {
         if !self.has_unchecked_gaps() || self.config().cleanup_policy.compact {
             return false;
         }
-        let Some((segment, next)) = self.floor_segment(offset).zip(self.higher_segment(offset)) else { return false };
-        next.base_offset() > self.gaps_allowed_below() && segment.read_next_offset().is_ok_and(|end| end <= offset)
+        let Some((segment, next)) = self.floor_segment(offset).zip(self.higher_segment(offset))
+        else {
+            return false;
+        };
+        next.base_offset() > self.gaps_allowed_below()
+            && segment.read_next_offset().is_ok_and(|end| end <= offset)
     }
 
     fn gaps_allowed_below(&self) -> i64 {
-        self.cleaning.cleaned_to().unwrap_or(0).max(self.log_start_offset())
+        self.cleaning
+            .cleaned_to()
+            .unwrap_or(0)
+            .max(self.log_start_offset())
     }
 
     pub(super) fn may_be_compacted(&self) -> bool {
@@ -50,8 +64,16 @@ impl Log {
         }
         let gaps_allowed_below = self.gaps_allowed_below();
         let mut gaps = Vec::new();
-        for pair in self.all_segments().windows(2).filter(|pair| pair[1].base_offset() > gaps_allowed_below) {
-            let end = self.note(pair[0].read_next_offset().and_then(|end| pair[0].release_files().map(|()| end)))?;
+        for pair in self
+            .all_segments()
+            .windows(2)
+            .filter(|pair| pair[1].base_offset() > gaps_allowed_below)
+        {
+            let end = self.note(
+                pair[0]
+                    .read_next_offset()
+                    .and_then(|end| pair[0].release_files().map(|()| end)),
+            )?;
             gaps.extend(Some(end..pair[1].base_offset()).filter(|gap| !gap.is_empty()));
         }
         Ok(gaps)
@@ -73,7 +95,8 @@ impl Log {
             return Err(RepairError::Failed("the log was truncated".to_owned()));
         }
         for hole in &holes {
-            self.floor_segment(hole.end - 1).inspect(|segment| segment.record_hole(hole.start));
+            self.floor_segment(hole.end - 1)
+                .inspect(|segment| segment.record_hole(hole.start));
         }
         outcome
     }
@@ -81,18 +104,28 @@ impl Log {
     /// Reverts [`Log::find_holes`], so that readers skip the gaps again.
     #[doc(hidden)]
     pub fn forget_holes(&self) {
-        self.all_segments().iter().for_each(|segment| segment.forget_holes());
+        self.all_segments()
+            .iter()
+            .for_each(|segment| segment.forget_holes());
     }
 
     /// Returns whether `source` has every retained offset of `gap`, in this log's leader epochs.
     /// With less, the repair could never finish, and readers would stop at the gap.
     fn can_fill(&self, gap: &Range<i64>, source: &dyn Source) -> Result<bool, RepairError> {
         let mut offset = gap.start.max(self.log_start_offset());
-        let is_ours = |header: &BatchHeader| self.epoch_of(header.last_offset()) == Some(header.partition_leader_epoch);
+        let is_ours = |header: &BatchHeader| {
+            self.epoch_of(header.last_offset()) == Some(header.partition_leader_epoch)
+        };
         while offset < gap.end {
-            let batches = intact_batches(self, &[source], offset, |header| header.next_offset() <= gap.end && is_ours(header))?;
-            let next = batches.iter().try_fold(offset, |next, (header, _)| is_contiguous(header, next).then(|| header.next_offset()));
-            let Some(next) = next.filter(|next| *next > offset) else { return Ok(false) };
+            let batches = intact_batches(self, &[source], offset, |header| {
+                header.next_offset() <= gap.end && is_ours(header)
+            })?;
+            let next = batches.iter().try_fold(offset, |next, (header, _)| {
+                is_contiguous(header, next).then(|| header.next_offset())
+            });
+            let Some(next) = next.filter(|next| *next > offset) else {
+                return Ok(false);
+            };
             offset = next;
         }
         Ok(true)
@@ -101,10 +134,15 @@ impl Log {
     /// Returns whether the segments beside `gap` lack records too. They were then replicated from
     /// a compacted log, and filling the gap could bring back a deleted key.
     fn is_compacted_around(&self, gap: &Range<i64>) -> Result<bool, StorageError> {
-        for segment in [gap.end - 1, gap.end].into_iter().filter_map(|offset| self.floor_segment(offset)) {
+        for segment in [gap.end - 1, gap.end]
+            .into_iter()
+            .filter_map(|offset| self.floor_segment(offset))
+        {
             let mut next = Some(segment.base_offset());
             let has_passed_damage = segment.visit_headers(0, |header, _| {
-                next = next.filter(|next| is_contiguous(header, *next)).map(|_| header.next_offset());
+                next = next
+                    .filter(|next| is_contiguous(header, *next))
+                    .map(|_| header.next_offset());
                 Ok(next.is_some())
             })?;
             if next.is_none() && !has_passed_damage {

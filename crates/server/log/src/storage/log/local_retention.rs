@@ -14,12 +14,19 @@ use crate::storage::segment::Segment;
 
 impl Log {
     /// Applies `local.retention.*`, and returns the number of deleted segments.
-    pub(super) fn delete_uploaded(&self, writer: &mut WriterState, tier: &TierConfig) -> Result<usize, StorageError> {
+    pub(super) fn delete_uploaded(
+        &self,
+        writer: &mut WriterState,
+        tier: &TierConfig,
+    ) -> Result<usize, StorageError> {
         let segments = self.all_segments();
         let due = self.count_expired_segments(&segments, tier)?;
         let count = due.min(self.count_uploaded(&segments, self.confirmed_offset()));
         self.delete_locally(writer, &segments, count)?;
-        if due == segments.len() && self.active().size_bytes() > 0 && self.high_watermark() == self.log_end_offset() {
+        if due == segments.len()
+            && self.active().size_bytes() > 0
+            && self.high_watermark() == self.log_end_offset()
+        {
             // Roll, because only closed segments can be uploaded.
             self.roll_at(writer, &self.config(), self.log_end_offset())?;
         }
@@ -31,8 +38,12 @@ impl Log {
     pub fn offset_awaiting_confirmation(&self) -> Option<i64> {
         let (tier, segments) = (self.tier_config()?, self.all_segments());
         // Ignore errors here. The next deletion will hit and report them.
-        let count = self.count_expired_segments(&segments, &tier).ok()?.min(self.count_uploaded(&segments, i64::MAX));
-        Some(segments[count].base_offset() - 1).filter(|&last| count > 0 && last > self.confirmed_offset())
+        let count = self
+            .count_expired_segments(&segments, &tier)
+            .ok()?
+            .min(self.count_uploaded(&segments, i64::MAX));
+        Some(segments[count].base_offset() - 1)
+            .filter(|&last| count > 0 && last > self.confirmed_offset())
     }
 
     /// Deletes local segments through the last corrupt one that is uploaded, so that reads use
@@ -40,7 +51,9 @@ impl Log {
     #[doc(hidden)]
     pub fn delete_damaged_if_uploaded(&self) -> bool {
         let segments = self.all_segments();
-        let is_uploaded = segments[..self.count_uploaded(&segments, i64::MAX)].iter().any(|segment| segment.is_damaged());
+        let is_uploaded = segments[..self.count_uploaded(&segments, i64::MAX)]
+            .iter()
+            .any(|segment| segment.is_damaged());
         if is_uploaded {
             self.tier.set_deletes_damaged_segments(true);
             // The error can be ignored, because it has already taken the directory offline.
@@ -55,31 +68,52 @@ impl Log {
     pub fn delete_local_before(&self, offset: i64) -> Result<(), StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         let segments = self.all_segments();
-        let count = segments.iter().skip(1).take_while(|next| self.is_tiered() && next.base_offset() <= offset).count();
+        let count = segments
+            .iter()
+            .skip(1)
+            .take_while(|next| self.is_tiered() && next.base_offset() <= offset)
+            .count();
         self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
     }
 
     /// Counts the oldest segments due for local deletion. May include the first non-uploaded one.
-    fn count_expired_segments(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
+    fn count_expired_segments(
+        &self,
+        segments: &[Arc<Segment>],
+        tier: &TierConfig,
+    ) -> Result<usize, StorageError> {
         let uploaded = self.count_uploaded(segments, i64::MAX);
-        let mut surplus = u64::try_from(tier.local_retention_bytes).map_or(0, |limit| self.size_bytes().saturating_sub(limit));
+        let mut surplus = u64::try_from(tier.local_retention_bytes)
+            .map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut due = 0;
         for segment in &segments[..=uploaded] {
             let size = segment.size_bytes();
-            if tier.copy_disable || (surplus < size.max(1) && !self.is_older(segment, tier.local_retention_ms)?) {
+            if tier.copy_disable
+                || (surplus < size.max(1) && !self.is_older(segment, tier.local_retention_ms)?)
+            {
                 break;
             }
             (surplus, due) = (surplus.saturating_sub(size), due + 1);
         }
-        let damaged = segments[..uploaded].iter().rposition(|segment| segment.is_damaged()).filter(|_| self.tier.sheds_damage());
+        let damaged = segments[..uploaded]
+            .iter()
+            .rposition(|segment| segment.is_damaged())
+            .filter(|_| self.tier.sheds_damage());
         Ok(due.max(damaged.map_or(0, |last| last + 1)))
     }
 
-    /// Returns how many of the first segments are closed, committed, uploaded and end by `last_offset`.
+    /// Returns how many of the first segments are closed, committed, uploaded and end by
+    /// `last_offset`.
     fn count_uploaded(&self, segments: &[Arc<Segment>], last_offset: i64) -> usize {
-        let Some(highest) = self.highest_remote_offset() else { return 0 };
+        let Some(highest) = self.highest_remote_offset() else {
+            return 0;
+        };
         let end = self.high_watermark().min(highest.min(last_offset) + 1);
-        segments.iter().skip(1).take_while(|next| next.base_offset() <= end).count()
+        segments
+            .iter()
+            .skip(1)
+            .take_while(|next| next.base_offset() <= end)
+            .count()
     }
 
     fn is_older(&self, segment: &Segment, limit_ms: i64) -> Result<bool, StorageError> {
@@ -88,12 +122,21 @@ impl Log {
         }
         let (now_ms, timestamp) = (self.clock.now_ms(), segment.largest_timestamp()?);
         // A future timestamp must not block the deletion of all later segments.
-        let written_ms = if timestamp > now_ms && segment.is_created() { fs::modified_ms(segment.path())? } else { timestamp };
+        let written_ms = if timestamp > now_ms && segment.is_created() {
+            fs::modified_ms(segment.path())?
+        } else {
+            timestamp
+        };
         Ok(now_ms.saturating_sub(written_ms) > limit_ms)
     }
 
     /// Deletes the first `count` of all `segments`.
-    fn delete_locally(&self, writer: &mut WriterState, segments: &[Arc<Segment>], count: usize) -> Result<(), StorageError> {
+    fn delete_locally(
+        &self,
+        writer: &mut WriterState,
+        segments: &[Arc<Segment>],
+        count: usize,
+    ) -> Result<(), StorageError> {
         if count == 0 {
             return Ok(());
         }

@@ -51,10 +51,18 @@ impl Log {
         while let Some(segment) = candidate {
             let segment_base_offset = segment.base_offset();
             if offset <= segment_base_offset && segment.size_bytes() > 0 {
-                return Ok(OffsetMetadata { offset, segment_base_offset, position: 0 });
+                return Ok(OffsetMetadata {
+                    offset,
+                    segment_base_offset,
+                    position: 0,
+                });
             }
             if let Some(position) = segment.position_of(offset)? {
-                return Ok(OffsetMetadata { offset, segment_base_offset, position });
+                return Ok(OffsetMetadata {
+                    offset,
+                    segment_base_offset,
+                    position,
+                });
             }
             candidate = self.higher_segment(segment_base_offset);
         }
@@ -99,19 +107,26 @@ impl Log {
         let before = self.high_watermark();
         let offset = offset.max(self.log_start_offset());
         // If the position cannot be read now, a later read finds it or fails.
-        let Ok(high_watermark) = self.note(self.resolve(offset)) else { return false };
+        let Ok(high_watermark) = self.note(self.resolve(offset)) else {
+            return false;
+        };
         self.offsets().high_watermark = high_watermark;
         if high_watermark.offset != before {
             self.chores.note_high_watermark();
         }
-        writer.producers.on_high_watermark_updated(high_watermark.offset);
+        writer
+            .producers
+            .on_high_watermark_updated(high_watermark.offset);
         let _ = self.note(self.update_first_unstable(writer));
         high_watermark.offset != before
     }
 
     pub(super) fn update_first_unstable(&self, writer: &WriterState) -> Result<(), StorageError> {
         let log_start_offset = self.log_start_offset();
-        let offset = writer.producers.first_unstable_offset().map(|offset| offset.max(log_start_offset));
+        let offset = writer
+            .producers
+            .first_unstable_offset()
+            .map(|offset| offset.max(log_start_offset));
         if self.offsets().first_unstable.map(|known| known.offset) != offset {
             let first_unstable = match offset {
                 Some(offset) => Some(self.resolve(offset)?),

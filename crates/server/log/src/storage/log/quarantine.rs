@@ -36,8 +36,12 @@ impl Log {
     /// Returns the start of the gap that contains `offset`, unless compaction may explain the gap.
     /// A corrupt base offset in the last batch causes such a gap, and requires a refetch.
     fn gap_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
-        let segment = self.floor_segment(offset).filter(|_| !self.may_be_compacted() && offset < self.log_end_offset());
-        Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
+        let segment = self
+            .floor_segment(offset)
+            .filter(|_| !self.may_be_compacted() && offset < self.log_end_offset());
+        Ok(segment
+            .map_or(Ok(offset), |segment| segment.end_below(offset))?
+            .max(self.log_start_offset().min(offset)))
     }
 
     /// Waits until a truncation in progress has written its quarantine entry.
@@ -47,34 +51,57 @@ impl Log {
 
     fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
         let _writer = self.lock_writer_if_open()?;
-        let (first_offset, high_watermark) = (offset.max(self.local_log_start_offset()), self.high_watermark());
+        let (first_offset, high_watermark) = (
+            offset.max(self.local_log_start_offset()),
+            self.high_watermark(),
+        );
         if first_offset >= high_watermark {
             return Ok(());
         }
         let (start, active) = (self.resolve(first_offset)?, self.active().base_offset());
         let piece = |segment: Arc<Segment>| {
             let base_offset = segment.base_offset();
-            let position = if base_offset == start.segment_base_offset { start.position } else { 0 };
+            let position = if base_offset == start.segment_base_offset {
+                start.position
+            } else {
+                0
+            };
             let is_linked = position == 0 && base_offset > offset && base_offset != active;
-            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(SegmentTail {
-                segment,
-                position,
-                is_linked,
-            })
+            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(
+                SegmentTail {
+                    segment,
+                    position,
+                    is_linked,
+                },
+            )
         };
         let pieces: Vec<SegmentTail> = self.all_segments().into_iter().filter_map(piece).collect();
-        let stray = self.dir().with_file_name(stray_dir_name(&self.topic_partition));
-        let copied = pieces.iter().filter(|piece| !piece.is_linked).map(|piece| piece.segment.size_bytes() - piece.position);
+        let stray = self
+            .dir()
+            .with_file_name(stray_dir_name(&self.topic_partition));
+        let copied = pieces
+            .iter()
+            .filter(|piece| !piece.is_linked)
+            .map(|piece| piece.segment.size_bytes() - piece.position);
         if copied.sum::<u64>() > fs::space(&self.dir())?.1 {
-            return Err(StorageError::new(stray, std::io::ErrorKind::StorageFull.into()));
+            return Err(StorageError::new(
+                stray,
+                std::io::ErrorKind::StorageFull.into(),
+            ));
         }
         let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
-        let cut = TruncatedRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
+        let cut = TruncatedRecords {
+            topic_id: self.topic_id(),
+            first_offset,
+            previous_epoch,
+            high_watermark,
+        };
         let marker = cut.topic_id.map(|id| Marker::new(id, &self.dir()));
-        write_quarantine_dir(&stray, &pieces, &cut, marker).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
+        write_quarantine_dir(&stray, &pieces, &cut, marker)
+            .inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
         tracing::error!(
-            "{}: truncating committed offsets {first_offset} to {}; the records are kept in {}, and ottla check says how to restore \
-             them",
+            "{}: truncating committed offsets {first_offset} to {}; the records are kept in {}, \
+             and ottla check says how to restore them",
             self.topic_partition,
             high_watermark - 1,
             stray.display()
@@ -84,15 +111,30 @@ impl Log {
     }
 }
 
-fn write_quarantine_dir(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRecords, marker: Option<Marker>) -> Result<(), StorageError> {
+fn write_quarantine_dir(
+    stray: &Path,
+    pieces: &[SegmentTail],
+    cut: &TruncatedRecords,
+    marker: Option<Marker>,
+) -> Result<(), StorageError> {
     let dir = TruncatedRecords::segments_dir(stray);
     fs::create_dir(stray)?;
     fs::create_dir(&dir)?;
-    for SegmentTail { segment, position, is_linked } in pieces {
+    for SegmentTail {
+        segment,
+        position,
+        is_linked,
+    } in pieces
+    {
         let path = segment_path(&dir, segment.base_offset(), LOG_SUFFIX, "");
         // Fall back to copying if the file system does not support hard links.
         if !is_linked || fs::hard_link(segment.path(), &path).is_err() {
-            fs::copy_range(&*segment.file()?, segment.path(), *position..segment.size_bytes(), &path)?;
+            fs::copy_range(
+                &*segment.file()?,
+                segment.path(),
+                *position..segment.size_bytes(),
+                &path,
+            )?;
         }
         fs::sync_path(&path)?;
     }

@@ -89,7 +89,14 @@ pub(super) struct ReadParams {
 impl ReadParams {
     fn new(fetch_offset: i64, max_bytes: usize, min_one_message: bool) -> ReadParams {
         let trusts_fresh = damage::skips_verifying_recent_writes();
-        ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh, verified_bytes: 0, is_consumer: false }
+        ReadParams {
+            fetch_offset,
+            max_bytes,
+            min_one_message,
+            trusts_fresh,
+            verified_bytes: 0,
+            is_consumer: false,
+        }
     }
 
     /// Returns whether the read can return only the log's offsets.
@@ -102,16 +109,32 @@ impl ReadParams {
 const MIN_PROBED_BYTES: usize = 64 << 10;
 
 /// Verifies `len` bytes from `start`. Returns the intact length, or fails if that is 0.
-fn verified_length(segment: &Segment, start: BatchPosition, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
-    let from = Boundary { position: start.position, offset: start.base_offset.min(fetch_offset).max(segment.base_offset()) };
+fn verified_length(
+    segment: &Segment,
+    start: BatchPosition,
+    fetch_offset: i64,
+    len: usize,
+) -> Result<usize, StorageError> {
+    let from = Boundary {
+        position: start.position,
+        offset: start
+            .base_offset
+            .min(fetch_offset)
+            .max(segment.base_offset()),
+    };
     let until = start.position + len as u64;
     let verified = segment.verify(from, until)?;
-    if segment.damage_from(start.position).is_none_or(|damage| damage.bytes.start > verified.position) {
+    if segment
+        .damage_from(start.position)
+        .is_none_or(|damage| damage.bytes.start > verified.position)
+    {
         segment.verify_readable(verified, until)?;
     }
     match segment.damage_from(start.position) {
         Some(damage) if damage.bytes.start <= start.position => Err(damage.into()),
-        Some(damage) => Ok(len.min(usize::try_from(damage.bytes.start - start.position).unwrap_or(len))),
+        Some(damage) => {
+            Ok(len.min(usize::try_from(damage.bytes.start - start.position).unwrap_or(len)))
+        }
         None => Ok(len),
     }
 }
@@ -135,7 +158,10 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_or_defer(ReadParams::new(fetch_offset, max_bytes, min_one_message), isolation)
+        self.read_or_defer(
+            ReadParams::new(fetch_offset, max_bytes, min_one_message),
+            isolation,
+        )
     }
 
     /// Like [`Log::read`], but leaves out empty batches where they would break a client.
@@ -147,7 +173,13 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_or_defer(ReadParams { is_consumer: true, ..ReadParams::new(fetch_offset, max_bytes, min_one_message) }, isolation)
+        self.read_or_defer(
+            ReadParams {
+                is_consumer: true,
+                ..ReadParams::new(fetch_offset, max_bytes, min_one_message)
+            },
+            isolation,
+        )
     }
 
     /// Returns whether `offset` lies before the segment in which the readable records end. A read
@@ -165,13 +197,23 @@ impl Log {
     }
 
     #[doc(hidden)]
-    pub fn read_verified_up_to(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Bytes, ReadError> {
-        let wanted = ReadParams { trusts_fresh: false, ..ReadParams::new(offset, max_bytes, true) };
+    pub fn read_verified_up_to(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        isolation: FetchIsolation,
+    ) -> Result<Bytes, ReadError> {
+        let wanted = ReadParams {
+            trusts_fresh: false,
+            ..ReadParams::new(offset, max_bytes, true)
+        };
         let bytes = match self.read_with_params(wanted, isolation)?.records {
             Records::Bytes(bytes) => bytes,
             Records::File(slice) => {
                 let mut bytes = vec![0; slice.len];
-                let read = fs::with_retry(|| fs::read_at(&slice.file, &self.dir(), &mut bytes, slice.position));
+                let read = fs::with_retry(|| {
+                    fs::read_at(&slice.file, &self.dir(), &mut bytes, slice.position)
+                });
                 let read = self.note(read.map_err(StorageError::into_damage_if_unreadable))?;
                 bytes.truncate(read);
                 bytes.into()
@@ -183,7 +225,11 @@ impl Log {
         Ok(bytes.slice(..batches.position()))
     }
 
-    pub(super) fn read_with_params(&self, wanted: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+    pub(super) fn read_with_params(
+        &self,
+        wanted: ReadParams,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
         loop {
             let offsets = *self.offsets();
             let info = self.read_at(offsets, wanted, isolation)?;
@@ -195,7 +241,12 @@ impl Log {
         }
     }
 
-    fn read_at(&self, offsets: Offsets, mut wanted: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+    fn read_at(
+        &self,
+        offsets: Offsets,
+        mut wanted: ReadParams,
+        isolation: FetchIsolation,
+    ) -> Result<ReadInfo, ReadError> {
         let (fetch_offset, log_end_offset) = (wanted.fetch_offset, offsets.log_end.offset);
         let mut info = ReadInfo {
             records: Records::default(),
@@ -204,10 +255,15 @@ impl Log {
             log_start_offset: offsets.log_start_offset,
             log_end_offset,
             last_stable_offset: offsets.last_stable().offset,
-            aborted_transactions: (isolation == FetchIsolation::TransactionCommitted).then(Vec::new),
+            aborted_transactions: (isolation == FetchIsolation::TransactionCommitted)
+                .then(Vec::new),
         };
         if fetch_offset < offsets.log_start_offset || fetch_offset > log_end_offset {
-            return Err(ReadError::OffsetOutOfRange { offset: fetch_offset, log_start_offset: offsets.log_start_offset, log_end_offset });
+            return Err(ReadError::OffsetOutOfRange {
+                offset: fetch_offset,
+                log_start_offset: offsets.log_start_offset,
+                log_end_offset,
+            });
         }
         let max = readable_end(&offsets, isolation);
         if fetch_offset >= max.offset {
@@ -215,16 +271,26 @@ impl Log {
         }
         self.dir_health.check()?;
         // Always verify if a follower fetches committed data: it is rebuilding or rejected it.
-        wanted.trusts_fresh &= isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
-        let is_on_disk = self.reading(|| self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info))?;
+        wanted.trusts_fresh &=
+            isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
+        let is_on_disk = self.reading(|| {
+            self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info)
+        })?;
         if !is_on_disk && fetch_offset >= self.log_start_offset() {
-            return Err(ReadError::OffsetOutOfRange { offset: fetch_offset, log_start_offset: offsets.log_start_offset, log_end_offset });
+            return Err(ReadError::OffsetOutOfRange {
+                offset: fetch_offset,
+                log_start_offset: offsets.log_start_offset,
+                log_end_offset,
+            });
         }
         Ok(info)
     }
 
     /// Runs a read, and retries it if the log's directory was renamed concurrently.
-    pub(super) fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(super) fn reading<T>(
+        &self,
+        mut read: impl FnMut() -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
         match read() {
             Err(error) if self.closed.load(Ordering::Acquire) && !page_cache::is_miss(&error) => {
                 // Wait for the rename, which holds the writer lock.
@@ -243,7 +309,14 @@ impl Log {
         active_base_offset: i64,
         info: &mut ReadInfo,
     ) -> Result<bool, StorageError> {
-        let ReadParams { mut fetch_offset, max_bytes, min_one_message, trusts_fresh, mut verified_bytes, is_consumer } = wanted;
+        let ReadParams {
+            mut fetch_offset,
+            max_bytes,
+            min_one_message,
+            trusts_fresh,
+            mut verified_bytes,
+            is_consumer,
+        } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
         if candidate.is_none() || wanted.is_empty() {
             return Ok(candidate.is_some());
@@ -263,30 +336,47 @@ impl Log {
                 }
                 continue;
             };
-            let wanted = if min_one_message { max_bytes.max(start.size_bytes) } else { max_bytes };
+            let wanted = if min_one_message {
+                max_bytes.max(start.size_bytes)
+            } else {
+                max_bytes
+            };
             let mut len = wanted.min((end - start.position) as usize);
             if len == 0 {
                 return Ok(true);
             }
             info.first_entry_incomplete = wanted < start.size_bytes;
-            let is_fresh = trusts_fresh && base_offset == active_base_offset && segment.is_recently_written(start.position);
+            let is_fresh = trusts_fresh
+                && base_offset == active_base_offset
+                && segment.is_recently_written(start.position);
             let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
             let is_inline = page_cache::mode() == MayWait::Never;
             if is_inline && len >= MIN_PROBED_BYTES && !info.first_entry_incomplete {
                 let file = segment.file()?;
                 let _call = fs::calls::Call::begin_read(&file);
-                page_cache::check_cached(&file, segment.path(), start.position..start.position + len as u64)?;
+                page_cache::check_cached(
+                    &file,
+                    segment.path(),
+                    start.position..start.position + len as u64,
+                )?;
             }
 
             // Records are read without the segment's lock, so the pool may wait for them.
-            let mode = if is_inline { MayWait::Never } else { MayWait::Always };
+            let mode = if is_inline {
+                MayWait::Never
+            } else {
+                MayWait::Always
+            };
             if !is_trusted && !info.first_entry_incomplete {
-                len = page_cache::with_mode(mode, || verified_length(&segment, start, fetch_offset, len))?;
+                len = page_cache::with_mode(mode, || {
+                    verified_length(&segment, start, fetch_offset, len)
+                })?;
             }
             info.records = segment.records(start.position, len)?;
 
             if is_consumer && segment.has_empty_batches() && !info.first_entry_incomplete {
-                let bytes = page_cache::with_mode(mode, || segment.read_bytes(start.position, len))?;
+                let bytes =
+                    page_cache::with_mode(mode, || segment.read_bytes(start.position, len))?;
                 if let Some(kept) = remove_empty_batches(&bytes, max.offset) {
                     info.records = Records::Bytes(kept);
                 }
@@ -301,12 +391,21 @@ impl Log {
             }
 
             if let Some(aborted) = &mut info.aborted_transactions {
-                let next_segment = || self.higher_segment(base_offset).map(|next| next.base_offset());
-                let upper_bound = segment.offset_after_position(start.position + len as u64)?.or_else(next_segment).unwrap_or(max.offset);
-                *aborted = self.collect_aborted(segment, fetch_offset, upper_bound.min(max.offset))?;
+                let next_segment = || {
+                    self.higher_segment(base_offset)
+                        .map(|next| next.base_offset())
+                };
+                let upper_bound = segment
+                    .offset_after_position(start.position + len as u64)?
+                    .or_else(next_segment)
+                    .unwrap_or(max.offset);
+                *aborted =
+                    self.collect_aborted(segment, fetch_offset, upper_bound.min(max.offset))?;
                 // A concurrent deletion may have removed a transaction index that these records
                 // need.
-                if base_offset != active_base_offset && self.first_segment_base_offset() > base_offset {
+                if base_offset != active_base_offset
+                    && self.first_segment_base_offset() > base_offset
+                {
                     info.records = Records::default();
                     return Ok(false);
                 }
@@ -316,7 +415,12 @@ impl Log {
         Ok(true)
     }
 
-    pub(super) fn collect_aborted(&self, first: Arc<Segment>, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
+    pub(super) fn collect_aborted(
+        &self,
+        first: Arc<Segment>,
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<AbortedTransaction>, StorageError> {
         let mut found = Vec::new();
         let mut candidate = Some(first);
         while let Some(segment) = candidate {
@@ -325,20 +429,44 @@ impl Log {
             }
             candidate = self.higher_segment(segment.base_offset());
         }
-        Ok(found.iter().map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset }).collect())
+        Ok(found
+            .iter()
+            .map(|txn| AbortedTransaction {
+                producer_id: txn.producer_id,
+                first_offset: txn.first_offset,
+            })
+            .collect())
     }
 
-    /// Returns the aborted transactions that overlap `[from, to)` and whose markers are on the disk.
+    /// Returns the aborted transactions that overlap `[from, to)` and whose markers are on the
+    /// disk.
     #[doc(hidden)]
-    pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, StorageError> {
+    pub fn aborted_transactions(
+        &self,
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<AbortedTransaction>, StorageError> {
         self.dir_health.check()?;
         let found = self.reading(|| self.aborted_between(from, to))?;
-        Ok(found.iter().map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset }).collect())
+        Ok(found
+            .iter()
+            .map(|txn| AbortedTransaction {
+                producer_id: txn.producer_id,
+                first_offset: txn.first_offset,
+            })
+            .collect())
     }
 
-    pub(super) fn aborted_between(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, StorageError> {
+    pub(super) fn aborted_between(
+        &self,
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<AbortedTxn>, StorageError> {
         let (segments, mut found) = (self.all_segments(), Vec::new());
-        for segment in &segments[segments.partition_point(|it| it.base_offset() <= from).saturating_sub(1)..] {
+        for segment in &segments[segments
+            .partition_point(|it| it.base_offset() <= from)
+            .saturating_sub(1)..]
+        {
             if segment.collect_aborted(from, to, &mut found)? {
                 break;
             }
@@ -348,35 +476,62 @@ impl Log {
 
     /// For ListOffsets: returns the first offset whose timestamp is at least `timestamp`, if any,
     /// or resolves a special timestamp. The caller must apply the isolation level.
-    pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, StorageError> {
+    pub fn offset_for_timestamp(
+        &self,
+        timestamp: i64,
+    ) -> Result<Option<TimestampAndOffset>, StorageError> {
         self.dir_health.check()?;
         self.reading(|| self.find_offset_for_timestamp(timestamp))
     }
 
-    pub(super) fn find_offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, StorageError> {
+    pub(super) fn find_offset_for_timestamp(
+        &self,
+        timestamp: i64,
+    ) -> Result<Option<TimestampAndOffset>, StorageError> {
         let offsets = *self.offsets();
         let without_time = |offset, leader_epoch: Option<i32>| {
-            Ok(Some(TimestampAndOffset { timestamp: -1, offset, leader_epoch: leader_epoch.unwrap_or(-1) }))
+            Ok(Some(TimestampAndOffset {
+                timestamp: -1,
+                offset,
+                leader_epoch: leader_epoch.unwrap_or(-1),
+            }))
         };
         let record = |found: Option<(i64, i64, i32)>| {
-            Ok(found.map(|(timestamp, offset, leader_epoch)| TimestampAndOffset { timestamp, offset, leader_epoch }))
+            Ok(
+                found.map(|(timestamp, offset, leader_epoch)| TimestampAndOffset {
+                    timestamp,
+                    offset,
+                    leader_epoch,
+                }),
+            )
         };
         let with_epoch = |offset| without_time(offset, self.epoch_of(offset));
         match timestamp {
-            EARLIEST_LOCAL_TIMESTAMP if self.is_tiered() => with_epoch(self.local_log_start_offset()),
+            EARLIEST_LOCAL_TIMESTAMP if self.is_tiered() => {
+                with_epoch(self.local_log_start_offset())
+            }
             EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
                 let start = offsets.log_start_offset;
-                let epoch = self.epochs().earliest().filter(|&(_, begins)| begins <= start).map(|(epoch, _)| epoch);
+                let epoch = self
+                    .epochs()
+                    .earliest()
+                    .filter(|&(_, begins)| begins <= start)
+                    .map(|(epoch, _)| epoch);
                 without_time(start, epoch)
             }
             LATEST_TIMESTAMP => without_time(offsets.log_end.offset, self.latest_epoch()),
             LATEST_TIERED_TIMESTAMP => with_epoch(self.highest_remote_offset().unwrap_or(-1)),
-            EARLIEST_PENDING_UPLOAD_TIMESTAMP => with_epoch(self.earliest_pending_upload().unwrap_or(-1)),
+            EARLIEST_PENDING_UPLOAD_TIMESTAMP => {
+                with_epoch(self.earliest_pending_upload().unwrap_or(-1))
+            }
             MAX_TIMESTAMP => {
                 let mut latest: Option<(i64, Arc<Segment>)> = None;
                 for segment in self.all_segments() {
                     let max_timestamp = segment.max_timestamp()?;
-                    if latest.as_ref().is_none_or(|(known, _)| max_timestamp > *known) {
+                    if latest
+                        .as_ref()
+                        .is_none_or(|(known, _)| max_timestamp > *known)
+                    {
                         latest = Some((max_timestamp, segment));
                     }
                 }
@@ -390,7 +545,8 @@ impl Log {
                 // and finds nothing if all matching records there lie before the log start offset.
                 for segment in self.all_segments() {
                     if segment.largest_timestamp()? >= timestamp
-                        && let Some(found) = segment.find_offset_by_timestamp(timestamp, offsets.log_start_offset)?
+                        && let Some(found) =
+                            segment.find_offset_by_timestamp(timestamp, offsets.log_start_offset)?
                     {
                         return record(Some(found));
                     }

@@ -1,9 +1,10 @@
-//! Repairs damage in place, with the same batches from another replica; see [`damage`]. A segment with
-//! bad blocks gets a new file instead, because a write to a part of a block must read the rest first.
+//! Repairs damage in place, with the same batches from another replica; see [`damage`]. A segment
+//! with bad blocks gets a new file instead, because a write to a part of a block must read the rest
+//! first.
 //!
-//! Invariant: only verified batches of this log's own history are written, and only if they fill the
-//! damaged bytes exactly. Every position stays as it is, so the indexes stay right, readers go on, and
-//! a crash leaves no more damage than there was.
+//! Invariant: only verified batches of this log's own history are written, and only if they fill
+//! the damaged bytes exactly. Every position stays as it is, so the indexes stay right, readers go
+//! on, and a crash leaves no more damage than there was.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -64,9 +65,13 @@ pub(in crate::storage) fn intact_batches(
     let from = |source: &dyn Source| {
         let (bytes, mut next_offset, mut sound) = (source.read(offset)?, None, Vec::new());
         for batch in Batches::new(&bytes) {
-            let Some(batch) = batch.ok().filter(|batch| batch.verify_crc().is_ok()) else { break };
+            let Some(batch) = batch.ok().filter(|batch| batch.verify_crc().is_ok()) else {
+                break;
+            };
             let header = *batch.header();
-            let is_in_order = next_offset.map_or(header.last_offset() >= offset, |next| header.base_offset >= next);
+            let is_in_order = next_offset.map_or(header.last_offset() >= offset, |next| {
+                header.base_offset >= next
+            });
             if is_in_order && !is_wanted(&header) {
                 return Ok(sound);
             }
@@ -79,7 +84,11 @@ pub(in crate::storage) fn intact_batches(
             next_offset = Some(header.next_offset());
             sound.push((header, bytes.slice_ref(batch.bytes())));
         }
-        if sound.is_empty() { Err(format!("has no intact committed batch at offset {offset}")) } else { Ok(sound) }
+        if sound.is_empty() {
+            Err(format!("has no intact committed batch at offset {offset}"))
+        } else {
+            Ok(sound)
+        }
     };
     let mut refusals = Vec::new();
     for source in sources {
@@ -95,15 +104,26 @@ impl Log {
     /// Returns the known corrupt ranges, except those in deleted records.
     #[doc(hidden)]
     pub fn damage(&self) -> Vec<Damage> {
-        let damaged: Vec<Arc<Segment>> = self.segments().values().filter(|segment| segment.is_damaged()).cloned().collect();
+        let damaged: Vec<Arc<Segment>> = self
+            .segments()
+            .values()
+            .filter(|segment| segment.is_damaged())
+            .cloned()
+            .collect();
         let start = self.log_start_offset();
-        damaged.iter().flat_map(|segment| segment.damage()).filter(|damage| damage.offsets.end > start).collect()
+        damaged
+            .iter()
+            .flat_map(|segment| segment.damage())
+            .filter(|damage| damage.offsets.end > start)
+            .collect()
     }
 
     /// Returns whether [`Log::damage`] may be non-empty, without blocking on the disk.
     #[doc(hidden)]
     pub fn has_damage(&self) -> bool {
-        self.segments().values().any(|segment| segment.is_damaged() || segment.has_unreadable_txn_index())
+        self.segments()
+            .values()
+            .any(|segment| segment.is_damaged() || segment.has_unreadable_txn_index())
     }
 
     pub(in crate::storage) fn is_uncleanable(&self) -> bool {
@@ -125,8 +145,14 @@ impl Log {
     /// Retries unreadable blocks. If some still fail, a test write checks for a dead disk.
     #[doc(hidden)]
     pub fn retry_bad_blocks(&self) {
-        let segments: Vec<Arc<Segment>> = self.all_segments().into_iter().filter(|segment| segment.has_bad_blocks()).collect();
-        segments.iter().for_each(|segment| self.retry_bad_blocks_of(segment));
+        let segments: Vec<Arc<Segment>> = self
+            .all_segments()
+            .into_iter()
+            .filter(|segment| segment.has_bad_blocks())
+            .collect();
+        segments
+            .iter()
+            .for_each(|segment| self.retry_bad_blocks_of(segment));
         if segments.iter().any(|segment| segment.has_bad_blocks()) {
             self.test_write();
         }
@@ -135,25 +161,41 @@ impl Log {
     /// Rebuilds the unreadable transaction indexes from the batches, and returns how many.
     #[doc(hidden)]
     pub fn rebuild_txn_indexes(&self) -> Result<u64, RepairError> {
-        let mut unreadable = self.all_segments().into_iter().filter(|segment| segment.has_unreadable_txn_index());
-        unreadable.try_fold(0, |count, segment| self.rebuild_txn_index(&segment).map(|()| count + 1))
+        let mut unreadable = self
+            .all_segments()
+            .into_iter()
+            .filter(|segment| segment.has_unreadable_txn_index());
+        unreadable.try_fold(0, |count, segment| {
+            self.rebuild_txn_index(&segment).map(|()| count + 1)
+        })
     }
 
     fn rebuild_txn_index(&self, segment: &Arc<Segment>) -> Result<(), RepairError> {
         let (writer, base_offset) = (self.lock_writer_if_open()?, segment.base_offset());
         let segments = self.segments().clone();
-        let (truncations, count, end) = (self.truncations(), segment.aborted_count(), segment.end().offset);
+        let (truncations, count, end) = (
+            self.truncations(),
+            segment.aborted_count(),
+            segment.end().offset,
+        );
         let mut state = self.snapshot_state_below(&writer, &segments, base_offset + 1)?;
         drop(writer);
         let replayed = state.map_end_offset()..=base_offset;
         let mut aborted = loader::advance_producer_state(&mut state, &segments, 0, end, &[])?;
         aborted.retain(|txn| txn.last_offset >= base_offset);
         let _writer = self.lock_writer_if_open()?;
-        let is_listed = self.segments().get(&base_offset).is_some_and(|listed| Arc::ptr_eq(listed, segment));
+        let is_listed = self
+            .segments()
+            .get(&base_offset)
+            .is_some_and(|listed| Arc::ptr_eq(listed, segment));
         if !is_listed || self.truncations() != truncations {
             return Err(log_changed_error());
         }
-        match self.damage().into_iter().find(|damage| replayed.contains(&damage.segment_base_offset)) {
+        match self
+            .damage()
+            .into_iter()
+            .find(|damage| replayed.contains(&damage.segment_base_offset))
+        {
             Some(damage) => Err(StorageError::from(damage).into()),
             None => Ok(self.note_unless_full(segment.replace_aborted(count, aborted))?),
         }
@@ -173,8 +215,9 @@ impl Log {
         let _ = self.note(ignore_disk_full(written));
     }
 
-    /// Fails unless the disk has room for the checkpoints and other small files that a reset writes.
-    /// The caller can then retry later, whereas a failure halfway takes the directory offline.
+    /// Fails unless the disk has room for the checkpoints and other small files that a reset
+    /// writes. The caller can then retry later, whereas a failure halfway takes the directory
+    /// offline.
     pub(super) fn check_space_for_reset(&self) -> Result<(), StorageError> {
         // The metadata log cannot postpone a reset.
         if self.records_count_when_flushed {
@@ -182,20 +225,31 @@ impl Log {
         }
         // A quota does not show in the free space, so only a write can tell.
         let path = self.dir().join(WRITE_TEST_FILE);
-        self.note_unless_full(fs::write(&path, &vec![1; RESET_SPACE_BYTES]).and(fs::remove_file(&path)))
+        self.note_unless_full(
+            fs::write(&path, &vec![1; RESET_SPACE_BYTES]).and(fs::remove_file(&path)),
+        )
     }
 
     /// Quarantines the corrupt bytes and replaces them with batches from `sources`. Returns the
     /// repaired ranges: all of a segment with bad blocks, or none if `damage` was already fixed.
     #[doc(hidden)]
-    pub fn repair(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<Damage>, RepairError> {
-        let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(log_changed_error)?;
+    pub fn repair(
+        &self,
+        damage: &Damage,
+        sources: &[&dyn Source],
+    ) -> Result<Vec<Damage>, RepairError> {
+        let segment = self
+            .segments()
+            .get(&damage.segment_base_offset)
+            .cloned()
+            .ok_or_else(log_changed_error)?;
         if !segment.damage().contains(damage) {
             return Ok(Vec::new());
         }
         let repaired = if segment.has_bad_blocks() {
             let path = fs::with_suffix(segment.path(), NEW_FILE_SUFFIX);
-            self.repair_in_new_file(&segment, sources, &path).inspect_err(|_| drop(fs::remove_file(&path)))?
+            self.repair_in_new_file(&segment, sources, &path)
+                .inspect_err(|_| drop(fs::remove_file(&path)))?
         } else {
             let batches = self.fetch_replacement(damage, sources)?;
             self.quarantine_damage(damage)?;
@@ -213,9 +267,17 @@ impl Log {
 
     /// Rebuilds the segment at `path` from intact local batches and `sources`, then swaps it in.
     /// Every corrupt range needs a source, because the old file's errors may be transient.
-    fn repair_in_new_file(&self, segment: &Arc<Segment>, sources: &[&dyn Source], path: &Path) -> Result<Vec<Damage>, RepairError> {
+    fn repair_in_new_file(
+        &self,
+        segment: &Arc<Segment>,
+        sources: &[&dyn Source],
+        path: &Path,
+    ) -> Result<Vec<Damage>, RepairError> {
         let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
-            ..=MAX_REPAIR_BYTES => damage.iter().map(|damage| self.fetch_replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),
+            ..=MAX_REPAIR_BYTES => damage
+                .iter()
+                .map(|damage| self.fetch_replacement(damage, sources))
+                .collect::<Result<Vec<_>, _>>(),
             _ => Err(RepairError::NeedsRebuild),
         };
         // The whole segment is read only once the repair is likely to succeed.
@@ -223,7 +285,10 @@ impl Log {
         let mut batches = replacements(&known)?;
         let (size, available) = (segment.size_bytes(), fs::space(&self.dir())?.1);
         if size + size / 4 > available {
-            return Err(RepairError::Failed(format!("a new segment file needs {} bytes, and {available} are free", size + size / 4)));
+            return Err(RepairError::Failed(format!(
+                "a new segment file needs {} bytes, and {available} are free",
+                size + size / 4
+            )));
         }
         segment.visit_headers(0, |_, _| Ok(true))?;
         let (damage, size) = (segment.damage(), segment.size_bytes());
@@ -239,10 +304,15 @@ impl Log {
         }
         segment.copy_to(copied..size, &file, path)?;
         fs::sync(&file, path)?;
-        damage.iter().try_for_each(|damage| self.quarantine_damage(damage))?;
+        damage
+            .iter()
+            .try_for_each(|damage| self.quarantine_damage(damage))?;
 
         let _writer = self.lock_writer_if_open()?;
-        let is_listed = self.segments().get(&segment.base_offset()).is_some_and(|listed| Arc::ptr_eq(listed, segment));
+        let is_listed = self
+            .segments()
+            .get(&segment.base_offset())
+            .is_some_and(|listed| Arc::ptr_eq(listed, segment));
         if !is_listed || self.truncations() != truncations || segment.damage() != damage {
             return Err(log_changed_error());
         }
@@ -256,11 +326,19 @@ impl Log {
     }
 
     fn quarantine_damage(&self, damage: &Damage) -> Result<(), StorageError> {
-        damage::quarantine(&damage.path, damage.bytes.clone(), &damage::create_quarantine_dir(&self.dir(), &self.topic_partition)?)
+        damage::quarantine(
+            &damage.path,
+            damage.bytes.clone(),
+            &damage::create_quarantine_dir(&self.dir(), &self.topic_partition)?,
+        )
     }
 
     /// Returns the batches of `sources` that fill the damaged bytes exactly.
-    fn fetch_replacement(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<u8>, RepairError> {
+    fn fetch_replacement(
+        &self,
+        damage: &Damage,
+        sources: &[&dyn Source],
+    ) -> Result<Vec<u8>, RepairError> {
         let offsets = &damage.offsets;
         if damage.taints != TaintedState::Nothing
             || damage.len() > MAX_REPAIR_BYTES
@@ -271,7 +349,9 @@ impl Log {
         }
         let (mut batches, mut next_offset) = (Vec::new(), offsets.start);
         while next_offset < offsets.end && batches.len() as u64 <= damage.len() {
-            let sound = intact_batches(self, sources, next_offset, |header| header.base_offset < offsets.end)?;
+            let sound = intact_batches(self, sources, next_offset, |header| {
+                header.base_offset < offsets.end
+            })?;
             if sound.is_empty() {
                 break;
             }

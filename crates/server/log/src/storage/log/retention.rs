@@ -23,7 +23,8 @@ impl Log {
         }
         let config = self.config();
         let log_start_offset = self.log_start_offset();
-        let before_start = |_: &Segment, next: Option<i64>| Ok(next.is_some_and(|next| next <= log_start_offset));
+        let before_start =
+            |_: &Segment, next: Option<i64>| Ok(next.is_some_and(|next| next <= log_start_offset));
         let mut deleted = self.delete_while(writer, &config, "log start offset", before_start)?;
         if let Some(tier) = self.tier_config() {
             deleted += self.delete_uploaded(writer, &tier)?;
@@ -49,8 +50,15 @@ impl Log {
         }
         if config.retention_ms >= 0 {
             let now_ms = self.clock.now_ms();
-            let is_old = |segment: &Segment| Ok::<_, StorageError>(now_ms - segment.largest_timestamp()? > config.retention_ms);
-            let expired = |segment: &Segment, _| Ok(is_old(segment)? && segment.verify_max_timestamp().and_then(|()| is_old(segment))?);
+            let is_old = |segment: &Segment| {
+                Ok::<_, StorageError>(now_ms - segment.largest_timestamp()? > config.retention_ms)
+            };
+            let expired = |segment: &Segment, _| {
+                Ok(is_old(segment)?
+                    && segment
+                        .verify_max_timestamp()
+                        .and_then(|()| is_old(segment))?)
+            };
             deleted += self.delete_while(writer, &config, "retention.ms", expired)?;
         }
         Ok(deleted)
@@ -85,23 +93,32 @@ impl Log {
             }
         }
         let count = deletable.len();
-        let Some(last) = deletable.last() else { return Ok(0) };
+        let Some(last) = deletable.last() else {
+            return Ok(0);
+        };
         // Sync, because the next segment's file name will be the only record of the log start.
         fs::sync_dir(&self.dir())?;
-        let new_start = self.higher_segment(last.base_offset()).map_or(self.log_end_offset(), |next| next.base_offset());
+        let new_start = self
+            .higher_segment(last.base_offset())
+            .map_or(self.log_end_offset(), |next| next.base_offset());
         tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
         if self.increment_log_start_offset(writer, new_start)? {
             self.chores.mark_log_start_advanced(&self.topic_partition);
         }
         if self.is_tiered() {
-            // After a crash, an older checkpoint would imply that these records are in remote storage.
+            // After a crash, an older checkpoint would imply that these records are in remote
+            // storage.
             self.checkpoint_log_start()?;
         }
         self.remove_oldest(writer, deletable).map(|()| count)
     }
 
     /// Takes the first segments out of the log and deletes their files.
-    pub(super) fn remove_oldest(&self, writer: &mut WriterState, deletable: Vec<Arc<Segment>>) -> Result<(), StorageError> {
+    pub(super) fn remove_oldest(
+        &self,
+        writer: &mut WriterState,
+        deletable: Vec<Arc<Segment>>,
+    ) -> Result<(), StorageError> {
         {
             let mut map = self.segments_mut();
             for segment in &deletable {

@@ -3,8 +3,8 @@
 //! Invariant: a roll leaves unsynced records to a background sync, unless it must leave an offset
 //! gap between the two segments.
 //!
-//! Differs: Kafka begins a follower's segment at its first batch. Here it begins where the log ends,
-//! so that recovery can find holes; see [`crate::storage::unsynced_tail`].
+//! Differs: Kafka begins a follower's segment at its first batch. Here it begins where the log
+//! ends, so that recovery can find holes; see [`crate::storage::unsynced_tail`].
 
 use std::sync::Arc;
 
@@ -29,10 +29,23 @@ impl Log {
         (first_offset, last_offset): (i64, i64),
     ) -> Result<(), StorageError> {
         let log_end_offset = self.log_end_offset();
-        self.roll_at(writer, config, if Segment::can_hold_offset(log_end_offset, last_offset) { log_end_offset } else { first_offset })
+        self.roll_at(
+            writer,
+            config,
+            if Segment::can_hold_offset(log_end_offset, last_offset) {
+                log_end_offset
+            } else {
+                first_offset
+            },
+        )
     }
 
-    pub(super) fn roll_at(&self, writer: &mut WriterState, config: &LogConfig, base_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn roll_at(
+        &self,
+        writer: &mut WriterState,
+        config: &LogConfig,
+        base_offset: i64,
+    ) -> Result<(), StorageError> {
         let (log_end_offset, active, dir) = (self.log_end_offset(), self.active(), self.dir());
         if active.base_offset() == base_offset {
             return Ok(());
@@ -46,7 +59,8 @@ impl Log {
             active.flush()?;
         }
         if active.read_next_offset()? == base_offset {
-            self.unsynced_tail().mark_segments_after(&dir, active.base_offset())?;
+            self.unsynced_tail()
+                .mark_segments_after(&dir, active.base_offset())?;
         } else {
             // This gap (wider than a segment, or left by a truncation) would look like lost data to
             // recovery, so sync everything before it.
@@ -62,7 +76,11 @@ impl Log {
         self.segments_mut().insert(base_offset, Arc::new(opened?));
         let is_synced = {
             let mut offsets = self.offsets();
-            offsets.log_end = OffsetMetadata { offset: log_end_offset, segment_base_offset: base_offset, position: 0 };
+            offsets.log_end = OffsetMetadata {
+                offset: log_end_offset,
+                segment_base_offset: base_offset,
+                position: 0,
+            };
             if offsets.high_watermark.offset >= log_end_offset {
                 offsets.high_watermark = offsets.log_end;
             }

@@ -29,11 +29,20 @@ impl Log {
     /// Replaces `old` by `new`, whose files end with `.cleaned`. Returns false and changes nothing
     /// if the log was truncated since the caller read `truncations`, or if a segment of `old` is
     /// gone.
-    pub(in crate::storage) fn replace_segments(&self, old: &[Arc<Segment>], new: &Segment, truncations: u64) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn replace_segments(
+        &self,
+        old: &[Arc<Segment>],
+        new: &Segment,
+        truncations: u64,
+    ) -> Result<bool, StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         let is_untouched = {
             let segments = self.segments();
-            let is_known = |segment: &Arc<Segment>| segments.get(&segment.base_offset()).is_some_and(|known| Arc::ptr_eq(known, segment));
+            let is_known = |segment: &Arc<Segment>| {
+                segments
+                    .get(&segment.base_offset())
+                    .is_some_and(|known| Arc::ptr_eq(known, segment))
+            };
             self.offsets().truncations == truncations && old.iter().all(is_known)
         };
         if !is_untouched {
@@ -43,11 +52,18 @@ impl Log {
         self.note(replaced).map(|()| true)
     }
 
-    fn replace(&self, writer: &mut WriterState, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
+    fn replace(
+        &self,
+        writer: &mut WriterState,
+        old: &[Arc<Segment>],
+        new: &Segment,
+    ) -> Result<(), StorageError> {
         let (dir, base_offset) = (self.dir(), new.base_offset());
         // The active segment is never replaced, so there is a next one.
         let last_old = old.last().map_or(base_offset, |last| last.base_offset());
-        let next_base_offset = self.higher_segment(last_old).map_or(base_offset, |next| next.base_offset());
+        let next_base_offset = self
+            .higher_segment(last_old)
+            .map_or(base_offset, |next| next.base_offset());
 
         // The new segment may end before the next one begins. Recovery would take that gap for a
         // hole if it lay after the sync marker. The cleaner has flushed all of these segments.
@@ -57,26 +73,48 @@ impl Log {
         // be durable before the first rename.
         fs::sync_dir(&dir)?;
         let swapped = |path: &Path| fs::with_suffix(&path.with_extension(""), SWAP_SUFFIX);
-        for path in segment_files(&dir, base_offset, CLEANED_SUFFIX).iter().rev() {
+        for path in segment_files(&dir, base_offset, CLEANED_SUFFIX)
+            .iter()
+            .rev()
+        {
             fs::rename_unsynced(path, &swapped(path))?;
         }
         fs::sync_dir(&dir)?;
-        old.iter().try_for_each(|segment| self.mark_deleted(writer, segment, || Ok(())))?;
+        old.iter()
+            .try_for_each(|segment| self.mark_deleted(writer, segment, || Ok(())))?;
         finish_swap(&dir, &segment_files(&dir, base_offset, SWAP_SUFFIX))?;
-        let segment = Arc::new(Segment::open(&dir, base_offset, &self.config(), self.clock.now_ms(), false, "")?);
+        let segment = Arc::new(Segment::open(
+            &dir,
+            base_offset,
+            &self.config(),
+            self.clock.now_ms(),
+            false,
+            "",
+        )?);
         segment.set_end_offset(old.last().unwrap_or(&segment).end().offset);
 
-        let is_old = |base_offset: i64| old.iter().any(|segment| segment.base_offset() == base_offset);
+        let is_old = |base_offset: i64| {
+            old.iter()
+                .any(|segment| segment.base_offset() == base_offset)
+        };
         let place_now = |known: OffsetMetadata| -> Result<OffsetMetadata, StorageError> {
             if !is_old(known.segment_base_offset) {
                 return Ok(known);
             }
             if let Some(position) = segment.position_of(known.offset)? {
-                return Ok(OffsetMetadata { segment_base_offset: base_offset, position, ..known });
+                return Ok(OffsetMetadata {
+                    segment_base_offset: base_offset,
+                    position,
+                    ..known
+                });
             }
             // The offset lies beyond the last batch, so its place is the beginning of the next
             // segment.
-            Ok(OffsetMetadata { segment_base_offset: next_base_offset, position: 0, ..known })
+            Ok(OffsetMetadata {
+                segment_base_offset: next_base_offset,
+                position: 0,
+                ..known
+            })
         };
         // The writer lock is held, so neither offset changes here.
         let before = *self.offsets();
@@ -94,7 +132,10 @@ impl Log {
             offsets.swaps += 1;
         }
         // Only snapshots at the beginning of a segment are kept.
-        for segment in old.iter().filter(|segment| segment.base_offset() != base_offset) {
+        for segment in old
+            .iter()
+            .filter(|segment| segment.base_offset() != base_offset)
+        {
             self.delete_snapshot(writer, segment.base_offset())?;
         }
         self.list_txn_indexes()

@@ -72,7 +72,11 @@ impl ReplicaHistory {
     /// Returns whether the epochs cover all remote-only records. If not, a remote segment before
     /// the first epoch may still belong to this log.
     pub fn is_complete(&self) -> bool {
-        self.log_start_offset == self.local_log_start_offset || self.epochs.first().is_some_and(|first| first.1 <= self.log_start_offset)
+        self.log_start_offset == self.local_log_start_offset
+            || self
+                .epochs
+                .first()
+                .is_some_and(|first| first.1 <= self.log_start_offset)
     }
 }
 
@@ -101,13 +105,19 @@ impl LazyTierState {
     pub(super) fn from_markers(earlier_start: Option<i64>, signs: TierMarkers) -> LazyTierState {
         let tier = LazyTierState::default();
         if earlier_start.is_some() || signs != TierMarkers::default() {
-            *tier.lock() = TierState { earlier_start, signs, ..TierState::default() };
+            *tier.lock() = TierState {
+                earlier_start,
+                signs,
+                ..TierState::default()
+            };
         }
         tier
     }
 
     fn get(&self) -> TierState {
-        self.0.get().map_or_else(TierState::default, |_| *self.lock())
+        self.0
+            .get()
+            .map_or_else(TierState::default, |_| *self.lock())
     }
 
     fn lock(&self) -> MutexGuard<'_, TierState> {
@@ -149,7 +159,10 @@ impl Log {
             self.set_lost_end(false)?;
         }
         let known = self.tier.get();
-        if known.config == config && known.earlier_start.is_none() && known.signs.was_tiered == config.is_some() {
+        if known.config == config
+            && known.earlier_start.is_none()
+            && known.signs.was_tiered == config.is_some()
+        {
             return Ok(());
         }
         let mut writer = self.lock_writer_if_open()?;
@@ -159,7 +172,10 @@ impl Log {
             }
             self.cleaning.abort();
             let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
-            offsets.log_start_offset = tier.earlier_start.take().unwrap_or(offsets.log_start_offset);
+            offsets.log_start_offset = tier
+                .earlier_start
+                .take()
+                .unwrap_or(offsets.log_start_offset);
             (tier.config, tier.signs.was_tiered) = (config, true);
             drop((offsets, tier));
             // An open transaction may begin in the remote records.
@@ -167,7 +183,10 @@ impl Log {
         } else {
             let start = self.local_log_start_offset();
             if self.note(self.increment_log_start_offset_durably(&mut writer, start))? {
-                tracing::warn!("{} is no longer tiered, so it now starts at offset {start}", self.topic_partition);
+                tracing::warn!(
+                    "{} is no longer tiered, so it now starts at offset {start}",
+                    self.topic_partition
+                );
                 self.chores.mark_log_start_advanced(&self.topic_partition);
             }
             // Older epochs would make the next load assume that remote records exist.
@@ -177,7 +196,10 @@ impl Log {
             }
             *self.tier.lock() = TierState::default();
         }
-        self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
+        self.dir_health
+            .checkpoints
+            .starts_are_due
+            .store(true, Ordering::Release);
         Ok(())
     }
 
@@ -208,7 +230,10 @@ impl Log {
     pub fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
         if self.has_lost_end() != has_lost_end {
             let _writer = self.lock_writer_if_open()?;
-            self.note(tier_markers::write_missing_tail_marker(&self.dir(), has_lost_end))?;
+            self.note(tier_markers::write_missing_tail_marker(
+                &self.dir(),
+                has_lost_end,
+            ))?;
             self.tier.lock().signs.has_lost_end = has_lost_end;
         }
         Ok(())
@@ -223,12 +248,16 @@ impl Log {
     /// Returns the first offset that can be read from the disk.
     #[doc(hidden)]
     pub fn local_log_start_offset(&self) -> i64 {
-        self.first_segment_base_offset().max(self.log_start_offset())
+        self.first_segment_base_offset()
+            .max(self.log_start_offset())
     }
 
     /// Returns the log start offset, assuming that a log with an unknown config is tiered.
     pub(in crate::storage) fn earliest_start(&self) -> i64 {
-        self.tier.get().earlier_start.unwrap_or_else(|| self.log_start_offset())
+        self.tier
+            .get()
+            .earlier_start
+            .unwrap_or_else(|| self.log_start_offset())
     }
 
     #[doc(hidden)]
@@ -253,9 +282,19 @@ impl Log {
         let (segments, epochs, offsets) = (self.segments(), self.epochs(), self.offsets());
         ReplicaHistory {
             // Skip epochs past the log end, which a concurrent truncation has not removed yet.
-            epochs: epochs.entries().iter().copied().take_while(|&(_, start)| start <= offsets.log_end.offset).collect(),
+            epochs: epochs
+                .entries()
+                .iter()
+                .copied()
+                .take_while(|&(_, start)| start <= offsets.log_end.offset)
+                .collect(),
             log_start_offset: offsets.log_start_offset,
-            local_log_start_offset: segments.keys().next().copied().unwrap_or(0).max(offsets.log_start_offset),
+            local_log_start_offset: segments
+                .keys()
+                .next()
+                .copied()
+                .unwrap_or(0)
+                .max(offsets.log_start_offset),
             last_stable_offset: offsets.last_stable().offset,
             high_watermark: offsets.high_watermark.offset,
             log_end_offset: offsets.log_end.offset,
@@ -266,7 +305,11 @@ impl Log {
     /// Returns the last offset that is uploaded, -1 if there is none, or `None` if that is unknown.
     #[doc(hidden)]
     pub fn highest_remote_offset(&self) -> Option<i64> {
-        self.tier.get().highest_remote.filter(|&(_, truncations)| truncations == self.truncations()).map(|(offset, _)| offset)
+        self.tier
+            .get()
+            .highest_remote
+            .filter(|&(_, truncations)| truncations == self.truncations())
+            .map(|(offset, _)| offset)
     }
 
     /// Marks the records from the local start up to `offset` as uploaded. Returns false if the log
@@ -277,7 +320,8 @@ impl Log {
         let holds = tier.config.is_some() && of.truncations == offsets.truncations;
         if holds {
             // Later appends may diverge from the remote segments.
-            tier.highest_remote = offset.map(|offset| (offset.min(of.log_end_offset - 1), of.truncations));
+            tier.highest_remote =
+                offset.map(|offset| (offset.min(of.log_end_offset - 1), of.truncations));
         }
         holds
     }
@@ -296,7 +340,11 @@ impl Log {
     }
 
     pub(super) fn confirmed_offset(&self) -> i64 {
-        self.tier.get().confirmed.filter(|&(_, truncations)| truncations == self.truncations()).map_or(-1, |(offset, _)| offset)
+        self.tier
+            .get()
+            .confirmed
+            .filter(|&(_, truncations)| truncations == self.truncations())
+            .map_or(-1, |(offset, _)| offset)
     }
 
     /// Wakes the tiering task for this log.

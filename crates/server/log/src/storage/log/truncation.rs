@@ -13,14 +13,18 @@ use crate::storage::segment::{OffsetLookup, Segment};
 use crate::storage::{dir_checkpoints, fs, loader};
 
 impl Log {
-    /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails with
-    /// OFFSET_OUT_OF_RANGE if `offset` lies above the high watermark.
+    /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails
+    /// with OFFSET_OUT_OF_RANGE if `offset` lies above the high watermark.
     pub fn delete_records_before(&self, offset: i64) -> Result<i64, ReadError> {
         let mut writer = self.lock_writer_if_open()?;
         let offsets = *self.offsets();
         if offset < 0 || offset > offsets.high_watermark.offset {
             let log_end_offset = offsets.log_end.offset;
-            return Err(ReadError::OffsetOutOfRange { offset, log_start_offset: offsets.log_start_offset, log_end_offset });
+            return Err(ReadError::OffsetOutOfRange {
+                offset,
+                log_start_offset: offsets.log_start_offset,
+                log_end_offset,
+            });
         }
         let moved = self.increment_log_start_offset_durably(&mut writer, offset);
         self.note_unless_full(moved)?;
@@ -35,13 +39,20 @@ impl Log {
         let moved = self.increment_log_start_offset(&mut writer, offset);
         if matches!(moved, Ok(true)) {
             // Defer the checkpoint write, because retention can advance thousands of logs at once.
-            self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
+            self.dir_health
+                .checkpoints
+                .starts_are_due
+                .store(true, Ordering::Release);
         }
         self.note_unless_full(moved)
     }
 
     /// Differs: Kafka waits for the periodic checkpoint, so deleted records reappear after a crash.
-    pub(super) fn increment_log_start_offset_durably(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn increment_log_start_offset_durably(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<bool, StorageError> {
         if !self.increment_log_start_offset(writer, offset)? {
             return Ok(false);
         }
@@ -50,10 +61,18 @@ impl Log {
 
     /// On a full disk, this leaves the offset to the next periodic checkpoint.
     pub(super) fn checkpoint_log_start(&self) -> Result<(), StorageError> {
-        ignore_disk_full(self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, self.log_start_offset()))
+        ignore_disk_full(self.dir_health.checkpoints.set(
+            LOG_START_OFFSET_CHECKPOINT,
+            &self.topic_partition,
+            self.log_start_offset(),
+        ))
     }
 
-    pub(super) fn increment_log_start_offset(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn increment_log_start_offset(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<bool, StorageError> {
         if offset <= self.log_start_offset() {
             return Ok(false);
         }
@@ -72,8 +91,9 @@ impl Log {
         self.check_not_negative(offset)?;
         if offset < self.local_log_start_offset() {
             self.check_space_for_reset()?;
-        } else if let Some(segment) =
-            self.floor_segment(offset).filter(|_| offset < self.log_end_offset() && !self.records_count_when_flushed)
+        } else if let Some(segment) = self
+            .floor_segment(offset)
+            .filter(|_| offset < self.log_end_offset() && !self.records_count_when_flushed)
         {
             // The truncation syncs these indexes. A full disk must fail it before any change.
             self.note_unless_full(segment.write_indexes())?;
@@ -84,11 +104,24 @@ impl Log {
     }
 
     pub(super) fn check_not_negative(&self, offset: i64) -> Result<(), StorageError> {
-        let negative = || std::io::Error::new(std::io::ErrorKind::InvalidInput, format!("a log cannot be truncated to offset {offset}"));
-        if offset < 0 { Err(StorageError::new(self.dir(), negative())) } else { Ok(()) }
+        let negative = || {
+            std::io::Error::new(
+                std::io::ErrorKind::InvalidInput,
+                format!("a log cannot be truncated to offset {offset}"),
+            )
+        };
+        if offset < 0 {
+            Err(StorageError::new(self.dir(), negative()))
+        } else {
+            Ok(())
+        }
     }
 
-    pub(super) fn truncate(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn truncate(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<bool, StorageError> {
         let log_end_offset = self.log_end_offset();
         if offset >= log_end_offset {
             // Still remove any empty epoch that starts at the log end.
@@ -104,14 +137,22 @@ impl Log {
         }
         let offset = self.damage_start_offset(offset)?;
         // Fail before any change, so that the caller can retry once the index is rebuilt.
-        self.floor_segment(offset).map(|segment| segment.verify_txn_index_readable()).transpose()?;
+        self.floor_segment(offset)
+            .map(|segment| segment.verify_txn_index_readable())
+            .transpose()?;
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
-        let active = self.floor_segment(offset).expect("the first segment does not begin after the offset");
+        let active = self
+            .floor_segment(offset)
+            .expect("the first segment does not begin after the offset");
         // Lower the high watermark first, so that readers stay out of the truncated range.
         let log_end = {
             let end = active.position_of(offset)?.unwrap_or(active.size_bytes());
-            OffsetMetadata { offset, segment_base_offset: active.base_offset(), position: end }
+            OffsetMetadata {
+                offset,
+                segment_base_offset: active.base_offset(),
+                position: end,
+            }
         };
         {
             let mut offsets = self.offsets();
@@ -125,7 +166,11 @@ impl Log {
             }
         }
         let later = self.segments_mut().split_off(&(offset + 1));
-        self.dir_health.checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, offset)?;
+        self.dir_health.checkpoints.lower_offsets(
+            &dir_checkpoints::CHECKPOINT_FILES,
+            &self.topic_partition,
+            offset,
+        )?;
         self.delete_files(writer, later.into_values().rev())?;
         active.truncate_to(offset, self.clock.now_ms())?;
         // Sync now: a later flush may be a no-op, and a crash could undo the truncation.
@@ -133,11 +178,20 @@ impl Log {
         self.list_txn_indexes()?;
         self.truncate_epochs(offset)?;
         let segments = self.segments().clone();
-        loader::rebuild_producer_state(&mut writer.producers, &segments, self.log_start_offset(), offset, self.clock.now_ms(), false)?;
+        loader::rebuild_producer_state(
+            &mut writer.producers,
+            &segments,
+            self.log_start_offset(),
+            offset,
+            self.clock.now_ms(),
+            false,
+        )?;
         // A stale producer snapshot must not survive a crash, or recovery would apply it.
         fs::sync_dir(&self.dir())?;
         // Reapply the high watermark, so that replayed markers below it count as replicated.
-        writer.producers.on_high_watermark_updated(self.high_watermark());
+        writer
+            .producers
+            .on_high_watermark_updated(self.high_watermark());
         self.offsets().first_unstable = None;
         self.update_first_unstable(writer)?;
         Ok(true)
@@ -147,13 +201,24 @@ impl Log {
     /// removes the same epochs.
     fn truncate_epochs(&self, end_offset: i64) -> Result<(), StorageError> {
         let written = self.epochs().truncate_from_end(end_offset);
-        if self.records_count_when_flushed { written } else { ignore_disk_full(written) }
+        if self.records_count_when_flushed {
+            written
+        } else {
+            ignore_disk_full(written)
+        }
     }
 
     /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.
     fn damage_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
-        let found = self.floor_segment(offset).map(|segment| segment.find(offset, segment.size_bytes())).transpose()?;
-        Ok(if let Some(OffsetLookup::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })
+        let found = self
+            .floor_segment(offset)
+            .map(|segment| segment.find(offset, segment.size_bytes()))
+            .transpose()?;
+        Ok(if let Some(OffsetLookup::Damage(damage)) = found {
+            damage.offsets.start.min(offset)
+        } else {
+            offset
+        })
     }
 
     /// Deletes all records and restarts the log at `offset`.
@@ -166,16 +231,28 @@ impl Log {
         self.note(emptied)
     }
 
-    pub(super) fn start_at(&self, writer: &mut WriterState, offset: i64) -> Result<(), StorageError> {
+    pub(super) fn start_at(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<(), StorageError> {
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log fully");
         let (segment, old) = self.reset_segments_in_memory(offset, offset);
-        self.dir_health.checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, offset)?;
+        self.dir_health.checkpoints.lower_offsets(
+            &dir_checkpoints::CHECKPOINT_FILES,
+            &self.topic_partition,
+            offset,
+        )?;
         self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         if self.is_tiered() {
             // The old checkpoint entry would imply remote records before the new segment.
-            self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset)?;
+            self.dir_health.checkpoints.set(
+                LOG_START_OFFSET_CHECKPOINT,
+                &self.topic_partition,
+                offset,
+            )?;
         }
         segment.create_files()?;
         fs::sync_dir(&self.dir())
@@ -183,18 +260,34 @@ impl Log {
 
     /// Replaces all segments with an empty segment at `offset`. Returns the new and old segments.
     /// Earlier remote records count as unstable until the caller restores the producer state.
-    pub(super) fn reset_segments_in_memory(&self, log_start_offset: i64, offset: i64) -> (Arc<Segment>, loader::Segments) {
+    pub(super) fn reset_segments_in_memory(
+        &self,
+        log_start_offset: i64,
+        offset: i64,
+    ) -> (Arc<Segment>, loader::Segments) {
         self.tier.forget_earlier_start();
         self.cleaning.on_truncated(offset);
-        let segment = Arc::new(Segment::new_empty(&self.dir(), offset, &self.config(), self.clock.now_ms()));
+        let segment = Arc::new(Segment::new_empty(
+            &self.dir(),
+            offset,
+            &self.config(),
+            self.clock.now_ms(),
+        ));
         let old = {
-            let start = OffsetMetadata { offset, segment_base_offset: offset, position: 0 };
+            let start = OffsetMetadata {
+                offset,
+                segment_base_offset: offset,
+                position: 0,
+            };
             let (mut segments, mut offsets) = (self.segments_mut(), self.offsets());
             offsets.truncations += 1;
             offsets.log_start_offset = log_start_offset;
             offsets.log_end = start;
             offsets.high_watermark = start;
-            offsets.first_unstable = (log_start_offset < offset).then_some(OffsetMetadata { offset: log_start_offset, ..start });
+            offsets.first_unstable = (log_start_offset < offset).then_some(OffsetMetadata {
+                offset: log_start_offset,
+                ..start
+            });
             offsets.recovery_point = offsets.recovery_point.min(offset);
             std::mem::replace(&mut *segments, [(offset, segment.clone())].into())
         };

@@ -58,16 +58,17 @@ impl Log {
     pub fn local_segments(&self) -> Result<Vec<LocalSegment>, StorageError> {
         self.dir_health.check()?;
         let segments = self.all_segments();
-        let describe = |(n, segment): (usize, &Arc<Segment>)| -> Result<LocalSegment, StorageError> {
-            let next = segments.get(n + 1).map(|next| next.base_offset());
-            Ok(LocalSegment {
-                base_offset: segment.base_offset(),
-                next_offset: next.unwrap_or_else(|| self.log_end_offset()),
-                size_bytes: segment.size_bytes(),
-                largest_timestamp: segment.largest_timestamp()?,
-                is_active: next.is_none(),
-            })
-        };
+        let describe =
+            |(n, segment): (usize, &Arc<Segment>)| -> Result<LocalSegment, StorageError> {
+                let next = segments.get(n + 1).map(|next| next.base_offset());
+                Ok(LocalSegment {
+                    base_offset: segment.base_offset(),
+                    next_offset: next.unwrap_or_else(|| self.log_end_offset()),
+                    size_bytes: segment.size_bytes(),
+                    largest_timestamp: segment.largest_timestamp()?,
+                    is_active: next.is_none(),
+                })
+            };
         self.reading(|| segments.iter().enumerate().map(describe).collect())
     }
 
@@ -78,19 +79,35 @@ impl Log {
         let (segment, next_offset, snapshot, truncations) = {
             let mut writer = self.lock_writer_if_open()?;
             let segment = self.segments().get(&base_offset).cloned();
-            let next = self.higher_segment(base_offset).map(|next| next.base_offset()).filter(|next| *next <= self.last_stable_offset());
-            let Some((segment, next_offset)) = segment.zip(next) else { return Ok(None) };
-            (segment, next_offset, self.note(self.snapshot_at(&mut writer, next_offset))?, self.truncations())
+            let next = self
+                .higher_segment(base_offset)
+                .map(|next| next.base_offset())
+                .filter(|next| *next <= self.last_stable_offset());
+            let Some((segment, next_offset)) = segment.zip(next) else {
+                return Ok(None);
+            };
+            (
+                segment,
+                next_offset,
+                self.note(self.snapshot_at(&mut writer, next_offset))?,
+                self.truncations(),
+            )
         };
         self.flush_below(next_offset)?;
         let upload = self.read_for_upload(&segment, next_offset, snapshot);
         if self.truncations() != truncations || self.local_log_start_offset() >= next_offset {
             return Ok(None);
         }
-        self.note(upload.map_err(StorageError::into_damage_if_unreadable)).map(Some)
+        self.note(upload.map_err(StorageError::into_damage_if_unreadable))
+            .map(Some)
     }
 
-    fn read_for_upload(&self, segment: &Segment, next_offset: i64, snapshot: Vec<u8>) -> Result<SegmentUpload, StorageError> {
+    fn read_for_upload(
+        &self,
+        segment: &Segment,
+        next_offset: i64,
+        snapshot: Vec<u8>,
+    ) -> Result<SegmentUpload, StorageError> {
         let (base_offset, size_bytes) = (segment.base_offset(), segment.size_bytes());
         if size_bytes > 0 {
             segment.verify(segment.start(), size_bytes)?;
@@ -98,14 +115,20 @@ impl Log {
         if segment.is_damaged() {
             // Corruption in deleted records is not repaired, so scan past it for more.
             segment.survey(base_offset, u64::MAX)?;
-            if let Some(damage) = segment.damage().into_iter().find(|damage| damage.offsets.end > self.log_start_offset()) {
+            if let Some(damage) = segment
+                .damage()
+                .into_iter()
+                .find(|damage| damage.offsets.end > self.log_start_offset())
+            {
                 return Err(damage.into());
             }
         }
         segment.scrub_indexes()?;
         segment.verify_max_timestamp()?;
         let history = self.epochs().before(next_offset);
-        let first = history.partition_point(|&(_, start)| start <= base_offset).saturating_sub(1);
+        let first = history
+            .partition_point(|&(_, start)| start <= base_offset)
+            .saturating_sub(1);
         let [offset_index, time_index, txn_index] = segment.index_bytes()?.map(Bytes::from);
         Ok(SegmentUpload {
             base_offset,
@@ -114,7 +137,10 @@ impl Log {
             file: segment.file()?,
             path: segment.path().to_owned(),
             size_bytes,
-            epochs: history[first..].iter().map(|&(epoch, start)| (epoch, start.max(base_offset))).collect(),
+            epochs: history[first..]
+                .iter()
+                .map(|&(epoch, start)| (epoch, start.max(base_offset)))
+                .collect(),
             offset_index,
             time_index,
             txn_index: Some(txn_index).filter(|index| !index.is_empty()),
@@ -126,7 +152,11 @@ impl Log {
 
     /// Returns the producer snapshot at a segment's base offset, rebuilding it if missing or
     /// corrupt.
-    pub(super) fn snapshot_at(&self, writer: &mut WriterState, offset: i64) -> Result<Vec<u8>, StorageError> {
+    pub(super) fn snapshot_at(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<Vec<u8>, StorageError> {
         if let Some(snapshot) = writer.producers.read_snapshot(offset)? {
             return Ok(snapshot);
         }
@@ -135,9 +165,20 @@ impl Log {
         let mut state = self.snapshot_state_below(writer, &segments, offset)?;
         loader::advance_producer_state(&mut state, &segments, 0, offset, &[])?;
         // Without an earlier snapshot, replay misses transactions that began in remote storage.
-        let aborted = self.aborted_between(offset, offset)?.into_iter().map(|txn| (txn.producer_id, txn.first_offset));
-        let open = writer.producers.active_producers().into_iter().map(|it| (it.producer_id, it.current_txn_start_offset));
-        let snapshot = state.into_snapshot(aborted.chain(open).filter(|(_, first_offset)| (0..offset).contains(first_offset)));
+        let aborted = self
+            .aborted_between(offset, offset)?
+            .into_iter()
+            .map(|txn| (txn.producer_id, txn.first_offset));
+        let open = writer
+            .producers
+            .active_producers()
+            .into_iter()
+            .map(|it| (it.producer_id, it.current_txn_start_offset));
+        let snapshot = state.into_snapshot(
+            aborted
+                .chain(open)
+                .filter(|(_, first_offset)| (0..offset).contains(first_offset)),
+        );
         // Uploading is needed to free space.
         ignore_disk_full(writer.producers.store_snapshot(offset, &snapshot))?;
         Ok(snapshot)

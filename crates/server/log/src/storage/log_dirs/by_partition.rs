@@ -40,7 +40,10 @@ impl LogsByPartition {
     }
 
     fn decrement_count(&mut self, hosted: &HostedLog) {
-        *self.counts.get_mut(&hosted.dir).expect("each log was counted when it came") -= 1;
+        *self
+            .counts
+            .get_mut(&hosted.dir)
+            .expect("each log was counted when it came") -= 1;
     }
 
     pub(super) fn count_in(&self, dir: usize) -> usize {

@@ -21,8 +21,19 @@ fn node_with_checkpoints() -> (Node, LogDirs) {
 }
 
 fn checkpointed_offsets(node: &Node) -> [i64; 4] {
-    [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]
-        .map(|name| checkpoint::read_offsets(&node.dirs[0].path().join(name)).expect("read").get(&tp(0)).copied().unwrap_or(0))
+    [
+        RECOVERY_POINT_CHECKPOINT,
+        LOG_START_OFFSET_CHECKPOINT,
+        HIGH_WATERMARK_CHECKPOINT,
+        CLEANER_OFFSET_CHECKPOINT,
+    ]
+    .map(|name| {
+        checkpoint::read_offsets(&node.dirs[0].path().join(name))
+            .expect("read")
+            .get(&tp(0))
+            .copied()
+            .unwrap_or(0)
+    })
 }
 
 #[test]
@@ -41,7 +52,12 @@ fn a_recovery_that_cuts_the_log_lowers_the_checkpoints() {
     let log = dirs.log(&tp(0)).expect("there");
     let (path, size) = (log.segment_paths().remove(0), log.size_bytes());
     drop((dirs, log));
-    fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, size / 10 * 8).expect("cut");
+    fs::set_len(
+        &fs::open_for_writing(&path).expect("opened"),
+        &path,
+        size / 10 * 8,
+    )
+    .expect("cut");
     let dirs = node.start();
     assert_eq!(dirs.log(&tp(0)).expect("there").log_end_offset(), 8);
     let [recovery_point, start, _, cleaned_to] = checkpointed_offsets(&node);
@@ -73,8 +89,15 @@ fn deleted_records_stay_deleted_after_a_kill() {
     log.delete_records_before(6).expect("deleted");
     assert_eq!(checkpointed_offsets(&node)[1], 6);
     log.maybe_increment_log_start_offset(7).expect("followed");
-    assert_eq!(checkpointed_offsets(&node)[1], 6, "a follower's logs share one write");
+    assert_eq!(
+        checkpointed_offsets(&node)[1],
+        6,
+        "a follower's logs share one write"
+    );
     dirs.remove_deleted();
     drop((dirs, log));
-    assert_eq!(node.start().log(&tp(0)).expect("there").log_start_offset(), 7);
+    assert_eq!(
+        node.start().log(&tp(0)).expect("there").log_start_offset(),
+        7
+    );
 }

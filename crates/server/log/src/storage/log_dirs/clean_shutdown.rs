@@ -25,8 +25,13 @@ pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
         None => (false, read(LOADING_MARKER_FILE)?),
     };
     // Older releases leave an empty file, which means a clean stop with an unknown epoch.
-    let json: Option<serde_json::Value> = content.and_then(|content| serde_json::from_slice(&content).ok());
-    Ok((is_clean, json.and_then(|json| json.get("brokerEpoch")?.as_i64()).unwrap_or(-1)))
+    let json: Option<serde_json::Value> =
+        content.and_then(|content| serde_json::from_slice(&content).ok());
+    Ok((
+        is_clean,
+        json.and_then(|json| json.get("brokerEpoch")?.as_i64())
+            .unwrap_or(-1),
+    ))
 }
 
 pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
@@ -46,7 +51,14 @@ pub(in crate::storage) fn remove(dir: &Path) -> Result<(), StorageError> {
 
 /// Renames the clean-shutdown file, so that a crash during loading forces recovery (KAFKA-10471).
 pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
-    if dir.had_clean_shutdown { fs::rename(&dir.path.join(CLEAN_SHUTDOWN_FILE), &dir.path.join(LOADING_MARKER_FILE)) } else { Ok(()) }
+    if dir.had_clean_shutdown {
+        fs::rename(
+            &dir.path.join(CLEAN_SHUTDOWN_FILE),
+            &dir.path.join(LOADING_MARKER_FILE),
+        )
+    } else {
+        Ok(())
+    }
 }
 
 impl LogDirs {
@@ -55,19 +67,35 @@ impl LogDirs {
         if self.options.progress.now().segments_recovered > 0 {
             return;
         }
-        for dir in self.dirs.iter().filter(|dir| dir.had_clean_shutdown && dir.health.is_online()) {
+        for dir in self
+            .dirs
+            .iter()
+            .filter(|dir| dir.had_clean_shutdown && dir.health.is_online())
+        {
             // Either name is safe if the rename fails or is lost in a power failure.
-            let _ = fs::rename_unsynced(&dir.path.join(LOADING_MARKER_FILE), &dir.path.join(CLEAN_SHUTDOWN_FILE));
+            let _ = fs::rename_unsynced(
+                &dir.path.join(LOADING_MARKER_FILE),
+                &dir.path.join(CLEAN_SHUTDOWN_FILE),
+            );
         }
     }
 
     /// Treats the last shutdown as unclean if a log is missing or lacks synced records.
-    pub(super) fn check_recovery_point(&self, topic_partition: &TopicPartition, recovery_point: i64) {
-        let end_offset = self.log(topic_partition).map_or(0, |log| log.log_end_offset());
-        if end_offset < recovery_point && !self.has_offline_directory() && self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0 {
+    pub(super) fn check_recovery_point(
+        &self,
+        topic_partition: &TopicPartition,
+        recovery_point: i64,
+    ) {
+        let end_offset = self
+            .log(topic_partition)
+            .map_or(0, |log| log.log_end_offset());
+        if end_offset < recovery_point
+            && !self.has_offline_directory()
+            && self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0
+        {
             tracing::warn!(
-                "{topic_partition} ends at offset {end_offset} but its recovery point is {recovery_point}, so the last stop does not \
-                 count as clean"
+                "{topic_partition} ends at offset {end_offset} but its recovery point is \
+                 {recovery_point}, so the last stop does not count as clean"
             );
             // Persist this now: loading lowered the recovery point, which hides the loss.
             self.forget_clean_shutdown();

@@ -98,10 +98,17 @@ impl LogDirs {
 
     fn clean_filthiest(&self) -> bool {
         // A thread that is selecting a log may be stuck on a hung disk.
-        let is_abandoned = self.dirs.iter().any(|dir| dir.health.is_offline_after_hang());
+        let is_abandoned = self
+            .dirs
+            .iter()
+            .any(|dir| dir.health.is_offline_after_hang());
         let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock());
-        let Some((hosted, cleanable)) = self.filthiest() else { return false };
-        let Some(running) = hosted.log.cleaning().begin() else { return false };
+        let Some((hosted, cleanable)) = self.filthiest() else {
+            return false;
+        };
+        let Some(running) = hosted.log.cleaning().begin() else {
+            return false;
+        };
         drop(choosing);
         let gets_ahead = self.clean_log(&hosted, &cleanable);
         drop(running);
@@ -110,17 +117,31 @@ impl LogDirs {
         gets_ahead
     }
 
-    /// Returns the logs in online directories whose policy includes compaction, sorted by partition.
+    /// Returns the logs in online directories whose policy includes compaction, sorted by
+    /// partition.
     fn compacted(&self) -> Vec<HostedLog> {
         let logs = self.hosted();
         let mut known = self.cleaners.compacted.lock();
         let as_of = (logs.insertions, self.chores.config_changes());
         if known.as_of != as_of {
-            let compacted = logs.iter().filter(|(_, hosted)| hosted.log.config().cleanup_policy.compact);
-            *known = CompactedPartitions { as_of, partitions: compacted.map(|(topic_partition, _)| topic_partition.clone()).collect() };
+            let compacted = logs
+                .iter()
+                .filter(|(_, hosted)| hosted.log.config().cleanup_policy.compact);
+            *known = CompactedPartitions {
+                as_of,
+                partitions: compacted
+                    .map(|(topic_partition, _)| topic_partition.clone())
+                    .collect(),
+            };
         }
-        let found = known.partitions.iter().filter_map(|topic_partition| logs.get(topic_partition));
-        found.filter(|hosted| self.is_online(hosted)).cloned().collect()
+        let found = known
+            .partitions
+            .iter()
+            .filter_map(|topic_partition| logs.get(topic_partition));
+        found
+            .filter(|hosted| self.is_online(hosted))
+            .cloned()
+            .collect()
     }
 
     fn filthiest(&self) -> Option<(HostedLog, Cleanable)> {
@@ -128,17 +149,28 @@ impl LogDirs {
         let mut compacted = self.compacted();
         // Skip tiered logs, which can inherit compaction from a changed default but have remote
         // data.
-        compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.is_tiered() && !hosted.log.is_uncleanable());
-        let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, HostedLog, Cleanable)>, 0.0f64, 0);
+        compacted.retain(|hosted| {
+            hosted.log.cleaning().is_idle()
+                && !hosted.log.is_tiered()
+                && !hosted.log.is_uncleanable()
+        });
+        let (mut filthiest, mut max_ratio, mut max_overdue_ms) =
+            (None::<(f64, HostedLog, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
-            let Ok(found) = self.dirs[hosted.dir].health.note(cleaner::cleanable(&hosted.log, now_ms)) else { continue };
+            let Ok(found) = self.dirs[hosted.dir]
+                .health
+                .note(cleaner::cleanable(&hosted.log, now_ms))
+            else {
+                continue;
+            };
             if found.checkpoint_is_invalid {
                 let start = found.first_dirty_offset;
                 tracing::warn!(topic_partition = %hosted.log.topic_partition(), start, "the cleaner's checkpoint lies outside the log");
                 hosted.log.cleaning().set_cleaned_to(Some(start));
             }
             let ratio = found.dirty_ratio();
-            (max_ratio, max_overdue_ms) = (max_ratio.max(ratio), max_overdue_ms.max(found.overdue_ms));
+            (max_ratio, max_overdue_ms) =
+                (max_ratio.max(ratio), max_overdue_ms.max(found.overdue_ms));
             let is_wanted = found.is_wanted(hosted.log.config().min_cleanable_dirty_ratio);
             if is_wanted && filthiest.as_ref().is_none_or(|(known, ..)| ratio > *known) {
                 filthiest = Some((ratio, hosted, found));
@@ -157,7 +189,12 @@ impl LogDirs {
         let (log, clock) = (&hosted.log, &self.options.clock);
         let topic_partition = log.topic_partition();
         let (config, began_ms) = (self.cleaner_config(), clock.monotonic_ms());
-        let cleaner = Cleaner { config: &config, throttle: &self.cleaners.throttle, clock: &**clock, stopping: &self.cleaners.stopping };
+        let cleaner = Cleaner {
+            config: &config,
+            throttle: &self.cleaners.throttle,
+            clock: &**clock,
+            stopping: &self.cleaners.stopping,
+        };
         match cleaner.clean(log, cleanable) {
             Ok(round) => {
                 log.cleaning().on_cleaned(round.end_offset);
@@ -178,7 +215,8 @@ impl LogDirs {
                     tracing::info!(%topic_partition, count = counts.without_key, "records without a key were removed");
                 }
                 self.metrics(|metrics| {
-                    metrics.recopy_percent = 100.0 * counts.bytes_kept as f64 / counts.bytes_read.max(1) as f64;
+                    metrics.recopy_percent =
+                        100.0 * counts.bytes_kept as f64 / counts.bytes_read.max(1) as f64;
                     metrics.clean_time_ms = clean_time_ms;
                     metrics.buffer_utilization_percent = 100.0 * round.buffer_utilization;
                 });
@@ -208,7 +246,9 @@ impl LogDirs {
     /// (`log.retention.check.interval.ms`). Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> usize {
         let cleaner_deletes = self.cleaner_config().enable;
-        let mine = |log: &&Arc<Log>| !(cleaner_deletes && log.config().cleanup_policy.compact) || log.is_tiered();
+        let mine = |log: &&Arc<Log>| {
+            !(cleaner_deletes && log.config().cleanup_policy.compact) || log.is_tiered()
+        };
         let delete = |log: &Arc<Log>| {
             if log.offset_awaiting_confirmation().is_some() {
                 log.wake_tier();
@@ -216,13 +256,22 @@ impl LogDirs {
             log.delete_old_segments().ok()
         };
         // Ignore errors, which have already taken the directory offline.
-        self.logs().iter().filter(|log| log.dir_health().unresponsive_ms() == 0).filter(mine).filter_map(delete).sum()
+        self.logs()
+            .iter()
+            .filter(|log| log.dir_health().unresponsive_ms() == 0)
+            .filter(mine)
+            .filter_map(delete)
+            .sum()
     }
 
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until
     /// its round ends.
     fn delete_old_segments_of_compacted(&self) {
-        for HostedLog { log, .. } in self.compacted().iter().filter(|hosted| hosted.log.config().cleanup_policy.compact) {
+        for HostedLog { log, .. } in self
+            .compacted()
+            .iter()
+            .filter(|hosted| hosted.log.config().cleanup_policy.compact)
+        {
             if self.cleaners.stopping.load(Ordering::Acquire) {
                 return;
             }
@@ -234,7 +283,9 @@ impl LogDirs {
     }
 
     pub(super) fn write_cleaner_checkpoint(&self, index: usize) -> Result<(), StorageError> {
-        self.write_checkpoint(index, CLEANER_OFFSET_CHECKPOINT, |log| log.cleaning().cleaned_to())
+        self.write_checkpoint(index, CLEANER_OFFSET_CHECKPOINT, |log| {
+            log.cleaning().cleaned_to()
+        })
     }
 
     fn metrics(&self, update: impl FnOnce(&mut CleanerMetrics)) {
@@ -249,8 +300,14 @@ impl LogDirs {
             .iter()
             .enumerate()
             .map(|(index, dir)| {
-                let logs = self.logs_in(index).into_iter().filter(|(_, log)| log.is_uncleanable());
-                (dir.path.clone(), logs.map(|(topic_partition, _)| topic_partition).collect())
+                let logs = self
+                    .logs_in(index)
+                    .into_iter()
+                    .filter(|(_, log)| log.is_uncleanable());
+                (
+                    dir.path.clone(),
+                    logs.map(|(topic_partition, _)| topic_partition).collect(),
+                )
             })
             .collect();
         metrics
@@ -268,11 +325,23 @@ mod tests {
     fn the_cleaners_learn_of_new_logs_changed_policies_and_deletions() {
         let node = Node::new(1);
         let dirs = node.start();
-        let compact = Arc::new(LogConfig { cleanup_policy: CleanupPolicy { compact: true, delete: false }, ..LogConfig::default() });
-        let compacted = || dirs.compacted().iter().map(|hosted| hosted.log.topic_partition().partition).collect::<Vec<_>>();
+        let compact = Arc::new(LogConfig {
+            cleanup_policy: CleanupPolicy {
+                compact: true,
+                delete: false,
+            },
+            ..LogConfig::default()
+        });
+        let compacted = || {
+            dirs.compacted()
+                .iter()
+                .map(|hosted| hosted.log.topic_partition().partition)
+                .collect::<Vec<_>>()
+        };
         let first = node.create(&dirs, 0);
         assert!(compacted().is_empty());
-        dirs.create(&tp(1), Uuid::from_u128(5), None, Arc::clone(&compact)).expect("created");
+        dirs.create(&tp(1), Uuid::from_u128(5), None, Arc::clone(&compact))
+            .expect("created");
         assert_eq!(compacted(), [1]);
         first.update_config(compact);
         assert_eq!(compacted(), [0, 1]);

@@ -10,7 +10,9 @@ use super::tests::{Node, tp};
 use super::*;
 use crate::internal::{RepairError, Scrub, Source, accept_loss};
 use crate::storage::check::{Checker, Finding};
-use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, end_transaction, last_values};
+use crate::storage::cleaner::tests::{
+    DAY_MS, batch, clean_within, committed, end_transaction, last_values,
+};
 use crate::storage::config::CleanupPolicy;
 use crate::storage::errors::ReadError;
 use crate::storage::log::FetchIsolation;
@@ -20,8 +22,16 @@ use crate::storage::segment::Segment;
 const BATCH_COUNT: i64 = 60;
 
 fn config(compact: bool) -> Arc<LogConfig> {
-    let cleanup_policy = CleanupPolicy { compact, delete: !compact };
-    Arc::new(LogConfig { segment_bytes: 1500, index_interval_bytes: 200, cleanup_policy, ..LogConfig::default() })
+    let cleanup_policy = CleanupPolicy {
+        compact,
+        delete: !compact,
+    };
+    Arc::new(LogConfig {
+        segment_bytes: 1500,
+        index_interval_bytes: 200,
+        cleanup_policy,
+        ..LogConfig::default()
+    })
 }
 
 /// One broker's replica of `t-0`.
@@ -34,7 +44,8 @@ impl Replica {
     pub(super) fn empty(compact: bool) -> Replica {
         let node = Node::new(2);
         let dirs = Arc::new(node.start());
-        dirs.create(&tp(0), Uuid::from_u128(5), None, config(compact)).expect("created");
+        dirs.create(&tp(0), Uuid::from_u128(5), None, config(compact))
+            .expect("created");
         Replica { dirs, node }
     }
 
@@ -42,7 +53,10 @@ impl Replica {
     fn with_records() -> Replica {
         let replica = Replica::empty(false);
         for n in 0..BATCH_COUNT {
-            produce(&replica.log(), &plain_batch(START_MS + n, &[&format!("a{n:02}"), &format!("b{n:02}")]));
+            produce(
+                &replica.log(),
+                &plain_batch(START_MS + n, &[&format!("a{n:02}"), &format!("b{n:02}")]),
+            );
         }
         replica
     }
@@ -56,8 +70,17 @@ impl Replica {
     }
 
     pub(super) fn content(&self) -> Vec<u8> {
-        let content = |segment: Arc<Segment>| fs::read(segment.path()).expect("read").into_iter().take(segment.size_bytes() as usize);
-        self.log().all_segments().into_iter().flat_map(content).collect()
+        let content = |segment: Arc<Segment>| {
+            fs::read(segment.path())
+                .expect("read")
+                .into_iter()
+                .take(segment.size_bytes() as usize)
+        };
+        self.log()
+            .all_segments()
+            .into_iter()
+            .flat_map(content)
+            .collect()
     }
 
     /// Stops cleanly, calls `meanwhile`, and starts again.
@@ -66,7 +89,10 @@ impl Replica {
         self.dirs.shutdown(1);
         drop(self.dirs);
         meanwhile(&dir);
-        Replica { dirs: Arc::new(self.node.start()), node: self.node }
+        Replica {
+            dirs: Arc::new(self.node.start()),
+            node: self.node,
+        }
     }
 
     pub(super) fn scrub(&self) {
@@ -80,7 +106,11 @@ impl Replica {
     /// Repairs all known damage as the node does, and returns whether that took a rebuild.
     pub(super) fn repair_from(&self, source: &Replica) -> Result<bool, RepairError> {
         let (log, sources): (_, [&dyn Source; 1]) = (self.log(), [source]);
-        match log.damage().iter().try_for_each(|damage| log.repair(damage, &sources).map(drop)) {
+        match log
+            .damage()
+            .iter()
+            .try_for_each(|damage| log.repair(damage, &sources).map(drop))
+        {
             Err(RepairError::NeedsRebuild) => {
                 let mut rebuild = self.dirs.begin_rebuild(&log, &sources)?;
                 rebuild.mixes = true;
@@ -92,7 +122,12 @@ impl Replica {
     }
 
     pub(super) fn set_aside(&self) -> Vec<PathBuf> {
-        fs::list(&self.node.dirs[0].path().join(format!("t-0.{:032x}-stray/damaged", 5))).unwrap_or_default()
+        fs::list(
+            &self.node.dirs[0]
+                .path()
+                .join(format!("t-0.{:032x}-stray/damaged", 5)),
+        )
+        .unwrap_or_default()
     }
 }
 
@@ -104,7 +139,9 @@ impl std::fmt::Display for Replica {
 
 impl Source for Replica {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
-        self.log().read_verified(offset, 400).map_err(|error| error.to_string())
+        self.log()
+            .read_verified(offset, 400)
+            .map_err(|error| error.to_string())
     }
 
     fn is_damaged(&self) -> bool {
@@ -118,7 +155,9 @@ impl Source for Replica {
 
 pub(super) fn overwrite(path: &Path, position: usize, bytes: &[u8]) {
     let mut file = fs::open_for_writing(path).expect("opened");
-    file.seek(SeekFrom::Start(position as u64)).and_then(|_| file.write_all(bytes)).expect("written");
+    file.seek(SeekFrom::Start(position as u64))
+        .and_then(|_| file.write_all(bytes))
+        .expect("written");
 }
 
 fn is_damage<T>(result: &Result<T, ReadError>) -> bool {
@@ -127,9 +166,16 @@ fn is_damage<T>(result: &Result<T, ReadError>) -> bool {
 
 /// Reads every offset in random order, and returns the offsets that failed. Successful reads must
 /// match the intact replica, except for leader epochs, which the CRC does not cover.
-pub(super) fn find_unreadable_offsets(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
+pub(super) fn find_unreadable_offsets(
+    log: &Log,
+    sound: &Log,
+    random: &mut Random,
+) -> BTreeSet<i64> {
     let batches = |bytes: Vec<u8>| -> Vec<Vec<u8>> {
-        Batches::new(&bytes).map_while(Result::ok).map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat()).collect()
+        Batches::new(&bytes)
+            .map_while(Result::ok)
+            .map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat())
+            .collect()
     };
     let (end, first) = (sound.log_end_offset(), random.below(1000) as i64);
     let fails = |offset: &i64| {
@@ -139,12 +185,24 @@ pub(super) fn find_unreadable_offsets(log: &Log, sound: &Log, random: &mut Rando
             return true;
         }
         let got = batches(bytes_of(&read.expect("read").records));
-        let right = batches(bytes_of(&sound.read(*offset, max_bytes, true, FetchIsolation::HighWatermark).expect("read").records));
+        let right = batches(bytes_of(
+            &sound
+                .read(*offset, max_bytes, true, FetchIsolation::HighWatermark)
+                .expect("read")
+                .records,
+        ));
         // Compare only the common prefix, because a rebuilt log has different segment boundaries.
-        assert!(!got.is_empty() && got.iter().zip(&right).all(|(got, right)| got == right), "offset {offset}: {:?}", log.damage());
+        assert!(
+            !got.is_empty() && got.iter().zip(&right).all(|(got, right)| got == right),
+            "offset {offset}: {:?}",
+            log.damage()
+        );
         false
     };
-    (0..end).map(|n| (first + n * 7) % end).filter(fails).collect()
+    (0..end)
+        .map(|n| (first + n * 7) % end)
+        .filter(fails)
+        .collect()
 }
 
 #[test]
@@ -158,19 +216,34 @@ fn random_histories_with_a_corrupt_old_segment() {
         let batch = random.below((content.len() / batch_bytes) as u64) as usize * batch_bytes;
         let (position, bytes) = match seed % 4 {
             0 => {
-                let position = batch + [random.below(12), 16 + random.below(45)][random.below(2) as usize] as usize;
+                let position = batch
+                    + [random.below(12), 16 + random.below(45)][random.below(2) as usize] as usize;
                 (position, vec![content[position] ^ 1 << random.below(8)])
             }
-            1 => (random.below(content.len() as u64) as usize, vec![0; 100 + random.below(400) as usize]),
+            1 => (
+                random.below(content.len() as u64) as usize,
+                vec![0; 100 + random.below(400) as usize],
+            ),
             // Valid batches from a different position.
             2 => (
                 batch,
-                all[random.below(BATCH_COUNT as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec(),
+                all[random.below(BATCH_COUNT as u64 - 3) as usize * batch_bytes..]
+                    [..batch_bytes * (1 + seed as usize % 3)]
+                    .to_vec(),
             ),
             // A block from a different position, starting inside a batch.
-            _ => (batch + 30 + random.below(40) as usize, all[random.below(1000) as usize..][..512].to_vec()),
+            _ => (
+                batch + 30 + random.below(40) as usize,
+                all[random.below(1000) as usize..][..512].to_vec(),
+            ),
         };
-        let spoil = |_: &Path| overwrite(&path, position, &bytes[..bytes.len().min(content.len() - position)]);
+        let spoil = |_: &Path| {
+            overwrite(
+                &path,
+                position,
+                &bytes[..bytes.len().min(content.len() - position)],
+            )
+        };
         match random.below(3) {
             0 => spoil(&path),
             1 => replica = replica.restart(spoil),
@@ -187,14 +260,29 @@ fn random_histories_with_a_corrupt_old_segment() {
             replica.scrub();
         }
         let failed = find_unreadable_offsets(&log, &sound.log(), &mut random);
-        let named: BTreeSet<i64> = log.damage().into_iter().flat_map(|damage| damage.offsets).collect();
+        let named: BTreeSet<i64> = log
+            .damage()
+            .into_iter()
+            .flat_map(|damage| damage.offsets)
+            .collect();
         // Allow one extra failure: the first read may fail at an offset from a corrupt header.
-        assert!(failed.difference(&named).count() <= 1 && named.len() <= 24, "{failed:?} {:?}", log.damage());
-        assert_eq!(find_unreadable_offsets(&log, &sound.log(), &mut random), named);
+        assert!(
+            failed.difference(&named).count() <= 1 && named.len() <= 24,
+            "{failed:?} {:?}",
+            log.damage()
+        );
+        assert_eq!(
+            find_unreadable_offsets(&log, &sound.log(), &mut random),
+            named
+        );
         replica.repair_from(&sound).expect("repaired");
         assert!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut random).is_empty());
         assert_eq!(replica.set_aside().is_empty(), named.is_empty());
-        assert!(replica.content() == all || named.is_empty(), "{:?}", log.damage());
+        assert!(
+            replica.content() == all || named.is_empty(),
+            "{:?}",
+            log.damage()
+        );
     });
 }
 
@@ -210,17 +298,44 @@ fn replica_with_zeroed_segment() -> (Replica, i64) {
 fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
     type Reader = fn(&Replica, i64) -> bool;
     let readers: [(&str, Reader); 7] = [
-        ("a consumer", |it, offset| is_damage(&it.log().read(offset, 100, true, FetchIsolation::TransactionCommitted))),
-        ("a follower", |it, offset| is_damage(&it.log().read(offset, 100, true, FetchIsolation::LogEnd))),
-        ("a coordinator", |it, offset| is_damage(&it.log().read_verified(offset, 100))),
-        ("a search by time", |it, offset| it.log().offset_for_timestamp(START_MS + offset / 2).is_err_and(|error| error.is_damage())),
+        ("a consumer", |it, offset| {
+            is_damage(
+                &it.log()
+                    .read(offset, 100, true, FetchIsolation::TransactionCommitted),
+            )
+        }),
+        ("a follower", |it, offset| {
+            is_damage(&it.log().read(offset, 100, true, FetchIsolation::LogEnd))
+        }),
+        ("a coordinator", |it, offset| {
+            is_damage(&it.log().read_verified(offset, 100))
+        }),
+        ("a search by time", |it, offset| {
+            it.log()
+                .offset_for_timestamp(START_MS + offset / 2)
+                .is_err_and(|error| error.is_damage())
+        }),
         ("the cleaner", |it, _| {
             it.log().update_config(config(true));
-            !it.dirs.clean() && it.dirs.cleaner_metrics().uncleanable.iter().any(|(_, logs)| logs.contains(&tp(0)))
+            !it.dirs.clean()
+                && it
+                    .dirs
+                    .cleaner_metrics()
+                    .uncleanable
+                    .iter()
+                    .any(|(_, logs)| logs.contains(&tp(0)))
         }),
         ("a move", |it, _| {
-            assert!(it.dirs.begin_move(&tp(0), it.node.dirs[1].path()).expect("begun"));
-            (0..100).any(|_| it.dirs.copy_to_future(&tp(0), 1000).is_err()) && it.dirs.promote_future(&tp(0)).is_ok_and(|log| log.is_none())
+            assert!(
+                it.dirs
+                    .begin_move(&tp(0), it.node.dirs[1].path())
+                    .expect("begun")
+            );
+            (0..100).any(|_| it.dirs.copy_to_future(&tp(0), 1000).is_err())
+                && it
+                    .dirs
+                    .promote_future(&tp(0))
+                    .is_ok_and(|log| log.is_none())
         }),
         ("the scrub", |it, _| {
             it.scrub();
@@ -231,10 +346,22 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
         let (replica, offset) = replica_with_zeroed_segment();
         let before = replica.content();
         assert!(stops(&replica, offset), "{name}");
-        let found: Vec<_> = replica.log().damage().into_iter().map(|it| (it.path, it.bytes.start, it.offsets)).collect();
-        assert_eq!(found, [(replica.segment(1), 0, offset..offset + 4)], "{name}");
+        let found: Vec<_> = replica
+            .log()
+            .damage()
+            .into_iter()
+            .map(|it| (it.path, it.bytes.start, it.offsets))
+            .collect();
+        assert_eq!(
+            found,
+            [(replica.segment(1), 0, offset..offset + 4)],
+            "{name}"
+        );
         assert!(replica.content() == before, "{name}");
-        produce(&replica.log(), &batch(-1, -1, false, &[("key", Some("value"))]));
+        produce(
+            &replica.log(),
+            &batch(-1, -1, false, &[("key", Some("value"))]),
+        );
     }
 }
 
@@ -245,10 +372,26 @@ fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
         let (log, offset) = (replica.log(), BATCH_COUNT * 2 - 1);
         let active = log.all_segments().pop().expect("a segment");
         overwrite(active.path(), active.size_bytes() as usize - 3, b"x");
-        assert!(log.read(offset, 100, true, FetchIsolation::HighWatermark).is_ok());
+        assert!(
+            log.read(offset, 100, true, FetchIsolation::HighWatermark)
+                .is_ok()
+        );
         (0..2).filter(|_| is_aged).for_each(|_| log.age());
-        assert!(is_damage(&log.read(offset, 100, true, if is_aged { FetchIsolation::HighWatermark } else { FetchIsolation::LogEnd })));
-        assert!(!replica.repair_from(&Replica::with_records()).expect("repaired"));
+        assert!(is_damage(&log.read(
+            offset,
+            100,
+            true,
+            if is_aged {
+                FetchIsolation::HighWatermark
+            } else {
+                FetchIsolation::LogEnd
+            }
+        )));
+        assert!(
+            !replica
+                .repair_from(&Replica::with_records())
+                .expect("repaired")
+        );
         assert!(log.read_verified(offset, 100).is_ok());
     }
 }
@@ -256,10 +399,24 @@ fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
 #[test]
 fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
     let (sound, replica) = (Replica::with_records(), Replica::with_records());
-    let (path, batch_bytes) = (replica.segment(1), replica.log().size_bytes() / BATCH_COUNT as u64);
-    let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, batch_bytes * 2).expect("cut"));
-    let lost = replica.log().all_segments()[1].base_offset() + 4..replica.log().all_segments()[2].base_offset();
-    assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
+    let (path, batch_bytes) = (
+        replica.segment(1),
+        replica.log().size_bytes() / BATCH_COUNT as u64,
+    );
+    let replica = replica.restart(|_| {
+        fs::set_len(
+            &fs::open_for_writing(&path).expect("opened"),
+            &path,
+            batch_bytes * 2,
+        )
+        .expect("cut")
+    });
+    let lost = replica.log().all_segments()[1].base_offset() + 4
+        ..replica.log().all_segments()[2].base_offset();
+    assert_eq!(
+        find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)),
+        lost.collect()
+    );
     assert!(replica.repair_from(&sound).expect("repaired"));
     assert!(replica.content() == sound.content());
 }
@@ -268,39 +425,72 @@ fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
 fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
     for (is_clean, scrubs) in [(true, false), (true, true), (false, false)] {
         let (sound, replica) = (Replica::with_records(), Replica::with_records());
-        let (path, next) = (replica.segment(1), sound.log().all_segments()[2].base_offset());
-        let position = sound.log().all_segments()[1].position_of(next - 1).expect("read").expect("there");
+        let (path, next) = (
+            replica.segment(1),
+            sound.log().all_segments()[2].base_offset(),
+        );
+        let position = sound.log().all_segments()[1]
+            .position_of(next - 1)
+            .expect("read")
+            .expect("there");
         replica.log().flush().expect("flushed");
         let Replica { dirs, node } = replica;
         is_clean.then(|| dirs.shutdown(1));
         drop(dirs);
-        fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, position).expect("cut");
+        fs::set_len(
+            &fs::open_for_writing(&path).expect("opened"),
+            &path,
+            position,
+        )
+        .expect("cut");
         // The offset index has no entry for the last batch.
         fs::write(&path.with_extension("index"), &[]).expect("emptied");
-        let replica = Replica { dirs: Arc::new(node.start()), node };
+        let replica = Replica {
+            dirs: Arc::new(node.start()),
+            node,
+        };
         replica.log().update_high_watermark(BATCH_COUNT * 2);
         if scrubs {
             replica.scrub();
             assert!(replica.log().has_damage());
         }
-        assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), (next - 2..next).collect(), "{is_clean}");
-        assert!(replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content());
+        assert_eq!(
+            find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)),
+            (next - 2..next).collect(),
+            "{is_clean}"
+        );
+        assert!(
+            replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content()
+        );
     }
 }
 
 #[test]
 fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
-    let ((replica, offset), (twin, _)) = (replica_with_zeroed_segment(), replica_with_zeroed_segment());
+    let ((replica, offset), (twin, _)) =
+        (replica_with_zeroed_segment(), replica_with_zeroed_segment());
     replica.scrub();
     let with_hole = Replica::empty(false);
-    for batch in Batches::new(&Replica::with_records().content()).flatten().filter(|batch| batch.header().base_offset != offset) {
-        with_hole.log().append_as_follower(batch.bytes()).expect("appended");
+    for batch in Batches::new(&Replica::with_records().content())
+        .flatten()
+        .filter(|batch| batch.header().base_offset != offset)
+    {
+        with_hole
+            .log()
+            .append_as_follower(batch.bytes())
+            .expect("appended");
     }
     let before = replica.content();
     for source in [twin, with_hole] {
-        assert!(matches!(replica.repair_from(&source), Err(RepairError::NoSource(_))));
+        assert!(matches!(
+            replica.repair_from(&source),
+            Err(RepairError::NoSource(_))
+        ));
         assert!(replica.content() == before && replica.log().has_damage());
-        assert_eq!(fs::list_dirs(replica.node.dirs[0].path()).expect("listed"), [replica.log().dir()]);
+        assert_eq!(
+            fs::list_dirs(replica.node.dirs[0].path()).expect("listed"),
+            [replica.log().dir()]
+        );
     }
 }
 
@@ -311,17 +501,31 @@ fn a_differently_compacted_log_is_rebuilt_entirely() {
     overwrite(&replica.segment(0), 0, &[0; 300]);
     replica.scrub();
     assert!(replica.repair_from(&source).expect("repaired"));
-    assert_eq!(committed(&replica.log(), 1000), committed(&source.log(), 1000));
-    assert!(replica.set_aside().iter().any(|path| fs::exists(&path.join(format!("{:020}.log", 0)))));
+    assert_eq!(
+        committed(&replica.log(), 1000),
+        committed(&source.log(), 1000)
+    );
+    assert!(
+        replica
+            .set_aside()
+            .iter()
+            .any(|path| fs::exists(&path.join(format!("{:020}.log", 0))))
+    );
     let replica = replica.restart(|_| {});
-    assert_eq!(committed(&replica.log(), 1000), committed(&source.log(), 1000));
+    assert_eq!(
+        committed(&replica.log(), 1000),
+        committed(&source.log(), 1000)
+    );
 }
 
 #[test]
 fn a_truncation_into_damage_leaves_no_hole() {
     let (replica, offset) = replica_with_zeroed_segment();
     replica.log().truncate_to(offset + 2).expect("cut");
-    assert_eq!((replica.log().log_end_offset(), replica.log().has_damage()), (offset, false));
+    assert_eq!(
+        (replica.log().log_end_offset(), replica.log().has_damage()),
+        (offset, false)
+    );
 }
 
 #[test]
@@ -336,9 +540,16 @@ fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_
     overwrite(active.path(), 100, &[0; 10]);
     let (size, Replica { dirs, node }) = (active.size_bytes(), replica);
     drop((dirs, log));
-    let replica = Replica { dirs: Arc::new(node.start()), node };
+    let replica = Replica {
+        dirs: Arc::new(node.start()),
+        node,
+    };
     assert_eq!(replica.log().log_end_offset(), active.base_offset() + 2);
-    let kept: Vec<_> = replica.set_aside().iter().map(|path| fs::size(path).expect("read")).collect();
+    let kept: Vec<_> = replica
+        .set_aside()
+        .iter()
+        .map(|path| fs::size(path).expect("read"))
+        .collect();
     assert!(kept.len() == 1 && kept[0] >= Some(size - 100), "{kept:?}");
 }
 
@@ -368,7 +579,9 @@ pub(super) fn accept_loss_of_ranges(dir: &Path, count: usize) {
         let mut findings: Vec<Finding> = Vec::new();
         let mut report = |finding| findings.push(finding);
         let mut checker = Checker::new(&mut report, &|_| {});
-        checker.check_dir(dir.parent().expect("a log directory")).expect("read");
+        checker
+            .check_dir(dir.parent().expect("a log directory"))
+            .expect("read");
         (checker.logs.remove(0), findings)
     };
     assert_eq!(accept_loss(&check().0).expect("taken out").len(), count);
@@ -379,7 +592,15 @@ pub(super) fn accept_loss_of_ranges(dir: &Path, count: usize) {
 pub(super) fn transactional_replica(compact: bool) -> Replica {
     let replica = Replica::empty(compact);
     for n in 0..40 {
-        produce(&replica.log(), &batch(7, n, true, &[(&format!("k{}", n % 9), Some(&n.to_string()))]));
+        produce(
+            &replica.log(),
+            &batch(
+                7,
+                n,
+                true,
+                &[(&format!("k{}", n % 9), Some(&n.to_string()))],
+            ),
+        );
         end_transaction(&replica.log(), 7, n % 3 > 0);
     }
     replica
@@ -390,18 +611,39 @@ fn accept_loss_of_a_marker_preserves_the_transaction_outcome() {
     // An abort before a commit, a commit before a commit, and a commit before an abort.
     for marker in [1, 3, 5] {
         let replica = transactional_replica(false);
-        let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
-        overwrite(segment.path(), segment.position_of(marker).expect("read").expect("there") as usize + 30, b"x");
-        assert_eq!(committed(&replica.restart(run_accept_loss).log(), 1000), before, "{marker}");
+        let (before, segment) = (
+            committed(&replica.log(), 1000),
+            replica.log().all_segments().remove(0),
+        );
+        overwrite(
+            segment.path(),
+            segment.position_of(marker).expect("read").expect("there") as usize + 30,
+            b"x",
+        );
+        assert_eq!(
+            committed(&replica.restart(run_accept_loss).log(), 1000),
+            before,
+            "{marker}"
+        );
     }
 }
 
 #[test]
 fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
     // The offsets 0 to 4 are a transaction, and 5 commits it. The log rolls at 3.
-    for (damaged, next_is_open) in [(&[2, 5][..], false), (&[1, 4], false), (&[5], true), (&[2, 5], true)] {
+    for (damaged, next_is_open) in [
+        (&[2, 5][..], false),
+        (&[1, 4], false),
+        (&[5], true),
+        (&[2, 5], true),
+    ] {
         let replica = Replica::empty(false);
-        let append = |replica: &Replica, sequence| produce(&replica.log(), &batch(7, sequence, true, &[("key", Some("value"))]));
+        let append = |replica: &Replica, sequence| {
+            produce(
+                &replica.log(),
+                &batch(7, sequence, true, &[("key", Some("value"))]),
+            )
+        };
         for sequence in 0..5 {
             if sequence == 3 {
                 replica.log().roll().expect("rolled");
@@ -414,40 +656,73 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
             end_transaction(&replica.log(), 7, false);
         }
         let place = |&offset: &i64| {
-            let segment = replica.log().all_segments().swap_remove(usize::from(offset >= 3));
-            (segment.path().to_owned(), segment.position_of(offset).expect("read").expect("there") as usize + 30)
+            let segment = replica
+                .log()
+                .all_segments()
+                .swap_remove(usize::from(offset >= 3));
+            (
+                segment.path().to_owned(),
+                segment.position_of(offset).expect("read").expect("there") as usize + 30,
+            )
         };
         let places: Vec<_> = damaged.iter().map(place).collect();
         let replica = replica.restart(|dir| {
-            places.iter().for_each(|(path, position)| overwrite(path, *position, b"x"));
+            places
+                .iter()
+                .for_each(|(path, position)| overwrite(path, *position, b"x"));
             accept_loss_of_ranges(dir, damaged.len());
         });
         if next_is_open {
             end_transaction(&replica.log(), 7, false);
         }
         let sound = 5 - damaged.iter().filter(|&&offset| offset < 5).count();
-        assert_eq!(committed(&replica.log(), 1000).len(), sound, "{damaged:?} {next_is_open}");
+        assert_eq!(
+            committed(&replica.log(), 1000).len(),
+            sound,
+            "{damaged:?} {next_is_open}"
+        );
     }
 }
 
 #[test]
 fn an_accepted_loss_keeps_a_commit_before_an_abort_without_records() {
     let replica = Replica::empty(false);
-    produce(&replica.log(), &batch(7, 0, true, &[("committed", Some("value"))]));
-    [true, false].into_iter().for_each(|commits| end_transaction(&replica.log(), 7, commits));
-    let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
-    overwrite(segment.path(), segment.position_of(1).expect("read").expect("there") as usize + 30, b"x");
-    assert_eq!(committed(&replica.restart(run_accept_loss).log(), 1000), before);
+    produce(
+        &replica.log(),
+        &batch(7, 0, true, &[("committed", Some("value"))]),
+    );
+    [true, false]
+        .into_iter()
+        .for_each(|commits| end_transaction(&replica.log(), 7, commits));
+    let (before, segment) = (
+        committed(&replica.log(), 1000),
+        replica.log().all_segments().remove(0),
+    );
+    overwrite(
+        segment.path(),
+        segment.position_of(1).expect("read").expect("there") as usize + 30,
+        b"x",
+    );
+    assert_eq!(
+        committed(&replica.restart(run_accept_loss).log(), 1000),
+        before
+    );
 }
 
 #[test]
 fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
     let filled = || {
         let replica = Replica::empty(false);
-        produce(&replica.log(), &batch(7, 0, true, &[("aborted", Some("value"))]));
+        produce(
+            &replica.log(),
+            &batch(7, 0, true, &[("aborted", Some("value"))]),
+        );
         end_transaction(&replica.log(), 7, false);
         for _ in 0..10 {
-            produce(&replica.log(), &batch(-1, -1, false, &[("key", Some("value"))]));
+            produce(
+                &replica.log(),
+                &batch(-1, -1, false, &[("key", Some("value"))]),
+            );
         }
         replica
     };
@@ -455,18 +730,38 @@ fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
     let segment = replica.log().all_segments().remove(0);
     let position = segment.position_of(1).expect("read").expect("there") as usize;
     let replica = replica.restart(|_| overwrite(segment.path(), position, &[0; 61]));
-    assert_eq!((replica.log().log_end_offset(), replica.log().has_damage()), (12, true));
+    assert_eq!(
+        (replica.log().log_end_offset(), replica.log().has_damage()),
+        (12, true)
+    );
     replica.repair_from(&sound).expect("repaired");
-    assert_eq!(committed(&replica.log(), 1000), committed(&sound.log(), 1000));
+    assert_eq!(
+        committed(&replica.log(), 1000),
+        committed(&sound.log(), 1000)
+    );
 }
 
 #[test]
 fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
     let replica = Replica::with_records();
-    let position = replica.log().all_segments()[0].position_of(34).expect("read").expect("there");
+    let position = replica.log().all_segments()[0]
+        .position_of(34)
+        .expect("read")
+        .expect("there");
     for (position, offset) in [(position, 34), (position - 162, 30)] {
-        overwrite(&replica.segment(0), position as usize + 7, &[offset as u8 - 1]);
-        assert!(is_damage(&replica.log().read(offset, 1, true, FetchIsolation::HighWatermark)), "{offset}");
+        overwrite(
+            &replica.segment(0),
+            position as usize + 7,
+            &[offset as u8 - 1],
+        );
+        assert!(
+            is_damage(
+                &replica
+                    .log()
+                    .read(offset, 1, true, FetchIsolation::HighWatermark)
+            ),
+            "{offset}"
+        );
     }
 }
 
@@ -477,7 +772,11 @@ fn differently_compacted_corrupt_replicas_repair_each_other() {
     let last_values = |replica: &Replica| last_values(committed(&replica.log(), 1000));
     let (before, old) = (last_values(&second), second.log().segment_count() - 2);
     overwrite(&first.segment(0), 0, &[0; 300]);
-    overwrite(&second.segment(old), fs::read(&second.segment(old)).expect("read").len() - 5, b"x");
+    overwrite(
+        &second.segment(old),
+        fs::read(&second.segment(old)).expect("read").len() - 5,
+        b"x",
+    );
     for (replica, source) in [(&first, &second), (&second, &first)] {
         replica.scrub();
         replica.repair_from(source).expect("repaired");
@@ -489,8 +788,18 @@ fn differently_compacted_corrupt_replicas_repair_each_other() {
 fn accept_loss_removes_only_the_corrupt_offsets() {
     let (replica, offset) = replica_with_zeroed_segment();
     let replica = replica.restart(run_accept_loss);
-    let records = crate::storage::log::tests::records_from(&replica.log(), 0, 1000, FetchIsolation::HighWatermark);
-    assert!(records.iter().map(|record| record.offset).eq((0..offset).chain(offset + 4..BATCH_COUNT * 2)));
+    let records = crate::storage::log::tests::records_from(
+        &replica.log(),
+        0,
+        1000,
+        FetchIsolation::HighWatermark,
+    );
+    assert!(
+        records
+            .iter()
+            .map(|record| record.offset)
+            .eq((0..offset).chain(offset + 4..BATCH_COUNT * 2))
+    );
     assert_eq!(replica.set_aside().len(), 1);
 }
 
@@ -505,7 +814,12 @@ fn a_replica_truncated_in_an_offset_gap_refetches_the_gap() {
     };
     let copy = || assert!((0..3).all(|_| replica.dirs.copy_to_future(&tp(0), 1000).is_ok()));
     append(9, 1);
-    assert!(replica.dirs.begin_move(&tp(0), replica.node.dirs[1].path()).expect("begun"));
+    assert!(
+        replica
+            .dirs
+            .begin_move(&tp(0), replica.node.dirs[1].path())
+            .expect("begun")
+    );
     copy();
     replica.log().truncate_to(5).expect("cut");
     copy();
@@ -513,7 +827,13 @@ fn a_replica_truncated_in_an_offset_gap_refetches_the_gap() {
     (0..7).for_each(|offset| append(offset, 2));
     let content = replica.content();
     copy();
-    assert!(replica.dirs.promote_future(&tp(0)).expect("moved").is_some());
+    assert!(
+        replica
+            .dirs
+            .promote_future(&tp(0))
+            .expect("moved")
+            .is_some()
+    );
     assert!(replica.content() == content);
 }
 
@@ -522,9 +842,14 @@ fn an_orphan_index_reveals_a_lost_segment() {
     for n in [0, 1] {
         let (sound, replica) = (Replica::with_records(), Replica::with_records());
         let (path, segments) = (replica.segment(n), sound.log().all_segments());
-        let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(|_| {});
+        let replica = replica
+            .restart(|_| fs::remove_file(&path).expect("removed"))
+            .restart(|_| {});
         let lost = segments[n].base_offset()..segments[n + 1].base_offset();
-        assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
+        assert_eq!(
+            find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)),
+            lost.collect()
+        );
         replica.repair_from(&sound).expect("repaired");
         assert!(replica.content() == sound.content());
     }
@@ -541,13 +866,23 @@ fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
             let Replica { dirs, node } = replica;
             drop(dirs);
             if is_first {
-                let shorten =
-                    |batches: usize| fs::write(&path, &fs::read(&path)?[..batches * sound.content().len() / BATCH_COUNT as usize]);
-                batches_left.map_or_else(|| fs::remove_file(&path), shorten).expect("lost");
+                let shorten = |batches: usize| {
+                    fs::write(
+                        &path,
+                        &fs::read(&path)?[..batches * sound.content().len() / BATCH_COUNT as usize],
+                    )
+                };
+                batches_left
+                    .map_or_else(|| fs::remove_file(&path), shorten)
+                    .expect("lost");
             }
-            replica = Replica { dirs: Arc::new(node.start()), node };
+            replica = Replica {
+                dirs: Arc::new(node.start()),
+                node,
+            };
             replica.log().update_high_watermark(BATCH_COUNT * 2);
-            let lost = segments[n].base_offset() + 2 * batches_left.unwrap_or(0) as i64..segments[n + 1].base_offset();
+            let lost = segments[n].base_offset() + 2 * batches_left.unwrap_or(0) as i64
+                ..segments[n + 1].base_offset();
             assert_eq!(
                 find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)),
                 lost.collect(),
@@ -563,7 +898,12 @@ fn a_lost_segment_is_detected_despite_compaction_leftovers() {
     clean_within(&replica.log(), &replica.node.clock, 1 << 20).expect("compacted");
     let path = replica.segment(1);
     assert!(fs::exists(&path.with_extension("log.deleted")));
-    assert!(replica.restart(|_| fs::remove_file(&path).expect("removed")).log().has_damage());
+    assert!(
+        replica
+            .restart(|_| fs::remove_file(&path).expect("removed"))
+            .log()
+            .has_damage()
+    );
 }
 
 #[test]
@@ -571,7 +911,10 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
     for is_clean in [true, false] {
         let (sound, replica) = (Replica::with_records(), Replica::with_records());
         let active = replica.log().all_segments().pop().expect("a segment");
-        let position = active.position_of(BATCH_COUNT * 2 - 1).expect("read").expect("there") as usize;
+        let position = active
+            .position_of(BATCH_COUNT * 2 - 1)
+            .expect("read")
+            .expect("there") as usize;
         let replica = replica.restart(|dir| {
             overwrite(active.path(), position + 6, &[1]);
             if !is_clean {
@@ -579,14 +922,28 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
             }
         });
         if is_clean {
-            assert!(replica.log().has_damage() && replica.repair_from(&sound).is_ok() && replica.content() == sound.content());
+            assert!(
+                replica.log().has_damage()
+                    && replica.repair_from(&sound).is_ok()
+                    && replica.content() == sound.content()
+            );
         } else {
-            assert_eq!(replica.log().gap_before_last_batch().map(|gap| gap.start), Some(BATCH_COUNT * 2 - 2));
+            assert_eq!(
+                replica.log().gap_before_last_batch().map(|gap| gap.start),
+                Some(BATCH_COUNT * 2 - 2)
+            );
             replica.log().update_config(config(true));
-            assert_eq!(replica.log().gap_before_last_batch(), None, "compaction can have left it");
+            assert_eq!(
+                replica.log().gap_before_last_batch(),
+                None,
+                "compaction can have left it"
+            );
             replica.log().update_config(config(false));
             // Truncate to the leader's log end offset.
-            replica.log().quarantine_and_truncate(BATCH_COUNT * 2).expect("cut");
+            replica
+                .log()
+                .quarantine_and_truncate(BATCH_COUNT * 2)
+                .expect("cut");
             assert_eq!(replica.log().log_end_offset(), BATCH_COUNT * 2 - 2);
         }
     }
@@ -596,8 +953,17 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
 fn a_truncated_time_index_hides_no_record() {
     let replica = Replica::with_records();
     let path = replica.segment(0).with_extension("timeindex");
-    let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 24).expect("cut"));
-    assert_eq!(replica.log().offset_for_timestamp(START_MS + 15).expect("read").map(|found| found.offset), Some(30));
+    let replica = replica.restart(|_| {
+        fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 24).expect("cut")
+    });
+    assert_eq!(
+        replica
+            .log()
+            .offset_for_timestamp(START_MS + 15)
+            .expect("read")
+            .map(|found| found.offset),
+        Some(30)
+    );
 }
 
 #[test]
@@ -618,14 +984,22 @@ fn a_lost_single_batch_first_segment_is_detected_after_a_kill() {
 #[test]
 fn accept_loss_of_a_whole_segment_preserves_its_abort_marker() {
     let replica = Replica::empty(false);
-    produce(&replica.log(), &batch(7, 0, true, &[("aborted", Some("value"))]));
+    produce(
+        &replica.log(),
+        &batch(7, 0, true, &[("aborted", Some("value"))]),
+    );
     replica.log().roll().expect("rolled");
     end_transaction(&replica.log(), 7, false);
     replica.log().roll().expect("rolled");
-    produce(&replica.log(), &batch(7, 1, true, &[("committed", Some("value"))]));
+    produce(
+        &replica.log(),
+        &batch(7, 1, true, &[("committed", Some("value"))]),
+    );
     end_transaction(&replica.log(), 7, true);
     let (before, path) = (committed(&replica.log(), 1000), replica.segment(1));
-    let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(run_accept_loss);
+    let replica = replica
+        .restart(|_| fs::remove_file(&path).expect("removed"))
+        .restart(run_accept_loss);
     assert_eq!(committed(&replica.log(), 1000), before);
 }
 
@@ -633,10 +1007,18 @@ fn accept_loss_of_a_whole_segment_preserves_its_abort_marker() {
 fn retention_considers_batches_missing_from_the_time_index() {
     let replica = Replica::empty(false);
     for n in 0..30 {
-        produce(&replica.log(), &plain_batch(START_MS - DAY_MS * if n == 10 { 2 } else { 8 }, &["aaa", "bbb"]));
+        produce(
+            &replica.log(),
+            &plain_batch(
+                START_MS - DAY_MS * if n == 10 { 2 } else { 8 },
+                &["aaa", "bbb"],
+            ),
+        );
     }
     let path = replica.segment(0).with_extension("timeindex");
-    let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 12).expect("cut"));
+    let replica = replica.restart(|_| {
+        fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 12).expect("cut")
+    });
     assert_eq!(replica.log().delete_old_segments().expect("done"), 0);
 }
 
@@ -649,7 +1031,13 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
                 replica.log().roll().expect("rolled");
             }
             let batch = plain_batch(START_MS, &["value"]);
-            let batch = [&offset.to_be_bytes()[..], &batch[8..12], &epoch.to_be_bytes()[..], &batch[16..]].concat();
+            let batch = [
+                &offset.to_be_bytes()[..],
+                &batch[8..12],
+                &epoch.to_be_bytes()[..],
+                &batch[16..],
+            ]
+            .concat();
             replica.log().append_as_follower(&batch).expect("appended");
         }
         replica.log().update_high_watermark(i64::MAX);
@@ -662,19 +1050,46 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
         ("deleted", all, 6, replica(all, 0), false),
         ("diverged", all, 0, replica(all, 1), false),
         ("the same gap", all, 0, replica(&[0, 1, 2, 6], 0), false),
-        ("compacted there", all, 0, replica(&[0, 1, 2, 3, 5, 6], 0), false),
-        ("compacted here", &[0, 2, 3, 4, 5, 6][..], 0, replica(all, 0), false),
+        (
+            "compacted there",
+            all,
+            0,
+            replica(&[0, 1, 2, 3, 5, 6], 0),
+            false,
+        ),
+        (
+            "compacted here",
+            &[0, 2, 3, 4, 5, 6][..],
+            0,
+            replica(all, 0),
+            false,
+        ),
     ] {
         let own = replica(own, 0);
-        let lost = ["log", "index", "timeindex"].map(|suffix| own.segment(1).with_extension(suffix));
-        let own = own.restart(|_| lost.iter().for_each(|path| fs::remove_file(path).expect("removed")));
+        let lost =
+            ["log", "index", "timeindex"].map(|suffix| own.segment(1).with_extension(suffix));
+        let own = own.restart(|_| {
+            lost.iter()
+                .for_each(|path| fs::remove_file(path).expect("removed"))
+        });
         own.log().delete_records_before(start).expect("deleted");
         own.log().find_holes(&source).expect("compared");
-        assert!(own.log().damage().iter().all(|it| it.is_hole() && it.offsets == (3..6)), "{case}");
+        assert!(
+            own.log()
+                .damage()
+                .iter()
+                .all(|it| it.is_hole() && it.offsets == (3..6)),
+            "{case}"
+        );
         own.log().forget_holes();
         assert!(!is_damage(&own.log().read_verified(5, 1)), "{case}");
         own.log().find_holes(&source).expect("compared");
         assert_eq!(is_damage(&own.log().read_verified(5, 1)), is_hole, "{case}");
-        assert!(!is_hole || (own.repair_from(&source).expect("repaired") && own.content() == source.content()), "{case}");
+        assert!(
+            !is_hole
+                || (own.repair_from(&source).expect("repaired")
+                    && own.content() == source.content()),
+            "{case}"
+        );
     }
 }

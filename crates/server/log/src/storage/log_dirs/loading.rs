@@ -13,9 +13,10 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
 use super::{
-    CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX, HIGH_WATERMARK_CHECKPOINT, HostedLog,
-    LOG_START_OFFSET_CHECKPOINT, LogDirs, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, checkpoint, clean_shutdown,
-    moves,
+    CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX,
+    HIGH_WATERMARK_CHECKPOINT, HostedLog, LOG_START_OFFSET_CHECKPOINT, LogDirs,
+    RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, checkpoint,
+    clean_shutdown, moves,
 };
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
@@ -72,7 +73,11 @@ impl LogDirs {
                     let dir = &self.dirs[index];
                     // A full disk is fatal here too, because a partly loaded directory must not be
                     // written.
-                    if let Ok(checkpoints) = dir.health.check().and_then(|()| dir.health.note(self.load_dir(index, config))) {
+                    if let Ok(checkpoints) = dir
+                        .health
+                        .check()
+                        .and_then(|()| dir.health.note(self.load_dir(index, config)))
+                    {
                         dir.loaded.store(true, Ordering::Release);
                         recovery_points.lock().push(checkpoints.recovery_points);
                     }
@@ -85,53 +90,102 @@ impl LogDirs {
         }
         let loaded = self.options.progress.now();
         if loaded.segments_recovered > 0 {
-            tracing::info!("recovery read {} bytes of {} segments", loaded.bytes_recovered, loaded.segments_recovered);
+            tracing::info!(
+                "recovery read {} bytes of {} segments",
+                loaded.bytes_recovered,
+                loaded.segments_recovered
+            );
         }
     }
 
-    fn load_dir(&self, index: usize, config: TopicConfigLookup<'_>) -> Result<Checkpoints, StorageError> {
+    fn load_dir(
+        &self,
+        index: usize,
+        config: TopicConfigLookup<'_>,
+    ) -> Result<Checkpoints, StorageError> {
         let dir = &self.dirs[index];
         let began_ms = self.options.clock.monotonic_ms();
         clean_shutdown::begin_loading(dir)?;
         let checkpoints = Checkpoints::read(dir)?;
         let (found, futures) = self.find_logs(dir)?;
         let (count, path, progress) = (found.len(), dir.path.display(), &self.options.progress);
-        progress.logs_found.fetch_add((count + futures.len()) as u64, Ordering::AcqRel);
+        progress
+            .logs_found
+            .fetch_add((count + futures.len()) as u64, Ordering::AcqRel);
         if count > 0 {
             match dir.had_clean_shutdown {
-                true => tracing::info!("skipping recovery of {count} logs from {path} since clean shutdown file was found"),
-                false => tracing::info!("recovering {count} logs from {path} since no clean shutdown file was found"),
+                true => tracing::info!(
+                    "skipping recovery of {count} logs from {path} since clean shutdown file was \
+                     found"
+                ),
+                false => tracing::info!(
+                    "recovering {count} logs from {path} since no clean shutdown file was found"
+                ),
             }
         }
-        let (next, loaded, said_ms) = (AtomicUsize::new(0), AtomicUsize::new(0), Mutex::new(began_ms));
+        let (next, loaded, said_ms) = (
+            AtomicUsize::new(0),
+            AtomicUsize::new(0),
+            Mutex::new(began_ms),
+        );
         let has_failed = AtomicBool::new(false);
         let work = || -> Result<(), StorageError> {
-            while let Some((path, topic_partition)) = found.get(next.fetch_add(1, Ordering::Relaxed)) {
+            while let Some((path, topic_partition)) =
+                found.get(next.fetch_add(1, Ordering::Relaxed))
+            {
                 if has_failed.load(Ordering::Acquire) {
                     return Ok(());
                 }
                 self.load_log(index, path, topic_partition, &checkpoints, config)
                     .inspect_err(|_| has_failed.store(true, Ordering::Release))?;
                 progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
-                self.log_progress(dir, loaded.fetch_add(1, Ordering::Relaxed) + 1, count, &said_ms, progress);
+                self.log_progress(
+                    dir,
+                    loaded.fetch_add(1, Ordering::Relaxed) + 1,
+                    count,
+                    &said_ms,
+                    progress,
+                );
             }
             Ok(())
         };
         let work = &work;
-        let threads = self.options.recovery_threads_per_data_dir.clamp(1, count.max(1));
+        let threads = self
+            .options
+            .recovery_threads_per_data_dir
+            .clamp(1, count.max(1));
         std::thread::scope(|scope| {
             let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            let results: Vec<_> = workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic))).collect();
+            let results: Vec<_> = workers
+                .into_iter()
+                .map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
+                .collect();
             results.into_iter().collect::<Result<(), _>>()
         })?;
         for (path, topic_partition) in futures {
-            let options = self.log_options(dir, path, &topic_partition, config(&topic_partition.topic));
-            let log = Log::load(LogOptions { had_clean_shutdown: dir.had_clean_shutdown, ..options }, false)?;
-            self.futures().insert(topic_partition, HostedLog { dir: index, log: Arc::new(log) });
+            let options =
+                self.log_options(dir, path, &topic_partition, config(&topic_partition.topic));
+            let log = Log::load(
+                LogOptions {
+                    had_clean_shutdown: dir.had_clean_shutdown,
+                    ..options
+                },
+                false,
+            )?;
+            self.futures().insert(
+                topic_partition,
+                HostedLog {
+                    dir: index,
+                    log: Arc::new(log),
+                },
+            );
             progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
         }
         if count > 0 {
-            tracing::info!("loaded {count} logs from {path} in {} ms", self.options.clock.monotonic_ms().saturating_sub(began_ms));
+            tracing::info!(
+                "loaded {count} logs from {path} in {} ms",
+                self.options.clock.monotonic_ms().saturating_sub(began_ms)
+            );
         }
         Ok(checkpoints)
     }
@@ -141,17 +195,22 @@ impl LogDirs {
     fn find_logs(&self, dir: &Dir) -> Result<(LogPaths, LogPaths), StorageError> {
         let (mut found, mut futures) = (LogPaths::new(), LogPaths::new());
         for path in fs::list_dirs(&dir.path)? {
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or("");
+            let name = path
+                .file_name()
+                .and_then(|name| name.to_str())
+                .unwrap_or("");
             if name == CLUSTER_METADATA_DIR || name == REMOTE_LOG_INDEX_CACHE {
                 continue;
             }
             if name.ends_with(DELETE_DIR_SUFFIX) {
-                self.deleted().push((self.due_ms(LogConfig::default().file_delete_delay_ms), path));
+                self.deleted()
+                    .push((self.due_ms(LogConfig::default().file_delete_delay_ms), path));
             } else if let Some(topic_partition) = moves::parse_future_name(&path) {
                 futures.push((path, topic_partition));
             } else if TruncatedRecords::partition_of(&path).is_some() {
                 tracing::warn!(
-                    "{} contains committed records that were truncated from their log; ottla check says how to restore them",
+                    "{} contains committed records that were truncated from their log; ottla check \
+                     says how to restore them",
                     path.display()
                 );
                 dir.health.truncated_record_dirs().push(path);
@@ -176,21 +235,61 @@ impl LogDirs {
     ) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
         let options = LogOptions {
-            log_start_offset: checkpoints.log_start_offsets.get(topic_partition).copied().unwrap_or(0),
-            recovery_point: checkpoints.recovery_points.get(topic_partition).copied().unwrap_or(0),
+            log_start_offset: checkpoints
+                .log_start_offsets
+                .get(topic_partition)
+                .copied()
+                .unwrap_or(0),
+            recovery_point: checkpoints
+                .recovery_points
+                .get(topic_partition)
+                .copied()
+                .unwrap_or(0),
             had_clean_shutdown: dir.had_clean_shutdown,
             was_compacted: checkpoints.cleaned_to.contains_key(topic_partition),
-            ..self.log_options(dir, path.to_owned(), topic_partition, config(&topic_partition.topic))
+            ..self.log_options(
+                dir,
+                path.to_owned(),
+                topic_partition,
+                config(&topic_partition.topic),
+            )
         };
-        let log = Log::load(options, checkpoints.log_start_offsets.contains_key(topic_partition))?;
-        log.update_high_watermark(checkpoints.high_watermarks.get(topic_partition).copied().unwrap_or(0));
-        log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).map(|offset| log.log_end_offset().min(*offset)));
-        self.add_loaded_log(topic_partition, HostedLog { dir: index, log: Arc::new(log) });
+        let log = Log::load(
+            options,
+            checkpoints.log_start_offsets.contains_key(topic_partition),
+        )?;
+        log.update_high_watermark(
+            checkpoints
+                .high_watermarks
+                .get(topic_partition)
+                .copied()
+                .unwrap_or(0),
+        );
+        log.cleaning().set_cleaned_to(
+            checkpoints
+                .cleaned_to
+                .get(topic_partition)
+                .map(|offset| log.log_end_offset().min(*offset)),
+        );
+        self.add_loaded_log(
+            topic_partition,
+            HostedLog {
+                dir: index,
+                log: Arc::new(log),
+            },
+        );
         Ok(())
     }
 
     /// Logs a progress message from time to time, unless progress is shown in another way.
-    fn log_progress(&self, dir: &Dir, loaded: usize, count: usize, said_ms: &Mutex<u64>, progress: &LoadProgress) {
+    fn log_progress(
+        &self,
+        dir: &Dir,
+        loaded: usize,
+        count: usize,
+        said_ms: &Mutex<u64>,
+        progress: &LoadProgress,
+    ) {
         if progress.is_shown.load(Ordering::Relaxed) {
             return;
         }
@@ -198,8 +297,15 @@ impl LogDirs {
         let mut said_ms = said_ms.lock();
         if now_ms.saturating_sub(*said_ms) >= PROGRESS_INTERVAL_MS {
             *said_ms = now_ms;
-            let what = if dir.had_clean_shutdown { "loaded" } else { "recovered" };
-            tracing::info!("{what} {loaded} of {count} logs from {}", dir.path.display());
+            let what = if dir.had_clean_shutdown {
+                "loaded"
+            } else {
+                "recovered"
+            };
+            tracing::info!(
+                "{what} {loaded} of {count} logs from {}",
+                dir.path.display()
+            );
         }
     }
 }

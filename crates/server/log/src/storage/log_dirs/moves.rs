@@ -25,7 +25,10 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 
-use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, LogsByPartition, STRAY_DIR_SUFFIX, unique_dir_name};
+use super::{
+    DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, LogsByPartition,
+    STRAY_DIR_SUFFIX, unique_dir_name,
+};
 use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::fs;
@@ -86,7 +89,10 @@ impl MoveState {
 
 /// Parses a directory name `<topic>-<partition>.<unique>-future`.
 pub(super) fn parse_future_name(path: &Path) -> Option<TopicPartition> {
-    let name = path.file_name()?.to_str()?.strip_suffix(FUTURE_DIR_SUFFIX)?;
+    let name = path
+        .file_name()?
+        .to_str()?
+        .strip_suffix(FUTURE_DIR_SUFFIX)?;
     parse_topic_partition_name(Path::new(name.rsplit_once('.')?.0))
 }
 
@@ -101,29 +107,45 @@ impl LogDirs {
 
     /// Returns all replicas that are being moved.
     pub fn future_replicas(&self) -> Vec<FutureReplica> {
-        let futures: Vec<(TopicPartition, Arc<Log>)> =
-            self.futures().iter().map(|(topic_partition, hosted)| (topic_partition.clone(), hosted.log.clone())).collect();
+        let futures: Vec<(TopicPartition, Arc<Log>)> = self
+            .futures()
+            .iter()
+            .map(|(topic_partition, hosted)| (topic_partition.clone(), hosted.log.clone()))
+            .collect();
         let lag = |topic_partition: &TopicPartition, log: &Log| {
-            self.log(topic_partition).map_or(0, |current| (current.log_end_offset() - log.log_end_offset()).max(0))
+            self.log(topic_partition).map_or(0, |current| {
+                (current.log_end_offset() - log.log_end_offset()).max(0)
+            })
         };
         futures
             .into_iter()
-            .map(|(topic_partition, log)| FutureReplica { offset_lag: lag(&topic_partition, &log), topic_partition, log })
+            .map(|(topic_partition, log)| FutureReplica {
+                offset_lag: lag(&topic_partition, &log),
+                topic_partition,
+                log,
+            })
             .collect()
     }
 
     /// Starts moving a replica to the log directory at `path`, and returns whether copying is
     /// needed. If the replica is already there, cancels any pending move. If the replica does not
     /// exist, records `path` as its preferred directory and returns an error.
-    pub fn begin_move(&self, topic_partition: &TopicPartition, path: &Path) -> Result<bool, MoveError> {
+    pub fn begin_move(
+        &self,
+        topic_partition: &TopicPartition,
+        path: &Path,
+    ) -> Result<bool, MoveError> {
         const MAX_UNIQUE_SUFFIX_LEN: usize = 1 + 32;
         // Bound the map, because these replicas may never be assigned to this broker.
         const MAX_PREFERRED_DIR_ENTRIES: usize = 100_000;
-        let name_len = topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
+        let name_len =
+            topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
         if name_len > 255 {
             return Err(MoveError::NameTooLong);
         }
-        let same = |known: &Path| known == path || std::path::absolute(known).is_ok_and(|known| known == path);
+        let same = |known: &Path| {
+            known == path || std::path::absolute(known).is_ok_and(|known| known == path)
+        };
         let Some(wanted) = self.dirs.iter().position(|dir| same(&dir.path)) else {
             return Err(MoveError::UnknownDirectory(path.display().to_string()));
         };
@@ -148,7 +170,11 @@ impl LogDirs {
         if !self.is_online(&current) || current.log.is_frozen() {
             return Err(MoveError::Offline);
         }
-        if self.futures().get(topic_partition).is_some_and(|future| future.dir == wanted) {
+        if self
+            .futures()
+            .get(topic_partition)
+            .is_some_and(|future| future.dir == wanted)
+        {
             return Ok(true);
         }
         if let Some(future) = self.end_move(topic_partition) {
@@ -163,9 +189,15 @@ impl LogDirs {
         }
         let dir = &self.dirs[wanted];
         let _name = dir.reserve_name(topic_partition)?;
-        let future_path = dir.path.join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
+        let future_path = dir
+            .path
+            .join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
         let options = self.log_options(dir, future_path, topic_partition, current.log.config());
-        let log = Arc::new(Log::open(LogOptions { topic_id: current.log.topic_id(), had_clean_shutdown: true, ..options })?);
+        let log = Arc::new(Log::open(LogOptions {
+            topic_id: current.log.topic_id(),
+            had_clean_shutdown: true,
+            ..options
+        })?);
         self.register_future_log(topic_partition, HostedLog { dir: wanted, log });
         Ok(true)
     }
@@ -195,25 +227,48 @@ impl LogDirs {
     /// Cancels an unfinished move and deletes the copy.
     pub fn cancel_move(&self, topic_partition: &TopicPartition) -> Result<(), MoveError> {
         // Lock only if this partition is moving, to avoid blocking on another move's I/O.
-        let Some(_turn) = self.future(topic_partition).map(|_| self.moves.turn()) else { return Ok(()) };
-        Ok(self.end_move(topic_partition).map_or(Ok(()), |future| self.discard(topic_partition, &future))?)
+        let Some(_turn) = self.future(topic_partition).map(|_| self.moves.turn()) else {
+            return Ok(());
+        };
+        Ok(self
+            .end_move(topic_partition)
+            .map_or(Ok(()), |future| self.discard(topic_partition, &future))?)
     }
 
     /// Aborts a move whose future log does not match the current log, and marks it as stray.
     fn mark_future_stray(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
-        let Some(future) = self.end_move(topic_partition) else { return Ok(()) };
+        let Some(future) = self.end_move(topic_partition) else {
+            return Ok(());
+        };
         let dir = &self.dirs[future.dir];
-        let path = dir.path.join(unique_dir_name(topic_partition, STRAY_DIR_SUFFIX));
+        let path = dir
+            .path
+            .join(unique_dir_name(topic_partition, STRAY_DIR_SUFFIX));
         tracing::warn!(%topic_partition, path = %path.display(), "the source replica of a move is missing; marking the future replica as stray");
-        dir.health.check().and_then(|()| future.log.set_aside(&path)).map(|()| start_retention(&path, future.log.topic_id()))
+        dir.health
+            .check()
+            .and_then(|()| future.log.set_aside(&path))
+            .map(|()| start_retention(&path, future.log.topic_id()))
     }
 
     /// Marks future logs without a current log as stray, unless `is_assigned` accepts them.
     #[doc(hidden)]
-    pub fn mark_abandoned_futures_stray(&self, is_assigned: impl Fn(&TopicPartition, Uuid) -> bool) {
+    pub fn mark_abandoned_futures_stray(
+        &self,
+        is_assigned: impl Fn(&TopicPartition, Uuid) -> bool,
+    ) {
         let _turn = self.moves.turn();
-        for FutureReplica { topic_partition, log, .. } in self.future_replicas() {
-            if self.directory_of(&topic_partition).is_none() && !log.topic_id().is_some_and(|id| is_assigned(&topic_partition, id)) {
+        for FutureReplica {
+            topic_partition,
+            log,
+            ..
+        } in self.future_replicas()
+        {
+            if self.directory_of(&topic_partition).is_none()
+                && !log
+                    .topic_id()
+                    .is_some_and(|id| is_assigned(&topic_partition, id))
+            {
                 // Ignore the error, which has already taken the directory offline.
                 let _ = self.mark_future_stray(&topic_partition);
             }
@@ -229,25 +284,46 @@ impl LogDirs {
         topic_id: Uuid,
         directory: Option<Uuid>,
     ) -> Result<(), StorageError> {
-        let abandoned = || self.future(topic_partition).filter(|_| self.directory_of(topic_partition).is_none());
-        let Some(_turn) = abandoned().map(|_| self.moves.turn()) else { return Ok(()) };
-        let Some(future) = abandoned() else { return Ok(()) };
+        let abandoned = || {
+            self.future(topic_partition)
+                .filter(|_| self.directory_of(topic_partition).is_none())
+        };
+        let Some(_turn) = abandoned().map(|_| self.moves.turn()) else {
+            return Ok(());
+        };
+        let Some(future) = abandoned() else {
+            return Ok(());
+        };
         if directory != Some(self.dirs[future.dir].id) || future.log.topic_id() != Some(topic_id) {
             return self.mark_future_stray(topic_partition);
         }
-        tracing::warn!(%topic_partition, "the source replica of a move is missing; promoting the future replica");
+        tracing::warn!(%topic_partition, "the source replica of a move is missing; promoting the \
+                                          future replica");
         self.install(topic_partition, &future, None).map(drop)
     }
 
     /// Returns both logs if the move can proceed. Aborts a move that can never complete.
-    fn current_and_future_logs(&self, topic_partition: &TopicPartition) -> Result<Option<(HostedLog, HostedLog)>, StorageError> {
-        let Some(future) = self.future(topic_partition) else { return Ok(None) };
-        let Some(current) = self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).cloned() else { return Ok(None) };
+    fn current_and_future_logs(
+        &self,
+        topic_partition: &TopicPartition,
+    ) -> Result<Option<(HostedLog, HostedLog)>, StorageError> {
+        let Some(future) = self.future(topic_partition) else {
+            return Ok(None);
+        };
+        let Some(current) = self
+            .hosted()
+            .get(topic_partition)
+            .filter(|hosted| self.is_online(hosted))
+            .cloned()
+        else {
+            return Ok(None);
+        };
         if current.log.is_frozen() {
             return Ok(None);
         }
         if !self.is_online(&future) {
-            tracing::warn!(%topic_partition, "cancelling the replica move: the destination log directory is offline");
+            tracing::warn!(%topic_partition, "cancelling the replica move: the destination log \
+                                              directory is offline");
             self.end_move(topic_partition);
             return Ok(None);
         }
@@ -258,9 +334,15 @@ impl LogDirs {
     }
 
     /// Renames a log's directory for deletion.
-    pub(super) fn discard(&self, topic_partition: &TopicPartition, hosted: &HostedLog) -> Result<(), StorageError> {
+    pub(super) fn discard(
+        &self,
+        topic_partition: &TopicPartition,
+        hosted: &HostedLog,
+    ) -> Result<(), StorageError> {
         let dir = &self.dirs[hosted.dir];
-        let path = dir.path.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
+        let path = dir
+            .path
+            .join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
         hosted.log.set_aside(&path)?;
         dir.gone().insert(topic_partition.clone());
         let due_ms = self.due_ms(hosted.log.config().file_delete_delay_ms);
@@ -270,14 +352,24 @@ impl LogDirs {
 
     /// Copies up to about `max_bytes` from the current log to the future one. Returns the number of
     /// bytes copied, 0 if nothing is left.
-    pub fn copy_to_future(&self, topic_partition: &TopicPartition, max_bytes: usize) -> Result<usize, MoveError> {
+    pub fn copy_to_future(
+        &self,
+        topic_partition: &TopicPartition,
+        max_bytes: usize,
+    ) -> Result<usize, MoveError> {
         let _turn = self.moves.turn();
-        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) = self.current_and_future_logs(topic_partition)? else {
+        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) =
+            self.current_and_future_logs(topic_partition)?
+        else {
             return Ok(0);
         };
         let truncations = current.truncations();
         future.set_tier_config(current.tier_config())?;
-        let (start, local_start, end) = (current.log_start_offset(), current.local_log_start_offset(), current.log_end_offset());
+        let (start, local_start, end) = (
+            current.log_start_offset(),
+            current.local_log_start_offset(),
+            current.log_end_offset(),
+        );
         truncate_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
@@ -312,9 +404,14 @@ impl LogDirs {
     /// Syncs a copy that has nearly caught up, and returns the id of its directory. The caller
     /// tells the controller before it calls [`LogDirs::promote_future`].
     #[doc(hidden)]
-    pub fn prepare_future_promotion(&self, topic_partition: &TopicPartition) -> Result<Option<Uuid>, MoveError> {
+    pub fn prepare_future_promotion(
+        &self,
+        topic_partition: &TopicPartition,
+    ) -> Result<Option<Uuid>, MoveError> {
         let _turn = self.moves.turn();
-        let Some((_, future)) = self.current_and_future_logs(topic_partition)? else { return Ok(None) };
+        let Some((_, future)) = self.current_and_future_logs(topic_partition)? else {
+            return Ok(None);
+        };
         future.log.flush()?;
         self.moves.announced().insert(topic_partition.clone());
         Ok(Some(self.dirs[future.dir].id))
@@ -326,15 +423,23 @@ impl LogDirs {
     pub fn announced_directory_of(&self, topic_partition: &TopicPartition) -> Option<Uuid> {
         let is_announced = self.moves.announced().contains(topic_partition);
         let future = is_announced.then(|| self.future(topic_partition)).flatten();
-        let future = future.filter(|future| self.is_online(future) && self.log(topic_partition).is_some());
-        future.map(|future| self.dirs[future.dir].id).or_else(|| self.directory_of(topic_partition))
+        let future =
+            future.filter(|future| self.is_online(future) && self.log(topic_partition).is_some());
+        future
+            .map(|future| self.dirs[future.dir].id)
+            .or_else(|| self.directory_of(topic_partition))
     }
 
     /// Replaces the current log by the future one if the copy is complete, and returns the new
     /// current log. The caller prevents appends meanwhile.
-    pub fn promote_future(&self, topic_partition: &TopicPartition) -> Result<Option<Arc<Log>>, MoveError> {
+    pub fn promote_future(
+        &self,
+        topic_partition: &TopicPartition,
+    ) -> Result<Option<Arc<Log>>, MoveError> {
         let _turn = self.moves.turn();
-        let Some((current, future)) = self.current_and_future_logs(topic_partition)? else { return Ok(None) };
+        let Some((current, future)) = self.current_and_future_logs(topic_partition)? else {
+            return Ok(None);
+        };
         truncate_diverged(&current.log, &future.log)?;
         if future.log.log_end_offset() != current.log.log_end_offset() {
             return Ok(None);
@@ -344,15 +449,30 @@ impl LogDirs {
         if let Err(error) = self.discard(topic_partition, &current) {
             tracing::warn!(%topic_partition, %error, "the old log of a moved replica could not be removed");
         }
-        let (from, to) = (self.dirs[current.dir].path.display(), self.dirs[future.dir].path.display());
+        let (from, to) = (
+            self.dirs[current.dir].path.display(),
+            self.dirs[future.dir].path.display(),
+        );
         tracing::info!(%topic_partition, %from, %to, "moved the replica");
         Ok(Some(log))
     }
 
     /// Renames a future log to the partition's directory name, replacing `current`.
-    fn install(&self, topic_partition: &TopicPartition, future: &HostedLog, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
+    fn install(
+        &self,
+        topic_partition: &TopicPartition,
+        future: &HostedLog,
+        current: Option<&Log>,
+    ) -> Result<Arc<Log>, StorageError> {
         let source: &Log = current.unwrap_or(&future.log);
-        let log = self.promote_copy(topic_partition, future, source.earliest_start(), source, current, |copy| Ok(copy.to_owned()))?;
+        let log = self.promote_copy(
+            topic_partition,
+            future,
+            source.earliest_start(),
+            source,
+            current,
+            |copy| Ok(copy.to_owned()),
+        )?;
         self.futures().remove(topic_partition);
         self.moves.announced().remove(topic_partition);
         Ok(log)
@@ -373,14 +493,25 @@ impl LogDirs {
         let dir = &self.dirs[future.dir];
         let high_watermark = source.high_watermark();
         future.log.flush()?;
-        for (name, offset) in [(LOG_START_OFFSET_CHECKPOINT, log_start_offset), (HIGH_WATERMARK_CHECKPOINT, high_watermark)] {
-            dir.health.note_unless_full(dir.health.checkpoints.set(name, topic_partition, offset))?;
+        for (name, offset) in [
+            (LOG_START_OFFSET_CHECKPOINT, log_start_offset),
+            (HIGH_WATERMARK_CHECKPOINT, high_watermark),
+        ] {
+            dir.health.note_unless_full(dir.health.checkpoints.set(
+                name,
+                topic_partition,
+                offset,
+            ))?;
         }
-        let continue_producers = |log: &Log| current.map_or(Ok(()), |current| log.copy_producer_state_from(current));
+        let continue_producers =
+            |log: &Log| current.map_or(Ok(()), |current| log.copy_producer_state_from(current));
         // Copy the producer state now for the snapshot, and again below for the in-memory part.
         continue_producers(&future.log)?;
         future.log.close()?;
-        let (from, path) = (make_room(&future.log.dir())?, dir.path.join(topic_partition.to_string()));
+        let (from, path) = (
+            make_room(&future.log.dir())?,
+            dir.path.join(topic_partition.to_string()),
+        );
         let options = LogOptions {
             log_start_offset,
             recovery_point: future.log.recovery_point(),
@@ -388,15 +519,28 @@ impl LogDirs {
             ..self.log_options(dir, path.clone(), topic_partition, source.config())
         };
         dir.health.note(fs::rename_unsynced(&from, &path))?;
-        let opened = fs::sync_dir(&dir.path).and_then(|()| Log::load(options, source.is_tiered())).and_then(|log| {
-            log.continue_tier_of(source)?;
-            log.update_high_watermark(high_watermark);
-            continue_producers(&log).map(|()| log)
-        });
+        let opened = fs::sync_dir(&dir.path)
+            .and_then(|()| Log::load(options, source.is_tiered()))
+            .and_then(|log| {
+                log.continue_tier_of(source)?;
+                log.update_high_watermark(high_watermark);
+                continue_producers(&log).map(|()| log)
+            });
         // On failure, undo the rename so that the copy does not conflict with the current log.
-        let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
-        log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
-        self.hosted_logs_mut().insert(topic_partition.clone(), HostedLog { dir: future.dir, log: log.clone() });
+        let log = Arc::new(
+            dir.health
+                .note(opened)
+                .inspect_err(|_| drop(fs::rename(&path, &from)))?,
+        );
+        log.cleaning()
+            .set_cleaned_to(source.cleaning().cleaned_to());
+        self.hosted_logs_mut().insert(
+            topic_partition.clone(),
+            HostedLog {
+                dir: future.dir,
+                log: log.clone(),
+            },
+        );
         log.wake_tier();
         // Adding the partition to `gone` triggers an early rewrite of the checkpoints.
         dir.gone().insert(topic_partition.clone());
@@ -408,8 +552,12 @@ impl LogDirs {
 /// may truncate and rewrite during a move.
 fn truncate_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
     while let Some(epoch) = future.latest_epoch() {
-        let latest = current.latest_epoch().map(|latest| (latest, current.log_end_offset()));
-        let Some((common, end)) = current.end_offset_for_epoch(epoch).or(latest) else { return Ok(()) };
+        let latest = current
+            .latest_epoch()
+            .map(|latest| (latest, current.log_end_offset()));
+        let Some((common, end)) = current.end_offset_for_epoch(epoch).or(latest) else {
+            return Ok(());
+        };
         if common == epoch && future.log_end_offset() <= end {
             return Ok(());
         }

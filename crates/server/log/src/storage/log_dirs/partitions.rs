@@ -19,7 +19,9 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::{DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD};
+use super::{
+    DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD,
+};
 use crate::storage::config::LogConfig;
 use crate::storage::dir_names::unique_dir_name;
 use crate::storage::errors::StorageError;
@@ -36,12 +38,17 @@ struct CreationGuard<'a> {
 
 impl<'a> CreationGuard<'a> {
     fn new(dirs: &'a LogDirs, topic_partition: &'a TopicPartition) -> CreationGuard<'a> {
-        let has_lapsed = |dir: &Option<usize>| dir.is_some_and(|index| !dirs.dirs[index].health.is_online());
+        let has_lapsed =
+            |dir: &Option<usize>| dir.is_some_and(|index| !dirs.dirs[index].health.is_online());
         loop {
             let mut claims = dirs.claims();
             if claims.get(topic_partition).is_none_or(has_lapsed) {
                 claims.insert(topic_partition.clone(), None);
-                return CreationGuard { dirs, topic_partition, dir: Cell::new(None) };
+                return CreationGuard {
+                    dirs,
+                    topic_partition,
+                    dir: Cell::new(None),
+                };
             }
             drop(claims);
             std::thread::sleep(Duration::from_millis(10));
@@ -50,7 +57,9 @@ impl<'a> CreationGuard<'a> {
 
     fn set_dir_index(&self, dir: usize) {
         self.dir.set(Some(dir));
-        self.dirs.claims().insert(self.topic_partition.clone(), Some(dir));
+        self.dirs
+            .claims()
+            .insert(self.topic_partition.clone(), Some(dir));
     }
 }
 
@@ -85,9 +94,11 @@ impl LogDirs {
         if let Some(hosted) = known {
             self.dirs[hosted.dir].health.check()?;
             return match hosted.log.topic_id() {
-                Some(found) if found != topic_id => {
-                    Err(LogDirsError::InconsistentTopicId { topic_partition: topic_partition.clone(), found, wanted: topic_id })
-                }
+                Some(found) if found != topic_id => Err(LogDirsError::InconsistentTopicId {
+                    topic_partition: topic_partition.clone(),
+                    found,
+                    wanted: topic_id,
+                }),
                 found => {
                     if found.is_none() {
                         hosted.log.adopt_topic_id(topic_id)?;
@@ -100,15 +111,26 @@ impl LogDirs {
             };
         }
         let online = || (0..self.dirs.len()).filter(|&index| self.dirs[index].health.is_online());
-        let preferred = self.preferred().remove(topic_partition).filter(|&index| self.dirs[index].health.is_online());
+        let preferred = self
+            .preferred()
+            .remove(topic_partition)
+            .filter(|&index| self.dirs[index].health.is_online());
         let wanted = || directory.and_then(|id| online().find(|&index| self.dirs[index].id == id));
         let emptiest = || {
             let logs = self.hosted();
             let futures = self.futures();
             // All directories may be cordoned if the controller's view was stale. Pick one anyway.
-            online().min_by_key(|&index| (self.dirs[index].placement_penalty(), logs.count_in(index) + futures.count_in(index)))
+            online().min_by_key(|&index| {
+                (
+                    self.dirs[index].placement_penalty(),
+                    logs.count_in(index) + futures.count_in(index),
+                )
+            })
         };
-        let index = preferred.or_else(wanted).or_else(emptiest).ok_or(LogDirsError::AllOffline)?;
+        let index = preferred
+            .or_else(wanted)
+            .or_else(emptiest)
+            .ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
         claim.set_dir_index(index);
         let _name = dir.reserve_name(topic_partition)?;
@@ -118,13 +140,22 @@ impl LogDirs {
         let path = dir.path.join(topic_partition.to_string());
         // If the directory exists already, its content is unknown, so the log is opened as after an
         // unclean stop.
-        let options = LogOptions { topic_id: Some(topic_id), ..self.log_options(dir, path, topic_partition, config) };
+        let options = LogOptions {
+            topic_id: Some(topic_id),
+            ..self.log_options(dir, path, topic_partition, config)
+        };
         let log = Arc::new(Log::open(options)?);
         {
             let mut logs = self.hosted_logs_mut();
             // If the disk has hung meanwhile, the partition may have a log in another directory.
             dir.health.check()?;
-            logs.insert(topic_partition.clone(), HostedLog { dir: index, log: log.clone() });
+            logs.insert(
+                topic_partition.clone(),
+                HostedLog {
+                    dir: index,
+                    log: log.clone(),
+                },
+            );
         }
         self.new_logs.lock().push(log.clone());
         Ok(log)
@@ -133,7 +164,9 @@ impl LogDirs {
     /// Returns whether a missing log can be created: false if it may be in an offline directory.
     pub fn can_create(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
         // A full disk can have kept an empty log from getting its topic id.
-        self.hosted().get(topic_partition).is_none_or(|hosted| hosted.log.topic_id().is_none() && hosted.log.is_online())
+        self.hosted()
+            .get(topic_partition)
+            .is_none_or(|hosted| hosted.log.topic_id().is_none() && hosted.log.is_online())
             && !self.may_be_offline(directory)
             && self.dirs.iter().any(|dir| dir.health.is_online())
     }
@@ -143,7 +176,11 @@ impl LogDirs {
     /// Source: `Partition.createLogInAssignedDirectoryId`.
     #[doc(hidden)]
     pub fn may_be_offline(&self, directory: Option<Uuid>) -> bool {
-        let is_online = |id| self.dirs.iter().any(|dir| dir.id == id && dir.health.is_online());
+        let is_online = |id| {
+            self.dirs
+                .iter()
+                .any(|dir| dir.id == id && dir.health.is_online())
+        };
         self.has_offline_directory() && directory.is_some_and(|id| !is_online(id))
     }
 
@@ -164,20 +201,31 @@ impl LogDirs {
 
     /// Renames a log's directory to `…-stray`, because it is not in the cluster metadata.
     pub fn mark_stray(&self, topic_partition: &TopicPartition) -> Result<(), LogDirsError> {
-        self.set_aside(topic_partition, STRAY_DIR_SUFFIX).map(|_| ())
+        self.set_aside(topic_partition, STRAY_DIR_SUFFIX)
+            .map(|_| ())
     }
 
-    fn set_aside(&self, topic_partition: &TopicPartition, suffix: &str) -> Result<Option<(HostedLog, PathBuf)>, LogDirsError> {
+    fn set_aside(
+        &self,
+        topic_partition: &TopicPartition,
+        suffix: &str,
+    ) -> Result<Option<(HostedLog, PathBuf)>, LogDirsError> {
         if let Err(error) = self.cancel_move(topic_partition) {
             tracing::warn!(%topic_partition, %error, "could not remove a future replica");
         }
-        let Some(hosted) = self.hosted_logs_mut().remove(topic_partition) else { return Ok(None) };
+        let Some(hosted) = self.hosted_logs_mut().remove(topic_partition) else {
+            return Ok(None);
+        };
         let path = self.close_and_rename(&hosted, suffix)?;
         Ok(Some((hosted, path)))
     }
 
     /// Closes a log that is no longer listed and renames its directory. Returns the new path.
-    pub(super) fn close_and_rename(&self, hosted: &HostedLog, suffix: &str) -> Result<PathBuf, StorageError> {
+    pub(super) fn close_and_rename(
+        &self,
+        hosted: &HostedLog,
+        suffix: &str,
+    ) -> Result<PathBuf, StorageError> {
         let (dir, topic_partition) = (&self.dirs[hosted.dir], hosted.log.topic_partition());
         dir.health.check()?;
         dir.gone().insert(topic_partition.clone());
@@ -204,7 +252,11 @@ impl LogDirs {
                 }
             }
         }
-        let due: Vec<PathBuf> = self.deleted().extract_if(.., |(due_ms, _)| *due_ms <= now_ms).map(|(_, path)| path).collect();
+        let due: Vec<PathBuf> = self
+            .deleted()
+            .extract_if(.., |(due_ms, _)| *due_ms <= now_ms)
+            .map(|(_, path)| path)
+            .collect();
         for path in due {
             if let Err(error) = fs::remove_dir_all(&path) {
                 tracing::warn!(%error, "cannot remove a deleted partition");
@@ -213,7 +265,13 @@ impl LogDirs {
         self.prune_truncated_record_dirs();
         for (index, dir) in self.dirs.iter().enumerate() {
             self.sync_new_partitions(index);
-            if dir.health.checkpoints.starts_are_due.swap(false, Ordering::AcqRel) || !dir.gone().is_empty() {
+            if dir
+                .health
+                .checkpoints
+                .starts_are_due
+                .swap(false, Ordering::AcqRel)
+                || !dir.gone().is_empty()
+            {
                 // If the disk is full, the next call or the periodic checkpoint tries again.
                 let _ = self.checkpoint_dir(index);
             }
@@ -223,16 +281,29 @@ impl LogDirs {
     /// Syncs the topic ids of new partitions and the renames of deleted ones.
     pub(super) fn sync_new_partitions(&self, index: usize) {
         let dir = &self.dirs[index];
-        let new_logs: Vec<Arc<Log>> = self.new_logs.lock().extract_if(.., |log| log.dir().parent() == Some(&*dir.path)).collect();
+        let new_logs: Vec<Arc<Log>> = self
+            .new_logs
+            .lock()
+            .extract_if(.., |log| log.dir().parent() == Some(&*dir.path))
+            .collect();
         if !dir.health.is_online() {
             return;
         }
-        let (logs, mut paths): (Vec<_>, Vec<_>) = new_logs.iter().filter_map(|log| log.unsynced_topic_id().map(|path| (log, path))).unzip();
+        let (logs, mut paths): (Vec<_>, Vec<_>) = new_logs
+            .iter()
+            .filter_map(|log| log.unsynced_topic_id().map(|path| (log, path)))
+            .unzip();
         if dir.renames_are_unsynced.swap(false, Ordering::AcqRel) {
             paths.push(dir.path.clone());
         }
         // A failure takes the directory offline.
-        let sync = || if paths.len() > SYNCFS_FILE_THRESHOLD { fs::sync_file_system(&dir.path) } else { fs::sync_together(&paths) };
+        let sync = || {
+            if paths.len() > SYNCFS_FILE_THRESHOLD {
+                fs::sync_file_system(&dir.path)
+            } else {
+                fs::sync_together(&paths)
+            }
+        };
         if !paths.is_empty() && dir.health.note(sync()).is_ok() {
             logs.iter().for_each(|log| log.topic_id_is_synced());
         }

@@ -35,9 +35,18 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn quarantine_entries(&self) -> Vec<QuarantineEntry> {
         let mut all = Vec::new();
-        for dir in self.dirs.iter().filter(|dir| dir.health.is_online() && !dir.health.is_stalled()) {
-            let Ok(paths) = fs::list_dirs(&dir.path) else { continue };
-            let found: BTreeMap<_, _> = paths.into_iter().filter_map(|path| self.read_entry(&path).map(|entry| (path, entry))).collect();
+        for dir in self
+            .dirs
+            .iter()
+            .filter(|dir| dir.health.is_online() && !dir.health.is_stalled())
+        {
+            let Ok(paths) = fs::list_dirs(&dir.path) else {
+                continue;
+            };
+            let found: BTreeMap<_, _> = paths
+                .into_iter()
+                .filter_map(|path| self.read_entry(&path).map(|entry| (path, entry)))
+                .collect();
             all.extend(found.values().cloned());
             self.quarantined.lock().insert(dir.path.clone(), found);
         }
@@ -45,49 +54,99 @@ impl LogDirs {
     }
 
     fn read_entry(&self, path: &Path) -> Option<QuarantineEntry> {
-        let (name, marker, clock) = (parse_stray_name(path)?, Marker::read(path), &self.options.clock);
-        let known = self.quarantined.lock().get(path.parent()?).and_then(|entries| entries.get(path)).cloned();
+        let (name, marker, clock) = (
+            parse_stray_name(path)?,
+            Marker::read(path),
+            &self.options.clock,
+        );
+        let known = self
+            .quarantined
+            .lock()
+            .get(path.parent()?)
+            .and_then(|entries| entries.get(path))
+            .cloned();
         let known = known.filter(|known| known.marker == marker);
-        let kinds =
-            [(path.join(DAMAGED_DIR), QuarantineEntry::DAMAGED), (TruncatedRecords::segments_dir(path), QuarantineEntry::TRUNCATED)];
-        let kind = kinds.iter().find(|(dir, _)| fs::is_dir(dir)).map_or(QuarantineEntry::STRAY, |(_, kind)| *kind);
+        let kinds = [
+            (path.join(DAMAGED_DIR), QuarantineEntry::DAMAGED),
+            (
+                TruncatedRecords::segments_dir(path),
+                QuarantineEntry::TRUNCATED,
+            ),
+        ];
+        let kind = kinds
+            .iter()
+            .find(|(dir, _)| fs::is_dir(dir))
+            .map_or(QuarantineEntry::STRAY, |(_, kind)| *kind);
         // A stray can have thousands of files, and does not grow.
-        let bytes =
-            known.as_ref().filter(|_| kind == QuarantineEntry::STRAY).map_or_else(|| quarantine::size_bytes(path, 2), |it| it.bytes);
-        let age_ms = marker.map_or(0, |marker| clock.now_ms().saturating_sub(marker.since_ms).max(0));
-        let since_monotonic_ms = known.map_or(clock.monotonic_ms().cast_signed() - age_ms, |it| it.since_monotonic_ms);
-        Some(QuarantineEntry { path: path.to_owned(), name, kind, bytes, marker, since_monotonic_ms })
+        let bytes = known
+            .as_ref()
+            .filter(|_| kind == QuarantineEntry::STRAY)
+            .map_or_else(|| quarantine::size_bytes(path, 2), |it| it.bytes);
+        let age_ms = marker.map_or(0, |marker| {
+            clock.now_ms().saturating_sub(marker.since_ms).max(0)
+        });
+        let since_monotonic_ms = known.map_or(clock.monotonic_ms().cast_signed() - age_ms, |it| {
+            it.since_monotonic_ms
+        });
+        Some(QuarantineEntry {
+            path: path.to_owned(),
+            name,
+            kind,
+            bytes,
+            marker,
+            since_monotonic_ms,
+        })
     }
 
     /// Returns how long ago data was last added to an entry.
     #[doc(hidden)]
     pub fn quarantine_age_ms(&self, entry: &QuarantineEntry) -> i64 {
-        self.options.clock.monotonic_ms().cast_signed().saturating_sub(entry.since_monotonic_ms)
+        self.options
+            .clock
+            .monotonic_ms()
+            .cast_signed()
+            .saturating_sub(entry.since_monotonic_ms)
     }
 
     /// Renames an entry like a deleted partition, so that a crash cannot leave a part of it.
     /// [`LogDirs::remove_deleted`] then removes the files.
     #[doc(hidden)]
-    pub fn delete_quarantined(&self, entry: &QuarantineEntry, reason: &str) -> Result<(), StorageError> {
-        // Wait for a rebuild or truncation that writes to the entry, or it would fail the directory.
+    pub fn delete_quarantined(
+        &self,
+        entry: &QuarantineEntry,
+        reason: &str,
+    ) -> Result<(), StorageError> {
+        // Wait for a rebuild or truncation that writes to the entry, or it would fail the
+        // directory.
         let _turn = (entry.kind == QuarantineEntry::DAMAGED).then(|| self.moves.turn());
-        if let Some(log) = self.log(&entry.name).filter(|log| log.dir().parent() == entry.path.parent()) {
+        if let Some(log) = self
+            .log(&entry.name)
+            .filter(|log| log.dir().parent() == entry.path.parent())
+        {
             log.wait_for_quarantine();
         }
         if !fs::exists(&entry.path) {
             return Ok(());
         }
         if Marker::read(&entry.path) != entry.marker {
-            return Err(StorageError::new(&entry.path, std::io::Error::other("the entry has just changed")));
+            return Err(StorageError::new(
+                &entry.path,
+                std::io::Error::other("the entry has just changed"),
+            ));
         }
-        let deleted = entry.path.with_file_name(unique_dir_name(&entry.name, DELETE_DIR_SUFFIX));
+        let deleted = entry
+            .path
+            .with_file_name(unique_dir_name(&entry.name, DELETE_DIR_SUFFIX));
         match fs::rename(&entry.path, &deleted) {
             // A full disk may have no space for the new name.
             Err(error) if error.is_full() => fs::remove_dir_all(&entry.path)?,
             renamed => renamed?,
         }
         self.deleted().push((0, deleted));
-        tracing::info!("deleted {} from the quarantine, because {reason}", entry.path.display());
+        tracing::info!(
+            "deleted {} from the quarantine, because {reason}",
+            entry.path.display()
+        );
         Ok(())
     }
 }

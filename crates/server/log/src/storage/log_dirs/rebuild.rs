@@ -56,18 +56,44 @@ fn repair_error(reason: impl std::fmt::Display) -> RepairError {
 impl LogDirs {
     /// Begins rebuilding `log`. A compacted log uses only the first of `sources`.
     #[doc(hidden)]
-    pub fn begin_rebuild<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source]) -> Result<LogRebuild<'a>, RepairError> {
+    pub fn begin_rebuild<'a>(
+        &'a self,
+        log: &Arc<Log>,
+        sources: &'a [&'a dyn Source],
+    ) -> Result<LogRebuild<'a>, RepairError> {
         let topic_partition = log.topic_partition();
-        let current = self.hosted().get(topic_partition).filter(|hosted| Arc::ptr_eq(&hosted.log, log)).cloned();
+        let current = self
+            .hosted()
+            .get(topic_partition)
+            .filter(|hosted| Arc::ptr_eq(&hosted.log, log))
+            .cloned();
         let current = current.ok_or_else(|| repair_error("the log was moved or deleted"))?;
-        let (truncations, damage, start) = (log.truncations(), log.damage(), log.log_start_offset());
-        let is_compacted =
-            log.config().cleanup_policy.compact || log.cleaning().cleaned_to().is_some_and(|offset| offset > log.local_log_start_offset());
-        let active = log.all_segments().last().map_or(start, |segment| segment.base_offset());
-        let own_from = is_compacted.then(|| damage.iter().map(|damage| damage.offsets.end).fold(active, i64::max));
-        let sources = if is_compacted { &sources[..sources.len().min(1)] } else { sources };
+        let (truncations, damage, start) =
+            (log.truncations(), log.damage(), log.log_start_offset());
+        let is_compacted = log.config().cleanup_policy.compact
+            || log
+                .cleaning()
+                .cleaned_to()
+                .is_some_and(|offset| offset > log.local_log_start_offset());
+        let active = log
+            .all_segments()
+            .last()
+            .map_or(start, |segment| segment.base_offset());
+        let own_from = is_compacted.then(|| {
+            damage
+                .iter()
+                .map(|damage| damage.offsets.end)
+                .fold(active, i64::max)
+        });
+        let sources = if is_compacted {
+            &sources[..sources.len().min(1)]
+        } else {
+            sources
+        };
         if is_compacted && !sources.iter().any(|source| source.is_in_sync()) {
-            return Err(RepairError::NoSource("no other replica is in sync".to_owned()));
+            return Err(RepairError::NoSource(
+                "no other replica is in sync".to_owned(),
+            ));
         }
         // Fail early if no replica has the corrupt range.
         for damage in damage.iter().filter(|damage| !damage.offsets.is_empty()) {
@@ -84,19 +110,51 @@ impl LogDirs {
         }
         // The copy must not use the directory's checkpoints, which belong to the current log.
         let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
-        let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
-        let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
-        let copy = HostedLog { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
-        Ok(LogRebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), backfill: None, mixes: false })
+        let options = LogOptions::new(
+            &path,
+            topic_partition.clone(),
+            log.config(),
+            self.options.clock.clone(),
+        );
+        let copy = Log::open(LogOptions {
+            topic_id: log.topic_id(),
+            log_start_offset: start,
+            had_clean_shutdown: true,
+            ..options
+        });
+        let copy = HostedLog {
+            dir: current.dir,
+            log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?),
+        };
+        Ok(LogRebuild {
+            dirs: self,
+            sources,
+            current,
+            copy,
+            truncations,
+            own_from: Cell::new(own_from),
+            backfill: None,
+            mixes: false,
+        })
     }
 
     /// Like [`LogDirs::begin_rebuild`], but also backfills the offsets from `start` to the log
     /// start.
     #[doc(hidden)]
-    pub fn begin_backfill<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source], start: i64) -> Result<LogRebuild<'a>, RepairError> {
-        let (mut rebuild, own_start) = (self.begin_rebuild(log, sources)?, log.local_log_start_offset());
+    pub fn begin_backfill<'a>(
+        &'a self,
+        log: &Arc<Log>,
+        sources: &'a [&'a dyn Source],
+        start: i64,
+    ) -> Result<LogRebuild<'a>, RepairError> {
+        let (mut rebuild, own_start) = (
+            self.begin_rebuild(log, sources)?,
+            log.local_log_start_offset(),
+        );
         rebuild.copy.log.truncate_fully_and_start_at(start)?;
-        rebuild.own_from.set(rebuild.own_from.get().or(Some(own_start)));
+        rebuild
+            .own_from
+            .set(rebuild.own_from.get().or(Some(own_start)));
         rebuild.backfill = Some(start..own_start);
         Ok(rebuild)
     }
@@ -113,7 +171,9 @@ impl LogRebuild<'_> {
                 return Err(repair_error("the log changed during the rebuild"));
             }
             if fs::space(&copy.dir())?.1 < MIN_FREE_BYTES {
-                return Err(repair_error("the disk has too little space for a new copy of the log"));
+                return Err(repair_error(
+                    "the disk has too little space for a new copy of the log",
+                ));
             }
         } else if copy.log_end_offset() < current.local_log_start_offset() {
             copy.begin_as_copy_of(current)?;
@@ -126,8 +186,14 @@ impl LogRebuild<'_> {
                 Ok(true) => Ok(true),
                 // The source compacted away the rest of the range, so skip it locally too.
                 Ok(false) => self.copy_local_batches(own_from),
-                Err(error @ RepairError::NoSource(_)) if self.mixes && self.sources.iter().any(|it| it.is_damaged()) => {
-                    if self.switch_to_local_log()? { Ok(true) } else { Err(error) }
+                Err(error @ RepairError::NoSource(_))
+                    if self.mixes && self.sources.iter().any(|it| it.is_damaged()) =>
+                {
+                    if self.switch_to_local_log()? {
+                        Ok(true)
+                    } else {
+                        Err(error)
+                    }
                 }
                 Err(error) => Err(error),
             };
@@ -139,28 +205,55 @@ impl LogRebuild<'_> {
     fn switch_to_local_log(&self) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
         // This log may have dropped the marker of a transaction that is open in the copy.
-        let first_open = || copy.active_producers().iter().map(|it| it.current_txn_start_offset).filter(|offset| *offset >= 0).min();
+        let first_open = || {
+            copy.active_producers()
+                .iter()
+                .map(|it| it.current_txn_start_offset)
+                .filter(|offset| *offset >= 0)
+                .min()
+        };
         while let Some(offset) = first_open() {
             if !copy.truncate_to(offset)? {
                 return Ok(false);
             }
         }
         let offset = copy.log_end_offset();
-        if current.damage().iter().any(|damage| damage.offsets.end > offset) {
+        if current
+            .damage()
+            .iter()
+            .any(|damage| damage.offsets.end > offset)
+        {
             return Ok(false);
         }
-        tracing::warn!("{}: the other replica is damaged too; copying from the local log from offset {offset}", current.topic_partition());
+        tracing::warn!(
+            "{}: the other replica is damaged too; copying from the local log from offset {offset}",
+            current.topic_partition()
+        );
         self.own_from.set(Some(offset));
         Ok(true)
     }
 
     fn copy_local_batches(&self, offset: i64) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
-        match current.read_verified(offset, COPY_STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize)) {
-            Ok(batches) => copy.append_as_follower(&batches).map(|_| !batches.is_empty()).map_err(repair_error),
+        match current.read_verified(
+            offset,
+            COPY_STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize),
+        ) {
+            Ok(batches) => copy
+                .append_as_follower(&batches)
+                .map(|_| !batches.is_empty())
+                .map_err(repair_error),
             Err(ReadError::Storage(error)) if error.is_damage() => {
-                let damage = current.damage().into_iter().find(|damage| damage.offsets.end > offset).ok_or(error)?;
-                if self.fetch(damage.offsets.end, |_| true)? { Ok(true) } else { Err(missing_offset_error(offset)) }
+                let damage = current
+                    .damage()
+                    .into_iter()
+                    .find(|damage| damage.offsets.end > offset)
+                    .ok_or(error)?;
+                if self.fetch(damage.offsets.end, |_| true)? {
+                    Ok(true)
+                } else {
+                    Err(missing_offset_error(offset))
+                }
             }
             Err(error) => Err(repair_error(error)),
         }
@@ -169,7 +262,12 @@ impl LogRebuild<'_> {
     /// Appends the next source batches below `end` that satisfy `fit`. Returns false if none.
     fn fetch(&self, end: i64, fit: impl Fn(&BatchHeader) -> bool) -> Result<bool, RepairError> {
         let copy = &self.copy.log;
-        let batches = intact_batches(&self.current.log, self.sources, copy.log_end_offset(), |it| it.base_offset < end && fit(it))?;
+        let batches = intact_batches(
+            &self.current.log,
+            self.sources,
+            copy.log_end_offset(),
+            |it| it.base_offset < end && fit(it),
+        )?;
         for (header, bytes) in &batches {
             if self.own_from.get().is_none() && header.base_offset > copy.log_end_offset() {
                 return Err(missing_offset_error(copy.log_end_offset()));
@@ -181,7 +279,13 @@ impl LogRebuild<'_> {
 
     /// Copies and syncs until little is left for [`LogRebuild::finish`].
     pub fn catch_up(&self, is_stopping: impl Fn() -> bool) -> Result<(), RepairError> {
-        let step = || if is_stopping() { Err(repair_error("the broker stops")) } else { self.step() };
+        let step = || {
+            if is_stopping() {
+                Err(repair_error("the broker stops"))
+            } else {
+                self.step()
+            }
+        };
         while step()? {}
         self.flush()?;
         for _ in 0..MAX_CATCH_UP_STEPS {
@@ -205,21 +309,32 @@ impl LogRebuild<'_> {
         self.sources = &[];
         while self.step()? {}
         let _turn = dirs.moves.turn();
-        let is_current = dirs.log(topic_partition).is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
-        if !is_current || current.truncations() != self.truncations || self.copy.log.log_end_offset() != current.log_end_offset() {
+        let is_current = dirs
+            .log(topic_partition)
+            .is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
+        if !is_current
+            || current.truncations() != self.truncations
+            || self.copy.log.log_end_offset() != current.log_end_offset()
+        {
             return Err(repair_error("the log changed during the rebuild"));
         }
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
         let damage = current.damage();
         let is_repair = self.backfill.is_none() || !damage.is_empty();
-        let aside = is_repair.then(|| damage::create_quarantine_dir(&current.dir(), topic_partition)).transpose()?;
+        let aside = is_repair
+            .then(|| damage::create_quarantine_dir(&current.dir(), topic_partition))
+            .transpose()?;
         if let (Some(aside), None) = (&aside, self.own_from.get()) {
-            damage.iter().try_for_each(|damage| damage::quarantine(&damage.path, damage.bytes.clone(), aside))?;
+            damage.iter().try_for_each(|damage| {
+                damage::quarantine(&damage.path, damage.bytes.clone(), aside)
+            })?;
         }
         let (dir, has_made_room) = (&dirs.dirs[self.current.dir], Cell::new(false));
         let make_room = |copy: &Path| {
-            let future = dir.path.join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
+            let future = dir
+                .path
+                .join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
             has_made_room.set(true);
             fs::rename(copy, &future)?;
             match self.own_from.get().and(aside.as_ref()) {
@@ -229,26 +344,42 @@ impl LogRebuild<'_> {
             }
             Ok(future)
         };
-        let knows_producers = damage.iter().all(|damage| damage.taints == TaintedState::Nothing);
+        let knows_producers = damage
+            .iter()
+            .all(|damage| damage.taints == TaintedState::Nothing);
         let start = match &self.backfill {
             // A tiered log's start offset may have advanced into the backfilled range.
             Some(backfill) if current.is_tiered() => backfill.start.max(current.log_start_offset()),
             Some(backfill) => backfill.start,
             None => current.earliest_start(),
         };
-        let installed = dirs.promote_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
+        let installed = dirs.promote_copy(
+            topic_partition,
+            &self.copy,
+            start,
+            current,
+            knows_producers.then_some(current),
+            make_room,
+        );
         if let (Err(error), true) = (&installed, has_made_room.get()) {
             // The log may be closed now, so only a restart can recover.
             dir.health.fail(&error.to_fatal());
         }
         let log = installed?;
         if self.own_from.get().is_some() {
-            log.cleaning().set_cleaned_to(current.cleaning().cleaned_to().filter(|_| !log.config().cleanup_policy.compact));
+            log.cleaning().set_cleaned_to(
+                current
+                    .cleaning()
+                    .cleaned_to()
+                    .filter(|_| !log.config().cleanup_policy.compact),
+            );
         }
         if let Some(future) = dirs.future(topic_partition) {
             log.cleaning().pause();
             // Ignore the error, which takes that directory offline and aborts the move.
-            let _ = future.log.truncate_fully_and_start_at(log.log_start_offset());
+            let _ = future
+                .log
+                .truncate_fully_and_start_at(log.log_start_offset());
         }
         Ok(log)
     }

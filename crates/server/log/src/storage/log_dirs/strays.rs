@@ -32,13 +32,23 @@ impl LogDirs {
     pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<Uuid>) {
         self.forget_clean_shutdown();
         // A log without a topic id is matched by topic name.
-        let is_expected =
-            |log: &Log| expected(log.topic_partition()).is_some_and(|expected| log.topic_id().is_none_or(|id| id == expected));
+        let is_expected = |log: &Log| {
+            expected(log.topic_partition())
+                .is_some_and(|expected| log.topic_id().is_none_or(|id| id == expected))
+        };
         self.resolve_duplicates(&is_expected);
-        let strays: Vec<HostedLog> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
+        let strays: Vec<HostedLog> = self
+            .hosted()
+            .values()
+            .filter(|hosted| !is_expected(&hosted.log))
+            .cloned()
+            .collect();
         for stray in strays {
             self.hosted_logs_mut().remove(stray.log.topic_partition());
-            self.rename_as_stray(&stray, "the partition is not assigned to this broker under this topic id");
+            self.rename_as_stray(
+                &stray,
+                "the partition is not assigned to this broker under this topic id",
+            );
         }
         self.pause_cleaning_of_moves();
     }
@@ -49,7 +59,12 @@ impl LogDirs {
         let rank = |log: &Log| {
             let end_offset = log.log_end_offset();
             // Compare epochs before lengths: a longer log with an older epoch has diverged.
-            (is_expected(log), log.topic_id().is_some(), log.epoch_of(end_offset - 1), end_offset)
+            (
+                is_expected(log),
+                log.topic_id().is_some(),
+                log.epoch_of(end_offset - 1),
+                end_offset,
+            )
         };
         let duplicates = std::mem::take(&mut *self.duplicates());
         for duplicate in duplicates {
@@ -63,7 +78,10 @@ impl LogDirs {
                 _ => duplicate,
             };
             drop(logs);
-            self.rename_as_stray(&worse, "another log directory has a newer log of the partition");
+            self.rename_as_stray(
+                &worse,
+                "another log directory has a newer log of the partition",
+            );
         }
     }
 
@@ -78,15 +96,23 @@ impl LogDirs {
     /// Returns the number of directories with committed records that followers truncated.
     #[doc(hidden)]
     pub fn truncated_record_dir_count(&self) -> usize {
-        self.dirs.iter().map(|dir| dir.health.truncated_record_dirs().len()).sum()
+        self.dirs
+            .iter()
+            .map(|dir| dir.health.truncated_record_dirs().len())
+            .sum()
     }
 
     /// Stops counting the quarantined records that an operator has deleted.
     pub(super) fn prune_truncated_record_dirs(&self) {
         for dir in &self.dirs {
             let known = dir.health.truncated_record_dirs().clone();
-            for deleted in known.iter().filter(|path| matches!(fs::size(path), Ok(None))) {
-                dir.health.truncated_record_dirs().retain(|path| path != deleted);
+            for deleted in known
+                .iter()
+                .filter(|path| matches!(fs::size(path), Ok(None)))
+            {
+                dir.health
+                    .truncated_record_dirs()
+                    .retain(|path| path != deleted);
             }
         }
     }
@@ -95,7 +121,11 @@ impl LogDirs {
         let from = stray.log.dir();
         // If this fails, the directory is offline, and the next start finds the log again.
         if let Ok(to) = self.close_and_rename(stray, STRAY_DIR_SUFFIX) {
-            tracing::warn!("renamed stray log {} to {}, because {reason}", from.display(), to.display());
+            tracing::warn!(
+                "renamed stray log {} to {}, because {reason}",
+                from.display(),
+                to.display()
+            );
         }
     }
 }

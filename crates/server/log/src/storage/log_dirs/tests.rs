@@ -11,13 +11,24 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(count: u64) -> Node {
-        let dirs: Vec<_> = (0..count).map(|_| tempfile::tempdir().expect("temporary directory")).collect();
+        let dirs: Vec<_> = (0..count)
+            .map(|_| tempfile::tempdir().expect("temporary directory"))
+            .collect();
         for (n, dir) in dirs.iter().enumerate() {
             let directory_id = Some(Uuid::from_u128(1000 + n as u128));
-            let properties = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id };
-            properties.write(dir.path(), &java_date(0)).expect("written");
+            let properties = MetaProperties {
+                cluster_id: "cluster".to_owned(),
+                node_id: 1,
+                directory_id,
+            };
+            properties
+                .write(dir.path(), &java_date(0))
+                .expect("written");
         }
-        Node { dirs, clock: Arc::new(ManualClock::new(START_MS)) }
+        Node {
+            dirs,
+            clock: Arc::new(ManualClock::new(START_MS)),
+        }
     }
 
     fn options(&self) -> LogDirsOptions {
@@ -39,7 +50,13 @@ impl Node {
     }
 
     pub(super) fn create(&self, dirs: &LogDirs, partition: i32) -> Arc<Log> {
-        dirs.create(&tp(partition), Uuid::from_u128(5), None, Arc::new(LogConfig::default())).expect("created")
+        dirs.create(
+            &tp(partition),
+            Uuid::from_u128(5),
+            None,
+            Arc::new(LogConfig::default()),
+        )
+        .expect("created")
     }
 }
 
@@ -51,9 +68,15 @@ pub(super) fn tp(partition: i32) -> TopicPartition {
 fn logs_survive_clean_and_unclean_stops() {
     let node = Node::new(2);
     let dirs = node.start();
-    assert_eq!((dirs.cluster_id(), dirs.previous_broker_epoch()), ("cluster", -1));
+    assert_eq!(
+        (dirs.cluster_id(), dirs.previous_broker_epoch()),
+        ("cluster", -1)
+    );
     for partition in 0..4 {
-        produce(&node.create(&dirs, partition), &plain_batch(START_MS, &["a", "b"]));
+        produce(
+            &node.create(&dirs, partition),
+            &plain_batch(START_MS, &["a", "b"]),
+        );
     }
     dirs.shutdown(42);
     drop(dirs);
@@ -68,12 +91,21 @@ fn logs_survive_clean_and_unclean_stops() {
     assert!(!fs::exists(&node.dirs[0].path().join(CLEAN_SHUTDOWN_FILE)));
     assert_eq!(dirs.logs().len(), 4);
     let log = dirs.log(&tp(3)).expect("loaded");
-    assert_eq!((log.log_end_offset(), log.high_watermark(), log.topic_id()), (2, 2, Some(Uuid::from_u128(5))));
+    assert_eq!(
+        (log.log_end_offset(), log.high_watermark(), log.topic_id()),
+        (2, 2, Some(Uuid::from_u128(5)))
+    );
     produce(&log, &plain_batch(START_MS, &["c"]));
     drop((dirs, log));
 
     let dirs = node.start();
-    assert_eq!((dirs.previous_broker_epoch(), dirs.had_clean_shutdown(node.dirs[0].path())), (-1, false));
+    assert_eq!(
+        (
+            dirs.previous_broker_epoch(),
+            dirs.had_clean_shutdown(node.dirs[0].path())
+        ),
+        (-1, false)
+    );
     assert_eq!(dirs.log(&tp(3)).expect("recovered").log_end_offset(), 3);
 }
 
@@ -87,16 +119,36 @@ fn malformed_checkpoints_are_reset() {
             dirs.shutdown(1);
         }
         drop(dirs);
-        let names = [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT];
-        for (name, content) in names.into_iter().zip(["0\n9\nt 0 2\n", "7\n", "0\n1\n\0\0\0\0", "\u{1}"]) {
+        let names = [
+            RECOVERY_POINT_CHECKPOINT,
+            LOG_START_OFFSET_CHECKPOINT,
+            HIGH_WATERMARK_CHECKPOINT,
+            CLEANER_OFFSET_CHECKPOINT,
+        ];
+        for (name, content) in
+            names
+                .into_iter()
+                .zip(["0\n9\nt 0 2\n", "7\n", "0\n1\n\0\0\0\0", "\u{1}"])
+        {
             fs::write(&node.dirs[0].path().join(name), content.as_bytes()).expect("written");
         }
         let dirs = node.start();
         let log = dirs.log(&tp(0)).expect("loaded");
-        assert_eq!((log.log_start_offset(), log.log_end_offset(), log.is_online()), (0, 2, true));
+        assert_eq!(
+            (
+                log.log_start_offset(),
+                log.log_end_offset(),
+                log.is_online()
+            ),
+            (0, 2, true)
+        );
         dirs.shutdown(2);
         for name in names {
-            assert!(checkpoint::read_offsets(&node.dirs[0].path().join(name)).is_ok() || name == CLEANER_OFFSET_CHECKPOINT, "{name}");
+            assert!(
+                checkpoint::read_offsets(&node.dirs[0].path().join(name)).is_ok()
+                    || name == CLEANER_OFFSET_CHECKPOINT,
+                "{name}"
+            );
         }
     }
 }
@@ -119,8 +171,14 @@ fn a_roll_asks_for_the_sync_of_its_segment_and_does_not_wait_for_it() {
     produce(&log, &plain_batch(START_MS, &["a", "b"]));
     assert!(dirs.poll_rolled(&Context::from_waker(&waker)).is_pending());
     log.roll().expect("rolled");
-    assert_eq!((woken.0.load(Ordering::Acquire), log.recovery_point()), (true, 0));
-    assert_eq!(dirs.poll_rolled(&Context::from_waker(&waker)), Poll::Ready([tp(0)].into()));
+    assert_eq!(
+        (woken.0.load(Ordering::Acquire), log.recovery_point()),
+        (true, 0)
+    );
+    assert_eq!(
+        dirs.poll_rolled(&Context::from_waker(&waker)),
+        Poll::Ready([tp(0)].into())
+    );
     dirs.flush_rolled(&tp(0));
     assert_eq!(log.recovery_point(), 2);
 }
@@ -131,23 +189,39 @@ fn many_logs_are_closed_with_one_sync() {
     let dirs = node.start();
     let count = 2 * SYNCFS_FILE_THRESHOLD as i32;
     for partition in 0..count {
-        produce(&node.create(&dirs, partition), &plain_batch(START_MS, &["a", "b"]));
+        produce(
+            &node.create(&dirs, partition),
+            &plain_batch(START_MS, &["a", "b"]),
+        );
     }
     dirs.shutdown(1);
     drop(dirs);
     let dirs = node.start();
     for partition in 0..count {
         let log = dirs.log(&tp(partition)).expect("loaded");
-        assert_eq!((log.log_end_offset(), log.high_watermark(), log.recovery_point()), (2, 2, 2));
+        assert_eq!(
+            (
+                log.log_end_offset(),
+                log.high_watermark(),
+                log.recovery_point()
+            ),
+            (2, 2, 2)
+        );
     }
     // Also run crash recovery on many logs, twice.
     for partition in 0..count {
-        produce(&dirs.log(&tp(partition)).expect("loaded"), &plain_batch(START_MS, &["c"]));
+        produce(
+            &dirs.log(&tp(partition)).expect("loaded"),
+            &plain_batch(START_MS, &["c"]),
+        );
     }
     drop(dirs);
     drop(node.start());
     let dirs = node.start();
-    assert!((0..count).all(|partition| dirs.log(&tp(partition)).is_some_and(|log| log.log_end_offset() == 3 && log.recovery_point() == 2)));
+    assert!((0..count).all(|partition| {
+        dirs.log(&tp(partition))
+            .is_some_and(|log| log.log_end_offset() == 3 && log.recovery_point() == 2)
+    }));
 }
 
 #[test]
@@ -156,14 +230,20 @@ fn a_partition_goes_to_the_directory_asked_for_or_the_emptiest() {
     let dirs = node.start();
     let second = Uuid::from_u128(1001);
     let config = || Arc::new(LogConfig::default());
-    dirs.create(&tp(0), Uuid::from_u128(5), Some(second), config()).expect("created");
+    dirs.create(&tp(0), Uuid::from_u128(5), Some(second), config())
+        .expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(second));
     node.create(&dirs, 1);
     assert_eq!(dirs.directory_of(&tp(1)), Some(Uuid::from_u128(1000)));
-    let again = dirs.create(&tp(0), Uuid::from_u128(5), None, config()).expect("the same");
+    let again = dirs
+        .create(&tp(0), Uuid::from_u128(5), None, config())
+        .expect("the same");
     assert!(Arc::ptr_eq(&again, &dirs.log(&tp(0)).expect("known")));
     let other = dirs.create(&tp(0), Uuid::from_u128(6), None, config());
-    assert!(matches!(other, Err(LogDirsError::InconsistentTopicId { .. })));
+    assert!(matches!(
+        other,
+        Err(LogDirsError::InconsistentTopicId { .. })
+    ));
 }
 
 #[test]
@@ -175,21 +255,33 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
     let dir = node.dirs[0].path().join("t-0");
     let found = || fs::list(&dir).expect("listed");
     assert_eq!(found(), [dir.join("partition.metadata")]);
-    assert_eq!(log.unsynced_topic_id(), Some(dir.join("partition.metadata")));
+    assert_eq!(
+        log.unsynced_topic_id(),
+        Some(dir.join("partition.metadata"))
+    );
     dirs.remove_deleted();
     assert_eq!(log.unsynced_topic_id(), None);
     drop((dirs, log));
     let dirs = node.start();
     let log = dirs.log(&tp(0)).expect("loaded");
-    assert_eq!((log.topic_id(), log.log_end_offset()), (Some(Uuid::from_u128(5)), 0));
+    assert_eq!(
+        (log.topic_id(), log.log_end_offset()),
+        (Some(Uuid::from_u128(5)), 0)
+    );
     assert_eq!(log.delete_old_segments().expect("nothing to delete"), 0);
     assert_eq!(log.offset_for_timestamp(0).expect("looked for"), None);
     dirs.shutdown(1);
     assert_eq!(found(), [dir.join("partition.metadata")]);
     drop((dirs, log));
     let dirs = node.start();
-    produce(&dirs.log(&tp(0)).expect("loaded"), &plain_batch(START_MS, &["a"]));
-    let names: Vec<_> = found().iter().filter_map(|path| Some(path.extension()?.to_str()?.to_owned())).collect();
+    produce(
+        &dirs.log(&tp(0)).expect("loaded"),
+        &plain_batch(START_MS, &["a"]),
+    );
+    let names: Vec<_> = found()
+        .iter()
+        .filter_map(|path| Some(path.extension()?.to_str()?.to_owned()))
+        .collect();
     assert_eq!(names, ["index", "log", "timeindex", "metadata"]);
 }
 
@@ -221,19 +313,27 @@ fn a_replica_is_created_in_its_preferred_directory() {
     let node = Node::new(2);
     let dirs = node.start();
     let (first, second) = (Uuid::from_u128(1000), Uuid::from_u128(1001));
-    assert!(matches!(dirs.begin_move(&tp(0), node.dirs[1].path()), Err(MoveError::NoReplica)));
+    assert!(matches!(
+        dirs.begin_move(&tp(0), node.dirs[1].path()),
+        Err(MoveError::NoReplica)
+    ));
     let config = || Arc::new(LogConfig::default());
-    dirs.create(&tp(0), Uuid::from_u128(5), Some(first), config()).expect("created");
+    dirs.create(&tp(0), Uuid::from_u128(5), Some(first), config())
+        .expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(second));
     // The preferred directory is used only once.
     dirs.delete(&tp(0)).expect("deleted");
-    dirs.create(&tp(0), Uuid::from_u128(6), Some(first), config()).expect("created");
+    dirs.create(&tp(0), Uuid::from_u128(6), Some(first), config())
+        .expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(first));
     // The emptiest directory has the fewest replicas, including those that are moving there.
     assert!(dirs.begin_move(&tp(0), node.dirs[1].path()).expect("begun"));
     node.create(&dirs, 1);
     node.create(&dirs, 2);
-    assert_eq!((dirs.directory_of(&tp(1)), dirs.directory_of(&tp(2))), (Some(first), Some(second)));
+    assert_eq!(
+        (dirs.directory_of(&tp(1)), dirs.directory_of(&tp(2))),
+        (Some(first), Some(second))
+    );
 }
 
 #[test]
@@ -243,8 +343,13 @@ fn a_cordoned_directory_takes_no_new_replicas_unless_all_are_cordoned() {
     let cordoned = node.dirs[0].path();
     dirs.set_cordoned(|path| path == cordoned);
     (0..3).for_each(|partition| drop(node.create(&dirs, partition)));
-    assert!((0..3).all(|partition| dirs.directory_of(&tp(partition)) == Some(Uuid::from_u128(1001))));
-    assert!(matches!(dirs.begin_move(&tp(0), cordoned), Err(MoveError::Cordoned)));
+    assert!(
+        (0..3).all(|partition| dirs.directory_of(&tp(partition)) == Some(Uuid::from_u128(1001)))
+    );
+    assert!(matches!(
+        dirs.begin_move(&tp(0), cordoned),
+        Err(MoveError::Cordoned)
+    ));
     dirs.set_cordoned(|_| true);
     node.create(&dirs, 3);
     assert_eq!(dirs.directory_of(&tp(3)), Some(Uuid::from_u128(1000)));
@@ -258,11 +363,24 @@ fn a_deleted_partition_can_be_recreated_immediately() {
     let old = dirs.log(&tp(0)).expect("known");
     dirs.delete(&tp(0)).expect("deleted");
     assert!(dirs.log(&tp(0)).is_none());
-    assert!(old.append_as_leader(&plain_batch(START_MS, &["late"]), 0, crate::storage::log::AppendOrigin::Client).is_err());
+    assert!(
+        old.append_as_leader(
+            &plain_batch(START_MS, &["late"]),
+            0,
+            crate::storage::log::AppendOrigin::Client
+        )
+        .is_err()
+    );
     assert_eq!(node.create(&dirs, 0).log_end_offset(), 0);
     let set_aside = || {
         let paths = fs::list(node.dirs[0].path()).expect("listed");
-        paths.iter().filter(|path| path.to_str().is_some_and(|path| path.ends_with(DELETE_DIR_SUFFIX))).count()
+        paths
+            .iter()
+            .filter(|path| {
+                path.to_str()
+                    .is_some_and(|path| path.ends_with(DELETE_DIR_SUFFIX))
+            })
+            .count()
     };
     dirs.remove_deleted();
     assert_eq!(set_aside(), 1);
@@ -279,7 +397,10 @@ fn a_backward_clock_jump_delays_no_flush_or_deletion() {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
-    log.update_config(Arc::new(LogConfig { flush_ms: 1000, ..LogConfig::default() }));
+    log.update_config(Arc::new(LogConfig {
+        flush_ms: 1000,
+        ..LogConfig::default()
+    }));
     node.create(&dirs, 1);
     dirs.delete(&tp(1)).expect("deleted");
     produce(&log, &plain_batch(START_MS, &["a"]));
@@ -288,13 +409,27 @@ fn a_backward_clock_jump_delays_no_flush_or_deletion() {
         dirs.flush_dirty_logs();
         dirs.remove_deleted();
         assert_eq!(log.recovery_point(), 0, "the interval is not over");
-        assert_eq!(fs::list(node.dirs[0].path()).expect("listed").iter().filter(|path| path.is_dir()).count(), 2);
+        assert_eq!(
+            fs::list(node.dirs[0].path())
+                .expect("listed")
+                .iter()
+                .filter(|path| path.is_dir())
+                .count(),
+            2
+        );
     }
     node.clock.advance(60_000);
     dirs.flush_dirty_logs();
     dirs.remove_deleted();
     assert_eq!(log.recovery_point(), 1);
-    assert_eq!(fs::list(node.dirs[0].path()).expect("listed").iter().filter(|path| path.is_dir()).count(), 1);
+    assert_eq!(
+        fs::list(node.dirs[0].path())
+            .expect("listed")
+            .iter()
+            .filter(|path| path.is_dir())
+            .count(),
+        1
+    );
 }
 
 #[test]
@@ -304,10 +439,20 @@ fn an_io_error_takes_one_directory_offline() {
     (0..4).for_each(|partition| drop(node.create(&dirs, partition)));
     let log = dirs.log(&tp(0)).expect("known");
     fs::faults::fail_with(0, std::io::ErrorKind::Other);
-    let failed = log.append_as_leader(&plain_batch(START_MS, &["a"]), 0, crate::storage::log::AppendOrigin::Client);
+    let failed = log.append_as_leader(
+        &plain_batch(START_MS, &["a"]),
+        0,
+        crate::storage::log::AppendOrigin::Client,
+    );
     fs::faults::clear();
     assert!(failed.is_err());
-    assert_eq!(dirs.directories().iter().map(|dir| dir.online).collect::<Vec<_>>(), [false, true]);
+    assert_eq!(
+        dirs.directories()
+            .iter()
+            .map(|dir| dir.online)
+            .collect::<Vec<_>>(),
+        [false, true]
+    );
     assert_eq!(dirs.logs().len(), 2);
     assert!(dirs.log(&tp(0)).is_none() && dirs.log(&tp(1)).is_some());
     dirs.shutdown(1);
@@ -318,15 +463,23 @@ fn an_io_error_takes_one_directory_offline() {
 #[test]
 fn foreign_directories_are_rejected() {
     let node = Node::new(1);
-    let other_node = LogDirs::open(LogDirsOptions { node_id: 2, ..node.options() });
+    let other_node = LogDirs::open(LogDirsOptions {
+        node_id: 2,
+        ..node.options()
+    });
     assert!(matches!(other_node, Err(OpenError::Inconsistent(_))));
     fs::remove_file(&node.dirs[0].path().join("meta.properties")).expect("removed");
-    assert!(matches!(LogDirs::open(node.options()), Err(OpenError::NotFormatted { .. })));
+    assert!(matches!(
+        LogDirs::open(node.options()),
+        Err(OpenError::NotFormatted { .. })
+    ));
 }
 
 pub(super) fn complete_move(dirs: &LogDirs, partition: i32) -> Arc<Log> {
     while dirs.copy_to_future(&tp(partition), 300).expect("copied") > 0 {}
-    dirs.promote_future(&tp(partition)).expect("promoted").expect("it has caught up")
+    dirs.promote_future(&tp(partition))
+        .expect("promoted")
+        .expect("it has caught up")
 }
 
 #[test]
@@ -340,23 +493,51 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
     log.delete_records_before(3).expect("deleted");
     let (from, to) = (node.dirs[0].path(), node.dirs[1].path());
     assert!(dirs.begin_move(&tp(0), to).expect("begun"));
-    assert_eq!(dirs.copy_to_future(&tp(0), 100).expect("copied"), 75, "one whole batch");
+    assert_eq!(
+        dirs.copy_to_future(&tp(0), 100).expect("copied"),
+        75,
+        "one whole batch"
+    );
     let future = dirs.future_replicas().remove(0);
     assert!(future.offset_lag > 0 && future.log.dir().to_string_lossy().ends_with("-future"));
     assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());
     // New records are copied too, and readers of the old log are not disturbed.
     produce(&log, &plain_batch(START_MS, &["the last"]));
     let moved = complete_move(&dirs, 0);
-    assert_eq!((moved.log_start_offset(), moved.log_end_offset(), moved.high_watermark()), (3, 21, 21));
-    assert_eq!((moved.dir(), moved.topic_id()), (to.join("t-0"), Some(Uuid::from_u128(5))));
-    let read = |log: &Log| crate::storage::log::tests::records_from(log, 3, 500, crate::storage::log::FetchIsolation::LogEnd).len();
+    assert_eq!(
+        (
+            moved.log_start_offset(),
+            moved.log_end_offset(),
+            moved.high_watermark()
+        ),
+        (3, 21, 21)
+    );
+    assert_eq!(
+        (moved.dir(), moved.topic_id()),
+        (to.join("t-0"), Some(Uuid::from_u128(5)))
+    );
+    let read = |log: &Log| {
+        crate::storage::log::tests::records_from(
+            log,
+            3,
+            500,
+            crate::storage::log::FetchIsolation::LogEnd,
+        )
+        .len()
+    };
     assert_eq!((read(&log), read(&moved)), (18, 18));
     assert!(!fs::exists(&from.join("t-0")) && dirs.future_replicas().is_empty());
     assert!(dirs.directories().iter().all(|dir| dir.online));
     produce(&moved, &plain_batch(START_MS, &["after"]));
     dirs.shutdown(1);
     let dirs = node.start();
-    assert_eq!((dirs.log(&tp(0)).expect("there").log_end_offset(), dirs.directory_of(&tp(0))), (22, Some(Uuid::from_u128(1001))));
+    assert_eq!(
+        (
+            dirs.log(&tp(0)).expect("there").log_end_offset(),
+            dirs.directory_of(&tp(0))
+        ),
+        (22, Some(Uuid::from_u128(1001)))
+    );
 }
 
 #[test]
@@ -365,7 +546,11 @@ fn a_move_leaves_out_what_was_truncated_meanwhile() {
     let dirs = node.start();
     let log = node.create(&dirs, 0);
     let append = |epoch, value| {
-        let appended = log.append_as_leader(&plain_batch(START_MS, &[value]), epoch, crate::storage::log::AppendOrigin::Client);
+        let appended = log.append_as_leader(
+            &plain_batch(START_MS, &[value]),
+            epoch,
+            crate::storage::log::AppendOrigin::Client,
+        );
         appended.expect("appended");
     };
     (0..3).for_each(|_| append(1, "both"));
@@ -374,10 +559,18 @@ fn a_move_leaves_out_what_was_truncated_meanwhile() {
     while dirs.copy_to_future(&tp(0), 300).expect("copied") > 0 {}
     log.truncate_to(3).expect("truncated");
     (0..5).for_each(|_| append(4, "new"));
-    let expected = std::fs::read(&log.segment_paths()[0]).expect("a file")[..log.size_bytes() as usize].to_vec();
+    let expected = std::fs::read(&log.segment_paths()[0]).expect("a file")
+        [..log.size_bytes() as usize]
+        .to_vec();
     let moved = complete_move(&dirs, 0);
-    assert_eq!(std::fs::read(&moved.segment_paths()[0]).expect("a file")[..moved.size_bytes() as usize], expected);
-    assert_eq!((moved.end_offset_for_epoch(2), moved.log_end_offset()), (Some((1, 3)), 8));
+    assert_eq!(
+        std::fs::read(&moved.segment_paths()[0]).expect("a file")[..moved.size_bytes() as usize],
+        expected
+    );
+    assert_eq!(
+        (moved.end_offset_for_epoch(2), moved.log_end_offset()),
+        (Some((1, 3)), 8)
+    );
 }
 
 #[test]
@@ -398,11 +591,20 @@ fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     assert_eq!(complete_move(&dirs, 0).log_end_offset(), 20);
     // Begin to move it back, then cancel.
     assert!(dirs.begin_move(&tp(0), node.dirs[0].path()).expect("begun"));
-    assert!(!dirs.begin_move(&tp(0), node.dirs[1].path()).expect("it is there"));
-    assert!(dirs.future_replicas().is_empty() && dirs.log(&tp(0)).expect("there").cleaning().is_idle());
+    assert!(
+        !dirs
+            .begin_move(&tp(0), node.dirs[1].path())
+            .expect("it is there")
+    );
+    assert!(
+        dirs.future_replicas().is_empty() && dirs.log(&tp(0)).expect("there").cleaning().is_idle()
+    );
     let unknown = dirs.begin_move(&tp(0), Path::new("/nowhere"));
     assert!(matches!(unknown, Err(MoveError::UnknownDirectory(_))));
-    assert!(matches!(dirs.begin_move(&tp(7), node.dirs[0].path()), Err(MoveError::NoReplica)));
+    assert!(matches!(
+        dirs.begin_move(&tp(7), node.dirs[0].path()),
+        Err(MoveError::NoReplica)
+    ));
 }
 
 #[test]
@@ -415,9 +617,16 @@ fn of_two_logs_of_a_partition_the_longer_is_kept() {
         dirs.shutdown(1);
     }
     // The state after a crash between the two renames of a move.
-    let (from, to) = (node.dirs[0].path().join("t-0"), node.dirs[1].path().join("t-0"));
+    let (from, to) = (
+        node.dirs[0].path().join("t-0"),
+        node.dirs[1].path().join("t-0"),
+    );
     fs::create_dir_all(&to).expect("created");
-    fs::write(&to.join("partition.metadata"), &fs::read(&from.join("partition.metadata")).expect("read")).expect("written");
+    fs::write(
+        &to.join("partition.metadata"),
+        &fs::read(&from.join("partition.metadata")).expect("read"),
+    )
+    .expect("written");
     let dirs = node.start();
     assert_eq!(dirs.log(&tp(0)).expect("there").log_end_offset(), 2);
     assert!(!fs::exists(&to));
@@ -441,7 +650,12 @@ fn an_aborted_startup_keeps_the_clean_shutdown_marker() {
         dirs.load_before_metadata(&|_| Arc::default());
         dirs
     };
-    let seen = |dirs: LogDirs| (dirs.previous_broker_epoch(), dirs.had_clean_shutdown(node.dirs[0].path()));
+    let seen = |dirs: LogDirs| {
+        (
+            dirs.previous_broker_epoch(),
+            dirs.had_clean_shutdown(node.dirs[0].path()),
+        )
+    };
     drop(begin());
     assert_eq!(seen(begin()), (42, true));
     // After a repair the logs must be recovered, but they still have all their records.
@@ -457,19 +671,40 @@ fn topics_whose_names_differ_in_case_never_share_a_directory() {
     let node = Node::new(2);
     let [first, second] = [0, 1].map(|index| node.dirs[index].path());
     // Simulate case insensitivity with symlinks, unless the file system already ignores case.
-    let alias = |name: &str| drop(std::os::unix::fs::symlink(name, first.join(name.to_uppercase())));
+    let alias = |name: &str| {
+        drop(std::os::unix::fs::symlink(
+            name,
+            first.join(name.to_uppercase()),
+        ))
+    };
     alias("meta.properties");
     let dirs = node.start();
     let [in_first, in_second] = [1000, 1001].map(|id| Some(Uuid::from_u128(id)));
-    let log = dirs.create(&tp(0), Uuid::from_u128(5), in_first, Arc::default()).expect("created");
+    let log = dirs
+        .create(&tp(0), Uuid::from_u128(5), in_first, Arc::default())
+        .expect("created");
     alias("t-0");
     let twin = TopicPartition::new("T", 0);
-    let refused = dirs.create(&twin, Uuid::from_u128(6), in_first, Arc::default()).map(drop).expect_err("refused");
-    assert!(refused.to_string().contains("T-0: this is the directory of t-0"), "{refused}");
+    let refused = dirs
+        .create(&twin, Uuid::from_u128(6), in_first, Arc::default())
+        .map(drop)
+        .expect_err("refused");
+    assert!(
+        refused
+            .to_string()
+            .contains("T-0: this is the directory of t-0"),
+        "{refused}"
+    );
 
-    dirs.create(&twin, Uuid::from_u128(6), in_second, Arc::default()).expect("created in another directory");
+    dirs.create(&twin, Uuid::from_u128(6), in_second, Arc::default())
+        .expect("created in another directory");
     let refused = dirs.begin_move(&twin, first).expect_err("refused");
-    assert!(refused.to_string().contains("T-0: this is the directory of t-0"), "{refused}");
+    assert!(
+        refused
+            .to_string()
+            .contains("T-0: this is the directory of t-0"),
+        "{refused}"
+    );
     assert!(fs::is_dir(&second.join("T-0")) && !dirs.has_offline_directory());
     produce(&log, &plain_batch(START_MS, &["a"]));
 }

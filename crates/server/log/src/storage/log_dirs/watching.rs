@@ -27,7 +27,9 @@ impl LogDirs {
     /// Returns the health of every directory, including a metadata-only directory.
     #[doc(hidden)]
     pub fn health_by_dir(&self) -> Vec<(PathBuf, Arc<DirHealth>)> {
-        self.all_dirs().map(|dir| (dir.path.clone(), dir.health.clone())).collect()
+        self.all_dirs()
+            .map(|dir| (dir.path.clone(), dir.health.clone()))
+            .collect()
     }
 
     /// Takes removed or unmounted directories offline. Otherwise appends to open files would
@@ -45,13 +47,21 @@ impl LogDirs {
     #[doc(hidden)]
     pub async fn is_writable(&self, path: &Path) -> bool {
         let test = async {
-            let dir = self.all_dirs().find(|dir| dir.path == path && dir.health.is_online() && dir.health.unresponsive_ms() == 0)?;
-            let (turn, path) = (Arc::clone(&dir.health.write_test).lock_owned().await, path.to_owned());
+            let dir = self.all_dirs().find(|dir| {
+                dir.path == path && dir.health.is_online() && dir.health.unresponsive_ms() == 0
+            })?;
+            let (turn, path) = (
+                Arc::clone(&dir.health.write_test).lock_owned().await,
+                path.to_owned(),
+            );
             // A quota does not show in the free space, and may leave enough for a small file.
             let content = vec![1; if dir.health.is_full() { 1 << 20 } else { 4096 }];
             let write = move || {
                 let (_turn, file) = (turn, path.join(WRITE_TEST_FILE));
-                fs::space(&path).is_ok_and(has_room) && fs::write_synced(&file, &content).and(fs::remove_file(&file)).is_ok()
+                fs::space(&path).is_ok_and(has_room)
+                    && fs::write_synced(&file, &content)
+                        .and(fs::remove_file(&file))
+                        .is_ok()
             };
             tokio::task::spawn_blocking(write).await.ok()
         };
@@ -69,10 +79,15 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn would_stall(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
         let online = || self.dirs.iter().filter(|dir| dir.health.is_online());
-        let known = self.hosted().get(topic_partition).map(|hosted| &self.dirs[hosted.dir]);
+        let known = self
+            .hosted()
+            .get(topic_partition)
+            .map(|hosted| &self.dirs[hosted.dir]);
         match known.or_else(|| online().find(|dir| Some(dir.id) == directory)) {
             Some(dir) => dir.health.is_stalled(),
-            None => online().min_by_key(|dir| dir.placement_penalty()).is_some_and(|dir| dir.health.is_stalled()),
+            None => online()
+                .min_by_key(|dir| dir.placement_penalty())
+                .is_some_and(|dir| dir.health.is_stalled()),
         }
     }
 }
@@ -80,7 +95,10 @@ impl LogDirs {
 impl Dir {
     /// Returns a sort key for replica placement, in which lower is better.
     pub(super) fn placement_penalty(&self) -> (bool, bool) {
-        (self.cordoned.load(Ordering::Relaxed), self.health.is_stalled())
+        (
+            self.cordoned.load(Ordering::Relaxed),
+            self.health.is_stalled(),
+        )
     }
 }
 
@@ -88,6 +106,12 @@ fn check_dir_exists(dir: &Path) -> Result<(), StorageError> {
     let path = dir.join(META_PROPERTIES);
     match fs::size(&path)? {
         Some(_) => Ok(()),
-        None => Err(StorageError::new(path, io::Error::new(ErrorKind::NotFound, "the directory was removed, emptied or unmounted"))),
+        None => Err(StorageError::new(
+            path,
+            io::Error::new(
+                ErrorKind::NotFound,
+                "the directory was removed, emptied or unmounted",
+            ),
+        )),
     }
 }

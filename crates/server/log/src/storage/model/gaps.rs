@@ -20,36 +20,54 @@ pub(super) fn replicated_batch(offset: i64, leader_epoch: i32, value: &str) -> V
 
 fn replicate_offsets(log: &Log, offsets: &[i64]) {
     for offset in offsets {
-        log.append_as_follower(&replicated_batch(*offset, 0, "value")).expect("appended");
+        log.append_as_follower(&replicated_batch(*offset, 0, "value"))
+            .expect("appended");
     }
 }
 
 fn offsets(log: &Log) -> Vec<i64> {
-    records_from(log, log.log_start_offset(), 1000, FetchIsolation::LogEnd).iter().map(|record| record.offset).collect()
+    records_from(log, log.log_start_offset(), 1000, FetchIsolation::LogEnd)
+        .iter()
+        .map(|record| record.offset)
+        .collect()
 }
 
 /// Returns a log that is not compacted, with two batches in each segment.
 fn small_segment_fixture() -> Fixture {
-    Fixture::new(LogConfig { segment_bytes: 200, ..LogConfig::default() })
+    Fixture::new(LogConfig {
+        segment_bytes: 200,
+        ..LogConfig::default()
+    })
 }
 
 #[test]
 fn a_power_cut_after_rolls_leaves_a_prefix() {
     let dense: Vec<i64> = (0..9).collect();
     let sparse: Vec<i64> = (0..9).map(|n| n * 7 + 3).collect();
-    for (fixture, written) in
-        [(small_segment_fixture(), &dense), (small_segment_fixture(), &sparse), (compacted(200), &dense), (compacted(200), &sparse)]
-    {
+    for (fixture, written) in [
+        (small_segment_fixture(), &dense),
+        (small_segment_fixture(), &sparse),
+        (compacted(200), &dense),
+        (compacted(200), &sparse),
+    ] {
         for seed in 0..100 {
             let disk = SimulatedDisk::new();
-            let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
+            let options = || LogOptions {
+                dir: disk.dir().join("t-0"),
+                ..fixture.options()
+            };
             replicate_offsets(&Log::open(options()).expect("opened"), written);
             disk.cut_power(&mut Random::new(seed));
             let log = Log::open(options()).expect("opened");
             let found = offsets(&log);
             assert!(written.starts_with(&found), "seed {seed}: {found:?}");
             // The replica resumes fetching at the log end, which must not be past a lost record.
-            assert!(written.get(found.len()).is_none_or(|next| log.log_end_offset() <= *next), "seed {seed}: {log:?}");
+            assert!(
+                written
+                    .get(found.len())
+                    .is_none_or(|next| log.log_end_offset() <= *next),
+                "seed {seed}: {log:?}"
+            );
         }
     }
 }
@@ -86,11 +104,19 @@ fn gaps_that_another_program_left_between_segments_stay() {
     let dir = log.dir();
     drop(log);
     // Kafka and older releases both remove `.deleted` files at startup.
-    for path in fs::list(&dir).expect("listed").iter().filter(|path| path.extension().is_some_and(|it| it == "deleted")) {
+    for path in fs::list(&dir)
+        .expect("listed")
+        .iter()
+        .filter(|path| path.extension().is_some_and(|it| it == "deleted"))
+    {
         fs::remove_file(path).expect("removed");
     }
     for offset in [10, 20] {
-        fs::write(&segment_path(&dir, offset, LOG_SUFFIX, ""), &replicated_batch(offset, 0, "value")).expect("written");
+        fs::write(
+            &segment_path(&dir, offset, LOG_SUFFIX, ""),
+            &replicated_batch(offset, 0, "value"),
+        )
+        .expect("written");
     }
     replicate_offsets(&fixture.open(), &[21, 22, 30]);
     assert_eq!(offsets(&fixture.open()), [0, 1, 2, 10, 20, 21, 22, 30]);
@@ -126,14 +152,29 @@ fn corruption_in_a_segment_synced_before_its_roll_keeps_later_segments() {
 
 #[test]
 fn a_follower_crosses_gaps_that_no_segment_can_span() {
-    let written = [3 << 30, (3 << 30) + 1, (3 << 30) + 2, 1 << 33, (1 << 33) + 1, (1 << 33) + 2, 1 << 40];
+    let written = [
+        3 << 30,
+        (3 << 30) + 1,
+        (3 << 30) + 2,
+        1 << 33,
+        (1 << 33) + 1,
+        (1 << 33) + 2,
+        1 << 40,
+    ];
     let fixture = small_segment_fixture();
     let log = fixture.open();
     replicate_offsets(&log, &written);
     assert_eq!(offsets(&log), written);
     drop(log);
     let log = fixture.open();
-    assert_eq!((log.log_start_offset(), offsets(&log)), (0, written.to_vec()));
-    let too_wide = [replicated_batch(1 << 41, 0, "a"), replicated_batch(1 << 42, 0, "b")].concat();
+    assert_eq!(
+        (log.log_start_offset(), offsets(&log)),
+        (0, written.to_vec())
+    );
+    let too_wide = [
+        replicated_batch(1 << 41, 0, "a"),
+        replicated_batch(1 << 42, 0, "b"),
+    ]
+    .concat();
     assert!(log.append_as_follower(&too_wide).is_err() && log.is_online());
 }

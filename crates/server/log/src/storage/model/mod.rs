@@ -6,8 +6,8 @@
 //! power, an index or snapshot is lost, the log gets a torn end, a step fails halfway, or the disk
 //! is full for some steps while the log stays in use ([`stops`]). After each reopening, and
 //! sometimes in between, every invariant is checked ([`invariants`], one function each). [`flips`]
-//! inverts a bit of a closed file, and explains which check covers which bits. [`regressions`] has a
-//! separate test for each bug that the model found. [`gaps`] is about missing offsets,
+//! inverts a bit of a closed file, and explains which check covers which bits. [`regressions`] has
+//! a separate test for each bug that the model found. [`gaps`] is about missing offsets,
 //! [`operations`] interrupts single operations at every point, and [`replica`] plays histories of a
 //! whole node, with its checkpoints and moves.
 //!
@@ -21,8 +21,8 @@
 //! producers, recovery point or high watermark; recovery that leaves a torn end, later segments,
 //! old index entries or bad checksums; a clean stop without its snapshot or index; compaction of
 //! tombstones, last values and undecided records; retention beyond its bounds. One mistake is too
-//! rare for that and has its own test in [`regressions`]: a removed producer snapshot that comes back
-//! with a power cut.
+//! rare for that and has its own test in [`regressions`]: a removed producer snapshot that comes
+//! back with a power cut.
 //!
 //! The reference list does not model files. After a crash, the model looks up the surviving records
 //! in the list and continues from there. A log may lose unsynced records, but must never contain a
@@ -116,7 +116,12 @@ impl Drop for Model {
         use std::io::Write as _;
 
         if std::thread::panicking() {
-            let _ = writeln!(std::io::stderr(), "{}\n{:?}", self.event_log.join("\n"), self.config);
+            let _ = writeln!(
+                std::io::stderr(),
+                "{}\n{:?}",
+                self.event_log.join("\n"),
+                self.config
+            );
         }
     }
 }
@@ -125,8 +130,17 @@ impl Model {
     fn new(seed: u64, compact: bool) -> Model {
         let mut random = Random::new(seed);
         let is_retained = random.one_in(2);
-        let mut chosen = |or: i64| if is_retained && random.one_in(2) { or } else { -1 };
-        let (retention_ms, retention_bytes) = (chosen(if compact { 2 * DAY_MS } else { 10_000 }), chosen(1500));
+        let mut chosen = |or: i64| {
+            if is_retained && random.one_in(2) {
+                or
+            } else {
+                -1
+            }
+        };
+        let (retention_ms, retention_bytes) = (
+            chosen(if compact { 2 * DAY_MS } else { 10_000 }),
+            chosen(1500),
+        );
         let config = LogConfig {
             // The largest batch fits into the smallest segment.
             segment_bytes: 700 + random.below(1500) as i32,
@@ -134,7 +148,10 @@ impl Model {
             retention_ms,
             retention_bytes,
             file_delete_delay_ms: 0,
-            cleanup_policy: CleanupPolicy { compact, delete: !compact || is_retained },
+            cleanup_policy: CleanupPolicy {
+                compact,
+                delete: !compact || is_retained,
+            },
             delete_retention_ms: random.below(2) as i64 * DAY_MS,
             min_compaction_lag_ms: random.below(2) as i64 * 20,
             flush_messages: if random.one_in(6) { 1 } else { i64::MAX },
@@ -147,7 +164,12 @@ impl Model {
             config: Arc::new(config),
             log: None,
             written: WriteHistory::default(),
-            expected: ExpectedBounds { synced_end: 0, log_end_offset: 0, checkpointed_start: 0, log_start_offset: 0 },
+            expected: ExpectedBounds {
+                synced_end: 0,
+                log_end_offset: 0,
+                checkpointed_start: 0,
+                log_start_offset: 0,
+            },
             high_watermark: 0,
             leader_epoch: 0,
             sequences: BTreeMap::new(),
@@ -177,9 +199,20 @@ impl Model {
     }
 
     fn open(&self, recovery_point: i64, had_clean_shutdown: bool) -> Result<Log, StorageError> {
-        let options = LogOptions::new(self.dir(), TopicPartition::new("t", 0), Arc::clone(&self.config), self.clock.clone());
+        let options = LogOptions::new(
+            self.dir(),
+            TopicPartition::new("t", 0),
+            Arc::clone(&self.config),
+            self.clock.clone(),
+        );
         let log_start_offset = self.expected.checkpointed_start;
-        Log::open(LogOptions { recovery_point, had_clean_shutdown, log_start_offset, producer_id_expiration_ms: i64::MAX, ..options })
+        Log::open(LogOptions {
+            recovery_point,
+            had_clean_shutdown,
+            log_start_offset,
+            producer_id_expiration_ms: i64::MAX,
+            ..options
+        })
     }
 
     fn log(&self) -> &Log {
@@ -209,12 +242,24 @@ impl Model {
         let action = self.random.below(20);
         let before = self.expected;
         let done = self.run_action(action);
-        let ExpectedBounds { synced_end, log_end_offset, log_start_offset, .. } = self.expected;
+        let ExpectedBounds {
+            synced_end,
+            log_end_offset,
+            log_start_offset,
+            ..
+        } = self.expected;
         self.began_at = self.began_at.max(log_start_offset);
-        let (from, hw, epoch) = (before.log_end_offset, self.high_watermark, self.leader_epoch);
+        let (from, hw, epoch) = (
+            before.log_end_offset,
+            self.high_watermark,
+            self.leader_epoch,
+        );
         self.event_log.push(format!(
-            "action {action}: start {log_start_offset}, synced {synced_end}, hw {hw}, end {from} -> {log_end_offset}, epoch {epoch}{}",
-            done.as_ref().err().map_or(String::new(), |error| format!(": {error}"))
+            "action {action}: start {log_start_offset}, synced {synced_end}, hw {hw}, end {from} \
+             -> {log_end_offset}, epoch {epoch}{}",
+            done.as_ref()
+                .err()
+                .map_or(String::new(), |error| format!(": {error}"))
         ));
         done
     }
@@ -238,7 +283,11 @@ impl Model {
                     Ok(())
                 }
                 _ => {
-                    self.clock.advance(self.random.below(if is_compacted { 2 * DAY_MS as u64 } else { 15_000 }) as i64);
+                    self.clock.advance(self.random.below(if is_compacted {
+                        2 * DAY_MS as u64
+                    } else {
+                        15_000
+                    }) as i64);
                     Ok(())
                 }
             },
@@ -255,20 +304,50 @@ impl Model {
     fn append(&mut self, transactional: bool) -> Result<(), StorageError> {
         let producer_id = self.random.below(3) as i64 + if transactional { 100 } else { 0 };
         // Compress rarely: codecs do not affect disk behaviour and are slow to initialize.
-        let compression = if self.random.one_in(12) { Compression::ALL[self.random.below(5) as usize] } else { Compression::None };
+        let compression = if self.random.one_in(12) {
+            Compression::ALL[self.random.below(5) as usize]
+        } else {
+            Compression::None
+        };
         let mut sequence = self.sequences.get(&producer_id).copied().unwrap_or(0);
-        let mut builder = BatchBuilder::new(compression).producer(producer_id, 0, sequence).transactional(transactional);
+        let mut builder = BatchBuilder::new(compression)
+            .producer(producer_id, 0, sequence)
+            .transactional(transactional);
         let (at_ms, first) = (self.now_ms(), self.expected.log_end_offset);
         for offset in first..=first + self.random.below(4) as i64 {
             let timestamp = at_ms + self.random.below(20) as i64 - 5;
             let key = format!("k{}", self.random.below(8));
             let is_tombstone = self.is_compacted() && self.random.one_in(5);
             let length = self.random.below(100) as usize;
-            let value = (!is_tombstone).then(|| format!("{offset} {} {}", self.random.below(1 << 30), "x".repeat(length)));
-            builder.append(timestamp, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]).expect("a small record");
+            let value = (!is_tombstone).then(|| {
+                format!(
+                    "{offset} {} {}",
+                    self.random.below(1 << 30),
+                    "x".repeat(length)
+                )
+            });
+            builder
+                .append(
+                    timestamp,
+                    Some(key.as_bytes()),
+                    value.as_deref().map(str::as_bytes),
+                    &[],
+                )
+                .expect("a small record");
             let what = RecordKind::Data { key, value };
             let begins_batch = offset == first;
-            self.written.add(offset, WrittenRecord { timestamp, at_ms, producer_id, sequence, transactional, begins_batch, what });
+            self.written.add(
+                offset,
+                WrittenRecord {
+                    timestamp,
+                    at_ms,
+                    producer_id,
+                    sequence,
+                    transactional,
+                    begins_batch,
+                    what,
+                },
+            );
             sequence += 1;
             self.expected.log_end_offset = offset + 1;
         }
@@ -276,12 +355,18 @@ impl Model {
         self.append_batch(builder, AppendOrigin::Client)
     }
 
-    fn append_batch(&mut self, builder: BatchBuilder, origin: AppendOrigin) -> Result<(), StorageError> {
+    fn append_batch(
+        &mut self,
+        builder: BatchBuilder,
+        origin: AppendOrigin,
+    ) -> Result<(), StorageError> {
         let batch = builder.finish_vec().expect("finished");
-        self.log().append_as_leader(&batch, self.leader_epoch, origin).map_err(|error| match error {
-            AppendError::Storage(error) => error,
-            error => panic!("{error}"),
-        })?;
+        self.log()
+            .append_as_leader(&batch, self.leader_epoch, origin)
+            .map_err(|error| match error {
+                AppendError::Storage(error) => error,
+                error => panic!("{error}"),
+            })?;
         if self.config.flush_messages == 1 {
             self.expected.synced_end = self.expected.log_end_offset;
         }
@@ -293,13 +378,35 @@ impl Model {
     }
 
     fn end_transaction(&mut self) -> Result<(), StorageError> {
-        let open = self.written.transactions(self.expected.log_end_offset).open();
-        let Some(&producer_id) = open.get(self.random.below(open.len() as u64) as usize) else { return Ok(()) };
-        let (commit, timestamp, offset) = (self.random.one_in(2), self.now_ms(), self.expected.log_end_offset);
-        let mut builder = BatchBuilder::new(Compression::None).producer(producer_id, 0, -1).transactional(true).control(true);
-        builder.append_control(timestamp, &ControlRecord::end_transaction(commit, 1)).expect("a small record");
+        let open = self
+            .written
+            .transactions(self.expected.log_end_offset)
+            .open();
+        let Some(&producer_id) = open.get(self.random.below(open.len() as u64) as usize) else {
+            return Ok(());
+        };
+        let (commit, timestamp, offset) = (
+            self.random.one_in(2),
+            self.now_ms(),
+            self.expected.log_end_offset,
+        );
+        let mut builder = BatchBuilder::new(Compression::None)
+            .producer(producer_id, 0, -1)
+            .transactional(true)
+            .control(true);
+        builder
+            .append_control(timestamp, &ControlRecord::end_transaction(commit, 1))
+            .expect("a small record");
         let (at_ms, what) = (timestamp, RecordKind::Marker { commit });
-        let marker = WrittenRecord { timestamp, at_ms, producer_id, sequence: -1, transactional: true, begins_batch: true, what };
+        let marker = WrittenRecord {
+            timestamp,
+            at_ms,
+            producer_id,
+            sequence: -1,
+            transactional: true,
+            begins_batch: true,
+            what,
+        };
         self.written.add(offset, marker);
         self.expected.log_end_offset += 1;
         self.append_batch(builder, AppendOrigin::Coordinator)
@@ -309,9 +416,14 @@ impl Model {
     fn replicate(&mut self) {
         let (from, end) = (self.high_watermark, self.expected.log_end_offset);
         let wanted = from + self.random.below((end - from) as u64 + 1) as i64;
-        let reached = if self.random.one_in(2) { Some(end) } else { self.written.batch_start_offset(from, wanted) };
+        let reached = if self.random.one_in(2) {
+            Some(end)
+        } else {
+            self.written.batch_start_offset(from, wanted)
+        };
         self.high_watermark = from.max(reached.unwrap_or(from));
-        self.log().maybe_increment_high_watermark(self.high_watermark);
+        self.log()
+            .maybe_increment_high_watermark(self.high_watermark);
     }
 
     fn flush(&mut self) -> Result<(), StorageError> {
@@ -325,9 +437,15 @@ impl Model {
     /// watermark, except after a reload (as in Kafka).
     fn truncate(&mut self) -> Result<(), StorageError> {
         let end = self.expected.log_end_offset;
-        let lowest = if self.is_compacted() { self.high_watermark } else { self.expected.log_start_offset };
+        let lowest = if self.is_compacted() {
+            self.high_watermark
+        } else {
+            self.expected.log_start_offset
+        };
         let wanted = end - self.random.below((end - lowest).min(12) as u64 + 1) as i64;
-        let Some(offset) = self.written.batch_start_offset(lowest, wanted) else { return Ok(()) };
+        let Some(offset) = self.written.batch_start_offset(lowest, wanted) else {
+            return Ok(());
+        };
         if self.is_compacted() && self.written.has_marker(offset, self.reloaded_to) {
             return Ok(());
         }
@@ -345,13 +463,19 @@ impl Model {
     /// Resets each producer's sequence number from the log's producer state.
     fn resume_producer_sequences(&mut self) {
         let producers = self.log().active_producers();
-        self.sequences = producers.iter().map(|producer| (producer.producer_id, producer.last_sequence + 1)).collect();
+        self.sequences = producers
+            .iter()
+            .map(|producer| (producer.producer_id, producer.last_sequence + 1))
+            .collect();
     }
 
     fn delete_records(&mut self) -> Result<(), StorageError> {
         let span = self.high_watermark - self.expected.log_start_offset;
         self.expected.log_start_offset += self.random.below(span.clamp(0, 10) as u64 + 1) as i64;
-        match self.log().delete_records_before(self.expected.log_start_offset) {
+        match self
+            .log()
+            .delete_records_before(self.expected.log_start_offset)
+        {
             Ok(_) => {}
             Err(ReadError::Storage(error)) => return Err(error),
             Err(error) => panic!("{error}"),
@@ -377,8 +501,19 @@ impl Model {
     }
 
     fn clean(&mut self) -> Result<(), StorageError> {
-        let memory_bytes = if self.random.one_in(3) { 8 * 24 } else { 1 << 20 };
-        let ends = |log: &Log| (log.log_start_offset(), log.last_stable_offset(), log.high_watermark(), log.log_end_offset());
+        let memory_bytes = if self.random.one_in(3) {
+            8 * 24
+        } else {
+            1 << 20
+        };
+        let ends = |log: &Log| {
+            (
+                log.log_start_offset(),
+                log.last_stable_offset(),
+                log.high_watermark(),
+                log.log_end_offset(),
+            )
+        };
         let before = ends(self.log());
         match clean_within(self.log(), &self.clock, memory_bytes) {
             Ok(_) => {}
@@ -397,7 +532,14 @@ fn assert_injected(faults: &[Fault]) {
     }
 }
 
-const FAULTS: [Fault; 6] = [Fault::IoError, Fault::NoSpace, Fault::ShortRead, Fault::LostWrite, Fault::TornWrite, Fault::Reordered];
+const FAULTS: [Fault; 6] = [
+    Fault::IoError,
+    Fault::NoSpace,
+    Fault::ShortRead,
+    Fault::LostWrite,
+    Fault::TornWrite,
+    Fault::Reordered,
+];
 
 #[test]
 fn histories_on_a_failing_disk() {
@@ -409,7 +551,10 @@ fn histories_on_a_failing_disk() {
     });
     if is_usual {
         assert_injected(&FAULTS);
-        assert!(refused > SIMULATION_RUNS / 10, "only {refused} steps hit a full disk");
+        assert!(
+            refused > SIMULATION_RUNS / 10,
+            "only {refused} steps hit a full disk"
+        );
     }
 }
 
@@ -434,7 +579,11 @@ fn runs_are_deterministic_per_seed() {
         let end = |seed| {
             let mut model = Model::new(seed, seed % 2 == 0);
             model.run_steps();
-            (model.random.next_u64(), model.expected.log_end_offset, model.log().size_bytes())
+            (
+                model.random.next_u64(),
+                model.expected.log_end_offset,
+                model.log().size_bytes(),
+            )
         };
         assert_eq!(end(seed), end(seed), "seed {seed}");
     }

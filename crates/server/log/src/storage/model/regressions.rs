@@ -20,20 +20,40 @@ fn numbered_batch(producer_id: i64, sequence: i32, count: usize) -> Vec<u8> {
 fn a_truncated_producer_snapshot_does_not_reappear() {
     for seed in 0..20 {
         let (disk, fixture) = (SimulatedDisk::new(), Fixture::new(LogConfig::default()));
-        let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
+        let options = || LogOptions {
+            dir: disk.dir().join("t-0"),
+            ..fixture.options()
+        };
         let log = Log::open(options()).expect("opened");
         produce(&log, &numbered_batch(1, 0, 2));
         produce(&log, &numbered_batch(1, 2, 1));
-        log.flush().and_then(|()| log.close()).expect("closed, with a snapshot at 3");
-        let log = Log::open(LogOptions { recovery_point: 3, had_clean_shutdown: true, ..options() }).expect("opened");
+        log.flush()
+            .and_then(|()| log.close())
+            .expect("closed, with a snapshot at 3");
+        let log = Log::open(LogOptions {
+            recovery_point: 3,
+            had_clean_shutdown: true,
+            ..options()
+        })
+        .expect("opened");
         log.truncate_to(2).expect("cut");
         produce(&log, &numbered_batch(2, 0, 1));
-        log.roll().and_then(|()| log.flush()).expect("flushed, with another snapshot at 3");
+        log.roll()
+            .and_then(|()| log.flush())
+            .expect("flushed, with another snapshot at 3");
         let recovery_point = log.recovery_point();
         drop(log);
         disk.cut_power(&mut Random::new(seed));
-        let log = Log::open(LogOptions { recovery_point, ..options() }).expect("opened");
-        let last: Vec<(i64, i32)> = log.active_producers().iter().map(|it| (it.producer_id, it.last_sequence)).collect();
+        let log = Log::open(LogOptions {
+            recovery_point,
+            ..options()
+        })
+        .expect("opened");
+        let last: Vec<(i64, i32)> = log
+            .active_producers()
+            .iter()
+            .map(|it| (it.producer_id, it.last_sequence))
+            .collect();
         assert_eq!(last, [(1, 1), (2, 0)], "seed {seed}");
     }
 }
@@ -43,16 +63,25 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
 fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
     for seed in 0..20 {
         let (disk, fixture) = (SimulatedDisk::new(), Fixture::new(LogConfig::default()));
-        let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
+        let options = || LogOptions {
+            dir: disk.dir().join("t-0"),
+            ..fixture.options()
+        };
         let log = Log::open(options()).expect("opened");
         produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
         log.flush().expect("flushed");
         end_transaction(&log, 1, false);
-        log.roll().and_then(|()| log.flush_rolled()).expect("flushed");
+        log.roll()
+            .and_then(|()| log.flush_rolled())
+            .expect("flushed");
         let recovery_point = log.recovery_point();
         drop(log);
         disk.cut_power(&mut Random::new(seed));
-        let log = Log::open(LogOptions { recovery_point, ..options() }).expect("opened");
+        let log = Log::open(LogOptions {
+            recovery_point,
+            ..options()
+        })
+        .expect("opened");
         log.update_high_watermark(log.log_end_offset());
         assert_eq!(committed(&log, 1000), [], "seed {seed}");
     }
@@ -69,9 +98,18 @@ fn producer_state_survives_an_index_rebuild() {
     log.delete_records_before(3).expect("deleted");
     log.flush().and_then(|()| log.close()).expect("closed");
     fs::remove_file(&segment_path(&log.dir(), 0, TIME_INDEX_SUFFIX, "")).expect("removed");
-    let options = LogOptions { recovery_point: 5, had_clean_shutdown: true, log_start_offset: 3, ..fixture.options() };
+    let options = LogOptions {
+        recovery_point: 5,
+        had_clean_shutdown: true,
+        log_start_offset: 3,
+        ..fixture.options()
+    };
     let log = Log::open(options).expect("opened");
-    let last: Vec<(i64, i32)> = log.active_producers().iter().map(|it| (it.producer_id, it.last_sequence)).collect();
+    let last: Vec<(i64, i32)> = log
+        .active_producers()
+        .iter()
+        .map(|it| (it.producer_id, it.last_sequence))
+        .collect();
     assert_eq!(last, [(1, 1), (2, 2)]);
 }
 
@@ -103,14 +141,22 @@ fn trailing_garbage_is_truncated_after_a_clean_stop() {
     let mut content = fs::read(&path).expect("read");
     content.extend([7; 80]);
     fs::write(&path, &content).expect("written");
-    let log = Log::open(LogOptions { recovery_point: 2, had_clean_shutdown: true, ..fixture.options() }).expect("opened");
+    let log = Log::open(LogOptions {
+        recovery_point: 2,
+        had_clean_shutdown: true,
+        ..fixture.options()
+    })
+    .expect("opened");
     produce(&log, &numbered_batch(1, 2, 1));
     assert_eq!(committed(&log, 1000).len(), 3);
 }
 
 #[test]
 fn a_corrupt_index_entry_does_not_affect_reads() {
-    let fixture = Fixture::new(LogConfig { index_interval_bytes: 0, ..LogConfig::default() });
+    let fixture = Fixture::new(LogConfig {
+        index_interval_bytes: 0,
+        ..LogConfig::default()
+    });
     let log = fixture.open();
     for sequence in 0..5 {
         produce(&log, &numbered_batch(1, sequence, 1));
@@ -122,10 +168,22 @@ fn a_corrupt_index_entry_does_not_affect_reads() {
         for bit in 0..8 {
             fs::write(&path, &index).expect("written");
             faults::flip_bit(&path, byte, bit);
-            let log = Log::open(LogOptions { recovery_point: 5, had_clean_shutdown: true, ..fixture.options() }).expect("opened");
+            let log = Log::open(LogOptions {
+                recovery_point: 5,
+                had_clean_shutdown: true,
+                ..fixture.options()
+            })
+            .expect("opened");
             log.update_high_watermark(5);
-            let offsets: Vec<i64> = committed(&log, 1).iter().map(|(offset, ..)| *offset).collect();
-            assert_eq!(offsets, [0, 1, 2, 3, 4], "after flipping bit {bit} of byte {byte}");
+            let offsets: Vec<i64> = committed(&log, 1)
+                .iter()
+                .map(|(offset, ..)| *offset)
+                .collect();
+            assert_eq!(
+                offsets,
+                [0, 1, 2, 3, 4],
+                "after flipping bit {bit} of byte {byte}"
+            );
         }
     }
 }

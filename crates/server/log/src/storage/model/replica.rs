@@ -1,8 +1,9 @@
 //! Random operations on a follower's replica, on a node with two disks and real checkpoints.
 //!
-//! The leader's log has gaps, some wider than a segment can span. The replica is truncated, emptied,
-//! deleted and made again, and moved between the disks. The node is stopped, killed or loses its
-//! power, also in the middle of a step, and an operator may remove the partition's directory.
+//! The leader's log has gaps, some wider than a segment can span. The replica is truncated,
+//! emptied, deleted and made again, and moved between the disks. The node is stopped, killed or
+//! loses its power, also in the middle of a step, and an operator may remove the partition's
+//! directory.
 //!
 //! Invariant: a restarted log is a prefix of its previous content, with all synced records.
 //! Invariant: no checkpoint covers offsets that the log is about to write again.
@@ -44,11 +45,16 @@ impl ExpectedLog {
     /// Returns whether the log is a prefix of the records, and begins between the two offsets.
     fn allows(&self, found: &ExpectedLog, end: i64, starts: (i64, i64)) -> bool {
         let from = |records: &[(i64, String)]| -> Vec<(i64, String)> {
-            records.iter().filter(|(offset, _)| *offset >= found.start.max(self.start)).cloned().collect()
+            records
+                .iter()
+                .filter(|(offset, _)| *offset >= found.start.max(self.start))
+                .cloned()
+                .collect()
         };
         let (live, kept) = (from(&self.records), from(&found.records));
         let is_lost = |(offset, _): &(i64, String)| *offset < self.synced_end.max(end);
-        let begins_right = (starts.0..=starts.1).contains(&found.start) || (found.records.is_empty() && found.start < starts.0);
+        let begins_right = (starts.0..=starts.1).contains(&found.start)
+            || (found.records.is_empty() && found.start < starts.0);
         begins_right && live.starts_with(&kept) && !live[kept.len()..].iter().any(is_lost)
     }
 }
@@ -72,13 +78,36 @@ impl Replica {
     fn new(seed: u64) -> Replica {
         let disks = [SimulatedDisk::new(), SimulatedDisk::new()];
         for (id, disk) in (1000..).zip(&disks) {
-            let properties = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id: Some(Uuid::from_u128(id)) };
-            properties.write(&disk.dir(), &java_date(0)).expect("written");
+            let properties = MetaProperties {
+                cluster_id: "cluster".to_owned(),
+                node_id: 1,
+                directory_id: Some(Uuid::from_u128(id)),
+            };
+            properties
+                .write(&disk.dir(), &java_date(0))
+                .expect("written");
         }
-        let cleanup_policy = CleanupPolicy { compact: seed.is_multiple_of(2), delete: true };
-        let config = Arc::new(LogConfig { segment_bytes: 250, cleanup_policy, file_delete_delay_ms: 0, ..LogConfig::default() });
+        let cleanup_policy = CleanupPolicy {
+            compact: seed.is_multiple_of(2),
+            delete: true,
+        };
+        let config = Arc::new(LogConfig {
+            segment_bytes: 250,
+            cleanup_policy,
+            file_delete_delay_ms: 0,
+            ..LogConfig::default()
+        });
         let (random, expected) = (Random::new(seed), ExpectedLog::default());
-        let mut replica = Replica { random, disks, config, dirs: None, topic_id: 5, leader_epoch: 0, expected, event_log: Vec::new() };
+        let mut replica = Replica {
+            random,
+            disks,
+            config,
+            dirs: None,
+            topic_id: 5,
+            leader_epoch: 0,
+            expected,
+            event_log: Vec::new(),
+        };
         replica.start();
         replica
     }
@@ -88,7 +117,14 @@ impl Replica {
     }
 
     fn log(&self) -> Arc<Log> {
-        self.dirs().create(&topic_partition(), Uuid::from_u128(self.topic_id), None, self.config.clone()).expect("created")
+        self.dirs()
+            .create(
+                &topic_partition(),
+                Uuid::from_u128(self.topic_id),
+                None,
+                self.config.clone(),
+            )
+            .expect("created")
     }
 
     fn start(&mut self) {
@@ -108,7 +144,9 @@ impl Replica {
             assert!(error.is_none(), "{}\n{error:?}", self.event_log.join("\n"));
         }
         // Sync the startup's own changes, because this model tests only log durability.
-        self.disks.iter().for_each(|disk| fs::sync_dir(&disk.dir()).expect("synced"));
+        self.disks
+            .iter()
+            .for_each(|disk| fs::sync_dir(&disk.dir()).expect("synced"));
         self.dirs = Some(dirs);
     }
 
@@ -117,14 +155,19 @@ impl Replica {
             let before = self.expected.clone();
             let (log, action) = (self.log(), self.random.below(24));
             let fails = action < 22 && self.random.one_in(10);
-            self.event_log.push(format!("action {action}, fails: {fails}, {log:?}"));
+            self.event_log
+                .push(format!("action {action}, fails: {fails}, {log:?}"));
             if fails {
                 faults::fail_with(self.random.below(40), ErrorKind::Other);
             }
             let done = self.run_action(&log, action);
             faults::clear();
             drop(log);
-            assert!(fails || done.is_ok(), "{done:?}\n{}", self.event_log.join("\n"));
+            assert!(
+                fails || done.is_ok(),
+                "{done:?}\n{}",
+                self.event_log.join("\n")
+            );
             if fails {
                 self.restart_after_a_failure(before);
             } else if self.random.one_in(8) {
@@ -151,13 +194,21 @@ impl Replica {
                 log.truncate_to(offset)?;
             }
             16 => {
-                let offset = if self.random.one_in(2) { end + 5 } else { start / 2 };
+                let offset = if self.random.one_in(2) {
+                    end + 5
+                } else {
+                    start / 2
+                };
                 self.leader_epoch += 1;
-                self.expected = ExpectedLog { start: offset, ..ExpectedLog::default() };
+                self.expected = ExpectedLog {
+                    start: offset,
+                    ..ExpectedLog::default()
+                };
                 log.truncate_fully_and_start_at(offset)?;
             }
             17 => {
-                self.expected.start = (start + self.random.below(8) as i64).min(log.high_watermark());
+                self.expected.start =
+                    (start + self.random.below(8) as i64).min(log.high_watermark());
                 log.delete_records_before(self.expected.start)?;
             }
             18 => {
@@ -191,7 +242,10 @@ impl Replica {
             1..=10 => self.random.below(5) as i64,
             _ => 0,
         };
-        let (offset, value) = (log.log_end_offset() + gap, self.random.below(1 << 30).to_string());
+        let (offset, value) = (
+            log.log_end_offset() + gap,
+            self.random.below(1 << 30).to_string(),
+        );
         self.expected.records.push((offset, value.clone()));
         log.append_as_follower(&replicated_batch(offset, self.leader_epoch, &value))?;
         log.maybe_increment_high_watermark(offset + 1);
@@ -199,7 +253,12 @@ impl Replica {
     }
 
     fn continue_move(&mut self, log: &Log) -> StepResult {
-        let other = self.disks.iter().map(SimulatedDisk::dir).find(|dir| !log.dir().starts_with(dir)).expect("two disks");
+        let other = self
+            .disks
+            .iter()
+            .map(SimulatedDisk::dir)
+            .find(|dir| !log.dir().starts_with(dir))
+            .expect("two disks");
         self.dirs().begin_move(&topic_partition(), &other)?;
         if self.random.one_in(2) {
             self.dirs().copy_to_future(&topic_partition(), 200)?;
@@ -219,9 +278,14 @@ impl Replica {
         }
         drop(dirs);
         if how != 1 {
-            self.disks.iter().for_each(|disk| disk.cut_power(&mut self.random));
+            self.disks
+                .iter()
+                .for_each(|disk| disk.cut_power(&mut self.random));
         }
-        let expected = ExpectedLog { synced_end: if how <= 1 { i64::MAX } else { synced_end }, ..self.expected.clone() };
+        let expected = ExpectedLog {
+            synced_end: if how <= 1 { i64::MAX } else { synced_end },
+            ..self.expected.clone()
+        };
         self.start_and_check(&[&expected], (expected.start, expected.start));
     }
 
@@ -230,11 +294,20 @@ impl Replica {
         self.dirs = None;
         match self.random.one_in(3) {
             true => self.disks.iter().for_each(SimulatedDisk::sync),
-            false => self.disks.iter().for_each(|disk| disk.cut_power(&mut self.random)),
+            false => self
+                .disks
+                .iter()
+                .for_each(|disk| disk.cut_power(&mut self.random)),
         }
         let after = self.expected.clone();
-        let before = ExpectedLog { synced_end: before.synced_end.min(after.synced_end), ..before };
-        self.start_and_check(&[&before, &after], (before.start.min(after.start), before.start.max(after.start)));
+        let before = ExpectedLog {
+            synced_end: before.synced_end.min(after.synced_end),
+            ..before
+        };
+        self.start_and_check(
+            &[&before, &after],
+            (before.start.min(after.start), before.start.max(after.start)),
+        );
     }
 
     fn start_and_check(&mut self, allowed: &[&ExpectedLog], starts: (i64, i64)) {
@@ -242,10 +315,25 @@ impl Replica {
         let log = self.log();
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         let records = records_from(&log, start, 1000, FetchIsolation::LogEnd).into_iter();
-        let records = records.map(|record| (record.offset, String::from_utf8_lossy(&record.value.expect("a value")).into_owned()));
-        let found = ExpectedLog { records: records.collect(), start, synced_end: log.recovery_point() };
-        let is_allowed = allowed.iter().any(|expected| expected.allows(&found, end, starts));
-        assert!(is_allowed, "{}\nfound {found:?} up to {end}\nallowed {allowed:?}", self.event_log.join("\n"));
+        let records = records.map(|record| {
+            (
+                record.offset,
+                String::from_utf8_lossy(&record.value.expect("a value")).into_owned(),
+            )
+        });
+        let found = ExpectedLog {
+            records: records.collect(),
+            start,
+            synced_end: log.recovery_point(),
+        };
+        let is_allowed = allowed
+            .iter()
+            .any(|expected| expected.allows(&found, end, starts));
+        assert!(
+            is_allowed,
+            "{}\nfound {found:?} up to {end}\nallowed {allowed:?}",
+            self.event_log.join("\n")
+        );
         // A new leader may reuse the lost offsets for different records.
         self.leader_epoch += 1;
         self.expected = found;
@@ -253,13 +341,22 @@ impl Replica {
 
     fn check_checkpoint_bounds(&self) {
         let log = self.log();
-        let points = checkpoint::read_offsets(&log.dir().with_file_name(RECOVERY_POINT_CHECKPOINT)).expect("read");
+        let points = checkpoint::read_offsets(&log.dir().with_file_name(RECOVERY_POINT_CHECKPOINT))
+            .expect("read");
         let point = points.get(&topic_partition()).copied().unwrap_or(0);
-        assert!(point <= log.recovery_point(), "{}\nthe checkpointed recovery point is {point}: {log:?}", self.event_log.join("\n"));
+        assert!(
+            point <= log.recovery_point(),
+            "{}\nthe checkpointed recovery point is {point}: {log:?}",
+            self.event_log.join("\n")
+        );
     }
 }
 
 #[test]
 fn histories_of_a_replica_on_two_disks() {
-    histories::play("histories_of_a_replica_on_two_disks", SIMULATION_RUNS, |seed| Replica::new(seed).run_steps());
+    histories::play(
+        "histories_of_a_replica_on_two_disks",
+        SIMULATION_RUNS,
+        |seed| Replica::new(seed).run_steps(),
+    );
 }

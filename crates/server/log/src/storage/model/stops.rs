@@ -48,7 +48,14 @@ impl Model {
         let before = self.expected;
         let most = if self.random.one_in(3) { 80 } else { 12 };
         let operations = self.random.below(most);
-        faults::fail_with(operations, if self.random.one_in(2) { ErrorKind::StorageFull } else { ErrorKind::Other });
+        faults::fail_with(
+            operations,
+            if self.random.one_in(2) {
+                ErrorKind::StorageFull
+            } else {
+                ErrorKind::Other
+            },
+        );
         let done = self.step();
         faults::clear();
         if done.is_err() {
@@ -73,7 +80,11 @@ impl Model {
             }
             assert!(error.is_full(), "{error}");
             let log = self.log.take().expect("open");
-            assert_eq!(log.log_end_offset(), end, "a step that hit a full disk changed the log");
+            assert_eq!(
+                log.log_end_offset(),
+                end,
+                "a step that hit a full disk changed the log"
+            );
             self.expected.synced_end = log.recovery_point();
             let found = self.check(&log, self.expected);
             self.resume_from(log, &found);
@@ -111,16 +122,26 @@ impl Model {
     fn close_abruptly(&mut self) -> (i64, Option<i64>) {
         let log = self.log.take().expect("open");
         let reached = log.recovery_point();
-        let safe = reached.min(self.expected.log_end_offset).min(self.cutting_at.take().unwrap_or(i64::MAX));
+        let safe = reached
+            .min(self.expected.log_end_offset)
+            .min(self.cutting_at.take().unwrap_or(i64::MAX));
         self.expected.synced_end = self.expected.synced_end.max(safe);
         let recovery_point = if self.random.one_in(3) { 0 } else { reached };
-        (recovery_point, log.cleaning().cleaned_to().filter(|_| !self.random.one_in(3)))
+        (
+            recovery_point,
+            log.cleaning()
+                .cleaned_to()
+                .filter(|_| !self.random.one_in(3)),
+        )
     }
 
     /// Removes an index or a snapshot, which recovery can rebuild.
     fn lose_a_file(&mut self) {
         let paths: Vec<PathBuf> = fs::list(&self.dir()).expect("listed");
-        let is_derived = |path: &&PathBuf| path.extension().is_some_and(|it| it == "index" || it == "timeindex" || it == "snapshot");
+        let is_derived = |path: &&PathBuf| {
+            path.extension()
+                .is_some_and(|it| it == "index" || it == "timeindex" || it == "snapshot")
+        };
         let derived: Vec<&PathBuf> = paths.iter().filter(is_derived).collect();
         if derived.is_empty() {
             return;
@@ -135,7 +156,12 @@ impl Model {
 
     fn append_torn_write(&mut self) {
         let paths = fs::list(&self.dir()).expect("listed");
-        let Some(active) = paths.iter().rfind(|path| path.extension().is_some_and(|it| it == "log")) else { return };
+        let Some(active) = paths
+            .iter()
+            .rfind(|path| path.extension().is_some_and(|it| it == "log"))
+        else {
+            return;
+        };
         let mut content = fs::read(active).expect("read");
         let torn = 1 + self.random.below(100) as usize;
         content.extend((0..torn).map(|_| self.random.below(256) as u8));
@@ -143,7 +169,13 @@ impl Model {
     }
 
     /// Reopens the log. `everything_is_there` means that no failure can have lost data.
-    fn reopen(&mut self, recovery_point: i64, cleaned_to: Option<i64>, had_clean_shutdown: bool, mut everything_is_there: bool) {
+    fn reopen(
+        &mut self,
+        recovery_point: i64,
+        cleaned_to: Option<i64>,
+        had_clean_shutdown: bool,
+        mut everything_is_there: bool,
+    ) {
         if self.random.one_in(4) {
             faults::read_at_most(1 + self.random.below(300) as usize);
         }
@@ -160,18 +192,37 @@ impl Model {
         if everything_is_there {
             self.expected.synced_end = self.expected.log_end_offset;
         }
-        self.expected.log_end_offset = self.expected.log_end_offset.max(std::mem::take(&mut self.came_back_to));
-        let what = if had_clean_shutdown { "clean stop" } else { "stop" };
-        self.event_log.push(format!("{what}, all there: {everything_is_there}, from {recovery_point}, {:?}", self.expected));
+        self.expected.log_end_offset = self
+            .expected
+            .log_end_offset
+            .max(std::mem::take(&mut self.came_back_to));
+        let what = if had_clean_shutdown {
+            "clean stop"
+        } else {
+            "stop"
+        };
+        self.event_log.push(format!(
+            "{what}, all there: {everything_is_there}, from {recovery_point}, {:?}",
+            self.expected
+        ));
         // A full disk can still fail a start that must rebuild a lost file.
         let on_full_disk = (recovery_point % 3 == 1).then(|| {
             faults::set_free_space(0);
             let opened = self.open(recovery_point, had_clean_shutdown);
             faults::clear();
-            opened.inspect_err(|error| assert_eq!(error.reason.kind(), ErrorKind::StorageFull, "{error}")).ok()
+            opened
+                .inspect_err(|error| {
+                    assert_eq!(error.reason.kind(), ErrorKind::StorageFull, "{error}")
+                })
+                .ok()
         });
-        let log = on_full_disk.flatten().unwrap_or_else(|| self.open(recovery_point, had_clean_shutdown).expect("opened"));
-        self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), log.log_end_offset());
+        let log = on_full_disk.flatten().unwrap_or_else(|| {
+            self.open(recovery_point, had_clean_shutdown)
+                .expect("opened")
+        });
+        self.high_watermark = self
+            .high_watermark
+            .clamp(log.log_start_offset(), log.log_end_offset());
         log.update_high_watermark(self.high_watermark);
         log.cleaning().set_cleaned_to(cleaned_to);
         self.reloaded_to = log.log_end_offset();
@@ -183,7 +234,10 @@ impl Model {
 
     /// Resynchronizes the model with the records that survived in the log.
     fn resume_from(&mut self, log: Log, found: &LogContent) {
-        found.records.iter().for_each(|record| self.written.settle(record));
+        found
+            .records
+            .iter()
+            .for_each(|record| self.written.settle(record));
         self.expected = ExpectedBounds {
             synced_end: log.recovery_point().min(log.log_end_offset()),
             log_end_offset: log.log_end_offset(),

@@ -64,17 +64,28 @@ impl WriteHistory {
     }
 
     /// Returns the valid records in `[from, end)`.
-    pub(super) fn range(&self, from: i64, end: i64) -> impl DoubleEndedIterator<Item = (i64, &WrittenRecord)> {
-        self.records.range(from..end.max(from)).filter_map(|(offset, all)| Some((*offset, all.last()?)))
+    pub(super) fn range(
+        &self,
+        from: i64,
+        end: i64,
+    ) -> impl DoubleEndedIterator<Item = (i64, &WrittenRecord)> {
+        self.records
+            .range(from..end.max(from))
+            .filter_map(|(offset, all)| Some((*offset, all.last()?)))
     }
 
     /// Returns whether the producer ever wrote data after `offset`, including lost data.
     pub(super) fn ever_wrote_after(&self, producer_id: i64, offset: i64) -> bool {
-        self.records.range(offset + 1..).flat_map(|(_, all)| all).any(|record| record.producer_id == producer_id && record.sequence >= 0)
+        self.records
+            .range(offset + 1..)
+            .flat_map(|(_, all)| all)
+            .any(|record| record.producer_id == producer_id && record.sequence >= 0)
     }
 
     pub(super) fn was_ever_written(&self, found: &FoundRecord) -> bool {
-        self.records.get(&found.offset).is_some_and(|all| all.iter().any(|written| found.is(written)))
+        self.records
+            .get(&found.offset)
+            .is_some_and(|all| all.iter().any(|written| found.is(written)))
     }
 
     /// Makes `found` the valid record at its offset.
@@ -88,21 +99,29 @@ impl WriteHistory {
     }
 
     pub(super) fn batch_start_offset(&self, from: i64, to: i64) -> Option<i64> {
-        self.range(from, to + 1).rfind(|(_, record)| record.begins_batch).map(|(offset, _)| offset)
+        self.range(from, to + 1)
+            .rfind(|(_, record)| record.begins_batch)
+            .map(|(offset, _)| offset)
     }
 
     pub(super) fn has_marker(&self, from: i64, end: i64) -> bool {
-        self.range(from, end).any(|(_, record)| matches!(record.what, RecordKind::Marker { .. }))
+        self.range(from, end)
+            .any(|(_, record)| matches!(record.what, RecordKind::Marker { .. }))
     }
 
     /// Returns the transactions of a log that ends at `end`.
     pub(super) fn transactions(&self, end: i64) -> Transactions {
-        let (mut all, mut open): (Vec<Transaction>, BTreeMap<i64, usize>) = (Vec::new(), BTreeMap::new());
+        let (mut all, mut open): (Vec<Transaction>, BTreeMap<i64, usize>) =
+            (Vec::new(), BTreeMap::new());
         for (offset, record) in self.range(0, end) {
             match record.what {
                 RecordKind::Data { .. } if record.transactional => {
                     let at = *open.entry(record.producer_id).or_insert_with(|| {
-                        all.push(Transaction { producer_id: record.producer_id, offsets: Vec::new(), marker: None });
+                        all.push(Transaction {
+                            producer_id: record.producer_id,
+                            offsets: Vec::new(),
+                            marker: None,
+                        });
                         all.len() - 1
                     });
                     all[at].offsets.push(offset);
@@ -116,11 +135,17 @@ impl WriteHistory {
             }
         }
         let mut undecided_or_aborted = Vec::new();
-        for transaction in all.iter().filter(|transaction| transaction.marker.is_none_or(|(_, commit)| !commit)) {
+        for transaction in all
+            .iter()
+            .filter(|transaction| transaction.marker.is_none_or(|(_, commit)| !commit))
+        {
             undecided_or_aborted.extend(&transaction.offsets);
         }
         undecided_or_aborted.sort_unstable();
-        Transactions { all, undecided_or_aborted }
+        Transactions {
+            all,
+            undecided_or_aborted,
+        }
     }
 }
 
@@ -139,7 +164,11 @@ pub(super) struct Transactions {
 impl Transactions {
     /// Returns the producers with an open transaction.
     pub(super) fn open(&self) -> Vec<i64> {
-        self.all.iter().filter(|transaction| transaction.marker.is_none()).map(|transaction| transaction.producer_id).collect()
+        self.all
+            .iter()
+            .filter(|transaction| transaction.marker.is_none())
+            .map(|transaction| transaction.producer_id)
+            .collect()
     }
 
     /// Returns whether the record is non-transactional or in a committed transaction.

@@ -26,7 +26,11 @@ pub(in crate::storage) struct ProducerAppend {
 
 impl ProducerAppend {
     /// Sets the transaction.version for marker checks and the verification for sequence checks.
-    pub(in crate::storage) fn with_txn_rules(mut self, transaction_version: i16, verification: Option<Verification>) -> ProducerAppend {
+    pub(in crate::storage) fn with_txn_rules(
+        mut self,
+        transaction_version: i16,
+        verification: Option<Verification>,
+    ) -> ProducerAppend {
         self.transaction_version = transaction_version;
         self.verification = verification;
         self
@@ -40,14 +44,23 @@ impl ProducerAppend {
         topic_partition: &TopicPartition,
     ) -> Result<Option<CompletedTxn>, AppendError> {
         match batch.kind {
-            BatchKind::Data => self.append_data(batch, origin, topic_partition).map(|()| None),
-            BatchKind::Control(Some(marker)) => self.append_marker(batch, marker, origin, topic_partition),
+            BatchKind::Data => self
+                .append_data(batch, origin, topic_partition)
+                .map(|()| None),
+            BatchKind::Control(Some(marker)) => {
+                self.append_marker(batch, marker, origin, topic_partition)
+            }
             // Compaction has removed the whole transaction and its marker.
             BatchKind::Control(None) => Ok(None),
         }
     }
 
-    fn append_data(&mut self, batch: &ProducerBatch, origin: AppendOrigin, tp: &TopicPartition) -> Result<(), AppendError> {
+    fn append_data(
+        &mut self,
+        batch: &ProducerBatch,
+        origin: AppendOrigin,
+        tp: &TopicPartition,
+    ) -> Result<(), AppendError> {
         self.check_epoch(batch, origin, tp)?;
         if origin == AppendOrigin::Client {
             self.check_sequence(batch, tp)?;
@@ -81,20 +94,29 @@ impl ProducerAppend {
         tp: &TopicPartition,
     ) -> Result<Option<CompletedTxn>, AppendError> {
         self.check_marker_epoch(batch, origin, tp)?;
-        if self.updated.coordinator_epoch > marker.coordinator_epoch && origin != AppendOrigin::Replication {
+        if self.updated.coordinator_epoch > marker.coordinator_epoch
+            && origin != AppendOrigin::Replication
+        {
             return Err(AppendError::TransactionCoordinatorFenced(format!(
-                "Invalid coordinator epoch for producerId {} at offset {} in partition {tp}: {} (zombie), {} (current)",
-                self.producer_id, batch.base_offset, marker.coordinator_epoch, self.updated.coordinator_epoch
+                "Invalid coordinator epoch for producerId {} at offset {} in partition {tp}: {} \
+                 (zombie), {} (current)",
+                self.producer_id,
+                batch.base_offset,
+                marker.coordinator_epoch,
+                self.updated.coordinator_epoch
             )));
         }
         // A marker without data does not change the last stable offset and gets no entry in the
         // transaction index.
-        let completed = self.updated.current_txn_first_offset.map(|first_offset| CompletedTxn {
-            producer_id: self.producer_id,
-            first_offset,
-            last_offset: batch.base_offset,
-            is_aborted: !marker.commit,
-        });
+        let completed = self
+            .updated
+            .current_txn_first_offset
+            .map(|first_offset| CompletedTxn {
+                producer_id: self.producer_id,
+                first_offset,
+                last_offset: batch.base_offset,
+                is_aborted: !marker.commit,
+            });
         self.updated.set_epoch(batch.producer_epoch);
         self.updated.coordinator_epoch = marker.coordinator_epoch;
         self.updated.last_timestamp = marker.timestamp;
@@ -102,13 +124,19 @@ impl ProducerAppend {
         Ok(completed)
     }
 
-    fn check_epoch(&self, batch: &ProducerBatch, origin: AppendOrigin, tp: &TopicPartition) -> Result<(), AppendError> {
+    fn check_epoch(
+        &self,
+        batch: &ProducerBatch,
+        origin: AppendOrigin,
+        tp: &TopicPartition,
+    ) -> Result<(), AppendError> {
         let current = self.updated.producer_epoch;
         if batch.producer_epoch >= current || origin == AppendOrigin::Replication {
             return Ok(());
         }
         Err(AppendError::InvalidProducerEpoch(format!(
-            "Epoch of producer {} at offset {} in {tp} is {}, which is smaller than the last seen epoch {current}",
+            "Epoch of producer {} at offset {} in {tp} is {}, which is smaller than the last seen \
+             epoch {current}",
             self.producer_id, batch.base_offset, batch.producer_epoch
         )))
     }
@@ -116,33 +144,51 @@ impl ProducerAppend {
     /// Rejects late markers. Since transaction.version 2 the coordinator bumps the epoch before
     /// writing a marker, so a marker with the data's epoch is late and would end the next
     /// transaction. A retried marker is allowed: it has the current epoch and no open transaction.
-    fn check_marker_epoch(&self, batch: &ProducerBatch, origin: AppendOrigin, tp: &TopicPartition) -> Result<(), AppendError> {
+    fn check_marker_epoch(
+        &self,
+        batch: &ProducerBatch,
+        origin: AppendOrigin,
+        tp: &TopicPartition,
+    ) -> Result<(), AppendError> {
         let current = self.updated.producer_epoch;
         let is_open = self.updated.current_txn_first_offset.is_some();
-        let is_late = self.transaction_version >= 2 && batch.producer_epoch == current && is_open && current != i16::MAX;
+        let is_late = self.transaction_version >= 2
+            && batch.producer_epoch == current
+            && is_open
+            && current != i16::MAX;
         if is_late && origin != AppendOrigin::Replication {
             return Err(AppendError::InvalidProducerEpoch(format!(
-                "Epoch of producer {} at offset {} in {tp} is {}, which is <= the last seen epoch {current} (TV{})",
+                "Epoch of producer {} at offset {} in {tp} is {}, which is <= the last seen epoch \
+                 {current} (TV{})",
                 self.producer_id, batch.base_offset, batch.producer_epoch, self.transaction_version
             )));
         }
         self.check_epoch(batch, origin, tp)
     }
 
-    fn check_sequence(&self, batch: &ProducerBatch, tp: &TopicPartition) -> Result<(), AppendError> {
-        let (first, epoch, current_epoch) = (batch.base_sequence, batch.producer_epoch, self.updated.producer_epoch);
+    fn check_sequence(
+        &self,
+        batch: &ProducerBatch,
+        tp: &TopicPartition,
+    ) -> Result<(), AppendError> {
+        let (first, epoch, current_epoch) = (
+            batch.base_sequence,
+            batch.producer_epoch,
+            self.updated.producer_epoch,
+        );
         if let Some(verification) = &self.verification {
             if verification.supports_epoch_bump && first != 0 && !self.known_has_batches {
                 return Err(AppendError::OutOfOrderSequence(format!(
-                    "Invalid sequence number for producer {} at offset {} in partition {tp}: {first} (incoming seq. number). Expected \
-                     sequence 0 for transactions v2 idempotent producer with no existing state.",
+                    "Invalid sequence number for producer {} at offset {} in partition {tp}: \
+                     {first} (incoming seq. number). Expected sequence 0 for transactions v2 \
+                     idempotent producer with no existing state.",
                     self.producer_id, batch.base_offset
                 )));
             }
             if first > verification.lowest_sequence {
                 return Err(AppendError::OutOfOrderSequence(format!(
-                    "Out of order sequence number for producer {} at offset {} in partition {tp}: {first} (incoming seq. number), {} \
-                     (earliest seen sequence)",
+                    "Out of order sequence number for producer {} at offset {} in partition {tp}: \
+                     {first} (incoming seq. number), {} (earliest seen sequence)",
                     self.producer_id, batch.base_offset, verification.lowest_sequence
                 )));
             }
@@ -150,8 +196,9 @@ impl ProducerAppend {
         if epoch != current_epoch {
             if first != 0 && current_epoch != -1 {
                 return Err(AppendError::OutOfOrderSequence(format!(
-                    "Invalid sequence number for new epoch of producer {} at offset {} in partition {tp}: {epoch} (request epoch), \
-                     {first} (seq. number), {current_epoch} (current producer epoch)",
+                    "Invalid sequence number for new epoch of producer {} at offset {} in \
+                     partition {tp}: {epoch} (request epoch), {first} (seq. number), \
+                     {current_epoch} (current producer epoch)",
                     self.producer_id, batch.base_offset
                 )));
             }
@@ -171,8 +218,8 @@ impl ProducerAppend {
             return Ok(());
         }
         Err(AppendError::OutOfOrderSequence(format!(
-            "Out of order sequence number for producer {} at offset {} in partition {tp}: {first} (incoming seq. number), \
-             {last} (current end sequence number)",
+            "Out of order sequence number for producer {} at offset {} in partition {tp}: {first} \
+             (incoming seq. number), {last} (current end sequence number)",
             self.producer_id, batch.base_offset
         )))
     }

@@ -9,7 +9,8 @@ const SNAPSHOT_HEADER_BYTES: usize = 10;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
 
 pub(super) fn snapshot_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + producers.len() * SNAPSHOT_ENTRY_BYTES);
+    let mut bytes =
+        Vec::with_capacity(SNAPSHOT_HEADER_BYTES + producers.len() * SNAPSHOT_ENTRY_BYTES);
     bytes.extend_from_slice(&SNAPSHOT_VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&(producers.len() as i32).to_be_bytes());
@@ -38,7 +39,10 @@ pub enum SnapshotProblem {
     UnknownVersion(i16),
     #[error("Snapshot failed schema validation: the file ends too early")]
     Truncated,
-    #[error("Snapshot is corrupt (CRC is no longer valid). Stored crc: {stored}. Computed crc: {computed}")]
+    #[error(
+        "Snapshot is corrupt (CRC is no longer valid). Stored crc: {stored}. Computed crc: \
+         {computed}"
+    )]
     Crc { stored: u32, computed: u32 },
     #[error("Snapshot holds {0} bytes after its last entry")]
     Trailing(usize),
@@ -46,7 +50,9 @@ pub enum SnapshotProblem {
 
 pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotProblem> {
     fn take<'a, const N: usize>(rest: &mut &'a [u8]) -> Result<&'a [u8; N], SnapshotProblem> {
-        let (head, tail) = rest.split_first_chunk::<N>().ok_or(SnapshotProblem::Truncated)?;
+        let (head, tail) = rest
+            .split_first_chunk::<N>()
+            .ok_or(SnapshotProblem::Truncated)?;
         *rest = tail;
         Ok(head)
     }
@@ -56,8 +62,12 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
         return Err(SnapshotProblem::UnknownVersion(version));
     }
     let stored = u32::from_be_bytes(*take(&mut rest)?);
-    let count = usize::try_from(i32::from_be_bytes(*take(&mut rest)?)).map_err(|_| SnapshotProblem::Truncated)?;
-    let size = count.checked_mul(SNAPSHOT_ENTRY_BYTES).filter(|size| *size <= rest.len()).ok_or(SnapshotProblem::Truncated)?;
+    let count = usize::try_from(i32::from_be_bytes(*take(&mut rest)?))
+        .map_err(|_| SnapshotProblem::Truncated)?;
+    let size = count
+        .checked_mul(SNAPSHOT_ENTRY_BYTES)
+        .filter(|size| *size <= rest.len())
+        .ok_or(SnapshotProblem::Truncated)?;
     let computed = crc32c::crc32c(&bytes[6..]);
     if stored != computed {
         return Err(SnapshotProblem::Crc { stored, computed });
@@ -77,11 +87,24 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
         let first_offset = i64::from_be_bytes(*take(&mut rest)?);
         let mut batches = VecDeque::new();
         if last_offset >= 0 {
-            batches.push_back(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp: last_timestamp });
+            batches.push_back(BatchMetadata {
+                last_sequence,
+                last_offset,
+                offset_delta,
+                timestamp: last_timestamp,
+            });
         }
         let current_txn_first_offset = (first_offset >= 0).then_some(first_offset);
-        producers
-            .push((producer_id, ProducerEntry { producer_epoch, coordinator_epoch, last_timestamp, current_txn_first_offset, batches }));
+        producers.push((
+            producer_id,
+            ProducerEntry {
+                producer_epoch,
+                coordinator_epoch,
+                last_timestamp,
+                current_txn_first_offset,
+                batches,
+            },
+        ));
     }
     Ok(producers)
 }
@@ -102,13 +125,22 @@ pub struct SnapshotProducer {
 
 /// Returns the producers in the bytes of a snapshot.
 pub fn snapshot_producers(bytes: &[u8]) -> Result<Vec<SnapshotProducer>, SnapshotProblem> {
-    let producers = parse_snapshot(bytes)?.into_iter().map(|(producer_id, entry)| SnapshotProducer {
-        producer_id,
-        producer_epoch: entry.producer_epoch,
-        coordinator_epoch: entry.coordinator_epoch,
-        current_txn_first_offset: entry.current_txn_first_offset,
-        last_timestamp: entry.last_timestamp,
-        last_batch: entry.batches.back().map(|batch| (batch.first_sequence(), batch.last_sequence, batch.last_offset, batch.offset_delta)),
-    });
+    let producers = parse_snapshot(bytes)?
+        .into_iter()
+        .map(|(producer_id, entry)| SnapshotProducer {
+            producer_id,
+            producer_epoch: entry.producer_epoch,
+            coordinator_epoch: entry.coordinator_epoch,
+            current_txn_first_offset: entry.current_txn_first_offset,
+            last_timestamp: entry.last_timestamp,
+            last_batch: entry.batches.back().map(|batch| {
+                (
+                    batch.first_sequence(),
+                    batch.last_sequence,
+                    batch.last_offset,
+                    batch.offset_delta,
+                )
+            }),
+        });
     Ok(producers.collect())
 }

@@ -5,7 +5,12 @@ use crate::storage::errors::AppendError;
 use crate::storage::log::AppendOrigin;
 
 fn state(dir: &Path) -> ProducerState {
-    ProducerState::with_snapshots(dir, TopicPartition::new("t", 0), 1000, &fs::list(dir).expect("listed"))
+    ProducerState::with_snapshots(
+        dir,
+        TopicPartition::new("t", 0),
+        1000,
+        &fs::list(dir).expect("listed"),
+    )
 }
 
 fn batch(epoch: i16, base_sequence: i32, base_offset: i64, count: i32) -> ProducerBatch {
@@ -23,11 +28,25 @@ fn batch(epoch: i16, base_sequence: i32, base_offset: i64, count: i32) -> Produc
 }
 
 fn marker(epoch: i16, offset: i64, commit: bool, coordinator_epoch: i32) -> ProducerBatch {
-    let kind = BatchKind::Control(Some(EndTxnMarker { commit, coordinator_epoch, timestamp: 6 }));
-    ProducerBatch { base_sequence: -1, last_sequence: -1, is_transactional: true, kind, ..batch(epoch, 0, offset, 1) }
+    let kind = BatchKind::Control(Some(EndTxnMarker {
+        commit,
+        coordinator_epoch,
+        timestamp: 6,
+    }));
+    ProducerBatch {
+        base_sequence: -1,
+        last_sequence: -1,
+        is_transactional: true,
+        kind,
+        ..batch(epoch, 0, offset, 1)
+    }
 }
 
-fn append(state: &mut ProducerState, batch: ProducerBatch, origin: AppendOrigin) -> Result<Option<CompletedTxn>, AppendError> {
+fn append(
+    state: &mut ProducerState,
+    batch: ProducerBatch,
+    origin: AppendOrigin,
+) -> Result<Option<CompletedTxn>, AppendError> {
     let mut append = state.prepare_update(batch.producer_id);
     let completed = append.append(&batch, origin, &TopicPartition::new("t", 0))?;
     state.update(append);
@@ -40,11 +59,20 @@ fn sequences_must_be_consecutive_and_wrap_around() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut state = state(dir.path());
     // An unknown producer may start with any sequence number.
-    append(&mut state, batch(0, i32::MAX - 1, 0, 2), AppendOrigin::Client).expect("appended");
+    append(
+        &mut state,
+        batch(0, i32::MAX - 1, 0, 2),
+        AppendOrigin::Client,
+    )
+    .expect("appended");
     append(&mut state, batch(0, 0, 2, 3), AppendOrigin::Client).expect("wraps to 0");
     let gap = append(&mut state, batch(0, 4, 5, 1), AppendOrigin::Client);
-    assert!(matches!(gap, Err(AppendError::OutOfOrderSequence(_))), "{gap:?}");
-    append(&mut state, batch(0, 4, 5, 1), AppendOrigin::Replication).expect("followers do not check");
+    assert!(
+        matches!(gap, Err(AppendError::OutOfOrderSequence(_))),
+        "{gap:?}"
+    );
+    append(&mut state, batch(0, 4, 5, 1), AppendOrigin::Replication)
+        .expect("followers do not check");
 }
 
 #[test]
@@ -53,10 +81,16 @@ fn a_new_epoch_starts_at_sequence_0_and_fences_the_old() {
     let mut state = state(dir.path());
     append(&mut state, batch(3, 0, 0, 2), AppendOrigin::Client).expect("appended");
     let wrong = append(&mut state, batch(4, 2, 2, 1), AppendOrigin::Client);
-    assert!(matches!(wrong, Err(AppendError::OutOfOrderSequence(_))), "{wrong:?}");
+    assert!(
+        matches!(wrong, Err(AppendError::OutOfOrderSequence(_))),
+        "{wrong:?}"
+    );
     append(&mut state, batch(4, 0, 2, 1), AppendOrigin::Client).expect("appended");
     let old = append(&mut state, batch(3, 2, 3, 1), AppendOrigin::Client);
-    assert!(matches!(old, Err(AppendError::InvalidProducerEpoch(_))), "{old:?}");
+    assert!(
+        matches!(old, Err(AppendError::InvalidProducerEpoch(_))),
+        "{old:?}"
+    );
 }
 
 #[test]
@@ -64,10 +98,17 @@ fn the_last_five_batches_are_known_duplicates() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut state = state(dir.path());
     for n in 0..7 {
-        append(&mut state, batch(0, n * 2, i64::from(n) * 2, 2), AppendOrigin::Client).expect("appended");
+        append(
+            &mut state,
+            batch(0, n * 2, i64::from(n) * 2, 2),
+            AppendOrigin::Client,
+        )
+        .expect("appended");
     }
     assert_eq!(state.find_duplicate(&batch(0, 2, 99, 2)), None);
-    let known = state.find_duplicate(&batch(0, 4, 99, 2)).expect("still known");
+    let known = state
+        .find_duplicate(&batch(0, 4, 99, 2))
+        .expect("still known");
     assert_eq!((known.first_offset(), known.last_offset), (4, 5));
     assert_eq!(state.find_duplicate(&batch(0, 4, 99, 3)), None);
     assert_eq!(state.find_duplicate(&batch(1, 4, 99, 2)), None);
@@ -85,21 +126,48 @@ fn a_duplicate_is_recognised_across_the_wrap() {
 fn transactions_hold_the_first_unstable_offset_until_the_marker_is_replicated() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut state = state(dir.path());
-    let data = ProducerBatch { is_transactional: true, ..batch(0, 0, 10, 2) };
+    let data = ProducerBatch {
+        is_transactional: true,
+        ..batch(0, 0, 10, 2)
+    };
     append(&mut state, data, AppendOrigin::Client).expect("appended");
     let plain = append(&mut state, batch(0, 2, 12, 1), AppendOrigin::Client);
-    assert!(matches!(plain, Err(AppendError::InvalidTxnState(_))), "{plain:?}");
+    assert!(
+        matches!(plain, Err(AppendError::InvalidTxnState(_))),
+        "{plain:?}"
+    );
     assert_eq!(state.first_unstable_offset(), Some(10));
-    let completed = append(&mut state, marker(0, 12, false, 3), AppendOrigin::Coordinator).expect("appended").expect("completed");
-    assert_eq!(completed, CompletedTxn { producer_id: 7, first_offset: 10, last_offset: 12, is_aborted: true });
+    let completed = append(
+        &mut state,
+        marker(0, 12, false, 3),
+        AppendOrigin::Coordinator,
+    )
+    .expect("appended")
+    .expect("completed");
+    assert_eq!(
+        completed,
+        CompletedTxn {
+            producer_id: 7,
+            first_offset: 10,
+            last_offset: 12,
+            is_aborted: true
+        }
+    );
     assert_eq!(state.last_stable_offset_after(&completed), 13);
     state.complete_txn(&completed);
     state.on_high_watermark_updated(12);
     assert_eq!(state.first_unstable_offset(), Some(10));
     state.on_high_watermark_updated(13);
     assert_eq!(state.first_unstable_offset(), None);
-    let zombie = append(&mut state, marker(0, 13, false, 2), AppendOrigin::Coordinator);
-    assert!(matches!(zombie, Err(AppendError::TransactionCoordinatorFenced(_))), "{zombie:?}");
+    let zombie = append(
+        &mut state,
+        marker(0, 13, false, 2),
+        AppendOrigin::Coordinator,
+    );
+    assert!(
+        matches!(zombie, Err(AppendError::TransactionCoordinatorFenced(_))),
+        "{zombie:?}"
+    );
 }
 
 #[test]
@@ -110,7 +178,10 @@ fn a_snapshot_has_kafkas_bytes() {
     entry.coordinator_epoch = 0;
     let bytes = snapshot_bytes(&BTreeMap::from([(1000, entry.clone())]));
     let expected = "00011957e6770000000100000000000003e80002ffffffffffffffffffffffff00000000000001a205c02cf000000000ffffffffffffffff";
-    assert_eq!(bytes.iter().map(|b| format!("{b:02x}")).collect::<String>(), expected);
+    assert_eq!(
+        bytes.iter().map(|b| format!("{b:02x}")).collect::<String>(),
+        expected
+    );
     assert_eq!(parse_snapshot(&bytes), Ok(vec![(1000, entry)]));
     for cut in 0..bytes.len() {
         assert!(parse_snapshot(&bytes[..cut]).is_err());
@@ -128,10 +199,18 @@ fn state_comes_back_from_the_newest_whole_snapshot() {
     fs::write_synced(&torn, b"torn").expect("written");
     let mut after = state(dir.path());
     after.truncate_and_reload(-1, 6, 5).expect("reloaded");
-    assert_eq!((after.map_end_offset(), after.active_producers()[0].last_sequence), (3, 2));
+    assert_eq!(
+        (
+            after.map_end_offset(),
+            after.active_producers()[0].last_sequence
+        ),
+        (3, 2)
+    );
     assert!(!fs::exists(&torn));
     let mut later = state(dir.path());
-    later.truncate_and_reload(-1, 6, 5 + 1000).expect("reloaded");
+    later
+        .truncate_and_reload(-1, 6, 5 + 1000)
+        .expect("reloaded");
     assert!(later.is_empty());
 }
 

@@ -13,11 +13,21 @@ use serde_json::json;
 const QUARANTINE_TAG: u32 = 10_003;
 
 pub fn add_field(fields: &mut TaggedFields, value: &Value) {
-    fields.push(TaggedField { tag: QUARANTINE_TAG, data: value.to_string().into() });
+    fields.push(TaggedField {
+        tag: QUARANTINE_TAG,
+        data: value.to_string().into(),
+    });
 }
 
 pub fn field(fields: &TaggedFields) -> Option<Value> {
-    serde_json::from_slice(&fields.as_slice().iter().find(|field| field.tag == QUARANTINE_TAG)?.data).ok()
+    serde_json::from_slice(
+        &fields
+            .as_slice()
+            .iter()
+            .find(|field| field.tag == QUARANTINE_TAG)?
+            .data,
+    )
+    .ok()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,16 +46,37 @@ pub struct ReportedEntry {
 
 impl ReportedEntry {
     pub fn to_json(&self) -> Value {
-        let ReportedEntry { path, topic, partition, kind, bytes, expires_at_ms, note } = self;
+        let ReportedEntry {
+            path,
+            topic,
+            partition,
+            kind,
+            bytes,
+            expires_at_ms,
+            note,
+        } = self;
         json!({"path": path, "topic": topic, "partition": partition, "kind": kind, "bytes": bytes, "expiresAtMs": expires_at_ms, "note": note})
     }
 
     /// Parses the entries in a response. Returns `None` if the broker sent no list.
     pub fn from_fields(fields: &TaggedFields) -> Option<Vec<ReportedEntry>> {
         let entry = |it: &Value| {
-            let [path, topic, kind, note] = ["path", "topic", "kind", "note"].map(|name| it[name].as_str().map(str::to_owned));
-            let (partition, bytes, expires_at_ms) = (it["partition"].as_i64()?, it["bytes"].as_u64()?, it["expiresAtMs"].as_i64());
-            Some(ReportedEntry { path: path?, topic: topic?, partition, kind: kind?, bytes, expires_at_ms, note: note? })
+            let [path, topic, kind, note] =
+                ["path", "topic", "kind", "note"].map(|name| it[name].as_str().map(str::to_owned));
+            let (partition, bytes, expires_at_ms) = (
+                it["partition"].as_i64()?,
+                it["bytes"].as_u64()?,
+                it["expiresAtMs"].as_i64(),
+            );
+            Some(ReportedEntry {
+                path: path?,
+                topic: topic?,
+                partition,
+                kind: kind?,
+                bytes,
+                expires_at_ms,
+                note: note?,
+            })
         };
         field(fields)?.as_array()?.iter().map(entry).collect()
     }

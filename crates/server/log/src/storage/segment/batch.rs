@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, ControlRecord, ControlRecordType};
+use ottla_wire::protocol::batch::{
+    BATCH_OVERHEAD, BatchHeader, BatchView, ControlRecord, ControlRecordType,
+};
 
 use crate::storage::producer_state::{BatchKind, EndTxnMarker, ProducerBatch};
 
@@ -15,8 +17,14 @@ pub(in crate::storage) struct StampedBatch<'a> {
 
 impl<'a> StampedBatch<'a> {
     pub(in crate::storage) fn from_view(batch: &BatchView<'a>) -> StampedBatch<'a> {
-        let header_bytes = batch.bytes()[..BATCH_OVERHEAD].try_into().expect("a parsed batch has a whole header");
-        StampedBatch { header: *batch.header(), header_bytes, payload: Cow::Borrowed(batch.payload()) }
+        let header_bytes = batch.bytes()[..BATCH_OVERHEAD]
+            .try_into()
+            .expect("a parsed batch has a whole header");
+        StampedBatch {
+            header: *batch.header(),
+            header_bytes,
+            payload: Cow::Borrowed(batch.payload()),
+        }
     }
 
     /// Sets the base offset and leader epoch. The CRC does not cover them, so it stays valid.
@@ -44,7 +52,10 @@ impl<'a> StampedBatch<'a> {
 }
 
 /// Returns a batch's producer fields, if it has a producer id. `view` reads its marker.
-pub(in crate::storage) fn producer_batch(header: &BatchHeader, view: impl FnOnce() -> Option<EndTxnMarker>) -> Option<ProducerBatch> {
+pub(in crate::storage) fn producer_batch(
+    header: &BatchHeader,
+    view: impl FnOnce() -> Option<EndTxnMarker>,
+) -> Option<ProducerBatch> {
     header.has_producer_id().then(|| ProducerBatch {
         producer_id: header.producer_id,
         producer_epoch: header.producer_epoch,
@@ -54,7 +65,11 @@ pub(in crate::storage) fn producer_batch(header: &BatchHeader, view: impl FnOnce
         last_offset: header.last_offset(),
         max_timestamp: header.max_timestamp,
         is_transactional: header.is_transactional(),
-        kind: if header.is_control() { BatchKind::Control(view()) } else { BatchKind::Data },
+        kind: if header.is_control() {
+            BatchKind::Control(view())
+        } else {
+            BatchKind::Data
+        },
     })
 }
 
@@ -67,7 +82,11 @@ pub(in crate::storage) fn end_txn_marker(batch: &BatchView<'_>) -> Option<EndTxn
         _ => return None,
     };
     let coordinator_epoch = ControlRecord::coordinator_epoch(record.value.as_ref()?)?;
-    Some(EndTxnMarker { commit, coordinator_epoch, timestamp: record.timestamp })
+    Some(EndTxnMarker {
+        commit,
+        coordinator_epoch,
+        timestamp: record.timestamp,
+    })
 }
 
 /// As [`end_txn_marker`], for a batch that is about to be written.

@@ -35,7 +35,10 @@ impl LatestBatches {
         if offset < first.base_offset {
             return None;
         }
-        self.0.iter().find(|(_, last_offset)| *last_offset >= offset).map(|&(batch, _)| batch)
+        self.0
+            .iter()
+            .find(|(_, last_offset)| *last_offset >= offset)
+            .map(|&(batch, _)| batch)
     }
 }
 
@@ -48,9 +51,17 @@ mod tests {
         let mut latest = LatestBatches::default();
         assert_eq!(latest.find_batch_position(0), None);
         // The batches cover offsets 0 to 8, 10 to 18 and so on, with gaps in between.
-        let batch = |n: i64| BatchPosition { base_offset: n * 10, position: n as u64 * 100, size_bytes: 100 };
+        let batch = |n: i64| BatchPosition {
+            base_offset: n * 10,
+            position: n as u64 * 100,
+            size_bytes: 100,
+        };
         (0..12).for_each(|n| latest.push(batch(n), n * 10 + 8));
-        assert_eq!(latest.find_batch_position(39), None, "perhaps an older one reaches it");
+        assert_eq!(
+            latest.find_batch_position(39),
+            None,
+            "perhaps an older one reaches it"
+        );
         assert_eq!(latest.find_batch_position(40), Some(batch(4)));
         assert_eq!(latest.find_batch_position(48), Some(batch(4)));
         assert_eq!(latest.find_batch_position(49), Some(batch(5)));

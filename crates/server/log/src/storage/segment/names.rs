@@ -9,7 +9,11 @@ use crate::storage::open_files::LazyFile;
 
 impl Inner {
     fn files(&self) -> [&LazyFile; 3] {
-        [self.offset_index.file.lazy_file(), self.time_index.file.lazy_file(), self.txn_index.file.lazy_file()]
+        [
+            self.offset_index.file.lazy_file(),
+            self.time_index.file.lazy_file(),
+            self.txn_index.file.lazy_file(),
+        ]
     }
 }
 
@@ -21,18 +25,30 @@ impl Segment {
 
     /// Renames the indexes to `.deleted`, without a sync, and returns their new paths.
     pub(in crate::storage) fn mark_indexes_deleted(&self) -> Result<Vec<PathBuf>, StorageError> {
-        self.inner().files().iter().filter_map(|file| file.add_suffix(DELETED_SUFFIX).transpose()).collect()
+        self.inner()
+            .files()
+            .iter()
+            .filter_map(|file| file.add_suffix(DELETED_SUFFIX).transpose())
+            .collect()
     }
 
     /// Notes that the segment's directory is now called `dir`.
     pub(in crate::storage) fn on_dir_renamed(&self, dir: &Path) {
         self.file.on_dir_renamed(dir);
-        self.inner().files().iter().for_each(|file| file.on_dir_renamed(dir));
+        self.inner()
+            .files()
+            .iter()
+            .for_each(|file| file.on_dir_renamed(dir));
     }
 
     /// Keeps the files open for readers, because their paths are about to be overwritten.
     pub(in crate::storage) fn pin_files(&self) -> Result<(), StorageError> {
         let inner = self.inner();
-        inner.files().into_iter().chain([&self.file]).filter(|file| fs::exists(&file.current_path())).try_for_each(LazyFile::pin)
+        inner
+            .files()
+            .into_iter()
+            .chain([&self.file])
+            .filter(|file| fs::exists(&file.current_path()))
+            .try_for_each(LazyFile::pin)
     }
 }

@@ -48,7 +48,13 @@ impl Segment {
         self.damage.forget(&mut self.damage.list(), |_| true);
         self.bad_blocks.forget(|_| true);
         let mut inner = self.inner();
-        let known_aborts = fs::empty_if_unreadable(|| inner.txn_index.is_sane()?.then(|| inner.txn_index.entries()).transpose())?;
+        let known_aborts = fs::empty_if_unreadable(|| {
+            inner
+                .txn_index
+                .is_sane()?
+                .then(|| inner.txn_index.entries())
+                .transpose()
+        })?;
         inner.offset_index.file.reset()?;
         inner.time_index.reset()?;
         inner.txn_index.reset()?;
@@ -66,31 +72,44 @@ impl Segment {
             let position = batches.position();
             let batch = match batches.next() {
                 Err(error) if error.is_unreadable() && skips_bad_blocks => {
-                    let at = Boundary { position, offset: next_offset };
+                    let at = Boundary {
+                        position,
+                        offset: next_offset,
+                    };
                     let next = self.boundary_after_bad_block(at, end, &error)?;
                     skipped.push((at..next, error.reason.to_string()));
-                    (batches, next_offset, late) = (BatchScanner::new(&file, self.path(), next.position, size), next.offset, None);
+                    (batches, next_offset, late) = (
+                        BatchScanner::new(&file, self.path(), next.position, size),
+                        next.offset,
+                        None,
+                    );
                     // Index the next batch, so that later scans can start after the block.
                     inner.bytes_since_last_index_entry = self.index_interval_bytes + 1;
                     continue;
                 }
                 Err(error) => return Err(error),
                 Ok(None) => break position,
-                Ok(Some(batch)) => batch.and_then(|batch| self.check_recovered(&batch, next_offset).map(|()| batch)),
+                Ok(Some(batch)) => batch
+                    .and_then(|batch| self.check_recovered(&batch, next_offset).map(|()| batch)),
             };
             let batch = match batch {
                 Ok(batch) => batch,
                 Err(_) if self.cut_padding_at(position)? => break position,
                 Err(error) => {
                     let overlaps = matches!(error, BatchError::InvalidBatch(_));
-                    let position = if overlaps && let Some(late) = late { late } else { position };
+                    let position = if overlaps && let Some(late) = late {
+                        late
+                    } else {
+                        position
+                    };
                     is_state_valid = !(overlaps && late.is_some());
                     tracing::warn!(path = %self.path().display(), position, %error, "found an invalid batch; truncating the log here");
                     break position;
                 }
             };
             let header = batch.header();
-            inner.gap_before_last = (header.base_offset > next_offset).then(|| Box::new(next_offset..header.base_offset));
+            inner.gap_before_last = (header.base_offset > next_offset)
+                .then(|| Box::new(next_offset..header.base_offset));
             late = (header.base_offset > next_offset).then_some(position);
             inner.index_batch(header, position, self.index_interval_bytes)?;
             epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
@@ -103,7 +122,10 @@ impl Segment {
         };
         let is_cut = valid < self.size_bytes();
         if is_cut {
-            before_cut(Boundary { position: valid, offset: next_offset })?;
+            before_cut(Boundary {
+                position: valid,
+                offset: next_offset,
+            })?;
             fs::set_len(&file, self.path(), valid)?;
             // Sync here, because no later flush covers a truncation at the recovery point.
             fs::sync(&file, self.path())?;
@@ -117,14 +139,34 @@ impl Segment {
         if let Some(known) = known_aborts.as_ref().filter(|_| !skipped.is_empty()) {
             // Only the old index has the transactions that begin or end in the skipped batches.
             let mut replayed = inner.txn_index.entries()?;
-            replayed.retain(|txn| known.last().is_none_or(|last| last.last_offset < txn.last_offset));
+            replayed.retain(|txn| {
+                known
+                    .last()
+                    .is_none_or(|last| last.last_offset < txn.last_offset)
+            });
             inner.txn_index.reset()?;
-            known.iter().chain(&replayed).filter(|txn| txn.last_offset < next_offset).try_for_each(|txn| inner.txn_index.append(*txn))?;
+            known
+                .iter()
+                .chain(&replayed)
+                .filter(|txn| txn.last_offset < next_offset)
+                .try_for_each(|txn| inner.txn_index.append(*txn))?;
         }
         drop(inner);
-        skipped.into_iter().for_each(|(between, problem)| self.add_damage(&mut self.damage.list(), between, problem));
-        self.mark_tainted(0, if known_aborts.is_none() { TaintedState::AbortedTransactions } else { TaintedState::State });
-        Ok(RecoveryResult { is_cut, is_state_valid })
+        skipped.into_iter().for_each(|(between, problem)| {
+            self.add_damage(&mut self.damage.list(), between, problem)
+        });
+        self.mark_tainted(
+            0,
+            if known_aborts.is_none() {
+                TaintedState::AbortedTransactions
+            } else {
+                TaintedState::State
+            },
+        );
+        Ok(RecoveryResult {
+            is_cut,
+            is_state_valid,
+        })
     }
 
     /// Returns the gap before the last batch that recovery has read.
@@ -138,14 +180,19 @@ impl Segment {
         const MAX_BYTES: u64 = 256 << 20;
         let path = self.path();
         let mut begin = [0; HEADER_SIZE_UP_TO_MAGIC];
-        if fs::read_at(file, path, &mut begin, 0)? < begin.len() || begin[HEADER_SIZE_UP_TO_MAGIC - 1] > 1 {
+        if fs::read_at(file, path, &mut begin, 0)? < begin.len()
+            || begin[HEADER_SIZE_UP_TO_MAGIC - 1] > 1
+        {
             return Ok(());
         }
-        match LogFile::open(path)?.batches(0, size.min(MAX_BYTES)).next_entry() {
+        match LogFile::open(path)?
+            .batches(0, size.min(MAX_BYTES))
+            .next_entry()
+        {
             Ok(Some(LogEntry::Message(message))) if message.is_valid => {
                 let reason = format!(
-                    "holds messages of the format before Kafka 0.11 (magic {}), which cannot be recovered here after an unclean stop; \
-                     it is left as it is",
+                    "holds messages of the format before Kafka 0.11 (magic {}), which cannot be \
+                     recovered here after an unclean stop; it is left as it is",
                     message.magic
                 );
                 Err(StorageError::new(path, std::io::Error::other(reason)))
@@ -158,12 +205,15 @@ impl Segment {
     fn check_recovered(&self, batch: &BatchView<'_>, next_offset: i64) -> Result<(), BatchError> {
         batch.verify_crc()?;
         let header = batch.header();
-        let ascending = header.base_offset >= next_offset && header.last_offset() >= header.base_offset;
+        let ascending =
+            header.base_offset >= next_offset && header.last_offset() >= header.base_offset;
         if ascending && self.is_relative(header.last_offset()) {
             Ok(())
         } else {
             let (first, last) = (header.base_offset, header.last_offset());
-            Err(BatchError::InvalidBatch(format!("batch offsets {first} to {last} are invalid for next offset {next_offset}")))
+            Err(BatchError::InvalidBatch(format!(
+                "batch offsets {first} to {last} are invalid for next offset {next_offset}"
+            )))
         }
     }
 
@@ -173,7 +223,11 @@ impl Segment {
         if end >= size {
             return Ok(true);
         }
-        let is_padding = fs::empty_if_unreadable(|| LogFile::open(self.path())?.batches(end, size).is_at_padding())?;
+        let is_padding = fs::empty_if_unreadable(|| {
+            LogFile::open(self.path())?
+                .batches(end, size)
+                .is_at_padding()
+        })?;
         if is_padding {
             fs::set_len(&*self.file()?, self.path(), end)?;
             self.size.store(end, Ordering::Release);
@@ -184,20 +238,27 @@ impl Segment {
     /// Returns whether the transaction index matches this segment and the other two indexes exist
     /// and are well-formed. If not, the caller rebuilds them.
     pub(in crate::storage) fn indexes_are_sane(&self) -> Result<bool, StorageError> {
-        Ok(self.offset_and_time_indexes_are_sane()? && fs::empty_if_unreadable(|| self.txn_index_is_sane(&mut self.inner()))?)
+        Ok(self.offset_and_time_indexes_are_sane()?
+            && fs::empty_if_unreadable(|| self.txn_index_is_sane(&mut self.inner()))?)
     }
 
-    pub(in crate::storage) fn offset_and_time_indexes_are_sane(&self) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn offset_and_time_indexes_are_sane(
+        &self,
+    ) -> Result<bool, StorageError> {
         let mut inner = self.inner();
         let index_size = fs::size(inner.offset_index.file.path())?;
         let time_index_size = fs::size(inner.time_index.file.path())?;
-        let (Some(index_size), Some(time_index_size)) = (index_size, time_index_size) else { return Ok(false) };
+        let (Some(index_size), Some(time_index_size)) = (index_size, time_index_size) else {
+            return Ok(false);
+        };
         // The trailing zeroes of a preallocated index sort before its first entry, failing this.
         let sane = index_size % 8 == 0
             && time_index_size % 12 == 0
             && (index_size == 0 || inner.offset_index.last()?.0 > self.base_offset)
             && inner.offset_index.last()?.1 < self.size_bytes().max(1)
-            && (time_index_size == 0 || inner.time_index.last()?.timestamp > 0 || time_index_size == 12);
+            && (time_index_size == 0
+                || inner.time_index.last()?.timestamp > 0
+                || time_index_size == 12);
         let is_emptied = self.size_bytes() == 0 && inner.time_index.last()?.timestamp > 0;
         Ok(sane && !is_emptied && !inner.has_unreadable_entries())
     }
@@ -207,7 +268,8 @@ impl Segment {
     /// index.
     pub(in crate::storage) fn indexes_end_below(&self, end: i64) -> Result<bool, StorageError> {
         let mut inner = self.inner();
-        let time_is_below = inner.time_index.file.len() == 0 || inner.time_index.last()?.offset < end;
+        let time_is_below =
+            inner.time_index.file.len() == 0 || inner.time_index.last()?.offset < end;
         if !time_is_below || inner.offset_index.last()?.0 >= end {
             return Ok(false);
         }
@@ -218,7 +280,8 @@ impl Segment {
         }
         self.load_max_timestamp(&mut inner)?;
         let max = inner.max_timestamp()?;
-        inner.max_timestamp = Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+        inner.max_timestamp =
+            Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(true)
     }
 
@@ -236,19 +299,31 @@ impl Segment {
             let txn = inner.txn_index.entry(n)?;
             let mut batch_at = |offset| {
                 let from = inner.offset_index.lookup(offset)?;
-                let found = self.find_batch_at_or_after(self.headers_from(&file, from, size)?, offset)?;
-                Ok::<_, StorageError>(if let NextHeader::Batch(located) = found { Some(located.header) } else { None })
+                let found =
+                    self.find_batch_at_or_after(self.headers_from(&file, from, size)?, offset)?;
+                Ok::<_, StorageError>(if let NextHeader::Batch(located) = found {
+                    Some(located.header)
+                } else {
+                    None
+                })
             };
-            let is_of_it = |header: &BatchHeader| header.producer_id == txn.producer_id && header.is_transactional();
+            let is_of_it = |header: &BatchHeader| {
+                header.producer_id == txn.producer_id && header.is_transactional()
+            };
             let marker = batch_at(txn.last_offset)?;
-            if !marker.is_some_and(|header| header.base_offset <= txn.last_offset && header.is_control() && is_of_it(&header)) {
+            if !marker.is_some_and(|header| {
+                header.base_offset <= txn.last_offset && header.is_control() && is_of_it(&header)
+            }) {
                 return Ok(false);
             }
             // Compaction may have removed the first batch.
             let is_first = |header: BatchHeader| {
-                header.base_offset > txn.first_offset || (header.base_offset == txn.first_offset && is_of_it(&header))
+                header.base_offset > txn.first_offset
+                    || (header.base_offset == txn.first_offset && is_of_it(&header))
             };
-            if txn.first_offset >= self.base_offset && !batch_at(txn.first_offset)?.is_some_and(is_first) {
+            if txn.first_offset >= self.base_offset
+                && !batch_at(txn.first_offset)?.is_some_and(is_first)
+            {
                 return Ok(false);
             }
         }

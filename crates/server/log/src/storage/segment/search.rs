@@ -22,14 +22,22 @@ pub(in crate::storage) enum OffsetLookup {
 
 impl From<LocatedHeader> for OffsetLookup {
     fn from(LocatedHeader { header, position }: LocatedHeader) -> OffsetLookup {
-        OffsetLookup::Batch(BatchPosition { base_offset: header.base_offset, position, size_bytes: header.size_bytes() })
+        OffsetLookup::Batch(BatchPosition {
+            base_offset: header.base_offset,
+            position,
+            size_bytes: header.size_bytes(),
+        })
     }
 }
 
 impl Segment {
     /// Returns the first batch before byte `end` whose last offset is at least `offset`. Fails if
     /// that batch may be in a corrupt range.
-    pub(in crate::storage) fn translate_offset(&self, offset: i64, end: u64) -> Result<Option<BatchPosition>, StorageError> {
+    pub(in crate::storage) fn translate_offset(
+        &self,
+        offset: i64,
+        end: u64,
+    ) -> Result<Option<BatchPosition>, StorageError> {
         match self.find(offset, end)? {
             OffsetLookup::Batch(batch) => Ok(Some(batch)),
             OffsetLookup::Damage(damage) => Err((*damage).into()),
@@ -46,7 +54,11 @@ impl Segment {
         })
     }
 
-    pub(in crate::storage) fn find(&self, offset: i64, end: u64) -> Result<OffsetLookup, StorageError> {
+    pub(in crate::storage) fn find(
+        &self,
+        offset: i64,
+        end: u64,
+    ) -> Result<OffsetLookup, StorageError> {
         if self.is_damaged() {
             return self.find_verified(offset, end);
         }
@@ -65,7 +77,9 @@ impl Segment {
             inner.offset_index.lookup(offset)?
         };
         match self.find_batch_at_or_after(self.headers_from(&*self.file()?, entry, end)?, offset)? {
-            NextHeader::Batch(located) if located.header.base_offset <= offset => Ok(located.into()),
+            NextHeader::Batch(located) if located.header.base_offset <= offset => {
+                Ok(located.into())
+            }
             _ => self.find_verified(offset, end),
         }
     }
@@ -77,27 +91,55 @@ impl Segment {
         let (mut is_surveyed, mut trusts_index) = (false, true);
         loop {
             let known = self.damage();
-            let floor = known.iter().rfind(|damage| damage.offsets.end <= offset).map_or(self.start(), end_boundary);
+            let floor = known
+                .iter()
+                .rfind(|damage| damage.offsets.end <= offset)
+                .map_or(self.start(), end_boundary);
             // A file with a lost tail has an empty corrupt range at its end.
-            let is_below_end = |damage: &Damage| damage.bytes.start < end || damage.bytes.end == end;
-            let ahead = known.into_iter().find(|damage| damage.offsets.end > offset).filter(is_below_end);
-            let stop = ahead.as_ref().map_or(end, |damage| damage.bytes.start).min(self.size_bytes());
-            let next = if floor.position >= stop || ahead.as_ref().is_some_and(|damage| damage.offsets.start <= offset) {
+            let is_below_end =
+                |damage: &Damage| damage.bytes.start < end || damage.bytes.end == end;
+            let ahead = known
+                .into_iter()
+                .find(|damage| damage.offsets.end > offset)
+                .filter(is_below_end);
+            let stop = ahead
+                .as_ref()
+                .map_or(end, |damage| damage.bytes.start)
+                .min(self.size_bytes());
+            let next = if floor.position >= stop
+                || ahead
+                    .as_ref()
+                    .is_some_and(|damage| damage.offsets.start <= offset)
+            {
                 is_surveyed = true;
                 NextHeader::End
             } else {
                 let (file, entry) = (self.file()?, self.inner().offset_index.lookup(offset)?);
-                let indexed = if trusts_index && entry.1 > floor.position { self.headers_at(&file, entry, stop)? } else { None };
-                self.find_batch_at_or_after(indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)), offset)?
+                let indexed = if trusts_index && entry.1 > floor.position {
+                    self.headers_at(&file, entry, stop)?
+                } else {
+                    None
+                };
+                self.find_batch_at_or_after(
+                    indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)),
+                    offset,
+                )?
             };
             let until = match next {
-                NextHeader::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
+                NextHeader::Batch(located)
+                    if is_surveyed || located.header.base_offset <= offset =>
+                {
+                    return Ok(located.into());
+                }
                 NextHeader::End if is_surveyed => {
-                    return Ok(ahead.map_or(OffsetLookup::Nothing, |damage| OffsetLookup::Damage(damage.into())));
+                    return Ok(ahead.map_or(OffsetLookup::Nothing, |damage| {
+                        OffsetLookup::Damage(damage.into())
+                    }));
                 }
                 // The bytes are intact, so the segment was truncated concurrently.
                 NextHeader::Unreadable(_) if !trusts_index => return Ok(OffsetLookup::Nothing),
-                NextHeader::Batch(LocatedHeader { position, .. }) | NextHeader::Unreadable(position) => position + 1,
+                NextHeader::Batch(LocatedHeader { position, .. })
+                | NextHeader::Unreadable(position) => position + 1,
                 NextHeader::End => stop,
             };
             self.survey(offset, until)?;
@@ -107,8 +149,15 @@ impl Segment {
 
     /// Returns the headers from an offset index entry up to byte `end`, or from the beginning of
     /// the segment if the entry does not point to a batch at or before its offset.
-    pub(super) fn headers_from<'a>(&'a self, file: &'a File, entry: (i64, u64), end: u64) -> Result<HeaderScanner<'a>, StorageError> {
-        Ok(self.headers_at(file, entry, end)?.unwrap_or_else(|| self.headers(file, 0, end)))
+    pub(super) fn headers_from<'a>(
+        &'a self,
+        file: &'a File,
+        entry: (i64, u64),
+        end: u64,
+    ) -> Result<HeaderScanner<'a>, StorageError> {
+        Ok(self
+            .headers_at(file, entry, end)?
+            .unwrap_or_else(|| self.headers(file, 0, end)))
     }
 
     fn headers_at<'a>(
@@ -119,7 +168,9 @@ impl Segment {
     ) -> Result<Option<HeaderScanner<'a>>, StorageError> {
         if position > 0 {
             let mut headers = self.headers(file, position, end);
-            let is_right = |header: &BatchHeader| header.base_offset >= self.base_offset && header.last_offset() <= offset;
+            let is_right = |header: &BatchHeader| {
+                header.base_offset >= self.base_offset && header.last_offset() <= offset
+            };
             if matches!(headers.peek()?, NextHeader::Batch(located) if is_right(&located.header)) {
                 return Ok(Some(headers));
             }
@@ -130,7 +181,11 @@ impl Segment {
 
     /// Scans to the first batch that ends at or after `offset`. Stops at unreadable bytes or the
     /// end.
-    pub(super) fn find_batch_at_or_after(&self, mut headers: HeaderScanner<'_>, offset: i64) -> Result<NextHeader, StorageError> {
+    pub(super) fn find_batch_at_or_after(
+        &self,
+        mut headers: HeaderScanner<'_>,
+        offset: i64,
+    ) -> Result<NextHeader, StorageError> {
         loop {
             match headers.next()? {
                 NextHeader::Batch(located) if located.header.last_offset() < offset => {}
@@ -141,7 +196,11 @@ impl Segment {
 
     /// Calls `visit` for each readable header, starting at an index entry. For callers that cannot
     /// use [`Segment::survey`], because they hold `inner` or are loading a torn log.
-    fn visit_readable_headers(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
+    fn visit_readable_headers(
+        &self,
+        entry: (i64, u64),
+        mut visit: impl FnMut(&BatchHeader),
+    ) -> Result<(), StorageError> {
         self.visit_located_headers(entry, |located| {
             visit(&located.header);
             Ok(())
@@ -164,7 +223,16 @@ impl Segment {
                 NextHeader::Batch(located) => visit(&located)?,
                 NextHeader::End => return Ok(()),
                 NextHeader::Unreadable(position) => headers.seek_with(|window, end| {
-                    let (at, end) = (Boundary { position, ..self.start() }, Boundary { position: end, offset: i64::MAX });
+                    let (at, end) = (
+                        Boundary {
+                            position,
+                            ..self.start()
+                        },
+                        Boundary {
+                            position: end,
+                            offset: i64::MAX,
+                        },
+                    );
                     Ok(find_next_valid_boundary(window, at, end, |_, _| Ok(false))?.position)
                 })?,
             }
@@ -172,25 +240,41 @@ impl Segment {
     }
 
     /// Scans from an index entry for timestamps above `max`. Returns the maximum and its offset.
-    pub(super) fn scan_max_timestamp(&self, mut max: TimestampOffset, entry: (i64, u64)) -> Result<TimestampOffset, StorageError> {
+    pub(super) fn scan_max_timestamp(
+        &self,
+        mut max: TimestampOffset,
+        entry: (i64, u64),
+    ) -> Result<TimestampOffset, StorageError> {
         self.visit_readable_headers(entry, |header| {
             if header.max_timestamp > max.timestamp {
-                max = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
+                max = TimestampOffset {
+                    timestamp: header.max_timestamp,
+                    offset: header.last_offset(),
+                };
             }
         })?;
         Ok(max)
     }
 
     /// Returns whether a time index entry matches its batch, or `None` if that is unreadable.
-    fn entry_is_valid(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
+    fn entry_is_valid(
+        &self,
+        inner: &mut Inner,
+        entry: TimestampOffset,
+    ) -> Result<Option<bool>, StorageError> {
         let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
-        Ok(match self.find_batch_at_or_after(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
-            NextHeader::Batch(LocatedHeader { header, .. }) => {
-                Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp)
-            }
-            NextHeader::End => Some(false),
-            NextHeader::Unreadable(_) => None,
-        })
+        Ok(
+            match self.find_batch_at_or_after(
+                self.headers_from(&file, from, self.size_bytes())?,
+                entry.offset,
+            )? {
+                NextHeader::Batch(LocatedHeader { header, .. }) => Some(
+                    header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp,
+                ),
+                NextHeader::End => Some(false),
+                NextHeader::Unreadable(_) => None,
+            },
+        )
     }
 
     /// Loads the largest timestamp from the time index, or from the batches if it is wrong.
@@ -204,10 +288,21 @@ impl Segment {
         // Trust the entry if its batch is unreadable, or retention could delete too early.
         if !is_empty && size > 0 && self.entry_is_valid(inner, max)? == Some(false) {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
-            max = self.scan_max_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
+            max = self.scan_max_timestamp(
+                TimestampOffset {
+                    timestamp: -1,
+                    offset: self.base_offset,
+                },
+                (self.base_offset, 0),
+            )?;
         }
         // A truncated index has valid entries, but lacks the latest timestamps.
-        if inner.latest.next_offset().is_none() && self.scan_max_timestamp(max, inner.offset_index.last()?)?.timestamp > max.timestamp {
+        if inner.latest.next_offset().is_none()
+            && self
+                .scan_max_timestamp(max, inner.offset_index.last()?)?
+                .timestamp
+                > max.timestamp
+        {
             max = self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
         }
         inner.max_timestamp = Some(max);
@@ -225,7 +320,8 @@ impl Segment {
         if inner.latest.next_offset().is_none() {
             self.load_max_timestamp(&mut inner)?;
             let max = inner.max_timestamp()?;
-            inner.max_timestamp = Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+            inner.max_timestamp =
+                Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         }
         Ok(())
     }
@@ -247,19 +343,31 @@ impl Segment {
 
     /// Returns the offset after the last batch below `offset`, or `offset` if a batch has it.
     pub(in crate::storage) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
-        let OffsetLookup::Batch(next) = self.find(offset, self.size_bytes())? else { return Ok(offset) };
+        let OffsetLookup::Batch(next) = self.find(offset, self.size_bytes())? else {
+            return Ok(offset);
+        };
         if next.base_offset <= offset {
             return Ok(offset);
         }
-        let (entry, mut end) = (self.inner().offset_index.lookup(offset - 1)?, self.base_offset);
+        let (entry, mut end) = (
+            self.inner().offset_index.lookup(offset - 1)?,
+            self.base_offset,
+        );
         self.visit_readable_headers(entry, |header| {
-            end = if header.next_offset() <= offset { end.max(header.next_offset()) } else { end }
+            end = if header.next_offset() <= offset {
+                end.max(header.next_offset())
+            } else {
+                end
+            }
         })?;
         Ok(end)
     }
 
     /// Returns the offset of the first index entry at or after byte `position`, if any.
-    pub(in crate::storage) fn offset_after_position(&self, position: u64) -> Result<Option<i64>, StorageError> {
+    pub(in crate::storage) fn offset_after_position(
+        &self,
+        position: u64,
+    ) -> Result<Option<i64>, StorageError> {
         self.inner().offset_index.upper_bound(position)
     }
 
@@ -315,20 +423,34 @@ impl Segment {
         let floor = {
             let mut inner = self.inner();
             let entry = inner.time_index.lookup(timestamp)?;
-            if entry.timestamp >= 0 && self.entry_is_valid(&mut inner, entry)? != Some(false) { entry.offset } else { self.base_offset }
+            if entry.timestamp >= 0 && self.entry_is_valid(&mut inner, entry)? != Some(false) {
+                entry.offset
+            } else {
+                self.base_offset
+            }
         };
         let is_it = |at, offset| at >= timestamp && offset >= starting_offset;
-        self.find_record(floor.max(starting_offset), |header| header.max_timestamp >= timestamp, is_it)
+        self.find_record(
+            floor.max(starting_offset),
+            |header| header.max_timestamp >= timestamp,
+            is_it,
+        )
     }
 
     /// Returns the timestamp, offset and epoch of the first record with the largest timestamp.
-    pub(in crate::storage) fn find_max_timestamp(&self) -> Result<Option<(i64, i64, i32)>, StorageError> {
+    pub(in crate::storage) fn find_max_timestamp(
+        &self,
+    ) -> Result<Option<(i64, i64, i32)>, StorageError> {
         let max = {
             let mut inner = self.inner();
             self.load_max_timestamp(&mut inner)?;
             inner.max_timestamp()?
         };
-        self.find_record(max.offset, |header| header.max_timestamp == max.timestamp, |at, _| at == max.timestamp)
+        self.find_record(
+            max.offset,
+            |header| header.max_timestamp == max.timestamp,
+            |at, _| at == max.timestamp,
+        )
     }
 
     /// Returns the first record that matches `is_it`, starting with the batch at offset `from`.
@@ -341,12 +463,26 @@ impl Segment {
     ) -> Result<Option<(i64, i64, i32)>, StorageError> {
         const STEP_BYTES: u64 = 16 << 10;
         let size = self.size_bytes();
-        let Some(first) = self.translate_offset(from, size)? else { return Ok(None) };
-        let (mut at, mut found) = (Boundary { position: first.position, offset: first.base_offset.min(from).max(self.base_offset) }, None);
+        let Some(first) = self.translate_offset(from, size)? else {
+            return Ok(None);
+        };
+        let (mut at, mut found) = (
+            Boundary {
+                position: first.position,
+                offset: first.base_offset.min(from).max(self.base_offset),
+            },
+            None,
+        );
         while found.is_none() {
-            let verified = if at.position < size { self.verify(at, size.min(at.position + STEP_BYTES))? } else { at };
+            let verified = if at.position < size {
+                self.verify(at, size.min(at.position + STEP_BYTES))?
+            } else {
+                at
+            };
             if verified.position <= at.position {
-                return self.damage_from(at.position).map_or(Ok(None), |damage| Err(damage.into()));
+                return self
+                    .damage_from(at.position)
+                    .map_or(Ok(None), |damage| Err(damage.into()));
             }
             self.visit_whole_batches(at.position, verified.position, |batch, _| {
                 // The batches were just verified, so an error means a truncation.
@@ -354,7 +490,13 @@ impl Segment {
                     // The search of a batch stops at a malformed record.
                     let mut summaries = batch.summaries(Default::default()).map_while(Result::ok);
                     let record = summaries.find(|record| is_it(record.timestamp, record.offset));
-                    found = record.map(|record| (record.timestamp, record.offset, batch.header().partition_leader_epoch));
+                    found = record.map(|record| {
+                        (
+                            record.timestamp,
+                            record.offset,
+                            batch.header().partition_leader_epoch,
+                        )
+                    });
                 }
                 Ok::<_, StorageError>(found.is_none())
             })?;
@@ -393,14 +535,27 @@ impl Segment {
             NextHeader::End | NextHeader::Unreadable(_) => self.base_offset,
         };
         while goes_on {
-            let at = Boundary { position: from, offset };
-            let mut next = if from < size { self.verify(at, size.min(from + STEP_BYTES))? } else { at };
+            let at = Boundary {
+                position: from,
+                offset,
+            };
+            let mut next = if from < size {
+                self.verify(at, size.min(from + STEP_BYTES))?
+            } else {
+                at
+            };
             self.visit_whole_batches(from, next.position, |batch, _| {
-                goes_on = batch.map_or(Ok(false), |batch| visit(batch.header(), batch.header().is_control().then_some(&batch)))?;
+                goes_on = batch.map_or(Ok(false), |batch| {
+                    visit(
+                        batch.header(),
+                        batch.header().is_control().then_some(&batch),
+                    )
+                })?;
                 Ok::<_, StorageError>(goes_on)
             })?;
-            if let Some(damage) =
-                self.damage_from(next.position).filter(|damage| goes_on && start_boundary(damage).position <= next.position)
+            if let Some(damage) = self
+                .damage_from(next.position)
+                .filter(|damage| goes_on && start_boundary(damage).position <= next.position)
             {
                 (has_passed_damage, next) = (true, end_boundary(&damage));
             }
@@ -425,7 +580,9 @@ impl Segment {
         let mut batches = BatchScanner::new(&file, self.path(), from, to);
         loop {
             let position = batches.position();
-            let Some(batch) = batches.next()? else { return Ok(()) };
+            let Some(batch) = batches.next()? else {
+                return Ok(());
+            };
             let is_last = batch.is_err();
             if !visit(batch, position)? || is_last {
                 return Ok(());
@@ -434,7 +591,10 @@ impl Segment {
     }
 
     /// Adds the start offset of each leader epoch in this segment to `epochs`.
-    pub(in crate::storage) fn collect_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
+    pub(in crate::storage) fn collect_epochs(
+        &self,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<(), StorageError> {
         self.visit_readable_headers((self.base_offset, 0), |header| {
             epochs.assign_if_later(header.partition_leader_epoch, header.base_offset)
         })

@@ -45,21 +45,33 @@ impl KnownDamage {
 }
 
 pub(super) fn start_boundary(damage: &Damage) -> Boundary {
-    Boundary { position: damage.bytes.start, offset: damage.offsets.start }
+    Boundary {
+        position: damage.bytes.start,
+        offset: damage.offsets.start,
+    }
 }
 
 pub(super) fn end_boundary(damage: &Damage) -> Boundary {
-    Boundary { position: damage.bytes.end, offset: damage.offsets.end }
+    Boundary {
+        position: damage.bytes.end,
+        offset: damage.offsets.end,
+    }
 }
 
 impl Segment {
     pub(in crate::storage) fn start(&self) -> Boundary {
-        Boundary { position: 0, offset: self.base_offset }
+        Boundary {
+            position: 0,
+            offset: self.base_offset,
+        }
     }
 
     pub(in crate::storage) fn end(&self) -> Boundary {
         let inner = self.inner();
-        Boundary { position: self.size_bytes(), offset: inner.end_offset }
+        Boundary {
+            position: self.size_bytes(),
+            offset: inner.end_offset,
+        }
     }
 
     /// Sets the exclusive end offset: the next segment's base offset or the log end offset.
@@ -68,27 +80,44 @@ impl Segment {
     }
 
     pub(in crate::storage) fn damage(&self) -> Vec<Damage> {
-        if self.damage.is_present() { self.damage.list().clone() } else { Vec::new() }
+        if self.damage.is_present() {
+            self.damage.list().clone()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Returns the first known corrupt range that ends after `position`.
     pub(in crate::storage) fn damage_from(&self, position: u64) -> Option<Damage> {
-        self.damage().into_iter().find(|damage| damage.bytes.end > position || damage.bytes.start == position)
+        self.damage()
+            .into_iter()
+            .find(|damage| damage.bytes.end > position || damage.bytes.start == position)
     }
 
     /// Records that state was rebuilt without the corrupt batches from `position` on.
     pub(in crate::storage) fn mark_tainted(&self, position: u64, taints: TaintedState) {
-        for damage in self.damage.list().iter_mut().filter(|damage| damage.bytes.start >= position) {
+        for damage in self
+            .damage
+            .list()
+            .iter_mut()
+            .filter(|damage| damage.bytes.start >= position)
+        {
             damage.taints = damage.taints.max(taints);
         }
     }
 
-    /// Verifies the batch at `from` and those that end at or before byte `until`. Returns the boundary
-    /// after them, or where damage begins.
-    pub(in crate::storage) fn verify(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
+    /// Verifies the batch at `from` and those that end at or before byte `until`. Returns the
+    /// boundary after them, or where damage begins.
+    pub(in crate::storage) fn verify(
+        &self,
+        from: Boundary,
+        until: u64,
+    ) -> Result<Boundary, StorageError> {
         let (file, end) = (self.file()?, self.end());
         let mut window = self.window(&file, end.position, until.saturating_sub(from.position));
-        let stop = self.damage_from(from.position).map_or(end, |damage| start_boundary(&damage));
+        let stop = self
+            .damage_from(from.position)
+            .map_or(end, |damage| start_boundary(&damage));
         let mut walk = BatchWalker::new(&mut window, from, stop);
         let outcome = walk.verify(until)?;
         if walk.has_seen_empty_batch {
@@ -96,34 +125,58 @@ impl Segment {
         }
 
         let fault = match outcome {
-            Ok(verified) if !walk.first_unverified || from.position == 0 => return self.check_for_missing_tail(verified, end),
+            Ok(verified) if !walk.first_unverified || from.position == 0 => {
+                return self.check_for_missing_tail(verified, end);
+            }
             Ok(verified) => {
                 self.survey(from.offset, from.position + 1)?;
-                let damage = self.damage_from(from.position).filter(|damage| damage.bytes.start < verified.position);
-                return damage.map_or_else(|| self.check_for_missing_tail(verified, end), |damage| Ok(start_boundary(&damage)));
+                let damage = self
+                    .damage_from(from.position)
+                    .filter(|damage| damage.bytes.start < verified.position);
+                return damage.map_or_else(
+                    || self.check_for_missing_tail(verified, end),
+                    |damage| Ok(start_boundary(&damage)),
+                );
             }
             Err(fault) => fault,
         };
         let reached = walk.at.position;
         self.survey(from.offset, reached + 1)?;
-        if self.damage_from(from.position).is_none_or(|damage| damage.bytes.start > reached) {
+        if self
+            .damage_from(from.position)
+            .is_none_or(|damage| damage.bytes.start > reached)
+        {
             // The offset may come from a corrupt header, so rescan from the start.
             self.survey(self.base_offset, reached + 1)?;
         }
         // Finding no corruption means a concurrent truncation or a wrong `from` boundary.
-        Ok(self.damage_from(from.position).map_or(fault.at, |damage| start_boundary(&damage)))
+        Ok(self
+            .damage_from(from.position)
+            .map_or(fault.at, |damage| start_boundary(&damage)))
     }
 
     /// Like [`Segment::verify`], but uses direct I/O and skips corruption. Returns the resume
     /// point.
-    pub(in crate::storage) fn scrub(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
-        let (path, end, next) = (self.file.current_path(), self.end(), self.damage_from(from.position));
-        if let Some(damage) = next.as_ref().filter(|damage| damage.bytes.start <= from.position) {
+    pub(in crate::storage) fn scrub(
+        &self,
+        from: Boundary,
+        until: u64,
+    ) -> Result<Boundary, StorageError> {
+        let (path, end, next) = (
+            self.file.current_path(),
+            self.end(),
+            self.damage_from(from.position),
+        );
+        if let Some(damage) = next
+            .as_ref()
+            .filter(|damage| damage.bytes.start <= from.position)
+        {
             return Ok(end_boundary(damage));
         }
         let on_disk = |file: File| {
             let mut window = ReadWindow::uncached(&file, &path, end.position);
-            BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_boundary)).verify(until)
+            BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_boundary))
+                .verify(until)
         };
         // Direct reads may be unsupported. The ordinary read below reports real errors.
         let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
@@ -135,9 +188,16 @@ impl Segment {
         if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
             let (path, position, problem) = (path.display(), fault.at.position, fault.problem);
             if fault.is_unreadable {
-                damage::report_damage(self.path(), position, format_args!("({problem}); writing it again from memory"));
+                damage::report_damage(
+                    self.path(),
+                    position,
+                    format_args!("({problem}); writing it again from memory"),
+                );
             } else {
-                tracing::warn!("{path} is corrupt on disk at byte {position} ({problem}); writing it again from memory");
+                tracing::warn!(
+                    "{path} is corrupt on disk at byte {position} ({problem}); writing it again \
+                     from memory"
+                );
             }
             self.rewrite_from_page_cache(position..verified.position)?;
         }
@@ -150,7 +210,8 @@ impl Segment {
     fn rewrite_from_page_cache(&self, bytes: Range<u64>) -> Result<(), StorageError> {
         {
             let (_untruncated, file) = (self.damage.list(), self.file()?);
-            let mut content = vec![0; bytes.end.min(self.size_bytes()).saturating_sub(bytes.start) as usize];
+            let mut content =
+                vec![0; bytes.end.min(self.size_bytes()).saturating_sub(bytes.start) as usize];
             let read = fs::read_at(&file, self.path(), &mut content, bytes.start)?;
             fs::write_at(&file, self.path(), &content[..read], bytes.start)?;
         }
@@ -167,7 +228,10 @@ impl Segment {
         }
         let file = self.file()?;
         let mut window = self.window(&file, end.position, 16 << 10);
-        let floor = known.iter().rfind(|damage| damage.offsets.start <= offset).map_or(self.start(), end_boundary);
+        let floor = known
+            .iter()
+            .rfind(|damage| damage.offsets.start <= offset)
+            .map_or(self.start(), end_boundary);
         let mut at = self.confirmed_boundary(&mut window, floor, offset, end)?;
         while at.position < until.min(end.position) {
             let next = known.partition_point(|damage| damage.bytes.start < at.position);
@@ -184,14 +248,31 @@ impl Segment {
                 }
                 Err(fault) => fault,
             };
-            let is_indexed = |offset, position| Ok(self.inner().offset_index.lookup(offset)? == (offset, position));
+            let is_indexed = |offset, position| {
+                Ok(self.inner().offset_index.lookup(offset)? == (offset, position))
+            };
             let gap = walk.gap.unwrap_or(fault.at);
-            at = find_next_valid_boundary(&mut window, Boundary { offset: gap.offset, ..fault.at }, stop, is_indexed)?;
+            at = find_next_valid_boundary(
+                &mut window,
+                Boundary {
+                    offset: gap.offset,
+                    ..fault.at
+                },
+                stop,
+                is_indexed,
+            )?;
             // If no offsets remain for these bytes, the batches after the gap are misplaced.
-            let begins = if at.offset <= fault.at.offset { gap } else { fault.at };
+            let begins = if at.offset <= fault.at.offset {
+                gap
+            } else {
+                fault.at
+            };
             self.add_damage(&mut known, begins..at, fault.problem);
         }
-        let ends_soundly = at.position == end.position && known.last().is_none_or(|damage| damage.bytes.end < end.position);
+        let ends_soundly = at.position == end.position
+            && known
+                .last()
+                .is_none_or(|damage| damage.bytes.end < end.position);
         if ends_soundly && self.lacks_latest_timestamp(at.offset)? {
             self.record_missing_tail(&mut known, at..end);
         }
@@ -202,12 +283,20 @@ impl Segment {
     /// survey reports trailing batches as corrupt if they are unindexed and followed by more bytes.
     pub(in crate::storage) fn survey_unclosed_end(&self) -> Result<(), StorageError> {
         let (mut known, end) = (self.damage.list(), self.end());
-        let Some(last) = known.last().filter(|damage| damage.bytes.end == end.position && !damage.bytes.is_empty()).cloned() else {
+        let Some(last) = known
+            .last()
+            .filter(|damage| damage.bytes.end == end.position && !damage.bytes.is_empty())
+            .cloned()
+        else {
             return Ok(());
         };
         let file = self.file()?;
         let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
-        let Some((sound, is_padded)) = find_trailing_batches(&mut windows, start_boundary(&last), end)? else { return Ok(()) };
+        let Some((sound, is_padded)) =
+            find_trailing_batches(&mut windows, start_boundary(&last), end)?
+        else {
+            return Ok(());
+        };
         self.damage.forget(&mut known, |damage| *damage == last);
         if last.bytes.start < sound.start.position {
             self.add_damage(&mut known, start_boundary(&last)..sound.start, last.problem);
@@ -215,29 +304,52 @@ impl Segment {
         if is_padded {
             self.size.store(sound.end.position, Ordering::Release);
         } else {
-            self.add_damage(&mut known, sound.end..end, "the last batch is incomplete".to_owned());
+            self.add_damage(
+                &mut known,
+                sound.end..end,
+                "the last batch is incomplete".to_owned(),
+            );
         }
         Ok(())
     }
 
     fn record_missing_tail(&self, known: &mut Vec<Damage>, between: Range<Boundary>) {
-        self.add_damage(known, between, "the file is shorter than its index says".to_owned());
+        self.add_damage(
+            known,
+            between,
+            "the file is shorter than its index says".to_owned(),
+        );
         // An empty byte range cannot be repaired in place.
-        known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
+        known
+            .last_mut()
+            .into_iter()
+            .for_each(|damage| damage.taints = TaintedState::State);
     }
 
     /// Records that the offsets from `offset` up to the next segment are lost.
     pub(in crate::storage) fn record_hole(&self, offset: i64) {
         let (mut known, end) = (self.damage.list(), self.end());
-        self.add_damage(&mut known, Boundary { offset, ..end }..end, damage::MISSING_SEGMENT.to_owned());
-        known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
+        self.add_damage(
+            &mut known,
+            Boundary { offset, ..end }..end,
+            damage::MISSING_SEGMENT.to_owned(),
+        );
+        known
+            .last_mut()
+            .into_iter()
+            .for_each(|damage| damage.taints = TaintedState::State);
     }
 
     pub(in crate::storage) fn forget_holes(&self) {
         self.damage.forget(&mut self.damage.list(), Damage::is_hole);
     }
 
-    pub(super) fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {
+    pub(super) fn add_damage(
+        &self,
+        known: &mut Vec<Damage>,
+        between: Range<Boundary>,
+        problem: String,
+    ) {
         let damage = Damage {
             path: self.file.current_path(),
             bytes: between.start.position..between.end.position,
@@ -246,13 +358,16 @@ impl Segment {
             segment_base_offset: self.base_offset,
             taints: TaintedState::Nothing,
         };
-        known.insert(known.partition_point(|it| it.bytes.start < damage.bytes.start), damage.clone());
+        known.insert(
+            known.partition_point(|it| it.bytes.start < damage.bytes.start),
+            damage.clone(),
+        );
         self.damage.is_present.store(true, Ordering::Release);
         damage.announce();
     }
 
-    /// Returns the latest boundary at or below `offset` on which the index and the batches agree, or
-    /// `floor`.
+    /// Returns the latest boundary at or below `offset` on which the index and the batches agree,
+    /// or `floor`.
     fn confirmed_boundary(
         &self,
         window: &mut ReadWindow<'_>,
@@ -262,13 +377,24 @@ impl Segment {
     ) -> Result<Boundary, StorageError> {
         let mut below = offset;
         loop {
-            let (last_offset, position) = self.inner().offset_index.lookup(below.saturating_sub(1))?;
+            let (last_offset, position) =
+                self.inner().offset_index.lookup(below.saturating_sub(1))?;
             if position <= floor.position || last_offset >= below {
                 return Ok(floor);
             }
             // Before Kafka 4.0 an entry could have the position of the first of several batches.
-            let mut walk = BatchWalker::new(window, Boundary { position, offset: floor.offset }, end);
-            while walk.at.position < end.position && walk.at.offset <= last_offset && walk.step(u64::MAX)?.is_ok() {}
+            let mut walk = BatchWalker::new(
+                window,
+                Boundary {
+                    position,
+                    offset: floor.offset,
+                },
+                end,
+            );
+            while walk.at.position < end.position
+                && walk.at.offset <= last_offset
+                && walk.step(u64::MAX)?.is_ok()
+            {}
             if walk.at.position > position && walk.at.offset == last_offset + 1 {
                 return Ok(walk.at);
             }
@@ -279,20 +405,36 @@ impl Segment {
     /// Returns whether the file ends at a batch boundary but its indexes refer to later batches.
     pub(in crate::storage) fn lacks_last_batches(&self) -> Result<bool, StorageError> {
         let (next_offset, position) = self.read_end()?;
-        Ok(position == self.size_bytes() && (self.is_shorter_than_index()? || self.lacks_latest_timestamp(next_offset)?))
+        Ok(position == self.size_bytes()
+            && (self.is_shorter_than_index()? || self.lacks_latest_timestamp(next_offset)?))
     }
 
     /// Returns whether the last time index entry refers to a lost batch at or after `next_offset`.
     /// If an existing batch has that timestamp, the entry itself is considered corrupt instead.
     fn lacks_latest_timestamp(&self, next_offset: i64) -> Result<bool, StorageError> {
-        let (last, none) = (self.inner().time_index.last()?, TimestampOffset { timestamp: -1, offset: self.base_offset });
-        let is_beyond = last.timestamp > 0 && (next_offset..self.end().offset).contains(&last.offset);
-        Ok(is_beyond && self.scan_max_timestamp(none, (self.base_offset, 0))?.timestamp < last.timestamp)
+        let (last, none) = (
+            self.inner().time_index.last()?,
+            TimestampOffset {
+                timestamp: -1,
+                offset: self.base_offset,
+            },
+        );
+        let is_beyond =
+            last.timestamp > 0 && (next_offset..self.end().offset).contains(&last.offset);
+        Ok(is_beyond
+            && self
+                .scan_max_timestamp(none, (self.base_offset, 0))?
+                .timestamp
+                < last.timestamp)
     }
 
     /// Checks for lost batches if the file ends before the expected end offset, although compaction
     /// usually explains that gap. Returns `verified`.
-    fn check_for_missing_tail(&self, verified: Boundary, end: Boundary) -> Result<Boundary, StorageError> {
+    fn check_for_missing_tail(
+        &self,
+        verified: Boundary,
+        end: Boundary,
+    ) -> Result<Boundary, StorageError> {
         let is_short = verified.position == end.position && verified.offset < end.offset;
         let is_indexed = is_short && self.inner().time_index.last()?.offset >= verified.offset;
         if is_indexed {
@@ -319,7 +461,11 @@ impl Segment {
         let (indexed_offset, _) = self.inner().offset_index.last()?;
         let is_short = self.is_shorter_than_index()?;
         let mut known = self.damage.list();
-        if is_short && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
+        if is_short
+            && known
+                .last()
+                .is_none_or(|damage| damage.bytes.end < end.position)
+        {
             let (offset, position) = self.read_end()?;
             if position == end.position && (offset..end.offset).contains(&indexed_offset) {
                 self.record_missing_tail(&mut known, Boundary { position, offset }..end);
@@ -330,7 +476,11 @@ impl Segment {
 
     /// Overwrites a corrupt range with `batches` of the same length, without syncing. Returns false
     /// if the range is no longer marked as corrupt.
-    pub(in crate::storage) fn overwrite(&self, damage: &Damage, batches: &[u8]) -> Result<bool, StorageError> {
+    pub(in crate::storage) fn overwrite(
+        &self,
+        damage: &Damage,
+        batches: &[u8],
+    ) -> Result<bool, StorageError> {
         let mut known = self.damage.list();
         if !known.contains(damage) {
             return Ok(false);

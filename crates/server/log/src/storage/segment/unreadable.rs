@@ -30,28 +30,43 @@ impl Segment {
 
     /// Checks the partial batch between `from` and byte `until` for bad blocks. A response may end
     /// with a partial batch, which is not CRC-checked and would otherwise fail during the send.
-    pub(in crate::storage) fn verify_readable(&self, from: Boundary, until: u64) -> Result<(), StorageError> {
+    pub(in crate::storage) fn verify_readable(
+        &self,
+        from: Boundary,
+        until: u64,
+    ) -> Result<(), StorageError> {
         if from.position >= until {
             return Ok(());
         }
-        let read = self.window(&*self.file()?, until, until - from.position).visit(from.position..until, |_, _| Ok(()));
+        let read = self
+            .window(&*self.file()?, until, until - from.position)
+            .visit(from.position..until, |_, _| Ok(()));
         match read {
             Err(error) if error.is_unreadable() => self.survey(from.offset, from.position + 1),
             read => read,
         }
     }
 
-    /// Returns where recovery resumes after the batch `at` has failed with `error`. Fails if the log
-    /// has no later batch: if it were truncated and then elected, intact replicas would truncate too.
-    pub(super) fn boundary_after_bad_block(&self, at: Boundary, end: Boundary, error: &StorageError) -> Result<Boundary, StorageError> {
-        self.bad_blocks.add(error.bad_block().unwrap_or(at.position));
+    /// Returns where recovery resumes after the batch `at` has failed with `error`. Fails if the
+    /// log has no later batch: if it were truncated and then elected, intact replicas would
+    /// truncate too.
+    pub(super) fn boundary_after_bad_block(
+        &self,
+        at: Boundary,
+        end: Boundary,
+        error: &StorageError,
+    ) -> Result<Boundary, StorageError> {
+        self.bad_blocks
+            .add(error.bad_block().unwrap_or(at.position));
         let (file, is_last) = (self.file()?, end.offset == i64::MAX);
         let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
         let next = find_next_valid_boundary(&mut windows[0], at, end, |_, _| Ok(false))?;
         if next != end || !is_last {
             return Ok(next);
         }
-        let next = find_trailing_batches(&mut windows, at, end)?.map(|(batches, _)| batches.start).filter(|next| *next != at);
+        let next = find_trailing_batches(&mut windows, at, end)?
+            .map(|(batches, _)| batches.start)
+            .filter(|next| *next != at);
         next.ok_or_else(|| error.clone())
     }
 
@@ -62,23 +77,43 @@ impl Segment {
     /// Reports a bad block in the transaction index, and makes its error non-fatal.
     pub(super) fn note_txn_index_error(&self, error: StorageError) -> StorageError {
         if error.is_unreadable() && !self.is_txn_index_unreadable.swap(true, Ordering::AcqRel) {
-            damage::report_damage(&error.path, 0, format_args!("or later ({}): rebuilding this index", error.reason));
+            damage::report_damage(
+                &error.path,
+                0,
+                format_args!("or later ({}): rebuilding this index", error.reason),
+            );
         }
         error.into_damage_if_unreadable()
     }
 
     pub(in crate::storage) fn verify_txn_index_readable(&self) -> Result<(), StorageError> {
-        fs::with_retry(|| self.inner().txn_index.file.bytes()).map(drop).map_err(|error| self.note_txn_index_error(error))
+        fs::with_retry(|| self.inner().txn_index.file.bytes())
+            .map(drop)
+            .map_err(|error| self.note_txn_index_error(error))
     }
 
     /// Atomically replaces the first `count` entries of the transaction index.
-    pub(in crate::storage) fn replace_aborted(&self, count: usize, mut txns: Vec<AbortedTxn>) -> Result<(), StorageError> {
+    pub(in crate::storage) fn replace_aborted(
+        &self,
+        count: usize,
+        mut txns: Vec<AbortedTxn>,
+    ) -> Result<(), StorageError> {
         let index = &mut self.inner().txn_index;
         for n in count..index.file.len() {
-            txns.push(index.entry(n).map_err(StorageError::into_damage_if_unreadable)?);
+            txns.push(
+                index
+                    .entry(n)
+                    .map_err(StorageError::into_damage_if_unreadable)?,
+            );
         }
         let path = index.file.path().to_owned();
-        fs::write_atomically(&path, &txns.into_iter().flat_map(AbortedTxn::to_bytes).collect::<Vec<_>>())?;
+        fs::write_atomically(
+            &path,
+            &txns
+                .into_iter()
+                .flat_map(AbortedTxn::to_bytes)
+                .collect::<Vec<_>>(),
+        )?;
         *index = TxnIndex::new(path, self.base_offset)?;
         self.is_txn_index_unreadable.store(false, Ordering::Release);
         tracing::warn!("rebuilt the transaction index of {}", self.path().display());
@@ -87,8 +122,16 @@ impl Segment {
 
     /// Returns this segment's value in the list of transaction indexes.
     pub(in crate::storage) fn aborted_count_to_list(&self) -> usize {
-        let is_partial = self.has_bad_blocks() && self.damage().iter().any(|damage| damage.taints != TaintedState::Nothing);
-        if is_partial { PARTLY_REPLAYED } else { self.aborted_count() }
+        let is_partial = self.has_bad_blocks()
+            && self
+                .damage()
+                .iter()
+                .any(|damage| damage.taints != TaintedState::Nothing);
+        if is_partial {
+            PARTLY_REPLAYED
+        } else {
+            self.aborted_count()
+        }
     }
 
     /// Rereads the bad blocks and unmarks any that have recovered. Returns true if any did.
@@ -96,30 +139,51 @@ impl Segment {
         let (file, size) = (self.file()?, self.size_bytes());
         let mut readable = self.bad_blocks.all();
         readable.retain(|bad| {
-            ReadWindow::with_read_size(&file, self.path(), size, 0).visit(bad.start..bad.end.min(size), |_, _| Ok(())).is_ok()
+            ReadWindow::with_read_size(&file, self.path(), size, 0)
+                .visit(bad.start..bad.end.min(size), |_, _| Ok(()))
+                .is_ok()
         });
-        let is_removed =
-            |damage: &Damage| damage.taints == TaintedState::Nothing && readable.iter().any(|it| ranges_overlap(it, &damage.bytes));
+        let is_removed = |damage: &Damage| {
+            damage.taints == TaintedState::Nothing
+                && readable.iter().any(|it| ranges_overlap(it, &damage.bytes))
+        };
         let mut known = self.damage.list();
-        let gone: Vec<Damage> = known.iter().filter(|damage| is_removed(damage)).cloned().collect();
+        let gone: Vec<Damage> = known
+            .iter()
+            .filter(|damage| is_removed(damage))
+            .cloned()
+            .collect();
         self.bad_blocks.forget(|bad| readable.contains(bad));
         self.damage.forget(&mut known, is_removed);
         drop(known);
         for Range { start, .. } in &readable {
-            tracing::warn!("{} can be read again at byte {start}", self.path().display());
+            tracing::warn!(
+                "{} can be read again at byte {start}",
+                self.path().display()
+            );
         }
         // The now readable bytes may still be corrupt.
-        gone.iter().try_for_each(|damage| self.survey(damage.offsets.start, damage.bytes.end))?;
+        gone.iter()
+            .try_for_each(|damage| self.survey(damage.offsets.start, damage.bytes.end))?;
         Ok(!readable.is_empty())
     }
 
     /// Copies `bytes` of the `.log` file to the same positions in `target`, whose name is `path`.
-    pub(in crate::storage) fn copy_to(&self, bytes: Range<u64>, target: &File, path: &Path) -> Result<(), StorageError> {
-        self.window(&*self.file()?, bytes.end, u64::MAX).visit(bytes, |piece, position| fs::write_at(target, path, piece, position))
+    pub(in crate::storage) fn copy_to(
+        &self,
+        bytes: Range<u64>,
+        target: &File,
+        path: &Path,
+    ) -> Result<(), StorageError> {
+        self.window(&*self.file()?, bytes.end, u64::MAX)
+            .visit(bytes, |piece, position| {
+                fs::write_at(target, path, piece, position)
+            })
     }
 
-    /// Replaces the `.log` file by the one at `path`, which has all its batches at the same positions, is
-    /// synced, and has no padding. The caller holds the writer lock, and syncs the directory.
+    /// Replaces the `.log` file by the one at `path`, which has all its batches at the same
+    /// positions, is synced, and has no padding. The caller holds the writer lock, and syncs the
+    /// directory.
     pub(in crate::storage) fn replace_file(&self, path: &Path) -> Result<(), StorageError> {
         let mut known = self.damage.list();
         fs::rename_unsynced(path, self.path())?;
@@ -138,8 +202,12 @@ impl Segment {
         inner.time_index.file.find_bad_blocks()?;
         if inner.has_unreadable_entries() && !self.is_damaged() {
             let known_max = inner.max_timestamp.take();
-            self.rebuild_indexes(&mut inner).inspect_err(|_| inner.max_timestamp = known_max)?;
-            tracing::warn!("rebuilt the offset and time indexes of {}", self.path().display());
+            self.rebuild_indexes(&mut inner)
+                .inspect_err(|_| inner.max_timestamp = known_max)?;
+            tracing::warn!(
+                "rebuilt the offset and time indexes of {}",
+                self.path().display()
+            );
         }
         drop(inner);
         self.verify_txn_index_readable()

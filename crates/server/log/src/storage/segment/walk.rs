@@ -3,7 +3,9 @@
 
 use std::ops::Range;
 
-use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
+use ottla_wire::protocol::batch::{
+    BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD,
+};
 
 use crate::storage::bad_blocks::block_at;
 use crate::storage::errors::StorageError;
@@ -39,42 +41,73 @@ pub(super) struct BatchWalker<'w, 'f> {
     end: Boundary,
     /// The location of the most recent offset gap.
     pub(super) gap: Option<Boundary>,
-    /// Set by [`BatchWalker::verify`] if a gap follows the first batch. Its base offset may then be too low,
-    /// which only the batch before it can show.
+    /// Set by [`BatchWalker::verify`] if a gap follows the first batch. Its base offset may then be
+    /// too low, which only the batch before it can show.
     pub(super) first_unverified: bool,
     pub(super) has_seen_empty_batch: bool,
 }
 
 impl<'w, 'f> BatchWalker<'w, 'f> {
-    pub(super) fn new(window: &'w mut ReadWindow<'f>, at: Boundary, end: Boundary) -> BatchWalker<'w, 'f> {
-        BatchWalker { window, at, end, gap: None, first_unverified: false, has_seen_empty_batch: false }
+    pub(super) fn new(
+        window: &'w mut ReadWindow<'f>,
+        at: Boundary,
+        end: Boundary,
+    ) -> BatchWalker<'w, 'f> {
+        BatchWalker {
+            window,
+            at,
+            end,
+            gap: None,
+            first_unverified: false,
+            has_seen_empty_batch: false,
+        }
     }
 
     /// Advances by one batch, verifying its CRC if it ends at or before byte `verified_to`.
-    pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
+    pub(super) fn step(
+        &mut self,
+        verified_to: u64,
+    ) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
         match self.step_readable(verified_to) {
-            Err(error) if error.is_unreadable() => {
-                Ok(Err(InvalidBatch { at: self.at, problem: error.reason.to_string(), is_unreadable: true }))
-            }
+            Err(error) if error.is_unreadable() => Ok(Err(InvalidBatch {
+                at: self.at,
+                problem: error.reason.to_string(),
+                is_unreadable: true,
+            })),
             stepped => stepped,
         }
     }
 
-    fn step_readable(&mut self, verified_to: u64) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
+    fn step_readable(
+        &mut self,
+        verified_to: u64,
+    ) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
         let at = self.at;
-        let fault = |at, problem: &str| Ok(Err(InvalidBatch { at, problem: problem.to_owned(), is_unreadable: false }));
+        let fault = |at, problem: &str| {
+            Ok(Err(InvalidBatch {
+                at,
+                problem: problem.to_owned(),
+                is_unreadable: false,
+            }))
+        };
         let bytes = self.window.bytes(at.position, BATCH_OVERHEAD)?;
         let header = match BatchHeader::parse(bytes) {
             Ok(header) => header,
-            Err(_) if bytes.len() < BATCH_OVERHEAD => return fault(at, "the file ends inside a batch"),
-            Err(_) if bytes.iter().all(|byte| *byte == 0) => return fault(at, "there are zeroes instead of a batch"),
+            Err(_) if bytes.len() < BATCH_OVERHEAD => {
+                return fault(at, "the file ends inside a batch");
+            }
+            Err(_) if bytes.iter().all(|byte| *byte == 0) => {
+                return fault(at, "there are zeroes instead of a batch");
+            }
             Err(_) => return fault(at, "there is no header of a batch with magic 2"),
         };
         let batch_end = at.position + header.size_bytes() as u64;
         if batch_end > self.end.position {
             return fault(at, "the batch length is invalid");
         }
-        if batch_end <= verified_to && self.checksum(at.position + CRC_START_POSITION, batch_end)? != Some(header.crc) {
+        if batch_end <= verified_to
+            && self.checksum(at.position + CRC_START_POSITION, batch_end)? != Some(header.crc)
+        {
             return fault(at, "the batch's checksum is wrong");
         }
         if header.base_offset < at.offset {
@@ -89,7 +122,10 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
             self.gap = Some(at);
         }
         self.has_seen_empty_batch |= header.record_count == 0;
-        self.at = Boundary { position: batch_end, offset: header.next_offset() };
+        self.at = Boundary {
+            position: batch_end,
+            offset: header.next_offset(),
+        };
         Ok(Ok(header))
     }
 
@@ -97,7 +133,12 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
     fn checksum(&mut self, mut from: u64, to: u64) -> Result<Option<u32>, StorageError> {
         let mut crc = 0;
         while from < to {
-            let piece = self.window.bytes(from, usize::try_from(to - from).unwrap_or(READ_CHUNK_BYTES).min(READ_CHUNK_BYTES))?;
+            let piece = self.window.bytes(
+                from,
+                usize::try_from(to - from)
+                    .unwrap_or(READ_CHUNK_BYTES)
+                    .min(READ_CHUNK_BYTES),
+            )?;
             if piece.is_empty() {
                 return Ok(None);
             }
@@ -109,10 +150,22 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
 
     /// Verifies the next batch, those that end by byte `until`, and the following header, which
     /// confirms their offsets. Returns the boundary after the last fully verified batch.
-    pub(super) fn verify(&mut self, until: u64) -> Result<Result<Boundary, InvalidBatch>, StorageError> {
+    pub(super) fn verify(
+        &mut self,
+        until: u64,
+    ) -> Result<Result<Boundary, InvalidBatch>, StorageError> {
         let (first, mut first_end, mut verified) = (self.at.position, None, self.at);
-        while self.at.position < self.end.position.min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES))) {
-            let verified_to = if self.at.position == first { u64::MAX } else { until };
+        while self.at.position
+            < self
+                .end
+                .position
+                .min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES)))
+        {
+            let verified_to = if self.at.position == first {
+                u64::MAX
+            } else {
+                until
+            };
             if let Err(fault) = self.step(verified_to)? {
                 return Ok(Err(fault));
             }
@@ -122,7 +175,8 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
                 verified = self.at;
             }
         }
-        self.first_unverified |= first_end.is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
+        self.first_unverified |= first_end
+            .is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
         Ok(Ok(verified))
     }
 }
@@ -137,8 +191,14 @@ pub(super) fn find_trailing_batches(
     let mut zeroes_from = end.position;
     while zeroes_from > at.position {
         let from = block_at(zeroes_from - 1).start.max(at.position);
-        let (bytes, None) = ahead.readable_bytes(from, (zeroes_from - from) as usize)? else { break };
-        zeroes_from = from + bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
+        let (bytes, None) = ahead.readable_bytes(from, (zeroes_from - from) as usize)? else {
+            break;
+        };
+        zeroes_from = from
+            + bytes
+                .iter()
+                .rposition(|byte| *byte != 0)
+                .map_or(0, |last| last as u64 + 1);
         if zeroes_from > from {
             break;
         }
@@ -154,11 +214,17 @@ pub(super) fn find_trailing_batches(
             return Ok(false);
         }
         // One zero is not enough: a batch embedded in a value is followed by a zero header count.
-        let is_padding = may_be_padding(next.position, end.position) || end.position - next.position >= BATCH_OVERHEAD as u64;
+        let is_padding = may_be_padding(next.position, end.position)
+            || end.position - next.position >= BATCH_OVERHEAD as u64;
         let is_zeroes = next.position >= zeroes_from && is_padding;
         let (bytes, _) = ahead.readable_bytes(next.position, LOG_OVERHEAD)?;
-        let length = bytes.strip_prefix(&next.offset.to_be_bytes()).and_then(|length| length.try_into().ok()).map(u32::from_be_bytes);
-        let is_torn = length.is_some_and(|length| next.position + LOG_OVERHEAD as u64 + u64::from(length) >= zeroes_from);
+        let length = bytes
+            .strip_prefix(&next.offset.to_be_bytes())
+            .and_then(|length| length.try_into().ok())
+            .map(u32::from_be_bytes);
+        let is_torn = length.is_some_and(|length| {
+            next.position + LOG_OVERHEAD as u64 + u64::from(length) >= zeroes_from
+        });
         found = (is_zeroes || is_torn).then_some((next, is_zeroes));
         Ok(found.is_some())
     })?;
@@ -174,8 +240,12 @@ pub(super) fn find_next_valid_boundary(
     mut is_indexed: impl FnMut(i64, u64) -> Result<bool, StorageError>,
 ) -> Result<Boundary, StorageError> {
     let may_begin = |bytes: &[u8]| {
-        let header = (bytes[HEADER_SIZE_UP_TO_MAGIC - 1] == 2).then(|| BatchHeader::parse(bytes).ok()).flatten();
-        header.map(|header| header.base_offset).filter(|offset| (at.offset..end.offset).contains(offset))
+        let header = (bytes[HEADER_SIZE_UP_TO_MAGIC - 1] == 2)
+            .then(|| BatchHeader::parse(bytes).ok())
+            .flatten();
+        header
+            .map(|header| header.base_offset)
+            .filter(|offset| (at.offset..end.offset).contains(offset))
     };
     let mut position = at.position + 1;
     while position + BATCH_OVERHEAD as u64 <= end.position {
@@ -185,19 +255,27 @@ pub(super) fn find_next_valid_boundary(
             continue;
         }
         let mut headers = bytes.windows(BATCH_OVERHEAD).zip(position..end.position);
-        let Some(candidate) = headers.find_map(|(bytes, position)| Some(Boundary { position, offset: may_begin(bytes)? })) else {
+        let Some(candidate) = headers.find_map(|(bytes, position)| {
+            Some(Boundary {
+                position,
+                offset: may_begin(bytes)?,
+            })
+        }) else {
             position += (bytes.len() - BATCH_OVERHEAD + 1) as u64;
             continue;
         };
         let mut walk = BatchWalker::new(window, candidate, end);
         position = loop {
             let before = walk.at.position;
-            let Ok(header) = walk.step(u64::MAX)? else { break before.max(candidate.position + 1) };
+            let Ok(header) = walk.step(u64::MAX)? else {
+                break before.max(candidate.position + 1);
+            };
             // Zeroes that end inside a header leave a valid batch at offset 0.
             if candidate.offset == at.offset && walk.gap.is_some_and(|gap| gap.position == before) {
                 break before;
             }
-            let is_long = walk.at.position == end.position || walk.at.position - candidate.position >= MIN_VALID_RUN_BYTES;
+            let is_long = walk.at.position == end.position
+                || walk.at.position - candidate.position >= MIN_VALID_RUN_BYTES;
             if is_long || is_indexed(header.last_offset(), before)? {
                 return Ok(candidate);
             }

@@ -32,7 +32,10 @@ pub(super) struct Writeback {
 
 impl Writeback {
     pub(super) fn starting_at(position: u64) -> Writeback {
-        Writeback { position: AtomicU64::new(position), is_queued: AtomicBool::new(false) }
+        Writeback {
+            position: AtomicU64::new(position),
+            is_queued: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn continue_at(&self, position: u64) {
@@ -50,10 +53,14 @@ impl Segment {
     /// Queues the segment for the directory's writeback thread if it has a full step to write.
     #[inline]
     pub(in crate::storage) fn schedule_writeback(self: &Arc<Segment>, dir: &Arc<DirHealth>) {
-        if !self.writeback.next_step(self.size_bytes()).is_empty() && !self.writeback.is_queued.swap(true, Ordering::AcqRel) {
+        if !self.writeback.next_step(self.size_bytes()).is_empty()
+            && !self.writeback.is_queued.swap(true, Ordering::AcqRel)
+        {
             let (segment, health) = (Arc::downgrade(self), Arc::clone(dir));
             dir.writeback_pool.submit(Box::new(move || {
-                let Some(segment) = segment.upgrade() else { return };
+                let Some(segment) = segment.upgrade() else {
+                    return;
+                };
                 let written = health.note(segment.write_back_one_step());
                 segment.writeback.is_queued.store(false, Ordering::Release);
                 if written.unwrap_or(false) {
@@ -76,10 +83,15 @@ impl Segment {
         if step.is_empty() || failed.is_some() {
             return Ok(false);
         }
-        self.writeback.position.fetch_max(step.end, Ordering::Relaxed);
+        self.writeback
+            .position
+            .fetch_max(step.end, Ordering::Relaxed);
         // The log may have been deleted.
-        let Ok(file) = self.file() else { return Ok(false) };
-        fs::write_back(&file, self.path(), step).inspect_err(|error| *failed = Some(Box::new(error.clone())))?;
+        let Ok(file) = self.file() else {
+            return Ok(false);
+        };
+        fs::write_back(&file, self.path(), step)
+            .inspect_err(|error| *failed = Some(Box::new(error.clone())))?;
         Ok(true)
     }
 }
@@ -104,7 +116,13 @@ mod tests {
         for steps in 1..=3 {
             produce(&log, &large_batch());
             log.dir_health().writeback_pool.run(|| ()).await;
-            assert_eq!(log.all_segments()[0].writeback.position.load(Ordering::Relaxed), steps * STEP_BYTES);
+            assert_eq!(
+                log.all_segments()[0]
+                    .writeback
+                    .position
+                    .load(Ordering::Relaxed),
+                steps * STEP_BYTES
+            );
         }
         assert_eq!(log.recovery_point(), 0);
     }
@@ -113,7 +131,14 @@ mod tests {
     fn a_failed_writeback_fails_the_next_sync() {
         let (dir, batch) = (tempfile::tempdir().expect("a directory"), large_batch());
         let segment = Segment::new_empty(dir.path(), 0, &LogConfig::default(), START_MS);
-        segment.append(&[StampedBatch::from_view(&BatchView::parse(&batch).expect("a batch"))], false).expect("appended");
+        segment
+            .append(
+                &[StampedBatch::from_view(
+                    &BatchView::parse(&batch).expect("a batch"),
+                )],
+                false,
+            )
+            .expect("appended");
         fs::faults::fail_after(0);
         segment.write_back().expect_err("the disk fails");
         fs::faults::clear();

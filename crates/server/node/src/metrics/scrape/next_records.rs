@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::BoxFuture;
-use ottla_client::internal::lag::{Fetcher, Fetches, PartitionFetches, Position, Scanner, fetch_request, join_until};
+use ottla_client::internal::lag::{
+    Fetcher, Fetches, PartitionFetches, Position, Scanner, fetch_request, join_until,
+};
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::inter_broker::LeaderLocation;
 use ottla_log::storage::log::FetchIsolation;
@@ -16,7 +18,9 @@ use ottla_replication::replicas::Replicas;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::fetch_request::FetchPartition;
-use ottla_wire::protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
+use ottla_wire::protocol::messages::fetch_response::{
+    AbortedTransaction, FetchableTopicResponse, PartitionData,
+};
 use ottla_wire::protocol::records::Records;
 use tokio::time::Instant;
 
@@ -30,7 +34,10 @@ const DENIAL_RETRY: Duration = Duration::from_secs(3600);
 pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartition, Position)>>) {
     let mut cache = broker.metrics.next_records.lock().await;
     let cache = &mut *cache;
-    if cache.denied_since.is_none_or(|since| since.elapsed() > DENIAL_RETRY) {
+    if cache
+        .denied_since
+        .is_none_or(|since| since.elapsed() > DENIAL_RETRY)
+    {
         (cache.denied, cache.denied_since) = (BTreeSet::new(), Some(Instant::now()));
     }
     // Look up each group's most lagging partition per topic first, in case a scrape limit is hit.
@@ -38,7 +45,12 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
     for positions in readers {
         positions.shared_sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
         for (rank, (partition, position)) in positions.iter_mut().enumerate() {
-            position.set_log(position.log, cache.positions.get(&(partition.clone(), position.committed)));
+            position.set_log(
+                position.log,
+                cache
+                    .positions
+                    .get(&(partition.clone(), position.committed)),
+            );
             if rank == 0 { &mut largest } else { &mut others }.push((&*partition, position));
         }
     }
@@ -46,30 +58,49 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
     let mut scanner = Scanner::new(&fetcher, TIMEOUT, MAX_BYTES, &mut cache.denied);
     scanner.find_next_records(&mut largest).await;
     scanner.find_next_records(&mut others).await;
-    let behind = largest.into_iter().chain(others).filter(|(_, position)| position.offset_lag() > Some(0));
-    cache.positions = behind.map(|(partition, position)| ((partition.clone(), position.committed), *position)).collect_map();
+    let behind = largest
+        .into_iter()
+        .chain(others)
+        .filter(|(_, position)| position.offset_lag() > Some(0));
+    cache.positions = behind
+        .map(|(partition, position)| ((partition.clone(), position.committed), *position))
+        .collect_map();
 }
 
 /// Fetches from this broker's logs, and from the other leaders.
 struct LeaderFetcher<'a>(&'a Broker);
 
 impl Fetcher for LeaderFetcher<'_> {
-    fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
+    fn fetch(
+        &self,
+        wanted: PartitionFetches,
+        isolation: IsolationLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
         let (mut local, mut by_leader) = (Vec::new(), BTreeMap::<i32, PartitionFetches>::new());
         for (topic, fetch) in wanted {
             match self.0.inter_broker.leader(&topic, fetch.partition) {
                 Some(LeaderLocation::ThisBroker) => local.push((topic, fetch)),
-                Some(LeaderLocation::Other(leader)) => by_leader.entry(leader).or_default().push((topic, fetch)),
+                Some(LeaderLocation::Other(leader)) => {
+                    by_leader.entry(leader).or_default().push((topic, fetch))
+                }
                 None => {}
             }
         }
         let (mut fetches, image) = (Fetches::new(), self.0.image());
         for (leader, wanted) in by_leader {
-            let (brokers, mut request) = (Arc::clone(&self.0.inter_broker), fetch_request(wanted, isolation));
+            let (brokers, mut request) = (
+                Arc::clone(&self.0.inter_broker),
+                fetch_request(wanted, isolation),
+            );
             // Recent versions of Fetch have topic ids instead of names.
             let mut names = BTreeMap::new();
             for topic in &mut request.topics {
-                topic.topic_id = image.topics.topic(&topic.topic).map(|it| it.id).unwrap_or_default();
+                topic.topic_id = image
+                    .topics
+                    .topic(&topic.topic)
+                    .map(|it| it.id)
+                    .unwrap_or_default();
                 names.insert(topic.topic_id, topic.topic.clone());
             }
             fetches.spawn(async move {
@@ -87,9 +118,15 @@ impl Fetcher for LeaderFetcher<'_> {
                 if bytes >= MAX_BYTES || Instant::now() + TIMEOUT / 5 >= deadline {
                     break;
                 }
-                let Some(data) = read_local(&replicas, &topic, &fetch, isolation) else { continue };
+                let Some(data) = read_local(&replicas, &topic, &fetch, isolation) else {
+                    continue;
+                };
                 bytes += data.records.as_ref().map_or(0, Records::len);
-                topics.push(FetchableTopicResponse { topic, partitions: vec![data], ..Default::default() });
+                topics.push(FetchableTopicResponse {
+                    topic,
+                    partitions: vec![data],
+                    ..Default::default()
+                });
             }
             Some(topics)
         });
@@ -98,17 +135,37 @@ impl Fetcher for LeaderFetcher<'_> {
 }
 
 /// Returns `None` if the disk is stalled, or if the records are only in tiered storage.
-fn read_local(replicas: &Replicas, topic: &str, fetch: &FetchPartition, isolation: IsolationLevel) -> Option<PartitionData> {
-    let partition = replicas.partition(topic, fetch.partition).ok().filter(|partition| !partition.is_stalled())?;
-    let (log, max_bytes) = (partition.log().ok()?, usize::try_from(fetch.partition_max_bytes).ok()?);
+fn read_local(
+    replicas: &Replicas,
+    topic: &str,
+    fetch: &FetchPartition,
+    isolation: IsolationLevel,
+) -> Option<PartitionData> {
+    let partition = replicas
+        .partition(topic, fetch.partition)
+        .ok()
+        .filter(|partition| !partition.is_stalled())?;
+    let (log, max_bytes) = (
+        partition.log().ok()?,
+        usize::try_from(fetch.partition_max_bytes).ok()?,
+    );
     let isolation = match isolation {
         IsolationLevel::ReadCommitted => FetchIsolation::TransactionCommitted,
         IsolationLevel::ReadUncommitted => FetchIsolation::HighWatermark,
     };
-    let bytes = log.read_verified_up_to(fetch.fetch_offset, max_bytes, isolation).ok()?;
-    let aborted = log.read(fetch.fetch_offset, max_bytes, true, isolation).ok()?.aborted_transactions.unwrap_or_default();
-    let aborted =
-        aborted.iter().map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset, ..Default::default() });
+    let bytes = log
+        .read_verified_up_to(fetch.fetch_offset, max_bytes, isolation)
+        .ok()?;
+    let aborted = log
+        .read(fetch.fetch_offset, max_bytes, true, isolation)
+        .ok()?
+        .aborted_transactions
+        .unwrap_or_default();
+    let aborted = aborted.iter().map(|it| AbortedTransaction {
+        producer_id: it.producer_id,
+        first_offset: it.first_offset,
+        ..Default::default()
+    });
     Some(PartitionData {
         partition_index: fetch.partition,
         records: Some(Records::Bytes(bytes)),

@@ -14,39 +14,102 @@ pub(super) const SOCKET_SERVER_GROUPS: [&str; 2] = ["socketservermetrics", "sock
 
 pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     let telemetry = &broker.telemetry;
-    out.value("kafka_server_client_metrics_instance_count", "Clients that asked which metrics to send.", telemetry.instance_count() as f64);
+    out.value(
+        "kafka_server_client_metrics_instance_count",
+        "Clients that asked which metrics to send.",
+        telemetry.instance_count() as f64,
+    );
     let mut counter = |name: &str, help: &str, value: &AtomicU64| {
-        out.count(&format!("kafka_server_client_metrics_{name}"), help, value.load(Ordering::Relaxed) as f64);
+        out.count(
+            &format!("kafka_server_client_metrics_{name}"),
+            help,
+            value.load(Ordering::Relaxed) as f64,
+        );
     };
-    let TelemetryCounters { pushes, throttled, unknown_subscriptions } = telemetry.counters();
+    let TelemetryCounters {
+        pushes,
+        throttled,
+        unknown_subscriptions,
+    } = telemetry.counters();
     counter("plugin_export", "Metrics taken from clients.", pushes);
-    counter("throttle", "Requests about client metrics that came too early.", throttled);
-    counter("unknown_subscription_request", "Telemetry pushes with an unknown subscription id.", unknown_subscriptions);
+    counter(
+        "throttle",
+        "Requests about client metrics that came too early.",
+        throttled,
+    );
+    counter(
+        "unknown_subscription_request",
+        "Telemetry pushes with an unknown subscription id.",
+        unknown_subscriptions,
+    );
 }
 
 pub(super) fn write_corruption_count(out: &mut Exposition) {
-    let found = ottla_log::internal::damage::subscribe_to_damage().borrow().count;
-    out.count("kafka_log_logmanager_damagedranges", "Damaged ranges of segments and metadata snapshots that were found.", found as f64);
+    let found = ottla_log::internal::damage::subscribe_to_damage()
+        .borrow()
+        .count;
+    out.count(
+        "kafka_log_logmanager_damagedranges",
+        "Damaged ranges of segments and metadata snapshots that were found.",
+        found as f64,
+    );
 }
 
 pub(super) fn connections(out: &mut Exposition, node: &Node) {
     let connections = node.metrics.connections();
-    let labels: Vec<Labels> = connections.iter().map(|(listener, ..)| Labels::one("listener", listener)).collect();
-    let open = || labels.iter().zip(connections.iter().map(|(_, open, _)| *open as f64));
-    let created = || labels.iter().zip(connections.iter().map(|(_, _, created)| *created as f64));
-    let closed = || labels.iter().zip(connections.iter().map(|(_, open, created)| *created as f64 - *open as f64));
+    let labels: Vec<Labels> = connections
+        .iter()
+        .map(|(listener, ..)| Labels::one("listener", listener))
+        .collect();
+    let open = || {
+        labels
+            .iter()
+            .zip(connections.iter().map(|(_, open, _)| *open as f64))
+    };
+    let created = || {
+        labels
+            .iter()
+            .zip(connections.iter().map(|(_, _, created)| *created as f64))
+    };
+    let closed = || {
+        labels.iter().zip(
+            connections
+                .iter()
+                .map(|(_, open, created)| *created as f64 - *open as f64),
+        )
+    };
     for group in SOCKET_SERVER_GROUPS {
         let name = |metric: &str| format!("kafka_server_{group}_{metric}");
-        out.gauge(&name("connection_count"), "Open connections, by listener.", open());
-        out.counter(&name("connection_creation"), "Connections accepted, by listener.", created());
-        out.counter(&name("connection_close"), "Connections closed, by listener.", closed());
+        out.gauge(
+            &name("connection_count"),
+            "Open connections, by listener.",
+            open(),
+        );
+        out.counter(
+            &name("connection_creation"),
+            "Connections accepted, by listener.",
+            created(),
+        );
+        out.counter(
+            &name("connection_close"),
+            "Connections closed, by listener.",
+            closed(),
+        );
     }
 }
 
 pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
     let (sessions, partitions) = broker.fetch_sessions.size();
-    out.value("kafka_server_fetchsessioncache_numincrementalfetchsessions", "Fetch sessions.", sessions as f64);
-    out.value("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", "Partitions in fetch sessions.", partitions as f64);
+    out.value(
+        "kafka_server_fetchsessioncache_numincrementalfetchsessions",
+        "Fetch sessions.",
+        sessions as f64,
+    );
+    out.value(
+        "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached",
+        "Partitions in fetch sessions.",
+        partitions as f64,
+    );
     out.count(
         "kafka_server_fetchsessioncache_incrementalfetchsessionevictions",
         "Fetch sessions that were evicted.",
@@ -55,53 +118,121 @@ pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
 }
 
 /// Writes the network and request handler idle ratios. They are equal, as threads are shared.
-pub(super) fn write_idle_ratio(out: &mut Exposition, now: &CounterSnapshot, earlier: &CounterSnapshot) {
+pub(super) fn write_idle_ratio(
+    out: &mut Exposition,
+    now: &CounterSnapshot,
+    earlier: &CounterSnapshot,
+) {
     let spare = usize::from(ottla_log::internal::Workers::current().is_some());
     let threads = (tokio::runtime::Handle::current().metrics().num_workers() - spare) as f64;
-    let busy = now.busy.saturating_sub(earlier.busy).as_secs_f64() / (now.seconds_since(earlier) * threads);
-    let idle = if busy.is_finite() { (1.0 - busy).clamp(0.0, 1.0) } else { 1.0 };
+    let busy = now.busy.saturating_sub(earlier.busy).as_secs_f64()
+        / (now.seconds_since(earlier) * threads);
+    let idle = if busy.is_finite() {
+        (1.0 - busy).clamp(0.0, 1.0)
+    } else {
+        1.0
+    };
     for name in [
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_network_socketserver_networkprocessoravgidlepercent",
     ] {
-        out.value(name, "How idle the threads that serve requests were in the last minutes, from 0 to 1.", idle);
+        out.value(
+            name,
+            "How idle the threads that serve requests were in the last minutes, from 0 to 1.",
+            idle,
+        );
     }
 }
 
 /// Writes metrics about the process, if the system has `/proc`.
 pub(super) fn write_process_stats(out: &mut Exposition) {
-    let Ok(status) = std::fs::read_to_string("/proc/self/stat") else { return };
+    let Ok(status) = std::fs::read_to_string("/proc/self/stat") else {
+        return;
+    };
     // The program's name is in parentheses and may contain any character.
-    let Some((_, after)) = status.rsplit_once(')') else { return };
-    let fields: Vec<u64> = after.split_whitespace().map(|field| field.parse().unwrap_or(0)).collect();
-    let (ticks, page) = (rustix::param::clock_ticks_per_second() as f64, rustix::param::page_size() as f64);
+    let Some((_, after)) = status.rsplit_once(')') else {
+        return;
+    };
+    let fields: Vec<u64> = after
+        .split_whitespace()
+        .map(|field| field.parse().unwrap_or(0))
+        .collect();
+    let (ticks, page) = (
+        rustix::param::clock_ticks_per_second() as f64,
+        rustix::param::page_size() as f64,
+    );
     // Fields are numbered as in proc(5). The first two, pid and name, are not in `fields`.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0) as f64;
-    out.count("process_cpu_seconds", "Processor time used.", (field(14) + field(15)) / ticks);
-    out.value("process_virtual_memory_bytes", "Address space in use.", field(23));
-    out.value("process_resident_memory_bytes", "Memory in use.", field(24) * page);
+    out.count(
+        "process_cpu_seconds",
+        "Processor time used.",
+        (field(14) + field(15)) / ticks,
+    );
+    out.value(
+        "process_virtual_memory_bytes",
+        "Address space in use.",
+        field(23),
+    );
+    out.value(
+        "process_resident_memory_bytes",
+        "Memory in use.",
+        field(24) * page,
+    );
     if let Some(booted) = number_after("/proc/stat", "btime ") {
-        out.value("process_start_time_seconds", "When the process started, in seconds since 1970.", booted + field(22) / ticks);
+        out.value(
+            "process_start_time_seconds",
+            "When the process started, in seconds since 1970.",
+            booted + field(22) / ticks,
+        );
     }
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-        out.value("process_open_fds", "Open file descriptors.", files.count() as f64);
+        out.value(
+            "process_open_fds",
+            "Open file descriptors.",
+            files.count() as f64,
+        );
     }
     if let Some(limit) = number_after("/proc/self/limits", "Max open files") {
-        out.value("process_max_fds", "The most file descriptors that may be open.", limit);
+        out.value(
+            "process_max_fds",
+            "The most file descriptors that may be open.",
+            limit,
+        );
     }
     let io = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
     for (name, help) in [
         ("read_bytes", "Bytes that the process had read from disks."),
-        ("write_bytes", "Bytes that the process had written to disks."),
-        ("cancelled_write_bytes", "Written bytes that were deleted before they reached a disk."),
-        ("rchar", "Bytes that the process had read, also from the page cache."),
-        ("wchar", "Bytes that the process had written, also to the page cache."),
+        (
+            "write_bytes",
+            "Bytes that the process had written to disks.",
+        ),
+        (
+            "cancelled_write_bytes",
+            "Written bytes that were deleted before they reached a disk.",
+        ),
+        (
+            "rchar",
+            "Bytes that the process had read, also from the page cache.",
+        ),
+        (
+            "wchar",
+            "Bytes that the process had written, also to the page cache.",
+        ),
         ("syscr", "System calls that read."),
         ("syscw", "System calls that wrote."),
     ] {
-        if let Some(count) = io.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")?.parse::<f64>().ok()) {
-            out.value(&format!("kafka_server_kafkaserver_linux_disk_{name}"), help, count);
+        if let Some(count) = io.lines().find_map(|line| {
+            line.strip_prefix(name)?
+                .strip_prefix(": ")?
+                .parse::<f64>()
+                .ok()
+        }) {
+            out.value(
+                &format!("kafka_server_kafkaserver_linux_disk_{name}"),
+                help,
+                count,
+            );
         }
     }
 }

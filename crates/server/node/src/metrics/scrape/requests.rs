@@ -12,26 +12,57 @@ use ottla_wire::protocol::api_key::Api;
 pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let labels = |api: &ApiSnapshot| Labels::one("request", api.name);
     let by_version = now.requests.iter().flat_map(|api| {
-        let labels = move |version: usize| Labels::new([("request", api.name), ("version", &version.to_string())]);
-        api.requests.iter().map(move |&(version, count)| (labels(version), count as f64))
+        let labels = move |version: usize| {
+            Labels::new([("request", api.name), ("version", &version.to_string())])
+        };
+        api.requests
+            .iter()
+            .map(move |&(version, count)| (labels(version), count as f64))
     });
-    out.counter("kafka_network_requestmetrics_requests", "Requests, by API and version.", by_version);
+    out.counter(
+        "kafka_network_requestmetrics_requests",
+        "Requests, by API and version.",
+        by_version,
+    );
     let by_error = now.requests.iter().flat_map(|api| {
-        api.errors.iter().map(move |&(error, count)| (Labels::new([("request", api.name), ("error", error)]), count as f64))
+        api.errors.iter().map(move |&(error, count)| {
+            (
+                Labels::new([("request", api.name), ("error", error)]),
+                count as f64,
+            )
+        })
     });
-    out.counter("kafka_network_requestmetrics_errors", "Error codes in responses, NONE among them, by API.", by_error);
-    let bytes = now.requests.iter().map(|api| (labels(api), api.request_bytes as f64));
-    out.counter("kafka_network_requestmetrics_requestbytes", "Bytes of requests, by API.", bytes);
+    out.counter(
+        "kafka_network_requestmetrics_errors",
+        "Error codes in responses, NONE among them, by API.",
+        by_error,
+    );
+    let bytes = now
+        .requests
+        .iter()
+        .map(|api| (labels(api), api.request_bytes as f64));
+    out.counter(
+        "kafka_network_requestmetrics_requestbytes",
+        "Bytes of requests, by API.",
+        bytes,
+    );
 
     let durations = |of: fn(&ApiSnapshot) -> &Observations| -> Vec<(Labels, Distribution)> {
-        now.requests.iter().map(|api| (labels(api), now.durations(earlier, api, of))).collect()
+        now.requests
+            .iter()
+            .map(|api| (labels(api), now.durations(earlier, api, of)))
+            .collect()
     };
     out.durations(
         "kafka_network_requestmetrics_totaltimems",
         "Milliseconds from a request's arrival until its response was sent.",
         &durations(|api| &api.total),
     );
-    out.durations("kafka_network_requestmetrics_localtimems", "Milliseconds that the handler itself took.", &durations(|api| &api.local));
+    out.durations(
+        "kafka_network_requestmetrics_localtimems",
+        "Milliseconds that the handler itself took.",
+        &durations(|api| &api.local),
+    );
     out.durations(
         "kafka_network_requestmetrics_remotetimems",
         "Milliseconds that a request waited for other replicas or for data.",
@@ -50,20 +81,43 @@ pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &Co
 }
 
 pub(super) fn write_waiting_requests(out: &mut Exposition, broker: &Broker) {
-    let waiting = [Api::Produce, Api::Fetch, Api::ShareFetch]
-        .map(|key| (Labels::one("delayedOperation", key.name()), broker.metrics.requests.waiting(key) as f64));
-    for name in ["kafka_server_delayedoperationpurgatory_purgatorysize", "kafka_server_delayedoperationpurgatory_numdelayedoperations"] {
-        out.gauge(name, "Requests that wait for other replicas or for data.", waiting.iter().map(|(labels, count)| (labels, *count)));
+    let waiting = [Api::Produce, Api::Fetch, Api::ShareFetch].map(|key| {
+        (
+            Labels::one("delayedOperation", key.name()),
+            broker.metrics.requests.waiting(key) as f64,
+        )
+    });
+    for name in [
+        "kafka_server_delayedoperationpurgatory_purgatorysize",
+        "kafka_server_delayedoperationpurgatory_numdelayedoperations",
+    ] {
+        out.gauge(
+            name,
+            "Requests that wait for other replicas or for data.",
+            waiting.iter().map(|(labels, count)| (labels, *count)),
+        );
     }
 }
 
 pub(super) fn topics(out: &mut Exposition, broker: &Broker, image: &MetadataImage) {
-    let (all, by_topic) = broker.metrics.topics.read(|topic| image.topics.topic(topic).is_some());
-    let labels: Vec<Labels> = by_topic.iter().map(|(topic, _)| Labels::one("topic", topic)).collect();
+    let (all, by_topic) = broker
+        .metrics
+        .topics
+        .read(|topic| image.topics.topic(topic).is_some());
+    let labels: Vec<Labels> = by_topic
+        .iter()
+        .map(|(topic, _)| Labels::one("topic", topic))
+        .collect();
     let none = Labels::none();
     for (at, (metric, help)) in topics::METRICS.iter().enumerate() {
         let name = format!("kafka_server_brokertopicmetrics_{metric}");
-        let each = labels.iter().zip(by_topic.iter().map(|(_, counts)| counts[at] as f64));
-        out.counter(&name, &format!("{help} Without a topic: of all topics."), std::iter::once((&none, all[at] as f64)).chain(each));
+        let each = labels
+            .iter()
+            .zip(by_topic.iter().map(|(_, counts)| counts[at] as f64));
+        out.counter(
+            &name,
+            &format!("{help} Without a topic: of all topics."),
+            std::iter::once((&none, all[at] as f64)).chain(each),
+        );
     }
 }

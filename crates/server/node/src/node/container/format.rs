@@ -11,7 +11,9 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
 use ottla_control_plane::config::BrokerConfig;
-use ottla_log::metadata::config::container::{Account, Accounts, ContainerEnv, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV};
+use ottla_log::metadata::config::container::{
+    Account, Accounts, ContainerEnv, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV,
+};
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::config::variables::CLUSTER_ID;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
@@ -30,10 +32,20 @@ const ROLES_OF_SOLE_NODE: &str = "process.roles=broker,controller\ncontroller.li
     listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
 
 /// Returns the config or environment variable that refers to other nodes, if any.
-pub(super) fn find_multi_node_setting(config: &BrokerConfig, variables: ContainerEnv<'_>) -> anyhow::Result<Option<String>> {
-    let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?.unwrap_or_default();
+pub(super) fn find_multi_node_setting(
+    config: &BrokerConfig,
+    variables: ContainerEnv<'_>,
+) -> anyhow::Result<Option<String>> {
+    let initial = variables
+        .get(INITIAL_CONTROLLERS_ENV)
+        .map_err(Error::msg)?
+        .unwrap_or_default();
     let own = format!("{}@", config.node_id);
-    if let Some(other) = initial.split(',').map(str::trim).find(|voter| !voter.is_empty() && !voter.starts_with(&own)) {
+    if let Some(other) = initial
+        .split(',')
+        .map(str::trim)
+        .find(|voter| !voter.is_empty() && !voter.starts_with(&own))
+    {
         return Ok(Some(format!("{INITIAL_CONTROLLERS_ENV} names {other}")));
     }
     // The first controller of a cluster begins without brokers.
@@ -54,26 +66,52 @@ pub(super) fn format_if_new(
     others: Option<&str>,
 ) -> anyhow::Result<()> {
     // Treat an unreadable directory as already formatted. Node startup will report the error.
-    if config.log_dirs.iter().chain([&config.metadata_log_dir]).any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
+    if config
+        .log_dirs
+        .iter()
+        .chain([&config.metadata_log_dir])
+        .any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true))
+    {
         return Ok(());
     }
     directory_names::check(config.originals())?;
     // A restarted container keeps its recorded disk locations; a recreated one has none.
-    missing_disk::check(&missing_disk::directories(config), "create the container again to start with an empty volume")?;
+    missing_disk::check(
+        &missing_disk::directories(config),
+        "create the container again to start with an empty volume",
+    )?;
     if variables.flag(SKIP_FORMAT_ENV).map_err(Error::msg)? == Some(true) {
-        bail!("{} is not formatted, and {SKIP_FORMAT_ENV} forbids it; run kafka-storage format first", config.metadata_log_dir.display());
+        bail!(
+            "{} is not formatted, and {SKIP_FORMAT_ENV} forbids it; run kafka-storage format first",
+            config.metadata_log_dir.display()
+        );
     }
-    let ids: Result<Vec<Option<String>>, String> = CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
-    let cluster_id = ids.map_err(Error::msg)?.into_iter().flatten().next().unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
+    let ids: Result<Vec<Option<String>>, String> =
+        CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
+    let cluster_id = ids
+        .map_err(Error::msg)?
+        .into_iter()
+        .flatten()
+        .next()
+        .unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
     let mut storage = Command::new(program);
-    storage.args(["storage", "format"]).arg(format!("--cluster-id={cluster_id}")).args(quorum_option(config, variables, others)?);
+    storage
+        .args(["storage", "format"])
+        .arg(format!("--cluster-id={cluster_id}"))
+        .args(quorum_option(config, variables, others)?);
 
     // Pass passwords in files, because command lines are visible to all local users.
     let mut files = Vec::new();
     let mut keep = |text: &str| -> anyhow::Result<String> {
-        let beside = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let mut kept = NamedTempFile::new_in(beside).or_else(|_| NamedTempFile::new()).context("cannot create a temporary file")?;
-        kept.write_all(text.as_bytes()).context("cannot write a temporary file")?;
+        let beside = file
+            .parent()
+            .filter(|dir| !dir.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
+        let mut kept = NamedTempFile::new_in(beside)
+            .or_else(|_| NamedTempFile::new())
+            .context("cannot create a temporary file")?;
+        kept.write_all(text.as_bytes())
+            .context("cannot write a temporary file")?;
         let path = kept.path().display().to_string();
         files.push(kept);
         Ok(path)
@@ -81,32 +119,55 @@ pub(super) fn format_if_new(
     // Ignore errors: `ottla environment` already rejected incomplete accounts if a listener needs
     // them.
     let accounts = Accounts::read(variables).ok();
-    for (mechanism, Account { name, password }) in accounts.iter().flat_map(|accounts| scram_users(config, accounts)) {
+    for (mechanism, Account { name, password }) in accounts
+        .iter()
+        .flat_map(|accounts| scram_users(config, accounts))
+    {
         let password = resolved_password(config, name, password)?;
-        storage.arg("--add-scram").arg(format!("{mechanism}=[name={name},password-file={}]", keep(&password)?));
+        storage.arg("--add-scram").arg(format!(
+            "{mechanism}=[name={name},password-file={}]",
+            keep(&password)?
+        ));
     }
     if config.roles_are_given() {
         storage.arg("--config").arg(file);
     } else {
-        let own =
-            config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::DIRECTORY_CONFIGS.contains(&name.as_str()));
-        let own: Vec<String> = own.map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\"))).collect();
-        storage.arg("--config").arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
+        let own = config.originals().iter().filter(|(name, _)| {
+            *name == "node.id" || directory_names::DIRECTORY_CONFIGS.contains(&name.as_str())
+        });
+        let own: Vec<String> = own
+            .map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\")))
+            .collect();
+        storage
+            .arg("--config")
+            .arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
     }
     if config.is_controller() && others.is_some() {
         bootstrap_check::mark_self_formatted(config)?;
     }
-    let status = storage.stdin(Stdio::null()).stdout(Stdio::null()).status().context("cannot run kafka-storage")?;
+    let status = storage
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .status()
+        .context("cannot run kafka-storage")?;
     if !status.success() {
-        bail!("{} could not be formatted, for the reason above", config.metadata_log_dir.display());
+        bail!(
+            "{} could not be formatted, for the reason above",
+            config.metadata_log_dir.display()
+        );
     }
     Ok(())
 }
 
 /// Resolves a config reference in a password, which would otherwise itself become the password.
 fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::Result<String> {
-    let providers = config.originals().iter().filter(|(name, _)| name.starts_with("config.providers"));
-    let mut values: BTreeMap<String, String> = providers.map(|(name, value)| (name.clone(), value.clone())).collect_map();
+    let providers = config
+        .originals()
+        .iter()
+        .filter(|(name, _)| name.starts_with("config.providers"));
+    let mut values: BTreeMap<String, String> = providers
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect_map();
     let key = format!("user_{user}.password");
     values.insert(key.clone(), text.to_owned());
     config_providers::resolve_strictly(&mut values, |_| true)?;
@@ -114,22 +175,35 @@ fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::R
 }
 
 /// Returns the `kafka-storage format` option that selects the initial quorum voters.
-fn quorum_option(config: &BrokerConfig, variables: ContainerEnv<'_>, others: Option<&str>) -> anyhow::Result<Option<String>> {
+fn quorum_option(
+    config: &BrokerConfig,
+    variables: ContainerEnv<'_>,
+    others: Option<&str>,
+) -> anyhow::Result<Option<String>> {
     let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?;
     let voters: Vec<i32> = config.quorum_voters().map(|(id, _)| id).collect();
     if !config.roles_are_given() {
-        let Some(found) = others else { return Ok(Some("--standalone".to_owned())) };
-        bail!("{found}, and process.roles is not set; set KAFKA_PROCESS_ROLES and the listener for controllers on each node");
+        let Some(found) = others else {
+            return Ok(Some("--standalone".to_owned()));
+        };
+        bail!(
+            "{found}, and process.roles is not set; set KAFKA_PROCESS_ROLES and the listener for \
+             controllers on each node"
+        );
     }
     if let Some(found) = others.filter(|_| voters == [config.node_id]) {
         bail!(
-            "{found}, but this node is the only one in controller.quorum.voters and would bootstrap a cluster of its own; set \
-             KAFKA_PROCESS_ROLES and the listeners, and either all voters or only the bootstrap servers"
+            "{found}, but this node is the only one in controller.quorum.voters and would \
+             bootstrap a cluster of its own; set KAFKA_PROCESS_ROLES and the listeners, and either \
+             all voters or only the bootstrap servers"
         );
     }
     if !config.is_controller() || !voters.is_empty() {
         if initial.is_some() && config.is_controller() {
-            print_notice(&format!("{INITIAL_CONTROLLERS_ENV} has no effect, because controller.quorum.voters names the voters"));
+            print_notice(&format!(
+                "{INITIAL_CONTROLLERS_ENV} has no effect, because controller.quorum.voters names \
+                 the voters"
+            ));
         }
         return Ok(None);
     }
@@ -138,7 +212,8 @@ fn quorum_option(config: &BrokerConfig, variables: ContainerEnv<'_>, others: Opt
         (None, None) => "--standalone".to_owned(),
         (None, Some(found)) => {
             print_notice(&format!(
-                "{found}, so this node joins a quorum that exists; the nodes of a new one need {INITIAL_CONTROLLERS_ENV} and empty volumes"
+                "{found}, so this node joins a quorum that exists; the nodes of a new one need \
+                 {INITIAL_CONTROLLERS_ENV} and empty volumes"
             ));
             "--no-initial-controllers".to_owned()
         }
@@ -146,14 +221,36 @@ fn quorum_option(config: &BrokerConfig, variables: ContainerEnv<'_>, others: Opt
 }
 
 /// Returns the (SCRAM mechanism, account) pairs to bootstrap a new cluster with.
-fn scram_users<'a>(config: &BrokerConfig, accounts: &'a Accounts) -> Vec<(&'static str, &'a Account)> {
+fn scram_users<'a>(
+    config: &BrokerConfig,
+    accounts: &'a Accounts,
+) -> Vec<(&'static str, &'a Account)> {
     let mut users = Vec::new();
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-        let is_in = |setting: &str| config.originals().iter().any(|(name, value)| name.ends_with(setting) && value.contains(mechanism));
-        let clients = accounts.clients.iter().filter(|_| is_in("sasl.enabled.mechanisms"));
-        let inter_broker = accounts.inter_broker.iter().filter(|_| is_in("sasl.mechanism.inter.broker.protocol"));
-        let controller = accounts.controller.iter().filter(|_| is_in("sasl.mechanism.controller.protocol"));
-        users.extend(clients.chain(inter_broker).chain(controller).map(|account| (mechanism, account)));
+        let is_in = |setting: &str| {
+            config
+                .originals()
+                .iter()
+                .any(|(name, value)| name.ends_with(setting) && value.contains(mechanism))
+        };
+        let clients = accounts
+            .clients
+            .iter()
+            .filter(|_| is_in("sasl.enabled.mechanisms"));
+        let inter_broker = accounts
+            .inter_broker
+            .iter()
+            .filter(|_| is_in("sasl.mechanism.inter.broker.protocol"));
+        let controller = accounts
+            .controller
+            .iter()
+            .filter(|_| is_in("sasl.mechanism.controller.protocol"));
+        users.extend(
+            clients
+                .chain(inter_broker)
+                .chain(controller)
+                .map(|account| (mechanism, account)),
+        );
     }
     users
 }

@@ -21,7 +21,8 @@ use self::notes::LocationNotes;
 use super::bootstrap_check;
 
 /// The hint that tells the user how to start with an empty directory on purpose.
-pub(super) const NEW_CLUSTER_HINT: &str = "run 'ottla serve' once with --new-cluster to create a new, empty cluster";
+pub(super) const NEW_CLUSTER_HINT: &str =
+    "run 'ottla serve' once with --new-cluster to create a new, empty cluster";
 
 /// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
 pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
@@ -36,14 +37,21 @@ pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
 /// Fails if `dirs` appear to be on a missing disk. `on_purpose` explains how to start empty anyway.
 pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
     // Normal startup already fails if only some are formatted, or one is unreadable.
-    if dirs.iter().any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
+    if dirs
+        .iter()
+        .any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true))
+    {
         return Ok(());
     }
     let (mounts, notes) = (Mounts::read(), LocationNotes::in_user_state_dir(dirs));
     for dir in dirs {
         let noted = || notes.as_ref()?.read(dir)?.evidence(dir, &mounts);
         if let Some(evidence) = unmounted(dir, &mounts).or_else(noted) {
-            bail!("{} is not formatted, and {evidence}; mount its disk or put the data back, or {on_purpose}", dir.display());
+            bail!(
+                "{} is not formatted, and {evidence}; mount its disk or put the data back, or \
+                 {on_purpose}",
+                dir.display()
+            );
         }
     }
     Ok(())
@@ -55,7 +63,11 @@ pub(super) fn missing_mount_evidence(path: &Path) -> Option<String> {
 }
 
 fn unmounted(path: &Path, mounts: &Mounts) -> Option<String> {
-    Some(format!("{} of {} is not mounted", mounts.find_unmounted_ancestor(path)?.display(), mounts::FSTAB))
+    Some(format!(
+        "{} of {} is not mounted",
+        mounts.find_unmounted_ancestor(path)?.display(),
+        mounts::FSTAB
+    ))
 }
 
 /// Records the file system location of a node's directories. They are already formatted, perhaps by
@@ -65,22 +77,41 @@ pub(super) fn record_locations(config: &BrokerConfig) {
     let (mounts, notes) = (Mounts::read(), LocationNotes::in_user_state_dir(&dirs));
     for dir in &dirs {
         // Keep the recorded location of a failed directory.
-        let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else { continue };
+        let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else {
+            continue;
+        };
         if let Some(evidence) = unmounted(dir, &mounts) {
-            warn!("{evidence}, and mounting it will hide what is written to {}", dir.display());
+            warn!(
+                "{evidence}, and mounting it will hide what is written to {}",
+                dir.display()
+            );
         }
         let Some(notes) = &notes else { continue };
         if let Some(old) = notes.read(dir).filter(|old| old.cluster_id != cluster_id)
             && let Some(evidence) = old.evidence(dir, &mounts)
         {
-            warn!("{} holds cluster {cluster_id} and no longer {}, and {evidence}", dir.display(), old.cluster_id);
+            warn!(
+                "{} holds cluster {cluster_id} and no longer {}, and {evidence}",
+                dir.display(),
+                old.cluster_id
+            );
         }
         if let Err(error) = notes.write(dir, &cluster_id, &mounts) {
-            info!("cannot record the location of {}, so only {} can show that its disk is missing: {error}", dir.display(), mounts::FSTAB);
+            info!(
+                "cannot record the location of {}, so only {} can show that its disk is missing: \
+                 {error}",
+                dir.display(),
+                mounts::FSTAB
+            );
         }
     }
 }
 
 pub(super) fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
-    config.log_dirs.iter().chain(super::parts::metadata_only_dir(config)).cloned().collect()
+    config
+        .log_dirs
+        .iter()
+        .chain(super::parts::metadata_only_dir(config))
+        .cloned()
+        .collect()
 }

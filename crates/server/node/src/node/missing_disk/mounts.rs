@@ -57,7 +57,10 @@ impl Mounts {
                 kind: String::from_utf8_lossy(kind).into_owned(),
             })
         });
-        Mounts { wanted: wanted.collect(), present: present.collect() }
+        Mounts {
+            wanted: wanted.collect(),
+            present: present.collect(),
+        }
     }
 
     /// Returns an unmounted [`FSTAB`] mount point that is `path` or one of its ancestors.
@@ -65,15 +68,27 @@ impl Mounts {
         if self.present.is_empty() {
             return None;
         }
-        let is_mounted = |point: &Path| point.parent().is_none() || self.present.iter().any(|mount| mount.point == point);
+        let is_mounted = |point: &Path| {
+            point.parent().is_none() || self.present.iter().any(|mount| mount.point == point)
+        };
         // Avoid touching unrelated mounts: one from a dead network server could hang.
-        let mut absent = self.wanted.iter().filter(|point| !is_mounted(point)).peekable();
+        let mut absent = self
+            .wanted
+            .iter()
+            .filter(|point| !is_mounted(point))
+            .peekable();
         absent.peek()?;
         let path = resolve(path);
-        let holder = self.holder(&path).map_or(Path::new("/"), |mount| &mount.point);
+        let holder = self
+            .holder(&path)
+            .map_or(Path::new("/"), |mount| &mount.point);
         // An unmounted ancestor does not matter if a deeper mount holds the path.
-        let is_missing = |point: &Path| path.starts_with(point) && !is_mounted(point) && point.starts_with(holder);
-        absent.find(|point| is_missing(&resolve(point))).map(PathBuf::as_path)
+        let is_missing = |point: &Path| {
+            path.starts_with(point) && !is_mounted(point) && point.starts_with(holder)
+        };
+        absent
+            .find(|point| is_missing(&resolve(point)))
+            .map(PathBuf::as_path)
     }
 
     /// Returns the file system location of `dir`, which need not exist yet.
@@ -83,20 +98,37 @@ impl Mounts {
         let mut file_system = mount.kind.clone();
         if STABLE_ID_FILE_SYSTEMS.contains(&mount.kind.as_str()) {
             // Use the mount point's id, because btrfs gives each subvolume a different one.
-            file_system = format!("{file_system} {:x}", rustix::fs::statvfs(&mount.point).ok()?.f_fsid);
+            file_system = format!(
+                "{file_system} {:x}",
+                rustix::fs::statvfs(&mount.point).ok()?.f_fsid
+            );
         }
-        let inside: PathBuf = mount.root.components().chain(dir.strip_prefix(&mount.point).ok()?.components()).collect();
-        Some(DiskLocation { file_system, inside: inside.to_string_lossy().escape_debug().to_string() })
+        let inside: PathBuf = mount
+            .root
+            .components()
+            .chain(dir.strip_prefix(&mount.point).ok()?.components())
+            .collect();
+        Some(DiskLocation {
+            file_system,
+            inside: inside.to_string_lossy().escape_debug().to_string(),
+        })
     }
 
     /// Returns the deepest mount that contains a resolved path. On a tie, the latest mount wins.
     fn holder(&self, path: &Path) -> Option<&Mount> {
-        self.present.iter().filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.components().count())
+        self.present
+            .iter()
+            .filter(|mount| path.starts_with(&mount.point))
+            .max_by_key(|mount| mount.point.components().count())
     }
 }
 
 fn lines(table: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
-    table.split(|&byte| byte == b'\n').map(|line| line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty()).collect())
+    table.split(|&byte| byte == b'\n').map(|line| {
+        line.split(u8::is_ascii_whitespace)
+            .filter(|field| !field.is_empty())
+            .collect()
+    })
 }
 
 /// Decodes the octal escapes in fstab and mountinfo, such as `\040` for a space.
@@ -104,7 +136,13 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     loop {
         field = match field {
-            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', rest @ ..] => {
+            [
+                b'\\',
+                high @ b'0'..=b'3',
+                middle @ b'0'..=b'7',
+                low @ b'0'..=b'7',
+                rest @ ..,
+            ] => {
                 bytes.push(((high - b'0') << 6) | ((middle - b'0') << 3) | (low - b'0'));
                 rest
             }
@@ -125,7 +163,10 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
                 resolved.pop();
             } else if component != Component::CurDir {
                 resolved.push(component);
-                if let Some(target) = std::fs::read_link(&resolved).ok().filter(|_| *links < MAX_LINKS) {
+                if let Some(target) = std::fs::read_link(&resolved)
+                    .ok()
+                    .filter(|_| *links < MAX_LINKS)
+                {
                     *links += 1;
                     resolved.pop();
                     follow(resolved, &target, links);
@@ -134,7 +175,11 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
         }
     }
     let mut resolved = PathBuf::new();
-    follow(&mut resolved, &std::path::absolute(path).unwrap_or_else(|_| path.to_owned()), &mut 0);
+    follow(
+        &mut resolved,
+        &std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
+        &mut 0,
+    );
     resolved
 }
 
@@ -146,8 +191,14 @@ pub(super) mod tests {
 
     /// Builds a mount table from an fstab and (root, mount point, type) entries.
     pub(in crate::node) fn machine(fstab: &str, mounted: &[(&str, &str, &str)]) -> Mounts {
-        let line = |(root, point, kind): &(&str, &str, &str)| format!("36 35 98:0 {root} {point} rw shared:1 - {kind} /dev/x rw\n");
-        let mountinfo: Vec<String> = [("/", "/", "xfs")].iter().chain(mounted).map(line).collect();
+        let line = |(root, point, kind): &(&str, &str, &str)| {
+            format!("36 35 98:0 {root} {point} rw shared:1 - {kind} /dev/x rw\n")
+        };
+        let mountinfo: Vec<String> = [("/", "/", "xfs")]
+            .iter()
+            .chain(mounted)
+            .map(line)
+            .collect();
         Mounts::parse(fstab.as_bytes(), mountinfo.concat().as_bytes())
     }
 
@@ -155,13 +206,29 @@ pub(super) mod tests {
     fn fstab_is_read_as_people_write_it() {
         for (line, dir, is_missing) in [
             ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/a", true),
-            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/a/kafka/data/", true),
-            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/b/../a/./data", true),
+            (
+                "UUID=1 /disks/a ext4 defaults 0 2",
+                "/disks/a/kafka/data/",
+                true,
+            ),
+            (
+                "UUID=1 /disks/a ext4 defaults 0 2",
+                "/disks/b/../a/./data",
+                true,
+            ),
             ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/ab", false),
             ("UUID=1 /disks/a ext4 defaults 0 2", "/disks", false),
-            (" \tLABEL=x\t//disks//a/\txfs\tnoauto,nofail # data\r", "/disks/a", true),
+            (
+                " \tLABEL=x\t//disks//a/\txfs\tnoauto,nofail # data\r",
+                "/disks/a",
+                true,
+            ),
             ("/dev/sdb /disks/a", "/disks/a", true),
-            (r"/dev/sdb /disks/my\040disk\134 ext4", r"/disks/my disk\/data", true),
+            (
+                r"/dev/sdb /disks/my\040disk\134 ext4",
+                r"/disks/my disk\/data",
+                true,
+            ),
             ("/srv/kafka /disks/a none bind", "/disks/a", true),
             ("server:/export /disks/a nfs _netdev", "/disks/a", true),
             ("#UUID=1 /disks/a ext4", "/disks/a", false),
@@ -172,33 +239,64 @@ pub(super) mod tests {
             ("/disks/a", "/disks/a", false),
         ] {
             let mounts = machine(&format!("# a comment\n\nproc /proc proc\n{line}"), &[]);
-            assert_eq!(mounts.find_unmounted_ancestor(Path::new(dir)).is_some(), is_missing, "{dir} with {line}");
+            assert_eq!(
+                mounts.find_unmounted_ancestor(Path::new(dir)).is_some(),
+                is_missing,
+                "{dir} with {line}"
+            );
         }
     }
 
     #[test]
     fn only_the_mount_that_would_hold_the_data_counts() {
         let fstab = "a /disks ext4\nb /disks/my\\040disk/ ext4";
-        let missing =
-            |point| machine(fstab, &[("/", point, "xfs")]).find_unmounted_ancestor(Path::new("/disks/my disk/data")).map(Path::to_owned);
+        let missing = |point| {
+            machine(fstab, &[("/", point, "xfs")])
+                .find_unmounted_ancestor(Path::new("/disks/my disk/data"))
+                .map(Path::to_owned)
+        };
         assert_eq!(missing("/disks"), Some("/disks/my disk".into()));
         assert_eq!(missing(r"/disks/my\040disk"), None);
-        assert_eq!(Mounts::parse(fstab.as_bytes(), b"").find_unmounted_ancestor(Path::new("/disks")), None, "the system does not tell");
+        assert_eq!(
+            Mounts::parse(fstab.as_bytes(), b"").find_unmounted_ancestor(Path::new("/disks")),
+            None,
+            "the system does not tell"
+        );
     }
 
     #[test]
     fn links_are_followed_on_both_sides() {
         let temporary = tempfile::tempdir().expect("a directory");
         let root = resolve(temporary.path());
-        for (link, target) in [("data", "disk/kafka"), ("alias", "disk"), ("circle", "circle")] {
+        for (link, target) in [
+            ("data", "disk/kafka"),
+            ("alias", "disk"),
+            ("circle", "circle"),
+        ] {
             symlink(target, root.join(link)).expect("linked");
         }
         let disk = root.join("disk").display().to_string();
-        for (point, dir) in [("disk", "data"), ("alias", "disk/kafka"), ("alias", "data/1")] {
+        for (point, dir) in [
+            ("disk", "data"),
+            ("alias", "disk/kafka"),
+            ("alias", "data/1"),
+        ] {
             let fstab = format!("/dev/sdb {} ext4", root.join(point).display());
-            assert!(machine(&fstab, &[]).find_unmounted_ancestor(&root.join(dir)).is_some(), "{point} {dir}");
-            assert_eq!(machine(&fstab, &[("/", &disk, "xfs")]).find_unmounted_ancestor(&root.join(dir)), None, "{point} {dir}");
-            assert_eq!(machine(&fstab, &[]).find_unmounted_ancestor(&root.join("circle")), None);
+            assert!(
+                machine(&fstab, &[])
+                    .find_unmounted_ancestor(&root.join(dir))
+                    .is_some(),
+                "{point} {dir}"
+            );
+            assert_eq!(
+                machine(&fstab, &[("/", &disk, "xfs")]).find_unmounted_ancestor(&root.join(dir)),
+                None,
+                "{point} {dir}"
+            );
+            assert_eq!(
+                machine(&fstab, &[]).find_unmounted_ancestor(&root.join("circle")),
+                None
+            );
         }
     }
 }

@@ -32,44 +32,87 @@ impl LocationNotes {
         LocationNotes::choose(dirs, |name| std::env::var_os(name).map(PathBuf::from))
     }
 
-    fn choose(dirs: &[PathBuf], variable: impl Fn(&str) -> Option<PathBuf>) -> Option<LocationNotes> {
+    fn choose(
+        dirs: &[PathBuf],
+        variable: impl Fn(&str) -> Option<PathBuf>,
+    ) -> Option<LocationNotes> {
         let variable = |name: &str| variable(name).filter(|dir| dir.is_absolute());
         let folders = [
             variable("XDG_STATE_HOME").map(|dir| dir.join("ottla/disks")),
             // With `XDG_DATA_HOME` set, do not write to the real home directory.
             variable("XDG_DATA_HOME").map(|dir| dir.join("ottla-disks")),
-            variable("HOME").filter(|home| home.is_dir()).map(|home| home.join(".local/state/ottla/disks")),
+            variable("HOME")
+                .filter(|home| home.is_dir())
+                .map(|home| home.join(".local/state/ottla/disks")),
         ];
         let dirs: Vec<PathBuf> = dirs.iter().map(|dir| resolve(dir)).collect();
-        let temporary = [Some("/tmp".into()), variable("TMPDIR")].map(|dir| dir.as_deref().map(resolve));
-        let is_temporary = |path: &PathBuf| temporary.iter().flatten().any(|dir| path.starts_with(dir));
+        let temporary =
+            [Some("/tmp".into()), variable("TMPDIR")].map(|dir| dir.as_deref().map(resolve));
+        let is_temporary =
+            |path: &PathBuf| temporary.iter().flatten().any(|dir| path.starts_with(dir));
         // Kafka rejects unknown subdirectories in a log directory, and tests must not leave note
         // files in the user's home directory.
-        let is_fit =
-            |folder: &PathBuf| !dirs.iter().any(|dir| folder.starts_with(dir)) && (is_temporary(folder) || !dirs.iter().all(is_temporary));
-        folders.into_iter().flatten().map(|folder| resolve(&folder)).find(is_fit).map(LocationNotes)
+        let is_fit = |folder: &PathBuf| {
+            !dirs.iter().any(|dir| folder.starts_with(dir))
+                && (is_temporary(folder) || !dirs.iter().all(is_temporary))
+        };
+        folders
+            .into_iter()
+            .flatten()
+            .map(|folder| resolve(&folder))
+            .find(is_fit)
+            .map(LocationNotes)
     }
 
     /// Returns the path and first line of a directory's note file. Symlinks in `dir` are not
     /// resolved, because they may be on the missing disk.
     fn file(&self, dir: &Path) -> (PathBuf, String) {
-        let dir: PathBuf = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).components().collect();
-        (self.0.join(format!("{:08x}", crc32c::crc32c(dir.as_os_str().as_bytes()))), dir.to_string_lossy().escape_debug().to_string())
+        let dir: PathBuf = std::path::absolute(dir)
+            .unwrap_or_else(|_| dir.to_owned())
+            .components()
+            .collect();
+        (
+            self.0.join(format!(
+                "{:08x}",
+                crc32c::crc32c(dir.as_os_str().as_bytes())
+            )),
+            dir.to_string_lossy().escape_debug().to_string(),
+        )
     }
 
     pub(super) fn read(&self, dir: &Path) -> Option<LocationNote> {
         let (file, name) = self.file(dir);
         let text = std::fs::read_to_string(&file).ok()?;
-        let [noted, cluster_id, file_system, inside] = text.lines().collect::<Vec<_>>()[..] else { return None };
-        let place = DiskLocation { file_system: file_system.to_owned(), inside: inside.to_owned() };
-        (noted == name).then(|| LocationNote { cluster_id: cluster_id.to_owned(), place, link: file.with_extension(LINK_EXTENSION) })
+        let [noted, cluster_id, file_system, inside] = text.lines().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let place = DiskLocation {
+            file_system: file_system.to_owned(),
+            inside: inside.to_owned(),
+        };
+        (noted == name).then(|| LocationNote {
+            cluster_id: cluster_id.to_owned(),
+            place,
+            link: file.with_extension(LINK_EXTENSION),
+        })
     }
 
     /// Records a formatted directory's location, if it has changed.
-    pub(super) fn write(&self, dir: &Path, cluster_id: &str, mounts: &Mounts) -> Result<(), StorageError> {
+    pub(super) fn write(
+        &self,
+        dir: &Path,
+        cluster_id: &str,
+        mounts: &Mounts,
+    ) -> Result<(), StorageError> {
         let (file, name) = self.file(dir);
-        let (link, meta) = (file.with_extension(LINK_EXTENSION), dir.join(META_PROPERTIES));
-        let DiskLocation { file_system, inside } = mounts.place(dir).unwrap_or_default();
+        let (link, meta) = (
+            file.with_extension(LINK_EXTENSION),
+            dir.join(META_PROPERTIES),
+        );
+        let DiskLocation {
+            file_system,
+            inside,
+        } = mounts.place(dir).unwrap_or_default();
         let text = format!("{name}\n{cluster_id}\n{file_system}\n{inside}\n");
         let mut has_changed = !std::fs::read(&file).is_ok_and(|found| found == text.as_bytes());
         if !is_same_file(&link, &meta) {
@@ -79,15 +122,24 @@ impl LocationNotes {
             // Hard links fail across mounts, and on file systems that do not support them.
             has_changed |= std::fs::hard_link(&meta, &link).is_ok();
         }
-        if has_changed { fs::write_atomically(&file, text.as_bytes()) } else { Ok(()) }
+        if has_changed {
+            fs::write_atomically(&file, text.as_bytes())
+        } else {
+            Ok(())
+        }
     }
 
     /// Removes the notes of deleted directories, and notes of `meta`'s directory under an old path.
     fn remove_outdated(&self, meta: &Path) {
-        let links =
-            fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK_EXTENSION));
-        for link in links.filter(|link| is_last_link(link) == Some(true) || is_same_file(link, meta)) {
-            let _ = std::fs::remove_file(link.with_extension("")).and_then(|()| std::fs::remove_file(&link));
+        let links = fs::list(&self.0)
+            .unwrap_or_default()
+            .into_iter()
+            .filter(|path| path.extension().is_some_and(|end| end == LINK_EXTENSION));
+        for link in
+            links.filter(|link| is_last_link(link) == Some(true) || is_same_file(link, meta))
+        {
+            let _ = std::fs::remove_file(link.with_extension(""))
+                .and_then(|()| std::fs::remove_file(&link));
         }
     }
 }
@@ -97,13 +149,18 @@ impl LocationNote {
     pub(super) fn evidence(&self, dir: &Path, mounts: &Mounts) -> Option<String> {
         if let Some(is_deleted) = is_last_link(&self.link) {
             let link = shell_word(&self.link.to_string_lossy());
-            let found = format!("its data was moved or hidden, not deleted (look with: find / -samefile {link})");
+            let found = format!(
+                "its data was moved or hidden, not deleted (look with: find / -samefile {link})"
+            );
             return (!is_deleted).then_some(found);
         }
         let (then, now) = (&self.place, mounts.place(dir)?);
         (*then != DiskLocation::default() && *then != now).then(|| {
             let (was, is) = (&then.file_system, &now.file_system);
-            format!("its data lay on another file system ({} on {was}, and now {} on {is})", then.inside, now.inside)
+            format!(
+                "its data lay on another file system ({} on {was}, and now {} on {is})",
+                then.inside, now.inside
+            )
         })
     }
 }
@@ -127,7 +184,10 @@ mod tests {
     fn only_a_changed_file_system_indicates_a_missing_disk() {
         let folder = tempfile::tempdir().expect("a directory");
         // A nonexistent directory gets no hard link, which simulates a directory on another disk.
-        let (notes, dir) = (LocationNotes(folder.path().join("notes")), Path::new("/disks/a/data"));
+        let (notes, dir) = (
+            LocationNotes(folder.path().join("notes")),
+            Path::new("/disks/a/data"),
+        );
         let (disk, bound) = (("/", "/disks/a", "xfs"), ("/srv/kafka", "/disks/a", "xfs"));
         for (then, now, is_missing) in [
             (&[disk][..], &[disk][..], false),
@@ -140,23 +200,56 @@ mod tests {
             (&[disk], &[("/disks/a/data", "/disks/a/data", "xfs")], true),
         ] {
             notes.write(dir, "id", &machine("", then)).expect("noted");
-            let evidence = notes.read(Path::new("/disks//a/data/")).expect("a note").evidence(dir, &machine("", now));
-            assert_eq!(evidence.is_some(), is_missing, "{then:?}, then {now:?}: {evidence:?}");
+            let evidence = notes
+                .read(Path::new("/disks//a/data/"))
+                .expect("a note")
+                .evidence(dir, &machine("", now));
+            assert_eq!(
+                evidence.is_some(),
+                is_missing,
+                "{then:?}, then {now:?}: {evidence:?}"
+            );
         }
     }
 
     #[test]
     fn notes_are_not_stored_in_data_dirs_or_in_home_for_temporary_data() {
         let chosen = |dir: &str, variables: &[(&str, &str)]| {
-            let variable = |name: &str| variables.iter().find(|(it, _)| *it == name).map(|(_, value)| PathBuf::from(value));
+            let variable = |name: &str| {
+                variables
+                    .iter()
+                    .find(|(it, _)| *it == name)
+                    .map(|(_, value)| PathBuf::from(value))
+            };
             LocationNotes::choose(&[dir.into()], variable).map(|notes| notes.0)
         };
-        assert_eq!(chosen("/disks/a", &[("HOME", "/usr")]), Some("/usr/.local/state/ottla/disks".into()));
-        assert_eq!(chosen("/disks/a", &[("HOME", "/usr"), ("XDG_DATA_HOME", "/d")]), Some("/d/ottla-disks".into()));
-        assert_eq!(chosen("/disks/a", &[("XDG_STATE_HOME", "/s"), ("XDG_DATA_HOME", "/d")]), Some("/s/ottla/disks".into()));
-        for (dir, home) in [("/usr", "/usr"), ("/tmp/a", "/usr"), ("/scratch/a", "/usr"), ("/disks/a", "/no/such/home"), ("/disks/a", ".")]
-        {
-            assert_eq!(chosen(dir, &[("HOME", home), ("TMPDIR", "/scratch")]), None, "{dir} with the home {home}");
+        assert_eq!(
+            chosen("/disks/a", &[("HOME", "/usr")]),
+            Some("/usr/.local/state/ottla/disks".into())
+        );
+        assert_eq!(
+            chosen("/disks/a", &[("HOME", "/usr"), ("XDG_DATA_HOME", "/d")]),
+            Some("/d/ottla-disks".into())
+        );
+        assert_eq!(
+            chosen(
+                "/disks/a",
+                &[("XDG_STATE_HOME", "/s"), ("XDG_DATA_HOME", "/d")]
+            ),
+            Some("/s/ottla/disks".into())
+        );
+        for (dir, home) in [
+            ("/usr", "/usr"),
+            ("/tmp/a", "/usr"),
+            ("/scratch/a", "/usr"),
+            ("/disks/a", "/no/such/home"),
+            ("/disks/a", "."),
+        ] {
+            assert_eq!(
+                chosen(dir, &[("HOME", home), ("TMPDIR", "/scratch")]),
+                None,
+                "{dir} with the home {home}"
+            );
         }
     }
 }

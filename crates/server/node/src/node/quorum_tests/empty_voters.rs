@@ -11,7 +11,10 @@ use super::*;
 const BOOTSTRAP_TIMEOUT: &str = "controller.quorum.bootstrap.timeout.ms";
 const NO_LIMIT: (&str, &str) = (BOOTSTRAP_TIMEOUT, "-1");
 const SHORT_LIMIT: (&str, &str) = (BOOTSTRAP_TIMEOUT, "1");
-const SNAPSHOTS: [(&str, &str); 2] = [("metadata.log.max.record.bytes.between.snapshots", "500"), ("metadata.max.retention.bytes", "1")];
+const SNAPSHOTS: [(&str, &str); 2] = [
+    ("metadata.log.max.record.bytes.between.snapshots", "500"),
+    ("metadata.max.retention.bytes", "1"),
+];
 
 impl Cluster {
     fn metadata_file(&self, index: usize, name: &str) -> PathBuf {
@@ -19,9 +22,16 @@ impl Cluster {
     }
 
     fn log_and_snapshots(&self, index: usize) -> BTreeMap<PathBuf, Vec<u8>> {
-        let paths = std::fs::read_dir(self.metadata_file(index, "")).expect("listed").map(|entry| entry.expect("a file").path());
-        let paths = paths.filter(|path| path.extension().is_some_and(|suffix| suffix == "log" || suffix == "checkpoint"));
-        paths.map(|path| (path.clone(), std::fs::read(path).expect("read"))).collect()
+        let paths = std::fs::read_dir(self.metadata_file(index, ""))
+            .expect("listed")
+            .map(|entry| entry.expect("a file").path());
+        let paths = paths.filter(|path| {
+            path.extension()
+                .is_some_and(|suffix| suffix == "log" || suffix == "checkpoint")
+        });
+        paths
+            .map(|path| (path.clone(), std::fs::read(path).expect("read")))
+            .collect()
     }
 
     /// Stops all nodes, and gives the second and the third a new disk.
@@ -44,8 +54,15 @@ impl Cluster {
 
     /// Waits until every running node has `count` users, all with this prefix.
     async fn wait_for_users(&self, prefix: &str, count: usize) {
-        let are_expected = |users: Vec<String>| users.len() == count && users.iter().all(|user| user.starts_with(prefix));
-        eventually("users everywhere", || self.running().all(|(_, node)| are_expected(users(&node.image()))).then_some(())).await;
+        let are_expected = |users: Vec<String>| {
+            users.len() == count && users.iter().all(|user| user.starts_with(prefix))
+        };
+        eventually("users everywhere", || {
+            self.running()
+                .all(|(_, node)| are_expected(users(&node.image())))
+                .then_some(())
+        })
+        .await;
     }
 
     fn epoch(&self, index: usize) -> i32 {
@@ -58,7 +75,11 @@ impl Cluster {
         self.start_node(index);
         self.properties.pop();
         eventually("lost elections", || {
-            assert!(self.running().all(|(_, node)| node.controller.leader().borrow().id < 0), "an empty node leads");
+            assert!(
+                self.running()
+                    .all(|(_, node)| node.controller.leader().borrow().id < 0),
+                "an empty node leads"
+            );
             (self.epoch(index) >= 3).then_some(())
         })
         .await;
@@ -96,20 +117,39 @@ async fn the_time_limit_does_not_apply_after_a_voter_has_shown_its_metadata() {
     let cluster = Cluster::format(3, 0, &[(BOOTSTRAP_TIMEOUT, "30000"), STATIC]).await;
     for (index, has_heard) in [(1, false), (2, true)] {
         let clock = Arc::new(ottla_wire::common::clock::ManualClock::new(0));
-        let (parts, quorum) = cluster.open_with_clock(index, Arc::clone(&clock) as _).expect("opened");
+        let (parts, quorum) = cluster
+            .open_with_clock(index, Arc::clone(&clock) as _)
+            .expect("opened");
         let node = parts.start(quorum, None, Vec::new()).expect("started");
         let ask = |id, end_offset, pre_vote| {
-            let candidate = ReplicaKey { id, directory_id: Uuid::ZERO };
-            node.controller.vote(VoteAsked { epoch: 1, candidate, voter: None, log_end: LogEnd { last_epoch: 0, end_offset }, pre_vote })
+            let candidate = ReplicaKey {
+                id,
+                directory_id: Uuid::ZERO,
+            };
+            node.controller.vote(VoteAsked {
+                epoch: 1,
+                candidate,
+                voter: None,
+                log_end: LogEnd {
+                    last_epoch: 0,
+                    end_offset,
+                },
+                pre_vote,
+            })
         };
         let other_empty_voter = 4 - index as i32;
         if has_heard {
-            assert!(ask(1, 50, true).await.is_none(), "the third voter may have more");
+            assert!(
+                ask(1, 50, true).await.is_none(),
+                "the third voter may have more"
+            );
         }
 
         assert!(ask(other_empty_voter, 0, false).await.is_none());
         clock.advance(30_000);
-        let is_granted = ask(other_empty_voter, 0, false).await.is_some_and(|response| response.answer.granted);
+        let is_granted = ask(other_empty_voter, 0, false)
+            .await
+            .is_some_and(|response| response.answer.granted);
         assert_eq!(is_granted, !has_heard);
         node.controller.close().await;
     }
@@ -119,11 +159,31 @@ async fn the_time_limit_does_not_apply_after_a_voter_has_shown_its_metadata() {
 async fn an_empty_voter_votes_only_for_the_most_complete_log_until_its_time_limit() {
     let cluster = Cluster::format(3, 0, &[(BOOTSTRAP_TIMEOUT, "30000"), STATIC]).await;
     let clock = Arc::new(ottla_wire::common::clock::ManualClock::new(0));
-    let (parts, quorum) = cluster.open_with_clock(2, Arc::clone(&clock) as _).expect("opened");
+    let (parts, quorum) = cluster
+        .open_with_clock(2, Arc::clone(&clock) as _)
+        .expect("opened");
     let node = parts.start(quorum, None, Vec::new()).expect("started");
     let is_granted = async |id, end_offset| {
-        let (candidate, log_end) = (ReplicaKey { id, directory_id: Uuid::ZERO }, LogEnd { last_epoch: 1, end_offset });
-        let response = node.controller.vote(VoteAsked { epoch: 1, candidate, voter: None, log_end, pre_vote: true }).await;
+        let (candidate, log_end) = (
+            ReplicaKey {
+                id,
+                directory_id: Uuid::ZERO,
+            },
+            LogEnd {
+                last_epoch: 1,
+                end_offset,
+            },
+        );
+        let response = node
+            .controller
+            .vote(VoteAsked {
+                epoch: 1,
+                candidate,
+                voter: None,
+                log_end,
+                pre_vote: true,
+            })
+            .await;
         response.is_some_and(|response| response.answer.granted)
     };
 
@@ -137,7 +197,11 @@ async fn an_empty_voter_votes_only_for_the_most_complete_log_until_its_time_limi
 }
 
 /// Lets two empty voters start a second history, and returns a voter and an observer of the first.
-async fn assert_histories_stay_apart(properties: &[(&'static str, &'static str)], [old, new]: [usize; 2], alter: fn(&Cluster, usize)) {
+async fn assert_histories_stay_apart(
+    properties: &[(&'static str, &'static str)],
+    [old, new]: [usize; 2],
+    alter: fn(&Cluster, usize),
+) {
     let mut cluster = Cluster::start(3, 1, &[properties, &[SHORT_LIMIT]].concat()).await;
     cluster.write_users("old", old).await;
     cluster.lose_two_disks().await;
@@ -151,9 +215,18 @@ async fn assert_histories_stay_apart(properties: &[(&'static str, &'static str)]
         drop(cluster.open(survivor).expect("opened"));
         let before = cluster.log_and_snapshots(survivor);
         cluster.start_node(survivor);
-        let reason = tokio::time::timeout(TIMEOUT, cluster.node(survivor).controller.failed()).await.expect("it stops");
-        assert!(reason.contains("another metadata history on nodes 2, 3"), "{reason}");
-        assert_eq!(cluster.node(survivor).controller.leader().borrow().address, None, "its broker cannot register");
+        let reason = tokio::time::timeout(TIMEOUT, cluster.node(survivor).controller.failed())
+            .await
+            .expect("it stops");
+        assert!(
+            reason.contains("another metadata history on nodes 2, 3"),
+            "{reason}"
+        );
+        assert_eq!(
+            cluster.node(survivor).controller.leader().borrow().address,
+            None,
+            "its broker cannot register"
+        );
         cluster.drop_node(survivor).await;
         assert!(cluster.log_and_snapshots(survivor) == before);
     }
@@ -170,8 +243,16 @@ async fn assert_histories_stay_apart(properties: &[(&'static str, &'static str)]
 const HIGH_EPOCH: i32 = 1000;
 
 fn raise_epoch(cluster: &Cluster, index: usize) {
-    let state = ottla_log::raft::quorum_state::QuorumState { epoch: HIGH_EPOCH, leader_id: Some(2), voted: None };
-    std::fs::write(cluster.metadata_file(index, "quorum-state"), state.to_text(0, 1..=3)).expect("written");
+    let state = ottla_log::raft::quorum_state::QuorumState {
+        epoch: HIGH_EPOCH,
+        leader_id: Some(2),
+        voted: None,
+    };
+    std::fs::write(
+        cluster.metadata_file(index, "quorum-state"),
+        state.to_text(0, 1..=3),
+    )
+    .expect("written");
 }
 
 /// Leaves only the files that Apache Kafka writes too.
@@ -200,10 +281,14 @@ async fn a_survivor_does_not_pass_its_epoch_to_another_history() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_without_a_stored_id_does_not_join_another_history() {
     assert_histories_stay_apart(&[], [1, 20], remove_own_files).await;
-    assert_histories_stay_apart(&[STATIC, SNAPSHOTS[0], SNAPSHOTS[1]], [40, 1], |cluster, index| {
-        remove_own_files(cluster, index);
-        raise_epoch(cluster, index);
-    })
+    assert_histories_stay_apart(
+        &[STATIC, SNAPSHOTS[0], SNAPSHOTS[1]],
+        [40, 1],
+        |cluster, index| {
+            remove_own_files(cluster, index);
+            raise_epoch(cluster, index);
+        },
+    )
     .await;
 }
 
@@ -215,7 +300,8 @@ async fn a_node_without_the_first_batch_learns_the_id_of_its_own_history() {
     remove_own_files(&cluster, 1);
     cluster.start_node(1);
     cluster.write_users("old", 41).await;
-    let [leader, follower] = [0, 1].map(|index| std::fs::read(cluster.metadata_file(index, "history-id")).expect("stored"));
+    let [leader, follower] = [0, 1]
+        .map(|index| std::fs::read(cluster.metadata_file(index, "history-id")).expect("stored"));
     assert_eq!(leader, follower);
 }
 
@@ -240,7 +326,13 @@ async fn an_uncommitted_first_batch_is_no_history() {
 #[test]
 fn the_time_limit_is_a_number_of_milliseconds() {
     for text in ["-2", "never", ""] {
-        let error = BrokerConfig::from_properties(&[(BOOTSTRAP_TIMEOUT.to_owned(), text.to_owned())].into()).expect_err("refused");
-        assert_eq!(error.to_string(), format!("{BOOTSTRAP_TIMEOUT}={text}: expected milliseconds, or -1 for no limit"));
+        let error = BrokerConfig::from_properties(
+            &[(BOOTSTRAP_TIMEOUT.to_owned(), text.to_owned())].into(),
+        )
+        .expect_err("refused");
+        assert_eq!(
+            error.to_string(),
+            format!("{BOOTSTRAP_TIMEOUT}={text}: expected milliseconds, or -1 for no limit")
+        );
     }
 }

@@ -7,7 +7,9 @@ use ottla_control_plane::quorum::BrokerOptions;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Endpoint;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
-use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest};
+use ottla_wire::protocol::messages::{
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest,
+};
 
 use super::*;
 use crate::death_watch;
@@ -19,9 +21,25 @@ impl Cluster {
     async fn format_standalone(&mut self, index: usize) {
         self.drop_node(index).await;
         std::fs::remove_dir_all(self.path(index)).expect("removed");
-        let key = ReplicaKey { id: index as i32 + 1, directory_id: Uuid::from_u128(2000) };
-        let endpoints = vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: self.ports[index].number }];
-        format_node(self.dir.path(), index, key.directory_id, Some(VoterSet::new([Voter { key, endpoints, kraft_versions: (0, 1) }])));
+        let key = ReplicaKey {
+            id: index as i32 + 1,
+            directory_id: Uuid::from_u128(2000),
+        };
+        let endpoints = vec![VoterEndpoint {
+            name: "CONTROLLER".to_owned(),
+            host: "127.0.0.1".to_owned(),
+            port: self.ports[index].number,
+        }];
+        format_node(
+            self.dir.path(),
+            index,
+            key.directory_id,
+            Some(VoterSet::new([Voter {
+                key,
+                endpoints,
+                kraft_versions: (0, 1),
+            }])),
+        );
     }
 }
 
@@ -33,18 +51,35 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     cluster.format_standalone(lost).await;
     cluster.write("without").await;
     cluster.start_node(lost);
-    let reason = tokio::time::timeout(TIMEOUT, cluster.node(lost).controller.failed()).await.expect("it stops");
+    let reason = tokio::time::timeout(TIMEOUT, cluster.node(lost).controller.failed())
+        .await
+        .expect("it stops");
     assert!(reason.contains("--no-initial-controllers"), "{reason}");
-    assert!(reason.contains("if this node has the cluster's topics"), "it cannot know which quorum is the right one: {reason}");
+    assert!(
+        reason.contains("if this node has the cluster's topics"),
+        "it cannot know which quorum is the right one: {reason}"
+    );
     cluster.drop_node(lost).await;
-    assert_eq!(cluster.open(lost).err().map(|error| error.to_string()), Some(reason), "it does not start again");
+    assert_eq!(
+        cluster.open(lost).err().map(|error| error.to_string()),
+        Some(reason),
+        "it does not start again"
+    );
     cluster.write("after").await;
-    assert_eq!(users(&*cluster.settled().await), ["after", "before", "without"]);
+    assert_eq!(
+        users(&*cluster.settled().await),
+        ["after", "before", "without"]
+    );
 }
 
 /// Builds a registration for a fake broker, optionally with a listener on `port`.
 fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRequest {
-    let endpoint = |port| Endpoint { name: "INTERNAL".to_owned(), host: "127.0.0.1".to_owned(), port, security_protocol: 0 };
+    let endpoint = |port| Endpoint {
+        name: "INTERNAL".to_owned(),
+        host: "127.0.0.1".to_owned(),
+        port,
+        security_protocol: 0,
+    };
     let options = BrokerOptions {
         cluster_id: node.cluster_id.clone(),
         listeners: port.map(endpoint).into_iter().collect(),
@@ -58,11 +93,34 @@ fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRe
 
 /// Creates a topic on a controller-only cluster, after registering a fake broker.
 async fn create_topic(node: &Node) {
-    let broker_epoch = node.controller.register_broker(registration(node, 9, None)).await.broker_epoch;
-    let heartbeat = BrokerHeartbeatRequest { broker_id: 9, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
+    let broker_epoch = node
+        .controller
+        .register_broker(registration(node, 9, None))
+        .await
+        .broker_epoch;
+    let heartbeat = BrokerHeartbeatRequest {
+        broker_id: 9,
+        broker_epoch,
+        current_metadata_offset: i64::MAX,
+        ..Default::default()
+    };
     node.controller.heartbeat(heartbeat).await;
-    let topic = CreatableTopic { name: "t".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    let response = node.controller.create_topics(CreateTopicsRequest { topics: vec![topic], ..Default::default() }, None).await;
+    let topic = CreatableTopic {
+        name: "t".to_owned(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let response = node
+        .controller
+        .create_topics(
+            CreateTopicsRequest {
+                topics: vec![topic],
+                ..Default::default()
+            },
+            None,
+        )
+        .await;
     assert_eq!(response.topics[0].error_code, 0);
 }
 
@@ -79,9 +137,16 @@ async fn a_broker_rejects_a_reformatted_quorum_and_keeps_its_metadata() {
         cluster.drop_node(1).await;
         let log = cluster.path(1).join("__cluster_metadata-0");
         let files = || {
-            let paths = std::fs::read_dir(&log).expect("listed").map(|entry| entry.expect("a file").path());
-            let paths = paths.filter(|path| path.extension().is_some_and(|suffix| suffix == "log" || suffix == "checkpoint"));
-            paths.map(|path| (std::fs::metadata(&path).expect("a file").len(), path)).collect::<BTreeSet<_>>()
+            let paths = std::fs::read_dir(&log)
+                .expect("listed")
+                .map(|entry| entry.expect("a file").path());
+            let paths = paths.filter(|path| {
+                path.extension()
+                    .is_some_and(|suffix| suffix == "log" || suffix == "checkpoint")
+            });
+            paths
+                .map(|path| (std::fs::metadata(&path).expect("a file").len(), path))
+                .collect::<BTreeSet<_>>()
         };
 
         cluster.close(0).await;
@@ -93,18 +158,31 @@ async fn a_broker_rejects_a_reformatted_quorum_and_keeps_its_metadata() {
             cluster.start_node(0);
             cluster.close(0).await;
         }
-        // With Apache Kafka or an earlier release as the controller, no history id shows the mistake.
-        std::fs::copy(log.join("history-id"), cluster.path(0).join("__cluster_metadata-0/history-id")).expect("copied");
+        // With Apache Kafka or an earlier release as the controller, no history id shows the
+        // mistake.
+        std::fs::copy(
+            log.join("history-id"),
+            cluster.path(0).join("__cluster_metadata-0/history-id"),
+        )
+        .expect("copied");
         let usual = cluster.properties.clone();
         if has_snapshots {
-            cluster.properties.extend([("metadata.log.max.record.bytes.between.snapshots", "1"), ("metadata.max.retention.bytes", "1")]);
+            cluster.properties.extend([
+                ("metadata.log.max.record.bytes.between.snapshots", "1"),
+                ("metadata.max.retention.bytes", "1"),
+            ]);
         }
         cluster.start_node(0);
         for _ in 0..writes {
             cluster.write("other").await;
         }
-        let first = cluster.path(0).join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
-        eventually("cleaning", || (first.exists() != has_snapshots).then_some(())).await;
+        let first = cluster
+            .path(0)
+            .join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
+        eventually("cleaning", || {
+            (first.exists() != has_snapshots).then_some(())
+        })
+        .await;
         cluster.properties = usual;
 
         let before = files();
@@ -112,9 +190,16 @@ async fn a_broker_rejects_a_reformatted_quorum_and_keeps_its_metadata() {
             cluster.drop_node(1).await;
             cluster.start_node(1);
             let broker = cluster.node(1);
-            eventually("decision", || (broker.controller.refused_leaders() > 0 || broker.image().provenance.offset > 0).then_some(()))
-                .await;
-            assert_eq!((broker.controller.refused_leaders(), files()), (1, before.clone()), "{has_snapshots}, {writes}");
+            eventually("decision", || {
+                (broker.controller.refused_leaders() > 0 || broker.image().provenance.offset > 0)
+                    .then_some(())
+            })
+            .await;
+            assert_eq!(
+                (broker.controller.refused_leaders(), files()),
+                (1, before.clone()),
+                "{has_snapshots}, {writes}"
+            );
         }
 
         // The original controller returns, with a lower epoch than its mistaken replacement.
@@ -134,13 +219,25 @@ async fn a_controller_with_a_full_disk_exits_unless_it_is_the_only_one() {
         ("node.id", "1".to_owned()),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("listeners", "CONTROLLER://127.0.0.1:0".to_owned()),
-        ("controller.quorum.bootstrap.servers", format!("127.0.0.1:{}", cluster.ports[1].number)),
+        (
+            "controller.quorum.bootstrap.servers",
+            format!("127.0.0.1:{}", cluster.ports[1].number),
+        ),
         ("log.dirs", cluster.path(0).display().to_string()),
     ];
-    let config = BrokerConfig::from_properties(&properties.map(|(name, value)| (name.to_owned(), value)).into()).expect("valid");
-    let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default()).await.expect("started");
+    let config = BrokerConfig::from_properties(
+        &properties
+            .map(|(name, value)| (name.to_owned(), value))
+            .into(),
+    )
+    .expect("valid");
+    let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default())
+        .await
+        .expect("started");
     let refusals = eventually("end", || {
-        server.metadata_without_space().fetch_add(1, Ordering::Relaxed);
+        server
+            .metadata_without_space()
+            .fetch_add(1, Ordering::Relaxed);
         None::<String>
     });
     let reason = tokio::select! {
@@ -171,7 +268,8 @@ impl Publisher for HangingPublisher {
 async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nodes() {
     // Raise the fetch timeout: the leader writes nothing for a second while it waits for its image,
     // and holds each fetch for 500 ms, so followers would otherwise start an election.
-    let mut cluster = Cluster::format(3, 1, &[("controller.quorum.fetch.timeout.ms", "5000")]).await;
+    let mut cluster =
+        Cluster::format(3, 1, &[("controller.quorum.fetch.timeout.ms", "5000")]).await;
     let mut disks = Vec::new();
     for index in 0..3 {
         let (disk, hanging) = std::sync::mpsc::channel();
@@ -179,10 +277,18 @@ async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nod
         disks.push(disk);
     }
     cluster.start_node(3);
-    tokio::time::timeout(TIMEOUT, create_topic(cluster.node(3))).await.expect("answered");
+    tokio::time::timeout(TIMEOUT, create_topic(cluster.node(3)))
+        .await
+        .expect("answered");
     assert!((0..3).all(|index| cluster.node(index).image().topics.is_empty()));
     drop(disks);
-    eventually("topic everywhere", || cluster.running().all(|(_, node)| node.image().topics.topic("t").is_some()).then_some(())).await;
+    eventually("topic everywhere", || {
+        cluster
+            .running()
+            .all(|(_, node)| node.image().topics.topic("t").is_some())
+            .then_some(())
+    })
+    .await;
 }
 
 /// Tests that need a bound, non-listening port to refuse connections. On macOS they time out.
@@ -219,9 +325,21 @@ mod closed_ports {
             let node = cluster.node(cluster.leader().await);
             let request = registration(node, id, Some(port.local_addr().expect("bound").port()));
             let epoch = node.controller.register_broker(request).await.broker_epoch;
-            let mut shell = FakeBroker { id, epoch, port, listener: None, connection: None };
+            let mut shell = FakeBroker {
+                id,
+                epoch,
+                port,
+                listener: None,
+                connection: None,
+            };
             shell.heartbeat(cluster).await;
-            eventually("unfencing", || cluster.running().all(|(_, node)| node.image().cluster.is_active(id)).then_some(())).await;
+            eventually("unfencing", || {
+                cluster
+                    .running()
+                    .all(|(_, node)| node.image().cluster.is_active(id))
+                    .then_some(())
+            })
+            .await;
             shell
         }
 
@@ -229,18 +347,37 @@ mod closed_ports {
         async fn heartbeat(&mut self, cluster: &Cluster) {
             cluster.write("active").await;
             let address = ([127, 0, 0, 1], cluster.ports[cluster.leader().await].number).into();
-            let connection = Connection::connect(address, &connection_options(self.id)).await.expect("connected");
+            let connection = Connection::connect(address, &connection_options(self.id))
+                .await
+                .expect("connected");
             let (broker_id, broker_epoch) = (self.id, self.epoch);
-            let request = BrokerHeartbeatRequest { broker_id, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
-            assert_eq!(connection.send(&request).await.expect("answered").error_code, 0);
+            let request = BrokerHeartbeatRequest {
+                broker_id,
+                broker_epoch,
+                current_metadata_offset: i64::MAX,
+                ..Default::default()
+            };
+            assert_eq!(
+                connection
+                    .send(&request)
+                    .await
+                    .expect("answered")
+                    .error_code,
+                0
+            );
             self.connection = Some(connection);
         }
 
         /// Starts listening, and waits until `controllers` controllers have probed the port.
         async fn listen(&mut self, controllers: usize) {
-            let listener = FakeBroker::socket(self.port.local_addr().expect("bound").port()).listen(16).expect("listening");
+            let listener = FakeBroker::socket(self.port.local_addr().expect("bound").port())
+                .listen(16)
+                .expect("listening");
             for _ in 0..controllers {
-                tokio::time::timeout(TIMEOUT, listener.accept()).await.expect("the controller tries again").expect("accepted");
+                tokio::time::timeout(TIMEOUT, listener.accept())
+                    .await
+                    .expect("the controller tries again")
+                    .expect("accepted");
             }
             self.listener = Some(listener);
         }
@@ -248,7 +385,10 @@ mod closed_ports {
         /// Simulates a broker crash, and waits until the broker is fenced.
         async fn die(&mut self, node: &Node) {
             (self.listener, self.connection) = (None, None);
-            eventually("fencing", || (!node.image().cluster.is_active(self.id)).then_some(())).await;
+            eventually("fencing", || {
+                (!node.image().cluster.is_active(self.id)).then_some(())
+            })
+            .await;
         }
     }
 
@@ -266,7 +406,10 @@ mod closed_ports {
         let patient = [
             ("controller.quorum.fetch.timeout.ms", "20000"),
             ("inter.broker.listener.name", "INTERNAL"),
-            ("listener.security.protocol.map", "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            (
+                "listener.security.protocol.map",
+                "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            ),
             LONG_SESSIONS,
         ];
         let mut cluster = Cluster::start(3, 0, &patient).await;
@@ -286,7 +429,10 @@ mod closed_ports {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_broker_is_not_fenced_if_live_brokers_refuse_connections_too() {
         let cluster = Cluster::start(1, 0, &[LONG_SESSIONS]).await;
-        let (mut broken, mut witness) = (FakeBroker::register(&cluster, 11).await, FakeBroker::register(&cluster, 12).await);
+        let (mut broken, mut witness) = (
+            FakeBroker::register(&cluster, 11).await,
+            FakeBroker::register(&cluster, 12).await,
+        );
         broken.listen(1).await;
         witness.listen(1).await;
         cluster.write("seen").await;
@@ -304,8 +450,15 @@ mod closed_ports {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_death_watch_can_be_turned_off() {
     let cluster = Cluster::start(1, 0, &[("controller.death.watch.enable", "false")]).await;
-    tokio::time::timeout(TIMEOUT, death_watch::run(Arc::clone(cluster.node(0)))).await.expect("it does not run");
-    let misspelled = [("controller.death.watch.enable".to_owned(), "off".to_owned())].into_iter().collect();
+    tokio::time::timeout(TIMEOUT, death_watch::run(Arc::clone(cluster.node(0))))
+        .await
+        .expect("it does not run");
+    let misspelled = [("controller.death.watch.enable".to_owned(), "off".to_owned())]
+        .into_iter()
+        .collect();
     let error = BrokerConfig::from_properties(&misspelled).expect_err("refused");
-    assert_eq!(error.to_string(), "controller.death.watch.enable=off: expected true or false");
+    assert_eq!(
+        error.to_string(),
+        "controller.death.watch.enable=off: expected true or false"
+    );
 }

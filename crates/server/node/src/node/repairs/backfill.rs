@@ -15,14 +15,18 @@ use tracing::info;
 use super::peer::{Peer, unless_stopping};
 use super::remote_source::RemoteSource;
 
-/// A download leaves 5 % of the disk free, within these limits. With less, the rebuild stops midway.
+/// A download leaves 5 % of the disk free, within these limits. With less, the rebuild stops
+/// midway.
 const MIN_RESERVED_BYTES: u64 = 320 << 20;
 const MAX_RESERVED_BYTES: u64 = 2 << 30;
-const ADVICE: &str = "fix that, switch tiering on again, or give these records up with local.retention.bytes=0";
+const ADVICE: &str =
+    "fix that, switch tiering on again, or give these records up with local.retention.bytes=0";
 
 /// Backfills the partitions whose tiering was disabled. Blocks.
 pub(in crate::node) fn run(broker: &Broker) {
-    broker.replicas.backfill_with(|partition| backfill(broker, partition).map_err(|error| error.to_string()));
+    broker
+        .replicas
+        .backfill_with(|partition| backfill(broker, partition).map_err(|error| error.to_string()));
 }
 
 fn repair_error(reason: &str) -> RepairError {
@@ -30,27 +34,48 @@ fn repair_error(reason: &str) -> RepairError {
 }
 
 fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairError> {
-    let log = partition.check_disk().and_then(|()| partition.log()).map_err(|_| repair_error("it is offline"))?;
+    let log = partition
+        .check_disk()
+        .and_then(|()| partition.log())
+        .map_err(|_| repair_error("it is offline"))?;
     let name = partition.topic_partition();
     match broker.replicas.drain(name) {
         _ if is_tiered(&broker.image(), &name.topic) => Ok(()),
-        drain if !partition.is_leader() => backfill_follower(broker, partition, &log, drain.is_some()),
-        Some(drain) if log.relies_on_store() => {
-            backfill_leader(broker, partition, &log, drain.led_in_epoch == Some(partition.leader_epoch()))
+        drain if !partition.is_leader() => {
+            backfill_follower(broker, partition, &log, drain.is_some())
         }
+        Some(drain) if log.relies_on_store() => backfill_leader(
+            broker,
+            partition,
+            &log,
+            drain.led_in_epoch == Some(partition.leader_epoch()),
+        ),
         _ => Ok(()),
     }
 }
 
 /// `has_led` means that no other replica has led since tiering was disabled.
-fn backfill_leader(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, has_led: bool) -> Result<(), RepairError> {
-    let Some(tiering) = &broker.tiering else { return Ok(()) };
+fn backfill_leader(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    log: &Arc<Log>,
+    has_led: bool,
+) -> Result<(), RepairError> {
+    let Some(tiering) = &broker.tiering else {
+        return Ok(());
+    };
     let with_advice = |problem: String| RepairError::Failed(format!("{problem}; {ADVICE}"));
-    let (own_start, mut start) = (log.local_log_start_offset(), tiering.local_retention_start(partition, log).map_err(with_advice)?);
+    let (own_start, mut start) = (
+        log.local_log_start_offset(),
+        tiering
+            .local_retention_start(partition, log)
+            .map_err(with_advice)?,
+    );
     let peer = match peer_with_oldest_records(Peer::all(broker, partition), own_start) {
         found if has_led || start <= log.log_start_offset() => found.unwrap_or_default(),
         // An earlier leader may have kept more than local retention does now.
-        found => found?.inspect(|(_, its_start)| start = start.min(*its_start).max(log.log_start_offset())),
+        found => found?
+            .inspect(|(_, its_start)| start = start.min(*its_start).max(log.log_start_offset())),
     };
     if start >= own_start {
         return Ok(());
@@ -62,26 +87,50 @@ fn backfill_leader(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, 
             copied => return copied.map(|()| log_completion(partition)),
         }
     }
-    let spans = unless_stopping(broker, tiering.spans_before_local_log(partition, log, start));
-    let spans = spans.ok_or_else(|| repair_error("the broker stops"))?.map_err(with_advice)?;
+    let spans = unless_stopping(
+        broker,
+        tiering.spans_before_local_log(partition, log, start),
+    );
+    let spans = spans
+        .ok_or_else(|| repair_error("the broker stops"))?
+        .map_err(with_advice)?;
     if spans.is_empty() {
         return Ok(());
     }
     let (total, free) = fs::space(&log.dir())?;
     let reserved = (total / 20).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES);
-    let needed = spans.iter().map(|span| span.segment.size_bytes).sum::<u64>() + log.size_bytes() + reserved;
+    let needed = spans
+        .iter()
+        .map(|span| span.segment.size_bytes)
+        .sum::<u64>()
+        + log.size_bytes()
+        + reserved;
     if needed > free {
-        return Err(with_advice(format!("their download needs {needed} bytes of disk space, but only {free} are free")));
+        return Err(with_advice(format!(
+            "their download needs {needed} bytes of disk space, but only {free} are free"
+        )));
     }
-    let source = RemoteSource { broker, storage: tiering.storage(), spans, log };
+    let source = RemoteSource {
+        broker,
+        storage: tiering.storage(),
+        spans,
+        log,
+    };
     copy_from(broker, partition, log, &source, start, true)
         .map(|()| log_completion(partition))
         .map_err(|error| with_advice(error.to_string()))
 }
 
-fn backfill_follower(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, drains: bool) -> Result<(), RepairError> {
+fn backfill_follower(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    log: &Arc<Log>,
+    drains: bool,
+) -> Result<(), RepairError> {
     let (own_start, followed) = (log.local_log_start_offset(), partition.leader_to_follow());
-    let source = Peer::all(broker, partition).into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id));
+    let source = Peer::all(broker, partition)
+        .into_iter()
+        .find(|it| followed.is_some_and(|(id, _)| id == it.id));
     let source = source.ok_or_else(|| repair_error("the partition has no leader"))?;
     let local_start = || match source.offsets().map_err(RepairError::NoSource)? {
         offsets if offsets.relies_on_store => Err(repair_error("its leader is still tiered")),
@@ -100,12 +149,18 @@ fn backfill_follower(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>
         return Ok(());
     }
     copy_from(broker, partition, log, &source, start, drains)?;
-    let Ok(log) = partition.log() else { return Err(repair_error("it is offline")) };
+    let Ok(log) = partition.log() else {
+        return Err(repair_error("it is offline"));
+    };
     if !drains {
         // The records may have been deleted: the local log ignored any DeleteRecords below its own
         // start.
         let has_none = source.read(own_start - 1).is_err() && source.is_out_of_range();
-        log.maybe_increment_log_start_offset(if has_none { own_start } else { source.log_start_offset.get() })?;
+        log.maybe_increment_log_start_offset(if has_none {
+            own_start
+        } else {
+            source.log_start_offset.get()
+        })?;
     }
     log_completion(partition);
     Ok(())
@@ -121,12 +176,22 @@ fn copy_from(
     drains: bool,
 ) -> Result<(), RepairError> {
     let (name, sources) = (partition.topic_partition(), [source]);
-    info!("{name}: copying the offsets {start} to {} from {source}", log.local_log_start_offset() - 1);
+    info!(
+        "{name}: copying the offsets {start} to {} from {source}",
+        log.local_log_start_offset() - 1
+    );
     // The copy moves the log start, so it is void once tiering or local retention changes.
-    let limits = || broker.config().tier_config(&broker.replicas.host().image(), &name.topic);
+    let limits = || {
+        broker
+            .config()
+            .tier_config(&broker.replicas.host().image(), &name.topic)
+    };
     let first_limits = limits();
     let is_outdated = || drains && (!broker.replicas.is_draining(name) || limits() != first_limits);
-    let mut rebuild = broker.replicas.log_dirs().begin_backfill(log, &sources, start)?;
+    let mut rebuild = broker
+        .replicas
+        .log_dirs()
+        .begin_backfill(log, &sources, start)?;
     let caught_up = rebuild.catch_up(|| broker.is_stopping() || is_outdated());
     // A non-tiered leader must not backfill, as clients have already seen its log start offset.
     if !drains && partition.leader_to_follow().is_none() {
@@ -142,16 +207,27 @@ fn copy_from(
 
 fn log_completion(partition: &Partition) {
     if let Ok(log) = partition.log() {
-        info!("{}: this replica now has all records from offset {} on", log.topic_partition(), log.local_log_start_offset());
+        info!(
+            "{}: this replica now has all records from offset {} on",
+            log.topic_partition(),
+            log.local_log_start_offset()
+        );
     }
 }
 
 /// Returns the follower with the lowest local log start offset below `own_start`, if any. All peers
 /// must respond, because an offline one may be the former leader whose records must be kept.
-fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<(Peer<'_>, i64)>, RepairError> {
+fn peer_with_oldest_records(
+    peers: Vec<Peer<'_>>,
+    own_start: i64,
+) -> Result<Option<(Peer<'_>, i64)>, RepairError> {
     let (mut best, mut best_start) = (None, own_start);
     for peer in peers {
-        let advice = |problem| repair_error(&format!("{problem}; bring it back, or switch tiering on again while you replace it"));
+        let advice = |problem| {
+            repair_error(&format!(
+                "{problem}; bring it back, or switch tiering on again while you replace it"
+            ))
+        };
         let offsets = peer.offsets().map_err(advice)?;
         if offsets.local_log_start_offset < best_start && offsets.log_end_offset >= own_start {
             (best, best_start) = (Some(peer), offsets.local_log_start_offset);
@@ -159,7 +235,9 @@ fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Opti
     }
     match best {
         // An out-of-sync peer may still have records that an unclean election replaced.
-        Some(peer) if !peer.is_in_sync() => Err(repair_error(&format!("{peer} is not in sync yet"))),
+        Some(peer) if !peer.is_in_sync() => {
+            Err(repair_error(&format!("{peer} is not in sync yet")))
+        }
         best => Ok(best.map(|peer| (peer, best_start))),
     }
 }
@@ -167,7 +245,13 @@ fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Opti
 /// Returns whether local retention explains why this log lacks the first of `batches`.
 fn has_expired(log: &Log, batches: &[u8], now_ms: i64) -> bool {
     let config = log.config();
-    let timestamp = Batches::new(batches).map_while(Result::ok).next().map_or(-1, |batch| batch.header().max_timestamp);
-    let is_old = timestamp >= 0 && (0..now_ms.saturating_sub(timestamp)).contains(&config.retention_ms);
-    config.cleanup_policy.delete && (is_old || u64::try_from(config.retention_bytes).is_ok_and(|limit| log.size_bytes() >= limit))
+    let timestamp = Batches::new(batches)
+        .map_while(Result::ok)
+        .next()
+        .map_or(-1, |batch| batch.header().max_timestamp);
+    let is_old =
+        timestamp >= 0 && (0..now_ms.saturating_sub(timestamp)).contains(&config.retention_ms);
+    config.cleanup_policy.delete
+        && (is_old
+            || u64::try_from(config.retention_bytes).is_ok_and(|limit| log.size_bytes() >= limit))
 }

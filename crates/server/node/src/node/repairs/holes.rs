@@ -31,16 +31,28 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
     let mut checks = Vec::new();
     loop {
         let new = std::mem::take(&mut *broker.replicas.host().repairs.logs_with_gaps.lock());
-        checks.extend(new.into_iter().map(|name| GapCheck { name, compared: Vec::new(), failures: 0, not_before: Instant::now() }));
+        checks.extend(new.into_iter().map(|name| GapCheck {
+            name,
+            compared: Vec::new(),
+            failures: 0,
+            not_before: Instant::now(),
+        }));
         if !checks.is_empty() {
             let broker = Arc::clone(&broker);
             let unfinished = spawn_blocking(move || {
-                checks.retain_mut(|check| Instant::now() < check.not_before || !check.advance(&broker));
+                checks.retain_mut(|check| {
+                    Instant::now() < check.not_before || !check.advance(&broker)
+                });
                 checks
             });
             checks = unfinished.await.unwrap_or_default();
         }
-        tokio::time::sleep(if checks.is_empty() { IDLE_INTERVAL } else { CHECK_INTERVAL }).await;
+        tokio::time::sleep(if checks.is_empty() {
+            IDLE_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        })
+        .await;
     }
 }
 
@@ -48,11 +60,20 @@ fn has_holes(log: &Log) -> bool {
     log.damage().iter().any(Damage::is_hole)
 }
 
-/// Handles a repair that keeps failing. A follower truncates at its holes instead, and a leader lets
-/// readers skip them while it has no source. Blocks.
+/// Handles a repair that keeps failing. A follower truncates at its holes instead, and a leader
+/// lets readers skip them while it has no source. Blocks.
 pub(super) fn abandon_repair(broker: &Broker, name: &TopicPartition, has_no_source: bool) {
-    let Some(log) = broker.replicas.log_dirs().log(name).filter(|log| has_holes(log)) else { return };
-    let Ok(partition) = broker.replicas.partition(&name.topic, name.partition) else { return };
+    let Some(log) = broker
+        .replicas
+        .log_dirs()
+        .log(name)
+        .filter(|log| has_holes(log))
+    else {
+        return;
+    };
+    let Ok(partition) = broker.replicas.partition(&name.topic, name.partition) else {
+        return;
+    };
     if !partition.is_leader() || (has_no_source && log.damage().iter().all(Damage::is_hole)) {
         partition.end_hole_repair();
         log.forget_holes();
@@ -63,8 +84,15 @@ impl GapCheck {
     /// A leader asks all running replicas, and a follower its leader.
     /// Returns whether the check is done. Blocks.
     fn advance(&mut self, broker: &Broker) -> bool {
-        let Some(log) = broker.replicas.log_dirs().log(&self.name) else { return true };
-        let Ok(partition) = broker.replicas.partition(&self.name.topic, self.name.partition) else { return false };
+        let Some(log) = broker.replicas.log_dirs().log(&self.name) else {
+            return true;
+        };
+        let Ok(partition) = broker
+            .replicas
+            .partition(&self.name.topic, self.name.partition)
+        else {
+            return false;
+        };
         if has_holes(&log) {
             return false;
         }
@@ -74,8 +102,15 @@ impl GapCheck {
             return false;
         }
         let mut peers = Peer::all(broker, &partition);
-        if let Some((leader, _)) = partition.leader_to_follow().filter(|_| partition.awaits_hole_repair()) {
-            let is_compared = log.is_tiered() || peers.iter().filter(|peer| peer.id == leader).all(|peer| self.compare(&log, peer));
+        if let Some((leader, _)) = partition
+            .leader_to_follow()
+            .filter(|_| partition.awaits_hole_repair())
+        {
+            let is_compared = log.is_tiered()
+                || peers
+                    .iter()
+                    .filter(|peer| peer.id == leader)
+                    .all(|peer| self.compare(&log, peer));
             if !has_holes(&log) && (is_compared || self.failures >= MAX_FOLLOWER_ATTEMPTS) {
                 partition.end_hole_repair();
             }

@@ -34,15 +34,29 @@ impl<'a> Peer<'a> {
     /// Returns the partition's other replicas, with ISR members first.
     pub(super) fn all(broker: &'a Broker, partition: &'a Partition) -> Vec<Peer<'a>> {
         let registration = partition.registration();
-        let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
-        let mut peers: Vec<Peer<'a>> =
-            others.map(|&id| Peer { broker, partition, id, log_start_offset: Cell::new(-1), last_answer: Cell::new(None) }).collect();
+        let others = registration
+            .replicas
+            .iter()
+            .filter(|&&id| id != broker.node_id());
+        let mut peers: Vec<Peer<'a>> = others
+            .map(|&id| Peer {
+                broker,
+                partition,
+                id,
+                log_start_offset: Cell::new(-1),
+                last_answer: Cell::new(None),
+            })
+            .collect();
         peers.shared_sort_by_key(|peer| !peer.is_in_sync());
         peers
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced)
+        self.broker
+            .image()
+            .cluster
+            .broker(self.id)
+            .is_some_and(|broker| !broker.fenced)
     }
 
     pub(super) fn has_answered(&self) -> bool {
@@ -59,7 +73,12 @@ impl<'a> Peer<'a> {
 
     /// Queries the replica's offsets. The error names the broker.
     pub(super) fn offsets(&self) -> Result<PeerOffsets, String> {
-        let asked = unless_stopping(self.broker, self.broker.replicas.fetch_peer_offsets(self.id, self.partition.topic_partition()));
+        let asked = unless_stopping(
+            self.broker,
+            self.broker
+                .replicas
+                .fetch_peer_offsets(self.id, self.partition.topic_partition()),
+        );
         asked.unwrap_or_else(|| Err("the broker stops".to_owned()))
     }
 }
@@ -87,16 +106,24 @@ impl std::fmt::Display for Peer<'_> {
 impl Source for Peer<'_> {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         self.last_answer.set(None);
-        let fetchers = self.broker.replicas.fetchers().filter(|_| self.is_running()).ok_or("is down")?;
+        let fetchers = self
+            .broker
+            .replicas
+            .fetchers()
+            .filter(|_| self.is_running())
+            .ok_or("is down")?;
         let request = self.broker.replicas.debug_replica_request(
             self.partition.topic_id(),
             self.partition.topic_partition().partition,
             offset,
             FETCH_BYTES,
         );
-        let response =
-            unless_stopping(self.broker, async { tokio::time::timeout(FETCH_TIMEOUT, fetchers.fetch_once(self.id, &request)).await });
-        let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
+        let response = unless_stopping(self.broker, async {
+            tokio::time::timeout(FETCH_TIMEOUT, fetchers.fetch_once(self.id, &request)).await
+        });
+        let response = response
+            .and_then(|in_time| in_time.ok()?.ok())
+            .ok_or("does not answer")?;
         let (code, log_start_offset, records) = fetched(response);
         self.last_answer.set(Some(code));
         match code {
@@ -104,14 +131,21 @@ impl Source for Peer<'_> {
                 self.log_start_offset.set(log_start_offset);
                 Ok(records)
             }
-            ErrorCode::TopicAuthorizationFailed => Err("denies this broker Read on the topic".to_owned()),
-            ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Err(format!("cannot read offset {offset} either")),
+            ErrorCode::TopicAuthorizationFailed => {
+                Err("denies this broker Read on the topic".to_owned())
+            }
+            ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => {
+                Err(format!("cannot read offset {offset} either"))
+            }
             error => Err(format!("answers {}", error.name())),
         }
     }
 
     fn is_damaged(&self) -> bool {
-        matches!(self.last_answer.get(), Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage))
+        matches!(
+            self.last_answer.get(),
+            Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)
+        )
     }
 
     fn is_in_sync(&self) -> bool {

@@ -28,20 +28,36 @@ impl std::fmt::Display for RemoteSource<'_> {
 impl Source for RemoteSource<'_> {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         let local_start = self.log.local_log_start_offset();
-        let spans = &self.spans[self.spans.partition_point(|span| span.end_offset < offset || offset >= local_start)..];
-        if spans.first().is_some_and(|span| span.segment.size_bytes < READ_BYTES as u64) {
-            self.storage.prefetch(&mut spans[1..].iter().map(|span| span.segment.clone()));
+        let spans = &self.spans[self
+            .spans
+            .partition_point(|span| span.end_offset < offset || offset >= local_start)..];
+        if spans
+            .first()
+            .is_some_and(|span| span.segment.size_bytes < READ_BYTES as u64)
+        {
+            self.storage
+                .prefetch(&mut spans[1..].iter().map(|span| span.segment.clone()));
         }
         // A span can end without a batch if the topic was once compacted.
         for span in spans {
-            let read =
-                self.storage.read(&span.segment, offset.max(span.start_offset), local_start.min(span.end_offset + 1), READ_BYTES, true);
+            let read = self.storage.read(
+                &span.segment,
+                offset.max(span.start_offset),
+                local_start.min(span.end_offset + 1),
+                READ_BYTES,
+                true,
+            );
             let read = unless_stopping(self.broker, read).ok_or("is not read during a shutdown")?;
-            if let Some(batches) = read.map_err(|error| format!("fails: {error}"))?.filter(|it| !it.records.is_empty()) {
+            if let Some(batches) = read
+                .map_err(|error| format!("fails: {error}"))?
+                .filter(|it| !it.records.is_empty())
+            {
                 return Ok(batches.records);
             }
         }
-        self.log.read_verified(offset.max(local_start), READ_BYTES).map_err(|error| format!("was read, but not the local log: {error}"))
+        self.log
+            .read_verified(offset.max(local_start), READ_BYTES)
+            .map_err(|error| format!("was read, but not the local log: {error}"))
     }
 
     fn is_in_sync(&self) -> bool {

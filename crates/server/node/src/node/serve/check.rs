@@ -69,7 +69,8 @@ const METADATA: CheckCategory = CheckCategory {
 };
 const LISTENERS: CheckCategory = CheckCategory {
     name: "listeners",
-    after_problem: "correct the listener's settings or files, and run this with the node's user and KAFKA_OPTS",
+    after_problem: "correct the listener's settings or files, and run this with the node's user \
+                    and KAFKA_OPTS",
     after_warning: "make sure that this is intended",
 };
 
@@ -87,7 +88,9 @@ struct Check {
 
 impl Check {
     fn node(&mut self, file: &str, overrides: &[&str], open_validator: ValidatorFactory) {
-        let Some((options, config)) = self.settings(file, overrides) else { return };
+        let Some((options, config)) = self.settings(file, overrides) else {
+            return;
+        };
         self.found.node_id = Some(config.node_id);
         self.step(SETTINGS, || {
             registry::log_config_warnings(open_validator, config.originals());
@@ -95,28 +98,68 @@ impl Check {
         });
         let clock: Arc<dyn Clock> = SystemClock::shared();
         let is_valid = self
-            .step(SETTINGS, || check_config(&config).and_then(|()| tiering_config(&config).map(drop)).map_err(advice::with_advice))
+            .step(SETTINGS, || {
+                check_config(&config)
+                    .and_then(|()| tiering_config(&config).map(drop))
+                    .map_err(advice::with_advice)
+            })
             .is_some();
-        let is_running = config.log_dirs.iter().chain(metadata_only_dir(&config)).any(|dir| is_in_use(dir).unwrap_or(false));
+        let is_running = config
+            .log_dirs
+            .iter()
+            .chain(metadata_only_dir(&config))
+            .any(|dir| is_in_use(dir).unwrap_or(false));
         self.found.is_running = is_running;
-        let has_directories = is_valid && self.step(DIRECTORIES, || check_directories(&config, &clock)).is_some();
+        let has_directories = is_valid
+            && self
+                .step(DIRECTORIES, || check_directories(&config, &clock))
+                .is_some();
 
         let mut startable = config.clone();
         if is_running {
             // The running node holds its ports, so test binding the hosts on free ports.
-            startable.listeners.iter_mut().for_each(|endpoint| endpoint.port = 0);
+            startable
+                .listeners
+                .iter_mut()
+                .for_each(|endpoint| endpoint.port = 0);
         }
-        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime");
-        let Some(runtime) = self.step(LISTENERS, runtime) else { return };
+        let runtime = || {
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .context("cannot start the runtime")
+        };
+        let Some(runtime) = self.step(LISTENERS, runtime) else {
+            return;
+        };
         let _inside = runtime.enter();
         let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
-        let Some(parts) = self.step(LISTENERS, || Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))) else { return };
-        let stored = if has_directories { self.step(METADATA, || check_metadata(&options, &config, &parts, is_running)) } else { None };
+        let Some(parts) = self.step(LISTENERS, || {
+            Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))
+        }) else {
+            return;
+        };
+        let stored = if has_directories {
+            self.step(METADATA, || {
+                check_metadata(&options, &config, &parts, is_running)
+            })
+        } else {
+            None
+        };
         self.step(LISTENERS, || {
-            runtime.block_on(check_listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::with_advice)
+            runtime
+                .block_on(check_listeners(
+                    &config,
+                    &parts,
+                    stored.as_ref(),
+                    is_running,
+                ))
+                .map_err(advice::with_advice)
         });
         if let Some(stored) = &stored {
-            self.step(DIRECTORIES, || check_all_dirs_listed(&config, &stored.image));
+            self.step(DIRECTORIES, || {
+                check_all_dirs_listed(&config, &stored.image)
+            });
             self.step(SETTINGS, || check_broker_role_kept(&config, &stored.image));
             self.step(METADATA, || check_tiered_topics(&config, &stored.image));
         }
@@ -124,7 +167,8 @@ impl Check {
 
     fn settings(&mut self, file: &str, overrides: &[&str]) -> Option<(Options, BrokerConfig)> {
         let (options, mut file) = self.step(SETTINGS, || {
-            let words = std::iter::once(format!("--config={file}")).chain(overrides.iter().map(|text| format!("--override={text}")));
+            let words = std::iter::once(format!("--config={file}"))
+                .chain(overrides.iter().map(|text| format!("--override={text}")));
             let options = Options::parse(words.map(OsString::from)).map_err(|stop| match stop {
                 EarlyExit::Mistake(text) => anyhow!(text),
                 EarlyExit::Help(help) => help.into(),
@@ -143,34 +187,62 @@ impl Check {
     }
 
     /// Runs one startup step, and collects its warnings and error.
-    fn step<T>(&mut self, area: CheckCategory, mut work: impl FnMut() -> anyhow::Result<T>) -> Option<T> {
+    fn step<T>(
+        &mut self,
+        area: CheckCategory,
+        mut work: impl FnMut() -> anyhow::Result<T>,
+    ) -> Option<T> {
         let mut result = None;
         for warning in capture_warnings(&mut || result = Some(work())) {
             self.add(area, false, warning);
         }
-        result?.map_err(|error| self.add(area, true, one_line(&error))).ok()
+        result?
+            .map_err(|error| self.add(area, true, one_line(&error)))
+            .ok()
     }
 
     fn add(&mut self, area: CheckCategory, is_problem: bool, text: String) {
-        let next_step = if is_problem { area.after_problem } else { area.after_warning };
+        let next_step = if is_problem {
+            area.after_problem
+        } else {
+            area.after_warning
+        };
         // A message with a semicolon already includes its advice.
-        let message = if text.contains("; ") { text } else { format!("{}; {next_step}", text.trim_end_matches('.')) };
-        self.found.findings.push(StartFinding { area: area.name, is_problem, message });
+        let message = if text.contains("; ") {
+            text
+        } else {
+            format!("{}; {next_step}", text.trim_end_matches('.'))
+        };
+        self.found.findings.push(StartFinding {
+            area: area.name,
+            is_problem,
+            message,
+        });
     }
 }
 
 /// Returns the config that the error `message` rejects, if checking can continue without it.
 fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let (name, _) = message.split_once('=')?;
-    (properties.contains_key(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name)).then(|| name.to_owned())
+    (properties.contains_key(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name))
+        .then(|| name.to_owned())
 }
 
 /// Fails if the broker would start with its replicas of tiered topics offline.
 fn check_tiered_topics(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
-    match image.topics.iter().find(|topic| is_tiered(image, &topic.name)) {
+    match image
+        .topics
+        .iter()
+        .find(|topic| is_tiered(image, &topic.name))
+    {
         Some(topic) if config.is_broker() && !config.is_remote_storage_enabled() => {
-            let refusal = Refusal::TieredTopic { topic: topic.name.clone() };
-            bail!("{refusal}, so its replicas would be offline; set remote.log.storage.system.enable=true and the cluster's store")
+            let refusal = Refusal::TieredTopic {
+                topic: topic.name.clone(),
+            };
+            bail!(
+                "{refusal}, so its replicas would be offline; set \
+                 remote.log.storage.system.enable=true and the cluster's store"
+            )
         }
         _ => Ok(()),
     }
@@ -183,11 +255,13 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
         // Startup would succeed, but would create a new, empty node instead of using the existing
         // data.
         bail!(
-            "{} is not formatted, so a start would found a new, empty cluster; set log.dirs to the directories that have the node's data",
+            "{} is not formatted, so a start would found a new, empty cluster; set log.dirs to the \
+             directories that have the node's data",
             config.metadata_log_dir.display()
         );
     }
-    LogDirs::is_first_opening(&log_dirs_options(config, clock, Arc::default())).map_err(|error| advice::with_advice(error.into()))?;
+    LogDirs::is_first_opening(&log_dirs_options(config, clock, Arc::default()))
+        .map_err(|error| advice::with_advice(error.into()))?;
     let mut online = config.log_dirs.len();
     for dir in &format.log_dirs {
         let Err(error) = is_in_use(dir) else { continue };
@@ -195,7 +269,10 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
             return Err(advice::with_advice(OpenError::Storage(error).into()));
         }
         online -= 1;
-        warn!("the log directory {} would be offline: {error}", dir.display());
+        warn!(
+            "the log directory {} would be offline: {error}",
+            dir.display()
+        );
     }
     Ok(())
 }
@@ -203,20 +280,30 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
 /// Fails if a registered directory that may hold replicas is missing from `log.dirs`. Startup
 /// allows this, so that disks can be retired, but recreates the replicas empty.
 fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
-    let Some(broker) = image.cluster.broker(config.node_id) else { return Ok(()) };
+    let Some(broker) = image.cluster.broker(config.node_id) else {
+        return Ok(());
+    };
     let mut present = Vec::new();
     for dir in &config.log_dirs {
         // An unreadable directory may be the missing one, and has its own warning.
-        let Ok(Some(properties)) = MetaProperties::read(dir) else { return Ok(()) };
+        let Ok(Some(properties)) = MetaProperties::read(dir) else {
+            return Ok(());
+        };
         present.push(properties.directory_id);
     }
     for id in broker.directories.iter() {
-        let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+        let mut partitions = image
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.values());
         let is_there = |assigned: Uuid| assigned == *id || assigned == image::directory::UNASSIGNED;
-        if !present.contains(&Some(*id)) && partitions.any(|partition| partition.directory(config.node_id).is_some_and(is_there)) {
+        if !present.contains(&Some(*id))
+            && partitions.any(|partition| partition.directory(config.node_id).is_some_and(is_there))
+        {
             bail!(
-                "log.dirs lacks the node's directory with directory.id={id}, so a start would create its replicas again, without \
-                 records; add it, and give each --override that the node has"
+                "log.dirs lacks the node's directory with directory.id={id}, so a start would \
+                 create its replicas again, without records; add it, and give each --override that \
+                 the node has"
             );
         }
     }
@@ -226,14 +313,27 @@ fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow
 /// Fails if the node has replicas and would no longer be a broker. Startup allows this, because the
 /// quorum may need the controller.
 fn check_broker_role_kept(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
-    if !config.is_broker() && partitions.any(|partition| partition.replicas.contains(&config.node_id)) {
-        bail!("process.roles lacks broker, so the node's replicas would be offline; add the role, or run 'ottla cluster drain' first");
+    let mut partitions = image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.values());
+    if !config.is_broker()
+        && partitions.any(|partition| partition.replicas.contains(&config.node_id))
+    {
+        bail!(
+            "process.roles lacks broker, so the node's replicas would be offline; add the role, or \
+             run 'ottla cluster drain' first"
+        );
     }
     Ok(())
 }
 
-fn check_metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_running: bool) -> anyhow::Result<StoredMetadata> {
+fn check_metadata(
+    options: &Options,
+    config: &BrokerConfig,
+    parts: &NodeParts,
+    is_running: bool,
+) -> anyhow::Result<StoredMetadata> {
     let quorum = parts.quorum_options(Random::from_entropy());
     let mut stored = Quorum::read_with_log_dirs(&quorum, &config.log_dirs);
     for _ in 1..READ_ATTEMPTS {
@@ -246,7 +346,9 @@ fn check_metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, i
     stays_secure::check_and_mark_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
     parts.dynamic_config().log_config_warnings(&stored.image);
-    config.topic_policy.warn_of_unmatched_patterns(&stored.image);
+    config
+        .topic_policy
+        .warn_of_unmatched_patterns(&stored.image);
     if config.is_broker() {
         warn_of_missing_registry(&stored.image, config.originals());
     }
@@ -263,27 +365,59 @@ async fn check_listeners(
     is_running: bool,
 ) -> Result<(), StartError> {
     MetricsSources::new(config).map_err(StartError::Config)?;
-    let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
+    let is_of_listener = |address: &str| {
+        config
+            .listeners
+            .iter()
+            .any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)))
+    };
     let _metrics = match endpoints::open_metrics(config).await {
         // The port may be in use by the running node itself.
-        Err(StartError::Listen { address, source }) if is_running && source.kind() == ErrorKind::AddrInUse && !is_of_listener(&address) => {
+        Err(StartError::Listen { address, source })
+            if is_running && source.kind() == ErrorKind::AddrInUse && !is_of_listener(&address) =>
+        {
             None
         }
         opened => Some(opened?),
     };
-    let is_alone = stored.map_or_else(|| config.is_controller() && bootstrap_check::other_controllers(config).is_none(), |it| it.is_alone);
-    let (_reserved, ports) = open_listeners(parts, is_alone, stored.map(|it| it.users.clone()).unwrap_or_default()).await?;
+    let is_alone = stored.map_or_else(
+        || config.is_controller() && bootstrap_check::other_controllers(config).is_none(),
+        |it| it.is_alone,
+    );
+    let (_reserved, ports) = open_listeners(
+        parts,
+        is_alone,
+        stored.map(|it| it.users.clone()).unwrap_or_default(),
+    )
+    .await?;
     let Some(stored) = stored else { return Ok(()) };
     parts.authentication().advise(config, &stored.image);
     let current = parts.dynamic_config().current();
-    for endpoint in current.listeners.iter().filter(|endpoint| config.listeners.iter().all(|it| it.listener != endpoint.listener)) {
+    for endpoint in current.listeners.iter().filter(|endpoint| {
+        config
+            .listeners
+            .iter()
+            .all(|it| it.listener != endpoint.listener)
+    }) {
         if let Err(error) = parts.authentication().gate(endpoint, &current).await {
-            warn!("listener {}, which kafka-configs has added, would stay closed: {error}", endpoint.listener);
+            warn!(
+                "listener {}, which kafka-configs has added, would stay closed: {error}",
+                endpoint.listener
+            );
         }
     }
     // Skip the address comparison for port 0, which picks a different port on every start.
-    if config.is_broker() && current.advertised_listeners.iter().all(|endpoint| endpoint.port != 0) {
-        warn_of_lost_addresses(config.node_id, &stored.image, &endpoints::advertised(&current, &ports).await.brokers);
+    if config.is_broker()
+        && current
+            .advertised_listeners
+            .iter()
+            .all(|endpoint| endpoint.port != 0)
+    {
+        warn_of_lost_addresses(
+            config.node_id,
+            &stored.image,
+            &endpoints::advertised(&current, &ports).await.brokers,
+        );
     }
     Ok(())
 }
@@ -291,12 +425,18 @@ async fn check_listeners(
 /// Warns about registered addresses that would no longer be advertised. This usually means a wrong
 /// properties file or a forgotten `--override`.
 fn warn_of_lost_addresses(node_id: i32, image: &MetadataImage, advertised: &[image::Endpoint]) {
-    for known in image.cluster.broker(node_id).into_iter().flat_map(|broker| &broker.listeners) {
+    for known in image
+        .cluster
+        .broker(node_id)
+        .into_iter()
+        .flat_map(|broker| &broker.listeners)
+    {
         if !advertised.contains(known) {
             let (name, address) = (&known.name, host_and_port(&known.host, known.port));
             warn!(
-                "clients know listener {name} at {address}, and it would have another address or protocol; check listeners and \
-                 advertised.listeners, and give each --override that the node has"
+                "clients know listener {name} at {address}, and it would have another address or \
+                 protocol; check listeners and advertised.listeners, and give each --override that \
+                 the node has"
             );
         }
     }

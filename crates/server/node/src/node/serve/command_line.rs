@@ -55,10 +55,11 @@ pub fn command() -> Command {
     Command::new("serve")
         .about("Run a Kafka broker")
         .long_about(
-            "Runs a Kafka broker with a built-in controller until SIGTERM or Ctrl-C.\n\nBy default, it listens on localhost:9092 \
-             and stores its data in $XDG_DATA_HOME/ottla (usually ~/.local/share/ottla), which is formatted on the first start. It \
-             prints its address when it is ready for clients.\n\nLogs go to standard error. Set KAFKA_LOG to change the log level \
-             (default: info).",
+            "Runs a Kafka broker with a built-in controller until SIGTERM or Ctrl-C.\n\nBy \
+             default, it listens on localhost:9092 and stores its data in $XDG_DATA_HOME/ottla \
+             (usually ~/.local/share/ottla), which is formatted on the first start. It prints its \
+             address when it is ready for clients.\n\nLogs go to standard error. Set KAFKA_LOG to \
+             change the log level (default: info).",
         )
         .arg(
             Arg::new("data")
@@ -73,7 +74,10 @@ pub fn command() -> Command {
             Arg::new("listen")
                 .long("listen")
                 .value_name("HOST:PORT")
-                .help("Address to listen on [default: localhost:9092]. Omit the host for all interfaces, or use port 0 to pick a free port")
+                .help(
+                    "Address to listen on [default: localhost:9092]. Omit the host for all \
+                     interfaces, or use port 0 to pick a free port",
+                )
                 .value_hint(ValueHint::Hostname),
         )
         .arg(
@@ -88,7 +92,10 @@ pub fn command() -> Command {
             Arg::new("override")
                 .long("override")
                 .value_name("KEY=VALUE")
-                .help("Override a property. Takes precedence over the file and other options; may be repeated")
+                .help(
+                    "Override a property. Takes precedence over the file and other options; may be \
+                     repeated",
+                )
                 .action(ArgAction::Append)
                 .value_parser(parse_override),
         )
@@ -96,7 +103,10 @@ pub fn command() -> Command {
             Arg::new("remote")
                 .long("remote")
                 .value_name("URL")
-                .help("Enable tiered storage and backups. Applies to new topics; takes s3://BUCKET/PREFIX, gs://…, az://… or a directory")
+                .help(
+                    "Enable tiered storage and backups. Applies to new topics; takes \
+                     s3://BUCKET/PREFIX, gs://…, az://… or a directory",
+                )
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::DirPath),
         )
@@ -106,8 +116,8 @@ pub fn command() -> Command {
                 .value_name("FILE")
                 .help("Create missing topics from a YAML or JSON file")
                 .long_help(
-                    "Create the missing topics of a YAML or JSON file at startup. Existing topics are not changed. See 'ottla topics \
-                     apply --help' for the file format",
+                    "Create the missing topics of a YAML or JSON file at startup. Existing topics \
+                     are not changed. See 'ottla topics apply --help' for the file format",
                 )
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::FilePath),
@@ -119,18 +129,29 @@ pub fn command() -> Command {
                 .help("Log format [default: text]")
                 .value_parser(["text", "json"]),
         )
-        .arg(Arg::new("ephemeral").long("ephemeral").help("Use a temporary data directory, deleted on exit").action(ArgAction::SetTrue))
+        .arg(
+            Arg::new("ephemeral")
+                .long("ephemeral")
+                .help("Use a temporary data directory, deleted on exit")
+                .action(ArgAction::SetTrue),
+        )
         .arg(
             Arg::new("new-cluster")
                 .long("new-cluster")
-                .help("Format an empty data directory even if its disk appears to be missing. Needed only once")
+                .help(
+                    "Format an empty data directory even if its disk appears to be missing. Needed \
+                     only once",
+                )
                 .action(ArgAction::SetTrue),
         )
         .arg(
             Arg::new("secure")
                 .long("secure")
                 .value_name("DIR")
-                .help("Require TLS, authentication and ACLs. Certificates and passwords are created in DIR [default: next to the data]")
+                .help(
+                    "Require TLS, authentication and ACLs. Certificates and passwords are created \
+                     in DIR [default: next to the data]",
+                )
                 .num_args(0..=1)
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::DirPath)
@@ -139,21 +160,30 @@ pub fn command() -> Command {
         .arg(
             Arg::new("insecure")
                 .long("insecure")
-                .help("Disable security for data that was previously served with --secure. Needed only once")
+                .help(
+                    "Disable security for data that was previously served with --secure. Needed \
+                     only once",
+                )
                 .action(ArgAction::SetTrue)
                 .conflicts_with("secure"),
         )
         .arg(
             Arg::new("until-stdin-ends")
                 .long("until-stdin-ends")
-                .help("Exit when standard input is closed. Use it to stop together with a parent process")
+                .help(
+                    "Exit when standard input is closed. Use it to stop together with a parent \
+                     process",
+                )
                 .action(ArgAction::SetTrue),
         )
         .arg(
             Arg::new("nodes")
                 .long("nodes")
                 .value_name("N")
-                .help("Run a local cluster of N nodes. Each is a process with its own ports and data subdirectory")
+                .help(
+                    "Run a local cluster of N nodes. Each is a process with its own ports and data \
+                     subdirectory",
+                )
                 .value_parser(value_parser!(u16).range(2..=i64::from(MAX_NODES)))
                 .conflicts_with_all(["config", "file"]),
         )
@@ -169,7 +199,9 @@ pub fn command() -> Command {
 
 fn parse_override(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok((key.trim().to_owned(), value.to_owned()))
+        }
         _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
@@ -187,14 +219,28 @@ impl Options {
     }
 
     /// Parses the arguments, accepting the `known` services for `--with`.
-    pub(super) fn parse_with(args: Vec<OsString>, known: &[ColocatedService]) -> Result<Options, EarlyExit> {
+    pub(super) fn parse_with(
+        args: Vec<OsString>,
+        known: &[ColocatedService],
+    ) -> Result<Options, EarlyExit> {
         let words = std::iter::once(OsString::from("ottla serve")).chain(args);
-        match services::add_option(command(), known).bin_name("ottla serve").try_get_matches_from(words) {
+        match services::add_option(command(), known)
+            .bin_name("ottla serve")
+            .try_get_matches_from(words)
+        {
             Ok(matches) => {
                 let mut options = Options::from_matches(&matches);
-                let with: Vec<String> = matches.try_get_many::<String>("with").ok().flatten().into_iter().flatten().cloned().collect();
+                let with: Vec<String> = matches
+                    .try_get_many::<String>("with")
+                    .ok()
+                    .flatten()
+                    .into_iter()
+                    .flatten()
+                    .cloned()
+                    .collect();
                 let listen = options.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
-                options.services = services::choose(known, &with, listen, &mut options.overrides).map_err(EarlyExit::Mistake)?;
+                options.services = services::choose(known, &with, listen, &mut options.overrides)
+                    .map_err(EarlyExit::Mistake)?;
                 Ok(options)
             }
             Err(error) if error.use_stderr() => Err(EarlyExit::Mistake(format_usage_error(&error))),
@@ -203,12 +249,21 @@ impl Options {
     }
 
     fn from_matches(matches: &ArgMatches) -> Options {
-        let path = |name: &str| matches.get_one::<PathBuf>(name).map(|path| expand_home(path, home().as_deref()));
+        let path = |name: &str| {
+            matches
+                .get_one::<PathBuf>(name)
+                .map(|path| expand_home(path, home().as_deref()))
+        };
         Options {
             data: path("data"),
             listen: matches.get_one("listen").cloned(),
             config: path("config").or_else(|| path("file")),
-            overrides: matches.get_many("override").into_iter().flatten().cloned().collect(),
+            overrides: matches
+                .get_many("override")
+                .into_iter()
+                .flatten()
+                .cloned()
+                .collect(),
             remote: path("remote").map(|url| remote::absolute(&url.to_string_lossy())),
             topics: path("topics"),
             ephemeral: matches.get_flag("ephemeral"),
@@ -219,7 +274,9 @@ impl Options {
             until_stdin_ends: matches.get_flag("until-stdin-ends"),
             nodes: matches.get_one("nodes").copied(),
             services: Vec::new(),
-            json_log: matches.get_one::<String>("log-format").is_some_and(|format| format == "json"),
+            json_log: matches
+                .get_one::<String>("log-format")
+                .is_some_and(|format| format == "json"),
         }
     }
 
@@ -234,7 +291,10 @@ impl Options {
 
     /// Makes a temporary directory if `--ephemeral` is set.
     pub(super) fn temporary_dir(&self) -> anyhow::Result<Option<tempfile::TempDir>> {
-        self.ephemeral.then(|| tempfile::Builder::new().prefix("ottla-").tempdir()).transpose().context("cannot make a temporary directory")
+        self.ephemeral
+            .then(|| tempfile::Builder::new().prefix("ottla-").tempdir())
+            .transpose()
+            .context("cannot make a temporary directory")
     }
 
     /// Returns the default name of the client listener.
@@ -253,15 +313,24 @@ impl Options {
     /// Returns the host and first port of a local `--nodes` cluster.
     pub(super) fn cluster_address(&self) -> anyhow::Result<(String, u16)> {
         let address = listen_address(self.listen.as_deref().unwrap_or(DEFAULT_LISTEN))?;
-        match address.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
+        match address
+            .rsplit_once(':')
+            .map(|(host, port)| (host, port.parse()))
+        {
             Some((host, Ok(port))) if !host.is_empty() => Ok((host.to_owned(), port)),
-            _ => bail!("--listen {address}: the nodes of a cluster need a host to find each other, such as localhost:{address}"),
+            _ => bail!(
+                "--listen {address}: the nodes of a cluster need a host to find each other, such \
+                 as localhost:{address}"
+            ),
         }
     }
 
     pub(super) fn args_for_nodes(&self) -> Vec<String> {
-        let mut words: Vec<String> =
-            self.overrides.iter().flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")]).collect();
+        let mut words: Vec<String> = self
+            .overrides
+            .iter()
+            .flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")])
+            .collect();
         if self.json_log {
             words.extend(["--log-format", "json"].map(str::to_owned));
         }
@@ -278,7 +347,10 @@ impl Options {
     }
 
     /// Returns the properties and warnings. Precedence: `--override`, other options, the file.
-    pub(super) fn properties(&self, ephemeral_dir: Option<&Path>) -> anyhow::Result<PropertiesFile> {
+    pub(super) fn properties(
+        &self,
+        ephemeral_dir: Option<&Path>,
+    ) -> anyhow::Result<PropertiesFile> {
         let mut file = match &self.config {
             Some(path) => read_properties(path)?,
             None => PropertiesFile::default(),
@@ -287,49 +359,78 @@ impl Options {
         if self.config.is_none() {
             // Kafka delays a group's first rebalance by 3 s so that more consumers can join. A new
             // user's only consumer would miss the records produced during that delay.
-            all.insert("group.initial.rebalance.delay.ms".to_owned(), "0".to_owned());
+            all.insert(
+                "group.initial.rebalance.delay.ms".to_owned(),
+                "0".to_owned(),
+            );
         }
-        let says_where = ["log.dirs", "log.dir"].iter().any(|key| all.contains_key(*key) || self.overrides.iter().any(|it| it.0 == *key));
+        let says_where = ["log.dirs", "log.dir"]
+            .iter()
+            .any(|key| all.contains_key(*key) || self.overrides.iter().any(|it| it.0 == *key));
         if let Some(dir) = ephemeral_dir.or(self.data.as_deref()) {
-            all.retain(|key, _| !matches!(key.as_str(), "log.dir" | "log.dirs" | "metadata.log.dir"));
+            all.retain(|key, _| {
+                !matches!(key.as_str(), "log.dir" | "log.dirs" | "metadata.log.dir")
+            });
             all.insert("log.dirs".to_owned(), dir.display().to_string());
         } else if !says_where {
-            all.insert("log.dirs".to_owned(), default_data_dir()?.display().to_string());
+            all.insert(
+                "log.dirs".to_owned(),
+                default_data_dir()?.display().to_string(),
+            );
         }
         match &self.listen {
             Some(listen) => {
                 // The file's advertised addresses belong to the replaced listeners.
                 all.remove("advertised.listeners");
-                let listeners = replace_client_listeners(all, self.listener_name(), &listen_address(listen)?);
-                let drops_some = all.get("listeners").is_some_and(|old| old.split(',').count() > listeners.split(',').count());
-                if drops_some && all.keys().any(|key| key.contains("ssl.") || key.contains("sasl.")) {
+                let listeners =
+                    replace_client_listeners(all, self.listener_name(), &listen_address(listen)?);
+                let drops_some = all
+                    .get("listeners")
+                    .is_some_and(|old| old.split(',').count() > listeners.split(',').count());
+                if drops_some
+                    && all
+                        .keys()
+                        .any(|key| key.contains("ssl.") || key.contains("sasl."))
+                {
                     file.warnings.push(format!(
-                        "--listen leaves only {listeners}, which may be less secured than the file's other listeners; \
-                         --override listeners=… keeps them"
+                        "--listen leaves only {listeners}, which may be less secured than the \
+                         file's other listeners; --override listeners=… keeps them"
                     ));
                 }
                 all.insert("listeners".to_owned(), listeners);
             }
             None => {
-                let is_set = |key: &str| all.contains_key(key) || self.overrides.iter().any(|(name, _)| name == key);
-                let address = if is_set("listeners") { DEFAULT_LISTEN.to_owned() } else { self.default_address(all) };
+                let is_set = |key: &str| {
+                    all.contains_key(key) || self.overrides.iter().any(|(name, _)| name == key)
+                };
+                let address = if is_set("listeners") {
+                    DEFAULT_LISTEN.to_owned()
+                } else {
+                    self.default_address(all)
+                };
                 if is_set("process.roles") && !is_set("listeners") && address == DEFAULT_LISTEN {
                     file.warnings.push(format!(
-                        "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where Apache Kafka listens on all addresses; \
-                         set listeners=PLAINTEXT://:9092 for that"
+                        "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where \
+                         Apache Kafka listens on all addresses; set listeners=PLAINTEXT://:9092 \
+                         for that"
                     ));
                 }
-                all.entry("listeners".to_owned()).or_insert_with(|| format!("{}://{address}", self.listener_name()));
+                all.entry("listeners".to_owned())
+                    .or_insert_with(|| format!("{}://{address}", self.listener_name()));
             }
         }
         if let Some(url) = &self.remote {
             remote::add_properties(url, all);
         }
         all.extend(self.overrides.iter().cloned());
-        let secrets = self.overrides.iter().filter(|(key, value)| is_secret(key) && !value.contains("${"));
+        let secrets = self
+            .overrides
+            .iter()
+            .filter(|(key, value)| is_secret(key) && !value.contains("${"));
         file.warnings.extend(secrets.map(|(key, _)| {
             format!(
-                "ps shows the value of --override {key} to all users of this machine; put it into a file, or use ${{file:…}} or ${{env:…}}"
+                "ps shows the value of --override {key} to all users of this machine; put it into \
+                 a file, or use ${{file:…}} or ${{env:…}}"
             )
         }));
         Ok(file)
@@ -339,12 +440,22 @@ impl Options {
     fn default_address(&self, file: &BTreeMap<String, String>) -> String {
         const KEY: &str = "advertised.listeners";
         const PORT: &str = "9092";
-        let given = self.overrides.iter().rfind(|(name, _)| name == KEY).map(|(_, value)| value).or(file.get(KEY));
-        let mut advertised = given.into_iter().flat_map(|list| list.split(',')).filter_map(|url| url.trim().split_once("://"));
+        let given = self
+            .overrides
+            .iter()
+            .rfind(|(name, _)| name == KEY)
+            .map(|(_, value)| value)
+            .or(file.get(KEY));
+        let mut advertised = given
+            .into_iter()
+            .flat_map(|list| list.split(','))
+            .filter_map(|url| url.trim().split_once("://"));
         let own = advertised.find(|(name, _)| name.eq_ignore_ascii_case(self.listener_name()));
         // Ignore addresses with unresolved `${...}` references, which may resolve to localhost.
         let own = own.filter(|(_, address)| !address.contains("${"));
-        let (host, port) = own.and_then(|(_, address)| split_host_port(address, BracketMode::Any)).unzip();
+        let (host, port) = own
+            .and_then(|(_, address)| split_host_port(address, BracketMode::Any))
+            .unzip();
         format!("{}:{PORT}", default_host(KEY, host, port == Some(PORT)))
     }
 }
@@ -355,7 +466,9 @@ fn format_usage_error(error: &clap::Error) -> String {
     match (error.kind(), context(ContextKind::InvalidArg)) {
         // kafka-server-start.sh has this option.
         (ErrorKind::UnknownArgument, Some(word)) if word == "-d" || word == "--daemon" => {
-            "it always runs in the foreground; to leave it running, start it with nohup or from a service manager".to_owned()
+            "it always runs in the foreground; to leave it running, start it with nohup or from a \
+             service manager"
+                .to_owned()
         }
         (ErrorKind::UnknownArgument, Some(word)) => match context(ContextKind::SuggestedArg) {
             Some(near) => format!("unexpected argument '{word}'; did you mean {near}?"),
@@ -363,25 +476,50 @@ fn format_usage_error(error: &clap::Error) -> String {
         },
         _ => {
             let rendered = error.render().to_string();
-            rendered.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+            rendered
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .trim_start_matches("error: ")
+                .to_owned()
         }
     }
 }
 
 /// Replaces all non-controller listeners with a single listener at `address`. It is named after the
 /// inter-broker listener, or else after the first replaced listener.
-fn replace_client_listeners(properties: &BTreeMap<String, String>, default_name: &str, address: &str) -> String {
+fn replace_client_listeners(
+    properties: &BTreeMap<String, String>,
+    default_name: &str,
+    address: &str,
+) -> String {
     let list = |key: &str| {
         let text = properties.get(key).map_or("", String::as_str);
-        text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+        text.split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     };
     let controllers = list("controller.listener.names");
-    let name = |listener: &String| listener.split_once("://").map_or("", |(name, _)| name).to_owned();
-    let (kept, replaced): (Vec<String>, Vec<String>) =
-        list("listeners").into_iter().partition(|listener| controllers.contains(&name(listener)));
-    let inter_broker = properties.get("inter.broker.listener.name").map(|name| name.trim().to_owned());
-    let client = inter_broker.or_else(|| replaced.first().map(name)).unwrap_or_else(|| default_name.to_owned());
-    let listeners: Vec<String> = std::iter::once(format!("{client}://{address}")).chain(kept).collect();
+    let name = |listener: &String| {
+        listener
+            .split_once("://")
+            .map_or("", |(name, _)| name)
+            .to_owned()
+    };
+    let (kept, replaced): (Vec<String>, Vec<String>) = list("listeners")
+        .into_iter()
+        .partition(|listener| controllers.contains(&name(listener)));
+    let inter_broker = properties
+        .get("inter.broker.listener.name")
+        .map(|name| name.trim().to_owned());
+    let client = inter_broker
+        .or_else(|| replaced.first().map(name))
+        .unwrap_or_else(|| default_name.to_owned());
+    let listeners: Vec<String> = std::iter::once(format!("{client}://{address}"))
+        .chain(kept)
+        .collect();
     listeners.join(",")
 }
 
@@ -390,7 +528,11 @@ fn replace_client_listeners(properties: &BTreeMap<String, String>, default_name:
 fn listen_address(text: &str) -> anyhow::Result<String> {
     match split_host_port(text, BracketMode::Any) {
         Some((host, port)) if port.parse::<u16>().is_ok() && !text.contains("://") => {
-            Ok(if host == "*" || is_wildcard(host) { format!(":{port}") } else { text.to_owned() })
+            Ok(if host == "*" || is_wildcard(host) {
+                format!(":{port}")
+            } else {
+                text.to_owned()
+            })
         }
         _ => bail!("--listen {text}: expected HOST:PORT, such as localhost:9092"),
     }
@@ -398,8 +540,12 @@ fn listen_address(text: &str) -> anyhow::Result<String> {
 
 fn read_properties(path: &Path) -> anyhow::Result<PropertiesFile> {
     let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let mut file = properties::read(&bytes).with_context(|| format!("{} is malformed", path.display()))?;
-    file.warnings.extend(topic_policy::warnings_for_file(&String::from_utf8_lossy(&bytes)));
+    let mut file =
+        properties::read(&bytes).with_context(|| format!("{} is malformed", path.display()))?;
+    file.warnings
+        .extend(topic_policy::warnings_for_file(&String::from_utf8_lossy(
+            &bytes,
+        )));
     for warning in &mut file.warnings {
         *warning = format!("{}: {warning}", path.display());
     }
@@ -407,7 +553,9 @@ fn read_properties(path: &Path) -> anyhow::Result<PropertiesFile> {
 }
 
 fn home() -> Option<PathBuf> {
-    std::env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from)
+    std::env::var_os("HOME")
+        .filter(|home| !home.is_empty())
+        .map(PathBuf::from)
 }
 
 /// Expands a leading `~/`, which shells leave alone in arguments such as `--data=~/x`. An existing
@@ -421,11 +569,15 @@ fn expand_home(path: &Path, home: Option<&Path>) -> PathBuf {
 
 /// Returns `$XDG_DATA_HOME/ottla` or `~/.local/share/ottla`.
 fn default_data_dir() -> anyhow::Result<PathBuf> {
-    let xdg = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
+    let xdg = std::env::var_os("XDG_DATA_HOME")
+        .map(PathBuf::from)
+        .filter(|dir| dir.is_absolute());
     match xdg.or_else(|| Some(home()?.join(".local/share"))) {
         Some(dir) => Ok(dir.join("ottla")),
         None if Path::new(LEGACY_DATA_DIR).is_dir() => Ok(PathBuf::from(LEGACY_DATA_DIR)),
-        None => bail!("HOME is not set, so there is no place for the data; say where with --data DIR"),
+        None => {
+            bail!("HOME is not set, so there is no place for the data; say where with --data DIR")
+        }
     }
 }
 
@@ -449,13 +601,23 @@ mod tests {
     }
 
     fn properties(words: &[&str]) -> BTreeMap<String, String> {
-        options(words).properties(Some("/data".as_ref())).expect("properties").properties
+        options(words)
+            .properties(Some("/data".as_ref()))
+            .expect("properties")
+            .properties
     }
 
     #[test]
     fn a_node_listens_where_it_advertises() {
-        for (advertised, listened) in [("kafka-1:9092", ":9092"), ("kafka-1:443", DEFAULT_LISTEN), ("127.0.0.1:9092", DEFAULT_LISTEN)] {
-            let all = properties(&["--override", &format!("advertised.listeners=PLAINTEXT://{advertised}")]);
+        for (advertised, listened) in [
+            ("kafka-1:9092", ":9092"),
+            ("kafka-1:443", DEFAULT_LISTEN),
+            ("127.0.0.1:9092", DEFAULT_LISTEN),
+        ] {
+            let all = properties(&[
+                "--override",
+                &format!("advertised.listeners=PLAINTEXT://{advertised}"),
+            ]);
             assert_eq!(all["listeners"], format!("PLAINTEXT://{listened}"));
         }
     }
@@ -467,12 +629,34 @@ mod tests {
             .expect("written");
         let path = file.path().display().to_string();
         for words in [&["--config", &path][..], &[&path]] {
-            let from_file = options(words).properties(None).expect("properties").properties;
-            assert_eq!((&*from_file["listeners"], &*from_file["log.dirs"]), ("PLAINTEXT://a:1", "/x"));
+            let from_file = options(words)
+                .properties(None)
+                .expect("properties")
+                .properties;
+            assert_eq!(
+                (&*from_file["listeners"], &*from_file["log.dirs"]),
+                ("PLAINTEXT://a:1", "/x")
+            );
         }
-        let all = options(&["--config", &path, "--listen", "localhost:0", "--data", "/y", "--override", "num.partitions=7"]);
+        let all = options(&[
+            "--config",
+            &path,
+            "--listen",
+            "localhost:0",
+            "--data",
+            "/y",
+            "--override",
+            "num.partitions=7",
+        ]);
         let all = all.properties(None).expect("properties").properties;
-        assert_eq!((&*all["listeners"], &*all["log.dirs"], &*all["num.partitions"]), ("PLAINTEXT://localhost:0", "/y", "7"));
+        assert_eq!(
+            (
+                &*all["listeners"],
+                &*all["log.dirs"],
+                &*all["num.partitions"]
+            ),
+            ("PLAINTEXT://localhost:0", "/y", "7")
+        );
         assert!(!all.contains_key("advertised.listeners"));
     }
 
@@ -481,7 +665,10 @@ mod tests {
         const DELAY: &str = "group.initial.rebalance.delay.ms";
         let file = tempfile::NamedTempFile::new().expect("a file");
         assert_eq!(properties(&[])[DELAY], "0");
-        assert_eq!(properties(&["--override", &format!("{DELAY}=5")])[DELAY], "5");
+        assert_eq!(
+            properties(&["--override", &format!("{DELAY}=5")])[DELAY],
+            "5"
+        );
         assert!(!properties(&[&file.path().display().to_string()]).contains_key(DELAY));
     }
 
@@ -492,7 +679,12 @@ mod tests {
                     controller.listener.names=CONTROLLER\ninter.broker.listener.name=INSIDE\ncontroller.quorum.voters=1@a:2\n\
                     listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n";
         std::fs::write(file.path(), text).expect("written");
-        let all = properties(&["--config", &file.path().display().to_string(), "--listen", "localhost:0"]);
+        let all = properties(&[
+            "--config",
+            &file.path().display().to_string(),
+            "--listen",
+            "localhost:0",
+        ]);
         assert_eq!(all["listeners"], "INSIDE://localhost:0,CONTROLLER://a:2");
         BrokerConfig::from_properties(&all).expect("valid");
     }
@@ -511,7 +703,12 @@ mod tests {
         for good in ["localhost:9092", ":0", "[::1]:9092"] {
             assert!(listen_address(good).is_ok(), "{good}");
         }
-        for bad in ["localhost", "localhost:", "localhost:99999", "PLAINTEXT://x:1"] {
+        for bad in [
+            "localhost",
+            "localhost:",
+            "localhost:99999",
+            "PLAINTEXT://x:1",
+        ] {
             assert!(listen_address(bad).is_err(), "{bad}");
         }
     }
@@ -521,21 +718,36 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "a=1\nb=\\u12\n").expect("written");
         let error = read_properties(file.path()).expect_err("malformed");
-        assert!(format!("{error:#}").ends_with("is malformed: line 2: malformed \\uXXXX escape"), "{error:#}");
+        assert!(
+            format!("{error:#}").ends_with("is malformed: line 2: malformed \\uXXXX escape"),
+            "{error:#}"
+        );
     }
 
     #[test]
     fn a_tilde_is_the_home_directory() {
         let home = Path::new("/home/ann");
-        assert_eq!(expand_home("~/kafka".as_ref(), Some(home)), Path::new("/home/ann/kafka"));
+        assert_eq!(
+            expand_home("~/kafka".as_ref(), Some(home)),
+            Path::new("/home/ann/kafka")
+        );
         assert_eq!(expand_home("~/kafka".as_ref(), None), Path::new("~/kafka"));
-        assert_eq!(expand_home("/data/~".as_ref(), Some(home)), Path::new("/data/~"));
+        assert_eq!(
+            expand_home("/data/~".as_ref(), Some(home)),
+            Path::new("/data/~")
+        );
     }
 
     #[test]
     fn a_usage_error_is_one_line_with_a_suggestion() {
-        assert_eq!(parse_error(&["--lissen", ":1"]), "unexpected argument '--lissen'; did you mean --listen?");
-        assert_eq!(parse_error(&["--override", "x"]), "invalid value 'x' for '--override <KEY=VALUE>': expected KEY=VALUE");
+        assert_eq!(
+            parse_error(&["--lissen", ":1"]),
+            "unexpected argument '--lissen'; did you mean --listen?"
+        );
+        assert_eq!(
+            parse_error(&["--override", "x"]),
+            "invalid value 'x' for '--override <KEY=VALUE>': expected KEY=VALUE"
+        );
         assert!(parse_error(&["-daemon", "server.properties"]).contains("foreground"));
     }
 }

@@ -28,7 +28,10 @@ pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String>
         None if unread.is_empty() => return None,
         None => "kafka-storage format --cluster-id ID".to_owned(),
     };
-    Some(format!("ottla serve does not read the environment for {}; use {instead}", names.join(", ")))
+    Some(format!(
+        "ottla serve does not read the environment for {}; use {instead}",
+        names.join(", ")
+    ))
 }
 
 /// Maps a container environment variable to its Kafka property name.
@@ -49,17 +52,27 @@ mod tests {
         assert_eq!(
             warning_for(&["PATH", "KAFKA_LISTENERS", "KAFKA_CFG_NODE_ID", "CLUSTER_ID"]).as_deref(),
             Some(
-                "ottla serve does not read the environment for CLUSTER_ID, KAFKA_CFG_NODE_ID, KAFKA_LISTENERS; use \
-                 --override node.id=VALUE or --config FILE"
+                "ottla serve does not read the environment for CLUSTER_ID, KAFKA_CFG_NODE_ID, \
+                 KAFKA_LISTENERS; use --override node.id=VALUE or --config FILE"
             )
         );
-        assert!(warning_for(&["CLUSTER_ID"]).is_some_and(|text| text.ends_with("use kafka-storage format --cluster-id ID")));
+        assert!(
+            warning_for(&["CLUSTER_ID"])
+                .is_some_and(|text| text.ends_with("use kafka-storage format --cluster-id ID"))
+        );
     }
 
     #[test]
     fn unrelated_variables_are_ignored() {
         assert_eq!(
-            warning_for(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]),
+            warning_for(&[
+                "HOME",
+                "KAFKA_LOG",
+                "KAFKA_HEAP_OPTS",
+                "KAFKA_BOOTSTRAP_SERVERS",
+                "KAFKA_CLI_COMPAT",
+                "LISTENERS"
+            ]),
             None
         );
     }

@@ -71,23 +71,35 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
     let dir = options.cluster_dir(temporary)?;
     let found = existing_nodes(&dir)?;
     if found != 0 && found != count {
-        bail!("{} holds a cluster of {found} nodes: start it with --nodes {found}, or a new one with --data DIR", dir.display());
+        bail!(
+            "{} holds a cluster of {found} nodes: start it with --nodes {found}, or a new one with \
+             --data DIR",
+            dir.display()
+        );
     }
-    let data: Vec<PathBuf> = (1..=count).map(|id| dir.join(format!("node-{id}/data"))).collect();
+    let data: Vec<PathBuf> = (1..=count)
+        .map(|id| dir.join(format!("node-{id}/data")))
+        .collect();
     if !options.expects_no_data() {
         missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
     }
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let lock = File::create(dir.join(".lock")).with_context(|| format!("cannot write in {}", dir.display()))?;
+    let lock = File::create(dir.join(".lock"))
+        .with_context(|| format!("cannot write in {}", dir.display()))?;
     if lock.try_lock().is_err() {
         bail!("the cluster in {} runs already", dir.display());
     }
     let (host, first_port) = options.cluster_address()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
     // Held until the cluster stops, so that a node that is restarted by hand still has its ports.
     let reserved;
     let ports = if first_port == 0 {
-        reserved = runtime.block_on(ChildPorts::reserve(&host, count * 2)).with_context(|| format!("cannot listen on {host}"))?;
+        reserved = runtime
+            .block_on(ChildPorts::reserve(&host, count * 2))
+            .with_context(|| format!("cannot listen on {host}"))?;
         reserved.ports.clone()
     } else {
         (first_port..).take(usize::from(count) * 2).collect()
@@ -102,46 +114,78 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
             folder: dir.join(format!("node-{id}")),
         })
         .collect();
-    nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
+    nodes.iter().try_for_each(|node| {
+        stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file())
+    })?;
     let tiering = prepare_remote(options, &dir, &data, found == 0)?;
-    let secured = options.secure.then(|| SecureSetup::cluster(options, &dir, &host, &data)).transpose()?;
-    let security = secured.as_ref().map(|secured| node_security(options, &secured.directory));
+    let secured = options
+        .secure
+        .then(|| SecureSetup::cluster(options, &dir, &host, &data))
+        .transpose()?;
+    let security = secured
+        .as_ref()
+        .map(|secured| node_security(options, &secured.directory));
     format(&nodes)?;
     for node in &nodes {
-        stays_secure::update_marker(options, &node.data(), secured.as_ref().map(SecureSetup::path).as_deref())?;
+        stays_secure::update_marker(
+            options,
+            &node.data(),
+            secured.as_ref().map(SecureSetup::path).as_deref(),
+        )?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
             .map(|(key, value)| (key.to_owned(), value))
             .chain(tiering.clone())
             .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
         let text: String = lines.chain(security.clone()).collect();
-        std::fs::write(node.properties_file(), text).with_context(|| format!("cannot write {}", node.properties_file().display()))?;
+        std::fs::write(node.properties_file(), text)
+            .with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
     runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
 }
 
 /// Checks the object store once for all nodes, and returns the properties implied by `--remote`.
-fn prepare_remote(options: &Options, dir: &Path, data: &[PathBuf], is_new: bool) -> anyhow::Result<BTreeMap<String, String>> {
+fn prepare_remote(
+    options: &Options,
+    dir: &Path,
+    data: &[PathBuf],
+    is_new: bool,
+) -> anyhow::Result<BTreeMap<String, String>> {
     let (url, mut added) = (options.remote.as_deref(), BTreeMap::new());
     if let Some(url) = url {
         remote::add_properties(url, &mut added);
     }
     let mut properties = added.clone();
     properties.extend(options.overridden());
-    let start = remote::RemoteStartup { url, properties: &properties, dir };
+    let start = remote::RemoteStartup {
+        url,
+        properties: &properties,
+        dir,
+    };
     if start.check()? {
         // The settings of the store may refer to secrets in files or variables.
         let mut of_store = properties.clone();
-        of_store.retain(|key, _| key.starts_with("rsm.config.") || key.starts_with("config.providers"));
+        of_store
+            .retain(|key, _| key.starts_with("rsm.config.") || key.starts_with("config.providers"));
         let resolved = super::parse_config(&of_store)?;
-        remote::RemoteStartup { properties: resolved.originals(), ..start }.check_store_access(data, is_new).context("--remote")?;
+        remote::RemoteStartup {
+            properties: resolved.originals(),
+            ..start
+        }
+        .check_store_access(data, is_new)
+        .context("--remote")?;
     }
     start.note()?;
     Ok(added)
 }
 
 /// Starts the node processes, reports when all are ready, and finally stops them one at a time.
-async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&SecureSetup>) -> anyhow::Result<()> {
+async fn supervise(
+    options: &Options,
+    nodes: &[PlannedNode],
+    dir: &Path,
+    secured: Option<&SecureSetup>,
+) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(options.until_stdin_ends)?;
     let (events, mut happened) = mpsc::unbounded_channel();
     let mut running = BTreeMap::new();
@@ -208,12 +252,20 @@ fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()
         return Ok(());
     }
     service_states::notify_subscribers();
-    let add = |file: PathBuf| own_registry::add_to_file(&file).with_context(|| format!("cannot write {}", file.display()));
-    nodes.iter().map(PlannedNode::properties_file).try_for_each(add)
+    let add = |file: PathBuf| {
+        own_registry::add_to_file(&file).with_context(|| format!("cannot write {}", file.display()))
+    };
+    nodes
+        .iter()
+        .map(PlannedNode::properties_file)
+        .try_for_each(add)
 }
 
 /// Stops the nodes one at a time, so that each can hand over partition leadership.
-async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedReceiver<Event>) {
+async fn stop_sequentially(
+    mut running: BTreeMap<u16, Pid>,
+    happened: &mut UnboundedReceiver<Event>,
+) {
     while let Some((id, pid)) = running.pop_last() {
         let _ = kill_process(pid, Signal::TERM);
         let ends = async {
@@ -234,10 +286,20 @@ async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut Unbou
 
 /// Spawns a node in its own process group, so that Ctrl-C does not stop all nodes at once. The node
 /// exits when this process does, because its standard input closes.
-fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>) -> anyhow::Result<Pid> {
-    let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
+fn start(
+    options: &Options,
+    node: &PlannedNode,
+    events: &UnboundedSender<Event>,
+) -> anyhow::Result<Pid> {
+    let program = ottla_wire::internal::process::executable_path()
+        .context("cannot find the current executable")?;
     let mut command = Command::new(program);
-    command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.args_for_nodes());
+    command
+        .arg("serve")
+        .arg("--config")
+        .arg(node.properties_file())
+        .arg("--until-stdin-ends")
+        .args(options.args_for_nodes());
     if let Some(topics) = &options.topics {
         command.arg("--topics").arg(topics);
     }
@@ -245,12 +307,23 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
     if has_registry(&options.services) {
         command.env(own_registry::READ_STDIN_ENV, "1");
     }
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
-    let mut child = command.spawn().with_context(|| format!("cannot start node {}", node.id))?;
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .process_group(0);
+    let mut child = command
+        .spawn()
+        .with_context(|| format!("cannot start node {}", node.id))?;
     let pid = Pid::from_child(&child);
     let id_file = node.folder.join("process-id");
-    std::fs::write(&id_file, format!("{}\n", child.id())).with_context(|| format!("cannot write {}", id_file.display()))?;
-    let prefix = if options.json_log { String::new() } else { format!("node {} | ", node.id) };
+    std::fs::write(&id_file, format!("{}\n", child.id()))
+        .with_context(|| format!("cannot write {}", id_file.display()))?;
+    let prefix = if options.json_log {
+        String::new()
+    } else {
+        format!("node {} | ", node.id)
+    };
     if let Some(errors) = child.stderr.take() {
         thread::spawn(move || copy_lines(errors, &prefix));
     }
@@ -266,7 +339,9 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
 async fn send_service_states(mut input: ChildStdin) {
     let mut states = service_states::subscribe();
     while states.changed().await.is_ok() {
-        let lines = service_report::to_json(&states.borrow_and_update()) + "\n" + &own_registry::settings_line().unwrap_or_default();
+        let lines = service_report::to_json(&states.borrow_and_update())
+            + "\n"
+            + &own_registry::settings_line().unwrap_or_default();
         let _ = input.write_all(lines.as_bytes()).await;
     }
 }
@@ -275,7 +350,11 @@ async fn send_service_states(mut input: ChildStdin) {
 fn monitor_child(id: u16, mut child: Child, events: &UnboundedSender<Event>) {
     if let Some(out) = child.stdout.take() {
         for line in BufReader::new(out).lines().map_while(Result::ok) {
-            let _ = events.send(if line == ADMIN_PASSWORD_CHANGED { Event::AdminPasswordChanged } else { Event::Ready { id, line } });
+            let _ = events.send(if line == ADMIN_PASSWORD_CHANGED {
+                Event::AdminPasswordChanged
+            } else {
+                Event::Ready { id, line }
+            });
         }
     }
     if let Ok(status) = child.wait() {
@@ -297,10 +376,17 @@ fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
     // quorum.
     if let Some(lost) = (1..count).map(data).find(|data| !data.exists()) {
         let (lost, dir) = (lost.display(), dir.display());
-        bail!("{lost} is missing, but other nodes have data: put it back, or delete {dir} to start a new cluster");
+        bail!(
+            "{lost} is missing, but other nodes have data: put it back, or delete {dir} to start a \
+             new cluster"
+        );
     }
     if count == 0 && MetaProperties::read(dir)?.is_some() {
-        bail!("{} holds the data of a single node: start it without --nodes, or a cluster elsewhere with --data DIR", dir.display());
+        bail!(
+            "{} holds the data of a single node: start it without --nodes, or a cluster elsewhere \
+             with --data DIR",
+            dir.display()
+        );
     }
     Ok(count)
 }
@@ -318,20 +404,38 @@ fn format(nodes: &[PlannedNode]) -> anyhow::Result<()> {
             voters: None,
             now_ms: ottla_wire::common::clock::SystemClock::shared().now_ms(),
         };
-        formatting.write(&[NewDirectory { path: node.data(), id: Uuid::random(&mut random), is_metadata: true }])?;
+        formatting.write(&[NewDirectory {
+            path: node.data(),
+            id: Uuid::random(&mut random),
+            is_metadata: true,
+        }])?;
     }
     Ok(())
 }
 
-fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], listener: &str, host: &str) -> Vec<(&'static str, String)> {
-    let voters: Vec<String> = nodes.iter().map(|node| format!("{}@{host}:{}", node.id, node.controller_port)).collect();
+fn node_properties(
+    node: &PlannedNode,
+    nodes: &[PlannedNode],
+    listener: &str,
+    host: &str,
+) -> Vec<(&'static str, String)> {
+    let voters: Vec<String> = nodes
+        .iter()
+        .map(|node| format!("{}@{host}:{}", node.id, node.controller_port))
+        .collect();
     let replicas = nodes.len().min(3).to_string();
     let in_sync = if nodes.len() > 2 { "2" } else { "1" };
     vec![
         ("process.roles", "broker,controller".to_owned()),
         ("node.id", node.id.to_string()),
         ("controller.quorum.voters", voters.join(",")),
-        ("listeners", format!("{listener}://{host}:{},CONTROLLER://{host}:{}", node.client_port, node.controller_port)),
+        (
+            "listeners",
+            format!(
+                "{listener}://{host}:{},CONTROLLER://{host}:{}",
+                node.client_port, node.controller_port
+            ),
+        ),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("inter.broker.listener.name", listener.to_owned()),
         ("log.dirs", node.data().display().to_string()),

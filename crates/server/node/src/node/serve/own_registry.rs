@@ -1,5 +1,6 @@
 //! Tells nodes how to reach the registry of `--with schema-registry`, so that they can validate
-//! schemas. Under `--nodes` the parent sends each node the settings as a line on its standard input.
+//! schemas. Under `--nodes` the parent sends each node the settings as a line on its standard
+//! input.
 
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
@@ -25,32 +26,56 @@ static SETTINGS: OnceLock<String> = OnceLock::new();
 /// Publishes the ready registry's connection settings.
 pub(super) fn publish_settings(url: String, security: Option<&Security>) {
     let mut settings = BTreeMap::from([(REGISTRY_URL.to_owned(), url)]);
-    if let Some(Security { client, user, password, .. }) = security {
-        let trust = client.iter().filter(|(name, _)| name.starts_with("ssl.truststore."));
+    if let Some(Security {
+        client,
+        user,
+        password,
+        ..
+    }) = security
+    {
+        let trust = client
+            .iter()
+            .filter(|(name, _)| name.starts_with("ssl.truststore."));
         settings.extend(trust.map(|(name, value)| (format!("confluent.{name}"), value.clone())));
-        settings.insert("confluent.basic.auth.user.info".to_owned(), format!("{user}:{}", password.expose()));
+        settings.insert(
+            "confluent.basic.auth.user.info".to_owned(),
+            format!("{user}:{}", password.expose()),
+        );
     }
     registry::use_colocated_registry(&settings);
-    let line = |(name, value): (&String, &String)| format!("{name}={}\n", value.replace('\\', r"\\").replace('\n', r"\n"));
+    let line = |(name, value): (&String, &String)| {
+        format!(
+            "{name}={}\n",
+            value.replace('\\', r"\\").replace('\n', r"\n")
+        )
+    };
     SETTINGS.get_or_init(|| settings.iter().map(line).collect());
 }
 
 /// Returns the registry settings as a line for a node's standard input, once the registry is ready.
 pub(super) fn settings_line() -> Option<String> {
-    SETTINGS.get().map(|text| format!("{SEPARATOR}{}\n", text.replace('\n', SEPARATOR)))
+    SETTINGS
+        .get()
+        .map(|text| format!("{SEPARATOR}{}\n", text.replace('\n', SEPARATOR)))
 }
 
 /// Parses a line of standard input if it was produced by [`settings_line`].
 pub(super) fn parse_settings_line(line: &[u8]) {
-    let text = str::from_utf8(line).ok().and_then(|line| line.strip_prefix(SEPARATOR));
-    if let Some(settings) = text.and_then(|text| properties::parse(&text.replace(SEPARATOR, "\n")).ok()) {
+    let text = str::from_utf8(line)
+        .ok()
+        .and_then(|line| line.strip_prefix(SEPARATOR));
+    if let Some(settings) =
+        text.and_then(|text| properties::parse(&text.replace(SEPARATOR, "\n")).ok())
+    {
         registry::use_colocated_registry(&settings);
     }
 }
 
 /// Adds the registry settings to a node's properties file, so that a manual restart keeps them.
 pub(super) fn add_to_file(path: &Path) -> io::Result<()> {
-    let Some(text) = SETTINGS.get() else { return Ok(()) };
+    let Some(text) = SETTINGS.get() else {
+        return Ok(());
+    };
     let mut file = File::options().append(true).open(path)?;
     // The settings may contain a password.
     file.set_permissions(Permissions::from_mode(0o600))?;

@@ -18,20 +18,31 @@ const CLASS: &str = "remote.log.storage.manager.class.name";
 const URL: &str = "rsm.config.storage.url";
 
 /// Overridable defaults. Without the interval, a quiet partition would upload nothing for a week.
-const DEFAULTS: [(&str, &str); 3] =
-    [("log.remote.storage.enable", "true"), ("remote.backup.enable", "true"), ("log.remote.upload.interval.ms", "600000")];
+const DEFAULTS: [(&str, &str); 3] = [
+    ("log.remote.storage.enable", "true"),
+    ("remote.backup.enable", "true"),
+    ("log.remote.upload.interval.ms", "600000"),
+];
 
 type Properties = BTreeMap<String, String>;
 
 /// Makes a directory path absolute, so that it does not depend on the working directory.
 pub(super) fn absolute(url: &str) -> String {
-    Bucket::from_url(url).ok().map(|bucket| bucket.to_string()).filter(|name| name.starts_with('/')).unwrap_or_else(|| url.to_owned())
+    Bucket::from_url(url)
+        .ok()
+        .map(|bucket| bucket.to_string())
+        .filter(|name| name.starts_with('/'))
+        .unwrap_or_else(|| url.to_owned())
 }
 
 pub(super) fn add_properties(url: &str, properties: &mut Properties) {
-    properties.extend([(ENABLE, "true"), (URL, url)].map(|(key, value)| (key.to_owned(), value.to_owned())));
+    properties.extend(
+        [(ENABLE, "true"), (URL, url)].map(|(key, value)| (key.to_owned(), value.to_owned())),
+    );
     for (key, value) in DEFAULTS {
-        properties.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        properties
+            .entry(key.to_owned())
+            .or_insert_with(|| value.to_owned());
     }
 }
 
@@ -48,44 +59,78 @@ impl RemoteStartup<'_> {
     /// Fails if the store was removed or changed. Returns whether this is the first start with one.
     pub(super) fn check(&self) -> anyhow::Result<bool> {
         if let Some(url) = self.url {
-            let needed = [(ENABLE, "true"), (URL, url), (CLASS, AIVEN_CLASS), ("remote.log.storage.manager.impl.prefix", "rsm.config.")];
-            if let Some((key, _)) = needed.iter().find(|(key, value)| self.properties.get(*key).is_some_and(|given| given.trim() != *value))
-            {
-                bail!("--remote would have no effect with this value of {key}: remove one of the two");
+            let needed = [
+                (ENABLE, "true"),
+                (URL, url),
+                (CLASS, AIVEN_CLASS),
+                ("remote.log.storage.manager.impl.prefix", "rsm.config."),
+            ];
+            if let Some((key, _)) = needed.iter().find(|(key, value)| {
+                self.properties
+                    .get(*key)
+                    .is_some_and(|given| given.trim() != *value)
+            }) {
+                bail!(
+                    "--remote would have no effect with this value of {key}: remove one of the two"
+                );
             }
         }
         let mark = self.dir.join(MARKER_FILE);
         if !mark.exists() {
             return Ok(self.url.is_some());
         }
-        let before = std::fs::read_to_string(&mark).with_context(|| format!("cannot read {}", mark.display()))?;
+        let before = std::fs::read_to_string(&mark)
+            .with_context(|| format!("cannot read {}", mark.display()))?;
         let again = format!("start it with --remote {}", shell_word(before.trim_end()));
         let dir = self.dir.display();
         match self.url {
             Some(url) if without_options(url) != without_options(before.trim_end()) => {
-                bail!("{dir} keeps its records in another store: {again}, or, if the new store has all objects, delete {}", mark.display())
+                bail!(
+                    "{dir} keeps its records in another store: {again}, or, if the new store has \
+                     all objects, delete {}",
+                    mark.display()
+                )
             }
             None if !self.properties.contains_key(ENABLE) => {
-                bail!("{dir} uses a store: {again}, or do without tiered topics and backups with --override {ENABLE}=false")
+                bail!(
+                    "{dir} uses a store: {again}, or do without tiered topics and backups with \
+                     --override {ENABLE}=false"
+                )
             }
             _ => Ok(false),
         }
     }
 
     /// Checks access to the store, and that a new cluster does not reuse another cluster's objects.
-    pub(super) fn check_store_access(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
-        let settings = self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone())));
+    pub(super) fn check_store_access(
+        &self,
+        log_dirs: &[PathBuf],
+        is_new_cluster: bool,
+    ) -> anyhow::Result<()> {
+        let settings = self.properties.iter().filter_map(|(key, value)| {
+            Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone()))
+        });
         let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
         let (bucket, url) = (storage.bucket(), self.url.unwrap_or_default());
         let is_directory = url.starts_with('/');
         if is_directory {
-            if let Some(data) = log_dirs.iter().find(|dir| std::path::absolute(dir).is_ok_and(|dir| Path::new(url).starts_with(dir))) {
-                bail!("{url} is inside the data directory {}: choose a directory outside it", data.display());
+            if let Some(data) = log_dirs.iter().find(|dir| {
+                std::path::absolute(dir).is_ok_and(|dir| Path::new(url).starts_with(dir))
+            }) {
+                bail!(
+                    "{url} is inside the data directory {}: choose a directory outside it",
+                    data.display()
+                );
             }
             // An empty directory is not yet a store, so this cannot hide a missing mount.
-            std::fs::create_dir_all(url).and_then(|()| tempfile::tempfile_in(url)).with_context(|| format!("cannot write in {url}"))?;
+            std::fs::create_dir_all(url)
+                .and_then(|()| tempfile::tempfile_in(url))
+                .with_context(|| format!("cannot write in {url}"))?;
         }
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?;
         runtime.block_on(async {
             if !is_directory {
                 bucket.check().await?;
@@ -97,7 +142,8 @@ impl RemoteStartup<'_> {
             if let Some(owner) = marker::owner(&storage).await? {
                 let restore = format!("ottla restore --from {}", shell_word(url));
                 bail!(
-                    "{bucket} belongs to the cluster {owner}, and this is a new one: bring that back with {restore}, or use another prefix"
+                    "{bucket} belongs to the cluster {owner}, and this is a new one: bring that \
+                     back with {restore}, or use another prefix"
                 );
             }
             // The probe also verifies write permission.
@@ -109,9 +155,14 @@ impl RemoteStartup<'_> {
     /// Writes the marker file, or removes it if tiered storage was disabled.
     pub(super) fn note(&self) -> anyhow::Result<()> {
         let mark = self.dir.join(MARKER_FILE);
-        let is_off = self.properties.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
+        let is_off = self
+            .properties
+            .get(ENABLE)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
         let done = match self.url.map(|url| format!("{url}\n")) {
-            Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
+            Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => {
+                fs::write_atomically(&mark, text.as_bytes())
+            }
             None if is_off && mark.exists() => fs::remove_file(&mark),
             _ => Ok(()),
         };

@@ -30,44 +30,84 @@ pub(super) struct SecureSetup {
 
 impl SecureSetup {
     /// Adds security properties to `node`. Existing entries come from `--override` and are kept.
-    pub(super) fn node(options: &Options, node: &mut BTreeMap<String, String>) -> anyhow::Result<SecureSetup> {
+    pub(super) fn node(
+        options: &Options,
+        node: &mut BTreeMap<String, String>,
+    ) -> anyhow::Result<SecureSetup> {
         let list = |keys: &[&str]| {
-            keys.iter().filter_map(|key| node.get(*key)).flat_map(|list| list.split(',')).map(str::trim).collect::<Vec<_>>()
+            keys.iter()
+                .filter_map(|key| node.get(*key))
+                .flat_map(|list| list.split(','))
+                .map(str::trim)
+                .collect::<Vec<_>>()
         };
-        let hosts = list(&["listeners", "advertised.listeners"]).into_iter().filter_map(endpoint::split).map(|(_, host, _)| host);
-        let data =
-            list(&["log.dirs", "log.dir", "metadata.log.dir"]).into_iter().map(std::path::absolute).collect::<Result<Vec<_>, _>>()?;
+        let hosts = list(&["listeners", "advertised.listeners"])
+            .into_iter()
+            .filter_map(endpoint::split)
+            .map(|(_, host, _)| host);
+        let data = list(&["log.dirs", "log.dir", "metadata.log.dir"])
+            .into_iter()
+            .map(std::path::absolute)
+            .collect::<Result<Vec<_>, _>>()?;
         let temporary = options.temporary_dir()?;
-        let path = match options.certificates.as_deref().or(temporary.as_ref().map(TempDir::path)) {
+        let path = match options
+            .certificates
+            .as_deref()
+            .or(temporary.as_ref().map(TempDir::path))
+        {
             Some(path) => std::path::absolute(path)?,
             None => certificates_dir(data.first().context("log.dirs is not set")?),
         };
         if data.iter().any(|data| path.starts_with(data)) {
-            bail!("{} is in the data directory, where only partitions may be: choose another place with --secure DIR", path.display());
+            bail!(
+                "{} is in the data directory, where only partitions may be: choose another place \
+                 with --secure DIR",
+                path.display()
+            );
         }
         // Check for a missing disk before creating certificates. The node's own check is too late.
         if !options.expects_no_data() {
             missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
         }
         let directory = ensure_certificates(options, &path, hosts.collect(), &data)?;
-        let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());
-        for (key, value) in properties::parse(&node_security(options, &directory))?.into_iter().chain([inter_broker]) {
+        let inter_broker = (
+            "inter.broker.listener.name".to_owned(),
+            options.listener_name().to_owned(),
+        );
+        for (key, value) in properties::parse(&node_security(options, &directory))?
+            .into_iter()
+            .chain([inter_broker])
+        {
             node.entry(key).or_insert(value);
         }
         // The services log in as the node, also if `super.users` is overridden.
         let principal = format!("User:{NODE_USER}");
-        if let Some(users) =
-            node.get_mut(SUPER_USERS).filter(|users| !options.services.is_empty() && users.split(';').all(|user| user.trim() != principal))
-        {
+        if let Some(users) = node.get_mut(SUPER_USERS).filter(|users| {
+            !options.services.is_empty() && users.split(';').all(|user| user.trim() != principal)
+        }) {
             *users = format!("{users};{principal}");
         }
-        Ok(SecureSetup { directory, _temporary: temporary })
+        Ok(SecureSetup {
+            directory,
+            _temporary: temporary,
+        })
     }
 
     /// Creates the certificates for the local cluster in `dir`.
-    pub(super) fn cluster(options: &Options, dir: &Path, host: &str, data: &[PathBuf]) -> anyhow::Result<SecureSetup> {
-        let path = options.certificates.clone().unwrap_or_else(|| dir.join("certificates"));
-        Ok(SecureSetup { directory: ensure_certificates(options, &path, vec![host], data)?, _temporary: None })
+    pub(super) fn cluster(
+        options: &Options,
+        dir: &Path,
+        host: &str,
+        data: &[PathBuf],
+    ) -> anyhow::Result<SecureSetup> {
+        let path = options
+            .certificates
+            .clone()
+            .unwrap_or_else(|| dir.join("certificates"));
+        Ok(SecureSetup {
+            directory: ensure_certificates(options, &path, vec![host], data)?,
+            _temporary: None,
+        })
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -77,8 +117,14 @@ impl SecureSetup {
 
     pub(super) fn print_how_to_connect(&self, address: &str, is_admin_password_changed: bool) {
         let line = if is_admin_password_changed {
-            let reset = format!("ottla certificates {} --revoke {ADMIN}", shell_word(&self.path().to_string_lossy()));
-            format!("{ADMIN} no longer has the generated password; if you are locked out, run this and restart: {reset}")
+            let reset = format!(
+                "ottla certificates {} --revoke {ADMIN}",
+                shell_word(&self.path().to_string_lossy())
+            );
+            format!(
+                "{ADMIN} no longer has the generated password; if you are locked out, run this and \
+                 restart: {reset}"
+            )
         } else {
             format!("connect with: {}", self.directory.connect_command(address))
         };
@@ -90,9 +136,22 @@ impl SecureSetup {
 /// CAs in a user-supplied truststore do not need one.
 pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
     const LIST: &str = "ssl.crl.location";
-    let stores = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
-    let logins = escape_property(&directory.server_folder().join("logins.properties").to_string_lossy());
-    let text = format!("{}{INITIAL_USERS_FILE}={logins}\n", directory.node_security());
+    let stores = [
+        "ssl.truststore.location",
+        "ssl.truststore.certificates",
+        "ssl.ca.location",
+        "ssl.ca.pem",
+    ];
+    let logins = escape_property(
+        &directory
+            .server_folder()
+            .join("logins.properties")
+            .to_string_lossy(),
+    );
+    let text = format!(
+        "{}{INITIAL_USERS_FILE}={logins}\n",
+        directory.node_security()
+    );
     if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
         return text;
     }
@@ -100,26 +159,53 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
 }
 
 /// Creates or renews the certificates in `path`. `data` lists the nodes' data directories.
-fn ensure_certificates(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
+fn ensure_certificates(
+    options: &Options,
+    path: &Path,
+    hosts: Vec<&str>,
+    data: &[PathBuf],
+) -> anyhow::Result<Directory> {
     let is_meant = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
     if !is_meant
         && !path.join("server").exists()
         && let Some(evidence) = missing_disk::missing_mount_evidence(path)
     {
         let path = shell_word(&path.to_string_lossy());
-        bail!("{path} has no certificates, and {evidence}; mount its disk, or make a new authority with: ottla certificates {path}");
+        bail!(
+            "{path} has no certificates, and {evidence}; mount its disk, or make a new authority \
+             with: ottla certificates {path}"
+        );
     }
     let mut own_names = vec![host_name::local_host_name()];
-    if hosts.iter().any(|host| host.is_empty() || is_wildcard(host)) {
-        own_names.push(tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(host_name::fully_qualified_name()));
+    if hosts
+        .iter()
+        .any(|host| host.is_empty() || is_wildcard(host))
+    {
+        own_names.push(
+            tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build()?
+                .block_on(host_name::fully_qualified_name()),
+        );
     }
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
-    let advice = if options.certificates.is_none() { "; --secure DIR keeps the certificates elsewhere" } else { "" };
-    let directory = Directory::update(path, &Request { aliases, ..Request::default() }).map_err(|error| anyhow!("{error}{advice}"))?;
+    let advice = if options.certificates.is_none() {
+        "; --secure DIR keeps the certificates elsewhere"
+    } else {
+        ""
+    };
+    let directory = Directory::update(
+        path,
+        &Request {
+            aliases,
+            ..Request::default()
+        },
+    )
+    .map_err(|error| anyhow!("{error}{advice}"))?;
     if directory.is_new && data.iter().any(|dir| is_marked(dir)) {
         warn!(
-            "{} was empty, so it has a new authority and new passwords, and the clients' files no longer work; give them the new ones, \
-             or put the old directory back and start again",
+            "{} was empty, so it has a new authority and new passwords, and the clients' files no \
+             longer work; give them the new ones, or put the old directory back and start again",
             path.display()
         );
     }

@@ -17,7 +17,10 @@ const MARKER_FILE: &str = "served-with-secure";
 
 /// Returns the sibling `DATA-certificates`, as Kafka rejects unknown subdirectories of a log dir.
 pub(super) fn certificates_dir(data: &Path) -> PathBuf {
-    data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
+    data.with_file_name(format!(
+        "{}-certificates",
+        data.file_name().unwrap_or_default().display()
+    ))
 }
 
 pub(super) fn is_marked(dir: &Path) -> bool {
@@ -27,7 +30,9 @@ pub(super) fn is_marked(dir: &Path) -> bool {
 /// Rejects a start that would serve secured data without security. Changes no files.
 pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Result<()> {
     match directories(config).find(|dir| is_marked(dir)) {
-        Some(dir) if is_unsecured(options, config) => bail!(unsecured_error_message(dir, &secure_flag_argument(dir))),
+        Some(dir) if is_unsecured(options, config) => {
+            bail!(unsecured_error_message(dir, &secure_flag_argument(dir)))
+        }
         _ => Ok(()),
     }
 }
@@ -42,37 +47,74 @@ pub(super) fn check_and_mark_node(
 ) -> anyhow::Result<()> {
     let first = std::path::absolute(config.log_dirs.first().unwrap_or(&config.metadata_log_dir))?;
     if is_unsecured(options, config) && !config.has_secured_listener() {
-        let mut registered = image.cluster.broker(config.node_id).into_iter().flat_map(|broker| &broker.listeners);
-        let was_secured = registered.any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
+        let mut registered = image
+            .cluster
+            .broker(config.node_id)
+            .into_iter()
+            .flat_map(|broker| &broker.listeners);
+        let was_secured = registered
+            .any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
         // A properties file may turn security off, unless the certificates show that `--secure`
         // enabled it.
         match (was_secured, certificates_dir(&first).exists()) {
             (true, true) => bail!(unsecured_error_message(&first, "")),
-            (true, false) if !options.has_file() => bail!(unsecured_error_message(&first, " DIR or its properties file")),
-            (false, true) => warn!("{} exists, but without --secure this node lets everybody in", certificates_dir(&first).display()),
+            (true, false) if !options.has_file() => bail!(unsecured_error_message(
+                &first,
+                " DIR or its properties file"
+            )),
+            (false, true) => warn!(
+                "{} exists, but without --secure this node lets everybody in",
+                certificates_dir(&first).display()
+            ),
             _ => {}
         }
     }
     // Ignore errors for the other directories, which may be on a failed disk.
-    config.log_dirs.iter().for_each(|dir| drop(update_marker(options, dir, certificates)));
+    config
+        .log_dirs
+        .iter()
+        .for_each(|dir| drop(update_marker(options, dir, certificates)));
     update_marker(options, &config.metadata_log_dir, certificates)
 }
 
 /// Rejects an unsecured start of a previously secured node of `--nodes`.
-pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path, properties: &Path) -> anyhow::Result<()> {
-    let had_tls = std::fs::read_to_string(properties).is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
+pub(super) fn check_cluster_node(
+    options: &Options,
+    cluster: &Path,
+    data: &Path,
+    properties: &Path,
+) -> anyhow::Result<()> {
+    let had_tls = std::fs::read_to_string(properties)
+        .is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
     if !options.secure && !options.insecure && data.exists() && (had_tls || is_marked(data)) {
-        let unknown = if cluster.join("certificates").exists() { "" } else { " DIR" };
-        bail!(unsecured_error_message(cluster, &if is_marked(data) { secure_flag_argument(data) } else { unknown.to_owned() }));
+        let unknown = if cluster.join("certificates").exists() {
+            ""
+        } else {
+            " DIR"
+        };
+        bail!(unsecured_error_message(
+            cluster,
+            &if is_marked(data) {
+                secure_flag_argument(data)
+            } else {
+                unknown.to_owned()
+            }
+        ));
     }
     Ok(())
 }
 
 /// Writes the marker file in `dir` if `certificates` is set, and removes it under `--insecure`.
-pub(super) fn update_marker(options: &Options, dir: &Path, certificates: Option<&Path>) -> anyhow::Result<()> {
+pub(super) fn update_marker(
+    options: &Options,
+    dir: &Path,
+    certificates: Option<&Path>,
+) -> anyhow::Result<()> {
     let mark = dir.join(MARKER_FILE);
     let done = match certificates.map(|path| format!("{}\n", path.display())) {
-        Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
+        Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => {
+            fs::write_atomically(&mark, text.as_bytes())
+        }
         None if options.insecure && mark.exists() => fs::remove_file(&mark),
         _ => Ok(()),
     };
@@ -81,7 +123,9 @@ pub(super) fn update_marker(options: &Options, dir: &Path, certificates: Option<
 
 /// Returns whether the node would be unsecured. Equivalent custom properties count as `--secure`.
 fn is_unsecured(options: &Options, config: &BrokerConfig) -> bool {
-    let needs_login = config.broker_listeners().all(|endpoint| endpoint.security_protocol.uses_sasl());
+    let needs_login = config
+        .broker_listeners()
+        .all(|endpoint| endpoint.security_protocol.uses_sasl());
     let is_secured = config.has_secured_listener() && (config.authorizer.is_some() || needs_login);
     !options.secure && !options.insecure && !is_secured
 }
@@ -92,9 +136,15 @@ fn directories(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
 
 /// Returns the argument that `--secure` needs, with a space in front.
 fn secure_flag_argument(dir: &Path) -> String {
-    std::fs::read_to_string(dir.join(MARKER_FILE)).map(|path| format!(" {}", path.trim_end())).unwrap_or_default()
+    std::fs::read_to_string(dir.join(MARKER_FILE))
+        .map(|path| format!(" {}", path.trim_end()))
+        .unwrap_or_default()
 }
 
 fn unsecured_error_message(dir: &Path, argument: &str) -> String {
-    format!("{} was secured, and would now let everybody in: start it with --secure{argument}, or open it with --insecure", dir.display())
+    format!(
+        "{} was secured, and would now let everybody in: start it with --secure{argument}, or open \
+         it with --insecure",
+        dir.display()
+    )
 }

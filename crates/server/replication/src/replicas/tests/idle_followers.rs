@@ -16,13 +16,26 @@ struct IdleFollower {
 
 impl IdleFollower {
     fn new() -> IdleFollower {
-        let (dir, clock) = (tempfile::tempdir().expect("a directory"), Arc::new(ManualClock::new(0)));
+        let (dir, clock) = (
+            tempfile::tempdir().expect("a directory"),
+            Arc::new(ManualClock::new(0)),
+        );
         let log_dirs = Arc::clone(open(dir.path()).replicas.log_dirs());
         let host = Arc::new(Host::new(BROKER, clock.clone(), MAX_LAG_MS));
-        let mut it = Fixture { replicas: Replicas::on(host, log_dirs, Box::new(|_, _| Arc::default())), image: Arc::default() };
+        let mut it = Fixture {
+            replicas: Replicas::on(host, log_dirs, Box::new(|_, _| Arc::default())),
+            image: Arc::default(),
+        };
         it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
-        let (held, dirty) = (it.replicas.partition("t", 0).expect("the partition"), Arc::new(DirtyPartitions::default()));
-        let follower = FollowerFetch { replica_id: 2, broker_epoch: -1, log_start_offset: 0 };
+        let (held, dirty) = (
+            it.replicas.partition("t", 0).expect("the partition"),
+            Arc::new(DirtyPartitions::default()),
+        );
+        let follower = FollowerFetch {
+            replica_id: 2,
+            broker_epoch: -1,
+            log_start_offset: 0,
+        };
         let params = FetchParams {
             fetch_offset: 0,
             current_leader_epoch: 3,
@@ -31,11 +44,21 @@ impl IdleFollower {
             min_one_message: true,
             isolation: FetchIsolation::LogEnd,
         };
-        held.fetch_as_follower(&params, &follower, true).expect("read");
+        held.fetch_as_follower(&params, &follower, true)
+            .expect("read");
         let guard = dirty.watch(0);
-        let watch = held.mark_follower_idle(&follower, 0, || Some(guard.watch())).expect("it is in sync");
-        held.waiters(true).watch(watch, held.waiters(true).wake_ups());
-        IdleFollower { it, clock, dirty, guard: Some(guard), _dir: dir }
+        let watch = held
+            .mark_follower_idle(&follower, 0, || Some(guard.watch()))
+            .expect("it is in sync");
+        held.waiters(true)
+            .watch(watch, held.waiters(true).wake_ups());
+        IdleFollower {
+            it,
+            clock,
+            dirty,
+            guard: Some(guard),
+            _dir: dir,
+        }
     }
 
     fn pass(&self, ms: u64) {
@@ -48,8 +71,17 @@ impl IdleFollower {
     }
 
     fn is_removed_from_isr(&self) -> bool {
-        self.it.replicas.take_lagging().iter().for_each(|partition| partition.maybe_shrink_isr());
-        self.it.replicas.partition("t", 0).expect("the partition").pending_isr_change().is_some()
+        self.it
+            .replicas
+            .take_lagging()
+            .iter()
+            .for_each(|partition| partition.maybe_shrink_isr());
+        self.it
+            .replicas
+            .partition("t", 0)
+            .expect("the partition")
+            .pending_isr_change()
+            .is_some()
     }
 }
 
@@ -59,7 +91,10 @@ fn the_lag_counts_from_the_last_request_before_the_first_write() {
     follower.fetch_after(10 * MAX_LAG_MS);
     follower.pass(100);
     follower.it.append().expect("appended");
-    assert!(!follower.is_removed_from_isr(), "a long silence does not count against it");
+    assert!(
+        !follower.is_removed_from_isr(),
+        "a long silence does not count against it"
+    );
     // The follower keeps fetching other partitions, but makes no progress on this one.
     follower.fetch_after(MAX_LAG_MS - 100);
     assert!(!follower.is_removed_from_isr());
@@ -73,7 +108,10 @@ fn a_dead_follower_stays_in_the_isr_until_it_lacks_a_record() {
     follower.fetch_after(500);
     follower.pass(MAX_LAG_MS + 1);
     assert!(!follower.is_removed_from_isr());
-    assert!(follower.it.replicas.take_lagging().is_empty(), "the next check leaves the partition out");
+    assert!(
+        follower.it.replicas.take_lagging().is_empty(),
+        "the next check leaves the partition out"
+    );
     follower.it.append().expect("appended");
     assert!(follower.is_removed_from_isr());
 }

@@ -9,7 +9,10 @@ use crate::backup::cluster::DeletedTopic;
 use crate::backup::logs::BackupIndex;
 
 fn properties(text: &str) -> Properties {
-    text.split_whitespace().filter_map(|pair| pair.split_once('=')).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    text.split_whitespace()
+        .filter_map(|pair| pair.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// A cluster to restore, with broker ids starting at 1 and a non-empty topic `t`.
@@ -28,30 +31,68 @@ impl OldCluster {
             let resource = if *name == "t" {
                 ConfigResource::topic("t")
             } else {
-                ConfigResource { name: (*name).to_owned(), ..ConfigResource::broker(0) }
+                ConfigResource {
+                    name: (*name).to_owned(),
+                    ..ConfigResource::broker(0)
+                }
             };
-            properties(configs)
-                .iter()
-                .for_each(|(name, value)| delta.replay(&config_record(&resource, name, value).record).expect("valid"));
+            properties(configs).iter().for_each(|(name, value)| {
+                delta
+                    .replay(&config_record(&resource, name, value).record)
+                    .expect("valid")
+            });
         }
         let (mut image, mut configs) = (delta.next().clone(), BTreeMap::new());
         for (id, own) in (1..).zip(brokers) {
-            image.cluster.brokers.insert(id, Arc::new(BrokerRegistration { id, fenced: false, ..Default::default() }));
-            configs.insert(id, own.map(|text| configs_to_back_up(&properties(text))).unwrap_or_default());
+            image.cluster.brokers.insert(
+                id,
+                Arc::new(BrokerRegistration {
+                    id,
+                    fenced: false,
+                    ..Default::default()
+                }),
+            );
+            configs.insert(
+                id,
+                own.map(|text| configs_to_back_up(&properties(text)))
+                    .unwrap_or_default(),
+            );
         }
-        let backup = Backup { configs, ..Backup::default() };
-        OldCluster { backup, image, partition: RestoredPartition { topic: "t".to_owned(), end_offset: 1, ..Default::default() } }
+        let backup = Backup {
+            configs,
+            ..Backup::default()
+        };
+        OldCluster {
+            backup,
+            image,
+            partition: RestoredPartition {
+                topic: "t".to_owned(),
+                end_offset: 1,
+                ..Default::default()
+            },
+        }
     }
 
     fn restore(&self, new_brokers: &[i32], has_properties: bool) -> RestoredConfigs {
-        restore_configs(&self.backup, &self.image, std::slice::from_ref(&self.partition), new_brokers, has_properties)
+        restore_configs(
+            &self.backup,
+            &self.image,
+            std::slice::from_ref(&self.partition),
+            new_brokers,
+            has_properties,
+        )
     }
 }
 
 /// Returns the dynamic configs that a restore adds, each as `BROKER/NAME=VALUE`.
 fn added_configs(restored: &RestoredConfigs) -> String {
     let configs = restored.records.iter().map(|record| match &record.record {
-        MetadataRecord::Config(it) => format!("{}/{}={}", it.resource_name, it.name, it.value.as_deref().expect("a value")),
+        MetadataRecord::Config(it) => format!(
+            "{}/{}={}",
+            it.resource_name,
+            it.name,
+            it.value.as_deref().expect("a value")
+        ),
         other => panic!("{other:?}"),
     });
     Vec::from_iter(configs).join(" ")
@@ -60,17 +101,39 @@ fn added_configs(restored: &RestoredConfigs) -> String {
 #[test]
 fn each_setting_is_a_broker_config_whose_safest_value_is_valid() {
     for setting in SETTINGS {
-        assert!(config::broker().get(setting.name).expect("defined").parse(setting.safest).is_ok(), "{}", setting.name);
+        assert!(
+            config::broker()
+                .get(setting.name)
+                .expect("defined")
+                .parse(setting.safest)
+                .is_ok(),
+            "{}",
+            setting.name
+        );
     }
 }
 
 #[test]
 fn defaults_and_original_properties_change_nothing() {
     let tuned = "log.retention.minutes=20000 log.cleanup.policy=delete,compact log.local.retention.ms=5 log.cleaner.enable=false";
-    for (own, has_properties) in [("", false), ("", true), ("log.retention.hours=168", false), (tuned, true)] {
-        let restored = OldCluster::new(&[Some(own), Some(own)], &[]).restore(&[1, 2], has_properties);
-        assert_eq!((added_configs(&restored), &restored.warnings), (String::new(), &Vec::new()), "{own}");
-        assert_eq!(restored.retention.unmet_settings(&properties(own)), [""; 0], "{own}");
+    for (own, has_properties) in [
+        ("", false),
+        ("", true),
+        ("log.retention.hours=168", false),
+        (tuned, true),
+    ] {
+        let restored =
+            OldCluster::new(&[Some(own), Some(own)], &[]).restore(&[1, 2], has_properties);
+        assert_eq!(
+            (added_configs(&restored), &restored.warnings),
+            (String::new(), &Vec::new()),
+            "{own}"
+        );
+        assert_eq!(
+            restored.retention.unmet_settings(&properties(own)),
+            [""; 0],
+            "{own}"
+        );
     }
 }
 
@@ -78,64 +141,152 @@ fn defaults_and_original_properties_change_nothing() {
 fn a_longer_retention_is_restored_or_required() {
     for (own, stored) in [
         ("log.retention.hours=-1", "log.retention.ms=-1"),
-        ("log.retention.hours=1 log.retention.minutes=20000", "log.retention.ms=1200000000"),
+        (
+            "log.retention.hours=1 log.retention.minutes=20000",
+            "log.retention.ms=1200000000",
+        ),
         ("log.cleanup.policy=compact", "log.cleanup.policy=compact"),
         ("log.cleanup.policy=", "log.cleanup.policy="),
-        ("log.cleaner.min.compaction.lag.ms=5", "log.cleaner.min.compaction.lag.ms=5"),
-        ("log.cleaner.delete.retention.ms=86400001", "log.cleaner.delete.retention.ms=86400001"),
-        ("log.message.timestamp.type=LogAppendTime", "log.message.timestamp.type=LogAppendTime"),
-        ("remote.log.deleted.topic.retention.ms=86400001", "remote.log.deleted.topic.retention.ms=86400001"),
+        (
+            "log.cleaner.min.compaction.lag.ms=5",
+            "log.cleaner.min.compaction.lag.ms=5",
+        ),
+        (
+            "log.cleaner.delete.retention.ms=86400001",
+            "log.cleaner.delete.retention.ms=86400001",
+        ),
+        (
+            "log.message.timestamp.type=LogAppendTime",
+            "log.message.timestamp.type=LogAppendTime",
+        ),
+        (
+            "remote.log.deleted.topic.retention.ms=86400001",
+            "remote.log.deleted.topic.retention.ms=86400001",
+        ),
     ] {
         let old = OldCluster::new(&[Some(own)], &[]);
         let (alone, configured) = (old.restore(&[1], false), old.restore(&[1], true));
-        assert_eq!((added_configs(&alone), alone.retention.unmet_settings(&Properties::new())), (format!("/{stored}"), Vec::new()));
         assert_eq!(
-            (added_configs(&configured), configured.retention.unmet_settings(&Properties::new())),
+            (
+                added_configs(&alone),
+                alone.retention.unmet_settings(&Properties::new())
+            ),
+            (format!("/{stored}"), Vec::new())
+        );
+        assert_eq!(
+            (
+                added_configs(&configured),
+                configured.retention.unmet_settings(&Properties::new())
+            ),
             (String::new(), vec![stored.to_owned()])
         );
-        assert_eq!(configured.retention.unmet_settings(&properties(stored)), [""; 0]);
+        assert_eq!(
+            configured.retention.unmet_settings(&properties(stored)),
+            [""; 0]
+        );
     }
 }
 
 #[test]
 fn a_static_config_must_be_set_at_startup() {
-    let restored = OldCluster::new(&[Some("offsets.retention.minutes=99999 log.cleaner.enable=FALSE")], &[]).restore(&[1], false);
+    let restored = OldCluster::new(
+        &[Some(
+            "offsets.retention.minutes=99999 log.cleaner.enable=FALSE",
+        )],
+        &[],
+    )
+    .restore(&[1], false);
     assert_eq!(added_configs(&restored), "");
-    assert_eq!(restored.retention.unmet_settings(&Properties::new()), ["log.cleaner.enable=false", "offsets.retention.minutes=99999"]);
-    assert!(restored.warnings[0].contains("at every start"), "{:?}", restored.warnings);
+    assert_eq!(
+        restored.retention.unmet_settings(&Properties::new()),
+        [
+            "log.cleaner.enable=false",
+            "offsets.retention.minutes=99999"
+        ]
+    );
+    assert!(
+        restored.warnings[0].contains("at every start"),
+        "{:?}",
+        restored.warnings
+    );
 }
 
 #[test]
 fn a_shorter_retention_only_warns_except_for_local_retention() {
-    let restored =
-        OldCluster::new(&[Some("log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5")], &[]).restore(&[1], false);
+    let restored = OldCluster::new(
+        &[Some(
+            "log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5",
+        )],
+        &[],
+    )
+    .restore(&[1], false);
     assert_eq!(added_configs(&restored), "/log.local.retention.ms=5");
-    assert!(restored.warnings[1].contains("had log.retention.ms=3600000 log.retention.bytes=9;"), "{:?}", restored.warnings);
+    assert!(
+        restored.warnings[1].contains("had log.retention.ms=3600000 log.retention.bytes=9;"),
+        "{:?}",
+        restored.warnings
+    );
 }
 
 #[test]
 fn properties_that_delete_more_than_the_defaults_are_found() {
-    let retention = OldCluster::new(&[Some("")], &[]).restore(&[1], true).retention;
-    let new = properties("log.retention.hours=1 log.retention.bytes=9 log.cleanup.policy=compact,delete log.local.retention.ms=5");
-    assert_eq!(retention.unmet_settings(&new), ["log.retention.ms=604800000", "log.retention.bytes=-1", "log.cleanup.policy=delete"]);
+    let retention = OldCluster::new(&[Some("")], &[])
+        .restore(&[1], true)
+        .retention;
+    let new = properties(
+        "log.retention.hours=1 log.retention.bytes=9 log.cleanup.policy=compact,delete log.local.retention.ms=5",
+    );
+    assert_eq!(
+        retention.unmet_settings(&new),
+        [
+            "log.retention.ms=604800000",
+            "log.retention.bytes=-1",
+            "log.cleanup.policy=delete"
+        ]
+    );
 }
 
 #[test]
 fn the_longest_retention_among_brokers_wins() {
-    let brokers = [Some("log.retention.hours=1 log.cleanup.policy=compact log.local.retention.ms=5"), Some("log.retention.hours=200")];
-    assert_eq!(added_configs(&OldCluster::new(&brokers, &[]).restore(&[1, 2], false)), "/log.retention.ms=720000000 /log.cleanup.policy=");
-    let old = OldCluster::new(&[Some("log.retention.hours=-1"), Some("")], &[("2", "log.retention.ms=5")]);
-    assert_eq!(added_configs(&old.restore(&[1, 2], false)), "2/log.retention.ms=-1 /log.retention.ms=-1");
+    let brokers = [
+        Some("log.retention.hours=1 log.cleanup.policy=compact log.local.retention.ms=5"),
+        Some("log.retention.hours=200"),
+    ];
+    assert_eq!(
+        added_configs(&OldCluster::new(&brokers, &[]).restore(&[1, 2], false)),
+        "/log.retention.ms=720000000 /log.cleanup.policy="
+    );
+    let old = OldCluster::new(
+        &[Some("log.retention.hours=-1"), Some("")],
+        &[("2", "log.retention.ms=5")],
+    );
+    assert_eq!(
+        added_configs(&old.restore(&[1, 2], false)),
+        "2/log.retention.ms=-1 /log.retention.ms=-1"
+    );
 }
 
 #[test]
 fn a_dynamic_config_hides_the_properties_and_outlasts_its_broker() {
-    let hidden = OldCluster::new(&[Some("log.retention.hours=-1")], &[("", "log.retention.ms=5")]).restore(&[1], true);
-    assert_eq!((added_configs(&hidden), hidden.retention.unmet_settings(&Properties::new())), (String::new(), Vec::new()));
+    let hidden = OldCluster::new(
+        &[Some("log.retention.hours=-1")],
+        &[("", "log.retention.ms=5")],
+    )
+    .restore(&[1], true);
+    assert_eq!(
+        (
+            added_configs(&hidden),
+            hidden.retention.unmet_settings(&Properties::new())
+        ),
+        (String::new(), Vec::new())
+    );
     for value in ["-1", "${file:/retention:ms}"] {
         let old = OldCluster::new(&[Some("")], &[("1", &format!("log.retention.ms={value}"))]);
         assert_eq!(
-            (added_configs(&old.restore(&[1], false)), added_configs(&old.restore(&[7], false))),
+            (
+                added_configs(&old.restore(&[1], false)),
+                added_configs(&old.restore(&[7], false))
+            ),
             (String::new(), "/log.retention.ms=-1".to_owned())
         );
     }
@@ -143,20 +294,39 @@ fn a_dynamic_config_hides_the_properties_and_outlasts_its_broker() {
 
 #[test]
 fn unknown_retention_is_overridden_only_if_records_depend_on_it() {
-    let (unlimited, lag) = ("/log.retention.ms=-1 /log.retention.bytes=-1", "/log.cleaner.min.compaction.lag.ms=9223372036854775807");
+    let (unlimited, lag) = (
+        "/log.retention.ms=-1 /log.retention.bytes=-1",
+        "/log.cleaner.min.compaction.lag.ms=9223372036854775807",
+    );
     for (dynamic, is_compacted, expected) in [
         (("t", ""), false, unlimited.to_owned()),
-        (("t", "retention.ms=5 retention.bytes=5"), false, String::new()),
-        (("", "log.retention.ms=5"), false, "/log.retention.bytes=-1".to_owned()),
+        (
+            ("t", "retention.ms=5 retention.bytes=5"),
+            false,
+            String::new(),
+        ),
+        (
+            ("", "log.retention.ms=5"),
+            false,
+            "/log.retention.bytes=-1".to_owned(),
+        ),
         (("t", "cleanup.policy=compact"), true, lag.to_owned()),
-        (("t", ""), true, format!("{unlimited} /log.cleanup.policy=compact {lag}")),
+        (
+            ("t", ""),
+            true,
+            format!("{unlimited} /log.cleanup.policy=compact {lag}"),
+        ),
     ] {
         for has_properties in [false, true] {
             let mut old = OldCluster::new(&[None], &[dynamic]);
             old.partition.index = is_compacted.then(BackupIndex::default);
             let restored = old.restore(&[1], has_properties);
             assert_eq!(added_configs(&restored), expected, "{dynamic:?}");
-            assert!(restored.warnings[0].contains("lacks the retention settings of broker 1,"), "{:?}", restored.warnings);
+            assert!(
+                restored.warnings[0].contains("lacks the retention settings of broker 1,"),
+                "{:?}",
+                restored.warnings
+            );
         }
     }
 }
@@ -164,14 +334,25 @@ fn unknown_retention_is_overridden_only_if_records_depend_on_it() {
 #[test]
 fn retention_is_unknown_if_any_broker_ran_an_older_release() {
     let restored = OldCluster::new(&[Some(""), None], &[]).restore(&[1, 2], true);
-    assert_eq!(added_configs(&restored), "/log.retention.ms=-1 /log.retention.bytes=-1");
-    assert!(restored.warnings[0].contains("of broker 2,"), "{:?}", restored.warnings);
+    assert_eq!(
+        added_configs(&restored),
+        "/log.retention.ms=-1 /log.retention.bytes=-1"
+    );
+    assert!(
+        restored.warnings[0].contains("of broker 2,"),
+        "{:?}",
+        restored.warnings
+    );
 }
 
 #[test]
 fn restored_retention_also_protects_deleted_topics() {
     let mut old = OldCluster::new(&[None], &[("t", "retention.ms=5 retention.bytes=5")]);
-    old.backup.metadata.deleted.push(DeletedTopic { deleted_ms: 1, kept_until_ms: 90_000_001, ..Default::default() });
+    old.backup.metadata.deleted.push(DeletedTopic {
+        deleted_ms: 1,
+        kept_until_ms: 90_000_001,
+        ..Default::default()
+    });
     assert_eq!(
         added_configs(&old.restore(&[1], false)),
         format!("/log.retention.ms=-1 /log.retention.bytes=-1 /{DELETED_TOPIC_RETENTION}=90000000")
@@ -183,5 +364,8 @@ fn a_restored_cluster_that_never_ran_passes_its_requirements_on() {
     let mut old = OldCluster::new(&[Some("log.retention.hours=-1")], &[]);
     old.backup.configs = [(NO_BROKER, old.restore(&[1], true).retention.required)].into();
     let again = old.restore(&[1], false);
-    assert_eq!((added_configs(&again).as_str(), again.warnings.len()), ("/log.retention.ms=-1", 1));
+    assert_eq!(
+        (added_configs(&again).as_str(), again.warnings.len()),
+        ("/log.retention.ms=-1", 1)
+    );
 }

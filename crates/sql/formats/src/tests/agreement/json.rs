@@ -20,17 +20,37 @@ pub(super) enum Json {
 
 impl Json {
     pub(super) fn matches(&self, found: &Json) -> bool {
-        let exact = |number: &str| number.parse::<BigDecimal>().map(BigDecimal::into_bigint_and_exponent).ok();
+        let exact = |number: &str| {
+            number
+                .parse::<BigDecimal>()
+                .map(BigDecimal::into_bigint_and_exponent)
+                .ok()
+        };
         match (self, found) {
-            (Json::Word(own), Json::Word(other)) | (Json::Text(own), Json::Text(other)) => own == other,
-            (Json::Number(own), Json::Number(other)) => exact(own) == exact(other),
-            (Json::Float(own), Json::Number(other)) => other.parse().map(f32::to_bits) == Ok(own.to_bits()),
-            (Json::Double(own), Json::Number(other)) => other.parse().map(f64::to_bits) == Ok(own.to_bits()),
-            (Json::Array(own), Json::Array(other)) => own.len() == other.len() && own.iter().zip(other).all(|(own, it)| own.matches(it)),
-            (Json::Object(own), Json::Object(other)) => {
-                own.len() == other.len() && own.iter().all(|(key, own)| other.iter().any(|it| it.0 == *key && own.matches(&it.1)))
+            (Json::Word(own), Json::Word(other)) | (Json::Text(own), Json::Text(other)) => {
+                own == other
             }
-            (Json::Branch(name, own), Json::Object(other)) if other.len() == 1 && other[0].0 == *name => own.matches(&other[0].1),
+            (Json::Number(own), Json::Number(other)) => exact(own) == exact(other),
+            (Json::Float(own), Json::Number(other)) => {
+                other.parse().map(f32::to_bits) == Ok(own.to_bits())
+            }
+            (Json::Double(own), Json::Number(other)) => {
+                other.parse().map(f64::to_bits) == Ok(own.to_bits())
+            }
+            (Json::Array(own), Json::Array(other)) => {
+                own.len() == other.len() && own.iter().zip(other).all(|(own, it)| own.matches(it))
+            }
+            (Json::Object(own), Json::Object(other)) => {
+                own.len() == other.len()
+                    && own
+                        .iter()
+                        .all(|(key, own)| other.iter().any(|it| it.0 == *key && own.matches(&it.1)))
+            }
+            (Json::Branch(name, own), Json::Object(other))
+                if other.len() == 1 && other[0].0 == *name =>
+            {
+                own.matches(&other[0].1)
+            }
             (Json::Branch(_, own), _) => own.matches(found),
             _ => false,
         }
@@ -41,22 +61,37 @@ impl Json {
         if consume_char(rest, '[') {
             return parse_items(rest, ']', Json::parse).map(Json::Array);
         } else if consume_char(rest, '{') {
-            let member = |rest: &mut &str| Some((parse_string(rest).filter(|_| consume_char(rest, ':'))?, Json::parse(rest)?));
+            let member = |rest: &mut &str| {
+                Some((
+                    parse_string(rest).filter(|_| consume_char(rest, ':'))?,
+                    Json::parse(rest)?,
+                ))
+            };
             return parse_items(rest, '}', member).map(Json::Object);
         } else if rest.starts_with('"') {
             return parse_string(rest).map(Json::Text);
         }
         let word;
         (word, *rest) = rest.split_at(rest.find([',', ']', '}'])?);
-        Some(if matches!(word, "null" | "true" | "false") { Json::Word(word.to_owned()) } else { Json::Number(word.to_owned()) })
+        Some(if matches!(word, "null" | "true" | "false") {
+            Json::Word(word.to_owned())
+        } else {
+            Json::Number(word.to_owned())
+        })
     }
 }
 
 fn consume_char(rest: &mut &str, wanted: char) -> bool {
-    rest.strip_prefix(wanted).map(|after| *rest = after).is_some()
+    rest.strip_prefix(wanted)
+        .map(|after| *rest = after)
+        .is_some()
 }
 
-fn parse_items<T>(rest: &mut &str, end: char, item: impl Fn(&mut &str) -> Option<T>) -> Option<Vec<T>> {
+fn parse_items<T>(
+    rest: &mut &str,
+    end: char,
+    item: impl Fn(&mut &str) -> Option<T>,
+) -> Option<Vec<T>> {
     let mut items = Vec::new();
     while !consume_char(rest, end) {
         if !items.is_empty() && !consume_char(rest, ',') {
@@ -73,7 +108,9 @@ fn parse_string(rest: &mut &str) -> Option<String> {
         match letters.next().filter(|letter| *letter >= ' ')? {
             '"' => break,
             '\\' => match letters.next()? {
-                'u' => units.push(u16::from_str_radix(&String::from_iter(letters.by_ref().take(4)), 16).ok()?),
+                'u' => units.push(
+                    u16::from_str_radix(&String::from_iter(letters.by_ref().take(4)), 16).ok()?,
+                ),
                 escape => units.push(b"\"\\/\x08\x0c\n\r\t"["\"\\/bfnrt".find(escape)?].into()),
             },
             letter => units.extend_from_slice(letter.encode_utf16(&mut [0; 2])),
@@ -84,7 +121,13 @@ fn parse_string(rest: &mut &str) -> Option<String> {
 }
 
 fn quoted(text: &str) -> String {
-    let escaped = |it: char| if it < ' ' || it == '"' || it == '\\' { format!("\\u{:04x}", u32::from(it)) } else { it.to_string() };
+    let escaped = |it: char| {
+        if it < ' ' || it == '"' || it == '\\' {
+            format!("\\u{:04x}", u32::from(it))
+        } else {
+            it.to_string()
+        }
+    };
     format!("\"{}\"", String::from_iter(text.chars().map(escaped)))
 }
 
@@ -96,9 +139,22 @@ impl fmt::Display for Json {
             Json::Float(number) => write!(f, "{number:?}"),
             Json::Double(number) => write!(f, "{number:?}"),
             Json::Branch(name, value) => write!(f, "{{{}:{value}}}", quoted(name)),
-            Json::Array(items) => write!(f, "[{}]", Vec::from_iter(items.iter().map(Json::to_string)).join(",")),
+            Json::Array(items) => write!(
+                f,
+                "[{}]",
+                Vec::from_iter(items.iter().map(Json::to_string)).join(",")
+            ),
             Json::Object(members) => {
-                write!(f, "{{{}}}", Vec::from_iter(members.iter().map(|(key, value)| format!("{}:{value}", quoted(key)))).join(","))
+                write!(
+                    f,
+                    "{{{}}}",
+                    Vec::from_iter(
+                        members
+                            .iter()
+                            .map(|(key, value)| format!("{}:{value}", quoted(key)))
+                    )
+                    .join(",")
+                )
             }
         }
     }

@@ -35,21 +35,33 @@ struct Results {
 
 impl Results {
     /// Records one implementation's outcome, and returns its value on success.
-    fn record_outcome<T>(&mut self, part: &str, outcome: Result<T, Discrepancy>, describe: impl Fn() -> String) -> Option<T> {
+    fn record_outcome<T>(
+        &mut self,
+        part: &str,
+        outcome: Result<T, Discrepancy>,
+        describe: impl Fn() -> String,
+    ) -> Option<T> {
         let tally = self.tallies.entry(part.to_owned()).or_default();
         tally.attempts += 1;
         let (fault, detail) = match outcome {
             Ok(result) => return Some(result),
             Err(Discrepancy::Changed(found)) => ("changes a value", found),
             Err(Discrepancy::Failed(message)) => ("fails", message),
-            Err(Discrepancy::Refused(message)) if !message.to_lowercase().contains(FIELD_PREFIX) => ("names no field", message),
+            Err(Discrepancy::Refused(message))
+                if !message.to_lowercase().contains(FIELD_PREFIX) =>
+            {
+                ("names no field", message)
+            }
             Err(Discrepancy::Refused(_) | Discrepancy::Unrepresentable) => {
                 tally.refusals += 1;
                 return None;
             }
         };
         let failure = format!("{part} {fault}: {detail}\n{}", describe());
-        let shortest = self.failures.entry(format!("{part} {fault}")).or_insert_with(|| failure.clone());
+        let shortest = self
+            .failures
+            .entry(format!("{part} {fault}"))
+            .or_insert_with(|| failure.clone());
         if failure.len() < shortest.len() {
             *shortest = failure;
         }
@@ -60,14 +72,28 @@ impl Results {
         let describe = || format!("value: {datum:?}\nschema: {}", case.text);
         let mut records = BTreeMap::<Vec<u8>, Vec<&str>>::new();
         for (name, writer) in &parts.writers {
-            if let Some(bytes) = self.record_outcome(&format!("writing by {name}"), writer.write(case, datum), describe) {
+            if let Some(bytes) = self.record_outcome(
+                &format!("writing by {name}"),
+                writer.write(case, datum),
+                describe,
+            ) {
                 records.entry(bytes).or_default().push(name);
             }
         }
         for (bytes, writers) in &records {
-            let describe = || format!("written by {writers:?} as \"{}\"\n{}", bytes.escape_ascii(), describe());
+            let describe = || {
+                format!(
+                    "written by {writers:?} as \"{}\"\n{}",
+                    bytes.escape_ascii(),
+                    describe()
+                )
+            };
             for (name, reader) in &parts.readers {
-                self.record_outcome(&format!("reading by {name}"), reader.read(case, bytes, datum), describe);
+                self.record_outcome(
+                    &format!("reading by {name}"),
+                    reader.read(case, bytes, datum),
+                    describe,
+                );
             }
         }
     }
@@ -77,14 +103,22 @@ fn assert_serdes_agree(dialect: Dialect) {
     let (mut generator, mut results) = (Generator::new(dialect), Results::default());
     for _ in 0..generator.cases() {
         let case = Case::new(dialect, generator.root());
-        let parts = SerdesUnderTest::new(&case).unwrap_or_else(|error| panic!("{error}\nschema: {}", case.text));
+        let parts = SerdesUnderTest::new(&case)
+            .unwrap_or_else(|error| panic!("{error}\nschema: {}", case.text));
         for _ in 0..VALUES_PER_SCHEMA {
             results.cross_check(&case, &parts, &generator.datum(&case.root));
         }
     }
-    assert!(results.failures.is_empty(), "{}", Vec::from_iter(results.failures.into_values()).join("\n\n"));
+    assert!(
+        results.failures.is_empty(),
+        "{}",
+        Vec::from_iter(results.failures.into_values()).join("\n\n")
+    );
     for (part, Tally { attempts, refusals }) in results.tallies {
-        assert!(refusals * 3 <= attempts, "{part} is refused for {refusals} of {attempts} values");
+        assert!(
+            refusals * 3 <= attempts,
+            "{part} is refused for {refusals} of {attempts} values"
+        );
     }
 }
 

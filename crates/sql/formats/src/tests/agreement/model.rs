@@ -42,7 +42,11 @@ pub(super) struct Case {
 
 impl Case {
     pub(super) fn new(dialect: Dialect, root: Type) -> Case {
-        Case { dialect, text: schemas::text(dialect, &root), root }
+        Case {
+            dialect,
+            text: schemas::text(dialect, &root),
+            root,
+        }
     }
 }
 
@@ -121,7 +125,16 @@ impl PartialEq for Datum {
 
 impl Type {
     pub(super) fn is_scalar_in_protobuf(&self) -> bool {
-        matches!(self, Type::Boolean | Type::Integer(_) | Type::Float | Type::Double | Type::Text | Type::Bytes | Type::Enum(_))
+        matches!(
+            self,
+            Type::Boolean
+                | Type::Integer(_)
+                | Type::Float
+                | Type::Double
+                | Type::Text
+                | Type::Bytes
+                | Type::Enum(_)
+        )
     }
 
     /// Returns the type's branch name in an Avro union.
@@ -134,61 +147,115 @@ impl Type {
             Type::Double => "double",
             Type::Text => "string",
             Type::Bytes | Type::Decimal { name: None, .. } => "bytes",
-            Type::Decimal { name: Some(name), .. } => name,
-            Type::Fixed(name, _) | Type::Uuid(name) | Type::Enum(name) | Type::Record(name, _) => name,
+            Type::Decimal {
+                name: Some(name), ..
+            } => name,
+            Type::Fixed(name, _) | Type::Uuid(name) | Type::Enum(name) | Type::Record(name, _) => {
+                name
+            }
             Type::Array(_) => "array",
             Type::Map(..) => "map",
-            Type::Wrapper(..) | Type::Optional(..) | Type::Union(_) => unreachable!("no branch has such a type"),
+            Type::Wrapper(..) | Type::Optional(..) | Type::Union(_) => {
+                unreachable!("no branch has such a type")
+            }
         }
     }
 }
 
 pub(super) fn range_of(integer: &str) -> RangeInclusive<i128> {
     let bits = if integer.ends_with("32") { 32 } else { 64 };
-    if integer.starts_with(['u', 'f']) { 0..=(1 << bits) - 1 } else { -(1 << (bits - 1))..=(1 << (bits - 1)) - 1 }
+    if integer.starts_with(['u', 'f']) {
+        0..=(1 << bits) - 1
+    } else {
+        -(1 << (bits - 1))..=(1 << (bits - 1)) - 1
+    }
 }
 
 /// Encodes an unscaled decimal in two's complement: 16 bytes if `is_fixed`, else minimal.
 pub(super) fn decimal_bytes(unscaled: i128, is_fixed: bool) -> Vec<u8> {
-    if is_fixed { unscaled.to_be_bytes().to_vec() } else { BigInt::from(unscaled).to_signed_bytes_be() }
+    if is_fixed {
+        unscaled.to_be_bytes().to_vec()
+    } else {
+        BigInt::from(unscaled).to_signed_bytes_be()
+    }
 }
 
 /// Returns the year, the month and the day for days since 1970.
 pub(super) fn calendar_day(days: i128) -> [i128; 3] {
     // Split into 400-year eras, counted from 1 March 0000.
-    let (era, day_of_era) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
+    let (era, day_of_era) = (
+        (days + 719_468).div_euclid(146_097),
+        (days + 719_468).rem_euclid(146_097),
+    );
     let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * day_of_year + 2) / 153;
-    [era * 400 + year + i128::from(month >= 10), (month + 2) % 12 + 1, day_of_year - (153 * month + 2) / 5 + 1]
+    [
+        era * 400 + year + i128::from(month >= 10),
+        (month + 2) % 12 + 1,
+        day_of_year - (153 * month + 2) / 5 + 1,
+    ]
 }
 
 /// Returns the hour, the minute, the second and its fraction.
 pub(super) fn clock_time(count: i128, digits: u32) -> [i128; 4] {
     let unit = 10_i128.pow(digits);
     let seconds = count.div_euclid(unit).rem_euclid(SECONDS_PER_DAY);
-    [seconds / 3600, seconds / 60 % 60, seconds % 60, count.rem_euclid(unit)]
+    [
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60,
+        count.rem_euclid(unit),
+    ]
 }
 
 /// Converts a logical type or wrapper value to its Protobuf message representation.
 pub(super) fn as_message(ty: &Type, datum: &Datum) -> Option<(Type, Datum)> {
     let int = |name, number| (name, Type::Integer("int32"), Datum::Integer(number));
-    let ints = |names: &[&'static str], numbers: &[i128]| names.iter().zip(numbers).map(|(name, number)| int(*name, *number)).collect();
+    let ints = |names: &[&'static str], numbers: &[i128]| {
+        names
+            .iter()
+            .zip(numbers)
+            .map(|(name, number)| int(*name, *number))
+            .collect()
+    };
     let members: Vec<(&str, Type, Datum)> = match (ty, datum) {
         (Type::Wrapper(_, inner), _) => vec![("value", Type::clone(inner), datum.clone())],
         (Type::Date, Datum::Integer(days)) => ints(&["year", "month", "day"], &calendar_day(*days)),
-        (Type::Time { .. }, Datum::Integer(nanos)) => ints(&["hours", "minutes", "seconds", "nanos"], &clock_time(*nanos, 9)),
+        (Type::Time { .. }, Datum::Integer(nanos)) => ints(
+            &["hours", "minutes", "seconds", "nanos"],
+            &clock_time(*nanos, 9),
+        ),
         (Type::Timestamp { .. }, Datum::Integer(nanos)) => {
             let seconds = Datum::Integer(nanos.div_euclid(1_000_000_000));
-            vec![("seconds", Type::Integer("int64"), seconds), int("nanos", nanos.rem_euclid(1_000_000_000))]
+            vec![
+                ("seconds", Type::Integer("int64"), seconds),
+                int("nanos", nanos.rem_euclid(1_000_000_000)),
+            ]
         }
         (Type::Decimal { scale, .. }, Datum::Integer(unscaled)) => vec![
-            ("value", Type::Bytes, Datum::Bytes(decimal_bytes(*unscaled, false))),
+            (
+                "value",
+                Type::Bytes,
+                Datum::Bytes(decimal_bytes(*unscaled, false)),
+            ),
             int("precision", unscaled.abs().to_string().len() as i128),
             int("scale", (*scale).into()),
         ],
         _ => return None,
     };
-    let (fields, values) = members.into_iter().map(|(name, ty, datum)| (Field { name: name.to_owned(), ty, default: None }, datum)).unzip();
+    let (fields, values) = members
+        .into_iter()
+        .map(|(name, ty, datum)| {
+            (
+                Field {
+                    name: name.to_owned(),
+                    ty,
+                    default: None,
+                },
+                datum,
+            )
+        })
+        .unzip();
     Some((Type::Record(String::new(), fields), Datum::List(values)))
 }

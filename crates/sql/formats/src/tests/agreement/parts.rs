@@ -49,24 +49,36 @@ pub(super) struct SerdesUnderTest {
 
 impl SerdesUnderTest {
     pub(super) fn new(case: &Case) -> Result<SerdesUnderTest, Box<dyn Error>> {
-        let schema = ottla_schema::parse(case.dialect.schema_type(), &case.text, &[], Strictness::New)?;
+        let schema =
+            ottla_schema::parse(case.dialect.schema_type(), &case.text, &[], Strictness::New)?;
         let mut parts = SerdesUnderTest::default();
         let tools = parts.add("the tools", CliCodec::new(&*schema, true)?);
         parts.add("Confluent's tools", CliCodec::new(&*schema, false)?);
-        parts.writers.push(("the tools from their own output", Rc::new(ConsumerToProducer(tools))));
-        parts
-            .readers
-            .push(("the broker", Rc::new(BrokerValidator(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
+        parts.writers.push((
+            "the tools from their own output",
+            Rc::new(ConsumerToProducer(tools)),
+        ));
+        parts.readers.push((
+            "the broker",
+            Rc::new(BrokerValidator(schema.codec(&CodecOptions {
+                validate: true,
+                ..CodecOptions::default()
+            })?)),
+        ));
         parts.add("Connect", Connect::new(case, &*schema, false)?);
         parts.add("SQL with a schema id", Sql::new(case, true)?);
         // Without a schema id, SQL would generate its own writer schema, so only test reading.
         parts.readers.push(("SQL", Rc::new(Sql::new(case, false)?)));
         match case.dialect {
             Dialect::Avro => {
-                parts.writers.push(("Avro's specification", Rc::new(AvroEncoding)));
+                parts
+                    .writers
+                    .push(("Avro's specification", Rc::new(AvroEncoding)));
                 parts.add("the serializers", AvroResolution);
             }
-            Dialect::Proto2 | Dialect::Proto3 => drop(parts.add("the serializers", Prost::new(&*schema)?)),
+            Dialect::Proto2 | Dialect::Proto3 => {
+                drop(parts.add("the serializers", Prost::new(&*schema)?))
+            }
             // Nothing to add: for JSON, the serializers use serde_json and the broker's validation.
             Dialect::Json => {}
         }
@@ -82,7 +94,11 @@ impl SerdesUnderTest {
 }
 
 pub(super) fn message_path(case: &Case) -> &'static [i32] {
-    if case.dialect.is_protobuf() { &[0] } else { &[] }
+    if case.dialect.is_protobuf() {
+        &[0]
+    } else {
+        &[]
+    }
 }
 
 /// The codec used by the CLI producers and consumers and the web console.
@@ -93,22 +109,37 @@ struct CliCodec {
 
 impl CliCodec {
     fn new(schema: &dyn Schema, is_plain: bool) -> Result<CliCodec, Box<dyn Error>> {
-        Ok(CliCodec { codec: schema.codec(&CodecOptions { plain_json: is_plain, ..CodecOptions::default() })?, is_plain })
+        Ok(CliCodec {
+            codec: schema.codec(&CodecOptions {
+                plain_json: is_plain,
+                ..CodecOptions::default()
+            })?,
+            is_plain,
+        })
     }
 
     fn json(&self, case: &Case, datum: &Datum, is_input: bool) -> Json {
-        Notation { dialect: case.dialect, is_plain: self.is_plain, is_input }.json(&case.root, datum)
+        Notation {
+            dialect: case.dialect,
+            is_plain: self.is_plain,
+            is_input,
+        }
+        .json(&case.root, datum)
     }
 
     fn encode(&self, json: &str) -> Result<Vec<u8>, Discrepancy> {
         let mut bytes = Vec::new();
-        self.codec.encode(json, &mut bytes).map_err(|error| Discrepancy::Failed(format!("{error}, for {json}")))?;
+        self.codec
+            .encode(json, &mut bytes)
+            .map_err(|error| Discrepancy::Failed(format!("{error}, for {json}")))?;
         Ok(bytes)
     }
 
     fn decode(&self, case: &Case, bytes: &[u8]) -> Result<String, Discrepancy> {
         let mut json = Vec::new();
-        self.codec.decode(message_path(case), bytes, &mut json).map_err(Discrepancy::failed)?;
+        self.codec
+            .decode(message_path(case), bytes, &mut json)
+            .map_err(Discrepancy::failed)?;
         String::from_utf8(json).map_err(Discrepancy::failed)
     }
 }
@@ -123,8 +154,13 @@ impl Reader for CliCodec {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
         let (text, expected) = (self.decode(case, bytes)?, self.json(case, expected, false));
         let mut rest = text.as_str();
-        let is_same = Json::parse(&mut rest).is_some_and(|found| expected.matches(&found)) && rest.is_empty();
-        if is_same { Ok(()) } else { Err(Discrepancy::Changed(format!("{text}, and not {expected}"))) }
+        let is_same =
+            Json::parse(&mut rest).is_some_and(|found| expected.matches(&found)) && rest.is_empty();
+        if is_same {
+            Ok(())
+        } else {
+            Err(Discrepancy::Changed(format!("{text}, and not {expected}")))
+        }
     }
 }
 
@@ -133,7 +169,8 @@ struct ConsumerToProducer(Rc<CliCodec>);
 
 impl Writer for ConsumerToProducer {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
-        self.0.encode(&self.0.decode(case, &self.0.write(case, datum)?)?)
+        self.0
+            .encode(&self.0.decode(case, &self.0.write(case, datum)?)?)
     }
 }
 
@@ -142,6 +179,8 @@ struct BrokerValidator(Box<dyn Codec>);
 
 impl Reader for BrokerValidator {
     fn read(&self, case: &Case, bytes: &[u8], _: &Datum) -> Result<(), Discrepancy> {
-        self.0.validate(message_path(case), bytes, &mut Vec::new()).map_err(Discrepancy::failed)
+        self.0
+            .validate(message_path(case), bytes, &mut Vec::new())
+            .map_err(Discrepancy::failed)
     }
 }

@@ -26,9 +26,21 @@ pub(super) struct Connect {
 
 impl Connect {
     /// Uses `ignore.default.for.nullables=true` and `decimal.format=NUMERIC`.
-    pub(super) fn new(case: &Case, schema: &dyn Schema, unwraps_primitives: bool) -> Result<Connect, Box<dyn Error>> {
-        let options = Options { keeps_nulls: true, numeric_decimals: true, unwraps_primitives, ..Options::default() };
-        Ok(Connect { plan: build_codec(schema, &[], message_path(case), options)?, warnings: RefCell::default() })
+    pub(super) fn new(
+        case: &Case,
+        schema: &dyn Schema,
+        unwraps_primitives: bool,
+    ) -> Result<Connect, Box<dyn Error>> {
+        let options = Options {
+            keeps_nulls: true,
+            numeric_decimals: true,
+            unwraps_primitives,
+            ..Options::default()
+        };
+        Ok(Connect {
+            plan: build_codec(schema, &[], message_path(case), options)?,
+            warnings: RefCell::default(),
+        })
     }
 
     fn value(&self, case: &Case, datum: &Datum) -> Option<ConnectValue> {
@@ -44,7 +56,13 @@ impl Writer for Connect {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         let mut bytes = Vec::new();
         self.plan
-            .write(&self.value(case, datum).ok_or(Discrepancy::Unrepresentable)?, &mut bytes, &|_| ())
+            .write(
+                &self
+                    .value(case, datum)
+                    .ok_or(Discrepancy::Unrepresentable)?,
+                &mut bytes,
+                &|_| (),
+            )
             .map_err(Discrepancy::refused)?;
         Ok(bytes)
     }
@@ -52,8 +70,14 @@ impl Writer for Connect {
 
 impl Reader for Connect {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
-        let found = self.plan.read(Bytes::copy_from_slice(bytes), &|text| self.warnings.borrow_mut().push_str(text));
-        compare(sql_value(&found.map_err(Discrepancy::refused)?.value), self.row(case, expected), &self.warnings.borrow())
+        let found = self.plan.read(Bytes::copy_from_slice(bytes), &|text| {
+            self.warnings.borrow_mut().push_str(text)
+        });
+        compare(
+            sql_value(&found.map_err(Discrepancy::refused)?.value),
+            self.row(case, expected),
+            &self.warnings.borrow(),
+        )
     }
 }
 
@@ -68,16 +92,33 @@ pub(super) struct Sql {
 
 impl Sql {
     pub(super) fn new(case: &Case, has_schema_id: bool) -> Result<Sql, Box<dyn Error>> {
-        let (registry, schema_type) = (Arc::new(MemoryRegistry::default()), case.dialect.schema_type());
+        let (registry, schema_type) = (
+            Arc::new(MemoryRegistry::default()),
+            case.dialect.schema_type(),
+        );
         registry.import("t-value", &text(schema_type, &case.text), SCHEMA_ID.into())?;
-        let format = Format::ALL.into_iter().find(|format| format.schema_type() == Some(schema_type));
+        let format = Format::ALL
+            .into_iter()
+            .find(|format| format.schema_type() == Some(schema_type));
         let spec = FormatSpec::new(format.unwrap());
-        let spec = if case.dialect.is_protobuf() { spec.with(property::UNWRAP_PRIMITIVES, "true") } else { spec };
-        let spec = if has_schema_id { spec.with(property::SCHEMA_ID, SCHEMA_ID.to_string()) } else { spec };
+        let spec = if case.dialect.is_protobuf() {
+            spec.with(property::UNWRAP_PRIMITIVES, "true")
+        } else {
+            spec
+        };
+        let spec = if has_schema_id {
+            spec.with(property::SCHEMA_ID, SCHEMA_ID.to_string())
+        } else {
+            spec
+        };
         let columns = infer(&*registry, Some("t"), Part::Value, &spec)?.columns;
         let mut prefix = vec![0, 0, 0, 0, SCHEMA_ID];
         prefix.extend(case.dialect.is_protobuf().then_some(0));
-        let connect = Connect::new(case, &*ottla_schema::parse(schema_type, &case.text, &[], Strictness::Stored)?, true)?;
+        let connect = Connect::new(
+            case,
+            &*ottla_schema::parse(schema_type, &case.text, &[], Strictness::Stored)?,
+            true,
+        )?;
         Ok(Sql {
             serde: Serde::new(&spec, Part::Value, &columns, Some(registry.clone()))?,
             registry,
@@ -90,17 +131,30 @@ impl Sql {
 
 impl Writer for Sql {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
-        let Some(Value::Struct(row)) = self.connect.row(case, datum) else { return Err(Discrepancy::Unrepresentable) };
-        let bytes = self.serde.to_bytes("t", &row).map_err(Discrepancy::refused)?.unwrap();
+        let Some(Value::Struct(row)) = self.connect.row(case, datum) else {
+            return Err(Discrepancy::Unrepresentable);
+        };
+        let bytes = self
+            .serde
+            .to_bytes("t", &row)
+            .map_err(Discrepancy::refused)?
+            .unwrap();
         Ok(bytes.strip_prefix(&self.prefix[..]).unwrap().to_vec())
     }
 }
 
 impl Reader for Sql {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
-        let found = self.serde.read("t", &[&self.prefix[..], bytes].concat()).map_err(Discrepancy::refused)?;
+        let found = self
+            .serde
+            .read("t", &[&self.prefix[..], bytes].concat())
+            .map_err(Discrepancy::refused)?;
         self.warnings.borrow_mut().extend(self.registry.notices());
-        compare(Value::structure(found.unwrap()), self.connect.row(case, expected), &self.warnings.borrow())
+        compare(
+            Value::structure(found.unwrap()),
+            self.connect.row(case, expected),
+            &self.warnings.borrow(),
+        )
     }
 }
 
@@ -116,32 +170,55 @@ fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), 
 }
 
 /// Converts to a Connect value of `schema`, or `None` if Connect cannot represent it.
-fn connect_value(dialect: Dialect, ty: &Type, datum: &Datum, schema: &SchemaRef) -> Option<ConnectValue> {
-    let below = |ty: &Type, datum: &Datum, schema: &SchemaRef| connect_value(dialect, ty, datum, schema);
+fn connect_value(
+    dialect: Dialect,
+    ty: &Type,
+    datum: &Datum,
+    schema: &SchemaRef,
+) -> Option<ConnectValue> {
+    let below =
+        |ty: &Type, datum: &Datum, schema: &SchemaRef| connect_value(dialect, ty, datum, schema);
     let structure = |values| ConnectValue::from(Struct::new(schema.clone(), values));
     Some(match (ty, datum, &schema.ty) {
         (_, Datum::Null, _) => ConnectValue::Null,
-        (Type::Wrapper(_, inner), _, ConnectType::Struct(fields)) => structure(vec![below(inner, datum, &fields[0].schema)?]),
+        (Type::Wrapper(_, inner), _, ConnectType::Struct(fields)) => {
+            structure(vec![below(inner, datum, &fields[0].schema)?])
+        }
         (Type::Optional(inner, _) | Type::Wrapper(_, inner), ..) => below(inner, datum, schema)?,
         (Type::Union(members), Datum::Branch(index, datum), _) => {
             let mut values = vec![ConnectValue::Null; *index];
-            values.push(below(&members[*index].ty, datum, &schema.fields()[*index].schema)?);
+            values.push(below(
+                &members[*index].ty,
+                datum,
+                &schema.fields()[*index].schema,
+            )?);
             structure(values)
         }
         (Type::Record(_, fields), Datum::List(data), ConnectType::Struct(slots)) => {
             let mut values = vec![ConnectValue::Null; slots.len()];
             for (field, datum) in fields.iter().zip(data) {
                 // Connect adds a numeric suffix to oneof names.
-                let slot = slots.iter().position(|slot| slot.name == field.name || slot.name.starts_with(&format!("{}_", field.name)))?;
+                let slot = slots.iter().position(|slot| {
+                    slot.name == field.name || slot.name.starts_with(&format!("{}_", field.name))
+                })?;
                 values[slot] = below(&field.ty, datum, &slots[slot].schema)?;
             }
             structure(values)
         }
-        (Type::Array(ty), Datum::List(items), ConnectType::Array(schema)) => {
-            ConnectValue::Array(items.iter().map(|item| below(ty, item, schema)).collect::<Option<_>>()?)
-        }
-        (Type::Map(keys, values), Datum::Map(entries), ConnectType::Map(key_schema, value_schema)) => {
-            let entries = entries.iter().map(|(key, value)| below(keys, key, key_schema).zip(below(values, value, value_schema)));
+        (Type::Array(ty), Datum::List(items), ConnectType::Array(schema)) => ConnectValue::Array(
+            items
+                .iter()
+                .map(|item| below(ty, item, schema))
+                .collect::<Option<_>>()?,
+        ),
+        (
+            Type::Map(keys, values),
+            Datum::Map(entries),
+            ConnectType::Map(key_schema, value_schema),
+        ) => {
+            let entries = entries.iter().map(|(key, value)| {
+                below(keys, key, key_schema).zip(below(values, value, value_schema))
+            });
             ConnectValue::Map(entries.collect::<Option<_>>()?)
         }
         (_, Datum::Boolean(value), _) => ConnectValue::Boolean(*value),
@@ -155,15 +232,26 @@ fn connect_value(dialect: Dialect, ty: &Type, datum: &Datum, schema: &SchemaRef)
 }
 
 fn connect_number(dialect: Dialect, ty: &Type, number: i128) -> Option<ConnectValue> {
-    let ms = |digits: &u32| Some(10_i128.pow(digits - 3)).filter(|unit| number % unit == 0).map(|unit| number / unit);
+    let ms = |digits: &u32| {
+        Some(10_i128.pow(digits - 3))
+            .filter(|unit| number % unit == 0)
+            .map(|unit| number / unit)
+    };
     // Avro's sub-millisecond and local time types map to plain integers.
     let is_time = |digits: &u32| dialect != Dialect::Avro || *digits == 3;
     Some(match ty {
-        Type::Integer(name) if range_of(name) == range_of("int32") => ConnectValue::Int32(number.try_into().ok()?),
+        Type::Integer(name) if range_of(name) == range_of("int32") => {
+            ConnectValue::Int32(number.try_into().ok()?)
+        }
         Type::Decimal { scale, .. } => BigDecimal::new(number.into(), (*scale).into()).into(),
         Type::Date => ConnectValue::Date(number.try_into().ok()?),
-        Type::Time { digits } if is_time(digits) => ConnectValue::Time(ms(digits)?.try_into().ok()?),
-        Type::Timestamp { digits, is_local: false } if is_time(digits) => ConnectValue::Timestamp(ms(digits)?.try_into().ok()?),
+        Type::Time { digits } if is_time(digits) => {
+            ConnectValue::Time(ms(digits)?.try_into().ok()?)
+        }
+        Type::Timestamp {
+            digits,
+            is_local: false,
+        } if is_time(digits) => ConnectValue::Timestamp(ms(digits)?.try_into().ok()?),
         _ => ConnectValue::Int64(number.try_into().ok()?),
     })
 }
@@ -172,7 +260,9 @@ fn sql_value(value: &ConnectValue) -> Value {
     match value {
         ConnectValue::Null => Value::Null,
         ConnectValue::Boolean(value) => Value::Boolean(*value),
-        ConnectValue::Int8(_) | ConnectValue::Int16(_) => unreachable!("no schema asks for a narrow integer"),
+        ConnectValue::Int8(_) | ConnectValue::Int16(_) => {
+            unreachable!("no schema asks for a narrow integer")
+        }
         ConnectValue::Int32(number) => Value::Integer(*number),
         ConnectValue::Int64(number) => Value::BigInt(*number),
         ConnectValue::Float32(number) => Value::Double((*number).into()),
@@ -185,7 +275,11 @@ fn sql_value(value: &ConnectValue) -> Value {
         ConnectValue::Timestamp(ms) => Value::Timestamp(*ms),
         ConnectValue::Array(items) => Value::array(items.iter().map(sql_value)),
         // The keys of SQL's maps are strings.
-        ConnectValue::Map(entries) => Value::map(entries.iter().map(|(key, value)| (key.to_string().into(), sql_value(value)))),
+        ConnectValue::Map(entries) => Value::map(
+            entries
+                .iter()
+                .map(|(key, value)| (key.to_string().into(), sql_value(value))),
+        ),
         ConnectValue::Struct(fields) => Value::structure(fields.values().iter().map(sql_value)),
     }
 }

@@ -1,7 +1,10 @@
 //! Parses function calls, including keyword forms such as `EXTRACT(… FROM …)`.
 
 use super::errors::{invalid, unsupported};
-use super::expression::{ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node, operand, plain_call};
+use super::expression::{
+    ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node,
+    operand, plain_call,
+};
 use super::over::parse_over;
 use super::query::order_by;
 use super::words::unit;
@@ -33,7 +36,11 @@ const FUNCTIONS_WITH_UNIT_ARG: [(&str, usize); 13] = [
 pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name.to_ascii_uppercase();
     if name == "ARRAY" && parser.is_at_subquery() {
-        return Err(unsupported(start, "ARRAY before a subquery", "Write (SELECT ARRAY_AGG(value) FROM ...)."));
+        return Err(unsupported(
+            start,
+            "ARRAY before a subquery",
+            "Write (SELECT ARRAY_AGG(value) FROM ...).",
+        ));
     }
     parser.advance();
     let with_keywords = match name.as_str() {
@@ -50,32 +57,54 @@ pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 
 /// Returns whether the arguments are separated by one of `keywords` rather than commas.
 fn has_keyword(parser: &Parser<'_>, keywords: &[&str]) -> bool {
-    let is_keyword =
-        |distance: usize| parser.is_any(distance, keywords) && (distance == 0 || !parser.is_any(distance - 1, &[".", "->", "DISTINCT"]));
-    parser.outside_brackets(0).any(is_keyword) && !parser.outside_brackets(0).any(|distance| parser.ahead(distance).is(","))
+    let is_keyword = |distance: usize| {
+        parser.is_any(distance, keywords)
+            && (distance == 0 || !parser.is_any(distance - 1, &[".", "->", "DISTINCT"]))
+    };
+    parser.outside_brackets(0).any(is_keyword)
+        && !parser
+            .outside_brackets(0)
+            .any(|distance| parser.ahead(distance).is(","))
 }
 
 type DesugaredCall = SqlResult<(&'static str, Vec<Expr>)>;
 
 fn parse_extract(parser: &mut Parser<'_>) -> DesugaredCall {
-    if !matches!(parser.peek().kind, TokenKind::Word | TokenKind::String | TokenKind::QuotedName) {
+    if !matches!(
+        parser.peek().kind,
+        TokenKind::Word | TokenKind::String | TokenKind::QuotedName
+    ) {
         return Err(parser.expected("a date or time field, such as YEAR"));
     }
     let part = parser.advance();
     parser.advance();
-    Ok(("DATE_PART", vec![implicit_literal(part.unquoted().to_ascii_uppercase(), part.place), expression(parser)?]))
+    Ok((
+        "DATE_PART",
+        vec![
+            implicit_literal(part.unquoted().to_ascii_uppercase(), part.place),
+            expression(parser)?,
+        ],
+    ))
 }
 
 fn parse_substring(parser: &mut Parser<'_>) -> DesugaredCall {
     let mut arguments = vec![expression(parser)?];
-    let after = |parser: &mut Parser<'_>, keyword| parser.eat(keyword).then(|| boxed_expression(parser)).transpose();
+    let after = |parser: &mut Parser<'_>, keyword| {
+        parser
+            .eat(keyword)
+            .then(|| boxed_expression(parser))
+            .transpose()
+    };
     let place = parser.peek().place;
     let (mut first, length) = (after(parser, "FROM")?, after(parser, "FOR")?);
     if first.is_none() {
         first = after(parser, "FROM")?;
     }
     // SUBSTR would treat an all-digit pattern as a position.
-    let is_pattern = length.is_none() && first.as_ref().is_some_and(|first| matches!(first.kind, ExprKind::Literal(Value::String(_))));
+    let is_pattern = length.is_none()
+        && first
+            .as_ref()
+            .is_some_and(|first| matches!(first.kind, ExprKind::Literal(Value::String(_))));
     arguments.push(first.map_or_else(|| implicit_literal(1, place), |first| *first));
     arguments.extend(length.map(|length| *length));
     Ok((if is_pattern { "SUBSTRING" } else { "SUBSTR" }, arguments))
@@ -88,9 +117,18 @@ fn parse_position(parser: &mut Parser<'_>) -> DesugaredCall {
 }
 
 fn parse_trim(parser: &mut Parser<'_>) -> DesugaredCall {
-    let sides = [("LEADING", "LTRIM"), ("TRAILING", "RTRIM"), ("BOTH", "BTRIM")];
-    let name = sides.into_iter().find(|(side, _)| parser.eat(side)).map_or("BTRIM", |(_, name)| name);
-    let characters = (!parser.peek().is("FROM")).then(|| boxed_expression(parser)).transpose()?;
+    let sides = [
+        ("LEADING", "LTRIM"),
+        ("TRAILING", "RTRIM"),
+        ("BOTH", "BTRIM"),
+    ];
+    let name = sides
+        .into_iter()
+        .find(|(side, _)| parser.eat(side))
+        .map_or("BTRIM", |(_, name)| name);
+    let characters = (!parser.peek().is("FROM"))
+        .then(|| boxed_expression(parser))
+        .transpose()?;
     parser.expect("FROM")?;
     let mut arguments = vec![expression(parser)?];
     arguments.extend(characters.map(|characters| *characters));
@@ -110,9 +148,12 @@ fn parse_arguments(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
     if !call.is_distinct {
         parser.eat_quantifier_all();
     }
-    let bare_unit = Some(*parser.peek()).filter(|first| unit(first).is_some() && parser.ahead(1).is(","));
+    let bare_unit =
+        Some(*parser.peek()).filter(|first| unit(first).is_some() && parser.ahead(1).is(","));
     call.arguments = parser.list(parse_argument)?;
-    if let Some(unit) = bare_unit.filter(|_| FUNCTIONS_WITH_UNIT_ARG.contains(&(&call.name.name, call.arguments.len()))) {
+    if let Some(unit) = bare_unit
+        .filter(|_| FUNCTIONS_WITH_UNIT_ARG.contains(&(&call.name.name, call.arguments.len())))
+    {
         call.arguments[0] = implicit_literal(unit.text.to_ascii_uppercase(), unit.place);
     }
     call.order_by = order_by(parser)?;
@@ -120,7 +161,11 @@ fn parse_arguments(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
 }
 
 fn parse_argument(parser: &mut Parser<'_>) -> SqlResult<Expr> {
-    if is_at_lambda(parser) { parse_lambda(parser).map(|boxed| *boxed) } else { expression(parser) }
+    if is_at_lambda(parser) {
+        parse_lambda(parser).map(|boxed| *boxed)
+    } else {
+        expression(parser)
+    }
 }
 
 fn parse_lambda(parser: &mut Parser<'_>) -> ExprResult {
@@ -136,9 +181,16 @@ fn parse_lambda(parser: &mut Parser<'_>) -> ExprResult {
 
 fn lambda_parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
     let start = parser.peek().place;
-    let parameters = if parser.peek().is("(") { parser.parenthesized(Parser::identifier)? } else { vec![parser.identifier()?] };
+    let parameters = if parser.peek().is("(") {
+        parser.parenthesized(Parser::identifier)?
+    } else {
+        vec![parser.identifier()?]
+    };
     if let Some(name) = first_repeated(parameters.iter().map(|parameter| &parameter.name)) {
-        return Err(invalid(parser.since(start), &format!("The lambda has the parameter {name} twice. Give each a name of its own.")));
+        return Err(invalid(
+            parser.since(start),
+            &format!("The lambda has the parameter {name} twice. Give each a name of its own."),
+        ));
     }
     parser.expect("=>").map(|()| parameters)
 }

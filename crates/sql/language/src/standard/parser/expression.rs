@@ -1,5 +1,8 @@
 //! Operators, with PostgreSQL's precedence.
-#![expect(clippy::boxed_local, reason = "all rules have one signature, and most keep their operand in its box")]
+#![expect(
+    clippy::boxed_local,
+    reason = "all rules have one signature, and most keep their operand in its box"
+)]
 
 use super::errors::{SINGLE_QUOTES_HINT, unexpected_because, unsupported};
 use super::primary::primary;
@@ -51,7 +54,11 @@ pub(super) fn operand(parser: &mut Parser<'_>, lowest: Precedence) -> ExprResult
     parser.descend()?;
     let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
     let has_prefix = parser.is_any(0, &["NOT", "+", "-"]) && !is_at_number(parser);
-    let mut left = if has_prefix { parse_prefix_expr(parser, start) } else { primary(parser, start) }?;
+    let mut left = if has_prefix {
+        parse_prefix_expr(parser, start)
+    } else {
+        primary(parser, start)
+    }?;
     while let Some((_, rule)) = next_operator(parser).filter(|(level, _)| *level >= lowest) {
         left = rule(parser, left, start)?;
     }
@@ -67,27 +74,74 @@ pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> Expr
 }
 
 pub(super) fn implicit_literal(value: impl Into<Value>, place: Span) -> Expr {
-    Expr { kind: ExprKind::Literal(value.into()), place }
+    Expr {
+        kind: ExprKind::Literal(value.into()),
+        place,
+    }
 }
 
 pub(super) fn plain_call(name: &str, place: Span, arguments: Vec<Expr>) -> Box<Call> {
-    let name = Identifier { name: name.into(), place };
-    Box::new(Call { name, arguments, is_distinct: false, order_by: Vec::new(), within_group: Vec::new(), filter: None, over: None })
+    let name = Identifier {
+        name: name.into(),
+        place,
+    };
+    Box::new(Call {
+        name,
+        arguments,
+        is_distinct: false,
+        order_by: Vec::new(),
+        within_group: Vec::new(),
+        filter: None,
+        over: None,
+    })
 }
 
 /// Desugars the keyword or operator at `place` into a function call.
-pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Span, arguments: Vec<Expr>, start: Span) -> ExprResult {
-    node(parser, ExprKind::Call(plain_call(name, place, arguments)), start)
+pub(super) fn call_node(
+    parser: &mut Parser<'_>,
+    name: &str,
+    place: Span,
+    arguments: Vec<Expr>,
+    start: Span,
+) -> ExprResult {
+    node(
+        parser,
+        ExprKind::Call(plain_call(name, place, arguments)),
+        start,
+    )
 }
 
-fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> ExprResult {
-    if is_negated { node(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
+fn negated_if(
+    parser: &mut Parser<'_>,
+    is_negated: bool,
+    inner: Box<Expr>,
+    start: Span,
+) -> ExprResult {
+    if is_negated {
+        node(parser, ExprKind::Not(inner), start)
+    } else {
+        Ok(inner)
+    }
 }
 
 fn parse_prefix_expr(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let operator = parser.advance();
-    let value = operand(parser, if operator.is("NOT") { Precedence::Not } else { Precedence::Sign })?;
-    let kind = if operator.is("NOT") { ExprKind::Not(value) } else { ExprKind::Sign { is_negative: operator.is("-"), value } };
+    let value = operand(
+        parser,
+        if operator.is("NOT") {
+            Precedence::Not
+        } else {
+            Precedence::Sign
+        },
+    )?;
+    let kind = if operator.is("NOT") {
+        ExprKind::Not(value)
+    } else {
+        ExprKind::Sign {
+            is_negative: operator.is("-"),
+            value,
+        }
+    };
     node(parser, kind, start)
 }
 
@@ -105,7 +159,9 @@ fn next_operator(parser: &Parser<'_>) -> Option<(Precedence, OperatorParser)> {
         "::" => (Precedence::Suffix, parse_cast),
         "[" => (Precedence::Suffix, parse_subscript),
         "->>" => (Precedence::Suffix, parse_json_step),
-        "->" if matches!(parser.ahead(1).kind, TokenKind::String | TokenKind::Integer) || parser.is_any(1, &["-", "("]) => {
+        "->" if matches!(parser.ahead(1).kind, TokenKind::String | TokenKind::Integer)
+            || parser.is_any(1, &["-", "("]) =>
+        {
             (Precedence::Suffix, parse_json_step)
         }
         "." | "->" if !parser.ahead(1).is("*") => (Precedence::Suffix, field),
@@ -113,15 +169,20 @@ fn next_operator(parser: &Parser<'_>) -> Option<(Precedence, OperatorParser)> {
         _ if token.is("OR") => (Precedence::Or, parse_logical),
         _ if token.is("AND") => (Precedence::And, parse_logical),
         _ if token.is("IS") => (Precedence::Is, parse_is_test),
-        _ if is_ilike || parser.is_any(after_not, &["BETWEEN", "IN", "LIKE"]) => (Precedence::Predicate, predicate),
+        _ if is_ilike || parser.is_any(after_not, &["BETWEEN", "IN", "LIKE"]) => {
+            (Precedence::Predicate, predicate)
+        }
         _ if parser.is_at(0, &["AT", "TIME", "ZONE"]) => (Precedence::TimeZone, parse_time_zone),
         _ => return None,
     })
 }
 
 fn parse_logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Span) -> ExprResult {
-    let (word, operator, tighter) =
-        if parser.peek().is("OR") { ("OR", LogicalOperator::Or, Precedence::And) } else { ("AND", LogicalOperator::And, Precedence::Not) };
+    let (word, operator, tighter) = if parser.peek().is("OR") {
+        ("OR", LogicalOperator::Or, Precedence::And)
+    } else {
+        ("AND", LogicalOperator::And, Precedence::Not)
+    };
     let mut operands = vec![*first];
     while parser.eat(word) {
         operands.push(*operand(parser, tighter)?);
@@ -138,7 +199,15 @@ fn parse_arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Ex
         _ => (ArithmeticOperator::Modulus, Precedence::Power),
     };
     let right = operand(parser, tighter)?;
-    node(parser, ExprKind::Arithmetic { operator, left, right }, start)
+    node(
+        parser,
+        ExprKind::Arithmetic {
+            operator,
+            left,
+            right,
+        },
+        start,
+    )
 }
 
 fn parse_power(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
@@ -175,9 +244,15 @@ fn parse_cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprRes
 
 fn parse_subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
     parser.advance();
-    let index = (parser.peek().text != ":").then(|| boxed_expression(parser)).transpose()?;
+    let index = (parser.peek().text != ":")
+        .then(|| boxed_expression(parser))
+        .transpose()?;
     let Some(index) = index.filter(|_| parser.peek().text != ":") else {
-        return Err(unsupported(parser.peek().place, "A slice in brackets", "Write SLICE(array, from, to) or SUBSTR(text, from, length)."));
+        return Err(unsupported(
+            parser.peek().place,
+            "A slice in brackets",
+            "Write SLICE(array, from, to) or SUBSTR(text, from, length).",
+        ));
     };
     parser.expect("]")?;
     node(parser, ExprKind::Subscript { base, index }, start)
@@ -214,7 +289,8 @@ fn is_at_quantifier(parser: &Parser<'_>) -> bool {
 }
 
 fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
-    let operator = comparison_operator(&parser.advance()).expect("the rule is chosen for such a token");
+    let operator =
+        comparison_operator(&parser.advance()).expect("the rule is chosen for such a token");
     if is_at_quantifier(parser) {
         return parse_quantified(parser, operator, left, start);
     }
@@ -226,24 +302,62 @@ fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
             "Put AND between two comparisons, or the first in parentheses.",
         ));
     }
-    node(parser, ExprKind::Comparison { operator, left, right }, start)
+    node(
+        parser,
+        ExprKind::Comparison {
+            operator,
+            left,
+            right,
+        },
+        start,
+    )
 }
 
-fn parse_quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<Expr>, start: Span) -> ExprResult {
+fn parse_quantified(
+    parser: &mut Parser<'_>,
+    operator: ComparisonOperator,
+    value: Box<Expr>,
+    start: Span,
+) -> ExprResult {
     let quantifier = parser.advance();
     let is_all = quantifier.is("ALL");
     if parser.is_at_subquery() {
         let query = subquery(parser)?;
-        return node(parser, ExprKind::Quantified { operator, is_all, value, query }, start);
+        return node(
+            parser,
+            ExprKind::Quantified {
+                operator,
+                is_all,
+                value,
+                query,
+            },
+            start,
+        );
     }
-    if operator != if is_all { ComparisonOperator::NotEqual } else { ComparisonOperator::Equal } {
+    if operator
+        != if is_all {
+            ComparisonOperator::NotEqual
+        } else {
+            ComparisonOperator::Equal
+        }
+    {
         let name = "ANY or ALL of an array with this operator";
-        return Err(unsupported(quantifier.place, name, "Write = ANY or <> ALL, or a subquery: (SELECT * FROM UNNEST(array))."));
+        return Err(unsupported(
+            quantifier.place,
+            name,
+            "Write = ANY or <> ALL, or a subquery: (SELECT * FROM UNNEST(array)).",
+        ));
     }
     parser.advance();
     let array = boxed_expression(parser)?;
     parser.expect(")")?;
-    let test = call_node(parser, "= ANY", quantifier.place, vec![*value, *array], start)?;
+    let test = call_node(
+        parser,
+        "= ANY",
+        quantifier.place,
+        vec![*value, *array],
+        start,
+    )?;
     negated_if(parser, is_all, test, start)
 }
 
@@ -256,14 +370,29 @@ fn parse_is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprR
     }
     let (right, is_distinct) = if parser.is_any(0, &["TRUE", "FALSE"]) {
         let truth = parser.advance();
-        (Box::new(implicit_literal(truth.is("TRUE"), truth.place)), is_negated)
+        (
+            Box::new(implicit_literal(truth.is("TRUE"), truth.place)),
+            is_negated,
+        )
     } else if parser.eat_all(&["DISTINCT", "FROM"]) {
         (operand(parser, Precedence::Comparison)?, !is_negated)
     } else {
         return Err(parser.expected("NULL, TRUE, FALSE or DISTINCT FROM"));
     };
-    let operator = if is_distinct { ComparisonOperator::IsDistinctFrom } else { ComparisonOperator::IsNotDistinctFrom };
-    node(parser, ExprKind::Comparison { operator, left, right }, start)
+    let operator = if is_distinct {
+        ComparisonOperator::IsDistinctFrom
+    } else {
+        ComparisonOperator::IsNotDistinctFrom
+    };
+    node(
+        parser,
+        ExprKind::Comparison {
+            operator,
+            left,
+            right,
+        },
+        start,
+    )
 }
 
 fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
@@ -286,9 +415,17 @@ fn parse_between(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Expr
 
 fn parse_in(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     let kind = if parser.is_at_subquery() {
-        ExprKind::Quantified { operator: ComparisonOperator::Equal, is_all: false, value, query: subquery(parser)? }
+        ExprKind::Quantified {
+            operator: ComparisonOperator::Equal,
+            is_all: false,
+            value,
+            query: subquery(parser)?,
+        }
     } else {
-        ExprKind::In { value, list: parser.parenthesized(expression)? }
+        ExprKind::In {
+            value,
+            list: parser.parenthesized(expression)?,
+        }
     };
     node(parser, kind, start)
 }
@@ -300,16 +437,29 @@ fn parse_like(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprRes
     if !parser.is_end_of_item(1) && parser.eat("ESCAPE") {
         arguments.push(*operand(parser, Precedence::Text)?);
     }
-    call_node(parser, if keyword.is("LIKE") { "LIKE" } else { "ILIKE" }, keyword.place, arguments, start)
+    call_node(
+        parser,
+        if keyword.is("LIKE") { "LIKE" } else { "ILIKE" },
+        keyword.place,
+        arguments,
+        start,
+    )
 }
 
 fn check_pattern(parser: &Parser<'_>) -> SqlResult<()> {
     let token = parser.peek();
-    if token.kind == TokenKind::QuotedName && token.text.starts_with('"') && token.text.contains('%') {
+    if token.kind == TokenKind::QuotedName
+        && token.text.starts_with('"')
+        && token.text.contains('%')
+    {
         return Err(unexpected_because(parser, "a pattern", SINGLE_QUOTES_HINT));
     }
     if is_at_quantifier(parser) {
-        return Err(unsupported(token.place, "LIKE with ANY or ALL", "Write a LIKE for each pattern, with OR or AND between them."));
+        return Err(unsupported(
+            token.place,
+            "LIKE with ANY or ALL",
+            "Write a LIKE for each pattern, with OR or AND between them.",
+        ));
     }
     Ok(())
 }

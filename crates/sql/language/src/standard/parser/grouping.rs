@@ -24,7 +24,9 @@ pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
     }
     let is_plain = elements.iter().all(|sets| sets.len() == 1);
     let sets = match () {
-        () if is_plain && parser.eat_all(&["WITH", "ROLLUP"]) => rollup(parser, &elements.concat())?,
+        () if is_plain && parser.eat_all(&["WITH", "ROLLUP"]) => {
+            rollup(parser, &elements.concat())?
+        }
         () if is_plain && parser.eat_all(&["WITH", "CUBE"]) => cube(parser, elements.concat())?,
         () if is_plain => return Ok(GroupBy::Keys(keys)),
         () => cross_product(parser, elements)?,
@@ -36,7 +38,9 @@ fn element(parser: &mut Parser<'_>, keys: &mut Vec<Expr>) -> SqlResult<Vec<Set>>
     if !parser.eat_all(&["GROUPING", "SETS"]) {
         return simple_element(parser, keys);
     }
-    Ok(parser.parenthesized(|parser| simple_element(parser, keys))?.concat())
+    Ok(parser
+        .parenthesized(|parser| simple_element(parser, keys))?
+        .concat())
 }
 
 fn simple_element(parser: &mut Parser<'_>, keys: &mut Vec<Expr>) -> SqlResult<Vec<Set>> {
@@ -46,7 +50,11 @@ fn simple_element(parser: &mut Parser<'_>, keys: &mut Vec<Expr>) -> SqlResult<Ve
     }
     parser.advance();
     let parts = parser.parenthesized(|parser| set(parser, keys))?;
-    if is_rollup { rollup(parser, &parts) } else { cube(parser, parts) }
+    if is_rollup {
+        rollup(parser, &parts)
+    } else {
+        cube(parser, parts)
+    }
 }
 
 /// Parses `a`, `(a, b)` or `()`, appending the expressions to `keys`.
@@ -59,16 +67,29 @@ fn set(parser: &mut Parser<'_>, keys: &mut Vec<Expr>) -> SqlResult<Set> {
 }
 
 pub(super) fn values_of(key: Expr) -> Vec<Expr> {
-    if let ExprKind::Row(values) = key.kind { values } else { vec![key] }
+    if let ExprKind::Row(values) = key.kind {
+        values
+    } else {
+        vec![key]
+    }
 }
 
 fn rollup(parser: &Parser<'_>, parts: &[Set]) -> SqlResult<Vec<Set>> {
     check_count(parser, parts.len() + 1)?;
-    Ok((0..=parts.len()).rev().map(|length| parts[..length].concat()).collect())
+    Ok((0..=parts.len())
+        .rev()
+        .map(|length| parts[..length].concat())
+        .collect())
 }
 
 fn cube(parser: &Parser<'_>, parts: Vec<Set>) -> SqlResult<Vec<Set>> {
-    cross_product(parser, parts.into_iter().map(|part| vec![part, Set::new()]).collect())
+    cross_product(
+        parser,
+        parts
+            .into_iter()
+            .map(|part| vec![part, Set::new()])
+            .collect(),
+    )
 }
 
 fn cross_product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<Set>> {
@@ -78,7 +99,14 @@ fn cross_product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<
         if let [only] = &choices[..] {
             sets.iter_mut().for_each(|set| set.extend(only));
         } else {
-            sets = sets.iter().flat_map(|set| choices.iter().map(move |choice| [&set[..], &choice[..]].concat())).collect();
+            sets = sets
+                .iter()
+                .flat_map(|set| {
+                    choices
+                        .iter()
+                        .map(move |choice| [&set[..], &choice[..]].concat())
+                })
+                .collect();
         }
     }
     Ok(sets)
@@ -88,6 +116,9 @@ fn check_count(parser: &Parser<'_>, count: usize) -> SqlResult<()> {
     if count <= MAX_SETS {
         return Ok(());
     }
-    let problem = format!("GROUP BY can have at most {MAX_SETS} grouping sets. List those that you need in GROUPING SETS.");
+    let problem = format!(
+        "GROUP BY can have at most {MAX_SETS} grouping sets. List those that you need in GROUPING \
+         SETS."
+    );
     Err(invalid(parser.tokens[parser.position - 1].place, &problem))
 }

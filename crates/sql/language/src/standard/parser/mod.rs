@@ -24,7 +24,13 @@ use crate::lexer::tokens;
 use crate::parser::{Parser, TypeRegistry};
 
 pub fn is_query(text: &str) -> bool {
-    tokens(text).find(|token| !token.is_trivia()).is_some_and(|first| ["SELECT", "WITH", "VALUES", "("].iter().any(|word| first.is(word)))
+    tokens(text)
+        .find(|token| !token.is_trivia())
+        .is_some_and(|first| {
+            ["SELECT", "WITH", "VALUES", "("]
+                .iter()
+                .any(|word| first.is(word))
+        })
 }
 
 /// Parses one query, with or without its semicolon.
@@ -34,7 +40,11 @@ pub fn is_query(text: &str) -> bool {
 pub fn parse_query(text: &str, types: &dyn TypeRegistry) -> SqlResult<Query> {
     let mut parser = Parser::for_query(text, types)?;
     let query = query::query(&mut parser, true)?;
-    let what = if parser.eat(";") { "nothing after ';'" } else { "the next clause or the end of the query" };
+    let what = if parser.eat(";") {
+        "nothing after ';'"
+    } else {
+        "the next clause or the end of the query"
+    };
     if !parser.is_at_end() {
         return Err(parser.expected(what));
     }

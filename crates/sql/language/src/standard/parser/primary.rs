@@ -4,7 +4,10 @@ use bytes::Bytes;
 
 use super::call::call;
 use super::errors::{SINGLE_QUOTES_HINT, invalid, unexpected_because, unsupported};
-use super::expression::{ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node, operand};
+use super::expression::{
+    ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node,
+    operand,
+};
 use super::query::subquery;
 use super::types::{cast_to, cast_type, is_at_typed_literal};
 use super::words::unit;
@@ -22,7 +25,8 @@ pub(super) fn primary(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 /// Chooses the next grammar rule, and consumes the leading tokens that it does not need.
 fn choose_rule(parser: &mut Parser<'_>) -> Rule {
     let has_parentheses = parser.ahead(1).is("(");
-    let has_prefix = parser.ahead(1).kind == TokenKind::String && parser.ahead(1).place.start == parser.peek().place.end;
+    let has_prefix = parser.ahead(1).kind == TokenKind::String
+        && parser.ahead(1).place.start == parser.peek().place.end;
     match () {
         () if parser.is_at_subquery() => scalar_subquery,
         () if parser.eat("(") => parenthesized,
@@ -37,7 +41,11 @@ fn choose_rule(parser: &mut Parser<'_>) -> Rule {
         () if has_parentheses => call,
         () if has_prefix && parser.is_any(0, &["X", "E"]) => parse_prefixed_string,
         () if is_at_typed_literal(parser) => parse_typed_literal,
-        () if parser.is_any(0, &["CURRENT_DATE", "CURRENT_TIMESTAMP"]) && !parser.is_any(1, &[".", "->"]) => parse_current_time,
+        () if parser.is_any(0, &["CURRENT_DATE", "CURRENT_TIMESTAMP"])
+            && !parser.is_any(1, &[".", "->"]) =>
+        {
+            parse_current_time
+        }
         () => path,
     }
 }
@@ -51,10 +59,18 @@ fn literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 
 fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     // An empty or space-padded "…" cannot be an identifier.
-    if let Some(inner) = parser.peek().text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+    if let Some(inner) = parser
+        .peek()
+        .text
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'))
         && (inner.is_empty() || inner.trim_matches(' ') != inner)
     {
-        return Err(unexpected_because(parser, "an expression", SINGLE_QUOTES_HINT));
+        return Err(unexpected_because(
+            parser,
+            "an expression",
+            SINGLE_QUOTES_HINT,
+        ));
     }
     let mut parts = vec![parser.identifier()?];
     while !parser.ahead(1).is("*") && parser.eat(".") {
@@ -75,7 +91,15 @@ fn parse_current_time(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 fn parse_typed_literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let to = cast_type(parser)?;
     let value = literal(parser, parser.peek().place)?;
-    node(parser, ExprKind::Cast { value, to, is_try: false }, start)
+    node(
+        parser,
+        ExprKind::Cast {
+            value,
+            to,
+            is_try: false,
+        },
+        start,
+    )
 }
 
 /// Parses `X'CAFE'`, and rejects `E'\n'`.
@@ -91,7 +115,12 @@ fn parse_prefixed_string(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let byte = |pair: &[u8]| u8::try_from(digit(pair[0])? * 16 + digit(*pair.get(1)?)?).ok();
     let bytes: Option<Vec<u8>> = text.as_bytes().chunks(2).map(byte).collect();
-    let bytes = bytes.ok_or_else(|| invalid(parser.since(start), "X'...' needs two hexadecimal digits for each byte."))?;
+    let bytes = bytes.ok_or_else(|| {
+        invalid(
+            parser.since(start),
+            "X'...' needs two hexadecimal digits for each byte.",
+        )
+    })?;
     node(parser, ExprKind::Literal(Bytes::from(bytes).into()), start)
 }
 
@@ -100,21 +129,32 @@ fn is_at_interval(parser: &Parser<'_>) -> bool {
     if !parser.peek().is("INTERVAL") {
         return false;
     }
-    let (amount, has_unit) = (parser.ahead(1), |distance| unit(parser.ahead(distance)).is_some());
+    let (amount, has_unit) = (parser.ahead(1), |distance| {
+        unit(parser.ahead(distance)).is_some()
+    });
     match amount.kind {
         TokenKind::String | TokenKind::Integer | TokenKind::Decimal | TokenKind::Float => true,
         // Distinguish `INTERVAL -1 DAY` from `interval - 1 day`, a subtraction with an alias.
         _ if amount.is("-") => {
-            amount.place.start != parser.peek().place.end && amount.place.end == parser.ahead(2).place.start && has_unit(3)
+            amount.place.start != parser.peek().place.end
+                && amount.place.end == parser.ahead(2).place.start
+                && has_unit(3)
         }
-        _ => (amount.is("(") || (parser.is_name(1) && !amount.is("ILIKE"))) && has_unit(parser.after(1)),
+        _ => {
+            (amount.is("(") || (parser.is_name(1) && !amount.is("ILIKE")))
+                && has_unit(parser.after(1))
+        }
     }
 }
 
 fn interval(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.advance();
     let is_text = parser.peek().kind == TokenKind::String;
-    let amount = if is_text { literal(parser, parser.peek().place) } else { operand(parser, Precedence::Suffix) }?;
+    let amount = if is_text {
+        literal(parser, parser.peek().place)
+    } else {
+        operand(parser, Precedence::Suffix)
+    }?;
     let mut arguments = vec![*amount];
     match unit(parser.peek()) {
         Some(unit) => {
@@ -130,11 +170,18 @@ fn interval(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 /// Parses the optional SQL-standard qualifier after an interval's unit.
 fn interval_qualifier(parser: &mut Parser<'_>, start: Span) -> SqlResult<()> {
     // The precision, as in `DAY (3)`, does not change the value.
-    if parser.peek().is("(") && parser.ahead(1).kind == TokenKind::Integer && parser.ahead(2).is(")") {
+    if parser.peek().is("(")
+        && parser.ahead(1).kind == TokenKind::Integer
+        && parser.ahead(2).is(")")
+    {
         parser.position += 3;
     }
     if unit(parser.ahead(1)).is_some() && parser.eat("TO") {
-        return Err(unsupported(parser.since(start), "An interval with a range of units", "Write INTERVAL '1 year 2 months'."));
+        return Err(unsupported(
+            parser.since(start),
+            "An interval with a range of units",
+            "Write INTERVAL '1 year 2 months'.",
+        ));
     }
     Ok(())
 }
@@ -151,7 +198,11 @@ fn parse_exists(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 
 fn parenthesized(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let first = parser.grouped(boxed_expression)?;
-    if parser.eat(",") { parse_row(parser, *first, start) } else { parser.expect(")").map(|()| first) }
+    if parser.eat(",") {
+        parse_row(parser, *first, start)
+    } else {
+        parser.expect(")").map(|()| first)
+    }
 }
 
 fn parse_row(parser: &mut Parser<'_>, first: Expr, start: Span) -> ExprResult {
@@ -162,17 +213,34 @@ fn parse_row(parser: &mut Parser<'_>, first: Expr, start: Span) -> ExprResult {
 }
 
 fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
-    let operand = (!parser.peek().is("WHEN")).then(|| boxed_expression(parser)).transpose()?;
+    let operand = (!parser.peek().is("WHEN"))
+        .then(|| boxed_expression(parser))
+        .transpose()?;
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
         parser.expect("WHEN")?;
         whens.push(parse_pair(parser, "THEN")?);
     }
-    let default = parser.eat("ELSE").then(|| boxed_expression(parser)).transpose()?;
+    let default = parser
+        .eat("ELSE")
+        .then(|| boxed_expression(parser))
+        .transpose()?;
     if !parser.eat("END") {
-        return Err(parser.expected(if default.is_some() { "the END of CASE" } else { "WHEN, ELSE or the END of CASE" }));
+        return Err(parser.expected(if default.is_some() {
+            "the END of CASE"
+        } else {
+            "WHEN, ELSE or the END of CASE"
+        }));
     }
-    node(parser, ExprKind::Case { operand, whens, default }, start)
+    node(
+        parser,
+        ExprKind::Case {
+            operand,
+            whens,
+            default,
+        },
+        start,
+    )
 }
 
 fn parse_pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {

@@ -17,7 +17,15 @@ pub(super) fn query(parser: &mut Parser<'_>, is_outermost: bool) -> SqlResult<Bo
     let outer_windows = std::mem::take(&mut parser.standard.windows);
     let (with, is_recursive) = parse_with_clause(parser)?;
     let body = parse_unions(parser)?;
-    let mut query = Box::new(Query { with, is_recursive, body, order_by: Vec::new(), limit: None, offset: 0, emit: None });
+    let mut query = Box::new(Query {
+        with,
+        is_recursive,
+        body,
+        order_by: Vec::new(),
+        limit: None,
+        offset: 0,
+        emit: None,
+    });
     parse_trailing_clauses(parser, &mut query, is_outermost)?;
     parser.standard.windows = outer_windows;
     Ok(query)
@@ -51,7 +59,10 @@ fn parse_with_clause(parser: &mut Parser<'_>) -> SqlResult<(Vec<CommonTable>, bo
     if let Some(name) = first_repeated(tables.iter().map(|table| &table.name.name))
         && let Some(last) = tables.iter().rfind(|table| table.name.name == *name)
     {
-        return Err(invalid(last.name.place, &format!("WITH defines {name} twice. Give each query a name of its own.")));
+        return Err(invalid(
+            last.name.place,
+            &format!("WITH defines {name} twice. Give each query a name of its own."),
+        ));
     }
     Ok((tables, is_recursive))
 }
@@ -70,11 +81,22 @@ fn common_table(parser: &mut Parser<'_>) -> SqlResult<CommonTable> {
     if !parser.eat("MATERIALIZED") {
         parser.eat_all(&["NOT", "MATERIALIZED"]);
     }
-    subquery(parser).map(|query| CommonTable { name, columns, query: *query })
+    subquery(parser).map(|query| CommonTable {
+        name,
+        columns,
+        query: *query,
+    })
 }
 
 fn parse_unions(parser: &mut Parser<'_>) -> SqlResult<Body> {
-    set_operations(parser, &[("UNION", SetOperator::Union), ("EXCEPT", SetOperator::Except)], parse_intersections)
+    set_operations(
+        parser,
+        &[
+            ("UNION", SetOperator::Union),
+            ("EXCEPT", SetOperator::Except),
+        ],
+        parse_intersections,
+    )
 }
 
 fn parse_intersections(parser: &mut Parser<'_>) -> SqlResult<Body> {
@@ -95,7 +117,13 @@ fn set_operations(
         parser.grow(place)?;
         // A set operation's ORDER BY cannot reference its operands' named windows.
         parser.standard.windows.clear();
-        left = Body::Set { operator, is_all, left: Box::new(left), right, place };
+        left = Body::Set {
+            operator,
+            is_all,
+            left: Box::new(left),
+            right,
+            place,
+        };
     }
     parser.end_subtree(siblings);
     Ok(left)
@@ -117,18 +145,29 @@ fn parse_values(parser: &mut Parser<'_>) -> SqlResult<Body> {
         let row = parser.parenthesized(expression)?;
         match *first_width.get_or_insert(row.len()) {
             width if width == row.len() => Ok(row),
-            width => {
-                Err(invalid(parser.since(start), &format!("Each row of VALUES needs as many values as the first, which has {width}.")))
-            }
+            width => Err(invalid(
+                parser.since(start),
+                &format!(
+                    "Each row of VALUES needs as many values as the first, which has {width}."
+                ),
+            )),
         }
     });
     rows.map(Body::Values)
 }
 
-fn parse_trailing_clauses(parser: &mut Parser<'_>, query: &mut Query, is_outermost: bool) -> SqlResult<()> {
+fn parse_trailing_clauses(
+    parser: &mut Parser<'_>,
+    query: &mut Query,
+    is_outermost: bool,
+) -> SqlResult<()> {
     if parser.is_at(0, &["ORDER", "BY", "ALL"]) {
         let place = parser.peek().place.through(parser.ahead(2).place);
-        return Err(unsupported(place, "ORDER BY ALL", "List the columns or their numbers. For a column of that name, write `ALL`."));
+        return Err(unsupported(
+            place,
+            "ORDER BY ALL",
+            "List the columns or their numbers. For a column of that name, write `ALL`.",
+        ));
     }
     query.order_by = order_by(parser)?;
     if is_outermost && parser.eat("EMIT") {
@@ -164,7 +203,11 @@ fn order_item(parser: &mut Parser<'_>) -> SqlResult<OrderItem> {
         () if parser.eat("LAST") => Some(false),
         () => return Err(parser.expected("FIRST or LAST")),
     };
-    Ok(OrderItem { expression, is_descending, nulls_first })
+    Ok(OrderItem {
+        expression,
+        is_descending,
+        nulls_first,
+    })
 }
 
 fn offset(parser: &mut Parser<'_>) -> SqlResult<Option<u64>> {
@@ -186,7 +229,11 @@ fn limit(parser: &mut Parser<'_>) -> SqlResult<Option<u64>> {
     }
     let count = row_count(parser)?;
     if parser.eat(",") {
-        return Err(unsupported(parser.since(start), "LIMIT with two numbers", "Write LIMIT count OFFSET skipped."));
+        return Err(unsupported(
+            parser.since(start),
+            "LIMIT with two numbers",
+            "Write LIMIT count OFFSET skipped.",
+        ));
     }
     refuse_percent(parser, start).map(|()| Some(count))
 }
@@ -195,7 +242,11 @@ fn parse_fetch(parser: &mut Parser<'_>, start: Span) -> SqlResult<u64> {
     if !parser.eat("FIRST") && !parser.eat("NEXT") {
         return Err(parser.expected("FIRST or NEXT"));
     }
-    let count = if parser.is_any(0, &["ROW", "ROWS"]) { 1 } else { row_count(parser)? };
+    let count = if parser.is_any(0, &["ROW", "ROWS"]) {
+        1
+    } else {
+        row_count(parser)?
+    };
     refuse_percent(parser, start)?;
     if !eat_rows(parser) {
         return Err(parser.expected("ROWS ONLY"));
@@ -205,7 +256,11 @@ fn parse_fetch(parser: &mut Parser<'_>, start: Span) -> SqlResult<u64> {
 
 fn refuse_percent(parser: &mut Parser<'_>, start: Span) -> SqlResult<()> {
     if parser.eat("PERCENT") || parser.eat("%") {
-        return Err(unsupported(parser.since(start), "A limit in percent", "Give a number of rows."));
+        return Err(unsupported(
+            parser.since(start),
+            "A limit in percent",
+            "Give a number of rows.",
+        ));
     }
     Ok(())
 }
@@ -223,8 +278,16 @@ fn row_count(parser: &mut Parser<'_>) -> SqlResult<u64> {
             parser.advance();
             Ok(count.unsigned_abs())
         }
-        Err(_) if token.is("-") => Err(unexpected_because(parser, EXPECTED, "The row count must not be negative.")),
-        Err(_) if token.kind == TokenKind::Integer => Err(unexpected_because(parser, EXPECTED, "The row count must fit into a BIGINT.")),
+        Err(_) if token.is("-") => Err(unexpected_because(
+            parser,
+            EXPECTED,
+            "The row count must not be negative.",
+        )),
+        Err(_) if token.kind == TokenKind::Integer => Err(unexpected_because(
+            parser,
+            EXPECTED,
+            "The row count must fit into a BIGINT.",
+        )),
         Err(_) => Err(parser.expected(EXPECTED)),
     }
 }

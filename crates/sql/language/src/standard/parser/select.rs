@@ -26,7 +26,9 @@ fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     let place = parser.advance().place;
     find_windows(parser);
     let distinct = match () {
-        () if parser.eat_all(&["DISTINCT", "ON"]) => Distinct::On(parser.parenthesized(expression)?),
+        () if parser.eat_all(&["DISTINCT", "ON"]) => {
+            Distinct::On(parser.parenthesized(expression)?)
+        }
         () if parser.eat("DISTINCT") => Distinct::Rows,
         () => {
             parser.eat_quantifier_all();
@@ -34,7 +36,11 @@ fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
         }
     };
     if parser.peek().is("TOP") && parser.ahead(1).kind == TokenKind::Integer {
-        return Err(unsupported(parser.peek().place.through(parser.ahead(1).place), "TOP", "Write LIMIT at the end of the query."));
+        return Err(unsupported(
+            parser.peek().place.through(parser.ahead(1).place),
+            "TOP",
+            "Write LIMIT at the end of the query.",
+        ));
     }
     Ok(Box::new(Select {
         distinct,
@@ -59,7 +65,11 @@ fn parse_items(parser: &mut Parser<'_>) -> SqlResult<Vec<SelectItem>> {
     let clauses = [
         "WHERE", "GROUP", "HAVING", "WINDOW", "QUALIFY", "ORDER", "LIMIT", "OFFSET", "FETCH", "UNION", "INTERSECT", "EXCEPT", "EMIT",
     ];
-    if parser.is_end_of_item(0) || parser.is_any(0, &clauses) { Ok(items) } else { Err(parser.expected("',' or FROM")) }
+    if parser.is_end_of_item(0) || parser.is_any(0, &clauses) {
+        Ok(items)
+    } else {
+        Err(parser.expected("',' or FROM"))
+    }
 }
 
 fn is_after_last_item(parser: &Parser<'_>) -> bool {
@@ -76,17 +86,26 @@ fn parse_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     if parser.eat_all(&["->", "*"]) || parser.eat_all(&[".", "*"]) {
         return Ok(SelectItem::Fields(expression));
     }
-    Ok(SelectItem::Single { expression, alias: parser.column_alias()? })
+    Ok(SelectItem::Single {
+        expression,
+        alias: parser.column_alias()?,
+    })
 }
 
 fn all_columns(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     let start = parser.peek().place;
-    let source = (!parser.eat("*")).then(|| parser.identifier()).transpose()?;
+    let source = (!parser.eat("*"))
+        .then(|| parser.identifier())
+        .transpose()?;
     if source.is_some() {
         parser.eat_all(&[".", "*"]);
     }
     let except = parse_excluded(parser)?;
-    Ok(SelectItem::All { source, except, place: parser.since(start) })
+    Ok(SelectItem::All {
+        source,
+        except,
+        place: parser.since(start),
+    })
 }
 
 /// Parses DuckDB's `EXCLUDE`, which BigQuery calls `EXCEPT`.
@@ -111,7 +130,11 @@ fn parse_clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> 
     select.group_by = group_by(parser)?;
     if parser.eat("PARTITION") {
         parser.expect("BY")?;
-        select.partition_by = parser.list(expression)?.into_iter().flat_map(values_of).collect();
+        select.partition_by = parser
+            .list(expression)?
+            .into_iter()
+            .flat_map(values_of)
+            .collect();
     }
     select.having = condition(parser, "HAVING")?;
     // Accept WINDOW and QUALIFY in either order, since databases differ.

@@ -33,14 +33,22 @@ impl<'a> Parser<'a> {
         parser.is_standard = true;
         parser.tokens = merge_operator_tokens(text, &parser.tokens);
         parser.standard.partners = match_brackets(&parser.tokens);
-        let qualifiers = parser.tokens.windows(3).filter(|tokens| !tokens[0].is(".") && tokens[2].is("."));
-        parser.standard.qualifiers = qualifiers.map(|tokens| tokens[1].unquoted().to_ascii_uppercase()).collect();
+        let qualifiers = parser
+            .tokens
+            .windows(3)
+            .filter(|tokens| !tokens[0].is(".") && tokens[2].is("."));
+        parser.standard.qualifiers = qualifiers
+            .map(|tokens| tokens[1].unquoted().to_ascii_uppercase())
+            .collect();
         Ok(parser)
     }
 
     /// Returns whether these keywords or symbols begin at `distance`.
     pub(super) fn is_at(&self, distance: usize, texts: &[&str]) -> bool {
-        texts.iter().enumerate().all(|(index, text)| self.ahead(distance + index).is(text))
+        texts
+            .iter()
+            .enumerate()
+            .all(|(index, text)| self.ahead(distance + index).is(text))
     }
 
     pub(super) fn is_any(&self, distance: usize, texts: &[&str]) -> bool {
@@ -56,13 +64,15 @@ impl<'a> Parser<'a> {
         if !self.is_any(distance, &["(", "["]) {
             return distance + 1;
         }
-        self.standard.partners[self.position + distance].unwrap_or(self.tokens.len()) + 1 - self.position
+        self.standard.partners[self.position + distance].unwrap_or(self.tokens.len()) + 1
+            - self.position
     }
 
     /// Iterates over lookahead distances from `first` at the current bracket level.
     pub(super) fn outside_brackets(&self, first: usize) -> impl Iterator<Item = usize> {
-        std::iter::successors(Some(first), |distance| Some(self.after(*distance)))
-            .take_while(|distance| !self.is_past_end(*distance) && !self.is_any(*distance, &[")", "]"]))
+        std::iter::successors(Some(first), |distance| Some(self.after(*distance))).take_while(
+            |distance| !self.is_past_end(*distance) && !self.is_any(*distance, &[")", "]"]),
+        )
     }
 
     /// Increases the recursion depth. Must be paired with `leave`.
@@ -94,7 +104,11 @@ impl<'a> Parser<'a> {
     /// Adds a level on top of the current subtree.
     pub(super) fn grow(&mut self, place: Span) -> SqlResult<()> {
         self.standard.height += 1;
-        if self.standard.height > MAX_DEPTH { Err(too_deep(place)) } else { Ok(()) }
+        if self.standard.height > MAX_DEPTH {
+            Err(too_deep(place))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -102,12 +116,24 @@ fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'
     let (mut joined, mut index) = (Vec::with_capacity(tokens.len()), 0);
     while let Some(first) = tokens.get(index) {
         let start = first.place.start as usize;
-        let operator = OPERATORS.iter().filter(|operator| text[start..].starts_with(**operator)).find_map(|operator| {
-            let count =
-                1 + tokens[index..].iter().take(operator.len()).position(|last| last.place.end as usize == start + operator.len())?;
-            let place = first.place.through(tokens[index + count - 1].place);
-            Some((Token { kind: TokenKind::Symbol, text: operator, place }, count))
-        });
+        let operator = OPERATORS
+            .iter()
+            .filter(|operator| text[start..].starts_with(**operator))
+            .find_map(|operator| {
+                let count = 1 + tokens[index..]
+                    .iter()
+                    .take(operator.len())
+                    .position(|last| last.place.end as usize == start + operator.len())?;
+                let place = first.place.through(tokens[index + count - 1].place);
+                Some((
+                    Token {
+                        kind: TokenKind::Symbol,
+                        text: operator,
+                        place,
+                    },
+                    count,
+                ))
+            });
         let (token, count) = operator.unwrap_or((*first, 1));
         joined.push(token);
         index += count;

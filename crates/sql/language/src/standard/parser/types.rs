@@ -21,7 +21,10 @@ fn built_in(name: &str) -> Option<SqlType> {
         "BOOL" => Some(SqlType::Boolean),
         "TINYINT" | "SMALLINT" | "INT2" | "INT4" => Some(SqlType::Integer),
         "INT8" | "LONG" | "SIGNED" => Some(SqlType::BigInt),
-        "HUGEINT" => Some(SqlType::Decimal { precision: HUGEINT_DIGITS, scale: 0 }),
+        "HUGEINT" => Some(SqlType::Decimal {
+            precision: HUGEINT_DIGITS,
+            scale: 0,
+        }),
         "REAL" | "FLOAT" | "FLOAT4" | "FLOAT8" => Some(SqlType::Double),
         "TEXT" => Some(SqlType::String),
         "BYTEA" | "BLOB" | "VARBINARY" => Some(SqlType::Bytes),
@@ -32,7 +35,10 @@ fn built_in(name: &str) -> Option<SqlType> {
 
 /// Looks up a `CREATE TYPE` type. It shadows built-in type names that ksqlDB lacks.
 fn find_custom_type(parser: &Parser<'_>, name: &str) -> Option<SqlType> {
-    parser.types.resolve(name).filter(|_| name != "DECIMAL" && SqlType::primitive(name).is_none())
+    parser
+        .types
+        .resolve(name)
+        .filter(|_| name != "DECIMAL" && SqlType::primitive(name).is_none())
 }
 
 /// Returns whether the next tokens are a typed literal, such as `DATE '2024-01-31'`.
@@ -43,26 +49,61 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
         () => 1,
     };
     parser.ahead(words).kind == TokenKind::String
-        && (parser.is_any(0, &DECIMAL_TYPE_NAMES) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
+        && (parser.is_any(0, &DECIMAL_TYPE_NAMES)
+            || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
 }
 
 /// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` and `CHAR(n)` truncate.
-pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, start: Span) -> SqlResult<Box<Expr>> {
+pub(super) fn cast_to(
+    parser: &mut Parser<'_>,
+    value: Box<Expr>,
+    is_try: bool,
+    start: Span,
+) -> SqlResult<Box<Expr>> {
     // The JSON operators take strings and nested values as they are.
-    if find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none() && (parser.eat("JSON") || parser.eat("JSONB")) {
+    if find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none()
+        && (parser.eat("JSON") || parser.eat("JSONB"))
+    {
         return Ok(value);
     }
     let words = 1 + usize::from(parser.ahead(1).is("VARYING"));
-    let has_length = parser.is_any(0, &["VARCHAR", "CHAR", "CHARACTER"]) && parser.ahead(words).is("(") && parser.ahead(words + 2).is(")");
-    let length = parser.ahead(words + 1).text.parse::<i32>().ok().filter(|_| has_length);
+    let has_length = parser.is_any(0, &["VARCHAR", "CHAR", "CHARACTER"])
+        && parser.ahead(words).is("(")
+        && parser.ahead(words + 2).is(")");
+    let length = parser
+        .ahead(words + 1)
+        .text
+        .parse::<i32>()
+        .ok()
+        .filter(|_| has_length);
     let Some(length) = length else {
         let to = cast_type(parser)?;
         return node(parser, ExprKind::Cast { value, to, is_try }, start);
     };
     let place = parser.advance().place;
     parser.position += words + 2;
-    let text = node(parser, ExprKind::Cast { value, to: CastType::Sql(SqlType::String), is_try }, start)?;
-    call_node(parser, "LEFT", place, vec![*text, Expr { kind: ExprKind::Literal(length.into()), place }], start)
+    let text = node(
+        parser,
+        ExprKind::Cast {
+            value,
+            to: CastType::Sql(SqlType::String),
+            is_try,
+        },
+        start,
+    )?;
+    call_node(
+        parser,
+        "LEFT",
+        place,
+        vec![
+            *text,
+            Expr {
+                kind: ExprKind::Literal(length.into()),
+                place,
+            },
+        ],
+        start,
+    )
 }
 
 pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
@@ -72,14 +113,25 @@ pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
         () if parser.peek().is("INTERVAL") => Some(CastType::Interval),
         () => None,
     };
-    match to.filter(|_| find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none()) {
+    match to
+        .filter(|_| find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none())
+    {
         Some(to) => {
             parser.advance();
             Ok(to)
         }
         None => {
-            let has_zone = parser.peek().is("TIMESTAMPTZ") || parser.ahead(if parser.ahead(1).is("(") { 4 } else { 1 }).is("WITH");
-            sql_type(parser).map(|to| if has_zone && to == SqlType::Timestamp { CastType::Instant } else { CastType::Sql(to) })
+            let has_zone = parser.peek().is("TIMESTAMPTZ")
+                || parser
+                    .ahead(if parser.ahead(1).is("(") { 4 } else { 1 })
+                    .is("WITH");
+            sql_type(parser).map(|to| {
+                if has_zone && to == SqlType::Timestamp {
+                    CastType::Instant
+                } else {
+                    CastType::Sql(to)
+                }
+            })
         }
     }
 }
@@ -90,7 +142,11 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     if !parser.is_name(0) {
         return Err(parser.expected("a type"));
     }
-    let name = if parser.eat_all(&["CHARACTER", "VARYING"]) { "VARCHAR".into() } else { parser.identifier()?.name };
+    let name = if parser.eat_all(&["CHARACTER", "VARYING"]) {
+        "VARCHAR".into()
+    } else {
+        parser.identifier()?.name
+    };
     if &*name == "DOUBLE" {
         parser.eat("PRECISION");
     }
@@ -103,26 +159,39 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
         return decimal(&parameters, place);
     }
     match (built_in(&name), parameters.first()) {
-        (None, None) if matches!(&*name, "CHAR" | "CHARACTER") => Err(unsupported(place, &name, "Write TEXT.")),
+        (None, None) if matches!(&*name, "CHAR" | "CHARACTER") => {
+            Err(unsupported(place, &name, "Write TEXT."))
+        }
         (Some(SqlType::String), Some(length)) => Err(varchar_length_error(place, *length)),
-        (None, Some(length)) if matches!(&*name, "CHAR" | "CHARACTER") => Err(varchar_length_error(place, *length)),
+        (None, Some(length)) if matches!(&*name, "CHAR" | "CHARACTER") => {
+            Err(varchar_length_error(place, *length))
+        }
         (None, _) => {
-            let types =
-                "TEXT, BOOLEAN, INTEGER, BIGINT, DOUBLE, DECIMAL, DATE, TIME, TIMESTAMP, BYTES, ARRAY<...>, MAP<...> and STRUCT<...>";
-            Err(invalid(place, &format!("Cannot resolve unknown type: {name}. The types are {types}.")))
+            let types = "TEXT, BOOLEAN, INTEGER, BIGINT, DOUBLE, DECIMAL, DATE, TIME, TIMESTAMP, \
+                         BYTES, ARRAY<...>, MAP<...> and STRUCT<...>";
+            Err(invalid(
+                place,
+                &format!("Cannot resolve unknown type: {name}. The types are {types}."),
+            ))
         }
         (Some(SqlType::Time | SqlType::Timestamp), Some(..FRACTION_DIGITS)) => Err(unsupported(
             place,
             "A time precision of fewer than 3 fractional digits",
             "Leave out the number, and use DATE_TRUNC('second', time).",
         )),
-        (Some(time @ (SqlType::Time | SqlType::Timestamp)), _) => parse_time_zone_suffix(parser, time, start),
+        (Some(time @ (SqlType::Time | SqlType::Timestamp)), _) => {
+            parse_time_zone_suffix(parser, time, start)
+        }
         (Some(other), _) => Ok(other),
     }
 }
 
 fn varchar_length_error(place: Span, length: i64) -> SqlError {
-    unsupported(place, "A text type with a length", &format!("Use TEXT, and LEFT(text, {length}) to truncate."))
+    unsupported(
+        place,
+        "A text type with a length",
+        &format!("Use TEXT, and LEFT(text, {length}) to truncate."),
+    )
 }
 
 fn parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<i64>> {
@@ -137,15 +206,29 @@ fn decimal(parameters: &[i64], place: Span) -> SqlResult<SqlType> {
     let decimal = match *parameters {
         [precision] => SqlType::decimal(precision, 0),
         [precision, scale] => SqlType::decimal(precision, scale),
-        _ => return Err(invalid(place, "DECIMAL needs a precision and a scale here, as in DECIMAL(18, 2).")),
+        _ => {
+            return Err(invalid(
+                place,
+                "DECIMAL needs a precision and a scale here, as in DECIMAL(18, 2).",
+            ));
+        }
     };
     decimal.map_err(|error| invalid(place, &error.message))
 }
 
-fn parse_time_zone_suffix(parser: &mut Parser<'_>, time: SqlType, start: Span) -> SqlResult<SqlType> {
-    let has_zone = !parser.eat_all(&["WITHOUT", "TIME", "ZONE"]) && parser.eat_all(&["WITH", "TIME", "ZONE"]);
+fn parse_time_zone_suffix(
+    parser: &mut Parser<'_>,
+    time: SqlType,
+    start: Span,
+) -> SqlResult<SqlType> {
+    let has_zone =
+        !parser.eat_all(&["WITHOUT", "TIME", "ZONE"]) && parser.eat_all(&["WITH", "TIME", "ZONE"]);
     if has_zone && time == SqlType::Time {
-        return Err(unsupported(parser.since(start), "TIME WITH TIME ZONE", "Write TIME or TIMESTAMP."));
+        return Err(unsupported(
+            parser.since(start),
+            "TIME WITH TIME ZONE",
+            "Write TIME or TIMESTAMP.",
+        ));
     }
     Ok(time)
 }

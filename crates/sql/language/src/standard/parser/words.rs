@@ -8,12 +8,14 @@ use crate::parser::{Parser, is_at_number};
 
 /// Reserved words, also in ksqlDB. Usable as names only if quoted or after `.`, `->` or `AS`.
 const RESERVED: [&str; 23] = [
-    "AND", "AS", "BETWEEN", "CASE", "DISTINCT", "ELSE", "FALSE", "FROM", "HAVING", "IN", "INTO", "IS", "JOIN", "LIKE", "NOT", "NULL", "ON",
-    "OR", "SELECT", "THEN", "TRUE", "WHEN", "WHERE",
+    "AND", "AS", "BETWEEN", "CASE", "DISTINCT", "ELSE", "FALSE", "FROM", "HAVING", "IN", "INTO",
+    "IS", "JOIN", "LIKE", "NOT", "NULL", "ON", "OR", "SELECT", "THEN", "TRUE", "WHEN", "WHERE",
 ];
 
 /// The words that need `AS` to be the alias of a table. ksqlDB reserves them.
-const ALIASES_REQUIRING_AS: [&str; 11] = ["BY", "FULL", "GROUP", "INNER", "LEFT", "LIMIT", "OUTER", "RIGHT", "WINDOW", "WITH", "WITHIN"];
+const ALIASES_REQUIRING_AS: [&str; 11] = [
+    "BY", "FULL", "GROUP", "INNER", "LEFT", "LIMIT", "OUTER", "RIGHT", "WINDOW", "WITH", "WITHIN",
+];
 
 /// DuckDB join keywords, listed so that they are not misparsed as table aliases.
 pub(super) const DUCKDB_JOIN_WORDS: [&str; 4] = ["ANTI", "ASOF", "POSITIONAL", "SEMI"];
@@ -28,13 +30,17 @@ const UNITS: [&str; 13] = [
 /// Returns the unit of time that the word names, in the singular.
 pub(super) fn unit(token: &Token<'_>) -> Option<&'static str> {
     let singular = token.text.strip_suffix(['s', 'S']).unwrap_or(token.text);
-    UNITS.into_iter().find(|unit| unit.eq_ignore_ascii_case(singular))
+    UNITS
+        .into_iter()
+        .find(|unit| unit.eq_ignore_ascii_case(singular))
 }
 
 impl Parser<'_> {
     /// Returns whether the token can name a column or a table.
     pub(super) fn is_name(&self, distance: usize) -> bool {
-        self.is_identifier(distance) && !self.is_any(distance, &RESERVED) && !self.is_clause(distance)
+        self.is_identifier(distance)
+            && !self.is_any(distance, &RESERVED)
+            && !self.is_clause(distance)
     }
 
     /// Returns whether the token unambiguously starts a clause rather than an expression.
@@ -62,7 +68,10 @@ impl Parser<'_> {
             }
         }
         let has_with = self.ahead(distance + 1).is("WITH") && self.is_name(distance + 2);
-        self.peek().is("(") && (self.ahead(distance + 1).is("SELECT") || self.is_at(distance + 1, &["VALUES", "("]) || has_with)
+        self.peek().is("(")
+            && (self.ahead(distance + 1).is("SELECT")
+                || self.is_at(distance + 1, &["VALUES", "("])
+                || has_with)
     }
 
     /// Returns whether a set operation, `ORDER BY` or limit starts at `distance`.
@@ -71,7 +80,8 @@ impl Parser<'_> {
         let is_set_operator = self.is_any(distance, &["UNION", "INTERSECT", "EXCEPT"]);
         self.is_clause(distance)
             || word.is("LIMIT")
-            || (is_set_operator && self.is_any(next, &["ALL", "DISTINCT", "VALUES", "WITH", "BY", "("]))
+            || (is_set_operator
+                && self.is_any(next, &["ALL", "DISTINCT", "VALUES", "WITH", "BY", "("]))
             || (word.is("OFFSET") && self.is_any(next, &["-", "("]))
             || (word.is("FETCH") && self.is_any(next, &["FIRST", "NEXT"]))
     }
@@ -81,7 +91,13 @@ impl Parser<'_> {
         let word = self.peek();
         let is_join = self.is_any(0, &["CROSS", "NATURAL"]) || self.is_any(0, &DUCKDB_JOIN_WORDS);
         let is_keyword = match () {
-            () if is_join => self.is_any(1, &JOIN_WORDS) && !self.standard.qualifiers.contains(&word.text.to_ascii_uppercase()),
+            () if is_join => {
+                self.is_any(1, &JOIN_WORDS)
+                    && !self
+                        .standard
+                        .qualifiers
+                        .contains(&word.text.to_ascii_uppercase())
+            }
             () if word.is("USING") => self.ahead(1).is("("),
             () if word.is("EMIT") => self.is_any(1, &["CHANGES", "FINAL"]),
             () if word.is("QUALIFY") => !self.can_follow_alias(1),
@@ -91,8 +107,10 @@ impl Parser<'_> {
     }
 
     fn can_follow_alias(&self, distance: usize) -> bool {
-        let is_keyword =
-            self.is_any(distance, &["WHERE", "HAVING", "ON", "WINDOW", "WITHIN", "EMIT"]) || self.is_any(distance, &JOIN_WORDS);
+        let is_keyword = self.is_any(
+            distance,
+            &["WHERE", "HAVING", "ON", "WINDOW", "WITHIN", "EMIT"],
+        ) || self.is_any(distance, &JOIN_WORDS);
         // LEFT and RIGHT are also functions.
         let is_call = self.is_any(distance, &["LEFT", "RIGHT"]) && self.ahead(distance + 1).is("(");
         self.is_end_of_item(distance) || self.is_clause(distance) || (is_keyword && !is_call)
@@ -115,7 +133,11 @@ impl Parser<'_> {
             self.advance();
             return Err(self.expected("a name after AS"));
         }
-        if self.is_name(0) && self.is_any(1, &[",", "FROM"]) { self.identifier().map(Some) } else { self.alias() }
+        if self.is_name(0) && self.is_any(1, &[",", "FROM"]) {
+            self.identifier().map(Some)
+        } else {
+            self.alias()
+        }
     }
 
     /// Consumes an `ALL` quantifier, unless `all` is a column name here.
@@ -124,9 +146,14 @@ impl Parser<'_> {
             return;
         }
         self.position += 1;
-        let is_literal = is_at_number(self) && !self.peek().is("-") || self.peek().kind == TokenKind::String;
+        let is_literal =
+            is_at_number(self) && !self.peek().is("-") || self.peek().kind == TokenKind::String;
         let is_star = self.peek().is("*") && self.is_end_of_item(1);
-        if !(self.is_name(0) || is_literal || is_star || self.is_any(0, &["(", "CASE", "NULL", "TRUE", "FALSE"])) {
+        if !(self.is_name(0)
+            || is_literal
+            || is_star
+            || self.is_any(0, &["(", "CASE", "NULL", "TRUE", "FALSE"]))
+        {
             self.position -= 1;
         }
     }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_balance::throttle_markers::{self, REPLICA_LIST_CONFIGS};
-use ottla_balance::{Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica};
+use ottla_balance::{
+    Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica,
+};
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
@@ -46,7 +48,11 @@ struct TopicRules {
     unthrottled: Option<Cause>,
 }
 
-const FALLBACK_RULES: TopicRules = TopicRules { min_isr: 0, is_tiered: false, unthrottled: Some(Cause::Unreadable) };
+const FALLBACK_RULES: TopicRules = TopicRules {
+    min_isr: 0,
+    is_tiered: false,
+    unthrottled: Some(Cause::Unreadable),
+};
 
 pub(super) struct StateCollector {
     began: Instant,
@@ -70,7 +76,11 @@ impl StateCollector {
         StateCollector {
             began,
             ignores_racks: request.ignores_racks,
-            excluded: request.excluded.iter().map(|(_, pattern)| pattern.clone()).collect(),
+            excluded: request
+                .excluded
+                .iter()
+                .map(|(_, pattern)| pattern.clone())
+                .collect(),
             broker_timeout,
             rules: BTreeMap::new(),
             meter: ProduceRateMeter::default(),
@@ -80,7 +90,9 @@ impl StateCollector {
     }
 
     fn excludes(&self, topic: &str) -> bool {
-        self.excluded.iter().any(|pattern| pattern.is_match(topic).unwrap_or(true))
+        self.excluded
+            .iter()
+            .any(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -88,14 +100,24 @@ impl StateCollector {
     }
 
     /// Takes the first cluster snapshot, including a traffic sample.
-    pub(super) async fn first_snapshot(&mut self, admin: &Admin, throttles: &Throttles) -> anyhow::Result<Cluster> {
+    pub(super) async fn first_snapshot(
+        &mut self,
+        admin: &Admin,
+        throttles: &Throttles,
+    ) -> anyhow::Result<Cluster> {
         let cluster = self.look(admin, throttles).await?;
         if self.running.len() < 2 || cluster.partitions().iter().all(|it| it.size == 0) {
             return Ok(cluster);
         }
         sleep(SAMPLE_TIME).await;
         self.measure_traffic(admin, &cluster).await;
-        if cluster.partitions().iter().map(|it| self.meter.rate(&it.name)).fold(0, u64::saturating_add) < BUSY_BYTES_PER_SEC {
+        if cluster
+            .partitions()
+            .iter()
+            .map(|it| self.meter.rate(&it.name))
+            .fold(0, u64::saturating_add)
+            < BUSY_BYTES_PER_SEC
+        {
             return Ok(cluster);
         }
         drop(cluster);
@@ -104,62 +126,119 @@ impl StateCollector {
         self.look(admin, throttles).await
     }
 
-    pub(super) async fn look(&mut self, admin: &Admin, throttles: &Throttles) -> anyhow::Result<Cluster> {
+    pub(super) async fn look(
+        &mut self,
+        admin: &Admin,
+        throttles: &Throttles,
+    ) -> anyhow::Result<Cluster> {
         let registered = RegisteredBrokers::fetch(admin).await?;
         self.running = registered.running();
         let mut directories = self.directories(admin).await;
-        // The metadata does not say which replicas a move adds, and a move may begin or end meanwhile.
+        // The metadata does not say which replicas a move adds, and a move may begin or end
+        // meanwhile.
         let mut under_way = admin.list_partition_reassignments(None).await?;
         let placements = guard::placements(admin).await?;
         let metadata = admin.cluster().metadata();
         under_way.append(&mut admin.list_partition_reassignments(None).await?);
         guard::check_brokers_listed(&registered, &placements, &[])?;
 
-        let is_due = self.refreshed.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
-        let topics = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
+        let is_due = self
+            .refreshed
+            .is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
+        let topics = placements
+            .iter()
+            .map(|it| it.partition.topic.as_str())
+            .collect_set();
         self.read_rules(admin, topics, is_due).await?;
         let mut shifts: BTreeMap<&TopicPartition, Vec<i32>> = BTreeMap::new();
-        for (id, directory) in directories.iter().flat_map(|(id, all)| all.values().map(move |it| (*id, it))) {
+        for (id, directory) in directories
+            .iter()
+            .flat_map(|(id, all)| all.values().map(move |it| (*id, it)))
+        {
             directory
                 .replicas
                 .iter()
                 .filter(|(_, it)| it.is_future)
                 .for_each(|(partition, _)| shifts.entry(partition).or_default().push(id));
         }
-        let (mut partitions, mut topic, mut is_excluded) = (Vec::with_capacity(placements.len()), Arc::<str>::from(""), false);
+        let (mut partitions, mut topic, mut is_excluded) = (
+            Vec::with_capacity(placements.len()),
+            Arc::<str>::from(""),
+            false,
+        );
         for placement in placements {
             let key = &placement.partition;
             if *topic != *key.topic {
                 (topic, is_excluded) = (key.topic.as_str().into(), self.excludes(&key.topic));
             }
-            let TopicRules { min_isr, unthrottled, .. } = self.rules.get(&key.topic).copied().unwrap_or(FALLBACK_RULES);
-            let described = metadata.topic(&key.topic).and_then(|it| it.partitions.get(usize::try_from(key.partition).ok()?));
+            let TopicRules {
+                min_isr,
+                unthrottled,
+                ..
+            } = self
+                .rules
+                .get(&key.topic)
+                .copied()
+                .unwrap_or(FALLBACK_RULES);
+            let described = metadata
+                .topic(&key.topic)
+                .and_then(|it| it.partitions.get(usize::try_from(key.partition).ok()?));
             let mut partition = Partition {
-                name: PartitionName { topic: Arc::clone(&topic), partition: key.partition },
+                name: PartitionName {
+                    topic: Arc::clone(&topic),
+                    partition: key.partition,
+                },
                 replicas: placement.replicas,
                 leader: placement.leader,
                 isr: placement.isr,
-                offline: described.map(|it| it.offline_replicas.clone()).unwrap_or_default(),
+                offline: described
+                    .map(|it| it.offline_replicas.clone())
+                    .unwrap_or_default(),
                 min_isr,
                 unthrottled,
                 is_excluded,
                 ..Partition::default()
             };
-            partition.is_marked = shifts.get(key).is_some_and(|brokers| brokers.iter().all(|id| throttles.owns_throttle(key, *id)));
+            partition.is_marked = shifts
+                .get(key)
+                .is_some_and(|brokers| brokers.iter().all(|id| throttles.owns_throttle(key, *id)));
             if let Some(it) = under_way.get(key) {
-                let without = |left_out: &[i32]| it.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect::<Vec<_>>();
-                (partition.replicas, partition.target) = (without(&it.adding_replicas), Some(without(&it.removing_replicas)));
-                partition.is_marked =
-                    !it.adding_replicas.is_empty() && it.adding_replicas.iter().all(|id| throttles.owns_throttle(key, *id));
+                let without = |left_out: &[i32]| {
+                    it.replicas
+                        .iter()
+                        .copied()
+                        .filter(|id| !left_out.contains(id))
+                        .collect::<Vec<_>>()
+                };
+                (partition.replicas, partition.target) = (
+                    without(&it.adding_replicas),
+                    Some(without(&it.removing_replicas)),
+                );
+                partition.is_marked = !it.adding_replicas.is_empty()
+                    && it
+                        .adding_replicas
+                        .iter()
+                        .all(|id| throttles.owns_throttle(key, *id));
             }
             partitions.push(partition);
         }
         let mut cluster = Cluster::new(partitions);
         for broker in registered.all() {
-            let directories =
-                directories.remove(&broker.id).map(|all| all.into_iter().map(|(path, it)| directory(&cluster, path, it)).collect());
+            let directories = directories.remove(&broker.id).map(|all| {
+                all.into_iter()
+                    .map(|(path, it)| directory(&cluster, path, it))
+                    .collect()
+            });
             let rack = broker.rack.clone().filter(|_| !self.ignores_racks);
-            cluster.add(broker.id, Broker { rack, is_running: !broker.is_fenced, is_cordoned: false, directories });
+            cluster.add(
+                broker.id,
+                Broker {
+                    rack,
+                    is_running: !broker.is_fenced,
+                    is_cordoned: false,
+                    directories,
+                },
+            );
         }
         if is_due {
             self.measure_traffic(admin, &cluster).await;
@@ -174,30 +253,80 @@ impl StateCollector {
         let mut tasks = JoinSet::new();
         for &id in &self.running {
             let (admin, limit) = (admin.clone(), self.broker_timeout);
-            tasks.spawn(async move { Some((id, timeout(limit, admin.describe_log_dirs(&[id], None)).await.ok()?.remove(&id)?.ok()?)) });
+            tasks.spawn(async move {
+                Some((
+                    id,
+                    timeout(limit, admin.describe_log_dirs(&[id], None))
+                        .await
+                        .ok()?
+                        .remove(&id)?
+                        .ok()?,
+                ))
+            });
         }
         // Before version 3, a denied request returns an empty list without an error code.
-        tasks.join_all().await.into_iter().flatten().filter(|(_, directories)| !directories.is_empty()).collect_map()
+        tasks
+            .join_all()
+            .await
+            .into_iter()
+            .flatten()
+            .filter(|(_, directories)| !directories.is_empty())
+            .collect_map()
     }
 
     /// Fetches the configs of new topics, or of all topics if `is_due`.
-    async fn read_rules(&mut self, admin: &Admin, topics: BTreeSet<&str>, is_due: bool) -> Result<(), ClientError> {
-        self.rules.retain(|topic, _| !is_due && topics.contains(topic.as_str()));
-        let unread: Vec<ConfigResource> =
-            topics.into_iter().filter(|it| !self.rules.contains_key(*it)).map(ConfigResource::topic).collect();
-        let names = [MIN_ISR, TIERED_CONFIG, REPLICA_LIST_CONFIGS[0], REPLICA_LIST_CONFIGS[1]].map(str::to_owned);
-        for (topic, configs) in admin.describe_configs(&unread, Some(names.as_slice()), false, false).await {
+    async fn read_rules(
+        &mut self,
+        admin: &Admin,
+        topics: BTreeSet<&str>,
+        is_due: bool,
+    ) -> Result<(), ClientError> {
+        self.rules
+            .retain(|topic, _| !is_due && topics.contains(topic.as_str()));
+        let unread: Vec<ConfigResource> = topics
+            .into_iter()
+            .filter(|it| !self.rules.contains_key(*it))
+            .map(ConfigResource::topic)
+            .collect();
+        let names = [
+            MIN_ISR,
+            TIERED_CONFIG,
+            REPLICA_LIST_CONFIGS[0],
+            REPLICA_LIST_CONFIGS[1],
+        ]
+        .map(str::to_owned);
+        for (topic, configs) in admin
+            .describe_configs(&unread, Some(names.as_slice()), false, false)
+            .await
+        {
             let configs = match configs {
-                Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::TopicAuthorizationFailed) => continue,
+                Err(error)
+                    if error.is(ErrorCode::UnknownTopicOrPartition)
+                        || error.is(ErrorCode::TopicAuthorizationFailed) =>
+                {
+                    continue;
+                }
                 other => other?,
             };
-            let value =
-                |name: &str| configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_deref()).unwrap_or_default().trim();
-            let unthrottled =
-                REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
+            let value = |name: &str| {
+                configs
+                    .iter()
+                    .find(|it| it.name == name)
+                    .and_then(|it| it.value.as_deref())
+                    .unwrap_or_default()
+                    .trim()
+            };
+            let unthrottled = REPLICA_LIST_CONFIGS
+                .into_iter()
+                .any(|list| throttle_markers::is_wildcard(value(list)))
+                .then_some(Cause::ThrottlesAll);
             self.rules.insert(
                 topic.name,
-                TopicRules { min_isr: value(MIN_ISR).parse().unwrap_or(0), is_tiered: value(TIERED_CONFIG) == "true", unthrottled },
+                TopicRules {
+                    min_isr: value(MIN_ISR).parse().unwrap_or(0),
+                    is_tiered: value(TIERED_CONFIG) == "true",
+                    unthrottled,
+                },
             );
         }
         Ok(())
@@ -205,21 +334,40 @@ impl StateCollector {
 
     /// Feeds the leaders' log end offsets to the traffic meter.
     async fn measure_traffic(&mut self, admin: &Admin, cluster: &Cluster) {
-        let written = || cluster.partitions().iter().filter(|it| it.size > 0 && it.leader.is_some_and(|id| cluster.is_running(id)));
+        let written = || {
+            cluster
+                .partitions()
+                .iter()
+                .filter(|it| it.size > 0 && it.leader.is_some_and(|id| cluster.is_running(id)))
+        };
         let start = |it: &Partition| match self.rules.get(&*it.name.topic) {
-            Some(TopicRules { is_tiered: true, .. }) => OffsetSpec::EarliestLocal,
+            Some(TopicRules {
+                is_tiered: true, ..
+            }) => OffsetSpec::EarliestLocal,
             _ => OffsetSpec::Earliest,
         };
-        let starts = written().map(|it| (topic_partition(&it.name), start(it))).collect_map();
-        let ends = written().map(|it| (topic_partition(&it.name), OffsetSpec::Latest)).collect_map();
+        let starts = written()
+            .map(|it| (topic_partition(&it.name), start(it)))
+            .collect_map();
+        let ends = written()
+            .map(|it| (topic_partition(&it.name), OffsetSpec::Latest))
+            .collect_map();
         let level = IsolationLevel::ReadUncommitted;
-        let both = async { (admin.list_offsets(&starts, level).await, admin.list_offsets(&ends, level).await) };
-        let Ok((starts, ends)) = timeout(self.broker_timeout, both).await else { return };
+        let both = async {
+            (
+                admin.list_offsets(&starts, level).await,
+                admin.list_offsets(&ends, level).await,
+            )
+        };
+        let Ok((starts, ends)) = timeout(self.broker_timeout, both).await else {
+            return;
+        };
         let now = self.now();
         for it in written() {
             let key = topic_partition(&it.name);
             if let (Some(Ok(start)), Some(Ok(end))) = (starts.get(&key), ends.get(&key)) {
-                self.meter.observe(now, &it.name, start.offset..end.offset, it.size);
+                self.meter
+                    .observe(now, &it.name, start.offset..end.offset, it.size);
             }
         }
         self.meter.expire(now);
@@ -228,8 +376,21 @@ impl StateCollector {
 
 fn directory(cluster: &Cluster, path: String, it: LogDirDescription) -> Directory {
     let replicas = it.replicas.into_iter().filter_map(|(key, it)| {
-        Some(StoredReplica { partition: cluster.position(&key.topic, key.partition)?, size: clamp_size(it.size), is_future: it.is_future })
+        Some(StoredReplica {
+            partition: cluster.position(&key.topic, key.partition)?,
+            size: clamp_size(it.size),
+            is_future: it.is_future,
+        })
     });
-    let space = it.total_bytes.zip(it.usable_bytes).map(|(total, usable)| (total.unsigned_abs(), usable.unsigned_abs()));
-    Directory { path, space, is_offline: it.error.is_some(), is_cordoned: it.is_cordoned, replicas: replicas.collect() }
+    let space = it
+        .total_bytes
+        .zip(it.usable_bytes)
+        .map(|(total, usable)| (total.unsigned_abs(), usable.unsigned_abs()));
+    Directory {
+        path,
+        space,
+        is_offline: it.error.is_some(),
+        is_cordoned: it.is_cordoned,
+        replicas: replicas.collect(),
+    }
 }

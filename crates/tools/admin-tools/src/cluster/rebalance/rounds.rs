@@ -58,16 +58,26 @@ pub(super) struct BalancerLoop {
 }
 
 fn replica(one: &Move, broker_id: i32) -> TopicPartitionReplica {
-    TopicPartitionReplica { topic_partition: topic_partition(&one.name), broker_id }
+    TopicPartitionReplica {
+        topic_partition: topic_partition(&one.name),
+        broker_id,
+    }
 }
 
 fn is_permanent(error: &anyhow::Error) -> bool {
-    let is_denied = |it: &ClientError| it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed);
+    let is_denied = |it: &ClientError| {
+        it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed)
+    };
     error.is::<std::io::Error>() || error.downcast_ref::<ClientError>().is_some_and(is_denied)
 }
 
 impl BalancerLoop {
-    pub(super) fn new(survey: StateCollector, balancer: Balancer, throttles: Throttles, moves: usize) -> BalancerLoop {
+    pub(super) fn new(
+        survey: StateCollector,
+        balancer: Balancer,
+        throttles: Throttles,
+        moves: usize,
+    ) -> BalancerLoop {
         let (progress, given_up) = (Progress::new(moves), Vec::new());
         BalancerLoop {
             survey,
@@ -85,14 +95,31 @@ impl BalancerLoop {
         }
     }
 
-    pub(super) async fn run_until_done(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<()> {
+    pub(super) async fn run_until_done(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+    ) -> anyhow::Result<()> {
         let (mut failures, mut has_told) = (0, session.quiet());
         loop {
-            let pause = match self.round(session, admin).await.inspect_err(|_| self.progress.hide()) {
+            let pause = match self
+                .round(session, admin)
+                .await
+                .inspect_err(|_| self.progress.hide())
+            {
                 Ok(pause) => pause,
-                Err(error) if is_permanent(&error) || failures == MAX_ROUND_RETRIES || !self.has_set_rates => return Err(error),
+                Err(error)
+                    if is_permanent(&error)
+                        || failures == MAX_ROUND_RETRIES
+                        || !self.has_set_rates =>
+                {
+                    return Err(error);
+                }
                 Err(error) => {
-                    session.warn(format_args!("a rebalance round failed and will be retried: {}", one_line(&error)));
+                    session.warn(format_args!(
+                        "a rebalance round failed and will be retried: {}",
+                        one_line(&error)
+                    ));
                     failures += 1;
                     sleep(BUSY_INTERVAL).await;
                     continue;
@@ -102,12 +129,14 @@ impl BalancerLoop {
             if self.balancer.is_idle() && self.balancer.awaits_deletion() {
                 // Wait, or a new run would still see full volumes and move more replicas.
                 if !std::mem::replace(&mut has_told, true) {
-                    session.warn("waiting up to 2 minutes for the brokers to delete the old replicas");
+                    session
+                        .warn("waiting up to 2 minutes for the brokers to delete the old replicas");
                 }
             } else if self.balancer.is_idle() && self.is_released {
                 if self.has_other_moves && !self.throttles.is_empty() {
                     session.warn(
-                        "keeping the throttle rates, because other reassignments are running; run this command again when they finish",
+                        "keeping the throttle rates, because other reassignments are running; run \
+                         this command again when they finish",
                     );
                 }
                 return Ok(());
@@ -117,7 +146,12 @@ impl BalancerLoop {
     }
 
     /// Runs rounds until one fails with a non-retriable error.
-    pub(super) async fn run_forever(&mut self, session: &mut Session, admin: &Admin, timers: ActionDelays) -> anyhow::Error {
+    pub(super) async fn run_forever(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        timers: ActionDelays,
+    ) -> anyhow::Error {
         self.is_logging = true;
         let (idle_interval, mut told) = (timers.idle_interval(), None);
         loop {
@@ -128,7 +162,8 @@ impl BalancerLoop {
                     }
                     sleep(pause).await;
                     if self.balancer.is_idle() {
-                        self.sleep_until_due(admin, idle_interval.saturating_sub(pause)).await;
+                        self.sleep_until_due(admin, idle_interval.saturating_sub(pause))
+                            .await;
                     }
                 }
                 Err(error) if is_permanent(&error) => return error,
@@ -136,7 +171,9 @@ impl BalancerLoop {
                     let line = one_line(&error);
                     if told.as_ref() != Some(&line) {
                         self.progress.hide();
-                        session.warn(format_args!("a rebalance round failed and will be retried: {line}"));
+                        session.warn(format_args!(
+                            "a rebalance round failed and will be retried: {line}"
+                        ));
                     }
                     told = Some(line);
                     sleep(BUSY_INTERVAL).await;
@@ -148,8 +185,15 @@ impl BalancerLoop {
     /// Sleeps for `time`, or until a balancer timer expires or a broker starts or stops.
     async fn sleep_until_due(&self, admin: &Admin, time: Duration) {
         let now = self.survey.now();
-        let end = self.balancer.next_timer(self.last_round_at).map_or(now + time, |at| at.min(now + time));
-        while self.survey.now() < end && RegisteredBrokers::fetch(admin).await.is_ok_and(|it| it.running() == self.survey.running) {
+        let end = self
+            .balancer
+            .next_timer(self.last_round_at)
+            .map_or(now + time, |at| at.min(now + time));
+        while self.survey.now() < end
+            && RegisteredBrokers::fetch(admin)
+                .await
+                .is_ok_and(|it| it.running() == self.survey.running)
+        {
             sleep(end.saturating_sub(self.survey.now()).min(2 * BUSY_INTERVAL)).await;
         }
     }
@@ -157,7 +201,9 @@ impl BalancerLoop {
     pub(super) fn interrupted(&mut self, session: &mut Session, exit: Exit) -> Exit {
         self.progress.hide();
         if !self.balancer.is_idle() {
-            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"));
+            session.warn(format_args!(
+                "interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"
+            ));
         }
         exit
     }
@@ -165,63 +211,148 @@ impl BalancerLoop {
     /// Runs one round, and returns the time until the next.
     async fn round(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<Duration> {
         let began = Instant::now();
-        let cluster = self.survey.look(admin, &self.throttles).await.inspect_err(|_| self.balancer.reset_timers())?;
+        let cluster = self
+            .survey
+            .look(admin, &self.throttles)
+            .await
+            .inspect_err(|_| self.balancer.reset_timers())?;
         self.last_round_at = self.survey.now();
-        let RoundOutput { cancel, take_back, begin, elect, events, has_other_moves } = self.balancer.round(self.last_round_at, &cluster);
+        let RoundOutput {
+            cancel,
+            take_back,
+            begin,
+            elect,
+            events,
+            has_other_moves,
+        } = self.balancer.round(self.last_round_at, &cluster);
         drop(cluster);
         // A large cluster responds more slowly, so poll it less often.
-        let pause =
-            if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_INTERVAL } else { RETRY_DELAY }.max(began.elapsed());
+        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() {
+            BUSY_INTERVAL
+        } else {
+            RETRY_DELAY
+        }
+        .max(began.elapsed());
         self.has_other_moves = has_other_moves;
         self.report_event(session, events)?;
         // A timed-out request may have started its move, so keep the markers for the next round.
-        let moving: BTreeSet<TopicPartition> = self.balancer.running().map(|(it, _)| topic_partition(&it.name)).collect_set();
+        let moving: BTreeSet<TopicPartition> = self
+            .balancer
+            .running()
+            .map(|(it, _)| topic_partition(&it.name))
+            .collect_set();
         // The balancer repeats a cancellation or an election that had no effect.
         if !cancel.is_empty() {
-            admin.alter_partition_reassignments(&cancel.iter().map(|name| (topic_partition(name), None)).collect_map()).await;
+            admin
+                .alter_partition_reassignments(
+                    &cancel
+                        .iter()
+                        .map(|name| (topic_partition(name), None))
+                        .collect_map(),
+                )
+                .await;
         }
         if !take_back.is_empty() {
-            let order = |(name, broker_id, path)| (TopicPartitionReplica { topic_partition: topic_partition(&name), broker_id }, path);
-            admin.alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map()).await;
+            let order = |(name, broker_id, path)| {
+                (
+                    TopicPartitionReplica {
+                        topic_partition: topic_partition(&name),
+                        broker_id,
+                    },
+                    path,
+                )
+            };
+            admin
+                .alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map())
+                .await;
         }
         self.start_moves(session, admin, &begin).await?;
         if !elect.is_empty() {
             let partitions: Vec<TopicPartition> = elect.iter().map(topic_partition).collect();
-            admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
+            admin
+                .elect_leaders(ElectionType::Preferred, Some(partitions.as_slice()))
+                .await?;
         }
         self.show_progress(session);
-        self.throttles.release(session, admin, &moving, has_other_moves).await?;
+        self.throttles
+            .release(session, admin, &moving, has_other_moves)
+            .await?;
         self.is_released = moving.is_empty();
         Ok(pause)
     }
 
-    async fn start_moves(&mut self, session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
+    async fn start_moves(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        moves: &[Move],
+    ) -> anyhow::Result<()> {
         let reassigned = moves.iter().filter(|it| it.from != it.to);
-        let mut reassigned: Vec<summary::Move> =
-            reassigned.map(|it| summary::Move::with_unknown_size(topic_partition(&it.name), it.from.clone(), it.to.clone())).collect();
+        let mut reassigned: Vec<summary::Move> = reassigned
+            .map(|it| {
+                summary::Move::with_unknown_size(
+                    topic_partition(&it.name),
+                    it.from.clone(),
+                    it.to.clone(),
+                )
+            })
+            .collect();
         let (mut directories, mut shifts) = (BTreeMap::new(), Vec::new());
-        for (one, copy) in moves.iter().flat_map(|one| one.copies.iter().map(move |copy| (one, copy))) {
-            directories.extend(copy.directory.clone().map(|path| (replica(one, copy.broker), path)));
-            shifts.extend(one.from.contains(&copy.broker).then(|| replica(one, copy.broker)));
+        for (one, copy) in moves
+            .iter()
+            .flat_map(|one| one.copies.iter().map(move |copy| (one, copy)))
+        {
+            directories.extend(
+                copy.directory
+                    .clone()
+                    .map(|path| (replica(one, copy.broker), path)),
+            );
+            shifts.extend(
+                one.from
+                    .contains(&copy.broker)
+                    .then(|| replica(one, copy.broker)),
+            );
         }
         let mut refusals: BTreeMap<TopicPartition, ClientError> = BTreeMap::new();
-        if moves.iter().any(|it| !it.copies.is_empty()) || (!self.has_set_rates && self.balancer.running().next().is_some()) {
-            let topics = match self.throttles.set_checked(session, admin, &reassigned, &shifts).await {
+        if moves.iter().any(|it| !it.copies.is_empty())
+            || (!self.has_set_rates && self.balancer.running().next().is_some())
+        {
+            let topics = match self
+                .throttles
+                .set_checked(session, admin, &reassigned, &shifts)
+                .await
+            {
                 Ok(topics) => topics,
                 Err(error) => {
-                    moves.iter().for_each(|it| self.balancer.refused(self.survey.now(), &it.name));
-                    self.give_up(session, &moves.iter().collect::<Vec<_>>(), Cause::Refused, "its throttle could not be set")?;
+                    moves
+                        .iter()
+                        .for_each(|it| self.balancer.refused(self.survey.now(), &it.name));
+                    self.give_up(
+                        session,
+                        &moves.iter().collect::<Vec<_>>(),
+                        Cause::Refused,
+                        "its throttle could not be set",
+                    )?;
                     return Err(error.into());
                 }
             };
             let copying = moves.iter().filter(|it| !it.copies.is_empty());
-            refusals.extend(copying.filter_map(|it| Some((topic_partition(&it.name), topics.get(&*it.name.topic)?.clone()))));
+            refusals.extend(copying.filter_map(|it| {
+                Some((
+                    topic_partition(&it.name),
+                    topics.get(&*it.name.topic)?.clone(),
+                ))
+            }));
             self.has_set_rates = true;
         }
-        directories.retain(|replica: &TopicPartitionReplica, _| !refusals.contains_key(&replica.topic_partition));
+        directories.retain(|replica: &TopicPartitionReplica, _| {
+            !refusals.contains_key(&replica.topic_partition)
+        });
         // A broker without the replica returns an error, but remembers the target directory.
         for (replica, result) in admin.alter_replica_log_dirs(&directories).await {
-            let error = result.err().filter(|error| shifts.contains(&replica) || !error.is(ErrorCode::ReplicaNotAvailable));
+            let error = result.err().filter(|error| {
+                shifts.contains(&replica) || !error.is(ErrorCode::ReplicaNotAvailable)
+            });
             refusals.extend(error.map(|error| (replica.topic_partition, error)));
         }
         reassigned.retain(|it| !refusals.contains_key(&it.partition));
@@ -235,11 +366,23 @@ impl BalancerLoop {
         }
         for one in moves {
             match refusals.get(&topic_partition(&one.name)) {
-                None => self.log(session, "begun", move_to_json(one), &format!("{} begins: {}", one.name, show::describe_move(one)))?,
-                Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => return Err(error.clone().into()),
+                None => self.log(
+                    session,
+                    "begun",
+                    move_to_json(one),
+                    &format!("{} begins: {}", one.name, show::describe_move(one)),
+                )?,
+                Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => {
+                    return Err(error.clone().into());
+                }
                 Some(error) => {
                     self.balancer.refused(self.survey.now(), &one.name);
-                    self.give_up(session, &[one], Cause::Refused, &format!("the cluster has refused it: {error}"))?;
+                    self.give_up(
+                        session,
+                        &[one],
+                        Cause::Refused,
+                        &format!("the cluster has refused it: {error}"),
+                    )?;
                 }
             }
         }
@@ -261,23 +404,48 @@ impl BalancerLoop {
                 Event::GivenUp(..) => {}
                 Event::Planned { moves, bytes } => {
                     self.progress.hide();
-                    self.progress = Progress::new(self.balancer.running().count() + self.balancer.waiting().len());
-                    let text = format!("a plan changes {}, and copies {}", pluralize(*moves, "partition"), HumanBytes(*bytes));
-                    self.log(session, "planned", json!({"moves": moves, "bytes": bytes}), &text)?;
+                    self.progress = Progress::new(
+                        self.balancer.running().count() + self.balancer.waiting().len(),
+                    );
+                    let text = format!(
+                        "a plan changes {}, and copies {}",
+                        pluralize(*moves, "partition"),
+                        HumanBytes(*bytes)
+                    );
+                    self.log(
+                        session,
+                        "planned",
+                        json!({"moves": moves, "bytes": bytes}),
+                        &text,
+                    )?;
                 }
                 Event::Done(one) => {
                     self.done += 1;
-                    self.log(session, "done", move_to_json(one), &format!("{} is done", one.name))?;
+                    self.log(
+                        session,
+                        "done",
+                        move_to_json(one),
+                        &format!("{} is done", one.name),
+                    )?;
                 }
-                Event::Hindered(it) => self.log(session, "unmended", show::blocker_json(it), &show::with_advice(it, it.cause))?,
+                Event::Hindered(it) => self.log(
+                    session,
+                    "unmended",
+                    show::blocker_json(it),
+                    &show::with_advice(it, it.cause),
+                )?,
                 Event::Suspended { broker, limit } => {
                     self.progress.hide();
-                    session.warn(format_args!("broker {broker} is down; the moves to it wait for up to {}", HumanDuration(*limit)));
+                    session.warn(format_args!(
+                        "broker {broker} is down; the moves to it wait for up to {}",
+                        HumanDuration(*limit)
+                    ));
                 }
                 Event::Stalled { name, needs } => {
                     let text = format!(
-                        "the move of {name} has made no progress for 10 minutes, while producers write {}/s to the partitions that \
-                         share its throttle; run this command again with a --throttle well above that, or check 'ottla health'",
+                        "the move of {name} has made no progress for 10 minutes, while producers \
+                         write {}/s to the partitions that share its throttle; run this command \
+                         again with a --throttle well above that, or check 'ottla health'",
                         HumanBytes(*needs)
                     );
                     let fields = json!({"topic": &*name.topic, "partition": name.partition, "bytesPerSecond": needs});
@@ -288,21 +456,53 @@ impl BalancerLoop {
         Ok(())
     }
 
-    fn give_up(&mut self, session: &mut Session, moves: &[&Move], cause: Cause, why: &str) -> anyhow::Result<()> {
-        let Some(first) = moves.first() else { return Ok(()) };
+    fn give_up(
+        &mut self,
+        session: &mut Session,
+        moves: &[&Move],
+        cause: Cause,
+        why: &str,
+    ) -> anyhow::Result<()> {
+        let Some(first) = moves.first() else {
+            return Ok(());
+        };
         let one = |it: &&Move| json!({"topic": &*it.name.topic, "partition": it.name.partition, "cause": cause.kind(), "message": why});
         let all: Vec<Value> = moves.iter().map(one).collect();
         if !self.is_logging {
             self.given_up.extend(all.iter().cloned());
-            self.failed += if matches!(cause, Cause::Deleted | Cause::Returned(_)) { 0 } else { moves.len() };
+            self.failed += if matches!(cause, Cause::Deleted | Cause::Returned(_)) {
+                0
+            } else {
+                moves.len()
+            };
         }
-        self.progress.give_up(&moves.iter().map(|it| topic_partition(&it.name)).collect_set());
-        let others = if moves.len() > 1 { format!(" and {} more", moves.len() - 1) } else { String::new() };
-        self.warn(session, "givenUp", json!({"moves": all}), &format!("gave up the move of {}{others}, because {why}", first.name))
+        self.progress.give_up(
+            &moves
+                .iter()
+                .map(|it| topic_partition(&it.name))
+                .collect_set(),
+        );
+        let others = if moves.len() > 1 {
+            format!(" and {} more", moves.len() - 1)
+        } else {
+            String::new()
+        };
+        self.warn(
+            session,
+            "givenUp",
+            json!({"moves": all}),
+            &format!("gave up the move of {}{others}, because {why}", first.name),
+        )
     }
 
     /// Reports an event that must also be shown without `--continuous`.
-    fn warn(&mut self, session: &mut Session, event: &str, fields: Value, text: &str) -> anyhow::Result<()> {
+    fn warn(
+        &mut self,
+        session: &mut Session,
+        event: &str,
+        fields: Value,
+        text: &str,
+    ) -> anyhow::Result<()> {
         if !self.is_logging {
             self.progress.hide();
             session.warn(text);
@@ -310,14 +510,21 @@ impl BalancerLoop {
         self.log(session, event, fields, text)
     }
 
-    fn log(&mut self, session: &mut Session, event: &str, mut fields: Value, text: &str) -> anyhow::Result<()> {
+    fn log(
+        &mut self,
+        session: &mut Session,
+        event: &str,
+        mut fields: Value,
+        text: &str,
+    ) -> anyhow::Result<()> {
         if !self.is_logging {
             return Ok(());
         }
         self.progress.hide();
         let now_ms = SystemClock::new().now_ms();
         if session.format() == Format::Json {
-            (fields["event"], fields["timestamp"], fields["message"]) = (event.into(), now_ms.into(), text.into());
+            (fields["event"], fields["timestamp"], fields["message"]) =
+                (event.into(), now_ms.into(), text.into());
             writeln!(session.out, "{fields}")?;
         } else {
             writeln!(session.out, "{} {}", utc_text(now_ms), printable(text))?;
@@ -332,7 +539,13 @@ impl BalancerLoop {
             moving += 1;
             for (at, copy) in one.copies.iter().enumerate() {
                 let done = copied.get(at).copied().unwrap_or(0);
-                copies.insert(replica(one, copy.broker), CopyProgress { done, total: one.size.max(done) });
+                copies.insert(
+                    replica(one, copy.broker),
+                    CopyProgress {
+                        done,
+                        total: one.size.max(done),
+                    },
+                );
             }
         }
         // The event log already has a line per move, so it needs no periodic progress lines.

@@ -20,22 +20,46 @@ pub(super) fn estimate_cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Co
     // Bytes to transfer, keyed by (broker, is sender).
     let mut sums: BTreeMap<(i32, bool), u64> = BTreeMap::new();
     for one in &plan.moves {
-        let leader = cluster.position(&one.name.topic, one.name.partition).and_then(|at| cluster.partitions()[at].leader);
+        let leader = cluster
+            .position(&one.name.topic, one.name.partition)
+            .and_then(|at| cluster.partitions()[at].leader);
         for copy in &one.copies {
-            let sender = leader.filter(|_| !one.from.contains(&copy.broker)).map(|id| (id, true));
-            sender.into_iter().chain([(copy.broker, false)]).for_each(|side| *sums.entry(side).or_default() += one.size);
+            let sender = leader
+                .filter(|_| !one.from.contains(&copy.broker))
+                .map(|id| (id, true));
+            sender
+                .into_iter()
+                .chain([(copy.broker, false)])
+                .for_each(|side| *sums.entry(side).or_default() += one.size);
         }
     }
-    let (bytes, busiest) = (plan.moves.iter().map(Move::bytes).sum(), sums.into_values().max().unwrap_or(0));
-    Cost { partitions: plan.moves.len(), bytes, busiest, throttle: Some(throttle) }
+    let (bytes, busiest) = (
+        plan.moves.iter().map(Move::bytes).sum(),
+        sums.into_values().max().unwrap_or(0),
+    );
+    Cost {
+        partitions: plan.moves.len(),
+        bytes,
+        busiest,
+        throttle: Some(throttle),
+    }
 }
 
 pub(super) fn with_advice(message: &dyn Display, cause: Cause) -> String {
-    cause.advice().map_or_else(|| message.to_string(), |advice| format!("{message}; {advice}"))
+    cause.advice().map_or_else(
+        || message.to_string(),
+        |advice| format!("{message}; {advice}"),
+    )
 }
 
 pub(super) fn describe_move(one: &Move) -> String {
-    format!("from {} to {}, {} to copy ({})", format_ids(&one.from), one.destinations(), HumanBytes(one.bytes()), one.reason)
+    format!(
+        "from {} to {}, {} to copy ({})",
+        format_ids(&one.from),
+        one.destinations(),
+        HumanBytes(one.bytes()),
+        one.reason
+    )
 }
 
 fn moves_table(moves: &[Move]) -> Table {
@@ -49,24 +73,51 @@ fn moves_table(moves: &[Move]) -> Table {
     ]);
     for it in moves {
         let (topic, bytes) = (TableCell::from(&it.name.topic), HumanBytes(it.bytes()));
-        table.row([topic, it.name.partition.into(), format_ids(&it.from).into(), it.destinations().into(), bytes.into(), it.reason.into()]);
+        table.row([
+            topic,
+            it.name.partition.into(),
+            format_ids(&it.from).into(),
+            it.destinations().into(),
+            bytes.into(),
+            it.reason.into(),
+        ]);
     }
     table
 }
 
 fn brokers_table(shares: &[BrokerLoad]) -> Table {
-    let has_traffic = shares.iter().any(|it| it.load(LoadMetric::Traffic) != [0, 0]);
-    let mut columns = vec![number("BROKER"), number("SIZE"), number("REPLICAS"), number("LEADERS")];
+    let has_traffic = shares
+        .iter()
+        .any(|it| it.load(LoadMetric::Traffic) != [0, 0]);
+    let mut columns = vec![
+        number("BROKER"),
+        number("SIZE"),
+        number("REPLICAS"),
+        number("LEADERS"),
+    ];
     columns.extend(has_traffic.then(|| number("WRITES/S").optional()));
     let mut table = Table::new(columns);
     for it in shares {
         let both = |measure: LoadMetric| {
             let is_count = matches!(measure, LoadMetric::Replicas | LoadMetric::Leaders);
             TableCell::from(
-                it.load(measure).map(|load| if is_count { load.to_string() } else { HumanBytes(load).to_string() }).join(" -> "),
+                it.load(measure)
+                    .map(|load| {
+                        if is_count {
+                            load.to_string()
+                        } else {
+                            HumanBytes(load).to_string()
+                        }
+                    })
+                    .join(" -> "),
             )
         };
-        let mut row = vec![TableCell::from(it.broker), both(LoadMetric::Bytes), both(LoadMetric::Replicas), both(LoadMetric::Leaders)];
+        let mut row = vec![
+            TableCell::from(it.broker),
+            both(LoadMetric::Bytes),
+            both(LoadMetric::Replicas),
+            both(LoadMetric::Leaders),
+        ];
         row.extend(has_traffic.then(|| both(LoadMetric::Traffic)));
         table.row(row);
     }
@@ -74,12 +125,25 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
 }
 
 /// Prints the dry-run result. `resumes` is true if an earlier run left throttles behind.
-pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: bool) -> anyhow::Result<()> {
+pub(super) fn preview(
+    session: &mut Session,
+    plan: &Plan,
+    cost: &Cost,
+    resumes: bool,
+) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         return print_json(session, &json(plan, cost, true));
     }
     if plan.moves.is_empty() {
-        writeln!(session.out, "{}", if resumes { "Would remove the throttles of an earlier run." } else { "Nothing would change." })?;
+        writeln!(
+            session.out,
+            "{}",
+            if resumes {
+                "Would remove the throttles of an earlier run."
+            } else {
+                "Nothing would change."
+            }
+        )?;
     } else {
         for table in [moves_table(&plan.moves), brokers_table(&plan.shares)] {
             table.print(session)?;
@@ -87,18 +151,31 @@ pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: 
         }
         writeln!(session.out, "{}", cost.line())?;
     }
-    Ok(plan.problems.iter().try_for_each(|it| writeln!(session.out, "Not mended: {}.", printable(&with_advice(it, it.cause))))?)
+    Ok(plan.problems.iter().try_for_each(|it| {
+        writeln!(
+            session.out,
+            "Not mended: {}.",
+            printable(&with_advice(it, it.cause))
+        )
+    })?)
 }
 
 /// Prints the plan on standard error before the confirmation prompt.
 pub(super) fn print_plan(session: &mut Session, plan: &Plan, cost: &Cost) -> anyhow::Result<()> {
     if !plan.moves.is_empty() && !session.quiet() {
         let (shown, others) = plan.moves.split_at(plan.moves.len().min(MAX_MOVES_LISTED));
-        let [moves, brokers] = [moves_table(shown), brokers_table(&plan.shares)].map(|table| table.render(session.width(), false));
-        let more = if others.is_empty() { String::new() } else { format!("and {} more, which --dry-run lists\n", others.len()) };
+        let [moves, brokers] = [moves_table(shown), brokers_table(&plan.shares)]
+            .map(|table| table.render(session.width(), false));
+        let more = if others.is_empty() {
+            String::new()
+        } else {
+            format!("and {} more, which --dry-run lists\n", others.len())
+        };
         writeln!(session.err, "{moves}{more}\n{brokers}{}", cost.line())?;
     }
-    plan.problems.iter().for_each(|it| session.warn(with_advice(it, it.cause)));
+    plan.problems
+        .iter()
+        .for_each(|it| session.warn(with_advice(it, it.cause)));
     Ok(())
 }
 

@@ -37,17 +37,38 @@ pub(crate) struct GroupMembers {
 /// Formats a group's members as Kafka's tool does. The heading is printed even if there are none.
 pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
     let members = &group.members;
-    let group_width = if members.is_empty() { 15 } else { max_width([group.group.as_str()], 15) };
+    let group_width = if members.is_empty() {
+        15
+    } else {
+        max_width([group.group.as_str()], 15)
+    };
     let consumer_width = max_width(members.iter().map(|it| it.consumer_id.as_str()), 15);
-    let instance_width = max_width(members.iter().filter_map(|it| it.group_instance_id.as_deref()), 17);
+    let instance_width = max_width(
+        members
+            .iter()
+            .filter_map(|it| it.group_instance_id.as_deref()),
+        17,
+    );
     let host_width = max_width(members.iter().map(|it| it.host.as_str()), 15);
     let client_width = max_width(members.iter().map(|it| it.client_id.as_str()), 15);
-    let assignments: Vec<(String, String)> =
-        members.iter().map(|it| (assignment_text(&it.assignment), assignment_text(&it.target_assignment))).collect();
+    let assignments: Vec<(String, String)> = members
+        .iter()
+        .map(|it| {
+            (
+                assignment_text(&it.assignment),
+                assignment_text(&it.target_assignment),
+            )
+        })
+        .collect();
     let current_width = max_width(assignments.iter().map(|(current, _)| current.as_str()), 20);
     let target_width = max_width(assignments.iter().map(|(_, target)| target.as_str()), 20);
-    let with_instance = members.iter().any(|it| it.group_instance_id.as_deref().is_some_and(|id| !id.is_empty()));
-    let migrating = members.iter().any(|it| it.upgraded == Some(true)) && members.iter().any(|it| it.upgraded == Some(false));
+    let with_instance = members.iter().any(|it| {
+        it.group_instance_id
+            .as_deref()
+            .is_some_and(|id| !id.is_empty())
+    });
+    let migrating = members.iter().any(|it| it.upgraded == Some(true))
+        && members.iter().any(|it| it.upgraded == Some(false));
     let line = |cells: [&str; 11]| {
         let widths = [
             group_width,
@@ -67,7 +88,9 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
             .into_iter()
             .zip(widths)
             .enumerate()
-            .filter(|&(at, _)| (at != 2 || with_instance) && (at < 6 || verbose) && (at != 10 || migrating))
+            .filter(|&(at, _)| {
+                (at != 2 || with_instance) && (at < 6 || verbose) && (at != 10 || migrating)
+            })
             .map(|(_, cell)| cell)
             .collect();
         let blank = if verbose { "" } else { " " };
@@ -116,12 +139,23 @@ pub(crate) fn members_table(groups: &[GroupMembers]) -> Table {
     ]);
     for group in groups {
         if group.members.is_empty() {
-            table.row([TableCell::from(&group.group), MISSING.into(), MISSING.into(), MISSING.into(), 0.into(), MISSING.into()]);
+            table.row([
+                TableCell::from(&group.group),
+                MISSING.into(),
+                MISSING.into(),
+                MISSING.into(),
+                0.into(),
+                MISSING.into(),
+            ]);
         }
         for member in &group.members {
             table.row([
                 TableCell::from(&group.group),
-                member.group_instance_id.as_deref().unwrap_or(&member.consumer_id).into(),
+                member
+                    .group_instance_id
+                    .as_deref()
+                    .unwrap_or(&member.consumer_id)
+                    .into(),
                 member.host.as_str().into(),
                 member.client_id.as_str().into(),
                 member.assignment.len().into(),
@@ -138,8 +172,15 @@ mod tests {
 
     #[test]
     fn member_columns_match_kafka() {
-        let mut group = GroupMembers { group: "g".into(), state: "Empty".into(), members: vec![] };
-        assert_eq!(members_plain(&group, false), "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     \n");
+        let mut group = GroupMembers {
+            group: "g".into(),
+            state: "Empty".into(),
+            members: vec![],
+        };
+        assert_eq!(
+            members_plain(&group, false),
+            "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     \n"
+        );
         assert_eq!(
             members_plain(&group, true),
             "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     CURRENT-EPOCH   CURRENT-ASSIGNMENT   TARGET-EPOCH    TARGET-ASSIGNMENT   \n"

@@ -5,7 +5,8 @@
 use std::cmp::Reverse;
 
 use ottla_cli::output::{
-    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, paint, printable, split_by_width, text, wrap_words,
+    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, paint, printable,
+    split_by_width, text, wrap_words,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
@@ -50,18 +51,20 @@ struct PartitionOffsets<'a> {
 
 impl GroupOffsets<'_> {
     pub(crate) fn new(group: &GroupStatus, kafkas_order: bool) -> GroupOffsets<'_> {
-        let partitions = partitions(group, kafkas_order).into_iter().map(|(partition, it)| PartitionOffsets {
-            topic: &partition.topic,
-            partition: partition.partition,
-            leader_epoch: it.leader_epoch,
-            current_offset: it.position.committed,
-            log_end_offset: it.position.log.end,
-            lag: it.position.offset_lag(),
-            consumer_id: group.member_of(it).map(|member| member.id.as_str()),
-            host: group.member_of(it).map(|member| member.host.as_str()),
-            client_id: group.member_of(it).map(|member| member.client_id.as_str()),
-            status: group.is_inspected.then(|| group.partition_json(it)),
-        });
+        let partitions = partitions(group, kafkas_order)
+            .into_iter()
+            .map(|(partition, it)| PartitionOffsets {
+                topic: &partition.topic,
+                partition: partition.partition,
+                leader_epoch: it.leader_epoch,
+                current_offset: it.position.committed,
+                log_end_offset: it.position.log.end,
+                lag: it.position.offset_lag(),
+                consumer_id: group.member_of(it).map(|member| member.id.as_str()),
+                host: group.member_of(it).map(|member| member.host.as_str()),
+                client_id: group.member_of(it).map(|member| member.client_id.as_str()),
+                status: group.is_inspected.then(|| group.partition_json(it)),
+            });
         GroupOffsets {
             group: &group.name,
             state: group.state.name(),
@@ -74,10 +77,18 @@ impl GroupOffsets<'_> {
 }
 
 /// Returns a group's partitions. Kafka's order is by member, largest assignment first.
-pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(TopicPartition, PartitionStatus)> {
+pub(crate) fn partitions(
+    group: &GroupStatus,
+    kafkas_order: bool,
+) -> Vec<&(TopicPartition, PartitionStatus)> {
     let mut partitions: Vec<_> = group.partitions.iter().collect();
     if kafkas_order {
-        partitions.shared_sort_by_key(|(_, it)| (Reverse(group.member_of(it).map(|member| member.assignment.len())), it.member));
+        partitions.shared_sort_by_key(|(_, it)| {
+            (
+                Reverse(group.member_of(it).map(|member| member.assignment.len())),
+                it.member,
+            )
+        });
     }
     partitions
 }
@@ -86,13 +97,39 @@ pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(Topic
 pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> String {
     let group_width = max_width([group.group], 15);
     let column = |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| {
-        max_width(group.partitions.iter().map(|row| value(row).unwrap_or(MISSING)), 15)
+        max_width(
+            group
+                .partitions
+                .iter()
+                .map(|row| value(row).unwrap_or(MISSING)),
+            15,
+        )
     };
-    let (topic_width, consumer_width, host_width) = (column(|row| Some(row.topic)), column(|row| row.consumer_id), column(|row| row.host));
+    let (topic_width, consumer_width, host_width) = (
+        column(|row| Some(row.topic)),
+        column(|row| row.consumer_id),
+        column(|row| row.host),
+    );
     let line = |cells: [&str; 10]| {
-        let widths = [group_width, topic_width, 10, 15, 15, 15, 15, consumer_width, host_width, 0];
-        let shown: Vec<(&str, usize)> =
-            cells.into_iter().zip(widths).enumerate().filter(|&(at, _)| verbose || at != 3).map(|(_, cell)| cell).collect();
+        let widths = [
+            group_width,
+            topic_width,
+            10,
+            15,
+            15,
+            15,
+            15,
+            consumer_width,
+            host_width,
+            0,
+        ];
+        let shown: Vec<(&str, usize)> = cells
+            .into_iter()
+            .zip(widths)
+            .enumerate()
+            .filter(|&(at, _)| verbose || at != 3)
+            .map(|(_, cell)| cell)
+            .collect();
         format!("\n{}", pad(&shown))
     };
     let mut lines = line([
@@ -135,18 +172,34 @@ pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool
             "warning" => Tone::Warning,
             _ => Tone::Quiet,
         };
-        let lines = wrap_words(printable(&format!("{} {}", note.message, note.advice)).trim_end(), width);
-        text.extend(lines.iter().flat_map(|line| split_by_width(line, width)).map(|line| format!("  {}\n", paint(&line, tone, color))));
+        let lines = wrap_words(
+            printable(&format!("{} {}", note.message, note.advice)).trim_end(),
+            width,
+        );
+        text.extend(
+            lines
+                .iter()
+                .flat_map(|line| split_by_width(line, width))
+                .map(|line| format!("  {}\n", paint(&line, tone, color))),
+        );
     }
     text
 }
 
 /// Formats a group's status, and a table of these partitions.
-pub(crate) fn offsets_table(group: &GroupStatus, rows: &[&(TopicPartition, PartitionStatus)], width: Option<usize>, color: bool) -> String {
+pub(crate) fn offsets_table(
+    group: &GroupStatus,
+    rows: &[&(TopicPartition, PartitionStatus)],
+    width: Option<usize>,
+    color: bool,
+) -> String {
     if rows.is_empty() {
         return status_text(group, width, color);
     }
-    let (has_deleted, has_members) = (group.is_inspected && group.deleted() > 0, !group.is_inspected || !group.members().is_empty());
+    let (has_deleted, has_members) = (
+        group.is_inspected && group.deleted() > 0,
+        !group.is_inspected || !group.members().is_empty(),
+    );
     let columns = [
         (true, text("TOPIC").cut(Elide::Middle)),
         (true, number("PARTITION").or("PART")),
@@ -159,9 +212,20 @@ pub(crate) fn offsets_table(group: &GroupStatus, rows: &[&(TopicPartition, Parti
         (has_members, text("HOST").optional()),
         (has_members, text("CLIENT").optional()),
     ];
-    let mut table = Table::new(columns.iter().filter_map(|&(is_shown, column)| is_shown.then_some(column)).collect::<Vec<_>>());
+    let mut table = Table::new(
+        columns
+            .iter()
+            .filter_map(|&(is_shown, column)| is_shown.then_some(column))
+            .collect::<Vec<_>>(),
+    );
     let mut add = |cells: [TableCell; 10]| {
-        table.row(cells.into_iter().zip(columns).filter_map(|(cell, (is_shown, _))| is_shown.then_some(cell)).collect::<Vec<_>>());
+        table.row(
+            cells
+                .into_iter()
+                .zip(columns)
+                .filter_map(|(cell, (is_shown, _))| is_shown.then_some(cell))
+                .collect::<Vec<_>>(),
+        );
     };
     for (partition, it) in rows {
         let (lag, member) = (group.lag_in(&it.position), group.member_of(it));
@@ -171,7 +235,11 @@ pub(crate) fn offsets_table(group: &GroupStatus, rows: &[&(TopicPartition, Parti
             or_dash(&it.position.committed).into(),
             or_dash(&it.position.log.end).into(),
             TableCell::with_tone(or_dash(&lag), lag_tone(lag)),
-            or_dash(&lag.and(it.position.lag_ms(group.sampled_ms)).map(duration_text)).into(),
+            or_dash(
+                &lag.and(it.position.lag_ms(group.sampled_ms))
+                    .map(duration_text),
+            )
+            .into(),
             it.position.deleted().into(),
             or_dash(&member.map(|member| &member.id)).into(),
             or_dash(&member.map(|member| &member.host)).into(),
@@ -200,8 +268,13 @@ mod tests {
 
     fn add_member(group: &mut GroupStatus, id: &str, partitions: &[usize]) {
         let members = group.members.get_or_insert_default();
-        partitions.iter().for_each(|&partition| group.partitions[partition].1.member = Some(members.len()));
-        let assignment = partitions.iter().map(|&partition| group.partitions[partition].0.clone()).collect();
+        partitions
+            .iter()
+            .for_each(|&partition| group.partitions[partition].1.member = Some(members.len()));
+        let assignment = partitions
+            .iter()
+            .map(|&partition| group.partitions[partition].0.clone())
+            .collect();
         members.push(Member {
             id: id.into(),
             client_id: "console-consumer".into(),
@@ -216,7 +289,12 @@ mod tests {
         let mut group = group("g", &[(None, 10); 4]);
         add_member(&mut group, "few", &[0]);
         add_member(&mut group, "many", &[2, 3]);
-        let order = |kafkas| partitions(&group, kafkas).iter().map(|(it, _)| it.partition).collect::<Vec<_>>();
+        let order = |kafkas| {
+            partitions(&group, kafkas)
+                .iter()
+                .map(|(it, _)| it.partition)
+                .collect::<Vec<_>>()
+        };
         assert_eq!([order(true), order(false)], [[2, 3, 0, 1], [0, 1, 2, 3]]);
     }
 
@@ -263,23 +341,43 @@ mod tests {
         assert_eq!(lag(&[(Some(4), 5), (None, 500)]), (Some(1), "1+".into()));
         assert_eq!(lag(&[(Some(5), 5), (None, 0)]), (Some(0), "0".into()));
         assert_eq!(lag(&[(Some(9), 5), (Some(1), 5)]), (Some(4), "4".into()));
-        assert!(table(&group("g", &[(None, 500)]), None).starts_with("g: Empty, lag unknown until it commits\n"));
+        assert!(
+            table(&group("g", &[(None, 500)]), None)
+                .starts_with("g: Empty, lag unknown until it commits\n")
+        );
     }
 
     #[test]
     fn a_group_without_offsets_has_no_table() {
-        assert_eq!(table(&group("g", &[]), None), "g: Empty, no committed offsets\n");
+        assert_eq!(
+            table(&group("g", &[]), None),
+            "g: Empty, no committed offsets\n"
+        );
     }
 
     #[test]
     fn member_ids_stay_distinct_at_80_columns() {
         let mut group = group("g", &[(Some(123_456_789), 123_456_999); 2]);
-        add_member(&mut group, "console-consumer-6ae64fdb-5cd4-4b25-8ab3-1111", &[0]);
-        add_member(&mut group, "console-consumer-6ae64fdb-5cd4-4b25-8ab3-2222", &[1]);
+        add_member(
+            &mut group,
+            "console-consumer-6ae64fdb-5cd4-4b25-8ab3-1111",
+            &[0],
+        );
+        add_member(
+            &mut group,
+            "console-consumer-6ae64fdb-5cd4-4b25-8ab3-2222",
+            &[1],
+        );
         let shown = table(&group, Some(80));
         let lines: Vec<&str> = shown.lines().collect();
-        assert!(lines.iter().all(|line| line.chars().count() <= 80), "{shown}");
-        assert!(lines[2].contains("123456789") && lines[2].contains("…") && lines[2].contains("-1111"), "{shown}");
+        assert!(
+            lines.iter().all(|line| line.chars().count() <= 80),
+            "{shown}"
+        );
+        assert!(
+            lines[2].contains("123456789") && lines[2].contains("…") && lines[2].contains("-1111"),
+            "{shown}"
+        );
         assert!(lines[3].contains("-2222"), "{shown}");
     }
 }

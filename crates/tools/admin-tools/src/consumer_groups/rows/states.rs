@@ -2,7 +2,9 @@
 //!
 //! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
+use ottla_cli::output::{
+    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, text,
+};
 use serde::Serialize;
 
 use crate::group_tools::list::GroupListing;
@@ -44,17 +46,41 @@ pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: b
 pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
     let line = |cells: [&str; 7]| {
-        let widths = [max_width([group.group.as_str()], 15), max_width([coordinator.as_str()], 25), 20, 20, 15, 25, 0];
-        let shown: Vec<(&str, usize)> =
-            cells.into_iter().zip(widths).enumerate().filter(|&(at, _)| verbose || !(4..6).contains(&at)).map(|(_, cell)| cell).collect();
+        let widths = [
+            max_width([group.group.as_str()], 15),
+            max_width([coordinator.as_str()], 25),
+            20,
+            20,
+            15,
+            25,
+            0,
+        ];
+        let shown: Vec<(&str, usize)> = cells
+            .into_iter()
+            .zip(widths)
+            .enumerate()
+            .filter(|&(at, _)| verbose || !(4..6).contains(&at))
+            .map(|(_, cell)| cell)
+            .collect();
         format!("\n{}", pad(&shown))
     };
-    let mut lines =
-        line(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"]);
+    let mut lines = line([
+        "GROUP",
+        "COORDINATOR (ID)",
+        "ASSIGNMENT-STRATEGY",
+        "STATE",
+        "GROUP-EPOCH",
+        "TARGET-ASSIGNMENT-EPOCH",
+        "#MEMBERS",
+    ]);
     lines.push_str(&line([
         &group.group,
         &coordinator,
-        group.assignment_strategy.as_deref().filter(|name| !name.is_empty()).unwrap_or(MISSING),
+        group
+            .assignment_strategy
+            .as_deref()
+            .filter(|name| !name.is_empty())
+            .unwrap_or(MISSING),
         &group.state,
         &or_dash(&group.group_epoch),
         &or_dash(&group.target_assignment_epoch),
@@ -73,7 +99,11 @@ pub(crate) fn state_table(groups: &[GroupState]) -> Table {
         number("MEMBERS"),
     ]);
     for group in groups {
-        let tone = if group.state == "Stable" { Tone::Good } else { Tone::Normal };
+        let tone = if group.state == "Stable" {
+            Tone::Good
+        } else {
+            Tone::Normal
+        };
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
@@ -115,12 +145,19 @@ mod tests {
 
     #[test]
     fn list_columns_match_kafka() {
-        let groups = [GroupListing { group: "g".into(), group_type: "Classic".into(), state: "Empty".into() }];
+        let groups = [GroupListing {
+            group: "g".into(),
+            group_type: "Classic".into(),
+            state: "Empty".into(),
+        }];
         assert_eq!(
             list_plain(&groups, true, true),
             "GROUP                     TYPE                 STATE               \n\
              g                         Classic              Empty               \n"
         );
-        assert_eq!(list_plain(&[], false, true), "GROUP                     STATE               \n");
+        assert_eq!(
+            list_plain(&[], false, true),
+            "GROUP                     STATE               \n"
+        );
     }
 }

@@ -28,7 +28,11 @@ use view::View;
 /// How long a refresh may take before it is reported as slow. The client keeps retrying.
 const SLOW_REFRESH_TIME: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+) -> anyhow::Result<Exit> {
     let interval = parse_interval(options)?;
     let live = session.terminals.stdout && session.format() == Format::Table;
     let mut selection = GroupSelection::new(session, options, admin);
@@ -92,7 +96,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
         } else if options.has("status") {
             session.out.write_all(view.status_block().as_bytes())?;
         } else {
-            session.out.write_all(view.block(options.has("verbose")).as_bytes())?;
+            session
+                .out
+                .write_all(view.block(options.has("verbose")).as_bytes())?;
         }
         session.out.flush()?;
     }
@@ -107,28 +113,54 @@ async fn next_event(screen: &mut Option<Screen>) -> Event {
 }
 
 /// Draws the lines that fit on the screen. The last row counts any hidden lines.
-fn draw(session: &mut Session, screen: Option<&Screen>, view: &View, interval: Duration) -> std::io::Result<()> {
-    let Some(screen) = screen.filter(|screen| screen.is_shown()) else { return Ok(()) };
+fn draw(
+    session: &mut Session,
+    screen: Option<&Screen>,
+    view: &View,
+    interval: Duration,
+) -> std::io::Result<()> {
+    let Some(screen) = screen.filter(|screen| screen.is_shown()) else {
+        return Ok(());
+    };
     let lines = view.screen(interval, session.width(), session.color());
     let rows = usize::from(screen.size().1).max(2);
-    let shown = if lines.len() > rows { rows - 1 } else { lines.len() };
+    let shown = if lines.len() > rows {
+        rows - 1
+    } else {
+        lines.len()
+    };
     let rest = (lines.len() > shown).then(|| format!("… {} more lines", lines.len() - shown));
     for row in 0..rows {
         // Every row is cleared and drawn, even the empty ones, because a resize may leave any text
         // there.
         let mut codes = Vec::new();
-        queue!(codes, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
+        queue!(
+            codes,
+            cursor::MoveTo(0, row as u16),
+            terminal::Clear(terminal::ClearType::CurrentLine)
+        )?;
         session.out.write_all(&mark_trusted_bytes(&codes))?;
-        let line = if row < shown { lines.get(row) } else { rest.as_ref().filter(|_| row == shown) };
-        session.out.write_all(line.map_or("", String::as_str).as_bytes())?;
+        let line = if row < shown {
+            lines.get(row)
+        } else {
+            rest.as_ref().filter(|_| row == shown)
+        };
+        session
+            .out
+            .write_all(line.map_or("", String::as_str).as_bytes())?;
     }
     session.out.flush()
 }
 
 fn parse_interval(options: &Options) -> Result<Duration, Usage> {
-    let text = options.value("watch")?.filter(|text| !text.is_empty()).unwrap_or("2");
+    let text = options
+        .value("watch")?
+        .filter(|text| !text.is_empty())
+        .unwrap_or("2");
     match text.trim_end_matches('s').parse::<f64>() {
         Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err(Usage(format!("--watch takes a number of seconds from 0.1 to 86400, not '{text}'"))),
+        _ => Err(Usage(format!(
+            "--watch takes a number of seconds from 0.1 to 86400, not '{text}'"
+        ))),
     }
 }

@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, cut, number, or_dash, paint, text};
+use ottla_cli::output::{
+    Elide, MISSING, Table, TableCell, Tone, cut, number, or_dash, paint, text,
+};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde::Serialize;
 
@@ -41,7 +43,12 @@ impl View {
     /// Stores the result of a refresh. `at_ms` is monotonic time.
     pub(super) fn update(&mut self, time: String, at_ms: u64, groups: Vec<GroupStatus>) {
         let partitions = groups.iter().flat_map(|group| &group.partitions);
-        self.produced.add(at_ms, partitions.filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?))).collect_map());
+        self.produced.add(
+            at_ms,
+            partitions
+                .filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?)))
+                .collect_map(),
+        );
         self.time = time;
         self.groups = groups;
         self.problem = None;
@@ -53,8 +60,14 @@ impl View {
     }
 
     pub(super) fn tick(&self) -> RefreshJson<'_> {
-        let groups = self.groups.iter().map(|it| GroupJson { offsets: GroupOffsets::new(it, self.kafkas_order), rates: it.rates() });
-        RefreshJson { time: &self.time, groups: groups.collect() }
+        let groups = self.groups.iter().map(|it| GroupJson {
+            offsets: GroupOffsets::new(it, self.kafkas_order),
+            rates: it.rates(),
+        });
+        RefreshJson {
+            time: &self.time,
+            groups: groups.collect(),
+        }
     }
 
     /// Formats one refresh for piped output: rates as comment lines, then Kafka's columns.
@@ -69,10 +82,18 @@ impl View {
                 group.lag().text(),
                 rate_text(rates.consumed_per_second),
                 rate_text(rates.produced_per_second),
-                or_dash(&rates.seconds_to_catch_up.map(|seconds| duration_text((seconds * 1000.0) as i64)))
+                or_dash(
+                    &rates
+                        .seconds_to_catch_up
+                        .map(|seconds| duration_text((seconds * 1000.0) as i64))
+                )
             );
         }
-        for group in self.groups.iter().filter(|group| !group.partitions.is_empty()) {
+        for group in self
+            .groups
+            .iter()
+            .filter(|group| !group.partitions.is_empty())
+        {
             block += &rows::offsets_plain(&GroupOffsets::new(group, self.kafkas_order), verbose);
         }
         block + "\n"
@@ -80,22 +101,52 @@ impl View {
 
     /// Formats one `--status` refresh for piped output.
     pub(super) fn status_block(&self) -> String {
-        format!("# {}\n{}\n", self.time, self.groups.iter().map(|group| rows::status_text(group, None, false)).collect::<String>())
+        format!(
+            "# {}\n{}\n",
+            self.time,
+            self.groups
+                .iter()
+                .map(|group| rows::status_text(group, None, false))
+                .collect::<String>()
+        )
     }
 
     /// Returns the lines of the screen: first the totals of the groups, then their partitions, with
     /// the largest lag at the top. If there are several groups, those without lag are only counted.
-    pub(super) fn screen(&self, interval: Duration, width: Option<usize>, color: bool) -> Vec<String> {
-        let fitted = |line: &str| width.map_or_else(|| line.to_owned(), |width| cut(line, width, Elide::End));
-        let mut lines = vec![fitted(&format!("{}   every {} s, q ends", self.time, interval.as_secs_f64()))];
-        lines.extend(self.problem.as_ref().map(|problem| paint(&fitted(problem), Tone::Bad, color)));
+    pub(super) fn screen(
+        &self,
+        interval: Duration,
+        width: Option<usize>,
+        color: bool,
+    ) -> Vec<String> {
+        let fitted = |line: &str| {
+            width.map_or_else(|| line.to_owned(), |width| cut(line, width, Elide::End))
+        };
+        let mut lines = vec![fitted(&format!(
+            "{}   every {} s, q ends",
+            self.time,
+            interval.as_secs_f64()
+        ))];
+        lines.extend(
+            self.problem
+                .as_ref()
+                .map(|problem| paint(&fitted(problem), Tone::Bad, color)),
+        );
         lines.push(String::new());
         let single = self.groups.len() == 1;
-        let mut shown: Vec<&GroupStatus> =
-            self.groups.iter().filter(|group| single || group.status() != Status::CaughtUp || group.deleted() > 0).collect();
+        let mut shown: Vec<&GroupStatus> = self
+            .groups
+            .iter()
+            .filter(|group| single || group.status() != Status::CaughtUp || group.deleted() > 0)
+            .collect();
         shown.shared_sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
         if !shown.is_empty() {
-            lines.extend(self.totals(&shown).render(width, color).lines().map(str::to_owned));
+            lines.extend(
+                self.totals(&shown)
+                    .render(width, color)
+                    .lines()
+                    .map(str::to_owned),
+            );
         }
         match self.groups.len() - shown.len() {
             0 => {}
@@ -107,7 +158,11 @@ impl View {
             partitions.retain(|(_, it)| single || group.lag_in(&it.position) != Some(0));
             partitions.shared_sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
             lines.push(String::new());
-            lines.extend(rows::offsets_table(group, &partitions, width, color).lines().map(str::to_owned));
+            lines.extend(
+                rows::offsets_table(group, &partitions, width, color)
+                    .lines()
+                    .map(str::to_owned),
+            );
         }
         lines
     }
@@ -137,13 +192,21 @@ impl View {
             ]);
         }
         if self.groups.len() > 1 {
-            let known: Vec<i64> = self.groups.iter().filter_map(|group| group.lag().total).collect();
+            let known: Vec<i64> = self
+                .groups
+                .iter()
+                .filter_map(|group| group.lag().total)
+                .collect();
             let is_partial = self.groups.iter().any(|group| group.lag().is_partial);
             let lag = match known.iter().sum::<i64>() {
                 0 if is_partial => MISSING.to_owned(),
                 lag => format!("{lag}{}", if is_partial { "+" } else { "" }),
             };
-            let consumed: Vec<f64> = self.groups.iter().filter_map(|group| group.rates().consumed_per_second).collect();
+            let consumed: Vec<f64> = self
+                .groups
+                .iter()
+                .filter_map(|group| group.rates().consumed_per_second)
+                .collect();
             table.row([
                 TableCell::with_tone("TOTAL", Tone::Quiet),
                 "".into(),
@@ -172,7 +235,13 @@ mod tests {
 
     /// Returns a test group consuming topic `t`, whose partitions all have end offset `end`.
     fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {
-        let mut group = samples::group(name, &committed.iter().map(|committed| (*committed, end)).collect::<Vec<_>>());
+        let mut group = samples::group(
+            name,
+            &committed
+                .iter()
+                .map(|committed| (*committed, end))
+                .collect::<Vec<_>>(),
+        );
         group.state = GroupState::Stable;
         group
     }
@@ -180,7 +249,11 @@ mod tests {
     fn screen(ticks: &[Vec<GroupStatus>]) -> String {
         let mut view = View::default();
         for (second, groups) in (0..).zip(ticks) {
-            let groups = groups.iter().enumerate().map(|(at, group)| finish_sample(group.clone(), view.groups.get(at), second)).collect();
+            let groups = groups
+                .iter()
+                .enumerate()
+                .map(|(at, group)| finish_sample(group.clone(), view.groups.get(at), second))
+                .collect();
             view.update("NOW".to_owned(), second as u64 * 1000, groups);
         }
         view.screen(Duration::from_secs(2), None, false).join("\n")
@@ -188,7 +261,13 @@ mod tests {
 
     #[test]
     fn sorts_by_lag_and_only_counts_caught_up_groups() {
-        let groups = |end| vec![group("a", &[Some(end)], end), group("b", &[Some(6)], end), group("c", &[Some(end), Some(2)], end)];
+        let groups = |end| {
+            vec![
+                group("a", &[Some(end)], end),
+                group("b", &[Some(6)], end),
+                group("c", &[Some(end), Some(2)], end),
+            ]
+        };
         assert_eq!(
             screen(&[groups(10), groups(14)]),
             "NOW   every 2 s, q ends\n\
@@ -212,7 +291,10 @@ mod tests {
     #[test]
     fn a_group_watched_alone_keeps_all_its_partitions() {
         let shown = screen(&[vec![group("a", &[Some(5), Some(3), Some(5)], 5)]]);
-        let partitions: Vec<&str> = shown.lines().filter(|line| line.starts_with("t ")).collect();
+        let partitions: Vec<&str> = shown
+            .lines()
+            .filter(|line| line.starts_with("t "))
+            .collect();
         assert_eq!(partitions.len(), 3, "{shown}");
         assert!(partitions[0].starts_with("t              1 "), "{shown}");
     }
@@ -222,20 +304,40 @@ mod tests {
         let groups = vec![group("a", &[None], 5063), group("b", &[Some(5)], 5)];
         let shown = screen(std::slice::from_ref(&groups));
         assert!(shown.contains("a      Stable    -"), "{shown}");
-        assert!(!shown.contains("caught up in 0s") && shown.contains("\n1 group has caught up"), "{shown}");
+        assert!(
+            !shown.contains("caught up in 0s") && shown.contains("\n1 group has caught up"),
+            "{shown}"
+        );
         let mut view = View::default();
         view.update("NOW".to_owned(), 0, groups);
-        assert!(view.block(false).contains("# a: Stable, lag -, - consumed/s, - produced/s, caught up in -\n"));
+        assert!(
+            view.block(false)
+                .contains("# a: Stable, lag -, - consumed/s, - produced/s, caught up in -\n")
+        );
         let tick = serde_json::to_value(view.tick()).unwrap();
-        assert_eq!((&tick["groups"][0]["totalLag"], &tick["groups"][1]["totalLag"]), (&serde_json::Value::Null, &0.into()));
+        assert_eq!(
+            (
+                &tick["groups"][0]["totalLag"],
+                &tick["groups"][1]["totalLag"]
+            ),
+            (&serde_json::Value::Null, &0.into())
+        );
     }
 
     #[test]
     fn every_line_fits_the_terminal() {
         let name = "a-group-id-with-forty-characters-in-it-01";
         let mut view = View::default();
-        view.update("2026-12-18T09:00:00Z".to_owned(), 0, vec![group(name, &[Some(123_456)], 987_654_321), group("b", &[None], 5)]);
-        view.problem = Some("localhost:9092 cannot be reached: connection refused; trying again".to_owned());
+        view.update(
+            "2026-12-18T09:00:00Z".to_owned(),
+            0,
+            vec![
+                group(name, &[Some(123_456)], 987_654_321),
+                group("b", &[None], 5),
+            ],
+        );
+        view.problem =
+            Some("localhost:9092 cannot be reached: connection refused; trying again".to_owned());
         for width in 50..120 {
             for line in view.screen(Duration::from_secs(2), Some(width), false) {
                 assert!(line.chars().count() <= width, "{width}: {line}");

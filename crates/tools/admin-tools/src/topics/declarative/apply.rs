@@ -23,7 +23,11 @@ use super::{cluster, requests};
 use crate::counts::pluralize;
 use crate::topics::explain::similar_config;
 
-pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
+pub const TOOL: Tool = Tool {
+    command,
+    run,
+    ..crate::topics::TOOL
+};
 
 /// The exit code when `--check` cannot complete the comparison, as in `ottla health`.
 const EXIT_UNKNOWN: Exit = Exit(3);
@@ -31,10 +35,13 @@ const EXIT_UNKNOWN: Exit = Exit(3);
 fn command() -> Command {
     let command = args::command("apply", "Apply a topics file").args([
         args::file("file", "Topics file, instead of the FILE argument"),
-        flag("execute", "Apply the changes")
-            .long_help("Apply the changes. Those that may delete records also need --yes or a confirmation"),
-        flag("check", "Exit with 1 if the cluster differs from the file")
-            .long_help("Report drift: exit with 0 if the cluster matches the file, 1 if it differs, and 3 if the comparison fails"),
+        flag("execute", "Apply the changes").long_help(
+            "Apply the changes. Those that may delete records also need --yes or a confirmation",
+        ),
+        flag("check", "Exit with 1 if the cluster differs from the file").long_help(
+            "Report drift: exit with 0 if the cluster matches the file, 1 if it differs, and 3 if \
+             the comparison fails",
+        ),
         flag("dry-run", "Preview the changes (the default)"),
     ]);
     args::with_general_args(command.args(connection_args()))
@@ -43,11 +50,19 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.conflict("execute", &["check", "dry-run"])?;
     let (path, specs) = match options.value("file")?.unwrap_or_default() {
-        "-" => ("standard input", file::read("standard input", Ok(io::stdin()))),
+        "-" => (
+            "standard input",
+            file::read("standard input", Ok(io::stdin())),
+        ),
         path => (path, file::read(path, File::open(path))),
     };
     let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
-        connect::with_admin(session, options, "describeTopics", async |session, admin| apply(session, options, admin, path, &specs).await)
+        connect::with_admin(
+            session,
+            options,
+            "describeTopics",
+            async |session, admin| apply(session, options, admin, path, &specs).await,
+        )
     });
     match result {
         Err(error) if options.has("check") => {
@@ -58,17 +73,45 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-async fn apply(session: &mut Session, options: &Options, admin: &Admin, path: &str, specs: &[TopicSpec]) -> anyhow::Result<Exit> {
+async fn apply(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    path: &str,
+    specs: &[TopicSpec],
+) -> anyhow::Result<Exit> {
     let names: Vec<String> = specs.iter().map(|spec| spec.name.clone()).collect();
-    let states = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;
-    let removes = |spec: &TopicSpec| states.get(&spec.name).is_some_and(|state| plan::unlisted_overrides(spec, state).next().is_some());
-    let defaults = if specs.iter().any(removes) { cluster::defaults(admin).await } else { BTreeMap::new() };
-    let mut plan: Vec<TopicChange> = specs.iter().filter_map(|spec| TopicChange::new(spec, states.get(&spec.name), &defaults)).collect();
+    let states = session
+        .with_progress("Describing topics", cluster::topics(admin, &names))
+        .await?;
+    let removes = |spec: &TopicSpec| {
+        states
+            .get(&spec.name)
+            .is_some_and(|state| plan::unlisted_overrides(spec, state).next().is_some())
+    };
+    let defaults = if specs.iter().any(removes) {
+        cluster::defaults(admin).await
+    } else {
+        BTreeMap::new()
+    };
+    let mut plan: Vec<TopicChange> = specs
+        .iter()
+        .filter_map(|spec| TopicChange::new(spec, states.get(&spec.name), &defaults))
+        .collect();
     let unchanged = specs.len() - plan.len();
-    let created = plan.iter().filter(|change| change.action == Action::Create).count();
+    let created = plan
+        .iter()
+        .filter(|change| change.action == Action::Create)
+        .count();
     let altered = plan.len() - created;
-    let diff: String = plan.iter().map(|change| change.diff(session.color()) + "\n").collect();
-    print_text(session, &format!("{diff}{created} to create, {altered} to alter, {unchanged} unchanged."))?;
+    let diff: String = plan
+        .iter()
+        .map(|change| change.diff(session.color()) + "\n")
+        .collect();
+    print_text(
+        session,
+        &format!("{diff}{created} to create, {altered} to alter, {unchanged} unchanged."),
+    )?;
 
     let mut executed = false;
     let result = async {
@@ -76,39 +119,71 @@ async fn apply(session: &mut Session, options: &Options, admin: &Admin, path: &s
             record_errors(session, path, &mut plan, &BTreeMap::new());
             return anyhow::Ok(plan.is_empty());
         }
-        let errors = session.with_progress("Validating", requests::send(admin, &plan, true)).await?;
+        let errors = session
+            .with_progress("Validating", requests::send(admin, &plan, true))
+            .await?;
         if record_errors(session, path, &mut plan, &errors) > 0 {
-            return Err(Failure::new("nothing was changed").advise("fix the errors above and run it again").into());
+            return Err(Failure::new("nothing was changed")
+                .advise("fix the errors above and run it again")
+                .into());
         }
         if !confirm(session, options, &plan)? {
             return Ok(!options.has("execute"));
         }
-        let errors = session.with_progress("Applying", requests::send(admin, &plan, false)).await?;
+        let errors = session
+            .with_progress("Applying", requests::send(admin, &plan, false))
+            .await?;
         let failed = record_errors(session, path, &mut plan, &errors);
-        requests::committed_changes(&plan).wait_for_brokers(session, admin).await;
+        requests::committed_changes(&plan)
+            .wait_for_brokers(session, admin)
+            .await;
         if failed > 0 {
-            let failure = Failure::new(format!("{failed} of {} failed", pluralize(plan.len(), "topic")));
-            return Err(failure.advise("the other changes were applied; run it again to retry").into());
+            let failure = Failure::new(format!(
+                "{failed} of {} failed",
+                pluralize(plan.len(), "topic")
+            ));
+            return Err(failure
+                .advise("the other changes were applied; run it again to retry")
+                .into());
         }
         executed = true;
-        print_text(session, &format!("Created {} and altered {altered}.", pluralize(created, "topic")))?;
+        print_text(
+            session,
+            &format!(
+                "Created {} and altered {altered}.",
+                pluralize(created, "topic")
+            ),
+        )?;
         Ok(true)
     }
     .await;
     if session.format() == Format::Json {
-        let printed = print_json(session, &json!({"changes": plan, "unchanged": unchanged, "executed": executed}));
+        let printed = print_json(
+            session,
+            &json!({"changes": plan, "unchanged": unchanged, "executed": executed}),
+        );
         flush(session, printed)?;
     }
-    Ok(if result? { Exit::SUCCESS } else { Exit::FAILURE })
+    Ok(if result? {
+        Exit::SUCCESS
+    } else {
+        Exit::FAILURE
+    })
 }
 
 /// Returns whether to execute a valid plan.
 fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> anyhow::Result<bool> {
-    let destructive: Vec<&str> = plan.iter().filter(|change| change.drops_records()).map(|change| change.topic).collect();
+    let destructive: Vec<&str> = plan
+        .iter()
+        .filter(|change| change.drops_records())
+        .map(|change| change.topic)
+        .collect();
     if !options.has("execute") {
         if !session.quiet() {
             let yes = if destructive.is_empty() { "" } else { " --yes" };
-            session.warn(format_args!("this is a preview; add --execute{yes} to apply it"));
+            session.warn(format_args!(
+                "this is a preview; add --execute{yes} to apply it"
+            ));
         }
         return Ok(false);
     }
@@ -120,28 +195,61 @@ fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> an
 }
 
 /// Reports broker errors and unsupported changes. Returns the number of affected topics.
-fn record_errors(session: &mut Session, path: &str, plan: &mut [TopicChange], errors: &BTreeMap<String, ClientError>) -> usize {
+fn record_errors(
+    session: &mut Session,
+    path: &str,
+    plan: &mut [TopicChange],
+    errors: &BTreeMap<String, ClientError>,
+) -> usize {
     for change in plan.iter_mut() {
         let spec = change.spec;
         let rejected = errors.get(change.topic).map(|error| {
             let message = error.to_string();
             // Pick the longest matching name: `delete.retention.ms` also contains `retention.ms`.
-            let config = spec.configs().filter(|(name, _)| message.contains(*name)).max_by_key(|(name, _)| name.len());
+            let config = spec
+                .configs()
+                .filter(|(name, _)| message.contains(*name))
+                .max_by_key(|(name, _)| name.len());
             let advice = config.and_then(|(name, _)| similar_config(name));
             // Truncate the message, because the broker echoes the invalid value in full.
-            let message = if message.len() > 1000 { excerpt(message) } else { message };
-            (config.map_or(spec.line, |(_, config)| config.line), Failure { advice, ..Failure::new(message) })
+            let message = if message.len() > 1000 {
+                excerpt(message)
+            } else {
+                message
+            };
+            (
+                config.map_or(spec.line, |(_, config)| config.line),
+                Failure {
+                    advice,
+                    ..Failure::new(message)
+                },
+            )
         });
-        for (line, failure) in change.unsupported().into_iter().map(|failure| (spec.line, failure)).chain(rejected) {
-            session.warn(file::with_location(path, line, Failure::new(format!("topic '{}': {failure}", spec.name))));
+        for (line, failure) in change
+            .unsupported()
+            .into_iter()
+            .map(|failure| (spec.line, failure))
+            .chain(rejected)
+        {
+            session.warn(file::with_location(
+                path,
+                line,
+                Failure::new(format!("topic '{}': {failure}", spec.name)),
+            ));
             change.errors.push(failure.to_string());
         }
     }
-    plan.iter().filter(|change| !change.errors.is_empty()).count()
+    plan.iter()
+        .filter(|change| !change.errors.is_empty())
+        .count()
 }
 
 fn print_text(session: &mut Session, text: &str) -> anyhow::Result<()> {
-    let printed = if session.format() == Format::Json { Ok(()) } else { writeln!(session.out, "{text}") };
+    let printed = if session.format() == Format::Json {
+        Ok(())
+    } else {
+        writeln!(session.out, "{text}")
+    };
     flush(session, printed.map_err(Into::into))
 }
 

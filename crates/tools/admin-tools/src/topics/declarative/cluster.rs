@@ -35,22 +35,34 @@ pub(super) fn is_throttle(name: &str) -> bool {
 }
 
 /// Returns the state of each named topic that exists.
-pub(super) async fn topics(admin: &Admin, names: &[String]) -> anyhow::Result<BTreeMap<String, TopicState>> {
+pub(super) async fn topics(
+    admin: &Admin,
+    names: &[String],
+) -> anyhow::Result<BTreeMap<String, TopicState>> {
     let mut states = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let mut topics = Vec::new();
         for (name, result) in admin.describe_topics(names).await {
-            if !result.as_ref().is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition)) {
+            if !result
+                .as_ref()
+                .is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
+            {
                 topics.push(result.with_context(|| format!("cannot describe topic '{name}'"))?);
             }
         }
         // A partition has extra replicas while it is being reassigned.
         let mut reassignments = reassignments(admin, &topics).await?;
-        let resources: Vec<ConfigResource> = topics.iter().map(|topic| ConfigResource::topic(&topic.name)).collect();
+        let resources: Vec<ConfigResource> = topics
+            .iter()
+            .map(|topic| ConfigResource::topic(&topic.name))
+            .collect();
         let mut configs = admin.describe_configs(&resources, None, false, false).await;
         for (topic, resource) in topics.into_iter().zip(resources) {
-            let entries = configs.remove(&resource).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
-            let entries = entries.with_context(|| format!("cannot read the configs of topic '{}'", topic.name))?;
+            let entries = configs
+                .remove(&resource)
+                .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
+            let entries = entries
+                .with_context(|| format!("cannot read the configs of topic '{}'", topic.name))?;
             let topic = description(topic, Vec::new(), &mut reassignments);
             let state = TopicState {
                 name: topic.topic,
@@ -69,20 +81,42 @@ pub(super) async fn topics(admin: &Admin, names: &[String]) -> anyhow::Result<BT
 /// not read. Topic config synonyms cannot be used, because they omit `log.retention.hours`.
 pub(super) async fn defaults(admin: &Admin) -> Configs {
     let resource = |id: &i32| ConfigResource::new(ConfigResourceType::Broker, id.to_string());
-    let brokers: Vec<ConfigResource> = admin.cluster().metadata().brokers.keys().map(resource).collect();
+    let brokers: Vec<ConfigResource> = admin
+        .cluster()
+        .metadata()
+        .brokers
+        .keys()
+        .map(resource)
+        .collect();
     let described = admin.describe_configs(&brokers, None, false, false).await;
-    let brokers: Vec<Configs> = described.into_values().map(|entries| values(&entries.unwrap_or_default())).collect();
+    let brokers: Vec<Configs> = described
+        .into_values()
+        .map(|entries| values(&entries.unwrap_or_default()))
+        .collect();
     let agreed = config::topic().iter().filter_map(|definition| {
         let first = inherited_value(brokers.first()?, definition.name)?;
-        let is_agreed = brokers.iter().all(|broker| inherited_value(broker, definition.name).as_ref() == Some(&first));
+        let is_agreed = brokers
+            .iter()
+            .all(|broker| inherited_value(broker, definition.name).as_ref() == Some(&first));
         is_agreed.then(|| (definition.name.to_owned(), first))
     });
     agreed.collect_map()
 }
 
 fn inherited_value(broker: &Configs, name: &str) -> Option<String> {
-    synonyms::of_topic_config(name).into_iter().find_map(|(synonym, factor)| {
-        let value = broker.get(synonym)?;
-        Some(if factor == 1 { value.clone() } else { value.parse::<i64>().ok()?.saturating_mul(factor).max(-1).to_string() })
-    })
+    synonyms::of_topic_config(name)
+        .into_iter()
+        .find_map(|(synonym, factor)| {
+            let value = broker.get(synonym)?;
+            Some(if factor == 1 {
+                value.clone()
+            } else {
+                value
+                    .parse::<i64>()
+                    .ok()?
+                    .saturating_mul(factor)
+                    .max(-1)
+                    .to_string()
+            })
+        })
 }

@@ -15,11 +15,19 @@ use ottla_wire::internal::topic_owner::TopicOwner;
 use super::cluster::{self, TopicState};
 use crate::topics::candidates;
 
-pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
+pub const TOOL: Tool = Tool {
+    command,
+    run,
+    ..crate::topics::TOOL
+};
 
 fn command() -> Command {
     let topic = value("topic", "TOPIC", "Topic to export; can be repeated");
-    args::with_general_args(args::command("export", "Export topics").arg(topic).args(connection_args()))
+    args::with_general_args(
+        args::command("export", "Export topics")
+            .arg(topic)
+            .args(connection_args()),
+    )
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -27,27 +35,41 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let all = candidates(session, admin).await?;
         let metadata = admin.cluster().metadata();
         let exists = |name: &str| metadata.topic(name).is_some();
-        let mut names: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
+        let mut names: Vec<String> = options
+            .values("topic")
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
         if let Some(missing) = names.iter().find(|name| !exists(name)) {
-            return Err(select::unlisted_topic_error(admin, missing, &all, false).await.into());
+            return Err(select::unlisted_topic_error(admin, missing, &all, false)
+                .await
+                .into());
         }
         if names.is_empty() {
             for topic in all.into_iter().filter(|topic| !topic.internal) {
                 // The name alone clears most topics, without a request.
-                if TopicOwner::from_name(&topic.name, &exists).is_none() || admin.topic_owner(&topic.name).await?.is_none() {
+                if TopicOwner::from_name(&topic.name, &exists).is_none()
+                    || admin.topic_owner(&topic.name).await?.is_none()
+                {
                     names.push(topic.name);
                 }
             }
         }
-        let topics = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;
+        let topics = session
+            .with_progress("Describing topics", cluster::topics(admin, &names))
+            .await?;
         let mut topics: Vec<TopicState> = topics.into_values().collect();
         for topic in &mut topics {
-            topic.overrides.retain(|name, _| !cluster::is_throttle(name));
+            topic
+                .overrides
+                .retain(|name, _| !cluster::is_throttle(name));
         }
         let file = BTreeMap::from([("topics", topics)]);
         match session.format() {
             Format::Json => print_json(session, &file)?,
-            Format::Plain | Format::Table => session.out.write_all(serde_saphyr::to_string(&file)?.as_bytes())?,
+            Format::Plain | Format::Table => session
+                .out
+                .write_all(serde_saphyr::to_string(&file)?.as_bytes())?,
         }
         Ok(Exit::SUCCESS)
     })

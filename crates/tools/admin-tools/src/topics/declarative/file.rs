@@ -61,12 +61,17 @@ struct RawTopic {
 type RawConfigs = BTreeMap<String, Spanned<Option<String>>>;
 
 /// Distinguishes a key without a value from a missing key.
-fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
 }
 
 pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure {
-    Failure { message: format!("{path}: line {line}: {}", failure.message), ..failure }
+    Failure {
+        message: format!("{path}: line {line}: {}", failure.message),
+        ..failure
+    }
 }
 
 /// Reads topic specs from `input`. `path` is used in error messages.
@@ -74,7 +79,10 @@ pub(super) fn read(path: &str, input: io::Result<impl Read>) -> Result<Vec<Topic
     let mut bytes = Vec::new();
     let read = input.and_then(|input| input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
     if read.map_err(|error| Failure::new(format!("cannot read {path}: {error}")))? > MAX_BYTES {
-        return Err(Failure::new(format!("{path} is larger than {} MiB", MAX_BYTES >> 20)).advise("split it into several files"));
+        return Err(
+            Failure::new(format!("{path} is larger than {} MiB", MAX_BYTES >> 20))
+                .advise("split it into several files"),
+        );
     }
     parse(path, &text::decode(&bytes))
 }
@@ -100,12 +108,18 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
     };
     let file: RawFile = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let message = excerpt(match &*UserMessageFormatter.format_message(&error) {
-            "expected mapping start" => "expected a key, such as 'topics:', 'name: orders' or 'retention.ms: 7d'",
+            "expected mapping start" => {
+                "expected a key, such as 'topics:', 'name: orders' or 'retention.ms: 7d'"
+            }
             "expected sequence start" => "expected a list of topics, such as '- name: orders'",
             "expected string scalar" => "expected a single value, such as 7d or \"compact,delete\"",
             other => other,
         });
-        with_location(path, error.location().map_or(1, |location| location.line()), Failure::new(message).advise(SEE_HELP))
+        with_location(
+            path,
+            error.location().map_or(1, |location| location.line()),
+            Failure::new(message).advise(SEE_HELP),
+        )
     })?;
     let mut lines = HashMap::new();
     let mut topics = Vec::new();
@@ -115,7 +129,10 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
             return Err(with_location(
                 path,
                 topic.line,
-                Failure::new(format!("topic '{}' is already defined on line {first}", topic.name)),
+                Failure::new(format!(
+                    "topic '{}' is already defined on line {first}",
+                    topic.name
+                )),
             ));
         }
         topics.push(topic);
@@ -127,30 +144,72 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
     let (name, line) = (raw.name.value, raw.name.referenced.line());
     if topic_name::validate(&name).is_err() {
         let failure = Failure::new(format!("invalid topic name '{}'", excerpt(&name)));
-        return Err(with_location(path, line, failure.advise("use 1 to 249 letters, digits, '.', '_' or '-'")));
+        return Err(with_location(
+            path,
+            line,
+            failure.advise("use 1 to 249 letters, digits, '.', '_' or '-'"),
+        ));
     }
     if matches!(raw.configs, Some(None)) {
         let failure = Failure::new(format!("'configs' of topic '{name}' has no value"));
-        return Err(with_location(path, line, failure.advise("write 'configs: {}' to remove all overrides, or omit the key to keep them")));
+        return Err(with_location(
+            path,
+            line,
+            failure.advise(
+                "write 'configs: {}' to remove all overrides, or omit the key to keep them",
+            ),
+        ));
     }
     let config = |(name, value): (String, Spanned<Option<String>>)| {
         let line = value.defined.line();
-        let missing = || Failure::new(format!("{} has no value", excerpt(&name))).advise("set a value, or remove the key");
-        let value = value.value.ok_or_else(missing).and_then(|value| units::resolve(&name, value.trim()));
-        value.map(|value| (name, ConfigSpec { value, line })).map_err(|failure| with_location(path, line, failure))
+        let missing = || {
+            Failure::new(format!("{} has no value", excerpt(&name)))
+                .advise("set a value, or remove the key")
+        };
+        let value = value
+            .value
+            .ok_or_else(missing)
+            .and_then(|value| units::resolve(&name, value.trim()));
+        value
+            .map(|value| (name, ConfigSpec { value, line }))
+            .map_err(|failure| with_location(path, line, failure))
     };
     Ok(TopicSpec {
         name,
         line,
-        partitions: raw.partitions.map(|text| parse_positive(path, "partitions", &text, i32::MAX)).transpose()?,
-        replication_factor: raw.replication_factor.map(|text| parse_positive(path, "replicationFactor", &text, i16::MAX)).transpose()?,
-        configs: raw.configs.flatten().map(|configs| configs.into_iter().map(config).collect()).transpose()?,
+        partitions: raw
+            .partitions
+            .map(|text| parse_positive(path, "partitions", &text, i32::MAX))
+            .transpose()?,
+        replication_factor: raw
+            .replication_factor
+            .map(|text| parse_positive(path, "replicationFactor", &text, i16::MAX))
+            .transpose()?,
+        configs: raw
+            .configs
+            .flatten()
+            .map(|configs| configs.into_iter().map(config).collect())
+            .transpose()?,
     })
 }
 
-fn parse_positive<T: FromStr + Copy + Into<i32>>(path: &str, key: &str, text: &Spanned<String>, max: T) -> Result<T, Failure> {
-    text.value.trim().parse().ok().filter(|&number: &T| number.into() > 0).ok_or_else(|| {
-        let message = format!("{key} must be an integer from 1 to {}, not '{}'", max.into(), excerpt(&text.value));
-        with_location(path, text.defined.line(), Failure::new(message))
-    })
+fn parse_positive<T: FromStr + Copy + Into<i32>>(
+    path: &str,
+    key: &str,
+    text: &Spanned<String>,
+    max: T,
+) -> Result<T, Failure> {
+    text.value
+        .trim()
+        .parse()
+        .ok()
+        .filter(|&number: &T| number.into() > 0)
+        .ok_or_else(|| {
+            let message = format!(
+                "{key} must be an integer from 1 to {}, not '{}'",
+                max.into(),
+                excerpt(&text.value)
+            );
+            with_location(path, text.defined.line(), Failure::new(message))
+        })
 }

@@ -54,9 +54,14 @@ pub(super) struct ConfigChange<'a> {
 
 /// Returns the overrides to remove because the file omits them. Skips overrides that the cluster
 /// manages: reassignment throttles, and tiered storage on new topics.
-pub(super) fn unlisted_overrides<'a>(spec: &'a TopicSpec, state: &'a TopicState) -> impl Iterator<Item = &'a String> {
+pub(super) fn unlisted_overrides<'a>(
+    spec: &'a TopicSpec,
+    state: &'a TopicState,
+) -> impl Iterator<Item = &'a String> {
     state.overrides.iter().filter_map(|(name, value)| {
-        let is_automatic = is_throttle(name) || name == "remote.storage.enable" || (name.starts_with("local.retention.") && value == "-2");
+        let is_automatic = is_throttle(name)
+            || name == "remote.storage.enable"
+            || (name.starts_with("local.retention.") && value == "-2");
         (!is_automatic && !spec.configs.as_ref()?.contains_key(name)).then_some(name)
     })
 }
@@ -71,18 +76,31 @@ fn is_same_value(name: &str, left: &str, right: &str) -> bool {
 fn applies_to_policy(name: &str, policy: &str) -> bool {
     match name {
         "retention.ms" | "retention.bytes" => policy.contains("delete"),
-        "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => policy.contains("compact"),
+        "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => {
+            policy.contains("compact")
+        }
         _ => true,
     }
 }
 
-fn config_changes<'a>(spec: &'a TopicSpec, state: Option<&'a TopicState>, defaults: &'a Configs) -> BTreeMap<&'a str, ConfigChange<'a>> {
+fn config_changes<'a>(
+    spec: &'a TopicSpec,
+    state: Option<&'a TopicState>,
+    defaults: &'a Configs,
+) -> BTreeMap<&'a str, ConfigChange<'a>> {
     let effective = |name: &str| state?.effective.get(name).map(String::as_str);
-    let listed = spec.configs().map(|(name, config)| (name, Some(config.value.as_str())));
-    let removed = state.into_iter().flat_map(|state| unlisted_overrides(spec, state)).map(|name| (name, None));
+    let listed = spec
+        .configs()
+        .map(|(name, config)| (name, Some(config.value.as_str())));
+    let removed = state
+        .into_iter()
+        .flat_map(|state| unlisted_overrides(spec, state))
+        .map(|name| (name, None));
     let mut changes = BTreeMap::new();
     for (name, to) in listed.chain(removed) {
-        let from = state.and_then(|state| state.overrides.get(name)).map(String::as_str);
+        let from = state
+            .and_then(|state| state.overrides.get(name))
+            .map(String::as_str);
         let default = match (from, to) {
             (Some(from), Some(to)) if is_same_value(name, from, to) => continue,
             (Some(_), Some(_)) => None,
@@ -90,10 +108,23 @@ fn config_changes<'a>(spec: &'a TopicSpec, state: Option<&'a TopicState>, defaul
             (None, _) => effective(name),
         };
         let (old, new) = (from.or(default), to.or(default));
-        let drops_records = state.is_some() && old != new && data_loss_warning(name, old, new).is_some();
-        changes.insert(name.as_str(), ConfigChange { from, to, default, drops_records });
+        let drops_records =
+            state.is_some() && old != new && data_loss_warning(name, old, new).is_some();
+        changes.insert(
+            name.as_str(),
+            ConfigChange {
+                from,
+                to,
+                default,
+                drops_records,
+            },
+        );
     }
-    let policy = changes.get("cleanup.policy").map_or(effective("cleanup.policy"), |change| change.to.or(change.default));
+    let policy = changes
+        .get("cleanup.policy")
+        .map_or(effective("cleanup.policy"), |change| {
+            change.to.or(change.default)
+        });
     for (name, change) in &mut changes {
         change.drops_records &= policy.is_none_or(|policy| applies_to_policy(name, policy));
     }
@@ -106,19 +137,44 @@ impl<T: Copy + PartialEq + Display> Change<T> {
     }
 
     fn line(self, key: &str) -> String {
-        self.from.map_or_else(|| format!("{key}: {}", self.to), |from| format!("{key}: {from} -> {}", self.to))
+        self.from.map_or_else(
+            || format!("{key}: {}", self.to),
+            |from| format!("{key}: {from} -> {}", self.to),
+        )
     }
 }
 
 impl<'a> TopicChange<'a> {
     /// Returns `None` if the topic matches the file.
-    pub(super) fn new(spec: &'a TopicSpec, state: Option<&'a TopicState>, defaults: &'a Configs) -> Option<TopicChange<'a>> {
+    pub(super) fn new(
+        spec: &'a TopicSpec,
+        state: Option<&'a TopicState>,
+        defaults: &'a Configs,
+    ) -> Option<TopicChange<'a>> {
         let partitions = Change::between(state.map(|state| state.partitions), spec.partitions);
-        let replication_factor = Change::between(state.map(|state| state.replication_factor), spec.replication_factor);
+        let replication_factor = Change::between(
+            state.map(|state| state.replication_factor),
+            spec.replication_factor,
+        );
         let configs = config_changes(spec, state, defaults);
-        let action = if state.is_some() { Action::Alter } else { Action::Create };
-        let differs = state.is_none() || partitions.is_some() || replication_factor.is_some() || !configs.is_empty();
-        differs.then_some(TopicChange { spec, topic: &spec.name, action, partitions, replication_factor, configs, errors: Vec::new() })
+        let action = if state.is_some() {
+            Action::Alter
+        } else {
+            Action::Create
+        };
+        let differs = state.is_none()
+            || partitions.is_some()
+            || replication_factor.is_some()
+            || !configs.is_empty();
+        differs.then_some(TopicChange {
+            spec,
+            topic: &spec.name,
+            action,
+            partitions,
+            replication_factor,
+            configs,
+            errors: Vec::new(),
+        })
     }
 
     pub(super) fn drops_records(&self) -> bool {
@@ -128,19 +184,36 @@ impl<'a> TopicChange<'a> {
     /// Returns an error for each difference that `apply` cannot resolve.
     pub(super) fn unsupported(&self) -> Vec<Failure> {
         let mut failures = Vec::new();
-        if let Some(Change { from: Some(from), to }) = self.partitions
+        if let Some(Change {
+            from: Some(from),
+            to,
+        }) = self.partitions
             && to < from
         {
-            let advice = format!("set 'partitions: {from}', or move the records to a new topic with 'ottla copy'");
-            failures.push(Failure::new(format!("cannot reduce partitions from {from} to {to}")).advise(advice));
-        }
-        if let Some(Change { from: Some(from), to }) = self.replication_factor {
             let advice = format!(
-                "set 'replicationFactor: {from}', or first run 'ottla reassign-partitions --topic {} \
-                 --replication-factor {to} --execute'",
+                "set 'partitions: {from}', or move the records to a new topic with 'ottla copy'"
+            );
+            failures.push(
+                Failure::new(format!("cannot reduce partitions from {from} to {to}"))
+                    .advise(advice),
+            );
+        }
+        if let Some(Change {
+            from: Some(from),
+            to,
+        }) = self.replication_factor
+        {
+            let advice = format!(
+                "set 'replicationFactor: {from}', or first run 'ottla reassign-partitions --topic \
+                 {} --replication-factor {to} --execute'",
                 self.topic
             );
-            failures.push(Failure::new(format!("cannot change the replication factor from {from} to {to}")).advise(advice));
+            failures.push(
+                Failure::new(format!(
+                    "cannot change the replication factor from {from} to {to}"
+                ))
+                .advise(advice),
+            );
         }
         failures
     }
@@ -151,16 +224,46 @@ impl<'a> TopicChange<'a> {
             Action::Alter => paint(&format!("~ {}", self.topic), Tone::Warning, color),
         }];
         if let Some(change) = self.partitions {
-            let note = if change.from.is_some_and(|from| from < change.to) { "  # keys will map to different partitions" } else { "" };
+            let note = if change.from.is_some_and(|from| from < change.to) {
+                "  # keys will map to different partitions"
+            } else {
+                ""
+            };
             lines.push(change.line("partitions") + &paint(note, Tone::Quiet, color));
         }
-        lines.extend(self.replication_factor.map(|change| change.line("replicationFactor")));
+        lines.extend(
+            self.replication_factor
+                .map(|change| change.line("replicationFactor")),
+        );
         for (name, change) in &self.configs {
-            let readable = |value: &str| units::format_with_unit(name, value).unwrap_or_else(|| value.to_owned());
-            let default = || change.default.map_or_else(|| "default".to_owned(), |value| format!("default ({})", readable(value)));
-            let [from, to] = [change.from, change.to].map(|value| value.map_or_else(default, readable));
-            let line = if self.action == Action::Create { format!("{name}: {to}") } else { format!("{name}: {from} -> {to}") };
-            lines.push(printable(&line) + &paint(if change.drops_records { "  # may delete records" } else { "" }, Tone::Bad, color));
+            let readable = |value: &str| {
+                units::format_with_unit(name, value).unwrap_or_else(|| value.to_owned())
+            };
+            let default = || {
+                change.default.map_or_else(
+                    || "default".to_owned(),
+                    |value| format!("default ({})", readable(value)),
+                )
+            };
+            let [from, to] =
+                [change.from, change.to].map(|value| value.map_or_else(default, readable));
+            let line = if self.action == Action::Create {
+                format!("{name}: {to}")
+            } else {
+                format!("{name}: {from} -> {to}")
+            };
+            lines.push(
+                printable(&line)
+                    + &paint(
+                        if change.drops_records {
+                            "  # may delete records"
+                        } else {
+                            ""
+                        },
+                        Tone::Bad,
+                        color,
+                    ),
+            );
         }
         lines.join("\n    ")
     }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results,
+};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -16,7 +18,10 @@ use super::plan::{Action, TopicChange};
 const RECORDS_PER_REQUEST: usize = 2_500;
 
 /// Splits items into requests. `records` returns the number of metadata records that an item needs.
-pub(super) fn batches<T>(items: impl IntoIterator<Item = T>, records: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+pub(super) fn batches<T>(
+    items: impl IntoIterator<Item = T>,
+    records: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
     let (mut batches, mut total) = (Vec::<Vec<T>>::new(), 0);
     for item in items {
         let needed = records(&item);
@@ -33,7 +38,8 @@ pub(super) fn batches<T>(items: impl IntoIterator<Item = T>, records: impl Fn(&T
 }
 
 pub(super) fn records_to_create(spec: &TopicSpec, default_partitions: i32) -> usize {
-    1 + spec.partitions.unwrap_or(default_partitions).unsigned_abs() as usize + spec.configs().count()
+    1 + spec.partitions.unwrap_or(default_partitions).unsigned_abs() as usize
+        + spec.configs().count()
 }
 
 #[derive(Clone, Copy)]
@@ -44,32 +50,62 @@ enum Step {
 }
 
 impl Step {
-    /// Returns the number of metadata records for a topic, which is 0 if it does not need this step.
+    /// Returns the number of metadata records for a topic, which is 0 if it does not need this
+    /// step.
     fn records(self, change: &TopicChange) -> usize {
         match (self, change.action, change.partitions) {
-            (Step::CreateTopics { default_partitions }, Action::Create, _) => records_to_create(change.spec, default_partitions),
+            (Step::CreateTopics { default_partitions }, Action::Create, _) => {
+                records_to_create(change.spec, default_partitions)
+            }
             (Step::AlterConfigs, Action::Alter, _) => change.configs.len(),
-            (Step::CreatePartitions, Action::Alter, Some(count)) => usize::try_from(count.to - count.from.unwrap_or(0)).unwrap_or(0),
+            (Step::CreatePartitions, Action::Alter, Some(count)) => {
+                usize::try_from(count.to - count.from.unwrap_or(0)).unwrap_or(0)
+            }
             _ => 0,
         }
     }
 
-    async fn send(self, admin: &Admin, batch: &[&TopicChange<'_>], validate_only: bool) -> Results<String, ()> {
+    async fn send(
+        self,
+        admin: &Admin,
+        batch: &[&TopicChange<'_>],
+        validate_only: bool,
+    ) -> Results<String, ()> {
         match self {
             Step::CreateTopics { .. } => {
-                let topics: Vec<NewTopic> = batch.iter().map(|change| new_topic(change.spec)).collect();
-                admin.create_topics(&topics, validate_only).await.into_iter().map(|(name, result)| (name, result.map(drop))).collect_map()
+                let topics: Vec<NewTopic> =
+                    batch.iter().map(|change| new_topic(change.spec)).collect();
+                admin
+                    .create_topics(&topics, validate_only)
+                    .await
+                    .into_iter()
+                    .map(|(name, result)| (name, result.map(drop)))
+                    .collect_map()
             }
             Step::AlterConfigs => {
-                let ops = batch.iter().map(|change| (ConfigResource::topic(change.topic), config_ops(change))).collect_map();
+                let ops = batch
+                    .iter()
+                    .map(|change| (ConfigResource::topic(change.topic), config_ops(change)))
+                    .collect_map();
                 let results = admin.incremental_alter_configs(&ops, validate_only).await;
-                results.into_iter().map(|(topic, result)| (topic.name, result)).collect_map()
+                results
+                    .into_iter()
+                    .map(|(topic, result)| (topic.name, result))
+                    .collect_map()
             }
             Step::CreatePartitions => {
                 let counts = batch.iter().filter_map(|change| {
-                    Some((change.topic.to_owned(), NewPartitions { total_count: change.partitions?.to, assignments: None }))
+                    Some((
+                        change.topic.to_owned(),
+                        NewPartitions {
+                            total_count: change.partitions?.to,
+                            assignments: None,
+                        },
+                    ))
                 });
-                admin.create_partitions(&counts.collect_map(), validate_only).await
+                admin
+                    .create_partitions(&counts.collect_map(), validate_only)
+                    .await
             }
         }
     }
@@ -80,15 +116,26 @@ fn new_topic(spec: &TopicSpec) -> NewTopic {
         name: spec.name.clone(),
         num_partitions: spec.partitions,
         replication_factor: spec.replication_factor,
-        configs: spec.configs().map(|(name, config)| (name.clone(), config.value.clone())).collect_map(),
+        configs: spec
+            .configs()
+            .map(|(name, config)| (name.clone(), config.value.clone()))
+            .collect_map(),
         ..NewTopic::default()
     }
 }
 
 fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
     let ops = change.configs.iter().map(|(name, config)| {
-        let type_ = if config.to.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
-        AlterConfigOp { name: (*name).to_owned(), type_, value: config.to.map(str::to_owned) }
+        let type_ = if config.to.is_some() {
+            AlterConfigOpType::Set
+        } else {
+            AlterConfigOpType::Delete
+        };
+        AlterConfigOp {
+            name: (*name).to_owned(),
+            type_,
+            value: config.to.map(str::to_owned),
+        }
     });
     ops.collect()
 }
@@ -98,10 +145,15 @@ pub(super) fn committed_changes(plan: &[TopicChange<'_>]) -> CommittedChanges {
     let mut committed = CommittedChanges::default();
     for change in plan.iter().filter(|change| change.errors.is_empty()) {
         let partitions = change.partitions.map_or(1, |count| count.to);
-        committed.topics.insert(change.topic.to_owned(), ExpectedTopic::MinPartitions(partitions));
+        committed.topics.insert(
+            change.topic.to_owned(),
+            ExpectedTopic::MinPartitions(partitions),
+        );
         // A new topic appears together with its configs.
         if Step::AlterConfigs.records(change) > 0 {
-            committed.topic_configs.insert(ConfigResource::topic(change.topic), config_ops(change));
+            committed
+                .topic_configs
+                .insert(ConfigResource::topic(change.topic), config_ops(change));
         }
     }
     committed
@@ -109,8 +161,15 @@ pub(super) fn committed_changes(plan: &[TopicChange<'_>]) -> CommittedChanges {
 
 /// Discovers `num.partitions` with a validate-only request, if a new topic needs the default.
 async fn default_partitions(admin: &Admin, plan: &[TopicChange<'_>]) -> Option<i32> {
-    let change = plan.iter().find(|change| change.action == Action::Create && change.partitions.is_none())?;
-    admin.create_topics(&[new_topic(change.spec)], true).await.remove(change.topic)?.ok()?.num_partitions
+    let change = plan
+        .iter()
+        .find(|change| change.action == Action::Create && change.partitions.is_none())?;
+    admin
+        .create_topics(&[new_topic(change.spec)], true)
+        .await
+        .remove(change.topic)?
+        .ok()?
+        .num_partitions
 }
 
 /// Sends the plan and returns the first error for each rejected topic. Request-level errors, such
@@ -122,16 +181,27 @@ pub(super) async fn send(
 ) -> Result<BTreeMap<String, ClientError>, ClientError> {
     let default_partitions = default_partitions(admin, plan).await.unwrap_or(100);
     let mut errors = BTreeMap::new();
-    for step in [Step::CreateTopics { default_partitions }, Step::AlterConfigs, Step::CreatePartitions] {
-        let pending = plan.iter().filter(|change| step.records(change) > 0 && !errors.contains_key(change.topic));
+    for step in [
+        Step::CreateTopics { default_partitions },
+        Step::AlterConfigs,
+        Step::CreatePartitions,
+    ] {
+        let pending = plan
+            .iter()
+            .filter(|change| step.records(change) > 0 && !errors.contains_key(change.topic));
         for mut batch in batches(pending, |change| step.records(change)) {
             let mut attempts = admin.cluster().attempts("apply");
             loop {
-                let (sent, mut results) = (batch.len(), step.send(admin, &batch, validate_only).await);
+                let (sent, mut results) =
+                    (batch.len(), step.send(admin, &batch, validate_only).await);
                 for change in std::mem::take(&mut batch) {
                     match results.remove(change.topic).and_then(Result::err) {
-                        Some(error) if error.is(ErrorCode::ThrottlingQuotaExceeded) => batch.push(change),
-                        Some(error @ ClientError::Api(_)) => drop(errors.insert(change.topic.to_owned(), error)),
+                        Some(error) if error.is(ErrorCode::ThrottlingQuotaExceeded) => {
+                            batch.push(change)
+                        }
+                        Some(error @ ClientError::Api(_)) => {
+                            drop(errors.insert(change.topic.to_owned(), error))
+                        }
                         Some(error) => return Err(error),
                         None => {}
                     }
@@ -143,7 +213,9 @@ pub(super) async fn send(
                 if batch.len() < sent {
                     attempts = admin.cluster().attempts("apply");
                 }
-                attempts.pause(ErrorCode::ThrottlingQuotaExceeded.into()).await?;
+                attempts
+                    .pause(ErrorCode::ThrottlingQuotaExceeded.into())
+                    .await?;
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Reads the file of `ottla serve --topics`. The executable passes this function to the broker, which
-//! does not depend on the tools.
+//! Reads the file of `ottla serve --topics`. The executable passes this function to the broker,
+//! which does not depend on the tools.
 
 use std::fs::File;
 use std::path::Path;
@@ -14,21 +14,34 @@ use super::requests::{batches, records_to_create};
 use crate::topics::explain::similar_config;
 
 /// Returns the topics of a file, in batches that each fit into one request.
-pub fn read_topics_file(path: &Path, default_partitions: i32) -> Result<Vec<Vec<CreatableTopic>>, String> {
+pub fn read_topics_file(
+    path: &Path,
+    default_partitions: i32,
+) -> Result<Vec<Vec<CreatableTopic>>, String> {
     let name = path.to_string_lossy();
-    let specs = file::read(&name, File::open(path)).and_then(|specs| check_configs(&name, &specs).map(|()| specs));
+    let specs = file::read(&name, File::open(path))
+        .and_then(|specs| check_configs(&name, &specs).map(|()| specs));
     let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
     let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
-    Ok(batches.iter().map(|batch| batch.iter().map(to_creatable_topic).collect()).collect())
+    Ok(batches
+        .iter()
+        .map(|batch| batch.iter().map(to_creatable_topic).collect())
+        .collect())
 }
 
 /// Validates configs locally. `apply` leaves this to the cluster, which may know newer configs.
 fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
     for (name, spec) in specs.iter().flat_map(TopicSpec::configs) {
-        let failure = match config::topic().get(name).map(|definition| definition.parse(&spec.value)) {
+        let failure = match config::topic()
+            .get(name)
+            .map(|definition| definition.parse(&spec.value))
+        {
             Some(Ok(_)) => continue,
             Some(Err(error)) => Failure::new(excerpt(error.to_string())),
-            None => Failure { advice: similar_config(name), ..Failure::new(format!("Unknown topic config name: {}", excerpt(name))) },
+            None => Failure {
+                advice: similar_config(name),
+                ..Failure::new(format!("Unknown topic config name: {}", excerpt(name)))
+            },
         };
         return Err(file::with_location(path, spec.line, failure));
     }
@@ -36,8 +49,11 @@ fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
 }
 
 fn to_creatable_topic(spec: &TopicSpec) -> CreatableTopic {
-    let configs =
-        spec.configs().map(|(name, it)| CreatableTopicConfig { name: name.clone(), value: Some(it.value.clone()), ..Default::default() });
+    let configs = spec.configs().map(|(name, it)| CreatableTopicConfig {
+        name: name.clone(),
+        value: Some(it.value.clone()),
+        ..Default::default()
+    });
     CreatableTopic {
         name: spec.name.clone(),
         num_partitions: spec.partitions.unwrap_or(-1),

@@ -49,21 +49,35 @@ impl Export {
         path: PathBuf,
         may_replace: bool,
     ) -> io::Result<Export> {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let folder = path
+            .parent()
+            .filter(|folder| !folder.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
         // Check the directory first, so that the error does not name the temporary file.
         folder.metadata()?;
         // Preserve the permissions of the file being replaced.
-        let mode = path.metadata().map_or(0o666, |old| old.permissions().mode() & 0o777);
+        let mode = path
+            .metadata()
+            .map_or(0o666, |old| old.permissions().mode() & 0o777);
         let permissions = std::fs::Permissions::from_mode(mode);
-        let (file, temporary) =
-            tempfile::Builder::new().prefix(".ottla-export-").permissions(permissions).tempfile_in(folder)?.into_parts();
+        let (file, temporary) = tempfile::Builder::new()
+            .prefix(".ottla-export-")
+            .permissions(permissions)
+            .tempfile_in(folder)?
+            .into_parts();
         let job = context.start(move |context, reporter| {
             Box::pin(async move {
                 let ended = write(Source::new(context, scope), only, file, &reporter).await;
                 reporter.report(Report::Ended(ended));
             })
         });
-        Ok(Export { path, temporary: Some(temporary), may_replace, tally: Tally::default(), job })
+        Ok(Export {
+            path,
+            temporary: Some(temporary),
+            may_replace,
+            tally: Tally::default(),
+            job,
+        })
     }
 
     /// Returns the result once the export has ended.
@@ -71,10 +85,16 @@ impl Export {
         loop {
             match self.job.take()? {
                 Report::Advanced(tally) => self.tally = tally,
-                Report::Ended(Ok(())) if self.tally.written == 0 => return Some(Err("there is no record to export".to_owned())),
+                Report::Ended(Ok(())) if self.tally.written == 0 => {
+                    return Some(Err("there is no record to export".to_owned()));
+                }
                 Report::Ended(Ok(())) => {
                     let temporary = self.temporary.take()?;
-                    let named = if self.may_replace { temporary.persist(&self.path) } else { temporary.persist_noclobber(&self.path) };
+                    let named = if self.may_replace {
+                        temporary.persist(&self.path)
+                    } else {
+                        temporary.persist_noclobber(&self.path)
+                    };
                     return Some(named.map_err(|failure| failure.error.to_string()));
                 }
                 Report::Ended(failed) => return Some(failed),
@@ -83,7 +103,12 @@ impl Export {
     }
 }
 
-async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, reporter: &Reporter<Report>) -> Result<(), String> {
+async fn write(
+    mut source: Source,
+    only: Option<(i32, i64)>,
+    mut file: File,
+    reporter: &Reporter<Report>,
+) -> Result<(), String> {
     source.forget_partitions();
     let mut unread = loop {
         match only {
@@ -94,30 +119,56 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
             },
         }
     };
-    let left = |unread: &Ranges| unread.values().map(|range| range.end - range.start).sum::<i64>();
-    let mut tally = Tally { total: left(&unread), ..Tally::default() };
+    let left = |unread: &Ranges| {
+        unread
+            .values()
+            .map(|range| range.end - range.start)
+            .sum::<i64>()
+    };
+    let mut tally = Tally {
+        total: left(&unread),
+        ..Tally::default()
+    };
     let (mut lines, mut first_id) = (Vec::new(), None);
     loop {
         unread.retain(|_, range| !range.is_empty());
         tally.read = tally.total - left(&unread);
         reporter.report(Report::Advanced(tally));
         if unread.is_empty() {
-            return file.write_all(&lines).and_then(|()| file.sync_all()).map_err(|error| error.to_string());
+            return file
+                .write_all(&lines)
+                .and_then(|()| file.sync_all())
+                .map_err(|error| error.to_string());
         }
-        let wanted = unread.iter().map(|(&partition, range)| PeekRequest { partition, offset: range.start, max_bytes: FETCH_BYTES });
-        let fetched = match source.fetch(&wanted.take(PARTITIONS_PER_FETCH).collect::<Vec<_>>()).await {
+        let wanted = unread.iter().map(|(&partition, range)| PeekRequest {
+            partition,
+            offset: range.start,
+            max_bytes: FETCH_BYTES,
+        });
+        let fetched = match source
+            .fetch(&wanted.take(PARTITIONS_PER_FETCH).collect::<Vec<_>>())
+            .await
+        {
             Ok(fetched) => fetched,
-            Err(error) if error.is(ErrorCode::OffsetOutOfRange) => return Err("records were deleted before they were read".to_owned()),
+            Err(error) if error.is(ErrorCode::OffsetOutOfRange) => {
+                return Err("records were deleted before they were read".to_owned());
+            }
             Err(error) => {
                 reporter.report_and_wait(source.explain(&error)).await;
                 continue;
             }
         };
-        if source.topic_id().await.is_ok_and(|id| *first_id.get_or_insert(id) != id) {
+        if source
+            .topic_id()
+            .await
+            .is_ok_and(|id| *first_id.get_or_insert(id) != id)
+        {
             return Err("the topic was deleted and created again".to_owned());
         }
         for mut peeked in fetched {
-            let Some(range) = unread.get_mut(&peeked.partition()) else { continue };
+            let Some(range) = unread.get_mut(&peeked.partition()) else {
+                continue;
+            };
             while peeked.position() < range.end
                 && let Some(record) = source.next(&mut peeked)?
             {
@@ -139,7 +190,11 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
             }
             range.start = peeked.position().clamp(range.start, range.end);
         }
-        if let Some(failure) = source.damage.take().or(source.lens.failure().map(str::to_owned)) {
+        if let Some(failure) = source
+            .damage
+            .take()
+            .or(source.lens.failure().map(str::to_owned))
+        {
             return Err(failure);
         }
     }

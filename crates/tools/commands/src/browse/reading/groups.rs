@@ -15,19 +15,36 @@ pub(in crate::browse) enum Report {
     Groups(Vec<GroupStatus>),
 }
 
-pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<NeededNames>, reporter: Reporter<Report>) {
+pub(in crate::browse) async fn watch(
+    context: Context,
+    mut wanted: watch::Receiver<NeededNames>,
+    reporter: Reporter<Report>,
+) {
     let (mut list_at, mut pause) = (Instant::now(), Duration::ZERO);
     let (mut unlisted, mut tracker) = (None, GroupSampler::new(DetailLevel::Status));
     loop {
         let names = wait_for_needed_names(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
-            match reporter.await_response(context.admin.list_groups(&Kind::Consumer.filter())).await {
+            match reporter
+                .await_response(context.admin.list_groups(&Kind::Consumer.filter()))
+                .await
+            {
                 Ok(listed) => {
                     // Poll a larger cluster less often.
-                    list_at = round + REFRESH_INTERVAL + Duration::from_millis(2 * listed.groups.len() as u64);
-                    unlisted = listed.errors.first().map(|(broker, error)| format!("the groups of broker {broker} are missing: {error}"));
-                    reporter.report(Report::Names(listed.groups.into_iter().map(|group| group.group_id).collect()));
+                    list_at = round
+                        + REFRESH_INTERVAL
+                        + Duration::from_millis(2 * listed.groups.len() as u64);
+                    unlisted = listed.errors.first().map(|(broker, error)| {
+                        format!("the groups of broker {broker} are missing: {error}")
+                    });
+                    reporter.report(Report::Names(
+                        listed
+                            .groups
+                            .into_iter()
+                            .map(|group| group.group_id)
+                            .collect(),
+                    ));
                 }
                 Err(error) => {
                     reporter.report_and_wait(error.to_string()).await;
@@ -35,17 +52,30 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
                 }
             }
         }
-        let trouble =
-            if names.is_empty() { None } else { reporter.await_response(describe(&context.admin, &mut tracker, &names, &reporter)).await };
+        let trouble = if names.is_empty() {
+            None
+        } else {
+            reporter
+                .await_response(describe(&context.admin, &mut tracker, &names, &reporter))
+                .await
+        };
         if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
             reporter.report_error(trouble);
         }
-        pause = round.elapsed().saturating_mul(4).clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
+        pause = round
+            .elapsed()
+            .saturating_mul(4)
+            .clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
     }
 }
 
 /// Sends the described groups to the UI, and returns an error message if any failed.
-async fn describe(admin: &Admin, tracker: &mut GroupSampler, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
+async fn describe(
+    admin: &Admin,
+    tracker: &mut GroupSampler,
+    names: &[String],
+    reporter: &Reporter<Report>,
+) -> Option<String> {
     let (mut groups, mut trouble) = (Vec::new(), None);
     for (name, described) in admin.describe_consumer_groups(names).await {
         match described {

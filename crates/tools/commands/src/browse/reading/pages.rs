@@ -44,7 +44,11 @@ pub(in crate::browse) struct Extent {
 }
 
 fn extent(topic_id: Uuid, bounds: &Ranges) -> Extent {
-    Extent { topic_id, partitions: bounds.len(), records: bounds.values().map(|range| range.end - range.start).sum() }
+    Extent {
+        topic_id,
+        partitions: bounds.len(),
+        records: bounds.values().map(|range| range.end - range.start).sum(),
+    }
 }
 
 /// A page job's progress report, with newly read rows.
@@ -62,7 +66,13 @@ pub(in crate::browse) struct Progress {
 }
 
 /// Reads one page. The first report has no rows, only the starting offsets.
-pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Origin, direction: Direction, reporter: Reporter<Progress>) {
+pub(in crate::browse) async fn page(
+    context: Context,
+    scope: Scope,
+    origin: Origin,
+    direction: Direction,
+    reporter: Reporter<Progress>,
+) {
     let mut source = Source::new(context, scope);
     let (mut scan, extent) = loop {
         match start_scan(&source, &origin, direction).await {
@@ -74,7 +84,11 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
     loop {
         let is_last = is_full(&scan, &source, taken);
         if is_last || reported.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
-            let (rows, incomplete_reason, remarks) = (std::mem::take(&mut rows), source.incomplete_reason(), source.lens.remarks());
+            let (rows, incomplete_reason, remarks) = (
+                std::mem::take(&mut rows),
+                source.incomplete_reason(),
+                source.lens.remarks(),
+            );
             reporter.report(Progress {
                 rows,
                 boundary_offsets: scan.boundary_offsets(),
@@ -108,10 +122,16 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
 fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
     scan.left() == 0
         || rows >= MAX_PAGE_ROWS
-        || (rows >= ROWS_PER_SCREEN && source.scope.search.is_none() && scan.bytes_read > LARGE_PAGE_BYTES)
+        || (rows >= ROWS_PER_SCREEN
+            && source.scope.search.is_none()
+            && scan.bytes_read > LARGE_PAGE_BYTES)
 }
 
-async fn start_scan(source: &Source, origin: &Origin, direction: Direction) -> Result<(Scan, Extent), String> {
+async fn start_scan(
+    source: &Source,
+    origin: &Origin,
+    direction: Direction,
+) -> Result<(Scan, Extent), String> {
     source.forget_partitions();
     let bounds = source.bounds().await?;
     let topic_id = source.topic_id().await?;
@@ -123,15 +143,32 @@ async fn start_scan(source: &Source, origin: &Origin, direction: Direction) -> R
         let at = match origin {
             Origin::Newest => bounds.end,
             Origin::Oldest => bounds.start,
-            Origin::Time(_) => by_time.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(bounds.end),
+            Origin::Time(_) => by_time
+                .get(partition)
+                .copied()
+                .filter(|offset| *offset >= 0)
+                .unwrap_or(bounds.end),
             Origin::Offset(offset) => *offset,
             // Partitions added since the previous page start at their log start offset.
-            Origin::Edge(boundary_offsets) => boundary_offsets.get(partition).copied().unwrap_or(bounds.start),
+            Origin::Edge(boundary_offsets) => boundary_offsets
+                .get(partition)
+                .copied()
+                .unwrap_or(bounds.start),
         };
         let at = at.clamp(bounds.start, bounds.end);
-        (*partition, if direction == Direction::Older { bounds.start..at } else { at..bounds.end })
+        (
+            *partition,
+            if direction == Direction::Older {
+                bounds.start..at
+            } else {
+                at..bounds.end
+            },
+        )
     });
-    Ok((Scan::new(direction, ranges.collect_map()), extent(topic_id, &bounds)))
+    Ok((
+        Scan::new(direction, ranges.collect_map()),
+        extent(topic_id, &bounds),
+    ))
 }
 
 /// The records written since the last poll.
@@ -151,7 +188,12 @@ pub(in crate::browse) struct NewRows {
 /// Reports the records after `seen` as they arrive. Each poll reads at most a page backward from
 /// the end, so a fast topic costs no more than a slow one and the screen never falls behind.
 /// Skipped records are read like any older page if the user scrolls there.
-pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: Offsets, reporter: Reporter<NewRows>) {
+pub(in crate::browse) async fn follow(
+    context: Context,
+    scope: Scope,
+    mut seen: Offsets,
+    reporter: Reporter<NewRows>,
+) {
     let mut source = Source::new(context, scope);
     let (mut meter, began) = (Meter::default(), Instant::now());
     let (mut meter_at, mut partitions_at) = (began, began + PARTITIONS_TTL);
@@ -172,29 +214,52 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
             return reporter.give_up(failure);
         }
         if now >= meter_at {
-            let ends = fresh.ends.iter().map(|(partition, end)| (TopicPartition::new("", *partition), *end));
+            let ends = fresh
+                .ends
+                .iter()
+                .map(|(partition, end)| (TopicPartition::new("", *partition), *end));
             meter.add((now - began).as_millis() as u64, ends.collect_map());
             meter_at = now + IDLE_POLL_INTERVAL;
         }
         fresh.per_second = meter.per_second();
-        let pause = if fresh.ends == seen { IDLE_POLL_INTERVAL } else { UPDATE_INTERVAL };
+        let pause = if fresh.ends == seen {
+            IDLE_POLL_INTERVAL
+        } else {
+            UPDATE_INTERVAL
+        };
         seen.clone_from(&fresh.ends);
         reporter.report(fresh);
         sleep(pause).await;
     }
 }
 
-async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRows>) -> Result<NewRows, String> {
-    let ends = reporter.await_response(source.offsets(OffsetSpec::Latest)).await?;
+async fn poll_new(
+    source: &mut Source,
+    seen: &Offsets,
+    reporter: &Reporter<NewRows>,
+) -> Result<NewRows, String> {
+    let ends = reporter
+        .await_response(source.offsets(OffsetSpec::Latest))
+        .await?;
     let topic_id = source.topic_id().await?;
-    let mut fresh = NewRows { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, incomplete_reason: None };
+    let mut fresh = NewRows {
+        topic_id,
+        rows: Vec::new(),
+        ends,
+        gap: None,
+        extent: None,
+        per_second: None,
+        incomplete_reason: None,
+    };
     if fresh.ends == *seen {
         return Ok(fresh);
     }
     let mut ranges = source.bounds_up_to(&fresh.ends).await?;
     fresh.extent = Some(extent(topic_id, &ranges));
     // After a log truncation, new rows are not contiguous with those on the screen.
-    let has_shrunk = seen.iter().any(|(partition, offset)| fresh.ends.get(partition).is_none_or(|end| end < offset));
+    let has_shrunk = seen
+        .iter()
+        .any(|(partition, offset)| fresh.ends.get(partition).is_none_or(|end| end < offset));
     for (partition, range) in ranges.iter_mut().filter(|_| !has_shrunk) {
         range.start = range.start.max(seen.get(partition).copied().unwrap_or(0));
     }
@@ -202,7 +267,9 @@ async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRo
     while !is_full(&scan, source, fresh.rows.len()) {
         scan.read(source).await?;
         let room = MAX_PAGE_ROWS - fresh.rows.len();
-        fresh.rows.extend(std::iter::from_fn(|| scan.take()).take(room));
+        fresh
+            .rows
+            .extend(std::iter::from_fn(|| scan.take()).take(room));
     }
     fresh.gap = (has_shrunk || scan.left() > 0).then(|| scan.boundary_offsets());
     fresh.incomplete_reason = source.incomplete_reason();
@@ -210,10 +277,30 @@ async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRo
 }
 
 /// Fetches one untruncated record. Reports `None` if it has been deleted.
-pub(in crate::browse) async fn record(context: Context, topic: String, partition: i32, offset: i64, reporter: Reporter<Option<Row>>) {
-    let mut source = Source::new(context, Scope { topic, partition: Some(partition), search: None });
+pub(in crate::browse) async fn record(
+    context: Context,
+    topic: String,
+    partition: i32,
+    offset: i64,
+    reporter: Reporter<Option<Row>>,
+) {
+    let mut source = Source::new(
+        context,
+        Scope {
+            topic,
+            partition: Some(partition),
+            search: None,
+        },
+    );
     loop {
-        let mut peeked = match source.fetch(&[PeekRequest { partition, offset, max_bytes: 1 }]).await {
+        let mut peeked = match source
+            .fetch(&[PeekRequest {
+                partition,
+                offset,
+                max_bytes: 1,
+            }])
+            .await
+        {
             Ok(peeked) => peeked,
             Err(error) if error.is(ErrorCode::OffsetOutOfRange) => Vec::new(),
             Err(error) => {

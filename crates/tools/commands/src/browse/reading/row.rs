@@ -62,17 +62,31 @@ impl Row {
     }
 
     pub(super) fn new_full(record: &ConsumerRecord, lens: &RecordInspector) -> Row {
-        Row::new(record, lens, usize::MAX, &mut |bytes, _| Bytes::copy_from_slice(bytes))
+        Row::new(record, lens, usize::MAX, &mut |bytes, _| {
+            Bytes::copy_from_slice(bytes)
+        })
     }
 
-    fn new(record: &ConsumerRecord, lens: &RecordInspector, headers: usize, keep: &mut dyn FnMut(&[u8], usize) -> Bytes) -> Row {
+    fn new(
+        record: &ConsumerRecord,
+        lens: &RecordInspector,
+        headers: usize,
+        keep: &mut dyn FnMut(&[u8], usize) -> Bytes,
+    ) -> Row {
         let decoded = lens.decoded(record);
         let [key, value] = [(0, &record.key), (1, &record.value)].map(|(at, bytes)| {
             let bytes = bytes.as_ref()?;
             let decoded = decoded[at].map(|(json, id)| (keep(json, at), id.to_string()));
-            Some(Part { bytes: keep(bytes, at), size_bytes: bytes.len(), decoded })
+            Some(Part {
+                bytes: keep(bytes, at),
+                size_bytes: bytes.len(),
+                decoded,
+            })
         });
-        let header = |it: &RecordHeader| RecordHeader { key: keep(&it.key, 2), value: it.value.as_ref().map(|value| keep(value, 2)) };
+        let header = |it: &RecordHeader| RecordHeader {
+            key: keep(&it.key, 2),
+            value: it.value.as_ref().map(|value| keep(value, 2)),
+        };
         Row {
             partition: record.partition,
             offset: record.offset,

@@ -33,7 +33,11 @@ pub(in crate::browse) enum Direction {
 impl Direction {
     /// Returns a sort key that is larger for timestamps that come earlier in the scan direction.
     fn rank(self, timestamp: i64) -> i64 {
-        if self == Direction::Older { timestamp } else { timestamp.saturating_neg() }
+        if self == Direction::Older {
+            timestamp
+        } else {
+            timestamp.saturating_neg()
+        }
     }
 }
 
@@ -74,7 +78,13 @@ pub(super) struct Scan {
 
 impl Scan {
     pub(super) fn new(direction: Direction, ranges: Ranges) -> Scan {
-        let keep = (READ_AHEAD_ROWS / ranges.values().filter(|range| !range.is_empty()).count().max(1)).clamp(1, MAX_PAGE_ROWS);
+        let keep = (READ_AHEAD_ROWS
+            / ranges
+                .values()
+                .filter(|range| !range.is_empty())
+                .count()
+                .max(1))
+        .clamp(1, MAX_PAGE_ROWS);
         let lane = |(partition, unread)| PartitionScan {
             partition,
             unread,
@@ -85,29 +95,51 @@ impl Scan {
             span: 1,
             chunk: None,
         };
-        Scan { direction, lanes: ranges.into_iter().map(lane).collect(), batch_bytes: 0, bytes_read: 0 }
+        Scan {
+            direction,
+            lanes: ranges.into_iter().map(lane).collect(),
+            batch_bytes: 0,
+            bytes_read: 0,
+        }
     }
 
     /// Returns the number of offsets that remain to be scanned.
     pub(super) fn left(&self) -> i64 {
-        self.lanes.iter().map(|lane| lane.unread.end - lane.unread.start + lane.rows.len() as i64).sum()
+        self.lanes
+            .iter()
+            .map(|lane| lane.unread.end - lane.unread.start + lane.rows.len() as i64)
+            .sum()
     }
 
     /// Returns each partition's boundary offset between the returned rows and the rest.
     pub(super) fn boundary_offsets(&self) -> Offsets {
         let boundary_offsets = |lane: &PartitionScan| match self.direction {
-            Direction::Older => lane.rows.front().map_or(lane.unread.end, |row| row.offset + 1),
-            Direction::Newer => lane.rows.front().map_or(lane.unread.start, |row| row.offset),
+            Direction::Older => lane
+                .rows
+                .front()
+                .map_or(lane.unread.end, |row| row.offset + 1),
+            Direction::Newer => lane
+                .rows
+                .front()
+                .map_or(lane.unread.start, |row| row.offset),
         };
-        self.lanes.iter().map(|lane| (lane.partition, boundary_offsets(lane))).collect_map()
+        self.lanes
+            .iter()
+            .map(|lane| (lane.partition, boundary_offsets(lane)))
+            .collect_map()
     }
 
     /// Returns the next row in merge order, or `None` if a partition needs a fetch first.
     pub(super) fn take(&mut self) -> Option<Row> {
         let direction = self.direction;
-        let open = self.lanes.iter_mut().filter(|lane| !lane.rows.is_empty() || !lane.unread.is_empty());
+        let open = self
+            .lanes
+            .iter_mut()
+            .filter(|lane| !lane.rows.is_empty() || !lane.unread.is_empty());
         let turn = |lane: &&mut PartitionScan| {
-            let by_time = lane.rows.front().map_or((lane.frontier, false), |row| (direction.rank(row.timestamp), true));
+            let by_time = lane.rows.front().map_or((lane.frontier, false), |row| {
+                (direction.rank(row.timestamp), true)
+            });
             (by_time, direction.rank(i64::from(lane.partition)))
         };
         open.max_by_key(turn)?.rows.pop_front()
@@ -124,8 +156,11 @@ impl Scan {
 
     /// Sends one fetch for partitions without buffered rows, prioritizing those blocking the merge.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
-        let mut hungry: Vec<&mut PartitionScan> =
-            self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
+        let mut hungry: Vec<&mut PartitionScan> = self
+            .lanes
+            .iter_mut()
+            .filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty())
+            .collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for lane in &hungry {
@@ -135,16 +170,32 @@ impl Scan {
                 (Direction::Older, None) => lane.chunk_start(),
             };
             let max_bytes = lane.chunk_bytes + lane.chunk_bytes / 4 + self.batch_bytes;
-            wanted.push(PeekRequest { partition: lane.partition, offset, max_bytes });
+            wanted.push(PeekRequest {
+                partition: lane.partition,
+                offset,
+                max_bytes,
+            });
             asked += max_bytes;
             if asked >= FETCH_BYTES {
                 break;
             }
         }
-        let largest_chunk = if source.scope.search.is_some() { MAX_SEARCH_CHUNK_SIZE } else { MAX_CHUNK_SIZE };
-        let fetched = source.fetch(&wanted).await.map_err(|error| source.explain(&error))?;
+        let largest_chunk = if source.scope.search.is_some() {
+            MAX_SEARCH_CHUNK_SIZE
+        } else {
+            MAX_CHUNK_SIZE
+        };
+        let fetched = source
+            .fetch(&wanted)
+            .await
+            .map_err(|error| source.explain(&error))?;
         for mut peeked in fetched {
-            let Some(lane) = hungry.iter_mut().find(|lane| lane.partition == peeked.partition()) else { continue };
+            let Some(lane) = hungry
+                .iter_mut()
+                .find(|lane| lane.partition == peeked.partition())
+            else {
+                continue;
+            };
             self.batch_bytes = self.batch_bytes.max(peeked.first_batch_bytes());
             lane.chunk_bytes = (lane.chunk_bytes * 4).min(largest_chunk);
             match self.direction {
@@ -159,21 +210,33 @@ impl Scan {
 
 impl PartitionScan {
     fn chunk_start(&self) -> i64 {
-        self.unread.end.saturating_sub(self.span).max(self.unread.start)
+        self.unread
+            .end
+            .saturating_sub(self.span)
+            .max(self.unread.start)
     }
 
-    async fn read_forward(&mut self, source: &mut Source, peeked: &mut PeekedBatches) -> Result<(), String> {
+    async fn read_forward(
+        &mut self,
+        source: &mut Source,
+        peeked: &mut PeekedBatches,
+    ) -> Result<(), String> {
         while !self.unread.is_empty() {
-            let Some(record) = source.next(peeked)?.filter(|record| record.offset < self.unread.end) else {
+            let Some(record) = source
+                .next(peeked)?
+                .filter(|record| record.offset < self.unread.end)
+            else {
                 self.unread.start = peeked.position().clamp(self.unread.start, self.unread.end);
                 break;
             };
             if record.offset < self.unread.start {
                 continue;
             }
-            (self.unread.start, self.frontier) = (record.offset + 1, Direction::Newer.rank(record.timestamp));
+            (self.unread.start, self.frontier) =
+                (record.offset + 1, Direction::Newer.rank(record.timestamp));
             if source.matches_search(&record).await {
-                self.rows.push_back(Row::new_truncated(&record, &source.lens));
+                self.rows
+                    .push_back(Row::new_truncated(&record, &source.lens));
             }
             if self.rows.len() >= self.keep {
                 self.keep = (self.keep * 4).min(MAX_PAGE_ROWS);
@@ -183,11 +246,25 @@ impl PartitionScan {
         Ok(())
     }
 
-    async fn read_backward(&mut self, source: &mut Source, peeked: &mut PeekedBatches) -> Result<(), String> {
+    async fn read_backward(
+        &mut self,
+        source: &mut Source,
+        peeked: &mut PeekedBatches,
+    ) -> Result<(), String> {
         let (from, end) = (self.chunk_start(), self.unread.end);
         // Extend a new chunk back to the start of its first batch, which was fetched anyway.
-        let floor = self.chunk.as_ref().map_or(self.unread.start, |chunk| chunk.at);
-        let new = || Chunk { from, at: from, bytes: 0, first_timestamp: None, rows: VecDeque::new(), has_dropped_rows: false };
+        let floor = self
+            .chunk
+            .as_ref()
+            .map_or(self.unread.start, |chunk| chunk.at);
+        let new = || Chunk {
+            from,
+            at: from,
+            bytes: 0,
+            first_timestamp: None,
+            rows: VecDeque::new(),
+            has_dropped_rows: false,
+        };
         let mut chunk = self.chunk.take().unwrap_or_else(new);
         while peeked.position() < end
             && let Some(record) = source.next(peeked)?
@@ -200,7 +277,9 @@ impl PartitionScan {
             if source.matches_search(&record).await {
                 chunk.has_dropped_rows |= chunk.rows.len() >= self.keep;
                 chunk.rows.truncate(self.keep - 1);
-                chunk.rows.push_front(Row::new_truncated(&record, &source.lens));
+                chunk
+                    .rows
+                    .push_front(Row::new_truncated(&record, &source.lens));
             }
         }
         let (advanced, remaining) = (peeked.position() - chunk.at, end - peeked.position());
@@ -218,12 +297,21 @@ impl PartitionScan {
 
     fn finish(&mut self, chunk: Chunk) {
         let covered = (self.unread.end - chunk.from) as f64;
-        self.span = ((covered * (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0)) as i64).max(1);
+        self.span = ((covered * (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0))
+            as i64)
+            .max(1);
         match chunk.rows.back().filter(|_| chunk.has_dropped_rows) {
             Some(oldest) => {
-                (self.unread.end, self.frontier, self.keep) = (oldest.offset, oldest.timestamp, (self.keep * 4).min(MAX_PAGE_ROWS))
+                (self.unread.end, self.frontier, self.keep) = (
+                    oldest.offset,
+                    oldest.timestamp,
+                    (self.keep * 4).min(MAX_PAGE_ROWS),
+                )
             }
-            None => (self.unread.end, self.frontier) = (chunk.from, chunk.first_timestamp.unwrap_or(self.frontier)),
+            None => {
+                (self.unread.end, self.frontier) =
+                    (chunk.from, chunk.first_timestamp.unwrap_or(self.frontier))
+            }
         }
         self.rows = chunk.rows;
     }

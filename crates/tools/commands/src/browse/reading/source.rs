@@ -40,14 +40,21 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn new(context: Context, scope: Scope) -> Source {
         let lens = RecordInspector::new(context.registry.as_ref(), scope.search.as_ref());
-        Source { context, scope, lens, damage: None }
+        Source {
+            context,
+            scope,
+            lens,
+            damage: None,
+        }
     }
 
     pub(super) fn explain(&self, error: &ClientError) -> String {
         let topic = &self.scope.topic;
         match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) => format!("topic '{topic}' does not exist"),
-            Some(ErrorCode::TopicAuthorizationFailed) => format!("the ACLs do not let you read topic '{topic}'"),
+            Some(ErrorCode::TopicAuthorizationFailed) => {
+                format!("the ACLs do not let you read topic '{topic}'")
+            }
             _ => error.to_string(),
         }
     }
@@ -59,49 +66,99 @@ impl Source {
 
     /// Returns the topic id, which changes if the topic is recreated.
     pub(super) async fn topic_id(&self) -> Result<Uuid, String> {
-        let topic = self.context.admin.cluster().topic(&self.scope.topic, AutoCreate::Never).await;
-        topic.map(|topic| topic.id).map_err(|error| self.explain(&error))
+        let topic = self
+            .context
+            .admin
+            .cluster()
+            .topic(&self.scope.topic, AutoCreate::Never)
+            .await;
+        topic
+            .map(|topic| topic.id)
+            .map_err(|error| self.explain(&error))
     }
 
     pub(super) async fn offsets(&self, spec: OffsetSpec) -> Result<Offsets, String> {
-        let Scope { topic: name, partition: chosen, .. } = &self.scope;
+        let Scope {
+            topic: name,
+            partition: chosen,
+            ..
+        } = &self.scope;
         let admin = &self.context.admin;
-        let topic = admin.cluster().topic(name, AutoCreate::Never).await.map_err(|error| self.explain(&error))?;
+        let topic = admin
+            .cluster()
+            .topic(name, AutoCreate::Never)
+            .await
+            .map_err(|error| self.explain(&error))?;
         let mut specs = BTreeMap::new();
-        for partition in topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition)) {
+        for partition in topic
+            .partitions
+            .iter()
+            .filter(|it| chosen.is_none_or(|chosen| chosen == it.partition))
+        {
             if partition.leader.is_none() {
-                return Err(format!("partition {} has no leader (p chooses another)", partition.partition));
+                return Err(format!(
+                    "partition {} has no leader (p chooses another)",
+                    partition.partition
+                ));
             }
             specs.insert(TopicPartition::new(name, partition.partition), spec);
         }
         if specs.is_empty() {
             self.forget_partitions();
-            return Err(format!("topic '{name}' has no partition {} (p chooses another)", chosen.unwrap_or(0)));
+            return Err(format!(
+                "topic '{name}' has no partition {} (p chooses another)",
+                chosen.unwrap_or(0)
+            ));
         }
         let mut offsets = Offsets::new();
         for (partition, listed) in admin.list_offsets(&specs, self.context.isolation).await {
-            offsets.insert(partition.partition, listed.map_err(|error| self.explain(&error))?.offset);
+            offsets.insert(
+                partition.partition,
+                listed.map_err(|error| self.explain(&error))?.offset,
+            );
         }
         Ok(offsets)
     }
 
     /// Returns each partition's current start and end offsets.
     pub(super) async fn bounds(&self) -> Result<Ranges, String> {
-        self.bounds_up_to(&self.offsets(OffsetSpec::Latest).await?).await
+        self.bounds_up_to(&self.offsets(OffsetSpec::Latest).await?)
+            .await
     }
 
     pub(super) async fn bounds_up_to(&self, ends: &Offsets) -> Result<Ranges, String> {
         let starts = self.offsets(OffsetSpec::Earliest).await?;
-        Ok(ends.iter().map(|(partition, &end)| (*partition, starts.get(partition).map_or(end, |start| end.min(*start))..end)).collect_map())
+        Ok(ends
+            .iter()
+            .map(|(partition, &end)| {
+                (
+                    *partition,
+                    starts.get(partition).map_or(end, |start| end.min(*start))..end,
+                )
+            })
+            .collect_map())
     }
 
     /// Fetches from the leader of the first partition, as [`peek`] does.
-    pub(super) async fn fetch(&self, wanted: &[PeekRequest]) -> Result<Vec<PeekedBatches>, ClientError> {
-        peek(self.context.admin.cluster(), &self.scope.topic, wanted, FETCH_BYTES, self.context.isolation).await
+    pub(super) async fn fetch(
+        &self,
+        wanted: &[PeekRequest],
+    ) -> Result<Vec<PeekedBatches>, ClientError> {
+        peek(
+            self.context.admin.cluster(),
+            &self.scope.topic,
+            wanted,
+            FETCH_BYTES,
+            self.context.isolation,
+        )
+        .await
     }
 
     /// Returns the next record of a response. Skips a damaged batch if its end can be found.
-    pub(super) fn next(&mut self, peeked: &mut PeekedBatches) -> Result<Option<ConsumerRecord>, String> {
+    pub(super) fn next(
+        &mut self,
+        peeked: &mut PeekedBatches,
+    ) -> Result<Option<ConsumerRecord>, String> {
         loop {
             let error = match peeked.next_record() {
                 Ok(record) => return Ok(record),
@@ -109,7 +166,11 @@ impl Source {
             };
             let partition = peeked.partition();
             match peeked.skip_batch() {
-                Some(end) => self.damage = Some(format!("the batch before offset {end} of partition {partition} is damaged: {error}")),
+                Some(end) => {
+                    self.damage = Some(format!(
+                        "the batch before offset {end} of partition {partition} is damaged: {error}"
+                    ))
+                }
                 None => return Err(format!("partition {partition} cannot be read: {error}")),
             }
         }
@@ -117,8 +178,14 @@ impl Source {
 
     /// Returns why the rows so far may be incomplete or misleading.
     pub(super) fn incomplete_reason(&self) -> Option<String> {
-        let outage = self.lens.outage().map(|why| format!("records are not decoded: {why}"));
-        self.damage.clone().or(outage).or_else(|| Some(self.lens.notices().join("; ")).filter(|notices| !notices.is_empty()))
+        let outage = self
+            .lens
+            .outage()
+            .map(|why| format!("records are not decoded: {why}"));
+        self.damage
+            .clone()
+            .or(outage)
+            .or_else(|| Some(self.lens.notices().join("; ")).filter(|notices| !notices.is_empty()))
     }
 
     pub(super) async fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
